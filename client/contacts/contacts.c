@@ -91,6 +91,7 @@ static int write_name(struct quipu *q, uint64_t account, const char *name,
 	crdt_release(&delta);
 	if (rv)
 		return core_fail_err(error, &e);
+	names_keep_suffixes(q, q->contacts->names);
 	if (*name)
 		contact_list_recheck(q, account);
 	return QUIPU_OK;

@@ -269,10 +269,11 @@ static void on_info(struct quipu *q, uint64_t group, const struct content *c)
 
 static void on_answer(struct quipu *q, uint64_t from, const struct content *c)
 {
+	const struct group_info *info = group_info_find(q, c->group);
 	struct confirmation *confirmation;
 
 	on_info(q, c->group, c);
-	if (!group_info_find(q, c->group) || c->version > UINT32_MAX ||
+	if (!info || !info->queries || c->version > UINT32_MAX ||
 	    (from != q->account && !may_read(messenger_group_state(q->messenger, c->group), from)))
 		return;
 	confirmation = xmalloc(sizeof *confirmation);
@@ -484,7 +485,6 @@ static void clear_map(struct map *m)
 	MAP_FOREACH(slot, m)
 		free(slot->val);
 	map_release(m);
-	map_init(m);
 }
 
 static void on_open(struct quipu *q)

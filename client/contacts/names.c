@@ -12,7 +12,8 @@
 
 struct name {
 	uint64_t id;
-	uint64_t lamport; /* when the user chose it; 0 for a title */
+	uint64_t lamport; /* when the user chose it */
+	unsigned suffix;  /* of a title */
 	char text[];
 };
 
@@ -37,21 +38,18 @@ static void table_clear(struct name_table *t)
 	}
 	map_release(&t->by_id);
 	map_release(&t->by_key);
-	map_init(&t->by_id);
-	map_init(&t->by_key);
 }
 
-static void table_add(struct name_table *t, uint64_t key, uint64_t id, uint64_t lamport,
-		      const char *text)
+static struct name *table_add(struct name_table *t, uint64_t key, uint64_t id, const char *text)
 {
 	size_t size = strlen(text) + 1;
-	struct name *name = xmalloc(sizeof *name + size);
+	struct name *name = xcalloc(1, sizeof *name + size);
 
 	name->id = id;
-	name->lamport = lamport;
 	memcpy(name->text, text, size);
 	map_put(&t->by_id, id, name);
 	map_put(&t->by_key, key, name);
+	return name;
 }
 
 struct names *names_new(void)
@@ -99,7 +97,7 @@ static void add_chosen(struct name_table *t, const struct crdt_entry *entry, con
 		return;
 	if (other)
 		free(map_del(&t->by_id, other->id));
-	table_add(t, key, get_be64(entry->key.p), entry->number, text);
+	table_add(t, key, get_be64(entry->key.p), text)->lamport = entry->number;
 }
 
 static void update_chosen(struct quipu *q, struct names *names)
@@ -160,7 +158,7 @@ static void add_title(struct names *names, const struct group_info *info, unsign
 		uint64_t key = try_suffix(names, info->id, info->title, suffix, text);
 
 		if (key) {
-			table_add(&names->titles, key, info->id, 0, text);
+			table_add(&names->titles, key, info->id, text)->suffix = suffix;
 			return;
 		}
 	}
@@ -219,6 +217,21 @@ uint64_t names_resolve(struct quipu *q, struct names *names, const char *text)
 	update_titles(q, names);
 	name = find_key(names, key);
 	return name ? name->id : 0;
+}
+
+void names_keep_suffixes(struct quipu *q, struct names *names)
+{
+	update_chosen(q, names);
+	update_titles(q, names);
+	MAP_FOREACH(slot, &names->titles.by_id) {
+		const struct name *name = slot->val;
+		struct group_info *info = group_info_find(q, name->id);
+
+		if (info->suffix != name->suffix) {
+			info->suffix = (uint8_t)name->suffix;
+			group_info_save(q, info);
+		}
+	}
 }
 
 uint8_t names_pick_suffix(struct quipu *q, struct names *names, uint64_t group, const char *title,

@@ -34,6 +34,10 @@ bool name_is_reserved(const char *name);
 uint8_t names_pick_suffix(struct quipu *q, struct names *names, uint64_t group, const char *title,
 			  unsigned first);
 
+/* Records the suffixes of the groups that contacts have displaced, so that a later change of the
+ * contacts cannot move a name from one group to another. */
+void names_keep_suffixes(struct quipu *q, struct names *names);
+
 /* Returns the device's index, which contacts.c owns. */
 struct names *contacts_names(struct quipu *q);
 

@@ -10,7 +10,7 @@
 struct profile_key {
 	uint8_t key[PROFILE_KEY_LEN];
 	uint64_t version; /* 0 if there is no key */
-	bool pending;	  /* the profile must be fetched */
+	bool pending;	  /* no fetch has completed since the announcement */
 };
 
 /* The getters yield zeros if there is no valid value. The caller wipes *k and `storage`. */

@@ -30,7 +30,7 @@ _Static_assert(QUIPU_NAME_MAX == PROFILE_NAME_LEN_MAX && QUIPU_PICTURE_MAX == CO
 /* The last announcement of an account. */
 struct peer {
 	uint64_t version, recheck_us;
-	bool pending;		/* as in struct profile_key */
+	bool pending;		/* the profile must be fetched */
 	struct backoff backoff; /* after a fetch that did not find that version */
 };
 
@@ -241,15 +241,14 @@ static void on_other_fetched(struct profile_op *o, const struct core_response *r
 	profile_key_get(q, o->account, &k);
 	if (memcmp(k.key, o->key, sizeof k.key) == 0)
 		version = merge_response(o, r);
-	if (peer && k.version == o->wanted && version < o->wanted)
+	if (peer && k.version <= o->wanted && version < o->wanted)
 		backoff_fail(&peer->backoff, q);
-	if (k.pending &&
-	    (version >= k.version || (peer && peer->backoff.failures >= FETCH_TRIES))) {
+	if (peer && (version >= k.version || peer->backoff.failures >= FETCH_TRIES))
+		set_pending(q->profiles, peer, false);
+	if (k.pending && k.version == o->wanted) {
 		k.pending = false;
 		profile_key_put(q, o->account, &k);
 	}
-	if (peer)
-		set_pending(q->profiles, peer, k.pending);
 	prim_wipe(&k, sizeof k);
 	if (version)
 		core_op_succeed(&o->op);
@@ -395,7 +394,6 @@ static void clear_peers(struct profiles *p)
 	MAP_FOREACH(slot, &p->peers)
 		free(slot->val);
 	map_release(&p->peers);
-	map_init(&p->peers);
 	p->n_pending = 0;
 	p->scanned = false;
 }

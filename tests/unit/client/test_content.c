@@ -2,6 +2,7 @@
  * CBOR, rejection of invalid content, and the history archive. */
 #include "base/assert.h"
 #include "client/content/archive.h"
+#include "client/content/profile.h"
 #include "tests/lib/hex.h"
 
 #include <setjmp.h>
@@ -194,6 +195,8 @@ static void test_encoder_rejects_invalid_content(void **state)
 	memset(filler, 'x', sizeof filler);
 	c.text = span_of(filler, CONTENT_TEXT_MAX + 1);
 	assert_encode_fails(&c, "the text is too long");
+	c.text = span_text("\xff");
+	assert_encode_fails(&c, "not valid UTF-8");
 	c.text.n = 0;
 	assert_encode_fails(&c, "neither text nor an attachment");
 	c = minimal_content(CONTENT_REACTION);
@@ -228,6 +231,35 @@ static void test_encoder_rejects_invalid_content(void **state)
 	}
 	c.attachments_n = i;
 	assert_encode_fails(&c, "exceeds the limit");
+}
+
+static void test_largest_profile_fits_the_server_and_needs_its_key(void **state)
+{
+	static uint8_t filler[CONTENT_PICTURE_MAX];
+	const struct user_profile in = { 1765000000,
+					 { filler, PROFILE_NAME_LEN_MAX },
+					 { filler, sizeof filler } };
+	struct buf blob = BUF_INIT, storage = BUF_INIT;
+	uint8_t key[PROFILE_KEY_LEN] = { 1 };
+	struct user_profile out;
+	struct span bytes;
+
+	(void)state;
+	prim_init();
+	profile_encode(&(struct user_profile){ 1, span_text("A"), span_text("p") }, &blob);
+	assert_true(hex_equals(blob.data, blob.len, "a30101026141034170"));
+	buf_clear(&blob);
+	profile_encrypt(key, 7, &in, &rand_real, &blob);
+	assert_true(blob.len <= 16384);
+	bytes = span_of(blob.data, blob.len);
+	assert_int_equal(profile_decrypt(key, 8, bytes, &out, &storage), ERR_CHECKSUM);
+	assert_int_equal(profile_decrypt(key, 7, bytes, &out, &storage), 0);
+	assert_true(out.version == in.version && span_equals(out.picture, in.picture));
+	buf_clear(&storage);
+	key[15] ^= 1;
+	assert_int_equal(profile_decrypt(key, 7, bytes, &out, &storage), ERR_CHECKSUM);
+	buf_release(&blob);
+	buf_release(&storage);
 }
 
 static int decode_hex(const char *hex)
@@ -342,6 +374,7 @@ int main(void)
 		cmocka_unit_test(test_optional_fields_round_trip),
 		cmocka_unit_test(test_encoding_matches_expected_bytes),
 		cmocka_unit_test(test_encoder_rejects_invalid_content),
+		cmocka_unit_test(test_largest_profile_fits_the_server_and_needs_its_key),
 		cmocka_unit_test(test_decoder_rejects_invalid_content),
 		cmocka_unit_test(test_archive_round_trips_and_detects_truncation),
 	};

@@ -152,6 +152,75 @@ static void continuous_lookups_do_not_block_sending(void **state)
 	assert_string_equal(received_text(&f->devices[CAROL]), "to Carol\n");
 }
 
+/* Each response is overtaken by a notice that is empty, or names a signer with unknown keys. */
+static void continuous_group_notices_do_not_block_sending(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct messenger *alice = f->devices[ALICE].messenger;
+	struct buf notice = BUF_INIT;
+	struct groupchange c;
+	unsigned i;
+
+	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_run(f);
+	messenger_on_group_notice(alice, GROUP, NULL, 0);
+	fixture_send_group_text(f, ALICE, GROUP, "hello");
+	delay_response(f, ALICE);
+	for (i = 0; i < 4 * GROUP_HINTS_MAX; i++) {
+		groupstate_init_change(&f->group_state, &c, GROUPCHANGE_TIMER, 0x1000 + i, 1);
+		groupchange_sign(&c, &alice->self.ik, NULL);
+		buf_clear(&notice);
+		groupchange_encode(&notice, &c);
+		messenger_on_group_notice(alice, GROUP, notice.data, i % 2 ? notice.len : 0);
+		fixture_deliver_response(f, ALICE);
+	}
+	buf_release(&notice);
+	assert_string_equal(received_text(&f->devices[BOB]), "hello\n");
+	/* A postponed notice still leads to a fetch. */
+	end_delay(f, ALICE);
+	assert_true(groups_find(alice, GROUP)->behind);
+	fixture_advance_ms(f, GROUP_RECHECK_US / 1000);
+	assert_false(groups_find(alice, GROUP)->behind);
+}
+
+static void message_that_claims_a_future_epoch_causes_few_fetches(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct test_device *alice = &f->devices[ALICE];
+	unsigned fetches = 0, i;
+
+	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_run(f);
+	/* The server accepts Bob's message for an epoch that has no change. */
+	f->group_state.epoch = groups_find(f->devices[BOB].messenger, GROUP)->state.epoch = 9;
+	fixture_send_group_text(f, BOB, GROUP, "from the future");
+	alice->delay_responses = true;
+	fixture_run(f);
+	for (i = 0; i < 100; i++) {
+		fetches += alice->messenger->call == CALL_GET_GROUP_CHANGES;
+		fixture_deliver_response(f, ALICE);
+		fixture_advance_ms(f, 1000);
+	}
+	assert_in_range(fetches, 1, 5);
+	assert_string_equal(received_text(alice), "?\n");
+	assert_int_equal(messenger_pending_count(alice->messenger), 0);
+}
+
+static void group_notice_survives_a_crash_before_the_fetch(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	f->devices[ALICE].delay_responses = true;
+	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_advance_ms(f, 1000);
+	fixture_advance_ms(f, 1000);
+	assert_null(messenger_group_state(f->devices[ALICE].messenger, GROUP));
+	f->devices[ALICE].response.in_transit = f->devices[ALICE].delay_responses = false;
+	fixture_crash_device(f, ALICE, SIZE_MAX);
+	fixture_advance_ms(f, 1000);
+	assert_non_null(messenger_group_state(f->devices[ALICE].messenger, GROUP));
+}
+
 static void prekeys_used_up_during_a_count_are_replaced(void **state)
 {
 	struct messenger_fixture *f = *state;
@@ -384,6 +453,9 @@ int main(void)
 		T(group_change_by_a_device_linked_during_a_lookup_is_valid),
 		T(device_linked_during_a_repeated_lookup_is_valid),
 		T(continuous_lookups_do_not_block_sending),
+		T(continuous_group_notices_do_not_block_sending),
+		T(message_that_claims_a_future_epoch_causes_few_fetches),
+		T(group_notice_survives_a_crash_before_the_fetch),
 		T(prekeys_used_up_during_a_count_are_replaced),
 		T(session_reset_during_a_prekey_claim_is_performed),
 		T(member_added_again_before_a_404_arrives_can_send),

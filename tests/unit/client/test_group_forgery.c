@@ -272,6 +272,70 @@ static void new_member_accepts_a_history_continued_by_later_members(void **state
 			 a->f.group_state.epoch);
 }
 
+/* The forgery follows the change that added the newcomer, who has not read the history before. */
+static void check_first_read_rejects_forgery(struct attack *a)
+{
+	struct test_device *newcomer = &a->f.devices[NEWCOMER];
+
+	forge_addition(a, 1 << INTRUDER);
+	append_change(a, GROUPCHANGE_TIMER, INTRUDER, key_of(a, INTRUDER), 0);
+	messenger_on_group_notice(newcomer->messenger, GROUP, a->last.data, a->last.len);
+	fixture_run(&a->f);
+	fixture_send_group_text(&a->f, NEWCOMER, GROUP, "secret");
+	fixture_advance_ms(&a->f, 60000);
+	assert_true(newcomer->alarms > 0);
+	assert_string_equal(newcomer->problem, "group-history");
+}
+
+static void new_member_rejects_a_forgery_after_its_addition(void **state)
+{
+	append_change(*state, GROUPCHANGE_ADD, OWNER, key_of(*state, OWNER), 1 << NEWCOMER);
+	check_first_read_rejects_forgery(*state);
+}
+
+static void claiming_that_the_adder_was_erased_does_not_help(void **state)
+{
+	append_change(*state, GROUPCHANGE_ADD, ADMIN, key_of(*state, ADMIN), 1 << NEWCOMER);
+	check_first_read_rejects_forgery(*state);
+}
+
+static enum messenger_group_status confirm_to_alice(struct attack *a, unsigned member)
+{
+	struct messenger *m = a->f.devices[ALICE].messenger;
+
+	messenger_group_confirm(m, GROUP, a->f.devices[member].account, a->f.group_state.epoch,
+				a->f.group_state.hash);
+	fixture_run(&a->f);
+	return messenger_group_status(m, GROUP);
+}
+
+static void only_an_earlier_member_confirms_by_message(void **state)
+{
+	struct attack *a = *state;
+
+	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, ADMIN), 1 << MEMBER);
+	notify_alice(a, &a->last);
+	fixture_run(&a->f);
+	assert_int_equal(confirm_to_alice(a, MEMBER), MESSENGER_GROUP_REJECTED);
+	a->f.group_state.hash[0] ^= 1;
+	assert_int_equal(confirm_to_alice(a, OWNER), MESSENGER_GROUP_REJECTED);
+	a->f.group_state.hash[0] ^= 1;
+	assert_int_equal(confirm_to_alice(a, OWNER), MESSENGER_GROUP_CURRENT);
+	alice_sends(a);
+	assert_non_null(key_dist_find(&alices_group(a)->sender_key, a->f.devices[MEMBER].account));
+}
+
+static void different_history_of_a_member_raises_an_alarm(void **state)
+{
+	struct attack *a = *state;
+
+	confirm_to_alice(a, OWNER);
+	assert_int_equal(a->f.devices[ALICE].alarms, 0);
+	a->f.group_state.hash[0] ^= 1;
+	confirm_to_alice(a, OWNER);
+	assert_int_equal(a->f.devices[ALICE].alarms, 1);
+}
+
 /* To Alice, this is the same as a genuine change by an account that has since been erased. */
 static void change_confirmed_by_an_earlier_member_is_accepted(void **state)
 {
@@ -316,6 +380,10 @@ int main(void)
 		T(reregistered_member_confirms_nothing),
 		T(member_removed_by_the_server_can_be_added_again),
 		T(new_member_accepts_a_history_continued_by_later_members),
+		T(new_member_rejects_a_forgery_after_its_addition),
+		T(claiming_that_the_adder_was_erased_does_not_help),
+		T(only_an_earlier_member_confirms_by_message),
+		T(different_history_of_a_member_raises_an_alarm),
 		T(change_confirmed_by_an_earlier_member_is_accepted),
 		T(rejected_history_is_accepted_after_a_confirmation_and_a_restart),
 	};
