@@ -162,6 +162,9 @@ int content_encode(const struct content *c, struct buf *out, struct err *e)
 		error = "the text is not valid UTF-8";
 	if (error)
 		return err_set(e, ERR_INVALID, "cannot encode message: %s", error);
+	if (!utf8_valid(c->text.p, c->text.n))
+		return err_set(e, ERR_INVALID,
+			       "cannot encode message: the text is not valid UTF-8");
 	for (i = 0; i < c->attachments_n; i++)
 		if (attachment_check(&c->attachments[i], e))
 			return ERR_INVALID;

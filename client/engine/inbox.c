@@ -12,11 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Record flags (docs/reference/protocol.md). */
-#define FLAG_OWN 1u	 /* sent by another device of this account */
-#define FLAG_GONE 16u	 /* the server no longer has the content */
-#define FLAG_POINTER 32u /* a group message whose body must be fetched separately */
-
 #define PAGE_RECORDS_MAX 500
 
 static void emit_event(struct client *c, struct client_event *ev)
@@ -38,7 +33,7 @@ static void decode_record(const struct client *c, const struct wire *w, struct c
 	r->device = (uint32_t)wire_u(w, W_DEV);
 	r->flags = (uint32_t)wire_u(w, W_FLAGS);
 	if (r->from != c->cfg.account)
-		r->flags &= ~FLAG_OWN;
+		r->flags &= ~CLIENT_RECORD_OWN;
 	r->ttl = (uint32_t)wire_u(w, W_TTL);
 	r->cls = (uint8_t)wire_u(w, W_CLASS);
 	if (wire_has(w, W_MID) && w->b[W_MID].n == sizeof r->mid)
@@ -148,7 +143,7 @@ static void decode_envelope(const struct wire *w, const struct client_record *r,
 	envelope->record = *r;
 	envelope->record.form = CLIENT_ENCRYPTED;
 	envelope->list_epoch = (uint32_t)wire_u(w, W_LIST);
-	if (r->flags & FLAG_POINTER)
+	if (r->flags & CLIENT_RECORD_POINTER)
 		envelope->offset = wire_u(w, W_OFFSET);
 	if (!wire_has(w, W_KEY))
 		return;
@@ -236,7 +231,7 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 		return;
 	if (r.n > in->end)
 		in->end = r.n;
-	if (r.flags & FLAG_GONE) {
+	if (r.flags & CLIENT_RECORD_GONE) {
 		skip_gap(c, r.n, r.n);
 		return;
 	}

@@ -179,17 +179,20 @@ static int merge_local_delta(struct messenger *m, struct span delta, const uint8
 	return merge_delta(m, delta, now, m->cfg.device, mid, e);
 }
 
-void account_state_merge_delta(struct messenger *m, struct span delta,
-			       const struct client_record *r)
+static void report_read_markers(struct messenger *m, uint64_t time_ms)
 {
-	merge_delta(m, delta, r->lamport, r->device, r->mid, NULL);
+	const struct messenger_event ev = { .type = MESSENGER_EV_READ_MARKERS, .time_ms = time_ms };
+
+	if (m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
 }
 
 void account_state_on_received(struct messenger *m, const struct client_record *r,
 			       const struct content *c)
 {
-	account_state_merge_delta(m, c->data, r);
-	expiry_on_read(m, messenger_clamp_server_time(m, r->time_ms, c->sent_ms));
+	merge_delta(m, c->data, r->lamport, r->device, r->mid, NULL);
+	report_read_markers(
+		m, messenger_clamp_server_time(r->time_ms, c->sent_ms, messenger_now_ms(m)));
 }
 
 void account_state_on_settled(struct messenger *m, const struct client_settled *d)
@@ -218,21 +221,21 @@ static bool is_only_device(const struct messenger *m)
 	return own_account && own_account->has_list && !contacts_has_other_devices(m, own_account);
 }
 
-int account_state_send_delta(struct messenger *m, uint64_t to, struct content *c, struct span delta,
-			     struct err *e)
+/* Sends a message and stores its pending delta in one transaction. */
+static int send_delta(struct messenger *m, uint64_t to, struct content *c, struct span delta,
+		      uint64_t *seq, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
 	struct buf row = BUF_INIT;
-	uint64_t seq;
 	int rv, commit_rv;
 
 	store->ops->begin(store);
-	rv = messenger_send_in_transaction(m, to, c, 0, &seq, e);
+	rv = messenger_send_in_transaction(m, to, c, 0, seq, e);
 	if (!rv) {
 		buf_reserve(&row, CRDT_TAG + delta.n);
 		buf_put(&row, c->mid, CRDT_TAG);
 		buf_put(&row, delta.p, delta.n);
-		messenger_row_put(m, KEYSTORE_PENDING_DELTA, seq, 0, row.data, row.len);
+		messenger_row_put(m, KEYSTORE_PENDING_DELTA, *seq, 0, row.data, row.len);
 		m->view_stale = true;
 	}
 	commit_rv = store->ops->commit(store, rv ? NULL : e);
@@ -246,6 +249,7 @@ int account_state_update(struct messenger *m, const struct crdt *delta, struct e
 	struct content c = { .kind = CONTENT_STATE };
 	struct buf b = BUF_INIT;
 	uint8_t mid[CRDT_TAG];
+	uint64_t seq;
 	int rv, commit_rv;
 
 	if (!delta->n)
@@ -260,12 +264,62 @@ int account_state_update(struct messenger *m, const struct crdt *delta, struct e
 		rv = rv ? rv : commit_rv;
 	} else {
 		c.data = span_of(b.data, b.len);
-		rv = account_state_send_delta(m, m->cfg.account, &c, c.data, e);
+		rv = send_delta(m, m->cfg.account, &c, c.data, &seq, e);
 	}
 	if (!rv)
-		expiry_on_read(m, messenger_now_ms(m));
+		report_read_markers(m, messenger_now_ms(m));
 	prim_wipe_buf(&b);
 	return rv;
+}
+
+/* ---- conversation timers ----------------------------------------------------------------- */
+
+uint32_t account_state_timer(const struct crdt *state, uint64_t account)
+{
+	uint8_t key[8];
+	const struct crdt_entry *en = crdt_find(state, CRDT_TIMER,
+						crdt_conversation_key(key, account));
+
+	return en && en->value.n == 4 ? get_be32(en->value.p) : 0;
+}
+
+static void encode_timer_delta(struct buf *b, uint64_t conversation, uint32_t seconds)
+{
+	uint8_t key[8], value[4];
+	struct crdt delta;
+
+	crdt_init(&delta);
+	put_be32(value, seconds);
+	crdt_write(&delta, CRDT_TIMER, crdt_conversation_key(key, conversation),
+		   span_of(value, seconds ? sizeof value : 0));
+	crdt_encode(&delta, b);
+	crdt_release(&delta);
+}
+
+int account_state_send_timer(struct messenger *m, uint64_t account, struct content *c,
+			     uint64_t *seq, struct err *e)
+{
+	struct buf b = BUF_INIT;
+	int rv;
+
+	encode_timer_delta(&b, account, c->timer_s);
+	rv = send_delta(m, account, c, span_of(b.data, b.len), seq, e);
+	buf_release(&b);
+	return rv;
+}
+
+void account_state_on_timer(struct messenger *m, const struct client_record *r,
+			    const struct content *c)
+{
+	struct buf b = BUF_INIT;
+
+	/* A sender that has not been accepted may not set the timer of this account's messages. */
+	if (r->flags & CLIENT_RECORD_REQUEST &&
+	    !(m->cfg.is_contact && m->cfg.is_contact(m->cfg.arg, r->from)))
+		return;
+	encode_timer_delta(&b, r->from == m->cfg.account ? c->conversation : r->from, c->timer_s);
+	merge_delta(m, span_of(b.data, b.len), r->lamport, r->device, r->mid, NULL);
+	buf_release(&b);
 }
 
 /* ---- the snapshot ---------------------------------------------------------------------- */
@@ -353,7 +407,7 @@ int account_state_merge_snapshot(struct messenger *m, const void *encrypted, siz
 		rv = store_or_revert(m, e);
 		commit_rv = store->ops->commit(store, rv ? NULL : e);
 		rv = rv ? rv : commit_rv;
-		expiry_on_read(m, messenger_now_ms(m));
+		report_read_markers(m, messenger_now_ms(m));
 		*needs_upload = !equals_local_state(m, &b);
 	}
 	crdt_release(&other);

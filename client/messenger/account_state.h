@@ -22,6 +22,14 @@ int account_state_update(struct messenger *m, const struct crdt *delta, struct e
  * or the messenger. */
 const struct crdt *account_state_get(struct messenger *m);
 
+/* Returns the disappearing-message timer of the conversation with `account`, in seconds. The
+ * latest CONTENT_TIMER of either party applies, unless its sender is not an accepted contact. */
+uint32_t account_state_timer(const struct crdt *state, uint64_t account);
+
+/* Sends a CONTENT_TIMER like messenger_send(), and applies it. A group uses GROUPCHANGE_TIMER. */
+int account_state_send_timer(struct messenger *m, uint64_t account, struct content *c,
+			     uint64_t *seq, struct err *e);
+
 /* Appends the encrypted snapshot for PUT /v1/state. */
 void account_state_export_snapshot(struct messenger *m, struct buf *out);
 

@@ -324,6 +324,8 @@ static bool handle_control_message(struct messenger *m, struct messenger_contact
 		account_state_on_received(m, &envelope->record, c);
 		return true;
 	}
+	if (c->kind == CONTENT_TIMER)
+		account_state_on_timer(m, &envelope->record, c);
 	if (c->kind == CONTENT_SENDER_KEY) {
 		groups_on_sender_key(m, envelope->record.from, envelope->record.device, &c->data);
 		return true;
@@ -358,6 +360,15 @@ static bool matches_envelope(const struct messenger *m, const struct client_in_e
 	return content_matches_envelope(c, m->cfg.account, envelope->record.mid);
 }
 
+enum client_decrypt_result messenger_on_invalid_content(struct messenger *m,
+							const struct client_in_envelope *envelope,
+							struct buf *content)
+{
+	m->counts.invalid++;
+	prim_wipe_buf(content);
+	return envelope->record.cls == CLASS_MESSAGE ? CLIENT_DECRYPT_OK : CLIENT_DECRYPT_SILENT;
+}
+
 static enum client_decrypt_result validate_content(struct messenger *m,
 						   struct messenger_contact *contact,
 						   const struct client_in_envelope *envelope,
@@ -371,10 +382,8 @@ static enum client_decrypt_result validate_content(struct messenger *m,
 		return CLIENT_DECRYPT_OK;
 	if (rv || !matches_envelope(m, envelope, &c) ||
 	    content_class(c.kind) != envelope->record.cls ||
-	    (envelope->record.cls == CLASS_STATE && envelope->record.from != m->cfg.account)) {
-		m->counts.invalid++;
-		return CLIENT_DECRYPT_SILENT;
-	}
+	    (envelope->record.cls == CLASS_STATE && envelope->record.from != m->cfg.account))
+		return messenger_on_invalid_content(m, envelope, content);
 	transparency_on_gossip(m, contact, &c);
 	return handle_control_message(m, contact, envelope, &c) ? CLIENT_DECRYPT_SILENT :
 								  CLIENT_DECRYPT_OK;
@@ -419,7 +428,7 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 		messenger_queue_task(m, &t);
 	}
 	m->counts.decrypted++;
-	if (decrypted.empty)
+	if (decrypted.empty && r->cls != CLASS_MESSAGE)
 		return CLIENT_DECRYPT_SILENT;
 	result = validate_content(m, contact, envelope, &decrypted.content);
 	if (result == CLIENT_DECRYPT_OK) {
@@ -432,10 +441,11 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 	return result;
 }
 
-static enum client_decrypt_result decrypt_envelope(struct messenger *m,
-						   const struct client_in_envelope *envelope,
-						   struct buf *content, struct buf *stored)
+static enum client_decrypt_result on_decrypt(struct client_cipher *c,
+					     const struct client_in_envelope *envelope,
+					     struct buf *content, struct buf *stored)
 {
+	struct messenger *m = as_messenger(c);
 	const struct devlist_device *d;
 	struct messenger_contact *contact;
 
@@ -470,18 +480,6 @@ static enum client_decrypt_result decrypt_envelope(struct messenger *m,
 	if (!d)
 		return handle_decrypt_failure(m, envelope, contact, ERR_IDENTITY);
 	return decrypt_from_device(m, contact, d, envelope, content, stored);
-}
-
-static enum client_decrypt_result on_decrypt(struct client_cipher *c,
-					     const struct client_in_envelope *envelope,
-					     struct buf *content, struct buf *stored)
-{
-	enum client_decrypt_result result = decrypt_envelope(as_messenger(c), envelope, content,
-							     stored);
-
-	if (result == CLIENT_DECRYPT_OK)
-		expiry_on_received(as_messenger(c), &envelope->record, content);
-	return result;
 }
 
 /* ---- deferred envelopes ------------------------------------------------------------------ */
@@ -597,7 +595,6 @@ void messenger_retry_deferred(struct messenger *m, uint64_t source)
 static void on_settled(struct client_cipher *c, const struct client_settled *d)
 {
 	account_state_on_settled(as_messenger(c), d);
-	expiry_on_settled(as_messenger(c), d);
 }
 
 const struct client_cipher_ops messenger_cipher_ops = {

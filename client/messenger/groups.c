@@ -277,11 +277,12 @@ static void record_list_epoch(struct messenger *m, struct messenger_group *g,
 	store_list_epochs(m, g);
 }
 
-static void emit_change(struct messenger *m, const struct groupchange *c)
+static void emit_change(struct messenger *m, const struct groupchange *c, bool provisional)
 {
 	const struct messenger_event ev = { .type = MESSENGER_EV_GROUP_CHANGE,
 					    .account = c->group,
-					    .change = c };
+					    .change = c,
+					    .provisional = provisional };
 
 	if (m->cfg.event)
 		m->cfg.event(m->cfg.arg, &ev);
@@ -385,7 +386,7 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 	if (!g->unverified && !g->want_changes)
 		g->established = true; /* a notice, or this device's own change */
 	if (member || groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE)
-		emit_change(m, &c);
+		emit_change(m, &c, g->unverified);
 	return CHANGE_OK;
 }
 

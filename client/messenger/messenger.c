@@ -4,7 +4,6 @@
  * messenger.h documents the interface. */
 #include "client/messenger/groups.h"
 #include "base/proto/message_class.h"
-#include "client/messenger/expiry.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 
@@ -185,8 +184,6 @@ int messenger_open(struct messenger **out, const struct messenger_config *cfg, s
 		key_rows_each(&m->rows, load_row, &l);
 	if (!l.rv)
 		l.rv = account_state_load(m, e);
-	if (!l.rv)
-		expiry_load(m);
 	m->publish_due = true;
 	m->unlisted = !contacts_find_or_add(m, cfg->account)->has_list;
 	if (m->unlisted)
@@ -222,7 +219,6 @@ void messenger_free(struct messenger *m)
 	map_release(&m->groups);
 	transparency_free(m);
 	account_state_free(m);
-	expiry_free(m);
 	key_rows_release(&m->rows);
 	keyring_release(&m->keyring);
 	identity_release(&m->self);
@@ -268,6 +264,16 @@ static int put_in_outbox(struct messenger *m, uint64_t to, uint8_t cls, uint32_t
 	return rv;
 }
 
+static uint32_t conversation_timer(struct messenger *m, uint64_t conversation)
+{
+	const struct groupstate *group;
+
+	if (!is_group_id(conversation))
+		return account_state_timer(account_state_get(m), conversation);
+	group = messenger_group_state(m, conversation);
+	return group ? group->timer : 0;
+}
+
 int messenger_send_in_transaction(struct messenger *m, uint64_t to, struct content *c, uint32_t ttl,
 				  uint64_t *seq, struct err *e)
 {
@@ -279,7 +285,7 @@ int messenger_send_in_transaction(struct messenger *m, uint64_t to, struct conte
 	if (prim_is_zero(c->mid, sizeof c->mid))
 		rand_fill(m->cfg.rand, c->mid, sizeof c->mid);
 	if (content_class(c->kind) == CLASS_MESSAGE && !c->timer_s)
-		c->timer_s = expiry_get_timer(m, to);
+		c->timer_s = conversation_timer(m, to);
 	transparency_attach_head(m, to, c);
 	rv = content_encode(c, &b, e);
 	if (!rv && b.len > CLIENT_BODY_MAX - 256)
@@ -289,8 +295,6 @@ int messenger_send_in_transaction(struct messenger *m, uint64_t to, struct conte
 	if (!rv)
 		rv = put_in_outbox(m, to, (uint8_t)content_class(c->kind), ttl, c->mid, b.data,
 				   b.len, seq, e);
-	if (!rv)
-		expiry_on_sent(m, to, *seq, c);
 	prim_wipe_buf(&b);
 	return rv;
 }
@@ -353,6 +357,15 @@ static void request_sender_key(struct messenger *m, const struct messenger_task 
 		send_retry_request(m, &retry);
 }
 
+static void report_resend(struct messenger *m, const struct content *c)
+{
+	const struct messenger_event ev = { .type = MESSENGER_EV_RESENT, .content = c };
+
+	m->counts.resent++;
+	if (m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
+}
+
 static void resend_message(struct messenger *m, const struct messenger_task *t)
 {
 	struct buf stored = BUF_INIT, plain = BUF_INIT;
@@ -368,7 +381,7 @@ static void resend_message(struct messenger *m, const struct messenger_task *t)
 		c.resent = true;
 		memset(c.mid, 0, sizeof c.mid);
 		if (messenger_send(m, t->account, &c, 0, &seq, NULL) == 0)
-			m->counts.resent++;
+			report_resend(m, &c);
 	}
 	buf_release(&stored);
 	prim_wipe_buf(&plain);
@@ -411,7 +424,6 @@ bool messenger_poll(struct messenger *m)
 	}
 	if (!m->client)
 		return false;
-	expiry_erase_due(m);
 	m->n_tasks = 0;
 	return poll_groups(m) || n > 0;
 }

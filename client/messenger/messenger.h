@@ -55,12 +55,19 @@ enum messenger_event_type {
 	MESSENGER_EV_GROUP_REJECTED, /* it failed; `reason` is the problem name */
 	/* `change`, made by any member, was verified and applied to group `account`. */
 	MESSENGER_EV_GROUP_CHANGE,
+	/* The account state was updated at `time_ms`, so read markers may have advanced. */
+	MESSENGER_EV_READ_MARKERS,
+	MESSENGER_EV_RESENT, /* `content` was queued in response to a retry request */
 };
 struct messenger_event {
 	enum messenger_event_type type;
 	uint64_t account;
 	const char *reason;
 	const struct groupchange *change;
+	/* The change has no verifiable signature. It counts only if a later one confirms it. */
+	bool provisional;
+	uint64_t time_ms;
+	const struct content *content;
 };
 
 struct messenger_config {
@@ -105,6 +112,16 @@ void messenger_attach(struct messenger *m, struct client *c);
  * default. Returns the errors of content_encode() and client_send(). */
 int messenger_send(struct messenger *m, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
 		   struct err *e);
+
+/* Clamps the server's timestamp between the sender's timestamp and now, so that the server
+ * cannot make a message expire early or keep it indefinitely. */
+static inline uint64_t messenger_clamp_server_time(uint64_t server_ms, uint64_t sent_ms,
+						   uint64_t now_ms)
+{
+	uint64_t at = server_ms > sent_ms ? server_ms : sent_ms;
+
+	return at < now_ms ? at : now_ms;
+}
 
 /* The data that a newly linked device receives from the primary device. */
 struct messenger_grant {

@@ -8,7 +8,6 @@
  *   key_log.c          key transparency
  *   requests.c         scheduling of HTTP requests and handling of responses
  *   account_state.c    state shared by the account's devices
- *   expiry.c           disappearing messages
  *   pending_uploads.c  messages whose attachments are being uploaded
  *
  * groups.h lists the files that implement groups. */
@@ -53,9 +52,6 @@ enum messenger_table {
 	/* (0, 0 to 3): chunks of the account state; (1, 0): u64 day of the last snapshot check */
 	KEYSTORE_ACCOUNT_STATE,
 	KEYSTORE_PENDING_DELTA, /* (seq, 0): message ID (16) and account state delta */
-	/* Timer of a disappearing message. The key is (inbox number, 0) for a received message, and
-	 * (seq, 1) for a sent one, where seq is this device's send counter. */
-	KEYSTORE_EXPIRY,
 	/* Not a table. The number is part of the context (struct vault_context) with which stored
 	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
 	KEYSTORE_CONTENT = 64,
@@ -136,24 +132,6 @@ struct pinned_key_logs {
 	uint64_t monitored_day;	      /* Unix day of the last check of this account */
 };
 
-/* The timer of one disappearing message. */
-struct expiry_entry {
-	uint64_t id; /* sequence number if `sent`, or else inbox number */
-	/* `sent`: this device sent the message. `unsettled`: the message is still in the outbox,
-	 * because the server has neither acknowledged nor rejected it. */
-	bool sent, unsettled;
-	/* An edit or reaction copies the next five fields from its target. */
-	uint64_t conversation, author, lamport;
-	uint64_t expires_ms; /* 0 until the timer starts */
-	uint32_t timer_s;
-	uint8_t mid[16];
-};
-struct expiry_list {
-	struct expiry_entry *entries;
-	size_t n, cap;
-	uint64_t next_ms; /* earliest expiry, or UINT64_MAX */
-};
-
 struct messenger {
 	struct client_cipher cipher; /* must be first */
 	struct messenger_config cfg;
@@ -169,7 +147,6 @@ struct messenger {
 	struct crdt account_state; /* without pending deltas */
 	struct crdt account_view;  /* with pending deltas; rebuilt if view_stale */
 	bool view_stale;
-	struct expiry_list expiry;
 	uint32_t published_epoch; /* epoch of this account's list on the server */
 	bool prekeys_counted;	  /* server_prekeys has been fetched */
 	bool ready;		  /* this device's list and prekeys are published */
@@ -332,31 +309,17 @@ void account_state_on_received(struct messenger *m, const struct client_record *
 /* Called when an outgoing message is settled, that is, finally acknowledged or rejected. */
 void account_state_on_settled(struct messenger *m, const struct client_settled *d);
 
-/* Sends a message and stores its pending delta in one transaction. */
-int account_state_send_delta(struct messenger *m, uint64_t to, struct content *c, struct span delta,
-			     struct err *e);
-void account_state_merge_delta(struct messenger *m, struct span delta,
-			       const struct client_record *r);
-
-/* expiry.c */
-void expiry_load(struct messenger *m);
-void expiry_free(struct messenger *m);
-
-/* Called in the store transaction that sends, settles or receives a message. An outgoing message is
- * settled when its outcome is final: acknowledged or rejected (struct client_settled). */
-void expiry_on_sent(struct messenger *m, uint64_t to, uint64_t seq, const struct content *c);
-void expiry_on_settled(struct messenger *m, const struct client_settled *d);
-void expiry_on_received(struct messenger *m, const struct client_record *r,
-			const struct buf *content);
-
-/* Starts, as of at_ms, the timers of messages that the read markers now cover. */
-void expiry_on_read(struct messenger *m, uint64_t at_ms);
-
-/* Erases all expired messages from the store. */
-void expiry_erase_due(struct messenger *m);
+/* Merges a received CONTENT_TIMER of a one-to-one conversation. */
+void account_state_on_timer(struct messenger *m, const struct client_record *r,
+			    const struct content *c);
 
 /* cipher.c */
 extern const struct client_cipher_ops messenger_cipher_ops;
+/* Wipes content that is authentic, but is malformed or contradicts its envelope. A chat message is
+ * still delivered, with an empty body, so that the user learns that something was sent. */
+enum client_decrypt_result messenger_on_invalid_content(struct messenger *m,
+							const struct client_in_envelope *envelope,
+							struct buf *content);
 /* Retries the deferred envelopes from an account or group. At startup `source` is 0, which
  * schedules the lookups that all deferred envelopes need. */
 void messenger_retry_deferred(struct messenger *m, uint64_t source);
@@ -368,16 +331,6 @@ void messenger_defer_envelope(struct messenger *m, const struct client_in_envelo
 static inline uint64_t messenger_now_ms(const struct messenger *m)
 {
 	return clock_wall_ms(m->cfg.clock);
-}
-
-/* Clamps the server's timestamp between the sender's timestamp and now, so that the server
- * cannot make a message expire early or keep it indefinitely. */
-static inline uint64_t messenger_clamp_server_time(const struct messenger *m, uint64_t server_ms,
-						   uint64_t sent_ms)
-{
-	uint64_t now = messenger_now_ms(m), at = server_ms > sent_ms ? server_ms : sent_ms;
-
-	return at < now ? at : now;
 }
 
 #endif

@@ -603,13 +603,6 @@ uint64_t messenger_deadline_us(const struct messenger *m)
 		if (g->key_request_us && g->key_request_us < deadline)
 			deadline = g->key_request_us;
 	}
-	if (m->expiry.next_ms != UINT64_MAX) {
-		uint64_t now = messenger_now_ms(m), end = m->expiry.next_ms;
-		uint64_t expiry_us = now_us(m) + (end > now ? (end - now) * 1000 : 0);
-
-		if (expiry_us < deadline)
-			deadline = expiry_us;
-	}
 	return deadline;
 }
 

@@ -358,11 +358,8 @@ static enum client_decrypt_result validate_content(struct messenger *m,
 	    (rv != ERR_VERSION &&
 	     (rv || !content_matches_envelope(&c, envelope->record.group, envelope->record.mid) ||
 	      content_class(c.kind) != envelope->record.cls || c.kind == CONTENT_RETRY ||
-	      c.kind == CONTENT_RESET))) {
-		m->counts.invalid++;
-		prim_wipe_buf(content);
-		return CLIENT_DECRYPT_SILENT;
-	}
+	      c.kind == CONTENT_RESET)))
+		return messenger_on_invalid_content(m, envelope, content);
 	m->counts.decrypted++;
 	messenger_encrypt_stored(m, envelope->record.mid, content->data, content->len, stored);
 	return CLIENT_DECRYPT_OK;

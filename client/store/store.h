@@ -66,6 +66,12 @@ enum client_form {
 	CLIENT_UNREADABLE, /* decryption failed; the body is empty */
 };
 
+/* Bits of client_record.flags (docs/reference/protocol.md). */
+#define CLIENT_RECORD_OWN 1u	  /* sent by another device of this account */
+#define CLIENT_RECORD_REQUEST 2u  /* the sender or the group has not been accepted */
+#define CLIENT_RECORD_GONE 16u	  /* the server no longer has the content */
+#define CLIENT_RECORD_POINTER 32u /* a group message whose body must be fetched separately */
+
 /* A record of the inbox. */
 struct client_record {
 	uint64_t n;	     /* number in the inbox, from 1 */
