@@ -651,6 +651,7 @@ enum quipu_query_flags {
 	QUIPU_QUERY_INCOMING = 4,    /* only messages of other accounts */
 	QUIPU_QUERY_OUTGOING = 8,
 	QUIPU_QUERY_OLDEST = 16, /* without `before` and `after`, start at the oldest message */
+	QUIPU_QUERY_GAPS = 32,	 /* include gaps, as a query of all conversations always does */
 };
 
 /* Selects one page of the timeline. By default that is its newest messages. */

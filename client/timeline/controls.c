@@ -1,0 +1,110 @@
+/* Edits, reactions and deletions.
+ *
+ * A control message is a row that names the key of its target. Edits and reactions never modify
+ * the target: a reader looks up the latest of each in the order of the timeline. The result
+ * therefore does not depend on the order of arrival, and a rejected edit needs no undoing.
+ *
+ * A deletion erases the target and its edits and reactions. That is irreversible, so a deletion
+ * from this device only conceals its target until the server has accepted it. */
+#include "client/timeline/timeline_impl.h"
+
+#define OF_TARGET                                   \
+	" FROM messages INDEXED BY messages_target" \
+	" WHERE conversation = ? AND target <> 0 AND target = ?"
+
+uint64_t controls_latest(struct quipu *q, const struct row *target, enum row_effect effect,
+			 uint64_t account)
+{
+	return db_scalar(q->db,
+			 "SELECT id" OF_TARGET " AND effect = ? AND author = ?"
+			 " ORDER BY position DESC, id DESC",
+			 "iiui", target->conversation, target->key, effect, account);
+}
+
+uint64_t controls_next_account(struct quipu *q, const struct row *target, enum row_effect effect,
+			       uint64_t after)
+{
+	return db_scalar(q->db,
+			 "SELECT author" OF_TARGET " AND effect = ? AND author > ? ORDER BY author",
+			 "iiui", target->conversation, target->key, effect, after);
+}
+
+void controls_erase(struct quipu *q, const struct row *target, bool keep_deletions)
+{
+	sqlite3_stmt *s = db_query(q->db, "SELECT id" OF_TARGET, "ii", target->conversation,
+				   target->key);
+	struct buf ids = BUF_INIT;
+	struct row control;
+	size_t i;
+
+	while (db_step(q->db, s))
+		buf_u64(&ids, db_u64(s, 0));
+	for (i = 0; i < ids.len; i += 8)
+		if (row_get(q, get_u64(ids.data + i), &control) && !row_is_pending(&control) &&
+		    !(keep_deletions && control.kind == QUIPU_MESSAGE_DELETE))
+			row_make_tombstone(q, &control);
+	buf_release(&ids);
+}
+
+void controls_delete(struct quipu *q, struct row *target, uint64_t deleted_by)
+{
+	if (!target->deleted_by) {
+		row_erase_body(q, target);
+		controls_erase(q, target, true);
+		target->kind = QUIPU_MESSAGE_TEXT;
+	}
+	/* If several accounts delete a message, all devices name the same one. */
+	if (!target->deleted_by || deleted_by < target->deleted_by)
+		target->deleted_by = deleted_by;
+	row_update(q, target);
+}
+
+void controls_apply(struct quipu *q, struct row *control, bool announce)
+{
+	struct row target;
+
+	if (!control->target || !row_find_key(q, control->conversation, control->target, &target))
+		return;
+	if (target.lane == LANE_HIDDEN ||
+	    (target.deleted_by && control->kind != QUIPU_MESSAGE_DELETE)) {
+		if (!row_is_pending(control))
+			row_make_tombstone(q, control);
+		return;
+	}
+	if (!row_is_chat(&target))
+		return;
+	if (control->effect == EFFECT_EDIT && !row_is_pending(control) &&
+	    control->time_ms >= target.time_ms + EDIT_WINDOW_MS) {
+		control->effect = EFFECT_NONE;
+		row_update(q, control);
+	}
+	if (announce && !target.deleted_by && (control->effect || control->flags & ROW_REJECTED))
+		target.updated = counter_add(q, COUNTER_CHANGES, 1);
+	target.flags |= ROW_TARGETED;
+	if (control->effect == EFFECT_DELETE && control->task == TASK_NONE)
+		controls_delete(q, &target, control->author);
+	else
+		row_update(q, &target);
+}
+
+void controls_adopt(struct quipu *q, struct row *target)
+{
+	uint64_t deleted_by;
+
+	if (!row_is_chat(target) ||
+	    !db_scalar(q->db, "SELECT 1" OF_TARGET, "ii", target->conversation, target->key))
+		return;
+	db_exec(q->db,
+		"UPDATE messages SET effect = 0 WHERE id IN"
+		" (SELECT id" OF_TARGET " AND effect = ? AND time_ms >= ?)",
+		"iiui", target->conversation, target->key, EFFECT_EDIT,
+		(uint64_t)(target->time_ms + EDIT_WINDOW_MS));
+	deleted_by = db_scalar(
+		q->db, "SELECT author" OF_TARGET " AND effect = ? AND task = 0 ORDER BY author",
+		"iiu", target->conversation, target->key, EFFECT_DELETE);
+	target->flags |= ROW_TARGETED;
+	if (deleted_by)
+		controls_delete(q, target, deleted_by);
+	else
+		row_update(q, target);
+}

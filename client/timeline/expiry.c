@@ -1,0 +1,77 @@
+/* Disappearing messages. Each device erases a message, with its edits and reactions, when the
+ * message's timer expires.
+ *
+ * The timer is part of the content, and messenger_send() sets it from the conversation. The timer
+ * of a sent message starts when the server accepts it. That of a received message starts when any
+ * device of the account reads it, or at the server's timestamp if the message also has a
+ * server-side TTL. Every process erases the expired messages before it reads any.
+ *
+ * Expiry cannot be enforced on a device that is switched off, or against a recipient that makes
+ * a copy. */
+#include "client/timeline/timeline_impl.h"
+
+uint64_t expiry_next_ms(struct quipu *q)
+{
+	return db_scalar(q->db,
+			 "SELECT expires_ms FROM messages INDEXED BY messages_expiry"
+			 " WHERE expires_ms <> 0 ORDER BY expires_ms",
+			 "");
+}
+
+static uint64_t next_expired(struct quipu *q, uint64_t now_ms)
+{
+	return db_scalar(q->db,
+			 "SELECT id FROM messages INDEXED BY messages_expiry"
+			 " WHERE expires_ms <> 0 AND expires_ms <= ?",
+			 "i", now_ms);
+}
+
+static void announce_expiry(struct quipu *q, uint64_t conversation)
+{
+	struct summary s;
+
+	summary_get(q, conversation, &s);
+	s.expired = counter_add(q, COUNTER_CHANGES, 1);
+	summary_put(q, &s);
+}
+
+void expiry_erase_due(struct quipu *q)
+{
+	uint64_t now_ms = clock_wall_ms(q->clock), announced = 0;
+	struct row row;
+
+	if (!next_expired(q, now_ms) || !db_write(q->db))
+		return;
+	while (row_get(q, next_expired(q, now_ms), &row)) {
+		if (row.lane == LANE_HIDDEN) {
+			row_delete(q, &row);
+			continue;
+		}
+		controls_erase(q, &row, false);
+		row_make_tombstone(q, &row);
+		if (row.conversation != announced)
+			announce_expiry(q, row.conversation);
+		announced = row.conversation;
+	}
+}
+
+int expiry_enter(struct quipu *q, unsigned needs, struct quipu_error *error)
+{
+	int rv = core_enter(q, needs, error);
+
+	if (!rv)
+		expiry_erase_due(q);
+	return rv;
+}
+
+void expiry_on_read(struct quipu *q, uint64_t conversation, uint64_t from, uint64_t to,
+		    uint64_t at_ms)
+{
+	db_exec(q->db,
+		"UPDATE messages INDEXED BY messages_conversation"
+		" SET expires_ms = ? + timer_s * 1000"
+		" WHERE conversation = ? AND lane = ? AND position > ? AND position <= ?"
+		" AND author <> ? AND kind = ? AND timer_s > 0 AND expires_ms = 0",
+		"iiuiiiu", at_ms, conversation, LANE_VISIBLE, position_end(position_of(from)),
+		position_end(position_of(to)), q->account, QUIPU_MESSAGE_TEXT);
+}

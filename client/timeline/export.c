@@ -1,0 +1,224 @@
+/* Encodes rows as records for history transfer and backups, and merges such records. See
+ * timeline.h. Integers are little-endian or varints (base/buf.h):
+ *
+ *   type u8, flags u8, conversation u64, author u64, message ID (16),
+ *   device, seq, lamport, time_ms, deleted_by (varints),
+ *   n varint, n x { account u64, read u8 }: the receipts of a group message,
+ *   the body (rows.h), which is empty if the message was deleted */
+#include "client/timeline/timeline_impl.h"
+
+enum record_type { RECORD_CONTENT = 1, RECORD_PLAIN, RECORD_DELETED, RECORD_GROUP_CHANGE };
+
+#define RECORD_FLAGS (ROW_DELIVERED | ROW_READ | ROW_REQUEST)
+#define RECEIPTS_MAX 100
+
+/* ---- Export ------------------------------------------------------------------------------ */
+
+static bool is_exported_message(const struct row *row)
+{
+	return row->kind == QUIPU_MESSAGE_TEXT && row->lane == LANE_VISIBLE && !row->timer_s &&
+	       row->conversation && !row_is_pending(row) && !(row->flags & ROW_REJECTED);
+}
+
+/* Disappearing messages are not exported, because a copy could not be erased when they expire. A
+ * deletion is recorded in its target. */
+static bool is_exported(struct quipu *q, const struct row *row)
+{
+	struct row target;
+
+	if (row->flags & (ROW_REJECTED | ROW_UNPLACED))
+		return false;
+	if (row->lane == LANE_CONTROL)
+		return (row->effect == EFFECT_EDIT || row->effect == EFFECT_REACTION) &&
+		       row_find_key(q, row->conversation, row->target, &target) &&
+		       is_exported_message(&target);
+	return is_exported_message(row) || row->kind == QUIPU_MESSAGE_TIMER ||
+	       row->kind == QUIPU_MESSAGE_GROUP_CHANGE;
+}
+
+static void encode_receipts(struct quipu *q, const struct row *row, struct buf *out)
+{
+	uint8_t *count = buf_extend(out, 1); /* a varint below 128; `out` does not grow */
+	sqlite3_stmt *s;
+
+	*count = 0;
+	if (!(row->flags & ROW_DELIVERED) || !is_group_id(row->conversation))
+		return;
+	s = db_query(q->db, "SELECT account, read FROM group_receipts WHERE message = ? LIMIT ?",
+		     "iu", row->id, RECEIPTS_MAX);
+	for (; db_step(q->db, s); ++*count) {
+		buf_u64(out, db_u64(s, 0));
+		buf_u8(out, db_u64(s, 1) != 0);
+	}
+}
+
+/* Returns false if the body is corrupt. */
+static bool encode_record(struct quipu *q, const struct row *row, struct buf *out)
+{
+	buf_clear(out);
+	buf_reserve(out, TIMELINE_RECORD_MAX + 256);
+	buf_u8(out, row->kind == QUIPU_MESSAGE_GROUP_CHANGE ? RECORD_GROUP_CHANGE :
+		    row->deleted_by			    ? RECORD_DELETED :
+		    row->flags & ROW_PLAIN		    ? RECORD_PLAIN :
+							      RECORD_CONTENT);
+	buf_u8(out, row->flags & RECORD_FLAGS);
+	buf_u64(out, row->conversation);
+	buf_u64(out, row->author);
+	buf_put(out, row->mid, sizeof row->mid);
+	buf_varint(out, row->device);
+	buf_varint(out, row->seq);
+	buf_varint(out, row->lamport);
+	buf_varint(out, row->time_ms);
+	buf_varint(out, row->deleted_by);
+	encode_receipts(q, row, out);
+	return (row->deleted_by || row_read_body(q, row, out)) && out->len <= TIMELINE_RECORD_MAX;
+}
+
+enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
+				     struct buf *record)
+{
+	enum timeline_record result = TIMELINE_RECORD_NONE;
+	struct timeline_cursor from = *cursor;
+	struct scan scan;
+	struct row row;
+
+	if (!from.id || from.position > POSITION_PENDING)
+		from = (struct timeline_cursor){ .position = POSITION_PENDING };
+	scan_open(&scan, q, 0, 1u << LANE_VISIBLE | 1u << LANE_CONTROL, &from, false);
+	while (!result && scan_next(&scan, cursor))
+		if (row_get(q, cursor->id, &row) && is_exported(q, &row) &&
+		    encode_record(q, &row, record))
+			result = row_is_chat(&row) ? TIMELINE_RECORD_MESSAGE :
+						     TIMELINE_RECORD_OTHER;
+	scan_close(&scan);
+	if (!result)
+		buf_clear(record);
+	return result;
+}
+
+/* ---- Import ------------------------------------------------------------------------------ */
+
+struct record {
+	enum record_type type;
+	struct row row;
+	struct span receipts, body;
+};
+
+static bool decode_record(struct span bytes, struct record *r)
+{
+	struct cursor c = cursor_of(bytes.p, bytes.n);
+	struct row *row = &r->row;
+	uint64_t device, n_receipts;
+	const uint8_t *mid;
+
+	memset(r, 0, sizeof *r);
+	r->type = cursor_u8(&c);
+	row->flags = cursor_u8(&c);
+	row->conversation = cursor_u64(&c);
+	row->author = cursor_u64(&c);
+	mid = cursor_bytes(&c, sizeof row->mid);
+	device = cursor_varint(&c);
+	row->seq = cursor_varint(&c);
+	row->lamport = cursor_varint(&c);
+	row->time_ms = cursor_varint(&c);
+	row->deleted_by = cursor_varint(&c);
+	n_receipts = cursor_varint(&c);
+	if (c.bad || n_receipts > RECEIPTS_MAX || bytes.n > TIMELINE_RECORD_MAX)
+		return false;
+	r->receipts = span_of(cursor_bytes(&c, 9 * n_receipts), 9 * n_receipts);
+	if (c.bad)
+		return false;
+	r->body = span_of(c.p, cursor_left(&c));
+	memcpy(row->mid, mid, sizeof row->mid);
+	row->device = (uint32_t)device;
+	row->position = position_of(row->lamport);
+	return !(row->flags & ~(unsigned)RECORD_FLAGS) && row->conversation && row->author &&
+	       !is_group_id(row->author) && !is_group_id(row->deleted_by) && device <= UINT32_MAX &&
+	       row->lamport <= LAMPORT_MAX && row->time_ms <= CLOCK_UNIX_MAX_MS &&
+	       (r->type == RECORD_DELETED) == (row->deleted_by != 0);
+}
+
+static enum timeline_record import_change(struct quipu *q, const struct record *r)
+{
+	struct groupchange c;
+
+	if (groupchange_decode(&c, r->body.p, r->body.n, NULL) || c.group != r->row.conversation ||
+	    !is_group_id(c.group) || c.actor != r->row.author)
+		return TIMELINE_RECORD_INVALID;
+	return group_changes_import(q, &c, r->row.lamport, r->row.time_ms) ? TIMELINE_RECORD_OTHER :
+									     TIMELINE_RECORD_NONE;
+}
+
+/* Completes the row, and points r->body to the body to be stored. */
+static bool set_body(struct record *r, struct buf *encoded)
+{
+	struct content c;
+
+	if (r->type == RECORD_DELETED) {
+		r->body.p = NULL;
+		return r->body.n == 0;
+	}
+	if (r->type == RECORD_PLAIN) {
+		r->row.flags |= ROW_PLAIN;
+		return !is_group_id(r->row.conversation);
+	}
+	if (r->type != RECORD_CONTENT || content_decode(&c, r->body.p, r->body.n, NULL) ||
+	    !content_matches_envelope(&c, r->row.conversation, r->row.mid) ||
+	    c.kind == CONTENT_DELETE || (c.timer_s && c.kind != CONTENT_TIMER) ||
+	    row_set_content(&r->row, &c, encoded, NULL))
+		return false;
+	r->body = span_of(encoded->data, encoded->len);
+	return true;
+}
+
+/* Adds what the record knows about a message to the stored row. */
+static void merge_state(struct quipu *q, const struct record *r, struct row *row)
+{
+	unsigned before = row->flags;
+	size_t i;
+
+	if (row->author == q->account && is_group_id(row->conversation))
+		for (i = 0; i < r->receipts.n; i += 9)
+			receipts_add(q, row, get_u64(r->receipts.p + i), r->receipts.p[i + 8]);
+	row->flags |= r->row.flags & (ROW_DELIVERED | ROW_READ);
+	if (r->row.deleted_by)
+		controls_delete(q, row, r->row.deleted_by);
+	else if (row->flags != before)
+		row_update(q, row);
+}
+
+static enum timeline_record import_message(struct quipu *q, const struct record *r)
+{
+	struct row row = r->row;
+	bool is_new;
+
+	row.flags |= ROW_IMPORTED;
+	row.deleted_by = 0; /* merge_state() deletes it, and any edits that came first */
+	is_new = receive_row(q, &row, r->body);
+	if (row_is_chat(&row))
+		merge_state(q, r, &row);
+	if (!is_new)
+		return TIMELINE_RECORD_NONE;
+	return row_is_chat(&row) ? TIMELINE_RECORD_MESSAGE : TIMELINE_RECORD_OTHER;
+}
+
+enum timeline_record timeline_import(struct quipu *q, struct span record)
+{
+	enum timeline_record result = TIMELINE_RECORD_INVALID;
+	struct buf encoded = BUF_INIT;
+	struct record r;
+
+	if (!decode_record(record, &r))
+		return result;
+	/* A one-to-one conversation has only two authors. */
+	if (!is_group_id(r.row.conversation) && r.row.author != r.row.conversation &&
+	    r.row.author != q->account)
+		return result;
+	db_write(q->db);
+	if (r.type == RECORD_GROUP_CHANGE)
+		result = import_change(q, &r);
+	else if (set_body(&r, &encoded))
+		result = import_message(q, &r);
+	prim_wipe_buf(&encoded);
+	return result;
+}

@@ -1,0 +1,288 @@
+/* Group changes in the timeline, and the check of deletions by admins.
+ *
+ * Two sources report a change, in either order. The messenger reports that it is authentic, and
+ * the server's notice in the inbox gives its timestamp. A change that has only a notice, or only a
+ * provisional signature, is a hidden row. A verified change without a notice is shown after the
+ * group's last message until the notice arrives, so the server cannot conceal it.
+ *
+ * The group's shard orders its changes and messages together. A deletion of another account's
+ * message is valid if its author was an admin at that point of the order. A device that catches up
+ * later thus reaches the same result as one that was online. `group_admins` holds the rows of the
+ * changes that granted and revoked each term of office. */
+#include "base/alloc.h"
+#include "base/map.h"
+#include "client/timeline/timeline_impl.h"
+
+#include <stdlib.h>
+
+#define TERMS_CHECKED "64" /* per deletion; an admin can create any number */
+
+/* ---- Rows -------------------------------------------------------------------------------- */
+
+static bool find_change(struct quipu *q, uint64_t group, const uint8_t hash[SHA256_LEN],
+			struct row *row)
+{
+	return row_find_key(q, group, row_key(group, hash), row) &&
+	       row->kind == QUIPU_MESSAGE_GROUP_CHANGE &&
+	       memcmp(row->mid, hash, sizeof row->mid) == 0;
+}
+
+static void init_change(struct quipu *q, const struct groupchange *c, struct row *row)
+{
+	*row = (struct row){ .conversation = c->group,
+			     .author = c->actor,
+			     .device = c->device,
+			     .key = row_key(c->group, c->hash),
+			     .kind = QUIPU_MESSAGE_GROUP_CHANGE,
+			     .flags = ROW_UNPLACED,
+			     .time_ms = clock_wall_ms(q->clock) };
+	memcpy(row->mid, c->hash, sizeof row->mid);
+}
+
+static void insert_change(struct quipu *q, const struct groupchange *c, struct row *row)
+{
+	struct buf body = BUF_INIT;
+
+	groupchange_encode(&body, c);
+	row_insert(q, row, span_of(body.data, body.len));
+	buf_release(&body);
+}
+
+static void set_place(struct row *row, uint64_t lamport, uint64_t time_ms, uint64_t inbox)
+{
+	row->flags &= ~(unsigned)ROW_UNPLACED;
+	row->lamport = lamport < LAMPORT_MAX ? lamport : LAMPORT_MAX;
+	row->position = position_of(row->lamport);
+	row->time_ms = time_ms < CLOCK_UNIX_MAX_MS ? time_ms : CLOCK_UNIX_MAX_MS;
+	row->inbox = inbox;
+}
+
+static void move_change(struct quipu *q, struct row *row, uint64_t lamport, uint64_t time_ms,
+			uint64_t inbox)
+{
+	if (!(row->flags & ROW_UNPLACED))
+		return;
+	set_place(row, lamport, time_ms, inbox);
+	row_update(q, row);
+	db_exec(q->db,
+		"UPDATE messages INDEXED BY messages_task SET task = ?"
+		" WHERE task <> 0 AND task = ? AND conversation = ?",
+		"uui", TASK_CHECK_ADMIN, TASK_AWAIT_NOTICE, row->conversation);
+}
+
+/* Receipts go to groups that this account created, or that a contact added it to. */
+static void record_inviter(struct quipu *q, const struct groupchange *c)
+{
+	bool joins = c->action == GROUPCHANGE_CREATE && c->actor == q->account;
+	struct summary s;
+	uint32_t i;
+
+	if (c->action != GROUPCHANGE_CREATE && c->action != GROUPCHANGE_ADD)
+		return;
+	for (i = 0; i < c->n; i++)
+		joins = joins || c->targets[i] == q->account;
+	if (!joins)
+		return;
+	summary_get(q, c->group, &s);
+	if (s.inviter == q->account || (s.inviter && contacts_is_named(q, s.inviter)))
+		return;
+	s.inviter = c->actor;
+	summary_put(q, &s);
+}
+
+/* Makes a verified change visible, and returns false if it already was. A hidden row is replaced
+ * by one with a new ID, which causes QUIPU_EVENT_MESSAGE. */
+static bool show_change(struct quipu *q, const struct groupchange *c, unsigned flags,
+			struct row *row)
+{
+	struct row stored;
+	bool known = find_change(q, c->group, c->hash, &stored);
+
+	if (known && stored.lane != LANE_HIDDEN) {
+		*row = stored;
+		return false;
+	}
+	init_change(q, c, row);
+	row->flags |= flags;
+	if (known)
+		row_delete(q, &stored);
+	if (c->action == GROUPCHANGE_DEVICE)
+		return false;
+	if (known && !(stored.flags & ROW_UNPLACED)) {
+		set_place(row, stored.lamport, stored.time_ms, stored.inbox);
+	} else {
+		row->position = row_last_position(q, c->group) + 1;
+		row->lamport = row->position >> 8;
+	}
+	insert_change(q, c, row);
+	record_inviter(q, c);
+	return true;
+}
+
+static bool read_change(struct quipu *q, const struct row *row, struct groupchange *c)
+{
+	struct buf body = BUF_INIT;
+	bool valid = row_read_body(q, row, &body) &&
+		     groupchange_decode(c, body.data, body.len, NULL) == 0;
+
+	buf_release(&body);
+	return valid;
+}
+
+/* Each change contains the hash of its predecessor, so a verified change confirms the provisional
+ * ones before it. They are shown oldest first. */
+static void show_predecessors(struct quipu *q, const struct groupchange *verified)
+{
+	struct groupchange *c = xmalloc(sizeof *c);
+	struct buf ids = BUF_INIT;
+	uint8_t hash[SHA256_LEN];
+	struct row row;
+
+	memcpy(hash, verified->previous, sizeof hash);
+	while (find_change(q, verified->group, hash, &row) && row.lane == LANE_HIDDEN &&
+	       read_change(q, &row, c) && memcmp(c->hash, hash, sizeof hash) == 0) {
+		buf_u64(&ids, row.id);
+		memcpy(hash, c->previous, sizeof hash);
+	}
+	for (; ids.len; ids.len -= 8)
+		if (row_get(q, get_u64(ids.data + ids.len - 8), &row) && read_change(q, &row, c))
+			show_change(q, c, 0, &row);
+	buf_release(&ids);
+	free(c);
+}
+
+void group_changes_on_notice(struct quipu *q, const struct client_record *r)
+{
+	struct groupchange c;
+	struct row row;
+
+	if (!is_group_id(r->group) || !r->body_len ||
+	    groupchange_decode(&c, r->body, r->body_len, NULL) || c.group != r->group ||
+	    c.action == GROUPCHANGE_DEVICE)
+		return;
+	if (find_change(q, c.group, c.hash, &row)) {
+		move_change(q, &row, r->lamport, r->time_ms, r->n);
+		return;
+	}
+	init_change(q, &c, &row);
+	set_place(&row, r->lamport, r->time_ms, r->n);
+	row_hide(q, &row);
+	insert_change(q, &c, &row);
+}
+
+bool group_changes_import(struct quipu *q, const struct groupchange *c, uint64_t lamport,
+			  uint64_t time_ms)
+{
+	struct row row;
+	bool is_new = show_change(q, c, ROW_IMPORTED, &row);
+
+	if (row.id)
+		move_change(q, &row, lamport, time_ms, 0);
+	return is_new;
+}
+
+/* ---- Admins ------------------------------------------------------------------------------ */
+
+/* Makes the open terms of office match the group's state after the change in row `id`. */
+static void update_admins(struct quipu *q, const struct groupstate *state, uint64_t id)
+{
+	sqlite3_stmt *s = db_query(q->db,
+				   "SELECT account FROM group_admins"
+				   " INDEXED BY group_admins_current"
+				   " WHERE conversation = ? AND revoked = 0",
+				   "i", state->group);
+	struct map admins;
+	uint32_t i;
+
+	map_init(&admins);
+	while (db_step(q->db, s))
+		map_put(&admins, db_u64(s, 0), q);
+	for (i = 0; i < state->n; i++)
+		if (state->roles[i] >= GROUP_ROLE_ADMIN && !map_del(&admins, state->members[i]))
+			db_exec(q->db, "REPLACE INTO group_admins VALUES(?, ?, ?, 0)", "iii",
+				state->group, state->members[i], id);
+	MAP_FOREACH(slot, &admins)
+		db_exec(q->db,
+			"UPDATE group_admins INDEXED BY group_admins_current SET revoked = ?"
+			" WHERE conversation = ? AND account = ? AND revoked = 0",
+			"iii", id, state->group, slot->key);
+	map_release(&admins);
+}
+
+void group_changes_on_applied(struct quipu *q, const struct groupchange *c, bool provisional)
+{
+	const struct groupstate *state;
+	struct row row;
+
+	if (provisional) {
+		if (find_change(q, c->group, c->hash, &row))
+			return;
+		init_change(q, c, &row);
+		row_hide(q, &row);
+		insert_change(q, c, &row);
+		return;
+	}
+	show_predecessors(q, c);
+	show_change(q, c, 0, &row);
+	state = core_group_state(q, c->group);
+	if (state && row.id)
+		update_admins(q, state, row.id);
+}
+
+enum verdict { VERDICT_DENIED, VERDICT_UNKNOWN, VERDICT_ALLOWED };
+
+/* The server could backdate the timestamp of a deletion, so one that arrived after the notice of
+ * the revocation is denied in any case. */
+static enum verdict check_term(struct quipu *q, const struct row *deletion, uint64_t granted,
+			       uint64_t revoked)
+{
+	struct row change;
+
+	if (!row_get(q, granted, &change))
+		return VERDICT_DENIED;
+	if (change.position > deletion->position)
+		return change.flags & ROW_UNPLACED ? VERDICT_UNKNOWN : VERDICT_DENIED;
+	if (!revoked)
+		return VERDICT_ALLOWED;
+	if (!row_get(q, revoked, &change))
+		return VERDICT_DENIED;
+	if (change.flags & ROW_UNPLACED)
+		return VERDICT_UNKNOWN;
+	if (change.position <= deletion->position ||
+	    (change.inbox && change.inbox < deletion->inbox))
+		return VERDICT_DENIED;
+	return VERDICT_ALLOWED;
+}
+
+static enum verdict check_deletion(struct quipu *q, const struct row *deletion)
+{
+	sqlite3_stmt *s = db_query(q->db,
+				   "SELECT granted, revoked FROM group_admins"
+				   " WHERE conversation = ? AND account = ?"
+				   " ORDER BY granted DESC LIMIT " TERMS_CHECKED,
+				   "ii", deletion->conversation, deletion->author);
+	enum verdict best = VERDICT_DENIED;
+
+	while (db_step(q->db, s)) {
+		enum verdict verdict = check_term(q, deletion, db_u64(s, 0), db_u64(s, 1));
+
+		if (verdict > best)
+			best = verdict;
+	}
+	return best;
+}
+
+void group_changes_check_deletions(struct quipu *q)
+{
+	struct row row;
+
+	while (db_write(q->db) && row_next_task(q, TASK_CHECK_ADMIN, &row)) {
+		enum verdict verdict = check_deletion(q, &row);
+		bool concealed = row.effect == EFFECT_DELETE; /* it was queued on this device */
+
+		row.task = verdict == VERDICT_UNKNOWN ? TASK_AWAIT_NOTICE : TASK_NONE;
+		row.effect = verdict == VERDICT_ALLOWED ? EFFECT_DELETE : EFFECT_NONE;
+		row_update(q, &row);
+		controls_apply(q, &row, !concealed);
+	}
+}

@@ -1,0 +1,386 @@
+/* Builds the struct quipu_message of a row, with its edits, reactions and deletion applied. */
+#include "client/content/text.h"
+#include "client/timeline/timeline_impl.h"
+
+#include <inttypes.h>
+
+#define EXCERPT_MAX 120 /* bytes */
+/* Reactions and receipts per message. Former members count too, so this is not a natural limit. */
+#define ACCOUNTS_MAX GROUPSTATE_MEMBERS_MAX
+
+/* ---- Current content --------------------------------------------------------------------- */
+
+static bool has_content(const struct row *row)
+{
+	return row->lane != LANE_HIDDEN &&
+	       (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_TIMER ||
+		row->kind >= QUIPU_MESSAGE_EDIT);
+}
+
+static bool read_content(struct quipu *q, const struct row *row, struct buf *body,
+			 struct content *c)
+{
+	return row_read_body(q, row, body) && row_decode_body(row, body, c);
+}
+
+/* If the edit is corrupt, the original text is shown. */
+static void apply_edit(struct quipu *q, const struct row *row, struct current *c)
+{
+	struct content content;
+	struct row edit;
+
+	c->edited = row_get(q, controls_latest(q, row, EFFECT_EDIT, row->author), &edit);
+	if (c->edited && read_content(q, &edit, &c->edit, &content)) {
+		c->content.text = content.text;
+		c->content.mentions = content.mentions;
+	}
+}
+
+void current_load(struct quipu *q, const struct row *row, struct current *c)
+{
+	memset(c, 0, sizeof *c);
+	c->deleted_by = row->deleted_by;
+	if (!c->deleted_by && row->flags & ROW_TARGETED &&
+	    controls_latest(q, row, EFFECT_DELETE, q->account))
+		c->deleted_by = q->account;
+	c->corrupt = row->kind == QUIPU_MESSAGE_CORRUPT;
+	if (c->deleted_by || !has_content(row))
+		return;
+	c->readable = read_content(q, row, &c->body, &c->content);
+	c->corrupt = !c->readable;
+	if (c->corrupt)
+		memset(&c->content, 0, sizeof c->content);
+	else if (row->flags & ROW_TARGETED)
+		apply_edit(q, row, c);
+}
+
+void current_release(struct current *c)
+{
+	prim_wipe(c->content.attachments,
+		  c->content.attachments_n * sizeof c->content.attachments[0]);
+	prim_wipe_buf(&c->body);
+	prim_wipe_buf(&c->edit);
+}
+
+/* ---- Parts of a message ------------------------------------------------------------------ */
+
+static const char *copy_text(void *result, struct span text)
+{
+	return text.n ? result_copy(result, text.p, text.n) : "";
+}
+
+static void fill_attachments(void *result, const struct row *row, const struct content *c,
+			     struct quipu_message *m)
+{
+	struct quipu_attachment *all = result_alloc(result, c->attachments_n * sizeof *all);
+	unsigned i;
+
+	for (i = 0; i < c->attachments_n; i++) {
+		const struct attachment *a = &c->attachments[i];
+
+		all[i] = (struct quipu_attachment){
+			.id = row->attachment + i,
+			.name = copy_text(result, a->name),
+			.media_type = copy_text(result, a->type),
+			.size = a->len,
+			.width = a->width,
+			.height = a->height,
+			.duration_ms = a->duration_ms,
+			.blurhash = copy_text(result, a->blurhash),
+			.thumbnail = { (const uint8_t *)copy_text(result, a->thumb), a->thumb.n },
+		};
+		memcpy(all[i].object, a->object, sizeof a->object);
+	}
+	m->attachments = all;
+	m->n_attachments = c->attachments_n;
+}
+
+static void fill_mentions(struct quipu *q, void *result, const struct content *c,
+			  struct quipu_message *m)
+{
+	uint64_t *all = result_alloc(result, c->mentions.n);
+	size_t i;
+
+	for (i = 0; i < content_mention_count(c); i++) {
+		all[i] = content_mention(c, i);
+		m->mentions_me = m->mentions_me || all[i] == q->account;
+	}
+	m->mentions = all;
+	m->n_mentions = i;
+}
+
+static void fill_target(struct quipu *q, void *result, const struct content *c,
+			struct quipu_message *m)
+{
+	struct current current;
+	struct span text;
+	struct row target;
+
+	m->target.author = c->ref.sender;
+	memcpy(m->target.mid, c->ref.mid, sizeof m->target.mid);
+	if (!row_find(q, c->ref.sender, c->ref.mid, &target) || !row_is_chat(&target) ||
+	    target.conversation != m->conversation)
+		return;
+	m->target.id = target.id;
+	current_load(q, &target, &current);
+	text = current.content.text.n ? current.content.text : current.content.attachments[0].name;
+	if (text.n > EXCERPT_MAX)
+		text.n = text_prefix(text, EXCERPT_MAX);
+	m->target.excerpt = copy_text(result, text);
+	current_release(&current);
+}
+
+static void fill_reactions(struct quipu *q, void *result, const struct row *row,
+			   struct quipu_message *m)
+{
+	struct quipu_reaction reaction = { 0 };
+	struct buf all = BUF_INIT;
+	struct current current;
+	struct row control;
+	unsigned i;
+
+	for (i = 0; i < ACCOUNTS_MAX; i++) {
+		reaction.account = controls_next_account(q, row, EFFECT_REACTION, reaction.account);
+		if (!reaction.account ||
+		    !row_get(q, controls_latest(q, row, EFFECT_REACTION, reaction.account),
+			     &control))
+			break;
+		current_load(q, &control, &current);
+		reaction.emoji = copy_text(result, current.content.text);
+		if (*reaction.emoji)
+			buf_put(&all, &reaction, sizeof reaction);
+		current_release(&current);
+	}
+	m->n_reactions = all.len / sizeof reaction;
+	if (all.len)
+		m->reactions = memcpy(result_alloc(result, all.len), all.data, all.len);
+	buf_release(&all);
+}
+
+static void fill_receipts(struct quipu *q, void *result, const struct row *row,
+			  struct quipu_message *m)
+{
+	sqlite3_stmt *s = db_query(q->db,
+				   "SELECT account, read FROM group_receipts WHERE message = ?"
+				   " ORDER BY account LIMIT ?",
+				   "iu", row->id, ACCOUNTS_MAX);
+	struct buf all = BUF_INIT;
+
+	for (; db_step(q->db, s); m->n_receipts++) {
+		const struct quipu_receipt receipt = { db_u64(s, 0), db_u64(s, 1) };
+
+		buf_put(&all, &receipt, sizeof receipt);
+	}
+	if (all.len)
+		m->receipts = memcpy(result_alloc(result, all.len), all.data, all.len);
+	buf_release(&all);
+}
+
+static uint32_t change_value(const struct groupchange *c)
+{
+	return c->action == GROUPCHANGE_ROLE   ? c->role :
+	       c->action == GROUPCHANGE_INVITE ? c->data_len > 0 :
+						 c->number;
+}
+
+static void fill_change(struct quipu *q, void *result, const struct row *row,
+			struct quipu_message *m)
+{
+	struct quipu_group_change *change;
+	struct buf body = BUF_INIT;
+	struct groupchange c;
+
+	if (row_read_body(q, row, &body) &&
+	    groupchange_decode(&c, body.data, body.len, NULL) == 0) {
+		change = result_alloc(result, sizeof *change);
+		change->action = (enum quipu_group_action)c.action;
+		change->epoch = c.epoch;
+		change->value = change_value(&c);
+		change->n_targets = c.n;
+		if (c.n)
+			change->targets = memcpy(result_alloc(result, c.n * sizeof c.targets[0]),
+						 c.targets, c.n * sizeof c.targets[0]);
+		m->change = change;
+	} else {
+		m->kind = QUIPU_MESSAGE_CORRUPT;
+	}
+	buf_release(&body);
+}
+
+static enum quipu_delivery delivery_of(struct quipu *q, const struct row *row)
+{
+	return row->author != q->account  ? QUIPU_DELIVERY_INCOMING :
+	       row_is_pending(row)	  ? QUIPU_DELIVERY_PENDING :
+	       row->flags & ROW_REJECTED  ? QUIPU_DELIVERY_REJECTED :
+	       row->flags & ROW_READ	  ? QUIPU_DELIVERY_READ :
+	       row->flags & ROW_DELIVERED ? QUIPU_DELIVERY_DELIVERED :
+					    QUIPU_DELIVERY_SENT;
+}
+
+/* A request was accepted if this account has answered it or named its author, or if a later
+ * message has no request flag. */
+bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lamport)
+{
+	return lamport > s->accepted && !s->answered &&
+	       (is_group_id(s->id) || !contacts_is_named(q, s->id));
+}
+
+void message_fill_metadata(struct quipu *q, const struct row *row, struct quipu_message *m)
+{
+	bool gap = row->kind == QUIPU_MESSAGE_GAP;
+
+	*m = (struct quipu_message){
+		.id = row->id,
+		.conversation = row->conversation,
+		.author = row->author,
+		.device = row->device,
+		.kind = row->kind,
+		.delivery = delivery_of(q, row),
+		.problem = "",
+		.lamport = row_is_pending(row) ? 0 : row->lamport,
+		.time_ms = row->time_ms,
+		.expires_ms = row->lane == LANE_HIDDEN ? 0 : row->expires_ms,
+		.timer_s = row->timer_s,
+		.text = "",
+		.encrypted = !(row->flags & ROW_PLAIN),
+		.request = row->flags & ROW_REQUEST && !is_group_id(row->conversation),
+		.invitation = row->flags & ROW_REQUEST && is_group_id(row->conversation),
+		.target.excerpt = "",
+		.inbox_number = row->inbox,
+		.gap_end = gap ? row->seq : 0,
+		.seq = gap ? 0 : row->seq,
+		.offset = row->offset,
+		.shard = row->shard,
+	};
+	memcpy(m->mid, row->mid, sizeof m->mid);
+}
+
+static void fill_content(struct quipu *q, void *result, const struct row *row,
+			 const struct content *c, struct quipu_message *m)
+{
+	m->text = copy_text(result, c->text);
+	m->text_size = c->text.n;
+	m->forwarded = c->forwarded > 0;
+	if (c->attachments_n)
+		fill_attachments(result, row, c, m);
+	if (c->mentions.n)
+		fill_mentions(q, result, c, m);
+	if (c->ref.sender)
+		fill_target(q, result, c, m);
+	if (row->flags & ROW_TARGETED)
+		fill_reactions(q, result, row, m);
+}
+
+void message_fill(struct quipu *q, void *result, const struct row *row, struct quipu_message *m)
+{
+	struct current current;
+	struct summary s;
+
+	message_fill_metadata(q, row, m);
+	m->problem = copy_text(result, span_text(row->problem));
+	if (m->request) {
+		summary_get(q, row->conversation, &s);
+		m->request = message_is_request(q, &s, row->lamport);
+	}
+	if (row->flags & ROW_DELIVERED && is_group_id(row->conversation))
+		fill_receipts(q, result, row, m);
+	if (row->kind == QUIPU_MESSAGE_GROUP_CHANGE)
+		fill_change(q, result, row, m);
+	current_load(q, row, &current);
+	m->deleted_by = current.deleted_by;
+	m->edited = current.edited;
+	if (current.readable)
+		fill_content(q, result, row, &current.content, m);
+	else if (current.corrupt)
+		m->kind = QUIPU_MESSAGE_CORRUPT;
+	else if (current.deleted_by)
+		m->kind = QUIPU_MESSAGE_TEXT;
+	current_release(&current);
+}
+
+/* ---- Single messages and attachments ----------------------------------------------------- */
+
+static int return_message(struct quipu *q, const struct row *row, struct quipu_message **message,
+			  struct quipu_error *error)
+{
+	struct quipu_message *m = result_new(sizeof *m);
+	int rv;
+
+	message_fill(q, m, row, m);
+	rv = core_leave(q, QUIPU_OK, error);
+	if (rv)
+		quipu_free(m);
+	else
+		*message = m;
+	return rv;
+}
+
+int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **message,
+		      struct quipu_error *error)
+{
+	struct row row;
+	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+
+	*message = NULL;
+	if (rv)
+		return rv;
+	if (row_get(q, id, &row) && row.lane != LANE_HIDDEN)
+		return return_message(q, &row, message, error);
+	rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+		       "cannot read message %" PRIu64 ": no such message", id);
+	return core_leave(q, rv, error);
+}
+
+/* On success the caller releases *current. */
+static bool find_attachment(struct quipu *q, uint64_t id, struct row *row, struct current *current)
+{
+	if (!row_get(
+		    q,
+		    db_scalar(q->db,
+			      "SELECT id FROM messages INDEXED BY messages_attachment"
+			      " WHERE attachment <> 0 AND attachment <= ? ORDER BY attachment DESC",
+			      "i", id),
+		    row) ||
+	    (row->expires_ms && row->expires_ms <= clock_wall_ms(q->clock)))
+		return false;
+	current_load(q, row, current);
+	if (id - row->attachment < current->content.attachments_n)
+		return true;
+	current_release(current);
+	return false;
+}
+
+int quipu_get_attachment_message(struct quipu *q, uint64_t attachment,
+				 struct quipu_message **message, struct quipu_error *error)
+{
+	struct current current;
+	struct row row;
+	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+
+	*message = NULL;
+	if (rv)
+		return rv;
+	if (find_attachment(q, attachment, &row, &current)) {
+		current_release(&current);
+		return return_message(q, &row, message, error);
+	}
+	rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+		       "cannot find file %" PRIu64 ": no such file", attachment);
+	return core_leave(q, rv, error);
+}
+
+bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
+			     struct buf *storage)
+{
+	struct current current;
+	struct row row;
+
+	if (!find_attachment(q, id, &row, &current))
+		return false;
+	*a = current.content.attachments[id - row.attachment];
+	prim_wipe_buf(storage);
+	*storage = current.body;
+	buf_init(&current.body);
+	current_release(&current);
+	return true;
+}

@@ -1,0 +1,239 @@
+/* Pages of the timeline. A page is a range of an index, so its cost does not depend on the size of
+ * the history. A search decrypts and scans the messages, because an index would reveal them. */
+#include "client/content/text.h"
+#include "client/timeline/timeline_impl.h"
+
+#include <inttypes.h>
+
+#define PAGE_DEFAULT 50
+
+/* ---- Scans ------------------------------------------------------------------------------- */
+
+enum { COL_POSITION, COL_AUTHOR, COL_ID, COL_CONVERSATION, COL_MID, COL_FLAGS, COL_BODY };
+
+#define SELECT "SELECT position, author, id, conversation, mid, flags, body FROM messages "
+#define IN_ALL SELECT "INDEXED BY messages_order WHERE ?1 = 0"
+#define IN_ONE SELECT "INDEXED BY messages_conversation WHERE conversation = ?1"
+#define OLDER                                                      \
+	" AND lane = ?2 AND (position, author, id) < (?3, ?4, ?5)" \
+	" ORDER BY position DESC, author DESC, id DESC"
+#define NEWER \
+	" AND lane = ?2 AND (position, author, id) > (?3, ?4, ?5) ORDER BY position, author, id"
+
+static void advance_lane(struct scan *s, int lane)
+{
+	sqlite3_stmt *st = s->lanes[lane];
+
+	if (db_step(s->q->db, st))
+		s->heads[lane] = (struct timeline_cursor){ db_u64(st, COL_POSITION),
+							   db_u64(st, COL_AUTHOR),
+							   db_u64(st, COL_ID) };
+	else
+		s->lanes[lane] = NULL;
+}
+
+void scan_open(struct scan *s, struct quipu *q, uint64_t conversation, unsigned lanes,
+	       const struct timeline_cursor *from, bool ascending)
+{
+	static const char *const sql[2][2] = { { IN_ALL OLDER, IN_ALL NEWER },
+					       { IN_ONE OLDER, IN_ONE NEWER } };
+	const struct timeline_cursor end = { .position = ascending ? 0 : INT64_MAX };
+	int lane;
+
+	*s = (struct scan){ .q = q, .ascending = ascending, .current = -1 };
+	from = from ? from : &end;
+	for (lane = 0; lane < LANE_HIDDEN; lane++) {
+		uint64_t only = lane == LANE_GAP ? 0 : conversation;
+
+		if (!(lanes >> lane & 1))
+			continue;
+		s->lanes[lane] = db_query(q->db, sql[only != 0][ascending], "iuiii", only,
+					  (unsigned)lane, from->position, from->author, from->id);
+		advance_lane(s, lane);
+	}
+}
+
+static bool is_before(const struct timeline_cursor *a, const struct timeline_cursor *b)
+{
+	if (a->position != b->position)
+		return a->position < b->position;
+	return a->author != b->author ? a->author < b->author : a->id < b->id;
+}
+
+bool scan_next(struct scan *s, struct timeline_cursor *at)
+{
+	int lane;
+
+	if (s->current >= 0)
+		advance_lane(s, s->current);
+	s->current = -1;
+	for (lane = 0; lane < LANE_HIDDEN; lane++)
+		if (s->lanes[lane] &&
+		    (s->current < 0 ||
+		     is_before(&s->heads[lane], &s->heads[s->current]) == s->ascending))
+			s->current = lane;
+	if (s->current >= 0)
+		*at = s->heads[s->current];
+	return s->current >= 0;
+}
+
+void scan_close(struct scan *s)
+{
+	int lane;
+
+	for (lane = 0; lane < LANE_HIDDEN; lane++)
+		db_done(s->lanes[lane]);
+}
+
+/* ---- Filters ----------------------------------------------------------------------------- */
+
+struct filter {
+	unsigned flags;	   /* enum quipu_query_flags */
+	struct buf needle; /* empty unless searching */
+	struct buf body, scratch;
+};
+
+static bool content_matches(struct filter *f, const struct content *c)
+{
+	unsigned i;
+
+	if (f->flags & QUIPU_QUERY_ATTACHMENTS && !c->attachments_n)
+		return false;
+	if (!f->needle.len || (c->text.n && text_contains(c->text, &f->needle, &f->scratch)))
+		return true;
+	for (i = 0; i < c->attachments_n; i++)
+		if (c->attachments[i].name.n &&
+		    text_contains(c->attachments[i].name, &f->needle, &f->scratch))
+			return true;
+	return false;
+}
+
+static bool current_matches(struct quipu *q, struct filter *f, uint64_t id)
+{
+	struct current current;
+	struct row row;
+	bool matches;
+
+	if (!row_get(q, id, &row))
+		return false;
+	current_load(q, &row, &current);
+	matches = current.readable && content_matches(f, &current.content);
+	current_release(&current);
+	return matches;
+}
+
+/* Most messages have no edits, and can be tested with the columns of the scan alone. */
+static bool body_matches(struct scan *s, struct filter *f, const struct timeline_cursor *at)
+{
+	sqlite3_stmt *st = s->lanes[s->current];
+	struct span mid = db_blob(st, COL_MID);
+	struct content c;
+	struct row row = { .conversation = db_u64(st, COL_CONVERSATION),
+			   .author = at->author,
+			   .flags = (unsigned)db_u64(st, COL_FLAGS),
+			   .kind = QUIPU_MESSAGE_TEXT };
+
+	if (row.flags & ROW_TARGETED || s->current != LANE_VISIBLE || mid.n != sizeof row.mid)
+		return current_matches(s->q, f, at->id);
+	memcpy(row.mid, mid.p, sizeof row.mid);
+	buf_clear(&f->body);
+	return row_decrypt_body(s->q, &row, db_blob(st, COL_BODY), &f->body) &&
+	       row_decode_body(&row, &f->body, &c) && content_matches(f, &c);
+}
+
+static bool row_matches(struct scan *s, struct filter *f, const struct timeline_cursor *at)
+{
+	if (f->flags & (at->author == s->q->account ? QUIPU_QUERY_INCOMING : QUIPU_QUERY_OUTGOING))
+		return false;
+	return (!f->needle.len && !(f->flags & QUIPU_QUERY_ATTACHMENTS)) || body_matches(s, f, at);
+}
+
+/* ---- Pages ------------------------------------------------------------------------------- */
+
+static void reverse(struct quipu_message *items, size_t n)
+{
+	size_t i;
+
+	for (i = 0; i < n / 2; i++) {
+		struct quipu_message m = items[i];
+
+		items[i] = items[n - 1 - i];
+		items[n - 1 - i] = m;
+	}
+}
+
+static unsigned lanes_of(const struct quipu_query *query)
+{
+	return 1u << LANE_VISIBLE | (query->flags & QUIPU_QUERY_CONTROL ? 1u << LANE_CONTROL : 0) |
+	       (!query->conversation || query->flags & QUIPU_QUERY_GAPS ? 1u << LANE_GAP : 0);
+}
+
+static void read_page(struct quipu *q, const struct quipu_query *query,
+		      const struct timeline_cursor *from, struct quipu_page *page)
+{
+	bool ascending = query->after || (!query->before && query->flags & QUIPU_QUERY_OLDEST);
+	size_t limit = query->limit ? query->limit : PAGE_DEFAULT;
+	struct quipu_message *items = result_alloc(page, limit * sizeof *items);
+	struct filter f = { .flags = query->flags };
+	struct timeline_cursor at;
+	struct scan scan;
+	struct row row;
+
+	if (query->search)
+		text_fold(&f.needle, span_text(query->search));
+	if (query->search || query->flags & QUIPU_QUERY_ATTACHMENTS)
+		buf_reserve(&f.body, 2 * CONTENT_MAX);
+	scan_open(&scan, q, query->conversation, lanes_of(query), from, ascending);
+	while (page->n < limit && scan_next(&scan, &at))
+		if (row_matches(&scan, &f, &at) && row_get(q, at.id, &row))
+			message_fill(q, page, &row, &items[page->n++]);
+	scan_close(&scan);
+	prim_wipe_buf(&f.needle);
+	prim_wipe_buf(&f.body);
+	prim_wipe_buf(&f.scratch);
+	if (!ascending)
+		reverse(items, page->n);
+	page->items = items;
+	page->older = page->n ? items[0].id : 0;
+	page->newer = page->n ? items[page->n - 1].id : 0;
+}
+
+/* A cursor is the ID of a row. It survives the message's expiry as long as the tombstone does. */
+static int run_query(struct quipu *q, const struct quipu_query *query, struct quipu_page *page,
+		     struct quipu_error *error)
+{
+	uint64_t cursor = query->before ? query->before : query->after;
+	struct row row;
+
+	if (query->limit > QUIPU_PAGE_MAX)
+		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
+				 "cannot read %u messages: the limit of a page is %d", query->limit,
+				 QUIPU_PAGE_MAX);
+	if (query->before && query->after)
+		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
+				 "cannot read messages: the query has both `before` and `after`");
+	if (cursor && !row_get(q, cursor, &row))
+		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
+				 "cannot read messages: the cursor %" PRIu64 " is unknown", cursor);
+	read_page(q, query,
+		  cursor ? &(struct timeline_cursor){ row.position, row.author, row.id } : NULL,
+		  page);
+	return QUIPU_OK;
+}
+
+int quipu_get_messages(struct quipu *q, const struct quipu_query *query, struct quipu_page **page,
+		       struct quipu_error *error)
+{
+	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+
+	*page = NULL;
+	if (rv)
+		return rv;
+	*page = result_new(sizeof **page);
+	rv = core_leave(q, run_query(q, query, *page, error), error);
+	if (rv) {
+		quipu_free(*page);
+		*page = NULL;
+	}
+	return rv;
+}

@@ -1,0 +1,407 @@
+/* Reads and writes message rows, and keeps the counts of their conversations. See rows.h. */
+#include "client/timeline/rows.h"
+
+/* The vault table of message bodies. It differs from all tables of the key store and the
+ * database's values. */
+#define VAULT_TABLE_MESSAGES 0x6d736773u
+
+/* Longer than the server retains a message, so that no copy or edit can arrive afterwards. */
+#define HIDDEN_ROW_MS (31 * 86400000ull)
+
+/* ---- Counters and conversations ---------------------------------------------------------- */
+
+uint64_t counter_get(struct quipu *q, enum timeline_counter counter)
+{
+	return db_scalar(q->db, "SELECT value FROM timeline_counters WHERE id = ?", "u", counter);
+}
+
+uint64_t counter_add(struct quipu *q, enum timeline_counter counter, int delta)
+{
+	uint64_t value;
+
+	db_write(q->db);
+	value = counter_get(q, counter) + (uint64_t)(int64_t)delta;
+	db_exec(q->db, "REPLACE INTO timeline_counters VALUES(?, ?)", "ui", counter, value);
+	return value;
+}
+
+void summary_get(struct quipu *q, uint64_t conversation, struct summary *s)
+{
+	sqlite3_stmt *st = db_query(q->db, "SELECT * FROM conversations WHERE id = ?", "i",
+				    conversation);
+	int i = 1;
+
+	*s = (struct summary){ .id = conversation };
+	if (!db_step(q->db, st))
+		return;
+	s->n_received = db_u64(st, i++);
+	s->n_sent = db_u64(st, i++);
+	s->n_pending = db_u64(st, i++);
+	s->n_unread = db_u64(st, i++);
+	s->requested = db_u64(st, i++);
+	s->accepted = db_u64(st, i++);
+	s->answered = db_u64(st, i++);
+	s->read = db_u64(st, i++);
+	s->shared = db_u64(st, i++);
+	s->sent_position = db_u64(st, i++);
+	s->inviter = db_u64(st, i++);
+	s->timer_row = db_u64(st, i++);
+	s->expired = db_u64(st, i);
+	db_done(st);
+}
+
+void summary_put(struct quipu *q, const struct summary *s)
+{
+	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		"iiiiiiiuiiiiii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
+		s->requested, s->accepted, (unsigned)s->answered, s->read, s->shared,
+		s->sent_position, s->inviter, s->timer_row, s->expired);
+}
+
+enum {
+	COUNT_RECEIVED = 1,
+	COUNT_READABLE = 2, /* unread if it is beyond the read marker */
+	COUNT_SENT = 4,
+	COUNT_PENDING = 8,
+	COUNT_ANY_PENDING = 16, /* COUNTER_PENDING, which includes control messages */
+};
+
+static unsigned counts_of(const struct quipu *q, const struct row *r)
+{
+	unsigned counts = row_is_pending(r) ? COUNT_ANY_PENDING : 0;
+
+	if (!row_is_chat(r) || r->flags & ROW_REJECTED)
+		return counts;
+	if (r->author != q->account)
+		return counts | COUNT_RECEIVED | (r->deleted_by ? 0 : COUNT_READABLE);
+	return counts | (counts ? COUNT_PENDING : COUNT_SENT);
+}
+
+static void adjust(uint64_t *n, unsigned count, unsigned added, unsigned removed)
+{
+	if (added & count)
+		++*n;
+	else if (removed & count && *n)
+		--*n;
+}
+
+static void set_counts(struct quipu *q, struct row *r, unsigned counts)
+{
+	unsigned added = counts & ~r->counted, removed = r->counted & ~counts;
+	struct summary s;
+	uint64_t *newest = r->flags & ROW_REQUEST ? &s.requested : &s.accepted;
+
+	r->counted = counts;
+	if ((added | removed) & COUNT_ANY_PENDING)
+		counter_add(q, COUNTER_PENDING, added & COUNT_ANY_PENDING ? 1 : -1);
+	if (!((added | removed) & ~(unsigned)COUNT_ANY_PENDING))
+		return;
+	summary_get(q, r->conversation, &s);
+	adjust(&s.n_received, COUNT_RECEIVED, added, removed);
+	adjust(&s.n_sent, COUNT_SENT, added, removed);
+	adjust(&s.n_pending, COUNT_PENDING, added, removed);
+	if (r->lamport > s.read)
+		adjust(&s.n_unread, COUNT_READABLE, added, removed);
+	if (added & COUNT_RECEIVED && r->lamport > *newest)
+		*newest = r->lamport;
+	if (added & (COUNT_SENT | COUNT_PENDING))
+		s.answered = true;
+	summary_put(q, &s);
+}
+
+/* ---- Reading ----------------------------------------------------------------------------- */
+
+#define SELECT_ROW                                                                         \
+	"SELECT id, conversation, author, mid, key, kind, lane, flags, position, lamport," \
+	" time_ms, device, seq, inbox, shard, log_offset, task, timer_s, expires_ms,"      \
+	" deleted_by, attachment, target, effect, settled, updated, problem FROM messages "
+
+static void copy_blob(void *out, size_t size, struct span blob)
+{
+	if (blob.n && blob.n <= size)
+		memcpy(out, blob.p, blob.n);
+}
+
+/* Reads the first row of a SELECT_ROW statement. */
+static bool read_row(struct quipu *q, sqlite3_stmt *s, struct row *r)
+{
+	uint64_t kind;
+	int i = 0;
+
+	if (!db_step(q->db, s))
+		return false;
+	memset(r, 0, sizeof *r);
+	r->id = db_u64(s, i++);
+	r->conversation = db_u64(s, i++);
+	r->author = db_u64(s, i++);
+	copy_blob(r->mid, sizeof r->mid, db_blob(s, i++));
+	r->key = db_u64(s, i++);
+	kind = db_u64(s, i++);
+	r->kind = kind <= QUIPU_MESSAGE_DELETE ? kind : QUIPU_MESSAGE_CORRUPT;
+	r->lane = (enum row_lane)db_u64(s, i++);
+	r->flags = (unsigned)db_u64(s, i++);
+	r->position = db_u64(s, i++);
+	r->lamport = db_u64(s, i++);
+	r->time_ms = db_u64(s, i++);
+	r->device = (uint32_t)db_u64(s, i++);
+	r->seq = db_u64(s, i++);
+	r->inbox = db_u64(s, i++);
+	r->shard = (uint32_t)db_u64(s, i++);
+	r->offset = db_u64(s, i++);
+	r->task = (enum row_task)db_u64(s, i++);
+	r->timer_s = (uint32_t)db_u64(s, i++);
+	r->expires_ms = db_u64(s, i++);
+	r->deleted_by = db_u64(s, i++);
+	r->attachment = db_u64(s, i++);
+	r->target = db_u64(s, i++);
+	r->effect = (enum row_effect)db_u64(s, i++);
+	r->settled = db_u64(s, i++);
+	r->updated = db_u64(s, i++);
+	copy_blob(r->problem, sizeof r->problem - 1, db_blob(s, i));
+	r->counted = counts_of(q, r);
+	db_done(s);
+	return true;
+}
+
+uint64_t row_key(uint64_t author, const uint8_t mid[16])
+{
+	uint8_t input[24], hash[SHA256_LEN];
+
+	put_be64(input, author);
+	memcpy(input + 8, mid, 16);
+	sha256(input, sizeof input, hash);
+	return get_be64(hash) | 1;
+}
+
+bool row_get(struct quipu *q, uint64_t id, struct row *r)
+{
+	return id && read_row(q, db_query(q->db, SELECT_ROW "WHERE id = ?", "i", id), r);
+}
+
+bool row_find(struct quipu *q, uint64_t author, const uint8_t mid[16], struct row *r)
+{
+	static const char sql[] = SELECT_ROW
+		"INDEXED BY messages_key WHERE key = ? AND author = ? AND mid = ?";
+
+	return read_row(
+		q, db_query(q->db, sql, "iib", row_key(author, mid), author, mid, (size_t)16), r);
+}
+
+bool row_find_key(struct quipu *q, uint64_t conversation, uint64_t key, struct row *r)
+{
+	static const char sql[] = SELECT_ROW
+		"INDEXED BY messages_key WHERE key = ? AND conversation = ?";
+
+	return read_row(q, db_query(q->db, sql, "ii", key, conversation), r);
+}
+
+bool row_next_task(struct quipu *q, enum row_task task, struct row *r)
+{
+	static const char sql[] = SELECT_ROW
+		"INDEXED BY messages_task WHERE task <> 0 AND task = ? ORDER BY id";
+
+	return read_row(q, db_query(q->db, sql, "u", task), r);
+}
+
+bool row_has_task(struct quipu *q, enum row_task task)
+{
+	return db_scalar(q->db,
+			 "SELECT 1 FROM messages INDEXED BY messages_task"
+			 " WHERE task <> 0 AND task = ?",
+			 "u", task);
+}
+
+uint64_t row_last_position(struct quipu *q, uint64_t conversation)
+{
+	if (!conversation)
+		return db_scalar(q->db,
+				 "SELECT max(position) FROM messages INDEXED BY messages_order"
+				 " WHERE lane = ? AND position < ?",
+				 "ui", LANE_VISIBLE, (uint64_t)POSITION_PENDING);
+	return db_scalar(q->db,
+			 "SELECT max(position) FROM messages INDEXED BY messages_conversation"
+			 " WHERE conversation = ? AND lane = ? AND position < ?",
+			 "iui", conversation, LANE_VISIBLE, (uint64_t)POSITION_PENDING);
+}
+
+/* ---- Bodies ------------------------------------------------------------------------------ */
+
+static struct vault_context body_context(uint8_t identity[32], const struct row *r)
+{
+	put_be64(identity, r->conversation);
+	put_be64(identity + 8, r->author);
+	memcpy(identity + 16, r->mid, 16);
+	return (struct vault_context){ .table = VAULT_TABLE_MESSAGES,
+				       .row = span_of(identity, 32),
+				       .version = r->flags & ROW_PLAIN };
+}
+
+bool row_decrypt_body(struct quipu *q, const struct row *r, struct span stored, struct buf *out)
+{
+	uint8_t identity[32];
+	const struct vault_context context = body_context(identity, r);
+
+	buf_reserve(out, stored.n + 1);
+	return vault_decrypt(q->vault, &context, stored.p, stored.n, out) == 0;
+}
+
+bool row_read_body(struct quipu *q, const struct row *r, struct buf *out)
+{
+	sqlite3_stmt *s = db_query(q->db, "SELECT body FROM messages WHERE id = ?", "i", r->id);
+	bool valid;
+
+	if (!db_step(q->db, s))
+		return false;
+	valid = row_decrypt_body(q, r, db_blob(s, 0), out);
+	db_done(s);
+	return valid;
+}
+
+/* Returns QUIPU_MESSAGE_UNSUPPORTED for content that the timeline does not store. */
+static enum quipu_message_kind kind_of(enum content_kind kind)
+{
+	return kind == CONTENT_TEXT || kind == CONTENT_REPLY ? QUIPU_MESSAGE_TEXT :
+	       kind == CONTENT_EDIT			     ? QUIPU_MESSAGE_EDIT :
+	       kind == CONTENT_REACTION			     ? QUIPU_MESSAGE_REACTION :
+	       kind == CONTENT_DELETE			     ? QUIPU_MESSAGE_DELETE :
+	       kind == CONTENT_TIMER			     ? QUIPU_MESSAGE_TIMER :
+							       QUIPU_MESSAGE_UNSUPPORTED;
+}
+
+bool row_decode_body(const struct row *r, const struct buf *body, struct content *c)
+{
+	if (!(r->flags & ROW_PLAIN))
+		return content_decode(c, body->data, body->len, NULL) == 0 &&
+		       kind_of(c->kind) == r->kind;
+	memset(c, 0, sizeof *c);
+	c->kind = CONTENT_TEXT;
+	c->text = span_of(body->data, body->len);
+	return r->kind == QUIPU_MESSAGE_TEXT;
+}
+
+/* Only the author can edit a message. Whether an admin may delete one is decided later. */
+static void set_target(struct row *r, const struct content *c)
+{
+	bool by_author = c->ref.sender == r->author;
+
+	r->lane = LANE_CONTROL;
+	/* A group ID as the sender would name a group change; see row_key(). */
+	if (is_group_id(c->ref.sender))
+		return;
+	r->target = row_key(c->ref.sender, c->ref.mid);
+	if (c->kind == CONTENT_REACTION)
+		r->effect = EFFECT_REACTION;
+	else if (by_author)
+		r->effect = c->kind == CONTENT_EDIT ? EFFECT_EDIT : EFFECT_DELETE;
+	else if (c->kind == CONTENT_DELETE && is_group_id(r->conversation))
+		r->flags |= ROW_AS_ADMIN;
+}
+
+int row_set_content(struct row *r, const struct content *c, struct buf *body, struct err *e)
+{
+	/* The fields that concern only the transmission are not stored. */
+	struct content stored = { .kind = c->kind,
+				  .conversation = r->conversation,
+				  .sent_ms = c->sent_ms,
+				  .text = c->text,
+				  .ref = c->ref,
+				  .attachments_n = c->attachments_n,
+				  .timer_s = c->timer_s,
+				  .mentions = c->mentions,
+				  .flags = c->flags,
+				  .forwarded = c->forwarded };
+
+	r->kind = kind_of(c->kind);
+	if (r->kind == QUIPU_MESSAGE_UNSUPPORTED ||
+	    (r->kind == QUIPU_MESSAGE_TIMER && is_group_id(r->conversation)))
+		return err_set(e, ERR_INVALID, "cannot store a %s message in this conversation",
+			       content_kind_name(c->kind));
+	r->lane = LANE_VISIBLE;
+	r->timer_s = c->timer_s;
+	r->n_attachments = c->attachments_n;
+	if (r->kind != QUIPU_MESSAGE_TEXT && r->kind != QUIPU_MESSAGE_TIMER)
+		set_target(r, c);
+	memcpy(stored.mid, r->mid, sizeof stored.mid);
+	memcpy(stored.attachments, c->attachments, sizeof stored.attachments);
+	/* Growing the buffer would leave copies of the plaintext in freed memory. */
+	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX : c->text.n + c->mentions.n + 256);
+	return content_encode(&stored, body, e);
+}
+
+/* ---- Writing ----------------------------------------------------------------------------- */
+
+/* The columns that row_update() writes, in the order of the table. */
+#define STATE_TYPES "uuuiiiuiiuiuuiiiiuiib"
+#define STATE_VALUES(r)                                                                           \
+	(r)->kind, (r)->lane, (r)->flags, (r)->position, (r)->lamport, (r)->time_ms, (r)->device, \
+		(r)->seq, (r)->inbox, (r)->shard, (r)->offset, (r)->task, (r)->timer_s,           \
+		(r)->expires_ms, (r)->deleted_by, (r)->attachment, (r)->target, (r)->effect,      \
+		(r)->settled, (r)->updated, (r)->problem, strlen((r)->problem)
+
+void row_insert(struct quipu *q, struct row *r, struct span body)
+{
+	struct buf stored = BUF_INIT;
+	uint8_t identity[32];
+	const struct vault_context context = body_context(identity, r);
+
+	if (!r->id)
+		r->id = counter_add(q, COUNTER_CHANGES, 1);
+	if (!r->key)
+		r->key = row_key(r->author, r->mid);
+	if (row_is_pending(r))
+		r->position = POSITION_PENDING + r->id;
+	if (r->n_attachments)
+		r->attachment = counter_add(q, COUNTER_ATTACHMENTS, (int)r->n_attachments) + 1 -
+				r->n_attachments;
+	if (body.p)
+		vault_encrypt(q->vault, &context, body.p, body.n, q->rand, &stored);
+	db_exec(q->db,
+		"INSERT INTO messages VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		"iiibi" STATE_TYPES "b", r->id, r->conversation, r->author, r->mid, sizeof r->mid,
+		r->key, STATE_VALUES(r), stored.data, stored.len);
+	buf_release(&stored);
+	r->counted = 0;
+	set_counts(q, r, counts_of(q, r));
+}
+
+void row_update(struct quipu *q, struct row *r)
+{
+	db_exec(q->db,
+		"UPDATE messages SET kind = ?, lane = ?, flags = ?, position = ?, lamport = ?,"
+		" time_ms = ?, device = ?, seq = ?, inbox = ?, shard = ?, log_offset = ?, task = ?,"
+		" timer_s = ?, expires_ms = ?, deleted_by = ?, attachment = ?, target = ?,"
+		" effect = ?, settled = ?, updated = ?, problem = ? WHERE id = ?",
+		STATE_TYPES "i", STATE_VALUES(r), r->id);
+	set_counts(q, r, counts_of(q, r));
+}
+
+void row_delete(struct quipu *q, struct row *r)
+{
+	db_exec(q->db, "DELETE FROM messages WHERE id = ?", "i", r->id);
+	set_counts(q, r, 0);
+}
+
+void row_erase_body(struct quipu *q, struct row *r)
+{
+	db_exec(q->db, "UPDATE messages SET body = NULL WHERE id = ?", "i", r->id);
+	db_mark_scrub(q->db);
+	r->attachment = 0;
+}
+
+void row_hide(struct quipu *q, struct row *r)
+{
+	r->lane = LANE_HIDDEN;
+	r->expires_ms = clock_wall_ms(q->clock) + HIDDEN_ROW_MS;
+}
+
+void row_make_tombstone(struct quipu *q, struct row *r)
+{
+	row_erase_body(q, r);
+	row_hide(q, r);
+	r->target = 0;
+	r->effect = EFFECT_NONE;
+	r->task = TASK_NONE;
+	row_update(q, r);
+	if (is_group_id(r->conversation))
+		db_exec(q->db, "DELETE FROM group_receipts WHERE message = ?", "i", r->id);
+}

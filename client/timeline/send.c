@@ -1,0 +1,473 @@
+/* The calls that queue a message. They reject everything that a recipient could not decode, so
+ * that a message is never reported as sent and then lost. */
+#include "base/codec/utf8.h"
+#include "client/timeline/timeline_impl.h"
+#include "client/transfer/upload.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define TTL_MAX_S (30 * 86400)
+
+/* The size limit of stored content. It leaves room for the fields that are added on sending, and
+ * for padding and encryption. */
+#define BODY_MAX (CLIENT_BODY_MAX - 512)
+
+_Static_assert(QUIPU_TEXT_MAX == CONTENT_TEXT_MAX && QUIPU_REACTION_MAX == CONTENT_REACTION_MAX &&
+		       QUIPU_MENTIONS_MAX == CONTENT_MENTIONS_MAX &&
+		       QUIPU_ATTACHMENTS_MAX == CONTENT_ATTACHMENTS_MAX,
+	       "the limits of the API are those of the content format");
+
+/* ---- Validation -------------------------------------------------------------------------- */
+
+static int check_size(const char *what, size_t size, size_t max, struct quipu_error *error)
+{
+	if (size <= max)
+		return QUIPU_OK;
+	return core_fail(error, QUIPU_ERR_INVALID, "too-long",
+			 "cannot send: the %s is %zu bytes, the limit is %zu", what, size, max);
+}
+
+static int check_text(const char *what, struct span text, size_t max, struct quipu_error *error)
+{
+	if (check_size(what, text.n, max, error))
+		return QUIPU_ERR_INVALID;
+	if (!utf8_valid(text.p, text.n))
+		return core_fail(error, QUIPU_ERR_INVALID, "not-utf8",
+				 "cannot send: the %s is not valid UTF-8", what);
+	return QUIPU_OK;
+}
+
+static int reject(struct quipu_error *error, const char *cause)
+{
+	return core_fail(error, QUIPU_ERR_INVALID, "invalid", "cannot send: %s", cause);
+}
+
+static int set_mentions(const struct quipu_draft *draft, struct content *c, struct buf *storage,
+			struct quipu_error *error)
+{
+	uint8_t *p;
+	char token[18];
+	size_t i;
+
+	if (!draft->n_mentions)
+		return QUIPU_OK;
+	if (draft->n_mentions > QUIPU_MENTIONS_MAX)
+		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
+				 "cannot send: the message has %zu mentions, the limit is %d",
+				 draft->n_mentions, QUIPU_MENTIONS_MAX);
+	p = buf_extend(storage, 8 * draft->n_mentions);
+	c->mentions = span_of(p, 8 * draft->n_mentions);
+	for (i = 0; i < draft->n_mentions; i++) {
+		snprintf(token, sizeof token, "@%016" PRIx64, draft->mentions[i]);
+		if (!draft->mentions[i] || is_group_id(draft->mentions[i]))
+			return reject(error, "only accounts can be mentioned");
+		if (!memmem(c->text.p, c->text.n, token, sizeof token - 1))
+			return core_fail(error, QUIPU_ERR_INVALID, "invalid",
+					 "cannot send: the text does not contain the mention %s",
+					 token);
+		put_be64(p + 8 * i, draft->mentions[i]);
+	}
+	return QUIPU_OK;
+}
+
+static int set_text(const struct quipu_draft *draft, bool has_files, struct content *c,
+		    struct buf *storage, struct quipu_error *error)
+{
+	const char *text = draft->text ? draft->text : "";
+
+	c->text = span_of(text, draft->text && draft->text_size ? draft->text_size : strlen(text));
+	if (!c->text.n && !has_files)
+		return core_fail(error, QUIPU_ERR_INVALID, "empty",
+				 "cannot send: the message is empty");
+	if (draft->flags & QUIPU_SEND_UNENCRYPTED)
+		return check_size("message", c->text.n, CLIENT_BODY_MAX, error);
+	if (check_text("message", c->text, QUIPU_TEXT_MAX, error))
+		return QUIPU_ERR_INVALID;
+	return set_mentions(draft, c, storage, error);
+}
+
+static int check_options(uint64_t to, const struct quipu_draft *draft, bool has_files,
+			 struct quipu_error *error)
+{
+	if (!to)
+		return reject(error, "the conversation ID is 0");
+	if (draft->ttl_s > TTL_MAX_S)
+		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
+				 "cannot send: the TTL is %u seconds, the limit is %d (30 days)",
+				 draft->ttl_s, TTL_MAX_S);
+	if (!(draft->flags & QUIPU_SEND_UNENCRYPTED))
+		return QUIPU_OK;
+	if (is_group_id(to))
+		return reject(error, "group messages are always encrypted");
+	if (has_files || draft->reply_to || draft->n_mentions || draft->ttl_s)
+		return reject(error, "an unencrypted message can have only text");
+	return QUIPU_OK;
+}
+
+/* Loads the message that a call refers to. On success the caller releases *current. */
+static int load_target(struct quipu *q, const char *action, uint64_t id, struct row *row,
+		       struct current *current, struct quipu_error *error)
+{
+	if (row_get(q, id, row) && row_is_chat(row)) {
+		current_load(q, row, current);
+		if (!current->deleted_by)
+			return QUIPU_OK;
+		current_release(current);
+	}
+	return core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			 "cannot %s message %" PRIu64 ": no such message", action, id);
+}
+
+static void set_reference(struct content *c, const struct row *target)
+{
+	c->ref.sender = target->author;
+	memcpy(c->ref.mid, target->mid, sizeof c->ref.mid);
+}
+
+static int set_reply(struct quipu *q, uint64_t to, uint64_t id, struct content *c,
+		     struct quipu_error *error)
+{
+	struct current current;
+	struct row target;
+
+	if (load_target(q, "reply to", id, &target, &current, error))
+		return QUIPU_ERR_NOT_FOUND;
+	current_release(&current);
+	if (target.conversation != to)
+		return core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				 "cannot reply to message %" PRIu64
+				 ": no such message in this conversation",
+				 id);
+	c->kind = CONTENT_REPLY;
+	set_reference(c, &target);
+	return QUIPU_OK;
+}
+
+/* Derives the message ID from the idempotency key, if there is one, and looks for a duplicate. */
+static bool set_mid(struct quipu *q, uint64_t to, const char *key, struct content *c,
+		    struct quipu_sent *sent)
+{
+	uint8_t accounts[16], hash[SHA256_LEN];
+	const struct hash_part parts[] = { { "quipu-send", 10 },
+					   { accounts, sizeof accounts },
+					   { key, key ? strlen(key) : 0 } };
+	struct row row;
+
+	if (!key) {
+		rand_fill(q->rand, c->mid, sizeof c->mid);
+		return false;
+	}
+	put_be64(accounts, q->account);
+	put_be64(accounts + 8, to);
+	sha256_parts(parts, 3, hash);
+	memcpy(c->mid, hash, sizeof c->mid);
+	if (!row_find(q, q->account, c->mid, &row))
+		return false;
+	*sent = (struct quipu_sent){ .id = row.id, .duplicate = true };
+	return true;
+}
+
+int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *draft, bool has_files,
+		     struct content *c, struct buf *storage, struct quipu_sent *sent,
+		     struct quipu_error *error)
+{
+	memset(c, 0, sizeof *c);
+	*sent = (struct quipu_sent){ 0 };
+	c->kind = CONTENT_TEXT;
+	c->timer_s = draft->ttl_s;
+	if (check_options(to, draft, has_files, error) ||
+	    set_text(draft, has_files, c, storage, error))
+		return QUIPU_ERR_INVALID;
+	if (set_mid(q, to, draft->idempotency_key, c, sent) || !draft->reply_to)
+		return QUIPU_OK;
+	return set_reply(q, to, draft->reply_to, c, error);
+}
+
+/* ---- Queuing ----------------------------------------------------------------------------- */
+
+static void init_queued(struct quipu *q, uint64_t to, struct content *c, struct row *row)
+{
+	if (prim_is_zero(c->mid, sizeof c->mid))
+		rand_fill(q->rand, c->mid, sizeof c->mid);
+	c->sent_ms = clock_wall_ms(q->clock);
+	*row = (struct row){ .conversation = to,
+			     .author = q->account,
+			     .device = q->device,
+			     .time_ms = c->sent_ms,
+			     .task = TASK_QUEUED };
+	memcpy(row->mid, c->mid, sizeof row->mid);
+}
+
+static int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s,
+			 uint64_t *id, struct quipu_error *error)
+{
+	struct buf body = BUF_INIT;
+	struct row row;
+	struct err e;
+	int rv;
+
+	init_queued(q, to, c, &row);
+	if (ttl_s) {
+		c->timer_s = ttl_s;
+		row.flags |= ROW_TTL;
+	}
+	if (row_set_content(&row, c, &body, &e))
+		rv = core_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
+	else
+		rv = check_size("message with its thumbnails", body.len, BODY_MAX, error);
+	if (!rv) {
+		if (row.flags & ROW_AS_ADMIN)
+			row.effect = EFFECT_DELETE;
+		row_insert(q, &row, span_of(body.data, body.len));
+		controls_apply(q, &row, true);
+		*id = row.id;
+	}
+	prim_wipe_buf(&body);
+	return rv;
+}
+
+int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
+		   struct quipu_error *error)
+{
+	struct row row;
+
+	db_write(q->db);
+	if (!row_find(q, q->account, c->mid, &row))
+		return queue_content(q, to, c, ttl_s, id, error);
+	*id = row.id;
+	return QUIPU_OK;
+}
+
+static uint64_t queue_unencrypted(struct quipu *q, uint64_t to, struct content *c)
+{
+	struct row row;
+
+	init_queued(q, to, c, &row);
+	row.flags = ROW_PLAIN;
+	row_insert(q, &row, c->text);
+	return row.id;
+}
+
+static int enter(struct quipu *q, struct quipu_error *error)
+{
+	int rv = expiry_enter(q, CORE_ACCOUNT | CORE_ACTIVE, error);
+
+	if (!rv)
+		db_write(q->db);
+	return rv;
+}
+
+static int leave(struct quipu *q, int rv, struct quipu_sent result, struct quipu_sent *sent,
+		 struct quipu_error *error)
+{
+	rv = core_leave(q, rv, error);
+	if (!rv && sent)
+		*sent = result;
+	return rv;
+}
+
+int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,
+	       struct quipu_sent *sent, struct quipu_error *error)
+{
+	struct buf storage = BUF_INIT;
+	struct quipu_sent result;
+	struct content c;
+	int rv = enter(q, error);
+
+	if (rv)
+		return rv;
+	rv = timeline_compose(q, conversation, draft, false, &c, &storage, &result, error);
+	if (!rv && !result.duplicate) {
+		if (draft->flags & QUIPU_SEND_UNENCRYPTED)
+			result.id = queue_unencrypted(q, conversation, &c);
+		else
+			rv = queue_content(q, conversation, &c, draft->ttl_s, &result.id, error);
+	}
+	buf_release(&storage);
+	return leave(q, rv, result, sent, error);
+}
+
+int quipu_set_timer(struct quipu *q, uint64_t account, uint32_t seconds, struct quipu_sent *sent,
+		    struct quipu_error *error)
+{
+	struct content c = { .kind = CONTENT_TIMER, .timer_s = seconds };
+	struct quipu_sent result = { 0 };
+	struct summary s;
+	int rv;
+
+	if (!account || is_group_id(account))
+		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
+				 "cannot set the timer: %016" PRIx64 " is not an account", account);
+	rv = enter(q, error);
+	if (rv)
+		return rv;
+	rv = queue_content(q, account, &c, 0, &result.id, error);
+	summary_get(q, account, &s);
+	s.timer_row = result.id;
+	summary_put(q, &s);
+	return leave(q, rv, result, sent, error);
+}
+
+uint64_t timeline_find_own(struct quipu *q, uint64_t conversation, const uint8_t mid[16])
+{
+	struct row row;
+
+	return row_find(q, q->account, mid, &row) && row.conversation == conversation ? row.id : 0;
+}
+
+uint64_t quipu_pending_count(struct quipu *q)
+{
+	uint64_t n;
+
+	if (core_enter(q, CORE_ACCOUNT, NULL))
+		return 0;
+	n = counter_get(q, COUNTER_PENDING) + pending_upload_count(q->db);
+	core_leave(q, QUIPU_OK, NULL);
+	return n;
+}
+
+/* ---- Messages that refer to another ------------------------------------------------------ */
+
+/* The state of one of the calls below, between begin_action() and end_action(). */
+struct action {
+	const char *verb;
+	struct row target;
+	struct current current;
+	struct content content;
+	struct quipu_sent sent;
+};
+
+static int begin_action(struct quipu *q, struct action *a, const char *verb, uint64_t message,
+			struct quipu_error *error)
+{
+	int rv = enter(q, error);
+
+	if (rv)
+		return rv;
+	memset(a, 0, sizeof *a);
+	a->verb = verb;
+	rv = load_target(q, verb, message, &a->target, &a->current, error);
+	return rv ? core_leave(q, rv, error) : QUIPU_OK;
+}
+
+/* Queues the content unless `rv` is an error or the message is a duplicate. */
+static int end_action(struct quipu *q, struct action *a, int rv, uint64_t to,
+		      struct quipu_sent *sent, struct quipu_error *error)
+{
+	if (!rv && !a->sent.duplicate)
+		rv = queue_content(q, to, &a->content, 0, &a->sent.id, error);
+	current_release(&a->current);
+	prim_wipe(&a->content, sizeof a->content);
+	return leave(q, rv, a->sent, sent, error);
+}
+
+static int deny(const struct action *a, const char *cause, struct quipu_error *error)
+{
+	return core_fail(error, QUIPU_ERR_DENIED, "denied", "cannot %s message %" PRIu64 ": %s",
+			 a->verb, a->target.id, cause);
+}
+
+static int begin_control(struct action *a, enum content_kind kind, struct quipu_error *error)
+{
+	if (a->target.flags & ROW_PLAIN)
+		return deny(a, "it is not encrypted", error);
+	if (a->target.flags & ROW_REJECTED)
+		return deny(a, "it was not sent", error);
+	if (!a->target.conversation || (kind != CONTENT_DELETE && !a->current.readable))
+		return deny(a, "it is unreadable", error);
+	a->content.kind = kind;
+	set_reference(&a->content, &a->target);
+	return QUIPU_OK;
+}
+
+int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, struct quipu_sent *sent,
+		  struct quipu_error *error)
+{
+	struct action a;
+	const struct content *source = &a.current.content;
+	int rv = begin_action(q, &a, "forward", message, error);
+
+	if (rv)
+		return rv;
+	if (!a.current.readable)
+		rv = deny(&a, "it is unreadable", error);
+	else if (source->flags & CONTENT_VIEW_ONCE)
+		rv = deny(&a, "it may be viewed only once", error);
+	else if (!conversation)
+		rv = reject(error, "the conversation ID is 0");
+	else
+		rv = check_text("message", source->text, QUIPU_TEXT_MAX, error);
+	/* The mentions are dropped, because they would notify those accounts again. */
+	a.content.kind = CONTENT_TEXT;
+	a.content.text = source->text;
+	a.content.attachments_n = source->attachments_n;
+	memcpy(a.content.attachments, source->attachments, sizeof a.content.attachments);
+	a.content.forwarded = source->forwarded + (source->forwarded < UINT32_MAX);
+	return end_action(q, &a, rv, conversation, sent, error);
+}
+
+int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draft,
+	       struct quipu_sent *sent, struct quipu_error *error)
+{
+	struct buf storage = BUF_INIT;
+	struct action a;
+	int rv = begin_action(q, &a, "edit", message, error);
+
+	if (rv)
+		return rv;
+	if (a.target.author != q->account)
+		rv = deny(&a, "only its author can", error);
+	else if (!row_is_pending(&a.target) &&
+		 clock_wall_ms(q->clock) >= a.target.time_ms + EDIT_WINDOW_MS)
+		rv = deny(&a, "the limit is 24 hours after sending", error);
+	else if (draft->flags & QUIPU_SEND_UNENCRYPTED)
+		rv = reject(error, "edits are always encrypted");
+	else
+		rv = begin_control(&a, CONTENT_EDIT, error);
+	if (!rv)
+		rv = set_text(draft, a.target.attachment != 0, &a.content, &storage, error);
+	if (!rv)
+		set_mid(q, a.target.conversation, draft->idempotency_key, &a.content, &a.sent);
+	rv = end_action(q, &a, rv, a.target.conversation, sent, error);
+	buf_release(&storage);
+	return rv;
+}
+
+int quipu_react(struct quipu *q, uint64_t message, const char *emoji, struct quipu_sent *sent,
+		struct quipu_error *error)
+{
+	struct action a;
+	int rv = begin_action(q, &a, "react to", message, error);
+
+	if (rv)
+		return rv;
+	a.content.text = span_text(emoji ? emoji : "");
+	rv = begin_control(&a, CONTENT_REACTION, error);
+	if (!rv)
+		rv = check_text("reaction", a.content.text, QUIPU_REACTION_MAX, error);
+	return end_action(q, &a, rv, a.target.conversation, sent, error);
+}
+
+static bool is_admin(struct quipu *q, uint64_t conversation)
+{
+	const struct groupstate *s = is_group_id(conversation) ? core_group_state(q, conversation) :
+								 NULL;
+
+	return s && groupstate_role(s, q->account) >= GROUP_ROLE_ADMIN;
+}
+
+int quipu_delete(struct quipu *q, uint64_t message, struct quipu_sent *sent,
+		 struct quipu_error *error)
+{
+	struct action a;
+	int rv = begin_action(q, &a, "delete", message, error);
+
+	if (rv)
+		return rv;
+	if (a.target.author != q->account && !is_admin(q, a.target.conversation))
+		rv = deny(&a, "only its author or a group admin can", error);
+	else
+		rv = begin_control(&a, CONTENT_DELETE, error);
+	return end_action(q, &a, rv, a.target.conversation, sent, error);
+}

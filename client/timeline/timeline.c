@@ -1,0 +1,117 @@
+/* The hooks of the timeline module. timeline_impl.h lists its files.
+ *
+ * The module caches no rows. It finds its work through partial indexes that are empty when there
+ * is none, so it needs no reloading after a handover or a rollback. */
+#include "base/alloc.h"
+#include "client/timeline/timeline_impl.h"
+
+#include <stdlib.h>
+
+#define EXPIRY_INTERVAL_US 100000 /* batches the erasures, and paces retries on a full disk */
+#define EXPIRY_SLEEP_MAX_MS 60000 /* the wall clock may jump, for example after a suspend */
+
+static void on_open(struct quipu *q)
+{
+	q->timeline = xcalloc(1, sizeof *q->timeline);
+	events_open(q);
+}
+
+static void on_close(struct quipu *q)
+{
+	free(q->timeline);
+}
+
+/* A rollback reuses the change numbers of its transaction. */
+static void on_invalidate(struct quipu *q)
+{
+	struct timeline *t = q->timeline;
+	uint64_t changes = counter_get(q, COUNTER_CHANGES);
+
+	if (changes < t->delivered && !db_error(q->db))
+		t->delivered = changes;
+}
+
+static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *content)
+{
+	if (ev->type == CLIENT_EV_RECORD && db_write(q->db))
+		receive_record(q, ev->record, content);
+	else if (ev->type == CLIENT_EV_SETTLED && db_write(q->db))
+		queue_on_settled(q, ev->settled);
+	else if (ev->type == CLIENT_EV_GAP && db_write(q->db))
+		receive_gap(q, ev->from, ev->to);
+}
+
+static void on_messenger(struct quipu *q, const struct messenger_event *ev)
+{
+	if (ev->type == MESSENGER_EV_GROUP_CHANGE && db_write(q->db))
+		group_changes_on_applied(q, ev->change, ev->provisional);
+	else if (ev->type == MESSENGER_EV_RESENT && db_write(q->db))
+		queue_on_resent(q, ev->content);
+}
+
+/* Deletions by admins wait until the changes before them have been fetched and verified. */
+static bool can_check_deletions(struct quipu *q)
+{
+	return row_has_task(q, TASK_CHECK_ADMIN) && core_caught_up(q);
+}
+
+static void on_poll(struct quipu *q)
+{
+	queue_drain(q);
+	receipts_send(q);
+	if (can_check_deletions(q))
+		group_changes_check_deletions(q);
+}
+
+static uint64_t expiry_deadline_us(struct quipu *q)
+{
+	uint64_t next_ms = expiry_next_ms(q), now_ms = clock_wall_ms(q->clock);
+	uint64_t wait_ms = next_ms > now_ms ? next_ms - now_ms : 0, due_us;
+
+	if (!next_ms)
+		return UINT64_MAX;
+	due_us = clock_us(q->clock) +
+		 1000 * (wait_ms < EXPIRY_SLEEP_MAX_MS ? wait_ms : EXPIRY_SLEEP_MAX_MS);
+	return due_us > q->timeline->expiry_us ? due_us : q->timeline->expiry_us;
+}
+
+static void on_committed(struct quipu *q)
+{
+	uint64_t due_us = expiry_deadline_us(q);
+
+	if (due_us <= clock_us(q->clock)) {
+		q->timeline->expiry_us = clock_us(q->clock) + EXPIRY_INTERVAL_US;
+		if (expiry_enter(q, 0, NULL) == QUIPU_OK)
+			core_leave(q, QUIPU_OK, NULL);
+	}
+	events_deliver(q);
+}
+
+static uint64_t deadline_us(struct quipu *q)
+{
+	uint64_t expiry = expiry_deadline_us(q), receipts;
+
+	if (!q->engine)
+		return expiry;
+	if (queue_can_drain(q) || can_check_deletions(q))
+		return 0;
+	receipts = receipts_deadline_us(q);
+	return receipts < expiry ? receipts : expiry;
+}
+
+static bool is_busy(struct quipu *q)
+{
+	return row_has_task(q, TASK_QUEUED) || row_has_task(q, TASK_CHECK_ADMIN) || receipts_due(q);
+}
+
+const struct core_module timeline_module = {
+	.open = on_open,
+	.close = on_close,
+	.invalidate = on_invalidate,
+	.on_engine = on_engine,
+	.on_messenger = on_messenger,
+	.poll = on_poll,
+	.committed = on_committed,
+	.deadline_us = deadline_us,
+	.busy = is_busy,
+};

@@ -1,0 +1,135 @@
+/* The functions that the files of the timeline provide to each other. Unless noted, those that
+ * write expect that the caller has begun the write transaction.
+ *
+ *   rows.c           the tables
+ *   receive.c        received records and gaps
+ *   send.c, queue.c  validating and queuing messages; moving them to the outbox, and outcomes
+ *   controls.c       edits, reactions and deletions
+ *   group_changes.c  verified group changes, and the admins that they appoint
+ *   expiry.c         disappearing messages
+ *   receipts.c       delivery and read receipts
+ *   conversations.c  read markers and the settings of conversations
+ *   message.c        struct quipu_message
+ *   query.c          pages and search; server_query.c does the same for the server's inbox
+ *   events.c         message events and durable consumers
+ *   export.c         records for history transfer and backups
+ *   timeline.c       the module's hooks */
+#ifndef QUIPU_CLIENT_TIMELINE_TIMELINE_IMPL_H
+#define QUIPU_CLIENT_TIMELINE_TIMELINE_IMPL_H
+
+#include "client/core/modules.h"
+#include "client/timeline/rows.h"
+#include "client/timeline/timeline.h"
+
+#define EDIT_WINDOW_MS (24 * 3600000ull) /* how long a message stays editable */
+
+struct timeline {
+	/* Values of COUNTER_CHANGES: when the device was opened, and up to which the events have
+	 * been delivered. */
+	uint64_t opened, delivered;
+	bool deferred;	      /* see quipu_defer_messages() */
+	bool querying_server; /* quipu_get_server_messages() is in progress */
+	uint64_t expiry_us;   /* earliest time of the next background expiry */
+	uint64_t receipts_us; /* earliest time of the next batch of receipts */
+};
+
+/* receive.c */
+void receive_record(struct quipu *q, const struct client_record *r, const struct content *c);
+void receive_gap(struct quipu *q, uint64_t from, uint64_t to);
+/* Describes a record, except for its content. Returns false if it belongs to no conversation. */
+bool receive_describe(struct quipu *q, const struct client_record *r, struct row *row);
+/* Stores a received or imported row, or lets it replace an unreadable copy, and applies it.
+ * Returns false, having replaced *row with the stored one, if the message is known. */
+bool receive_row(struct quipu *q, struct row *row, struct span body);
+
+/* queue.c. Only in the holder. */
+bool queue_can_drain(struct quipu *q);
+void queue_drain(struct quipu *q);
+void queue_on_settled(struct quipu *q, const struct client_settled *d);
+void queue_on_resent(struct quipu *q, const struct content *c);
+
+/* controls.c */
+/* Applies a stored control message to its target, if that has arrived. Call it again when the
+ * control message is settled or authorized. `announce` causes QUIPU_EVENT_UPDATED. */
+void controls_apply(struct quipu *q, struct row *control, bool announce);
+/* Applies to a newly stored message the control messages that arrived before it. */
+void controls_adopt(struct quipu *q, struct row *target);
+/* Erases a message's content, edits and reactions, and writes the row. */
+void controls_delete(struct quipu *q, struct row *target, uint64_t deleted_by);
+/* Erases the control messages that refer to a message, except those that are pending. */
+void controls_erase(struct quipu *q, const struct row *target, bool keep_deletions);
+/* Returns the ID of the account's latest control message with this effect, or 0. */
+uint64_t controls_latest(struct quipu *q, const struct row *target, enum row_effect effect,
+			 uint64_t account);
+/* Returns the lowest account above `after` that has a control message with this effect, or 0. */
+uint64_t controls_next_account(struct quipu *q, const struct row *target, enum row_effect effect,
+			       uint64_t after);
+
+/* group_changes.c */
+void group_changes_on_notice(struct quipu *q, const struct client_record *r);
+void group_changes_on_applied(struct quipu *q, const struct groupchange *c, bool provisional);
+/* Stores a change that another device has verified. Returns true if it was new. */
+bool group_changes_import(struct quipu *q, const struct groupchange *c, uint64_t lamport,
+			  uint64_t time_ms);
+/* Decides the deletions by admins. Only in the holder, when it has caught up. */
+void group_changes_check_deletions(struct quipu *q);
+
+/* expiry.c */
+/* Returns the Unix time at which the next row expires, or 0. */
+uint64_t expiry_next_ms(struct quipu *q);
+/* Erases the expired messages. It begins the write transaction only if there are any. */
+void expiry_erase_due(struct quipu *q);
+/* Like core_enter(), and then erases the expired messages, so that the call cannot see them. */
+int expiry_enter(struct quipu *q, unsigned needs, struct quipu_error *error);
+/* Starts the timers of the received messages whose Lamport timestamps are in (from, to]. */
+void expiry_on_read(struct quipu *q, uint64_t conversation, uint64_t from, uint64_t to,
+		    uint64_t at_ms);
+
+/* receipts.c */
+void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c);
+/* Records a receipt in *row, which the caller writes. Returns true if it was news. */
+bool receipts_add(struct quipu *q, struct row *row, uint64_t account, bool read);
+/* Queues a receipt for a message if its author may get one. Returns false if the queue is full. */
+bool receipts_enqueue(struct quipu *q, const struct row *row, bool read);
+bool receipts_due(struct quipu *q);
+/* Sends the queued receipts if it is time. Only in the holder. */
+void receipts_send(struct quipu *q);
+uint64_t receipts_deadline_us(struct quipu *q);
+
+/* message.c */
+/* The content of a row with its latest edit applied. It is empty unless `readable` is set. */
+struct current {
+	bool readable, corrupt, edited;
+	uint64_t deleted_by; /* includes a deletion that this device has only queued */
+	struct content content;
+	struct buf body, edit; /* the storage of `content` */
+};
+void current_load(struct quipu *q, const struct row *row, struct current *c);
+void current_release(struct current *c);
+/* Fills *m with memory of `result`. message_fill_metadata() reads nothing from the database. */
+void message_fill(struct quipu *q, void *result, const struct row *row, struct quipu_message *m);
+void message_fill_metadata(struct quipu *q, const struct row *row, struct quipu_message *m);
+/* Returns true if a conversation's request or invitation at this timestamp is still open. */
+bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lamport);
+
+/* query.c */
+/* Iterates over the rows of several lanes in the order of the timeline. */
+struct scan {
+	struct quipu *q;
+	bool ascending;
+	sqlite3_stmt *lanes[LANE_HIDDEN];	   /* NULL if unused or exhausted */
+	struct timeline_cursor heads[LANE_HIDDEN]; /* the next row of each lane */
+	int current;				   /* the lane of the last result, or -1 */
+};
+/* Starts next to `from`, or at the newest or oldest row if it is NULL. `lanes` has bit 1 << lane
+ * for each wanted lane. Conversation 0 means all. Gaps belong to every conversation. */
+void scan_open(struct scan *s, struct quipu *q, uint64_t conversation, unsigned lanes,
+	       const struct timeline_cursor *from, bool ascending);
+bool scan_next(struct scan *s, struct timeline_cursor *at);
+void scan_close(struct scan *s);
+
+/* events.c */
+void events_open(struct quipu *q);
+void events_deliver(struct quipu *q);
+
+#endif
