@@ -12,7 +12,7 @@
 	" FROM messages INDEXED BY messages_target" \
 	" WHERE conversation = ? AND target <> 0 AND target = ?"
 
-uint64_t controls_latest(struct quipu *q, const struct row *target, enum row_effect effect,
+uint64_t controls_latest(struct quipu *q, const struct msgrow *target, enum row_effect effect,
 			 uint64_t account)
 {
 	return db_scalar(q->db,
@@ -21,7 +21,7 @@ uint64_t controls_latest(struct quipu *q, const struct row *target, enum row_eff
 			 "iiui", target->conversation, target->key, effect, account);
 }
 
-uint64_t controls_next_account(struct quipu *q, const struct row *target, enum row_effect effect,
+uint64_t controls_next_account(struct quipu *q, const struct msgrow *target, enum row_effect effect,
 			       uint64_t after)
 {
 	return db_scalar(q->db,
@@ -29,54 +29,56 @@ uint64_t controls_next_account(struct quipu *q, const struct row *target, enum r
 			 "iiui", target->conversation, target->key, effect, after);
 }
 
-void controls_erase(struct quipu *q, const struct row *target, bool keep_deletions)
+void controls_erase(struct quipu *q, const struct msgrow *target, bool keep_deletions)
 {
 	sqlite3_stmt *s = db_query(q->db, "SELECT id" OF_TARGET, "ii", target->conversation,
 				   target->key);
 	struct buf ids = BUF_INIT;
-	struct row control;
+	struct msgrow control;
 	size_t i;
 
 	while (db_step(q->db, s))
 		buf_u64(&ids, db_u64(s, 0));
 	for (i = 0; i < ids.len; i += 8)
-		if (row_get(q, get_u64(ids.data + i), &control) && !row_is_pending(&control) &&
+		if (msgrow_get(q, get_u64(ids.data + i), &control) &&
+		    !msgrow_is_pending(&control) &&
 		    !(keep_deletions && control.kind == QUIPU_MESSAGE_DELETE))
-			row_make_tombstone(q, &control);
+			msgrow_make_tombstone(q, &control);
 	buf_release(&ids);
 }
 
-void controls_delete(struct quipu *q, struct row *target, uint64_t deleted_by)
+void controls_delete(struct quipu *q, struct msgrow *target, uint64_t deleted_by)
 {
 	if (!target->deleted_by) {
-		row_erase_body(q, target);
+		msgrow_erase_body(q, target);
 		controls_erase(q, target, true);
 		target->kind = QUIPU_MESSAGE_TEXT;
 	}
 	/* If several accounts delete a message, all devices name the same one. */
 	if (!target->deleted_by || deleted_by < target->deleted_by)
 		target->deleted_by = deleted_by;
-	row_update(q, target);
+	msgrow_update(q, target);
 }
 
-void controls_apply(struct quipu *q, struct row *control, bool announce)
+void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 {
-	struct row target;
+	struct msgrow target;
 
-	if (!control->target || !row_find_key(q, control->conversation, control->target, &target))
+	if (!control->target ||
+	    !msgrow_find_key(q, control->conversation, control->target, &target))
 		return;
 	if (target.lane == LANE_HIDDEN ||
 	    (target.deleted_by && control->kind != QUIPU_MESSAGE_DELETE)) {
-		if (!row_is_pending(control))
-			row_make_tombstone(q, control);
+		if (!msgrow_is_pending(control))
+			msgrow_make_tombstone(q, control);
 		return;
 	}
-	if (!row_is_chat(&target))
+	if (!msgrow_is_chat(&target))
 		return;
-	if (control->effect == EFFECT_EDIT && !row_is_pending(control) &&
+	if (control->effect == EFFECT_EDIT && !msgrow_is_pending(control) &&
 	    control->time_ms >= target.time_ms + EDIT_WINDOW_MS) {
 		control->effect = EFFECT_NONE;
-		row_update(q, control);
+		msgrow_update(q, control);
 	}
 	if (announce && !target.deleted_by && (control->effect || control->flags & ROW_REJECTED))
 		target.updated = counter_add(q, COUNTER_CHANGES, 1);
@@ -84,14 +86,14 @@ void controls_apply(struct quipu *q, struct row *control, bool announce)
 	if (control->effect == EFFECT_DELETE && control->task == TASK_NONE)
 		controls_delete(q, &target, control->author);
 	else
-		row_update(q, &target);
+		msgrow_update(q, &target);
 }
 
-void controls_adopt(struct quipu *q, struct row *target)
+void controls_adopt(struct quipu *q, struct msgrow *target)
 {
 	uint64_t deleted_by;
 
-	if (!row_is_chat(target) ||
+	if (!msgrow_is_chat(target) ||
 	    !db_scalar(q->db, "SELECT 1" OF_TARGET, "ii", target->conversation, target->key))
 		return;
 	db_exec(q->db,
@@ -106,5 +108,5 @@ void controls_adopt(struct quipu *q, struct row *target)
 	if (deleted_by)
 		controls_delete(q, target, deleted_by);
 	else
-		row_update(q, target);
+		msgrow_update(q, target);
 }

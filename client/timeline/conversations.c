@@ -41,11 +41,11 @@ static void raise_marker(struct quipu *q, struct summary *s, uint64_t lamport, u
 			 bool send_receipts)
 {
 	sqlite3_stmt *unread = select_unread(q, s, lamport);
-	struct row row;
+	struct msgrow row;
 
 	while (db_step(q->db, unread)) {
 		s->n_unread -= s->n_unread > 0;
-		if (send_receipts && row_get(q, db_u64(unread, 0), &row))
+		if (send_receipts && msgrow_get(q, db_u64(unread, 0), &row))
 			send_receipts = receipts_enqueue(q, &row, true);
 	}
 	expiry_on_read(q, s->id, s->read, lamport, at_ms);
@@ -265,13 +265,13 @@ static void fill_settings(struct quipu *q, void *result, struct quipu_conversati
 static uint32_t timer_of(struct quipu *q, const struct summary *s)
 {
 	const struct groupstate *group;
-	struct row row;
+	struct msgrow row;
 
 	if (is_group_id(s->id)) {
 		group = core_group_state(q, s->id);
 		return group ? group->timer : 0;
 	}
-	if (row_get(q, s->timer_row, &row) && row.task == TASK_QUEUED)
+	if (msgrow_get(q, s->timer_row, &row) && row.task == TASK_QUEUED)
 		return row.timer_s;
 	return account_state_timer(core_account_state(q), s->id);
 }
@@ -281,10 +281,10 @@ static const struct quipu_message *last_message(struct quipu *q, void *result, u
 	struct quipu_message *m = NULL;
 	struct timeline_cursor at;
 	struct scan scan;
-	struct row row;
+	struct msgrow row;
 
 	scan_open(&scan, q, id, 1u << LANE_VISIBLE, NULL, false);
-	if (scan_next(&scan, &at) && row_get(q, at.id, &row)) {
+	if (scan_next(&scan, &at) && msgrow_get(q, at.id, &row)) {
 		m = result_alloc(result, sizeof *m);
 		message_fill(q, result, &row, m);
 	}

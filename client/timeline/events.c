@@ -68,7 +68,7 @@ static size_t read_changes(struct quipu *q, uint64_t end, struct change changes[
 }
 
 /* `start` is the number after which this round of deliveries began. */
-static bool is_wanted(struct quipu *q, const struct change *c, const struct row *row,
+static bool is_wanted(struct quipu *q, const struct change *c, const struct msgrow *row,
 		      uint64_t start)
 {
 	const struct timeline *t = q->timeline;
@@ -92,14 +92,14 @@ static bool deliver(struct quipu *q, const struct change *c, uint64_t start)
 {
 	struct quipu_event event = { .type = c->type };
 	struct quipu_message *m;
-	struct row row;
+	struct msgrow row;
 
 	if (c->type == QUIPU_EVENT_EXPIRED) {
 		event.id = c->id;
 		core_deliver(q, &event);
 		return false;
 	}
-	if (!row_get(q, c->id, &row))
+	if (!msgrow_get(q, c->id, &row))
 		return false;
 	if (is_wanted(q, c, &row, start)) {
 		event.message = m = result_new(sizeof *m);

@@ -38,17 +38,17 @@ static void announce_expiry(struct quipu *q, uint64_t conversation)
 void expiry_erase_due(struct quipu *q)
 {
 	uint64_t now_ms = clock_wall_ms(q->clock), announced = 0;
-	struct row row;
+	struct msgrow row;
 
 	if (!next_expired(q, now_ms) || !db_write(q->db))
 		return;
-	while (row_get(q, next_expired(q, now_ms), &row)) {
+	while (msgrow_get(q, next_expired(q, now_ms), &row)) {
 		if (row.lane == LANE_HIDDEN) {
-			row_delete(q, &row);
+			msgrow_delete(q, &row);
 			continue;
 		}
 		controls_erase(q, &row, false);
-		row_make_tombstone(q, &row);
+		msgrow_make_tombstone(q, &row);
 		if (row.conversation != announced)
 			announce_expiry(q, row.conversation);
 		announced = row.conversation;

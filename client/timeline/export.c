@@ -14,29 +14,29 @@ enum record_type { RECORD_CONTENT = 1, RECORD_PLAIN, RECORD_DELETED, RECORD_GROU
 
 /* ---- Export ------------------------------------------------------------------------------ */
 
-static bool is_exported_message(const struct row *row)
+static bool is_exported_message(const struct msgrow *row)
 {
 	return row->kind == QUIPU_MESSAGE_TEXT && row->lane == LANE_VISIBLE && !row->timer_s &&
-	       row->conversation && !row_is_pending(row) && !(row->flags & ROW_REJECTED);
+	       row->conversation && !msgrow_is_pending(row) && !(row->flags & ROW_REJECTED);
 }
 
 /* Disappearing messages are not exported, because a copy could not be erased when they expire. A
  * deletion is recorded in its target. */
-static bool is_exported(struct quipu *q, const struct row *row)
+static bool is_exported(struct quipu *q, const struct msgrow *row)
 {
-	struct row target;
+	struct msgrow target;
 
 	if (row->flags & (ROW_REJECTED | ROW_UNPLACED))
 		return false;
 	if (row->lane == LANE_CONTROL)
 		return (row->effect == EFFECT_EDIT || row->effect == EFFECT_REACTION) &&
-		       row_find_key(q, row->conversation, row->target, &target) &&
+		       msgrow_find_key(q, row->conversation, row->target, &target) &&
 		       is_exported_message(&target);
 	return is_exported_message(row) || row->kind == QUIPU_MESSAGE_TIMER ||
 	       row->kind == QUIPU_MESSAGE_GROUP_CHANGE;
 }
 
-static void encode_receipts(struct quipu *q, const struct row *row, struct buf *out)
+static void encode_receipts(struct quipu *q, const struct msgrow *row, struct buf *out)
 {
 	uint8_t *count = buf_extend(out, 1); /* a varint below 128; `out` does not grow */
 	sqlite3_stmt *s;
@@ -53,7 +53,7 @@ static void encode_receipts(struct quipu *q, const struct row *row, struct buf *
 }
 
 /* Returns false if the body is corrupt. */
-static bool encode_record(struct quipu *q, const struct row *row, struct buf *out)
+static bool encode_record(struct quipu *q, const struct msgrow *row, struct buf *out)
 {
 	buf_clear(out);
 	buf_reserve(out, TIMELINE_RECORD_MAX + 256);
@@ -71,7 +71,8 @@ static bool encode_record(struct quipu *q, const struct row *row, struct buf *ou
 	buf_varint(out, row->time_ms);
 	buf_varint(out, row->deleted_by);
 	encode_receipts(q, row, out);
-	return (row->deleted_by || row_read_body(q, row, out)) && out->len <= TIMELINE_RECORD_MAX;
+	return (row->deleted_by || msgrow_read_body(q, row, out)) &&
+	       out->len <= TIMELINE_RECORD_MAX;
 }
 
 enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
@@ -80,16 +81,16 @@ enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cu
 	enum timeline_record result = TIMELINE_RECORD_NONE;
 	struct timeline_cursor from = *cursor;
 	struct scan scan;
-	struct row row;
+	struct msgrow row;
 
 	if (!from.id || from.position > POSITION_PENDING)
 		from = (struct timeline_cursor){ .position = POSITION_PENDING };
 	scan_open(&scan, q, 0, 1u << LANE_VISIBLE | 1u << LANE_CONTROL, &from, false);
 	while (!result && scan_next(&scan, cursor))
-		if (row_get(q, cursor->id, &row) && is_exported(q, &row) &&
+		if (msgrow_get(q, cursor->id, &row) && is_exported(q, &row) &&
 		    encode_record(q, &row, record))
-			result = row_is_chat(&row) ? TIMELINE_RECORD_MESSAGE :
-						     TIMELINE_RECORD_OTHER;
+			result = msgrow_is_chat(&row) ? TIMELINE_RECORD_MESSAGE :
+							TIMELINE_RECORD_OTHER;
 	scan_close(&scan);
 	if (!result)
 		buf_clear(record);
@@ -100,14 +101,14 @@ enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cu
 
 struct record {
 	enum record_type type;
-	struct row row;
+	struct msgrow row;
 	struct span receipts, body;
 };
 
 static bool decode_record(struct span bytes, struct record *r)
 {
 	struct cursor c = cursor_of(bytes.p, bytes.n);
-	struct row *row = &r->row;
+	struct msgrow *row = &r->row;
 	uint64_t device, n_receipts;
 	const uint8_t *mid;
 
@@ -165,14 +166,14 @@ static bool set_body(struct record *r, struct buf *encoded)
 	if (r->type != RECORD_CONTENT || content_decode(&c, r->body.p, r->body.n, NULL) ||
 	    !content_matches_envelope(&c, r->row.conversation, r->row.mid) ||
 	    c.kind == CONTENT_DELETE || (c.timer_s && c.kind != CONTENT_TIMER) ||
-	    row_set_content(&r->row, &c, encoded, NULL))
+	    msgrow_set_content(&r->row, &c, encoded, NULL))
 		return false;
 	r->body = span_of(encoded->data, encoded->len);
 	return true;
 }
 
 /* Adds what the record knows about a message to the stored row. */
-static void merge_state(struct quipu *q, const struct record *r, struct row *row)
+static void merge_state(struct quipu *q, const struct record *r, struct msgrow *row)
 {
 	unsigned before = row->flags;
 	size_t i;
@@ -184,22 +185,22 @@ static void merge_state(struct quipu *q, const struct record *r, struct row *row
 	if (r->row.deleted_by)
 		controls_delete(q, row, r->row.deleted_by);
 	else if (row->flags != before)
-		row_update(q, row);
+		msgrow_update(q, row);
 }
 
 static enum timeline_record import_message(struct quipu *q, const struct record *r)
 {
-	struct row row = r->row;
+	struct msgrow row = r->row;
 	bool is_new;
 
 	row.flags |= ROW_IMPORTED;
 	row.deleted_by = 0; /* merge_state() deletes it, and any edits that came first */
 	is_new = receive_row(q, &row, r->body);
-	if (row_is_chat(&row))
+	if (msgrow_is_chat(&row))
 		merge_state(q, r, &row);
 	if (!is_new)
 		return TIMELINE_RECORD_NONE;
-	return row_is_chat(&row) ? TIMELINE_RECORD_MESSAGE : TIMELINE_RECORD_OTHER;
+	return msgrow_is_chat(&row) ? TIMELINE_RECORD_MESSAGE : TIMELINE_RECORD_OTHER;
 }
 
 enum timeline_record timeline_import(struct quipu *q, struct span record)

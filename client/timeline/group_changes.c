@@ -20,35 +20,35 @@
 /* ---- Rows -------------------------------------------------------------------------------- */
 
 static bool find_change(struct quipu *q, uint64_t group, const uint8_t hash[SHA256_LEN],
-			struct row *row)
+			struct msgrow *row)
 {
-	return row_find_key(q, group, row_key(group, hash), row) &&
+	return msgrow_find_key(q, group, msgrow_key(group, hash), row) &&
 	       row->kind == QUIPU_MESSAGE_GROUP_CHANGE &&
 	       memcmp(row->mid, hash, sizeof row->mid) == 0;
 }
 
-static void init_change(struct quipu *q, const struct groupchange *c, struct row *row)
+static void init_change(struct quipu *q, const struct groupchange *c, struct msgrow *row)
 {
-	*row = (struct row){ .conversation = c->group,
-			     .author = c->actor,
-			     .device = c->device,
-			     .key = row_key(c->group, c->hash),
-			     .kind = QUIPU_MESSAGE_GROUP_CHANGE,
-			     .flags = ROW_UNPLACED,
-			     .time_ms = clock_wall_ms(q->clock) };
+	*row = (struct msgrow){ .conversation = c->group,
+				.author = c->actor,
+				.device = c->device,
+				.key = msgrow_key(c->group, c->hash),
+				.kind = QUIPU_MESSAGE_GROUP_CHANGE,
+				.flags = ROW_UNPLACED,
+				.time_ms = clock_wall_ms(q->clock) };
 	memcpy(row->mid, c->hash, sizeof row->mid);
 }
 
-static void insert_change(struct quipu *q, const struct groupchange *c, struct row *row)
+static void insert_change(struct quipu *q, const struct groupchange *c, struct msgrow *row)
 {
 	struct buf body = BUF_INIT;
 
 	groupchange_encode(&body, c);
-	row_insert(q, row, span_of(body.data, body.len));
+	msgrow_insert(q, row, span_of(body.data, body.len));
 	buf_release(&body);
 }
 
-static void set_place(struct row *row, uint64_t lamport, uint64_t time_ms, uint64_t inbox)
+static void set_place(struct msgrow *row, uint64_t lamport, uint64_t time_ms, uint64_t inbox)
 {
 	row->flags &= ~(unsigned)ROW_UNPLACED;
 	row->lamport = lamport < LAMPORT_MAX ? lamport : LAMPORT_MAX;
@@ -57,13 +57,13 @@ static void set_place(struct row *row, uint64_t lamport, uint64_t time_ms, uint6
 	row->inbox = inbox;
 }
 
-static void move_change(struct quipu *q, struct row *row, uint64_t lamport, uint64_t time_ms,
+static void move_change(struct quipu *q, struct msgrow *row, uint64_t lamport, uint64_t time_ms,
 			uint64_t inbox)
 {
 	if (!(row->flags & ROW_UNPLACED))
 		return;
 	set_place(row, lamport, time_ms, inbox);
-	row_update(q, row);
+	msgrow_update(q, row);
 	db_exec(q->db,
 		"UPDATE messages INDEXED BY messages_task SET task = ?"
 		" WHERE task <> 0 AND task = ? AND conversation = ?",
@@ -93,9 +93,9 @@ static void record_inviter(struct quipu *q, const struct groupchange *c)
 /* Makes a verified change visible, and returns false if it already was. A hidden row is replaced
  * by one with a new ID, which causes QUIPU_EVENT_MESSAGE. */
 static bool show_change(struct quipu *q, const struct groupchange *c, unsigned flags,
-			struct row *row)
+			struct msgrow *row)
 {
-	struct row stored;
+	struct msgrow stored;
 	bool known = find_change(q, c->group, c->hash, &stored);
 
 	if (known && stored.lane != LANE_HIDDEN) {
@@ -105,13 +105,13 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 	init_change(q, c, row);
 	row->flags |= flags;
 	if (known)
-		row_delete(q, &stored);
+		msgrow_delete(q, &stored);
 	if (c->action == GROUPCHANGE_DEVICE)
 		return false;
 	if (known && !(stored.flags & ROW_UNPLACED)) {
 		set_place(row, stored.lamport, stored.time_ms, stored.inbox);
 	} else {
-		row->position = row_last_position(q, c->group) + 1;
+		row->position = msgrow_last_position(q, c->group) + 1;
 		row->lamport = row->position >> 8;
 	}
 	insert_change(q, c, row);
@@ -119,10 +119,10 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 	return true;
 }
 
-static bool read_change(struct quipu *q, const struct row *row, struct groupchange *c)
+static bool read_change(struct quipu *q, const struct msgrow *row, struct groupchange *c)
 {
 	struct buf body = BUF_INIT;
-	bool valid = row_read_body(q, row, &body) &&
+	bool valid = msgrow_read_body(q, row, &body) &&
 		     groupchange_decode(c, body.data, body.len, NULL) == 0;
 
 	buf_release(&body);
@@ -136,7 +136,7 @@ static void show_predecessors(struct quipu *q, const struct groupchange *verifie
 	struct groupchange *c = xmalloc(sizeof *c);
 	struct buf ids = BUF_INIT;
 	uint8_t hash[SHA256_LEN];
-	struct row row;
+	struct msgrow row;
 
 	memcpy(hash, verified->previous, sizeof hash);
 	while (find_change(q, verified->group, hash, &row) && row.lane == LANE_HIDDEN &&
@@ -145,7 +145,7 @@ static void show_predecessors(struct quipu *q, const struct groupchange *verifie
 		memcpy(hash, c->previous, sizeof hash);
 	}
 	for (; ids.len; ids.len -= 8)
-		if (row_get(q, get_u64(ids.data + ids.len - 8), &row) && read_change(q, &row, c))
+		if (msgrow_get(q, get_u64(ids.data + ids.len - 8), &row) && read_change(q, &row, c))
 			show_change(q, c, 0, &row);
 	buf_release(&ids);
 	free(c);
@@ -154,7 +154,7 @@ static void show_predecessors(struct quipu *q, const struct groupchange *verifie
 void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 {
 	struct groupchange c;
-	struct row row;
+	struct msgrow row;
 
 	if (!is_group_id(r->group) || !r->body_len ||
 	    groupchange_decode(&c, r->body, r->body_len, NULL) || c.group != r->group ||
@@ -166,14 +166,14 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 	}
 	init_change(q, &c, &row);
 	set_place(&row, r->lamport, r->time_ms, r->n);
-	row_hide(q, &row);
+	msgrow_hide(q, &row);
 	insert_change(q, &c, &row);
 }
 
 bool group_changes_import(struct quipu *q, const struct groupchange *c, uint64_t lamport,
 			  uint64_t time_ms)
 {
-	struct row row;
+	struct msgrow row;
 	bool is_new = show_change(q, c, ROW_IMPORTED, &row);
 
 	if (row.id)
@@ -212,13 +212,13 @@ static void update_admins(struct quipu *q, const struct groupstate *state, uint6
 void group_changes_on_applied(struct quipu *q, const struct groupchange *c, bool provisional)
 {
 	const struct groupstate *state;
-	struct row row;
+	struct msgrow row;
 
 	if (provisional) {
 		if (find_change(q, c->group, c->hash, &row))
 			return;
 		init_change(q, c, &row);
-		row_hide(q, &row);
+		msgrow_hide(q, &row);
 		insert_change(q, c, &row);
 		return;
 	}
@@ -233,18 +233,18 @@ enum verdict { VERDICT_DENIED, VERDICT_UNKNOWN, VERDICT_ALLOWED };
 
 /* The server could backdate the timestamp of a deletion, so one that arrived after the notice of
  * the revocation is denied in any case. */
-static enum verdict check_term(struct quipu *q, const struct row *deletion, uint64_t granted,
+static enum verdict check_term(struct quipu *q, const struct msgrow *deletion, uint64_t granted,
 			       uint64_t revoked)
 {
-	struct row change;
+	struct msgrow change;
 
-	if (!row_get(q, granted, &change))
+	if (!msgrow_get(q, granted, &change))
 		return VERDICT_DENIED;
 	if (change.position > deletion->position)
 		return change.flags & ROW_UNPLACED ? VERDICT_UNKNOWN : VERDICT_DENIED;
 	if (!revoked)
 		return VERDICT_ALLOWED;
-	if (!row_get(q, revoked, &change))
+	if (!msgrow_get(q, revoked, &change))
 		return VERDICT_DENIED;
 	if (change.flags & ROW_UNPLACED)
 		return VERDICT_UNKNOWN;
@@ -254,7 +254,7 @@ static enum verdict check_term(struct quipu *q, const struct row *deletion, uint
 	return VERDICT_ALLOWED;
 }
 
-static enum verdict check_deletion(struct quipu *q, const struct row *deletion)
+static enum verdict check_deletion(struct quipu *q, const struct msgrow *deletion)
 {
 	sqlite3_stmt *s = db_query(q->db,
 				   "SELECT granted, revoked FROM group_admins"
@@ -274,15 +274,15 @@ static enum verdict check_deletion(struct quipu *q, const struct row *deletion)
 
 void group_changes_check_deletions(struct quipu *q)
 {
-	struct row row;
+	struct msgrow row;
 
-	while (db_write(q->db) && row_next_task(q, TASK_CHECK_ADMIN, &row)) {
+	while (db_write(q->db) && msgrow_next_task(q, TASK_CHECK_ADMIN, &row)) {
 		enum verdict verdict = check_deletion(q, &row);
 		bool concealed = row.effect == EFFECT_DELETE; /* it was queued on this device */
 
 		row.task = verdict == VERDICT_UNKNOWN ? TASK_AWAIT_NOTICE : TASK_NONE;
 		row.effect = verdict == VERDICT_ALLOWED ? EFFECT_DELETE : EFFECT_NONE;
-		row_update(q, &row);
+		msgrow_update(q, &row);
 		controls_apply(q, &row, !concealed);
 	}
 }

@@ -10,33 +10,33 @@
 
 /* ---- Current content --------------------------------------------------------------------- */
 
-static bool has_content(const struct row *row)
+static bool has_content(const struct msgrow *row)
 {
 	return row->lane != LANE_HIDDEN &&
 	       (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_TIMER ||
 		row->kind >= QUIPU_MESSAGE_EDIT);
 }
 
-static bool read_content(struct quipu *q, const struct row *row, struct buf *body,
+static bool read_content(struct quipu *q, const struct msgrow *row, struct buf *body,
 			 struct content *c)
 {
-	return row_read_body(q, row, body) && row_decode_body(row, body, c);
+	return msgrow_read_body(q, row, body) && msgrow_decode_body(row, body, c);
 }
 
 /* If the edit is corrupt, the original text is shown. */
-static void apply_edit(struct quipu *q, const struct row *row, struct current *c)
+static void apply_edit(struct quipu *q, const struct msgrow *row, struct current *c)
 {
 	struct content content;
-	struct row edit;
+	struct msgrow edit;
 
-	c->edited = row_get(q, controls_latest(q, row, EFFECT_EDIT, row->author), &edit);
+	c->edited = msgrow_get(q, controls_latest(q, row, EFFECT_EDIT, row->author), &edit);
 	if (c->edited && read_content(q, &edit, &c->edit, &content)) {
 		c->content.text = content.text;
 		c->content.mentions = content.mentions;
 	}
 }
 
-void current_load(struct quipu *q, const struct row *row, struct current *c)
+void current_load(struct quipu *q, const struct msgrow *row, struct current *c)
 {
 	memset(c, 0, sizeof *c);
 	c->deleted_by = row->deleted_by;
@@ -69,7 +69,7 @@ static const char *copy_text(void *result, struct span text)
 	return text.n ? result_copy(result, text.p, text.n) : "";
 }
 
-static void fill_attachments(void *result, const struct row *row, const struct content *c,
+static void fill_attachments(void *result, const struct msgrow *row, const struct content *c,
 			     struct quipu_message *m)
 {
 	struct quipu_attachment *all = result_alloc(result, c->attachments_n * sizeof *all);
@@ -114,11 +114,11 @@ static void fill_target(struct quipu *q, void *result, const struct content *c,
 {
 	struct current current;
 	struct span text;
-	struct row target;
+	struct msgrow target;
 
 	m->target.author = c->ref.sender;
 	memcpy(m->target.mid, c->ref.mid, sizeof m->target.mid);
-	if (!row_find(q, c->ref.sender, c->ref.mid, &target) || !row_is_chat(&target) ||
+	if (!msgrow_find(q, c->ref.sender, c->ref.mid, &target) || !msgrow_is_chat(&target) ||
 	    target.conversation != m->conversation)
 		return;
 	m->target.id = target.id;
@@ -130,20 +130,20 @@ static void fill_target(struct quipu *q, void *result, const struct content *c,
 	current_release(&current);
 }
 
-static void fill_reactions(struct quipu *q, void *result, const struct row *row,
+static void fill_reactions(struct quipu *q, void *result, const struct msgrow *row,
 			   struct quipu_message *m)
 {
 	struct quipu_reaction reaction = { 0 };
 	struct buf all = BUF_INIT;
 	struct current current;
-	struct row control;
+	struct msgrow control;
 	unsigned i;
 
 	for (i = 0; i < ACCOUNTS_MAX; i++) {
 		reaction.account = controls_next_account(q, row, EFFECT_REACTION, reaction.account);
 		if (!reaction.account ||
-		    !row_get(q, controls_latest(q, row, EFFECT_REACTION, reaction.account),
-			     &control))
+		    !msgrow_get(q, controls_latest(q, row, EFFECT_REACTION, reaction.account),
+				&control))
 			break;
 		current_load(q, &control, &current);
 		reaction.emoji = copy_text(result, current.content.text);
@@ -157,7 +157,7 @@ static void fill_reactions(struct quipu *q, void *result, const struct row *row,
 	buf_release(&all);
 }
 
-static void fill_receipts(struct quipu *q, void *result, const struct row *row,
+static void fill_receipts(struct quipu *q, void *result, const struct msgrow *row,
 			  struct quipu_message *m)
 {
 	sqlite3_stmt *s = db_query(q->db,
@@ -183,14 +183,14 @@ static uint32_t change_value(const struct groupchange *c)
 						 c->number;
 }
 
-static void fill_change(struct quipu *q, void *result, const struct row *row,
+static void fill_change(struct quipu *q, void *result, const struct msgrow *row,
 			struct quipu_message *m)
 {
 	struct quipu_group_change *change;
 	struct buf body = BUF_INIT;
 	struct groupchange c;
 
-	if (row_read_body(q, row, &body) &&
+	if (msgrow_read_body(q, row, &body) &&
 	    groupchange_decode(&c, body.data, body.len, NULL) == 0) {
 		change = result_alloc(result, sizeof *change);
 		change->action = (enum quipu_group_action)c.action;
@@ -207,10 +207,10 @@ static void fill_change(struct quipu *q, void *result, const struct row *row,
 	buf_release(&body);
 }
 
-static enum quipu_delivery delivery_of(struct quipu *q, const struct row *row)
+static enum quipu_delivery delivery_of(struct quipu *q, const struct msgrow *row)
 {
 	return row->author != q->account  ? QUIPU_DELIVERY_INCOMING :
-	       row_is_pending(row)	  ? QUIPU_DELIVERY_PENDING :
+	       msgrow_is_pending(row)	  ? QUIPU_DELIVERY_PENDING :
 	       row->flags & ROW_REJECTED  ? QUIPU_DELIVERY_REJECTED :
 	       row->flags & ROW_READ	  ? QUIPU_DELIVERY_READ :
 	       row->flags & ROW_DELIVERED ? QUIPU_DELIVERY_DELIVERED :
@@ -225,7 +225,7 @@ bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lampo
 	       (is_group_id(s->id) || !contacts_is_named(q, s->id));
 }
 
-void message_fill_metadata(struct quipu *q, const struct row *row, struct quipu_message *m)
+void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct quipu_message *m)
 {
 	bool gap = row->kind == QUIPU_MESSAGE_GAP;
 
@@ -237,7 +237,7 @@ void message_fill_metadata(struct quipu *q, const struct row *row, struct quipu_
 		.kind = row->kind,
 		.delivery = delivery_of(q, row),
 		.problem = "",
-		.lamport = row_is_pending(row) ? 0 : row->lamport,
+		.lamport = msgrow_is_pending(row) ? 0 : row->lamport,
 		.time_ms = row->time_ms,
 		.expires_ms = row->lane == LANE_HIDDEN ? 0 : row->expires_ms,
 		.timer_s = row->timer_s,
@@ -255,7 +255,7 @@ void message_fill_metadata(struct quipu *q, const struct row *row, struct quipu_
 	memcpy(m->mid, row->mid, sizeof m->mid);
 }
 
-static void fill_content(struct quipu *q, void *result, const struct row *row,
+static void fill_content(struct quipu *q, void *result, const struct msgrow *row,
 			 const struct content *c, struct quipu_message *m)
 {
 	m->text = copy_text(result, c->text);
@@ -271,7 +271,7 @@ static void fill_content(struct quipu *q, void *result, const struct row *row,
 		fill_reactions(q, result, row, m);
 }
 
-void message_fill(struct quipu *q, void *result, const struct row *row, struct quipu_message *m)
+void message_fill(struct quipu *q, void *result, const struct msgrow *row, struct quipu_message *m)
 {
 	struct current current;
 	struct summary s;
@@ -300,7 +300,7 @@ void message_fill(struct quipu *q, void *result, const struct row *row, struct q
 
 /* ---- Single messages and attachments ----------------------------------------------------- */
 
-static int return_message(struct quipu *q, const struct row *row, struct quipu_message **message,
+static int return_message(struct quipu *q, const struct msgrow *row, struct quipu_message **message,
 			  struct quipu_error *error)
 {
 	struct quipu_message *m = result_new(sizeof *m);
@@ -318,13 +318,13 @@ static int return_message(struct quipu *q, const struct row *row, struct quipu_m
 int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **message,
 		      struct quipu_error *error)
 {
-	struct row row;
+	struct msgrow row;
 	int rv = expiry_enter(q, CORE_ACCOUNT, error);
 
 	*message = NULL;
 	if (rv)
 		return rv;
-	if (row_get(q, id, &row) && row.lane != LANE_HIDDEN)
+	if (msgrow_get(q, id, &row) && row.lane != LANE_HIDDEN)
 		return return_message(q, &row, message, error);
 	rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
 		       "cannot read message %" PRIu64 ": no such message", id);
@@ -332,9 +332,10 @@ int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **messa
 }
 
 /* On success the caller releases *current. */
-static bool find_attachment(struct quipu *q, uint64_t id, struct row *row, struct current *current)
+static bool find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
+			    struct current *current)
 {
-	if (!row_get(
+	if (!msgrow_get(
 		    q,
 		    db_scalar(q->db,
 			      "SELECT id FROM messages INDEXED BY messages_attachment"
@@ -354,7 +355,7 @@ int quipu_get_attachment_message(struct quipu *q, uint64_t attachment,
 				 struct quipu_message **message, struct quipu_error *error)
 {
 	struct current current;
-	struct row row;
+	struct msgrow row;
 	int rv = expiry_enter(q, CORE_ACCOUNT, error);
 
 	*message = NULL;
@@ -373,7 +374,7 @@ bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
 			     struct buf *storage)
 {
 	struct current current;
-	struct row row;
+	struct msgrow row;
 
 	if (!find_attachment(q, id, &row, &current))
 		return false;

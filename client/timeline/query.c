@@ -111,10 +111,10 @@ static bool content_matches(struct filter *f, const struct content *c)
 static bool current_matches(struct quipu *q, struct filter *f, uint64_t id)
 {
 	struct current current;
-	struct row row;
+	struct msgrow row;
 	bool matches;
 
-	if (!row_get(q, id, &row))
+	if (!msgrow_get(q, id, &row))
 		return false;
 	current_load(q, &row, &current);
 	matches = current.readable && content_matches(f, &current.content);
@@ -128,17 +128,17 @@ static bool body_matches(struct scan *s, struct filter *f, const struct timeline
 	sqlite3_stmt *st = s->lanes[s->current];
 	struct span mid = db_blob(st, COL_MID);
 	struct content c;
-	struct row row = { .conversation = db_u64(st, COL_CONVERSATION),
-			   .author = at->author,
-			   .flags = (unsigned)db_u64(st, COL_FLAGS),
-			   .kind = QUIPU_MESSAGE_TEXT };
+	struct msgrow row = { .conversation = db_u64(st, COL_CONVERSATION),
+			      .author = at->author,
+			      .flags = (unsigned)db_u64(st, COL_FLAGS),
+			      .kind = QUIPU_MESSAGE_TEXT };
 
 	if (row.flags & ROW_TARGETED || s->current != LANE_VISIBLE || mid.n != sizeof row.mid)
 		return current_matches(s->q, f, at->id);
 	memcpy(row.mid, mid.p, sizeof row.mid);
 	buf_clear(&f->body);
-	return row_decrypt_body(s->q, &row, db_blob(st, COL_BODY), &f->body) &&
-	       row_decode_body(&row, &f->body, &c) && content_matches(f, &c);
+	return msgrow_decrypt_body(s->q, &row, db_blob(st, COL_BODY), &f->body) &&
+	       msgrow_decode_body(&row, &f->body, &c) && content_matches(f, &c);
 }
 
 static bool row_matches(struct scan *s, struct filter *f, const struct timeline_cursor *at)
@@ -177,7 +177,7 @@ static void read_page(struct quipu *q, const struct quipu_query *query,
 	struct filter f = { .flags = query->flags };
 	struct timeline_cursor at;
 	struct scan scan;
-	struct row row;
+	struct msgrow row;
 
 	if (query->search)
 		text_fold(&f.needle, span_text(query->search));
@@ -185,7 +185,7 @@ static void read_page(struct quipu *q, const struct quipu_query *query,
 		buf_reserve(&f.body, 2 * CONTENT_MAX);
 	scan_open(&scan, q, query->conversation, lanes_of(query), from, ascending);
 	while (page->n < limit && scan_next(&scan, &at))
-		if (row_matches(&scan, &f, &at) && row_get(q, at.id, &row))
+		if (row_matches(&scan, &f, &at) && msgrow_get(q, at.id, &row))
 			message_fill(q, page, &row, &items[page->n++]);
 	scan_close(&scan);
 	prim_wipe_buf(&f.needle);
@@ -203,7 +203,7 @@ static int run_query(struct quipu *q, const struct quipu_query *query, struct qu
 		     struct quipu_error *error)
 {
 	uint64_t cursor = query->before ? query->before : query->after;
-	struct row row;
+	struct msgrow row;
 
 	if (query->limit > QUIPU_PAGE_MAX)
 		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
@@ -212,7 +212,7 @@ static int run_query(struct quipu *q, const struct quipu_query *query, struct qu
 	if (query->before && query->after)
 		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
 				 "cannot read messages: the query has both `before` and `after`");
-	if (cursor && !row_get(q, cursor, &row))
+	if (cursor && !msgrow_get(q, cursor, &row))
 		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
 				 "cannot read messages: the cursor %" PRIu64 " is unknown", cursor);
 	read_page(q, query,

@@ -24,25 +24,26 @@ static uint64_t first_unplaced(struct quipu *q, uint64_t conversation, enum row_
 /* A message that was rejected without a timestamp keeps its pending position until the messages
  * before it are settled. It then follows them, and everything that this device had received when
  * it was sent. The server gives the later messages higher timestamps than both. */
-static void place_rejected(struct quipu *q, const struct row *settled)
+static void place_rejected(struct quipu *q, const struct msgrow *settled)
 {
 	struct summary s;
-	struct row row;
+	struct msgrow row;
 
 	summary_get(q, settled->conversation, &s);
 	if (settled->position < POSITION_PENDING && settled->position > s.sent_position)
 		s.sent_position = settled->position;
-	while (row_get(q, first_unplaced(q, s.id, settled->lane), &row) && !row_is_pending(&row)) {
+	while (msgrow_get(q, first_unplaced(q, s.id, settled->lane), &row) &&
+	       !msgrow_is_pending(&row)) {
 		if (position_of(row.lamport) > s.sent_position)
 			s.sent_position = position_of(row.lamport);
 		row.position = position_end(s.sent_position) & (POSITION_PENDING - 1);
 		row.lamport = row.position >> 8;
-		row_update(q, &row);
+		msgrow_update(q, &row);
 	}
 	summary_put(q, &s);
 }
 
-static void settle(struct quipu *q, struct row *row, const struct client_settled *d)
+static void settle(struct quipu *q, struct msgrow *row, const struct client_settled *d)
 {
 	uint64_t start_ms = clock_wall_ms(q->clock);
 	bool accepted = d->outcome == CLIENT_ACKED;
@@ -66,33 +67,33 @@ static void settle(struct quipu *q, struct row *row, const struct client_settled
 	}
 	if (row->kind == QUIPU_MESSAGE_TEXT && row->timer_s)
 		row->expires_ms = start_ms + row->timer_s * 1000ull;
-	row_update(q, row);
+	msgrow_update(q, row);
 	controls_apply(q, row, !accepted);
 	place_rejected(q, row);
 }
 
 void queue_on_settled(struct quipu *q, const struct client_settled *d)
 {
-	struct row row;
+	struct msgrow row;
 	bool found;
 
 	/* Of an entry that was corrupt in the outbox, only the sequence number is known. */
 	if (d->to)
-		found = row_find(q, q->account, d->mid, &row);
+		found = msgrow_find(q, q->account, d->mid, &row);
 	else
-		found = row_get(q,
-				db_scalar(q->db,
-					  "SELECT id FROM messages INDEXED BY messages_task"
-					  " WHERE task <> 0 AND task = ? AND seq = ?",
-					  "ui", TASK_OUTBOX, d->seq),
-				&row);
+		found = msgrow_get(q,
+				   db_scalar(q->db,
+					     "SELECT id FROM messages INDEXED BY messages_task"
+					     " WHERE task <> 0 AND task = ? AND seq = ?",
+					     "ui", TASK_OUTBOX, d->seq),
+				   &row);
 	if (found && row.task == TASK_OUTBOX && row.seq == d->seq)
 		settle(q, &row, d);
 }
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-static int put_in_outbox(struct quipu *q, struct row *row, struct content *c)
+static int put_in_outbox(struct quipu *q, struct msgrow *row, struct content *c)
 {
 	const struct client_draft plain = { .to = row->conversation,
 					    .cls = CLASS_MESSAGE,
@@ -114,7 +115,7 @@ static int put_in_outbox(struct quipu *q, struct row *row, struct content *c)
 	return rv;
 }
 
-static void send_row(struct quipu *q, struct row *row)
+static void send_row(struct quipu *q, struct msgrow *row)
 {
 	struct client_settled failure = { .outcome = CLIENT_REJECTED };
 	struct buf body = BUF_INIT;
@@ -123,7 +124,7 @@ static void send_row(struct quipu *q, struct row *row)
 
 	row->device = q->device;
 	row->lamport = client_lamport(q->engine) & LAMPORT_MAX;
-	if (!row_read_body(q, row, &body) || !row_decode_body(row, &body, &c))
+	if (!msgrow_read_body(q, row, &body) || !msgrow_decode_body(row, &body, &c))
 		failure.problem = "damaged";
 	else if ((rv = put_in_outbox(q, row, &c)) != 0)
 		failure.problem = rv == ERR_TOO_LARGE ? "too-large" : "refused";
@@ -133,22 +134,23 @@ static void send_row(struct quipu *q, struct row *row)
 		settle(q, row, &failure);
 	} else {
 		row->task = TASK_OUTBOX;
-		row_update(q, row);
+		msgrow_update(q, row);
 	}
 }
 
 bool queue_can_drain(struct quipu *q)
 {
-	return client_outbox_len(q->engine) < OUTBOX_TARGET && row_has_task(q, TASK_QUEUED);
+	return client_outbox_len(q->engine) < OUTBOX_TARGET && msgrow_has_task(q, TASK_QUEUED);
 }
 
 void queue_drain(struct quipu *q)
 {
-	struct row row;
+	struct msgrow row;
 
 	if (!queue_can_drain(q) || !db_write(q->db))
 		return;
-	while (client_outbox_len(q->engine) < OUTBOX_TARGET && row_next_task(q, TASK_QUEUED, &row))
+	while (client_outbox_len(q->engine) < OUTBOX_TARGET &&
+	       msgrow_next_task(q, TASK_QUEUED, &row))
 		send_row(q, &row);
 }
 
@@ -169,19 +171,19 @@ void timeline_on_new_device(struct quipu *q)
  * recipient cannot decrypt the new copy either. */
 void queue_on_resent(struct quipu *q, const struct content *c)
 {
-	struct row alias = { .conversation = c->conversation,
-			     .author = q->account,
-			     .target = row_key(q->account, c->resend) };
+	struct msgrow alias = { .conversation = c->conversation,
+				.author = q->account,
+				.target = msgrow_key(q->account, c->resend) };
 
 	memcpy(alias.mid, c->mid, sizeof alias.mid);
-	row_hide(q, &alias);
-	row_insert(q, &alias, span_of(NULL, 0));
+	msgrow_hide(q, &alias);
+	msgrow_insert(q, &alias, span_of(NULL, 0));
 }
 
-static bool find_resendable(struct quipu *q, const uint8_t mid[16], uint64_t to, struct row *row)
+static bool find_resendable(struct quipu *q, const uint8_t mid[16], uint64_t to, struct msgrow *row)
 {
-	if (!row_find_key(q, to, row_key(q->account, mid), row) ||
-	    (row->lane == LANE_HIDDEN && !row_find_key(q, to, row->target, row)))
+	if (!msgrow_find_key(q, to, msgrow_key(q->account, mid), row) ||
+	    (row->lane == LANE_HIDDEN && !msgrow_find_key(q, to, row->target, row)))
 		return false;
 	return row->lane != LANE_HIDDEN && row->device == q->device && row->task != TASK_QUEUED &&
 	       !(row->flags & (ROW_PLAIN | ROW_REJECTED)) &&
@@ -194,9 +196,9 @@ bool timeline_find_sent(struct quipu *q, const uint8_t mid[16], uint64_t to, str
 {
 	struct buf body = BUF_INIT, encoded = BUF_INIT;
 	struct content c;
-	struct row row;
-	bool found = find_resendable(q, mid, to, &row) && row_read_body(q, &row, &body) &&
-		     row_decode_body(&row, &body, &c);
+	struct msgrow row;
+	bool found = find_resendable(q, mid, to, &row) && msgrow_read_body(q, &row, &body) &&
+		     msgrow_decode_body(&row, &body, &c);
 
 	if (found) {
 		/* The conversation's timer was added after the body had been stored. */

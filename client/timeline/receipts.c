@@ -19,7 +19,7 @@ enum { TYPE_READ = 1, TYPE_PLAIN = 2 };
 
 /* ---- Receiving --------------------------------------------------------------------------- */
 
-bool receipts_add(struct quipu *q, struct row *row, uint64_t account, bool read)
+bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool read)
 {
 	unsigned before = row->flags;
 
@@ -34,31 +34,31 @@ bool receipts_add(struct quipu *q, struct row *row, uint64_t account, bool read)
 
 /* Only the recipient can confirm a message. In a group, only members know its ID. The server
  * could forge an unencrypted receipt, so that counts only for an unencrypted message. */
-static bool may_confirm(const struct client_record *r, const struct row *row)
+static bool may_confirm(const struct client_record *r, const struct msgrow *row)
 {
-	return row_is_chat(row) && !(row->flags & ROW_REJECTED) && r->from != row->author &&
+	return msgrow_is_chat(row) && !(row->flags & ROW_REJECTED) && r->from != row->author &&
 	       (row->conversation == r->from || is_group_id(row->conversation)) &&
 	       (r->form != CLIENT_PLAIN || row->flags & ROW_PLAIN);
 }
 
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c)
 {
-	struct row row;
+	struct msgrow row;
 	size_t i;
 
 	for (i = 0; i < content_message_count(c); i++) {
-		if (!row_find(q, q->account, content_message(c, i), &row) ||
+		if (!msgrow_find(q, q->account, content_message(c, i), &row) ||
 		    !may_confirm(r, &row) ||
 		    !receipts_add(q, &row, r->from, c->kind == CONTENT_READ))
 			continue;
 		row.updated = counter_add(q, COUNTER_CHANGES, 1);
-		row_update(q, &row);
+		msgrow_update(q, &row);
 	}
 }
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-static bool may_send_receipt(struct quipu *q, const struct row *row)
+static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
 {
 	const struct groupstate *state;
 	struct summary s;
@@ -84,7 +84,7 @@ static uint64_t queue_length(struct quipu *q)
 	return db_scalar(q->db, "SELECT max(id) FROM due_receipts", "");
 }
 
-bool receipts_enqueue(struct quipu *q, const struct row *row, bool read)
+bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read)
 {
 	if (!may_send_receipt(q, row))
 		return true;

@@ -3,12 +3,12 @@
 #include "client/content/plain.h"
 #include "client/timeline/timeline_impl.h"
 
-static bool is_readable(const struct row *row)
+static bool is_readable(const struct msgrow *row)
 {
 	return row->kind != QUIPU_MESSAGE_UNDECRYPTABLE && row->kind != QUIPU_MESSAGE_UNSUPPORTED;
 }
 
-static bool is_corrupt(struct quipu *q, const struct row *row)
+static bool is_corrupt(struct quipu *q, const struct msgrow *row)
 {
 	struct current c;
 
@@ -18,9 +18,9 @@ static bool is_corrupt(struct quipu *q, const struct row *row)
 }
 
 /* An unencrypted message cannot replace an encrypted one, because the server could forge it. */
-static bool may_replace(struct quipu *q, const struct row *stored, const struct row *row)
+static bool may_replace(struct quipu *q, const struct msgrow *stored, const struct msgrow *row)
 {
-	if (stored->lane == LANE_HIDDEN || stored->deleted_by || row_is_pending(stored) ||
+	if (stored->lane == LANE_HIDDEN || stored->deleted_by || msgrow_is_pending(stored) ||
 	    !is_readable(row) || (row->flags & ~stored->flags & ROW_PLAIN))
 		return false;
 	return stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
@@ -28,7 +28,7 @@ static bool may_replace(struct quipu *q, const struct row *stored, const struct 
 }
 
 /* A resent message takes the place of the copy that could not be decrypted. */
-static void take_place(struct quipu *q, struct row *row, struct row *stored)
+static void take_place(struct quipu *q, struct msgrow *row, struct msgrow *stored)
 {
 	if (!(row->flags & ROW_IMPORTED)) {
 		row->flags |= ROW_RESENT;
@@ -43,11 +43,11 @@ static void take_place(struct quipu *q, struct row *row, struct row *stored)
 	row->device = stored->device;
 	row->seq = stored->seq;
 	row->inbox = stored->inbox;
-	row_delete(q, stored);
+	msgrow_delete(q, stored);
 }
 
 /* Another device may have read the message before it arrived here. */
-static void start_timer_if_read(struct quipu *q, struct row *row)
+static void start_timer_if_read(struct quipu *q, struct msgrow *row)
 {
 	struct summary s;
 
@@ -58,12 +58,12 @@ static void start_timer_if_read(struct quipu *q, struct row *row)
 		row->expires_ms = clock_wall_ms(q->clock) + row->timer_s * 1000ull;
 }
 
-bool receive_row(struct quipu *q, struct row *row, struct span body)
+bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
 {
 	bool announce = !(row->flags & ROW_IMPORTED);
-	struct row stored;
+	struct msgrow stored;
 
-	if (row_find(q, row->author, row->mid, &stored)) {
+	if (msgrow_find(q, row->author, row->mid, &stored)) {
 		if (!may_replace(q, &stored, row)) {
 			*row = stored;
 			return false;
@@ -73,13 +73,13 @@ bool receive_row(struct quipu *q, struct row *row, struct span body)
 	start_timer_if_read(q, row);
 	if (row->flags & ROW_AS_ADMIN)
 		row->task = TASK_CHECK_ADMIN;
-	row_insert(q, row, body);
+	msgrow_insert(q, row, body);
 	controls_adopt(q, row);
 	controls_apply(q, row, announce);
 	return true;
 }
 
-bool receive_describe(struct quipu *q, const struct client_record *r, struct row *row)
+bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row)
 {
 	bool own_copy = r->from == q->account &&
 			(r->form != CLIENT_PLAIN || r->flags & CLIENT_RECORD_OWN);
@@ -87,7 +87,7 @@ bool receive_describe(struct quipu *q, const struct client_record *r, struct row
 	if (!r->from || is_group_id(r->from) || (r->group && !is_group_id(r->group)) ||
 	    (r->cls != CLASS_MESSAGE && r->cls != CLASS_CONTROL))
 		return false;
-	*row = (struct row){
+	*row = (struct msgrow){
 		/* Only the content names the recipient of a copy from another device. */
 		.conversation = r->group ? r->group :
 				own_copy ? 0 :
@@ -115,13 +115,13 @@ bool receive_describe(struct quipu *q, const struct client_record *r, struct row
 
 /* Completes a row from decrypted content. Returns false if the timeline does not store it. */
 static bool set_content(struct quipu *q, const struct client_record *r, const struct content *c,
-			struct row *row, struct buf *body)
+			struct msgrow *row, struct buf *body)
 {
 	if (!row->conversation)
 		row->conversation = c->conversation;
 	if (c->resent)
 		memcpy(row->mid, c->resend, sizeof row->mid);
-	if (row_set_content(row, c, body, NULL))
+	if (msgrow_set_content(row, c, body, NULL))
 		return false;
 	/* The messenger has ignored this timer; see account_state_on_timer(). */
 	if (row->kind == QUIPU_MESSAGE_TIMER && row->flags & ROW_REQUEST &&
@@ -139,7 +139,7 @@ static void receive_message(struct quipu *q, const struct client_record *r, cons
 {
 	struct buf encoded = BUF_INIT;
 	struct span body = { 0 };
-	struct row row;
+	struct msgrow row;
 
 	if (!receive_describe(q, r, &row))
 		return;
@@ -178,26 +178,26 @@ void receive_gap(struct quipu *q, uint64_t from, uint64_t to)
 				  "SELECT id FROM messages INDEXED BY messages_order WHERE lane = ?"
 				  " ORDER BY position DESC, author DESC, id DESC",
 				  "u", LANE_GAP);
-	uint64_t position = position_end(row_last_position(q, 0));
-	struct row row;
+	uint64_t position = position_end(msgrow_last_position(q, 0));
+	struct msgrow row;
 
-	if (row_get(q, last, &row)) {
+	if (msgrow_get(q, last, &row)) {
 		if (row.seq + 1 == from) {
 			row.seq = to;
 			row.updated = counter_add(q, COUNTER_CHANGES, 1);
-			row_update(q, &row);
+			msgrow_update(q, &row);
 			return;
 		}
 		if (row.position > position)
 			position = row.position;
 	}
-	row = (struct row){ .kind = QUIPU_MESSAGE_GAP,
-			    .lane = LANE_GAP,
-			    .position = position,
-			    .lamport = position >> 8,
-			    .time_ms = clock_wall_ms(q->clock),
-			    .inbox = from,
-			    .seq = to };
+	row = (struct msgrow){ .kind = QUIPU_MESSAGE_GAP,
+			       .lane = LANE_GAP,
+			       .position = position,
+			       .lamport = position >> 8,
+			       .time_ms = clock_wall_ms(q->clock),
+			       .inbox = from,
+			       .seq = to };
 	rand_fill(q->rand, row.mid, sizeof row.mid);
-	row_insert(q, &row, span_of(NULL, 0));
+	msgrow_insert(q, &row, span_of(NULL, 0));
 }

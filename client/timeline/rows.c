@@ -66,11 +66,11 @@ enum {
 	COUNT_ANY_PENDING = 16, /* COUNTER_PENDING, which includes control messages */
 };
 
-static unsigned counts_of(const struct quipu *q, const struct row *r)
+static unsigned counts_of(const struct quipu *q, const struct msgrow *r)
 {
-	unsigned counts = row_is_pending(r) ? COUNT_ANY_PENDING : 0;
+	unsigned counts = msgrow_is_pending(r) ? COUNT_ANY_PENDING : 0;
 
-	if (!row_is_chat(r) || r->flags & ROW_REJECTED)
+	if (!msgrow_is_chat(r) || r->flags & ROW_REJECTED)
 		return counts;
 	if (r->author != q->account)
 		return counts | COUNT_RECEIVED | (r->deleted_by ? 0 : COUNT_READABLE);
@@ -85,7 +85,7 @@ static void adjust(uint64_t *n, unsigned count, unsigned added, unsigned removed
 		--*n;
 }
 
-static void set_counts(struct quipu *q, struct row *r, unsigned counts)
+static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 {
 	unsigned added = counts & ~r->counted, removed = r->counted & ~counts;
 	struct summary s;
@@ -123,7 +123,7 @@ static void copy_blob(void *out, size_t size, struct span blob)
 }
 
 /* Reads the first row of a SELECT_ROW statement. */
-static bool read_row(struct quipu *q, sqlite3_stmt *s, struct row *r)
+static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 {
 	uint64_t kind;
 	int i = 0;
@@ -163,7 +163,7 @@ static bool read_row(struct quipu *q, sqlite3_stmt *s, struct row *r)
 	return true;
 }
 
-uint64_t row_key(uint64_t author, const uint8_t mid[16])
+uint64_t msgrow_key(uint64_t author, const uint8_t mid[16])
 {
 	uint8_t input[24], hash[SHA256_LEN];
 
@@ -173,21 +173,22 @@ uint64_t row_key(uint64_t author, const uint8_t mid[16])
 	return get_be64(hash) | 1;
 }
 
-bool row_get(struct quipu *q, uint64_t id, struct row *r)
+bool msgrow_get(struct quipu *q, uint64_t id, struct msgrow *r)
 {
 	return id && read_row(q, db_query(q->db, SELECT_ROW "WHERE id = ?", "i", id), r);
 }
 
-bool row_find(struct quipu *q, uint64_t author, const uint8_t mid[16], struct row *r)
+bool msgrow_find(struct quipu *q, uint64_t author, const uint8_t mid[16], struct msgrow *r)
 {
 	static const char sql[] = SELECT_ROW
 		"INDEXED BY messages_key WHERE key = ? AND author = ? AND mid = ?";
 
 	return read_row(
-		q, db_query(q->db, sql, "iib", row_key(author, mid), author, mid, (size_t)16), r);
+		q, db_query(q->db, sql, "iib", msgrow_key(author, mid), author, mid, (size_t)16),
+		r);
 }
 
-bool row_find_key(struct quipu *q, uint64_t conversation, uint64_t key, struct row *r)
+bool msgrow_find_key(struct quipu *q, uint64_t conversation, uint64_t key, struct msgrow *r)
 {
 	static const char sql[] = SELECT_ROW
 		"INDEXED BY messages_key WHERE key = ? AND conversation = ?";
@@ -195,7 +196,7 @@ bool row_find_key(struct quipu *q, uint64_t conversation, uint64_t key, struct r
 	return read_row(q, db_query(q->db, sql, "ii", key, conversation), r);
 }
 
-bool row_next_task(struct quipu *q, enum row_task task, struct row *r)
+bool msgrow_next_task(struct quipu *q, enum row_task task, struct msgrow *r)
 {
 	static const char sql[] = SELECT_ROW
 		"INDEXED BY messages_task WHERE task <> 0 AND task = ? ORDER BY id";
@@ -203,7 +204,7 @@ bool row_next_task(struct quipu *q, enum row_task task, struct row *r)
 	return read_row(q, db_query(q->db, sql, "u", task), r);
 }
 
-bool row_has_task(struct quipu *q, enum row_task task)
+bool msgrow_has_task(struct quipu *q, enum row_task task)
 {
 	return db_scalar(q->db,
 			 "SELECT 1 FROM messages INDEXED BY messages_task"
@@ -211,7 +212,7 @@ bool row_has_task(struct quipu *q, enum row_task task)
 			 "u", task);
 }
 
-uint64_t row_last_position(struct quipu *q, uint64_t conversation)
+uint64_t msgrow_last_position(struct quipu *q, uint64_t conversation)
 {
 	if (!conversation)
 		return db_scalar(q->db,
@@ -226,7 +227,7 @@ uint64_t row_last_position(struct quipu *q, uint64_t conversation)
 
 /* ---- Bodies ------------------------------------------------------------------------------ */
 
-static struct vault_context body_context(uint8_t identity[32], const struct row *r)
+static struct vault_context body_context(uint8_t identity[32], const struct msgrow *r)
 {
 	put_be64(identity, r->conversation);
 	put_be64(identity + 8, r->author);
@@ -236,7 +237,8 @@ static struct vault_context body_context(uint8_t identity[32], const struct row 
 				       .version = r->flags & ROW_PLAIN };
 }
 
-bool row_decrypt_body(struct quipu *q, const struct row *r, struct span stored, struct buf *out)
+bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct span stored,
+			 struct buf *out)
 {
 	uint8_t identity[32];
 	const struct vault_context context = body_context(identity, r);
@@ -245,14 +247,14 @@ bool row_decrypt_body(struct quipu *q, const struct row *r, struct span stored, 
 	return vault_decrypt(q->vault, &context, stored.p, stored.n, out) == 0;
 }
 
-bool row_read_body(struct quipu *q, const struct row *r, struct buf *out)
+bool msgrow_read_body(struct quipu *q, const struct msgrow *r, struct buf *out)
 {
 	sqlite3_stmt *s = db_query(q->db, "SELECT body FROM messages WHERE id = ?", "i", r->id);
 	bool valid;
 
 	if (!db_step(q->db, s))
 		return false;
-	valid = row_decrypt_body(q, r, db_blob(s, 0), out);
+	valid = msgrow_decrypt_body(q, r, db_blob(s, 0), out);
 	db_done(s);
 	return valid;
 }
@@ -268,7 +270,7 @@ static enum quipu_message_kind kind_of(enum content_kind kind)
 							       QUIPU_MESSAGE_UNSUPPORTED;
 }
 
-bool row_decode_body(const struct row *r, const struct buf *body, struct content *c)
+bool msgrow_decode_body(const struct msgrow *r, const struct buf *body, struct content *c)
 {
 	if (!(r->flags & ROW_PLAIN))
 		return content_decode(c, body->data, body->len, NULL) == 0 &&
@@ -280,15 +282,15 @@ bool row_decode_body(const struct row *r, const struct buf *body, struct content
 }
 
 /* Only the author can edit a message. Whether an admin may delete one is decided later. */
-static void set_target(struct row *r, const struct content *c)
+static void set_target(struct msgrow *r, const struct content *c)
 {
 	bool by_author = c->ref.sender == r->author;
 
 	r->lane = LANE_CONTROL;
-	/* A group ID as the sender would name a group change; see row_key(). */
+	/* A group ID as the sender would name a group change; see msgrow_key(). */
 	if (is_group_id(c->ref.sender))
 		return;
-	r->target = row_key(c->ref.sender, c->ref.mid);
+	r->target = msgrow_key(c->ref.sender, c->ref.mid);
 	if (c->kind == CONTENT_REACTION)
 		r->effect = EFFECT_REACTION;
 	else if (by_author)
@@ -297,7 +299,7 @@ static void set_target(struct row *r, const struct content *c)
 		r->flags |= ROW_AS_ADMIN;
 }
 
-int row_set_content(struct row *r, const struct content *c, struct buf *body, struct err *e)
+int msgrow_set_content(struct msgrow *r, const struct content *c, struct buf *body, struct err *e)
 {
 	/* The fields that concern only the transmission are not stored. */
 	struct content stored = { .kind = c->kind,
@@ -330,7 +332,7 @@ int row_set_content(struct row *r, const struct content *c, struct buf *body, st
 
 /* ---- Writing ----------------------------------------------------------------------------- */
 
-/* The columns that row_update() writes, in the order of the table. */
+/* The columns that msgrow_update() writes, in the order of the table. */
 #define STATE_TYPES "uuuiiiuiiuiuuiiiiuiib"
 #define STATE_VALUES(r)                                                                           \
 	(r)->kind, (r)->lane, (r)->flags, (r)->position, (r)->lamport, (r)->time_ms, (r)->device, \
@@ -338,7 +340,7 @@ int row_set_content(struct row *r, const struct content *c, struct buf *body, st
 		(r)->expires_ms, (r)->deleted_by, (r)->attachment, (r)->target, (r)->effect,      \
 		(r)->settled, (r)->updated, (r)->problem, strlen((r)->problem)
 
-void row_insert(struct quipu *q, struct row *r, struct span body)
+void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
 {
 	struct buf stored = BUF_INIT;
 	uint8_t identity[32];
@@ -347,8 +349,8 @@ void row_insert(struct quipu *q, struct row *r, struct span body)
 	if (!r->id)
 		r->id = counter_add(q, COUNTER_CHANGES, 1);
 	if (!r->key)
-		r->key = row_key(r->author, r->mid);
-	if (row_is_pending(r))
+		r->key = msgrow_key(r->author, r->mid);
+	if (msgrow_is_pending(r))
 		r->position = POSITION_PENDING + r->id;
 	if (r->n_attachments)
 		r->attachment = counter_add(q, COUNTER_ATTACHMENTS, (int)r->n_attachments) + 1 -
@@ -364,7 +366,7 @@ void row_insert(struct quipu *q, struct row *r, struct span body)
 	set_counts(q, r, counts_of(q, r));
 }
 
-void row_update(struct quipu *q, struct row *r)
+void msgrow_update(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db,
 		"UPDATE messages SET kind = ?, lane = ?, flags = ?, position = ?, lamport = ?,"
@@ -375,33 +377,33 @@ void row_update(struct quipu *q, struct row *r)
 	set_counts(q, r, counts_of(q, r));
 }
 
-void row_delete(struct quipu *q, struct row *r)
+void msgrow_delete(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db, "DELETE FROM messages WHERE id = ?", "i", r->id);
 	set_counts(q, r, 0);
 }
 
-void row_erase_body(struct quipu *q, struct row *r)
+void msgrow_erase_body(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db, "UPDATE messages SET body = NULL WHERE id = ?", "i", r->id);
 	db_mark_scrub(q->db);
 	r->attachment = 0;
 }
 
-void row_hide(struct quipu *q, struct row *r)
+void msgrow_hide(struct quipu *q, struct msgrow *r)
 {
 	r->lane = LANE_HIDDEN;
 	r->expires_ms = clock_wall_ms(q->clock) + HIDDEN_ROW_MS;
 }
 
-void row_make_tombstone(struct quipu *q, struct row *r)
+void msgrow_make_tombstone(struct quipu *q, struct msgrow *r)
 {
-	row_erase_body(q, r);
-	row_hide(q, r);
+	msgrow_erase_body(q, r);
+	msgrow_hide(q, r);
 	r->target = 0;
 	r->effect = EFFECT_NONE;
 	r->task = TASK_NONE;
-	row_update(q, r);
+	msgrow_update(q, r);
 	if (is_group_id(r->conversation))
 		db_exec(q->db, "DELETE FROM group_receipts WHERE message = ?", "i", r->id);
 }

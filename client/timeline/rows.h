@@ -67,11 +67,11 @@ enum row_flag {
 	ROW_UNPLACED = 1024 /* a group change whose position and time are estimates */
 };
 
-struct row {
+struct msgrow {
 	uint64_t id; /* from COUNTER_CHANGES */
 	uint64_t conversation, author;
 	uint8_t mid[16];
-	uint64_t key; /* see row_key() */
+	uint64_t key; /* see msgrow_key() */
 	enum quipu_message_kind kind;
 	enum row_lane lane;
 	unsigned flags; /* enum row_flag */
@@ -90,17 +90,17 @@ struct row {
 	uint64_t settled, updated; /* COUNTER_CHANGES at the latest such event, or 0 */
 	char problem[40];
 	/* Not stored. */
-	unsigned n_attachments; /* set by row_set_content() for row_insert() */
+	unsigned n_attachments; /* set by msgrow_set_content() for msgrow_insert() */
 	unsigned counted;	/* the counts that include the stored row */
 };
 
-static inline bool row_is_pending(const struct row *r)
+static inline bool msgrow_is_pending(const struct msgrow *r)
 {
 	return r->task == TASK_QUEUED || r->task == TASK_OUTBOX;
 }
 
 /* Returns true for the rows that users count as messages. */
-static inline bool row_is_chat(const struct row *r)
+static inline bool msgrow_is_chat(const struct msgrow *r)
 {
 	return r->lane == LANE_VISIBLE &&
 	       (r->kind == QUIPU_MESSAGE_TEXT || r->kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
@@ -110,44 +110,45 @@ static inline bool row_is_chat(const struct row *r)
 /* Returns a nonzero hash of a message's identity. Its index is a third of the size of one on the
  * identity itself. For a group change, pass the group and the start of the change's hash; no
  * author can produce that key, because group and account IDs differ. */
-uint64_t row_key(uint64_t author, const uint8_t mid[16]);
+uint64_t msgrow_key(uint64_t author, const uint8_t mid[16]);
 
 /* These return false if there is no such row. */
-bool row_get(struct quipu *q, uint64_t id, struct row *r);
-bool row_find(struct quipu *q, uint64_t author, const uint8_t mid[16], struct row *r);
-bool row_find_key(struct quipu *q, uint64_t conversation, uint64_t key, struct row *r);
+bool msgrow_get(struct quipu *q, uint64_t id, struct msgrow *r);
+bool msgrow_find(struct quipu *q, uint64_t author, const uint8_t mid[16], struct msgrow *r);
+bool msgrow_find_key(struct quipu *q, uint64_t conversation, uint64_t key, struct msgrow *r);
 /* Finds the oldest row with a task other than TASK_NONE. */
-bool row_next_task(struct quipu *q, enum row_task task, struct row *r);
-bool row_has_task(struct quipu *q, enum row_task task);
+bool msgrow_next_task(struct quipu *q, enum row_task task, struct msgrow *r);
+bool msgrow_has_task(struct quipu *q, enum row_task task);
 
 /* Returns the highest position of a visible row that is not pending, or 0. Conversation 0 means
  * all conversations. */
-uint64_t row_last_position(struct quipu *q, uint64_t conversation);
+uint64_t msgrow_last_position(struct quipu *q, uint64_t conversation);
 
 /* Derives the kind, lane, timer, target and effect of a row from content, and appends its body.
  * The conversation, author and message ID must be set. Returns ERR_INVALID if the content is
  * invalid or of a kind that the timeline does not store. */
-int row_set_content(struct row *r, const struct content *c, struct buf *body, struct err *e);
+int msgrow_set_content(struct msgrow *r, const struct content *c, struct buf *body, struct err *e);
 
 /* Inserts a row, assigning its ID and its key unless they are set. body.p may be NULL. */
-void row_insert(struct quipu *q, struct row *r, struct span body);
+void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body);
 /* Writes everything except the identity and the body. */
-void row_update(struct quipu *q, struct row *r);
-void row_delete(struct quipu *q, struct row *r);
+void msgrow_update(struct quipu *q, struct msgrow *r);
+void msgrow_delete(struct quipu *q, struct msgrow *r);
 
-/* Erases the body and the attachments. The caller then calls row_update(). */
-void row_erase_body(struct quipu *q, struct row *r);
+/* Erases the body and the attachments. The caller then calls msgrow_update(). */
+void msgrow_erase_body(struct quipu *q, struct msgrow *r);
 /* Moves a row to LANE_HIDDEN without writing it, and schedules its deletion. */
-void row_hide(struct quipu *q, struct row *r);
+void msgrow_hide(struct quipu *q, struct msgrow *r);
 /* Reduces a row to a tombstone, which stops late copies and edits from being stored. */
-void row_make_tombstone(struct quipu *q, struct row *r);
+void msgrow_make_tombstone(struct quipu *q, struct msgrow *r);
 
 /* These append the plaintext to `out`, which the caller wipes. They return false if the body is
  * missing or corrupt. */
-bool row_read_body(struct quipu *q, const struct row *r, struct buf *out);
-bool row_decrypt_body(struct quipu *q, const struct row *r, struct span stored, struct buf *out);
+bool msgrow_read_body(struct quipu *q, const struct msgrow *r, struct buf *out);
+bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct span stored,
+			 struct buf *out);
 /* Decodes a body other than a group change. An unencrypted message becomes a CONTENT_TEXT. */
-bool row_decode_body(const struct row *r, const struct buf *body, struct content *c);
+bool msgrow_decode_body(const struct msgrow *r, const struct buf *body, struct content *c);
 
 /* ---- Counters ---------------------------------------------------------------------------- */
 

@@ -106,10 +106,10 @@ static int check_options(uint64_t to, const struct quipu_draft *draft, bool has_
 }
 
 /* Loads the message that a call refers to. On success the caller releases *current. */
-static int load_target(struct quipu *q, const char *action, uint64_t id, struct row *row,
+static int load_target(struct quipu *q, const char *action, uint64_t id, struct msgrow *row,
 		       struct current *current, struct quipu_error *error)
 {
-	if (row_get(q, id, row) && row_is_chat(row)) {
+	if (msgrow_get(q, id, row) && msgrow_is_chat(row)) {
 		current_load(q, row, current);
 		if (!current->deleted_by)
 			return QUIPU_OK;
@@ -119,7 +119,7 @@ static int load_target(struct quipu *q, const char *action, uint64_t id, struct 
 			 "cannot %s message %" PRIu64 ": no such message", action, id);
 }
 
-static void set_reference(struct content *c, const struct row *target)
+static void set_reference(struct content *c, const struct msgrow *target)
 {
 	c->ref.sender = target->author;
 	memcpy(c->ref.mid, target->mid, sizeof c->ref.mid);
@@ -129,7 +129,7 @@ static int set_reply(struct quipu *q, uint64_t to, uint64_t id, struct content *
 		     struct quipu_error *error)
 {
 	struct current current;
-	struct row target;
+	struct msgrow target;
 
 	if (load_target(q, "reply to", id, &target, &current, error))
 		return QUIPU_ERR_NOT_FOUND;
@@ -152,7 +152,7 @@ static bool set_mid(struct quipu *q, uint64_t to, const char *key, struct conten
 	const struct hash_part parts[] = { { "quipu-send", 10 },
 					   { accounts, sizeof accounts },
 					   { key, key ? strlen(key) : 0 } };
-	struct row row;
+	struct msgrow row;
 
 	if (!key) {
 		rand_fill(q->rand, c->mid, sizeof c->mid);
@@ -162,7 +162,7 @@ static bool set_mid(struct quipu *q, uint64_t to, const char *key, struct conten
 	put_be64(accounts + 8, to);
 	sha256_parts(parts, 3, hash);
 	memcpy(c->mid, hash, sizeof c->mid);
-	if (!row_find(q, q->account, c->mid, &row))
+	if (!msgrow_find(q, q->account, c->mid, &row))
 		return false;
 	*sent = (struct quipu_sent){ .id = row.id, .duplicate = true };
 	return true;
@@ -186,16 +186,16 @@ int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *dra
 
 /* ---- Queuing ----------------------------------------------------------------------------- */
 
-static void init_queued(struct quipu *q, uint64_t to, struct content *c, struct row *row)
+static void init_queued(struct quipu *q, uint64_t to, struct content *c, struct msgrow *row)
 {
 	if (prim_is_zero(c->mid, sizeof c->mid))
 		rand_fill(q->rand, c->mid, sizeof c->mid);
 	c->sent_ms = clock_wall_ms(q->clock);
-	*row = (struct row){ .conversation = to,
-			     .author = q->account,
-			     .device = q->device,
-			     .time_ms = c->sent_ms,
-			     .task = TASK_QUEUED };
+	*row = (struct msgrow){ .conversation = to,
+				.author = q->account,
+				.device = q->device,
+				.time_ms = c->sent_ms,
+				.task = TASK_QUEUED };
 	memcpy(row->mid, c->mid, sizeof row->mid);
 }
 
@@ -203,7 +203,7 @@ static int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32
 			 uint64_t *id, struct quipu_error *error)
 {
 	struct buf body = BUF_INIT;
-	struct row row;
+	struct msgrow row;
 	struct err e;
 	int rv;
 
@@ -212,14 +212,14 @@ static int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32
 		c->timer_s = ttl_s;
 		row.flags |= ROW_TTL;
 	}
-	if (row_set_content(&row, c, &body, &e))
+	if (msgrow_set_content(&row, c, &body, &e))
 		rv = core_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
 	else
 		rv = check_size("message with its thumbnails", body.len, BODY_MAX, error);
 	if (!rv) {
 		if (row.flags & ROW_AS_ADMIN)
 			row.effect = EFFECT_DELETE;
-		row_insert(q, &row, span_of(body.data, body.len));
+		msgrow_insert(q, &row, span_of(body.data, body.len));
 		controls_apply(q, &row, true);
 		*id = row.id;
 	}
@@ -230,10 +230,10 @@ static int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32
 int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
 		   struct quipu_error *error)
 {
-	struct row row;
+	struct msgrow row;
 
 	db_write(q->db);
-	if (!row_find(q, q->account, c->mid, &row))
+	if (!msgrow_find(q, q->account, c->mid, &row))
 		return queue_content(q, to, c, ttl_s, id, error);
 	*id = row.id;
 	return QUIPU_OK;
@@ -241,11 +241,11 @@ int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl
 
 static uint64_t queue_unencrypted(struct quipu *q, uint64_t to, struct content *c)
 {
-	struct row row;
+	struct msgrow row;
 
 	init_queued(q, to, c, &row);
 	row.flags = ROW_PLAIN;
-	row_insert(q, &row, c->text);
+	msgrow_insert(q, &row, c->text);
 	return row.id;
 }
 
@@ -311,9 +311,10 @@ int quipu_set_timer(struct quipu *q, uint64_t account, uint32_t seconds, struct 
 
 uint64_t timeline_find_own(struct quipu *q, uint64_t conversation, const uint8_t mid[16])
 {
-	struct row row;
+	struct msgrow row;
 
-	return row_find(q, q->account, mid, &row) && row.conversation == conversation ? row.id : 0;
+	return msgrow_find(q, q->account, mid, &row) && row.conversation == conversation ? row.id :
+											   0;
 }
 
 uint64_t quipu_pending_count(struct quipu *q)
@@ -332,7 +333,7 @@ uint64_t quipu_pending_count(struct quipu *q)
 /* The state of one of the calls below, between begin_action() and end_action(). */
 struct action {
 	const char *verb;
-	struct row target;
+	struct msgrow target;
 	struct current current;
 	struct content content;
 	struct quipu_sent sent;
@@ -418,7 +419,7 @@ int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draf
 		return rv;
 	if (a.target.author != q->account)
 		rv = deny(&a, "only its author can", error);
-	else if (!row_is_pending(&a.target) &&
+	else if (!msgrow_is_pending(&a.target) &&
 		 clock_wall_ms(q->clock) >= a.target.time_ms + EDIT_WINDOW_MS)
 		rv = deny(&a, "the limit is 24 hours after sending", error);
 	else if (draft->flags & QUIPU_SEND_UNENCRYPTED)

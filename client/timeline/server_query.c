@@ -21,14 +21,14 @@ static void add_record(struct server_query *s, const struct client_record *r)
 {
 	struct quipu *q = s->op.q;
 	struct quipu_message m;
-	struct row row, stored;
+	struct msgrow row, stored;
 
 	if (r->flags & CLIENT_RECORD_GONE || r->from == q->account ||
 	    !receive_describe(q, r, &row) ||
 	    (s->query.conversation && row.conversation != s->query.conversation) ||
 	    (row.lane != LANE_VISIBLE && !(s->query.flags & QUIPU_QUERY_CONTROL)))
 		return;
-	if (row_find(q, row.author, row.mid, &stored) && stored.lane != LANE_HIDDEN &&
+	if (msgrow_find(q, row.author, row.mid, &stored) && stored.lane != LANE_HIDDEN &&
 	    (!stored.expires_ms || stored.expires_ms > clock_wall_ms(q->clock))) {
 		message_fill(q, s->page, &stored, &m);
 		m.inbox_number = r->n;

@@ -52,7 +52,7 @@ static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 /* Deletions by admins wait until the changes before them have been fetched and verified. */
 static bool can_check_deletions(struct quipu *q)
 {
-	return row_has_task(q, TASK_CHECK_ADMIN) && core_caught_up(q);
+	return msgrow_has_task(q, TASK_CHECK_ADMIN) && core_caught_up(q);
 }
 
 static void on_poll(struct quipu *q)
@@ -101,7 +101,8 @@ static uint64_t deadline_us(struct quipu *q)
 
 static bool is_busy(struct quipu *q)
 {
-	return row_has_task(q, TASK_QUEUED) || row_has_task(q, TASK_CHECK_ADMIN) || receipts_due(q);
+	return msgrow_has_task(q, TASK_QUEUED) || msgrow_has_task(q, TASK_CHECK_ADMIN) ||
+	       receipts_due(q);
 }
 
 const struct core_module timeline_module = {

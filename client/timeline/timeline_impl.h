@@ -37,10 +37,10 @@ struct timeline {
 void receive_record(struct quipu *q, const struct client_record *r, const struct content *c);
 void receive_gap(struct quipu *q, uint64_t from, uint64_t to);
 /* Describes a record, except for its content. Returns false if it belongs to no conversation. */
-bool receive_describe(struct quipu *q, const struct client_record *r, struct row *row);
+bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row);
 /* Stores a received or imported row, or lets it replace an unreadable copy, and applies it.
  * Returns false, having replaced *row with the stored one, if the message is known. */
-bool receive_row(struct quipu *q, struct row *row, struct span body);
+bool receive_row(struct quipu *q, struct msgrow *row, struct span body);
 
 /* queue.c. Only in the holder. */
 bool queue_can_drain(struct quipu *q);
@@ -51,18 +51,18 @@ void queue_on_resent(struct quipu *q, const struct content *c);
 /* controls.c */
 /* Applies a stored control message to its target, if that has arrived. Call it again when the
  * control message is settled or authorized. `announce` causes QUIPU_EVENT_UPDATED. */
-void controls_apply(struct quipu *q, struct row *control, bool announce);
+void controls_apply(struct quipu *q, struct msgrow *control, bool announce);
 /* Applies to a newly stored message the control messages that arrived before it. */
-void controls_adopt(struct quipu *q, struct row *target);
+void controls_adopt(struct quipu *q, struct msgrow *target);
 /* Erases a message's content, edits and reactions, and writes the row. */
-void controls_delete(struct quipu *q, struct row *target, uint64_t deleted_by);
+void controls_delete(struct quipu *q, struct msgrow *target, uint64_t deleted_by);
 /* Erases the control messages that refer to a message, except those that are pending. */
-void controls_erase(struct quipu *q, const struct row *target, bool keep_deletions);
+void controls_erase(struct quipu *q, const struct msgrow *target, bool keep_deletions);
 /* Returns the ID of the account's latest control message with this effect, or 0. */
-uint64_t controls_latest(struct quipu *q, const struct row *target, enum row_effect effect,
+uint64_t controls_latest(struct quipu *q, const struct msgrow *target, enum row_effect effect,
 			 uint64_t account);
 /* Returns the lowest account above `after` that has a control message with this effect, or 0. */
-uint64_t controls_next_account(struct quipu *q, const struct row *target, enum row_effect effect,
+uint64_t controls_next_account(struct quipu *q, const struct msgrow *target, enum row_effect effect,
 			       uint64_t after);
 
 /* group_changes.c */
@@ -88,9 +88,9 @@ void expiry_on_read(struct quipu *q, uint64_t conversation, uint64_t from, uint6
 /* receipts.c */
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c);
 /* Records a receipt in *row, which the caller writes. Returns true if it was news. */
-bool receipts_add(struct quipu *q, struct row *row, uint64_t account, bool read);
+bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool read);
 /* Queues a receipt for a message if its author may get one. Returns false if the queue is full. */
-bool receipts_enqueue(struct quipu *q, const struct row *row, bool read);
+bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read);
 bool receipts_due(struct quipu *q);
 /* Sends the queued receipts if it is time. Only in the holder. */
 void receipts_send(struct quipu *q);
@@ -104,11 +104,11 @@ struct current {
 	struct content content;
 	struct buf body, edit; /* the storage of `content` */
 };
-void current_load(struct quipu *q, const struct row *row, struct current *c);
+void current_load(struct quipu *q, const struct msgrow *row, struct current *c);
 void current_release(struct current *c);
 /* Fills *m with memory of `result`. message_fill_metadata() reads nothing from the database. */
-void message_fill(struct quipu *q, void *result, const struct row *row, struct quipu_message *m);
-void message_fill_metadata(struct quipu *q, const struct row *row, struct quipu_message *m);
+void message_fill(struct quipu *q, void *result, const struct msgrow *row, struct quipu_message *m);
+void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct quipu_message *m);
 /* Returns true if a conversation's request or invitation at this timestamp is still open. */
 bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lamport);
 
