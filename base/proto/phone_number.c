@@ -269,6 +269,8 @@ static char *strip_prefix(const struct plan *plan, char *national)
 			best_rank = rank;
 		}
 	}
+	if (best_rank == 1 && has_mobile_length(plan, national))
+		return national;
 	return best_rank <= 2 && matches(plan->numbers, national) ? national : best;
 }
 

@@ -4,7 +4,7 @@
 
 /* Bytes reserved for what is added later: file lengths, the time, the gossiped tree head, the
  * profile key and the encryption overhead. */
-#define BODY_RESERVE 512
+#define BODY_RESERVE 640
 
 static void encode_options(struct buf *out, const struct pending_upload *upload)
 {
@@ -123,7 +123,7 @@ void pending_upload_content(struct content *c, const struct pending_upload *uplo
 	unsigned i;
 
 	memset(c, 0, sizeof *c);
-	c->kind = CONTENT_TEXT;
+	c->kind = upload->reply_author ? CONTENT_REPLY : CONTENT_TEXT;
 	c->conversation = upload->to;
 	memcpy(c->mid, upload->mid, sizeof c->mid);
 	c->text = upload->text;

@@ -160,6 +160,8 @@ int staging_job_run(struct staging_job *job, struct err *e)
 	buffers = xmalloc(sizeof *buffers);
 	rv = encrypt_file(job, buffers, out_fd, e);
 	close(out_fd);
+	if (rv)
+		unlink(job->path);
 	prim_wipe(buffers, sizeof *buffers);
 	free(buffers);
 	return rv ? rv : file_sync_parent(job->path, e);

@@ -86,13 +86,9 @@ static void end_upload(struct uploader *u, const struct quipu_error *failure)
 
 	if (!begin_write(u))
 		return;
-	db_write(q->db);
 	if (!failure) {
 		pending_upload_content(&c, &u->upload);
-		c.sent_ms = clock_wall_ms(q->clock);
-		message = timeline_find_own(q, u->upload.to, u->upload.mid);
-		if (!message &&
-		    timeline_queue(q, u->upload.to, &c, u->upload.ttl_s, &message, &error))
+		if (timeline_queue(q, u->upload.to, &c, u->upload.ttl_s, &message, &error))
 			failure = &error;
 		prim_wipe(&c, sizeof c);
 	}

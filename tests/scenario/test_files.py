@@ -171,14 +171,15 @@ def test_image_that_cannot_be_sanitized_is_not_sent(users, work_dir):
     assert os.listdir(users.home / "alice" / "sending") == []
 
 
-def test_files_are_sent_unchanged_without_the_media_tools(users, work_dir):
+def test_photos_and_videos_are_not_sent_without_the_media_tools(users, work_dir):
     """Copies quipu to a directory without quipu-image and quipu-video."""
     standalone = shutil.copy(QUIPU, work_dir / "quipu")
     for name, helper in (("trip.jpg", "quipu-image"), ("trip.mp4", "quipu-video")):
-        path = make_file(work_dir / name, 5000)
-        result = run([standalone, *users.args("alice", "--file", path, "send", "bob")[1:]])
-        assert f"{name} will be sent unchanged" in result.stderr
-        assert f"{helper} is not installed" in result.stderr
+        command = [standalone, *users.args("alice", "--file", make_file(work_dir / name, 5000),
+                                           "send")[1:]]
+        result = run([*command, "bob"], want=1)
+        assert f"{helper} is not installed; use --original" in result.stderr
+        run([*command, "--original", "bob"])
     assert [f[0] for f in files_of(users, "bob").values()] == ["trip.jpg", "trip.mp4"]
 
 

@@ -1,7 +1,7 @@
 /* Tests attachment files on disk: encryption into a staging file for upload, and decryption of a
  * download. Covers resuming after a restart, corruption, a full disk and malicious file names. */
 #include "client/uv/download_file.h"
-#include "client/transfer/upload.h"
+#include "client/uv/staging.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -92,7 +92,7 @@ static uint8_t *random_bytes(size_t n, uint64_t seed)
 static void encrypt_via_staging(struct attachment *a, const uint8_t *p, size_t n, struct buf *out)
 {
 	char *from = in_dir("from"), *to = in_dir("to");
-	struct staging_job s = { .path = to, .attachment = a, .rand = &rand_real };
+	struct staging_job s = { .path = to, .attachment = a };
 	struct err e;
 
 	memset(a, 0, sizeof *a);
@@ -247,7 +247,7 @@ static void full_disk_returns_an_error(void **state)
 	struct attachment a;
 	struct download_file *download;
 	char *from = in_dir("from"), *to = in_dir("to"), *path;
-	struct staging_job s = { .path = to, .attachment = &a, .rand = &rand_real };
+	struct staging_job s = { .path = to, .attachment = &a };
 	struct err e;
 
 	(void)state;

@@ -1,8 +1,7 @@
 /* Tests pending uploads, which are messages that wait for their attachments to be uploaded. Covers
- * their stored format and their atomic transfer to the outbox. */
+ * their stored format. tests/scenario/test_files.py covers the transfer. */
 #include "client/transfer/upload.h"
 #include "tests/lib/hex.h"
-#include "tests/lib/messenger_fixture.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -32,6 +31,11 @@ static void make_upload(struct pending_upload *upload, uint64_t to)
 	upload->to = to;
 	memset(upload->mid, 7, sizeof upload->mid);
 	upload->text = span_text("the secret trip");
+	upload->reply_author = 3;
+	upload->reply_mid[0] = 4;
+	upload->mentions = span_of("\0\0\0\0\0\0\0\3", 8);
+	upload->ttl_s = 60;
+	upload->original = true;
 	upload->n = 2;
 	upload->file[0].attachment.type = span_text("image/png");
 	upload->file[0].attachment.name = span_text("secret.png");
@@ -56,6 +60,7 @@ static void pending_upload_round_trips(void **state)
 	assert_int_equal(decoded->id, 1);
 	assert_int_equal(decoded->file[0].mtime_ns, upload->file[0].mtime_ns);
 	assert_true(decoded->file[1].created && !decoded->file[0].created);
+	assert_true(decoded->original && decoded->ttl_s == 60 && decoded->reply_mid[0] == 4);
 	pending_upload_encode(&b, decoded);
 	assert_int_equal(a.len, b.len);
 	assert_memory_equal(a.data, b.data, a.len);
@@ -85,87 +90,63 @@ static void version_1_row_round_trips(void **state)
 	free(upload);
 }
 
-static void count_upload(void *arg, uint64_t id, struct buf *bytes)
+static void rows_are_found_in_the_order_of_their_ids(void **state)
 {
-	struct pending_upload *upload = malloc(sizeof *upload);
-
-	assert_int_equal(pending_upload_decode(upload, id, bytes->data, bytes->len), 0);
-	assert_int_equal(upload->n, 2);
-	free(upload);
-	++*(unsigned *)arg;
-}
-
-static unsigned count_pending(struct test_device *p)
-{
-	unsigned n = 0;
-
-	pending_upload_each(p->messenger, count_upload, &n);
-	return n;
-}
-
-static void message_is_sent_exactly_once_after_a_crash(void **state)
-{
-	struct pending_upload *upload = malloc(sizeof *upload);
-	size_t survive;
+	struct vault *vault = vault_new(&rand_real);
+	struct pending_upload upload, loaded;
+	struct buf storage = BUF_INIT;
+	struct db *db;
 
 	(void)state;
-	for (survive = 0; survive < 3; survive++) {
-		struct messenger_fixture *f = calloc(1, sizeof *f);
-		struct test_device *p = &f->devices[0];
-		uint64_t seq;
-		struct err e;
-
-		messenger_fixture_init(f, 2, 1);
-		fixture_advance_ms(f, 1000);
-		make_upload(upload, f->devices[1].account);
-		assert_int_equal(pending_upload_store(p->messenger, upload, &e), 0);
-		fixture_crash_device(f, 0, 0);
-		assert_int_equal(count_pending(p), 1);
-		fixture_advance_ms(f, 1000);
-		assert_string_equal(received_text(&f->devices[1]), "");
-
-		p->mem.fail_sync = ERR_IO;
-		assert_int_equal(pending_upload_send(p->messenger, upload, &seq, &e), ERR_IO);
-		p->mem.fail_sync = 0;
-		fixture_crash_device(f, 0, survive);
-		assert_int_equal(count_pending(p) + client_outbox_len(p->client), 1);
-		if (count_pending(p))
-			assert_int_equal(pending_upload_send(p->messenger, upload, &seq, &e), 0);
-		assert_int_equal(count_pending(p), 0);
-		fixture_advance_ms(f, 60000);
-		assert_string_equal(received_text(&f->devices[1]), "the secret trip\n");
-		assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
-		messenger_fixture_release(f);
-		free(f);
-	}
-	free(upload);
+	assert_int_equal(db_open(&db, NULL, vault, &rand_real, NULL), 0);
+	make_upload(&upload, 9);
+	for (upload.id = 30; upload.id; upload.id -= 10)
+		pending_upload_store(db, vault, &rand_real, &upload);
+	pending_upload_delete(db, 20);
+	assert_int_equal(db_commit(db, false, NULL), 0);
+	assert_int_equal(pending_upload_count(db), 2);
+	assert_int_equal(pending_upload_next(db, 0), 10);
+	assert_int_equal(pending_upload_next(db, 10), 30);
+	assert_int_equal(pending_upload_next(db, 30), 0);
+	assert_int_equal(pending_upload_load(db, vault, 20, &loaded, &storage), ERR_CHECKSUM);
+	assert_int_equal(pending_upload_load(db, vault, 30, &loaded, &storage), 0);
+	assert_int_equal(loaded.to, 9);
+	buf_release(&storage);
+	db_close(db);
+	vault_free(vault);
 }
 
-static void oversized_message_is_not_stored(void **state)
+static void only_an_unchanged_message_is_the_same(void **state)
 {
-	struct messenger_fixture *f = calloc(1, sizeof *f);
-	struct pending_upload *upload = malloc(sizeof *upload);
-	char *text = malloc(CONTENT_TEXT_MAX);
-	static uint8_t thumb[ATTACHMENT_THUMB_MAX];
-	struct err e;
-	unsigned i;
+	struct pending_upload a, b;
 
 	(void)state;
-	messenger_fixture_init(f, 1, 1);
-	make_upload(upload, 9);
-	memset(text, 'x', CONTENT_TEXT_MAX);
-	upload->text = span_of(text, CONTENT_TEXT_MAX);
-	for (i = 0; i < CONTENT_ATTACHMENTS_MAX; i++) {
-		upload->file[i] = upload->file[0];
-		upload->file[i].attachment.thumb = span_of(thumb, sizeof thumb);
-	}
-	upload->n = i;
-	assert_int_not_equal(pending_upload_store(f->devices[0].messenger, upload, &e), 0);
-	assert_int_equal(count_pending(&f->devices[0]), 0);
-	messenger_fixture_release(f);
-	free(f);
-	free(upload);
-	free(text);
+	make_upload(&a, 9);
+	assert_false(pending_upload_same(&a, &a)); /* the second file is a pipe */
+	a.n = 1;
+	b = a;
+	b.mid[0]++;
+	assert_true(pending_upload_same(&a, &b));
+	b.original = false;
+	assert_false(pending_upload_same(&a, &b));
+	b = a;
+	b.file[0].mtime_ns++;
+	assert_false(pending_upload_same(&a, &b));
+}
+
+static void oversized_message_is_rejected_before_the_upload(void **state)
+{
+	static uint8_t text[CONTENT_TEXT_MAX], thumb[ATTACHMENT_THUMB_MAX];
+	struct pending_upload upload;
+
+	(void)state;
+	make_upload(&upload, 9);
+	assert_int_equal(pending_upload_check(&upload, NULL), 0);
+	upload.text = span_of(memset(text, 'x', sizeof text), sizeof text);
+	upload.file[0].attachment.thumb = span_of(thumb, sizeof thumb);
+	for (upload.n = 1; upload.n < CONTENT_ATTACHMENTS_MAX; upload.n++)
+		upload.file[upload.n] = upload.file[0];
+	assert_int_not_equal(pending_upload_check(&upload, NULL), 0);
 }
 
 int main(void)
@@ -173,9 +154,11 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(pending_upload_round_trips),
 		cmocka_unit_test(version_1_row_round_trips),
-		cmocka_unit_test(message_is_sent_exactly_once_after_a_crash),
-		cmocka_unit_test(oversized_message_is_not_stored),
+		cmocka_unit_test(rows_are_found_in_the_order_of_their_ids),
+		cmocka_unit_test(only_an_unchanged_message_is_the_same),
+		cmocka_unit_test(oversized_message_is_rejected_before_the_upload),
 	};
 
+	prim_init();
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,9 @@
-/* Tests the building blocks of registration by phone number: number parsing, verification tokens,
- * rate limits, and the check that keeps outgoing requests away from private addresses. */
+/* Tests the building blocks of registration by phone number: verification tokens, rate
+ * limits, and the check that keeps outgoing requests away from private addresses. */
 #include "base/bytes.h"
 #include "base/rand.h"
 #include "base/os/fetch.h"
 #include "gateway/rate_limit.h"
-#include "base/proto/phone_number.h"
 #include "gateway/auth/verification_token.h"
 
 #include <arpa/inet.h>

@@ -1,0 +1,48 @@
+/* Fuzzes the functions that process text from other users. Folding must agree with utf8proc's
+ * general algorithm, and escaped text must contain no control characters. */
+#include "base/assert.h"
+#include "base/codec/utf8.h"
+#include "client/content/text.h"
+#include "tools/lib/display.h"
+
+#include <stdlib.h>
+#include <utf8proc.h>
+
+#define UNSPLIT_MAX 32 /* text_fold() may split the combining sequences of longer input */
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check_folding(struct buf *b, struct span text)
+{
+	char input[UNSPLIT_MAX + 1] = "";
+	uint8_t *want;
+
+	text_fold(b, text);
+	AN(utf8_valid(b->data, b->len) && b->data[b->len] == 0);
+	if (!text.n || text.n > UNSPLIT_MAX || memchr(text.p, 0, text.n) ||
+	    !utf8_valid(text.p, text.n))
+		return;
+	want = utf8proc_NFKC_Casefold(memcpy(input, text.p, text.n));
+	AZ(strcmp((char *)want, (char *)b->data));
+	free(want);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	struct span text = span_of(data, size);
+	struct buf b = BUF_INIT;
+
+	check_folding(&b, text);
+	if (text_normalize_name(&b, text, 128, NULL) == 0)
+		AN(b.len && b.len <= 128 && strlen((char *)b.data) == b.len);
+	AN(text_prefix(text, size / 2) <= size / 2);
+	AN(display_prefix((const char *)data, size, display_width((const char *)data, size)) ==
+	   size);
+	buf_clear(&b);
+	plain_printable(&b, data, size, false);
+	AN(utf8_valid(b.data, b.len));
+	for (size_t i = 0; i < b.len; i++)
+		AN(b.data[i] >= ' ' && b.data[i] != 0x7f);
+	buf_release(&b);
+	return 0;
+}

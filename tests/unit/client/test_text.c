@@ -1,0 +1,78 @@
+/* Tests Unicode searching and names. tests/fuzz/fuzz_text.c compares the folding with utf8proc. */
+#include "client/content/text.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+static bool finds(const char *query, const char *text)
+{
+	struct buf needle = BUF_INIT, scratch = BUF_INIT;
+	bool found;
+
+	text_fold(&needle, span_text(query));
+	found = text_contains(span_text(text), &needle, &scratch);
+	buf_release(&needle);
+	buf_release(&scratch);
+	return found;
+}
+
+static void search_ignores_case_and_normalization(void **state)
+{
+	(void)state;
+	assert_true(finds("TRY", "we try"));
+	assert_true(finds("ärger", "Kein Ärger"));
+	assert_true(finds("ärger", "A\u0308rger"));
+	assert_true(finds("привет", "Привет!"));
+	assert_true(finds("strasse", "Straße"));
+	assert_true(finds("ΟΔΟΣ", "οδος"));
+	assert_true(finds("office", "Ｏﬃ\u00adce"));
+	assert_true(finds("한", "\u1112\u1161\u11ab"));
+	assert_true(finds("b", "a\xff"
+			       "B"));
+	assert_false(finds("a", "a\u0308"));
+	assert_false(finds("x", ""));
+}
+
+static void names_are_trimmed_composed_and_validated(void **state)
+{
+	static const char *const invalid[] = {
+		"",	   " \u3000",	    "\u200b", "\u3164",	   "a\nb",
+		"a\x1b[m", "a\xe2\x80\xae", "\xff",   "123456789",
+	};
+	struct buf out = BUF_INIT;
+
+	(void)state;
+	assert_int_equal(text_normalize_name(&out, span_text(" Zoe\u0308 Lee\u00a0"), 8, NULL), 0);
+	assert_string_equal(out.data, "Zoë Lee");
+	assert_int_equal(out.len, 8);
+	for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++)
+		assert_int_equal(text_normalize_name(&out, span_text(invalid[i]), 8, NULL),
+				 ERR_INVALID);
+	buf_release(&out);
+}
+
+static void prefix_ends_between_grapheme_clusters(void **state)
+{
+	(void)state;
+	assert_int_equal(text_prefix(span_text("abc"), 2), 2);
+	assert_int_equal(text_prefix(span_text("abc"), 3), 3);
+	assert_int_equal(text_prefix(span_text("ae\u0301"), 3), 1);
+	assert_int_equal(text_prefix(span_text("🇸🇪🇩🇪"), 15), 8);
+	assert_int_equal(text_prefix(span_text("👩\u200d💻"), 10), 0);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(search_ignores_case_and_normalization),
+		cmocka_unit_test(names_are_trimmed_composed_and_validated),
+		cmocka_unit_test(prefix_ends_between_grapheme_clusters),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
