@@ -17,6 +17,7 @@
 #   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)
 #   make sanitize       unit, sim and scenario under ASan and UBSan, then under TSan
 #   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
+#   make client-crash   kill clients at random points, and fill their disks (KILLS=500, SEED=n)
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
 #   make mutants        check that the tests detect each bug in tests/mutants
 #   make interop        test against third-party clients and servers
@@ -296,6 +297,11 @@ MINUTES ?= 30
 torture: programs $(B)/torture-shim.so setup-torture
 	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/torture --minutes $(MINUTES) \
 		$(if $(SEED),--seed $(SEED)) $(ARGS)
+KILLS ?= 500
+.PHONY: client-crash
+client-crash: programs
+	$(Q)QUIPU_BUILD=$(CURDIR)/$(B) QUIPU_KILLS=$(KILLS) QUIPU_SEED=$(SEED) \
+		$(PYTHON) -m pytest -q tests/scenario/test_client_crash.py
 
 # ---- Running -----------------------------------------------------------------------------
 

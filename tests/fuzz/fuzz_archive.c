@@ -1,24 +1,39 @@
-/* Fuzzes the archive format in which a device sends its message history to a newly linked
- * device. Decoded messages must re-encode to the same bytes. */
+/* Fuzzes the chunks in which a device sends its history to another one. The header must re-encode
+ * to the same bytes, and the records must survive being packed again. */
 #include "base/assert.h"
 #include "client/content/archive.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+static void check_repacking(const struct buf *records)
+{
+	static struct buf block, again;
+	struct archive_writer *w = archive_begin(1024);
+	struct cursor c = cursor_of(records->data, records->len);
+	struct archive_record r;
+	size_t added = 0;
+
+	while (archive_next(&c, &r) && archive_add(w, r.kind, r.data))
+		added = records->len - cursor_left(&c);
+	buf_clear(&block);
+	archive_finish(w, &block);
+	AN(!c.bad && block.len <= 1024);
+	AZ(archive_unpack(span_of(block.data, block.len), &again));
+	AN(again.len == added && memcmp(again.data, records->data, added) == 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct buf out = BUF_INIT;
+	static struct buf header, records;
 	struct archive_header h;
-	struct archive_message m;
 	struct cursor c;
 
 	if (archive_open(&c, &h, data, size))
 		return 0;
-	archive_encode_header(&h, &out);
-	while (archive_next(&c, &m))
-		archive_encode_message(&m, &out);
-	AN(out.len <= size && memcmp(out.data, data, out.len) == 0);
-	AN(c.bad || out.len == size);
-	buf_release(&out);
+	buf_clear(&header);
+	archive_encode_header(&h, &header);
+	AN(header.len == size - cursor_left(&c) && memcmp(header.data, data, header.len) == 0);
+	if (archive_unpack(span_of(c.p, cursor_left(&c)), &records) == 0)
+		check_repacking(&records);
 	return 0;
 }

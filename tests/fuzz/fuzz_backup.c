@@ -1,51 +1,40 @@
-/* Fuzzes the parser of backup.json. An accepted manifest must contain only paths inside the
- * backup directory, and must survive a round trip. */
+/* Fuzzes the reader of backup files. Whatever it accepts must hold the one block of the seed
+ * files, since the fuzzer cannot forge another. */
 #include "base/assert.h"
-#include "tools/lib/backup_dir.h"
-
-#include <stdlib.h>
-#include <string.h>
+#include "tests/lib/memory_file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void check_file_paths(const json_t *shard)
+/* Argon2id would take seconds with a cost that the fuzzer has raised. */
+static bool is_expensive(const uint8_t *data, size_t size)
 {
-	const json_t *f;
-	size_t i;
+	struct cursor c = cursor_of(data, size);
 
-	json_array_foreach(json_object_get(shard, "files"), i, f) {
-		const char *path = json_string_value(json_object_get(f, "path"));
-		json_int_t n = json_integer_value(json_object_get(f, "file"));
-
-		AN(path && path[0] && path[0] != '/' && !strstr(path, ".."));
-		AN(strlen(path) < BACKUP_PATH_MAX);
-		AN(n >= (i ? 0 : -1));
-		if (i && n <= UINT32_MAX)
-			AN(backup_file(shard, (uint32_t)n) == f);
-	}
+	cursor_bytes(&c, 16);
+	cbor_expect(&c, CBOR_MAP);
+	cbor_uint_at(&c, 1, UINT64_MAX);
+	cbor_uint_at(&c, 2, UINT64_MAX);
+	return cbor_uint_at(&c, 3, key_wrap_sensitive.memory_kib) > 64;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct err e = { 0 };
-	const json_t *s;
-	json_t *o, *reparsed;
-	char *text;
-	size_t i;
-	int rv = backup_parse(data, size, &o, &e);
+	static const char expected[] = "\1\5Hello\1\5Hello";
+	static struct buf records;
+	struct buf bytes = { (uint8_t *)(uintptr_t)data, size, size };
+	const struct backup_file file = memory_file(&bytes);
+	struct backup_stream s = { .file = &file };
+	unsigned blocks = 0;
+	bool end = false;
 
-	AN(!rv == !!o);
-	AN(!rv || e.msg[0]);
-	if (rv)
+	if (is_expensive(data, size))
 		return 0;
-	json_array_foreach(json_object_get(o, "shard"), i, s)
-		check_file_paths(s);
-	text = json_dumps(o, JSON_INDENT(1));
-	AN(text);
-	AZ(backup_parse(text, strlen(text), &reparsed, &e));
-	AN(json_equal(o, reparsed));
-	free(text);
-	json_decref(reparsed);
-	json_decref(o);
+	prim_init();
+	if (backup_stream_open(&s, span_text("correct horse"), NULL) == 0)
+		for (; backup_stream_next(&s, &records, &end, NULL) == 0 && !end; blocks++)
+			AN(records.len == sizeof expected - 1 &&
+			   memcmp(records.data, expected, records.len) == 0);
+	AN(!end || blocks == 1);
+	backup_stream_release(&s);
 	return 0;
 }

@@ -1,7 +1,7 @@
 /* Tests the encoding of message content: required and optional fields of each kind, canonical
- * CBOR, rejection of invalid content, and the history archive. */
+ * CBOR, and rejection of invalid content. */
 #include "base/assert.h"
-#include "client/content/archive.h"
+#include "client/content/content.h"
 #include "client/content/profile.h"
 #include "tests/lib/hex.h"
 
@@ -323,50 +323,6 @@ static void test_decoder_rejects_invalid_content(void **state)
 	assert_int_equal(content_decode(&c, NULL, 0, &e), ERR_FORMAT);
 }
 
-/* An archive transfers message history to a newly linked device. */
-static void test_archive_round_trips_and_detects_truncation(void **state)
-{
-	const struct archive_header h = { 2, 3, 4 };
-	const struct archive_message in = {
-		.conversation = 1ull << 63,
-		.author = 7,
-		.seq = 8,
-		.lamport = 9,
-		.time_ms = 1765000000000,
-		.device = 1,
-		.mid = { 5 },
-		.cls = 1,
-		.flags = ARCHIVE_READ,
-		.content = span_text("abc"),
-	};
-	struct buf b = BUF_INIT;
-	struct archive_header header;
-	struct archive_message out;
-	struct cursor c;
-	size_t n;
-
-	(void)state;
-	archive_encode_header(&h, &b);
-	archive_encode_message(&in, &b);
-	archive_encode_message(&in, &b);
-	assert_int_equal(archive_open(&c, &header, b.data, b.len), 0);
-	assert_memory_equal(&header, &h, sizeof h);
-	for (n = 0; archive_next(&c, &out); n++) {
-		assert_true(out.conversation == in.conversation && out.author == 7 &&
-			    out.seq == 8 && out.lamport == 9 && out.time_ms == in.time_ms);
-		assert_true(out.device == 1 && out.mid[0] == 5 && out.cls == 1 &&
-			    out.flags == ARCHIVE_READ && out.content.n == 3);
-	}
-	assert_int_equal(n, 2);
-	assert_false(c.bad);
-	assert_int_equal(archive_open(&c, &header, b.data, b.len - 1), 0);
-	for (n = 0; archive_next(&c, &out); n++)
-		;
-	assert_int_equal(n, 1);
-	assert_true(c.bad);
-	buf_release(&b);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -376,7 +332,6 @@ int main(void)
 		cmocka_unit_test(test_encoder_rejects_invalid_content),
 		cmocka_unit_test(test_largest_profile_fits_the_server_and_needs_its_key),
 		cmocka_unit_test(test_decoder_rejects_invalid_content),
-		cmocka_unit_test(test_archive_round_trips_and_detects_truncation),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
