@@ -88,8 +88,8 @@ static int add_snapshot(struct quipu *q, struct saving *s, struct quipu_error *e
 	return rv ? rv : core_leave(q, QUIPU_OK, error);
 }
 
-int backup_save(struct quipu *q, const struct backup_file *file, const char *name,
-		const char *passphrase, uint64_t *messages, struct quipu_error *error)
+int history_backup(struct quipu *q, const struct backup_file *file, const char *name,
+		   const char *passphrase, uint64_t *messages, struct quipu_error *error)
 {
 	struct saving s = { .stream.file = file };
 	struct buf secret = BUF_INIT;
@@ -252,8 +252,8 @@ static int restore_file(struct quipu *q, struct restoring *r, const char *name,
 	return rv;
 }
 
-int backup_restore(struct quipu *q, const struct backup_file *file, const char *name,
-		   const char *passphrase, uint64_t *messages, struct quipu_error *error)
+int history_restore(struct quipu *q, const struct backup_file *file, const char *name,
+		    const char *passphrase, uint64_t *messages, struct quipu_error *error)
 {
 	struct restoring r = { .stream.file = file };
 	struct buf secret = BUF_INIT;

@@ -8,11 +8,11 @@
 #include "client/timeline/backup_stream.h"
 
 /* Writes one snapshot of the database, without blocking other processes. */
-int backup_save(struct quipu *q, const struct backup_file *file, const char *name,
-		const char *passphrase, uint64_t *messages, struct quipu_error *error);
+int history_backup(struct quipu *q, const struct backup_file *file, const char *name,
+		   const char *passphrase, uint64_t *messages, struct quipu_error *error);
 
 /* Reads the file twice: to verify all of it, and then to merge it, one transaction per block. */
-int backup_restore(struct quipu *q, const struct backup_file *file, const char *name,
-		   const char *passphrase, uint64_t *messages, struct quipu_error *error);
+int history_restore(struct quipu *q, const struct backup_file *file, const char *name,
+		    const char *passphrase, uint64_t *messages, struct quipu_error *error);
 
 #endif

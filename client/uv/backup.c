@@ -55,7 +55,7 @@ int quipu_backup(struct quipu *q, const char *path, const char *passphrase, uint
 	if (fd < 0) {
 		rv = core_fail(error, QUIPU_ERR_STORAGE, "file", "cannot write the backup %s: %s",
 			       path, strerror(errno));
-	} else if ((rv = backup_save(q, &file, path, passphrase, messages, error))) {
+	} else if ((rv = history_backup(q, &file, path, passphrase, messages, error))) {
 		close(fd);
 		unlink(temp);
 	} else if (file_install(fd, temp, path, FILE_NO_REPLACE, &e)) {
@@ -77,7 +77,7 @@ int quipu_restore(struct quipu *q, const char *path, const char *passphrase, uin
 	if (fd < 0)
 		return core_fail(error, errno == ENOENT ? QUIPU_ERR_NOT_FOUND : QUIPU_ERR_STORAGE,
 				 "file", "cannot restore %s: %s", path, strerror(errno));
-	rv = backup_restore(q, &file, path, passphrase, messages, error);
+	rv = history_restore(q, &file, path, passphrase, messages, error);
 	close(fd);
 	return rv;
 }
