@@ -246,6 +246,11 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
  * QUIPU_ERR_EXISTS if it is for a different device than this one. */
 int quipu_login(struct quipu *q, const char *token, const char *name, struct quipu_error *error);
 
+/* Checks that the token's device was not set up elsewhere, for example by `quipuctl invite`: a token
+ * cannot replace that device's keys. It changes nothing on the server, so it can run on an
+ * in-memory device before a directory is created. Error: QUIPU_ERR_EXISTS. */
+int quipu_check_login(struct quipu *q, struct quipu_op *op);
+
 /* Obtains an access token for the application's own requests to the REST API. */
 int quipu_access_token(struct quipu *q, char **token, struct quipu_op *op);
 
@@ -572,9 +577,9 @@ struct quipu_message {
 	size_t text_size; /* an unencrypted message can hold any bytes, even NUL */
 	bool encrypted, edited;
 	bool forwarded;
-	bool request;	     /* from a non-contact, and not yet accepted by naming or answering it */
-	bool invitation;     /* arrived while its group was a pending invitation */
-	bool mentions_me;    /* this account is among `mentions` */
+	bool request;	  /* from a non-contact, and not yet accepted by naming or answering it */
+	bool invitation;  /* arrived while its group was a pending invitation */
+	bool mentions_me; /* this account is among `mentions` */
 	uint64_t deleted_by; /* the author or a group admin; 0 unless deleted for everyone */
 	struct {
 		uint64_t author; /* 0 if there is no target */

@@ -63,6 +63,50 @@ int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct qu
 	return QUIPU_OK;
 }
 
+static void fetch_active_devices(struct core_op *op,
+				 void (*done)(struct core_op *op, const struct core_response *r))
+{
+	core_op_request(op, &(struct core_request){ .method = "GET", .path = "/v1/devices" }, done);
+}
+
+static void on_login_checked(struct core_op *op, const struct core_response *r)
+{
+	const struct devlist_device *listed = NULL;
+	struct messenger_contact_info own;
+	struct buf b = BUF_INIT;
+	struct devlist l;
+	int i;
+
+	if (json_get_buf(json_object_get(r->json, "list"), &b) &&
+	    devlist_decode(&l, b.data, b.len, NULL) == 0)
+		listed = devlist_device(&l, op->q->device);
+	buf_release(&b);
+	account_read_keys(op->q, op->q->account, &own);
+	i = find_device(&own, op->q->device);
+	if (!r->ok)
+		core_op_fail_response(op, r, "cannot fetch the account's devices");
+	else if (listed && (i < 0 || memcmp(own.device[i].ik, listed->identity, PRIM_KEY) != 0))
+		core_op_fail(
+			op, QUIPU_ERR_EXISTS, "keys-elsewhere",
+			"cannot log in: device %u already has encryption keys, which are in the "
+			"directory where it was set up and not in its token or profile",
+			op->q->device);
+	else
+		core_op_succeed(op);
+}
+
+int quipu_check_login(struct quipu *q, struct quipu_op *user)
+{
+	static const struct core_op_type type = { .size = sizeof(struct core_op),
+						  .needs = CORE_ACTIVE };
+	struct core_op *op = core_op_start(q, &type, user);
+
+	if (!op)
+		return user->error.code;
+	fetch_active_devices(op, on_login_checked);
+	return QUIPU_OK;
+}
+
 /* ---- Changing the list ------------------------------------------------------------------- */
 
 static void release_op(struct core_op *op)
@@ -113,12 +157,6 @@ static bool note_active_devices(struct core_op *op, const struct core_response *
 		active[n++] = (uint32_t)json_integer_value(json_object_get(v, "device"));
 	messenger_set_registered_devices(op->q->messenger, active, n);
 	return true;
-}
-
-static void fetch_active_devices(struct core_op *op,
-				 void (*done)(struct core_op *op, const struct core_response *r))
-{
-	core_op_request(op, &(struct core_request){ .method = "GET", .path = "/v1/devices" }, done);
 }
 
 /* ---- Removing a device ------------------------------------------------------------------- */

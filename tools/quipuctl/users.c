@@ -330,16 +330,27 @@ static int recover_account(struct ctl *c, struct quipu *q, const char *home, uin
 
 /* Publishes the device's keys, so that others can write to the user before the device first
  * connects. A failure is not fatal, because every connection publishes them. */
-static void publish_keys(struct quipu *q, const char *name)
+static bool publish_keys(struct quipu *q, const char *name)
 {
 	struct quipu_op op = { 0 };
 
-	if (quipu_refresh_keys(q, quipu_account(q)->id, &op) ||
-	    quipu_wait(q, &op, GATEWAY_TIMEOUT_MS))
-		fprintf(stderr,
-			"quipuctl: cannot publish keys, so %s must connect once before receiving "
-			"messages: %s\n",
-			name, op.error.message);
+	if (!quipu_refresh_keys(q, quipu_account(q)->id, &op) &&
+	    !quipu_wait(q, &op, GATEWAY_TIMEOUT_MS))
+		return true;
+	fprintf(stderr,
+		"quipuctl: cannot publish keys, so %s must connect once before receiving "
+		"messages: %s\n",
+		name, op.error.message);
+	return false;
+}
+
+static void publish_name(struct quipu *q, const char *name)
+{
+	struct quipu_op op = { 0 };
+
+	if (quipu_set_profile(q, name, NULL, &op) || quipu_wait(q, &op, GATEWAY_TIMEOUT_MS))
+		fprintf(stderr, "quipuctl: cannot publish the profile name of %s: %s\n", name,
+			op.error.message);
 }
 
 static int set_up_user(struct ctl *c, struct quipu *q, const char *name, const char *home)
@@ -358,7 +369,8 @@ static int set_up_user(struct ctl *c, struct quipu *q, const char *name, const c
 	json_decref(token);
 	if (rv)
 		return fail_with(c, "profile", "", &error);
-	publish_keys(q, name);
+	if (publish_keys(q, name) && !existed)
+		publish_name(q, name);
 	if (c->json)
 		return ctl_print_json(json_pack("{s:b,s:s,s:s,s:o,s:I}", "ok", 1, "name", name,
 						"home", home, "account", ctl_account_json(id),

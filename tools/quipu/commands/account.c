@@ -10,6 +10,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#define LOGIN_CHECK_MS 5000
+
 static bool has_account(struct app *a)
 {
 	return a->q && quipu_account(a->q)->id;
@@ -152,6 +154,28 @@ int cmd_register(struct app *a, char **argv)
 
 /* ---- Access tokens ----------------------------------------------------------------------- */
 
+/* Fails if the token's device has its keys in another directory. Logging in works offline, so other
+ * errors are left to the first connection. */
+static int check_login(struct app *a)
+{
+	const struct quipu_options options = { .gateways = a->opt.gateway,
+					       .n_gateways = a->opt.n_gateways,
+					       .ca_file = a->opt.ca };
+	struct quipu_op op = { 0 };
+	struct quipu *q = NULL;
+
+	if (!quipu_open(&q, &options, NULL) && !quipu_login(q, a->opt.token, a->opt.name, NULL) &&
+	    !quipu_check_login(q, &op))
+		quipu_wait(q, &op, LOGIN_CHECK_MS);
+	quipu_close(q);
+	if (op.error.code != QUIPU_ERR_EXISTS)
+		return APP_OK;
+	return app_fail(a, op.error.name,
+			"%s; pass that whole directory to --home, or ask the operator to run "
+			"`quipuctl device replace` if it is lost",
+			op.error.message);
+}
+
 static int login(struct app *a)
 {
 	struct quipu_error e;
@@ -160,6 +184,8 @@ static int login(struct app *a)
 	if (!has_account(a) && (!a->opt.n_gateways || !a->opt.name))
 		return cli_usage_error("creating a profile requires a name and a gateway");
 	if (!has_account(a))
+		rv = check_login(a);
+	if (!rv && !has_account(a))
 		rv = app_create(a);
 	if (rv)
 		return rv;
