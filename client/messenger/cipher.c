@@ -6,7 +6,7 @@
 #include "base/proto/message_class.h"
 #include "base/proto/wire.h"
 #include "client/content/archive.h"
-#include "client/store/store_state.h"
+#include "client/store/store_op.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -240,15 +240,14 @@ static void on_mismatch(struct client_cipher *c, const struct client_entry *e,
  * encoded as a store operation. */
 void messenger_defer_envelope(struct messenger *m, const struct client_in_envelope *envelope)
 {
-	struct client_record r = envelope->record;
+	const struct client_record r = envelope->record;
 	struct buf b = BUF_INIT;
 
-	r.form = CLIENT_PLAIN;
 	buf_u8(&b, envelope->kind);
 	buf_u32(&b, envelope->list_epoch);
 	buf_u64(&b, envelope->offset);
 	buf_lv(&b, envelope->key, envelope->key_len);
-	store_encode_record(&b, &r);
+	store_encode(&b, &(struct store_op){ STORE_RECORD, .record = r });
 	messenger_row_put(m, KEYSTORE_DEFERRED, r.n, 0, b.data, b.len);
 	m->n_deferred += r.group == 0;
 	if (r.n > m->last_deferred)
@@ -509,16 +508,10 @@ static int compare_u64(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-static bool copy_record(void *arg, const struct store_op *op)
-{
-	if (op->kind == STORE_RECORD)
-		*(struct client_record *)arg = op->record;
-	return true;
-}
-
 static bool decode_deferred(const struct buf *b, struct client_in_envelope *envelope)
 {
 	struct cursor c = cursor_of(b->data, b->len);
+	struct store_op op;
 	size_t n;
 
 	memset(envelope, 0, sizeof *envelope);
@@ -527,8 +520,9 @@ static bool decode_deferred(const struct buf *b, struct client_in_envelope *enve
 	envelope->offset = cursor_u64(&c);
 	envelope->key = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &n);
 	envelope->key_len = (uint32_t)n;
-	if (c.bad || store_each(c.p, cursor_left(&c), copy_record, &envelope->record, 0, NULL))
+	if (c.bad || !store_decode(&op, c.p, cursor_left(&c)) || op.kind != STORE_RECORD)
 		return false;
+	envelope->record = op.record;
 	envelope->record.form = CLIENT_ENCRYPTED;
 	return envelope->record.n != 0;
 }

@@ -349,11 +349,11 @@ static int create_private_file(const char *path, struct err *e)
 
 static void connect_sqlite(struct db *db, const char *path)
 {
-	int result;
+	int result, mode = db->vault ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY;
 
 	errno = 0;
-	result = sqlite3_open_v2(path ? path : ":memory:", &db->sqlite,
-				 SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, NULL);
+	result = sqlite3_open_v2(path ? path : ":memory:", &db->sqlite, mode | SQLITE_OPEN_NOMUTEX,
+				 NULL);
 	if (result != SQLITE_OK) {
 		fail(db, result, "open");
 		return;

@@ -23,8 +23,8 @@ struct db;
 /* Opens or creates the database (mode 0600); a NULL path keeps it in memory. The vault and the
  * generator must outlive it. Returns ERR_VERSION for a newer or foreign format, ERR_CHECKSUM if
  * the vault's key is not this database's, ERR_CORRUPT or an I/O error. Opening an existing
- * database takes no write lock. With a NULL vault, for inspection, the database must exist and
- * its encrypted values must not be used. */
+ * database takes no write lock. With a NULL vault, for inspection, the database is opened
+ * read-only, and its encrypted values must not be used. */
 int db_open(struct db **out, const char *path, const struct vault *vault, struct rand *rand,
 	    struct err *e);
 /* Rolls back any open transaction, scrubs if due, and frees the database. Accepts NULL. */

@@ -1,12 +1,12 @@
 /* The engine's store (store.h) in the device database.
  *
- * Outbox entries, envelopes and the counters are stored as encoded operations (store_state.h),
+ * Outbox entries, envelopes and the counters are stored as encoded operations (store_op.h),
  * each followed by its XXH3-64, because SQLite does not detect corrupt values. The counters are
  * stored twice, since the device cannot work without them. */
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "client/store/db_impl.h"
-#include "client/store/store_state.h"
+#include "client/store/store_op.h"
 
 #define CHECKSUM_LEN 8
 
@@ -15,9 +15,13 @@ static struct db *as_db(struct client_store *s)
 	return (struct db *)s;
 }
 
-static void append_checksum(struct buf *b)
+static struct buf encode_column(const struct store_op *op)
 {
-	buf_u64(b, xxh3(b->data, b->len));
+	struct buf b = BUF_INIT;
+
+	store_encode(&b, op);
+	buf_u64(&b, xxh3(b.data, b.len));
+	return b;
 }
 
 static bool decode_column(struct span column, enum store_op_kind kind, struct store_op *op)
@@ -25,8 +29,8 @@ static bool decode_column(struct span column, enum store_op_kind kind, struct st
 	const uint8_t *p = column.p;
 	size_t n = column.n - CHECKSUM_LEN;
 
-	return column.n > CHECKSUM_LEN && get_u64(p + n) == xxh3(p, n) &&
-	       store_decode(op, p, n, NULL) == 0 && op->kind == kind;
+	return column.n > CHECKSUM_LEN && get_u64(p + n) == xxh3(p, n) && store_decode(op, p, n) &&
+	       op->kind == kind;
 }
 
 /* ---- Buffered writes --------------------------------------------------------------------- */
@@ -51,22 +55,20 @@ static void read_meta(struct db *db, struct client_meta *m)
 			"cannot read %s: both copies of its counters are corrupt", db->name);
 }
 
-/* Returns the counters that the open transaction will write. */
-static struct client_meta *edit_meta(struct db *db)
+static int update_meta(struct db *db, const struct store_op *op, struct err *e)
 {
 	if (db_write(db) && !db->buffered.has_meta) {
 		read_meta(db, &db->buffered.meta);
 		db->buffered.has_meta = true;
 	}
-	return &db->buffered.meta;
+	store_update_meta(&db->buffered.meta, op);
+	return db_status(db, e);
 }
 
 static void write_meta(struct db *db)
 {
-	struct buf b = BUF_INIT;
+	struct buf b = encode_column(&(struct store_op){ STORE_META, .meta = db->buffered.meta });
 
-	store_encode_meta(&b, &db->buffered.meta);
-	append_checksum(&b);
 	db_exec(db, "REPLACE INTO counters (copy, data) VALUES (0, ?1), (1, ?1)", "b", b.data,
 		b.len);
 	buf_release(&b);
@@ -195,51 +197,40 @@ void db_store_rows(struct db *db, uint8_t table, uint64_t id,
 
 static int store_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
-	struct db *db = as_db(s);
-	struct buf b = BUF_INIT;
+	const struct store_op op = { STORE_PUT, .put = *entry };
+	struct buf b = encode_column(&op);
 
-	store_meta_on_put(edit_meta(db), entry);
-	store_encode_put(&b, entry);
-	append_checksum(&b);
-	db_exec(db, "REPLACE INTO outbox (seq, entry) VALUES (?, ?)", "ib", entry->seq, b.data,
-		b.len);
+	db_exec(as_db(s), "REPLACE INTO outbox (seq, entry) VALUES (?, ?)", "ib", entry->seq,
+		b.data, b.len);
 	buf_release(&b);
-	return db_status(db, e);
+	return update_meta(as_db(s), &op, e);
 }
 
 static int store_envelope(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
 			  struct err *e)
 {
-	struct db *db = as_db(s);
-	struct buf b = BUF_INIT;
+	struct buf b = encode_column(&(struct store_op){ STORE_ENVELOPE, .envelope = { seq, *p } });
 
-	store_encode_envelope(&b, seq, p);
-	append_checksum(&b);
-	db_exec(db, "UPDATE outbox SET envelope = ? WHERE seq = ?", "bi", b.data, b.len, seq);
+	db_exec(as_db(s), "UPDATE outbox SET envelope = ? WHERE seq = ?", "bi", b.data, b.len, seq);
 	buf_release(&b);
-	return db_status(db, e);
+	return db_status(as_db(s), e);
 }
 
 static int store_settle(struct client_store *s, const struct client_settled *d, struct err *e)
 {
-	struct db *db = as_db(s);
-
-	store_meta_on_settle(edit_meta(db), d);
-	db_exec(db, "DELETE FROM outbox WHERE seq = ?", "i", d->seq);
-	db_mark_scrub(db);
-	return db_status(db, e);
+	db_exec(as_db(s), "DELETE FROM outbox WHERE seq = ?", "i", d->seq);
+	db_mark_scrub(as_db(s));
+	return update_meta(as_db(s), &(struct store_op){ STORE_SETTLE, .settle = *d }, e);
 }
 
 static int store_record(struct client_store *s, const struct client_record *r, struct err *e)
 {
-	store_meta_on_record(edit_meta(as_db(s)), r);
-	return db_status(as_db(s), e);
+	return update_meta(as_db(s), &(struct store_op){ STORE_RECORD, .record = *r }, e);
 }
 
 static int store_meta(struct client_store *s, const struct client_meta *m, struct err *e)
 {
-	*edit_meta(as_db(s)) = *m;
-	return db_status(as_db(s), e);
+	return update_meta(as_db(s), &(struct store_op){ STORE_META, .meta = *m }, e);
 }
 
 static int store_row(struct client_store *s, const struct client_row *r, struct err *e)
@@ -252,13 +243,6 @@ static int store_row(struct client_store *s, const struct client_row *r, struct 
 				   "uiu", r->table, r->id, r->sub))
 		db_mark_scrub(db);
 	return db_status(db, e);
-}
-
-static int store_erase(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
-{
-	(void)n;
-	(void)seq;
-	return db_status(as_db(s), e);
 }
 
 /* The first write begins the transaction, and db_commit() ends it. */
@@ -285,7 +269,6 @@ const struct client_store_ops db_store_ops = {
 	.meta = store_meta,
 	.envelope = store_envelope,
 	.row = store_row,
-	.erase = store_erase,
 	.rows = store_rows,
 	.begin = store_begin,
 	.commit = store_commit,

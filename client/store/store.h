@@ -1,6 +1,6 @@
-/* The interface to a device's persistent state: unsettled outgoing messages, received records,
- * counters, and the rows of the key store, which the caller encrypts. store_file.h implements
- * it on disk, and store_mem.h in memory.
+/* The interface to a device's persistent state: unsettled outgoing messages, the inbox cursor and
+ * other counters, and the rows of the key store, which the caller encrypts. db.h implements it on
+ * disk, and store_mem.h in memory.
  *
  * Writes are buffered until sync(). After a crash a prefix of the unsynced writes survives, and
  * a transaction survives entirely or not at all. The engine syncs before it sends or
@@ -104,6 +104,7 @@ struct client_meta {
 	uint64_t seq;	  /* highest sequence number assigned */
 	uint32_t epoch;	  /* the cluster epoch, within which the cursor is valid */
 	bool has_cursor;  /* false before the first session */
+	bool probe_due;	  /* the next sequence number is for a rollback probe (engine.h) */
 };
 
 struct client_store;
@@ -113,21 +114,20 @@ struct client_store_ops {
 	int (*load)(struct client_store *s, struct client_meta *m,
 		    void (*entry)(void *arg, const struct client_entry *e), void *arg,
 		    struct err *e);
-	/* Inserts or replaces an entry, and raises the stored meta.seq to entry->seq. */
+	/* Inserts or replaces an entry, and raises the stored meta.seq to entry->seq. A new
+	 * sequence number clears meta.probe_due. */
 	int (*put)(struct client_store *s, const struct client_entry *entry, struct err *e);
 	/* Records the outcome of an entry and removes it from the unsettled set. */
 	int (*settle)(struct client_store *s, const struct client_settled *d, struct err *e);
-	/* Stores a received record and raises the cursor to r->n. Like settle(), it also
-	 * advances the stored Lamport clock. */
+	/* Raises the cursor to r->n. Like settle(), it also advances the stored Lamport clock.
+	 * The application stores the record itself from the event that follows, and the engine does
+	 * not sync in between. */
 	int (*record)(struct client_store *s, const struct client_record *r, struct err *e);
 	int (*meta)(struct client_store *s, const struct client_meta *m, struct err *e);
 	/* Sets or replaces the envelope of an encrypted entry. */
 	int (*envelope)(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
 			struct err *e);
 	int (*row)(struct client_store *s, const struct client_row *r, struct err *e);
-	/* Erases inbox record n or settled message seq; the other argument must be 0. The bytes
-	 * are physically removed by the next compaction. */
-	int (*erase)(struct client_store *s, uint64_t n, uint64_t seq, struct err *e);
 	/* Enumerates all rows. Call it once, before the first row(). */
 	void (*rows)(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
 		     void *arg);

@@ -1,26 +1,106 @@
 /* The in-memory implementation of the device store, with crash simulation. */
+#include "client/store/store_mem.h"
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "client/store/store_mem.h"
 
+#include <stdlib.h>
 #include <string.h>
+
+/* ---- the durable state ------------------------------------------------------------------- */
+
+struct store_entry {
+	struct list link;
+	struct client_entry e;
+	uint8_t body[];
+};
+
+static void entry_free(struct store_entry *n)
+{
+	if (!n)
+		return;
+	list_remove(&n->link);
+	client_out_envelope_release(&n->e.envelope);
+	free(n);
+}
+
+/* A replacement keeps the position of the old entry, which preserves sequence order. */
+static void apply_put(struct store_state *s, const struct client_entry *e)
+{
+	struct store_entry *n = xmalloc(sizeof *n + e->body_len), *old;
+
+	n->e = *e;
+	n->e.body = n->body;
+	if (e->body_len)
+		memcpy(n->body, e->body, e->body_len);
+	old = map_put(&s->entries, e->seq, n);
+	list_append(old ? &old->link : &s->order, &n->link);
+	entry_free(old);
+}
+
+static void apply_op(struct store_state *s, const struct store_op *op)
+{
+	struct store_entry *n;
+
+	store_update_meta(&s->meta, op);
+	if (op->kind == STORE_PUT) {
+		apply_put(s, &op->put);
+	} else if (op->kind == STORE_SETTLE) {
+		entry_free(map_del(&s->entries, op->settle.seq));
+	} else if (op->kind == STORE_ROW) {
+		key_rows_put(&s->rows, &op->row);
+	} else if (op->kind == STORE_ENVELOPE && (n = map_get(&s->entries, op->envelope.seq))) {
+		client_out_envelope_release(&n->e.envelope);
+		client_out_envelope_copy(&n->e.envelope, &op->envelope.p);
+	}
+}
+
+/* Applies the first n pending transactions and discards the rest. */
+static void apply_pending(struct store_mem *m, size_t n)
+{
+	for (const uint8_t *p = m->pending.data; n;) {
+		uint32_t len = get_u32(p);
+		struct store_op op;
+
+		if (len == 0) {
+			n--;
+		} else {
+			AN(store_decode(&op, p + 4, len));
+			apply_op(&m->state, &op);
+			if (m->durable)
+				m->durable(m->arg, &op);
+		}
+		p += 4 + len;
+	}
+	buf_release(&m->pending);
+	m->n_pending = 0;
+	m->in_transaction = false;
+}
+
+/* ---- operations -------------------------------------------------------------------------- */
 
 static struct store_mem *as_mem(struct client_store *s)
 {
 	return (struct store_mem *)s;
 }
 
-/* `pending` uses the same length-prefixed encoding as a batch. */
-static size_t begin_op(struct store_mem *m)
+static void end_transaction(struct store_mem *m)
 {
-	return store_batch_op(&m->pending);
+	buf_u32(&m->pending, 0);
+	m->n_pending++;
 }
 
-static int end_op(struct store_mem *m, size_t offset)
+static int append_op(struct client_store *s, const struct store_op *op, struct err *e)
 {
-	store_batch_op_done(&m->pending, offset);
-	AN(m->pending.len - offset <= STORE_OP_MAX); /* same limit as the file store */
-	m->n_pending += !m->batch;
+	struct store_mem *m = as_mem(s);
+	size_t offset = m->pending.len;
+
+	(void)e;
+	buf_u32(&m->pending, 0);
+	store_encode(&m->pending, op);
+	put_u32(m->pending.data + offset, (uint32_t)(m->pending.len - offset - 4));
+	if (!m->in_transaction)
+		end_transaction(m);
 	return 0;
 }
 
@@ -28,10 +108,9 @@ static void mem_begin(struct client_store *s)
 {
 	struct store_mem *m = as_mem(s);
 
-	AZ(m->batch);
-	m->batch_offset = begin_op(m);
-	m->batch = true;
-	store_batch_open(&m->pending);
+	AZ(m->in_transaction);
+	m->in_transaction = true;
+	m->begin_offset = m->pending.len;
 }
 
 static int mem_commit(struct client_store *s, struct err *e)
@@ -39,11 +118,10 @@ static int mem_commit(struct client_store *s, struct err *e)
 	struct store_mem *m = as_mem(s);
 
 	(void)e;
-	AN(m->batch);
-	m->batch = false;
-	if (m->pending.len > m->batch_offset + 5) /* more than the length and the kind byte */
-		return end_op(m, m->batch_offset);
-	m->pending.len = m->batch_offset;
+	AN(m->in_transaction);
+	m->in_transaction = false;
+	if (m->pending.len > m->begin_offset)
+		end_transaction(m);
 	return 0;
 }
 
@@ -51,74 +129,45 @@ static int mem_load(struct client_store *s, struct client_meta *m,
 		    void (*entry)(void *arg, const struct client_entry *e), void *arg,
 		    struct err *e)
 {
+	const struct store_state *state = &as_mem(s)->state;
+
 	(void)e;
 	AZ(as_mem(s)->n_pending);
-	store_state_load(&as_mem(s)->state, m, entry, arg);
+	*m = state->meta;
+	LIST_FOREACH(l, &state->order)
+		entry(arg, &container_of(l, struct store_entry, link)->e);
 	return 0;
 }
 
 static int mem_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
-	size_t offset = begin_op(as_mem(s));
-
-	(void)e;
-	store_encode_put(&as_mem(s)->pending, entry);
-	return end_op(as_mem(s), offset);
+	return append_op(s, &(struct store_op){ STORE_PUT, .put = *entry }, e);
 }
 
 static int mem_settle(struct client_store *s, const struct client_settled *d, struct err *e)
 {
-	size_t offset = begin_op(as_mem(s));
-
-	(void)e;
-	store_encode_settle(&as_mem(s)->pending, d);
-	return end_op(as_mem(s), offset);
+	return append_op(s, &(struct store_op){ STORE_SETTLE, .settle = *d }, e);
 }
 
 static int mem_record(struct client_store *s, const struct client_record *r, struct err *e)
 {
-	size_t offset = begin_op(as_mem(s));
-
-	(void)e;
-	store_encode_record(&as_mem(s)->pending, r);
-	return end_op(as_mem(s), offset);
+	return append_op(s, &(struct store_op){ STORE_RECORD, .record = *r }, e);
 }
 
 static int mem_meta(struct client_store *s, const struct client_meta *m, struct err *e)
 {
-	size_t offset = begin_op(as_mem(s));
-
-	(void)e;
-	store_encode_meta(&as_mem(s)->pending, m);
-	return end_op(as_mem(s), offset);
+	return append_op(s, &(struct store_op){ STORE_META, .meta = *m }, e);
 }
 
 static int mem_envelope(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
 			struct err *e)
 {
-	size_t offset = begin_op(as_mem(s));
-
-	(void)e;
-	store_encode_envelope(&as_mem(s)->pending, seq, p);
-	return end_op(as_mem(s), offset);
+	return append_op(s, &(struct store_op){ STORE_ENVELOPE, .envelope = { seq, *p } }, e);
 }
 
 static int mem_row(struct client_store *s, const struct client_row *r, struct err *e)
 {
-	size_t offset = begin_op(as_mem(s));
-
-	(void)e;
-	store_encode_row(&as_mem(s)->pending, r);
-	return end_op(as_mem(s), offset);
-}
-
-static int mem_erase(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
-{
-	size_t offset = begin_op(as_mem(s));
-
-	(void)e;
-	store_encode_erase(&as_mem(s)->pending, n, seq);
-	return end_op(as_mem(s), offset);
+	return append_op(s, &(struct store_op){ STORE_ROW, .row = *r }, e);
 }
 
 static void mem_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
@@ -127,37 +176,11 @@ static void mem_rows(struct client_store *s, void (*row)(void *arg, const struct
 	key_rows_each(&as_mem(s)->state.rows, row, arg);
 }
 
-static bool make_durable(void *arg, const struct store_op *op)
-{
-	struct store_mem *m = arg;
-
-	store_state_apply(&m->state, op);
-	if (m->durable)
-		m->durable(m->arg, op);
-	return true;
-}
-
-/* Applies the first n pending operations and discards the rest. */
-static void apply_pending(struct store_mem *m, size_t n)
-{
-	const uint8_t *p = m->pending.data;
-
-	for (; n; n--) {
-		uint32_t len = get_u32(p);
-
-		AZ(store_each(p + 4, len, make_durable, m, 0, NULL));
-		p += 4 + len;
-	}
-	buf_release(&m->pending);
-	m->n_pending = 0;
-	m->batch = false;
-}
-
 static int mem_sync(struct client_store *s, struct err *e)
 {
 	struct store_mem *m = as_mem(s);
 
-	AZ(m->batch);
+	AZ(m->in_transaction);
 	if (m->fail_sync)
 		return err_set(e, m->fail_sync, "cannot sync the device store: injected failure");
 	m->syncs++;
@@ -175,7 +198,6 @@ static const struct client_store_ops mem_ops = {
 	.envelope = mem_envelope,
 	.row = mem_row,
 	.rows = mem_rows,
-	.erase = mem_erase,
 	.begin = mem_begin,
 	.commit = mem_commit,
 };
@@ -184,13 +206,18 @@ void store_mem_init(struct store_mem *s)
 {
 	memset(s, 0, sizeof *s);
 	s->store.ops = &mem_ops;
-	store_state_init(&s->state);
+	key_rows_init(&s->state.rows);
+	map_init(&s->state.entries);
+	list_init(&s->state.order);
 	buf_init(&s->pending);
 }
 
 void store_mem_release(struct store_mem *s)
 {
-	store_state_release(&s->state);
+	while (!list_empty(&s->state.order))
+		entry_free(container_of(s->state.order.next, struct store_entry, link));
+	map_release(&s->state.entries);
+	key_rows_release(&s->state.rows);
 	buf_release(&s->pending);
 }
 

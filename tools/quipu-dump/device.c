@@ -1,145 +1,114 @@
-/* Dumps the operations in a client's local store, device.log (client/store/store_file.h). */
-#include "client/store/store_file.h"
+/* Dumps and verifies a client's database, device.db (client/store/db.h). The master key is not
+ * read, so encrypted data is neither decrypted nor verified. */
+#include "base/alloc.h"
+#include "client/store/db.h"
 #include "tools/quipu-dump/dump.h"
 
 #include <stdlib.h>
-#include <string.h>
-
-#define DEVICE_FILE_MAX (4ull << 30)
 
 struct walk {
 	struct dump *d;
 	const char *path;
-	uint64_t ops;
+	uint64_t outbox;
 };
 
-static void print_body(struct dump *d, const uint8_t *p, uint32_t n)
+static void print_body(struct dump *d, const void *p, size_t n)
 {
 	out_uint(d, "len", n);
 	if (d->payload)
 		out_hex(d, "body", p, n);
 }
 
-static void print_operation(struct walk *w, const struct store_op *op)
+static void print_entry(void *arg, const struct client_entry *entry)
 {
-	static const char *const form[] = { "plain", "sealed", "unreadable" };
+	struct walk *w = arg;
 	struct dump *d = w->d;
 
-	switch (op->kind) {
-	case STORE_PUT:
-		out_begin(d, "put", w->path, op->offset);
-		out_uint(d, "seq", op->put.seq);
-		out_uint(d, "after", op->put.after);
-		out_id(d, "to", op->put.to);
-		out_uint(d, "seen", op->put.seen);
-		out_uint(d, "composed", op->put.composed_ms);
-		out_hex(d, "mid", op->put.mid, 16);
-		out_uint(d, "class", op->put.cls);
-		out_uint(d, "void_of", op->put.original_cls);
-		out_uint(d, "ttl", op->put.ttl);
-		out_uint(d, "flags", op->put.flags);
-		out_uint(d, "sealed", op->put.encrypted);
-		print_body(d, op->put.body, op->put.body_len);
-		break;
-	case STORE_SETTLE:
-		out_begin(d, "settle", w->path, op->offset);
-		out_uint(d, "seq", op->settle.seq);
-		out_id(d, "to", op->settle.to);
-		out_hex(d, "mid", op->settle.mid, 16);
-		out_string(d, "outcome", op->settle.outcome == CLIENT_ACKED ? "acked" : "rejected");
-		out_uint(d, "dup", op->settle.dup);
-		out_uint(d, "lamport", op->settle.lamport);
-		out_uint(d, "stamp", op->settle.stamp);
-		out_uint(d, "offset", op->settle.offset);
-		out_uint(d, "time", op->settle.time_ms);
-		out_uint(d, "shard", op->settle.shard);
-		if (op->settle.problem)
-			out_string(d, "problem", op->settle.problem);
-		break;
-	case STORE_RECORD:
-		out_begin(d, "record", w->path, op->offset);
-		out_uint(d, "n", op->record.n);
-		out_id(d, "from", op->record.from);
-		out_uint(d, "device", op->record.device);
-		out_uint(d, "seq", op->record.seq);
-		out_hex(d, "mid", op->record.mid, 16);
-		out_uint(d, "lamport", op->record.lamport);
-		out_uint(d, "stamp", op->record.stamp);
-		out_uint(d, "time", op->record.time_ms);
-		out_uint(d, "class", op->record.cls);
-		out_uint(d, "flags", op->record.flags);
-		out_string(d, "form", form[op->record.form]);
-		print_body(d, op->record.body, op->record.body_len);
-		break;
-	case STORE_META:
-		out_begin(d, "meta", w->path, op->offset);
-		out_uint(d, "cursor", op->meta.cursor);
-		out_uint(d, "lamport", op->meta.lamport);
-		out_uint(d, "seq", op->meta.seq);
-		out_uint(d, "epoch", op->meta.epoch);
-		out_uint(d, "known", op->meta.has_cursor);
-		break;
-	case STORE_ENVELOPE:
-		out_begin(d, "envelope", w->path, op->offset);
-		out_uint(d, "seq", op->envelope.seq);
-		out_uint(d, "list", op->envelope.p.list_epoch);
-		out_uint(d, "ownlist", op->envelope.p.own_list_epoch);
-		out_uint(d, "keys", op->envelope.p.keys_len);
-		out_uint(d, "own", op->envelope.p.own_keys_len);
-		print_body(d, op->envelope.p.body, op->envelope.p.body_len);
-		break;
-	case STORE_ROW:
-		out_begin(d, "row", w->path, op->offset);
-		out_uint(d, "table", op->row.table);
-		out_id(d, "id", op->row.id);
-		out_uint(d, "sub", op->row.sub);
-		print_body(d, op->row.value, op->row.len);
-		break;
-	case STORE_ERASE:
-		out_begin(d, "forget", w->path, op->offset);
-		out_uint(d, "n", op->erase.n);
-		out_uint(d, "seq", op->erase.seq);
-		break;
-	default: /* the parser produces no other kinds */
+	w->outbox++;
+	if (entry->corrupt)
+		out_corruption(d, w->path, 0, "an outbox entry's checksum does not match");
+	if (entry->corrupt || d->quiet)
 		return;
-	}
+	out_begin(d, "outbox", w->path, 0);
+	out_uint(d, "seq", entry->seq);
+	out_uint(d, "after", entry->after);
+	out_id(d, "to", entry->to);
+	out_uint(d, "seen", entry->seen);
+	out_uint(d, "composed", entry->composed_ms);
+	out_hex(d, "mid", entry->mid, sizeof entry->mid);
+	out_uint(d, "class", entry->cls);
+	out_uint(d, "void_of", entry->original_cls);
+	out_uint(d, "ttl", entry->ttl);
+	out_uint(d, "flags", entry->flags);
+	out_uint(d, "encrypted", entry->encrypted);
+	out_uint(d, "envelope", client_out_envelope_size(&entry->envelope));
+	print_body(d, entry->body, entry->body_len);
 	out_end(d);
 }
 
-static bool on_op(void *arg, const struct store_op *op)
+static void print_rows(const struct walk *w, struct db *db)
 {
-	struct walk *w = arg;
+	sqlite3_stmt *s =
+		db_query(db,
+			 "SELECT 'row', tbl, id, sub, data FROM key_store UNION ALL "
+			 "SELECT 'value', kind, id, 0, data FROM value ORDER BY 1, 2, 3, 4",
+			 "");
 
-	w->ops++;
-	if (!w->d->quiet)
-		print_operation(w, op);
-	return true;
+	while (db_step(db, s)) {
+		struct span data = db_blob(s, 4);
+
+		out_begin(w->d, (const char *)sqlite3_column_text(s, 0), w->path, 0);
+		out_uint(w->d, "table", db_u64(s, 1));
+		out_id(w->d, "id", db_u64(s, 2));
+		out_uint(w->d, "sub", db_u64(s, 3));
+		print_body(w->d, data.p, data.n);
+		out_end(w->d);
+	}
+}
+
+static void check_structure(const struct walk *w, struct db *db)
+{
+	sqlite3_stmt *s = db_query(db, "PRAGMA integrity_check", "");
+
+	while (db_step(db, s)) {
+		const char *finding = (const char *)sqlite3_column_text(s, 0);
+
+		if (finding && strcmp(finding, "ok") != 0)
+			out_corruption(w->d, w->path, 0, finding);
+	}
+}
+
+static void print_totals(const struct walk *w, const struct client_meta *m)
+{
+	out_begin(w->d, "total", w->path, 0);
+	out_uint(w->d, "outbox", w->outbox);
+	out_uint(w->d, "cursor", m->cursor);
+	out_uint(w->d, "lamport", m->lamport);
+	out_uint(w->d, "seq", m->seq);
+	out_uint(w->d, "epoch", m->epoch);
+	out_end(w->d);
 }
 
 int dump_device(struct dump *d, const char *path, struct err *e)
 {
 	struct walk w = { d, path, 0 };
-	uint64_t account = 0;
-	uint32_t device = 0;
-	uint8_t *p;
-	size_t n, valid_len = 0;
-	int rv = dump_read(d, path, DEVICE_FILE_MAX, &p, &n, e);
+	char *full = xasprintf("%s/%s", d->disk->root, path);
+	struct client_meta m;
+	struct db *db;
+	int rv = db_open(&db, full, NULL, NULL, e);
 
-	if (rv)
-		return rv;
-	rv = store_file_parse(p, n, &account, &device, on_op, &w, &valid_len, e);
-	free(p);
-	if (rv == ERR_FORMAT || rv == ERR_VERSION) {
-		err_wrap(e, "%s", path);
-		return rv;
+	free(full);
+	if (!rv) {
+		check_structure(&w, db);
+		db_store_outbox(db, &m, print_entry, &w);
+		if (!d->quiet)
+			print_rows(&w, db);
+		print_totals(&w, &m);
+		rv = db_commit(db, false, e); /* reports any failed read */
+		db_close(db);
 	}
-	if (rv)
-		out_corruption(d, path, valid_len, e->msg);
-	out_begin(d, "total", path, valid_len);
-	out_id(d, "account", account);
-	out_uint(d, "device", device);
-	out_uint(d, "ops", w.ops);
-	out_uint(d, "torn", rv ? 0 : n - valid_len);
-	out_end(d);
+	if (rv != ERR_CORRUPT)
+		return rv;
+	out_corruption(d, path, 0, e->msg);
 	return 0;
 }

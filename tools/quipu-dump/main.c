@@ -30,7 +30,7 @@ static const struct cli_program program = {
 		       "Supported files are node metadata (\"node.meta\", \"members\", "
 		       "\"known\", \"replicas.meta\", \"recovered\"), the journal (*.jnl), "
 		       "segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
-		       "and a client's store (device.log). See docs/reference/disk-format.md "
+		       "and a client's database (device.db). See docs/reference/disk-format.md "
 		       "for the formats.",
 	.example = "quipu-dump --quiet ./data\n"
 		   "quipu-dump --json ./data/node.meta",
@@ -79,7 +79,7 @@ static int dump_file(struct dump *d, const char *path, const char *name, struct 
 		return dump_index(d, path, e);
 	if (has_suffix(name, ".mdb"))
 		return dump_state(d, path, e);
-	if (has_suffix(name, "device.log"))
+	if (has_suffix(name, "device.db"))
 		return dump_device(d, path, e);
 	if (has_suffix(name, ".jnl")) {
 		char *dir = xstrdup(path), *slash = strrchr(dir, '/');
@@ -100,7 +100,7 @@ static bool is_supported_file(const char *name)
 	       !strncmp(name, "replicas.meta", 13) || !strcmp(name, "recovered") ||
 	       !strcmp(name, "recovered.2") || !strcmp(name, "known") || !strcmp(name, "known.2") ||
 	       has_suffix(name, ".seg") || has_suffix(name, ".idx") || has_suffix(name, ".mdb") ||
-	       has_suffix(name, "device.log");
+	       has_suffix(name, "device.db");
 }
 
 static int dump_directory(struct dump *d, const char *dir, struct err *e)
