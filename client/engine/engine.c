@@ -174,6 +174,7 @@ int client_open(struct client **out, const struct client_config *cfg, struct err
 	}
 	if (m.seq > c->outbox.seq)
 		c->outbox.seq = m.seq;
+	c->outbox.probe_due = m.probe_due;
 	outbox_synced(c);
 	c->lamport = m.lamport;
 	c->inbox.cursor = c->inbox.end = m.cursor;
@@ -211,6 +212,11 @@ void client_close(struct client *c)
 {
 	if (c->state == CLIENT_STOPPED)
 		return;
+	if (c->cfg.detect_rollback && !c->outbox.probe_due) {
+		c->outbox.probe_due = true;
+		if (!client_store_meta(c))
+			return;
+	}
 	if (c->has_connection && !c->upgraded)
 		c->want_close = true;
 	c->closing = c->upgraded;

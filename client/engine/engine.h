@@ -118,6 +118,12 @@ struct client_config {
 	/* If set, the engine omits the HTTP upgrade and WebSocket framing. The application
 	 * exchanges complete messages through client_on_message() and client_next_message(). */
 	bool message_mode;
+	/* Guards against a store that was restored from an older copy, whose next sequence numbers
+	 * are already used. Only the shard that accepted a number can report that, so:
+	 * - The first number after client_close() goes to a probe, a void to the device's own
+	 *   account, which later messages wait for. Probes cause no events.
+	 * - After loading, messages to a destination are sent one at a time until one is accepted. */
+	bool detect_rollback;
 	struct clock *clock;
 	struct rand *rand;
 	struct client_store *store;

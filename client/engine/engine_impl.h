@@ -53,8 +53,10 @@ struct client_outbox {
 	struct map by_seq, tails; /* by sequence number; newest item per destination */
 	size_t n, bytes;	  /* number of items and total size of their bodies */
 	size_t in_flight_bytes;
-	uint64_t seq;	     /* highest sequence number assigned */
-	uint64_t low_synced; /* lowest unsettled sequence number at the last sync */
+	uint64_t seq;	      /* highest sequence number assigned */
+	bool probe_due;	      /* see detect_rollback in engine.h */
+	struct map accepting; /* set of destinations that have accepted a message since loading */
+	uint64_t low_synced;  /* lowest unsettled sequence number at the last sync */
 };
 
 /* A pending client_fetch() call, with its arguments. */
@@ -180,6 +182,9 @@ void outbox_disconnected(struct client *c);
 size_t outbox_in_flight(const struct client *c);
 uint64_t outbox_deadline(const struct client *c);
 void outbox_tick(struct client *c);
+
+/* Writes the counters to the store. On failure, stops the engine and returns false. */
+bool client_store_meta(struct client *c);
 
 void inbox_on_welcome(struct client *c, const struct wire *w);
 void inbox_on_deliver(struct client *c, const struct wire *w);

@@ -53,13 +53,14 @@ static bool is_encrypted(const struct wire *w)
 
 /* ---- the inbox cursor -------------------------------------------------------------------- */
 
-static bool store_meta(struct client *c)
+bool client_store_meta(struct client *c)
 {
 	struct client_meta m = { .cursor = c->inbox.cursor,
 				 .lamport = c->lamport,
 				 .seq = c->outbox.seq,
 				 .epoch = c->inbox.epoch,
-				 .has_cursor = c->inbox.has_cursor };
+				 .has_cursor = c->inbox.has_cursor,
+				 .probe_due = c->outbox.probe_due };
 	struct err e;
 
 	c->dirty = true;
@@ -86,7 +87,7 @@ static void skip_gap(struct client *c, uint64_t from, uint64_t to)
 	struct client_event ev = { .type = CLIENT_EV_GAP, .from = from, .to = to };
 
 	c->inbox.cursor = to;
-	if (!store_meta(c))
+	if (!client_store_meta(c))
 		return;
 	emit_event(c, &ev);
 	schedule_ack(c);
@@ -123,7 +124,7 @@ void inbox_on_welcome(struct client *c, const struct wire *w)
 		in->epoch = (uint32_t)wire_u(w, W_EPOCH);
 		/* If the server gave no cursor, there is none to store yet. */
 		in->has_cursor = !in->start_pending;
-		if (in->has_cursor && !store_meta(c))
+		if (in->has_cursor && !client_store_meta(c))
 			return;
 	}
 	in->acked = in->cursor;
@@ -176,7 +177,7 @@ static void decrypt_and_store(struct client *c, const struct client_in_envelope 
 		rv = store->ops->record(store, &r, &e);
 		stored = rv == 0;
 	} else {
-		stored = store_meta(c);
+		stored = client_store_meta(c);
 	}
 	c->dirty = true;
 	if (store->ops->commit(store, &e) || !stored) {
@@ -216,7 +217,7 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 		in->start_pending = false;
 		in->has_cursor = true;
 		in->cursor = in->acked = r.n - 1;
-		if (!store_meta(c))
+		if (!client_store_meta(c))
 			return;
 	}
 	client_observe_timestamps(c, r.lamport, r.stamp);

@@ -32,6 +32,7 @@ void outbox_init(struct client_outbox *o)
 	list_init(&o->all);
 	map_init(&o->by_seq);
 	map_init(&o->tails);
+	map_init(&o->accepting);
 }
 
 static void free_item(struct outbox_item *item)
@@ -49,6 +50,7 @@ void outbox_release(struct client_outbox *o)
 		free_item(container_of(l, struct outbox_item, link));
 	map_release(&o->by_seq);
 	map_release(&o->tails);
+	map_release(&o->accepting);
 }
 
 static struct outbox_item *first_item(const struct client_outbox *o)
@@ -144,26 +146,20 @@ static int validate_draft(const struct client *c, const struct client_draft *dra
 	if (o->n >= CLIENT_OUTBOX_MAX || o->bytes + draft->body_len > CLIENT_OUTBOX_BYTES_MAX)
 		return err_set(e, ERR_FULL, "cannot send: the outbox is full with %zu messages",
 			       o->n);
-	if (o->seq >= WIRE_U_MAX)
+	if (o->seq + o->probe_due >= WIRE_U_MAX)
 		return err_set(e, ERR_FULL,
 			       "cannot send: this device has exhausted its sequence numbers");
 	return 0;
 }
 
-int client_send(struct client *c, const struct client_draft *draft, uint64_t *seq, struct err *e)
+static int enqueue(struct client *c, const struct client_draft *draft, struct err *e)
 {
 	struct client_outbox *o = &c->outbox;
 	struct client_entry entry;
 	const struct outbox_item *tail;
 	struct outbox_item *item;
-	struct err local_err;
 	int rv;
 
-	if (!e)
-		e = &local_err; /* client_store_failed() needs the error */
-	rv = validate_draft(c, draft, e);
-	if (rv)
-		return rv;
 	memset(&entry, 0, sizeof entry);
 	entry.seq = o->seq + 1;
 	tail = map_get(&o->tails, draft->to);
@@ -191,8 +187,32 @@ int client_send(struct client *c, const struct client_draft *draft, uint64_t *se
 	item = add_item(c, &entry);
 	item->sync_gen = c->sync_gen;
 	c->dirty = true;
-	*seq = entry.seq;
+	o->probe_due = false;
 	return 0;
+}
+
+int client_send(struct client *c, const struct client_draft *draft, uint64_t *seq, struct err *e)
+{
+	const struct client_draft probe = { .to = c->cfg.account, .cls = CLASS_VOID };
+	struct err local_err;
+	int rv;
+
+	if (!e)
+		e = &local_err; /* client_store_failed() needs the error */
+	rv = validate_draft(c, draft, e);
+	if (!rv && c->outbox.probe_due)
+		rv = enqueue(c, &probe, e);
+	if (!rv)
+		rv = enqueue(c, draft, e);
+	if (!rv)
+		*seq = c->outbox.seq;
+	return rv;
+}
+
+/* A probe is a void that replaces no message. */
+static bool is_probe(const struct outbox_item *item)
+{
+	return item->e.cls == CLASS_VOID && item->e.original_cls == CLASS_VOID && !item->e.corrupt;
 }
 
 void outbox_load(struct client *c, const struct client_entry *e)
@@ -200,6 +220,8 @@ void outbox_load(struct client *c, const struct client_entry *e)
 	struct outbox_item *item = add_item(c, e);
 
 	item->loaded = true;
+	/* The cipher may keep state for a corrupt entry, so it must learn the outcome. */
+	item->e.encrypted |= e->corrupt && c->cfg.cipher;
 	if (e->cls == CLASS_VOID)
 		snprintf(item->problem, sizeof item->problem, "refused");
 }
@@ -255,6 +277,14 @@ static void build_send_frame(struct client *c, const struct outbox_item *item)
 		wire_set(w, W_FLAGS, item->e.flags);
 }
 
+/* The server accepts a message whose `after` names any number that it has accepted. If the store
+ * was rolled back, that may be an older message, while the true predecessor is being rejected. */
+static bool may_follow_predecessor(const struct client *c, const struct outbox_item *item)
+{
+	return item->prev->state == SEND_IN_FLIGHT &&
+	       (!c->cfg.detect_rollback || map_get(&c->outbox.accepting, item->e.to));
+}
+
 /* Returns the first message that may be sent now, or NULL. */
 static struct outbox_item *next_sendable(struct client *c)
 {
@@ -266,9 +296,10 @@ static struct outbox_item *next_sendable(struct client *c)
 
 		if (item->e.seq - low >= CLIENT_SEND_WINDOW)
 			return NULL;
-		if (item->state == SEND_QUEUED &&
-		    (!item->prev || item->prev->state == SEND_IN_FLIGHT))
+		if (item->state == SEND_QUEUED && (!item->prev || may_follow_predecessor(c, item)))
 			return item;
+		if (is_probe(item))
+			return NULL;
 	}
 	return NULL;
 }
@@ -322,7 +353,7 @@ static void encrypt_ahead(struct client *c, struct outbox_item *item)
 	for (l = item->link.next; l != &c->outbox.all && !c->err.code; l = next) {
 		next = l->next;
 		item = container_of(l, struct outbox_item, link);
-		if (item->e.seq - low >= CLIENT_SEND_WINDOW)
+		if (item->e.seq - low >= CLIENT_SEND_WINDOW || is_probe(item))
 			break;
 		if (item->state == SEND_QUEUED && needs_encryption(item) &&
 		    (!item->prev || !needs_encryption(item->prev)))
@@ -330,17 +361,48 @@ static void encrypt_ahead(struct client *c, struct outbox_item *item)
 	}
 }
 
+/* Returns the next message that is ready for transmission, encrypting it if necessary. */
+static struct outbox_item *prepare_next(struct client *c)
+{
+	struct outbox_item *item;
+
+	while (!c->err.code && (item = next_sendable(c))) {
+		if (item->e.corrupt)
+			settle(c, item,
+			       &(struct client_settled){ .outcome = CLIENT_REJECTED,
+							 .problem = "damaged" });
+		else if (!needs_encryption(item))
+			return item;
+		else if (encrypt_item(c, item))
+			encrypt_ahead(c, item);
+	}
+	return NULL;
+}
+
+/* Returns true if the message is not durable yet, or if it is outside the send window that a crash
+ * would restore from the store. */
+static bool needs_sync(const struct client *c, const struct outbox_item *item)
+{
+	return item->sync_gen >= c->sync_gen ||
+	       item->e.seq - c->outbox.low_synced >= CLIENT_SEND_WINDOW;
+}
+
+/* With a backlog, each ack admits one more message to the window, and would cost one sync. Waiting
+ * until half of the window is free shares that sync, while the other half keeps the server busy. */
+static bool should_await_acks(const struct client *c)
+{
+	return c->outbox.n > CLIENT_SEND_WINDOW && outbox_in_flight(c) > CLIENT_SEND_WINDOW / 2;
+}
+
 bool outbox_next(struct client *c)
 {
 	struct client_outbox *o = &c->outbox;
-	struct outbox_item *item;
+	struct outbox_item *item = next_sendable(c);
 	size_t n;
 
-	while ((item = next_sendable(c)) && needs_encryption(item))
-		if (encrypt_item(c, item))
-			encrypt_ahead(c, item);
-		else if (c->err.code)
-			return false;
+	if (!item || ((needs_encryption(item) || needs_sync(c, item)) && should_await_acks(c)))
+		return false;
+	item = prepare_next(c);
 	if (!item)
 		return false;
 	n = item->e.cls == CLASS_VOID ? 0 :
@@ -348,12 +410,9 @@ bool outbox_next(struct client *c)
 					item->e.body_len;
 	if (o->in_flight_bytes && o->in_flight_bytes + n > CLIENT_IN_FLIGHT_BYTES)
 		return false;
-	/* Sync first if the message is not durable yet, or if it is outside the send window that
-	 * a crash would restore from the store. */
-	if ((item->sync_gen >= c->sync_gen || item->e.seq - o->low_synced >= CLIENT_SEND_WINDOW) &&
-	    !client_sync(c))
+	if (needs_sync(c, item) && !client_sync(c))
 		return false;
-	AN(item->sync_gen < c->sync_gen && item->e.seq - o->low_synced < CLIENT_SEND_WINDOW);
+	AZ(needs_sync(c, item));
 	item->state = SEND_IN_FLIGHT;
 	item->at_us = client_now(c);
 	item->id = ++c->id;
@@ -411,7 +470,7 @@ static void settle(struct client *c, struct outbox_item *item, struct client_set
 	c->dirty = true;
 	if (store_outcome(c, item, settled, &e))
 		client_store_failed(c, &e);
-	if (c->cfg.event)
+	if (c->cfg.event && !is_probe(item))
 		c->cfg.event(c->cfg.arg, &ev);
 	free_item(item);
 }
@@ -427,6 +486,8 @@ void outbox_on_ack(struct client *c, const struct wire *w)
 		return;
 	settled.outcome = CLIENT_ACKED;
 	settled.dup = wire_u(w, W_DUP);
+	if (c->cfg.detect_rollback && !settled.dup)
+		map_put(&c->outbox.accepting, item->e.to, c);
 	settled.lamport = wire_u(w, W_LAMPORT);
 	settled.stamp = wire_u(w, W_STAMP);
 	settled.offset = wire_u(w, W_OFFSET);

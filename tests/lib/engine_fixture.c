@@ -77,6 +77,7 @@ void device_open(struct engine_fixture *d)
 		.token = "token",
 		.agent = "test/1",
 		.message_mode = !d->byte_mode,
+		.detect_rollback = d->detect_rollback,
 		.clock = &d->clock,
 		.rand = &d->rand,
 		.store = &d->mem.store,

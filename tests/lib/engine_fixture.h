@@ -29,9 +29,10 @@ struct engine_fixture {
 	struct rand rand;
 	struct store_mem mem;
 	struct client *client;
-	bool byte_mode;	    /* exchange WebSocket bytes instead of complete frames */
-	struct wire w;	    /* the last frame read from the device */
-	struct buf message; /* the encoded bytes that `w` points into */
+	bool byte_mode;	      /* exchange WebSocket bytes instead of complete frames */
+	bool detect_rollback; /* see struct client_config */
+	struct wire w;	      /* the last frame read from the device */
+	struct buf message;   /* the encoded bytes that `w` points into */
 	struct device_event *events;
 	size_t n_events, cap_events;
 };

@@ -408,6 +408,84 @@ static void presence_and_watch_list_are_sent_in_each_session(void **state)
 	assert_int_equal(device_count(d, CLIENT_EV_EPHEMERAL), 1);
 }
 
+static unsigned count_frames(struct engine_fixture *d)
+{
+	unsigned n = 0;
+
+	while (device_next_frame(d))
+		n++;
+	return n;
+}
+
+static void trickling_acks_of_a_backlog_share_syncs(void **state)
+{
+	enum { BACKLOG = 10 * CLIENT_SEND_WINDOW };
+	struct engine_fixture *d = *state;
+	unsigned sent = 0;
+
+	device_go_live(d);
+	for (unsigned i = 0; i < BACKLOG; i++)
+		device_send(d, BOB, "x");
+	d->mem.syncs = 0;
+	for (uint64_t seq = 1; seq <= BACKLOG; seq++) {
+		sent += count_frames(d);
+		gateway_send_ack(d, seq, seq, false);
+	}
+	assert_int_equal(sent, BACKLOG);
+	assert_in_range(d->mem.syncs, 1, 2 * BACKLOG / CLIENT_SEND_WINDOW);
+}
+
+/* ---- a store that was restored from an older copy ---------------------------------------- */
+
+static void restart_with_detection(struct engine_fixture *d)
+{
+	d->detect_rollback = true;
+	device_crash(d, SIZE_MAX);
+	device_go_live(d);
+}
+
+static void pipelining_starts_after_a_destination_accepts_a_new_message(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	restart_with_detection(d);
+	for (unsigned i = 0; i < 8; i++)
+		device_send(d, i < 5 ? BOB : EVE, "x");
+	assert_int_equal(count_frames(d), 2);
+	/* A duplicate predates the copy, so it proves nothing about the next numbers. */
+	gateway_send_ack(d, 1, 1, true);
+	assert_int_equal(count_frames(d), 1);
+	gateway_send_ack(d, 2, 2, false);
+	assert_int_equal(count_frames(d), 3);
+}
+
+static void messages_after_a_close_wait_for_a_probe(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	restart_with_detection(d);
+	client_close(d->client);
+	restart_with_detection(d);
+	assert_int_equal(device_send(d, BOB, "x"), 2);
+	assert_int_equal(device_send(d, EVE, "x"), 3);
+	for (unsigned attempt = 0; attempt < 2; attempt++) {
+		restart_with_detection(d);
+		device_expect(d, WIRE_SEND);
+		assert_int_equal(d->w.u[W_TO], DEVICE_ACCOUNT);
+		assert_int_equal(d->w.u[W_CLASS], CLASS_VOID);
+		gateway_send_error(d, &d->w, attempt ? "settled" : "seq-conflict", 409, 0);
+		assert_string_equal(client_reason(d->client), "rollback");
+	}
+	restart_with_detection(d);
+	assert_int_equal(count_frames(d), 1);
+	gateway_send_ack(d, 1, 1, false);
+	assert_int_equal(device_count(d, CLIENT_EV_SETTLED), 0);
+	assert_int_equal(count_frames(d), 2);
+	/* A crash causes no probe, because a copy of the running device would not expect one. */
+	restart_with_detection(d);
+	assert_int_equal(device_send(d, BOB, "x"), 4);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -427,6 +505,9 @@ int main(void)
 		T(non_contact_rate_limit_rejects_without_retry),
 		T(duplicate_ack_for_a_void_means_the_message_was_accepted),
 		T(seq_conflict_stops_the_client),
+		T(pipelining_starts_after_a_destination_accepts_a_new_message),
+		T(messages_after_a_close_wait_for_a_probe),
+		T(trickling_acks_of_a_backlog_share_syncs),
 		T(overload_errors_cause_exponential_backoff),
 		T(full_outbox_and_invalid_drafts_return_errors),
 		T(presence_and_watch_list_are_sent_in_each_session),
