@@ -74,11 +74,16 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 					    "cannot send or read encrypted messages" },
 		[MESSENGER_EV_UNREADABLE] = { "unreadable", "cannot decrypt a message; asked the "
 							    "sender to resend it" },
+		[MESSENGER_EV_ROW_LOST] = { "record-lost", "discarded a corrupt record of the "
+							   "device database" },
 	};
 	struct quipu *q = arg;
 
 	if (ev->type < sizeof notices / sizeof notices[0] && notices[ev->type][0])
 		report_security(q, ev, notices[ev->type][0], notices[ev->type][1]);
+	if (ev->type == MESSENGER_EV_ROW_RESTORED)
+		core_warn(q, QUIPU_ERR_STORAGE, "repaired",
+			  "repaired a corrupt record of the device database (%s)", ev->reason);
 	if (!q->messenger)
 		return; /* it is still loading */
 	q->core->depth++;
@@ -123,7 +128,7 @@ static void on_key_response(struct core_op *op, const struct core_response *r)
 	core_op_succeed(op);
 	if (r->http)
 		messenger_on_response(q->messenger, r->status, client_response_body(r->http),
-				      r->http->length, r->http->retry_s);
+				      (size_t)r->http->length, r->http->retry_s);
 	else
 		messenger_on_response(q->messenger, 0, "", 0, 0);
 }
@@ -178,6 +183,7 @@ static int open_engine(struct quipu *q, struct err *e)
 					.gateways = q->core->gateways,
 					.n_gateways = q->core->n_gateways,
 					.message_mode = q->core->message_mode,
+					.detect_rollback = true,
 					.clock = q->clock,
 					.rand = q->rand,
 					.store = messenger_config.store,

@@ -110,10 +110,14 @@ int account_state_read(struct crdt *d, const struct key_rows *rows, const struct
 	return rv;
 }
 
-int account_state_load(struct messenger *m, struct err *e)
+void account_state_load(struct messenger *m)
 {
 	m->view_stale = true;
-	return load_document(&m->account_state, &m->rows, m->cfg.vault, e);
+	if (load_document(&m->account_state, &m->rows, m->cfg.vault, NULL) == 0)
+		return;
+	/* One of several chunks was lost. The next snapshot check recovers the state. */
+	crdt_release(&m->account_state);
+	store_document(m, &(struct buf){ .data = (uint8_t[1]){ 0 } });
 }
 
 void account_state_free(struct messenger *m)

@@ -34,7 +34,8 @@ void contacts_store_entry(struct messenger *m, const struct messenger_contact *c
 	buf_u8(&b, contact->flags);
 	buf_u32(&b, contact->reset_day);
 	buf_u8(&b, contact->resets);
-	devlist_encode(&b, &contact->list);
+	if (contact->has_list)
+		devlist_encode(&b, &contact->list);
 	messenger_row_put(m, KEYSTORE_CONTACT, contact->account, 0, b.data, b.len);
 	buf_release(&b);
 }
@@ -48,6 +49,8 @@ static int decode_entry(struct messenger_contact *contact, const struct buf *b)
 	contact->flags = b->data[1];
 	contact->reset_day = get_u32(b->data + 2);
 	contact->resets = b->data[6];
+	if (b->len == 7)
+		return 0; /* the pinned list was lost (row_repair.c) */
 	rv = devlist_decode(&contact->list, b->data + 7, b->len - 7, NULL);
 	contact->has_list = rv == 0;
 	return rv;
@@ -120,6 +123,9 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 		pin_list(m, contact, &l);
 		if (contact->account == m->cfg.account)
 			m->unlisted = false;
+		else if (contact->flags & CONTACT_FLAG_CHANGED)
+			messenger_emit(m, MESSENGER_EV_IDENTITY, contact->account,
+				       "this device's copy of the previous key was corrupt");
 		else
 			messenger_emit(m, MESSENGER_EV_NEW_CONTACT, contact->account, NULL);
 		return 0;

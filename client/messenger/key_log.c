@@ -32,6 +32,8 @@ static struct keylog_head *pinned_head(const struct messenger *m, uint64_t accou
 
 /* ID of the row that holds the day on which this account's log entry was last checked. */
 #define MONITOR_ROW (1ull << 32)
+/* ID of the row whose presence sets pin_lost. */
+#define PIN_LOST_ROW (MONITOR_ROW + 1)
 
 const struct keylog_head *messenger_key_log_head(const struct messenger *m, uint64_t account,
 						 const uint8_t **key)
@@ -73,6 +75,12 @@ static void record_monitor_day(struct messenger *m)
 	messenger_row_put(m, KEYSTORE_KEY_LOG, MONITOR_ROW, 0, day, sizeof day);
 }
 
+void transparency_on_row_lost(struct messenger *m, uint64_t id)
+{
+	if (id != MONITOR_ROW)
+		messenger_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, "", 1);
+}
+
 int transparency_load(struct messenger *m, uint64_t shard)
 {
 	struct keylog_head *h = xcalloc(1, sizeof *h);
@@ -80,8 +88,10 @@ int transparency_load(struct messenger *m, uint64_t shard)
 	int rv = messenger_row_get(m, KEYSTORE_KEY_LOG, shard, 0, &b);
 	struct cursor c;
 
-	if (!rv && shard == MONITOR_ROW && b.len == 8) {
-		m->log.monitored_day = get_u64(b.data);
+	if (!rv && shard >= MONITOR_ROW) {
+		if (shard == MONITOR_ROW && b.len == 8)
+			m->log.monitored_day = get_u64(b.data);
+		m->log.pin_lost |= shard == PIN_LOST_ROW;
 		free(h);
 		buf_release(&b);
 		return 0;
@@ -121,6 +131,8 @@ int messenger_key_log_reset(struct messenger *m, struct err *e)
 {
 	MAP_FOREACH(slot, &m->log.heads)
 		messenger_row_put(m, KEYSTORE_KEY_LOG, slot->key - 1, 0, NULL, 0);
+	messenger_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, NULL, 0);
+	m->log.pin_lost = false;
 	transparency_free(m);
 	map_init(&m->log.heads);
 	m->log.shards = 0;
@@ -233,11 +245,14 @@ bool transparency_on_lookup(struct messenger *m, struct messenger_contact *conta
 	struct directory_search s = { 0 };
 	struct err e = { 0 };
 
-	if (status == 404 && !m->log.shards) {
+	if (status == 404 && !m->log.shards && !m->log.pin_lost) {
 		m->log.unsupported = true;
 		return false;
 	}
-	if (status != 200)
+	if (m->log.pin_lost)
+		err_set(&e, ERR_CORRUPT,
+			"this device's pinned key log was corrupt, and must be reset");
+	else if (status != 200)
 		err_set(&e, ERR_SIGNATURE,
 			"the server no longer provides key log proofs for device lists");
 	else if (directory_parse_search(body, n, &s))

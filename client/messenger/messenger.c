@@ -37,9 +37,8 @@ int messenger_row_put(struct messenger *m, enum messenger_table t, uint64_t id, 
 	AN(stored.len <= CLIENT_ROW_MAX);
 	row.value = stored.data;
 	row.len = (uint32_t)stored.len;
-	key_rows_put(&m->rows, &row);
 	/* Callers may ignore this error, because it also fails the next sync. */
-	rv = m->cfg.store->ops->row(m->cfg.store, &row, NULL);
+	rv = messenger_write_row(m, &row);
 	buf_release(&stored);
 	return rv;
 }
@@ -127,11 +126,6 @@ void messenger_emit(struct messenger *m, enum messenger_event_type type, uint64_
 
 /* ---- startup and shutdown ---------------------------------------------------------------- */
 
-static void on_row(void *arg, const struct client_row *r)
-{
-	key_rows_put(arg, r);
-}
-
 struct load_state {
 	struct messenger *messenger;
 	int rv;
@@ -178,12 +172,13 @@ int messenger_open(struct messenger **out, const struct messenger_config *cfg, s
 	map_init(&m->groups);
 	map_init(&m->log.heads);
 	keyring_init(&m->keyring);
-	cfg->store->ops->rows(cfg->store, on_row, &m->rows);
-	l.rv = messenger_load_own_keys(m, e);
+	l.rv = messenger_load_rows(m, e);
+	if (!l.rv)
+		l.rv = messenger_load_own_keys(m, e);
 	if (!l.rv)
 		key_rows_each(&m->rows, load_row, &l);
 	if (!l.rv)
-		l.rv = account_state_load(m, e);
+		account_state_load(m);
 	m->publish_due = true;
 	m->unlisted = !contacts_find_or_add(m, cfg->account)->has_list;
 	if (m->unlisted)

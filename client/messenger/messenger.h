@@ -58,6 +58,10 @@ enum messenger_event_type {
 	/* The account state was updated at `time_ms`, so read markers may have advanced. */
 	MESSENGER_EV_READ_MARKERS,
 	MESSENGER_EV_RESENT, /* `content` was queued in response to a retry request */
+	/* messenger_open() found a corrupt row, whose content `reason` describes. The row was
+	 * either restored from its spare copy or discarded (row_repair.c). */
+	MESSENGER_EV_ROW_RESTORED,
+	MESSENGER_EV_ROW_LOST,
 };
 struct messenger_event {
 	enum messenger_event_type type;

@@ -1,6 +1,7 @@
 /* Private state of the messenger (messenger.h), shared by these files:
  *
  *   messenger.c        key store rows, startup, sending and deferred tasks
+ *   row_repair.c       spare copies of rows, and recovery from corrupt ones
  *   cipher.c           the engine's encryption callbacks
  *   contacts.c         device lists and sessions of other accounts
  *   removed_devices.c  the history of an account's device lists
@@ -129,6 +130,7 @@ struct pinned_key_logs {
 	uint8_t key[SIGN_PUBLIC_LEN]; /* verifies all tree heads */
 	struct map heads;	      /* shard + 1 -> latest verified tree head */
 	bool unsupported;	      /* the server has no key log; not persisted */
+	bool pin_lost;		      /* a pinned head was corrupt, so no proof can be verified */
 	uint64_t monitored_day;	      /* Unix day of the last check of this account */
 };
 
@@ -210,6 +212,15 @@ void messenger_emit(struct messenger *m, enum messenger_event_type type, uint64_
 void messenger_encrypt_stored(struct messenger *m, const uint8_t mid[16], const void *p, size_t n,
 			      struct buf *out);
 void messenger_queue_task(struct messenger *m, const struct messenger_task *t);
+
+/* row_repair.c */
+
+/* Fills m->rows with the intact rows, and restores or discards the others. Returns ERR_CHECKSUM,
+ * without changing the store, if the device's identity cannot be decrypted. */
+int messenger_load_rows(struct messenger *m, struct err *e);
+/* Writes an encrypted row to m->rows and to the store, with its spare copy if it has one. */
+int messenger_write_row(struct messenger *m, const struct client_row *row);
+
 /* own_keys.c */
 int messenger_load_own_keys(struct messenger *m, struct err *e);
 void messenger_store_keyring(struct messenger *m);
@@ -275,6 +286,8 @@ const uint8_t *device_history_find_key(const struct messenger_contact *contact, 
 				       uint32_t from);
 /* key_log.c */
 int transparency_load(struct messenger *m, uint64_t shard);
+/* Rejects all proofs until messenger_key_log_reset(), if the row held a pinned tree head. */
+void transparency_on_row_lost(struct messenger *m, uint64_t id);
 void transparency_free(struct messenger *m);
 
 /* Build the path of a device list lookup, and handle its response. The handler returns false if
@@ -299,7 +312,7 @@ bool transparency_on_consistency(struct messenger *m, struct messenger_contact *
 				 unsigned status, const char *body, size_t n);
 
 /* account_state.c */
-int account_state_load(struct messenger *m, struct err *e);
+void account_state_load(struct messenger *m);
 void account_state_free(struct messenger *m);
 
 /* Merges a received delta, in the transaction that consumes its record. */

@@ -65,6 +65,8 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 	p->alarms += ev->type == MESSENGER_EV_ALARM;
 	if (ev->type == MESSENGER_EV_ALARM)
 		snprintf(p->alarm, sizeof p->alarm, "%s", ev->reason);
+	p->rows_restored += ev->type == MESSENGER_EV_ROW_RESTORED;
+	p->rows_lost += ev->type == MESSENGER_EV_ROW_LOST;
 	p->unreadable += ev->type == MESSENGER_EV_UNREADABLE;
 	p->group_changes_done += ev->type == MESSENGER_EV_GROUP_DONE;
 	if (ev->type == MESSENGER_EV_GROUP_REJECTED)

@@ -30,6 +30,7 @@ struct test_device {
 	struct buf received;  /* see received_text() */
 	unsigned settled, rejected; /* sends that were settled, and those among them rejected */
 	unsigned identity_events, device_list_events, alarms, unreadable; /* messenger events */
+	unsigned rows_restored, rows_lost;				  /* likewise */
 	char alarm[128];	      /* reason of the last alarm */
 	char problem[32];	      /* problem type of the last rejected send */
 	unsigned group_changes_done;  /* completed group changes that this device requested */
