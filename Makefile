@@ -22,6 +22,7 @@
 #   make mutants        check that the tests detect each bug in tests/mutants
 #   make interop        test against third-party clients and servers
 #   make fresh          check `make run` and `make test` on a minimal Debian; needs root
+#   make wasm           compile the client library to WebAssembly and test it under Node
 #   make bench          benchmarks (ARGS=publish)
 #   make corpus         send a corpus of real messages through a cluster
 #
@@ -240,7 +241,8 @@ build/deps/.done: tools/dev/deps | build/.setup
 $(DEPS_LIBS): build/deps/.done ;
 
 # This must be a static pattern rule, because make skips implicit rules for phony targets.
-SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop setup-torture
+SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop \
+	setup-torture setup-wasm
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*
@@ -303,6 +305,8 @@ client-crash: programs
 	$(Q)QUIPU_BUILD=$(CURDIR)/$(B) QUIPU_KILLS=$(KILLS) QUIPU_SEED=$(SEED) \
 		$(PYTHON) -m pytest -q tests/scenario/test_client_crash.py
 
+include client/web/wasm/build.mk
+
 # ---- Running -----------------------------------------------------------------------------
 
 .PHONY: run cluster cluster-stop bench corpus fresh upgrade
@@ -349,6 +353,7 @@ $(B)/man/%.1: $(B)/%
 $(B)/completions/%: $(B)/%
 	$(Q)mkdir -p $(@D) && $< --help=bash > $@
 clean:
-	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/mutants build/tidy
+	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/mutants build/tidy \
+		build/wasm
 help:
 	@sed -n '/^#/!q; s/^# \{0,1\}//p' Makefile

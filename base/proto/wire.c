@@ -268,7 +268,7 @@ static void decode_value(struct wire *w, unsigned k, struct cursor *c, unsigned 
 	case WT_S:
 	case WT_B:
 	case WT_B16:
-		p = cbor_string(c, f->type == WT_S ? CBOR_TEXT : CBOR_BYTES, f->max, &n);
+		p = cbor_string(c, f->type == WT_S ? CBOR_TEXT : CBOR_BYTES, (size_t)f->max, &n);
 		if (f->type == WT_B16 && n != f->max)
 			c->bad = true;
 		w->b[k].p = p;

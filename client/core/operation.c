@@ -404,9 +404,10 @@ static void on_response(void *arg, const struct client_response *http, const cha
 	if (http) {
 		r.status = http->status;
 		r.ok = r.status >= 200 && r.status < 300;
-		r.json = json = http->length ? json_loadb(client_response_body(http), http->length,
-							  JSON_REJECT_DUPLICATES, NULL) :
-					       NULL;
+		r.json = json = http->length ?
+					json_loadb(client_response_body(http), (size_t)http->length,
+						   JSON_REJECT_DUPLICATES, NULL) :
+					NULL;
 		r.detail = "";
 		if (!r.ok)
 			parse_problem(&r, detail, sizeof detail);

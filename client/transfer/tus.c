@@ -66,7 +66,7 @@ void tus_next_request(struct tus *t, struct client_request *request)
 		return;
 	}
 	request->method = "PATCH";
-	request->body_len = t->len - t->offset;
+	request->body_len = (size_t)(t->len - t->offset);
 	snprintf(t->headers, sizeof t->headers,
 		 TUS_VERSION_HEADER "Upload-Offset: %" PRIu64 "\r\n"
 				    "Content-Type: application/offset+octet-stream\r\n",

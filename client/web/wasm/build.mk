@@ -1,0 +1,77 @@
+# `make wasm` compiles libquipu without its native host, client/uv/, into build/wasm/libquipu.a for
+# wasm32-wasi, together with its dependencies, and runs tests/wasm/ under Node.
+#
+# The other files in this directory replace what WASI lacks. The library is single-threaded, and its
+# host must ensure that only one instance opens a database.
+
+WASM := build/wasm
+WASM_SRC := build/deps/src
+
+.PHONY: wasm wasm-test
+# The second make sees the unpacked sources.
+wasm: setup-wasm | build/.setup
+	$(Q)tools/dev/deps --source sqlite3 libsodium bearssl jansson utf8proc zlib
+	$(Q)$(MAKE) --no-print-directory wasm-test
+wasm-test: $(WASM)/test_client.wasm
+	$(Q)node --no-warnings --experimental-wasi-unstable-preview1 tests/wasm/run.mjs $<
+
+ifneq ($(filter wasm-test $(WASM)/%,$(MAKECMDGOALS)),)
+
+WASM_CLIENT := $(filter-out client/uv/%,$(call sources,client))
+WASM_OWN := $(WASM_CLIENT) $(wildcard client/web/wasm/*.c base/codec/*.c base/proto/*.c) \
+	$(patsubst %,base/%.c,alloc buf clock err map rand $(addprefix crypto/,hash oprf sign tlog))
+WASM_SODIUM := $(WASM_SRC)/libsodium/src/libsodium
+WASM_THIRD_PARTY := $(WASM)/sqlite/sqlite3.c $(shell find $(WASM_SODIUM) -name '*.c') \
+	$(wildcard $(WASM_SRC)/jansson/src/*.c) $(WASM_SRC)/utf8proc/utf8proc.c \
+	$(patsubst %,$(WASM_SRC)/zlib/%.c,adler32 crc32 deflate inffast inflate inftrees trees zutil) \
+	$(patsubst %,$(WASM_SRC)/bearssl/src/%.c,$(addprefix hash/,md5 sha1 sha2small) \
+		$(addprefix codec/,dec32be dec32le enc32be enc32le) \
+		$(addprefix symcipher/,aes_ct aes_ct_enc aes_ct_dec aes_ct_cbcenc aes_ct_cbcdec))
+WASM_HEADERS := $(addprefix $(WASM)/include/,sqlite3.h jansson_config.h sodium/version.h xxhash.h)
+
+WASM_CC = $(CLANG) --target=wasm32-wasi -Os -D_GNU_SOURCE -DZ_SOLO $(addprefix -isystem , \
+	client/web/wasm/include $(WASM)/include $(WASM)/include/sodium $(WASM_SODIUM)/include \
+	$(WASM_SODIUM)/include/sodium $(addprefix $(WASM_SRC)/,bearssl/inc jansson/src utf8proc zlib))
+
+$(WASM)/obj/%.o: WASM_FLAGS = -std=gnu11 -I. -MMD -MP $(WARN)
+$(WASM)/obj/$(WASM_SRC)/libsodium/%.o: WASM_FLAGS = -w -DCONFIGURED -DNATIVE_LITTLE_ENDIAN \
+	-DHAVE_GETENTROPY -DHAVE_SYS_RANDOM_H -DHAVE_EXPLICIT_BZERO -D_WASI_EMULATED_SIGNAL
+$(WASM)/obj/$(WASM_SRC)/jansson/%.o: WASM_FLAGS = -w -DHAVE_STDINT_H -DHAVE_UNISTD_H
+$(WASM)/obj/$(WASM_SRC)/bearssl/%.o: WASM_FLAGS = -w -I$(WASM_SRC)/bearssl/src
+$(WASM)/obj/$(WASM_SRC)/utf8proc/%.o $(WASM)/obj/$(WASM_SRC)/zlib/%.o: WASM_FLAGS = -w
+$(WASM)/obj/$(WASM)/sqlite/%.o: WASM_FLAGS = -w -include client/web/wasm/sqlite_config.h
+$(WASM)/obj/$(WASM)/sqlite/sqlite3.o: client/web/wasm/sqlite_config.h
+
+$(WASM)/obj/%.o: %.c | $(WASM_HEADERS)
+	@mkdir -p $(@D)
+	$(if $(V),,@echo "  WASM    $<")
+	$(Q)$(WASM_CC) $(WASM_FLAGS) -c -o $@ $<
+
+$(WASM)/sqlite/sqlite3.c:
+	@echo "  GEN     $@"
+	$(Q)mkdir -p $(@D) && cd $(@D) && \
+		{ $(CURDIR)/$(WASM_SRC)/sqlite3/configure && make sqlite3.c; } >log 2>&1 || \
+		{ tail log; exit 1; }
+$(WASM)/include/sqlite3.h: $(WASM)/sqlite/sqlite3.c
+	$(Q)install -D -m 644 $(<D)/sqlite3.h $@
+$(WASM)/include/jansson_config.h:
+	$(Q)install -D -m 644 $(WASM_SRC)/jansson/android/jansson_config.h $@
+	$(Q)touch $(@D)/jansson_private_config.h
+$(WASM)/include/sodium/version.h:
+	$(Q)install -D -m 644 $(WASM_SRC)/libsodium/builds/msvc/version.h $@
+$(WASM)/include/xxhash.h:
+	$(Q)install -D -m 644 /usr/include/xxhash.h $@
+
+$(WASM)/libquipu.a: $(call objects,$(WASM_OWN) $(WASM_THIRD_PARTY),$(WASM))
+	$(Q)rm -f $@ && llvm-ar qcs $@ $^
+
+# All of the client is linked and kept, so that a reference to a missing function is an error.
+$(WASM)/test_client.wasm: $(call objects,tests/wasm/test_client.c $(WASM_CLIENT),$(WASM)) \
+		$(WASM)/libquipu.a
+	@echo "  LINK    $@"
+	$(Q)$(WASM_CC) -Wl,--no-gc-sections,--stack-first,-z,stack-size=1048576 -o $@ $^ \
+		-lwasi-emulated-signal
+
+-include $(patsubst %.c,$(WASM)/obj/%.d,$(WASM_OWN) tests/wasm/test_client.c)
+
+endif
