@@ -307,6 +307,8 @@ void db_scrub(struct db *db)
 	    SQLITE_OK)
 		db->scrub_due = db->unsynced = false;
 	db->no_wait = false;
+	/* Cached pages were not wiped (db_wipe.c), and must not return to the log. */
+	sqlite3_db_release_memory(db->sqlite);
 }
 
 /* ---- Opening and closing ----------------------------------------------------------------- */
@@ -351,9 +353,11 @@ static void connect_sqlite(struct db *db, const char *path)
 {
 	int result, mode = db->vault ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY;
 
+	if (path)
+		wiping_vfs_register(&db->vfs);
 	errno = 0;
 	result = sqlite3_open_v2(path ? path : ":memory:", &db->sqlite, mode | SQLITE_OPEN_NOMUTEX,
-				 NULL);
+				 db->vfs.vfs.zName);
 	if (result != SQLITE_OK) {
 		fail(db, result, "open");
 		return;
@@ -363,7 +367,8 @@ static void connect_sqlite(struct db *db, const char *path)
 	sqlite3_db_config(db->sqlite, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, NULL);
 	run_script(db, "PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;"
 		       "PRAGMA cell_size_check = ON; PRAGMA temp_store = MEMORY;"
-		       "PRAGMA cache_size = -2048; PRAGMA journal_size_limit = 8388608");
+		       "PRAGMA cache_size = -2048; PRAGMA journal_size_limit = 8388608;"
+		       "PRAGMA max_page_count = " DB_PAGES_MAX);
 }
 
 static bool is_empty(struct db *db)
@@ -452,6 +457,8 @@ void db_close(struct db *db)
 	if (db->scrub_due)
 		db_scrub(db);
 	sqlite3_close(db->sqlite);
+	if (db->vfs.underlying)
+		sqlite3_vfs_unregister(&db->vfs.vfs);
 	free(db->name);
 	free(db);
 }

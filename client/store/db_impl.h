@@ -1,4 +1,4 @@
-/* Private state of the device database, shared by db.c, db_values.c and db_store.c. */
+/* Private state of the device database, shared by the db*.c files. */
 #ifndef QUIPU_CLIENT_STORE_DB_IMPL_H
 #define QUIPU_CLIENT_STORE_DB_IMPL_H
 
@@ -13,11 +13,21 @@ struct db_buffered {
 	bool has_meta;
 };
 
+/* See db_wipe.c. Each database registers its own, so that there is no global state. */
+struct wiping_vfs {
+	sqlite3_vfs vfs; /* must be first */
+	sqlite3_vfs *underlying;
+	char name[32];
+};
+void wiping_vfs_register(struct wiping_vfs *w);
+#define DB_PAGES_MAX "33554431" /* 2^25 - 1, or 128 GiB */
+
 struct db {
 	struct client_store store; /* must be first */
 	struct db_buffered buffered;
 	sqlite3 *sqlite;
-	char *name; /* for error messages */
+	struct wiping_vfs vfs; /* unused by an in-memory database */
+	char *name;	       /* for error messages */
 	const struct vault *vault;
 	struct rand *rand;
 	struct map statements; /* address of the SQL text -> struct cached_statement */

@@ -363,6 +363,10 @@ static void replaced_and_deleted_values_leave_both_files(void **state)
 		assert_true(db_scrub_due(t.db));
 		db_scrub(t.db);
 		assert_false(db_scrub_due(t.db));
+		/* Rewrite the pages without changing their rows. */
+		db_exec(t.db, "UPDATE key_store SET sub = sub + 1", "");
+		db_exec(t.db, "UPDATE key_store SET sub = sub - 1", "");
+		commit();
 		assert_int_equal(count_stale_markers("-wal", versions), 0);
 		assert_int_equal(count_stale_markers("", versions), 0);
 	}

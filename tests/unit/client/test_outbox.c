@@ -121,19 +121,21 @@ static void send_window_starts_at_the_lowest_unsettled_seq(void **state)
 	unsigned i;
 
 	device_go_live(d);
-	for (i = 0; i < 40; i++)
+	for (i = 0; i < 60; i++)
 		device_send(d, i % 2 ? BOB : EVE, "x");
 	for (i = 1; i <= CLIENT_SEND_WINDOW; i++) {
 		device_expect(d, WIRE_SEND);
 		assert_int_equal(d->w.u[W_SEQ], i);
 	}
 	device_expect_nothing(d);
-	gateway_send_ack(d, 2, 10, false);
+	for (i = 2; i <= 20; i++)
+		gateway_send_ack(d, i, 10, false);
 	device_expect_nothing(d);
 	gateway_send_ack(d, 1, 11, false);
-	device_expect(d, WIRE_SEND);
-	assert_int_equal(d->w.u[W_SEQ], 33);
-	device_expect(d, WIRE_SEND);
+	for (i = 1; i <= 20; i++) {
+		device_expect(d, WIRE_SEND);
+		assert_int_equal(d->w.u[W_SEQ], CLIENT_SEND_WINDOW + i);
+	}
 	device_expect_nothing(d);
 }
 
