@@ -6,8 +6,8 @@
  * before transmission, and retransmissions reuse that envelope. If the server reports a device
  * mismatch (409 or 410), the engine calls on_mismatch() and then encrypt() again.
  *
- * To receive, the engine calls decrypt(), and stores the content and the new ratchet state in
- * one transaction before it acknowledges the record.
+ * To receive, the engine calls decrypt(), and stores the cursor and the new ratchet state in one
+ * transaction before it acknowledges the record.
  *
  * The callbacks may write rows to the store, but must not re-enter the engine. */
 #ifndef QUIPU_CLIENT_ENGINE_CIPHER_H
@@ -36,7 +36,7 @@ enum client_encrypt_result {
 };
 
 enum client_decrypt_result {
-	CLIENT_DECRYPT_OK,	 /* `content` and `stored` are filled */
+	CLIENT_DECRYPT_OK,	 /* `content` is filled */
 	CLIENT_DECRYPT_DEFERRED, /* saved for client_decrypt_deferred() */
 	CLIENT_DECRYPT_SILENT,	 /* internal, duplicate or invalid; not delivered */
 	CLIENT_DECRYPT_FAILED,	 /* reported to the application as unreadable */
@@ -56,11 +56,10 @@ struct client_cipher_ops {
 					      const char **problem);
 	void (*on_mismatch)(struct client_cipher *cipher, const struct client_entry *e,
 			    const struct client_device_mismatch *m);
-	/* `content` receives the plaintext, which the engine wipes after delivery. `stored`
-	 * receives the same content, encrypted for the local store. */
+	/* `content` receives the plaintext, which the engine wipes after delivery. */
 	enum client_decrypt_result (*decrypt)(struct client_cipher *cipher,
 					      const struct client_in_envelope *envelope,
-					      struct buf *content, struct buf *stored);
+					      struct buf *content);
 	/* Optional. Called in the transaction that stores an encrypted message's outcome. */
 	void (*on_settled)(struct client_cipher *cipher, const struct client_settled *d);
 };

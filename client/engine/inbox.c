@@ -156,24 +156,24 @@ static void decode_envelope(const struct wire *w, const struct client_record *r,
 	envelope->key_len = key.bytes.n;
 }
 
-/* Decrypts a record, and stores its content, the ratchet state and the cursor atomically. */
+/* Decrypts a record, and stores the ratchet state and the cursor atomically. */
 static void decrypt_and_store(struct client *c, const struct client_in_envelope *envelope)
 {
 	struct client_store *store = c->cfg.store;
 	struct client_record r = envelope->record;
 	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
-	struct buf content = BUF_INIT, stored_body = BUF_INIT;
+	struct buf content = BUF_INIT;
 	enum client_decrypt_result result;
 	bool stored;
 	struct err e;
 	int rv = 0;
 
 	store->ops->begin(store);
-	result = c->cfg.cipher->ops->decrypt(c->cfg.cipher, envelope, &content, &stored_body);
+	result = c->cfg.cipher->ops->decrypt(c->cfg.cipher, envelope, &content);
 	if (result == CLIENT_DECRYPT_OK || result == CLIENT_DECRYPT_FAILED) {
 		r.form = result == CLIENT_DECRYPT_OK ? CLIENT_ENCRYPTED : CLIENT_UNREADABLE;
-		r.body = stored_body.data;
-		r.body_len = (uint32_t)stored_body.len;
+		r.body = NULL; /* the plaintext must not reach the store */
+		r.body_len = 0;
 		rv = store->ops->record(store, &r, &e);
 		stored = rv == 0;
 	} else {
@@ -191,7 +191,6 @@ static void decrypt_and_store(struct client *c, const struct client_in_envelope 
 	if (content.data)
 		explicit_bzero(content.data, content.cap);
 	buf_release(&content);
-	buf_release(&stored_body);
 }
 
 void client_decrypt_deferred(struct client *c, const struct client_in_envelope *envelope)

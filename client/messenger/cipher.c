@@ -392,7 +392,7 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 						      struct messenger_contact *contact,
 						      const struct devlist_device *d,
 						      const struct client_in_envelope *envelope,
-						      struct buf *content, struct buf *stored)
+						      struct buf *content)
 {
 	const struct client_record *r = &envelope->record;
 	struct envelope_plaintext decrypted;
@@ -430,19 +430,16 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 	if (decrypted.empty && r->cls != CLASS_MESSAGE)
 		return CLIENT_DECRYPT_SILENT;
 	result = validate_content(m, contact, envelope, &decrypted.content);
-	if (result == CLIENT_DECRYPT_OK) {
-		messenger_encrypt_stored(m, r->mid, decrypted.content.data, decrypted.content.len,
-					 stored);
+	if (result == CLIENT_DECRYPT_OK)
 		*content = decrypted.content;
-	} else {
+	else
 		prim_wipe_buf(&decrypted.content);
-	}
 	return result;
 }
 
 static enum client_decrypt_result on_decrypt(struct client_cipher *c,
 					     const struct client_in_envelope *envelope,
-					     struct buf *content, struct buf *stored)
+					     struct buf *content)
 {
 	struct messenger *m = as_messenger(c);
 	const struct devlist_device *d;
@@ -454,7 +451,7 @@ static enum client_decrypt_result on_decrypt(struct client_cipher *c,
 	if (envelope->record.group) {
 		if (m->retrying_deferred)
 			messenger_row_put(m, KEYSTORE_DEFERRED, envelope->record.n, 0, NULL, 0);
-		return groups_decrypt(m, envelope, content, stored);
+		return groups_decrypt(m, envelope, content);
 	}
 	contact = contacts_find_or_add(m, envelope->record.from);
 	d = contact->has_list ? devlist_device(&contact->list, envelope->record.device) : NULL;
@@ -478,7 +475,7 @@ static enum client_decrypt_result on_decrypt(struct client_cipher *c,
 		messenger_row_put(m, KEYSTORE_DEFERRED, envelope->record.n, 0, NULL, 0);
 	if (!d)
 		return handle_decrypt_failure(m, envelope, contact, ERR_IDENTITY);
-	return decrypt_from_device(m, contact, d, envelope, content, stored);
+	return decrypt_from_device(m, contact, d, envelope, content);
 }
 
 /* ---- deferred envelopes ------------------------------------------------------------------ */

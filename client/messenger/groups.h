@@ -139,7 +139,7 @@ enum client_encrypt_result groups_encrypt(struct messenger *m, const struct clie
 					  struct client_out_envelope *out, const char **problem);
 enum client_decrypt_result groups_decrypt(struct messenger *m,
 					  const struct client_in_envelope *envelope,
-					  struct buf *content, struct buf *stored);
+					  struct buf *content);
 
 /* Stores a sender key received from a member's device. */
 void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device,

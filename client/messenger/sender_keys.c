@@ -349,7 +349,7 @@ static bool is_pairwise_only(uint8_t cls)
 
 static enum client_decrypt_result validate_content(struct messenger *m,
 						   const struct client_in_envelope *envelope,
-						   struct buf *content, struct buf *stored)
+						   struct buf *content)
 {
 	struct content c;
 	int rv = content_decode(&c, content->data, content->len, NULL);
@@ -361,7 +361,6 @@ static enum client_decrypt_result validate_content(struct messenger *m,
 	      c.kind == CONTENT_RESET)))
 		return messenger_on_invalid_content(m, envelope, content);
 	m->counts.decrypted++;
-	messenger_encrypt_stored(m, envelope->record.mid, content->data, content->len, stored);
 	return CLIENT_DECRYPT_OK;
 }
 
@@ -402,7 +401,7 @@ static bool await_changes(struct messenger *m, struct messenger_group *g, uint64
 
 enum client_decrypt_result groups_decrypt(struct messenger *m,
 					  const struct client_in_envelope *envelope,
-					  struct buf *content, struct buf *stored)
+					  struct buf *content)
 {
 	const struct client_record *rec = &envelope->record;
 	struct messenger_group *g = groups_find_or_add(m, rec->group);
@@ -440,7 +439,7 @@ enum client_decrypt_result groups_decrypt(struct messenger *m,
 		store_remote_keys(m, rec->group, rec->from, rec->device, &s);
 	sender_key_record_release(&s);
 	if (!rv)
-		return validate_content(m, envelope, content, stored);
+		return validate_content(m, envelope, content);
 	/* The key was withheld on purpose, so do not wait for it or request it. */
 	if (rec->from != m->cfg.account &&
 	    (from.gepoch < g->readable_from || groupstate_unapproved(&g->state, m->cfg.account)))

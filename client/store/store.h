@@ -59,10 +59,8 @@ struct client_settled {
 
 /* The encryption status of a received record. */
 enum client_form {
-	CLIENT_PLAIN, /* sent without end-to-end encryption */
-	/* End-to-end encrypted. The body is plaintext in events, and is encrypted with the
-	 * vault key in the store. */
-	CLIENT_ENCRYPTED,
+	CLIENT_PLAIN,	   /* sent without end-to-end encryption */
+	CLIENT_ENCRYPTED,  /* end-to-end encrypted; the body is the plaintext */
 	CLIENT_UNREADABLE, /* decryption failed; the body is empty */
 };
 
