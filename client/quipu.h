@@ -828,9 +828,11 @@ struct quipu_event {
 	uint64_t done, total;
 };
 
-/* Call it while handling QUIPU_EVENT_MESSAGE to leave that message and all later ones for the
- * consumer's next run. No further events of that type are delivered until then. */
+/* Call it while handling QUIPU_EVENT_MESSAGE if the application cannot take the message now, instead
+ * of blocking. That event and all later ones about messages then wait for quipu_resume_messages(),
+ * or for the consumer's next run. The device keeps receiving and sending meanwhile. */
 void quipu_defer_messages(struct quipu *q);
+void quipu_resume_messages(struct quipu *q);
 
 #ifdef __cplusplus
 }

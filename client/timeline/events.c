@@ -80,11 +80,11 @@ static bool is_wanted(struct quipu *q, const struct change *c, const struct msgr
 	    (row->expires_ms && row->expires_ms <= clock_wall_ms(q->clock)))
 		return false;
 	if (c->type == QUIPU_EVENT_MESSAGE)
-		return !t->deferred;
+		return true;
 	/* This round has already delivered the extended gap or the resent text. */
 	if (row->id > start && (row->kind == QUIPU_MESSAGE_GAP || c->number <= t->opened))
 		return false;
-	return c->number > t->opened || (row->flags & ROW_RESENT && !t->deferred);
+	return c->number > t->opened || row->flags & ROW_RESENT;
 }
 
 /* Returns true if the change matters to a consumer. */
@@ -130,7 +130,9 @@ static uint64_t deliver_until(struct quipu *q, uint64_t end)
 			/* The event is repeated, because the calls of its callback are lost. */
 			if (db_error(q->db))
 				break;
-			if (consumed && !t->deferred)
+			if (t->deferred)
+				return position;
+			if (consumed)
 				position = changes[i].number;
 			t->delivered = changes[i].number;
 		}
@@ -144,7 +146,7 @@ void events_deliver(struct quipu *q)
 {
 	uint64_t end, position;
 
-	if (!core_has_listener(q))
+	if (!core_has_listener(q) || q->timeline->deferred)
 		return;
 	end = counter_get(q, COUNTER_CHANGES);
 	if (end <= q->timeline->delivered || core_enter(q, 0, NULL))
@@ -159,4 +161,10 @@ void events_deliver(struct quipu *q)
 void quipu_defer_messages(struct quipu *q)
 {
 	q->timeline->deferred = true;
+}
+
+void quipu_resume_messages(struct quipu *q)
+{
+	q->timeline->deferred = false;
+	core_wake(q);
 }

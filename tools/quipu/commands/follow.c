@@ -4,13 +4,18 @@
  * is at least once even if the process is killed. Scripts can detect duplicates by `n` or `mid`. */
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/messages.h"
+#include "tools/quipu/output.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
 
+#define OUTPUT_RETRY_MS 5
+
 struct follower {
 	uint64_t printed;
 	uint64_t replayed_id; /* the highest message ID that --from has covered */
+	uint64_t buffered_id; /* the last message that was passed to stdout */
+	bool deferred;	      /* its output is pending, so message events are paused */
 	bool done;	      /* --count is reached, or stdout has failed */
 	bool request_explained;
 };
@@ -24,16 +29,10 @@ static bool should_print(struct app *a, const struct quipu_message *m)
 	return !view_is_local(a, m) && (a->opt.all || !is_control);
 }
 
-/* Returns false if the message could not be written. */
-static bool print_message(struct app *a, const struct quipu_message *m)
+static void count_message(struct app *a, const struct quipu_message *m)
 {
 	struct follower *f = a->arg;
 
-	view_message(a, "message", m);
-	if (fflush(stdout) || ferror(stdout)) {
-		f->done = true;
-		return false;
-	}
 	if (m->request && !f->request_explained && !a->opt.json)
 		app_notice(a,
 			   "message request: reply or run `quipu accept %016" PRIx64
@@ -42,7 +41,20 @@ static bool print_message(struct app *a, const struct quipu_message *m)
 	f->request_explained |= m->request;
 	f->printed += m->kind != QUIPU_MESSAGE_GAP;
 	f->done = a->opt.count && f->printed == a->opt.count;
-	return true;
+}
+
+/* Returns false unless the message has been written completely. Its event is then repeated. */
+static bool print_message(struct app *a, const struct quipu_message *m)
+{
+	struct follower *f = a->arg;
+
+	if (m->id != f->buffered_id)
+		view_message(a, "message", m);
+	f->buffered_id = m->id;
+	f->deferred = output_flush() != OUTPUT_WRITTEN;
+	if (!f->deferred)
+		count_message(a, m);
+	return !f->deferred;
 }
 
 static void on_event(struct app *a, const struct quipu_event *ev)
@@ -62,7 +74,7 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 			quipu_defer_messages(a->q);
 	} else if (ev->type == QUIPU_EVENT_UPDATED && a->opt.all && !f->done) {
 		view_message(a, "updated", m);
-		fflush(stdout);
+		output_flush();
 	} else if (ev->type == QUIPU_EVENT_STATE && a->opt.json && !f->done) {
 		view_event("state", "{s:s}", "state", state[ev->state]);
 	}
@@ -76,12 +88,42 @@ static int replay(struct app *a)
 	const struct quipu_message *m;
 
 	while (!f->done && (m = messages_next(a, &it))) {
-		if (m->inbox_number >= a->opt.from && should_print(a, m))
-			print_message(a, m);
+		if (m->inbox_number >= a->opt.from && should_print(a, m)) {
+			view_message(a, "message", m);
+			count_message(a, m);
+			f->done |= fflush(stdout) || ferror(stdout);
+		}
 		if (m->id > f->replayed_id)
 			f->replayed_id = m->id;
 	}
 	return messages_end(&it);
+}
+
+static void on_retry_timer(uv_timer_t *timer)
+{
+	app_wake(timer->data);
+}
+
+static void run_until_done(struct app *a, const struct quipu_op *sync)
+{
+	static uv_timer_t retry_timer; /* it closes after this function has returned */
+	struct follower *f = a->arg;
+
+	uv_timer_init(&a->loop, &retry_timer);
+	retry_timer.data = a;
+	while (!app_step(a) && !f->done) {
+		enum output_state output = output_flush();
+
+		if (output == OUTPUT_FAILED || (sync->finished && !f->deferred))
+			break;
+		if (output == OUTPUT_PENDING) {
+			uv_timer_start(&retry_timer, on_retry_timer, OUTPUT_RETRY_MS, 0);
+		} else if (f->deferred) {
+			f->deferred = false;
+			quipu_resume_messages(a->q);
+		}
+	}
+	uv_close((uv_handle_t *)&retry_timer, NULL);
 }
 
 int cmd_follow(struct app *a, char **argv)
@@ -103,11 +145,12 @@ int cmd_follow(struct app *a, char **argv)
 		rv = replay(a);
 	if (rv || f.done)
 		return rv;
+	output_begin();
 	app_connect(a);
 	if (a->opt.sync)
 		quipu_sync(a->q, &sync);
-	while (!f.done && !sync.finished && !app_step(a))
-		;
+	if (!sync.finished)
+		run_until_done(a, &sync);
 	if (a->opt.sync && !sync.finished)
 		quipu_cancel(a->q, &sync);
 	else if (sync.error.code)
@@ -115,5 +158,6 @@ int cmd_follow(struct app *a, char **argv)
 	rv = a->interrupted ? APP_OK : a->status;
 	f.done = true;
 	app_disconnect(a); /* while on_event() can still defer late messages */
+	output_end();
 	return rv;
 }
