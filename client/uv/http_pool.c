@@ -258,6 +258,10 @@ void http_transfer_set_result(struct http_transfer *t, CURLcode result)
 	curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &sys);
 	if (result == CURLE_OPERATION_TIMEDOUT) {
 		text = "timed out";
+	} else if (result == CURLE_SSL_CONNECT_ERROR) {
+		snprintf(cause, sizeof cause, "TLS handshake or certificate check failed: %.200s",
+			 text);
+		text = cause;
 	} else if (result == CURLE_COULDNT_CONNECT && elapsed) {
 		snprintf(cause, sizeof cause, "%.*s: %s", (int)(elapsed - text), text,
 			 sys ? uv_strerror((int)-sys) : curl_easy_strerror(result));

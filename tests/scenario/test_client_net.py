@@ -1,0 +1,139 @@
+"""Tests that the client's REST requests and its stream both work through proxies, with the usual
+CA variables, and under a URL path prefix."""
+
+import json
+import os
+import socket
+import ssl
+
+import pytest
+
+from lib import certs
+from lib.network import CREDENTIALS, HttpProxy, ReverseProxy, Server, SocksProxy
+from test_devices import link
+from test_quipu import Users
+
+# Only the proxies can reach this name, so a request that bypasses them fails.
+HIDDEN = "gateway.invalid"
+
+
+@pytest.fixture
+def users(node, work_dir):
+    return Users(node, work_dir / "users")
+
+
+@pytest.fixture
+def tls(work_dir, monkeypatch):
+    """A server context for HIDDEN and loopback, whose CA is work_dir/ca.crt."""
+    for name in ("CURL_CA_BUNDLE", "SSL_CERT_FILE", "SSL_CERT_DIR"):
+        monkeypatch.delenv(name, raising=False)
+    certs.ca(work_dir)
+    certs.leaf(work_dir, "web", HIDDEN, addresses=["127.0.0.1", "::1"])
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(work_dir / "web.crt", work_dir / "web.key")
+    return context
+
+
+def exchange_file(users, url):
+    """Sends a file from Alice to Bob, who both use `url`. That needs the stream, the key
+    directory, an upload and a download."""
+    source, out = users.home / "data.bin", users.home / "out"
+    source.write_bytes(os.urandom(300_000))
+    out.mkdir()
+    for name in ("alice", "bob"):
+        users.gateways(name, [url])
+    users.run("alice", "--file", source, "send", "bob", "a file")
+    (message,) = users.json("bob", "--sync", "history", "alice")
+    assert message["text"] == "a file"
+    users.run("bob", "--output", out, "get", message["files"][0]["object"])
+    assert (out / source.name).read_bytes() == source.read_bytes()
+
+
+def remove_a_device(users, node, url):
+    """Makes a signed request through `url`."""
+    users.gateways("alice", [f"ws://{node.address}"])
+    link(users, node, "alice", "tablet")
+    users.gateways("alice", [url])
+    users.run("alice", "devices", "remove", 2)
+    assert len(users.json("alice", "devices")) == 1
+
+
+def connection_error(users, url):
+    users.gateways("alice", [url])
+    return users.run("alice", "settings", want=1).stderr
+
+
+def test_http_proxy_with_credentials(users, node, monkeypatch):
+    with Server(HttpProxy, node.address) as proxy:
+        monkeypatch.setenv("http_proxy", f"http://{CREDENTIALS}@{proxy.address}")
+        exchange_file(users, f"ws://{HIDDEN}")
+        assert ("CONNECT", f"{HIDDEN}:80") in proxy.requests
+        assert ("POST", f"http://{HIDDEN}/v1/media") in proxy.requests
+        monkeypatch.setenv("http_proxy", f"http://{proxy.address}")
+        assert "407" in connection_error(users, f"ws://{HIDDEN}")
+
+
+def test_socks5_proxy_resolves_the_name(users, node, monkeypatch):
+    with Server(SocksProxy, node.address) as proxy:
+        monkeypatch.setenv("all_proxy", f"socks5h://{CREDENTIALS}@{proxy.address}")
+        exchange_file(users, f"ws://{HIDDEN}")
+        assert set(proxy.requests) == {("CONNECT", HIDDEN)}
+
+
+def test_no_proxy_bypasses_an_unreachable_proxy(users, node, monkeypatch):
+    monkeypatch.setenv("all_proxy", "http://127.0.0.1:1")
+    assert "127.0.0.1 port 1: connection refused" in connection_error(users, f"ws://{node.address}")
+    monkeypatch.setenv("no_proxy", "example.org,127.0.0.0/8")
+    exchange_file(users, f"ws://{node.address}")
+
+
+@pytest.mark.parametrize("scheme, variable", [("http", "SSL_CERT_FILE"),
+                                              ("https", "CURL_CA_BUNDLE")])
+def test_tls_is_tunneled_through_a_proxy(users, node, work_dir, tls, monkeypatch, scheme, variable):
+    with Server(ReverseProxy, node.address, tls=tls) as front, \
+            Server(HttpProxy, front.address, tls=tls if scheme == "https" else None) as proxy:
+        url = f"wss://{HIDDEN}{ReverseProxy.PREFIX}"
+        monkeypatch.setenv("https_proxy", f"{scheme}://{CREDENTIALS}@{proxy.address}")
+        assert "certificate" in connection_error(users, url)
+        monkeypatch.setenv(variable, str(work_dir / "ca.crt"))
+        exchange_file(users, url)
+        assert set(proxy.requests) == {("CONNECT", f"{HIDDEN}:443")}
+
+
+def test_path_prefix_with_every_kind_of_response(users, node):
+    with Server(ReverseProxy, node.address) as front:
+        url = f"ws://{front.address}{ReverseProxy.PREFIX}/"
+        exchange_file(users, url)
+        remove_a_device(users, node, url)
+    assert any(headers["Quipu-Signature"] for _, _, headers, _ in front.requests)
+    (redirected,) = [h for _, path, h, _ in front.requests if not path.startswith("/some/prefix/v1")]
+    assert not redirected["Authorization"]
+    connections = {client for *_, client in front.requests}
+    assert len(connections) < len(front.requests)
+
+
+def test_private_ca_replaces_the_system_ones(users, node, work_dir, tls, monkeypatch):
+    def set_ca(name, ca):
+        path = users.home / name / "profile.json"
+        path.write_text(json.dumps({**json.loads(path.read_text()), "ca": str(work_dir / ca)}))
+
+    certs.ca(work_dir, "other")
+    with Server(ReverseProxy, node.address, tls=tls) as front:
+        monkeypatch.setenv("SSL_CERT_FILE", str(work_dir / "ca.crt"))
+        set_ca("alice", "other.crt")
+        assert "certificate" in connection_error(users, f"wss://{front.address}/some/prefix")
+        monkeypatch.setenv("SSL_CERT_FILE", str(work_dir / "other.crt"))
+        set_ca("alice", "ca.crt")
+        set_ca("bob", "ca.crt")
+        assert "name" in connection_error(users, f"wss://localhost:{front.port}/some/prefix")
+        exchange_file(users, f"wss://{front.address}/some/prefix")
+        assert not any("here=1" in path for _, path, _, _ in front.requests)
+
+
+def test_ipv6_address(users, node):
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("this machine has no IPv6 loopback address")
+    with Server(ReverseProxy, node.address, host="::1") as front:
+        exchange_file(users, f"ws://{front.address}{ReverseProxy.PREFIX}")
