@@ -37,7 +37,8 @@ CHATS = {"alice": ["bob", "friends"], "tablet": ["bob", "friends"],
 
 def history(users, name):
     """Returns the texts on a device, oldest first, and checks that all are intact."""
-    events = users.json(name, "--sync", "-n", 10000000, "history")
+    events = [e for e in users.json(name, "--sync", "-n", 10000000, "history")
+              if e["event"] != "change"]
     assert [e for e in events if e["event"] != "message" or "text" not in e or
             e.get("state", "acked") != "acked" or not e["encrypted"]] == [], name
     return [e["text"] for e in events]
@@ -231,7 +232,8 @@ class SmallDiskUsers(Users):
     def __init__(self, node, home, disk, tenant):
         super().__init__(node, home)
         self.disk, self.tenant = disk, tenant
-        shutil.copytree(home / tenant, disk.path / tenant)
+        shutil.move(home / tenant, disk.path / tenant)
+        (home / tenant).symlink_to(disk.path / tenant)
 
     def args(self, name, *args):
         plain = super().args(name, *args)
@@ -267,7 +269,7 @@ def wait_disk_full_warning(program):
         assert program.read(0), (program.events[-3:], seen + stderr.read())
         if select.select([stderr], [], [], 0)[0]:
             seen += os.read(stderr.fileno(), 65536)
-        return "disk is full" in seen.decode() + json.dumps(program.events[-20:])
+        return "no space left" in seen.decode() + json.dumps(program.events[-20:])
     until(warned, "the warning about the full disk")
 
 
@@ -282,7 +284,7 @@ def test_send_on_a_full_disk_fails_clearly_and_can_be_repeated(node, work_dir, d
         result = subprocess.run(args, input="\n".join(lines), text=True, capture_output=True,
                                 timeout=WAIT_S)
         assert result.returncode in (0, 1, 3), result.stderr
-        assert result.returncode == 0 or "disk is full" in result.stdout + result.stderr, result
+        assert result.returncode == 0 or "no space left" in result.stdout + result.stderr, result
         assert result.returncode != 0 or free_kib > 300
         acked = sum(e.get("outcome") == "acked" for e in json_lines(result.stdout))
         assert history(users, "bob")[:len(sent) + acked] == sent + lines[:acked]
@@ -310,8 +312,9 @@ def test_recipient_recovers_by_itself_from_a_full_disk(node, work_dir, disk):
 def test_sender_recovers_by_itself_from_a_full_disk(node, work_dir, disk):
     users = SmallDiskUsers(node, work_dir / "users", disk, "alice")
     sent = long_lines("alice", 500)
-    users.run("alice", "--gateway", "ws://127.0.0.1:1", "--timeout", SLOW, "send", "bob",
-              stdin="\n".join(sent), want=3)
+    users.gateways("alice", ["ws://127.0.0.1:1"])
+    users.run("alice", "--timeout", SLOW, "send", "bob", stdin="\n".join(sent), want=3)
+    users.gateways("alice", [f"ws://{node.address}"])
     users.leave_free(100 << 10)
     alice = users.start("alice", "--json", "follow")
     wait_disk_full_warning(alice)
