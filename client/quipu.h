@@ -577,6 +577,7 @@ struct quipu_message {
 	size_t text_size; /* an unencrypted message can hold any bytes, even NUL */
 	bool encrypted, edited;
 	bool forwarded;
+	bool resent; /* it was undecryptable, until its author sent it again */
 	bool request;	  /* from a non-contact, and not yet accepted by naming or answering it */
 	bool invitation;  /* arrived while its group was a pending invitation */
 	bool mentions_me; /* this account is among `mentions` */

@@ -243,6 +243,7 @@ void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct qui
 		.timer_s = row->timer_s,
 		.text = "",
 		.encrypted = !(row->flags & ROW_PLAIN),
+		.resent = row->flags & ROW_RESENT,
 		.request = row->flags & ROW_REQUEST && !is_group_id(row->conversation),
 		.invitation = row->flags & ROW_REQUEST && is_group_id(row->conversation),
 		.target.excerpt = "",

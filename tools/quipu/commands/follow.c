@@ -72,6 +72,10 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 		if (f->done ||
 		    (m->id > f->replayed_id && should_print(a, m) && !print_message(a, m)))
 			quipu_defer_messages(a->q);
+	} else if (ev->type == QUIPU_EVENT_UPDATED && (m->resent || m->kind == QUIPU_MESSAGE_GAP)) {
+		/* The text of an undecryptable message has arrived, or a gap has grown. */
+		if (f->done || !print_message(a, m))
+			quipu_defer_messages(a->q);
 	} else if (ev->type == QUIPU_EVENT_UPDATED && a->opt.all && !f->done) {
 		view_message(a, "updated", m);
 		output_flush();

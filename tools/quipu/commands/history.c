@@ -33,7 +33,10 @@ int cmd_history(struct app *a, char **argv)
 
 	if (rv)
 		return rv;
-	return a->opt.remote ? print_remote(a, query) : messages_print(a, query, a->opt.count);
+	if (a->opt.remote)
+		return print_remote(a, query);
+	query.flags |= QUIPU_QUERY_GAPS;
+	return messages_print(a, query, a->opt.count);
 }
 
 int cmd_search(struct app *a, char **argv)

@@ -55,9 +55,13 @@ static void show_transfer(struct app *a, const struct transfer *t, const char *v
 
 static int send_history(struct app *a)
 {
+	const struct transfer *t = a->arg;
 	int rv = app_sync(a);
 
-	show_transfer(a, a->arg, "Sent");
+	if (!rv && !t->complete)
+		return app_fail(a, "history",
+				"cannot send all of the history; retry with `quipu link history`");
+	show_transfer(a, t, "Sent");
 	return rv;
 }
 
