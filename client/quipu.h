@@ -627,7 +627,10 @@ struct quipu_sent {
 
 /* Queues a message. It is delivered exactly once and in order, across crashes and outages, and
  * QUIPU_EVENT_SETTLED reports the outcome. `sent` may be NULL. Errors: QUIPU_ERR_INVALID if the
- * text is empty, too long or not UTF-8; QUIPU_ERR_NOT_FOUND for `reply_to`; QUIPU_ERR_STOPPED. */
+ * text is empty, too long or not UTF-8; QUIPU_ERR_NOT_FOUND for `reply_to`; QUIPU_ERR_STOPPED.
+ *
+ * A group message can settle before the keys that decrypt it are sent. A program that exits after
+ * sending should therefore wait for quipu_sync(). */
 int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,
 	       struct quipu_sent *sent, struct quipu_error *error);
 

@@ -353,6 +353,11 @@ int app_try_sync(struct app *a)
 	return op.error.code ? app_report(a, &op.error) : a->status;
 }
 
+int app_flush_group_keys(struct app *a, uint64_t conversation)
+{
+	return quipu_is_group(conversation) ? app_try_sync(a) : APP_OK;
+}
+
 bool app_probe_stopped(struct app *a)
 {
 	struct quipu_op op = app_op(a);

@@ -119,6 +119,9 @@ int app_sync(struct app *a);
 /* Like app_sync(), but succeeds at once if the server is unreachable. The queued changes are then
  * sent by a later command. */
 int app_try_sync(struct app *a);
+/* Call it before exiting after a message. The server can accept a group message before the keys
+ * that the members need to read it. */
+int app_flush_group_keys(struct app *a, uint64_t conversation);
 /* Returns true if the device has stopped, after asking the server if it is reachable. Reports
  * nothing. */
 bool app_probe_stopped(struct app *a);

@@ -57,7 +57,7 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 }
 
 /* Waits for the outcome of a message that has just been queued. */
-static int await_outcome(struct app *a, uint64_t id)
+static int await_outcome(struct app *a, uint64_t conversation, uint64_t id)
 {
 	a->arg = &id;
 	a->on_event = on_event;
@@ -65,7 +65,7 @@ static int await_outcome(struct app *a, uint64_t id)
 	while (id && !app_step(a))
 		;
 	app_report_pending(a, id != 0);
-	return a->status;
+	return a->status ? a->status : app_flush_group_keys(a, conversation);
 }
 
 static int send_text(struct app *a, char **argv, bool is_edit)
@@ -87,7 +87,7 @@ static int send_text(struct app *a, char **argv, bool is_edit)
 		       quipu_send(a->q, conversation, &c.draft, &sent, &e);
 	buf_release(&c.text);
 	free(text);
-	return rv ? app_report(a, &e) : await_outcome(a, sent.id);
+	return rv ? app_report(a, &e) : await_outcome(a, conversation, sent.id);
 }
 
 int cmd_reply(struct app *a, char **argv)
@@ -111,7 +111,7 @@ int cmd_react(struct app *a, char **argv)
 		return rv;
 	if (quipu_react(a->q, target, argv[1], &sent, &e))
 		return app_report(a, &e);
-	return await_outcome(a, sent.id);
+	return await_outcome(a, conversation, sent.id);
 }
 
 int cmd_delete(struct app *a, char **argv)
@@ -125,7 +125,7 @@ int cmd_delete(struct app *a, char **argv)
 		return rv;
 	if (quipu_delete(a->q, target, &sent, &e))
 		return app_report(a, &e);
-	return await_outcome(a, sent.id);
+	return await_outcome(a, conversation, sent.id);
 }
 
 int cmd_forward(struct app *a, char **argv)
@@ -141,5 +141,5 @@ int cmd_forward(struct app *a, char **argv)
 		return rv;
 	if (quipu_forward(a->q, target, to, &sent, &e))
 		return app_report(a, &e);
-	return await_outcome(a, sent.id);
+	return await_outcome(a, to, sent.id);
 }

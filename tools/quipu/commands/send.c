@@ -294,6 +294,8 @@ int cmd_send(struct app *a, char **argv)
 	rv = a->status ? a->status : queue_messages(a, argv + 1);
 	while (!rv && s.pending.len)
 		rv = app_step(a);
+	if (!rv)
+		rv = app_flush_group_keys(a, s.to);
 	pending = s.pending.len;
 	for (size_t i = 0; i < s.n_uploads; i++)
 		pending += s.uploads[i].staged;
