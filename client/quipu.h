@@ -832,9 +832,9 @@ struct quipu_event {
 	uint64_t done, total;
 };
 
-/* Call it while handling QUIPU_EVENT_MESSAGE if the application cannot take the message now, instead
- * of blocking. That event and all later ones about messages then wait for quipu_resume_messages(),
- * or for the consumer's next run. The device keeps receiving and sending meanwhile. */
+/* Call it while handling QUIPU_EVENT_MESSAGE if the application cannot take the message now.
+ * That event and all later ones about messages then wait for quipu_resume_messages(), or for the
+ * consumer's next run. The device keeps receiving and sending meanwhile. */
 void quipu_defer_messages(struct quipu *q);
 void quipu_resume_messages(struct quipu *q);
 

@@ -84,7 +84,7 @@ static void start_watching(struct device_lock *l)
 {
 	union uv_any_handle *h = xcalloc(1, sizeof *h);
 
-	/* A holder that was killed leaves its FIFO, and a copy may have made that a regular file. */
+	/* A killed holder leaves its FIFO, which a copy may have turned into a regular file. */
 	unlink(l->fifo_path);
 	l->fifo_fd = mkfifo(l->fifo_path, 0600) ? -1 : open_fifo(l);
 	if (l->fifo_fd >= 0 && uv_poll_init(l->loop, &h->poll, l->fifo_fd) == 0) {

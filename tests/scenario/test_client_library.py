@@ -131,7 +131,7 @@ def test_echo_bot_answers_exactly_once_across_kills(prefix, node, work_dir):
         users.run("alice", "reply", "bob", "a reply")
         users.run("bob", "send", "alice", "by hand")
         users.run("alice", "send", "bob", "last")
-        until(lambda: "last" in answers(users.json("alice", "--sync", "history")), "the last answer")
+        until(lambda: "last" in answers(users.json("alice", "--sync", "history")), "the answer")
         received = [m["text"] for m in users.json("alice", "history") if "from" in m]
         assert received == [*sent, "by hand", "last"]
         bot.terminate()

@@ -106,7 +106,7 @@ def test_path_prefix_with_every_kind_of_response(users, node):
         exchange_file(users, url)
         remove_a_device(users, node, url)
     assert any(headers["Quipu-Signature"] for _, _, headers, _ in front.requests)
-    (redirected,) = [h for _, path, h, _ in front.requests if not path.startswith("/some/prefix/v1")]
+    (redirected,) = [h for _, path, h, _ in front.requests if path.startswith("/cdn/")]
     assert not redirected["Authorization"]
     connections = {client for *_, client in front.requests}
     assert len(connections) < len(front.requests)

@@ -186,4 +186,4 @@ def test_all_kinds_of_commands_cooperate_while_holders_are_killed(users):
         assert sorted(texts(history)) == sorted(expected), name
     chats = {chat["name"]: chat for chat in users.json("alice", "chats")}
     assert set(chats) == {"bob", "team", *[f"group {n}" for n in range(ROUNDS)]}
-    assert chats["bob"]["muted"] and len(chats["bob"]["labels"]) == min(ROUNDS, 8)
+    assert chats["bob"]["muted"] and len(chats["bob"]["labels"]) == ROUNDS

@@ -22,7 +22,7 @@ static void echo(struct quipu *q, const struct quipu_message *m)
 					   .idempotency_key = key };
 	struct quipu_error error;
 
-	/* Ignoring this account's own messages and all replies prevents loops, also between bots. */
+	/* Ignoring its own messages and all replies prevents loops, even between two bots. */
 	if (m->delivery != QUIPU_DELIVERY_INCOMING || m->target.author)
 		return;
 	if (m->kind != QUIPU_MESSAGE_TEXT || !m->encrypted || !m->text_size)

@@ -1,5 +1,4 @@
-/* Blocking REST calls for command-line tools, used for example to register or to refresh a
- * token. */
+/* Blocking REST calls for command-line tools that have no device. */
 #ifndef QUIPU_TOOLS_LIB_REST_SYNC_H
 #define QUIPU_TOOLS_LIB_REST_SYNC_H
 
@@ -22,13 +21,5 @@ struct rest_sync {
  * message that starts with the problem type (RFC 9457). */
 int rest_sync_call(const struct rest_sync *server, const struct client_request *r, unsigned *status,
 		   json_t **response, struct err *e);
-
-/* Like rest_sync_call(), but also returns the ETag header, or "" if there is none. */
-int rest_sync_call_etag(const struct rest_sync *server, const struct client_request *r,
-			unsigned *status, json_t **response, char etag[24], struct err *e);
-
-/* Like rest_sync_call(), but also returns the body of an error response, which the caller owns. */
-int rest_sync_call_raw(const struct rest_sync *server, const struct client_request *r,
-		       unsigned *status, json_t **response, struct err *e);
 
 #endif

@@ -259,6 +259,9 @@ static int validate_addresses(const struct options *o, struct err *e)
 		char *url = xasprintf("%s%s", strncmp(item, "ws://", 5) ? "ws://" : "", item);
 
 		rv = gateway_url_parse(&u, url, e);
+		if (!rv && *u.prefix) /* the load generators connect directly */
+			rv = err_set(e, ERR_CONFIG, "invalid address %s: a path is not allowed",
+				     item);
 		free(url);
 	}
 	free(list);
