@@ -117,6 +117,7 @@ static void poll_query(struct core_op *op)
 		core_op_fail_err(op, &e);
 	else
 		s->fetching = true;
+	core_wake(op->q); /* the engine's output has already been written in this round */
 }
 
 static void release(struct core_op *op)

@@ -303,7 +303,7 @@ def test_remote_history_reads_from_the_server(users):
 def test_maximum_message_size_is_enforced(users):
     users.json("alice", "--multiline", "send", "bob", stdin="x" * 32768)
     result = users.run("alice", "--multiline", "send", "bob", stdin="x" * 32769, want=1)
-    assert "too long" in result.stderr
+    assert "32769 bytes, the limit is 32768" in result.stderr
     got = [e for e in users.json("bob", "--sync", "follow") if e["event"] == "message"]
     assert [len(m["text"]) for m in got] == [32768]
 
@@ -447,7 +447,7 @@ def test_invalid_token_is_reported_and_login_replaces_it(users, node):
     assert not profile.is_symlink() and not elsewhere.exists()
     assert users.json("alice", "flush")[0]["outcome"] == "acked"
     result = users.run("bob", "--token", new_token, "login", want=1)
-    assert "belongs to a different device" in result.stderr
+    assert f"but this is device 1 of account {users.account('bob')}" in result.stderr
 
 
 def test_without_a_server_messages_wait_in_the_outbox(users, node):

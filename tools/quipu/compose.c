@@ -83,7 +83,7 @@ int compose_check_input(const struct input_item *item, struct quipu_error *error
 		return 0;
 	*error = (struct quipu_error){ .code = QUIPU_ERR_INVALID, .name = "too-long" };
 	snprintf(error->message, sizeof error->message,
-		 "cannot send: the message is too long: %" PRIu64 " bytes, the limit is %d",
+		 "cannot send: the message is %" PRIu64 " bytes, the limit is %d",
 		 item->size + item->dropped, QUIPU_TEXT_MAX);
 	return error->code;
 }

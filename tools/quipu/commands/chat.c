@@ -478,8 +478,9 @@ static int show_backlog(struct chat *c)
 		return app_report(a, &e);
 	if (state->timer_s)
 		show_notice(c, duration_describe_timer(state->timer_s));
-	rv = messages_print(a, (struct quipu_query){ .conversation = c->peer, .flags = QUIPU_QUERY_GAPS },
-			    a->opt.count ? a->opt.count : BACKLOG);
+	rv = messages_print(
+		a, (struct quipu_query){ .conversation = c->peer, .flags = QUIPU_QUERY_GAPS },
+		a->opt.count ? a->opt.count : BACKLOG);
 	if (state->request)
 		explain_request(c);
 	quipu_free(state);

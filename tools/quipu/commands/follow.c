@@ -14,7 +14,7 @@
 struct follower {
 	uint64_t printed;
 	uint64_t replayed_id; /* the highest message ID that --from has covered */
-	uint64_t buffered_id; /* the last message that was passed to stdout */
+	uint64_t buffered_id; /* the message that waits in the output buffer, or 0 */
 	bool deferred;	      /* its output is pending, so message events are paused */
 	bool done;	      /* --count is reached, or stdout has failed */
 	bool request_explained;
@@ -50,8 +50,8 @@ static bool print_message(struct app *a, const struct quipu_message *m)
 
 	if (m->id != f->buffered_id)
 		view_message(a, "message", m);
-	f->buffered_id = m->id;
 	f->deferred = output_flush() != OUTPUT_WRITTEN;
+	f->buffered_id = f->deferred ? m->id : 0;
 	if (!f->deferred)
 		count_message(a, m);
 	return !f->deferred;
