@@ -112,9 +112,8 @@ def test_group_of_a_non_contact_gets_no_read_receipts(contacts):
     users.run("alice", "-q", "--sync", "follow")
 
     def readers():
-        first = next(m for m in outsiders.json("eve", "--sync", "history", "trip")
-                     if m.get("text") == "anybody?")
-        return first.get("read_by", [])
+        return {m["text"]: m["read_by"] for m in outsiders.json("eve", "--sync", "history", "trip")
+                if m.get("read_by")}
     chat = users.start("alice", "--json", "chat", "trip-group")
     chat.wait_event(event="message", text="anybody?")
     outsiders.run("eve", "send", "trip", "hello?")
@@ -124,8 +123,9 @@ def test_group_of_a_non_contact_gets_no_read_receipts(contacts):
     chat.end()
     assert not readers()
     # Alice has now written to the group, which accepts it.
+    outsiders.run("eve", "send", "trip", "it is me")
     chat = users.start("alice", "--json", "chat", "trip-group")
-    until(lambda: readers() == [alice], "the read receipt")
+    until(lambda: readers() == {"it is me": [alice]}, "the read receipt")
     chat.end()
 
 

@@ -38,7 +38,9 @@ static const char *find_hint(const char *name)
 const char *app_explain(const char *problem)
 {
 	static char text[NOTICE_MAX];
-	const char *explanation = quipu_explain(problem);
+	const char *explanation = strcmp(problem, "role") == 0 ?
+					  "only admins can send messages to this group" :
+					  quipu_explain(problem);
 	bool has_name = strncmp(explanation, problem, strlen(problem)) == 0;
 
 	snprintf(text, sizeof text, "%s%s%s%s", has_name ? "" : problem, has_name ? "" : ": ",
@@ -340,8 +342,10 @@ static void sync_unless_offline(struct app *a, struct quipu_op *op)
 	quipu_sync(a->q, op);
 	while (!op->finished && !a->offline && !app_step(a))
 		;
-	if (!op->finished)
-		quipu_cancel(a->q, op);
+	if (op->finished)
+		return;
+	quipu_cancel(a->q, op);
+	op->error.code = QUIPU_OK;
 }
 
 int app_try_sync(struct app *a)
@@ -355,7 +359,10 @@ int app_try_sync(struct app *a)
 
 int app_flush_group_keys(struct app *a, uint64_t conversation)
 {
-	return quipu_is_group(conversation) ? app_try_sync(a) : APP_OK;
+	/* Another process that holds the connection sends them, and need not be interrupted. */
+	if (!quipu_is_group(conversation) || quipu_state(a->q, NULL) == QUIPU_STATE_STANDBY)
+		return APP_OK;
+	return app_try_sync(a);
 }
 
 bool app_probe_stopped(struct app *a)
