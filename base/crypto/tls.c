@@ -183,9 +183,6 @@ static int load_ca(SSL_CTX *c, const struct tls_files *f, bool required, struct 
 		return rv;
 	if (SSL_CTX_load_verify_locations(c, f->ca, NULL) != 1)
 		return err_set(e, ERR_TLS, "cannot load CA file %s: %s", f->ca, openssl_error());
-	if (f->system && SSL_CTX_set_default_verify_paths(c) != 1)
-		return err_set(e, ERR_TLS, "cannot load the system CA certificates: %s",
-			       openssl_error());
 	return 0;
 }
 

@@ -32,7 +32,6 @@ struct tls_files {
 	const char *ca;	  /* PEM file. TLS_CLIENT may pass NULL to use the system CAs. */
 	const char *cert; /* PEM certificate chain; unused by TLS_CLIENT. */
 	const char *key;  /* PEM private key; unused by TLS_CLIENT. */
-	bool system;	  /* Trust the system CAs in addition to `ca`. */
 };
 
 /* Loads the files into a new context. `files` is not retained. Returns 0, ERR_TLS, ERR_CONFIG
