@@ -126,7 +126,7 @@ static bool decode_record(struct span bytes, struct record *r)
 	n_receipts = cursor_varint(&c);
 	if (c.bad || n_receipts > RECEIPTS_MAX || bytes.n > TIMELINE_RECORD_MAX)
 		return false;
-	r->receipts = span_of(cursor_bytes(&c, 9 * n_receipts), 9 * n_receipts);
+	r->receipts = span_of(cursor_bytes(&c, 9 * (size_t)n_receipts), 9 * (size_t)n_receipts);
 	if (c.bad)
 		return false;
 	r->body = span_of(c.p, cursor_left(&c));
