@@ -79,6 +79,11 @@ bool core_caught_up(struct quipu *q)
 	       messenger_pending_count(q->messenger) == 0;
 }
 
+bool core_is_polling(const struct quipu *q)
+{
+	return q->engine && !q->core->stop.code;
+}
+
 bool core_wants_connection(const struct quipu *q)
 {
 	return q->core->want_connection && !q->core->stop.code;

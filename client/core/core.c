@@ -435,6 +435,7 @@ void core_close(struct quipu *q)
 	AN(!c->running);
 	c->on_event = NULL;
 	ops_free_all(q);
+	c->key_request = NULL; /* it was one of the operations */
 	core_commit(q, db_in_transaction(q->db), NULL);
 	holder_release(q);
 	CALL_MODULES(q, close);

@@ -126,6 +126,8 @@ void core_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
 
 /* Returns true in the holder while the engine is live and no envelope awaits decryption. */
 bool core_caught_up(struct quipu *q);
+/* Returns true if the poll() hooks run: in the holder, unless the device is stopped. */
+bool core_is_polling(const struct quipu *q);
 /* Returns true if the application wants a connection. Background requests wait for this. */
 bool core_wants_connection(const struct quipu *q);
 

@@ -437,7 +437,9 @@ static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 
 static uint64_t deadline_us(struct quipu *q)
 {
-	return q->engine && has_unshared_markers(q) ? q->conversations->share_us : UINT64_MAX;
+	if (!core_is_polling(q) || !has_unshared_markers(q))
+		return UINT64_MAX;
+	return q->conversations->share_us;
 }
 
 const struct core_module conversations_module = {

@@ -22,7 +22,7 @@ static uint64_t first_unplaced(struct quipu *q, uint64_t conversation, enum row_
 }
 
 /* A message that was rejected without a timestamp keeps its pending position until the messages
- * before it are settled. It then follows them, and everything that this device had received when
+ * before it are settled. It then follows them, and every message that this device had when
  * it was sent. The server gives the later messages higher timestamps than both. */
 static void place_rejected(struct quipu *q, const struct msgrow *settled)
 {
@@ -123,7 +123,7 @@ static void send_row(struct quipu *q, struct msgrow *row)
 	int rv;
 
 	row->device = q->device;
-	row->lamport = client_lamport(q->engine) & LAMPORT_MAX;
+	row->lamport = msgrow_last_position(q, 0) >> 8;
 	if (!msgrow_read_body(q, row, &body) || !msgrow_decode_body(row, &body, &c))
 		failure.problem = "damaged";
 	else if ((rv = put_in_outbox(q, row, &c)) != 0)

@@ -76,7 +76,7 @@ struct msgrow {
 	enum row_lane lane;
 	unsigned flags; /* enum row_flag */
 	uint64_t position;
-	uint64_t lamport; /* in the outbox, the Lamport clock when it entered */
+	uint64_t lamport; /* in the outbox, that of the newest message when it entered */
 	uint64_t time_ms;
 	uint32_t device, shard;
 	uint64_t seq; /* of a gap, its last inbox number */

@@ -91,7 +91,7 @@ static uint64_t deadline_us(struct quipu *q)
 {
 	uint64_t expiry = expiry_deadline_us(q), receipts;
 
-	if (!q->engine)
+	if (!core_is_polling(q))
 		return expiry;
 	if (queue_can_drain(q) || can_check_deletions(q))
 		return 0;
