@@ -47,8 +47,9 @@ static void on_client_event(void *arg, const struct client_event *ev)
 		return;
 	}
 	AN(ev->record->form == CLIENT_ENCRYPTED);
-	AZ(content_decode(&c, ev->record->body, ev->record->body_len, NULL));
-	if (c.kind == CONTENT_TEXT) {
+	if (content_decode(&c, ev->record->body, ev->record->body_len, NULL))
+		buf_puts(&p->received, "!\n");
+	else if (c.kind == CONTENT_TEXT) {
 		if (c.resent)
 			buf_puts(&p->received, "again: ");
 		buf_put(&p->received, c.text.p, c.text.n);

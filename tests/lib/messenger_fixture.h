@@ -110,7 +110,7 @@ void fixture_send_group_text(struct messenger_fixture *f, unsigned from, uint64_
 /* Removes device i on the server without updating its account's signed device list. */
 void fixture_remove_device(struct messenger_fixture *f, unsigned i);
 /* Returns the texts that the device has received, one per line. An undecryptable message appears
- * as "?", and a resent one has the prefix "again: ". */
+ * as "?", a malformed one as "!", and a resent one has the prefix "again: ". */
 const char *received_text(struct test_device *p);
 
 #endif

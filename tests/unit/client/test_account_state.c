@@ -263,6 +263,56 @@ static void a_snapshot_cannot_exhaust_the_clock(void **state)
 	buf_release(&snapshot);
 }
 
+static void set_timer(struct messenger_fixture *f, unsigned from, unsigned to, uint32_t seconds)
+{
+	struct content c = { .kind = CONTENT_TIMER, .timer_s = seconds };
+	uint64_t seq;
+
+	assert_int_equal(account_state_send_timer(f->devices[from].messenger,
+						  f->devices[to].account, &c, &seq, NULL),
+			 0);
+}
+
+static uint32_t get_timer(struct messenger_fixture *f, unsigned i, unsigned peer)
+{
+	return account_state_timer(account_state_get(f->devices[i].messenger),
+				   f->devices[peer].account);
+}
+
+static void all_devices_agree_on_the_timer(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	set_timer(f, 0, 3, 60);
+	assert_int_equal(get_timer(f, 0, 3), 60);
+	fixture_run(f);
+	assert_int_equal(get_timer(f, 3, 0), 60);
+	assert_int_equal(get_timer(f, 1, 3), 60);
+
+	/* After concurrent changes all devices agree on one of the values. */
+	set_timer(f, 3, 0, 300);
+	set_timer(f, 1, 3, 0);
+	fixture_run(f);
+	assert_int_equal(get_timer(f, 0, 3), get_timer(f, 3, 0));
+	assert_int_equal(get_timer(f, 0, 3), get_timer(f, 1, 3));
+}
+
+/* The server's Lamport clock wraps around to 0. The client must not store a timer change that it
+ * cannot parse again, or its store could not be opened after a restart. */
+static void zero_lamport_timestamp_leaves_the_store_readable(void **state)
+{
+	struct messenger_fixture *f = *state;
+	unsigned i;
+
+	f->lamport = UINT64_MAX;
+	set_timer(f, 3, 0, 60);
+	fixture_run(f);
+	for (i = 0; i < f->n; i++)
+		fixture_crash_device(f, i, SIZE_MAX);
+	assert_int_equal(get_timer(f, 0, 3), 60);
+	assert_int_equal(get_timer(f, 3, 0), 60);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -275,6 +325,9 @@ int main(void)
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(a_snapshot_cannot_exhaust_the_clock, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(all_devices_agree_on_the_timer, setup, teardown),
+		cmocka_unit_test_setup_teardown(zero_lamport_timestamp_leaves_the_store_readable,
+						setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

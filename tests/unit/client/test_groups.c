@@ -2,6 +2,7 @@
  * by a malicious server to make a user join a different group. */
 #include "client/e2ee/invitation.h"
 #include "client/e2ee/title.h"
+#include "client/messenger/messenger_impl.h"
 #include "tests/lib/messenger_fixture.h"
 
 #include <setjmp.h>
@@ -179,6 +180,34 @@ static void history_from_a_group_member_is_rejected(void **state)
 	assert_int_equal(messenger_counts(f->devices[2].messenger)->invalid, 1);
 }
 
+/* Sends a chat message whose content is not valid CBOR, as a faulty client would. */
+static void send_malformed(struct test_device *from, uint64_t to)
+{
+	struct client_draft d = { .to = to, .cls = CLASS_MESSAGE, .encrypted = true };
+	struct buf stored = BUF_INIT;
+	uint8_t mid[16];
+	uint64_t seq;
+
+	rand_fill(&from->rand, mid, sizeof mid);
+	messenger_encrypt_stored(from->messenger, mid, "caf\xe9", 4, &stored);
+	d.mid = mid;
+	d.body = stored.data;
+	d.body_len = stored.len;
+	assert_int_equal(client_send(from->client, &d, &seq, NULL), 0);
+	buf_release(&stored);
+}
+
+static void malformed_chat_message_is_delivered_as_such(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	send_malformed(&f->devices[1], group);
+	send_malformed(&f->devices[1], f->devices[0].account);
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "!\n!\n");
+	assert_string_equal(received_text(&f->devices[2]), "!\n");
+}
+
 /* ---- invitations ------------------------------------------------------------- */
 
 static const char *invite(struct messenger_fixture *f, unsigned actor, struct invitation *out)
@@ -327,6 +356,7 @@ int main(void)
 		T(invite_link_works_until_revoked),
 		T(removed_member_needs_a_new_invite_link),
 		T(history_from_a_group_member_is_rejected),
+		T(malformed_chat_message_is_delivered_as_such),
 		T(join_fails_when_the_invitation_hash_differs),
 		T(invitation_is_verified_for_existing_members),
 		cmocka_unit_test(invite_link_parser_accepts_only_the_canonical_form),

@@ -1,0 +1,59 @@
+/* Fuzzes the import of history records, and unencrypted receipts. The input is a sequence of
+ * length-prefixed records. Importing one twice must add nothing, every stored message must be
+ * readable, and whatever is exported again must be valid. */
+#include "base/assert.h"
+#include "client/content/plain.h"
+#include "client/timeline/timeline.h"
+#include "tests/lib/core_fixture.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check_receipt(struct span bytes)
+{
+	struct buf again = BUF_INIT;
+	struct content c;
+
+	if (!plain_decode_receipt(&c, bytes))
+		return;
+	plain_encode_receipt(&c, &again);
+	AN(again.len == bytes.n && memcmp(again.data, bytes.p, bytes.n) == 0);
+	buf_release(&again);
+}
+
+static void check_history(struct quipu *q)
+{
+	struct timeline_cursor cursor = { 0 };
+	struct buf record = BUF_INIT;
+	struct quipu_page *page;
+	size_t i;
+
+	AZ(quipu_get_messages(q, &(struct quipu_query){ .flags = QUIPU_QUERY_CONTROL }, &page,
+			      NULL));
+	for (i = 0; i < page->n; i++)
+		AN(page->items[i].kind != QUIPU_MESSAGE_CORRUPT);
+	quipu_free(page);
+	while (timeline_export(q, &cursor, &record))
+		AN(timeline_import(q, span_of(record.data, record.len)) == TIMELINE_RECORD_NONE);
+	buf_release(&record);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	static struct core_fixture f;
+	struct cursor c = cursor_of(data, size);
+	struct span record;
+
+	if (!f.q)
+		core_fixture_init(&f, 1);
+	AZ(core_enter(f.q, CORE_ACCOUNT, NULL));
+	while (cursor_left(&c) && (record.p = cursor_lv(&c, size, &record.n))) {
+		check_receipt(record);
+		if (timeline_import(f.q, record) != TIMELINE_RECORD_INVALID)
+			AN(timeline_import(f.q, record) == TIMELINE_RECORD_NONE);
+	}
+	check_history(f.q);
+	AZ(db_error(f.db));
+	db_rollback(f.db);
+	AZ(core_leave(f.q, QUIPU_OK, NULL));
+	return 0;
+}
