@@ -52,7 +52,8 @@ static size_t read_changes(struct quipu *q, uint64_t end, struct change changes[
 		" WHERE settled <> 0 AND settled > ?2 AND settled <= ?3"
 		" UNION ALL SELECT updated, id, 2 FROM messages INDEXED BY messages_updated"
 		" WHERE updated <> 0 AND updated > ?1 AND updated <= ?3"
-		" UNION ALL SELECT expired, id, 3 FROM conversations INDEXED BY conversations_expired"
+		" UNION ALL SELECT expired, id, 3 FROM conversations"
+		" INDEXED BY conversations_expired"
 		" WHERE expired <> 0 AND expired > ?2 AND expired <= ?3 ORDER BY 1",
 		"iiiuu", t->delivered, t->delivered > t->opened ? t->delivered : t->opened, end,
 		LANE_HIDDEN, ROW_IMPORTED);

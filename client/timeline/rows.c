@@ -359,7 +359,8 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
 	if (body.p)
 		vault_encrypt(q->vault, &context, body.p, body.n, q->rand, &stored);
 	db_exec(q->db,
-		"INSERT INTO messages VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		"INSERT INTO messages"
+		" VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
 		"iiibi" STATE_TYPES "b", r->id, r->conversation, r->author, r->mid, sizeof r->mid,
 		r->key, STATE_VALUES(r), stored.data, stored.len);
 	buf_release(&stored);

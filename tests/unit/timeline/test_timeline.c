@@ -159,7 +159,7 @@ static void pages_cover_every_message_once_in_both_directions(void **state)
 	do {
 		assert_int_equal(quipu_get_messages(f->q, &query, &page, NULL), 0);
 		for (i = (unsigned)page->n; i--;)
-			assert_int_equal(atoi(page->items[i].text), --next);
+			assert_int_equal(strtoull(page->items[i].text, NULL, 10), --next);
 		query.before = page->older;
 		quipu_free(page);
 	} while (query.before);
@@ -168,7 +168,7 @@ static void pages_cover_every_message_once_in_both_directions(void **state)
 	do {
 		assert_int_equal(quipu_get_messages(f->q, &query, &page, NULL), 0);
 		for (i = 0; i < page->n; i++)
-			assert_int_equal(atoi(page->items[i].text), next++);
+			assert_int_equal(strtoull(page->items[i].text, NULL, 10), next++);
 		query.after = page->newer;
 		quipu_free(page);
 	} while (query.after);
