@@ -54,6 +54,7 @@ void groups_free(struct messenger_group *g)
 {
 	map_release(&g->list_epochs);
 	map_release(&g->confirmers);
+	buf_release(&g->notices);
 	key_dist_release(&g->sender_key);
 	group_pointers_release(&g->pointers);
 	free_pending_change(g);
@@ -129,7 +130,7 @@ void groups_request_changes(struct messenger_group *g)
 	g->tries = 0;
 }
 
-enum { ROW_BEHIND = 2 };
+enum { ROW_BEHIND = 2, NOTICES_BYTES_MAX = 32 << 10 };
 
 static void set_behind(struct messenger *m, struct messenger_group *g, bool behind)
 {
@@ -213,9 +214,9 @@ static void record_confirmers(struct messenger_group *g)
 
 /* Returns true if a signed change confirms the unverified changes before it. A member that those
  * changes added cannot confirm them, because the server may have forged them to add an account of
- * its own. A join confirms nothing, because it is signed over a hash that the server supplies. Up to
- * this account's admission any signer is accepted, because the earlier members of an old group may
- * all have left, and the member that admitted this account signed that part of the history. */
+ * its own. A join confirms nothing, because it is signed over a hash that the server supplies. Up
+ * to this account's admission any signer is accepted, because the earlier members of an old group
+ * may all have left, and the member that admitted this account signed that part of the history. */
 static bool confirms_changes(const struct messenger_group *g, const struct groupchange *c)
 {
 	return !(g->established || g->admitted) ||
@@ -476,8 +477,25 @@ static void finish_fetch(struct messenger *m, struct messenger_group *g)
 {
 	g->want_changes = false;
 	g->checked_n = m->call_last_deferred;
+	buf_release(&g->notices);
 	if (!g->recheck_us)
 		set_behind(m, g, false);
+}
+
+/* A removed member cannot fetch changes, so it applies the notices that had to wait for a device
+ * list. Returns false if one must wait again. */
+static bool apply_notices(struct messenger *m, struct messenger_group *g)
+{
+	struct cursor c = cursor_of(g->notices.data, g->notices.len);
+
+	while (cursor_left(&c)) {
+		size_t n;
+		const uint8_t *change = cursor_lv(&c, GROUPCHANGE_BYTES_MAX, &n);
+
+		if (apply_change(m, g, change, n) == CHANGE_DEFERRED)
+			return false;
+	}
+	return true;
 }
 
 static void on_changes_response(struct messenger *m, struct messenger_group *g, unsigned status,
@@ -486,7 +504,7 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	struct change_batch batch = { .messenger = m, .group = g, .result = CHANGE_OK };
 
 	/* After a notice, neither a 404 nor an empty page shows that the state is current. */
-	if (status == 404 && m->call_outdated)
+	if (status == 404 && (m->call_outdated || !apply_notices(m, g)))
 		return;
 	if (status == 404 && g->unverified) {
 		reject_history(m, g);
@@ -571,6 +589,8 @@ void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *
 			outdate_fetch(m, g);
 		return;
 	}
+	if (n && n <= GROUPCHANGE_BYTES_MAX && g->notices.len < NOTICES_BYTES_MAX)
+		buf_lv(&g->notices, change, n);
 	set_behind(m, g, true);
 	groups_on_hint(m, g);
 	if (g->unverified)

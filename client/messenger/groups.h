@@ -63,7 +63,9 @@ struct messenger_group {
 		uint64_t account; /* 0 if there is none */
 		uint32_t epoch;
 		uint8_t hash[SHA256_LEN];
-	} confirmation;	     /* see messenger_group_confirm() */
+	} confirmation; /* see messenger_group_confirm() */
+	/* The length-prefixed changes of the notices that could not be applied yet. */
+	struct buf notices;
 	unsigned hints;	     /* calls of groups_on_hint() since the last applied change */
 	unsigned rechecks;   /* delayed fetches since then */
 	uint64_t recheck_us; /* time of the next delayed fetch, or 0 */

@@ -34,6 +34,20 @@ test('content of every kind matches the golden vectors', () => {
   }
 });
 
+test('profiles and queries survive a round trip', () => {
+  const { text, ...base } = sample;
+  const group = 2n ** 63n + 7n;
+  for (const content of [
+    { ...sample, profile: { version: 1765000000, key: new Uint8Array(16) } },
+    { ...base, kind: 'GROUP_QUERY', group, version: 3n },
+    { ...base, kind: 'GROUP_ANSWER', group, version: 3n, hash: new Uint8Array(32), text,
+      data: new Uint8Array(32), picture: new Uint8Array(12288) },
+    { ...base, kind: 'TIMER_QUERY', timer: 0 },
+  ]) {
+    assert.deepEqual(decodeContent(encodeContent(content)), content, content.kind);
+  }
+});
+
 test('content that violates the rules of its kind is rejected', () => {
   assert.equal(classOf(sample), 1);
   assert.equal(matchesEnvelope(decodeContent(encodeContent(sample)), 5n, mid), true);

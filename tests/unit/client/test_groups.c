@@ -91,6 +91,18 @@ static void role_changes_require_a_higher_role(void **state)
 }
 
 /* Two admins change different rules concurrently, and both changes take effect. */
+/* The removed member must first fetch the signer's keys, and can then no longer fetch changes. */
+static void removal_by_an_unknown_signer_is_applied(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	fixture_change_group(f, 1, group, GROUPCHANGE_REMOVE, 1 << 2);
+	fixture_run(f);
+	assert_int_equal(groupstate_role(group_state_on(f, 2), f->devices[2].account),
+			 GROUP_ROLE_NONE);
+}
+
 static void concurrent_rule_changes_both_apply(void **state)
 {
 	struct messenger_group_request request = { .action = GROUPCHANGE_RULES,
@@ -350,6 +362,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(role_changes_require_a_higher_role),
+		T(removal_by_an_unknown_signer_is_applied),
 		T(concurrent_rule_changes_both_apply),
 		T(title_is_encrypted_and_verifiable),
 		T(change_is_applied_once_when_the_response_is_lost),
