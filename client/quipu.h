@@ -246,8 +246,8 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
  * QUIPU_ERR_EXISTS if it is for a different device than this one. */
 int quipu_login(struct quipu *q, const char *token, const char *name, struct quipu_error *error);
 
-/* Checks that the token's device was not set up elsewhere, for example by `quipuctl invite`: a token
- * cannot replace that device's keys. It changes nothing on the server, so it can run on an
+/* Checks that the token's device was not set up elsewhere, for example by `quipuctl invite`: a
+ * token cannot replace that device's keys. It changes nothing on the server, so it can run on an
  * in-memory device before a directory is created. Error: QUIPU_ERR_EXISTS. */
 int quipu_check_login(struct quipu *q, struct quipu_op *op);
 
@@ -325,7 +325,8 @@ int quipu_link_invitation(struct quipu *q, char **invitation, struct quipu_error
  * an account and is not stopped. */
 int quipu_link_request(struct quipu *q, const char *invitation, const char *name, char **code,
 		       struct quipu_op *op);
-/* Completes when this device is linked and can send. Errors: QUIPU_ERR_TIMEOUT, QUIPU_ERR_VERIFY. */
+/* Completes when this device is linked and can send. Errors: QUIPU_ERR_TIMEOUT,
+ * QUIPU_ERR_VERIFY. */
 int quipu_link_await(struct quipu *q, struct quipu_link *link, struct quipu_op *op);
 /* Errors: QUIPU_ERR_INVALID, QUIPU_ERR_VERIFY, QUIPU_ERR_DENIED. */
 int quipu_link_approve(struct quipu *q, const char *code, struct quipu_link *link,
