@@ -133,8 +133,12 @@ static void send_row(struct quipu *q, struct msgrow *row)
 	if (failure.problem) {
 		settle(q, row, &failure);
 	} else {
-		row->task = TASK_OUTBOX;
-		msgrow_update(q, row);
+		/* msgrow_update() would rewrite every index, and this is the hottest path. */
+		db_exec(q->db,
+			"UPDATE messages SET task = ?, device = ?, seq = ?, lamport = ?, timer_s = ?"
+			" WHERE id = ?",
+			"uuiiui", TASK_OUTBOX, row->device, row->seq, row->lamport, row->timer_s,
+			row->id);
 	}
 }
 

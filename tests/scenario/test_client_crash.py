@@ -5,6 +5,7 @@ QUIPU_KILLS sets the number of kills (`make client-crash` uses 500), and QUIPU_S
 the choices. The timing of a run cannot be reproduced.
 """
 
+import contextlib
 import itertools
 import json
 import os
@@ -20,13 +21,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from lib.server import Node, until
+from lib.server import until
 from lib.testenv import SLOW, WAIT_S
 from lib.tmpfs import Tmpfs
-from test_devices import link
+from test_devices import link, start_linking
 from test_quipu import GroupUsers, Users, json_lines
 
-KILLS = int(os.environ.get("QUIPU_KILLS", 40))
+KILLS = int(os.environ.get("QUIPU_KILLS", 100))
+KILLS_PER_ROUND = 100
 SEED = int(os.environ.get("QUIPU_SEED") or random.randrange(1 << 32))
 BATCH = 20
 
@@ -58,9 +60,8 @@ class Fuse:
     """Chooses when to kill a command. The range follows the command's run time, so that kills
     are spread from its start to its exit however loaded the machine is."""
 
-    def __init__(self, rng):
-        self.rng = rng
-        self.range_s = 0.1 * SLOW
+    def __init__(self, rng, range_s=0.2 * SLOW):
+        self.rng, self.range_s = rng, range_s
 
     def draw(self):
         return self.rng.uniform(0, self.range_s)
@@ -69,9 +70,13 @@ class Fuse:
         self.range_s = self.range_s * 1.2 if killed else (self.range_s + elapsed_s) / 2
 
 
+def is_linked(program):
+    return any(e["event"] == "linked" for e in program.events)
+
+
 class Chaos:
-    def __init__(self, users, node):
-        self.users, self.node = users, node
+    def __init__(self, users, link_fuse):
+        self.users, self.link_fuse = users, link_fuse
         self.kills = Counter()
         self.lock = threading.Lock()
         self.failed = False
@@ -80,7 +85,7 @@ class Chaos:
 
     def running(self):
         with self.lock:
-            return not self.failed and self.kills.total() < KILLS
+            return not self.failed and self.kills.total() < KILLS_PER_ROUND
 
     def count_kill(self, command):
         with self.lock:
@@ -126,51 +131,44 @@ class Chaos:
         while self.running():
             self.collect(name, self.run(fuse, "follow", name, "--sync", "follow")[1])
 
-    def try_link(self, fuse, rng):
-        """Links Bob's laptop, and kills one of the two commands."""
-        users = self.users
-        old = users.start("bob", "--json", "link")
-        old.until(lambda events: events, "the invitation")
-        new = users.start("laptop", "--json", "--name", "bob", "--gateway",
-                          f"ws://{self.node.address}", "link", "--", old.events[0]["invitation"])
-        new.until(lambda events: events, "the code")
-        old.type(new.events[0]["code"])
+    def try_link(self, rng, fuse):
+        """Links Bob's laptop, and kills one of the two commands at a random point or, without a
+        fuse, as the history transfer starts. Returns whether the laptop is linked."""
+        old, new = start_linking(self.users, "bob", "laptop")
         begin = time.monotonic()
         victim, other = rng.sample([old, new], 2)
-        try:
-            victim.process.wait(fuse.draw())
-        except subprocess.TimeoutExpired:
-            self.count_kill("link")
-        fuse.record(victim.process.poll() is None, time.monotonic() - begin)
-        victim.kill()
-        # A survivor that is left waiting is interrupted, as a user would do.
-        if other is new and any(e["event"] == "linked" for e in old.events):
+        if fuse:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                victim.process.wait(fuse.draw())
+            fuse.record(victim.process.poll() is None, time.monotonic() - begin)
+        else:
+            old.wait_event(event="linked")
             new.wait_event(event="linked")
-        other.kill()
-        return any(e["event"] == "linked" for e in new.events)
+        if victim.process.poll() is None:
+            self.count_kill("link")
+        victim.kill()
+        if other is new and is_linked(old):
+            new.wait_event(event="linked")
+        other.kill()    # it would wait in vain
+        return is_linked(old) and is_linked(new)
 
-    def remove_laptop(self):
-        for device in self.users.json("bob", "devices"):
-            if not device["primary"]:
-                self.users.run("bob", "devices", "remove", device["device"])
-        shutil.rmtree(self.users.home / "laptop")
+    def keep_linking(self, name, rng):
+        """Starts over after an interrupted attempt, as often as the server's rate limit allows."""
+        for fuse in self.link_fuse, self.link_fuse, None:
+            if self.try_link(rng, fuse):
+                return self.keep_following(name, rng)
+            for device in self.users.json("bob", "devices"):
+                if not device["primary"]:
+                    self.users.run("bob", "devices", "remove", device["device"])
+            shutil.rmtree(self.users.home / name)
 
-    def keep_linking(self, _, rng):
-        """Returns with a laptop that is linked, and whose history may still be incomplete."""
-        fuse = Fuse(rng)
-        fuse.range_s = SLOW
-        while not self.failed:
-            if self.try_link(fuse, rng) and not self.running():
-                return
-            self.remove_laptop()
-
-    def unleash(self):
+    def unleash(self, seed):
         actors = [(self.keep_linking, "laptop")]
         actors += itertools.product([self.keep_sending, self.keep_following], CHATS)
 
         def act(i):
             try:
-                actors[i][0](actors[i][1], random.Random(SEED + i))
+                actors[i][0](actors[i][1], random.Random(seed + i))
             except BaseException:
                 self.failed = True
                 raise
@@ -186,42 +184,48 @@ class Chaos:
         assert texts == expected, stream
 
 
-def test_killed_clients_lose_and_duplicate_nothing(work_dir, capsys):
+def test_killed_clients_lose_and_duplicate_nothing(node, work_dir, capsys):
     print(f"QUIPU_SEED={SEED}")
-    # Every abandoned link makes the others claim Bob's prekeys again.
-    node = Node(work_dir / "data", ["prekeys.requester_burst=0", "prekeys.total_burst=0"]).start()
-    try:
-        check_killed_clients(node, work_dir, capsys)
-    finally:
-        node.finish()
+    rng = random.Random(SEED)
+    kills, link_fuse = Counter(), Fuse(rng, SLOW)
+    while kills.total() < KILLS:
+        kills += run_round(node, work_dir / str(kills.total()), rng, link_fuse)
+    if "QUIPU_KILLS" in os.environ:
+        with capsys.disabled():
+            print(f"\n{kills.total()} kills: {dict(kills)}")
 
 
-def check_killed_clients(node, work_dir, capsys):
-    users = GroupUsers(node, work_dir / "users", names=("alice", "bob", "carol"))
+def run_round(node, home, rng, link_fuse):
+    """Uses new accounts, because an account can link only a few devices. Returns the kills."""
+    users = GroupUsers(node, home, names=("alice", "bob", "carol"))
     users.run("alice", "group", "create", "friends", "bob", "carol")
     link(users, node, "alice", "tablet")
     for name in CHATS:
         users.run(name, "--sync", "follow")
-    chaos = Chaos(users, node)
-    chaos.unleash()
+    chaos = Chaos(users, link_fuse)
+    chaos.unleash(rng.getrandbits(32))
 
-    # The first pass drains the outboxes and answers requests for keys.
-    for name in [*CHATS, "laptop", *CHATS]:
-        chaos.collect(name, users.json(name, "--sync", "follow"))
-    stored = {name: by_stream(history(users, name)) for name in [*CHATS, "laptop"]}
+    devices, stored = [*CHATS, "laptop"], {}
+
+    def converged():
+        for name in devices * 2:    # the first pass drains the outboxes
+            chaos.collect(name, users.json(name, "--sync", "follow"))
+        stored.update((name, by_stream(history(users, name))) for name in devices)
+        return stored["laptop"] == stored["bob"]
+    # If a group message was encrypted just before the laptop was linked, the laptop requests the
+    # sender's key after 10 seconds. The checks below describe any remaining difference.
+    deadline = time.monotonic() + WAIT_S
+    until(lambda: converged() or time.monotonic() > deadline, "the laptop", 2 * WAIT_S)
     for stream in chaos.batches:
         sender, chat = stream
         texts = stored[sender][stream]
         chaos.check_stream(stream, texts)
         for name in stored:
             expected = [] if name == "carol" and chat != "friends" else texts
-            assert stored[name][stream] == expected, (name, stream)
-            if name not in (sender, "laptop"):
+            assert stored[name].get(stream, []) == expected, (name, stream)
+            if name not in (sender, "laptop"):    # transferred history is not printed
                 assert set(expected) <= chaos.printed[name], (name, stream)
-    if "QUIPU_KILLS" in os.environ:
-        with capsys.disabled():
-            total = sum(map(len, stored["bob"].values()))
-            print(f"\n{chaos.kills.total()} kills {dict(chaos.kills)}, {total} messages")
+    return chaos.kills
 
 
 # ---- A full disk -------------------------------------------------------------------------

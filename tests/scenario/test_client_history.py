@@ -11,7 +11,7 @@ from PIL import Image
 from lib import corpus
 from lib.server import Node
 from lib.testenv import BUILD, SANITIZED
-from test_devices import link
+from test_devices import link, start_linking
 from test_quipu import GroupUsers
 
 NUMBERS = (f"+4670557{i:04}" for i in itertools.count())
@@ -96,12 +96,7 @@ def test_transfer_stopped_by_the_storage_quota_warns_and_resumes(node, work_dir)
     expected = timeline(users, "alice")
     restart(node, f"quota.storage={MESSAGES * 40}")
 
-    old = users.start("alice", "--json", "link")
-    old.until(lambda events: events, "the invitation")
-    new = users.start("tablet", "--json", "--name", "alice", "--gateway", f"ws://{node.address}",
-                      "link", "--", old.events[0]["invitation"])
-    new.until(lambda events: events, "the code")
-    old.type(new.events[0]["code"])
+    old, new = start_linking(users, "alice", "tablet")
     old.wait_event(event="history", complete=False)
     assert b"cannot transfer the history" in old.process.stderr.read()
     old.kill()

@@ -8,14 +8,20 @@ import json
 from test_quipu import GroupUsers, Users, ctl
 
 
-def link(users, node, name, new):
-    """Links the device `new` to the account `name`, with history. Returns its last event."""
+def start_linking(users, name, new):
+    """Runs `quipu link` on both devices up to the approval. Returns the two programs."""
     old = users.start(name, "--json", "link")
     old.until(lambda events: events, "the invitation")
     device = users.start(new, "--json", "--name", name, "--gateway",
-                         f"ws://{node.address}", "link", old.events[0]["invitation"])
+                         f"ws://{users.node.address}", "link", old.events[0]["invitation"])
     device.until(lambda events: events, "the code")
     old.type(device.events[0]["code"])
+    return old, device
+
+
+def link(users, node, name, new):
+    """Links the device `new` to the account `name`, with history. Returns its last event."""
+    old, device = start_linking(users, name, new)
     old.end()
     device.end()
     return device.events[-1]

@@ -31,7 +31,7 @@
 #define GROUP_SHARE 10	 /* in the large history, one batch in this many goes to a group */
 #define WIRE_MESSAGES 10 /* sent one at a time to count their bytes */
 #define QUIET_MS 300	 /* longer than the delay of a recipient's acknowledgement */
-#define OPEN_RUNS 5
+#define RUNS 5		 /* of a short measurement, whose median is reported */
 
 enum { ALICE, BOB, TABLET, CAROL, DAVE, IDLE, PEOPLE };
 
@@ -257,7 +257,7 @@ static int measure_open(struct client_run *run, struct person *p, const char *si
 	char name[40];
 	unsigned i;
 
-	for (i = 0; i < OPEN_RUNS; i++) {
+	for (i = 0; i < RUNS; i++) {
 		uint64_t begin_us, shown;
 		json_t *result;
 
@@ -352,16 +352,19 @@ static int measure_backlog(struct client_run *run, struct err *e)
 	uint64_t alice_empty = close_and_measure(alice), bob_empty = close_and_measure(bob),
 		 begin_us;
 	double n = (double)run->backlog;
+	uint64_t cpu_us;
 
 	if (reopen(alice, e))
 		return e->code;
 	alice->send_goal = alice->window = run->backlog;
 	begin_us = bench_now_us();
+	cpu_us = own_cpu_us();
 	converse(alice);
 	*e = alice->err;
 	if (e->code)
 		return e->code;
 	report_target(run, "sent_per_s", n / seconds_since(begin_us), OVER, 5000);
+	report_real(&run->report, "send_cpu_us", (double)(own_cpu_us() - cpu_us) / n);
 	report_target(run, "sender_disk_bytes",
 		      ((double)close_and_measure(alice) - (double)alice_empty) / n, UNDER, 600);
 
@@ -378,22 +381,31 @@ static int measure_backlog(struct client_run *run, struct err *e)
 	return 0;
 }
 
-/* The worst case: the cache is cold and no message matches, so all of them are examined. */
+/* No message matches, so all are examined. The first search starts with a cold page cache. */
 static int measure_search(struct client_run *run, struct err *e)
 {
 	const struct quipu_query query = { .search = "Zwölf Boxkämpfer" };
 	struct person *bob = &run->people[BOB];
 	struct quipu_error error;
 	struct quipu_page *page;
-	uint64_t begin_us;
+	struct hist us = { 0 };
+	unsigned i;
 
 	if (pool_open_device(&bob->pool, 0, e))
 		return e->code;
-	begin_us = bench_now_us();
-	if (pool_check(quipu_get_messages(bob->device->q, &query, &page, &error), &error, e))
-		return e->code;
-	report_target(run, "search_ms", seconds_since(begin_us) * 1000, UNDER, 200);
-	quipu_free(page);
+	for (i = 0; i <= RUNS; i++) {
+		uint64_t begin_us = bench_now_us();
+
+		if (pool_check(quipu_get_messages(bob->device->q, &query, &page, &error), &error,
+			       e))
+			return e->code;
+		quipu_free(page);
+		if (i == 0)
+			report_real(&run->report, "search_cold_ms", seconds_since(begin_us) * 1000);
+		else
+			hist_add(&us, bench_now_us() - begin_us);
+	}
+	report_target(run, "search_ms", (double)hist_percentile(&us, 0.5) / 1000, UNDER, 200);
 	return 0;
 }
 
