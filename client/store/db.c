@@ -367,7 +367,7 @@ static void connect_sqlite(struct db *db, const char *path)
 	sqlite3_db_config(db->sqlite, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, NULL);
 	run_script(db, "PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;"
 		       "PRAGMA cell_size_check = ON; PRAGMA temp_store = MEMORY;"
-		       "PRAGMA cache_size = -2048; PRAGMA journal_size_limit = 8388608;"
+		       "PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 8388608;"
 		       "PRAGMA max_page_count = " DB_PAGES_MAX);
 }
 
