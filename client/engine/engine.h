@@ -122,7 +122,7 @@ struct client_config {
 	 * are already used. Only the shard that accepted a number can report that, so:
 	 * - The first number after client_close() goes to a probe, a void to the device's own
 	 *   account, which later messages wait for. Probes cause no events.
-	 * - After loading, messages to a destination are sent one at a time until one is accepted. */
+	 * - After loading, a destination gets one message at a time until it has accepted one. */
 	bool detect_rollback;
 	struct clock *clock;
 	struct rand *rand;

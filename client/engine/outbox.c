@@ -14,7 +14,9 @@
  *
  * After other rejections the message is replaced by a void: an empty record of class 0 with the
  * same sequence number and message ID. The void is stored and then sent. It consumes the
- * sequence number, so that a delayed duplicate of the message cannot be accepted later. */
+ * sequence number, so that a delayed duplicate of the message cannot be accepted later.
+ *
+ * engine.h describes the rollback probe, which is also a void. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"

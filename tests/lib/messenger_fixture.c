@@ -81,7 +81,7 @@ const char *received_text(struct test_device *p)
 	return (const char *)p->received.data;
 }
 
-/* Keeps each sent message for find_sent(). A real client would read it from its store file. */
+/* Keeps each sent message for find_sent(). A real client would read it from its database. */
 static void on_durable(void *arg, const struct store_op *op)
 {
 	struct test_device *p = arg;

@@ -145,7 +145,7 @@ static int vfs_full_path(sqlite3_vfs *vfs, const char *path, int size, char *out
 static int vfs_randomness(sqlite3_vfs *vfs, int n, char *out)
 {
 	(void)vfs;
-	return getentropy(out, (size_t)n) ? 0 : n;
+	return getentropy(out, (size_t)n) ? 0 : n; /* style: random, platform */
 }
 
 /* There is no other connection to wait for. */
@@ -157,8 +157,10 @@ static int vfs_sleep(sqlite3_vfs *vfs, int us)
 
 static int vfs_current_time(sqlite3_vfs *vfs, double *julian_day)
 {
+	time_t now = time(NULL); /* style: clock, platform */
+
 	(void)vfs;
-	*julian_day = UNIX_EPOCH_JULIAN_DAY + (double)time(NULL) / 86400;
+	*julian_day = UNIX_EPOCH_JULIAN_DAY + (double)now / 86400;
 	return SQLITE_OK;
 }
 

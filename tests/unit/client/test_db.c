@@ -73,7 +73,7 @@ static void close_db(void)
 static int setup(void **state)
 {
 	(void)state;
-	strcpy(t.directory, "/tmp/quipu-db-XXXXXX");
+	snprintf(t.directory, sizeof t.directory, "/tmp/quipu-db-XXXXXX");
 	assert_non_null(mkdtemp(t.directory));
 	snprintf(t.path, sizeof t.path, "%s/device.db", t.directory);
 	rand_seeded(&t.rand, 1);

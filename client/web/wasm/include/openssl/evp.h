@@ -22,7 +22,7 @@ int EVP_DigestFinal_ex(EVP_MD_CTX *ctx, uint8_t *out, unsigned *unused);
 
 /* AES-256-CBC with PKCS #7 padding is the only cipher. The whole message must be passed in one
  * update. */
-typedef struct evp_cipher_context EVP_CIPHER_CTX;
+typedef struct evp_cipher_context EVP_CIPHER_CTX; /* style: typedef, as in OpenSSL */
 
 #define EVP_aes_256_cbc() NULL
 

@@ -4,10 +4,10 @@
 
 #include <unistd.h>
 
-static inline ssize_t getrandom(void *p, size_t n, unsigned flags)
+static inline ssize_t getrandom(void *p, size_t n, unsigned flags) /* style: random, platform */
 {
 	(void)flags;
-	return getentropy(p, n) ? -1 : (ssize_t)n;
+	return getentropy(p, n) ? -1 : (ssize_t)n; /* style: random, platform */
 }
 
 #endif
