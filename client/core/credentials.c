@@ -251,6 +251,12 @@ static void on_renewal_response(struct core_op *op, const struct core_response *
 		accept_renewal(q, token,
 			       json_integer_value(json_object_get(r->json, "expires_in")));
 		core_op_succeed(op);
+	} else if (r->ok) {
+		core_op_fail(
+			op, QUIPU_ERR_SERVER, "token",
+			"cannot renew the access token: the new token is missing, malformed or "
+			"longer than %d bytes",
+			CLIENT_TOKEN_MAX);
 	} else if (r->status == 403 && strcmp(r->problem, "device-removed") == 0) {
 		connection_stop(q, "device-removed");
 	} else if (r->status == 401 && strcmp(r->problem, "token-invalid") == 0) {

@@ -135,7 +135,10 @@ class HostileGateway(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def do_GET(self):
-        self.respond(401 if self.path == "/v1/settings" else 302, b"")
+        if self.path == "/v1/settings":
+            self.respond(401, b'{"type": "/problems/token-expired"}')
+        else:
+            self.respond(302, b"")
 
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))

@@ -265,7 +265,8 @@ def test_send_follow_chats_and_history_commands(users):
     sent = users.json("alice", "send", "bob", "one", "text")
     assert [s["outcome"] for s in sent] == ["acked"] and not sent[0]["dup"]
     sent = users.json("alice", "send", "bob", stdin="two\n\nthree\nlast without newline")
-    assert [s["seq"] for s in sent] == [2, 3, 4]
+    # A run can start by using up one sequence number, to detect a restored database.
+    assert [s["seq"] for s in sent] in ([2, 3, 4], [3, 4, 5])
     users.json("alice", "--multiline", "send", "bob", stdin="several\nlines\n")
     got = [e for e in users.json("bob", "--sync", "follow") if e["event"] == "message"]
     texts = ["one text", "two", "three", "last without newline", "several\nlines\n"]
