@@ -10,13 +10,15 @@ import random
 import signal
 import stat
 import struct
+import subprocess
 import termios
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from lib.server import until
-from test_quipu import GroupUsers
+from test_client_account import People, own_node, replace_token_key  # noqa: F401
+from test_quipu import GroupUsers, ctl
 
 ROUNDS = int(os.environ.get("PROCESS_ROUNDS", 6))
 
@@ -54,6 +56,7 @@ def test_a_listener_serves_other_commands_and_a_standby_replaces_it(users):
     standby.type("zeroth")
     until(lambda: texts(users.json("bob", "--sync", "history")), "a message")
     users.run("alice", "send", "bob", "answer")
+    users.run("bob", "--sync", "history")
     users.run("bob", "send", "alice", "first")
     for program in (listener, standby):
         program.wait_event(text="first")
@@ -123,6 +126,28 @@ def test_processes_can_create_a_directory_at_once(users, node):
     bob = users.json("bob", "whoami")[0]["account"]
     at_once(*[(users.run, "new/carol", "send", bob, n) for n in range(4)])
     assert sorted(texts(users.json("bob", "--sync", "history"))) == list("0123")
+
+
+def test_processes_renew_one_token_while_others_are_killed(own_node, work_dir):  # noqa: F811
+    """Each renewal replaces the refresh secret, so a lost or repeated one would lock Alice out."""
+    people = People(own_node, work_dir / "users")
+
+    def run_and_die(*command):
+        process = subprocess.Popen(people.args("alice", *command), stdout=subprocess.DEVNULL)
+        try:
+            process.wait(random.uniform(0.01, 0.2))
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+
+    rounds = min(ROUNDS, 12)    # more would reach the server's rate limits
+    for n in range(rounds):
+        replace_token_key(own_node)
+        at_once((people.run, "alice", "send", "bob", n), *[(people.run, "alice", "settings")] * 2,
+                (run_and_die, "settings"), (run_and_die, "follow"),
+                (run_and_die, "group", "create", f"group {n}", "bob"))
+    ctl(own_node, "--home", people.home, "invite", "bob")      # replaces his token
+    assert people.history("bob", "alice", "--sync") == [str(n) for n in range(rounds)]
 
 
 def test_unusable_directories_are_explained_and_left_alone(users):
