@@ -18,14 +18,14 @@ import pytest
 
 from lib.server import until
 from test_client_account import People, own_node, replace_token_key  # noqa: F401
-from test_quipu import GroupUsers, ctl
+from test_quipu import Users, ctl
 
 ROUNDS = int(os.environ.get("PROCESS_ROUNDS", 6))
 
 
 @pytest.fixture
 def users(node, work_dir):
-    return GroupUsers(node, work_dir / "users")
+    return Users(node, work_dir / "users")
 
 
 def at_once(*calls):
@@ -161,7 +161,7 @@ def test_unusable_directories_are_explained_and_left_alone(users):
     assert not (users.home / "nobody").exists()
 
 
-def test_all_kinds_of_commands_cooperate_while_holders_are_killed(users):
+def test_all_kinds_of_commands_cooperate_while_holders_are_killed(users, node):
     seed = int(os.environ.get("PROCESS_SEED", random.randrange(1 << 32)))
     print("PROCESS_SEED", seed)
     rng = random.Random(seed)
@@ -206,6 +206,7 @@ def test_all_kinds_of_commands_cooperate_while_holders_are_killed(users):
     observer.until(lambda events: any(e.get("state") == "live" for e in events), "a new holder")
     observer.kill()
 
+    until(lambda: node.admin("stats")["stats"]["fanout_backlog"] == 0, "group fan-out")
     for name in ("alice", "bob"):
         history = users.json(name, "--sync", "-n", 100_000, "history")
         assert sorted(texts(history)) == sorted(expected), name
