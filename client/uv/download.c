@@ -186,11 +186,14 @@ static void renew_token(struct download *d)
 static bool range_is_expected(const struct download *d, const struct client_response *response,
 			      size_t len)
 {
+	char range[32] = "";
 	uint64_t from = 0;
 	size_t n;
 	const char *p = client_response_header(response, "Content-Range", &n);
 
-	if (response->status == 206 && (!p || n < 7 || sscanf(p, "bytes %" SCNu64 "-", &from) != 1))
+	if (p) /* the value is not NUL-terminated */
+		memcpy(range, p, n < sizeof range ? n : sizeof range - 1);
+	if (response->status == 206 && sscanf(range, "bytes %" SCNu64 "-", &from) != 1)
 		return false;
 	return from + response->streamed - len == download_file_offset(d->part);
 }

@@ -130,21 +130,20 @@ def test_a_pipe_is_sent_unless_it_delivers_a_photo(users, work_dir):
 
 
 def test_an_upload_survives_a_handover(fresh_node, work_dir):
+    """The repeated command takes the device over and joins the upload. Both see it complete."""
     users = Users(fresh_node, work_dir / "users")
     path = make_file(work_dir / "a.bin", 1 << 20)
-    fresh_node.process.send_signal(signal.SIGSTOP)
+    senders = []
+    fresh_node.process.process.send_signal(signal.SIGSTOP)
     try:
-        sender = users.start("alice", "--json", "send", "--ttl", "1h", "--file", path, "bob")
-        sender.wait_event(event="kept")
-        users.run("alice", "pin", "bob", want=None)
-        other = users.start("alice", "--json", "chat", users.account("bob"))
+        for _ in range(2):
+            senders.append(users.start("alice", "--json", "send", "--file", path, "bob"))
+            senders[-1].wait_event(event="kept")
     finally:
-        fresh_node.process.send_signal(signal.SIGCONT)
-    sender.wait_event(event="settled", outcome="acked")
-    sender.end()
-    other.end()
+        fresh_node.process.process.send_signal(signal.SIGCONT)
+    for sender in senders:
+        sender.end()
     (message,) = users.json("bob", "--sync", "get")
-    assert message["expires"]
     users.run("bob", "--output", work_dir / "output", "get", message["files"][0]["number"])
     assert same(path, work_dir / "output" / path.name)
     assert os.listdir(users.home / "alice" / "sending") == []
@@ -155,14 +154,16 @@ def test_a_full_disk_fails_the_send_and_leaves_nothing_behind(users, work_dir):
         signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
         resource.setrlimit(resource.RLIMIT_FSIZE, (2 << 20, 2 << 20))
 
-    command = ("alice", "send", "--id", "one", "--file", make_file(work_dir / "a.bin", 3 << 20), "bob")
+    path = make_file(work_dir / "a.bin", 3 << 20)
+    command = ("alice", "send", "--id", "one", "--ttl", "1h", "--file", path, "bob")
     result = subprocess.run(users.args(*command), preexec_fn=limit_file_size, text=True,
                             stdin=subprocess.DEVNULL, capture_output=True, timeout=WAIT_S)
     assert result.returncode == 1 and "cannot attach a.bin" in result.stderr, result.stderr
     assert os.listdir(users.home / "alice" / "sending") == []
     users.run(*command)
     users.run(*command)
-    assert len(files_of(users, "bob")) == 1
+    (message,) = users.json("bob", "--sync", "get")
+    assert message["expires"]
 
 
 @pytest.fixture
