@@ -1,4 +1,4 @@
-/* Implements quipu_make_picture(): runs quipu-image with ever smaller sizes until the result fits. */
+/* Implements quipu_make_picture(): runs quipu-image with smaller sizes until the result fits. */
 #include "client/uv/transfers_impl.h"
 #include "base/os/image_job.h"
 

@@ -3,8 +3,8 @@
  *   POST /v1/pictures        Uploads an image; returns {id, width, height, blurhash, thumbnail}.
  *   GET  /v1/pictures/{id}   Downloads it, without a token (download.c).
  *
- * The uploaded bytes are never stored. A sandboxed process transcodes them (base/os/image_job.h), and
- * the result is stored as a media object whose ID marks it as public. */
+ * The uploaded bytes are never stored. A sandboxed process transcodes them (base/os/image_job.h),
+ * and the result is stored as a media object whose ID marks it as public. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/os/image_job.h"
