@@ -1,4 +1,4 @@
-/* The life cycle of a device: opening, local calls, event delivery and the main step, core_run(). */
+/* The life cycle of a device: opening, local calls, event delivery and core_run(). */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"

@@ -67,12 +67,12 @@ struct core_module {
 	/* Called in each core_run() of the holder, so it must be cheap when there is no work. It
 	 * may send messages and start operations. */
 	void (*poll)(struct quipu *q);
-	/* Called in each core_run() of any process, after the commit. It may call core_deliver(). */
+	/* Called after the commit in each core_run() of any process. May call core_deliver(). */
 	void (*committed)(struct quipu *q);
 	/* Returns the monotonic time at which core_run() is needed, or UINT64_MAX. */
 	uint64_t (*deadline_us)(struct quipu *q);
-	/* Called in the holder. Returns true while quipu_sync() must wait for this module. Work that
-	 * has failed, or that depends on another user, must not count. */
+	/* Called in the holder. Returns true while quipu_sync() must wait for this module. Work
+	 * that has failed, or that depends on another user, must not count. */
 	bool (*busy)(struct quipu *q);
 };
 
@@ -190,7 +190,7 @@ struct core_op {
  * The operation may be finished at any time from now on. Its memory stays valid until the end of
  * the current or next core_run(), which commits durably before it reports the outcome. */
 void *core_op_start(struct quipu *q, const struct core_op_type *type, struct quipu_op *user);
-/* Fails an operation that was not started, for example because of a bad argument. Returns `code`. */
+/* Fails an operation that was not started, as for a bad argument. Returns `code`. */
 int core_op_reject(struct quipu_op *user, int code, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
 

@@ -119,7 +119,7 @@ void holder_release(struct quipu *q);
 void holder_on_storage_error(struct quipu *q, const struct quipu_error *error);
 /* Takes the lock if it is needed, and runs the messenger and the modules. */
 void holder_poll(struct quipu *q);
-/* Releases the lock if it is not needed, or if another process is waiting. Call it after a commit. */
+/* Releases the lock if it is not needed, or if another process waits. Call it after a commit. */
 void holder_release_if_due(struct quipu *q);
 uint64_t holder_deadline_us(struct quipu *q);
 struct messenger_config holder_messenger_config(struct quipu *q);
