@@ -167,6 +167,8 @@ int cmd_contacts_remove(struct app *a, char **argv)
 	uint64_t account;
 	int rv = open_contact(a, argv[0], &account);
 
+	if (!rv && !*contacts_name(a, account))
+		return app_fail(a, "not-found", "cannot remove %s: it is not a contact", argv[0]);
 	return rv ? rv : set_name(a, account, NULL);
 }
 
