@@ -12,10 +12,10 @@ static const char engine_tables[] =
 /* The timeline. client/timeline/rows.h explains the columns. */
 static const char timeline_tables[] =
 	"CREATE TABLE messages(id INTEGER PRIMARY KEY, conversation INT, author INT, mid BLOB,"
-	" key INT, kind INT, lane INT, flags INT, position INT, lamport INT, time_ms INT,"
-	" device INT, seq INT, inbox INT, shard INT, log_offset INT, task INT, timer_s INT,"
-	" expires_ms INT, deleted_by INT, attachment INT, target INT, effect INT, settled INT,"
-	" updated INT, problem BLOB, body BLOB);"
+	" key INT, kind INT, lane INT, flags INT, body BLOB," /* early, for the speed of searches */
+	" position INT, lamport INT, time_ms INT, device INT, seq INT, inbox INT, shard INT,"
+	" log_offset INT, task INT, timer_s INT, expires_ms INT, deleted_by INT, attachment INT,"
+	" target INT, effect INT, settled INT, updated INT, problem BLOB);"
 	"CREATE INDEX messages_key ON messages(key);"
 	"CREATE INDEX messages_order ON messages(lane, position, author);"
 	"CREATE INDEX messages_conversation ON messages(conversation, lane, position, author);"

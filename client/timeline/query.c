@@ -91,6 +91,7 @@ struct filter {
 	unsigned flags;	   /* enum quipu_query_flags */
 	struct buf needle; /* empty unless searching */
 	struct buf body, scratch;
+	struct msgrow row; /* the columns that decrypting a body needs */
 };
 
 static bool content_matches(struct filter *f, const struct content *c)
@@ -128,17 +129,17 @@ static bool body_matches(struct scan *s, struct filter *f, const struct timeline
 	sqlite3_stmt *st = s->lanes[s->current];
 	struct span mid = db_blob(st, COL_MID);
 	struct content c;
-	struct msgrow row = { .conversation = db_u64(st, COL_CONVERSATION),
-			      .author = at->author,
-			      .flags = (unsigned)db_u64(st, COL_FLAGS),
-			      .kind = QUIPU_MESSAGE_TEXT };
+	struct msgrow *row = &f->row;
 
-	if (row.flags & ROW_TARGETED || s->current != LANE_VISIBLE || mid.n != sizeof row.mid)
+	row->conversation = db_u64(st, COL_CONVERSATION);
+	row->author = at->author;
+	row->flags = (unsigned)db_u64(st, COL_FLAGS);
+	if (row->flags & ROW_TARGETED || s->current != LANE_VISIBLE || mid.n != sizeof row->mid)
 		return current_matches(s->q, f, at->id);
-	memcpy(row.mid, mid.p, sizeof row.mid);
+	memcpy(row->mid, mid.p, sizeof row->mid);
 	buf_clear(&f->body);
-	return msgrow_decrypt_body(s->q, &row, db_blob(st, COL_BODY), &f->body) &&
-	       msgrow_decode_body(&row, &f->body, &c) && content_matches(f, &c);
+	return msgrow_decrypt_body(s->q, row, db_blob(st, COL_BODY), &f->body) &&
+	       msgrow_decode_body(row, &f->body, &c) && content_matches(f, &c);
 }
 
 static bool row_matches(struct scan *s, struct filter *f, const struct timeline_cursor *at)
@@ -174,7 +175,7 @@ static void read_page(struct quipu *q, const struct quipu_query *query,
 	bool ascending = query->after || (!query->before && query->flags & QUIPU_QUERY_OLDEST);
 	size_t limit = query->limit ? query->limit : PAGE_DEFAULT;
 	struct quipu_message *items = result_alloc(page, limit * sizeof *items);
-	struct filter f = { .flags = query->flags };
+	struct filter f = { .flags = query->flags, .row.kind = QUIPU_MESSAGE_TEXT };
 	struct timeline_cursor at;
 	struct scan scan;
 	struct msgrow row;

@@ -135,8 +135,8 @@ static void send_row(struct quipu *q, struct msgrow *row)
 	} else {
 		/* msgrow_update() would rewrite every index, and this is the hottest path. */
 		db_exec(q->db,
-			"UPDATE messages SET task = ?, device = ?, seq = ?, lamport = ?, timer_s = ?"
-			" WHERE id = ?",
+			"UPDATE messages SET task = ?, device = ?, seq = ?, lamport = ?,"
+			" timer_s = ? WHERE id = ?",
 			"uuiiui", TASK_OUTBOX, row->device, row->seq, row->lamport, row->timer_s,
 			row->id);
 	}

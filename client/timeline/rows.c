@@ -305,7 +305,6 @@ int msgrow_set_content(struct msgrow *r, const struct content *c, struct buf *bo
 	/* The fields that concern only the transmission are not stored. */
 	struct content stored = { .kind = c->kind,
 				  .conversation = r->conversation,
-				  .sent_ms = c->sent_ms,
 				  .text = c->text,
 				  .ref = c->ref,
 				  .attachments_n = c->attachments_n,
@@ -333,7 +332,7 @@ int msgrow_set_content(struct msgrow *r, const struct content *c, struct buf *bo
 
 /* ---- Writing ----------------------------------------------------------------------------- */
 
-/* The columns that msgrow_update() writes, in the order of the table. */
+/* The columns that msgrow_update() writes. */
 #define STATE_TYPES "uuuiiiuiiuiuuiiiiuiib"
 #define STATE_VALUES(r)                                                                           \
 	(r)->kind, (r)->lane, (r)->flags, (r)->position, (r)->lamport, (r)->time_ms, (r)->device, \
@@ -359,8 +358,10 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
 	if (body.p)
 		vault_encrypt(q->vault, &context, body.p, body.n, q->rand, &stored);
 	db_exec(q->db,
-		"INSERT INTO messages"
-		" VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		"INSERT INTO messages(id, conversation, author, mid, key, kind, lane, flags,"
+		" position, lamport, time_ms, device, seq, inbox, shard, log_offset, task, timer_s,"
+		" expires_ms, deleted_by, attachment, target, effect, settled, updated, problem,"
+		" body) VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
 		"iiibi" STATE_TYPES "b", r->id, r->conversation, r->author, r->mid, sizeof r->mid,
 		r->key, STATE_VALUES(r), stored.data, stored.len);
 	buf_release(&stored);
