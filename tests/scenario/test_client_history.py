@@ -97,7 +97,7 @@ def test_transfer_stopped_by_the_storage_quota_warns_and_resumes(node, work_dir)
     restart(node, f"quota.storage={MESSAGES * 40}")
 
     old, new = start_linking(users, "alice", "tablet")
-    old.wait_event(event="history", complete=False)
+    old.wait_event(event="error", error="history")
     assert b"cannot transfer the history" in old.process.stderr.read()
     old.kill()
     new.kill()
