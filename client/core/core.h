@@ -152,7 +152,8 @@ struct core_op_type {
 	size_t size;	/* of a struct whose first member is a struct core_op */
 	unsigned needs; /* enum core_needs; with CORE_DEVICE it delays any handover */
 	/* If set, the operation does not delay a handover, and resumes when the device returns:
-	 * the hooks below are not called meanwhile, and resume() is called afterwards. */
+	 * its request is canceled, the hooks below are not called meanwhile, and resume() is called
+	 * afterwards. */
 	void (*resume)(struct core_op *op);
 	/* Optional. The first three are called like the hooks of struct core_module, after those.
 	 * Any of them may finish the operation. */

@@ -266,8 +266,12 @@ void ops_poll(struct quipu *q)
 
 void ops_suspend(struct quipu *q)
 {
-	FOR_EACH_OP(op, q)
+	FOR_EACH_OP(op, q) {
 		op->suspended = needs_device(op) && op->type->resume;
+		/* The callback of the response may use the messenger. */
+		if (op->suspended)
+			drop_call(op);
+	}
 }
 
 void ops_resume(struct quipu *q)

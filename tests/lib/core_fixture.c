@@ -35,13 +35,14 @@ static void *request(struct core_host *h, const struct client_request *r,
 	(void)r;
 	(void)done;
 	(void)arg;
+	((struct core_process *)h)->fixture->in_flight++;
 	return h;
 }
 
 static void cancel(struct core_host *h, void *handle)
 {
-	(void)h;
 	(void)handle;
+	((struct core_process *)h)->fixture->in_flight--;
 }
 
 static void attach(struct core_host *h, struct client *engine)
@@ -79,8 +80,7 @@ static void unlock(struct core_host *h)
 
 static bool lock_wanted(struct core_host *h)
 {
-	(void)h;
-	return false;
+	return ((struct core_process *)h)->fixture->lock_wanted;
 }
 
 static int save_account(struct core_host *h, const struct quipu_account *account, const char *token,

@@ -27,6 +27,8 @@ struct core_fixture {
 	struct vault *vault;
 	struct db *db;
 	struct core_process *lock_holder;
+	bool lock_wanted;	  /* the holder is asked to hand the device over */
+	unsigned in_flight;	  /* HTTP requests that were started and not canceled */
 	struct core_process main; /* holds the device */
 	struct quipu *q;	  /* main.q */
 };

@@ -1,0 +1,58 @@
+/* Tests what happens to operations when another process takes the device. */
+#include "tests/lib/core_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+static void on_response(struct core_op *op, const struct core_response *r)
+{
+	(void)r;
+	core_op_succeed(op);
+}
+
+static void send_request(struct core_op *op)
+{
+	core_op_request(op, &(struct core_request){ .method = "GET", .path = "/v1/state" },
+			on_response);
+}
+
+/* The response would otherwise reach a callback that uses the freed messenger. */
+static void suspension_cancels_the_request_in_flight(void **state)
+{
+	static const struct core_op_type type = { .size = sizeof(struct core_op),
+						  .needs = CORE_ACTIVE | CORE_DEVICE,
+						  .resume = send_request };
+	struct core_fixture f = { 0 };
+	struct core_op *op;
+
+	(void)state;
+	core_fixture_init(&f, 1);
+	core_process_close(&f.main); /* it would never hand the device over */
+	core_process_open(&f.main, &f, NULL);
+	f.q = f.main.q;
+	op = core_op_start(f.q, &type, NULL);
+	send_request(op);
+	core_fixture_advance(&f, 5000);
+	assert_int_not_equal(f.in_flight, 0);
+	f.lock_wanted = true;
+	core_run(f.q);
+	assert_null(f.q->messenger);
+	assert_int_equal(f.in_flight, 0);
+	f.lock_wanted = false;
+	core_fixture_advance(&f, 100);
+	assert_true(f.q->messenger && op->call);
+	core_fixture_release(&f);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(suspension_cancels_the_request_in_flight),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
