@@ -31,7 +31,7 @@
 #define KEPT_TABLES                                                                          \
 	(1ull << KEYSTORE_CONTACT | 1ull << KEYSTORE_GROUP | 1ull << KEYSTORE_GROUP_EPOCHS | \
 	 1ull << KEYSTORE_KEY_LOG | 1ull << KEYSTORE_UPLOAD | 1ull << KEYSTORE_INVITATION |  \
-	 1ull << KEYSTORE_ACCOUNT_STATE)
+	 1ull << KEYSTORE_ACCOUNT_STATE | 1ull << KEYSTORE_GOSSIP)
 
 /* ---- Storage ----------------------------------------------------------------------------- */
 

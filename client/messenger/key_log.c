@@ -20,7 +20,10 @@
 #include <string.h>
 
 #define DAY_MS 86400000ull
-#define CONSISTENCY_FAILURES_MAX 8 /* error responses before an alarm; about a minute */
+/* A failing consistency check raises an alarm after this many failures and this much time. */
+#define CONSISTENCY_FAILURES_MAX 8
+#define CONSISTENCY_PATIENCE_MS 60000
+#define GOSSIP_ROW_LEN (8 + SHA256_LEN + 4 + 8)
 #define ROW_VERSION 1
 #define ROW_LEN (1 + SIGN_PUBLIC_LEN + 16 + 4 + 8 + SHA256_LEN + 8)
 
@@ -297,10 +300,54 @@ void transparency_attach_head(const struct messenger *m, uint64_t to, struct con
 	memcpy(c->head_root, h->root, sizeof c->head_root);
 }
 
+/* Stores a pending check, or deletes a finished one. Otherwise the server could evade the check by
+ * failing it until the process exits or hands the device over. */
+static void store_gossip(struct messenger *m, const struct messenger_contact *contact)
+{
+	struct buf b = BUF_INIT;
+
+	if (contact->want_consistency) {
+		buf_u64(&b, contact->gossip_size);
+		buf_put(&b, contact->gossip_root, sizeof contact->gossip_root);
+		buf_u32(&b, contact->consistency_failures);
+		buf_u64(&b, contact->consistency_failed_ms);
+	}
+	messenger_row_put(m, KEYSTORE_GOSSIP, contact->account, 0, b.data, b.len);
+	buf_release(&b);
+}
+
+void transparency_load_gossip(struct messenger *m, uint64_t account)
+{
+	struct buf b = BUF_INIT;
+
+	if (messenger_row_get(m, KEYSTORE_GOSSIP, account, 0, &b) == 0 && b.len == GOSSIP_ROW_LEN) {
+		struct messenger_contact *contact = contacts_find_or_add(m, account);
+		struct cursor c = cursor_of(b.data, b.len);
+
+		contact->want_consistency = true;
+		contact->gossip_size = cursor_u64(&c);
+		memcpy(contact->gossip_root, cursor_bytes(&c, SHA256_LEN), SHA256_LEN);
+		contact->consistency_failures = cursor_u32(&c);
+		contact->consistency_failed_ms = cursor_u64(&c);
+	}
+	buf_release(&b);
+}
+
+void transparency_resume_gossip(struct messenger *m)
+{
+	bool pending = false;
+
+	MAP_FOREACH(slot, &m->contacts)
+		pending |= ((const struct messenger_contact *)slot->val)->want_consistency;
+	if (pending && !pinned_head(m, m->cfg.account))
+		messenger_lookup(m, m->cfg.account);
+}
+
 static void finish_comparison(struct messenger *m, struct messenger_contact *contact,
 			      bool consistent)
 {
 	contact->want_consistency = false;
+	store_gossip(m, contact);
 	if (!consistent)
 		mark_unproven(m, contact,
 			      m->log.unsupported ?
@@ -331,6 +378,7 @@ void transparency_on_gossip(struct messenger *m, struct messenger_contact *conta
 	contact->want_consistency = true;
 	contact->consistency_failures = 0;
 	contact->consistency_retry_us = 0;
+	store_gossip(m, contact);
 }
 
 bool transparency_consistency_due(struct messenger *m, struct messenger_contact *contact)
@@ -368,9 +416,19 @@ void transparency_consistency_path(const struct messenger *m,
 static bool give_up_consistency(struct messenger *m, struct messenger_contact *contact,
 				unsigned status)
 {
-	if (status == 0 || ++contact->consistency_failures < CONSISTENCY_FAILURES_MAX)
+	uint64_t now_ms = messenger_now_ms(m);
+
+	/* No response counts as an error only while the server is otherwise reachable. */
+	if (status == 0 && !(m->client && client_state(m->client) == CLIENT_LIVE))
 		return false;
-	contact->want_consistency = false;
+	if (contact->consistency_failures++ == 0)
+		contact->consistency_failed_ms = now_ms;
+	contact->want_consistency = contact->consistency_failures < CONSISTENCY_FAILURES_MAX ||
+				    now_ms - contact->consistency_failed_ms <
+					    CONSISTENCY_PATIENCE_MS;
+	store_gossip(m, contact);
+	if (contact->want_consistency)
+		return false;
 	contact->gossip_day = 0; /* check again on the next message */
 	mark_unproven(
 		m, contact,

@@ -138,6 +138,8 @@ static void load_row(void *arg, const struct client_row *r)
 
 	if (r->table == KEYSTORE_GROUP_EPOCHS)
 		groups_load_behind(l->messenger, r);
+	if (r->table == KEYSTORE_GOSSIP)
+		transparency_load_gossip(l->messenger, r->id);
 	if (l->rv == 0 && r->table == KEYSTORE_GROUP) {
 		l->rv = groups_load(l->messenger, r->id);
 		if (l->rv)
@@ -179,6 +181,7 @@ int messenger_open(struct messenger **out, const struct messenger_config *cfg, s
 		key_rows_each(&m->rows, load_row, &l);
 	if (!l.rv)
 		account_state_load(m);
+	transparency_resume_gossip(m);
 	m->publish_due = true;
 	m->unlisted = !contacts_find_or_add(m, cfg->account)->has_list;
 	if (m->unlisted)

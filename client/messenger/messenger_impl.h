@@ -53,6 +53,9 @@ enum messenger_table {
 	/* (0, 0 to 3): chunks of the account state; (1, 0): u64 day of the last snapshot check */
 	KEYSTORE_ACCOUNT_STATE,
 	KEYSTORE_PENDING_DELTA, /* (seq, 0): message ID (16) and account state delta */
+	/* (account, 0): a gossiped tree head that is not yet checked: size u64, root (32),
+	 * consistency_failures u32, consistency_failed_ms u64 */
+	KEYSTORE_GOSSIP,
 	/* Not a table. The number is part of the context (struct vault_context) with which stored
 	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
 	KEYSTORE_CONTENT = 64,
@@ -81,9 +84,10 @@ struct messenger_contact {
 	bool want_consistency;
 	uint64_t gossip_day, gossip_size;
 	tlog_hash gossip_root;
-	unsigned consistency_failures; /* error responses to that check */
-	uint64_t consistency_retry_us; /* end of its backoff; 0 before the first failure */
-	unsigned renew_mask;	       /* bit i: list.devices[i] needs a new session */
+	unsigned consistency_failures;	/* error responses to that check */
+	uint64_t consistency_failed_ms; /* Unix time of the first one */
+	uint64_t consistency_retry_us;	/* end of its backoff; 0 before the first failure */
+	unsigned renew_mask;		/* bit i: list.devices[i] needs a new session */
 	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
 	 * because the server can withhold messages from a device in any case. */
 	unsigned removed_mask;
@@ -288,6 +292,10 @@ const uint8_t *device_history_find_key(const struct messenger_contact *contact, 
 int transparency_load(struct messenger *m, uint64_t shard);
 /* Rejects all proofs until messenger_key_log_reset(), if the row held a pinned tree head. */
 void transparency_on_row_lost(struct messenger *m, uint64_t id);
+/* Resumes the check of the tree head in a KEYSTORE_GOSSIP row. */
+void transparency_load_gossip(struct messenger *m, uint64_t account);
+/* After all rows are loaded, requests the tree head that those checks need if it is missing. */
+void transparency_resume_gossip(struct messenger *m);
 void transparency_free(struct messenger *m);
 
 /* Build the path of a device list lookup, and handle its response. The handler returns false if

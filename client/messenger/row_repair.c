@@ -35,6 +35,7 @@ static const struct {
 	[KEYSTORE_INVITATION] = { "a group's invitation", true },
 	[KEYSTORE_ACCOUNT_STATE] = { "the account's settings", true },
 	[KEYSTORE_PENDING_DELTA] = { "an unsent change of the account's settings", false },
+	[KEYSTORE_GOSSIP] = { "a contact's unchecked view of the key log", false },
 };
 
 static bool has_spare(uint8_t table)

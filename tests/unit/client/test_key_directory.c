@@ -211,6 +211,7 @@ static void failing_consistency_check_is_repeated_and_then_raises_an_alarm(void 
 	unsigned i;
 
 	present_empty_log(alice);
+	fixture_advance_ms(f, 1); /* closes the connection */
 	alice->alarms = 0;
 	transparency_on_gossip(alice->messenger,
 			       contacts_find_or_add(alice->messenger, f->devices[BOB].account),
@@ -226,6 +227,47 @@ static void failing_consistency_check_is_repeated_and_then_raises_an_alarm(void 
 	assert_true(bob.unproven);
 }
 
+static void consistency_check_and_its_failures_survive_restarts(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct test_device *alice = &f->devices[ALICE];
+	struct client_request r;
+	unsigned i;
+
+	present_empty_log(alice);
+	transparency_on_gossip(alice->messenger,
+			       contacts_find_or_add(alice->messenger, f->devices[BOB].account),
+			       &(struct content){ .head_size = 5 });
+	for (i = 0; i < 8; i++) {
+		fixture_crash_device(f, ALICE, 1000);
+		/* A messenger makes other requests too when it starts. */
+		while (messenger_next_request(alice->messenger, &r) &&
+		       !strstr(r.path, "consistency"))
+			messenger_on_response(alice->messenger, 503, "", 0, 0);
+		assert_int_equal(alice->messenger->call, CALL_GET_CONSISTENCY);
+		alice->alarms = 0;
+		messenger_on_response(alice->messenger, 500, "", 0, 0);
+		assert_int_equal(alice->alarms, i == 7);
+		fixture_advance_ms(f, 10000);
+	}
+	fixture_crash_device(f, ALICE, 1000);
+	assert_false(
+		contacts_find_or_add(alice->messenger, f->devices[BOB].account)->want_consistency);
+}
+
+static void unanswered_consistency_check_counts_while_the_stream_is_up(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct messenger *m = f->devices[ALICE].messenger;
+	struct messenger_contact *bob = contacts_find_or_add(m, f->devices[BOB].account);
+
+	present_empty_log(&f->devices[ALICE]);
+	transparency_on_gossip(m, bob, &(struct content){ .head_size = 5 });
+	assert_int_equal(client_state(m->client), CLIENT_LIVE);
+	assert_false(transparency_on_consistency(m, bob, 0, "", 0));
+	assert_int_equal(bob->consistency_failures, 1);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -237,6 +279,8 @@ int main(void)
 		T(only_an_identical_claim_reuses_its_idempotency_key),
 		T(own_list_missing_from_the_log_raises_an_alarm),
 		T(failing_consistency_check_is_repeated_and_then_raises_an_alarm),
+		T(consistency_check_and_its_failures_survive_restarts),
+		T(unanswered_consistency_check_counts_while_the_stream_is_up),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
