@@ -36,6 +36,11 @@ void vault_free(struct vault *v)
 	sodium_free(v); /* wipes the key and accepts NULL */
 }
 
+void vault_derive(const struct vault *v, const char *label, uint8_t *out, size_t n)
+{
+	prim_derive(out, n, v->key, sizeof v->key, label);
+}
+
 /* ---- rows */
 
 struct ad {

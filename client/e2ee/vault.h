@@ -39,6 +39,9 @@ void vault_encrypt(const struct vault *v, const struct vault_context *context, c
 int vault_decrypt(const struct vault *v, const struct vault_context *context, const void *encrypted,
 		  size_t n, struct buf *out);
 
+/* Derives a secret for another purpose, which `label` names, from the master key. */
+void vault_derive(const struct vault *v, const char *label, uint8_t *out, size_t n);
+
 /* Appends the contents of the key file (CBOR, notation in fields.h). With a passphrase this is
  * {1 version u = 1, 4 wrapped key (key_wrap.h)}. If `passphrase` is NULL it is {1 version u =
  * 1, 2 key b32, 3 truncated SHA-256 of the key b8}, and `out` must be wiped. */

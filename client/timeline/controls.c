@@ -60,6 +60,13 @@ void controls_delete(struct quipu *q, struct msgrow *target, uint64_t deleted_by
 	msgrow_update(q, target);
 }
 
+/* No client edits or reacts to an unencrypted message. If the target is one, the server has forged
+ * it with the ID of the real target. */
+static bool accepts_controls(const struct msgrow *target)
+{
+	return msgrow_is_chat(target) && !(target->flags & ROW_PLAIN);
+}
+
 void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 {
 	struct msgrow target;
@@ -73,7 +80,7 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 			msgrow_make_tombstone(q, control);
 		return;
 	}
-	if (!msgrow_is_chat(&target))
+	if (!accepts_controls(&target))
 		return;
 	if (control->effect == EFFECT_EDIT && !msgrow_is_pending(control) &&
 	    control->time_ms >= target.time_ms + EDIT_WINDOW_MS) {
@@ -93,7 +100,7 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 {
 	uint64_t deleted_by;
 
-	if (!msgrow_is_chat(target) ||
+	if (!accepts_controls(target) ||
 	    !db_scalar(q->db, "SELECT 1" OF_TARGET, "ii", target->conversation, target->key))
 		return;
 	db_exec(q->db,
@@ -101,6 +108,12 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 		" (SELECT id" OF_TARGET " AND effect = ? AND time_ms >= ?)",
 		"iiui", target->conversation, target->key, EFFECT_EDIT,
 		(uint64_t)(target->time_ms + EDIT_WINDOW_MS));
+	/* The edits now share the lifetime of their target; see limit_orphaned_edit(). */
+	if (target->kind == QUIPU_MESSAGE_TEXT)
+		db_exec(q->db,
+			"UPDATE messages SET expires_ms = 0 WHERE id IN"
+			" (SELECT id" OF_TARGET " AND lane = ? AND expires_ms <> 0)",
+			"iiu", target->conversation, target->key, LANE_CONTROL);
 	deleted_by = db_scalar(
 		q->db, "SELECT author" OF_TARGET " AND effect = ? AND task = 0 ORDER BY author",
 		"iiu", target->conversation, target->key, EFFECT_DELETE);

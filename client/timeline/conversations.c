@@ -262,18 +262,20 @@ static void fill_settings(struct quipu *q, void *result, struct quipu_conversati
 }
 
 /* A timer change reaches the account state only when the holder sends it. */
-static uint32_t timer_of(struct quipu *q, const struct summary *s)
+uint32_t conversation_timer_s(struct quipu *q, uint64_t id)
 {
 	const struct groupstate *group;
+	struct summary s;
 	struct msgrow row;
 
-	if (is_group_id(s->id)) {
-		group = core_group_state(q, s->id);
+	if (is_group_id(id)) {
+		group = core_group_state(q, id);
 		return group ? group->timer : 0;
 	}
-	if (msgrow_get(q, s->timer_row, &row) && row.task == TASK_QUEUED)
+	summary_get(q, id, &s);
+	if (msgrow_get(q, s.timer_row, &row) && row.task == TASK_QUEUED)
 		return row.timer_s;
-	return account_state_timer(core_account_state(q), s->id);
+	return account_state_timer(core_account_state(q), id);
 }
 
 static const struct quipu_message *last_message(struct quipu *q, void *result, uint64_t id)
@@ -310,7 +312,7 @@ static void fill_conversation(struct quipu *q, void *result, uint64_t id,
 	c->request = request && !is_group_id(id);
 	c->invitation = request && is_group_id(id);
 	c->blocked = !is_group_id(id) && contacts_is_blocked(q, id);
-	c->timer_s = timer_of(q, &s);
+	c->timer_s = conversation_timer_s(q, id);
 	c->last = last_message(q, result, id);
 	fill_settings(q, result, c);
 }

@@ -151,7 +151,7 @@ static enum timeline_record import_change(struct quipu *q, const struct record *
 }
 
 /* Completes the row, and points r->body to the body to be stored. */
-static bool set_body(struct record *r, struct buf *encoded)
+static bool set_body(struct quipu *q, struct record *r, struct buf *encoded)
 {
 	struct content c;
 
@@ -166,7 +166,7 @@ static bool set_body(struct record *r, struct buf *encoded)
 	if (r->type != RECORD_CONTENT || content_decode(&c, r->body.p, r->body.n, NULL) ||
 	    !content_matches_envelope(&c, r->row.conversation, r->row.mid) ||
 	    c.kind == CONTENT_DELETE || (c.timer_s && c.kind != CONTENT_TIMER) ||
-	    msgrow_set_content(&r->row, &c, encoded, NULL))
+	    msgrow_set_content(q, &r->row, &c, encoded, NULL))
 		return false;
 	r->body = span_of(encoded->data, encoded->len);
 	return true;
@@ -218,7 +218,7 @@ enum timeline_record timeline_import(struct quipu *q, struct span record)
 	db_write(q->db);
 	if (r.type == RECORD_GROUP_CHANGE)
 		result = import_change(q, &r);
-	else if (set_body(&r, &encoded))
+	else if (set_body(q, &r, &encoded))
 		result = import_message(q, &r);
 	prim_wipe_buf(&encoded);
 	return result;

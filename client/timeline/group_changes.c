@@ -22,7 +22,7 @@
 static bool find_change(struct quipu *q, uint64_t group, const uint8_t hash[SHA256_LEN],
 			struct msgrow *row)
 {
-	return msgrow_find_key(q, group, msgrow_key(group, hash), row) &&
+	return msgrow_find_key(q, group, msgrow_key(q, group, hash), row) &&
 	       row->kind == QUIPU_MESSAGE_GROUP_CHANGE &&
 	       memcmp(row->mid, hash, sizeof row->mid) == 0;
 }
@@ -32,7 +32,7 @@ static void init_change(struct quipu *q, const struct groupchange *c, struct msg
 	*row = (struct msgrow){ .conversation = c->group,
 				.author = c->actor,
 				.device = c->device,
-				.key = msgrow_key(c->group, c->hash),
+				.key = msgrow_key(q, c->group, c->hash),
 				.kind = QUIPU_MESSAGE_GROUP_CHANGE,
 				.flags = ROW_UNPLACED,
 				.time_ms = clock_wall_ms(q->clock) };

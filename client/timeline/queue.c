@@ -177,7 +177,7 @@ void queue_on_resent(struct quipu *q, const struct content *c)
 {
 	struct msgrow alias = { .conversation = c->conversation,
 				.author = q->account,
-				.target = msgrow_key(q->account, c->resend) };
+				.target = msgrow_key(q, q->account, c->resend) };
 
 	memcpy(alias.mid, c->mid, sizeof alias.mid);
 	msgrow_hide(q, &alias);
@@ -186,7 +186,7 @@ void queue_on_resent(struct quipu *q, const struct content *c)
 
 static bool find_resendable(struct quipu *q, const uint8_t mid[16], uint64_t to, struct msgrow *row)
 {
-	if (!msgrow_find_key(q, to, msgrow_key(q->account, mid), row) ||
+	if (!msgrow_find_key(q, to, msgrow_key(q, q->account, mid), row) ||
 	    (row->lane == LANE_HIDDEN && !msgrow_find_key(q, to, row->target, row)))
 		return false;
 	return row->lane != LANE_HIDDEN && row->device == q->device && row->task != TASK_QUEUED &&

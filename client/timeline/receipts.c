@@ -32,12 +32,23 @@ bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool re
 		       "iiu", row->id, account, (unsigned)read);
 }
 
-/* Only the recipient can confirm a message. In a group, only members know its ID. The server
- * could forge an unencrypted receipt, so that counts only for an unencrypted message. */
-static bool may_confirm(const struct client_record *r, const struct msgrow *row)
+/* A device may have a group's history before it has the group's state. */
+static bool is_recipient(struct quipu *q, uint64_t conversation, uint64_t account)
+{
+	const struct groupstate *state;
+
+	if (!is_group_id(conversation))
+		return account == conversation;
+	state = core_group_state(q, conversation);
+	return !state || groupstate_role(state, account) != GROUP_ROLE_NONE;
+}
+
+/* Only a recipient can confirm a message. The server could forge an unencrypted receipt, so that
+ * counts only for an unencrypted message. */
+static bool may_confirm(struct quipu *q, const struct client_record *r, const struct msgrow *row)
 {
 	return msgrow_is_chat(row) && !(row->flags & ROW_REJECTED) && r->from != row->author &&
-	       (row->conversation == r->from || is_group_id(row->conversation)) &&
+	       is_recipient(q, row->conversation, r->from) &&
 	       (r->form != CLIENT_PLAIN || row->flags & ROW_PLAIN);
 }
 
@@ -48,7 +59,7 @@ void receipts_on_received(struct quipu *q, const struct client_record *r, const 
 
 	for (i = 0; i < content_message_count(c); i++) {
 		if (!msgrow_find(q, q->account, content_message(c, i), &row) ||
-		    !may_confirm(r, &row) ||
+		    !may_confirm(q, r, &row) ||
 		    !receipts_add(q, &row, r->from, c->kind == CONTENT_READ))
 			continue;
 		row.updated = counter_add(q, COUNTER_CHANGES, 1);

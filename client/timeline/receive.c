@@ -17,14 +17,25 @@ static bool is_corrupt(struct quipu *q, const struct msgrow *row)
 	return c.corrupt;
 }
 
-/* An unencrypted message cannot replace an encrypted one, because the server could forge it. */
+/* The server can forge an unencrypted message, so that yields to an encrypted one with its ID, and
+ * never replaces one. */
 static bool may_replace(struct quipu *q, const struct msgrow *stored, const struct msgrow *row)
 {
 	if (stored->lane == LANE_HIDDEN || stored->deleted_by || msgrow_is_pending(stored) ||
 	    !is_readable(row) || (row->flags & ~stored->flags & ROW_PLAIN))
 		return false;
 	return stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
+	       (stored->flags & ~row->flags & ROW_PLAIN && row->kind == QUIPU_MESSAGE_TEXT) ||
 	       (row->flags & ROW_IMPORTED && is_corrupt(q, stored));
+}
+
+/* A sender can plant an undecryptable copy on purpose, to backdate a later message. The copy's
+ * place in the order therefore counts neither in another conversation, nor as proof that the sender
+ * was an admin. The conversation of an unreadable copy from another device is unknown. */
+static bool inherits_position(const struct msgrow *row, const struct msgrow *stored)
+{
+	return !(stored->flags & ROW_PLAIN) && !(row->flags & ROW_AS_ADMIN) &&
+	       (!stored->conversation || stored->conversation == row->conversation);
 }
 
 /* A resent message takes the place of the copy that could not be decrypted. */
@@ -37,12 +48,14 @@ static void take_place(struct quipu *q, struct msgrow *row, struct msgrow *store
 	row->flags &= ~(unsigned)ROW_IMPORTED;
 	row->flags |= stored->flags & (ROW_IMPORTED | ROW_DELIVERED | ROW_READ);
 	row->id = stored->id;
-	row->position = stored->position;
-	row->lamport = stored->lamport;
-	row->time_ms = stored->time_ms;
-	row->device = stored->device;
-	row->seq = stored->seq;
-	row->inbox = stored->inbox;
+	if (inherits_position(row, stored)) {
+		row->position = stored->position;
+		row->lamport = stored->lamport;
+		row->time_ms = stored->time_ms;
+		row->device = stored->device;
+		row->seq = stored->seq;
+		row->inbox = stored->inbox;
+	}
 	msgrow_delete(q, stored);
 }
 
@@ -58,6 +71,21 @@ static void start_timer_if_read(struct quipu *q, struct msgrow *row)
 		row->expires_ms = clock_wall_ms(q->clock) + row->timer_s * 1000ull;
 }
 
+/* An edit is erased with its target. If that is missing or unreadable, it may have been a
+ * disappearing message, so the edit gets a timer of its own. */
+static void limit_orphaned_edit(struct quipu *q, struct msgrow *row)
+{
+	struct msgrow target;
+	uint64_t lifetime_ms;
+
+	if (row->kind != QUIPU_MESSAGE_EDIT || row->flags & ROW_IMPORTED ||
+	    (msgrow_find_key(q, row->conversation, row->target, &target) &&
+	     target.kind == QUIPU_MESSAGE_TEXT && !(target.flags & ROW_PLAIN)))
+		return;
+	lifetime_ms = conversation_timer_s(q, row->conversation) * 1000ull;
+	row->expires_ms = clock_wall_ms(q->clock) + (lifetime_ms ? lifetime_ms : HIDDEN_ROW_MS);
+}
+
 bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
 {
 	bool announce = !(row->flags & ROW_IMPORTED);
@@ -71,6 +99,7 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
 		take_place(q, row, &stored);
 	}
 	start_timer_if_read(q, row);
+	limit_orphaned_edit(q, row);
 	if (row->flags & ROW_AS_ADMIN)
 		row->task = TASK_CHECK_ADMIN;
 	msgrow_insert(q, row, body);
@@ -121,7 +150,7 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 		row->conversation = c->conversation;
 	if (c->resent)
 		memcpy(row->mid, c->resend, sizeof row->mid);
-	if (msgrow_set_content(row, c, body, NULL))
+	if (msgrow_set_content(q, row, c, body, NULL))
 		return false;
 	/* The messenger has ignored this timer; see account_state_on_timer(). */
 	if (row->kind == QUIPU_MESSAGE_TIMER && row->flags & ROW_REQUEST &&

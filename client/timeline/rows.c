@@ -1,12 +1,9 @@
 /* Reads and writes message rows, and keeps the counts of their conversations. See rows.h. */
-#include "client/timeline/rows.h"
+#include "client/timeline/timeline_impl.h"
 
 /* The vault table of message bodies. It differs from all tables of the key store and the
  * database's values. */
 #define VAULT_TABLE_MESSAGES 0x6d736773u
-
-/* Longer than the server retains a message, so that no copy or edit can arrive afterwards. */
-#define HIDDEN_ROW_MS (31 * 86400000ull)
 
 /* ---- Counters and conversations ---------------------------------------------------------- */
 
@@ -164,12 +161,13 @@ static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 	return true;
 }
 
-uint64_t msgrow_key(uint64_t author, const uint8_t mid[16])
+uint64_t msgrow_key(const struct quipu *q, uint64_t author, const uint8_t mid[16])
 {
-	uint8_t input[24], hash[SHA256_LEN];
+	uint8_t input[24 + sizeof q->timeline->key_secret], hash[SHA256_LEN];
 
 	put_be64(input, author);
 	memcpy(input + 8, mid, 16);
+	memcpy(input + 24, q->timeline->key_secret, sizeof q->timeline->key_secret);
 	sha256(input, sizeof input, hash);
 	return get_be64(hash) | 1;
 }
@@ -185,7 +183,7 @@ bool msgrow_find(struct quipu *q, uint64_t author, const uint8_t mid[16], struct
 		"INDEXED BY messages_key WHERE key = ? AND author = ? AND mid = ?";
 
 	return read_row(
-		q, db_query(q->db, sql, "iib", msgrow_key(author, mid), author, mid, (size_t)16),
+		q, db_query(q->db, sql, "iib", msgrow_key(q, author, mid), author, mid, (size_t)16),
 		r);
 }
 
@@ -283,7 +281,7 @@ bool msgrow_decode_body(const struct msgrow *r, const struct buf *body, struct c
 }
 
 /* Only the author can edit a message. Whether an admin may delete one is decided later. */
-static void set_target(struct msgrow *r, const struct content *c)
+static void set_target(const struct quipu *q, struct msgrow *r, const struct content *c)
 {
 	bool by_author = c->ref.sender == r->author;
 
@@ -291,7 +289,7 @@ static void set_target(struct msgrow *r, const struct content *c)
 	/* A group ID as the sender would name a group change; see msgrow_key(). */
 	if (is_group_id(c->ref.sender))
 		return;
-	r->target = msgrow_key(c->ref.sender, c->ref.mid);
+	r->target = msgrow_key(q, c->ref.sender, c->ref.mid);
 	if (c->kind == CONTENT_REACTION)
 		r->effect = EFFECT_REACTION;
 	else if (by_author)
@@ -300,7 +298,8 @@ static void set_target(struct msgrow *r, const struct content *c)
 		r->flags |= ROW_AS_ADMIN;
 }
 
-int msgrow_set_content(struct msgrow *r, const struct content *c, struct buf *body, struct err *e)
+int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct content *c,
+		       struct buf *body, struct err *e)
 {
 	/* The fields that concern only the transmission are not stored. */
 	struct content stored = { .kind = c->kind,
@@ -322,7 +321,7 @@ int msgrow_set_content(struct msgrow *r, const struct content *c, struct buf *bo
 	r->timer_s = c->timer_s;
 	r->n_attachments = c->attachments_n;
 	if (r->kind != QUIPU_MESSAGE_TEXT && r->kind != QUIPU_MESSAGE_TIMER)
-		set_target(r, c);
+		set_target(q, r, c);
 	memcpy(stored.mid, r->mid, sizeof stored.mid);
 	memcpy(stored.attachments, c->attachments, sizeof stored.attachments);
 	/* Growing the buffer would leave copies of the plaintext in freed memory. */
@@ -349,7 +348,7 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
 	if (!r->id)
 		r->id = counter_add(q, COUNTER_CHANGES, 1);
 	if (!r->key)
-		r->key = msgrow_key(r->author, r->mid);
+		r->key = msgrow_key(q, r->author, r->mid);
 	if (msgrow_is_pending(r))
 		r->position = POSITION_PENDING + r->id;
 	if (r->n_attachments)

@@ -18,6 +18,9 @@
 #define LAMPORT_MAX ((1ull << 53) - 1)
 #define POSITION_PENDING (1ull << 62)
 
+/* Longer than the server retains a message, so that no copy or edit can arrive afterwards. */
+#define HIDDEN_ROW_MS (31 * 86400000ull)
+
 static inline uint64_t position_of(uint64_t lamport)
 {
 	return lamport << 8;
@@ -108,9 +111,12 @@ static inline bool msgrow_is_chat(const struct msgrow *r)
 }
 
 /* Returns a nonzero hash of a message's identity. Its index is a third of the size of one on the
- * identity itself. For a group change, pass the group and the start of the change's hash; no
- * author can produce that key, because group and account IDs differ. */
-uint64_t msgrow_key(uint64_t author, const uint8_t mid[16]);
+ * identity itself. Senders choose message IDs and 63 bits are few, so the hash includes a secret;
+ * otherwise a collision would let a deletion hit the wrong message.
+ *
+ * For a group change, pass the group and the start of the change's hash; no author can produce
+ * that key, because group and account IDs differ. */
+uint64_t msgrow_key(const struct quipu *q, uint64_t author, const uint8_t mid[16]);
 
 /* These return false if there is no such row. */
 bool msgrow_get(struct quipu *q, uint64_t id, struct msgrow *r);
@@ -127,7 +133,8 @@ uint64_t msgrow_last_position(struct quipu *q, uint64_t conversation);
 /* Derives the kind, lane, timer, target and effect of a row from content, and appends its body.
  * The conversation, author and message ID must be set. Returns ERR_INVALID if the content is
  * invalid or of a kind that the timeline does not store. */
-int msgrow_set_content(struct msgrow *r, const struct content *c, struct buf *body, struct err *e);
+int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct content *c,
+		       struct buf *body, struct err *e);
 
 /* Inserts a row, assigning its ID and its key unless they are set. body.p may be NULL. */
 void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body);

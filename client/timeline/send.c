@@ -212,7 +212,7 @@ static int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32
 		c->timer_s = ttl_s;
 		row.flags |= ROW_TTL;
 	}
-	if (msgrow_set_content(&row, c, &body, &e))
+	if (msgrow_set_content(q, &row, c, &body, &e))
 		rv = core_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
 	else
 		rv = check_size("message with its thumbnails", body.len, BODY_MAX, error);

@@ -13,11 +13,14 @@
 static void on_open(struct quipu *q)
 {
 	q->timeline = xcalloc(1, sizeof *q->timeline);
+	vault_derive(q->vault, "quipu/1 message key", q->timeline->key_secret,
+		     sizeof q->timeline->key_secret);
 	events_open(q);
 }
 
 static void on_close(struct quipu *q)
 {
+	prim_wipe(q->timeline, sizeof *q->timeline);
 	free(q->timeline);
 }
 

@@ -24,6 +24,7 @@
 #define EDIT_WINDOW_MS (24 * 3600000ull) /* how long a message stays editable */
 
 struct timeline {
+	uint8_t key_secret[16]; /* see msgrow_key() */
 	/* Values of COUNTER_CHANGES: when the device was opened, and up to which the events have
 	 * been delivered. */
 	uint64_t opened, delivered;
@@ -95,6 +96,11 @@ bool receipts_due(struct quipu *q);
 /* Sends the queued receipts if it is time. Only in the holder. */
 void receipts_send(struct quipu *q);
 uint64_t receipts_deadline_us(struct quipu *q);
+
+/* conversations.c */
+
+/* Returns the conversation's timer for disappearing messages in seconds, or 0. */
+uint32_t conversation_timer_s(struct quipu *q, uint64_t id);
 
 /* message.c */
 /* The content of a row with its latest edit applied. It is empty unless `readable` is set. */

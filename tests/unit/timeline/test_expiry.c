@@ -238,6 +238,26 @@ static void large_backlog_expires_after_one_read_marker(void **state)
 	assert_erased_after(f, MINUTE, n);
 }
 
+/* For example, the device was linked between a disappearing message and its edit. */
+static void edit_of_a_missing_message_is_erased(void **state)
+{
+	struct core_fixture *f = *state;
+	struct client_record missing = core_fixture_record(f, BOB, BOB);
+	struct client_record unreadable = core_fixture_record(f, BOB, BOB);
+	struct client_record late = core_fixture_record(f, BOB, BOB);
+
+	deliver_edit(f, &missing);
+	assert_erased_after(f, 31 * 1440ull * MINUTE, 1);
+	assert_int_equal(quipu_set_timer(f->q, BOB, 60, NULL, NULL), 0);
+	unreadable.form = CLIENT_UNREADABLE;
+	core_fixture_deliver(f, unreadable, NULL);
+	deliver_edit(f, &unreadable);
+	deliver_edit(f, &late);
+	deliver_text(f, late, 0);
+	assert_erased_after(f, MINUTE, 1);
+	assert_int_equal(stored(f), 2);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -252,6 +272,7 @@ int main(void)
 		T(queued_message_does_not_expire_before_it_is_sent),
 		T(false_server_time_does_not_affect_expiry),
 		T(large_backlog_expires_after_one_read_marker),
+		T(edit_of_a_missing_message_is_erased),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

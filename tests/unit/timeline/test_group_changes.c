@@ -219,6 +219,47 @@ static void device_that_fetched_ahead_reaches_the_same_result(void **state)
 	assert_string_equal(history(f), "change:1 change:2 - b change:3");
 }
 
+/* A resent message normally takes the place of its undecryptable copy in the order. */
+static void former_admin_cannot_backdate_a_deletion_by_resending(void **state)
+{
+	struct core_fixture *f = *state;
+	struct content c = { .kind = CONTENT_DELETE, .ref.sender = MEMBER, .resent = true };
+	struct client_record planted;
+
+	apply(f, commit(f, GROUPCHANGE_CREATE, 0));
+	apply(f, commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_ADMIN));
+	planted = record(f, ADMIN);
+	planted.form = CLIENT_UNREADABLE;
+	core_fixture_deliver(f, planted, NULL);
+	apply(f, commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_MEMBER));
+	memcpy(c.ref.mid, post(f, record(f, MEMBER), "a").mid, sizeof c.ref.mid);
+	memcpy(c.resend, planted.mid, sizeof c.resend);
+	core_fixture_deliver(f, record(f, ADMIN), &c);
+	group_changes_check_deletions(f->q);
+	assert_string_equal(history(f), "change:1 change:2 change:3 a");
+}
+
+/* The server knows the IDs of all messages, and can create accounts. */
+static void only_members_confirm_a_group_message(void **state)
+{
+	struct core_fixture *f = *state;
+	struct content c = { .kind = CONTENT_READ };
+	struct quipu_message *m;
+	uint64_t id;
+
+	apply(f, commit(f, GROUPCHANGE_CREATE, 0));
+	id = core_fixture_send(f, GROUP, "a");
+	core_fixture_settle(f, id, NULL);
+	assert_int_equal(quipu_get_message(f->q, id, &m, NULL), 0);
+	c.messages = span_of(m->mid, sizeof m->mid);
+	core_fixture_deliver(f, core_fixture_record(f, 0x999, ME), &c);
+	core_fixture_deliver(f, core_fixture_record(f, MEMBER, ME), &c);
+	quipu_free(m);
+	assert_int_equal(quipu_get_message(f->q, id, &m, NULL), 0);
+	assert_true(m->n_receipts == 1 && m->receipts[0].account == MEMBER);
+	quipu_free(m);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -229,6 +270,8 @@ int main(void)
 		T(message_cannot_take_the_identity_of_a_change),
 		T(only_a_current_admin_deletes_for_everyone),
 		T(device_that_fetched_ahead_reaches_the_same_result),
+		T(former_admin_cannot_backdate_a_deletion_by_resending),
+		T(only_members_confirm_a_group_message),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

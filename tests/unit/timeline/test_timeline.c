@@ -453,6 +453,49 @@ static void resend_replaces_the_undecryptable_copy_once(void **state)
 	assert_int_equal(conversation(f, BOB).n_unread, 2);
 }
 
+static void resend_cannot_backdate_a_message_in_another_conversation(void **state)
+{
+	struct core_fixture *f = *state;
+	struct input planted = make(f, BOB, BOB, CONTENT_TEXT, "late", NULL);
+
+	deliver_undecryptable(f, planted);
+	deliver(f, make(f, CAROL, GROUP, CONTENT_TEXT, "early", NULL));
+	planted.content.conversation = GROUP;
+	deliver(f, resend_of(f, planted));
+	assert_page(f, "early late", .conversation = GROUP);
+}
+
+static void forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original(void **state)
+{
+	struct core_fixture *f = *state;
+	struct input a = make(f, BOB, BOB, CONTENT_TEXT, "real", NULL);
+	struct client_record forged = a.record;
+
+	forged.form = CLIENT_PLAIN;
+	forged.body = (const uint8_t *)"forged";
+	forged.body_len = 6;
+	deliver(f, make(f, BOB, BOB, CONTENT_REACTION, "x", &a));
+	core_fixture_deliver(f, forged, NULL);
+	deliver(f, make(f, ME, BOB, CONTENT_REACTION, "y", &a));
+	assert_page(f, "forged", 0);
+	deliver(f, a);
+	assert_page(f, "real+y+x", 0);
+	assert_true(newest(f)->encrypted);
+	assert_int_equal(conversation(f, BOB).n_unread, 1);
+}
+
+/* A sender that could compute the keys could make two of them collide. */
+static void message_keys_differ_between_devices(void **state)
+{
+	static const char sql[] = "SELECT key FROM messages";
+	struct core_fixture *f = *state, other;
+
+	core_fixture_init(&other, 2);
+	deliver(&other, receive(f, BOB, "a"));
+	assert_int_not_equal(db_scalar(f->db, sql, ""), db_scalar(other.db, sql, ""));
+	core_fixture_release(&other);
+}
+
 static void damaged_or_swapped_body_is_shown_as_corrupt(void **state)
 {
 	struct core_fixture *f = *state;
@@ -756,6 +799,9 @@ int main(void)
 		T(resend_finds_only_live_messages_to_that_account),
 		T(forwarding_copies_the_edited_text_and_the_files),
 		T(resend_replaces_the_undecryptable_copy_once),
+		T(resend_cannot_backdate_a_message_in_another_conversation),
+		T(forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original),
+		T(message_keys_differ_between_devices),
 		T(damaged_or_swapped_body_is_shown_as_corrupt),
 		T(search_ignores_case_and_sees_only_current_text),
 		T(every_process_gets_the_events),
