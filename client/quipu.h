@@ -578,7 +578,7 @@ struct quipu_message {
 	size_t text_size; /* an unencrypted message can hold any bytes, even NUL */
 	bool encrypted, edited;
 	bool forwarded;
-	bool resent; /* it was undecryptable, until its author sent it again */
+	bool resent;	  /* it was undecryptable, until its author sent it again */
 	bool request;	  /* from a non-contact, and not yet accepted by naming or answering it */
 	bool invitation;  /* arrived while its group was a pending invitation */
 	bool mentions_me; /* this account is among `mentions` */
@@ -805,7 +805,8 @@ enum quipu_event_type {
 	QUIPU_EVENT_TYPING,   /* account `id` is typing, until `time_ms` unless repeated */
 	/* The user should know about account or group `id`. `error` has the text, and one of the
 	 * names "identity-changed", "devices-changed", "alarm", "not-linked", "unreadable" and
-	 * "approval". */
+	 * "approval". Every open process receives "identity-changed" and "alarm". If none has an
+	 * event callback, they wait for the next one that does. */
 	QUIPU_EVENT_SECURITY,
 	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
 	QUIPU_EVENT_WARNING,

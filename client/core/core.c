@@ -25,6 +25,7 @@ _Static_assert(sizeof builtin_modules / sizeof builtin_modules[0] < CORE_MODULES
 void core_invalidate(struct quipu *q)
 {
 	q->core->account_state_loaded = false;
+	q->core->security_due = true;
 	credentials_load(q);
 	CALL_MODULES(q, invalidate);
 }
@@ -321,6 +322,7 @@ static void deliver_all(struct quipu *q)
 	struct core *c = q->core;
 
 	c->batch++;
+	security_deliver(q);
 	deliver_queued_events(q);
 	c->depth++;
 	CALL_MODULES(q, committed);
@@ -413,6 +415,7 @@ int core_open(struct quipu **out, const struct core_config *config, struct quipu
 	credentials_load(q);
 
 	q->core->depth++;
+	security_open(q);
 	CALL_MODULES(q, open);
 	if (config->token)
 		rv = credentials_adopt_token(q, config->token, config->name, error);

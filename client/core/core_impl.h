@@ -5,6 +5,7 @@
  *   connection.c   the connection state, quipu_sync() and presence
  *   operation.c    operations and their HTTP requests
  *   credentials.c  the stored account and access token, and the token's renewal
+ *   security.c     the security events that are stored until an application receives them
  *   result.c       errors, results and JSON values
  *
  * All times are monotonic unless noted. */
@@ -81,6 +82,10 @@ struct core {
 	bool foreground;
 	uint64_t typing_to, typing_us; /* the last typing signal sent */
 	uint64_t typing_due;	       /* recipient of a signal that awaits the settings */
+
+	/* security.c */
+	uint64_t security_delivered; /* number of the last event that this process delivered */
+	bool security_due;	     /* there may be newer ones */
 
 	/* operation.c */
 	struct list ops;
@@ -170,6 +175,14 @@ void credentials_token_accepted(struct quipu *q);
 bool credentials_renewing(struct quipu *q);
 void credentials_poll(struct quipu *q);
 uint64_t credentials_deadline_us(struct quipu *q);
+
+/* security.c */
+
+void security_open(struct quipu *q);
+/* Writes a QUIPU_EVENT_SECURITY with the code QUIPU_ERR_VERIFY in the current transaction. */
+void security_store(struct quipu *q, uint64_t account, const struct quipu_error *error);
+/* Delivers the stored events that are new to this process. Call it directly after a commit. */
+void security_deliver(struct quipu *q);
 
 /* result.c */
 int core_vfail(struct quipu_error *error, int code, const char *name, const char *fmt, va_list ap)

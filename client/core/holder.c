@@ -55,8 +55,12 @@ static void report_security(struct quipu *q, const struct messenger_event *ev, c
 
 	core_fail(&error, QUIPU_ERR_VERIFY, name, "%s%s%s%s", text, ev->reason ? " (" : "",
 		  ev->reason ? ev->reason : "", ev->reason ? ")" : "");
-	core_emit(q, &(struct quipu_event){
-			     .type = QUIPU_EVENT_SECURITY, .id = ev->account, .error = &error });
+	if (ev->type == MESSENGER_EV_IDENTITY || ev->type == MESSENGER_EV_ALARM)
+		security_store(q, ev->account, &error);
+	else
+		core_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_SECURITY,
+						    .id = ev->account,
+						    .error = &error });
 }
 
 static void on_messenger_event(void *arg, const struct messenger_event *ev)

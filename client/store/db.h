@@ -95,6 +95,7 @@ static inline struct span db_blob(sqlite3_stmt *s, int column)
 enum db_value_kind {
 	DB_VALUE_KEY_CHECK = 0,	  /* private to the database */
 	DB_VALUE_CREDENTIALS = 1, /* ID 0: see client/core/credentials.c */
+	DB_VALUE_SECURITY = 2,	  /* see client/core/security.c */
 	DB_VALUE_CONTACT = 10,
 	DB_VALUE_PROFILE = 11,
 	DB_VALUE_GROUP_INFO = 12,

@@ -146,6 +146,8 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 
 	if (event->type == QUIPU_EVENT_EXPIRED)
 		buf_puts(&p->events, "expired\n");
+	if (event->type == QUIPU_EVENT_SECURITY)
+		buf_printf(&p->events, "%s\n", event->error->name);
 	if (!event->message)
 		return;
 	if (p->defer_at && strcmp(event->message->text, p->defer_at) == 0) {

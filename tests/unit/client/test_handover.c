@@ -1,4 +1,5 @@
-/* Tests what happens to operations when another process takes the device. */
+/* Tests operations and security events when several processes share a device. */
+#include "client/messenger/messenger_impl.h"
 #include "tests/lib/core_fixture.h"
 
 #include <setjmp.h>
@@ -48,10 +49,32 @@ static void suspension_cancels_the_request_in_flight(void **state)
 	core_fixture_release(&f);
 }
 
+static void identity_change_reaches_other_processes_and_survives_an_exit(void **state)
+{
+	struct core_process other;
+	struct core_fixture f;
+
+	(void)state;
+	core_fixture_init(&f, 1);
+	core_fixture_events(&f.main);
+	core_process_open(&other, &f, NULL);
+	messenger_emit(f.q->messenger, MESSENGER_EV_IDENTITY, 0x200, NULL);
+	assert_string_equal(core_fixture_events(&f.main), "identity-changed\n");
+	assert_string_equal(core_fixture_events(&other), "identity-changed\n");
+	core_process_close(&other);
+	messenger_emit(f.q->messenger, MESSENGER_EV_ALARM, 0x200, "forged");
+	core_fixture_restart(&f, 0);
+	assert_string_equal(core_fixture_events(&f.main), "alarm\n");
+	core_fixture_restart(&f, 0);
+	assert_string_equal(core_fixture_events(&f.main), "");
+	core_fixture_release(&f);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(suspension_cancels_the_request_in_flight),
+		cmocka_unit_test(identity_change_reaches_other_processes_and_survives_an_exit),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
