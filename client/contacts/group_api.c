@@ -523,20 +523,25 @@ int quipu_get_invitations(struct quipu *q, struct quipu_invitations **list, stru
 
 static void on_accepted(struct core_op *op, const struct core_response *r)
 {
-	if (r->ok)
-		core_op_succeed(op);
-	else
+	if (!r->ok) {
 		core_op_fail_response(op, r, "cannot accept the invitation");
+		return;
+	}
+	timeline_close_invitation(op->q, ((struct change_op *)op)->group);
+	core_op_succeed(op);
 }
 
 /* An invitation that is gone counts as declined, so that a decline can be repeated. */
 static void on_declined(struct core_op *op, const struct core_response *r)
 {
-	if (r->ok || r->status == 404)
-		submit((struct change_op *)op,
-		       &(struct messenger_group_request){ .action = GROUPCHANGE_LEAVE });
-	else
+	struct change_op *c = (struct change_op *)op;
+
+	if (!r->ok && r->status != 404) {
 		core_op_fail_response(op, r, "cannot decline the invitation");
+		return;
+	}
+	timeline_close_invitation(op->q, c->group);
+	submit(c, &(struct messenger_group_request){ .action = GROUPCHANGE_LEAVE });
 }
 
 int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *user)

@@ -48,6 +48,10 @@ int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *dra
 int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
 		   struct quipu_error *error);
 
+/* Records that the invitation to a group was answered, so the messages received so far no longer
+ * make it a pending one. Begins the write transaction if necessary. */
+void timeline_close_invitation(struct quipu *q, uint64_t group);
+
 /* Returns the ID of this account's message with this message ID in a conversation, or 0. */
 uint64_t timeline_find_own(struct quipu *q, uint64_t conversation, const uint8_t mid[16]);
 

@@ -294,6 +294,19 @@ static const struct quipu_message *last_message(struct quipu *q, void *result, u
 	return m;
 }
 
+void timeline_close_invitation(struct quipu *q, uint64_t group)
+{
+	struct summary s;
+
+	if (!db_write(q->db))
+		return;
+	summary_get(q, group, &s);
+	if (s.requested <= s.accepted)
+		return;
+	s.accepted = s.requested;
+	summary_put(q, &s);
+}
+
 static void fill_conversation(struct quipu *q, void *result, uint64_t id,
 			      struct quipu_conversation *c)
 {

@@ -173,7 +173,8 @@ uint64_t counter_add(struct quipu *q, enum timeline_counter counter, int delta);
 struct summary {
 	uint64_t id;
 	uint64_t n_received, n_sent, n_pending, n_unread;
-	/* Highest Lamport timestamps of received messages with and without ROW_REQUEST. */
+	/* Highest Lamport timestamps of received messages with and without ROW_REQUEST. Answering
+	 * an invitation raises the second to the first. */
 	uint64_t requested, accepted;
 	bool answered; /* this account has sent a message */
 	/* The read marker, and its value in the account state, which the holder updates. */

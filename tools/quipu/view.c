@@ -353,13 +353,22 @@ static void put_heading(struct app *a, struct buf *b, const struct quipu_message
 	buf_puts(b, m->request ? " (message request): " : ": ");
 }
 
+static bool is_pending_invitation(struct app *a, uint64_t group)
+{
+	struct quipu_conversation *c;
+	bool pending = !quipu_get_conversation(a->q, group, &c, NULL) && c->invitation;
+
+	quipu_free(c);
+	return pending;
+}
+
 static void put_message(struct app *a, struct buf *b, const struct quipu_message *m)
 {
 	put_heading(a, b, m);
 	put_content(a, b, m);
 	if (m->edited && !m->deleted_by)
 		buf_puts(b, " (edited)");
-	if (m->invitation)
+	if (m->invitation && is_pending_invitation(a, m->conversation))
 		buf_puts(b, " (invitation; see `quipu group invitations`)");
 	for (size_t i = 0; i < m->n_reactions; i++)
 		buf_printf(b, " [%s]", view_safe(m->reactions[i].emoji));

@@ -100,7 +100,7 @@ int cmd_group_list(struct app *a, char **argv)
 		return rv;
 	if (quipu_get_groups(a->q, &list, &e))
 		return app_report(a, &e);
-	table_init(&t, "group members account");
+	table_init(&t, "group members id");
 	for (const struct quipu_group *g = list->items; g < list->items + list->n; g++) {
 		if (a->opt.json)
 			print_group_json(a, g);
@@ -388,6 +388,9 @@ static int answer_invitation(struct app *a, const char *group, bool accept)
 	struct change c;
 	int rv = prepare(a, &c, group, NULL);
 
+	/* Messages that are fetched after the answer would look like a new invitation. */
+	if (!rv)
+		rv = app_try_sync(a);
 	if (rv)
 		return rv;
 	quipu_answer_invitation(a->q, c.group, accept, &c.op);
