@@ -362,7 +362,8 @@ int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op *op);
 
 /* Returns the name of a contact or group, "me" for this account, or else the ID as 16 hex digits.
- * Names are unique: a group whose title is taken, or was chosen by a non-contact, gets a suffix.
+ * Names are unique: a group whose title is taken, or was chosen by a non-contact, gets the suffix
+ * "-group". A group's name can therefore change, so store IDs rather than names.
  * The result stays valid during the next seven calls of this function. */
 const char *quipu_name(struct quipu *q, uint64_t id);
 /* The inverse of quipu_name(). Error: QUIPU_ERR_NOT_FOUND. */
@@ -486,7 +487,8 @@ struct quipu_invitations {
 	const struct quipu_invitation *items;
 };
 int quipu_get_invitations(struct quipu *q, struct quipu_invitations **list, struct quipu_op *op);
-/* Declining also leaves the group. */
+/* Declining also leaves the group. Wait for quipu_sync() first: messages that were sent before the
+ * answer but are fetched after it set quipu_conversation.invitation again. */
 int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *op);
 
 /* ---- Messages ---------------------------------------------------------------------------- */
@@ -611,6 +613,7 @@ struct quipu_draft {
 	const char *text;
 	size_t text_size;  /* 0 means strlen(text) */
 	uint64_t reply_to; /* ID of a message in the same conversation, or 0 */
+	/* The text must contain each of these accounts as "@" and 16 lowercase hex digits. */
 	const uint64_t *mentions;
 	size_t n_mentions;
 	/* Makes the message disappear this long after it is sent, at most 30 days. With 0 the
@@ -629,6 +632,8 @@ struct quipu_sent {
 /* Queues a message. It is delivered exactly once and in order, across crashes and outages, and
  * QUIPU_EVENT_SETTLED reports the outcome. `sent` may be NULL. Errors: QUIPU_ERR_INVALID if the
  * text is empty, too long or not UTF-8; QUIPU_ERR_NOT_FOUND for `reply_to`; QUIPU_ERR_STOPPED.
+ *
+ * A message to an unknown account, or to this one, is queued and then rejected.
  *
  * A group message can settle before the keys that decrypt it are sent. A program that exits after
  * sending should therefore wait for quipu_sync(). */
@@ -752,7 +757,7 @@ void quipu_typing(struct quipu *q, uint64_t account);
 
 /* Sends a message with 1 to QUIPU_ATTACHMENTS_MAX files. Completes when the files are uploaded and
  * the message is queued. After QUIPU_EVENT_STAGED the upload survives a restart, and repeating
- * the call then joins it.
+ * the call then joins it. `draft` and `sent` may be NULL.
  *
  * Location, time and camera metadata is removed from photos and videos first, by the programs
  * quipu-image and quipu-video. If that is impossible, the operation fails with QUIPU_ERR_DENIED,
@@ -762,8 +767,9 @@ int quipu_send_files(struct quipu *q, uint64_t conversation, const struct quipu_
 		     struct quipu_op *op);
 
 /* Downloads, decrypts and verifies an attachment, and saves it in `directory` under a safe, unused
- * name. An interrupted download resumes when the call is repeated. Errors: QUIPU_ERR_NOT_FOUND,
- * with the name "gone" if the server has deleted the file; QUIPU_ERR_VERIFY. */
+ * name. The directory must exist; NULL means the current one. `path` may be NULL. An interrupted
+ * download resumes when the call is repeated. Errors: QUIPU_ERR_NOT_FOUND, with the name "gone" if
+ * the server has deleted the file; QUIPU_ERR_VERIFY. */
 int quipu_download(struct quipu *q, uint64_t attachment, const char *directory, char **path,
 		   struct quipu_op *op);
 /* Returns the message that contains an attachment. Error: QUIPU_ERR_NOT_FOUND. */

@@ -285,7 +285,7 @@ int quipu_download(struct quipu *q, uint64_t attachment, const char *directory, 
 	d = op->download = xcalloc(1, sizeof *d);
 	op->path = path;
 	d->op = op;
-	d->dir = xstrdup(directory);
+	d->dir = xstrdup(directory ? directory : ".");
 	d->rest = host_open_rest(q);
 	AZ(uv_timer_init(host_loop(q), &d->retry_timer));
 	d->retry_timer.data = d;

@@ -139,3 +139,29 @@ def test_echo_bot_answers_exactly_once_across_kills(prefix, node, work_dir):
     finally:
         bot.kill()
         alice.process.kill()
+
+
+def test_download_without_a_directory_uses_the_current_one(prefix, node, work_dir):
+    users = Users(node, work_dir / "users")
+    (work_dir / "notes.txt").write_text("notes")
+    users.run("alice", "send", "--file", work_dir / "notes.txt", "bob")
+    users.run("bob", "chats", "--sync")
+    program = build(prefix, "download", """#include <quipu.h>
+        int main(int argc, char **argv)
+        {
+            struct quipu_options options = { .directory = argv[argc - 1] };
+            struct quipu_op op = { 0 };
+            struct quipu *q;
+            int rv = quipu_open(&q, &options, NULL);
+
+            if (rv)
+                return 1;
+            quipu_download(q, 1, NULL, NULL, &op);
+            rv = quipu_wait(q, &op, -1);
+            quipu_close(q);
+            return rv != QUIPU_OK;
+        }
+        """)
+    (work_dir / "saved").mkdir()
+    run(["env", "-C", work_dir / "saved", *program, users.home / "bob"])
+    assert (work_dir / "saved/notes.txt").read_text() == "notes"
