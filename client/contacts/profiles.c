@@ -369,8 +369,10 @@ int quipu_get_profile(struct quipu *q, uint64_t account, struct quipu_profile **
 		return rv;
 	profile_get(q, account, &p, &storage);
 	if (!p.version)
-		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			       "no profile of %016" PRIx64 " is known", account);
+		rv = core_fail(
+			error, QUIPU_ERR_NOT_FOUND, "not-found",
+			"no profile of %s is known: a profile arrives with its owner's messages",
+			quipu_name(q, account));
 	rv = core_leave(q, rv, error);
 	if (!rv) {
 		*profile = result = result_new(sizeof *result);

@@ -365,8 +365,8 @@ static int end_action(struct quipu *q, struct action *a, int rv, uint64_t to,
 
 static int deny(const struct action *a, const char *cause, struct quipu_error *error)
 {
-	return core_fail(error, QUIPU_ERR_DENIED, "denied", "cannot %s message %" PRIu64 ": %s",
-			 a->verb, a->target.id, cause);
+	return core_fail(error, QUIPU_ERR_DENIED, "denied", "cannot %s the message: %s", a->verb,
+			 cause);
 }
 
 static int begin_control(struct action *a, enum content_kind kind, struct quipu_error *error)

@@ -44,6 +44,8 @@ struct chat {
 	uint64_t last_seen_ms; /* when the peer was last online */
 	uint64_t receipt_id;   /* the newest message whose new receipt is not displayed yet */
 	uint64_t typed_id;     /* the message whose typed line is directly above the prompt */
+	uint64_t shown_id;     /* the message that was displayed last */
+	enum quipu_delivery shown_delivery;
 	bool online, unread, request_explained, was_connected, lost_connection, failed, ended, quit;
 };
 
@@ -90,6 +92,8 @@ static void show_message(struct chat *c, const char *event, const struct quipu_m
 	if (c->typed_id == m->id)
 		fputs("\033[A\033[2K", stdout); /* move up and erase the typed line */
 	c->typed_id = 0;
+	c->shown_id = m->id;
+	c->shown_delivery = m->delivery;
 	view_message(c->app, event, m);
 	fflush(stdout);
 	prompt_show(&c->prompt);
@@ -219,7 +223,9 @@ static void show_receipt(struct chat *c)
 {
 	struct quipu_message *m = NULL;
 
-	if (c->receipt_id && !quipu_get_message(c->app->q, c->receipt_id, &m, NULL))
+	/* Events carry a message's current form, so the last line may already show the receipt. */
+	if (c->receipt_id && !quipu_get_message(c->app->q, c->receipt_id, &m, NULL) &&
+	    (m->id != c->shown_id || m->delivery != c->shown_delivery))
 		show_message(c, "ticks", m);
 	quipu_free(m);
 	c->receipt_id = 0;
@@ -367,14 +373,20 @@ static void set_blocked(struct chat *c, bool blocked)
 
 static void accept_request(struct chat *c, const char *name)
 {
-	struct quipu_error e;
-
 	if (!*name && !*contacts_name(c->app, c->peer))
 		show_notice(c, "A new contact needs a name: /accept NAME");
-	else if (*name && quipu_set_contact(c->app->q, c->peer, name, &e))
-		app_report(c->app, &e);
-	else
+	else if (!*name || !contacts_set_name(c->app, c->peer, name))
 		set_blocked(c, false);
+}
+
+static void show_help(struct chat *c, bool requested)
+{
+	if (!requested)
+		show_notice(c, "Unknown command; nothing was sent");
+	show_notice(c, "Commands: /file [--original] PATH sends a file, /get [NUMBER] "
+		       "downloads one, /accept NAME accepts a message request, /block and "
+		       "/unblock apply to this contact, /status shows the connection state, "
+		       "/quit exits. Type // to start a message with a slash");
 }
 
 static void run_slash_command(struct chat *c, const char *line)
@@ -394,11 +406,7 @@ static void run_slash_command(struct chat *c, const char *line)
 	else if (strcmp(line, "/block") == 0 || strcmp(line, "/unblock") == 0)
 		set_blocked(c, line[1] == 'b');
 	else
-		show_notice(c,
-			    "Commands: /file [--original] PATH sends a file, /get [NUMBER] "
-			    "downloads one, /accept NAME accepts a message request, /block and "
-			    "/unblock apply to this contact, /status shows the connection state, "
-			    "/quit exits. Type // to start a message with a slash");
+		show_help(c, strcmp(line, "/help") == 0);
 }
 
 /* ---- Input ------------------------------------------------------------------------------- */

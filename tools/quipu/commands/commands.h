@@ -34,6 +34,9 @@ int account_prepare(struct app *a, const char *command, char **name);
 /* Returns the name of a contact, like quipu_name(), or "" if the account has none. */
 const char *contacts_name(struct app *a, uint64_t account);
 
+/* Calls quipu_set_contact(), and displays a notice if that takes the name from another contact. */
+int contacts_set_name(struct app *a, uint64_t account, const char *name);
+
 /* Displays whether an account is accepted or blocked, after a change. */
 void contacts_show_status(struct app *a, uint64_t account, bool blocked);
 

@@ -116,12 +116,28 @@ int cmd_find(struct app *a, char **argv)
 
 /* ---- Naming ------------------------------------------------------------------------------ */
 
+int contacts_set_name(struct app *a, uint64_t account, const char *name)
+{
+	struct quipu_error e;
+	uint64_t previous;
+
+	if (!name || quipu_resolve(a->q, name, &previous, NULL))
+		previous = account;
+	if (quipu_set_contact(a->q, account, name, &e))
+		return app_report(a, &e);
+	if (previous != account && !quipu_is_group(previous))
+		app_notice(a,
+			   "the name %s has moved to this account; %016" PRIx64 " has no name now",
+			   view_name(a, account), previous);
+	return APP_OK;
+}
+
 /* Sets or removes a name, and informs the server and the other devices if they are reachable. */
 static int set_name(struct app *a, uint64_t account, const char *name)
 {
-	struct quipu_error e;
+	int rv = contacts_set_name(a, account, name);
 
-	return quipu_set_contact(a->q, account, name, &e) ? app_report(a, &e) : app_try_sync(a);
+	return rv ? rv : app_try_sync(a);
 }
 
 int cmd_contacts_add(struct app *a, char **argv)

@@ -37,11 +37,12 @@ static int open_target(struct app *a, const char *chat, unsigned always, unsigne
 		;
 	*id = m ? m->id : 0;
 	rv = messages_end(&it);
-	if (!rv && !*id)
-		return app_fail(a, "not-found", "no such message%s",
-				it.query.flags & QUIPU_QUERY_OUTGOING ? " among those you sent" :
-									"");
-	return rv;
+	if (rv || *id)
+		return rv;
+	if (it.query.flags & QUIPU_QUERY_OUTGOING)
+		return app_fail(a, "not-found", "no such message among those you sent");
+	return app_fail(a, "not-found",
+			"no such message on this device; `quipu history --sync` fetches new ones");
 }
 
 static void on_event(struct app *a, const struct quipu_event *ev)

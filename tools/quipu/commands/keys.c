@@ -87,10 +87,10 @@ static void print_log_text(const struct quipu_key_log *log)
 		table_cell(&t, "%s", hex_encode(hex, e->list_hash, SHOWN_BYTES));
 	}
 	table_print(&t, stdout);
-	printf("Verified against the key log of shard %u: %" PRIu64 " entries, signed %s by %s.\n"
+	printf("Verified against the key log of shard %u: %" PRIu64 " %s, signed %s by %s.\n"
 	       "If you do not recognize one of these changes, someone else has your "
 	       "identity key.\n",
-	       log->shard, log->size, view_time(log->time_ms),
+	       log->shard, log->size, log->size == 1 ? "entry" : "entries", view_time(log->time_ms),
 	       hex_encode(hex, log->key, SHOWN_BYTES));
 }
 
