@@ -137,15 +137,30 @@ struct expiry_limits {
 static bool is_expired(const struct keyring_key *k, void *arg)
 {
 	const struct expiry_limits *limits = arg;
+	unsigned days = is_one_time(k->kind) ? KEYRING_CLAIMED_DAYS : KEYRING_RETIRED_DAYS;
 
-	if (!is_one_time(k->kind))
-		return k->retired_ms && limits->now_ms > k->retired_ms &&
-		       limits->now_ms - k->retired_ms > KEYRING_RETIRED_DAYS * KEYRING_DAY_MS;
-	if (k->id < limits->first_kept[k->kind])
-		return true;
-	return k->published && k->id < limits->first_unclaimed[k->kind] &&
-	       limits->now_ms > k->created_ms &&
-	       limits->now_ms - k->created_ms > KEYRING_CLAIMED_DAYS * KEYRING_DAY_MS;
+	return k->id < limits->first_kept[k->kind] ||
+	       (k->retired_ms && limits->now_ms > k->retired_ms &&
+		limits->now_ms - k->retired_ms > days * KEYRING_DAY_MS);
+}
+
+/* Starts the lifetime of each newly claimed one-time prekey. Its age does not matter: the message
+ * that uses a years-old key may be in the inbox now. Returns true if any key has changed. */
+static bool retire_claimed(struct keyring *keyring, const struct expiry_limits *limits)
+{
+	bool changed = false;
+	unsigned i;
+
+	for (i = 0; i < keyring->n; i++) {
+		struct keyring_key *k = &keyring->keys[i];
+		bool claimed = k->published && k->id < limits->first_unclaimed[k->kind];
+
+		if (!is_one_time(k->kind) || claimed == (k->retired_ms != 0))
+			continue;
+		k->retired_ms = !claimed ? 0 : limits->now_ms ? limits->now_ms : 1;
+		changed = true;
+	}
+	return changed;
 }
 
 /* Returns the ID of the n-th newest key of a kind. Unless `all` is set, only published keys
@@ -193,8 +208,12 @@ static bool rotate_if_due(struct keyring *keyring, unsigned kind, uint64_t now_m
 {
 	const struct keyring_key *k = newest_key(keyring, kind);
 
-	if (k && (now_ms < k->created_ms ||
-		  now_ms - k->created_ms < KEYRING_ROTATION_DAYS * KEYRING_DAY_MS))
+	/* A key that was created while the clock was far ahead would otherwise never be rotated. */
+	if (k && k->created_ms > now_ms + KEYRING_ROTATION_DAYS * KEYRING_DAY_MS) {
+		keyring->keys[k - keyring->keys].created_ms = now_ms;
+		return true;
+	}
+	if (k && now_ms < k->created_ms + KEYRING_ROTATION_DAYS * KEYRING_DAY_MS)
 		return false;
 	generate_key(keyring, kind, now_ms, rand);
 	return true;
@@ -238,6 +257,7 @@ bool keyring_maintain(struct keyring *keyring, unsigned suites,
 							 KEYRING_ONE_TIME_MAX, true);
 	limits.first_kept[KEYRING_KEM_ONE_TIME] = nth_newest(keyring, KEYRING_KEM_ONE_TIME,
 							     KEYRING_KEM_MAX, true);
+	changed |= retire_claimed(keyring, &limits);
 	return delete_keys_if(keyring, is_expired, &limits) || changed;
 }
 

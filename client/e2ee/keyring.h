@@ -3,8 +3,8 @@
  *
  * Signed prekeys (one per suite) and the last-resort KEM prekey are rotated every 7 days. An
  * old key is kept for 30 days after its successor is published, because a message that uses it
- * can wait that long in the inbox. A one-time prekey is deleted after use, or once it has been
- * claimed from the server and is 90 days old. The server serves one-time prekeys in ascending
+ * can wait that long in the inbox. A one-time prekey is deleted after use, or 90 days after
+ * it was found to be claimed from the server. The server serves one-time prekeys in ascending
  * ID order, so those that remain are the newest.
  *
  * Life cycle; the caller stores the keyring after each step that changes it:
@@ -36,7 +36,7 @@ enum {
 	KEYRING_KEM_LOW = 6,
 	KEYRING_ROTATION_DAYS = 7, /* rotation interval of signed prekeys */
 	KEYRING_RETIRED_DAYS = 30, /* lifetime of a replaced key; the default inbox retention */
-	KEYRING_CLAIMED_DAYS = 90, /* age at which a claimed one-time prekey is deleted */
+	KEYRING_CLAIMED_DAYS = 90, /* lifetime of a one-time prekey after its claim */
 	KEYRING_ONE_TIME_MAX = 1000,
 	KEYRING_KEM_MAX = 250,
 	KEYRING_SEEN_MAX = 2000 /* handshakes stored; the oldest are evicted */
@@ -55,7 +55,7 @@ struct keyring_key {
 	bool published, used;
 	uint32_t id; /* from one counter shared by all kinds */
 	uint64_t created_ms;
-	uint64_t retired_ms;	       /* when its successor was published, or 0 */
+	uint64_t retired_ms;	       /* when it was claimed or replaced, or 0 */
 	uint8_t secret[PRIM_KEM_SEED]; /* X25519 keys use the first 32 bytes */
 };
 

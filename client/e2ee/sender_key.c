@@ -88,8 +88,10 @@ void sender_key_wipe(struct sender_key *k)
 
 bool sender_key_needs_rotation(const struct sender_key *k, uint64_t now_ms)
 {
+	/* A key is dated in the future if the clock was wrong when the key was created. */
 	return k->retired || k->iteration >= SENDER_KEY_MESSAGES_MAX ||
-	       (now_ms > k->created_ms && now_ms - k->created_ms >= SENDER_KEY_LIFETIME_MS);
+	       (now_ms > k->created_ms ? now_ms - k->created_ms : k->created_ms - now_ms) >=
+		       SENDER_KEY_LIFETIME_MS;
 }
 
 void sender_key_encode_distribution(const struct sender_key *k, uint64_t group, struct buf *out)

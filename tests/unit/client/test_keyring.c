@@ -95,7 +95,8 @@ static void prekeys_are_refilled_at_the_low_water_mark(void **state)
 	(void)state;
 	maintain(0, 0, START);
 	publish(START);
-	assert_false(maintain(KEYRING_ONE_TIME_LOW + 1, KEYRING_KEM_LOW + 1, START));
+	maintain(KEYRING_ONE_TIME_LOW + 1, KEYRING_KEM_LOW + 1, START);
+	assert_int_equal(count_keys(KEYRING_ONE_TIME), KEYRING_ONE_TIME_FULL);
 	assert_true(maintain(KEYRING_ONE_TIME_LOW, KEYRING_KEM_LOW + 1, START));
 	assert_int_equal(publish(START), KEYRING_ONE_TIME_FULL - KEYRING_ONE_TIME_LOW);
 	assert_int_equal(count_keys(KEYRING_KEM_ONE_TIME), KEYRING_KEM_FULL);
@@ -132,12 +133,24 @@ static void only_claimed_one_time_prekeys_expire(void **state)
 	(void)state;
 	maintain(0, 0, START);
 	publish(START);
-	/* 40 keys were claimed but never used. They are deleted after 90 days. */
-	maintain(60, KEYRING_KEM_FULL, START + 90 * DAY);
+	/* 40 old keys are claimed but never used. They are deleted 90 days after the claim. */
+	maintain(60, KEYRING_KEM_FULL, START + 400 * DAY);
+	maintain(60, KEYRING_KEM_FULL, START + 490 * DAY);
 	assert_int_equal(count_keys(KEYRING_ONE_TIME), KEYRING_ONE_TIME_FULL);
-	maintain(60, KEYRING_KEM_FULL, START + 90 * DAY + 1);
+	maintain(60, KEYRING_KEM_FULL, START + 490 * DAY + 1);
 	assert_int_equal(count_keys(KEYRING_ONE_TIME), 60);
 	assert_int_equal(count_keys(KEYRING_KEM_ONE_TIME), KEYRING_KEM_FULL);
+}
+
+static void rotation_resumes_after_the_clock_was_far_ahead(void **state)
+{
+	(void)state;
+	maintain(0, 0, START + 10000 * DAY);
+	publish(START + 10000 * DAY);
+	maintain(KEYRING_ONE_TIME_FULL, KEYRING_KEM_FULL, START);
+	assert_int_equal(count_keys(KEYRING_SIGNED_CLASSIC), 1);
+	maintain(KEYRING_ONE_TIME_FULL, KEYRING_KEM_FULL, START + 7 * DAY);
+	assert_int_equal(count_keys(KEYRING_SIGNED_CLASSIC), 2);
 }
 
 static void keyring_size_is_bounded_when_prekeys_are_drained(void **state)
@@ -204,6 +217,7 @@ int main(void)
 		TEST(prekeys_are_refilled_at_the_low_water_mark),
 		TEST(old_signed_prekey_is_kept_30_days_after_rotation),
 		TEST(only_claimed_one_time_prekeys_expire),
+		TEST(rotation_resumes_after_the_clock_was_far_ahead),
 		TEST(keyring_size_is_bounded_when_prekeys_are_drained),
 		TEST(used_prekeys_are_deleted_with_their_replay_records),
 	};
