@@ -95,6 +95,12 @@ def test_audio_and_text_that_resemble_video_are_sent_unchanged(users, work_dir):
 
 
 @needs_media_tools
+def test_video_whose_codec_and_container_differ_in_aspect_ratio_is_sent(users, work_dir):
+    video = recording(work_dir / "a.3gp", "testsrc=d=0.2:s=176x144")
+    assert LOCATION not in transfer(users, work_dir, {"clip.3gp": video})[0]
+
+
+@needs_media_tools
 def test_formats_that_cannot_be_stripped_are_not_sent(users, work_dir):
     def tiff(tag, value):
         return encode_image(quadrant_image(), "TIFF", tiffinfo={tag: value})

@@ -98,7 +98,10 @@ static int add_stream(struct output *out, const AVStream *from)
 	to->time_base = from->time_base;
 	to->avg_frame_rate = from->avg_frame_rate;
 	to->r_frame_rate = from->r_frame_rate;
+	/* The muxer rejects differing ratios. Players prefer that of the container. */
 	to->sample_aspect_ratio = from->sample_aspect_ratio;
+	if (from->sample_aspect_ratio.num)
+		to->codecpar->sample_aspect_ratio = from->sample_aspect_ratio;
 	to->disposition = from->disposition;
 	if (language)
 		av_dict_set(&to->metadata, "language", language->value, 0);
