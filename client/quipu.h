@@ -36,7 +36,8 @@
  *
  * Several processes may open the same directory. All of them can read, send messages and
  * receive message events. One at a time holds the keys and the connection, and hands them over
- * when another needs them; that call then blocks for up to QUIPU_BUSY_MS. */
+ * when another needs them; that call then blocks for up to QUIPU_BUSY_MS. The holder hands over
+ * only while it polls, so one thread must not open the same directory twice. */
 #ifndef QUIPU_CLIENT_QUIPU_H
 #define QUIPU_CLIENT_QUIPU_H
 
@@ -105,7 +106,8 @@ struct quipu_error {
 const char *quipu_explain(const char *name);
 
 /* An operation in progress. The caller allocates it and sets the first two fields, and keeps it
- * valid until `finished` is true or quipu_close() is called.
+ * valid until `finished` is true or quipu_close() is called. Until then, it must not be passed
+ * to another function that starts an operation.
  *
  * A function that starts an operation returns QUIPU_OK if it did. Otherwise it sets `finished`
  * and `error` and returns the error code, and `done` is not called. */
@@ -148,6 +150,11 @@ struct quipu_options {
 	void *arg;
 	/* A uv_loop_t that the application runs, or NULL for a private loop. */
 	void *uv_loop;
+	/* How long to wait for another process to hand the device over; 0 means QUIPU_BUSY_MS. */
+	unsigned handover_ms;
+	/* If the disk is full or read-only, open the device for reading instead of failing. Until
+	 * it is reopened, calls that need to write then fail with QUIPU_ERR_STORAGE. */
+	bool allow_read_only;
 };
 
 /* Opens a device without connecting. The time and memory needed do not depend on the size of the
@@ -165,6 +172,11 @@ void quipu_connect(struct quipu *q);
 
 /* Acknowledges the received messages and closes the connection. Completes within 2 seconds. */
 int quipu_disconnect(struct quipu *q, struct quipu_op *op);
+
+/* Releases the device until the next poll. Call it just before the process is suspended, because
+ * other processes cannot take the device from a suspended one. Returns false if it must be called
+ * again later: within a callback or batch, or during an operation that cannot be interrupted. */
+bool quipu_release(struct quipu *q);
 
 /* Connects, and completes once all waiting messages are received and decrypted, and the server
  * has accepted or rejected all queued ones. It waits through network outages. */

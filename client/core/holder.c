@@ -322,6 +322,16 @@ void holder_release_if_due(struct quipu *q)
 	core_wake(q); /* to report the state */
 }
 
+bool quipu_release(struct quipu *q)
+{
+	if (q->core->running || q->core->batch || ops_count(q).holding)
+		return false;
+	core_commit(q, false, NULL);
+	holder_release(q);
+	core_wake(q);
+	return true;
+}
+
 void holder_on_storage_error(struct quipu *q, const struct quipu_error *error)
 {
 	struct core *c = q->core;

@@ -224,13 +224,21 @@ static void cancel(struct core_op *op)
 	free_op(op);
 }
 
-void quipu_cancel(struct quipu *q, struct quipu_op *user)
+static struct core_op *find_by_user(struct quipu *q, const struct quipu_op *user)
 {
 	FOR_EACH_OP(op, q)
-		if (op->user == user) {
-			cancel(op);
-			break;
-		}
+		if (op->user == user)
+			return op;
+	return NULL;
+}
+
+void quipu_cancel(struct quipu *q, struct quipu_op *user)
+{
+	struct core_op *op;
+
+	/* An application that has started `user` twice must still be able to free it afterwards. */
+	while (user && (op = find_by_user(q, user)))
+		cancel(op);
 	if (!q->core->running && !q->core->batch)
 		holder_release_if_due(q);
 }

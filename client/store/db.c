@@ -229,7 +229,10 @@ static bool run_control_statement(struct db *db, const char *sql)
 
 bool db_write(struct db *db)
 {
-	if (!db->in_transaction && run_control_statement(db, "BEGIN IMMEDIATE")) {
+	if (db->read_only.code && !db->err.code)
+		db->err = db->read_only;
+	if (!db->in_transaction && !db->read_only.code &&
+	    run_control_statement(db, "BEGIN IMMEDIATE")) {
 		db->in_transaction = true;
 		db->changes_begun = sqlite3_total_changes64(db->sqlite);
 	}
@@ -349,9 +352,9 @@ static int create_private_file(const char *path, struct err *e)
 	return 0;
 }
 
-static void connect_sqlite(struct db *db, const char *path)
+static void connect_sqlite(struct db *db, const char *path, int mode)
 {
-	int result, mode = db->vault ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY;
+	int result;
 
 	if (path)
 		wiping_vfs_register(&db->vfs);
@@ -421,6 +424,29 @@ static int check_format_and_key(struct db *db, struct err *e)
 	return db_status(db, e);
 }
 
+static struct db *new_db(const char *path, const struct vault *vault, struct rand *rand)
+{
+	struct db *db = xcalloc(1, sizeof *db);
+
+	db->store.ops = &db_store_ops;
+	db->name = xstrdup(path ? path : "the device database");
+	db->vault = vault;
+	db->rand = rand;
+	map_init(&db->statements);
+	key_rows_init(&db->buffered.rows);
+	return db;
+}
+
+static int finish_open(struct db **out, struct db *db, struct err *e)
+{
+	int rv = check_format_and_key(db, e);
+
+	if (rv)
+		db_close(db);
+	*out = rv ? NULL : db;
+	return rv;
+}
+
 int db_open(struct db **out, const char *path, const struct vault *vault, struct rand *rand,
 	    struct err *e)
 {
@@ -430,22 +456,34 @@ int db_open(struct db **out, const char *path, const struct vault *vault, struct
 	*out = NULL;
 	if (rv)
 		return rv;
-	db = xcalloc(1, sizeof *db);
-	db->store.ops = &db_store_ops;
-	db->name = xstrdup(path ? path : "the device database");
-	db->vault = vault;
-	db->rand = rand;
-	map_init(&db->statements);
-	key_rows_init(&db->buffered.rows);
-	connect_sqlite(db, path);
+	db = new_db(path, vault, rand);
+	connect_sqlite(db, path, vault ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY);
 	if (vault && is_empty(db))
 		create_schema(db);
-	rv = check_format_and_key(db, e);
-	if (rv)
-		db_close(db);
-	else
-		*out = db;
-	return rv;
+	return finish_open(out, db, e);
+}
+
+/* Reading normally needs a writable index of the write-ahead log (https://sqlite.org/wal.html,
+ * "Read-Only Databases"). With readonly_shm, SQLite builds that index in memory. If no log exists,
+ * the database is not in use, and the failed db_open() could not create one either. */
+int db_open_read_only(struct db **out, const char *path, const struct vault *vault,
+		      struct rand *rand, const struct err *cause)
+{
+	struct db *db = new_db(path, vault, rand);
+	char *log = xasprintf("%s-wal", path);
+	bool has_log = access(log, F_OK) == 0 || errno != ENOENT;
+	struct buf uri = BUF_INIT;
+
+	buf_printf(&uri, "file:");
+	for (const char *p = path; *p; p++)
+		buf_printf(&uri, "%%%02x", (unsigned char)*p);
+	buf_printf(&uri, "?%s=1", has_log ? "readonly_shm" : "immutable");
+	buf_u8(&uri, 0);
+	db->read_only = *cause;
+	connect_sqlite(db, (const char *)uri.data, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI);
+	buf_release(&uri);
+	free(log);
+	return finish_open(out, db, NULL);
 }
 
 void db_close(struct db *db)

@@ -27,6 +27,10 @@ struct db;
  * read-only, and its encrypted values must not be used. */
 int db_open(struct db **out, const char *path, const struct vault *vault, struct rand *rand,
 	    struct err *e);
+/* Opens a database for reading after db_open() has failed with `cause`, for example on a full or
+ * read-only disk. Every write then fails with that error. Returns the same codes as db_open(). */
+int db_open_read_only(struct db **out, const char *path, const struct vault *vault,
+		      struct rand *rand, const struct err *cause);
 /* Rolls back any open transaction, scrubs if due, and frees the database. Accepts NULL. */
 void db_close(struct db *db);
 

@@ -32,6 +32,7 @@ struct db {
 	struct rand *rand;
 	struct map statements; /* address of the SQL text -> struct cached_statement */
 	struct err err;	       /* the sticky error */
+	struct err read_only;  /* why the database could be opened only for reading, if so */
 	bool in_transaction;
 	bool unsynced; /* the write-ahead log may hold commits that are not on disk */
 	bool scrub_due;

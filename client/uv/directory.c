@@ -117,14 +117,18 @@ static int load_profile(struct device_directory *d, struct quipu_error *error)
 	return QUIPU_OK;
 }
 
-static int open_database(struct device_directory *d, const char *passphrase, struct err *e)
+static int open_database(struct device_directory *d, const struct quipu_options *o, struct err *e)
 {
 	char *path = xasprintf("%s/device.db", d->path);
 	/* A new key could not decrypt an existing database. */
-	int rv = keyfile_open(&d->vault, d->path, passphrase, !has_file(d->path, "device.db"), e);
+	int rv = keyfile_open(&d->vault, d->path, o->passphrase, !has_file(d->path, "device.db"),
+			      e);
 
 	if (!rv)
 		rv = db_open(&d->db, path, d->vault, &rand_real, e);
+	if (d->vault && o->allow_read_only && (rv == ERR_NOSPACE || rv == ERR_IO) &&
+	    db_open_read_only(&d->db, path, d->vault, &rand_real, e) == 0)
+		rv = 0;
 	free(path);
 	return rv;
 }
@@ -143,7 +147,7 @@ static int open_files(struct device_directory *d, const struct quipu_options *o,
 		rv = storage_error(error, &e);
 	else
 		rv = load_profile(d, error);
-	if (!rv && open_database(d, o->passphrase, &e))
+	if (!rv && open_database(d, o, &e))
 		rv = storage_error(error, &e);
 	close(fd);
 	return rv;

@@ -21,6 +21,7 @@ struct host {
 	struct client_uv *driver; /* NULL unless an engine is attached */
 	uv_loop_t *loop;
 	bool owns_loop;
+	unsigned handover_ms;
 	uv_idle_t idle;
 	uv_timer_t deadline, poll_timeout;
 	unsigned handles; /* of those three, the ones not yet closed */
@@ -182,7 +183,7 @@ static const char *connection_error(struct core_host *base)
 static int lock(struct core_host *base, bool wait, struct err *e)
 {
 	struct host *h = host_of(base);
-	int rv = h->lock ? device_lock_acquire(h->lock, wait ? QUIPU_BUSY_MS : 0, e) : 0;
+	int rv = h->lock ? device_lock_acquire(h->lock, wait ? h->handover_ms : 0, e) : 0;
 
 	uv_update_time(h->loop);
 	return rv;
@@ -307,6 +308,7 @@ int quipu_open(struct quipu **out, const struct quipu_options *options, struct q
 				 "cannot create an event loop: %s", uv_strerror(rv));
 	}
 	h = create_host(loop, !options->uv_loop);
+	h->handover_ms = options->handover_ms ? options->handover_ms : QUIPU_BUSY_MS;
 	rv = device_directory_open(&h->directory, options, error);
 	if (!rv)
 		rv = open_core(h, options, error);

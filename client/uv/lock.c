@@ -115,7 +115,9 @@ static int lock_until(int fd, int operation, uint64_t deadline_ms, struct device
 		if (errno != EWOULDBLOCK && errno != EINTR)
 			return err_errno(e, errno, "cannot lock %s", directory);
 		if (clock_ms(&clock_real) >= deadline_ms)
-			return err_set(e, ERR_LOCKED, "%s is in use by another process", directory);
+			return err_set(e, ERR_LOCKED,
+				       "%s is in use by another process, which may be suspended",
+				       directory);
 		if (holder)
 			device_lock_notify(holder);
 		uv_sleep(pause_ms);

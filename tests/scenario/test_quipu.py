@@ -129,10 +129,10 @@ class GroupUsers(Users):
 class Program:
     """A running quipu process with --json. Its output lines are collected in `events`."""
 
-    def __init__(self, args):
+    def __init__(self, args, **options):
         self.process = subprocess.Popen(args, stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE,
-                                        stderr=subprocess.PIPE)
+                                        stderr=subprocess.PIPE, **options)
         os.set_blocking(self.process.stdout.fileno(), False)
         self.partial_line = b""
         self.events = []

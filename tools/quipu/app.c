@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define HANDOVER_MIN_MS 5000	 /* a busy holder may keep the device for a few seconds */
 #define NOTICE_MAX 1000		 /* bytes, before escaping */
 #define PROGRESS_INTERVAL_MS 200 /* between progress reports */
 
@@ -257,6 +258,25 @@ static void on_signal(uv_signal_t *signal, int number)
 	on_deadline(&a->deadline);
 }
 
+static void on_suspend_signal(uv_signal_t *signal, int number)
+{
+	struct app *a = signal->data;
+
+	(void)number;
+	a->suspending = true;
+	app_wake(a);
+}
+
+/* Carries out a Ctrl-Z once that does not keep the device from other processes. */
+static void suspend_if_due(struct app *a)
+{
+	if (!a->suspending || (a->q && !quipu_release(a->q)))
+		return;
+	a->suspending = false;
+	uv_signal_stop(&a->sigtstp); /* restores the default action */
+	raise(SIGTSTP);
+}
+
 int app_step(struct app *a)
 {
 	/* Time spent before the first wait does not count toward --timeout. */
@@ -267,8 +287,10 @@ int app_step(struct app *a)
 	a->deadline_set = true;
 	uv_signal_start(&a->sigint, on_signal, SIGINT);
 	uv_signal_start(&a->sigterm, on_signal, SIGTERM);
+	uv_signal_start(&a->sigtstp, on_suspend_signal, SIGTSTP);
 	if (!a->status)
 		uv_run(&a->loop, UV_RUN_ONCE);
+	suspend_if_due(a);
 	return a->status;
 }
 
@@ -327,6 +349,7 @@ void app_disconnect(struct app *a)
 	/* Until the next wait, signals end the process again. */
 	uv_signal_stop(&a->sigint);
 	uv_signal_stop(&a->sigterm);
+	uv_signal_stop(&a->sigtstp);
 }
 
 int app_sync(struct app *a)
@@ -382,7 +405,8 @@ void app_init(struct app *a)
 	AZ(uv_timer_init(&a->loop, &a->deadline));
 	AZ(uv_signal_init(&a->loop, &a->sigint));
 	AZ(uv_signal_init(&a->loop, &a->sigterm));
-	a->deadline.data = a->sigint.data = a->sigterm.data = a;
+	AZ(uv_signal_init(&a->loop, &a->sigtstp));
+	a->deadline.data = a->sigint.data = a->sigterm.data = a->sigtstp.data = a;
 }
 
 static void close_device(struct app *a)
@@ -390,6 +414,16 @@ static void close_device(struct app *a)
 	app_disconnect(a);
 	quipu_close(a->q);
 	a->q = NULL;
+}
+
+/* A short --timeout also shortens the wait for a process that does not hand the device over. */
+static unsigned handover_ms(const struct app *a)
+{
+	double ms = a->opt.timeout_s * 1000;
+
+	if (ms < 0 || ms > QUIPU_BUSY_MS)
+		return QUIPU_BUSY_MS;
+	return ms < HANDOVER_MIN_MS ? HANDOVER_MIN_MS : (unsigned)ms;
 }
 
 static int open_device(struct app *a, bool create)
@@ -408,6 +442,8 @@ static int open_device(struct app *a, bool create)
 		.on_event = on_event,
 		.arg = a,
 		.uv_loop = &a->loop,
+		.handover_ms = handover_ms(a),
+		.allow_read_only = !create && !a->consumer,
 	};
 	struct quipu_error e;
 	int rv;
@@ -485,6 +521,7 @@ int app_exit(struct app *a, int status)
 	uv_close((uv_handle_t *)&a->deadline, NULL);
 	uv_close((uv_handle_t *)&a->sigint, NULL);
 	uv_close((uv_handle_t *)&a->sigterm, NULL);
+	uv_close((uv_handle_t *)&a->sigtstp, NULL);
 	while (uv_run(&a->loop, UV_RUN_DEFAULT))
 		;
 	uv_loop_close(&a->loop);

@@ -68,7 +68,8 @@ struct app {
 
 	/* Private to app.c. */
 	uv_timer_t deadline;
-	uv_signal_t sigint, sigterm;
+	uv_signal_t sigint, sigterm, sigtstp;
+	bool suspending; /* SIGTSTP has arrived, and the device is not released yet */
 	bool connected, deadline_set, stop_reported;
 	char last_warning[sizeof((struct quipu_error *)0)->name];
 	struct progress bar;

@@ -1,0 +1,84 @@
+"""Tests `quipu` under adverse conditions: suspended processes, unwritable disks and old keys."""
+
+import os
+import pathlib
+import shlex
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from lib.server import until
+from lib.testenv import BUILD, WAIT_S
+from test_quipu import Program, Users, run
+
+
+@pytest.fixture
+def users(node, work_dir):
+    return Users(node, work_dir / "users ?#%41")
+
+
+def is_stopped(pid):
+    return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] == "T"
+
+
+@pytest.fixture
+def follower(users):
+    """Alice's `quipu follow`, which holds her device. It leads a process group, like a shell's
+    job, because the kernel discards SIGTSTP in an orphaned group."""
+    program = Program(users.args("alice", "--json", "follow"), process_group=0)
+    users.run("bob", "send", "alice", "first")
+    program.wait_event(event="message", text="first")
+    yield program
+    program.kill()
+
+
+def test_ctrl_z_hands_the_device_over(users, follower):
+    for text in "second", "third":
+        follower.process.send_signal(signal.SIGTSTP)
+        until(lambda: is_stopped(follower.process.pid), "the follower to stop")
+        users.run("alice", "send", "bob", "sent meanwhile")
+        follower.process.send_signal(signal.SIGCONT)
+        users.run("bob", "send", "alice", text)
+        follower.wait_event(event="message", text=text)
+
+
+def test_timeout_limits_the_wait_for_a_frozen_holder(users, follower):
+    follower.process.send_signal(signal.SIGSTOP)
+    result = subprocess.run(users.args("alice", "--timeout", "1", "flush"), text=True,
+                            capture_output=True, timeout=25, check=False)
+    assert result.returncode == 1 and "may be suspended" in result.stderr
+
+
+@pytest.mark.parametrize("killed", [False, True], ids=["closed", "killed"])
+@pytest.mark.parametrize("fault", ["mount -o remount,ro .", "! cat /dev/zero >fill"],
+                         ids=["read-only", "full"])
+def test_history_can_be_read_and_backed_up_on_an_unwritable_disk(users, follower, work_dir, fault,
+                                                                 killed):
+    if subprocess.run(["unshare", "-rm", "true"], check=False).returncode:
+        pytest.skip("needs user namespaces")
+    follower.process.send_signal(signal.SIGKILL if killed else signal.SIGTERM)
+    follower.process.wait(WAIT_S)
+    home, copy = users.home / "alice", work_dir / "copy"
+    home.rename(copy)
+    home.mkdir()
+    (work_dir / "passphrase").write_text("secret\n")
+    quipu = shlex.join(users.args("alice"))
+    result = run(["unshare", "-rm", "sh", "-ec", f"""
+        mount -t tmpfs -o size=8m none "$1"; cd "$1"; cp -R "$2/copy/." .; {fault}
+        {quipu} history
+        {quipu} backup --passphrase-file "$2/passphrase" "$2/backup"
+        """, "sh", home, work_dir], None, 0)
+    assert "bob: first" in result.stdout and (work_dir / "backup").stat().st_size
+
+
+@pytest.mark.skipif(BUILD.name != "release" or not shutil.which("faketime"),
+                    reason="needs libfaketime, which conflicts with sanitizers")
+def test_first_message_to_a_device_with_old_prekeys_is_readable(users):
+    users.run("alice", "send", "bob", "hello")
+    result = subprocess.run(["faketime", "-f", "+100d",
+                             *users.args("bob", "--sync", "history")],
+                            env={**os.environ, "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
+                            text=True, capture_output=True, timeout=WAIT_S, check=True)
+    assert "alice: hello" in result.stdout
