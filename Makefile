@@ -346,7 +346,8 @@ install-library: $(B)/$(SONAME)
 	$(Q)ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libquipu.so
 	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/include client/quipu.h
 	$(Q)sed 's|@PREFIX@|$(PREFIX)|; s|@LIBDIR@|$(LIBDIR)|; s|@VERSION@|$(VERSION)|' \
-		client/quipu.pc.in | install -D -m 644 /dev/stdin $(DESTDIR)$(LIBDIR)/pkgconfig/quipu.pc
+		client/quipu.pc.in > $(B)/quipu.pc
+	$(Q)install -D -m 644 -t $(DESTDIR)$(LIBDIR)/pkgconfig $(B)/quipu.pc
 # Each program generates its own man page and completion script (tools/lib/cli.h).
 $(B)/man/%.1: $(B)/%
 	$(Q)mkdir -p $(@D) && $< --help=man > $@
