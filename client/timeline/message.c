@@ -118,8 +118,9 @@ static void fill_target(struct quipu *q, void *result, const struct content *c,
 
 	m->target.author = c->ref.sender;
 	memcpy(m->target.mid, c->ref.mid, sizeof m->target.mid);
+	/* The server can forge an unencrypted message, so it must not appear as a quotation. */
 	if (!msgrow_find(q, c->ref.sender, c->ref.mid, &target) || !msgrow_is_chat(&target) ||
-	    target.conversation != m->conversation)
+	    target.conversation != m->conversation || target.flags & ROW_PLAIN)
 		return;
 	m->target.id = target.id;
 	current_load(q, &target, &current);

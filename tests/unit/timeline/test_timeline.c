@@ -484,6 +484,22 @@ static void forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original
 	assert_int_equal(conversation(f, BOB).n_unread, 1);
 }
 
+static void reply_does_not_quote_a_forged_unencrypted_copy(void **state)
+{
+	struct core_fixture *f = *state;
+	struct input a = make(f, BOB, BOB, CONTENT_TEXT, "real", NULL);
+	struct client_record forged = a.record;
+
+	forged.form = CLIENT_PLAIN;
+	forged.body = (const uint8_t *)"forged";
+	forged.body_len = 6;
+	core_fixture_deliver(f, forged, NULL);
+	deliver(f, make(f, BOB, BOB, CONTENT_REPLY, "yes", &a));
+	assert_string_equal(newest(f)->target.excerpt, "");
+	deliver(f, a);
+	assert_string_equal(newest(f)->target.excerpt, "real");
+}
+
 /* A sender that could compute the keys could make two of them collide. */
 static void message_keys_differ_between_devices(void **state)
 {
@@ -801,6 +817,7 @@ int main(void)
 		T(resend_replaces_the_undecryptable_copy_once),
 		T(resend_cannot_backdate_a_message_in_another_conversation),
 		T(forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original),
+		T(reply_does_not_quote_a_forged_unencrypted_copy),
 		T(message_keys_differ_between_devices),
 		T(damaged_or_swapped_body_is_shown_as_corrupt),
 		T(search_ignores_case_and_sees_only_current_text),
