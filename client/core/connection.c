@@ -235,6 +235,11 @@ void connection_poll(struct quipu *q)
 		return;
 	send_typing_signal(q);
 	q->host->ops->pump(q->host);
+	if (client_rate_limited(q->engine) && !c->rate_limit_reported)
+		core_warn(
+			q, QUIPU_ERR_SERVER, "rate-limited",
+			"the server's rate limit delays the remaining messages; they stay queued");
+	c->rate_limit_reported = client_rate_limited(q->engine);
 }
 
 void quipu_connect(struct quipu *q)

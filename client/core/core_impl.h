@@ -75,7 +75,7 @@ struct core {
 	struct quipu_error stop;    /* set while the device is stopped */
 	struct quipu_error offline; /* cause of the current outage */
 	enum quipu_state reported_state;
-	bool report_outage;
+	bool report_outage, rate_limit_reported;
 	bool reconnected; /* since taking the lock, after being displaced by another session */
 	uint64_t watch[CLIENT_WATCH_MAX];
 	unsigned n_watch;

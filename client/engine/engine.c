@@ -257,6 +257,11 @@ const char *client_reason(const struct client *c)
 {
 	return c->reason;
 }
+bool client_rate_limited(const struct client *c)
+{
+	return c->outbox.rate_limited;
+}
+
 size_t client_outbox_len(const struct client *c)
 {
 	return c->outbox.n;

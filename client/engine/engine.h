@@ -199,6 +199,8 @@ void client_close(struct client *c);
 enum client_state client_state(const struct client *c);
 const char *client_reason(const struct client *c); /* cause of the last stop or close */
 size_t client_outbox_len(const struct client *c);
+/* Returns true if the server has delayed a message with 429 since the outbox was last empty. */
+bool client_rate_limited(const struct client *c);
 uint64_t client_cursor(const struct client *c); /* number of the last inbox record processed */
 uint64_t client_lamport(const struct client *c);
 uint64_t client_inbox_end(const struct client *c); /* highest inbox number known to exist */

@@ -56,6 +56,7 @@ struct client_outbox {
 	uint64_t seq;	      /* highest sequence number assigned */
 	bool probe_due;	      /* see detect_rollback in engine.h */
 	struct map accepting; /* set of destinations that have accepted a message since loading */
+	bool rate_limited;    /* see client_rate_limited() */
 	uint64_t low_synced;  /* lowest unsettled sequence number at the last sync */
 };
 

@@ -126,6 +126,7 @@ static void unlink_item(struct client *c, struct outbox_item *item)
 	list_remove(&item->link);
 	map_del(&o->by_seq, item->e.seq);
 	o->n--;
+	o->rate_limited = o->rate_limited && o->n;
 	o->bytes -= item->e.body_len;
 }
 
@@ -624,6 +625,7 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 	} else if (status == 429 && is_non_contact_limit(w)) {
 		make_void(c, item, "unanswered");
 	} else if (status >= 500 || status == 429 || status == 401 || status == 0) {
+		c->outbox.rate_limited |= status == 429;
 		schedule_retry(c, item);
 		apply_retry_delay(c, item, wire_u(w, W_RETRY_MS));
 	} else if (item->e.cls == CLASS_VOID) {

@@ -92,6 +92,23 @@ def test_repeated_rejection_is_printed_once_with_a_count(users):
     assert "no encryption keys" in first and "50 messages were not sent" in total
 
 
+def test_rate_limit_is_reported_once_and_loses_nothing(work_dir):
+    settings = ["shards.count=1", "journal.file_size=1MiB", "sends.burst=2", "sends.refill_ms=1h"]
+    node = Node(work_dir / "data", settings).start()
+    try:
+        users = Users(node, work_dir / "users")
+        with subprocess.Popen(users.args("alice", "send", "bob"), stdin=subprocess.PIPE,
+                              stderr=subprocess.PIPE, text=True) as sender:
+            sender.stdin.write("x\n" * 5)
+            sender.stdin.close()
+            notice = sender.stderr.readline()
+            sender.terminate()
+            assert "rate limit" in notice and "rate limit" not in sender.stderr.read()
+        assert len(users.json("alice", "history")) == 5
+    finally:
+        node.finish()
+
+
 def test_text_in_any_script_is_displayed_and_found(users):
     users.run("alice", "--multiline", "send", "bob", stdin="Ärger\tПривет\r\n\u2067x\u2069")
     assert "Ärger\tПривет\n  \u2067x\u2069" in users.run("bob", "--sync", "history").stdout
