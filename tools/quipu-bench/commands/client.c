@@ -25,7 +25,7 @@
 #include <unistd.h>
 
 #define SMALL_HISTORY 1000
-#define BACKLOG_DEFAULT 100000
+#define BACKLOG_MAX 100000 /* the capacity of a mailbox on the server */
 #define STORED_DEFAULT 1000000
 #define BATCH 1000	 /* messages per transaction when sending in bulk */
 #define GROUP_SHARE 10	 /* in the large history, one batch in this many goes to a group */
@@ -212,8 +212,14 @@ static uint64_t scan_files(const struct person *p)
 	return bytes;
 }
 
+/* Disconnects first: a record left unacknowledged would take the place of the backlog's last
+ * message in the server's mailbox. */
 static uint64_t close_and_measure(struct person *p)
 {
+	struct quipu_op op = { 0 };
+
+	if (p->device->q && quipu_disconnect(p->device->q, &op) == QUIPU_OK)
+		pool_wait_op(&p->pool, 0, &op, NULL);
 	pool_close_device(&p->pool, 0);
 	return scan_files(p);
 }
@@ -572,7 +578,7 @@ int bench_client(const struct options *o)
 	int rv;
 
 	run->o = o;
-	run->backlog = o->messages ? o->messages : BACKLOG_DEFAULT;
+	run->backlog = o->messages ? min_u64(o->messages, BACKLOG_MAX) : BACKLOG_MAX;
 	run->stored = o->stored ? o->stored : STORED_DEFAULT;
 	report_init(&run->report, o, "client");
 	if (prepare(run, &e) || measure_all(run, &e))
@@ -582,7 +588,8 @@ int bench_client(const struct options *o)
 		byte_counter_stop(run->people[i].wire);
 		free(run->people[i].directory);
 	}
-	if (run->directory)
+	/* After a failure, the devices are kept for inspection. */
+	if (run->directory && !run->report.failed)
 		remove_tree(run->directory);
 	free(run->directory);
 	servers_close(&run->servers);
