@@ -11,11 +11,17 @@
  * encrypted before it was linked have arrived here.
  *
  * The last chunk is empty, and is sent only after all others have been acknowledged. If the
- * receiver has missed one of them by then, that chunk is lost, and the user is warned. */
+ * receiver has missed one of them by then, that chunk is lost, and the user is warned.
+ *
+ * A group message can wait here for its sender's key while the history is read, yet be too old to
+ * be in the other device's inbox. When it is decrypted, a further transfer goes back as far as
+ * that message. The sender's state is therefore kept until the other device is removed. */
 #include "base/alloc.h"
 #include "base/backoff.h"
+#include "base/minmax.h"
 #include "client/content/archive.h"
 #include "client/core/modules.h"
+#include "client/timeline/rows.h"
 #include "client/timeline/timeline.h"
 
 #include <inttypes.h>
@@ -54,6 +60,9 @@ struct chunk_in_flight {
 struct sender {
 	uint32_t device;
 	uint64_t transfer;
+	uint64_t floor;	  /* the timeline position at which this transfer ends; 0 for all */
+	uint64_t horizon; /* the last inbox record consumed before the history was first read */
+	uint64_t late;	  /* if not 0, the floor of a further transfer that is needed */
 	struct position next;
 	unsigned n;
 	struct chunk_in_flight in_flight[CHUNKS_IN_FLIGHT + 1]; /* a split record takes two */
@@ -101,6 +110,9 @@ static void store_sender(struct quipu *q, const struct sender *s)
 	unsigned i;
 
 	buf_u64(&b, s->transfer);
+	buf_varint(&b, s->floor);
+	buf_varint(&b, s->horizon);
+	buf_varint(&b, s->late);
 	encode_position(&b, &s->next);
 	buf_varint(&b, s->n);
 	for (i = 0; i < s->n; i++) {
@@ -120,6 +132,9 @@ static void load_sender(void *arg, uint64_t id, struct span value)
 
 	if (id >= RECEIVER_ID || t->n == SENDERS_MAX)
 		return;
+	s.floor = cursor_varint(&c);
+	s.horizon = cursor_varint(&c);
+	s.late = cursor_varint(&c);
 	decode_position(&c, &s.next);
 	s.n = (unsigned)cursor_varint_max(&c, CHUNKS_IN_FLIGHT + 1);
 	for (i = 0; i < s.n; i++) {
@@ -242,8 +257,11 @@ static void send_messages(struct quipu *q, struct sender *s)
 	enum timeline_record type;
 	bool empty = true;
 
+	if (!s->horizon)
+		s->horizon = client_cursor(q->engine);
 	buf_reserve(&record, TIMELINE_RECORD_MAX);
-	while ((type = timeline_export(q, &cursor, &record)) != TIMELINE_RECORD_NONE) {
+	while ((type = timeline_export(q, &cursor, &record)) != TIMELINE_RECORD_NONE &&
+	       cursor.position >= s->floor) {
 		enum archive_kind kind = type == TIMELINE_RECORD_MESSAGE ? ARCHIVE_MESSAGE :
 									   ARCHIVE_TIMELINE;
 
@@ -263,7 +281,7 @@ static void send_messages(struct quipu *q, struct sender *s)
 		s->next.cursor = cursor;
 		s->next.messages += kind == ARCHIVE_MESSAGE;
 	}
-	s->next.timeline_done = type == TIMELINE_RECORD_NONE;
+	s->next.timeline_done = type == TIMELINE_RECORD_NONE || cursor.position < s->floor;
 	prim_wipe_buf(&record);
 	send_chunk(q, s, w, &resume);
 }
@@ -274,6 +292,20 @@ static void send_last(struct quipu *q, struct sender *s)
 
 	s->next.last_sent = true;
 	send_chunk(q, s, archive_begin(ARCHIVE_CHUNK_BLOCK_MAX), &resume);
+}
+
+static bool is_finished(const struct sender *s)
+{
+	return s->next.last_sent && !s->n;
+}
+
+static void begin_further_transfer(struct quipu *q, struct sender *s)
+{
+	*s = (struct sender){ .device = s->device,
+			      .transfer = rand_u64(q->rand),
+			      .floor = s->late,
+			      .horizon = s->horizon,
+			      .next.contacts_done = true };
 }
 
 static bool may_send(const struct sender *s)
@@ -324,6 +356,8 @@ static void poll_senders(struct quipu *q)
 		/* The outbox was reset, because this device was linked again. */
 		if (s->n && client_outbox_len(q->engine) == 0)
 			rewind_to(s, 0);
+		if (is_finished(s) && s->late)
+			begin_further_transfer(q, s);
 		if (!is_other_device(q, s->device))
 			delete_sender(q, s);
 		else if (may_send(s))
@@ -339,10 +373,7 @@ static void on_chunk_acknowledged(struct quipu *q, struct sender *s, unsigned i)
 		memmove(s->in_flight, s->in_flight + 1, --s->n * sizeof *s->in_flight);
 	emit_progress(q, s->device, s->n ? s->in_flight[0].resume.messages : s->next.messages,
 		      s->next.last_sent);
-	if (s->next.last_sent)
-		delete_sender(q, s);
-	else
-		store_sender(q, s);
+	store_sender(q, s);
 }
 
 static void on_settled(struct quipu *q, const struct client_settled *settled)
@@ -364,6 +395,20 @@ static void on_settled(struct quipu *q, const struct client_settled *settled)
 		store_sender(q, s);
 		if (is_other_device(q, s->device))
 			retry_later(q, s, settled->problem, quipu_explain(settled->problem));
+	}
+}
+
+static void on_group_record(struct quipu *q, const struct client_record *r)
+{
+	uint64_t position = max_u64(position_of(min_u64(r->lamport, LAMPORT_MAX)), 1);
+	struct history_transfer *t = load_senders(q);
+	struct sender *s;
+
+	for (s = t->senders; s < t->senders + t->n; s++) {
+		if (r->n > s->horizon || (s->late && s->late <= position))
+			continue;
+		s->late = position;
+		store_sender(q, s);
 	}
 }
 
@@ -494,8 +539,10 @@ static void on_engine(struct quipu *q, const struct client_event *ev, const stru
 {
 	if (ev->type == CLIENT_EV_SETTLED)
 		on_settled(q, ev->settled);
+	else if (ev->type == CLIENT_EV_RECORD && content && ev->record->group)
+		on_group_record(q, ev->record);
 	else if (ev->type == CLIENT_EV_RECORD && content && content->kind == CONTENT_HISTORY &&
-		 ev->record->from == q->account && !ev->record->group)
+		 ev->record->from == q->account)
 		on_chunk(q, ev->record->device, content->data);
 }
 
@@ -523,7 +570,13 @@ static uint64_t deadline_us(struct quipu *q)
 
 static bool is_busy(struct quipu *q)
 {
-	return load_senders(q)->n && !q->history_transfer->retry_us;
+	const struct history_transfer *t = load_senders(q);
+	unsigned i;
+
+	for (i = 0; i < t->n && !t->retry_us; i++)
+		if (!is_finished(&t->senders[i]) || t->senders[i].late)
+			return true;
+	return false;
 }
 
 const struct core_module history_transfer_module = {

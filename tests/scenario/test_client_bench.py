@@ -34,7 +34,8 @@ def test_client_benchmark_measures_every_target(node):
         "link_usable_s", "link_complete_s"}
     assert result["targets_missed"] == sum(not target["met"] for target in targets.values())
     assert result["small_history"] == 1000 and result["large_history"] == 6000
-    assert 100 < result["wire_bytes_to_send"] < 1000 and 100 < result["wire_bytes_to_receive"] < 1000
+    assert 100 < result["wire_bytes_to_send"] < 1000
+    assert 100 < result["wire_bytes_to_receive"] < 1000
     # The default write quota admits 14 MiB in 20 s, which must hold 100,000 messages.
     assert result["link_wire_bytes_per_message"] < 140
     assert not list(node.data.glob("bench-client.*"))

@@ -4,6 +4,8 @@ import itertools
 import os
 import random
 import shutil
+import sqlite3
+from contextlib import closing
 
 import pytest
 from PIL import Image
@@ -86,6 +88,8 @@ def test_message_larger_than_a_chunk_is_transferred(node, work_dir):
     users.run("alice", "send", "bob", "before")
     users.run("alice", *files, "send", "bob", rng.randbytes(16000).hex())
     users.run("alice", "send", "bob", "after")
+    with closing(sqlite3.connect(users.home / "alice" / "device.db")) as db:
+        assert db.execute("SELECT max(length(body)) FROM messages").fetchone()[0] > 53000
     assert link(users, node, "alice", "tablet")["messages"] == 3
     assert timeline(users, "tablet") == timeline(users, "alice")
 
@@ -104,7 +108,8 @@ def test_transfer_stopped_by_the_storage_quota_warns_and_resumes(node, work_dir)
     partial = timeline(users, "tablet", "--sync")
     assert 0 < len(partial) < MESSAGES and partial[-1] == expected[-1]
 
-    restart(node, "quota.storage=0")
+    # The rest is slowed down by the default write rate.
+    restart(node, "quota.storage=0", "quota.write_rate=512KiB", "quota.write_burst=128KiB")
     users.run("alice", "flush")
     assert "incomplete" not in users.run("tablet", "--sync", "follow").stderr
     assert timeline(users, "tablet") == expected

@@ -163,7 +163,8 @@ static const struct cli_command commands[] = {
 		  "Uses devices on disk, in a temporary directory under --data, and texts "
 		  "from CORPUS (see the corpus command). --messages sets the size of the "
 		  "backlog that is sent, received, searched and transferred to a linked "
-		  "device, at most and by default 100,000. An idle device is observed throughout the "
+		  "device, at most and by default 100,000. An idle device is observed "
+		  "throughout the "
 		  "run, and for at least --seconds. A missed target is reported, but does "
 		  "not change the exit status. The servers need registration.provider = log.",
 	  .example = "quipu-bench client --messages 10000 --stored 50000 sms.tsv.gz" },
