@@ -68,7 +68,7 @@ static uint32_t match_atom(const char **pattern, const char *digits, uint32_t fr
 	if (*p == '[') {
 		for (p++; *p != ']'; p++)
 			if (*p == '-')
-				accepted |= (1u << (p[1] - '0')) - (1u << (p[-1] - '0'));
+				accepted |= (1u << (p[1] & 15)) - (1u << (p[-1] & 15));
 			else
 				accepted |= 1u << (*p - '0');
 	} else {

@@ -185,6 +185,9 @@ static void free_op(struct core_op *op)
 	free(op);
 }
 
+/* The static analyzer cannot tell that list_remove() updates the head of the list.
+ * NOLINTBEGIN(clang-analyzer-unix.Malloc) */
+
 static struct core_op *next_to_reap(struct quipu *q)
 {
 	FOR_EACH_OP(op, q)
@@ -248,6 +251,8 @@ void ops_free_all(struct quipu *q)
 	while (!list_empty(&q->core->ops))
 		cancel(container_of(q->core->ops.next, struct core_op, link));
 }
+
+/* NOLINTEND(clang-analyzer-unix.Malloc) */
 
 /* ---- Hooks ------------------------------------------------------------------------------- */
 

@@ -214,8 +214,10 @@ void store_mem_init(struct store_mem *s)
 
 void store_mem_release(struct store_mem *s)
 {
-	while (!list_empty(&s->state.order))
-		entry_free(container_of(s->state.order.next, struct store_entry, link));
+	struct list *l;
+
+	while ((l = list_pop(&s->state.order)))
+		entry_free(container_of(l, struct store_entry, link));
 	map_release(&s->state.entries);
 	key_rows_release(&s->state.rows);
 	buf_release(&s->pending);

@@ -134,7 +134,7 @@ static bool decode_record(struct span bytes, struct record *r)
 	row->device = (uint32_t)device;
 	row->position = position_of(row->lamport);
 	return !(row->flags & ~(unsigned)RECORD_FLAGS) && row->conversation && row->author &&
-	       !is_group_id(row->author) && !is_group_id(row->deleted_by) && device <= UINT32_MAX &&
+	       !is_group_id(row->author) && row->deleted_by <= INT64_MAX && device <= UINT32_MAX &&
 	       row->lamport <= LAMPORT_MAX && row->time_ms <= CLOCK_UNIX_MAX_MS &&
 	       (r->type == RECORD_DELETED) == (row->deleted_by != 0);
 }
