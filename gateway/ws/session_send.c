@@ -153,10 +153,16 @@ static void propose_own_copy(struct ws_session *s, struct router_call *c)
 	AZ(router_propose(s->env->router, c)); /* the call already owns its bytes */
 }
 
-/* True if the cached device count was too old when the send arrived at at_us. */
-static bool info_is_stale(const struct ws_session *s, uint64_t at_us)
+/* True if the cached device count was too old when the send arrived. Keys for other devices
+ * show that a count of one may predate their linking, however recent it is. */
+static bool info_is_stale(const struct ws_session *s, struct router_call *c)
 {
-	return at_us / 1000 > s->info_ms + SESSION_INFO_MS;
+	const struct cmd_send *m = &c->cmd.send;
+	bool has_own_keys = c->body.len > (size_t)m->body_len + m->headers_len;
+
+	if (has_own_keys && s->n_devices < 2)
+		return send_of(c)->start_us / 1000 >= s->info_ms;
+	return send_of(c)->start_us / 1000 > s->info_ms + SESSION_INFO_MS;
 }
 
 static void on_account_loaded(struct router_call *c, int status, const struct result *res)
@@ -250,7 +256,7 @@ static void on_part_done(struct router_call *c, int status, const struct result 
 	send->position = send_position_of(res);
 	if (!send->needs_copy) {
 		acknowledge_send(s, c, c->cmd.send.to == s->account ? res->n : 0);
-	} else if (info_is_stale(s, send->start_us)) {
+	} else if (info_is_stale(s, c)) {
 		send->awaits_info = true;
 		load_account(s);
 		if (!s->info_call) /* the router is full, so the client must retry */
@@ -292,7 +298,7 @@ static int start_send(struct ws_session *s, const struct wire *w)
 	if (s->env->auto_accept && send_accepts_recipient(cls, w->u[W_TO]))
 		auto_accept_recipient(s->env->auto_accept, s->env->router, s->account, s->device,
 				      s->epoch, w->u[W_TO]);
-	if (send->needs_copy && info_is_stale(s, send->start_us))
+	if (send->needs_copy && info_is_stale(s, c))
 		load_account(s);
 	return 0;
 }

@@ -252,6 +252,19 @@ def test_other_devices_of_the_sender_get_a_copy(node):
     run(scenario())
 
 
+def test_device_added_during_a_connection_gets_the_next_copy(node):
+    """The gateway has cached that the account has one device."""
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
+        await a.connect(node.address)
+        assert "n" not in await a.send(b.account, b"before")
+        added = node.admin("device-add", account=f"{a.account:016x}")["device"]
+        own = [{"device": added, "kind": 2, "bytes": b"own"}]
+        assert (await a.send(b.account, b"after", own=own, ownlist=2))["n"] == 1
+        await a.close()
+    run(scenario())
+
+
 def test_new_connection_of_a_device_closes_the_old_one(node):
     async def scenario():
         (a,), = new_accounts(node, 1)
