@@ -182,6 +182,6 @@ def needs_node_20(package):
 
 @pytest.fixture(scope="session")
 def web_dir():
-    """A copy of client/web with its packages installed."""
-    needs_node_20("client/web")
-    return install_packages(ROOT / "client/web", BUILD / "interop-web")
+    """A copy of tests/interop/e2ee with its packages installed."""
+    needs_node_20("tests/interop/e2ee")
+    return install_packages(ROOT / "tests/interop/e2ee", BUILD / "interop-web")

@@ -1,4 +1,4 @@
-"""Tests the WebSocket API, the origin check and client/web in headless Chromium."""
+"""Tests the WebSocket API, the origin check and tests/interop/e2ee in headless Chromium."""
 import json
 import shutil
 import signal

@@ -1,4 +1,4 @@
-"""Tests the JavaScript end-to-end encryption (client/web) in Node.js, both on its own and
+"""Tests the JavaScript end-to-end encryption (tests/interop/e2ee) in Node.js, both on its own and
 against the C implementation."""
 import json
 import os

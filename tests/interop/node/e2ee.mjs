@@ -1,8 +1,8 @@
-// Runs random conversations between the JavaScript (client/web) and C (e2ee_peer.c) encryption
+// Runs random conversations between the JavaScript (tests/interop/e2ee) and C (e2ee_peer.c) encryption
 // implementations, over a simulated network that loses, duplicates, reorders and forges messages.
 //
 // usage: node e2ee.mjs WEB PEER CONVERSATIONS SEED
-//        WEB is client/web with its packages installed, and PEER is the e2ee_peer executable.
+//        WEB is tests/interop/e2ee with its packages installed, and PEER is the e2ee_peer executable.
 //
 // Every message that is not lost must decrypt exactly once, to the original bytes. Duplicates and
 // forgeries must be rejected. Each seed determines one pair of devices and PER_SEED conversations
