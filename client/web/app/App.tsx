@@ -1,0 +1,62 @@
+import { LockKeyhole } from 'lucide-react';
+import { useTranslation } from 'react-i18next';
+import { Banners } from './account/Banners';
+import { Gate } from './account/Gate';
+import { CallLayer } from './calls/CallLayer';
+import { Sidebar } from './chats/Sidebar';
+import { Details } from './details/Details';
+import { t } from './i18n';
+import { Settings } from './settings/Settings';
+import { useView } from './state/navigation';
+import { ConversationView } from './timeline/ConversationView';
+import { EmptyState } from './ui/controls';
+import { Dialogs } from './ui/dialog';
+import { Toasts } from './ui/toast';
+
+function Panes() {
+  const { sidebar, conversation, details } = useView();
+  return (
+    <div className="app">
+      <Banners />
+      <div className="panes" data-conversation={!!conversation}>
+        <nav className="pane pane-sidebar" aria-label={t('common.chats')}>
+          {sidebar.startsWith('settings') ? (
+            <Settings page={sidebar} />
+          ) : (
+            <Sidebar page={sidebar} />
+          )}
+        </nav>
+        <main className="pane pane-main">
+          {conversation ? (
+            <ConversationView key={conversation} id={conversation} />
+          ) : (
+            <EmptyState
+              icon={LockKeyhole}
+              title={t('common.welcome')}
+              text={t('common.welcomeText')}
+            />
+          )}
+        </main>
+        {conversation && details && (
+          <aside className="pane pane-details" aria-label={t('common.details')}>
+            <Details key={conversation} id={conversation} page={details} />
+          </aside>
+        )}
+      </div>
+    </div>
+  );
+}
+
+export function App() {
+  const { language } = useTranslation().i18n;
+  return (
+    <>
+      <Gate>
+        <Panes key={language} />
+        <CallLayer />
+      </Gate>
+      <Dialogs />
+      <Toasts />
+    </>
+  );
+}

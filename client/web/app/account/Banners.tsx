@@ -1,0 +1,4 @@
+// PLACEHOLDER
+import type * as A from '../engine/api';
+export type _ = A.Id;
+export const Banners = () => null;

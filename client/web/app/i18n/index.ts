@@ -1,0 +1,52 @@
+// Translation. The key "timeline.today" is the entry "today" in locales/LANGUAGE/timeline.json.
+// Plural forms have the suffixes of Intl.PluralRules, such as "_one" and "_other".
+import i18next from 'i18next';
+import { initReactI18next } from 'react-i18next';
+import { usePreferences } from '../state/preferences';
+
+export const LANGUAGES: Record<string, string> = {
+  en: 'English',
+  es: 'Español',
+  zh: '中文',
+  ar: 'العربية',
+};
+
+const catalogues = import.meta.glob<object>('../locales/*/*.json', { import: 'default' });
+
+async function load(language: string) {
+  const paths = Object.keys(catalogues).filter((path) => path.split('/')[2] === language);
+  const parts = paths.map(async (path) => [path.split(/[/.]/).at(-2), await catalogues[path]()]);
+  i18next.addResourceBundle(language, 'translation', Object.fromEntries(await Promise.all(parts)));
+}
+
+/** The BCP 47 tag for Intl: the language of the app, with the browser's region if it has one. */
+export let locale = 'en';
+
+async function applyLanguage() {
+  const base = (tag: string) => tag.split('-')[0];
+  const tags = [usePreferences.getState().language, ...navigator.languages];
+  const language = tags.map(base).find((name) => Object.hasOwn(LANGUAGES, name)) ?? 'en';
+  await load(language);
+  locale = navigator.languages.find((tag) => base(tag) === language) ?? language;
+  document.documentElement.lang = language;
+  document.documentElement.dir = i18next.dir(language);
+  await i18next.changeLanguage(language);
+}
+
+export async function startTranslation(): Promise<void> {
+  // React escapes text, and a test checks that every catalogue is complete.
+  await i18next
+    .use(initReactI18next)
+    .init({
+      resources: {},
+      fallbackLng: false,
+      showSupportNotice: false,
+      interpolation: { escapeValue: false },
+    });
+  await applyLanguage();
+  usePreferences.subscribe((now, before) => now.language !== before.language && applyLanguage());
+}
+
+/** Components may call this directly, because a change of language remounts the panes. */
+export const t = (key: string, values?: Record<string, unknown>): string => i18next.t(key, values);
+export const hasTranslation = (key: string): boolean => i18next.exists(key);

@@ -1,0 +1,54 @@
+// A copy of the engine's conversation list.
+import { useEffect } from 'react';
+import { create } from 'zustand';
+import type { Conversation, Id } from '../engine/api';
+import { engine, onEvent } from '../engine/client';
+import { showError } from '../ui/toast';
+import { onSignIn } from './session';
+
+const REREAD_ALL_ABOVE = 50; // changed conversations
+
+export const useConversations = create<{ loaded: boolean; byId: Record<Id, Conversation> }>(() => ({
+  loaded: false,
+  byId: {},
+}));
+
+let stale: Set<Id> | 'all' = new Set();
+let reading = false;
+
+/** Rereads conversations. One read runs at a time, so that bursts of changes are coalesced. */
+async function refresh(ids: Id[] | null) {
+  if (!ids) stale = 'all';
+  else if (stale !== 'all') for (const id of ids) stale.add(id);
+  if (reading) return;
+  reading = true;
+  try {
+    while (stale === 'all' || stale.size) {
+      const batch = stale === 'all' ? [] : [...stale];
+      const all = stale === 'all' || batch.length > REREAD_ALL_ABOVE;
+      stale = new Set();
+      const list = await (all
+        ? engine.getConversations()
+        : Promise.all(batch.map((conversation) => engine.getConversation({ conversation }))));
+      useConversations.setState((s) => ({
+        loaded: s.loaded || all,
+        byId: { ...s.byId, ...Object.fromEntries(list.map((c) => [c.id, c])) },
+      }));
+    }
+  } catch (error) {
+    showError(error);
+  } finally {
+    reading = false;
+  }
+}
+
+export function useConversation(id: Id): Conversation | undefined {
+  const conversation = useConversations((s) => s.byId[id]);
+  useEffect(() => {
+    if (!conversation) void refresh([id]);
+  }, [id, conversation]);
+  return conversation;
+}
+
+onEvent('conversations', ({ ids }) => void refresh(ids));
+onSignIn(() => void refresh(null));

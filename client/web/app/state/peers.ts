@@ -1,0 +1,44 @@
+// Caches of the names and pictures of accounts and groups, and of group membership.
+import { useEffect } from 'react';
+import { create } from 'zustand';
+import type { Group, Id, Peer } from '../engine/api';
+import { engine, onEvent } from '../engine/client';
+import { t } from '../i18n';
+import { plainName } from '../ui/text';
+import { onSignIn } from './session';
+
+/** Returns a hook that reads on first use, and again when the engine reports a change. */
+function cached<T>(read: (id: Id) => Promise<T>) {
+  const useCache = create<Record<Id, T | undefined>>(() => ({}));
+  const wanted = new Set<Id>();
+  const load = (id: Id) =>
+    read(id).then(
+      (value) => useCache.setState({ [id]: value }),
+      () => useCache.setState({ [id]: undefined }),
+    );
+  onEvent('peer', ({ id }) => wanted.has(id) && load(id));
+  onSignIn(() => wanted.forEach(load));
+  return (id: Id | null | undefined): T | undefined => {
+    useEffect(() => {
+      if (!id || wanted.has(id)) return;
+      wanted.add(id);
+      void load(id);
+    }, [id]);
+    return useCache((cache) => (id ? cache[id] : undefined));
+  };
+}
+
+export const usePeer = cached<Peer>((id) => engine.getPeer({ id }));
+export const useGroup = cached<Group>((group) => engine.getGroup({ group }));
+
+/** Returns the name to show for an account or a group, or "" while it is loading. */
+export function displayName(peer: Omit<Peer, 'picture'> | undefined): string {
+  if (!peer) return '';
+  return (
+    plainName(peer.contactName) ||
+    plainName(peer.profileName) ||
+    t(peer.isGroup ? 'common.unnamedGroup' : 'common.unknownContact')
+  );
+}
+
+export const useName = (id: Id | null | undefined): string => displayName(usePeer(id));

@@ -1,0 +1,26 @@
+// Display settings. They are not secret, and are needed before the engine starts.
+import { create } from 'zustand';
+import { persist } from 'zustand/middleware';
+import { profile } from '../engine/client';
+
+export interface Preferences {
+  theme: 'system' | 'light' | 'dark';
+  /** A key of LANGUAGES, or "" for the browser's language. */
+  language: string;
+  enterSends: boolean;
+  /** Sends calls through the TURN server, which hides this device's address from the peer. */
+  relayCalls: boolean;
+}
+
+export const usePreferences = create<Preferences>()(
+  persist(
+    (): Preferences => ({ theme: 'system', language: '', enterSends: true, relayCalls: false }),
+    {
+      name: `quipu/${profile}/preferences`,
+    },
+  ),
+);
+
+const applyTheme = ({ theme }: Preferences) => (document.documentElement.dataset.theme = theme);
+applyTheme(usePreferences.getState());
+usePreferences.subscribe(applyTheme);

@@ -1,0 +1,27 @@
+import { User, Users } from 'lucide-react';
+import type { CSSProperties } from 'react';
+import type { Base64, Id } from '../engine/api';
+import { usePeer } from '../state/peers';
+
+/** Returns a style that sets --hue to a stable value for an account or a group. */
+export const hueOf = (id: Id) =>
+  ({ '--hue': (parseInt(id.slice(-4), 16) % 12) * 30 + 10 }) as CSSProperties;
+
+/** Browsers detect the actual raster format, and never treat this type as SVG. */
+export const pictureUrl = (picture: Base64) => `data:image/webp;base64,${picture}`;
+
+export function Avatar({ id, size = 48 }: { id: Id; size?: number }) {
+  const peer = usePeer(id);
+  const initial = /[\p{L}\p{N}]/u.exec(peer?.contactName || peer?.profileName || '')?.[0];
+  const Icon = peer?.isGroup ? Users : User;
+  return (
+    <span
+      className="avatar"
+      aria-hidden
+      style={{ ...hueOf(id), width: size, height: size, fontSize: size * 0.42 }}
+    >
+      {initial && !peer?.isGroup ? initial.toUpperCase() : peer && <Icon size={size * 0.46} />}
+      {peer?.picture && <img src={pictureUrl(peer.picture)} alt="" />}
+    </span>
+  );
+}

@@ -1,0 +1,44 @@
+import * as Dropdown from '@radix-ui/react-dropdown-menu';
+import type { LucideIcon } from 'lucide-react';
+import type { ReactElement } from 'react';
+
+export interface MenuItem {
+  icon: LucideIcon;
+  label: string;
+  danger?: boolean;
+  onSelect: () => void;
+}
+
+interface MenuProps extends Pick<Dropdown.DropdownMenuProps, 'open' | 'onOpenChange'> {
+  /** The button that opens the menu. */
+  children: ReactElement;
+  /** False entries are skipped. */
+  items: (MenuItem | false)[];
+}
+
+export function Menu({ children, items, ...state }: MenuProps) {
+  // A modal menu would inject a style element, which the Content Security Policy forbids.
+  return (
+    <Dropdown.Root modal={false} dir={document.dir === 'rtl' ? 'rtl' : 'ltr'} {...state}>
+      <Dropdown.Trigger asChild>{children}</Dropdown.Trigger>
+      <Dropdown.Portal>
+        <Dropdown.Content className="menu" align="end" sideOffset={4} collisionPadding={8} loop>
+          {items.map(
+            (item) =>
+              item && (
+                <Dropdown.Item
+                  key={item.label}
+                  className="menu-item"
+                  data-danger={item.danger}
+                  onSelect={item.onSelect}
+                >
+                  <item.icon size={18} aria-hidden />
+                  {item.label}
+                </Dropdown.Item>
+              ),
+          )}
+        </Dropdown.Content>
+      </Dropdown.Portal>
+    </Dropdown.Root>
+  );
+}

@@ -1,0 +1,88 @@
+// Modal dialogs. The browser's <dialog> traps and restores the focus, and handles Escape.
+import { X } from 'lucide-react';
+import { Fragment, useId, useLayoutEffect, useRef, type ReactNode } from 'react';
+import { create } from 'zustand';
+import { t } from '../i18n';
+import { Button, IconButton } from './controls';
+
+interface DialogProps {
+  title: string;
+  onClose: () => void;
+  actions?: ReactNode;
+  className?: string;
+  children?: ReactNode;
+}
+
+/** Is open while it is mounted. An element with data-autofocus receives the focus. */
+export function Dialog({ title, onClose, actions, className = '', children }: DialogProps) {
+  const ref = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  useLayoutEffect(() => {
+    const dialog = ref.current!;
+    dialog.showModal();
+    dialog.querySelector<HTMLElement>('[data-autofocus], input, textarea')?.focus();
+    return () => dialog.close();
+  }, []);
+  return (
+    <dialog
+      ref={ref}
+      className={`dialog ${className}`}
+      aria-labelledby={id}
+      onCancel={(e) => e.target === ref.current && onClose()}
+      onMouseDown={(e) => e.target === ref.current && onClose()}
+    >
+      <div className="dialog-header">
+        <h2 id={id}>{title}</h2>
+        <IconButton icon={X} label={t('common.close')} onClick={onClose} />
+      </div>
+      <div className="dialog-body">{children}</div>
+      {actions && <div className="dialog-actions">{actions}</div>}
+    </dialog>
+  );
+}
+
+const useDialogs = create<{ open: { key: number; node: ReactNode }[] }>(() => ({ open: [] }));
+let nextKey = 0;
+
+/** Shows the dialog that `render` returns, and resolves to the value that it passes to `close`. */
+export function showDialog<T = void>(render: (close: (value?: T) => void) => ReactNode) {
+  return new Promise<T | undefined>((resolve) => {
+    const key = nextKey++;
+    const node = render((value) => {
+      useDialogs.setState((s) => ({ open: s.open.filter((dialog) => dialog.key !== key) }));
+      resolve(value);
+    });
+    useDialogs.setState((s) => ({ open: [...s.open, { key, node }] }));
+  });
+}
+
+export async function confirm(options: {
+  title: string;
+  text: string;
+  action: string;
+  danger?: boolean;
+}) {
+  const confirmed = await showDialog<boolean>((close) => (
+    <Dialog
+      title={options.title}
+      onClose={() => close()}
+      actions={
+        <>
+          <Button onClick={() => close()} data-autofocus>
+            {t('common.cancel')}
+          </Button>
+          <Button variant={options.danger ? 'danger' : 'primary'} onClick={() => close(true)}>
+            {options.action}
+          </Button>
+        </>
+      }
+    >
+      <p>{options.text}</p>
+    </Dialog>
+  ));
+  return confirmed === true;
+}
+
+export function Dialogs() {
+  return useDialogs((s) => s.open).map(({ key, node }) => <Fragment key={key}>{node}</Fragment>);
+}
