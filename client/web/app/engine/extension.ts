@@ -1,0 +1,50 @@
+// The interface for worker code that complements the C code in client/web/wasm/host/.
+import type { EngineEvent } from './api';
+
+/* WebAssembly functions take and return numbers, or BigInt for 64-bit integers. */
+export type WasmFunctions = Record<string, (...args: any[]) => any>;
+
+export interface Wasm {
+  /**
+   * Calls the functions that are marked WASM_EXPORT, and schedules core_run() afterwards. Must not
+   * be used from within an import. A trap ends the engine.
+   */
+  enter<T>(action: (exports: WasmFunctions) => T): T;
+  /** Returns a view of the instance's memory, which is valid until the next call into it. */
+  bytes(pointer: number, size: number): Uint8Array<ArrayBuffer>;
+  /** Decodes UTF-8. Without `size`, the string ends at the first NUL. */
+  text(pointer: number, size?: number): string;
+  /**
+   * Copies data into the instance's memory for the duration of `action`, followed by a NUL, and
+   * wipes it afterwards. Must not be used from within an import.
+   */
+  lend<T>(data: string | Uint8Array, action: (pointer: number, size: number) => T): T;
+}
+
+export interface Host {
+  /** Usable once the extension has been created. */
+  wasm: Wasm;
+  /** The URL of the app and of the gateway, with a trailing slash. */
+  baseUrl: string;
+  /** The profile's directory in the origin private file system. wipe() deletes all of it. */
+  directory: FileSystemDirectoryHandle;
+  /** Runs a method of the bridge. Rejects with an EngineError. */
+  call<T>(method: string, params?: unknown, signal?: AbortSignal): Promise<T>;
+  /** Sends an event to the main thread. */
+  emit(event: EngineEvent): void;
+}
+
+export interface Extension {
+  /** The functions that are marked WASM_IMPORT. */
+  imports?: WasmFunctions;
+  /**
+   * Methods of `Engine` that take precedence over those of the bridge. Parameters and results are
+   * structured clones, so they may contain a File or a Blob. They fail by throwing an EngineError.
+   */
+  methods?: Record<string, (params: any, signal: AbortSignal) => unknown>;
+  /** Observes the events of the bridge. */
+  onEvent?(event: EngineEvent): void;
+}
+
+/** The entries of EXTENSIONS in worker.ts. They run before the instance exists. */
+export type ExtensionFactory = (host: Host) => Extension;
