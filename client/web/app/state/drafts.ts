@@ -1,4 +1,72 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-export const useDraftText = (_: A.Id): string => '';
+// The unsent text of each conversation. It is kept in the engine's encrypted storage.
+import { create } from 'zustand';
+import type { Draft, Id } from '../engine/api';
+import { engine } from '../engine/client';
+import { onSignIn } from './session';
+
+const PREFIX = 'draft/';
+
+export interface ComposerState {
+  /** As the user sees it: a mention is "@" and a label. */
+  text: string;
+  /** The label of each account that was mentioned. */
+  labels?: Record<Id, string>;
+  replyTo?: number;
+  /** Set while a message is edited. `saved` is restored afterwards. */
+  edit?: { message: number; saved: ComposerState };
+}
+
+export const EMPTY_DRAFT: ComposerState = { text: '' };
+
+const useDrafts = create<Record<Id, ComposerState | undefined>>(() => ({}));
+
+export const getDraft = (id: Id) => useDrafts.getState()[id] ?? EMPTY_DRAFT;
+export const useDraft = (id: Id) => useDrafts((drafts) => drafts[id] ?? EMPTY_DRAFT);
+export const useDraftText = (id: Id): string =>
+  useDrafts((drafts) => (drafts[id]?.edit?.saved ?? drafts[id])?.text.trim().slice(0, 200) ?? '');
+
+const unsaved = new Set<Id>();
+let saving = false;
+
+// A page cannot wait for its worker while it unloads, so every change is written without delay.
+// One write runs at a time, which coalesces fast typing.
+async function save() {
+  if (saving) return;
+  saving = true;
+  for (const id of unsaved) {
+    unsaved.delete(id);
+    const draft = getDraft(id);
+    const value = draft.text || draft.replyTo || draft.edit ? JSON.stringify(draft) : '';
+    // After a failure the draft stays in memory, and the next change writes it again.
+    await engine.setValue({ key: PREFIX + id, value }).catch(() => {});
+  }
+  saving = false;
+}
+
+export function setDraft(id: Id, draft: ComposerState): void {
+  useDrafts.setState({ [id]: draft });
+  unsaved.add(id);
+  void save();
+}
+
+/** Converts the labels of mentions to the account IDs that the engine expects. */
+export function toEngineDraft({ text, labels = {}, replyTo }: ComposerState): Draft {
+  const mentions: Id[] = [];
+  // Longest first, because one name can be the start of another.
+  for (const [id, label] of Object.entries(labels).sort((a, b) => b[1].length - a[1].length)) {
+    if (!text.includes(`@${label}`)) continue;
+    text = text.replaceAll(`@${label}`, `@${id}`);
+    mentions.push(id);
+  }
+  return { text: text.trim().replace(/\0/g, ''), mentions, replyTo };
+}
+
+async function load() {
+  const values = await engine.getValues({ prefix: PREFIX });
+  for (const [key, value] of Object.entries(values)) {
+    const id = key.slice(-16);
+    if (!getDraft(id).text) useDrafts.setState({ [id]: JSON.parse(value) });
+  }
+}
+
+onSignIn(() => void load().catch(() => {}));

@@ -1,6 +1,7 @@
 // Caches of the names and pictures of accounts and groups, and of group membership.
 import { useEffect } from 'react';
 import { create } from 'zustand';
+import { useShallow } from 'zustand/react/shallow';
 import type { Group, Id, Peer } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
@@ -18,18 +19,22 @@ function cached<T>(read: (id: Id) => Promise<T>) {
     );
   onEvent('peer', ({ id }) => wanted.has(id) && load(id));
   onSignIn(() => wanted.forEach(load));
-  return (id: Id | null | undefined): T | undefined => {
+  return (ids: Id[]): (T | undefined)[] => {
     useEffect(() => {
-      if (!id || wanted.has(id)) return;
-      wanted.add(id);
-      void load(id);
-    }, [id]);
-    return useCache((cache) => (id ? cache[id] : undefined));
+      for (const id of ids) {
+        if (wanted.has(id)) continue;
+        wanted.add(id);
+        void load(id);
+      }
+    }, [ids.join()]);
+    return useCache(useShallow((cache) => ids.map((id) => cache[id])));
   };
 }
 
-export const usePeer = cached<Peer>((id) => engine.getPeer({ id }));
-export const useGroup = cached<Group>((group) => engine.getGroup({ group }));
+const usePeers = cached<Peer>((id) => engine.getPeer({ id }));
+const useGroups = cached<Group>((group) => engine.getGroup({ group }));
+export const usePeer = (id: Id | null | undefined) => usePeers(id ? [id] : []).at(0);
+export const useGroup = (id: Id | null | undefined) => useGroups(id ? [id] : []).at(0);
 
 /** Returns the name to show for an account or a group, or "" while it is loading. */
 export function displayName(peer: Omit<Peer, 'picture'> | undefined): string {
@@ -42,3 +47,4 @@ export function displayName(peer: Omit<Peer, 'picture'> | undefined): string {
 }
 
 export const useName = (id: Id | null | undefined): string => displayName(usePeer(id));
+export const useNames = (ids: Id[]): string[] => usePeers(ids).map(displayName);

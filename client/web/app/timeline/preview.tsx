@@ -1,6 +1,118 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-/** One line that summarizes any kind of message. */
-export const MessagePreview = (_: { message: A.Message }) => null;
-export const Ticks = (_: { message: A.Message }) => null;
+// One-line summaries of messages, for the chat list, quotations and the notices of a timeline.
+import { Check, CheckCheck, CircleAlert, CircleCheckBig, Clock3 } from 'lucide-react';
+import { describeCall } from '../calls/entries';
+import type { GroupChange, Id, Message } from '../engine/api';
+import { t } from '../i18n';
+import { formatList, formatNumber, formatPeriod } from '../i18n/format';
+import { describeAttachments } from '../media/Attachments';
+import { useNames } from '../state/peers';
+import { getMe } from '../state/session';
+import { isolate, plainName } from '../ui/text';
+import './preview.css';
+import { MENTION, withoutFormatting } from './text';
+
+const PREVIEW_CHARS = 200;
+const NAMED_TARGETS_MAX = 4;
+
+type NameOf = (id: Id) => string;
+
+/** Returns the sentence `key` about the author, who may be this user. */
+function byAuthor(key: string, message: Message, nameOf: NameOf, values = {}) {
+  const person = message.author === getMe() ? 'byYou' : 'byOther';
+  return t(`timeline.${person}.${key}`, { name: isolate(nameOf(message.author)), ...values });
+}
+
+const describeTimer = (seconds: number, message: Message, nameOf: NameOf) =>
+  byAuthor(seconds ? 'timer' : 'timerOff', message, nameOf, { period: formatPeriod(seconds) });
+
+function describeChange({ action, value, targets }: GroupChange, message: Message, nameOf: NameOf) {
+  const names = targets.slice(0, NAMED_TARGETS_MAX).map((id) => isolate(nameOf(id)));
+  const count = targets.length - names.length;
+  if (count) names.push(t('timeline.others', { number: formatNumber(count) }));
+  const values = { name: isolate(nameOf(message.author)), targets: formatList(names) };
+  const aboutMe = targets.includes(getMe());
+  switch (action) {
+    case 'add':
+    case 'remove':
+    case 'approve':
+      if (aboutMe) return t(`timeline.toYou.${action}`, values);
+      return byAuthor(action, message, nameOf, values);
+    case 'role': {
+      const role = value === 3 ? 'owner' : value === 2 ? 'admin' : 'member';
+      return t(`timeline.${aboutMe ? 'toYou' : 'role'}.${role}`, values);
+    }
+    case 'timer':
+      return describeTimer(value, message, nameOf);
+    case 'invite':
+      return byAuthor(value ? 'invite' : 'inviteOff', message, nameOf);
+    case 'erased':
+      return t('timeline.erased', values);
+    default:
+      return byAuthor(action, message, nameOf);
+  }
+}
+
+/** Replaces the account IDs of mentions with names, and flattens the text to one line. */
+export const summarizeText = (text: string, mentions: Id[], nameOf: NameOf) =>
+  plainName(withoutFormatting(text.slice(0, PREVIEW_CHARS))).replace(MENTION, (token, id) =>
+    mentions.includes(id) ? `@${nameOf(id)}` : token,
+  );
+
+function summarize(message: Message, nameOf: NameOf): string {
+  const { deletedBy, author } = message;
+  if (deletedBy === getMe()) return t('timeline.deletedByYou');
+  if (deletedBy) return t(deletedBy === author ? 'timeline.deleted' : 'timeline.deletedByAdmin');
+  switch (message.kind) {
+    case 'text':
+      return (
+        summarizeText(message.text, message.mentions, nameOf) ||
+        (message.attachments.length ? describeAttachments(message.attachments) : '')
+      );
+    case 'call':
+      return describeCall(message);
+    case 'timer':
+      return describeTimer(message.timerS, message, nameOf);
+    case 'identity_change':
+      return t('timeline.identityChange', { name: isolate(nameOf(author)) });
+    case 'undecryptable':
+    case 'corrupt':
+    case 'gap':
+      return t(`timeline.${message.kind}`);
+    default:
+      if (message.change) return describeChange(message.change, message, nameOf);
+      return t('timeline.unsupported');
+  }
+}
+
+/** Returns one line that summarizes any kind of message. */
+export function useSummary(message: Message): string {
+  const targets = message.change?.targets.slice(0, NAMED_TARGETS_MAX) ?? [];
+  const ids = [message.author, ...targets, ...message.mentions];
+  const names = useNames(ids);
+  return summarize(message, (id) => names[ids.indexOf(id)]);
+}
+
+export function MessagePreview({ message }: { message: Message }) {
+  return <bdi>{useSummary(message)}</bdi>;
+}
+
+// Each state has its own shape, so that colour is not needed to distinguish them.
+const TICKS = {
+  pending: Clock3,
+  rejected: CircleAlert,
+  sent: Check,
+  delivered: CheckCheck,
+  read: CircleCheckBig,
+};
+
+/** The delivery state of an outgoing message. */
+export function Ticks({ message: { delivery, kind, deletedBy } }: { message: Message }) {
+  if (delivery === 'incoming' || kind !== 'text' || deletedBy) return null;
+  const Icon = TICKS[delivery];
+  const label = t(`timeline.delivery.${delivery}`);
+  return (
+    <span className="ticks" data-delivery={delivery} role="img" aria-label={label} title={label}>
+      <Icon size={delivery === 'sent' || delivery === 'delivered' ? 16 : 14} aria-hidden />
+    </span>
+  );
+}

@@ -8,9 +8,13 @@ export const withoutBidiControls = (text: string): string => text.replace(BIDI_C
 
 /** Makes a name safe to show on one line. */
 export const plainName = (name: string): string =>
-  withoutBidiControls(name)
+  withoutMarkFloods(withoutBidiControls(name))
     .replace(/[\p{Cc}\s]+/gu, ' ')
     .trim();
 
 /** Keeps the direction of a name from affecting the sentence that it is inserted into. */
 export const isolate = (name: string): string => `\u2068${plainName(name)}\u2069`;
+
+/** Shortens runs of combining marks, which are slow to lay out and spill over other text. */
+export const withoutMarkFloods = (text: string): string =>
+  text.replace(/([\p{M}\p{Cf}]{8})[\p{M}\p{Cf}]+/gu, '$1');
