@@ -58,6 +58,8 @@ extern "C" {
 #define QUIPU_MENTIONS_MAX 64	 /* accounts mentioned in a message */
 #define QUIPU_PAGE_MAX 1000	 /* messages in a page */
 #define QUIPU_FIND_MAX 200	 /* phone numbers in one quipu_find() */
+#define QUIPU_KEY_MAX 256	 /* bytes in the key of an application value */
+#define QUIPU_VALUE_MAX 262144	 /* bytes in an application value */
 #define QUIPU_GATEWAYS_MAX 8
 #define QUIPU_NUMBER_SIZE 17 /* buffer for a phone number in E.164 format */
 #define QUIPU_BUSY_MS 30000  /* longest wait for another process */
@@ -220,6 +222,23 @@ enum quipu_state {
 enum quipu_state quipu_state(struct quipu *q, struct quipu_error *reason);
 const char *quipu_state_name(enum quipu_state state);
 
+/* Values are encrypted storage for the application, such as for drafts. They need no account, stay
+ * on this device, and are not part of a backup. */
+struct quipu_value {
+	const char *key, *data;
+	size_t size; /* of `data`, which is followed by a NUL */
+};
+struct quipu_values {
+	size_t n;
+	const struct quipu_value *items;
+};
+/* Stores a value, or deletes it if `size` is 0. Error: QUIPU_ERR_INVALID. */
+int quipu_set_value(struct quipu *q, const char *key, const void *data, size_t size,
+		    struct quipu_error *error);
+/* Lists the values whose keys start with `prefix`, in no particular order. It decrypts them all. */
+int quipu_get_values(struct quipu *q, const char *prefix, struct quipu_values **values,
+		     struct quipu_error *error);
+
 /* ---- Account ----------------------------------------------------------------------------- */
 
 struct quipu_account {
@@ -262,6 +281,12 @@ int quipu_login(struct quipu *q, const char *token, const char *name, struct qui
  * token cannot replace that device's keys. It changes nothing on the server, so it can run on an
  * in-memory device before a directory is created. Error: QUIPU_ERR_EXISTS. */
 int quipu_check_login(struct quipu *q, struct quipu_op *op);
+
+/* Removes this device from its account and stops it for good; the application can then delete its
+ * directory. Queued messages are not sent. Succeeds if the device was removed already. The account
+ * and its other devices remain. After the primary device has logged out, no device can link or
+ * remove others until the number is registered again. */
+int quipu_logout(struct quipu *q, struct quipu_op *op);
 
 /* Obtains an access token for the application's own requests to the REST API. */
 int quipu_access_token(struct quipu *q, char **token, struct quipu_op *op);
@@ -419,7 +444,8 @@ struct quipu_key_log {
 /* Fetches and verifies every device list ever published for this account. Errors:
  * QUIPU_ERR_VERIFY; QUIPU_ERR_NOT_FOUND if the server has no key log. */
 int quipu_audit_keys(struct quipu *q, struct quipu_key_log **log, struct quipu_op *op);
-/* Trusts the server's key log anew. Call it only after the operator has announced a restore. */
+/* Forgets the server's key log and clears its fork alarm. Call it only after the operator has
+ * announced a restore. */
 int quipu_reset_key_log(struct quipu *q, struct quipu_error *error);
 
 /* ---- Groups ------------------------------------------------------------------------------ */
@@ -520,6 +546,8 @@ enum quipu_message_kind {
 	QUIPU_MESSAGE_EDIT,
 	QUIPU_MESSAGE_REACTION,
 	QUIPU_MESSAGE_DELETE,
+	/* The author's safety number changed. Each device records this when it notices. */
+	QUIPU_MESSAGE_IDENTITY_CHANGE,
 };
 
 enum quipu_delivery {
@@ -584,6 +612,7 @@ struct quipu_message {
 	enum quipu_delivery delivery;
 	const char *problem; /* error name if rejected; see quipu_explain() */
 	uint64_t lamport;    /* Lamport timestamp, which orders the timeline; 0 while pending */
+	uint64_t position;   /* the timeline is sorted by (position, author, id) */
 	uint64_t time_ms;    /* by the server's clock, or the local one while pending */
 	uint64_t expires_ms; /* when it disappears; 0 if no timer is running */
 	uint32_t timer_s;
@@ -592,6 +621,7 @@ struct quipu_message {
 	size_t text_size; /* an unencrypted message can hold any bytes, even NUL */
 	bool encrypted, edited;
 	bool forwarded;
+	bool control;	  /* only QUIPU_QUERY_CONTROL lists it, whatever its kind */
 	bool resent;	  /* it was undecryptable, until its author sent it again */
 	bool request;	  /* from a non-contact, and not yet accepted by naming or answering it */
 	bool invitation;  /* arrived while its group was a pending invitation */
@@ -668,6 +698,12 @@ int quipu_react(struct quipu *q, uint64_t message, const char *emoji, struct qui
 int quipu_delete(struct quipu *q, uint64_t message, struct quipu_sent *sent,
 		 struct quipu_error *error);
 
+/* Deletes a message from this device only. Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_BUSY while it is
+ * pending. */
+int quipu_delete_locally(struct quipu *q, uint64_t message, struct quipu_error *error);
+/* Does the same for all messages of a conversation, except the pending ones. */
+int quipu_clear_conversation(struct quipu *q, uint64_t conversation, struct quipu_error *error);
+
 /* Returns the number of queued messages whose outcome is not known yet, including those whose
  * attachments are still being uploaded. */
 uint64_t quipu_pending_count(struct quipu *q);
@@ -691,14 +727,16 @@ struct quipu_query {
 	const char *search;
 	unsigned limit; /* at most QUIPU_PAGE_MAX; 0 means 50 */
 	unsigned flags; /* enum quipu_query_flags */
+	/* Instead of a cursor, the ID of a message to return with up to limit / 2 on each side. */
+	uint64_t around;
 };
 struct quipu_page {
 	size_t n;
 	const struct quipu_message *items; /* oldest first; pending messages come last */
 	uint64_t older, newer;		   /* cursors for quipu_query; 0 if the page is empty */
+	bool has_older, has_newer;	   /* more messages match in that direction */
 };
-/* Reads a page. A page with fewer than `limit` messages is the last in its direction. All devices
- * show the same order. Error: QUIPU_ERR_INVALID. */
+/* Reads a page. All devices show the same order. Error: QUIPU_ERR_INVALID. */
 int quipu_get_messages(struct quipu *q, const struct quipu_query *query, struct quipu_page **page,
 		       struct quipu_error *error);
 /* Error: QUIPU_ERR_NOT_FOUND. */
@@ -719,6 +757,7 @@ struct quipu_conversation {
 	uint64_t id;
 	const char *name; /* as from quipu_name() */
 	uint64_t n_received, n_sent, n_pending, n_unread;
+	uint64_t first_unread;		  /* ID of the oldest unread message, or 0 */
 	const struct quipu_message *last; /* NULL if there are no messages */
 	bool request, invitation;	  /* as in struct quipu_message */
 	bool blocked, pinned, archived;
@@ -762,8 +801,9 @@ int quipu_set_timer(struct quipu *q, uint64_t account, uint32_t seconds, struct 
 void quipu_watch_presence(struct quipu *q, const uint64_t *accounts, size_t n);
 /* Sets whether contacts see this account as online. */
 void quipu_set_foreground(struct quipu *q, bool foreground);
-/* Call it on each keystroke. It is rate-limited, and respects the privacy settings. */
-void quipu_typing(struct quipu *q, uint64_t account);
+/* Call it on each keystroke. It is rate-limited, respects the privacy settings, and does nothing
+ * in groups of more than 16 members. */
+void quipu_typing(struct quipu *q, uint64_t conversation);
 
 /* ---- Attachments ------------------------------------------------------------------------- */
 
@@ -817,10 +857,10 @@ enum quipu_event_type {
 	QUIPU_EVENT_SETTLED, /* `message`, queued on this device, is now sent or rejected */
 	/* `message` was edited, deleted, resent or reacted to, or has a new receipt. */
 	QUIPU_EVENT_UPDATED,
-	QUIPU_EVENT_EXPIRED,  /* messages of conversation `id` have disappeared */
-	QUIPU_EVENT_PROFILE,  /* the profile of account `id`, or the info of group `id`, changed */
+	QUIPU_EVENT_EXPIRED,  /* messages of conversation `id` expired or were deleted locally */
+	QUIPU_EVENT_PROFILE,  /* the profile of account `id`, or group `id`, changed */
 	QUIPU_EVENT_PRESENCE, /* account `id` is `online`, or was last seen at `time_ms` (or 0) */
-	QUIPU_EVENT_TYPING,   /* account `id` is typing, until `time_ms` unless repeated */
+	QUIPU_EVENT_TYPING,   /* account `id` is typing in `conversation`, until `time_ms` */
 	/* The user should know about account or group `id`. `error` has the text, and one of the
 	 * names "identity-changed", "devices-changed", "alarm", "not-linked", "unreadable" and
 	 * "approval". Every open process receives "identity-changed" and "alarm". If none has an
@@ -835,6 +875,10 @@ enum quipu_event_type {
 	/* `done` messages of a history transfer were sent to, or received by, device `id`. It has
 	 * ended if `complete` is set. */
 	QUIPU_EVENT_HISTORY,
+	/* The next two concern conversation `id`, or any if that is 0. Only the process that made
+	 * or received the change gets them. */
+	QUIPU_EVENT_CONVERSATION, /* its name, settings, block or read marker changed */
+	QUIPU_EVENT_TIMELINE,	  /* messages were imported, or moved without another event */
 };
 
 enum quipu_phase { QUIPU_PHASE_ENCRYPT, QUIPU_PHASE_UPLOAD, QUIPU_PHASE_DOWNLOAD };
@@ -844,7 +888,7 @@ struct quipu_event {
 	enum quipu_state state;
 	const struct quipu_error *error;
 	const struct quipu_message *message;
-	uint64_t id, time_ms;
+	uint64_t id, conversation, time_ms;
 	bool online, complete;
 	const struct quipu_op *op;
 	const char *name;

@@ -32,8 +32,12 @@ static uint8_t get_status(struct quipu *q, uint64_t account)
 
 static void set_status(struct quipu *q, uint64_t account, uint8_t status)
 {
-	if (status != get_status(q, account))
+	uint8_t changed = status ^ get_status(q, account);
+
+	if (changed)
 		db_value_put(q->db, DB_VALUE_CONTACT, account, &status, status != 0);
+	if (changed & STATUS_BLOCKED)
+		core_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
 	contacts_list(q)->checked = false;
 }
 

@@ -411,6 +411,7 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 		break;
 	}
 	group_info_save(q, info);
+	core_emit_change(q, QUIPU_EVENT_PROFILE, c->group);
 }
 
 /* The lost records may have included changes and announcements of any group. */

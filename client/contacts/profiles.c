@@ -502,6 +502,7 @@ static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 	if (ev->type != MESSENGER_EV_IDENTITY || ev->account == q->account)
 		return;
 	profile_forget(q, ev->account);
+	core_emit_change(q, QUIPU_EVENT_PROFILE, ev->account);
 	peer = map_del(&q->profiles->peers, ev->account);
 	if (peer)
 		set_pending(q->profiles, peer, false);

@@ -1,15 +1,14 @@
 /* The connection as the application sees it: its state, the causes for which a device stops,
- * quipu_sync(), and presence. */
+ * quipu_sync() and quipu_logout(). */
 #include "client/core/core_impl.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #define DISCONNECT_MS 2000
 /* After a handover, the previous holder's last connection attempt can reach the server late and
  * displace this one. Within this time, that is not taken for a copy of the device. */
 #define HANDOVER_RACE_MS 1000
-#define TYPING_TTL_S 8
-#define TYPING_INTERVAL_MS 5000
 
 /* ---- State ------------------------------------------------------------------------------- */
 
@@ -139,32 +138,12 @@ static void on_engine_stopped(struct quipu *q, const char *reason)
 
 /* ---- Driving the engine ------------------------------------------------------------------ */
 
-static void on_ephemeral(struct quipu *q, const struct client_ephemeral *signal)
-{
-	struct quipu_event event = { .type = QUIPU_EVENT_PRESENCE,
-				     .id = signal->account,
-				     .online = signal->online,
-				     .time_ms = signal->last_seen_ms };
-
-	if (strcmp(signal->kind, "typing") == 0 && !signal->group) {
-		event.type = QUIPU_EVENT_TYPING;
-		event.time_ms = clock_wall_ms(q->clock) + signal->ttl_s * 1000ull;
-	} else if (*signal->kind) {
-		return;
-	}
-	core_emit(q, &event);
-}
-
 void connection_on_engine(struct quipu *q, const struct client_event *ev)
 {
 	struct core *c = q->core;
 	const char *cause;
 
-	if (ev->type == CLIENT_EV_EPHEMERAL)
-		on_ephemeral(q, ev->ephemeral);
-	/* A message ends the typing indicator, so the next keystroke must renew it. */
-	if (ev->type == CLIENT_EV_SETTLED && ev->settled->to == c->typing_to)
-		c->typing_to = 0;
+	presence_on_engine(q, ev);
 	if (ev->type != CLIENT_EV_STATE)
 		return;
 	if (ev->state == CLIENT_STOPPED) {
@@ -203,17 +182,6 @@ void connection_detach(struct quipu *q)
 	q->host->ops->detach(q->host);
 }
 
-static void send_typing_signal(struct quipu *q)
-{
-	struct core *c = q->core;
-
-	if (!c->typing_due || client_state(q->engine) != CLIENT_LIVE || !account_shares_presence(q))
-		return;
-	if (core_now(q) < c->typing_us + TYPING_INTERVAL_MS * US_PER_MS)
-		client_signal(q->engine, c->typing_due, "typing", TYPING_TTL_S);
-	c->typing_due = 0;
-}
-
 void connection_poll(struct quipu *q)
 {
 	struct core *c = q->core;
@@ -233,7 +201,7 @@ void connection_poll(struct quipu *q)
 		client_close(q->engine);
 	if (!c->attached)
 		return;
-	send_typing_signal(q);
+	presence_poll(q);
 	q->host->ops->pump(q->host);
 	if (client_rate_limited(q->engine) && !c->rate_limit_reported)
 		core_warn(
@@ -337,48 +305,44 @@ int quipu_sync(struct quipu *q, struct quipu_op *user)
 	return core_op_start(q, &type, user) ? QUIPU_OK : user->error.code;
 }
 
-/* ---- Presence ---------------------------------------------------------------------------- */
-
-void quipu_watch_presence(struct quipu *q, const uint64_t *accounts, size_t n)
+/* The server also closes the connection, which can stop the device before the response arrives. */
+static void poll_logout(struct core_op *op)
 {
-	struct core *c = q->core;
-	size_t i;
+	const struct quipu_error *stop = &op->q->core->stop;
 
-	c->n_watch = 0;
-	for (i = 0; i < n && c->n_watch < CLIENT_WATCH_MAX; i++)
-		if (accounts[i] && !is_group_id(accounts[i]))
-			c->watch[c->n_watch++] = accounts[i];
-	if (q->engine)
-		client_watch(q->engine, c->watch, c->n_watch);
-	core_wake(q);
+	if (!stop->code)
+		return;
+	if (strcmp(stop->name, "device-removed") == 0 || strcmp(stop->name, "device-unknown") == 0)
+		core_op_succeed(op);
+	else
+		core_op_fail(op, stop->code, stop->name, "cannot log out: %s", stop->message);
 }
 
-void quipu_set_foreground(struct quipu *q, bool foreground)
+static void on_logout_response(struct core_op *op, const struct core_response *r)
 {
-	q->core->foreground = foreground;
-	if (q->engine)
-		client_set_foreground(q->engine, foreground);
-	core_wake(q);
+	if (r->ok || strcmp(r->problem, "device-removed") == 0) {
+		core_op_succeed(op);
+		connection_stop(op->q, "device-removed");
+	} else {
+		core_op_fail_response(op, r, "cannot log out");
+	}
 }
 
-void quipu_typing(struct quipu *q, uint64_t account)
+int quipu_logout(struct quipu *q, struct quipu_op *user)
 {
-	struct quipu_conversation *conversation;
-	struct core *c = q->core;
-	bool request;
+	static const struct core_op_type type = { .size = sizeof(struct core_op),
+						  .needs = CORE_ACCOUNT | CORE_DEVICE,
+						  .poll = poll_logout };
+	struct core_op *op = core_op_start(q, &type, user);
+	char path[32];
+	const struct core_request request = { .method = "DELETE", .path = path, .sign = true };
 
-	if (!account || is_group_id(account) || !q->engine ||
-	    (account == c->typing_to &&
-	     core_now(q) < c->typing_us + TYPING_INTERVAL_MS * US_PER_MS))
-		return;
-	if (quipu_get_conversation(q, account, &conversation, NULL))
-		conversation = NULL;
-	request = conversation && conversation->request;
-	quipu_free(conversation);
-	/* The sender of a pending message request must not learn that it was seen. */
-	if (request)
-		return;
-	c->typing_to = c->typing_due = account;
-	c->typing_us = core_now(q);
-	core_wake(q);
+	if (!op)
+		return user->error.code;
+	snprintf(path, sizeof path, "/v1/devices/%u", q->device);
+	if (q->core->stop.code)
+		poll_logout(op);
+	else
+		core_op_request(op, &request, on_logout_response);
+	return QUIPU_OK;
 }

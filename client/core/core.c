@@ -244,6 +244,20 @@ void core_emit(struct quipu *q, const struct quipu_event *event)
 	core_wake(q);
 }
 
+void core_emit_change(struct quipu *q, enum quipu_event_type type, uint64_t id)
+{
+	/* The application must not miss these, so in a long queue one event stands for all IDs. */
+	if (type != QUIPU_EVENT_PROFILE && q->core->n_events >= EVENTS_MAX / 8)
+		id = 0;
+	LIST_FOREACH(it, &q->core->events) {
+		const struct quipu_event *e = &container_of(it, struct queued_event, link)->event;
+
+		if (e->type == type && e->id == id)
+			return;
+	}
+	core_emit(q, &(struct quipu_event){ .type = type, .id = id });
+}
+
 void core_warn(struct quipu *q, int code, const char *name, const char *fmt, ...)
 {
 	struct quipu_error error;

@@ -135,6 +135,8 @@ bool core_wants_connection(const struct quipu *q);
 
 /* Queues a copy of an event that has no `message`. It is delivered after the next commit. */
 void core_emit(struct quipu *q, const struct quipu_event *event);
+/* Queues an event that has only an ID, unless the same one is queued. */
+void core_emit_change(struct quipu *q, enum quipu_event_type type, uint64_t id);
 /* Queues a QUIPU_EVENT_WARNING. */
 void core_warn(struct quipu *q, int code, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));

@@ -2,7 +2,8 @@
  *
  *   core.c         opening, local calls, events, and core_run()
  *   holder.c       the device lock, and the messenger and engine that run under it
- *   connection.c   the connection state, quipu_sync() and presence
+ *   connection.c   the connection state, quipu_sync() and quipu_logout()
+ *   presence.c     presence and typing indicators
  *   operation.c    operations and their HTTP requests
  *   credentials.c  the stored account and access token, and the token's renewal
  *   security.c     the security events that are stored until an application receives them
@@ -141,6 +142,11 @@ void connection_stop(struct quipu *q, const char *name);
 bool connection_stop_is_permanent(const char *name);
 /* Adopts a permanent stop from the credentials, or leaves one that they no longer record. */
 void connection_on_credentials_loaded(struct quipu *q);
+
+/* presence.c */
+void presence_on_engine(struct quipu *q, const struct client_event *ev);
+/* Passes a waiting typing signal to the engine. */
+void presence_poll(struct quipu *q);
 
 /* operation.c */
 void ops_on_engine(struct quipu *q, const struct client_event *ev);

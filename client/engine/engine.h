@@ -180,6 +180,10 @@ void client_set_foreground(struct client *c, bool foreground);
 /* Sends an ephemeral signal. `kind` has at most 32 lowercase letters, for example "typing". The
  * signal is dropped while disconnected, and replaces any signal not yet sent. */
 void client_signal(struct client *c, uint64_t to, const char *kind, uint32_t ttl_s);
+/* Sends it to up to CLIENT_SIGNAL_MAX members of a group, skipping this account. */
+#define CLIENT_SIGNAL_MAX 16
+void client_signal_group(struct client *c, uint64_t group, const uint64_t *members, unsigned n,
+			 const char *kind, uint32_t ttl_s);
 
 /* Replaces the access token, on the current connection too. Leaves STOPPED if its reason is
  * "token". The caller must enforce CLIENT_TOKEN_MAX. */

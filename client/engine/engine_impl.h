@@ -86,8 +86,10 @@ struct ephemeral_state {
 	uint64_t watch[CLIENT_WATCH_MAX]; /* accounts whose presence is subscribed to */
 	unsigned n_watch;
 	bool watch_due, foreground, presence_due;
-	uint64_t to;   /* recipient of the pending signal, or 0 */
-	char kind[33]; /* name of that signal */
+	uint64_t to[CLIENT_SIGNAL_MAX]; /* recipients of the pending signal */
+	unsigned n_to;
+	uint64_t group; /* that it concerns, or 0 */
+	char kind[33];	/* name of that signal */
 	uint32_t ttl_s;
 	struct buf list; /* encoded account list of the current watch frame */
 };

@@ -25,12 +25,22 @@ void client_set_foreground(struct client *c, bool foreground)
 
 void client_signal(struct client *c, uint64_t to, const char *kind, uint32_t ttl_s)
 {
+	client_signal_group(c, 0, &to, 1, kind, ttl_s);
+}
+
+void client_signal_group(struct client *c, uint64_t group, const uint64_t *members, unsigned n,
+			 const char *kind, uint32_t ttl_s)
+{
 	struct ephemeral_state *state = &c->ephemeral;
 
 	if (c->state != CLIENT_LIVE)
 		return;
-	AN(strlen(kind) < sizeof state->kind);
-	state->to = to;
+	AN(strlen(kind) < sizeof state->kind && n <= CLIENT_SIGNAL_MAX);
+	state->n_to = 0;
+	for (unsigned i = 0; i < n; i++)
+		if (members[i] != c->cfg.account)
+			state->to[state->n_to++] = members[i];
+	state->group = group;
 	state->ttl_s = ttl_s;
 	snprintf(state->kind, sizeof state->kind, "%s", kind);
 }
@@ -39,7 +49,7 @@ void ephemeral_on_welcome(struct client *c)
 {
 	c->ephemeral.watch_due = c->ephemeral.n_watch > 0;
 	c->ephemeral.presence_due = c->ephemeral.foreground;
-	c->ephemeral.to = 0;
+	c->ephemeral.n_to = 0;
 }
 
 bool ephemeral_next(struct client *c)
@@ -65,13 +75,14 @@ bool ephemeral_next(struct client *c)
 		wire_put(w, W_ACCOUNTS, state->list.data, state->list.len);
 		return true;
 	}
-	if (state->to) {
+	if (state->n_to) {
 		wire_start(w, WIRE_SIGNAL);
-		wire_set(w, W_TO, state->to);
+		wire_set(w, W_TO, state->to[--state->n_to]);
+		if (state->group)
+			wire_set(w, W_GROUP, state->group);
 		wire_puts(w, W_KIND, state->kind);
 		wire_put(w, W_BODY, "", 0);
 		wire_set(w, W_TTL, state->ttl_s);
-		state->to = 0;
 		return true;
 	}
 	return false;

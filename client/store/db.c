@@ -205,11 +205,6 @@ uint64_t db_scalar(struct db *db, const char *sql, const char *types, ...)
 	return value;
 }
 
-uint64_t db_last_insert_id(struct db *db)
-{
-	return (uint64_t)sqlite3_last_insert_rowid(db->sqlite);
-}
-
 /* ---- Transactions ------------------------------------------------------------------------ */
 
 static bool run_control_statement(struct db *db, const char *sql)

@@ -79,7 +79,6 @@ void db_done(sqlite3_stmt *s);
 uint64_t db_exec(struct db *db, const char *sql, const char *types, ...);
 /* Returns the first column of the first row, or 0 if there is none. */
 uint64_t db_scalar(struct db *db, const char *sql, const char *types, ...);
-uint64_t db_last_insert_id(struct db *db);
 
 static inline uint64_t db_u64(sqlite3_stmt *s, int column)
 {
@@ -108,6 +107,7 @@ enum db_value_kind {
 	DB_VALUE_PROFILE_KEY = 15,
 	DB_VALUE_SETTINGS = 20,
 	DB_VALUE_HISTORY_TRANSFER = 30,
+	DB_VALUE_APPLICATION = 50, /* see client/core/values.c */
 };
 /* Appends the plaintext to `out`, which the caller wipes. Returns 0, ERR_NOT_FOUND,
  * ERR_CHECKSUM for a corrupt row, or the sticky error. */

@@ -18,6 +18,8 @@ _Static_assert(QUIPU_LABEL_MAX + 8 <= CRDT_KEY_MAX, "a label must fit in a key")
 
 struct conversations {
 	uint64_t share_us; /* earliest time of the next update of the account state */
+	bool has_checksum;
+	uint64_t checksum; /* of the names and settings, as last reported */
 };
 
 /* ---- Read markers ------------------------------------------------------------------------ */
@@ -36,6 +38,14 @@ static sqlite3_stmt *select_unread(struct quipu *q, const struct summary *s, uin
 			QUIPU_MESSAGE_UNDECRYPTABLE, QUIPU_MESSAGE_UNSUPPORTED);
 }
 
+static uint64_t first_unread(struct quipu *q, const struct summary *s)
+{
+	return db_scalar(q->db, "SELECT id" UNREAD_IN_RANGE " ORDER BY position, author",
+			 "iuiiiuuu", s->id, LANE_VISIBLE, position_end(position_of(s->read)),
+			 (uint64_t)POSITION_PENDING, q->account, QUIPU_MESSAGE_TEXT,
+			 QUIPU_MESSAGE_UNDECRYPTABLE, QUIPU_MESSAGE_UNSUPPORTED);
+}
+
 /* Raises s->read, which the caller then stores. Each message is visited once in its lifetime. */
 static void raise_marker(struct quipu *q, struct summary *s, uint64_t lamport, uint64_t at_ms,
 			 bool send_receipts)
@@ -50,6 +60,7 @@ static void raise_marker(struct quipu *q, struct summary *s, uint64_t lamport, u
 	}
 	expiry_on_read(q, s->id, s->read, lamport, at_ms);
 	s->read = lamport;
+	core_emit_change(q, QUIPU_EVENT_CONVERSATION, s->id);
 }
 
 int quipu_mark_read(struct quipu *q, uint64_t conversation, bool send_receipts,
@@ -305,6 +316,7 @@ void timeline_close_invitation(struct quipu *q, uint64_t group)
 		return;
 	s.accepted = s.requested;
 	summary_put(q, &s);
+	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
 }
 
 static void fill_conversation(struct quipu *q, void *result, uint64_t id,
@@ -321,6 +333,7 @@ static void fill_conversation(struct quipu *q, void *result, uint64_t id,
 					  .n_sent = s.n_sent,
 					  .n_pending = s.n_pending,
 					  .n_unread = s.n_unread };
+	c->first_unread = s.n_unread ? first_unread(q, &s) : 0;
 	request = message_is_request(q, &s, s.requested);
 	c->request = request && !is_group_id(id);
 	c->invitation = request && is_group_id(id);
@@ -439,8 +452,26 @@ static void on_close(struct quipu *q)
 	free(q->conversations);
 }
 
+static void report_settings(struct quipu *q)
+{
+	static const enum crdt_table tables[] = { CRDT_MUTE,  CRDT_PIN,	  CRDT_ARCHIVE,
+						  CRDT_LABEL, CRDT_TIMER, CRDT_NAME };
+	struct conversations *c = q->conversations;
+	uint64_t checksum = 0;
+
+	if (!q->messenger)
+		return;
+	for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
+		checksum = checksum * 31 + core_account_state(q)->checksums[tables[i]];
+	if (c->has_checksum && checksum != c->checksum)
+		core_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
+	c->has_checksum = true;
+	c->checksum = checksum;
+}
+
 static void on_started(struct quipu *q)
 {
+	report_settings(q);
 	adopt_markers(q, clock_wall_ms(q->clock));
 }
 
@@ -463,6 +494,7 @@ const struct core_module conversations_module = {
 	.started = on_started,
 	.on_messenger = on_messenger,
 	.poll = share_markers,
+	.committed = report_settings,
 	.deadline_us = deadline_us,
 	.busy = has_unshared_markers,
 };

@@ -26,7 +26,7 @@ static uint64_t next_expired(struct quipu *q, uint64_t now_ms)
 			 "i", now_ms);
 }
 
-static void announce_expiry(struct quipu *q, uint64_t conversation)
+void expiry_announce(struct quipu *q, uint64_t conversation)
 {
 	struct summary s;
 
@@ -50,7 +50,7 @@ void expiry_erase_due(struct quipu *q)
 		controls_erase(q, &row, false);
 		msgrow_make_tombstone(q, &row);
 		if (row.conversation != announced)
-			announce_expiry(q, row.conversation);
+			expiry_announce(q, row.conversation);
 		announced = row.conversation;
 	}
 }

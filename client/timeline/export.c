@@ -220,6 +220,8 @@ enum timeline_record timeline_import(struct quipu *q, struct span record)
 		result = import_change(q, &r);
 	else if (set_body(q, &r, &encoded))
 		result = import_message(q, &r);
+	if (result == TIMELINE_RECORD_MESSAGE || result == TIMELINE_RECORD_OTHER)
+		core_emit_change(q, QUIPU_EVENT_TIMELINE, 0);
 	prim_wipe_buf(&encoded);
 	return result;
 }

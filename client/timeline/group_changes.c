@@ -64,6 +64,8 @@ static void move_change(struct quipu *q, struct msgrow *row, uint64_t lamport, u
 		return;
 	set_place(row, lamport, time_ms, inbox);
 	msgrow_update(q, row);
+	if (row->lane == LANE_VISIBLE)
+		core_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
 	db_exec(q->db,
 		"UPDATE messages INDEXED BY messages_task SET task = ?"
 		" WHERE task <> 0 AND task = ? AND conversation = ?",

@@ -14,7 +14,7 @@ static bool has_content(const struct msgrow *row)
 {
 	return row->lane != LANE_HIDDEN &&
 	       (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_TIMER ||
-		row->kind >= QUIPU_MESSAGE_EDIT);
+		(row->kind >= QUIPU_MESSAGE_EDIT && row->kind <= QUIPU_MESSAGE_DELETE));
 }
 
 static bool read_content(struct quipu *q, const struct msgrow *row, struct buf *body,
@@ -239,11 +239,13 @@ void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct qui
 		.delivery = delivery_of(q, row),
 		.problem = "",
 		.lamport = msgrow_is_pending(row) ? 0 : row->lamport,
+		.position = row->position,
 		.time_ms = row->time_ms,
 		.expires_ms = row->lane == LANE_HIDDEN ? 0 : row->expires_ms,
 		.timer_s = row->timer_s,
 		.text = "",
 		.encrypted = !(row->flags & ROW_PLAIN),
+		.control = row->lane == LANE_CONTROL,
 		.resent = row->flags & ROW_RESENT,
 		.request = row->flags & ROW_REQUEST && !is_group_id(row->conversation),
 		.invitation = row->flags & ROW_REQUEST && is_group_id(row->conversation),

@@ -169,56 +169,104 @@ static unsigned lanes_of(const struct quipu_query *query)
 	       (!query->conversation || query->flags & QUIPU_QUERY_GAPS ? 1u << LANE_GAP : 0);
 }
 
-static void read_page(struct quipu *q, const struct quipu_query *query,
-		      const struct timeline_cursor *from, struct quipu_page *page)
+struct reader {
+	struct quipu *q;
+	const struct quipu_query *query;
+	struct filter filter;
+	struct quipu_page *page;
+	struct quipu_message *items;
+};
+
+/* Appends up to `limit` matching messages next to `from`, oldest first, and records whether there
+ * are more in that direction. */
+static void read_side(struct reader *r, const struct timeline_cursor *from, bool ascending,
+		      size_t limit)
 {
-	bool ascending = query->after || (!query->before && query->flags & QUIPU_QUERY_OLDEST);
-	size_t limit = query->limit ? query->limit : PAGE_DEFAULT;
-	struct quipu_message *items = result_alloc(page, limit * sizeof *items);
-	struct filter f = { .flags = query->flags, .row.kind = QUIPU_MESSAGE_TEXT };
+	bool *has_more = ascending ? &r->page->has_newer : &r->page->has_older;
+	struct quipu_message *items = r->items + r->page->n;
 	struct timeline_cursor at;
 	struct scan scan;
 	struct msgrow row;
+	size_t n = 0;
 
-	if (query->search)
-		text_fold(&f.needle, span_text(query->search));
-	if (query->search || query->flags & QUIPU_QUERY_ATTACHMENTS)
-		buf_reserve(&f.body, 2 * CONTENT_MAX);
-	scan_open(&scan, q, query->conversation, lanes_of(query), from, ascending);
-	while (page->n < limit && scan_next(&scan, &at))
-		if (row_matches(&scan, &f, &at) && msgrow_get(q, at.id, &row))
-			message_fill(q, page, &row, &items[page->n++]);
+	scan_open(&scan, r->q, r->query->conversation, lanes_of(r->query), from, ascending);
+	while (!*has_more && scan_next(&scan, &at)) {
+		if (!row_matches(&scan, &r->filter, &at))
+			continue;
+		*has_more = n == limit;
+		if (n < limit && msgrow_get(r->q, at.id, &row))
+			message_fill(r->q, r->page, &row, &items[n++]);
+	}
 	scan_close(&scan);
-	prim_wipe_buf(&f.needle);
-	prim_wipe_buf(&f.body);
-	prim_wipe_buf(&f.scratch);
 	if (!ascending)
-		reverse(items, page->n);
-	page->items = items;
-	page->older = page->n ? items[0].id : 0;
-	page->newer = page->n ? items[page->n - 1].id : 0;
+		reverse(items, n);
+	r->page->n += n;
+}
+
+/* `row` is the message that the query's cursor names, or NULL. A scan excludes its starting point,
+ * so starting at the adjacent ID includes the row. */
+static void read_sides(struct reader *r, const struct msgrow *row, size_t limit)
+{
+	struct timeline_cursor at, below, above;
+
+	if (!row) {
+		read_side(r, NULL, r->query->flags & QUIPU_QUERY_OLDEST, limit);
+		return;
+	}
+	at = below = above = (struct timeline_cursor){ row->position, row->author, row->id };
+	below.id--;
+	above.id++;
+	if (r->query->after) {
+		read_side(r, &above, false, 0);
+		read_side(r, &at, true, limit);
+	} else {
+		read_side(r, &at, false, r->query->around ? limit / 2 : limit);
+		read_side(r, &below, true, r->query->around ? limit / 2 + 1 : 0);
+	}
+}
+
+static void read_page(struct quipu *q, const struct quipu_query *query, const struct msgrow *row,
+		      struct quipu_page *page)
+{
+	size_t limit = query->limit ? query->limit : PAGE_DEFAULT;
+	struct reader r = { .q = q, .query = query, .page = page };
+	struct filter *f = &r.filter;
+
+	page->items = r.items = result_alloc(page, (limit + 1) * sizeof *r.items);
+	f->flags = query->flags;
+	f->row.kind = QUIPU_MESSAGE_TEXT;
+	if (query->search)
+		text_fold(&f->needle, span_text(query->search));
+	if (query->search || query->flags & QUIPU_QUERY_ATTACHMENTS)
+		buf_reserve(&f->body, 2 * CONTENT_MAX);
+	read_sides(&r, row, limit);
+	prim_wipe_buf(&f->needle);
+	prim_wipe_buf(&f->body);
+	prim_wipe_buf(&f->scratch);
+	page->older = page->n ? r.items[0].id : 0;
+	page->newer = page->n ? r.items[page->n - 1].id : 0;
 }
 
 /* A cursor is the ID of a row. It survives the message's expiry as long as the tombstone does. */
 static int run_query(struct quipu *q, const struct quipu_query *query, struct quipu_page *page,
 		     struct quipu_error *error)
 {
-	uint64_t cursor = query->before ? query->before : query->after;
+	uint64_t cursor = query->before | query->after | query->around;
 	struct msgrow row;
 
 	if (query->limit > QUIPU_PAGE_MAX)
 		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
 				 "cannot read %u messages: the limit of a page is %d", query->limit,
 				 QUIPU_PAGE_MAX);
-	if (query->before && query->after)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot read messages: the query has both `before` and `after`");
+	if (!!query->before + !!query->after + !!query->around > 1)
+		return core_fail(
+			error, QUIPU_ERR_INVALID, "invalid",
+			"cannot read messages: `before`, `after` and `around` exclude each "
+			"other");
 	if (cursor && !msgrow_get(q, cursor, &row))
 		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
 				 "cannot read messages: the cursor %" PRIu64 " is unknown", cursor);
-	read_page(q, query,
-		  cursor ? &(struct timeline_cursor){ row.position, row.author, row.id } : NULL,
-		  page);
+	read_page(q, query, cursor ? &row : NULL, page);
 	return QUIPU_OK;
 }
 

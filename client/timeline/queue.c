@@ -39,6 +39,8 @@ static void place_rejected(struct quipu *q, const struct msgrow *settled)
 		row.position = position_end(s.sent_position) & (POSITION_PENDING - 1);
 		row.lamport = row.position >> 8;
 		msgrow_update(q, &row);
+		if (row.id != settled->id)
+			core_emit_change(q, QUIPU_EVENT_TIMELINE, s.id);
 	}
 	summary_put(q, &s);
 }

@@ -230,3 +230,22 @@ void receive_gap(struct quipu *q, uint64_t from, uint64_t to)
 	rand_fill(q->rand, row.mid, sizeof row.mid);
 	msgrow_insert(q, &row, span_of(NULL, 0));
 }
+
+/* A stranger or a fellow group member gets no conversation only for this notice. */
+void receive_identity_change(struct quipu *q, uint64_t account)
+{
+	struct msgrow row = { .conversation = account,
+			      .author = account,
+			      .kind = QUIPU_MESSAGE_IDENTITY_CHANGE,
+			      .position = msgrow_last_position(q, account),
+			      .time_ms = clock_wall_ms(q->clock) };
+	struct summary s;
+
+	summary_get(q, account, &s);
+	if (!row.position && !s.n_pending && !contacts_is_named(q, account))
+		return;
+	row.position = position_end(row.position);
+	row.lamport = row.position >> 8;
+	rand_fill(q->rand, row.mid, sizeof row.mid);
+	msgrow_insert(q, &row, span_of(NULL, 0));
+}

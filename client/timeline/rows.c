@@ -134,8 +134,8 @@ static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 	copy_blob(r->mid, sizeof r->mid, db_blob(s, i++));
 	r->key = db_u64(s, i++);
 	kind = db_u64(s, i++);
-	r->kind = kind <= QUIPU_MESSAGE_DELETE ? (enum quipu_message_kind)kind :
-						 QUIPU_MESSAGE_CORRUPT;
+	r->kind = kind <= QUIPU_MESSAGE_IDENTITY_CHANGE ? (enum quipu_message_kind)kind :
+							  QUIPU_MESSAGE_CORRUPT;
 	r->lane = (enum row_lane)db_u64(s, i++);
 	r->flags = (unsigned)db_u64(s, i++);
 	r->position = db_u64(s, i++);

@@ -50,6 +50,8 @@ static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 		group_changes_on_applied(q, ev->change, ev->provisional);
 	else if (ev->type == MESSENGER_EV_RESENT && db_write(q->db))
 		queue_on_resent(q, ev->content);
+	else if (ev->type == MESSENGER_EV_IDENTITY && ev->account != q->account && db_write(q->db))
+		receive_identity_change(q, ev->account);
 }
 
 /* Deletions by admins wait until the changes before them have been fetched and verified. */

@@ -33,8 +33,8 @@ enum timeline_record {
 enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
 				     struct buf *record);
 
-/* Validates a record and merges it in the open transaction, without causing events. It replaces
- * an undecryptable or corrupt copy of the message, and never restores a deleted one. */
+/* Validates a record and merges it in the open transaction, without causing message events. It
+ * replaces an undecryptable or corrupt copy of the message, and never restores a deleted one. */
 enum timeline_record timeline_import(struct quipu *q, struct span record);
 
 #endif

@@ -7,6 +7,7 @@
  *   controls.c       edits, reactions and deletions
  *   group_changes.c  verified group changes, and the admins that they appoint
  *   expiry.c         disappearing messages
+ *   erase.c          deleting messages from this device
  *   receipts.c       delivery and read receipts
  *   conversations.c  read markers and the settings of conversations
  *   message.c        struct quipu_message
@@ -37,6 +38,7 @@ struct timeline {
 /* receive.c */
 void receive_record(struct quipu *q, const struct client_record *r, const struct content *c);
 void receive_gap(struct quipu *q, uint64_t from, uint64_t to);
+void receive_identity_change(struct quipu *q, uint64_t account);
 /* Describes a record, except for its content. Returns false if it belongs to no conversation. */
 bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row);
 /* Stores a received or imported row, or lets it replace an unreadable copy, and applies it.
@@ -80,6 +82,8 @@ void group_changes_check_deletions(struct quipu *q);
 uint64_t expiry_next_ms(struct quipu *q);
 /* Erases the expired messages. It begins the write transaction only if there are any. */
 void expiry_erase_due(struct quipu *q);
+/* Causes QUIPU_EVENT_EXPIRED in every process. */
+void expiry_announce(struct quipu *q, uint64_t conversation);
 /* Like core_enter(), and then erases the expired messages, so that the call cannot see them. */
 int expiry_enter(struct quipu *q, unsigned needs, struct quipu_error *error);
 /* Starts the timers of the received messages whose Lamport timestamps are in (from, to]. */

@@ -124,6 +124,8 @@ static void describe(struct buf *b, const struct quipu_message *m)
 		buf_printf(b, "gap:%" PRIu64 "-%" PRIu64, m->inbox_number, m->gap_end);
 	else if (m->kind == QUIPU_MESSAGE_TIMER)
 		buf_printf(b, "timer:%u", m->timer_s);
+	else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE)
+		buf_puts(b, "identity");
 	else if (m->kind == QUIPU_MESSAGE_GROUP_CHANGE)
 		buf_printf(b, "change:%u", m->change->epoch);
 	else

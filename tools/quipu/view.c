@@ -294,6 +294,8 @@ static void put_content(struct app *a, struct buf *b, const struct quipu_message
 		buf_printf(b, "[reaction: %s]", m->text_size ? view_safe(m->text) : "none");
 	} else if (m->kind == QUIPU_MESSAGE_DELETE) {
 		buf_puts(b, "[deletion]");
+	} else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
+		buf_puts(b, "[safety number changed]");
 	} else {
 		buf_puts(b, "[cannot be displayed: malformed, or sent by a newer client]");
 	}
@@ -392,6 +394,8 @@ void view_message(struct app *a, const char *event, const struct quipu_message *
 			   "[up to %" PRIu64 " message(s) from any chat are missing here: they "
 			   "expired on the server before this device fetched them]",
 			   m->gap_end - m->inbox_number + 1);
+	} else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
+		buf_printf(&b, "[your safety number with %s changed]", view_name(a, m->author));
 	} else if (m->change) {
 		buf_printf(&b, "in %s: ", view_name(a, m->conversation));
 		view_change(a, &b, m);

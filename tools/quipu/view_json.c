@@ -198,6 +198,11 @@ void view_message_json(struct app *a, const char *event, const struct quipu_mess
 			   (json_int_t)m->gap_end);
 		return;
 	}
+	if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
+		view_event("identity_change", "{s:o,s:s,s:I}", "account", view_id(m->author),
+			   "name", quipu_name(a->q, m->author), "time", (json_int_t)m->time_ms);
+		return;
+	}
 	if (m->change) {
 		print_change(a, m);
 		return;

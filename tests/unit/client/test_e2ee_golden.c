@@ -1,7 +1,8 @@
 /* Known-answer tests for the end-to-end encryption formats. Each file in tests/golden/e2ee/ holds
- * inputs, the random bytes consumed and outputs, so that other implementations such as tests/interop/e2ee/
- * can check themselves against it. Bytes are hex, and account and group IDs have 16 hex digits.
- * QUIPU_GOLDEN=write regenerates the files; do that only for a new format version. */
+ * inputs, the random bytes consumed and outputs, so that other implementations such as
+ * tests/interop/e2ee/ can check themselves against it. Bytes are hex, and account and group IDs
+ * have 16 hex digits. QUIPU_GOLDEN=write regenerates the files; do that only for a new format
+ * version. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/content/blob.h"

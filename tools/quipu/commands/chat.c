@@ -134,6 +134,8 @@ static void on_presence(struct chat *c, const struct quipu_event *ev)
 	bool typing = ev->type == QUIPU_EVENT_TYPING;
 	uint64_t now = clock_wall_ms(&clock_real);
 
+	if (typing && quipu_is_group(ev->conversation))
+		return;
 	if (c->app->opt.json)
 		view_event(typing ? "typing" : "presence", "{s:o,s:s,s:b,s:I}", "account",
 			   view_id(ev->id), "name", quipu_name(c->app->q, ev->id), "here",
@@ -173,7 +175,7 @@ static void on_message(struct chat *c, const struct quipu_message *m)
 	bool here = m->conversation == c->peer;
 
 	/* A local message is displayed once it is settled, and a control message as an update. */
-	if (view_is_local(c->app, m) || m->kind >= QUIPU_MESSAGE_EDIT)
+	if (view_is_local(c->app, m) || m->control)
 		return;
 	if (here && m->author == c->peer) {
 		uv_timer_stop(&c->typing_timer);
@@ -241,7 +243,7 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 	} else if (ev->type == QUIPU_EVENT_SETTLED) {
 		if (map_del(&c->pending, m->id) && m->delivery == QUIPU_DELIVERY_REJECTED)
 			c->failed = true;
-		if (m->kind < QUIPU_MESSAGE_EDIT && (m->conversation == c->peer || a->opt.json))
+		if (!m->control && (m->conversation == c->peer || a->opt.json))
 			show_message(c, "message", m);
 	} else if (ev->type == QUIPU_EVENT_UPDATED) {
 		on_updated(c, m);
