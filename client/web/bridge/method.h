@@ -16,6 +16,8 @@
 #include "client/core/core.h" /* core_fail(), json_id(), result_alloc() */
 #include "client/web/bridge/bridge.h"
 
+#define SAFE_INTEGER_MAX ((1ull << 53) - 1) /* the largest exact integer of JavaScript */
+
 /* A call in progress. It is itself a result of the library, so result_alloc(c, size) returns
  * memory that is wiped and freed when the call ends. */
 struct bridge_call {
@@ -52,6 +54,7 @@ struct bridge_module {
 	const struct bridge_method *methods; /* ends with a NULL name */
 	void (*on_event)(struct quipu *q, const struct quipu_event *event);
 	void (*flush)(struct quipu *q);
+	void (*close)(struct quipu *q);
 };
 
 extern const struct bridge_module bridge_account, bridge_contacts, bridge_messages, bridge_events;
@@ -75,6 +78,9 @@ const struct quipu_picture *param_bytes(struct bridge_call *c, const char *name)
 const uint64_t *param_ids(struct bridge_call *c, const char *name, size_t *n);
 const char *const *param_strings(struct bridge_call *c, const char *name, size_t *n);
 
+/* Returns QUIPU_OK if the parameters are as `declaration` requires; see struct bridge_method. */
+int params_validate(struct bridge_call *c, const char *declaration);
+
 #define DRAFT_PARAMS "text:string replyTo?uint mentions?ids"
 const struct quipu_draft *param_draft(struct bridge_call *c);
 
@@ -88,10 +94,15 @@ json_t *json_uint(uint64_t value);
 json_t *json_id_or_null(uint64_t id);
 json_t *json_ids(const uint64_t *ids, size_t n);
 json_t *json_base64(const void *data, size_t size);
+/* Returns names[index], or the first name if there is none with that index. */
+#define JSON_ENUM(names, index) json_enum(names, sizeof(names) / sizeof *(names), index)
+json_t *json_enum(const char *const *names, size_t n, size_t index);
 /* Returns JSON null for QUIPU_OK. */
 json_t *json_problem(const struct quipu_error *error);
 /* With `preview`, omits thumbnails and shortens the text. */
 json_t *json_message(const struct quipu_message *m, bool preview);
+json_t *json_status(struct quipu *q);
+json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture);
 
 /* Implementations of result(): c->out as a string, and c->value as a number or an ID. */
 json_t *bridge_out_string(struct bridge_call *c);

@@ -1,0 +1,187 @@
+/* The methods for the state, the account, its settings and its devices. */
+#include "client/web/bridge/method.h"
+
+#include <string.h>
+
+/* ---- Results ----------------------------------------------------------------------------- */
+
+static json_t *status_result(struct bridge_call *c)
+{
+	return json_status(c->q);
+}
+
+static json_t *values_result(struct bridge_call *c)
+{
+	const struct quipu_values *values = c->out;
+	json_t *o = json_object();
+
+	for (size_t i = 0; i < values->n; i++)
+		json_object_set_new(o, values->items[i].key,
+				    json_text_n(values->items[i].data, values->items[i].size));
+	return o;
+}
+
+static json_t *privacy_result(struct bridge_call *c)
+{
+	const struct quipu_settings *s = c->out;
+
+	return json_pack("{s:b, s:b, s:b, s:b}", "receipts", s->receipts, "presence", s->presence,
+			 "requests", s->requests, "discovery", s->discovery);
+}
+
+static json_t *devices_result(struct bridge_call *c)
+{
+	const struct quipu_devices *devices = c->out;
+	json_t *array = json_array();
+
+	for (size_t i = 0; i < devices->n; i++) {
+		const struct quipu_device *d = &devices->items[i];
+
+		json_array_append_new(array,
+				      json_pack("{s:o, s:b, s:b}", "id", json_uint(d->id),
+						"primary", d->primary, "current", d->current));
+	}
+	return array;
+}
+
+static json_t *link_result(struct bridge_call *c)
+{
+	const struct quipu_link *link = c->out;
+
+	return json_pack("{s:o, s:s}", "device", json_uint(link->device), "digits", link->digits);
+}
+
+/* ---- Methods ----------------------------------------------------------------------------- */
+
+static int connect_now(struct bridge_call *c)
+{
+	quipu_connect(c->q);
+	return QUIPU_OK;
+}
+
+static int set_value(struct bridge_call *c)
+{
+	const char *value = param_string(c, "value");
+
+	return quipu_set_value(c->q, param_string(c, "key"), value, strlen(value), &c->error);
+}
+
+static int get_values(struct bridge_call *c)
+{
+	return quipu_get_values(c->q, param_string(c, "prefix"), (struct quipu_values **)&c->out,
+				&c->error);
+}
+
+static int normalize_number(struct bridge_call *c)
+{
+	c->out = result_new(QUIPU_NUMBER_SIZE);
+	return quipu_normalize_number(param_string(c, "number"), c->out, &c->error);
+}
+
+static int register_start(struct bridge_call *c)
+{
+	return quipu_register_start(c->q, param_string(c, "number"), param_string(c, "answer"),
+				    bridge_op(c));
+}
+
+static int register_finish(struct bridge_call *c)
+{
+	return quipu_register_finish(c->q, param_string(c, "code"), param_string(c, "pin"),
+				     param_string(c, "name"), bridge_op(c));
+}
+
+static int logout(struct bridge_call *c)
+{
+	return quipu_logout(c->q, bridge_op(c));
+}
+
+static int access_token(struct bridge_call *c)
+{
+	return quipu_access_token(c->q, (char **)&c->out, bridge_op(c));
+}
+
+static int set_registration_lock(struct bridge_call *c)
+{
+	return quipu_set_registration_lock(c->q, param_string(c, "pin"), bridge_op(c));
+}
+
+static int get_privacy(struct bridge_call *c)
+{
+	c->out = result_new(sizeof(struct quipu_settings));
+	return quipu_get_settings(c->q, c->out, bridge_op(c));
+}
+
+static int set_privacy(struct bridge_call *c)
+{
+	const struct quipu_settings settings = { .receipts = param_bool(c, "receipts"),
+						 .presence = param_bool(c, "presence"),
+						 .requests = param_bool(c, "requests"),
+						 .discovery = param_bool(c, "discovery") };
+
+	return quipu_set_settings(c->q, &settings, bridge_op(c));
+}
+
+static int set_profile(struct bridge_call *c)
+{
+	return quipu_set_profile(c->q, param_string(c, "name"), param_bytes(c, "picture"),
+				 bridge_op(c));
+}
+
+static int get_devices(struct bridge_call *c)
+{
+	return quipu_get_devices(c->q, (struct quipu_devices **)&c->out, &c->error);
+}
+
+static int remove_device(struct bridge_call *c)
+{
+	return quipu_remove_device(c->q, param_u32(c, "device"), bridge_op(c));
+}
+
+static int link_invitation(struct bridge_call *c)
+{
+	return quipu_link_invitation(c->q, (char **)&c->out, &c->error);
+}
+
+static int link_request(struct bridge_call *c)
+{
+	return quipu_link_request(c->q, param_string(c, "invitation"), param_string(c, "name"),
+				  (char **)&c->out, bridge_op(c));
+}
+
+static int link_await(struct bridge_call *c)
+{
+	c->out = result_new(sizeof(struct quipu_link));
+	return quipu_link_await(c->q, c->out, bridge_op(c));
+}
+
+static int link_approve(struct bridge_call *c)
+{
+	c->out = result_new(sizeof(struct quipu_link));
+	return quipu_link_approve(c->q, param_string(c, "code"), c->out, bridge_op(c));
+}
+
+static const struct bridge_method methods[] = {
+	{ "getStatus", "", NULL, status_result },
+	{ "connect", "", connect_now, NULL },
+	{ "setValue", "key:string value:string", set_value, NULL },
+	{ "getValues", "prefix:string", get_values, values_result },
+	{ "normalizeNumber", "number:string", normalize_number, bridge_out_string },
+	{ "registerStart", "number:string answer?string", register_start, NULL },
+	{ "registerFinish", "code:string pin?string name:string", register_finish, NULL },
+	{ "logout", "", logout, NULL },
+	{ "accessToken", "", access_token, bridge_out_string },
+	{ "setRegistrationLock", "pin?string", set_registration_lock, NULL },
+	{ "getPrivacy", "", get_privacy, privacy_result },
+	{ "setPrivacy", "receipts:bool presence:bool requests:bool discovery:bool", set_privacy,
+	  NULL },
+	{ "setProfile", "name?string picture?bytes", set_profile, NULL },
+	{ "getDevices", "", get_devices, devices_result },
+	{ "removeDevice", "device:u32", remove_device, NULL },
+	{ "linkInvitation", "", link_invitation, bridge_out_string },
+	{ "linkRequest", "invitation:string name:string", link_request, bridge_out_string },
+	{ "linkAwait", "", link_await, link_result },
+	{ "linkApprove", "code:string", link_approve, link_result },
+	{ 0 },
+};
+
+const struct bridge_module bridge_account = { .methods = methods };

@@ -1,0 +1,249 @@
+/* The methods for contacts, safety numbers and groups. */
+#include "client/web/bridge/method.h"
+
+#include <string.h>
+
+static const char *const roles[] = { "none", "member", "admin", "owner", NULL };
+static const char *const rules[] = { "add", "info", "send", "approval", NULL }; /* by bit number */
+
+/* Stores in c->value the index in `names` of a parameter's value. */
+static int parse_enum(struct bridge_call *c, const char *param, const char *const *names)
+{
+	for (c->value = 0; names[c->value]; c->value++)
+		if (strcmp(names[c->value], param_string(c, param)) == 0)
+			return QUIPU_OK;
+	return core_fail(&c->error, QUIPU_ERR_INVALID, "invalid",
+			 "cannot change the group: unknown %s", param);
+}
+
+/* ---- Results ----------------------------------------------------------------------------- */
+
+static json_t *peer_result(struct bridge_call *c)
+{
+	return json_peer(c->q, param_id(c, "id"), true);
+}
+
+static json_t *contacts_result(struct bridge_call *c)
+{
+	const struct quipu_contacts *contacts = c->out;
+	json_t *array = json_array();
+
+	for (size_t i = 0; i < contacts->n; i++)
+		json_array_append_new(array, json_peer(c->q, contacts->items[i].account, false));
+	return array;
+}
+
+static json_t *find_result(struct bridge_call *c)
+{
+	const uint64_t *accounts = c->out;
+	json_t *array = json_array();
+
+	for (size_t i = 0; i < c->value; i++)
+		json_array_append_new(array, json_id_or_null(accounts[i]));
+	return array;
+}
+
+static json_t *safety_number_result(struct bridge_call *c)
+{
+	const struct quipu_safety_number *n = c->out;
+
+	return json_pack("{s:s, s:s, s:b, s:b}", "digits", n->digits, "code", n->code, "verified",
+			 n->verified, "changed", n->changed);
+}
+
+static json_t *group_result(struct bridge_call *c)
+{
+	json_t *reserved = json_array(), *members = json_array();
+	const struct quipu_group *g = c->out;
+
+	for (unsigned bit = 0; rules[bit]; bit++)
+		if (g->rules >> bit & 1)
+			json_array_append_new(reserved, json_string(rules[bit]));
+	for (size_t i = 0; i < g->n_members; i++) {
+		const struct quipu_member *m = &g->members[i];
+
+		json_array_append_new(members,
+				      json_pack("{s:o, s:o, s:b}", "account", json_id(m->account),
+						"role", JSON_ENUM(roles, m->role), "unapproved",
+						m->unapproved));
+	}
+	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:b, s:o}", "id", json_id(g->id), "title",
+			 json_text(g->title), "rules", reserved, "timerS", json_uint(g->timer_s),
+			 "role", JSON_ENUM(roles, g->role), "hasInvitation", g->has_invitation,
+			 "members", members);
+}
+
+/* ---- Methods ----------------------------------------------------------------------------- */
+
+static int get_contacts(struct bridge_call *c)
+{
+	return quipu_get_contacts(c->q, (struct quipu_contacts **)&c->out, &c->error);
+}
+
+static int refresh_contacts(struct bridge_call *c)
+{
+	return quipu_refresh_contacts(c->q, bridge_op(c));
+}
+
+static int refresh_profile(struct bridge_call *c)
+{
+	return quipu_refresh_profile(c->q, param_id(c, "account"), bridge_op(c));
+}
+
+static int set_contact(struct bridge_call *c)
+{
+	return quipu_set_contact(c->q, param_id(c, "account"), param_string(c, "name"), &c->error);
+}
+
+static int block(struct bridge_call *c)
+{
+	return quipu_block(c->q, param_id(c, "account"), param_bool(c, "blocked"), bridge_op(c));
+}
+
+static int find_numbers(struct bridge_call *c)
+{
+	size_t n;
+	const char *const *numbers = param_strings(c, "numbers", &n);
+
+	c->value = n;
+	c->out = result_new(n * sizeof(uint64_t));
+	return quipu_find(c->q, numbers, n, c->out, bridge_op(c));
+}
+
+static int refresh_keys(struct bridge_call *c)
+{
+	return quipu_refresh_keys(c->q, param_id(c, "account"), bridge_op(c));
+}
+
+static int get_safety_number(struct bridge_call *c)
+{
+	c->out = result_new(sizeof(struct quipu_safety_number));
+	return quipu_get_safety_number(c->q, param_id(c, "account"), c->out, &c->error);
+}
+
+static int verify(struct bridge_call *c)
+{
+	return quipu_verify(c->q, param_id(c, "account"), param_string(c, "code"), &c->error);
+}
+
+static int get_group(struct bridge_call *c)
+{
+	return quipu_get_group(c->q, param_id(c, "group"), (struct quipu_group **)&c->out,
+			       &c->error);
+}
+
+static int group_create(struct bridge_call *c)
+{
+	size_t n;
+	const uint64_t *members = param_ids(c, "members", &n);
+
+	return quipu_group_create(c->q, param_string(c, "title"), members, n, &c->value,
+				  bridge_op(c));
+}
+
+static int group_add(struct bridge_call *c)
+{
+	size_t n;
+	const uint64_t *accounts = param_ids(c, "accounts", &n);
+
+	return quipu_group_add(c->q, param_id(c, "group"), accounts, n, bridge_op(c));
+}
+
+static int group_remove(struct bridge_call *c)
+{
+	size_t n;
+	const uint64_t *accounts = param_ids(c, "accounts", &n);
+
+	return quipu_group_remove(c->q, param_id(c, "group"), accounts, n, bridge_op(c));
+}
+
+static int group_leave(struct bridge_call *c)
+{
+	return quipu_group_leave(c->q, param_id(c, "group"), bridge_op(c));
+}
+
+static int group_set_role(struct bridge_call *c)
+{
+	if (parse_enum(c, "role", roles))
+		return c->error.code;
+	return quipu_group_set_role(c->q, param_id(c, "group"), param_id(c, "account"),
+				    (enum quipu_role)c->value, bridge_op(c));
+}
+
+static int group_set_rule(struct bridge_call *c)
+{
+	if (parse_enum(c, "rule", rules))
+		return c->error.code;
+	return quipu_group_set_rule(c->q, param_id(c, "group"), (enum quipu_rule)(1u << c->value),
+				    param_bool(c, "adminsOnly"), bridge_op(c));
+}
+
+static int group_set_timer(struct bridge_call *c)
+{
+	return quipu_group_set_timer(c->q, param_id(c, "group"), param_u32(c, "seconds"),
+				     bridge_op(c));
+}
+
+static int group_set_info(struct bridge_call *c)
+{
+	return quipu_group_set_info(c->q, param_id(c, "group"), param_string(c, "title"),
+				    param_bytes(c, "picture"), bridge_op(c));
+}
+
+static int group_approve(struct bridge_call *c)
+{
+	return quipu_group_approve(c->q, param_id(c, "group"), param_id(c, "account"),
+				   bridge_op(c));
+}
+
+static int group_invite(struct bridge_call *c)
+{
+	return quipu_group_invite(c->q, param_id(c, "group"), param_bool(c, "replace"),
+				  (char **)&c->out, bridge_op(c));
+}
+
+static int group_revoke_invite(struct bridge_call *c)
+{
+	return quipu_group_revoke_invite(c->q, param_id(c, "group"), bridge_op(c));
+}
+
+static int group_join(struct bridge_call *c)
+{
+	return quipu_group_join(c->q, param_string(c, "code"), &c->value, bridge_op(c));
+}
+
+static int answer_invitation(struct bridge_call *c)
+{
+	return quipu_answer_invitation(c->q, param_id(c, "group"), param_bool(c, "accept"),
+				       bridge_op(c));
+}
+
+static const struct bridge_method methods[] = {
+	{ "getPeer", "id:id", NULL, peer_result },
+	{ "getContacts", "", get_contacts, contacts_result },
+	{ "refreshContacts", "", refresh_contacts, NULL },
+	{ "refreshProfile", "account:id", refresh_profile, NULL },
+	{ "setContact", "account:id name?string", set_contact, NULL },
+	{ "block", "account:id blocked:bool", block, NULL },
+	{ "find", "numbers:strings", find_numbers, find_result },
+	{ "refreshKeys", "account:id", refresh_keys, NULL },
+	{ "getSafetyNumber", "account:id", get_safety_number, safety_number_result },
+	{ "verify", "account:id code?string", verify, NULL },
+	{ "getGroup", "group:id", get_group, group_result },
+	{ "groupCreate", "title:string members:ids", group_create, bridge_value_id },
+	{ "groupAdd", "group:id accounts:ids", group_add, NULL },
+	{ "groupRemove", "group:id accounts:ids", group_remove, NULL },
+	{ "groupLeave", "group:id", group_leave, NULL },
+	{ "groupSetRole", "group:id account:id role:string", group_set_role, NULL },
+	{ "groupSetRule", "group:id rule:string adminsOnly:bool", group_set_rule, NULL },
+	{ "groupSetTimer", "group:id seconds:u32", group_set_timer, NULL },
+	{ "groupSetInfo", "group:id title?string picture?bytes", group_set_info, NULL },
+	{ "groupApprove", "group:id account:id", group_approve, NULL },
+	{ "groupInvite", "group:id replace:bool", group_invite, bridge_out_string },
+	{ "groupRevokeInvite", "group:id", group_revoke_invite, NULL },
+	{ "groupJoin", "code:string", group_join, bridge_value_id },
+	{ "answerInvitation", "group:id accept:bool", answer_invitation, NULL },
+	{ 0 },
+};
+
+const struct bridge_module bridge_contacts = { .methods = methods };

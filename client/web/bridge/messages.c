@@ -1,0 +1,228 @@
+/* The methods for messages, conversations and presence. */
+#include "client/web/bridge/method.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+static uint64_t param_cursor(struct bridge_call *c, const char *name)
+{
+	return param_string(c, name) ? strtoull(param_string(c, name), NULL, 10) : 0;
+}
+
+/* ---- Results ----------------------------------------------------------------------------- */
+
+static json_t *sent_result(struct bridge_call *c)
+{
+	return json_uint(((const struct quipu_sent *)c->out)->id);
+}
+
+static json_t *pending_count_result(struct bridge_call *c)
+{
+	return json_uint(quipu_pending_count(c->q));
+}
+
+static json_t *json_cursor(uint64_t cursor, bool has_more)
+{
+	return cursor && has_more ? json_sprintf("%" PRIu64, cursor) : json_null();
+}
+
+static json_t *page_result(struct bridge_call *c)
+{
+	const struct quipu_page *page = c->out;
+	json_t *items = json_array();
+
+	for (size_t i = 0; i < page->n; i++)
+		json_array_append_new(items, json_message(&page->items[i], false));
+	return json_pack("{s:o, s:o, s:o}", "items", items, "older",
+			 json_cursor(page->older, page->has_older), "newer",
+			 json_cursor(page->newer, page->has_newer));
+}
+
+static json_t *message_result(struct bridge_call *c)
+{
+	return json_message(c->out, false);
+}
+
+static json_t *json_conversation(struct quipu *q, const struct quipu_conversation *c)
+{
+	json_t *o = json_peer(q, c->id, false);
+
+	json_object_set_new(o, "unread", json_uint(c->n_unread));
+	json_object_set_new(o, "firstUnread", json_uint(c->first_unread));
+	json_object_set_new(o, "last", c->last ? json_message(c->last, true) : json_null());
+	json_object_set_new(o, "request", json_boolean(c->request));
+	json_object_set_new(o, "invitation", json_boolean(c->invitation));
+	json_object_set_new(o, "pinned", json_boolean(c->pinned));
+	json_object_set_new(o, "archived", json_boolean(c->archived));
+	json_object_set_new(o, "mutedUntilMs", json_uint(c->muted_until_ms));
+	json_object_set_new(o, "timerS", json_uint(c->timer_s));
+	return o;
+}
+
+static json_t *conversations_result(struct bridge_call *c)
+{
+	const struct quipu_conversations *list = c->out;
+	json_t *array = json_array();
+
+	for (size_t i = 0; i < list->n; i++)
+		json_array_append_new(array, json_conversation(c->q, &list->items[i]));
+	return array;
+}
+
+static json_t *conversation_result(struct bridge_call *c)
+{
+	return json_conversation(c->q, c->out);
+}
+
+/* ---- Methods ----------------------------------------------------------------------------- */
+
+static int send_text(struct bridge_call *c)
+{
+	c->out = result_new(sizeof(struct quipu_sent));
+	return quipu_send(c->q, param_id(c, "conversation"), param_draft(c), c->out, &c->error);
+}
+
+static int forward(struct bridge_call *c)
+{
+	c->out = result_new(sizeof(struct quipu_sent));
+	return quipu_forward(c->q, param_uint(c, "message"), param_id(c, "conversation"), c->out,
+			     &c->error);
+}
+
+static int edit(struct bridge_call *c)
+{
+	return quipu_edit(c->q, param_uint(c, "message"), param_draft(c), NULL, &c->error);
+}
+
+static int react(struct bridge_call *c)
+{
+	return quipu_react(c->q, param_uint(c, "message"), param_string(c, "emoji"), NULL,
+			   &c->error);
+}
+
+static int delete_for_everyone(struct bridge_call *c)
+{
+	return quipu_delete(c->q, param_uint(c, "message"), NULL, &c->error);
+}
+
+static int delete_locally(struct bridge_call *c)
+{
+	return quipu_delete_locally(c->q, param_uint(c, "message"), &c->error);
+}
+
+static int clear_conversation(struct bridge_call *c)
+{
+	return quipu_clear_conversation(c->q, param_id(c, "conversation"), &c->error);
+}
+
+static int get_messages(struct bridge_call *c)
+{
+	const struct quipu_query query = {
+		.conversation = param_id(c, "conversation"),
+		.before = param_cursor(c, "before"),
+		.after = param_cursor(c, "after"),
+		.around = param_uint(c, "around"),
+		.search = param_string(c, "search"),
+		.limit = param_u32(c, "limit"),
+		.flags = param_bool(c, "attachmentsOnly") ? QUIPU_QUERY_ATTACHMENTS : 0,
+	};
+
+	return quipu_get_messages(c->q, &query, (struct quipu_page **)&c->out, &c->error);
+}
+
+static int get_message(struct bridge_call *c)
+{
+	return quipu_get_message(c->q, param_uint(c, "message"), (struct quipu_message **)&c->out,
+				 &c->error);
+}
+
+static int get_conversations(struct bridge_call *c)
+{
+	return quipu_get_conversations(c->q, (struct quipu_conversations **)&c->out, &c->error);
+}
+
+static int get_conversation(struct bridge_call *c)
+{
+	return quipu_get_conversation(c->q, param_id(c, "conversation"),
+				      (struct quipu_conversation **)&c->out, &c->error);
+}
+
+static int mark_read(struct bridge_call *c)
+{
+	return quipu_mark_read(c->q, param_id(c, "conversation"), true, &c->error);
+}
+
+static int set_muted(struct bridge_call *c)
+{
+	uint64_t until_ms = param_uint(c, "untilMs");
+
+	return quipu_set_muted(c->q, param_id(c, "conversation"),
+			       until_ms == SAFE_INTEGER_MAX ? QUIPU_FOREVER : until_ms, &c->error);
+}
+
+static int set_pinned(struct bridge_call *c)
+{
+	return quipu_set_pinned(c->q, param_id(c, "conversation"), param_bool(c, "on"), &c->error);
+}
+
+static int set_archived(struct bridge_call *c)
+{
+	return quipu_set_archived(c->q, param_id(c, "conversation"), param_bool(c, "on"),
+				  &c->error);
+}
+
+static int set_timer(struct bridge_call *c)
+{
+	return quipu_set_timer(c->q, param_id(c, "account"), param_u32(c, "seconds"), NULL,
+			       &c->error);
+}
+
+static int watch_presence(struct bridge_call *c)
+{
+	size_t n;
+	const uint64_t *accounts = param_ids(c, "accounts", &n);
+
+	quipu_watch_presence(c->q, accounts, n);
+	return QUIPU_OK;
+}
+
+static int set_foreground(struct bridge_call *c)
+{
+	quipu_set_foreground(c->q, param_bool(c, "foreground"));
+	return QUIPU_OK;
+}
+
+static int typing(struct bridge_call *c)
+{
+	quipu_typing(c->q, param_id(c, "conversation"));
+	return QUIPU_OK;
+}
+
+static const struct bridge_method methods[] = {
+	{ "send", "conversation:id " DRAFT_PARAMS, send_text, sent_result },
+	{ "forward", "message:uint conversation:id", forward, sent_result },
+	{ "edit", "message:uint " DRAFT_PARAMS, edit, NULL },
+	{ "react", "message:uint emoji:string", react, NULL },
+	{ "deleteForEveryone", "message:uint", delete_for_everyone, NULL },
+	{ "deleteLocally", "message:uint", delete_locally, NULL },
+	{ "clearConversation", "conversation:id", clear_conversation, NULL },
+	{ "pendingCount", "", NULL, pending_count_result },
+	{ "getMessages",
+	  "conversation?id before?string after?string around?uint search?string "
+	  "attachmentsOnly?bool limit?u32",
+	  get_messages, page_result },
+	{ "getMessage", "message:uint", get_message, message_result },
+	{ "getConversations", "", get_conversations, conversations_result },
+	{ "getConversation", "conversation:id", get_conversation, conversation_result },
+	{ "markRead", "conversation:id", mark_read, NULL },
+	{ "setMuted", "conversation:id untilMs:uint", set_muted, NULL },
+	{ "setPinned", "conversation:id on:bool", set_pinned, NULL },
+	{ "setArchived", "conversation:id on:bool", set_archived, NULL },
+	{ "setTimer", "account:id seconds:u32", set_timer, NULL },
+	{ "watchPresence", "accounts:ids", watch_presence, NULL },
+	{ "setForeground", "foreground:bool", set_foreground, NULL },
+	{ "typing", "conversation:id", typing, NULL },
+	{ 0 },
+};
+
+const struct bridge_module bridge_messages = { .methods = methods };
