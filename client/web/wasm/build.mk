@@ -1,5 +1,6 @@
-# `make wasm` compiles libquipu without its native host, client/uv/, into build/wasm/libquipu.a for
-# wasm32-wasi, together with its dependencies, and runs tests/wasm/ under Node.
+# Compiles libquipu without its native host, client/uv/, into build/wasm/libquipu.a for wasm32-wasi,
+# together with its dependencies. `make web-engine` links that with host/ and ../bridge/ into
+# build/wasm/quipu.wasm, the engine of the web app. `make wasm` runs tests/wasm/ under Node.
 #
 # The other files in this directory replace what WASI lacks. The library is single-threaded, and its
 # host must ensure that only one instance opens a database.
@@ -7,17 +8,23 @@
 WASM := build/wasm
 WASM_SRC := build/deps/src
 
-.PHONY: wasm wasm-test
-# The second make sees the unpacked sources.
-wasm: setup-wasm | build/.setup
+.PHONY: web-engine wasm wasm-test
+$(WASM)/.sources: tools/dev/deps tools/dev/packages | build/.setup
+	$(Q)tools/dev/setup wasm
 	$(Q)tools/dev/deps --source sqlite3 libsodium bearssl jansson utf8proc zlib
+	@mkdir -p $(@D) && touch $@
+# The second make sees the unpacked sources.
+web-engine: $(WASM)/.sources
+	$(Q)$(MAKE) --no-print-directory $(WASM)/quipu.wasm
+wasm: $(WASM)/.sources
 	$(Q)$(MAKE) --no-print-directory wasm-test
 wasm-test: $(WASM)/test_client.wasm
 	$(Q)node --no-warnings --experimental-wasi-unstable-preview1 tests/wasm/run.mjs $<
 
 ifneq ($(filter wasm-test $(WASM)/%,$(MAKECMDGOALS)),)
 
-WASM_CLIENT := $(filter-out client/uv/%,$(call sources,client))
+WASM_CLIENT := $(filter-out client/uv/% client/web/%,$(call sources,client))
+WASM_HOST := $(wildcard client/web/wasm/host/*.c client/web/bridge/*.c)
 WASM_OWN := $(WASM_CLIENT) $(wildcard client/web/wasm/*.c base/codec/*.c base/proto/*.c) \
 	$(patsubst %,base/%.c,alloc buf clock err map rand $(addprefix crypto/,hash oprf sign tlog))
 WASM_SODIUM := $(WASM_SRC)/libsodium/src/libsodium
@@ -65,13 +72,18 @@ $(WASM)/include/xxhash.h:
 $(WASM)/libquipu.a: $(call objects,$(WASM_OWN) $(WASM_THIRD_PARTY),$(WASM))
 	$(Q)rm -f $@ && llvm-ar qcs $@ $^
 
+WASM_LINK = $(Q)$(WASM_CC) -Wl,--stack-first,-z,stack-size=1048576 -o $@ $^ -lwasi-emulated-signal
+
+$(WASM)/quipu.wasm: $(call objects,$(WASM_HOST),$(WASM)) $(WASM)/libquipu.a
+	@echo "  LINK    $@"
+	$(WASM_LINK) -mexec-model=reactor -Wl,--export=xcalloc,--export=free,--strip-all
+
 # All of the client is linked and kept, so that a reference to a missing function is an error.
 $(WASM)/test_client.wasm: $(call objects,tests/wasm/test_client.c $(WASM_CLIENT),$(WASM)) \
 		$(WASM)/libquipu.a
 	@echo "  LINK    $@"
-	$(Q)$(WASM_CC) -Wl,--no-gc-sections,--stack-first,-z,stack-size=1048576 -o $@ $^ \
-		-lwasi-emulated-signal
+	$(WASM_LINK) -Wl,--no-gc-sections
 
--include $(patsubst %.c,$(WASM)/obj/%.d,$(WASM_OWN) tests/wasm/test_client.c)
+-include $(patsubst %.c,$(WASM)/obj/%.d,$(WASM_OWN) $(WASM_HOST) tests/wasm/test_client.c)
 
 endif

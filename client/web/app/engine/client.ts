@@ -1,9 +1,23 @@
-// The main thread's handle on the engine, which runs in worker.ts. PLACEHOLDER
+// The main thread's handle on the engine, which runs in worker.ts.
+//
+// A Web Lock selects the one tab that runs the worker of a profile. Other tabs queue for that lock,
+// or steal it. The worker may be terminated at any time: to the database, that is a crash.
 import { create } from 'zustand';
-import type { Engine, EngineEvent, Problem } from './api';
+import { EngineError, type Engine, type EngineEvent, type Problem, type Status } from './api';
+import { accountMarker } from './marker';
+import { canceled, PendingCalls, storagePrefix, toProblem } from './protocol';
+import type { EndPhase, Report, Request } from './protocol';
+import { deleteStorage } from './storage';
+
+const CLOSE_TIMEOUT_MS = 2000;
+/** After a reload, the previous page may hold the lock for a moment. */
+const OTHER_TAB_DELAY_MS = 400;
+
+const requestedProfile = new URLSearchParams(location.search).get('profile') || 'default';
+const isProfileValid = /^[\w-]{1,32}$/.test(requestedProfile);
 
 /** The name of this tab's storage. "?profile=NAME" keeps several accounts in one browser. */
-export const profile = 'default';
+export const profile = isProfileValid ? requestedProfile : '.invalid';
 
 export interface Runtime {
   /**
@@ -12,24 +26,245 @@ export interface Runtime {
    * "evicted": the browser deleted the storage of an account that was set up here.
    * "failed": the database cannot be opened, or the engine crashed.
    */
-  phase: 'starting' | 'ready' | 'other-tab' | 'unsupported' | 'evicted' | 'failed';
+  phase: 'starting' | 'ready' | 'other-tab' | EndPhase;
   problem: Problem | null;
 }
 export const useRuntime = create<Runtime>(() => ({ phase: 'starting', problem: null }));
 
+const setPhase = (phase: Runtime['phase'], problem: Problem | null = null) =>
+  useRuntime.setState({ phase, problem });
+
+const INTERRUPTED: Problem = {
+  code: 'busy',
+  name: 'interrupted',
+  message: 'the engine stopped in this tab before the call completed',
+};
+
+const marker = accountMarker(profile);
+const pending = new PendingCalls(1);
+const listeners = new Map<string, Set<(event: never) => void>>();
+/** Calls that wait for the engine. */
+const waiting = new Map<number, Request>();
+/** `ready` is true while the worker accepts calls. */
+let current: { worker: Worker; ready: boolean; onEnd?: () => void } | null = null;
+/** Aborting it withdraws the request for the lock, or releases the lock. */
+let claim: AbortController | null = null;
+/** Set once the engine cannot start again without a reload. */
+let fatal: Problem | null = null;
+let signedIn = false;
+
+// ---- Calls and events
+
+function post(request: Request) {
+  if (current?.ready) current.worker.postMessage(request);
+  else if (request.type === 'call') waiting.set(request.id, request);
+}
+
+function cancel(id: number) {
+  if (waiting.delete(id)) pending.settle({ id, problem: canceled().problem });
+  else post({ type: 'cancel', id });
+}
+
+function call(method: string, params: unknown, signal?: AbortSignal) {
+  if (fatal) return Promise.reject(new EngineError(fatal));
+  return pending.add((id) => post({ type: 'call', id, method, params }), cancel, signal);
+}
+
 /** Calls that are made before the phase is "ready" wait for it. */
-export const engine = {} as Engine;
+export const engine = new Proxy({} as Engine, {
+  get: (_, method) =>
+    typeof method === 'string' && method !== 'then' ? call.bind(null, method) : undefined,
+});
 
 /** Subscribes to one type of event, and returns a function that unsubscribes. */
 export function onEvent<T extends EngineEvent['type']>(
-  _type: T,
-  _listener: (event: Extract<EngineEvent, { type: T }>) => void,
+  type: T,
+  listener: (event: Extract<EngineEvent, { type: T }>) => void,
 ): () => void {
-  return () => {};
+  const set = listeners.get(type) ?? new Set();
+  listeners.set(type, set.add(listener));
+  return () => void set.delete(listener);
+}
+
+function dispatch(event: EngineEvent) {
+  for (const listener of [...(listeners.get(event.type) ?? [])]) {
+    try {
+      listener(event as never);
+    } catch (error) {
+      reportError(error);
+    }
+  }
+}
+
+function noteAccount({ account }: Status) {
+  if (!account || signedIn) return;
+  signedIn = true;
+  marker.set();
+  // Asks the browser not to evict the storage. It may refuse.
+  navigator.storage.persist?.().catch(() => {});
+}
+
+// ---- The worker
+
+function onReport(report: Report) {
+  if ('event' in report) {
+    dispatch(report.event);
+  } else if ('id' in report) {
+    pending.settle(report);
+  } else if ('ready' in report) {
+    if (current?.onEnd) return;
+    current!.ready = true;
+    for (const request of waiting.values()) post(request);
+    waiting.clear();
+    engine.getStatus().then(noteAccount, () => {});
+    setPhase('ready');
+  } else if (current?.onEnd || report.end === 'closed') {
+    terminateWorker();
+  } else {
+    fail(report.end, report.problem);
+  }
+}
+
+function startWorker() {
+  const worker = new Worker(new URL('./worker.ts', import.meta.url), { type: 'module' });
+  current = { worker, ready: false };
+  worker.onmessage = ({ data }: MessageEvent<Report[]>) => {
+    for (const report of data) if (current?.worker === worker) onReport(report);
+  };
+  worker.onerror = ({ message = 'cannot load the engine' }) => {
+    if (current?.worker === worker) onReport({ end: 'failed', problem: toProblem(message) });
+  };
+  const baseUrl = new URL('.', location.href).href;
+  const request: Request = { type: 'start', profile, baseUrl, hadAccount: marker.isSet() };
+  worker.postMessage(request);
+}
+
+function terminateWorker() {
+  const ended = current;
+  current = null;
+  ended?.worker.terminate();
+  pending.failAll(fatal ?? INTERRUPTED, (id) => !fatal && waiting.has(id));
+  ended?.onEnd?.();
+}
+
+/** Lets the worker complete the local calls that it has received, and then terminates it. */
+function closeWorker(): Promise<void> {
+  return new Promise((resolve) => {
+    const closing = current;
+    if (!closing) return resolve();
+    const previous = closing.onEnd;
+    closing.ready = false;
+    closing.onEnd = () => (previous?.(), resolve());
+    closing.worker.postMessage({ type: 'close' } satisfies Request);
+    setTimeout(() => current === closing && terminateWorker(), CLOSE_TIMEOUT_MS);
+  });
+}
+
+function fail(phase: EndPhase, problem: Problem | null) {
+  fatal = problem ?? { code: 'storage', name: phase, message: `the storage is ${phase}` };
+  setPhase(phase, problem);
+  terminateWorker();
+  claim?.abort();
+}
+
+// ---- The lock
+
+/** Requests the lock, and calls `onGranted` when this tab holds it. */
+function claimLock(steal: boolean, onGranted: () => void) {
+  claim?.abort();
+  const { signal } = (claim = new AbortController());
+  const timer = setTimeout(() => signal.aborted || setPhase('other-tab'), OTHER_TAB_DELAY_MS);
+  let granted = false;
+  const hold = async () => {
+    clearTimeout(timer);
+    if (signal.aborted) return;
+    granted = true;
+    onGranted();
+    await new Promise((resolve) => signal.addEventListener('abort', resolve));
+  };
+  const name = `${storagePrefix(profile)}engine`;
+  navigator.locks.request(name, steal ? { steal } : { signal }, hold).catch(async (error) => {
+    if (signal.aborted) return;
+    if (!granted || error.name !== 'AbortError') return fail('unsupported', null);
+    setPhase('other-tab');
+    await Promise.resolve(); // React unmounts the app meanwhile, which saves the drafts.
+    await closeWorker();
+    if (!signal.aborted) start(false);
+  });
+}
+
+function start(steal: boolean) {
+  if (fatal) return;
+  claimLock(steal, () => {
+    setPhase('starting');
+    startWorker();
+  });
 }
 
 /** Asks the owning tab to close the engine, and starts it in this tab. */
-export function takeOver(): void {}
+export function takeOver(): void {
+  if (useRuntime.getState().phase === 'other-tab') void closeWorker().then(() => start(true));
+}
 
 /** Closes the engine, deletes all data of this profile and reloads the page. */
-export async function wipe(): Promise<void> {}
+export async function wipe(): Promise<void> {
+  fatal = canceled().problem;
+  const holdsLock = useRuntime.getState().phase === 'ready';
+  setPhase('starting');
+  await closeWorker();
+  try {
+    if (!holdsLock) await new Promise<void>((resolve) => claimLock(true, resolve));
+    await deleteStorage(profile);
+    marker.clear();
+    history.replaceState(null, '', location.pathname + location.search);
+    location.reload();
+  } catch (error) {
+    fail('failed', toProblem(error));
+  }
+}
+
+// ---- The life cycle of the page
+
+let suspended = false;
+
+/** A frozen page could not hand the engine over to another tab, so it gives it up in advance. */
+function suspend() {
+  if (fatal || suspended) return;
+  suspended = true;
+  setPhase('starting');
+  terminateWorker();
+  claim?.abort();
+}
+
+function resume() {
+  if (!suspended) return;
+  suspended = false;
+  start(false);
+}
+
+function isSupported() {
+  try {
+    return !!(navigator.locks && navigator.storage.getDirectory && WebAssembly && localStorage);
+  } catch {
+    return false; // The context is not secure, or the user has blocked site data.
+  }
+}
+
+onEvent('state', ({ status }) => noteAccount(status));
+// A registration in progress exists only in memory, and must survive a visit to the SMS app.
+document.addEventListener('freeze', () => (signedIn || !current) && suspend());
+document.addEventListener('resume', resume);
+addEventListener('pagehide', suspend);
+addEventListener('pageshow', resume);
+addEventListener('online', () => post({ type: 'reconnect' }));
+addEventListener('offline', () => post({ type: 'offline' }));
+document.addEventListener('visibilitychange', () => document.hidden || post({ type: 'reconnect' }));
+
+if (!isSupported()) fail('unsupported', null);
+else if (isProfileValid) start(false);
+else
+  fail('failed', {
+    code: 'invalid',
+    name: 'profile-name',
+    message: 'a profile name must have 1 to 32 letters, digits, hyphens or underscores',
+  });

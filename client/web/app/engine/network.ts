@@ -1,0 +1,132 @@
+// The WebSocket and the REST requests of client/web/wasm/host/.
+import type { Host, Wasm, WasmFunctions } from './extension';
+
+const STREAM_PATH = 'v1/stream';
+const SUBPROTOCOL = 'quipu.v1.cbor';
+const SIGNATURE_HEADER = 'Quipu-Signature';
+const ABNORMAL_CLOSURE = 1006;
+const REQUEST_TIMEOUT_MS = 10_000;
+/** A slow link gets more time for a large body. */
+const SLOWEST_BYTES_PER_MS = 16;
+
+export function createSocket({ wasm, baseUrl }: Host) {
+  let socket: WebSocket | null = null;
+
+  function close() {
+    if (!socket) return;
+    socket.onopen = socket.onmessage = socket.onclose = null;
+    socket.close(1000);
+    socket = null;
+  }
+
+  function end(code: number) {
+    if (!socket) return;
+    close();
+    wasm.enter((exports) => exports.socket_closed(code));
+  }
+
+  const imports: WasmFunctions = {
+    socket_open() {
+      socket = new WebSocket(baseUrl.replace(/^http/, 'ws') + STREAM_PATH, SUBPROTOCOL);
+      socket.binaryType = 'arraybuffer';
+      socket.onopen = () => wasm.enter((exports) => exports.socket_opened());
+      socket.onclose = ({ code }) => end(code);
+      socket.onmessage = ({ data }) => {
+        if (typeof data === 'string') end(ABNORMAL_CLOSURE);
+        else wasm.enter((exports) => wasm.lend(new Uint8Array(data), exports.socket_message));
+      };
+    },
+    socket_send(pointer, size) {
+      if (socket?.readyState === WebSocket.OPEN) socket.send(wasm.bytes(pointer, size));
+    },
+    socket_unsent: () => socket?.bufferedAmount ?? 0,
+    socket_close: close,
+  };
+  return { imports, drop: () => end(ABNORMAL_CLOSURE) };
+}
+
+function parseHeaders(lines: string): [string, string][] {
+  return [...lines.matchAll(/^([^:\r\n]+):(.*)$/gm)].map(([, name, value]) => [name, value]);
+}
+
+function formatHeader({ status, headers }: Response): string {
+  const lines = [...headers].map(([name, value]) => `${name}: ${value}\r\n`);
+  return `HTTP/1.1 ${status}\r\n${lines.join('')}\r\n`;
+}
+
+/** Reads at most `limit` bytes, and reports the size of each part to `onProgress`. */
+async function readBody(response: Response, limit: number, onProgress: (size: number) => void) {
+  const reader = response.body?.getReader();
+  const parts: Uint8Array[] = [];
+  let size = 0;
+  for (let part; (part = (await reader?.read())?.value); parts.push(part)) {
+    size += part.length;
+    if (size > limit) throw new Error(`the response exceeds the limit of ${limit} bytes`);
+    onProgress(part.length);
+  }
+  const body = new Uint8Array(size);
+  parts.reduce((at, part) => (body.set(part, at), at + part.length), 0);
+  return body;
+}
+
+/** Returns the call that reports the outcome of a request to the instance. Never rejects. */
+async function exchange(
+  wasm: Wasm,
+  url: string,
+  init: RequestInit & { body: Uint8Array | null },
+  limit: number,
+  controller: AbortController,
+): Promise<(exports: WasmFunctions, handle: number) => void> {
+  let timer = 0;
+  const extendTimeout = (size: number) => {
+    clearTimeout(timer);
+    timer = setTimeout(
+      () => controller.abort(new Error('timed out')),
+      REQUEST_TIMEOUT_MS + size / SLOWEST_BYTES_PER_MS,
+    );
+  };
+  try {
+    extendTimeout(init.body?.length ?? 0);
+    const { signal } = controller;
+    const response = await fetch(url, { ...init, signal, cache: 'no-store', redirect: 'error' });
+    const body = await readBody(response, limit, extendTimeout);
+    return (exports, handle) =>
+      wasm.lend(formatHeader(response), (header) =>
+        wasm.lend(body, (pointer, size) => exports.fetch_done(handle, header, pointer, size)),
+      );
+  } catch (error) {
+    controller.abort();
+    const cause = `cannot reach ${new URL(url).host}: ${(error as Error).message}`;
+    return (exports, handle) => wasm.lend(cause, (text) => exports.fetch_failed(handle, text));
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+export function fetchImports({ wasm, baseUrl }: Host): WasmFunctions {
+  const active = new Map<number, AbortController>();
+  return {
+    fetch(handle, method, path, headerLines, signature, body, size, limit) {
+      const controller = new AbortController();
+      const headers = parseHeaders(wasm.text(headerLines));
+      if (signature) headers.push([SIGNATURE_HEADER, wasm.text(signature)]);
+      const init = {
+        method: wasm.text(method),
+        headers,
+        body: body && size ? wasm.bytes(body, size).slice() : null,
+      };
+      active.set(handle, controller);
+      const url = baseUrl + wasm.text(path).slice(1);
+      void exchange(wasm, url, init, limit, controller).then((report) => {
+        // After an abort, another request may have the same address.
+        if (active.get(handle) !== controller) return;
+        active.delete(handle);
+        wasm.enter((exports) => report(exports, handle));
+      });
+    },
+    fetch_abort(handle) {
+      active.get(handle)?.abort();
+      active.delete(handle);
+    },
+  };
+}

@@ -1,0 +1,83 @@
+// The messages between the main thread (client.ts) and the worker (worker.ts).
+import { EngineError, type EngineEvent, type ErrorCode, type Problem } from './api';
+
+export interface StartOptions {
+  profile: string;
+  baseUrl: string;
+  /** This profile had an account, so missing storage means that the browser deleted it. */
+  hadAccount: boolean;
+}
+
+export type Request =
+  | ({ type: 'start' } & StartOptions)
+  | { type: 'call'; id: number; method: string; params: unknown }
+  | { type: 'cancel'; id: number }
+  /** Retries at once if the device is offline. */
+  | { type: 'reconnect' }
+  /** The network is gone, so the connection is probably dead. */
+  | { type: 'offline' }
+  | { type: 'close' };
+
+export interface Outcome {
+  id: number;
+  result?: unknown;
+  problem?: Problem;
+}
+
+export type EndPhase = 'unsupported' | 'evicted' | 'failed';
+
+/** The worker posts arrays of these. After `end`, the main thread terminates it. */
+export type Report =
+  | Outcome
+  | { event: EngineEvent }
+  | { ready: true }
+  | { end: EndPhase | 'closed'; problem: Problem | null };
+
+/** Starts the names of all of a profile's locks, databases, caches and localStorage keys. */
+export const storagePrefix = (profile: string) => `quipu/${profile}/`;
+
+export const engineError = (code: ErrorCode, name: string, message: string) =>
+  new EngineError({ code, name, message });
+
+export const canceled = () => engineError('canceled', 'canceled', 'the operation was canceled');
+
+export function toProblem(error: unknown): Problem {
+  if (error instanceof EngineError) return error.problem;
+  if (error instanceof DOMException && error.name === 'AbortError') return canceled().problem;
+  if (error instanceof DOMException && error.name === 'QuotaExceededError')
+    return { code: 'storage', name: 'disk-full', message: "the browser's storage is full" };
+  return { code: 'stopped', name: 'crashed', message: String(error) };
+}
+
+/** The calls that await their outcome. IDs start at `nextId`. */
+export class PendingCalls {
+  private readonly calls = new Map<number, (outcome: Outcome) => void>();
+
+  constructor(private nextId: number) {}
+
+  /** Passes a new ID to `start`, and to `cancel` if the signal aborts before the outcome. */
+  add<T>(start: (id: number) => void, cancel: (id: number) => void, signal?: AbortSignal) {
+    return new Promise<T>((resolve, reject) => {
+      if (signal?.aborted) throw canceled();
+      const id = this.nextId++;
+      const onAbort = () => cancel(id);
+      start(id);
+      signal?.addEventListener('abort', onAbort);
+      this.calls.set(id, ({ result, problem }) => {
+        signal?.removeEventListener('abort', onAbort);
+        if (problem) reject(new EngineError(problem));
+        else resolve(result as T);
+      });
+    });
+  }
+
+  /** Returns false if the ID is unknown. */
+  settle(outcome: Outcome): boolean {
+    this.calls.get(outcome.id)?.(outcome);
+    return this.calls.delete(outcome.id);
+  }
+
+  failAll(problem: Problem, except: (id: number) => boolean): void {
+    for (const id of [...this.calls.keys()]) if (!except(id)) this.settle({ id, problem });
+  }
+}

@@ -1,0 +1,184 @@
+// The worker that runs libquipu. The main thread starts it while it holds the profile's Web Lock.
+import wasmUrl from '../../../../build/wasm/quipu.wasm?url';
+import type { EngineEvent, Problem } from './api';
+import type { Extension, ExtensionFactory, Host, WasmFunctions } from './extension';
+import { Instance } from './instance';
+import { createSocket, fetchImports } from './network';
+import { engineError, PendingCalls, toProblem } from './protocol';
+import type { EndPhase, Outcome, Report, Request, StartOptions } from './protocol';
+import { DeviceStorage } from './storage';
+import { wasiImports } from './wasi';
+
+const EXTENSIONS: ExtensionFactory[] = [];
+
+const KEY_FILE_MAX = 256;
+const ERR_VERSION = -7; // of enum quipu_status
+/** The main thread's calls have lower IDs. */
+const FIRST_OWN_ID = 2 ** 30;
+
+const instance = new Instance((error) => end('failed', crashProblem(error)));
+const ownCalls = new PendingCalls(FIRST_OWN_ID);
+const extensionCalls = new Map<number, AbortController>();
+const methods: NonNullable<Extension['methods']> = {};
+let extensions: Extension[] = [];
+let storage: DeviceStorage | undefined;
+let socket: ReturnType<typeof createSocket> | undefined;
+let state: 'starting' | 'ready' | 'ended' = 'starting';
+let stderr = '';
+
+// ---- Output
+
+let reports: Report[] = [];
+
+/** Reports that arise in one task share a message, so that the page renders once for them. */
+function report(item: Report) {
+  if (reports.push(item) > 1) return;
+  queueMicrotask(() => {
+    postMessage(reports);
+    reports = [];
+  });
+}
+
+function onBridgeOutput(pointer: number, size: number) {
+  const output: Outcome | { event: EngineEvent } = JSON.parse(instance.text(pointer, size));
+  if ('event' in output || output.id < FIRST_OWN_ID) report(output);
+  // This runs within an import, and the code below may call into the instance.
+  queueMicrotask(() => {
+    if (!('event' in output)) ownCalls.settle(output);
+    else for (const extension of extensions) extension.onEvent?.(output.event);
+  });
+}
+
+function crashProblem(error: unknown): Problem {
+  const problem = toProblem(error);
+  return { ...problem, message: stderr.trim() || problem.message };
+}
+
+function end(phase: EndPhase | 'closed', problem: Problem | null = null) {
+  if (state === 'ended') return;
+  state = 'ended';
+  instance.halt();
+  socket?.imports.socket_close();
+  report({ end: phase, problem });
+  storage?.close();
+}
+
+// ---- Calls
+
+function callBridge(id: number, method: string, params: unknown) {
+  const json = JSON.stringify(params ?? {}, (_, value) =>
+    // A lone surrogate has no encoding in UTF-8.
+    typeof value === 'string' ? value.replace(/\p{Surrogate}/gu, '\ufffd') : value,
+  );
+  instance.enter((exports) =>
+    instance.lend(method, (name) =>
+      instance.lend(json, (pointer, size) => exports.call(id, name, pointer, size)),
+    ),
+  );
+}
+
+const cancelBridge = (id: number) => instance.enter((exports) => exports.cancel(id));
+
+async function callExtension(id: number, method: string, params: unknown) {
+  const controller = new AbortController();
+  extensionCalls.set(id, controller);
+  try {
+    report({ id, result: await methods[method](params, controller.signal) });
+  } catch (error) {
+    report({ id, problem: toProblem(error) });
+  }
+  extensionCalls.delete(id);
+}
+
+// ---- Starting
+
+function createImports(baseUrl: string, { directory, files }: DeviceStorage) {
+  const host: Host = {
+    wasm: instance,
+    baseUrl,
+    directory,
+    call: (method, params, signal) =>
+      ownCalls.add((id) => callBridge(id, method, params), cancelBridge, signal),
+    emit: (event) => report({ event }),
+  };
+  socket = createSocket(host);
+  extensions = EXTENSIONS.map((create) => create(host));
+  const own: WasmFunctions = { output: onBridgeOutput, ...socket.imports, ...fetchImports(host) };
+  for (const extension of extensions) {
+    Object.assign(own, extension.imports);
+    Object.assign(methods, extension.methods);
+  }
+  const log = (text: string) => (stderr = (stderr + text).slice(-400));
+  return { host: own, wasi_snapshot_preview1: wasiImports(instance, files, log) };
+}
+
+async function createKey(storage: DeviceStorage): Promise<Uint8Array> {
+  const key = instance.enter((exports) =>
+    instance.lend(new Uint8Array(KEY_FILE_MAX), (pointer, capacity) => {
+      const size = exports.create_key(pointer, capacity);
+      return instance.bytes(pointer, size).slice();
+    }),
+  );
+  await storage.saveKey(key);
+  return key;
+}
+
+function openDevice(key: Uint8Array) {
+  const status = instance.enter((exports) => instance.lend(key, exports.open));
+  key.fill(0);
+  if (!status) return;
+  const message = instance.text(instance.enter((exports) => exports.open_error()));
+  throw status === ERR_VERSION
+    ? engineError('version', 'version', message)
+    : engineError('storage', 'store', message);
+}
+
+async function compile(): Promise<WebAssembly.Module> {
+  try {
+    return await WebAssembly.compileStreaming(fetch(wasmUrl));
+  } catch (error) {
+    throw engineError('network', 'network', `cannot load the engine: ${(error as Error).message}`);
+  }
+}
+
+async function start({ profile, baseUrl, hadAccount }: StartOptions) {
+  // Private windows of some browsers have the API, but deny access.
+  const root = await navigator.storage.getDirectory().catch(() => null);
+  if (!root || !('createSyncAccessHandle' in FileSystemFileHandle.prototype))
+    return end('unsupported');
+  const [module, opened] = await Promise.all([compile(), DeviceStorage.open(root, profile)]);
+  storage = opened;
+  storage.onDeleted(() => end('evicted'));
+  const key = await storage.loadKey();
+  if (storage.hasDatabase() ? !key : hadAccount) return end('evicted');
+  await instance.load(module, createImports(baseUrl, storage));
+  openDevice(key ?? (await createKey(storage)));
+  state = 'ready';
+  report({ ready: true });
+  instance.start();
+}
+
+function handle(request: Request) {
+  switch (request.type) {
+    case 'call':
+      if (Object.hasOwn(methods, request.method))
+        return void callExtension(request.id, request.method, request.params);
+      return callBridge(request.id, request.method, request.params);
+    case 'cancel':
+      extensionCalls.get(request.id)?.abort();
+      return cancelBridge(request.id);
+    case 'reconnect':
+      return instance.enter((exports) => exports.reconnect());
+    case 'offline':
+      return socket?.drop();
+    case 'close':
+      instance.enter((exports) => exports.close());
+      return end('closed');
+  }
+}
+
+onmessage = ({ data: request }: MessageEvent<Request>) => {
+  if (request.type === 'start') start(request).catch((e) => end('failed', crashProblem(e)));
+  else if (state === 'ready') handle(request);
+  else if (request.type === 'close') end('closed');
+};

@@ -1,0 +1,270 @@
+/* Runs the core in a worker: opens the device, forwards calls to the bridge, and drives the
+ * connection. The worker calls web_run() soon after any other export, and when its timer is due.
+ *
+ * The main thread holds a Web Lock for as long as the worker exists, so the device lock is always
+ * available. */
+#include "client/web/wasm/host/host.h"
+#include "base/minmax.h"
+#include "client/web/bridge/bridge.h"
+#include "client/web/wasm/host/request.h"
+
+#include <string.h>
+
+#define DATABASE_PATH "/data/device.db" /* see app/engine/wasi.ts */
+#define UNSENT_MAX (1u << 20)		/* bytes in the socket's buffer that pause the output */
+#define FULL_WAIT_MS 50			/* shortest timer delay while the output is paused */
+#define WAIT_MAX_MS 60000
+
+WASM_IMPORT(output) void js_output(const char *json, size_t size);
+/* The outcome is reported by web_socket_opened() or web_socket_closed(). */
+WASM_IMPORT(socket_open) void js_socket_open(void);
+WASM_IMPORT(socket_send) void js_socket_send(const void *p, size_t n);
+/* Nothing more is reported about this socket afterwards. */
+WASM_IMPORT(socket_close) void js_socket_close(void);
+WASM_IMPORT(socket_unsent) size_t js_socket_unsent(void);
+
+/* Writes the contents of a new key file, and returns their size. */
+WASM_EXPORT(create_key) size_t web_create_key(uint8_t *out, size_t capacity);
+/* Returns 0, or an enum quipu_status that web_open_error() explains. */
+WASM_EXPORT(open) int web_open(const uint8_t *key, size_t size);
+WASM_EXPORT(open_error) const char *web_open_error(void);
+WASM_EXPORT(close) void web_close(void);
+/* Returns the milliseconds until the next call is due. */
+WASM_EXPORT(run) unsigned web_run(void);
+WASM_EXPORT(call) void web_call(uint32_t id, const char *method, const char *params, size_t size);
+WASM_EXPORT(cancel) void web_cancel(uint32_t id);
+/* Skips the reconnection backoff. Unlike quipu_connect(), leaves a stopped device stopped. */
+WASM_EXPORT(reconnect) void web_reconnect(void);
+WASM_EXPORT(socket_opened) void web_socket_opened(void);
+WASM_EXPORT(socket_message) void web_socket_message(const void *p, size_t n);
+WASM_EXPORT(socket_closed) void web_socket_closed(unsigned code);
+
+static struct {
+	struct core_host base;
+	struct quipu *q;
+	struct vault *vault;
+	struct db *db;
+	struct client *engine; /* NULL unless attached */
+	struct quipu_error open_error;
+	bool woken; /* core_run() is due */
+} host;
+
+struct quipu *web_device(void)
+{
+	return host.q;
+}
+
+static void wake(struct core_host *h)
+{
+	(void)h;
+	host.woken = true;
+}
+
+/* ---- The engine's connection ------------------------------------------------------------- */
+
+static void attach(struct core_host *h, struct client *engine)
+{
+	host.engine = engine;
+	wake(h);
+}
+
+static void detach(struct core_host *h)
+{
+	(void)h;
+	host.engine = NULL;
+	js_socket_close();
+}
+
+static bool is_output_paused(void)
+{
+	return js_socket_unsent() > UNSENT_MAX;
+}
+
+static void pump(struct core_host *h)
+{
+	struct buf message = BUF_INIT;
+
+	while (!is_output_paused() && client_next_message(host.engine, &message)) {
+		js_socket_send(message.data, message.len);
+		buf_clear(&message);
+	}
+	buf_release(&message);
+	if (client_wants_close(host.engine)) {
+		js_socket_close();
+		client_on_closed(host.engine, 0);
+		wake(h);
+	} else if (client_wants_dial(host.engine)) {
+		js_socket_open();
+	}
+}
+
+/* Browsers do not disclose why a WebSocket failed. */
+static const char *connection_error(struct core_host *h)
+{
+	(void)h;
+	return "";
+}
+
+void web_socket_opened(void)
+{
+	client_on_connect(host.engine);
+}
+
+void web_socket_message(const void *p, size_t n)
+{
+	client_on_message(host.engine, p, n);
+}
+
+void web_socket_closed(unsigned code)
+{
+	client_on_closed(host.engine, code);
+}
+
+void web_reconnect(void)
+{
+	if (quipu_state(host.q, NULL) == QUIPU_STATE_OFFLINE)
+		quipu_connect(host.q);
+}
+
+/* ---- Running the core -------------------------------------------------------------------- */
+
+unsigned web_run(void)
+{
+	uint64_t now = clock_us(&clock_real), deadline;
+
+	if (!core_wants_connection(host.q))
+		web_reconnect();
+	if (host.engine && client_deadline_us(host.engine) <= now)
+		client_tick(host.engine);
+	host.woken = false;
+	core_run(host.q);
+	bridge_flush(host.q);
+	if (host.woken)
+		return 0;
+	now = clock_us(&clock_real);
+	deadline = min_u64(core_deadline_us(host.q), now + WAIT_MAX_MS * US_PER_MS);
+	if (host.engine)
+		deadline = min_u64(
+			deadline, max_u64(client_deadline_us(host.engine),
+					  is_output_paused() ? now + FULL_WAIT_MS * US_PER_MS : 0));
+	return (unsigned)(deadline > now ? (deadline - now) / US_PER_MS : 0) + 1;
+}
+
+void web_call(uint32_t id, const char *method, const char *params, size_t size)
+{
+	bridge_call(host.q, id, method, params, size);
+}
+
+void web_cancel(uint32_t id)
+{
+	bridge_cancel(host.q, id);
+}
+
+void bridge_output(const char *json, size_t size)
+{
+	js_output(json, size);
+}
+
+/* ---- Opening and closing ----------------------------------------------------------------- */
+
+static int lock(struct core_host *h, bool wait, struct err *e)
+{
+	(void)h;
+	(void)wait;
+	(void)e;
+	return 0;
+}
+
+static bool lock_wanted(struct core_host *h)
+{
+	(void)h;
+	return false;
+}
+
+static void do_nothing(struct core_host *h)
+{
+	(void)h;
+}
+
+/* The database is the only record of the account. */
+static int save_account(struct core_host *h, const struct quipu_account *account, const char *token,
+			struct err *e)
+{
+	(void)h;
+	(void)account;
+	(void)token;
+	(void)e;
+	return 0;
+}
+
+static const struct core_host_ops host_ops = {
+	.wake = wake,
+	.request = web_request_start,
+	.cancel = web_request_cancel,
+	.attach = attach,
+	.detach = detach,
+	.pump = pump,
+	.connection_error = connection_error,
+	.lock = lock,
+	.unlock = do_nothing,
+	.lock_wanted = lock_wanted,
+	.notify_holder = do_nothing,
+	.save_account = save_account,
+};
+
+size_t web_create_key(uint8_t *out, size_t capacity)
+{
+	struct buf file = BUF_INIT;
+	struct vault *vault;
+	size_t size;
+
+	prim_init();
+	vault = vault_new(&rand_real);
+	AZ(vault_export_key(vault, NULL, (struct key_wrap_cost){ 0 }, &rand_real, &file, NULL));
+	vault_free(vault);
+	size = file.len;
+	AN(size <= capacity);
+	memcpy(out, file.data, size);
+	prim_wipe(file.data, size);
+	buf_release(&file);
+	return size;
+}
+
+int web_open(const uint8_t *key, size_t size)
+{
+	const struct quipu_options options = { .agent = "quipu-web",
+					       .send_receipts = true,
+					       .on_event = bridge_on_event };
+	struct core_config config = { .host = &host.base,
+				      .options = &options,
+				      .clock = &clock_real,
+				      .rand = &rand_real,
+				      .message_mode = true,
+				      .module = &transfers_module };
+	struct err e;
+
+	prim_init();
+	if (vault_import_key(&host.vault, key, size, NULL, &e) ||
+	    db_open(&host.db, DATABASE_PATH, host.vault, &rand_real, &e))
+		return core_fail(&host.open_error,
+				 e.code == ERR_VERSION ? QUIPU_ERR_VERSION : QUIPU_ERR_STORAGE,
+				 "store", "%s", e.msg);
+	host.base.ops = &host_ops;
+	config.db = host.db;
+	config.vault = host.vault;
+	return core_open(&host.q, &config, &host.open_error);
+}
+
+const char *web_open_error(void)
+{
+	return host.open_error.message;
+}
+
+void web_close(void)
+{
+	bridge_close(host.q);
+	core_close(host.q);
+	db_close(host.db);
+	vault_free(host.vault);
+	host.q = NULL;
+}
