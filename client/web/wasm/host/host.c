@@ -14,6 +14,7 @@
 #define UNSENT_MAX (1u << 20)		/* bytes in the socket's buffer that pause the output */
 #define FULL_WAIT_MS 50			/* shortest timer delay while the output is paused */
 #define WAIT_MAX_MS 60000
+#define US_PER_MS 1000ull
 
 WASM_IMPORT(output) void js_output(const char *json, size_t size);
 /* The outcome is reported by web_socket_opened() or web_socket_closed(). */
@@ -262,7 +263,6 @@ const char *web_open_error(void)
 
 void web_close(void)
 {
-	bridge_close(host.q);
 	core_close(host.q);
 	db_close(host.db);
 	vault_free(host.vault);
