@@ -76,7 +76,8 @@ WASM_LINK = $(Q)$(WASM_CC) -Wl,--stack-first,-z,stack-size=1048576 -o $@ $^ -lwa
 
 $(WASM)/quipu.wasm: $(call objects,$(WASM_HOST),$(WASM)) $(WASM)/libquipu.a
 	@echo "  LINK    $@"
-	$(WASM_LINK) -mexec-model=reactor -Wl,--export=xcalloc,--export=free,--strip-all
+	$(WASM_LINK) -mexec-model=reactor -Wl,--export=xcalloc,--export=free \
+		-Wl,--strip-all,--compress-relocations
 
 # All of the client is linked and kept, so that a reference to a missing function is an error.
 $(WASM)/test_client.wasm: $(call objects,tests/wasm/test_client.c $(WASM_CLIENT),$(WASM)) \

@@ -244,7 +244,7 @@ function resume() {
 
 function isSupported() {
   try {
-    return !!(navigator.locks && navigator.storage.getDirectory && WebAssembly && localStorage);
+    return 'getDirectory' in navigator.storage && !!(navigator.locks && WebAssembly && localStorage);
   } catch {
     return false; // The context is not secure, or the user has blocked site data.
   }
