@@ -254,7 +254,7 @@ onEvent('state', ({ status }) => noteAccount(status));
 // A registration in progress exists only in memory, and must survive a visit to the SMS app.
 document.addEventListener('freeze', () => (signedIn || !current) && suspend());
 document.addEventListener('resume', resume);
-addEventListener('pagehide', suspend);
+addEventListener('pagehide', ({ persisted }) => persisted && suspend());
 addEventListener('pageshow', resume);
 addEventListener('online', () => post({ type: 'reconnect' }));
 addEventListener('offline', () => post({ type: 'offline' }));
