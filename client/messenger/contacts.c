@@ -302,8 +302,9 @@ int messenger_accept_identity(struct messenger *m, uint64_t account, bool verifi
 		return err_set(e, ERR_NOT_FOUND,
 			       "cannot accept the account's identity: no identity key is "
 			       "known for it");
-	contact->flags = (uint8_t)((contact->flags & CONTACT_FLAG_UNPROVEN) |
-				   (verified ? CONTACT_FLAG_VERIFIED : 0));
+	contact->flags =
+		(uint8_t)((contact->flags & (CONTACT_FLAG_UNPROVEN | CONTACT_FLAG_FORKED)) |
+			  (verified ? CONTACT_FLAG_VERIFIED : 0));
 	contacts_store_entry(m, contact);
 	return m->cfg.store->ops->sync(m->cfg.store, e);
 }

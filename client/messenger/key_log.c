@@ -7,8 +7,9 @@
  * recipient's shard, which exposes a split view.
  *
  * If verification fails, the application receives an alarm and sending to that account is
- * blocked until a valid proof arrives. Such an account is called unproven. A server that has
- * never presented a log may operate without one, until a contact gossips a tree head. */
+ * blocked until a valid proof arrives. Such an account is called unproven. After a split view it
+ * stays unproven until the user resets the log, because each fork has valid proofs. A server that
+ * has never presented a log may operate without one, until a contact gossips a tree head. */
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
 #include "base/proto/message_class.h"
@@ -24,6 +25,7 @@
 #define CONSISTENCY_FAILURES_MAX 8
 #define CONSISTENCY_PATIENCE_MS 60000
 #define GOSSIP_ROW_LEN (8 + SHA256_LEN + 4 + 8)
+#define FORK_REASON "this contact and this device see different key logs from the server"
 #define ROW_VERSION 1
 #define ROW_LEN (1 + SIGN_PUBLIC_LEN + 16 + 4 + 8 + SHA256_LEN + 8)
 
@@ -144,6 +146,11 @@ int messenger_key_log_reset(struct messenger *m, struct err *e)
 
 		contact->recheck_proof = true;
 		contact->gossip_day = 0;
+		if (!(contact->flags & CONTACT_FLAG_FORKED))
+			continue;
+		contact->flags &= (uint8_t)~CONTACT_FLAG_FORKED;
+		if (contact->has_list)
+			contacts_store_entry(m, contact);
 	}
 	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
@@ -262,6 +269,8 @@ bool transparency_on_lookup(struct messenger *m, struct messenger_contact *conta
 		err_set(&e, ERR_FORMAT, "the server returned a malformed key log proof");
 	else
 		verify_search(m, contact->account, &s, &e);
+	if (!e.code && contact->flags & CONTACT_FLAG_FORKED)
+		err_set(&e, ERR_SIGNATURE, FORK_REASON);
 	if (e.code) {
 		mark_unproven(m, contact, e.msg);
 	} else {
@@ -348,13 +357,14 @@ static void finish_comparison(struct messenger *m, struct messenger_contact *con
 {
 	contact->want_consistency = false;
 	store_gossip(m, contact);
-	if (!consistent)
+	if (!consistent) {
+		contact->flags |= CONTACT_FLAG_FORKED;
 		mark_unproven(m, contact,
 			      m->log.unsupported ?
 				      "this contact sees a key log, but the server reports to "
 				      "this device that it has none" :
-				      "this contact and this device see different key logs "
-				      "from the server");
+				      FORK_REASON);
+	}
 	/* The comparison counts towards messenger_pending_count(), so report its completion. */
 	messenger_emit(m, MESSENGER_EV_CAUGHT_UP, contact->account, NULL);
 }

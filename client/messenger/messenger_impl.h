@@ -62,7 +62,12 @@ enum messenger_table {
 };
 
 /* Contact flags. struct messenger_contact_info explains them. */
-enum { CONTACT_FLAG_VERIFIED = 1, CONTACT_FLAG_CHANGED = 2, CONTACT_FLAG_UNPROVEN = 4 };
+enum {
+	CONTACT_FLAG_VERIFIED = 1,
+	CONTACT_FLAG_CHANGED = 2,
+	CONTACT_FLAG_UNPROVEN = 4,
+	CONTACT_FLAG_FORKED = 8, /* it sees another key log, so no proof clears UNPROVEN */
+};
 
 struct messenger_contact {
 	uint64_t account;

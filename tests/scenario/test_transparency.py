@@ -118,6 +118,10 @@ def test_message_reveals_a_split_view_of_the_log(work_dir):
         users.run("bob", "send", "alice", "hello")
         result = users.run("alice", "--sync", "follow")
         assert "see different key logs" in result.stderr
+        # The copy proves Bob's device list against its own log, which must not end the alarm.
+        for _ in range(2):
+            result = users.run("alice", "--timeout", "20", "send", "bob", "forked", want=1)
+            assert "unproven" in result.stderr
         # Back at the original server, the log contradicts Alice's pinned tree head.
         users.gateways("alice", [f"ws://{node.address}"])
         result = users.run("alice", "--timeout", "20", "send", "bob", "lost", want=1)
