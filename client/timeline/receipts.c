@@ -1,8 +1,9 @@
 /* Delivery and read receipts. Any process queues them in `due_receipts`, and the holder sends them
  * in batches, at most once per second.
  *
- * Receipts reveal when the user is active, so they are sent only to contacts and to the members of
- * trusted groups: those that this account created or posted in, or that a contact added it to. */
+ * Receipts reveal when the user is active, so they are sent only to contacts, to accounts that the
+ * user has written to, and to the members of trusted groups: those that this account created or
+ * posted in, or that a contact added it to. */
 #include "base/proto/message_class.h"
 #include "client/content/plain.h"
 #include "client/timeline/timeline_impl.h"
@@ -77,14 +78,14 @@ static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
 	if (row->kind != QUIPU_MESSAGE_TEXT || row->lane != LANE_VISIBLE ||
 	    row->author == q->account)
 		return false;
+	summary_get(q, row->conversation, &s);
 	if (!is_group_id(row->conversation))
-		return contacts_is_named(q, row->author);
+		return s.answered || contacts_is_named(q, row->author);
 	state = core_group_state(q, row->conversation);
 	if (!state || state->n > MEMBERS_MAX ||
 	    groupstate_role(state, row->author) == GROUP_ROLE_NONE ||
 	    groupstate_role(state, q->account) == GROUP_ROLE_NONE)
 		return false;
-	summary_get(q, row->conversation, &s);
 	return s.answered || s.inviter == q->account ||
 	       (s.inviter && contacts_is_named(q, s.inviter));
 }
