@@ -154,6 +154,8 @@ $(B)/tests/unit/%: $(B)/obj/tests/unit/%.o $(B)/libtest.a $(B)/libtools.a $(MODU
 	@echo "  LINK    $@"
 	$(LINK) -lcmocka
 
+$(B)/tests/unit/web/test_bridge: $(call objects,$(wildcard client/web/bridge/*.c),$(B))
+
 # This test links none of the upper layers, to prove that consensus/ does not depend on them.
 $(B)/tests/unit/consensus/test_counter_service: $(B)/obj/tests/unit/consensus/test_counter_service.o \
 		$(B)/libtest.a $(B)/libconsensus.a $(B)/liblog.a $(B)/libbase.a $(DEPS_LIBS)

@@ -64,3 +64,11 @@ bool utf8_valid(const void *p, size_t n)
 
 	return utf8_feed(&u, p, n) && u.need == 0;
 }
+
+size_t utf8_char_length(const void *p, size_t n)
+{
+	uint8_t first = *(const uint8_t *)p;
+	size_t length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
+
+	return length <= n && utf8_valid(p, length) ? length : 0;
+}

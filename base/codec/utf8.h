@@ -14,5 +14,7 @@ struct utf8 {
  * The text is complete only if u->need is 0 after the last call. */
 bool utf8_feed(struct utf8 *u, const void *p, size_t n);
 bool utf8_valid(const void *p, size_t n);
+/* Returns the length of the character at the start of n > 0 bytes, or 0 if it is invalid. */
+size_t utf8_char_length(const void *p, size_t n);
 
 #endif

@@ -45,8 +45,8 @@ static void make_printable(char *text)
 	for (; left; text += n, left -= n) {
 		uint8_t first = (uint8_t)text[0];
 
-		n = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
-		if (first < 0x20 || first == 0x7f || n > left || !utf8_valid(text, n) ||
+		n = utf8_char_length(text, left);
+		if (first < 0x20 || first == 0x7f || !n ||
 		    (first == 0xc2 && (uint8_t)text[1] < 0xa0)) {
 			text[0] = '?';
 			n = 1;

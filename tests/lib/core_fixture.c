@@ -146,6 +146,8 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 {
 	struct core_process *p = arg;
 
+	if (p->on_event)
+		p->on_event(q, event, p);
 	if (event->type == QUIPU_EVENT_EXPIRED)
 		buf_puts(&p->events, "expired\n");
 	if (event->type == QUIPU_EVENT_SECURITY)

@@ -16,6 +16,7 @@ struct core_process {
 	bool woken;
 	/* One line per message event, such as "message hello". See core_fixture_events(). */
 	struct buf events;
+	void (*on_event)(struct quipu *q, const struct quipu_event *event, void *arg); /* or NULL */
 	const char *defer_at; /* the text of a message for which it calls quipu_defer_messages() */
 };
 

@@ -85,6 +85,16 @@ static int refresh_contacts(struct bridge_call *c)
 	return quipu_refresh_contacts(c->q, bridge_op(c));
 }
 
+/* The server does not announce the blocks that other devices make, so the list is fetched whenever
+ * the user may be about to look at it. A failure leaves the old copy. */
+void bridge_refresh_blocks(struct quipu *q)
+{
+	static struct quipu_op op = { .finished = true };
+
+	if (op.finished && quipu_state(q, NULL) == QUIPU_STATE_ONLINE)
+		quipu_refresh_contacts(q, &op);
+}
+
 static int refresh_profile(struct bridge_call *c)
 {
 	return quipu_refresh_profile(c->q, param_id(c, "account"), bridge_op(c));

@@ -86,6 +86,7 @@ static void on_event(struct quipu *q, const struct quipu_event *e)
 	switch (e->type) {
 	case QUIPU_EVENT_STATE:
 		bridge_emit("state", json_pack("{s:o}", "status", json_status(q)));
+		bridge_refresh_blocks(q);
 		break;
 	case QUIPU_EVENT_MESSAGE:
 	case QUIPU_EVENT_SETTLED:

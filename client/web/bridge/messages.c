@@ -189,6 +189,8 @@ static int watch_presence(struct bridge_call *c)
 static int set_foreground(struct bridge_call *c)
 {
 	quipu_set_foreground(c->q, param_bool(c, "foreground"));
+	if (param_bool(c, "foreground"))
+		bridge_refresh_blocks(c->q);
 	return QUIPU_OK;
 }
 

@@ -64,6 +64,9 @@ struct quipu_op *bridge_op(struct bridge_call *c);
 /* Returns the call that owns the `op` of an event, or NULL. */
 struct bridge_call *bridge_find_call(const struct quipu_op *op);
 
+/* Fetches the block list in the background, if the device is online. */
+void bridge_refresh_blocks(struct quipu *q);
+
 /* Outputs an event at once. Takes over the object `fields`, and adds `type` to it. */
 void bridge_emit(const char *type, json_t *fields);
 

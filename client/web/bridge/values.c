@@ -12,15 +12,6 @@
 
 /* ---- Scalars ----------------------------------------------------------------------------- */
 
-/* Returns the length of the character at the start of `text`, or 0 if it is invalid. */
-static size_t character_length(const char *text, size_t size)
-{
-	uint8_t first = (uint8_t)*text;
-	size_t n = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
-
-	return n <= size && utf8_valid(text, n) ? n : 0;
-}
-
 json_t *json_text_n(const char *text, size_t size)
 {
 	json_t *value = json_stringn(size ? text : "", size);
@@ -29,7 +20,7 @@ json_t *json_text_n(const char *text, size_t size)
 	if (value)
 		return value;
 	for (size_t at = 0, n; at < size; at += n ? n : 1) {
-		n = character_length(text + at, size - at);
+		n = utf8_char_length(text + at, size - at);
 		if (n)
 			buf_put(&b, text + at, n);
 		else
@@ -234,7 +225,7 @@ static size_t preview_size(const struct quipu_message *m)
 	size_t size = 0;
 
 	for (unsigned i = 0; i < PREVIEW_CHARACTERS && size < m->text_size; i++) {
-		size_t n = character_length(m->text + size, m->text_size - size);
+		size_t n = utf8_char_length(m->text + size, m->text_size - size);
 
 		size += n ? n : 1;
 	}
