@@ -320,7 +320,7 @@ static void poll_logout(struct core_op *op)
 
 static void on_logout_response(struct core_op *op, const struct core_response *r)
 {
-	if (r->ok || strcmp(r->problem, "device-removed") == 0) {
+	if (r->ok) {
 		core_op_succeed(op);
 		connection_stop(op->q, "device-removed");
 	} else {

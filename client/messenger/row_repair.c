@@ -2,7 +2,7 @@
  *
  * Rows that cannot be recreated, or that pin what the server must not change, are stored twice.
  * The spare copy has the same ciphertext and row key, in table number + SPARE_OFFSET. On opening,
- * every row is verified, and a corrupt or missing one is restored from its twin.
+ * every row is verified, and a corrupt or missing one is restored from the other copy.
  *
  * Sessions and sender keys change with every message and have no spare. The protocol replaces a
  * lost one: the next message starts a new session or key, or causes a request for retransmission.
@@ -72,7 +72,7 @@ int messenger_write_row(struct messenger *m, const struct client_row *row)
 
 struct repair {
 	struct messenger *m;
-	/* Intact rows go to m->rows. Spares are filed under the table of their twin. */
+	/* Intact rows go to m->rows. Spares are filed under the table of their original. */
 	struct key_rows spares, corrupt;
 };
 
@@ -176,7 +176,7 @@ static void discard_corrupt(void *arg, const struct client_row *stored)
 
 	if (is_spare(row.table))
 		row.table -= SPARE_OFFSET;
-	/* Skip a row that was restored, and a spare whose corrupt twin stands for both. */
+	/* Skip a row that was restored, and a spare whose corrupt original is already listed. */
 	if (key_rows_get(&m->rows, row.table, row.id, row.sub) ||
 	    (row.table != stored->table && key_rows_get(&r->corrupt, row.table, row.id, row.sub)))
 		return;

@@ -565,7 +565,7 @@ static uint64_t deadline_us(struct quipu *q)
 {
 	uint64_t retry_us = q->history_transfer->retry_us;
 
-	return retry_us && q->engine ? retry_us : UINT64_MAX;
+	return retry_us && core_is_polling(q) ? retry_us : UINT64_MAX;
 }
 
 static bool is_busy(struct quipu *q)

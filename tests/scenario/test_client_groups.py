@@ -50,7 +50,7 @@ class People(GroupUsers):
         return {c["account"]: "blocked" if c["blocked"] else "accepted"
                 for c in self.rest(name, "GET", "/v1/contacts").body["contacts"]}
 
-    def register_anew(self, name, number, friend):
+    def register_again(self, name, number, friend):
         shutil.rmtree(self.home / name, ignore_errors=True)
         self.register(name, number)
         self.run(name, "contacts", "add", friend, self.account(friend))
@@ -162,7 +162,7 @@ def test_linked_devices_share_profiles(users, node, picture):
 
 def test_new_registration_recovers_groups_timers_and_profiles(users):
     number = next(NUMBERS)
-    users.register_anew("carol", number, "bob")
+    users.register_again("carol", number, "bob")
     users.run("bob", "contacts", "add", "carol", users.account("carol"))
     group = group_command(users, "carol", "create", TITLE, "bob")["group"]
     users.run("carol", "profile", "name", "First holder")
@@ -172,7 +172,7 @@ def test_new_registration_recovers_groups_timers_and_profiles(users):
     assert users.profile("bob", "carol")["profile_name"] == "First holder"
 
     # The group comes back although no member writes to it.
-    users.register_anew("carol", number, "bob")
+    users.register_again("carol", number, "bob")
     users.receive("carol", "bob", "carol")
     assert users.groups("carol") == {TITLE: group}
     users.run("bob", "profile", "carol", want=1)

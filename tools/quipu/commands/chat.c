@@ -158,6 +158,7 @@ static void announce_other_chat(struct chat *c, const struct quipu_message *m)
 	char *text;
 
 	if (m->delivery != QUIPU_DELIVERY_INCOMING || m->change ||
+	    m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE ||
 	    quipu_get_conversation(c->app->q, m->conversation, &other, NULL))
 		return;
 	text = xasprintf("%s %s; see `quipu history`", view_name(c->app, m->author),
