@@ -6,7 +6,7 @@ import type { Group, Id, Peer } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { plainName } from '../ui/text';
-import { onSignIn } from './session';
+import { getMe, onSignIn } from './session';
 
 /** Returns a hook that reads on first use, and again when the engine reports a change. */
 function cached<T>(read: (id: Id) => Promise<T>) {
@@ -36,12 +36,16 @@ const useGroups = cached<Group>((group) => engine.getGroup({ group }));
 export const usePeer = (id: Id | null | undefined) => usePeers(id ? [id] : []).at(0);
 export const useGroup = (id: Id | null | undefined) => useGroups(id ? [id] : []).at(0);
 
-/** Returns the name to show for an account or a group, or "" while it is loading. */
+/**
+ * Returns the name to show for an account or a group, or "" while it is loading. A name that
+ * another account chose for itself starts with "~", so that it cannot pass for a contact's.
+ */
 export function displayName(peer: Omit<Peer, 'picture'> | undefined): string {
   if (!peer) return '';
+  const ownChoice = plainName(peer.profileName);
   return (
     plainName(peer.contactName) ||
-    plainName(peer.profileName) ||
+    (ownChoice && !peer.isGroup && peer.id !== getMe() ? `~${ownChoice}` : ownChoice) ||
     t(peer.isGroup ? 'common.unnamedGroup' : 'common.unknownContact')
   );
 }
