@@ -46,7 +46,7 @@ $(WASM)/obj/$(WASM_SRC)/libsodium/%.o: WASM_FLAGS = -w -DCONFIGURED -DNATIVE_LIT
 $(WASM)/obj/$(WASM_SRC)/jansson/%.o: WASM_FLAGS = -w -DHAVE_STDINT_H -DHAVE_UNISTD_H
 $(WASM)/obj/$(WASM_SRC)/bearssl/%.o: WASM_FLAGS = -w -I$(WASM_SRC)/bearssl/src
 $(WASM)/obj/$(WASM_SRC)/utf8proc/%.o $(WASM)/obj/$(WASM_SRC)/zlib/%.o: WASM_FLAGS = -w
-$(WASM)/obj/$(WASM)/sqlite/%.o: WASM_FLAGS = -w -include client/web/wasm/sqlite_config.h
+$(WASM)/obj/$(WASM)/sqlite/%.o: WASM_FLAGS = -w -Oz -include client/web/wasm/sqlite_config.h
 $(WASM)/obj/$(WASM)/sqlite/sqlite3.o: client/web/wasm/sqlite_config.h
 
 $(WASM)/obj/%.o: %.c | $(WASM_HEADERS)
