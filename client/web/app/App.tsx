@@ -3,6 +3,7 @@ import { useTranslation } from 'react-i18next';
 import { Banners } from './account/Banners';
 import { Gate } from './account/Gate';
 import { CallLayer } from './calls/CallLayer';
+import { useShell } from './chats/shell';
 import { Sidebar } from './chats/Sidebar';
 import { Details } from './details/Details';
 import { t } from './i18n';
@@ -15,6 +16,7 @@ import { Toasts } from './ui/toast';
 
 function Panes() {
   const { sidebar, conversation, details } = useView();
+  useShell();
   return (
     <div className="app">
       <Banners />

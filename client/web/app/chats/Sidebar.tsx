@@ -1,4 +1,214 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-export const Sidebar = (_: { page: string }) => null;
+// The pages of the first pane, other than the settings.
+import './chats.css';
+// prettier-ignore
+import {
+  Archive, CheckCheck, EllipsisVertical, Inbox, Keyboard, Link, MessagesSquare, SquarePen, Users,
+} from 'lucide-react';
+import { useState, type KeyboardEvent } from 'react';
+import type { Conversation } from '../engine/api';
+import { t } from '../i18n';
+import { formatNumber } from '../i18n/format';
+import { useConversations } from '../state/conversations';
+import { navigate, openConversation, useView } from '../state/navigation';
+import { useMe } from '../state/session';
+import { Avatar } from '../ui/Avatar';
+import { Button, EmptyState, IconButton, Page, Row, SearchField, Spinner } from '../ui/controls';
+import { Menu } from '../ui/Menu';
+import { ChatRow } from './ChatRow';
+import { askForInvite } from './invite';
+import { filterByName, folderOf, useChats } from './model';
+import { NewChat, Suggestion } from './NewChat';
+import { NewGroup } from './NewGroup';
+import { arrowToList, RovingList } from './RovingList';
+import { SearchResults } from './search';
+import { showShortcuts } from './shortcuts';
+
+const FILTERS = ['all', 'unread', 'groups'] as const;
+type Filter = (typeof FILTERS)[number];
+
+const goTo = (sidebar: string) => () => navigate({ sidebar });
+
+function ChatList({ chats }: { chats: Conversation[] }) {
+  const current = useView((view) => view.conversation);
+  return (
+    <RovingList label={t('chats.list')} items={chats} keyOf={(c) => c.id} current={current}>
+      {(chat, tabIndex) => <ChatRow chat={chat} tabIndex={tabIndex} />}
+    </RovingList>
+  );
+}
+
+function Loading() {
+  return (
+    <div className="chats-center">
+      <Spinner />
+    </div>
+  );
+}
+
+function Header() {
+  const items = [
+    { icon: Users, label: t('chats.newGroup'), onSelect: goTo('new-group') },
+    { icon: Link, label: t('chats.join.withLink'), onSelect: askForInvite },
+    { icon: Archive, label: t('chats.archivePage.title'), onSelect: goTo('archive') },
+    { icon: Inbox, label: t('chats.requestsPage.title'), onSelect: goTo('requests') },
+    { icon: Keyboard, label: t('chats.keys.title'), onSelect: showShortcuts },
+  ];
+  return (
+    <header className="pane-header chats-header">
+      <img src="icon.svg" alt="" width={30} height={30} />
+      <h1>Quipu</h1>
+      <IconButton icon={SquarePen} label={t('chats.newChat')} onClick={goTo('new-chat')} />
+      <Menu items={items}>
+        <IconButton icon={EllipsisVertical} label={t('chats.menu')} />
+      </Menu>
+      <button
+        type="button"
+        className="icon-button"
+        aria-label={t('chats.settings')}
+        title={t('chats.settings')}
+        onClick={goTo('settings')}
+      >
+        <Avatar id={useMe()} size={32} />
+      </button>
+    </header>
+  );
+}
+
+function FolderLinks({ chats }: { chats: Conversation[] }) {
+  const requests = chats.filter((c) => folderOf(c) === 'requests').length;
+  const archived = chats.filter((c) => folderOf(c) === 'archive');
+  const unread = archived.filter((c) => c.unread).length;
+  return (
+    <div className="chats-folders">
+      {requests > 0 && (
+        <Row
+          icon={Inbox}
+          title={t('chats.requestsPage.title')}
+          trailing={<span className="chats-badge">{formatNumber(requests)}</span>}
+          onClick={goTo('requests')}
+        />
+      )}
+      {archived.length > 0 && (
+        <Row
+          icon={Archive}
+          title={t('chats.archivePage.title')}
+          trailing={unread > 0 && <span className="chats-accent">{formatNumber(unread)}</span>}
+          onClick={goTo('archive')}
+        />
+      )}
+    </div>
+  );
+}
+
+function NoChats({ filter }: { filter: Filter }) {
+  return (
+    <EmptyState
+      icon={{ all: MessagesSquare, unread: CheckCheck, groups: Users }[filter]}
+      title={t(`chats.empty.${filter}`)}
+      text={t(`chats.empty.${filter}Text`)}
+    >
+      {filter !== 'unread' && (
+        <Button variant="primary" onClick={goTo(filter === 'all' ? 'new-chat' : 'new-group')}>
+          {t(filter === 'all' ? 'chats.startChat' : 'chats.newGroup')}
+        </Button>
+      )}
+    </EmptyState>
+  );
+}
+
+function FilteredChats({ chats }: { chats: Conversation[] }) {
+  const [filter, setFilter] = useState<Filter>('all');
+  const current = useView((view) => view.conversation);
+  // Opening a chat marks it as read, but must not remove its row from under the pointer.
+  const wanted = (c: Conversation) =>
+    filter === 'unread' ? c.unread > 0 || c.id === current : filter === 'all' || c.isGroup;
+  const shown = chats.filter((c) => folderOf(c) === 'chats' && wanted(c));
+  return (
+    <>
+      <div className="chats-filters" role="group" aria-label={t('chats.filter.label')}>
+        {FILTERS.map((name) => (
+          <button
+            key={name}
+            type="button"
+            className="chats-chip"
+            aria-pressed={name === filter}
+            onClick={() => setFilter(name)}
+          >
+            {t(`chats.filter.${name}`)}
+          </button>
+        ))}
+      </div>
+      {filter === 'all' && <FolderLinks chats={chats} />}
+      {shown.length ? <ChatList key={filter} chats={shown} /> : <NoChats filter={filter} />}
+    </>
+  );
+}
+
+function Home() {
+  const [query, setQuery] = useState('');
+  const loaded = useConversations((s) => s.loaded);
+  const chats = useChats();
+  const onKeyDown = (e: KeyboardEvent) => {
+    if (e.key !== 'Escape' || !query || e.defaultPrevented || e.nativeEvent.isComposing) return;
+    e.preventDefault();
+    setQuery('');
+    document.getElementById('chats-search')?.focus();
+  };
+  return (
+    <>
+      <Header />
+      <div className="pane-body" onKeyDown={onKeyDown}>
+        <SearchField
+          id="chats-search"
+          label={t('chats.search')}
+          value={query}
+          onChange={(e) => setQuery(e.target.value)}
+          onKeyDown={arrowToList}
+        />
+        <Suggestion query={query} />
+        {!loaded ? (
+          <Loading />
+        ) : query.trim() ? (
+          <SearchResults
+            query={query}
+            chats={filterByName(chats, query)}
+            onOpen={(message) => openConversation(message.conversation, message.id)}
+          />
+        ) : (
+          <FilteredChats chats={chats} />
+        )}
+      </div>
+    </>
+  );
+}
+
+function FolderPage({ folder }: { folder: 'archive' | 'requests' }) {
+  const loaded = useConversations((s) => s.loaded);
+  const chats = useChats().filter((c) => folderOf(c) === folder);
+  const text = t(`chats.${folder}Page.text`);
+  return (
+    <Page title={t(`chats.${folder}Page.title`)} onBack={goTo('chats')}>
+      {!loaded ? (
+        <Loading />
+      ) : chats.length ? (
+        <>
+          <p className="chats-intro muted">{text}</p>
+          <ChatList chats={chats} />
+        </>
+      ) : (
+        <EmptyState
+          icon={folder === 'archive' ? Archive : Inbox}
+          title={t(`chats.${folder}Page.empty`)}
+          text={text}
+        />
+      )}
+    </Page>
+  );
+}
+
+export function Sidebar({ page }: { page: string }) {
+  if (page === 'new-chat') return <NewChat />;
+  if (page === 'new-group') return <NewGroup />;
+  if (page === 'archive' || page === 'requests') return <FolderPage key={page} folder={page} />;
+  return <Home />;
+}

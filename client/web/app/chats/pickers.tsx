@@ -1,7 +1,122 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-export const pickConversations = async (
-  _title: string,
-  _action: string,
-): Promise<A.Id[] | undefined> => undefined;
+// Choosing several contacts or chats from a searchable list.
+import { SearchX, X } from 'lucide-react';
+import { useState } from 'react';
+import type { Conversation, Id } from '../engine/api';
+import { t } from '../i18n';
+import { displayName } from '../state/peers';
+import { Avatar } from '../ui/Avatar';
+import { Button, EmptyState, SearchField } from '../ui/controls';
+import { Dialog, showDialog } from '../ui/dialog';
+import { isolate } from '../ui/text';
+import { Highlight } from './Highlight';
+import { filterByName, isRequest, useChats, useContacts } from './model';
+import { arrowToList, RovingList } from './RovingList';
+
+const SELECTED_MAX = 256; // GROUPCHANGE_TARGETS_MAX
+
+interface PickerProps {
+  candidates: Conversation[];
+  selected: Id[];
+  onChange: (selected: Id[]) => void;
+}
+
+export function Picker({ candidates, selected, onChange }: PickerProps) {
+  const [query, setQuery] = useState('');
+  const shown = filterByName(candidates, query);
+  const chosen = selected.flatMap((id) => candidates.find((c) => c.id === id) ?? []);
+  const toggle = (id: Id) =>
+    onChange(
+      selected.includes(id)
+        ? selected.filter((other) => other !== id)
+        : [...selected, id].slice(0, SELECTED_MAX),
+    );
+  return (
+    <>
+      <SearchField
+        label={t('chats.searchNames')}
+        value={query}
+        onChange={(e) => setQuery(e.target.value)}
+        onKeyDown={arrowToList}
+      />
+      {chosen.length > 0 && (
+        <div className="chats-chosen">
+          {chosen.map((c) => (
+            <button
+              key={c.id}
+              type="button"
+              className="chats-chip"
+              aria-label={t('chats.deselect', { name: isolate(displayName(c)) })}
+              onClick={() => toggle(c.id)}
+            >
+              <Avatar id={c.id} size={24} />
+              <bdi className="truncate">{displayName(c)}</bdi>
+              <X size={14} aria-hidden />
+            </button>
+          ))}
+        </div>
+      )}
+      {shown.length ? (
+        <RovingList label={t('chats.contacts')} items={shown} keyOf={(c) => c.id}>
+          {(c, tabIndex) => (
+            <label className="row">
+              <Avatar id={c.id} size={40} />
+              <bdi className="chats-name truncate">
+                <Highlight text={displayName(c)} query={query} />
+              </bdi>
+              <input
+                type="checkbox"
+                tabIndex={tabIndex}
+                checked={selected.includes(c.id)}
+                onChange={() => toggle(c.id)}
+              />
+            </label>
+          )}
+        </RovingList>
+      ) : (
+        <EmptyState
+          icon={SearchX}
+          title={t(query ? 'chats.noResults' : 'chats.noCandidates')}
+          text={t(query ? 'chats.noResultsText' : 'chats.noContactsText')}
+        />
+      )}
+    </>
+  );
+}
+
+interface DialogProps {
+  title: string;
+  action: string;
+  useCandidates: () => Conversation[];
+  close: (ids?: Id[]) => void;
+}
+
+function PickerDialog({ title, action, useCandidates, close }: DialogProps) {
+  const [selected, setSelected] = useState<Id[]>([]);
+  return (
+    <Dialog
+      title={title}
+      className="chats-picker"
+      onClose={() => close()}
+      actions={
+        <>
+          <Button onClick={() => close()}>{t('common.cancel')}</Button>
+          <Button variant="primary" disabled={!selected.length} onClick={() => close(selected)}>
+            {action}
+          </Button>
+        </>
+      }
+    >
+      <Picker candidates={useCandidates()} selected={selected} onChange={setSelected} />
+    </Dialog>
+  );
+}
+
+const pick = (title: string, action: string, useCandidates: () => Conversation[]) =>
+  showDialog<Id[]>((close) => <PickerDialog {...{ title, action, useCandidates, close }} />);
+
+/** Asks for chats to send something to. Resolves to undefined if the user cancels. */
+export const pickConversations = (title: string, action: string) =>
+  pick(title, action, () => useChats().filter((c) => !c.blocked && !isRequest(c)));
+
+export const pickContacts = (title: string, action: string, except: Set<Id>) =>
+  pick(title, action, () => useContacts().filter((c) => !except.has(c.id)));

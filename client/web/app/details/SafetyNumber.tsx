@@ -1,4 +1,107 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-export const showSafetyNumber = (_: A.Id): void => {};
+// The number that two users compare to verify each other's identity key.
+import './details.css';
+import { Shield, ShieldAlert, ShieldCheck } from 'lucide-react';
+import { useEffect, useState } from 'react';
+import { create } from 'zustand';
+import { ErrorText } from '../chats/forms';
+import { whenOnline } from '../chats/model';
+import type { Id, SafetyNumber } from '../engine/api';
+import { engine, onEvent } from '../engine/client';
+import { t } from '../i18n';
+import { describeError } from '../i18n/format';
+import { useName } from '../state/peers';
+import { Button, Spinner, useAction } from '../ui/controls';
+import { Dialog, showDialog } from '../ui/dialog';
+import { QrCode, scanCode } from '../ui/qr';
+import { isolate } from '../ui/text';
+
+/** Counts the occasions on which a safety number, or its state, may have changed. */
+const useChanges = create(() => ({ count: 0 }));
+const reread = () => useChanges.setState(({ count }) => ({ count: count + 1 }));
+onEvent('security', reread);
+
+export function useSafetyNumber(account: Id): SafetyNumber | undefined {
+  const [number, setNumber] = useState<SafetyNumber>();
+  const { count } = useChanges();
+  useEffect(() => {
+    engine.getSafetyNumber({ account }).then(setNumber, () => setNumber(undefined));
+  }, [account, count]);
+  return number;
+}
+
+export const safetyState = (number?: SafetyNumber) =>
+  number?.changed ? 'changed' : number?.verified ? 'verified' : 'unverified';
+
+function Status({ number, name }: { number: SafetyNumber; name: string }) {
+  const state = safetyState(number);
+  const Icon = { unverified: Shield, verified: ShieldCheck, changed: ShieldAlert }[state];
+  return (
+    <div className="details-status" data-state={state} role="status">
+      <Icon size={20} aria-hidden />
+      <p>
+        <strong>{t(`details.safety.${state}`)}</strong>
+        {t(`details.safety.${state}Text`, { name })}{' '}
+        {number.changed && number.verified && t('details.safety.sendingBlocked')}
+      </p>
+    </div>
+  );
+}
+
+function SafetyDialog({ account, close }: { account: Id; close: () => void }) {
+  const name = isolate(useName(account));
+  const number = useSafetyNumber(account);
+  const [fetchError, setFetchError] = useState('');
+  const { error, run } = useAction();
+  useEffect(() => {
+    const stop = new AbortController();
+    whenOnline(() => engine.refreshKeys({ account }, stop.signal)).then(reread, (cause) =>
+      setFetchError(describeError(cause)),
+    );
+    return () => stop.abort();
+  }, [account]);
+
+  const verify = (code?: string) => run(() => engine.verify({ account, code }).then(reread));
+  const scan = async () => {
+    const code = await scanCode(t('details.safety.scan'));
+    if (code) await verify(code.trim());
+  };
+  const verified = safetyState(number) === 'verified';
+  return (
+    <Dialog
+      title={t('details.safety.title')}
+      className="details-dialog"
+      onClose={close}
+      actions={
+        number && (
+          <>
+            <Button onClick={scan}>{t('details.safety.scan')}</Button>
+            <Button variant="primary" onClick={verified ? close : () => verify()}>
+              {t(verified ? 'common.done' : 'details.safety.markVerified')}
+            </Button>
+          </>
+        )
+      }
+    >
+      {number ? (
+        <>
+          <ErrorText text={error} />
+          <Status number={number} name={name} />
+          <QrCode text={number.code} label={t('details.safety.qr')} />
+          <p className="details-digits" dir="ltr">
+            {number.digits.match(/\d{5}/g)?.map((block, i) => (
+              <span key={i}>{block} </span>
+            ))}
+          </p>
+        </>
+      ) : fetchError ? (
+        <ErrorText text={fetchError} />
+      ) : (
+        <Spinner />
+      )}
+    </Dialog>
+  );
+}
+
+export function showSafetyNumber(account: Id): void {
+  void showDialog((close) => <SafetyDialog account={account} close={() => close()} />);
+}

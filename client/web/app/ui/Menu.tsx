@@ -1,6 +1,6 @@
 import * as Dropdown from '@radix-ui/react-dropdown-menu';
 import type { LucideIcon } from 'lucide-react';
-import type { ReactElement } from 'react';
+import { useRef, type ReactElement } from 'react';
 
 export interface MenuItem {
   icon: LucideIcon;
@@ -17,10 +17,13 @@ interface MenuProps extends Pick<Dropdown.DropdownMenuProps, 'open' | 'onOpenCha
 }
 
 export function Menu({ children, items, ...state }: MenuProps) {
+  const trigger = useRef<HTMLButtonElement>(null);
   // A modal menu would inject a style element, which the Content Security Policy forbids.
   return (
     <Dropdown.Root modal={false} dir={document.dir === 'rtl' ? 'rtl' : 'ltr'} {...state}>
-      <Dropdown.Trigger asChild>{children}</Dropdown.Trigger>
+      <Dropdown.Trigger ref={trigger} asChild>
+        {children}
+      </Dropdown.Trigger>
       <Dropdown.Portal>
         <Dropdown.Content className="menu" align="end" sideOffset={4} collisionPadding={8} loop>
           {items.map(
@@ -30,7 +33,11 @@ export function Menu({ children, items, ...state }: MenuProps) {
                   key={item.label}
                   className="menu-item"
                   data-danger={item.danger}
-                  onSelect={item.onSelect}
+                  onSelect={() => {
+                    // A dialog that the item opens returns the focus to the element that had it.
+                    trigger.current?.focus();
+                    item.onSelect();
+                  }}
                 >
                   <item.icon size={18} aria-hidden />
                   {item.label}

@@ -1,0 +1,30 @@
+import { withoutBidiControls } from '../ui/text';
+
+const CONTEXT_CHARS = 24; // kept before the first match
+const EXCERPT_CHARS = 240;
+
+const patternOf = (query: string) =>
+  new RegExp(
+    `(${query
+      .trim()
+      .normalize()
+      .replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&')})`,
+    'iu',
+  );
+
+/** Returns one line of `text` that starts shortly before the first occurrence of `query`. */
+export function excerptAround(text: string, query: string): string {
+  const line = withoutBidiControls(text).normalize().replace(/\s+/g, ' ');
+  const at = Math.max(0, line.search(patternOf(query)));
+  const before = [...line.slice(0, at)];
+  const context = before.slice(-CONTEXT_CHARS).join('');
+  const start = before.length > CONTEXT_CHARS ? `…${context.replace(/^\S* /, '')}` : context;
+  return start + line.slice(at, at + EXCERPT_CHARS);
+}
+
+export function Highlight({ text, query = '' }: { text: string; query?: string }) {
+  if (!query.trim()) return text;
+  return text
+    .split(patternOf(query))
+    .map((part, i) => (i % 2 ? <mark key={i}>{part}</mark> : part));
+}

@@ -1,0 +1,85 @@
+import { BookUser, Link, Phone, SearchX, Users } from 'lucide-react';
+import { useState } from 'react';
+import type { Id } from '../engine/api';
+import { t } from '../i18n';
+import { navigate, openConversation } from '../state/navigation';
+import { displayName } from '../state/peers';
+import { Avatar } from '../ui/Avatar';
+import { EmptyState, Page, Row, SearchField } from '../ui/controls';
+import { isolate } from '../ui/text';
+import { findByNumber, looksLikeNumber } from './discovery';
+import { Highlight } from './Highlight';
+import { askForInvite, confirmJoin, parseInvite } from './invite';
+import { filterByName, useContacts } from './model';
+import { arrowToList, RovingList } from './RovingList';
+
+/** Offers to use a phone number or an invite link that was entered in a search field. */
+export function Suggestion({ query }: { query: string }) {
+  const isInvite = !!parseInvite(query);
+  if (!isInvite && !looksLikeNumber(query)) return null;
+  return (
+    <div className="chats-actions">
+      <Row
+        icon={isInvite ? Link : Phone}
+        title={
+          isInvite ? t('chats.join.action') : t('chats.find.number', { number: isolate(query) })
+        }
+        onClick={() => (isInvite ? confirmJoin(query) : findByNumber(query))}
+      />
+    </div>
+  );
+}
+
+function open(id: Id) {
+  navigate({ sidebar: 'chats' });
+  openConversation(id);
+}
+
+export function NewChat() {
+  const [query, setQuery] = useState('');
+  const contacts = filterByName(useContacts(), query);
+  return (
+    <Page title={t('chats.newChat')} onBack={() => navigate({ sidebar: 'chats' })}>
+      <SearchField
+        label={t('chats.searchContacts')}
+        data-initial-focus
+        value={query}
+        onChange={(e) => setQuery(e.target.value)}
+        onKeyDown={arrowToList}
+      />
+      <Suggestion query={query} />
+      {!query && (
+        <div className="chats-actions">
+          <Row icon={Phone} title={t('chats.find.title')} onClick={() => findByNumber()} />
+          <Row
+            icon={Users}
+            title={t('chats.newGroup')}
+            onClick={() => navigate({ sidebar: 'new-group' })}
+          />
+          <Row icon={Link} title={t('chats.join.withLink')} onClick={askForInvite} />
+        </div>
+      )}
+      {contacts.length ? (
+        <>
+          <h3 className="chats-heading">{t('chats.contacts')}</h3>
+          <RovingList label={t('chats.contacts')} items={contacts} keyOf={(c) => c.id}>
+            {(c, tabIndex) => (
+              <button type="button" className="row" tabIndex={tabIndex} onClick={() => open(c.id)}>
+                <Avatar id={c.id} size={40} />
+                <bdi className="chats-name truncate">
+                  <Highlight text={displayName(c)} query={query} />
+                </bdi>
+              </button>
+            )}
+          </RovingList>
+        </>
+      ) : (
+        <EmptyState
+          icon={query ? SearchX : BookUser}
+          title={t(query ? 'chats.noResults' : 'chats.noContacts')}
+          text={t('chats.noContactsText')}
+        />
+      )}
+    </Page>
+  );
+}

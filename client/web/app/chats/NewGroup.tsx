@@ -1,0 +1,64 @@
+import { Camera } from 'lucide-react';
+import { useState } from 'react';
+import type { Base64, Id } from '../engine/api';
+import { engine } from '../engine/client';
+import { t } from '../i18n';
+import { choosePicture } from '../media/picture';
+import { navigate, openConversation } from '../state/navigation';
+import { pictureUrl } from '../ui/Avatar';
+import { Button, Field, Page, useAction } from '../ui/controls';
+import { plainName } from '../ui/text';
+import { showError } from '../ui/toast';
+import { ErrorText } from './forms';
+import { useContacts, whenOnline } from './model';
+import { Picker } from './pickers';
+
+export function NewGroup() {
+  const [title, setTitle] = useState('');
+  const [picture, setPicture] = useState<Base64>();
+  const [members, setMembers] = useState<Id[]>([]);
+  const { busy, error, run } = useAction();
+
+  async function create() {
+    const group = await whenOnline(() => engine.groupCreate({ title: plainName(title), members }));
+    navigate({ sidebar: 'chats' });
+    openConversation(group);
+    if (picture) await engine.groupSetInfo({ group, picture }).catch(showError);
+  }
+
+  return (
+    <Page title={t('chats.newGroup')} onBack={() => navigate({ sidebar: 'new-chat' })}>
+      <div className="chats-identity">
+        <button
+          type="button"
+          className="chats-picture"
+          aria-label={t('chats.choosePicture')}
+          title={t('chats.choosePicture')}
+          onClick={() => choosePicture().then((chosen) => setPicture(chosen ?? picture), showError)}
+        >
+          {picture ? <img src={pictureUrl(picture)} alt="" /> : <Camera size={26} aria-hidden />}
+        </button>
+        <Field
+          label={t('chats.groupName')}
+          data-initial-focus
+          dir={title ? 'auto' : undefined}
+          autoComplete="off"
+          value={title}
+          onChange={(e) => setTitle(e.target.value)}
+        />
+      </div>
+      <Picker candidates={useContacts()} selected={members} onChange={setMembers} />
+      <div className="chats-footer">
+        <ErrorText text={error} />
+        <Button
+          variant="primary"
+          busy={busy}
+          disabled={!plainName(title)}
+          onClick={() => run(create)}
+        >
+          {t('chats.createGroup')}
+        </Button>
+      </div>
+    </Page>
+  );
+}

@@ -1,0 +1,164 @@
+// Finds accounts by phone number. Each line of the input has numbers, or one number and a name.
+import { CircleAlert } from 'lucide-react';
+import { useEffect, useId, useRef, useState } from 'react';
+import type { Id } from '../engine/api';
+import { engine } from '../engine/client';
+import { t } from '../i18n';
+import { formatNumber } from '../i18n/format';
+import { navigate, openConversation } from '../state/navigation';
+import { usePeer } from '../state/peers';
+import { getMe } from '../state/session';
+import { Avatar } from '../ui/Avatar';
+import { Button, Row, useAction } from '../ui/controls';
+import { Dialog, showDialog } from '../ui/dialog';
+import { plainName } from '../ui/text';
+import { editContact } from './contacts';
+import { ErrorText } from './forms';
+import { whenOnline } from './model';
+
+const FIND_MAX = 200; // QUIPU_FIND_MAX
+const NUMBER = /\+?\(?\d[\d\p{Zs}\p{Pd}().]{4,}\d/gu;
+
+export const looksLikeNumber = (text: string) => text.match(NUMBER)?.[0] === text.trim();
+
+interface Entry {
+  number: string;
+  name: string;
+  valid: boolean;
+  account?: Id | null;
+}
+
+function parseLine(line: string) {
+  const numbers = line.match(NUMBER) ?? [line];
+  const rest = numbers.length > 1 ? '' : line.replace(numbers[0], '');
+  return numbers.map((number) => ({ number, name: plainName(rest.replace(/[,;:<>"]/g, ' ')) }));
+}
+
+async function lookUp(text: string): Promise<Entry[]> {
+  const parsed = text.split('\n').map(plainName).filter(Boolean).flatMap(parseLine);
+  if (parsed.length > FIND_MAX)
+    throw new Error(t('chats.find.tooMany', { max: formatNumber(FIND_MAX) }));
+  const checked = await Promise.all(
+    parsed.map(({ number, name }) =>
+      engine.normalizeNumber({ number }).then(
+        (e164): Entry => ({ number: e164, name, valid: true }),
+        (): Entry => ({ number, name: '', valid: false }),
+      ),
+    ),
+  );
+  const entries = [...new Map(checked.map((entry) => [entry.number, entry])).values()];
+  const valid = entries.filter((entry) => entry.valid);
+  if (valid.length) {
+    const accounts = await whenOnline(() => engine.find({ numbers: valid.map((e) => e.number) }));
+    valid.forEach((entry, i) => (entry.account = accounts[i]));
+  }
+  return entries.sort((a, b) => +!a.account - +!b.account);
+}
+
+interface ResultProps {
+  entry: Entry;
+  /** Opens the chat as soon as the contact is added. */
+  single: boolean;
+  open: (id: Id) => void;
+}
+
+function Result({ entry: { number, name, valid, account }, single, open }: ResultProps) {
+  const contactName = plainName(usePeer(account)?.contactName ?? '');
+  const title = (
+    <span>
+      {(contactName || name) && <bdi className="chats-name">{contactName || name}</bdi>}{' '}
+      <bdi dir="ltr">{number}</bdi>
+    </span>
+  );
+  if (!account || account === getMe()) {
+    const reason = account ? 'own' : valid ? 'notFound' : 'invalid';
+    const icon = <CircleAlert className="chats-absent" aria-hidden />;
+    return <Row leading={icon} title={title} detail={t(`chats.find.${reason}`)} />;
+  }
+  const add = async () => {
+    const saved = await editContact({ id: account, contactName, profileName: name || number });
+    if (saved && single) open(account);
+  };
+  return (
+    <Row
+      leading={<Avatar id={account} size={40} />}
+      title={title}
+      detail={t(contactName ? 'chats.find.known' : 'chats.find.found')}
+      trailing={
+        <Button
+          variant={contactName ? 'secondary' : 'primary'}
+          autoFocus={single}
+          onClick={contactName ? () => open(account) : add}
+        >
+          {t(contactName ? 'chats.message' : 'chats.add')}
+        </Button>
+      }
+    />
+  );
+}
+
+function FindDialog({ initial, close }: { initial: string; close: () => void }) {
+  const [text, setText] = useState(initial);
+  const [entries, setEntries] = useState<Entry[]>([]);
+  const { busy, error, run } = useAction();
+  const id = useId();
+  const input = useRef<HTMLTextAreaElement>(null);
+  const find = () => {
+    if (busy || !text.trim()) return;
+    setEntries([]);
+    input.current?.focus();
+    void run(async () => setEntries(await lookUp(text)));
+  };
+  useEffect(find, []);
+  const open = (account: Id) => {
+    close();
+    navigate({ sidebar: 'chats' });
+    openConversation(account);
+  };
+  return (
+    <Dialog title={t('chats.find.title')} onClose={close}>
+      <div className="field">
+        <label htmlFor={id}>{t('chats.find.label')}</label>
+        <textarea
+          ref={input}
+          id={id}
+          className="chats-numbers"
+          dir="ltr"
+          rows={2}
+          placeholder="+1 202 555 0123"
+          aria-describedby={`${id}-hint`}
+          value={text}
+          onChange={(e) => setText(e.target.value)}
+          onKeyDown={(e) => {
+            if (e.key !== 'Enter' || e.shiftKey || e.nativeEvent.isComposing) return;
+            e.preventDefault();
+            find();
+          }}
+        />
+        <p id={`${id}-hint`} className="muted">
+          {t('chats.find.hint')}
+        </p>
+      </div>
+      <Button
+        variant={entries.length ? 'secondary' : 'primary'}
+        busy={busy}
+        disabled={!text.trim()}
+        onClick={find}
+      >
+        {t('chats.find.action')}
+      </Button>
+      <ErrorText text={error} />
+      <ul className="chats-flush chats-found" aria-label={t('chats.results')} aria-live="polite">
+        {entries.map((entry) => (
+          <li key={entry.number}>
+            <Result entry={entry} single={entries.length === 1} open={open} />
+          </li>
+        ))}
+      </ul>
+    </Dialog>
+  );
+}
+
+/** Opens the dialog, and looks up `initial` at once unless it is empty. */
+export const findByNumber = (initial = '') =>
+  showDialog((close) => <FindDialog initial={initial} close={() => close()} />);

@@ -1,0 +1,89 @@
+// Dialogs that ask for one value. They stay open, and show the error, if `submit` fails.
+import { useId, useState, type ReactNode } from 'react';
+import { t } from '../i18n';
+import { Button, ChoiceRow, Field, useAction } from '../ui/controls';
+import { Dialog, showDialog } from '../ui/dialog';
+
+interface Form<T> {
+  title: string;
+  text?: string;
+  action?: string;
+  initial: T;
+  submit: (value: T) => Promise<unknown>;
+}
+type Control<T> = (value: T, set: (value: T) => void) => ReactNode;
+
+function FormDialog<T>(props: Form<T> & { control: Control<T>; close: (saved?: true) => void }) {
+  const { title, text, action = t('common.save'), initial, submit, control, close } = props;
+  const [value, setValue] = useState(initial);
+  const { busy, error, run } = useAction();
+  const id = useId();
+  return (
+    <Dialog
+      title={title}
+      onClose={() => close()}
+      actions={
+        <>
+          <Button onClick={() => close()}>{t('common.cancel')}</Button>
+          <Button variant="primary" type="submit" form={id} busy={busy} disabled={value === ''}>
+            {action}
+          </Button>
+        </>
+      }
+    >
+      {text && <p className="chats-note">{text}</p>}
+      <form
+        id={id}
+        onSubmit={(e) => {
+          e.preventDefault();
+          void run(() => submit(value).then(() => close(true)));
+        }}
+      >
+        {control(value, setValue)}
+        <ErrorText text={error} />
+      </form>
+    </Dialog>
+  );
+}
+
+export function ErrorText({ text }: { text: string }) {
+  return text ? (
+    <p className="error-text" role="alert">
+      {text}
+    </p>
+  ) : null;
+}
+
+const showForm = <T,>(form: Form<T>, control: Control<T>) =>
+  showDialog<true>((close) => <FormDialog {...form} control={control} close={close} />);
+
+/** Resolves to true if the form was submitted, as does chooseOption(). */
+export const askText = ({ label, ...form }: Form<string> & { label: string }) =>
+  showForm(form, (value, set) => (
+    <Field
+      label={label}
+      value={value}
+      dir="auto"
+      autoComplete="off"
+      onFocus={(e) => e.target.select()}
+      onChange={(e) => set(e.target.value)}
+    />
+  ));
+
+export const chooseOption = (
+  form: Form<number> & { options: { value: number; label: string }[] },
+) =>
+  showForm(form, (value, set) => (
+    <div role="radiogroup" aria-label={form.title} className="chats-flush">
+      {form.options.map((option) => (
+        <ChoiceRow
+          key={option.value}
+          type="radio"
+          name="option"
+          title={option.label}
+          checked={option.value === value}
+          onChange={() => set(option.value)}
+        />
+      ))}
+    </div>
+  ));

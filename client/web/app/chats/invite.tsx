@@ -1,0 +1,128 @@
+// Group invite links: the app's URL with "#join=CODE". Browsers do not send the fragment to the
+// server, which must not learn the code.
+import { Users } from 'lucide-react';
+import { EngineError, type Id } from '../engine/api';
+import { engine } from '../engine/client';
+import { t } from '../i18n';
+import { navigate, openConversation } from '../state/navigation';
+import { Button, EmptyState, useAction } from '../ui/controls';
+import { Dialog, showDialog } from '../ui/dialog';
+import { isolate, plainName } from '../ui/text';
+import { showError } from '../ui/toast';
+import { askText, ErrorText } from './forms';
+import { whenOnline } from './model';
+
+const FRAGMENT = '#join=';
+const CODE = /quipu(?::|%3A)group(?:\/|%2F)(\d+)(?:\/|%2F)([\w-]+)/i;
+const TITLE_OFFSET = 56; // INVITATION_BYTES in client/e2ee/invitation.h
+
+export const inviteLink = (code: string) => location.origin + location.pathname + FRAGMENT + code;
+
+interface Invite {
+  code: string;
+  group: Id;
+  /** Claimed by the author of the link. */
+  title: string;
+}
+
+/** Finds an invite link or a bare code in `text`. The engine validates the code when joining. */
+export function parseInvite(text: string): Invite | undefined {
+  const [, version, encoded = ''] = CODE.exec(text) ?? [];
+  try {
+    const binary = atob(encoded.replaceAll('-', '+').replaceAll('_', '/'));
+    const bytes = Uint8Array.from(binary, (c) => c.charCodeAt(0));
+    if (bytes.length < TITLE_OFFSET) return undefined;
+    return {
+      code: `quipu:group/${version}/${encoded}`,
+      group: new DataView(bytes.buffer).getBigUint64(0).toString(16).padStart(16, '0'),
+      title: plainName(new TextDecoder().decode(bytes.subarray(TITLE_OFFSET, TITLE_OFFSET + 256))),
+    };
+  } catch {
+    return undefined;
+  }
+}
+
+async function join({ code, group }: Invite) {
+  try {
+    await whenOnline(() => engine.groupJoin({ code }));
+  } catch (error) {
+    if (!(error instanceof EngineError && error.problem.name === 'member')) throw error;
+  }
+  navigate({ sidebar: 'chats' });
+  openConversation(group);
+}
+
+function JoinDialog({ invite, close }: { invite: Invite; close: () => void }) {
+  const { busy, error, run } = useAction();
+  return (
+    <Dialog
+      title={t('chats.join.title')}
+      className="chats-join"
+      onClose={close}
+      actions={
+        <>
+          <Button onClick={close} data-autofocus>
+            {t('common.cancel')}
+          </Button>
+          <Button variant="primary" busy={busy} onClick={() => run(() => join(invite).then(close))}>
+            {t('chats.join.action')}
+          </Button>
+        </>
+      }
+    >
+      <EmptyState
+        icon={Users}
+        title={isolate(invite.title || t('common.unnamedGroup'))}
+        text={t('chats.join.text')}
+      >
+        <ErrorText text={error} />
+      </EmptyState>
+    </Dialog>
+  );
+}
+
+export function confirmJoin(text: string): void {
+  const invite = parseInvite(text);
+  if (invite) void showDialog((close) => <JoinDialog invite={invite} close={() => close()} />);
+  else showError(t('chats.join.invalid'));
+}
+
+export async function askForInvite(): Promise<void> {
+  let link = '';
+  await askText({
+    title: t('chats.join.withLink'),
+    label: t('chats.join.label'),
+    action: t('common.next'),
+    initial: '',
+    submit: async (text) => {
+      if (!parseInvite(text)) throw new Error(t('chats.join.invalid'));
+      link = text;
+    },
+  });
+  if (link) confirmJoin(link);
+}
+
+/**
+ * Handles the invite links in the address bar and in messages, and returns a function that stops
+ * doing so. Until it is called, a link stays in the address bar, and so survives signing in.
+ */
+export function watchInviteLinks(): () => void {
+  const readAddress = () => {
+    const { hash, pathname, search } = location;
+    if (!hash.startsWith(FRAGMENT)) return;
+    history.replaceState(history.state, '', pathname + search);
+    confirmJoin(hash);
+  };
+  // A new tab could not use the engine, which this tab owns.
+  const onClick = (e: MouseEvent) => {
+    const link = e.target instanceof Element && e.target.closest('a');
+    if (!link || link.origin !== location.origin || !link.hash.startsWith(FRAGMENT)) return;
+    e.preventDefault();
+    confirmJoin(link.hash);
+  };
+  const stop = new AbortController();
+  addEventListener('hashchange', readAddress, { signal: stop.signal });
+  addEventListener('click', onClick, { signal: stop.signal });
+  readAddress();
+  return () => stop.abort();
+}

@@ -1,0 +1,75 @@
+// Selects and orders the conversations that the lists show.
+import { useMemo } from 'react';
+import { create } from 'zustand';
+import type { Conversation } from '../engine/api';
+import { locale, t } from '../i18n';
+import { useConversations } from '../state/conversations';
+import { displayName } from '../state/peers';
+import { getMe, useSession } from '../state/session';
+
+const CLOCK_MS = 60_000;
+
+/** Changes every minute, so that components notice midnight and the end of a mute. */
+export const useClock = create(() => ({ now: Date.now() }));
+setInterval(() => useClock.setState({ now: Date.now() }), CLOCK_MS);
+
+export const isMuted = (c: Conversation) => c.mutedUntilMs > Date.now();
+export const isRequest = (c: Conversation) => c.request || c.invitation;
+export const isContact = (c: Conversation) => !c.isGroup && !!c.contactName;
+
+export type Folder = 'chats' | 'archive' | 'requests';
+
+/** Returns the list that contains a conversation, or null if none does. */
+export function folderOf(c: Conversation): Folder | null {
+  if (c.id === getMe()) return null;
+  if (isRequest(c)) return c.last && !c.blocked ? 'requests' : null;
+  if (!c.last && !c.isGroup && !isContact(c)) return null;
+  return c.archived ? 'archive' : 'chats';
+}
+
+function nameOrder() {
+  const { compare } = new Intl.Collator(locale);
+  return (a: Conversation, b: Conversation) => compare(displayName(a), displayName(b));
+}
+
+/** Returns the listed conversations: pinned ones first, then the most recent. */
+export function sortChats(all: Conversation[]): Conversation[] {
+  const byName = nameOrder();
+  const time = (c: Conversation) => c.last?.timeMs ?? 0;
+  return all
+    .filter(folderOf)
+    .sort((a, b) => +b.pinned - +a.pinned || time(b) - time(a) || byName(a, b));
+}
+
+export function useChats(): Conversation[] {
+  const byId = useConversations((s) => s.byId);
+  return useMemo(() => sortChats(Object.values(byId)), [byId]);
+}
+
+export const allConversations = () => Object.values(useConversations.getState().byId);
+
+/** Returns the contacts that are not blocked, sorted by name. */
+export function useContacts(): Conversation[] {
+  const byId = useConversations((s) => s.byId);
+  return useMemo(
+    () =>
+      Object.values(byId)
+        .filter((c) => isContact(c) && !c.blocked)
+        .sort(nameOrder()),
+    [byId],
+  );
+}
+
+const fold = (text: string) => text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase();
+
+/** Keeps the conversations whose name contains `query`, ignoring case and accents. */
+export function filterByName(list: Conversation[], query: string): Conversation[] {
+  const wanted = fold(query.trim());
+  return wanted ? list.filter((c) => fold(displayName(c)).includes(wanted)) : list;
+}
+
+/** Fails while offline. Some operations would otherwise wait for the network without feedback. */
+export async function whenOnline<T>(operation: () => Promise<T>): Promise<T> {
+  if (useSession.getState().status?.state === 'offline') throw new Error(t('chats.offline'));
+  return operation();
+}

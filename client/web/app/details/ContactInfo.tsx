@@ -1,0 +1,103 @@
+import { Ban, Pencil, Shield, ShieldAlert, ShieldCheck, UserPlus } from 'lucide-react';
+import { useEffect, useState } from 'react';
+import { toggleBlock } from '../chats/actions';
+import { editContact } from '../chats/contacts';
+import { allConversations, sortChats } from '../chats/model';
+import type { Conversation, Group, Id } from '../engine/api';
+import { engine } from '../engine/client';
+import { t } from '../i18n';
+import { SharedMedia } from '../media/SharedMedia';
+import { useConversations } from '../state/conversations';
+import { openConversation } from '../state/navigation';
+import { useName } from '../state/peers';
+import { Avatar } from '../ui/Avatar';
+import { Row, Section } from '../ui/controls';
+import { isolate, plainName } from '../ui/text';
+import { ClearRow, Summary, Tile, TimerRow } from './parts';
+import { safetyState, showSafetyNumber, useSafetyNumber } from './SafetyNumber';
+
+const GROUPS_SEARCHED = 100; // the most recent ones
+
+function GroupRow({ group }: { group: Group }) {
+  return (
+    <Row
+      leading={<Avatar id={group.id} size={40} />}
+      title={<bdi>{useName(group.id)}</bdi>}
+      detail={t('details.memberCount', { count: group.members.length })}
+      onClick={() => openConversation(group.id)}
+    />
+  );
+}
+
+function CommonGroups({ account }: { account: Id }) {
+  const [groups, setGroups] = useState<Group[]>([]);
+  const loaded = useConversations((s) => s.loaded);
+  useEffect(() => {
+    const isShared = (g: Group) =>
+      g.role !== 'none' && g.members.some((member) => member.account === account);
+    const reads = sortChats(allConversations().filter((c) => c.isGroup))
+      .slice(0, GROUPS_SEARCHED)
+      .map(({ id }) => engine.getGroup({ group: id }).catch(() => []));
+    void Promise.all(reads).then((all) => setGroups(all.flat().filter(isShared)));
+  }, [account, loaded]);
+  if (!groups.length) return null;
+  return (
+    <Section title={t('details.commonGroups')}>
+      {groups.map((group) => (
+        <GroupRow key={group.id} group={group} />
+      ))}
+    </Section>
+  );
+}
+
+function SafetyRow({ account }: { account: Id }) {
+  const state = safetyState(useSafetyNumber(account));
+  return (
+    <Row
+      icon={{ unverified: Shield, verified: ShieldCheck, changed: ShieldAlert }[state]}
+      title={t('details.safety.title')}
+      detail={t(`details.safety.${state}`)}
+      danger={state === 'changed'}
+      onClick={() => showSafetyNumber(account)}
+    />
+  );
+}
+
+function describeName({ contactName, profileName }: Conversation): string {
+  if (!contactName) return t(profileName ? 'details.selfChosen' : 'details.notContact');
+  const differs = plainName(profileName) && plainName(profileName) !== plainName(contactName);
+  return differs ? t('details.profileName', { name: isolate(profileName) }) : '';
+}
+
+export function ContactInfo({ chat }: { chat: Conversation }) {
+  return (
+    <>
+      <Summary
+        chat={chat}
+        picture={<Avatar id={chat.id} size={112} />}
+        subtitle={describeName(chat)}
+      >
+        <Tile
+          icon={chat.contactName ? Pencil : UserPlus}
+          label={t(chat.contactName ? 'details.rename' : 'chats.add')}
+          onClick={() => editContact(chat)}
+        />
+      </Summary>
+      <SharedMedia conversation={chat.id} />
+      <Section>
+        <TimerRow chat={chat} editable={!chat.blocked && !chat.request} />
+        <SafetyRow account={chat.id} />
+      </Section>
+      <CommonGroups account={chat.id} />
+      <Section>
+        <ClearRow chat={chat} />
+        <Row
+          icon={Ban}
+          title={t(chat.blocked ? 'chats.unblock' : 'chats.block')}
+          danger={!chat.blocked}
+          onClick={() => toggleBlock(chat)}
+        />
+      </Section>
+    </>
+  );
+}

@@ -1,0 +1,162 @@
+import { Camera, Image, Link, LogOut, Pencil, Trash2, UserPlus } from 'lucide-react';
+import { useState } from 'react';
+import { askText } from '../chats/forms';
+import { whenOnline } from '../chats/model';
+import { pickContacts } from '../chats/pickers';
+import type { Conversation, Group, Id, Rule } from '../engine/api';
+import { engine } from '../engine/client';
+import { t } from '../i18n';
+import { choosePicture } from '../media/picture';
+import { SharedMedia } from '../media/SharedMedia';
+import { displayName, useGroup, usePeer } from '../state/peers';
+import { getMe } from '../state/session';
+import { Avatar } from '../ui/Avatar';
+import { ChoiceRow, IconButton, Row, Section } from '../ui/controls';
+import { confirm } from '../ui/dialog';
+import { Menu } from '../ui/Menu';
+import { isolate, plainName } from '../ui/text';
+import { showError } from '../ui/toast';
+import { showInviteLink } from './InviteLink';
+import { changeGroup, isAdmin, Members } from './Members';
+import { ClearRow, Summary, Tile, TimerRow } from './parts';
+
+const RULES: Rule[] = ['send', 'info', 'add', 'approval'];
+
+function isAllowed(group: Group | undefined, rule: Rule): boolean {
+  const me = group?.members.find(({ account }) => account === getMe());
+  return !!group && !!me && !me.unapproved && (isAdmin(group) || !group.rules.includes(rule));
+}
+
+function GroupPicture({ id, editable }: { id: Id; editable: boolean }) {
+  const present = !!usePeer(id)?.picture;
+  const save = (picture?: string) => {
+    if (picture !== undefined) void changeGroup(() => engine.groupSetInfo({ group: id, picture }));
+  };
+  const items = [
+    {
+      icon: Image,
+      label: t('chats.choosePicture'),
+      onSelect: () => choosePicture().then(save, showError),
+    },
+    present && {
+      icon: Trash2,
+      label: t('details.removePicture'),
+      danger: true,
+      onSelect: () => save(''),
+    },
+  ];
+  return (
+    <div className="details-picture">
+      <Avatar id={id} size={112} />
+      {editable && (
+        <Menu items={items}>
+          <IconButton icon={Camera} label={t('details.changePicture')} />
+        </Menu>
+      )}
+    </div>
+  );
+}
+
+function Rules({ group }: { group: Group }) {
+  const [pending, setPending] = useState<{ rule: Rule; adminsOnly: boolean }>();
+  async function set(rule: Rule, adminsOnly: boolean) {
+    if (pending) return;
+    setPending({ rule, adminsOnly });
+    await changeGroup(() => engine.groupSetRule({ group: group.id, rule, adminsOnly }));
+    setPending(undefined);
+  }
+  return (
+    <Section title={t('details.rules.title')}>
+      {RULES.map((rule) => (
+        <ChoiceRow
+          key={rule}
+          title={t(`details.rules.${rule}`)}
+          detail={rule === 'approval' && t('details.rules.approvalText')}
+          checked={pending?.rule === rule ? pending.adminsOnly : group.rules.includes(rule)}
+          onChange={(on) => set(rule, on)}
+        />
+      ))}
+    </Section>
+  );
+}
+
+const rename = (chat: Conversation) =>
+  askText({
+    title: t('details.renameGroup'),
+    label: t('chats.groupName'),
+    initial: plainName(chat.profileName),
+    submit: (title) =>
+      whenOnline(() => engine.groupSetInfo({ group: chat.id, title: plainName(title) })),
+  });
+
+async function addMembers({ id, members }: Group) {
+  const present = new Set(members.map(({ account }) => account));
+  const accounts = await pickContacts(t('details.addMembers'), t('chats.add'), present);
+  if (accounts) await changeGroup(() => engine.groupAdd({ group: id, accounts }));
+}
+
+async function leave(chat: Conversation) {
+  const confirmed = await confirm({
+    title: t('details.leaveTitle', { name: isolate(displayName(chat)) }),
+    text: t('details.leaveText'),
+    action: t('details.leave'),
+    danger: true,
+  });
+  if (confirmed) await changeGroup(() => engine.groupLeave({ group: chat.id }));
+}
+
+export function GroupInfo({ chat }: { chat: Conversation }) {
+  const known = useGroup(chat.id);
+  const group = known?.role === 'none' ? undefined : known;
+  const editable = isAllowed(group, 'info');
+  const subtitle = group
+    ? t('details.memberCount', { count: group.members.length })
+    : t(known ? 'details.notMember' : 'details.groupPending');
+  return (
+    <>
+      <Summary
+        chat={chat}
+        picture={<GroupPicture id={chat.id} editable={editable} />}
+        subtitle={subtitle}
+      >
+        {editable && (
+          <Tile icon={Pencil} label={t('details.rename')} onClick={() => rename(chat)} />
+        )}
+      </Summary>
+      <SharedMedia conversation={chat.id} />
+      {group && (
+        <>
+          <Section>
+            <TimerRow chat={chat} editable={editable} />
+          </Section>
+          <Section title={t('details.members')}>
+            <div className="chats-actions details-actions">
+              {isAllowed(group, 'add') && (
+                <Row
+                  icon={UserPlus}
+                  title={t('details.addMembers')}
+                  onClick={() => addMembers(group)}
+                />
+              )}
+              {isAdmin(group) && (
+                <Row
+                  icon={Link}
+                  title={t('details.invite.title')}
+                  onClick={() => showInviteLink(group)}
+                />
+              )}
+            </div>
+            <Members group={group} />
+          </Section>
+          {isAdmin(group) && <Rules group={group} />}
+        </>
+      )}
+      <Section>
+        <ClearRow chat={chat} />
+        {group && (
+          <Row icon={LogOut} title={t('details.leave')} danger onClick={() => leave(chat)} />
+        )}
+      </Section>
+    </>
+  );
+}

@@ -1,0 +1,131 @@
+// The members of a group. base/proto/group_rules.h defines which role may do what.
+// prettier-ignore
+import {
+  ChevronDown, Crown, MessageCircle, Shield, ShieldMinus, ShieldPlus, UserCheck, UserMinus,
+} from 'lucide-react';
+import { useState } from 'react';
+import { whenOnline } from '../chats/model';
+import type { Group, Role } from '../engine/api';
+import { engine } from '../engine/client';
+import { locale, t } from '../i18n';
+import { useConversations } from '../state/conversations';
+import { openConversation } from '../state/navigation';
+import { useName } from '../state/peers';
+import { getMe } from '../state/session';
+import { Avatar } from '../ui/Avatar';
+import { Row } from '../ui/controls';
+import { confirm } from '../ui/dialog';
+import { Menu, type MenuItem } from '../ui/Menu';
+import { isolate } from '../ui/text';
+import { showError } from '../ui/toast';
+import { showSafetyNumber } from './SafetyNumber';
+
+const FIRST_PAGE = 12;
+const PAGE = 100;
+const RANK: Record<Role, number> = { none: 0, member: 1, admin: 2, owner: 3 };
+
+type Member = Group['members'][number];
+
+export const isAdmin = (group: Group) => RANK[group.role] >= RANK.admin;
+export const changeGroup = (change: () => Promise<void>) => whenOnline(change).catch(showError);
+
+function memberMenu(group: Group, member: Member, name: string): (MenuItem | false)[] {
+  const { account } = member;
+  const target = { group: group.id, account };
+  const setRole = (role: Role) => () => engine.groupSetRole({ ...target, role });
+  const direct = (icon: MenuItem['icon'], key: string, change: () => Promise<void>) => ({
+    icon,
+    label: t(`details.member.${key}`),
+    onSelect: () => changeGroup(change),
+  });
+  const confirmed = (icon: MenuItem['icon'], key: string, change: () => Promise<void>) => {
+    const label = t(`details.member.${key}`);
+    const text = t(`details.member.${key}Text`, { name: isolate(name) });
+    const danger = key === 'remove';
+    const onSelect = async () =>
+      (await confirm({ title: label, text, action: label, danger })) && changeGroup(change);
+    return { icon, label, danger, onSelect };
+  };
+  if (account === getMe())
+    return group.role === 'admin' ? [confirmed(ShieldMinus, 'resign', setRole('member'))] : [];
+  const manages = isAdmin(group) && RANK[group.role] > RANK[member.role];
+  return [
+    { icon: MessageCircle, label: t('chats.message'), onSelect: () => openConversation(account) },
+    { icon: Shield, label: t('details.safety.title'), onSelect: () => showSafetyNumber(account) },
+    manages &&
+      (member.unapproved
+        ? confirmed(UserCheck, 'approve', () => engine.groupApprove(target))
+        : member.role === 'admin'
+          ? direct(ShieldMinus, 'demote', setRole('member'))
+          : direct(ShieldPlus, 'promote', setRole('admin'))),
+    group.role === 'owner' && !member.unapproved && confirmed(Crown, 'transfer', setRole('owner')),
+    manages &&
+      confirmed(UserMinus, 'remove', () =>
+        engine.groupRemove({ group: group.id, accounts: [account] }),
+      ),
+  ];
+}
+
+function MemberRow({ group, member }: { group: Group; member: Member }) {
+  const name = useName(member.account);
+  const items = memberMenu(group, member, name);
+  const tag = member.unapproved ? 'unapproved' : member.role;
+  const content = (
+    <>
+      <Avatar id={member.account} size={40} />
+      <bdi className="truncate details-member">
+        {member.account === getMe() ? t('common.you') : name}
+      </bdi>
+      {tag !== 'member' && (
+        <span className="details-tag" data-tag={tag}>
+          {t(`details.role.${tag}`)}
+        </span>
+      )}
+    </>
+  );
+  if (!items.length) return <div className="row">{content}</div>;
+  return (
+    <Menu items={items}>
+      <button type="button" className="row">
+        {content}
+      </button>
+    </Menu>
+  );
+}
+
+/** Orders this account first, then members that need approval, admins, contacts and the rest. */
+function sortMembers(members: Member[]): Member[] {
+  const { compare } = new Intl.Collator(locale);
+  const name = (m: Member) => useConversations.getState().byId[m.account]?.contactName ?? '';
+  const priority = (m: Member) =>
+    m.account === getMe() ? Infinity : m.unapproved ? RANK.owner + 1 : RANK[m.role];
+  return members.toSorted(
+    (a, b) => priority(b) - priority(a) || +!name(a) - +!name(b) || compare(name(a), name(b)),
+  );
+}
+
+export function Members({ group }: { group: Group }) {
+  const [limit, setLimit] = useState(FIRST_PAGE);
+  return (
+    <>
+      <ul className="details-members" aria-label={t('details.members')}>
+        {sortMembers(group.members)
+          .slice(0, limit)
+          .map((member) => (
+            <li key={member.account}>
+              <MemberRow group={group} member={member} />
+            </li>
+          ))}
+      </ul>
+      {group.members.length > limit && (
+        <div className="chats-actions details-actions">
+          <Row
+            icon={ChevronDown}
+            title={t('details.moreMembers')}
+            onClick={() => setLimit(limit + PAGE)}
+          />
+        </div>
+      )}
+    </>
+  );
+}
