@@ -337,8 +337,10 @@ struct quipu_devices {
 	size_t n;
 	const struct quipu_device *items;
 };
-/* Lists this account's devices as of the last quipu_refresh_keys() or server notice. */
+/* Lists this account's devices as of the last quipu_refresh_devices() or server notice. */
 int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct quipu_error *error);
+/* Updates that list. On the primary device, this also drops the devices that have logged out. */
+int quipu_refresh_devices(struct quipu *q, struct quipu_op *op);
 
 /* Logs a device out for good. Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this is the
  * primary device and `device` is another one. */
@@ -802,7 +804,7 @@ void quipu_watch_presence(struct quipu *q, const uint64_t *accounts, size_t n);
 /* Sets whether contacts see this account as online. */
 void quipu_set_foreground(struct quipu *q, bool foreground);
 /* Call it on each keystroke. It is rate-limited, respects the privacy settings, and does nothing
- * in groups of more than 16 members. */
+ * in groups of more than 16 members. The server forwards it only to this account's contacts. */
 void quipu_typing(struct quipu *q, uint64_t conversation);
 
 /* ---- Attachments ------------------------------------------------------------------------- */

@@ -220,6 +220,34 @@ int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 	return QUIPU_OK;
 }
 
+static void unlist_inactive(struct core_op *core, const struct core_response *r)
+{
+	struct err e;
+
+	if (!note_active_devices(core, r))
+		return;
+	if (messenger_remove_unregistered_devices(core->q->messenger, &e))
+		core_op_fail_err(core, &e);
+	else
+		account_await_publication((struct account_op *)core,
+					  "cannot publish the device list", finish_removal);
+}
+
+/* A device that logs out cannot sign a list without itself, so the primary device does. */
+int quipu_refresh_devices(struct quipu *q, struct quipu_op *user)
+{
+	struct messenger_contact_info own;
+	struct device_op *op;
+
+	if (q->account && !is_primary(q, &own))
+		return quipu_refresh_keys(q, q->account, user);
+	op = start_change(q, "cannot refresh the devices", user);
+	if (!op)
+		return user->error.code;
+	fetch_active_devices(&op->base.core, unlist_inactive);
+	return QUIPU_OK;
+}
+
 /* ---- Adding a device --------------------------------------------------------------------- */
 
 #define NOT_PRIMARY "cannot link device: only the primary device can link other devices"

@@ -196,6 +196,8 @@ int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e)
 /* Reports which devices are registered on the server. The others are omitted from the next
  * device list, which the server would otherwise reject. */
 void messenger_set_registered_devices(struct messenger *m, const uint32_t *devices, unsigned n);
+/* On the primary device, schedules that list now if it would omit any device. */
+int messenger_remove_unregistered_devices(struct messenger *m, struct err *e);
 void messenger_encode_own_list(const struct messenger *m, struct buf *out);
 
 /* Returns true if this device holds the account identity key. */

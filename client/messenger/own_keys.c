@@ -354,6 +354,19 @@ int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e)
 	return sign_next_list(m, own_account, &l, e);
 }
 
+int messenger_remove_unregistered_devices(struct messenger *m, struct err *e)
+{
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	unsigned mask = own_account->removed_mask &
+			~contacts_device_bit(own_account, m->cfg.device);
+	struct devlist l = own_account->list;
+
+	if (!m->primary || !mask)
+		return 0;
+	remove_devices(m, &l, mask);
+	return sign_next_list(m, own_account, &l, e);
+}
+
 void messenger_encode_own_list(const struct messenger *m, struct buf *out)
 {
 	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);

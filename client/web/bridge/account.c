@@ -132,6 +132,11 @@ static int get_devices(struct bridge_call *c)
 	return quipu_get_devices(c->q, (struct quipu_devices **)&c->out, &c->error);
 }
 
+static int refresh_devices(struct bridge_call *c)
+{
+	return quipu_refresh_devices(c->q, bridge_op(c));
+}
+
 static int remove_device(struct bridge_call *c)
 {
 	return quipu_remove_device(c->q, param_u32(c, "device"), bridge_op(c));
@@ -176,6 +181,7 @@ static const struct bridge_method methods[] = {
 	  NULL },
 	{ "setProfile", "name?string picture?bytes", set_profile, NULL },
 	{ "getDevices", "", get_devices, devices_result },
+	{ "refreshDevices", "", refresh_devices, NULL },
 	{ "removeDevice", "device:u32", remove_device, NULL },
 	{ "linkInvitation", "", link_invitation, bridge_out_string },
 	{ "linkRequest", "invitation:string name:string", link_request, bridge_out_string },

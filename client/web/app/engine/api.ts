@@ -243,6 +243,7 @@ export interface Engine {
   setProfile: Remote<{ name?: string; picture?: Base64 }>;
 
   getDevices: Local<void, Device[]>;
+  refreshDevices: Remote<void>;
   removeDevice: Remote<{ device: number }>;
   linkInvitation: Local<void, string>;
   linkRequest: Remote<{ invitation: string; name: string }, string>;
