@@ -9,6 +9,7 @@ import pytest
 
 from lib.server import make_temp_dir, remove_dir, until
 from lib.testenv import BUILD, ROOT, SANITIZED, WAIT_S
+from test_devices import link
 from test_quipu import Users, run
 
 pytestmark = pytest.mark.skipif(SANITIZED or BUILD.parent != ROOT / "build",
@@ -165,3 +166,34 @@ def test_download_without_a_directory_uses_the_current_one(prefix, node, work_di
     (work_dir / "saved").mkdir()
     run(["env", "-C", work_dir / "saved", *program, users.home / "bob"])
     assert (work_dir / "saved/notes.txt").read_text() == "notes"
+
+
+def test_device_that_logs_out_leaves_the_device_list(prefix, node, work_dir):
+    users = Users(node, work_dir / "users")
+    link(users, node, "alice", "tablet")
+    program = build(prefix, "devices", """#include <quipu.h>
+        #include <stdio.h>
+        #include <string.h>
+        int main(int argc, char **argv)
+        {
+            struct quipu_options options = { .directory = argv[argc - 1] };
+            struct quipu_devices *devices;
+            struct quipu_op op = { 0 };
+            struct quipu *q;
+
+            if (quipu_open(&q, &options, NULL))
+                return 1;
+            (strcmp(argv[1], "logout") ? quipu_refresh_devices : quipu_logout)(q, &op);
+            if (quipu_wait(q, &op, -1) || quipu_get_devices(q, &devices, NULL))
+                return 1;
+            printf("%s %zu", quipu_state_name(quipu_state(q, NULL)), devices->n);
+            quipu_free(devices);
+            quipu_close(q);
+            return 0;
+        }
+        """)
+    assert run([*program, "refresh", users.home / "alice"]).stdout == "offline 2"
+    for _ in range(2):
+        assert run([*program, "logout", users.home / "tablet"]).stdout.startswith("stopped")
+    assert run([*program, "refresh", users.home / "alice"]).stdout == "offline 1"
+    users.run("bob", "send", "alice", "still here")
