@@ -595,6 +595,13 @@ static int check_gateway(const struct conf *c, struct err *e)
 			       "gateway.tls_cert and tls_key, or "
 			       "gateway.insecure = yes behind a TLS proxy",
 			       c->gateway.listen);
+	if (c->web.development &&
+	    (!addr_is_loopback(&a) || c->gateway.forwarded || c->gateway.proxy_protocol ||
+	     strcmp(c->registration.provider, "log") != 0))
+		return err_set(e, ERR_CONFIG,
+			       "web.development requires a loopback gateway.listen and "
+			       "registration.provider = log, and cannot be combined with "
+			       "gateway.forwarded or gateway.proxy_protocol");
 	return conf_trusted_proxies(c, &proxies, e);
 }
 

@@ -155,6 +155,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 	rest_add_groups(g->http);
 	rest_add_contacts(g->http, g->session_env.auto_accept);
 	rest_add_discovery(g->http, &g->registration);
+	rest_add_server_info(g->http, &g->registration);
 	return rest_add_transparency(g->http, g->conf, g->io.rand, e);
 }
 

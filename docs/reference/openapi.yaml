@@ -112,6 +112,91 @@ paths:
           $ref: '#/components/responses/internal'
         '431':
           description: The request header is too large
+  /v1/server:
+    get:
+      summary: Get the features of this server that a client needs before it has an account
+      operationId: getServer
+      security: []
+      parameters: []
+      responses:
+        '200':
+          description: Success
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  registration:
+                    type: boolean
+                  development:
+                    type: boolean
+                required:
+                - registration
+                - development
+        '400':
+          $ref: '#/components/responses/bad-request'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
+        '500':
+          $ref: '#/components/responses/internal'
+        '431':
+          description: The request header is too large
+  /v1/demo:
+    post:
+      summary: Get the latest verification code of a demo number (only with web.development)
+      description: Repeating this request changes nothing.
+      operationId: postDemo
+      security: []
+      parameters: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                key:
+                  type: string
+                number:
+                  type: string
+              required:
+              - key
+              - number
+            example:
+              key: '00000000000000000000000000000000'
+              number: '+12025550101'
+      responses:
+        '200':
+          description: Success
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  code:
+                    type: string
+                required:
+                - code
+        '400':
+          $ref: '#/components/responses/bad-request'
+        '403':
+          $ref: '#/components/responses/forbidden'
+        '404':
+          $ref: '#/components/responses/not-found'
+        '411':
+          $ref: '#/components/responses/length-required'
+        '413':
+          $ref: '#/components/responses/too-large'
+        '415':
+          $ref: '#/components/responses/media-type'
+        '500':
+          $ref: '#/components/responses/internal'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable'
+        '431':
+          description: The request header is too large
   /v1/stream:
     get:
       summary: Open a WebSocket session (see asyncapi.yaml)
@@ -4989,6 +5074,15 @@ components:
               $ref: '#/components/examples/media-quota'
             too-large:
               $ref: '#/components/examples/too-large'
+    media-type:
+      description: '`media-type`: The body is not JSON'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            media-type:
+              $ref: '#/components/examples/media-type'
     media-type-limited:
       description: '`media-type`: The body is not JSON'
       headers:
@@ -5108,6 +5202,15 @@ components:
           examples:
             no-media:
               $ref: '#/components/examples/no-media'
+            not-found:
+              $ref: '#/components/examples/not-found'
+    not-found:
+      description: '`not-found`: Not found'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
             not-found:
               $ref: '#/components/examples/not-found'
     not-found-limited:

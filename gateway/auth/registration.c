@@ -25,6 +25,8 @@ int registration_open(struct registration *reg, struct io_context *io, const str
 				      xasprintf("%s/number.key", c->node.data);
 	rv = verification_key_open(&reg->key, path, true, io->rand, e);
 	free(path);
+	if (!rv && c->web.development)
+		rv = demo_open(&reg->demo, c->node.data, io->rand, e);
 	if (rv)
 		return rv;
 	reg->sms = sms_provider(name);
@@ -44,4 +46,5 @@ void registration_close(struct registration *reg)
 	if (reg->sms)
 		reg->sms->close(reg->sms_state);
 	verification_key_free(reg->key);
+	free(reg->demo);
 }

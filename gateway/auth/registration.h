@@ -2,6 +2,7 @@
 #ifndef QUIPU_GATEWAY_AUTH_REGISTRATION_H
 #define QUIPU_GATEWAY_AUTH_REGISTRATION_H
 
+#include "gateway/auth/demo.h"
 #include "gateway/auth/sms.h"
 #include "gateway/auth/verification_token.h"
 
@@ -10,6 +11,7 @@ struct registration {
 	struct verification_key *key;
 	const struct sms_provider *sms;
 	void *sms_state;
+	struct demo *demo; /* NULL without web.development */
 };
 
 /* Fills a zeroed `reg` from the [registration] settings, and creates the key file if it is missing.

@@ -5,8 +5,10 @@
  * it for each request. */
 #include "gateway/http/http_impl.h"
 #include "base/metric.h"
+#include "base/os/addr.h"
 #include "gateway/net/proxy_decode.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -63,6 +65,35 @@ bool http_client_is_private(struct http_req *r)
 	    http_header(r, "Forwarded"))
 		return false;
 	return ipaddr_is_private(&chain.client);
+}
+
+static bool is_loopback_host(const char *host)
+{
+	char with_port[ADDR_HOST_MAX + 8];
+	struct addr a;
+	struct err e;
+
+	snprintf(with_port, sizeof with_port, "%s:80", host);
+	return (!addr_parse(&a, host, &e) || !addr_parse(&a, with_port, &e)) &&
+	       addr_is_loopback(&a);
+}
+
+bool http_client_is_local(struct http_req *r)
+{
+	static const char *const proxy_headers[] = {
+		"Forwarded",	     FORWARDED_FOR, "X-Forwarded-Host",
+		"X-Forwarded-Proto", "X-Real-IP",   "Via",
+	};
+	const char *host = http_header(r, "Host"), *origin = http_header(r, "Origin");
+	const char *origin_host = origin ? strstr(origin, "://") : NULL;
+	struct in6_addr client = connection_address(r);
+	size_t i;
+
+	for (i = 0; i < sizeof proxy_headers / sizeof *proxy_headers; i++)
+		if (http_header(r, proxy_headers[i]))
+			return false;
+	return ipaddr_is_loopback(&client) && host && is_loopback_host(host) &&
+	       (!origin || (origin_host && strcasecmp(origin_host + 3, host) == 0));
 }
 
 bool http_admit_proxied(struct http_req *r, const char *path)

@@ -14,9 +14,10 @@
 
 #define DEVICE_REQUESTS_MAX 64		 /* open requests */
 #define DEVICE_BODY_BYTES_MAX (4u << 20) /* total size of their bodies */
-#define TRANSFER_SHARE 4   /* a client may hold a quarter as many transfers as are free */
-#define TRANSFERS_MAX 1024 /* concurrent uploads and downloads */
-#define TRANSFER_FDS 3	   /* descriptors of a transfer, besides its connection */
+#define TRANSFER_SHARE 4	/* a client may hold a quarter as many transfers as are free */
+#define TRANSFERS_MAX 1024	/* concurrent uploads and downloads */
+#define TRANSFER_FDS 3		/* descriptors of a transfer, besides its connection */
+#define SMALL_BLOCK (16u << 10) /* block size of a streamed response that is not a transfer */
 #define RETRY_MS 1000
 #define DELAY_STEP_MS 20
 
@@ -60,12 +61,17 @@ uint64_t http_client(const struct http_req *r)
 	return http_conn_of(r)->sched.client->key;
 }
 
+size_t http_block_size(const struct http_req *r)
+{
+	return r->transfers || r->on_data ? HTTP_BLOCK : SMALL_BLOCK;
+}
+
 void http_report_buffers(struct http_req *r)
 {
-	sched_set_buffered(&r->env->io->sched, &http_conn_of(r)->sched,
-			   r->reserved + r->saved.cap + r->reply.cap +
-				   (r->delayed ? MHD_MEMORY : 0) +
-				   (r->transfers || r->on_data ? HTTP_BLOCK : 0));
+	sched_set_buffered(
+		&r->env->io->sched, &http_conn_of(r)->sched,
+		r->reserved + r->saved.cap + r->reply.cap + (r->delayed ? MHD_MEMORY : 0) +
+			(r->transfers || r->on_data || r->fill ? http_block_size(r) : 0));
 }
 
 static void on_device_checked(struct router_call *c, int err, const struct result *res)

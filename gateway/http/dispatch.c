@@ -47,13 +47,27 @@ static void add_table(struct http *h, struct route_table table)
 void http_add_routes(struct http *h, const struct http_route *routes, void *state,
 		     void (*release)(void *state))
 {
-	add_table(h, (struct route_table){ routes, state, release, NULL });
+	add_table(h, (struct route_table){ routes, state, release, NULL, NULL });
+}
+
+void http_add_dynamic_routes(struct http *h, const struct http_route *routes, void *state,
+			     void (*release)(void *state),
+			     bool (*has_path)(const void *state, const char *path))
+{
+	add_table(h, (struct route_table){ routes, state, release, NULL, has_path });
 }
 
 void http_add_upgrade_routes(struct http *h, const struct http_route *routes, void *state,
 			     http_upgrade_cb *upgraded)
 {
-	add_table(h, (struct route_table){ routes, state, NULL, upgraded });
+	add_table(h, (struct route_table){ routes, state, NULL, upgraded, NULL });
+}
+
+static bool route_has_path(struct http_req *r, const struct route_table *table,
+			   const struct http_route *route, const char *path)
+{
+	return table->has_path ? table->has_path(table->state, path) :
+				 path_matches(path, route->path, r->param);
 }
 
 static const struct http_route *match_route(struct http_req *r, const char *method,
@@ -66,7 +80,7 @@ static const struct http_route *match_route(struct http_req *r, const char *meth
 
 		for (t = r->server->tables[i].routes; t->method; t++)
 			if (strcmp(method, t->method) == 0 &&
-			    path_matches(path, t->path, r->param)) {
+			    route_has_path(r, &r->server->tables[i], t, path)) {
 				r->state = r->server->tables[i].state;
 				r->upgraded = r->server->tables[i].upgraded;
 				return t;
@@ -94,7 +108,8 @@ static void reject_unmatched(struct http_req *r, const char *path)
 		const struct http_route *t;
 
 		for (t = r->server->tables[i].routes; t->method; t++)
-			if (strcmp(t->method, "HEAD") != 0 && path_matches(path, t->path, r->param))
+			if (strcmp(t->method, "HEAD") != 0 &&
+			    route_has_path(r, &r->server->tables[i], t, path))
 				buf_printf(&allowed, "%s%s", allowed.len ? ", " : "",
 					   strcmp(t->method, "GET") ? t->method : "GET, HEAD");
 	}

@@ -171,6 +171,10 @@ bool http_query_u64(struct http_req *r, const char *name, uint64_t max, uint64_t
 /* Returns a request header, or NULL if it is absent. */
 const char *http_header(struct http_req *r, const char *name);
 
+/* True if `list` is "*" or contains `etag`, with or without the W/ prefix (RFC 9110 section
+ * 13.1). */
+bool http_etag_matches(const char *list, const char *etag);
+
 /* Verifies the access token and fills r->claims, for routes on which the token is optional.
  * Returns false after responding with an error. */
 bool http_authenticate(struct http_req *r);
@@ -241,6 +245,10 @@ bool http_address(const struct http_req *r, uint8_t out[8]);
 
 /* True if the client is known to be on loopback or on a private network. */
 bool http_client_is_private(struct http_req *r);
+/* True if the request came from loopback with a loopback Host header, which rules out DNS
+ * rebinding, and shows no sign of a proxy or of another site. A proxy can hide itself, so this
+ * does not replace authentication. */
+bool http_client_is_local(struct http_req *r);
 
 /* Calls on_timer() after `ms`, or as soon as the gateway starts draining. A request has one
  * timer. */

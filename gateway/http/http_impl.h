@@ -16,6 +16,7 @@ struct route_table {
 	void *state;
 	void (*release)(void *state);
 	http_upgrade_cb *upgraded;
+	bool (*has_path)(const void *state, const char *path); /* NULL if the routes have paths */
 };
 
 struct http {
@@ -71,6 +72,8 @@ bool http_admit_proxied(struct http_req *r, const char *path);
 bool http_admit_device(struct http_req *r);
 /* Releases all that budget.c has reserved for the request. May be called again. */
 void http_release_budget(struct http_req *r);
+/* Returns the size of the buffer through which the request streams. */
+size_t http_block_size(const struct http_req *r);
 /* Called before a rejection that closes the connection. If the client has had many recent
  * rejections, schedules http_resume() and returns true, once per request; the caller then
  * suspends the connection. This slows down clients that reconnect at once. */

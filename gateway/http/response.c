@@ -96,8 +96,10 @@ static void add_common_headers(struct MHD_Response *resp, const struct http_req 
 {
 	http_add_mhd_header(resp, "X-Content-Type-Options", "nosniff");
 	http_add_mhd_header(resp, "X-Request-Id", r->id);
-	http_add_mhd_header(resp, "Content-Security-Policy",
-			    "default-src 'none'; frame-ancestors 'none'; sandbox");
+	/* The API shares its origin with the web app, so its responses must never run as pages. */
+	if (!has_response_header(r, "Content-Security-Policy"))
+		http_add_mhd_header(resp, "Content-Security-Policy",
+				    "default-src 'none'; frame-ancestors 'none'; sandbox");
 	http_add_mhd_header(resp, "Referrer-Policy", "no-referrer");
 	http_add_mhd_header(resp, "Cross-Origin-Resource-Policy", "same-origin");
 	if (r->server->tls)
@@ -279,6 +281,20 @@ void http_problem_call(struct http_req *r, int err)
 const char *http_header(struct http_req *r, const char *name)
 {
 	return MHD_lookup_connection_value(r->mc, MHD_HEADER_KIND, name);
+}
+
+bool http_etag_matches(const char *list, const char *etag)
+{
+	const char *p = list;
+
+	if (!strcmp(list, "*"))
+		return true;
+	while ((p = strstr(p, etag))) {
+		if (p == list || p[-1] == ' ' || p[-1] == ',' || p[-1] == '/')
+			return true;
+		p++;
+	}
+	return false;
 }
 
 const char *http_query_param(struct http_req *r, const char *name)

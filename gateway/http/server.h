@@ -38,6 +38,11 @@ void http_close(struct http *h);
  * NULL, after the last request has ended. */
 void http_add_routes(struct http *h, const struct http_route *routes, void *state,
 		     void (*release)(void *state));
+/* Like http_add_routes(), for paths that are known only at run time. The routes have no path of
+ * their own, and match each decoded path for which has_path() returns true. */
+void http_add_dynamic_routes(struct http *h, const struct http_route *routes, void *state,
+			     void (*release)(void *state),
+			     bool (*has_path)(const void *state, const char *path));
 
 /* Receives ownership of a connection after its 101 response. `tls` is NULL for plaintext.
  * `client` is the scheduler's key for the address, and `in` holds the bytes after the request. */

@@ -132,5 +132,5 @@ static ssize_t on_fill(void *cls, uint64_t offset, char *out, size_t n)
 
 struct MHD_Response *http_stream_response(struct http_req *r)
 {
-	return MHD_create_response_from_callback(r->fill_len, HTTP_BLOCK, on_fill, r, NULL);
+	return MHD_create_response_from_callback(r->fill_len, http_block_size(r), on_fill, r, NULL);
 }

@@ -174,22 +174,6 @@ static void send_file(struct http_req *r)
 
 /* ---- conditional and range requests ------------------------------------------------------ */
 
-/* True if `list` is "*" or contains `etag`, with or without the W/ prefix (RFC 9110 section
- * 13.1). */
-static bool etag_matches(const char *list, const char *etag)
-{
-	const char *p = list;
-
-	if (!strcmp(list, "*"))
-		return true;
-	while ((p = strstr(p, etag))) {
-		if (p == list || p[-1] == ' ' || p[-1] == ',' || p[-1] == '/')
-			return true;
-		p++;
-	}
-	return false;
-}
-
 static enum range parse_range(struct http_req *r, const struct download *d, uint64_t *from,
 			      uint64_t *len)
 {
@@ -231,15 +215,15 @@ static void send_object(struct http_req *r)
 	unsigned status = 200;
 
 	http_set_header(r, "ETag", "%s", d->etag);
-	if (match && !etag_matches(match, d->etag)) {
+	if (match && !http_etag_matches(match, d->etag)) {
 		http_problem_status(r, ST_IF_MATCH);
 		return;
 	}
-	if (!(none_match && etag_matches(none_match, d->etag)) && redirect_to_store(r))
+	if (!(none_match && http_etag_matches(none_match, d->etag)) && redirect_to_store(r))
 		return;
 	http_set_header(r, "Accept-Ranges", "bytes");
 	http_set_header(r, "Cache-Control", "public, max-age=31536000, immutable");
-	if (none_match && etag_matches(none_match, d->etag)) {
+	if (none_match && http_etag_matches(none_match, d->etag)) {
 		http_reply(r, 304, NULL);
 		return;
 	}

@@ -158,10 +158,12 @@ static void relay_challenge(struct http_req *r, const struct buf *response)
 static void on_sms_done(struct sms *m, enum sms_outcome outcome)
 {
 	struct http_req *r = m->arg;
+	const struct registration *reg = r->state;
 
 	m->request = NULL;
 	switch (outcome) {
 	case SMS_ACCEPTED:
+		demo_record_code(reg->demo, m);
 		buf_printf(&r->reply, "{\"expires_in\":%u,\"length\":%d}", AUTH_CODE_MS / 1000,
 			   VERIFICATION_CODE_LEN);
 		http_reply(r, 202, "application/json");

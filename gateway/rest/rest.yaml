@@ -98,6 +98,16 @@ routes:
     summary: Get the public keys that verify access tokens
     type: application/jwk-set+json
     response: {keys: [{"*": text}]}
+  GET /v1/server:
+    summary: Get the features of this server that a client needs before it has an account
+    response: {registration: bool, development: bool}
+  POST /v1/demo:
+    summary: Get the latest verification code of a demo number (only with web.development)
+    retry: Changes nothing
+    body: {key: text, number: text}
+    example: {key: "00000000000000000000000000000000", number: "+12025550101"}
+    response: {code: text}
+    errors: [not-found, forbidden]
   GET /v1/stream:
     summary: Open a WebSocket session (see asyncapi.yaml)
     status: 101

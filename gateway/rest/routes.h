@@ -22,6 +22,7 @@ void rest_add_contacts(struct http *h, struct auto_accept *auto_accept);
 void rest_add_account(struct http *h, struct registration *registration);
 void rest_add_register(struct http *h, struct registration *registration);
 void rest_add_discovery(struct http *h, struct registration *registration);
+void rest_add_server_info(struct http *h, struct registration *registration);
 void rest_add_tokens(struct http *h);
 void rest_add_link(struct http *h);
 void rest_add_devices(struct http *h, struct rand *rand);

@@ -9,6 +9,7 @@
 #include "gateway/admin/admin.h"
 #include "gateway/gateway.h"
 #include "gateway/rest/routes.h"
+#include "gateway/web/web.h"
 #include "media/service.h"
 #include "push/dispatcher.h"
 #include "push/push.h"
@@ -214,6 +215,8 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 		rv = open_media(r, e);
 	if (!rv)
 		rv = open_push(r, e);
+	if (!rv)
+		web_add_routes(gateway_http(r->gateway), env->loop, env->conf, r->media);
 	if (!rv)
 		rv = open_admin(r, e);
 	/* Listen last, so that a client that can connect can also be served. */
