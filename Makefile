@@ -1,18 +1,21 @@
 # Building and running:
 #   make                install dependencies and build everything into build/release
+#   make web            build only the web app, into build/web
 #   make run            start a single node on 127.0.0.1:8080, with two users
 #   make cluster        start three nodes with mutual TLS (make cluster-stop stops them)
-#   make install        install programs, libquipu and man pages (PREFIX, LIBDIR, DESTDIR)
+#   make install        install programs, web app, libquipu and man pages (PREFIX, LIBDIR, DESTDIR)
 #
 # Testing:
 #   make check          fast: static checks, unit tests, simulator, one end-to-end test
-#   make test           everything that CI runs: the next four suites
+#   make test           everything that CI runs: the next four suites and a browser test
 #   make unit           unit tests (ONLY=journal selects by name)
 #   make sim            deterministic simulator (SEEDS=300, or SEED=17 for one trace)
 #   make scenario       end-to-end tests with real processes (ONLY=leader)
 #   make fuzz-smoke     replay the fuzz corpora under ASan and UBSan
 #
 # Longer tests:
+#   make test-web       the web app in Chromium and Firefox (ONLY=core)
+#   make test-web-soak  browsers and terminals chat while nodes fail (MESSAGES=2000)
 #   make fuzz           run each fuzz target (FUZZ_SECONDS=120, ONLY=frame)
 #   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)
 #   make sanitize       unit, sim and scenario under ASan and UBSan, then under TSan
@@ -35,6 +38,7 @@
 # MODE=release|debug|asan|tsan selects the build directory build/MODE; assertions are always
 # enabled. V=1 prints commands, and WERROR=1 makes warnings fatal. NO_MEDIA_TOOLS=1 omits
 # quipu-image and quipu-video, which need libvips and FFmpeg; sending photos then fails.
+# NO_WEB=1 omits the web app, which needs clang and Node.
 
 MODE ?= release
 B := build/$(MODE)
@@ -70,6 +74,7 @@ MODULES := base log consensus services push media gateway client
 MEDIA_TOOLS := $(if $(NO_MEDIA_TOOLS)$(filter tsan,$(MODE)),,quipu-image quipu-video)
 PROGRAMS := $(MEDIA_TOOLS) $(filter-out quipu-image quipu-video, \
 	$(patsubst tools/%/main.c,%,$(wildcard tools/*/main.c)))
+WEB     := $(if $(NO_WEB),,web)
 UNITS   := $(patsubst %.c,%,$(wildcard tests/unit/*/*.c))
 SIM     := $(wildcard tests/sim/*.c)
 PEERS   := $(patsubst %.c,%,$(wildcard tests/interop/*.c))
@@ -120,7 +125,7 @@ VERSION := $(shell sed -n 's/^.define QUIPU_VERSION "\(.*\)"/\1/p' base/version.
 SONAME := libquipu.so.0
 
 .PHONY: all programs tests setup deps
-all: setup deps $(MODULE_LIBS) programs
+all: setup deps $(MODULE_LIBS) programs $(WEB)
 programs: $(PROGRAMS:%=$(B)/%) $(B)/$(SONAME)
 tests: $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim)
 
@@ -244,7 +249,7 @@ $(DEPS_LIBS): build/deps/.done ;
 
 # This must be a static pattern rule, because make skips implicit rules for phony targets.
 SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop \
-	setup-torture setup-wasm
+	setup-torture setup-wasm setup-web-tests setup-web-all
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*
@@ -253,7 +258,7 @@ $(SETUPS): setup-%:
 
 .PHONY: check test unit sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
 MEDIA_TESTS = $(if $(MEDIA_TOOLS),setup-media-tests)
-RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' \
+RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(ARGS)' \
 	PYTHON=$(PYTHON) tools/dev/tests
 
 # The corpora are replayed under ASan and UBSan whatever the mode is.
@@ -264,8 +269,18 @@ replays: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan replays
 endif
 
-test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays
-	$(RUN_TESTS) unit fuzz-smoke sim scenario
+test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays \
+		$(WEB:%=%-tests)
+	$(RUN_TESTS) unit fuzz-smoke sim scenario $(WEB:%=%-core)
+.PHONY: web-tests test-web test-web-soak
+web-tests: programs web tests/web/node_modules/.package-lock.json setup-web-tests $(MEDIA_TESTS)
+test-web: web-tests setup-web-all
+	$(RUN_TESTS) web
+MESSAGES ?= 2000
+test-web-soak: export QUIPU_SOAK_MESSAGES = $(MESSAGES)
+test-web-soak: export QUIPU_CORPUS = $(abspath $(CORPUS))
+test-web-soak: web-tests
+	$(RUN_TESTS) web-soak
 check: SEEDS = 4
 check: programs tests setup-format
 	$(Q)B=$(B) tools/dev/tidy fast
@@ -308,13 +323,14 @@ client-crash: programs
 		$(PYTHON) -m pytest -q tests/scenario/test_client_crash.py
 
 include client/web/wasm/build.mk
+include client/web/build.mk
 
 # ---- Running -----------------------------------------------------------------------------
 
 .PHONY: run cluster cluster-stop bench corpus fresh upgrade
-run: programs
+run: programs $(WEB)
 	$(Q)B=$(B) tools/dev/run
-cluster: programs
+cluster: programs $(WEB)
 	$(Q)B=$(B) tools/dev/cluster start
 cluster-stop:
 	$(Q)B=$(B) tools/dev/cluster stop
@@ -337,7 +353,8 @@ fmt: setup-format
 docs: programs
 	$(Q)B=$(B) tools/dev/gen-docs
 INSTALL_ROOT = $(DESTDIR)$(PREFIX)
-install: programs install-library $(PROGRAMS:%=$(B)/man/%.1) $(PROGRAMS:%=$(B)/completions/%)
+install: programs install-library $(WEB:%=install-%) \
+		$(PROGRAMS:%=$(B)/man/%.1) $(PROGRAMS:%=$(B)/completions/%)
 	$(Q)install -D -t $(INSTALL_ROOT)/bin $(PROGRAMS:%=$(B)/%)
 	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/share/man/man1 $(PROGRAMS:%=$(B)/man/%.1)
 	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/share/bash-completion/completions \
@@ -357,6 +374,6 @@ $(B)/completions/%: $(B)/%
 	$(Q)mkdir -p $(@D) && $< --help=bash > $@
 clean:
 	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/mutants build/tidy \
-		build/wasm
+		build/wasm build/web build/web-cache build/web-tests
 help:
 	@sed -n '/^#/!q; s/^# \{0,1\}//p' Makefile

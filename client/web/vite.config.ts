@@ -1,5 +1,8 @@
 import { defineConfig } from 'vite';
 
+/** Puts all catalogues of a language into one chunk. */
+const catalogueChunk = (id: string) => id.match(/\/app\/locales\/(\w+)\//)?.[1];
+
 export default defineConfig({
   // Relative URLs let a reverse proxy serve the app under a path prefix.
   base: './',
@@ -11,7 +14,14 @@ export default defineConfig({
     assetsInlineLimit: 0,
     reportCompressedSize: false,
     rollupOptions: {
-      onwarn: (warning, warn) => warning.code === 'MODULE_LEVEL_DIRECTIVE' || warn(warning),
+      input: { index: 'index.html', automation: 'app/automation.ts' },
+      preserveEntrySignatures: 'exports-only',
+      output: {
+        manualChunks: catalogueChunk,
+        // Rollup names the code that both entry points use after one of them.
+        chunkFileNames: ({ name }) => `assets/${name.replace('automation', 'shared')}-[hash].js`,
+      },
+      onwarn: (warning, warn) => warning.id?.includes('/node_modules/') || warn(warning),
     },
   },
 });

@@ -1,7 +1,12 @@
+import './trusted-types';
 import './ui/theme.css';
 import './ui/ui.css';
 import { createRoot } from 'react-dom/client';
+import { startDemo } from './account/demo';
 import { App } from './App';
 import { startTranslation } from './i18n';
 
-void startTranslation().then(() => createRoot(document.getElementById('root')!).render(<App />));
+void startTranslation().then(() => {
+  startDemo();
+  createRoot(document.getElementById('root')!).render(<App />);
+});

@@ -15,7 +15,7 @@ $(WASM)/.sources: tools/dev/deps tools/dev/packages | build/.setup
 	@mkdir -p $(@D) && touch $@
 # The second make sees the unpacked sources.
 web-engine: $(WASM)/.sources
-	$(Q)$(MAKE) --no-print-directory $(WASM)/quipu.wasm
+	$(Q)$(MAKE) $(if $(V),,-s) --no-print-directory $(WASM)/quipu.wasm
 wasm: $(WASM)/.sources
 	$(Q)$(MAKE) --no-print-directory wasm-test
 wasm-test: $(WASM)/test_client.wasm
