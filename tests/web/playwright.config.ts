@@ -1,0 +1,28 @@
+import { defineConfig } from '@playwright/test';
+import { DESKTOP } from './lib/screen';
+
+export default defineConfig({
+  testMatch: '*.spec.ts',
+  testIgnore: process.env.QUIPU_SOAK_MESSAGES ? [] : 'soak.spec.ts',
+  outputDir: '../../build/web-tests',
+  workers: 1,
+  reporter: 'list',
+  forbidOnly: !!process.env.CI,
+  timeout: process.env.QUIPU_SCREENSHOTS ? 600_000 : 180_000,
+  expect: { timeout: 15_000 },
+  use: {
+    viewport: DESKTOP,
+    locale: 'en-US',
+    timezoneId: 'UTC',
+    actionTimeout: 15_000,
+    navigationTimeout: 30_000,
+    launchOptions: {
+      executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
+      args: [
+        '--disable-gpu',
+        '--use-fake-device-for-media-stream',
+        '--allow-loopback-in-peer-connection',
+      ],
+    },
+  },
+});
