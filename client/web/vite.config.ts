@@ -1,4 +1,17 @@
-import { defineConfig } from 'vite';
+import { readFileSync } from 'node:fs';
+import { defineConfig, type Plugin } from 'vite';
+
+/** Copies the data that app/composer/EmojiPicker.tsx fetches by fixed names. */
+const emojiData: Plugin = {
+  name: 'emoji-data',
+  generateBundle() {
+    for (const language of ['en', 'es', 'zh'])
+      for (const file of [`${language}/data.json`, `${language}/messages.json`]) {
+        const path = new URL(`node_modules/emojibase-data/${file}`, import.meta.url);
+        this.emitFile({ type: 'asset', fileName: `emoji/${file}`, source: readFileSync(path) });
+      }
+  },
+};
 
 /** Puts all catalogues of a language into one chunk. */
 const catalogueChunk = (id: string) => id.match(/\/app\/locales\/(\w+)\//)?.[1];
@@ -6,6 +19,7 @@ const catalogueChunk = (id: string) => id.match(/\/app\/locales\/(\w+)\//)?.[1];
 export default defineConfig({
   // Relative URLs let a reverse proxy serve the app under a path prefix.
   base: './',
+  plugins: [emojiData],
   worker: { format: 'es' },
   build: {
     outDir: '../../build/web',

@@ -124,7 +124,8 @@ static int get_messages(struct bridge_call *c)
 		.around = param_uint(c, "around"),
 		.search = param_string(c, "search"),
 		.limit = param_u32(c, "limit"),
-		.flags = param_bool(c, "attachmentsOnly") ? QUIPU_QUERY_ATTACHMENTS : 0,
+		.flags = param_bool(c, "attachmentsOnly") ? QUIPU_QUERY_ATTACHMENTS :
+							    QUIPU_QUERY_GAPS,
 	};
 
 	return quipu_get_messages(c->q, &query, (struct quipu_page **)&c->out, &c->error);

@@ -9,7 +9,7 @@ import { useNames } from '../state/peers';
 import { getMe } from '../state/session';
 import { isolate, plainName } from '../ui/text';
 import './preview.css';
-import { MENTION, withoutFormatting } from './text';
+import { MENTION, mentionsOf, withoutFormatting } from './text';
 
 const PREVIEW_CHARS = 200;
 const NAMED_TARGETS_MAX = 4;
@@ -65,7 +65,7 @@ function summarize(message: Message, nameOf: NameOf): string {
   switch (message.kind) {
     case 'text':
       return (
-        summarizeText(message.text, message.mentions, nameOf) ||
+        summarizeText(message.text, mentionsOf(message), nameOf) ||
         (message.attachments.length ? describeAttachments(message.attachments) : '')
       );
     case 'call':
@@ -87,7 +87,7 @@ function summarize(message: Message, nameOf: NameOf): string {
 /** Returns one line that summarizes any kind of message. */
 export function useSummary(message: Message): string {
   const targets = message.change?.targets.slice(0, NAMED_TARGETS_MAX) ?? [];
-  const ids = [message.author, ...targets, ...message.mentions];
+  const ids = [message.author, ...targets, ...mentionsOf(message)];
   const names = useNames(ids);
   return summarize(message, (id) => names[ids.indexOf(id)]);
 }

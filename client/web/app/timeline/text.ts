@@ -1,8 +1,9 @@
 // Parses the text of a message into links, mentions and formatting. The text is untrusted.
 import { find } from 'linkifyjs';
-import type { Id } from '../engine/api';
+import type { Id, Message } from '../engine/api';
 
 export const MENTION = /@([0-9a-f]{16})/g;
+const MENTIONS_MAX = 64;
 
 const CODE = /```\n?([^`]+?)\n?```|`([^`\n]+)`/g;
 // A span cannot contain its own marker, which bounds both backtracking and nesting.
@@ -30,6 +31,13 @@ interface Atom {
   end: number;
   span: Span;
 }
+
+/** Returns the accounts named in a text that has lost its list of mentions. */
+export const findMentions = (text: string): Id[] =>
+  [...text.matchAll(MENTION)].slice(0, MENTIONS_MAX).map((match) => match[1]);
+
+export const mentionsOf = ({ forwarded, text, mentions }: Message) =>
+  forwarded ? findMentions(text) : mentions;
 
 export const isFewEmoji = (text: string) => text.length <= 48 && FEW_EMOJI.test(text);
 

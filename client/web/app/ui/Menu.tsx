@@ -16,6 +16,26 @@ interface MenuProps extends Pick<Dropdown.DropdownMenuProps, 'open' | 'onOpenCha
   items: (MenuItem | false)[];
 }
 
+export function MenuItems(props: Pick<MenuProps, 'items'> & { beforeSelect?: () => void }) {
+  return props.items.map(
+    (item) =>
+      item && (
+        <Dropdown.Item
+          key={item.label}
+          className="menu-item"
+          data-danger={item.danger}
+          onSelect={() => {
+            props.beforeSelect?.();
+            item.onSelect();
+          }}
+        >
+          <item.icon size={18} aria-hidden />
+          {item.label}
+        </Dropdown.Item>
+      ),
+  );
+}
+
 export function Menu({ children, items, ...state }: MenuProps) {
   const trigger = useRef<HTMLButtonElement>(null);
   // A modal menu would inject a style element, which the Content Security Policy forbids.
@@ -26,24 +46,8 @@ export function Menu({ children, items, ...state }: MenuProps) {
       </Dropdown.Trigger>
       <Dropdown.Portal>
         <Dropdown.Content className="menu" align="end" sideOffset={4} collisionPadding={8} loop>
-          {items.map(
-            (item) =>
-              item && (
-                <Dropdown.Item
-                  key={item.label}
-                  className="menu-item"
-                  data-danger={item.danger}
-                  onSelect={() => {
-                    // A dialog that the item opens returns the focus to the element that had it.
-                    trigger.current?.focus();
-                    item.onSelect();
-                  }}
-                >
-                  <item.icon size={18} aria-hidden />
-                  {item.label}
-                </Dropdown.Item>
-              ),
-          )}
+          {/* A dialog that an item opens returns the focus to the element that had it. */}
+          <MenuItems items={items} beforeSelect={() => trigger.current?.focus()} />
         </Dropdown.Content>
       </Dropdown.Portal>
     </Dropdown.Root>

@@ -4,7 +4,7 @@ const HOLD_MS = 450;
 const SLOP_PX = 10;
 
 /** Returns event handlers that detect a long press, for which iOS has no "contextmenu" event. */
-export function useLongPress(onPress: () => void) {
+export function useLongPress(onPress: (x: number, y: number) => void) {
   const press = useRef({ timer: 0, x: 0, y: 0, fired: false }).current;
   const cancel = () => clearTimeout(press.timer);
   return {
@@ -13,7 +13,7 @@ export function useLongPress(onPress: () => void) {
       Object.assign(press, { x: touches[0].clientX, y: touches[0].clientY, fired: false });
       press.timer = window.setTimeout(() => {
         press.fired = true;
-        onPress();
+        onPress(press.x, press.y);
       }, HOLD_MS);
     },
     onTouchMove({ touches }: TouchEvent) {

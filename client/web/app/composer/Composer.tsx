@@ -1,0 +1,236 @@
+// The input row below a timeline. Its state is the conversation's draft.
+import { Check, Mic, Paperclip, Pencil, Reply, SendHorizontal, X } from 'lucide-react';
+import { useEffect, useLayoutEffect, useRef, useState, type KeyboardEvent } from 'react';
+import type { Id } from '../engine/api';
+import { engine } from '../engine/client';
+import { t } from '../i18n';
+import { formatSize } from '../i18n/format';
+import { VoiceRecorder } from '../media/VoiceRecorder';
+import { getDraft, setDraft, toEngineDraft, useDraft } from '../state/drafts';
+import { usePreferences } from '../state/preferences';
+import { useMessage } from '../timeline/actions';
+import { Author } from '../timeline/Bubble';
+import { MessagePreview } from '../timeline/preview';
+import { IconButton } from '../ui/controls';
+import { showError } from '../ui/toast';
+import {
+  attachFiles,
+  cancelContext,
+  editLast,
+  focusComposer,
+  INPUT_ID,
+  labelFor,
+  showNewest,
+  submit,
+} from './actions';
+import './composer.css';
+import { EmojiButton } from './emoji';
+import { useMentions } from './mentions';
+
+const TEXT_MAX = 32768; // bytes; QUIPU_TEXT_MAX
+
+const isTouchDevice = () => matchMedia('(pointer: coarse)').matches;
+
+// Safari ends the composition before the keydown that confirms it, and marks that key with 229.
+const isComposing = ({ nativeEvent }: KeyboardEvent) =>
+  nativeEvent.isComposing || nativeEvent.keyCode === 229;
+
+/** Shows the message that the draft replies to or edits. */
+function Context(props: { conversation: Id; message: number; editing: boolean }) {
+  const { conversation, editing } = props;
+  const message = useMessage(props.message);
+  const gone = message === null || !!message?.deletedBy;
+  useEffect(() => {
+    if (gone && !editing) cancelContext(conversation);
+  }, [gone, editing, conversation]);
+  const Icon = editing ? Pencil : Reply;
+  return (
+    <div className="composer-context">
+      <Icon size={18} className={editing ? '' : 'directional'} aria-hidden />
+      <div>
+        <strong className="truncate">
+          {editing ? t('composer.editing') : message && <Author id={message.author} />}
+        </strong>
+        <span className="truncate">{message && <MessagePreview message={message} />}</span>
+      </div>
+      <IconButton
+        icon={X}
+        label={t(editing ? 'composer.cancelEdit' : 'composer.cancelReply')}
+        onClick={() => {
+          cancelContext(conversation);
+          focusComposer();
+        }}
+      />
+    </div>
+  );
+}
+
+function AttachButton({ conversation }: { conversation: Id }) {
+  const input = useRef<HTMLInputElement>(null);
+  return (
+    <>
+      <IconButton
+        icon={Paperclip}
+        label={t('composer.attach')}
+        onClick={() => input.current!.click()}
+      />
+      <input
+        ref={input}
+        type="file"
+        multiple
+        hidden
+        onChange={({ target }) => {
+          void attachFiles(conversation, [...target.files!]);
+          target.value = '';
+        }}
+      />
+    </>
+  );
+}
+
+function InputRow({ id, isGroup, onRecord }: { id: Id; isGroup: boolean; onRecord: () => void }) {
+  const draft = useDraft(id);
+  const input = useRef<HTMLTextAreaElement>(null);
+  const [caret, setCaret] = useState(0);
+  const size = new TextEncoder().encode(toEngineDraft(draft).text).length;
+  const sendable = size > 0 && size <= TEXT_MAX;
+
+  /** Replaces the selection, and the `length` code units before it. */
+  function insert(text: string, length = 0, labels = draft.labels) {
+    const field = input.current!;
+    field.setRangeText(text, field.selectionStart - length, field.selectionEnd, 'end');
+    setDraft(id, { ...draft, text: field.value, labels });
+    setCaret(field.selectionEnd);
+  }
+  const mentions = useMentions(
+    isGroup ? id : null,
+    draft.text.slice(0, caret),
+    (account, name, length) => {
+      const label = labelFor(account, name, draft.labels);
+      insert(`@${label} `, length, { ...draft.labels, [account]: label });
+    },
+  );
+
+  // The parent keeps its height during the measurement, so that the timeline does not move.
+  useLayoutEffect(() => {
+    const field = input.current!;
+    if (CSS.supports('field-sizing', 'content')) return;
+    const { style } = field.parentElement!;
+    style.minHeight = `${field.offsetHeight}px`;
+    field.style.height = '0';
+    field.style.height = `${field.scrollHeight}px`;
+    style.minHeight = '';
+  }, [draft.text]);
+  useEffect(() => {
+    const field = input.current!;
+    field.setSelectionRange(field.value.length, field.value.length);
+  }, [draft.edit?.message]);
+  useEffect(() => {
+    const typingElsewhere = document.activeElement?.matches('input, textarea');
+    if (!isTouchDevice() && !typingElsewhere) focusComposer();
+  }, []);
+
+  function onKeyDown(event: KeyboardEvent) {
+    if (isComposing(event)) return;
+    const { key, shiftKey, altKey, ctrlKey, metaKey } = event;
+    const enterSends = usePreferences.getState().enterSends && !isTouchDevice();
+    if (mentions.handleKey(event)) return event.preventDefault();
+    if (key === 'Enter' && (ctrlKey || metaKey || (enterSends && !shiftKey && !altKey))) {
+      if (sendable) void submit(id);
+    } else if (key === 'Escape' && (draft.edit || draft.replyTo)) {
+      cancelContext(id);
+    } else if (key === 'ArrowUp' && !draft.text && !draft.edit && !altKey && !ctrlKey && !metaKey)
+      editLast(id).catch(showError);
+    else return;
+    event.preventDefault();
+  }
+
+  return (
+    <>
+      {size > TEXT_MAX && (
+        <p className="composer-error error-text" role="alert">
+          {t('composer.tooLong', { size: formatSize(size - TEXT_MAX) })}
+        </p>
+      )}
+      <div className="composer-row">
+        {mentions.list}
+        <div className="composer-field">
+          <EmojiButton onPick={insert} />
+          <textarea
+            ref={input}
+            id={INPUT_ID}
+            rows={1}
+            dir={draft.text ? 'auto' : undefined}
+            value={draft.text}
+            aria-label={t('composer.message')}
+            aria-invalid={size > TEXT_MAX}
+            placeholder={t('composer.placeholder')}
+            {...mentions.inputProps}
+            onKeyDown={onKeyDown}
+            onSelect={(event) => setCaret(event.currentTarget.selectionEnd)}
+            onChange={({ target }) => {
+              setDraft(id, { ...getDraft(id), text: target.value });
+              setCaret(target.selectionEnd);
+              if (target.value && !draft.edit) engine.typing({ conversation: id }).catch(() => {});
+            }}
+            onPaste={(event) => {
+              const { files, types } = event.clipboardData;
+              // Office programs add a picture of the text that was copied.
+              const richText = types.includes('text/plain') && types.includes('text/html');
+              if (!files.length || richText) return;
+              event.preventDefault();
+              void attachFiles(id, [...files]);
+            }}
+          />
+          {!draft.edit && <AttachButton conversation={id} />}
+        </div>
+        {size > 0 || draft.edit ? (
+          <IconButton
+            key="send"
+            icon={draft.edit ? Check : SendHorizontal}
+            label={t(draft.edit ? 'common.save' : 'common.send')}
+            className={`composer-action composer-send ${draft.edit ? '' : 'directional'}`}
+            disabled={!sendable}
+            // Keeping the focus in the input keeps a phone's keyboard open.
+            onMouseDown={(event) => event.preventDefault()}
+            onClick={() => {
+              void submit(id);
+              focusComposer();
+            }}
+          />
+        ) : (
+          <IconButton
+            key="record"
+            icon={Mic}
+            label={t('composer.record')}
+            className="composer-action"
+            // The second click of a double click on "Send" arrives here.
+            onClick={(event) => event.detail < 2 && onRecord()}
+          />
+        )}
+      </div>
+    </>
+  );
+}
+
+export function Composer({ id, isGroup }: { id: Id; isGroup: boolean }) {
+  const { edit, replyTo } = useDraft(id);
+  const [recording, setRecording] = useState(false);
+  const target = edit?.message ?? replyTo;
+  function onRecorded(sent: boolean) {
+    setRecording(false);
+    if (!sent) return;
+    setDraft(id, { ...getDraft(id), replyTo: undefined });
+    showNewest(id);
+  }
+  return (
+    <div className="composer">
+      {target && <Context key={target} conversation={id} message={target} editing={!!edit} />}
+      {recording ? (
+        <VoiceRecorder conversation={id} replyTo={replyTo} onDone={onRecorded} />
+      ) : (
+        <InputRow id={id} isGroup={isGroup} onRecord={() => setRecording(true)} />
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,87 @@
+// Changes to the draft of a conversation, and sending it.
+import type { Id, Message } from '../engine/api';
+import { engine } from '../engine/client';
+import { sendFiles } from '../media/send';
+import { EMPTY_DRAFT, getDraft, setDraft, toEngineDraft } from '../state/drafts';
+import { useJump } from '../state/navigation';
+import { canEdit, nameOf } from '../timeline/actions';
+import { NEWEST } from '../timeline/window';
+import { showError } from '../ui/toast';
+
+export const INPUT_ID = 'composer-input';
+export const focusComposer = () => document.getElementById(INPUT_ID)?.focus();
+
+export const showNewest = (conversation: Id) =>
+  useJump.setState({ to: { conversation, message: NEWEST } });
+
+/** Returns a label for the mention of an account that no other account in the draft has. */
+export function labelFor(account: Id, name: string, labels: Record<Id, string> = {}): string {
+  const taken = Object.entries(labels).some(([id, label]) => id !== account && label === name);
+  return taken ? `${name} (${account.slice(-4)})` : name;
+}
+
+/** Returns the draft of a new message, which is set aside during an edit. */
+const ordinaryDraft = (id: Id) => getDraft(id).edit?.saved ?? getDraft(id);
+
+export function startReply({ conversation, id }: Message): void {
+  setDraft(conversation, { ...ordinaryDraft(conversation), replyTo: id });
+  focusComposer();
+}
+
+export async function startEdit({ conversation, id, text, mentions }: Message): Promise<void> {
+  const labels: Record<Id, string> = {};
+  for (const account of mentions) {
+    labels[account] = labelFor(account, await nameOf(account), labels);
+    text = text.split(`@${account}`).join(`@${labels[account]}`);
+  }
+  const edit = { message: id, saved: ordinaryDraft(conversation) };
+  setDraft(conversation, { text, labels, edit });
+  focusComposer();
+}
+
+export async function editLast(conversation: Id): Promise<void> {
+  const last = (await engine.getMessages({ conversation })).items.findLast(canEdit);
+  if (last && !getDraft(conversation).text) await startEdit(last);
+}
+
+/** Leaves an edit, or else a reply. */
+export function cancelContext(id: Id): void {
+  const draft = getDraft(id);
+  setDraft(id, draft.edit?.saved ?? { ...draft, replyTo: undefined });
+}
+
+/** Clears the input at once, so that typing can continue, and restores the text on failure. */
+export async function submit(conversation: Id): Promise<void> {
+  const draft = getDraft(conversation);
+  const content = toEngineDraft(draft);
+  // The engine runs calls in order, so it stores the message before it deletes the draft.
+  const stored = draft.edit
+    ? engine.edit({ message: draft.edit.message, ...content })
+    : engine.send({ conversation, ...content });
+  setDraft(conversation, draft.edit?.saved ?? EMPTY_DRAFT);
+  if (!draft.edit) showNewest(conversation);
+  try {
+    await stored;
+  } catch (error) {
+    const since = getDraft(conversation);
+    const restored = draft.edit
+      ? { ...draft, edit: { ...draft.edit, saved: since } }
+      : {
+          ...draft,
+          text: [draft.text, since.text].filter(Boolean).join('\n'),
+          labels: { ...draft.labels, ...since.labels },
+        };
+    setDraft(conversation, restored);
+    showError(error);
+  }
+}
+
+/** Offers the draft as the caption of `files`. */
+export async function attachFiles(conversation: Id, files: File[]): Promise<void> {
+  if (!files.length) return;
+  const draft = getDraft(conversation);
+  const caption = toEngineDraft(draft.edit ? EMPTY_DRAFT : draft);
+  if (!(await sendFiles(conversation, files, caption).catch(showError))) return;
+  if (!draft.edit && getDraft(conversation) === draft) setDraft(conversation, EMPTY_DRAFT);
+  showNewest(conversation);
+}

@@ -1,0 +1,111 @@
+// The content of one message.
+import { Ban, CircleAlert, Forward, Hourglass, LockKeyholeOpen, Timer } from 'lucide-react';
+import { CallEntry } from '../calls/entries';
+import type { Message } from '../engine/api';
+import { t } from '../i18n';
+import { formatDateTime, formatTime } from '../i18n/format';
+import { Attachments } from '../media/Attachments';
+import { useJump } from '../state/navigation';
+import { useName, useNames } from '../state/peers';
+import { useMe } from '../state/session';
+import { hueOf } from '../ui/Avatar';
+import { showToast } from '../ui/toast';
+import { MessageText } from './MessageText';
+import { summarizeText, Ticks, useSummary } from './preview';
+import { findMentions, isFewEmoji } from './text';
+
+/** The name of an author, or "You". */
+export function Author({ id }: { id: string }) {
+  const name = useName(id);
+  return <bdi>{id === useMe() ? t('common.you') : name || '\u00a0'}</bdi>;
+}
+
+function Quote({ message }: { message: Message }) {
+  const { id, author, excerpt } = message.target!;
+  const mentions = findMentions(excerpt);
+  const names = useNames(mentions);
+  const text = summarizeText(excerpt, mentions, (account) => names[mentions.indexOf(account)]);
+  function jump() {
+    if (id) useJump.setState({ to: { conversation: message.conversation, message: id } });
+    else showToast(t('timeline.quoteMissing'));
+  }
+  return (
+    <button type="button" className="timeline-quote" style={hueOf(author)} onClick={jump}>
+      <span className="timeline-quote-author tinted truncate">
+        <Author id={author} />
+      </span>
+      <span className="truncate" dir="auto">
+        {text || <i>{t('timeline.quoteMissing')}</i>}
+      </span>
+    </button>
+  );
+}
+
+/** Stands in for content that is deleted or unreadable. */
+function Placeholder({ message }: { message: Message }) {
+  const Icon = message.deletedBy ? Ban : message.kind === 'undecryptable' ? Hourglass : CircleAlert;
+  return (
+    <p className="timeline-placeholder">
+      <Icon size={15} aria-hidden />
+      {useSummary(message)}
+    </p>
+  );
+}
+
+function Meta({ message }: { message: Message }) {
+  return (
+    <span className="timeline-meta">
+      {message.edited && !message.deletedBy && <span>{t('timeline.edited')}</span>}
+      {(message.timerS > 0 || message.expiresMs > 0) && (
+        <Timer size={12} role="img" aria-label={t('timeline.disappears')} />
+      )}
+      <time title={formatDateTime(message.timeMs)}>{formatTime(message.timeMs)}</time>
+      <Ticks message={message} />
+    </span>
+  );
+}
+
+export function Bubble({ message, showAuthor }: { message: Message; showAuthor: boolean }) {
+  const { text, target, forwarded } = message;
+  const readable = message.kind === 'text' && !message.deletedBy;
+  const hasMedia = readable && message.attachments.length > 0;
+  const bare = readable && message.encrypted && !target && !forwarded && !hasMedia;
+  return (
+    <div
+      className="timeline-bubble"
+      data-emoji={bare && isFewEmoji(text)}
+      data-media={hasMedia}
+      data-mentioned={readable && message.mentionsMe}
+    >
+      {showAuthor && (
+        <div className="timeline-author tinted truncate" style={hueOf(message.author)}>
+          <Author id={message.author} />
+        </div>
+      )}
+      {readable && !message.encrypted && (
+        <p className="timeline-unencrypted">
+          <LockKeyholeOpen size={14} aria-hidden />
+          {t('timeline.unencrypted')}
+        </p>
+      )}
+      {readable && forwarded && (
+        <p className="timeline-forwarded">
+          <Forward size={14} className="directional" aria-hidden />
+          {t('timeline.forwarded')}
+        </p>
+      )}
+      {readable && target && <Quote message={message} />}
+      {hasMedia && <Attachments message={message} />}
+      <div className="timeline-body">
+        {readable ? (
+          text && <MessageText message={message} />
+        ) : message.kind === 'call' && !message.deletedBy ? (
+          <CallEntry message={message} />
+        ) : (
+          <Placeholder message={message} />
+        )}
+        <Meta message={message} />
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,90 @@
+import { ArrowLeft, EllipsisVertical, Info, Search, Timer } from 'lucide-react';
+import { CallButtons } from '../calls/entries';
+import { conversationMenu } from '../chats/actions';
+import type { Conversation } from '../engine/api';
+import { t } from '../i18n';
+import { formatList, formatPeriod, formatRecent } from '../i18n/format';
+import { navigate, useView } from '../state/navigation';
+import { displayName, useGroup, useName, useNames } from '../state/peers';
+import { usePresence, useTyping } from '../state/presence';
+import { useMe } from '../state/session';
+import { Avatar } from '../ui/Avatar';
+import { IconButton } from '../ui/controls';
+import { Menu } from '../ui/Menu';
+import { isolate } from '../ui/text';
+
+const NAMED_MEMBERS_MAX = 12; // more than fit on the line
+
+function useSubtitle({ id, isGroup, blocked }: Conversation): { text: string; live: boolean } {
+  const me = useMe();
+  const typing = useTyping(id);
+  const typist = useName(typing[0]);
+  const presence = usePresence(isGroup || blocked ? null : id);
+  const members = useGroup(isGroup ? id : null)?.members.map((member) => member.account) ?? [];
+  const names = useNames(members.filter((account) => account !== me).slice(0, NAMED_MEMBERS_MAX));
+  if (typing.length) {
+    const key = !isGroup ? 'typing' : typing.length > 1 ? 'typingMany' : 'typingName';
+    return { text: t(`timeline.header.${key}`, { name: isolate(typist) }), live: true };
+  }
+  if (presence?.online) return { text: t('timeline.header.online'), live: true };
+  if (presence?.lastSeenMs) {
+    const when = formatRecent(presence.lastSeenMs);
+    return { text: t('timeline.header.lastSeen', { when }), live: false };
+  }
+  const everyone = names.filter(Boolean).map(isolate);
+  if (members.includes(me)) everyone.push(t('common.you'));
+  return { text: formatList(everyone), live: false };
+}
+
+export function Header({ conversation }: { conversation: Conversation }) {
+  const { id, timerS } = conversation;
+  const subtitle = useSubtitle(conversation);
+  const toggle = (page: string) => () =>
+    navigate({ details: useView.getState().details === page ? null : page });
+  const search = { icon: Search, label: t('timeline.header.search') };
+  const info = { icon: Info, label: t('timeline.header.details') };
+  const timer = timerS > 0 && t('timeline.header.timer', { period: formatPeriod(timerS) });
+  return (
+    <header className="pane-header timeline-header">
+      <IconButton
+        icon={ArrowLeft}
+        label={t('common.back')}
+        className="directional phone-only"
+        onClick={() => navigate({ conversation: null, details: null })}
+      />
+      <div className="timeline-identity">
+        <Avatar id={id} size={40} />
+        <div>
+          <h2>
+            <button type="button" className="truncate" onClick={toggle('info')}>
+              <bdi>{displayName(conversation)}</bdi>
+            </button>
+          </h2>
+          {subtitle.text && (
+            <p className="muted truncate" data-live={subtitle.live}>
+              {subtitle.text}
+            </p>
+          )}
+        </div>
+        {timer && (
+          <span className="timeline-timer" role="img" aria-label={timer} title={timer}>
+            <Timer size={14} aria-hidden />
+            <span className="desktop-only">{formatPeriod(timerS)}</span>
+          </span>
+        )}
+      </div>
+      <CallButtons conversation={conversation} />
+      <IconButton {...search} className="desktop-only" onClick={toggle('search')} />
+      <IconButton {...info} className="desktop-only" onClick={toggle('info')} />
+      <Menu
+        items={[
+          { ...info, onSelect: () => navigate({ details: 'info' }) },
+          { ...search, onSelect: () => navigate({ details: 'search' }) },
+          ...conversationMenu(conversation),
+        ]}
+      >
+        <IconButton icon={EllipsisVertical} label={t('timeline.header.menu')} />
+      </Menu>
+    </header>
+  );
+}

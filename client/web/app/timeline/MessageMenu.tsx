@@ -1,0 +1,185 @@
+// The actions of a message. One menu serves all rows, and opens at a point.
+import * as Dropdown from '@radix-ui/react-dropdown-menu';
+import { Copy, Forward, Info, Pencil, Plus, Reply, Trash2 } from 'lucide-react';
+import { useRef, useState } from 'react';
+import { pickConversations } from '../chats/pickers';
+import { startEdit, startReply } from '../composer/actions';
+import { pickEmoji } from '../composer/emoji';
+import type { Message } from '../engine/api';
+import { engine } from '../engine/client';
+import { t } from '../i18n';
+import { useGroup } from '../state/peers';
+import { getMe } from '../state/session';
+import { Button } from '../ui/controls';
+import { Dialog, showDialog } from '../ui/dialog';
+import { MenuItems, type MenuItem } from '../ui/Menu';
+import { withoutBidiControls } from '../ui/text';
+import { showError, showToast } from '../ui/toast';
+import { canAnswer, canEdit, hasContent, nameOf, ownReaction, toggleReaction } from './actions';
+import { MessageInfo } from './MessageInfo';
+
+const QUICK_REACTIONS = ['👍', '❤️', '😂', '😮', '😢', '🙏'];
+
+export interface MenuRequest {
+  message: Message;
+  x: number;
+  y: number;
+  reactionsOnly?: boolean;
+}
+
+async function copy({ text, mentions }: Message) {
+  for (const id of mentions) text = text.split(`@${id}`).join(`@${await nameOf(id)}`);
+  await navigator.clipboard.writeText(withoutBidiControls(text));
+  showToast(t('common.copied'));
+}
+
+async function forward({ id }: Message) {
+  const targets = await pickConversations(t('timeline.forwardTitle'), t('timeline.action.forward'));
+  if (!targets?.length) return;
+  await Promise.all(targets.map((conversation) => engine.forward({ message: id, conversation })));
+  showToast(t('timeline.forwardDone'));
+}
+
+async function remove({ id }: Message, forEveryone: boolean, locally: boolean) {
+  const method = await showDialog<'deleteLocally' | 'deleteForEveryone'>((close) => (
+    <Dialog
+      title={t('timeline.delete.title')}
+      onClose={() => close()}
+      actions={
+        <div className="timeline-choices">
+          {forEveryone && (
+            <Button variant="danger" onClick={() => close('deleteForEveryone')}>
+              {t('timeline.delete.forEveryone')}
+            </Button>
+          )}
+          {locally && (
+            <Button
+              variant={forEveryone ? 'secondary' : 'danger'}
+              onClick={() => close('deleteLocally')}
+            >
+              {t('timeline.delete.forMe')}
+            </Button>
+          )}
+          <Button variant="text" onClick={() => close()} data-autofocus>
+            {t('common.cancel')}
+          </Button>
+        </div>
+      }
+    >
+      {locally && <p>{t(forEveryone ? 'timeline.delete.choice' : 'timeline.delete.text')}</p>}
+    </Dialog>
+  ));
+  if (method) await engine[method]({ message: id });
+}
+
+async function reactWithPicker(message: Message) {
+  const emoji = await pickEmoji();
+  if (emoji) await toggleReaction(message, emoji);
+}
+
+export function MessageMenu(props: {
+  request: MenuRequest;
+  canSend: boolean;
+  onClose: () => void;
+}) {
+  const { message, x, y, reactionsOnly } = props.request;
+  const [closed, setClosed] = useState<MenuRequest>();
+  const role = useGroup(message.conversation)?.role;
+  const answerable = props.canSend && canAnswer(message);
+  const forEveryone =
+    answerable && (message.author === getMe() || role === 'admin' || role === 'owner');
+  const locally = message.delivery !== 'pending';
+
+  // An action runs after the menu has closed, so that it can take the focus.
+  const chosen = useRef<(message: Message) => unknown>(null);
+  const choose = (action: (message: Message) => unknown) => () => (chosen.current = action);
+  async function finish(event: Event) {
+    event.preventDefault();
+    props.onClose();
+    if (document.activeElement === document.body)
+      document
+        .querySelector<HTMLElement>(`[data-message="${message.id}"]`)
+        ?.focus({ preventScroll: true });
+    try {
+      await chosen.current?.(message);
+    } catch (error) {
+      showError(error);
+    }
+  }
+
+  const item = (icon: MenuItem['icon'], key: string, action: (message: Message) => unknown) => ({
+    icon,
+    label: t(key),
+    danger: icon === Trash2,
+    onSelect: choose(action),
+  });
+  const items = [
+    answerable && item(Reply, 'timeline.action.reply', startReply),
+    hasContent(message) && !!message.text && item(Copy, 'common.copy', copy),
+    canAnswer(message) && item(Forward, 'timeline.action.forward', forward),
+    answerable && canEdit(message) && item(Pencil, 'timeline.action.edit', startEdit),
+    item(Info, 'timeline.action.info', () =>
+      showDialog((close) => <MessageInfo initial={message} onClose={close} />),
+    ),
+    (locally || forEveryone) &&
+      item(Trash2, 'timeline.action.delete', () => remove(message, forEveryone, locally)),
+  ];
+
+  return (
+    <Dropdown.Root
+      modal={false}
+      dir={document.dir === 'rtl' ? 'rtl' : 'ltr'}
+      open={closed !== props.request}
+      onOpenChange={() => setClosed(props.request)}
+    >
+      <Dropdown.Trigger
+        className="timeline-menu-anchor"
+        style={{ left: x, top: y }}
+        tabIndex={-1}
+        aria-label={t('timeline.action.menu')}
+      />
+      <Dropdown.Portal>
+        <Dropdown.Content
+          className="timeline-menu"
+          sideOffset={4}
+          collisionPadding={8}
+          loop
+          onCloseAutoFocus={finish}
+        >
+          {answerable && (
+            <Dropdown.Group className="menu timeline-quick" onKeyDown={moveSideways}>
+              {QUICK_REACTIONS.map((emoji) => (
+                <Dropdown.CheckboxItem
+                  key={emoji}
+                  checked={emoji === ownReaction(message)}
+                  onSelect={choose(() => toggleReaction(message, emoji))}
+                >
+                  {emoji}
+                </Dropdown.CheckboxItem>
+              ))}
+              <Dropdown.Item
+                aria-label={t('timeline.action.moreEmoji')}
+                onSelect={choose(reactWithPicker)}
+              >
+                <Plus size={20} aria-hidden />
+              </Dropdown.Item>
+            </Dropdown.Group>
+          )}
+          {!reactionsOnly && (
+            <Dropdown.Group className="menu">
+              <MenuItems items={items} />
+            </Dropdown.Group>
+          )}
+        </Dropdown.Content>
+      </Dropdown.Portal>
+    </Dropdown.Root>
+  );
+}
+
+/** The menu handles only the vertical arrow keys, but the reactions are in a row. */
+function moveSideways({ key, target }: React.KeyboardEvent) {
+  if (key !== 'ArrowLeft' && key !== 'ArrowRight') return;
+  const forward = (key === 'ArrowRight') !== (document.dir === 'rtl');
+  const { nextElementSibling, previousElementSibling } = target as Element;
+  ((forward ? nextElementSibling : previousElementSibling) as HTMLElement | null)?.focus();
+}

@@ -1,0 +1,194 @@
+// One row of the timeline: a message or a notice, and the separators above it.
+import { CircleAlert, Ellipsis, Reply, ShieldAlert, SmilePlus, Timer } from 'lucide-react';
+import { memo, useEffect, useRef } from 'react';
+import { startReply } from '../composer/actions';
+import { showSafetyNumber } from '../details/SafetyNumber';
+import type { Message } from '../engine/api';
+import { t } from '../i18n';
+import { describeProblem, formatDateTime, formatDay, startOfDay } from '../i18n/format';
+import { useMe } from '../state/session';
+import { Avatar } from '../ui/Avatar';
+import { IconButton } from '../ui/controls';
+import { useLongPress } from '../ui/longPress';
+import { showError } from '../ui/toast';
+import { canAnswer, resend } from './actions';
+import { Author, Bubble } from './Bubble';
+import type { MenuRequest } from './MessageMenu';
+import { useSummary } from './preview';
+import { Reactions } from './Reactions';
+
+const GROUP_WITHIN_MS = 5 * 60_000;
+const FLASH_MS = 1600;
+const NOTICE_KINDS = ['group_change', 'timer', 'identity_change', 'gap'];
+
+const isNotice = (message: Message) => NOTICE_KINDS.includes(message.kind);
+const sameDay = (a: Message, b: Message) => startOfDay(a.timeMs) === startOfDay(b.timeMs);
+
+/** Whether two adjacent messages are drawn as one group of bubbles. */
+const joins = (a?: Message, b?: Message) =>
+  !!a &&
+  !!b &&
+  a.author === b.author &&
+  !isNotice(a) &&
+  !isNotice(b) &&
+  Math.abs(b.timeMs - a.timeMs) < GROUP_WITHIN_MS &&
+  sameDay(a, b);
+
+function Notice({ message }: { message: Message }) {
+  const { kind, change, author } = message;
+  const warning = kind === 'identity_change' || kind === 'gap';
+  return (
+    <article
+      className="timeline-chip timeline-notice"
+      data-message={message.id}
+      data-warning={warning}
+      title={formatDateTime(message.timeMs)}
+      tabIndex={-1}
+    >
+      {warning && <ShieldAlert size={14} aria-hidden />}
+      {(kind === 'timer' || change?.action === 'timer') && <Timer size={14} aria-hidden />}
+      {useSummary(message)}
+      {kind === 'identity_change' && (
+        <button type="button" className="timeline-more" onClick={() => showSafetyNumber(author)}>
+          {t('timeline.verify')}
+        </button>
+      )}
+    </article>
+  );
+}
+
+function Rejection({ message, canSend }: { message: Message; canSend: boolean }) {
+  const name = message.problem;
+  const reason = describeProblem({ code: 'server', name, message: name });
+  return (
+    <p className="timeline-rejection">
+      <CircleAlert size={14} aria-hidden /> {t('timeline.notSent', { reason })}{' '}
+      {canSend && message.kind === 'text' && !message.deletedBy && (
+        <button
+          type="button"
+          className="timeline-more"
+          onClick={() => resend(message).catch(showError)}
+        >
+          {t('common.retry')}
+        </button>
+      )}
+    </p>
+  );
+}
+
+interface RowProps {
+  message: Message;
+  previous?: Message;
+  next?: Message;
+  isGroup: boolean;
+  canSend: boolean;
+  /** The count of the unread marker above this message, or 0 for no marker. */
+  unread: number;
+  /** The row flashes whenever this becomes a different object. */
+  highlight: object | null;
+  selected: boolean;
+  onMenu: (request: MenuRequest) => void;
+}
+
+function Entry({ message, previous, next, isGroup, canSend, unread, selected, onMenu }: RowProps) {
+  const own = message.author === useMe();
+  const first = unread > 0 || !joins(previous, message);
+  const labelled = isGroup && !own;
+  const answerable = canSend && canAnswer(message);
+  const longPress = useLongPress((x, y) => onMenu({ message, x, y }));
+  function openBelow(element: Element, reactionsOnly = false) {
+    const { left, right, bottom } = element.getBoundingClientRect();
+    onMenu({ message, x: (left + right) / 2, y: Math.min(bottom, innerHeight), reactionsOnly });
+  }
+  return (
+    <article
+      className="timeline-message"
+      data-message={message.id}
+      data-own={own}
+      data-first={first}
+      data-last={!joins(message, next)}
+      data-selected={selected}
+      tabIndex={-1}
+      onKeyDown={(event) => {
+        if (event.key !== 'Enter' || event.target !== event.currentTarget) return;
+        event.preventDefault();
+        openBelow(event.currentTarget.querySelector('.timeline-bubble')!);
+      }}
+      onContextMenu={(event) => {
+        // Links and selected text keep the browser's own menu.
+        if ((event.target as Element).closest('a') || getSelection()?.toString()) return;
+        event.preventDefault();
+        if (!selected) onMenu({ message, x: event.clientX, y: event.clientY });
+      }}
+      {...longPress}
+    >
+      {labelled && (
+        <span className="timeline-avatar">{first && <Avatar id={message.author} size={30} />}</span>
+      )}
+      {!(labelled && first) && (
+        <span className="visually-hidden timeline-speaker">
+          <Author id={message.author} />
+        </span>
+      )}
+      <div className="timeline-stack">
+        <Bubble message={message} showAuthor={labelled && first} />
+        {message.reactions.length > 0 && !message.deletedBy && <Reactions message={message} />}
+        {message.delivery === 'rejected' && <Rejection message={message} canSend={canSend} />}
+      </div>
+      <div className="timeline-tools">
+        {answerable && (
+          <>
+            <IconButton
+              icon={SmilePlus}
+              label={t('timeline.action.react')}
+              tabIndex={-1}
+              onClick={(event) => openBelow(event.currentTarget, true)}
+            />
+            <IconButton
+              icon={Reply}
+              label={t('timeline.action.reply')}
+              className="directional"
+              tabIndex={-1}
+              onClick={() => startReply(message)}
+            />
+          </>
+        )}
+        <IconButton
+          icon={Ellipsis}
+          label={t('timeline.action.menu')}
+          aria-haspopup="menu"
+          tabIndex={-1}
+          onClick={(event) => openBelow(event.currentTarget)}
+        />
+      </div>
+    </article>
+  );
+}
+
+// A row is mounted again whenever it scrolls into view, but each jump flashes only once.
+const flashed = new WeakSet<object>();
+
+export const MessageRow = memo((props: RowProps) => {
+  const { message, previous, unread, highlight } = props;
+  const element = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    if (!highlight || flashed.has(highlight)) return;
+    flashed.add(highlight);
+    const { classList } = element.current!;
+    classList.add('timeline-flash');
+    const timer = setTimeout(() => classList.remove('timeline-flash'), FLASH_MS);
+    return () => {
+      clearTimeout(timer);
+      classList.remove('timeline-flash');
+    };
+  }, [highlight]);
+  return (
+    <div ref={element} className="timeline-column">
+      {!(previous && sameDay(previous, message)) && (
+        <p className="timeline-chip timeline-day">{formatDay(message.timeMs)}</p>
+      )}
+      {unread > 0 && <p className="timeline-unread">{t('timeline.unread', { count: unread })}</p>}
+      {isNotice(message) ? <Notice message={message} /> : <Entry {...props} />}
+    </div>
+  );
+});

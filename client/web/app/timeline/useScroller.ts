@@ -1,0 +1,233 @@
+// Connects a MessageWindow to the virtual list, and decides where the list is scrolled to.
+import { useEffect, useRef, useState } from 'react';
+import { flushSync } from 'react-dom';
+import type { VirtualizerHandle } from 'virtua';
+import type { Id, Message } from '../engine/api';
+import { startOfDay } from '../i18n/format';
+import { useJump } from '../state/navigation';
+import { MessageWindow, NEWEST, type Range } from './window';
+
+const LOAD_WITHIN_PX = 1500;
+const END_WITHIN_PX = 32;
+const UNREAD_OFFSET_PX = 56; // of earlier messages, above the unread marker
+const SETTLE_MS = 120; // without a change of size, after which a seek has ended
+
+export type Row =
+  | { key: 'start' | 'end'; message?: undefined }
+  | { key: number; message: Message; previous?: Message; next?: Message };
+
+// The layout of a row depends on the message before it. The oldest message of an incomplete range
+// therefore has no row, so that no row changes its height when older messages arrive.
+function toRows({ items, hasOlder, hasNewer }: Range): Row[] {
+  const rows: Row[] = items.map((message, i) => ({
+    key: message.id,
+    message,
+    previous: items[i - 1],
+    next: items[i + 1],
+  }));
+  if (hasOlder) rows.shift();
+  else rows.unshift({ key: 'start' });
+  if (!hasNewer) rows.push({ key: 'end' });
+  return rows;
+}
+
+interface ScrollerState {
+  /** Null until the first page is read. */
+  rows: Row[] | null;
+  /** Whether the last change of `rows` was at their start. */
+  shift: boolean;
+  /** Changes when `rows` has nothing in common with its previous value. */
+  generation: number;
+  /** Whether the list shows its end, and stays there when messages arrive. */
+  following: boolean;
+  /** Whether the list is moving to a message. */
+  seeking: boolean;
+  /** False while another pane covers the list. */
+  displayed: boolean;
+  /** The day at the top of the list while the user scrolls, or 0. */
+  day: number;
+  highlight: { message: number } | null;
+  error: unknown;
+}
+
+const INITIAL: ScrollerState = {
+  rows: null,
+  shift: false,
+  generation: 0,
+  following: false,
+  seeking: true,
+  displayed: true,
+  day: 0,
+  highlight: null,
+  error: null,
+};
+
+class Scroller {
+  private state = INITIAL;
+  private messages: MessageWindow;
+  private observer: ResizeObserver;
+  private lastTop = 0;
+  private settleTimer?: ReturnType<typeof setTimeout>;
+  private highlighted = NEWEST;
+
+  constructor(
+    conversation: Id,
+    private element: HTMLElement,
+    private list: { current: VirtualizerHandle | null },
+    private render: (state: ScrollerState) => void,
+  ) {
+    this.messages = new MessageWindow(conversation, {
+      show: (range, target) => this.show(toRows(range), target),
+      visible: () =>
+        this.state.following ? [] : this.visibleRows().flatMap((row) => row.message?.id ?? []),
+      fail: (error) => this.update({ error }),
+    });
+    this.observer = new ResizeObserver(() => {
+      this.update({ displayed: element.clientHeight > 0 });
+      this.onResize();
+    });
+    this.observer.observe(element);
+  }
+
+  close() {
+    this.messages.close();
+    this.observer.disconnect();
+    clearTimeout(this.settleTimer);
+  }
+
+  seek(target: number, highlight = false) {
+    this.highlighted = highlight ? target : NEWEST;
+    this.messages.seek(target);
+  }
+
+  onScroll() {
+    const top = this.element.scrollTop;
+    const movedUp = top < this.lastTop - 1;
+    if (movedUp || top > this.lastTop) this.lastTop = top;
+    if (!this.state.displayed || this.state.seeking) return;
+    // Content that grows also increases the distance, but only the user moves the list up.
+    if (movedUp && this.distanceToEnd() > 2) this.update({ following: false });
+    else if (this.distanceToEnd() < END_WITHIN_PX) this.update({ following: true });
+    const first = this.visibleRows()[0]?.message;
+    this.update({ day: first && !this.state.following ? startOfDay(first.timeMs) : 0 });
+    this.loadMore();
+  }
+
+  onScrollEnd() {
+    this.update({ day: 0 });
+    this.messages.trim();
+  }
+
+  onResize() {
+    if (this.state.following) this.scrollToEnd();
+    clearTimeout(this.settleTimer);
+    this.settleTimer = setTimeout(() => this.settle(), SETTLE_MS);
+  }
+
+  private update(change: Partial<ScrollerState>) {
+    const keys = Object.keys(change) as (keyof ScrollerState)[];
+    if (keys.some((key) => change[key] !== this.state[key]))
+      this.render((this.state = { ...this.state, ...change }));
+  }
+
+  private distanceToEnd() {
+    const { scrollHeight, scrollTop, clientHeight } = this.element;
+    const complete = this.state.rows?.at(-1)?.key === 'end';
+    return complete ? scrollHeight - scrollTop - clientHeight : Infinity;
+  }
+
+  private scrollToEnd() {
+    this.element.scrollTop = this.element.scrollHeight;
+    this.lastTop = this.element.scrollTop;
+  }
+
+  visibleRows(): Row[] {
+    const list = this.list.current;
+    if (!list || !this.state.rows) return [];
+    const first = list.findItemIndex(list.scrollOffset);
+    const last = list.findItemIndex(list.scrollOffset + list.viewportSize);
+    return this.state.rows.slice(first, last + 1);
+  }
+
+  /** Positions are only estimates until the rows are measured. This runs once they are. */
+  private settle() {
+    if (!this.state.displayed || !this.list.current?.viewportSize) return;
+    const atEnd = this.distanceToEnd() < (this.state.seeking ? END_WITHIN_PX : 2);
+    this.update({ seeking: false, following: this.state.following || atEnd });
+    this.loadMore();
+  }
+
+  private loadMore() {
+    const { scrollHeight, scrollTop, clientHeight } = this.element;
+    const rows = this.state.rows ?? [];
+    if (rows[0]?.key !== 'start' && scrollTop < LOAD_WITHIN_PX) this.messages.extend('older');
+    else if (rows.at(-1)?.key !== 'end' && scrollHeight - scrollTop - clientHeight < LOAD_WITHIN_PX)
+      this.messages.extend('newer');
+  }
+
+  private show(rows: Row[], target?: number) {
+    if (this.state.seeking && target === undefined) this.settle();
+    const old = this.state.rows ?? [];
+    const indexes = new Map(rows.map((row, i) => [row.key, i]));
+    const survives = (row: Row) => row.message && indexes.has(row.key);
+    const pivot = this.visibleRows().find(survives) ?? old.find(survives);
+    if (pivot) {
+      // The list keeps its position if it changes at only one end, so change one after the other.
+      const head = rows.slice(0, indexes.get(pivot.key));
+      const tail = old.slice(old.indexOf(pivot));
+      const overlaps = tail.some((row) => indexes.get(row.key)! < head.length);
+      if (head.length + tail.length !== old.length && !overlaps)
+        flushSync(() => this.update({ rows: [...head, ...tail], shift: true }));
+    }
+    const replaced = !pivot && old.some((row) => row.message);
+    const generation = this.state.generation + Number(replaced);
+    flushSync(() => this.update({ rows, shift: false, generation, error: null }));
+    if (target !== undefined || replaced) this.scrollTo(indexes.get(target ?? NEWEST));
+    this.onResize();
+  }
+
+  private scrollTo(index: number | undefined) {
+    const rows = this.state.rows!;
+    if (index === undefined && rows.at(-1)?.key === 'end')
+      return this.update({ following: true, seeking: false, day: 0 });
+    index ??= rows.length >> 1; // The target has disappeared, and its neighbours remain.
+    const message = this.highlighted;
+    const highlight = message === rows[index]?.key ? { message } : null;
+    this.update({ following: false, seeking: true, highlight });
+    const tall = this.list.current!.getItemSize(index) > this.element.clientHeight;
+    this.list.current!.scrollToIndex(
+      index,
+      highlight && !tall ? { align: 'center' } : { align: 'start', offset: -UNREAD_OFFSET_PX },
+    );
+  }
+}
+
+/** Opens at the message that useJump names, or else at `firstUnread`, or else at the end. */
+export function useScroller(conversation: Id, firstUnread: number) {
+  const element = useRef<HTMLDivElement>(null);
+  const list = useRef<VirtualizerHandle>(null);
+  const scroller = useRef<Scroller>(null);
+  const [state, setState] = useState(INITIAL);
+  useEffect(() => {
+    const created = (scroller.current = new Scroller(
+      conversation,
+      element.current!,
+      list,
+      setState,
+    ));
+    function takeJump() {
+      const { to } = useJump.getState();
+      if (to?.conversation !== conversation) return false;
+      useJump.setState({ to: null });
+      created.seek(to.message, true);
+      return true;
+    }
+    if (!takeJump()) created.seek(firstUnread);
+    const unsubscribe = useJump.subscribe(takeJump);
+    return () => {
+      unsubscribe();
+      created.close();
+    };
+  }, [conversation]);
+  return { ...state, element, list, scroller };
+}
