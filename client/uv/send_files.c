@@ -7,6 +7,7 @@
 #include "client/uv/transfers_impl.h"
 #include "base/alloc.h"
 #include "client/transfer/media_type.h"
+#include "client/transfer/upload_queue.h"
 #include "client/uv/sanitize.h"
 #include "client/uv/staging.h"
 
@@ -17,9 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define PENDING_MAX 64 /* messages that wait for uploads */
 #define PROGRESS_INTERVAL_MS 100
-#define ID_RANDOM_BITS 20
 
 struct send_op {
 	struct core_op op;
@@ -218,14 +217,6 @@ static void fail_file(struct preparation *p, unsigned index, bool metadata, cons
 
 /* ---- Staging ----------------------------------------------------------------------------- */
 
-static int check_capacity(struct quipu *q, struct quipu_error *error)
-{
-	if (pending_upload_count(q->db) < PENDING_MAX)
-		return QUIPU_OK;
-	return core_fail(error, QUIPU_ERR_BUSY, "uploads-full",
-			 "cannot send: %d messages are already waiting for uploads", PENDING_MAX);
-}
-
 static int store_upload(struct preparation *p, struct quipu_error *error)
 {
 	struct send_op *op = p->op;
@@ -242,7 +233,7 @@ static int store_upload(struct preparation *p, struct quipu_error *error)
 		succeed(op, message, true);
 	if (message || join_pending(p, false))
 		return core_leave(q, QUIPU_OK, error);
-	rv = check_capacity(q, error);
+	rv = upload_queue_check_capacity(q, error);
 	if (!rv)
 		pending_upload_store(q->db, q->vault, q->rand, &p->upload);
 	rv = core_leave(q, rv, error);
@@ -420,15 +411,6 @@ static int lock_staging_dir(struct preparation *p, struct transfers *t, struct q
 	return p->dir_lock < 0 ? core_fail_err(error, &e) : QUIPU_OK;
 }
 
-/* IDs order the uploads by age, and must be unique before a row exists to reserve them. */
-static uint64_t new_upload_id(struct quipu *q)
-{
-	uint64_t id = clock_wall_ms(q->clock) << ID_RANDOM_BITS |
-		      rand_below(q->rand, 1u << ID_RANDOM_BITS);
-
-	return (id & INT64_MAX) | 1;
-}
-
 static struct preparation *new_preparation(struct send_op *op, uint64_t to, const struct content *c,
 					   const struct quipu_draft *draft)
 {
@@ -440,16 +422,9 @@ static struct preparation *new_preparation(struct send_op *op, uint64_t to, cons
 	p->timer.data = p;
 	buf_put(&p->text, c->text.p, c->text.n);
 	buf_put(&p->mentions, c->mentions.p, c->mentions.n);
-	p->upload = (struct pending_upload){ .id = new_upload_id(op->op.q),
-					     .to = to,
-					     .text = span_of(p->text.data, p->text.len),
-					     .mentions = span_of(p->mentions.data, p->mentions.len),
-					     .reply_author = c->ref.sender,
-					     .timer_s = c->timer_s,
-					     .ttl_s = draft->ttl_s,
-					     .original = draft->flags & QUIPU_SEND_ORIGINAL };
-	memcpy(p->upload.mid, c->mid, sizeof c->mid);
-	memcpy(p->upload.reply_mid, c->ref.mid, sizeof c->ref.mid);
+	upload_queue_init(op->op.q, &p->upload, to, c, draft);
+	p->upload.text = span_of(p->text.data, p->text.len);
+	p->upload.mentions = span_of(p->mentions.data, p->mentions.len);
 	return p;
 }
 
@@ -481,7 +456,7 @@ static int prepare(struct send_op *op, uint64_t to, const struct quipu_draft *dr
 		end_preparation(p);
 		return QUIPU_OK;
 	}
-	rv = check_capacity(q, error);
+	rv = upload_queue_check_capacity(q, error);
 	return rv ? rv : lock_staging_dir(p, q->transfers, error);
 }
 

@@ -7,7 +7,7 @@
  * the REST client, and any of them can stop the uploader. */
 #include "client/uv/transfers_impl.h"
 #include "base/alloc.h"
-#include "client/transfer/tus.h"
+#include "client/transfer/upload_queue.h"
 #include "client/uv/staging.h"
 
 #include <errno.h>
@@ -54,16 +54,13 @@ static void report_progress(struct uploader *u, uint64_t done)
 
 static void select_file(struct uploader *u, unsigned index)
 {
-	const struct pending_upload_file *f = &u->upload.file[index];
-
 	if (u->fd >= 0)
 		close(u->fd);
 	u->fd = -1;
 	u->file = index;
 	u->meter = (struct progress_meter){ 0 };
 	if (index < u->upload.n)
-		tus_init(&u->tus, attachment_encrypted_len(f->attachment.len), f->attachment.digest,
-			 f->created ? f->attachment.object : NULL, u->q->rand);
+		upload_queue_start_file(u->q, &u->tus, &u->upload.file[index]);
 }
 
 /* ---- Writes ------------------------------------------------------------------------------ */
@@ -82,16 +79,11 @@ static void end_upload(struct uploader *u, const struct quipu_error *failure)
 	struct quipu *q = u->q;
 	struct quipu_error error;
 	uint64_t id = u->upload.id, message = 0;
-	struct content c;
 
 	if (!begin_write(u))
 		return;
-	if (!failure) {
-		pending_upload_content(&c, &u->upload);
-		if (timeline_queue(q, u->upload.to, &c, u->upload.ttl_s, &message, &error))
-			failure = &error;
-		prim_wipe(&c, sizeof c);
-	}
+	if (!failure && upload_queue_send(q, &u->upload, &message, &error))
+		failure = &error;
 	pending_upload_delete(q->db, id);
 	if (core_leave(q, QUIPU_OK, NULL)) {
 		schedule(u, STORAGE_RETRY_MS);
@@ -121,13 +113,12 @@ static bool store_object_id(struct uploader *u)
 	struct pending_upload_file *f = &u->upload.file[u->file];
 	struct quipu *q = u->q;
 
-	if (u->tus.state == TUS_CREATE ||
-	    (f->created && memcmp(f->attachment.object, u->tus.object, sizeof u->tus.object) == 0))
+	if (!upload_queue_adopt_object(f, &u->tus))
 		return true;
-	if (!begin_write(u))
+	if (!begin_write(u)) {
+		f->created = false;
 		return false;
-	memcpy(f->attachment.object, u->tus.object, sizeof u->tus.object);
-	f->created = true;
+	}
 	pending_upload_store(q->db, q->vault, q->rand, &u->upload);
 	if (core_leave(q, QUIPU_OK, NULL) == QUIPU_OK)
 		return u->q != NULL;

@@ -2,6 +2,7 @@
 // documents the behaviour and the errors of each method; this file documents only the differences.
 //
 // Times are Unix times in milliseconds. Any string that came from another user is untrusted.
+import type { TransferEvent, Transfers } from './transfers-api';
 
 /** An account or group ID as 16 hex digits. A conversation has the ID of its peer. */
 export type Id = string;
@@ -200,6 +201,7 @@ export interface Conversation extends Omit<Peer, 'picture'> {
 export const FOREVER = Number.MAX_SAFE_INTEGER;
 
 export type EngineEvent =
+  | TransferEvent
   | { type: 'state'; status: Status }
   /** Messages that are new, and messages that changed. Excludes control messages. */
   | { type: 'messages'; added: Message[]; updated: Message[] }
@@ -222,7 +224,7 @@ export type EngineEvent =
 type Local<P, R = void> = (params: P) => Promise<R>;
 type Remote<P, R = void> = (params: P, signal?: AbortSignal) => Promise<R>;
 
-export interface Engine {
+export interface Engine extends Transfers {
   getStatus: Local<void, Status>;
   /** Connects, or skips the reconnection backoff. */
   connect: Local<void>;

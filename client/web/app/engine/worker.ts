@@ -7,9 +7,10 @@ import { createSocket, fetchImports } from './network';
 import { engineError, PendingCalls, toProblem } from './protocol';
 import type { EndPhase, Outcome, Report, Request, StartOptions } from './protocol';
 import { DeviceStorage } from './storage';
+import { transfers } from './transfers';
 import { wasiImports } from './wasi';
 
-const EXTENSIONS: ExtensionFactory[] = [];
+const EXTENSIONS: ExtensionFactory[] = [transfers];
 
 const KEY_FILE_MAX = 256;
 const ERR_VERSION = -7; // of enum quipu_status

@@ -1,5 +1,68 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
+import { RotateCw, X } from 'lucide-react';
+import type { Id } from '../engine/api';
+import { engine } from '../engine/client';
+import type { Upload } from '../engine/transfers-api';
+import { locale, t } from '../i18n';
+import { describeProblem } from '../i18n/format';
+import { useNames } from '../state/peers';
+import { useSession } from '../state/session';
+import { MENTION } from '../timeline/text';
+import { IconButton } from '../ui/controls';
+import { isolate, withoutBidiControls } from '../ui/text';
+import { showError } from '../ui/toast';
+import { Files } from './Attachments';
+import { describeAttachments } from './describe';
+import { useProgress, useUploads } from './store';
+
+function Bubble({ upload: { id, text, files, problem } }: { upload: Upload }) {
+  const fraction = useProgress((all) => all[`upload/${id}`]) ?? 0;
+  const online = useSession((s) => ['online', 'syncing'].includes(s.status?.state ?? ''));
+  const mentions = [...text.matchAll(MENTION)].map((match) => match[1]);
+  const names = useNames(mentions);
+  const label = t('media.uploading', { name: isolate(describeAttachments(files)) });
+  return (
+    <div className="timeline-message" data-own="true" role="group" aria-label={label}>
+      <div className="timeline-bubble media-upload">
+        <Files files={files} />
+        {text && (
+          <p className="media-upload-text" dir="auto">
+            {withoutBidiControls(text).replace(MENTION, (_, m) => `@${names[mentions.indexOf(m)]}`)}
+          </p>
+        )}
+        <div className="media-upload-status">
+          {problem ? (
+            <p className="error-text" role="alert">
+              {t('media.notSent', { reason: describeProblem(problem) })}
+            </p>
+          ) : (
+            <div className="muted">
+              {online
+                ? fraction.toLocaleString(locale, { style: 'percent' })
+                : t('media.waitingForNetwork')}
+              <progress className="media-progress" aria-label={label} value={fraction} />
+            </div>
+          )}
+          {problem && (
+            <IconButton
+              icon={RotateCw}
+              label={t('common.retry')}
+              onClick={() => engine.retryUpload({ upload: id }).catch(showError)}
+            />
+          )}
+          <IconButton
+            icon={X}
+            label={t('media.cancelUpload')}
+            onClick={() => engine.cancelUpload({ upload: id }).catch(showError)}
+          />
+        </div>
+      </div>
+    </div>
+  );
+}
+
 /** The bubbles of the uploads in progress, which follow the last message. */
-export const Uploads = (_: { conversation: A.Id }) => null;
+export function Uploads({ conversation }: { conversation: Id }) {
+  return useUploads((state) => state.uploads)
+    .filter((upload) => upload.conversation === conversation)
+    .map((upload) => <Bubble key={upload.id} upload={upload} />);
+}

@@ -1,6 +1,288 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
+// The dialog that previews files before they are sent.
+import { FileText, Plus, SendHorizontal, Trash2, TriangleAlert } from 'lucide-react';
+import { useEffect, useRef, useState, type KeyboardEvent } from 'react';
+import type { Draft, Id } from '../engine/api';
+import { engine } from '../engine/client';
+import { FILES_PER_MESSAGE } from '../engine/transfers-api';
+import { t } from '../i18n';
+import { describeError, formatList, formatSize } from '../i18n/format';
+import { displayName } from '../state/peers';
+import { usePreferences } from '../state/preferences';
+import { Button, IconButton, Spinner } from '../ui/controls';
+import { confirm, Dialog, showDialog } from '../ui/dialog';
+import { isolate } from '../ui/text';
+import { isVisual, kindOf, safeName } from './describe';
+import { FileName, Preview, useUnloadWarning } from './parts';
+import { chooseFiles } from './picture';
+import { prepare, type Prepared } from './prepare';
+import './send.css';
+import { clearProgress, useProgress } from './store';
+
+const FILES_MAX = 100;
+const NAMED_FILES_MAX = 5;
+
+interface Entry {
+  key: number;
+  source: File;
+  stop: AbortController;
+  /** Resolves when `file` has been set, or the entry has been removed. */
+  done: Promise<void>;
+  file?: Prepared;
+}
+
+/** The text of a draft with names instead of account IDs, and the means to convert it back. */
+interface Caption {
+  text: string;
+  mentions: { id: Id; token: string }[];
+}
+
+async function toCaption({ text, mentions: ids = [] }: Draft): Promise<Caption> {
+  const peers = await Promise.all(ids.map((id) => engine.getPeer({ id })));
+  const mentions = peers.map((peer) => ({ id: peer.id, token: `@${displayName(peer)}` }));
+  for (const { id, token } of mentions) text = text.replaceAll(`@${id}`, () => token);
+  return { text, mentions: mentions.sort((a, b) => b.token.length - a.token.length) };
+}
+
+function fromCaption({ text, mentions }: Caption): Draft {
+  for (const { id, token } of mentions) text = text.replaceAll(token, `@${id}`);
+  const ids = mentions.map(({ id }) => id).filter((id) => text.includes(`@${id}`));
+  return { text: text.trim(), mentions: ids };
+}
+
+let nextKey = 0;
+
+/** Prepares the files one at a time, because a decoded photo takes much memory. */
+function useEntries(initial: File[], onError: (text: string) => void) {
+  const list = useRef<Entry[]>([]);
+  const [entries, setEntries] = useState<Entry[]>([]);
+  const publish = (next = list.current) => setEntries((list.current = [...next]));
+
+  function remove(removed: Entry[]) {
+    for (const entry of removed) entry.stop.abort();
+    publish(list.current.filter((entry) => !removed.includes(entry)));
+  }
+
+  async function process(entry: Entry) {
+    if (entry.stop.signal.aborted) return;
+    try {
+      entry.file = await prepare(entry.source, entry.stop.signal);
+      publish();
+    } catch {
+      onError(t('media.unreadable', { name: isolate(safeName(entry.source.name)) }));
+      remove([entry]);
+    }
+  }
+
+  function add(files: File[]) {
+    const space = FILES_MAX - list.current.length;
+    if (files.length > space) onError(t('media.tooMany', { limit: FILES_MAX }));
+    for (const source of files.slice(0, space)) {
+      const previous = list.current.at(-1)?.done ?? Promise.resolve();
+      const done = previous.then(() => process(entry));
+      const entry: Entry = { key: nextKey++, source, stop: new AbortController(), done };
+      list.current.push(entry);
+    }
+    publish();
+  }
+
+  useEffect(() => {
+    add(initial);
+    return () => remove(list.current);
+  }, []);
+  return { entries, add, remove };
+}
+
+function Stage({ entry: { source, file } }: { entry: Entry }) {
+  const [shown, setShown] = useState<{ file: Prepared; url: string }>();
+  // Only files that this app has encoded are displayed.
+  const visual = file && !file.unsanitized && isVisual(file) ? file : undefined;
+  useEffect(() => {
+    if (!visual) return;
+    const url = URL.createObjectURL(visual.data);
+    setShown({ file: visual, url });
+    return () => URL.revokeObjectURL(url);
+  }, [visual]);
+  if (!file) return <Spinner size={28} />;
+  if (visual) {
+    if (shown?.file !== visual) return null;
+    return kindOf(visual) === 'video' ? (
+      <video src={shown.url} aria-label={visual.name} controls playsInline />
+    ) : (
+      <img src={shown.url} alt={visual.name} />
+    );
+  }
+  return (
+    <div className="media-send-file">
+      <FileText size={48} strokeWidth={1.5} aria-hidden />
+      <FileName name={source.name} />
+      <span className="muted">{formatSize(source.size)}</span>
+      {file.unsanitized && (
+        <span className="media-send-warning">
+          <TriangleAlert size={16} aria-hidden />
+          {t('media.keepsMetadata')}
+        </span>
+      )}
+    </div>
+  );
+}
+
+function confirmOriginals(files: Prepared[]) {
+  const names = files.slice(0, NAMED_FILES_MAX).map((file) => isolate(file.name));
+  if (files.length > names.length) names.push('…');
+  return confirm({
+    title: t('media.originalTitle'),
+    text: t('media.originalText', { names: formatList(names) }),
+    action: t('media.sendOriginal'),
+  });
+}
+
+interface SendProps {
+  conversation: Id;
+  files: File[];
+  caption: Caption;
+  replyTo?: number;
+  /** Called when the caption has been queued. */
+  onQueued: () => void;
+  onClose: () => void;
+}
+
+function SendDialog({ conversation, files, onQueued, onClose, ...initial }: SendProps) {
+  const [error, setError] = useState('');
+  const { entries, add, remove } = useEntries(files, setError);
+  const [selectedKey, select] = useState<number>();
+  const [text, setText] = useState(initial.caption.text);
+  const [busy, setBusy] = useState(false);
+  const replyTo = useRef(initial.replyTo);
+  const [closed] = useState(() => new AbortController());
+  const staged = useProgress((all) => all.staging);
+  const selected = entries.find((entry) => entry.key === selectedKey) ?? entries[0];
+  useEffect(() => () => closed.abort(), []);
+  useUnloadWarning(busy);
+
+  /** Queues the files in messages of ten. The first one has the caption. */
+  async function queue() {
+    await Promise.all(entries.map((entry) => entry.done));
+    // Preparing a file has failed and shown its error, or the dialog was closed.
+    if (entries.some((entry) => entry.stop.signal.aborted)) return;
+    const originals = entries.map((entry) => entry.file!).filter((file) => file.unsanitized);
+    if (originals.length && !(await confirmOriginals(originals))) return;
+    let draft = fromCaption({ ...initial.caption, text });
+    for (let i = 0; i < entries.length; i += FILES_PER_MESSAGE) {
+      const batch = entries.slice(i, i + FILES_PER_MESSAGE);
+      const message = { conversation, ...draft, replyTo: replyTo.current };
+      await engine.sendFiles({ ...message, files: batch.map((e) => e.file!) }, closed.signal);
+      onQueued();
+      remove(batch);
+      setText('');
+      draft = { text: '' };
+      replyTo.current = undefined;
+    }
+    onClose();
+  }
+
+  async function submit() {
+    if (busy || !entries.length) return;
+    setError('');
+    setBusy(true);
+    clearProgress('staging');
+    await queue().catch((cause) => setError(describeError(cause)));
+    setBusy(false);
+  }
+
+  function onKeyDown({ key, shiftKey, ctrlKey, metaKey, nativeEvent }: KeyboardEvent) {
+    // Safari ends the composition before it reports the key, but with the code 229.
+    if (key !== 'Enter' || shiftKey || nativeEvent.isComposing || nativeEvent.keyCode === 229)
+      return;
+    if (!usePreferences.getState().enterSends && !ctrlKey && !metaKey) return;
+    nativeEvent.preventDefault();
+    void submit();
+  }
+
+  const attach = (added: FileList | File[]) => busy || add([...added]);
+  return (
+    <Dialog
+      title={t('media.sendTitle', { count: entries.length || 1 })}
+      className="media-send"
+      onClose={onClose}
+    >
+      <div
+        className="media-send-body"
+        onPaste={(e) => attach(e.clipboardData.files)}
+        onDragOver={(e) => e.preventDefault()}
+        onDrop={(e) => (e.preventDefault(), attach(e.dataTransfer.files))}
+      >
+        <div className="media-send-stage">
+          {selected && <Stage entry={selected} />}
+          {selected && !busy && (
+            <IconButton
+              icon={Trash2}
+              label={t('media.remove', { name: isolate(safeName(selected.source.name)) })}
+              onClick={() => (entries.length > 1 ? remove([selected]) : onClose())}
+            />
+          )}
+        </div>
+        <div className="media-send-strip">
+          {entries.map(({ key, source, file }) => (
+            <button
+              key={key}
+              type="button"
+              className="media-tile"
+              aria-label={safeName(source.name)}
+              aria-current={key === selected.key}
+              onClick={() => select(key)}
+            >
+              {file?.thumbnail ? <Preview file={file} /> : file && <FileText aria-hidden />}
+              {!file && <Spinner />}
+            </button>
+          ))}
+          <IconButton
+            icon={Plus}
+            label={t('media.addFiles')}
+            disabled={busy}
+            onClick={() => void chooseFiles({ multiple: true }).then(attach)}
+          />
+        </div>
+        {error && (
+          <p className="error-text" role="alert">
+            {error}
+          </p>
+        )}
+        <div className="media-send-caption">
+          <textarea
+            aria-label={t('media.caption')}
+            placeholder={t('media.caption')}
+            dir={text ? 'auto' : undefined}
+            rows={1}
+            value={text}
+            readOnly={busy}
+            onChange={(e) => setText(e.target.value)}
+            onKeyDown={onKeyDown}
+          />
+          <Button variant="primary" busy={busy} disabled={!entries.length} onClick={submit}>
+            {!busy && <SendHorizontal size={18} className="directional" aria-hidden />}
+            {t('common.send')}
+          </Button>
+        </div>
+        {busy && (
+          <progress className="media-progress" aria-label={t('media.encrypting')} value={staged} />
+        )}
+      </div>
+    </Dialog>
+  );
+}
+
 /** Previews files and asks for a caption. Resolves to true once they are durably queued. */
-export const sendFiles = async (_c: A.Id, _files: File[], _draft: A.Draft): Promise<boolean> =>
-  false;
+export async function sendFiles(conversation: Id, files: File[], draft: Draft): Promise<boolean> {
+  if (!files.length) return false;
+  const caption = await toCaption(draft);
+  let queued = false;
+  await showDialog((close) => (
+    <SendDialog
+      {...{ conversation, files, caption }}
+      replyTo={draft.replyTo}
+      onQueued={() => (queued = true)}
+      onClose={() => close()}
+    />
+  ));
+  return queued;
+}

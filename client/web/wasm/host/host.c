@@ -50,11 +50,6 @@ static struct {
 	bool woken; /* core_run() is due */
 } host;
 
-struct quipu *web_device(void)
-{
-	return host.q;
-}
-
 static void wake(struct core_host *h)
 {
 	(void)h;
@@ -240,8 +235,7 @@ int web_open(const uint8_t *key, size_t size)
 				      .options = &options,
 				      .clock = &clock_real,
 				      .rand = &rand_real,
-				      .message_mode = true,
-				      .module = &transfers_module };
+				      .message_mode = true };
 	struct err e;
 
 	prim_init();

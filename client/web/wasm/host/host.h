@@ -12,10 +12,4 @@
 #define WASM_EXPORT(name) __attribute__((export_name(#name)))
 #define WASM_IMPORT(name) __attribute__((import_module("host"), import_name(#name)))
 
-/* Returns the open device, or NULL. */
-struct quipu *web_device(void);
-
-/* The host's own module, which transfers attachments. */
-extern const struct core_module transfers_module __attribute__((weak));
-
 #endif

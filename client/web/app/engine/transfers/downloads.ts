@@ -1,0 +1,170 @@
+// Fetches encrypted attachments into the cache with range requests, then decrypts and verifies them.
+import { EngineError } from '../api';
+import type { FileType } from '../transfers-api';
+import type { SyncFile } from '../wasi';
+import type { Cache } from './cache';
+import { append, failure, IDLE_MS, openSync, semaphore, type Context } from './context';
+
+/** Browsers open six HTTP/1.1 connections to a server, and uploads and the core need some. */
+const withConnection = semaphore(3);
+const HEADER_SIZE = 4096;
+const INERT_TYPES =
+  /^(image\/(jpeg|png|gif|webp|avif)|video\/(mp4|webm|ogg|quicktime)|audio\/mp4)$/;
+
+/** The part of an object that has arrived: a file of the cache, then whatever did not fit there. */
+class Received {
+  size = 0;
+  private overflow: Blob[] = [];
+  private writer?: SyncFile;
+
+  constructor(private readonly file?: FileSystemFileHandle) {}
+
+  async open() {
+    this.writer = this.file && (await openSync(this.file).catch(() => undefined));
+    this.size = this.writer?.getSize() ?? 0;
+  }
+
+  add(data: Uint8Array<ArrayBuffer>) {
+    let stored = false;
+    if (this.writer && !this.overflow.length)
+      try {
+        append(this.writer, data);
+        stored = true;
+      } catch {
+        this.writer.truncate(this.size);
+      }
+    if (!stored) this.overflow.push(new Blob([data]));
+    this.size += data.length;
+  }
+
+  close = () => this.writer?.close();
+
+  /** Only after close(). */
+  read = async () =>
+    new Blob(this.writer ? [await this.file!.getFile(), ...this.overflow] : this.overflow);
+}
+
+interface Download {
+  attachment: number;
+  path: string;
+  /** Of the encrypted object. */
+  size: number;
+  signal: AbortSignal;
+}
+
+/** Requests the rest of the object once. Returns the server's Retry-After in seconds, or 0. */
+async function fetchRest(context: Context, download: Download, received: Received) {
+  const report = context.progress(`download/${download.attachment}`, download.size);
+  const idle = new AbortController();
+  let timer = setTimeout(() => idle.abort(), IDLE_MS);
+  try {
+    // "here" disables the redirect to a CDN, which the Content Security Policy would block.
+    const response = await context.authorized((authorization) =>
+      fetch(`${context.url(download.path)}?here=1`, {
+        headers: { authorization, range: `bytes=${received.size}-` },
+        cache: 'no-store',
+        signal: AbortSignal.any([download.signal, idle.signal]),
+      }),
+    );
+    const { status, headers } = response;
+    if (status === 404 || status === 410)
+      throw failure('not_found', 'gone', 'the file is no longer on the server');
+    if (status >= 500 || [401, 408, 429].includes(status))
+      return Number(/^\d{1,4}$/.exec(headers.get('retry-after') ?? '')?.[0] ?? 0);
+    if (status === 416) throw failure('verify', 'digest', 'the file is shorter than announced');
+    if (!response.ok) throw failure('server', 'http', `HTTP status ${status}`);
+    // A proxy may ignore the range. Any other wrong data fails verification.
+    let skip = status === 206 ? 0 : received.size;
+    const reader = response.body!.getReader();
+    for (let part; (part = (await reader.read()).value);) {
+      clearTimeout(timer);
+      timer = setTimeout(() => idle.abort(), IDLE_MS);
+      const fresh = part.subarray(skip);
+      skip -= part.length - fresh.length;
+      if (received.size + fresh.length > download.size)
+        throw failure('verify', 'digest', 'the file is longer than announced');
+      received.add(fresh);
+      report(received.size);
+    }
+  } catch (error) {
+    if (error instanceof EngineError) throw error;
+  } finally {
+    clearTimeout(timer);
+    idle.abort();
+  }
+  return 0;
+}
+
+async function fetchObject(context: Context, cache: Cache | undefined, download: Download) {
+  const file = await cache?.file(download.attachment, download.size).catch(() => undefined);
+  const received = new Received(file);
+  await received.open();
+  try {
+    for (let retry = 0; received.size < download.size; retry++) {
+      const before = received.size;
+      const retryAfterS = await withConnection(() => fetchRest(context, download, received));
+      if (received.size === download.size) break;
+      if (received.size > before) retry = 0;
+      const delay = await context.host.call<number>('transferDelay', { retry, retryAfterS });
+      await context.backOff(delay, download.signal);
+    }
+  } finally {
+    received.close();
+  }
+  return received.read();
+}
+
+async function decrypt(context: Context, { attachment, signal }: Download, object: Blob) {
+  const { host } = context;
+  const parts: Blob[] = [];
+  let header = '';
+  await context.withCipher(async () => {
+    await host.call('decryptBegin', { attachment });
+    try {
+      await context.transform('decryptUpdate', object, signal, (plaintext) => {
+        header ||= btoa(String.fromCharCode(...plaintext.subarray(0, HEADER_SIZE)));
+        parts.push(new Blob([plaintext]));
+      });
+    } catch (error) {
+      await host.call('decryptEnd').catch(() => {});
+      throw error;
+    }
+    await host.call('decryptEnd');
+  });
+  const { contentType } = await host.call<FileType>('inspectFile', { name: '', header });
+  const type = INERT_TYPES.test(contentType) ? contentType : 'application/octet-stream';
+  return new Blob(parts, { type });
+}
+
+export function download(
+  context: Context,
+  cache: Cache | undefined,
+  attachment: number,
+  signal: AbortSignal,
+): Promise<Blob> {
+  const { host } = context;
+  async function attempt() {
+    const object = await host.call<Pick<Download, 'path' | 'size'>>('downloadLocate', {
+      attachment,
+    });
+    const job = { ...object, attachment, signal };
+    try {
+      return await decrypt(context, job, await fetchObject(context, cache, job));
+    } catch (error) {
+      if (!signal.aborted) await cache?.remove(attachment);
+      throw error;
+    }
+  }
+  const lock = `quipu/${host.directory.name}/attachment/${attachment}`;
+  return navigator.locks.request(lock, { signal }, async () => {
+    cache?.pinned.add(attachment);
+    try {
+      // The cached copy may have been damaged, so a failed verification is repeated once.
+      return await attempt().catch((error) =>
+        error.problem?.code === 'verify' ? attempt() : Promise.reject(error),
+      );
+    } finally {
+      cache?.pinned.delete(attachment);
+    }
+  }) as unknown as Promise<Blob>;
+}
