@@ -138,10 +138,10 @@ json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture)
 		shown = (struct quipu_profile){ group->title, group->picture };
 	else if (!quipu_is_group(id) && quipu_get_profile(q, id, &profile, NULL) == QUIPU_OK)
 		shown = *profile;
-	peer = json_pack("{s:o, s:b, s:o, s:o, s:b}", "id", json_id(id), "isGroup",
+	peer = json_pack("{s:o, s:b, s:o, s:o, s:b, s:b}", "id", json_id(id), "isGroup",
 			 quipu_is_group(id), "contactName", json_text(contact_name(q, id)),
 			 "profileName", json_text(shown.name), "blocked",
-			 contacts_is_blocked(q, id));
+			 contacts_is_blocked(q, id), "left", group && !group->role);
 	if (with_picture)
 		json_object_set_new(peer, "picture",
 				    json_base64(shown.picture.data, shown.picture.size));

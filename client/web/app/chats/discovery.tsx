@@ -17,7 +17,7 @@ import { ErrorText } from './forms';
 import { whenOnline } from './model';
 
 const FIND_MAX = 200; // QUIPU_FIND_MAX
-const NUMBER = /\+?\(?\d[\d\p{Zs}\p{Pd}().]{4,}\d/gu;
+const NUMBER = /\+?\(?\p{Nd}[\p{Nd}\p{Zs}\p{Pd}().]{4,}\p{Nd}/gu;
 
 export const looksLikeNumber = (text: string) => text.match(NUMBER)?.[0] === text.trim();
 

@@ -14,7 +14,7 @@ export const useClock = create(() => ({ now: Date.now() }));
 setInterval(() => useClock.setState({ now: Date.now() }), CLOCK_MS);
 
 export const isMuted = (c: Conversation) => c.mutedUntilMs > Date.now();
-export const isRequest = (c: Conversation) => c.request || c.invitation;
+export const isRequest = (c: Conversation) => c.request || (c.invitation && !c.left);
 export const isContact = (c: Conversation) => !c.isGroup && !!c.contactName;
 
 export type Folder = 'chats' | 'archive' | 'requests';
@@ -23,7 +23,7 @@ export type Folder = 'chats' | 'archive' | 'requests';
 export function folderOf(c: Conversation): Folder | null {
   if (c.id === getMe()) return null;
   if (isRequest(c)) return c.last && !c.blocked ? 'requests' : null;
-  if (!c.last && !c.isGroup && !isContact(c)) return null;
+  if (!c.last && (c.isGroup ? c.left : !isContact(c))) return null;
   return c.archived ? 'archive' : 'chats';
 }
 

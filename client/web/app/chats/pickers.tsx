@@ -116,7 +116,7 @@ const pick = (title: string, action: string, useCandidates: () => Conversation[]
 
 /** Asks for chats to send something to. Resolves to undefined if the user cancels. */
 export const pickConversations = (title: string, action: string) =>
-  pick(title, action, () => useChats().filter((c) => !c.blocked && !isRequest(c)));
+  pick(title, action, () => useChats().filter((c) => !c.blocked && !c.left && !isRequest(c)));
 
 export const pickContacts = (title: string, action: string, except: Set<Id>) =>
   pick(title, action, () => useContacts().filter((c) => !except.has(c.id)));

@@ -58,6 +58,8 @@ export interface Peer {
   /** The account's own profile name, or the title of the group. */
   profileName: string;
   blocked: boolean;
+  /** This account is no longer a member of the group. */
+  left: boolean;
   picture: Base64;
 }
 
