@@ -156,7 +156,8 @@ static int open_http_server(struct gateway *g, struct err *e)
 	rest_add_contacts(g->http, g->session_env.auto_accept);
 	rest_add_discovery(g->http, &g->registration);
 	rest_add_server_info(g->http, &g->registration);
-	return rest_add_transparency(g->http, g->conf, g->io.rand, e);
+	rv = rest_add_calls(g->http, g->conf, e);
+	return rv ? rv : rest_add_transparency(g->http, g->conf, g->io.rand, e);
 }
 
 int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct shard_client *shards,

@@ -369,6 +369,10 @@ routes:
     summary: "Get the discovery entries with a tag prefix; if `entries` is absent, use a longer prefix"
     response: {bits: u32, "entries?": bytes}
     errors: [not-found, rate]
+  GET /v1/calls/relay:
+    summary: Get the STUN and TURN servers for a call, with short-lived credentials
+    response: {urls: [text], username: text, password: text, expires_in: u32}
+    errors: [rate]
   PUT /v1/profile:
     summary: Store the account's encrypted profile
     body: {profile: bytes}

@@ -28,6 +28,8 @@ void rest_add_link(struct http *h);
 void rest_add_devices(struct http *h, struct rand *rand);
 void rest_add_keys(struct http *h);
 void rest_add_groups(struct http *h);
+/* Fails if the settings of the TURN servers are invalid. */
+int rest_add_calls(struct http *h, const struct conf *conf, struct err *e);
 /* Fails if the key that signs tree heads (transparency.key) cannot be loaded or created. */
 int rest_add_transparency(struct http *h, const struct conf *conf, struct rand *rand,
 			  struct err *e);
