@@ -1,4 +1,309 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-export const CallLayer = () => null;
+// The call screen, and the bar that replaces it while the user chats.
+import {
+  ChevronDown,
+  LockKeyhole,
+  Mic,
+  MicOff,
+  Phone,
+  PhoneOff,
+  RotateCw,
+  SwitchCamera,
+  TriangleAlert,
+  Video,
+  VideoOff,
+  X,
+  type LucideIcon,
+} from 'lucide-react';
+import { useEffect, useLayoutEffect, useMemo, useReducer, useRef } from 'react';
+import { t } from '../i18n';
+import { formatClock } from '../i18n/format';
+import { useName } from '../state/peers';
+import { useSession } from '../state/session';
+import { Avatar, hueOf } from '../ui/Avatar';
+import { IconButton } from '../ui/controls';
+import { isolate } from '../ui/text';
+import './calls.css';
+import {
+  answerCall,
+  endCall,
+  startCall,
+  switchCamera,
+  toggleCamera,
+  toggleMute,
+  useCall,
+  type CallState,
+  type CallView,
+} from './state';
+import { playTone } from './tones';
+
+type Props = CallState & { call: CallView };
+
+const minimize = (minimized: boolean) => useCall.setState({ minimized });
+
+/** Returns the translation key of the status line, or "" while the call is running. */
+function statusKey({ call, waiting, connected, startedAt }: Props, online: boolean): string {
+  switch (call.state) {
+    case 'preparing':
+      return waiting ? 'starting' : 'cannotStart';
+    case 'outgoing':
+      return online ? 'calling' : 'offline';
+    case 'ringing':
+      return waiting ? 'connecting' : call.video ? 'incomingVideo' : 'incomingVoice';
+    case 'ended':
+      if (call.elsewhere) return 'elsewhere';
+      return call.outgoing || call.outcome === 'failed' ? call.outcome : 'answered';
+    default:
+      return connected ? '' : startedAt ? 'reconnecting' : 'connecting';
+  }
+}
+
+function Timer({ since }: { since: number }) {
+  const [, tick] = useReducer((n) => n + 1, 0);
+  const elapsed = performance.now() - since;
+  useEffect(() => {
+    const timer = setTimeout(tick, 1000 - (elapsed % 1000));
+    return () => clearTimeout(timer);
+  });
+  return <span role="timer">{formatClock(elapsed)}</span>;
+}
+
+function Status(props: Props) {
+  const online = useSession((s) => s.status?.state === 'online' || s.status?.state === 'syncing');
+  const key = statusKey(props, online);
+  return (
+    <span className="call-status">
+      <span role="status">{key && t(`calls.status.${key}`)}</span>
+      {!key && <Timer since={props.startedAt} />}
+    </span>
+  );
+}
+
+function Stream({
+  stream,
+  ...rest
+}: {
+  stream: MediaStream;
+  className: string;
+  'aria-label': string;
+}) {
+  const ref = useRef<HTMLVideoElement>(null);
+  useEffect(() => void (ref.current!.srcObject = stream), [stream]);
+  return <video ref={ref} autoPlay playsInline muted disablePictureInPicture {...rest} />;
+}
+
+function SelfView({ camera }: { camera: MediaStreamTrack }) {
+  const stream = useMemo(() => new MediaStream([camera]), [camera]);
+  const mirror = camera.getSettings().facingMode === 'environment' ? '' : 'call-mirror';
+  return (
+    <Stream stream={stream} className={`call-self ${mirror}`} aria-label={t('calls.selfView')} />
+  );
+}
+
+interface ControlProps {
+  icon: LucideIcon;
+  name: string;
+  tone?: 'accept' | 'end' | 'on';
+  disabled?: boolean;
+  onClick: () => void;
+}
+function Control({ icon: Icon, name, tone, disabled, onClick }: ControlProps) {
+  const label = t(`calls.${name}`);
+  return (
+    <button
+      type="button"
+      className="call-control"
+      data-tone={tone}
+      title={label}
+      disabled={disabled}
+      onClick={() => onClick()}
+    >
+      <span className="call-control-icon">
+        <Icon size={24} aria-hidden />
+      </span>
+      <span className="call-control-label">{label}</span>
+    </button>
+  );
+}
+
+function Controls({ call, waiting, muted, camera, cameras, minimized }: Props) {
+  if (call.state === 'ended') return null;
+  if (call.state === 'preparing' && !waiting)
+    return (
+      <>
+        <Control icon={X} name="close" onClick={endCall} />
+        <Control
+          icon={RotateCw}
+          name="retry"
+          tone="accept"
+          onClick={() => startCall(call.peer, call.video)}
+        />
+      </>
+    );
+  if (call.state === 'ringing')
+    return (
+      <>
+        <Control icon={PhoneOff} name="decline" tone="end" onClick={endCall} />
+        {call.video && !minimized && (
+          <Control
+            icon={VideoOff}
+            name="answerAudio"
+            disabled={waiting}
+            onClick={() => answerCall(false)}
+          />
+        )}
+        <Control
+          icon={call.video ? Video : Phone}
+          name="answer"
+          tone="accept"
+          disabled={waiting}
+          onClick={() => answerCall(call.video)}
+        />
+      </>
+    );
+  return (
+    <>
+      <Control
+        icon={muted ? MicOff : Mic}
+        name={muted ? 'unmute' : 'mute'}
+        tone={muted ? 'on' : undefined}
+        onClick={toggleMute}
+      />
+      {(camera || !minimized) && (
+        <Control
+          icon={camera ? Video : VideoOff}
+          name={camera ? 'stopVideo' : 'startVideo'}
+          disabled={waiting}
+          onClick={toggleCamera}
+        />
+      )}
+      {camera && cameras.length > 1 && !minimized && (
+        <Control icon={SwitchCamera} name="switchCamera" onClick={switchCamera} />
+      )}
+      <Control icon={PhoneOff} name="end" tone="end" onClick={endCall} />
+    </>
+  );
+}
+
+function Notes({ call, problem, peerMedia, startedAt }: Props) {
+  const name = isolate(useName(call.peer));
+  return (
+    <div className="call-notes" aria-live="polite">
+      {problem && (
+        <p className="call-note call-problem" role="alert">
+          <TriangleAlert size={18} aria-hidden />
+          {problem}
+        </p>
+      )}
+      {peerMedia.muted && (
+        <p className="call-note">
+          <MicOff size={16} aria-hidden />
+          {t('calls.peerMuted', { name })}
+        </p>
+      )}
+      {call.video && !!startedAt && !peerMedia.camera && (
+        <p className="call-note">
+          <VideoOff size={16} aria-hidden />
+          {t('calls.peerCameraOff', { name })}
+        </p>
+      )}
+    </div>
+  );
+}
+
+function Screen(props: Props) {
+  const { call, camera, peerVideo, peerMedia, startedAt, connected } = props;
+  const name = useName(call.peer);
+  const ref = useRef<HTMLDialogElement>(null);
+  const video = startedAt && peerMedia.camera ? peerVideo : null;
+  const leave = () => (call.state === 'ended' || !call.id ? endCall() : minimize(true));
+  useLayoutEffect(() => {
+    const dialog = ref.current!;
+    dialog.showModal();
+    return () => dialog.close();
+  }, []);
+  // No button has the focus, so that a user who is typing neither answers nor hangs up.
+  useLayoutEffect(() => ref.current!.focus(), [call.state]);
+  return (
+    <dialog
+      ref={ref}
+      className="call-screen"
+      style={hueOf(call.peer)}
+      data-state={call.state}
+      data-video={!!video}
+      data-connected={connected}
+      aria-label={t('calls.with', { name: isolate(name) })}
+      tabIndex={-1}
+      onCancel={leave}
+    >
+      {video && (
+        <Stream
+          stream={video}
+          className="call-remote"
+          aria-label={t('calls.peerView', { name: isolate(name) })}
+        />
+      )}
+      <div className="call-top">
+        {!!call.id && call.state !== 'ended' && (
+          <IconButton icon={ChevronDown} label={t('calls.minimize')} onClick={leave} />
+        )}
+        <span className="call-encrypted">
+          <LockKeyhole size={13} aria-hidden />
+          {t('calls.encrypted')}
+        </span>
+      </div>
+      <div className="call-identity">
+        <span className="call-avatar">
+          <Avatar id={call.peer} size={132} />
+        </span>
+        <h2 className="truncate" dir="auto">
+          {name}
+        </h2>
+        <Status {...props} />
+      </div>
+      {camera && <SelfView camera={camera} />}
+      <Notes {...props} />
+      <div className="call-controls">
+        <Controls {...props} />
+      </div>
+    </dialog>
+  );
+}
+
+function Bar(props: Props) {
+  const { call, peerVideo, peerMedia } = props;
+  const name = useName(call.peer);
+  return (
+    <section className="call-bar" aria-label={t('calls.with', { name: isolate(name) })}>
+      <button
+        type="button"
+        className="call-return"
+        title={t('calls.return')}
+        onClick={() => minimize(false)}
+      >
+        <span className="visually-hidden">{t('calls.return')}</span>
+        {peerVideo && peerMedia.camera ? (
+          <Stream
+            stream={peerVideo}
+            className="call-thumbnail"
+            aria-label={t('calls.peerView', { name: isolate(name) })}
+          />
+        ) : (
+          <Avatar id={call.peer} size={36} />
+        )}
+        <bdi className="truncate">{name}</bdi>
+        <Status {...props} />
+      </button>
+      <Controls {...props} />
+    </section>
+  );
+}
+
+export function CallLayer() {
+  const state = useCall();
+  const { call, waiting } = state;
+  const tone =
+    call?.state === 'ringing' && !waiting ? 'ringtone' : call?.state === 'outgoing' && 'ringback';
+  useEffect(() => (tone ? playTone(tone) : undefined), [tone]);
+  if (!call) return null;
+  return state.minimized ? <Bar {...state} call={call} /> : <Screen {...state} call={call} />;
+}

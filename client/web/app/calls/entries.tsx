@@ -1,7 +1,63 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-export const CallButtons = (_: { conversation: A.Conversation }) => null;
+// The parts of calls that appear in a conversation.
+import { Phone, PhoneIncoming, PhoneMissed, PhoneOutgoing, Video } from 'lucide-react';
+import type { Conversation, Message } from '../engine/api';
+import { t } from '../i18n';
+import { formatClock } from '../i18n/format';
+import { usePeer } from '../state/peers';
+import { useMe } from '../state/session';
+import { IconButton } from '../ui/controls';
+import { startCall } from './state';
+
+export function CallButtons({ conversation }: { conversation: Conversation }) {
+  const { id, isGroup, blocked, request } = conversation;
+  if (id === useMe() || isGroup || blocked || request) return null;
+  return (
+    <>
+      <IconButton icon={Video} label={t('calls.video')} onClick={() => startCall(id, true)} />
+      <IconButton icon={Phone} label={t('calls.voice')} onClick={() => startCall(id, false)} />
+    </>
+  );
+}
+
+const isMissed = ({ call, delivery }: Message) =>
+  delivery === 'incoming' && (call?.outcome === 'missed' || call?.outcome === 'busy');
+
+export function describeCall(message: Message): string {
+  const video = message.call?.video;
+  if (isMissed(message)) return t(video ? 'calls.missedVideo' : 'calls.missedVoice');
+  return t(video ? 'calls.video' : 'calls.voice');
+}
+
 /** The content of the bubble of a call record. */
-export const CallEntry = (_: { message: A.Message }) => null;
-export const describeCall = (_: A.Message): string => '';
+export function CallEntry({ message }: { message: Message }) {
+  const { call, conversation } = message;
+  const blocked = usePeer(conversation)?.blocked;
+  if (!call) return null;
+  const missed = isMissed(message);
+  const direction = message.delivery === 'incoming' ? PhoneIncoming : PhoneOutgoing;
+  const Icon = call.video ? Video : missed ? PhoneMissed : direction;
+  return (
+    <button
+      type="button"
+      className="call-entry"
+      data-missed={missed}
+      title={t('calls.callBack')}
+      disabled={blocked}
+      onClick={() => startCall(conversation, call.video)}
+    >
+      <span className="call-entry-icon">
+        <Icon size={19} aria-hidden />
+      </span>
+      <span className="call-entry-text">
+        <strong>{describeCall(message)}</strong>
+        <span className="muted">
+          {missed
+            ? t('calls.callBack')
+            : call.durationMs
+              ? formatClock(call.durationMs)
+              : t(`calls.outcome.${call.outcome}`)}
+        </span>
+      </span>
+    </button>
+  );
+}

@@ -124,6 +124,18 @@ export interface CallRecord {
   durationMs: number;
 }
 
+/** This device's call. See client/quipu_calls.h. */
+export interface Call {
+  /** The ID of its message. */
+  id: number;
+  state: 'outgoing' | 'ringing' | 'answering' | 'active' | 'ended';
+  peer: Id;
+  outgoing: boolean;
+  video: boolean;
+  outcome: CallRecord['outcome'];
+  elsewhere: boolean;
+}
+
 // prettier-ignore
 export type MessageKind =
   | 'text' | 'group_change' | 'timer' | 'undecryptable' | 'unsupported' | 'corrupt' | 'gap'
@@ -216,6 +228,8 @@ export type EngineEvent =
   | { type: 'presence'; id: Id; online: boolean; lastSeenMs: number }
   | { type: 'typing'; conversation: Id; id: Id; untilMs: number }
   | { type: 'security'; id: Id; problem: Problem }
+  | { type: 'call'; call: Call }
+  | { type: 'callData'; id: number; text: string }
   | { type: 'warning'; problem: Problem }
   | { type: 'history'; device: number; done: number; complete: boolean };
 
@@ -292,6 +306,12 @@ export interface Engine extends Transfers {
   pendingCount: Local<void, number>;
   getMessages: Local<Query, Page>;
   getMessage: Local<{ message: number }, Message>;
+
+  startCall: Local<{ account: Id; video: boolean }>;
+  answerCall: Local<{ id: number }>;
+  endCall: Local<{ id: number; failed?: boolean }>;
+  sendCallData: Local<{ id: number; text: string }>;
+  getRelay: Remote<void, { urls: string[]; username: string; credential: string }>;
 
   getConversations: Local<void, Conversation[]>;
   /** Returns an empty conversation if there is none with this ID yet. */
