@@ -363,7 +363,7 @@ install-library: $(B)/$(SONAME)
 	$(Q)install -D $< $(DESTDIR)$(LIBDIR)/libquipu.so.$(VERSION)
 	$(Q)ln -sf libquipu.so.$(VERSION) $(DESTDIR)$(LIBDIR)/$(SONAME)
 	$(Q)ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libquipu.so
-	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/include client/quipu.h
+	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/include client/quipu.h client/quipu_calls.h
 	$(Q)sed 's|@PREFIX@|$(PREFIX)|; s|@LIBDIR@|$(LIBDIR)|; s|@VERSION@|$(VERSION)|' \
 		client/quipu.pc.in > $(B)/quipu.pc
 	$(Q)install -D -m 644 -t $(DESTDIR)$(LIBDIR)/pkgconfig $(B)/quipu.pc

@@ -550,6 +550,8 @@ enum quipu_message_kind {
 	QUIPU_MESSAGE_DELETE,
 	/* The author's safety number changed. Each device records this when it notices. */
 	QUIPU_MESSAGE_IDENTITY_CHANGE,
+	QUIPU_MESSAGE_CALL,	   /* see `call` */
+	QUIPU_MESSAGE_CALL_STATUS, /* a control message that updates a call */
 };
 
 enum quipu_delivery {
@@ -641,6 +643,7 @@ struct quipu_message {
 	const struct quipu_reaction *reactions; /* at most one per account */
 	const struct quipu_receipt *receipts;	/* of an outgoing group message */
 	const struct quipu_group_change *change;
+	const struct quipu_call_record *call; /* see quipu_calls.h */
 	/* Positions in the server's logs, for auditing; 0 if unknown. */
 	uint64_t inbox_number, gap_end; /* in this account's inbox */
 	uint64_t seq;			/* among the messages of the author's device */
@@ -881,6 +884,8 @@ enum quipu_event_type {
 	 * or received the change gets them. */
 	QUIPU_EVENT_CONVERSATION, /* its name, settings, block or read marker changed */
 	QUIPU_EVENT_TIMELINE,	  /* messages were imported, or moved without another event */
+	QUIPU_EVENT_CALL,	  /* the state of call `id` changed; see quipu_calls.h */
+	QUIPU_EVENT_CALL_DATA,	  /* `name` is text from the other device of call `id` */
 };
 
 enum quipu_phase { QUIPU_PHASE_ENCRYPT, QUIPU_PHASE_UPLOAD, QUIPU_PHASE_DOWNLOAD };

@@ -512,7 +512,7 @@ static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 static void on_outgoing(struct quipu *q, uint64_t to, struct content *c)
 {
 	(void)to;
-	if (c->kind != CONTENT_TEXT && c->kind != CONTENT_REPLY)
+	if (content_class(c->kind) != CLASS_MESSAGE)
 		return;
 	load_own(q);
 	c->profile_version = q->profiles->own.version;

@@ -47,7 +47,8 @@ static uint32_t nonempty_fields(const struct content *c)
 	       (c->forwarded ? F(FORWARDED) : 0) | (c->resent ? F(RESEND) : 0) |
 	       (c->head_size ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
 	       (c->group ? F(GROUP) : 0) | (c->picture.n ? F(PICTURE) : 0) |
-	       (c->version ? F(VERSION) : 0) | (c->hash.n ? F(HASH) : 0);
+	       (c->version ? F(VERSION) : 0) | (c->hash.n ? F(HASH) : 0) |
+	       (c->call.outcome ? F(CALL) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -70,7 +71,8 @@ static const char *validation_error(const struct content *c)
 		return "a field is not allowed in this kind of message";
 	if (r->required & ~may_be_empty & ~present)
 		return "a required field is missing";
-	if (r->class == CLASS_MESSAGE && !(present & (F(TEXT) | F(ATTACHMENTS))))
+	if (r->class == CLASS_MESSAGE && c->kind != CONTENT_CALL &&
+	    !(present & (F(TEXT) | F(ATTACHMENTS))))
 		return "the message has neither text nor an attachment";
 	if (c->text.n > text_max(c->kind))
 		return "the text is too long";
@@ -84,8 +86,10 @@ static const char *validation_error(const struct content *c)
 		return "too many mentions";
 	if (c->messages.n % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
 		return "too many message IDs";
-	if (c->flags & ~(uint32_t)CONTENT_VIEW_ONCE)
+	if (c->flags & ~(uint32_t)(c->kind == CONTENT_CALL ? CONTENT_VIDEO : CONTENT_VIEW_ONCE))
 		return "an unknown flag is set";
+	if (c->call.outcome > CONTENT_OUTCOME_MAX)
+		return "the outcome of the call is unknown";
 	return NULL;
 }
 
@@ -147,6 +151,13 @@ static void encode_fields(struct buf *b, const struct content *c, uint32_t prese
 		fields_put_uint(b, CONTENT_F_VERSION, c->version);
 	if (present & F(HASH))
 		fields_put_bytes(b, CONTENT_F_HASH, c->hash.p, c->hash.n);
+	if (present & F(CALL)) {
+		cbor_put_head(b, CBOR_UINT, CONTENT_F_CALL);
+		cbor_put_head(b, CBOR_ARRAY, 3);
+		cbor_put_head(b, CBOR_UINT, c->call.outcome);
+		cbor_put_head(b, CBOR_UINT, c->call.device);
+		cbor_put_head(b, CBOR_UINT, c->call.duration_ms);
+	}
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -193,6 +204,15 @@ static uint64_t decode_pair(struct fields *f, void *p, size_t n)
 	v = fields_uint(f, UINT64_MAX);
 	fields_exact(f, p, n);
 	return v;
+}
+
+static void decode_call(struct fields *f, struct content *c)
+{
+	if (cbor_expect(f->c, CBOR_ARRAY) != 3)
+		f->c->bad = true;
+	c->call.outcome = (uint32_t)fields_uint(f, UINT32_MAX);
+	c->call.device = (uint32_t)fields_uint(f, UINT32_MAX);
+	c->call.duration_ms = (uint32_t)fields_uint(f, UINT32_MAX);
 }
 
 /* Returns the bit mask of the fields that were present. */
@@ -251,6 +271,8 @@ static uint32_t decode_fields(struct fields *f, struct content *c)
 		c->version = fields_uint(f, UINT64_MAX);
 	if (TAKE(HASH))
 		c->hash = fields_bytes(f, SHA256_LEN);
+	if (TAKE(CALL))
+		decode_call(f, c);
 #undef TAKE
 	return present;
 }

@@ -8,7 +8,8 @@
  *    2 conversation u  recipient account or group, also in copies to the sender's devices
  *    3 mid b16         message ID, equal to that of the envelope
  *    4 sent u          Unix time in ms by the sender's clock, for display only
- *    5 text s          message, edited text, reaction (empty removes it) or group title
+ *    5 text s          message, edited text, reaction (empty removes it), group title or
+ *                      call data
  *    6 reference       [sender u, mid b16]: the message replied to, changed or requested
  *    7 attachments     array of attachment pointers (attachment.h)
  *    8 timer u         seconds from reading until the message disappears; 0 disables it
@@ -18,7 +19,7 @@
  *   11 data b          sender key (sender_key.h), state delta (crdt.h), history (archive.h)
  *                      or the key of a group title (title.h)
  *   12 reason u        reason for a retry request
- *   13 flags u         1: view once
+ *   13 flags u         1: view once; 2: video call
  *   14 forwarded u     number of times that the message was forwarded
  *   15 resend b16      any kind: ID of the undecryptable message that this one replaces
  *   16 tree head       any kind: [size u, root b32] of the latest key transparency checkpoint
@@ -28,6 +29,8 @@
  *   19 picture b       the group's picture
  *   20 version u       the sender's epoch of that group, or the Lamport timestamp of its timer
  *   21 hash b32        hash of the group change with that epoch
+ *   22 call            [outcome u, device u, duration u]: the state of a call. The device is the
+ *                      one selected to answer, or 0 if the call has ended. The duration is in ms.
  *
  * The recipient drops a message whose conversation or message ID differs from the envelope's. */
 #ifndef QUIPU_CLIENT_CONTENT_CONTENT_H
@@ -46,7 +49,8 @@ enum {
 	CONTENT_PROFILE_KEY_LEN = 16,
 	CONTENT_ATTACHMENTS_MAX = 10,
 	CONTENT_MENTIONS_MAX = 64,
-	CONTENT_MESSAGES_MAX = 256
+	CONTENT_MESSAGES_MAX = 256,
+	CONTENT_OUTCOME_MAX = 5 /* see enum quipu_call_outcome */
 };
 
 enum content_field {
@@ -70,7 +74,8 @@ enum content_field {
 	CONTENT_F_GROUP,
 	CONTENT_F_PICTURE,
 	CONTENT_F_VERSION,
-	CONTENT_F_HASH
+	CONTENT_F_HASH,
+	CONTENT_F_CALL
 };
 
 /* CONTENT_TEXT and the other kinds are generated from content.tbl. */
@@ -80,7 +85,7 @@ enum content_kind {
 	CONTENT_KINDS
 };
 
-enum { CONTENT_VIEW_ONCE = 1 };
+enum { CONTENT_VIEW_ONCE = 1, CONTENT_VIDEO = 2 };
 
 /* The decryption failure that caused a CONTENT_RETRY request. */
 enum content_reason {
@@ -118,6 +123,10 @@ struct content {
 	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
 	uint64_t group, version;
 	struct span picture, hash;
+	struct {
+		uint32_t outcome; /* 0 if the field is absent */
+		uint32_t device, duration_ms;
+	} call;
 };
 
 /* Appends the encoding to `out`. If the content is invalid for its kind or exceeds a limit,

@@ -12,10 +12,11 @@
 #define EVENTS_MAX 4096	    /* queued events; further ones are dropped */
 #define SCRUB_DELAY_MS 2000 /* how long a deleted secret may stay in the write-ahead log */
 
-/* Names and groups come before the timeline, which consults them. */
+/* Names and groups come before the timeline, which consults them. Calls come after it, so
+ * that their signals follow the messages that they refer to. */
 static const struct core_module *const builtin_modules[] = {
 	&account_module,  &contacts_module,	 &profiles_module,	   &groups_module,
-	&timeline_module, &conversations_module, &history_transfer_module,
+	&timeline_module, &conversations_module, &history_transfer_module, &calls_module,
 };
 _Static_assert(sizeof builtin_modules / sizeof builtin_modules[0] < CORE_MODULES_MAX,
 	       "the host's module needs a slot");

@@ -37,6 +37,7 @@ struct quipu {
 	struct contacts *contacts;
 	struct profiles *profiles;
 	struct group_module *groups;
+	struct calls *calls;
 	struct transfers *transfers;
 };
 

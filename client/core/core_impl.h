@@ -15,7 +15,7 @@
 
 #include "client/core/modules.h"
 
-#define CORE_MODULES_MAX 8
+#define CORE_MODULES_MAX 9
 #define US_PER_MS 1000ull
 
 /* Runs a hook in each module that has it. */

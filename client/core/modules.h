@@ -6,7 +6,7 @@
 #include "client/core/core.h"
 
 extern const struct core_module account_module, contacts_module, profiles_module, groups_module,
-	timeline_module, conversations_module, history_transfer_module;
+	timeline_module, conversations_module, history_transfer_module, calls_module;
 
 /* ---- client/account/ --------------------------------------------------------------------- */
 
@@ -59,6 +59,13 @@ uint64_t timeline_find_own(struct quipu *q, uint64_t conversation, const uint8_t
  * Returns false if there is no such attachment. */
 bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
 			     struct buf *storage);
+
+struct call_invitation;
+/* Completes *ring from the record that its caller and message ID name. Returns false if there is
+ * no such record, if the call has an outcome, or if it is a message request. */
+bool timeline_find_open_call(struct quipu *q, struct call_invitation *ring);
+/* Causes QUIPU_EVENT_UPDATED for the record of a call that has timed out. */
+void timeline_announce_call(struct quipu *q, uint64_t id);
 
 /* Starts sending the history to a newly linked device. Only in the holder. */
 void history_transfer_start(struct quipu *q, uint32_t device);

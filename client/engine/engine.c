@@ -270,6 +270,11 @@ uint64_t client_cursor(const struct client *c)
 {
 	return c->inbox.cursor;
 }
+uint64_t client_server_time_ms(const struct client *c)
+{
+	return c->welcome_ms ? c->welcome_ms + (client_now(c) - c->welcome_us) / US_PER_MS : 0;
+}
+
 uint64_t client_lamport(const struct client *c)
 {
 	return c->lamport;
@@ -407,6 +412,8 @@ static void on_welcome(struct client *c, const struct wire *w)
 	}
 	if (wire_u(w, W_HEARTBEAT))
 		c->heartbeat_us = w->u[W_HEARTBEAT] * 1000 * US_PER_MS;
+	c->welcome_ms = wire_u(w, W_TIME);
+	c->welcome_us = client_now(c);
 	inbox_on_welcome(c, w);
 	ephemeral_on_welcome(c);
 	if (c->state == CLIENT_HELLO)

@@ -207,6 +207,8 @@ size_t client_outbox_len(const struct client *c);
 bool client_rate_limited(const struct client *c);
 uint64_t client_cursor(const struct client *c); /* number of the last inbox record processed */
 uint64_t client_lamport(const struct client *c);
+/* Estimates the server's Unix time without the local wall clock. Returns 0 until connected. */
+uint64_t client_server_time_ms(const struct client *c);
 uint64_t client_inbox_end(const struct client *c); /* highest inbox number known to exist */
 
 /* ---- transport ------------------------------------------------------------ */

@@ -121,11 +121,12 @@ struct client {
 	uint64_t id, first_id; /* latest request ID, and its value when connecting */
 	uint64_t pong_id;      /* ID of the gateway's latest ping */
 	bool hello_due, auth_due, ping_due, pong_due;
-	bool draining;		       /* the gateway sent goodbye; await outstanding acks */
-	uint64_t received_us, sent_us; /* times of the last message in each direction */
-	uint64_t ping_us;	       /* time of the unanswered ping, or 0 */
-	uint64_t heartbeat_us;	       /* idle interval before a ping */
-	uint64_t drain_us;	       /* deadline for draining */
+	bool draining;			 /* the gateway sent goodbye; await outstanding acks */
+	uint64_t received_us, sent_us;	 /* times of the last message in each direction */
+	uint64_t ping_us;		 /* time of the unanswered ping, or 0 */
+	uint64_t heartbeat_us;		 /* idle interval before a ping */
+	uint64_t welcome_ms, welcome_us; /* the server's Unix time at the last welcome, and ours */
+	uint64_t drain_us;		 /* deadline for draining */
 
 	struct client_outbox outbox;
 	struct client_inbox inbox;

@@ -107,6 +107,7 @@ enum db_value_kind {
 	DB_VALUE_PROFILE_KEY = 15,
 	DB_VALUE_SETTINGS = 20,
 	DB_VALUE_HISTORY_TRANSFER = 30,
+	DB_VALUE_CALL = 35,	   /* ID 0: see client/calls/calls.c */
 	DB_VALUE_APPLICATION = 50, /* see client/core/values.c */
 };
 /* Appends the plaintext to `out`, which the caller wipes. Returns 0, ERR_NOT_FOUND,

@@ -90,6 +90,7 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 	if (announce && !target.deleted_by && (control->effect || control->flags & ROW_REJECTED))
 		target.updated = counter_add(q, COUNTER_CHANGES, 1);
 	target.flags |= ROW_TARGETED;
+	call_records_update_flags(q, &target);
 	if (control->effect == EFFECT_DELETE && control->task == TASK_NONE)
 		controls_delete(q, &target, control->author);
 	else
@@ -118,6 +119,7 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 		q->db, "SELECT author" OF_TARGET " AND effect = ? AND task = 0 ORDER BY author",
 		"iiu", target->conversation, target->key, EFFECT_DELETE);
 	target->flags |= ROW_TARGETED;
+	call_records_update_flags(q, target);
 	if (deleted_by)
 		controls_delete(q, target, deleted_by);
 	else

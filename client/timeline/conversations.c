@@ -28,22 +28,24 @@ struct conversations {
 #define UNREAD_IN_RANGE                                                           \
 	" FROM messages INDEXED BY messages_conversation"                         \
 	" WHERE conversation = ? AND lane = ? AND position > ? AND position <= ?" \
-	" AND author <> ? AND deleted_by = 0 AND kind IN (?, ?, ?)"
+	" AND author <> ? AND deleted_by = 0 AND kind IN (?, ?, ?, ?) AND flags & ? = 0"
 
 static sqlite3_stmt *select_unread(struct quipu *q, const struct summary *s, uint64_t lamport)
 {
-	return db_query(q->db, "SELECT id" UNREAD_IN_RANGE " ORDER BY position DESC", "iuiiiuuu",
+	return db_query(q->db, "SELECT id" UNREAD_IN_RANGE " ORDER BY position DESC", "iuiiiuuuuu",
 			s->id, LANE_VISIBLE, position_end(position_of(s->read)),
 			position_end(position_of(lamport)), q->account, QUIPU_MESSAGE_TEXT,
-			QUIPU_MESSAGE_UNDECRYPTABLE, QUIPU_MESSAGE_UNSUPPORTED);
+			QUIPU_MESSAGE_UNDECRYPTABLE, QUIPU_MESSAGE_UNSUPPORTED, QUIPU_MESSAGE_CALL,
+			ROW_ATTENDED);
 }
 
 static uint64_t first_unread(struct quipu *q, const struct summary *s)
 {
 	return db_scalar(q->db, "SELECT id" UNREAD_IN_RANGE " ORDER BY position, author",
-			 "iuiiiuuu", s->id, LANE_VISIBLE, position_end(position_of(s->read)),
+			 "iuiiiuuuuu", s->id, LANE_VISIBLE, position_end(position_of(s->read)),
 			 (uint64_t)POSITION_PENDING, q->account, QUIPU_MESSAGE_TEXT,
-			 QUIPU_MESSAGE_UNDECRYPTABLE, QUIPU_MESSAGE_UNSUPPORTED);
+			 QUIPU_MESSAGE_UNDECRYPTABLE, QUIPU_MESSAGE_UNSUPPORTED, QUIPU_MESSAGE_CALL,
+			 ROW_ATTENDED);
 }
 
 /* Raises s->read, which the caller then stores. Each message is visited once in its lifetime. */

@@ -71,7 +71,7 @@ void expiry_on_read(struct quipu *q, uint64_t conversation, uint64_t from, uint6
 		"UPDATE messages INDEXED BY messages_conversation"
 		" SET expires_ms = ? + timer_s * 1000"
 		" WHERE conversation = ? AND lane = ? AND position > ? AND position <= ?"
-		" AND author <> ? AND kind = ? AND timer_s > 0 AND expires_ms = 0",
-		"iiuiiiu", at_ms, conversation, LANE_VISIBLE, position_end(position_of(from)),
-		position_end(position_of(to)), q->account, QUIPU_MESSAGE_TEXT);
+		" AND author <> ? AND kind IN (?, ?) AND timer_s > 0 AND expires_ms = 0",
+		"iiuiiiuu", at_ms, conversation, LANE_VISIBLE, position_end(position_of(from)),
+		position_end(position_of(to)), q->account, QUIPU_MESSAGE_TEXT, QUIPU_MESSAGE_CALL);
 }

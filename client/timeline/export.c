@@ -16,8 +16,9 @@ enum record_type { RECORD_CONTENT = 1, RECORD_PLAIN, RECORD_DELETED, RECORD_GROU
 
 static bool is_exported_message(const struct msgrow *row)
 {
-	return row->kind == QUIPU_MESSAGE_TEXT && row->lane == LANE_VISIBLE && !row->timer_s &&
-	       row->conversation && !msgrow_is_pending(row) && !(row->flags & ROW_REJECTED);
+	return (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_CALL) &&
+	       row->lane == LANE_VISIBLE && !row->timer_s && row->conversation &&
+	       !msgrow_is_pending(row) && !(row->flags & ROW_REJECTED);
 }
 
 /* Disappearing messages are not exported, because a copy could not be erased when they expire. A
@@ -29,7 +30,7 @@ static bool is_exported(struct quipu *q, const struct msgrow *row)
 	if (row->flags & (ROW_REJECTED | ROW_UNPLACED))
 		return false;
 	if (row->lane == LANE_CONTROL)
-		return (row->effect == EFFECT_EDIT || row->effect == EFFECT_REACTION) &&
+		return row->effect != EFFECT_NONE && row->effect != EFFECT_DELETE &&
 		       msgrow_find_key(q, row->conversation, row->target, &target) &&
 		       is_exported_message(&target);
 	return is_exported_message(row) || row->kind == QUIPU_MESSAGE_TIMER ||

@@ -14,6 +14,7 @@ static bool has_content(const struct msgrow *row)
 {
 	return row->lane != LANE_HIDDEN &&
 	       (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_TIMER ||
+		row->kind == QUIPU_MESSAGE_CALL || row->kind == QUIPU_MESSAGE_CALL_STATUS ||
 		(row->kind >= QUIPU_MESSAGE_EDIT && row->kind <= QUIPU_MESSAGE_DELETE));
 }
 
@@ -50,7 +51,7 @@ void current_load(struct quipu *q, const struct msgrow *row, struct current *c)
 	c->corrupt = !c->readable;
 	if (c->corrupt)
 		memset(&c->content, 0, sizeof c->content);
-	else if (row->flags & ROW_TARGETED)
+	else if (row->flags & ROW_TARGETED && row->kind == QUIPU_MESSAGE_TEXT)
 		apply_edit(q, row, c);
 }
 
@@ -265,6 +266,8 @@ static void fill_content(struct quipu *q, void *result, const struct msgrow *row
 	m->text = copy_text(result, c->text);
 	m->text_size = c->text.n;
 	m->forwarded = c->forwarded > 0;
+	if (c->kind == CONTENT_CALL)
+		call_records_fill(q, result, row, c, m);
 	if (c->attachments_n)
 		fill_attachments(result, row, c, m);
 	if (c->mentions.n)

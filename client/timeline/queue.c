@@ -67,7 +67,7 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 		snprintf(row->problem, sizeof row->problem, "%s",
 			 d->problem && *d->problem ? d->problem : "refused");
 	}
-	if (row->kind == QUIPU_MESSAGE_TEXT && row->timer_s)
+	if (msgrow_can_disappear(row) && row->timer_s)
 		row->expires_ms = start_ms + row->timer_s * 1000ull;
 	msgrow_update(q, row);
 	controls_apply(q, row, !accepted);
@@ -109,7 +109,7 @@ static int put_in_outbox(struct quipu *q, struct msgrow *row, struct content *c)
 	if (row->kind == QUIPU_MESSAGE_TIMER)
 		return account_state_send_timer(q->messenger, row->conversation, c, &row->seq,
 						NULL);
-	if (row->kind == QUIPU_MESSAGE_TEXT)
+	if (msgrow_is_chat(row))
 		core_prepare_outgoing(q, row->conversation, c);
 	rv = messenger_send(q->messenger, row->conversation, c,
 			    row->flags & ROW_TTL ? row->timer_s : 0, &row->seq, NULL);

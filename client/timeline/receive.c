@@ -64,7 +64,7 @@ static void start_timer_if_read(struct quipu *q, struct msgrow *row)
 {
 	struct summary s;
 
-	if (row->kind != QUIPU_MESSAGE_TEXT || !row->timer_s || row->expires_ms)
+	if (!msgrow_can_disappear(row) || !row->timer_s || row->expires_ms)
 		return;
 	summary_get(q, row->conversation, &s);
 	if (row->lamport <= s.read)
@@ -157,7 +157,7 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 	    !contacts_is_named(q, r->from))
 		row->lane = LANE_CONTROL;
 	/* The duration comes from the authenticated content, never from the server's TTL. */
-	if (row->kind == QUIPU_MESSAGE_TEXT && row->timer_s && (r->from == q->account || r->ttl))
+	if (msgrow_can_disappear(row) && row->timer_s && (r->from == q->account || r->ttl))
 		row->expires_ms = messenger_clamp_server_time(r->time_ms, c->sent_ms,
 							      clock_wall_ms(q->clock)) +
 				  row->timer_s * 1000ull;

@@ -70,7 +70,8 @@ static unsigned counts_of(const struct quipu *q, const struct msgrow *r)
 	if (!msgrow_is_chat(r) || r->flags & ROW_REJECTED)
 		return counts;
 	if (r->author != q->account)
-		return counts | COUNT_RECEIVED | (r->deleted_by ? 0 : COUNT_READABLE);
+		return counts | COUNT_RECEIVED |
+		       (r->deleted_by || r->flags & ROW_ATTENDED ? 0 : COUNT_READABLE);
 	return counts | (counts ? COUNT_PENDING : COUNT_SENT);
 }
 
@@ -134,8 +135,8 @@ static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 	copy_blob(r->mid, sizeof r->mid, db_blob(s, i++));
 	r->key = db_u64(s, i++);
 	kind = db_u64(s, i++);
-	r->kind = kind <= QUIPU_MESSAGE_IDENTITY_CHANGE ? (enum quipu_message_kind)kind :
-							  QUIPU_MESSAGE_CORRUPT;
+	r->kind = kind <= QUIPU_MESSAGE_CALL_STATUS ? (enum quipu_message_kind)kind :
+						      QUIPU_MESSAGE_CORRUPT;
 	r->lane = (enum row_lane)db_u64(s, i++);
 	r->flags = (unsigned)db_u64(s, i++);
 	r->position = db_u64(s, i++);
@@ -266,6 +267,8 @@ static enum quipu_message_kind kind_of(enum content_kind kind)
 	       kind == CONTENT_REACTION			     ? QUIPU_MESSAGE_REACTION :
 	       kind == CONTENT_DELETE			     ? QUIPU_MESSAGE_DELETE :
 	       kind == CONTENT_TIMER			     ? QUIPU_MESSAGE_TIMER :
+	       kind == CONTENT_CALL			     ? QUIPU_MESSAGE_CALL :
+	       kind == CONTENT_CALL_STATUS		     ? QUIPU_MESSAGE_CALL_STATUS :
 							       QUIPU_MESSAGE_UNSUPPORTED;
 }
 
@@ -292,6 +295,8 @@ static void set_target(const struct quipu *q, struct msgrow *r, const struct con
 	r->target = msgrow_key(q, c->ref.sender, c->ref.mid);
 	if (c->kind == CONTENT_REACTION)
 		r->effect = EFFECT_REACTION;
+	else if (c->kind == CONTENT_CALL_STATUS)
+		r->effect = EFFECT_CALL_STATUS;
 	else if (by_author)
 		r->effect = c->kind == CONTENT_EDIT ? EFFECT_EDIT : EFFECT_DELETE;
 	else if (c->kind == CONTENT_DELETE && is_group_id(r->conversation))
@@ -310,17 +315,19 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 				  .timer_s = c->timer_s,
 				  .mentions = c->mentions,
 				  .flags = c->flags,
-				  .forwarded = c->forwarded };
+				  .forwarded = c->forwarded,
+				  .call = c->call };
+	bool one_to_one = c->kind == CONTENT_TIMER || c->kind == CONTENT_CALL ||
+			  c->kind == CONTENT_CALL_STATUS;
 
 	r->kind = kind_of(c->kind);
-	if (r->kind == QUIPU_MESSAGE_UNSUPPORTED ||
-	    (r->kind == QUIPU_MESSAGE_TIMER && is_group_id(r->conversation)))
+	if (r->kind == QUIPU_MESSAGE_UNSUPPORTED || (one_to_one && is_group_id(r->conversation)))
 		return err_set(e, ERR_INVALID, "cannot store a %s message in this conversation",
 			       content_kind_name(c->kind));
 	r->lane = LANE_VISIBLE;
 	r->timer_s = c->timer_s;
 	r->n_attachments = c->attachments_n;
-	if (r->kind != QUIPU_MESSAGE_TEXT && r->kind != QUIPU_MESSAGE_TIMER)
+	if (content_class(c->kind) == CLASS_CONTROL && c->kind != CONTENT_TIMER)
 		set_target(q, r, c);
 	memcpy(stored.mid, r->mid, sizeof stored.mid);
 	memcpy(stored.attachments, c->attachments, sizeof stored.attachments);

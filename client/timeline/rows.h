@@ -54,20 +54,27 @@ enum row_task {
 };
 
 /* What a control message does to its target. */
-enum row_effect { EFFECT_NONE = 0, EFFECT_EDIT = 1, EFFECT_REACTION = 2, EFFECT_DELETE = 3 };
+enum row_effect {
+	EFFECT_NONE = 0,
+	EFFECT_EDIT = 1,
+	EFFECT_REACTION = 2,
+	EFFECT_DELETE = 3,
+	EFFECT_CALL_STATUS = 4,
+};
 
 enum row_flag {
-	ROW_PLAIN = 1,	    /* sent without end-to-end encryption */
-	ROW_IMPORTED = 2,   /* from a history transfer or a backup */
-	ROW_RESENT = 4,	    /* it has replaced an undecryptable copy */
-	ROW_DELIVERED = 8,  /* a receipt has arrived */
-	ROW_READ = 16,	    /* a read receipt has arrived */
-	ROW_REJECTED = 32,  /* see `problem` */
-	ROW_REQUEST = 64,   /* the server marked it as a request or an invitation */
-	ROW_TARGETED = 128, /* control messages refer to it */
-	ROW_TTL = 256,	    /* timer_s is also its TTL on the server */
-	ROW_AS_ADMIN = 512, /* a deletion of another account's message */
-	ROW_UNPLACED = 1024 /* a group change whose position and time are estimates */
+	ROW_PLAIN = 1,	     /* sent without end-to-end encryption */
+	ROW_IMPORTED = 2,    /* from a history transfer or a backup */
+	ROW_RESENT = 4,	     /* it has replaced an undecryptable copy */
+	ROW_DELIVERED = 8,   /* a receipt has arrived */
+	ROW_READ = 16,	     /* a read receipt has arrived */
+	ROW_REJECTED = 32,   /* see `problem` */
+	ROW_REQUEST = 64,    /* the server marked it as a request or an invitation */
+	ROW_TARGETED = 128,  /* control messages refer to it */
+	ROW_TTL = 256,	     /* timer_s is also its TTL on the server */
+	ROW_AS_ADMIN = 512,  /* a deletion of another account's message */
+	ROW_UNPLACED = 1024, /* a group change whose position and time are estimates */
+	ROW_ATTENDED = 2048, /* a call that was answered or declined, and so is not unread */
 };
 
 struct msgrow {
@@ -102,12 +109,18 @@ static inline bool msgrow_is_pending(const struct msgrow *r)
 	return r->task == TASK_QUEUED || r->task == TASK_OUTBOX;
 }
 
+/* Returns true for the kinds that a timer makes disappear. */
+static inline bool msgrow_can_disappear(const struct msgrow *r)
+{
+	return r->kind == QUIPU_MESSAGE_TEXT || r->kind == QUIPU_MESSAGE_CALL;
+}
+
 /* Returns true for the rows that users count as messages. */
 static inline bool msgrow_is_chat(const struct msgrow *r)
 {
 	return r->lane == LANE_VISIBLE &&
 	       (r->kind == QUIPU_MESSAGE_TEXT || r->kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
-		r->kind == QUIPU_MESSAGE_UNSUPPORTED);
+		r->kind == QUIPU_MESSAGE_UNSUPPORTED || r->kind == QUIPU_MESSAGE_CALL);
 }
 
 /* Returns a nonzero hash of a message's identity. Its index is a third of the size of one on the

@@ -109,7 +109,7 @@ static int check_options(uint64_t to, const struct quipu_draft *draft, bool has_
 static int load_target(struct quipu *q, const char *action, uint64_t id, struct msgrow *row,
 		       struct current *current, struct quipu_error *error)
 {
-	if (msgrow_get(q, id, row) && msgrow_is_chat(row)) {
+	if (msgrow_get(q, id, row) && msgrow_is_chat(row) && row->kind != QUIPU_MESSAGE_CALL) {
 		current_load(q, row, current);
 		if (!current->deleted_by)
 			return QUIPU_OK;

@@ -6,6 +6,7 @@
  *   send.c, queue.c  validating and queuing messages; moving them to the outbox, and outcomes
  *   controls.c       edits, reactions and deletions
  *   group_changes.c  verified group changes, and the admins that they appoint
+ *   call_records.c   the outcomes of calls
  *   expiry.c         disappearing messages
  *   erase.c          deleting messages from this device
  *   receipts.c       delivery and read receipts
@@ -76,6 +77,12 @@ bool group_changes_import(struct quipu *q, const struct groupchange *c, uint64_t
 			  uint64_t time_ms);
 /* Decides the deletions by admins. Only in the holder, when it has caught up. */
 void group_changes_check_deletions(struct quipu *q);
+
+/* call_records.c */
+/* Sets ROW_ATTENDED in a row, which the caller writes, if it is a call with such an outcome. */
+void call_records_update_flags(struct quipu *q, struct msgrow *row);
+void call_records_fill(struct quipu *q, void *result, const struct msgrow *row,
+		       const struct content *c, struct quipu_message *m);
 
 /* expiry.c */
 /* Returns the Unix time at which the next row expires, or 0. */

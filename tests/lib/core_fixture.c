@@ -294,6 +294,7 @@ void core_fixture_deliver(struct core_fixture *f, struct client_record r, struct
 	client_advance_clock(f->q->engine, r.lamport);
 	AZ(core_enter(f->q, 0, NULL));
 	timeline_module.on_engine(f->q, &ev, c);
+	calls_module.on_engine(f->q, &ev, c);
 	check_database(f);
 	AZ(core_leave(f->q, 0, NULL));
 }
@@ -302,6 +303,7 @@ void core_fixture_engine_event(struct core_fixture *f, const struct client_event
 {
 	AZ(core_enter(f->q, 0, NULL));
 	timeline_module.on_engine(f->q, ev, NULL);
+	calls_module.on_engine(f->q, ev, NULL);
 	check_database(f);
 	AZ(core_leave(f->q, 0, NULL));
 }

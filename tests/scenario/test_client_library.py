@@ -41,7 +41,8 @@ def test_library_exports_exactly_the_functions_of_its_header(prefix):
     library = prefix / "lib/libquipu.so"
     exported = {line.split()[-1] for line in
                 run(["nm", "-D", "--defined-only", library]).stdout.splitlines()}
-    code = re.sub(r"/\*.*?\*/", "", (prefix / "include/quipu.h").read_text(), flags=re.S)
+    headers = "".join(header.read_text() for header in prefix.glob("include/quipu*.h"))
+    code = re.sub(r"/\*.*?\*/", "", headers, flags=re.S)
     assert exported == set(re.findall(r"\b(quipu_\w+)\(", code))
     dynamic = run(["readelf", "-d", library]).stdout
     assert "[libquipu.so.0]" in dynamic and "TEXTREL" not in dynamic
@@ -49,7 +50,8 @@ def test_library_exports_exactly_the_functions_of_its_header(prefix):
 
 @pytest.mark.skipif(not shutil.which("c++"), reason="no C++ compiler")
 def test_header_compiles_as_cplusplus(prefix):
-    run(["c++", "-std=c++11", *STRICT, "-fsyntax-only", "-x", "c++", prefix / "include/quipu.h"])
+    run(["c++", "-std=c++11", *STRICT, "-fsyntax-only", "-x", "c++",
+         *prefix.glob("include/quipu*.h")])
 
 
 def test_code_of_the_guide_works(prefix, node, work_dir):

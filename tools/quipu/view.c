@@ -1,4 +1,5 @@
 /* Text output of messages, attachments and group changes. */
+#include "client/quipu_calls.h"
 #include "tools/quipu/view.h"
 #include "base/clock.h"
 #include "tools/lib/display.h"
@@ -273,6 +274,17 @@ static void put_attachments(struct buf *b, const struct quipu_message *m)
 	}
 }
 
+/* Appends "[video call: answered, 2:05]". */
+static void put_call(struct buf *b, const struct quipu_call_record *call)
+{
+	buf_printf(b, "[%s call: %s", call->video ? "video" : "voice",
+		   quipu_call_outcome_name(call->outcome));
+	if (call->duration_ms)
+		buf_printf(b, ", %u:%02u", call->duration_ms / 60000,
+			   call->duration_ms / 1000 % 60);
+	buf_u8(b, ']');
+}
+
 static void put_content(struct app *a, struct buf *b, const struct quipu_message *m)
 {
 	if (m->deleted_by == m->author && m->deleted_by) {
@@ -294,6 +306,10 @@ static void put_content(struct app *a, struct buf *b, const struct quipu_message
 		buf_printf(b, "[reaction: %s]", m->text_size ? view_safe(m->text) : "none");
 	} else if (m->kind == QUIPU_MESSAGE_DELETE) {
 		buf_puts(b, "[deletion]");
+	} else if (m->call) {
+		put_call(b, m->call);
+	} else if (m->kind == QUIPU_MESSAGE_CALL_STATUS) {
+		buf_puts(b, "[call status]");
 	} else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
 		buf_puts(b, "[safety number changed]");
 	} else {

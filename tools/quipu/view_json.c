@@ -1,6 +1,7 @@
 /* JSON output of messages. */
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
+#include "client/quipu_calls.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
@@ -154,14 +155,16 @@ static void set_delivery(json_t *o, const struct quipu_message *m)
 
 static void set_content(json_t *o, const struct quipu_message *m)
 {
-	static const char *const control[] = { "edit", "reaction", "delete" };
-	bool is_control = m->kind >= QUIPU_MESSAGE_EDIT && m->kind <= QUIPU_MESSAGE_DELETE;
+	static const char *const control[] = { [QUIPU_MESSAGE_EDIT] = "edit",
+					       [QUIPU_MESSAGE_REACTION] = "reaction",
+					       [QUIPU_MESSAGE_DELETE] = "delete",
+					       [QUIPU_MESSAGE_CALL_STATUS] = "call_status" };
+	bool is_control = (size_t)m->kind < sizeof control / sizeof control[0] && control[m->kind];
 
 	set_number(o, "class", is_control ? JSON_CLASS_CONTROL : JSON_CLASS_MESSAGE);
 	json_object_set_new(o, "encrypted", json_boolean(m->encrypted));
 	if (is_control)
-		json_object_set_new(o, "control",
-				    json_string(control[m->kind - QUIPU_MESSAGE_EDIT]));
+		json_object_set_new(o, "control", json_string(control[m->kind]));
 	if (m->target.author)
 		json_object_set_new(o, is_control ? "target" : "reply_to",
 				    view_hex(m->target.mid, sizeof m->target.mid));
@@ -176,6 +179,11 @@ static void set_content(json_t *o, const struct quipu_message *m)
 	set_flag(o, "deleted", m->deleted_by);
 	if (m->deleted_by)
 		json_object_set_new(o, "deleted_by", view_id(m->deleted_by));
+	if (m->call)
+		json_object_set_new(o, "call",
+				    json_pack("{s:b,s:s,s:I}", "video", m->call->video, "outcome",
+					      quipu_call_outcome_name(m->call->outcome),
+					      "duration_ms", (json_int_t)m->call->duration_ms));
 	if (m->n_mentions)
 		json_object_set_new(o, "mentions", id_array(m->mentions, m->n_mentions));
 	if (m->expires_ms)

@@ -72,7 +72,8 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 		if (quipu_get_message(q, m->id, &stored, NULL) == QUIPU_OK)
 			add_message(stored, false);
 		quipu_free(stored);
-	} else if (event->type == QUIPU_EVENT_SETTLED && m->delivery == QUIPU_DELIVERY_REJECTED) {
+	} else if (event->type == QUIPU_EVENT_SETTLED && m->delivery == QUIPU_DELIVERY_REJECTED &&
+		   m->kind != QUIPU_MESSAGE_CALL_STATUS) {
 		struct quipu_error error;
 
 		core_fail(&error, QUIPU_ERR_SERVER, m->problem, "cannot change the message: %s",

@@ -3,6 +3,7 @@
 #include "base/codec/utf8.h"
 #include "base/minmax.h"
 #include "client/core/modules.h"
+#include "client/quipu_calls.h"
 #include "client/web/bridge/method.h"
 
 #include <inttypes.h>
@@ -232,6 +233,15 @@ static size_t preview_size(const struct quipu_message *m)
 	return size;
 }
 
+static json_t *call_of(const struct quipu_message *m)
+{
+	if (!m->call)
+		return json_null();
+	return json_pack("{s:b, s:s, s:o}", "video", m->call->video, "outcome",
+			 quipu_call_outcome_name(m->call->outcome), "durationMs",
+			 json_uint(m->call->duration_ms));
+}
+
 json_t *json_message(const struct quipu_message *m, bool preview)
 {
 	static const char *const kinds[] = {
@@ -246,6 +256,8 @@ json_t *json_message(const struct quipu_message *m, bool preview)
 		[QUIPU_MESSAGE_REACTION] = "reaction",
 		[QUIPU_MESSAGE_DELETE] = "delete",
 		[QUIPU_MESSAGE_IDENTITY_CHANGE] = "identity_change",
+		[QUIPU_MESSAGE_CALL] = "call",
+		[QUIPU_MESSAGE_CALL_STATUS] = "call_status",
 	};
 	static const char *const deliveries[] = { "incoming", "pending",   "rejected",
 						  "sent",     "delivered", "read" };
@@ -276,7 +288,7 @@ json_t *json_message(const struct quipu_message *m, bool preview)
 		{ "reactions", reactions_of(m) },
 		{ "receipts", receipts_of(m) },
 		{ "change", change_of(m) },
-		{ "call", json_null() },
+		{ "call", call_of(m) },
 	};
 	json_t *o = json_object();
 

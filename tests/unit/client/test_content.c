@@ -36,6 +36,14 @@ static struct content minimal_content(enum content_kind kind)
 	case CONTENT_DELETE:
 		c.ref.sender = 7;
 		break;
+	case CONTENT_CALL_STATUS:
+		c.call.outcome = 5;
+		/* fall through */
+	case CONTENT_CALL_RING:
+	case CONTENT_CALL_ANSWER:
+	case CONTENT_CALL_DATA:
+		c.ref.sender = 7;
+		break;
 	case CONTENT_RETRY:
 		c.ref.sender = 7;
 		c.reason = CONTENT_BAD_MAC;
