@@ -1,0 +1,305 @@
+// Calls between real browsers, directly and through coturn.
+import fs from 'node:fs';
+import net from 'node:net';
+import path from 'node:path';
+import { POLL, appOf, checkScreen, expect, introduce, test, type Device, type Server } from './lib';
+
+const MEDIA = { permissions: ['camera', 'microphone'] };
+
+declare global {
+  interface Window {
+    connections: RTCPeerConnection[];
+    tracks: MediaStreamTrack[];
+  }
+}
+
+/** Records the page's connections and tracks, and shrinks the video to save CPU. */
+function observeMedia() {
+  Object.assign(window, { connections: [], tracks: [] });
+  window.RTCPeerConnection = class extends RTCPeerConnection {
+    constructor(configuration?: RTCConfiguration) {
+      super(configuration);
+      window.connections.push(this);
+    }
+  };
+  const open = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);
+  navigator.mediaDevices.getUserMedia = async ({ audio, video } = {}) => {
+    const small = { ...(video as object), width: 160, height: 120, frameRate: 5 };
+    const stream = await open({ audio, video: video && small });
+    window.tracks.push(...stream.getTracks());
+    return stream;
+  };
+}
+
+async function observe(...devices: Device[]) {
+  for (const { page } of devices) {
+    await page.addInitScript(observeMedia);
+    await page.evaluate(observeMedia);
+  }
+}
+
+/** Returns what the latest connection has received, and over which path. */
+function statsOf({ page }: Device) {
+  return page.evaluate(async () => {
+    const pc = window.connections.at(-1)!;
+    const report = await pc.getStats();
+    const all = [...report.values()];
+    const inbound = (kind: string) => all.find((s) => s.type === 'inbound-rtp' && s.kind === kind);
+    const pair = report.get(all.find((s) => s.type === 'transport')?.selectedCandidatePairId);
+    return {
+      bytes: inbound('audio')?.bytesReceived ?? 0,
+      energy: inbound('audio')?.totalAudioEnergy ?? 0,
+      frames: inbound('video')?.framesDecoded ?? 0,
+      path: [pair?.localCandidateId, pair?.remoteCandidateId].map(
+        (id) => report.get(id)?.candidateType,
+      ),
+      iceUser: /ice-ufrag:(\S+)/.exec(pc.remoteDescription!.sdp)![1],
+    };
+  });
+}
+
+async function expectMedia(devices: Device[], counters: ('bytes' | 'energy' | 'frames')[]) {
+  const check = async (device: Device) => {
+    await expect(screen(device).getByRole('timer')).toBeVisible({ timeout: 30_000 });
+    const before = await statsOf(device);
+    for (const name of counters) {
+      const read = async () => (await statsOf(device))[name];
+      await expect.poll(read, POLL).toBeGreaterThan(before[name] + 0.001);
+    }
+  };
+  await Promise.all(devices.map(check));
+}
+
+const screen = ({ page }: Device) => page.getByRole('dialog', { name: /^Call with/ });
+const press = (device: Device, name: string) =>
+  screen(device).getByRole('button', { name, exact: true }).click();
+const lastEntry = ({ page }: Device) =>
+  page.getByRole('log', { name: 'Messages' }).getByRole('article').last();
+const liveTracks = ({ page }: Device) =>
+  page.evaluate(() => window.tracks.filter((track) => track.readyState === 'live').length);
+
+/** Closes the outcome of the previous call, which would close by itself after a moment. */
+async function expectEnded(device: Device, status?: string) {
+  if (status)
+    await expect.poll(() => screen(device).allInnerTexts().then(String), POLL).toContain(status);
+  await expect(screen(device).getByRole('button', { name: 'End call' })).toBeHidden();
+  await screen(device)
+    .dispatchEvent('cancel', undefined, { timeout: 100 })
+    .catch(() => {});
+  await expect(screen(device)).toBeHidden();
+}
+
+function dial({ page }: Device, name: 'Voice call' | 'Video call') {
+  return page.getByRole('main').getByRole('button', { name, exact: true }).click();
+}
+
+async function link(primary: Device, device: Device) {
+  const invitation = await primary.engine.linkInvitation();
+  const code = await device.engine.linkRequest({ invitation, name: primary.name });
+  await Promise.all([device.engine.linkAwait(), primary.engine.linkApprove({ code })]);
+  await device.engine.connect();
+  await device.waitUntilOnline();
+}
+
+test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) => {
+  const [alice, bob, carol, tablet, dave] = await Promise.all([
+    newUser('Alice', MEDIA),
+    newUser('Bob', MEDIA),
+    newUser('Carol'),
+    newDevice(MEDIA),
+    newTerminalUser('Dave'),
+  ]);
+  await introduce(alice, bob, dave);
+  await link(bob, tablet);
+  await observe(alice, bob, carol, tablet);
+  await Promise.all([alice.openChat(bob), bob.openChat(alice), carol.openChat(bob)]);
+  const unreadOn = async (device: Device, peer: Device) =>
+    (await device.engine.getConversation({ conversation: peer.id })).unread;
+
+  await test.step('a blocked microphone is explained, and nobody is called', async () => {
+    await carol.context.grantPermissions([]);
+    await dial(carol, 'Voice call');
+    await expect(screen(carol).getByRole('alert')).toContainText('The microphone is blocked');
+    await checkScreen(carol.page, 'call-denied');
+    await press(carol, 'Close');
+    expect((await carol.engine.getMessages({ conversation: bob.id })).items).toEqual([]);
+  });
+
+  await test.step('a stranger does not ring; a blocked camera leaves the voice', async () => {
+    await carol.context.grantPermissions(['microphone']);
+    await dial(carol, 'Video call');
+    await expect(screen(carol).getByRole('alert')).toContainText('The camera is blocked');
+    await expect.poll(() => unreadOn(bob, carol), POLL).toBe(1);
+    // This message follows the ring in Bob's inbox.
+    await carol.send(bob, 'Hello?');
+    await expect.poll(() => unreadOn(bob, carol), POLL).toBe(2);
+    await expect(screen(bob)).toBeHidden();
+    await press(carol, 'End call');
+    await introduce(bob, carol);
+  });
+
+  await test.step('both devices ring, and one answers', async () => {
+    await dial(alice, 'Video call');
+    for (const device of [bob, tablet])
+      await expect(screen(device)).toContainText('Incoming video call');
+    await checkScreen(bob.page, 'call-incoming');
+    await checkScreen(alice.page, 'call-outgoing');
+    for (const { page } of [alice, bob]) expect(await page.evaluate('connections.length')).toBe(0);
+    await press(bob, 'Answer');
+    await expect(screen(tablet)).toBeHidden();
+    await expectMedia([alice, bob], ['bytes', 'energy', 'frames']);
+    expect((await statsOf(alice)).path.join()).toMatch(/^(host|prflx),(host|prflx)$/);
+    await checkScreen(alice.page, 'call-video');
+  });
+
+  await test.step('another caller gets busy', async () => {
+    await dial(carol, 'Voice call');
+    await expect(lastEntry(carol)).toContainText('Busy');
+    await expect(screen(tablet)).toBeHidden();
+    await expect(screen(bob).getByRole('timer')).toBeVisible();
+  });
+
+  await test.step('mute and camera', async () => {
+    await press(bob, 'Mute');
+    await press(bob, 'Stop video');
+    await expect(screen(alice)).toContainText(/Bob.? is muted/);
+    await expect(screen(alice)).toContainText('camera is off');
+    expect(await liveTracks(bob)).toBe(1);
+    expect(await bob.page.evaluate('connections[0].getSenders()[0].track.enabled')).toBe(false);
+    await checkScreen(alice.page, 'call-muted');
+    await press(bob, 'Unmute');
+    await press(bob, 'Start video');
+    await expect(screen(alice)).not.toContainText('muted');
+    await expectMedia([alice], ['energy', 'frames']);
+  });
+
+  await test.step('chat during the call, and hang up', async () => {
+    await press(alice, 'Minimize call');
+    await alice.page.getByRole('textbox', { name: 'Message', exact: true }).fill('One moment');
+    await checkScreen(alice.page, 'call-minimized');
+    await alice.page.getByRole('button', { name: 'End call' }).click();
+    await expectEnded(bob);
+    for (const device of [alice, bob]) {
+      await expect(lastEntry(device)).toContainText(/Video call\d+:\d\d/);
+      expect(await liveTracks(device)).toBe(0);
+    }
+    await expect.poll(() => unreadOn(tablet, alice), POLL).toBe(0);
+  });
+
+  await test.step('decline', async () => {
+    await dial(alice, 'Voice call');
+    await expect(screen(bob)).toContainText('Incoming voice call');
+    await press(tablet, 'Decline');
+    await expectEnded(alice, 'Call declined');
+    await expect(screen(bob)).toBeHidden();
+    await expect(lastEntry(bob)).toContainText('Declined');
+  });
+
+  await test.step('missed call, and calling back', async () => {
+    await dial(alice, 'Voice call');
+    await expect(screen(bob)).toBeVisible();
+    await press(alice, 'End call');
+    await expect(lastEntry(alice)).toContainText('No answer');
+    await expect(lastEntry(bob)).toContainText('Missed voice call');
+    await checkScreen(bob.page, 'call-records');
+    await lastEntry(bob)
+      .getByRole('button', { name: /Call back/ })
+      .click();
+    await press(alice, 'Answer');
+    await expectMedia([alice, bob], ['energy']);
+    await checkScreen(alice.page, 'call-voice');
+  });
+
+  await test.step('a reload ends the call', async () => {
+    bob.page.once('dialog', (dialog) => dialog.accept());
+    await bob.page.reload();
+    await expectEnded(alice);
+    await bob.waitUntilOnline();
+    await expect(screen(bob)).toBeHidden();
+  });
+
+  await test.step('simultaneous calls become one', async () => {
+    await alice.server.stop();
+    await Promise.all([dial(alice, 'Voice call'), dial(bob, 'Voice call')]);
+    for (const device of [alice, bob])
+      await expect(screen(device)).toContainText('Waiting for a connection');
+    await alice.server.start();
+    await Promise.all([alice, bob, tablet].map(({ engine }) => engine.connect()));
+    await expectMedia([alice, bob], ['energy']);
+    await expect(screen(tablet)).toBeHidden();
+    await press(alice, 'End call');
+    await expectEnded(bob);
+  });
+
+  await test.step('the terminal client shows a missed call', async () => {
+    await alice.openChat(dave);
+    await dial(alice, 'Voice call');
+    await expect(screen(alice)).toContainText('Calling');
+    await press(alice, 'End call');
+    await expect.poll(() => dave.run('history', 'Alice'), POLL).toContain('[voice call: missed]');
+  });
+});
+
+/** Starts coturn on the server's loopback address. It may relay to loopback only in a test. */
+async function startCoturn(server: Server, secret: string) {
+  const program = server.spawn('/usr/bin/turnserver', [
+    ...['-n', '--no-cli', '--no-tls', '--no-dtls', '--relay-threads=0', '--log-file=stdout'],
+    ...[`--listening-ip=${server.host}`, `--relay-ip=${server.host}`, '--allow-loopback-peers'],
+    ...['--use-auth-secret', `--static-auth-secret=${secret}`, '--realm=quipu'],
+    ...[`--pidfile=${server.dir}/turn.pid`, `--userdb=${server.dir}/turn.db`],
+  ]);
+  const listens = () =>
+    new Promise((resolve) => {
+      const socket = net.connect(3478, server.host, () => resolve(!!socket.end()));
+      socket.on('error', () => resolve(false));
+    });
+  await expect.poll(listens, POLL).toBe(true);
+  return program;
+}
+
+test('calls through the relay', async ({ newUser, startServer }) => {
+  const server = await startServer();
+  const [alice, bob] = await Promise.all(
+    ['Alice', 'Bob'].map((name) => newUser(name, { server, ...MEDIA })),
+  );
+  await introduce(alice, bob);
+  await observe(alice, bob);
+  for (const { page } of [alice, bob]) {
+    await (await appOf(page)).evaluate((app) => app.usePreferences.setState({ relayCalls: true }));
+  }
+  await alice.openChat(bob);
+
+  await test.step('without a relay, the address stays hidden', async () => {
+    await dial(alice, 'Video call');
+    await expect(screen(alice).getByRole('alert')).toContainText('none is available');
+    expect(await liveTracks(alice)).toBe(0);
+  });
+
+  const secret = 'a secret of the test';
+  const file = path.join(server.dir, 'turn.secret');
+  fs.writeFileSync(file, secret + '\n', { mode: 0o600 });
+  Object.assign(server.settings, { 'turn.urls': `turn:${server.host}:3478`, 'turn.secret': file });
+  const [coturn] = await Promise.all([startCoturn(server, secret), server.restart()]);
+  for (const device of [alice, bob]) {
+    await device.engine.connect();
+    await device.waitUntilOnline();
+  }
+
+  await test.step('audio and video flow through the relay', async () => {
+    await press(alice, 'Try again');
+    await press(bob, 'Answer');
+    await expectMedia([alice, bob], ['bytes', 'energy', 'frames']);
+    for (const device of [alice, bob])
+      expect((await statsOf(device)).path).toEqual(['relay', 'relay']);
+  });
+
+  await test.step('an ICE restart recovers from a crash of the relay', async () => {
+    const { iceUser } = await statsOf(bob);
+    await coturn.kill();
+    await expect(screen(alice)).toContainText('Reconnecting', { timeout: 30_000 });
+    await startCoturn(server, secret);
+    await expectMedia([alice, bob], ['bytes', 'frames']);
+    expect(await statsOf(bob)).toMatchObject({ path: ['relay', 'relay'] });
+    expect((await statsOf(bob)).iceUser).not.toBe(iceUser);
+  });
+});
