@@ -1,5 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { defineConfig, type Plugin } from 'vite';
+import { about } from './plugins/about';
+import { serviceWorkers } from './plugins/service-workers';
 
 /** Copies the data that app/composer/EmojiPicker.tsx fetches by fixed names. */
 const emojiData: Plugin = {
@@ -19,7 +21,7 @@ const catalogueChunk = (id: string) => id.match(/\/app\/locales\/(\w+)\//)?.[1];
 export default defineConfig({
   // Relative URLs let a reverse proxy serve the app under a path prefix.
   base: './',
-  plugins: [emojiData],
+  plugins: [emojiData, about(), serviceWorkers()],
   worker: { format: 'es' },
   build: {
     outDir: '../../build/web',

@@ -5,8 +5,10 @@ import { createRoot } from 'react-dom/client';
 import { startDemo } from './account/demo';
 import { App } from './App';
 import { startTranslation } from './i18n';
+import { startPwa } from './pwa';
 
 void startTranslation().then(() => {
   startDemo();
   createRoot(document.getElementById('root')!).render(<App />);
+  startPwa();
 });

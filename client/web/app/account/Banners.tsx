@@ -1,4 +1,224 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-export const Banners = () => null;
+// The bars above the panes, for conditions that concern the whole app.
+import {
+  CircleArrowUp,
+  CloudOff,
+  HardDrive,
+  History,
+  RefreshCw,
+  ShieldAlert,
+  TriangleAlert,
+  Unplug,
+  X,
+  type LucideIcon,
+} from 'lucide-react';
+import { useEffect, useState, type ReactNode } from 'react';
+import type { Problem } from '../engine/api';
+import { engine, onEvent } from '../engine/client';
+import { hasTranslation, t } from '../i18n';
+import { describeProblem } from '../i18n/format';
+import { reload, useUpdateReady } from '../pwa/update';
+import { navigate } from '../state/navigation';
+import { useName } from '../state/peers';
+import { useMe, useSession } from '../state/session';
+import { Button, IconButton } from '../ui/controls';
+import { isolate } from '../ui/text';
+import { showError } from '../ui/toast';
+import { openSetup } from './flow';
+import { describeTransfer, useTransfers } from './linking';
+import { logOut } from './logout';
+import { dismissNotice, useNotices, type Notice } from './notices';
+
+const CONNECTION_DELAY_MS = 1500; // shorter interruptions, as at startup, are not shown
+const NOTICES_SHOWN = 2;
+const RETRYABLE_STOPS = ['token', 'ahead', 'elsewhere'];
+
+interface BannerProps {
+  icon: LucideIcon;
+  tone?: 'info' | 'warning' | 'danger';
+  title: string;
+  text?: string;
+  onDismiss?: () => void;
+  children?: ReactNode;
+}
+function Banner({ icon: Icon, tone = 'info', title, text, onDismiss, children }: BannerProps) {
+  return (
+    <div className="account-banner" data-tone={tone} role={tone === 'danger' ? 'alert' : 'status'}>
+      <Icon size={18} aria-hidden />
+      <p>
+        <strong>{title}</strong> {text}
+      </p>
+      {children && <div>{children}</div>}
+      {onDismiss && <IconButton icon={X} label={t('account.banner.dismiss')} onClick={onDismiss} />}
+    </div>
+  );
+}
+
+const Action = ({ name, onClick }: { name: string; onClick: () => void }) => (
+  <Button variant="text" onClick={() => onClick()}>
+    {t(name)}
+  </Button>
+);
+
+const connect = () => engine.connect().catch(showError);
+
+function usePendingCount(): number {
+  const [count, setCount] = useState(0);
+  useEffect(() => {
+    const read = () => void engine.pendingCount().then(setCount, () => {});
+    read();
+    return onEvent('conversations', read);
+  }, []);
+  return count;
+}
+
+function Stopped({ reason }: { reason: Problem | null }) {
+  const count = usePendingCount();
+  const key = `account.stopped.${reason?.name}`;
+  const cause = hasTranslation(key) || !reason ? t(key) : describeProblem(reason);
+  return (
+    <Banner
+      icon={Unplug}
+      tone="danger"
+      title={cause}
+      text={`${t('account.banner.readOnly')} ${count ? t('account.banner.unsent', { count }) : ''}`}
+    >
+      {RETRYABLE_STOPS.includes(reason?.name ?? '') && (
+        <Action name="common.retry" onClick={connect} />
+      )}
+      <Action name="account.banner.signIn" onClick={openSetup} />
+      <Action name="account.delete.action" onClick={logOut} />
+    </Banner>
+  );
+}
+
+const StorageFull = ({ onDismiss }: { onDismiss?: () => void }) => (
+  <Banner
+    icon={HardDrive}
+    tone="danger"
+    title={t('account.banner.storage')}
+    text={t('account.banner.storageText')}
+    onDismiss={onDismiss}
+  >
+    <Action
+      name="account.banner.details"
+      onClick={() => navigate({ sidebar: 'settings/storage', conversation: null })}
+    />
+  </Banner>
+);
+
+/** Is mounted for as long as the device is not online. */
+function Disconnected() {
+  const { state, reason } = useSession((s) => s.status!);
+  const count = usePendingCount();
+  const [overdue, setOverdue] = useState(false);
+  // The engine alternates between "offline" and "connecting", which would make the text flicker.
+  const [failure, setFailure] = useState(reason);
+  if (reason && reason !== failure) setFailure(reason);
+  useEffect(() => {
+    const timer = setTimeout(() => setOverdue(true), CONNECTION_DELAY_MS);
+    return () => clearTimeout(timer);
+  }, []);
+
+  if (failure?.code === 'storage') return <StorageFull />;
+  if (!overdue) return null;
+  if (state === 'syncing') return <Banner icon={RefreshCw} title={t('account.banner.syncing')} />;
+  return (
+    <Banner
+      icon={CloudOff}
+      tone="warning"
+      title={t(failure ? 'account.banner.offline' : 'account.banner.connecting')}
+      text={count ? t('account.banner.queued', { count }) : t('account.banner.offlineText')}
+    >
+      {failure && <Action name="account.banner.reconnect" onClick={connect} />}
+    </Banner>
+  );
+}
+
+function NoticeBanner({
+  notice: { id, problem },
+  onDismiss,
+}: {
+  notice: Notice;
+  onDismiss: () => void;
+}) {
+  const name = isolate(useName(id));
+  const own = id === useMe();
+  if (!id && problem.code === 'storage' && problem.name !== 'repaired')
+    return <StorageFull onDismiss={onDismiss} />;
+  if (!id) {
+    return (
+      <Banner
+        icon={TriangleAlert}
+        tone="warning"
+        title={t('account.banner.warning')}
+        text={describeProblem(problem)}
+        onDismiss={onDismiss}
+      />
+    );
+  }
+  const kind = own && problem.name === 'alarm' ? 'own-alarm' : problem.name;
+  return (
+    <Banner
+      icon={ShieldAlert}
+      tone={problem.name === 'approval' ? 'warning' : 'danger'}
+      title={t('account.banner.security')}
+      text={t(`account.security.${kind}`, { name })}
+      onDismiss={onDismiss}
+    >
+      {!/^0+$/.test(id) && (
+        <Action
+          name="account.banner.details"
+          onClick={() =>
+            navigate(
+              own
+                ? { sidebar: 'settings/devices', conversation: null }
+                : { conversation: id, details: 'info' },
+            )
+          }
+        />
+      )}
+    </Banner>
+  );
+}
+
+export function Banners() {
+  const status = useSession((s) => s.status);
+  const notices = Object.entries(useNotices());
+  const transfer = useTransfers((all) => Object.values(all).find(({ complete }) => !complete));
+  const updateReady = useUpdateReady();
+  if (!status) return null;
+  const isAlarm = ([, notice]: [string, Notice]) => Number(notice.problem.name === 'alarm');
+  return (
+    <section className="account-banners" aria-label={t('account.banner.label')}>
+      {status.state === 'stopped' ? (
+        <Stopped reason={status.reason} />
+      ) : (
+        status.state !== 'online' && <Disconnected />
+      )}
+      {notices
+        .sort((a, b) => isAlarm(b) - isAlarm(a))
+        .slice(0, NOTICES_SHOWN)
+        .map(([key, notice]) => (
+          <NoticeBanner key={key} notice={notice} onDismiss={() => dismissNotice(key)} />
+        ))}
+      {transfer && (
+        <Banner
+          icon={History}
+          title={describeTransfer(transfer)}
+          text={t('account.history.keepOpen')}
+          onDismiss={() => useTransfers.setState({}, true)}
+        />
+      )}
+      {updateReady && (
+        <Banner
+          icon={CircleArrowUp}
+          title={t('account.banner.update')}
+          text={t('account.banner.updateText')}
+          onDismiss={() => useUpdateReady.setState(false)}
+        >
+          <Action name="account.banner.updateAction" onClick={reload} />
+        </Banner>
+      )}
+    </section>
+  );
+}

@@ -1,4 +1,95 @@
-// PLACEHOLDER
-import type * as A from '../engine/api';
-export type _ = A.Id;
-export const Settings = (_: { page: string }) => null;
+// The settings, which replace the chat list. "settings/NAME" shows one of PAGES.
+import './settings.css';
+import {
+  Bell,
+  ChevronRight,
+  Download,
+  HardDrive,
+  Info,
+  KeyRound,
+  Lock,
+  LogOut,
+  MonitorSmartphone,
+  Palette,
+  User,
+} from 'lucide-react';
+import { logOut } from '../account/logout';
+import { t } from '../i18n';
+import { navigate } from '../state/navigation';
+import { usePeer } from '../state/peers';
+import { useMe } from '../state/session';
+import { Avatar } from '../ui/Avatar';
+import { Page, Row, Section } from '../ui/controls';
+import { plainName } from '../ui/text';
+import { Devices, Pin, Privacy, Profile } from './account';
+import { About, Appearance, Install, Notifications, Storage } from './device';
+
+const PAGES = {
+  profile: { icon: User, Content: Profile },
+  privacy: { icon: Lock, Content: Privacy },
+  pin: { icon: KeyRound, Content: Pin },
+  devices: { icon: MonitorSmartphone, Content: Devices },
+  notifications: { icon: Bell, Content: Notifications },
+  appearance: { icon: Palette, Content: Appearance },
+  storage: { icon: HardDrive, Content: Storage },
+  install: { icon: Download, Content: Install },
+  about: { icon: Info, Content: About },
+};
+type Name = keyof typeof PAGES;
+
+const GROUPS: Name[][] = [
+  ['privacy', 'pin', 'devices'],
+  ['notifications', 'appearance', 'storage', 'install', 'about'],
+];
+
+const open = (name: Name) => navigate({ sidebar: `settings/${name}` });
+const chevron = <ChevronRight size={18} className="directional" aria-hidden />;
+
+function Overview() {
+  const me = useMe();
+  const name = plainName(usePeer(me)?.profileName ?? '') || t('common.you');
+  return (
+    <Page title={t('settings.title')} onBack={() => navigate({ sidebar: 'chats' })}>
+      <Section>
+        <Row
+          leading={<Avatar id={me} size={64} />}
+          title={<bdi className="settings-name">{name}</bdi>}
+          detail={t('settings.profile.edit')}
+          trailing={chevron}
+          onClick={() => open('profile')}
+        />
+      </Section>
+      {GROUPS.map((names) => (
+        <Section key={names[0]}>
+          {names.map((name) => (
+            <Row
+              key={name}
+              icon={PAGES[name].icon}
+              title={t(`settings.${name}.title`)}
+              trailing={chevron}
+              onClick={() => open(name)}
+            />
+          ))}
+        </Section>
+      ))}
+      <Section>
+        <Row icon={LogOut} title={t('account.logout.action')} danger onClick={() => logOut()} />
+      </Section>
+    </Page>
+  );
+}
+
+export function Settings({ page }: { page: string }) {
+  const name = page.split('/')[1] as Name;
+  if (!Object.hasOwn(PAGES, name)) return <Overview />;
+  const { Content } = PAGES[name];
+  return (
+    <Page
+      key={name}
+      title={t(`settings.${name}.title`)}
+      onBack={() => navigate({ sidebar: 'settings' })}
+    >
+      <Content />
+    </Page>
+  );
+}

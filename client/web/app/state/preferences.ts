@@ -10,11 +10,21 @@ export interface Preferences {
   enterSends: boolean;
   /** Sends calls through the TURN server, which hides this device's address from the peer. */
   relayCalls: boolean;
+  /** Takes effect only with the browser's permission. */
+  notifications: boolean;
+  notificationPreview: 'all' | 'name' | 'none';
 }
 
 export const usePreferences = create<Preferences>()(
   persist(
-    (): Preferences => ({ theme: 'system', language: '', enterSends: true, relayCalls: false }),
+    (): Preferences => ({
+      theme: 'system',
+      language: '',
+      enterSends: true,
+      relayCalls: false,
+      notifications: true,
+      notificationPreview: 'all',
+    }),
     {
       name: `quipu/${profile}/preferences`,
     },

@@ -1,0 +1,50 @@
+// Installation of the app on the home screen or the desktop.
+import { create } from 'zustand';
+import { profile } from '../engine/client';
+import { usePreferences } from '../state/preferences';
+
+type InstallPrompt = Event & { prompt(): Promise<unknown> };
+
+/** `prompt` is set while the browser lets the page start the installation. */
+export const useInstall = create<{ installed: boolean; prompt?: InstallPrompt }>(() => ({
+  installed: matchMedia('(display-mode: standalone)').matches,
+}));
+
+export async function install(): Promise<void> {
+  const { prompt } = useInstall.getState();
+  useInstall.setState({ prompt: undefined });
+  await prompt?.prompt();
+}
+
+/** The address that opens this profile. */
+export const profileUrl = new URL(
+  profile === 'default' ? './' : `./?${new URLSearchParams({ profile })}`,
+  location.href,
+);
+
+/** The service worker adapts the manifest to a profile, so that each installs as its own app. */
+function linkManifest() {
+  const link = document.createElement('link');
+  link.rel = 'manifest';
+  link.href = `manifest.webmanifest${profileUrl.search}`;
+  const add = () => document.head.append(link);
+  if (!profileUrl.search || navigator.serviceWorker?.controller) add();
+  else navigator.serviceWorker?.addEventListener('controllerchange', add, { once: true });
+}
+
+/** Makes the browser's own bars follow the theme. */
+function updateThemeColor() {
+  const meta = document.querySelector<HTMLMetaElement>('meta[name=theme-color]')!;
+  meta.content = getComputedStyle(document.body).backgroundColor;
+}
+
+export function prepareInstallation(): void {
+  addEventListener('beforeinstallprompt', (e) =>
+    useInstall.setState({ prompt: e as InstallPrompt }),
+  );
+  addEventListener('appinstalled', () => useInstall.setState({ installed: true }));
+  linkManifest();
+  updateThemeColor();
+  usePreferences.subscribe(updateThemeColor);
+  matchMedia('(prefers-color-scheme: dark)').addEventListener('change', updateThemeColor);
+}

@@ -1,0 +1,125 @@
+// System notifications for the messages and calls that arrive while the app is open but not in use.
+import type { Conversation, Id, Message } from '../engine/api';
+import { engine, onEvent } from '../engine/client';
+import { t } from '../i18n';
+import { describeAttachments } from '../media/Attachments';
+import { useConversations } from '../state/conversations';
+import { openConversation } from '../state/navigation';
+import { displayName } from '../state/peers';
+import { usePreferences } from '../state/preferences';
+import { summarizeText } from '../timeline/preview';
+import { pictureUrl } from '../ui/Avatar';
+import { isolate } from '../ui/text';
+import { notificationsEnabled } from './permission';
+import { findNotificationWorker } from './push';
+
+const BURST_MAX = 5; // notifications for one batch of messages
+
+interface Subject {
+  conversation?: Id;
+  message?: number;
+}
+
+const inUse = () => !document.hidden && document.hasFocus();
+const nameOf = async (id: Id) => displayName(await engine.getPeer({ id }));
+const isMuted = (conversation: Conversation) => conversation.mutedUntilMs > Date.now();
+
+async function summarize({ text, mentions, attachments }: Message): Promise<string> {
+  const names = await Promise.all(mentions.map(nameOf));
+  const summary = summarizeText(text, mentions, (id) => names[mentions.indexOf(id)]);
+  return summary || (attachments.length ? describeAttachments(attachments) : '');
+}
+
+async function compose(message: Message, conversation: Conversation) {
+  const preview = usePreferences.getState().notificationPreview;
+  // A stranger must not be able to put text or a picture on the user's screen.
+  if (conversation.request || conversation.invitation)
+    return { title: 'Quipu', body: t('notifications.request'), silent: true };
+  const ringing = message.call?.outcome === 'ringing';
+  let body = t(
+    ringing
+      ? 'notifications.call'
+      : message.call
+        ? 'notifications.missed'
+        : 'notifications.message',
+  );
+  if (preview === 'none') return { title: 'Quipu', body, requireInteraction: ringing };
+  // The system's notification history would outlive a disappearing message.
+  if (preview === 'all' && !message.call && !message.timerS && !message.expiresMs) {
+    body = await summarize(message);
+    if (conversation.isGroup)
+      body = t('notifications.inGroup', {
+        name: isolate(await nameOf(message.author)),
+        text: body,
+      });
+  }
+  const { picture } = await engine.getPeer({ id: conversation.id });
+  return {
+    title: displayName(conversation),
+    body,
+    requireInteraction: ringing,
+    ...(picture && { icon: pictureUrl(picture) }),
+  };
+}
+
+/** Shows the newest message that deserves it, in place of the conversation's earlier one. */
+async function notify(id: Id, messages: Message[]) {
+  const conversation = await engine.getConversation({ conversation: id });
+  const message = messages.findLast((m) => m.mentionsMe || !isMuted(conversation));
+  if (!message || conversation.blocked || !(conversation.unread || message.call)) return;
+  const { title, ...content } = await compose(message, conversation);
+  const data: Subject = { conversation: id, message: message.id };
+  const options = { icon: 'icon-192.png', tag: id, renotify: true, data, ...content };
+  await (await findNotificationWorker())?.showNotification(title, options);
+}
+
+async function closeWhere(matches: (subject: Subject) => boolean) {
+  if (!notificationsEnabled()) return;
+  const shown = (await (await findNotificationWorker())?.getNotifications()) ?? [];
+  for (const notification of shown) if (matches(notification.data ?? {})) notification.close();
+}
+
+const ringing = new Set<number>(); // the IDs of the call records
+
+async function onMessages(added: Message[], updated: Message[]) {
+  const ended = updated.filter((m) => m.call?.outcome !== 'ringing' && ringing.delete(m.id));
+  const obsolete = [...ended, ...updated.filter((m) => m.deletedBy)];
+  const news = [...added, ...ended].filter(
+    ({ delivery, kind, call, deletedBy }) =>
+      delivery === 'incoming' &&
+      !deletedBy &&
+      (kind === 'text' || call?.outcome === 'ringing' || call?.outcome === 'missed'),
+  );
+  for (const m of news) if (m.call?.outcome === 'ringing') ringing.add(m.id);
+  if (obsolete.length) await closeWhere(({ message }) => obsolete.some((m) => m.id === message));
+  if (inUse()) return;
+  for (const id of [...new Set(news.map((m) => m.conversation))].slice(-BURST_MAX))
+    await notify(
+      id,
+      news.filter((m) => m.conversation === id),
+    );
+}
+
+export function startNotifications(): void {
+  // One step at a time, so that a notification is shown before the step that closes it.
+  let queue = Promise.resolve();
+  const enqueue = (step: () => Promise<void>) => {
+    if (notificationsEnabled()) queue = queue.then(step).catch(() => {});
+  };
+  onEvent('messages', ({ added, updated }) => enqueue(() => onMessages(added, updated)));
+
+  useConversations.subscribe(({ byId }, before) => {
+    const all = Object.values(byId);
+    const read = all.filter((c) => !c.unread && before.byId[c.id]?.unread).map((c) => c.id);
+    if (read.length) enqueue(() => closeWhere(({ conversation }) => read.includes(conversation!)));
+  });
+
+  // The notification for a push message has no conversation, and only asks to open the app.
+  const closePushed = () => enqueue(() => closeWhere(({ conversation }) => !conversation));
+  addEventListener('focus', closePushed);
+  closePushed();
+
+  navigator.serviceWorker.addEventListener('message', ({ data }) => {
+    if (data?.type === 'open' && data.conversation) openConversation(data.conversation);
+  });
+}

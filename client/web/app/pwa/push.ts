@@ -1,0 +1,113 @@
+// Keeps the Web Push subscription of this profile registered with the server.
+//
+// A service worker registration has at most one subscription, and a push message does not name its
+// account. Each profile therefore registers workers/notifications.ts under a scope of its own.
+import i18next from 'i18next';
+import { create } from 'zustand';
+import { EngineError } from '../engine/api';
+import { profile } from '../engine/client';
+import { t } from '../i18n';
+import { usePreferences } from '../state/preferences';
+import { getMe, useSession } from '../state/session';
+import { profileUrl } from './install';
+import { notificationsEnabled, useNotificationPermission } from './permission';
+import { request } from './rest';
+
+const SCOPE = new URL(`notifications/${encodeURIComponent(profile)}/`, location.href).href;
+
+/** "no-server": the server has no VAPID key. "failed": retried after the next reconnection. */
+export const usePushState = create<'off' | 'on' | 'no-server' | 'failed'>(() => 'off');
+
+/** Returns the registration that shows this profile's notifications, if they are enabled. */
+export async function findNotificationWorker(): Promise<ServiceWorkerRegistration | undefined> {
+  const registration = await navigator.serviceWorker?.getRegistration(SCOPE);
+  return registration?.scope === SCOPE ? registration : undefined;
+}
+
+/** The worker runs without the app, so its URL carries the translated texts. */
+async function registerWorker() {
+  const query = new URLSearchParams({
+    url: profileUrl.href,
+    title: profile === 'default' ? 'Quipu' : `Quipu (${profile})`,
+    lang: document.documentElement.lang,
+    message: t('notifications.push'),
+    call: t('notifications.call'),
+    expired: t('notifications.expired'),
+  });
+  const registration = await navigator.serviceWorker.register(`notifications.js?${query}`, {
+    scope: SCOPE,
+  });
+  const worker = registration.installing ?? registration.waiting;
+  while (worker && !registration.active && worker.state !== 'redundant')
+    await new Promise((resolve) => worker.addEventListener('statechange', resolve, { once: true }));
+  return registration;
+}
+
+export async function removeNotificationWorker(): Promise<void> {
+  const registration = await findNotificationWorker();
+  if (!registration) return;
+  for (const notification of await registration.getNotifications()) notification.close();
+  // This also ends the subscription (Push API, section 3.4.3).
+  await registration.unregister();
+  await navigator.clearAppBadge?.();
+}
+
+async function subscribe(pushManager: PushManager) {
+  const { key } = await request<{ key: string }>('GET', 'v1/push/key');
+  const options = { userVisibleOnly: true, applicationServerKey: key };
+  // This returns the existing subscription, or fails if that was made with another key.
+  const subscription = await pushManager.subscribe(options).catch(async (error) => {
+    if (error.name !== 'InvalidStateError') throw error;
+    await (await pushManager.getSubscription())?.unsubscribe();
+    return pushManager.subscribe(options);
+  });
+  const { endpoint, keys } = subscription.toJSON();
+  await request('PUT', 'v1/push', { kind: 'web', endpoint, keys });
+}
+
+async function synchronize() {
+  const state = useSession.getState().status?.state;
+  if (!getMe()) return;
+  if (!notificationsEnabled()) {
+    const registered = await findNotificationWorker();
+    usePushState.setState('off');
+    await removeNotificationWorker();
+    // If this fails, the server drops the endpoint when the push service reports it as gone.
+    if (registered) await request('DELETE', 'v1/push').catch(() => {});
+    return;
+  }
+  const { pushManager } = await registerWorker();
+  if (state !== 'online' || usePushState.getState() === 'on') return;
+  // A browser that cannot reach its push service can take minutes to fail.
+  subscribe(pushManager).then(
+    () => usePushState.setState(notificationsEnabled() ? 'on' : 'off'),
+    (error) => {
+      const unconfigured = error instanceof EngineError && error.problem.name === 'no-carrier';
+      usePushState.setState(unconfigured ? 'no-server' : 'failed');
+    },
+  );
+}
+
+export function startPush(): void {
+  let queue = Promise.resolve();
+  const schedule = () => {
+    queue = queue.then(synchronize).catch(() => usePushState.setState('failed'));
+  };
+  const registerAgain = () => {
+    usePushState.setState('off');
+    schedule();
+  };
+  useSession.subscribe(({ status }, { status: before }) => {
+    if (status?.device !== before?.device) registerAgain();
+    else if (status?.state === 'online' && before?.state !== 'online') schedule();
+  });
+  usePreferences.subscribe(
+    (now, before) => now.notifications !== before.notifications && registerAgain(),
+  );
+  useNotificationPermission.subscribe(registerAgain);
+  i18next.on('languageChanged', schedule);
+  navigator.serviceWorker.addEventListener('message', ({ data }) => {
+    if (data?.type === 'subscription-changed') registerAgain();
+  });
+  schedule();
+}

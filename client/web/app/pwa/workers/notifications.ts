@@ -1,0 +1,64 @@
+// The service worker that receives the push messages of one profile, and the clicks on its
+// notifications. It has no keys, and a push message has no content (docs/reference/push-api.md).
+declare const self: ServiceWorkerGlobalScope;
+
+// See registerWorker() in ../push.ts.
+const settings = Object.fromEntries(new URL(self.location.href).searchParams);
+
+async function findWindows() {
+  const profileOf = (url: string) => new URL(url).searchParams.get('profile') || 'default';
+  const windows = await self.clients.matchAll({ type: 'window', includeUncontrolled: true });
+  return windows.filter(
+    ({ url }) =>
+      new URL('.', url).href === new URL('.', settings.url).href &&
+      profileOf(url) === profileOf(settings.url),
+  );
+}
+
+function show(kind: 'message' | 'call' | 'expired', renotify = true) {
+  const options = {
+    body: settings[kind],
+    lang: settings.lang,
+    icon: 'icon-192.png',
+    tag: kind,
+    renotify,
+  };
+  return self.registration.showNotification(settings.title, options);
+}
+
+let lastId: unknown;
+
+async function onPush(data: PushMessageData | null) {
+  let payload: { quipu?: string; badge?: number; call?: boolean } = {};
+  try {
+    payload = data?.json() ?? {};
+  } catch {
+    // Browsers require a notification for every push message, even a malformed one.
+  }
+  const repeated = payload.quipu === lastId;
+  lastId = payload.quipu;
+  await show(payload.call ? 'call' : 'message', !repeated);
+  if (payload.badge) await navigator.setAppBadge?.(payload.badge).catch(() => {});
+}
+
+async function open(conversation?: string) {
+  const windows = await findWindows();
+  if (!windows.length) return void (await self.clients.openWindow(settings.url));
+  for (const window of windows) window.postMessage({ type: 'open', conversation });
+  await windows[0].focus();
+}
+
+/** Only the app can authenticate, so only the app can register a new subscription. */
+async function onSubscriptionChange() {
+  const windows = await findWindows();
+  for (const window of windows) window.postMessage({ type: 'subscription-changed' });
+  if (!windows.length) await show('expired');
+}
+
+self.addEventListener('install', () => void self.skipWaiting());
+self.addEventListener('push', (event) => event.waitUntil(onPush(event.data)));
+self.addEventListener('pushsubscriptionchange', (event) => event.waitUntil(onSubscriptionChange()));
+self.addEventListener('notificationclick', (event) => {
+  event.notification.close();
+  event.waitUntil(open(event.notification.data?.conversation));
+});

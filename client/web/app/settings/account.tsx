@@ -1,0 +1,259 @@
+// The pages for the settings that belong to the account, and so to all of its devices.
+import { KeyRound, Laptop, MonitorSmartphone, Plus, ShieldCheck, Star } from 'lucide-react';
+import { useEffect, useState } from 'react';
+import { isValidName, NameField, PictureButton, useNewPin } from '../account/fields';
+import { ErrorText } from '../account/Frame';
+import { linkOtherDevice } from '../account/LinkOtherDevice';
+import { CopyField } from '../account/linking';
+import { hasPin, setPin } from '../account/pin';
+import type { Device, Id } from '../engine/api';
+import { engine, onEvent } from '../engine/client';
+import { t } from '../i18n';
+import { formatNumber } from '../i18n/format';
+import { displayName, usePeer } from '../state/peers';
+import { usePreferences } from '../state/preferences';
+import { useMe } from '../state/session';
+import { Avatar } from '../ui/Avatar';
+import { Button, ChoiceRow, Row, Section, useAction } from '../ui/controls';
+import { confirm } from '../ui/dialog';
+import { isolate } from '../ui/text';
+import { showError, showToast } from '../ui/toast';
+import { Hint, Intro, useLoaded } from './parts';
+
+const PRIVACY_SWITCHES = ['receipts', 'presence', 'requests', 'discovery'] as const;
+
+export function Profile() {
+  const me = useMe();
+  const peer = usePeer(me);
+  const [edited, setEdited] = useState<string>();
+  const { busy, error, run } = useAction();
+  const name = edited ?? peer?.profileName ?? '';
+  const save = (change: { name?: string; picture?: string }) =>
+    run(() => engine.setProfile(change).then(() => showToast(t('settings.profile.saved'))));
+  return (
+    <form
+      className="settings-form"
+      onSubmit={(e) => {
+        e.preventDefault();
+        void save({ name: name.trim() });
+      }}
+    >
+      <PictureButton picture={peer?.picture ?? ''} onChange={(picture) => save({ picture })} />
+      {peer?.picture && (
+        <Button variant="text" disabled={busy} onClick={() => save({ picture: '' })}>
+          {t('settings.profile.removePicture')}
+        </Button>
+      )}
+      <NameField value={name} onChange={setEdited} />
+      <ErrorText error={error} />
+      <Button
+        type="submit"
+        variant="primary"
+        busy={busy}
+        disabled={!isValidName(name) || name.trim() === peer?.profileName}
+      >
+        {t('common.save')}
+      </Button>
+      <CopyField label={t('settings.profile.id')} text={me} />
+    </form>
+  );
+}
+
+function Blocked() {
+  const { value, reload, fallback } = useLoaded(async () =>
+    (await engine.getContacts()).filter((contact) => contact.blocked),
+  );
+  // Another device may have changed the list. Offline, the stored one is good enough.
+  useEffect(() => void engine.refreshContacts().then(reload, () => {}), []);
+  const unblock = (account: Id) =>
+    engine.block({ account, blocked: false }).then(reload, showError);
+  return (
+    <Section title={t('settings.privacy.blocked')}>
+      {fallback}
+      {value?.length === 0 && <Hint>{t('settings.privacy.noneBlocked')}</Hint>}
+      {value?.map((contact) => (
+        <Row
+          key={contact.id}
+          leading={<Avatar id={contact.id} size={40} />}
+          title={<bdi>{displayName(contact)}</bdi>}
+          trailing={
+            <Button
+              variant="text"
+              aria-label={t('settings.privacy.unblockName', {
+                name: isolate(displayName(contact)),
+              })}
+              onClick={() => unblock(contact.id)}
+            >
+              {t('settings.privacy.unblock')}
+            </Button>
+          }
+        />
+      ))}
+    </Section>
+  );
+}
+
+export function Privacy() {
+  const { value, setValue, fallback } = useLoaded(() => engine.getPrivacy());
+  const [saving, setSaving] = useState(false);
+  const relayCalls = usePreferences((p) => p.relayCalls);
+  async function change(name: (typeof PRIVACY_SWITCHES)[number], on: boolean) {
+    // Each request sets all four values, so two at a time could undo each other.
+    if (saving || !value) return;
+    setSaving(true);
+    setValue({ ...value, [name]: on });
+    await engine.setPrivacy({ ...value, [name]: on }).catch((error) => {
+      setValue(value);
+      showError(error);
+    });
+    setSaving(false);
+  }
+  return (
+    <>
+      <section className="section" aria-busy={saving}>
+        {fallback ||
+          PRIVACY_SWITCHES.map((name) => (
+            <ChoiceRow
+              key={name}
+              title={t(`settings.privacy.${name}`)}
+              detail={t(`settings.privacy.${name}Text`)}
+              checked={value![name]}
+              onChange={(on) => change(name, on)}
+            />
+          ))}
+      </section>
+      <Section>
+        <ChoiceRow
+          title={t('settings.privacy.relay')}
+          detail={t('settings.privacy.relayText')}
+          checked={relayCalls}
+          onChange={(relayCalls) => usePreferences.setState({ relayCalls })}
+        />
+      </Section>
+      <Blocked />
+    </>
+  );
+}
+
+const isPrimary = (devices: Device[]) => devices.some((device) => device.current && device.primary);
+
+export function Pin() {
+  const { value, reload, fallback } = useLoaded(async () => ({
+    primary: isPrimary(await engine.getDevices()),
+    locked: await hasPin(),
+  }));
+  const report = (key: string) => reload().then(() => showToast(t(key)));
+  const { fields, submit } = useNewPin(() => report('settings.pin.saved'));
+  async function remove() {
+    const confirmed = await confirm({
+      title: t('settings.pin.removeTitle'),
+      text: t('settings.pin.removeText'),
+      action: t('settings.pin.remove'),
+      danger: true,
+    });
+    if (!confirmed) return;
+    await setPin(null).then(() => report('settings.pin.removed'), showError);
+  }
+  if (!value) return fallback;
+  return (
+    <>
+      <Intro
+        icon={value.locked ? ShieldCheck : KeyRound}
+        title={value.primary ? t(value.locked ? 'settings.pin.on' : 'settings.pin.off') : ''}
+        text={t('account.pin.text')}
+      />
+      {value.primary ? (
+        <form
+          className="settings-form"
+          onSubmit={(e) => {
+            e.preventDefault();
+            void submit();
+          }}
+        >
+          {fields}
+          {value.locked && (
+            <Button variant="text" data-danger onClick={remove}>
+              {t('settings.pin.remove')}
+            </Button>
+          )}
+        </form>
+      ) : (
+        <Section>
+          <Hint>{t('settings.pin.primaryOnly')}</Hint>
+        </Section>
+      )}
+    </>
+  );
+}
+
+export function Devices() {
+  const me = useMe();
+  const { value: devices, reload, fallback } = useLoaded(() => engine.getDevices());
+  useEffect(() => {
+    const abort = new AbortController();
+    engine.refreshDevices(undefined, abort.signal).then(reload, () => {});
+    const unsubscribe = onEvent('security', ({ id }) => id === me && reload());
+    return () => {
+      abort.abort();
+      unsubscribe();
+    };
+  }, [me]);
+  const nameOf = (device: Device) => t('settings.devices.name', { n: formatNumber(device.id) });
+  async function remove(device: Device) {
+    const confirmed = await confirm({
+      title: t('settings.devices.removeTitle', { name: nameOf(device) }),
+      text: t('settings.devices.removeText'),
+      action: t('settings.devices.remove'),
+      danger: true,
+    });
+    if (confirmed) await engine.removeDevice({ device: device.id }).then(reload, showError);
+  }
+  if (!devices) return fallback;
+  const primary = isPrimary(devices);
+  return (
+    <>
+      <Intro
+        icon={MonitorSmartphone}
+        text={t(primary ? 'settings.devices.text' : 'settings.devices.primaryOnly')}
+      >
+        {primary && (
+          <Button variant="primary" onClick={() => linkOtherDevice().then(reload, showError)}>
+            <Plus size={18} aria-hidden />
+            {t('settings.devices.link')}
+          </Button>
+        )}
+      </Intro>
+      <Section title={t('settings.devices.list')}>
+        {!devices.length && <Hint>{t('settings.devices.none')}</Hint>}
+        {devices.map((device) => (
+          <Row
+            key={device.id}
+            leading={
+              <span className="settings-device">
+                {device.primary ? <Star size={20} aria-hidden /> : <Laptop size={20} aria-hidden />}
+              </span>
+            }
+            title={nameOf(device)}
+            detail={t(device.primary ? 'settings.devices.primary' : 'settings.devices.linked')}
+            trailing={
+              device.current ? (
+                <span className="settings-tag">{t('settings.devices.current')}</span>
+              ) : (
+                primary && (
+                  <Button
+                    variant="text"
+                    data-danger
+                    aria-label={t('settings.devices.removeName', { name: nameOf(device) })}
+                    onClick={() => remove(device)}
+                  >
+                    {t('settings.devices.remove')}
+                  </Button>
+                )
+              )
+            }
+          />
+        ))}
+      </Section>
+    </>
+  );
+}

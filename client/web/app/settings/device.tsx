@@ -1,0 +1,206 @@
+// The pages for the settings that apply only to this browser.
+import { BellOff, CircleCheck, Download, HardDrive, ShieldAlert, ShieldCheck } from 'lucide-react';
+import { Logo } from '../account/Frame';
+import { LANGUAGES, t } from '../i18n';
+import { formatSize } from '../i18n/format';
+import { install, useInstall } from '../pwa/install';
+import { enableNotifications, useNotificationPermission } from '../pwa/permission';
+import { usePushState } from '../pwa/push';
+import { usePreferences } from '../state/preferences';
+import { Button, ChoiceRow, Row, Section } from '../ui/controls';
+import { showError, showToast } from '../ui/toast';
+import { Hint, Intro, useLoaded } from './parts';
+
+const set = usePreferences.setState;
+
+export function Notifications() {
+  const { notifications, notificationPreview } = usePreferences();
+  const permission = useNotificationPermission();
+  const push = usePushState();
+  if (permission === 'denied' || permission === 'unsupported') {
+    return (
+      <Intro
+        icon={BellOff}
+        title={t(`settings.notifications.${permission}`)}
+        text={t(`settings.notifications.${permission}Text`)}
+      />
+    );
+  }
+  const enabled = notifications && permission === 'granted';
+  return (
+    <>
+      <Section>
+        <ChoiceRow
+          title={t('settings.notifications.show')}
+          detail={t('settings.notifications.showText')}
+          checked={enabled}
+          onChange={(on) => (on ? enableNotifications() : set({ notifications: false }))}
+        />
+        {enabled && <Hint>{t(`settings.notifications.push.${push}`)}</Hint>}
+      </Section>
+      <Section title={t('settings.notifications.content')}>
+        {(['all', 'name', 'none'] as const).map((choice) => (
+          <ChoiceRow
+            key={choice}
+            type="radio"
+            name="preview"
+            title={t(`settings.notifications.preview.${choice}`)}
+            checked={notificationPreview === choice}
+            disabled={!enabled}
+            onChange={() => set({ notificationPreview: choice })}
+          />
+        ))}
+      </Section>
+    </>
+  );
+}
+
+export function Appearance() {
+  const { theme, language, enterSends } = usePreferences();
+  return (
+    <>
+      <Section title={t('settings.appearance.theme')}>
+        <div
+          className="settings-themes"
+          role="radiogroup"
+          aria-label={t('settings.appearance.theme')}
+        >
+          {(['system', 'light', 'dark'] as const).map((choice) => (
+            <label key={choice}>
+              <span className="settings-theme" aria-hidden>
+                {choice !== 'dark' && <span data-scheme="light" />}
+                {choice !== 'light' && <span data-scheme="dark" />}
+              </span>
+              <input
+                type="radio"
+                name="theme"
+                checked={theme === choice}
+                onChange={() => set({ theme: choice })}
+              />
+              {t(`settings.appearance.${choice}`)}
+            </label>
+          ))}
+        </div>
+      </Section>
+      <Section title={t('settings.language')}>
+        {Object.entries({ '': t('settings.appearance.browserLanguage'), ...LANGUAGES }).map(
+          ([code, name]) => (
+            <ChoiceRow
+              key={code}
+              type="radio"
+              name="language"
+              title={<bdi lang={code || undefined}>{name}</bdi>}
+              checked={language === code}
+              onChange={() => set({ language: code })}
+            />
+          ),
+        )}
+      </Section>
+      <Section>
+        <ChoiceRow
+          title={t('settings.appearance.enter')}
+          detail={t('settings.appearance.enterText')}
+          checked={enterSends}
+          onChange={(enterSends) => set({ enterSends })}
+        />
+      </Section>
+    </>
+  );
+}
+
+export function Storage() {
+  const { value, reload, fallback } = useLoaded(async () => ({
+    ...(await navigator.storage.estimate()),
+    persisted: await navigator.storage.persisted(),
+  }));
+  if (!value) return fallback;
+  const { usage = 0, quota = 0, persisted } = value;
+  const persist = async () =>
+    (await navigator.storage.persist()) ? reload() : showToast(t('settings.storage.refused'));
+  return (
+    <>
+      <Intro
+        icon={HardDrive}
+        title={t('settings.storage.used', { size: formatSize(usage) })}
+        text={t('settings.storage.available', { size: formatSize(Math.max(0, quota - usage)) })}
+      >
+        <span className="settings-meter" aria-hidden>
+          <span style={{ width: `${(100 * usage) / Math.max(quota, usage, 1)}%` }} />
+        </span>
+      </Intro>
+      <Section>
+        <Row
+          icon={persisted ? ShieldCheck : ShieldAlert}
+          title={t(persisted ? 'settings.storage.protected' : 'settings.storage.unprotected')}
+          detail={t(
+            persisted ? 'settings.storage.protectedText' : 'settings.storage.unprotectedText',
+          )}
+        />
+        {!persisted && (
+          <div className="settings-form">
+            <Button onClick={persist}>{t('settings.storage.protect')}</Button>
+          </div>
+        )}
+      </Section>
+      <Section>
+        <Hint>{t('settings.storage.hint')}</Hint>
+      </Section>
+    </>
+  );
+}
+
+export function Install() {
+  const { installed, prompt } = useInstall();
+  if (installed)
+    return (
+      <Intro
+        icon={CircleCheck}
+        title={t('settings.install.installed')}
+        text={t('settings.install.text')}
+      />
+    );
+  return (
+    <>
+      <Intro
+        icon={Download}
+        title={t('settings.install.headline')}
+        text={t('settings.install.text')}
+      >
+        {prompt && (
+          <Button variant="primary" onClick={() => install().catch(showError)}>
+            {t('settings.install.action')}
+          </Button>
+        )}
+      </Intro>
+      {!prompt && (
+        <Section>
+          <Row title={t('settings.install.apple')} detail={t('settings.install.appleText')} />
+          <Row title={t('settings.install.other')} detail={t('settings.install.otherText')} />
+        </Section>
+      )}
+    </>
+  );
+}
+
+export function About() {
+  const { value, fallback } = useLoaded(async () => (await import('virtual:about')).default);
+  if (!value) return fallback;
+  return (
+    <>
+      <div className="section settings-intro">
+        <Logo size={72} />
+        <strong>Quipu</strong>
+        <p>{t('settings.about.version', { version: value.version })}</p>
+        <p>{t('settings.about.server', { host: location.host })}</p>
+      </div>
+      <Section title={t('settings.about.licenses')}>
+        {value.licenses.map(([name, text], i) => (
+          <details key={i} className="settings-license" dir="ltr" lang="en">
+            <summary>{name}</summary>
+            <pre>{text}</pre>
+          </details>
+        ))}
+      </Section>
+    </>
+  );
+}
