@@ -34,7 +34,7 @@ async function registerWorker() {
     call: t('notifications.call'),
     expired: t('notifications.expired'),
   });
-  const registration = await navigator.serviceWorker.register(`notifications.js?${query}`, {
+  const registration = await navigator.serviceWorker.register(`./notifications.js?${query}`, {
     scope: SCOPE,
   });
   const worker = registration.installing ?? registration.waiting;
