@@ -22,38 +22,43 @@ function Bubble({ upload: { id, text, files, problem } }: { upload: Upload }) {
   const label = t('media.uploading', { name: isolate(describeAttachments(files)) });
   return (
     <div className="timeline-message" data-own="true" role="group" aria-label={label}>
-      <div className="timeline-bubble media-upload">
-        <Files files={files} />
-        {text && (
-          <p className="media-upload-text" dir="auto">
-            {withoutBidiControls(text).replace(MENTION, (_, m) => `@${names[mentions.indexOf(m)]}`)}
-          </p>
-        )}
-        <div className="media-upload-status">
-          {problem ? (
-            <p className="error-text" role="alert">
-              {t('media.notSent', { reason: describeProblem(problem) })}
+      <div className="timeline-stack">
+        <div className="timeline-bubble media-upload">
+          <Files files={files} />
+          {text && (
+            <p className="media-upload-text" dir="auto">
+              {withoutBidiControls(text).replace(
+                MENTION,
+                (_, m) => `@${names[mentions.indexOf(m)]}`,
+              )}
             </p>
-          ) : (
-            <div className="muted">
-              {online
-                ? fraction.toLocaleString(locale, { style: 'percent' })
-                : t('media.waitingForNetwork')}
-              <progress className="media-progress" aria-label={label} value={fraction} />
-            </div>
           )}
-          {problem && (
+          <div className="media-upload-status">
+            {problem ? (
+              <p className="error-text" role="alert">
+                {t('media.notSent', { reason: describeProblem(problem) })}
+              </p>
+            ) : (
+              <div className="muted">
+                {online
+                  ? fraction.toLocaleString(locale, { style: 'percent' })
+                  : t('media.waitingForNetwork')}
+                <progress className="media-progress" aria-label={label} value={fraction} />
+              </div>
+            )}
+            {problem && (
+              <IconButton
+                icon={RotateCw}
+                label={t('common.retry')}
+                onClick={() => engine.retryUpload({ upload: id }).catch(showError)}
+              />
+            )}
             <IconButton
-              icon={RotateCw}
-              label={t('common.retry')}
-              onClick={() => engine.retryUpload({ upload: id }).catch(showError)}
+              icon={X}
+              label={t('media.cancelUpload')}
+              onClick={() => engine.cancelUpload({ upload: id }).catch(showError)}
             />
-          )}
-          <IconButton
-            icon={X}
-            label={t('media.cancelUpload')}
-            onClick={() => engine.cancelUpload({ upload: id }).catch(showError)}
-          />
+          </div>
         </div>
       </div>
     </div>

@@ -1,0 +1,351 @@
+// Photos, videos, files and voice notes, between the browser and the terminal client.
+import type { Locator, Page, Route } from '@playwright/test';
+import { randomBytes } from 'node:crypto';
+import fs from 'node:fs';
+import path from 'node:path';
+import { appOf, checkScreen, expect, introduce, test, type Device, type Terminal } from './lib';
+import { EARTH, inspectImage, makeSamples, PORTRAIT, probe, SECRET, SOUND } from './lib/media';
+
+let sample: (name: string) => string;
+test.beforeAll(({ server }) => {
+  sample = makeSamples(path.join(server.dir, 'samples'));
+});
+
+const log = (page: Page) => page.getByRole('log', { name: 'Messages' });
+const lastMessage = (page: Page) => log(page).getByRole('article').last();
+const button = (scope: Page | Locator, name: string | RegExp) =>
+  scope.getByRole('button', { name, exact: true });
+const sendDialog = (page: Page) => page.getByRole('dialog', { name: /^Send \d+ file/ });
+const viewerOf = (page: Page) => page.getByRole('dialog', { name: 'Photos and videos' });
+const uploadOf = (page: Page) => page.getByRole('group', { name: /^Sending/ });
+const fullImage = (scope: Locator) => scope.locator('img[src^="blob:"]');
+
+async function attach(page: Page, files: Parameters<Locator['setInputFiles']>[0]) {
+  const chooser = page.waitForEvent('filechooser');
+  await button(page, 'Attach files').click();
+  await (await chooser).setFiles(files);
+}
+
+async function confirmSend(page: Page) {
+  await button(sendDialog(page), 'Send').click();
+  await expect(sendDialog(page)).toBeHidden();
+}
+
+/** Pastes or drops a file on the composer. */
+function transfer(page: Page, how: 'paste' | 'drop', file: string) {
+  return page.getByRole('textbox', { name: 'Message', exact: true }).evaluate(
+    (target, [how, name, base64]) => {
+      const data = new DataTransfer();
+      data.items.add(new File([Uint8Array.from(atob(base64), (c) => c.charCodeAt(0))], name));
+      const init = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
+      target.dispatchEvent(new (how === 'paste' ? ClipboardEvent : DragEvent)(how, init));
+    },
+    [how, path.basename(file), fs.readFileSync(file, 'base64')],
+  );
+}
+
+/** Waits until the sender's queue is empty, and downloads the given attachments of the terminal. */
+async function receive(from: Device, terminal: Terminal, ...numbers: number[]) {
+  await expect.poll(() => from.engine.pendingCount(), { timeout: 60_000 }).toBe(0);
+  const output = fs.mkdtempSync(path.join(terminal.server.dir, 'downloads-'));
+  await terminal.run('get', '--sync');
+  const lines = await terminal.json('get', ...numbers.map(String), '--output', output);
+  return lines.filter((line) => line.path).map((line) => line.path as string);
+}
+
+async function saved(page: Page, trigger: Locator) {
+  const [download] = await Promise.all([page.waitForEvent('download'), trigger.click()]);
+  return { name: download.suggestedFilename(), data: fs.readFileSync(await download.path()) };
+}
+
+/** Lists a directory of the profile in the origin private file system. */
+function storedFiles(page: Page, name: string) {
+  return page.evaluate(async (name) => {
+    async function list(directory: any): Promise<string[]> {
+      const found = [];
+      for await (const entry of directory.values())
+        if (entry.kind === 'directory') found.push(...(await list(entry)));
+        else if (directory.name === name) found.push(entry.name);
+      return found;
+    }
+    return list(await navigator.storage.getDirectory());
+  }, name);
+}
+
+test('photos, videos and voice notes lose their metadata and play', async ({
+  newUser,
+  newTerminalUser,
+}) => {
+  const [alice, bob] = await Promise.all([
+    newUser('Alice', { permissions: ['microphone'] }),
+    newTerminalUser('Bob'),
+  ]);
+  const { page } = alice;
+  const viewer = viewerOf(page);
+  await introduce(alice, bob);
+  await alice.openChat(bob);
+
+  await test.step('an album with a caption reaches the terminal without metadata', async () => {
+    const names = ['rotated.jpg', 'moving.gif', 'moving.webp', 'clip.mov'];
+    await page.getByRole('textbox', { name: 'Message', exact: true }).fill('From the trip');
+    await attach(page, [EARTH, ...names.map(sample)]);
+    await button(sendDialog(page), /^Remove .*earth/).click();
+    await expect(page.getByRole('textbox', { name: 'Add a caption' })).toHaveValue('From the trip');
+    await expect(sendDialog(page).getByRole('img', { name: 'Loading' })).toHaveCount(0);
+    await checkScreen(page, 'media-send');
+    await confirmSend(page);
+    await expect(lastMessage(page)).toContainText('From the trip');
+    const files = await receive(alice, bob, 1, 2, 3, 4);
+    for (const name of names) expect(fs.readFileSync(sample(name)).includes(SECRET)).toBe(true);
+    for (const file of files) expect(fs.readFileSync(file).includes(SECRET), file).toBe(false);
+    expect(files.slice(0, 3).map(inspectImage)).toEqual([
+      [2560, 1280, 1, 0],
+      [128, 150, 3, 0],
+      [128, 150, 3, 0],
+    ]);
+    const video = probe(files[3]);
+    expect(video.streams.map((s: any) => s.codec_name)).toEqual(['h264', 'aac']);
+    expect(JSON.stringify(video)).not.toMatch(/location|creation_time/);
+  });
+
+  await test.step('the viewer zooms, steps, seeks and saves', async () => {
+    await button(log(page), /^Photo: .*rotated/).click();
+    const photo = viewer.getByRole('img', { name: 'rotated.jpg' });
+    await expect(photo).toHaveJSProperty('naturalWidth', 2560);
+    await checkScreen(page, 'media-viewer');
+    await page.keyboard.press('+');
+    await expect(photo).toHaveCSS('scale', '1.5');
+    await page.keyboard.press('0');
+    expect((await saved(page, button(viewer, 'Save'))).name).toBe('rotated.jpg');
+    await page.keyboard.press('ArrowRight');
+    await expect(viewer.getByRole('img', { name: 'moving.gif' })).toBeVisible();
+    await page.mouse.move(700, 400);
+    await page.mouse.down();
+    await page.mouse.move(500, 400);
+    await page.mouse.up();
+    await expect(viewer.getByRole('img', { name: 'moving.webp' })).toBeVisible();
+    await button(viewer, 'Next').click();
+    const video = viewer.getByLabel('clip.mp4');
+    await expect(video).toHaveJSProperty('videoWidth', 320);
+    const position = await video.evaluate((element: HTMLVideoElement) => {
+      element.pause();
+      element.currentTime = 6;
+      return new Promise((resolve) => (element.onseeked = () => resolve(element.currentTime)));
+    });
+    expect(position).toBe(6);
+    await checkScreen(page, 'media-viewer-video');
+    await page.keyboard.press('Escape');
+    await expect(viewer).toBeHidden();
+  });
+
+  await test.step('pasted and dropped files are sent', async () => {
+    await transfer(page, 'paste', PORTRAIT);
+    await page.getByRole('textbox', { name: 'Add a caption' }).press('Enter');
+    await expect(fullImage(button(log(page), /^Photo: .*grace/))).toBeVisible();
+    await transfer(page, 'drop', SOUND);
+    await confirmSend(page);
+    await expect(log(page).getByRole('group', { name: /^alarm-clock/ })).toBeVisible();
+    const [sound] = await receive(alice, bob, 6);
+    expect(fs.readFileSync(sound).equals(fs.readFileSync(SOUND))).toBe(true);
+  });
+
+  await test.step('a voice note has a duration, and plays from any position', async () => {
+    await button(page, 'Record a voice message').click();
+    await button(page, 'Discard the recording').click();
+    await button(page, 'Record a voice message').click();
+    await expect(page.getByRole('timer')).toHaveText(/0:(0[2-9]|[1-5]\d)/);
+    await checkScreen(page, 'media-recorder');
+    await button(page, 'Send the voice message').click();
+    const note = log(page).getByRole('group', { name: 'Voice message', exact: true });
+    await expect(note).toHaveCount(1);
+    expect(Number(probe((await receive(alice, bob, 7))[0]).format.duration)).toBeGreaterThan(1.1);
+    await note.getByRole('slider').fill('1000');
+    await expect(note).toContainText('0:01');
+    await button(note, 'Speed 1×').click();
+    await expect(button(note, 'Speed 1.5×')).toBeVisible();
+    await button(note, 'Play').click();
+    await expect(note.getByRole('slider')).toHaveValue('0');
+  });
+
+  await test.step('a photo from the terminal does not move when it loads', async () => {
+    const held: Route[] = [];
+    await alice.context.route(/here=1/, (route) => void held.push(route));
+    await bob.run('send', '--file', EARTH, 'Alice', 'Our planet');
+    const tile = button(log(page), /^Photo: .*earth/);
+    await expect.poll(() => held.length).toBe(1);
+    const { width, height } = (await tile.boundingBox())!;
+    await held[0].continue();
+    await alice.context.unrouteAll();
+    await expect(fullImage(tile)).toHaveJSProperty('naturalWidth', 2048);
+    expect(await tile.boundingBox()).toMatchObject({ width, height });
+    await bob.run('send', '--file', sample('clip.mov'), 'Alice');
+    await expect(button(lastMessage(page), /^Video/)).toContainText('0:08');
+    await checkScreen(page, 'media-timeline');
+    await button(page, 'Chat info').click();
+    await expect(button(page.getByRole('complementary'), /^(Photo|GIF|Video)/)).toHaveCount(7);
+    await checkScreen(page, 'media-shared');
+  });
+
+  await test.step('the cache works without the server, until the message is deleted', async () => {
+    await alice.context.route(/v1\/media/, (route) => route.abort());
+    await page.reload();
+    await button(page.getByRole('complementary'), /^Photo: .*earth/).click();
+    await expect(fullImage(viewer)).toHaveJSProperty('naturalWidth', 2048);
+    expect(await storedFiles(page, 'attachments')).toHaveLength(8);
+    await alice.engine.clearConversation({ conversation: bob.id });
+    await expect(viewer).toBeHidden();
+    await expect.poll(() => storedFiles(page, 'attachments')).toEqual([]);
+  });
+});
+
+test('transfers resume, and hostile files are inert', async ({
+  newUser,
+  newTerminalUser,
+  startServer,
+}) => {
+  const server = await startServer({ 'media.max': '10MiB' });
+  const [alice, bob] = await Promise.all([
+    newUser('Alice', { server }),
+    newTerminalUser('Bob', server),
+  ]);
+  const { page, context } = alice;
+  const upload = uploadOf(page);
+  const file = (name: string, buffer: Buffer) => ({ name, buffer, mimeType: 'text/html' });
+  const big = file('archive.zip', randomBytes(9e6));
+  await introduce(alice, bob);
+  await alice.openChat(bob);
+
+  await test.step('an upload can be canceled, and resumes after a reload', async () => {
+    const offsets: number[] = [];
+    let interrupted = true;
+    await context.route(/v1\/media\//, (route) => {
+      const offset = Number(route.request().headers()['upload-offset']);
+      if (offset > 0 && interrupted) return route.abort();
+      if (offset >= 0) offsets.push(offset);
+      return route.continue();
+    });
+    for (const cancel of [true, false]) {
+      await attach(page, [big]);
+      await confirmSend(page);
+      await expect(upload).toContainText('46%');
+      if (!cancel) break;
+      await button(upload, 'Cancel sending').click();
+      await expect(upload).toBeHidden();
+      await expect.poll(() => storedFiles(page, 'sending')).toEqual([]);
+    }
+    await checkScreen(page, 'media-upload');
+    await page.reload();
+    await expect(upload).toContainText('46%');
+    interrupted = false;
+    const [copy] = await receive(alice, bob, 1);
+    expect(fs.readFileSync(copy).equals(big.buffer)).toBe(true);
+    expect(offsets).toEqual([0, 0, 4 << 20, 8 << 20]);
+    await context.unrouteAll();
+  });
+
+  await test.step('a download resumes, and is verified', async () => {
+    fs.writeFileSync(sample('report.pdf'), big.buffer.subarray(0, 300_000));
+    await bob.run('send', '--file', sample('report.pdf'), 'Alice');
+    const ranges: string[] = [];
+    let fault: 'corrupt' | 'gone' | 'cut' = 'corrupt';
+    await context.route(/here=1/, async (route) => {
+      if (fault === 'gone') return route.fulfill({ status: 404 });
+      const body = await (await route.fetch()).body();
+      if (fault === 'corrupt') body[body.length - 1] ^= 1;
+      else ranges.push(route.request().headers().range);
+      const end = ranges.length === 1 ? 100_000 : body.length;
+      await route.fulfill({ status: 206, body: body.subarray(0, end) });
+    });
+    const save = button(log(page), /^Save .*report/);
+    await save.click();
+    await expect(lastMessage(page)).toContainText(/damaged|verif|altered/i);
+    fault = 'gone';
+    await save.click();
+    await expect(lastMessage(page)).toContainText('no longer available');
+    fault = 'cut';
+    expect((await saved(page, save)).data.equals(big.buffer.subarray(0, 300_000))).toBe(true);
+    expect(ranges).toEqual(['bytes=0-', 'bytes=100000-']);
+    await context.unrouteAll();
+  });
+
+  await test.step('a rejected upload stays visible with its reason', async () => {
+    await attach(page, [file('huge.bin', Buffer.alloc(11 << 20))]);
+    await confirmSend(page);
+    await expect(upload.getByRole('alert')).toContainText(/Not sent.*(large|size)/);
+    await page.reload();
+    await expect(upload.getByRole('alert')).toBeVisible();
+    await checkScreen(page, 'media-upload-failed');
+    await button(upload, 'Cancel sending').click();
+  });
+
+  await test.step('twelve files that are sent offline become two messages', async () => {
+    await server.stop();
+    const notes = Array.from({ length: 12 }, (_, i) => file(`${i}.txt`, Buffer.alloc(i, 'x')));
+    await attach(page, notes);
+    await confirmSend(page);
+    await expect(upload.getByText('Waiting for a connection')).toHaveCount(2);
+    await server.start();
+    await alice.engine.connect();
+    const copies = await receive(alice, bob, 3, 14);
+    expect(copies.map((copy) => fs.statSync(copy).size)).toEqual([0, 11]);
+  });
+
+  const script = 'document.title = "owned"';
+  const svg = `<svg xmlns="http://www.w3.org/2000/svg" onload='${script}'/>`;
+
+  await test.step('a file that keeps its metadata needs consent', async () => {
+    await attach(page, [file('drawing.svg', Buffer.from(svg))]);
+    await expect(sendDialog(page)).toContainText('cannot be removed');
+    await button(sendDialog(page), 'Send').click();
+    await checkScreen(page, 'media-original');
+    await button(page, 'Send anyway').click();
+    await expect(button(lastMessage(page), /^Save .*drawing\.svg/)).toBeVisible();
+  });
+
+  await test.step('false types, sizes and names have no effect', async () => {
+    const bomb = fs.readFileSync(sample('bomb.png'), 'base64');
+    const app = await appOf(page);
+    const types = await app.evaluateHandle(
+      async ({ engine }, { conversation, svg, script, bomb }) => {
+        const types = new Set<string>();
+        const create = URL.createObjectURL;
+        URL.createObjectURL = (blob) => (types.add((blob as Blob).type), create(blob));
+        const claims = { width: 1, height: 2 ** 32 - 1, durationMs: 0, blurhash: '<b>' };
+        const files = [
+          ['svg.png', 'image/png', svg, btoa(svg)],
+          ['bomb.png', 'image/png', Uint8Array.from(atob(bomb), (c) => c.charCodeAt(0)), ''],
+          ['<img src=x>\u202egpj.html', 'text/html', `<script>${script}</script>`, ''],
+        ] as const;
+        for (const [name, mediaType, content, thumbnail] of files) {
+          const file = { ...claims, name, mediaType, thumbnail, data: new Blob([content]) };
+          await engine.sendFiles({ conversation, text: '', files: [file] });
+        }
+        return types;
+      },
+      { conversation: bob.id, svg, script, bomb },
+    );
+    const broken = button(log(page), /cannot be shown$/);
+    await expect(broken).toHaveCount(2);
+    expect((await broken.first().boundingBox())!.height).toBeLessThanOrEqual(360);
+    await expect(log(page).locator('img')).toHaveCount(0);
+    const html = await saved(page, button(log(page), /^Save .*html/));
+    expect(html.name).toBe('_img src=x_gpj.html');
+    await checkScreen(page, 'media-hostile');
+    await broken.last().click();
+    await expect(viewerOf(page)).toContainText('cannot be shown');
+    await checkScreen(page, 'media-viewer-error');
+    await page.keyboard.press('Escape');
+    expect(await types.evaluate((set) => [...set].sort())).toEqual([
+      'application/octet-stream',
+      'image/png',
+    ]);
+    expect(await page.title()).not.toContain('owned');
+  });
+
+  await test.step('a denied microphone is explained', async () => {
+    await context.grantPermissions([]);
+    await button(page, 'Record a voice message').click();
+    await expect(page.getByRole('alert').filter({ hasText: 'allow the microphone' })).toBeVisible();
+    await checkScreen(page, 'media-microphone-denied');
+  });
+});
