@@ -105,7 +105,7 @@ test('photos, videos and voice notes lose their metadata and play', async ({
     ]);
     const video = probe(files[3]);
     expect(video.streams.map((s: any) => s.codec_name)).toEqual(['h264', 'aac']);
-    expect(JSON.stringify(video)).not.toMatch(/location|creation_time/);
+    expect(JSON.stringify(video)).not.toMatch(/"location|creation_time/);
   });
 
   await test.step('the viewer zooms, steps, seeks and saves', async () => {

@@ -1,5 +1,6 @@
 /* Tests the web app's bridge through its JSON interface, on a real core without a network. */
 #include "client/web/bridge/method.h"
+#include "client/web/bridge/transfers.h"
 #include "tests/lib/core_fixture.h"
 
 #include <setjmp.h>
@@ -222,6 +223,71 @@ static void local_changes_cause_events(void **state)
 	assert_json(events, "", "[]");
 }
 
+#define ONE_FILE(name) \
+	"{" WITH_BOB ",\"text\":\"\",\"files\":[{\"name\":\"" name "\",\"mediaType\":\"a/b\"}]}"
+#define CREATED "HTTP/1.1 201\r\nlocation: /v1/media/00112233445566778899aabbccddeeff\r\n\r\n"
+
+/* Starts an upload if `head` is NULL, and otherwise passes it a response. */
+static json_t *step_upload(const char *upload, const char *head, const char *body)
+{
+	json_t *params = json_pack("{ss si ss* ss*}", "upload", upload, "slot", 0, "head", head,
+				   "body", body);
+	char *text = json_dumps(params, 0);
+
+	call("uploadStep", text);
+	free(text);
+	json_decref(params);
+	return response;
+}
+
+static json_t *decrypt_object(const uint8_t object[20])
+{
+	assert_json(call("decryptBegin", "{\"attachment\":1}"), "result", "null");
+	memcpy(transfer_buffers()->in, object, 20);
+	return call("decryptUpdate", "{\"size\":20}");
+}
+
+static void staged_file_is_uploaded_and_then_decrypted(void **state)
+{
+	uint8_t object[20];
+	char upload[17];
+
+	(void)state;
+	assert_json(call("stagingBegin", ONE_FILE("a/b")), "problem.code", "\"invalid\"");
+	assert_json(call("stagingEncrypt", "{\"size\":4}"), "problem.code", "\"invalid\"");
+	snprintf(upload, sizeof upload, "%s",
+		 json_string_value(at(call("stagingBegin", ONE_FILE("a")), "result")));
+	memcpy(transfer_buffers()->in, "data", 4);
+	assert_json(call("stagingEncrypt", "{\"size\":4}"), "result", "0");
+	assert_json(call("stagingStore", ""), "problem.code", "\"invalid\"");
+	assert_json(call("stagingEncrypt", "{\"size\":0}"), "result", "20");
+	memcpy(object, transfer_buffers()->out, sizeof object);
+	assert_json(call("stagingEncrypt", "{\"size\":4}"), "problem.code", "\"invalid\"");
+	assert_json(call("stagingEncrypt", "{\"size\":0}"), "result", "0");
+	assert_json(call("stagingStore", ""), "result", "null");
+
+	/* A rejection keeps the row, and a restart after the creation asks for the offset. */
+	assert_json(step_upload(upload, NULL, NULL), "result.method", "\"POST\"");
+	assert_json(step_upload(upload, "nonsense\n", NULL), "result.method", "\"POST\"");
+	assert_json(step_upload(upload, "HTTP/1.1 413\r\n\r\n", "/problems/too-large"),
+		    "problem.name", "\"too-large\"");
+	assert_json(step_upload(upload, CREATED, NULL), "problem.code", "\"invalid\"");
+	step_upload(upload, NULL, NULL);
+	assert_json(step_upload(upload, CREATED, NULL), "result.method", "\"PATCH\"");
+	assert_json(step_upload(upload, NULL, NULL), "result.method", "\"HEAD\"");
+	assert_json(step_upload(upload, "HTTP/1.1 200\r\nupload-offset: 20\r\n\r\n", NULL),
+		    "result.message", "1");
+	assert_json(call("uploadNext", "{}"), "result", "null");
+	assert_json(call("missingAttachments", "{\"attachments\":[1,2]}"), "result", "[2]");
+
+	assert_json(decrypt_object(object), "result", "4");
+	assert_memory_equal(transfer_buffers()->out, "data", 4);
+	assert_json(call("decryptEnd", ""), "result", "null");
+	object[0] ^= 1;
+	assert_json(decrypt_object(object), "problem.name", "\"digest\"");
+	assert_json(call("decryptEnd", ""), "problem.name", "\"digest\"");
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -233,6 +299,7 @@ int main(void)
 		T(sent_message_is_added_and_then_updated),
 		T(long_sync_becomes_a_timeline_event),
 		T(local_changes_cause_events),
+		T(staged_file_is_uploaded_and_then_decrypted),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -65,6 +65,7 @@ export function Tile({ file, small, onOpen }: TileProps) {
           </span>
         )
       )}
+      {problem && !small && <span className="media-problem">{problem}</span>}
       {badge.length > 0 && <span className="media-badge">{badge.join(' · ')}</span>}
     </button>
   );

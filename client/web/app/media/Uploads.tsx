@@ -21,7 +21,13 @@ function Bubble({ upload: { id, text, files, problem } }: { upload: Upload }) {
   const names = useNames(mentions);
   const label = t('media.uploading', { name: isolate(describeAttachments(files)) });
   return (
-    <div className="timeline-message" data-own="true" role="group" aria-label={label}>
+    <div
+      className="timeline-message"
+      data-own="true"
+      data-first="true"
+      role="group"
+      aria-label={label}
+    >
       <div className="timeline-stack">
         <div className="timeline-bubble media-upload">
           <Files files={files} />
