@@ -119,7 +119,8 @@ export function AudioPlayer({ file }: { file: Attachment }) {
             aria-label={t('media.position')}
             aria-valuetext={formatClock(player.positionMs)}
             max={Math.round(durationMs)}
-            step={100}
+            min={0}
+            step={durationMs > 20_000 ? 1000 : 100}
             value={Math.round(player.positionMs)}
             disabled={!durationMs}
             onChange={(e) => seek(e.target.valueAsNumber)}

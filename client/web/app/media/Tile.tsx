@@ -43,13 +43,8 @@ export function Tile({ file, small, onOpen }: TileProps) {
     (isVideo || isLarge) && !ready && !small && formatSize(file.size),
   ].filter(Boolean);
   return (
-    <button
-      type="button"
-      className="media-tile"
-      aria-label={problem ? `${label}. ${problem}` : label}
-      title={problem || undefined}
-      onClick={onOpen}
-    >
+    <button type="button" className="media-tile" title={problem || undefined} onClick={onOpen}>
+      <span className="visually-hidden">{label}</span>
       <Preview file={file} />
       {!isVideo && ready?.displayable && (
         <img className="media-fill" src={ready.url} alt="" decoding="async" draggable={false} />
@@ -65,7 +60,7 @@ export function Tile({ file, small, onOpen }: TileProps) {
           </span>
         )
       )}
-      {problem && !small && <span className="media-problem">{problem}</span>}
+      {problem && <span className={small ? 'visually-hidden' : 'media-problem'}>{problem}</span>}
       {badge.length > 0 && <span className="media-badge">{badge.join(' · ')}</span>}
     </button>
   );
