@@ -181,7 +181,7 @@ def needs_node_20(package):
 
 
 @pytest.fixture(scope="session")
-def web_dir():
+def e2ee_dir():
     """A copy of tests/interop/e2ee with its packages installed."""
     needs_node_20("tests/interop/e2ee")
-    return install_packages(ROOT / "tests/interop/e2ee", BUILD / "interop-web")
+    return install_packages(ROOT / "tests/interop/e2ee", BUILD / "interop-e2ee")

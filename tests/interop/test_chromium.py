@@ -54,9 +54,9 @@ def test_page_from_unlisted_origin_is_rejected(server, unlisted_pages, tmp_path)
     assert result["close"] == 1006
 
 
-def test_web_client_encrypts_and_decrypts_in_browser(web_dir, tmp_path):
-    shutil.copy(HERE / "e2ee.html", web_dir)
-    pages = PageServer(web_dir)
+def test_javascript_encrypts_and_decrypts_in_browser(e2ee_dir, tmp_path):
+    shutil.copy(HERE / "e2ee.html", e2ee_dir)
+    pages = PageServer(e2ee_dir)
     try:
         result = visit(pages, tmp_path, {"test": "e2ee"}, "e2ee.html")
     finally:

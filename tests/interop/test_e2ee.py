@@ -8,19 +8,19 @@ import time
 from conftest import BUILD, HERE, ROOT
 
 
-def test_web_client_unit_tests_pass(web_dir):
-    out = subprocess.run(["npm", "test", "--silent"], cwd=web_dir, text=True,
+def test_javascript_unit_tests_pass(e2ee_dir):
+    out = subprocess.run(["npm", "test", "--silent"], cwd=e2ee_dir, text=True,
                          env=dict(os.environ, E2EE_GOLDEN=str(ROOT / "tests/golden/e2ee")),
                          capture_output=True, timeout=900)
     assert out.returncode == 0, out.stdout + out.stderr
 
 
-def test_c_and_javascript_decrypt_each_other(web_dir):
+def test_c_and_javascript_decrypt_each_other(e2ee_dir):
     """Runs E2EE_CONVERSATIONS random conversations over a faulty network (node/e2ee.mjs).
     Set E2EE_SEED to reproduce a run."""
     conversations = int(os.environ.get("E2EE_CONVERSATIONS", 1000))
     seed = int(os.environ.get("E2EE_SEED", time.time()))
-    command = ["node", HERE / "node/e2ee.mjs", web_dir,
+    command = ["node", HERE / "node/e2ee.mjs", e2ee_dir,
                BUILD / "tests/interop/e2ee_peer", str(conversations), str(seed)]
     out = subprocess.run(command, text=True, capture_output=True, timeout=600 + conversations)
     print(" ".join(map(str, command)))
@@ -34,8 +34,8 @@ def test_c_and_javascript_decrypt_each_other(web_dir):
         assert all(counts[name] > 0 for name in counts if name != "undecryptable"), counts
 
 
-def test_ml_kem_matches_independent_implementation(web_dir, node_dir):
-    out = subprocess.run(["node", node_dir / "kem.mjs", web_dir,
+def test_ml_kem_matches_independent_implementation(e2ee_dir, node_dir):
+    out = subprocess.run(["node", node_dir / "kem.mjs", e2ee_dir,
                           BUILD / "tests/interop/e2ee_peer", "100"],
                          text=True, capture_output=True, timeout=600)
     assert out.returncode == 0, out.stderr
