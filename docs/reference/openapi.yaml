@@ -165,7 +165,7 @@ paths:
               - key
               - number
             example:
-              key: '00000000000000000000000000000000'
+              key: 5c1e8a0f7b2d4e6390a1c4d7e8f2b356
               number: '+12025550101'
       responses:
         '200':

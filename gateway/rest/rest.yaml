@@ -20,6 +20,7 @@ samples:
   auth_key: 6jyJhZzq6NEVvNWjsWWbcoK3LVyVrIjPEcZ5VVpbRfk
   change: pAEbgAAAAAAAAAECAQ
   code: "492017"
+  demo_key: 5c1e8a0f7b2d4e6390a1c4d7e8f2b356
   device: 2
   element: YJoK5owVo89pA3ZkYTB-XIuy-V5-ZVDh_6LcmeQSgDw
   group: 8d21c07be94f5a36
@@ -105,7 +106,7 @@ routes:
     summary: Get the latest verification code of a demo number (only with web.development)
     retry: Changes nothing
     body: {key: text, number: text}
-    example: {key: "00000000000000000000000000000000", number: "+12025550101"}
+    example: {key: $demo_key, number: "+12025550101"}
     response: {code: text}
     errors: [not-found, forbidden]
   GET /v1/stream:

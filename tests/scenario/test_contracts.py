@@ -72,7 +72,8 @@ def send(address, method, path, body=None, token=None, headers={}):
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     work_dir = tmp_path_factory.mktemp("contracts")
-    node = Node(work_dir / "data", ["registration.provider=log", *settings(work_dir)]).start()
+    node = Node(work_dir / "data", ["registration.provider=log", "web.development=yes",
+                                    *settings(work_dir)]).start()
     yield node
     node.finish()
 
@@ -128,6 +129,8 @@ class ExampleValues:
     def __getitem__(self, name):
         if name == "mid":
             return b64(os.urandom(16))
+        if name == "demo_key":
+            return (self.node.data / "demo.key").read_text()
         if name == "code":
             return self.phone.codes(self.phone.number)
         if name == "other_verification":

@@ -9,6 +9,7 @@ import pytest
 
 from lib.testenv import BUILD, ROOT, WAIT_S
 from lib.server import own_address, until
+from test_contracts import send
 
 HOST = own_address()
 
@@ -56,6 +57,7 @@ def test_run_serves_two_users_and_keeps_data_across_restarts(work_dir):
         assert f"quipu --home {work_dir}/users/alice chat bob" in output
         assert f"quipu --home {work_dir}/users/bob chat alice" in output
         subprocess.run(chat, check=True, timeout=2 * WAIT_S)
+        assert send(run.listen, "GET", "/v1/push/key")[0] == 200
     token = (work_dir / "users/alice/profile.json").read_text()
     with DevServer(work_dir) as run:
         assert (work_dir / "users/alice/profile.json").read_text() == token
