@@ -16,13 +16,30 @@ export default defineConfig({
     timezoneId: 'UTC',
     actionTimeout: 15_000,
     navigationTimeout: 30_000,
-    launchOptions: {
-      executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-      args: [
-        '--disable-gpu',
-        '--use-fake-device-for-media-stream',
-        '--allow-loopback-in-peer-connection',
-      ],
-    },
   },
+  projects: [
+    {
+      name: 'chromium',
+      use: {
+        launchOptions: {
+          executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
+          args: [
+            '--disable-gpu',
+            '--use-fake-device-for-media-stream',
+            '--allow-loopback-in-peer-connection',
+          ],
+        },
+      },
+    },
+    {
+      name: 'firefox',
+      testMatch: 'core.spec.ts',
+      use: {
+        browserName: 'firefox',
+        // This channel drives an unpatched Firefox through WebDriver BiDi.
+        channel: 'moz-firefox',
+        launchOptions: { executablePath: process.env.FIREFOX ?? '/usr/bin/firefox-esr' },
+      },
+    },
+  ],
 });

@@ -7,6 +7,7 @@ import { Device } from './device';
 import { Server, Terminal, type Settings } from './server';
 
 export { expect };
+export * from './chat';
 export * from './device';
 export * from './screen';
 export * from './server';

@@ -45,7 +45,7 @@ async function signIn(key: string): Promise<void> {
   if (account && !previousKey) return showToast(t('demo.profileInUse'));
   if (previousKey && previousKey !== key) {
     // The server's data was deleted. The page reloads with the link still in its URL.
-    await wipe();
+    await wipe(location.hash);
     return new Promise(() => {});
   }
   // Opening the link in another browser moves the account there, and stops this device.

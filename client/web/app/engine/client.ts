@@ -206,8 +206,8 @@ export function takeOver(): void {
   if (useRuntime.getState().phase === 'other-tab') void closeWorker().then(() => start(true));
 }
 
-/** Closes the engine, deletes all data of this profile and reloads the page. */
-export async function wipe(): Promise<void> {
+/** Closes the engine, deletes all data of this profile and reloads the page with `fragment`. */
+export async function wipe(fragment = ''): Promise<void> {
   fatal = canceled().problem;
   const holdsLock = useRuntime.getState().phase === 'ready';
   setPhase('starting');
@@ -216,7 +216,7 @@ export async function wipe(): Promise<void> {
     if (!holdsLock) await new Promise<void>((resolve) => claimLock(true, resolve));
     await deleteStorage(profile);
     marker.clear();
-    history.replaceState(null, '', location.pathname + location.search);
+    history.replaceState(null, '', location.pathname + location.search + fragment);
     location.reload();
   } catch (error) {
     fail('failed', toProblem(error));
