@@ -30,7 +30,7 @@
 #   make corpus         send a corpus of real messages through a cluster
 #
 # Maintenance:
-#   make fmt            format the C sources
+#   make fmt            format the C and TypeScript sources
 #   make tidy           all static checks, including clang-tidy and cppcheck
 #   make docs           regenerate the reference pages
 #   make clean          delete build outputs
@@ -273,7 +273,7 @@ test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM)
 		$(WEB:%=%-tests)
 	$(RUN_TESTS) unit fuzz-smoke sim scenario $(WEB:%=%-core)
 .PHONY: web-tests test-web test-web-soak
-web-tests: programs web tests/web/node_modules/.package-lock.json setup-web-tests $(MEDIA_TESTS)
+web-tests: programs web web-modules setup-web-tests $(MEDIA_TESTS)
 test-web: web-tests setup-web-all
 	$(RUN_TESTS) web
 MESSAGES ?= 2000
@@ -282,7 +282,7 @@ test-web-soak: export QUIPU_CORPUS = $(abspath $(CORPUS))
 test-web-soak: web-tests
 	$(RUN_TESTS) web-soak
 check: SEEDS = 4
-check: programs tests setup-format
+check: programs tests setup-format $(WEB:%=%-modules)
 	$(Q)B=$(B) tools/dev/tidy fast
 	$(RUN_TESTS) unit sim smoke
 unit: $(UNITS:%=$(B)/%)
@@ -346,10 +346,11 @@ fresh: setup-fresh
 # ---- Maintenance -------------------------------------------------------------------------
 
 .PHONY: tidy fmt docs install install-library clean help
-tidy: programs setup-format setup-tidy | build/.setup build/deps/.done
+tidy: programs setup-format setup-tidy $(WEB:%=%-modules) | build/.setup build/deps/.done
 	$(Q)tools/dev/tidy
-fmt: setup-format
+fmt: setup-format $(WEB:%=%-modules)
 	$(Q)tools/dev/format
+	$(if $(WEB),$(Q)cd client/web && npm run -s format)
 docs: programs
 	$(Q)B=$(B) tools/dev/gen-docs
 INSTALL_ROOT = $(DESTDIR)$(PREFIX)

@@ -3,7 +3,9 @@
 # Directories are included, so that deleting a file causes a rebuild.
 WEB_SOURCES := $(shell find $(filter-out %/node_modules %/wasm %/bridge,$(wildcard client/web/*)))
 
-.PHONY: web install-web
+.PHONY: web web-modules install-web
+web-modules: client/web/node_modules/.package-lock.json tests/web/node_modules/.package-lock.json
+
 # The second make sees whether the engine has changed.
 web: web-engine client/web/node_modules/.package-lock.json
 	$(Q)$(MAKE) -s --no-print-directory build/web/index.html

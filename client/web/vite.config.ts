@@ -28,6 +28,7 @@ export default defineConfig({
     emptyOutDir: true,
     target: 'es2022',
     assetsInlineLimit: 0,
+    chunkSizeWarningLimit: 1000,
     reportCompressedSize: false,
     rollupOptions: {
       input: { index: 'index.html', automation: 'app/automation.ts' },
