@@ -163,6 +163,21 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
     await expect(message(b, '你好')).toBeVisible();
   });
 
+  await test.step('pasted and dropped files take the draft as their caption', async () => {
+    for (const event of ['paste', 'drop']) {
+      await input(a).fill(`A ${event}`);
+      await input(a).evaluate((field, name) => {
+        const data = new DataTransfer();
+        data.items.add(new File(['route'], `${name}.txt`));
+        const init = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
+        field.dispatchEvent(new (name === 'paste' ? ClipboardEvent : DragEvent)(name, init));
+      }, event);
+      await button(a.getByRole('dialog'), 'Send').click();
+      await expect(message(b, `A ${event}`)).toContainText(`${event}.txt`);
+      await expect(input(a)).toHaveValue('');
+    }
+  });
+
   await test.step('text survives a reload, the length limit and a failure', async () => {
     await input(a).fill('Unfinished thought');
     await expect
@@ -279,10 +294,20 @@ test('groups, hostile text and warnings', async ({ newUser, newDevice, newTermin
   });
 
   await test.step('an unencrypted message has a warning', async () => {
-    await alice.openChat(carol);
-    await carol.run('send', '--plain', 'Alice', 'In the clear');
-    await expect(message(a, 'In the clear')).toContainText('Not encrypted');
-    await checkScreen(a, 'timeline-unencrypted');
+    // The server accepts one only for an account without keys, so it has to arrive as history.
+    const node = alice.server.nodes[0];
+    const machine: string = (await node.ctl('account', 'add')).id;
+    await carol.run('send', '--plain', machine, 'In the clear');
+    const linked = await newDevice();
+    const link = carol.spawn('link');
+    const invitation = () => /quipu:[^\s'"]+(?=[\s'"])/.exec(link.stdout + link.stderr)?.[0];
+    await expect.poll(invitation).toBeDefined();
+    link.writeLine(await linked.engine.linkRequest({ invitation: invitation()!, name: 'Web' }));
+    await Promise.all([linked.engine.linkAwait(), link.finish()]);
+    await linked.openChat(machine);
+    await expect(message(linked.page, 'In the clear')).toContainText('Not encrypted');
+    await checkScreen(linked.page, 'timeline-unencrypted');
+    await linked.context.close();
   });
 
   await test.step('a rejected message shows the reason and can be sent again', async () => {
@@ -332,6 +357,16 @@ function scrollThrough(page: Page, step: number) {
       const expected = top(tracked);
       for (let i = 0; i < 3; i++) await frame();
       const jump = tracked.isConnected ? Math.abs(top(tracked) - expected) : Infinity;
+      if (jump > 1)
+        console.log(
+          'DBG',
+          step,
+          jump,
+          tracked.textContent,
+          list.scrollTop,
+          list.scrollHeight,
+          list.querySelector('article')?.textContent,
+        );
       // At the end, the list follows the last rows while they are measured.
       if (step < 0 || !ended()) result.jump = Math.max(result.jump, jump);
       result.rendered = Math.max(result.rendered, rows.length);

@@ -6,14 +6,23 @@ import { Spinner } from '../ui/controls';
 // vite.config.ts copies the data of these languages. Emojibase has no Arabic.
 const DATA_LANGUAGES = ['en', 'es', 'zh'];
 
+// The library counts rows and columns from 0, but ARIA counts from 1.
+const fromOne = (index?: number) => (index === undefined ? undefined : index + 1);
+
 const COMPONENTS: Partial<EmojiPickerListComponents> = {
   CategoryHeader: ({ category, ...props }) => (
     <div className="composer-emoji-category" {...props}>
       {category.label}
     </div>
   ),
+  Row: (props) => <div {...props} aria-rowindex={fromOne(props['aria-rowindex'])} />,
   Emoji: ({ emoji, ...props }) => (
-    <button type="button" className="composer-emoji-cell" {...props}>
+    <button
+      type="button"
+      className="composer-emoji-cell"
+      {...props}
+      aria-colindex={fromOne(props['aria-colindex'])}
+    >
       {emoji.emoji}
     </button>
   ),

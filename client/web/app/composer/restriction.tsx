@@ -40,7 +40,7 @@ export function useRestriction(conversation: Conversation): ReactElement | null 
       {action}
     </div>
   );
-  if (group?.role === 'none') return notice('left');
+  if (conversation.left || group?.role === 'none') return notice('left');
   if (request || invitation || blocked) return <RequestBar conversation={conversation} />;
   if (group?.members.some((m) => m.account === me && m.unapproved)) return notice('unapproved');
   if (group?.role === 'member' && group.rules.includes('send')) return notice('adminsOnly');

@@ -22,9 +22,13 @@ const QUICK_REACTIONS = ['👍', '❤️', '😂', '😮', '😢', '🙏'];
 
 export interface MenuRequest {
   message: Message;
+  /** The point or rectangle in the viewport next to which the menu opens. */
   x: number;
   y: number;
+  width?: number;
+  height?: number;
   reactionsOnly?: boolean;
+  byKeyboard?: boolean;
 }
 
 async function copy({ text, mentions }: Message) {
@@ -82,7 +86,7 @@ export function MessageMenu(props: {
   canSend: boolean;
   onClose: () => void;
 }) {
-  const { message, x, y, reactionsOnly } = props.request;
+  const { message, x, y, width, height, reactionsOnly, byKeyboard } = props.request;
   const [closed, setClosed] = useState<MenuRequest>();
   const role = useGroup(message.conversation)?.role;
   const answerable = props.canSend && canAnswer(message);
@@ -134,7 +138,7 @@ export function MessageMenu(props: {
     >
       <Dropdown.Trigger
         className="timeline-menu-anchor"
-        style={{ left: x, top: y }}
+        style={{ left: x, top: y, width, height }}
         tabIndex={-1}
         aria-label={t('timeline.action.menu')}
       />
@@ -144,6 +148,10 @@ export function MessageMenu(props: {
           sideOffset={4}
           collisionPadding={8}
           loop
+          onFocus={({ target, currentTarget }) => {
+            if (byKeyboard && target === currentTarget)
+              target.querySelector<HTMLElement>('[role^=menuitem]')?.focus();
+          }}
           onCloseAutoFocus={finish}
         >
           {answerable && (

@@ -16,12 +16,14 @@ import { Author, Bubble } from './Bubble';
 import type { MenuRequest } from './MessageMenu';
 import { useSummary } from './preview';
 import { Reactions } from './Reactions';
+import { isFewEmoji } from './text';
 
 const GROUP_WITHIN_MS = 5 * 60_000;
 const FLASH_MS = 1600;
 const NOTICE_KINDS = ['group_change', 'timer', 'identity_change', 'gap'];
 
 const isNotice = (message: Message) => NOTICE_KINDS.includes(message.kind);
+const hasBubble = (message: Message) => !isNotice(message) && !isFewEmoji(message.text);
 const sameDay = (a: Message, b: Message) => startOfDay(a.timeMs) === startOfDay(b.timeMs);
 
 /** Whether two adjacent messages are drawn as one group of bubbles. */
@@ -29,8 +31,8 @@ const joins = (a?: Message, b?: Message) =>
   !!a &&
   !!b &&
   a.author === b.author &&
-  !isNotice(a) &&
-  !isNotice(b) &&
+  hasBubble(a) &&
+  hasBubble(b) &&
   Math.abs(b.timeMs - a.timeMs) < GROUP_WITHIN_MS &&
   sameDay(a, b);
 
@@ -96,9 +98,11 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
   const labelled = isGroup && !own;
   const answerable = canSend && canAnswer(message);
   const longPress = useLongPress((x, y) => onMenu({ message, x, y }));
-  function openBelow(element: Element, reactionsOnly = false) {
-    const { left, right, bottom } = element.getBoundingClientRect();
-    onMenu({ message, x: (left + right) / 2, y: Math.min(bottom, innerHeight), reactionsOnly });
+  function openBelow(element: Element, options?: Partial<MenuRequest>) {
+    const { x, y, width, height } = element.getBoundingClientRect();
+    // The menu needs room above or below the element.
+    const area = { x, y: Math.max(y, 0), width, height: Math.min(height, innerHeight / 5) };
+    onMenu({ message, ...area, ...options });
   }
   return (
     <article
@@ -112,7 +116,7 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
       onKeyDown={(event) => {
         if (event.key !== 'Enter' || event.target !== event.currentTarget) return;
         event.preventDefault();
-        openBelow(event.currentTarget.querySelector('.timeline-bubble')!);
+        openBelow(event.currentTarget.querySelector('.timeline-bubble')!, { byKeyboard: true });
       }}
       onContextMenu={(event) => {
         // Links and selected text keep the browser's own menu.
@@ -142,7 +146,7 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
               icon={SmilePlus}
               label={t('timeline.action.react')}
               tabIndex={-1}
-              onClick={(event) => openBelow(event.currentTarget, true)}
+              onClick={(event) => openBelow(event.currentTarget, { reactionsOnly: true })}
             />
             <IconButton
               icon={Reply}

@@ -19,7 +19,7 @@ import { useScroller, type Row } from './useScroller';
 import { NEWEST } from './window';
 
 const ROW_ESTIMATE_PX = 52;
-const BUFFER_PX = 400;
+const BUFFER_PX = 600;
 const ANNOUNCE_MS = 5000;
 
 function Announcement({ message }: { message: Message }) {

@@ -68,9 +68,9 @@ function findAtoms(text: string, mentions: Id[], clipped: boolean): Atom[] {
   for (const m of text.matchAll(MENTION)) if (mentions.includes(m[1])) add(m, { mention: m[1] });
   for (const { start, end, href, value } of find(text, { defaultProtocol: 'https' })) {
     const safe = safeHref(href);
-    // An address that was cut short would lead somewhere else.
-    if (safe && !(clipped && !/\s/.test(text.slice(end))))
-      atoms.push({ start, end, span: { href: safe, text: value } });
+    // A part of an address would lead somewhere else.
+    const partial = text.endsWith('://', start) || (clipped && !/\s/.test(text.slice(end)));
+    if (safe && !partial) atoms.push({ start, end, span: { href: safe, text: value } });
   }
   let end = 0;
   return atoms

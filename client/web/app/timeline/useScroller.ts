@@ -144,8 +144,10 @@ class Scroller {
   visibleRows(): Row[] {
     const list = this.list.current;
     if (!list || !this.state.rows) return [];
-    const first = list.findItemIndex(list.scrollOffset);
-    const last = list.findItemIndex(list.scrollOffset + list.viewportSize);
+    // The list learns of a new position only from the next scroll event.
+    const top = this.state.displayed ? this.element.scrollTop : list.scrollOffset;
+    const first = list.findItemIndex(top);
+    const last = list.findItemIndex(top + list.viewportSize);
     return this.state.rows.slice(first, last + 1);
   }
 
@@ -176,8 +178,12 @@ class Scroller {
       const head = rows.slice(0, indexes.get(pivot.key));
       const tail = old.slice(old.indexOf(pivot));
       const overlaps = tail.some((row) => indexes.get(row.key)! < head.length);
-      if (head.length + tail.length !== old.length && !overlaps)
+      if (head.length + tail.length !== old.length && !overlaps) {
+        // After correcting its position, the list keeps rendering the same indexes until the next
+        // scroll event. They would now be other rows, and the visible ones would lose their state.
+        this.element.dispatchEvent(new Event('scroll'));
         flushSync(() => this.update({ rows: [...head, ...tail], shift: true }));
+      }
     }
     const replaced = !pivot && old.some((row) => row.message);
     const generation = this.state.generation + Number(replaced);
