@@ -299,10 +299,10 @@ test('groups, hostile text and warnings', async ({ newUser, newDevice, newTermin
     const machine: string = (await node.ctl('account', 'add')).id;
     await carol.run('send', '--plain', machine, 'In the clear');
     const linked = await newDevice();
-    const link = carol.spawn('link');
-    const invitation = () => /quipu:[^\s'"]+(?=[\s'"])/.exec(link.stdout + link.stderr)?.[0];
-    await expect.poll(invitation).toBeDefined();
-    link.writeLine(await linked.engine.linkRequest({ invitation: invitation()!, name: 'Web' }));
+    const link = carol.spawn('--json', 'link');
+    await expect.poll(() => link.stdout).toContain('\n');
+    const { invitation } = JSON.parse(link.stdout);
+    link.writeLine(await linked.engine.linkRequest({ invitation, name: 'Web' }));
     await Promise.all([linked.engine.linkAwait(), link.finish()]);
     await linked.openChat(machine);
     await expect(message(linked.page, 'In the clear')).toContainText('Not encrypted');
@@ -331,7 +331,8 @@ test('groups, hostile text and warnings', async ({ newUser, newDevice, newTermin
     await checkScreen(a, 'timeline-key-changed');
     await button(log(a), 'View safety number').click();
     await button(a.getByRole('dialog'), 'Mark as verified').click();
-    await expect(a.locator('#composer-input')).toBeAttached();
+    await a.keyboard.press('Escape');
+    await expect(input(a)).toBeVisible();
   });
 });
 
@@ -357,16 +358,6 @@ function scrollThrough(page: Page, step: number) {
       const expected = top(tracked);
       for (let i = 0; i < 3; i++) await frame();
       const jump = tracked.isConnected ? Math.abs(top(tracked) - expected) : Infinity;
-      if (jump > 1)
-        console.log(
-          'DBG',
-          step,
-          jump,
-          tracked.textContent,
-          list.scrollTop,
-          list.scrollHeight,
-          list.querySelector('article')?.textContent,
-        );
       // At the end, the list follows the last rows while they are measured.
       if (step < 0 || !ended()) result.jump = Math.max(result.jump, jump);
       result.rendered = Math.max(result.rendered, rows.length);

@@ -117,7 +117,7 @@ export function Timeline(props: { conversation: Conversation; canSend: boolean }
     } else if (event.key === 'End') {
       element.current!.focus();
       scroller.current!.seek(NEWEST);
-    } else if (event.key === 'Escape') focusComposer();
+    } else if (event.key === 'Escape' && canSend) focusComposer();
     else return;
     event.preventDefault();
   }
