@@ -72,18 +72,24 @@ static void move_change(struct quipu *q, struct msgrow *row, uint64_t lamport, u
 		"uui", TASK_CHECK_ADMIN, TASK_AWAIT_NOTICE, row->conversation);
 }
 
-/* Receipts go to groups that this account created, or that a contact added it to. */
-static void record_inviter(struct quipu *q, const struct groupchange *c)
+static bool adds_this_account(const struct quipu *q, const struct groupchange *c)
 {
 	bool joins = c->action == GROUPCHANGE_CREATE && c->actor == q->account;
-	struct summary s;
 	uint32_t i;
 
 	if (c->action != GROUPCHANGE_CREATE && c->action != GROUPCHANGE_ADD)
-		return;
+		return false;
 	for (i = 0; i < c->n; i++)
 		joins = joins || c->targets[i] == q->account;
-	if (!joins)
+	return joins;
+}
+
+/* Receipts go to groups that this account created, or that a contact added it to. */
+static void record_inviter(struct quipu *q, const struct groupchange *c)
+{
+	struct summary s;
+
+	if (!adds_this_account(q, c))
 		return;
 	summary_get(q, c->group, &s);
 	if (s.inviter == q->account || (s.inviter && contacts_is_named(q, s.inviter)))
@@ -153,6 +159,19 @@ static void show_predecessors(struct quipu *q, const struct groupchange *verifie
 	free(c);
 }
 
+/* Marks the group as a pending invitation before its first message arrives. */
+static void record_invitation(struct quipu *q, uint64_t group, uint64_t lamport)
+{
+	struct summary s;
+
+	summary_get(q, group, &s);
+	if (lamport <= s.requested || lamport > LAMPORT_MAX)
+		return;
+	s.requested = lamport;
+	summary_put(q, &s);
+	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
+}
+
 void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 {
 	struct groupchange c;
@@ -162,6 +181,8 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 	    groupchange_decode(&c, r->body, r->body_len, NULL) || c.group != r->group ||
 	    c.action == GROUPCHANGE_DEVICE)
 		return;
+	if (r->flags & CLIENT_RECORD_REQUEST && adds_this_account(q, &c))
+		record_invitation(q, c.group, r->lamport);
 	if (find_change(q, c.group, c.hash, &row)) {
 		move_change(q, &row, r->lamport, r->time_ms, r->n);
 		return;

@@ -260,6 +260,29 @@ static void only_members_confirm_a_group_message(void **state)
 	quipu_free(m);
 }
 
+static bool is_invitation(struct core_fixture *f)
+{
+	struct quipu_conversation *c;
+	bool invitation;
+
+	assert_int_equal(quipu_get_conversation(f->q, GROUP, &c, NULL), QUIPU_OK);
+	invitation = c->invitation;
+	quipu_free(c);
+	return invitation;
+}
+
+static void invitation_is_pending_before_its_first_message(void **state)
+{
+	struct core_fixture *f = *state;
+	struct change create = commit(f, GROUPCHANGE_CREATE, GROUP_ROLE_NONE);
+
+	create.notice.flags |= CLIENT_RECORD_REQUEST;
+	apply(f, create);
+	assert_true(is_invitation(f));
+	post(f, record(f, MEMBER), "sent after another device accepted");
+	assert_false(is_invitation(f));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -272,6 +295,7 @@ int main(void)
 		T(device_that_fetched_ahead_reaches_the_same_result),
 		T(former_admin_cannot_backdate_a_deletion_by_resending),
 		T(only_members_confirm_a_group_message),
+		T(invitation_is_pending_before_its_first_message),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
