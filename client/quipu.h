@@ -863,7 +863,7 @@ enum quipu_event_type {
 	/* `message` was edited, deleted, resent or reacted to, or has a new receipt. */
 	QUIPU_EVENT_UPDATED,
 	QUIPU_EVENT_EXPIRED,  /* messages of conversation `id` expired or were deleted locally */
-	QUIPU_EVENT_PROFILE,  /* the profile of account `id`, or group `id`, changed */
+	QUIPU_EVENT_PROFILE,  /* account `id` was verified, or its profile or group `id` changed */
 	QUIPU_EVENT_PRESENCE, /* account `id` is `online`, or was last seen at `time_ms` (or 0) */
 	QUIPU_EVENT_TYPING,   /* account `id` is typing in `conversation`, until `time_ms` */
 	/* The user should know about account or group `id`. `error` has the text, and one of the

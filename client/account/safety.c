@@ -76,5 +76,7 @@ int quipu_verify(struct quipu *q, uint64_t account, const char *code, struct qui
 		rv = check_code(q, account, code, &f, error);
 	if (!rv && messenger_accept_identity(q->messenger, account, true, &e))
 		rv = core_fail_err(error, &e);
+	if (!rv)
+		core_emit_change(q, QUIPU_EVENT_PROFILE, account);
 	return core_leave(q, rv, error);
 }
