@@ -1,16 +1,15 @@
-import { LockKeyhole } from 'lucide-react';
 import { useTranslation } from 'react-i18next';
 import { Banners } from './account/Banners';
 import { Gate } from './account/Gate';
 import { CallLayer } from './calls/CallLayer';
 import { useShell } from './chats/shell';
 import { Sidebar } from './chats/Sidebar';
+import { Welcome } from './chats/Welcome';
 import { Details } from './details/Details';
 import { t } from './i18n';
 import { Settings } from './settings/Settings';
 import { useView } from './state/navigation';
 import { ConversationView } from './timeline/ConversationView';
-import { EmptyState } from './ui/controls';
 import { Dialogs } from './ui/dialog';
 import { Toasts } from './ui/toast';
 
@@ -29,15 +28,7 @@ function Panes() {
           )}
         </nav>
         <main className="pane pane-main">
-          {conversation ? (
-            <ConversationView key={conversation} id={conversation} />
-          ) : (
-            <EmptyState
-              icon={LockKeyhole}
-              title={t('common.welcome')}
-              text={t('common.welcomeText')}
-            />
-          )}
+          {conversation ? <ConversationView key={conversation} id={conversation} /> : <Welcome />}
         </main>
         {conversation && details && (
           <aside className="pane pane-details" aria-label={t('common.details')}>

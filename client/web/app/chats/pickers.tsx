@@ -7,7 +7,6 @@ import { displayName } from '../state/peers';
 import { Avatar } from '../ui/Avatar';
 import { Button, EmptyState, SearchField } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
-import { isolate } from '../ui/text';
 import { Highlight } from './Highlight';
 import { filterByName, isRequest, useChats, useContacts } from './model';
 import { arrowToList, RovingList } from './RovingList';
@@ -41,16 +40,10 @@ export function Picker({ candidates, selected, onChange }: PickerProps) {
       {chosen.length > 0 && (
         <div className="chats-chosen">
           {chosen.map((c) => (
-            <button
-              key={c.id}
-              type="button"
-              className="chats-chip"
-              aria-label={t('chats.deselect', { name: isolate(displayName(c)) })}
-              onClick={() => toggle(c.id)}
-            >
+            <button key={c.id} type="button" className="chats-chip" onClick={() => toggle(c.id)}>
               <Avatar id={c.id} size={24} />
               <bdi className="truncate">{displayName(c)}</bdi>
-              <X size={14} aria-hidden />
+              <X size={14} role="img" aria-label={t('chats.deselect')} />
             </button>
           ))}
         </div>

@@ -28,7 +28,10 @@ function openAdjacent(step: number) {
   const chats = sortChats(allConversations()).filter((c) => folderOf(c) === folder);
   const at = chats.findIndex((c) => c.id === conversation);
   const next = at < 0 ? chats[0] : chats[at + step];
-  if (next) openConversation(next.id);
+  if (!next) return;
+  // The composer does not take the focus from another text field.
+  (document.activeElement as HTMLElement | null)?.blur();
+  openConversation(next.id);
 }
 
 function openDetails(page: string) {

@@ -1,4 +1,4 @@
-import { Ban, Pencil, Shield, ShieldAlert, ShieldCheck, UserPlus } from 'lucide-react';
+import { Ban, Pencil, Shield, ShieldAlert, ShieldCheck, UserMinus, UserPlus } from 'lucide-react';
 import { useEffect, useState } from 'react';
 import { toggleBlock } from '../chats/actions';
 import { editContact } from '../chats/contacts';
@@ -12,7 +12,9 @@ import { openConversation } from '../state/navigation';
 import { useName } from '../state/peers';
 import { Avatar } from '../ui/Avatar';
 import { Row, Section } from '../ui/controls';
+import { confirm } from '../ui/dialog';
 import { isolate, plainName } from '../ui/text';
+import { showError } from '../ui/toast';
 import { ClearRow, Summary, Tile, TimerRow } from './parts';
 import { safetyState, showSafetyNumber, useSafetyNumber } from './SafetyNumber';
 
@@ -69,6 +71,13 @@ function describeName({ contactName, profileName }: Conversation): string {
   return differs ? t('details.profileName', { name: isolate(profileName) }) : '';
 }
 
+async function removeContact({ id, contactName }: Conversation) {
+  const title = t('details.removeContact');
+  const text = t('details.removeContactText', { name: isolate(contactName) });
+  if (await confirm({ title, text, action: title, danger: true }))
+    await engine.setContact({ account: id, name: null }).catch(showError);
+}
+
 export function ContactInfo({ chat }: { chat: Conversation }) {
   return (
     <>
@@ -83,7 +92,9 @@ export function ContactInfo({ chat }: { chat: Conversation }) {
           onClick={() => editContact(chat)}
         />
       </Summary>
-      <SharedMedia conversation={chat.id} />
+      <Section title={t('details.media')}>
+        <SharedMedia conversation={chat.id} />
+      </Section>
       <Section>
         <TimerRow chat={chat} editable={!chat.blocked && !chat.request} />
         <SafetyRow account={chat.id} />
@@ -91,6 +102,14 @@ export function ContactInfo({ chat }: { chat: Conversation }) {
       <CommonGroups account={chat.id} />
       <Section>
         <ClearRow chat={chat} />
+        {chat.contactName && (
+          <Row
+            icon={UserMinus}
+            title={t('details.removeContact')}
+            danger
+            onClick={() => removeContact(chat)}
+          />
+        )}
         <Row
           icon={Ban}
           title={t(chat.blocked ? 'chats.unblock' : 'chats.block')}

@@ -123,7 +123,9 @@ export function GroupInfo({ chat }: { chat: Conversation }) {
           <Tile icon={Pencil} label={t('details.rename')} onClick={() => rename(chat)} />
         )}
       </Summary>
-      <SharedMedia conversation={chat.id} />
+      <Section title={t('details.media')}>
+        <SharedMedia conversation={chat.id} />
+      </Section>
       {group && (
         <>
           <Section>

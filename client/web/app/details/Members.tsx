@@ -22,6 +22,7 @@ import { showSafetyNumber } from './SafetyNumber';
 
 const FIRST_PAGE = 12;
 const PAGE = 100;
+const ID_DIGITS = 6;
 const RANK: Record<Role, number> = { none: 0, member: 1, admin: 2, owner: 3 };
 
 type Member = Group['members'][number];
@@ -73,9 +74,11 @@ function MemberRow({ group, member }: { group: Group; member: Member }) {
   const content = (
     <>
       <Avatar id={member.account} size={40} />
-      <bdi className="truncate details-member">
-        {member.account === getMe() ? t('common.you') : name}
-      </bdi>
+      <bdi className="truncate">{member.account === getMe() ? t('common.you') : name}</bdi>
+      {/* A profile arrives only with a message, so silent members all have the same name. */}
+      {name === t('common.unknownContact') && (
+        <bdi className="muted">{member.account.slice(-ID_DIGITS)}</bdi>
+      )}
       {tag !== 'member' && (
         <span className="details-tag" data-tag={tag}>
           {t(`details.role.${tag}`)}

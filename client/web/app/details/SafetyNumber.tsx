@@ -19,6 +19,7 @@ import { isolate } from '../ui/text';
 const useChanges = create(() => ({ count: 0 }));
 const reread = () => useChanges.setState(({ count }) => ({ count: count + 1 }));
 onEvent('security', reread);
+onEvent('peer', reread);
 
 export function useSafetyNumber(account: Id): SafetyNumber | undefined {
   const [number, setNumber] = useState<SafetyNumber>();
@@ -60,7 +61,7 @@ function SafetyDialog({ account, close }: { account: Id; close: () => void }) {
     return () => stop.abort();
   }, [account]);
 
-  const verify = (code?: string) => run(() => engine.verify({ account, code }).then(reread));
+  const verify = (code?: string) => run(() => engine.verify({ account, code }));
   const scan = async () => {
     const code = await scanCode(t('details.safety.scan'));
     if (code) await verify(code.trim());
