@@ -1,0 +1,193 @@
+// Creating, joining, managing and leaving groups.
+import { checkScreen, expect, introduce, test } from './lib';
+import { MARKUP, REVERSED, screenOf } from './lib/chats';
+
+test('the life of a group', async ({ newUser, newDevice }) => {
+  const [alice, bob, carol] = await Promise.all([
+    newUser('Alice', { permissions: ['clipboard-read', 'clipboard-write'] }),
+    newUser('Bob'),
+    newUser('Carol'),
+  ]);
+  await introduce(alice, bob);
+  await alice.addContact(carol);
+  const { page } = alice;
+  const { dialog, sidebar, details, main, row, answer, choose, expectInert } = screenOf(page);
+  const [bobs, carols] = [screenOf(bob.page), screenOf(carol.page)];
+  const members = details.getByRole('list', { name: 'Members' });
+  const manage = async (name: string, action: string) => {
+    await members.getByRole('button', { name }).click();
+    await choose(action);
+  };
+  const inviteLink = async () => {
+    await expect(dialog.getByLabel('Link', { exact: true })).toHaveValue(/#join=quipu:group/);
+    return dialog.getByLabel('Link', { exact: true }).inputValue();
+  };
+
+  await test.step('create it with members, a title and a picture', async () => {
+    await sidebar.getByRole('button', { name: 'New chat' }).click();
+    await sidebar.getByRole('button', { name: 'New group' }).click();
+    await expect(sidebar.getByRole('button', { name: 'Create group' })).toBeDisabled();
+    await sidebar.getByLabel('Group name').fill('Book club');
+    const buffer = await page.screenshot({ clip: { x: 0, y: 0, width: 200, height: 200 } });
+    const chooser = page.waitForEvent('filechooser');
+    await sidebar.getByRole('button', { name: 'Choose a picture' }).click();
+    await (await chooser).setFiles({ name: 'picture.png', mimeType: 'image/png', buffer });
+    await expect(sidebar.getByLabel('Choose a picture').locator('img')).toBeVisible();
+    await sidebar.getByRole('checkbox', { name: 'Bob' }).check();
+    await checkScreen(page, 'groups-new');
+    await sidebar.getByRole('button', { name: 'Create group' }).click();
+    await expect(bobs.row('Book club').locator('img')).toBeVisible();
+    await main.getByRole('button', { name: 'Chat info' }).click();
+    await expect(members.getByRole('listitem')).toHaveText([/You.*Owner/, /Bob/]);
+  });
+  const group = (await alice.engine.getConversations()).find((c) => c.isGroup)!.id;
+
+  await test.step('a non-contact declines one invitation and accepts the next', async () => {
+    const invite = async () => {
+      await details.getByRole('button', { name: 'Add members' }).click();
+      await expect(dialog.getByRole('checkbox')).toHaveCount(1);
+      await dialog.getByRole('checkbox', { name: 'Carol' }).check();
+      await checkScreen(page, 'groups-add');
+      await answer('Add');
+      await carols.sidebar.getByRole('button', { name: 'Message requests' }).click();
+      await carols.row('Book club').click();
+    };
+    await invite();
+    await checkScreen(carol.page, 'groups-invitation');
+    await carols.main.getByRole('button', { name: 'Decline' }).click();
+    await carols.answer('Decline');
+    await expect(details).toContainText('2 members');
+    await carols.sidebar.getByRole('button', { name: 'Back' }).click();
+    await expect(carols.sidebar).toContainText('Your chats will appear here');
+    await invite();
+    await carols.main.getByRole('button', { name: 'Accept' }).click();
+    await expect(carols.main.getByRole('textbox')).toBeVisible();
+    await carol.send(group, 'Thanks for having me');
+    await expect(bobs.row('Book club')).toContainText(/~Carol.*Thanks for having me/);
+  });
+
+  await test.step('rules and roles decide what a member is offered', async () => {
+    await bobs.row('Book club').click();
+    await bobs.main.getByRole('button', { name: 'Chat info' }).click();
+    const rename = bobs.details.getByRole('button', { name: 'Rename' });
+    await expect(rename).toBeVisible();
+    await details.getByRole('switch', { name: 'Only admins edit' }).check();
+    await expect(rename).toBeHidden();
+    await expect(bobs.details.getByRole('switch')).toHaveCount(0);
+    await details.getByRole('switch', { name: 'Approve re-registered' }).check();
+    await manage('Bob', 'Make admin');
+    await expect(members.getByRole('button', { name: 'Bob' })).toContainText('Admin');
+    await checkScreen(page, 'groups-members');
+    await bobs.details.getByRole('button', { name: 'Disappearing messages' }).click();
+    await bobs.dialog.getByLabel('1 day').check();
+    await bobs.answer('Save');
+    await expect(details.getByRole('button', { name: 'Disappearing' })).toContainText('1 day');
+    await checkScreen(bob.page, 'groups-info');
+    await rename.click();
+    await bobs.dialog.getByLabel('Group name').fill('Readers');
+    await bobs.answer('Save');
+    await expect(row('Readers')).toBeVisible();
+    await manage('Bob', 'Dismiss as admin');
+    await expect(rename).toBeHidden();
+    await details.getByRole('button', { name: 'Change group picture' }).click();
+    await choose('Remove picture');
+    await expect(bobs.row('Readers').locator('img')).toBeHidden();
+  });
+
+  await test.step('a removed member comes back through the current link only', async () => {
+    await manage('Carol', 'Remove from group');
+    await answer('Remove from group');
+    await carols.main.getByRole('button', { name: 'Chat info' }).click();
+    await expect(carols.details).toContainText('no longer a member');
+    await details.getByRole('button', { name: 'Invite link' }).click();
+    await answer('Create link');
+    const old = await inviteLink();
+    await checkScreen(page, 'groups-link');
+    await answer('Reset link');
+    await answer('Reset link');
+    await expect.poll(inviteLink).not.toBe(old);
+    await answer('Copy link');
+    expect(await page.evaluate(() => navigator.clipboard.readText())).toBe(await inviteLink());
+
+    await carol.page.goto(old);
+    await carols.answer('Join group');
+    await expect(carols.dialog.getByRole('alert')).toContainText('no longer valid');
+    expect(carol.page.url()).not.toContain('join');
+    await checkScreen(carol.page, 'groups-join');
+    await carols.answer('Cancel');
+    await carols.sidebar.getByRole('button', { name: 'Main menu' }).click();
+    await carols.choose('Join with a link');
+    await carols.dialog.getByLabel('Link').fill(old.slice(0, 70));
+    await carols.answer('Next');
+    await expect(carols.dialog.getByRole('alert')).toContainText('not a complete');
+    await carols.dialog.getByLabel('Link').fill(await inviteLink());
+    await carols.answer('Next');
+    await carols.answer('Join group');
+    await expect(carols.main.getByRole('textbox')).toBeVisible();
+  });
+
+  await test.step('a hostile title is inert, and a link waits for sign-in', async () => {
+    await answer('Close');
+    await details.getByRole('button', { name: 'Rename' }).click();
+    await dialog.getByLabel('Group name').fill(REVERSED);
+    await answer('Save');
+    await expect(bobs.row(MARKUP)).toBeVisible();
+    await bobs.expectInert();
+    await details.getByRole('button', { name: 'Invite link' }).click();
+    const link = await inviteLink();
+    // The title at the end of a link is not authenticated, and the engine has not checked it.
+    const forged = link.replace(/[\w-]+$/, (code) => {
+      const key = Buffer.from(code, 'base64url').subarray(0, 56);
+      return Buffer.concat([key, Buffer.from(REVERSED)]).toString('base64url');
+    });
+    const mallory = await newUser(MARKUP, { path: forged });
+    const mallorys = screenOf(mallory.page);
+    await expect(mallorys.dialog).toContainText(MARKUP);
+    await mallorys.expectInert();
+    expect(mallory.page.url()).not.toContain('join');
+    await mallorys.answer('Join group');
+    await expect(mallorys.main.getByRole('textbox')).toBeVisible();
+    await mallory.send(group, link);
+
+    await bobs.main.getByRole('link').click();
+    await bobs.answer('Join group');
+    await expect(bobs.dialog).toBeHidden();
+    expect(bob.context.pages()).toHaveLength(1);
+
+    await answer('Revoke link');
+    await answer('Revoke link');
+    await expect(dialog.getByRole('button', { name: 'Create link' })).toBeVisible();
+    expect((await alice.engine.getGroup({ group })).hasInvitation).toBe(false);
+    await answer('Close');
+    await expect(members).toContainText(`~${MARKUP}`);
+    await expectInert();
+  });
+
+  await test.step('a re-registered member needs approval', async () => {
+    await (await newDevice()).register('Carol', carol.number);
+    await expect(members.getByRole('button', { name: 'Carol' })).toContainText('Needs approval');
+    await manage('Carol', 'Safety number');
+    await answer('Mark as verified');
+    await answer('Done');
+    await manage('Carol', 'Approve');
+    await answer('Approve');
+    await expect(members).not.toContainText('Needs approval');
+  });
+
+  await test.step('the owner hands the group over and leaves', async () => {
+    await manage('Bob', 'Message');
+    await main.getByRole('button', { name: 'Chat info' }).click();
+    await details.getByRole('button', { name: '4 members' }).click();
+    await main.getByRole('button', { name: 'Chat info' }).click();
+    await manage('Bob', 'Make owner');
+    await answer('Make owner');
+    await expect(members.getByRole('listitem').first()).toHaveText(/You.*Admin/);
+    await details.getByRole('button', { name: 'Leave group' }).click();
+    await expectInert();
+    await answer('Leave group');
+    await expect(details).toContainText('no longer a member');
+    await details.getByRole('button', { name: 'Clear chat' }).click();
+    await answer('Clear chat');
+    await expect(row(MARKUP)).toBeHidden();
+  });
+});
