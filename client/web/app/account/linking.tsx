@@ -15,7 +15,7 @@ export const invitationLink = (invitation: string) =>
 
 /** Returns the command for a new terminal client, as `quipu link` prints it. */
 export function invitationCommand(invitation: string, name: string): string {
-  const gateway = new URL('quipu', location.href).href.replace(/^http/, 'ws');
+  const gateway = new URL('.', location.href).href.replace(/^http(.*)\/$/, 'ws$1');
   const quote = (word: string) => `'${word.replaceAll("'", "'\\''")}'`;
   return `quipu link --name ${quote(name)} --gateway ${quote(gateway)} -- ${invitation}`;
 }

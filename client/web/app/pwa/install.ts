@@ -16,19 +16,13 @@ export async function install(): Promise<void> {
   await prompt?.prompt();
 }
 
-/** The address that opens this profile. */
-export const profileUrl = new URL(
-  profile === 'default' ? './' : `./?${new URLSearchParams({ profile })}`,
-  location.href,
-);
-
 /** The service worker adapts the manifest to a profile, so that each installs as its own app. */
 function linkManifest() {
   const link = document.createElement('link');
   link.rel = 'manifest';
-  link.href = `manifest.webmanifest${profileUrl.search}`;
+  link.href = `manifest.webmanifest${profile === 'default' ? '' : `?profile=${profile}`}`;
   const add = () => document.head.append(link);
-  if (!profileUrl.search || navigator.serviceWorker?.controller) add();
+  if (profile === 'default' || navigator.serviceWorker?.controller) add();
   else navigator.serviceWorker?.addEventListener('controllerchange', add, { once: true });
 }
 

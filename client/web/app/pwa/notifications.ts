@@ -14,6 +14,7 @@ import { notificationsEnabled } from './permission';
 import { findNotificationWorker } from './push';
 
 const BURST_MAX = 5; // notifications for one batch of messages
+const NOTIFIED_OUTCOMES = ['ringing', 'missed', 'busy'];
 
 interface Subject {
   conversation?: Id;
@@ -88,7 +89,7 @@ async function onMessages(added: Message[], updated: Message[]) {
     ({ delivery, kind, call, deletedBy }) =>
       delivery === 'incoming' &&
       !deletedBy &&
-      (kind === 'text' || call?.outcome === 'ringing' || call?.outcome === 'missed'),
+      (kind === 'text' || NOTIFIED_OUTCOMES.includes(call?.outcome ?? '')),
   );
   for (const m of news) if (m.call?.outcome === 'ringing') ringing.add(m.id);
   if (obsolete.length) await closeWhere(({ message }) => obsolete.some((m) => m.id === message));

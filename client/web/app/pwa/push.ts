@@ -9,11 +9,10 @@ import { profile } from '../engine/client';
 import { t } from '../i18n';
 import { usePreferences } from '../state/preferences';
 import { getMe, useSession } from '../state/session';
-import { profileUrl } from './install';
 import { notificationsEnabled, useNotificationPermission } from './permission';
 import { request } from './rest';
 
-const SCOPE = new URL(`notifications/${encodeURIComponent(profile)}/`, location.href).href;
+const SCOPE = new URL(`notifications/${profile}/`, location.href).href;
 
 /** "no-server": the server has no VAPID key. "failed": retried after the next reconnection. */
 export const usePushState = create<'off' | 'on' | 'no-server' | 'failed'>(() => 'off');
@@ -24,10 +23,13 @@ export async function findNotificationWorker(): Promise<ServiceWorkerRegistratio
   return registration?.scope === SCOPE ? registration : undefined;
 }
 
-/** The worker runs without the app, so its URL carries the translated texts. */
+/**
+ * The worker runs without the app, so its URL carries the translated texts. They must not contain a
+ * slash, which the gateway rejects in escaped form.
+ */
 async function registerWorker() {
   const query = new URLSearchParams({
-    url: profileUrl.href,
+    profile,
     title: profile === 'default' ? 'Quipu' : `Quipu (${profile})`,
     lang: document.documentElement.lang,
     message: t('notifications.push'),
@@ -65,6 +67,12 @@ async function subscribe(pushManager: PushManager) {
   await request('PUT', 'v1/push', { kind: 'web', endpoint, keys });
 }
 
+function reportFailure(error: unknown) {
+  const unconfigured = error instanceof EngineError && error.problem.name === 'no-carrier';
+  usePushState.setState(unconfigured ? 'no-server' : 'failed');
+  if (!unconfigured) console.warn('cannot subscribe to Web Push', error);
+}
+
 async function synchronize() {
   const state = useSession.getState().status?.state;
   if (!getMe()) return;
@@ -81,17 +89,14 @@ async function synchronize() {
   // A browser that cannot reach its push service can take minutes to fail.
   subscribe(pushManager).then(
     () => usePushState.setState(notificationsEnabled() ? 'on' : 'off'),
-    (error) => {
-      const unconfigured = error instanceof EngineError && error.problem.name === 'no-carrier';
-      usePushState.setState(unconfigured ? 'no-server' : 'failed');
-    },
+    reportFailure,
   );
 }
 
 export function startPush(): void {
   let queue = Promise.resolve();
   const schedule = () => {
-    queue = queue.then(synchronize).catch(() => usePushState.setState('failed'));
+    queue = queue.then(synchronize).catch(reportFailure);
   };
   const registerAgain = () => {
     usePushState.setState('off');

@@ -4,14 +4,14 @@ declare const self: ServiceWorkerGlobalScope;
 
 // See registerWorker() in ../push.ts.
 const settings = Object.fromEntries(new URL(self.location.href).searchParams);
+const APP = new URL('.', self.location.href).href;
+const APP_URL = settings.profile === 'default' ? APP : `${APP}?profile=${settings.profile}`;
 
 async function findWindows() {
   const profileOf = (url: string) => new URL(url).searchParams.get('profile') || 'default';
   const windows = await self.clients.matchAll({ type: 'window', includeUncontrolled: true });
   return windows.filter(
-    ({ url }) =>
-      new URL('.', url).href === new URL('.', settings.url).href &&
-      profileOf(url) === profileOf(settings.url),
+    ({ url }) => new URL('.', url).href === APP && profileOf(url) === settings.profile,
   );
 }
 
@@ -43,7 +43,7 @@ async function onPush(data: PushMessageData | null) {
 
 async function open(conversation?: string) {
   const windows = await findWindows();
-  if (!windows.length) return void (await self.clients.openWindow(settings.url));
+  if (!windows.length) return void (await self.clients.openWindow(APP_URL));
   for (const window of windows) window.postMessage({ type: 'open', conversation });
   await windows[0].focus();
 }
