@@ -43,8 +43,7 @@ class Problems {
     });
     context.on('request', (request) => {
       const url = new URL(request.url());
-      const from = request.headers().referer ?? request.serviceWorker()?.url();
-      const local = from ? new URL(from).origin === url.origin : /^127\.[\d.]+$/.test(url.hostname);
+      const local = /^(127\.[\d.]+|localhost)$/.test(url.hostname);
       if (url.protocol.startsWith('http') && !local) this.found.push(`third party: ${url}`);
     });
   }

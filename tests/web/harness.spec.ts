@@ -1,0 +1,21 @@
+// Checks that the fixtures notice the problems for which they fail other tests.
+import { expect, test } from './lib';
+
+test('errors, policy violations and third-party requests are noticed', async ({
+  newDevice,
+  problems,
+}) => {
+  const { page } = await newDevice();
+  await page.evaluate(() => {
+    void Promise.reject(new Error('on purpose'));
+    void fetch('https://example.org/').catch(() => {});
+  });
+  const markup = page.evaluate(() => (document.body.innerHTML = '<b>markup</b>'));
+  await expect(markup).rejects.toThrow(/TrustedHTML/);
+  await page.route('https://example.net/', (route) => route.fulfill({ body: '' }));
+  await page.goto('https://example.net/');
+  for (const pattern of [/^uncaught.*purpose/, /^policy.*connect-src/, /^third party.*net/]) {
+    await expect.poll(() => problems.found).toContainEqual(expect.stringMatching(pattern));
+  }
+  problems.allow(/./);
+});
