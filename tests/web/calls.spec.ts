@@ -93,6 +93,18 @@ function dial({ page }: Device, name: 'Voice call' | 'Video call') {
   return page.getByRole('main').getByRole('button', { name, exact: true }).click();
 }
 
+/** Answers, and reports how long the media took to connect. A limit would fail on a busy machine. */
+async function answer(device: Device) {
+  const button = screen(device).getByRole('button', { name: 'Answer', exact: true });
+  const ms = await button.evaluate(async (element: HTMLElement) => {
+    const start = performance.now();
+    element.click();
+    while (!document.querySelector('[role=timer]')) await new Promise((r) => setTimeout(r, 10));
+    return performance.now() - start;
+  });
+  console.log(`    connected ${Math.round(ms)} ms after the answer`);
+}
+
 async function link(primary: Device, device: Device) {
   const invitation = await primary.engine.linkInvitation();
   const code = await device.engine.linkRequest({ invitation, name: primary.name });
@@ -145,7 +157,7 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await checkScreen(bob.page, 'call-incoming');
     await checkScreen(alice.page, 'call-outgoing');
     for (const { page } of [alice, bob]) expect(await page.evaluate('connections.length')).toBe(0);
-    await press(bob, 'Answer');
+    await answer(bob);
     await expect(screen(tablet)).toBeHidden();
     await expectMedia([alice, bob], ['bytes', 'energy', 'frames']);
     expect((await statsOf(alice)).path.join()).toMatch(/^(host|prflx),(host|prflx)$/);
@@ -205,7 +217,7 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await lastEntry(bob)
       .getByRole('button', { name: /Call back/ })
       .click();
-    await press(alice, 'Answer');
+    await answer(alice);
     await expectMedia([alice, bob], ['energy']);
     await checkScreen(alice.page, 'call-voice');
   });
@@ -236,7 +248,7 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await dial(alice, 'Voice call');
     await expect(screen(alice)).toContainText('Calling');
     await press(alice, 'End call');
-    await expect.poll(() => dave.run('history', 'Alice'), POLL).toContain('[voice call: missed]');
+    await expect.poll(() => dave.run('history', '--sync'), POLL).toContain('[voice call: missed]');
   });
 });
 
@@ -287,7 +299,7 @@ test('calls through the relay', async ({ newUser, startServer }) => {
 
   await test.step('audio and video flow through the relay', async () => {
     await press(alice, 'Try again');
-    await press(bob, 'Answer');
+    await answer(bob);
     await expectMedia([alice, bob], ['bytes', 'energy', 'frames']);
     for (const device of [alice, bob])
       expect((await statsOf(device)).path).toEqual(['relay', 'relay']);

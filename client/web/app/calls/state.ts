@@ -148,8 +148,14 @@ export async function startCall(peer: Id, video: boolean): Promise<void> {
 export async function answerCall(video: boolean): Promise<void> {
   const { id } = get().call!;
   set({ minimized: false });
-  // If the call has ended meanwhile, an event reports that.
-  if (await prepare(video)) await engine.answerCall({ id }).catch(() => {});
+  if (!(await prepare(video))) return;
+  await engine.answerCall({ id }).catch((error) => {
+    // If the call has ended meanwhile, an event has reported that.
+    const { call } = get();
+    if (call?.id !== id || call.state !== 'ringing') return;
+    release({ call });
+    showProblem(error);
+  });
 }
 
 /** Cancels, declines or hangs up. The media stops even if the engine fails. */
