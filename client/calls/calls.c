@@ -24,7 +24,7 @@ _Static_assert(QUIPU_CALL_DATA_MAX == CONTENT_TEXT_MAX &&
 struct calls {
 	struct call_machine machine; /* must be first */
 	struct quipu *q;
-	bool enabled;
+	bool enabled, abandoning;
 	bool changed;		     /* since `published` was copied from the machine */
 	struct quipu_call published; /* the call as the application sees it */
 };
@@ -70,7 +70,7 @@ static void on_state(struct call_machine *m)
 	struct calls *c = (struct calls *)m;
 
 	c->changed = true;
-	if (m->account) /* see on_stopping() */
+	if (!c->abandoning)
 		store_lost_status(c);
 }
 
@@ -84,11 +84,10 @@ static void publish(struct calls *c)
 	    (call->state == QUIPU_CALL_RINGING && engine && client_state(engine) == CLIENT_CATCHUP))
 		return;
 	c->changed = false;
-	if (call->state == QUIPU_CALL_ENDED && call->id != c->published.id) {
-		/* The application never saw this call, but it may be showing the previous one. */
-		if (c->published.state == QUIPU_CALL_NONE || c->published.state == QUIPU_CALL_ENDED)
-			return;
-	}
+	/* A call that ended before the application saw it is of no interest. */
+	if (call->state == QUIPU_CALL_ENDED &&
+	    (c->published.state == QUIPU_CALL_NONE || c->published.state == QUIPU_CALL_ENDED))
+		return;
 	c->published = *call;
 	core_emit(c->q, &(struct quipu_event){ .type = QUIPU_EVENT_CALL, .id = call->id });
 }
@@ -127,11 +126,12 @@ static void on_started(struct quipu *q)
 	send_lost_status(q->calls);
 }
 
-/* Clearing the account keeps the stored status for the next holder. */
+/* The stored status remains for the next holder. */
 static void on_stopping(struct quipu *q)
 {
-	q->calls->machine.account = 0;
+	q->calls->abandoning = true;
 	call_machine_abandon(&q->calls->machine);
+	q->calls->abandoning = false;
 	publish(q->calls);
 }
 
@@ -187,10 +187,8 @@ static void on_poll(struct quipu *q)
 /* A stopped device is not polled, so its call would never time out. */
 static void on_committed(struct quipu *q)
 {
-	if (!core_is_polling(q) && call_machine_in_call(&q->calls->machine)) {
+	if (!core_is_polling(q) && call_machine_in_call(&q->calls->machine))
 		on_stopping(q);
-		q->calls->machine.account = q->account;
-	}
 }
 
 static uint64_t deadline_us(struct quipu *q)

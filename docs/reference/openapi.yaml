@@ -3190,6 +3190,61 @@ paths:
           $ref: '#/components/responses/draining-or-unavailable-limited'
         '431':
           description: The request header is too large
+  /v1/calls/relay:
+    get:
+      summary: Get the STUN and TURN servers for a call, with short-lived credentials
+      operationId: getCallsRelay
+      security:
+      - token: []
+      parameters: []
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  urls:
+                    type: array
+                    items:
+                      type: string
+                  username:
+                    type: string
+                  password:
+                    type: string
+                  expires_in:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                required:
+                - urls
+                - username
+                - password
+                - expires_in
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/profile:
     put:
       summary: Store the account's encrypted profile

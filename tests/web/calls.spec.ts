@@ -3,6 +3,12 @@ import fs from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { POLL, appOf, checkScreen, expect, introduce, test, type Device, type Server } from './lib';
+import config from './playwright.config';
+
+// Two cameras, so that a call can switch between them.
+const { launchOptions } = config.use!;
+const args = launchOptions!.args!.map((arg) => arg.replace(/fake-device.*/, '$&=device-count=2'));
+test.use({ launchOptions: { ...launchOptions, args } });
 
 const MEDIA = { permissions: ['camera', 'microphone'] };
 
@@ -79,9 +85,7 @@ const liveTracks = ({ page }: Device) =>
   page.evaluate(() => window.tracks.filter((track) => track.readyState === 'live').length);
 
 /** Closes the outcome of the previous call, which would close by itself after a moment. */
-async function expectEnded(device: Device, status?: string) {
-  if (status)
-    await expect.poll(() => screen(device).allInnerTexts().then(String), POLL).toContain(status);
+async function expectEnded(device: Device) {
   await expect(screen(device).getByRole('button', { name: 'End call' })).toBeHidden();
   await screen(device)
     .dispatchEvent('cancel', undefined, { timeout: 100 })
@@ -181,6 +185,9 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await checkScreen(alice.page, 'call-muted');
     await press(bob, 'Unmute');
     await press(bob, 'Start video');
+    await press(bob, 'Switch camera');
+    const cameras = 'new Set(tracks.filter((t) => t.kind === "video").map((t) => t.label)).size';
+    await expect.poll(() => bob.page.evaluate(cameras), POLL).toBe(2);
     await expect(screen(alice)).not.toContainText('muted');
     await expectMedia([alice], ['energy', 'frames']);
   });
@@ -202,7 +209,8 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await dial(alice, 'Voice call');
     await expect(screen(bob)).toContainText('Incoming voice call');
     await press(tablet, 'Decline');
-    await expectEnded(alice, 'Call declined');
+    await expectEnded(alice);
+    await expect(lastEntry(alice)).toContainText('Declined');
     await expect(screen(bob)).toBeHidden();
     await expect(lastEntry(bob)).toContainText('Declined');
   });

@@ -174,6 +174,18 @@ static void test_message_request_gets_no_ring_and_no_response(void **state)
 	assert_int_equal(quipu_pending_count(f.q), 1);
 }
 
+static void test_blocked_account_neither_rings_nor_can_be_called(void **state)
+{
+	const uint8_t blocked = 2; /* see client/contacts/contact_list.c */
+
+	(void)state;
+	db_value_put(f.db, DB_VALUE_CONTACT, BOB, &blocked, 1);
+	ring(f.now_ms, 0);
+	assert_state(NONE);
+	assert_int_equal(quipu_call_start(f.q, BOB, false, NULL), QUIPU_ERR_DENIED);
+	assert_int_equal(quipu_pending_count(f.q), 0);
+}
+
 static void test_ring_needs_a_record_and_an_enabled_process(void **state)
 {
 	(void)state;
@@ -311,6 +323,8 @@ int main(void)
 						reset, release),
 		cmocka_unit_test_setup_teardown(test_message_request_gets_no_ring_and_no_response,
 						reset, release),
+		cmocka_unit_test_setup_teardown(
+			test_blocked_account_neither_rings_nor_can_be_called, reset, release),
 		cmocka_unit_test_setup_teardown(test_ring_needs_a_record_and_an_enabled_process,
 						reset, release),
 		cmocka_unit_test_setup_teardown(test_data_is_sent_only_in_an_active_call, reset,
