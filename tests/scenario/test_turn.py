@@ -47,8 +47,8 @@ def test_credentials_are_signed_anonymous_and_rate_limited(work_dir):
         statuses = [call(node.address, "GET", RELAY, token=phone.token).status for _ in range(70)]
         assert statuses[:58] == [200] * 58 and 429 in statuses
         assert call(node.address, "GET", RELAY, token=other.token).status == 200
-        assert call(node.address, "DELETE", "/v1/tokens", token=other.token).status == 204
-        assert call(node.address, "GET", RELAY, token=other.token).status in (401, 403)
+        assert other.signed(node.address, "DELETE", "/v1/accounts/me").status == 204
+        assert call(node.address, "GET", RELAY, token=other.token).status in (401, 403, 404)
     finally:
         node.finish()
 

@@ -3,12 +3,6 @@ import fs from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { POLL, appOf, checkScreen, expect, introduce, test, type Device, type Server } from './lib';
-import config from './playwright.config';
-
-// Two cameras, so that a call can switch between them.
-const { launchOptions } = config.use!;
-const args = launchOptions!.args!.map((arg) => arg.replace(/fake-device.*/, '$&=device-count=2'));
-test.use({ launchOptions: { ...launchOptions, args } });
 
 const MEDIA = { permissions: ['camera', 'microphone'] };
 

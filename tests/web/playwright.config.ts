@@ -25,7 +25,7 @@ export default defineConfig({
           executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
           args: [
             '--disable-gpu',
-            '--use-fake-device-for-media-stream',
+            '--use-fake-device-for-media-stream=device-count=2',
             '--allow-loopback-in-peer-connection',
           ],
         },
