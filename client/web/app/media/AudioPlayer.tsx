@@ -109,7 +109,7 @@ export function AudioPlayer({ file }: { file: Attachment }) {
       </button>
       <div className="media-card-text">
         {!isVoice && <FileName name={file.name} />}
-        <span className="media-seek" dir="ltr" style={{ '--played': played } as CSSProperties}>
+        <span className="media-seek" style={{ '--played': played } as CSSProperties}>
           <span
             data-waveform={isVoice && !!waveform}
             style={isVoice && waveform ? { maskImage: `url("${waveform}")` } : undefined}

@@ -11,7 +11,7 @@ import { Tile } from './Tile';
 import { openViewer } from './Viewer';
 
 /** In messages. The number doubles with each "Show more", up to QUIPU_PAGE_MAX. */
-const FIRST_LIMIT = 12;
+const FIRST_LIMIT = 9;
 const LIMIT_MAX = 1000;
 
 /** The photos, videos and files of a conversation, newest first. */
