@@ -5,6 +5,7 @@ import type { OutgoingFile } from '../engine/transfers-api';
 import { stripAnimatedWebp, stripGif } from './animation';
 import { safeName, splitName } from './describe';
 import { decode, makePreview, scale, toBase64 } from './images';
+import { remux } from './remux';
 
 const PHOTO_EDGE = 2560;
 const PHOTO_QUALITY = 0.85;
@@ -86,7 +87,6 @@ async function makePoster(data: Blob, durationMs: number) {
 }
 
 async function prepareVideo(file: File, signal: AbortSignal): Promise<Prepared> {
-  const { remux } = await import('./remux');
   const video = await remux(file, signal);
   const poster = await makePoster(video.data, video.durationMs).catch(() => ({}));
   return { ...plainFile(video.data, file.name, video.data.type, true), ...video, ...poster };

@@ -3,6 +3,7 @@ import type { OutgoingFile } from '../engine/transfers-api';
 import { VOICE_NOTE_NAME } from './describe';
 import { toBase64 } from './images';
 import { plainFile } from './prepare';
+import { remux } from './remux';
 
 const TYPES = ['audio/webm;codecs=opus', 'audio/mp4'];
 const BITS_PER_SECOND = 32_000;
@@ -70,14 +71,13 @@ export async function record(
     onStop();
   });
   recorder.start();
-  const library = import('./remux').catch(() => undefined);
 
   async function finish() {
     stop();
     await stopped;
     const raw = new Blob(parts, { type: parts[0]?.type.split(';')[0] || 'audio/webm' });
     // MediaRecorder writes neither a duration nor an index, without which players cannot seek.
-    const indexed = await (await library)?.remux(raw).catch(() => undefined);
+    const indexed = await remux(raw).catch(() => undefined);
     const { data, durationMs } = indexed ?? { data: raw, durationMs: elapsedMs };
     const thumbnail = await drawWaveform(levels);
     return { ...plainFile(data, VOICE_NOTE_NAME, data.type, true), durationMs, thumbnail };

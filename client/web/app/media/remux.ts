@@ -1,73 +1,18 @@
-// Copies video and audio packets into a new container, which has an index and no metadata. The
-// library is large, so import this file dynamically.
-import {
-  BlobSource,
-  Conversion,
-  Input,
-  MATROSKA,
-  MkvOutputFormat,
-  MP4,
-  Mp4OutputFormat,
-  OGG,
-  Output,
-  QTFF,
-  StreamTarget,
-  WEBM,
-  WebMOutputFormat,
-  type InputFormat,
-  type StreamTargetChunk,
-} from 'mediabunny';
+// Copies video and audio packets into a new container, which has an index and no metadata. A worker
+// does that, because the library is large and a long video would make the page stutter.
+import type { OutgoingFile } from '../engine/transfers-api';
 
-const CHUNK_SIZE = 4 << 20;
-
-function containerFor(format: InputFormat) {
-  if (format === MP4 || format === QTFF) return new Mp4OutputFormat({ fastStart: false });
-  return format === MATROSKA ? new MkvOutputFormat() : new WebMOutputFormat();
-}
-
-/** A Blob is kept outside the JavaScript heap, and slicing it does not copy. */
-function overwrite(blob: Blob, { position, data }: StreamTargetChunk) {
-  const gap = new Uint8Array(Math.max(0, position - blob.size));
-  return new Blob([blob.slice(0, position), gap, data, blob.slice(position + data.length)]);
-}
+export type Remuxed = Pick<OutgoingFile, 'data' | 'width' | 'height' | 'durationMs'>;
 
 /** Fails if the main video or audio track cannot be copied. All other tracks are dropped. */
-export async function remux(file: Blob, signal?: AbortSignal) {
-  const formats = [MP4, QTFF, WEBM, MATROSKA, OGG];
-  const input = new Input({ source: new BlobSource(file), formats });
-  const stop = () => input.dispose();
-  signal?.addEventListener('abort', stop);
-  try {
-    const format = containerFor(await input.getFormat());
-    const video = await input.getPrimaryVideoTrack();
-    const tracks = [video, await input.getPrimaryAudioTrack()].filter((track) => !!track);
-    // The conversion has no option to omit the titles of tracks.
-    for (const track of tracks) track.getName = async () => null;
-    let blob = new Blob();
-    const sink = new WritableStream<StreamTargetChunk>({
-      write: (chunk) => void (blob = overwrite(blob, chunk)),
-    });
-    const target = new StreamTarget(sink, { chunked: true, chunkSize: CHUNK_SIZE });
-    const conversion = await Conversion.init({
-      input,
-      output: new Output({ format, target }),
-      tracks: 'primary',
-      copy: { mode: 'forced', shiftTolerance: Infinity },
-      tags: { creationTime: null },
-      showWarnings: false,
-    });
-    if (tracks.some((track) => !conversion.utilizedTracks.includes(track)))
-      throw new Error('a track cannot be copied');
-    await conversion.execute();
-    const type = video ? format.mimeType : format.mimeType.replace('video/', 'audio/');
-    return {
-      data: new Blob([blob], { type }),
-      width: (await video?.getDisplayWidth()) ?? 0,
-      height: (await video?.getDisplayHeight()) ?? 0,
-      durationMs: Math.round((await input.computeDuration(tracks)) * 1000),
-    };
-  } finally {
-    signal?.removeEventListener('abort', stop);
-    stop();
-  }
+export function remux(file: Blob, signal?: AbortSignal): Promise<Remuxed> {
+  signal?.throwIfAborted();
+  const worker = new Worker(new URL('./remux.worker.ts', import.meta.url), { type: 'module' });
+  return new Promise<Remuxed>((resolve, reject) => {
+    const fail = () => reject(new Error('cannot copy the tracks of the file'));
+    worker.onmessage = ({ data }) => (data ? resolve(data) : fail());
+    worker.onerror = fail;
+    signal?.addEventListener('abort', fail);
+    worker.postMessage(file);
+  }).finally(() => worker.terminate());
 }

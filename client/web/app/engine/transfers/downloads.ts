@@ -7,6 +7,8 @@ import { append, failure, IDLE_MS, openSync, semaphore, type Context } from './c
 
 /** Browsers open six HTTP/1.1 connections to a server, and uploads and the core need some. */
 const withConnection = semaphore(3);
+/** The share of the reported progress that precedes decryption. */
+const FETCH_SHARE = 0.8;
 const HEADER_SIZE = 4096;
 const INERT_TYPES =
   /^(image\/(jpeg|png|gif|webp|avif)|video\/(mp4|webm|ogg|quicktime)|audio\/mp4)$/;
@@ -84,7 +86,7 @@ async function fetchRest(context: Context, download: Download, received: Receive
       if (received.size + fresh.length > download.size)
         throw failure('verify', 'digest', 'the file is longer than announced');
       received.add(fresh);
-      report(received.size);
+      report(received.size * FETCH_SHARE);
     }
   } catch (error) {
     if (error instanceof EngineError) throw error;
@@ -118,12 +120,15 @@ async function decrypt(context: Context, { attachment, signal }: Download, objec
   const { host } = context;
   const parts: Blob[] = [];
   let header = '';
+  const report = context.progress(`download/${attachment}`, object.size);
+  let done = object.size * FETCH_SHARE;
   await context.withCipher(async () => {
     await host.call('decryptBegin', { attachment });
     try {
       await context.transform('decryptUpdate', object, signal, (plaintext) => {
         header ||= btoa(String.fromCharCode(...plaintext.subarray(0, HEADER_SIZE)));
         parts.push(new Blob([plaintext]));
+        report((done += plaintext.length * (1 - FETCH_SHARE)));
       });
     } catch (error) {
       await host.call('decryptEnd').catch(() => {});
