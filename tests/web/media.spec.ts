@@ -20,7 +20,7 @@ const viewerOf = (page: Page) => page.getByRole('dialog', { name: 'Photos and vi
 const uploadOf = (page: Page) => page.getByRole('group', { name: /^Sending/ });
 const fullImage = (scope: Locator) => scope.locator('img[src^="blob:"]');
 
-async function attach(page: Page, files: Parameters<Locator['setInputFiles']>[0]) {
+async function attach(page: Page, files: string[]) {
   const chooser = page.waitForEvent('filechooser');
   await button(page, 'Attach files').click();
   await (await chooser).setFiles(files);
@@ -210,8 +210,8 @@ test('transfers resume, and hostile files are inert', async ({
   ]);
   const { page, context } = alice;
   const upload = uploadOf(page);
-  const file = (name: string, buffer: Buffer) => ({ name, buffer, mimeType: 'text/html' });
-  const big = file('archive.zip', randomBytes(9e6));
+  const file = (name: string, data: Buffer) => (fs.writeFileSync(sample(name), data), sample(name));
+  const big = randomBytes(9e6);
   await introduce(alice, bob);
   await alice.openChat(bob);
 
@@ -225,7 +225,7 @@ test('transfers resume, and hostile files are inert', async ({
       return route.continue();
     });
     for (const cancel of [true, false]) {
-      await attach(page, [big]);
+      await attach(page, [file('archive.zip', big)]);
       await confirmSend(page);
       await expect(upload).toContainText('46%');
       if (!cancel) break;
@@ -238,14 +238,13 @@ test('transfers resume, and hostile files are inert', async ({
     await expect(upload).toContainText('46%');
     interrupted = false;
     const [copy] = await receive(alice, bob, 1);
-    expect(fs.readFileSync(copy).equals(big.buffer)).toBe(true);
+    expect(fs.readFileSync(copy).equals(big)).toBe(true);
     expect(offsets).toEqual([0, 0, 4 << 20, 8 << 20]);
     await context.unrouteAll();
   });
 
   await test.step('a download resumes, and is verified', async () => {
-    fs.writeFileSync(sample('report.pdf'), big.buffer.subarray(0, 300_000));
-    await bob.run('send', '--file', sample('report.pdf'), 'Alice');
+    await bob.run('send', '--file', file('report.pdf', big.subarray(0, 300_000)), 'Alice');
     const ranges: string[] = [];
     let fault: 'corrupt' | 'gone' | 'cut' = 'corrupt';
     await context.route(/here=1/, async (route) => {
@@ -263,7 +262,7 @@ test('transfers resume, and hostile files are inert', async ({
     await save.click();
     await expect(lastMessage(page)).toContainText('no longer available');
     fault = 'cut';
-    expect((await saved(page, save)).data.equals(big.buffer.subarray(0, 300_000))).toBe(true);
+    expect((await saved(page, save)).data.equals(big.subarray(0, 300_000))).toBe(true);
     expect(ranges).toEqual(['bytes=0-', 'bytes=100000-']);
     await context.unrouteAll();
   });

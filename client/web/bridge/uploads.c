@@ -24,7 +24,7 @@ static struct staging {
 	struct attachment_encryptor encryptor;
 } *staging;
 
-/* The progress of an upload. It can be discarded at any time, because the row suffices to resume. */
+/* The progress of an upload. It may be discarded, because the row suffices to resume. */
 static struct uploader {
 	uint64_t id;
 	unsigned file;
