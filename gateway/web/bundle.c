@@ -96,7 +96,6 @@ static int add_file(struct scan *s, int dir_fd, const char *name, const char *pa
 }
 
 /* Takes the result of opening the directory, and closes it. */
-// NOLINTNEXTLINE(misc-no-recursion): BUNDLE_DEPTH_MAX bounds the recursion.
 static int scan_directory(struct scan *s, int fd, const char *prefix, unsigned depth)
 {
 	const int flags = O_RDONLY | O_CLOEXEC | O_DIRECTORY | O_NOFOLLOW;

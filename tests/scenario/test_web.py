@@ -174,7 +174,8 @@ def test_the_demo_key_reveals_only_the_codes_of_demo_numbers(node):
     assert demo(node, key, "+12025550199") == 403
     assert demo(node, "0" * 32) == demo(node, key[:-1]) == demo(node, "") == 403
     for host in "localhost", "localhost:8080", "[::1]:8080":
-        assert demo(node, key, headers={"Host": host, "Origin": f"http://{host}"}) == demo(node, key)
+        headers = {"Host": host, "Origin": f"http://{host}"}
+        assert demo(node, key, headers=headers) == demo(node, key)
 
 
 @pytest.mark.parametrize("name, value", [
@@ -199,7 +200,8 @@ def test_development_mode_and_the_app_can_be_off(start, work_dir):
     "gateway.listen=0.0.0.0:0", "gateway.forwarded=yes", "gateway.proxy_protocol=yes",
     "registration.provider=twilio"])
 def test_development_mode_requires_loopback(setting):
-    settings = [*DEVELOPMENT, "gateway.insecure=yes", "registration.allow_insecure_log=yes", setting]
+    settings = [*DEVELOPMENT, "gateway.insecure=yes", "registration.allow_insecure_log=yes",
+                setting]
     result = subprocess.run([QUIPUD, "--check-config", *(f"--set={s}" for s in settings)],
                             capture_output=True, text=True, timeout=WAIT_S)
     assert result.returncode == 1 and "web.development requires" in result.stderr

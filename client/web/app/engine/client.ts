@@ -244,7 +244,9 @@ function resume() {
 
 function isSupported() {
   try {
-    return 'getDirectory' in navigator.storage && !!(navigator.locks && WebAssembly && localStorage);
+    return (
+      'getDirectory' in navigator.storage && !!(navigator.locks && WebAssembly && localStorage)
+    );
   } catch {
     return false; // The context is not secure, or the user has blocked site data.
   }

@@ -35,14 +35,12 @@ async function applyLanguage() {
 
 export async function startTranslation(): Promise<void> {
   // React escapes text, and a test checks that every catalogue is complete.
-  await i18next
-    .use(initReactI18next)
-    .init({
-      resources: {},
-      fallbackLng: false,
-      showSupportNotice: false,
-      interpolation: { escapeValue: false },
-    });
+  await i18next.use(initReactI18next).init({
+    resources: {},
+    fallbackLng: false,
+    showSupportNotice: false,
+    interpolation: { escapeValue: false },
+  });
   await applyLanguage();
   usePreferences.subscribe((now, before) => now.language !== before.language && applyLanguage());
 }
