@@ -182,6 +182,8 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await press(bob, 'Switch camera');
     const cameras = 'new Set(tracks.filter((t) => t.kind === "video").map((t) => t.label)).size';
     await expect.poll(() => bob.page.evaluate(cameras), POLL).toBe(2);
+    // Chromium's second synthetic camera delivers depth frames, which WebRTC does not encode.
+    await press(bob, 'Switch camera');
     await expect(screen(alice)).not.toContainText('muted');
     await expectMedia([alice], ['energy', 'frames']);
   });
