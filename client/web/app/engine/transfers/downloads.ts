@@ -60,7 +60,7 @@ async function fetchRest(context: Context, download: Download, received: Receive
   const idle = new AbortController();
   let timer = setTimeout(() => idle.abort(), IDLE_MS);
   try {
-    // "here" disables the redirect to a CDN, which the Content Security Policy would block.
+    // "here" disables the redirect to a CDN, which may not allow cross-origin requests.
     const response = await context.authorized((authorization) =>
       fetch(`${context.url(download.path)}?here=1`, {
         headers: { authorization, range: `bytes=${received.size}-` },
