@@ -58,12 +58,12 @@ function GroupPicture({ id, editable }: { id: Id; editable: boolean }) {
 }
 
 function Rules({ group }: { group: Group }) {
-  const [pending, setPending] = useState<{ rule: Rule; adminsOnly: boolean }>();
+  const [pending, setPending] = useState<Partial<Record<Rule, boolean>>>({});
   async function set(rule: Rule, adminsOnly: boolean) {
-    if (pending) return;
-    setPending({ rule, adminsOnly });
+    if (pending[rule] !== undefined) return;
+    setPending((p) => ({ ...p, [rule]: adminsOnly }));
     await changeGroup(() => engine.groupSetRule({ group: group.id, rule, adminsOnly }));
-    setPending(undefined);
+    setPending((p) => ({ ...p, [rule]: undefined }));
   }
   return (
     <Section title={t('details.rules.title')}>
@@ -72,7 +72,7 @@ function Rules({ group }: { group: Group }) {
           key={rule}
           title={t(`details.rules.${rule}`)}
           detail={rule === 'approval' && t('details.rules.approvalText')}
-          checked={pending?.rule === rule ? pending.adminsOnly : group.rules.includes(rule)}
+          checked={pending[rule] ?? group.rules.includes(rule)}
           onChange={(on) => set(rule, on)}
         />
       ))}

@@ -28,7 +28,14 @@ const RANK: Record<Role, number> = { none: 0, member: 1, admin: 2, owner: 3 };
 type Member = Group['members'][number];
 
 export const isAdmin = (group: Group) => RANK[group.role] >= RANK.admin;
-export const changeGroup = (change: () => Promise<void>) => whenOnline(change).catch(showError);
+
+let lastChange = Promise.resolve();
+
+/** Runs changes in turn, because the engine refuses one while another is in progress. */
+export function changeGroup(change: () => Promise<void>): Promise<void> {
+  const previous = lastChange;
+  return (lastChange = whenOnline(() => previous.then(change)).catch(showError));
+}
 
 function memberMenu(group: Group, member: Member, name: string): (MenuItem | false)[] {
   const { account } = member;
