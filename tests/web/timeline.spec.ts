@@ -289,8 +289,11 @@ test('groups, hostile text and warnings', async ({ newUser, newDevice, newTermin
       expect((await message(a, name).boundingBox())!.height).toBeLessThan(600);
     }
     expect((await message(a, 'marks').innerText()).length).toBeLessThan(100);
+    const { y } = (await message(a, 'letters').boundingBox())!;
     await button(message(a, 'letters'), 'Read more').click();
     await expect(message(a, 'letters')).toContainText('W'.repeat(3000));
+    await expect(button(a, 'Go to the newest message')).toBeVisible();
+    expect((await message(a, 'letters').boundingBox())!.y).toBeCloseTo(y, -0.5);
   });
 
   await test.step('an unencrypted message has a warning', async () => {

@@ -5,11 +5,13 @@ import type { Message } from '../engine/api';
 import { t } from '../i18n';
 import { formatDateTime, formatTime } from '../i18n/format';
 import { Attachments } from '../media/Attachments';
+import { describeAttachments, isVisual } from '../media/describe';
 import { useJump } from '../state/navigation';
 import { useName, useNames } from '../state/peers';
 import { useMe } from '../state/session';
 import { hueOf } from '../ui/Avatar';
 import { showToast } from '../ui/toast';
+import { useMessage } from './actions';
 import { MessageText } from './MessageText';
 import { summarizeText, Ticks, useSummary } from './preview';
 import { findMentions, isFewEmoji } from './text';
@@ -25,6 +27,8 @@ function Quote({ message }: { message: Message }) {
   const mentions = findMentions(excerpt);
   const names = useNames(mentions);
   const text = summarizeText(excerpt, mentions, (account) => names[mentions.indexOf(account)]);
+  const quoted = useMessage(id);
+  const files = quoted?.text ? [] : (quoted?.attachments ?? []);
   function jump() {
     if (id) useJump.setState({ to: { conversation: message.conversation, message: id } });
     else showToast(t('timeline.quoteMissing'));
@@ -34,9 +38,9 @@ function Quote({ message }: { message: Message }) {
       <span className="timeline-quote-author tinted truncate">
         <Author id={author} />
       </span>
-      <span className="truncate" dir="auto">
-        {text || <i>{t('timeline.quoteMissing')}</i>}
-      </span>
+      <bdi className="message-preview truncate">
+        {files.length ? describeAttachments(files) : text || <i>{t('timeline.quoteMissing')}</i>}
+      </bdi>
     </button>
   );
 }
@@ -75,6 +79,7 @@ export function Bubble({ message, showAuthor }: { message: Message; showAuthor: 
       className="timeline-bubble"
       data-emoji={bare && isFewEmoji(text)}
       data-media={hasMedia}
+      data-picture={hasMedia && !text && message.attachments.every(isVisual)}
       data-mentioned={readable && message.mentionsMe}
     >
       {showAuthor && (

@@ -7,7 +7,7 @@ import { Row, Section } from '../ui/controls';
 import { Dialog } from '../ui/dialog';
 import { useMessage } from './actions';
 import { Author } from './Bubble';
-import { MessagePreview, Ticks } from './preview';
+import { Ticks, useSummary } from './preview';
 
 function Receipts({ message, read }: { message: Message; read: boolean }) {
   const receipts = message.receipts.filter((receipt) => receipt.read === read);
@@ -34,8 +34,8 @@ export function MessageInfo({ initial, onClose }: { initial: Message; onClose: (
   }, [current, onClose]);
   return (
     <Dialog title={t('timeline.action.info')} onClose={onClose}>
-      <p className="timeline-info-text">
-        <MessagePreview message={message} />
+      <p className="timeline-info-text" dir="auto">
+        {useSummary(message)}
       </p>
       <dl className="timeline-info">
         <dt>{t('timeline.info.sent')}</dt>

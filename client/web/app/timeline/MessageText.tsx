@@ -48,7 +48,12 @@ export const MessageText = memo(({ message }: { message: Message }) => {
       {clipped && (
         <>
           {'… '}
-          <button type="button" className="timeline-more" onClick={() => setScale(scale * GROWTH)}>
+          <button
+            type="button"
+            className="timeline-more"
+            data-expands
+            onClick={() => setScale(scale * GROWTH)}
+          >
             {t('timeline.readMore')}
           </button>
         </>

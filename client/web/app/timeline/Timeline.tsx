@@ -152,6 +152,9 @@ export function Timeline(props: { conversation: Conversation; canSend: boolean }
         aria-busy={!rows && !view.error}
         tabIndex={0}
         onKeyDown={onKeyDown}
+        onClickCapture={(e) =>
+          (e.target as Element).closest('[data-expands]') && scroller.current!.stopFollowing()
+        }
         onFocus={(e) =>
           setFocused(Number(e.target.closest('[data-message]')?.getAttribute('data-message')))
         }

@@ -45,6 +45,7 @@ export async function resend({ id, conversation, text, mentions, target, attachm
 export function useMessage(id: number): Message | null | undefined {
   const [message, setMessage] = useState<Message | null>();
   useEffect(() => {
+    if (!id) return;
     let active = true;
     const read = () =>
       engine

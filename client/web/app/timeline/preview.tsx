@@ -93,7 +93,7 @@ export function useSummary(message: Message): string {
 }
 
 export function MessagePreview({ message }: { message: Message }) {
-  return <bdi>{useSummary(message)}</bdi>;
+  return <bdi className="message-preview truncate">{useSummary(message)}</bdi>;
 }
 
 // Each state has its own shape, so that colour is not needed to distinguish them.

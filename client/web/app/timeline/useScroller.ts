@@ -100,6 +100,12 @@ class Scroller {
     this.messages.seek(target);
   }
 
+  /** Keeps the visible text in place when the user expands a message. */
+  stopFollowing() {
+    this.update({ following: false });
+    this.onResize();
+  }
+
   onScroll() {
     const top = this.element.scrollTop;
     const movedUp = top < this.lastTop - 1;
