@@ -67,7 +67,13 @@ async function killLeader(server: Server) {
 
 async function sendTexts(from: User, to: User, texts: string[]): Promise<void> {
   if (from instanceof Device) {
-    for (const text of texts) await from.send(to, text);
+    const app = await appOf(from.page);
+    await app.evaluate(
+      async ({ engine }, { conversation, texts }) => {
+        for (const text of texts) await engine.send({ conversation, text });
+      },
+      { conversation: to.id, texts },
+    );
     return;
   }
   const program = from.spawn('send', to.id);
@@ -154,6 +160,8 @@ test('no message is lost, duplicated, reordered or undecryptable', async ({
       .map((to) => ({ from, to, sent: { texts: [], photos: [] } as Received })),
   );
 
+  const started = Date.now();
+  const report = (text: string) => console.log(`${(Date.now() - started) / 1000} s: ${text}`);
   const rounds = Math.ceil(MESSAGES / MESSAGES_PER_ROUND);
   for (let round = 0, n = 0; round < rounds; round++) {
     const batches = streams.map((): string[] => []);
@@ -188,6 +196,7 @@ test('no message is lost, duplicated, reordered or undecryptable', async ({
     await Promise.all(sending);
     await (await killed!).start();
     await server.start();
+    report(`${n} texts queued`);
   }
 
   for (const { engine } of browsers) {
@@ -210,6 +219,7 @@ test('no message is lost, duplicated, reordered or undecryptable', async ({
         .poll(read, { ...SETTLE, message: `${from.name} to ${to.name}, as seen by ${user.name}` })
         .toEqual({ texts: sent.texts, photos: sent.photos.sort() });
     }
+    report(`verified ${from.name} to ${to.name}`);
   }
 
   await write(browsers[0].page, 'Still here');
@@ -218,5 +228,5 @@ test('no message is lost, duplicated, reordered or undecryptable', async ({
   await expect(message(browsers[0].page, 'So am I')).toBeVisible();
   balancer.close();
   const photos = streams.flatMap(({ sent }) => sent.photos).length;
-  console.log(`${MESSAGES} texts, ${photos} photos, ${rounds} kills, ${2 * rounds} reloads`);
+  report(`${MESSAGES} texts, ${photos} photos, ${rounds} kills, ${2 * rounds} reloads`);
 });
