@@ -45,6 +45,7 @@ struct push_notification {
 	uint32_t endpoint_len;
 	uint8_t id[16];
 	bool urgent;
+	bool call;	/* a call is among the new records */
 	uint32_t badge; /* number of unread messages */
 	uint32_t ttl_s;
 	void (*done)(struct push_notification *notification, enum push_outcome outcome,

@@ -228,6 +228,7 @@ static int send_notification(struct push_target *target, const struct push_devic
 						   .endpoint_len = len,
 						   .urgent = urgent,
 						   .done = on_sent };
+	attempt->job.call = target->newest_call > max_u64(state->cursor, state->notified_seq);
 	push_notification_id(state->salt, target->owner->task.shard, target->account,
 			     target->device, target->seq, attempt->job.id);
 	target->badge = target->unread + (state->cursor < state->notified_seq ? state->unread : 0);

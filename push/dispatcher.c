@@ -41,6 +41,7 @@ static int on_send(struct push_sender *sender, struct push_notification *notific
 
 	d->source = notification;
 	d->job.urgent = notification->urgent;
+	d->job.call = notification->call;
 	d->job.badge = notification->badge;
 	d->job.ttl_s = notification->ttl_s;
 	d->job.done = on_done;

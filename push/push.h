@@ -8,7 +8,8 @@
  *                      "mutable-content": 1, "badge": N}, "quipu": ID}
  *             If not urgent: {"aps": {"content-available": 1}, "quipu": ID}
  *   FCM       data message {"quipu": ID, "badge": "N"}
- *   Web Push  {"quipu": ID, "badge": N}, encrypted for the browser
+ *   Web Push  {"quipu": ID, "badge": N, "call": true}, encrypted for the browser.
+ *             "call" is present only if a call is among the new records.
  *
  * This module retries only when an immediate retry can help: after a rejected credential or a
  * broken connection. Otherwise it reports PUSH_RETRY and the caller schedules the retry. While
@@ -67,6 +68,7 @@ struct push_job {
 	struct push_endpoint endpoint;
 	uint8_t id[16]; /* the same for every retry of a notification */
 	bool urgent;	/* show immediately; otherwise deliver in the background */
+	bool call;	/* a call is among the new records */
 	uint32_t badge; /* unread messages, or UINT32_MAX if unknown */
 	uint32_t ttl_s; /* how long the provider may store the notification */
 	/* `reason` describes a failure and never contains the device token. It is empty for

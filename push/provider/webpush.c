@@ -175,14 +175,14 @@ static void put_body(struct push_request *req)
 	const struct push_job *job = req->job;
 	struct rand *rand = req->push->rand;
 	uint8_t scalar[32], salt[WEB_SALT_LEN];
-	char text[BODY_LEN], id[33];
+	char text[BODY_LEN], id[33], badge[24] = "";
 	int n;
 
 	push_request_format_id(req, id);
-	n = job->badge == UINT32_MAX ?
-		    snprintf(text, sizeof text, "{\"quipu\":\"%s\"}", id) :
-		    snprintf(text, sizeof text, "{\"quipu\":\"%s\",\"badge\":%" PRIu32 "}", id,
-			     job->badge);
+	if (job->badge != UINT32_MAX)
+		snprintf(badge, sizeof badge, ",\"badge\":%" PRIu32, job->badge);
+	n = snprintf(text, sizeof text, "{\"quipu\":\"%s\"%s%s}", id, badge,
+		     job->call ? ",\"call\":true" : "");
 	rand_fill(rand, salt, sizeof salt);
 	do
 		rand_fill(rand, scalar, sizeof scalar);

@@ -26,7 +26,7 @@ static struct received {
 	uint8_t id[16];
 	uint64_t at_us;
 	uint32_t badge;
-	bool urgent;
+	bool urgent, call;
 } received[RECEIVED_MAX];
 static unsigned n_received;
 static unsigned
@@ -50,6 +50,7 @@ static void on_outcome(void *arg, const struct push_notification *j, enum push_o
 	g->at_us = cluster->sim.now_us;
 	g->badge = j->badge;
 	g->urgent = j->urgent;
+	g->call = j->call;
 	assert_int_equal(j->endpoint_len, 4);
 	assert_memory_equal(j->endpoint, "here", 4);
 }
@@ -273,6 +274,11 @@ static void test_message_class_determines_delay_and_urgency(void **state)
 	assert_int_equal(n_received, 2);
 	assert_true(received[1].at_us - at < S / 5);
 	assert_true(received[1].urgent);
+	assert_true(received[1].call);
+	send_message(5);
+	run_for(40 * S);
+	assert_int_equal(n_received, 3);
+	assert_false(received[0].call || received[2].call);
 }
 
 static bool any_received(void)
