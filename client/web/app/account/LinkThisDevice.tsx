@@ -30,6 +30,7 @@ export function LinkThisDevice({ invitation = '', onBack, onDone }: Props) {
     run(async () => {
       const invitation = findInvitation(text);
       if (!invitation) throw new Error(t('account.error.request.invalid'));
+      useTransfers.setState({}, true);
       const { signal } = (attempt.current = new AbortController());
       try {
         setCode(

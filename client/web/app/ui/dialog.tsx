@@ -20,7 +20,8 @@ export function Dialog({ title, onClose, actions, className = '', children }: Di
   useLayoutEffect(() => {
     const dialog = ref.current!;
     dialog.showModal();
-    dialog.querySelector<HTMLElement>('[data-autofocus], input, textarea')?.focus();
+    const find = (selector: string) => dialog.querySelector<HTMLElement>(selector);
+    (find('[data-autofocus]') ?? find('input, textarea'))?.focus();
     return () => dialog.close();
   }, []);
   return (

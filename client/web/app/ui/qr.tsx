@@ -86,7 +86,14 @@ function Camera({ onCode }: { onCode: (code: string) => void }) {
         />
         {state === 'starting' ? <Spinner size={28} /> : <span className="qr-frame" />}
       </div>
-      <p className="muted qr-hint">{t('qr.hint')}</p>
+      {/* Focusing the text field would cover the camera with a touch screen's keyboard. */}
+      <p
+        className="muted qr-hint"
+        tabIndex={-1}
+        data-autofocus={matchMedia('(pointer: coarse)').matches || undefined}
+      >
+        {t('qr.hint')}
+      </p>
     </>
   );
 }
