@@ -1,6 +1,6 @@
 // The scrolling list of a conversation's messages.
 import { ChevronDown, CircleAlert, LockKeyhole } from 'lucide-react';
-import { useEffect, useState, type KeyboardEvent } from 'react';
+import { useEffect, useRef, useState, type KeyboardEvent } from 'react';
 import { Virtualizer } from 'virtua';
 import { focusComposer } from '../composer/actions';
 import type { Conversation, Id, Message } from '../engine/api';
@@ -82,11 +82,14 @@ function Start() {
 /** Marks the conversation as read while `reading`, and returns the position of the marker. */
 function useUnreadMarker({ id, unread, firstUnread, last }: Conversation, reading: boolean) {
   const [marker, setMarker] = useState({ message: firstUnread, count: unread });
+  // The count drops only after a round trip, during which the user can stop reading.
+  const marked = useRef(0);
   useEffect(() => {
     if (!unread) return;
+    if (reading) marked.current = firstUnread;
     // A failure leaves the messages unread, and the app reports storage failures elsewhere.
     if (reading) engine.markRead({ conversation: id }).catch(() => {});
-    else setMarker({ message: firstUnread, count: unread });
+    else if (firstUnread !== marked.current) setMarker({ message: firstUnread, count: unread });
   }, [id, unread, firstUnread, reading]);
   const answered = last?.delivery !== 'incoming' && !unread && last?.id;
   useEffect(() => {
