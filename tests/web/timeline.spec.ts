@@ -237,7 +237,7 @@ test('groups, hostile text and warnings', async ({ newUser, newDevice, newTermin
     await expect(a.getByRole('option')).toHaveText([/Bob/, /Carol/]);
     await checkScreen(a, 'timeline-mentions');
     await a.keyboard.type('b\n?\n');
-    await expect(message(b, 'Can you drive').getByRole('mark')).toHaveText('@Bob');
+    await expect(message(b, 'Can you drive').locator('mark')).toHaveText('@Bob');
     await choose(message(a, 'Can you drive'), 'Message info');
     await expect(a.getByRole('dialog')).toContainText(/Read by.*Bob/);
     await checkScreen(a, 'timeline-info');
