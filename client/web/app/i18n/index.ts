@@ -39,7 +39,8 @@ export async function startTranslation(): Promise<void> {
     resources: {},
     fallbackLng: false,
     showSupportNotice: false,
-    interpolation: { escapeValue: false },
+    // i18next would replace a placeholder inside a value, such as the name "{{targets}}".
+    interpolation: { escape: (value) => value.replace(/{(?={)/g, '{\u2060') },
   });
   await applyLanguage();
   usePreferences.subscribe((now, before) => now.language !== before.language && applyLanguage());

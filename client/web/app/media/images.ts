@@ -6,6 +6,7 @@ import type { Attachment, Base64 } from '../engine/api';
 const THUMBNAIL_BYTES = 4096;
 const THUMBNAIL_EDGE = 240;
 const BLURHASH_EDGE = 24;
+const PICTURE_PIXELS_MAX = 1024 * 1024;
 
 export interface Size {
   width: number;
@@ -29,6 +30,16 @@ export function measure(url: string, maxPixels: number): Promise<Size> {
     image.src = url;
   });
 }
+
+/** Browsers detect the actual raster format, and never treat this type as SVG. */
+export const pictureUrl = (picture: Base64) => `data:image/webp;base64,${picture}`;
+
+/** Whether a thumbnail or a profile picture is an image, and not a decompression bomb. */
+export const isSafePicture = (picture: Base64): Promise<boolean> =>
+  measure(pictureUrl(picture), PICTURE_PIXELS_MAX).then(
+    () => true,
+    () => false,
+  );
 
 /** Decodes a raster image that the user has chosen, and applies its orientation. */
 export async function decode(file: Blob): Promise<ImageBitmap> {

@@ -2,24 +2,18 @@
 import { decode, isBlurhashValid } from 'blurhash';
 import { useEffect, useState } from 'react';
 import type { Attachment, Base64 } from '../engine/api';
-import { pictureUrl } from '../ui/Avatar';
 import { safeName, splitName } from './describe';
-import { measure } from './images';
+import { isSafePicture, pictureUrl } from './images';
 import './media.css';
 import { useProgress } from './store';
 
-const THUMBNAIL_PIXELS_MAX = 1e6;
 const BLUR_EDGE = 16;
 
 /** Returns the URL of a thumbnail, once it is known not to be a decompression bomb. */
 export function useThumbnail(thumbnail: Base64): string | undefined {
   const [checked, setChecked] = useState('');
   useEffect(() => {
-    if (!thumbnail) return;
-    measure(pictureUrl(thumbnail), THUMBNAIL_PIXELS_MAX).then(
-      () => setChecked(thumbnail),
-      () => {},
-    );
+    if (thumbnail) void isSafePicture(thumbnail).then((safe) => safe && setChecked(thumbnail));
   }, [thumbnail]);
   return thumbnail && checked === thumbnail ? pictureUrl(thumbnail) : undefined;
 }

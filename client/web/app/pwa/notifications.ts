@@ -3,12 +3,13 @@ import type { Conversation, Id, Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { describeAttachments } from '../media/Attachments';
+import { pictureUrl } from '../media/images';
 import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';
-import { displayName } from '../state/peers';
+import { displayName, readPeer } from '../state/peers';
 import { usePreferences } from '../state/preferences';
 import { summarizeText } from '../timeline/preview';
-import { pictureUrl } from '../ui/Avatar';
+import { mentionsOf } from '../timeline/text';
 import { isolate } from '../ui/text';
 import { notificationsEnabled } from './permission';
 import { findNotificationWorker } from './push';
@@ -25,7 +26,9 @@ const inUse = () => !document.hidden && document.hasFocus();
 const nameOf = async (id: Id) => displayName(await engine.getPeer({ id }));
 const isMuted = (conversation: Conversation) => conversation.mutedUntilMs > Date.now();
 
-async function summarize({ text, mentions, attachments }: Message): Promise<string> {
+async function summarize(message: Message): Promise<string> {
+  const { text, attachments } = message;
+  const mentions = mentionsOf(message);
   const names = await Promise.all(mentions.map(nameOf));
   const summary = summarizeText(text, mentions, (id) => names[mentions.indexOf(id)]);
   return summary || (attachments.length ? describeAttachments(attachments) : '');
@@ -54,7 +57,7 @@ async function compose(message: Message, conversation: Conversation) {
         text: body,
       });
   }
-  const { picture } = await engine.getPeer({ id: conversation.id });
+  const { picture } = await readPeer(conversation.id);
   return {
     title: displayName(conversation),
     body,

@@ -5,33 +5,38 @@ import { useShallow } from 'zustand/react/shallow';
 import type { Group, Id, Peer } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
+import { isSafePicture } from '../media/images';
 import { plainName } from '../ui/text';
 import { getMe, onSignIn } from './session';
 
 /** Returns a hook that reads on first use, and again when the engine reports a change. */
 function cached<T>(read: (id: Id) => Promise<T>) {
   const useCache = create<Record<Id, T | undefined>>(() => ({}));
-  const wanted = new Set<Id>();
-  const load = (id: Id) =>
-    read(id).then(
-      (value) => useCache.setState({ [id]: value }),
-      () => useCache.setState({ [id]: undefined }),
-    );
+  /** The latest read of each ID. An earlier one can take longer. */
+  const wanted = new Map<Id, Promise<T | undefined>>();
+  async function load(id: Id) {
+    const reading = read(id).catch(() => undefined);
+    wanted.set(id, reading);
+    const value = await reading;
+    if (wanted.get(id) === reading) useCache.setState({ [id]: value });
+  }
   onEvent('peer', ({ id }) => wanted.has(id) && load(id));
-  onSignIn(() => wanted.forEach(load));
+  onSignIn(() => wanted.forEach((_, id) => load(id)));
   return (ids: Id[]): (T | undefined)[] => {
     useEffect(() => {
-      for (const id of ids) {
-        if (wanted.has(id)) continue;
-        wanted.add(id);
-        void load(id);
-      }
+      for (const id of ids) if (!wanted.has(id)) void load(id);
     }, [ids.join()]);
     return useCache(useShallow((cache) => ids.map((id) => cache[id])));
   };
 }
 
-const usePeers = cached<Peer>((id) => engine.getPeer({ id }));
+/** Returns an account or a group, without its picture if that must not be displayed. */
+export async function readPeer(id: Id): Promise<Peer> {
+  const peer = await engine.getPeer({ id });
+  return !peer.picture || (await isSafePicture(peer.picture)) ? peer : { ...peer, picture: '' };
+}
+
+const usePeers = cached(readPeer);
 const useGroups = cached<Group>((group) => engine.getGroup({ group }));
 export const usePeer = (id: Id | null | undefined) => usePeers(id ? [id] : []).at(0);
 export const useGroup = (id: Id | null | undefined) => useGroups(id ? [id] : []).at(0);

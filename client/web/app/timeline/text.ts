@@ -12,8 +12,9 @@ const EMPHASIS =
 const TAGS = { '*': 'strong', _: 'em', '~': 's' } as const;
 const PROTOCOLS = ['http:', 'https:', 'mailto:'];
 
+// The two properties overlap. As alternatives, they would make backtracking exponential.
 const PICTOGRAPH =
-  '(?:\\p{Emoji_Presentation}|\\p{Extended_Pictographic}\\ufe0f?)\\p{Emoji_Modifier}?';
+  '[\\p{Emoji_Presentation}\\p{Extended_Pictographic}]\\ufe0f?\\p{Emoji_Modifier}?';
 const EMOJI =
   `(?:\\p{RI}{2}|[#*0-9]\\ufe0f\\u20e3|` +
   `${PICTOGRAPH}(?:\\u200d${PICTOGRAPH})*[\\u{e0020}-\\u{e007f}]*)`;
@@ -36,8 +37,9 @@ interface Atom {
 export const findMentions = (text: string): Id[] =>
   [...text.matchAll(MENTION)].slice(0, MENTIONS_MAX).map((match) => match[1]);
 
+/** The sender can list any number. 0 is not an ID, and the highest bit marks a group. */
 export const mentionsOf = ({ forwarded, text, mentions }: Message) =>
-  forwarded ? findMentions(text) : mentions;
+  (forwarded ? findMentions(text) : mentions).filter((id) => /^(?!0+$)[0-7]/.test(id));
 
 export const isFewEmoji = (text: string) => text.length <= 48 && FEW_EMOJI.test(text);
 

@@ -1,14 +1,12 @@
 import { User, Users } from 'lucide-react';
 import type { CSSProperties } from 'react';
-import type { Base64, Id } from '../engine/api';
+import type { Id } from '../engine/api';
+import { pictureUrl } from '../media/images';
 import { usePeer } from '../state/peers';
 
 /** Returns a style that sets --hue to a stable value for an account or a group. */
 export const hueOf = (id: Id) =>
   ({ '--hue': (parseInt(id.slice(-4), 16) % 12) * 30 + 10 }) as CSSProperties;
-
-/** Browsers detect the actual raster format, and never treat this type as SVG. */
-export const pictureUrl = (picture: Base64) => `data:image/webp;base64,${picture}`;
 
 export function Avatar({ id, size = 48 }: { id: Id; size?: number }) {
   const peer = usePeer(id);
