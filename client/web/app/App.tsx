@@ -2,6 +2,7 @@ import { useTranslation } from 'react-i18next';
 import { Banners } from './account/Banners';
 import { Gate } from './account/Gate';
 import { CallLayer } from './calls/CallLayer';
+import { endCall, useCall } from './calls/state';
 import { useShell } from './chats/shell';
 import { Sidebar } from './chats/Sidebar';
 import { Welcome } from './chats/Welcome';
@@ -10,6 +11,7 @@ import { t } from './i18n';
 import { Settings } from './settings/Settings';
 import { useView } from './state/navigation';
 import { ConversationView } from './timeline/ConversationView';
+import { Boundary } from './ui/Boundary';
 import { Dialogs } from './ui/dialog';
 import { Toasts } from './ui/toast';
 
@@ -46,8 +48,11 @@ export function App() {
     <>
       <Gate>
         <Panes key={language} />
-        <CallLayer />
       </Gate>
+      {/* The microphone is never on without the controls of its call. */}
+      <Boundary input={useCall((s) => !!s.call)} onError={() => endCall()}>
+        <CallLayer />
+      </Boundary>
       <Dialogs />
       <Toasts />
     </>

@@ -11,6 +11,7 @@ import { usePreferences } from '../state/preferences';
 import { Button, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { isolate } from '../ui/text';
+import { showError } from '../ui/toast';
 import { isVisual, kindOf, safeName } from './describe';
 import { FileName, Preview, useUnloadWarning } from './parts';
 import { chooseFiles } from './picture';
@@ -276,13 +277,14 @@ export async function sendFiles(conversation: Id, files: File[], draft: Draft): 
   if (!files.length) return false;
   const caption = await toCaption(draft);
   let queued = false;
-  await showDialog((close) => (
+  const closedByUser = await showDialog<boolean>((close) => (
     <SendDialog
       {...{ conversation, files, caption }}
       replyTo={draft.replyTo}
       onQueued={() => (queued = true)}
-      onClose={() => close()}
+      onClose={() => close(true)}
     />
   ));
+  if (!closedByUser) showError(t('errors.name.interrupted'));
   return queued;
 }

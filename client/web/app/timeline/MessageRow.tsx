@@ -8,6 +8,7 @@ import { t } from '../i18n';
 import { describeProblem, formatDateTime, formatDay, startOfDay } from '../i18n/format';
 import { useMe } from '../state/session';
 import { Avatar } from '../ui/Avatar';
+import { Boundary } from '../ui/Boundary';
 import { IconButton } from '../ui/controls';
 import { useLongPress } from '../ui/longPress';
 import { showError } from '../ui/toast';
@@ -192,7 +193,20 @@ export const MessageRow = memo((props: RowProps) => {
         <p className="timeline-chip timeline-day">{formatDay(message.timeMs)}</p>
       )}
       {unread > 0 && <p className="timeline-unread">{t('timeline.unread', { count: unread })}</p>}
-      {isNotice(message) ? <Notice message={message} /> : <Entry {...props} />}
+      <Boundary
+        input={message}
+        fallback={
+          <article
+            className="timeline-chip timeline-notice"
+            data-message={message.id}
+            tabIndex={-1}
+          >
+            {t('timeline.unsupported')}
+          </article>
+        }
+      >
+        {isNotice(message) ? <Notice message={message} /> : <Entry {...props} />}
+      </Boundary>
     </div>
   );
 });

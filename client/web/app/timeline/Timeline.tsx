@@ -10,6 +10,7 @@ import { describeError, formatDay, formatNumber } from '../i18n/format';
 import { Uploads } from '../media/Uploads';
 import { useName } from '../state/peers';
 import { useAttention, useTyping } from '../state/presence';
+import { Boundary } from '../ui/Boundary';
 import { Button, EmptyState, IconButton, Spinner } from '../ui/controls';
 import { isolate } from '../ui/text';
 import { MessageMenu, type MenuRequest } from './MessageMenu';
@@ -48,7 +49,7 @@ function Announcer({ conversation }: { conversation: Id }) {
   }, [message]);
   return (
     <div className="visually-hidden" aria-live="polite">
-      {message && <Announcement key={message.id} message={message} />}
+      <Boundary key={message?.id}>{message && <Announcement message={message} />}</Boundary>
     </div>
   );
 }

@@ -7,6 +7,7 @@ import { formatList, formatNumber, formatPeriod } from '../i18n/format';
 import { describeAttachments } from '../media/Attachments';
 import { useNames } from '../state/peers';
 import { getMe } from '../state/session';
+import { Boundary } from '../ui/Boundary';
 import { isolate, plainName } from '../ui/text';
 import './preview.css';
 import { MENTION, mentionsOf, withoutFormatting } from './text';
@@ -92,9 +93,15 @@ export function useSummary(message: Message): string {
   return summarize(message, (id) => names[ids.indexOf(id)]);
 }
 
-export function MessagePreview({ message }: { message: Message }) {
-  return <bdi className="message-preview truncate">{useSummary(message)}</bdi>;
-}
+const Summary = ({ message }: { message: Message }) => (
+  <bdi className="message-preview truncate">{useSummary(message)}</bdi>
+);
+
+export const MessagePreview = ({ message }: { message: Message }) => (
+  <Boundary input={message} fallback={t('timeline.unsupported')}>
+    <Summary message={message} />
+  </Boundary>
+);
 
 // Each state has its own shape, so that colour is not needed to distinguish them.
 const TICKS = {

@@ -1,9 +1,12 @@
 // Modal dialogs. The browser's <dialog> traps and restores the focus, and handles Escape.
 import { X } from 'lucide-react';
-import { Fragment, useId, useLayoutEffect, useRef, type ReactNode } from 'react';
+import { useId, useLayoutEffect, useRef, type ReactNode } from 'react';
 import { create } from 'zustand';
+import { useRuntime } from '../engine/client';
 import { t } from '../i18n';
+import { Boundary } from './Boundary';
 import { Button, IconButton } from './controls';
+import { showError } from './toast';
 
 interface DialogProps {
   title: string;
@@ -42,18 +45,31 @@ export function Dialog({ title, onClose, actions, className = '', children }: Di
   );
 }
 
-const useDialogs = create<{ open: { key: number; node: ReactNode }[] }>(() => ({ open: [] }));
+interface OpenDialog {
+  key: number;
+  node: ReactNode;
+  close: () => void;
+}
+
+const useDialogs = create<{ open: OpenDialog[] }>(() => ({ open: [] }));
 let nextKey = 0;
+
+// Without the engine a dialog cannot act, and would keep showing a message after its deletion.
+useRuntime.subscribe(({ phase }, before) => {
+  if (phase === before.phase || phase === 'ready' || phase === 'starting') return;
+  for (const dialog of useDialogs.getState().open) dialog.close();
+});
 
 /** Shows the dialog that `render` returns, and resolves to the value that it passes to `close`. */
 export function showDialog<T = void>(render: (close: (value?: T) => void) => ReactNode) {
   return new Promise<T | undefined>((resolve) => {
     const key = nextKey++;
-    const node = render((value) => {
+    const close = (value?: T) => {
       useDialogs.setState((s) => ({ open: s.open.filter((dialog) => dialog.key !== key) }));
       resolve(value);
-    });
-    useDialogs.setState((s) => ({ open: [...s.open, { key, node }] }));
+    };
+    const node = render(close);
+    useDialogs.setState((s) => ({ open: [...s.open, { key, node, close }] }));
   });
 }
 
@@ -85,5 +101,9 @@ export async function confirm(options: {
 }
 
 export function Dialogs() {
-  return useDialogs((s) => s.open).map(({ key, node }) => <Fragment key={key}>{node}</Fragment>);
+  return useDialogs((s) => s.open).map(({ key, node, close }) => (
+    <Boundary key={key} onError={(error) => (close(), showError(error))}>
+      {node}
+    </Boundary>
+  ));
 }
