@@ -28,13 +28,19 @@ export function startReply({ conversation, id }: Message): void {
   focusComposer();
 }
 
-export async function startEdit({ conversation, id, text, mentions }: Message): Promise<void> {
+export async function startEdit(message: Message): Promise<void> {
+  const { conversation, id, mentions } = message;
+  let { text } = message;
   const labels: Record<Id, string> = {};
   for (const account of mentions) {
     labels[account] = labelFor(account, await nameOf(account), labels);
     text = text.split(`@${account}`).join(`@${labels[account]}`);
   }
-  const edit = { message: id, saved: ordinaryDraft(conversation) };
+  const edit = {
+    message: id,
+    disappears: message.timerS > 0 || message.expiresMs > 0,
+    saved: ordinaryDraft(conversation),
+  };
   setDraft(conversation, { text, labels, edit });
   focusComposer();
 }

@@ -52,6 +52,7 @@ let claim: AbortController | null = null;
 /** Set once the engine cannot start again without a reload. */
 let fatal: Problem | null = null;
 let signedIn = false;
+let storageId = '';
 
 // ---- Calls and events
 
@@ -114,12 +115,19 @@ function onReport(report: Report) {
   } else if ('ready' in report) {
     if (current?.onEnd) return;
     current!.ready = true;
+    storageId = report.storageId;
     for (const request of waiting.values()) post(request);
     waiting.clear();
     engine.getStatus().then(noteAccount, () => {});
     setPhase('ready');
   } else if (current?.onEnd || report.end === 'closed') {
     terminateWorker();
+  } else if (report.end === 'replaced') {
+    // Another tab has logged out. This page's memory and waiting calls belong to that account.
+    fatal = canceled().problem;
+    terminateWorker();
+    history.replaceState(null, '');
+    location.reload();
   } else {
     fail(report.end, report.problem);
   }
@@ -135,7 +143,13 @@ function startWorker() {
     if (current?.worker === worker) onReport({ end: 'failed', problem: toProblem(message) });
   };
   const baseUrl = new URL('.', location.href).href;
-  const request: Request = { type: 'start', profile, baseUrl, hadAccount: marker.isSet() };
+  const request: Request = {
+    type: 'start',
+    profile,
+    baseUrl,
+    hadAccount: marker.isSet(),
+    storageId,
+  };
   worker.postMessage(request);
 }
 

@@ -6,6 +6,8 @@ export interface StartOptions {
   baseUrl: string;
   /** This profile had an account, so missing storage means that the browser deleted it. */
   hadAccount: boolean;
+  /** Of the storage that this page has used before, or "". */
+  storageId: string;
 }
 
 export type Request =
@@ -30,8 +32,8 @@ export type EndPhase = 'unsupported' | 'evicted' | 'failed';
 export type Report =
   | Outcome
   | { event: EngineEvent }
-  | { ready: true }
-  | { end: EndPhase | 'closed'; problem: Problem | null };
+  | { ready: true; storageId: string }
+  | { end: EndPhase | 'closed' | 'replaced'; problem: Problem | null };
 
 /** Starts the names of all of a profile's locks, databases, caches and localStorage keys. */
 export const storagePrefix = (profile: string) => `quipu/${profile}/`;

@@ -53,6 +53,9 @@ function openKeyStore(profile: string): Promise<IDBDatabase> {
 
 /** The open storage of a profile. Only for workers. */
 export class DeviceStorage {
+  /** Differs after the storage was deleted and created again. Set by loadKey() and saveKey(). */
+  id = '';
+
   private constructor(
     readonly directory: FileSystemDirectoryHandle,
     readonly files: Map<string, SyncFile>,
@@ -77,6 +80,7 @@ export class DeviceStorage {
     const stored = await completion<WrappedKey | undefined>(store.get(KEY_ID));
     if (!stored) return null;
     const { wrappingKey, iv, ciphertext } = stored;
+    this.id = iv.join();
     return new Uint8Array(
       await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, wrappingKey, ciphertext),
     );
@@ -89,6 +93,7 @@ export class DeviceStorage {
       'decrypt',
     ]);
     const iv = crypto.getRandomValues(new Uint8Array(12));
+    this.id = iv.join();
     const ciphertext = await crypto.subtle.encrypt({ name: 'AES-GCM', iv }, wrappingKey, key);
     const transaction = this.keys.transaction(KEY_STORE, 'readwrite', { durability: 'strict' });
     transaction.objectStore(KEY_STORE).put({ wrappingKey, iv, ciphertext }, KEY_ID);

@@ -55,7 +55,7 @@ function crashProblem(error: unknown): Problem {
   return { ...problem, message: stderr.trim() || problem.message };
 }
 
-function end(phase: EndPhase | 'closed', problem: Problem | null = null) {
+function end(phase: EndPhase | 'closed' | 'replaced', problem: Problem | null = null) {
   if (state === 'ended') return;
   state = 'ended';
   instance.halt();
@@ -142,7 +142,7 @@ async function compile(): Promise<WebAssembly.Module> {
   }
 }
 
-async function start({ profile, baseUrl, hadAccount }: StartOptions) {
+async function start({ profile, baseUrl, hadAccount, storageId }: StartOptions) {
   // Private windows of some browsers have the API, but deny access.
   const root = await navigator.storage.getDirectory().catch(() => null);
   if (!root || !('createSyncAccessHandle' in FileSystemFileHandle.prototype))
@@ -152,10 +152,11 @@ async function start({ profile, baseUrl, hadAccount }: StartOptions) {
   storage.onDeleted(() => end('evicted'));
   const key = await storage.loadKey();
   if (storage.hasDatabase() ? !key : hadAccount) return end('evicted');
+  if (storageId && storageId !== storage.id) return end('replaced');
   await instance.load(module, createImports(baseUrl, storage));
   openDevice(key ?? (await createKey(storage)));
   state = 'ready';
-  report({ ready: true });
+  report({ ready: true, storageId: storage.id });
   instance.start();
 }
 

@@ -30,6 +30,11 @@ async function refresh(ids: Id[] | null) {
       const list = await (all
         ? engine.getConversations()
         : Promise.all(batch.map((conversation) => engine.getConversation({ conversation }))));
+      // The list omits a conversation whose last message is gone. Its preview must not remain.
+      const listed = new Set(list.map((c) => c.id));
+      const cached = all ? Object.values(useConversations.getState().byId) : [];
+      const emptied = cached.filter((c) => c.last && !listed.has(c.id));
+      list.push(...emptied.map((c) => ({ ...c, last: null, unread: 0, firstUnread: 0 })));
       useConversations.setState((s) => ({
         loaded: s.loaded || all,
         byId: { ...s.byId, ...Object.fromEntries(list.map((c) => [c.id, c])) },

@@ -1,7 +1,7 @@
 // The unsent text of each conversation. It is kept in the engine's encrypted storage.
 import { create } from 'zustand';
-import type { Draft, Id } from '../engine/api';
-import { engine } from '../engine/client';
+import { EngineError, type Draft, type Id } from '../engine/api';
+import { engine, onEvent } from '../engine/client';
 import { onSignIn } from './session';
 
 const PREFIX = 'draft/';
@@ -13,7 +13,7 @@ export interface ComposerState {
   labels?: Record<Id, string>;
   replyTo?: number;
   /** Set while a message is edited. `saved` is restored afterwards. */
-  edit?: { message: number; saved: ComposerState };
+  edit?: { message: number; disappears: boolean; saved: ComposerState };
 }
 
 export const EMPTY_DRAFT: ComposerState = { text: '' };
@@ -26,6 +26,8 @@ export const useDraftText = (id: Id): string =>
   useDrafts((drafts) => (drafts[id]?.edit?.saved ?? drafts[id])?.text.trim().slice(0, 200) ?? '');
 
 const unsaved = new Set<Id>();
+/** The conversations whose current draft the engine has not confirmed. */
+const unconfirmed = new Set<Id>();
 let saving = false;
 
 // A page cannot wait for its worker while it unloads, so every change is written without delay.
@@ -38,7 +40,10 @@ async function save() {
     const draft = getDraft(id);
     const value = draft.text || draft.replyTo || draft.edit ? JSON.stringify(draft) : '';
     // After a failure the draft stays in memory, and the next change writes it again.
-    await engine.setValue({ key: PREFIX + id, value }).catch(() => {});
+    await engine.setValue({ key: PREFIX + id, value }).then(
+      () => unsaved.has(id) || unconfirmed.delete(id),
+      () => {},
+    );
   }
   saving = false;
 }
@@ -46,6 +51,7 @@ async function save() {
 export function setDraft(id: Id, draft: ComposerState): void {
   useDrafts.setState({ [id]: draft });
   unsaved.add(id);
+  unconfirmed.add(id);
   void save();
 }
 
@@ -61,12 +67,27 @@ export function toEngineDraft({ text, labels = {}, replyTo }: ComposerState): Dr
   return { text: text.trim().replace(/\0/g, ''), mentions, replyTo };
 }
 
-async function load() {
-  const values = await engine.getValues({ prefix: PREFIX });
-  for (const [key, value] of Object.entries(values)) {
-    const id = key.slice(-16);
-    if (!getDraft(id).text) useDrafts.setState({ [id]: JSON.parse(value) });
+/** An edit holds a copy of its message, which must not outlive a disappearing one. */
+function dropOrphanedEdits() {
+  for (const [id, draft] of Object.entries(useDrafts.getState())) {
+    if (!draft?.edit?.disappears) continue;
+    const { message } = draft.edit;
+    engine.getMessage({ message }).catch((error) => {
+      const { edit } = getDraft(id);
+      const gone = error instanceof EngineError && error.problem.code === 'not_found';
+      if (gone && edit?.message === message) setDraft(id, edit.saved);
+    });
   }
 }
 
+/** Replaces the drafts in memory, because another tab may have changed or sent them. */
+async function load() {
+  const values = await engine.getValues({ prefix: PREFIX });
+  const stored = Object.entries(values).map(([key, value]) => [key.slice(-16), JSON.parse(value)]);
+  const kept = [...unconfirmed].map((id) => [id, getDraft(id)]);
+  useDrafts.setState(Object.fromEntries([...stored, ...kept]), true);
+  dropOrphanedEdits();
+}
+
+onEvent('timeline', dropOrphanedEdits);
 onSignIn(() => void load().catch(() => {}));

@@ -177,6 +177,8 @@ export class MessageWindow {
   }
 
   private async reread() {
+    // The page includes the earlier changes, whose messages may have disappeared since.
+    if (this.range) this.changes.clear();
     if (this.range) this.show(await this.readAround(this.listener.visible()));
   }
 
