@@ -22,6 +22,10 @@ type Signal =
   | ({ type: 'media' } & PeerMedia)
   | { type: 'restart' };
 
+/** Each further section of an offer would make this device encode its tracks once more. */
+const hasExpectedTracks = (sdp: string) =>
+  (sdp.match(/^m=\w*/gm) ?? []).sort().join() === 'm=audio,m=video';
+
 export interface ConnectionOptions {
   isCaller: boolean;
   configuration: RTCConfiguration;
@@ -129,7 +133,7 @@ export class Connection {
       await this.offerRestart();
     } else if (signal.type === 'answer' && isCaller) {
       await this.pc.setRemoteDescription(signal);
-    } else if (signal.type === 'offer' && !isCaller) {
+    } else if (signal.type === 'offer' && !isCaller && hasExpectedTracks(signal.sdp)) {
       if (this.pc.remoteDescription) await this.renewCredentials();
       await this.pc.setRemoteDescription(signal);
       await this.attachTracks();

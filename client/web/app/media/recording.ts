@@ -42,8 +42,22 @@ export async function record(
   onStop: () => void,
 ): Promise<Recording> {
   const stream = await navigator.mediaDevices.getUserMedia({ audio: { channelCount: 1 } });
+  try {
+    return recordStream(stream, onLevel, onStop);
+  } catch (error) {
+    stream.getTracks().forEach((track) => track.stop());
+    throw error;
+  }
+}
+
+function recordStream(
+  stream: MediaStream,
+  onLevel: (level: number, elapsedMs: number) => void,
+  onStop: () => void,
+): Recording {
   const mimeType = TYPES.find((type) => MediaRecorder.isTypeSupported(type));
   const recorder = new MediaRecorder(stream, { mimeType, audioBitsPerSecond: BITS_PER_SECOND });
+  recorder.start();
   const context = new AudioContext();
   const analyser = new AnalyserNode(context, { fftSize: 4096 });
   context.createMediaStreamSource(stream).connect(analyser);
@@ -70,7 +84,6 @@ export async function record(
     void context.close();
     onStop();
   });
-  recorder.start();
 
   async function finish() {
     stop();
