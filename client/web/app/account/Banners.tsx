@@ -143,8 +143,10 @@ function NoticeBanner({
 }) {
   const name = isolate(useName(id));
   const own = id === useMe();
+  const online = useSession((s) => s.status?.state === 'online');
+  // Otherwise the connection banner reports the same failure.
   if (!id && problem.code === 'storage' && problem.name !== 'repaired')
-    return <StorageFull onDismiss={onDismiss} />;
+    return online && <StorageFull onDismiss={onDismiss} />;
   if (!id) {
     return (
       <Banner

@@ -49,7 +49,7 @@ const waiting = new Map<number, Request>();
 let current: { worker: Worker; ready: boolean; onEnd?: () => void } | null = null;
 /** Aborting it withdraws the request for the lock, or releases the lock. */
 let claim: AbortController | null = null;
-/** Set once the engine cannot start again without a reload. */
+/** The rejection of all calls after the engine has ended in this tab. */
 let fatal: Problem | null = null;
 let signedIn = false;
 let storageId = '';
@@ -136,6 +136,7 @@ function onReport(report: Report) {
 function startWorker() {
   const worker = new Worker(new URL('./worker.ts', import.meta.url), { type: 'module' });
   current = { worker, ready: false };
+  signedIn = false;
   worker.onmessage = ({ data }: MessageEvent<Report[]>) => {
     for (const report of data) if (current?.worker === worker) onReport(report);
   };
@@ -174,11 +175,11 @@ function closeWorker(): Promise<void> {
   });
 }
 
+/** Keeps the lock, so that a wipe() on this screen cannot delete what another tab has set up. */
 function fail(phase: EndPhase, problem: Problem | null) {
   fatal = problem ?? { code: 'storage', name: phase, message: `the storage is ${phase}` };
   setPhase(phase, problem);
   terminateWorker();
-  claim?.abort();
 }
 
 // ---- The lock
@@ -200,6 +201,7 @@ function claimLock(steal: boolean, onGranted: () => void) {
   navigator.locks.request(name, steal ? { steal } : { signal }, hold).catch(async (error) => {
     if (signal.aborted) return;
     if (!granted || error.name !== 'AbortError') return fail('unsupported', null);
+    fatal = null;
     setPhase('other-tab');
     await Promise.resolve(); // React unmounts the app meanwhile, which saves the drafts.
     await closeWorker();
@@ -223,7 +225,7 @@ export function takeOver(): void {
 /** Closes the engine, deletes all data of this profile and reloads the page with `fragment`. */
 export async function wipe(fragment = ''): Promise<void> {
   fatal = canceled().problem;
-  const holdsLock = useRuntime.getState().phase === 'ready';
+  const holdsLock = useRuntime.getState().phase !== 'other-tab';
   setPhase('starting');
   await closeWorker();
   try {

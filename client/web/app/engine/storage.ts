@@ -7,6 +7,7 @@ const DATABASE = 'device.db';
 const FILES = [DATABASE, `${DATABASE}-wal`, `${DATABASE}-journal`];
 const KEY_STORE = 'keys';
 const KEY_ID = 'database';
+const DELETION_CHECK_MS = 5000;
 const RETRY_MS = 20;
 const RELEASE_TIMEOUT_MS = 15_000;
 
@@ -16,7 +17,7 @@ interface WrappedKey {
   ciphertext: ArrayBuffer;
 }
 
-const directoryName = (profile: string) => `quipu-${profile}`;
+const directoryPrefix = (profile: string) => `quipu-${profile}.`;
 
 const completion = <T>(request: IDBRequest<T>) =>
   new Promise<T>((resolve, reject) => {
@@ -51,24 +52,40 @@ function openKeyStore(profile: string): Promise<IDBDatabase> {
   return completion(request);
 }
 
+function ignoreMissing(error: Error): null {
+  if (error.name !== 'NotFoundError') throw error;
+  return null;
+}
+
 /** The open storage of a profile. Only for workers. */
 export class DeviceStorage {
-  /** Differs after the storage was deleted and created again. Set by loadKey() and saveKey(). */
-  id = '';
-
   private constructor(
     readonly directory: FileSystemDirectoryHandle,
     readonly files: Map<string, SyncFile>,
     private readonly keys: IDBDatabase,
+    private readonly iv: WrappedKey['iv'],
+    private readonly stored: WrappedKey | undefined,
   ) {}
 
-  static async open(root: FileSystemDirectoryHandle, profile: string): Promise<DeviceStorage> {
-    const directory = await root.getDirectoryHandle(directoryName(profile), { create: true });
-    const [keys, ...files] = await Promise.all([
-      openKeyStore(profile),
-      ...FILES.map((name) => openFile(directory, name)),
-    ]);
-    return new DeviceStorage(directory, new Map(files), keys);
+  /** Returns null if the storage does not exist and `create` is false. */
+  static async open(root: FileSystemDirectoryHandle, profile: string, create: boolean) {
+    const keys = await openKeyStore(profile);
+    const store = keys.transaction(KEY_STORE).objectStore(KEY_STORE);
+    const stored = await completion<WrappedKey | undefined>(store.get(KEY_ID));
+    const iv = stored?.iv ?? crypto.getRandomValues(new Uint8Array(12));
+    // Each key gets a new directory, because Chromium keeps the name of a file locked if the file
+    // was evicted while it was open.
+    const directory = await root
+      .getDirectoryHandle(directoryPrefix(profile) + iv.join('-'), { create })
+      .catch(ignoreMissing);
+    if (!directory) return null;
+    const files = await Promise.all(FILES.map((name) => openFile(directory, name)));
+    return new DeviceStorage(directory, new Map(files), keys, iv, stored);
+  }
+
+  /** Differs after the storage was deleted and created again. */
+  get id(): string {
+    return this.directory.name;
   }
 
   hasDatabase(): boolean {
@@ -76,11 +93,8 @@ export class DeviceStorage {
   }
 
   async loadKey(): Promise<Uint8Array | null> {
-    const store = this.keys.transaction(KEY_STORE).objectStore(KEY_STORE);
-    const stored = await completion<WrappedKey | undefined>(store.get(KEY_ID));
-    if (!stored) return null;
-    const { wrappingKey, iv, ciphertext } = stored;
-    this.id = iv.join();
+    if (!this.stored) return null;
+    const { wrappingKey, iv, ciphertext } = this.stored;
     return new Uint8Array(
       await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, wrappingKey, ciphertext),
     );
@@ -92,8 +106,7 @@ export class DeviceStorage {
       'encrypt',
       'decrypt',
     ]);
-    const iv = crypto.getRandomValues(new Uint8Array(12));
-    this.id = iv.join();
+    const { iv } = this;
     const ciphertext = await crypto.subtle.encrypt({ name: 'AES-GCM', iv }, wrappingKey, key);
     const transaction = this.keys.transaction(KEY_STORE, 'readwrite', { durability: 'strict' });
     transaction.objectStore(KEY_STORE).put({ wrappingKey, iv, ciphertext }, KEY_ID);
@@ -109,6 +122,9 @@ export class DeviceStorage {
    */
   onDeleted(listener: () => void): void {
     this.keys.onclose = this.keys.onversionchange = listener;
+    // No event reports the deletion of only the files.
+    const onError = (error: Error) => error.name === 'NotFoundError' && listener();
+    setInterval(() => this.directory.getFileHandle(DATABASE).catch(onError), DELETION_CHECK_MS);
   }
 
   close(): void {
@@ -124,11 +140,11 @@ export async function deleteStorage(profile: string): Promise<void> {
   for (const { name } of await indexedDB.databases())
     if (isOurs(name)) await completion(indexedDB.deleteDatabase(name));
   const root = await navigator.storage.getDirectory();
-  await whenReleased(() => root.removeEntry(directoryName(profile), { recursive: true })).catch(
-    (error: Error) => {
-      if (error.name !== 'NotFoundError') throw error;
-    },
-  );
+  const directories: string[] = [];
+  for await (const name of root.keys())
+    if (name.startsWith(directoryPrefix(profile))) directories.push(name);
+  for (const name of directories)
+    await whenReleased(() => root.removeEntry(name, { recursive: true })).catch(ignoreMissing);
   for (const name of await caches.keys()) if (isOurs(name)) await caches.delete(name);
   for (const storage of [localStorage, sessionStorage])
     for (const key of Object.keys(storage)) if (isOurs(key)) storage.removeItem(key);

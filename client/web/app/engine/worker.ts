@@ -61,7 +61,8 @@ function end(phase: EndPhase | 'closed' | 'replaced', problem: Problem | null = 
   instance.halt();
   socket?.imports.socket_close();
   report({ end: phase, problem });
-  storage?.close();
+  // In Chromium, closing a file that was deleted blocks. Terminating the worker also closes it.
+  if (phase === 'closed') storage?.close();
 }
 
 // ---- Calls
@@ -147,11 +148,15 @@ async function start({ profile, baseUrl, hadAccount, storageId }: StartOptions) 
   const root = await navigator.storage.getDirectory().catch(() => null);
   if (!root || !('createSyncAccessHandle' in FileSystemFileHandle.prototype))
     return end('unsupported');
-  const [module, opened] = await Promise.all([compile(), DeviceStorage.open(root, profile)]);
+  const [module, opened] = await Promise.all([
+    compile(),
+    DeviceStorage.open(root, profile, !hadAccount),
+  ]);
+  if (!opened) return end('evicted');
   storage = opened;
   storage.onDeleted(() => end('evicted'));
   const key = await storage.loadKey();
-  if (storage.hasDatabase() ? !key : hadAccount) return end('evicted');
+  if (hadAccount && !storage.hasDatabase()) return end('evicted');
   if (storageId && storageId !== storage.id) return end('replaced');
   await instance.load(module, createImports(baseUrl, storage));
   openDevice(key ?? (await createKey(storage)));
