@@ -28,8 +28,11 @@ export function folderOf(c: Conversation): Folder | null {
 }
 
 function nameOrder() {
-  const { compare } = new Intl.Collator(locale);
-  return (a: Conversation, b: Conversation) => compare(displayName(a), displayName(b));
+  let collator: Intl.Collator;
+  const names: Record<string, string> = {};
+  const nameOf = (c: Conversation) => (names[c.id] ??= displayName(c));
+  return (a: Conversation, b: Conversation) =>
+    (collator ??= new Intl.Collator(locale)).compare(nameOf(a), nameOf(b));
 }
 
 /** Returns the listed conversations: pinned ones first, then the most recent. */

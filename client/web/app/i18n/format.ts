@@ -30,7 +30,9 @@ export function formatDay(ms: number, dateStyle: 'long' | 'short' = 'long'): str
 /** Returns the time if it is today, and otherwise the day. */
 export const formatRecent = (ms: number) => (daysAgo(ms) ? formatDay(ms, 'short') : formatTime(ms));
 
-export const formatNumber = (n: number) => n.toLocaleString(locale);
+const numberFormats: Record<string, Intl.NumberFormat> = {};
+export const formatNumber = (n: number) =>
+  (numberFormats[locale] ??= new Intl.NumberFormat(locale)).format(n);
 export const formatList = (items: string[]) => new Intl.ListFormat(locale).format(items);
 
 /** Returns a length of time as on a stopwatch, such as "1:05". */

@@ -7,6 +7,7 @@ import { showError } from '../ui/toast';
 import { onSignIn } from './session';
 
 const REREAD_ALL_ABOVE = 50; // changed conversations
+const REREAD_ALL_PAUSE_MS = 300;
 
 export const useConversations = create<{ loaded: boolean; byId: Record<Id, Conversation> }>(() => ({
   loaded: false,
@@ -39,6 +40,9 @@ async function refresh(ids: Id[] | null) {
         loaded: s.loaded || all,
         byId: { ...s.byId, ...Object.fromEntries(list.map((c) => [c.id, c])) },
       }));
+      // During a long sync, reading the whole list continuously would slow both threads down.
+      if (all && (stale as Set<Id> | 'all') === 'all')
+        await new Promise((resolve) => setTimeout(resolve, REREAD_ALL_PAUSE_MS));
     }
   } catch (error) {
     showError(error);
