@@ -334,7 +334,7 @@ cluster: programs $(WEB)
 	$(Q)B=$(B) tools/dev/cluster start
 cluster-stop:
 	$(Q)B=$(B) tools/dev/cluster stop
-bench: programs
+bench: programs $(if $(filter web,$(ARGS)),web-tests)
 	$(Q)B=$(B) CORPUS='$(CORPUS)' tools/dev/bench $(ARGS)
 corpus: programs
 	$(Q)B=$(B) CORPUS='$(CORPUS)' tools/dev/corpus $(ARGS)

@@ -201,6 +201,7 @@ int bench_failover(const struct options *o);
 int bench_catchup(const struct options *o);
 int bench_client(const struct options *o);
 int bench_open(const struct options *o);
+int bench_history(const struct options *o);
 int bench_e2ee(const struct options *o);
 int bench_keys(const struct options *o);
 int bench_media(const struct options *o);

@@ -173,6 +173,12 @@ static const struct cli_command commands[] = {
 	  .description = "Lists the conversations and reads the last 50 messages of the first one. "
 			 "Needs no server.",
 	  .example = "quipu-bench open data/users/alice" },
+	{ "history", "[CORPUS]", "Create a device with many conversations", RUN(bench_history),
+	  .options = "messages accounts stall seed" CLUSTER,
+	  .description = "Exchanges --messages texts (100,000 by default) with --connections "
+			 "temporary accounts (500 by default), and leaves the device in history/0 "
+			 "under --data. The servers need registration.provider = log.",
+	  .example = "quipu-bench history --messages 5000 --connections 50 sms.tsv.gz" },
 	{ "keys", "", "Measure registration and session setup", RUN(bench_keys),
 	  .options = "accounts stall" CLUSTER,
 	  .description = "The servers need registration.provider = log. The default is 200 "
