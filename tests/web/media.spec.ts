@@ -2,6 +2,8 @@
 import type { Locator, Page, Route } from '@playwright/test';
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
+import http from 'node:http';
+import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { appOf, checkScreen, expect, introduce, test, type Device, type Terminal } from './lib';
 import { EARTH, inspectImage, makeSamples, PORTRAIT, probe, SECRET, SOUND } from './lib/media';
@@ -169,7 +171,7 @@ test('photos, videos and voice notes lose their metadata and play', async ({
 
   await test.step('a photo from the terminal does not move when it loads', async () => {
     const held: Route[] = [];
-    await alice.context.route(/here=1/, (route) => void held.push(route));
+    await alice.context.route(/v1\/media\//, (route) => void held.push(route));
     await bob.run('send', '--file', EARTH, 'Alice', 'Our planet');
     const tile = button(log(page), /^Photo: .*earth/);
     await expect.poll(() => held.length).toBe(1);
@@ -247,7 +249,7 @@ test('transfers resume, and hostile files are inert', async ({
     await bob.run('send', '--file', file('report.pdf', big.subarray(0, 300_000)), 'Alice');
     const ranges: string[] = [];
     let fault: 'corrupt' | 'gone' | 'cut' = 'corrupt';
-    await context.route(/here=1/, async (route) => {
+    await context.route(/v1\/media\//, async (route) => {
       if (fault === 'gone') return route.fulfill({ status: 404 });
       const body = await (await route.fetch()).body();
       if (fault === 'corrupt') body[body.length - 1] ^= 1;
@@ -347,4 +349,58 @@ test('transfers resume, and hostile files are inert', async ({
     await expect(page.getByRole('alert').filter({ hasText: 'allow the microphone' })).toBeVisible();
     await checkScreen(page, 'media-microphone-denied');
   });
+});
+
+test('downloads use the CDN, and fall back to the gateway', async ({
+  newUser,
+  newTerminalUser,
+  startServer,
+  server: shared,
+}) => {
+  const origin = fs.mkdtempSync(path.join(shared.dir, 'origin-'));
+  const requests: http.IncomingMessage[] = [];
+  let fault = '';
+  const cdn = http.createServer((request, response) => {
+    requests.push(request);
+    const body = fs.readFileSync(path.join(origin, 'objects', request.url!));
+    if (fault === 'corrupt') body[0] ^= 1;
+    if (fault !== 'no CORS') response.setHeader('Access-Control-Allow-Origin', '*');
+    response.writeHead(fault === 'missing' ? 404 : 200).end(body);
+  });
+  await new Promise<void>((resolve) => cdn.listen(0, '127.0.0.1', resolve).unref());
+  const server = await startServer({
+    'media.origin': origin,
+    'media.origin_url': `http://127.0.0.1:${(cdn.address() as AddressInfo).port}`,
+  });
+  const [alice, bob] = await Promise.all([
+    newUser('Alice', { server }),
+    newTerminalUser('Bob', server),
+  ]);
+  await introduce(alice, bob);
+  await alice.openChat(bob);
+  const headers = { authorization: `Bearer ${await alice.engine.accessToken()}` };
+  const redirected = async (id: string) =>
+    (await fetch(new URL(`/v1/media/${id}`, server.url), { headers, redirect: 'manual' }))
+      .status === 302;
+  const objects = () =>
+    fs
+      .readdirSync(origin, { recursive: true, encoding: 'utf8' })
+      .flatMap((name) => /[0-9a-f]{32}$/.exec(name) ?? []);
+
+  for (const [i, name] of ['none', 'no CORS', 'missing', 'corrupt'].entries()) {
+    fault = name;
+    const data = randomBytes(1000);
+    fs.writeFileSync(sample(`cdn-${i}.bin`), data);
+    await bob.run('send', '--file', sample(`cdn-${i}.bin`), 'Alice');
+    await expect
+      .poll(() => Promise.all(objects().map(redirected)))
+      .toEqual(Array(i + 1).fill(true));
+    const save = button(log(alice.page), new RegExp(`^Save .*cdn-${i}`));
+    expect((await saved(alice.page, save)).data.equals(data), name).toBe(true);
+    expect(
+      requests.map((r) => r.headers.authorization),
+      name,
+    ).toEqual(Array(i + 1).fill(undefined));
+  }
+  cdn.close();
 });

@@ -52,6 +52,8 @@ interface Download {
   /** Of the encrypted object. */
   size: number;
   signal: AbortSignal;
+  /** Disables the redirect to a CDN or an object store. */
+  direct: boolean;
 }
 
 /** Requests the rest of the object once. Returns the server's Retry-After in seconds, or 0. */
@@ -60,14 +62,21 @@ async function fetchRest(context: Context, download: Download, received: Receive
   const idle = new AbortController();
   let timer = setTimeout(() => idle.abort(), IDLE_MS);
   try {
-    // "here" disables the redirect to a CDN, which may not allow cross-origin requests.
-    const response = await context.authorized((authorization) =>
-      fetch(`${context.url(download.path)}?here=1`, {
-        headers: { authorization, range: `bytes=${received.size}-` },
-        cache: 'no-store',
-        signal: AbortSignal.any([download.signal, idle.signal]),
-      }),
-    );
+    const response = await context.authorized(async (authorization) => {
+      const request = (query: string) =>
+        fetch(context.url(download.path) + query, {
+          headers: { authorization, range: `bytes=${received.size}-` },
+          cache: 'no-store',
+          signal: AbortSignal.any([download.signal, idle.signal]),
+        });
+      if (!download.direct) {
+        // The CDN gets one attempt. The browser does not pass the token on to it.
+        download.direct = true;
+        const first = await request('').catch(() => undefined);
+        if (first && (first.ok || !first.redirected)) return first;
+      }
+      return request('?here=1');
+    });
     const { status, headers } = response;
     if (status === 404 || status === 410)
       throw failure('not_found', 'gone', 'the file is no longer on the server');
@@ -148,11 +157,11 @@ export function download(
   signal: AbortSignal,
 ): Promise<Blob> {
   const { host } = context;
-  async function attempt() {
+  async function attempt(direct: boolean) {
     const object = await host.call<Pick<Download, 'path' | 'size'>>('downloadLocate', {
       attachment,
     });
-    const job = { ...object, attachment, signal };
+    const job = { ...object, attachment, signal, direct };
     try {
       return await decrypt(context, job, await fetchObject(context, cache, job));
     } catch (error) {
@@ -164,9 +173,9 @@ export function download(
   return navigator.locks.request(lock, { signal }, async () => {
     cache?.pinned.add(attachment);
     try {
-      // The cached copy may have been damaged, so a failed verification is repeated once.
-      return await attempt().catch((error) =>
-        error.problem?.code === 'verify' ? attempt() : Promise.reject(error),
+      // The copy in the cache or the CDN may be damaged, so the gateway gets a second attempt.
+      return await attempt(false).catch((error) =>
+        error.problem?.code === 'verify' ? attempt(true) : Promise.reject(error),
       );
     } finally {
       cache?.pinned.delete(attachment);
