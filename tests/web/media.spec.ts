@@ -404,3 +404,15 @@ test('downloads use the CDN, and fall back to the gateway', async ({
   }
   cdn.close();
 });
+
+test('a call ends the recording of a voice note', async ({ newUser }) => {
+  const options = { permissions: ['microphone'] };
+  const [alice, bob] = await Promise.all([newUser('Alice', options), newUser('Bob', options)]);
+  await introduce(alice, bob);
+  await Promise.all([alice.openChat(bob), bob.openChat(alice)]);
+  await button(alice.page, 'Record a voice message').click();
+  const meter = alice.page.locator('.media-recorder-meter');
+  await expect(meter).toHaveAttribute('data-live', 'true');
+  await button(bob.page, 'Voice call').click();
+  await expect(meter).toHaveAttribute('data-live', 'false');
+});

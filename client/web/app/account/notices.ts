@@ -38,7 +38,9 @@ async function isVerified(account: Id) {
 onEvent('security', async ({ id, problem }) => {
   if (!STORED.includes(problem.name)) return;
   if (problem.name === 'identity-changed' && !(await isVerified(id))) return;
-  if (Object.keys(useNotices.getState()).length >= NOTICES_MAX) return;
+  // The limit is per kind, so that a flood of harmless notices cannot hide an alarm.
+  const alike = Object.values(useNotices.getState()).filter((n) => n.problem.name === problem.name);
+  if (alike.length >= NOTICES_MAX) return;
   const key = `${problem.name}/${id}`;
   useNotices.setState({ [key]: { id, problem } });
   void store(key, JSON.stringify({ id, problem }));

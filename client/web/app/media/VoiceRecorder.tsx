@@ -1,5 +1,6 @@
 import { MicOff, SendHorizontal, Trash2, X } from 'lucide-react';
 import { useEffect, useState } from 'react';
+import { isInCall, useCall } from '../calls/state';
 import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
@@ -45,6 +46,12 @@ export function VoiceRecorder({ conversation, replyTo, onDone }: VoiceRecorderPr
         () => {},
       );
   }, []);
+
+  // The note must not capture a call. What was recorded until then can still be sent.
+  const inCall = useCall(isInCall);
+  useEffect(() => {
+    if (inCall) recording?.stop();
+  }, [inCall, recording]);
 
   const canSend = !!recording && !busy && elapsedMs >= DURATION_MIN_MS;
   async function send() {
