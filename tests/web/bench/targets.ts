@@ -109,21 +109,23 @@ async function measureLinking(alice: Device, home: string) {
 }
 
 async function measureSwitching({ page }: Device) {
+  const list = page.getByRole('list', { name: 'Chat list' });
+  const { x, y } = (await list.boundingBox())!;
+  const { height } = (await chatRows(page).first().boundingBox())!;
+  // The first click must not hit the open chat.
+  await page.evaluate(() => history.replaceState(null, ''));
+  await page.reload();
   await sample('chat_switch', 21, 100, async (i) => {
+    // A list ignores clicks while it scrolls, and a locator's retries would scroll it further.
+    await list.evaluate((list, top) => list.scrollTo(0, top), Math.floor(i / 7) * 7 * height);
+    await page.evaluate(() => probe.afterPaint().then(probe.afterPaint));
+    await expect(chatRows(page).first()).toHaveCSS('pointer-events', 'auto');
     const shown = await page.evaluateHandle(() => {
       const previous = probe.log();
       const isNew = () => probe.log() !== previous && probe.visibleMessages().length;
       return { time: probe.whenPainted(isNew) };
     });
-    // Most chats are opened for the first time since the reload.
-    await page
-      .getByRole('list', { name: 'Chat list' })
-      .evaluate((list, i) => list.scrollTo(0, i * 144), i);
-    await page.evaluate(() => probe.afterPaint().then(probe.afterPaint));
-    await chatRows(page)
-      .filter({ visible: true, hasNot: page.locator('[aria-current]') })
-      .nth(4)
-      .click();
+    await page.mouse.click(x + 150, y + ((i % 7) + 0.5) * height);
     return shown.evaluate(async ({ time }) => (await time) - probe.lastInput);
   });
 }
