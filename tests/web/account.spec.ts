@@ -180,12 +180,12 @@ test('registration, settings, takeover with the PIN and logout', async ({
   });
 
   await test.step('the theme and the language survive a reload', async () => {
-    await openSettings(page, 'Appearance');
+    await openSettings(page, 'Appearance and language');
     await checkScreen(page, 'settings-appearance');
     await page.getByRole('radio', { name: 'Dark' }).check();
     await page.getByRole('radio', { name: 'العربية' }).click();
     await page.reload();
-    await expect(heading(page, 'المظهر')).toBeVisible();
+    await expect(heading(page, 'المظهر واللغة')).toBeVisible();
     await expect(page.locator('meta[name=theme-color]')).toHaveAttribute('content', /21, 27, 30/);
     expect((await page.getByRole('navigation').boundingBox())!.x).toBeGreaterThan(640);
     await page.getByRole('radio', { name: 'English' }).click();

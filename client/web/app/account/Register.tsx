@@ -177,6 +177,7 @@ export function Register({ onBack, onDone }: { onBack: () => void; onDone: () =>
             <Info size={16} aria-hidden />
             {t('account.number.replaces')}
           </p>
+          {development && <p className="account-note">{t('account.number.development')}</p>}
           {next(form.number, t('account.number.action'))}
         </Step>
       );

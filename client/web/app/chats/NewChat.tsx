@@ -13,10 +13,12 @@ import { askForInvite, confirmJoin, parseInvite } from './invite';
 import { filterByName, useContacts } from './model';
 import { arrowToList, RovingList } from './RovingList';
 
+export const hasSuggestion = (query: string) => !!parseInvite(query) || looksLikeNumber(query);
+
 /** Offers to use a phone number or an invite link that was entered in a search field. */
 export function Suggestion({ query }: { query: string }) {
+  if (!hasSuggestion(query)) return null;
   const isInvite = !!parseInvite(query);
-  if (!isInvite && !looksLikeNumber(query)) return null;
   return (
     <div className="chats-actions">
       <Row

@@ -17,7 +17,7 @@ import { Menu } from '../ui/Menu';
 import { ChatRow } from './ChatRow';
 import { askForInvite } from './invite';
 import { filterByName, folderOf, useChats } from './model';
-import { NewChat, Suggestion } from './NewChat';
+import { hasSuggestion, NewChat, Suggestion } from './NewChat';
 import { NewGroup } from './NewGroup';
 import { arrowToList, RovingList } from './RovingList';
 import { SearchResults } from './search';
@@ -172,6 +172,7 @@ function Home() {
           <SearchResults
             query={query}
             chats={filterByName(chats, query)}
+            hideEmpty={hasSuggestion(query)}
             onOpen={(message) => openConversation(message.conversation, message.id)}
           />
         ) : (

@@ -126,15 +126,18 @@ interface Props {
   conversation?: Id;
   /** Listed before the messages. */
   chats?: Conversation[];
+  /** Omits "No results", because the caller offers another use of the query. */
+  hideEmpty?: boolean;
   onOpen: (message: Message) => void;
 }
 
-export function SearchResults({ query, conversation, chats = [], onOpen }: Props) {
+export function SearchResults({ query, conversation, chats = [], hideEmpty, onOpen }: Props) {
   const { messages, loading, error, more } = useMessageSearch(query.trim(), conversation);
   const items = [...chats, ...messages];
   if (error)
     return <EmptyState icon={TriangleAlert} title={t('chats.searchFailed')} text={error} />;
   if (!items.length) {
+    if (hideEmpty) return null;
     return (
       <div className="chats-center" role="status">
         {loading ? (

@@ -61,7 +61,7 @@ export function Tile({ file, small, onOpen }: TileProps) {
         )
       )}
       {problem && <span className={small ? 'visually-hidden' : 'media-problem'}>{problem}</span>}
-      {badge.length > 0 && <span className="media-badge">{badge.join(' · ')}</span>}
+      {!problem && badge.length > 0 && <span className="media-badge">{badge.join(' · ')}</span>}
     </button>
   );
 }

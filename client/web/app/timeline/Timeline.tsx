@@ -205,7 +205,7 @@ export function Timeline(props: { conversation: Conversation; canSend: boolean }
           {formatDay(view.day)}
         </div>
       )}
-      {!view.following && !view.seeking && (
+      {!view.following && !view.seeking && (!view.nearEnd || unread > 0) && (
         <div className="timeline-to-end">
           <IconButton
             icon={ChevronDown}

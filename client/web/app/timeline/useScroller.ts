@@ -40,6 +40,8 @@ interface ScrollerState {
   generation: number;
   /** Whether the list shows its end, and stays there when messages arrive. */
   following: boolean;
+  /** Whether the end is in view. A small upward scroll ends `following`, but not this. */
+  nearEnd: boolean;
   /** Whether the list is moving to a message. */
   seeking: boolean;
   /** False while another pane covers the list. */
@@ -55,6 +57,7 @@ const INITIAL: ScrollerState = {
   shift: false,
   generation: 0,
   following: false,
+  nearEnd: false,
   seeking: true,
   displayed: true,
   day: 0,
@@ -111,11 +114,12 @@ class Scroller {
     const movedUp = top < this.lastTop - 1;
     if (movedUp || top > this.lastTop) this.lastTop = top;
     if (!this.state.displayed || this.state.seeking) return;
+    const nearEnd = this.distanceToEnd() < END_WITHIN_PX;
     // Content that grows also increases the distance, but only the user moves the list up.
     if (movedUp && this.distanceToEnd() > 2) this.update({ following: false });
-    else if (this.distanceToEnd() < END_WITHIN_PX) this.update({ following: true });
+    else if (nearEnd) this.update({ following: true });
     const first = this.visibleRows()[0]?.message;
-    this.update({ day: first && !this.state.following ? startOfDay(first.timeMs) : 0 });
+    this.update({ nearEnd, day: first && !this.state.following ? startOfDay(first.timeMs) : 0 });
     this.loadMore();
   }
 
@@ -160,8 +164,9 @@ class Scroller {
   /** Positions are only estimates until the rows are measured. This runs once they are. */
   private settle() {
     if (!this.state.displayed || !this.list.current?.viewportSize) return;
-    const atEnd = this.distanceToEnd() < (this.state.seeking ? END_WITHIN_PX : 2);
-    this.update({ seeking: false, following: this.state.following || atEnd });
+    const nearEnd = this.distanceToEnd() < END_WITHIN_PX;
+    const atEnd = this.state.seeking ? nearEnd : this.distanceToEnd() < 2;
+    this.update({ seeking: false, nearEnd, following: this.state.following || atEnd });
     this.loadMore();
   }
 
