@@ -16,7 +16,7 @@ import { arrowToList, RovingList } from './RovingList';
 export const hasSuggestion = (query: string) => !!parseInvite(query) || looksLikeNumber(query);
 
 /** Offers to use a phone number or an invite link that was entered in a search field. */
-export function Suggestion({ query }: { query: string }) {
+export function Suggestion({ query, onUse }: { query: string; onUse?: () => void }) {
   if (!hasSuggestion(query)) return null;
   const isInvite = !!parseInvite(query);
   return (
@@ -26,7 +26,10 @@ export function Suggestion({ query }: { query: string }) {
         title={
           isInvite ? t('chats.join.action') : t('chats.find.number', { number: isolate(query) })
         }
-        onClick={() => (isInvite ? confirmJoin(query) : findByNumber(query))}
+        onClick={() => {
+          onUse?.();
+          void (isInvite ? confirmJoin(query) : findByNumber(query));
+        }}
       />
     </div>
   );

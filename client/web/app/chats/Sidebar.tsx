@@ -165,7 +165,7 @@ function Home() {
           onChange={(e) => setQuery(e.target.value)}
           onKeyDown={arrowToList}
         />
-        <Suggestion query={query} />
+        <Suggestion query={query} onUse={() => setQuery('')} />
         {!loaded ? (
           <Loading />
         ) : query.trim() ? (
