@@ -120,7 +120,11 @@ export const ChatRow = memo(function ChatRow({ chat, tabIndex, query }: Props) {
           </span>
         </span>
       </button>
-      <Menu open={menuOpen} onOpenChange={setMenuOpen} items={conversationMenu(chat)}>
+      <Menu
+        open={menuOpen}
+        onOpenChange={setMenuOpen}
+        items={menuOpen ? conversationMenu(chat) : []}
+      >
         <IconButton
           icon={ChevronDown}
           label={t('chats.options')}

@@ -1,5 +1,5 @@
 // Selects and orders the conversations that the lists show.
-import { useMemo } from 'react';
+import { useDeferredValue, useMemo } from 'react';
 import { create } from 'zustand';
 import type { Conversation } from '../engine/api';
 import { locale, t } from '../i18n';
@@ -45,7 +45,10 @@ export function sortChats(all: Conversation[]): Conversation[] {
 }
 
 export function useChats(): Conversation[] {
-  const byId = useConversations((s) => s.byId);
+  const current = useConversations();
+  // React renders a deferred update in slices, so that a sync of all chats does not block input.
+  const deferred = useDeferredValue(current);
+  const { byId } = deferred.loaded ? deferred : current;
   return useMemo(() => sortChats(Object.values(byId)), [byId]);
 }
 

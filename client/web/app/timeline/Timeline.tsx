@@ -21,6 +21,8 @@ import { NEWEST } from './window';
 
 const ROW_ESTIMATE_PX = 52;
 const BUFFER_PX = 600;
+const FIRST_BUFFER_PX = 100;
+const BUFFER_DELAY_MS = 100;
 const ANNOUNCE_MS = 5000;
 
 function Announcement({ message }: { message: Message }) {
@@ -99,11 +101,23 @@ function useUnreadMarker({ id, unread, firstUnread, last }: Conversation, readin
   return marker;
 }
 
+/** Returns the overscan. It starts small, so that the visible rows of a chat are painted first. */
+function useBufferSize(hasRows: boolean) {
+  const [size, setSize] = useState(FIRST_BUFFER_PX);
+  useEffect(() => {
+    if (!hasRows) return;
+    const timer = setTimeout(setSize, BUFFER_DELAY_MS, BUFFER_PX);
+    return () => clearTimeout(timer);
+  }, [hasRows]);
+  return size;
+}
+
 export function Timeline(props: { conversation: Conversation; canSend: boolean }) {
   const { conversation, canSend } = props;
   const { id, isGroup, unread } = conversation;
   const { rows, element, list, scroller, ...view } = useScroller(id, conversation.firstUnread);
   const marker = useUnreadMarker(conversation, useAttention() && view.following && view.displayed);
+  const bufferSize = useBufferSize(!!rows);
   const [menu, setMenu] = useState<MenuRequest | null>(null);
   const [focused, setFocused] = useState(0);
   const focusedIndex = rows?.findIndex((row) => row.key === focused) ?? -1;
@@ -170,7 +184,7 @@ export function Timeline(props: { conversation: Conversation; canSend: boolean }
             data={rows}
             shift={view.shift}
             itemSize={ROW_ESTIMATE_PX}
-            bufferSize={BUFFER_PX}
+            bufferSize={bufferSize}
             // The arrow keys can only move the focus to a row that exists.
             keepMounted={
               focusedIndex < 0 ? [] : [-1, 0, 1].map((i) => Math.max(0, focusedIndex + i))
