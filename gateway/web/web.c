@@ -48,7 +48,7 @@ struct web {
 	struct bundle *current, *previous;
 	uv_timer_t timer;
 	bool failing; /* the last poll failed, and that was logged */
-	bool polling, closed;
+	bool polling, timer_closed;
 	/* While `polling` is set, the remaining fields belong to the thread pool. */
 	uv_work_t work;
 	uint64_t fingerprint;
@@ -198,10 +198,11 @@ static void apply_poll_result(struct web *web)
 		  web->current->n_files);
 }
 
-static void free_web(uv_handle_t *timer)
+/* The timer's close callback and the end of a poll can come in either order. */
+static void free_if_unused(struct web *web)
 {
-	struct web *web = timer->data;
-
+	if (web->polling || !web->timer_closed)
+		return;
 	bundle_release(web->current);
 	bundle_release(web->previous);
 	buf_release(&web->policy);
@@ -216,8 +217,7 @@ static void on_polled(uv_work_t *work, int status)
 	(void)status;
 	web->polling = false;
 	apply_poll_result(web);
-	if (web->closed)
-		uv_close((uv_handle_t *)&web->timer, free_web);
+	free_if_unused(web);
 }
 
 static void on_poll_timer(uv_timer_t *timer)
@@ -230,13 +230,19 @@ static void on_poll_timer(uv_timer_t *timer)
 	AZ(uv_queue_work(timer->loop, &web->work, poll_directory, on_polled));
 }
 
+static void on_timer_closed(uv_handle_t *timer)
+{
+	struct web *web = timer->data;
+
+	web->timer_closed = true;
+	free_if_unused(web);
+}
+
 static void close_web(void *state)
 {
 	struct web *web = state;
 
-	web->closed = true;
-	if (!web->polling)
-		uv_close((uv_handle_t *)&web->timer, free_web);
+	uv_close((uv_handle_t *)&web->timer, on_timer_closed);
 }
 
 /* ---- setup ------------------------------------------------------------------------------- */

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import resource
 import shutil
 import socket
 import subprocess
@@ -31,6 +32,11 @@ def get(node, path, method="GET", **headers):
     """Returns (status, media type, content, headers)."""
     return send(node.address, method, path,
                 headers={name.replace("_", "-"): value for name, value in headers.items()})
+
+
+def resident_bytes(node):
+    with open(f"/proc/{node.process.process.pid}/statm") as statm:
+        return int(statm.read().split()[1]) * resource.getpagesize()
 
 
 @pytest.fixture
@@ -140,6 +146,17 @@ def test_a_new_build_needs_no_restart(start, work_dir):
         # A download outlives its build.
         assert slow.makefile("rb").read().endswith(b"\r\n\r\n" + SCRIPT)
     assert [get(node, f"/assets/app-{v}.js")[0] for v in (1, 2, 3)] == [404, 200, 200]
+
+
+def test_the_server_stops_cleanly_while_it_loads_a_build(start, work_dir):
+    node = start(f"web.root={work_dir / 'web'}")
+    before = resident_bytes(node)
+    write_build(work_dir / "next", 1)
+    with open(work_dir / "next/large.js", "w") as large:
+        large.truncate(56 << 20)
+    (work_dir / "next").rename(work_dir / "web")
+    until(lambda: resident_bytes(node) > before + (16 << 20), "the start of the load")
+    node.finish()
 
 
 def test_an_oversized_directory_is_not_loaded(start, work_dir):
