@@ -174,7 +174,7 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await press(bob, 'Stop video');
     await expect(screen(alice)).toContainText(/Bob.? is muted/);
     await expect(screen(alice)).toContainText('camera is off');
-    expect(await liveTracks(bob)).toBe(1);
+    await expect.poll(() => liveTracks(bob)).toBe(1);
     expect(await bob.page.evaluate('connections[0].getSenders()[0].track.enabled')).toBe(false);
     await checkScreen(alice.page, 'call-muted');
     await press(bob, 'Unmute');
@@ -196,7 +196,7 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await expectEnded(bob);
     for (const device of [alice, bob]) {
       await expect(lastEntry(device)).toContainText(/Video call\d+:\d\d/);
-      expect(await liveTracks(device)).toBe(0);
+      await expect.poll(() => liveTracks(device)).toBe(0);
     }
     await expect.poll(() => unreadOn(tablet, alice), POLL).toBe(0);
   });
@@ -288,7 +288,7 @@ test('calls through the relay', async ({ newUser, startServer }) => {
   await test.step('without a relay, the address stays hidden', async () => {
     await dial(alice, 'Video call');
     await expect(screen(alice).getByRole('alert')).toContainText('none is available');
-    expect(await liveTracks(alice)).toBe(0);
+    await expect.poll(() => liveTracks(alice)).toBe(0);
   });
 
   const secret = 'a secret of the test';
