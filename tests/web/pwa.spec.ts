@@ -61,13 +61,13 @@ test('the app installs, works offline and updates', async ({
   await bob.run('send', 'Alice', 'Before the outage');
   await alice.openChat(bob);
   await expect(timeline(page)).toContainText('Before the outage');
-  const work = await alice.context.newPage();
+  const office = await alice.context.newPage();
 
   await test.step('each profile is installable as an app that opens that profile', async () => {
-    await work.goto('/?profile=work');
+    await office.goto('/?profile=office');
     for (const [tab, start] of [
       [page, '/'],
-      [work, '/?profile=work'],
+      [office, '/?profile=office'],
     ] as const) {
       await expect(tab.locator('link[rel=manifest]')).toBeAttached();
       const cdp = await alice.context.newCDPSession(tab);
@@ -137,12 +137,12 @@ test('the app installs, works offline and updates', async ({
 
   await test.step('the old version remains for as long as a tab uses it', async () => {
     await completeCache(page);
-    await work.bringToFront();
-    await button(work, 'Continue with phone number').click();
-    await expect(work.getByLabel('Country or region')).toBeVisible();
-    expect(await entryOf(work)).not.toContain('v2.');
+    await office.bringToFront();
+    await button(office, 'Continue with phone number').click();
+    await expect(office.getByLabel('Country or region')).toBeVisible();
+    expect(await entryOf(office)).not.toContain('v2.');
     expect(await cachedFiles(page)).toHaveLength(2);
-    await work.close();
+    await office.close();
     await expect
       .poll(() => completeCache(page).then(() => cachedFiles(page)), POLL)
       .toHaveLength(1);
@@ -226,7 +226,7 @@ test('notifications appear while the app is hidden or closed', async ({
     await expectShown();
   });
 
-  const work = new Device(server, await context.newPage());
+  const office = new Device(server, await context.newPage());
   await test.step('a changed subscription is registered again', async () => {
     generation = 2;
     const registered = page.waitForResponse(
@@ -239,18 +239,18 @@ test('notifications appear while the app is hidden or closed', async ({
   });
 
   await test.step('a push reaches only its profile, in its language', async () => {
-    await work.page.goto('/?profile=work');
-    await work.register('Alice at work');
-    await introduce(work, bob);
-    await show(work.page, 'settings/notifications');
-    await expect(work.page.getByText('You are also notified')).toBeVisible();
+    await office.page.goto('/?profile=office');
+    await office.register('Alice at office');
+    await introduce(office, bob);
+    await show(office.page, 'settings/notifications');
+    await expect(office.page.getByText('You are also notified')).toBeVisible();
     await (
-      await appOf(work.page)
+      await appOf(office.page)
     ).evaluate((app) => app.usePreferences.setState({ language: 'es' }));
-    const scriptOf = `navigator.serviceWorker.getRegistration('notifications/work/')
+    const scriptOf = `navigator.serviceWorker.getRegistration('notifications/office/')
       .then(({ active }) => active.state + active.scriptURL)`;
     await expect.poll(() => page.evaluate(scriptOf), POLL).toMatch(/^activated.*lang=es/);
-    await work.page.close();
+    await office.page.close();
     await page.goto('/icon.svg');
 
     const cdp = await context.newCDPSession(page);
@@ -272,11 +272,11 @@ test('notifications appear while the app is hidden or closed', async ({
       });
     }
     service.received.length = 0;
-    await bob.send(work, 'For work');
-    await deliver('work', '"badge":1');
+    await bob.send(office, 'For office');
+    await deliver('office', '"badge":1');
     await expect
-      .poll(() => notificationsOf(page, 'work'), POLL)
-      .toEqual(['Quipu (work): Tienes mensajes nuevos']);
+      .poll(() => notificationsOf(page, 'office'), POLL)
+      .toEqual(['Quipu (office): Tienes mensajes nuevos']);
     await expectShown();
     await bob.openChat(alice);
     await button(bob.page, 'Voice call').click();
@@ -303,6 +303,6 @@ test('notifications appear while the app is hidden or closed', async ({
         ({ scope }) => new URL(scope).pathname,
       ),
     );
-    expect(scopes.sort()).toEqual(['/', '/notifications/work/']);
+    expect(scopes.sort()).toEqual(['/', '/notifications/office/']);
   });
 });
