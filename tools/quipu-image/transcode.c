@@ -78,7 +78,7 @@ static int save_gif(VipsImage *im, void **bytes, size_t *len)
 
 static const struct format formats[] = {
 	{ "jpeg", "image/jpeg", 65500, false, false, save_jpeg },
-	{ "png", "image/png", VIPS_MAX_COORD, true, false, save_png },
+	{ "png", "image/png", 10000000, true, false, save_png },
 	{ "webp", "image/webp", 16383, true, true, save_webp },
 	{ "gif", "image/gif", 65535, true, true, save_gif },
 };
