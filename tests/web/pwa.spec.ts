@@ -3,7 +3,7 @@ import type { Page } from '@playwright/test';
 import fs from 'node:fs';
 import path from 'node:path';
 import { appOf, checkScreen, Device, expect, introduce, POLL, ROOT, test } from './lib';
-import { PushService } from './lib/push';
+import { ChromiumPushService, notificationsOf } from './lib/push';
 
 const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
 const composer = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
@@ -149,14 +149,6 @@ test('the app installs, works offline and updates', async ({
   });
 });
 
-/** Returns the notifications of a profile as "title: body". */
-const notificationsOf = (page: Page, profile = 'default') =>
-  page.evaluate(async (profile) => {
-    const registration = await navigator.serviceWorker.getRegistration(`notifications/${profile}/`);
-    const shown = (await registration?.getNotifications()) ?? [];
-    return shown.map(({ title, body }) => `${title}: ${body}`.replace(/\p{Cf}/gu, '')).sort();
-  }, profile);
-
 test('notifications appear while the app is hidden or closed', async ({
   server: shared,
   startServer,
@@ -164,7 +156,7 @@ test('notifications appear while the app is hidden or closed', async ({
   newUser,
   newTerminalUser,
 }) => {
-  const service = new PushService();
+  const service = new ChromiumPushService();
   const server = await startServer(await service.start(shared.dir));
   const [alice, bob, stranger] = await Promise.all([
     newDevice({ server, persistent: true, path: null }),

@@ -1,6 +1,6 @@
 // The fixtures of the browser tests. README.md shows how to use them.
 import { test as base, expect } from '@playwright/test';
-import type { BrowserContext, BrowserContextOptions } from '@playwright/test';
+import type { BrowserContext, BrowserContextOptions, LaunchOptions } from '@playwright/test';
 import fs from 'node:fs';
 import path from 'node:path';
 import { Device } from './device';
@@ -19,6 +19,8 @@ export interface DeviceOptions extends BrowserContextOptions {
   path?: string | null;
   /** Starts a browser with a profile on disk. Web Push and installation need one. */
   persistent?: boolean;
+  /** Preferences for a persistent Firefox. */
+  firefoxUserPrefs?: LaunchOptions['firefoxUserPrefs'];
 }
 
 /** Collects uncaught errors, violations of the Content Security Policy and third-party requests. */
