@@ -15,9 +15,10 @@
 
 struct subscription_client {
 	struct node *node;
-	struct map by_id;   /* ID -> struct shard_subscription that a peer serves */
-	struct list remote; /* the same subscriptions, oldest first */
-	struct list ended;  /* subscriptions whose end() callback is due */
+	struct map by_id;     /* ID -> struct shard_subscription that a peer serves */
+	struct list remote;   /* the same subscriptions, oldest first */
+	struct list ended;    /* subscriptions whose end() callback is due */
+	struct list poll_end; /* during a poll, follows the entries of `ended` that it handles */
 	uint64_t count, last_id;
 	struct buf datagrams; /* for local leaders: shard u32, length u32, payload */
 };
@@ -306,14 +307,14 @@ static void deliver_datagrams(struct subscription_client *subs)
 static bool on_poll(void *arg)
 {
 	struct subscription_client *subs = arg;
-	struct list marker, *l;
+	struct list *l;
 
 	if (!subs->datagrams.len && list_empty(&subs->ended))
 		return false;
 	if (subs->datagrams.len)
 		deliver_datagrams(subs);
-	list_append(&subs->ended, &marker);
-	while ((l = list_pop(&subs->ended)) != &marker) {
+	list_append(&subs->ended, &subs->poll_end);
+	while ((l = list_pop(&subs->ended)) != &subs->poll_end) {
 		struct shard_subscription *sub = sub_of(l);
 
 		subs->count--;

@@ -227,7 +227,8 @@ static void values_are_ordered_and_statements_reentrant(void **state)
 	assert_int_equal(db_value_get(t.db, DB_VALUE_SETTINGS, 3, &ids), ERR_NOT_FOUND);
 	db_value_each(t.db, DB_VALUE_SETTINGS, list_ids_twice, &ids);
 	buf_u8(&ids, 0);
-	assert_string_equal(ids.data, "2 2 ffffffffffffffff ffffffffffffffff 2 ffffffffffffffff ");
+	assert_string_equal((char *)ids.data,
+			    "2 2 ffffffffffffffff ffffffffffffffff 2 ffffffffffffffff ");
 	buf_release(&ids);
 }
 

@@ -48,7 +48,7 @@ static void names_are_trimmed_composed_and_validated(void **state)
 
 	(void)state;
 	assert_int_equal(text_normalize_name(&out, span_text(" Zoe\u0308 Lee\u00a0"), 8, NULL), 0);
-	assert_string_equal(out.data, "Zoë Lee");
+	assert_string_equal((char *)out.data, "Zoë Lee");
 	assert_int_equal(out.len, 8);
 	for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++)
 		assert_int_equal(text_normalize_name(&out, span_text(invalid[i]), 8, NULL),

@@ -20,7 +20,7 @@ static void check(const char *text, bool multiline, const char *want)
 	struct buf b = BUF_INIT;
 
 	plain_printable(&b, text, strlen(text), multiline);
-	assert_string_equal(b.data, want ? want : text);
+	assert_string_equal((char *)b.data, want ? want : text);
 	buf_release(&b);
 }
 
