@@ -1,9 +1,9 @@
 // The layout of the screens that come before the chats.
-import { ArrowLeft, ChevronDown, Globe, type LucideIcon } from 'lucide-react';
+import { ChevronDown, Globe, type LucideIcon } from 'lucide-react';
 import { useEffect, useRef, type CSSProperties, type ReactNode } from 'react';
 import { LANGUAGES, t } from '../i18n';
 import { usePreferences } from '../state/preferences';
-import { IconButton } from '../ui/controls';
+import { BackButton, Form } from '../ui/controls';
 
 export const Logo = ({ size }: { size: number }) => (
   <img src="icon.svg" alt="" width={size} height={size} />
@@ -102,22 +102,8 @@ export function Step({ icon: Icon, title, text, onBack, onSubmit, children }: St
     if (document.activeElement === document.body) heading.current?.focus();
   }, [title]);
   return (
-    <form
-      className="account-step"
-      data-welcome={!Icon}
-      onSubmit={(e) => {
-        e.preventDefault();
-        onSubmit?.();
-      }}
-    >
-      {onBack && (
-        <IconButton
-          icon={ArrowLeft}
-          label={t('common.back')}
-          className="account-back directional"
-          onClick={onBack}
-        />
-      )}
+    <Form className="account-step" data-welcome={!Icon} onSubmit={onSubmit}>
+      {onBack && <BackButton className="account-back" onClick={onBack} />}
       <header>
         {Icon ? (
           <span className="account-icon">
@@ -132,13 +118,6 @@ export function Step({ icon: Icon, title, text, onBack, onSubmit, children }: St
         {text && <p>{text}</p>}
       </header>
       {children}
-    </form>
+    </Form>
   );
 }
-
-export const ErrorText = ({ error }: { error: string }) =>
-  error && (
-    <p className="error-text" role="alert">
-      {error}
-    </p>
-  );

@@ -6,12 +6,11 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { usePeer } from '../state/peers';
 import { useMe } from '../state/session';
-import { Button, useAction } from '../ui/controls';
+import { Button, ErrorText, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { QrCode, scanCode } from '../ui/qr';
 import { plainName } from '../ui/text';
 import { explainFor } from './errors';
-import { ErrorText } from './Frame';
 import {
   CopyField,
   Digits,

@@ -7,7 +7,7 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatClock } from '../i18n/format';
 import { useServerInfo } from '../state/server';
-import { Button, Field, useAction } from '../ui/controls';
+import { Button, ErrorText, Field, useAction } from '../ui/controls';
 import { showError, showToast } from '../ui/toast';
 import { errorCode, explainFor } from './errors';
 import {
@@ -19,7 +19,7 @@ import {
   useNewPin,
 } from './fields';
 import { installDevice } from './flow';
-import { ErrorText, Step } from './Frame';
+import { Step } from './Frame';
 import { rememberPin } from './pin';
 
 const CODE_DIGITS = 6;

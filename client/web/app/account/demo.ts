@@ -3,6 +3,7 @@
 import { create } from 'zustand';
 import { engine, onEvent, profile, wipe } from '../engine/client';
 import { t } from '../i18n';
+import { clearFragment } from '../state/navigation';
 import { onSignIn } from '../state/session';
 import { showError, showToast } from '../ui/toast';
 
@@ -78,7 +79,7 @@ async function followLink(): Promise<void> {
   if (!key) return;
   useDemo.setState({ signingIn: true });
   await signIn(key).catch(showError);
-  history.replaceState(history.state, '', location.pathname + location.search);
+  clearFragment();
   useDemo.setState({ signingIn: false });
 }
 

@@ -5,9 +5,7 @@ import type { Base64 } from '../engine/api';
 import { t } from '../i18n';
 import { pictureUrl } from '../media/images';
 import { choosePicture } from '../media/picture';
-import { Button, Field, useAction } from '../ui/controls';
-import { showError } from '../ui/toast';
-import { ErrorText } from './Frame';
+import { Button, ErrorText, Field, useAction } from '../ui/controls';
 import { setPin } from './pin';
 
 const NAME_MAX = 128; // QUIPU_NAME_MAX, in bytes
@@ -46,9 +44,7 @@ export function PictureButton(props: { picture: Base64; onChange: (picture: Base
       className="account-picture"
       aria-label={label}
       title={label}
-      onClick={() =>
-        choosePicture().then((picture) => picture && props.onChange(picture), showError)
-      }
+      onClick={() => choosePicture().then((picture) => picture && props.onChange(picture))}
     >
       {props.picture ? (
         <img src={pictureUrl(props.picture)} alt="" />

@@ -4,8 +4,9 @@ import { create } from 'zustand';
 import { onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { formatNumber } from '../i18n/format';
+import { clearFragment } from '../state/navigation';
+import { copyText } from '../ui/clipboard';
 import { IconButton, Spinner } from '../ui/controls';
-import { showError, showToast } from '../ui/toast';
 
 const LINK_FRAGMENT = '#link=';
 
@@ -26,22 +27,20 @@ export const findInvitation = (text: string): string | undefined =>
 
 /** Returns the invitation with which the page was opened, and removes it from the address. */
 export function takeInvitationLink(): string | undefined {
-  const { hash, pathname, search } = location;
+  const { hash } = location;
   if (!hash.startsWith(LINK_FRAGMENT)) return undefined;
-  history.replaceState(history.state, '', pathname + search);
+  clearFragment();
   return findInvitation(hash);
 }
 
 export function CopyField({ label, text }: { label: string; text: string }) {
-  const copy = () =>
-    navigator.clipboard.writeText(text).then(() => showToast(t('common.copied')), showError);
   return (
     <div className="account-copy">
       <label>
         <span className="muted">{label}</span>
         <input readOnly dir="ltr" value={text} onFocus={(e) => e.target.select()} />
       </label>
-      <IconButton icon={Copy} label={t('common.copy')} onClick={copy} />
+      <IconButton icon={Copy} label={t('common.copy')} onClick={() => copyText(text)} />
     </div>
   );
 }

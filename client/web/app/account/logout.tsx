@@ -5,9 +5,9 @@ import { engine, wipe } from '../engine/client';
 import { t } from '../i18n';
 import { removeNotificationWorker } from '../pwa/push';
 import { useSession } from '../state/session';
-import { Button, useAction } from '../ui/controls';
+import { Button, ErrorText, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
-import { ErrorText } from './Frame';
+import { isPrimary } from './devices';
 
 const LOGOUT_TIMEOUT_MS = 10_000;
 
@@ -72,7 +72,6 @@ export async function logOut(text = t('account.logout.text')): Promise<void> {
   const devices = await engine.getDevices().catch(() => []);
   const warnings: string[] = [];
   if (count) warnings.push(t('account.logout.unsent', { count }));
-  if (!isStopped() && devices.some((device) => device.current && device.primary))
-    warnings.push(t('account.logout.primary'));
+  if (!isStopped() && isPrimary(devices)) warnings.push(t('account.logout.primary'));
   await showDialog((close) => <Logout text={text} warnings={warnings} close={() => close()} />);
 }

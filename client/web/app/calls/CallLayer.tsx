@@ -21,6 +21,7 @@ import { useName } from '../state/peers';
 import { useSession } from '../state/session';
 import { Avatar, hueOf } from '../ui/Avatar';
 import { IconButton } from '../ui/controls';
+import { useModal } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import './calls.css';
 import {
@@ -108,6 +109,7 @@ interface ControlProps {
 }
 function Control({ icon: Icon, name, tone, disabled, onClick }: ControlProps) {
   const label = t(`calls.${name}`);
+  const minimized = useCall((s) => s.minimized);
   return (
     <button
       type="button"
@@ -120,7 +122,7 @@ function Control({ icon: Icon, name, tone, disabled, onClick }: ControlProps) {
       <span className="call-control-icon">
         <Icon size={24} aria-hidden />
       </span>
-      <span className="call-control-label">{label}</span>
+      <span className={minimized ? 'visually-hidden' : undefined}>{label}</span>
     </button>
   );
 }
@@ -213,20 +215,15 @@ function Notes({ call, problem, peerMedia, startedAt }: Props) {
 function Screen(props: Props) {
   const { call, camera, peerVideo, peerMedia, startedAt, connected } = props;
   const name = useName(call.peer);
-  const ref = useRef<HTMLDialogElement>(null);
+  const ref = useModal();
   const video = startedAt && peerMedia.camera ? peerVideo : null;
   const leave = () => (call.state === 'ended' || !call.id ? endCall() : minimize(true));
-  useLayoutEffect(() => {
-    const dialog = ref.current!;
-    dialog.showModal();
-    return () => dialog.close();
-  }, []);
   // No button has the focus, so that a user who is typing neither answers nor hangs up.
   useLayoutEffect(() => ref.current!.focus(), [call.state]);
   return (
     <dialog
       ref={ref}
-      className="call-screen"
+      className="fullscreen call-screen"
       style={hueOf(call.peer)}
       data-state={call.state}
       data-video={!!video}

@@ -5,9 +5,8 @@ import { t } from '../i18n';
 import { formatNumber, formatRecent } from '../i18n/format';
 import { useDraftText } from '../state/drafts';
 import { openConversation, useView } from '../state/navigation';
-import { displayName, useName } from '../state/peers';
+import { displayName, useName, useNameOrYou } from '../state/peers';
 import { useTyping } from '../state/presence';
-import { getMe } from '../state/session';
 import { MessagePreview, Ticks } from '../timeline/preview';
 import { Avatar } from '../ui/Avatar';
 import { IconButton } from '../ui/controls';
@@ -21,9 +20,9 @@ import { isMuted, useClock } from './model';
 const COUNT_MAX = 999;
 const DRAFT_CHARS = 200;
 
-export function UnreadBadge({ count, quiet }: { count: number; quiet?: boolean }) {
+function UnreadBadge({ count, quiet }: { count: number; quiet?: boolean }) {
   return (
-    <span className="chats-badge" data-quiet={quiet}>
+    <span className="badge" data-quiet={quiet}>
       <span aria-hidden>
         {count > COUNT_MAX ? `${formatNumber(COUNT_MAX)}+` : formatNumber(count)}
       </span>
@@ -33,10 +32,9 @@ export function UnreadBadge({ count, quiet }: { count: number; quiet?: boolean }
 }
 
 export function AuthorPrefix({ id }: { id: Id }) {
-  const name = useName(id);
   return (
     <span className="chats-author">
-      <bdi className="truncate">{id === getMe() ? t('common.you') : name}</bdi>:
+      <bdi className="truncate">{useNameOrYou(id)}</bdi>:
     </span>
   );
 }

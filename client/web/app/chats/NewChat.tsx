@@ -1,16 +1,13 @@
 import { BookUser, Link, Phone, SearchX, Users } from 'lucide-react';
 import { useState } from 'react';
-import type { Id } from '../engine/api';
 import { t } from '../i18n';
-import { navigate, openConversation } from '../state/navigation';
-import { displayName } from '../state/peers';
-import { Avatar } from '../ui/Avatar';
+import { navigate, showChat } from '../state/navigation';
 import { EmptyState, Page, Row, SearchField } from '../ui/controls';
 import { isolate } from '../ui/text';
 import { findByNumber, looksLikeNumber } from './discovery';
-import { Highlight } from './Highlight';
 import { askForInvite, confirmJoin, parseInvite } from './invite';
 import { filterByName, useContacts } from './model';
+import { ContactLabel } from './pickers';
 import { arrowToList, RovingList } from './RovingList';
 
 export const hasSuggestion = (query: string) => !!parseInvite(query) || looksLikeNumber(query);
@@ -33,11 +30,6 @@ export function Suggestion({ query, onUse }: { query: string; onUse?: () => void
       />
     </div>
   );
-}
-
-function open(id: Id) {
-  navigate({ sidebar: 'chats' });
-  openConversation(id);
 }
 
 export function NewChat() {
@@ -69,11 +61,13 @@ export function NewChat() {
           <h3 className="chats-heading">{t('chats.contacts')}</h3>
           <RovingList label={t('chats.contacts')} items={contacts} keyOf={(c) => c.id}>
             {(c, tabIndex) => (
-              <button type="button" className="row" tabIndex={tabIndex} onClick={() => open(c.id)}>
-                <Avatar id={c.id} size={40} />
-                <bdi className="chats-name truncate">
-                  <Highlight text={displayName(c)} query={query} />
-                </bdi>
+              <button
+                type="button"
+                className="row"
+                tabIndex={tabIndex}
+                onClick={() => showChat(c.id)}
+              >
+                <ContactLabel contact={c} query={query} />
               </button>
             )}
           </RovingList>

@@ -5,11 +5,10 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { pictureUrl } from '../media/images';
 import { choosePicture } from '../media/picture';
-import { navigate, openConversation } from '../state/navigation';
-import { Button, Field, Page, useAction } from '../ui/controls';
+import { navigate, showChat } from '../state/navigation';
+import { Button, ErrorText, Field, Page, useAction } from '../ui/controls';
 import { plainName } from '../ui/text';
 import { showError } from '../ui/toast';
-import { ErrorText } from './forms';
 import { useContacts, whenOnline } from './model';
 import { Picker } from './pickers';
 
@@ -21,8 +20,7 @@ export function NewGroup() {
 
   async function create() {
     const group = await whenOnline(() => engine.groupCreate({ title: plainName(title), members }));
-    navigate({ sidebar: 'chats' });
-    openConversation(group);
+    showChat(group);
     if (picture) await engine.groupSetInfo({ group, picture }).catch(showError);
   }
 
@@ -31,10 +29,10 @@ export function NewGroup() {
       <div className="chats-identity">
         <button
           type="button"
-          className="chats-picture"
+          className="empty-icon chats-picture"
           aria-label={t('chats.choosePicture')}
           title={t('chats.choosePicture')}
-          onClick={() => choosePicture().then((chosen) => setPicture(chosen ?? picture), showError)}
+          onClick={() => choosePicture().then((chosen) => setPicture(chosen ?? picture))}
         >
           {picture ? <img src={pictureUrl(picture)} alt="" /> : <Camera size={26} aria-hidden />}
         </button>
@@ -49,7 +47,7 @@ export function NewGroup() {
       </div>
       <Picker candidates={useContacts()} selected={members} onChange={setMembers} />
       <div className="chats-footer">
-        <ErrorText text={error} />
+        <ErrorText error={error} />
         <Button
           variant="primary"
           busy={busy}

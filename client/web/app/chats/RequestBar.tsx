@@ -3,12 +3,11 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { navigate, useView } from '../state/navigation';
 import { displayName } from '../state/peers';
-import { Button, useAction } from '../ui/controls';
+import { Button, ErrorText, useAction } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import { toggleBlock } from './actions';
 import { editContact } from './contacts';
-import { ErrorText } from './forms';
 import { whenOnline } from './model';
 
 async function accept(c: Conversation) {
@@ -40,7 +39,7 @@ export function RequestBar({ conversation: c }: { conversation: Conversation }) 
     <section className="chats-request" aria-label={t(`chats.bar.${kind}`)} aria-busy={busy}>
       <strong>{t(`chats.bar.${kind}Title`, { name: isolate(displayName(c)) })}</strong>
       <p>{t(`chats.bar.${kind}Text`)}</p>
-      <ErrorText text={error} />
+      <ErrorText error={error} />
       <div className="chats-buttons">
         {kind === 'request' && (
           <Button data-danger onClick={start(toggleBlock)}>

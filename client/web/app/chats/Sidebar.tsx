@@ -84,7 +84,7 @@ function FolderLinks({ chats }: { chats: Conversation[] }) {
         <Row
           icon={Inbox}
           title={t('chats.requestsPage.title')}
-          trailing={<span className="chats-badge">{formatNumber(requests)}</span>}
+          trailing={<span className="badge">{formatNumber(requests)}</span>}
           onClick={goTo('requests')}
         />
       )}

@@ -10,7 +10,7 @@ const nameKey = (name: string) => plainName(name).normalize('NFKC').toUpperCase(
  * Names an account, unless another contact has that name. The engine would move the name, which
  * would let a stranger who proposes a contact's name take that contact's place.
  */
-export async function saveContact(account: Id, name: string): Promise<void> {
+async function saveContact(account: Id, name: string): Promise<void> {
   const others = (await engine.getContacts()).filter(({ id }) => id !== account);
   if (others.some(({ contactName }) => contactName && nameKey(contactName) === nameKey(name)))
     throw new Error(t('chats.nameTaken', { name: isolate(name) }));

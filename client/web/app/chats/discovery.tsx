@@ -5,15 +5,14 @@ import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatNumber } from '../i18n/format';
-import { navigate, openConversation } from '../state/navigation';
+import { showChat } from '../state/navigation';
 import { usePeer } from '../state/peers';
 import { getMe } from '../state/session';
 import { Avatar } from '../ui/Avatar';
-import { Button, Row, useAction } from '../ui/controls';
+import { Button, ErrorText, Row, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { plainName } from '../ui/text';
 import { editContact } from './contacts';
-import { ErrorText } from './forms';
 import { whenOnline } from './model';
 
 const FIND_MAX = 200; // QUIPU_FIND_MAX
@@ -112,8 +111,7 @@ function FindDialog({ initial, close }: { initial: string; close: () => void }) 
   useEffect(find, []);
   const open = (account: Id) => {
     close();
-    navigate({ sidebar: 'chats' });
-    openConversation(account);
+    showChat(account);
   };
   return (
     <Dialog title={t('chats.find.title')} onClose={close}>
@@ -147,7 +145,7 @@ function FindDialog({ initial, close }: { initial: string; close: () => void }) 
       >
         {t('chats.find.action')}
       </Button>
-      <ErrorText text={error} />
+      <ErrorText error={error} />
       <ul className="chats-flush chats-found" aria-label={t('chats.results')} aria-live="polite">
         {entries.map((entry) => (
           <li key={entry.number}>

@@ -1,10 +1,10 @@
 // Dialogs that ask for one value. They stay open, and show the error, if `submit` fails.
 import { useId, useState, type ReactNode } from 'react';
 import { t } from '../i18n';
-import { Button, ChoiceRow, Field, useAction } from '../ui/controls';
+import { Button, ChoiceRow, ErrorText, Field, Form, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 
-interface Form<T> {
+interface Question<T> {
   title: string;
   text?: string;
   action?: string;
@@ -13,7 +13,9 @@ interface Form<T> {
 }
 type Control<T> = (value: T, set: (value: T) => void) => ReactNode;
 
-function FormDialog<T>(props: Form<T> & { control: Control<T>; close: (saved?: true) => void }) {
+function FormDialog<T>(
+  props: Question<T> & { control: Control<T>; close: (saved?: true) => void },
+) {
   const { title, text, action = t('common.save'), initial, submit, control, close } = props;
   const [value, setValue] = useState(initial);
   const { busy, error, run } = useAction();
@@ -32,33 +34,19 @@ function FormDialog<T>(props: Form<T> & { control: Control<T>; close: (saved?: t
       }
     >
       {text && <p className="chats-note">{text}</p>}
-      <form
-        id={id}
-        onSubmit={(e) => {
-          e.preventDefault();
-          void run(() => submit(value).then(() => close(true)));
-        }}
-      >
+      <Form id={id} onSubmit={() => run(() => submit(value).then(() => close(true)))}>
         {control(value, setValue)}
-        <ErrorText text={error} />
-      </form>
+        <ErrorText error={error} />
+      </Form>
     </Dialog>
   );
 }
 
-export function ErrorText({ text }: { text: string }) {
-  return text ? (
-    <p className="error-text" role="alert">
-      {text}
-    </p>
-  ) : null;
-}
-
-const showForm = <T,>(form: Form<T>, control: Control<T>) =>
+const showForm = <T,>(form: Question<T>, control: Control<T>) =>
   showDialog<true>((close) => <FormDialog {...form} control={control} close={close} />);
 
 /** Resolves to true if the form was submitted, as does chooseOption(). */
-export const askText = ({ label, ...form }: Form<string> & { label: string }) =>
+export const askText = ({ label, ...form }: Question<string> & { label: string }) =>
   showForm(form, (value, set) => (
     <Field
       label={label}
@@ -71,7 +59,7 @@ export const askText = ({ label, ...form }: Form<string> & { label: string }) =>
   ));
 
 export const chooseOption = (
-  form: Form<number> & { options: { value: number; label: string }[] },
+  form: Question<number> & { options: { value: number; label: string }[] },
 ) =>
   showForm(form, (value, set) => (
     <div role="radiogroup" aria-label={form.title} className="chats-flush">

@@ -4,12 +4,12 @@ import { Users } from 'lucide-react';
 import { EngineError, type Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
-import { navigate, openConversation } from '../state/navigation';
-import { Button, EmptyState, useAction } from '../ui/controls';
+import { clearFragment, showChat } from '../state/navigation';
+import { Button, EmptyState, ErrorText, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { isolate, plainName } from '../ui/text';
 import { showError } from '../ui/toast';
-import { askText, ErrorText } from './forms';
+import { askText } from './forms';
 import { whenOnline } from './model';
 
 const FRAGMENT = '#join=';
@@ -48,8 +48,7 @@ async function join({ code, group }: Invite) {
   } catch (error) {
     if (!(error instanceof EngineError && error.problem.name === 'member')) throw error;
   }
-  navigate({ sidebar: 'chats' });
-  openConversation(group);
+  showChat(group);
 }
 
 function JoinDialog({ invite, close }: { invite: Invite; close: () => void }) {
@@ -75,7 +74,7 @@ function JoinDialog({ invite, close }: { invite: Invite; close: () => void }) {
         title={isolate(invite.title || t('common.unnamedGroup'))}
         text={t('chats.join.text')}
       >
-        <ErrorText text={error} />
+        <ErrorText error={error} />
       </EmptyState>
     </Dialog>
   );
@@ -108,9 +107,9 @@ export async function askForInvite(): Promise<void> {
  */
 export function watchInviteLinks(): () => void {
   const readAddress = () => {
-    const { hash, pathname, search } = location;
+    const { hash } = location;
     if (!hash.startsWith(FRAGMENT)) return;
-    history.replaceState(history.state, '', pathname + search);
+    clearFragment();
     confirmJoin(hash);
   };
   // A new tab could not use the engine, which this tab owns.

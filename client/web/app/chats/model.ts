@@ -15,7 +15,7 @@ setInterval(() => useClock.setState({ now: Date.now() }), CLOCK_MS);
 
 export const isMuted = (c: Conversation) => c.mutedUntilMs > Date.now();
 export const isRequest = (c: Conversation) => c.request || (c.invitation && !c.left);
-export const isContact = (c: Conversation) => !c.isGroup && !!c.contactName;
+const isContact = (c: Conversation) => !c.isGroup && !!c.contactName;
 
 export type Folder = 'chats' | 'archive' | 'requests';
 

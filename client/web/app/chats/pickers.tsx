@@ -13,6 +13,15 @@ import { arrowToList, RovingList } from './RovingList';
 
 const SELECTED_MAX = 256; // GROUPCHANGE_TARGETS_MAX
 
+export const ContactLabel = ({ contact, query }: { contact: Conversation; query: string }) => (
+  <>
+    <Avatar id={contact.id} size={40} />
+    <bdi className="chats-name truncate">
+      <Highlight text={displayName(contact)} query={query} />
+    </bdi>
+  </>
+);
+
 interface PickerProps {
   candidates: Conversation[];
   selected: Id[];
@@ -52,10 +61,7 @@ export function Picker({ candidates, selected, onChange }: PickerProps) {
         <RovingList label={t('chats.contacts')} items={shown} keyOf={(c) => c.id}>
           {(c, tabIndex) => (
             <label className="row">
-              <Avatar id={c.id} size={40} />
-              <bdi className="chats-name truncate">
-                <Highlight text={displayName(c)} query={query} />
-              </bdi>
+              <ContactLabel contact={c} query={query} />
               <input
                 type="checkbox"
                 tabIndex={tabIndex}

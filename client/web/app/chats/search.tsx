@@ -5,8 +5,7 @@ import type { Conversation, Cursor, Id, Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { describeError, formatRecent } from '../i18n/format';
-import { useName, useNames } from '../state/peers';
-import { getMe } from '../state/session';
+import { useNameOrYou, useNames } from '../state/peers';
 import { Avatar } from '../ui/Avatar';
 import { EmptyState, Spinner } from '../ui/controls';
 import { AuthorPrefix, ChatRow } from './ChatRow';
@@ -93,7 +92,7 @@ interface MatchProps {
 
 function MatchRow({ message, query, inChat, tabIndex, onOpen }: MatchProps) {
   const id = inChat ? message.author : message.conversation;
-  const name = useName(id);
+  const name = useNameOrYou(id);
   const text = useSearchableText(message);
   return (
     <button
@@ -105,7 +104,7 @@ function MatchRow({ message, query, inChat, tabIndex, onOpen }: MatchProps) {
       <Avatar id={id} size={inChat ? 40 : 48} />
       <span className="chats-lines">
         <span className="chats-line">
-          <bdi className="chats-name truncate">{id === getMe() ? t('common.you') : name}</bdi>
+          <bdi className="chats-name truncate">{name}</bdi>
           <span className="chats-time">{formatRecent(message.timeMs)}</span>
         </span>
         <span className="chats-excerpt">

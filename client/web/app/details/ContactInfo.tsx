@@ -1,4 +1,4 @@
-import { Ban, Pencil, Shield, ShieldAlert, ShieldCheck, UserMinus, UserPlus } from 'lucide-react';
+import { Ban, Pencil, UserMinus, UserPlus } from 'lucide-react';
 import { useEffect, useState } from 'react';
 import { toggleBlock } from '../chats/actions';
 import { editContact } from '../chats/contacts';
@@ -6,7 +6,6 @@ import { allConversations, sortChats } from '../chats/model';
 import type { Conversation, Group, Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
-import { SharedMedia } from '../media/SharedMedia';
 import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';
 import { useName } from '../state/peers';
@@ -15,8 +14,8 @@ import { Row, Section } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { isolate, plainName } from '../ui/text';
 import { showError } from '../ui/toast';
-import { ClearRow, Summary, Tile, TimerRow } from './parts';
-import { safetyState, showSafetyNumber, useSafetyNumber } from './SafetyNumber';
+import { ClearRow, MediaSection, Summary, Tile, TimerRow } from './parts';
+import { SafetyRow } from './SafetyNumber';
 
 const GROUPS_SEARCHED = 100; // the most recent ones
 
@@ -52,19 +51,6 @@ function CommonGroups({ account }: { account: Id }) {
   );
 }
 
-function SafetyRow({ account }: { account: Id }) {
-  const state = safetyState(useSafetyNumber(account));
-  return (
-    <Row
-      icon={{ unverified: Shield, verified: ShieldCheck, changed: ShieldAlert }[state]}
-      title={t('details.safety.title')}
-      detail={t(`details.safety.${state}`)}
-      danger={state === 'changed'}
-      onClick={() => showSafetyNumber(account)}
-    />
-  );
-}
-
 function describeName({ contactName, profileName }: Conversation): string {
   if (!contactName) return t(profileName ? 'details.selfChosen' : 'details.notContact');
   const differs = plainName(profileName) && plainName(profileName) !== plainName(contactName);
@@ -92,9 +78,7 @@ export function ContactInfo({ chat }: { chat: Conversation }) {
           onClick={() => editContact(chat)}
         />
       </Summary>
-      <Section title={t('details.media')}>
-        <SharedMedia conversation={chat.id} />
-      </Section>
+      <MediaSection chat={chat} />
       <Section>
         <TimerRow chat={chat} editable={!chat.blocked && !chat.request} />
         <SafetyRow account={chat.id} />

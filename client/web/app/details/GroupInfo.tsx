@@ -7,7 +7,6 @@ import type { Conversation, Group, Id, Rule } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { choosePicture } from '../media/picture';
-import { SharedMedia } from '../media/SharedMedia';
 import { displayName, useGroup, usePeer } from '../state/peers';
 import { getMe } from '../state/session';
 import { Avatar } from '../ui/Avatar';
@@ -15,10 +14,9 @@ import { ChoiceRow, IconButton, Row, Section } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { Menu } from '../ui/Menu';
 import { isolate, plainName } from '../ui/text';
-import { showError } from '../ui/toast';
 import { showInviteLink } from './InviteLink';
 import { changeGroup, isAdmin, Members } from './Members';
-import { ClearRow, Summary, Tile, TimerRow } from './parts';
+import { ClearRow, MediaSection, Summary, Tile, TimerRow } from './parts';
 
 const RULES: Rule[] = ['send', 'info', 'add', 'approval'];
 
@@ -36,7 +34,7 @@ function GroupPicture({ id, editable }: { id: Id; editable: boolean }) {
     {
       icon: Image,
       label: t('chats.choosePicture'),
-      onSelect: () => choosePicture().then(save, showError),
+      onSelect: () => choosePicture().then(save),
     },
     present && {
       icon: Trash2,
@@ -123,9 +121,7 @@ export function GroupInfo({ chat }: { chat: Conversation }) {
           <Tile icon={Pencil} label={t('details.rename')} onClick={() => rename(chat)} />
         )}
       </Summary>
-      <Section title={t('details.media')}>
-        <SharedMedia conversation={chat.id} />
-      </Section>
+      <MediaSection chat={chat} />
       {group && (
         <>
           <Section>

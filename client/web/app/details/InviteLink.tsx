@@ -1,19 +1,15 @@
 import { Copy, Link2Off, RefreshCw } from 'lucide-react';
 import { useEffect, useState } from 'react';
-import { ErrorText } from '../chats/forms';
 import { inviteLink } from '../chats/invite';
 import { whenOnline } from '../chats/model';
 import { EngineError, type Group } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
-import { Button, Field, Spinner, useAction } from '../ui/controls';
+import { copyText } from '../ui/clipboard';
+import { Button, ErrorText, Field, Spinner, useAction } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { QrCode } from '../ui/qr';
-import { showError, showToast } from '../ui/toast';
 import { Tile } from './parts';
-
-const copy = (link: string) =>
-  navigator.clipboard.writeText(link).then(() => showToast(t('common.copied')), showError);
 
 const ask = (key: 'reset' | 'revoke') =>
   confirm({
@@ -65,10 +61,12 @@ function InviteDialog({ group, close }: { group: Group; close: () => void }) {
         </>
       )}
       {active && !link && !error && (busy ? <Spinner /> : <p>{t('details.invite.foreign')}</p>)}
-      <ErrorText text={error} />
+      <ErrorText error={error} />
       {active ? (
         <div className="details-tiles">
-          {link && <Tile icon={Copy} label={t('details.invite.copy')} onClick={() => copy(link)} />}
+          {link && (
+            <Tile icon={Copy} label={t('details.invite.copy')} onClick={() => copyText(link)} />
+          )}
           <Tile icon={RefreshCw} label={t('details.invite.reset')} onClick={reset} />
           <Tile icon={Link2Off} label={t('details.invite.revoke')} onClick={revoke} />
         </div>

@@ -10,7 +10,7 @@ import { engine } from '../engine/client';
 import { locale, t } from '../i18n';
 import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';
-import { useName } from '../state/peers';
+import { useNameOrYou } from '../state/peers';
 import { getMe } from '../state/session';
 import { Avatar } from '../ui/Avatar';
 import { Row } from '../ui/controls';
@@ -75,19 +75,19 @@ function memberMenu(group: Group, member: Member, name: string): (MenuItem | fal
 }
 
 function MemberRow({ group, member }: { group: Group; member: Member }) {
-  const name = useName(member.account);
+  const name = useNameOrYou(member.account);
   const items = memberMenu(group, member, name);
   const tag = member.unapproved ? 'unapproved' : member.role;
   const content = (
     <>
       <Avatar id={member.account} size={40} />
-      <bdi className="truncate">{member.account === getMe() ? t('common.you') : name}</bdi>
+      <bdi className="truncate">{name}</bdi>
       {/* A profile arrives only with a message, so silent members all have the same name. */}
       {name === t('common.unknownContact') && (
         <bdi className="muted">{member.account.slice(-ID_DIGITS)}</bdi>
       )}
       {tag !== 'member' && (
-        <span className="details-tag" data-tag={tag}>
+        <span className="tag" data-tag={tag}>
           {t(`details.role.${tag}`)}
         </span>
       )}

@@ -3,14 +3,13 @@ import './details.css';
 import { Shield, ShieldAlert, ShieldCheck } from 'lucide-react';
 import { useEffect, useState } from 'react';
 import { create } from 'zustand';
-import { ErrorText } from '../chats/forms';
 import { whenOnline } from '../chats/model';
 import type { Id, SafetyNumber } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { describeError } from '../i18n/format';
 import { useName } from '../state/peers';
-import { Button, Spinner, useAction } from '../ui/controls';
+import { Button, ErrorText, Row, Spinner, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { QrCode, scanCode } from '../ui/qr';
 import { isolate } from '../ui/text';
@@ -30,12 +29,14 @@ export function useSafetyNumber(account: Id): SafetyNumber | undefined {
   return number;
 }
 
-export const safetyState = (number?: SafetyNumber) =>
+const ICONS = { unverified: Shield, verified: ShieldCheck, changed: ShieldAlert };
+
+const safetyState = (number?: SafetyNumber) =>
   number?.changed ? 'changed' : number?.verified ? 'verified' : 'unverified';
 
 function Status({ number, name }: { number: SafetyNumber; name: string }) {
   const state = safetyState(number);
-  const Icon = { unverified: Shield, verified: ShieldCheck, changed: ShieldAlert }[state];
+  const Icon = ICONS[state];
   return (
     <div className="details-status" data-state={state} role="status">
       <Icon size={20} aria-hidden />
@@ -85,7 +86,7 @@ function SafetyDialog({ account, close }: { account: Id; close: () => void }) {
     >
       {number ? (
         <>
-          <ErrorText text={error} />
+          <ErrorText error={error} />
           <Status number={number} name={name} />
           <QrCode text={number.code} label={t('details.safety.qr')} />
           <p className="details-digits" dir="ltr">
@@ -95,7 +96,7 @@ function SafetyDialog({ account, close }: { account: Id; close: () => void }) {
           </p>
         </>
       ) : fetchError ? (
-        <ErrorText text={fetchError} />
+        <ErrorText error={fetchError} />
       ) : (
         <Spinner />
       )}
@@ -105,4 +106,17 @@ function SafetyDialog({ account, close }: { account: Id; close: () => void }) {
 
 export function showSafetyNumber(account: Id): void {
   void showDialog((close) => <SafetyDialog account={account} close={() => close()} />);
+}
+
+export function SafetyRow({ account }: { account: Id }) {
+  const state = safetyState(useSafetyNumber(account));
+  return (
+    <Row
+      icon={ICONS[state]}
+      title={t('details.safety.title')}
+      detail={t(`details.safety.${state}`)}
+      danger={state === 'changed'}
+      onClick={() => showSafetyNumber(account)}
+    />
+  );
 }

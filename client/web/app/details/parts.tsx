@@ -8,9 +8,10 @@ import { FOREVER, type Conversation } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatDateTime, formatPeriod } from '../i18n/format';
+import { SharedMedia } from '../media/SharedMedia';
 import { navigate } from '../state/navigation';
 import { displayName } from '../state/peers';
-import { Row } from '../ui/controls';
+import { Row, Section } from '../ui/controls';
 
 const TIMER_SECONDS = [0, 30, 300, 3600, 86400, 7 * 86400, 28 * 86400];
 
@@ -68,6 +69,12 @@ export function Summary({ chat, picture, subtitle, children }: SummaryProps) {
     </div>
   );
 }
+
+export const MediaSection = ({ chat }: { chat: Conversation }) => (
+  <Section title={t('details.media')}>
+    <SharedMedia conversation={chat.id} />
+  </Section>
+);
 
 const describeTimer = (seconds: number) => (seconds ? formatPeriod(seconds) : t('details.off'));
 

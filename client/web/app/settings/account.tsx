@@ -1,8 +1,8 @@
 // The pages for the settings that belong to the account, and so to all of its devices.
 import { KeyRound, Laptop, MonitorSmartphone, Plus, ShieldCheck, Star } from 'lucide-react';
 import { useEffect, useState } from 'react';
+import { isPrimary } from '../account/devices';
 import { isValidName, NameField, PictureButton, useNewPin } from '../account/fields';
-import { ErrorText } from '../account/Frame';
 import { linkOtherDevice } from '../account/LinkOtherDevice';
 import { CopyField } from '../account/linking';
 import { hasPin, setPin } from '../account/pin';
@@ -14,7 +14,7 @@ import { displayName, usePeer } from '../state/peers';
 import { usePreferences } from '../state/preferences';
 import { useMe } from '../state/session';
 import { Avatar } from '../ui/Avatar';
-import { Button, ChoiceRow, Row, Section, useAction } from '../ui/controls';
+import { Button, ChoiceRow, ErrorText, Form, Row, Section, useAction } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
@@ -31,13 +31,7 @@ export function Profile() {
   const save = (change: { name?: string; picture?: string }) =>
     run(() => engine.setProfile(change).then(() => showToast(t('settings.profile.saved'))));
   return (
-    <form
-      className="settings-form"
-      onSubmit={(e) => {
-        e.preventDefault();
-        void save({ name: name.trim() });
-      }}
-    >
+    <Form className="settings-form" onSubmit={() => save({ name: name.trim() })}>
       <PictureButton picture={peer?.picture ?? ''} onChange={(picture) => save({ picture })} />
       {peer?.picture && (
         <Button variant="text" disabled={busy} onClick={() => save({ picture: '' })}>
@@ -55,7 +49,7 @@ export function Profile() {
         {t('common.save')}
       </Button>
       <CopyField label={t('settings.profile.id')} text={me} />
-    </form>
+    </Form>
   );
 }
 
@@ -135,8 +129,6 @@ export function Privacy() {
   );
 }
 
-const isPrimary = (devices: Device[]) => devices.some((device) => device.current && device.primary);
-
 export function Pin() {
   const { value, reload, fallback } = useLoaded(async () => ({
     primary: isPrimary(await engine.getDevices()),
@@ -163,20 +155,14 @@ export function Pin() {
         text={t('account.pin.text')}
       />
       {value.primary ? (
-        <form
-          className="settings-form"
-          onSubmit={(e) => {
-            e.preventDefault();
-            void submit();
-          }}
-        >
+        <Form className="settings-form" onSubmit={submit}>
           {fields}
           {value.locked && (
             <Button variant="text" data-danger onClick={remove}>
               {t('settings.pin.remove')}
             </Button>
           )}
-        </form>
+        </Form>
       ) : (
         <Section>
           <Hint>{t('settings.pin.primaryOnly')}</Hint>
@@ -237,7 +223,7 @@ export function Devices() {
             detail={t(device.primary ? 'settings.devices.primary' : 'settings.devices.linked')}
             trailing={
               device.current ? (
-                <span className="settings-tag">{t('settings.devices.current')}</span>
+                <span className="tag">{t('settings.devices.current')}</span>
               ) : (
                 primary && (
                   <Button

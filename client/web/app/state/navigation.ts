@@ -33,4 +33,15 @@ export function openConversation(conversation: Id, message?: number): void {
   navigate({ conversation, details: null });
 }
 
+/** Opens a conversation, and returns the first pane to the chat list. */
+export function showChat(conversation: Id): void {
+  useJump.setState({ to: null });
+  navigate({ sidebar: 'chats', conversation, details: null });
+}
+
+/** Removes the fragment, which may hold a secret, from the address and from the history. */
+export function clearFragment(): void {
+  history.replaceState(history.state, '', location.pathname + location.search);
+}
+
 addEventListener('popstate', () => useView.setState(stored()));

@@ -56,4 +56,9 @@ export function displayName(peer: Omit<Peer, 'picture'> | undefined): string {
 }
 
 export const useName = (id: Id | null | undefined): string => displayName(usePeer(id));
+/** Like useName(), but returns "You" for this account. */
+export function useNameOrYou(id: Id): string {
+  const name = useName(id);
+  return id === getMe() ? t('common.you') : name;
+}
 export const useNames = (ids: Id[]): string[] => usePeers(ids).map(displayName);

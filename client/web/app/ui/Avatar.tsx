@@ -19,7 +19,7 @@ export function Avatar({ id, size = 48 }: { id: Id; size?: number }) {
       style={{ ...hueOf(id), width: size, height: size, fontSize: size * 0.42 }}
     >
       {initial && !peer?.isGroup ? initial.toUpperCase() : peer && <Icon size={size * 0.46} />}
-      {peer?.picture && <img src={pictureUrl(peer.picture)} alt="" />}
+      {peer?.picture && <img className="cover" src={pictureUrl(peer.picture)} alt="" />}
     </span>
   );
 }

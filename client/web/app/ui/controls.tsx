@@ -52,6 +52,33 @@ export function IconButton({ icon: Icon, label, className = '', ...rest }: IconB
   );
 }
 
+export const BackButton = ({ className = '', ...rest }: ComponentProps<'button'>) => (
+  <IconButton
+    icon={ArrowLeft}
+    label={t('common.back')}
+    className={`directional ${className}`}
+    {...rest}
+  />
+);
+
+/** A form that the browser does not send anywhere. */
+export const Form = ({ onSubmit, ...rest }: ComponentProps<'form'> & { onSubmit?: () => void }) => (
+  <form
+    {...rest}
+    onSubmit={(e) => {
+      e.preventDefault();
+      onSubmit?.();
+    }}
+  />
+);
+
+export const ErrorText = ({ error }: { error: string }) =>
+  error && (
+    <p className="error-text" role="alert">
+      {error}
+    </p>
+  );
+
 type FieldProps = ComponentProps<'input'> & { label: string; hint?: string; error?: string };
 export function Field({ label, hint, error, ...rest }: FieldProps) {
   const id = useId();
@@ -168,15 +195,7 @@ export function Page({ title, onBack, onClose, actions, children }: PageProps) {
   return (
     <>
       <header className="pane-header">
-        {onBack && (
-          <IconButton
-            icon={ArrowLeft}
-            label={t('common.back')}
-            className="directional"
-            onClick={onBack}
-            autoFocus
-          />
-        )}
+        {onBack && <BackButton onClick={onBack} autoFocus />}
         {onClose && <IconButton icon={X} label={t('common.close')} onClick={onClose} autoFocus />}
         <h2>{title}</h2>
         {actions}

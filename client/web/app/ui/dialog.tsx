@@ -16,16 +16,24 @@ interface DialogProps {
   children?: ReactNode;
 }
 
-/** Is open while it is mounted. An element with data-autofocus receives the focus. */
-export function Dialog({ title, onClose, actions, className = '', children }: DialogProps) {
+/** Returns the ref for a <dialog> that is open while its component is mounted. */
+export function useModal() {
   const ref = useRef<HTMLDialogElement>(null);
-  const id = useId();
   useLayoutEffect(() => {
     const dialog = ref.current!;
     dialog.showModal();
-    const find = (selector: string) => dialog.querySelector<HTMLElement>(selector);
-    (find('[data-autofocus]') ?? find('input, textarea'))?.focus();
     return () => dialog.close();
+  }, []);
+  return ref;
+}
+
+/** Is open while it is mounted. An element with data-autofocus receives the focus. */
+export function Dialog({ title, onClose, actions, className = '', children }: DialogProps) {
+  const ref = useModal();
+  const id = useId();
+  useLayoutEffect(() => {
+    const find = (selector: string) => ref.current!.querySelector<HTMLElement>(selector);
+    (find('[data-autofocus]') ?? find('input, textarea'))?.focus();
   }, []);
   return (
     <dialog

@@ -4,7 +4,7 @@ import { CameraOff } from 'lucide-react';
 import { useEffect, useEffectEvent, useMemo, useRef, useState } from 'react';
 import { encode } from 'uqr';
 import { t } from '../i18n';
-import { Button, Field, Spinner } from './controls';
+import { Button, Field, Form, Spinner } from './controls';
 import { Dialog, showDialog } from './dialog';
 
 const SCAN_INTERVAL_MS = 150;
@@ -78,6 +78,7 @@ function Camera({ onCode }: { onCode: (code: string) => void }) {
       <div className="qr-camera">
         <video
           ref={video}
+          className="cover"
           autoPlay
           muted
           playsInline
@@ -103,13 +104,7 @@ function Scanner({ title, close }: { title: string; close: (code?: string) => vo
   return (
     <Dialog title={title} onClose={() => close()}>
       <Camera onCode={close} />
-      <form
-        className="qr-paste"
-        onSubmit={(e) => {
-          e.preventDefault();
-          close(text.trim());
-        }}
-      >
+      <Form className="qr-paste" onSubmit={() => close(text.trim())}>
         <Field
           label={t('qr.paste')}
           value={text}
@@ -121,7 +116,7 @@ function Scanner({ title, close }: { title: string; close: (code?: string) => vo
         <Button type="submit" variant="primary" disabled={!text.trim()}>
           {t('common.next')}
         </Button>
-      </form>
+      </Form>
     </Dialog>
   );
 }
