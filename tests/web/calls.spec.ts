@@ -2,7 +2,7 @@
 import fs from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
-import { POLL, appOf, checkScreen, expect, introduce, test, type Device, type Server } from './lib';
+import { POLL, checkScreen, expect, introduce, test, type Device, type Server } from './lib';
 
 const MEDIA = { permissions: ['camera', 'microphone'] };
 
@@ -192,6 +192,8 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await press(alice, 'Minimize call');
     await alice.page.getByRole('textbox', { name: 'Message', exact: true }).fill('One moment');
     await checkScreen(alice.page, 'call-minimized');
+    await alice.page.getByRole('button', { name: 'Return to call' }).click();
+    await press(alice, 'Minimize call');
     await alice.page.getByRole('button', { name: 'End call' }).click();
     await expectEnded(bob);
     for (const device of [alice, bob]) {
@@ -199,6 +201,16 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
       await expect.poll(() => liveTracks(device)).toBe(0);
     }
     await expect.poll(() => unreadOn(tablet, alice), POLL).toBe(0);
+  });
+
+  await test.step('a video call is answered without the camera', async () => {
+    await dial(alice, 'Video call');
+    await press(bob, 'Audio only');
+    await expectMedia([bob], ['frames']);
+    await expect(screen(alice)).toContainText('camera is off');
+    expect(await liveTracks(bob)).toBe(1);
+    await press(bob, 'End call');
+    await expectEnded(alice);
   });
 
   await test.step('decline', async () => {
@@ -281,14 +293,16 @@ test('calls through the relay', async ({ newUser, startServer }) => {
   await introduce(alice, bob);
   await observe(alice, bob);
   for (const { page } of [alice, bob]) {
-    await (await appOf(page)).evaluate((app) => app.usePreferences.setState({ relayCalls: true }));
+    await page.getByRole('button', { name: 'Settings' }).click();
+    await page.getByRole('button', { name: 'Privacy' }).click();
+    await page.getByRole('switch', { name: /^Always relay/ }).check();
   }
   await alice.openChat(bob);
 
-  await test.step('without a relay, the address stays hidden', async () => {
+  await test.step('without a relay, the address stays hidden and no device opens', async () => {
     await dial(alice, 'Video call');
     await expect(screen(alice).getByRole('alert')).toContainText('none is available');
-    await expect.poll(() => liveTracks(alice)).toBe(0);
+    expect(await alice.page.evaluate('tracks.length')).toBe(0);
   });
 
   const secret = 'a secret of the test';

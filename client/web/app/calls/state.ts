@@ -113,7 +113,9 @@ async function prepare(video: boolean): Promise<boolean> {
   const current = () => started === generation;
   set({ waiting: true, problem: '' });
   const fetched = fetchConfiguration().catch((error) => void (current() && showProblem(error)));
-  await openDevice('microphone', openMicrophone);
+  // A call that needs the relay opens no device until it has one. Other calls do both at once.
+  const possible = !usePreferences.getState().relayCalls || (await fetched);
+  if (current() && possible) await openDevice('microphone', openMicrophone);
   if (current() && video && get().microphone) await openDevice('camera', openCamera);
   const result = await fetched;
   if (!current()) return false;
