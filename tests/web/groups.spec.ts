@@ -119,8 +119,11 @@ test('the life of a group', async ({ newUser, newDevice }) => {
     await carols.choose('Join with a link');
     await carols.dialog.getByLabel('Link').fill(old.slice(0, 70));
     await carols.answer('Next');
-    await expect(carols.dialog.getByRole('alert')).toContainText('not a complete');
-    await carols.dialog.getByLabel('Link').fill(await inviteLink());
+    await expect(carols.dialog.getByRole('alert')).toContainText('copied all of it');
+    await carols.dialog.getByLabel('Link').fill(old.replace('group/1/', 'group/2/'));
+    await carols.answer('Next');
+    await expect(carols.dialog.getByRole('alert')).toContainText('version');
+    await carols.dialog.getByLabel('Link').fill(encodeURIComponent(await inviteLink()));
     await carols.answer('Next');
     await carols.answer('Join group');
     await expect(carols.main.getByRole('textbox')).toBeVisible();
@@ -182,6 +185,9 @@ test('the life of a group', async ({ newUser, newDevice }) => {
     await manage('Bob', 'Make owner');
     await answer('Make owner');
     await expect(members.getByRole('listitem').first()).toHaveText(/You.*Admin/);
+    await manage('You', 'Step down as admin');
+    await answer('Step down as admin');
+    await expect(details.getByRole('switch')).toHaveCount(0);
     await details.getByRole('button', { name: 'Leave group' }).click();
     await expectInert();
     await answer('Leave group');

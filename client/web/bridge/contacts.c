@@ -1,5 +1,6 @@
 /* The methods for contacts, safety numbers and groups. */
 #include "client/web/bridge/method.h"
+#include "client/e2ee/invitation.h"
 
 #include <string.h>
 
@@ -71,6 +72,14 @@ static json_t *group_result(struct bridge_call *c)
 			 json_text(g->title), "rules", reserved, "timerS", json_uint(g->timer_s),
 			 "role", JSON_ENUM(roles, g->role), "hasInvitation", g->has_invitation,
 			 "members", members);
+}
+
+static json_t *invite_result(struct bridge_call *c)
+{
+	const struct invitation *invite = c->out;
+
+	return json_pack("{s:o, s:o}", "group", json_id(invite->group), "title",
+			 json_text(invite->title));
 }
 
 /* ---- Methods ----------------------------------------------------------------------------- */
@@ -217,6 +226,22 @@ static int group_revoke_invite(struct bridge_call *c)
 	return quipu_group_revoke_invite(c->q, param_id(c, "group"), bridge_op(c));
 }
 
+static int group_parse_invite(struct bridge_call *c)
+{
+	const char *code = param_string(c, "code");
+	int rv;
+
+	c->out = result_new(sizeof(struct invitation));
+	rv = invitation_parse_link(c->out, code, strlen(code));
+	if (rv == ERR_VERSION)
+		return core_fail(&c->error, QUIPU_ERR_VERSION, "version",
+				 "cannot read the invitation: it requires a newer version");
+	if (rv)
+		return core_fail(&c->error, QUIPU_ERR_INVALID, "invitation",
+				 "cannot read the invitation: invalid format");
+	return QUIPU_OK;
+}
+
 static int group_join(struct bridge_call *c)
 {
 	return quipu_group_join(c->q, param_string(c, "code"), &c->value, bridge_op(c));
@@ -251,6 +276,7 @@ static const struct bridge_method methods[] = {
 	{ "groupApprove", "group:id account:id", group_approve, NULL },
 	{ "groupInvite", "group:id replace:bool", group_invite, bridge_out_string },
 	{ "groupRevokeInvite", "group:id", group_revoke_invite, NULL },
+	{ "groupParseInvite", "code:string", group_parse_invite, invite_result },
 	{ "groupJoin", "code:string", group_join, bridge_value_id },
 	{ "answerInvitation", "group:id accept:bool", answer_invitation, NULL },
 	{ 0 },

@@ -5,17 +5,17 @@ import { navigate, showChat } from '../state/navigation';
 import { EmptyState, Page, Row, SearchField } from '../ui/controls';
 import { isolate } from '../ui/text';
 import { findByNumber, looksLikeNumber } from './discovery';
-import { askForInvite, confirmJoin, parseInvite } from './invite';
+import { askForInvite, confirmJoin, findInviteCode } from './invite';
 import { filterByName, useContacts } from './model';
 import { ContactLabel } from './pickers';
 import { arrowToList, RovingList } from './RovingList';
 
-export const hasSuggestion = (query: string) => !!parseInvite(query) || looksLikeNumber(query);
+export const hasSuggestion = (query: string) => !!findInviteCode(query) || looksLikeNumber(query);
 
 /** Offers to use a phone number or an invite link that was entered in a search field. */
 export function Suggestion({ query, onUse }: { query: string; onUse?: () => void }) {
   if (!hasSuggestion(query)) return null;
-  const isInvite = !!parseInvite(query);
+  const isInvite = !!findInviteCode(query);
   return (
     <div className="chats-actions">
       <Row

@@ -13,8 +13,7 @@ import { askText } from './forms';
 import { whenOnline } from './model';
 
 const FRAGMENT = '#join=';
-const CODE = /quipu(?::|%3A)group(?:\/|%2F)(\d+)(?:\/|%2F)([\w-]+)/i;
-const TITLE_OFFSET = 56; // INVITATION_BYTES in client/e2ee/invitation.h
+const CODE = /quipu:group\/\d+\/[\w-]+/;
 
 export const inviteLink = (code: string) => location.origin + location.pathname + FRAGMENT + code;
 
@@ -25,21 +24,13 @@ interface Invite {
   title: string;
 }
 
-/** Finds an invite link or a bare code in `text`. The engine validates the code when joining. */
-export function parseInvite(text: string): Invite | undefined {
-  const [, version, encoded = ''] = CODE.exec(text) ?? [];
-  try {
-    const binary = atob(encoded.replaceAll('-', '+').replaceAll('_', '/'));
-    const bytes = Uint8Array.from(binary, (c) => c.charCodeAt(0));
-    if (bytes.length < TITLE_OFFSET) return undefined;
-    return {
-      code: `quipu:group/${version}/${encoded}`,
-      group: new DataView(bytes.buffer).getBigUint64(0).toString(16).padStart(16, '0'),
-      title: plainName(new TextDecoder().decode(bytes.subarray(TITLE_OFFSET, TITLE_OFFSET + 256))),
-    };
-  } catch {
-    return undefined;
-  }
+/** Finds the code in an invite link, which another app may have percent-encoded, or by itself. */
+export const findInviteCode = (text: string): string | undefined =>
+  CODE.exec(text.replace(/%3A|%2F/gi, decodeURIComponent))?.[0];
+
+async function readInvite(text: string): Promise<Invite> {
+  const code = findInviteCode(text) ?? '';
+  return { code, ...(await engine.groupParseInvite({ code })) };
 }
 
 async function join({ code, group }: Invite) {
@@ -71,7 +62,7 @@ function JoinDialog({ invite, close }: { invite: Invite; close: () => void }) {
     >
       <EmptyState
         icon={Users}
-        title={isolate(invite.title || t('common.unnamedGroup'))}
+        title={isolate(plainName(invite.title) || t('common.unnamedGroup'))}
         text={t('chats.join.text')}
       >
         <ErrorText error={error} />
@@ -80,25 +71,24 @@ function JoinDialog({ invite, close }: { invite: Invite; close: () => void }) {
   );
 }
 
+function showJoinDialog(invite: Invite) {
+  void showDialog((close) => <JoinDialog invite={invite} close={() => close()} />);
+}
+
 export function confirmJoin(text: string): void {
-  const invite = parseInvite(text);
-  if (invite) void showDialog((close) => <JoinDialog invite={invite} close={() => close()} />);
-  else showError(t('chats.join.invalid'));
+  readInvite(text).then(showJoinDialog, showError);
 }
 
 export async function askForInvite(): Promise<void> {
-  let link = '';
-  await askText({
+  let invite: Invite | undefined;
+  const submitted = await askText({
     title: t('chats.join.withLink'),
     label: t('chats.join.label'),
     action: t('common.next'),
     initial: '',
-    submit: async (text) => {
-      if (!parseInvite(text)) throw new Error(t('chats.join.invalid'));
-      link = text;
-    },
+    submit: async (text) => (invite = await readInvite(text)),
   });
-  if (link) confirmJoin(link);
+  if (submitted) showJoinDialog(invite!);
 }
 
 /**

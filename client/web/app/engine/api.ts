@@ -291,6 +291,8 @@ export interface Engine extends Transfers {
   groupApprove: Remote<{ group: Id; account: Id }>;
   groupInvite: Remote<{ group: Id; replace: boolean }, string>;
   groupRevokeInvite: Remote<{ group: Id }>;
+  /** The title is claimed by the author of the code. Only groupJoin() checks that it works. */
+  groupParseInvite: Local<{ code: string }, { group: Id; title: string }>;
   groupJoin: Remote<{ code: string }, Id>;
   answerInvitation: Remote<{ group: Id; accept: boolean }>;
 
