@@ -2,7 +2,6 @@
 import './details.css';
 import { Shield, ShieldAlert, ShieldCheck } from 'lucide-react';
 import { useEffect, useState } from 'react';
-import { create } from 'zustand';
 import { whenOnline } from '../chats/model';
 import type { Id, SafetyNumber } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
@@ -14,18 +13,17 @@ import { Dialog, showDialog } from '../ui/dialog';
 import { QrCode, scanCode } from '../ui/qr';
 import { isolate } from '../ui/text';
 
-/** Counts the occasions on which a safety number, or its state, may have changed. */
-const useChanges = create(() => ({ count: 0 }));
-const reread = () => useChanges.setState(({ count }) => ({ count: count + 1 }));
-onEvent('security', reread);
-onEvent('peer', reread);
-
-export function useSafetyNumber(account: Id): SafetyNumber | undefined {
+/** Is read again when the engine reports a change of the account, and when `input` changes. */
+export function useSafetyNumber(account: Id, input?: unknown): SafetyNumber | undefined {
   const [number, setNumber] = useState<SafetyNumber>();
-  const { count } = useChanges();
   useEffect(() => {
-    engine.getSafetyNumber({ account }).then(setNumber, () => setNumber(undefined));
-  }, [account, count]);
+    const read = () =>
+      engine.getSafetyNumber({ account }).then(setNumber, () => setNumber(undefined));
+    const onChange = ({ id }: { id: Id }) => id === account && read();
+    const subscriptions = [onEvent('security', onChange), onEvent('peer', onChange)];
+    void read();
+    return () => subscriptions.forEach((unsubscribe) => unsubscribe());
+  }, [account, input]);
   return number;
 }
 
@@ -51,13 +49,15 @@ function Status({ number, name }: { number: SafetyNumber; name: string }) {
 
 function SafetyDialog({ account, close }: { account: Id; close: () => void }) {
   const name = isolate(useName(account));
-  const number = useSafetyNumber(account);
+  const [fetched, setFetched] = useState(false);
+  const number = useSafetyNumber(account, fetched);
   const [fetchError, setFetchError] = useState('');
   const { error, run } = useAction();
   useEffect(() => {
     const stop = new AbortController();
-    whenOnline(() => engine.refreshKeys({ account }, stop.signal)).then(reread, (cause) =>
-      setFetchError(describeError(cause)),
+    whenOnline(() => engine.refreshKeys({ account }, stop.signal)).then(
+      () => setFetched(true),
+      (cause) => setFetchError(describeError(cause)),
     );
     return () => stop.abort();
   }, [account]);
