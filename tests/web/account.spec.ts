@@ -7,12 +7,12 @@ import path from 'node:path';
 import { json } from 'node:stream/consumers';
 import { appOf, BUILD, checkScreen, expect, introduce, POLL, ROOT, Terminal, test } from './lib';
 import type { Device, DeviceOptions } from './lib';
+import { timeline } from './lib/chat';
 
 const button = (scope: Page | Locator, name: string | RegExp) =>
   scope.getByRole('button', { name, exact: true });
 const heading = (page: Page, name: string) => page.getByRole('heading', { name, exact: true });
 const chatList = (page: Page) => page.getByRole('list', { name: 'Chat list' });
-const timeline = (page: Page) => page.getByRole('log', { name: 'Messages' });
 const banners = (page: Page) => page.getByRole('region', { name: 'Notices' });
 const digitsOf = async (page: Page) =>
   (await page.getByRole('img', { name: /^Digits/ }).textContent())!;
@@ -179,10 +179,15 @@ test('registration, settings, takeover with the PIN and logout', async ({
     await expect(page.getByText(/ISC License/).filter({ visible: true })).toBeVisible();
   });
 
-  await test.step('the theme and the language survive a reload', async () => {
+  await test.step('the theme and the language reach other tabs and survive a reload', async () => {
     await openSettings(page, 'Appearance and language');
     await checkScreen(page, 'settings-appearance');
+    const waiting = await first.context.newPage();
+    await waiting.goto('/');
+    await expect(button(waiting, 'Use here')).toBeVisible();
     await page.getByRole('radio', { name: 'Dark' }).check();
+    await expect(waiting.locator('html')).toHaveAttribute('data-theme', 'dark');
+    await waiting.close();
     await page.getByRole('radio', { name: 'العربية' }).click();
     await page.reload();
     await expect(heading(page, 'المظهر واللغة')).toBeVisible();
@@ -247,6 +252,15 @@ test('registration, settings, takeover with the PIN and logout', async ({
     await button(dialog, 'Log out anyway').click();
     await expect(heading(second.page, 'Welcome to Quipu')).toBeVisible();
   });
+});
+
+test('the app starts in another language if a catalogue cannot be loaded', async ({
+  newDevice,
+}) => {
+  const { page } = await newDevice({ locale: 'es', path: null });
+  await page.route('**/assets/es-*.js', (route) => route.abort());
+  await page.goto('/');
+  await expect(heading(page, 'Welcome to Quipu')).toBeVisible();
 });
 
 test('a server can disable, challenge and limit registration', async ({

@@ -1,4 +1,4 @@
-// Translation. The key "timeline.today" is the entry "today" in locales/LANGUAGE/timeline.json.
+// Translation. The key "common.today" is the entry "today" in locales/LANGUAGE/common.json.
 // Plural forms have the suffixes of Intl.PluralRules, such as "_one" and "_other".
 import i18next from 'i18next';
 import { initReactI18next } from 'react-i18next';
@@ -22,15 +22,24 @@ async function load(language: string) {
 /** The BCP 47 tag for Intl: the language of the app, with the browser's region if it has one. */
 export let locale = 'en';
 
+/** Applies the most preferred language whose catalogue loads. Offline, not all may be cached. */
 async function applyLanguage() {
   const base = (tag: string) => tag.split('-')[0];
-  const tags = [usePreferences.getState().language, ...navigator.languages];
-  const language = tags.map(base).find((name) => Object.hasOwn(LANGUAGES, name)) ?? 'en';
-  await load(language);
-  locale = navigator.languages.find((tag) => base(tag) === language) ?? language;
-  document.documentElement.lang = language;
-  document.documentElement.dir = i18next.dir(language);
-  await i18next.changeLanguage(language);
+  const chosen = usePreferences.getState().language;
+  const names = [chosen, ...navigator.languages, 'en'].map(base);
+  for (const language of new Set(names.filter((name) => Object.hasOwn(LANGUAGES, name)))) {
+    try {
+      await load(language);
+    } catch {
+      continue;
+    }
+    // A later choice may have loaded sooner.
+    if (chosen !== usePreferences.getState().language) return;
+    locale = navigator.languages.find((tag) => base(tag) === language) ?? language;
+    document.documentElement.lang = language;
+    document.documentElement.dir = i18next.dir(language);
+    return void (await i18next.changeLanguage(language));
+  }
 }
 
 export async function startTranslation(): Promise<void> {
@@ -42,8 +51,8 @@ export async function startTranslation(): Promise<void> {
     // i18next would replace a placeholder inside a value, such as the name "{{targets}}".
     interpolation: { escape: (value) => value.replace(/{(?={)/g, '{\u2060') },
   });
-  await applyLanguage();
   usePreferences.subscribe((now, before) => now.language !== before.language && applyLanguage());
+  await applyLanguage();
 }
 
 /** Components may call this directly, because a change of language remounts the panes. */

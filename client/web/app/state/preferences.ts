@@ -31,6 +31,11 @@ export const usePreferences = create<Preferences>()(
   ),
 );
 
+// A tab that takes the engine over must not use, or store again, the settings that it started with.
+// A page in the back/forward cache misses the "storage" events.
+for (const type of ['storage', 'pageshow'])
+  addEventListener(type, () => void usePreferences.persist.rehydrate());
+
 const applyTheme = ({ theme }: Preferences) => (document.documentElement.dataset.theme = theme);
 applyTheme(usePreferences.getState());
 usePreferences.subscribe(applyTheme);
