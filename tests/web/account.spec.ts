@@ -7,7 +7,7 @@ import path from 'node:path';
 import { json } from 'node:stream/consumers';
 import { appOf, BUILD, checkScreen, expect, introduce, POLL, ROOT, Terminal, test } from './lib';
 import type { Device, DeviceOptions } from './lib';
-import { timeline } from './lib/chat';
+import { timeline, write } from './lib/chat';
 
 const button = (scope: Page | Locator, name: string | RegExp) =>
   scope.getByRole('button', { name, exact: true });
@@ -396,6 +396,47 @@ test('the browser links to a terminal, is removed and links again', async ({
   });
 });
 
+test('keys that the server has substituted raise an alarm', async ({
+  newUser,
+  newTerminalUser,
+}) => {
+  const [alice, bob, mallory] = await Promise.all([
+    newUser('Alice'),
+    newTerminalUser('Bob'),
+    newTerminalUser('Mallory'),
+  ]);
+  const { page } = alice;
+  await alice.addContact(bob);
+  await alice.context.route(/\/v1\/(keys\/|transparency\/search)/, (route) =>
+    route.continue({
+      url: route
+        .request()
+        .url()
+        .replace(/[\da-f]{16}/, mallory.id),
+    }),
+  );
+  const alarm = (text: RegExp) => banners(page).getByRole('alert').filter({ hasText: text });
+
+  await test.step('for a contact, until it is dismissed', async () => {
+    await alice.openChat(bob);
+    await write(page, 'For Bob only');
+    await expect(alarm(/keys for .Bob. that failed verification/)).toBeVisible();
+    await page.reload();
+    await button(alarm(/Bob/), 'View').click();
+    await expect(heading(page, 'Contact info')).toBeVisible();
+    await checkScreen(page, 'account-alarm');
+    expect(await bob.run('history', '--sync')).not.toContain('For Bob only');
+    await button(alarm(/Bob/), 'Dismiss').click();
+    await expect(alarm(/Bob/)).toBeHidden();
+  });
+
+  await test.step('for this account', async () => {
+    await alice.engine.refreshKeys({ account: alice.id }).catch(() => {});
+    await button(alarm(/publishes for your account/), 'View').click();
+    await expect(heading(page, 'Linked devices')).toBeVisible();
+  });
+});
+
 test('a primary browser links a terminal and, by QR code, another browser', async ({
   server,
   newDevice,
@@ -469,5 +510,22 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
     await openSettings(page, 'Linked devices');
     await expect(page.getByText('This device', { exact: true })).toBeVisible();
     await expect(button(page, /^Remove Device/)).toHaveCount(0);
+  });
+
+  await test.step('a device whose digits differ is unlinked at once', async () => {
+    await button(page, 'Link a device').click();
+    await alice.context.clearPermissions();
+    await phone.page.goto(await page.getByLabel('Invitation link').inputValue());
+    const code = await phone.page.getByLabel('Link code').inputValue();
+    await button(page, 'Scan or paste its code').click();
+    await page.getByLabel('Or paste the code').fill(code);
+    await button(page, 'Next').click();
+    await digitsOf(phone.page);
+    await button(page, 'They differ: unlink').click();
+    await expect.poll(async () => (await phone.engine.getStatus()).state, POLL).toBe('stopped');
+    await expect(button(page, /^Remove Device/)).toHaveCount(0);
+    await button(phone.page, 'They differ: unlink').click();
+    await button(phone.page.getByRole('dialog'), 'Log out').click();
+    await expect(heading(phone.page, 'Welcome to Quipu')).toBeVisible();
   });
 });

@@ -114,6 +114,8 @@ test('contacts, message requests and safety numbers', async ({ newUser, newDevic
     await details.getByRole('button', { name: 'Mute' }).click();
     await answer('Mute');
     await expect(details).toContainText('Muted until');
+    await details.getByRole('button', { name: 'Unmute' }).click();
+    await expect(details).not.toContainText('Muted until');
     await details.getByRole('button', { name: 'Disappearing messages' }).click();
     await dialog.getByLabel('1 week').check();
     await checkScreen(page, 'details-timer');
@@ -210,6 +212,15 @@ test('the chat list, by mouse, touch and keyboard', async ({ newUser }) => {
     expect(await page.evaluate('window.badge')).toBe(3);
     await bob.engine.typing({ conversation: alice.id });
     await expect(row('Bob')).toContainText('typing…');
+  });
+
+  await test.step('plurals and times follow the language', async () => {
+    const app = await appOf(page);
+    await app.evaluate(({ usePreferences }) => usePreferences.setState({ language: 'ar' }));
+    // The dual form of "2 unread messages", and a time with the Arabic AM or PM.
+    await expect(sidebar).toContainText('رسالتان غير مقروءتين');
+    await expect(sidebar).toContainText(/\p{Nd}:\p{Nd}{2}\s[صم]/u);
+    await app.evaluate(({ usePreferences }) => usePreferences.setState({ language: '' }));
   });
 
   await test.step('filters', async () => {
@@ -349,5 +360,18 @@ test('the chat list, by mouse, touch and keyboard', async ({ newUser }) => {
     expect(await rows.count()).toBeLessThan(40);
     await keyboard.press('Home');
     await expect(row('Hiking club')).toBeFocused();
+    await act('Hiking club', 'Unpin');
+    await expect(rows.first()).toContainText('Bob');
+  });
+
+  await test.step('a setting makes Enter start a new line', async () => {
+    await row('Bob').click();
+    await sidebar.getByRole('button', { name: 'Settings' }).click();
+    await sidebar.getByRole('button', { name: 'Appearance' }).click();
+    await sidebar.getByRole('switch', { name: 'Enter sends' }).uncheck();
+    await composer.pressSequentially('one\ntwo');
+    await expect(composer).toHaveValue('one\ntwo');
+    await composer.press('Control+Enter');
+    await expect(main.getByRole('article').last()).toContainText('one\ntwo');
   });
 });
