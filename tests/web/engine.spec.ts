@@ -103,6 +103,34 @@ test('one tab at a time runs a profile', async ({ newUser }) => {
   });
 });
 
+test('a page returns from the back/forward cache', async ({ newUser }) => {
+  const cache = { persistent: true, ignoreDefaultArgs: ['--disable-back-forward-cache'] };
+  const [alice, bob] = await Promise.all([newUser('Alice', cache), newUser('Bob')]);
+  await introduce(alice, bob);
+  const { page } = alice;
+  await alice.openChat(bob);
+  await page.getByRole('textbox').fill('A draft');
+  await page.evaluate('window.restored = true');
+  await page.goto('/readyz');
+
+  const other = await openTab(alice);
+  await bob.send(alice, 'While away');
+  await expectTexts(other, bob, ['While away']);
+  await (await appOf(other)).evaluate((app) => app.usePreferences.setState({ theme: 'dark' }));
+  // goBack() would wait for a "load" event, which a restored page does not fire. The navigation
+  // may destroy the script's context before it has returned.
+  await page.evaluate('history.back()').catch(() => {});
+  await expect(page.getByRole('button', { name: 'Use here' })).toBeVisible();
+  await other.close();
+
+  await expect(page.getByRole('log')).toContainText('While away');
+  await expect(page.locator('html')).toHaveAttribute('data-theme', 'dark');
+  await expect(page.getByRole('textbox')).toHaveValue('A draft');
+  await page.getByRole('textbox').press('Enter');
+  await expectTexts(bob.page, alice, ['While away', 'A draft']);
+  expect(await page.evaluate('window.restored')).toBe(true);
+});
+
 test('queued messages survive a crash', async ({ newUser, server, problems }) => {
   const [alice, bob] = await Promise.all([newUser('Alice', { persistent: true }), newUser('Bob')]);
   await introduce(alice, bob);
