@@ -3,7 +3,7 @@ import type { Id, Page } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { describeError } from '../i18n/format';
-import { Button, Spinner } from '../ui/controls';
+import { Button, ErrorText, Spinner } from '../ui/controls';
 import { Card } from './Attachments';
 import { isVisual, kindOf } from './describe';
 import { onRemoval } from './store';
@@ -46,9 +46,7 @@ export function SharedMedia({ conversation }: { conversation: Id }) {
     <div className="media-shared">
       {error ? (
         <>
-          <p className="error-text" role="alert">
-            {error}
-          </p>
+          <ErrorText error={error} />
           <Button variant="text" onClick={read}>
             {t('common.retry')}
           </Button>

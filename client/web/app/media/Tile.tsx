@@ -47,7 +47,7 @@ export function Tile({ file, small, onOpen }: TileProps) {
       <span className="visually-hidden">{label}</span>
       <Preview file={file} />
       {!isVideo && ready?.displayable && (
-        <img className="media-fill" src={ready.url} alt="" decoding="async" draggable={false} />
+        <img className="cover" src={ready.url} alt="" decoding="async" draggable={false} />
       )}
       {content?.state === 'loading' ? (
         <span className="media-disc media-delayed">

@@ -7,7 +7,7 @@ import { describeProblem } from '../i18n/format';
 import { useNames } from '../state/peers';
 import { useSession } from '../state/session';
 import { MENTION } from '../timeline/text';
-import { IconButton } from '../ui/controls';
+import { ErrorText, IconButton } from '../ui/controls';
 import { isolate, withoutBidiControls } from '../ui/text';
 import { showError } from '../ui/toast';
 import { Files } from './Attachments';
@@ -41,9 +41,7 @@ function Bubble({ upload: { id, text, files, problem } }: { upload: Upload }) {
           )}
           <div className="media-upload-status">
             {problem ? (
-              <p className="error-text" role="alert">
-                {t('media.notSent', { reason: describeProblem(problem) })}
-              </p>
+              <ErrorText error={t('media.notSent', { reason: describeProblem(problem) })} />
             ) : (
               <div className="muted">
                 {online

@@ -8,17 +8,17 @@ import {
   ZoomIn,
   ZoomOut,
 } from 'lucide-react';
-import { useEffect, useLayoutEffect, useRef, useState, type KeyboardEvent } from 'react';
+import { useEffect, useLayoutEffect, useState, type KeyboardEvent } from 'react';
 import type { Attachment, Message } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatDateTime } from '../i18n/format';
-import { useName } from '../state/peers';
-import { useMe, useSession } from '../state/session';
+import { useNameOrYou } from '../state/peers';
+import { useSession } from '../state/session';
 import { useSummary } from '../timeline/preview';
 import { Avatar } from '../ui/Avatar';
 import { Button, EmptyState, IconButton } from '../ui/controls';
-import { showDialog } from '../ui/dialog';
+import { showDialog, useModal } from '../ui/dialog';
 import { stopAudio } from './AudioPlayer';
 import { isVisual, kindOf, safeName } from './describe';
 import { Ring, useThumbnail } from './parts';
@@ -74,21 +74,15 @@ function Viewer({ first, onClose }: { first: Item; onClose: () => void }) {
   const [unplayable, setUnplayable] = useState(0);
   const isVideo = kindOf(file) === 'video';
   const ready = content?.state === 'ready' ? content : undefined;
-  const author = useName(message.author);
-  const isOwn = useMe() === message.author;
+  const author = useNameOrYou(message.author);
   const caption = useSummary(message);
   const forward = document.dir === 'rtl' ? -1 : 1;
   const zoom = useZoom(!isVideo && !!ready?.displayable, (to) =>
     to === 'down' ? onClose() : step(to === 'left' ? forward : -forward),
   );
 
-  const ref = useRef<HTMLDialogElement>(null);
-  useLayoutEffect(() => {
-    const dialog = ref.current!;
-    dialog.showModal();
-    dialog.focus();
-    return () => dialog.close();
-  }, []);
+  const ref = useModal();
+  useLayoutEffect(() => ref.current!.focus(), []);
   useEffect(() => useSession.subscribe(({ status }) => status || onClose()), []);
 
   function step(by: number) {
@@ -172,7 +166,7 @@ function Viewer({ first, onClose }: { first: Item; onClose: () => void }) {
   return (
     <dialog
       ref={ref}
-      className="media-viewer"
+      className="fullscreen media-viewer"
       aria-label={t('media.viewer')}
       tabIndex={-1}
       onCancel={onClose}
@@ -181,7 +175,7 @@ function Viewer({ first, onClose }: { first: Item; onClose: () => void }) {
       <div className="media-viewer-header">
         <Avatar id={message.author} size={40} />
         <div className="media-card-text">
-          <bdi className="truncate">{isOwn ? t('common.you') : author}</bdi>
+          <bdi className="truncate">{author}</bdi>
           <span className="muted truncate">{formatDateTime(message.timeMs)}</span>
         </div>
         {!isVideo && (

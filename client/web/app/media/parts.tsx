@@ -27,9 +27,9 @@ export function Preview({ file }: { file: Pick<Attachment, 'blurhash' | 'thumbna
     canvas.getContext('2d')?.putImageData(new ImageData(pixels, BLUR_EDGE), 0, 0);
   }
   return url ? (
-    <img className="media-fill" src={url} alt="" draggable={false} />
+    <img className="cover" src={url} alt="" draggable={false} />
   ) : (
-    <canvas className="media-fill" ref={draw} width={BLUR_EDGE} height={BLUR_EDGE} aria-hidden />
+    <canvas className="cover" ref={draw} width={BLUR_EDGE} height={BLUR_EDGE} aria-hidden />
   );
 }
 

@@ -7,8 +7,7 @@ import { formatDateTime, formatTime } from '../i18n/format';
 import { Attachments } from '../media/Attachments';
 import { describeAttachments, isVisual } from '../media/describe';
 import { useJump } from '../state/navigation';
-import { useName, useNames } from '../state/peers';
-import { useMe } from '../state/session';
+import { useNameOrYou, useNames } from '../state/peers';
 import { hueOf } from '../ui/Avatar';
 import { showToast } from '../ui/toast';
 import { useMessage } from './actions';
@@ -18,8 +17,7 @@ import { findMentions, isFewEmoji } from './text';
 
 /** The name of an author, or "You". */
 export function Author({ id }: { id: string }) {
-  const name = useName(id);
-  return <bdi>{id === useMe() ? t('common.you') : name || '\u00a0'}</bdi>;
+  return <bdi>{useNameOrYou(id) || '\u00a0'}</bdi>;
 }
 
 function Quote({ message }: { message: Message }) {

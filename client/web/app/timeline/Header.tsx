@@ -1,4 +1,4 @@
-import { ArrowLeft, EllipsisVertical, Info, Search, Timer } from 'lucide-react';
+import { EllipsisVertical, Info, Search, Timer } from 'lucide-react';
 import { CallButtons } from '../calls/entries';
 import { conversationMenu } from '../chats/actions';
 import type { Conversation } from '../engine/api';
@@ -9,7 +9,7 @@ import { displayName, useGroup, useName, useNames } from '../state/peers';
 import { usePresence, useTyping } from '../state/presence';
 import { useMe } from '../state/session';
 import { Avatar } from '../ui/Avatar';
-import { IconButton } from '../ui/controls';
+import { BackButton, IconButton } from '../ui/controls';
 import { Menu } from '../ui/Menu';
 import { isolate } from '../ui/text';
 
@@ -46,10 +46,8 @@ export function Header({ conversation }: { conversation: Conversation }) {
   const timer = timerS > 0 && t('timeline.header.timer', { period: formatPeriod(timerS) });
   return (
     <header className="pane-header timeline-header">
-      <IconButton
-        icon={ArrowLeft}
-        label={t('common.back')}
-        className="directional phone-only"
+      <BackButton
+        className="phone-only"
         onClick={() => navigate({ conversation: null, details: null })}
       />
       <div className="timeline-identity">

@@ -10,6 +10,7 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { useGroup } from '../state/peers';
 import { getMe } from '../state/session';
+import { copyText } from '../ui/clipboard';
 import { Button } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { MenuItems, type MenuItem } from '../ui/Menu';
@@ -33,8 +34,7 @@ export interface MenuRequest {
 
 async function copy({ text, mentions }: Message) {
   for (const id of mentions) text = text.split(`@${id}`).join(`@${await nameOf(id)}`);
-  await navigator.clipboard.writeText(withoutBidiControls(text));
-  showToast(t('common.copied'));
+  await copyText(withoutBidiControls(text));
 }
 
 async function forward({ id }: Message) {

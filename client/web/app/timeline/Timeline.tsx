@@ -227,7 +227,7 @@ export function Timeline(props: { conversation: Conversation; canSend: boolean }
             onClick={() => scroller.current!.seek(NEWEST)}
           />
           {unread > 0 && (
-            <span role="img" aria-label={t('timeline.unread', { count: unread })}>
+            <span className="badge" role="img" aria-label={t('timeline.unread', { count: unread })}>
               {formatNumber(unread)}
             </span>
           )}
