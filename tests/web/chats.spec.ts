@@ -152,8 +152,10 @@ test('contacts, message requests and safety numbers', async ({ newUser, newDevic
     await details.getByRole('button', { name: 'Safety number' }).click();
     await expect(dialog.getByRole('status')).toContainText('You cannot send messages until');
     await checkScreen(page, 'details-safety-changed');
+    await expect(page.getByText('Security notice')).toBeVisible();
     await answer('Mark as verified');
     await answer('Done');
+    await expect(page.getByText('Security notice')).toBeHidden();
     await expect(details.getByRole('button', { name: 'Safety number Verified' })).toBeVisible();
     await expect(main.getByRole('textbox')).toBeVisible();
   });

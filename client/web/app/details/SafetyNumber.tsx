@@ -2,6 +2,7 @@
 import './details.css';
 import { Shield, ShieldAlert, ShieldCheck } from 'lucide-react';
 import { useEffect, useState } from 'react';
+import { dismissNotice } from '../account/notices';
 import { whenOnline } from '../chats/model';
 import type { Id, SafetyNumber } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
@@ -62,7 +63,11 @@ function SafetyDialog({ account, close }: { account: Id; close: () => void }) {
     return () => stop.abort();
   }, [account]);
 
-  const verify = (code?: string) => run(() => engine.verify({ account, code }));
+  const verify = (code?: string) =>
+    run(async () => {
+      await engine.verify({ account, code });
+      dismissNotice(`identity-changed/${account}`);
+    });
   const scan = async () => {
     const code = await scanCode(t('details.safety.scan'));
     if (code) await verify(code.trim());
