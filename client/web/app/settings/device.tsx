@@ -193,14 +193,15 @@ export function About() {
         <p>{t('settings.about.version', { version: value.version })}</p>
         <p>{t('settings.about.server', { host: location.host })}</p>
       </div>
-      <Section title={t('settings.about.licenses')}>
+      <details className="settings-licenses">
+        <summary>{t('settings.about.licenses')}</summary>
         {value.licenses.map(([name, text], i) => (
-          <details key={i} className="settings-license" dir="ltr" lang="en">
+          <details key={i} dir="ltr" lang="en">
             <summary>{name}</summary>
             <pre>{text}</pre>
           </details>
         ))}
-      </Section>
+      </details>
     </>
   );
 }
