@@ -25,11 +25,15 @@ def _write(directory, name, key, cert):
         cert.public_bytes(serialization.Encoding.PEM))
 
 
-def _build(subject, issuer, key, not_before, not_after):
+def _build(subject, issuer, key, issuer_key, not_before, not_after):
+    """Since Python 3.13, the default TLS context requires the key identifiers."""
     return (x509.CertificateBuilder().subject_name(_name(subject))
             .issuer_name(issuer).public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(not_before).not_valid_after(not_after))
+            .not_valid_before(not_before).not_valid_after(not_after)
+            .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
+            .add_extension(
+                x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()), False))
 
 
 def ca(directory, name="ca"):
@@ -38,7 +42,7 @@ def ca(directory, name="ca"):
     now = datetime.datetime.utcnow()
     usage = x509.KeyUsage(False, False, False, False, False, True, False,
                           False, False)
-    cert = (_build("test CA", _name("test CA"), key, now - DAY, now + 30 * DAY)
+    cert = (_build("test CA", _name("test CA"), key, key, now - DAY, now + 30 * DAY)
             .add_extension(x509.BasicConstraints(True, None), True)
             .add_extension(usage, True).sign(key, hashes.SHA256()))
     _write(directory, name, key, cert)
@@ -59,7 +63,7 @@ def leaf(directory, name, cn, issuer="ca", days=10, addresses=()):
     names += [x509.IPAddress(ipaddress.ip_address(a)) for a in addresses]
     usage = x509.KeyUsage(True, False, False, False, False, False, False,
                           False, False)
-    cert = (_build(cn, ca_cert.subject, key, now - 60 * DAY, now + days * DAY)
+    cert = (_build(cn, ca_cert.subject, key, ca_key, now - 60 * DAY, now + days * DAY)
             .add_extension(x509.BasicConstraints(False, None), True)
             .add_extension(usage, True)
             .add_extension(x509.ExtendedKeyUsage(
