@@ -73,7 +73,7 @@ class Sender:
 
     async def deliver(self, sends):
         """Retries the sends, in their original order, until all are acknowledged."""
-        pending = list(sends)
+        pending, first = list(sends), len(self.acked)
         while pending:
             if not self.device.reader or self.device.closed:
                 await self.device.abort()
@@ -93,6 +93,9 @@ class Sender:
                     raise response
             self.retries += len(left)
             pending = left
+        # A send that timed out is acknowledged by its retry, possibly after later sends.
+        order = [send["body"] for send in sends]
+        self.acked[first:] = sorted(self.acked[first:], key=lambda ack: order.index(ack[1]))
 
     async def send_loop(self, batch=8):
         i = 0
