@@ -3,6 +3,9 @@ import { defineConfig, type Plugin } from 'vite';
 import { about } from './plugins/about';
 import { serviceWorkers } from './plugins/service-workers';
 
+// The fonts of Debian 12 end at this version, and the picker mistakes a blank glyph for an emoji.
+const EMOJI_VERSION_MAX = 15.1;
+
 /** Copies the data that app/composer/EmojiPicker.tsx fetches by fixed names. */
 const emojiData: Plugin = {
   name: 'emoji-data',
@@ -10,7 +13,9 @@ const emojiData: Plugin = {
     for (const language of ['en', 'es', 'zh'])
       for (const file of [`${language}/data.json`, `${language}/messages.json`]) {
         const path = new URL(`node_modules/emojibase-data/${file}`, import.meta.url);
-        this.emitFile({ type: 'asset', fileName: `emoji/${file}`, source: readFileSync(path) });
+        let data = JSON.parse(readFileSync(path, 'utf8'));
+        if (Array.isArray(data)) data = data.filter(({ version }) => version <= EMOJI_VERSION_MAX);
+        this.emitFile({ type: 'asset', fileName: `emoji/${file}`, source: JSON.stringify(data) });
       }
   },
 };
