@@ -149,7 +149,8 @@ void connection_on_engine(struct quipu *q, const struct client_event *ev)
 	if (ev->state == CLIENT_STOPPED) {
 		on_engine_stopped(q, ev->reason ? ev->reason : "");
 	} else if (ev->state == CLIENT_IDLE && ev->reason && c->attached) {
-		cause = q->host->ops->connection_error(q->host);
+		cause = q->host->ops->connection_error ? q->host->ops->connection_error(q->host) :
+							 "";
 		core_fail(&c->offline, QUIPU_ERR_NETWORK, "network", "%s",
 			  *cause ? cause : ev->reason);
 		c->report_outage = true;

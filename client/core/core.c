@@ -106,7 +106,7 @@ int core_commit(struct quipu *q, bool durable, struct quipu_error *error)
 	if (db_commit(q->db, durable || c->sync_due, &e) == 0) {
 		c->sync_due = false;
 		ops_committed(q);
-		if (wrote && !c->locked)
+		if (wrote && !c->locked && q->host->ops->notify_holder)
 			q->host->ops->notify_holder(q->host);
 		return QUIPU_OK;
 	}

@@ -396,9 +396,10 @@ static int save_account(struct quipu *q, struct quipu_error *error)
 	const char *token = q->core->credentials.renewable ? NULL : core_token(q);
 	struct err e;
 
-	return q->host->ops->save_account(q->host, quipu_account(q), token, &e) ?
-		       core_fail_err(error, &e) :
-		       QUIPU_OK;
+	if (q->host->ops->save_account &&
+	    q->host->ops->save_account(q->host, quipu_account(q), token, &e))
+		return core_fail_err(error, &e);
+	return QUIPU_OK;
 }
 
 /* Replaces the credentials with those of `d`, and discards what belonged to an earlier device. */

@@ -268,7 +268,7 @@ static int take_lock(struct quipu *q, bool wait, struct quipu_error *error)
 		if (rv)
 			return rv;
 	}
-	if (q->host->ops->lock(q->host, wait, &e))
+	if (q->host->ops->lock && q->host->ops->lock(q->host, wait, &e))
 		return core_fail_err(error, &e);
 	c->locked = true;
 	c->lock_changed_us = core_now(q);
@@ -290,7 +290,8 @@ void holder_release(struct quipu *q)
 	if (!c->locked)
 		return;
 	holder_stop_engine(q);
-	q->host->ops->unlock(q->host);
+	if (q->host->ops->unlock)
+		q->host->ops->unlock(q->host);
 	c->locked = false;
 	c->lock_changed_us = core_now(q);
 }
@@ -306,6 +307,11 @@ static uint64_t slice_end_us(const struct quipu *q)
 	return q->core->lock_changed_us + TIME_SLICE_MS * US_PER_MS;
 }
 
+static bool is_lock_wanted(struct quipu *q)
+{
+	return q->host->ops->lock_wanted && q->host->ops->lock_wanted(q->host);
+}
+
 void holder_release_if_due(struct quipu *q)
 {
 	struct core *c = q->core;
@@ -315,7 +321,7 @@ void holder_release_if_due(struct quipu *q)
 		return;
 	counts = ops_count(q);
 	if (needs_device(q, &counts) &&
-	    (!q->host->ops->lock_wanted(q->host) || counts.holding || c->disconnect ||
+	    (!is_lock_wanted(q) || counts.holding || c->disconnect ||
 	     ((counts.resumable || c->key_request) && core_now(q) < slice_end_us(q))))
 		return;
 	holder_release(q);

@@ -35,8 +35,10 @@ struct core_host_ops {
 	void (*detach)(struct core_host *h);
 	/* While attached: writes the engine's output, and connects or disconnects as it asks. */
 	void (*pump)(struct core_host *h);
-	/* Returns the cause of the last failed connection, or "". */
+	/* Returns the cause of the last failed connection, or "". May be NULL. */
 	const char *(*connection_error)(struct core_host *h);
+
+	/* The next four may be NULL if no other process can open the database. */
 
 	/* Takes the device lock. Without `wait`, fails if it is held or another process is waiting
 	 * for it. With `wait`, asks the holder to hand it over, and blocks for up to QUIPU_BUSY_MS.
@@ -49,7 +51,7 @@ struct core_host_ops {
 	void (*notify_holder)(struct core_host *h);
 
 	/* Records a new account or operator-issued token outside the database. `token` is NULL if
-	 * the device renews its own tokens. */
+	 * the device renews its own tokens. May be NULL if the database is the only record. */
 	int (*save_account)(struct core_host *h, const struct quipu_account *account,
 			    const char *token, struct err *e);
 };

@@ -56,12 +56,6 @@ static void ignore(struct core_host *h)
 	(void)h;
 }
 
-static const char *connection_error(struct core_host *h)
-{
-	(void)h;
-	return "";
-}
-
 static int lock(struct core_host *h, bool wait, struct err *e)
 {
 	struct core_process *p = (struct core_process *)h;
@@ -83,16 +77,6 @@ static bool lock_wanted(struct core_host *h)
 	return ((struct core_process *)h)->fixture->lock_wanted;
 }
 
-static int save_account(struct core_host *h, const struct quipu_account *account, const char *token,
-			struct err *e)
-{
-	(void)h;
-	(void)account;
-	(void)token;
-	(void)e;
-	return 0;
-}
-
 static const struct core_host_ops host_ops = {
 	.wake = wake,
 	.request = request,
@@ -100,12 +84,9 @@ static const struct core_host_ops host_ops = {
 	.attach = attach,
 	.detach = ignore,
 	.pump = ignore,
-	.connection_error = connection_error,
 	.lock = lock,
 	.unlock = unlock,
 	.lock_wanted = lock_wanted,
-	.notify_holder = ignore,
-	.save_account = save_account,
 };
 
 /* ---- Processes --------------------------------------------------------------------------- */

@@ -51,34 +51,7 @@ static void do_nothing(struct core_host *h)
 	(void)h;
 }
 
-static int lock(struct core_host *h, bool wait, struct err *e)
-{
-	(void)h;
-	(void)wait;
-	(void)e;
-	return 0;
-}
-
-static bool lock_wanted(struct core_host *h)
-{
-	(void)h;
-	return false;
-}
-
-static int save_account(struct core_host *h, const struct quipu_account *account, const char *token,
-			struct err *e)
-{
-	(void)account;
-	(void)token;
-	return lock(h, false, e);
-}
-
-static const struct core_host_ops host_ops = { .wake = do_nothing,
-					       .lock = lock,
-					       .unlock = do_nothing,
-					       .lock_wanted = lock_wanted,
-					       .notify_holder = do_nothing,
-					       .save_account = save_account };
+static const struct core_host_ops host_ops = { .wake = do_nothing };
 
 /* ---- The two phases ---------------------------------------------------------------------- */
 

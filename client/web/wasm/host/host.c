@@ -1,8 +1,8 @@
 /* Runs the core in a worker: opens the device, forwards calls to the bridge, and drives the
  * connection. The worker calls web_run() soon after any other export, and when its timer is due.
  *
- * The main thread holds a Web Lock for as long as the worker exists, so the device lock is always
- * available. */
+ * The main thread holds a Web Lock for as long as the worker exists, so the host needs no device
+ * lock. */
 #include "client/web/wasm/host/host.h"
 #include "base/minmax.h"
 #include "client/web/bridge/bridge.h"
@@ -94,13 +94,6 @@ static void pump(struct core_host *h)
 	}
 }
 
-/* Browsers do not disclose why a WebSocket failed. */
-static const char *connection_error(struct core_host *h)
-{
-	(void)h;
-	return "";
-}
-
 void web_socket_opened(void)
 {
 	client_on_connect(host.engine);
@@ -163,36 +156,6 @@ void bridge_output(const char *json, size_t size)
 
 /* ---- Opening and closing ----------------------------------------------------------------- */
 
-static int lock(struct core_host *h, bool wait, struct err *e)
-{
-	(void)h;
-	(void)wait;
-	(void)e;
-	return 0;
-}
-
-static bool lock_wanted(struct core_host *h)
-{
-	(void)h;
-	return false;
-}
-
-static void do_nothing(struct core_host *h)
-{
-	(void)h;
-}
-
-/* The database is the only record of the account. */
-static int save_account(struct core_host *h, const struct quipu_account *account, const char *token,
-			struct err *e)
-{
-	(void)h;
-	(void)account;
-	(void)token;
-	(void)e;
-	return 0;
-}
-
 static const struct core_host_ops host_ops = {
 	.wake = wake,
 	.request = web_request_start,
@@ -200,12 +163,6 @@ static const struct core_host_ops host_ops = {
 	.attach = attach,
 	.detach = detach,
 	.pump = pump,
-	.connection_error = connection_error,
-	.lock = lock,
-	.unlock = do_nothing,
-	.lock_wanted = lock_wanted,
-	.notify_holder = do_nothing,
-	.save_account = save_account,
 };
 
 size_t web_create_key(uint8_t *out, size_t capacity)
