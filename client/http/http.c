@@ -130,6 +130,16 @@ int client_response_add_body(struct client_response *response, const void *p, si
 	return 0;
 }
 
+int client_response_parse(struct client_response *response, const char *header, const void *body,
+			  size_t n, struct err *e)
+{
+	int rv = 0;
+
+	for (const char *end; !rv && (end = strchr(header, '\n')); header = end + 1)
+		rv = client_response_add_header(response, header, (size_t)(end + 1 - header), e);
+	return rv ? rv : client_response_add_body(response, body, n, e);
+}
+
 bool client_request_sign(const struct client_request *r, const struct client_response *response,
 			 struct buf *signature)
 {

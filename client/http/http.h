@@ -61,6 +61,9 @@ int client_response_add_header(struct client_response *response, const char *lin
  * incomplete, or ERR_CLOSED if on_body aborted. */
 int client_response_add_body(struct client_response *response, const void *p, size_t n,
 			     struct err *e);
+/* Adds a whole header, as text, and a whole body. Returns the first error of the two above. */
+int client_response_parse(struct client_response *response, const char *header, const void *body,
+			  size_t n, struct err *e);
 
 /* Returns the trimmed value of the first header with this name, and its length in *n. Returns
  * NULL if there is none or the header is incomplete. The value points into the response. */

@@ -259,14 +259,10 @@ static int delete_upload(struct bridge_call *c)
 static void pass_response(struct tus *tus, const char *head, const char *body)
 {
 	struct client_response response;
-	struct err e;
-	int rv = 0;
+	int rv;
 
 	client_response_init(&response);
-	for (const char *end; !rv && (end = strchr(head, '\n')); head = end + 1)
-		rv = client_response_add_header(&response, head, (size_t)(end + 1 - head), &e);
-	if (!rv)
-		rv = client_response_add_body(&response, body, strlen(body), &e);
+	rv = client_response_parse(&response, head, body, strlen(body), NULL);
 	tus_on_response(tus, rv ? NULL : &response);
 	client_response_release(&response);
 }

@@ -28,19 +28,12 @@ WASM_EXPORT(fetch_done)
 void web_fetch_done(struct request *r, const char *header, const void *body, size_t size);
 WASM_EXPORT(fetch_failed) void web_fetch_failed(struct request *r, const char *error);
 
-static void wipe_buf(struct buf *b)
-{
-	if (b->data)
-		prim_wipe(b->data, b->cap);
-	buf_release(b);
-}
-
 static void free_request(struct request *r)
 {
 	buf_release(&r->method);
 	buf_release(&r->path);
-	wipe_buf(&r->body);
-	wipe_buf(&r->headers);
+	prim_wipe_buf(&r->body);
+	prim_wipe_buf(&r->headers);
 	free(r);
 }
 
@@ -99,16 +92,6 @@ void web_request_cancel(struct core_host *h, void *handle)
 	free_request(handle);
 }
 
-static int parse_response(struct client_response *response, const char *header, const void *body,
-			  size_t size, struct err *e)
-{
-	int rv = 0;
-
-	for (const char *end; !rv && (end = strchr(header, '\n')); header = end + 1)
-		rv = client_response_add_header(response, header, (size_t)(end + 1 - header), e);
-	return rv ? rv : client_response_add_body(response, body, size, e);
-}
-
 void web_fetch_done(struct request *r, const char *header, const void *body, size_t size)
 {
 	struct buf signature = BUF_INIT;
@@ -116,7 +99,7 @@ void web_fetch_done(struct request *r, const char *header, const void *body, siz
 	struct err e;
 
 	client_response_init(&response);
-	if (parse_response(&response, header, body, size, &e)) {
+	if (client_response_parse(&response, header, body, size, &e)) {
 		web_fetch_failed(r, e.msg);
 	} else if (r->challenges++ < CLIENT_CHALLENGES_MAX &&
 		   client_request_sign(&r->copy, &response, &signature)) {
