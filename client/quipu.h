@@ -493,8 +493,9 @@ int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
  * to the members. They wait through network outages. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_DENIED
  * if this account's role does not allow the change; QUIPU_ERR_BUSY if another change to the group
  * is in progress. */
-int quipu_group_create(struct quipu *q, const char *title, const uint64_t *members, size_t n,
-		       uint64_t *group, struct quipu_op *op);
+int quipu_group_create(struct quipu *q, const char *title,
+		       const struct quipu_picture *picture /* may be NULL */,
+		       const uint64_t *members, size_t n, uint64_t *group, struct quipu_op *op);
 int quipu_group_add(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,
 		    struct quipu_op *op);
 int quipu_group_remove(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,

@@ -288,8 +288,8 @@ static void submit_info(struct change_op *c, struct messenger_group_request requ
 	buf_release(&ciphertext);
 }
 
-int quipu_group_create(struct quipu *q, const char *title, const uint64_t *members, size_t n,
-		       uint64_t *group, struct quipu_op *user)
+int quipu_group_create(struct quipu *q, const char *title, const struct quipu_picture *picture,
+		       const uint64_t *members, size_t n, uint64_t *group, struct quipu_op *user)
 {
 	const struct messenger_group_request request = { .action = GROUPCHANGE_CREATE,
 							 .accounts = members,
@@ -297,11 +297,15 @@ int quipu_group_create(struct quipu *q, const char *title, const uint64_t *membe
 	struct change_op *c = NULL;
 	struct buf text = BUF_INIT;
 
-	if (check_info(title ? title : "", NULL, &text, user) == QUIPU_OK)
+	if (check_info(title ? title : "", picture, &text, user) == QUIPU_OK)
 		c = start_change(q, rand_u64(q->rand) | 1ull << 63, members, n, user);
 	if (c) {
+		struct group_details d = { .title = { text.data, text.len } };
+
+		if (picture)
+			d.picture = span_of(picture->data, picture->size);
 		*group = c->group;
-		submit_info(c, request, (struct group_details){ .title = { text.data, text.len } });
+		submit_info(c, request, d);
 	}
 	prim_wipe_buf(&text);
 	return c ? QUIPU_OK : user->error.code;

@@ -37,6 +37,9 @@ test('the life of a group', async ({ newUser, newDevice }) => {
     await checkScreen(page, 'groups-new');
     await sidebar.getByRole('button', { name: 'Create group' }).click();
     await expect(bobs.row('Book club').locator('img')).toBeVisible();
+    expect((await alice.engine.getMessages({})).items).toMatchObject([
+      { change: { action: 'create' } },
+    ]);
     await main.getByRole('button', { name: 'Chat info' }).click();
     await expect(members.getByRole('listitem')).toHaveText([/You.*Owner/, /Bob/]);
   });

@@ -156,8 +156,8 @@ static int group_create(struct bridge_call *c)
 	size_t n;
 	const uint64_t *members = param_ids(c, "members", &n);
 
-	return quipu_group_create(c->q, param_string(c, "title"), members, n, &c->value,
-				  bridge_op(c));
+	return quipu_group_create(c->q, param_string(c, "title"), param_bytes(c, "picture"),
+				  members, n, &c->value, bridge_op(c));
 }
 
 static int group_add(struct bridge_call *c)
@@ -265,7 +265,7 @@ static const struct bridge_method methods[] = {
 	{ "getSafetyNumber", "account:id", get_safety_number, safety_number_result },
 	{ "verify", "account:id code?string", verify, NULL },
 	{ "getGroup", "group:id", get_group, group_result },
-	{ "groupCreate", "title:string members:ids", group_create, bridge_value_id },
+	{ "groupCreate", "title:string picture?bytes members:ids", group_create, bridge_value_id },
 	{ "groupAdd", "group:id accounts:ids", group_add, NULL },
 	{ "groupRemove", "group:id accounts:ids", group_remove, NULL },
 	{ "groupLeave", "group:id", group_leave, NULL },

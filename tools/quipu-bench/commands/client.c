@@ -477,7 +477,7 @@ static int measure_large_history(struct client_run *run, struct err *e)
 	struct quipu_op op = { 0 };
 
 	log_progress(run->o, "exchanging %" PRIu64 " more messages", more);
-	quipu_group_create(alice->device->q, "Both", &alice->peer, 1, &alice->group, &op);
+	quipu_group_create(alice->device->q, "Both", NULL, &alice->peer, 1, &alice->group, &op);
 	if (pool_wait_op(&alice->pool, 0, &op, e) || sync_device(bob, e))
 		return e->code;
 	bob->group = alice->group;

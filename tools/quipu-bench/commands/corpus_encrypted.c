@@ -121,8 +121,8 @@ static int create_groups(struct encrypted_run *run, struct err *e)
 		for (k = 0; k < g->n; k++)
 			accounts[k] = run->pool.devices[plan->first_device[g->member[k]]].account;
 		snprintf(title, sizeof title, "Group %u", i);
-		quipu_group_create(run->pool.devices[creator].q, title, accounts + 1, g->n - 1,
-				   &g->id, &op);
+		quipu_group_create(run->pool.devices[creator].q, title, NULL, accounts + 1,
+				   g->n - 1, &g->id, &op);
 		rv = pool_wait_op(&run->pool, creator, &op, e);
 	}
 	return rv;

@@ -164,7 +164,7 @@ int cmd_group_create(struct app *a, char **argv)
 		rv = check_unused(a, argv[0], 0);
 	if (rv)
 		return rv;
-	quipu_group_create(a->q, argv[0], c.accounts, c.n, &c.group, &c.op);
+	quipu_group_create(a->q, argv[0], NULL, c.accounts, c.n, &c.group, &c.op);
 	return complete(a, &c);
 }
 

@@ -8,7 +8,6 @@ import { choosePicture } from '../media/picture';
 import { navigate, showChat } from '../state/navigation';
 import { Button, ErrorText, Field, Page, useAction } from '../ui/controls';
 import { plainName } from '../ui/text';
-import { showError } from '../ui/toast';
 import { useContacts, whenOnline } from './model';
 import { Picker } from './pickers';
 
@@ -19,9 +18,10 @@ export function NewGroup() {
   const { busy, error, run } = useAction();
 
   async function create() {
-    const group = await whenOnline(() => engine.groupCreate({ title: plainName(title), members }));
+    const group = await whenOnline(() =>
+      engine.groupCreate({ title: plainName(title), picture, members }),
+    );
     showChat(group);
-    if (picture) await engine.groupSetInfo({ group, picture }).catch(showError);
   }
 
   return (

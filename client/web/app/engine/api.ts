@@ -280,7 +280,7 @@ export interface Engine extends Transfers {
   verify: Local<{ account: Id; code?: string }>;
 
   getGroup: Local<{ group: Id }, Group>;
-  groupCreate: Remote<{ title: string; members: Id[] }, Id>;
+  groupCreate: Remote<{ title: string; picture?: Base64; members: Id[] }, Id>;
   groupAdd: Remote<{ group: Id; accounts: Id[] }>;
   groupRemove: Remote<{ group: Id; accounts: Id[] }>;
   groupLeave: Remote<{ group: Id }>;
