@@ -133,6 +133,7 @@ static void announce(struct quipu *q, struct group_info *info, const struct grou
 	struct announcement *a;
 	uint64_t seq;
 
+	core_prepare_outgoing(q, info->id, &c);
 	if (may_read(s, q->account) && attach_info(q, s, &c, &picture) &&
 	    messenger_send(q->messenger, info->id, &c, 0, &seq, NULL) == 0) {
 		a = xcalloc(1, sizeof *a);

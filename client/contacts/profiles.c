@@ -1,8 +1,9 @@
 /* The profiles module: publishes this account's profile and fetches those of other accounts.
  *
- * Each outgoing chat message announces the profile's key and version, and a recipient fetches the
- * profile if it has an older one. A stored profile is replaced only by a higher version, so the
- * server cannot roll it back. It is deleted when the account's identity key changes.
+ * Each outgoing chat message and group announcement has the profile's key and version, and a
+ * recipient fetches the profile if it has an older one. A stored profile is replaced only by a
+ * higher version, so the server cannot roll it back. It is deleted when the account's identity key
+ * changes.
  *
  * This account's profile is synchronized in both directions: the device fetches it, keeps the
  * newer version, and publishes that if the server lacks it. This happens after registration,
@@ -512,7 +513,7 @@ static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 static void on_outgoing(struct quipu *q, uint64_t to, struct content *c)
 {
 	(void)to;
-	if (content_class(c->kind) != CLASS_MESSAGE)
+	if (content_class(c->kind) != CLASS_MESSAGE && c->kind != CONTENT_GROUP)
 		return;
 	load_own(q);
 	c->profile_version = q->profiles->own.version;

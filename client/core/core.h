@@ -122,7 +122,8 @@ void core_wake(struct quipu *q);
 const struct crdt *core_account_state(struct quipu *q);
 const struct groupstate *core_group_state(struct quipu *q, uint64_t group);
 
-/* Runs the on_outgoing() hooks. Call it before messenger_send() of a chat message. */
+/* Runs the on_outgoing() hooks. Call it before messenger_send() of a message that the user has
+ * caused, and never for an automatic response. */
 void core_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
 
 /* Returns true in the holder while the engine is live and no envelope awaits decryption. */

@@ -56,6 +56,7 @@ test('the life of a group', async ({ newUser, newDevice }) => {
       await carols.row('Book club').click();
     };
     await invite();
+    await expect(carols.main).toContainText('Alice');
     await checkScreen(carol.page, 'groups-invitation');
     await carols.main.getByRole('button', { name: 'Decline' }).click();
     await carols.answer('Decline');

@@ -31,7 +31,7 @@ const KINDS = {
   RETRY: [11, 3, ['reference', 'reason'], []],
   RESET: [12, 3, [], []],
   SENDER_KEY: [13, 4, ['data'], []],
-  GROUP: [14, 3, ['text'], ['data', 'picture']],
+  GROUP: [14, 3, ['text'], ['data', 'picture', 'profile']],
   STATE: [15, 6, ['data'], []],
   HISTORY: [16, 6, ['data'], []],
   GROUP_QUERY: [17, 4, ['group', 'version'], []],
