@@ -551,7 +551,7 @@ static void on_declined(struct core_op *op, const struct core_response *r)
 int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *user)
 {
 	static const struct core_op_type accept_type = { .size = sizeof(struct change_op),
-							 .needs = CORE_ACTIVE };
+							 .needs = CORE_ACTIVE | CORE_DEVICE };
 	char path[40];
 	const struct core_request request = { .method = accept ? "PUT" : "DELETE", .path = path };
 	struct change_op *c = NULL;

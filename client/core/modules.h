@@ -49,7 +49,8 @@ int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl
 		   struct quipu_error *error);
 
 /* Records that the invitation to a group was answered, so the messages received so far no longer
- * make it a pending one. Begins the write transaction if necessary. */
+ * make it a pending one on any device. Only in the holder. Begins the write transaction if
+ * necessary. */
 void timeline_close_invitation(struct quipu *q, uint64_t group);
 
 /* Returns the ID of this account's message with this message ID in a conversation, or 0. */

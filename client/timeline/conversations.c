@@ -310,6 +310,8 @@ static const struct quipu_message *last_message(struct quipu *q, void *result, u
 void timeline_close_invitation(struct quipu *q, uint64_t group)
 {
 	struct summary s;
+	struct crdt delta;
+	uint8_t key[8];
 
 	if (!db_write(q->db))
 		return;
@@ -319,6 +321,11 @@ void timeline_close_invitation(struct quipu *q, uint64_t group)
 	s.accepted = s.requested;
 	summary_put(q, &s);
 	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
+	crdt_init(&delta);
+	crdt_raise(&delta, CRDT_INVITATION, crdt_conversation_key(key, group), s.accepted);
+	/* After a failure, the group's next message closes the invitation on the other devices. */
+	account_state_update(q->messenger, &delta, NULL);
+	crdt_release(&delta);
 }
 
 static void fill_conversation(struct quipu *q, void *result, uint64_t id,
@@ -456,8 +463,8 @@ static void on_close(struct quipu *q)
 
 static void report_settings(struct quipu *q)
 {
-	static const enum crdt_table tables[] = { CRDT_MUTE,  CRDT_PIN,	  CRDT_ARCHIVE,
-						  CRDT_LABEL, CRDT_TIMER, CRDT_NAME };
+	static const enum crdt_table tables[] = { CRDT_MUTE,  CRDT_PIN,	 CRDT_ARCHIVE,	 CRDT_LABEL,
+						  CRDT_TIMER, CRDT_NAME, CRDT_INVITATION };
 	struct conversations *c = q->conversations;
 	uint64_t checksum = 0;
 

@@ -219,12 +219,22 @@ static enum quipu_delivery delivery_of(struct quipu *q, const struct msgrow *row
 					    QUIPU_DELIVERY_SENT;
 }
 
+static uint64_t invitation_answered_until(struct quipu *q, uint64_t group)
+{
+	uint8_t key[8];
+	const struct crdt_entry *entry = crdt_find(core_account_state(q), CRDT_INVITATION,
+						   crdt_conversation_key(key, group));
+
+	return entry ? entry->number : 0;
+}
+
 /* A request was accepted if this account has answered it or named its author, or if a later
  * message has no request flag. */
 bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lamport)
 {
 	return lamport > s->accepted && !s->answered &&
-	       (is_group_id(s->id) || !contacts_is_named(q, s->id));
+	       (is_group_id(s->id) ? lamport > invitation_answered_until(q, s->id) :
+				     !contacts_is_named(q, s->id));
 }
 
 void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct quipu_message *m)

@@ -7,6 +7,7 @@ import pytest
 
 from lib.server import until
 from lib.terminal import Terminal
+from test_devices import link
 from test_quipu import GroupUsers, Users
 
 
@@ -17,14 +18,19 @@ def users(node, work_dir):
 
 @pytest.mark.parametrize("answer", ["accept", "decline"])
 def test_answered_invitation_is_no_longer_pending(node, work_dir, answer):
-    users = GroupUsers(node, work_dir / "users", introduce=False)
-    users.run("alice", "group", "create", "trip", "bob")
+    users = GroupUsers(node, work_dir / "users", names=["alice"])
+    GroupUsers(node, users.home, names=["bob"])
+    link(users, node, "bob", "laptop")
+    group = users.json("alice", "group", "create", "trip", users.account("bob"))[-1]["group"]
     users.run("alice", "send", "trip", "fetched")
-    assert "invitation; see" in users.run("bob", "history", "--sync").stdout
+    for name in "bob", "laptop":
+        assert "invitation; see" in users.run(name, "history", "--sync").stdout
     users.run("alice", "send", "trip", "not fetched yet")
-    users.run("bob", "group", answer, "trip")
-    chats = users.run("bob", "chats", "--sync")
-    assert "invitation" not in chats.stdout + chats.stderr + users.run("bob", "history").stdout
+    users.run("bob", "group", answer, group)
+    for name in "bob", "laptop":
+        users.run(name, "chats", "--sync")
+        chats = users.run(name, "chats")
+        assert "invitation" not in chats.stdout + chats.stderr + users.run(name, "history").stdout
 
 
 def test_moving_a_name_to_another_account_is_reported(users):

@@ -28,12 +28,12 @@ const typeOf = (value) => (value === true ? GSET : value instanceof Map ? ORSET
 
 export const [
   READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, SAVED, REACTION, EDIT, HIDDEN, ERASED, TIMER, NAME,
-  PROFILE,
-] = Array.from({ length: 14 }, (_, i) => i + 1);
+  PROFILE, INVITATION,
+] = Array.from({ length: 15 }, (_, i) => i + 1);
 const TYPES = {
   [READ]: MAX_INT, [MUTE]: LWW, [PIN]: LWW, [ARCHIVE]: LWW, [DRAFT]: LWW, [LABEL]: ORSET,
   [SAVED]: ORSET, [REACTION]: LWW, [EDIT]: LWW, [HIDDEN]: GSET, [ERASED]: GSET,
-  [TIMER]: LWW, [NAME]: LWW, [PROFILE]: MAX_INT,
+  [TIMER]: LWW, [NAME]: LWW, [PROFILE]: MAX_INT, [INVITATION]: MAX_INT,
 };
 const KEYED_BY_MESSAGE = [SAVED, REACTION, EDIT, HIDDEN, ERASED]; // others: by conversation
 const CASCADE = [SAVED, REACTION, EDIT]; // deleted when their message is hidden or erased

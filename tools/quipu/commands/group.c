@@ -394,7 +394,9 @@ static int answer_invitation(struct app *a, const char *group, bool accept)
 	if (rv)
 		return rv;
 	quipu_answer_invitation(a->q, c.group, accept, &c.op);
-	return app_wait(a, &c.op);
+	rv = app_wait(a, &c.op);
+	/* This sends the answer to the account's other devices. */
+	return rv ? rv : app_try_sync(a);
 }
 
 int cmd_group_accept(struct app *a, char **argv)
