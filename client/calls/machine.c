@@ -78,7 +78,7 @@ static void end_silently(struct call_machine *m, enum quipu_call_outcome outcome
 	set_state(m, QUIPU_CALL_ENDED, 0);
 }
 
-static void report_outcome(struct call_machine *m, enum quipu_call_outcome outcome, uint64_t now_us)
+static void end_and_report(struct call_machine *m, enum quipu_call_outcome outcome, uint64_t now_us)
 {
 	struct content status = call_machine_content(m, CONTENT_CALL_STATUS);
 
@@ -87,12 +87,17 @@ static void report_outcome(struct call_machine *m, enum quipu_call_outcome outco
 		status.call.duration_ms = (uint32_t)min_u64((now_us - m->active_us) / US_PER_MS,
 							    UINT32_MAX);
 	m->ops->send_status(m, m->call.peer, &status);
+	end_silently(m, outcome, false);
 }
 
-static void end_and_report(struct call_machine *m, enum quipu_call_outcome outcome, uint64_t now_us)
+/* The parties do talk, so the call must not appear as a missed one until its record is erased. */
+static void withdraw(struct call_machine *m)
 {
-	report_outcome(m, outcome, now_us);
-	end_silently(m, outcome, false);
+	struct content status = call_machine_content(m, CONTENT_CALL_STATUS);
+
+	status.call.outcome = QUIPU_OUTCOME_ANSWERED;
+	status.flags = CONTENT_WITHDRAWN;
+	m->ops->send_status(m, m->call.peer, &status);
 }
 
 static void send_answer(struct call_machine *m, uint64_t now_us)
@@ -166,8 +171,7 @@ void call_machine_on_ring(struct call_machine *m, const struct call_invitation *
 	    (simultaneous && m->account < ring->caller))
 		return;
 	if (simultaneous) {
-		/* The parties do talk, so the withdrawn call must not appear as a missed one. */
-		report_outcome(m, QUIPU_OUTCOME_ANSWERED, now_us);
+		withdraw(m);
 	} else if (call_machine_in_call(m)) {
 		busy.call.outcome = QUIPU_OUTCOME_BUSY;
 		m->ops->send_status(m, ring->caller, &busy);

@@ -58,6 +58,13 @@ static size_t text_max(enum content_kind kind)
 	return kind == CONTENT_REACTION ? CONTENT_REACTION_MAX : CONTENT_TEXT_MAX;
 }
 
+static uint32_t allowed_flags(enum content_kind kind)
+{
+	if (kind == CONTENT_CALL_STATUS)
+		return CONTENT_WITHDRAWN;
+	return kind == CONTENT_CALL ? CONTENT_VIDEO : CONTENT_VIEW_ONCE;
+}
+
 /* Returns a description of the first violated rule, or NULL. The callers validate individual
  * attachments and the total size. */
 static const char *validation_error(const struct content *c)
@@ -86,7 +93,7 @@ static const char *validation_error(const struct content *c)
 		return "too many mentions";
 	if (c->messages.n % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
 		return "too many message IDs";
-	if (c->flags & ~(uint32_t)(c->kind == CONTENT_CALL ? CONTENT_VIDEO : CONTENT_VIEW_ONCE))
+	if (c->flags & ~allowed_flags(c->kind))
 		return "an unknown flag is set";
 	if (c->call.outcome > CONTENT_OUTCOME_MAX)
 		return "the outcome of the call is unknown";

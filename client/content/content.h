@@ -19,7 +19,7 @@
  *   11 data b          sender key (sender_key.h), state delta (crdt.h), history (archive.h)
  *                      or the key of a group title (title.h)
  *   12 reason u        reason for a retry request
- *   13 flags u         1: view once; 2: video call
+ *   13 flags u         1: view once; 2: video call; 4: call withdrawn for a simultaneous one
  *   14 forwarded u     number of times that the message was forwarded
  *   15 resend b16      any kind: ID of the undecryptable message that this one replaces
  *   16 tree head       any kind: [size u, root b32] of the latest key transparency checkpoint
@@ -85,7 +85,7 @@ enum content_kind {
 	CONTENT_KINDS
 };
 
-enum { CONTENT_VIEW_ONCE = 1, CONTENT_VIDEO = 2 };
+enum { CONTENT_VIEW_ONCE = 1, CONTENT_VIDEO = 2, CONTENT_WITHDRAWN = 4 };
 
 /* The decryption failure that caused a CONTENT_RETRY request. */
 enum content_reason {

@@ -4,6 +4,8 @@
 #include "client/calls/machine.h"
 #include "client/timeline/timeline_impl.h"
 
+#define SIMULTANEOUS_ROWS_MAX 16 /* the latest rows, in which the other call is looked for */
+
 static void merge_status(struct quipu *q, const struct msgrow *row, uint64_t account,
 			 struct quipu_call_record *record)
 {
@@ -46,6 +48,33 @@ void call_records_update_flags(struct quipu *q, struct msgrow *row)
 	row->flags &= ~(unsigned)ROW_ATTENDED;
 	if (reported_outcome(q, row).outcome >= QUIPU_OUTCOME_DECLINED)
 		row->flags |= ROW_ATTENDED;
+}
+
+static bool has_simultaneous_call(struct quipu *q, const struct msgrow *row)
+{
+	return db_scalar(q->db,
+			 "SELECT 1 FROM (SELECT kind, author, time_ms FROM messages"
+			 " INDEXED BY messages_conversation WHERE conversation = ? AND lane = ?"
+			 " ORDER BY position DESC LIMIT ?)"
+			 " WHERE kind = ? AND author <> ? AND abs(time_ms - ?) < ?",
+			 "iuuuiiu", row->conversation, LANE_VISIBLE, SIMULTANEOUS_ROWS_MAX,
+			 QUIPU_MESSAGE_CALL, row->author, row->time_ms, CALL_RING_MS);
+}
+
+/* The other call must exist, or a caller could ring and leave no trace. */
+bool call_records_is_withdrawn(struct quipu *q, const struct msgrow *row,
+			       const struct msgrow *control)
+{
+	struct current status;
+	bool flagged;
+
+	if (row->kind != QUIPU_MESSAGE_CALL || control->effect != EFFECT_CALL_STATUS ||
+	    control->author != row->author || msgrow_is_pending(row) || msgrow_is_pending(control))
+		return false;
+	current_load(q, control, &status);
+	flagged = status.content.flags & CONTENT_WITHDRAWN;
+	current_release(&status);
+	return flagged && has_simultaneous_call(q, row);
 }
 
 void call_records_fill(struct quipu *q, void *result, const struct msgrow *row,

@@ -82,6 +82,12 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 	}
 	if (!accepts_controls(&target))
 		return;
+	if (call_records_is_withdrawn(q, &target, control)) {
+		controls_erase(q, &target, false);
+		msgrow_make_tombstone(q, &target);
+		expiry_announce(q, target.conversation);
+		return;
+	}
 	if (control->effect == EFFECT_EDIT && !msgrow_is_pending(control) &&
 	    control->time_ms >= target.time_ms + EDIT_WINDOW_MS) {
 		control->effect = EFFECT_NONE;

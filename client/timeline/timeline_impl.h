@@ -81,6 +81,9 @@ void group_changes_check_deletions(struct quipu *q);
 /* call_records.c */
 /* Sets ROW_ATTENDED in a row, which the caller writes, if it is a call with such an outcome. */
 void call_records_update_flags(struct quipu *q, struct msgrow *row);
+/* Returns true if `control` withdraws the call `row` in favor of a simultaneous one. */
+bool call_records_is_withdrawn(struct quipu *q, const struct msgrow *row,
+			       const struct msgrow *control);
 void call_records_fill(struct quipu *q, void *result, const struct msgrow *row,
 		       const struct content *c, struct quipu_message *m);
 

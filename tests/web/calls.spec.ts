@@ -247,6 +247,12 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
   });
 
   await test.step('simultaneous calls become one', async () => {
+    const countRecords = () =>
+      Promise.all(
+        [[alice, bob], [bob, alice], [tablet, alice]].map(async ([{ engine }, { id }]) =>
+          (await engine.getMessages({ conversation: id })).items.length),
+      );
+    const before = await countRecords();
     await alice.server.stop();
     await Promise.all([dial(alice, 'Voice call'), dial(bob, 'Voice call')]);
     for (const device of [alice, bob])
@@ -257,6 +263,7 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     await expect(screen(tablet)).toBeHidden();
     await press(alice, 'End call');
     await expectEnded(bob);
+    await expect.poll(countRecords).toEqual(before.map((count) => count + 1));
   });
 
   await test.step('the terminal client shows a missed call', async () => {

@@ -126,6 +126,37 @@ static void test_decline_on_another_device_stops_the_ringing(void **state)
 	assert_state(ENDED);
 }
 
+static uint64_t count_received_after_withdrawal(void)
+{
+	struct content c = { .kind = CONTENT_CALL_STATUS,
+			     .ref.sender = BOB,
+			     .flags = CONTENT_WITHDRAWN,
+			     .call.outcome = QUIPU_OUTCOME_ANSWERED };
+	struct quipu_conversation *conversation;
+	uint64_t n;
+
+	ring(f.now_ms, 0);
+	memcpy(c.ref.mid, last_call.mid, sizeof c.ref.mid);
+	core_fixture_deliver(&f, core_fixture_record(&f, BOB, ME), &c);
+	assert_int_equal(quipu_get_conversation(f.q, BOB, &conversation, NULL), QUIPU_OK);
+	n = conversation->n_received;
+	quipu_free(conversation);
+	return n;
+}
+
+static void test_withdrawn_call_is_erased_only_beside_a_simultaneous_one(void **state)
+{
+	(void)state;
+	assert_int_equal(count_received_after_withdrawal(), 1);
+	assert_int_equal(quipu_call_start(f.q, BOB, false, NULL), QUIPU_OK);
+	core_fixture_settle(&f, quipu_get_call(f.q)->id, NULL);
+	assert_int_equal(count_received_after_withdrawal(), 1);
+	assert_state(OUTGOING);
+	assert_string_equal(describe(f.q), "ringing 0s, 0 unread");
+	f.now_ms += HOUR_MS;
+	assert_int_equal(count_received_after_withdrawal(), 2);
+}
+
 static void set_server_time(uint64_t ms)
 {
 	f.q->engine->welcome_ms = ms;
@@ -317,6 +348,9 @@ int main(void)
 						reset, release),
 		cmocka_unit_test_setup_teardown(
 			test_stale_call_does_not_ring_if_the_local_clock_is_slow, reset, release),
+		cmocka_unit_test_setup_teardown(
+			test_withdrawn_call_is_erased_only_beside_a_simultaneous_one, reset,
+			release),
 		cmocka_unit_test_setup_teardown(test_fresh_call_rings_if_the_local_clock_is_fast,
 						reset, release),
 		cmocka_unit_test_setup_teardown(test_call_that_ended_in_the_backlog_does_not_ring,

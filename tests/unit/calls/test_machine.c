@@ -255,7 +255,7 @@ static void test_simultaneous_calls_become_that_of_the_lower_account(void **stat
 	ring(&bob1, &alice);
 	ring(&alice, &bob1);
 	assert_int_equal(bob1.m.signal_due, CONTENT_CALL_ANSWER);
-	assert_true(bob1.status.ref.sender == BOB);
+	assert_true(bob1.status.ref.sender == BOB && bob1.status.flags == CONTENT_WITHDRAWN);
 	deliver_status(&bob1, &alice);
 	deliver_signal(&bob1, &alice, CONTENT_CALL_ANSWER);
 	deliver_status(&alice, &bob1);
