@@ -249,8 +249,14 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
   await test.step('simultaneous calls become one', async () => {
     const countRecords = () =>
       Promise.all(
-        [[alice, bob], [bob, alice], [tablet, alice]].map(async ([{ engine }, { id }]) =>
-          (await engine.getMessages({ conversation: id })).items.length),
+        [
+          [alice, bob],
+          [bob, alice],
+          [tablet, alice],
+        ].map(
+          async ([{ engine }, { id }]) =>
+            (await engine.getMessages({ conversation: id })).items.length,
+        ),
       );
     const before = await countRecords();
     await alice.server.stop();
@@ -322,12 +328,16 @@ test('calls through the relay', async ({ newUser, startServer }) => {
     await device.waitUntilOnline();
   }
 
+  let requests = 0;
+  alice.context.on('request', (request) => (requests += +request.url().endsWith('/calls/relay')));
+
   await test.step('audio and video flow through the relay', async () => {
     await press(alice, 'Try again');
     await answer(bob);
     await expectMedia([alice, bob], ['bytes', 'energy', 'frames']);
     for (const device of [alice, bob])
       expect((await statsOf(device)).path).toEqual(['relay', 'relay']);
+    expect(requests).toBe(1);
   });
 
   await test.step('an ICE restart recovers from a crash of the relay', async () => {
@@ -338,5 +348,19 @@ test('calls through the relay', async ({ newUser, startServer }) => {
     await expectMedia([alice, bob], ['bytes', 'frames']);
     expect(await statsOf(bob)).toMatchObject({ path: ['relay', 'relay'] });
     expect((await statsOf(bob)).iceUser).not.toBe(iceUser);
+  });
+
+  await test.step("the peer's restarts do not exhaust the rate limit of credentials", async () => {
+    const { id } = (await bob.engine.getConversation({ conversation: alice.id })).last!;
+    const before = requests;
+    for (let i = 0; i < 4; i++) {
+      const { iceUser } = await statsOf(bob);
+      const restart = async () => {
+        await bob.engine.sendCallData({ id, text: '[{"type":"restart"}]' });
+        return (await statsOf(bob)).iceUser;
+      };
+      await expect.poll(restart, POLL).not.toBe(iceUser);
+    }
+    expect(requests - before).toBeLessThan(3);
   });
 });

@@ -10,6 +10,8 @@ import { Connection, type PeerMedia } from './connection';
 import { CallProblem, listCameras, openCamera, openMicrophone } from './devices';
 
 const RELAY_TIMEOUT_MS = 4000;
+/** The peer can cause renewals, so they must not outpace the gateway's rate limit. */
+const RELAY_REUSE_MS = 30_000;
 /** How long the outcome of a call stays on the screen. */
 const ENDED_MS = 2000;
 
@@ -56,13 +58,15 @@ const { getState: get, setState: set } = useCall;
 let generation = 0;
 let connection: Connection | null = null;
 let configuration: RTCConfiguration = {};
+/** The latest credentials of this call. */
+let credentials: { relay: Awaited<ReturnType<typeof engine.getRelay>>; at: number } | null = null;
 
 export const isInCall = ({ call }: CallState) => !!call && call.state !== 'ended';
 
 function release(next: Partial<CallState> = {}) {
   generation++;
   connection?.close();
-  connection = null;
+  connection = credentials = null;
   get().microphone?.stop();
   get().camera?.stop();
   set({ ...IDLE, ...next });
@@ -75,9 +79,12 @@ function showProblem(error: unknown) {
 /** Without a relay, the call is still tried directly, unless that would expose the address. */
 async function fetchConfiguration(): Promise<RTCConfiguration> {
   const { relayCalls } = usePreferences.getState();
-  const relay = await engine
-    .getRelay(undefined, AbortSignal.timeout(RELAY_TIMEOUT_MS))
-    .catch(() => null);
+  if (!credentials || performance.now() - credentials.at > RELAY_REUSE_MS)
+    await engine.getRelay(undefined, AbortSignal.timeout(RELAY_TIMEOUT_MS)).then(
+      (relay) => (credentials = { relay, at: performance.now() }),
+      () => {}, // The old credentials may still be valid.
+    );
+  const relay = credentials?.relay;
   if (relayCalls && !relay?.urls.some((url) => url.startsWith('turn')))
     throw new CallProblem('calls.problem.noRelay');
   return {
