@@ -19,6 +19,9 @@
 
 #define ACCEPT_PAUSE_MS 100
 #define ACCEPTS_MAX 16 /* per poll event */
+/* Unsent bytes that the kernel holds for a connection. Its default is megabytes, which a client
+ * without an account could occupy by requesting the web app and not reading it. */
+#define KERNEL_UNSENT_MAX (256 << 10)
 
 struct listener {
 	struct io_context *io;
@@ -43,7 +46,7 @@ static void admit_socket(void *arg, int fd, const struct sockaddr_in6 *sa)
 {
 	struct listener *l = arg;
 	const struct in6_addr *client = &sa->sin6_addr;
-	int one = 1;
+	int one = 1, unsent_max = KERNEL_UNSENT_MAX;
 
 	/* For a client behind a proxy, http_admit_proxied() applies the limit once a request
 	 * identifies the client. */
@@ -54,6 +57,7 @@ static void admit_socket(void *arg, int fd, const struct sockaddr_in6 *sa)
 	}
 	metric_add(M_CONNECTIONS_ACCEPTED, 1);
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+	setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent_max, sizeof unsent_max);
 	l->next(l->arg, fd, sa);
 }
 

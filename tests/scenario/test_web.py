@@ -39,6 +39,14 @@ def resident_bytes(node):
         return int(statm.read().split()[1]) * resource.getpagesize()
 
 
+def unsent_bytes(client):
+    """Returns the size of the send queue at the server's end of a connection."""
+    ports = ":%04X" % client.getpeername()[1], ":%04X" % client.getsockname()[1]
+    with open("/proc/net/tcp") as table:
+        [queues] = [row[4] for row in map(str.split, table) if (row[1][-5:], row[2][-5:]) == ports]
+    return int(queues.split(":")[0], 16)
+
+
 @pytest.fixture
 def start(work_dir):
     nodes = []
@@ -143,7 +151,8 @@ def test_a_new_build_needs_no_restart(start, work_dir):
             shutil.rmtree(root)
             (work_dir / "next").rename(root)
             until(lambda: get(node, "/")[2] == b"index.html %d" % version, "the next build")
-        # A download outlives its build.
+        # The download occupies little kernel memory, and outlives its build.
+        assert 0 < unsent_bytes(slow) < len(SCRIPT) / 4
         assert slow.makefile("rb").read().endswith(b"\r\n\r\n" + SCRIPT)
     assert [get(node, f"/assets/app-{v}.js")[0] for v in (1, 2, 3)] == [404, 200, 200]
 
