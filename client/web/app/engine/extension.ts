@@ -35,8 +35,6 @@ export interface Host {
 }
 
 export interface Extension {
-  /** The functions that are marked WASM_IMPORT. */
-  imports?: WasmFunctions;
   /**
    * Methods of `Engine` that take precedence over those of the bridge. Parameters and results are
    * structured clones, so they may contain a File or a Blob. They fail by throwing an EngineError.

@@ -106,10 +106,7 @@ function createImports(baseUrl: string, { directory, files }: DeviceStorage) {
   socket = createSocket(host);
   extensions = EXTENSIONS.map((create) => create(host));
   const own: WasmFunctions = { output: onBridgeOutput, ...socket.imports, ...fetchImports(host) };
-  for (const extension of extensions) {
-    Object.assign(own, extension.imports);
-    Object.assign(methods, extension.methods);
-  }
+  for (const extension of extensions) Object.assign(methods, extension.methods);
   const log = (text: string) => (stderr = (stderr + text).slice(-400));
   return { host: own, wasi_snapshot_preview1: wasiImports(instance, files, log) };
 }
