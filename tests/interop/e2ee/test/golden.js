@@ -6,7 +6,7 @@ import { fromHex } from '../bytes.js';
 import { signPair } from '../primitives.js';
 
 const directory = process.env.E2EE_GOLDEN ??
-  new URL('../../../tests/golden/e2ee', import.meta.url).pathname;
+  new URL('../../../golden/e2ee', import.meta.url).pathname;
 
 export const golden = (name) => JSON.parse(readFileSync(`${directory}/${name}.json`, 'utf8'));
 export const id = (hex) => BigInt(`0x${hex}`);
