@@ -19,7 +19,7 @@ export default defineConfig({
   projects: [
     {
       name: 'chromium',
-      testIgnore: ['push.spec.ts', ...(process.env.QUIPU_SOAK_MESSAGES ? [] : ['soak.spec.ts'])],
+      testIgnore: ['firefox.spec.ts', ...(process.env.QUIPU_SOAK_MESSAGES ? [] : ['soak.spec.ts'])],
       use: {
         launchOptions: {
           executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
@@ -33,7 +33,7 @@ export default defineConfig({
     },
     {
       name: 'firefox',
-      testMatch: ['core.spec.ts', 'push.spec.ts'],
+      testMatch: ['core.spec.ts', 'firefox.spec.ts'],
       use: {
         browserName: 'firefox',
         // This channel drives an unpatched Firefox through WebDriver BiDi.
