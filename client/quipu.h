@@ -691,7 +691,8 @@ int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft 
 /* The next four calls queue a message like quipu_send(). They return QUIPU_ERR_NOT_FOUND if
  * `message` does not exist or was deleted, and QUIPU_ERR_DENIED if it does not allow the action. */
 
-/* Sends a copy of a message, with its attachments, marked as forwarded. */
+/* Sends a copy of a message, with its attachments, marked as forwarded. Copying a rejected message
+ * to its own conversation is a retry, which adds no mark and keeps the mentions and the reply. */
 int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, struct quipu_sent *sent,
 		  struct quipu_error *error);
 /* Replaces the text and mentions of this account's message, within 24 hours of sending it. */
@@ -735,6 +736,8 @@ struct quipu_query {
 	unsigned flags; /* enum quipu_query_flags */
 	/* Instead of a cursor, the ID of a message to return with up to limit / 2 on each side. */
 	uint64_t around;
+	/* Each side of the page also ends once its texts have this many bytes; 0 for no limit. */
+	size_t text_budget;
 };
 struct quipu_page {
 	size_t n;

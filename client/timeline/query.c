@@ -187,15 +187,17 @@ static void read_side(struct reader *r, const struct timeline_cursor *from, bool
 	struct timeline_cursor at;
 	struct scan scan;
 	struct msgrow row;
-	size_t n = 0;
+	size_t n = 0, text_size = 0, budget = r->query->text_budget;
 
 	scan_open(&scan, r->q, r->query->conversation, lanes_of(r->query), from, ascending);
 	while (!*has_more && scan_next(&scan, &at)) {
 		if (!row_matches(&scan, &r->filter, &at))
 			continue;
-		*has_more = n == limit;
-		if (n < limit && msgrow_get(r->q, at.id, &row))
-			message_fill(r->q, r->page, &row, &items[n++]);
+		*has_more = n == limit || (budget && text_size >= budget);
+		if (*has_more || !msgrow_get(r->q, at.id, &row))
+			continue;
+		message_fill(r->q, r->page, &row, &items[n]);
+		text_size += items[n++].text_size;
 	}
 	scan_close(&scan);
 	if (!ascending)

@@ -399,12 +399,21 @@ int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, stru
 		rv = reject(error, "the conversation ID is 0");
 	else
 		rv = check_text("message", source->text, QUIPU_TEXT_MAX, error);
-	/* The mentions are dropped, because they would notify those accounts again. */
+	/* Only a retry keeps the mentions, which would otherwise notify those accounts again. */
 	a.content.kind = CONTENT_TEXT;
 	a.content.text = source->text;
 	a.content.attachments_n = source->attachments_n;
 	memcpy(a.content.attachments, source->attachments, sizeof a.content.attachments);
-	a.content.forwarded = source->forwarded + (source->forwarded < UINT32_MAX);
+	a.content.forwarded = source->forwarded;
+	if (a.target.flags & ROW_REJECTED && a.target.conversation == conversation) {
+		a.content.mentions = source->mentions;
+		if (source->kind == CONTENT_REPLY) {
+			a.content.kind = CONTENT_REPLY;
+			a.content.ref = source->ref;
+		}
+	} else if (a.content.forwarded < UINT32_MAX) {
+		a.content.forwarded++;
+	}
 	return end_action(q, &a, rv, conversation, sent, error);
 }
 

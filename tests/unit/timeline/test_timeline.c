@@ -198,6 +198,18 @@ static void rejected_message_keeps_its_place(void **state)
 	assert_int_equal(quipu_pending_count(f->q), 0);
 }
 
+static void page_ends_at_its_text_budget(void **state)
+{
+	struct core_fixture *f = *state;
+
+	receive(f, BOB, "aa");
+	receive(f, BOB, "bb");
+	receive(f, BOB, "cc");
+	assert_page(f, "cc", .text_budget = 1);
+	assert_page(f, "bb cc", .text_budget = 3);
+	assert_page(f, "bb cc", .text_budget = 1, .around = newest(f)->id);
+}
+
 static void adjacent_gaps_are_merged(void **state)
 {
 	static const uint64_t gaps[][2] = { { 2, 3 }, { 4, 4 }, { 7, 9 } };
@@ -425,6 +437,26 @@ static void forwarding_copies_the_edited_text_and_the_files(void **state)
 	assert_string_equal(m->text, "@0000000000000100");
 	quipu_free(m);
 	buf_release(&storage);
+}
+
+static void forwarding_a_rejected_message_to_its_conversation_retries_it(void **state)
+{
+	struct core_fixture *f = *state;
+	const uint64_t mention = 0x100;
+	struct quipu_draft draft = { .text = "@0000000000000100",
+				     .mentions = &mention,
+				     .n_mentions = 1 };
+	struct quipu_sent sent;
+
+	receive(f, BOB, "a");
+	draft.reply_to = newest(f)->id;
+	assert_int_equal(quipu_send(f->q, BOB, &draft, &sent, NULL), 0);
+	core_fixture_settle(f, sent.id, "no-prekeys");
+	assert_int_equal(quipu_forward(f->q, sent.id, BOB, NULL, NULL), 0);
+	assert_true(newest(f)->id != sent.id && !newest(f)->forwarded);
+	assert_true(newest(f)->n_mentions == 1 && newest(f)->target.id == draft.reply_to);
+	assert_int_equal(quipu_forward(f->q, sent.id, CAROL, NULL, NULL), 0);
+	assert_true(newest(f)->forwarded);
 }
 
 /* ---- Unreadable messages ----------------------------------------------------------------- */
@@ -805,6 +837,7 @@ int main(void)
 		T(order_is_by_timestamp_and_author_with_pending_last),
 		T(pages_cover_every_message_once_in_both_directions),
 		T(rejected_message_keeps_its_place),
+		T(page_ends_at_its_text_budget),
 		T(adjacent_gaps_are_merged),
 		T(control_messages_converge_in_any_order),
 		T(own_changes_show_at_once_and_vanish_if_rejected),
@@ -814,6 +847,7 @@ int main(void)
 		T(backlog_enters_the_outbox_in_order_and_in_part),
 		T(resend_finds_only_live_messages_to_that_account),
 		T(forwarding_copies_the_edited_text_and_the_files),
+		T(forwarding_a_rejected_message_to_its_conversation_retries_it),
 		T(resend_replaces_the_undecryptable_copy_once),
 		T(resend_cannot_backdate_a_message_in_another_conversation),
 		T(forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original),
