@@ -6,6 +6,7 @@ import http from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { appOf, checkScreen, expect, introduce, test, type Device, type Terminal } from './lib';
+import { timeline as log } from './lib/chat';
 import { EARTH, inspectImage, makeSamples, PORTRAIT, probe, SECRET, SOUND } from './lib/media';
 
 let sample: (name: string) => string;
@@ -13,7 +14,6 @@ test.beforeAll(({ server }) => {
   sample = makeSamples(path.join(server.dir, 'samples'));
 });
 
-const log = (page: Page) => page.getByRole('log', { name: 'Messages' });
 const lastMessage = (page: Page) => log(page).getByRole('article').last();
 const button = (scope: Page | Locator, name: string | RegExp) =>
   scope.getByRole('button', { name, exact: true });
@@ -329,6 +329,7 @@ test('transfers resume, and hostile files are inert', async ({
     await expect(broken).toHaveCount(2);
     expect((await broken.first().boundingBox())!.height).toBeLessThanOrEqual(360);
     await expect(log(page).locator('img')).toHaveCount(0);
+    await expect(upload).toHaveCount(0);
     const html = await saved(page, button(log(page), /^Save .*html/));
     expect(html.name).toBe('_img src=x_gpj.html');
     await checkScreen(page, 'media-hostile');
@@ -405,13 +406,24 @@ test('downloads use the CDN, and fall back to the gateway', async ({
   cdn.close();
 });
 
-test('a call ends the recording of a voice note', async ({ newUser }) => {
+test('leaving the chat or a call ends a recording, and keeps the voice note', async ({
+  newUser,
+}) => {
   const options = { permissions: ['microphone'] };
   const [alice, bob] = await Promise.all([newUser('Alice', options), newUser('Bob', options)]);
   await introduce(alice, bob);
   await Promise.all([alice.openChat(bob), bob.openChat(alice)]);
-  await button(alice.page, 'Record a voice message').click();
   const meter = alice.page.locator('.media-recorder-meter');
+  await button(alice.page, 'Record a voice message').click();
+  await expect(meter).toHaveText(/0:(?!00)/);
+  await alice.page.goBack();
+  await button(alice.page, /Draft.*Voice message/).click();
+  await expect(meter).toHaveAttribute('data-live', 'false');
+  await button(alice.page, 'Send the voice message').click();
+  await expect(log(bob.page).getByRole('group', { name: 'Voice message' })).toBeVisible();
+
+  await button(alice.page, 'Record a voice message').click();
+  await expect(meter).toHaveText(/0:(?!00)/);
   await expect(meter).toHaveAttribute('data-live', 'true');
   await button(bob.page, 'Voice call').click();
   await expect(meter).toHaveAttribute('data-live', 'false');

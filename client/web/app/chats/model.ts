@@ -66,7 +66,7 @@ export function useContacts(): Conversation[] {
   );
 }
 
-const fold = (text: string) => text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase();
+export const fold = (text: string) => text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase();
 
 /** Keeps the conversations whose name contains `query`, ignoring case and accents. */
 export function filterByName(list: Conversation[], query: string): Conversation[] {

@@ -6,8 +6,8 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatSize } from '../i18n/format';
 import { VoiceRecorder } from '../media/VoiceRecorder';
+import { startVoiceNote, useVoiceNotes } from '../media/voiceNotes';
 import { getDraft, setDraft, toEngineDraft, useDraft } from '../state/drafts';
-import { usePreferences } from '../state/preferences';
 import { useMessage } from '../timeline/actions';
 import { Author } from '../timeline/Bubble';
 import { MessagePreview } from '../timeline/preview';
@@ -25,15 +25,10 @@ import {
 } from './actions';
 import './composer.css';
 import { EmojiButton } from './emoji';
+import { isComposing, isSendKey, isTouchDevice } from './keys';
 import { useMentions } from './mentions';
 
 const TEXT_MAX = 32768; // bytes; QUIPU_TEXT_MAX
-
-const isTouchDevice = () => matchMedia('(pointer: coarse)').matches;
-
-// Safari ends the composition before the keydown that confirms it, and marks that key with 229.
-const isComposing = ({ nativeEvent }: KeyboardEvent) =>
-  nativeEvent.isComposing || nativeEvent.keyCode === 229;
 
 /** Shows the message that the draft replies to or edits. */
 function Context(props: { conversation: Id; message: number; editing: boolean }) {
@@ -88,7 +83,7 @@ function AttachButton({ conversation }: { conversation: Id }) {
   );
 }
 
-function InputRow({ id, isGroup, onRecord }: { id: Id; isGroup: boolean; onRecord: () => void }) {
+function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
   const draft = useDraft(id);
   const input = useRef<HTMLTextAreaElement>(null);
   const [caret, setCaret] = useState(0);
@@ -132,10 +127,9 @@ function InputRow({ id, isGroup, onRecord }: { id: Id; isGroup: boolean; onRecor
 
   function onKeyDown(event: KeyboardEvent) {
     if (isComposing(event)) return;
-    const { key, shiftKey, altKey, ctrlKey, metaKey } = event;
-    const enterSends = usePreferences.getState().enterSends && !isTouchDevice();
+    const { key, altKey, ctrlKey, metaKey } = event;
     if (mentions.handleKey(event)) return event.preventDefault();
-    if (key === 'Enter' && (ctrlKey || metaKey || (enterSends && !shiftKey && !altKey))) {
+    if (isSendKey(event)) {
       if (sendable) void submit(id);
     } else if (key === 'Escape' && (draft.edit || draft.replyTo)) {
       cancelContext(id);
@@ -205,7 +199,7 @@ function InputRow({ id, isGroup, onRecord }: { id: Id; isGroup: boolean; onRecor
             label={t('composer.record')}
             className="composer-action"
             // The second click of a double click on "Send" arrives here.
-            onClick={(event) => event.detail < 2 && onRecord()}
+            onClick={(event) => event.detail < 2 && startVoiceNote(id)}
           />
         )}
       </div>
@@ -215,11 +209,9 @@ function InputRow({ id, isGroup, onRecord }: { id: Id; isGroup: boolean; onRecor
 
 export function Composer({ id, isGroup }: { id: Id; isGroup: boolean }) {
   const { edit, replyTo } = useDraft(id);
-  const [recording, setRecording] = useState(false);
+  const recording = useVoiceNotes((notes) => !!notes[id]);
   const target = edit?.message ?? replyTo;
-  function onRecorded(sent: boolean) {
-    setRecording(false);
-    if (!sent) return;
+  function onSent() {
     setDraft(id, { ...getDraft(id), replyTo: undefined });
     showNewest(id);
   }
@@ -227,9 +219,9 @@ export function Composer({ id, isGroup }: { id: Id; isGroup: boolean }) {
     <div className="composer">
       {target && <Context key={target} conversation={id} message={target} editing={!!edit} />}
       {recording ? (
-        <VoiceRecorder conversation={id} replyTo={replyTo} onDone={onRecorded} />
+        <VoiceRecorder conversation={id} replyTo={replyTo} onSent={onSent} />
       ) : (
-        <InputRow id={id} isGroup={isGroup} onRecord={() => setRecording(true)} />
+        <InputRow id={id} isGroup={isGroup} />
       )}
     </div>
   );

@@ -86,7 +86,7 @@ export async function submit(conversation: Id): Promise<void> {
 export async function attachFiles(conversation: Id, files: File[]): Promise<void> {
   if (!files.length) return;
   const draft = getDraft(conversation);
-  const caption = toEngineDraft(draft.edit ? EMPTY_DRAFT : draft);
+  const caption = draft.edit ? EMPTY_DRAFT : draft;
   if (!(await sendFiles(conversation, files, caption).catch(showError))) return;
   if (!draft.edit && getDraft(conversation) === draft) setDraft(conversation, EMPTY_DRAFT);
   showNewest(conversation);

@@ -1,5 +1,6 @@
 // Completion of "@name" in groups.
 import { useState, type KeyboardEvent } from 'react';
+import { fold } from '../chats/model';
 import type { Id } from '../engine/api';
 import { t } from '../i18n';
 import { useGroup, useNames } from '../state/peers';
@@ -9,8 +10,6 @@ import { Avatar } from '../ui/Avatar';
 const SUGGESTIONS_MAX = 6;
 const LIST_ID = 'composer-mentions';
 const QUERY = /(?<![\p{sc=Latin}\p{N}])@([^\s@]{0,40})$/u;
-
-const fold = (text: string) => text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase();
 
 /**
  * `before` is the text before the caret. `onPick` receives the member, and the length of the end

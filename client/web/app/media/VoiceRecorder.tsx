@@ -1,94 +1,67 @@
 import { MicOff, SendHorizontal, Trash2, X } from 'lucide-react';
-import { useEffect, useState } from 'react';
+import { useEffect } from 'react';
 import { isInCall, useCall } from '../calls/state';
 import type { Id } from '../engine/api';
-import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatClock } from '../i18n/format';
 import { IconButton } from '../ui/controls';
 import { showError } from '../ui/toast';
 import { stopAudio } from './AudioPlayer';
-import { useUnloadWarning } from './parts';
-import { record, type Recording } from './recording';
-
-const BARS = 120;
-/** A shorter recording is an accidental double click. */
-const DURATION_MIN_MS = 300;
+import {
+  discardVoiceNote,
+  hasSound,
+  sendVoiceNote,
+  stopVoiceNote,
+  useVoiceNotes,
+} from './voiceNotes';
 
 interface VoiceRecorderProps {
   conversation: Id;
   replyTo?: number;
-  onDone: (sent: boolean) => void;
+  onSent: () => void;
 }
 
-/** Replaces the input row of the composer. Starts recording when it is mounted. */
-export function VoiceRecorder({ conversation, replyTo, onDone }: VoiceRecorderProps) {
-  const [recording, setRecording] = useState<Recording>();
-  const [{ levels, elapsedMs }, setMeter] = useState({ levels: [] as number[], elapsedMs: 0 });
-  const [stopped, setStopped] = useState(false);
-  const [busy, setBusy] = useState(false);
-  const [error, setError] = useState('');
-  useUnloadWarning(!!recording);
+/** Replaces the input row of the composer while the conversation has a voice note. */
+export function VoiceRecorder({ conversation, replyTo, onSent }: VoiceRecorderProps) {
+  const note = useVoiceNotes((notes) => notes[conversation]);
 
+  // The microphone is never on without these controls, and the note must not capture a call.
   useEffect(() => {
     stopAudio();
-    const started = record(
-      (level, elapsedMs) =>
-        setMeter((old) => ({ levels: [level, ...old.levels.slice(0, BARS)], elapsedMs })),
-      () => setStopped(true),
-    );
-    started.then(setRecording, ({ name }: Error) =>
-      setError(t(name === 'NotAllowedError' ? 'media.microphoneDenied' : 'media.noMicrophone')),
-    );
-    return () =>
-      void started.then(
-        ({ stop }) => stop(),
-        () => {},
-      );
-  }, []);
-
-  // The note must not capture a call. What was recorded until then can still be sent.
+    return () => stopVoiceNote(conversation);
+  }, [conversation]);
   const inCall = useCall(isInCall);
   useEffect(() => {
-    if (inCall) recording?.stop();
-  }, [inCall, recording]);
+    if (inCall) stopVoiceNote(conversation);
+  }, [inCall, conversation]);
 
-  const canSend = !!recording && !busy && elapsedMs >= DURATION_MIN_MS;
-  async function send() {
-    if (!canSend) return;
-    setBusy(true);
-    try {
-      const files = [await recording.finish()];
-      await engine.sendFiles({ conversation, replyTo, text: '', files });
-      onDone(true);
-    } catch (cause) {
-      showError(cause);
-      setBusy(false);
-    }
-  }
-
+  if (!note) return null;
+  const { levels, elapsedMs, live, sending, error } = note;
+  const canSend = hasSound(note) && !sending;
+  const send = () => canSend && sendVoiceNote(conversation, replyTo).then(onSent, showError);
+  const discard = () => discardVoiceNote(conversation);
   return (
     <div
       className="media-recorder"
       role="group"
       aria-label={t('media.recording')}
-      onKeyDown={(e) => e.key === 'Escape' && !busy && (e.preventDefault(), onDone(false))}
+      onKeyDown={(e) => e.key === 'Escape' && !sending && (e.preventDefault(), discard())}
     >
       {error ? (
         <>
           <MicOff size={20} aria-hidden />
           <p role="alert">{error}</p>
-          <IconButton icon={X} label={t('common.close')} onClick={() => onDone(false)} autoFocus />
+          <IconButton icon={X} label={t('common.close')} onClick={discard} autoFocus />
         </>
       ) : (
         <>
           <IconButton
             icon={Trash2}
             label={t('media.discardRecording')}
-            disabled={busy}
-            onClick={() => onDone(false)}
+            disabled={sending}
+            onClick={discard}
           />
-          <div className="media-recorder-meter" data-live={!!recording && !stopped}>
+          <div className="media-recorder-meter" data-live={!!live}>
             <span role="timer">{formatClock(elapsedMs)}</span>
             <span className="media-recorder-levels" aria-hidden>
               {levels.map((level, i) => (

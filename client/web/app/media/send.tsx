@@ -1,13 +1,13 @@
 // The dialog that previews files before they are sent.
 import { FileText, Plus, SendHorizontal, Trash2, TriangleAlert } from 'lucide-react';
 import { useEffect, useRef, useState, type KeyboardEvent } from 'react';
-import type { Draft, Id } from '../engine/api';
+import { isSendKey } from '../composer/keys';
+import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { FILES_PER_MESSAGE } from '../engine/transfers-api';
 import { t } from '../i18n';
 import { describeError, formatList, formatSize } from '../i18n/format';
-import { displayName } from '../state/peers';
-import { usePreferences } from '../state/preferences';
+import { toEngineDraft, type ComposerState } from '../state/drafts';
 import { Button, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { isolate } from '../ui/text';
@@ -29,25 +29,6 @@ interface Entry {
   /** Resolves when `file` has been set, or the entry has been removed. */
   done: Promise<void>;
   file?: Prepared;
-}
-
-/** The text of a draft with names instead of account IDs, and the means to convert it back. */
-interface Caption {
-  text: string;
-  mentions: { id: Id; token: string }[];
-}
-
-async function toCaption({ text, mentions: ids = [] }: Draft): Promise<Caption> {
-  const peers = await Promise.all(ids.map((id) => engine.getPeer({ id })));
-  const mentions = peers.map((peer) => ({ id: peer.id, token: `@${displayName(peer)}` }));
-  for (const { id, token } of mentions) text = text.replaceAll(`@${id}`, () => token);
-  return { text, mentions: mentions.sort((a, b) => b.token.length - a.token.length) };
-}
-
-function fromCaption({ text, mentions }: Caption): Draft {
-  for (const { id, token } of mentions) text = text.replaceAll(token, `@${id}`);
-  const ids = mentions.map(({ id }) => id).filter((id) => text.includes(`@${id}`));
-  return { text: text.trim(), mentions: ids };
 }
 
 let nextKey = 0;
@@ -140,20 +121,19 @@ function confirmOriginals(files: Prepared[]) {
 interface SendProps {
   conversation: Id;
   files: File[];
-  caption: Caption;
-  replyTo?: number;
+  caption: ComposerState;
   /** Called when the caption has been queued. */
   onQueued: () => void;
   onClose: () => void;
 }
 
-function SendDialog({ conversation, files, onQueued, onClose, ...initial }: SendProps) {
+function SendDialog({ conversation, files, caption, onQueued, onClose }: SendProps) {
   const [error, setError] = useState('');
   const { entries, add, remove } = useEntries(files, setError);
   const [selectedKey, select] = useState<number>();
-  const [text, setText] = useState(initial.caption.text);
+  const [text, setText] = useState(caption.text);
   const [busy, setBusy] = useState(false);
-  const replyTo = useRef(initial.replyTo);
+  const replyTo = useRef(caption.replyTo);
   const [closed] = useState(() => new AbortController());
   const staged = useProgress((all) => all.staging);
   const selected = entries.find((entry) => entry.key === selectedKey) ?? entries[0];
@@ -167,7 +147,7 @@ function SendDialog({ conversation, files, onQueued, onClose, ...initial }: Send
     if (entries.some((entry) => entry.stop.signal.aborted)) return;
     const originals = entries.map((entry) => entry.file!).filter((file) => file.unsanitized);
     if (originals.length && !(await confirmOriginals(originals))) return;
-    let draft = fromCaption({ ...initial.caption, text });
+    let draft = toEngineDraft({ ...caption, text });
     for (let i = 0; i < entries.length; i += FILES_PER_MESSAGE) {
       const batch = entries.slice(i, i + FILES_PER_MESSAGE);
       const message = { conversation, ...draft, replyTo: replyTo.current };
@@ -190,12 +170,9 @@ function SendDialog({ conversation, files, onQueued, onClose, ...initial }: Send
     setBusy(false);
   }
 
-  function onKeyDown({ key, shiftKey, ctrlKey, metaKey, nativeEvent }: KeyboardEvent) {
-    // Safari ends the composition before it reports the key, but with the code 229.
-    if (key !== 'Enter' || shiftKey || nativeEvent.isComposing || nativeEvent.keyCode === 229)
-      return;
-    if (!usePreferences.getState().enterSends && !ctrlKey && !metaKey) return;
-    nativeEvent.preventDefault();
+  function onKeyDown(event: KeyboardEvent) {
+    if (!isSendKey(event)) return;
+    event.preventDefault();
     void submit();
   }
 
@@ -273,14 +250,11 @@ function SendDialog({ conversation, files, onQueued, onClose, ...initial }: Send
 }
 
 /** Previews files and asks for a caption. Resolves to true once they are durably queued. */
-export async function sendFiles(conversation: Id, files: File[], draft: Draft): Promise<boolean> {
-  if (!files.length) return false;
-  const caption = await toCaption(draft);
+export async function sendFiles(conversation: Id, files: File[], caption: ComposerState) {
   let queued = false;
   const closedByUser = await showDialog<boolean>((close) => (
     <SendDialog
       {...{ conversation, files, caption }}
-      replyTo={draft.replyTo}
       onQueued={() => (queued = true)}
       onClose={() => close(true)}
     />

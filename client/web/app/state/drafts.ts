@@ -2,6 +2,8 @@
 import { create } from 'zustand';
 import { EngineError, type Draft, type Id } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
+import { t } from '../i18n';
+import { useVoiceNotes } from '../media/voiceNotes';
 import { onSignIn } from './session';
 
 const PREFIX = 'draft/';
@@ -22,8 +24,13 @@ const useDrafts = create<Record<Id, ComposerState | undefined>>(() => ({}));
 
 export const getDraft = (id: Id) => useDrafts.getState()[id] ?? EMPTY_DRAFT;
 export const useDraft = (id: Id) => useDrafts((drafts) => drafts[id] ?? EMPTY_DRAFT);
-export const useDraftText = (id: Id): string =>
-  useDrafts((drafts) => (drafts[id]?.edit?.saved ?? drafts[id])?.text.trim().slice(0, 200) ?? '');
+
+/** Describes the unsent text or voice note of a conversation, for the chat list. */
+export function useDraftText(id: Id): string {
+  const text = useDrafts((all) => (all[id]?.edit?.saved ?? all[id])?.text.trim().slice(0, 200));
+  const hasNote = useVoiceNotes((notes) => !!notes[id]);
+  return hasNote ? t('media.kind.voice') : (text ?? '');
+}
 
 const unsaved = new Set<Id>();
 /** The conversations whose current draft the engine has not confirmed. */
