@@ -13,7 +13,7 @@ import { showError } from '../ui/toast';
 import { isolate } from '../ui/text';
 import { kindOf, safeName } from './describe';
 import { FileName, Ring, useThumbnail } from './parts';
-import { load, retain, save, useContent, useContents } from './store';
+import { load, retain, save, unload, useContent, useContents } from './store';
 
 const SPEEDS = [1, 1.5, 2];
 
@@ -82,7 +82,7 @@ export function AudioPlayer({ file }: { file: Attachment }) {
   const Icon = loading ? X : player.playing ? Pause : Play;
 
   function toggle() {
-    if (loading) stopAudio();
+    if (loading) unload(file.id);
     else if (!player.id) void start(file, 0, true);
     else if (player.playing) audio.pause();
     else audio.play().catch(() => {});

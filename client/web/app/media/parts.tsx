@@ -1,6 +1,6 @@
 // The small parts that bubbles, dialogs and the viewer share.
 import { decode, isBlurhashValid } from 'blurhash';
-import { useEffect, useState } from 'react';
+import { useCallback, useEffect, useState } from 'react';
 import type { Attachment, Base64 } from '../engine/api';
 import { safeName, splitName } from './describe';
 import { isSafePicture, pictureUrl } from './images';
@@ -21,11 +21,15 @@ export function useThumbnail(thumbnail: Base64): string | undefined {
 /** Fills its parent with the blurhash of an attachment, and then with its thumbnail. */
 export function Preview({ file }: { file: Pick<Attachment, 'blurhash' | 'thumbnail'> }) {
   const url = useThumbnail(file.thumbnail);
-  function draw(canvas: HTMLCanvasElement | null) {
-    if (!canvas || !isBlurhashValid(file.blurhash).result) return;
-    const pixels = new Uint8ClampedArray(decode(file.blurhash, BLUR_EDGE, BLUR_EDGE));
-    canvas.getContext('2d')?.putImageData(new ImageData(pixels, BLUR_EDGE), 0, 0);
-  }
+  // A new function would decode the blurhash again on each render.
+  const draw = useCallback(
+    (canvas: HTMLCanvasElement | null) => {
+      if (!canvas || !isBlurhashValid(file.blurhash).result) return;
+      const pixels = new Uint8ClampedArray(decode(file.blurhash, BLUR_EDGE, BLUR_EDGE));
+      canvas.getContext('2d')?.putImageData(new ImageData(pixels, BLUR_EDGE), 0, 0);
+    },
+    [file.blurhash],
+  );
   return url ? (
     <img className="cover" src={url} alt="" draggable={false} />
   ) : (

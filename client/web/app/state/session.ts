@@ -20,5 +20,7 @@ export function onSignIn(load: () => void): void {
 
 onEvent('state', ({ status }) => useSession.setState({ status }));
 useRuntime.subscribe(async ({ phase }) => {
-  useSession.setState({ status: phase === 'ready' ? await engine.getStatus() : null });
+  // The call fails only if the engine stops, which changes the phase again.
+  const status = phase === 'ready' ? await engine.getStatus().catch(() => null) : null;
+  if (phase === useRuntime.getState().phase) useSession.setState({ status });
 });

@@ -18,6 +18,7 @@ import { withoutBidiControls } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
 import { canAnswer, canEdit, hasContent, nameOf, ownReaction, toggleReaction } from './actions';
 import { MessageInfo } from './MessageInfo';
+import { mentionsOf } from './text';
 
 const QUICK_REACTIONS = ['👍', '❤️', '😂', '😮', '😢', '🙏'];
 
@@ -32,8 +33,9 @@ export interface MenuRequest {
   byKeyboard?: boolean;
 }
 
-async function copy({ text, mentions }: Message) {
-  for (const id of mentions) text = text.split(`@${id}`).join(`@${await nameOf(id)}`);
+async function copy(message: Message) {
+  let { text } = message;
+  for (const id of mentionsOf(message)) text = text.split(`@${id}`).join(`@${await nameOf(id)}`);
   await copyText(withoutBidiControls(text));
 }
 

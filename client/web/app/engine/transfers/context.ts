@@ -1,21 +1,19 @@
 // What uploads and downloads share: the cipher's buffers, access tokens, progress and waiting.
-import { EngineError, type ErrorCode } from '../api';
+import { EngineError } from '../api';
 import type { Host } from '../extension';
+import { canceled, engineError } from '../protocol';
 import type { SyncFile } from '../wasi';
 
 /** A request that makes no progress for this long is abandoned and repeated. */
 export const IDLE_MS = 30_000;
 const PROGRESS_INTERVAL_MS = 100;
 
-export const failure = (code: ErrorCode, name: string, message: string) =>
-  new EngineError({ code, name, message });
-
 /** Converts an exception of the file system or of an AbortSignal. */
 export function toEngineError(error: unknown): EngineError {
   if (error instanceof EngineError) return error;
   return (error as Error).name === 'AbortError'
-    ? failure('canceled', 'canceled', 'the transfer was canceled')
-    : failure('storage', 'file', String(error));
+    ? canceled()
+    : engineError('storage', 'file', String(error));
 }
 
 /** Returns a function that runs at most `limit` tasks at once, in order. */

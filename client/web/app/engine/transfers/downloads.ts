@@ -1,9 +1,10 @@
 // Fetches encrypted attachments into the cache with range requests, then decrypts and verifies them.
 import { EngineError } from '../api';
+import { engineError } from '../protocol';
 import type { FileType } from '../transfers-api';
 import type { SyncFile } from '../wasi';
 import type { Cache } from './cache';
-import { append, failure, IDLE_MS, openSync, semaphore, type Context } from './context';
+import { append, IDLE_MS, openSync, semaphore, type Context } from './context';
 
 /** Browsers open six HTTP/1.1 connections to a server, and uploads and the core need some. */
 const withConnection = semaphore(3);
@@ -79,11 +80,11 @@ async function fetchRest(context: Context, download: Download, received: Receive
     });
     const { status, headers } = response;
     if (status === 404 || status === 410)
-      throw failure('not_found', 'gone', 'the file is no longer on the server');
+      throw engineError('not_found', 'gone', 'the file is no longer on the server');
     if (status >= 500 || [401, 408, 429].includes(status))
       return Number(/^\d{1,4}$/.exec(headers.get('retry-after') ?? '')?.[0] ?? 0);
-    if (status === 416) throw failure('verify', 'digest', 'the file is shorter than announced');
-    if (!response.ok) throw failure('server', 'http', `HTTP status ${status}`);
+    if (status === 416) throw engineError('verify', 'digest', 'the file is shorter than announced');
+    if (!response.ok) throw engineError('server', 'http', `HTTP status ${status}`);
     // A proxy may ignore the range. Any other wrong data fails verification.
     let skip = status === 206 ? 0 : received.size;
     const reader = response.body!.getReader();
@@ -93,7 +94,7 @@ async function fetchRest(context: Context, download: Download, received: Receive
       const fresh = part.subarray(skip);
       skip -= part.length - fresh.length;
       if (received.size + fresh.length > download.size)
-        throw failure('verify', 'digest', 'the file is longer than announced');
+        throw engineError('verify', 'digest', 'the file is longer than announced');
       received.add(fresh);
       report(received.size * FETCH_SHARE);
     }

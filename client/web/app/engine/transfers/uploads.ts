@@ -1,8 +1,9 @@
 // The I/O of client/web/bridge/uploads.c: encrypts files into the directory "sending", and uploads
 // them from there. The messages of one conversation are uploaded in order.
 import type { Attachment, Draft, Id } from '../api';
+import { engineError } from '../protocol';
 import type { OutgoingFile, Upload } from '../transfers-api';
-import { append, failure, IDLE_MS, openSync, toEngineError, type Context } from './context';
+import { append, IDLE_MS, openSync, toEngineError, type Context } from './context';
 
 /** UPLOAD_SLOTS in uploads.c */
 const SLOTS = 2;
@@ -158,7 +159,7 @@ export class Uploads {
     const handle = await this.directory.getFileHandle(`${row.id}-${index}`).catch(() => undefined);
     const file = await handle?.getFile();
     if (file?.size === row.files[index].encryptedSize) return file;
-    throw failure('storage', 'damaged', 'the encrypted copy of the file cannot be read');
+    throw engineError('storage', 'damaged', 'the encrypted copy of the file cannot be read');
   }
 
   /** Returns the ID of the queued message. */
