@@ -1,19 +1,12 @@
 // The conversation view and the composer.
 import type { Locator, Page } from '@playwright/test';
 import { appOf, checkScreen, expect, introduce, PHONE, test, type Device } from './lib';
+import { message, timeline as log, write } from './lib';
 
-const log = (page: Page) => page.getByRole('log', { name: 'Messages' });
-const message = (page: Page, text: string | RegExp) =>
-  log(page).getByRole('article').filter({ hasText: text });
 const input = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
 const button = (scope: Page | Locator, name: string) =>
   scope.getByRole('button', { name, exact: true });
 const header = (page: Page) => page.getByRole('main').locator('header');
-
-async function type(page: Page, text: string) {
-  await input(page).fill(text);
-  await input(page).press('Enter');
-}
 
 async function choose(target: Locator, action: string) {
   await target.getByRole('time').click({ button: 'right' });
@@ -46,7 +39,7 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
     await expect(log(a)).toContainText('end-to-end encrypted');
     await expect(input(a)).toBeFocused();
     await checkScreen(a, 'timeline-empty');
-    await type(a, question);
+    await write(a, question);
     await expect(input(a)).toHaveValue('');
     await expect(message(a, question).getByRole('img', { name: 'Delivered' })).toBeVisible();
     await bob.openChat(alice);
@@ -94,7 +87,7 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
   });
 
   await test.step('Up edits the last message, and Escape cancels', async () => {
-    await type(a, 'Meet at the nort gate');
+    await write(a, 'Meet at the nort gate');
     await expect(message(b, 'nort gate')).toBeVisible();
     for (const key of ['Escape', 'Enter']) {
       await a.keyboard.press('ArrowUp');
@@ -186,7 +179,7 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
     await a.reload();
     await expect(input(a)).toHaveValue('Unfinished thought');
 
-    await type(a, 'é'.repeat(16_400));
+    await write(a, 'é'.repeat(16_400));
     await expect(a.getByRole('alert')).toContainText('too long');
     await expect(button(a, 'Send')).toBeDisabled();
     await input(a).fill('');
@@ -196,7 +189,7 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
     await choose(message(a, 'Doomed'), 'Edit');
     await expect(input(a)).toHaveValue('Doomed');
     await alice.engine.deleteLocally({ message: doomed });
-    await type(a, 'Worth keeping');
+    await write(a, 'Worth keeping');
     await expect(a.getByRole('alert')).toBeVisible();
     await expect(input(a)).toHaveValue('Worth keeping');
     await button(a, 'Cancel editing').click();
@@ -207,7 +200,7 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
     await expect(message(b, /Alice.? set messages to disappear after 3 seconds/)).toBeVisible();
     await expect(header(b).getByRole('img', { name: /disappear after/ })).toBeVisible();
     await b.goBack(); // The timer starts when Bob reads the message.
-    await type(a, 'Secret');
+    await write(a, 'Secret');
     await expect.poll(() => unreadOf(bob, alice)).toBe(1);
     await bob.openChat(alice);
     await expect(message(b, 'Secret').getByRole('img', { name: 'Disappearing' })).toBeVisible();
@@ -316,13 +309,31 @@ test('groups, hostile text and warnings', async ({ newUser, newDevice, newTermin
   await test.step('a rejected message shows the reason and can be sent again', async () => {
     await alice.openChat('0123456789abcdef');
     await expect(header(a)).toContainText('Unknown contact');
-    await type(a, 'Anyone there?');
+    await write(a, 'Anyone there?');
     await expect(message(a, 'Anyone there?')).toContainText('Not sent.');
     await checkScreen(a, 'timeline-rejected');
     const first = await message(a, 'Anyone there?').getAttribute('data-message');
     await button(log(a), 'Try again').click();
     await expect(a.locator(`[data-message="${first}"]`)).toHaveCount(0);
     await expect(message(a, 'Anyone there?')).toContainText('Not sent.');
+    await expect(log(a)).not.toContainText('Forwarded');
+  });
+
+  await test.step('an undecryptable message is replaced when it is sent again', async () => {
+    // No client produces one on request, so the worker reports the two states of a real message.
+    await alice.openChat(bob);
+    const real = await alice.engine.getMessage({ message: await alice.send(bob, 'Recovered') });
+    await expect(message(a, 'Recovered').getByRole('img', { name: 'Delivered' })).toBeVisible();
+    const worker = a.workers().find((w) => /\/worker-/.test(w.url()))!;
+    const row = a.locator(`[data-message="${real.id}"]`);
+    for (const [change, text] of [
+      [{ kind: 'undecryptable', text: '' }, /Waiting for this message/],
+      [{}, /Recovered/],
+    ] as const) {
+      const event = { type: 'messages', added: [], updated: [{ ...real, ...change }] };
+      await worker.evaluate((event) => postMessage([{ event }]), event);
+      await expect(row).toContainText(text);
+    }
   });
 
   await test.step('a changed key of a verified contact blocks the composer', async () => {
@@ -352,7 +363,7 @@ function scrollThrough(page: Page, step: number) {
         ? list.scrollTop === 0 && list.textContent!.includes('end-to-end encrypted')
         : list.scrollHeight - list.scrollTop - list.clientHeight < 1 &&
           list.querySelector('.timeline-end');
-    const result = { jump: 0, rendered: 0 };
+    const result = { jump: 0, rendered: 0, clickable: true };
     while (!ended()) {
       const rows = [...list.querySelectorAll('article')];
       const visible = rows.filter((row) => top(row) > top(list) && top(row) < list.clientHeight);
@@ -363,6 +374,7 @@ function scrollThrough(page: Page, step: number) {
       const jump = tracked.isConnected ? Math.abs(top(tracked) - expected) : Infinity;
       // At the end, the list follows the last rows while they are measured.
       if (step < 0 || !ended()) result.jump = Math.max(result.jump, jump);
+      result.clickable &&= getComputedStyle(tracked).pointerEvents !== 'none';
       result.rendered = Math.max(result.rendered, rows.length);
     }
     return result;
@@ -396,11 +408,35 @@ test('a long timeline keeps its position', async ({ newUser }) => {
 
   await test.step('pages load in both directions without a jump', async () => {
     for (const step of [-450, 450]) {
-      const { jump, rendered } = await scrollThrough(a, step);
+      const { jump, rendered, clickable } = await scrollThrough(a, step);
       expect(jump).toBeLessThan(2);
+      expect(clickable).toBe(true);
       expect(rendered).toBeLessThan(60);
       await expect(numbered(step < 0 ? 0 : 419)).toBeInViewport();
     }
+  });
+
+  await test.step('a chat that has just opened scrolls without a jump', async () => {
+    await a.goBack();
+    await expect(log(a)).toBeHidden();
+    const app = await appOf(a);
+    const jump = await app.evaluate(async ({ openConversation }, id) => {
+      const painted = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
+      const top = (element: Element) => element.getBoundingClientRect().top;
+      const find = () =>
+        [...document.querySelectorAll('article')].find((row) => row.innerText.includes('[410]'));
+      openConversation(id);
+      while (!find()) await painted();
+      const [list, row] = [document.querySelector('[role=log]')!, find()!];
+      const expected = top(row) + 3 * 90;
+      for (let i = 0; i < 3; i++) {
+        list.scrollTop -= 90;
+        await painted();
+      }
+      return Math.abs(top(row) - expected);
+    }, bob.id);
+    expect(jump).toBeLessThan(2);
+    await toEnd.click();
   });
 
   const find = async (search: string) => (await alice.engine.getMessages({ search })).items[0].id;
@@ -427,10 +463,54 @@ test('a long timeline keeps its position', async ({ newUser }) => {
     await bob.engine.connect();
     await bob.send(alice, 'First');
     await expect.poll(() => bob.engine.pendingCount()).toBe(0);
-    await type(a, 'Second');
+    await write(a, 'Second');
     await expect(message(a, 'Second').getByRole('img', { name: 'Sending' })).toBeInViewport();
     await alice.context.setOffline(false);
     await expect(message(a, 'Second').getByRole('img', { name: 'Delivered' })).toBeInViewport();
     await expect(message(a, /First|Second/)).toHaveText([/First/, /Second/]);
   });
+});
+
+test('expired messages are reported once, and days change at midnight', async ({
+  startServer,
+  newUser,
+  newTerminalUser,
+}) => {
+  const server = await startServer({
+    'shards.count': 1,
+    'store.segment_size': '64KiB',
+    'journal.file_size': '1MiB',
+    'checkpoint.age_s': 1,
+    'retain.period_s': 1,
+    'retain.roll_s': 1,
+  });
+  const [alice, bob] = await Promise.all([
+    newUser('Alice', { server }),
+    newTerminalUser('Bob', server),
+  ]);
+  const { page } = alice;
+  const [node] = server.nodes;
+  const notice = page.getByText('expired on the server');
+  await introduce(alice, bob);
+  await alice.openChat(bob);
+  await bob.run('send', 'Alice', 'Seen');
+  await expect(message(page, 'Seen')).toBeVisible();
+  await page.goto('about:blank');
+
+  await node.ctl('retention', 'ttl', '1');
+  const [{ offset }] = await bob.json('send', 'Alice', 'Missed');
+  for (let i = 0; i < 6; i++) await bob.run('send', 'Alice', 'x'.repeat(30_000));
+  const oldest = async () => (await node.ctl('retention', 'status')).shards[0].oldest;
+  await expect.poll(oldest, { timeout: 60_000 }).toBeGreaterThan(offset);
+  await page.clock.install();
+  await page.goBack();
+  await expect(notice).toBeVisible();
+  await page.reload();
+  await expect(log(page).getByRole('article').first()).toBeAttached();
+  await expect(notice).toHaveCount(1);
+  await expect(log(page)).not.toContainText('expired');
+
+  await expect(log(page).getByText('Today')).toBeAttached();
+  await page.clock.fastForward(24 * 3_600_000);
+  await expect(log(page).getByText('Yesterday')).toBeAttached();
 });

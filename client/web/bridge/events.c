@@ -60,12 +60,24 @@ static void add_message(const struct quipu_message *m, bool is_new)
 	pending.messages[i].json = json_message(m, false);
 }
 
+static void emit_security(uint64_t id, const struct quipu_error *error)
+{
+	bridge_emit("security",
+		    json_pack("{s:o, s:o}", "id", json_id(id), "problem", json_problem(error)));
+}
+
 static void on_message(struct quipu *q, const struct quipu_event *event)
 {
 	const struct quipu_message *m = event->message;
 	struct quipu_message *stored;
+	struct quipu_error error;
 
-	if (!m->control && event->type != QUIPU_EVENT_SETTLED) {
+	if (m->kind == QUIPU_MESSAGE_GAP) {
+		/* A gap belongs to no conversation, so the app reports it once for all of them. */
+		core_fail(&error, QUIPU_ERR_SERVER, "inbox-gap",
+			  "messages expired on the server before this device received them");
+		emit_security(0, &error);
+	} else if (!m->control && event->type != QUIPU_EVENT_SETTLED) {
 		add_message(m, event->type == QUIPU_EVENT_MESSAGE);
 	} else if (!m->control) {
 		/* An outcome is reported even if the message has disappeared since. */
@@ -74,8 +86,6 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 		quipu_free(stored);
 	} else if (event->type == QUIPU_EVENT_SETTLED && m->delivery == QUIPU_DELIVERY_REJECTED &&
 		   m->kind != QUIPU_MESSAGE_CALL_STATUS) {
-		struct quipu_error error;
-
 		core_fail(&error, QUIPU_ERR_SERVER, m->problem, "cannot change the message: %s",
 			  quipu_explain(m->problem));
 		bridge_emit("warning", json_pack("{s:o}", "problem", json_problem(&error)));
@@ -117,8 +127,7 @@ static void on_event(struct quipu *q, const struct quipu_event *e)
 				      "id", json_id(e->id), "untilMs", json_uint(e->time_ms)));
 		break;
 	case QUIPU_EVENT_SECURITY:
-		bridge_emit("security", json_pack("{s:o, s:o}", "id", json_id(e->id), "problem",
-						  json_problem(e->error)));
+		emit_security(e->id, e->error);
 		break;
 	case QUIPU_EVENT_WARNING:
 		bridge_emit("warning", json_pack("{s:o}", "problem", json_problem(e->error)));

@@ -124,8 +124,8 @@ static int get_messages(struct bridge_call *c)
 		.around = param_uint(c, "around"),
 		.search = param_string(c, "search"),
 		.limit = param_u32(c, "limit"),
-		.flags = param_bool(c, "attachmentsOnly") ? QUIPU_QUERY_ATTACHMENTS :
-							    QUIPU_QUERY_GAPS,
+		.text_budget = param_u32(c, "textBudget"),
+		.flags = param_bool(c, "attachmentsOnly") ? QUIPU_QUERY_ATTACHMENTS : 0,
 	};
 
 	return quipu_get_messages(c->q, &query, (struct quipu_page **)&c->out, &c->error);
@@ -212,7 +212,7 @@ static const struct bridge_method methods[] = {
 	{ "pendingCount", "", NULL, pending_count_result },
 	{ "getMessages",
 	  "conversation?id before?string after?string around?uint search?string "
-	  "attachmentsOnly?bool limit?u32",
+	  "attachmentsOnly?bool limit?u32 textBudget?u32",
 	  get_messages, page_result },
 	{ "getMessage", "message:uint", get_message, message_result },
 	{ "getConversations", "", get_conversations, conversations_result },

@@ -36,8 +36,6 @@ function createProbe() {
 
   /** Scrolls up by `step` pixels per frame. Returns the largest unrequested movement, in pixels. */
   async function scrollUp(frames: number, step: number): Promise<number> {
-    // A list that has just been opened is still measuring its rows.
-    for (let i = 0; i < 20; i++) await afterPaint();
     let jump = 0;
     for (let i = 0; i < frames; i++) {
       const anchor = visibleMessages()[0];

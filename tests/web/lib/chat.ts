@@ -11,7 +11,7 @@ export const PHOTOS = [
 
 export const timeline = (page: Page) => page.getByRole('log', { name: 'Messages' });
 
-export const message = (page: Page, text: string) =>
+export const message = (page: Page, text: string | RegExp) =>
   timeline(page).getByRole('article').filter({ hasText: text });
 
 /** Sends a message through the composer of the open chat. */

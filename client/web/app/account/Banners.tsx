@@ -147,7 +147,7 @@ function NoticeBanner({
   // Otherwise the connection banner reports the same failure.
   if (!id && problem.code === 'storage' && problem.name !== 'repaired')
     return online && <StorageFull onDismiss={onDismiss} />;
-  if (!id) {
+  if (!id || problem.name === 'inbox-gap') {
     return (
       <Banner
         icon={TriangleAlert}

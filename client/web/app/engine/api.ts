@@ -187,6 +187,7 @@ export interface Query {
   search?: string;
   attachmentsOnly?: boolean;
   limit?: number;
+  textBudget?: number;
 }
 
 export interface Page {

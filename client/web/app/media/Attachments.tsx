@@ -8,8 +8,6 @@ import { FileCard } from './FileCard';
 import { Tile } from './Tile';
 import { openViewer } from './Viewer';
 
-export { describeAttachments } from './describe';
-
 const ALBUM_WIDTH = 330;
 
 const clamp = (n: number, min: number, max: number) => Math.min(Math.max(n, min), max);

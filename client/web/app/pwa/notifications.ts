@@ -2,7 +2,7 @@
 import type { Conversation, Id, Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
-import { describeAttachments } from '../media/Attachments';
+import { describeAttachments } from '../media/describe';
 import { pictureUrl } from '../media/images';
 import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';

@@ -1,6 +1,7 @@
 import { EllipsisVertical, Info, Search, Timer } from 'lucide-react';
 import { CallButtons } from '../calls/entries';
 import { conversationMenu } from '../chats/actions';
+import { useClock } from '../chats/model';
 import type { Conversation } from '../engine/api';
 import { t } from '../i18n';
 import { formatList, formatPeriod, formatRecent } from '../i18n/format';
@@ -16,6 +17,7 @@ import { isolate } from '../ui/text';
 const NAMED_MEMBERS_MAX = 12; // more than fit on the line
 
 function useSubtitle({ id, isGroup, blocked }: Conversation): { text: string; live: boolean } {
+  useClock(); // "Last seen" changes at midnight.
   const me = useMe();
   const typing = useTyping(id);
   const typist = useName(typing[0]);

@@ -1,6 +1,7 @@
 // One row of the timeline: a message or a notice, and the separators above it.
 import { CircleAlert, Ellipsis, Reply, ShieldAlert, SmilePlus, Timer } from 'lucide-react';
-import { memo, useEffect, useRef } from 'react';
+import { memo, useEffect, useRef, useState } from 'react';
+import { useClock } from '../chats/model';
 import { startReply } from '../composer/actions';
 import { showSafetyNumber } from '../details/SafetyNumber';
 import type { Message } from '../engine/api';
@@ -21,7 +22,7 @@ import { isFewEmoji } from './text';
 
 const GROUP_WITHIN_MS = 5 * 60_000;
 const FLASH_MS = 1600;
-const NOTICE_KINDS = ['group_change', 'timer', 'identity_change', 'gap'];
+const NOTICE_KINDS = ['group_change', 'timer', 'identity_change'];
 
 const isNotice = (message: Message) => NOTICE_KINDS.includes(message.kind);
 const hasBubble = (message: Message) => !isNotice(message) && !isFewEmoji(message.text);
@@ -37,9 +38,14 @@ const joins = (a?: Message, b?: Message) =>
   Math.abs(b.timeMs - a.timeMs) < GROUP_WITHIN_MS &&
   sameDay(a, b);
 
+function Day({ timeMs }: { timeMs: number }) {
+  useClock();
+  return <p className="timeline-chip timeline-day">{formatDay(timeMs)}</p>;
+}
+
 function Notice({ message }: { message: Message }) {
   const { kind, change, author } = message;
-  const warning = kind === 'identity_change' || kind === 'gap';
+  const warning = kind === 'identity_change';
   return (
     <article
       className="timeline-chip timeline-notice"
@@ -51,7 +57,7 @@ function Notice({ message }: { message: Message }) {
       {warning && <ShieldAlert size={14} aria-hidden />}
       {(kind === 'timer' || change?.action === 'timer') && <Timer size={14} aria-hidden />}
       {useSummary(message)}
-      {kind === 'identity_change' && (
+      {warning && (
         <button type="button" className="timeline-more" onClick={() => showSafetyNumber(author)}>
           {t('timeline.verify')}
         </button>
@@ -61,17 +67,18 @@ function Notice({ message }: { message: Message }) {
 }
 
 function Rejection({ message, canSend }: { message: Message; canSend: boolean }) {
+  const [busy, setBusy] = useState(false);
+  function retry() {
+    setBusy(true);
+    resend(message).catch((error) => (showError(error), setBusy(false)));
+  }
   const name = message.problem;
   const reason = describeProblem({ code: 'server', name, message: name });
   return (
     <p className="timeline-rejection">
       <CircleAlert size={14} aria-hidden /> {t('timeline.notSent', { reason })}{' '}
       {canSend && message.kind === 'text' && !message.deletedBy && (
-        <button
-          type="button"
-          className="timeline-more"
-          onClick={() => resend(message).catch(showError)}
-        >
+        <button type="button" className="timeline-more" disabled={busy} onClick={retry}>
           {t('common.retry')}
         </button>
       )}
@@ -98,6 +105,8 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
   const first = unread > 0 || !joins(previous, message);
   const labelled = isGroup && !own;
   const answerable = canSend && canAnswer(message);
+  // Most rows are never pointed at. The menu has the same actions.
+  const [visited, setVisited] = useState(false);
   const longPress = useLongPress((x, y) => onMenu({ message, x, y }));
   function openBelow(element: Element, options?: Partial<MenuRequest>) {
     const { x, y, width, height } = element.getBoundingClientRect();
@@ -119,6 +128,8 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
         event.preventDefault();
         openBelow(event.currentTarget.querySelector('.timeline-bubble')!, { byKeyboard: true });
       }}
+      onPointerEnter={() => setVisited(true)}
+      onFocus={() => setVisited(true)}
       onContextMenu={(event) => {
         // Links and selected text keep the browser's own menu.
         if ((event.target as Element).closest('a') || getSelection()?.toString()) return;
@@ -141,7 +152,7 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
         {message.delivery === 'rejected' && <Rejection message={message} canSend={canSend} />}
       </div>
       <div className="timeline-tools">
-        {answerable && (
+        {answerable && visited && (
           <>
             <IconButton
               icon={SmilePlus}
@@ -189,9 +200,7 @@ export const MessageRow = memo((props: RowProps) => {
   }, [highlight]);
   return (
     <div ref={element} className="timeline-column">
-      {!(previous && sameDay(previous, message)) && (
-        <p className="timeline-chip timeline-day">{formatDay(message.timeMs)}</p>
-      )}
+      {!(previous && sameDay(previous, message)) && <Day timeMs={message.timeMs} />}
       {unread > 0 && <p className="timeline-unread">{t('timeline.unread', { count: unread })}</p>}
       <Boundary
         input={message}

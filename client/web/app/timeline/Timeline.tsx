@@ -21,7 +21,6 @@ import { NEWEST } from './window';
 
 const ROW_ESTIMATE_PX = 52;
 const BUFFER_PX = 600;
-const FIRST_BUFFER_PX = 100;
 const BUFFER_DELAY_MS = 100;
 const ANNOUNCE_MS = 5000;
 
@@ -101,9 +100,9 @@ function useUnreadMarker({ id, unread, firstUnread, last }: Conversation, readin
   return marker;
 }
 
-/** Returns the overscan. It starts small, so that the visible rows of a chat are painted first. */
+/** Returns the overscan. It starts at 0, so that the visible rows of a chat are painted first. */
 function useBufferSize(hasRows: boolean) {
-  const [size, setSize] = useState(FIRST_BUFFER_PX);
+  const [size, setSize] = useState(0);
   useEffect(() => {
     if (!hasRows) return;
     const timer = setTimeout(setSize, BUFFER_DELAY_MS, BUFFER_PX);

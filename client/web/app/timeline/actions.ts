@@ -32,12 +32,8 @@ export const toggleReaction = (message: Message, emoji: string) =>
 export const nameOf = async (id: string) => displayName(await engine.getPeer({ id }));
 
 /** Queues a copy of a rejected message, and then deletes the original. */
-export async function resend({ id, conversation, text, mentions, target, attachments }: Message) {
-  if (attachments.length) await engine.forward({ message: id, conversation });
-  else {
-    const replyTo = target?.excerpt ? target.id || undefined : undefined;
-    await engine.send({ conversation, text, mentions, replyTo });
-  }
+export async function resend({ id, conversation }: Message) {
+  await engine.forward({ message: id, conversation });
   await engine.deleteLocally({ message: id });
 }
 

@@ -4,7 +4,7 @@ import { describeCall } from '../calls/entries';
 import type { GroupChange, Id, Message } from '../engine/api';
 import { t } from '../i18n';
 import { formatList, formatNumber, formatPeriod } from '../i18n/format';
-import { describeAttachments } from '../media/Attachments';
+import { describeAttachments } from '../media/describe';
 import { useNames } from '../state/peers';
 import { getMe } from '../state/session';
 import { Boundary } from '../ui/Boundary';
@@ -77,7 +77,6 @@ function summarize(message: Message, nameOf: NameOf): string {
       return t('timeline.identityChange', { name: isolate(nameOf(author)) });
     case 'undecryptable':
     case 'corrupt':
-    case 'gap':
       return t(`timeline.${message.kind}`);
     default:
       if (message.change) return describeChange(message.change, message, nameOf);

@@ -4,8 +4,9 @@ import { flushSync } from 'react-dom';
 import type { VirtualizerHandle } from 'virtua';
 import type { Id, Message } from '../engine/api';
 import { startOfDay } from '../i18n/format';
-import { useJump } from '../state/navigation';
-import { MessageWindow, NEWEST, type Range } from './window';
+import { useConversations } from '../state/conversations';
+import { useJump, useView } from '../state/navigation';
+import { MessageWindow, NEWEST, prefetch, type Range } from './window';
 
 const LOAD_WITHIN_PX = 1500;
 const END_WITHIN_PX = 32;
@@ -198,9 +199,21 @@ class Scroller {
     }
     const replaced = !pivot && old.some((row) => row.message);
     const generation = this.state.generation + Number(replaced);
+    if ((replaced || !old.length) && target === NEWEST) this.fillFromEnd(rows, generation);
     flushSync(() => this.update({ rows, shift: false, generation, error: null }));
     if (target !== undefined || replaced) this.scrollTo(indexes.get(target ?? NEWEST));
     this.onResize();
+  }
+
+  /**
+   * After a scroll to the end, the list would measure no rows above the visible ones, and would not
+   * correct its position if the user then scrolled up to them. After a prepend it does both.
+   */
+  private fillFromEnd(rows: Row[], generation: number) {
+    flushSync(() => this.update({ rows: rows.slice(-1), shift: false, generation }));
+    flushSync(() => this.update({ rows, shift: true }));
+    // The list renders no rows until a scroll event, which a short chat would never get.
+    this.element.dispatchEvent(new Event('scroll'));
   }
 
   private scrollTo(index: number | undefined) {
@@ -218,6 +231,13 @@ class Scroller {
     );
   }
 }
+
+useView.subscribe(({ conversation: id }, before) => {
+  const conversation = id && id !== before.conversation && useConversations.getState().byId[id];
+  if (!conversation) return;
+  const { to } = useJump.getState();
+  prefetch(id, to?.conversation === id ? to.message : conversation.firstUnread);
+});
 
 /** Opens at the message that useJump names, or else at `firstUnread`, or else at the end. */
 export function useScroller(conversation: Id, firstUnread: number) {

@@ -6,6 +6,7 @@ import type { Id, Message, Page, Query } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 
 const PAGE = 60;
+const PAGE_TEXT_BYTES = 256 << 10; // The time to decrypt a page depends on its size.
 const KEPT_PER_SIDE = 120; // messages on each side of the visible ones, after trimming
 const TRIM_ABOVE = 360; // while the list is at rest
 const MESSAGES_MAX = 1000;
@@ -55,6 +56,38 @@ function merge(range: Range, changes: Map<number, Message>): Range {
   return { ...range, items: merged.sort(byOrder) };
 }
 
+const read = async (conversation: Id, query: Query) =>
+  toRange(
+    await engine.getMessages({ conversation, limit: PAGE, textBudget: PAGE_TEXT_BYTES, ...query }),
+  );
+
+/** Reads around the first of the messages that still exists, or else the newest page. */
+async function readAround(conversation: Id, candidates: number[]): Promise<Range> {
+  for (const around of candidates.filter((id) => id !== NEWEST)) {
+    const range = await read(conversation, { around, limit: 2 * PAGE }).catch(() => null);
+    if (range?.items.length) return range;
+  }
+  return read(conversation, {});
+}
+
+/** A first page that was requested before its window existed. Any event makes it stale. */
+let prefetched: { conversation: Id; target: number; range: Promise<Range> } | undefined;
+onEvent('messages', () => (prefetched = undefined));
+onEvent('timeline', () => (prefetched = undefined));
+
+/** Starts the read of the next seek(), which the worker then runs while the page renders. */
+export function prefetch(conversation: Id, target: number) {
+  prefetched = { conversation, target, range: readAround(conversation, [target]) };
+  prefetched.range.catch(() => {}); // seek() reports it.
+}
+
+function readTarget(conversation: Id, target: number): Promise<Range> {
+  const early = prefetched;
+  prefetched = undefined;
+  const matches = early?.conversation === conversation && early.target === target;
+  return matches ? early.range : readAround(conversation, [target]);
+}
+
 export class MessageWindow {
   private range: Range | null = null;
   private changes = new Map<number, Message>();
@@ -71,9 +104,7 @@ export class MessageWindow {
     this.subscriptions = [
       onEvent('messages', ({ added, updated }) => {
         for (const message of [...added, ...updated])
-          // A gap can have affected any conversation.
-          if (message.conversation === conversation || message.kind === 'gap')
-            this.changes.set(message.id, message);
+          if (message.conversation === conversation) this.changes.set(message.id, message);
         if (this.changes.size) this.enqueue('changes', () => this.applyChanges());
       }),
       onEvent('timeline', ({ id }) => {
@@ -95,7 +126,7 @@ export class MessageWindow {
         target === NEWEST
           ? !range?.hasNewer
           : range?.items.slice(1).some((message) => message.id === target);
-      this.show(range && loaded ? range : await this.readAround([target]), target);
+      this.show(range && loaded ? range : await readTarget(this.conversation, target), target);
     });
   }
 
@@ -106,7 +137,7 @@ export class MessageWindow {
       if (!range || !(side === 'older' ? range.hasOlder : range.hasNewer)) return;
       const edge = range.items.at(side === 'older' ? 0 : -1);
       const query = { [side === 'older' ? 'before' : 'after']: String(edge?.id) };
-      const page = edge && (await this.read(query).catch(() => undefined));
+      const page = edge && (await read(this.conversation, query).catch(() => undefined));
       if (!page) return this.reread();
       // A message that moved can be in both. The event of the move is still to be applied.
       const known = new Set(range.items.map((message) => message.id));
@@ -162,24 +193,11 @@ export class MessageWindow {
     };
   }
 
-  private async read(query: Query): Promise<Range> {
-    const { conversation } = this;
-    return toRange(await engine.getMessages({ conversation, limit: PAGE, ...query }));
-  }
-
-  /** Reads around the first of the messages that still exists, or else the newest page. */
-  private async readAround(candidates: number[]): Promise<Range> {
-    for (const around of candidates.filter((id) => id !== NEWEST)) {
-      const range = await this.read({ around, limit: 2 * PAGE }).catch(() => null);
-      if (range?.items.length) return range;
-    }
-    return this.read({});
-  }
-
   private async reread() {
+    if (!this.range) return;
     // The page includes the earlier changes, whose messages may have disappeared since.
-    if (this.range) this.changes.clear();
-    if (this.range) this.show(await this.readAround(this.listener.visible()));
+    this.changes.clear();
+    this.show(await readAround(this.conversation, this.listener.visible()));
   }
 
   private applyChanges() {
