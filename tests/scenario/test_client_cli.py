@@ -189,7 +189,7 @@ def test_invitation_is_marked_in_the_chat_list(users, node):
 
 def test_mentions_are_shown_with_the_readers_names(group):
     group.run("alice", "contacts", "add", "Bob Ross", group.account("bob"))
-    group.run("alice", "send", "Поход в горы", "@Bob Ross, ask x@carol or @carolyn")
+    group.run("alice", "send", "Поход в горы", "@bob ROSS, ask x@carol or @carolyn")
     (message,) = messages(group, "bob", "--sync", "history")
     assert message["mentions"] == [group.account("bob")] and message["mentions_me"]
     assert ": @bob, ask x@carol or @carolyn" in group.run("carol", "--sync", "history").stdout

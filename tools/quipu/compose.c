@@ -11,25 +11,25 @@ static bool is_word_character(char c)
 	return isalnum((unsigned char)c) || c == '_';
 }
 
-/* Returns the member with the longest name that `text` starts with, or 0. Names can contain
- * spaces, so the end of the name cannot be found in the text alone. */
+/* Returns the member with the longest name that `text` starts with, in any case, or 0. Names can
+ * contain spaces, so the end of the name cannot be found in the text alone. */
 static uint64_t match_member(struct app *a, const struct quipu_group *group, const char *text,
 			     size_t *len)
 {
-	uint64_t best = 0;
+	char name[QUIPU_NAME_MAX + 1];
+	uint64_t account;
 
-	*len = 0;
-	for (size_t i = 0; i < group->n_members; i++) {
-		uint64_t account = group->members[i].account;
-		const char *name = quipu_name(a->q, account);
-		size_t n = strlen(name);
-
-		if (n > *len && strncmp(text, name, n) == 0 && !is_word_character(text[n])) {
-			best = account;
-			*len = n;
-		}
+	for (*len = strnlen(text, QUIPU_NAME_MAX); *len; --*len) {
+		if (is_word_character(text[*len]) || text[*len - 1] == ' ')
+			continue;
+		snprintf(name, sizeof name, "%.*s", (int)*len, text);
+		if (quipu_resolve(a->q, name, &account, NULL))
+			continue;
+		for (size_t i = 0; i < group->n_members; i++)
+			if (group->members[i].account == account)
+				return account;
 	}
-	return best;
+	return 0;
 }
 
 /* Returns false if the message already has the maximum number of mentions. */
