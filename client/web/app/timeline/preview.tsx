@@ -1,10 +1,18 @@
 // One-line summaries of messages, for the chat list, quotations and the notices of a timeline.
-import { Check, CheckCheck, CircleAlert, CircleCheckBig, Clock3 } from 'lucide-react';
+import {
+  Check,
+  CheckCheck,
+  CircleAlert,
+  CircleCheckBig,
+  Clock3,
+  Image,
+  Paperclip,
+} from 'lucide-react';
 import { describeCall } from '../calls/entries';
 import type { GroupChange, Id, Message } from '../engine/api';
 import { t } from '../i18n';
 import { formatList, formatNumber, formatPeriod } from '../i18n/format';
-import { describeAttachments } from '../media/describe';
+import { describeAttachments, isVisual } from '../media/describe';
 import { useNames } from '../state/peers';
 import { getMe } from '../state/session';
 import { Boundary } from '../ui/Boundary';
@@ -92,9 +100,16 @@ export function useSummary(message: Message): string {
   return summarize(message, (id) => names[ids.indexOf(id)]);
 }
 
-const Summary = ({ message }: { message: Message }) => (
-  <bdi className="message-preview truncate">{useSummary(message)}</bdi>
-);
+function Summary({ message }: { message: Message }) {
+  const files = message.attachments;
+  const Icon = files.every(isVisual) ? Image : Paperclip;
+  return (
+    <bdi className="message-preview truncate">
+      {files.length > 0 && <Icon size={14} aria-hidden />}
+      {useSummary(message)}
+    </bdi>
+  );
+}
 
 export const MessagePreview = ({ message }: { message: Message }) => (
   <Boundary input={message} fallback={t('timeline.unsupported')}>
