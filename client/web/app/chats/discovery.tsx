@@ -75,7 +75,7 @@ function Result({ entry: { number, name, valid, account }, single, open }: Resul
     return <Row leading={icon} title={title} detail={t(`chats.find.${reason}`)} />;
   }
   const add = async () => {
-    const saved = await editContact({ id: account, contactName, profileName: name || number });
+    const saved = await editContact({ id: account, contactName, profileName: name });
     if (saved && single) open(account);
   };
   return (
