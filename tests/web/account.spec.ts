@@ -133,6 +133,7 @@ test('registration, settings, takeover with the PIN and logout', async ({
     await page.getByLabel('Your name').fill('<b>Alicia</b>');
     await button(page, 'Save').click();
     await expect(page.getByText('Profile saved')).toBeVisible();
+    await expect(page.getByLabel('Phone number')).toHaveValue(number);
     await checkScreen(page, 'settings-profile');
     await button(page, 'Remove picture').click();
     await expect
@@ -483,7 +484,8 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
 
   await test.step('a browser opens the link, and its QR code is scanned', async () => {
     await button(page, 'Link a device').click();
-    phone = await newDevice({ path: await page.getByLabel('Invitation link').inputValue() });
+    const invitation = await page.getByLabel('Invitation link').inputValue();
+    phone = await newDevice({ path: invitation });
     await film(phone.page.getByRole('img', { name: /^QR code/ }), video);
     expect(phone.page.url()).not.toContain('#');
     await alice.context.grantPermissions(['camera']);
@@ -495,6 +497,8 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
     await expect(chatList(phone.page)).toContainText('From before the link');
     await expect(button(page, /^Remove Device/)).toHaveCount(2);
     await checkScreen(page, 'settings-devices');
+    await phone.page.goto(invitation);
+    await expect(phone.page.getByText('This browser is already signed in')).toBeVisible();
   });
 
   await test.step('one device is removed, and the other logs out', async () => {

@@ -20,6 +20,7 @@ import {
 } from './fields';
 import { installDevice } from './flow';
 import { Step } from './Frame';
+import { rememberNumber } from './number';
 import { rememberPin } from './pin';
 
 const CODE_DIGITS = 6;
@@ -142,6 +143,7 @@ export function Register({ onBack, onDone }: { onBack: () => void; onDone: () =>
         explainFor('code')(error);
       }
       await rememberPin(!!pin);
+      await rememberNumber(form.number).catch(showError);
       if (form.picture) await engine.setProfile({ picture: form.picture }).catch(showError);
       if (pin) onDone();
       else setScreen('offer');

@@ -6,6 +6,7 @@ import { t } from '../i18n';
 import { clearFragment } from '../state/navigation';
 import { onSignIn } from '../state/session';
 import { showError, showToast } from '../ui/toast';
+import { rememberNumber } from './number';
 
 const ALICE = { name: 'Alice', number: '+12025550101' };
 const BOB = { name: 'Bob', number: '+12025550102' };
@@ -54,6 +55,7 @@ async function signIn(key: string): Promise<void> {
   await engine.setValue({ key: 'demo/key', value: key });
   await engine.registerStart({ number: me!.number });
   await engine.registerFinish({ code: (await fetchCode(key)) ?? '', name: me!.name });
+  await rememberNumber(me!.number);
   await engine.connect();
   if ((await stored())['demo/introduced']) return;
   const conversation = await addFriend().catch(() => null);

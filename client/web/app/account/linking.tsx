@@ -25,10 +25,12 @@ export function invitationCommand(invitation: string, name: string): string {
 export const findInvitation = (text: string): string | undefined =>
   text.split(/[^\w-]+/).findLast((word) => word.length === 54);
 
+export const hasInvitationLink = () => location.hash.startsWith(LINK_FRAGMENT);
+
 /** Returns the invitation with which the page was opened, and removes it from the address. */
 export function takeInvitationLink(): string | undefined {
   const { hash } = location;
-  if (!hash.startsWith(LINK_FRAGMENT)) return undefined;
+  if (!hasInvitationLink()) return undefined;
   clearFragment();
   return findInvitation(hash);
 }

@@ -5,6 +5,7 @@ import { isPrimary } from '../account/devices';
 import { isValidName, NameField, PictureButton, useNewPin } from '../account/fields';
 import { linkOtherDevice } from '../account/LinkOtherDevice';
 import { CopyField } from '../account/linking';
+import { readNumber } from '../account/number';
 import { hasPin, setPin } from '../account/pin';
 import type { Device, Id } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
@@ -25,6 +26,7 @@ const PRIVACY_SWITCHES = ['receipts', 'presence', 'requests', 'discovery'] as co
 export function Profile() {
   const me = useMe();
   const peer = usePeer(me);
+  const { value: number } = useLoaded(readNumber);
   const [edited, setEdited] = useState<string>();
   const { busy, error, run } = useAction();
   const name = edited ?? peer?.profileName ?? '';
@@ -48,6 +50,7 @@ export function Profile() {
       >
         {t('common.save')}
       </Button>
+      {number && <CopyField label={t('account.number.label')} text={number} />}
       <CopyField label={t('settings.profile.id')} text={me} />
     </Form>
   );
