@@ -61,7 +61,8 @@ static bool has_simultaneous_call(struct quipu *q, const struct msgrow *row)
 			 QUIPU_MESSAGE_CALL, row->author, row->time_ms, CALL_RING_MS);
 }
 
-/* The other call must exist, or a caller could ring and leave no trace. */
+/* The other call must exist, or a caller could ring and leave no trace. The call must still be
+ * young enough to ring, or a caller could erase the record of a long conversation. */
 bool call_records_is_withdrawn(struct quipu *q, const struct msgrow *row,
 			       const struct msgrow *control)
 {
@@ -69,7 +70,8 @@ bool call_records_is_withdrawn(struct quipu *q, const struct msgrow *row,
 	bool flagged;
 
 	if (row->kind != QUIPU_MESSAGE_CALL || control->effect != EFFECT_CALL_STATUS ||
-	    control->author != row->author || msgrow_is_pending(row) || msgrow_is_pending(control))
+	    control->author != row->author || msgrow_is_pending(row) ||
+	    msgrow_is_pending(control) || control->time_ms >= row->time_ms + CALL_RING_MS)
 		return false;
 	current_load(q, control, &status);
 	flagged = status.content.flags & CONTENT_WITHDRAWN;

@@ -156,8 +156,10 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 	if (row->kind == QUIPU_MESSAGE_TIMER && row->flags & ROW_REQUEST &&
 	    !contacts_is_named(q, r->from))
 		row->lane = LANE_CONTROL;
-	/* The duration comes from the authenticated content, never from the server's TTL. */
-	if (msgrow_can_disappear(row) && row->timer_s && (r->from == q->account || r->ttl))
+	/* The duration comes from the authenticated content, never from the server's TTL. No client
+	 * sends a call with a TTL, which would let it ring and then disappear unread. */
+	if (msgrow_can_disappear(row) && row->timer_s &&
+	    (r->from == q->account || (r->ttl && row->kind != QUIPU_MESSAGE_CALL)))
 		row->expires_ms = messenger_clamp_server_time(r->time_ms, c->sent_ms,
 							      clock_wall_ms(q->clock)) +
 				  row->timer_s * 1000ull;

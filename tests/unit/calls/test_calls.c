@@ -126,7 +126,7 @@ static void test_decline_on_another_device_stops_the_ringing(void **state)
 	assert_state(ENDED);
 }
 
-static uint64_t count_received_after_withdrawal(void)
+static uint64_t count_received_after_withdrawal(uint64_t delay_ms)
 {
 	struct content c = { .kind = CONTENT_CALL_STATUS,
 			     .ref.sender = BOB,
@@ -136,6 +136,7 @@ static uint64_t count_received_after_withdrawal(void)
 	uint64_t n;
 
 	ring(f.now_ms, 0);
+	f.now_ms += delay_ms;
 	memcpy(c.ref.mid, last_call.mid, sizeof c.ref.mid);
 	core_fixture_deliver(&f, core_fixture_record(&f, BOB, ME), &c);
 	assert_int_equal(quipu_get_conversation(f.q, BOB, &conversation, NULL), QUIPU_OK);
@@ -147,14 +148,25 @@ static uint64_t count_received_after_withdrawal(void)
 static void test_withdrawn_call_is_erased_only_beside_a_simultaneous_one(void **state)
 {
 	(void)state;
-	assert_int_equal(count_received_after_withdrawal(), 1);
+	assert_int_equal(count_received_after_withdrawal(0), 1);
 	assert_int_equal(quipu_call_start(f.q, BOB, false, NULL), QUIPU_OK);
 	core_fixture_settle(&f, quipu_get_call(f.q)->id, NULL);
-	assert_int_equal(count_received_after_withdrawal(), 1);
+	assert_int_equal(count_received_after_withdrawal(0), 1);
 	assert_state(OUTGOING);
 	assert_string_equal(describe(f.q), "ringing 0s, 0 unread");
+	assert_int_equal(count_received_after_withdrawal(HOUR_MS), 2);
+	assert_int_equal(count_received_after_withdrawal(0), 3);
+}
+
+static void test_caller_cannot_make_an_unread_call_expire(void **state)
+{
+	struct client_record r = core_fixture_record(&f, BOB, ME);
+
+	(void)state;
+	r.ttl = 1;
+	core_fixture_deliver(&f, r, &(struct content){ .kind = CONTENT_CALL, .timer_s = 1 });
 	f.now_ms += HOUR_MS;
-	assert_int_equal(count_received_after_withdrawal(), 2);
+	assert_string_equal(describe(f.q), "missed 0s, 1 unread");
 }
 
 static void set_server_time(uint64_t ms)
@@ -351,6 +363,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			test_withdrawn_call_is_erased_only_beside_a_simultaneous_one, reset,
 			release),
+		cmocka_unit_test_setup_teardown(test_caller_cannot_make_an_unread_call_expire,
+						reset, release),
 		cmocka_unit_test_setup_teardown(test_fresh_call_rings_if_the_local_clock_is_fast,
 						reset, release),
 		cmocka_unit_test_setup_teardown(test_call_that_ended_in_the_backlog_does_not_ring,
