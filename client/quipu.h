@@ -692,7 +692,7 @@ int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft 
  * `message` does not exist or was deleted, and QUIPU_ERR_DENIED if it does not allow the action. */
 
 /* Sends a copy of a message, with its attachments, marked as forwarded. Copying a rejected message
- * to its own conversation is a retry, which adds no mark and keeps the mentions and the reply. */
+ * to its own conversation is a retry, which adds no mark and keeps mentions, reply and TTL. */
 int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, struct quipu_sent *sent,
 		  struct quipu_error *error);
 /* Replaces the text and mentions of this account's message, within 24 hours of sending it. */

@@ -352,12 +352,13 @@ static int begin_action(struct quipu *q, struct action *a, const char *verb, uin
 	return rv ? core_leave(q, rv, error) : QUIPU_OK;
 }
 
-/* Queues the content unless `rv` is an error or the message is a duplicate. */
+/* Queues the content unless `rv` is an error or the message is a duplicate. The content's timer, if
+ * any, is its TTL. */
 static int end_action(struct quipu *q, struct action *a, int rv, uint64_t to,
 		      struct quipu_sent *sent, struct quipu_error *error)
 {
 	if (!rv && !a->sent.duplicate)
-		rv = queue_content(q, to, &a->content, 0, &a->sent.id, error);
+		rv = queue_content(q, to, &a->content, a->content.timer_s, &a->sent.id, error);
 	current_release(&a->current);
 	prim_wipe(&a->content, sizeof a->content);
 	return leave(q, rv, a->sent, sent, error);
@@ -407,6 +408,7 @@ int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, stru
 	a.content.forwarded = source->forwarded;
 	if (a.target.flags & ROW_REJECTED && a.target.conversation == conversation) {
 		a.content.mentions = source->mentions;
+		a.content.timer_s = a.target.flags & ROW_TTL ? a.target.timer_s : 0;
 		if (source->kind == CONTENT_REPLY) {
 			a.content.kind = CONTENT_REPLY;
 			a.content.ref = source->ref;

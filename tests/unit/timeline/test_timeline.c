@@ -443,9 +443,9 @@ static void forwarding_a_rejected_message_to_its_conversation_retries_it(void **
 {
 	struct core_fixture *f = *state;
 	const uint64_t mention = 0x100;
-	struct quipu_draft draft = { .text = "@0000000000000100",
-				     .mentions = &mention,
-				     .n_mentions = 1 };
+	struct quipu_draft draft = {
+		.text = "@0000000000000100", .mentions = &mention, .n_mentions = 1, .ttl_s = 60
+	};
 	struct quipu_sent sent;
 
 	receive(f, BOB, "a");
@@ -455,6 +455,8 @@ static void forwarding_a_rejected_message_to_its_conversation_retries_it(void **
 	assert_int_equal(quipu_forward(f->q, sent.id, BOB, NULL, NULL), 0);
 	assert_true(newest(f)->id != sent.id && !newest(f)->forwarded);
 	assert_true(newest(f)->n_mentions == 1 && newest(f)->target.id == draft.reply_to);
+	core_fixture_settle(f, newest(f)->id, NULL);
+	assert_int_not_equal(newest(f)->expires_ms, 0);
 	assert_int_equal(quipu_forward(f->q, sent.id, CAROL, NULL, NULL), 0);
 	assert_true(newest(f)->forwarded);
 }
