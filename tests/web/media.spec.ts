@@ -427,4 +427,13 @@ test('leaving the chat or a call ends a recording, and keeps the voice note', as
   await expect(meter).toHaveAttribute('data-live', 'true');
   await button(bob.page, 'Voice call').click();
   await expect(meter).toHaveAttribute('data-live', 'false');
+
+  await test.step('the note does not keep the page open after a logout', async () => {
+    await button(alice.page, 'Decline').click();
+    alice.page.on('dialog', (dialog) => dialog.dismiss());
+    await button(alice.page, 'Settings').click();
+    await button(alice.page, 'Log out').click();
+    await button(alice.page.getByRole('dialog'), 'Log out').click();
+    await expect(alice.page.getByRole('heading', { name: 'Welcome to Quipu' })).toBeVisible();
+  });
 });

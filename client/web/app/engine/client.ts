@@ -51,6 +51,9 @@ let current: { worker: Worker; ready: boolean; onEnd?: () => void } | null = nul
 let claim: AbortController | null = null;
 /** The rejection of all calls after the engine has ended in this tab. */
 let fatal: Problem | null = null;
+
+/** Whether the page is about to reload because its account's data was deleted. */
+export const isLoggedOut = () => fatal?.code === 'canceled';
 let signedIn = false;
 let storageId = '';
 

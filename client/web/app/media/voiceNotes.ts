@@ -2,7 +2,7 @@
 // discarded. It outlives the composer, but exists only in memory.
 import { create } from 'zustand';
 import type { Id } from '../engine/api';
-import { engine } from '../engine/client';
+import { engine, isLoggedOut } from '../engine/client';
 import { t } from '../i18n';
 import { record, type Recording } from './recording';
 
@@ -75,7 +75,9 @@ export async function sendVoiceNote(conversation: Id, replyTo?: number) {
 }
 
 // A permanent listener would keep the page out of the back/forward cache in Firefox.
-const warn = (event: Event) => event.preventDefault();
+function warn(event: Event) {
+  if (!isLoggedOut()) event.preventDefault();
+}
 useVoiceNotes.subscribe((notes) => {
   if (Object.values(notes).some(hasSound)) addEventListener('beforeunload', warn);
   else removeEventListener('beforeunload', warn);
