@@ -131,7 +131,13 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 
 		if (txn)
 			mdb_txn_abort(txn);
-		rc = lmdb_err(kv, rc, "open", e);
+		if (rc == ENOMEM)
+			rc = err_set(e, ERR_IO,
+				     "%s: cannot reserve %zu MiB of address space; "
+				     "raise the limit (ulimit -v, LimitAS=)",
+				     kv->path, map >> 20);
+		else
+			rc = lmdb_err(kv, rc, "open", e);
 		if (unreadable)
 			e->code = rc = ERR_CORRUPT;
 		kv_close_env(kv);

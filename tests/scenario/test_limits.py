@@ -4,12 +4,13 @@ handling of persistent HTTP connections."""
 import asyncio
 import json
 import socket
+import subprocess
 import time
 from pathlib import Path
 
 import pytest
 
-from lib.testenv import SANITIZED, WAIT_S
+from lib.testenv import BUILD, SANITIZED, WAIT_S
 from lib.device import Stream, new_accounts
 from lib.server import Node, until
 
@@ -171,6 +172,16 @@ def test_stalled_reader_uses_bounded_memory_and_does_not_block_others(work_dir):
         run(scenario())
     finally:
         node.kill()
+
+
+@pytest.mark.skipif(SANITIZED, reason="sanitizers need more address space")
+def test_startup_error_names_the_address_space_limit(work_dir):
+    result = subprocess.run(
+        ["sh", "-c", 'ulimit -v 8388608 && exec "$@"', "sh", BUILD / "quipud",
+         "--data", work_dir / "data", "--set", "gateway.listen=127.0.0.1:0",
+         "--set", "shards.count=1", "--set", "journal.file_size=4MiB"],
+        capture_output=True, text=True, timeout=WAIT_S)
+    assert result.returncode and "ulimit -v" in result.stderr
 
 
 def test_a_connection_serves_many_requests(node):
