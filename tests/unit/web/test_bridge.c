@@ -195,6 +195,16 @@ static void long_sync_becomes_a_timeline_event(void **state)
 			   json_string_value(at(response, "result.items.1.order"))) < 0);
 }
 
+static void gap_becomes_a_security_event(void **state)
+{
+	(void)state;
+	core_fixture_engine_event(
+		&f, &(struct client_event){ .type = CLIENT_EV_GAP, .from = 2, .to = 3 });
+	flush();
+	assert_json(event("security"), "problem.name", "\"inbox-gap\"");
+	assert_null(event("messages"));
+}
+
 static void local_changes_cause_events(void **state)
 {
 	(void)state;
@@ -298,6 +308,7 @@ int main(void)
 		T(any_bytes_in_a_message_become_valid_json),
 		T(sent_message_is_added_and_then_updated),
 		T(long_sync_becomes_a_timeline_event),
+		T(gap_becomes_a_security_event),
 		T(local_changes_cause_events),
 		T(staged_file_is_uploaded_and_then_decrypted),
 	};
