@@ -30,6 +30,7 @@ test('contacts, message requests and safety numbers', async ({ newUser, newDevic
     await checkScreen(page, 'chats-empty');
     await sidebar.getByRole('button', { name: 'Start a chat' }).click();
     await expect(sidebar).toContainText('No contacts yet');
+    await checkScreen(page, 'chats-new');
     await sidebar.getByRole('button', { name: 'Find by phone number' }).click();
     await find(`${alice.number}\n+1 202 555 0199; ${REVERSED}\n5550123\nBobby, ${bob.number}`);
     await expect(dialog.getByRole('listitem')).toHaveText([
@@ -170,7 +171,6 @@ test('contacts, message requests and safety numbers', async ({ newUser, newDevic
   await test.step('discovery reports the rate limit and an outage', async () => {
     await exhaustDiscovery(alice);
     await sidebar.getByRole('button', { name: 'New chat' }).click();
-    await checkScreen(page, 'chats-new');
     await sidebar.getByRole('button', { name: 'Find by phone number' }).click();
     await find(Array.from({ length: 20 }, (_, i) => `+1202555${2000 + i}`).join(', '));
     await expect(dialog.getByRole('alert')).toContainText('Too many');

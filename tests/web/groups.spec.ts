@@ -77,6 +77,15 @@ test('the life of a group', async ({ newUser, newDevice }) => {
     await expect(rename).toBeVisible();
     await details.getByRole('switch', { name: 'Only admins edit' }).check();
     await expect(rename).toBeHidden();
+    for (const [name, control] of [
+      ['Only admins send', bobs.main.getByRole('textbox')],
+      ['Only admins add', bobs.details.getByRole('button', { name: 'Add members' })],
+    ] as const) {
+      await details.getByRole('switch', { name }).check();
+      await expect(control).toBeHidden();
+      await details.getByRole('switch', { name }).uncheck();
+      await expect(control).toBeVisible();
+    }
     await expect(bobs.details.getByRole('switch')).toHaveCount(0);
     await details.getByRole('switch', { name: 'Approve re-registered' }).check();
     await manage('Bob', 'Make admin');

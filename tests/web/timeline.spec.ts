@@ -509,6 +509,7 @@ test('expired messages are reported once, and days change at midnight', async ({
   await expect(log(page).getByRole('article').first()).toBeAttached();
   await expect(notice).toHaveCount(1);
   await expect(log(page)).not.toContainText('expired');
+  await checkScreen(page, 'timeline-gap');
 
   await expect(log(page).getByText('Today')).toBeAttached();
   await page.clock.fastForward(24 * 3_600_000);
