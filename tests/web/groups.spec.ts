@@ -86,6 +86,12 @@ test('the life of a group', async ({ newUser, newDevice }) => {
       await details.getByRole('switch', { name }).uncheck();
       await expect(control).toBeVisible();
     }
+    // The second click arrives while the first change is in progress.
+    const notices = bobs.main.getByText('changed the group permissions');
+    await expect(notices).toHaveCount(5);
+    await details.getByRole('switch', { name: 'Only admins send' }).dblclick();
+    await expect(notices).toHaveCount(7);
+    await expect(bobs.main.getByRole('textbox')).toBeVisible();
     await expect(bobs.details.getByRole('switch')).toHaveCount(0);
     await details.getByRole('switch', { name: 'Approve re-registered' }).check();
     await manage('Bob', 'Make admin');

@@ -7,7 +7,7 @@ import type { Conversation, Group, Id, Rule } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { choosePicture } from '../media/picture';
-import { displayName, useGroup, usePeer } from '../state/peers';
+import { displayName, reloadGroup, useGroup, usePeer } from '../state/peers';
 import { getMe } from '../state/session';
 import { Avatar } from '../ui/Avatar';
 import { ChoiceRow, IconButton, Row, Section } from '../ui/controls';
@@ -56,12 +56,14 @@ function GroupPicture({ id, editable }: { id: Id; editable: boolean }) {
 }
 
 function Rules({ group }: { group: Group }) {
-  const [pending, setPending] = useState<Partial<Record<Rule, boolean>>>({});
+  // The latest unfinished change of each rule, which its switch shows until `group` includes it.
+  const [pending, setPending] = useState<Partial<Record<Rule, { adminsOnly: boolean }>>>({});
   async function set(rule: Rule, adminsOnly: boolean) {
-    if (pending[rule] !== undefined) return;
-    setPending((p) => ({ ...p, [rule]: adminsOnly }));
-    await changeGroup(() => engine.groupSetRule({ group: group.id, rule, adminsOnly }));
-    setPending((p) => ({ ...p, [rule]: undefined }));
+    const change = { group: group.id, rule, adminsOnly };
+    setPending((p) => ({ ...p, [rule]: change }));
+    await changeGroup(() => engine.groupSetRule(change));
+    await reloadGroup(group.id);
+    setPending((p) => (p[rule] === change ? { ...p, [rule]: undefined } : p));
   }
   return (
     <Section title={t('details.rules.title')}>
@@ -70,7 +72,7 @@ function Rules({ group }: { group: Group }) {
           key={rule}
           title={t(`details.rules.${rule}`)}
           detail={rule === 'approval' && t('details.rules.approvalText')}
-          checked={pending[rule] ?? group.rules.includes(rule)}
+          checked={pending[rule]?.adminsOnly ?? group.rules.includes(rule)}
           onChange={(on) => set(rule, on)}
         />
       ))}

@@ -15,19 +15,23 @@ function cached<T>(read: (id: Id) => Promise<T>) {
   /** The latest read of each ID. An earlier one can take longer. */
   const wanted = new Map<Id, Promise<T | undefined>>();
   async function load(id: Id) {
-    const reading = read(id).catch(() => undefined);
-    wanted.set(id, reading);
-    const value = await reading;
-    if (wanted.get(id) === reading) useCache.setState({ [id]: value });
+    wanted.set(
+      id,
+      read(id).catch(() => undefined),
+    );
+    let reading, value;
+    while (reading !== wanted.get(id)) value = await (reading = wanted.get(id));
+    useCache.setState({ [id]: value });
   }
   onEvent('peer', ({ id }) => wanted.has(id) && load(id));
   onSignIn(() => wanted.forEach((_, id) => load(id)));
-  return (ids: Id[]): (T | undefined)[] => {
+  const useValues = (ids: Id[]): (T | undefined)[] => {
     useEffect(() => {
       for (const id of ids) if (!wanted.has(id)) void load(id);
     }, [ids.join()]);
     return useCache(useShallow((cache) => ids.map((id) => cache[id])));
   };
+  return Object.assign(useValues, { load });
 }
 
 /** Returns an account or a group, without its picture if that must not be displayed. */
@@ -38,6 +42,8 @@ export async function readPeer(id: Id): Promise<Peer> {
 
 const usePeers = cached(readPeer);
 const useGroups = cached<Group>((group) => engine.getGroup({ group }));
+/** Resolves once useGroup() returns the engine's current state. */
+export const reloadGroup = useGroups.load;
 export const usePeer = (id: Id | null | undefined) => usePeers(id ? [id] : []).at(0);
 export const useGroup = (id: Id | null | undefined) => useGroups(id ? [id] : []).at(0);
 
