@@ -427,9 +427,22 @@ test('leaving the chat or a call ends a recording, and keeps the voice note', as
   await expect(meter).toHaveAttribute('data-live', 'true');
   await button(bob.page, 'Voice call').click();
   await expect(meter).toHaveAttribute('data-live', 'false');
+  await button(alice.page, 'Decline').click();
+
+  await test.step('a note in a chat that became read-only can only be discarded', async () => {
+    await button(bob.page, 'Record a voice message').click();
+    const bobsMeter = bob.page.locator('.media-recorder-meter');
+    await expect(bobsMeter).toHaveText(/0:(?!00)/);
+    await bob.engine.block({ account: alice.id, blocked: true });
+    await expect(button(bob.page, 'Unblock')).toBeVisible();
+    await expect(bobsMeter).toHaveAttribute('data-live', 'false');
+    await expect(button(bob.page, 'Send the voice message')).toBeDisabled();
+    await checkScreen(bob.page, 'media-voice-read-only');
+    await button(bob.page, 'Discard the recording').click();
+    await expect(bobsMeter).toBeHidden();
+  });
 
   await test.step('the note does not keep the page open after a logout', async () => {
-    await button(alice.page, 'Decline').click();
     alice.page.on('dialog', (dialog) => dialog.dismiss());
     await button(alice.page, 'Settings').click();
     await button(alice.page, 'Log out').click();

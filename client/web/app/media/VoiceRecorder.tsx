@@ -18,7 +18,8 @@ import {
 interface VoiceRecorderProps {
   conversation: Id;
   replyTo?: number;
-  onSent: () => void;
+  /** Omitted where the user cannot write. The note can then only be discarded. */
+  onSent?: () => void;
 }
 
 /** Replaces the input row of the composer while the conversation has a voice note. */
@@ -37,7 +38,7 @@ export function VoiceRecorder({ conversation, replyTo, onSent }: VoiceRecorderPr
 
   if (!note) return null;
   const { levels, elapsedMs, live, sending, error } = note;
-  const canSend = hasSound(note) && !sending;
+  const canSend = !!onSent && hasSound(note) && !sending;
   const send = () => canSend && sendVoiceNote(conversation, replyTo).then(onSent, showError);
   const discard = () => discardVoiceNote(conversation);
   return (
@@ -75,7 +76,7 @@ export function VoiceRecorder({ conversation, replyTo, onSent }: VoiceRecorderPr
             className="directional media-play"
             aria-disabled={!canSend}
             onClick={send}
-            autoFocus
+            autoFocus={!!onSent}
           />
         </>
       )}

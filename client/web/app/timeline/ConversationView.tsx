@@ -6,6 +6,8 @@ import { Composer } from '../composer/Composer';
 import { useRestriction } from '../composer/restriction';
 import type { Conversation, Id } from '../engine/api';
 import { t } from '../i18n';
+import { useVoiceNotes } from '../media/voiceNotes';
+import { VoiceRecorder } from '../media/VoiceRecorder';
 import { useConversation } from '../state/conversations';
 import { Header } from './Header';
 import './message.css';
@@ -16,6 +18,7 @@ const carriesFiles = (event: DragEvent) => event.dataTransfer.types.includes('Fi
 
 function Chat({ conversation }: { conversation: Conversation }) {
   const restriction = useRestriction(conversation);
+  const hasVoiceNote = useVoiceNotes((notes) => !!notes[conversation.id]);
   const [dragging, setDragging] = useState(false);
   return (
     <div
@@ -38,6 +41,11 @@ function Chat({ conversation }: { conversation: Conversation }) {
     >
       <Header conversation={conversation} />
       <Timeline conversation={conversation} canSend={!restriction} />
+      {restriction && hasVoiceNote && (
+        <div className="composer">
+          <VoiceRecorder conversation={conversation.id} />
+        </div>
+      )}
       {restriction ?? <Composer id={conversation.id} isGroup={conversation.isGroup} />}
       {dragging && (
         <div className="timeline-drop">
