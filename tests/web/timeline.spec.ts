@@ -496,6 +496,8 @@ test('expired messages are reported once, and days change at midnight', async ({
   await bob.run('send', 'Alice', 'Seen');
   await expect(message(page, 'Seen')).toBeVisible();
   await page.goto('about:blank');
+  // The worker outlives its page for a moment, and would still receive the next message.
+  await expect.poll(async () => (await node.ctl('stats')).stats.sessions).toBe(0);
 
   await node.ctl('retention', 'ttl', '1');
   const [{ offset }] = await bob.json('send', 'Alice', 'Missed');
@@ -508,10 +510,15 @@ test('expired messages are reported once, and days change at midnight', async ({
   await page.reload();
   await expect(log(page).getByRole('article').first()).toBeAttached();
   await expect(notice).toHaveCount(1);
-  await expect(log(page)).not.toContainText('expired');
+  await expect(page.getByText('Messages are missing.')).toBeVisible();
+  await expect(log(page)).not.toContainText(/expired|Missed/);
   await checkScreen(page, 'timeline-gap');
 
   await expect(log(page).getByText('Today')).toBeAttached();
+  await page.getByRole('searchbox').fill('Seen');
+  const match = page.getByRole('list', { name: 'Search results' }).getByRole('button');
+  await expect(match).toContainText(/\d:\d\d/);
   await page.clock.fastForward(24 * 3_600_000);
   await expect(log(page).getByText('Yesterday')).toBeAttached();
+  await expect(match).toContainText('Yesterday');
 });

@@ -147,12 +147,13 @@ function NoticeBanner({
   // Otherwise the connection banner reports the same failure.
   if (!id && problem.code === 'storage' && problem.name !== 'repaired')
     return online && <StorageFull onDismiss={onDismiss} />;
-  if (!id || problem.name === 'inbox-gap') {
+  const gap = problem.name === 'inbox-gap';
+  if (!id || gap) {
     return (
       <Banner
         icon={TriangleAlert}
         tone="warning"
-        title={t('account.banner.warning')}
+        title={t(gap ? 'account.banner.gap' : 'account.banner.warning')}
         text={describeProblem(problem)}
         onDismiss={onDismiss}
       />

@@ -10,6 +10,7 @@ import { Avatar } from '../ui/Avatar';
 import { EmptyState, Spinner } from '../ui/controls';
 import { AuthorPrefix, ChatRow } from './ChatRow';
 import { excerptAround, Highlight } from './Highlight';
+import { useClock } from './model';
 import { RovingList } from './RovingList';
 
 const PAGE_SIZE = 40;
@@ -94,6 +95,7 @@ function MatchRow({ message, query, inChat, tabIndex, onOpen }: MatchProps) {
   const id = inChat ? message.author : message.conversation;
   const name = useNameOrYou(id);
   const text = useSearchableText(message);
+  useClock(); // The time becomes "Yesterday" at midnight.
   return (
     <button
       type="button"
