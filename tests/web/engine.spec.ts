@@ -103,6 +103,22 @@ test('one tab at a time runs a profile', async ({ newUser }) => {
   });
 });
 
+test('a slow grant of the lock is not mistaken for another tab', async ({ newDevice }) => {
+  const { page } = await newDevice({ path: null });
+  await page.clock.install();
+  await page.addInitScript(() => {
+    const request = navigator.locks.request.bind(navigator.locks) as (...args: unknown[]) => never;
+    const released = new Promise((resolve) => addEventListener('release-locks', resolve));
+    navigator.locks.request = (...args: unknown[]) => released.then(() => request(...args));
+  });
+  await page.goto('/');
+  await appOf(page);
+  await page.clock.runFor(5000);
+  expect((await runtimeOf(page)).phase).toBe('starting');
+  await page.evaluate(() => dispatchEvent(new Event('release-locks')));
+  await expectPhase(page, 'ready');
+});
+
 test('a page returns from the back/forward cache', async ({ newUser }) => {
   const cache = { persistent: true, ignoreDefaultArgs: ['--disable-back-forward-cache'] };
   const [alice, bob] = await Promise.all([newUser('Alice', cache), newUser('Bob')]);

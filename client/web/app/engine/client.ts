@@ -191,17 +191,24 @@ function fail(phase: EndPhase, problem: Problem | null) {
 function claimLock(steal: boolean, onGranted: () => void) {
   claim?.abort();
   const { signal } = (claim = new AbortController());
-  const timer = setTimeout(() => signal.aborted || setPhase('other-tab'), OTHER_TAB_DELAY_MS);
   let granted = false;
   const hold = async () => {
-    clearTimeout(timer);
     if (signal.aborted) return;
     granted = true;
     onGranted();
     await new Promise((resolve) => signal.addEventListener('abort', resolve));
   };
   const name = `${storagePrefix(profile)}engine`;
-  navigator.locks.request(name, steal ? { steal } : { signal }, hold).catch(async (error) => {
+  async function acquire() {
+    // Only a lock that is taken proves that another tab exists. A busy browser is also slow to
+    // grant a free one.
+    const options = steal ? { steal } : { ifAvailable: true };
+    await navigator.locks.request(name, options, (lock) => lock && hold());
+    if (signal.aborted) return;
+    setTimeout(() => granted || signal.aborted || setPhase('other-tab'), OTHER_TAB_DELAY_MS);
+    await navigator.locks.request(name, { signal }, hold);
+  }
+  acquire().catch(async (error) => {
     if (signal.aborted) return;
     if (!granted || error.name !== 'AbortError') return fail('unsupported', null);
     fatal = null;
