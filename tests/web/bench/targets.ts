@@ -27,7 +27,18 @@ function report(name: string, value: number, target?: number) {
   const verdict = `target under ${String(target).padEnd(6)} ${met ? 'met' : 'MISSED'}`;
   const text = Number.isInteger(value) || value >= 100 ? value.toFixed(0) : value.toFixed(1);
   missed += Number(!met);
-  console.log(`${name.padEnd(28)} ${text.padEnd(10)} ${target === undefined ? '' : verdict}`);
+  console.log(`${name.padEnd(30)} ${text.padEnd(10)} ${target === undefined ? '' : verdict}`);
+}
+
+/** Returns a function for the share of CPU time that the hypervisor has withheld since this call. */
+function stealMeter(): () => number {
+  // The columns from "user" to "steal"; see proc_stat(5).
+  const read = () => fs.readFileSync('/proc/stat', 'utf8').split(/\s+/).slice(1, 9).map(Number);
+  const before = read();
+  return () => {
+    const ticks = read().map((value, i) => value - before[i]);
+    return (100 * ticks[7]) / ticks.reduce((sum, value) => sum + value);
+  };
 }
 
 /** Reports the median of `count` measurements against the target, and also their maximum. */
@@ -38,6 +49,7 @@ async function sample(
   f: (i: number) => Promise<number>,
 ) {
   const values: number[] = [];
+  const stealPercent = stealMeter();
   for (let i = 0; i < count; i++) {
     values.push(await f(i));
     expect(values[i], `sample ${i} of ${name}`).toBeLessThan(Infinity);
@@ -45,6 +57,7 @@ async function sample(
   values.sort((a, b) => a - b);
   report(`${name}_ms`, values[count >> 1], target);
   report(`${name}_max_ms`, values[count - 1]);
+  report(`${name}_steal_pct`, stealPercent());
 }
 
 const chatRows = (page: Page) =>
