@@ -381,8 +381,10 @@ function scrollThrough(page: Page, step: number) {
   }, step);
 }
 
-test('a long timeline keeps its position', async ({ newUser }) => {
-  const [alice, bob] = await Promise.all([newUser('Alice'), newUser('Bob')]);
+test('a long timeline keeps its position', async ({ startServer, newUser }) => {
+  // Concurrent messages are in the order of their arrival only if one shard timestamps them all.
+  const server = await startServer({ 'shards.count': 1 });
+  const [alice, bob] = await Promise.all(['Alice', 'Bob'].map((name) => newUser(name, { server })));
   await introduce(alice, bob);
   const a = alice.page;
   const numbered = (n: number) => message(a, `[${n}]`);
