@@ -76,6 +76,13 @@ const struct node_env *node_env(const struct node *n)
 	return &n->env;
 }
 
+struct fsm *node_local_fsm(const struct node *n, uint32_t shard)
+{
+	struct shard *s = node_shard(n, shard);
+
+	return shard_is_healthy(s) ? &s->fsm : NULL;
+}
+
 bool node_is_stopping(const struct node *n)
 {
 	return n->stopping;

@@ -70,6 +70,10 @@ void node_request_poll(struct node *n);
 const struct node_config *node_config(const struct node *n);
 const struct node_env *node_env(const struct node *n);
 
+/* Returns the applied state of the local replica of `shard`, whether it leads or follows, or NULL
+ * if there is no healthy one. Do not modify the state or keep the pointer. */
+struct fsm *node_local_fsm(const struct node *n, uint32_t shard);
+
 /* Returns true once node_stop() has been called. */
 bool node_is_stopping(const struct node *n);
 

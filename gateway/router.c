@@ -71,6 +71,15 @@ static void add_slab(struct router *r)
 
 static void on_response(struct service_call *call, int status, const struct result *res);
 
+uint64_t router_shard_key(const struct router *r, uint32_t shard)
+{
+	uint64_t key = 1;
+
+	while (shard_client_shard_of(r->shards, key) != shard)
+		key++;
+	return key;
+}
+
 struct router_call *router_alloc(struct router *r)
 {
 	struct router_call *c;

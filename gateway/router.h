@@ -93,6 +93,9 @@ void router_init(struct router *r, struct shard_client *shards, struct clock *cl
 /* Cancels all open calls without running their callbacks. */
 void router_release(struct router *r);
 
+/* Returns a value for router_call.id that selects `shard`, which must exist. */
+uint64_t router_shard_key(const struct router *r, uint32_t shard);
+
 /* Returns an unused call, or NULL if ROUTER_CALLS_MAX calls are allocated. */
 struct router_call *router_alloc(struct router *r);
 

@@ -21,10 +21,16 @@ enum record_kind {
 	RECORD_TRIM = 5,       /* Retention deleted the oldest records. */
 	RECORD_CHECKPOINT = 6, /* Reserved. */
 	RECORD_FEATURE = 7,    /* Reserved. */
+	RECORD_REDACT = 8,     /* Retention may delete the payloads that this record lists. */
+	RECORD_OPERATOR = 9,   /* An operator's action. The payload is a JSON object. */
+	RECORD_SIGNERS = 10,   /* A new signer set or epoch (base/proto/msglog.h). */
 };
 enum record_flags {
 	RECORD_REDACTED = 1,   /* Compaction has deleted the nonce and payload. */
 	RECORD_HAS_SOURCE = 2, /* A copy of another record, such as a group message. */
+	/* The Merkle leaf covers the time and the Lamport timestamp, instead of their differences
+	 * within a frame. Set on all records from feature level 6. */
+	RECORD_PROVABLE = 4,
 };
 
 struct record {

@@ -12,6 +12,7 @@
 
 #define TLOG_SIZE_MAX (1ull << 62)
 #define TLOG_PROOF_MAX 64 /* Maximum number of hashes in a proof. */
+#define TLOG_RANGE_PROOF_MAX (2 * TLOG_PROOF_MAX)
 
 typedef uint8_t tlog_hash[SHA256_LEN];
 
@@ -34,6 +35,12 @@ unsigned tlog_prove_inclusion(uint64_t index, uint64_t size, tlog_read *read, vo
 unsigned tlog_prove_consistency(uint64_t from, uint64_t size, tlog_read *read, void *arg,
 				tlog_hash *proof);
 
+/* Writes a proof that the leaves [first, end) are in the tree, and returns its length, at most
+ * TLOG_RANGE_PROOF_MAX. It consists of the roots of the largest subtrees outside that range, from
+ * left to right. Requires first < end <= size. */
+unsigned tlog_prove_range(uint64_t first, uint64_t end, uint64_t size, tlog_read *read, void *arg,
+			  tlog_hash *proof);
+
 /* ---- Verifying proofs -------------------------------------------------------------------- */
 
 /* Returns true if the proof shows that `leaf` is at `index` in the tree with this size and
@@ -45,5 +52,10 @@ bool tlog_verify_inclusion(const tlog_hash leaf, uint64_t index, uint64_t size,
  * `size` leaves. The empty tree is a prefix of every tree. */
 bool tlog_verify_consistency(uint64_t from, const tlog_hash from_root, uint64_t size,
 			     const tlog_hash root, const tlog_hash *proof, unsigned n);
+
+/* Returns true if the proof shows that the `count` leaves are at index `first` and onward in the
+ * tree with this size and root. `count` must not be 0. */
+bool tlog_verify_range(const tlog_hash *leaves, uint64_t first, uint64_t count, uint64_t size,
+		       const tlog_hash root, const tlog_hash *proof, unsigned n);
 
 #endif

@@ -7,6 +7,7 @@
  *   3  the messenger services of services/service.tbl
  *   4  the push and media services
  *   5  isolation between accounts; each batch records the level of its leader
+ *   6  the audit log: provable records, signed checkpoints, auditors and consumer groups
  *
  * A new cluster starts at the highest level that its nodes support. Later, the leader of the
  * metadata shard raises the level once every node is connected and supports it. A node saves a
@@ -27,9 +28,10 @@
 #define FEATURE_NODE_TABLE 2u
 #define FEATURE_RETENTION 2u
 #define FEATURE_ISOLATION 5u
+#define FEATURE_AUDIT 6u
 /* The highest level that this program supports. It is not in any release yet, so its
  * formats may still change between builds. */
-#define FEATURE_MAX 5u
+#define FEATURE_MAX 6u
 
 struct node;
 struct cursor;

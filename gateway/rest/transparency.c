@@ -224,7 +224,7 @@ static const struct rate_limit address_limit = { "transparency", 100, 15000 };
 /* Returns a routing key that maps to the requested shard, or 0 after responding with an error. */
 static uint64_t parse_shard_param(struct http_req *r)
 {
-	uint64_t shard = 0, id = 1;
+	uint64_t shard = 0;
 	bool invalid = false;
 
 	if (!require_log_key(r) || !rest_limit_address(r, &address_limit))
@@ -235,9 +235,7 @@ static uint64_t parse_shard_param(struct http_req *r)
 		rest_bad_request(r, "shard must be the number of an existing shard");
 		return 0;
 	}
-	while (shard_client_shard_of(r->env->router->shards, id) != shard)
-		id++;
-	return id;
+	return router_shard_key(r->env->router, (uint32_t)shard);
 }
 
 static void on_tree_loaded(struct router_call *c, int err, const struct result *res)

@@ -1,0 +1,138 @@
+/* The signed statements about a shard's message log, and the rules by which a verifier accepts
+ * them (docs/decisions/0041-signed-message-log.md). All are C2SP notes (base/crypto/note.h).
+ *
+ * A checkpoint commits to the first `size` records of a shard. Its origin is
+ *
+ *   quipu/CLUSTER/messages/EPOCH/SHARD-of-SHARDS
+ *
+ * It has a cosignature from a majority of the shard's replicas, each of which computed the root
+ * itself. If the cluster has a log key (the setting transparency.key), the checkpoint also has an
+ * ordinary signature under the name of its origin, which outside witnesses check.
+ *
+ * A signer set lists the keys of those replicas. The sets of a shard form a hash chain:
+ *
+ *   quipu/CLUSTER/signers/EPOCH/SHARD-of-SHARDS
+ *   VERSION             from 1; increases by one, also across epochs
+ *   PREVIOUS            SHA-256 of the text of the previous version; zeros for version 1
+ *   start OFFSET        the first provable record; not 0 if the shard predates feature level 6
+ *   node ID BASE64KEY   one line per replica, in ascending order
+ *
+ * A set is endorsed if a majority of the previous set has cosigned it. A verifier starts from the
+ * set that its trust file pins, moves forward only through endorsed sets, and moves backward
+ * through the hashes. A set is unendorsed if most of the previous keys were lost, as after a
+ * restore onto new machines; verifiers then need a new trust file.
+ *
+ * The functions keep no state and are thread-safe. */
+#ifndef QUIPU_BASE_PROTO_MSGLOG_H
+#define QUIPU_BASE_PROTO_MSGLOG_H
+
+#include "base/crypto/note.h"
+
+#define MSGLOG_SHARDS_MAX 16384
+#define MSGLOG_SIGNERS_MAX 16
+#define MSGLOG_WITNESSES_MAX 16
+
+/* Identifies the log of one shard in one cluster epoch. */
+struct msglog_id {
+	uint8_t cluster[16];
+	uint32_t epoch; /* Changes with each restore or unsafe recovery. */
+	uint32_t shard, shards;
+};
+
+/* Writes the origin of the log's checkpoints. */
+void msglog_origin(char out[NOTE_NAME_MAX], const struct msglog_id *id);
+/* Returns the key with which the cluster's log key signs the checkpoints of this log. */
+struct note_key msglog_log_key(const struct msglog_id *id, const uint8_t public[SIGN_PUBLIC_LEN]);
+/* Returns the cosigning key of a node. Its name is quipu/CLUSTER/node/ID. */
+struct note_key msglog_node_key(const uint8_t cluster[16], unsigned node,
+				const uint8_t public[SIGN_PUBLIC_LEN]);
+
+/* ---- Signer sets ------------------------------------------------------------------------- */
+
+struct msglog_signers {
+	struct msglog_id id;
+	uint64_t version, start;
+	tlog_hash previous;
+	tlog_hash hash; /* SHA-256 of the text, without signatures. */
+	unsigned n;	/* 1 to MSGLOG_SIGNERS_MAX. */
+	struct msglog_signer {
+		uint8_t node;
+		uint8_t key[SIGN_PUBLIC_LEN];
+	} signer[MSGLOG_SIGNERS_MAX];
+};
+
+/* Appends the text of a signer set, without the empty line, and sets set->hash. */
+void msglog_signers_put(struct buf *out, struct msglog_signers *set);
+/* Parses a signer set without verifying it. Returns 0 or ERR_FORMAT. */
+int msglog_signers_parse(struct msglog_signers *set, const void *p, size_t n, struct err *e);
+
+/* ---- Trust files ------------------------------------------------------------------------- */
+
+/* The cluster's public keys, which an auditor obtains once over a trusted channel. In the file,
+ * empty lines and lines that start with # are ignored:
+ *
+ *   quipu-trust/v1
+ *   cluster HEX
+ *   shards N
+ *   log-key BASE64              optional
+ *   quorum N                    the least number of cosignatures, even if a signer set shrinks
+ *   signers SHARD VERSION HASH  one line per shard; HASH is base64
+ *   witness VERIFIER_KEY        optional, repeatable
+ *   witness-quorum N            optional; the default is 0 */
+struct msglog_trust {
+	uint8_t cluster[16];
+	uint32_t shards;
+	bool has_log_key;
+	uint8_t log_key[SIGN_PUBLIC_LEN];
+	unsigned quorum;
+	struct msglog_pin {
+		uint64_t version;
+		tlog_hash hash;
+	} *pins; /* One per shard, allocated with malloc(). */
+	unsigned n_witnesses, witness_quorum;
+	struct note_key witnesses[MSGLOG_WITNESSES_MAX];
+};
+
+void msglog_trust_put(struct buf *out, const struct msglog_trust *trust);
+/* Returns 0, or ERR_FORMAT with the line number. On success, call msglog_trust_release(). */
+int msglog_trust_parse(struct msglog_trust *trust, const void *p, size_t n, struct err *e);
+void msglog_trust_release(struct msglog_trust *trust);
+
+/* ---- Verification ------------------------------------------------------------------------ */
+
+/* Appends version `version` of the shard's signer set to `out`. Returns 0 or an error. */
+typedef int msglog_fetch_signers(void *arg, uint64_t version, struct buf *out, struct err *e);
+
+/* Obtains version `version` of the signer set of `shard`, and verifies that it is on one chain
+ * with `pin`. `pin` is the shard's pin in `trust`, or a set that was verified earlier. Returns 0,
+ * the error of fetch(), ERR_FORMAT, or ERR_SIGNATURE. */
+int msglog_signers_verify(struct msglog_signers *set, const struct msglog_trust *trust,
+			  uint32_t shard, const struct msglog_pin *pin, uint64_t version,
+			  msglog_fetch_signers *fetch, void *arg, struct err *e);
+
+struct msglog_checkpoint {
+	struct msglog_id id;
+	uint64_t size;
+	tlog_hash root;
+	/* Set by msglog_checkpoint_verify(): */
+	uint64_t time_s;		 /* Unix time of the earliest cosignature. */
+	unsigned cosignatures, witnesses; /* Valid signatures of replicas and trusted witnesses. */
+};
+
+/* Parses a checkpoint without verifying it. Returns 0 or ERR_FORMAT. */
+int msglog_checkpoint_parse(struct msglog_checkpoint *c, const void *p, size_t n, struct err *e);
+
+/* Parses a checkpoint, and verifies that it belongs to the log of `set`, has the signature of the
+ * log key if `trust` has one, and has cosignatures from a majority of `set`, but at least
+ * trust->quorum. The caller compares c->witnesses with trust->witness_quorum. Returns 0,
+ * ERR_FORMAT or ERR_SIGNATURE. */
+int msglog_checkpoint_verify(struct msglog_checkpoint *c, const void *p, size_t n,
+			     const struct msglog_trust *trust, const struct msglog_signers *set,
+			     struct err *e);
+
+/* Returns the number of members of `set` that have cosigned `note`. Lowers *time_s, if not NULL,
+ * to the earliest of their timestamps. */
+unsigned msglog_count_cosignatures(const struct note *note, const struct msglog_signers *set,
+				   uint64_t *time_s);
+
+#endif

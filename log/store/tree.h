@@ -1,0 +1,34 @@
+/* The stored hashes of a shard's Merkle tree (RFC 6962), from which proofs are computed. They are
+ * state rows, so they outlive the records and are part of every snapshot and backup.
+ *
+ * Rows of T_STORE_TREE, with big-endian integers in their keys:
+ *
+ *   key                  value
+ *   level u8, index u64  up to TREE_ROW_HASHES hashes of the subtrees of 2^level leaves, from
+ *                        number index * TREE_ROW_HASHES, then the Unix time in ms of the last (u64)
+ *   "start"              start u64, pruned u64, the frontier of the first `start` leaves
+ *
+ * `level` is a multiple of TREE_ROW_HEIGHT; the levels in between are computed. Hashes are stored
+ * from leaf `start`, which is the size of the log when the shard reached feature level 6. Slots
+ * for earlier subtrees are zero. The leaf hashes before `pruned` have been deleted, but the higher
+ * levels are kept forever. */
+#ifndef QUIPU_LOG_STORE_TREE_H
+#define QUIPU_LOG_STORE_TREE_H
+
+#include "base/crypto/tlog.h"
+
+#define TREE_ROW_HEIGHT 4
+#define TREE_ROW_HASHES (1u << TREE_ROW_HEIGHT)
+
+/* Reads hashes from the rows of a store (see store_tree_reader()) or of a backup. */
+struct tree_reader {
+	/* Returns the value of a T_STORE_TREE row, valid until the next call, or NULL. */
+	const void *(*get)(void *arg, const void *key, unsigned klen, uint32_t *len);
+	void *arg;
+	bool missing; /* Set when a hash is not stored; results are then meaningless. */
+};
+
+/* A tlog_read function, whose `reader` is a struct tree_reader. */
+void tree_read(void *reader, unsigned level, uint64_t i, tlog_hash out);
+
+#endif
