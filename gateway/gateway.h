@@ -72,6 +72,8 @@ struct gateway_info gateway_info(const struct gateway *g);
 const struct token_keys *gateway_token_keys(const struct gateway *g);
 /* Returns the router through which the gateway calls shards. */
 struct router *gateway_router(struct gateway *g);
+/* Returns the gate that authenticates auditors (auth/auditor.h). */
+struct auditor_gate *gateway_auditors(struct gateway *g);
 /* Invalidates the auto-accept cache (auto_accept.h) of `account`. Call it after changing the
  * account's privacy settings other than through the REST API. */
 void gateway_invalidate_contacts(struct gateway *g, uint64_t account);

@@ -22,6 +22,7 @@ struct http_env {
 	struct router *router;
 	struct admit *admit; /* trusted proxies and the connection rate limit */
 	struct rate_limiter *limits;
+	struct auditor_gate *auditors; /* gateway/auth/auditor.h */
 	const struct token_keys *keys; /* the owner may replace them between callbacks */
 	/* Runs in place of the handler of an HTTP_SIGNED route. Calls that handler if the
 	 * signature is valid, and responds otherwise. */
