@@ -115,7 +115,7 @@ struct msglog_checkpoint {
 	uint64_t size;
 	tlog_hash root;
 	/* Set by msglog_checkpoint_verify(): */
-	uint64_t time_s;		 /* Unix time of the earliest cosignature. */
+	uint64_t time_s;		  /* Unix time of the earliest cosignature. */
 	unsigned cosignatures, witnesses; /* Valid signatures of replicas and trusted witnesses. */
 };
 
