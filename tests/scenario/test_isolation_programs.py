@@ -42,7 +42,7 @@ def workdir(node):
     ("quipu -H new -N a -g ws://@/chat?x register +4915100000001", 2, "--gateway .*ws://"),
     ("quipu -H new -N a -g @ register +4915100000001", 2, "--gateway .*ws://HOST:PORT"),
     ("quipu -H new -N a -g ws://h:65536 link " + "A" * 54, 2, "--gateway .*port must be"),
-    ("quipu-audit ws://", 2, "gateway .*malformed host"),
+    ("quipu-audit keys ws://", 2, "gateway .*malformed host"),
     ("quipu-bench chat -g @ -c 1", 2, "--connections: expected a number from 2 "),
     ("quipu-bench e2ee -t 0", 2, "--seconds: expected a number from 1 "),
     ("quipu-bench keys -g ,", 2, "--gateway requires at least one address"),
@@ -66,7 +66,7 @@ BOUNDARY_VALUES = ["", "0", str(2 ** 32), str(2 ** 64), "\udcff", "a" * 70000]
     "quipu -T 0 send bob @", "quipu -T 0 -F long.tsv send bob @", "quipu -T 0 label bob @",
     "quipu -T 0 timer bob @s", "quipu -T 0 group join @", "quipu -n @ history", "quipu -t @ login",
     "quipuctl shards @", "quipuctl invite @", "quipuctl node add 2 --addr @",
-    "quipuctl ca issue gateway @", "quipuctl backup verify @", "quipu-audit @", "quipu-dump @",
+    "quipuctl ca issue gateway @", "quipuctl backup verify @", "quipu-audit keys @", "quipu-dump @",
     "quipud --check-config --listen @",
 ])
 def test_boundary_arguments_do_not_abort(workdir, command):
@@ -86,7 +86,7 @@ def test_a_node_starts_with_its_numeric_settings_at_their_bounds(work_dir, bound
         node.finish()
 
 
-@pytest.mark.parametrize("command", ["quipu -T 0 send bob", "quipu-audit ws://@",
+@pytest.mark.parametrize("command", ["quipu -T 0 send bob", "quipu-audit keys ws://@",
                                      "quipu-dump data/node.meta", "quipud"])
 def test_closed_standard_streams_do_not_abort(node, workdir, command):
     run(command, workdir, node.address, preexec_fn=lambda: os.closerange(0, 3))
@@ -154,7 +154,7 @@ def hostile_url():
 
 
 def test_a_redirect_to_an_invalid_url_fails_the_request(work_dir, hostile_url):
-    assert run("quipu-audit @", work_dir, hostile_url)[0] == 3
+    assert run("quipu-audit keys @", work_dir, hostile_url)[0] == 3
 
 
 def test_an_oversized_token_is_not_stored(work_dir, hostile_url):

@@ -104,11 +104,11 @@ def test_message_reveals_a_split_view_of_the_log(work_dir):
         ctl(fork, "--home", work_dir / "more", "-g", f"ws://{fork.address}", "invite", "dave")
         # An auditor that keeps state between runs detects the fork.
         state = ["--state", work_dir / "heads.json"]
-        assert "3 entries in 1 log" in run([AUDIT, f"ws://{fork.address}"]).stdout
-        run([AUDIT, *state, f"ws://{node.address}"])
-        run([AUDIT, *state, f"ws://{node.address}"])
+        assert "3 entries in 1 log" in run([AUDIT, "keys", f"ws://{fork.address}"]).stdout
+        run([AUDIT, "keys", *state, f"ws://{node.address}"])
+        run([AUDIT, "keys", *state, f"ws://{node.address}"])
         assert "differ from the previous audit" in run(
-            [AUDIT, *state, f"ws://{fork.address}"], want=1).stderr
+            [AUDIT, "keys", *state, f"ws://{fork.address}"], want=1).stderr
         proxy = Proxy(node.address)
         proxy.route = lambda path: fork.address
         users.gateways("alice", [f"ws://{proxy.address}"])

@@ -1,0 +1,58 @@
+/* The options and the setup that the commands of quipu-audit share. */
+#ifndef QUIPU_TOOLS_QUIPU_AUDIT_TOOL_H
+#define QUIPU_TOOLS_QUIPU_AUDIT_TOOL_H
+
+#include "tools/lib/audit/reader.h"
+#include "tools/lib/cli.h"
+
+#define ALL_SHARDS UINT32_MAX
+
+/* Exit statuses. */
+enum {
+	AUDIT_OK = 0,
+	AUDIT_FAILED = 1,
+	AUDIT_USAGE = CLI_EXIT_USAGE, /* Also for an unusable local file. */
+	AUDIT_UNAVAILABLE = 3,
+	AUDIT_NEW_EPOCH = 4,
+	AUDIT_INCOMPLETE = 5,
+	AUDIT_INTERRUPTED = 130,
+};
+
+/* The IDs of the options that tool_open() uses, for cli_command.options. */
+#define SOURCE_OPTIONS "server credential ca backup bundle trust timeout"
+
+struct tool {
+	/* The command line. */
+	int argc;
+	char **argv;
+	struct source_live_config live;
+	const char *backup, *bundle, *trust_path, *state_path;
+	uint32_t timeout_s;
+	uint32_t shard; /* or ALL_SHARDS */
+	bool accept_epoch, json, quiet;
+
+	/* Set by tool_open(). */
+	struct msglog_trust trust;
+	struct audit_state state; /* Empty without --state. */
+	struct source *source;
+	uint32_t first_shard, end_shard; /* The range that --shard, or a bundle, selects. */
+};
+
+/* Loads the trust file and the state file, and opens the source. Returns AUDIT_OK, or prints the
+ * error and returns the exit status. main() calls tool_close(). */
+int tool_open(struct tool *t);
+void tool_close(struct tool *t);
+
+/* Initializes a reader with the shard's saved state and --accept-epoch. */
+void tool_reader_init(struct tool *t, struct reader *r, uint32_t shard);
+
+/* Prints "quipu-audit: " and one line to stderr, without control characters. Returns `status`. */
+int tool_report(int status, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Print a finding, or an error of a source, and return its exit status. */
+int tool_report_finding(const struct finding *f);
+int tool_report_source_error(const struct err *e);
+
+/* The commands, which return the exit status. */
+int cmd_keys(struct tool *t);
+
+#endif
