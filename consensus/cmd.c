@@ -12,7 +12,8 @@
  *     COMPACT     base, end, epoch, generation varints
  *     ROLL        nothing
  *     SUMMARIES   end varint, summaries lv
- *     POLICY      TTL in milliseconds, varint
+ *     POLICY      TTL in milliseconds, varint; likewise MINIMUM and CONSUMER_HOLD
+ *     EXPIRE      as TRIM
  *
  * A result is a varint bit mask followed by the nonzero fields. Bit 0 stands for the status
  * varint, bit i + 1 for the varint value[i], and bit 31 for the data lv. */
@@ -45,7 +46,7 @@ bool cmd_is_system(const uint8_t *p, size_t n)
 	if (!n)
 		return false;
 	if (p[0] == SYSTEM_CMD_RETAIN)
-		return n == 1 || p[1] <= RETAIN_POLICY;
+		return n == 1 || p[1] <= RETAIN_POLICY || p[1] >= RETAIN_MINIMUM;
 	return p[0] == SYSTEM_CMD_META_INIT || p[0] == SYSTEM_CMD_FEATURE ||
 	       p[0] == SYSTEM_CMD_NODE_SET;
 }
@@ -56,12 +57,13 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 	buf_u8(out, (uint8_t)r->op);
 	switch (r->op) {
 	case RETAIN_TRIM:
+	case RETAIN_EXPIRE:
 	case RETAIN_DEAD:
 	case RETAIN_COMPACT:
 		buf_varint(out, r->base);
 		buf_varint(out, r->end);
 		buf_varint(out, r->epoch);
-		if (r->op != RETAIN_TRIM)
+		if (r->op == RETAIN_DEAD || r->op == RETAIN_COMPACT)
 			buf_varint(out, r->gen);
 		if (r->op == RETAIN_DEAD) {
 			buf_varint(out, r->block);
@@ -75,6 +77,8 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 		buf_lv(out, r->bytes, r->bytes_len);
 		break;
 	case RETAIN_POLICY:
+	case RETAIN_MINIMUM:
+	case RETAIN_CONSUMER_HOLD:
 		buf_varint(out, r->ttl_ms);
 		break;
 	}
@@ -121,12 +125,13 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 	r->op = cursor_u8(in);
 	switch (r->op) {
 	case RETAIN_TRIM:
+	case RETAIN_EXPIRE:
 	case RETAIN_DEAD:
 	case RETAIN_COMPACT:
 		r->base = cursor_varint_max(in, U53_MAX);
 		r->end = cursor_varint_max(in, U53_MAX);
 		r->epoch = cursor_varint_max(in, U53_MAX);
-		if (r->op != RETAIN_TRIM)
+		if (r->op == RETAIN_DEAD || r->op == RETAIN_COMPACT)
 			r->gen = (uint32_t)cursor_varint_max(in, INT32_MAX);
 		if (r->op == RETAIN_DEAD) {
 			r->block = (uint32_t)cursor_varint_max(in, INT32_MAX);
@@ -144,6 +149,10 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 	case RETAIN_POLICY:
 		r->ttl_ms = cursor_varint_max(in, TTL_MAX_S * 1000ull);
 		in->bad |= r->ttl_ms < RETAIN_TTL_MIN_MS;
+		break;
+	case RETAIN_MINIMUM:
+	case RETAIN_CONSUMER_HOLD:
+		r->ttl_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
 		break;
 	default:
 		in->bad = true;

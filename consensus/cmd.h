@@ -77,8 +77,8 @@ enum system_cmd_type {
 	SYSTEM_CMD_RETAIN = 20,	  /* see enum retain_op */
 };
 
-/* Operators propose RETAIN_POLICY. The leader's segment scan proposes the others
- * (consensus/shard/retention.h). Higher numbers belong to the application. */
+/* Operators propose the three policies. The leader's segment scan proposes the others
+ * (consensus/shard/retention.h). Numbers 7 to 15 belong to the application. */
 enum retain_op {
 	RETAIN_TRIM = 1,      /* deletes the records before `end` */
 	RETAIN_DEAD = 2,      /* stores one block of a segment's bitmap of dead records */
@@ -86,11 +86,16 @@ enum retain_op {
 	RETAIN_ROLL = 4,      /* seals the open segment */
 	RETAIN_SUMMARIES = 5, /* saves summaries of records that are about to be trimmed */
 	RETAIN_POLICY = 6,    /* sets the shard's TTL */
+	/* From FEATURE_AUDIT: */
+	RETAIN_MINIMUM = 16,	   /* sets the policy of fsm_minimum_retention_ms() */
+	RETAIN_CONSUMER_HOLD = 17, /* sets the policy of fsm_consumer_hold_ms() */
+	RETAIN_EXPIRE = 18,	   /* hides the records before `end` from inboxes, but keeps them */
 };
 
 #define RETAIN_BITS_MAX 8192u		 /* bytes in a bitmap block: 65,536 records */
 #define RETAIN_SUMMARIES_MAX (48u << 10) /* bytes of summaries in one command */
 #define RETAIN_TTL_MIN_MS 1000u
+#define RETAIN_KEEP_MAX_S (3660u * 86400) /* limit of RETAIN_MINIMUM and RETAIN_CONSUMER_HOLD */
 
 struct cmd_retain {
 	unsigned op;	      /* enum retain_op */
@@ -99,7 +104,7 @@ struct cmd_retain {
 	uint32_t gen, block;  /* the segment's next generation; index of the bitmap block */
 	const uint8_t *bytes; /* the bitmap block or the summaries */
 	uint32_t bytes_len;
-	uint64_t ttl_ms;    /* RETAIN_POLICY: the shard's new TTL */
+	uint64_t ttl_ms;    /* the new value of a policy */
 	const uint8_t *raw; /* set by the decoder: the command without its type byte */
 	uint32_t raw_len;
 };

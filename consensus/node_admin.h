@@ -56,7 +56,7 @@ struct node_retention_info {
 	uint64_t pending_delete;     /* files that await deletion */
 	uint64_t pending_compaction; /* segments that await compaction */
 	uint64_t freed;		     /* bytes freed since the replica was opened */
-	uint64_t ttl_ms;
+	uint64_t ttl_ms, minimum_ms, consumer_hold_ms; /* the policy (shard/fsm.h) */
 };
 void node_retention_info(struct node *n, uint32_t shard, struct node_retention_info *out);
 

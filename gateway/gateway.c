@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
+#include "gateway/auth/auditor.h"
 #include "gateway/auth/registration.h"
 #include "gateway/auto_accept.h"
 #include "gateway/http/server.h"
@@ -37,6 +38,7 @@ struct gateway {
 	struct router router;
 	struct admit admit;
 	struct rate_limiter limits;
+	struct auditor_gate *auditors;
 	struct session_env session_env;
 	struct http_env http_env;
 	struct listener *listener; /* NULL before gateway_listen() and while draining */
@@ -138,6 +140,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 		.router = &g->router,
 		.admit = &g->admit,
 		.limits = &g->limits,
+		.auditors = g->auditors,
 		.keys = g->credentials.keys,
 		.verify_signature = rest_verify_signature,
 	};
@@ -178,6 +181,7 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 	admit_init(&g->admit, (uint32_t)conf->gateway.connect_burst, rand_u64(io->rand));
 	rate_limiter_init(&g->limits, rand_u64(io->rand));
 	init_router(g, shards);
+	g->auditors = auditor_gate_new(&g->router, conf);
 	open_websocket_server(g, shards);
 	rv = conf_trusted_proxies(conf, &g->admit.trusted, e);
 	if (!rv)
@@ -225,6 +229,11 @@ struct http *gateway_http(struct gateway *g)
 struct router *gateway_router(struct gateway *g)
 {
 	return &g->router;
+}
+
+struct auditor_gate *gateway_auditors(struct gateway *g)
+{
+	return g->auditors;
 }
 
 const struct token_keys *gateway_token_keys(const struct gateway *g)
@@ -276,6 +285,7 @@ uint64_t gateway_deadline_us(const struct gateway *g)
 	uint64_t ms = g->next_reclaim_ms;
 
 	ms = min_u64(ms, sched_deadline_us(&g->io.sched) / 1000);
+	ms = min_u64(ms, auditor_gate_deadline_ms(g->auditors));
 	ms = min_u64(ms, http_deadline_ms(g->http));
 	ms = min_u64(ms, ws_server_deadline_ms(g->ws));
 	if (g->listener)
@@ -318,6 +328,7 @@ void gateway_tick(struct gateway *g)
 	uint64_t now_ms = clock_ms(g->io.clock);
 
 	router_tick(&g->router);
+	auditor_gate_tick(g->auditors);
 	if (g->listener)
 		listener_tick(g->listener, now_ms);
 	ws_server_tick(g->ws, now_ms);
@@ -364,6 +375,7 @@ void gateway_close(struct gateway *g)
 	http_close(g->http);
 	ws_server_free(g->ws);
 	sched_release(&g->io.sched);
+	auditor_gate_free(g->auditors);
 	router_release(&g->router);
 	gateway_credentials_release(&g->credentials);
 	registration_close(&g->registration);

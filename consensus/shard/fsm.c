@@ -71,7 +71,9 @@ uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t
 		return len && ops->command_level ? ops->command_level(cmd[0]) : 1;
 	if (cmd[0] == SYSTEM_CMD_NODE_SET)
 		return FEATURE_NODE_TABLE;
-	return cmd[0] == SYSTEM_CMD_RETAIN ? FEATURE_RETENTION : 1;
+	if (cmd[0] != SYSTEM_CMD_RETAIN)
+		return 1;
+	return len > 1 && cmd[1] >= RETAIN_MINIMUM ? FEATURE_AUDIT : FEATURE_RETENTION;
 }
 
 bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_max,

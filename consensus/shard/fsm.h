@@ -155,13 +155,17 @@ struct record *fsm_add_record(struct fsm *m, uint8_t kind, const uint8_t nonce[1
 uint64_t fsm_checked_deadline(const struct fsm *m, uint64_t stored_ms, uint64_t horizon_ms);
 /* Returns the shard's TTL: the longest lifetime of a record. */
 uint64_t fsm_ttl_ms(struct fsm *m);
+/* Returns the age before which no record is deleted, except that erasure removes payloads. */
+uint64_t fsm_minimum_retention_ms(struct fsm *m);
+/* Returns the age up to which a consumer can keep a record from being deleted; 0 disables that. */
+uint64_t fsm_consumer_hold_ms(struct fsm *m);
 /* Returns the lifetime of a record in milliseconds: its own TTL, limited to ttl_ms. */
 uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms);
 /* Returns the epoch of the retention policy. Scan results of an older epoch are rejected. */
 uint64_t fsm_retention_epoch(struct fsm *m);
 /* Increments that epoch. Call it from a command that can make a dead record live again. */
 void fsm_invalidate_scans(struct fsm *m);
-/* Returns how often the shard's log has been trimmed. */
+/* Returns how often records have left the shard's inboxes, by a trim or by RETAIN_EXPIRE. */
 uint64_t fsm_trim_count(struct fsm *m);
 
 /* Functions for the code that drives the state machine. */

@@ -21,7 +21,8 @@
 
 #define TICK_MS 100
 #define RETRY_MS 1000
-#define BACKOFF_MAX 64	   /* maximum scan periods between two scans of a segment */
+#define BACKOFF_MAX 64 /* maximum scan periods between two scans of a segment */
+#define KEPT_RESCAN_MAX_MS (7 * 86400 * 1000ull)
 #define ROLL_TTL_DIVISOR 4 /* the open segment is sealed after TTL / this value */
 
 /* The scan schedule of one segment. */
@@ -29,6 +30,7 @@ struct scan_schedule {
 	uint64_t base, next_ms;
 	uint32_t backoff; /* in scan periods */
 	bool dead;	  /* the last scan found no live record */
+	bool kept;	  /* it found records that must be kept for readers of the log */
 };
 
 struct retention_scan {
@@ -40,6 +42,7 @@ struct retention_scan {
 	bool first; /* the oldest segment, the only one that can be trimmed */
 	/* The policy epoch, TTL, Raft term and clock_expiry_ms() when the scan started. */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
+	uint64_t minimum_ms; /* the minimum retention of that epoch */
 	struct segment_scanner *reader;
 	const struct record_summary *records;
 	unsigned n_records;
@@ -51,8 +54,11 @@ struct retention_scan {
 	uint8_t *bits;
 	uint64_t content_bytes, live_bytes, held_bytes, reclaimable_bytes, last_expiry_ms;
 	uint64_t n_live, n_newly_dead; /* record counts */
-	bool erased;		       /* a record with an erased key still has its payload */
-	uint64_t erasures;	       /* fsm.erased when RETAIN_ROLL was proposed */
+	/* The number of dead records that are kept for readers of the log, and the Unix time
+	 * before which the minimum retention does not release all of them. */
+	uint64_t n_kept, kept_until_ms;
+	bool erased;	   /* a record with an erased key still has its payload */
+	uint64_t erasures; /* fsm.erased when RETAIN_ROLL was proposed */
 	struct buf summaries;
 	/* The current proposal. */
 	uint32_t block;
@@ -173,10 +179,16 @@ static void defer_segment(struct retention_scan *scan, uint64_t now_ms)
 		wait = scan->last_expiry_ms > scan->expiry_ms ?
 			       scan->last_expiry_ms - scan->expiry_ms :
 			       0;
+	/* A long minimum retention accumulates many segments in which nothing can change. */
+	if (scan->complete && !scan->n_live && scan->kept_until_ms > scan->expiry_ms)
+		wait = scan->kept_until_ms - scan->expiry_ms;
+	if (wait > KEPT_RESCAN_MAX_MS && scan->n_kept)
+		wait = KEPT_RESCAN_MAX_MS;
 	if (wait < retention_of(scan->node)->cfg.period_ms)
 		wait = retention_of(scan->node)->cfg.period_ms;
 	m->next_ms = now_ms + wait;
 	m->dead = scan->complete && !scan->n_live;
+	m->kept = scan->n_kept;
 	rs->content += scan->content_bytes;
 	rs->live += scan->live_bytes;
 	rs->held += scan->held_bytes;
@@ -241,6 +253,12 @@ static void propose_bits(struct retention_scan *scan)
 	scan->bits_done = at + count == n;
 }
 
+/* Returns true if none of the records that were classified so far prevents a trim. */
+static bool may_trim_segment(const struct retention_scan *scan)
+{
+	return scan->first && !scan->n_live && !scan->n_kept;
+}
+
 /* A segment is compacted if it holds erased content, or if it is mostly dead and compaction
  * would free at least one eighth of it. */
 static bool should_compact(const struct retention_scan *scan)
@@ -253,16 +271,27 @@ static bool should_compact(const struct retention_scan *scan)
 	       scan->reclaimable_bytes >= scan->seg.bytes / 8;
 }
 
+/* Returns true for the oldest segment whose records are still in their inboxes. */
+static bool starts_inboxes(const struct shard *s, const struct store_segment *seg)
+{
+	return seg->base <= store_inbox_start(s->store) && store_inbox_start(s->store) < seg->end;
+}
+
 /* Takes the next step after all records of the segment have been classified. */
 static void act_on_findings(struct retention_scan *scan, uint64_t now_ms)
 {
 	struct node *n = scan->node;
 
-	if (scan->first && !scan->n_live) {
+	if (may_trim_segment(scan)) {
 		if (scan->summaries.len)
 			propose_summaries(scan);
 		else
 			propose(scan, RETAIN_TRIM);
+		return;
+	}
+	/* Records that are kept only for readers of the log leave the inboxes on time. */
+	if (!scan->n_live && starts_inboxes(scan->shard, &scan->seg)) {
+		propose(scan, RETAIN_EXPIRE);
 		return;
 	}
 	if (!should_compact(scan)) {
@@ -344,6 +373,19 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 
 /* ---- Classifying records ----------------------------------------------------------------- */
 
+/* Returns true, and counts the record, if it is dead but readers of the log may still need it. */
+static bool keep_for_readers(struct retention_scan *scan, const struct record_summary *record)
+{
+	uint64_t until_ms = record->time_ms + scan->minimum_ms;
+
+	if (!scan->minimum_ms || until_ms <= scan->expiry_ms)
+		return false;
+	scan->n_kept++;
+	if (until_ms > scan->kept_until_ms)
+		scan->kept_until_ms = until_ms;
+	return true;
+}
+
 static void classify_record(struct retention_scan *scan, const struct record_summary *record)
 {
 	struct fsm *m = &scan->shard->fsm;
@@ -367,9 +409,13 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 		return;
 	case VERDICT_ERASED:
 		scan->erased |= !record->redacted;
-		/* fall through */
-	case VERDICT_DEAD:
+		keep_for_readers(scan, record); /* without its payload */
 		break;
+	case VERDICT_DEAD:
+		if (!keep_for_readers(scan, record) || record->redacted)
+			break;
+		scan->live_bytes += record->content_bytes;
+		return;
 	}
 	/* System records (n == 0) document deletions, so they are never redacted. */
 	if (record->n || record->redacted) {
@@ -381,7 +427,7 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 							   REDACTED_CONTENT_BYTES;
 		}
 	}
-	if (scan->first && !scan->n_live)
+	if (may_trim_segment(scan))
 		m->ops->retention->summarize(m, record, &scan->summaries);
 }
 
@@ -435,7 +481,7 @@ static void on_slice_read(struct disk_work *w)
 	if (!scan->n_records) {
 		scan->complete = true;
 		act_on_findings(scan, node_now_ms(n));
-	} else if (scan->summaries.len && (!scan->first || scan->n_live)) {
+	} else if (scan->summaries.len && !may_trim_segment(scan)) {
 		buf_clear(&scan->summaries);
 	}
 }
@@ -482,6 +528,7 @@ static struct retention_scan *new_scan(struct node *n, struct shard *s,
 	scan->term = s->term;
 	scan->epoch = fsm_retention_epoch(&s->fsm);
 	scan->ttl_ms = fsm_ttl_ms(&s->fsm);
+	scan->minimum_ms = fsm_minimum_retention_ms(&s->fsm);
 	scan->expiry_ms = clock_expiry_ms(node_env(n)->clock);
 	retention_of(n)->scan = scan;
 	return scan;
@@ -551,13 +598,14 @@ static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 }
 
 /* A segment is due when its backoff has expired and no compaction of it is pending. A dead
- * segment that has become the oldest is due immediately, because it blocks all later trims. */
-static bool is_scan_due(struct retention_shard *rs, const struct store_segment *seg, bool first,
+ * segment that has become the oldest, in the log or in the inboxes, is due immediately, because
+ * it blocks all later ones. */
+static bool is_scan_due(struct shard *s, const struct store_segment *seg, bool first,
 			uint64_t now_ms)
 {
-	const struct scan_schedule *m = get_schedule(rs, seg->base);
+	const struct scan_schedule *m = get_schedule(shard_state(s), seg->base);
 
-	return (first && m->dead) ||
+	return (m->dead && ((first && !m->kept) || starts_inboxes(s, seg))) ||
 	       (seg->target_generation <= seg->generation && m->next_ms <= now_ms);
 }
 
@@ -567,9 +615,11 @@ static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 	struct retention_shard *rs = shard_state(s);
 	uint32_t i, count = store_segments(s->store);
 
-	if (rs->term != s->term) { /* schedules from an earlier term are stale */
+	/* Schedules from an earlier term or policy are stale. */
+	if (rs->term != s->term || rs->minimum_ms != fsm_minimum_retention_ms(&s->fsm)) {
 		clear_schedules(rs);
 		rs->term = s->term;
+		rs->minimum_ms = fsm_minimum_retention_ms(&s->fsm);
 	}
 	trim_schedules(rs, store_trim_offset(s->store));
 	if (maybe_roll(n, s, now_ms))
@@ -580,9 +630,9 @@ static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 		store_segment_info(s->store, i, &seg);
 		if (!seg.sealed || !seg.durable)
 			break;
-		if (!is_scan_due(rs, &seg, i == 0, now_ms))
+		if (!is_scan_due(s, &seg, i == 0, now_ms))
 			continue;
-		if (i == 0)
+		if (i == 0 || starts_inboxes(s, &seg))
 			rs->content = rs->live = rs->held = 0;
 		start_scan(n, s, i);
 		return true;
@@ -701,6 +751,8 @@ void node_retention_info(struct node *n, uint32_t shard, struct node_retention_i
 	out->pending_delete = store_pending_deletes(s->store);
 	out->freed = st.freed_bytes;
 	out->ttl_ms = fsm_ttl_ms(&s->fsm);
+	out->minimum_ms = fsm_minimum_retention_ms(&s->fsm);
+	out->consumer_hold_ms = fsm_consumer_hold_ms(&s->fsm);
 }
 
 void retention_disable(struct node *n)

@@ -6,6 +6,9 @@
  * RETAIN_ROLL to seal an old open segment. A scan has no durable state and can be abandoned at
  * any time.
  *
+ * Dead records that are younger than the minimum retention are kept for readers of the log. A
+ * segment with such records gets RETAIN_EXPIRE at the time when it would otherwise be trimmed.
+ *
  * Every replica compacts the segments that RETAIN_COMPACT names, one at a time per node.
  *
  * Both parts share one I/O rate limit. They run in short slices on the disk's helper thread, so

@@ -13,6 +13,11 @@ enum policy_row {
 	POLICY_ROW = 32,
 };
 
+/* The policies of FEATURE_AUDIT each have their own row, which holds a u64 in milliseconds. */
+#define MINIMUM_ROW "minimum"
+#define CONSUMER_HOLD_ROW "consumer-hold"
+#define CONSUMER_HOLD_DEFAULT_MS (7 * 86400 * 1000ull)
+
 static uint8_t *ensure_policy_row(struct fsm *m)
 {
 	uint32_t len;
@@ -42,6 +47,32 @@ uint64_t fsm_ttl_ms(struct fsm *m)
 	uint64_t ttl = get_policy(m, POLICY_TTL);
 
 	return ttl ? ttl : TTL_MAX_S * 1000ull;
+}
+
+static uint64_t get_duration(struct fsm *m, const char *key, uint64_t default_ms)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, key, (unsigned)strlen(key),
+				     &len);
+
+	return row ? get_u64(row) : default_ms;
+}
+
+static int apply_duration(struct fsm *m, const char *key, uint64_t ms)
+{
+	put_u64(row_put(m->store, SYSTEM_TABLE_RETAIN, key, (unsigned)strlen(key), 8), ms);
+	fsm_invalidate_scans(m);
+	return FSM_OK;
+}
+
+uint64_t fsm_minimum_retention_ms(struct fsm *m)
+{
+	return get_duration(m, MINIMUM_ROW, 0);
+}
+
+uint64_t fsm_consumer_hold_ms(struct fsm *m)
+{
+	return get_duration(m, CONSUMER_HOLD_ROW, CONSUMER_HOLD_DEFAULT_MS);
 }
 
 uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms)
@@ -115,6 +146,19 @@ static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t n
 	return FSM_OK;
 }
 
+/* For inboxes and their limits, this has the same effect as a trim. */
+static int apply_expire(struct fsm *m, const struct cmd_retain *c)
+{
+	if (c->epoch != get_policy(m, POLICY_EPOCH))
+		return FSM_OBSOLETE;
+	if (c->base > store_inbox_start(m->store) || c->end <= store_inbox_start(m->store) ||
+	    c->end > store_meta(m->store)->next_offset)
+		return FSM_BAD_REQUEST;
+	store_set_inbox_start(m->store, c->end);
+	set_policy(m, POLICY_TRIMS, get_policy(m, POLICY_TRIMS) + 1);
+	return FSM_OK;
+}
+
 static bool is_next_generation(struct fsm *m, const struct cmd_retain *c)
 {
 	return c->base >= store_trim_offset(m->store) && c->base < c->end &&
@@ -156,6 +200,12 @@ int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t
 	case RETAIN_ROLL:
 		m->roll = true;
 		return FSM_OK;
+	case RETAIN_EXPIRE:
+		return apply_expire(m, c);
+	case RETAIN_MINIMUM:
+		return apply_duration(m, MINIMUM_ROW, c->ttl_ms);
+	case RETAIN_CONSUMER_HOLD:
+		return apply_duration(m, CONSUMER_HOLD_ROW, c->ttl_ms);
 	case RETAIN_POLICY:
 		set_policy(m, POLICY_TTL, c->ttl_ms);
 		fsm_invalidate_scans(m);

@@ -16,8 +16,9 @@ struct retention_shard {
 	uint64_t open_base, open_ms; /* the open segment, and when it was first seen */
 	/* The base offset of a segment, and the number of records in it that document a trim. */
 	uint64_t trim_records_base, n_trim_records;
-	uint64_t erased; /* fsm.erased when the open segment was last sealed */
-	uint64_t term;	 /* the term in which this state was collected */
+	uint64_t erased;     /* fsm.erased when the open segment was last sealed */
+	uint64_t term;	     /* the term in which this state was collected */
+	uint64_t minimum_ms; /* the minimum retention at that time */
 	/* Content bytes found by the latest scans: total, live, and under an audit hold. */
 	uint64_t content, live, held;
 };

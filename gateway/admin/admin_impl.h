@@ -51,6 +51,14 @@ void admin_reload(struct admin_req *r);
 void admin_certs(struct admin_req *r);
 void admin_histograms(struct admin_req *r);
 
+/* auditor.c */
+void admin_auditor_grant(struct admin_req *r);
+void admin_auditor_revoke(struct admin_req *r);
+void admin_auditor_list(struct admin_req *r);
+/* Proposes `cmd` to shard 0 through a new call that has its callback. Returns 0 or ERR_FULL. */
+struct auditor_cmd;
+int admin_propose_auditor(struct router_call *c, const struct auditor_cmd *cmd);
+
 /* backup.c */
 void admin_backup(struct admin_req *r);
 void admin_backup_index(struct admin_req *r);
@@ -65,10 +73,14 @@ void admin_clock_accept(struct admin_req *r);
 /* feature.c */
 void admin_feature(struct admin_req *r);
 void admin_feature_raise(struct admin_req *r);
+/* Requires the cluster's feature level to be at least `level`. `what` names the feature. */
+bool admin_require_level(struct admin_req *r, uint32_t level, const char *what);
 
 /* retention.c */
 void admin_retention(struct admin_req *r);
 void admin_retention_ttl(struct admin_req *r);
+void admin_retention_minimum(struct admin_req *r);
+void admin_retention_consumer_hold(struct admin_req *r);
 void admin_account_erase(struct admin_req *r);
 void admin_account_hold(struct admin_req *r);
 

@@ -8,6 +8,18 @@
 #include <inttypes.h>
 #include <string.h>
 
+bool admin_require_level(struct admin_req *r, uint32_t level, const char *what)
+{
+	uint32_t active = feature_level(r->env->node);
+
+	if (active < level)
+		admin_fail(r, "feature-level",
+			   "the cluster is at feature level %u, but %s needs level %u (see "
+			   "quipuctl feature status)",
+			   active, what, level);
+	return active >= level;
+}
+
 void admin_feature(struct admin_req *r)
 {
 	json_t *o = json_object(), *list = json_array();

@@ -1,4 +1,4 @@
-/* Admin commands for retention: status, the default TTL, audit holds and account erasure.
+/* Admin commands for retention: status, policies, audit holds and account erasure.
  * An audit hold suspends the deletion of an account's records. */
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
@@ -8,26 +8,17 @@
 #include <inttypes.h>
 #include <string.h>
 
-#define TTL_MAX_ADMIN_S 2592000 /* 30 days */
-
 /* Fails the request if retention is disabled, because the change would have no effect, or if
  * the feature level is too low, because older nodes could not apply the command. */
 static bool require_retention(struct admin_req *r)
 {
 	struct node_retention_info ri;
-	struct node_feature_info fi;
 
 	node_retention_info(r->env->node, 0, &ri);
-	node_feature_info(r->env->node, &fi);
 	if (!ri.enabled)
 		admin_fail(r, "not-enabled",
 			   "retention is disabled: set retain.enabled on all nodes first");
-	else if (fi.level < cmd_feature_level(CMD_RETAIN))
-		admin_fail(r, "feature-level",
-			   "the cluster is at feature level %u, but retention needs "
-			   "level %u (see quipuctl feature status)",
-			   fi.level, cmd_feature_level(CMD_RETAIN));
-	return ri.enabled && fi.level >= cmd_feature_level(CMD_RETAIN);
+	return ri.enabled && admin_require_level(r, FEATURE_RETENTION, "retention");
 }
 
 void admin_retention(struct admin_req *r)
@@ -53,6 +44,8 @@ void admin_retention(struct admin_req *r)
 		admin_set_uint(s, "waiting", ri.pending_compaction);
 		admin_set_uint(s, "freed", ri.freed);
 		admin_set_uint(s, "ttl_s", ri.ttl_ms / 1000);
+		admin_set_uint(s, "minimum_s", ri.minimum_ms / 1000);
+		admin_set_uint(s, "consumer_hold_s", ri.consumer_hold_ms / 1000);
 		json_array_append_new(list, s);
 	}
 	json_object_set_new(o, "enabled", json_boolean(ri.enabled));
@@ -70,7 +63,7 @@ static void propose_retention(struct admin_req *r, unsigned op, bool hold, uint6
 	c->id = id;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_RETAIN;
-	c->cmd.account = op == RETAIN_POLICY ? 0 : r->account;
+	c->cmd.account = r->account;
 	c->cmd.retain.op = op;
 	c->cmd.hold = hold;
 	c->cmd.retain.ttl_ms = ttl_s * 1000;
@@ -110,13 +103,14 @@ void admin_account_hold(struct admin_req *r)
 				  on_account_updated);
 }
 
-/* ---- Setting the TTL, one shard at a time; r->device holds the current shard ------------- */
+/* ---- Setting a policy, one shard at a time; r->device holds the current shard ------------ */
 
-static void set_next_shard_ttl(struct admin_req *r);
+static void set_next_shard_policy(struct admin_req *r, unsigned op);
 
-static void on_ttl_set(struct router_call *c, int err, const struct result *res)
+static void on_policy_set(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
+	unsigned op = c->cmd.retain.op;
 
 	if (!admin_finish_call(r, err, res))
 		return;
@@ -125,35 +119,44 @@ static void on_ttl_set(struct router_call *c, int err, const struct result *res)
 		return;
 	}
 	r->device++;
-	set_next_shard_ttl(r);
+	set_next_shard_policy(r, op);
 }
 
-static void set_next_shard_ttl(struct admin_req *r)
+static void set_next_shard_policy(struct admin_req *r, unsigned op)
 {
-	uint64_t id = 1, ttl = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
+	uint64_t seconds = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
 
-	if (r->device >= node_shard_count(r->env->node)) {
+	if (r->device >= node_shard_count(r->env->node))
 		admin_ok(r, NULL);
-		return;
-	}
-	/* Calls are routed by account ID, so find an ID that maps to the shard. */
-	while (node_shard_of(r->env->node, id) != r->device)
-		id++;
-	propose_retention(r, RETAIN_POLICY, false, ttl, id, on_ttl_set);
+	else
+		propose_retention(r, op, false, seconds,
+				  router_shard_key(r->env->router, r->device), on_policy_set);
 }
 
 void admin_retention_ttl(struct admin_req *r)
 {
-	const json_t *v = json_object_get(r->in, "seconds");
-	json_int_t s = json_integer_value(v);
+	uint64_t seconds;
 
-	if (!require_retention(r))
-		return;
-	if (!json_is_integer(v) || s < 1 || s > TTL_MAX_ADMIN_S) {
-		admin_fail(r, "bad-request", "\"seconds\" must be a number from 1 to %d",
-			   TTL_MAX_ADMIN_S);
-		return;
-	}
-	r->device = 0;
-	set_next_shard_ttl(r);
+	if (require_retention(r) && admin_require_uint(r, "seconds", 1, TTL_MAX_S, &seconds))
+		set_next_shard_policy(r, RETAIN_POLICY);
+}
+
+/* Unlike the TTL, these may be set while retention is disabled, so that enabling it is safe. */
+static void set_audit_policy(struct admin_req *r, unsigned op)
+{
+	uint64_t seconds;
+
+	if (admin_require_level(r, FEATURE_AUDIT, "this retention policy") &&
+	    admin_require_uint(r, "seconds", 0, RETAIN_KEEP_MAX_S, &seconds))
+		set_next_shard_policy(r, op);
+}
+
+void admin_retention_minimum(struct admin_req *r)
+{
+	set_audit_policy(r, RETAIN_MINIMUM);
+}
+
+void admin_retention_consumer_hold(struct admin_req *r)
+{
+	set_audit_policy(r, RETAIN_CONSUMER_HOLD);
 }

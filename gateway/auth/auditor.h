@@ -17,11 +17,11 @@
 #define QUIPU_GATEWAY_AUTH_AUDITOR_H
 
 #include "base/list.h"
+#include "services/audit/auditors.h"
 
 #include <stddef.h>
 #include <stdint.h>
 
-#define AUDITOR_NAME_MAX 32	   /* bytes */
 #define AUDITOR_CACHE_MS 1500	   /* longest time for which a revoked credential still passes */
 #define AUDITOR_REFRESH_MIN_MS 100 /* between two queries of one gateway */
 #define AUDITOR_READ_COST_MIN 4096 /* bytes charged for a smaller response */
@@ -46,7 +46,8 @@ enum auditor_verdict {
 	AUDITOR_ALLOWED = 0,
 	/* The credential is unknown, wrong, revoked or expired, or predates a restore. */
 	AUDITOR_DENIED = 2,
-	/* Shard 0 did not respond within the router's timeout. The client should retry. */
+	/* Shard 0 did not respond within the router's timeout, or the feature level is below
+	 * FEATURE_AUDIT. The client should retry. */
 	AUDITOR_UNAVAILABLE = 3,
 };
 

@@ -174,17 +174,17 @@ static int read_segment(struct store *s, struct segment *seg, const struct sinde
 	return 0;
 }
 
-/* Returns the key's first untrimmed sequence number in a segment, or 0 if there is none. The
- * trim offset always lies on a frame boundary. */
+/* Returns the key's first readable sequence number in a segment, or 0 if there is none. The
+ * inbox start always lies on a frame boundary. */
 static uint64_t first_retained_seq(const struct store *s, const struct segment *seg,
 				   const struct sindex *x, const struct key_index *ki)
 {
 	uint32_t i;
 
-	if (seg->base >= s->trim)
+	if (seg->base >= s->inbox_start)
 		return ki->first_n;
 	for (i = 0; i < ki->n; i++)
-		if (x->locations[ki->frames[i]].base >= s->trim)
+		if (x->locations[ki->frames[i]].base >= s->inbox_start)
 			return ki->first_seqs[i];
 	return 0;
 }
@@ -213,7 +213,7 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segmen
 			*out = seg;
 			return 0;
 		}
-		if (seg->base < s->trim)
+		if (seg->base < s->inbox_start)
 			return ERR_TRUNCATED;
 		/* A rebuilt index may link to a segment that does not contain the key. */
 		if (*ki)
@@ -225,14 +225,14 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segmen
 
 int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e)
 {
-	const uint8_t *row = s->trim ? key_row(s, key) : NULL;
+	const uint8_t *row = s->inbox_start ? key_row(s, key) : NULL;
 	uint64_t base;
 
 	*oldest = 1;
 	if (!row)
 		return 0;
 	*oldest = get_u64(row) + 1;
-	base = get_u64(row + 8) < s->trim ? KEY_INDEX_NO_PREV : get_u64(row + 16);
+	base = get_u64(row + 8) < s->inbox_start ? KEY_INDEX_NO_PREV : get_u64(row + 16);
 	while (*oldest > from) {
 		struct segment *seg = segment_by_base(s, base);
 		struct sindex *x;
@@ -249,7 +249,7 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 		first = ki ? first_retained_seq(s, seg, x, ki) : 0;
 		if (first)
 			*oldest = first;
-		if (seg->base < s->trim)
+		if (seg->base < s->inbox_start)
 			break;
 		if (ki)
 			base = ki->prev;
@@ -358,7 +358,7 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 		if (rv == ERR_TRUNCATED)
 			return missing_record_error(s, key, k.before - 1, oldest, e);
 		for (i = rv ? 0 : ki->n; i-- > 0 && !k.stop && !rv;)
-			if (x->locations[ki->frames[i]].base < s->trim)
+			if (x->locations[ki->frames[i]].base < s->inbox_start)
 				break;
 			else if (ki->first_seqs[i] < k.before)
 				rv = read_frame_backwards(s, seg, x, ki->frames[i], &k, e);

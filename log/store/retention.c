@@ -12,6 +12,7 @@
  *
  *   table                   key                                  value
  *   T_STORE_LOG_START       "trim"                               offset u64
+ *                           "inbox"                              offset u64
  *   T_STORE_COMPACTION      base u64                             target generation u32, 0, end u64
  *                           base u64, generation u32, block u32  bitmap of DEAD_BLOCK records
  *   T_STORE_PENDING_DELETE  base u64, generation u32             bytes to be freed u64
@@ -186,10 +187,24 @@ void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset)
 	if (offset <= s->trim)
 		return;
 	s->trim = offset;
+	if (s->inbox_start < offset)
+		s->inbox_start = offset;
 	row = row_put(s, T_STORE_LOG_START, "trim", 4, 8);
 	put_u64(row, offset);
 	while (s->n_segs && s->segs[0].sealed && s->segs[0].end <= offset)
 		drop_first_segment(s);
+}
+
+void store_set_inbox_start(struct store *s, uint64_t offset)
+{
+	AN(s->inbox_start < offset && offset <= s->meta.next_offset);
+	s->inbox_start = offset;
+	put_u64(row_put(s, T_STORE_LOG_START, "inbox", 5, 8), offset);
+}
+
+uint64_t store_inbox_start(const struct store *s)
+{
+	return s->inbox_start;
 }
 
 int store_roll(struct store *s, struct err *e)
@@ -399,17 +414,28 @@ static bool load_pending_delete(void *arg, const void *key, unsigned klen, const
 	return true;
 }
 
-int trim_load(struct store *s)
+static int load_offset(struct store *s, const char *key, uint64_t *offset)
 {
 	uint32_t len;
-	const uint8_t *row = row_get(s, T_STORE_LOG_START, "trim", 4, &len);
+	const uint8_t *row = row_get(s, T_STORE_LOG_START, key, (unsigned)strlen(key), &len);
 
 	if (!row)
 		return s->corruption.code;
 	if (len != 8)
 		return ERR_CORRUPT;
-	s->trim = get_u64(row);
+	*offset = get_u64(row);
 	return 0;
+}
+
+int trim_load(struct store *s)
+{
+	int rv = load_offset(s, "trim", &s->trim);
+
+	if (!rv)
+		rv = load_offset(s, "inbox", &s->inbox_start);
+	if (s->inbox_start < s->trim)
+		s->inbox_start = s->trim;
+	return rv;
 }
 
 int retention_state_load(struct store *s, struct err *e)

@@ -100,6 +100,13 @@ void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset);
 /* Returns the offset of the first retained record. */
 uint64_t store_trim_offset(const struct store *s);
 
+/* Makes reads by key treat the records before `offset` as trimmed. Reads by offset still return
+ * them. `offset` is the end of a frame, and greater than store_inbox_start(). */
+void store_set_inbox_start(struct store *s, uint64_t offset);
+
+/* Returns the first offset that reads by key return. It is at least the trim offset. */
+uint64_t store_inbox_start(const struct store *s);
+
 /* Seals the open segment, unless it is empty. Returns 0 or a write error. */
 int store_roll(struct store *s, struct err *e);
 

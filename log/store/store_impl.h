@@ -111,6 +111,7 @@ struct store {
 	struct err corruption;	 /* Set when a corrupt row is first encountered. */
 
 	uint64_t trim;	      /* Offset of the first retained record. */
+	uint64_t inbox_start; /* See store_inbox_start(). */
 	uint64_t next_number; /* Number of the next segment if the list is empty. */
 	struct pending_delete *pending_deletes;
 	uint32_t n_pending_deletes, cap_pending_deletes;

@@ -511,7 +511,7 @@ static int query_record(struct fsm *m, uint64_t group, uint64_t account, const s
 		if (get_u64(entry + GM_SINCE) >> 8 <= q->from && (!until || q->from < until))
 			break;
 	}
-	if (i < n_entries && q->from >= store_trim_offset(m->store))
+	if (i < n_entries && q->from >= store_inbox_start(m->store))
 		rv = store_read(m->store, q->from, 1, on_record, &lookup, e);
 	if (r->n_records)
 		r->status = ST_OK;

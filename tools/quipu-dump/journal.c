@@ -261,8 +261,18 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 		out_uint(d, "successor", c.node.successor);
 		out_hex(d, "disk", c.node.disk_id, 16);
 	} else if (c.type == CMD_RETAIN) {
-		static const char *const ops[] = { "?",	       "trim",	 "dead", "compact", "roll",
-						   "receipts", "policy", "hold", "erase" };
+		static const char *const ops[] = { "?",
+						   "trim",
+						   "dead",
+						   "compact",
+						   "roll",
+						   "receipts",
+						   "policy",
+						   "hold",
+						   "erase",
+						   [RETAIN_MINIMUM] = "minimum",
+						   "consumer-hold",
+						   "expire" };
 
 		out_string(d, "op", ops[c.retain.op]);
 		if (c.account)

@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "base/os/stdfd.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/duration.h"
+#include "tools/lib/duration.h"
 #include "tools/quipu/input.h"
 
 #include <signal.h>

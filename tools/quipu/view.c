@@ -3,7 +3,7 @@
 #include "tools/quipu/view.h"
 #include "base/clock.h"
 #include "tools/lib/display.h"
-#include "tools/quipu/duration.h"
+#include "tools/lib/duration.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -131,6 +131,12 @@ static const struct cli_option options[] = {
 	  CLI_FLAG(struct ctl, permanent) },
 	{ "checksums", 0, NULL, "Also read every object and verify its contents.",
 	  CLI_FLAG(struct ctl, checksums) },
+	{ "expires", 0, "DURATION",
+	  "Lifetime of the credential, such as 12h, 90d or 52w (default: 30d).",
+	  CLI_STRING(struct ctl, expires) },
+	{ "output", 'o', "FILE",
+	  "Write the credential to FILE, with mode 0600, instead of printing it.",
+	  CLI_STRING(struct ctl, output), .id = "credential-output" },
 	{ "all", 0, NULL, "Upload all objects again, for example to fill a new origin.",
 	  CLI_FLAG(struct ctl, all) },
 	{ 0 },
@@ -142,6 +148,7 @@ static const struct cli_option options[] = {
 #define ABOUT_NODE "NODE is a node ID: the node.id setting of that node."
 #define ABOUT_ACCOUNT "ACCOUNT is an account ID of 16 hexadecimal digits."
 #define ABOUT_DEVICE "DEVICE is a device number listed by \"quipuctl account show\"."
+#define ABOUT_DURATION "DURATION is 0, or a number followed by s, m, h, d or w, up to ten years."
 #define ABOUT_KEY_FILE                                                                      \
 	"FILE is the key file in the tokens.key setting, by default token.key in the data " \
 	"directory. Afterwards, copy it to all nodes and run \"quipuctl reload\" on each."
@@ -377,6 +384,37 @@ static const struct cli_command commands[] = {
 			 "have no TTL of their own. A record becomes eligible for deletion "
 			 "when its TTL expires. The maximum is 2592000 seconds (30 days).",
 	  .example = "quipuctl retention ttl 604800" },
+	{ "retention minimum", "DURATION", "Keep every record for auditors for a minimum time",
+	  RUN(ctl_retention_minimum),
+	  .description = "No record is deleted before it has reached this age, even if it has been "
+			 "delivered or has expired. Erasing an account still deletes its "
+			 "payloads. Devices cannot read messages for any longer than "
+			 "before. The default is 0.\n" ABOUT_DURATION,
+	  .example = "quipuctl retention minimum 90d" },
+	{ "retention consumer-hold", "DURATION", "Limit how long consumers can delay deletion",
+	  RUN(ctl_retention_consumer_hold),
+	  .description = "A record that a registered consumer has not read yet is kept until it "
+			 "reaches this age. The default is 7d, and 0 disables the "
+			 "hold.\n" ABOUT_DURATION,
+	  .example = "quipuctl retention consumer-hold 3d" },
+	{ "auditor", "", "Grant and revoke read access to the message log",
+	  .description = "An auditor can read all records, which show who wrote to whom and when, "
+			 "but cannot decrypt messages." },
+	{ "auditor grant", "NAME", "Create a credential for reading the message log",
+	  RUN(ctl_auditor_grant), .options = "expires credential-output",
+	  .description = "Prints the credential as NAME:SECRET, for quipu-audit and for Kafka "
+			 "clients (SASL PLAIN). The secret cannot be shown again. NAME consists "
+			 "of up to 32 letters, digits and characters of \"-_.@\".",
+	  .example = "quipuctl auditor grant acme --expires 90d --output acme.credential" },
+	{ "auditor revoke", "NAME", "Revoke an auditor's credential", RUN(ctl_auditor_revoke),
+	  .description = "All nodes reject the credential within two seconds, also on open "
+			 "connections.",
+	  .example = "quipuctl auditor revoke acme" },
+	{ "auditor list", "", "List the auditors and the expiry of their credentials",
+	  RUN(ctl_auditor_list),
+	  .description = "A credential is \"invalidated\" if it was granted before the latest "
+			 "restore or unsafe recovery.",
+	  .example = "quipuctl auditor list" },
 	{ "media", "", "Manage stored attachments and CDN uploads", .handler = NULL },
 	{ "media status", "", "Show media storage usage and the CDN upload backlog",
 	  RUN(ctl_media_status),

@@ -60,6 +60,11 @@ int ctl_token(struct ctl *c);
 /* Services */
 int ctl_retention_status(struct ctl *c);
 int ctl_retention_ttl(struct ctl *c);
+int ctl_retention_minimum(struct ctl *c);
+int ctl_retention_consumer_hold(struct ctl *c);
+int ctl_auditor_grant(struct ctl *c);
+int ctl_auditor_revoke(struct ctl *c);
+int ctl_auditor_list(struct ctl *c);
 int ctl_media_status(struct ctl *c);
 int ctl_media_gc(struct ctl *c);
 int ctl_media_verify(struct ctl *c);

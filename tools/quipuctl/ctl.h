@@ -42,6 +42,7 @@ struct ctl {
 	const char *to, *from, *config;
 	const char *addr, *rack, *with, *disk;
 	const char *dead, *confirm;
+	const char *expires, *output;
 	uint64_t rate_mib, ttl_s;
 	uint32_t epoch, days;
 };

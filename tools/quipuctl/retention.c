@@ -1,4 +1,5 @@
-/* Commands for message retention: status, the default TTL, audit holds and account erasure. */
+/* Commands for message retention: status, policies, audit holds and account erasure. */
+#include "tools/lib/duration.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
 
@@ -25,7 +26,7 @@ int ctl_retention_status(struct ctl *c)
 	if (!json_is_true(json_object_get(o, "enabled")))
 		puts("retain.enabled is off, so this node does not initiate deletions");
 	table_init(&t, "shard leads oldest records segments MiB live_% held_MiB waiting "
-		       "pending_delete freed_MiB ttl_s");
+		       "pending_delete freed_MiB ttl_s minimum_s consumer_hold_s");
 	json_array_foreach(json_object_get(o, "shards"), i, s) {
 		uint64_t content = ctl_uint(s, "content");
 
@@ -44,6 +45,8 @@ int ctl_retention_status(struct ctl *c)
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "pending_delete"));
 		add_mib_cell(&t, ctl_uint(s, "freed"));
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "ttl_s"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "minimum_s"));
+		table_cell(&t, "%" PRIu64, ctl_uint(s, "consumer_hold_s"));
 	}
 	table_print(&t, stdout);
 	json_decref(o);
@@ -59,6 +62,29 @@ int ctl_retention_ttl(struct ctl *c)
 	return ctl_execute(
 		c, json_pack("{s:s,s:I}", "command", "retention-ttl", "seconds", (json_int_t)s),
 		"set the default TTL on all shards");
+}
+
+static int set_duration(struct ctl *c, const char *command, const char *text)
+{
+	uint32_t seconds;
+	int rv = duration_parse_argument(c->args[0], &seconds);
+
+	if (rv)
+		return rv;
+	return ctl_execute(
+		c, json_pack("{s:s,s:I}", "command", command, "seconds", (json_int_t)seconds),
+		text);
+}
+
+int ctl_retention_minimum(struct ctl *c)
+{
+	return set_duration(c, "retention-minimum", "set the minimum retention on all shards");
+}
+
+int ctl_retention_consumer_hold(struct ctl *c)
+{
+	return set_duration(c, "retention-consumer-hold",
+			    "set the limit of consumer holds on all shards");
 }
 
 int ctl_account_erase(struct ctl *c)

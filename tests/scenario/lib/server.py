@@ -217,6 +217,11 @@ class Node:
         return self.admin("token", account=account, device=device,
                           **fields)["token"]
 
+    def auditor(self, name=None, **fields):
+        """Grants an auditor credential, by default under a new name. Returns (name, secret)."""
+        name = name or f"auditor-{os.urandom(4).hex()}"
+        return name, self.admin("auditor-grant", name=name, **fields)["secret"]
+
 
 def make_temp_dir():
     return Path(tempfile.mkdtemp(prefix="quipu-test-"))

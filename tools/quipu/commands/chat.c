@@ -9,7 +9,7 @@
 #include "tools/lib/display.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/compose.h"
-#include "tools/quipu/duration.h"
+#include "tools/lib/duration.h"
 #include "tools/quipu/messages.h"
 #include "tools/quipu/prompt.h"
 #include "tools/quipu/view.h"

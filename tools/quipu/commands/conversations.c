@@ -3,7 +3,7 @@
 #include "base/clock.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/duration.h"
+#include "tools/lib/duration.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>

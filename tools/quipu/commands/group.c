@@ -2,7 +2,7 @@
 #include "tools/lib/table.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/compose.h"
-#include "tools/quipu/duration.h"
+#include "tools/lib/duration.h"
 #include "tools/quipu/qr.h"
 #include "tools/quipu/view.h"
 

@@ -1,6 +1,6 @@
 /* Durations in command-line arguments: "30s", "5m", "8h", "1d", "2w". */
-#ifndef QUIPU_TOOLS_QUIPU_DURATION_H
-#define QUIPU_TOOLS_QUIPU_DURATION_H
+#ifndef QUIPU_TOOLS_LIB_DURATION_H
+#define QUIPU_TOOLS_LIB_DURATION_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -11,7 +11,7 @@
  * range. */
 bool duration_parse(const char *text, uint64_t *seconds);
 
-/* Like duration_parse(), but also accepts "off" as 0. Returns 0, or reports a usage error and
+/* Like duration_parse(), but also accepts "off" and "0". Returns 0, or reports a usage error and
  * returns its exit status. */
 int duration_parse_argument(const char *text, uint32_t *seconds);
 

@@ -1,5 +1,5 @@
 /* Parses and formats durations. */
-#include "tools/quipu/duration.h"
+#include "tools/lib/duration.h"
 #include "tools/lib/cli.h"
 
 #include <inttypes.h>
@@ -36,7 +36,7 @@ int duration_parse_argument(const char *text, uint32_t *seconds)
 {
 	uint64_t n = 0;
 
-	if (strcmp(text, "off") != 0 && !duration_parse(text, &n))
+	if (strcmp(text, "off") != 0 && strcmp(text, "0") != 0 && !duration_parse(text, &n))
 		return cli_usage_error(
 			"invalid duration \"%s\": expected a value such as 5m, 8h, 1d "
 			"or 1w, or off",
