@@ -115,6 +115,34 @@ unsigned tlog_prove_consistency(uint64_t from, uint64_t size, tlog_read *read, v
 	return n;
 }
 
+struct range_prover {
+	uint64_t first, end;
+	tlog_read *read;
+	void *arg;
+	tlog_hash *proof;
+	unsigned n;
+};
+
+static void prove_range(struct range_prover *p, uint64_t lo, uint64_t hi)
+{
+	if (hi <= p->first || lo >= p->end) {
+		subtree_hash(lo, hi, p->read, p->arg, p->proof[p->n++]);
+	} else if (lo < p->first || hi > p->end) {
+		prove_range(p, lo, lo + split_point(hi - lo));
+		prove_range(p, lo + split_point(hi - lo), hi);
+	}
+}
+
+unsigned tlog_prove_range(uint64_t first, uint64_t end, uint64_t size, tlog_read *read, void *arg,
+			  tlog_hash *proof)
+{
+	struct range_prover p = { first, end, read, arg, proof, 0 };
+
+	AN(first < end && end <= size && size <= TLOG_SIZE_MAX);
+	prove_range(&p, 0, size);
+	return p.n;
+}
+
 /* ---- Verifying proofs -------------------------------------------------------------------- */
 
 /* The index of the current node and of the last node on its level (fn and sn in the RFC). */
@@ -196,4 +224,42 @@ bool tlog_verify_consistency(uint64_t from, const tlog_hash from_root, uint64_t 
 	}
 	return c.last == 0 && memcmp(old_hash, from_root, sizeof old_hash) == 0 &&
 	       memcmp(new_hash, root, sizeof new_hash) == 0;
+}
+
+struct range_verifier {
+	const tlog_hash *leaves, *proof;
+	uint64_t first, end;
+	unsigned left; /* Unused hashes in `proof`. */
+};
+
+/* Computes MTH(D[lo:hi]). Returns false if the proof is too short. */
+static bool hash_range(struct range_verifier *v, uint64_t lo, uint64_t hi, tlog_hash out)
+{
+	tlog_hash right;
+
+	if (hi <= v->first || lo >= v->end) {
+		if (!v->left)
+			return false;
+		memcpy(out, *v->proof++, SHA256_LEN);
+		v->left--;
+	} else if (hi - lo == 1) {
+		memcpy(out, v->leaves[lo - v->first], SHA256_LEN);
+	} else {
+		uint64_t middle = lo + split_point(hi - lo);
+
+		if (!hash_range(v, lo, middle, out) || !hash_range(v, middle, hi, right))
+			return false;
+		tlog_node(out, right, out);
+	}
+	return true;
+}
+
+bool tlog_verify_range(const tlog_hash *leaves, uint64_t first, uint64_t count, uint64_t size,
+		       const tlog_hash root, const tlog_hash *proof, unsigned n)
+{
+	struct range_verifier v = { leaves, proof, first, first + count, n };
+	tlog_hash computed;
+
+	return size <= TLOG_SIZE_MAX && first < size && count && count <= size - first &&
+	       hash_range(&v, 0, size, computed) && !v.left && !memcmp(computed, root, SHA256_LEN);
 }

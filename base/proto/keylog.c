@@ -1,16 +1,13 @@
 /* Encodes and verifies the entries, signed tree heads and proofs of the key transparency log. */
 #include "base/proto/keylog.h"
-#include "base/codec/base64.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
+#include "base/crypto/note.h"
 #include "base/slot.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-
-#define ORIGIN_MAX 80
-#define COSIGNATURE_TYPE 4 /* The signature type defined by C2SP tlog-cosignature. */
 
 /* ---- Entries ----------------------------------------------------------------------------- */
 
@@ -49,186 +46,60 @@ void keylog_empty_root(tlog_hash out)
 	sha256("", 0, out);
 }
 
-static int format_origin(char out[ORIGIN_MAX], const struct keylog_head *h)
+static struct note_key head_key(const struct keylog_head *h, const uint8_t public[SIGN_PUBLIC_LEN])
 {
+	struct note_key key = { .type = NOTE_COSIGNATURE };
 	char cluster[33];
 
-	return snprintf(out, ORIGIN_MAX, "quipu/%s/keys/%u-of-%u",
-			hex_encode(cluster, h->cluster, 16), h->shard, h->shards);
-}
-
-static void key_id(uint8_t id[SHA256_LEN], const char *name, const uint8_t *public)
-{
-	static const uint8_t type[] = { '\n', COSIGNATURE_TYPE };
-	const struct hash_part parts[] = { { name, strlen(name) },
-					   { type, sizeof type },
-					   { public, SIGN_PUBLIC_LEN } };
-
-	sha256_parts(parts, 3, id);
-}
-
-/* Builds the message that a cosignature covers: a timestamp followed by the checkpoint text. */
-static void build_signed_text(struct buf *b, uint64_t time_s, const void *text, size_t n)
-{
-	buf_init(b);
-	buf_printf(b, "cosignature/v1\ntime %" PRIu64 "\n", time_s);
-	buf_put(b, text, n);
+	snprintf(key.name, sizeof key.name, "quipu/%s/keys/%u-of-%u",
+		 hex_encode(cluster, h->cluster, 16), h->shard, h->shards);
+	memcpy(key.public, public, SIGN_PUBLIC_LEN);
+	return key;
 }
 
 void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct sign_key *k)
 {
-	char origin[ORIGIN_MAX];
-	struct buf text = BUF_INIT, b;
-	uint8_t id[SHA256_LEN], sig[4 + 8 + SIGN_LEN];
+	struct note_key key = head_key(h, k->public);
+	struct buf text = BUF_INIT;
 
-	format_origin(origin, h);
-	buf_printf(&text, "%s\n%" PRIu64 "\n", origin, h->size);
-	base64_put(&text, h->root, sizeof h->root);
-	buf_u8(&text, '\n');
-	key_id(id, origin, k->public);
-	memcpy(sig, id, 4);
-	put_be64(sig + 4, h->time_s);
-	build_signed_text(&b, h->time_s, text.data, text.len);
-	sign_text(sig + 12, b.data, b.len, k);
+	note_put_text(&text, key.name, h->size, h->root);
 	buf_put(out, text.data, text.len);
-	buf_printf(out, "\n\xe2\x80\x94 %s ", origin);
-	base64_put(out, sig, sizeof sig);
 	buf_u8(out, '\n');
+	note_sign(out, cursor_of(text.data, text.len), &key, k, h->time_s);
 	buf_release(&text);
-	buf_release(&b);
 }
 
-/* Reads the next line, excluding its newline. Returns false if no complete line remains. */
-static bool read_line(struct cursor *c, const char **s, size_t *n)
+static bool parse_origin(struct keylog_head *h, const char *origin)
 {
-	const uint8_t *end = memchr(c->p, '\n', cursor_left(c));
+	struct cursor in = cursor_of(origin, strlen(origin));
 
-	if (!cursor_left(c) || !end)
-		return false;
-	*s = (const char *)c->p;
-	*n = (size_t)(end - c->p);
-	c->p = end + 1;
-	return true;
-}
-
-static bool parse_number(const char **s, const char *end, uint64_t max, uint64_t *v)
-{
-	const char *p = *s;
-
-	for (*v = 0; p < end && *p >= '0' && *p <= '9'; p++) {
-		if (*v > (max - (uint64_t)(*p - '0')) / 10)
-			return false;
-		*v = *v * 10 + (uint64_t)(*p - '0');
-	}
-	if (p == *s || (**s == '0' && p - *s > 1))
-		return false;
-	*s = p;
-	return true;
-}
-
-static bool skip_literal(const char **s, const char *end, const char *w)
-{
-	size_t n = strlen(w);
-
-	if ((size_t)(end - *s) < n || memcmp(*s, w, n))
-		return false;
-	*s += n;
-	return true;
-}
-
-static bool parse_origin(struct keylog_head *h, const char *s, const char *end)
-{
-	uint64_t shard, shards;
-	unsigned i;
-
-	if (!skip_literal(&s, end, "quipu/") || end - s < 32)
-		return false;
-	for (i = 0; i < 32; i++, s++) {
-		unsigned v = *s >= '0' && *s <= '9' ? (unsigned)(*s - '0') :
-			     *s >= 'a' && *s <= 'f' ? (unsigned)(*s - 'a' + 10) :
-						      16;
-
-		if (v == 16)
-			return false;
-		h->cluster[i / 2] = (uint8_t)(h->cluster[i / 2] << 4 | v);
-	}
-	if (!skip_literal(&s, end, "/keys/") || !parse_number(&s, end, KEYLOG_SHARDS_MAX, &shard) ||
-	    !skip_literal(&s, end, "-of-") || !parse_number(&s, end, KEYLOG_SHARDS_MAX, &shards) ||
-	    s != end || shard >= shards)
-		return false;
-	h->shard = (uint32_t)shard;
-	h->shards = (uint32_t)shards;
-	return true;
-}
-
-/* Decodes padded base64 that must contain exactly n bytes. */
-static bool decode_base64(const char *s, size_t len, void *out, size_t n)
-{
-	struct buf b = BUF_INIT;
-	bool valid = base64_get(&b, s, len) && b.len == n;
-
-	if (valid)
-		memcpy(out, b.data, n);
-	buf_release(&b);
-	return valid;
-}
-
-/* Finds and verifies the signature by `key`. Other signatures, such as those of witnesses, are
- * ignored. */
-static bool verify_cosignature(struct keylog_head *h, struct cursor *c, const char *text,
-			       size_t text_len, const char *origin, const uint8_t *key)
-{
-	uint8_t id[SHA256_LEN], sig[4 + 8 + SIGN_LEN];
-	const char *s, *end;
-	struct buf b;
-	size_t n;
-	bool valid;
-
-	key_id(id, origin, key);
-	while (read_line(c, &s, &n)) {
-		end = s + n;
-		if (!skip_literal(&s, end, "\xe2\x80\x94 ") || !skip_literal(&s, end, origin) ||
-		    !skip_literal(&s, end, " ") ||
-		    !decode_base64(s, (size_t)(end - s), sig, sizeof sig) || memcmp(sig, id, 4))
-			continue;
-		h->time_s = get_be64(sig + 4);
-		build_signed_text(&b, h->time_s, text, text_len);
-		valid = sign_verify_text(sig + 12, b.data, b.len, key);
-		buf_release(&b);
-		return valid;
-	}
-	return false;
+	in.bad |= !note_skip(&in, "quipu/");
+	note_get_hex(&in, h->cluster, 16);
+	in.bad |= !note_skip(&in, "/keys/");
+	h->shard = (uint32_t)note_get_number(&in, KEYLOG_SHARDS_MAX);
+	in.bad |= !note_skip(&in, "-of-");
+	h->shards = (uint32_t)note_get_number(&in, KEYLOG_SHARDS_MAX);
+	return cursor_done(&in) && h->shard < h->shards;
 }
 
 int keylog_head_verify(struct keylog_head *h, const void *p, size_t n,
 		       const uint8_t key[SIGN_PUBLIC_LEN], struct err *e)
 {
-	struct cursor c = cursor_of(p, n);
-	const char *text = p, *s, *end;
-	char origin[ORIGIN_MAX];
-	size_t len, text_len;
+	struct note_key signer;
+	struct note note;
 
 	memset(h, 0, sizeof *h);
-	if (n > KEYLOG_HEAD_MAX || !read_line(&c, &s, &len) || len >= ORIGIN_MAX ||
-	    !parse_origin(h, s, s + len))
+	if (note_parse(&note, p, n, e)) {
+		err_wrap(e, "invalid key log tree head");
+		return ERR_FORMAT;
+	}
+	if (n > KEYLOG_HEAD_MAX || !parse_origin(h, note.origin) || cursor_left(&note.extensions))
 		return err_set(e, ERR_FORMAT,
-			       "invalid key log tree head: too large or malformed origin line");
-	memcpy(origin, s, len);
-	origin[len] = 0;
-	if (!read_line(&c, &s, &len))
-		return err_set(e, ERR_FORMAT,
-			       "invalid key log tree head: the tree size is missing");
-	end = s + len;
-	if (!parse_number(&s, end, TLOG_SIZE_MAX, &h->size) || s != end)
-		return err_set(e, ERR_FORMAT, "invalid key log tree head: malformed tree size");
-	if (!read_line(&c, &s, &len) || !decode_base64(s, len, h->root, sizeof h->root))
-		return err_set(e, ERR_FORMAT, "invalid key log tree head: malformed root hash");
-	text_len = (size_t)((const char *)c.p - text);
-	if (!read_line(&c, &s, &len) || len)
-		return err_set(e, ERR_FORMAT,
-			       "invalid key log tree head: expected an empty line after the root "
-			       "hash");
-	if (!verify_cosignature(h, &c, text, text_len, origin, key))
+			       "invalid key log tree head: too large, or not from a key log");
+	h->size = note.size;
+	memcpy(h->root, note.root, sizeof h->root);
+	signer = head_key(h, key);
+	if (note_verify(&note, &signer, &h->time_s))
 		return err_set(e, ERR_SIGNATURE,
 			       "the key log tree head is not signed by the known key");
 	return 0;

@@ -17,7 +17,7 @@
  *   start OFFSET        the first provable record; not 0 if the shard predates feature level 6
  *   node ID BASE64KEY   one line per replica, in ascending order
  *
- * A set is endorsed if a majority of the previous set has cosigned it. A verifier starts from the
+ * A set is endorsed if at least half of the previous set has cosigned it. A verifier starts from the
  * set that its trust file pins, moves forward only through endorsed sets, and moves backward
  * through the hashes. A set is unendorsed if most of the previous keys were lost, as after a
  * restore onto new machines; verifiers then need a new trust file.
@@ -65,6 +65,13 @@ struct msglog_signers {
 void msglog_signers_put(struct buf *out, struct msglog_signers *set);
 /* Parses a signer set without verifying it. Returns 0 or ERR_FORMAT. */
 int msglog_signers_parse(struct msglog_signers *set, const void *p, size_t n, struct err *e);
+
+/* Returns how many members of `set` must endorse its successor. Half is enough, because a set has
+ * an even size while a replica is moved, and the removed replica can no longer sign. */
+static inline unsigned msglog_endorsements_needed(const struct msglog_signers *set)
+{
+	return (set->n + 1) / 2;
+}
 
 /* ---- Trust files ------------------------------------------------------------------------- */
 

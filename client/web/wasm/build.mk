@@ -26,7 +26,7 @@ ifneq ($(filter wasm-test $(WASM)/%,$(MAKECMDGOALS)),)
 WASM_CLIENT := $(filter-out client/uv/% client/web/%,$(call sources,client))
 WASM_HOST := $(wildcard client/web/wasm/host/*.c client/web/bridge/*.c)
 WASM_OWN := $(WASM_CLIENT) $(wildcard client/web/wasm/*.c base/codec/*.c base/proto/*.c) \
-	$(patsubst %,base/%.c,alloc buf clock err map rand $(addprefix crypto/,hash oprf sign tlog))
+	$(patsubst %,base/%.c,alloc buf clock err map rand $(addprefix crypto/,hash note oprf sign tlog))
 WASM_SODIUM := $(WASM_SRC)/libsodium/src/libsodium
 WASM_THIRD_PARTY := $(WASM)/sqlite/sqlite3.c $(shell find $(WASM_SODIUM) -name '*.c') \
 	$(wildcard $(WASM_SRC)/jansson/src/*.c) $(WASM_SRC)/utf8proc/utf8proc.c \
