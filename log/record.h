@@ -62,6 +62,19 @@ struct record {
 	const uint8_t *content_hash;
 };
 
+/* Returns the name by which programs print a kind, or "unknown". */
+static inline const char *record_kind_name(unsigned kind)
+{
+	static const char *const names[] = {
+		[RECORD_MESSAGE] = "message",	  [RECORD_RECEIPT] = "receipt",
+		[RECORD_DIRECTORY] = "directory", [RECORD_ERASE] = "erase",
+		[RECORD_TRIM] = "trim",		  [RECORD_REDACT] = "redact",
+		[RECORD_OPERATOR] = "operator",	  [RECORD_SIGNERS] = "signers",
+	};
+
+	return kind < sizeof names / sizeof *names && names[kind] ? names[kind] : "unknown";
+}
+
 #define RECORD_HEADERS_MAX (16u << 10)
 #define RECORD_PAYLOAD_MAX (64u << 10)
 #define FRAME_RAW_MAX (1u << 20) /* Limit on the encoded records of one Raft entry, in bytes. */

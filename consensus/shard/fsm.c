@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/cursor.h"
+#include "base/minmax.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
 
@@ -152,7 +153,10 @@ static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const ui
 
 uint64_t fsm_lamport(const struct fsm *m)
 {
-	return m->n_recs ? m->recs[m->n_recs - 1].lamport : store_meta(m->store)->clock;
+	uint64_t last = m->n_recs ? m->recs[m->n_recs - 1].lamport : 0;
+
+	/* A command of this batch may have raised the clock without adding a record. */
+	return max_u64(last, store_meta(m->store)->clock);
 }
 
 struct record *fsm_add_record(struct fsm *m, uint8_t kind, const uint8_t nonce[16])
@@ -266,6 +270,8 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 	if (in.bad || (m->ops->validate_settings && !m->ops->validate_settings(&h.settings)))
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: invalid header",
 			       (unsigned long long)e->index);
+	if (m->level >= FEATURE_AUDIT)
+		store_make_provable(m->store);
 	for (i = 0; i < h.count; i++) {
 		const uint8_t *nonce = cursor_bytes(&in, 16), *p;
 		size_t len;

@@ -128,10 +128,18 @@ static int apply_summaries(struct fsm *m, const struct cmd_retain *c)
 	return FSM_OK;
 }
 
+/* Logs the command itself, so that an auditor can see why records or payloads are missing. */
+static void log_deletion(struct fsm *m, enum record_kind kind, const struct cmd_retain *c,
+			 const uint8_t nonce[16])
+{
+	struct record *rec = fsm_add_record(m, kind, nonce);
+
+	rec->payload = c->raw;
+	rec->payload_len = c->raw_len;
+}
+
 static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
 {
-	struct record *rec;
-
 	if (!m->ops->retention || !m->ops->retention->may_trim(m, c->end))
 		return FSM_HELD;
 	if (c->base < store_trim_offset(m->store) || c->base >= c->end ||
@@ -139,10 +147,7 @@ static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t n
 		return FSM_BAD_REQUEST;
 	store_trim(m->store, c->base, c->end, c->end);
 	set_policy(m, POLICY_TRIMS, get_policy(m, POLICY_TRIMS) + 1);
-	/* Log the command itself, so that an auditor can see why records are missing. */
-	rec = fsm_add_record(m, RECORD_TRIM, nonce);
-	rec->payload = c->raw;
-	rec->payload_len = c->raw_len;
+	log_deletion(m, RECORD_TRIM, c, nonce);
 	return FSM_OK;
 }
 
@@ -166,11 +171,13 @@ static bool is_next_generation(struct fsm *m, const struct cmd_retain *c)
 	       c->gen == store_target_generation(m->store, c->base) + 1;
 }
 
-static int apply_dead(struct fsm *m, const struct cmd_retain *c)
+static int apply_dead(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
 {
 	if (!is_next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
 		return FSM_BAD_REQUEST;
 	store_mark_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
+	if (store_provable_from(m->store) != UINT64_MAX)
+		log_deletion(m, RECORD_REDACT, c, nonce);
 	return FSM_OK;
 }
 
@@ -193,7 +200,7 @@ int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t
 		if (c->epoch != get_policy(m, POLICY_EPOCH))
 			return FSM_OBSOLETE;
 		return c->op == RETAIN_TRIM ? apply_trim(m, c, nonce) :
-		       c->op == RETAIN_DEAD ? apply_dead(m, c) :
+		       c->op == RETAIN_DEAD ? apply_dead(m, c, nonce) :
 					      apply_compact(m, c);
 	case RETAIN_SUMMARIES:
 		return apply_summaries(m, c);

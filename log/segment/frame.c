@@ -7,43 +7,77 @@
 
 #include <lz4.h>
 
-/* Appends the canonical part of a record, which survives redaction. The full encoding is:
+/* The canonical part of a record survives redaction. The full encoding is:
  *
  *   length     u32
- *   canonical  kind u8, flags u8, class u8, part u8, time since the frame's time varint,
- *              Lamport delta from the previous record varint, key u64, n varint, sender u64,
- *              device varint, seq varint, after varint, message ID[16], message flags varint,
- *              TTL varint, optional source shard, offset and Lamport varints,
- *              length-prefixed headers
+ *   canonical  kind u8, flags u8, class u8, part u8, time varint, Lamport timestamp varint,
+ *              key u64, n varint, sender u64, device varint, seq varint, after varint,
+ *              message ID[16], message flags varint, TTL varint, optional source shard, offset
+ *              and Lamport varints, length-prefixed headers
  *   content    nonce[16] and length-prefixed payload, or their SHA-256 if redacted
  *
- * The leaf hash is SHA-256(0x00 | canonical | SHA-256(nonce | payload)), with RECORD_REDACTED
- * cleared, so redaction does not change it. */
+ * Without RECORD_PROVABLE, the time is relative to the frame's, and the Lamport timestamp to the
+ * previous record's. The leaf hash is SHA-256(0x00 | canonical | SHA-256(nonce | payload)), with
+ * RECORD_REDACTED cleared, so redaction does not change it. */
+#define METADATA_MAX 160 /* The canonical part without the bytes of the headers. */
+
+static uint8_t *put_varint(uint8_t *p, uint64_t v)
+{
+	for (; v >= 0x80; v >>= 7)
+		*p++ = (uint8_t)(v | 0x80);
+	*p++ = (uint8_t)v;
+	return p;
+}
+
+/* Writes the canonical part up to the length of the headers, and returns its size. */
+static size_t encode_metadata(uint8_t *out, const struct record *r, uint64_t time_ms,
+			      uint64_t lamport)
+{
+	bool absolute = r->flags & RECORD_PROVABLE;
+	uint8_t *p = out;
+
+	*p++ = r->kind;
+	*p++ = r->flags & ~RECORD_REDACTED;
+	*p++ = r->cls;
+	*p++ = r->part;
+	p = put_varint(p, r->time_ms - (absolute ? 0 : time_ms));
+	p = put_varint(p, r->lamport - (absolute ? 0 : lamport));
+	put_u64(p, r->key);
+	p = put_varint(p + 8, r->n);
+	put_u64(p, r->sender);
+	p = put_varint(p + 8, r->device);
+	p = put_varint(p, r->seq);
+	p = put_varint(p, r->after);
+	memcpy(p, r->mid, 16);
+	p = put_varint(p + 16, r->msg_flags);
+	p = put_varint(p, r->ttl);
+	if (r->flags & RECORD_HAS_SOURCE) {
+		p = put_varint(p, r->source_shard);
+		p = put_varint(p, r->source_offset);
+		p = put_varint(p, r->source_lamport);
+	}
+	return (size_t)(put_varint(p, r->headers_len) - out);
+}
+
 static void put_canonical(struct buf *b, const struct record *r, uint64_t time_ms, uint64_t lamport)
 {
-	uint8_t *p = buf_extend(b, 4);
+	size_t n = encode_metadata(buf_reserve(b, METADATA_MAX), r, time_ms, lamport);
 
-	p[0] = r->kind;
-	p[1] = r->flags & ~RECORD_REDACTED;
-	p[2] = r->cls;
-	p[3] = r->part;
-	buf_varint(b, r->time_ms - time_ms);
-	buf_varint(b, r->lamport - lamport);
-	buf_u64(b, r->key);
-	buf_varint(b, r->n);
-	buf_u64(b, r->sender);
-	buf_varint(b, r->device);
-	buf_varint(b, r->seq);
-	buf_varint(b, r->after);
-	buf_put(b, r->mid, 16);
-	buf_varint(b, r->msg_flags);
-	buf_varint(b, r->ttl);
-	if (r->flags & RECORD_HAS_SOURCE) {
-		buf_varint(b, r->source_shard);
-		buf_varint(b, r->source_offset);
-		buf_varint(b, r->source_lamport);
+	b->len += n;
+	buf_put(b, r->headers, r->headers_len);
+}
+
+/* Completes the encoding of a record whose length prefix is at position `at`. */
+static void put_content(struct buf *b, size_t at, const struct record *r)
+{
+	if (r->flags & RECORD_REDACTED) {
+		b->data[at + 5] |= RECORD_REDACTED;
+		buf_put(b, r->content_hash, SHA256_LEN);
+	} else {
+		buf_put(b, r->nonce, 16);
+		buf_lv(b, r->payload, r->payload_len);
 	}
-	buf_lv(b, r->headers, r->headers_len);
+	put_u32(b->data + at, (uint32_t)(b->len - at - 4));
 }
 
 void record_content_hash(const struct record *r, uint8_t out[SHA256_LEN])
@@ -62,6 +96,33 @@ static void leaf_hash(const uint8_t *canonical, size_t n, const uint8_t content[
 	static const uint8_t zero = 0;
 	struct hash_part leaf[] = { { &zero, 1 }, { canonical, n }, { content, SHA256_LEN } };
 
+	sha256_parts(leaf, 3, out);
+}
+
+void record_encode(struct buf *out, const struct record *r)
+{
+	size_t at = out->len;
+
+	buf_extend(out, 4);
+	put_canonical(out, r, 0, 0);
+	put_content(out, at, r);
+}
+
+void record_put_entry(struct buf *out, const struct record *r)
+{
+	put_canonical(out, r, 0, 0);
+	record_content_hash(r, buf_extend(out, SHA256_LEN));
+}
+
+void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN])
+{
+	uint8_t prefix[1 + METADATA_MAX], content[SHA256_LEN];
+	struct hash_part leaf[] = { { prefix, 1 + encode_metadata(prefix + 1, r, 0, 0) },
+				    { r->headers, r->headers_len },
+				    { content, SHA256_LEN } };
+
+	prefix[0] = 0;
+	record_content_hash(r, content);
 	sha256_parts(leaf, 3, out);
 }
 
@@ -84,7 +145,7 @@ void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, u
 	buf_clear(raw);
 	for (i = 0; i < n; i++) {
 		const struct record *r = &recs[i];
-		size_t at = raw->len, start, len;
+		size_t at = raw->len, start;
 
 		/* Reserve the length prefix, which is filled in below. */
 		buf_extend(raw, 4);
@@ -93,15 +154,7 @@ void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, u
 		if (!i || !has_same_content(r, &recs[i - 1]))
 			record_content_hash(r, content);
 		leaf_hash(raw->data + start, raw->len - start, content, leaves + 32 * (size_t)i);
-		if (r->flags & RECORD_REDACTED) {
-			raw->data[start + 1] |= RECORD_REDACTED;
-			buf_put(raw, r->content_hash, SHA256_LEN);
-		} else {
-			buf_put(raw, r->nonce, 16);
-			buf_lv(raw, r->payload, r->payload_len);
-		}
-		len = raw->len - start;
-		put_u32(raw->data + at, (uint32_t)len);
+		put_content(raw, at, r);
 		lamport = r->lamport;
 	}
 }
@@ -125,62 +178,100 @@ static uint32_t read_varint32(struct cursor *c)
 	return (uint32_t)v;
 }
 
-int frame_next(struct frame_iter *it, struct record *r)
+static void get_canonical(struct cursor *c, struct record *r, uint64_t time_ms, uint64_t lamport)
 {
-	struct cursor all = { it->p, it->end, false }, c;
-	uint32_t len;
 	const uint8_t *p;
 	size_t n;
 
-	if (it->i == it->f->count)
-		return it->p == it->end ? 0 : ERR_CORRUPT;
-	len = cursor_u32(&all);
-	p = cursor_bytes(&all, len);
-	if (!p)
-		return ERR_CORRUPT;
-	c = cursor_of(p, len);
-	r->kind = cursor_u8(&c);
-	r->flags = cursor_u8(&c);
-	r->cls = cursor_u8(&c);
-	r->part = cursor_u8(&c);
-	r->time_ms = it->f->time_ms + cursor_varint(&c);
-	r->lamport = it->lamport + cursor_varint(&c);
-	r->key = cursor_u64(&c);
-	r->n = cursor_varint(&c);
-	r->sender = cursor_u64(&c);
-	r->device = read_varint32(&c);
-	r->seq = cursor_varint(&c);
-	r->after = cursor_varint(&c);
-	p = cursor_bytes(&c, 16);
+	r->kind = cursor_u8(c);
+	r->flags = cursor_u8(c);
+	r->cls = cursor_u8(c);
+	r->part = cursor_u8(c);
+	if (r->flags & RECORD_PROVABLE)
+		time_ms = lamport = 0;
+	r->time_ms = time_ms + cursor_varint(c);
+	r->lamport = lamport + cursor_varint(c);
+	r->key = cursor_u64(c);
+	r->n = cursor_varint(c);
+	r->sender = cursor_u64(c);
+	r->device = read_varint32(c);
+	r->seq = cursor_varint(c);
+	r->after = cursor_varint(c);
+	p = cursor_bytes(c, 16);
 	if (p)
 		memcpy(r->mid, p, 16);
-	r->msg_flags = read_varint32(&c);
-	r->ttl = read_varint32(&c);
+	r->msg_flags = read_varint32(c);
+	r->ttl = read_varint32(c);
 	r->source_shard = 0;
-	r->source_offset = r->source_lamport = 0;
+	r->offset = r->source_offset = r->source_lamport = 0;
 	if (r->flags & RECORD_HAS_SOURCE) {
-		r->source_shard = read_varint32(&c);
-		r->source_offset = cursor_varint(&c);
-		r->source_lamport = cursor_varint(&c);
+		r->source_shard = read_varint32(c);
+		r->source_offset = cursor_varint(c);
+		r->source_lamport = cursor_varint(c);
 	}
-	r->headers = cursor_lv(&c, RECORD_HEADERS_MAX, &n);
+	r->headers = cursor_lv(c, RECORD_HEADERS_MAX, &n);
 	r->headers_len = (uint32_t)n;
+}
+
+static void get_content(struct cursor *c, struct record *r)
+{
+	const uint8_t *p;
+	size_t n;
+
 	if (r->flags & RECORD_REDACTED) {
-		if (!(it->f->flags & FRAME_HAS_REDACTED))
-			return ERR_CORRUPT;
-		r->content_hash = cursor_bytes(&c, SHA256_LEN);
+		r->content_hash = cursor_bytes(c, SHA256_LEN);
 		memset(r->nonce, 0, 16);
 		r->payload = NULL;
 		r->payload_len = 0;
-	} else {
-		r->content_hash = NULL;
-		p = cursor_bytes(&c, 16);
-		if (p)
-			memcpy(r->nonce, p, 16);
-		r->payload = cursor_lv(&c, RECORD_PAYLOAD_MAX, &n);
-		r->payload_len = (uint32_t)n;
+		return;
 	}
-	if (!cursor_done(&c))
+	r->content_hash = NULL;
+	p = cursor_bytes(c, 16);
+	if (p)
+		memcpy(r->nonce, p, 16);
+	r->payload = cursor_lv(c, RECORD_PAYLOAD_MAX, &n);
+	r->payload_len = (uint32_t)n;
+}
+
+static bool get_record(struct cursor *in, struct record *r, uint64_t time_ms, uint64_t lamport)
+{
+	uint32_t len = cursor_u32(in);
+	const uint8_t *p = cursor_bytes(in, len);
+	struct cursor c;
+
+	if (!p)
+		return false;
+	c = cursor_of(p, len);
+	get_canonical(&c, r, time_ms, lamport);
+	get_content(&c, r);
+	return cursor_done(&c);
+}
+
+int record_decode(struct record *r, struct cursor *in)
+{
+	return get_record(in, r, 0, 0) && r->flags & RECORD_PROVABLE ? 0 : ERR_CORRUPT;
+}
+
+int record_get_entry(struct record *r, const void *p, size_t n)
+{
+	struct cursor c = cursor_of(p, n);
+
+	get_canonical(&c, r, 0, 0);
+	if ((r->flags & (RECORD_PROVABLE | RECORD_REDACTED)) != RECORD_PROVABLE)
+		return ERR_CORRUPT;
+	r->flags |= RECORD_REDACTED;
+	get_content(&c, r);
+	return cursor_done(&c) ? 0 : ERR_CORRUPT;
+}
+
+int frame_next(struct frame_iter *it, struct record *r)
+{
+	struct cursor all = { it->p, it->end, false };
+
+	if (it->i == it->f->count)
+		return it->p == it->end ? 0 : ERR_CORRUPT;
+	if (!get_record(&all, r, it->f->time_ms, it->lamport) ||
+	    (r->flags & RECORD_REDACTED && !(it->f->flags & FRAME_HAS_REDACTED)))
 		return ERR_CORRUPT;
 	r->offset = it->f->base + it->i;
 	it->lamport = r->lamport;
@@ -318,14 +409,6 @@ bool frame_verify_chain(const uint8_t *header, const uint8_t chain[SHA256_LEN])
 
 /* ---- Merkle trees ------------------------------------------------------------------------ */
 
-void merkle_node(const uint8_t l[32], const uint8_t r[32], uint8_t out[32])
-{
-	static const uint8_t one = 1;
-	struct hash_part parts[] = { { &one, 1 }, { l, 32 }, { r, 32 } };
-
-	sha256_parts(parts, 3, out);
-}
-
 void merkle_root(const uint8_t *leaves, uint64_t n, uint8_t out[32])
 {
 	struct frontier t = { .size = 0 };
@@ -336,16 +419,25 @@ void merkle_root(const uint8_t *leaves, uint64_t n, uint8_t out[32])
 	frontier_root(&t, out);
 }
 
-void frontier_add(struct frontier *t, const uint8_t leaf[32])
+void frontier_extend(struct frontier *t, const uint8_t leaf[32], frontier_subtree_fn *completed,
+		     void *arg)
 {
 	uint64_t bits = t->size++;
+	unsigned level = 0;
 
 	memcpy(t->peak[t->n++], leaf, 32);
 	/* Each trailing one bit of the old size is a subtree that merges with the new leaf. */
 	for (; bits & 1; bits >>= 1) {
 		t->n--;
-		merkle_node(t->peak[t->n - 1], t->peak[t->n], t->peak[t->n - 1]);
+		tlog_node(t->peak[t->n - 1], t->peak[t->n], t->peak[t->n - 1]);
+		if (completed)
+			completed(arg, ++level, bits >> 1, t->peak[t->n - 1]);
 	}
+}
+
+void frontier_add(struct frontier *t, const uint8_t leaf[32])
+{
+	frontier_extend(t, leaf, NULL, NULL);
 }
 
 void frontier_root(const struct frontier *t, uint8_t out[32])
@@ -358,5 +450,5 @@ void frontier_root(const struct frontier *t, uint8_t out[32])
 	}
 	memcpy(out, t->peak[t->n - 1], 32);
 	for (i = t->n - 1; i > 0; i--)
-		merkle_node(t->peak[i - 1], out, out);
+		tlog_node(t->peak[i - 1], out, out);
 }

@@ -7,7 +7,7 @@
 #include "base/buf.h"
 #include "base/cursor.h"
 #include "base/err.h"
-#include "base/crypto/hash.h"
+#include "base/crypto/tlog.h"
 #include "log/record.h"
 
 #include <stdbool.h>
@@ -79,9 +79,6 @@ void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct 
 /* Returns 1 with the next record in *r, 0 at the end, or ERR_CORRUPT. */
 int frame_next(struct frame_iter *it, struct record *r);
 
-/* Computes the hash of an interior Merkle node. */
-void merkle_node(const uint8_t l[32], const uint8_t r[32], uint8_t out[32]);
-
 /* Computes the root over n leaf hashes (RFC 6962, section 2.1). n may be 0. */
 void merkle_root(const uint8_t *leaves, uint64_t n, uint8_t out[32]);
 
@@ -93,6 +90,10 @@ struct frontier {
 	uint8_t peak[64][SHA256_LEN];
 };
 void frontier_add(struct frontier *t, const uint8_t leaf[32]);
+/* Like frontier_add(), but reports each subtree that the leaf completes, as tlog_read names it. */
+typedef void frontier_subtree_fn(void *arg, unsigned level, uint64_t i, const tlog_hash hash);
+void frontier_extend(struct frontier *t, const uint8_t leaf[32], frontier_subtree_fn *completed,
+		     void *arg);
 void frontier_root(const struct frontier *t, uint8_t out[32]);
 
 #endif

@@ -2,6 +2,7 @@
  * decoded frames or from a single pread(). */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/minmax.h"
 #include "log/store/store_impl.h"
 
 #include <inttypes.h>
@@ -33,34 +34,48 @@ static void decode_cached_record(const struct cached_frame *c, uint32_t i, struc
 	frame_next(&it, r);
 }
 
+/* Finds the segment, its index and the number of the frame that hold a record. */
+static int locate_record(struct store *s, uint64_t offset, struct segment **seg, struct sindex **x,
+			 uint32_t *frame, struct err *e)
+{
+	uint32_t lo = 0, hi;
+	int rv;
+
+	*seg = offset < s->trim ? NULL : segment_by_offset(s, offset);
+	if (!*seg) {
+		err_set(e, ERR_TRUNCATED, "record %" PRIu64 " has been deleted by retention",
+			offset);
+		return ERR_TRUNCATED;
+	}
+	rv = segment_load_index(s, *seg, x, e);
+	if (rv)
+		return rv;
+	for (hi = (*x)->n_locations; hi - lo > 1;) {
+		uint32_t mid = (lo + hi) / 2;
+
+		if ((*x)->locations[mid].base <= offset)
+			lo = mid;
+		else
+			hi = mid;
+	}
+	*frame = lo;
+	return 0;
+}
+
 int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 	       bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e)
 {
 	const struct cached_frame *c;
+	struct segment *seg;
 	struct sindex *x;
 	struct record r;
 
 	while (limit && from_offset < s->meta.next_offset) {
-		struct segment *seg = from_offset < s->trim ? NULL :
-							      segment_by_offset(s, from_offset);
-		uint32_t lo = 0, hi, i;
-		int rv;
+		uint32_t lo, i;
+		int rv = locate_record(s, from_offset, &seg, &x, &lo, e);
 
-		if (!seg)
-			return err_set(e, ERR_TRUNCATED,
-				       "record %" PRIu64 " has been deleted by retention",
-				       from_offset);
-		rv = segment_load_index(s, seg, &x, e);
 		if (rv)
 			return rv;
-		for (hi = x->n_locations; hi - lo > 1;) {
-			uint32_t mid = (lo + hi) / 2;
-
-			if (x->locations[mid].base <= from_offset)
-				lo = mid;
-			else
-				hi = mid;
-		}
 		for (; lo < x->n_locations && limit; lo++) {
 			const struct frame_location *p = &x->locations[lo];
 
@@ -81,6 +96,84 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 			}
 		}
 	}
+	return 0;
+}
+
+/* ---- Bulk reads -------------------------------------------------------------------------- */
+
+struct bulk_read {
+	uint64_t next, end; /* The offsets that remain to be read. */
+	struct buf *out;
+	size_t full; /* The read ends when `out` has this length. */
+};
+
+/* Copies the wanted records of the next frame in `in`. Returns false if it is corrupt. */
+static bool copy_frame(struct store *s, struct cursor *in, struct bulk_read *b)
+{
+	const uint8_t *header = in->p, *first;
+	struct cursor body;
+	struct frame f;
+	uint64_t offset;
+
+	if (frame_decode_header(&f, header, cursor_left(in)) || !cursor_bytes(in, f.length) ||
+	    b->next < f.base || b->next - f.base >= f.count || frame_unpack(&f, header, &s->raw))
+		return false;
+	body = cursor_of(s->raw.data, s->raw.len);
+	for (offset = f.base; offset < b->next; offset++)
+		cursor_bytes(&body, cursor_u32(&body));
+	first = body.p;
+	do
+		cursor_bytes(&body, cursor_u32(&body));
+	while (++b->next < min_u64(b->end, f.base + f.count) &&
+	       b->out->len + (size_t)(body.p - first) < b->full);
+	buf_put(b->out, first, (size_t)(body.p - first));
+	return !body.bad;
+}
+
+int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_bytes,
+		       struct buf *out, uint32_t *count, struct err *e)
+{
+	struct bulk_read b = { from, end, out, out->len + max_bytes };
+	struct segment *seg;
+	struct sindex *x;
+	struct cursor in;
+	uint64_t start, stop;
+	size_t n_read;
+	uint32_t frame;
+	int rv;
+
+	*count = 0;
+	if (from >= end)
+		return 0;
+	rv = locate_record(s, from, &seg, &x, &frame, e);
+	if (!rv)
+		rv = segment_open_file(s, seg, e);
+	if (rv)
+		return rv;
+	start = x->locations[frame].off;
+	while (frame + 1 < x->n_locations && x->locations[frame + 1].base < end &&
+	       frame_end(seg, x, frame + 1) - start <= max_bytes)
+		frame++;
+	stop = frame_end(seg, x, frame);
+	in.bad = stop <= start || stop - start > max_bytes + 2 * FRAME_RAW_MAX;
+	if (!in.bad) {
+		buf_clear(&s->io);
+		rv = s->disk->ops->pread(seg->file, buf_extend(&s->io, stop - start), stop - start,
+					 start, &n_read, e);
+		if (rv)
+			return rv;
+		s->stats.read_cost += n_read;
+		in = cursor_of(s->io.data, n_read);
+		do
+			in.bad |= !copy_frame(s, &in, &b);
+		while (!in.bad && cursor_left(&in) && b.next < end && out->len < b.full);
+	}
+	if (in.bad)
+		return err_set(e, ERR_CORRUPT,
+			       "shard %u: segment %016" PRIx64
+			       " is corrupt at record offset %" PRIu64,
+			       s->cfg.shard, seg->base, b.next);
+	*count = (uint32_t)(b.next - from);
 	return 0;
 }
 

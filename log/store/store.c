@@ -166,6 +166,7 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 		store_close(s);
 		return rv;
 	}
+	tree_load(s);
 	*out = s;
 	return 0;
 }
@@ -247,8 +248,11 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 		s->cap_leaves = n;
 		s->leaves = xrealloc(s->leaves, 32 * (size_t)n);
 	}
-	for (i = 0; i < n; i++)
+	for (i = 0; i < n; i++) {
 		recs[i].offset = m->next_offset + i;
+		if (recs[i].offset >= s->provable_from)
+			recs[i].flags |= RECORD_PROVABLE;
+	}
 	frame_encode_body(&s->raw, recs, n, s->leaves);
 	buf_clear(&s->out);
 	frame_encode(&s->out, &f, &s->raw, recs, n, s->leaves, m->chain);
@@ -257,14 +261,13 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	rv = s->disk->ops->pwritev(seg->file, &iov, 1, off, e);
 	if (rv)
 		return rv;
-	for (i = 0; i < n; i++)
-		frontier_add(&s->tree, s->leaves + 32 * (size_t)i);
 	seg->bytes += s->out.len;
 	seg->raw_bytes += FRAME_HEADER + s->raw.len;
 	seg->end += n;
 	memcpy(m->chain, f.chain, 32);
 	m->next_offset += n;
 	m->last_time_ms = recs[n - 1].time_ms;
+	tree_append(s, s->leaves, n);
 	if (recs[n - 1].lamport > m->clock)
 		m->clock = recs[n - 1].lamport;
 	s->stats.frames++;

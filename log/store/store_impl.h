@@ -96,6 +96,7 @@ struct store {
 	char dir[32];
 	struct store_meta meta;
 	struct frontier tree;
+	uint64_t provable_from; /* See store_provable_from(). */
 
 	struct segment *segs; /* Sorted by base. Only the last may be unsealed. */
 	uint32_t n_segs, cap_segs;
@@ -163,6 +164,11 @@ int retention_state_load(struct store *s, struct err *e); /* Call after loading 
 /* Removes a pending delete whose files have been unlinked. */
 void pending_delete_complete(struct store *s, uint64_t base, uint32_t gen);
 void close_deferred_files(struct store *s);
+
+/* tree.c */
+void tree_load(struct store *s);
+/* Adds n leaf hashes to s->tree, and stores the new hashes if the log is provable. */
+void tree_append(struct store *s, const uint8_t *leaves, unsigned n);
 
 /* index.c */
 struct sindex *sindex_new(void);

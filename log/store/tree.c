@@ -1,0 +1,182 @@
+/* Extends a shard's Merkle tree, and stores and reads its hashes. See tree.h. */
+#include "log/store/tree.h"
+#include "base/bytes.h"
+#include "base/codec/big_endian.h"
+#include "log/store/store_impl.h"
+
+#include <string.h>
+
+#define KEY_LEN 9
+#define ROW_TIME (TREE_ROW_HASHES * SHA256_LEN) /* Position of the time in a row of hashes. */
+#define ROW_LEN (ROW_TIME + 8)
+#define PRUNE_ROWS_MAX 1024 /* Per call, to bound the time for which it blocks. */
+
+/* Byte positions in the row "start". */
+enum { START_SIZE = 0, START_PRUNED = 8, START_FRONTIER = 16 };
+
+static void row_key(uint8_t key[KEY_LEN], unsigned level, uint64_t i)
+{
+	key[0] = (uint8_t)level;
+	put_be64(key + 1, i / TREE_ROW_HASHES);
+}
+
+static uint8_t *start_row(struct store *s)
+{
+	uint32_t len;
+
+	return row_get(s, T_STORE_TREE, "start", 5, &len);
+}
+
+/* ---- Writing ----------------------------------------------------------------------------- */
+
+void tree_load(struct store *s)
+{
+	const uint8_t *row = start_row(s);
+
+	s->provable_from = row ? get_u64(row + START_SIZE) : UINT64_MAX;
+}
+
+void store_make_provable(struct store *s)
+{
+	uint8_t *row;
+
+	if (s->provable_from != UINT64_MAX)
+		return;
+	s->provable_from = s->tree.size;
+	row = row_put(s, T_STORE_TREE, "start", 5, START_FRONTIER + s->tree.n * SHA256_LEN);
+	put_u64(row + START_SIZE, s->tree.size);
+	put_u64(row + START_PRUNED, s->tree.size - s->tree.size % TREE_ROW_HASHES);
+	memcpy(row + START_FRONTIER, s->tree.peak, s->tree.n * SHA256_LEN);
+}
+
+uint64_t store_provable_from(const struct store *s)
+{
+	return s->provable_from;
+}
+
+/* Stores n hashes of one row, starting with number i of the level. */
+static void put_hashes(struct store *s, unsigned level, uint64_t i, const uint8_t *hashes, size_t n)
+{
+	uint8_t key[KEY_LEN], *row;
+
+	row_key(key, level, i);
+	row = row_put(s, T_STORE_TREE, key, KEY_LEN, ROW_LEN);
+	memcpy(row + i % TREE_ROW_HASHES * SHA256_LEN, hashes, n * SHA256_LEN);
+	put_u64(row + ROW_TIME, s->meta.last_time_ms);
+}
+
+static void on_subtree(void *arg, unsigned level, uint64_t i, const tlog_hash hash)
+{
+	if (level % TREE_ROW_HEIGHT == 0)
+		put_hashes(arg, level, i, hash, 1);
+}
+
+void tree_append(struct store *s, const uint8_t *leaves, unsigned n)
+{
+	bool provable = s->provable_from != UINT64_MAX;
+
+	for (unsigned i = 0; i < n; i++) {
+		const uint8_t *leaf = leaves + (size_t)i * SHA256_LEN;
+		unsigned room = TREE_ROW_HASHES - s->tree.size % TREE_ROW_HASHES;
+
+		if (provable && (!i || room == TREE_ROW_HASHES))
+			put_hashes(s, 0, s->tree.size, leaf, n - i < room ? n - i : room);
+		frontier_extend(&s->tree, leaf, provable ? on_subtree : NULL, s);
+	}
+}
+
+void store_prune_leaves(struct store *s, uint64_t before_ms)
+{
+	uint8_t key[KEY_LEN], *row = start_row(s);
+	uint64_t first, next;
+	uint32_t len;
+
+	if (!row)
+		return;
+	first = next = get_u64(row + START_PRUNED);
+	for (unsigned i = 0; i < PRUNE_ROWS_MAX && next + TREE_ROW_HASHES <= s->trim; i++) {
+		row_key(key, 0, next);
+		row = row_get(s, T_STORE_TREE, key, KEY_LEN, &len);
+		if (row && get_u64(row + ROW_TIME) >= before_ms)
+			break;
+		row_del(s, T_STORE_TREE, key, KEY_LEN);
+		next += TREE_ROW_HASHES;
+	}
+	row = next == first ? NULL : start_row(s);
+	if (row) {
+		put_u64(row + START_PRUNED, next);
+		row_dirty(s, row);
+	}
+}
+
+/* ---- Reading ----------------------------------------------------------------------------- */
+
+/* Computes a hash from the row of the nearest stored level. Returns false if it lacks one of the
+ * hashes. */
+static bool read_from_row(struct tree_reader *r, unsigned level, uint64_t i, tlog_hash out)
+{
+	static const tlog_hash empty;
+	unsigned height = level % TREE_ROW_HEIGHT;
+	const uint8_t *row;
+	uint8_t key[KEY_LEN];
+	uint32_t len;
+
+	i <<= height;
+	row_key(key, level - height, i);
+	row = r->get(r->arg, key, KEY_LEN, &len);
+	if (!row || len != ROW_LEN)
+		return false;
+	row += i % TREE_ROW_HASHES * SHA256_LEN;
+	for (size_t k = 0; k < 1u << height; k++)
+		if (!memcmp(row + k * SHA256_LEN, empty, SHA256_LEN))
+			return false;
+	merkle_root(row, 1u << height, out);
+	return true;
+}
+
+/* Computes the hash of a subtree that begins before the first stored leaf. */
+static bool read_across_start(struct tree_reader *r, unsigned level, uint64_t i, tlog_hash out)
+{
+	uint32_t len;
+	const uint8_t *row = r->get(r->arg, "start", 5, &len);
+	uint64_t start = row && len >= START_FRONTIER ? get_u64(row + START_SIZE) : 0;
+	tlog_hash left, right;
+
+	if (i << level >= start ||
+	    len != START_FRONTIER + (unsigned)__builtin_popcountll(start) * SHA256_LEN)
+		return false;
+	if (i < start >> level) {
+		/* Of the subtrees before `start`, only the peaks of the frontier are known. */
+		size_t peak = (size_t)__builtin_popcountll(start >> level) - 1;
+
+		if (i % 2 || i + 1 != start >> level)
+			return false;
+		memcpy(out, row + START_FRONTIER + peak * SHA256_LEN, SHA256_LEN);
+		return true;
+	}
+	tree_read(r, level - 1, 2 * i, left);
+	tree_read(r, level - 1, 2 * i + 1, right);
+	tlog_node(left, right, out);
+	return true;
+}
+
+void tree_read(void *reader, unsigned level, uint64_t i, tlog_hash out)
+{
+	struct tree_reader *r = reader;
+
+	if (level < 63 && i < TLOG_SIZE_MAX >> level &&
+	    (read_from_row(r, level, i, out) || read_across_start(r, level, i, out)))
+		return;
+	memset(out, 0, SHA256_LEN);
+	r->missing = true;
+}
+
+static const void *get_row(void *arg, const void *key, unsigned klen, uint32_t *len)
+{
+	return row_get(arg, T_STORE_TREE, key, klen, len);
+}
+
+struct tree_reader store_tree_reader(struct store *s)
+{
+	return (struct tree_reader){ .get = get_row, .arg = s };
+}
