@@ -62,6 +62,9 @@ void node_notify_leadership(struct node *n, uint32_t shard, bool leading);
 /* Runs the fsm_events() handlers of all subsystems. */
 void node_notify_events(struct node *n, uint32_t shard, uint32_t events);
 
+/* Returns true if the delays_membership_change() handler of a subsystem does. */
+bool node_delays_membership_change(struct node *n, uint32_t shard);
+
 /* Returns true in the last phase of shutdown, when the node ignores its peers. */
 bool node_is_quiesced(const struct node *n);
 

@@ -83,6 +83,32 @@ struct fsm *node_local_fsm(const struct node *n, uint32_t shard)
 	return shard_is_healthy(s) ? &s->fsm : NULL;
 }
 
+bool node_leads(const struct node *n, uint32_t shard)
+{
+	return node_local_fsm(n, shard) && node_shard(n, shard)->role == RAFT_GROUP_LEADER;
+}
+
+uint64_t node_shard_voters(const struct node *n, uint32_t shard)
+{
+	const struct raft_group_conf *conf;
+	uint64_t voters = 0;
+
+	if (!node_local_fsm(n, shard))
+		return 0;
+	conf = raft_group_conf(node_shard(n, shard)->group);
+	for (unsigned i = 0; i < conf->n; i++)
+		voters |= (uint64_t)conf->members[i].voter << conf->members[i].id;
+	return voters;
+}
+
+bool node_delays_membership_change(struct node *n, uint32_t shard)
+{
+	FOREACH_HANDLER(h, n, delays_membership_change)
+		if (h->ops->delays_membership_change(h->arg, shard))
+			return true;
+	return false;
+}
+
 bool node_is_stopping(const struct node *n)
 {
 	return n->stopping;

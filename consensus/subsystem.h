@@ -29,6 +29,9 @@ struct subsystem_ops {
 	void (*leadership)(void *arg, uint32_t shard, bool leading);
 	/* A local replica applied a batch that raised `events` (consensus/shard/fsm.h). */
 	void (*fsm_events)(void *arg, uint32_t shard, uint32_t events);
+	/* Returns true if the leader of `shard` must not change its voters yet. The change fails
+	 * with ERR_BUSY and is retried, so the delay must be short. */
+	bool (*delays_membership_change)(void *arg, uint32_t shard);
 	/* The connection to `peer` was established or lost. */
 	void (*peer_up)(void *arg, uint64_t peer);
 	void (*peer_down)(void *arg, uint64_t peer);
@@ -73,6 +76,13 @@ const struct node_env *node_env(const struct node *n);
 /* Returns the applied state of the local replica of `shard`, whether it leads or follows, or NULL
  * if there is no healthy one. Do not modify the state or keep the pointer. */
 struct fsm *node_local_fsm(const struct node *n, uint32_t shard);
+
+/* Returns true if the local replica of `shard` is its leader. */
+bool node_leads(const struct node *n, uint32_t shard);
+
+/* Returns the voters in the configuration that the local replica applied last, one bit per node
+ * ID, or 0 if there is no healthy replica. */
+uint64_t node_shard_voters(const struct node *n, uint32_t shard);
 
 /* Returns true once node_stop() has been called. */
 bool node_is_stopping(const struct node *n);

@@ -272,6 +272,12 @@ static void service_cmd_decode(struct cmd *c, struct cursor *in)
 	c->bytes_len = (uint32_t)n;
 }
 
+/* Returns true for the services whose commands and queries need no account. */
+static bool is_about_shard(unsigned type)
+{
+	return type == CMD_AUDIT || type == CMD_AUDITOR || type == CMD_CONSUMER;
+}
+
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor in = cursor_of(p, n);
@@ -315,7 +321,7 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode command type %d: wrong length or field out of range",
 			       (int)c->type);
-	if (c->type != CMD_SEND && !c->account)
+	if (c->type != CMD_SEND && !is_about_shard(c->type) && !c->account)
 		return err_set(e, ERR_FORMAT, "cannot decode command: the account ID is 0");
 	return 0;
 }
@@ -378,7 +384,8 @@ int query_decode(struct query *q, const uint8_t *p, size_t n, struct err *e)
 {
 	if (!query_parse(q, p, n) || q->from > U53_MAX || q->limit > QUERY_LIMIT_MAX ||
 	    q->max_bytes > QUERY_BYTES_MAX || (q->key_len && q->type <= QUERY_READ_INDEX) ||
-	    !q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX))
+	    (!is_about_shard(q->type) &&
+	     !q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX)))
 		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
 	return 0;
 }

@@ -9,6 +9,7 @@ enum service_event {
 	EVENT_PUSH_DUE = 1 << 2,       /* a record may need a push notification */
 	EVENT_PUSH_REQUEUED = 1 << 3,  /* dead letters were queued for another attempt */
 	EVENT_ORIGIN_QUEUE = 1 << 4,   /* the queue of the CDN origin changed */
+	EVENT_CHECKPOINT = 1 << 5,     /* a signed checkpoint was stored */
 };
 
 #endif

@@ -155,6 +155,10 @@ static void execute_change(struct node *n, struct change *change)
 		finish_change(n, change, transfer_leadership(s, change->raft.id, &e), e.msg);
 		return;
 	}
+	if (change->op != RAFT_GROUP_ADD && node_delays_membership_change(n, s->id)) {
+		finish_change(n, change, ERR_BUSY, "the previous change is still being recorded");
+		return;
+	}
 	change->raft.op = (enum raft_group_change_op)change->op;
 	change->raft.cb = on_raft_change_done;
 	change->raft.arg = change;

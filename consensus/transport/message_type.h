@@ -61,6 +61,10 @@ enum peer_message_type {
 	/* cluster/time_sync.h */
 	MSG_TIME_REQUEST = 90,
 	MSG_TIME_RESPONSE = 91,
+	/* ../services/audit/signer.h */
+	MSG_SIGNER_KEYS = 100,
+	MSG_COSIGN_REQUEST = 101,
+	MSG_COSIGN_RESPONSE = 102,
 };
 
 #endif

@@ -37,6 +37,8 @@ struct admin_env {
 
 	/* Control of the process. Each callback receives `arg`. */
 	int (*reload)(void *arg, struct err *e);
+	/* Replaces the key that cosigns checkpoints. Returns 0, ERR_BUSY or a file error. */
+	int (*rotate_audit_key)(void *arg, struct err *e);
 	void (*stop)(void *arg);
 	bool (*is_stopping)(void *arg);
 	void (*update_gauges)(void *arg);

@@ -34,6 +34,13 @@ int rest_add_calls(struct http *h, const struct conf *conf, struct err *e);
 int rest_add_transparency(struct http *h, const struct conf *conf, struct rand *rand,
 			  struct err *e);
 
+/* Returns true if the cluster has a log key: transparency.key is set, or this is a single node. */
+bool transparency_has_key(const struct conf *conf);
+/* Reads that key, generating it if necessary. Returns 0 or an error of secret_load_key(). */
+struct sign_key;
+int transparency_load_key(struct sign_key *key, const struct conf *conf, struct rand *rand,
+			  struct err *e);
+
 /* The program registers the following routes, because it owns the services behind them. */
 
 /* `media` is NULL if media is disabled; the routes then respond with an error. */

@@ -337,27 +337,42 @@ static void free_key(void *state)
 	free(state);
 }
 
+bool transparency_has_key(const struct conf *c)
+{
+	return *c->transparency.key || c->n_peers <= 1;
+}
+
+int transparency_load_key(struct sign_key *key, const struct conf *c, struct rand *rand,
+			  struct err *e)
+{
+	char *path = *c->transparency.key ? xstrdup(c->transparency.key) :
+					    xasprintf("%s/log.key", c->node.data);
+	uint8_t seed[SIGN_SEED_LEN];
+	int rv = secret_load_key(path, seed, true, rand, e);
+
+	free(path);
+	if (rv)
+		return err_wrap(e, "cannot load transparency.key");
+	sign_key_from_seed(key, seed);
+	explicit_bzero(seed, sizeof seed);
+	return 0;
+}
+
 int rest_add_transparency(struct http *h, const struct conf *c, struct rand *rand, struct err *e)
 {
 	struct sign_key *key;
-	uint8_t seed[SIGN_SEED_LEN];
-	char *path;
 	int rv;
 
-	if (!*c->transparency.key && c->n_peers > 1) {
+	if (!transparency_has_key(c)) {
 		log_event(LOG_WARN, "key_log_unsigned", "reason=\"transparency.key is not set\"");
 		http_add_routes(h, routes, NULL, NULL);
 		return 0;
 	}
-	path = *c->transparency.key ? xstrdup(c->transparency.key) :
-				      xasprintf("%s/log.key", c->node.data);
-	rv = secret_load_key(path, seed, true, rand, e);
-	free(path);
-	if (rv)
-		return err_wrap(e, "cannot load transparency.key");
 	key = xmalloc(sizeof *key);
-	sign_key_from_seed(key, seed);
-	explicit_bzero(seed, sizeof seed);
-	http_add_routes(h, routes, key, free_key);
-	return 0;
+	rv = transparency_load_key(key, c, rand, e);
+	if (rv)
+		free(key);
+	else
+		http_add_routes(h, routes, key, free_key);
+	return rv;
 }

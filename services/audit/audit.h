@@ -31,7 +31,7 @@ enum audit_query_op {
 	/* Returns the signer set with version `from`, as a signed note. */
 	AUDIT_Q_SIGNERS = 3,
 	/* Returns a page of at most `count` records (0 for no limit) and about max_bytes, starting
-	 * at offset `from`. It has at least one record unless `from` is the end. If `size` is not
+	 * at offset `from`. It may end earlier, but is empty only if `from` is the end. If `size` is not
 	 * 0, the page ends at or before `size` and has a range proof for the tree of that size. */
 	AUDIT_Q_RECORDS = 4,
 	/* Returns `count` (1 to AUDIT_TILE_WIDTH) hashes of the subtrees of 2^level leaves,
@@ -56,6 +56,8 @@ struct audit_request {
 
 /* Fills in a QUERY_AUDIT. */
 void audit_query(struct query *q, const struct audit_request *request);
+/* Returns false if the query is malformed. */
+bool audit_request_decode(struct audit_request *request, const struct query *q);
 
 /* The latest signed state of a shard. The fields are notes, each encoded with a varint length. */
 struct audit_head {
@@ -84,7 +86,10 @@ struct audit_page {
 	uint32_t n_read;       /* the number that it has returned */
 };
 
-/* Appends a page. */
+#define AUDIT_PAGE_HEADER 28
+
+/* Append a page, or write only its header. */
+void audit_page_put_header(uint8_t out[AUDIT_PAGE_HEADER], const struct audit_page *page);
 void audit_page_put(struct buf *out, const struct audit_page *page);
 /* Decodes a page, which then points into the input. Returns 0 or ERR_FORMAT. */
 int audit_page_get(struct audit_page *page, const void *p, size_t n, struct err *e);
@@ -106,11 +111,14 @@ enum audit_cmd_op {
 struct audit_cmd {
 	enum audit_cmd_op op;
 	uint64_t value; /* AUDIT_CHECKPOINT: the lifetime of leaf hashes in ms; 0 is unlimited */
+	uint64_t signers_version; /* AUDIT_CHECKPOINT: the expected version of the stored set */
 	struct cursor checkpoint, signers;
 };
 
 /* Appends the `bytes` of a CMD_AUDIT. All operations are idempotent. */
 void audit_cmd_encode(struct buf *out, const struct audit_cmd *cmd);
+/* Returns false if the bytes are malformed. `cmd` points into them. */
+bool audit_cmd_decode(struct audit_cmd *cmd, const void *p, size_t n);
 
 struct service_ops;
 extern const struct service_ops audit_service;

@@ -15,10 +15,12 @@
 #include "push/push.h"
 #include "services/chat/fanout.h"
 #include "tools/quipud/certs.h"
+#include "tools/quipud/signing.h"
 #include "consensus/node_admin.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 struct roles {
 	struct roles_env env;
@@ -27,12 +29,38 @@ struct roles {
 	struct media_service *media; /* NULL if media is disabled */
 	struct push *push;
 	struct push_dispatcher *dispatcher;
+	struct audit_signer *signer; /* owned by the node */
 	struct admin *admin;
 	struct admin_env admin_env;
 	struct health_source health;
 	struct cert_watch certs;
 	bool stopping;
 };
+
+/* ---- checkpoint keys ---- */
+
+static int load_signing_keys(struct roles *r, struct err *e)
+{
+	struct audit_signer_config cfg;
+	int rv = signing_load(&cfg, r->env.conf, e);
+
+	if (!rv && r->signer)
+		audit_signer_configure(r->signer, &cfg);
+	else if (!rv)
+		r->signer = audit_signer_start(r->env.node, &cfg);
+	explicit_bzero(&cfg, sizeof cfg);
+	return rv;
+}
+
+static int rotate_audit_key(void *arg, struct err *e)
+{
+	struct roles *r = arg;
+
+	if (audit_signer_needs_previous_key(r->signer))
+		return err_set(e, ERR_BUSY,
+			       "cannot rotate audit.key: the previous rotation is not complete");
+	return signing_rotate(r->env.conf, e) ? e->code : load_signing_keys(r, e);
+}
 
 /* ---- certificates ---- */
 
@@ -57,6 +85,8 @@ int roles_reload(struct roles *r, struct err *e)
 		rv = push_reload(r->push, e);
 	if (!rv && r->media)
 		rv = media_service_reload(r->media, e);
+	if (!rv)
+		rv = load_signing_keys(r, e);
 	if (!rv && r->env.net && transport_reload(r->env.net, &files, e))
 		rv = err_wrap(e, "cannot reload the peer certificate");
 	if (rv) {
@@ -155,6 +185,7 @@ static int open_admin(struct roles *r, struct err *e)
 		.media = r->media,
 		.push = r->push,
 		.reload = on_admin_reload,
+		.rotate_audit_key = rotate_audit_key,
 		.stop = on_admin_stop,
 		.is_stopping = is_stopping,
 		.update_gauges = update_gauges,
@@ -211,6 +242,8 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 	r->clock = node_clock(env->node);
 	cert_watch_reset(&r->certs, env->conf);
 	rv = open_gateway(r, e);
+	if (!rv)
+		rv = load_signing_keys(r, e);
 	if (!rv)
 		rv = open_media(r, e);
 	if (!rv)

@@ -1,0 +1,35 @@
+/* The replicated state of the audit service, for code that runs beside a local replica.
+ *
+ * Rows of T_CHECKPOINT, whose values are notes (base/proto/msglog.h) except for the first:
+ *
+ *   "head"                    struct audit_state: signers_version, size, witnessed_size (u64 each)
+ *   "checkpoint"              the latest checkpoint
+ *   "witnessed"               the latest checkpoint of this epoch that witnesses have cosigned
+ *   's', version (be u64)     a signer set */
+#ifndef QUIPU_SERVICES_AUDIT_AUDIT_FSM_H
+#define QUIPU_SERVICES_AUDIT_AUDIT_FSM_H
+
+#include "base/proto/msglog.h"
+#include "consensus/shard/fsm.h"
+
+struct audit_state {
+	uint64_t signers_version; /* 0 before the first checkpoint */
+	uint64_t size, witnessed_size;
+};
+
+struct audit_state audit_get_state(struct fsm *m);
+
+/* Returns the offset of the first record that auditors can read. */
+uint64_t audit_first_offset(struct fsm *m);
+
+/* Returns the latest checkpoint, or an empty cursor. It is valid until the next row access. */
+struct cursor audit_get_checkpoint(struct fsm *m);
+
+/* Reads the current signer set. Returns false, with `set` zeroed, if there is none. */
+bool audit_get_signers(struct fsm *m, struct msglog_signers *set);
+
+/* Computes the root of the first `size` records from the local tree. Returns false if the log is
+ * shorter or the hashes are not stored. */
+bool audit_compute_root(struct fsm *m, uint64_t size, tlog_hash root);
+
+#endif
