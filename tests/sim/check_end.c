@@ -102,7 +102,7 @@ static void check_logged_message(struct check *c, const struct record_info *k, s
 	struct run *r = c->run;
 	struct sent_message *s;
 
-	if (k->kind == RECORD_TRIM || k->kind == RECORD_ERASE || group_workload_owns(c->run, k))
+	if (k->kind >= RECORD_ERASE || group_workload_owns(c->run, k))
 		return; /* internal records, and those that workload_groups.c checks */
 	s = find_message(c, k);
 	if (!s) {

@@ -45,6 +45,8 @@ static const char *const names[COVER_END] = {
 	[COVER_ORIGIN_DUPLICATE] = "duplicate origin copies",
 	[COVER_BIT_FLIP] = "bit flips",
 	[COVER_STUCK] = "stuck origin copies",
+	[COVER_CHECKPOINT] = "signed checkpoints verified",
+	[COVER_SIGNERS] = "signer set changes followed",
 };
 
 static const struct {

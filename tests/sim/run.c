@@ -40,6 +40,7 @@ static bool failed(const struct run *r)
 static void on_polled(void *arg, unsigned node)
 {
 	replicas_check(arg, node);
+	auditor_check(arg, node);
 }
 
 bool run_replica_healthy(const struct run *r, unsigned node, uint32_t shard)
@@ -139,7 +140,7 @@ static bool converged(struct run *r)
 				return false;
 	if (!bit_flips_repaired(r) || !features_converged(r) || !group_workload_converged(r) ||
 	    !key_workload_converged(r) || !media_workload_converged(r) ||
-	    !push_workload_converged(r))
+	    !push_workload_converged(r) || !auditor_converged(r))
 		return false;
 	r->upgraded = r->p.old_nodes != 0;
 	return replicas_converged(r);
@@ -214,6 +215,8 @@ static void report_hang(struct run *r)
 		run_fail(r, "key directory requests did not complete");
 	else if (!push_workload_converged(r))
 		run_fail(r, "push notifications did not complete");
+	else if (!auditor_converged(r))
+		run_fail(r, "some records are not under a signed checkpoint");
 	else if (!media_workload_idle(r))
 		run_fail(r, "media requests did not complete");
 	else if (!media_workload_converged(r))
@@ -414,6 +417,7 @@ static void report(struct run *r, struct run_result *out)
 
 static void on_started(void *arg, unsigned node)
 {
+	auditor_node_started(arg, node);
 	push_workload_node_started(arg, node);
 	media_workload_node_started(arg, node);
 }
@@ -439,6 +443,7 @@ void run_seed(uint64_t seed, bool verbose, struct run_result *out)
 	r->cluster.polled = on_polled;
 	check_init(&r->check, r);
 	replicas_init(r);
+	auditor_init(r);
 	memset(r->applied, 0xff, sizeof r->applied);
 	run_phases(r);
 	report(r, out);
@@ -456,6 +461,7 @@ void run_seed(uint64_t seed, bool verbose, struct run_result *out)
 	media_workload_release(r);
 	check_release(&r->check);
 	replicas_release(r);
+	auditor_release(r);
 	history_release(r);
 	free(r);
 }

@@ -103,6 +103,8 @@ enum cover {
 	COVER_STUCK,
 	COVER_BIT_FLIP,
 	COVER_INVITATION_DROP,
+	COVER_CHECKPOINT,
+	COVER_SIGNERS,
 	COVER_END
 };
 #define COVER_COUNTS 9
@@ -203,6 +205,7 @@ struct run {
 	struct sim_cluster cluster;
 	struct params p;
 	struct check check;
+	struct auditor *auditor;
 	/* State of the optional workloads, each NULL if disabled. */
 	struct group_workload *groups;
 	struct key_workload *keys;
@@ -349,6 +352,13 @@ void check_crashed(struct check *c, struct device *d);
 /* Starts a linearizable read of an account through the given node. */
 void check_read(struct run *r, unsigned node, unsigned account_i);
 void check_end(struct check *c);
+
+/* auditor.c */
+void auditor_init(struct run *r);
+void auditor_release(struct run *r);
+void auditor_node_started(struct run *r, unsigned node);
+void auditor_check(struct run *r, unsigned node); /* called after each poll of the node */
+bool auditor_converged(struct run *r);		  /* every record is under a checkpoint */
 
 /* history.c */
 struct shard;

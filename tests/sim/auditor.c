@@ -1,0 +1,224 @@
+/* Runs the checkpoint signer on every node, rotates its keys, and audits the result. Every stored
+ * checkpoint must have valid signatures, extend the previous one, and prove the records that the
+ * replica serves. At the end, every record must be under a checkpoint. */
+#include "base/alloc.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/node_core.h"
+#include "log/segment/frame.h"
+#include "services/audit/audit.h"
+#include "services/audit/audit_fsm.h"
+#include "services/audit/signer.h"
+#include "services/service.h"
+#include "tests/sim/run.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define ROTATION_ODDS 16 /* one in this many checkpoints is followed by a key rotation */
+
+struct auditor {
+	struct audit_signer *signers[SIM_NODES_MAX + 1];
+	unsigned rotations[SIM_NODES_MAX + 1];
+	uint64_t applied[SIM_NODES_MAX + 1][SHARDS_MAX];
+	struct msglog_trust trust;
+	struct msglog_pin pins[SHARDS_MAX];
+	struct msglog_checkpoint verified[SHARDS_MAX];
+	struct buf response;
+};
+
+static struct sign_key make_key(unsigned node, unsigned rotation)
+{
+	uint8_t seed[SIGN_SEED_LEN] = { (uint8_t)node };
+	struct sign_key key;
+
+	put_u32(seed + 1, rotation);
+	sign_key_from_seed(&key, seed);
+	return key;
+}
+
+static struct audit_signer_config signer_config(const struct auditor *a, unsigned node)
+{
+	unsigned n = a->rotations[node];
+
+	return (struct audit_signer_config){ .key = make_key(node, n),
+					     .previous_key = make_key(node, n ? n - 1 : 0),
+					     .has_log_key = true,
+					     .log_key = make_key(0, 0),
+					     .interval_ms = 1000 };
+}
+
+void auditor_init(struct run *r)
+{
+	struct auditor *a = r->auditor = xcalloc(1, sizeof *a);
+
+	a->trust = (struct msglog_trust){ .shards = r->p.cluster.node.shards,
+					  .has_log_key = true,
+					  .quorum = 1 };
+	memcpy(a->trust.cluster, r->p.cluster.node.cluster_id, 16);
+	memcpy(a->trust.log_key, make_key(0, 0).public, SIGN_PUBLIC_LEN);
+}
+
+void auditor_release(struct run *r)
+{
+	buf_release(&r->auditor->response);
+	free(r->auditor);
+}
+
+void auditor_node_started(struct run *r, unsigned node)
+{
+	struct audit_signer_config cfg = signer_config(r->auditor, node);
+
+	r->auditor->signers[node] = audit_signer_start(r->cluster.nodes[node].node, &cfg);
+}
+
+static int ask(struct fsm *m, struct audit_request request, struct buf *out, struct err *e)
+{
+	struct result result;
+	struct query q;
+	int rv;
+
+	audit_query(&q, &request);
+	rv = services_query_local(m, &q, &result, out, e);
+	if (!rv && result.status)
+		return err_set(e, ERR_INVALID, "query %d has status %d", request.op, result.status);
+	return rv;
+}
+
+static int fetch_signers(void *m, uint64_t version, struct buf *out, struct err *e)
+{
+	return ask(m, (struct audit_request){ .op = AUDIT_Q_SIGNERS, .from = version }, out, e);
+}
+
+static void pin_set(struct msglog_pin *pin, const struct msglog_signers *set)
+{
+	pin->version = set->version;
+	memcpy(pin->hash, set->hash, SHA256_LEN);
+}
+
+static int verify_signatures(struct run *r, struct fsm *m, struct msglog_checkpoint *c,
+			     struct err *e)
+{
+	struct auditor *a = r->auditor;
+	struct msglog_pin *pin = &a->pins[m->shard];
+	struct msglog_signers stored, set;
+	struct cursor note;
+	int rv;
+
+	audit_get_signers(m, &stored);
+	if (!pin->version)
+		pin_set(pin, &stored);
+	rv = msglog_signers_verify(&set, &a->trust, m->shard, pin, stored.version, fetch_signers, m,
+				   e);
+	if (rv)
+		return rv;
+	r->coverage.seen[COVER_SIGNERS] += set.version - pin->version;
+	pin_set(pin, &set);
+	note = audit_get_checkpoint(m);
+	return msglog_checkpoint_verify(c, note.p, cursor_left(&note), &a->trust, &set, e);
+}
+
+static int verify_records(struct auditor *a, struct fsm *m, uint64_t from,
+			  const struct msglog_checkpoint *c, struct err *e)
+{
+	static tlog_hash leaves[64];
+	struct audit_page page;
+	struct record record;
+
+	for (; from < c->size; from += page.count) {
+		struct audit_request q = { AUDIT_Q_RECORDS, from, c->size, .count = 64 };
+		int rv = ask(m, q, &a->response, e);
+
+		if (rv || audit_page_get(&page, a->response.data, a->response.len, e))
+			return e->code;
+		while (audit_page_next(&page, &record) == 1)
+			record_leaf_hash(&record, leaves[record.offset - from]);
+		if (!tlog_verify_range(leaves, from, page.n_read, c->size, c->root, page.proof,
+				       page.n_proof))
+			return err_set(e, ERR_SIGNATURE, "the page at %" PRIu64 " is wrong", from);
+	}
+	return 0;
+}
+
+static int verify_shard(struct run *r, struct fsm *m, struct err *e)
+{
+	struct auditor *a = r->auditor;
+	struct msglog_checkpoint *old = &a->verified[m->shard], c;
+	uint64_t first = audit_first_offset(m);
+	int rv = verify_signatures(r, m, &c, e);
+
+	if (!rv)
+		rv = ask(m,
+			 (struct audit_request){ AUDIT_Q_CONSISTENCY, old->size, c.size,
+						 .count = 0 },
+			 &a->response, e);
+	if (rv)
+		return rv;
+	if (!tlog_verify_consistency(old->size, old->root, c.size, c.root,
+				     (const void *)a->response.data,
+				     (unsigned)(a->response.len / SHA256_LEN)))
+		return err_set(e, ERR_SIGNATURE, "it does not extend the previous checkpoint");
+	rv = verify_records(a, m, old->size > first ? old->size : first, &c, e);
+	if (!rv)
+		*old = c;
+	return rv;
+}
+
+static void maybe_rotate_key(struct run *r, unsigned node)
+{
+	struct auditor *a = r->auditor;
+	struct audit_signer_config cfg;
+
+	if (r->quiet || rand_below(&r->rand, ROTATION_ODDS) ||
+	    audit_signer_needs_previous_key(a->signers[node]))
+		return;
+	a->rotations[node]++;
+	cfg = signer_config(a, node);
+	audit_signer_configure(a->signers[node], &cfg);
+}
+
+void auditor_check(struct run *r, unsigned node)
+{
+	const struct sim_node *sn = &r->cluster.nodes[node];
+	struct auditor *a = r->auditor;
+
+	/* On these nodes, a read could trigger the injected fault instead of the node's own I/O. */
+	if (sn->corrupt || sn->expect_exit)
+		return;
+	for (uint32_t shard = 0; shard < a->trust.shards; shard++) {
+		struct fsm *m = node_local_fsm(sn->node, shard);
+		struct audit_state state;
+		struct err e = { 0 };
+
+		if (!m || a->applied[node][shard] == store_meta(m->store)->applied_index)
+			continue;
+		a->applied[node][shard] = store_meta(m->store)->applied_index;
+		state = audit_get_state(m);
+		if (state.size <= a->verified[shard].size &&
+		    state.signers_version <= a->pins[shard].version)
+			continue;
+		if (verify_shard(r, m, &e) && !sn->frozen)
+			run_fail(r, "node %u shard %u: checkpoint of size %" PRIu64 ": %s", node,
+				 shard, state.size, e.msg);
+		r->coverage.seen[COVER_CHECKPOINT]++;
+		maybe_rotate_key(r, node);
+	}
+}
+
+bool auditor_converged(struct run *r)
+{
+	for (unsigned node = 1; node <= r->cluster.cfg.nodes; node++) {
+		struct node *n = r->cluster.nodes[node].node;
+
+		if (!n || feature_level(n) < FEATURE_AUDIT)
+			continue;
+		for (uint32_t shard = 0; shard < node_shard_count(n); shard++) {
+			struct fsm *m = node_local_fsm(n, shard);
+
+			if (node_leads(n, shard) &&
+			    audit_get_state(m).size < store_meta(m->store)->next_offset)
+				return false;
+		}
+	}
+	return true;
+}

@@ -1,0 +1,331 @@
+/* Tests the audit service on one shard without Raft: pages and proofs, how they outlive retention,
+ * and the rules by which a verifier accepts checkpoints and signer sets. */
+#include "tests/unit/services/fsm_fixture.h"
+#include "log/segment/frame.h"
+#include "services/audit/audit.h"
+#include "services/audit/audit_fsm.h"
+
+#define RECORDS 700
+
+static tlog_hash roots[RECORDS + 8]; /* indexed by tree size; zeros inside a batch */
+static struct buf response;
+
+/* ---- Pages and proofs -------------------------------------------------------------------- */
+
+static struct result ask(struct audit_request request)
+{
+	struct result r;
+	struct query q;
+	struct err e;
+
+	audit_query(&q, &request);
+	assert_int_equal(fsm_driver_query(&fx->m, &q, &r, &response, &e), 0);
+	return r;
+}
+
+/* Sends messages in batches of varying sizes, one millisecond apart, and remembers the roots. */
+static void grow_to(uint64_t size)
+{
+	while (n_records() < size) {
+		uint64_t first = n_records(), end = first + 1 + first % 23;
+
+		for (uint64_t i = first; i < end && i < size; i++) {
+			struct cmd c = send_seq(i + 1);
+
+			batch_add(&c);
+		}
+		fx->time_ms++;
+		apply_batch();
+		assert_int_equal(results[0].status, ST_OK);
+		store_root(fx->m.store, roots[n_records()]);
+	}
+}
+
+static int setup_users(void **state)
+{
+	setup(state);
+	memset(roots, 0, sizeof roots);
+	fx->operations = LOSSY_OPERATIONS;
+	fx->quota = (struct quota_config){ 0 };
+	return 0;
+}
+
+static int teardown_users(void **state)
+{
+	buf_release(&response);
+	return teardown(state);
+}
+
+static bool is_known_root(uint64_t size)
+{
+	return memcmp(roots[size], &(tlog_hash){ 0 }, SHA256_LEN);
+}
+
+static bool extends(uint64_t from, uint64_t size)
+{
+	struct result r =
+		ask((struct audit_request){ AUDIT_Q_CONSISTENCY, from, size, .count = 0 });
+
+	return !r.status && tlog_verify_consistency(from, roots[from], size, roots[size],
+						    (const void *)response.data,
+						    (unsigned)(response.len / SHA256_LEN));
+}
+
+/* Verifies one page against the latest root, and that no single change of it verifies. */
+static void check_page(uint64_t from, uint32_t count)
+{
+	static tlog_hash leaves[RECORDS];
+	uint64_t size = n_records();
+	struct audit_page page;
+	struct record r;
+
+	assert_int_equal(
+		ask((struct audit_request){ AUDIT_Q_RECORDS, from, size, .count = count }).status,
+		0);
+	assert_int_equal(audit_page_get(&page, response.data, response.len, NULL), 0);
+	assert_in_range(page.count, 1, count);
+	while (audit_page_next(&page, &r) == 1)
+		record_leaf_hash(&r, leaves[r.offset - from]);
+	assert_true(tlog_verify_range(leaves, from, page.count, size, roots[size], page.proof,
+				      page.n_proof));
+	assert_false(tlog_verify_range(leaves, from + 1, page.count, size, roots[size], page.proof,
+				       page.n_proof));
+	assert_false(tlog_verify_range(leaves, from, page.count - 1, size, roots[size], page.proof,
+				       page.n_proof));
+	r.time_ms++;
+	record_leaf_hash(&r, leaves[page.count - 1]);
+	assert_false(tlog_verify_range(leaves, from, page.count, size, roots[size], page.proof,
+				       page.n_proof));
+}
+
+static void every_page_and_prefix_is_proven_after_a_restart(void **state)
+{
+	(void)state;
+	add_users();
+	grow_to(300);
+	checkpoint();
+	grow_to(RECORDS);
+	restart(true);
+	for (uint64_t i = 0; i < RECORDS; i++) {
+		check_page(i, (uint32_t)(1 + i * 7 % 300));
+		assert_true(!is_known_root(i) || extends(i, RECORDS));
+	}
+}
+
+static void an_upgraded_log_is_provable_from_the_upgrade(void **state)
+{
+	(void)state;
+	fx->level = FEATURE_ISOLATION;
+	add_users();
+	grow_to(277);
+	assert_int_equal(ask((struct audit_request){ .op = AUDIT_Q_BOUNDS }).inbox_oldest, 277);
+	fx->level = FEATURE_AUDIT;
+	grow_to(300);
+	fx->level = FEATURE_ISOLATION; /* a new leader that has yet to learn the level */
+	grow_to(RECORDS);
+	for (uint64_t i = 277; i < RECORDS; i++) {
+		check_page(i, 40);
+		assert_true(!is_known_root(i) || extends(i, RECORDS));
+	}
+	assert_int_equal(ask((struct audit_request){ .op = AUDIT_Q_RECORDS, .from = 276 }).status,
+			 ST_TRUNCATED);
+	assert_false(extends(3, RECORDS));
+}
+
+static void retain(unsigned op, uint64_t end)
+{
+	struct cmd c = { .type = CMD_RETAIN, .retain = { .op = op, .end = end } };
+
+	if (op == RETAIN_DEAD)
+		c.retain = (struct cmd_retain){
+			op, 0, end, .gen = 1, .bytes = (const uint8_t *)"\5", .bytes_len = 1
+		};
+	assert_int_equal(apply_one(c).status, ST_OK);
+	store_root(fx->m.store, roots[n_records()]);
+}
+
+static void proofs_outlive_records_until_their_hashes_expire(void **state)
+{
+	(void)state;
+	add_users();
+	grow_to(100);
+	retain(RETAIN_ROLL, 0);
+	grow_to(200);
+	retain(RETAIN_DEAD, 100);
+	assert_int_equal(record_at(200).kind, RECORD_REDACT);
+	retain(RETAIN_TRIM, 100);
+	assert_int_equal(ask((struct audit_request){ .op = AUDIT_Q_RECORDS, .from = 99 }).status,
+			 ST_TRUNCATED);
+	assert_true(extends(3, 202));
+	store_prune_leaves(fx->m.store, fx->time_ms - 1000);
+	assert_true(extends(3, 202));
+	store_prune_leaves(fx->m.store, fx->time_ms + 1);
+	assert_false(extends(3, 202));
+	assert_true(extends(100, 202));
+	check_page(100, 1);
+}
+
+static void a_time_is_mapped_to_its_first_record(void **state)
+{
+	(void)state;
+	add_users();
+	grow_to(200);
+	for (uint64_t i = 0; i < 200; i++) {
+		uint64_t time_ms = record_at(i).time_ms;
+		struct result r =
+			ask((struct audit_request){ .op = AUDIT_Q_FIND_TIME, .from = time_ms });
+
+		assert_int_equal(r.time_ms, time_ms);
+		assert_true(!r.next || record_at(r.next - 1).time_ms < time_ms);
+	}
+	assert_int_equal(
+		ask((struct audit_request){ .op = AUDIT_Q_FIND_TIME, .from = UINT64_MAX }).next,
+		200);
+}
+
+static void closing_raises_the_clock_inside_a_batch(void **state)
+{
+	struct cmd first = send_seq(1), close = { .type = CMD_AUDIT }, second = send_seq(2);
+
+	(void)state;
+	add_users();
+	buf_clear(&response);
+	audit_cmd_encode(&response, &(struct audit_cmd){ .op = AUDIT_CLOSE, .value = 5000 });
+	close.bytes = response.data;
+	close.bytes_len = (uint32_t)response.len;
+	batch_add(&first);
+	batch_add(&close);
+	batch_add(&second);
+	apply_batch();
+	assert_int_equal(results[1].offset, 1);
+	assert_int_equal(record_at(1).lamport, 5001);
+}
+
+/* ---- Verification ------------------------------------------------------------------------ */
+
+static struct buf chain[4]; /* signer sets, indexed by version */
+
+static struct sign_key node_secret(unsigned node)
+{
+	struct sign_key key;
+
+	sign_key_from_seed(&key, (uint8_t[SIGN_SEED_LEN]){ (uint8_t)node });
+	return key;
+}
+
+/* Completes a text with a cosignature for each digit in `nodes`. */
+static void cosign(struct buf *note, const char *nodes)
+{
+	struct buf lines = BUF_INIT;
+
+	for (; *nodes; nodes++) {
+		struct sign_key secret = node_secret(*nodes - '0');
+		struct note_key key = msglog_node_key((uint8_t[16]){ 0 }, *nodes - '0',
+						      secret.public);
+
+		note_sign(&lines, cursor_of(note->data, note->len), &key, &secret, 100 + *nodes);
+	}
+	buf_u8(note, '\n');
+	buf_put(note, lines.data, lines.len);
+	buf_release(&lines);
+}
+
+static struct msglog_signers make_set(const struct msglog_signers *previous, const char *members,
+				      const char *endorsers)
+{
+	struct msglog_signers set = { .id.shards = 1, .version = previous->version + 1 };
+
+	memcpy(set.previous, previous->hash, SHA256_LEN);
+	for (; members[set.n]; set.n++) {
+		set.signer[set.n].node = (uint8_t)(members[set.n] - '0');
+		memcpy(set.signer[set.n].key, node_secret(members[set.n] - '0').public, 32);
+	}
+	buf_clear(&chain[set.version]);
+	msglog_signers_put(&chain[set.version], &set);
+	cosign(&chain[set.version], endorsers);
+	return set;
+}
+
+static int fetch(void *arg, uint64_t version, struct buf *out, struct err *e)
+{
+	(void)arg;
+	(void)e;
+	buf_put(out, chain[version].data, chain[version].len);
+	return 0;
+}
+
+static int walk(const struct msglog_signers *from, uint64_t version, unsigned quorum)
+{
+	struct msglog_trust trust = { .shards = 1, .quorum = quorum };
+	struct msglog_pin pin = { .version = from->version };
+	struct msglog_signers set;
+
+	memcpy(pin.hash, from->hash, SHA256_LEN);
+	return msglog_signers_verify(&set, &trust, 0, &pin, version, fetch, NULL, NULL);
+}
+
+static void a_minority_cannot_change_the_signers(void **state)
+{
+	struct msglog_signers first = make_set(&(struct msglog_signers){ 0 }, "123", "");
+	struct msglog_signers second = make_set(&first, "1234", "12");
+	struct msglog_signers third = make_set(&second, "124", "14");
+
+	(void)state;
+	assert_int_equal(walk(&first, 3, 2), 0);
+	assert_int_equal(walk(&third, 1, 2), 0);
+	assert_int_equal(walk(&first, 3, 3), ERR_SIGNATURE);
+	make_set(&first, "145", "1145");
+	assert_int_equal(walk(&first, 2, 1), ERR_SIGNATURE);
+	assert_int_equal(walk(&third, 1, 2), ERR_SIGNATURE);
+	for (unsigned i = 0; i < 4; i++)
+		buf_release(&chain[i]);
+}
+
+static int verify(const struct msglog_signers *set, uint32_t epoch, const char *nodes,
+		  struct msglog_trust trust)
+{
+	struct msglog_id id = { .shards = 1, .epoch = epoch };
+	struct msglog_checkpoint c;
+	char origin[NOTE_NAME_MAX];
+	struct buf note = BUF_INIT;
+	int rv;
+
+	msglog_origin(origin, &id);
+	note_put_text(&note, origin, 7, (tlog_hash){ 1 });
+	cosign(&note, nodes);
+	rv = msglog_checkpoint_verify(&c, note.data, note.len, &trust, set, NULL);
+	buf_release(&note);
+	return rv;
+}
+
+static void a_checkpoint_needs_a_majority_of_distinct_signers(void **state)
+{
+	struct msglog_signers set = make_set(&(struct msglog_signers){ 0 }, "123", "");
+	struct msglog_trust trust = { .shards = 1, .quorum = 1 };
+
+	(void)state;
+	assert_int_equal(verify(&set, 0, "31", trust), 0);
+	assert_int_equal(verify(&set, 0, "1145", trust), ERR_SIGNATURE);
+	assert_int_equal(verify(&set, 1, "123", trust), ERR_SIGNATURE);
+	assert_int_equal(verify(&set, 0, "12", (struct msglog_trust){ .quorum = 3 }),
+			 ERR_SIGNATURE);
+	assert_int_equal(verify(&set, 0, "123", (struct msglog_trust){ .has_log_key = true }),
+			 ERR_SIGNATURE);
+	buf_release(&chain[1]);
+}
+
+int main(void)
+{
+#define SHARD_TEST(f) cmocka_unit_test_setup_teardown(f, setup_users, teardown_users)
+	const struct CMUnitTest tests[] = {
+		SHARD_TEST(every_page_and_prefix_is_proven_after_a_restart),
+		SHARD_TEST(an_upgraded_log_is_provable_from_the_upgrade),
+		SHARD_TEST(proofs_outlive_records_until_their_hashes_expire),
+		SHARD_TEST(a_time_is_mapped_to_its_first_record),
+		SHARD_TEST(closing_raises_the_clock_inside_a_batch),
+		cmocka_unit_test(a_minority_cannot_change_the_signers),
+		cmocka_unit_test(a_checkpoint_needs_a_majority_of_distinct_signers),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
