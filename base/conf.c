@@ -605,6 +605,34 @@ static int check_gateway(const struct conf *c, struct err *e)
 	return conf_trusted_proxies(c, &proxies, e);
 }
 
+static int check_kafka(const struct conf *c, struct err *e)
+{
+	const char *advertise = *c->kafka.advertise ? c->kafka.advertise : c->kafka.listen;
+	struct addr a;
+
+	if (!*c->kafka.tls_cert != !*c->kafka.tls_key)
+		return err_set(e, ERR_CONFIG,
+			       "kafka.tls_cert and kafka.tls_key must be set together");
+	if (!*c->kafka.listen)
+		return 0;
+	if (addr_parse(&a, c->kafka.listen, e))
+		return err_wrap(e, "kafka.listen");
+	if (!*c->kafka.tls_cert && !addr_is_loopback(&a) && !c->kafka.insecure)
+		return err_set(e, ERR_CONFIG,
+			       "kafka.listen = %s would expose auditors' secrets to the network: "
+			       "set kafka.tls_cert and tls_key, or kafka.insecure = yes behind a "
+			       "TLS proxy",
+			       c->kafka.listen);
+	if (addr_parse(&a, advertise, e))
+		return err_wrap(e, "kafka.advertise");
+	if (!strcmp(a.host, "0.0.0.0") || !strcmp(a.host, "::"))
+		return err_set(e, ERR_CONFIG,
+			       "Kafka clients cannot connect to %s: set kafka.advertise to an "
+			       "address of this node",
+			       advertise);
+	return 0;
+}
+
 int conf_check(const struct conf *c, struct err *e)
 {
 	const char *p;
@@ -612,6 +640,8 @@ int conf_check(const struct conf *c, struct err *e)
 
 	if (!rv)
 		rv = check_gateway(c, e);
+	if (!rv)
+		rv = check_kafka(c, e);
 	if (rv)
 		return rv;
 	for (p = c->node.cluster; *p; p++)

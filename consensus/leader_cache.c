@@ -38,6 +38,11 @@ uint64_t leader_cache_get(const struct shard *s, uint64_t *term)
 	return use_raft ? s->leader : entry_of(s)->leader;
 }
 
+uint64_t leader_cache_lookup(const struct node *n, uint32_t shard, uint64_t *term)
+{
+	return leader_cache_get(node_shard(n, shard), term);
+}
+
 /* Returns a connected peer to try. The guess stays the same until that peer rejects a request. */
 static uint64_t guess_leader(struct node *n, struct shard *s)
 {

@@ -20,6 +20,9 @@ uint64_t leader_cache_route(struct node *n, struct shard *s);
 /* Returns the last known leader, reachable or not, or 0. Stores its term in *term. */
 uint64_t leader_cache_get(const struct shard *s, uint64_t *term);
 
+/* The same by the number of a shard, which must exist. */
+uint64_t leader_cache_lookup(const struct node *n, uint32_t shard, uint64_t *term);
+
 /* Reports the status of a request to `peer`. ERR_NOT_LEADER and ERR_UNAVAILABLE evict the peer. */
 void leader_cache_on_status(struct node *n, uint32_t shard, uint64_t peer, int status);
 

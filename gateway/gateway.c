@@ -208,7 +208,11 @@ static void on_accepted(void *arg, int fd, const struct sockaddr_in6 *client)
 int gateway_listen(struct gateway *g, struct err *e)
 {
 	const char *text = g->conf->gateway.listen, *colon = strrchr(text, ':');
-	int rv = listener_open(&g->listener, &g->io, g->conf, &g->admit, on_accepted, g, e);
+	struct listener_config config = { .setting = "gateway.listen",
+					  .address = text,
+					  .max_connections = g->conf->gateway.max_connections,
+					  .proxy_protocol = g->conf->gateway.proxy_protocol };
+	int rv = listener_open(&g->listener, &g->io, &config, &g->admit, on_accepted, g, e);
 
 	if (rv)
 		return rv;
@@ -224,6 +228,16 @@ int gateway_listen(struct gateway *g, struct err *e)
 struct http *gateway_http(struct gateway *g)
 {
 	return g->http;
+}
+
+struct io_context *gateway_io(struct gateway *g)
+{
+	return &g->io;
+}
+
+struct admit *gateway_admit(struct gateway *g)
+{
+	return &g->admit;
 }
 
 struct router *gateway_router(struct gateway *g)

@@ -70,6 +70,9 @@ struct gateway_info {
 struct gateway_info gateway_info(const struct gateway *g);
 /* Returns the token keys, which are valid until the next gateway_set_credentials(). */
 const struct token_keys *gateway_token_keys(const struct gateway *g);
+/* Return the resources and the admission policy that other listeners share with the gateway. */
+struct io_context *gateway_io(struct gateway *g);
+struct admit *gateway_admit(struct gateway *g);
 /* Returns the router through which the gateway calls shards. */
 struct router *gateway_router(struct gateway *g);
 /* Returns the gate that authenticates auditors (auth/auditor.h). */

@@ -65,6 +65,9 @@ enum peer_message_type {
 	MSG_SIGNER_KEYS = 100,
 	MSG_COSIGN_REQUEST = 101,
 	MSG_COSIGN_RESPONSE = 102,
+	/* ../gateway/kafka/brokers.h */
+	MSG_KAFKA_ADDRESS_REQUEST = 110,
+	MSG_KAFKA_ADDRESS_RESPONSE = 111,
 };
 
 #endif

@@ -12,7 +12,7 @@
 #define KAFKA_TOPIC "messages"	     /* the only topic; its partitions are the shards */
 #define KAFKA_REQUEST_MAX (1u << 20) /* bytes, after authentication */
 #define KAFKA_TOPICS_MAX 256	     /* topics or other resources per request */
-#define KAFKA_PARTITIONS_MAX 16384   /* partitions per topic in a request */
+#define KAFKA_PARTITIONS_MAX 1024    /* partitions per request */
 #define KAFKA_HOST_MAX 256	     /* size of an advertised host name, with its terminator */
 
 /* The parts of the node that handlers use. They outlive the server. */
@@ -22,7 +22,9 @@ struct kafka_env {
 	struct clock *clock;
 	struct rand *rand;
 	const struct conf *conf;
+	struct auditor_gate *auditors;
 	struct kafka_brokers *brokers;
+	struct kafka_fetcher *fetcher;
 	struct kafka_groups *groups; /* the group coordinator */
 };
 
@@ -55,6 +57,10 @@ void kafka_reject(struct kafka_request *r, const char *reason);
 /* Returns true if r->in was read completely and without error. Otherwise rejects the request. */
 bool kafka_decoded(struct kafka_request *r);
 
+/* Copies the length of an array from the request to the response, and returns it. Null counts as
+ * empty, and more than `max` is an error. */
+int32_t kafka_echo_count(struct kafka_request *r, int32_t max);
+
 /* A node's advertised address. The broker ID is the node ID. */
 struct kafka_broker {
 	int32_t id, port;
@@ -68,10 +74,31 @@ const struct kafka_broker *kafka_broker(const struct kafka_env *env, uint64_t id
  * term. `shard` must exist. */
 uint64_t kafka_shard_leader(const struct kafka_env *env, uint32_t shard, uint64_t *term);
 
+/* Checks that this node leads a partition. `epoch` is the leader epoch that the client expects,
+ * or -1. On success, sets *current to the actual epoch. */
+enum kafka_error kafka_check_partition(const struct kafka_env *env, struct kafka_str topic,
+				       int32_t partition, int32_t epoch, int32_t *current);
+
+/* Calls `handler` at the monotonic time due_ms or up to 20 ms later, unless the request has ended.
+ * A request has one timer. */
+void kafka_set_timer(struct kafka_request *r, uint64_t due_ms, kafka_handler *handler);
+
+/* Charges `bytes` to the auditor's read rate. Returns true if the auditor may read more now. */
+bool kafka_charge(struct kafka_request *r, size_t bytes);
+
+/* Returns the throttle_time_ms for the response to a request that reads the log. Clients from
+ * KIP-219 on wait for that long, and older ones only report it. */
+int32_t kafka_throttle_ms(struct kafka_request *r, bool client_waits);
+
 struct kafka_api {
 	enum kafka_api_key key;
 	int min_version, max_version;
 	kafka_handler *handler;
+	enum kafka_access {
+		KAFKA_AUTHENTICATED,
+		KAFKA_ANONYMOUS,    /* allowed before authentication */
+		KAFKA_RATE_LIMITED, /* authenticated, and delayed while the read rate is exceeded */
+	} access;
 };
 
 /* The APIs that the server supports, in ascending order of keys. */

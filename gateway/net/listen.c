@@ -25,7 +25,7 @@
 
 struct listener {
 	struct io_context *io;
-	const struct conf *conf;
+	struct listener_config config;
 	struct admit *admit;
 	struct proxy_reader *proxy;
 	io_accept_cb *next;
@@ -66,9 +66,9 @@ static void on_accepted(struct listener *l, int fd, const struct sockaddr *sa)
 	struct sockaddr_in6 peer = { .sin6_family = AF_INET6,
 				     .sin6_addr = ipaddr_from_sockaddr(sa) };
 
-	if (io_slots_used(l->io) >= l->conf->gateway.max_connections)
+	if (io_slots_used(l->io) >= l->config.max_connections)
 		reject_socket(fd);
-	else if (l->conf->gateway.proxy_protocol &&
+	else if (l->config.proxy_protocol &&
 		 cidr_list_contains(&l->admit->trusted, &peer.sin6_addr))
 		proxy_read_header(l->proxy, fd);
 	else
@@ -117,13 +117,14 @@ static int bind_address(struct listener *l, const struct addrinfo *ai, const cha
 	int fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
 	if (fd < 0)
-		return err_errno(e, errno, "cannot create a socket for gateway.listen %s", text);
+		return err_errno(e, errno, "cannot create a socket for %s %s", l->config.setting,
+				 text);
 	setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
 	if (ai->ai_family == AF_INET6)
 		setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one);
 	if (bind(fd, ai->ai_addr, ai->ai_addrlen) || listen(fd, 4096) ||
 	    getsockname(fd, &bound.sa, &len)) {
-		rv = err_errno(e, errno, "cannot bind gateway.listen %s", text);
+		rv = err_errno(e, errno, "cannot bind %s %s", l->config.setting, text);
 		close(fd);
 		return rv;
 	}
@@ -134,7 +135,7 @@ static int bind_address(struct listener *l, const struct addrinfo *ai, const cha
 
 static int open_socket(struct listener *l, struct err *e)
 {
-	const char *text = l->conf->gateway.listen;
+	const char *text = l->config.address;
 	struct addrinfo hints = { .ai_socktype = SOCK_STREAM,
 				  .ai_flags = AI_PASSIVE | AI_NUMERICSERV };
 	struct addrinfo *list = NULL;
@@ -143,30 +144,27 @@ static int open_socket(struct listener *l, struct err *e)
 	int rv = addr_parse(&a, text, e);
 
 	if (rv)
-		return err_wrap(e, "invalid gateway.listen");
-	if (!l->conf->gateway.tls_cert[0] && !l->conf->gateway.insecure && !addr_is_loopback(&a))
-		return err_set(e, ERR_CONFIG,
-			       "cannot use gateway.listen %s: plain HTTP is allowed only on "
-			       "loopback; set gateway.tls_cert and gateway.tls_key, or set "
-			       "gateway.insecure behind a TLS proxy",
-			       text);
+		return err_wrap(e, "invalid %s", l->config.setting);
 	snprintf(port, sizeof port, "%u", a.port);
 	rv = getaddrinfo(a.host, port, &hints, &list);
 	if (rv)
-		return err_set(e, ERR_CONFIG, "cannot resolve gateway.listen %s: %s", text,
+		return err_set(e, ERR_CONFIG, "cannot resolve %s %s: %s", l->config.setting, text,
 			       gai_strerror(rv));
 	rv = bind_address(l, list, text, e);
 	freeaddrinfo(list);
 	return rv;
 }
 
-int listener_open(struct listener **out, struct io_context *io, const struct conf *conf,
-		  struct admit *admit, io_accept_cb *next, void *arg, struct err *e)
+int listener_open(struct listener **out, struct io_context *io,
+		  const struct listener_config *config, struct admit *admit, io_accept_cb *next,
+		  void *arg, struct err *e)
 {
 	struct listener *l = xmalloc(sizeof *l);
 	int rv;
 
-	*l = (struct listener){ .io = io, .conf = conf, .admit = admit, .next = next, .arg = arg };
+	*l = (struct listener){
+		.io = io, .config = *config, .admit = admit, .next = next, .arg = arg
+	};
 	rv = open_socket(l, e);
 	if (rv) {
 		free(l);

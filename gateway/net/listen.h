@@ -1,19 +1,25 @@
-/* Accepts TCP connections on gateway.listen, determines the client address and applies the
+/* Accepts TCP connections on one address, determines the client address and applies the
  * connection limits. */
 #ifndef QUIPU_GATEWAY_NET_LISTEN_H
 #define QUIPU_GATEWAY_NET_LISTEN_H
 
-#include "base/conf.h"
 #include "gateway/net/admission.h"
 #include "gateway/net/io.h"
 
 struct listener;
 
-/* Starts listening and passes each admitted socket to `next`. Borrows all arguments until
- * listener_close(). Fails if the address cannot be bound, or if it would expose plain HTTP
- * beyond loopback without gateway.insecure. */
-int listener_open(struct listener **out, struct io_context *io, const struct conf *conf,
-		  struct admit *admit, io_accept_cb *next, void *arg, struct err *e);
+struct listener_config {
+	const char *setting;	  /* the name of the setting, for error messages */
+	const char *address;	  /* its value: host:port */
+	uint64_t max_connections; /* limit of io_slots_used() */
+	bool proxy_protocol;	  /* trusted proxies send a PROXY header */
+};
+
+/* Starts listening and passes each admitted socket to `next`. Borrows `io` and `admit` until
+ * listener_close(). Fails if the address cannot be bound. */
+int listener_open(struct listener **out, struct io_context *io,
+		  const struct listener_config *config, struct admit *admit, io_accept_cb *next,
+		  void *arg, struct err *e);
 /* Closes the socket. The memory is freed in a later loop iteration. Accepts NULL. */
 void listener_close(struct listener *l);
 

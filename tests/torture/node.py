@@ -12,7 +12,7 @@ from pathlib import Path
 
 from testbed import Disk, NetNamespace
 
-GATEWAY, PEER = 8443, 9081      # TCP ports
+GATEWAY, PEER, KAFKA = 8443, 9081, 9092      # TCP ports
 
 
 class AdminError(Exception):

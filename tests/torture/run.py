@@ -59,7 +59,7 @@ import history  # noqa: E402
 import linearizability  # noqa: E402
 import check_push  # noqa: E402
 from lib import certs, push_service  # noqa: E402
-from node import GATEWAY, PEER, AdminError, Node  # noqa: E402
+from node import GATEWAY, KAFKA, PEER, AdminError, Node  # noqa: E402
 from schedule import Schedule  # noqa: E402
 from cluster_monitor import ClusterMonitor  # noqa: E402
 
@@ -219,6 +219,9 @@ class Run:
             "gateway.tls_cert": self.work_dir / f"gateway-{n}.crt",
             "gateway.tls_key": self.work_dir / f"gateway-{n}.key",
             "gateway.heartbeat_s": 5,
+            "kafka.listen": f"{testbed.address(n)}:{KAFKA}",
+            "kafka.tls_cert": self.work_dir / f"gateway-{n}.crt",
+            "kafka.tls_key": self.work_dir / f"gateway-{n}.key",
             "journal.file_size": "2MiB", "journal.max": "24MiB",
             # Keep all records, so that every acked message can be found on disk at the end.
             "retain.enabled": "no",

@@ -111,7 +111,7 @@ static void run_iteration(struct quipud *q)
 {
 	gateway_resume(roles_gateway(q->roles));
 	node_poll(q->node);
-	gateway_flush(roles_gateway(q->roles));
+	roles_flush(q->roles);
 	if (!q->ready && node_ready(q->node)) {
 		const char *address = gateway_info(roles_gateway(q->roles)).address;
 

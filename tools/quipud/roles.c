@@ -1,4 +1,4 @@
-/* Opens the gateway, media, push and admin subsystems and connects them to one another. */
+/* Opens the gateway, Kafka, media, push and admin subsystems and connects them to one another. */
 #include "tools/quipud/roles.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -8,6 +8,7 @@
 #include "consensus/transport/peer.h"
 #include "gateway/admin/admin.h"
 #include "gateway/gateway.h"
+#include "gateway/kafka/port.h"
 #include "gateway/rest/routes.h"
 #include "gateway/web/web.h"
 #include "media/service.h"
@@ -26,6 +27,7 @@ struct roles {
 	struct roles_env env;
 	struct clock *clock;
 	struct gateway *gateway;
+	struct kafka_port *kafka;
 	struct media_service *media; /* NULL if media is disabled */
 	struct push *push;
 	struct push_dispatcher *dispatcher;
@@ -77,10 +79,13 @@ int roles_reload(struct roles *r, struct err *e)
 	const struct conf *c = r->env.conf;
 	struct tls_files files = { .ca = c->tls.ca, .cert = c->tls.cert, .key = c->tls.key };
 	struct gateway_credentials credentials;
+	struct tls_ctx *kafka_tls = NULL;
 	int rv;
 
 	cert_watch_reset(&r->certs, c);
 	rv = gateway_credentials_load(&credentials, c, e);
+	if (!rv)
+		rv = kafka_port_load_tls(&kafka_tls, c, e);
 	if (!rv)
 		rv = push_reload(r->push, e);
 	if (!rv && r->media)
@@ -91,11 +96,13 @@ int roles_reload(struct roles *r, struct err *e)
 		rv = err_wrap(e, "cannot reload the peer certificate");
 	if (rv) {
 		gateway_credentials_release(&credentials);
+		tls_ctx_free(kafka_tls);
 		metric_add(M_CERT_RELOADS_FAILED, 1);
 		log_event(LOG_ERROR, "certs_reload_failed", "reason=%s", log_quote(e->msg));
 		return rv;
 	}
 	gateway_set_credentials(r->gateway, credentials);
+	kafka_port_set_tls(r->kafka, kafka_tls);
 	metric_add(M_CERT_RELOADS, 1);
 	log_event(LOG_INFO, "certs_reloaded",
 		  "peer_expires=%" PRIu64 " gateway_expires=%" PRIu64 " token_keys=%u",
@@ -254,6 +261,8 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 		rv = open_admin(r, e);
 	/* Listen last, so that a client that can connect can also be served. */
 	if (!rv)
+		rv = kafka_port_open(&r->kafka, r->gateway, env->node, env->conf, e);
+	if (!rv)
 		rv = gateway_listen(r->gateway, e);
 	if (rv) {
 		roles_close(r);
@@ -266,6 +275,12 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 struct gateway *roles_gateway(struct roles *r)
 {
 	return r->gateway;
+}
+
+void roles_flush(struct roles *r)
+{
+	gateway_flush(r->gateway);
+	kafka_port_flush(r->kafka);
 }
 
 uint64_t roles_deadline_us(const struct roles *r)
@@ -286,6 +301,7 @@ void roles_tick(struct roles *r)
 	/* The gateway ticks at least once per second, so this poll needs no deadline of its own. */
 	if (cert_watch_poll(&r->certs, r->env.conf, now_ms))
 		roles_reload(r, &e); /* logs its errors */
+	kafka_port_tick(r->kafka, now_ms);
 	gateway_tick(r->gateway);
 }
 
@@ -300,6 +316,7 @@ void roles_close(struct roles *r)
 		return;
 	/* Requests end before the services that they use. */
 	admin_close(r->admin);
+	kafka_port_close(r->kafka);
 	gateway_close(r->gateway);
 	media_service_close(r->media);
 	push_dispatcher_stop(r->dispatcher);

@@ -1,5 +1,5 @@
-/* The roles are the subsystems that quipud runs on top of an open node: the gateway, the media
- * service, push notifications and the admin socket. */
+/* The roles are the subsystems that quipud runs on top of an open node: the gateway, the Kafka
+ * port, the media service, push notifications and the admin socket. */
 #ifndef QUIPU_TOOLS_QUIPUD_ROLES_H
 #define QUIPU_TOOLS_QUIPUD_ROLES_H
 
@@ -24,8 +24,11 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e);
 /* Call before closing the node. Accepts NULL. */
 void roles_close(struct roles *r);
 
-/* Returns the gateway, which the caller resumes, flushes and drains. */
+/* Returns the gateway, which the caller resumes and drains. */
 struct gateway *roles_gateway(struct roles *r);
+
+/* Writes the output of this loop iteration to the clients. */
+void roles_flush(struct roles *r);
 
 /* Returns the monotonic time at which roles_tick() is due. */
 uint64_t roles_deadline_us(const struct roles *r);

@@ -20,6 +20,7 @@ from .testenv import BUILD, WAIT_S
 from .waiting import until
 
 QUIPUD = BUILD / "quipud"
+KAFKA = "kafka.listen=127.0.0.1:0"
 
 
 class AdminError(Exception):
@@ -170,6 +171,11 @@ class Node:
         return f"{self.host}:{self.port}"
 
     @property
+    def kafka_address(self):
+        """The advertised address of the Kafka port, which the setting KAFKA enables."""
+        return self.process.wait_line(r"event=kafka_listening .*advertised=(\S+)").group(1)
+
+    @property
     def up(self):
         return self.port is not None
 
@@ -238,11 +244,14 @@ def own_address():
 
 
 class Cluster:
-    """A cluster of nodes 1..n with mutual TLS. Use it as a context manager."""
+    """A cluster of nodes 1..n with mutual TLS. Use it as a context manager.
+
+    With kafka=True, each node has a Kafka port whose address stays the same across restarts.
+    """
 
     clusters = 0
 
-    def __init__(self, n=3, settings=(), shards=8):
+    def __init__(self, n=3, settings=(), shards=8, kafka=False):
         from . import certs
 
         Cluster.clusters += 1
@@ -252,6 +261,7 @@ class Cluster:
         # Each cluster gets its own range of peer ports.
         self.base = 20000 + Cluster.clusters * 16
         self.settings = settings
+        self.kafka = kafka
         self.bootstrap_ids = range(1, n + 1)
         self.nodes = {}
         for i in self.bootstrap_ids:
@@ -261,11 +271,21 @@ class Cluster:
         """Returns the address on which node i accepts peer connections."""
         return f"{self.host}:{self.base + i}"
 
+    def kafka_address(self, i):
+        return f"{self.host}:{self.base - 10000 + i}"
+
+    @property
+    def kafka_brokers(self):
+        """The value of bootstrap.servers."""
+        return ",".join(self.kafka_address(i) for i in self.nodes)
+
     def _node(self, i, settings, args=()):
         from . import certs
 
         certs.leaf(self.dir, f"node-{i}", f"node-{i}.quipu.quipu")
         peers = [f"peers.{k}={self.peer_address(k)}" for k in {*self.bootstrap_ids, i}]
+        if self.kafka:
+            settings = [*settings, f"kafka.listen={self.kafka_address(i)}"]
         return Node(self.dir / f"data-{i}",
                     [f"node.id={i}", *settings, f"tls.ca={self.dir}/ca.crt",
                      f"tls.cert={self.dir}/node-{i}.crt",

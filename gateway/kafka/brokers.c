@@ -1,0 +1,126 @@
+/* Maps nodes to Kafka brokers, and shards to the leaders of partitions. */
+#include "gateway/kafka/brokers.h"
+#include "base/alloc.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/leader_cache.h"
+#include "consensus/subsystem.h"
+#include "consensus/transport/message_type.h"
+#include "gateway/kafka/request.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct kafka_brokers {
+	struct node *node;
+	/* Indexed by node ID. An entry's `id` is 0 until the node has responded. */
+	struct kafka_broker nodes[NODE_ID_LIMIT];
+};
+
+static void on_request(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct kafka_brokers *b = arg;
+	const struct kafka_broker *self = &b->nodes[node_id(b->node)];
+	struct buf *msg = node_message_begin(b->node, MSG_KAFKA_ADDRESS_RESPONSE);
+
+	(void)body;
+	buf_u16(msg, (uint16_t)self->port);
+	buf_lv(msg, self->host, strlen(self->host));
+	node_message_send(b->node, peer);
+}
+
+static void on_response(void *arg, uint64_t peer, struct cursor *body)
+{
+	struct kafka_brokers *b = arg;
+	uint16_t port = cursor_u16(body);
+	size_t len;
+	const uint8_t *host = cursor_lv(body, KAFKA_HOST_MAX - 1, &len);
+
+	if (body->bad)
+		return;
+	b->nodes[peer] = (struct kafka_broker){ .id = (int32_t)peer, .port = port };
+	memcpy(b->nodes[peer].host, host, len);
+}
+
+/* Older versions would log the request as invalid, so it waits for the peer's feature level. */
+static void request_addresses(void *arg, uint64_t now_ms)
+{
+	struct kafka_brokers *b = arg;
+
+	(void)now_ms;
+	if (!b->nodes[node_id(b->node)].port)
+		return;
+	for (uint64_t peer = 1; peer < NODE_ID_LIMIT; peer++) {
+		if (b->nodes[peer].id || feature_peer_supported(b->node, peer) < FEATURE_AUDIT)
+			continue;
+		node_message_begin(b->node, MSG_KAFKA_ADDRESS_REQUEST);
+		node_message_send(b->node, peer);
+	}
+}
+
+/* The peer may return with another address. */
+static void forget_address(void *arg, uint64_t peer)
+{
+	struct kafka_brokers *b = arg;
+
+	b->nodes[peer] = (struct kafka_broker){ 0 };
+}
+
+static const struct subsystem_ops brokers_ops = {
+	.tick = request_addresses,
+	.peer_down = forget_address,
+};
+
+struct kafka_brokers *kafka_brokers_new(struct node *node, const struct addr *advertised)
+{
+	struct kafka_brokers *b = xcalloc(1, sizeof *b);
+	struct kafka_broker *self = &b->nodes[node_id(node)];
+
+	b->node = node;
+	self->id = (int32_t)node_id(node);
+	if (advertised) {
+		self->port = advertised->port;
+		snprintf(self->host, sizeof self->host, "%s", advertised->host);
+	}
+	node_register(node, &brokers_ops, b);
+	node_register_message(node, MSG_KAFKA_ADDRESS_REQUEST, on_request, b);
+	node_register_message(node, MSG_KAFKA_ADDRESS_RESPONSE, on_response, b);
+	return b;
+}
+
+void kafka_brokers_free(struct kafka_brokers *brokers)
+{
+	if (brokers)
+		node_unregister(brokers->node, brokers);
+	free(brokers);
+}
+
+const struct kafka_broker *kafka_broker(const struct kafka_env *env, uint64_t id)
+{
+	return id < NODE_ID_LIMIT && env->brokers->nodes[id].port ? &env->brokers->nodes[id] : NULL;
+}
+
+uint64_t kafka_shard_leader(const struct kafka_env *env, uint32_t shard, uint64_t *term)
+{
+	uint64_t unused;
+
+	return leader_cache_lookup(env->node, shard, term ? term : &unused);
+}
+
+enum kafka_error kafka_check_partition(const struct kafka_env *env, struct kafka_str topic,
+				       int32_t partition, int32_t epoch, int32_t *current)
+{
+	uint32_t shard = (uint32_t)partition;
+	uint64_t term;
+
+	if (!kafka_str_is(topic, KAFKA_TOPIC) || shard >= node_shard_count(env->node))
+		return KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+	if (kafka_shard_leader(env, shard, &term) != node_id(env->node) ||
+	    !node_local_fsm(env->node, shard))
+		return KAFKA_NOT_LEADER_OR_FOLLOWER;
+	if (epoch >= 0 && epoch != (int32_t)term)
+		return epoch < (int32_t)term ? KAFKA_FENCED_LEADER_EPOCH :
+					       KAFKA_UNKNOWN_LEADER_EPOCH;
+	*current = (int32_t)term;
+	return KAFKA_NONE;
+}

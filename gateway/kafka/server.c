@@ -1,0 +1,551 @@
+/* Kafka sessions: framing, SASL PLAIN (RFC 4616), rate limiting and the dispatch of requests.
+ *
+ * The auditor's credential is checked again before each request, and once a second while a
+ * request is in progress, so a revocation also ends a long poll. */
+#include "gateway/kafka/server.h"
+#include "base/alloc.h"
+#include "base/codec/big_endian.h"
+#include "base/conf.h"
+#include "base/logf.h"
+#include "base/metric.h"
+#include "base/minmax.h"
+#include "consensus/subsystem.h"
+#include "gateway/auth/auditor.h"
+#include "gateway/kafka/handlers.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define SWEEP_MS 1000
+#define FRAME_PREFIX 4 /* the length that precedes each request and response */
+#define MECHANISM "PLAIN"
+
+struct kafka_server {
+	struct kafka_env env;
+	struct list sessions;
+	uint64_t timer_ms; /* no request's timer is due before this time */
+	uint64_t sweep_ms;
+};
+
+enum sasl_state {
+	SASL_HANDSHAKE,	   /* waiting for SaslHandshake */
+	SASL_BARE_TOKEN,   /* after version 0, the token comes in a frame without a header */
+	SASL_AUTHENTICATE, /* after version 1, it comes in SaslAuthenticate */
+	SASL_DONE,
+};
+
+struct kafka_session {
+	struct kafka_request request; /* its `out` holds the response until that is sent */
+	struct kafka_server *server;
+	struct list link;
+	void (*wake)(void *arg);
+	void *arg;
+	char *host;
+
+	struct buf in;
+	size_t consumed,
+		sent; /* bytes of `in` that were parsed, and of request.out that were sent */
+	const struct kafka_api *api;
+	bool in_progress; /* the request has not ended */
+	bool dispatched;  /* its handler has been called */
+	bool closing;
+	uint64_t deadline_ms;  /* for the client's next step */
+	uint64_t throttled_ms; /* how long the rate limit has delayed the request */
+	uint64_t timer_ms;
+	kafka_handler *timer;
+
+	enum sasl_state sasl;
+	struct auditor_check check;
+	bool checking;
+};
+
+static struct kafka_session *session_of(struct kafka_request *r)
+{
+	return container_of(r, struct kafka_session, request);
+}
+
+static uint64_t now_ms_of(const struct kafka_session *s)
+{
+	return clock_ms(s->server->env.clock);
+}
+
+/* ---- Ending requests ---------------------------------------------------------------------- */
+
+static void end_request(struct kafka_session *s)
+{
+	s->in_progress = false;
+	s->timer = NULL;
+	s->request.cancel = NULL;
+	if (s->consumed == s->in.len) {
+		buf_release(&s->in);
+		s->consumed = 0;
+	}
+}
+
+static void cancel_request(struct kafka_session *s)
+{
+	auditor_check_cancel(&s->check);
+	s->checking = false;
+	if (s->request.cancel)
+		s->request.cancel(&s->request);
+	end_request(s);
+	buf_release(&s->request.out);
+}
+
+static void close_session(struct kafka_session *s, const char *reason)
+{
+	log_event(LOG_DEBUG, "kafka_connection_closed", "client=%s reason=%s", s->host, reason);
+	metric_add_label(M_KAFKA_CONNECTIONS_CLOSED, reason, 1);
+	cancel_request(s);
+	s->closing = true;
+	s->wake(s->arg);
+}
+
+void kafka_respond(struct kafka_request *r)
+{
+	struct kafka_session *s = session_of(r);
+
+	AN(s->in_progress);
+	kafka_set_i32(&r->out, 0, (int32_t)(r->out.len - FRAME_PREFIX));
+	metric_add(M_KAFKA_BYTES_OUT, r->out.len);
+	end_request(s);
+	if (s->sasl == SASL_DONE)
+		s->deadline_ms = now_ms_of(s) + KAFKA_SEND_MS;
+	s->wake(s->arg);
+}
+
+void kafka_reject(struct kafka_request *r, const char *reason)
+{
+	r->cancel = NULL;
+	close_session(session_of(r), reason);
+}
+
+bool kafka_decoded(struct kafka_request *r)
+{
+	if (cursor_done(&r->in))
+		return true;
+	kafka_reject(r, "malformed");
+	return false;
+}
+
+int32_t kafka_echo_count(struct kafka_request *r, int32_t max)
+{
+	int32_t n = kafka_get_count(&r->in, max);
+
+	if (n < 0)
+		n = 0;
+	kafka_put_i32(&r->out, n);
+	return n;
+}
+
+void kafka_set_timer(struct kafka_request *r, uint64_t due_ms, kafka_handler *handler)
+{
+	struct kafka_session *s = session_of(r);
+
+	s->timer = handler;
+	s->timer_ms = due_ms;
+	s->server->timer_ms = min_u64(s->server->timer_ms, due_ms);
+}
+
+/* ---- Rate limiting ------------------------------------------------------------------------ */
+
+bool kafka_charge(struct kafka_request *r, size_t bytes)
+{
+	return !auditor_read_charge(r->env->auditors, &session_of(r)->check.auditor, bytes);
+}
+
+int32_t kafka_throttle_ms(struct kafka_request *r, bool client_waits)
+{
+	struct kafka_session *s = session_of(r);
+	uint64_t ms = client_waits ? auditor_read_wait_ms(r->env->auditors, &s->check.auditor) :
+				     s->throttled_ms;
+
+	return (int32_t)min_u64(ms, INT32_MAX);
+}
+
+/* Calls the handler, as soon as the rate limit allows it. */
+static void dispatch(struct kafka_request *r)
+{
+	struct kafka_session *s = session_of(r);
+	uint64_t wait_ms = 0;
+
+	if (s->api->access == KAFKA_RATE_LIMITED)
+		wait_ms = auditor_read_wait_ms(r->env->auditors, &s->check.auditor);
+	if (!wait_ms) {
+		s->api->handler(r);
+		return;
+	}
+	if (!s->throttled_ms)
+		metric_add(M_KAFKA_THROTTLED, 1);
+	s->throttled_ms += wait_ms;
+	kafka_set_timer(r, now_ms_of(s) + wait_ms, dispatch);
+}
+
+/* ---- Authentication ----------------------------------------------------------------------- */
+
+static void on_rechecked(struct auditor_check *check, enum auditor_verdict verdict)
+{
+	struct kafka_session *s = check->arg;
+
+	s->checking = false;
+	if (verdict != AUDITOR_ALLOWED) {
+		close_session(s, verdict == AUDITOR_DENIED ? "revoked" : "unavailable");
+	} else if (s->in_progress && !s->dispatched) {
+		s->dispatched = true;
+		dispatch(&s->request);
+	}
+}
+
+static void check_credential(struct kafka_session *s)
+{
+	if (s->checking)
+		return;
+	s->checking = true;
+	if (auditor_check(s->server->env.auditors, &s->check) == AUDITOR_ALLOWED)
+		s->check.cb(&s->check, AUDITOR_ALLOWED);
+}
+
+static void respond_to_token(struct kafka_session *s, enum kafka_error error, const char *message)
+{
+	struct kafka_request *r = &s->request;
+
+	if (r->api == KAFKA_SASL_AUTHENTICATE) {
+		kafka_put_i16(&r->out, error);
+		kafka_put_string(&r->out, message);
+		kafka_put_bytes(&r->out, NULL, 0);
+		if (r->version >= 1)
+			kafka_put_i64(&r->out, 0); /* session_lifetime_ms: no reauthentication */
+	} else if (error) {
+		/* The exchange of bare tokens has no way to report an error. */
+		kafka_reject(r, "unauthenticated");
+		return;
+	}
+	s->closing = error != KAFKA_NONE;
+	kafka_respond(r);
+}
+
+static uint64_t count_sessions(const struct kafka_server *server, const char *auditor)
+{
+	uint64_t n = 0;
+
+	LIST_FOREACH(it, &server->sessions) {
+		const struct kafka_session *s = container_of(it, struct kafka_session, link);
+
+		n += s->sasl == SASL_DONE && !strcmp(s->check.auditor.name, auditor);
+	}
+	return n;
+}
+
+/* Clients treat a failed authentication as final, so temporary causes only close the
+ * connection. */
+static void on_authenticated(struct auditor_check *check, enum auditor_verdict verdict)
+{
+	struct kafka_session *s = check->arg;
+
+	s->checking = false;
+	if (verdict == AUDITOR_UNAVAILABLE) {
+		close_session(s, "unavailable");
+	} else if (verdict == AUDITOR_DENIED) {
+		metric_add(M_KAFKA_AUTH_FAILURES, 1);
+		respond_to_token(s, KAFKA_SASL_AUTHENTICATION_FAILED,
+				 "the auditor credential is wrong, expired or revoked");
+	} else if (count_sessions(s->server, check->auditor.name) >=
+		   s->server->env.conf->kafka.auditor_connections) {
+		close_session(s, "too_many_connections");
+	} else {
+		log_event(LOG_INFO, "kafka_authenticated", "auditor=%s client=%s",
+			  check->auditor.name, s->host);
+		s->sasl = SASL_DONE;
+		check->cb = on_rechecked;
+		respond_to_token(s, KAFKA_NONE, NULL);
+	}
+}
+
+/* Removes the text up to the first NUL, and that NUL, from `token`. Returns null without one. */
+static struct kafka_str take_field(struct kafka_str *token)
+{
+	const char *end = token->len ? memchr(token->p, 0, token->len) : NULL;
+	struct kafka_str field = { 0 };
+
+	if (end) {
+		field = (struct kafka_str){ token->p, (size_t)(end - token->p) };
+		*token = (struct kafka_str){ end + 1, token->len - field.len - 1 };
+	}
+	return field;
+}
+
+/* A token is "authzid NUL name NUL secret". An auditor cannot act as another one. */
+static void authenticate(struct kafka_session *s, struct kafka_str token)
+{
+	struct kafka_str act_as = take_field(&token), name = take_field(&token);
+
+	if (!name.p ||
+	    (act_as.len && (act_as.len != name.len || memcmp(act_as.p, name.p, name.len) != 0))) {
+		respond_to_token(s, KAFKA_SASL_AUTHENTICATION_FAILED,
+				 "the SASL PLAIN token is malformed");
+		return;
+	}
+	auditor_init(&s->check.auditor, name.p, name.len, token.p, token.len);
+	explicit_bzero(s->in.data, s->consumed);
+	check_credential(s);
+}
+
+void kafka_sasl_authenticate(struct kafka_request *r)
+{
+	struct kafka_session *s = session_of(r);
+	struct kafka_str token = kafka_get_bytes(&r->in);
+
+	if (!kafka_decoded(r))
+		return;
+	if (s->sasl == SASL_AUTHENTICATE)
+		authenticate(s, token);
+	else
+		respond_to_token(s, KAFKA_ILLEGAL_SASL_STATE,
+				 "SaslAuthenticate must follow SaslHandshake");
+}
+
+void kafka_sasl_handshake(struct kafka_request *r)
+{
+	struct kafka_session *s = session_of(r);
+	struct kafka_str mechanism = kafka_get_string(&r->in);
+	enum kafka_error error = KAFKA_NONE;
+
+	if (!kafka_decoded(r))
+		return;
+	if (s->sasl != SASL_HANDSHAKE)
+		error = KAFKA_ILLEGAL_SASL_STATE;
+	else if (!kafka_str_is(mechanism, MECHANISM))
+		error = KAFKA_UNSUPPORTED_SASL_MECHANISM;
+	else
+		s->sasl = r->version ? SASL_AUTHENTICATE : SASL_BARE_TOKEN;
+	kafka_put_i16(&r->out, error);
+	kafka_put_i32(&r->out, 1);
+	kafka_put_string(&r->out, MECHANISM);
+	s->closing = error != KAFKA_NONE;
+	kafka_respond(r);
+}
+
+/* ---- Starting requests -------------------------------------------------------------------- */
+
+/* A client sends its newest version of ApiVersions first, and must receive a response. */
+static const struct kafka_api *find_api(int key, int version)
+{
+	for (unsigned i = 0; i < kafka_n_apis; i++) {
+		const struct kafka_api *api = &kafka_apis[i];
+
+		if ((int)api->key == key && version >= api->min_version &&
+		    (version <= api->max_version || key == KAFKA_API_VERSIONS))
+			return api;
+	}
+	return NULL;
+}
+
+static void start_request(struct kafka_session *s)
+{
+	struct kafka_request *r = &s->request;
+
+	r->api = kafka_get_i16(&r->in);
+	r->version = kafka_get_i16(&r->in);
+	kafka_put_i32(&r->out, kafka_get_i32(&r->in)); /* correlation_id */
+	r->client_id = kafka_get_nullable_string(&r->in);
+	if (!r->client_id.p)
+		r->client_id.p = "";
+	s->api = find_api(r->api, r->version);
+	metric_add(M_KAFKA_REQUESTS, 1);
+	if (r->in.bad) {
+		kafka_reject(r, "malformed");
+	} else if (!s->api) {
+		kafka_reject(r, "unsupported");
+	} else if (s->sasl == SASL_DONE) {
+		s->dispatched = false;
+		check_credential(s);
+	} else if (s->api->access == KAFKA_ANONYMOUS) {
+		s->api->handler(r);
+	} else {
+		kafka_reject(r, "unauthenticated");
+	}
+}
+
+static bool is_too_large(const struct kafka_session *s, uint32_t len)
+{
+	return len > (s->sasl == SASL_DONE ? KAFKA_REQUEST_MAX : KAFKA_ANONYMOUS_REQUEST_MAX);
+}
+
+void kafka_session_run(struct kafka_session *s)
+{
+	struct kafka_request *r = &s->request;
+	const uint8_t *frame = s->in.data + s->consumed;
+	uint32_t len = get_be32(frame);
+
+	AN(kafka_session_state(s) == KAFKA_SESSION_RUN);
+	if (is_too_large(s, len)) {
+		close_session(s, "too_large");
+		return;
+	}
+	*r = (struct kafka_request){ .env = &s->server->env,
+				     .api = -1,
+				     .in = cursor_of(frame + FRAME_PREFIX, len),
+				     .client_host = s->host,
+				     .principal = s->check.auditor.name };
+	buf_extend(&r->out, FRAME_PREFIX);
+	s->consumed += FRAME_PREFIX + len;
+	s->in_progress = s->dispatched = true;
+	s->throttled_ms = s->sent = 0;
+	if (s->sasl == SASL_BARE_TOKEN)
+		authenticate(s, (struct kafka_str){ (const char *)r->in.p, len });
+	else
+		start_request(s);
+}
+
+/* ---- Sessions ----------------------------------------------------------------------------- */
+
+enum kafka_session_state kafka_session_state(const struct kafka_session *s)
+{
+	size_t unread = s->in.len - s->consumed;
+	uint32_t len;
+
+	if (s->in_progress)
+		return KAFKA_SESSION_WAIT;
+	if (s->request.out.len)
+		return KAFKA_SESSION_WRITE;
+	if (s->closing)
+		return KAFKA_SESSION_CLOSE;
+	if (unread < FRAME_PREFIX)
+		return KAFKA_SESSION_READ;
+	len = get_be32(s->in.data + s->consumed);
+	return is_too_large(s, len) || len <= unread - FRAME_PREFIX ? KAFKA_SESSION_RUN :
+								      KAFKA_SESSION_READ;
+}
+
+struct buf *kafka_session_input(struct kafka_session *s)
+{
+	AN(!s->in_progress);
+	if (s->consumed)
+		buf_consume(&s->in, s->consumed);
+	s->consumed = 0;
+	return &s->in;
+}
+
+struct cursor kafka_session_output(const struct kafka_session *s)
+{
+	return cursor_of(s->request.out.data + s->sent, s->request.out.len - s->sent);
+}
+
+void kafka_session_sent(struct kafka_session *s, size_t n)
+{
+	s->sent += n;
+	if (s->sent < s->request.out.len)
+		return;
+	buf_release(&s->request.out);
+	if (s->sasl == SASL_DONE)
+		s->deadline_ms = now_ms_of(s) + KAFKA_IDLE_MS;
+}
+
+bool kafka_session_is_authenticated(const struct kafka_session *s)
+{
+	return s->sasl == SASL_DONE;
+}
+
+size_t kafka_session_buffered(const struct kafka_session *s)
+{
+	return s->in.cap + s->request.out.cap;
+}
+
+struct kafka_session *kafka_session_new(struct kafka_server *server, const char *host,
+					void (*wake)(void *arg), void *arg)
+{
+	struct kafka_session *s = xcalloc(1, sizeof *s);
+
+	s->server = server;
+	s->wake = wake;
+	s->arg = arg;
+	s->host = xstrdup(host);
+	s->deadline_ms = now_ms_of(s) + KAFKA_AUTHENTICATE_MS;
+	s->check.cb = on_authenticated;
+	s->check.arg = s;
+	list_append(&server->sessions, &s->link);
+	return s;
+}
+
+void kafka_session_free(struct kafka_session *s)
+{
+	cancel_request(s);
+	list_remove(&s->link);
+	buf_release(&s->in);
+	free(s->host);
+	free(s);
+}
+
+/* ---- The server --------------------------------------------------------------------------- */
+
+static void sweep_sessions(void *arg, uint64_t now_ms)
+{
+	struct kafka_server *server = arg;
+
+	if (now_ms < server->sweep_ms)
+		return;
+	server->sweep_ms = now_ms + SWEEP_MS;
+	LIST_FOREACH(it, &server->sessions) {
+		struct kafka_session *s = container_of(it, struct kafka_session, link);
+
+		if (s->sasl == SASL_DONE && s->in_progress)
+			check_credential(s);
+		else if (now_ms >= s->deadline_ms && kafka_session_state(s) != KAFKA_SESSION_CLOSE)
+			close_session(s, "timeout");
+	}
+}
+
+static uint64_t next_timer_ms(void *arg)
+{
+	const struct kafka_server *server = arg;
+
+	return server->timer_ms;
+}
+
+static void run_timers(void *arg, uint64_t now_ms)
+{
+	struct kafka_server *server = arg;
+
+	if (now_ms < server->timer_ms)
+		return;
+	server->timer_ms = UINT64_MAX;
+	LIST_FOREACH(it, &server->sessions) {
+		struct kafka_session *s = container_of(it, struct kafka_session, link);
+		kafka_handler *handler = s->timer;
+
+		if (handler && s->timer_ms > now_ms) {
+			server->timer_ms = min_u64(server->timer_ms, s->timer_ms);
+		} else if (handler) {
+			s->timer = NULL;
+			handler(&s->request);
+		}
+	}
+}
+
+static const struct subsystem_ops server_ops = {
+	.tick = sweep_sessions,
+	.deadline_ms = next_timer_ms,
+	.timer = run_timers,
+};
+
+struct kafka_server *kafka_server_new(const struct kafka_env *env)
+{
+	struct kafka_server *server = xcalloc(1, sizeof *server);
+
+	server->env = *env;
+	server->env.fetcher = kafka_fetcher_new(&server->env);
+	server->timer_ms = UINT64_MAX;
+	list_init(&server->sessions);
+	node_register(env->node, &server_ops, server);
+	return server;
+}
+
+void kafka_server_free(struct kafka_server *server)
+{
+	if (!server)
+		return;
+	AN(list_empty(&server->sessions));
+	node_unregister(server->env.node, server);
+	kafka_fetcher_free(server->env.fetcher);
+	free(server);
+}
