@@ -8,6 +8,7 @@
 #include "gateway/admin/admin_impl.h"
 
 #include <errno.h>
+#include <pwd.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,11 +23,14 @@ struct admin {
 	char *path;
 	struct list conns;
 	unsigned n_conns;
+	/* The user of this process, looked up at startup because a lookup can block. */
+	struct admin_actor owner;
 };
 
 struct admin_conn {
 	struct list link;
 	struct admin *admin;
+	struct admin_actor actor;
 	uv_pipe_t pipe;
 	struct buf in;	  /* input that has not been parsed yet */
 	struct list reqs; /* in request order */
@@ -52,6 +56,7 @@ static void req_free(struct admin_req *r)
 		router_cancel(r->env->router, r->call);
 	if (r->cleanup)
 		r->cleanup(r);
+	operator_log_release(r);
 	list_remove(&r->link);
 	r->conn->n_reqs--;
 	json_decref(r->in);
@@ -107,6 +112,8 @@ static void complete_request(struct admin_req *r, json_t *o)
 	char *text = json_dumps(o, JSON_COMPACT);
 
 	AN(text && !r->out);
+	if (!json_is_true(json_object_get(o, "ok")))
+		operator_log_failure(r, json_string_value(json_object_get(o, "error")));
 	json_decref(o);
 	r->out_len = strlen(text) + 1;
 	r->out = xmalloc(r->out_len);
@@ -162,6 +169,7 @@ static struct admin_req *req_new(struct admin_conn *c)
 
 	r->conn = c;
 	r->env = c->admin->env;
+	r->actor = &c->actor;
 	list_append(&c->reqs, &r->link);
 	c->n_reqs++;
 	return r;
@@ -282,6 +290,35 @@ static void close_connection(struct admin_conn *c)
 	uv_close((uv_handle_t *)&c->pipe, on_conn_closed);
 }
 
+static void set_actor(struct admin_actor *actor, uint32_t uid, const char *name)
+{
+	json_t *valid_utf8 = name && strlen(name) < sizeof actor->name ? json_string(name) : NULL;
+
+	actor->uid = uid;
+	if (valid_utf8)
+		snprintf(actor->name, sizeof actor->name, "%s", name);
+	else
+		snprintf(actor->name, sizeof actor->name, "%u", uid);
+	json_decref(valid_utf8);
+}
+
+/* The socket's mode normally admits only its owner and root. */
+static bool identify_peer(struct admin_conn *c)
+{
+	struct ucred peer;
+	socklen_t len = sizeof peer;
+	uv_os_fd_t fd;
+
+	if (uv_fileno((uv_handle_t *)&c->pipe, &fd) ||
+	    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len))
+		return false;
+	if (peer.uid == c->admin->owner.uid)
+		c->actor = c->admin->owner;
+	else
+		set_actor(&c->actor, peer.uid, peer.uid ? NULL : "root");
+	return true;
+}
+
 static void on_connection(uv_stream_t *s, int status)
 {
 	struct admin *a = s->data;
@@ -296,7 +333,8 @@ static void on_connection(uv_stream_t *s, int status)
 	c->pipe.data = c;
 	list_append(&a->conns, &c->link);
 	a->n_conns++;
-	if (uv_accept(s, (uv_stream_t *)&c->pipe) || a->n_conns > ADMIN_CONNS_MAX) {
+	if (uv_accept(s, (uv_stream_t *)&c->pipe) || a->n_conns > ADMIN_CONNS_MAX ||
+	    !identify_peer(c)) {
 		close_connection(c);
 		return;
 	}
@@ -335,6 +373,7 @@ static int bind_socket(int fd, const char *path, struct err *e)
 int admin_open(struct admin **out, const struct admin_env *env, const char *path, struct err *e)
 {
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	const struct passwd *owner;
 	struct admin *a;
 	int rv;
 
@@ -348,6 +387,8 @@ int admin_open(struct admin **out, const struct admin_env *env, const char *path
 	a = xcalloc(1, sizeof *a);
 	a->env = env;
 	a->path = xstrdup(path);
+	owner = getpwuid(geteuid());
+	set_actor(&a->owner, geteuid(), owner ? owner->pw_name : NULL);
 	list_init(&a->conns);
 	AZ(uv_pipe_init(env->loop, &a->listener, 0));
 	a->listener.data = a;

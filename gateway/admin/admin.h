@@ -7,6 +7,9 @@
  *   {"ok":true, ...}
  *   {"ok":false, "error":"NAME", "detail":"explanation"}
  *
+ * Commands that change something are recorded in the log with all of their fields, so a request
+ * must never contain a secret.
+ *
  * docs/reference/admin-api.md lists the commands, their fields and the error names. */
 #ifndef QUIPU_GATEWAY_ADMIN_ADMIN_H
 #define QUIPU_GATEWAY_ADMIN_ADMIN_H
@@ -48,6 +51,11 @@ struct admin_env {
 /* Listens on `path`, replacing a stale socket file. Returns 0, ERR_EXISTS if another process is
  * listening there, or a system error. Commands run on env->loop. */
 int admin_open(struct admin **out, const struct admin_env *env, const char *path, struct err *e);
+
+/* Records in the log that the gateway is about to switch to `keys`, if they differ from its
+ * current token keys. Does not wait for the record. */
+struct token_keys;
+void admin_record_token_keys(const struct admin_env *env, const struct token_keys *keys);
 
 /* Cancels pending requests, closes all connections and removes the socket file. The memory is
  * freed when the loop next runs. `a` may be NULL. */

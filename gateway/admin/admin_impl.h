@@ -17,14 +17,45 @@
 #include <jansson.h>
 
 struct admin_conn;
+struct admin_req;
+
+/* Determines how operator_log.c records a command. */
+enum admin_command_kind {
+	/* Runs only after its record has been committed. This is the default. */
+	ADMIN_CHANGE,
+	/* Must work while shard 0 has no quorum or no disk space, and therefore also runs if its
+	 * record cannot be committed promptly. */
+	ADMIN_REPAIR,
+	/* Is not recorded, because it changes no data and grants no access. */
+	ADMIN_READ,
+};
+
+struct admin_command {
+	const char *name;
+	void (*run)(struct admin_req *r);
+	enum admin_command_kind kind;
+	/* Optional: a request field, such as "dry_run", that makes it an ADMIN_READ if true. */
+	const char *read_flag;
+	/* Optional: adds fields to the request before it is recorded. */
+	void (*prepare)(struct admin_req *r);
+};
+
+/* The user at the other end of a connection, according to the kernel. */
+struct admin_actor {
+	uint32_t uid;
+	char name[64]; /* the user name, or else the UID in decimal */
+};
 
 /* A request whose response has not been written yet. */
 struct admin_req {
 	struct list link; /* admin_conn->reqs */
 	struct admin_conn *conn;
 	const struct admin_env *env;
-	json_t *in; /* the request object */
-	char *out;  /* the encoded response, or NULL until the request is complete */
+	const struct admin_actor *actor;
+	const struct admin_command *command; /* NULL if the request is malformed */
+	struct operator_action *action;	     /* NULL unless the request is being recorded */
+	json_t *in;			     /* the request object */
+	char *out; /* the encoded response, or NULL until the request is complete */
 	size_t out_len;
 	struct router_call *call; /* the shard request in flight, if any */
 	uint64_t account;	  /* the account that the command acts on, or 0 */
@@ -45,6 +76,16 @@ void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 /* Like admin_fail(), but also returns the delay after which the client may retry. */
 void admin_fail_retryable(struct admin_req *r, const char *error, unsigned retry_ms,
 			  const char *detail);
+
+/* operator_log.c */
+
+/* Records the request as r->command->kind requires, and then runs its handler. */
+void operator_log_run(struct admin_req *r);
+/* Records a request that began at a feature level without records, and has raised that level. */
+void operator_log_afterwards(struct admin_req *r);
+/* Records that a recorded request has failed with the given error name. */
+void operator_log_failure(struct admin_req *r, const char *error);
+void operator_log_release(struct admin_req *r);
 
 /* node.c */
 void admin_reload(struct admin_req *r);

@@ -513,23 +513,27 @@ static void on_account_added(struct router_call *c, int err, const struct result
 		admin_ok(r, json_pack("{s:o}", "id", id_json(r->account)));
 }
 
+static void choose_account_id(struct admin_req *r)
+{
+	uint64_t id = 0;
+
+	if (json_object_get(r->in, "id"))
+		return;
+	while (!id)
+		id = rand_u64(r->env->rand) >> 1;
+	json_object_set_new(r->in, "id", id_json(id));
+	r->generated_id = true;
+}
+
 static void handle_account_add(struct admin_req *r)
 {
-	if (json_object_get(r->in, "id")) {
-		if (!require_id(r, "id", &r->account))
-			return;
-		if (r->account >> 63) {
-			admin_fail(r, "bad-request",
-				   "account IDs with the top bit set are reserved for groups");
-			return;
-		}
-	} else {
-		r->generated_id = true;
-		do
-			r->account = rand_u64(r->env->rand) >> 1;
-		while (!r->account);
-	}
-	propose_command(r, CMD_ACCOUNT_ADD, on_account_added);
+	if (!require_id(r, "id", &r->account))
+		return;
+	if (r->account >> 63)
+		admin_fail(r, "bad-request",
+			   "account IDs with the top bit set are reserved for groups");
+	else
+		propose_command(r, CMD_ACCOUNT_ADD, on_account_added);
 }
 
 static void on_device_added(struct router_call *c, int err, const struct result *res)
@@ -657,63 +661,62 @@ static void handle_token(struct admin_req *r)
 
 /* ---- Dispatch ---------------------------------------------------------------------------- */
 
-static const struct {
-	const char *name;
-	void (*run)(struct admin_req *r);
-} commands[] = {
-	{ "status", handle_status },
-	{ "nodes", handle_nodes },
-	{ "shards", handle_shards },
-	{ "leaders", handle_leaders },
-	{ "account-add", handle_account_add },
-	{ "account-protect", admin_account_protect },
-	{ "device-add", handle_device_add },
-	{ "device-remove", handle_device_remove },
-	{ "account", handle_account },
-	{ "transfer", handle_transfer },
-	{ "drain", handle_drain },
-	{ "reload", admin_reload },
-	{ "certs", admin_certs },
-	{ "histograms", admin_histograms },
-	{ "backup", admin_backup },
-	{ "backup-index", admin_backup_index },
-	{ "backup-shard", admin_backup_shard },
-	{ "backup-end", admin_backup_end },
-	{ "clock", admin_clock },
-	{ "clock-accept", admin_clock_accept },
-	{ "feature", admin_feature },
-	{ "feature-raise", admin_feature_raise },
-	{ "media", admin_media },
-	{ "media-gc", admin_media_gc },
-	{ "media-verify", admin_media_verify },
-	{ "media-stuck", admin_media_stuck },
-	{ "media-retry", admin_media_retry },
-	{ "retention", admin_retention },
-	{ "retention-ttl", admin_retention_ttl },
-	{ "retention-minimum", admin_retention_minimum },
-	{ "retention-consumer-hold", admin_retention_consumer_hold },
-	{ "auditor-grant", admin_auditor_grant },
-	{ "auditor-revoke", admin_auditor_revoke },
-	{ "auditor-list", admin_auditor_list },
-	{ "account-erase", admin_account_erase },
-	{ "account-hold", admin_account_hold },
-	{ "push-status", admin_push_status },
-	{ "push-abandoned", admin_push_abandoned },
-	{ "push-retry", admin_push_retry },
-	{ "push-test", admin_push_test },
-	{ "scrub", admin_scrub },
-	{ "repair", admin_repair },
-	{ "verify", admin_verify },
-	{ "recovery-acknowledge", handle_recovery_acknowledge },
-	{ "node-list", admin_node_list },
-	{ "node-set", admin_node_set },
-	{ "placement", admin_placement },
-	{ "plan", admin_plan },
-	{ "shard-move", admin_shard_move },
-	{ "leaders-balance", admin_leaders_balance },
-	{ "config", handle_config },
-	{ "stats", handle_stats },
-	{ "token", handle_token },
+/* A command without a kind is an ADMIN_CHANGE, and is recorded in the log before it runs. */
+static const struct admin_command commands[] = {
+	{ "status", .run = handle_status, .kind = ADMIN_READ },
+	{ "nodes", .run = handle_nodes, .kind = ADMIN_READ },
+	{ "shards", .run = handle_shards, .kind = ADMIN_READ },
+	{ "leaders", .run = handle_leaders, .kind = ADMIN_READ },
+	{ "account-add", .run = handle_account_add, .prepare = choose_account_id },
+	{ "account-protect", .run = admin_account_protect },
+	{ "device-add", .run = handle_device_add },
+	{ "device-remove", .run = handle_device_remove },
+	{ "account", .run = handle_account, .kind = ADMIN_READ },
+	{ "transfer", .run = handle_transfer, .kind = ADMIN_REPAIR },
+	{ "drain", .run = handle_drain, .kind = ADMIN_REPAIR },
+	{ "reload", .run = admin_reload, .kind = ADMIN_REPAIR },
+	{ "certs", .run = admin_certs, .kind = ADMIN_READ },
+	{ "histograms", .run = admin_histograms, .kind = ADMIN_READ },
+	{ "backup", .run = admin_backup, .kind = ADMIN_REPAIR },
+	{ "backup-index", .run = admin_backup_index, .kind = ADMIN_READ },
+	{ "backup-shard", .run = admin_backup_shard, .kind = ADMIN_READ },
+	{ "backup-end", .run = admin_backup_end, .kind = ADMIN_READ },
+	{ "clock", .run = admin_clock, .kind = ADMIN_READ },
+	{ "clock-accept", .run = admin_clock_accept, .kind = ADMIN_REPAIR },
+	{ "feature", .run = admin_feature, .kind = ADMIN_READ },
+	{ "feature-raise", .run = admin_feature_raise },
+	{ "media", .run = admin_media, .kind = ADMIN_READ },
+	{ "media-gc", .run = admin_media_gc, .kind = ADMIN_REPAIR },
+	{ "media-verify", .run = admin_media_verify, .kind = ADMIN_READ },
+	{ "media-stuck", .run = admin_media_stuck, .kind = ADMIN_READ },
+	{ "media-retry", .run = admin_media_retry },
+	{ "retention", .run = admin_retention, .kind = ADMIN_READ },
+	{ "retention-ttl", .run = admin_retention_ttl },
+	{ "retention-minimum", .run = admin_retention_minimum },
+	{ "retention-consumer-hold", .run = admin_retention_consumer_hold },
+	{ "auditor-grant", .run = admin_auditor_grant },
+	{ "auditor-revoke", .run = admin_auditor_revoke },
+	{ "auditor-list", .run = admin_auditor_list, .kind = ADMIN_READ },
+	{ "account-erase", .run = admin_account_erase },
+	{ "account-hold", .run = admin_account_hold },
+	{ "push-status", .run = admin_push_status, .kind = ADMIN_READ },
+	{ "push-abandoned", .run = admin_push_abandoned, .kind = ADMIN_READ },
+	{ "push-retry", .run = admin_push_retry },
+	{ "push-test", .run = admin_push_test },
+	{ "scrub", .run = admin_scrub, .kind = ADMIN_READ },
+	{ "repair", .run = admin_repair, .kind = ADMIN_REPAIR },
+	{ "verify", .run = admin_verify, .kind = ADMIN_READ },
+	{ "recovery-acknowledge", .run = handle_recovery_acknowledge, .kind = ADMIN_REPAIR },
+	{ "node-list", .run = admin_node_list, .kind = ADMIN_READ },
+	{ "node-set", .run = admin_node_set },
+	{ "placement", .run = admin_placement, .kind = ADMIN_READ },
+	{ "plan", .run = admin_plan, .kind = ADMIN_READ },
+	{ "shard-move", .run = admin_shard_move, .kind = ADMIN_REPAIR, .read_flag = "dry_run" },
+	{ "leaders-balance", .run = admin_leaders_balance, .kind = ADMIN_REPAIR,
+	  .read_flag = "dry_run" },
+	{ "config", .run = handle_config, .kind = ADMIN_READ },
+	{ "stats", .run = handle_stats, .kind = ADMIN_READ },
+	{ "token", .run = handle_token },
 };
 
 void admin_dispatch(struct admin_req *r)
@@ -727,7 +730,10 @@ void admin_dispatch(struct admin_req *r)
 	}
 	for (i = 0; i < sizeof commands / sizeof commands[0]; i++) {
 		if (strcmp(name, commands[i].name) == 0) {
-			commands[i].run(r);
+			r->command = &commands[i];
+			if (r->command->prepare)
+				r->command->prepare(r);
+			operator_log_run(r);
 			return;
 		}
 	}

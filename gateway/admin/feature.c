@@ -57,10 +57,13 @@ static void on_level_raised(struct router_call *c, int err, const struct result 
 
 	if (!admin_finish_call(r, err, res))
 		return;
-	if (res->status && res->status != ST_EXISTS)
+	if (res->status && res->status != ST_EXISTS) {
 		admin_fail_status(r, res->status);
-	else
-		admin_ok(r, json_pack("{s:I}", "level", (json_int_t)level));
+		return;
+	}
+	if (level >= FEATURE_AUDIT)
+		operator_log_afterwards(r);
+	admin_ok(r, json_pack("{s:I}", "level", (json_int_t)level));
 }
 
 void admin_feature_raise(struct admin_req *r)

@@ -260,6 +260,12 @@ void token_keys_free(struct token_keys *k)
 	free(k);
 }
 
+const char *token_keys_id(const struct token_keys *k, unsigned i)
+{
+	AN(i < k->n);
+	return k->key[i].kid;
+}
+
 unsigned token_keys_count(const struct token_keys *k)
 {
 	return k->n;

@@ -60,6 +60,8 @@ int token_keys_open(struct token_keys **out, const char *path, bool create, stru
 /* Wipes and frees the keys. Accepts NULL. */
 void token_keys_free(struct token_keys *k);
 unsigned token_keys_count(const struct token_keys *k);
+/* Returns the public ID (`kid`) of key i, owned by `k`. Key 0 is the signing key. */
+const char *token_keys_id(const struct token_keys *k, unsigned i);
 
 /* The steps of a key rotation. ADD appends a new key, SWITCH makes the last key the signing
  * key, and RETIRE removes all other keys. Every gateway must reload the file between steps, and

@@ -128,3 +128,33 @@ def test_erasing_an_account_removes_its_messages_from_disk(node):
     with pytest.raises(Closed) as e:
         run(b.connect(node.address))
     assert (e.value.code, e.value.reason) == (4403, "device-removed")
+
+
+def test_minimum_retention_keeps_records_on_disk_but_not_in_inboxes(node):
+    (a,), (offline,), (erased,) = new_accounts(node, 3)
+    node.admin("retention-minimum", seconds=3600)
+    node.admin("retention-ttl", seconds=1)
+    kept, destroyed = os.urandom(SIZE), os.urandom(SIZE)
+
+    def inbox_start():
+        return node.admin("account", account="%016x" % offline.account)["oldest"]
+
+    async def scenario():
+        await a.connect(node.address)
+        await offline.connect(node.address)
+        await offline.close()
+        await a.send(erased.account, destroyed)
+        await a.send(offline.account, kept)
+        for _ in range(60):
+            await a.send(offline.account, os.urandom(SIZE))
+        await a.close()
+        node.admin("account-erase", account="%016x" % erased.account)
+        until(lambda: inbox_start() == 62, "the expired records to leave the inbox")
+        assert (await offline.connect(node.address))["truncated"] == 62
+        await offline.close()
+
+    run(scenario())
+    until(lambda: not on_disk(node, destroyed), "the erased message to leave the disk")
+    assert on_disk(node, kept) and shard(node)["oldest"] == 0
+    node.admin("retention-minimum", seconds=1)
+    until(lambda: not on_disk(node, kept), "the trim at the end of the minimum retention")

@@ -11,19 +11,11 @@
 
 #define SEGMENT_FILE_MAX (5ull << 30)
 
-static const char *kind_name(uint8_t kind)
-{
-	static const char *const names[] = { "?",     "message", "receipt",    "directory",
-					     "erase", "trim",	 "checkpoint", "feature" };
-
-	return kind < sizeof names / sizeof *names ? names[kind] : "?";
-}
-
 static void out_record(struct dump *d, const char *file, uint64_t at, const struct record *r)
 {
 	out_begin(d, "record", file, at);
 	out_uint(d, "offset", r->offset);
-	out_string(d, "kind", kind_name(r->kind));
+	out_string(d, "kind", record_kind_name(r->kind));
 	out_uint(d, "class", r->cls);
 	out_uint(d, "flags", r->msg_flags);
 	out_uint(d, "time_ms", r->time_ms);

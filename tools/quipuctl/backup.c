@@ -62,7 +62,8 @@ static int call_node(struct backup_job *job, unsigned node, json_t *request, jso
 			return rv;
 		}
 	}
-	return admin_client_call(job->nodes[node], request, response, name, e);
+	return admin_client_call(job->nodes[node], ctl_add_claims(job->c, request), response, name,
+				 e);
 }
 
 static json_t *shard_request(const char *command, uint32_t shard)

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #define TOKEN_TTL_LIMIT_S (366 * 86400)
+#define REASON_MAX 500			/* bytes */
 #define CA_DIR_MAX (PKI_PATH_MAX - 128) /* leaves room for a file name */
 
 static int add_socket(void *settings, const char *path, struct err *e)
@@ -52,6 +53,18 @@ static int set_ca_dir(void *settings, const char *dir, struct err *e)
 	return 0;
 }
 
+static int set_reason(void *settings, const char *text, struct err *e)
+{
+	struct ctl *c = settings;
+	json_t *valid_utf8 = strlen(text) <= REASON_MAX ? json_string(text) : NULL;
+
+	if (!valid_utf8)
+		return err_set(e, ERR_INVALID, "expected at most %d bytes of UTF-8", REASON_MAX);
+	json_decref(valid_utf8);
+	c->reason = text;
+	return 0;
+}
+
 static const struct cli_option options[] = {
 	{ "data", 'd', "DIR",
 	  "Data directory of the node, which contains its admin socket (default: "
@@ -61,6 +74,8 @@ static const struct cli_option options[] = {
 	  .global = true },
 	{ "json", 'j', NULL, "Print the result as one line of JSON.", CLI_FLAG(struct ctl, json),
 	  .global = true },
+	{ "reason", 0, "TEXT", "Reason for a change, which auditors can read in the message log.",
+	  CLI_CUSTOM(set_reason), .global = true },
 	{ "ttl", 't', "SECONDS", "Lifetime of the token (default: 600).",
 	  CLI_NUMBER(struct ctl, ttl_s, 1, TOKEN_TTL_LIMIT_S) },
 	{ "ttl", 't', "SECONDS", "Lifetime of the user's token (default: one year).",

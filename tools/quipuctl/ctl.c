@@ -3,10 +3,19 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 json_t *ctl_request(const char *command)
 {
 	return json_pack("{s:s}", "command", command);
+}
+
+json_t *ctl_add_claims(const struct ctl *c, json_t *request)
+{
+	json_object_set_new(request, "claimed",
+			    json_pack("{s:s*,s:o*,s:s*}", "command", c->command, "sudo_user",
+				      json_string(getenv("SUDO_USER")), "reason", c->reason));
+	return request;
 }
 
 int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
@@ -32,7 +41,7 @@ int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[AD
 		json_decref(request);
 		return rv;
 	}
-	return admin_client_call(c->admin, request, response, name, e);
+	return admin_client_call(c->admin, ctl_add_claims(c, request), response, name, e);
 }
 
 int ctl_call(struct ctl *c, json_t *request, json_t **response)

@@ -27,7 +27,8 @@ struct table;
 
 /* The parsed command line and the connection to the node. */
 struct ctl {
-	char **args; /* arguments after the command's name */
+	const char *command; /* its name, such as "node add" */
+	char **args;	     /* arguments after the command's name */
 	int n_args;
 	char *sockets[NODE_ID_MAX]; /* admin socket paths, from --data and --socket */
 	unsigned n_sockets;
@@ -42,7 +43,7 @@ struct ctl {
 	const char *to, *from, *config;
 	const char *addr, *rack, *with, *disk;
 	const char *dead, *confirm;
-	const char *expires, *output;
+	const char *expires, *output, *reason;
 	uint64_t rate_mib, ttl_s;
 	uint32_t epoch, days;
 };
@@ -50,6 +51,10 @@ struct ctl {
 /* Returns a new request object for an admin command. Every function below that has a `request`
  * parameter takes ownership of it. */
 json_t *ctl_request(const char *command);
+
+/* Adds what the node cannot verify, but records with an operator's action: the command, $SUDO_USER
+ * and --reason. Returns `request`. The functions below call it. */
+json_t *ctl_add_claims(const struct ctl *c, json_t *request);
 
 /* Sends a request and waits for the response, which the caller must release. Returns CTL_OK, or
  * prints the error and returns its exit status. */

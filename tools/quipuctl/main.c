@@ -23,6 +23,7 @@ static int run_command(struct ctl *c, const struct cli_call *call)
 		c->sockets[c->n_sockets++] = xasprintf("%s/admin.sock",
 						       data && *data ? data : "./data");
 	c->socket = c->sockets[0];
+	c->command = call->command->name;
 	c->args = call->argv;
 	c->n_args = call->argc;
 	return handler(c);

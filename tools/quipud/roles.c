@@ -101,6 +101,7 @@ int roles_reload(struct roles *r, struct err *e)
 		log_event(LOG_ERROR, "certs_reload_failed", "reason=%s", log_quote(e->msg));
 		return rv;
 	}
+	admin_record_token_keys(&r->admin_env, credentials.keys);
 	gateway_set_credentials(r->gateway, credentials);
 	kafka_port_set_tls(r->kafka, kafka_tls);
 	metric_add(M_CERT_RELOADS, 1);

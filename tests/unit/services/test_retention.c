@@ -2,7 +2,7 @@
  * and how retries and queries behave after a trim. The fixture (fsm_fixture.h) is one shard without
  * Raft. */
 #include "tests/unit/services/fsm_fixture.h"
-#include "services/chat/chat_fsm.h"
+#include "services/chat/chat_impl.h"
 
 static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 {
@@ -255,6 +255,49 @@ static void test_page_reports_oldest_record_after_trim(void **state)
 	buf_release(&b);
 }
 
+static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **state)
+{
+	struct query q = { .type = QUERY_PAGE, .account = BOB, .from = 1, .limit = 10 };
+	struct cmd minimum = retain(RETAIN_MINIMUM, 0, 0), stale;
+	uint64_t i, n, trims;
+	struct buf b = BUF_INIT;
+	struct result r;
+	struct err e;
+
+	(void)state;
+	add_users();
+	for (i = 1; i <= 3; i++)
+		apply_one(send_seq(i));
+	n = n_records();
+	apply_one(send_seq(4));
+	stale = retain(RETAIN_TRIM, 0, n);
+	minimum.retain.ttl_ms = RETAIN_KEEP_MAX_S * 1000ull;
+	assert_int_equal(apply_status(minimum), ST_OK);
+	assert_int_equal(apply_status(stale), ST_SETTLED);
+	trims = fsm_trim_count(&fx->m);
+	assert_int_equal(apply_status(retain(RETAIN_EXPIRE, 1, n)), ST_BAD_REQUEST);
+	assert_int_equal(apply_status(retain(RETAIN_EXPIRE, 0, n + 2)), ST_BAD_REQUEST);
+	assert_int_equal(apply_status(retain(RETAIN_EXPIRE, 0, n)), ST_OK);
+	assert_int_equal(apply_status(retain(RETAIN_EXPIRE, 0, n)), ST_BAD_REQUEST);
+	checkpoint();
+	restart(true);
+	assert_int_equal(fsm_minimum_retention_ms(&fx->m), minimum.retain.ttl_ms);
+	assert_int_equal(fsm_trim_count(&fx->m), trims + 1);
+	for (i = 0; i < 2; i++) {
+		q.back = i;
+		q.from = !i;
+		assert_int_equal(run_query(&q, &r, &b, &e), 0);
+		assert_int_equal(r.inbox_oldest, 4);
+		assert_int_equal(r.n_records, 1);
+	}
+	assert_int_equal(record_at(n - 1).n, 3);
+	assert_true(apply_one(send_seq(3)).dup);
+	/* They no longer count toward the mailbox limits. */
+	assert_int_equal(account_skip_trimmed(&fx->m, BOB, &e), 0);
+	assert_int_equal(get_u64(account_get_row(&fx->m, BOB) + A_FLOOR), 3);
+	buf_release(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -262,6 +305,7 @@ int main(void)
 		T(trim_with_stale_retention_epoch_is_rejected),
 		T(retry_after_trim_gets_the_original_ack),
 		T(erased_account_rejects_new_commands),
+		T(expired_records_leave_the_inbox_but_stay_in_the_log),
 		T(roll_seals_the_active_segment),
 		T(page_reports_oldest_record_after_trim),
 	};
