@@ -41,12 +41,15 @@ static void draw_bar(struct progress *p, uint64_t now)
 	uint64_t left = rate > 1 ? (uint64_t)((double)(total - p->done) / rate) : 0;
 	double fraction = total ? (double)p->done / (double)total : 1;
 	size_t label_len = strlen(p->label), columns = terminal_columns(), used, room, width, i;
+	double scale = p->unit ? 1 : 1 << 20;
+	int decimals = p->unit ? 0 : 1;
 	char bar[BAR_WIDTH + 1], figures[128];
 
 	snprintf(figures, sizeof figures,
-		 "%3.0f %%  %.1f of %.1f MiB  %.1f MiB/s  %" PRIu64 ":%02" PRIu64 " left",
-		 fraction * 100, (double)p->done / (1 << 20), (double)total / (1 << 20),
-		 rate / (1 << 20), left / 60, left % 60);
+		 "%3.0f %%  %.*f of %.*f %s  %.*f%s/s  %" PRIu64 ":%02" PRIu64 " left",
+		 fraction * 100, decimals, (double)p->done / scale, decimals, (double)total / scale,
+		 p->unit ? p->unit : "MiB", decimals, rate / scale, p->unit ? "" : " MiB",
+		 left / 60, left % 60);
 	used = strlen(figures) + strlen(" []  ") + BAR_WIDTH_MIN;
 	room = columns > used ? columns - used : 0;
 	label_len = display_prefix(p->label, label_len, room);

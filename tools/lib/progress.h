@@ -8,7 +8,8 @@
 
 struct progress {
 	const char *label;
-	uint64_t total, done;	       /* bytes; `total` may be an estimate */
+	const char *unit;	       /* what is counted, such as "records"; NULL for bytes */
+	uint64_t total, done;	       /* `total` may be an estimate */
 	uint64_t rate;		       /* limit in bytes per second, or 0 for none */
 	uint64_t limited;	       /* bytes counted against the limit */
 	uint64_t started_us, shown_us; /* monotonic times of the start and the last redraw */

@@ -3,6 +3,8 @@
 #include "base/os/stdfd.h"
 #include "tools/quipu-audit/tool.h"
 
+#include <string.h>
+
 #define TIMEOUT_DEFAULT_S 60
 
 typedef int (*command_fn)(struct tool *t);
@@ -17,6 +19,51 @@ static int add_server(void *settings, const char *value, struct err *e)
 			       SOURCE_SERVERS_MAX);
 	live->servers[live->n_servers++] = value;
 	return 0;
+}
+
+static struct filter *filter_of(void *settings)
+{
+	return &((struct tool *)settings)->replay.filter;
+}
+
+static int add_account(void *settings, const char *value, struct err *e)
+{
+	return filter_add_id(filter_of(settings), value, false, e);
+}
+
+static int add_group(void *settings, const char *value, struct err *e)
+{
+	return filter_add_id(filter_of(settings), value, true, e);
+}
+
+static int add_kinds(void *settings, const char *value, struct err *e)
+{
+	return filter_add_kinds(filter_of(settings), value, e);
+}
+
+static int set_since(void *settings, const char *value, struct err *e)
+{
+	return filter_parse_time(&filter_of(settings)->since_ms, value, e);
+}
+
+static int set_until(void *settings, const char *value, struct err *e)
+{
+	return filter_parse_time(&filter_of(settings)->until_ms, value, e);
+}
+
+static int set_format(void *settings, const char *value, struct err *e)
+{
+	static const char *const names[] = {
+		[FORMAT_TABLE] = "table", [FORMAT_JSONL] = "jsonl", [FORMAT_CSV] = "csv"
+	};
+
+	for (enum format f = FORMAT_TABLE; f <= FORMAT_CSV; f++) {
+		if (strcmp(value, names[f]))
+			continue;
+		((struct tool *)settings)->replay.format = f;
+		return 0;
+	}
+	return err_set(e, ERR_INVALID, "expected table, jsonl or csv");
 }
 
 static const struct cli_option options[] = {
@@ -48,6 +95,48 @@ static const struct cli_option options[] = {
 	  "Continue although the cluster has been restored from a backup, which may have lost "
 	  "records that were already verified.",
 	  CLI_FLAG(struct tool, accept_epoch) },
+	{ "state", 0, "FILE",
+	  "Continue after the last record of the replay that wrote FILE, verify that the logs have "
+	  "only been appended to since, and keep saving the position there. After a crash or a "
+	  "closed pipe, the next run can repeat records but never skips any. A resumed run omits "
+	  "the CSV header.",
+	  .id = "replay-state", CLI_STRING(struct tool, state_path) },
+	{ "state", 0, "FILE",
+	  "Verify that the logs have only been appended to since the audit that wrote FILE, and "
+	  "omit the hashes of deleted records that this audit covered. FILE is not modified.",
+	  .id = "export-state", CLI_STRING(struct tool, state_path) },
+	{ "account", 0, "ID",
+	  "Print the records that this account sent or received. ID has 16 hex digits. With "
+	  "several --account and --group options, a record has to match one of them.",
+	  CLI_CUSTOM(add_account) },
+	{ "group", 0, "ID",
+	  "Print the messages and changes of this group, without the copies for its members.",
+	  CLI_CUSTOM(add_group) },
+	{ "kind", 0, "KIND,...",
+	  "Print only these kinds of record: message, receipt, directory, erase, trim, redact, "
+	  "operator or signers.",
+	  CLI_CUSTOM(add_kinds) },
+	{ "since", 0, "TIME",
+	  "Print the records from this time on. TIME is a date or time such as 2030-01-31 or "
+	  "2030-01-31T09:30:00+01:00, in UTC by default, or an age such as 45s, 90m, 12h or 7d.",
+	  CLI_CUSTOM(set_since) },
+	{ "until", 0, "TIME", "Print the records before this time.", CLI_CUSTOM(set_until) },
+	{ "from", 0, "OFFSET", "Start at this offset of --shard.",
+	  CLI_NUMBER(struct tool, replay.from, 0, TLOG_SIZE_MAX) },
+	{ "to", 0, "OFFSET", "Stop before this offset of --shard.",
+	  CLI_NUMBER(struct tool, replay.to, 0, TLOG_SIZE_MAX) },
+	{ "format", 0, "FORMAT", "Print a table (the default), jsonl (JSON Lines) or csv.",
+	  CLI_CUSTOM(set_format) },
+	{ "payload", 0, NULL, "Include each payload in base64. Messages are encrypted end to end.",
+	  CLI_FLAG(struct tool, replay.payload) },
+	{ "follow", 'f', NULL,
+	  "Print new records as soon as they are signed, until interrupted. Once connected, wait "
+	  "for an unavailable cluster without a time limit.",
+	  CLI_FLAG(struct tool, follow) },
+	{ "consumer", 0, "NAME",
+	  "Commit the position as the consumer group NAME, so that retention waits for this "
+	  "replay. Use --state to resume from that position.",
+	  CLI_STRING(struct tool, replay.consumer) },
 	{ "json", 0, NULL, "Print one JSON object per shard.", CLI_FLAG(struct tool, json) },
 	{ "quiet", 'q', NULL, "Print neither a progress bar nor a summary.",
 	  CLI_FLAG(struct tool, quiet) },
@@ -55,6 +144,33 @@ static const struct cli_option options[] = {
 };
 
 static const struct cli_command commands[] = {
+	{ "replay", "", "Print the verified records of the message log", RUN(cmd_replay),
+	  .options = SOURCE_OPTIONS " shard account group kind since until from to format payload "
+				    "follow replay-state consumer accept-epoch quiet",
+	  .section = "Message log",
+	  .description =
+		  "A record is printed only after it has been proven to be under a signed "
+		  "checkpoint. The shards are merged by Lamport timestamp, so a message follows "
+		  "every message that its sender had seen.\n"
+		  "A replay of a cluster includes all messages that were acknowledged before it "
+		  "started. Records that retention has deleted, and records in a backup that were "
+		  "not signed yet, are reported on standard error. Use `quipu-audit verify` to "
+		  "check that each deletion was logged.",
+	  .example = "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt\n"
+		     "quipu-audit replay --backup /backup -t trust.txt --kind operator --since 7d\n"
+		     "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt "
+		     "--follow --state replay.state --format jsonl >>log.jsonl" },
+	{ "export", "FILE", "Write a bundle that can be verified offline", RUN(cmd_export),
+	  .options = SOURCE_OPTIONS " shard export-state accept-epoch quiet",
+	  .description =
+		  "The bundle has the verified records, the checkpoints, the signer sets, and the "
+		  "hashes that locate a change and prove consistency with earlier audits. Reading "
+		  "it with --bundle requires only a trust file.\n"
+		  "FILE is replaced atomically. Only its owner may read it, because the records "
+		  "show who wrote to whom.",
+	  .example = "quipu-audit export -s https://chat.example.org -c auditor.cred -t trust.txt "
+		     "log.bundle\n"
+		     "quipu-audit replay --bundle log.bundle -t trust.txt" },
 	{ "keys", "GATEWAY...", "Verify the key transparency logs", RUN(cmd_keys),
 	  .options = "state ca json", .section = "Key transparency",
 	  .description = "The key logs record every device list that an account has published. "
@@ -80,19 +196,25 @@ static const struct cli_program program = {
 		       "3 The source is unavailable, or refused the credential.\n"
 		       "4 The cluster has been restored from a backup; see --accept-epoch.\n"
 		       "5 Retention deleted requested records before they were read.\n"
-		       "130 A signal stopped the command.",
+		       "130 A signal stopped the command.\n"
+		       "141 The reader of standard output closed it.",
 	.options = options,
 	.commands = commands,
 };
 
 int main(int argc, char **argv)
 {
-	struct tool t = { .timeout_s = TIMEOUT_DEFAULT_S, .shard = ALL_SHARDS };
+	struct tool t = { .timeout_s = TIMEOUT_DEFAULT_S,
+			  .shard = ALL_SHARDS,
+			  .replay.to = UINT64_MAX };
 	struct cli_call call;
+	int status;
 
 	stdfd_reserve();
 	call = cli_parse(&program, argc, argv, &t);
 	t.argc = call.argc;
 	t.argv = call.argv;
-	return ((command_fn)call.command->handler)(&t);
+	status = ((command_fn)call.command->handler)(&t);
+	tool_close(&t);
+	return status;
 }

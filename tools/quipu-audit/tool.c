@@ -1,17 +1,183 @@
 /* Opens the source and the files that the command line names, and reports failures. */
 #include "tools/quipu-audit/tool.h"
+#include "base/codec/hex.h"
+#include "base/os/file.h"
+#include "tools/lib/display.h"
 
+#include <inttypes.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#define TRUST_BYTES_MAX (2u << 20)
 
 int tool_report(int status, const char *fmt, ...)
 {
 	char line[2 * ERR_MSG_MAX];
+	struct buf safe = BUF_INIT;
 	va_list ap;
 
 	va_start(ap, fmt);
 	vsnprintf(line, sizeof line, fmt, ap);
 	va_end(ap);
-	fprintf(stderr, "quipu-audit: %s\n", line);
+	plain_printable(&safe, line, strlen(line), false);
+	/* On a terminal, the line replaces a progress bar. */
+	fprintf(stderr, "%squipu-audit: %s\n", isatty(STDERR_FILENO) ? "\r\033[K" : "",
+		(const char *)safe.data);
+	buf_release(&safe);
 	return status;
+}
+
+int tool_report_finding(const struct finding *f)
+{
+	char offset[32] = "";
+
+	if (f->offset != FINDING_NO_OFFSET)
+		snprintf(offset, sizeof offset, ", offset %" PRIu64, f->offset);
+	if (finding_is_tampering(f->class))
+		return tool_report(AUDIT_FAILED, "shard %u%s: verification failed (%s): %s",
+				   f->shard, offset, finding_name(f->class), f->message);
+	if (f->class == FINDING_EPOCH)
+		return tool_report(AUDIT_NEW_EPOCH, "shard %u: %s; use --accept-epoch to continue",
+				   f->shard, f->message);
+	if (f->class == FINDING_INTERRUPTED)
+		return AUDIT_INTERRUPTED;
+	return tool_report(AUDIT_UNAVAILABLE, "shard %u%s: %s", f->shard, offset, f->message);
+}
+
+int tool_report_source_error(const struct err *e)
+{
+	if (e->code == ERR_CLOSED)
+		return AUDIT_INTERRUPTED;
+	return tool_report(e->code == ERR_FORMAT  ? AUDIT_USAGE :
+			   e->code == ERR_CORRUPT ? AUDIT_FAILED :
+						    AUDIT_UNAVAILABLE,
+			   "%s", e->msg);
+}
+
+static void on_signal(int number)
+{
+	(void)number;
+	source_interrupt();
+}
+
+/* The first signal lets the command finish its output. A second one ends the process. */
+static void handle_signals(void)
+{
+	struct sigaction action = { .sa_handler = on_signal,
+				    .sa_flags = SA_RESETHAND | SA_RESTART };
+
+	sigaction(SIGINT, &action, NULL);
+	sigaction(SIGTERM, &action, NULL);
+	signal(SIGPIPE, SIG_IGN);
+}
+
+static void on_outage(const char *cause)
+{
+	tool_report(0, "%s; retrying", cause);
+}
+
+int tool_load_trust(struct tool *t)
+{
+	struct buf text = BUF_INIT;
+	struct err e;
+	int rv;
+
+	if (!t->trust_path)
+		return cli_usage_error("--trust is required");
+	rv = file_read_all(t->trust_path, TRUST_BYTES_MAX, &text, &e);
+	if (!rv)
+		rv = msglog_trust_parse(&t->trust, text.data, text.len, &e);
+	buf_release(&text);
+	if (!rv)
+		return AUDIT_OK;
+	t->trust.pins = NULL;
+	return tool_report(AUDIT_USAGE, "cannot load the trust file %s: %s", t->trust_path, e.msg);
+}
+
+static int open_source(struct tool *t, struct err *e)
+{
+	if (t->backup)
+		return source_open_backup(&t->source, t->backup, e);
+	if (t->bundle)
+		return source_open_bundle(&t->source, t->bundle, e);
+	t->live.patience_ms = t->timeout_s * 1000ull;
+	t->live.on_outage = on_outage;
+	return source_open_live(&t->source, &t->live, e);
+}
+
+/* A bundle may have only some of the shards. Ignoring the others silently would let its author
+ * hide them, so the user has to select a shard. */
+static int select_shards(struct tool *t)
+{
+	t->first_shard = t->shard == ALL_SHARDS ? 0 : t->shard;
+	t->end_shard = t->shard == ALL_SHARDS ? t->trust.shards : t->shard + 1;
+	if (t->end_shard > t->trust.shards)
+		return cli_usage_error("--shard must be less than %u", t->trust.shards);
+	for (uint32_t i = t->first_shard; i < t->end_shard; i++)
+		if (!t->source->bounds[i].present)
+			return tool_report(AUDIT_UNAVAILABLE,
+					   "%s does not contain shard %u; select another one with "
+					   "--shard",
+					   t->source->name, i);
+	return AUDIT_OK;
+}
+
+int tool_open(struct tool *t)
+{
+	char found[33], trusted[33];
+	struct err e;
+
+	if (!!t->live.n_servers + !!t->backup + !!t->bundle != 1)
+		return cli_usage_error(
+			"exactly one of --server, --backup and --bundle is required");
+	if (t->live.n_servers && !t->live.credential)
+		return cli_usage_error("--server requires --credential");
+	if (tool_load_trust(t))
+		return AUDIT_USAGE;
+	if (audit_state_load(&t->state, t->state_path, &t->trust, &e))
+		return tool_report(AUDIT_USAGE, "%s", e.msg);
+	handle_signals();
+	if (open_source(t, &e))
+		return tool_report_source_error(&e);
+	if (t->source->shards != t->trust.shards ||
+	    memcmp(t->source->cluster, t->trust.cluster, sizeof t->trust.cluster))
+		return tool_report(AUDIT_FAILED,
+				   "%s is cluster %s with %u shards, but the trust file is for "
+				   "cluster %s with %u",
+				   t->source->name, hex_encode(found, t->source->cluster, 16),
+				   t->source->shards, hex_encode(trusted, t->trust.cluster, 16),
+				   t->trust.shards);
+	return select_shards(t);
+}
+
+void tool_close(struct tool *t)
+{
+	source_close(t->source);
+	audit_state_release(&t->state);
+	msglog_trust_release(&t->trust);
+}
+
+void tool_reader_init(struct tool *t, struct reader *r, uint32_t shard)
+{
+	reader_init(r, t->source, &t->trust, shard, &t->state.shard[shard]);
+	r->accept_epoch = t->accept_epoch;
+}
+
+void tool_report_update(const struct reader *r)
+{
+	const struct source_bounds *bounds = &r->source->bounds[r->shard];
+
+	if (r->new_epoch)
+		tool_report(0, "shard %u: accepted epoch %u; %s", r->shard, r->state.epoch,
+			    r->rewound ? "the restore lost verified records, so the shard is read "
+					 "again from its start" :
+					 "all verified records are still in the log");
+	if (!r->source->live && bounds->end > r->end)
+		tool_report(0,
+			    "shard %u: skipping offsets %" PRIu64 " to %" PRIu64
+			    ", which no checkpoint in %s covers",
+			    r->shard, r->end, bounds->end - 1, r->source->name);
 }

@@ -4,6 +4,8 @@
 
 #include "tools/lib/audit/reader.h"
 #include "tools/lib/cli.h"
+#include "tools/quipu-audit/filter.h"
+#include "tools/quipu-audit/format.h"
 
 #define ALL_SHARDS UINT32_MAX
 
@@ -16,10 +18,19 @@ enum {
 	AUDIT_NEW_EPOCH = 4,
 	AUDIT_INCOMPLETE = 5,
 	AUDIT_INTERRUPTED = 130,
+	AUDIT_BROKEN_PIPE = 141,
 };
 
 /* The IDs of the options that tool_open() uses, for cli_command.options. */
 #define SOURCE_OPTIONS "server credential ca backup bundle trust timeout"
+
+struct replay_options {
+	struct filter filter;
+	uint64_t from, to; /* `to` is exclusive, and UINT64_MAX by default */
+	enum format format;
+	bool payload;
+	const char *consumer;
+};
 
 struct tool {
 	/* The command line. */
@@ -29,22 +40,27 @@ struct tool {
 	const char *backup, *bundle, *trust_path, *state_path;
 	uint32_t timeout_s;
 	uint32_t shard; /* or ALL_SHARDS */
-	bool accept_epoch, json, quiet;
+	bool accept_epoch, follow, json, quiet;
+	struct replay_options replay;
 
 	/* Set by tool_open(). */
 	struct msglog_trust trust;
 	struct audit_state state; /* Empty without --state. */
 	struct source *source;
-	uint32_t first_shard, end_shard; /* The range that --shard, or a bundle, selects. */
+	uint32_t first_shard, end_shard; /* The range that --shard selects. */
 };
 
 /* Loads the trust file and the state file, and opens the source. Returns AUDIT_OK, or prints the
  * error and returns the exit status. main() calls tool_close(). */
 int tool_open(struct tool *t);
 void tool_close(struct tool *t);
+/* The first step of tool_open(), for a command that needs no source. */
+int tool_load_trust(struct tool *t);
 
 /* Initializes a reader with the shard's saved state and --accept-epoch. */
 void tool_reader_init(struct tool *t, struct reader *r, uint32_t shard);
+/* After reader_update(), prints a notice about an accepted epoch or an unsigned tail. */
+void tool_report_update(const struct reader *r);
 
 /* Prints "quipu-audit: " and one line to stderr, without control characters. Returns `status`. */
 int tool_report(int status, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -53,6 +69,8 @@ int tool_report_finding(const struct finding *f);
 int tool_report_source_error(const struct err *e);
 
 /* The commands, which return the exit status. */
+int cmd_replay(struct tool *t);
+int cmd_export(struct tool *t);
 int cmd_keys(struct tool *t);
 
 #endif

@@ -86,6 +86,7 @@ struct reader {
 	struct audit_page records;
 	uint32_t n_verified;
 	size_t record_bytes;
+	struct finding pending;
 };
 
 /* `previous` is the state of an earlier run, or NULL. Reading starts at previous->next, or at 0.
@@ -109,7 +110,7 @@ enum reader_event {
 	READER_END = 0,	    /* state.next has reached r->end or r->stop. */
 	READER_RECORD = 1,
 	/* The source reports that retention has deleted some records, or that they predate the
-	 * provable history (r->signers.start). The reader skips them, and does not check the claim. */
+	 * provable history (r->signers.start). The reader does not check this claim. */
 	READER_GAP = 2,
 };
 

@@ -46,10 +46,12 @@ struct source_live_config {
 	const char *credential;
 	const char *ca; /* The path of a private CA certificate, or NULL. */
 	uint64_t patience_ms;
+	/* Optional. Called with the cause when an operation has been failing for a few seconds. */
+	void (*on_outage)(const char *cause);
 };
 
 /* Open a source, which the caller passes to source_close(). source_open_live() returns ERR_FORMAT
- * for an unusable URL or credential file. A backup or bundle is never modified. */
+ * for an unusable URL or credential file, and source_open_bundle() for another kind of file. */
 int source_open_live(struct source **out, const struct source_live_config *config, struct err *e);
 int source_open_backup(struct source **out, const char *dir, struct err *e);
 int source_open_bundle(struct source **out, const char *path, struct err *e);

@@ -1,0 +1,330 @@
+/* Formats records. Messages take a path without printf() or allocation, because formatting would
+ * otherwise cost more than verifying. System records are rare, and have no such constraint. */
+#include "tools/quipu-audit/format.h"
+#include "base/codec/base64.h"
+#include "base/codec/hex.h"
+#include "base/minmax.h"
+#include "base/proto/msglog.h"
+#include "consensus/cmd.h"
+#include "tools/lib/display.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#define LINE_FIELDS_MAX 640	       /* bytes in a line, without its detail and payload */
+#define TIME_MAX_MS 253402300799999ull /* the end of the year 9999 */
+
+/* ---- Fields. Each function writes at `p` and returns the end. ----------------------------- */
+
+#define PUT_LITERAL(p, text) ((char *)mempcpy(p, text, sizeof(text) - 1))
+
+static char *put_number(char *p, uint64_t v)
+{
+	char digits[20], *first = digits + sizeof digits;
+
+	do
+		*--first = (char)('0' + v % 10);
+	while (v /= 10);
+	while (first < digits + sizeof digits)
+		*p++ = *first++;
+	return p;
+}
+
+static char *put_id(char *p, uint64_t id)
+{
+	for (int shift = 60; shift >= 0; shift -= 4)
+		*p++ = "0123456789abcdef"[id >> shift & 15];
+	return p;
+}
+
+static char *put_kind(char *p, const struct record *r)
+{
+	const char *name = record_kind_name(r->kind);
+
+	return mempcpy(p, name, strlen(name));
+}
+
+static char *put_message_id(char *p, const struct record *r)
+{
+	return hex_encode(p, r->mid, sizeof r->mid) + 2 * sizeof r->mid;
+}
+
+/* Writes a UTC time in the format of RFC 3339. */
+static char *put_time(char *p, struct formatter *f, uint64_t time_ms)
+{
+	uint64_t ms = min_u64(time_ms, TIME_MAX_MS);
+
+	if (f->second != ms / 1000 || !f->second_text[0]) {
+		time_t second = (time_t)(f->second = ms / 1000);
+		struct tm tm;
+
+		strftime(f->second_text, sizeof f->second_text, "%Y-%m-%dT%H:%M:%S",
+			 gmtime_r(&second, &tm));
+	}
+	p = mempcpy(p, f->second_text, sizeof f->second_text - 1);
+	put_number(p, 1000 + ms % 1000);
+	*p = '.';
+	return PUT_LITERAL(p + 4, "Z");
+}
+
+/* Pads the field that starts at `field` to `width` bytes, and appends the column separator. */
+static char *pad_column(const char *field, char *p, long width)
+{
+	while (p - field < width)
+		*p++ = ' ';
+	return PUT_LITERAL(p, "  ");
+}
+
+/* ---- System records ---------------------------------------------------------------------- */
+
+static bool has_detail(const struct record *r)
+{
+	return r->kind > RECORD_DIRECTORY;
+}
+
+static void describe_retention(struct buf *out, const struct record *r)
+{
+	struct buf command = BUF_INIT;
+	struct system_cmd c;
+	unsigned n = 0;
+
+	buf_u8(&command, SYSTEM_CMD_RETAIN);
+	buf_put(&command, r->payload, r->payload_len);
+	if (system_cmd_decode(&c, command.data, command.len, NULL) ||
+	    c.retain.op != (r->kind == RECORD_TRIM ? RETAIN_TRIM : RETAIN_DEAD)) {
+		buf_puts(out, "malformed retention entry");
+	} else if (r->kind == RECORD_TRIM) {
+		buf_printf(out, "deleted offsets %" PRIu64 " to %" PRIu64, c.retain.base,
+			   c.retain.end - 1);
+	} else {
+		for (uint32_t i = 0; i < c.retain.bytes_len; i++)
+			n += (unsigned)__builtin_popcount(c.retain.bytes[i]);
+		buf_printf(out, "released %u payloads among offsets %" PRIu64 " to %" PRIu64, n,
+			   c.retain.base, c.retain.end - 1);
+	}
+	buf_release(&command);
+}
+
+static void describe_signers(struct buf *out, const struct record *r)
+{
+	struct msglog_signers set;
+
+	if (msglog_signers_parse(&set, r->payload, r->payload_len, NULL)) {
+		buf_puts(out, "malformed signer set");
+		return;
+	}
+	buf_printf(out, "signer set %" PRIu64 " of epoch %u: nodes", set.version, set.id.epoch);
+	for (unsigned i = 0; i < set.n; i++)
+		buf_printf(out, " %u", set.signer[i].node);
+}
+
+static void put_json(struct buf *out, const json_t *value)
+{
+	char *text = json_dumps(value, JSON_COMPACT | JSON_ENSURE_ASCII | JSON_ENCODE_ANY);
+
+	/* DEL is the only control character that jansson does not escape. */
+	for (const char *p = text ? text : "null"; *p; p++)
+		if (*p == 0x7f)
+			buf_puts(out, "\\u007f");
+		else
+			buf_u8(out, (uint8_t)*p);
+	free(text);
+}
+
+static json_t *parse_action(const struct record *r)
+{
+	if (r->kind != RECORD_OPERATOR || !r->payload_len)
+		return NULL;
+	return json_loadb((const char *)r->payload, r->payload_len, JSON_REJECT_DUPLICATES, NULL);
+}
+
+static void describe_action(struct buf *out, const struct record *r)
+{
+	json_t *o = parse_action(r), *value;
+	const char *action = json_string_value(json_object_get(o, "action"));
+	const char *actor = json_string_value(json_object_get(o, "actor")), *key;
+
+	if (!action || !actor) {
+		buf_put(out, r->payload, r->payload_len);
+	} else {
+		buf_printf(out, "%s by %s", action, actor);
+		json_object_foreach(o, key, value) {
+			if (!strcmp(key, "action") || !strcmp(key, "actor"))
+				continue;
+			buf_printf(out, " %s=", key);
+			put_json(out, value);
+		}
+	}
+	json_decref(o);
+}
+
+/* Appends a description of a system record. A double quote is preceded by `escape`; so is a
+ * backslash if `escape` is one. */
+static void put_detail(struct buf *out, const struct record *r, char escape)
+{
+	struct buf text = BUF_INIT, safe = BUF_INIT;
+
+	if (r->kind == RECORD_ERASE)
+		buf_printf(&text, "erased account %016" PRIx64, r->key);
+	else if (r->flags & RECORD_REDACTED)
+		buf_puts(&text, "the payload was deleted");
+	else if (r->kind == RECORD_TRIM || r->kind == RECORD_REDACT)
+		describe_retention(&text, r);
+	else if (r->kind == RECORD_SIGNERS)
+		describe_signers(&text, r);
+	else if (r->kind == RECORD_OPERATOR)
+		describe_action(&text, r);
+	plain_printable(&safe, text.data, text.len, false);
+	/* A spreadsheet would evaluate such a CSV field as a formula. */
+	if (escape == '"' && safe.len && strchr("=+-@ ", safe.data[0]))
+		buf_u8(out, '\'');
+	for (size_t i = 0; i < safe.len; i++) {
+		if (escape && (safe.data[i] == '"' || safe.data[i] == (uint8_t)escape))
+			buf_u8(out, (uint8_t)escape);
+		buf_u8(out, safe.data[i]);
+	}
+	buf_release(&text);
+	buf_release(&safe);
+}
+
+/* ---- Lines ------------------------------------------------------------------------------- */
+
+static void end_fields(struct buf *out, const char *p)
+{
+	out->len = (size_t)((const uint8_t *)p - out->data);
+}
+
+static void put_jsonl(struct formatter *f, struct buf *out, uint32_t shard, const struct record *r)
+{
+	char *p = (char *)buf_reserve(out, LINE_FIELDS_MAX);
+	json_t *action = parse_action(r);
+
+	p = put_number(PUT_LITERAL(p, "{\"shard\":"), shard);
+	p = put_number(PUT_LITERAL(p, ",\"offset\":"), r->offset);
+	p = put_number(PUT_LITERAL(p, ",\"lamport\":"), r->lamport);
+	p = put_time(PUT_LITERAL(p, ",\"time\":\""), f, r->time_ms);
+	p = put_kind(PUT_LITERAL(p, "\",\"kind\":\""), r);
+	p = put_id(PUT_LITERAL(p, "\",\"from\":\""), r->sender);
+	p = put_id(PUT_LITERAL(p, "\",\"to\":\""), r->key);
+	p = put_message_id(PUT_LITERAL(p, "\",\"mid\":\""), r);
+	p = put_number(PUT_LITERAL(p, "\",\"device\":"), r->device);
+	p = put_number(PUT_LITERAL(p, ",\"seq\":"), r->seq);
+	p = put_number(PUT_LITERAL(p, ",\"n\":"), r->n);
+	p = put_number(PUT_LITERAL(p, ",\"class\":"), r->cls);
+	if (r->flags & RECORD_HAS_SOURCE) {
+		p = put_number(PUT_LITERAL(p, ",\"source_shard\":"), r->source_shard);
+		p = put_number(PUT_LITERAL(p, ",\"source_offset\":"), r->source_offset);
+	}
+	if (r->flags & RECORD_REDACTED)
+		p = PUT_LITERAL(p, ",\"redacted\":true");
+	else
+		p = put_number(PUT_LITERAL(p, ",\"size\":"), r->payload_len);
+	end_fields(out, p);
+	if (has_detail(r)) {
+		buf_puts(out, ",\"detail\":\"");
+		put_detail(out, r, '\\');
+		buf_u8(out, '"');
+	}
+	if (action) {
+		buf_puts(out, ",\"operator\":");
+		put_json(out, action);
+		json_decref(action);
+	}
+	if (f->payload && !(r->flags & RECORD_REDACTED)) {
+		buf_puts(out, ",\"payload\":\"");
+		base64_put(out, r->payload, r->payload_len);
+		buf_u8(out, '"');
+	}
+	buf_u8(out, '}');
+}
+
+static void put_csv(struct formatter *f, struct buf *out, uint32_t shard, const struct record *r)
+{
+	char *p = (char *)buf_reserve(out, LINE_FIELDS_MAX);
+
+	p = PUT_LITERAL(put_number(p, shard), ",");
+	p = PUT_LITERAL(put_number(p, r->offset), ",");
+	p = PUT_LITERAL(put_number(p, r->lamport), ",");
+	p = PUT_LITERAL(put_time(p, f, r->time_ms), ",");
+	p = PUT_LITERAL(put_kind(p, r), ",");
+	p = PUT_LITERAL(put_id(p, r->sender), ",");
+	p = PUT_LITERAL(put_id(p, r->key), ",");
+	p = PUT_LITERAL(put_message_id(p, r), ",");
+	p = PUT_LITERAL(put_number(p, r->device), ",");
+	p = PUT_LITERAL(put_number(p, r->seq), ",");
+	p = PUT_LITERAL(put_number(p, r->n), ",");
+	p = PUT_LITERAL(put_number(p, r->cls), ",");
+	if (r->flags & RECORD_HAS_SOURCE)
+		p = put_number(PUT_LITERAL(put_number(p, r->source_shard), ","), r->source_offset);
+	else
+		*p++ = ',';
+	*p++ = ',';
+	if (!(r->flags & RECORD_REDACTED))
+		p = put_number(p, r->payload_len);
+	end_fields(out, PUT_LITERAL(p, ","));
+	if (has_detail(r)) {
+		buf_u8(out, '"');
+		put_detail(out, r, '"');
+		buf_u8(out, '"');
+	}
+	if (f->payload) {
+		buf_u8(out, ',');
+		base64_put(out, r->payload, r->payload_len);
+	}
+}
+
+static void put_table(struct formatter *f, struct buf *out, uint32_t shard, const struct record *r)
+{
+	char *p = (char *)buf_reserve(out, LINE_FIELDS_MAX);
+
+	p = pad_column(p, put_number(p, shard), 5);
+	p = pad_column(p, put_number(p, r->offset), 9);
+	p = pad_column(p, put_time(p, f, r->time_ms), 0);
+	p = pad_column(p, put_kind(p, r), 9);
+	if (has_detail(r)) {
+		end_fields(out, p);
+		put_detail(out, r, 0);
+		return;
+	}
+	p = PUT_LITERAL(put_id(p, r->sender), " -> ");
+	p = PUT_LITERAL(put_id(p, r->key), ", ");
+	if (r->flags & RECORD_REDACTED)
+		p = PUT_LITERAL(p, "payload deleted");
+	else
+		p = PUT_LITERAL(put_number(p, r->payload_len), " bytes");
+	if (r->flags & RECORD_HAS_SOURCE) {
+		p = put_number(PUT_LITERAL(p, ", copy of "), r->source_shard);
+		p = put_number(PUT_LITERAL(p, ":"), r->source_offset);
+	}
+	end_fields(out, p);
+	if (f->payload && r->payload_len) {
+		buf_puts(out, ": ");
+		base64_put(out, r->payload, r->payload_len);
+	}
+}
+
+void format_header(const struct formatter *f, struct buf *out)
+{
+	if (f->format == FORMAT_TABLE)
+		buf_printf(out, "%-5s  %-9s  %-24s  %-9s  %s\n", "SHARD", "OFFSET", "TIME", "KIND",
+			   "DETAIL");
+	else if (f->format == FORMAT_CSV)
+		buf_printf(out,
+			   "shard,offset,lamport,time,kind,from,to,mid,device,seq,n,class,"
+			   "source_shard,source_offset,size,detail%s\n",
+			   f->payload ? ",payload" : "");
+}
+
+void format_record(struct formatter *f, struct buf *out, uint32_t shard, const struct record *r)
+{
+	if (f->format == FORMAT_JSONL)
+		put_jsonl(f, out, shard, r);
+	else if (f->format == FORMAT_CSV)
+		put_csv(f, out, shard, r);
+	else
+		put_table(f, out, shard, r);
+	buf_u8(out, '\n');
+}
