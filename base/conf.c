@@ -188,7 +188,7 @@ static int set_text(const struct setting *setting, char *field, const char *valu
 			       (unsigned long long)setting->max);
 	if (used + comma + n < setting->min)
 		return err_set(e, ERR_CONFIG, "the value must not be empty");
-	AN(setting->max < CONF_STRING_MAX);
+	AN(setting->max < (setting->type == T_LIST ? CONF_LIST_MAX : CONF_STRING_MAX));
 	if (comma)
 		field[used] = ',';
 	memcpy(field + used + comma, value, n + 1);

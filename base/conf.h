@@ -16,10 +16,11 @@
 #include <stdio.h>
 
 #define CONF_STRING_MAX 512
+#define CONF_LIST_MAX 2048
 #define CONF_PEERS_MAX 9
 
 #define CONF_CTYPE_STR(key) char key[CONF_STRING_MAX]
-#define CONF_CTYPE_LIST(key) char key[CONF_STRING_MAX]
+#define CONF_CTYPE_LIST(key) char key[CONF_LIST_MAX]
 #define CONF_CTYPE_U64(key) uint64_t key
 #define CONF_CTYPE_BOOL(key) bool key
 #define CONF_CTYPE_LEVEL(key) enum log_level key

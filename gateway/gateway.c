@@ -2,6 +2,7 @@
 #include "gateway/gateway.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/crypto/sign.h"
 #include "base/logf.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/auth/registration.h"
@@ -34,6 +35,7 @@ struct drain {
 struct gateway {
 	const struct conf *conf;
 	struct gateway_credentials credentials;
+	struct sign_key log_key;
 	struct registration registration;
 	struct router router;
 	struct admit admit;
@@ -143,6 +145,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 		.auditors = g->auditors,
 		.keys = g->credentials.keys,
 		.verify_signature = rest_verify_signature,
+		.admit_auditor = rest_admit_auditor,
 	};
 	rv = http_open(&g->http, &g->http_env, e);
 	if (rv)
@@ -159,8 +162,20 @@ static int open_http_server(struct gateway *g, struct err *e)
 	rest_add_contacts(g->http, g->session_env.auto_accept);
 	rest_add_discovery(g->http, &g->registration);
 	rest_add_server_info(g->http, &g->registration);
-	rv = rest_add_calls(g->http, g->conf, e);
-	return rv ? rv : rest_add_transparency(g->http, g->conf, g->io.rand, e);
+	rest_add_audit(g->http);
+	rest_add_message_proof(g->http);
+	rest_add_transparency(g->http);
+	return rest_add_calls(g->http, g->conf, e);
+}
+
+static int load_log_key(struct gateway *g, struct err *e)
+{
+	if (!transparency_has_key(g->conf)) {
+		log_event(LOG_WARN, "key_log_unsigned", "reason=\"transparency.key is not set\"");
+		return 0;
+	}
+	g->http_env.log_key = &g->log_key;
+	return transparency_load_key(&g->log_key, g->conf, g->io.rand, e);
 }
 
 int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct shard_client *shards,
@@ -190,6 +205,8 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 		rv = registration_open(&g->registration, io, conf, e);
 	if (!rv)
 		rv = open_http_server(g, e);
+	if (!rv)
+		rv = load_log_key(g, e);
 	if (rv) {
 		gateway_close(g);
 		return rv;
@@ -238,6 +255,11 @@ struct io_context *gateway_io(struct gateway *g)
 struct admit *gateway_admit(struct gateway *g)
 {
 	return &g->admit;
+}
+
+const uint8_t *gateway_log_key(const struct gateway *g)
+{
+	return g->http_env.log_key ? g->log_key.public : NULL;
 }
 
 struct router *gateway_router(struct gateway *g)
@@ -390,6 +412,7 @@ void gateway_close(struct gateway *g)
 	ws_server_free(g->ws);
 	sched_release(&g->io.sched);
 	auditor_gate_free(g->auditors);
+	sign_key_wipe(&g->log_key);
 	router_release(&g->router);
 	gateway_credentials_release(&g->credentials);
 	registration_close(&g->registration);

@@ -1928,6 +1928,63 @@ paths:
           $ref: '#/components/responses/busy-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited'
         '431':
           description: The request header is too large
+  /v1/messages/proof:
+    get:
+      summary: Get an inclusion proof for a message of this account (see audit-api.md)
+      operationId: getMessagesProof
+      security:
+      - token: []
+      parameters:
+      - name: shard
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        example: 0
+      - name: offset
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 3
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            text/plain:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '410':
+          $ref: '#/components/responses/deleted-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-not-signed-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/sync:
     get:
       summary: Get a page of the inbox
@@ -2039,6 +2096,719 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/trust:
+    get:
+      summary: Get a trust file with the cluster's public keys (see audit-api.md)
+      operationId: getAuditTrust
+      security:
+      - auditor: []
+      - {}
+      parameters: []
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            text/plain:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-not-signed-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/status:
+    get:
+      summary: Get the bounds of every shard's log
+      operationId: getAuditStatus
+      security:
+      - auditor: []
+      parameters: []
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  cluster:
+                    type: string
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  shards:
+                    type: array
+                    items:
+                      $ref: '#/components/schemas/ShardBounds'
+                required:
+                - cluster
+                - epoch
+                - shards
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/cut:
+    post:
+      summary: Get offsets below which all records up to one Lamport timestamp lie
+      description: Repeating this request returns a later cut.
+      operationId: postAuditCut
+      security:
+      - auditor: []
+      parameters: []
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  cluster:
+                    type: string
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  lamport:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  shards:
+                    type: array
+                    items:
+                      $ref: '#/components/schemas/ShardBounds'
+                required:
+                - cluster
+                - epoch
+                - lamport
+                - shards
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/checkpoint:
+    get:
+      summary: Get the latest signed checkpoint
+      operationId: getAuditShardCheckpoint
+      security:
+      - auditor: []
+      - {}
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            text/plain:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/head:
+    get:
+      summary: Get the current signer set, the latest checkpoint and the latest witnessed one
+      operationId: getAuditShardHead
+      security:
+      - auditor: []
+      - {}
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/signers/{version}:
+    get:
+      summary: Get a signer set
+      operationId: getAuditShardSignersVersion
+      security:
+      - auditor: []
+      - {}
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: version
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 1
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            text/plain:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/tile/{level}/{tile}:
+    get:
+      summary: Get a tile of hashes; `tile` is N[.p/W] of c2sp.org/tlog-tiles, and may have slashes
+      operationId: getAuditShardTileLevelTile
+      security:
+      - auditor: []
+      - {}
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: level
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: tile
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 000.p/1
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '410':
+          $ref: '#/components/responses/deleted-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/tile/entries/{tile}:
+    get:
+      summary: Get a bundle of log entries
+      operationId: getAuditShardTileEntriesTile
+      security:
+      - auditor: []
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: tile
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 000.p/1
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '410':
+          $ref: '#/components/responses/deleted-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/consistency:
+    get:
+      summary: Get a consistency proof between two sizes of the log
+      operationId: getAuditShardConsistency
+      security:
+      - auditor: []
+      - {}
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: from
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 1
+      - name: size
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 1
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '410':
+          $ref: '#/components/responses/deleted-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/inclusion:
+    get:
+      summary: Get an inclusion proof for a record
+      operationId: getAuditShardInclusion
+      security:
+      - auditor: []
+      - {}
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: offset
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 0
+      - name: size
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 1
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '410':
+          $ref: '#/components/responses/deleted-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/records:
+    get:
+      summary: Get a page of records, with a range proof if `size` is given
+      operationId: getAuditShardRecords
+      security:
+      - auditor: []
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: from
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 0
+      - name: size
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+      - name: count
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '410':
+          $ref: '#/components/responses/deleted-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/hashes:
+    get:
+      summary: Get the hashes of consecutive subtrees of 2^level records
+      operationId: getAuditShardHashes
+      security:
+      - auditor: []
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: level
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        example: 0
+      - name: from
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 0
+      - name: count
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        example: 1
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '410':
+          $ref: '#/components/responses/deleted-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/{shard}/offset:
+    get:
+      summary: Find the first record at or after a Unix time in milliseconds
+      operationId: getAuditShardOffset
+      security:
+      - auditor: []
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: time
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 0
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  offset:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                required:
+                - offset
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/groups:
@@ -4338,6 +5108,9 @@ components:
       type: http
       scheme: bearer
       bearerFormat: JWT
+    auditor:
+      type: http
+      scheme: basic
   headers:
     Quipu-Challenge:
       description: Sign this and repeat the request
@@ -4535,6 +5308,20 @@ components:
           examples:
             contacts-full:
               $ref: '#/components/examples/contacts-full'
+    deleted-limited:
+      description: '`deleted`: Deleted by retention'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            deleted:
+              $ref: '#/components/examples/deleted'
     device-mismatch-or-gap-or-seq-conflict-or-settled-limited:
       description: '`device-mismatch`: The devices do not match the account''s device list; `gap`:
         The preceding send has not been stored yet; `seq-conflict`: Sequence number used for another
@@ -4855,6 +5642,27 @@ components:
           examples:
             draining:
               $ref: '#/components/examples/draining'
+    draining-or-not-signed-or-unavailable-limited:
+      description: '`draining`: The server is shutting down; `not-signed`: No signed checkpoint exists
+        yet; `unavailable`: The shard or a required service is unavailable'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            draining:
+              $ref: '#/components/examples/draining'
+            not-signed:
+              $ref: '#/components/examples/not-signed'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
     draining-or-unavailable-limited:
       description: '`draining`: The server is shutting down; `unavailable`: The shard or a required
         service is unavailable'
@@ -5475,6 +6283,23 @@ components:
           examples:
             token-invalid:
               $ref: '#/components/examples/token-invalid'
+    token-invalid-or-token-missing-limited:
+      description: '`token-invalid`: The token was rejected; `token-missing`: The access token is
+        missing'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            token-invalid:
+              $ref: '#/components/examples/token-invalid'
+            token-missing:
+              $ref: '#/components/examples/token-missing'
     too-large:
       description: '`too-large`: Too large'
       content:
@@ -5811,6 +6636,11 @@ components:
         type: /problems/storage-quota
         title: The account has used up its storage quota
         status: 413
+    deleted:
+      value:
+        type: /problems/deleted
+        title: Deleted by retention
+        status: 410
     subprotocol:
       value:
         type: /problems/subprotocol
@@ -5956,12 +6786,46 @@ components:
         type: /problems/no-leader
         title: Some shard has no leader, or a replica is faulty
         status: 503
+    not-signed:
+      value:
+        type: /problems/not-signed
+        title: No signed checkpoint exists yet
+        status: 503
     unavailable:
       value:
         type: /problems/unavailable
         title: The shard or a required service is unavailable
         status: 503
   schemas:
+    ShardBounds:
+      type: object
+      properties:
+        shard:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        start:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        end:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        signed:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        lamport:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+      required:
+      - shard
+      - start
+      - end
+      - signed
+      - lamport
     Contact:
       type: object
       properties:

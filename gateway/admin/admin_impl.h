@@ -100,6 +100,12 @@ void admin_auditor_list(struct admin_req *r);
 struct auditor_cmd;
 int admin_propose_auditor(struct router_call *c, const struct auditor_cmd *cmd);
 
+/* audit.c */
+void admin_audit_status(struct admin_req *r);
+void admin_audit_trust(struct admin_req *r);
+void admin_audit_keys(struct admin_req *r);
+void admin_audit_rotate_key(struct admin_req *r);
+
 /* backup.c */
 void admin_backup(struct admin_req *r);
 void admin_backup_index(struct admin_req *r);

@@ -22,6 +22,8 @@ static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind, const char *
 static bool path_matches(const char *path, const char *pattern, char *param)
 {
 	for (; *pattern; pattern++, path++) {
+		if (pattern[0] == '{' && pattern[1] == '*')
+			return *path != 0;
 		if (pattern[0] == '{' && pattern[1] == '}') {
 			size_t n = strcspn(path, "/"), kept = n < HTTP_PARAM_MAX ? n : 0;
 
@@ -229,7 +231,7 @@ void http_process_header(struct http_req *r, const char *url, const char *method
 	}
 	if (!check_body_headers(r))
 		r->close = true;
-	else if (r->route->bearer && !http_authenticate(r))
+	else if (r->route->bearer && !http_is_auditor_route(r->route) && !http_authenticate(r))
 		/* Do not read the body of an unauthenticated request. */
 		r->close |= r->length > 0;
 	else if (r->route->body != HTTP_STREAM && !http_reserve_body(r))

@@ -242,6 +242,8 @@ static void run_step(struct http_req *r, struct http_conn *conn)
 	if (r->checked) {
 		if (r->route->bearer == HTTP_SIGNED)
 			r->env->verify_signature(r);
+		else if (http_is_auditor_route(r->route))
+			r->env->admit_auditor(r);
 		else
 			r->route->handle(r);
 		return;

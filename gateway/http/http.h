@@ -27,13 +27,18 @@ struct http_req;
 /* http_route.bearer: the request also needs a fresh signature by the device's auth key.
  * Cannot be combined with HTTP_STREAM, because the signature covers the body. */
 #define HTTP_SIGNED 2
+/* http_route.bearer: the request needs, or may have, an auditor credential instead of a token. */
+#define HTTP_AUDITOR 3
+#define HTTP_AUDITOR_OPTIONAL 4
 
 struct http_route {
 	const char *method;
-	const char *path; /* "{}" matches one segment, which is stored in r->param */
+	/* "{}" matches one segment, which is stored in r->param. A final "{*}" matches one or more
+	 * segments, which the handler finds in r->url. */
+	const char *path;
 	/* Responds with http_reply() or http_problem(), possibly after returning. */
 	void (*handle)(struct http_req *r);
-	uint8_t bearer; /* true or HTTP_SIGNED if an access token is required */
+	uint8_t bearer; /* true or HTTP_SIGNED if an access token is required, or HTTP_AUDITOR* */
 	/* Maximum size of the required JSON body. `false` means no body, `true` means
 	 * HTTP_BODY_SMALL, and HTTP_STREAM means a streamed body of any type. */
 	uint32_t body;
@@ -112,6 +117,11 @@ struct http_req {
 	uint64_t timer_ms;	   /* when on_timer() is due, or 0 */
 	void (*on_timer)(struct http_req *r);
 };
+
+static inline bool http_is_auditor_route(const struct http_route *route)
+{
+	return route->bearer == HTTP_AUDITOR || route->bearer == HTTP_AUDITOR_OPTIONAL;
+}
 
 /* Returns the monotonic time. */
 static inline uint64_t http_now_ms(const struct http_req *r)

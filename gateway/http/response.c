@@ -125,7 +125,9 @@ static struct MHD_Response *build_response(struct http_req *r)
 	add_handler_headers(resp, r);
 	add_common_headers(resp, r);
 	if (r->status == 401)
-		http_add_mhd_header(resp, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Bearer");
+		http_add_mhd_header(resp, MHD_HTTP_HEADER_WWW_AUTHENTICATE,
+				    http_is_auditor_route(r->route) ? "Basic realm=\"audit\"" :
+								      "Bearer");
 	if (r->status == 426) {
 		http_add_mhd_header(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
 		http_add_mhd_header(resp, "Sec-WebSocket-Version", "13");

@@ -13,6 +13,7 @@
 struct http;
 struct http_req;
 struct http_route;
+struct sign_key;
 struct tls_conn;
 
 /* The dependencies that the server and all handlers share. */
@@ -22,11 +23,14 @@ struct http_env {
 	struct router *router;
 	struct admit *admit; /* trusted proxies and the connection rate limit */
 	struct rate_limiter *limits;
-	struct auditor_gate *auditors; /* gateway/auth/auditor.h */
-	const struct token_keys *keys; /* the owner may replace them between callbacks */
+	struct auditor_gate *auditors;	/* gateway/auth/auditor.h */
+	const struct token_keys *keys;	/* the owner may replace them between callbacks */
+	const struct sign_key *log_key; /* transparency.key, or NULL if the cluster has none */
 	/* Runs in place of the handler of an HTTP_SIGNED route. Calls that handler if the
 	 * signature is valid, and responds otherwise. */
 	void (*verify_signature)(struct http_req *r);
+	/* The same for the credential and the rate limits of an HTTP_AUDITOR* route. */
+	void (*admit_auditor)(struct http_req *r);
 };
 
 /* Creates a server that borrows `env`. Returns ERR_IO if libmicrohttpd fails to start. */

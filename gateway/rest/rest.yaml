@@ -20,6 +20,7 @@ samples:
   auth_key: 6jyJhZzq6NEVvNWjsWWbcoK3LVyVrIjPEcZ5VVpbRfk
   change: pAEbgAAAAAAAAAECAQ
   code: "492017"
+  consumer: archiver
   demo_key: 5c1e8a0f7b2d4e6390a1c4d7e8f2b356
   device: 2
   element: YJoK5owVo89pA3ZkYTB-XIuy-V5-ZVDh_6LcmeQSgDw
@@ -29,6 +30,7 @@ samples:
   picture: 91b7e20c44d84f1aa3c95be7d01f6a83
   identity: 11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo
   keys: AgEBAAAA
+  level: 0
   link: YHzq1mVBTK2c0y1vS1n3Xw
   list: pgEbTwyaG-LTdxU
   mid: YHzq1mVBTK2c0y1vS1n3Xw
@@ -42,12 +44,16 @@ samples:
   present: q1ZwUeIJYH0n2mVQ8b6qvYHjvYqDk1o4pS0m3n7b9wE
   push_auth: BTBZMqHH6r4Tts7J_aSIgg
   refresh: n4bQgYhMfWWaL-qgxVrQFaO_TxsrC4Is0V1sFbDwCgg
+  shard: 0
   signature: c2lnbmVkIGJ5IHRoZSBkZXZpY2UncyBhdXRoIGtleQ
+  tile: 000.p/1
   verification: AbWk3Zt0d2Jv
   other_verification: Ac9xQ1mKp0Tz
+  version: 1
   xwing: eHdpbmcga2V5
 
 shapes:
+  ShardBounds: {shard: u32, start: u53, end: u53, signed: u53, lamport: u53}
   Contact: {account: id, accepted: bool, blocked: bool}
   Token: {account: id, device: u32, token: text, expires_in: u32}
   Prekeys: {onetime: u32, kem: u32, onetime_id: u32, kem_id: u32, signed: {"*": u32}, last_resort: u32}
@@ -86,6 +92,7 @@ problems:
   disk-refused: [503, Peers have rejected this node's disk]
   draining: [503, The server is shutting down]
   no-leader: [503, "Some shard has no leader, or a replica is faulty"]
+  not-signed: [503, No signed checkpoint exists yet]
   unavailable: [503, The shard or a required service is unavailable]
 
 routes:
@@ -256,6 +263,12 @@ routes:
     example: {seq: 1, after: 0, mid: $mid, seen: 0, class: 2, body: aGVsbG8, list: 1, keys: [{device: 1, kind: 2, bytes: AgoQ}]}
     response: Ack
     errors: [clock, storage-quota, unknown-recipient, seq-conflict, settled, gap, device-mismatch, device-stale, mailbox-full, rate, busy]
+  GET /v1/messages/proof:
+    summary: Get an inclusion proof for a message of this account (see audit-api.md)
+    query: {shard: u32, offset: u53}
+    query_example: {shard: $shard, offset: $offset}
+    type: text/plain
+    errors: [not-found, deleted, not-signed]
   GET /v1/sync:
     summary: Get a page of the inbox
     query: {cursor: u53, before: u53, limit: u32, wait: u32}
@@ -267,6 +280,65 @@ routes:
     example: {cursor: 0}
     status: 204
     errors: [ahead, not-found]
+
+  GET /v1/audit/trust:
+    summary: Get a trust file with the cluster's public keys (see audit-api.md)
+    type: text/plain
+    errors: [not-signed]
+  GET /v1/audit/status:
+    summary: Get the bounds of every shard's log
+    response: {cluster: text, epoch: u32, shards: [ShardBounds]}
+  POST /v1/audit/cut:
+    summary: Get offsets below which all records up to one Lamport timestamp lie
+    retry: Returns a later cut
+    response: {cluster: text, epoch: u32, lamport: u53, shards: [ShardBounds]}
+    errors: [disk-full]
+  GET /v1/audit/{shard}/checkpoint:
+    summary: Get the latest signed checkpoint
+    type: text/plain
+  GET /v1/audit/{shard}/head:
+    summary: Get the current signer set, the latest checkpoint and the latest witnessed one
+    type: application/octet-stream
+  GET /v1/audit/{shard}/signers/{version}:
+    summary: Get a signer set
+    type: text/plain
+  GET /v1/audit/{shard}/tile/{level}/{tile}:
+    summary: "Get a tile of hashes; `tile` is N[.p/W] of c2sp.org/tlog-tiles, and may have slashes"
+    type: application/octet-stream
+    errors: [deleted]
+  GET /v1/audit/{shard}/tile/entries/{tile}:
+    summary: Get a bundle of log entries
+    type: application/octet-stream
+    errors: [deleted]
+  GET /v1/audit/{shard}/consistency:
+    summary: Get a consistency proof between two sizes of the log
+    query: {from: u53, size: u53}
+    query_example: {from: 1, size: 1}
+    type: application/octet-stream
+    errors: [deleted]
+  GET /v1/audit/{shard}/inclusion:
+    summary: Get an inclusion proof for a record
+    query: {offset: u53, size: u53}
+    query_example: {offset: 0, size: 1}
+    type: application/octet-stream
+    errors: [deleted]
+  GET /v1/audit/{shard}/records:
+    summary: Get a page of records, with a range proof if `size` is given
+    query: {from: u53, size: u53, count: u32}
+    query_example: {from: 0}
+    type: application/octet-stream
+    errors: [deleted]
+  GET /v1/audit/{shard}/hashes:
+    summary: Get the hashes of consecutive subtrees of 2^level records
+    query: {level: u32, from: u53, count: u32}
+    query_example: {level: 0, from: 0, count: 1}
+    type: application/octet-stream
+    errors: [deleted]
+  GET /v1/audit/{shard}/offset:
+    summary: Find the first record at or after a Unix time in milliseconds
+    query: {time: u53}
+    query_example: {time: 0}
+    response: {offset: u53}
 
   POST /v1/groups:
     summary: Create a group from a signed change

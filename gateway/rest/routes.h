@@ -13,6 +13,8 @@ struct ws_server;
 
 /* The implementation of http_env.verify_signature. */
 void rest_verify_signature(struct http_req *r);
+/* The implementation of http_env.admit_auditor. */
+void rest_admit_auditor(struct http_req *r);
 
 /* gateway_open() registers the following routes. */
 
@@ -28,11 +30,11 @@ void rest_add_link(struct http *h);
 void rest_add_devices(struct http *h, struct rand *rand);
 void rest_add_keys(struct http *h);
 void rest_add_groups(struct http *h);
+void rest_add_transparency(struct http *h);
+void rest_add_audit(struct http *h);
+void rest_add_message_proof(struct http *h);
 /* Fails if the settings of the TURN servers are invalid. */
 int rest_add_calls(struct http *h, const struct conf *conf, struct err *e);
-/* Fails if the key that signs tree heads (transparency.key) cannot be loaded or created. */
-int rest_add_transparency(struct http *h, const struct conf *conf, struct rand *rand,
-			  struct err *e);
 
 /* Returns true if the cluster has a log key: transparency.key is set, or this is a single node. */
 bool transparency_has_key(const struct conf *conf);

@@ -15,7 +15,6 @@
  * Verifying the proofs is left to the client. */
 #include "base/alloc.h"
 #include "base/proto/keylog.h"
-#include "base/logf.h"
 #include "services/keys/keys.h"
 #include "gateway/rest/rest.h"
 #include "base/crypto/secret.h"
@@ -31,7 +30,7 @@
 
 static bool require_log_key(struct http_req *r)
 {
-	const struct sign_key *log_key = r->state;
+	const struct sign_key *log_key = r->env->log_key;
 
 	if (!log_key)
 		http_problem(r, 404, "no-log", "Key transparency is not configured on this cluster",
@@ -52,7 +51,7 @@ static void query_log(struct http_req *r, uint64_t account, uint8_t kind, uint64
 /* Appends the signed tree head and the public key as the JSON fields "head" and "key". */
 static void put_tree_head(struct http_req *r, uint32_t shard, uint64_t size, const uint8_t *root)
 {
-	const struct sign_key *log_key = r->state;
+	const struct sign_key *log_key = r->env->log_key;
 	struct keylog_head h = { .shard = shard,
 				 .shards = shard_client_shard_count(r->env->router->shards),
 				 .size = size };
@@ -331,12 +330,6 @@ static const struct http_route routes[] = {
 	{ NULL, NULL, NULL, false, false },
 };
 
-static void free_key(void *state)
-{
-	sign_key_wipe(state);
-	free(state);
-}
-
 bool transparency_has_key(const struct conf *c)
 {
 	return *c->transparency.key || c->n_peers <= 1;
@@ -358,21 +351,7 @@ int transparency_load_key(struct sign_key *key, const struct conf *c, struct ran
 	return 0;
 }
 
-int rest_add_transparency(struct http *h, const struct conf *c, struct rand *rand, struct err *e)
+void rest_add_transparency(struct http *h)
 {
-	struct sign_key *key;
-	int rv;
-
-	if (!transparency_has_key(c)) {
-		log_event(LOG_WARN, "key_log_unsigned", "reason=\"transparency.key is not set\"");
-		http_add_routes(h, routes, NULL, NULL);
-		return 0;
-	}
-	key = xmalloc(sizeof *key);
-	rv = transparency_load_key(key, c, rand, e);
-	if (rv)
-		free(key);
-	else
-		http_add_routes(h, routes, key, free_key);
-	return rv;
+	http_add_routes(h, routes, NULL, NULL);
 }

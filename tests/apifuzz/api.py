@@ -24,6 +24,7 @@ ADMIN_COMMANDS = {
     "plan": {"id?": "u32", "state?": "text", "successor?": "u32", "rack?": "text", "max?": "u32"},
     "shard-move": {"shard": "u32", "from": "u32", "to": "u32", "again?": "bool"},
     "scrub": {"shard?": "u32", "node?": "bool", "status?": "bool"},
+    "audit-status": {}, "audit-trust": {}, "audit-keys": {},
     "backup-index": {"shard": "u32"},
     "backup-shard": {"shard": "u32", "index": "u53"},
     "backup-end": {"shard": "u32"},

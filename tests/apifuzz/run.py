@@ -81,6 +81,7 @@ class Fuzzer:
         (self.victim,), (self.friend,) = new_accounts(nodes[0], 2)
         for device in self.victim, self.friend:     # they accept messages and groups from anyone
             assert rest(nodes[0], device, "PUT", "/v1/settings", {"requests": False})[0] == 204
+        self.auditor = nodes[0].auditor()
         self.model = Model(self.values, self.perform, sms, push, f"{self.victim.account:016x}")
 
     def fail(self, summary, detail=""):
@@ -110,7 +111,10 @@ class Fuzzer:
             return transport.admin_call(node, operation.name, request)
         if request["query"].get("wait"):    # a long poll
             abandon.setdefault("patience_s", 0.05)
-        return transport.rest_call(node, operation, request, device and device.token, **abandon)
+        token = device and device.token
+        if "/v1/audit/" in operation.name and self.rng.random() < 0.9:
+            token = self.auditor
+        return transport.rest_call(node, operation, request, token, **abandon)
 
     def execute(self, operation, device, request, on_success=None, **options):
         """Sends a request, checks its response and updates the model."""

@@ -10,6 +10,7 @@ from urllib.parse import quote, urlencode
 
 import cbor2
 from lib import wire
+from lib.audit_api import authorization
 from lib.testenv import WAIT_S
 from lib.device import Closed, Stream
 from lib.server import Admin, AdminError
@@ -53,7 +54,7 @@ def rest_target(operation, request):
 def rest_call(node, operation, request, token, patience_s=WAIT_S, body_fraction=1):
     """Sends a request, with only `body_fraction` of its body, and disconnects if no response
     has begun after patience_s."""
-    headers, body = {"Authorization": f"Bearer {token}"} if token else {}, b""
+    headers, body = {"Authorization": authorization(token)} if token else {}, b""
     if operation.content_type:
         headers["Content-Type"] = operation.content_type
     if "body" in request:

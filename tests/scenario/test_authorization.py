@@ -13,11 +13,13 @@ import pytest
 from lib.device import new_accounts
 from lib.push_service import settings
 from lib.server import Node
+from lib.waiting import until
 from test_contracts import ROUTES, SOURCE, ExampleValues, example_of, substitute, send
 
 # Includes routes that also accept a signed URL. HEAD is excluded: its response has no body.
 WITH_TOKEN = [(method, path) for method, path, operation in ROUTES
-              if operation["security"] and method != "HEAD"]
+              if {"token": []} in operation["security"] and method != "HEAD"]
+WITH_AUDITOR = [route for route in ROUTES if {"auditor": []} in route[2]["security"]]
 # Any account that knows a media ID may use these routes.
 MEDIA_READS = [("POST", "/v1/media/{media}/url"), ("GET", "/v1/media/{media}")]
 OWNED = [route for route in WITH_TOKEN if re.search("{(group|link|media)}", route[1]) and
@@ -27,7 +29,8 @@ OWNED = [route for route in WITH_TOKEN if re.search("{(group|link|media)}", rout
 @pytest.fixture(scope="module")
 def values(tmp_path_factory):
     work_dir = tmp_path_factory.mktemp("matrix")
-    node = Node(work_dir / "data", ["registration.provider=log", *settings(work_dir)]).start()
+    node = Node(work_dir / "data", ["registration.provider=log", "gateway.auth_failures=0",
+                                    *settings(work_dir)]).start()
     values = ExampleValues(node)
     for method, path in (name.split() for name in SOURCE["routes"]):
         if path.startswith("/v1/verification") or name_of(method, path) in SETUP_ROUTES:
@@ -90,3 +93,16 @@ def test_foreign_resource_is_indistinguishable_from_a_missing_one(values, method
     foreign = call(values, method, path, outsider.token, offset=3)
     absent = call(values, method, path, outsider.token, offset=3, **unknown_ids)
     assert foreign == absent and foreign[0] >= 400
+
+
+def test_audit_routes_reject_everything_but_a_valid_auditor_credential(values):
+    revoked = values.node.auditor("revoked")
+    values.node.admin("auditor-revoke", name="revoked")
+    until(lambda: call(values, "GET", "/v1/audit/status", revoked)[0] == 401, "the revocation")
+    for method, path, operation in WITH_AUDITOR:
+        for credential in revoked, (values.auditor[0], "guess"):
+            assert call(values, method, path, credential) == (401, "/problems/token-invalid"), path
+        for token in None, values.alice.token:
+            result = call(values, method, path, token)
+            assert (result == (401, "/problems/token-missing")) != ({} in operation["security"])
+    assert call(values, "GET", "/v1/sync", values.auditor) == (401, "/problems/token-missing")

@@ -15,6 +15,7 @@ import pytest
 import yaml
 
 from lib.testenv import ROOT, WAIT_S
+from lib.audit_api import authorization, wait_signed
 from lib.device import new_accounts
 from lib.group import ADD, CREATE, Group
 from lib.keyring import Keyring, rest, b64
@@ -54,7 +55,7 @@ def send(address, method, path, body=None, token=None, headers={}):
     """Returns (status, media type, content, headers)."""
     headers = dict(headers)
     if token:
-        headers["Authorization"] = f"Bearer {token}"
+        headers["Authorization"] = authorization(token)
     if isinstance(body, (dict, list)):
         headers["Content-Type"] = "application/json"
         body = json.dumps(body)
@@ -73,7 +74,7 @@ def send(address, method, path, body=None, token=None, headers={}):
 def node(tmp_path_factory):
     work_dir = tmp_path_factory.mktemp("contracts")
     node = Node(work_dir / "data", ["registration.provider=log", "web.development=yes",
-                                    *settings(work_dir)]).start()
+                                    "audit.checkpoint_ms=50ms", *settings(work_dir)]).start()
     yield node
     node.finish()
 
@@ -89,6 +90,10 @@ def example_of(route, values):
 def requires_token(operation):
     """Returns whether a bearer token is the only way to authorize the route."""
     return operation["security"] == [{"token": []}]
+
+
+def accepts_auditor(operation):
+    return {"auditor": []} in operation["security"]
 
 
 def takes_json(operation):
@@ -123,7 +128,10 @@ class ExampleValues:
             "refresh": b64(hashlib.sha256(self.phone.refresh_secret).digest()),
             "xwing": b64(os.urandom(1216)),
             **{name: SOURCE["samples"][name]
-               for name in ("element", "prefix", "p256dh", "push_auth")}}
+               for name in ("element", "prefix", "p256dh", "push_auth", "consumer", "level", "tile",
+                            "version")},
+            "shard": 0, "offset": 0}
+        self.auditor = node.auditor()
         self.next_secret = next_secret
 
     def __getitem__(self, name):
@@ -143,6 +151,8 @@ class ExampleValues:
         return self.live[name]
 
     def token(self, method, path):
+        if path.startswith("/v1/audit/"):
+            return self.auditor
         if path == "/v1/tokens":
             return self.bob.token
         uses_phone = path.startswith(("/v1/accounts/", "/v1/devices/link"))
@@ -162,8 +172,8 @@ class ExampleValues:
             self.signers[self.phone.token] = self.phone.signer()
         elif (method, path) == ("POST", "/v1/devices/link"):
             self.live["link"] = response["id"]
-        elif (method, path) == ("PUT", "/v1/groups/{group}/messages"):
-            self.live["offset"] = response["offset"]
+        elif method == "PUT" and path in ("/v1/messages/{account}", "/v1/groups/{group}/messages"):
+            self.live.update(shard=response["shard"], offset=response["offset"])
 
 
 def substitute(example, values):
@@ -216,7 +226,7 @@ def test_every_problem_type_is_documented():
 def test_documented_routes_match_the_route_tables():
     tables = {(method, path) for file in (ROOT / "gateway").rglob("*.c")
               for method, path in re.findall(r'^\t\{ "([A-Z]+)", "(/[^"]*)",',
-                                             file.read_text(), re.M)}
+                                             file.read_text().replace("{*}", "{}"), re.M)}
     assert len(tables) > 40
     assert {(m, re.sub(r"{\w+}", "{}", p)) for m, p, _ in ROUTES} == tables
 
@@ -233,6 +243,8 @@ def test_examples_get_the_documented_responses(node):
             validate(content["schema"], content["example"])
             validate(content["schema"], body)
         url = re.sub(r"{(\w+)}", lambda m: str(values[m.group(1)]), path)
+        if path.startswith("/v1/audit/"):
+            wait_signed(node)
         query = substitute(route.get("query_example", {}), values)
         url += "?" * bool(query) + "&".join(f"{k}={v}" for k, v in query.items())
         token = values.token(method, path) if operation["security"] else None
@@ -275,7 +287,7 @@ def test_examples_get_the_documented_responses(node):
 
 def test_protected_routes_require_a_token(node):
     for method, path, operation in ROUTES:
-        if requires_token(operation):
+        if requires_token(operation) or operation["security"] == [{"auditor": []}]:
             url = re.sub(r"{\w+}", "1", path)
             body = {} if takes_json(operation) else None
             response = send(node.address, method, url, body)
@@ -285,11 +297,13 @@ def test_protected_routes_require_a_token(node):
 def test_invalid_requests_get_documented_problems(node):
     """Sends malformed IDs, IDs of the wrong kind, unknown IDs and invalid bodies."""
     (device,), = new_accounts(node, 1)
+    auditor = node.auditor()
     seen = set()
     for method, path, operation in ROUTES:
+        token = auditor if accepts_auditor(operation) else device.token
         for value in "1", "00000000000000aa", "80000000000000aa":
             response = send(node.address, method, re.sub(r"{\w+}", value, path),
-                            {} if takes_json(operation) else None, device.token)
+                            {} if takes_json(operation) else None, token)
             if response[0] >= 400 and method != "HEAD":   # a HEAD response has no body
                 seen.add(documented_problem(operation, response))
         if takes_json(operation):
@@ -297,7 +311,7 @@ def test_invalid_requests_get_documented_problems(node):
                                      ("application/json", "[]", "bad-request")):
                 c = http.client.HTTPConnection(node.address, timeout=WAIT_S)
                 c.request(method, re.sub(r"{\w+}", "80000000000000aa", path), body, {
-                    "Content-Type": kind, "Authorization": f"Bearer {device.token}"})
+                    "Content-Type": kind, "Authorization": authorization(token)})
                 response = c.getresponse()
                 got = documented_problem(operation, (
                     response.status, response.headers["Content-Type"], response.read(),

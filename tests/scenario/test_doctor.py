@@ -123,6 +123,8 @@ def healthy(n):
                   "gateway_expires": 0},
         "push-status": {"providers": ["apns"], "open_circuits": [], "settings": "0123abcd",
                         "lag_ms": 0, "shards": [{"shard": s, "abandoned": 1} for s in range(6)]},
+        "audit-status": {"checkpoint_ms": 1000,
+                         "shards": [{"shard": s, "lag_ms": 900} for s in range(6)]},
         "media": {"level": "ok", "free_bytes": 1 << 40, "size_bytes": 2 << 40, "directory_id": 77,
                   "readonly": False, "gc": {"ended_s": int(now) - 60}},
     }
@@ -240,6 +242,8 @@ CASES = [
     ("unsafe-recovered", WARN, on_node_2(["status", "recovered"], {
         "epoch": 65543, "dead": "2,3", "shards": 6, "acknowledged": False}),
      "6 shards were recovered without nodes 2,3"),
+    ("checkpoint-lag", WARN, on_all_nodes(["audit-status", "shards", 4, "lag_ms"], 45000),
+     "shard 4 has had unsigned records for 45 s"),
     ("no-leader", ERROR, no_leader, "1 shard: 4"),
     ("faulty", ERROR, lambda s: s[2]["shards"]["shards"][3].update(
         faulty=True, reason="bad crc"), "shard 3: bad crc"),

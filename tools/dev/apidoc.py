@@ -134,6 +134,7 @@ ANY = ["bad-request", "length-required", "too-large", "internal"]
 SIGNED = ["signature-required", "no-device-key", "signature", "rate"]
 BEARER = ["token-missing", "token-expired", "token-invalid", "device-removed", "unavailable",
           "rate"]
+AUDITOR = ["token-missing", "token-invalid", "not-found", "unavailable", "rate"]
 BODY = ["media-type", "unavailable", "disk-full"]
 
 HEADERS = {
@@ -206,7 +207,8 @@ class Problems:
 
 
 def operation(method, path, auth, spec, samples, problems):
-    bearer, signed = auth != "false", auth == "HTTP_SIGNED"
+    bearer, signed = auth in ("true", "HTTP_SIGNED"), auth == "HTTP_SIGNED"
+    auditor = auth.startswith("HTTP_AUDITOR")
     o = {"summary": spec["summary"]}
     if ("retry" in spec) != (method == "POST"):
         raise SystemExit(f"gen-docs: {method} {path}: exactly the POST routes need `retry`")
@@ -218,6 +220,7 @@ def operation(method, path, auth, spec, samples, problems):
     o["operationId"] = method.lower() + "".join(
         w.capitalize() for w in re.findall(r"\w+", path.replace("v1", "")))
     o["security"] = ([{"token": []}] if bearer else
+                     [{"auditor": []}] + [{}] * auth.endswith("OPTIONAL") if auditor else
                      [{"token": []}, {}] if "alt_auth" in spec else [])
     query = filled(spec.get("query_example", {}), samples)
     o["parameters"] = [
@@ -240,7 +243,7 @@ def operation(method, path, auth, spec, samples, problems):
         o["requestBody"] = {"required": True, "content": {spec["raw"]: {
             "schema": {"type": "string", "format": "binary"}, "example": spec["example"]}}}
     errors = ANY + BEARER * bearer + BODY * ("body" in spec) + spec.get("errors", [])
-    errors += SIGNED * signed
+    errors += SIGNED * signed + AUDITOR * auditor
     if method == "DELETE":
         errors += ["disk-full"]    # a deletion is also a write
     if (bearer or "alt_auth" in spec) and method not in ("GET", "HEAD"):
@@ -303,7 +306,8 @@ def openapi(rows, routes):
         "paths": paths,
         "components": {
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer",
-                                          "bearerFormat": "JWT"}},
+                                          "bearerFormat": "JWT"},
+                                "auditor": {"type": "http", "scheme": "basic"}},
             "headers": {name: {"description": text, "schema": schema}
                         for name, (text, schema) in HEADERS.items()},
             "responses": dict(sorted(problems.responses.items())),

@@ -474,6 +474,10 @@ static int back_up_cluster(struct backup_job *job)
 		rv = ctl_fail(job->c, ERR_INVALID, "", &e);
 		goto out;
 	}
+	if (ctl_await_checkpoints(job->c))
+		fputs("quipuctl: warning: the newest records have no signed checkpoint, so they "
+		      "cannot be verified from this backup; see quipuctl audit status\n",
+		      stderr);
 	progress_begin(&job->progress, "backup", estimate_size(job), job->c->json);
 	job->min_lamport = UINT64_MAX;
 	for (i = 0; i < ctl_uint(job->cluster, "shards") && !rv; i++)

@@ -280,6 +280,28 @@ static const struct cli_command commands[] = {
 	  .description = "NODE is the ID of the new leader. Run this command on the node that "
 			 "currently leads the shard, which \"quipuctl leaders\" shows.",
 	  .example = "quipuctl transfer 3 2" },
+	{ "audit", "", "Show the state and the keys of the signed message log",
+	  .description = "The replicas of each shard sign checkpoints of its log. Auditors verify "
+			 "the log against them with quipu-audit." },
+	{ "audit status", "", "Show how much of each shard's log is signed", RUN(ctl_audit_status),
+	  .description = "The records from offset \"start\" up to \"end\" can be read. \"signed\" "
+			 "and \"witnessed\" are the sizes of the latest checkpoints that the "
+			 "replicas and outside witnesses have signed. An idle shard signs nothing, "
+			 "so its age grows.",
+	  .example = "quipuctl audit status" },
+	{ "audit trust", "", "Print the trust file that auditors need", RUN(ctl_audit_trust),
+	  .description = "The file has the cluster's public keys and contains no secret. Give it "
+			 "to auditors over a channel that prevents tampering.",
+	  .example = "quipuctl audit trust >cluster.trust" },
+	{ "audit keys", "", "Print each shard's origin and verifier keys", RUN(ctl_audit_keys),
+	  .description = "The keys are in the format of c2sp.org/signed-note. An outside witness "
+			 "needs the origin and the log key of every shard.",
+	  .example = "quipuctl audit keys" },
+	{ "audit rotate-key", "", "Replace the key with which this node cosigns checkpoints",
+	  RUN(ctl_audit_rotate_key),
+	  .description = "The replicas of each shard endorse the new key, so existing trust files "
+			 "remain valid. Rotate one node at a time, while all nodes are up.",
+	  .example = "quipuctl audit rotate-key" },
 	{ "feature", "", "Show or raise the cluster's feature level",
 	  .description = "The feature level determines which data formats and operations the "
 			 "cluster may use. It lets different versions run together during a "

@@ -37,6 +37,15 @@ int ctl_transfer(struct ctl *c);
 int ctl_feature_status(struct ctl *c);
 int ctl_feature_raise(struct ctl *c);
 
+/* The signed message log */
+int ctl_audit_status(struct ctl *c);
+int ctl_audit_trust(struct ctl *c);
+int ctl_audit_keys(struct ctl *c);
+int ctl_audit_rotate_key(struct ctl *c);
+/* Waits a few seconds for signed checkpoints of all records that exist now. Returns the number of
+ * shards that still lack one, or 0 if the node cannot report checkpoints. */
+size_t ctl_await_checkpoints(struct ctl *c);
+
 /* Node operation */
 int ctl_config(struct ctl *c);
 int ctl_config_check(struct ctl *c);

@@ -123,6 +123,7 @@ static void collect_node(struct doctor_node *nd, const char *socket)
 	if (nd->status && json_is_true(json_object_get(nd->status, "ready"))) {
 		fetch_optional_state(a, nd, "push-status", &nd->push);
 		fetch_optional_state(a, nd, "media", &nd->media);
+		fetch_optional_state(a, nd, "audit-status", &nd->audit);
 	}
 	admin_client_free(a);
 }
@@ -138,6 +139,7 @@ static void release_node(struct doctor_node *nd)
 	json_decref(nd->scrub);
 	json_decref(nd->push);
 	json_decref(nd->media);
+	json_decref(nd->audit);
 }
 
 /* ---- Output ------------------------------------------------------------------------------ */

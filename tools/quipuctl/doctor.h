@@ -22,7 +22,7 @@ enum doctor_severity { DOCTOR_OK, DOCTOR_WARN, DOCTOR_ERROR };
 struct doctor_node {
 	const char *socket;
 	char error[256]; /* the connection error, or empty if the node was reachable */
-	json_t *status, *nodes, *shards, *stats, *config, *certs, *scrub, *push, *media;
+	json_t *status, *nodes, *shards, *stats, *config, *certs, *scrub, *push, *media, *audit;
 	int64_t skew_ms; /* the node's clock minus the local clock, corrected for latency */
 };
 
@@ -38,9 +38,10 @@ void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severi
 		   const char *location, const char *fmt, ...)
 	__attribute__((format(printf, 5, 6)));
 
-/* Check push notifications and media storage. Called by doctor_run_checks(). */
+/* Check push notifications, media storage and checkpoints. Called by doctor_run_checks(). */
 void doctor_check_push(struct doctor *d);
 void doctor_check_media(struct doctor *d);
+void doctor_check_audit(struct doctor *d);
 
 /* Runs all checks on the collected responses. */
 void doctor_run_checks(struct doctor *d);

@@ -568,4 +568,5 @@ void doctor_run_checks(struct doctor *d)
 	check_leader_balance(d, &members);
 	doctor_check_push(d);
 	doctor_check_media(d);
+	doctor_check_audit(d);
 }

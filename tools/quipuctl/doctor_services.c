@@ -1,4 +1,4 @@
-/* The push notification and media storage checks of quipuctl doctor. */
+/* The checks of quipuctl doctor for push notifications, media storage and signed checkpoints. */
 #include "tools/quipuctl/ctl.h"
 #include "tools/quipuctl/doctor.h"
 
@@ -7,8 +7,9 @@
 #include <string.h>
 
 #define PUSH_LAG_WARN_MS 60000
-#define ABANDONED_WARN 100  /* across all shards; a few are normal when users leave */
-#define MISSED_SCANS_WARN 3 /* scan intervals without a completed orphan scan */
+#define CHECKPOINT_LAG_WARN 30 /* intervals for which a record may stay unsigned */
+#define ABANDONED_WARN 100     /* across all shards; a few are normal when users leave */
+#define MISSED_SCANS_WARN 3    /* scan intervals without a completed orphan scan */
 
 static const char *node_name(const struct doctor_node *nd, char out[24])
 {
@@ -127,4 +128,28 @@ void doctor_check_media(struct doctor *d)
 				      "the media directory differs from that of node %" PRIu64,
 				      ctl_uint(first->status, "id"));
 	}
+}
+
+void doctor_check_audit(struct doctor *d)
+{
+	const struct doctor_node *nd = d->node;
+	const json_t *shard, *worst = NULL;
+	size_t i, lagging = 0;
+	uint64_t limit_ms;
+
+	while (nd < d->node + d->n && !nd->audit) /* every node reports all shards */
+		nd++;
+	if (nd == d->node + d->n || !ctl_uint(nd->audit, "checkpoint_ms"))
+		return;
+	limit_ms = CHECKPOINT_LAG_WARN * ctl_uint(nd->audit, "checkpoint_ms");
+	json_array_foreach(json_object_get(nd->audit, "shards"), i, shard) {
+		lagging += ctl_uint(shard, "lag_ms") > limit_ms;
+		if (ctl_uint(shard, "lag_ms") > ctl_uint(worst, "lag_ms"))
+			worst = shard;
+	}
+	if (lagging)
+		doctor_report(d, DOCTOR_CHECKPOINT, DOCTOR_WARN, "cluster",
+			      "shard %" PRIu64 " has had unsigned records for %" PRIu64
+			      " s; shards affected: %zu",
+			      ctl_uint(worst, "shard"), ctl_uint(worst, "lag_ms") / 1000, lagging);
 }

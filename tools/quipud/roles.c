@@ -14,6 +14,7 @@
 #include "media/service.h"
 #include "push/dispatcher.h"
 #include "push/push.h"
+#include "services/audit/witness.h"
 #include "services/chat/fanout.h"
 #include "tools/quipud/certs.h"
 #include "tools/quipud/signing.h"
@@ -31,7 +32,8 @@ struct roles {
 	struct media_service *media; /* NULL if media is disabled */
 	struct push *push;
 	struct push_dispatcher *dispatcher;
-	struct audit_signer *signer; /* owned by the node */
+	struct audit_signer *signer;	  /* owned by the node */
+	struct witness_client *witnesses; /* NULL if there are none */
 	struct admin *admin;
 	struct admin_env admin_env;
 	struct health_source health;
@@ -259,6 +261,8 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 	if (!rv)
 		web_add_routes(gateway_http(r->gateway), env->loop, env->conf, r->media);
 	if (!rv)
+		rv = witness_client_start(&r->witnesses, env->node, env->loop, env->conf, e);
+	if (!rv)
 		rv = open_admin(r, e);
 	/* Listen last, so that a client that can connect can also be served. */
 	if (!rv)
@@ -320,6 +324,7 @@ void roles_close(struct roles *r)
 	kafka_port_close(r->kafka);
 	gateway_close(r->gateway);
 	media_service_close(r->media);
+	witness_client_stop(r->witnesses);
 	push_dispatcher_stop(r->dispatcher);
 	if (r->push)
 		push_close(r->push);

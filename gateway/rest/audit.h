@@ -1,0 +1,45 @@
+/* Interface between the audit routes (audit.c), their admission (audit_admission.c) and the
+ * senders' proofs (message_proof.c). Failures follow the convention of rest.h. */
+#ifndef QUIPU_GATEWAY_REST_AUDIT_H
+#define QUIPU_GATEWAY_REST_AUDIT_H
+
+#include "gateway/audit_survey.h"
+#include "gateway/auth/auditor.h"
+#include "gateway/rest/rest.h"
+#include "services/audit/audit.h"
+
+#define REST_TYPE_TEXT "text/plain; charset=utf-8"
+
+/* The r->data of a request to an HTTP_AUDITOR* route. Its r->state is a struct map, which counts
+ * the open requests of each auditor. */
+struct audit_reader {
+	struct auditor_check check;
+	bool authenticated;
+	uint64_t paced_since_ms;
+	void (*resume)(struct http_req *r); /* runs when the rate limit allows it */
+	/* For the handlers. */
+	uint32_t shard;
+	struct audit_request request;
+	uint64_t covered; /* the response requires a signed checkpoint of at least this size */
+	bool is_tile;
+	struct audit_survey survey;
+};
+
+/* Calls next() as soon as the auditor's rate limit allows another read, or responds with 429 if
+ * that takes more than a few seconds. */
+void rest_audit_pace(struct http_req *r, void (*next)(struct http_req *r));
+
+/* Charges a read of `bytes` to the auditor, if the request has one. */
+void rest_audit_charge(struct http_req *r, size_t bytes);
+
+/* Applies the limits for an anonymous request that queries every shard. */
+bool rest_audit_limit_survey(struct http_req *r);
+
+/* Fails unless the cluster is at FEATURE_AUDIT. */
+bool rest_audit_is_available(struct http_req *r);
+
+/* Sends an audit query to an existing shard. If the call cannot be started, `cb` does not run. */
+void rest_audit_query(struct http_req *r, uint32_t shard, const struct audit_request *request,
+		      router_cb *cb);
+
+#endif

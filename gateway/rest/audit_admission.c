@@ -1,0 +1,185 @@
+/* Authenticates and limits the requests to the audit routes.
+ *
+ * A request with an auditor credential is charged to that auditor's read rate, even on a public
+ * route, and is exempt from the limits on addresses. At the limit it is delayed instead of
+ * rejected, so that a replay proceeds at an even pace.
+ *
+ * An anonymous request is limited per address, and also per gateway, because one client can have
+ * many addresses. */
+#include "base/alloc.h"
+#include "base/codec/base64.h"
+#include "base/crypto/hash.h"
+#include "consensus/cluster/feature.h"
+#include "gateway/rest/audit.h"
+#include "gateway/rest/routes.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#define PACE_MAX_MS 5000 /* longest delay before a request is rejected */
+/* Open requests of one auditor. A read is charged only when it completes, so this also bounds the
+ * auditor's debt. */
+#define OPEN_REQUESTS_MAX 128
+#define RETRY_MS 1000
+#define SURVEY_MS_PER_SHARD 2 /* anonymous surveys cause at most 500 queries per second */
+
+static bool limit_anonymous(struct http_req *r, const struct rate_limit *per_address,
+			    const struct rate_limit *per_gateway)
+{
+	uint8_t address[8];
+
+	return !http_address(r, address) || (rest_limit(r, per_address, address, sizeof address) &&
+					     rest_limit(r, per_gateway, "", 1));
+}
+
+bool rest_audit_limit_survey(struct http_req *r)
+{
+	static const struct rate_limit per_address = { "audit-trust", 10, 6000 };
+	const struct audit_reader *reader = r->data;
+	uint64_t shards = shard_client_shard_count(r->env->router->shards);
+	const struct rate_limit per_gateway = { "audit-trust-total", 20,
+						shards * SURVEY_MS_PER_SHARD };
+
+	return reader->authenticated || limit_anonymous(r, &per_address, &per_gateway);
+}
+
+bool rest_audit_is_available(struct http_req *r)
+{
+	if (shard_client_feature_level(r->env->router->shards) >= FEATURE_AUDIT)
+		return true;
+	r->retry_s = 1;
+	http_problem(r, 503, "unavailable", "The shard or a required service is unavailable",
+		     "the signed message log requires feature level 6");
+	return false;
+}
+
+void rest_audit_query(struct http_req *r, uint32_t shard, const struct audit_request *request,
+		      router_cb *cb)
+{
+	struct router_call *c = rest_begin_call(r, router_shard_key(r->env->router, shard), cb);
+
+	if (!c)
+		return;
+	audit_query(&c->query, request);
+	router_query(r->env->router, c);
+}
+
+void rest_audit_charge(struct http_req *r, size_t bytes)
+{
+	const struct audit_reader *reader = r->data;
+
+	if (reader->authenticated)
+		auditor_read_charge(r->env->auditors, &reader->check.auditor, bytes);
+}
+
+static void resume_when_allowed(struct http_req *r)
+{
+	struct audit_reader *reader = r->data;
+	uint64_t wait_ms = auditor_read_wait_ms(r->env->auditors, &reader->check.auditor);
+
+	if (!wait_ms)
+		reader->resume(r);
+	else if (r->env->io->draining ||
+		 http_now_ms(r) + wait_ms > reader->paced_since_ms + PACE_MAX_MS)
+		http_rate_limited(r, "audit-reads", wait_ms);
+	else
+		http_set_timer(r, wait_ms, resume_when_allowed);
+}
+
+void rest_audit_pace(struct http_req *r, void (*next)(struct http_req *r))
+{
+	struct audit_reader *reader = r->data;
+
+	reader->resume = next;
+	reader->paced_since_ms = http_now_ms(r);
+	resume_when_allowed(r);
+}
+
+/* Adds `delta` to the number of the auditor's open requests, and returns the sum. */
+static uintptr_t count_open_requests(struct http_req *r, int delta)
+{
+	const struct audit_reader *reader = r->data;
+	const char *name = reader->check.auditor.name;
+	uint64_t key = xxh3(name, strlen(name)) | 1;
+	uintptr_t count = (uintptr_t)map_del(r->state, key) + (uintptr_t)delta;
+
+	if (count)
+		map_put(r->state, key, (void *)count);
+	return count;
+}
+
+static void on_checked(struct auditor_check *check, enum auditor_verdict verdict)
+{
+	struct http_req *r = check->arg;
+	struct audit_reader *reader = r->data;
+
+	reader->authenticated = verdict == AUDITOR_ALLOWED;
+	if (verdict == AUDITOR_DENIED)
+		http_auth_failed(r, "the auditor credential is unknown, revoked or expired");
+	else if (verdict == AUDITOR_UNAVAILABLE)
+		http_problem_call(r, ERR_UNAVAILABLE);
+	else if (count_open_requests(r, 1) > OPEN_REQUESTS_MAX)
+		http_rate_limited(r, "open-requests", RETRY_MS);
+	else
+		rest_audit_pace(r, r->route->handle);
+}
+
+/* `encoded` is the base64 of NAME:SECRET (RFC 7617). */
+static void authenticate(struct http_req *r, const char *encoded)
+{
+	struct auditor_check *check = &((struct audit_reader *)r->data)->check;
+	struct buf text = BUF_INIT;
+	const uint8_t *colon = NULL;
+
+	if (base64_get(&text, encoded, strlen(encoded)) && text.len)
+		colon = memchr(text.data, ':', text.len);
+	if (!colon) {
+		http_auth_failed(r, "the Basic credentials are not the base64 of NAME:SECRET");
+	} else {
+		size_t name_len = (size_t)(colon - text.data);
+
+		auditor_init(&check->auditor, text.data, name_len, colon + 1,
+			     text.len - name_len - 1);
+		check->cb = on_checked;
+		check->arg = r;
+		if (auditor_check(r->env->auditors, check) == AUDITOR_ALLOWED)
+			on_checked(check, AUDITOR_ALLOWED);
+	}
+	if (text.len)
+		explicit_bzero(text.data, text.len);
+	buf_release(&text);
+}
+
+static void free_reader(struct http_req *r)
+{
+	struct audit_reader *reader = r->data;
+
+	if (reader->authenticated)
+		count_open_requests(r, -1);
+	auditor_check_cancel(&reader->check);
+	audit_survey_release(&reader->survey);
+	free(reader);
+}
+
+void rest_admit_auditor(struct http_req *r)
+{
+	static const struct rate_limit per_address = { "audit", 500, 20 };
+	static const struct rate_limit per_gateway = { "audit-total", 2000, 1 };
+	const char *authorization = http_header(r, "Authorization");
+	bool has_credential = authorization && strncasecmp(authorization, "Basic ", 6) == 0;
+
+	if (!has_credential && r->route->bearer == HTTP_AUDITOR) {
+		http_problem(r, 401, "token-missing", "The token was rejected",
+			     "the request needs an auditor credential, with Basic authentication");
+		return;
+	}
+	if (!rest_audit_is_available(r))
+		return;
+	r->data = xcalloc(1, sizeof(struct audit_reader));
+	r->cleanup = free_reader;
+	if (has_credential)
+		authenticate(r, authorization + 6);
+	else if (limit_anonymous(r, &per_address, &per_gateway))
+		r->route->handle(r);
+}

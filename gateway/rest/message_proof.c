@@ -1,0 +1,152 @@
+/* GET /v1/messages/proof?shard,offset gives the sender of a message an inclusion proof for it
+ * (base/proto/msglog_proof.h). The acknowledgement of the send has the shard and the offset.
+ *
+ * The handler reads the record, waits briefly for a checkpoint that covers it, and then reads the
+ * proof. The record of another account has the same response as an offset that does not exist. */
+#include "base/conf.h"
+#include "base/proto/msglog_proof.h"
+#include "gateway/rest/audit.h"
+#include "gateway/rest/routes.h"
+#include "log/segment/frame.h"
+
+#include <string.h>
+
+#define OFFSET_MAX ((1ull << 53) - 1)
+#define CHECKPOINT_WAIT_MS 3000
+#define CHECKPOINT_POLL_MS 250
+
+/* r->index is the shard and r->from the offset. r->saved holds the entry, which has r->limit bytes,
+ * and then the checkpoint. */
+
+static void on_hashes_loaded(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	struct msglog_proof proof = {
+		.entry = cursor_of(r->saved.data, r->limit),
+		.index = r->from,
+		.checkpoint = cursor_of(r->saved.data + r->limit, r->saved.len - r->limit),
+	};
+
+	if (!rest_call_succeeded(r, err, res))
+		return;
+	if (res->records_len > sizeof proof.hashes) {
+		http_problem_call(r, ERR_FORMAT);
+		return;
+	}
+	proof.n_hashes = (unsigned)(res->records_len / SHA256_LEN);
+	if (proof.n_hashes)
+		memcpy(proof.hashes, res->records, res->records_len);
+	msglog_proof_put(&r->reply, &proof);
+	http_reply(r, 200, REST_TYPE_TEXT);
+}
+
+/* Saves the checkpoint and returns its size, or returns 0 if it does not cover the record. If the
+ * trust file requires witnesses, only a witnessed checkpoint is of use to the sender. */
+static uint64_t save_checkpoint(struct http_req *r, const struct result *res)
+{
+	struct audit_head head;
+	struct cursor text;
+	struct note note;
+
+	if (res->status || audit_head_get(&head, res->records, res->records_len, NULL))
+		return 0;
+	text = r->env->conf->witness.quorum ? head.witnessed : head.checkpoint;
+	if (note_parse(&note, text.p, cursor_left(&text), NULL) || note.size <= r->from)
+		return 0;
+	buf_put(&r->saved, text.p, cursor_left(&text));
+	return note.size;
+}
+
+static void load_head(struct http_req *r);
+
+static void on_head_loaded(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	struct audit_request request = { .op = AUDIT_Q_INCLUSION, .from = r->from };
+
+	if (!rest_end_call(r, err))
+		return;
+	request.size = save_checkpoint(r, res);
+	if (request.size) {
+		rest_audit_query(r, r->index, &request, on_hashes_loaded);
+	} else if (http_now_ms(r) < r->poll_deadline_ms && !r->env->io->draining) {
+		http_set_timer(r, CHECKPOINT_POLL_MS, load_head);
+	} else {
+		r->retry_s = 1;
+		http_problem(r, 503, "not-signed", "No signed checkpoint exists yet",
+			     "the message is not under a signed checkpoint yet");
+	}
+}
+
+static void load_head(struct http_req *r)
+{
+	rest_audit_query(r, r->index, &(struct audit_request){ .op = AUDIT_Q_HEAD },
+			 on_head_loaded);
+}
+
+/* The copies of a message also name its sender, but they describe other accounts' inboxes. */
+static bool is_sent_by(const struct record *record, uint64_t account)
+{
+	return (record->kind == RECORD_MESSAGE || record->kind == RECORD_RECEIPT) &&
+	       record->sender == account && record->part == 0;
+}
+
+static void on_record_loaded(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	struct audit_page page;
+	struct record record;
+
+	if (!rest_end_call(r, err))
+		return;
+	if (res->status == ST_TRUNCATED) {
+		http_problem_status(r, ST_TRUNCATED);
+	} else if (res->status || audit_page_get(&page, res->records, res->records_len, NULL) ||
+		   audit_page_next(&page, &record) != 1 ||
+		   !is_sent_by(&record, r->claims.account)) {
+		http_problem(r, 404, "not-found", "Not found",
+			     "this account has sent no message with that shard and offset");
+	} else {
+		record_put_entry(&r->saved, &record);
+		r->limit = (uint32_t)r->saved.len;
+		r->poll_deadline_ms = http_now_ms(r) + CHECKPOINT_WAIT_MS;
+		load_head(r);
+	}
+}
+
+static void on_device_checked(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	const struct audit_request request = { .op = AUDIT_Q_RECORDS, .from = r->from, .count = 1 };
+
+	if (rest_device_is_active(r, err, res))
+		rest_audit_query(r, r->index, &request, on_record_loaded);
+}
+
+static void get_proof(struct http_req *r)
+{
+	static const struct rate_limit limit = { "message-proofs", 100, 200 };
+	const uint64_t device[] = { r->claims.account, r->claims.device };
+	uint64_t shard, last_shard = shard_client_shard_count(r->env->router->shards) - 1;
+	bool invalid = false;
+
+	if (!http_query_u64(r, "shard", last_shard, &shard, &invalid) ||
+	    !http_query_u64(r, "offset", OFFSET_MAX, &r->from, &invalid)) {
+		rest_bad_request(r,
+				 "shard and offset must be those of a message's acknowledgement");
+		return;
+	}
+	r->index = (uint32_t)shard;
+	if (rest_audit_is_available(r) && rest_limit(r, &limit, device, sizeof device))
+		rest_check_device(r, on_device_checked);
+}
+
+static const struct http_route routes[] = {
+	{ "GET", "/v1/messages/proof", get_proof, true, false },
+	{ NULL, NULL, NULL, false, false },
+};
+
+void rest_add_message_proof(struct http *h)
+{
+	http_add_routes(h, routes, NULL, NULL);
+}

@@ -1,0 +1,627 @@
+/* The client of outside witnesses. It is a consumer (consensus/consumer.h) whose task runs rounds,
+ * at most one per witness.interval_ms:
+ *
+ *   1. Read the shard's latest checkpoint, and the witnessed one.
+ *   2. For each witness that has not cosigned the former, read a consistency proof from the size
+ *      that the witness knows, and submit both. A wrong guess of that size costs one 409 response.
+ *   3. Store the checkpoint with the cosignatures, if there are enough.
+ *
+ * The task ends when a round finds nothing to submit. Each witness has its own queue and its own
+ * backoff, so one that is down delays the others by at most one timeout per backoff period. */
+#include "services/audit/witness.h"
+#include "base/alloc.h"
+#include "base/backoff.h"
+#include "base/codec/base64.h"
+#include "base/conf.h"
+#include "base/logf.h"
+#include "base/metric.h"
+#include "base/minmax.h"
+#include "base/os/fetch.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/consumer.h"
+#include "consensus/node.h"
+#include "services/audit/audit.h"
+#include "services/client.h"
+#include "services/events.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define SUBMISSIONS_MAX 8     /* in flight to one witness */
+#define CONFLICTS_MAX 2	      /* 409 responses after which a submission waits for the next round */
+#define BACKOFF_MAX_MS 300000 /* unless witness.interval_ms is longer */
+#define SIGNATURE_LINE_MAX (NOTE_NAME_MAX + 128)
+#define RESPONSE_LINES_MAX 16
+
+struct backoff {
+	unsigned failures;
+	uint64_t until_ms;
+};
+
+struct witness {
+	const struct witness_server *server;
+	struct list queue; /* of struct submission */
+	unsigned in_flight;
+	struct backoff backoff; /* while the witness is unreachable */
+};
+
+struct witness_client {
+	struct consumer consumer;
+	const struct conf *conf;
+	struct fetch *fetch;
+	struct witness_config config;
+	struct witness witness[MSGLOG_WITNESSES_MAX];
+};
+
+/* The state of one shard at one witness. */
+struct submission {
+	enum { SUBMISSION_IDLE, SUBMISSION_QUEUED, SUBMISSION_PROVING, SUBMISSION_SENT } state;
+	struct list link; /* in witness->queue */
+	struct witness_task *task;
+	struct witness *witness;
+	uint64_t old_size; /* the size that the witness is believed to have */
+	unsigned conflicts;
+	struct backoff backoff; /* while the witness rejects this shard */
+	struct buf cosignature; /* its signature line for task->checkpoint, or empty */
+	struct buf body;
+	struct service_call call;
+	struct fetch_req request;
+};
+
+struct witness_task {
+	struct consumer_task task;
+	struct witness_client *client;
+	enum { ROUND_WAITING, ROUND_READING, ROUND_SUBMITTING, ROUND_STORING } state;
+	bool dirty; /* another round is needed */
+	uint64_t next_round_ms;
+	struct buf checkpoint;
+	struct note note; /* points into `checkpoint` */
+	unsigned stored;  /* cosignatures of `checkpoint` that the shard has stored */
+	struct service_call call;
+	struct submission submission[];
+};
+
+static struct witness_task *to_witness_task(struct consumer_task *task)
+{
+	return container_of(task, struct witness_task, task);
+}
+
+/* ---- Settings ---------------------------------------------------------------------------- */
+
+/* Returns the length of the next word of a list, after moving *text to its start. */
+static size_t next_word(const char **text)
+{
+	*text += strspn(*text, ", \t");
+	return strcspn(*text, ", \t");
+}
+
+static int parse_server(struct witness_server *server, const char **text, struct err *e)
+{
+	size_t n = next_word(text);
+
+	if (note_key_parse(&server->key, *text, n, e))
+		return ERR_FORMAT;
+	if (server->key.type != NOTE_COSIGNATURE)
+		return err_set(e, ERR_FORMAT, "the key of %s is not a cosignature key (type 4)",
+			       server->key.name);
+	*text += n;
+	n = next_word(text);
+	if (strncmp(*text, "https://", 8) != 0 && strncmp(*text, "http://", 7) != 0)
+		return err_set(e, ERR_FORMAT, "the key of %s is not followed by an HTTP URL",
+			       server->key.name);
+	if (snprintf(server->url, sizeof server->url, "%.*s/add-checkpoint",
+		     (int)(n - ((*text)[n - 1] == '/')), *text) >= (int)sizeof server->url)
+		return err_set(e, ERR_FORMAT, "the URL of %s is too long", server->key.name);
+	*text += n;
+	return 0;
+}
+
+int witness_config_parse(struct witness_config *out, const struct conf *conf, struct err *e)
+{
+	const char *text = conf->witness.servers;
+	struct err cause = { 0 };
+
+	for (out->n = 0; next_word(&text); out->n++) {
+		struct witness_server *server = &out->witness[out->n];
+
+		if (out->n == MSGLOG_WITNESSES_MAX)
+			return err_set(e, ERR_CONFIG,
+				       "witness.servers lists more than %d witnesses",
+				       MSGLOG_WITNESSES_MAX);
+		if (parse_server(server, &text, &cause))
+			return err_set(e, ERR_CONFIG, "cannot use witness.servers: %s", cause.msg);
+		for (unsigned i = 0; i < out->n; i++)
+			if (!memcmp(out->witness[i].key.public, server->key.public,
+				    SIGN_PUBLIC_LEN))
+				return err_set(e, ERR_CONFIG,
+					       "witness.servers lists the key of %s twice",
+					       server->key.name);
+	}
+	if (conf->witness.quorum > out->n)
+		return err_set(e, ERR_CONFIG,
+			       "witness.quorum is %" PRIu64 ", but witness.servers lists only %u",
+			       conf->witness.quorum, out->n);
+	return 0;
+}
+
+/* ---- One submission ---------------------------------------------------------------------- */
+
+static void back_off(struct witness_client *client, struct backoff *backoff, uint64_t at_least_ms)
+{
+	uint64_t ms = backoff_delay(client->conf->witness.interval_ms, BACKOFF_MAX_MS,
+				    backoff->failures++);
+
+	ms = max_u64(backoff_jitter_down(ms, client->consumer.rand),
+		     min_u64(at_least_ms, BACKOFF_MAX_MS));
+	backoff->until_ms = clock_ms(client->consumer.clock) + ms;
+}
+
+static bool is_backing_off(const struct witness_client *client, const struct backoff *backoff)
+{
+	return clock_ms(client->consumer.clock) < backoff->until_ms;
+}
+
+/* Ends a submission that is in flight. */
+static void finish_submission(struct submission *s)
+{
+	s->state = SUBMISSION_IDLE;
+	s->witness->in_flight--;
+	buf_release(&s->body);
+	consumer_wake(&s->task->client->consumer);
+}
+
+static void fail_rejected(struct submission *s, const char *reason)
+{
+	metric_add_label(M_WITNESS_SUBMISSIONS, "rejected", 1);
+	log_event(LOG_ERROR, "witness_rejected",
+		  "witness=%s shard=%u size=%" PRIu64 " witness_size=%" PRIu64 " reason=\"%s\"",
+		  s->witness->server->key.name, s->task->task.shard, s->task->note.size,
+		  s->old_size, reason);
+	back_off(s->task->client, &s->backoff, 0);
+	finish_submission(s);
+}
+
+/* The submissions that were in flight together count as one failure of the witness. */
+static void fail_unreachable(struct submission *s, unsigned status, const char *reason)
+{
+	struct witness_client *client = s->task->client;
+	struct witness *w = s->witness;
+
+	metric_add_label(M_WITNESS_SUBMISSIONS, "failed", 1);
+	if (!is_backing_off(client, &w->backoff)) {
+		log_event(LOG_WARN, "witness_unreachable", "witness=%s status=%u reason=%s",
+			  w->server->key.name, status, log_quote(reason ? reason : ""));
+		back_off(client, &w->backoff, s->request.retry_after_s * 1000ull);
+	}
+	finish_submission(s);
+}
+
+/* Keeps the first of `lines` that is the witness's cosignature of the task's checkpoint. */
+static bool take_cosignature(struct submission *s, struct cursor lines)
+{
+	struct note note = s->task->note;
+
+	for (unsigned i = 0; i < RESPONSE_LINES_MAX + MSGLOG_SIGNERS_MAX + 1; i++) {
+		const uint8_t *start = lines.p;
+
+		note_get_line(&lines);
+		if (lines.bad)
+			break;
+		note.signatures = cursor_of(start, (size_t)(lines.p - start));
+		if (cursor_left(&note.signatures) <= SIGNATURE_LINE_MAX &&
+		    !note_verify(&note, &s->witness->server->key, NULL)) {
+			buf_clear(&s->cosignature);
+			buf_put(&s->cosignature, start, cursor_left(&note.signatures));
+			s->old_size = note.size;
+			return true;
+		}
+	}
+	return false;
+}
+
+static void prove_consistency(struct submission *s);
+
+/* The body of a 409 response is the size of the witness's latest checkpoint. */
+static void handle_conflict(struct submission *s, struct cursor body)
+{
+	uint64_t size = note_get_number(&body, TLOG_SIZE_MAX);
+
+	if (body.bad) {
+		fail_rejected(s, "409 without a tree size");
+	} else if (size > s->task->note.size) {
+		uint64_t guess = s->old_size;
+
+		s->old_size = size; /* for the event */
+		fail_rejected(s, "the witness has cosigned a larger tree");
+		s->old_size = guess;
+	} else if (size == s->old_size) {
+		fail_rejected(s, "the witness has cosigned a different root");
+	} else if (s->conflicts++ == CONFLICTS_MAX) {
+		fail_rejected(s, "the size at the witness keeps changing");
+	} else {
+		metric_add_label(M_WITNESS_SUBMISSIONS, "conflict", 1);
+		s->old_size = size;
+		prove_consistency(s);
+	}
+}
+
+static const char *rejection_reason(unsigned status)
+{
+	switch (status) {
+	case 403:
+		return "the witness does not accept the log key";
+	case 404:
+		return "the witness does not know the origin";
+	case 422:
+		return "the checkpoint is inconsistent with one that the witness has cosigned";
+	default:
+		return "the witness considers the request malformed";
+	}
+}
+
+static void on_response(struct fetch_req *request, unsigned status, const struct buf *response,
+			const char *reason)
+{
+	struct submission *s = request->arg;
+	struct cursor body = status ? cursor_of(response->data, response->len) : cursor_of("", 0);
+
+	if (status != 200 && (status < 400 || status == 408 || status == 429 || status >= 500)) {
+		fail_unreachable(s, status, reason);
+		return;
+	}
+	s->witness->backoff = (struct backoff){ 0 };
+	if (status == 409) {
+		handle_conflict(s, body);
+	} else if (status != 200) {
+		fail_rejected(s, rejection_reason(status));
+	} else if (!take_cosignature(s, body)) {
+		fail_rejected(s, "the response has no valid cosignature by the configured key");
+	} else {
+		metric_add_label(M_WITNESS_SUBMISSIONS, "cosigned", 1);
+		s->backoff = (struct backoff){ 0 };
+		finish_submission(s);
+	}
+}
+
+static void send_checkpoint(struct submission *s, const uint8_t *proof, size_t n_hashes)
+{
+	struct witness_client *client = s->task->client;
+
+	buf_clear(&s->body);
+	buf_printf(&s->body, "old %" PRIu64 "\n", s->old_size);
+	for (size_t i = 0; i < n_hashes; i++) {
+		base64_put(&s->body, proof + i * SHA256_LEN, SHA256_LEN);
+		buf_u8(&s->body, '\n');
+	}
+	buf_u8(&s->body, '\n');
+	buf_put(&s->body, s->task->checkpoint.data, s->task->checkpoint.len);
+	s->request = (struct fetch_req){
+		.url = s->witness->server->url,
+		.headers = { "Content-Type: text/plain; charset=utf-8" },
+		.body = s->body.data,
+		.body_len = s->body.len,
+		.response_max = NOTE_MAX,
+		.timeout_ms = (uint32_t)client->conf->witness.timeout_ms,
+		.allow_private = true, /* the operator chose the URL */
+		.done = on_response,
+		.arg = s,
+	};
+	s->state = SUBMISSION_SENT;
+	if (fetch_send(client->fetch, &s->request))
+		finish_submission(s);
+}
+
+static void on_proof(struct service_call *call, int err, const struct result *res)
+{
+	struct submission *s = call->arg;
+
+	if (!err && !res->status)
+		send_checkpoint(s, res->records, res->records_len / SHA256_LEN);
+	else if (!err && res->status == ST_TRUNCATED)
+		fail_rejected(s, "the hashes for a proof from the witness's size have expired");
+	else
+		finish_submission(s);
+}
+
+static void prove_consistency(struct submission *s)
+{
+	const struct witness_task *t = s->task;
+	struct query q;
+
+	if (s->old_size == 0 || s->old_size == t->note.size) {
+		send_checkpoint(s, NULL, 0);
+		return;
+	}
+	audit_query(&q, &(struct audit_request){ .op = AUDIT_Q_CONSISTENCY,
+						 .from = s->old_size,
+						 .size = t->note.size });
+	s->state = SUBMISSION_PROVING;
+	s->call = (struct service_call){ .cb = on_proof, .arg = s };
+	service_query(node_client(t->client->consumer.node), t->task.shard, &q, &s->call);
+}
+
+/* Starts queued submissions, or drops them if their witness is backing off. */
+static bool dispatch(struct consumer *consumer)
+{
+	struct witness_client *client = container_of(consumer, struct witness_client, consumer);
+	bool progress = false;
+
+	for (struct witness *w = client->witness; w < client->witness + client->config.n; w++) {
+		while (!list_empty(&w->queue) && w->in_flight < SUBMISSIONS_MAX) {
+			struct submission *s = container_of(list_pop(&w->queue), struct submission,
+							    link);
+
+			progress = true;
+			s->state = SUBMISSION_IDLE;
+			if (is_backing_off(client, &w->backoff))
+				continue;
+			w->in_flight++;
+			s->conflicts = 0;
+			prove_consistency(s);
+		}
+	}
+	return progress;
+}
+
+/* ---- Rounds ------------------------------------------------------------------------------ */
+
+static void end_round(struct witness_task *t)
+{
+	t->state = ROUND_WAITING;
+	t->dirty |= t->stored < t->client->config.n;
+	consumer_wake(&t->client->consumer);
+}
+
+/* Makes the shard's latest checkpoint the task's. Returns false if it is malformed. */
+static bool adopt_checkpoint(struct witness_task *t, const struct audit_head *head)
+{
+	struct note witnessed;
+	bool has_witnessed;
+
+	if (t->checkpoint.len == cursor_left(&head->checkpoint) && t->checkpoint.len &&
+	    memcmp(t->checkpoint.data, head->checkpoint.p, t->checkpoint.len) == 0)
+		return true;
+	buf_clear(&t->checkpoint);
+	buf_put(&t->checkpoint, head->checkpoint.p, cursor_left(&head->checkpoint));
+	if (note_parse(&t->note, t->checkpoint.data, t->checkpoint.len, NULL)) {
+		buf_clear(&t->checkpoint);
+		return false;
+	}
+	has_witnessed =
+		!note_parse(&witnessed, head->witnessed.p, cursor_left(&head->witnessed), NULL) &&
+		strcmp(witnessed.origin, t->note.origin) == 0 && witnessed.size <= t->note.size;
+	t->stored = 0;
+	for (unsigned i = 0; i < t->client->config.n; i++) {
+		struct submission *s = &t->submission[i];
+
+		buf_clear(&s->cosignature);
+		if (s->old_size > t->note.size)
+			s->old_size = 0;
+		if (has_witnessed && !s->old_size)
+			s->old_size = witnessed.size;
+		if (has_witnessed && witnessed.size == t->note.size)
+			t->stored += take_cosignature(s, witnessed.signatures);
+	}
+	return true;
+}
+
+static void on_head(struct service_call *call, int err, const struct result *res)
+{
+	struct witness_task *t = call->arg;
+	struct audit_head head;
+
+	if (err || res->status || audit_head_get(&head, res->records, res->records_len, NULL) ||
+	    !adopt_checkpoint(t, &head)) {
+		/* Without a checkpoint there is nothing to do until the first one is stored. */
+		if (!err && res->status == ST_NOT_FOUND)
+			t->next_round_ms = 0;
+		else
+			t->dirty = true;
+		t->state = ROUND_WAITING;
+		consumer_wake(&t->client->consumer);
+		return;
+	}
+	t->state = ROUND_SUBMITTING;
+	for (unsigned i = 0; i < t->client->config.n; i++) {
+		struct submission *s = &t->submission[i];
+
+		if (s->cosignature.len || is_backing_off(t->client, &s->backoff))
+			continue;
+		s->state = SUBMISSION_QUEUED;
+		list_append(&s->witness->queue, &s->link);
+	}
+	consumer_wake(&t->client->consumer);
+}
+
+static void start_round(struct witness_task *t)
+{
+	struct consumer *consumer = &t->client->consumer;
+	struct query q;
+
+	t->state = ROUND_READING;
+	t->dirty = false;
+	t->next_round_ms = clock_ms(consumer->clock) + t->client->conf->witness.interval_ms;
+	t->call = (struct service_call){ .cb = on_head, .arg = t };
+	audit_query(&q, &(struct audit_request){ .op = AUDIT_Q_HEAD });
+	service_query(node_client(consumer->node), t->task.shard, &q, &t->call);
+}
+
+static unsigned count_cosignatures(const struct witness_task *t)
+{
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < t->client->config.n; i++)
+		count += t->submission[i].cosignature.len != 0;
+	return count;
+}
+
+static void on_stored(struct service_call *call, int err, const struct result *res)
+{
+	struct witness_task *t = call->arg;
+
+	if (!err && !res->status) {
+		t->stored = count_cosignatures(t);
+		metric_add(M_CHECKPOINTS_WITNESSED, 1);
+	}
+	end_round(t);
+}
+
+static void store_cosignatures(struct witness_task *t)
+{
+	struct buf note = BUF_INIT, bytes = BUF_INIT;
+	unsigned count = count_cosignatures(t);
+
+	if (count <= t->stored || count < t->client->conf->witness.quorum) {
+		end_round(t);
+		return;
+	}
+	buf_put(&note, t->checkpoint.data, t->checkpoint.len);
+	for (unsigned i = 0; i < t->client->config.n; i++)
+		buf_put(&note, t->submission[i].cosignature.data, t->submission[i].cosignature.len);
+	audit_cmd_encode(&bytes,
+			 &(struct audit_cmd){ .op = AUDIT_WITNESSED,
+					      .checkpoint = cursor_of(note.data, note.len) });
+	t->state = ROUND_STORING;
+	t->call = (struct service_call){ .cb = on_stored, .arg = t };
+	service_propose(node_client(t->client->consumer.node), t->task.shard,
+			&(struct cmd){ .type = CMD_AUDIT,
+				       .bytes = bytes.data,
+				       .bytes_len = (uint32_t)bytes.len },
+			&t->call);
+	buf_release(&note);
+	buf_release(&bytes);
+}
+
+static bool poll_task(struct consumer_task *task)
+{
+	struct witness_task *t = to_witness_task(task);
+
+	if (t->state == ROUND_WAITING) {
+		if (consumer_must_wait(task->consumer, t->next_round_ms) || !t->dirty)
+			return false;
+		start_round(t);
+		return true;
+	}
+	if (t->state != ROUND_SUBMITTING)
+		return false;
+	for (unsigned i = 0; i < t->client->config.n; i++)
+		if (t->submission[i].state != SUBMISSION_IDLE)
+			return false;
+	store_cosignatures(t);
+	return true;
+}
+
+/* ---- The consumer ------------------------------------------------------------------------ */
+
+static bool has_work(struct consumer *consumer, struct fsm *fsm, struct consumer_backlog *backlog)
+{
+	(void)fsm;
+	(void)backlog;
+	return shard_client_feature_level(node_client(consumer->node)) >= FEATURE_AUDIT;
+}
+
+static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
+{
+	struct witness_client *client = container_of(consumer, struct witness_client, consumer);
+	struct witness_task *t = xcalloc(1, sizeof *t + client->config.n * sizeof *t->submission);
+
+	(void)committed;
+	t->client = client;
+	for (unsigned i = 0; i < client->config.n; i++) {
+		t->submission[i].task = t;
+		t->submission[i].witness = &client->witness[i];
+	}
+	return &t->task;
+}
+
+static int on_checkpoint_stored(struct consumer_task *task, uint32_t events, struct err *e)
+{
+	(void)events;
+	(void)e;
+	to_witness_task(task)->dirty = true;
+	return 0;
+}
+
+/* The task outlives its last round by one interval, so that its successor may start at once. */
+static bool is_idle(struct consumer_task *task)
+{
+	const struct witness_task *t = to_witness_task(task);
+
+	return t->state == ROUND_WAITING && !t->dirty &&
+	       !consumer_must_wait(task->consumer, t->next_round_ms);
+}
+
+static void stop_task(struct consumer_task *task)
+{
+	struct witness_task *t = to_witness_task(task);
+	struct node *node = t->client->consumer.node; /* a closing node has dropped its calls */
+
+	if (node && (t->state == ROUND_READING || t->state == ROUND_STORING))
+		service_cancel(node_client(node), &t->call);
+	for (unsigned i = 0; i < t->client->config.n; i++) {
+		struct submission *s = &t->submission[i];
+
+		if (s->state == SUBMISSION_QUEUED)
+			list_remove(&s->link);
+		else if (s->state != SUBMISSION_IDLE)
+			s->witness->in_flight--;
+		if (s->state == SUBMISSION_SENT)
+			fetch_cancel(&s->request);
+		if (s->state == SUBMISSION_PROVING && node)
+			service_cancel(node_client(node), &s->call);
+		buf_release(&s->cosignature);
+		buf_release(&s->body);
+	}
+	buf_release(&t->checkpoint);
+	free(t);
+}
+
+static const struct consumer_ops witness_ops = {
+	.name = "witness",
+	.events = EVENT_CHECKPOINT,
+	.has_work = has_work,
+	.start = start_task,
+	.load = on_checkpoint_stored,
+	.poll = poll_task,
+	.is_idle = is_idle,
+	.stop = stop_task,
+	.dispatch = dispatch,
+};
+
+int witness_client_start(struct witness_client **out, struct node *node, void *loop,
+			 const struct conf *conf, struct err *e)
+{
+	struct witness_client *client = xcalloc(1, sizeof *client);
+	int rv = witness_config_parse(&client->config, conf, e);
+
+	*out = NULL;
+	if (!rv && client->config.n && conf->n_peers > 1 && !*conf->transparency.key)
+		rv = err_set(e, ERR_CONFIG,
+			     "witness.servers requires transparency.key, which signs checkpoints "
+			     "for the witnesses");
+	if (!rv && client->config.n)
+		rv = fetch_open(&client->fetch, loop, e);
+	if (rv || !client->config.n) {
+		free(client);
+		return rv;
+	}
+	client->conf = conf;
+	for (unsigned i = 0; i < client->config.n; i++) {
+		client->witness[i].server = &client->config.witness[i];
+		list_init(&client->witness[i].queue);
+	}
+	consumer_start(&client->consumer, &witness_ops, node);
+	*out = client;
+	return 0;
+}
+
+void witness_client_stop(struct witness_client *client)
+{
+	if (!client)
+		return;
+	consumer_stop(&client->consumer);
+	fetch_close(client->fetch);
+	free(client);
+}
