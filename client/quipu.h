@@ -752,6 +752,11 @@ int quipu_get_messages(struct quipu *q, const struct quipu_query *query, struct 
 int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **message,
 		      struct quipu_error *error);
 
+/* Fetches the server's signed proof that its log contains a message, as text that `quipu-audit
+ * prove` verifies. Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this device has sent it;
+ * QUIPU_ERR_SERVER, named "deleted" if the server no longer stores it or "not-signed" to retry. */
+int quipu_get_proof(struct quipu *q, uint64_t message, char **proof, struct quipu_op *op);
+
 /* Lists the newest incoming messages that the server still stores, up to 100,000, to check
  * retention. Those that this device has not stored have ID 0. Only `conversation`, `limit` and
  * QUIPU_QUERY_CONTROL apply. */

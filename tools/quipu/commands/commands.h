@@ -10,7 +10,7 @@ typedef int command_fn(struct app *a, char **argv);
 
 command_fn cmd_chat;
 command_fn cmd_send, cmd_flush;
-command_fn cmd_reply, cmd_react, cmd_edit, cmd_delete, cmd_forward;
+command_fn cmd_reply, cmd_react, cmd_edit, cmd_delete, cmd_forward, cmd_prove;
 command_fn cmd_history, cmd_search, cmd_follow, cmd_get;
 command_fn cmd_chats, cmd_read, cmd_mute, cmd_pin, cmd_archive, cmd_label, cmd_timer;
 command_fn cmd_group_create, cmd_group_list, cmd_group_members, cmd_group_add, cmd_group_remove,

@@ -1,8 +1,9 @@
-/* `quipu reply`, `react`, `edit`, `delete` and `forward`, which refer to an earlier message. */
+/* `quipu reply`, `react`, `edit`, `delete`, `forward` and `prove`, which refer to a message. */
 #include "base/codec/hex.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/compose.h"
 #include "tools/quipu/messages.h"
+#include "tools/quipu/view.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -143,4 +144,25 @@ int cmd_forward(struct app *a, char **argv)
 	if (quipu_forward(a->q, target, to, &sent, &e))
 		return app_report(a, &e);
 	return await_outcome(a, to, sent.id);
+}
+
+int cmd_prove(struct app *a, char **argv)
+{
+	uint64_t conversation, target;
+	struct quipu_op op;
+	char *proof = NULL;
+	int rv = open_target(a, argv[0], QUIPU_QUERY_OUTGOING, 0, &conversation, &target);
+
+	if (rv)
+		return rv;
+	op = app_op(a);
+	quipu_get_proof(a->q, target, &proof, &op);
+	rv = app_wait(a, &op);
+	if (!rv && a->opt.json)
+		view_event("proof", "{s:o}", "text", view_string(proof));
+	else if (!rv)
+		for (char *rest = proof; rest && *rest;)
+			puts(view_safe(strsep(&rest, "\n")));
+	quipu_free(proof);
+	return rv;
 }
