@@ -155,6 +155,10 @@ static int process_events(struct consumer *c, struct consumer_shard *cs, struct 
 	uint32_t events = cs->events;
 
 	cs->events = 0;
+	if (c->ops->is_paused && c->ops->is_paused(&cs->shard->fsm, c->ops->name)) {
+		deactivate_shard(c, cs);
+		return 0;
+	}
 	if (c->ops->has_work(c, &cs->shard->fsm, &backlog) && !cs->task) {
 		start_task(c, cs, backlog.committed);
 		events = c->ops->events;

@@ -52,6 +52,9 @@ struct consumer_ops {
 	/* Returns true if the shard has pending work. A consumer of records also sets *backlog. */
 	bool (*has_work)(struct consumer *consumer, struct fsm *fsm,
 			 struct consumer_backlog *backlog);
+	/* Optional. Returns true if an operator has paused the consumer `name` on this shard, which
+	 * stops its task. The state machine raises one of `events` when that changes. */
+	bool (*is_paused)(struct fsm *fsm, const char *name);
 	/* Allocates a task that resumes at offset `committed`. */
 	struct consumer_task *(*start)(struct consumer *consumer, uint64_t committed);
 	/* Optional. Loads work that is kept in rows. Runs when the state machine has raised

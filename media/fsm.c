@@ -5,6 +5,8 @@
 #include "media/command.h"
 #include "base/assert.h"
 #include "media/fsm.h"
+#include "services/audit/consumer_fsm.h"
+#include "services/events.h"
 
 #define HOLD_RECHECK_MS 86400000ull /* recheck interval for objects under an audit hold */
 #define TTL_MARGIN_DIVISOR 30	    /* by default, objects outlive messages by 1/30 of the TTL */
@@ -485,10 +487,27 @@ static void estimate_cost(const struct cmd *c, struct command_cost *cost)
 	cost->needs_space = media_cmd_needs_space(c->bytes, c->bytes_len);
 }
 
+static void origin_position(struct fsm *m, struct consumer_state *state)
+{
+	struct origin_counts counts;
+
+	origin_fsm_counts(m, &counts);
+	state->offset = CONSUMER_NO_OFFSET;
+	state->lag = counts.uploads + counts.deletions;
+}
+
+static const struct builtin_consumer origin_consumer = {
+	.name = "origin",
+	.event = EVENT_ORIGIN_QUEUE,
+	.position = origin_position,
+	.seek_rule = "it works through a queue of uploads and deletions, which has no offsets",
+};
+
 const struct service_ops media_service = {
 	.type = CMD_MEDIA,
 	.apply = apply_command,
 	.query = execute_query,
 	.account_erased = on_account_erased,
 	.cost = estimate_cost,
+	.consumer = &origin_consumer,
 };

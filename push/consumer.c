@@ -8,6 +8,7 @@
 #include "base/metric.h"
 #include "push/consumer_impl.h"
 #include "push/fsm.h"
+#include "services/audit/consumer_fsm.h"
 #include "services/chat/inbox.h"
 #include "services/events.h"
 
@@ -375,6 +376,7 @@ static const struct consumer_ops push_consumer_ops = {
 	.name = "push",
 	.events = EVENT_PUSH_DUE | EVENT_PUSH_REQUEUED,
 	.has_work = has_work,
+	.is_paused = consumer_fsm_is_paused,
 	.start = start_task,
 	.load = load_retries,
 	.poll = commit_progress,

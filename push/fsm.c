@@ -6,9 +6,11 @@
  * for accounts without an endpoint cause no work. */
 #include "base/assert.h"
 #include "base/cursor.h"
+#include "base/minmax.h"
 #include "push/fsm.h"
 #include "services/account/account_fsm.h"
 #include "push/command.h"
+#include "services/audit/consumer_fsm.h"
 #include "services/events.h"
 
 /* The row of an account has one such entry per device. */
@@ -552,10 +554,41 @@ static int execute_query(struct fsm *m, const struct query *q, struct result *r,
 	return 0;
 }
 
+static void consumer_position(struct fsm *m, struct consumer_state *state)
+{
+	uint64_t committed, end, retries;
+
+	push_fsm_backlog(m, &committed, &end, &retries);
+	if (committed == end)
+		return;
+	state->offset = committed;
+	state->lag = end - committed;
+}
+
+static void skip_records(struct fsm *m, uint64_t offset)
+{
+	uint8_t *row = get_progress_row(m, false);
+
+	if (!row || offset <= get_u64(row + PROGRESS_COMMITTED))
+		return;
+	put_u64(row + PROGRESS_COMMITTED, min_u64(offset, get_u64(row + PROGRESS_END)));
+	row_dirty(m->store, row);
+}
+
+static const struct builtin_consumer push_consumer = {
+	.name = "push",
+	.event = EVENT_PUSH_DUE,
+	.position = consumer_position,
+	.skip = skip_records,
+	.seek_rule =
+		"it can only skip forward, because a device is never notified of a record twice",
+};
+
 const struct service_ops push_service = {
 	.type = CMD_PUSH,
 	.apply = apply_command,
 	.query = execute_query,
+	.consumer = &push_consumer,
 	.record_appended = on_record_appended,
 	.device_removed = remove_endpoint,
 };

@@ -30,6 +30,8 @@ struct service_ops {
 		     struct err *e);
 	/* Optional: adjusts the default cost of a command. c->bytes may be malformed. */
 	void (*cost)(const struct cmd *c, struct command_cost *cost);
+	/* Optional: the service's consumer, for operators (services/audit/consumer_fsm.h). */
+	const struct builtin_consumer *consumer;
 
 	/* Optional hooks. They run while a command is applied, in the order of the service list. */
 

@@ -93,12 +93,15 @@ enum retain_verdict {
 	VERDICT_ERASED, /* delete the record's content as soon as possible */
 };
 
-/* The application's part in retention (retention.h). All callbacks are required. */
+/* The application's part in retention (retention.h). All callbacks but one are required. */
 struct fsm_retention_ops {
 	/* Decides on the leader whether a record is still needed. now_ms is Unix time, and
 	 * ttl_ms is the shard's TTL. */
 	enum retain_verdict (*classify)(struct fsm *m, const struct record_summary *record,
 					uint64_t now_ms, uint64_t ttl_ms);
+	/* Optional. Returns true if a reader of the log still needs a record that classify() would
+	 * delete. The record is then kept as it is under the minimum retention. */
+	bool (*is_unread)(struct fsm *m, const struct record_summary *record, uint64_t now_ms);
 	/* Returns false to veto, while it is applied, a trim of the records before `end`. */
 	bool (*may_trim)(struct fsm *m, uint64_t end);
 	/* Called on the leader for a record that may be trimmed. If some of its metadata must

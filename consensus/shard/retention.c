@@ -376,12 +376,15 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 /* Returns true, and counts the record, if it is dead but readers of the log may still need it. */
 static bool keep_for_readers(struct retention_scan *scan, const struct record_summary *record)
 {
+	struct fsm *m = &scan->shard->fsm;
+	const struct fsm_retention_ops *ops = m->ops->retention;
 	uint64_t until_ms = record->time_ms + scan->minimum_ms;
+	bool young = scan->minimum_ms && until_ms > scan->expiry_ms;
 
-	if (!scan->minimum_ms || until_ms <= scan->expiry_ms)
+	if (!young && !(ops->is_unread && ops->is_unread(m, record, scan->expiry_ms)))
 		return false;
 	scan->n_kept++;
-	if (until_ms > scan->kept_until_ms)
+	if (young && until_ms > scan->kept_until_ms)
 		scan->kept_until_ms = until_ms;
 	return true;
 }

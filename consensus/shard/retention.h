@@ -6,8 +6,9 @@
  * RETAIN_ROLL to seal an old open segment. A scan has no durable state and can be abandoned at
  * any time.
  *
- * Dead records that are younger than the minimum retention are kept for readers of the log. A
- * segment with such records gets RETAIN_EXPIRE at the time when it would otherwise be trimmed.
+ * Dead records are kept for readers of the log if they are younger than the minimum retention, or
+ * if a consumer has yet to read them. A segment with such records gets RETAIN_EXPIRE at the time
+ * when it would otherwise be trimmed.
  *
  * Every replica compacts the segments that RETAIN_COMPACT names, one at a time per node.
  *

@@ -15,6 +15,7 @@
 #include "media/cdn/object_copy.h"
 #include "media/command.h"
 #include "media/fsm.h"
+#include "services/audit/consumer_fsm.h"
 #include "services/client.h"
 #include "services/events.h"
 
@@ -530,6 +531,7 @@ static const struct consumer_ops origin_ops = {
 	.name = "origin",
 	.events = EVENT_ORIGIN_QUEUE,
 	.has_work = has_work,
+	.is_paused = consumer_fsm_is_paused,
 	.start = start_task,
 	.load = load_counts,
 	.poll = commit_outcomes,

@@ -57,7 +57,8 @@ enum consumer_op {
 	CONSUMER_CLAIM = 2,
 	/* Home shard: like CONSUMER_CLAIM, but also locks the group for CONSUMER_LEASE_MS. */
 	CONSUMER_LOCK = 3,
-	/* Home shard: like CONSUMER_LOCK, but ST_HELD if the group has members. */
+	/* Home shard: like CONSUMER_LOCK, but ST_NOT_FOUND if the group does not exist. ST_HELD if
+	 * it has members, unless the caller is its coordinator and passes its token. */
 	CONSUMER_LOCK_EMPTY = 4,
 	/* Marks the group as in use, stores `members`, and releases a lock. ST_NOT_FOUND. */
 	CONSUMER_RENEW = 5,
@@ -107,6 +108,9 @@ struct consumer_state {
 /* Returns 1 with the next state in *state, 0 at the end, or ERR_FORMAT. state->metadata points into
  * the input. */
 int consumer_state_next(struct cursor *in, struct consumer_state *state);
+
+/* Returns true if the lease that began at since_ms (renewed_ms or locked_ms) lasts at now_ms. */
+bool consumer_lease_valid(uint64_t since_ms, uint64_t now_ms);
 
 struct service_ops;
 extern const struct service_ops consumer_service;

@@ -11,6 +11,7 @@
 #include "base/metric.h"
 #include "consensus/consumer.h"
 #include "consensus/node.h"
+#include "services/audit/consumer_fsm.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
 #include "services/client.h"
@@ -491,6 +492,7 @@ static const struct consumer_ops fanout_ops = {
 	.name = "fanout",
 	.events = EVENT_FANOUT_DUE,
 	.has_work = has_work,
+	.is_paused = consumer_fsm_is_paused,
 	.start = start_task,
 	.poll = poll_task,
 	.committed = on_committed,

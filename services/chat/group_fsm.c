@@ -14,6 +14,8 @@
 #include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"
 #include "base/proto/message_class.h"
+#include "services/audit/consumer_fsm.h"
+#include "services/events.h"
 #include "services/chat/group.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
@@ -556,9 +558,28 @@ static void estimate_cost(const struct cmd *c, struct command_cost *cost)
 	cost->needs_space = chat_op(c) != CHAT_FANOUT_OFFSET;
 }
 
+static void fanout_position(struct fsm *m, struct consumer_state *state)
+{
+	uint64_t committed, end;
+
+	if (!chat_fanout_pending(m, &committed, &end))
+		return;
+	state->offset = committed;
+	state->lag = end - committed;
+}
+
+static const struct builtin_consumer fanout_consumer = {
+	.name = "fanout",
+	.event = EVENT_FANOUT_DUE,
+	.position = fanout_position,
+	.seek_rule = "skipping records would lose group messages, and the recipients' shards "
+		     "discard repeated ones",
+};
+
 const struct service_ops group_service = {
 	.type = CMD_GROUP,
 	.apply = apply_command,
 	.query = execute_query,
 	.cost = estimate_cost,
+	.consumer = &fanout_consumer,
 };

@@ -19,6 +19,7 @@
 #include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "services/account/quota_fsm.h"
+#include "services/audit/consumer_fsm.h"
 #include "services/events.h"
 
 static void dedupe_result_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t send_id)
@@ -247,11 +248,14 @@ static bool may_trim(struct fsm *m, uint64_t trim_end)
 {
 	uint64_t fanout_start, fanout_end;
 
+	/* Trims recur even if no group is in use any more, so they delete abandoned groups. */
+	consumer_fsm_expire(m);
 	return !chat_fanout_pending(m, &fanout_start, &fanout_end) || trim_end <= fanout_start;
 }
 
 const struct fsm_retention_ops chat_retention = {
 	.classify = chat_classify_record,
+	.is_unread = consumer_fsm_holds,
 	.may_trim = may_trim,
 	.summarize = summarize_record,
 	.skip_summary = skip_summary,

@@ -4,14 +4,14 @@
 #include "push/fsm.h"
 #include "services/audit/audit.h"
 #include "services/audit/auditors.h"
+#include "services/audit/consumer_offsets.h"
 #include "services/chat/fanout.h"
 #include "services/chat/inbox.h"
 
 /* Hooks run in this order, which must be the same on every replica. */
 const struct service_ops *const quipu_services[] = {
-	&auth_service,	  &keys_service,    &group_service,
-	&contact_service, &push_service,    &media_service,
-	&audit_service,	  &auditor_service, NULL,
+	&auth_service,	&keys_service,	&group_service,	  &contact_service,  &push_service,
+	&media_service, &audit_service, &auditor_service, &consumer_service, NULL,
 };
 
 void quipu_services_start(struct node *node)

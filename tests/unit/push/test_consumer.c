@@ -8,6 +8,7 @@
 #include "consensus/node_impl.h"
 #include "push/command.h"
 #include "push/fsm.h"
+#include "services/audit/consumer_offsets.h"
 #include "tests/lib/push_sim.h"
 #include "tests/unit/consensus/three_nodes.h"
 
@@ -559,6 +560,36 @@ static void test_connected_device_is_notified_only_without_ack(void **state)
 	shard_client_unsubscribe(node_client(n), &sub);
 }
 
+static void control_consumer(enum consumer_op op)
+{
+	struct buf body = BUF_INIT;
+	struct cmd c;
+
+	consumer_cmd_encode(&c, &body, &(struct consumer_cmd){ .op = op, .id.name = "push" });
+	assert_int_equal(propose(&c)->status, ST_OK);
+	buf_release(&body);
+}
+
+static void test_pause_stops_a_running_task_and_survives_a_leader_change(void **state)
+{
+	(void)state;
+	start_cluster();
+	send_message(1);
+	run_for(1 * S);
+	control_consumer(CONSUMER_PAUSE);
+	run_for(30 * S);
+	old_leader = leader();
+	sim_cluster_crash(cluster, old_leader, SIM_CRASH_KILL);
+	run_for(5 * S);
+	assert_true(sim_cluster_start(cluster, old_leader));
+	run_for(60 * S);
+	assert_int_equal(n_received, 0);
+	control_consumer(CONSUMER_RESUME);
+	run_for(15 * S);
+	assert_int_equal(n_received, 1);
+	assert_idle();
+}
+
 #define T(name) cmocka_unit_test_teardown(test_##name, teardown)
 
 int main(void)
@@ -573,6 +604,7 @@ int main(void)
 		T(rejected_notification_becomes_a_dead_letter),
 		T(connected_device_is_notified_only_without_ack),
 		T(requests_in_flight_are_limited),
+		T(pause_stops_a_running_task_and_survives_a_leader_change),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

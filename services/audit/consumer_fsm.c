@@ -1,0 +1,443 @@
+/* The state machine of the consumer service; see consumer_offsets.h.
+ *
+ * T_CONSUMER has a row for each group. Tables cannot be walked while a command is applied, so
+ * T_CONSUMER_INDEX lists their keys. It also has the control row, from which retention reads the
+ * lowest committed offset.
+ *
+ * A retention scan takes seconds, and its result is wrong if that offset decreases meanwhile (a
+ * rewind). A rewind therefore invalidates the running scan. An auditor could use this to prevent
+ * every scan from finishing, including those that erase accounts. So rewinds draw from a token
+ * bucket, and while it is empty, scans assume an offset of 0 and need no invalidation. */
+#include "services/audit/consumer_fsm.h"
+#include "base/crypto/hash.h"
+#include "base/minmax.h"
+
+#include <string.h>
+
+/* A group's key is a hash of its auditor, followed by a hash of its name. */
+#define KEY_AUDITOR_LEN 12
+#define KEY_LEN 24
+
+#define REWIND_INTERVAL_MS 60000ull /* refill interval of the bucket */
+#define REWIND_BURST_MS (16 * REWIND_INTERVAL_MS)
+
+/* Byte offsets of the u64 fields in the control row. */
+enum control_row {
+	CONTROL_FENCE = 0,    /* the latest token that this shard has issued */
+	CONTROL_LOWEST = 8,   /* the lowest committed offset plus 1, or 0 */
+	CONTROL_REWINDS = 16, /* Unix ms at which the bucket of rewinds is full again */
+	CONTROL_PAUSED = 24,  /* the `event` bits of the paused built-in consumers */
+	CONTROL_ROW = 32,
+};
+
+static uint64_t get_control(struct fsm *m, enum control_row field)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_CONSUMER_INDEX, "control", 7, &len);
+
+	return row ? get_u64(row + field) : 0;
+}
+
+static void set_control(struct fsm *m, enum control_row field, uint64_t value)
+{
+	uint8_t *row = row_put(m->store, T_CONSUMER_INDEX, "control", 7, CONTROL_ROW);
+
+	put_u64(row + field, value);
+}
+
+/* ---- Rows of groups ---------------------------------------------------------------------- */
+
+static void group_key(uint8_t key[KEY_LEN], const struct consumer_id *id)
+{
+	uint8_t hash[SHA256_LEN];
+
+	sha256(id->auditor, strlen(id->auditor), hash);
+	memcpy(key, hash, KEY_AUDITOR_LEN);
+	sha256(id->name, strlen(id->name), hash);
+	memcpy(key + KEY_AUDITOR_LEN, hash, KEY_LEN - KEY_AUDITOR_LEN);
+}
+
+/* Returns the keys of all groups, and their number in *count. */
+static uint8_t *get_index(struct fsm *m, uint32_t *count)
+{
+	uint32_t len;
+	uint8_t *row = row_get(m->store, T_CONSUMER_INDEX, "groups", 6, &len);
+
+	*count = row ? len / KEY_LEN : 0;
+	return row;
+}
+
+static bool read_group(struct fsm *m, const uint8_t key[KEY_LEN], struct consumer_state *state)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_CONSUMER, key, KEY_LEN, &len);
+	struct cursor in = cursor_of(row, row ? len : 0);
+
+	return consumer_state_next(&in, state) == 1;
+}
+
+/* Reads the group at position `i` of the index. Returns false at the end, or if the store is
+ * corrupt. */
+static bool read_group_at(struct fsm *m, uint32_t i, uint8_t key[KEY_LEN],
+			  struct consumer_state *state)
+{
+	uint32_t count;
+	const uint8_t *keys = get_index(m, &count);
+
+	if (i >= count)
+		return false;
+	memcpy(key, keys + (size_t)i * KEY_LEN, KEY_LEN);
+	if (read_group(m, key, state))
+		return true;
+	store_report_missing_row(m->store, T_CONSUMER);
+	return false;
+}
+
+/* Adds a key to the index. Returns false if that would exceed a limit. */
+static bool index_group(struct fsm *m, const uint8_t key[KEY_LEN])
+{
+	uint32_t count, owned = 0, i;
+	uint8_t *keys = get_index(m, &count);
+
+	for (i = 0; i < count; i++)
+		owned += !memcmp(keys + (size_t)i * KEY_LEN, key, KEY_AUDITOR_LEN);
+	if (count >= CONSUMERS_PER_SHARD_MAX || owned >= CONSUMERS_PER_AUDITOR_MAX)
+		return false;
+	keys = row_put(m->store, T_CONSUMER_INDEX, "groups", 6, (count + 1) * KEY_LEN);
+	memcpy(keys + (size_t)count * KEY_LEN, key, KEY_LEN);
+	return true;
+}
+
+/* The last key of the index takes the place of the deleted one. */
+static void delete_group(struct fsm *m, const uint8_t key[KEY_LEN])
+{
+	uint32_t count, i;
+	uint8_t *keys = get_index(m, &count);
+
+	for (i = 0; i + 1 < count; i++)
+		if (!memcmp(keys + (size_t)i * KEY_LEN, key, KEY_LEN))
+			memcpy(keys + (size_t)i * KEY_LEN, keys + (size_t)(count - 1) * KEY_LEN,
+			       KEY_LEN);
+	if (count > 1)
+		row_put(m->store, T_CONSUMER_INDEX, "groups", 6, (count - 1) * KEY_LEN);
+	else
+		row_del(m->store, T_CONSUMER_INDEX, "groups", 6);
+	row_del(m->store, T_CONSUMER, key, KEY_LEN);
+}
+
+bool consumer_fsm_get(struct fsm *m, const struct consumer_id *id, struct consumer_state *state)
+{
+	uint8_t key[KEY_LEN];
+
+	group_key(key, id);
+	return read_group(m, key, state);
+}
+
+/* ---- The retention hold ------------------------------------------------------------------ */
+
+uint64_t consumer_fsm_lowest_offset(struct fsm *m)
+{
+	return get_control(m, CONTROL_LOWEST) - 1;
+}
+
+static void record_rewind(struct fsm *m)
+{
+	uint64_t full_ms = fsm_checked_deadline(m, get_control(m, CONTROL_REWINDS),
+						2 * REWIND_BURST_MS);
+
+	if (full_ms <= m->time_ms + REWIND_BURST_MS)
+		fsm_invalidate_scans(m);
+	full_ms = max_u64(full_ms, m->time_ms) + REWIND_INTERVAL_MS;
+	set_control(m, CONTROL_REWINDS, min_u64(full_ms, m->time_ms + 2 * REWIND_BURST_MS));
+}
+
+/* now_ms is the start of the scan, which thus finds the bucket empty if a later rewind does. */
+bool consumer_fsm_holds(struct fsm *m, const struct record_summary *record, uint64_t now_ms)
+{
+	uint64_t hold_ms;
+
+	if (record->offset < consumer_fsm_lowest_offset(m) &&
+	    get_control(m, CONTROL_REWINDS) <= now_ms + REWIND_BURST_MS)
+		return false;
+	hold_ms = fsm_consumer_hold_ms(m);
+	return hold_ms && now_ms < record->time_ms + hold_ms;
+}
+
+/* Also recomputes the lowest committed offset. */
+void consumer_fsm_expire(struct fsm *m)
+{
+	uint64_t lifetime_ms = max_u64(CONSUMER_EXPIRY_MS, fsm_consumer_hold_ms(m));
+	uint64_t previous = consumer_fsm_lowest_offset(m), lowest = CONSUMER_NO_OFFSET;
+	struct consumer_state state;
+	uint8_t key[KEY_LEN];
+	uint32_t i = 0;
+
+	while (read_group_at(m, i, key, &state)) {
+		if (!state.paused && state.used_ms + lifetime_ms <= m->expiry_ms) {
+			delete_group(m, key);
+			continue;
+		}
+		lowest = min_u64(lowest, state.offset);
+		i++;
+	}
+	if (lowest != previous)
+		set_control(m, CONTROL_LOWEST, lowest + 1);
+	if (lowest < previous)
+		record_rewind(m);
+}
+
+/* ---- Built-in consumers ------------------------------------------------------------------ */
+
+const struct builtin_consumer *consumer_find_builtin(const struct service_ops *const *services,
+						     const char *name)
+{
+	for (; *services; services++)
+		if ((*services)->consumer && !strcmp((*services)->consumer->name, name))
+			return (*services)->consumer;
+	return NULL;
+}
+
+bool consumer_fsm_is_paused(struct fsm *m, const char *name)
+{
+	uint64_t paused = get_control(m, CONTROL_PAUSED);
+	const struct builtin_consumer *consumer = paused ? consumer_find_builtin(m->arg, name) :
+							   NULL;
+
+	return consumer && paused & consumer->event;
+}
+
+static void read_builtin(struct fsm *m, const struct builtin_consumer *consumer,
+			 struct consumer_state *state)
+{
+	*state = (struct consumer_state){ .offset = store_meta(m->store)->next_offset,
+					  .paused = consumer_fsm_is_paused(m, consumer->name) };
+	consumer_id_set(&state->id, "", consumer->name, strlen(consumer->name));
+	consumer->position(m, state);
+}
+
+static int apply_builtin(struct fsm *m, const struct consumer_cmd *cmd)
+{
+	const struct builtin_consumer *consumer = consumer_find_builtin(m->arg, cmd->id.name);
+	uint64_t paused = get_control(m, CONTROL_PAUSED);
+	struct consumer_state state;
+
+	if (!consumer)
+		return ST_NOT_FOUND;
+	switch (cmd->op) {
+	case CONSUMER_COMMIT:
+		read_builtin(m, consumer, &state);
+		if (!consumer->skip)
+			return ST_FORBIDDEN;
+		/* A running task would still process the records that it has already read. */
+		if (!state.paused)
+			return ST_WRONG_STATE;
+		if (cmd->offset > store_meta(m->store)->next_offset + m->n_recs)
+			return ST_AHEAD;
+		consumer->skip(m, cmd->offset);
+		return ST_OK;
+	case CONSUMER_PAUSE:
+	case CONSUMER_RESUME:
+		set_control(m, CONTROL_PAUSED,
+			    cmd->op == CONSUMER_PAUSE ? paused | consumer->event :
+							paused & ~(uint64_t)consumer->event);
+		m->events |= consumer->event;
+		return ST_OK;
+	default:
+		return ST_FORBIDDEN;
+	}
+}
+
+/* ---- Commands ---------------------------------------------------------------------------- */
+
+/* Tokens follow the time so that they also grow across a restore, which can leave the home shard
+ * with an older state than the other shards. */
+static int issue_token(struct fsm *m, const struct consumer_cmd *cmd, struct consumer_state *state)
+{
+	enum consumer_op op = cmd->op;
+
+	if (op == CONSUMER_CLAIM && consumer_lease_valid(state->locked_ms, m->time_ms))
+		return ST_WRONG_STATE;
+	if (op == CONSUMER_LOCK_EMPTY && state->members && !cmd->fence &&
+	    consumer_lease_valid(state->renewed_ms, m->time_ms))
+		return ST_HELD;
+	state->fence = max_u64(max_u64(get_control(m, CONTROL_FENCE), state->fence) + 1,
+			       m->time_ms);
+	state->sequence = 0;
+	state->members = 0;
+	state->locked_ms = op == CONSUMER_CLAIM ? 0 : m->time_ms;
+	return ST_OK;
+}
+
+/* Applies a command to `state` without changing any row. */
+static int update_state(struct fsm *m, const struct consumer_cmd *cmd, struct consumer_state *state)
+{
+	if (cmd->fence && cmd->fence < state->fence)
+		return ST_CHANGED;
+	if (cmd->fence > state->fence) {
+		state->fence = cmd->fence;
+		state->sequence = 0;
+	}
+	state->used_ms = m->time_ms;
+	switch (cmd->op) {
+	case CONSUMER_COMMIT:
+		if (cmd->offset > store_meta(m->store)->next_offset + m->n_recs)
+			return ST_AHEAD;
+		if (cmd->fence && cmd->sequence < state->sequence)
+			return ST_OK;
+		if (cmd->fence)
+			state->sequence = cmd->sequence;
+		state->offset = cmd->offset;
+		state->leader_epoch = cmd->leader_epoch;
+		state->metadata = cmd->metadata;
+		state->commit_ms = m->time_ms;
+		return ST_OK;
+	case CONSUMER_CLAIM:
+	case CONSUMER_LOCK:
+	case CONSUMER_LOCK_EMPTY:
+		return issue_token(m, cmd, state);
+	case CONSUMER_RENEW:
+		state->members = cmd->members;
+		state->renewed_ms = m->time_ms;
+		state->locked_ms = 0;
+		return ST_OK;
+	case CONSUMER_PAUSE:
+	case CONSUMER_RESUME:
+		state->paused = cmd->op == CONSUMER_PAUSE;
+		return ST_OK;
+	case CONSUMER_DELETE:
+		return ST_OK;
+	}
+	return ST_BAD_REQUEST;
+}
+
+static void write_group(struct fsm *m, const uint8_t key[KEY_LEN],
+			const struct consumer_state *state)
+{
+	struct buf row = BUF_INIT;
+
+	consumer_state_put(&row, state);
+	memcpy(row_put(m->store, T_CONSUMER, key, KEY_LEN, (uint32_t)row.len), row.data, row.len);
+	buf_release(&row);
+}
+
+static int apply_group(struct fsm *m, const struct consumer_cmd *cmd, struct result *r)
+{
+	bool issues_token = cmd->op >= CONSUMER_CLAIM && cmd->op <= CONSUMER_LOCK_EMPTY, exists;
+	uint8_t key[KEY_LEN], metadata[CONSUMER_METADATA_MAX];
+	uint64_t old_offset, lowest;
+	struct consumer_state state;
+	int status;
+
+	group_key(key, &cmd->id);
+	exists = read_group(m, key, &state);
+	if (!exists && cmd->op > CONSUMER_LOCK)
+		return ST_NOT_FOUND;
+	if (!exists) {
+		state = (struct consumer_state){ .id = cmd->id, .offset = CONSUMER_NO_OFFSET };
+		consumer_fsm_expire(m);
+	} else if (cursor_left(&state.metadata)) { /* it must outlive the row pointer */
+		memcpy(metadata, state.metadata.p, cursor_left(&state.metadata));
+		state.metadata = cursor_of(metadata, cursor_left(&state.metadata));
+	}
+	old_offset = state.offset;
+	status = update_state(m, cmd, &state);
+	if (status)
+		return status;
+	if (!exists && !index_group(m, key))
+		return ST_TOO_LARGE;
+	if (cmd->op == CONSUMER_DELETE)
+		delete_group(m, key);
+	else
+		write_group(m, key, &state);
+	if (issues_token)
+		set_control(m, CONTROL_FENCE, r->n = state.fence);
+	lowest = consumer_fsm_lowest_offset(m);
+	if (old_offset == lowest || state.offset < lowest)
+		consumer_fsm_expire(m);
+	return ST_OK;
+}
+
+static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
+			 struct result *r, struct err *e)
+{
+	struct consumer_cmd cmd;
+
+	(void)nonce;
+	(void)e;
+	if (!consumer_cmd_decode(&cmd, c))
+		r->status = ST_BAD_REQUEST;
+	else
+		r->status = cmd.id.auditor[0] ? apply_group(m, &cmd, r) : apply_builtin(m, &cmd);
+	return 0;
+}
+
+/* ---- Queries ----------------------------------------------------------------------------- */
+
+static void put_group(struct fsm *m, struct consumer_state *state, struct buf *out)
+{
+	uint64_t end = store_meta(m->store)->next_offset;
+
+	state->lag = end - min_u64(state->offset, end);
+	consumer_state_put(out, state);
+}
+
+static void list_builtins(struct fsm *m, const char *name, struct buf *out)
+{
+	const struct service_ops *const *s;
+	struct consumer_state state;
+
+	for (s = m->arg; *s; s++) {
+		if (!(*s)->consumer || (*name && strcmp(name, (*s)->consumer->name) != 0))
+			continue;
+		read_builtin(m, (*s)->consumer, &state);
+		consumer_state_put(out, &state);
+	}
+}
+
+static void list_groups(struct fsm *m, const char *auditor, struct buf *out)
+{
+	struct consumer_state state;
+	uint8_t key[KEY_LEN];
+	uint32_t i;
+
+	for (i = 0; read_group_at(m, i, key, &state); i++) {
+		state.metadata = cursor_of(NULL, 0);
+		if (!*auditor || !strcmp(auditor, state.id.auditor))
+			put_group(m, &state, out);
+	}
+}
+
+static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+			 struct err *e)
+{
+	struct consumer_state state;
+	struct consumer_id id;
+
+	(void)e;
+	if (!consumer_query_decode(&id, q)) {
+		r->status = ST_BAD_REQUEST;
+		return 0;
+	}
+	if (!id.auditor[0])
+		list_builtins(m, id.name, out);
+	if (!id.name[0])
+		list_groups(m, id.auditor, out);
+	else if (consumer_fsm_get(m, &id, &state))
+		put_group(m, &state, out);
+	r->offset = store_meta(m->store)->next_offset;
+	r->n_records = out->len > 0;
+	return 0;
+}
+
+static void estimate_cost(const struct cmd *c, struct command_cost *cost)
+{
+	(void)c;
+	*cost = (struct command_cost){ 0 };
+}
+
+const struct service_ops consumer_service = {
+	.type = CMD_CONSUMER,
+	.apply = apply_command,
+	.query = execute_query,
+	.cost = estimate_cost,
+};
