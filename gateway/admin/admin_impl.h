@@ -117,6 +117,13 @@ json_t *admin_clock_status(struct node *node); /* returns a new reference */
 void admin_clock(struct admin_req *r);
 void admin_clock_accept(struct admin_req *r);
 
+/* consumers.c */
+void admin_consumers(struct admin_req *r);
+void admin_consumer_seek(struct admin_req *r);
+void admin_consumer_pause(struct admin_req *r);
+void admin_consumer_resume(struct admin_req *r);
+void admin_consumer_delete(struct admin_req *r);
+
 /* feature.c */
 void admin_feature(struct admin_req *r);
 void admin_feature_raise(struct admin_req *r);

@@ -144,6 +144,8 @@ static const struct cli_option options[] = {
 	  CLI_FLAG(struct ctl, once) },
 	{ "permanent", 0, NULL, "Confirm that the erasure cannot be undone (required).",
 	  CLI_FLAG(struct ctl, permanent) },
+	{ "shard", 0, "N", "Seek only in this shard (default: in all shards).",
+	  CLI_STRING(struct ctl, shard), .id = "seek-shard" },
 	{ "checksums", 0, NULL, "Also read every object and verify its contents.",
 	  CLI_FLAG(struct ctl, checksums) },
 	{ "expires", 0, "DURATION",
@@ -452,6 +454,32 @@ static const struct cli_command commands[] = {
 	  .description = "A credential is \"invalidated\" if it was granted before the latest "
 			 "restore or unsafe recovery.",
 	  .example = "quipuctl auditor list" },
+	{ "consumers", "", "List the consumers of the message log and their lag",
+	  RUN(ctl_consumers),
+	  .description = "A consumer is an auditor's group, named AUDITOR/GROUP, or one of the "
+			 "built-in consumers fanout, push and origin. Its lag is the number of "
+			 "records that it has yet to process.",
+	  .example = "quipuctl consumers" },
+	{ "consumers show", "CONSUMER", "Show a consumer's offset and lag in each shard",
+	  RUN(ctl_consumers_show), .example = "quipuctl consumers show acme/archive" },
+	{ "consumers seek", "CONSUMER POSITION", "Move a consumer to another offset",
+	  RUN(ctl_consumers_seek), .options = "seek-shard",
+	  .description = "POSITION is earliest, latest, a time such as 2026-03-01T12:00:00Z, or "
+			 "an offset, which needs --shard. The members of an active group rejoin "
+			 "and continue from there. Of the built-in consumers, only push can be "
+			 "moved: forward, and while it is paused.",
+	  .example = "quipuctl consumers seek acme/archive earliest" },
+	{ "consumers pause", "CONSUMER", "Stop a consumer until it is resumed",
+	  RUN(ctl_consumers_pause),
+	  .description = "The members of a group lose their partitions. While fanout is paused, "
+			 "group messages are accepted but not delivered.",
+	  .example = "quipuctl consumers pause push" },
+	{ "consumers resume", "CONSUMER", "Let a paused consumer continue",
+	  RUN(ctl_consumers_resume), .example = "quipuctl consumers resume push" },
+	{ "consumers delete", "AUDITOR/GROUP", "Delete a group that has no members",
+	  RUN(ctl_consumers_delete),
+	  .description = "Its offsets then no longer hold retention back.",
+	  .example = "quipuctl consumers delete acme/archive" },
 	{ "media", "", "Manage stored attachments and CDN uploads", .handler = NULL },
 	{ "media status", "", "Show media storage usage and the CDN upload backlog",
 	  RUN(ctl_media_status),

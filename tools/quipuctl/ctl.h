@@ -42,7 +42,7 @@ struct ctl {
 	const char *home, *ca, *dir;
 	const char *to, *from, *config;
 	const char *addr, *rack, *with, *disk;
-	const char *dead, *confirm;
+	const char *dead, *confirm, *shard;
 	const char *expires, *output, *reason;
 	uint64_t rate_mib, ttl_s;
 	uint32_t epoch, days;

@@ -1,0 +1,18 @@
+/* Times in command-line arguments and in output, in the format of RFC 3339. */
+#ifndef QUIPU_TOOLS_LIB_TIMESTAMP_H
+#define QUIPU_TOOLS_LIB_TIMESTAMP_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define TIMESTAMP_SIZE 32
+
+/* Parses "2026-03-01T12:00:00Z", optionally with fractional seconds or with an offset such as
+ * "+02:00", or a date alone, which means midnight UTC. Returns false if the text is malformed or
+ * the time precedes 1970. */
+bool timestamp_parse(const char *text, uint64_t *unix_ms);
+
+/* Formats a time in UTC, in whole seconds. */
+void timestamp_format(char out[TIMESTAMP_SIZE], uint64_t unix_ms);
+
+#endif
