@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "consensus/subsystem.h"
 #include "gateway/auth/auditor.h"
+#include "gateway/kafka/group.h"
 #include "gateway/kafka/handlers.h"
 
 #include <stdlib.h>
@@ -534,6 +535,7 @@ struct kafka_server *kafka_server_new(const struct kafka_env *env)
 
 	server->env = *env;
 	server->env.fetcher = kafka_fetcher_new(&server->env);
+	server->env.groups = kafka_groups_new(&server->env);
 	server->timer_ms = UINT64_MAX;
 	list_init(&server->sessions);
 	node_register(env->node, &server_ops, server);
@@ -546,6 +548,7 @@ void kafka_server_free(struct kafka_server *server)
 		return;
 	AN(list_empty(&server->sessions));
 	node_unregister(server->env.node, server);
+	kafka_groups_free(server->env.groups);
 	kafka_fetcher_free(server->env.fetcher);
 	free(server);
 }

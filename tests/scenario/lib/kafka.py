@@ -1,8 +1,8 @@
 """A Kafka client on a raw socket, written from https://kafka.apache.org/protocol, and kcat.
 
-A schema is a list of NAME:TYPE fields. NAME@N exists from version N on. A type is i8, i16, i32,
-i64, str, bytes, or an array of a type or of fields in brackets. Omitted request fields are zero or
-empty, unless NAME=VALUE gives a default.
+A schema is a list of NAME:TYPE fields. NAME@N exists from version N on, and NAME@N-M in versions N
+to M. A type is i8, i16, i32, i64, str, bytes, or an array of a type or of fields in brackets.
+Omitted request fields are zero or empty, unless NAME=VALUE gives a default.
 """
 
 import io
@@ -45,6 +45,37 @@ APIS = {
         "controller@1:i32 topics:[error:i16 name:str internal@1:i8 partitions:[error:i16 "
         "index:i32 leader:i32 epoch@7:i32 replicas:[i32] isr:[i32] offline@5:[i32]] "
         "operations@8:i32] operations@8:i32"),
+    "OffsetCommit": (
+        8, "group:str generation=-1:i32 member:str instance@7:str retention=-1@2-4:i64 "
+           "topics:[name:str partitions:[index:i32 offset:i64 epoch=-1@6:i32 metadata:str]]",
+        "throttle@3:i32 topics:[name:str partitions:[index:i32 error:i16]]"),
+    "OffsetFetch": (
+        9, "group:str topics:[name:str partitions:[i32]]",
+        "throttle@3:i32 topics:[name:str partitions:[index:i32 offset:i64 epoch@5:i32 "
+        "metadata:str error:i16]] error@2:i16"),
+    "FindCoordinator": (
+        10, "group:str type@1:i8",
+        "throttle@1:i32 error:i16 message@1:str id:i32 host:str port:i32"),
+    "JoinGroup": (
+        11, "group:str session=30000:i32 rebalance=30000@1:i32 member:str instance@5:str type:str "
+            "protocols:[name:str metadata:bytes]",
+        "throttle@2:i32 error:i16 generation:i32 protocol:str leader:str member:str "
+        "members:[member:str instance@5:str metadata:bytes]"),
+    "Heartbeat": (
+        12, "group:str generation:i32 member:str instance@3:str", "throttle@1:i32 error:i16"),
+    "LeaveGroup": (
+        13, "group:str member@0-2:str members@3:[member:str instance:str]",
+        "throttle@1:i32 error:i16 members@3:[member:str instance:str error:i16]"),
+    "SyncGroup": (
+        14, "group:str generation:i32 member:str instance@3:str "
+            "assignments:[member:str assignment:bytes]",
+        "throttle@1:i32 error:i16 assignment:bytes"),
+    "DescribeGroups": (
+        15, "groups:[str] operations@3:i8",
+        "throttle@1:i32 groups:[error:i16 group:str state:str type:str protocol:str "
+        "members:[member:str instance@4:str client:str host:str metadata:bytes assignment:bytes] "
+        "operations@3:i32]"),
+    "ListGroups": (16, "", "throttle@1:i32 error:i16 groups:[group:str type:str]"),
     "SaslHandshake": (17, "mechanism:str", "error:i16 mechanisms:[str]"),
     "ApiVersions": (18, "", "error:i16 apis:[key:i16 min:i16 max:i16] throttle@1:i32"),
     "CreateTopics": (
@@ -72,18 +103,19 @@ APIS = {
     "CreatePartitions": (
         37, "topics:[name:str count:i32 assignments:[brokers:[i32]]] timeout:i32 validate:i8",
         "throttle:i32 topics:[name:str error:i16 message:str]"),
+    "DeleteGroups": (42, "groups:[str]", "throttle:i32 groups:[group:str error:i16]"),
     "IncrementalAlterConfigs": (
         44, "resources:[type:i8 name:str configs:[name:str operation:i8 value:str]] validate:i8",
         "throttle:i32 resources:[error:i16 message:str type:i8 name:str]"),
 }
 
-Field = namedtuple("Field", "name default since type")
+Field = namedtuple("Field", "name default versions type")
 Array = namedtuple("Array", "element")
 Record = namedtuple("Record", "offset time key value headers")
 
 
 def parse_schema(text):
-    tokens = re.findall(r"\w+(?:=-?\d+)?(?:@\d+)?:?|[][]", text)[::-1]
+    tokens = re.findall(r"\w+(?:=-?\d+)?(?:@[\d-]+)?:?|[][]", text)[::-1]
 
     def parse_type():
         if tokens and tokens[-1] == "[":
@@ -96,11 +128,12 @@ def parse_schema(text):
     def parse_fields():
         fields = []
         while tokens and tokens[-1] != "]":
-            name, default, since = re.fullmatch(
-                r"(\w+)(?:=(-?\d+))?(?:@(\d+))?:", tokens.pop()).groups("0")
+            name, default, since, last = re.fullmatch(
+                r"(\w+)(?:=(-?\d+))?(?:@(\d+)(?:-(\d+))?)?:", tokens.pop()).groups("0")
+            versions = range(int(since), (int(last) or 99) + 1)
             kind = parse_type()
             empty = [] if isinstance(kind, Array) else {"str": "", "bytes": b""}.get(kind)
-            fields.append(Field(name, int(default) if empty is None else empty, int(since), kind))
+            fields.append(Field(name, int(default) if empty is None else empty, versions, kind))
         return fields
     return parse_fields()
 
@@ -109,7 +142,7 @@ def encode(kind, value, version):
     if isinstance(kind, list):
         assert set(value) <= {field.name for field in kind}, value
         return b"".join(encode(f.type, value.get(f.name, f.default), version)
-                        for f in kind if version >= f.since)
+                        for f in kind if version in f.versions)
     if kind in ("str", "bytes") or isinstance(kind, Array):
         prefix = ">h" if kind == "str" else ">i"
         if value is None:
@@ -124,7 +157,7 @@ def encode(kind, value, version):
 
 def decode(kind, stream, version=0):
     if isinstance(kind, list):
-        return {f.name: decode(f.type, stream, version) for f in kind if version >= f.since}
+        return {f.name: decode(f.type, stream, version) for f in kind if version in f.versions}
     if isinstance(kind, Array):
         return [decode(kind.element, stream, version) for _ in range(decode("i32", stream))]
     if kind in INTEGERS:
