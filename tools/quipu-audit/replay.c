@@ -158,7 +158,7 @@ static int report_refresh_error(struct replay *p, const struct err *e)
 {
 	struct reader *r = &p->streams[0].reader;
 
-	if (e->code == ERR_INVALID && reader_update(r, 0) == FINDING_EPOCH)
+	if (e->code == ERR_INVALID && reader_update(r, 0) >= FINDING_EPOCH)
 		return report_finding(p, &r->finding);
 	return tool_report_source_error(e);
 }

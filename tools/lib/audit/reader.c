@@ -313,7 +313,7 @@ enum finding_class reader_update(struct reader *r, uint64_t min_end)
 		enum finding_class class = update_once(r);
 		uint64_t now = clock_ms(&clock_real);
 
-		if (!class && (!r->source->live || r->end >= min_end || r->new_epoch))
+		if (!class && (!r->source->live || r->end >= min_end))
 			return r->finding.class = FINDING_NONE;
 		if (!r->source->live || (class && !finding_is_tampering(class)))
 			return class;

@@ -26,6 +26,7 @@
 #define PATH_MAX_LEN 1024
 #define GROUP_MAX 255
 #define STALL_S 10 /* A connection that is silent for this time has failed. */
+#define REQUEST_MAX_S 300
 #define RETRY_FIRST_MS 25
 #define RETRY_MAX_MS 1000
 #define RETRY_AFTER_MAX_S 60
@@ -38,6 +39,7 @@ struct live;
 struct request {
 	const char *method, *body; /* NULL for GET */
 	char path[PATH_MAX_LEN];
+	bool anonymous;
 };
 
 struct connection {
@@ -109,12 +111,11 @@ static void connection_open(struct connection *c, struct live *l)
 	curl_easy_setopt(curl, CURLOPT_XFERINFODATA, l);
 	curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
 	curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, stall_s);
+	curl_easy_setopt(curl, CURLOPT_TIMEOUT, (long)REQUEST_MAX_S);
 	curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
 	curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, stall_s);
 	if (l->config.ca)
 		curl_easy_setopt(curl, CURLOPT_CAINFO, l->config.ca);
-	if (l->config.credential)
-		curl_easy_setopt(curl, CURLOPT_USERPWD, (const char *)l->credential.data);
 }
 
 static int status_to_error(long status)
@@ -151,6 +152,8 @@ static int send_once(struct connection *c, const struct request *r, struct buf *
 	c->error[0] = 0;
 	curl_easy_setopt(c->curl, CURLOPT_URL, url);
 	curl_easy_setopt(c->curl, CURLOPT_WRITEDATA, out);
+	curl_easy_setopt(c->curl, CURLOPT_USERPWD,
+			 r->anonymous ? NULL : (char *)l->credential.data);
 	curl_easy_setopt(c->curl, CURLOPT_CUSTOMREQUEST, r->method);
 	curl_easy_setopt(c->curl, CURLOPT_HTTPHEADER, r->body ? l->json_header : NULL);
 	if (r->body)
@@ -367,6 +370,11 @@ static int live_query(struct source *s, uint32_t shard, const struct audit_reque
 		return 0;
 	query_to_request(&r, shard, q);
 	rv = send_with_retries(l, &r, out, e);
+	/* A restore invalidates the credential, but the public notes can still show the restore. */
+	if (l->main.status == 401 && (q->op == AUDIT_Q_HEAD || q->op == AUDIT_Q_SIGNERS)) {
+		r.anonymous = true;
+		rv = send_with_retries(l, &r, out, e);
+	}
 	if (rv || q->op != AUDIT_Q_FIND_TIME)
 		return rv;
 	o = json_loadb((const char *)out->data, out->len, 0, NULL);
@@ -440,7 +448,7 @@ static int refresh_from_checkpoints(struct live *l, struct buf *response, struct
 static int live_refresh(struct source *s, uint64_t *cut, struct err *e)
 {
 	static const struct request status = { .path = "status" };
-	static const struct request cut_request = { "POST", "{}", "cut" };
+	static const struct request cut_request = { .method = "POST", .body = "", .path = "cut" };
 	const struct request *r = cut ? &cut_request : &status;
 	struct live *l = (struct live *)s;
 	struct buf response = BUF_INIT;
