@@ -9,6 +9,7 @@
 #include "base/conf.h"
 #include "gateway/rest/routes.h"
 #include "log/segment/frame.h"
+#include "services/audit/consumer_offsets.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -335,6 +336,52 @@ static void get_entries(struct http_req *r)
 		load_entries(r);
 }
 
+/* ---- Consumer offsets -------------------------------------------------------------------- */
+
+static void on_offset_committed(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (rest_call_succeeded(r, err, res))
+		http_reply(r, 204, NULL);
+}
+
+static bool parse_offset(struct http_req *r, uint64_t *offset)
+{
+	json_t *body = rest_parse_body(r);
+	const json_t *value = json_object_get(body, "offset");
+
+	*offset = (uint64_t)json_integer_value(value);
+	if (body && (!json_is_integer(value) || *offset > NUMBER_MAX))
+		rest_bad_request(r, "offset must be a non-negative integer");
+	json_decref(body);
+	return !r->status;
+}
+
+static void put_consumer(struct http_req *r)
+{
+	const struct audit_reader *reader = r->data;
+	const char *group = strrchr(r->url, '/') + 1; /* may be longer than r->param */
+	struct consumer_cmd commit = { .op = CONSUMER_COMMIT };
+	struct router_call *c;
+	struct cmd cmd;
+
+	if (!parse_offset(r, &commit.offset) || !parse_shard(r, NULL))
+		return;
+	if (!consumer_id_set(&commit.id, reader->check.auditor.name, group, strlen(group))) {
+		rest_bad_request(r, "the group name must be 1 to 200 printable ASCII characters");
+		return;
+	}
+	rest_audit_charge(r, 0);
+	c = rest_begin_call(r, router_shard_key(r->env->router, reader->shard),
+			    on_offset_committed);
+	if (!c)
+		return;
+	consumer_cmd_encode(&cmd, &r->saved, &commit);
+	c->cmd = cmd;
+	rest_submit(r);
+}
+
 /* ---- Surveys of all shards --------------------------------------------------------------- */
 
 static void reply_with_bounds(struct audit_survey *s)
@@ -426,6 +473,7 @@ static const struct http_route routes[] = {
 	{ "GET", "/v1/audit/{}/hashes", get_hashes, HTTP_AUDITOR, false },
 	{ "GET", "/v1/audit/{}/offset", get_offset, HTTP_AUDITOR, false },
 	{ "GET", "/v1/audit/{}/tile/entries/{*}", get_entries, HTTP_AUDITOR, false },
+	{ "PUT", "/v1/audit/{}/consumers/{}", put_consumer, HTTP_AUDITOR, true },
 	{ "GET", "/v1/audit/status", get_status, HTTP_AUDITOR, false },
 	{ "POST", "/v1/audit/cut", post_cut, HTTP_AUDITOR, false },
 	{ "GET", "/v1/audit/{}/checkpoint", get_checkpoint, HTTP_AUDITOR_OPTIONAL, false },

@@ -339,6 +339,12 @@ routes:
     query: {time: u53}
     query_example: {time: 0}
     response: {offset: u53}
+  PUT /v1/audit/{shard}/consumers/{consumer}:
+    summary: Commit the offset of a consumer group, which holds retention back
+    body: {offset: u53}
+    example: {offset: 0}
+    status: 204
+    errors: [ahead, busy]
 
   POST /v1/groups:
     summary: Create a group from a signed change

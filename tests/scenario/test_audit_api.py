@@ -124,6 +124,13 @@ def test_cut_raises_the_clock_of_the_idle_shard(node, log):
     assert [s["end"] for s in cut["shards"]] == [s["end"] for s in before]
 
 
+def test_consumer_offset_is_committed_unless_it_is_beyond_the_log(node, log):
+    def commit(offset):
+        return request(node, f"{log.path}/consumers/{'g' * 100}", log.auditor, "PUT",
+                       {"offset": offset}).status
+    assert [commit(offset) for offset in (17, 10 ** 6, -1, "17")] == [204, 409, 400, 400]
+
+
 def test_auditor_at_the_rate_limit_is_delayed_and_not_rejected(node, log):
     auditor, total, start = node.auditor(), 0, time.monotonic()
     while total < 2.5 * READ_RATE:
