@@ -753,7 +753,7 @@ int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **messa
 		      struct quipu_error *error);
 
 /* Fetches the server's signed proof that its log contains a message, as text that `quipu-audit
- * prove` verifies. Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this device has sent it;
+ * check-proof` verifies. Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this device sent it;
  * QUIPU_ERR_SERVER, named "deleted" if the server no longer stores it or "not-signed" to retry. */
 int quipu_get_proof(struct quipu *q, uint64_t message, char **proof, struct quipu_op *op);
 

@@ -1,5 +1,5 @@
-/* Queries all shards with a bounded number of calls in flight. Each call serves one shard after
- * another, until no shard is left. */
+/* A survey is a batch of queries to all shards. For a cut or a health check, a second batch
+ * follows to the shards that are behind. */
 #include "gateway/audit_survey.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -11,73 +11,82 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PRIV_SLOT, PRIV_SHARD }; /* indexes in router_call.priv */
-
-static void advance(struct audit_survey *s, unsigned slot);
-
-static struct audit_shard_state *state_of(const struct router_call *c)
+static struct audit_survey *survey_of(struct shard_batch *batch)
 {
-	const struct audit_survey *s = c->arg;
-
-	return &s->shards[c->priv[PRIV_SHARD]];
+	return container_of(batch, struct audit_survey, batch);
 }
 
-static bool has_open_calls(const struct audit_survey *s)
+static void record_outcome(struct audit_survey *s, uint32_t shard, int err)
 {
-	for (unsigned i = 0; i < AUDIT_SURVEY_CALLS_MAX; i++)
-		if (s->calls[i])
-			return true;
-	return false;
-}
-
-static void fill_slots(struct audit_survey *s)
-{
-	s->next = 0;
-	for (unsigned i = 0; i < AUDIT_SURVEY_CALLS_MAX; i++)
-		advance(s, i);
-}
-
-static void finish_call(struct router_call *c, int err)
-{
-	struct audit_survey *s = c->arg;
-	unsigned slot = (unsigned)c->priv[PRIV_SLOT];
-
-	state_of(c)->responded = !err;
+	s->shards[shard].responded = !err;
 	if (!s->error)
 		s->error = err;
-	router_free(s->router, c);
-	s->calls[slot] = NULL;
-	advance(s, slot);
-	if (s->kind == AUDIT_SURVEY_CUT && !s->closing && !has_open_calls(s)) {
-		s->closing = true;
-		fill_slots(s);
-	}
-	if (!has_open_calls(s))
-		s->done(s);
 }
 
-static void on_closed(struct router_call *c, int err, const struct result *res)
+static void finish(struct shard_batch *batch)
 {
-	const struct audit_survey *s = c->arg;
-
-	if (!err && res->status)
-		err = ERR_UNAVAILABLE;
-	if (!err) {
-		state_of(c)->end = res->offset;
-		state_of(c)->lamport = s->lamport;
-	}
-	finish_call(c, err);
+	survey_of(batch)->done(survey_of(batch));
 }
 
-static void on_unsigned_record(struct router_call *c, int err, const struct result *res)
+static bool prepare_close(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+{
+	const struct audit_survey *s = survey_of(batch);
+
+	if (s->shards[shard].lamport == s->lamport)
+		return false;
+	audit_cmd_encode(&request->body,
+			 &(struct audit_cmd){ .op = AUDIT_CLOSE, .value = s->lamport });
+	request->cmd.type = CMD_AUDIT;
+	request->cmd.bytes_len = (uint32_t)request->body.len;
+	return true;
+}
+
+static void on_closed(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+{
+	struct audit_survey *s = survey_of(batch);
+
+	record_outcome(s, shard, !err && res->status ? ERR_UNAVAILABLE : err);
+	if (s->shards[shard].responded) {
+		s->shards[shard].end = res->offset;
+		s->shards[shard].lamport = s->lamport;
+	}
+}
+
+static bool prepare_unsigned_record(struct shard_batch *batch, uint32_t shard,
+				    struct shard_request *request)
+{
+	const struct audit_shard_state *state = &survey_of(batch)->shards[shard];
+	uint64_t from = max_u64(state->start, state->signed_size);
+
+	audit_query(&request->query,
+		    &(struct audit_request){ .op = AUDIT_Q_RECORDS, .from = from, .count = 1 });
+	return state->responded && from < state->end;
+}
+
+static void on_unsigned_record(struct shard_batch *batch, uint32_t shard, int err,
+			       const struct result *res)
 {
 	struct audit_page page;
 	struct record record;
 
 	if (!err && !res->status && !audit_page_get(&page, res->records, res->records_len, NULL) &&
 	    audit_page_next(&page, &record) == 1)
-		state_of(c)->unsigned_ms = record.time_ms;
-	finish_call(c, err);
+		survey_of(batch)->shards[shard].unsigned_ms = record.time_ms;
+}
+
+static void start_second_batch(struct shard_batch *batch)
+{
+	static const struct shard_batch_ops cut = { prepare_close, on_closed, finish };
+	static const struct shard_batch_ops health = { prepare_unsigned_record, on_unsigned_record,
+						       finish };
+	struct audit_survey *s = survey_of(batch);
+
+	if (s->kind == AUDIT_SURVEY_CUT && !s->error)
+		shard_batch_start(batch, &cut, s->router);
+	else if (s->kind == AUDIT_SURVEY_HEALTH)
+		shard_batch_start(batch, &health, s->router);
+	else
+		finish(batch);
 }
 
 static void find_cosigners(struct audit_shard_state *state, const struct note *checkpoint)
@@ -115,98 +124,51 @@ static int parse_head(struct audit_shard_state *state, const struct result *res,
 	return 0;
 }
 
-static void on_state(struct router_call *c, int err, const struct result *res)
+static bool reads_heads(const struct audit_survey *s)
 {
-	struct audit_survey *s = c->arg;
-	struct audit_shard_state *state = state_of(c);
-	struct audit_request request = { .op = AUDIT_Q_RECORDS, .count = 1 };
+	return s->kind == AUDIT_SURVEY_TRUST || s->kind == AUDIT_SURVEY_HEALTH;
+}
+
+static bool prepare_state(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+{
+	enum audit_query_op op = reads_heads(survey_of(batch)) ? AUDIT_Q_HEAD : AUDIT_Q_BOUNDS;
+
+	(void)shard;
+	audit_query(&request->query, &(struct audit_request){ .op = op });
+	return true;
+}
+
+static void on_state(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+{
+	struct audit_survey *s = survey_of(batch);
+	struct audit_shard_state *state = &s->shards[shard];
 
 	if (!err && res->status && res->status != ST_NOT_FOUND)
 		err = ERR_UNAVAILABLE;
-	if (!err && !res->status && s->kind >= AUDIT_SURVEY_TRUST)
+	if (!err && !res->status && reads_heads(s))
 		err = parse_head(state, res, s->kind == AUDIT_SURVEY_HEALTH);
-	if (err) {
-		finish_call(c, err);
+	record_outcome(s, shard, err);
+	if (err)
 		return;
-	}
 	state->start = res->inbox_oldest;
 	state->end = res->offset;
 	state->signed_size = res->n;
 	state->lamport = res->lamport;
 	s->lamport = max_u64(s->lamport, res->lamport);
-	request.from = max_u64(state->start, state->signed_size);
-	if (s->kind != AUDIT_SURVEY_HEALTH || request.from >= state->end) {
-		finish_call(c, 0);
-		return;
-	}
-	c->cb = on_unsigned_record;
-	audit_query(&c->query, &request);
-	router_query(s->router, c);
 }
 
-static void propose_close(struct audit_survey *s, struct router_call *c)
+void audit_survey_start(struct audit_survey *s)
 {
-	struct buf bytes = BUF_INIT;
+	static const struct shard_batch_ops ops = { prepare_state, on_state, start_second_batch };
 
-	audit_cmd_encode(&bytes, &(struct audit_cmd){ .op = AUDIT_CLOSE, .value = s->lamport });
-	if (router_append_body(s->router, c, bytes.data, bytes.len)) {
-		s->error = ERR_UNAVAILABLE;
-		s->calls[c->priv[PRIV_SLOT]] = NULL;
-		router_free(s->router, c);
-	} else {
-		c->cb = on_closed;
-		c->cmd = (struct cmd){ .type = CMD_AUDIT,
-				       .bytes = c->body.data,
-				       .bytes_len = (uint32_t)c->body.len };
-		router_propose(s->router, c); /* fails only for CMD_SEND */
-	}
-	buf_release(&bytes);
-}
-
-/* Starts the call for the next shard in a free slot. */
-static void advance(struct audit_survey *s, unsigned slot)
-{
-	enum audit_query_op op = s->kind >= AUDIT_SURVEY_TRUST ? AUDIT_Q_HEAD : AUDIT_Q_BOUNDS;
-	struct router_call *c;
-
-	while (s->closing && s->next < s->n_shards && s->shards[s->next].lamport == s->lamport)
-		s->next++;
-	if (s->error || s->next == s->n_shards)
-		return;
-	c = s->calls[slot] = router_alloc(s->router);
-	if (!c) {
-		s->error = ERR_UNAVAILABLE;
-		return;
-	}
-	c->id = router_shard_key(s->router, s->next);
-	c->client = s->client;
-	c->arg = s;
-	c->priv[PRIV_SLOT] = slot;
-	c->priv[PRIV_SHARD] = s->next++;
-	if (s->closing) {
-		propose_close(s, c);
-		return;
-	}
-	c->cb = on_state;
-	audit_query(&c->query, &(struct audit_request){ .op = op });
-	router_query(s->router, c);
-}
-
-bool audit_survey_start(struct audit_survey *s)
-{
 	s->n_shards = shard_client_shard_count(s->router->shards);
 	s->shards = xcalloc(s->n_shards, sizeof *s->shards);
-	fill_slots(s);
-	return has_open_calls(s);
+	shard_batch_start(&s->batch, &ops, s->router);
 }
 
 void audit_survey_release(struct audit_survey *s)
 {
-	for (unsigned i = 0; i < AUDIT_SURVEY_CALLS_MAX; i++) {
-		if (s->calls[i])
-			router_cancel(s->router, s->calls[i]);
-		s->calls[i] = NULL;
-	}
+	shard_batch_cancel(&s->batch);
 	free(s->shards);
 	s->shards = NULL;
 }
@@ -227,7 +189,7 @@ void audit_survey_put_trust(struct buf *out, const struct audit_survey *s, const
 	struct msglog_trust trust = { .shards = s->n_shards, .quorum = MSGLOG_SIGNERS_MAX };
 	struct witness_config witnesses;
 
-	AZ(witness_config_parse(&witnesses, conf, NULL)); /* checked by witness_client_start() */
+	AZ(witness_config_parse(&witnesses, conf, NULL)); /* checked at startup */
 	conf_cluster_id(conf, trust.cluster);
 	trust.has_log_key = log_key != NULL;
 	if (log_key)

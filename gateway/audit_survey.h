@@ -4,9 +4,7 @@
 #define QUIPU_GATEWAY_AUDIT_SURVEY_H
 
 #include "base/proto/msglog.h"
-#include "gateway/router.h"
-
-#define AUDIT_SURVEY_CALLS_MAX 16 /* shard calls in flight */
+#include "gateway/shard_batch.h"
 
 struct conf;
 
@@ -33,30 +31,25 @@ struct audit_shard_state {
 	uint64_t unsigned_ms; /* Unix time of the first record after the checkpoint, or 0 */
 };
 
-/* The caller zeroes the struct and sets the first five fields. */
+/* The caller zeroes the struct and sets the first four fields. */
 struct audit_survey {
 	struct router *router;
-	uint64_t client; /* see router_call.client */
 	enum audit_survey_kind kind;
-	/* Runs once, after audit_survey_start() has returned. It may release the survey. */
+	/* Runs once, possibly before audit_survey_start() returns. It may free the survey. */
 	void (*done)(struct audit_survey *survey);
 	void *arg;
 
 	/* Results. */
-	int error; /* of the first shard call that failed, after which no more are started */
+	int error; /* of the first shard call that failed */
 	uint32_t n_shards;
 	struct audit_shard_state *shards;
 	uint64_t lamport; /* the highest clock */
 
-	/* Private. */
-	struct router_call *calls[AUDIT_SURVEY_CALLS_MAX];
-	uint32_t next;
-	bool closing;
+	struct shard_batch batch; /* private */
 };
 
-/* Starts a survey. The cluster must be at FEATURE_AUDIT. Returns false, and does not call done(),
- * if the router has no free call. In either case the caller must release the survey. */
-bool audit_survey_start(struct audit_survey *survey);
+/* Starts a survey, which the caller must later release. The cluster must be at FEATURE_AUDIT. */
+void audit_survey_start(struct audit_survey *survey);
 
 /* Cancels the survey if it is running, and frees its results. Accepts a zeroed survey. */
 void audit_survey_release(struct audit_survey *survey);

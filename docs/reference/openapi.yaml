@@ -2811,6 +2811,70 @@ paths:
           $ref: '#/components/responses/draining-or-unavailable-limited'
         '431':
           description: The request header is too large
+  /v1/audit/{shard}/consumers/{consumer}:
+    put:
+      summary: Commit the offset of a consumer group, which holds retention back
+      operationId: putAuditShardConsumersConsumer
+      security:
+      - auditor: []
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: consumer
+        in: path
+        required: true
+        schema:
+          type: string
+        example: archiver
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                offset:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+              required:
+              - offset
+            example:
+              offset: 0
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '409':
+          $ref: '#/components/responses/ahead-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/busy-or-disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/groups:
     post:
       summary: Create a group from a signed change

@@ -29,8 +29,7 @@ static void start_survey(struct admin_req *r, enum audit_survey_kind kind,
 	*s = (struct audit_survey){
 		.router = r->env->router, .kind = kind, .done = done, .arg = r
 	};
-	if (!audit_survey_start(s))
-		admin_fail(r, "busy", "too many shard requests are in flight");
+	audit_survey_start(s);
 }
 
 static uint64_t age_ms(uint64_t now_ms, uint64_t time_ms)

@@ -440,16 +440,13 @@ static void on_survey_done(struct audit_survey *s)
 static void start_survey(struct http_req *r, enum audit_survey_kind kind)
 {
 	struct audit_survey *s = &((struct audit_reader *)r->data)->survey;
+	size_t shards = shard_client_shard_count(r->env->router->shards);
 
-	*s = (struct audit_survey){ .router = r->env->router,
-				    .client = http_client(r),
-				    .kind = kind,
-				    .done = on_survey_done,
-				    .arg = r };
-	if (audit_survey_start(s))
-		rest_audit_charge(r, (size_t)s->n_shards * SURVEY_BYTES_PER_SHARD);
-	else
-		http_problem_call(r, ERR_UNAVAILABLE);
+	rest_audit_charge(r, shards * SURVEY_BYTES_PER_SHARD);
+	*s = (struct audit_survey){
+		.router = r->env->router, .kind = kind, .done = on_survey_done, .arg = r
+	};
+	audit_survey_start(s);
 }
 
 static void get_status(struct http_req *r)

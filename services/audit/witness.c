@@ -139,6 +139,8 @@ int witness_config_parse(struct witness_config *out, const struct conf *conf, st
 					       "witness.servers lists the key of %s twice",
 					       server->key.name);
 	}
+	if (out->n && conf->n_peers > 1 && !*conf->transparency.key)
+		return err_set(e, ERR_CONFIG, "witness.servers requires transparency.key");
 	if (conf->witness.quorum > out->n)
 		return err_set(e, ERR_CONFIG,
 			       "witness.quorum is %" PRIu64 ", but witness.servers lists only %u",
@@ -597,10 +599,6 @@ int witness_client_start(struct witness_client **out, struct node *node, void *l
 	int rv = witness_config_parse(&client->config, conf, e);
 
 	*out = NULL;
-	if (!rv && client->config.n && conf->n_peers > 1 && !*conf->transparency.key)
-		rv = err_set(e, ERR_CONFIG,
-			     "witness.servers requires transparency.key, which signs checkpoints "
-			     "for the witnesses");
 	if (!rv && client->config.n)
 		rv = fetch_open(&client->fetch, loop, e);
 	if (rv || !client->config.n) {

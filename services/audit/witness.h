@@ -23,7 +23,7 @@ struct witness_config {
 	} witness[MSGLOG_WITNESSES_MAX];
 };
 
-/* Parses witness.servers and checks witness.quorum. Returns 0 or ERR_CONFIG. */
+/* Parses witness.servers and checks the related settings. Returns 0 or ERR_CONFIG. */
 int witness_config_parse(struct witness_config *out, const struct conf *conf, struct err *e);
 
 /* Starts submitting. Sets *out to NULL if no witness is configured. `loop` is a uv_loop_t; it and

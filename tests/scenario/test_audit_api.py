@@ -129,6 +129,7 @@ def test_consumer_offset_is_committed_unless_it_is_beyond_the_log(node, log):
         return request(node, f"{log.path}/consumers/{'g' * 100}", log.auditor, "PUT",
                        {"offset": offset}).status
     assert [commit(offset) for offset in (17, 10 ** 6, -1, "17")] == [204, 409, 400, 400]
+    assert "g" * 100 in ctl(node, "--json", "consumers")
 
 
 def test_auditor_at_the_rate_limit_is_delayed_and_not_rejected(node, log):

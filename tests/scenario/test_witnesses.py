@@ -114,12 +114,12 @@ def test_new_leader_continues_the_submissions(setup):
     setup.assert_witnessed()
 
 
-def test_invalid_settings_prevent_the_start(running, work_dir):
+def test_invalid_settings_are_reported(running):
     witness = running.witnesses[0]
     for setting, error in ((f"witness.servers={witness.key}", "not followed by an HTTP URL"),
                            ("witness.servers=a+b+c http://a", "cannot use witness.servers"),
                            (f"witness.servers={witness.setting},{witness.setting}", "twice"),
                            ("witness.quorum=1", "lists only 0")):
-        result = subprocess.run([QUIPUD, "--data", work_dir / "data", "--listen", "127.0.0.1:0",
-                                 "--set", setting], capture_output=True, text=True, timeout=WAIT_S)
+        result = subprocess.run([QUIPUD, "--check-config", "--set", setting], capture_output=True,
+                                text=True, timeout=WAIT_S)
         assert result.returncode and error in result.stderr, result.stderr

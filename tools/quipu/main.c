@@ -202,9 +202,10 @@ static const struct cli_command commands[] = {
 	  .example = "quipu follow --json" },
 	{ "prove", "CHAT", "Print a proof that the server has logged your last message",
 	  RUN(cmd_prove), .options = "message",
-	  .description = "The server signs the proof, and `quipu-audit prove` verifies it. It "
-			 "shows who wrote to whom and when, but not the text. Use --message to "
-			 "select an earlier message that the server still stores.\n" ABOUT_CHAT,
+	  .description =
+		  "The server signs the proof, and `quipu-audit check-proof` verifies it. It "
+		  "shows who wrote to whom and when, but not the text. Use --message to "
+		  "select an earlier message that the server still stores.\n" ABOUT_CHAT,
 	  .example = "quipu prove bob >message.proof" },
 	{ "get", "[CHAT|NUMBER...]", "List or download attachments", RUN(cmd_get),
 	  .options = "output sync",

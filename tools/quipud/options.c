@@ -1,6 +1,7 @@
 /* Builds quipud's configuration from its file, the environment and the command line. */
 #include "tools/quipud/options.h"
 
+#include "services/audit/witness.h"
 #include "tools/lib/cli.h"
 
 #include <stdio.h>
@@ -104,11 +105,14 @@ static const struct cli_program program = {
 
 static int load_config(struct conf *conf, const struct options *o, struct err *e)
 {
+	struct witness_config witnesses;
 	int rv = conf_load(conf, o->config, e);
 
 	for (unsigned i = 0; !rv && i < o->n_overrides; i++)
 		rv = conf_set(conf, o->overrides[i].name, o->overrides[i].value, e);
-	return rv ? rv : conf_check(conf, e);
+	if (!rv)
+		rv = conf_check(conf, e);
+	return rv ? rv : witness_config_parse(&witnesses, conf, e);
 }
 
 void options_load(struct conf *conf, int argc, char **argv)
