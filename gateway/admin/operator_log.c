@@ -45,9 +45,8 @@ static json_t *request_payload(const struct admin_req *r, const char *action)
 /* Copies the whole request, which is safe because no admin request has a secret in it. */
 static json_t *action_payload(const struct admin_req *r)
 {
-	static const char *const targets[] = {
-		"account", "name", "group", "id", "object", "shard"
-	};
+	static const char *const targets[] = { "account", "name",   "consumer",
+					       "id",	  "object", "shard" };
 	json_t *o = request_payload(r, r->command->name), *arguments = json_copy(r->in);
 
 	json_object_del(arguments, "command");

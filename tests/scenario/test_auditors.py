@@ -1,16 +1,29 @@
 """Tests auditor credentials and the records of operators' actions (docs/operations/auditing.md)."""
 
+import base64
+import hashlib
 import json
 import os
 import pwd
 import subprocess
 import time
+from types import SimpleNamespace
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from lib import push_service
+from lib.audit_api import fetch, parse_page, request, send_messages
+from lib.device import Device
+from lib.group import CREATE, JOIN, LINK, Group
+from lib.keyring import pubkey
+from lib.phones import Phone, b64, call, code_reader
 from lib.server import Admin, AdminError, Cluster, Node
 from lib.testenv import BUILD, WAIT_S
 from lib.waiting import until
+
+MESSAGE, DIRECTORY, ERASE, OPERATOR = 1, 3, 4, 9    # record kinds
 
 
 def ctl(node, *args, **run):
@@ -93,10 +106,12 @@ def test_changes_are_recorded_and_queries_are_not(node, work_dir):
         (["retention", "consumer-hold", "1d"], {"retention-consumer-hold"}),
         (["auditor", "grant", "x"], {"auditor-grant"}),
         (["auditor", "revoke", "x"], {"auditor-revoke"}),
+        (["audit", "rotate-key"], {"audit-rotate-key"}),
         (["backup", "--to", work_dir / "backup"], {"backup"}),
         (["reload"], {"reload"}),
         (["doctor"], set()),
         (["auditor", "list"], set()),
+        (["consumers"], set()),
     ]:
         before = len(actions(node))
         result = ctl(node, *command)
@@ -133,10 +148,19 @@ def test_raise_to_the_audit_level_is_recorded(work_dir):
         node.finish()
 
 
-def test_without_shard_0_only_repair_commands_run():
+def test_revocation_reaches_all_nodes_and_only_repairs_work_without_shard_0():
     with Cluster(shards=1, settings=["gateway.send_timeout_ms=2s"]) as cluster:
         node = cluster.nodes[1]
         account, (device,) = node.account()
+        kept, revoked = node.auditor(), node.auditor()
+
+        def statuses(credential):
+            return {request(n, "/v1/audit/status", credential).status for n in cluster.running()}
+
+        assert statuses(revoked) == {200}
+        node.admin("auditor-revoke", name=revoked[0])
+        until(lambda: statuses(revoked) == {401}, "the revocation")
+        assert statuses(kept) == {200}
         cluster.nodes[2].kill()
         cluster.nodes[3].kill()
         node.admin("reload")
@@ -144,3 +168,92 @@ def test_without_shard_0_only_repair_commands_run():
         with pytest.raises(AdminError, match="unavailable: cannot record the action"):
             node.token(account, device, epoch=1)
         node.process.wait_line("event=operator_action_not_recorded action=reload")
+        # This route would respond with 400 if it accepted the credential.
+        assert request(node, "/v1/audit/0/records?from=x", kept).status == 503
+
+
+def test_restore_does_not_revive_a_revoked_credential(node, work_dir):
+    credential = node.auditor()
+    assert ctl(node, "backup", "--to", work_dir / "backup").returncode == 0
+    node.admin("auditor-revoke", name=credential[0])
+    restored = Node(work_dir / "data")
+    assert ctl(restored, "restore", "--from", work_dir / "backup").returncode == 0
+    restored.start()
+    try:
+        assert auditors(restored)[credential[0]]["state"] == "invalidated"
+        assert request(restored, "/v1/audit/status", credential).status == 401
+        fetch(restored, "/v1/audit/status", restored.auditor(credential[0]))
+    finally:
+        restored.finish()
+
+
+def use_every_secret(node):
+    """Exercises each feature that handles a secret. Returns the secrets by name, and public values
+    that the log must contain."""
+    address, codes = node.address, code_reader(node)
+    anna, bert = (Phone(n, codes).register(address) for n in ("+4915112345678", "+4915112345679"))
+    tablet, new_number = Phone(None, codes), Phone("+4915112345670", codes)
+    secrets = {"first token": anna.token, "first refresh secret": anna.refresh_secret,
+               "lock": os.urandom(32), "lock salt": os.urandom(16), "sealed keys": os.urandom(40)}
+    operator_made = node.account()[0]
+    secrets["issued token"] = node.token(operator_made, 1)
+    send_messages(node, Device(operator_made, 1, secrets["issued token"]), int(bert.account, 16), 1)
+    devices, keys = {}, {}
+    for phone in anna, bert:
+        devices[phone] = Device(phone.account, phone.device, phone.token)
+        keys[phone] = phone.keyring()
+        assert call(address, "PUT", "/v1/devices/list", {"list": b64(keys[phone].list())},
+                    phone.token).status == 200
+
+    invite, group = Ed25519PrivateKey.generate(), Group()
+    group.apply(node, devices[anna], keys[anna], CREATE)
+    group.apply(node, devices[anna], keys[anna], LINK, data=pubkey(invite))
+    group.apply(node, devices[bert], keys[bert], JOIN, link=invite)
+    browser = push_service.Browser(SimpleNamespace(url="http://127.0.0.1:9"), os.urandom(16).hex())
+    assert call(address, "PUT", "/v1/push", browser.subscription(), bert.token).status == 204
+
+    assert anna.refresh(address).status == 200
+    assert anna.signed(address, "PUT", "/v1/accounts/me/lock", {
+        "salt": b64(secrets["lock salt"]), "lock": b64(secrets["lock"])}).status == 204
+    link = secrets["link request"] = tablet.request_link(address)
+    assert anna.signed(address, "PUT", f"/v1/devices/link/{link}",
+                       {"sealed": b64(secrets["sealed keys"])}).status == 200
+    new_number.verify(address)
+    assert anna.change_number(address, new_number.verification).status == 204
+    successor = Phone(bert.number, codes).register(address)
+    node.admin("account-erase", account=operator_made)
+
+    secrets.update({
+        "invite link": invite.private_bytes(Encoding.Raw, PrivateFormat.Raw, NoEncryption()),
+        "push address": browser.endpoint.rsplit("/")[-1], "push secret": browser.auth,
+        "push key": push_service.point(browser.key.public_key()),
+        "tablet's refresh secret": tablet.refresh_secret,
+        "token key": base64.urlsafe_b64decode(
+            json.loads((node.data / "token.key").read_text())["keys"][0]["d"] + "=")})
+    for i, phone in enumerate([anna, bert, successor, new_number]):
+        secrets.update({f"number {i}": phone.number[1:], f"verification {i}": phone.verification,
+                        f"number {i} as an integer": int(phone.number).to_bytes(6, "little"),
+                        f"refresh secret {i}": phone.refresh_secret})
+        if phone.token:
+            secrets[f"token {i}"] = phone.token
+    return secrets, [pubkey(invite), pubkey(anna.identity), operator_made.encode()]
+
+
+def test_no_record_contains_a_secret(work_dir):
+    node = Node(work_dir / "data", ["shards.count=1", "registration.provider=log",
+                                    "push.allow_private_hosts=yes",
+                                    *push_service.settings(work_dir)]).start()
+    try:
+        credential = node.auditor()
+        secrets, public = use_every_secret(node)
+        page = fetch(node, "/v1/audit/0/records?from=0", credential)
+    finally:
+        node.finish()
+    assert {MESSAGE, DIRECTORY, ERASE, OPERATOR} <= {entry[0] for entry in parse_page(page)[1]}
+    assert all(value in page for value in public)
+    for name, secret in {**secrets, "auditor secret": credential[1]}.items():
+        # The signature is the secret part of a token.
+        raw = secret if isinstance(secret, bytes) else secret.rsplit(".")[-1].encode()
+        for value in raw, hashlib.sha256(raw).digest():
+            for form in value, value.hex().encode(), b64(value).encode():
+                assert form not in page, name
