@@ -21,6 +21,7 @@
 /* How long a first signer set waits for the keys of all voters, and how long a membership change
  * waits for the signer set of the previous one. */
 #define SETTLE_MS 3000
+#define ENDORSEMENT_WAIT_MS 60000 /* see may_change_set() */
 #define PHASES 10 /* groups of shards that sign at different times within the interval */
 
 #define NODE_BIT(id) (1ull << (id))
@@ -157,8 +158,9 @@ static bool derive_next_set(const struct audit_signer *s, struct fsm *m,
 	       memcmp(next->signer, current->signer, next->n * sizeof *next->signer);
 }
 
-/* Returns false if too few members of `set` are still voters and may still have their key. */
-static bool can_be_endorsed(const struct audit_signer *s, const struct msglog_signers *set)
+/* Returns how many members of `set` are still voters and may still have their key. */
+static unsigned possible_endorsements(const struct audit_signer *s,
+				      const struct msglog_signers *set)
 {
 	uint64_t voters = node_shard_voters(s->node, set->id.shard);
 	unsigned able = 0;
@@ -172,7 +174,7 @@ static bool can_be_endorsed(const struct audit_signer *s, const struct msglog_si
 			is_same_key(member->key, s->keys[member->node].key) ||
 			is_same_key(member->key, s->keys[member->node].previous);
 	}
-	return set->n && able >= msglog_endorsements_needed(set);
+	return able;
 }
 
 /* ---- Cosigning --------------------------------------------------------------------------- */
@@ -415,6 +417,19 @@ static unsigned count(const struct tally *t)
 	return (unsigned)__builtin_popcountll(t->nodes);
 }
 
+/* Returns true if waiting for more endorsements is pointless. Those of exactly half of the set are
+ * valid, but can be fewer than the quorum of a trust file, which the change would then invalidate
+ * for good. The other members may only need to learn of the new Raft configuration. */
+static bool may_change_set(const struct leadership *l, uint64_t now_ms)
+{
+	unsigned n = count(&l->round->endorsements),
+		 needed = msglog_endorsements_needed(&l->current);
+	unsigned possible = possible_endorsements(l->signer, &l->current);
+
+	return n > l->current.n / 2 || n >= possible || possible < needed ||
+	       (n >= needed && now_ms - l->set_stale_ms >= ENDORSEMENT_WAIT_MS);
+}
+
 /* Ends the round if its outcome is known. */
 static void conclude_round(struct leadership *l, uint64_t now_ms)
 {
@@ -428,7 +443,7 @@ static void conclude_round(struct leadership *l, uint64_t now_ms)
 		return;
 	if (signed_by_next && !r->changes_set) {
 		propose_checkpoint(l, &r->by_next, false);
-	} else if (signed_by_next && (endorsed || !can_be_endorsed(l->signer, &l->current))) {
+	} else if (signed_by_next && may_change_set(l, now_ms)) {
 		if (l->current.version)
 			log_event(endorsed ? LOG_INFO : LOG_WARN, "signers_changed",
 				  "shard=%u version=%" PRIu64 " signers=%u endorsed=%d", l->shard,
