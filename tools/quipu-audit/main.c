@@ -6,6 +6,7 @@
 #include <string.h>
 
 #define TIMEOUT_DEFAULT_S 60
+#define INTERVAL_DEFAULT_S 10
 
 typedef int (*command_fn)(struct tool *t);
 #define RUN(fn) CLI_HANDLER(command_fn, fn)
@@ -137,6 +138,32 @@ static const struct cli_option options[] = {
 	  "Commit the position as the consumer group NAME, so that retention waits for this "
 	  "replay. Use --state to resume from that position.",
 	  CLI_STRING(struct tool, replay.consumer) },
+	{ "state", 0, "FILE",
+	  "Verify that the logs extend the checkpoints in FILE, then save the new ones there. FILE "
+	  "does not change after a failure; conflicting checkpoints are saved next to it.",
+	  .id = "verify-state", CLI_STRING(struct tool, verify.history) },
+	{ "report", 0, "FILE", "Also write the result as a self-contained HTML page.",
+	  CLI_STRING(struct tool, verify.report) },
+	{ "compare", 0, "SOURCE",
+	  "If the stored hashes were forged along with the records, find the first changed offset "
+	  "by comparison with this intact backup, bundle or URL.",
+	  CLI_STRING(struct tool, verify.compare) },
+	{ "follow", 'f', NULL,
+	  "Keep verifying new records until a check fails or the command is interrupted.",
+	  .id = "verify-follow", CLI_FLAG(struct tool, verify.follow) },
+	{ "interval", 0, "SECONDS", "The pause between the passes of --follow. The default is 10.",
+	  CLI_NUMBER(struct tool, verify.interval_s, 1, 86400) },
+	{ "offset", 0, "OFFSET", "Prove the record at this offset of --shard.",
+	  CLI_NUMBER(struct tool, proof.offset, 0, TLOG_SIZE_MAX) },
+	{ "message-id", 0, "ID",
+	  "Prove the first record with this message ID, which has 32 hex digits. The search reads "
+	  "all shards, or --shard.",
+	  CLI_STRING(struct tool, proof.message_id) },
+	{ "signers", 0, "DIR",
+	  "Save the signer sets that the proof needs in DIR. Without a source, read them from there.",
+	  CLI_STRING(struct tool, proof.signers_dir) },
+	{ "json", 0, NULL, "Print the result as one line of JSON.", .id = "result-json",
+	  CLI_FLAG(struct tool, json) },
 	{ "json", 0, NULL, "Print one JSON object per shard.", CLI_FLAG(struct tool, json) },
 	{ "quiet", 'q', NULL, "Print neither a progress bar nor a summary.",
 	  CLI_FLAG(struct tool, quiet) },
@@ -160,6 +187,19 @@ static const struct cli_command commands[] = {
 		     "quipu-audit replay --backup /backup -t trust.txt --kind operator --since 7d\n"
 		     "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt "
 		     "--follow --state replay.state --format jsonl >>log.jsonl" },
+	{ "verify", "", "Check that the message log has not been altered", RUN(cmd_verify),
+	  .options = SOURCE_OPTIONS " shard verify-state accept-epoch report compare verify-follow "
+				    "interval result-json quiet",
+	  .description =
+		  "Checks the signer sets and signatures, every readable record, and that the log "
+		  "authorizes each missing record and payload. With --state, it also detects a "
+		  "rollback, a fork and a restore. A failure names the first bad shard and offset.\n"
+		  "The exit status is 3 if a check was not possible: the source is unavailable, the "
+		  "newest records of a cluster stay unsigned for --timeout, or a backup or bundle is "
+		  "older than the state file.",
+	  .example = "quipu-audit verify -s https://chat.example.org -c auditor.cred -t trust.txt "
+		     "--state verify.state --report audit.html\n"
+		     "quipu-audit verify --backup /backup -t trust.txt" },
 	{ "export", "FILE", "Write a bundle that can be verified offline", RUN(cmd_export),
 	  .options = SOURCE_OPTIONS " shard export-state accept-epoch quiet",
 	  .description =
@@ -171,6 +211,22 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-audit export -s https://chat.example.org -c auditor.cred -t trust.txt "
 		     "log.bundle\n"
 		     "quipu-audit replay --bundle log.bundle -t trust.txt" },
+	{ "prove", "", "Print a proof that one record is in the log", RUN(cmd_prove),
+	  .options = SOURCE_OPTIONS " shard offset message-id signers",
+	  .description = "The proof is a text in the format of c2sp.org/tlog-proof. It reveals the "
+			 "record's metadata and the hash of its payload, and no other record.",
+	  .example = "quipu-audit prove --backup /backup -t trust.txt --shard 3 --offset 1207 "
+		     "--signers signers >record.proof" },
+	{ "check-proof", "FILE", "Verify a proof and print the proven record", RUN(cmd_check_proof),
+	  .options = SOURCE_OPTIONS " signers result-json",
+	  .description =
+		  "FILE comes from `quipu-audit prove`, or from the server for a sender's own "
+		  "message. With a source, the command also checks that the log still extends the "
+		  "proof's checkpoint; --server needs no credential. Without one, it reads the "
+		  "signers' keys from --signers and checks them against the trust file.",
+	  .example =
+		  "quipu-audit check-proof record.proof -t trust.txt -s https://chat.example.org\n"
+		  "quipu-audit check-proof record.proof -t trust.txt --signers signers" },
 	{ "keys", "GATEWAY...", "Verify the key transparency logs", RUN(cmd_keys),
 	  .options = "state ca json", .section = "Key transparency",
 	  .description = "The key logs record every device list that an account has published. "
@@ -193,9 +249,10 @@ static const struct cli_program program = {
 	.exit_status = "0 Everything that was read passed verification.\n"
 		       "1 A log failed verification.\n"
 		       "2 The command line is invalid, or a local file is unusable.\n"
-		       "3 The source is unavailable, or refused the credential.\n"
+		       "3 A check was not possible, for example because the source is unavailable "
+		       "or refused the credential.\n"
 		       "4 The cluster has been restored from a backup; see --accept-epoch.\n"
-		       "5 Retention deleted requested records before they were read.\n"
+		       "5 Requested records were deleted by retention, or were not found.\n"
 		       "130 A signal stopped the command.\n"
 		       "141 The reader of standard output closed it.",
 	.options = options,
@@ -206,7 +263,9 @@ int main(int argc, char **argv)
 {
 	struct tool t = { .timeout_s = TIMEOUT_DEFAULT_S,
 			  .shard = ALL_SHARDS,
-			  .replay.to = UINT64_MAX };
+			  .replay.to = UINT64_MAX,
+			  .verify.interval_s = INTERVAL_DEFAULT_S,
+			  .proof.offset = FINDING_NO_OFFSET };
 	struct cli_call call;
 	int status;
 

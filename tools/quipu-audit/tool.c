@@ -133,7 +133,7 @@ int tool_open(struct tool *t)
 	if (!!t->live.n_servers + !!t->backup + !!t->bundle != 1)
 		return cli_usage_error(
 			"exactly one of --server, --backup and --bundle is required");
-	if (t->live.n_servers && !t->live.credential)
+	if (t->live.n_servers && !t->live.credential && !t->public_only)
 		return cli_usage_error("--server requires --credential");
 	if (tool_load_trust(t))
 		return AUDIT_USAGE;

@@ -32,6 +32,17 @@ struct replay_options {
 	const char *consumer;
 };
 
+struct verify_options {
+	const char *history, *report, *compare; /* paths, or NULL */
+	uint32_t interval_s;
+	bool follow;
+};
+
+struct proof_options {
+	uint64_t offset; /* FINDING_NO_OFFSET by default */
+	const char *message_id, *signers_dir;
+};
+
 struct tool {
 	/* The command line. */
 	int argc;
@@ -42,6 +53,9 @@ struct tool {
 	uint32_t shard; /* or ALL_SHARDS */
 	bool accept_epoch, follow, json, quiet;
 	struct replay_options replay;
+	struct verify_options verify;
+	struct proof_options proof;
+	bool public_only; /* The command reads no records, so --server needs no credential. */
 
 	/* Set by tool_open(). */
 	struct msglog_trust trust;
@@ -70,7 +84,10 @@ int tool_report_source_error(const struct err *e);
 
 /* The commands, which return the exit status. */
 int cmd_replay(struct tool *t);
+int cmd_verify(struct tool *t);
 int cmd_export(struct tool *t);
+int cmd_prove(struct tool *t);
+int cmd_check_proof(struct tool *t);
 int cmd_keys(struct tool *t);
 
 #endif

@@ -100,6 +100,7 @@ void reader_init(struct reader *r, struct source *source, const struct msglog_tr
 void reader_release(struct reader *r)
 {
 	buf_release(&r->head);
+	buf_release(&r->rejected_head);
 	buf_release(&r->page);
 	buf_release(&r->leaves);
 }
@@ -298,7 +299,9 @@ static enum finding_class update_once(struct reader *r)
 		class = verify_witnesses(r, &u);
 	if (!class)
 		accept_update(r, &u);
-	buf_release(&u.bytes);
+	buf_release(class ? &r->rejected_head : &u.bytes);
+	if (class)
+		r->rejected_head = u.bytes;
 	return class;
 }
 

@@ -1,0 +1,406 @@
+/* Collects the result of `quipu-audit verify`, and converts it to JSON and text. */
+#include "tools/quipu-audit/verify/result.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/codec/base64.h"
+#include "base/codec/hex.h"
+#include "base/minmax.h"
+#include "base/os/file.h"
+#include "tools/lib/display.h"
+#include "tools/lib/table.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#define TEXT_MAX 1024		  /* bytes of one text from the log */
+#define TRUST_FILE_MAX (4u << 20) /* bytes */
+
+static const struct {
+	const char *name, *headline;
+} verdicts[] = {
+	[VERDICT_VERIFIED] = { "verified", "Verified" },
+	[VERDICT_INCOMPLETE] = { "incomplete", "Could not check" },
+	[VERDICT_RESTORED] = { "restored", "Restored from a backup" },
+	[VERDICT_FAILED] = { "failed", "Verification failed" },
+};
+
+/* Returns a JSON string that is safe to print, whatever bytes the arguments have. */
+static __attribute__((format(printf, 1, 2))) json_t *text(const char *fmt, ...)
+{
+	struct buf printable = BUF_INIT;
+	char raw[TEXT_MAX];
+	va_list args;
+	json_t *v;
+
+	va_start(args, fmt);
+	vsnprintf(raw, sizeof raw, fmt, args);
+	va_end(args);
+	plain_printable(&printable, raw, strlen(raw), false);
+	v = json_string((const char *)printable.data);
+	buf_release(&printable);
+	return v;
+}
+
+json_t *result_time(uint64_t unix_s)
+{
+	time_t t = (time_t)min_u64(unix_s, CLOCK_UNIX_MAX_MS / 1000);
+	char formatted[32];
+	struct tm tm;
+
+	strftime(formatted, sizeof formatted, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&t, &tm));
+	return json_string(formatted);
+}
+
+static void set_number(json_t *o, const char *key, uint64_t n)
+{
+	json_object_set_new(o, key, json_integer((json_int_t)n));
+}
+
+static const char *get_text(const json_t *o, const char *key)
+{
+	const char *s = json_string_value(json_object_get(o, key));
+
+	return s ? s : "-";
+}
+
+static uint64_t get_number(const json_t *o, const char *key)
+{
+	return (uint64_t)json_integer_value(json_object_get(o, key));
+}
+
+void result_init(struct audit_result *result, const struct tool *t)
+{
+	*result = (struct audit_result){ .tool = t,
+					 .shards = xcalloc(t->trust.shards, sizeof *result->shards),
+					 .operator_actions = json_array(),
+					 .signer_changes = json_array() };
+}
+
+void result_release(struct audit_result *result)
+{
+	uint32_t i;
+
+	for (i = 0; i < result->tool->trust.shards; i++)
+		free(result->shards[i].outcome.evidence);
+	free(result->shards);
+	json_decref(result->operator_actions);
+	json_decref(result->signer_changes);
+}
+
+enum verdict result_verdict(const struct audit_result *result)
+{
+	enum verdict worst = VERDICT_VERIFIED;
+	uint32_t i;
+
+	for (i = result->tool->first_shard; i < result->tool->end_shard; i++)
+		if (result->shards[i].outcome.verdict > worst)
+			worst = result->shards[i].outcome.verdict;
+	return worst;
+}
+
+/* ---- Operator actions and signer changes ------------------------------------------------- */
+
+static void describe_action(json_t *event, const struct record *r)
+{
+	json_t *o = r->payload_len ? json_loadb((const char *)r->payload, r->payload_len, 0, NULL) :
+				     NULL;
+	char *details;
+
+	json_object_set_new(event, "actor", text("%s", get_text(o, "actor")));
+	json_object_set_new(event, "action", text("%s", get_text(o, "action")));
+	json_object_del(o, "actor");
+	json_object_del(o, "action");
+	details = json_dumps(o, 0);
+	json_object_set_new(event, "details",
+			    text("%s", details ? details : "the payload is deleted or malformed"));
+	free(details);
+	json_decref(o);
+}
+
+static const struct msglog_signer *find_signer(const struct msglog_signers *set, unsigned node)
+{
+	unsigned i;
+
+	for (i = 0; i < set->n; i++)
+		if (set->signer[i].node == node)
+			return &set->signer[i];
+	return NULL;
+}
+
+static void put_difference(struct buf *out, const struct msglog_signers *from,
+			   const struct msglog_signers *to)
+{
+	unsigned node;
+
+	if (from->id.epoch != to->id.epoch)
+		buf_printf(out, "restore or recovery after epoch %u", from->id.epoch);
+	for (node = 0; node <= UINT8_MAX; node++) {
+		const struct msglog_signer *a = find_signer(from, node), *b = find_signer(to, node);
+
+		if (a == b || (a && b && !memcmp(a->key, b->key, sizeof a->key)))
+			continue;
+		buf_printf(out, "%snode %u %s", out->len ? ", " : "", node,
+			   !a ? "added" :
+			   !b ? "removed" :
+				"has a new key");
+	}
+}
+
+static void describe_signers(json_t *event, struct source *source, uint32_t shard,
+			     const struct record *r)
+{
+	struct audit_request request = { .op = AUDIT_Q_SIGNERS };
+	struct msglog_signers set, previous;
+	struct buf b = BUF_INIT;
+	struct err e;
+	unsigned i;
+
+	if (msglog_signers_parse(&set, r->payload, r->payload_len, &e))
+		return;
+	set_number(event, "version", set.version);
+	set_number(event, "epoch", set.id.epoch);
+	for (i = 0; i < set.n; i++)
+		buf_printf(&b, "%s%u", i ? ", " : "", set.signer[i].node);
+	json_object_set_new(event, "nodes", text("%.*s", (int)b.len, (const char *)b.data));
+	request.from = set.version - 1;
+	if (!source_query(source, shard, &request, &b, &e) &&
+	    !msglog_signers_parse(&previous, b.data, b.len, &e) &&
+	    !memcmp(previous.hash, set.previous, sizeof set.previous)) {
+		buf_clear(&b);
+		put_difference(&b, &previous, &set);
+		json_object_set_new(event, "change",
+				    text("%.*s", (int)b.len, (const char *)b.data));
+	}
+	buf_release(&b);
+}
+
+void result_add_event(struct audit_result *result, uint32_t shard, const struct record *r)
+{
+	json_t *list = r->kind == RECORD_OPERATOR ? result->operator_actions :
+						    result->signer_changes;
+	json_t *event = json_pack("{s:o,s:I,s:I}", "time", result_time(r->time_ms / 1000), "shard",
+				  (json_int_t)shard, "offset", (json_int_t)r->offset);
+	size_t at = json_array_size(list);
+
+	if (r->kind == RECORD_OPERATOR)
+		describe_action(event, r);
+	else
+		describe_signers(event, result->tool->source, shard, r);
+	/* The list is in time order, and keeps the latest events. */
+	while (at &&
+	       strcmp(get_text(json_array_get(list, at - 1), "time"), get_text(event, "time")) > 0)
+		at--;
+	json_array_insert_new(list, at, event);
+	if (json_array_size(list) > RESULT_EVENTS_MAX) {
+		json_array_remove(list, 0);
+		result->omitted_events++;
+	}
+}
+
+/* ---- JSON -------------------------------------------------------------------------------- */
+
+static json_t *shard_json(uint32_t shard, const struct shard_result *s)
+{
+	json_t *o = json_pack("{s:I,s:s}", "shard", (json_int_t)shard, "verdict",
+			      verdicts[s->outcome.verdict].name);
+	struct buf root = BUF_INIT;
+
+	set_number(o, "records", s->records);
+	set_number(o, "redacted", s->redacted);
+	set_number(o, "unseen_records", s->unseen_records);
+	set_number(o, "unseen_payloads", s->unseen_payloads);
+	set_number(o, "unverified", s->unverified);
+	if (!s->signers_version)
+		return o;
+	set_number(o, "start", s->start);
+	set_number(o, "size", s->checkpoint.size);
+	base64_put(&root, s->checkpoint.root, sizeof s->checkpoint.root);
+	json_object_set_new(o, "root", json_stringn((const char *)root.data, root.len));
+	buf_release(&root);
+	set_number(o, "epoch", s->checkpoint.id.epoch);
+	set_number(o, "signers", s->signers_version);
+	set_number(o, "cosignatures", s->checkpoint.cosignatures);
+	set_number(o, "witnesses", s->checkpoint.witnesses);
+	json_object_set_new(o, "signed_at", result_time(s->checkpoint.time_s));
+	if (s->restored) {
+		set_number(o, "previous_epoch", s->previous_epoch);
+		set_number(o, "lost_min", s->lost_min);
+		set_number(o, "lost_max", s->lost_max);
+	}
+	return o;
+}
+
+static json_t *finding_json(uint32_t shard, const struct outcome *f)
+{
+	json_t *o = json_pack("{s:I,s:s,s:s,s:o}", "shard", (json_int_t)shard, "verdict",
+			      verdicts[f->verdict].name, "check", f->check, "message",
+			      text("%s", f->message));
+
+	if (f->offset != FINDING_NO_OFFSET)
+		set_number(o, "offset", f->offset);
+	if (f->offset_end)
+		set_number(o, "offset_end", f->offset_end);
+	if (f->evidence)
+		json_object_set_new(o, "evidence", text("%s", f->evidence));
+	return o;
+}
+
+/* Returns the findings, the most severe first. */
+static json_t *findings_json(const struct audit_result *result)
+{
+	json_t *list = json_array();
+	uint32_t i;
+	int verdict;
+
+	for (verdict = VERDICT_FAILED; verdict >= VERDICT_VERIFIED; verdict--)
+		for (i = result->tool->first_shard; i < result->tool->end_shard; i++) {
+			const struct outcome *f = &result->shards[i].outcome;
+
+			if (f->check && (int)f->verdict == verdict)
+				json_array_append_new(list, finding_json(i, f));
+		}
+	return list;
+}
+
+static json_t *finding_text(const json_t *f)
+{
+	char place[80] = "";
+
+	if (get_number(f, "offset_end") > get_number(f, "offset") + 1)
+		snprintf(place, sizeof place, ", between offsets %" PRIu64 " and %" PRIu64,
+			 get_number(f, "offset"), get_number(f, "offset_end") - 1);
+	else if (json_object_get(f, "offset"))
+		snprintf(place, sizeof place, ", offset %" PRIu64, get_number(f, "offset"));
+	return text("Shard %" PRIu64 "%s: %s", get_number(f, "shard"), place,
+		    get_text(f, "message"));
+}
+
+static uint64_t total(const json_t *shards, const char *key)
+{
+	const json_t *shard;
+	uint64_t sum = 0;
+	size_t i;
+
+	json_array_foreach(shards, i, shard)
+		sum += get_number(shard, key);
+	return sum;
+}
+
+static void add_count(json_t *notes, const char *label, uint64_t n)
+{
+	if (n)
+		json_array_append_new(notes, text("%s: %" PRIu64 ".", label, n));
+}
+
+/* Returns the limits of this particular audit. */
+static json_t *notes_json(const struct audit_result *result, const json_t *shards)
+{
+	const struct tool *t = result->tool;
+	json_t *notes = json_array();
+
+	add_count(notes, "Records that were deleted before this auditor read them",
+		  total(shards, "unseen_records"));
+	add_count(notes, "Payloads that were deleted before this auditor read them",
+		  total(shards, "unseen_payloads"));
+	add_count(notes, "Newest records that no accepted checkpoint covers",
+		  total(shards, "unverified"));
+	add_count(notes, "Shards that were not read", t->trust.shards - json_array_size(shards));
+	add_count(notes, "Older operator actions and signer changes that are not listed",
+		  result->omitted_events);
+	if (!t->verify.history)
+		json_array_append_new(notes, text("Without --state, a rollback or a fork since an "
+						  "earlier audit is not detected."));
+	if (!t->trust.witness_quorum)
+		json_array_append_new(notes, text("The trust file requires no witnesses, so other "
+						  "readers may have been shown another history."));
+	return notes;
+}
+
+static json_t *trust_digest(const char *path)
+{
+	char hex[2 * SHA256_LEN + 1];
+	uint8_t digest[SHA256_LEN];
+	struct buf file = BUF_INIT;
+	bool read = !file_read_all(path, TRUST_FILE_MAX, &file, NULL);
+
+	if (read)
+		sha256(file.data, file.len, digest);
+	buf_release(&file);
+	return read ? json_string(hex_encode(hex, digest, sizeof digest)) : json_null();
+}
+
+json_t *result_json(const struct audit_result *result)
+{
+	const struct tool *t = result->tool;
+	enum verdict verdict = result_verdict(result);
+	json_t *shards = json_array(), *findings = findings_json(result), *summary;
+	char cluster[33];
+	uint32_t i;
+
+	for (i = t->first_shard; i < t->end_shard; i++)
+		json_array_append_new(shards, shard_json(i, &result->shards[i]));
+	summary = verdict != VERDICT_VERIFIED ?
+			  finding_text(json_array_get(findings, 0)) :
+			  text("%" PRIu64 " records in %zu of %u shards match signed checkpoints, "
+			       "and every deletion is logged.",
+			       total(shards, "records"), json_array_size(shards), t->trust.shards);
+	return json_pack("{s:s,s:s,s:o,s:o,s:s,s:o,s:o,s:o?,s:I,s:o,s:o,s:o,s:O,s:O}", "verdict",
+			 verdicts[verdict].name, "headline", verdicts[verdict].headline, "summary",
+			 summary, "source", text("%s", t->source->name), "cluster",
+			 hex_encode(cluster, t->trust.cluster, sizeof t->trust.cluster), "time",
+			 result_time(clock_wall_ms(&clock_real) / 1000), "trust_sha256",
+			 trust_digest(t->trust_path), "state",
+			 t->verify.history ? text("%s", t->verify.history) : NULL, "records",
+			 (json_int_t)total(shards, "records"), "findings", findings, "notes",
+			 notes_json(result, shards), "shards", shards, "operator_actions",
+			 result->operator_actions, "signer_changes", result->signer_changes);
+}
+
+/* ---- Text -------------------------------------------------------------------------------- */
+
+static void print_shards(const json_t *shards)
+{
+	static const char *const numbers[] = { "start", "size", "records", "redacted",
+					       "cosignatures" };
+	const json_t *shard;
+	struct table table;
+	size_t i, k;
+
+	table_init(&table, "shard result start size records redacted cosignatures signed_at");
+	json_array_foreach(shards, i, shard) {
+		table_cell(&table, "%" PRIu64, get_number(shard, "shard"));
+		table_cell(&table, "%s", get_text(shard, "verdict"));
+		for (k = 0; k < sizeof numbers / sizeof *numbers; k++)
+			table_cell(&table, "%" PRIu64, get_number(shard, numbers[k]));
+		table_cell(&table, "%s", get_text(shard, "signed_at"));
+	}
+	table_print(&table, stdout);
+	putchar('\n');
+}
+
+void result_print(const json_t *result, bool details)
+{
+	const json_t *findings = json_object_get(result, "findings"), *v;
+	bool verified = !strcmp(get_text(result, "verdict"), verdicts[VERDICT_VERIFIED].name);
+	size_t i;
+
+	if (details)
+		print_shards(json_object_get(result, "shards"));
+	printf("%s. %s\n", get_text(result, "headline"), get_text(result, "summary"));
+	json_array_foreach(findings, i, v) {
+		json_t *line = finding_text(v);
+
+		/* The summary of any other verdict is its first finding. */
+		if (i || (verified && details))
+			printf("%s\n", json_string_value(line));
+		if (json_object_get(v, "evidence"))
+			printf("The conflicting checkpoints are in %s\n", get_text(v, "evidence"));
+		json_decref(line);
+	}
+	if (details)
+		json_array_foreach(json_object_get(result, "notes"), i, v)
+			printf("Note: %s\n", json_string_value(v));
+}

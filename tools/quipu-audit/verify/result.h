@@ -1,0 +1,70 @@
+/* The result of `quipu-audit verify`, and its three forms: text, JSON and HTML. The JSON form is
+ * documented in docs/auditors-guide.md, and the other two are derived from it. */
+#ifndef QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_RESULT_H
+#define QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_RESULT_H
+
+#include "tools/quipu-audit/tool.h"
+
+#include <jansson.h>
+
+#define RESULT_EVENTS_MAX 1000 /* operator actions, and as many signer changes */
+
+/* In ascending order of severity. */
+enum verdict { VERDICT_VERIFIED, VERDICT_INCOMPLETE, VERDICT_RESTORED, VERDICT_FAILED };
+
+/* The outcome of the latest pass over a shard. */
+struct outcome {
+	enum verdict verdict;
+	const char *check;   /* The name of the finding, or NULL if there is none. */
+	uint64_t offset;     /* The first offset that may be bad, or FINDING_NO_OFFSET. */
+	uint64_t offset_end; /* The first bad offset is below this one, unless it is 0. */
+	char message[ERR_MSG_MAX];
+	char *evidence; /* The directory with conflicting checkpoints, or NULL; owned. */
+};
+
+struct shard_result {
+	struct outcome outcome;
+
+	/* The latest checkpoint with valid signatures. signers_version is 0 if there is none. */
+	struct msglog_checkpoint checkpoint;
+	uint64_t signers_version;
+	uint64_t start;	     /* The first readable offset. */
+	uint64_t unverified; /* Records of the source after the last verified one. */
+
+	/* Totals of all passes. */
+	uint64_t records, redacted;
+	uint64_t unseen_records, unseen_payloads; /* Deleted before any run read them. */
+
+	/* After a restore: the previous epoch, and bounds on the verified records that are lost. */
+	bool restored;
+	uint32_t previous_epoch;
+	uint64_t lost_min, lost_max;
+};
+
+struct audit_result {
+	const struct tool *tool;
+	struct shard_result *shards; /* One per shard of the cluster. */
+	json_t *operator_actions, *signer_changes;
+	uint64_t omitted_events;
+};
+
+void result_init(struct audit_result *result, const struct tool *t);
+void result_release(struct audit_result *result);
+
+/* Notes a verified RECORD_OPERATOR or RECORD_SIGNERS. */
+void result_add_event(struct audit_result *result, uint32_t shard, const struct record *r);
+
+/* Returns the most severe verdict of any shard. */
+enum verdict result_verdict(const struct audit_result *result);
+
+/* Returns a new JSON string with a time in the form of RFC 3339. */
+json_t *result_time(uint64_t unix_s);
+
+/* Returns the JSON form, which the caller owns. */
+json_t *result_json(const struct audit_result *result);
+
+/* Prints the findings and the verdict to stdout, and with `details` also the shards and notes. */
+void result_print(const json_t *result, bool details);
+void result_put_html(struct buf *out, const json_t *result);
+
+#endif

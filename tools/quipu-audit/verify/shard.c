@@ -1,0 +1,492 @@
+/* Verifies one shard. The reader (tools/lib/audit/reader.h) checks signatures, consistency and
+ * records. This file adds the comparison with earlier runs, and the rule that every deletion must
+ * be authorized by a record in the log.
+ *
+ * Retention appends that record before it deletes anything, but the record may be newer than the
+ * checkpoint that is being verified. A deletion is therefore a failure only after reading up to an
+ * end of the log that the source reported after the deletion was observed. */
+#include "tools/quipu-audit/verify/shard.h"
+#include "base/assert.h"
+#include "base/minmax.h"
+#include "tools/lib/audit/missing_payloads.h"
+#include "tools/quipu-audit/verify/trees.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define EXTENSIONS_MAX 16  /* times that a pass reads further to find an authorization */
+#define PROGRESS_STEP 1024 /* records */
+
+struct pass {
+	struct verifier *v;
+	struct source *source;
+	uint32_t shard;
+	const struct shard_history *history;
+	struct shard_position *position;
+	struct shard_result *result;
+
+	struct reader reader;
+	struct missing_payloads *missing;
+	struct missing_summary summary;
+	uint64_t deleted;     /* The source has claimed that the records before this are deleted. */
+	uint64_t seen;	      /* Earlier runs have read the records before this. */
+	unsigned n_prefixes;  /* Trees of the history that the log is known to extend. */
+	bool older;	      /* The source is a copy from before the history's checkpoint. */
+	bool restored;	      /* The log is of a later epoch than the history. */
+	uint64_t restore_end; /* The restored records end at or before this offset. */
+};
+
+/* Records a finding, unless there is a more severe one. Returns false. */
+static __attribute__((format(printf, 5, 6))) bool report(struct pass *p, enum verdict verdict,
+							 const char *check, uint64_t offset,
+							 const char *fmt, ...)
+{
+	struct outcome *outcome = &p->result->outcome;
+	va_list args;
+
+	if (outcome->check && outcome->verdict >= verdict)
+		return false;
+	*outcome = (struct outcome){ .verdict = verdict, .check = check, .offset = offset };
+	va_start(args, fmt);
+	vsnprintf(outcome->message, sizeof outcome->message, fmt, args);
+	va_end(args);
+	return false;
+}
+
+static bool report_error(struct pass *p, const struct err *e)
+{
+	if (e->code == ERR_CORRUPT)
+		return report(p, VERDICT_FAILED, finding_name(FINDING_MALFORMED), FINDING_NO_OFFSET,
+			      "%s", e->msg);
+	return report(p, VERDICT_INCOMPLETE, finding_name(FINDING_UNAVAILABLE), FINDING_NO_OFFSET,
+		      "%s", e->msg);
+}
+
+/* The reader must have decoded the head before. */
+static struct audit_head decode_head(const struct buf *encoded)
+{
+	struct audit_head head;
+
+	AZ(audit_head_get(&head, encoded->data, encoded->len, NULL));
+	return head;
+}
+
+static void save_evidence(struct pass *p, const struct buf *conflicting_head)
+{
+	struct audit_head head = decode_head(conflicting_head);
+	struct err e;
+
+	p->result->outcome.evidence = history_save_evidence(&p->v->history, p->shard,
+							    head.checkpoint, head.signers, &e);
+	if (!p->result->outcome.evidence)
+		tool_report(AUDIT_FAILED, "cannot save the conflicting checkpoints: %s", e.msg);
+}
+
+static void locate_change(struct pass *p, uint64_t end)
+{
+	static const struct shard_history none;
+	struct outcome *outcome = &p->result->outcome;
+
+	outcome->offset = 0;
+	outcome->offset_end = end;
+	tree_locate_change(p->source, p->shard, p->restored ? &none : p->history, p->v->reference,
+			   &outcome->offset, &outcome->offset_end);
+}
+
+static bool report_finding(struct pass *p)
+{
+	const struct finding *f = &p->reader.finding;
+
+	report(p,
+	       finding_is_tampering(f->class) ? VERDICT_FAILED :
+	       f->class == FINDING_EPOCH      ? VERDICT_RESTORED :
+						VERDICT_INCOMPLETE,
+	       finding_name(f->class), f->offset, "%s", f->message);
+	if (f->class == FINDING_TREE)
+		locate_change(p, p->reader.checkpoint.size);
+	if (f->class == FINDING_FORK && p->reader.state.size)
+		locate_change(p, p->reader.state.size);
+	if ((f->class == FINDING_FORK || f->class == FINDING_ROLLBACK) && p->history->n_trees)
+		save_evidence(p, &p->reader.rejected_head);
+	return false;
+}
+
+/* ---- Checkpoints ------------------------------------------------------------------------- */
+
+static uint64_t history_size(const struct shard_history *h)
+{
+	return h->n_trees ? h->trees[h->n_trees - 1].size : 0;
+}
+
+static enum finding_class open_reader(struct pass *p, bool with_history)
+{
+	const struct shard_history *h = p->history;
+	struct shard_state previous = { .signers = h->signers,
+					.epoch = h->id.epoch,
+					.size = history_size(h),
+					.next = p->position->next,
+					.lamport = p->position->lamport };
+
+	if (with_history)
+		memcpy(previous.root, h->trees[h->n_trees - 1].root, sizeof previous.root);
+	reader_init(&p->reader, p->source, &p->v->tool->trust, p->shard,
+		    with_history ? &previous : NULL);
+	/* check_restore() decides whether a new epoch is acceptable. */
+	p->reader.accept_epoch = true;
+	return reader_update(&p->reader, 0);
+}
+
+/* Counts the trees of the history that the checkpoint provably extends. */
+static bool count_prefixes(struct pass *p)
+{
+	bool is_prefix = false;
+	struct err e;
+	int rv;
+
+	for (p->n_prefixes = p->history->n_trees; p->n_prefixes; p->n_prefixes--) {
+		rv = tree_prove_prefix(p->source, &p->history->trees[p->n_prefixes - 1],
+				       &p->reader.checkpoint, &is_prefix, &e);
+		if (rv && rv != ERR_TRUNCATED)
+			return report_error(p, &e);
+		if (is_prefix)
+			break;
+	}
+	return true;
+}
+
+/* A backup or bundle lacks the hashes that would link it to a later checkpoint, but it must agree
+ * with the verified trees that it is large enough to contain. */
+static bool check_older_copy(struct pass *p)
+{
+	const struct msglog_checkpoint *c = &p->reader.checkpoint;
+	const struct shard_history *h = p->history;
+	struct err e;
+	unsigned i;
+	bool is_prefix;
+
+	for (i = 0; c->id.epoch == h->id.epoch && i < h->n_trees && h->trees[i].size <= c->size;
+	     i++) {
+		int rv = tree_prove_prefix(p->source, &h->trees[i], c, &is_prefix, &e);
+
+		if (rv && rv != ERR_TRUNCATED)
+			return report_error(p, &e);
+		if (!rv && !is_prefix) {
+			report(p, VERDICT_FAILED, finding_name(FINDING_FORK), FINDING_NO_OFFSET,
+			       "the first %" PRIu64
+			       " records differ from those of an earlier audit",
+			       h->trees[i].size);
+			locate_change(p, h->trees[i].size);
+			save_evidence(p, &p->reader.head);
+			return false;
+		}
+	}
+	p->older = true;
+	return true;
+}
+
+/* Distinguishes an old copy from a longer log that has returned to an old signer set. */
+static bool is_older_copy(const struct pass *p)
+{
+	struct audit_head head = decode_head(&p->reader.rejected_head);
+	struct msglog_checkpoint c;
+
+	return !p->source->live &&
+	       !msglog_checkpoint_parse(&c, head.checkpoint.p, cursor_left(&head.checkpoint),
+					NULL) &&
+	       (c.id.epoch < p->history->id.epoch || c.size <= history_size(p->history));
+}
+
+static bool open_checkpoint(struct pass *p)
+{
+	const struct shard_history *h = p->history;
+	const struct msglog_checkpoint *c = &p->reader.checkpoint;
+	enum finding_class class = open_reader(p, h->n_trees);
+
+	if (class == FINDING_ROLLBACK && h->n_trees && is_older_copy(p)) {
+		reader_release(&p->reader);
+		return open_reader(p, false) ? report_finding(p) : check_older_copy(p);
+	}
+	if (class)
+		return report_finding(p);
+	p->reader.accept_epoch = false;
+	p->restored = p->reader.new_epoch;
+	if (!p->restored)
+		return true;
+	*p->position = (struct shard_position){ 0 };
+	reader_seek(&p->reader, 0);
+	p->restore_end = c->size;
+	if (!count_prefixes(p))
+		return false;
+	p->seen = min_u64(p->seen, p->n_prefixes ? h->trees[p->n_prefixes - 1].size : 0);
+	return true;
+}
+
+/* The lost records start after the last tree that the log still extends, and no later than the
+ * record that announces the new epoch. */
+static bool check_restore(struct pass *p)
+{
+	const struct shard_history *h = p->history;
+	struct shard_result *s = p->result;
+	uint64_t size = history_size(h);
+	uint64_t kept = p->n_prefixes ? h->trees[p->n_prefixes - 1].size : 0;
+	bool accepted = p->v->tool->accept_epoch;
+	char lost[64];
+
+	s->restored = true;
+	s->previous_epoch = h->id.epoch;
+	s->lost_max = size - kept;
+	s->lost_min = min_u64(s->lost_max, max_u64(1, size - min_u64(size, p->restore_end)));
+	if (s->lost_min == s->lost_max)
+		snprintf(lost, sizeof lost, "%" PRIu64, s->lost_max);
+	else
+		snprintf(lost, sizeof lost, "%" PRIu64 " to %" PRIu64, s->lost_min, s->lost_max);
+	report(p, accepted ? VERDICT_VERIFIED : VERDICT_RESTORED, finding_name(FINDING_EPOCH),
+	       s->lost_max ? kept : FINDING_NO_OFFSET,
+	       "the epoch changed from %u to %u, and %s of the %" PRIu64
+	       " verified records are lost; %s",
+	       h->id.epoch, p->reader.checkpoint.id.epoch, lost, size,
+	       accepted ? "accepted with --accept-epoch" :
+			  "if the operator confirms the restore, pass --accept-epoch once");
+	if (s->lost_max && !strcmp(s->outcome.check, finding_name(FINDING_EPOCH))) {
+		s->outcome.offset_end = size - s->lost_min + 1;
+		save_evidence(p, &p->reader.head);
+	}
+	return accepted;
+}
+
+/* ---- Records ----------------------------------------------------------------------------- */
+
+static void count_gap(struct pass *p, uint64_t first, uint64_t end)
+{
+	first = max_u64(first, max_u64(p->seen, p->position->counted));
+	if (first < end)
+		p->result->unseen_records += end - first;
+	p->position->counted = max_u64(p->position->counted, end);
+	p->deleted = max_u64(p->deleted, end);
+}
+
+static void count_record(struct pass *p, const struct record *r)
+{
+	bool redacted = r->flags & RECORD_REDACTED;
+	struct msglog_signers set;
+
+	if (r->offset < p->position->counted)
+		return;
+	p->position->counted = r->offset + 1;
+	p->result->records++;
+	p->result->redacted += redacted;
+	p->result->unseen_payloads += redacted && r->offset >= p->seen;
+	if (r->kind == RECORD_OPERATOR || r->kind == RECORD_SIGNERS)
+		result_add_event(&p->v->result, p->shard, r);
+	if (p->restored && r->kind == RECORD_SIGNERS &&
+	    !msglog_signers_parse(&set, r->payload, r->payload_len, NULL) &&
+	    set.id.epoch > p->history->id.epoch)
+		p->restore_end = min_u64(p->restore_end, r->offset);
+}
+
+static bool read_records(struct pass *p)
+{
+	enum reader_event event;
+	struct record r;
+	struct err e;
+
+	while ((event = reader_next(&p->reader, &r)) > READER_END) {
+		if (event == READER_GAP) {
+			count_gap(p, p->reader.gap_first, p->reader.gap_end);
+			continue;
+		}
+		if (missing_payloads_add(p->missing, &r, &e))
+			return report_error(p, &e);
+		count_record(p, &r);
+		if (r.offset % PROGRESS_STEP == 0)
+			progress_add(&p->v->progress, PROGRESS_STEP, false);
+	}
+	return event == READER_END || report_finding(p);
+}
+
+/* Waits for a checkpoint that covers the records before `end`, and reads them. Reports a checkpoint
+ * that does not come, but returns true then, because the records so far have passed. */
+static bool read_until(struct pass *p, uint64_t end)
+{
+	struct reader *r = &p->reader;
+
+	if (r->end >= end)
+		return true;
+	switch (reader_update(r, end)) {
+	case FINDING_NONE:
+		return read_records(p);
+	case FINDING_UNAVAILABLE:
+		report(p, VERDICT_INCOMPLETE, "stale", r->state.next,
+		       "no accepted checkpoint covers the records from this offset to %" PRIu64
+		       ": %s",
+		       end - 1, r->finding.message);
+		return true;
+	default:
+		return report_finding(p);
+	}
+}
+
+/* ---- Deletions --------------------------------------------------------------------------- */
+
+static bool settle(struct pass *p)
+{
+	struct err e;
+
+	if (missing_payloads_settle(p->missing, &p->summary, &e))
+		return report_error(p, &e);
+	p->summary.trimmed = max_u64(p->summary.trimmed,
+				     max_u64(p->position->trimmed, p->reader.signers.start));
+	return true;
+}
+
+static bool all_authorized(const struct pass *p)
+{
+	return p->deleted <= p->summary.trimmed && !p->summary.count;
+}
+
+static bool report_deletion(struct pass *p, enum verdict verdict, const char *cause)
+{
+	if (p->deleted > p->summary.trimmed)
+		return report(p, verdict, "trim", p->summary.trimmed,
+			      "the records before offset %" PRIu64 " are missing, but %s",
+			      p->deleted, cause);
+	return report(p, verdict, "payload", p->summary.first,
+		      "the payload is missing, but %s (records affected: %" PRIu64 ")", cause,
+		      p->summary.count);
+}
+
+#define NOT_LOGGED "no record in the log authorizes the deletion"
+#define NOT_SIGNED "no accepted checkpoint covers a record that authorizes the deletion"
+
+static bool check_live_deletions(struct pass *p)
+{
+	unsigned i;
+	struct err e;
+
+	for (i = 0; i < EXTENSIONS_MAX && !all_authorized(p); i++) {
+		uint64_t deleted = p->deleted, observed = p->reader.state.next, end;
+
+		if (source_refresh(p->source, NULL, &e))
+			return report_error(p, &e);
+		end = p->source->bounds[p->shard].end;
+		if (!read_until(p, end) || !settle(p))
+			return false;
+		if (p->reader.state.next < end)
+			break;
+		/* A trim that overtook the reader may have deleted the authorizations. */
+		if (p->deleted == deleted && (deleted > p->summary.trimmed ||
+					      (p->summary.count && p->summary.first < observed)))
+			return report_deletion(p, VERDICT_FAILED, NOT_LOGGED);
+	}
+	return all_authorized(p) || report_deletion(p, VERDICT_INCOMPLETE, NOT_SIGNED);
+}
+
+/* Looks for authorizations among the records that no checkpoint covers. */
+static int add_unsigned_records(struct pass *p, struct err *e)
+{
+	const struct source_bounds *bounds = &p->source->bounds[p->shard];
+	struct audit_request request = { .op = AUDIT_Q_RECORDS,
+					 .from = max_u64(p->reader.state.next, bounds->start) };
+	struct buf b = BUF_INIT;
+	struct audit_page page;
+	struct record r;
+	int rv = 0;
+
+	while (!rv && request.from < bounds->end) {
+		rv = source_query(p->source, p->shard, &request, &b, e);
+		if (rv || audit_page_get(&page, b.data, b.len, e) || page.first != request.from)
+			break;
+		while (!rv && audit_page_next(&page, &r) == 1) {
+			request.from++;
+			if (r.kind == RECORD_TRIM || r.kind == RECORD_REDACT ||
+			    r.kind == RECORD_ERASE) {
+				r.flags &= (uint8_t)~RECORD_REDACTED;
+				rv = missing_payloads_add(p->missing, &r, e);
+			}
+		}
+		if (request.from == page.first)
+			break;
+	}
+	buf_release(&b);
+	return rv;
+}
+
+/* A backup that was taken just after a deletion may end before the next checkpoint. Its unsigned
+ * records then explain the deletion, but do not prove that it was authorized. */
+static bool check_offline_deletions(struct pass *p)
+{
+	struct missing_summary signed_only = p->summary;
+	struct err e;
+
+	if (all_authorized(p))
+		return true;
+	if (add_unsigned_records(p, &e))
+		return report_error(p, &e);
+	if (!settle(p))
+		return false;
+	if (!all_authorized(p))
+		return report_deletion(p, VERDICT_FAILED, NOT_LOGGED);
+	p->summary = signed_only;
+	return report_deletion(p, VERDICT_INCOMPLETE, NOT_SIGNED);
+}
+
+/* ---- The pass ---------------------------------------------------------------------------- */
+
+static void advance(struct pass *p)
+{
+	struct audit_head head = decode_head(&p->reader.head);
+
+	p->position->next = p->reader.state.next;
+	p->position->lamport = p->reader.state.lamport;
+	p->position->trimmed = p->summary.trimmed;
+	history_advance(&p->v->history, p->shard, p->n_prefixes, p->reader.state.next,
+			head.checkpoint, head.signers);
+}
+
+static void run_pass(struct pass *p, const struct source_bounds *bounds)
+{
+	struct shard_result *s = p->result;
+	bool live = p->source->live, passed;
+
+	p->missing = missing_payloads_new(p->reader.state.next);
+	passed = read_records(p) && (!live || read_until(p, bounds->end)) && settle(p) &&
+		 (live ? check_live_deletions(p) : check_offline_deletions(p));
+	s->checkpoint = p->reader.checkpoint;
+	s->signers_version = p->reader.signers.version;
+	s->start = p->deleted;
+	s->unverified = bounds->end - min_u64(bounds->end, p->reader.end);
+	if (p->restored && !check_restore(p))
+		return;
+	if (p->older)
+		report(p, VERDICT_INCOMPLETE, "older", FINDING_NO_OFFSET,
+		       "this copy (epoch %u, %" PRIu64 " records) is older than the state file "
+		       "(epoch %u, %" PRIu64 " records), so it cannot be proved to be the same "
+		       "history; omit --state to verify the copy by itself",
+		       s->checkpoint.id.epoch, s->checkpoint.size, p->history->id.epoch,
+		       history_size(p->history));
+	else if (passed)
+		advance(p);
+}
+
+void verify_shard(struct verifier *v, uint32_t shard)
+{
+	struct source_bounds bounds = v->tool->source->bounds[shard];
+	struct pass p = { .v = v,
+			  .source = v->tool->source,
+			  .shard = shard,
+			  .history = &v->history.shards[shard],
+			  .position = &v->positions[shard],
+			  .result = &v->result.shards[shard],
+			  .deleted = bounds.start };
+
+	p.seen = p.history->seen;
+	p.n_prefixes = p.history->n_trees;
+	free(p.result->outcome.evidence);
+	p.result->outcome = (struct outcome){ .verdict = VERDICT_VERIFIED };
+	if (open_checkpoint(&p))
+		run_pass(&p, &bounds);
+	missing_payloads_free(p.missing);
+	reader_release(&p.reader);
+}

@@ -1,0 +1,29 @@
+/* One pass of `quipu-audit verify` over one shard. */
+#ifndef QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_SHARD_H
+#define QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_SHARD_H
+
+#include "tools/lib/audit/history.h"
+#include "tools/lib/progress.h"
+#include "tools/quipu-audit/verify/result.h"
+
+/* What one pass over a shard leaves for the next. All zeros before the first. */
+struct shard_position {
+	uint64_t next, lamport; /* The records before `next` need not be read again. */
+	uint64_t trimmed;	/* Those records authorize deleting the records before this one. */
+	uint64_t counted;	/* The result already counts the offsets before this one. */
+};
+
+struct verifier {
+	struct tool *tool;
+	struct source *reference; /* For --compare, or NULL. */
+	struct history history;
+	struct audit_result result;
+	struct progress progress;
+	struct shard_position *positions; /* One per shard. */
+};
+
+/* Verifies the shard at least up to the end in the source's bounds, and updates its result. If all
+ * records that it read pass, it also advances the shard's position and history, in memory. */
+void verify_shard(struct verifier *v, uint32_t shard);
+
+#endif

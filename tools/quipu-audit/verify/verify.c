@@ -1,0 +1,157 @@
+/* `quipu-audit verify`: runs passes over the shards, saves the state, and reports the result. */
+#include "base/alloc.h"
+#include "base/minmax.h"
+#include "base/os/file.h"
+#include "tools/quipu-audit/verify/shard.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+static const int exit_statuses[] = {
+	[VERDICT_VERIFIED] = AUDIT_OK,
+	[VERDICT_INCOMPLETE] = AUDIT_UNAVAILABLE,
+	[VERDICT_RESTORED] = AUDIT_NEW_EPOCH,
+	[VERDICT_FAILED] = AUDIT_FAILED,
+};
+
+static int open_reference(struct verifier *v, struct err *e)
+{
+	const struct tool *t = v->tool;
+	struct source_live_config live = { .servers = { t->verify.compare },
+					   .n_servers = 1,
+					   .credential = t->live.credential,
+					   .ca = t->live.ca,
+					   .patience_ms = t->timeout_s * 1000ull };
+	struct stat st;
+	int rv;
+
+	if (strstr(t->verify.compare, "://"))
+		rv = source_open_live(&v->reference, &live, e);
+	else if (!stat(t->verify.compare, &st) && S_ISDIR(st.st_mode))
+		rv = source_open_backup(&v->reference, t->verify.compare, e);
+	else
+		rv = source_open_bundle(&v->reference, t->verify.compare, e);
+	if (!rv && (v->reference->shards != t->trust.shards ||
+		    memcmp(v->reference->cluster, t->trust.cluster, sizeof t->trust.cluster)))
+		rv = err_set(e, ERR_FORMAT, "it is of another cluster");
+	return rv ? err_wrap(e, "cannot compare with %s", t->verify.compare) : 0;
+}
+
+/* Returns the number of records that it verified. */
+static uint64_t verify_shards(struct verifier *v, bool show_progress)
+{
+	const struct tool *t = v->tool;
+	uint64_t expected = 0, verified = 0;
+	uint32_t i;
+
+	for (i = t->first_shard; i < t->end_shard; i++) {
+		const struct source_bounds *b = &t->source->bounds[i];
+
+		expected += b->end - min_u64(b->start, b->end);
+	}
+	progress_begin(&v->progress, "verify", expected, !show_progress);
+	v->progress.unit = "records";
+	for (i = t->first_shard; i < t->end_shard && !source_interrupted(); i++) {
+		verified -= v->result.shards[i].records;
+		verify_shard(v, i);
+		verified += v->result.shards[i].records;
+	}
+	v->progress.total = v->progress.done = verified;
+	progress_end(&v->progress);
+	return verified;
+}
+
+static int publish(const struct verifier *v, bool first, struct err *e)
+{
+	const struct tool *t = v->tool;
+	json_t *result = result_json(&v->result);
+	struct buf html = BUF_INIT;
+	int rv = 0;
+
+	if (t->json) {
+		json_dumpf(result, stdout, JSON_COMPACT);
+		putchar('\n');
+	} else if (!t->quiet || result_verdict(&v->result) != VERDICT_VERIFIED) {
+		result_print(result, first && !t->quiet);
+	}
+	fflush(stdout);
+	if (t->verify.report) {
+		result_put_html(&html, result);
+		if (file_write_atomic(t->verify.report, ".new", html.data, html.len, 0666, 0, e))
+			rv = err_wrap(e, "cannot write the report");
+	}
+	buf_release(&html);
+	json_decref(result);
+	return rv;
+}
+
+/* Waits until the next pass is due and the cluster responds. Returns 0 or a permanent error. */
+static int await_next_pass(const struct tool *t, struct err *e)
+{
+	for (;;) {
+		int rv = source_sleep(t->verify.interval_s * 1000ull, e);
+
+		if (!rv)
+			rv = source_refresh(t->source, NULL, e);
+		if (rv != ERR_UNAVAILABLE)
+			return rv;
+		tool_report(AUDIT_UNAVAILABLE, "%s; retrying", e->msg);
+	}
+}
+
+static int run_passes(struct verifier *v)
+{
+	enum verdict verdict = VERDICT_VERIFIED;
+	struct tool *t = v->tool;
+	struct err e;
+	bool first;
+
+	for (first = true;; first = false) {
+		bool news = verify_shards(v, first && !t->quiet) || first || verdict;
+		int rv = 0;
+
+		verdict = result_verdict(&v->result);
+		if (source_interrupted() && verdict < VERDICT_RESTORED)
+			return AUDIT_INTERRUPTED;
+		if (verdict < VERDICT_RESTORED)
+			rv = history_save(&v->history, &e);
+		if (!rv && (news || verdict))
+			rv = publish(v, first, &e);
+		if (rv)
+			return tool_report(verdict == VERDICT_FAILED ? AUDIT_FAILED : AUDIT_USAGE,
+					   "%s", e.msg);
+		if (!t->verify.follow || verdict >= VERDICT_RESTORED)
+			return exit_statuses[verdict];
+		/* The option applies to a restore that has happened, not to future ones. */
+		if (verdict == VERDICT_VERIFIED)
+			t->accept_epoch = false;
+		if (await_next_pass(t, &e))
+			return tool_report_source_error(&e);
+	}
+}
+
+int cmd_verify(struct tool *t)
+{
+	struct verifier v = { .tool = t };
+	struct err e;
+	int status;
+
+	if (t->verify.follow && !t->live.n_servers)
+		return cli_usage_error("--follow requires --server");
+	status = tool_open(t);
+	if (status)
+		return status;
+	result_init(&v.result, t);
+	v.positions = xcalloc(t->trust.shards, sizeof *v.positions);
+	if (history_open(&v.history, t->verify.history, &t->trust, &e) ||
+	    (t->verify.compare && open_reference(&v, &e)))
+		status = tool_report(AUDIT_USAGE, "%s", e.msg);
+	else
+		status = run_passes(&v);
+	source_close(v.reference);
+	history_close(&v.history);
+	result_release(&v.result);
+	free(v.positions);
+	return status;
+}
