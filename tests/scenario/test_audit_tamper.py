@@ -1,0 +1,640 @@
+"""Tests that `quipu-audit verify` detects and locates forgeries, and that it accepts everything
+that an honest cluster does (docs/auditors-guide.md).
+
+The forgeries come from lib/forgery.py, which recomputes all checksums. Most are presented three
+ways: as a backup, as an export bundle, and by a lying gateway.
+"""
+
+import asyncio
+import base64
+import contextlib
+import copy
+import json
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from lib import msglog
+from lib.audit_api import wait_signed
+from lib.device import new_accounts
+from lib.forgery import BackupLog, LyingGateway, write_bundle
+from lib.msglog import Key, Note
+from lib.server import Cluster, Node, until
+from lib.testenv import BUILD, WAIT_S
+
+VERIFIED, FAILED, USAGE, UNCHECKED, RESTORED, DELETED = range(6)
+FORMS = ["backup", "bundle", "gateway"]
+SETTINGS = ["store.segment_size=64KiB", "audit.checkpoint_ms=20", "audit.read_rate=0"]
+BATCH = 40      # messages between two audits of the shared cluster
+
+
+def run(program, *args, status=0):
+    p = subprocess.run([BUILD / program, *map(str, args)], capture_output=True, text=True,
+                       timeout=4 * WAIT_S)
+    assert p.returncode == status, p.stdout + p.stderr
+    return p
+
+
+def send(node, sender, recipient, n, size=2000, **fields):
+    """Returns the acknowledgements."""
+    async def send_all():
+        await sender.connect(node.address)
+        acks = [await sender.send(recipient.account, os.urandom(size), **fields)
+                for _ in range(n)]
+        await sender.close()
+        return acks
+    return asyncio.run(send_all())
+
+
+class Auditor:
+    """A credential, a trust file and a state file."""
+
+    def __init__(self, node, directory):
+        self.directory = directory
+        self.credential, self.trust, self.state = (
+            directory / name for name in ("credential", "trust", "state"))
+        self.enroll(node)
+        wait_signed(node)
+        self.trust.write_text(node.admin("audit-trust")["trust"])
+
+    def enroll(self, node):
+        self.node = node
+        self.credential.unlink(missing_ok=True)
+        run("quipuctl", "--data", node.data, "auditor", "grant", "acme", "--output",
+            self.credential)
+
+    def server(self, url=None):
+        return ["--server", url or f"http://{self.node.address}", "--credential", self.credential]
+
+    def run(self, command, *args, status=VERIFIED):
+        return run("quipu-audit", command, "--trust", self.trust, *args, status=status)
+
+    def verify(self, *args, status=VERIFIED):
+        return json.loads(self.run("verify", "--json", *args, status=status).stdout)
+
+    def audit(self, *args, status=VERIFIED):
+        """Verifies the node's cluster against the state file."""
+        return self.verify(*self.server(), "--state", self.state, *args, status=status)
+
+    def back_up(self, name):
+        run("quipuctl", "--data", self.node.data, "--to", self.directory / name, "backup")
+        return self.directory / name
+
+
+def finding(result):
+    f, = result["findings"]
+    return f["shard"], f["check"], f.get("offset")
+
+
+def load_key(path):
+    return Key(base64.urlsafe_b64decode(path.read_text().strip() + "="))
+
+
+# ---- Forgeries
+
+class Victim(Auditor):
+    """Has audited three batches of messages to one account, and made a backup after each."""
+
+    def __init__(self, cluster, directory):
+        super().__init__(cluster.any(), directory)
+        self.cluster = cluster
+        (self.sender,), (self.recipient,) = new_accounts(self.node, 2)
+        self.shard = cluster.shard_of("%016x" % self.recipient.account)
+        self.backups, self.sizes, self.acks = [], [], []
+        for i in range(3):
+            self.acks += send(self.node, self.sender, self.recipient, BATCH)
+            self.sizes.append(self.audit()["shards"][self.shard]["size"])
+            until(self._is_replicated, "the checkpoint to reach the node of the backup")
+            self.backups.append(self.back_up(f"backup-{i}"))
+        self.offset = self.acks[BATCH + BATCH // 2]["offset"]     # the record to forge
+        self.node_keys = {i: load_key(node.data / "cosign.key")
+                          for i, node in cluster.nodes.items()}
+        self.log_key = load_key(cluster.dir / "log.key")
+
+    def _is_replicated(self):
+        return len({node.admin("shards", shard=self.shard)["shards"][0]["applied"]
+                    for node in self.cluster.running()}) == 1
+
+    def cosign(self, note, keys):
+        """Replaces the signatures with cosignatures of {node ID: key}."""
+        cluster_id = note.lines[0].split("/")[1]
+        note.signatures = [key.cosign(f"quipu/{cluster_id}/node/{i}", note.text, 1_800_000_000)
+                           for i, key in keys.items()]
+        return note
+
+    def sign(self, log, keys):
+        """Signs the log's records with the real log key and with {node ID: key}."""
+        log.rehash()
+        log.checkpoint = self.cosign(log.checkpoint.for_tree(log.leaves), keys)
+        log.checkpoint.signatures.append(
+            self.log_key.sign(log.checkpoint.lines[0], log.checkpoint.text))
+
+    def keys(self, *nodes):
+        return {i: self.node_keys[i] for i in nodes}
+
+
+@pytest.fixture(scope="module")
+def victim(tmp_path_factory):
+    with Cluster(shards=2, settings=[*SETTINGS, "retain.enabled=no"]) as cluster:
+        cluster.wait_balanced()
+        yield Victim(cluster, tmp_path_factory.mktemp("victim"))
+
+
+class Forger:
+    """Has a private copy of the victim's last backup and of its state file."""
+
+    def __init__(self, victim, directory, form):
+        self.victim, self.directory, self.form = victim, directory, form
+        self.state = shutil.copy(victim.state, directory)
+        self.log = self.load(-1)
+
+    def load(self, backup):
+        shutil.rmtree(self.directory / "backup", ignore_errors=True)
+        return BackupLog(shutil.copytree(self.victim.backups[backup], self.directory / "backup"),
+                         self.victim.shard)
+
+    @contextlib.contextmanager
+    def source(self, **hooks):
+        """Yields the options with which quipu-audit reads the forged log."""
+        victim = self.victim
+        if self.form == "backup":
+            self.log.save()
+            yield ["--backup", self.log.directory]
+        elif self.form == "bundle":
+            write_bundle(self.directory / "bundle", self.log)
+            yield ["--bundle", self.directory / "bundle"]
+        else:
+            with LyingGateway(victim.node.address, victim.shard, self.log, **hooks) as gateway:
+                yield [*victim.server(gateway.url), "--timeout", 1]
+
+    def verify(self, *args, status, **hooks):
+        with self.source(**hooks) as source:
+            return self.victim.verify(*source, "--shard", self.victim.shard, *args, status=status)
+
+    def expect(self, check, offset=None, *args, status=FAILED):
+        """Verifies with the state file, which must not change."""
+        result = self.verify("--state", self.state, *args, status=status)
+        assert finding(result) == (self.victim.shard, check, offset)
+        assert (self.directory / "state").read_bytes() == self.victim.state.read_bytes()
+        return result["findings"][0]
+
+    def append(self, kind, payload=b"", key=0):
+        """Appends a system record."""
+        last = self.log.records[-1]
+        self.log.records.append(last.changed(kind=kind, payload=payload, key=key, n=0,
+                                             lamport=last.lamport + 1))
+        self.log.rehash()
+
+
+@pytest.fixture(params=FORMS)
+def forger(request, victim, tmp_path):
+    return Forger(victim, tmp_path, request.param)
+
+
+@pytest.fixture
+def liar(victim, tmp_path):
+    return Forger(victim, tmp_path, "gateway")
+
+
+def edit(**edits):
+    def change(records, i):
+        records[i] = records[i].changed(**{name: edit(getattr(records[i], name))
+                                           for name, edit in edits.items()})
+    return change
+
+
+def swap(records, i):
+    """The places in the files stay where they are."""
+    a, b = records[i], records[i + 3]
+    records[i] = b.changed(segment=a.segment, raft_entry=a.raft_entry)
+    records[i + 3] = a.changed(segment=b.segment, raft_entry=b.raft_entry)
+
+
+CHANGES = {
+    "payload": ("changed", edit(payload=lambda p: bytes([p[0] ^ 1]) + p[1:])),
+    "sender": ("changed", edit(sender=lambda s: s ^ 1)),
+    "time": ("changed", edit(time=lambda t: t - 1)),
+    "lamport": ("changed", edit(lamport=lambda t: t + 1)),
+    "drop": ("dropped", lambda records, i: records.pop(i)),
+    "insert": ("inserted", lambda records, i: records.insert(i, records[i].changed(payload=b"x"))),
+    "swap": ("swapped", swap),
+}
+
+
+def test_unchanged_rewrite_passes(forger, victim):
+    result = forger.verify("--state", forger.state, status=VERIFIED)
+    assert result["records"] == victim.sizes[-1] and not result["findings"]
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_forged_backup_passes_all_checks_that_need_no_key(victim, tmp_path, change):
+    log = Forger(victim, tmp_path, "backup").log
+    CHANGES[change][1](log.records, victim.offset)
+    log.rehash()
+    log.save()
+    run("quipuctl", "--from", log.directory, "--data", tmp_path / "data", "restore")
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_changed_record_is_located_by_the_stored_hashes(forger, victim, change):
+    check, apply = CHANGES[change]
+    apply(forger.log.records, victim.offset)
+    forger.expect(check, victim.offset)
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_change_with_recomputed_hashes_is_located_by_earlier_audits_or_a_copy(
+        forger, victim, change):
+    CHANGES[change][1](forger.log.records, victim.offset)
+    forger.log.rehash()
+    alone, = forger.verify(status=FAILED)["findings"]
+    assert alone["check"] == "tree" and alone["offset"] <= victim.offset < alone["offset_end"]
+    assert forger.expect("tree", victim.sizes[0])["offset_end"] == victim.sizes[1]
+    exact = forger.expect("tree", victim.offset, "--compare", victim.backups[-1])
+    assert exact["offset_end"] == victim.offset + 1
+
+
+def retention_entry(op, *numbers):
+    return bytes([op]) + b"".join(map(msglog.varint, numbers))
+
+
+def redaction_entry(base, end, offset):
+    bitmap = (1 << offset - base).to_bytes((end - base + 7) // 8, "little")
+    return retention_entry(2, base, end, 0, 1, 0) + msglog.varbytes(bitmap)
+
+
+def test_payload_removed_without_a_log_entry_fails(forger, victim):
+    forger.log.records[victim.offset] = forger.log.records[victim.offset].redacted()
+    forger.expect("payload", victim.offset)
+
+
+def test_log_entry_authorizes_only_the_payloads_that_it_names(forger, victim):
+    log, at = forger.log, victim.offset
+    forger.append(msglog.REDACT, redaction_entry(3, at + 9, at))
+    forger.append(msglog.ERASE, key=victim.sender.account)
+    victim.sign(log, victim.keys(1, 2))
+    log.records[at] = log.records[at].redacted()
+    assert forger.verify(status=VERIFIED)["shards"][0]["redacted"] == 1
+    log.records[at + 1] = log.records[at + 1].redacted()
+    forger.expect("payload", at + 1)
+    forger.append(msglog.ERASE, key=victim.recipient.account)
+    victim.sign(log, victim.keys(1, 2))
+    forger.verify(status=VERIFIED)
+
+
+@pytest.mark.parametrize("form", ["backup", "gateway"])
+def test_unsigned_log_entry_authorizes_nothing(victim, tmp_path, form):
+    forger = Forger(victim, tmp_path, form)
+    forger.append(msglog.ERASE, key=victim.recipient.account)
+    forger.log.records[victim.offset] = forger.log.records[victim.offset].redacted()
+    result = forger.verify("--state", forger.state, status=UNCHECKED)
+    assert finding(result)[1] == {"backup": "payload", "gateway": "stale"}[form]
+
+
+def remove_prefix(log, end):
+    del log.records[:end - log.start]
+    log.start = end
+
+
+def test_prefix_removed_beyond_the_logged_trim_fails(forger, victim):
+    remove_prefix(forger.log, 20)
+    forger.expect("trim", 0)
+    forger.append(msglog.TRIM, retention_entry(1, 0, 20, 0))
+    victim.sign(forger.log, victim.keys(2, 3))
+    assert forger.verify(status=VERIFIED)["shards"][0]["unseen_records"] == 20
+    remove_prefix(forger.log, 21)
+    forger.expect("trim", 20)
+
+
+def test_older_log_is_a_rollback_if_live_and_unchecked_if_a_copy(forger, victim):
+    forger.log = forger.load(1)
+    if forger.form != "gateway":
+        forger.expect("older", status=UNCHECKED)
+        forger.verify(status=VERIFIED)
+        return
+    evidence = forger.expect("rollback", victim.sizes[1])["evidence"]
+    assert [Note(open(f"{evidence}/{name}.checkpoint", "rb").read()).number
+            for name in ("verified", "conflicting")] == [victim.sizes[2], victim.sizes[1]]
+
+
+def fork(forger, keys):
+    CHANGES["payload"][1](forger.log.records, forger.victim.offset)
+    forger.victim.sign(forger.log, keys)
+
+
+def test_fork_signed_by_one_node_and_the_log_key_fails(forger, victim):
+    fork(forger, victim.keys(1))
+    assert "cosigned by 1 of 3" in forger.expect("signature")["message"]
+
+
+def test_repeated_signature_of_one_node_counts_once(forger, victim):
+    fork(forger, {i: victim.node_keys[1] for i in (1, 2, 3)})
+    checkpoint = forger.log.checkpoint
+    own_name = checkpoint.signatures[0].split()[1]
+    checkpoint.signatures += [checkpoint.signatures[0],
+                              victim.node_keys[1].cosign(own_name, checkpoint.text, 7)]
+    forger.expect("signature")
+
+
+def test_checkpoint_without_the_log_key_fails(forger, victim):
+    victim.cosign(forger.log.checkpoint, victim.keys(1, 2, 3))
+    assert "log key" in forger.expect("signature")["message"]
+
+
+@pytest.mark.parametrize("grown", [False, True])
+def test_fork_signed_by_a_majority_fails_only_against_the_state(forger, victim, grown):
+    if grown:
+        forger.append(msglog.OPERATOR, b"{}")
+    fork(forger, victim.keys(1, 2))
+    forger.verify(status=VERIFIED)
+    f = forger.expect("fork", victim.sizes[0])
+    assert f["offset_end"] == victim.sizes[1]
+    assert open(f"{f['evidence']}/conflicting.checkpoint", "rb").read() == (
+        forger.log.checkpoint.encode())
+
+
+@pytest.mark.parametrize("form", ["backup", "bundle"])
+def test_older_copy_of_a_fork_fails(victim, tmp_path, form):
+    forger = Forger(victim, tmp_path, form)
+    forger.log = forger.load(1)
+    fork(forger, victim.keys(1, 2))
+    forger.expect("fork", victim.sizes[0])
+
+
+def signer_set(like, keys, successor):
+    note = copy.deepcopy(like)
+    if successor:
+        note.lines[1:3] = [str(like.number + 1), msglog.b64(msglog.sha256(like.text.encode()))]
+    note.lines[4:] = [f"node {i} {msglog.b64(key.public)}" for i, key in keys.items()]
+    return note
+
+
+def new_keys():
+    return {i: Key(os.urandom(32)) for i in (1, 2, 3)}
+
+
+@pytest.mark.parametrize("successor", [False, True])
+def test_forged_signer_set_fails(forger, victim, successor):
+    """One real node and all of the new keys endorse the set."""
+    keys, log = new_keys(), forger.log
+    forged = signer_set(log.signers[-1], keys, successor)
+    log.signers = [*log.signers[:None if successor else -1],
+                   victim.cosign(forged, keys | victim.keys(1))]
+    fork(forger, keys)
+    forger.expect("signers")
+
+
+def test_return_to_a_retired_signer_set_fails(liar, victim):
+    keys, log = new_keys(), liar.log
+    log.signers.append(victim.cosign(signer_set(log.signers[-1], keys, True), victim.keys(1, 2)))
+    victim.sign(log, keys)
+    liar.verify("--state", liar.state, status=VERIFIED)
+    log.signers.pop()
+    liar.append(msglog.OPERATOR, b"{}")
+    victim.sign(log, victim.keys(1, 2))
+    assert finding(liar.verify("--state", liar.state, status=FAILED))[1] == "rollback"
+
+
+def test_witness_must_have_cosigned_the_same_history(forger, victim, tmp_path):
+    witness, log = Key(os.urandom(32)), forger.log
+    trust = tmp_path / "trust"
+    trust.write_text(victim.trust.read_text() +
+                     f"witness {witness.witness_key('witness.example')}\nwitness-quorum 1\n")
+    live = forger.form == "gateway"
+    result = forger.verify("--trust", trust, status=UNCHECKED if live else FAILED)
+    assert finding(result)[1] == ("stale" if live else "witness")
+    log.witnessed = copy.deepcopy(log.checkpoint)
+    log.witnessed.signatures.append(witness.cosign("witness.example", log.checkpoint.text, 7))
+    assert forger.verify("--trust", trust, status=VERIFIED)["shards"][0]["witnesses"] == 1
+    fork(forger, victim.keys(1, 2))
+    assert finding(forger.verify("--trust", trust, status=FAILED))[1] == "fork"
+
+
+# ---- Events during a run, in an order that the test controls
+
+def test_redaction_under_a_later_checkpoint_passes(liar, victim):
+    log, at = liar.log, victim.offset
+
+    def compact(route):
+        if route == "records" and log.records[at].payload:
+            log.records[at] = log.records[at].redacted()
+            liar.append(msglog.REDACT, redaction_entry(0, at + 1, at))
+        elif route == "head" and log.end > log.checkpoint.number:
+            victim.sign(log, victim.keys(1, 3))
+
+    shard, = liar.verify(status=VERIFIED, on_request=compact)["shards"]
+    assert (shard["size"], shard["redacted"]) == (victim.sizes[-1] + 1, 1)
+
+
+def test_trim_that_overtakes_the_reader_passes(liar, victim):
+    """The trim also deletes the entry that authorized a redaction that was already read."""
+    log, pages = liar.log, []
+    log.records[5] = log.records[5].redacted()
+    liar.append(msglog.REDACT, redaction_entry(0, 8, 5))
+    victim.sign(log, victim.keys(1, 3))
+
+    def trim(route):
+        if route == "records":
+            pages.append(route)
+            if len(pages) == 2:
+                end = log.end
+                liar.append(msglog.TRIM, retention_entry(1, 0, end, 0))
+                remove_prefix(log, end)
+                victim.sign(log, victim.keys(1, 3))
+
+    shard, = liar.verify(status=VERIFIED, on_request=trim)["shards"]
+    assert shard["redacted"] == 1 and shard["records"] == LyingGateway.PAGE_RECORDS + 1
+    assert shard["unseen_records"] == shard["size"] - shard["records"]
+
+
+def test_records_that_stay_unsigned_are_reported(liar, victim):
+    liar.append(msglog.OPERATOR, b"{}")
+    assert finding(liar.verify(status=UNCHECKED)) == (victim.shard, "stale", victim.sizes[-1])
+
+
+def test_follow_reports_new_records_and_stops_at_a_forgery(liar, victim):
+    with liar.source() as source, subprocess.Popen(
+            [BUILD / "quipu-audit", "verify", "--trust", victim.trust, *map(str, source),
+             "--shard", str(victim.shard), "--follow", "--interval", "1", "--json"],
+            stdout=subprocess.PIPE) as follower:
+        try:
+            assert json.loads(follower.stdout.readline())["records"] == victim.sizes[-1]
+            follower.send_signal(signal.SIGSTOP)
+            liar.append(msglog.OPERATOR, b"{}")
+            victim.sign(liar.log, victim.keys(1, 2))
+            remove_prefix(liar.log, 10)
+            follower.send_signal(signal.SIGCONT)
+            assert follower.wait(WAIT_S) == FAILED
+            result = json.loads(follower.stdout.readline())
+        finally:
+            follower.kill()
+    assert result["records"] == victim.sizes[-1] + 1 and finding(result)[1] == "trim"
+
+
+# ---- Output
+
+def test_report_escapes_text_from_the_log(liar, victim, tmp_path):
+    markup = "<script src=//x></script>\x1b[2J"
+    liar.append(msglog.OPERATOR, json.dumps(
+        {"action": markup, "actor": markup, markup: markup}).encode())
+    liar.append(msglog.OPERATOR, b"\xff<b>")
+    liar.append(msglog.SIGNERS, b"<b>")
+    victim.sign(liar.log, victim.keys(1, 2))
+    liar.log.records[victim.offset] = liar.log.records[victim.offset].redacted()
+    with liar.source() as source:
+        text = victim.run("verify", *source, "--report", tmp_path / "report.html", status=FAILED)
+    html = (tmp_path / "report.html").read_text()
+    for output in (text.stdout, html):
+        assert "Verification failed" in output
+        assert f"Shard {victim.shard}, offset {victim.offset}: the payload is missing" in output
+    assert html.count("&#60;script") == 4
+    assert not any(bad in html for bad in ("<script", "<b>", "\x1b", "href"))
+
+
+def test_unusable_state_file_is_not_replaced(victim, tmp_path):
+    (tmp_path / "state").write_text(victim.state.read_text()[:-9])
+    victim.run("verify", *victim.server(), "--state", tmp_path / "state", status=USAGE)
+    assert (tmp_path / "state").read_text() == victim.state.read_text()[:-9]
+
+
+# ---- Proofs
+
+def test_proof_is_valid_with_any_source_or_with_saved_signer_sets(victim, tmp_path):
+    ack, proof = victim.acks[BATCH + BATCH // 2], tmp_path / "proof"
+    log = BackupLog(victim.backups[-1], victim.shard)
+    record = log.records[ack["offset"]]
+    proof.write_text(victim.run("prove", "--backup", victim.backups[-1], "--message-id",
+                                record.mid.hex(), "--signers", tmp_path / "signers").stdout)
+    assert proof.read_text().split("\n\n")[0].split("\n") == [
+        "c2sp.org/tlog-proof@v1", f"extra {msglog.b64(record.entry())}", f"index {ack['offset']}",
+        *map(msglog.b64, msglog.inclusion_proof(log.leaves, ack["offset"]))]
+    assert proof.read_text() == victim.run("prove", *victim.server(), "--shard", victim.shard,
+                                           "--offset", ack["offset"]).stdout
+    for source in (["--signers", tmp_path / "signers"], victim.server()[:2],
+                   ["--backup", victim.backups[-1]]):
+        proven = json.loads(victim.run("check-proof", "--json", proof, *source).stdout)
+        assert (proven["mid"], proven["sender"], proven["lamport"]) == (
+            record.mid.hex(), "%016x" % victim.sender.account, ack["lamport"])
+    victim.run("prove", *victim.server(), "--message-id", "0" * 31 + "1", status=DELETED)
+
+
+def test_forged_proof_is_rejected(liar, victim, tmp_path):
+    def check(entry, status, *source):
+        hashes = msglog.inclusion_proof(liar.log.leaves, victim.offset)
+        (tmp_path / "proof").write_text("\n".join([
+            "c2sp.org/tlog-proof@v1", f"extra {msglog.b64(entry)}", f"index {victim.offset}",
+            *map(msglog.b64, hashes), "", liar.log.checkpoint.encode().decode()]))
+        return victim.run("check-proof", tmp_path / "proof", "--signers", tmp_path / "signers",
+                          *source, status=status).stderr
+
+    original = liar.log.records[victim.offset]
+    check(original.entry(), VERIFIED, *victim.server())
+    check(original.changed(sender=1).entry(), FAILED)
+    fork(liar, victim.keys(1))
+    entry = liar.log.records[victim.offset].entry()
+    assert "cosigned by 1 of 3" in check(entry, FAILED)
+    victim.sign(liar.log, victim.keys(1, 2))
+    assert "does not extend" in check(entry, FAILED, *victim.server())
+
+
+# ---- Honest clusters
+
+def test_retention_raises_no_alarm(work_dir):
+    node = Node(work_dir / "data", [*SETTINGS, "shards.count=1", "checkpoint.age_s=1",
+                                    "retain.period_s=1", "retain.roll_s=1"]).start()
+    try:
+        auditor = Auditor(node, work_dir)
+        (sender,), (expiring,), (erased,), (kept,) = new_accounts(node, 4)
+        auditor.audit()
+        send(node, sender, expiring, 70, ttl=1)     # to be trimmed
+        send(node, sender, kept, 1)
+        send(node, sender, expiring, 70, ttl=1)     # to be compacted
+        send(node, sender, erased, 5)
+        node.admin("account-erase", account="%016x" % erased.account)
+
+        def deleted():
+            shard, = auditor.verify(*auditor.server())["shards"]
+            return shard["start"] > 30 and shard["redacted"] >= 75
+
+        until(deleted, "trimming, compaction and erasure")
+        result = auditor.audit()
+        shard, = result["shards"]
+        assert shard["unseen_records"] > 30 and shard["unseen_payloads"] >= 75
+        assert any("erase" in a["action"] for a in result["operator_actions"])
+        assert auditor.audit()["shards"][0]["unseen_payloads"] == 0
+        auditor.run("export", *auditor.server(), work_dir / "bundle")
+        for source in (["--bundle", work_dir / "bundle"], ["--backup", auditor.back_up("backup")]):
+            assert auditor.verify(*source)["shards"][0]["redacted"] >= 75
+    finally:
+        node.finish()
+
+
+def test_restore_is_reported_until_it_is_accepted(work_dir):
+    node = Node(work_dir / "data", [*SETTINGS, "shards.count=1"]).start()
+    try:
+        auditor = Auditor(node, work_dir)
+        (sender,), (recipient,) = new_accounts(node, 2)
+        send(node, sender, recipient, 10)
+        kept = auditor.audit()["shards"][0]["size"]
+        backup = auditor.back_up("backup")
+        send(node, sender, recipient, 7)
+        lost = auditor.audit()["shards"][0]["size"] - kept
+        node.stop()
+        node.data.rename(work_dir / "old")
+        run("quipuctl", "--from", backup, "--data", node.data, "restore")
+        for key in (work_dir / "old").glob("*.key"):
+            shutil.copy(key, node.data)
+        node.start()
+        until(lambda: node.admin("audit-trust")["trust"] != auditor.trust.read_text(),
+              "the signer set of the new epoch")
+        auditor.enroll(node)
+
+        for _ in range(2):
+            result = auditor.audit(status=RESTORED)
+            shard, = result["shards"]
+            assert finding(result) == (0, "epoch", kept)
+            assert lost - 1 <= shard["lost_min"] <= shard["lost_max"] == lost
+        assert "restore" in auditor.audit("--accept-epoch")["signer_changes"][-1]["change"]
+        assert not auditor.audit()["findings"]
+        old = auditor.verify("--backup", backup, "--state", auditor.state, status=UNCHECKED)
+        assert finding(old)[1] == "older"
+    finally:
+        node.finish()
+
+
+def test_key_rotation_node_replacement_and_moves_raise_no_alarm(work_dir):
+    with Cluster(shards=2, settings=SETTINGS) as cluster:
+        cluster.wait_balanced()
+        one, two = cluster.nodes[1], cluster.nodes[2]
+        auditor = Auditor(one, work_dir)
+        (sender,), (recipient,) = new_accounts(one, 2)
+
+        def audit_until(change, times):
+            def changed():
+                send(one, sender, recipient, 1)
+                changes = [c["change"] for c in auditor.audit()["signer_changes"]]
+                return sum(change in c for c in changes) >= times
+            until(changed, change, 2 * WAIT_S)
+
+        two.admin("audit-rotate-key")
+        audit_until("node 2 has a new key", 2)
+
+        one.admin("node-set", id=4, create=True, state="active", address=cluster.peer_address(4))
+        cluster.joining_node(4).start(wait=False)
+        one.admin("node-set", id=3, state="leaving")
+        audit_until("node 4 added", 2)
+        audit_until("node 3 removed", 2)
+
+        two.kill()
+        shutil.rmtree(two.data)
+        two.args.append("--join")
+        two.start(wait=False)
+        until(lambda: any(row.get("pending_disk") for row in one.admin("node-list")["nodes"]),
+              "the new disk of node 2")
+        one.admin("node-set", id=2, op="replace")
+        audit_until("node 2", 4)
+        until(lambda: {s["cosignatures"] for s in auditor.audit()["shards"]} == {3} or
+              not send(one, sender, recipient, 1), "three signers")
