@@ -160,7 +160,8 @@ static const struct cli_option options[] = {
 	  "all shards, or --shard.",
 	  CLI_STRING(struct tool, proof.message_id) },
 	{ "signers", 0, "DIR",
-	  "Save the signer sets that the proof needs in DIR. Without a source, read them from there.",
+	  "Save the signer sets that the proof needs in DIR. Without a source, read them "
+	  "from there.",
 	  CLI_STRING(struct tool, proof.signers_dir) },
 	{ "json", 0, NULL, "Print the result as one line of JSON.", .id = "result-json",
 	  CLI_FLAG(struct tool, json) },
@@ -193,10 +194,11 @@ static const struct cli_command commands[] = {
 	  .description =
 		  "Checks the signer sets and signatures, every readable record, and that the log "
 		  "authorizes each missing record and payload. With --state, it also detects a "
-		  "rollback, a fork and a restore. A failure names the first bad shard and offset.\n"
-		  "The exit status is 3 if a check was not possible: the source is unavailable, the "
-		  "newest records of a cluster stay unsigned for --timeout, or a backup or bundle is "
-		  "older than the state file.",
+		  "rollback, a fork and a restore. A failure names the first bad shard and "
+		  "offset.\n"
+		  "The exit status is 3 if a check was not possible: the source is unavailable, "
+		  "the newest records of a cluster stay unsigned for --timeout, or a backup or "
+		  "bundle is older than the state file.",
 	  .example = "quipu-audit verify -s https://chat.example.org -c auditor.cred -t trust.txt "
 		     "--state verify.state --report audit.html\n"
 		     "quipu-audit verify --backup /backup -t trust.txt" },

@@ -163,7 +163,7 @@ int missing_payloads_add(struct missing_payloads *m, const struct record *r, str
 	return 0;
 }
 
-/* Moves the unauthorized ones of the chunk's n entries to its front, and sets *n to their number. */
+/* Keeps the unauthorized ones of the chunk's first *n entries, and sets *n to their number. */
 static int filter_chunk(struct missing_payloads *m, unsigned *n, struct err *e)
 {
 	uint8_t window[WINDOW_BYTES];

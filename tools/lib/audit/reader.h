@@ -78,8 +78,8 @@ struct reader {
 	bool new_epoch; /* This update accepted a restore. */
 	bool rewound;	/* The restore lost verified records, so state.next was reset to 0. */
 
-	/* The encoded head that reader_update() rejected last. After FINDING_ROLLBACK or FINDING_FORK
-	 * it is well-formed, and is the evidence. */
+	/* The encoded head that reader_update() rejected last. After FINDING_ROLLBACK or
+	 * FINDING_FORK it is well-formed, and is the evidence. */
 	struct buf rejected_head;
 
 	uint64_t gap_first, gap_end; /* Set with READER_GAP: the offsets [gap_first, gap_end). */
