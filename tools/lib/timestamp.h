@@ -7,9 +7,8 @@
 
 #define TIMESTAMP_SIZE 32
 
-/* Parses "2026-03-01T12:00:00Z", optionally with fractional seconds or with an offset such as
- * "+02:00", or a date alone, which means midnight UTC. Returns false if the text is malformed or
- * the time precedes 1970. */
+/* Parses a time such as "2026-03-01T12:00:00.5+02:00". The parts after the date are optional, and
+ * the default zone is UTC. The result is at least 1. Returns false if the text is malformed. */
 bool timestamp_parse(const char *text, uint64_t *unix_ms);
 
 /* Formats a time in UTC, in whole seconds. */

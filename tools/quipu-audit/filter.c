@@ -4,11 +4,10 @@
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/proto/group_change.h"
+#include "tools/lib/timestamp.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 int filter_add_id(struct filter *f, const char *text, bool group, struct err *e)
 {
@@ -61,32 +60,9 @@ static bool parse_age(uint64_t *time_ms, const char *text)
 	return true;
 }
 
-static bool parse_date(uint64_t *time_ms, const char *text)
-{
-	struct tm tm = { 0 };
-	const char *p = strptime(text, "%Y-%m-%d", &tm);
-	int64_t ms = 0;
-	long zone_s;
-	int day = tm.tm_mday;
-
-	if (p && (*p == 'T' || *p == ' '))
-		p = strptime(p + 1, "%H:%M", &tm);
-	if (p && *p == ':')
-		p = strptime(p + 1, "%S", &tm);
-	if (p && *p == '.')
-		for (int scale = 100; isdigit((unsigned char)*++p); scale /= 10)
-			ms += (int64_t)(*p - '0') * scale;
-	if (p && *p)
-		p = strptime(p, "%z", &tm);
-	zone_s = tm.tm_gmtoff;
-	ms += ((int64_t)timegm(&tm) - zone_s) * 1000;
-	*time_ms = ms > 0 ? (uint64_t)ms : 1;
-	return p && !*p && tm.tm_mday == day; /* timegm() turns February 30 into March 2 */
-}
-
 int filter_parse_time(uint64_t *time_ms, const char *text, struct err *e)
 {
-	if (parse_age(time_ms, text) || parse_date(time_ms, text))
+	if (parse_age(time_ms, text) || timestamp_parse(text, time_ms))
 		return 0;
 	return err_set(e, ERR_INVALID,
 		       "expected a time such as 2030-01-31 or 2030-01-31T09:30:00Z, or an age such "

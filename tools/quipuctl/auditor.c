@@ -3,22 +3,19 @@
 #include "base/crypto/secret.h"
 #include "tools/lib/duration.h"
 #include "tools/lib/table.h"
+#include "tools/lib/timestamp.h"
 #include "tools/quipuctl/commands.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 /* Formats a field that holds a Unix time in seconds. The next call overwrites the result. */
 static const char *format_time(const json_t *o, const char *field)
 {
-	static char text[32];
-	time_t t = (time_t)ctl_uint(o, field);
-	struct tm tm;
+	static char text[TIMESTAMP_SIZE];
 
-	if (!gmtime_r(&t, &tm) || !strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &tm))
-		return "?";
+	timestamp_format(text, ctl_uint(o, field) * 1000);
 	return text;
 }
 
