@@ -94,7 +94,7 @@ static struct offsets_request *decode_topics(struct kafka_request *r)
 {
 	uint32_t n_shards = node_shard_count(r->env->node), i;
 	struct offsets_request *o = xcalloc(1, sizeof *o + n_shards * sizeof *o->partitions);
-	int32_t topics, count;
+	int32_t topics, count, allowed = KAFKA_PARTITIONS_MAX;
 
 	o->r = r;
 	o->n_shards = n_shards;
@@ -106,7 +106,8 @@ static struct offsets_request *decode_topics(struct kafka_request *r)
 	while (topics-- > 0) {
 		struct kafka_str topic = kafka_get_string(&r->in);
 
-		count = kafka_get_count(&r->in, KAFKA_PARTITIONS_MAX);
+		count = kafka_get_count(&r->in, allowed);
+		allowed -= count;
 		r->in.bad |= count < 0;
 		while (count-- > 0 && !r->in.bad) {
 			struct partition *p = find_partition(o, topic, kafka_get_i32(&r->in));

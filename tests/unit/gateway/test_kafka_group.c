@@ -1,0 +1,545 @@
+/* Tests the Kafka group coordinator in simulated time: rebalances, timeouts, static members,
+ * operators' actions and failures. Clients connect to node 1 of three, which leads both shards. */
+#include "base/conf.h"
+#include "consensus/subsystem.h"
+#include "gateway/auth/auditor.h"
+#include "gateway/consumer_change.h"
+#include "gateway/kafka/group_impl.h"
+#include "gateway/kafka/server.h"
+#include "services/audit/auditors.h"
+#include "tests/unit/consensus/three_nodes.h"
+
+#include <stdio.h>
+
+#define SESSION_MS 10000
+#define REBALANCE_MS 30000
+#define CLIENTS 12
+
+struct client {
+	struct kafka_session *session;
+	struct buf response;
+	struct cursor in; /* the body of that response */
+	const char *instance_id, *protocol;
+	size_t metadata_len;
+	/* From the latest JoinGroup response: */
+	char id[GROUP_STRING_SIZE];
+	int32_t generation, members;
+};
+
+static struct client clients[CLIENTS], *const a = clients, *const b = clients + 1,
+					      *const c = clients + 2;
+static struct auditor_gate *gate;
+static struct kafka_server *server;
+static struct consumer_id group; /* its home is shard 0 */
+static struct buf request;
+
+/* ---- Cluster -------------------------------------------------------------------------------- */
+
+static struct router *router_of(unsigned node)
+{
+	return &cluster->nodes[node].route;
+}
+
+static void step(void)
+{
+	if (gate)
+		auditor_gate_tick(gate);
+	for (unsigned i = 1; i <= 3; i++)
+		sim_cluster_poll(cluster, i);
+	assert_true(sim_cluster_step(cluster));
+	assert_string_equal(cluster->failure, "");
+}
+
+static void run_for_ms(uint64_t ms)
+{
+	for (uint64_t end = cluster->sim.now_us + 1000 * ms; cluster->sim.now_us < end;)
+		step();
+}
+
+static void move_leader(uint32_t shard, unsigned to)
+{
+	struct node_shard_info info = { 0 };
+
+	for (unsigned tries = 0; info.raft.role != RAFT_GROUP_LEADER; tries++) {
+		assert_true(tries < 100);
+		for (unsigned i = 1; i <= 3; i++)
+			node_transfer(cluster->nodes[i].node, shard, to);
+		run_for_ms(200);
+		node_shard_info(cluster->nodes[to].node, shard, &info);
+	}
+}
+
+static void on_proposed(struct router_call *call, int err, const struct result *res)
+{
+	assert_true(!err && !res->status);
+	router_free(call->router, call);
+}
+
+static void propose(const struct auditor_cmd *cmd)
+{
+	struct router_call *call = router_alloc(router_of(1));
+
+	buf_clear(&request);
+	auditor_cmd_encode(&request, cmd);
+	call->id = router_shard_key(router_of(1), 0);
+	call->cb = on_proposed;
+	call->cmd = (struct cmd){ .type = CMD_AUDITOR,
+				  .account = 1,
+				  .bytes = request.data,
+				  .bytes_len = (uint32_t)request.len };
+	assert_int_equal(router_propose(router_of(1), call), 0);
+	while (router_of(1)->n_open)
+		step();
+}
+
+static void on_changed(struct consumer_change *change)
+{
+	change->done = NULL;
+}
+
+/* Acts as an operator on node 3, and returns the status. A seek moves shard 0 to offset 1. */
+static int operate(enum consumer_op op)
+{
+	struct consumer_change change = { .cmd = { .op = op, .id = group },
+					  .offsets = (const uint64_t[]){ 1, CONSUMER_NO_OFFSET },
+					  .done = on_changed };
+
+	consumer_change_start(&change, router_of(3));
+	while (change.done)
+		step();
+	assert_int_equal(change.err, 0);
+	return change.status;
+}
+
+/* ---- Requests ------------------------------------------------------------------------------- */
+
+static void begin_request(enum kafka_api_key key, int version)
+{
+	buf_clear(&request);
+	kafka_put_i32(&request, 0); /* the length */
+	kafka_put_i16(&request, key);
+	kafka_put_i16(&request, version);
+	kafka_put_i32(&request, 0);
+	kafka_put_string(&request, "test");
+}
+
+static void begin_member_request(const struct client *client, enum kafka_api_key key, int version)
+{
+	begin_request(key, version);
+	kafka_put_string(&request, group.name);
+	kafka_put_i32(&request, client->generation);
+	kafka_put_string(&request, client->id);
+	kafka_put_string(&request, client->instance_id);
+}
+
+static void send_request(struct client *client)
+{
+	kafka_set_i32(&request, 0, (int32_t)request.len - 4);
+	buf_put(kafka_session_input(client->session), request.data, request.len);
+	kafka_session_run(client->session);
+}
+
+static bool is_waiting(const struct client *client)
+{
+	return kafka_session_state(client->session) == KAFKA_SESSION_WAIT;
+}
+
+/* Waits for the response, and skips its length, correlation ID and first four bytes. */
+static struct cursor *receive(struct client *client)
+{
+	uint64_t end = cluster->sim.now_us + 120 * S;
+	struct cursor out;
+
+	while (is_waiting(client) && cluster->sim.now_us < end)
+		step();
+	assert_int_equal(kafka_session_state(client->session), KAFKA_SESSION_WRITE);
+	out = kafka_session_output(client->session);
+	buf_clear(&client->response);
+	buf_put(&client->response, out.p, cursor_left(&out));
+	kafka_session_sent(client->session, cursor_left(&out));
+	client->in = cursor_of(client->response.data + 12, client->response.len - 12);
+	return &client->in;
+}
+
+static struct cursor *call(struct client *client)
+{
+	send_request(client);
+	return receive(client);
+}
+
+static void send_join(struct client *client)
+{
+	begin_request(KAFKA_JOIN_GROUP, 5);
+	kafka_put_string(&request, group.name);
+	kafka_put_i32(&request, SESSION_MS);
+	kafka_put_i32(&request, REBALANCE_MS);
+	kafka_put_string(&request, client->id);
+	kafka_put_string(&request, client->instance_id);
+	kafka_put_string(&request, "consumer");
+	kafka_put_i32(&request, 1);
+	kafka_put_string(&request, client->protocol);
+	kafka_put_i32(&request, (int32_t)client->metadata_len);
+	memset(buf_extend(&request, client->metadata_len), 0, client->metadata_len);
+	send_request(client);
+}
+
+static int joined(struct client *client)
+{
+	struct cursor *in = receive(client);
+	int error = kafka_get_i16(in);
+	struct kafka_str id;
+
+	client->generation = kafka_get_i32(in);
+	kafka_get_string(in);
+	kafka_get_string(in);
+	id = kafka_get_string(in);
+	snprintf(client->id, sizeof client->id, "%.*s", (int)id.len, id.p);
+	client->members = kafka_get_i32(in);
+	return error;
+}
+
+static int join(struct client *client)
+{
+	send_join(client);
+	return joined(client);
+}
+
+/* The assignment of each client is its member ID. */
+static void send_sync(struct client *client)
+{
+	begin_member_request(client, KAFKA_SYNC_GROUP, 3);
+	kafka_put_i32(&request, client->members ? CLIENTS : 0);
+	for (unsigned i = 0; client->members && i < CLIENTS; i++) {
+		kafka_put_string(&request, clients[i].id);
+		kafka_put_bytes(&request, clients[i].id, strlen(clients[i].id));
+	}
+	send_request(client);
+}
+
+static struct kafka_str sync_group(struct client *client)
+{
+	send_sync(client);
+	assert_int_equal(kafka_get_i16(receive(client)), KAFKA_NONE);
+	return kafka_get_bytes(&client->in);
+}
+
+static int heartbeat(struct client *client)
+{
+	begin_member_request(client, KAFKA_HEARTBEAT, 3);
+	return kafka_get_i16(call(client));
+}
+
+/* Commits an offset of partition 0. */
+static int commit(struct client *client, int64_t offset)
+{
+	begin_member_request(client, KAFKA_OFFSET_COMMIT, 7);
+	kafka_put_i32(&request, 1);
+	kafka_put_string(&request, KAFKA_TOPIC);
+	kafka_put_i32(&request, 1);
+	kafka_put_i32(&request, 0);
+	kafka_put_i64(&request, offset);
+	kafka_put_i32(&request, -1);
+	kafka_put_string(&request, NULL);
+	cursor_bytes(call(client), 4 + 2 + strlen(KAFKA_TOPIC) + 4 + 4);
+	return kafka_get_i16(&client->in);
+}
+
+/* Returns the committed offset, -1 if there is none, or -1 minus an error. */
+static int64_t fetch(struct client *client, int32_t partition)
+{
+	int64_t offset;
+	int error;
+
+	begin_request(KAFKA_OFFSET_FETCH, 3);
+	kafka_put_string(&request, group.name);
+	kafka_put_i32(&request, 1);
+	kafka_put_string(&request, KAFKA_TOPIC);
+	kafka_put_i32(&request, 1);
+	kafka_put_i32(&request, partition);
+	cursor_bytes(call(client), 4 + 2 + strlen(KAFKA_TOPIC) + 4 + 4);
+	offset = kafka_get_i64(&client->in);
+	kafka_get_string(&client->in);
+	error = kafka_get_i16(&client->in);
+	assert_int_equal(kafka_get_i16(&client->in), error);
+	return error ? -1 - error : offset;
+}
+
+/* Makes a and b a stable group, in which a is the leader. */
+static void form_group(void)
+{
+	send_join(a);
+	run_for_ms(100);
+	assert_int_equal(join(b), KAFKA_NONE);
+	assert_int_equal(joined(a), KAFKA_NONE);
+	assert_true(a->members == 2 && b->members == 0 && a->generation == b->generation);
+	send_sync(b);
+	assert_true(is_waiting(b));
+	sync_group(a);
+	assert_int_equal(kafka_get_i16(receive(b)), KAFKA_NONE);
+}
+
+static void ignore_wake(void *arg)
+{
+	(void)arg;
+}
+
+static int setup(void **state)
+{
+	static struct conf conf = { .kafka.auditor_connections = CLIENTS };
+	struct auditor_cmd grant = { AUDITOR_GRANT, .credential = { .name = "a", .epoch = 1 } };
+	struct sim_node *first;
+
+	(void)state;
+	start_three_nodes(3, 2, false);
+	first = &cluster->nodes[1];
+	run_for_ms(10000); /* until the leader balancer has finished */
+	move_leader(0, 1);
+	sha256("s", 1, grant.credential.secret_hash);
+	grant.credential.granted_ms = clock_wall_ms(&first->clock);
+	grant.credential.expires_ms = grant.credential.granted_ms + AUDITOR_LIFETIME_S * 1000ull;
+	propose(&grant);
+	for (unsigned i = 0; i < 5; i++)
+		propose(&(struct auditor_cmd){ AUDITOR_RECORD, .payload = cursor_of("{}", 2) });
+	group = (struct consumer_id){ "a", "a" };
+	while (node_shard_of(first->node, consumer_home_key(&group)) != 0)
+		group.name[0]++;
+	gate = auditor_gate_new(router_of(1), &conf);
+	server = kafka_server_new(&(struct kafka_env){ .node = first->node,
+						       .router = router_of(1),
+						       .clock = &first->clock,
+						       .rand = &first->rand,
+						       .conf = &conf,
+						       .auditors = gate });
+	for (struct client *client = clients; client < clients + CLIENTS; client++) {
+		*client = (struct client){ .protocol = "range",
+					   .metadata_len = 1,
+					   .generation = -1,
+					   .session = kafka_session_new(server, "::1", ignore_wake,
+									NULL) };
+		begin_request(KAFKA_SASL_HANDSHAKE, 1);
+		kafka_put_string(&request, "PLAIN");
+		call(client);
+		begin_request(KAFKA_SASL_AUTHENTICATE, 1);
+		kafka_put_bytes(&request, "\0a\0s", 4);
+		call(client);
+	}
+	return 0;
+}
+
+static int stop(void **state)
+{
+	for (unsigned i = 0; i < CLIENTS; i++) {
+		if (clients[i].session)
+			kafka_session_free(clients[i].session);
+		buf_release(&clients[i].response);
+	}
+	kafka_server_free(server);
+	auditor_gate_free(gate);
+	gate = NULL;
+	buf_release(&request);
+	assert_int_equal(router_of(1)->n_open, 0);
+	return teardown(state);
+}
+
+/* ---- Membership ----------------------------------------------------------------------------- */
+
+static void test_new_member_starts_a_generation_that_fences_the_old_one(void **state)
+{
+	(void)state;
+	form_group();
+	assert_true(kafka_str_is(sync_group(b), b->id));
+	assert_int_equal(commit(c, 1), KAFKA_UNKNOWN_MEMBER_ID);
+	c->protocol = "other";
+	assert_int_equal(join(c), KAFKA_INCONSISTENT_GROUP_PROTOCOL);
+	c->protocol = "range";
+	send_join(c);
+	run_for_ms(100);
+	assert_int_equal(heartbeat(a), KAFKA_REBALANCE_IN_PROGRESS);
+	assert_int_equal(commit(a, 2), KAFKA_NONE); /* before it gives up its partitions */
+	send_join(a);
+	assert_true(!join(b) && !joined(a) && !joined(c) && a->members == 3);
+	assert_int_equal(commit(b, 3), KAFKA_REBALANCE_IN_PROGRESS);
+	sync_group(a);
+	b->generation--;
+	assert_int_equal(commit(b, 3), KAFKA_ILLEGAL_GENERATION);
+	assert_int_equal(fetch(c, 0), 2);
+}
+
+/* A cooperative member rejoins with new metadata after it has revoked partitions. */
+static void test_follower_causes_a_rebalance_only_with_new_metadata(void **state)
+{
+	(void)state;
+	form_group();
+	assert_int_equal(join(b), KAFKA_NONE);
+	assert_int_equal(heartbeat(a), KAFKA_NONE);
+	b->metadata_len++;
+	send_join(b);
+	assert_int_equal(heartbeat(a), KAFKA_REBALANCE_IN_PROGRESS);
+}
+
+static void test_silent_member_is_removed_after_its_session_timeout(void **state)
+{
+	(void)state;
+	form_group();
+	run_for_ms(SESSION_MS - 1000);
+	assert_int_equal(heartbeat(b), KAFKA_NONE);
+	run_for_ms(2000);
+	assert_int_equal(heartbeat(b), KAFKA_REBALANCE_IN_PROGRESS);
+	assert_true(!join(b) && b->members == 1);
+	assert_int_equal(heartbeat(a), KAFKA_UNKNOWN_MEMBER_ID);
+}
+
+/* Sends heartbeats from `laggard` until it is removed, which must take the rebalance timeout. */
+static void expect_removal(struct client *laggard)
+{
+	unsigned ms;
+
+	for (ms = 0; heartbeat(laggard) != KAFKA_UNKNOWN_MEMBER_ID; ms += 1000) {
+		assert_true(ms <= REBALANCE_MS);
+		run_for_ms(1000);
+	}
+	assert_true(ms > 2 * SESSION_MS);
+}
+
+static void test_member_that_does_not_rejoin_or_sync_is_removed(void **state)
+{
+	(void)state;
+	form_group();
+	send_join(a);
+	send_join(c);
+	expect_removal(b);
+	assert_true(!joined(a) && !joined(c) && a->members == 2);
+	send_sync(c);
+	expect_removal(a);
+	assert_int_equal(kafka_get_i16(receive(c)), KAFKA_REBALANCE_IN_PROGRESS);
+	assert_true(!join(c) && c->members == 1);
+}
+
+static void test_disconnected_newcomer_does_not_delay_a_rebalance(void **state)
+{
+	uint64_t start_us;
+
+	(void)state;
+	form_group();
+	send_join(c);
+	run_for_ms(100);
+	kafka_session_free(c->session);
+	c->session = NULL;
+	start_us = cluster->sim.now_us;
+	send_join(a);
+	assert_true(!join(b) && !joined(a) && a->members == 2);
+	assert_true(cluster->sim.now_us - start_us < 1 * S);
+}
+
+static void test_restarted_static_member_keeps_its_assignment(void **state)
+{
+	(void)state;
+	a->instance_id = c->instance_id = "first";
+	form_group();
+	assert_true(!join(c) && c->generation == a->generation && c->members == 0);
+	assert_true(kafka_str_is(sync_group(c), a->id));
+	assert_int_equal(heartbeat(b), KAFKA_NONE);
+	assert_int_equal(commit(a, 1), KAFKA_FENCED_INSTANCE_ID);
+	assert_int_equal(join(a), KAFKA_FENCED_INSTANCE_ID);
+}
+
+static void test_memory_of_an_auditor_is_limited(void **state)
+{
+	unsigned i, fit = GROUP_BYTES_PER_AUDITOR_MAX / 1000000;
+
+	(void)state;
+	form_group();
+	for (i = 2; i <= 2 + fit; i++) {
+		clients[i].metadata_len = 1000000;
+		send_join(&clients[i]);
+		run_for_ms(100);
+	}
+	assert_true(is_waiting(&clients[1 + fit]));
+	assert_int_equal(joined(&clients[2 + fit]), KAFKA_GROUP_MAX_SIZE_REACHED);
+}
+
+/* ---- Operators and failures ----------------------------------------------------------------- */
+
+static void test_seek_removes_the_members_and_rejects_their_commits(void **state)
+{
+	(void)state;
+	form_group();
+	assert_int_equal(commit(a, 4), KAFKA_NONE);
+	run_for_ms(500);
+	assert_int_equal(operate(CONSUMER_DELETE), ST_HELD);
+	assert_int_equal(operate(CONSUMER_COMMIT), ST_OK);
+	assert_int_equal(commit(a, 5), KAFKA_UNKNOWN_MEMBER_ID);
+	assert_int_equal(join(c), KAFKA_NONE);
+	assert_int_equal(fetch(c, 0), 1);
+}
+
+static void test_pause_empties_the_assignments_also_after_a_leader_change(void **state)
+{
+	(void)state;
+	form_group();
+	assert_int_equal(commit(a, 4), KAFKA_NONE);
+	assert_int_equal(operate(CONSUMER_PAUSE), ST_OK);
+	assert_int_equal(heartbeat(b), KAFKA_REBALANCE_IN_PROGRESS);
+	send_join(b);
+	move_leader(0, 2);
+	assert_int_equal(joined(b), KAFKA_NOT_COORDINATOR);
+	assert_int_equal(commit(a, 5), KAFKA_NOT_COORDINATOR);
+	move_leader(0, 1);
+	assert_int_equal(join(a), KAFKA_UNKNOWN_MEMBER_ID);
+	assert_int_equal(join(a), KAFKA_NONE);
+	assert_memory_equal(sync_group(a).p, "\0\0\0\0\0\0\0\0\0\0", 10);
+	assert_int_equal(fetch(a, 0), 4);
+	assert_int_equal(operate(CONSUMER_RESUME), ST_OK);
+	assert_int_equal(heartbeat(a), KAFKA_REBALANCE_IN_PROGRESS);
+	assert_int_equal(join(a), KAFKA_NONE);
+	assert_true(kafka_str_is(sync_group(a), a->id));
+}
+
+static void test_unreachable_shard_is_an_error_and_not_a_missing_offset(void **state)
+{
+	(void)state;
+	move_leader(1, 2);
+	assert_int_equal(fetch(a, 1), -1);
+	net_sim_cut(cluster->net, 1, 2, true);
+	net_sim_cut(cluster->net, 2, 1, true);
+	assert_int_equal(fetch(a, 1), -1 - KAFKA_COORDINATOR_LOAD_IN_PROGRESS);
+}
+
+static void test_offsets_of_an_active_group_are_renewed(void **state)
+{
+	struct consumer_state before, after;
+	struct fsm *fsm = node_local_fsm(cluster->nodes[1].node, 1);
+	struct consumer_change seek = { .cmd = { .op = CONSUMER_COMMIT, .id = group },
+					.offsets = (const uint64_t[]){ 0, 0 },
+					.done = on_changed };
+
+	(void)state;
+	consumer_change_start(&seek, router_of(3));
+	run_for_ms(1000);
+	assert_true(consumer_fsm_get(fsm, &group, &before));
+	form_group();
+	run_for_ms(1000);
+	assert_true(consumer_fsm_get(fsm, &group, &after));
+	assert_true(after.used_ms > before.used_ms && after.commit_ms == before.commit_ms);
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(test_##name, setup, stop)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(new_member_starts_a_generation_that_fences_the_old_one),
+		T(follower_causes_a_rebalance_only_with_new_metadata),
+		T(silent_member_is_removed_after_its_session_timeout),
+		T(member_that_does_not_rejoin_or_sync_is_removed),
+		T(disconnected_newcomer_does_not_delay_a_rebalance),
+		T(restarted_static_member_keeps_its_assignment),
+		T(memory_of_an_auditor_is_limited),
+		T(seek_removes_the_members_and_rejects_their_commits),
+		T(pause_empties_the_assignments_also_after_a_leader_change),
+		T(unreachable_shard_is_an_error_and_not_a_missing_offset),
+		T(offsets_of_an_active_group_are_renewed),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
