@@ -46,7 +46,7 @@ def admin_call(node, name, request):
 def rest_target(operation, request):
     """Returns the method and the request target.  An empty segment would name another route."""
     method, path = operation.name.split()
-    path = path.format(**{name: quote(str(value), safe="") or "-"
+    path = path.format(**{name: quote(str(value), safe="/" * (name == "tile")) or "-"
                           for name, value in request["path"].items()})
     return method, f"{path}?{urlencode(request['query'])}".rstrip("?")
 
