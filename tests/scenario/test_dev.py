@@ -1,6 +1,7 @@
 """Tests tools/dev/run and tools/dev/cluster, the scripts behind `make run` and `make cluster`."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -48,6 +49,19 @@ class DevServer:
         assert self.process.wait(WAIT_S) == 0, self.text()
 
 
+def check_auditor_commands(output):
+    """Runs the printed commands. Each must show the record of the demo auditor's grant."""
+    commands = re.findall(r"^    (\S*quipu-audit replay .*|kcat .*)$", output.replace("\\\n", ""),
+                          re.M)
+    replay, kcat = commands
+
+    def run(command):
+        return subprocess.run(command, shell=True, check=True, cwd=ROOT, stdout=subprocess.PIPE,
+                              text=True, timeout=WAIT_S).stdout
+    assert "kind=operator" in run(kcat + " -e -q")
+    until(lambda: "operator" in run(replay), "a checkpoint that covers the grant")
+
+
 def test_run_serves_two_users_and_keeps_data_across_restarts(work_dir):
     chat = [sys.executable, ROOT / "tools/dev/chat-check", BUILD / "quipu",
             work_dir / "users/alice", "bob", work_dir / "users/bob", "alice"]
@@ -61,6 +75,7 @@ def test_run_serves_two_users_and_keeps_data_across_restarts(work_dir):
     token = (work_dir / "users/alice/profile.json").read_text()
     with DevServer(work_dir) as run:
         assert (work_dir / "users/alice/profile.json").read_text() == token
+        check_auditor_commands(run.text())
         subprocess.run(chat, check=True, timeout=2 * WAIT_S)
 
 
@@ -101,6 +116,7 @@ def test_cluster_starts_loses_a_node_and_stops(dev_cluster, work_dir):
     output = dev_cluster("start")
     for n in (1, 2, 3):
         assert f"http://{HOST}:{8090 + n}" in output
+    check_auditor_commands(output)
     status = dev_cluster("status")
     assert status.count("ready") == 3
     keys = [work_dir / "cluster/ca/ca.key", work_dir / "cluster/token.key",

@@ -44,6 +44,41 @@ wait_exit() { # pid, seconds
 	done
 }
 
+# Creates the credential of the auditor "demo" unless it exists, and the trust file. Fails if
+# the cluster is not ready for auditors after AUDIT_READY_S, as when its feature level is too low.
+AUDIT_READY_S=15
+create_auditor() { # data directory of a node, directory for the files
+	local ctl=("$B/quipuctl" --data "$1") end=$((SECONDS + AUDIT_READY_S))
+	mkdir -p "$2"
+	until "${ctl[@]}" audit trust >"$2/cluster.trust" 2>/dev/null; do
+		[ "$SECONDS" -lt "$end" ] || return 1
+		sleep 0.1
+	done
+	[ ! -s "$2/auditor.credential" ] || return 0
+	"${ctl[@]}" auditor revoke demo >/dev/null 2>&1 || true
+	"${ctl[@]}" auditor grant demo --expires 520w --output "$2/auditor.credential" >/dev/null 2>&1
+}
+
+# Prints the commands with which that auditor reads the log.
+print_auditor_commands() { # directory of the files, gateway address, Kafka address or nothing
+	cat <<END
+
+To replay and verify the message log as an auditor:
+
+    $B/quipu-audit replay --server http://$2 \\
+        --credential $1/auditor.credential --trust $1/cluster.trust
+END
+	[ -n "$3" ] || return 0
+	cat <<END
+
+To read it with a Kafka client$(command -v kcat >/dev/null || echo " (first run: sudo apt install kcat)"):
+
+    kcat -b $3 -C -t messages -f '%p %o %k %h\\n' \\
+        -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=demo \\
+        -X sasl.password=\$(cut -d: -f2 $1/auditor.credential)
+END
+}
+
 # Prints the last warnings and errors of a log.
 print_log_errors() { # log
 	{ grep -v -e 'level=info' -e 'level=debug' "$1" || true; } | tail -n 12 >&2
