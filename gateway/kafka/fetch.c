@@ -197,6 +197,7 @@ static bool append_page(struct partition *p, const struct result *res)
 	kafka_batch_end(&batch);
 	metric_add(M_KAFKA_RECORDS, batch.count);
 	f->bytes += p->records.len - before;
+	kafka_hold(f->request, p->records.len - before);
 	p->next += batch.count;
 	p->caught_up = p->next >= res->offset;
 	if (!kafka_charge(f->request, max_u64(p->records.len - before, res->records_len)) &&

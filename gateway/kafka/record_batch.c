@@ -10,9 +10,11 @@
 #define BATCH_LENGTH_END 12 /* the length counts the bytes after this position */
 #define BATCH_CRC_END 21    /* and the checksum those after this one */
 #define BATCH_MAGIC 2
-#define VARINT_MAX 10
-#define FIELDS_MAX 512 /* bytes of a record's headers, or of the fields before its value */
+#define RECORD_LENGTH_MAX 3 /* bytes of the varint that precedes a record */
+#define FIELDS_MAX 512	    /* bytes of a record's headers, or of the fields before its value */
 #define CRC32C_POLYNOMIAL 0x82f63b78u /* reflected; RFC 3720, section 12.1 */
+
+_Static_assert(RECORD_PAYLOAD_MAX + 2 * FIELDS_MAX < 1 << 20, "RECORD_LENGTH_MAX is too small");
 
 /* ---- CRC-32C ------------------------------------------------------------------------------ */
 
@@ -149,7 +151,7 @@ bool kafka_batch_add(struct kafka_batch *batch, const struct record *r, size_t l
 	/* Shared between calls, because the build zeroes local arrays on every entry. */
 	static _Thread_local uint8_t front[FIELDS_MAX], headers[FIELDS_MAX];
 	bool redacted = r->flags & RECORD_REDACTED;
-	size_t value_len = redacted ? 0 : r->payload_len, front_len, headers_len, len;
+	size_t value_len = redacted ? 0 : r->payload_len, front_len, headers_len, len, needed;
 	struct buf *out = batch->out;
 	uint8_t *p = front;
 
@@ -167,10 +169,11 @@ bool kafka_batch_add(struct kafka_batch *batch, const struct record *r, size_t l
 	headers_len = (size_t)(put_headers(headers, r) - headers);
 	len = front_len + value_len + headers_len;
 
-	p = buf_reserve(out, BATCH_HEADER + VARINT_MAX + len);
-	p = put_zigzag(batch->count ? p : p + BATCH_HEADER, (int64_t)len);
-	if ((size_t)(p - out->data) + len > limit)
+	needed = (batch->count ? 0 : BATCH_HEADER) + RECORD_LENGTH_MAX + len;
+	if (out->len + needed > limit)
 		return false;
+	p = buf_reserve(out, needed);
+	p = put_zigzag(batch->count ? p : p + BATCH_HEADER, (int64_t)len);
 	p = mempcpy(p, front, front_len);
 	if (value_len)
 		p = mempcpy(p, r->payload, value_len);

@@ -19,7 +19,7 @@ struct kafka_batch {
 };
 
 /* Appends a record, whose offset must follow that of the previous one. Returns false and appends
- * nothing if out->len would exceed `limit`. */
+ * nothing if out->len could exceed `limit`. */
 bool kafka_batch_add(struct kafka_batch *batch, const struct record *r, size_t limit);
 
 /* Completes the header of the batch. An empty batch has no bytes. */

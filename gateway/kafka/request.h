@@ -83,6 +83,10 @@ enum kafka_error kafka_check_partition(const struct kafka_env *env, struct kafka
  * A request has one timer. */
 void kafka_set_timer(struct kafka_request *r, uint64_t due_ms, kafka_handler *handler);
 
+/* Reports that the handler holds `bytes` more of memory until the request ends. They count against
+ * gateway.buffer_max. */
+void kafka_hold(struct kafka_request *r, size_t bytes);
+
 /* Charges `bytes` to the auditor's read rate. Returns true if the auditor may read more now. */
 bool kafka_charge(struct kafka_request *r, size_t bytes);
 

@@ -50,6 +50,7 @@ struct kafka_session {
 	bool in_progress; /* the request has not ended */
 	bool dispatched;  /* its handler has been called */
 	bool closing;
+	size_t held;	       /* bytes that the handler has buffered */
 	uint64_t deadline_ms;  /* for the client's next step */
 	uint64_t throttled_ms; /* how long the rate limit has delayed the request */
 	uint64_t timer_ms;
@@ -75,6 +76,7 @@ static uint64_t now_ms_of(const struct kafka_session *s)
 static void end_request(struct kafka_session *s)
 {
 	s->in_progress = false;
+	s->held = 0;
 	s->timer = NULL;
 	s->request.cancel = NULL;
 	if (s->consumed == s->in.len) {
@@ -148,7 +150,15 @@ void kafka_set_timer(struct kafka_request *r, uint64_t due_ms, kafka_handler *ha
 	s->server->timer_ms = min_u64(s->server->timer_ms, due_ms);
 }
 
-/* ---- Rate limiting ------------------------------------------------------------------------ */
+/* ---- Limits ------------------------------------------------------------------------------- */
+
+void kafka_hold(struct kafka_request *r, size_t bytes)
+{
+	struct kafka_session *s = session_of(r);
+
+	s->held += bytes;
+	s->wake(s->arg);
+}
 
 bool kafka_charge(struct kafka_request *r, size_t bytes)
 {
@@ -449,7 +459,7 @@ bool kafka_session_is_authenticated(const struct kafka_session *s)
 
 size_t kafka_session_buffered(const struct kafka_session *s)
 {
-	return s->in.cap + s->request.out.cap;
+	return s->in.cap + s->held + s->request.out.cap;
 }
 
 struct kafka_session *kafka_session_new(struct kafka_server *server, const char *host,

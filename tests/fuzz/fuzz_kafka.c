@@ -7,6 +7,8 @@
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
 #include "base/conf.h"
+#include "consensus/subsystem.h"
+#include "consensus/transport/message_type.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/kafka/brokers.h"
 #include "gateway/kafka/server.h"
@@ -35,6 +37,7 @@ enum step {
 	STEP_APPEND,   /* u8: the size of the record in units of 64 bytes */
 	STEP_TRANSFER, /* u8: the shard and the node */
 	STEP_REVOKE,
+	STEP_ADDRESS, /* length u8, the body of a peer's KAFKA_ADDRESS_RESPONSE */
 	STEP_KINDS,
 };
 
@@ -248,6 +251,14 @@ static struct cursor take(struct cursor *in, size_t n)
 	return cursor_of(in->p - n, n);
 }
 
+static void forge_address(struct script *s, struct cursor body)
+{
+	struct buf *msg = node_message_begin(s->cluster.nodes[2].node, MSG_KAFKA_ADDRESS_RESPONSE);
+
+	buf_put(msg, body.p, cursor_left(&body));
+	node_message_send(s->cluster.nodes[2].node, 1);
+}
+
 static void run_step(struct script *s, struct cursor *in)
 {
 	uint8_t bits = cursor_u8(in), a, b;
@@ -285,6 +296,9 @@ static void run_step(struct script *s, struct cursor *in)
 	case STEP_TRANSFER:
 		a = cursor_u8(in);
 		transfer(s, a % SHARDS, a / SHARDS % NODES + 1);
+		break;
+	case STEP_ADDRESS:
+		forge_address(s, take(in, cursor_u8(in)));
 		break;
 	default:
 		propose(s, 0,

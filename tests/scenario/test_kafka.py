@@ -210,7 +210,7 @@ def test_disconnecting_ends_a_long_poll(node):
     until(lambda: metric(node, "kafka_connections") == 0, "the connection to close", 10)
 
 
-def test_erased_and_trimmed_records(work_dir):
+def test_erased_and_trimmed_records_and_shutdown(work_dir):
     node = Node(work_dir / "data", [KAFKA, "shards.count=1", "retain.period_s=1",
                                     "retain.roll_s=1", "checkpoint.age_s=1"]).start()
     try:
@@ -230,6 +230,8 @@ def test_erased_and_trimmed_records(work_dir):
             start = until(lambda: client.offset(0, EARLIEST), "a trim")
             assert client.partition("Fetch", 11, 0, offset=start - 1)["error"] == \
                 OFFSET_OUT_OF_RANGE
+            start_long_poll(node, client, 0, min_bytes=1 << 20)
+            assert "event=drained left=0" in node.stop()
     finally:
         node.finish()
 
@@ -406,7 +408,7 @@ def test_unsafe_settings_are_rejected(work_dir, settings, message):
 # ---- Clusters
 
 def test_consumers_follow_leader_changes():
-    with Cluster(shards=3, kafka=True) as cluster:
+    with Cluster(shards=3, kafka=True) as cluster, Connection(cluster.kafka_address(1)) as silent:
         cluster.wait_balanced()
         first, second, third = cluster.nodes.values()
         credential = grant(first, "reader")
@@ -452,3 +454,5 @@ def test_consumers_follow_leader_changes():
             metadata = client.call("Metadata", 8, topics=None)
             assert [b["id"] for b in metadata["brokers"]] == [1, 2]
             assert metadata["topics"][0]["partitions"][0]["offline"] == [3]
+        # The deadline for authentication is checked here, because most of it has passed by now.
+        assert silent.read_frame() is None
