@@ -25,6 +25,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define CONNECTIONS 4
 #define STEPS_MAX 200
 #define DURATION_MAX_US 60000000
+#define CREDENTIAL_MS 30000
 #define PAYLOAD "a payload that only auditors may read"
 
 /* The low two bits of a step's first byte select a connection, and the others one of these. */
@@ -51,6 +52,7 @@ struct connection {
 struct script {
 	struct sim_cluster cluster;
 	struct conf conf;
+	struct rand rand;
 	struct router *router;
 	struct kafka_brokers *brokers[NODES + 1];
 	struct auditor_gate *gate;
@@ -62,6 +64,12 @@ struct script {
 static void ignore_wake(void *arg)
 {
 	(void)arg;
+}
+
+/* Makes the member IDs of groups -0101..., -0202... and so on, which a script can contain. */
+static void fill_predictably(struct rand *rand, void *p, size_t n)
+{
+	memset(p, (int)(++rand->s[n == 16] % 128), n);
 }
 
 static void disconnect(struct connection *c)
@@ -140,8 +148,8 @@ static void run_for(struct script *s, uint64_t us)
 
 static void on_applied(struct router_call *c, int status, const struct result *res)
 {
-	(void)status;
-	(void)res;
+	AN(status != ERR_FORMAT);
+	AN(status || !res->status || res->status == ST_NOT_FOUND); /* a repeated revocation */
 	router_free(c->router, c);
 }
 
@@ -192,10 +200,7 @@ static bool take_leadership(struct script *s)
 static void start(struct script *s)
 {
 	struct sim_cluster_config cfg = { .seed = 1, .nodes = NODES };
-	struct auditor_cmd grant = {
-		AUDITOR_GRANT,
-		.credential = { .name = "a", .expires_ms = CLOCK_UNIX_MAX_MS - 1, .epoch = 1 }
-	};
+	struct auditor_cmd grant = { AUDITOR_GRANT, .credential = { .name = "a", .epoch = 1 } };
 	struct sim_node *first = &s->cluster.nodes[1];
 
 	cfg.net.delay_min_us = cfg.net.delay_max_us = 100;
@@ -215,10 +220,12 @@ static void start(struct script *s)
 	}
 	sha256("s", 1, grant.credential.secret_hash);
 	grant.credential.granted_ms = clock_wall_ms(&first->clock);
+	grant.credential.expires_ms = grant.credential.granted_ms + CREDENTIAL_MS;
 	propose(s, 0, &grant);
 	append_record(s, 0);
 	run_for(s, 100000);
 
+	s->rand.fill = fill_predictably;
 	s->conf.audit.read_rate = 256 << 10;
 	s->conf.kafka.auditor_connections = CONNECTIONS - 1;
 	s->router = &first->route;
@@ -226,7 +233,7 @@ static void start(struct script *s)
 	s->server = kafka_server_new(&(struct kafka_env){ .node = first->node,
 							  .router = s->router,
 							  .clock = s->router->clock,
-							  .rand = &first->rand,
+							  .rand = &s->rand,
 							  .conf = &s->conf,
 							  .auditors = s->gate,
 							  .brokers = s->brokers[1] });
