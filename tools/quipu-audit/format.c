@@ -14,7 +14,8 @@
 #include <string.h>
 #include <time.h>
 
-#define LINE_FIELDS_MAX 640	       /* bytes in a line, without its detail and payload */
+#define LINE_FIELDS_MAX 640 /* bytes in a line, without its detail and payload */
+#define DAY_S 86400
 #define TIME_MAX_MS 253402300799999ull /* the end of the year 9999 */
 
 /* ---- Fields. Each function writes at `p` and returns the end. ----------------------------- */
@@ -52,22 +53,31 @@ static char *put_message_id(char *p, const struct record *r)
 	return hex_encode(p, r->mid, sizeof r->mid) + 2 * sizeof r->mid;
 }
 
+static char *put_digits(char *p, uint64_t v, int width, char separator)
+{
+	for (int i = width - 1; i >= 0; i--, v /= 10)
+		p[i] = (char)('0' + v % 10);
+	p[width] = separator;
+	return p + width + 1;
+}
+
 /* Writes a UTC time in the format of RFC 3339. */
 static char *put_time(char *p, struct formatter *f, uint64_t time_ms)
 {
-	uint64_t ms = min_u64(time_ms, TIME_MAX_MS);
+	uint64_t ms = min_u64(time_ms, TIME_MAX_MS), s = ms / 1000;
 
-	if (f->second != ms / 1000 || !f->second_text[0]) {
-		time_t second = (time_t)(f->second = ms / 1000);
+	if (f->day != s / DAY_S || !f->date[0]) {
+		time_t t = (time_t)s;
 		struct tm tm;
 
-		strftime(f->second_text, sizeof f->second_text, "%Y-%m-%dT%H:%M:%S",
-			 gmtime_r(&second, &tm));
+		f->day = s / DAY_S;
+		strftime(f->date, sizeof f->date, "%Y-%m-%dT", gmtime_r(&t, &tm));
 	}
-	p = mempcpy(p, f->second_text, sizeof f->second_text - 1);
-	put_number(p, 1000 + ms % 1000);
-	*p = '.';
-	return PUT_LITERAL(p + 4, "Z");
+	p = mempcpy(p, f->date, sizeof f->date - 1);
+	p = put_digits(p, s % DAY_S / 3600, 2, ':');
+	p = put_digits(p, s % 3600 / 60, 2, ':');
+	p = put_digits(p, s % 60, 2, '.');
+	return put_digits(p, ms % 1000, 3, 'Z');
 }
 
 /* Pads the field that starts at `field` to `width` bytes, and appends the column separator. */

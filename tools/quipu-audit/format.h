@@ -13,8 +13,8 @@ enum format { FORMAT_TABLE, FORMAT_JSONL, FORMAT_CSV };
 struct formatter {
 	enum format format;
 	bool payload; /* Include payloads, in base64. */
-	uint64_t second;
-	char second_text[20]; /* The date and time of `second`, or empty. */
+	uint64_t day;
+	char date[12]; /* YYYY-MM-DDT for `day`, or empty. */
 };
 
 /* Appends the column headings, if the format has any. */
