@@ -1,0 +1,25 @@
+/* Fuzzes the decoder of quipu-audit's state file. An accepted file must re-encode to the same
+ * bytes. */
+#include "base/assert.h"
+#include "tools/lib/audit/state.h"
+
+#include <string.h>
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	struct audit_state state;
+	struct buf text = BUF_INIT;
+	struct err e = { 0 };
+
+	if (audit_state_parse(&state, data, size, &e)) {
+		AN(e.code == ERR_FORMAT && e.msg[0]);
+		return 0;
+	}
+	audit_state_put(&text, &state);
+	AN(text.len == size && !memcmp(text.data, data, size));
+	audit_state_release(&state);
+	buf_release(&text);
+	return 0;
+}
