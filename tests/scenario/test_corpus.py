@@ -5,12 +5,13 @@ tests run it without faults, while leaders are killed, and while all nodes are k
 """
 
 import json
+import os
 import random
 import subprocess
 
 import pytest
 
-from lib.testenv import BUILD, SANITIZED, SLOW, WAIT_S
+from lib.testenv import BUILD, ROOT, SANITIZED, SLOW, WAIT_S
 from lib.corpus import CORPUS
 from lib.server import Cluster, until
 
@@ -25,7 +26,7 @@ RATE_LIMITED_MESSAGES = RATE * (30 if SANITIZED else 10)
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster() as instance:
+    with Cluster(kafka=True) as instance:
         # Keep each node's port across restarts, because quipu-bench has fixed addresses.
         for node in instance.nodes.values():
             node.args[node.args.index("127.0.0.1:0")] = node.address
@@ -46,12 +47,13 @@ class BenchRun:
         nodes = cluster.nodes.values()
         self.ready_file = cluster.dir / "begun"
         self.ready_file.unlink(missing_ok=True)
+        acks = cluster.dir / f"{os.urandom(4).hex()}.acks"
         self.process = subprocess.Popen(
             [BENCH, "corpus", "--json", "--quiet", "--ready-file", self.ready_file,
              "--gateway", ",".join(n.address for n in nodes),
              "--admin", ",".join(f"{n.data}/admin.sock" for n in nodes),
              "--token-key", cluster.dir / "token.key",
-             "--data", cluster.dir, "--stall", str(WAIT_S), *options,
+             "--acks", acks, "--data", cluster.dir, "--stall", str(WAIT_S), *options,
              *([CORPUS] if CORPUS.exists() else [])],
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
@@ -105,6 +107,17 @@ def assert_all_read_back(result, n):
     return result
 
 
+def check_readers(cluster, *acks):
+    """Compares the results of quipu-audit replay and kcat with the files of acknowledgements."""
+    node, nodes = cluster.any(), cluster.nodes.values()
+    (cluster.dir / "auditor.credential").write_text("%s:%s" % node.auditor())
+    (cluster.dir / "cluster.trust").write_text(node.admin("audit-trust")["trust"])
+    return subprocess.run(
+        [ROOT / "tools/dev/readers", "check", cluster.dir, ",".join(n.address for n in nodes),
+         cluster.kafka_brokers, *acks],
+        env=os.environ | {"B": str(BUILD)}, capture_output=True, text=True, timeout=4 * WAIT_S)
+
+
 def test_corpus_is_delivered(cluster, bench, corpus_notice):
     result = assert_all_read_back(bench("-m", str(MESSAGES)).result(), MESSAGES)
     assert result["reconnects"] == 0
@@ -124,6 +137,9 @@ def test_corpus_is_delivered_while_leaders_are_killed(cluster, bench, corpus_not
         cluster.wait_ready()
     result = assert_all_read_back(run.result(), RATE_LIMITED_MESSAGES)
     assert result["reconnects"] > 0
+    # The log also has the messages of the earlier runs on this cluster.
+    readers = check_readers(cluster, *cluster.dir.glob("*.acks"))
+    assert readers.returncode == 0, readers.stdout + readers.stderr
 
 
 def test_corpus_is_delivered_when_all_nodes_are_killed(cluster, bench, corpus_notice):

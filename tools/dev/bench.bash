@@ -22,7 +22,8 @@ lock() {
 		"QUIPU_BENCH_PORT"
 	# Run copies of the programs, so that a concurrent build cannot affect node restarts.
 	mkdir -p "$DIR.bin"
-	cp "$B/quipud" "$B/quipuctl" "$B/quipu-bench" "$DIR.bin/" || die "cannot copy the programs from $B; run make first"
+	cp "$B/quipud" "$B/quipuctl" "$B/quipu-bench" "$B/quipu-audit" "$DIR.bin/" ||
+		die "cannot copy the programs from $B; run make first"
 	B=$DIR.bin
 }
 
@@ -67,6 +68,14 @@ bench() { # command, options
 	"$B/quipu-bench" "$command" --gateway "$gateways" \
 		--admin "$(list_of "$DIR/NODE/data/admin.sock")" \
 		--token-key "$DIR/token.key" --data "$DIR/1/data" "$@"
+}
+
+readers() { # command of tools/dev/readers, its arguments
+	local n gateways= brokers=
+	for n in $(seq "$SIZE"); do
+		gateways=$gateways,127.0.0.1:$((BASE + n)) brokers=$brokers,127.0.0.1:$((BASE + 2000 + n))
+	done
+	tools/dev/readers "$1" "$DIR" "${gateways#,}" "${brokers#,}" "${@:2}"
 }
 
 # Sends one request to a node's admin socket and prints the response.

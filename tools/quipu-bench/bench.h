@@ -33,6 +33,7 @@ struct options {
 	const char *only;	 /* run only this part of the command */
 	const char *label;	 /* printed with the result */
 	const char *ready_file;	 /* created when sending or capturing starts */
+	const char *acks_file;	 /* corpus: receives the acknowledged messages */
 	const char *paths;	 /* search: list of files and directories */
 	const char *tls_dir;	 /* push: key and certificate of the mock provider */
 	const char *restart;	 /* shell command; the node ID is appended */

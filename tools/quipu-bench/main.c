@@ -97,6 +97,10 @@ static const struct cli_option options[] = {
 	  NUMBER(every, 1, 1000000) },
 	{ "ready-file", 0, "FILE", "Create FILE when setup is complete and the run starts.",
 	  STRING(ready_file) },
+	{ "acks", 0, "FILE",
+	  "Write one line per acknowledged message to FILE: its ID, sender, recipient, Lamport "
+	  "timestamp and the SHA-256 of its body. Not available with --encrypted.",
+	  STRING(acks_file) },
 	{ "paths", 0, "PATH,...", "Files and directories to search.", STRING(paths) },
 	{ "pids", 0, "PID,...", "Processes whose memory to search.", STRING(pids),
 	  .id = "search-pids" },
@@ -219,7 +223,7 @@ static const struct cli_command commands[] = {
 
 	{ "corpus", "[CORPUS]", "Verify exactly-once, ordered delivery of a set of messages",
 	  RUN(bench_corpus), .section = "Correctness",
-	  .options = "encrypted groups rate inflight ready-file stall window" CORPUS CLUSTER,
+	  .options = "encrypted groups rate inflight ready-file acks stall window" CORPUS CLUSTER,
 	  .description = "CORPUS is a tab-separated file, optionally gzipped, with the columns "
 			 "id, from, to, time and text. Without it, synthetic messages are used.",
 	  .example = "quipu-bench corpus --encrypted sms.tsv.gz" },

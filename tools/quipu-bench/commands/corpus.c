@@ -9,6 +9,10 @@
  * tools/dev/corpus can kill nodes during the run. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/bytes.h"
+#include "base/codec/hex.h"
+#include "base/crypto/hash.h"
+#include "base/os/file.h"
 #include "tools/quipu-bench/bench.h"
 #include "tools/quipu-bench/traffic.h"
 
@@ -473,6 +477,33 @@ static void verify_totals(struct corpus_run *run)
 			    run->fleet.stats.gaps);
 }
 
+static void write_acks(struct corpus_run *run)
+{
+	struct buf text = BUF_INIT;
+	uint8_t mid[16], hash[SHA256_LEN];
+	struct err e;
+	uint32_t i;
+
+	memcpy(mid, run->fleet.nonce, 8); /* see fleet_parse_tag() */
+	for (i = 0; i < run->traffic.n; i++) {
+		const struct corpus_message *msg = &run->traffic.messages[i];
+
+		if (!run->states[i].acked)
+			continue;
+		put_u64(mid + 8, i);
+		sha256(run->traffic.bytes.data + msg->offset, msg->len, hash);
+		hex_append(&text, mid, sizeof mid);
+		buf_printf(&text, " %016" PRIx64 " %016" PRIx64 " %" PRIu64 " ",
+			   run->users[msg->from].account, run->users[msg->to].account,
+			   run->states[i].stamp);
+		hex_append(&text, hash, sizeof hash);
+		buf_u8(&text, '\n');
+	}
+	if (file_write_atomic(run->o->acks_file, ".new", text.data, text.len, 0666, 0, &e))
+		report_fail(&run->report, "%s", e.msg);
+	buf_release(&text);
+}
+
 static void report_results(struct corpus_run *run, double s)
 {
 	report_text(&run->report, "traffic",
@@ -520,6 +551,8 @@ int bench_corpus(const struct options *o)
 		report_results(run, s);
 		read_back(run);
 		verify_totals(run);
+		if (o->acks_file)
+			write_acks(run);
 	}
 	for (i = 0; run->participants && i < run->traffic.n_users; i++)
 		device_release(&run->participants[i].device);
