@@ -8,6 +8,7 @@
 #include "base/buf.h"
 #include "base/cursor.h"
 #include "consensus/node.h"
+#include "consensus/transport/message_type.h"
 
 #define NODE_SUBSYSTEMS_MAX 48
 

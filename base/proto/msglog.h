@@ -17,8 +17,8 @@
  *   start OFFSET        the first provable record; not 0 if the shard predates feature level 6
  *   node ID BASE64KEY   one line per replica, in ascending order
  *
- * A set is endorsed if at least half of the previous set has cosigned it. A verifier starts from the
- * set that its trust file pins, moves forward only through endorsed sets, and moves backward
+ * A set is endorsed if at least half of the previous set has cosigned it. A verifier starts from
+ * the set that its trust file pins, moves forward only through endorsed sets, and moves backward
  * through the hashes. A set is unendorsed if most of the previous keys were lost, as after a
  * restore onto new machines; verifiers then need a new trust file.
  *

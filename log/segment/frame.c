@@ -17,8 +17,9 @@
  *   content    nonce[16] and length-prefixed payload, or their SHA-256 if redacted
  *
  * Without RECORD_PROVABLE, the time is relative to the frame's, and the Lamport timestamp to the
- * previous record's. The leaf hash is SHA-256(0x00 | canonical | SHA-256(nonce | payload)), with
- * RECORD_REDACTED cleared, so redaction does not change it. */
+ * previous record's. The leaf hash is then SHA-256(0x00 | canonical | content hash), with
+ * RECORD_REDACTED cleared, where the content hash is SHA-256(nonce | payload). For a provable
+ * record, see encode_entry(). Redaction changes neither leaf. */
 #define METADATA_MAX 160 /* The canonical part without the bytes of the headers. */
 
 static uint8_t *put_varint(uint8_t *p, uint64_t v)
@@ -108,22 +109,52 @@ void record_encode(struct buf *out, const struct record *r)
 	put_content(out, at, r);
 }
 
+/* Writes the entry of a provable record, at most METADATA_MAX + SHA256_LEN bytes, and returns its
+ * size. A sender can obtain the entry, and must not learn from it whether the recipient has blocked
+ * or accepted the sender, or how many messages the recipient receives. The fields that show this
+ * are therefore empty in the entry, and are hashed with the content hash, which no client knows:
+ *
+ *   entry = canonical with n = 0, message flags = 0 and no headers
+ *           | SHA-256(content hash | n varint | message flags varint | headers) */
+static size_t encode_entry(uint8_t *out, const struct record *r, const uint8_t content[SHA256_LEN])
+{
+	uint8_t hidden[SHA256_LEN + 20];
+	struct hash_part parts[] = { { hidden, 0 }, { r->headers, r->headers_len } };
+	struct record visible = *r;
+	size_t n;
+
+	visible.n = visible.msg_flags = visible.headers_len = 0;
+	n = encode_metadata(out, &visible, 0, 0);
+	memcpy(hidden, content, SHA256_LEN);
+	parts[0].n =
+		(size_t)(put_varint(put_varint(hidden + SHA256_LEN, r->n), r->msg_flags) - hidden);
+	sha256_parts(parts, r->headers_len ? 2 : 1, out + n);
+	return n + SHA256_LEN;
+}
+
+static void provable_leaf_hash(const struct record *r, const uint8_t content[SHA256_LEN],
+			       uint8_t out[SHA256_LEN])
+{
+	uint8_t leaf[1 + METADATA_MAX + SHA256_LEN];
+
+	leaf[0] = 0;
+	sha256(leaf, 1 + encode_entry(leaf + 1, r, content), out);
+}
+
 void record_put_entry(struct buf *out, const struct record *r)
 {
-	put_canonical(out, r, 0, 0);
-	record_content_hash(r, buf_extend(out, SHA256_LEN));
+	uint8_t content[SHA256_LEN], *entry = buf_reserve(out, METADATA_MAX + SHA256_LEN);
+
+	record_content_hash(r, content);
+	out->len += encode_entry(entry, r, content);
 }
 
 void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN])
 {
-	uint8_t prefix[1 + METADATA_MAX], content[SHA256_LEN];
-	struct hash_part leaf[] = { { prefix, 1 + encode_metadata(prefix + 1, r, 0, 0) },
-				    { r->headers, r->headers_len },
-				    { content, SHA256_LEN } };
+	uint8_t content[SHA256_LEN];
 
-	prefix[0] = 0;
 	record_content_hash(r, content);
-	sha256_parts(leaf, 3, out);
+	provable_leaf_hash(r, content, out);
 }
 
 /* The fan-out copies of a group message share one payload buffer, which needs hashing only
@@ -153,7 +184,11 @@ void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, u
 		put_canonical(raw, r, recs[0].time_ms, lamport);
 		if (!i || !has_same_content(r, &recs[i - 1]))
 			record_content_hash(r, content);
-		leaf_hash(raw->data + start, raw->len - start, content, leaves + 32 * (size_t)i);
+		if (r->flags & RECORD_PROVABLE)
+			provable_leaf_hash(r, content, leaves + 32 * (size_t)i);
+		else
+			leaf_hash(raw->data + start, raw->len - start, content,
+				  leaves + 32 * (size_t)i);
 		put_content(raw, at, r);
 		lamport = r->lamport;
 	}
@@ -256,12 +291,12 @@ int record_get_entry(struct record *r, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 
+	memset(r, 0, sizeof *r);
 	get_canonical(&c, r, 0, 0);
-	if ((r->flags & (RECORD_PROVABLE | RECORD_REDACTED)) != RECORD_PROVABLE)
+	if ((r->flags & (RECORD_PROVABLE | RECORD_REDACTED)) != RECORD_PROVABLE ||
+	    !cursor_bytes(&c, SHA256_LEN) || !cursor_done(&c))
 		return ERR_CORRUPT;
-	r->flags |= RECORD_REDACTED;
-	get_content(&c, r);
-	return cursor_done(&c) ? 0 : ERR_CORRUPT;
+	return r->n || r->msg_flags || r->headers_len ? ERR_CORRUPT : 0;
 }
 
 int frame_next(struct frame_iter *it, struct record *r)

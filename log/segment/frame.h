@@ -39,11 +39,12 @@ void record_encode(struct buf *out, const struct record *r);
 /* Reads that encoding; `r` then points into it, and its offset is 0. Returns 0 or ERR_CORRUPT. */
 int record_decode(struct record *r, struct cursor *in);
 /* Appends the record's log entry: the bytes whose RFC 6962 leaf hash is in the Merkle tree. An
- * entry has the metadata and the content hash, so redaction does not change it. */
+ * entry has the metadata that the sender may see, and a hash of the rest. Redaction does not change
+ * it. */
 void record_put_entry(struct buf *out, const struct record *r);
 /* Computes the hash of that entry. */
 void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN]);
-/* Decodes an entry as a redacted record that points into it. Returns 0 or ERR_CORRUPT. */
+/* Decodes the metadata of an entry, and zeroes the rest of `r`. Returns 0 or ERR_CORRUPT. */
 int record_get_entry(struct record *r, const void *p, size_t n);
 
 /* Replaces `raw` with the uncompressed encoding of n records, and writes their 32-byte leaf

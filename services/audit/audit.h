@@ -31,8 +31,8 @@ enum audit_query_op {
 	/* Returns the signer set with version `from`, as a signed note. */
 	AUDIT_Q_SIGNERS = 3,
 	/* Returns a page of at most `count` records (0 for no limit) and about max_bytes, starting
-	 * at offset `from`. It may end earlier, but is empty only if `from` is the end. If `size` is not
-	 * 0, the page ends at or before `size` and has a range proof for the tree of that size. */
+	 * at offset `from`. It may end earlier, but is empty only if `from` is the end. If `size`
+	 * is not 0, the page ends at or before `size` and has a range proof for that tree. */
 	AUDIT_Q_RECORDS = 4,
 	/* Returns `count` (1 to AUDIT_TILE_WIDTH) hashes of the subtrees of 2^level leaves,
 	 * starting with number `from`. */
@@ -42,7 +42,7 @@ enum audit_query_op {
 	AUDIT_Q_INCLUSION = 6,
 	AUDIT_Q_CONSISTENCY = 7,
 	/* Finds the first readable record whose Unix time in ms is at least `from`. Sets
-	 * result.next to its offset and result.time_ms to its time, or to the end of the log and 0. */
+	 * result.next and result.time_ms to its offset and time, or to the end of the log and 0. */
 	AUDIT_Q_FIND_TIME = 8,
 };
 
@@ -98,7 +98,7 @@ int audit_page_get(struct audit_page *page, const void *p, size_t n, struct err 
 int audit_page_next(struct audit_page *page, struct record *r);
 
 enum audit_cmd_op {
-	/* Stores `checkpoint`, and `signers` if the signer set changes. Only signer.c proposes it. */
+	/* Stores `checkpoint`, and `signers` if the signer set changes. See signer.h. */
 	AUDIT_CHECKPOINT = 1,
 	/* Stores `checkpoint` as the witnessed one. ST_CHANGED if a larger one is stored. */
 	AUDIT_WITNESSED = 2,

@@ -5,7 +5,6 @@
 #include "base/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/subsystem.h"
-#include "consensus/transport/message_type.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
 #include "services/client.h"

@@ -82,6 +82,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	}
 	if (!record_get_entry(&r, data, size)) {
 		record_put_entry(&out, &r);
+		out.len -= SHA256_LEN; /* the hash of the fields that an entry hides */
 		assert_prefix(&out, data, size);
 	}
 	buf_release(&out);

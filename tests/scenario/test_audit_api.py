@@ -6,6 +6,7 @@ import time
 import pytest
 
 from lib import audit_api as api
+from lib import msglog
 from lib.audit_api import fetch, request
 from lib.device import new_accounts
 from lib.server import Node, until
@@ -61,7 +62,7 @@ def ctl(node, *args):
 def test_pages_hold_the_acknowledged_messages_under_the_signed_root(node, log):
     assert api.tree_root(log.leaves) == log.checkpoint.root
     for ack in log.acks:
-        record = api.read_metadata(api.Reader(log.entries[ack["offset"]]))
+        record = msglog.Metadata(msglog.Reader(log.entries[ack["offset"]]))
         assert (record.sender, record.key, record.seq, record.lamport) == (
             log.sender.account, log.recipient.account, ack["seq"], ack["stamp"])
     keys = node.admin("audit-keys")["shards"][log.shard]
@@ -156,6 +157,8 @@ def test_only_the_sender_gets_a_proof(node, log):
     record, offset, _ = api.verify_proof(fetch(
         node, f"/v1/messages/proof?shard={log.shard}&offset={ack['offset']}", log.sender.token))
     assert (offset, record.seq, record.key) == (ack["offset"], ack["seq"], log.recipient.account)
+    # These fields would show whether the recipient has blocked or accepted the sender.
+    assert (record.n, record.msg_flags, record.headers) == (0, 0, b"")
     foreign = get(log.recipient, offset)
     assert foreign[0] == 404
     assert foreign == get(log.recipient, offset + 1) == get(log.recipient, offset + 1000)

@@ -121,7 +121,7 @@ class AccountWorker(Worker):
             raise RuntimeError(f"{command}: {detail}")
         if name in ACCOUNT_ERRORS:
             return name
-        if name in NO_EFFECT_ERRORS or (name == "unavailable" and "nothing was done" in detail):
+        if name in NO_EFFECT_ERRORS or (name == "unavailable" and "nothing was changed" in detail):
             raise NoEffect(name)
         raise OutcomeUnknown(f"{name}: {detail}" if name == "internal" else name)
 

@@ -17,6 +17,7 @@ from types import SimpleNamespace
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
+from . import msglog
 from .keyring import pubkey
 from .testenv import WAIT_S
 from .waiting import until
@@ -143,57 +144,14 @@ def root_from_range(leaves, first, size, proof):
 
 # ---- entries and pages ---------------------------------------------------------------
 
-class Reader:
-    def __init__(self, data):
-        self.data, self.position = data, 0
-
-    def take(self, n):
-        self.position += n
-        assert self.position <= len(self.data)
-        return self.data[self.position - n:self.position]
-
-    def varint(self):
-        byte, = self.take(1)
-        return byte & 127 | (self.varint() << 7 if byte & 128 else 0)
-
-    def u64(self):
-        return int.from_bytes(self.take(8), "little")
-
-    def string(self):
-        return self.take(self.varint())
-
-    def done(self):
-        return self.position == len(self.data)
-
-
-def read_metadata(r):
-    m = SimpleNamespace()
-    m.kind, m.flags, m.cls, m.part = r.take(4)
-    m.time_ms, m.lamport = r.varint(), r.varint()
-    m.key, m.n, m.sender = r.u64(), r.varint(), r.u64()
-    m.device, m.seq, m.after, m.mid = r.varint(), r.varint(), r.varint(), r.take(16)
-    m.message_flags, m.ttl = r.varint(), r.varint()
-    m.source = [r.varint() for _ in range(3 if m.flags & 2 else 0)]
-    m.headers = r.string()
-    return m
-
-
-def entry_of(record):
-    r = Reader(record)
-    redacted = read_metadata(r).flags & 1
-    metadata = bytes([record[0], record[1] & ~1]) + record[2:r.position]
-    content_hash = r.take(32) if redacted else hashlib.sha256(r.take(16) + r.string()).digest()
-    assert r.done()
-    return metadata + content_hash
-
-
 def parse_page(data):
     """Returns (offset of the first record, entries, range proof)."""
-    r = Reader(data)
-    first, _, count, n_proof, _ = struct.unpack("<QQIII", r.take(28))
-    entries = [entry_of(r.take(int.from_bytes(r.take(4), "little"))) for _ in range(count)]
+    r = msglog.Reader(data)
+    first, _, count, n_proof, length = struct.unpack("<QQIII", r.take(28))
+    records = msglog.Reader(r.take(length))
+    entries = [msglog.Record(records).entry() for _ in range(count)]
     proof = split_hashes(r.take(32 * n_proof))
-    assert r.done()
+    assert not r.left
     return first, entries, proof
 
 
@@ -234,8 +192,8 @@ def latest_checkpoint(node, shard=0):
 
 
 def witnessed_checkpoint(node, shard=0):
-    r = Reader(fetch(node, f"/v1/audit/{shard}/head"))
-    _, _, witnessed = r.string(), r.string(), r.string()
+    r = msglog.Reader(fetch(node, f"/v1/audit/{shard}/head"))
+    _, _, witnessed = r.varbytes(), r.varbytes(), r.varbytes()
     return Checkpoint(witnessed) if witnessed else None
 
 
@@ -248,7 +206,7 @@ def verify_proof(data):
     checkpoint = Checkpoint(checkpoint)
     assert root_from_inclusion(leaf_hash(entry), index, checkpoint.size,
                                [base64.b64decode(line) for line in proof]) == checkpoint.root
-    return read_metadata(Reader(entry)), index, checkpoint
+    return msglog.Metadata(msglog.Reader(entry)), index, checkpoint
 
 
 def cosignature_key(name, private_key):

@@ -58,11 +58,10 @@ class Reader:
 
 # ---- Records
 
-class Record:
-    """A record with the flag PROVABLE (docs/reference/disk-format.md)."""
+class Metadata:
+    """The fields with which a record or an entry begins."""
 
-    def __init__(self, reader):
-        r = Reader(reader.take(*reader.unpack("<I")))
+    def __init__(self, r):
         self.kind, self.flags, self.cls, self.part = r.take(4)
         assert self.flags & PROVABLE
         self.time, self.lamport = r.varint(), r.varint()
@@ -71,6 +70,14 @@ class Record:
         self.mid, self.msg_flags, self.ttl = r.take(16), r.varint(), r.varint()
         self.source = [r.varint() for _ in range(3 if self.flags & HAS_SOURCE else 0)]
         self.headers = r.varbytes()
+
+
+class Record(Metadata):
+    """A record with the flag PROVABLE (docs/reference/disk-format.md)."""
+
+    def __init__(self, reader):
+        r = Reader(reader.take(*reader.unpack("<I")))
+        super().__init__(r)
         if self.flags & REDACTED:
             self.stored_hash, self.payload = r.take(32), None
         else:
@@ -94,7 +101,9 @@ class Record:
         return struct.pack("<I", len(body)) + body
 
     def entry(self):
-        return self._metadata(self.flags & ~REDACTED) + self.content_hash()
+        visible = self.changed(n=0, msg_flags=0, headers=b"")._metadata(self.flags & ~REDACTED)
+        return visible + sha256(self.content_hash(), varint(self.n), varint(self.msg_flags),
+                                self.headers)
 
     def leaf(self):
         return sha256(b"\0", self.entry())

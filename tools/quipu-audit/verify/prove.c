@@ -215,21 +215,20 @@ int cmd_prove(struct tool *t)
 static void print_record(const struct tool *t, const struct record *r,
 			 const struct msglog_checkpoint *c)
 {
-	char mid[33], sender[17], recipient[17], content[2 * SHA256_LEN + 1];
+	char mid[33], sender[17], recipient[17];
 	const char *key;
 	json_t *o, *v;
 
 	snprintf(sender, sizeof sender, "%016" PRIx64, r->sender);
 	snprintf(recipient, sizeof recipient, "%016" PRIx64, r->key);
-	o = json_pack("{s:I,s:I,s:s,s:o,s:I,s:s,s:I,s:s,s:s,s:s,s:I,s:I,s:o,s:i,s:i,s:b}", "shard",
+	o = json_pack("{s:I,s:I,s:s,s:o,s:I,s:s,s:I,s:s,s:s,s:I,s:I,s:o,s:i,s:i,s:b}", "shard",
 		      (json_int_t)c->id.shard, "offset", (json_int_t)r->offset, "kind",
 		      record_kind_name(r->kind), "time", result_time(r->time_ms / 1000), "lamport",
 		      (json_int_t)r->lamport, "sender", sender, "device", (json_int_t)r->device,
 		      "recipient", recipient, "mid", hex_encode(mid, r->mid, sizeof r->mid),
-		      "content_hash", hex_encode(content, r->content_hash, SHA256_LEN), "epoch",
-		      (json_int_t)c->id.epoch, "checkpoint_size", (json_int_t)c->size, "signed_at",
-		      result_time(c->time_s), "cosignatures", (int)c->cosignatures, "witnesses",
-		      (int)c->witnesses, "compared_with_log", t->source != NULL);
+		      "epoch", (json_int_t)c->id.epoch, "checkpoint_size", (json_int_t)c->size,
+		      "signed_at", result_time(c->time_s), "cosignatures", (int)c->cosignatures,
+		      "witnesses", (int)c->witnesses, "compared_with_log", t->source != NULL);
 	if (t->json) {
 		json_dumpf(o, stdout, JSON_COMPACT);
 		putchar('\n');
