@@ -16,6 +16,7 @@ import threading
 
 import pytest
 
+from lib import certs
 from lib.device import new_accounts
 from lib.group import CREATE, Group, publish_devices
 from lib.server import Cluster, Node, until
@@ -394,6 +395,16 @@ def test_deleted_records_are_reported_and_consistency_survives(single, work_dir)
                 in result.stderr)
         assert any(r["kind"] == "trim" and "deleted offsets" in r["detail"] for r in records)
     assert "offsets 0 to" in auditor.run(source=bundle).stderr
+
+
+def test_https_server_is_verified_with_the_given_ca(single, work_dir):
+    certs.ca(work_dir)
+    certs.leaf(work_dir, "web", "localhost", addresses=["127.0.0.1"])
+    node, auditor = single("shards.count=2", f"gateway.tls_cert={work_dir}/web.crt",
+                           f"gateway.tls_key={work_dir}/web.key")
+    source = [f"--server=https://{node.address}", "--credential", auditor.credential]
+    assert "certificate" in auditor.run(source=source, status=UNAVAILABLE).stderr
+    assert auditor.replay("--ca", work_dir / "ca.crt", source=source)
 
 
 def test_unsigned_records_are_not_printed(single, work_dir):

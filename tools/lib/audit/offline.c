@@ -25,7 +25,9 @@ int offline_file_open(struct offline_file *f, const char *path, struct err *e)
 		close(fd);
 		return err_set(e, ERR_UNAVAILABLE, "cannot read %s: not a regular file", path);
 	}
-	*f = (struct offline_file){ xstrdup(path), fd, (uint64_t)st.st_size };
+	f->path = xstrdup(path);
+	f->fd = fd;
+	f->size = (uint64_t)st.st_size;
 	return 0;
 }
 
