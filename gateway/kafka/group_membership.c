@@ -93,9 +93,9 @@ static bool select_protocol(const struct kafka_group *group, struct cursor proto
 		store_string(name, kafka_get_string(&protocols));
 		kafka_get_bytes(&protocols);
 		LIST_FOREACH(l, &group->members)
-			common = common &&
-				 (to_member(l) == except ||
-				  find_protocol(protocols_of(to_member(l)), name, &metadata));
+			if (!except || to_member(l) != except)
+				common &= find_protocol(protocols_of(to_member(l)), name,
+							&metadata);
 		if (common)
 			return true;
 	}
@@ -581,8 +581,8 @@ static enum kafka_error remove_member(struct kafka_group *group, struct kafka_st
 
 	if (error)
 		return error;
-	free_member(member, KAFKA_UNKNOWN_MEMBER_ID);
 	group_rebalance(group);
+	free_member(member, KAFKA_UNKNOWN_MEMBER_ID);
 	return KAFKA_NONE;
 }
 
@@ -619,6 +619,4 @@ void kafka_leave_group(struct kafka_request *r)
 		kafka_put_i16(&r->out, remove_member(group, member_id, instance_id));
 	}
 	kafka_respond(r);
-	if (group)
-		try_complete_join(group);
 }

@@ -263,7 +263,9 @@ static enum kafka_error check_commit(struct kafka_group *group, const struct mem
 	struct group_member *member;
 	enum kafka_error error;
 
-	if (ref->generation < 0 && group && !group->n_members)
+	if (!group)
+		return KAFKA_UNKNOWN_MEMBER_ID;
+	if (ref->generation < 0 && !group->n_members)
 		return KAFKA_NONE;
 	error = group_check_member(group, ref, &member);
 	return !error && group->state == GROUP_COMPLETING ? KAFKA_REBALANCE_IN_PROGRESS : error;

@@ -389,6 +389,18 @@ static void test_silent_member_is_removed_after_its_session_timeout(void **state
 	assert_int_equal(heartbeat(a), KAFKA_UNKNOWN_MEMBER_ID);
 }
 
+static void test_leaving_member_causes_a_rebalance_at_once(void **state)
+{
+	(void)state;
+	form_group();
+	begin_request(KAFKA_LEAVE_GROUP, 1);
+	kafka_put_string(&request, group.name);
+	kafka_put_string(&request, a->id);
+	assert_int_equal(kafka_get_i16(call(a)), KAFKA_NONE);
+	assert_int_equal(heartbeat(b), KAFKA_REBALANCE_IN_PROGRESS);
+	assert_true(!join(b) && b->members == 1);
+}
+
 /* Sends heartbeats from `laggard` until it is removed, which must take the rebalance timeout. */
 static void expect_removal(struct client *laggard)
 {
@@ -531,6 +543,7 @@ int main(void)
 		T(new_member_starts_a_generation_that_fences_the_old_one),
 		T(follower_causes_a_rebalance_only_with_new_metadata),
 		T(silent_member_is_removed_after_its_session_timeout),
+		T(leaving_member_causes_a_rebalance_at_once),
 		T(member_that_does_not_rejoin_or_sync_is_removed),
 		T(disconnected_newcomer_does_not_delay_a_rebalance),
 		T(restarted_static_member_keeps_its_assignment),
