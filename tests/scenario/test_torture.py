@@ -216,3 +216,4 @@ def test_short_torture_run_has_no_violations(tmp_path):
     assert linear["operations"] > 40 and linear["accounts"] >= 2, linear
     assert not linear["bad"] and not linear["undecided"], linear
     assert report["media"]["completed"] and report["push"]["notifications"], report
+    assert report["audit"]["verified"] >= 2 and report["audit"]["replayed"] >= report["acked"]

@@ -45,6 +45,7 @@ ROOT = HERE.parents[1]
 sys.path.insert(0, str(HERE))
 sys.path.insert(0, str(ROOT / "tests" / "scenario"))
 
+import auditor  # noqa: E402
 import checker  # noqa: E402
 import faults  # noqa: E402
 import faults_disk  # noqa: E402
@@ -115,6 +116,7 @@ class Run:
         self.quipud = self.build / "quipud"
         self.shim = self.build / "torture-shim.so"
         self.dump = self.build / "quipu-dump"
+        self.audit = self.build / "quipu-audit"
         stamp = time.strftime("%m%d-%H%M%S")
         self.directory = Path(args.directory or
                               self.build / "torture" / f"{stamp}-seed-{self.seed}")
@@ -124,6 +126,7 @@ class Run:
         self.extra_nodes = []       # added temporarily by membership faults
         self.store = None           # the shared file system of the media store
         self.workloads = []
+        self.auditor = None
         self.violations = []        # (name, text), excluding those found by checker.py
         self.expected_dead = set()  # nodes that the current fault is expected to terminate
         self.deadline = None
@@ -156,6 +159,8 @@ class Run:
         for workload in self.workloads:
             if workload.process.poll() is not None:
                 raise RuntimeError(f"a workload exited; see {workload.errors.name}")
+        if self.auditor:
+            self.auditor.poll()
 
     def wait_until(self, condition, timeout_s):
         if self.args.self_test:
@@ -180,7 +185,7 @@ class Run:
     def set_up(self):
         self.work_dir.mkdir(parents=True)
         # Copy the binaries, so that a concurrent build cannot change them during the run.
-        for name in ("quipud", "dump", "shim"):
+        for name in ("quipud", "dump", "audit", "shim"):
             setattr(self, name, Path(shutil.copy2(getattr(self, name), self.work_dir)))
         testbed.bridge()
         numbers = range(1, self.args.nodes + 1)
@@ -399,6 +404,8 @@ class Run:
             self.report_violation(f"media: {name}", text)
         if not self.wait_until(lambda: self.monitor.find_divergence() is None, 60):
             self.report_violation("diverged", str(self.monitor.find_divergence()))
+        if self.auditor:
+            self.auditor.finish()
         self.monitor.stopped = True
         self.monitor.join(10)
         for node in self.nodes:
@@ -451,6 +458,8 @@ class Run:
                 self.report_violation(f"{area}: {name}", f"{len(texts)}:\n    "
                                       + "\n    ".join(texts[:5]))
         self.check_disks(message_checker.acks)
+        if self.auditor:
+            self.auditor.check_replay(message_checker.acks)
         verdicts = list(linear_checker.check())
         linear_summary = linearizability.summary(verdicts)
         for text in linear_summary["bad"]:
@@ -478,7 +487,7 @@ class Run:
             "node_starts": sum(n.starts for n in self.nodes),
             "problems": dict(self.problems), "linear": linear_summary,
             "media": self.media_checker.stats(), "push": self.push_checker.stats(),
-            "skipped": skipped,
+            "audit": self.auditor and self.auditor.stats, "skipped": skipped,
             "violations": {name: message_checker.counts[name]
                            for name in checker.VIOLATION_NAMES},
             "other_violations": [f"{name}: {text}" for name, text in self.violations],
@@ -523,6 +532,10 @@ def print_report(report, directory):
           f"{100 * push['repeats'] / max(1, push['notifications']):.1f} % repeated; "
           f"delay after ack: p50 {delay['p50']} p99 {delay['p99']} max {delay['max']} s; "
           f"{push['missed']} missed")
+    if audit := report["audit"]:
+        print(f"audit: {audit['replayed']} records replayed; {audit['verified']} runs of verify "
+              f"passed and {audit['unchecked']} could not check; {audit['signer_changes']} signer "
+              f"changes; {audit['alarms']} alarms")
     for name, texts in report["examples"].items():
         for text in texts[:5]:
             print(f"  {name}: {text}")
@@ -595,6 +608,9 @@ def main():
                 print(f"  {k.kind:24} {skipped.get(k.kind, '')}")
             return 0
         run.start_workloads()
+        # The self-test rolls the log back, so an alarm would be correct.
+        if not args.self_test:
+            run.auditor = auditor.Auditor(run)
         run.inject_faults(kinds)
         run.settle()
         message_checker, outage_tracker, linear_summary = run.check_histories()
@@ -616,6 +632,8 @@ def main():
     finally:
         for workload in run.workloads:
             workload.process.kill()
+        if run.auditor:
+            run.auditor.kill()
         for node in (*run.nodes, *run.extra_nodes):
             node.kill()
         for node in (*run.nodes, *run.extra_nodes):
