@@ -12,7 +12,6 @@ import copy
 import json
 import os
 import shutil
-import signal
 import subprocess
 
 import pytest
@@ -101,8 +100,10 @@ class Victim(Auditor):
     def __init__(self, cluster, directory):
         super().__init__(cluster.any(), directory)
         self.cluster = cluster
-        (self.sender,), (self.recipient,) = new_accounts(self.node, 2)
-        self.shard = cluster.shard_of("%016x" % self.recipient.account)
+        # Not shard 0, to which each backup would append an operator's action.
+        self.shard = 1
+        (self.sender,), = new_accounts(self.node, 1)
+        self.recipient = until(self._try_recipient, "an account in shard 1")
         self.backups, self.sizes, self.acks = [], [], []
         for i in range(3):
             self.acks += send(self.node, self.sender, self.recipient, BATCH)
@@ -113,6 +114,10 @@ class Victim(Auditor):
         self.node_keys = {i: load_key(node.data / "cosign.key")
                           for i, node in cluster.nodes.items()}
         self.log_key = load_key(cluster.dir / "log.key")
+
+    def _try_recipient(self):
+        (device,), = new_accounts(self.node, 1)
+        return self.cluster.shard_of("%016x" % device.account) == self.shard and device
 
     def _is_replicated(self):
         return len({node.admin("shards", shard=self.shard)["shards"][0]["applied"]
@@ -409,6 +414,11 @@ def test_witness_must_have_cosigned_the_same_history(forger, victim, tmp_path):
     log.witnessed = copy.deepcopy(log.checkpoint)
     log.witnessed.signatures.append(witness.cosign("witness.example", log.checkpoint.text, 7))
     assert forger.verify("--trust", trust, status=VERIFIED)["shards"][0]["witnesses"] == 1
+    with forger.source() as source:
+        (tmp_path / "proof").write_text(victim.run(
+            "prove", *source, "--trust", trust, "--shard", victim.shard, "--offset", 3,
+            "--signers", tmp_path).stdout)
+    victim.run("check-proof", tmp_path / "proof", "--trust", trust, "--signers", tmp_path)
     fork(forger, victim.keys(1, 2))
     assert finding(forger.verify("--trust", trust, status=FAILED))[1] == "fork"
 
@@ -456,17 +466,22 @@ def test_records_that_stay_unsigned_are_reported(liar, victim):
 
 
 def test_follow_reports_new_records_and_stops_at_a_forgery(liar, victim):
-    with liar.source() as source, subprocess.Popen(
+    due = []
+
+    def forge(route):
+        if route == "status" and due:
+            due.clear()
+            liar.append(msglog.OPERATOR, b"{}")
+            victim.sign(liar.log, victim.keys(1, 2))
+            remove_prefix(liar.log, 10)
+
+    with liar.source(on_request=forge) as source, subprocess.Popen(
             [BUILD / "quipu-audit", "verify", "--trust", victim.trust, *map(str, source),
              "--shard", str(victim.shard), "--follow", "--interval", "1", "--json"],
             stdout=subprocess.PIPE) as follower:
         try:
             assert json.loads(follower.stdout.readline())["records"] == victim.sizes[-1]
-            follower.send_signal(signal.SIGSTOP)
-            liar.append(msglog.OPERATOR, b"{}")
-            victim.sign(liar.log, victim.keys(1, 2))
-            remove_prefix(liar.log, 10)
-            follower.send_signal(signal.SIGCONT)
+            due.append(True)
             assert follower.wait(WAIT_S) == FAILED
             result = json.loads(follower.stdout.readline())
         finally:
@@ -516,7 +531,7 @@ def test_proof_is_valid_with_any_source_or_with_saved_signer_sets(victim, tmp_pa
     for source in (["--signers", tmp_path / "signers"], victim.server()[:2],
                    ["--backup", victim.backups[-1]]):
         proven = json.loads(victim.run("check-proof", "--json", proof, *source).stdout)
-        assert (proven["mid"], proven["sender"], proven["lamport"]) == (
+        assert (proven["mid"], proven["from"], proven["lamport"]) == (
             record.mid.hex(), "%016x" % victim.sender.account, ack["lamport"])
     victim.run("prove", *victim.server(), "--message-id", "0" * 31 + "1", status=DELETED)
 
@@ -612,21 +627,22 @@ def test_key_rotation_node_replacement_and_moves_raise_no_alarm(work_dir):
         auditor = Auditor(one, work_dir)
         (sender,), (recipient,) = new_accounts(one, 2)
 
-        def audit_until(change, times):
+        def audit_until(condition):
+            """Audits under load until the signer changes of both shards meet the condition."""
             def changed():
                 send(one, sender, recipient, 1)
-                changes = [c["change"] for c in auditor.audit()["signer_changes"]]
-                return sum(change in c for c in changes) >= times
-            until(changed, change, 2 * WAIT_S)
+                changes = auditor.audit()["signer_changes"]
+                by_shard = [[c for c in changes if c["shard"] == shard] for shard in (0, 1)]
+                return all(own and condition(own) for own in by_shard)
+            until(changed, "a change of the signers", 2 * WAIT_S)
 
         two.admin("audit-rotate-key")
-        audit_until("node 2 has a new key", 2)
+        audit_until(lambda changes: changes[-1]["change"] == "node 2 has a new key")
 
         one.admin("node-set", id=4, create=True, state="active", address=cluster.peer_address(4))
         cluster.joining_node(4).start(wait=False)
         one.admin("node-set", id=3, state="leaving")
-        audit_until("node 4 added", 2)
-        audit_until("node 3 removed", 2)
+        audit_until(lambda changes: changes[-1]["nodes"] == "1, 2, 4")
 
         two.kill()
         shutil.rmtree(two.data)
@@ -635,6 +651,5 @@ def test_key_rotation_node_replacement_and_moves_raise_no_alarm(work_dir):
         until(lambda: any(row.get("pending_disk") for row in one.admin("node-list")["nodes"]),
               "the new disk of node 2")
         one.admin("node-set", id=2, op="replace")
-        audit_until("node 2", 4)
-        until(lambda: {s["cosignatures"] for s in auditor.audit()["shards"]} == {3} or
-              not send(one, sender, recipient, 1), "three signers")
+        audit_until(lambda changes: changes[-1]["nodes"] == "1, 2, 4" and
+                    sum("node 2" in c["change"] for c in changes) > 1)

@@ -107,11 +107,11 @@ static void put_table(struct buf *out, const char *title, const struct column *c
 	buf_puts(out, "</tbody>\n</table>\n</div>\n");
 }
 
-static void put_item(struct buf *out, const char *text)
+static void put_element(struct buf *out, const char *tag, const char *text)
 {
-	buf_puts(out, "<li>");
+	buf_printf(out, "<%s>", tag);
 	put_text(out, text);
-	buf_puts(out, "</li>\n");
+	buf_printf(out, "</%s>\n", tag);
 }
 
 static void put_verdict(struct buf *out, const json_t *result)
@@ -145,9 +145,13 @@ static void put_verdict(struct buf *out, const json_t *result)
 void result_put_html(struct buf *out, const json_t *result)
 {
 	static const struct column findings[] = {
-		{ "Shard", "shard", "number" },	    { "Offset", "offset", "number" },
-		{ "Check", "check", "time" },	    { "Finding", "message", "" },
-		{ "Evidence", "evidence", "code" }, { 0 },
+		{ "Shard", "shard", "number" },
+		{ "Offset", "offset", "number" },
+		{ "Before offset", "offset_end", "number" },
+		{ "Check", "check", "time" },
+		{ "Finding", "message", "" },
+		{ "Evidence", "evidence", "code" },
+		{ 0 },
 	};
 	static const struct column shards[] = {
 		{ "Shard", "shard", "number" },
@@ -189,11 +193,12 @@ void result_put_html(struct buf *out, const json_t *result)
 	if (json_array_size(json_object_get(result, "findings")))
 		put_table(out, "Findings", findings, json_object_get(result, "findings"));
 	put_table(out, "Shards", shards, json_object_get(result, "shards"));
-	buf_puts(out, "<h2>What this audit does not prove</h2>\n<ul>\n");
+	buf_puts(out, "<h2>What was not proved</h2>\n");
 	json_array_foreach(json_object_get(result, "notes"), i, text)
-		put_item(out, json_string_value(text));
+		put_element(out, "p", json_string_value(text));
+	buf_puts(out, "<p>No audit of the log proves:</p>\n<ul>\n");
 	for (i = 0; i < sizeof always_unproved / sizeof *always_unproved; i++)
-		put_item(out, always_unproved[i]);
+		put_element(out, "li", always_unproved[i]);
 	buf_puts(out, "</ul>\n");
 	put_table(out, "Operator actions", actions, json_object_get(result, "operator_actions"));
 	put_table(out, "Signer and epoch changes", changes,

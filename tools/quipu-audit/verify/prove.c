@@ -139,7 +139,11 @@ static int build_proof(struct tool *t, struct reader *r, struct msglog_proof *pr
 	buf_release(&hashes);
 	if (rv || audit_head_get(&head, r->head.data, r->head.len, e))
 		return e->code;
-	proof->checkpoint = t->trust.witness_quorum ? head.witnessed : head.checkpoint;
+	proof->checkpoint = head.checkpoint;
+	if (t->trust.witness_quorum &&
+	    !msglog_checkpoint_parse(&c, head.witnessed.p, cursor_left(&head.witnessed), NULL) &&
+	    c.size == r->end)
+		proof->checkpoint = head.witnessed;
 	if (msglog_proof_verify_inclusion(proof, e))
 		return e->code;
 	return verify_checkpoint(&store, r->signers.version, proof->checkpoint, &c, e);
@@ -224,11 +228,11 @@ static void print_record(const struct tool *t, const struct record *r,
 	o = json_pack("{s:I,s:I,s:s,s:o,s:I,s:s,s:I,s:s,s:s,s:I,s:I,s:o,s:i,s:i,s:b}", "shard",
 		      (json_int_t)c->id.shard, "offset", (json_int_t)r->offset, "kind",
 		      record_kind_name(r->kind), "time", result_time(r->time_ms / 1000), "lamport",
-		      (json_int_t)r->lamport, "sender", sender, "device", (json_int_t)r->device,
-		      "recipient", recipient, "mid", hex_encode(mid, r->mid, sizeof r->mid),
-		      "epoch", (json_int_t)c->id.epoch, "checkpoint_size", (json_int_t)c->size,
-		      "signed_at", result_time(c->time_s), "cosignatures", (int)c->cosignatures,
-		      "witnesses", (int)c->witnesses, "compared_with_log", t->source != NULL);
+		      (json_int_t)r->lamport, "from", sender, "device", (json_int_t)r->device, "to",
+		      recipient, "mid", hex_encode(mid, r->mid, sizeof r->mid), "epoch",
+		      (json_int_t)c->id.epoch, "checkpoint_size", (json_int_t)c->size, "signed_at",
+		      result_time(c->time_s), "cosignatures", (int)c->cosignatures, "witnesses",
+		      (int)c->witnesses, "compared_with_log", t->source != NULL);
 	if (t->json) {
 		json_dumpf(o, stdout, JSON_COMPACT);
 		putchar('\n');
