@@ -563,7 +563,7 @@ def test_retention_raises_no_alarm(work_dir):
     try:
         auditor = Auditor(node, work_dir)
         (sender,), (expiring,), (erased,), (kept,) = new_accounts(node, 4)
-        auditor.audit()
+        seen = auditor.audit()["records"]
         send(node, sender, expiring, 70, ttl=1)     # to be trimmed
         send(node, sender, kept, 1)
         send(node, sender, expiring, 70, ttl=1)     # to be compacted
@@ -577,9 +577,10 @@ def test_retention_raises_no_alarm(work_dir):
         until(deleted, "trimming, compaction and erasure")
         result = auditor.audit()
         shard, = result["shards"]
-        assert shard["unseen_records"] > 30 and shard["unseen_payloads"] >= 75
+        assert shard["unseen_records"] == shard["start"] - seen > 0
+        assert shard["unseen_payloads"] >= 75
         assert any("erase" in a["action"] for a in result["operator_actions"])
-        assert auditor.audit()["shards"][0]["unseen_payloads"] == 0
+        assert not any(auditor.audit()["shards"][0][f"unseen_{x}"] for x in ("records", "payloads"))
         auditor.run("export", *auditor.server(), work_dir / "bundle")
         for source in (["--bundle", work_dir / "bundle"], ["--backup", auditor.back_up("backup")]):
             assert auditor.verify(*source)["shards"][0]["redacted"] >= 75
