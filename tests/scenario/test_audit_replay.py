@@ -7,6 +7,7 @@ import csv
 import io
 import json
 import os
+import re
 import shutil
 import signal
 import stat
@@ -391,9 +392,12 @@ def test_deleted_records_are_reported_and_consistency_survives(single, work_dir)
     for source, path in (None, work_dir / "state"), (bundle, work_dir / "copy"):
         result = auditor.run("--format=jsonl", "--state", path, source=source, status=INCOMPLETE)
         records = parse(result.stdout)
-        assert (f"offsets {read} to {records[0]['offset'] - 1} were deleted by retention before"
-                in result.stderr)
-        assert any(r["kind"] == "trim" and "deleted offsets" in r["detail"] for r in records)
+        # Retention goes on during the replay, so there can be several gaps.
+        gaps = re.findall(r"offsets (\d+) to (\d+) were deleted by retention before", result.stderr)
+        deleted = [i for first, last in gaps for i in range(int(first), int(last) + 1)]
+        offsets = sorted(deleted + [r["offset"] for r in records])
+        assert len(deleted) > 30 and offsets == list(range(read, offsets[-1] + 1))
+    assert any(r["kind"] == "trim" and "deleted offsets" in r["detail"] for r in records)
     assert "offsets 0 to" in auditor.run(source=bundle).stderr
 
 
