@@ -33,7 +33,7 @@ BATCH = 40      # messages between two audits of the shared cluster
 def run(program, *args, status=0):
     p = subprocess.run([BUILD / program, *map(str, args)], capture_output=True, text=True,
                        timeout=4 * WAIT_S)
-    assert p.returncode == status, p.stdout + p.stderr
+    assert p.returncode in (status if isinstance(status, tuple) else [status]), p.stdout + p.stderr
     return p
 
 
@@ -582,8 +582,15 @@ def test_retention_raises_no_alarm(work_dir):
         assert any("erase" in a["action"] for a in result["operator_actions"])
         assert not any(auditor.audit()["shards"][0][f"unseen_{x}"] for x in ("records", "payloads"))
         auditor.run("export", *auditor.server(), work_dir / "bundle")
-        for source in (["--bundle", work_dir / "bundle"], ["--backup", auditor.back_up("backup")]):
-            assert auditor.verify(*source)["shards"][0]["redacted"] >= 75
+        assert auditor.verify("--bundle", work_dir / "bundle")["shards"][0]["redacted"] >= 75
+
+        def backup_passes():
+            """A backup cannot be checked if it falls between a deletion and the next checkpoint."""
+            result = auditor.verify("--backup", auditor.back_up("backup"),
+                                    status=(VERIFIED, UNCHECKED))
+            return result["verdict"] == "verified" and result["shards"][0]["redacted"] >= 75
+
+        until(backup_passes, "a backup whose deletions are all signed")
     finally:
         node.finish()
 
