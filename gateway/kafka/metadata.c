@@ -201,7 +201,7 @@ static void put_config(struct kafka_request *r, const char *name, const char *va
 /* A broker has no entries, because auditors may not read a node's settings. */
 static void describe_resource(struct kafka_request *r)
 {
-	int type = kafka_get_i8(&r->in);
+	int8_t type = kafka_get_i8(&r->in);
 	struct kafka_str name = kafka_get_string(&r->in);
 	unsigned keys = get_config_keys(&r->in);
 	enum kafka_error error = type == RESOURCE_BROKER ? KAFKA_NONE : KAFKA_INVALID_REQUEST;

@@ -156,7 +156,7 @@ void kafka_alter_configs(struct kafka_request *r)
 {
 	kafka_put_i32(&r->out, 0); /* throttle_time_ms */
 	for (int32_t n = kafka_echo_count(r, KAFKA_TOPICS_MAX); n > 0; n--) {
-		int type = kafka_get_i8(&r->in);
+		int8_t type = kafka_get_i8(&r->in);
 
 		kafka_put_i16(&r->out, type == KAFKA_RESOURCE_TOPIC ?
 					       KAFKA_TOPIC_AUTHORIZATION_FAILED :
