@@ -44,7 +44,7 @@ wait_exit() { # pid, seconds
 	done
 }
 
-# Creates the credential of the auditor "demo" unless it exists, and the trust file. Fails if
+# Creates the credential of the auditor "demo" unless it is valid, and the trust file. Fails if
 # the cluster is not ready for auditors after AUDIT_READY_S, as when its feature level is too low.
 AUDIT_READY_S=15
 create_auditor() { # data directory of a node, directory for the files
@@ -54,8 +54,11 @@ create_auditor() { # data directory of a node, directory for the files
 		[ "$SECONDS" -lt "$end" ] || return 1
 		sleep 0.1
 	done
-	[ ! -s "$2/auditor.credential" ] || return 0
-	"${ctl[@]}" auditor revoke demo >/dev/null 2>&1 || true
+	if "${ctl[@]}" auditor list 2>/dev/null | grep -E '^demo +active' >/dev/null; then
+		[ ! -s "$2/auditor.credential" ] || return 0
+		"${ctl[@]}" auditor revoke demo >/dev/null 2>&1 || true
+	fi
+	rm -f "$2/auditor.credential" # a restore may have invalidated it
 	"${ctl[@]}" auditor grant demo --expires 520w --output "$2/auditor.credential" >/dev/null 2>&1
 }
 
