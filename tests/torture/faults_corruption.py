@@ -283,7 +283,21 @@ class StateCorruption(RepairableCorruption):
     def corrupt_file(self, path):
         # Flip a bit inside a row. A flip in unused space is harmless and goes undetected.
         ranges = row_values(path.read_bytes())
+        self.scrub_requested = False
         return self.flip_bit(path, *self.rng.choice(ranges)) if ranges else self.flip_bit(path)
+
+    def _is_repaired(self):
+        """Every checkpoint changes the file, so only a clean scrub shows that the row is gone."""
+        shard = int(self.path.parent.name.split("-")[0])
+        try:
+            if not self.scrub_requested:
+                self.node.admin("scrub", shard=shard)
+                self.scrub_requested = True
+            status, = self.node.admin("scrub", shard=shard, status=True)["shards"]
+        except (AdminError, NoResponse, ValueError):    # not ready, or already being repaired
+            return not self.path.exists()
+        return not self.path.exists() or (
+            status["ended_s"] and not (status["pending"] or status["running"] or status["corrupt"]))
 
 
 class LostFile(RepairableCorruption):
