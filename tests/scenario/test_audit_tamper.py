@@ -661,3 +661,14 @@ def test_key_rotation_node_replacement_and_moves_raise_no_alarm(work_dir):
         one.admin("node-set", id=2, op="replace")
         audit_until(lambda changes: changes[-1]["nodes"] == "1, 2, 4" and
                     sum("node 2" in c["change"] for c in changes) > 1)
+
+
+def test_gateway_cannot_avoid_the_witnesses_by_reporting_a_short_log(liar, victim, tmp_path):
+    witness, trust = Key(os.urandom(32)), tmp_path / "trust"
+    trust.write_text(victim.trust.read_text() +
+                     f"witness {witness.witness_key('witness.example')}\nwitness-quorum 1\n")
+    fork(liar, victim.keys(1, 2))
+    liar.log.records.clear()
+    result = liar.verify("--trust", trust, status=UNCHECKED)
+    assert finding(result) == (victim.shard, "stale", 0)
+    assert result["shards"][0]["unverified"] == liar.log.checkpoint.number

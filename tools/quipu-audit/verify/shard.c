@@ -449,14 +449,17 @@ static void run_pass(struct pass *p, const struct source_bounds *bounds)
 {
 	struct shard_result *s = p->result;
 	bool live = p->source->live, passed;
+	/* The bounds are not signed. A source that understates them must not avoid the wait for
+	 * witnesses. */
+	uint64_t end = max_u64(bounds->end, p->reader.checkpoint.size);
 
 	p->missing = missing_payloads_new(p->reader.state.next);
-	passed = read_records(p) && (!live || read_until(p, bounds->end)) && settle(p) &&
+	passed = read_records(p) && (!live || read_until(p, end)) && settle(p) &&
 		 (live ? check_live_deletions(p) : check_offline_deletions(p));
 	s->checkpoint = p->reader.checkpoint;
 	s->signers_version = p->reader.signers.version;
 	s->start = p->deleted;
-	s->unverified = bounds->end - min_u64(bounds->end, p->reader.end);
+	s->unverified = end - min_u64(end, p->reader.end);
 	if (p->restored && !check_restore(p))
 		return;
 	if (p->older)
