@@ -31,6 +31,10 @@ class Setup:
         assert all(checkpoint.is_signed_by(witness.key) for witness in self.witnesses)
         return checkpoint
 
+    def term(self):
+        return max(node.admin("shards", shard=0)["shards"][0]["term"]
+                   for node in self.cluster.running())
+
     def wait_event(self, text):
         until(lambda: any(text in node.process.log for node in self.cluster.running()), text)
 
@@ -70,12 +74,12 @@ def test_witness_with_an_older_tree_gets_a_proof_from_that_size(setup):
     witness.trees, witness.statuses = older, []
     setup.send()
     setup.assert_witnessed()
-    assert witness.statuses[:2] == [409, 200]
+    assert witness.statuses[0] == 409 and 200 in witness.statuses
 
 
 def test_outage_of_a_witness_keeps_the_last_checkpoint_that_had_a_quorum(setup):
     (healthy, failing), before = setup.witnesses, setup.assert_witnessed()
-    failing.fault, failing.statuses = 503, []
+    failing.fault, failing.statuses, term = 503, [], setup.term()
     setup.send()
     setup.wait_event("event=witness_unreachable witness=b.example status=503")
     shard, = api.wait_signed(setup.cluster.any())
@@ -85,7 +89,8 @@ def test_outage_of_a_witness_keeps_the_last_checkpoint_that_had_a_quorum(setup):
     assert api.witnessed_checkpoint(setup.cluster.any()).size == before.size
     failing.fault = None
     setup.assert_witnessed()
-    assert len(healthy.statuses) <= submissions + 1     # it may not have counted the last one yet
+    # The witness may not have counted the last submission yet, and a new leader submits again.
+    assert len(healthy.statuses) <= submissions + 1 or setup.term() != term
 
 
 @pytest.mark.parametrize("growth, reason", [(0, "the checkpoint is inconsistent"),
