@@ -71,10 +71,11 @@ def test_witness_with_an_older_tree_gets_a_proof_from_that_size(setup):
     older = dict(witness.trees)
     setup.send()
     setup.assert_witnessed()
-    witness.trees, witness.statuses = older, []
+    witness.trees, witness.statuses, term = older, [], setup.term()
     setup.send()
     setup.assert_witnessed()
     assert witness.statuses[0] == 409 and 200 in witness.statuses
+    assert witness.statuses[:2] == [409, 200] or setup.term() != term   # a new leader starts over
 
 
 def test_outage_of_a_witness_keeps_the_last_checkpoint_that_had_a_quorum(setup):
