@@ -190,6 +190,8 @@ void admin_shard_move(struct admin_req *r)
 		return;
 	if (from == to)
 		admin_fail(r, "bad-request", "\"from\" and \"to\" are the same node");
+	else if (get_flag(r, "dry_run") && get_flag(r, "resume"))
+		admin_fail(r, "bad-request", "a dry run cannot resume a move");
 	else
 		admin_poll_replicas(r, start_move);
 }

@@ -104,6 +104,11 @@ def test_changes_are_recorded_and_queries_are_not(node, work_dir):
         (["account", "erase", account, "--permanent"], {"account-erase"}),
         (["retention", "ttl", "86400"], {"retention-ttl"}),
         (["retention", "consumer-hold", "1d"], {"retention-consumer-hold"}),
+        (["retention", "minimum", "1d"], {"retention-minimum"}),
+        (["node", "add", "2", "--addr", "127.0.0.1:9"], {"node-set"}),
+        (["consumers", "pause", "push"], {"consumer-pause"}),
+        (["consumers", "seek", "push", "latest"], {"consumer-seek"}),
+        (["consumers", "resume", "push"], {"consumer-resume"}),
         (["auditor", "grant", "x"], {"auditor-grant"}),
         (["auditor", "revoke", "x"], {"auditor-revoke"}),
         (["audit", "rotate-key"], {"audit-rotate-key"}),
@@ -117,6 +122,17 @@ def test_changes_are_recorded_and_queries_are_not(node, work_dir):
         result = ctl(node, *command)
         assert result.returncode == 0 or not expected, result.stderr
         assert {a["action"] for a in actions(node)[before:]} == expected, command
+
+
+def test_replica_cannot_be_moved_by_an_unrecorded_dry_run(node):
+    move = {"shard": 0, "from": 1, "to": 2, "resume": True}
+    before = len(actions(node))
+    with pytest.raises(AdminError, match="a dry run cannot resume"):
+        node.admin("shard-move", **move, dry_run=True)
+    with pytest.raises(AdminError):
+        node.admin("shard-move", **move)
+    until(lambda: [a["action"] for a in actions(node)[before:]] == ["shard-move", "failure"],
+          "the records of the second request")
 
 
 def test_token_key_rotation_is_recorded(node):
