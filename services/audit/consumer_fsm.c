@@ -140,10 +140,18 @@ uint64_t consumer_fsm_lowest_offset(struct fsm *m)
 	return get_control(m, CONTROL_LOWEST) - 1;
 }
 
+/* A rewind under a wrong clock would otherwise leave the bucket empty until that date. */
+static void discard_future_rewinds(struct fsm *m)
+{
+	uint64_t full_ms = get_control(m, CONTROL_REWINDS);
+
+	if (fsm_checked_deadline(m, full_ms, 2 * REWIND_BURST_MS) != full_ms)
+		set_control(m, CONTROL_REWINDS, 0);
+}
+
 static void record_rewind(struct fsm *m)
 {
-	uint64_t full_ms = fsm_checked_deadline(m, get_control(m, CONTROL_REWINDS),
-						2 * REWIND_BURST_MS);
+	uint64_t full_ms = get_control(m, CONTROL_REWINDS);
 
 	if (full_ms <= m->time_ms + REWIND_BURST_MS)
 		fsm_invalidate_scans(m);
@@ -182,6 +190,7 @@ void consumer_fsm_expire(struct fsm *m)
 	}
 	if (lowest != previous)
 		set_control(m, CONTROL_LOWEST, lowest + 1);
+	discard_future_rewinds(m);
 	if (lowest < previous)
 		record_rewind(m);
 }

@@ -246,6 +246,17 @@ static void test_constant_rewinds_hold_all_records_but_let_scans_finish(void **s
 	assert_false(is_held(0, 0));
 }
 
+static void test_rewind_under_a_wrong_clock_does_not_hold_records_forever(void **state)
+{
+	(void)state;
+	add_records(10);
+	fx->time_ms += 20 * DAY_MS;
+	assert_int_equal(COMMIT(.id = GROUP, .offset = 4), ST_OK);
+	fx->time_ms -= 20 * DAY_MS;
+	assert_int_equal(COMMIT(.id = GROUP, .offset = 6), ST_OK);
+	assert_true(!is_held(5, 0) && is_held(6, 0));
+}
+
 static void test_only_paused_push_consumer_can_seek(void **state)
 {
 	struct buf body = BUF_INIT;
@@ -280,6 +291,7 @@ int main(void)
 		T(slowest_group_holds_records_up_to_an_age),
 		T(rewind_invalidates_a_running_scan),
 		T(constant_rewinds_hold_all_records_but_let_scans_finish),
+		T(rewind_under_a_wrong_clock_does_not_hold_records_forever),
 		T(only_paused_push_consumer_can_seek),
 	};
 
