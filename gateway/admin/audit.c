@@ -17,13 +17,8 @@ static void start_survey(struct admin_req *r, enum audit_survey_kind kind,
 {
 	struct audit_survey *s;
 
-	if (shard_client_feature_level(r->env->router->shards) < FEATURE_AUDIT) {
-		admin_fail(r, "feature-level",
-			   "the signed message log requires feature level %d (see quipuctl feature "
-			   "status)",
-			   FEATURE_AUDIT);
+	if (!admin_require_level(r, FEATURE_AUDIT, "the signed message log"))
 		return;
-	}
 	s = r->state = xmalloc(sizeof *s);
 	r->cleanup = free_survey;
 	*s = (struct audit_survey){

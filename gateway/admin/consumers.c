@@ -74,13 +74,8 @@ static struct job *new_job(struct admin_req *r, bool needs_name)
 	const json_t *name = json_object_get(r->in, "consumer");
 	struct job *job;
 
-	if (feature_level(r->env->node) < FEATURE_AUDIT) {
-		admin_fail(r, "feature-level",
-			   "the cluster is at feature level %u, but consumer commands need "
-			   "level %u (see quipuctl feature status)",
-			   feature_level(r->env->node), FEATURE_AUDIT);
+	if (!admin_require_level(r, FEATURE_AUDIT, "managing consumers"))
 		return NULL;
-	}
 	job = xcalloc(1, sizeof *job + node_shard_count(r->env->node) * sizeof *job->offsets);
 	job->r = r;
 	job->name = json_string_value(name);

@@ -69,14 +69,6 @@ int ctl_audit_keys(struct ctl *c)
 	return show_when_signed(c, "audit-keys", show_keys);
 }
 
-static void add_number_cell(struct table *t, const json_t *shard, const char *name)
-{
-	if (json_object_get(shard, name))
-		table_cell(t, "%" PRIu64, ctl_uint(shard, name));
-	else
-		table_cell(t, "-");
-}
-
 static void add_checkpoint_cells(struct table *t, const json_t *shard)
 {
 	char ids[NODE_ID_LIMIT * 3] = "-";
@@ -103,12 +95,12 @@ static void show_status(const json_t *o)
 
 	table_init(&t, "shard start end signed age cosigners witnessed");
 	json_array_foreach(json_object_get(o, "shards"), i, shard) {
-		add_number_cell(&t, shard, "shard");
-		add_number_cell(&t, shard, "start");
-		add_number_cell(&t, shard, "end");
-		add_number_cell(&t, shard, "signed");
+		ctl_add_number_cell(&t, shard, "shard");
+		ctl_add_number_cell(&t, shard, "start");
+		ctl_add_number_cell(&t, shard, "end");
+		ctl_add_number_cell(&t, shard, "signed");
 		add_checkpoint_cells(&t, shard);
-		add_number_cell(&t, shard, "witnessed");
+		ctl_add_number_cell(&t, shard, "witnessed");
 	}
 	table_print(&t, stdout);
 }

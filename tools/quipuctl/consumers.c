@@ -17,15 +17,6 @@ static json_t *consumer_request(const struct ctl *c, const char *command)
 	return request;
 }
 
-/* Adds a cell with a number that may be absent. */
-static void add_number_cell(struct table *t, const json_t *o, const char *field)
-{
-	if (json_object_get(o, field))
-		table_cell(t, "%" PRIu64, ctl_uint(o, field));
-	else
-		table_cell(t, "-");
-}
-
 static void add_time_cell(struct table *t, uint64_t unix_ms)
 {
 	char text[TIMESTAMP_SIZE] = "-";
@@ -70,8 +61,8 @@ static void show_consumers(const json_t *o)
 		table_cell(&t, "%s", ctl_string(consumer, "consumer"));
 		table_cell(&t, "%s", built_in ? "built-in" : "group");
 		table_cell(&t, "%s", state_of(consumer));
-		add_number_cell(&t, built_in ? NULL : consumer, "members");
-		add_number_cell(&t, consumer, "lag");
+		ctl_add_number_cell(&t, built_in ? NULL : consumer, "members");
+		ctl_add_number_cell(&t, consumer, "lag");
 		add_time_cell(&t, commit_ms);
 	}
 	table_print(&t, stdout);
@@ -92,10 +83,10 @@ static void show_shards(const json_t *o)
 
 	table_init(&t, "shard offset end lag paused last_commit");
 	json_array_foreach(json_object_get(consumer, "shards"), i, shard) {
-		add_number_cell(&t, shard, "shard");
-		add_number_cell(&t, shard, "offset");
-		add_number_cell(&t, shard, "end");
-		add_number_cell(&t, shard, "lag");
+		ctl_add_number_cell(&t, shard, "shard");
+		ctl_add_number_cell(&t, shard, "offset");
+		ctl_add_number_cell(&t, shard, "end");
+		ctl_add_number_cell(&t, shard, "lag");
 		table_cell(&t, "%s", json_is_true(json_object_get(shard, "paused")) ? "yes" : "no");
 		add_time_cell(&t, ctl_uint(shard, "commit_ms"));
 	}
@@ -116,8 +107,8 @@ static void show_new_offsets(const json_t *o)
 
 	table_init(&t, "shard new_offset");
 	json_array_foreach(json_object_get(o, "shards"), i, shard) {
-		add_number_cell(&t, shard, "shard");
-		add_number_cell(&t, shard, "offset");
+		ctl_add_number_cell(&t, shard, "shard");
+		ctl_add_number_cell(&t, shard, "offset");
 	}
 	table_print(&t, stdout);
 }

@@ -104,6 +104,9 @@ void ctl_progress_end(void);
 /* Sleeps for the interval between two progress polls. */
 void ctl_poll_delay(void);
 
+/* Appends a cell with the number `name` of the JSON object `o`, or "-" if it is missing. */
+void ctl_add_number_cell(struct table *t, const json_t *o, const char *name);
+
 /* Appends two cells to a table: the "shard" and "leader" fields of the JSON object `s`. */
 void ctl_add_leader_cells(struct table *t, const json_t *s);
 

@@ -9,6 +9,14 @@
 #include <stdio.h>
 #include <string.h>
 
+void ctl_add_number_cell(struct table *t, const json_t *o, const char *name)
+{
+	if (json_object_get(o, name))
+		table_cell(t, "%" PRIu64, ctl_uint(o, name));
+	else
+		table_cell(t, "-");
+}
+
 void ctl_add_leader_cells(struct table *t, const json_t *s)
 {
 	table_cell(t, "%" PRIu64, ctl_uint(s, "shard"));
