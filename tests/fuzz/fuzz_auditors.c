@@ -3,19 +3,12 @@
  *
  * The stored table must always decode, and its names must be valid and unique. */
 #define FSM_FIXTURE_NO_CMOCKA
-#include "base/logf.h"
 #include "services/audit/auditors.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { STEPS_MAX = 200 };
-
-static void no_log(void *arg, const char *line)
-{
-	(void)arg;
-	(void)line;
-}
 
 static void check_table(void)
 {
@@ -44,7 +37,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (auditor_table_get(&table, data, size))
 		AZ(table.count);
-	log_set_sink(no_log, NULL);
 	fsm_fixture_new(0);
 	for (unsigned i = 0; i < STEPS_MAX && cursor_left(&in); i++) {
 		size_t len;

@@ -4,7 +4,6 @@
  * After each step, the list of consumers must decode, and the retention hold must start at the
  * lowest offset in it. A command with an outdated fencing token must be rejected. */
 #define FSM_FIXTURE_NO_CMOCKA
-#include "base/logf.h"
 #include "base/minmax.h"
 #include "services/audit/consumer_fsm.h"
 #include "tests/unit/services/fsm_fixture.h"
@@ -15,12 +14,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const struct consumer_id ids[] = { { "a", "x" },	  { "a", "y" },	    { "b", "x" },
 					  { "", "push" }, { "", "fanout" }, { "", "origin" } };
-
-static void no_log(void *arg, const char *line)
-{
-	(void)arg;
-	(void)line;
-}
 
 static void apply_valid_command(struct cursor *in)
 {
@@ -93,7 +86,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	uint64_t seq = 0;
 	unsigned i;
 
-	log_set_sink(no_log, NULL);
 	fsm_fixture_new(7);
 	add_users();
 	for (i = 0; i < STEPS_MAX && cursor_left(&in); i++) {

@@ -4,7 +4,6 @@
  * Messages from blocked senders must get no inbox number, and those from non-contacts must be
  * flagged as message requests. Inbox numbers must be consecutive and the contact list sorted. */
 #define FSM_FIXTURE_NO_CMOCKA
-#include "base/logf.h"
 #include "services/account/contact.h"
 #include "tests/unit/services/fsm_fixture.h"
 
@@ -17,12 +16,6 @@ struct model {
 	uint64_t seq[PEERS], n;
 	bool filtering; /* the account has set a contact or a setting, which enables filtering */
 };
-
-static void no_log(void *arg, const char *line)
-{
-	(void)arg;
-	(void)line;
-}
 
 static void update_model(struct model *m, const struct contact_cmd *x, const struct result *r)
 {
@@ -135,7 +128,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct model m = { 0 };
 	unsigned i;
 
-	log_set_sink(no_log, NULL);
 	fsm_fixture_new(7);
 	add_users();
 	for (i = 0; i < STEPS_MAX && cursor_left(&in); i++) {

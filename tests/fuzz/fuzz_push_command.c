@@ -4,7 +4,6 @@
  * Each device's endpoint and last notified inbox number must match the model. The consumer offset
  * must not pass the end of the log, and the retry count must equal the number of retry rows. */
 #define FSM_FIXTURE_NO_CMOCKA
-#include "base/logf.h"
 #include "push/command.h"
 #include "push/fsm.h"
 #include "tests/unit/services/fsm_fixture.h"
@@ -18,12 +17,6 @@ struct model {
 	uint64_t seq, n[DEVICES + 1];
 	unsigned retrying;
 };
-
-static void no_log(void *arg, const char *line)
-{
-	(void)arg;
-	(void)line;
-}
 
 static void register_endpoint(struct model *m, uint32_t device, uint8_t len)
 {
@@ -122,7 +115,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct model m = { .active = { false, true, true, true } };
 	unsigned i;
 
-	log_set_sink(no_log, NULL);
 	fsm_fixture_new(7);
 	add_users();
 	for (i = 2; i <= DEVICES; i++)

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/cursor.h"
+#include "base/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/shard/fsm.h"
@@ -79,8 +80,17 @@ static inline void open_shard(void)
 	fx->m.result_data = &reply;
 }
 
+static inline void discard_log_line(void *arg, const char *line)
+{
+	(void)arg;
+	(void)line;
+}
+
 static inline struct fsm_fixture *fsm_fixture_new(uint32_t shard)
 {
+#ifdef FSM_FIXTURE_NO_CMOCKA
+	log_set_sink(discard_log_line, NULL);
+#endif
 	fx = xcalloc(1, sizeof *fx);
 	sim_init(&fx->sim, 1);
 	fx->ds = disk_sim_new(&fx->sim, 0, 1, &disk_sim_fast);
