@@ -73,6 +73,21 @@ def test_objects_are_copied_to_the_origin_and_deleted_there(node, origin):
     assert "origin: 0 to upload" in ctl_media(node, "status").stdout
 
 
+def test_paused_consumer_keeps_uploads_and_deletions_in_its_queue(node, origin):
+    def lag():
+        return node.admin("consumers", consumer="origin")["consumers"][0]["lag"]
+
+    old = upload(node, 100).upload_all()
+    until(lambda: origin_matches(origin, [old]) and lag() == 0, "the first copy")
+    node.admin("consumer-pause", consumer="origin")
+    assert old.call("DELETE").status == 204
+    until(lambda: lag() == 1, "the deletion in the queue")
+    new = [upload(node, 100).upload_all() for _ in range(3)]
+    assert lag() == 4 and origin_matches(origin, [old])
+    node.admin("consumer-resume", consumer="origin")
+    until(lambda: origin_matches(origin, new) and lag() == 0, "an empty queue")
+
+
 def test_downloads_are_redirected_to_a_signed_cdn_url(node, origin):
     u = upload(node, 5000).upload_all()
     response = until(lambda: (a := u.get()).status == 302 and a, "a redirect to the CDN")
