@@ -47,6 +47,10 @@ static const char *const names[COVER_END] = {
 	[COVER_STUCK] = "stuck origin copies",
 	[COVER_CHECKPOINT] = "signed checkpoints verified",
 	[COVER_SIGNERS] = "signer set changes followed",
+	[COVER_COMMIT] = "offsets committed",
+	[COVER_FENCED] = "commits fenced",
+	[COVER_HOLD_EXCEEDED] = "deletions beyond the hold",
+	[COVER_EXPIRED] = "records kept only for readers",
 };
 
 static const struct {

@@ -3,7 +3,8 @@
  *
  * A record may be trimmed or redacted once every device of its account has stored it, its TTL
  * has expired (see latest_wall_ms()), or its account was erased. Each deletion is checked when it
- * is first observed, because by the end of the run every record has been acknowledged. */
+ * is first observed, because by the end of the run every record has been acknowledged.
+ * workload_consumers.c checks the further rules that protect the readers of the log. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
@@ -51,27 +52,6 @@ struct scan {
 	uint32_t shard;
 };
 
-static bool append_record(void *arg, const struct record *rec)
-{
-	struct scan *scan = arg;
-	struct history *h = scan->h;
-
-	if (h->n == h->cap) {
-		h->cap = h->cap ? 2 * h->cap : 256;
-		h->v = xrealloc(h->v, h->cap * sizeof *h->v);
-	}
-	if (rec->offset != h->n)
-		run_fail(scan->run, "shard %u: record %" PRIu64 " instead of %zu", scan->shard,
-			 rec->offset, h->n);
-	if (rec->time_ms + 86400000 < clock_wall_ms(&scan->run->cluster.sim.clock))
-		run_fail(scan->run,
-			 "shard %u: record %" PRIu64 " is backdated by more than a "
-			 "day and would expire early",
-			 scan->shard, rec->offset);
-	record_info_init(&h->v[h->n++], rec, scan->shard);
-	return true;
-}
-
 /* ---- retention -------------------------------------------------------------------- */
 
 /* Returns the latest time that a node may trust: the true time, plus drift, sampling error and
@@ -116,8 +96,67 @@ static bool check_redaction(void *arg, const struct record *rec)
 
 	if (rec->flags & RECORD_REDACTED && !k->redacted_later) {
 		k->redacted_later = true;
+		/* Below FEATURE_AUDIT, redactions are not logged. */
+		if (!k->redaction_logged && !scan->run->p.old_nodes)
+			run_fail(scan->run,
+				 "shard %u: the redaction of record %" PRIu64 " is not logged",
+				 k->shard, k->offset);
 		check_deletion(scan->run, k, scan->node, "redacted");
 	}
+	return true;
+}
+
+static void check_logged_redactions(struct run *r, struct history *h, const struct cmd_retain *c)
+{
+	struct record_info *block = &h->v[c->base + (uint64_t)c->block * DEAD_BLOCK];
+
+	for (uint32_t i = 0; i < 8 * c->bytes_len; i++) {
+		if (!(c->bytes[i / 8] >> i % 8 & 1) || block[i].redaction_logged)
+			continue;
+		block[i].redaction_logged = true;
+		if (block[i].key != r->erased)
+			consumer_workload_check_deletion(r, &block[i], latest_wall_ms(r),
+							 "redacted");
+	}
+}
+
+/* Checks the deletions that a RECORD_TRIM or RECORD_REDACT announces. */
+static void check_logged_deletions(struct run *r, struct history *h, const struct record *rec)
+{
+	struct buf command = BUF_INIT;
+	struct system_cmd c;
+
+	buf_u8(&command, SYSTEM_CMD_RETAIN);
+	buf_put(&command, rec->payload, rec->payload_len);
+	AZ(system_cmd_decode(&c, command.data, command.len, NULL));
+	if (rec->kind == RECORD_REDACT)
+		check_logged_redactions(r, h, &c.retain);
+	for (; rec->kind == RECORD_TRIM && h->trim_logged < c.retain.end; h->trim_logged++)
+		consumer_workload_check_deletion(r, &h->v[h->trim_logged], latest_wall_ms(r),
+						 "trimmed");
+	buf_release(&command);
+}
+
+static bool append_record(void *arg, const struct record *rec)
+{
+	struct scan *scan = arg;
+	struct history *h = scan->h;
+
+	if (h->n == h->cap) {
+		h->cap = h->cap ? 2 * h->cap : 256;
+		h->v = xrealloc(h->v, h->cap * sizeof *h->v);
+	}
+	if (rec->offset != h->n)
+		run_fail(scan->run, "shard %u: record %" PRIu64 " instead of %zu", scan->shard,
+			 rec->offset, h->n);
+	if (rec->time_ms + 86400000 < clock_wall_ms(&scan->run->cluster.sim.clock))
+		run_fail(scan->run,
+			 "shard %u: record %" PRIu64 " is backdated by more than a "
+			 "day and would expire early",
+			 scan->shard, rec->offset);
+	record_info_init(&h->v[h->n++], rec, scan->shard);
+	if (rec->kind == RECORD_TRIM || rec->kind == RECORD_REDACT)
+		check_logged_deletions(scan->run, h, rec);
 	return true;
 }
 
@@ -142,8 +181,14 @@ void history_update(struct run *r, struct shard *s, unsigned node)
 			run_fail(r, "node %u shard %u cannot be read: %s", node, s->id, e.msg);
 		return;
 	}
-	for (; h->trim < trim; h->trim++)
-		check_deletion(r, &h->v[h->trim], node, "trimmed");
+	/* A trim also raises the start of the inboxes. */
+	for (; h->inbox_start < store_inbox_start(s->store); h->inbox_start++) {
+		check_deletion(r, &h->v[h->inbox_start], node, "removed from its inbox");
+		r->coverage.seen[COVER_EXPIRED] += h->inbox_start >= trim;
+	}
+	if (trim > h->trim_logged)
+		run_fail(r, "node %u shard %u: the trim to %" PRIu64 " is not logged", node, s->id,
+			 trim);
 	if (trim > h->trimmed)
 		h->trimmed = trim;
 	store_stats(s->store, &st);
@@ -158,7 +203,7 @@ void history_update(struct run *r, struct shard *s, unsigned node)
 	}
 }
 
-/* Checks that every record in a gap reported to a device existed and was deleted. */
+/* Checks that every record in a gap reported to a device existed and has left its inbox. */
 void history_check_gap(struct run *r, struct device *d, uint64_t from, uint64_t to)
 {
 	uint64_t slot = slot_of_key(d->account);
@@ -169,10 +214,10 @@ void history_check_gap(struct run *r, struct device *d, uint64_t from, uint64_t 
 	for (i = 0; i < h->n && n <= to; i++) {
 		if (h->v[i].key != d->account || h->v[i].n != n)
 			continue;
-		if (h->v[i].offset >= h->trimmed && !h->v[i].redacted_later)
+		if (h->v[i].offset >= h->inbox_start && !h->v[i].redacted_later)
 			run_fail(r,
 				 "device %u.%u received a gap at %" PRIu64
-				 ", but the record still exists",
+				 ", but the record is still in its inbox",
 				 d->account_i, d->number, n);
 		n++;
 	}

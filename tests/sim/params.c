@@ -190,6 +190,16 @@ void params_draw(struct params *p, uint64_t seed)
 	 * a tight send limit would not refill before the run has to settle. */
 	if (p->weight[FAULT_CLOCK] || p->weight[FAULT_CLOCK_LEAP] || p->weight[FAULT_STEP])
 		p->cluster.node.settings.value[QUOTA_SEND_BURST] = QUOTA_BURST_MAX;
+	p->consumers = !p->old_nodes && rand_below(&r, 2);
+	p->rewind_permille = (uint32_t)PICK(&r, 0, 50, 300);
+	p->minimum_ms = PICK(&r, 0, 0, 0, 3000, 8000);
+	p->consumer_hold_ms = PICK(&r, 2000, 86400000, 86400000);
+	/* Retention scans only segments that are sealed and checkpointed. Make that happen early,
+	 * so that deletions compete with the commits. */
+	if (p->consumers) {
+		p->cluster.node.retention.roll_ms = 500;
+		p->cluster.node.checkpoint_age_ms = 500;
+	}
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)
@@ -241,6 +251,11 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 	if (p->push)
 		PRINT(f, indent, "push workload enabled, provider latency up to %" PRIu64 " ms",
 		      p->push_delay_max_us / 1000);
+	if (p->consumers)
+		PRINT(f, indent,
+		      "consumer workload enabled, %u/1000 rewinds, hold %" PRIu64
+		      " ms, minimum retention %" PRIu64 " ms",
+		      p->rewind_permille, p->consumer_hold_ms, p->minimum_ms);
 	if (w->verify_peer_disks)
 		PRINT(f, indent, "%s", "nodes verify their peers' disk IDs");
 	if (p->old_nodes)

@@ -313,6 +313,8 @@ void replicas_check(struct run *r, unsigned node)
 		r->applied[node][i] = applied;
 		check_applied_state(r, s, node);
 		check_cursors(r, s, node);
+		if (store_meta(s->store)->next_offset <= r->history[i].n)
+			consumer_workload_observe(r, &s->fsm);
 	}
 }
 
@@ -409,11 +411,19 @@ static bool add_row(void *arg, const void *key, unsigned klen, const void *val, 
 void replicas_check_end(struct run *r)
 {
 	/* Tables 28 and 29 hold the store's compaction and trim requests. */
-	static const unsigned tables[] = { T_ACCOUNT,	    T_DEVICE, T_DEDUPE,
-					   T_CLUSTER_META,  T_NODE,   T_RETENTION_POLICY,
-					   T_DEDUPE_RESULT, 28,	      29 };
+	static const unsigned tables[] = { T_ACCOUNT,
+					   T_DEVICE,
+					   T_DEDUPE,
+					   T_CLUSTER_META,
+					   T_NODE,
+					   T_RETENTION_POLICY,
+					   T_DEDUPE_RESULT,
+					   T_CONSUMER,
+					   T_CONSUMER_INDEX,
+					   28,
+					   29 };
 	struct node_shard_info first, info;
-	uint64_t rows[9] = { 0 };
+	uint64_t rows[sizeof tables / sizeof *tables] = { 0 };
 	unsigned node, t;
 	uint32_t i;
 
@@ -433,7 +443,7 @@ void replicas_check_end(struct run *r)
 					 "shard %u: nodes 1 and %u end with "
 					 "different roots",
 					 i, node);
-			for (t = 0; t < 9; t++) {
+			for (t = 0; t < sizeof tables / sizeof *tables; t++) {
 				struct rows w = { 0 };
 
 				if (row_walk(node_shard(n, i)->store, tables[t], add_row, &w, &e))

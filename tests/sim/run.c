@@ -355,6 +355,7 @@ static void run_phases(struct run *r)
 	key_workload_start(r);
 	push_workload_start(r);
 	media_workload_start(r);
+	consumer_workload_start(r);
 	chaos_start(r);
 	step_until(r, NULL, r->p.chaos_us);
 	if (failed(r))
@@ -372,6 +373,7 @@ static void run_phases(struct run *r)
 	key_workload_check_end(r);
 	push_workload_check_end(r);
 	media_workload_check_end(r);
+	consumer_workload_check_end(r);
 }
 
 static void report(struct run *r, struct run_result *out)
@@ -459,6 +461,7 @@ void run_seed(uint64_t seed, bool verbose, struct run_result *out)
 	key_workload_release(r);
 	push_workload_release(r);
 	media_workload_release(r);
+	consumer_workload_release(r);
 	check_release(&r->check);
 	replicas_release(r);
 	auditor_release(r);

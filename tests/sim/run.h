@@ -11,6 +11,8 @@
  *	workload_keys.c      device lists and prekeys
  *	workload_push.c      push notifications
  *	workload_media.c     uploads, garbage collection and copies to the CDN origin
+ *	workload_consumers.c committed offsets, the consumer hold and the minimum retention
+ *	auditor.c            signed checkpoints
  *	check.c              checks of acks, deliveries and reads as they occur
  *	check_end.c          final comparison of the logs with the messages that were sent
  *	history.c            a copy of each shard's log, and the retention checks
@@ -55,6 +57,9 @@ struct params {
 	bool groups;		    /* enables the group, key and media workloads */
 	bool push;		    /* enables the push workload */
 	uint64_t push_delay_max_us; /* maximum latency of the push provider */
+	bool consumers;		    /* enables the consumer workload and the policies below */
+	uint32_t rewind_permille;   /* share of commits that move an offset back */
+	uint64_t minimum_ms, consumer_hold_ms;
 };
 void params_draw(struct params *p, uint64_t seed);
 /* Prints a summary of the parameters, with `indent` before each line. */
@@ -105,6 +110,10 @@ enum cover {
 	COVER_INVITATION_DROP,
 	COVER_CHECKPOINT,
 	COVER_SIGNERS,
+	COVER_COMMIT,
+	COVER_FENCED,
+	COVER_HOLD_EXCEEDED,
+	COVER_EXPIRED,
 	COVER_END
 };
 #define COVER_COUNTS 9
@@ -151,15 +160,17 @@ struct record_info {
 		body_hash;
 	uint32_t device, shard, source_shard;
 	uint8_t part, cls, kind;
-	bool redacted;	     /* redacted in the log from which it was read */
-	bool redacted_later; /* since redacted on at least one replica */
+	bool redacted;	       /* redacted in the log from which it was read */
+	bool redacted_later;   /* since redacted on at least one replica */
+	bool redaction_logged; /* listed in a RECORD_REDACT */
 };
 
 struct history {
 	struct record_info *v; /* indexed by offset */
 	size_t n, cap;
-	uint64_t trim;	  /* the trimming of records below this offset has been checked */
-	uint64_t trimmed; /* highest trim offset on any replica */
+	uint64_t trimmed;     /* highest trim offset on any replica */
+	uint64_t inbox_start; /* highest store_inbox_start() on any replica */
+	uint64_t trim_logged; /* end of the latest RECORD_TRIM */
 	uint64_t compactions;
 };
 
@@ -211,6 +222,7 @@ struct run {
 	struct key_workload *keys;
 	struct push_workload *push;
 	struct media_workload *media;
+	struct consumer_workload *consumers;
 	struct rand rand; /* for workloads and faults */
 	uint64_t ids[ACCOUNTS_MAX];
 	struct device *devices[ACCOUNTS_MAX][DEVICES_RUN_MAX];
@@ -314,6 +326,16 @@ void media_workload_release(struct run *r);
 bool media_workload_idle(const struct run *r);
 bool media_workload_converged(const struct run *r);
 void media_workload_check_end(struct run *r);
+
+/* workload_consumers.c */
+void consumer_workload_start(struct run *r);
+/* Notes the commits that a replica has applied. The history must have all of its records. */
+void consumer_workload_observe(struct run *r, struct fsm *m);
+/* Checks a deletion that has just been logged. now_ms is the latest Unix time that it can have. */
+void consumer_workload_check_deletion(struct run *r, const struct record_info *k, uint64_t now_ms,
+				      const char *action);
+void consumer_workload_check_end(struct run *r);
+void consumer_workload_release(struct run *r);
 
 /* device.c */
 struct device *device_new(struct run *r, unsigned account_i, unsigned number);

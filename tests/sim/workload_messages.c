@@ -77,6 +77,21 @@ static bool protect_account(struct run *r, uint64_t account)
 	return ok;
 }
 
+/* Sets a retention policy in every shard. */
+static bool set_policy(struct run *r, enum retain_op op, uint64_t ms)
+{
+	struct cmd cmd = { .type = CMD_RETAIN, .retain = { .op = op, .ttl_ms = ms } };
+	struct result res;
+
+	for (uint32_t shard = 0; shard < r->p.cluster.node.shards; shard++) {
+		uint64_t key = router_shard_key(&r->cluster.nodes[1].route, shard);
+
+		if (!run_command(r, &cmd, key, &res) || res.status)
+			return false;
+	}
+	return true;
+}
+
 bool message_workload_setup(struct run *r)
 {
 	unsigned i, k;
@@ -131,18 +146,12 @@ bool message_workload_setup(struct run *r)
 			if (!run_command(r, &cmd, cmd.account, &res) || res.status)
 				return false;
 	}
+	if (r->p.consumers && (!set_policy(r, RETAIN_MINIMUM, r->p.minimum_ms) ||
+			       !set_policy(r, RETAIN_CONSUMER_HOLD, r->p.consumer_hold_ms)))
+		return false;
 	/* Feature level 1 does not support retention policies. */
-	for (i = 0; i < r->p.accounts && r->p.cluster.node.retention.enabled && !r->p.old_nodes;
-	     i++) {
-		struct cmd cmd = { .type = CMD_RETAIN };
-		struct result res;
-
-		cmd.retain.op = RETAIN_POLICY;
-		cmd.retain.ttl_ms = r->p.ttl_ms;
-		if (!run_command(r, &cmd, r->ids[i], &res) || res.status)
-			return false;
-	}
-	return true;
+	return !r->p.cluster.node.retention.enabled || r->p.old_nodes ||
+	       set_policy(r, RETAIN_POLICY, r->p.ttl_ms);
 }
 
 int account_index(const struct run *r, uint64_t id)
