@@ -215,7 +215,7 @@ bool http_delay_rejection(struct http_req *r)
 /* Only failures are limited. Valid credentials work even when the limit is exhausted, or
  * one client could lock out all others that share its address. Closing the connection
  * discards pipelined requests, and gateway.connect_burst limits new connections. */
-void http_auth_failed(struct http_req *r, const char *detail)
+void http_auth_failed(struct http_req *r, const char *title, const char *detail)
 {
 	const struct rate_limit failures = { "auth-failures",
 					     (uint32_t)r->env->conf->gateway.auth_failures, 1000 };
@@ -223,7 +223,7 @@ void http_auth_failed(struct http_req *r, const char *detail)
 					   http_now_ms(r), NULL);
 
 	if (!wait_ms) {
-		http_problem(r, 401, "token-invalid", "The token was rejected", detail);
+		http_problem(r, 401, "token-invalid", title, detail);
 		return;
 	}
 	r->close = true;

@@ -148,7 +148,7 @@ bool http_authenticate(struct http_req *r)
 		return http_admit_device(r);
 	metric_add_label(M_TOKENS_REJECTED, token_problem(v), 1);
 	if (v == TOKEN_INVALID)
-		http_auth_failed(r, reason);
+		http_auth_failed(r, "The token was rejected", reason);
 	else
 		http_problem(r, 401, token_problem(v), "The token was rejected", reason);
 	return false;

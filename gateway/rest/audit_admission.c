@@ -22,6 +22,7 @@
  * auditor's debt. */
 #define OPEN_REQUESTS_MAX 128
 #define RETRY_MS 1000
+#define TITLE_REJECTED "The auditor credential was rejected"
 #define SURVEY_MS_PER_SHARD 2 /* anonymous surveys cause at most 500 queries per second */
 
 static bool limit_anonymous(struct http_req *r, const struct rate_limit *per_address,
@@ -116,7 +117,10 @@ static void on_checked(struct auditor_check *check, enum auditor_verdict verdict
 
 	reader->authenticated = verdict == AUDITOR_ALLOWED;
 	if (verdict == AUDITOR_DENIED)
-		http_auth_failed(r, "the auditor credential is unknown, revoked or expired");
+		http_auth_failed(
+			r, TITLE_REJECTED,
+			"it is unknown, revoked or expired, or the cluster has been restored "
+			"from a backup; ask the operator for a new one");
 	else if (verdict == AUDITOR_UNAVAILABLE)
 		http_problem_call(r, ERR_UNAVAILABLE);
 	else if (count_open_requests(r, 1) > OPEN_REQUESTS_MAX)
@@ -135,7 +139,7 @@ static void authenticate(struct http_req *r, const char *encoded)
 	if (base64_get(&text, encoded, strlen(encoded)) && text.len)
 		colon = memchr(text.data, ':', text.len);
 	if (!colon) {
-		http_auth_failed(r, "the Basic credentials are not the base64 of NAME:SECRET");
+		http_auth_failed(r, TITLE_REJECTED, "it is not the base64 of NAME:SECRET");
 	} else {
 		size_t name_len = (size_t)(colon - text.data);
 
@@ -170,7 +174,7 @@ void rest_admit_auditor(struct http_req *r)
 	bool has_credential = authorization && strncasecmp(authorization, "Basic ", 6) == 0;
 
 	if (!has_credential && r->route->bearer == HTTP_AUDITOR) {
-		http_problem(r, 401, "token-missing", "The token was rejected",
+		http_problem(r, 401, "token-missing", "The auditor credential is missing",
 			     "the request needs an auditor credential, with Basic authentication");
 		return;
 	}

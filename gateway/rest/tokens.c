@@ -78,7 +78,8 @@ static void on_auth_key_loaded(struct router_call *c, int err, const struct resu
 	/* Both failures get the same response, so that devices cannot be enumerated. */
 	if (res->status || res->records_len != AUTH_DEVICE_RESPONSE_SIZE ||
 	    !signature_is_valid(refresh, res->records + AD_KEY)) {
-		http_auth_failed(r, "unknown device or invalid signature");
+		http_auth_failed(r, "The token was rejected",
+				 "unknown device or invalid signature");
 		return;
 	}
 	/* The limit applies after authentication, so that an attacker cannot exhaust it. Its key
