@@ -442,7 +442,9 @@ static void start_survey(struct http_req *r, enum audit_survey_kind kind)
 	struct audit_survey *s = &((struct audit_reader *)r->data)->survey;
 	size_t shards = shard_client_shard_count(r->env->router->shards);
 
-	rest_audit_charge(r, shards * SURVEY_BYTES_PER_SHARD);
+	/* A cut can write to every shard, so each costs as much as the commit of an offset. */
+	rest_audit_charge(r, shards * (kind == AUDIT_SURVEY_CUT ? AUDITOR_READ_COST_MIN :
+								  SURVEY_BYTES_PER_SHARD));
 	*s = (struct audit_survey){
 		.router = r->env->router, .kind = kind, .done = on_survey_done, .arg = r
 	};
