@@ -409,13 +409,24 @@ static bool adopt_checkpoint(struct witness_task *t, const struct audit_head *he
 	return true;
 }
 
+/* After a restore, a shard has the backup's checkpoint until its replicas sign the next one. A
+ * witness that has cosigned later records of that epoch would reject it as a rollback. */
+static bool predates_restore(const struct witness_task *t, const struct audit_head *head)
+{
+	struct msglog_checkpoint c;
+
+	return !msglog_checkpoint_parse(&c, head->checkpoint.p, cursor_left(&head->checkpoint),
+					NULL) &&
+	       c.id.epoch < feature_epoch(t->client->consumer.node);
+}
+
 static void on_head(struct service_call *call, int err, const struct result *res)
 {
 	struct witness_task *t = call->arg;
 	struct audit_head head;
 
 	if (err || res->status || audit_head_get(&head, res->records, res->records_len, NULL) ||
-	    !adopt_checkpoint(t, &head)) {
+	    predates_restore(t, &head) || !adopt_checkpoint(t, &head)) {
 		/* Without a checkpoint there is nothing to do until the first one is stored. */
 		if (!err && res->status == ST_NOT_FOUND)
 			t->next_round_ms = 0;
