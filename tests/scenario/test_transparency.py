@@ -1,6 +1,7 @@
 """Tests key transparency with real clients. Proofs must stay valid after a leader change, and
 clients must detect a dishonest server, which a proxy imitates by forging or rerouting responses."""
 
+import json
 import shutil
 
 import pytest
@@ -109,6 +110,10 @@ def test_message_reveals_a_split_view_of_the_log(work_dir):
         run([AUDIT, "keys", *state, f"ws://{node.address}"])
         assert "differ from the previous audit" in run(
             [AUDIT, "keys", *state, f"ws://{fork.address}"], want=1).stderr
+        # A server cannot hide a log by announcing fewer shards.
+        heads = json.loads(state[1].read_text())
+        state[1].write_text(json.dumps(heads | {"1": heads["0"]}))
+        assert "fewer logs" in run([AUDIT, "keys", *state, f"ws://{node.address}"], want=1).stderr
         proxy = Proxy(node.address)
         proxy.route = lambda path: fork.address
         users.gateways("alice", [f"ws://{proxy.address}"])

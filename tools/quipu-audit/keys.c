@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #define RATE_PAUSE_S 15 /* wait before retrying a rate-limited request */
+#define RATE_RETRIES_MAX 40
 
 struct audit {
 	struct rest_sync rest;
@@ -31,19 +32,19 @@ struct audit {
 
 static int report_failure(const struct audit *a, uint32_t shard, int status, const char *error)
 {
-	fprintf(stderr, "quipu-audit: shard %u: %s\n", shard, error);
 	if (a->json)
 		printf("{\"shard\":%u,\"valid\":false}\n", shard);
-	return status;
+	return tool_report(status, "shard %u: %s", shard, error);
 }
 
 static int get_json(const struct audit *a, const char *path, json_t **o, struct err *e)
 {
 	struct client_request r = { .method = "GET", .path = path };
-	unsigned status;
+	unsigned status, retries = 0;
 	int rv;
 
-	while ((rv = rest_sync_call(&a->rest, &r, &status, o, e)) && status == 429)
+	while ((rv = rest_sync_call(&a->rest, &r, &status, o, e)) && status == 429 &&
+	       retries++ < RATE_RETRIES_MAX)
 		sleep(RATE_PAUSE_S);
 	return rv;
 }
@@ -115,6 +116,10 @@ static int fetch_tree_head(struct audit *a, uint32_t shard, struct keylog_head *
 	if (!rv && (h->shard != shard || (a->shards && h->shards != a->shards)))
 		rv = err_set(e, ERR_SIGNATURE,
 			     "the tree head has the wrong shard number or shard count");
+	/* The state file has the key and one entry per log. */
+	if (!rv && h->shards + 1 < json_object_size(a->previous))
+		rv = err_set(e, ERR_CORRUPT,
+			     "the cluster has fewer logs than at the previous audit");
 	if (!rv)
 		a->shards = h->shards;
 	json_decref(o);
@@ -232,10 +237,8 @@ static int save_state(const struct audit *a)
 	struct err e;
 	int rv = file_write_atomic(a->state, ".new", text, strlen(text), 0666, 0, &e);
 
-	if (rv)
-		fprintf(stderr, "quipu-audit: cannot save the state file: %s\n", e.msg);
 	free(text);
-	return rv ? AUDIT_USAGE : AUDIT_OK;
+	return rv ? tool_report(AUDIT_USAGE, "cannot save the state file: %s", e.msg) : AUDIT_OK;
 }
 
 static int audit_cluster(struct audit *a)
@@ -246,11 +249,10 @@ static int audit_cluster(struct audit *a)
 
 	if (a->state && access(a->state, F_OK) == 0) {
 		a->previous = json_load_file(a->state, JSON_REJECT_DUPLICATES, &error);
-		if (!a->previous) {
-			fprintf(stderr, "quipu-audit: cannot parse state file %s: %s\n", a->state,
-				error.text);
-			return AUDIT_USAGE;
-		}
+		if (!json_is_string(json_object_get(a->previous, "key")))
+			return tool_report(AUDIT_USAGE, "cannot parse state file %s: %s", a->state,
+					   a->previous ? "`quipu-audit keys` did not write it" :
+							 error.text);
 	}
 	a->current = json_object();
 	do {
