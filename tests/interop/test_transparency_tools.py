@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from conftest import HERE, WAIT_S, until
 from lib import audit_api as api
 from lib.device import new_accounts
+from lib.msglog import Key
 from lib.server import Cluster, Node
 
 GOPATH = Path("/usr/share/gocode")
@@ -61,7 +61,7 @@ def test_go_verifies_checkpoints_tiles_and_proofs_before_and_after_trimming(go_v
         api.wait_signed(node)
         old, key = api.latest_checkpoint(node), node.admin("audit-keys")["shards"][0]["log_key"]
 
-        def verify(first, checkpoint=old.data.decode()):
+        def verify(first, checkpoint=old.encode().decode()):
             return run(go_verifier, f"http://{node.address}/v1/audit/0/", key, credential,
                        str(first), checkpoint)
 
@@ -75,7 +75,8 @@ def test_go_verifies_checkpoints_tiles_and_proofs_before_and_after_trimming(go_v
         api.send_messages(node, sender, offline.account, 200)
         leaves, entries = count_verified(0)
         assert leaves == entries >= 600
-        forged = old.data.decode().replace(f"\n{old.size}\n", f"\n{old.size + 1}\n")
+        forged = old.encode().decode().replace(f"\n{old.size}\n",
+                                               f"\n{old.size + 1}\n")
         assert "invalid signature" in verify(0, forged).stderr
 
         asyncio.run(acknowledge(node, recipient, 400))
@@ -91,9 +92,9 @@ class Litewitness:
 
     def __init__(self, directory, stack):
         self.database, agent = directory / "witness.db", directory / "agent"
-        private_key, key_file = Ed25519PrivateKey.generate(), directory / "key"
+        key, key_file = Key(os.urandom(32)), directory / "key"
         key_file.touch(0o600)
-        key_file.write_bytes(private_key.private_bytes(
+        key_file.write_bytes(key.private.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.OpenSSH,
             serialization.NoEncryption()))
         self.start(stack, "ssh-agent", "-D", "-a", agent)
@@ -104,7 +105,7 @@ class Litewitness:
             self.address = f"127.0.0.1:{unused.getsockname()[1]}"
         self.arguments = ("litewitness", "-db", self.database, "-name", self.NAME, "-ssh-agent",
                           agent, "-key", fingerprint, "-listen", self.address)
-        self.key = api.cosignature_key(self.NAME, private_key)
+        self.key = key.witness_key(self.NAME)
 
     def start(self, stack, *args):
         process = stack.enter_context(subprocess.Popen(args, stdin=subprocess.DEVNULL))

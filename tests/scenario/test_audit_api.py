@@ -42,10 +42,10 @@ class Log:
             first, entries, proof = api.parse_page(fetch(
                 node, f"{self.path}/records?from={len(self.entries)}&size={self.size}",
                 self.auditor))
-            assert api.root_from_range(list(map(api.leaf_hash, entries)), first, self.size,
-                                       proof) == self.checkpoint.root
+            assert msglog.root_from_range(list(map(msglog.leaf_hash, entries)), first, self.size,
+                                          proof) == self.checkpoint.root
             self.entries += entries
-        self.leaves = list(map(api.leaf_hash, self.entries))
+        self.leaves = list(map(msglog.leaf_hash, self.entries))
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +60,7 @@ def ctl(node, *args):
 
 
 def test_pages_hold_the_acknowledged_messages_under_the_signed_root(node, log):
-    assert api.tree_root(log.leaves) == log.checkpoint.root
+    assert msglog.root(log.leaves) == log.checkpoint.root
     for ack in log.acks:
         record = msglog.Metadata(msglog.Reader(log.entries[ack["offset"]]))
         assert (record.sender, record.key, record.seq, record.lamport) == (
@@ -81,7 +81,7 @@ def test_tiles_and_entry_bundles_follow_the_c2sp_layout(node, log):
         assert response.body == b"".join(len(e).to_bytes(2, "big") + e
                                          for e in log.entries[start:end])
         assert response.headers["Cache-Control"] == "no-store"
-    assert fetch(node, f"{log.path}/tile/1/000.p/1") == api.tree_root(log.leaves[:256])
+    assert fetch(node, f"{log.path}/tile/1/000.p/1") == msglog.root(log.leaves[:256])
 
 
 def test_tile_paths_have_one_spelling(node, log):
@@ -101,13 +101,13 @@ def test_tile_paths_have_one_spelling(node, log):
 def test_proofs_and_hashes_verify(node, log):
     for n in 1, 100, 256, log.size - 1:
         proof = fetch(node, f"{log.path}/consistency?from={n}&size={log.size}")
-        assert api.is_consistent(n, api.tree_root(log.leaves[:n]), log.size, log.checkpoint.root,
-                                 api.split_hashes(proof))
+        assert msglog.is_consistent(n, msglog.root(log.leaves[:n]), log.size, log.checkpoint.root,
+                                    msglog.split_hashes(proof))
         proof = fetch(node, f"{log.path}/inclusion?offset={n}&size={log.size}")
-        assert api.root_from_inclusion(log.leaves[n], n, log.size,
-                                       api.split_hashes(proof)) == log.checkpoint.root
+        assert msglog.root_from_inclusion(log.leaves[n], n, log.size,
+                                          msglog.split_hashes(proof)) == log.checkpoint.root
     assert fetch(node, f"{log.path}/hashes?level=3&from=2&count=2", log.auditor) == (
-        api.tree_root(log.leaves[16:24]) + api.tree_root(log.leaves[24:32]))
+        msglog.root(log.leaves[16:24]) + msglog.root(log.leaves[24:32]))
     assert request(node, f"{log.path}/consistency?from=9&size=8").status == 400
     assert request(node, "/v1/audit/2/checkpoint").status == 404
     time_ms = log.acks[200]["time"]

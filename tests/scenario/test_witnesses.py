@@ -1,5 +1,6 @@
 """Tests the submission of checkpoints to outside witnesses (docs/operations/auditing.md)."""
 
+import copy
 import subprocess
 from contextlib import closing
 
@@ -107,7 +108,9 @@ def test_witness_that_saw_another_history_is_reported(setup, growth, reason):
 
 def test_cosignature_by_another_key_is_not_stored(setup):
     witness, before = setup.witnesses[0], setup.assert_witnessed()
-    key, witness.private_key = witness.private_key, setup.witnesses[1].private_key
+    key = witness.private_key
+    witness.private_key = copy.copy(key)    # keeps the key ID
+    witness.private_key.private = setup.witnesses[1].private_key.private
     setup.send()
     setup.wait_event("the response has no valid cosignature")
     assert api.witnessed_checkpoint(setup.cluster.any()).size == before.size

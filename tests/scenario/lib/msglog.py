@@ -1,12 +1,13 @@
 """Records, Merkle trees and signed notes, implemented from the documentation alone. The tests use
-this module to forge histories, so it must share no code with the programs that detect them."""
+this module to check and to forge histories, so it must share no code with the programs."""
 
 import base64
 import copy
 import hashlib
 import struct
 
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 MESSAGE, ERASE, TRIM, REDACT, OPERATOR, SIGNERS = 1, 4, 5, 8, 9, 10
@@ -106,7 +107,7 @@ class Record(Metadata):
                                 self.headers)
 
     def leaf(self):
-        return sha256(b"\0", self.entry())
+        return leaf_hash(self.entry())
 
     def changed(self, **fields):
         other = copy.copy(self)
@@ -127,6 +128,14 @@ def decode_records(data):
 
 # ---- Merkle trees (RFC 6962, section 2.1), as functions of a list of leaf hashes
 
+def leaf_hash(entry):
+    return sha256(b"\0", entry)
+
+
+def node_hash(left, right):
+    return sha256(b"\1", left, right)
+
+
 def _split(n):
     return 1 << (n - 1).bit_length() - 1
 
@@ -135,7 +144,7 @@ def root(leaves):
     if len(leaves) < 2:
         return leaves[0] if leaves else sha256()
     k = _split(len(leaves))
-    return sha256(b"\1", root(leaves[:k]), root(leaves[k:]))
+    return node_hash(root(leaves[:k]), root(leaves[k:]))
 
 
 def subtrees(leaves, level):
@@ -178,10 +187,64 @@ def range_proof(leaves, first, end):
     return range_proof(leaves[:k], first, end) + range_proof(leaves[k:], first - k, end - k)
 
 
+# ---- Verifying proofs
+
+def split_hashes(data):
+    assert len(data) % 32 == 0
+    return [data[i:i + 32] for i in range(0, len(data), 32)]
+
+
+def root_from_inclusion(leaf, index, size, proof):
+    if size == 1:
+        assert not proof
+        return leaf
+    k = _split(size)
+    if index < k:
+        return node_hash(root_from_inclusion(leaf, index, k, proof[:-1]), proof[-1])
+    return node_hash(proof[-1], root_from_inclusion(leaf, index - k, size - k, proof[:-1]))
+
+
+def is_consistent(old_size, old_root, size, root, proof):
+    def roots(m, n, proof, is_old_tree):
+        if m == n:
+            subtree, = proof + [old_root] * is_old_tree
+            return subtree, subtree
+        k = _split(n)
+        if m <= k:
+            old, new = roots(m, k, proof[:-1], is_old_tree)
+            return old, node_hash(new, proof[-1])
+        old, new = roots(m - k, n - k, proof[:-1], False)
+        return node_hash(proof[-1], old), node_hash(proof[-1], new)
+    try:
+        return roots(old_size, size, proof, True) == (old_root, root) if old_size else not proof
+    except (ValueError, IndexError):
+        return False
+
+
+def root_from_range(leaves, first, size, proof):
+    """Returns the root, given consecutive leaves and the range proof of a page."""
+    proof = iter(proof)
+
+    def subtree(low, high):
+        if high <= first or low >= first + len(leaves):
+            return next(proof)
+        if high - low == 1:
+            return leaves[low - first]
+        middle = low + _split(high - low)
+        return node_hash(subtree(low, middle), subtree(middle, high))
+    root = subtree(0, size)
+    assert next(proof, None) is None
+    return root
+
+
 # ---- Signed notes (c2sp.org/signed-note and tlog-cosignature)
 
 def b64(data):
     return base64.b64encode(data).decode()
+
+
+def _cosigned_message(text, time_s):
+    return f"cosignature/v1\ntime {time_s}\n{text}".encode()
 
 
 class Key:
@@ -200,7 +263,7 @@ class Key:
         return f"— {name} {b64(self._id(name, 1) + self.private.sign(text.encode()))}\n"
 
     def cosign(self, name, text, time_s):
-        signature = self.private.sign(f"cosignature/v1\ntime {time_s}\n{text}".encode())
+        signature = self.private.sign(_cosigned_message(text, time_s))
         return f"— {name} {b64(self._id(name, 4) + struct.pack('>Q', time_s) + signature)}\n"
 
 
@@ -220,6 +283,32 @@ class Note:
     def number(self):
         """The size of a checkpoint, or the version of a signer set."""
         return int(self.lines[1])
+
+    size = number
+
+    @property
+    def origin(self):
+        return self.lines[0]
+
+    @property
+    def root(self):
+        return base64.b64decode(self.lines[2])
+
+    def is_signed_by(self, verifier_key):
+        name, key_id, key = verifier_key.split("+", 2)
+        key = base64.b64decode(key)
+        for _, signer, signature in map(str.split, self.signatures):
+            signature = base64.b64decode(signature)
+            if (signer, signature[:4].hex()) != (name, key_id):
+                continue
+            try:
+                Ed25519PublicKey.from_public_bytes(key[1:]).verify(
+                    signature[-64:], self.text.encode() if key[0] == 1 else
+                    _cosigned_message(self.text, int.from_bytes(signature[4:12], "big")))
+                return True
+            except InvalidSignature:
+                pass
+        return False
 
     def for_tree(self, leaves):
         """Returns this checkpoint for another tree, with the now invalid signatures."""
