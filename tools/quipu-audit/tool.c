@@ -90,6 +90,8 @@ int tool_load_trust(struct tool *t)
 	rv = file_read_all(t->trust_path, TRUST_BYTES_MAX, &text, &e);
 	if (!rv)
 		rv = msglog_trust_parse(&t->trust, text.data, text.len, &e);
+	if (!rv)
+		sha256(text.data, text.len, t->trust_sha256);
 	buf_release(&text);
 	if (!rv)
 		return AUDIT_OK;
@@ -135,7 +137,7 @@ int tool_open(struct tool *t)
 			"exactly one of --server, --backup and --bundle is required");
 	if (t->live.n_servers && !t->live.credential && !t->public_only)
 		return cli_usage_error("--server requires --credential");
-	if (tool_load_trust(t))
+	if (!t->trust.pins && tool_load_trust(t))
 		return AUDIT_USAGE;
 	if (audit_state_load(&t->state, t->state_path, &t->trust, &e))
 		return tool_report(AUDIT_USAGE, "%s", e.msg);

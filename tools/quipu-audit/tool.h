@@ -59,6 +59,7 @@ struct tool {
 
 	/* Set by tool_open(). */
 	struct msglog_trust trust;
+	uint8_t trust_sha256[SHA256_LEN];
 	struct audit_state state; /* Empty without --state. */
 	struct source *source;
 	uint32_t first_shard, end_shard; /* The range that --shard selects. */
@@ -68,7 +69,7 @@ struct tool {
  * error and returns the exit status. main() calls tool_close(). */
 int tool_open(struct tool *t);
 void tool_close(struct tool *t);
-/* The first step of tool_open(), for a command that needs no source. */
+/* The first step of tool_open(), for a command that needs no source, or not yet. */
 int tool_load_trust(struct tool *t);
 
 /* Initializes a reader with the shard's saved state and --accept-epoch. */

@@ -5,6 +5,8 @@
  * --signers. Neither is trusted. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
+#include "base/map.h"
+#include "base/minmax.h"
 #include "base/os/file.h"
 #include "base/proto/msglog_proof.h"
 #include "log/segment/frame.h"
@@ -19,10 +21,12 @@
 #include <unistd.h>
 
 #define SETS_SEARCHED_MAX 4096 /* signer sets that may have signed the checkpoint of a proof */
+#define CATCH_UP_MS 10000 /* wait for a cluster whose checkpoint is older than that of a proof */
 
 struct signers_store {
 	const struct tool *tool;
 	uint32_t shard;
+	struct map notes; /* version -> struct buf; the sets that have been read */
 };
 
 static char *signers_path(const struct signers_store *store, uint64_t version)
@@ -31,29 +35,52 @@ static char *signers_path(const struct signers_store *store, uint64_t version)
 			 version);
 }
 
-/* Reads a signer set from the source and copies it to the directory, or reads it from there. */
-static int fetch_signers(void *arg, uint64_t version, struct buf *out, struct err *e)
+static int read_signers(const struct signers_store *store, uint64_t version, struct buf *out,
+			struct err *e)
 {
-	const struct signers_store *store = arg;
-	const struct tool *t = store->tool;
 	struct audit_request request = { .op = AUDIT_Q_SIGNERS, .from = version };
-	char *path = t->proof.signers_dir ? signers_path(store, version) : NULL;
-	struct buf note = BUF_INIT;
-	int rv = t->source ? source_query(t->source, store->shard, &request, &note, e) :
-			     file_read_all(path, NOTE_MAX, &note, e);
+	char *path;
+	int rv;
 
-	if (!rv && t->source && path) {
-		if (mkdir(t->proof.signers_dir, 0777) && errno != EEXIST)
-			rv = err_errno(e, errno, "cannot create directory %s",
-				       t->proof.signers_dir);
-		else
-			rv = file_write_atomic(path, ".new", note.data, note.len, 0666, 0, e);
-	}
-	if (!rv)
-		buf_put(out, note.data, note.len);
-	buf_release(&note);
+	if (store->tool->source)
+		return source_query(store->tool->source, store->shard, &request, out, e);
+	path = signers_path(store, version);
+	rv = file_read_all(path, NOTE_MAX, out, e);
 	free(path);
 	return rv;
+}
+
+static int fetch_signers(void *arg, uint64_t version, struct buf *out, struct err *e)
+{
+	struct signers_store *store = arg;
+	struct buf *note = map_get(&store->notes, version);
+
+	if (!note) {
+		note = xcalloc(1, sizeof *note);
+		map_put(&store->notes, version, note);
+		if (read_signers(store, version, note, e))
+			return e->code;
+	}
+	buf_put(out, note->data, note->len);
+	return 0;
+}
+
+static int save_signers(const struct signers_store *store, struct err *e)
+{
+	const char *dir = store->tool->proof.signers_dir;
+
+	if (mkdir(dir, 0777) && errno != EEXIST)
+		return err_errno(e, errno, "cannot create directory %s", dir);
+	MAP_FOREACH(slot, &store->notes) {
+		const struct buf *note = slot->val;
+		char *path = signers_path(store, slot->key);
+		int rv = file_write_atomic(path, ".new", note->data, note->len, 0666, 0, e);
+
+		free(path);
+		if (rv)
+			return rv;
+	}
+	return 0;
 }
 
 static uint64_t latest_saved_version(const struct signers_store *store)
@@ -72,8 +99,8 @@ static uint64_t latest_saved_version(const struct signers_store *store)
 }
 
 /* Verifies a checkpoint with the newest signer set, up to version `latest`, that accepts it. */
-static int verify_checkpoint(struct signers_store *store, uint64_t latest, struct cursor note,
-			     struct msglog_checkpoint *c, struct err *e)
+static int search_signers(struct signers_store *store, uint64_t latest, struct cursor note,
+			  struct msglog_checkpoint *c, struct err *e)
 {
 	const struct msglog_trust *trust = &store->tool->trust;
 	struct msglog_pin pin = trust->pins[store->shard];
@@ -94,6 +121,41 @@ static int verify_checkpoint(struct signers_store *store, uint64_t latest, struc
 	}
 	return err_set(e, ERR_SIGNATURE, "no known signer set accepts its checkpoint: %s",
 		       rejection.msg);
+}
+
+static int report_error(const char *object, const struct err *e)
+{
+	if (e->code == ERR_CLOSED)
+		return AUDIT_INTERRUPTED;
+	return tool_report(e->code == ERR_SIGNATURE || e->code == ERR_FORMAT ||
+					   e->code == ERR_CORRUPT ?
+				   AUDIT_FAILED :
+				   AUDIT_UNAVAILABLE,
+			   "%s: %s", object, e->msg);
+}
+
+/* Verifies the checkpoint of a proof, and returns the exit status. `r` has the latest signer set of
+ * the source, and is NULL without a source. The sets are saved only after they have passed, so that
+ * a source cannot replace those that earlier proofs need. */
+static int verify_checkpoint(const struct tool *t, const struct reader *r, uint32_t shard,
+			     struct cursor note, struct msglog_checkpoint *c)
+{
+	struct signers_store store = { .tool = t, .shard = shard };
+	int status = AUDIT_OK;
+	struct err e;
+
+	map_init(&store.notes);
+	if (search_signers(&store, r ? r->signers.version : latest_saved_version(&store), note, c,
+			   &e))
+		status = report_error("cannot verify the proof", &e);
+	else if (r && t->proof.signers_dir && save_signers(&store, &e))
+		status = tool_report(AUDIT_USAGE, "cannot save the signer sets: %s", e.msg);
+	MAP_FOREACH(slot, &store.notes) {
+		buf_release(slot->val);
+		free(slot->val);
+	}
+	map_release(&store.notes);
+	return status;
 }
 
 /* ---- prove ------------------------------------------------------------------------------- */
@@ -126,7 +188,6 @@ static int build_proof(struct tool *t, struct reader *r, struct msglog_proof *pr
 	struct audit_request request = { .op = AUDIT_Q_INCLUSION,
 					 .from = proof->index,
 					 .size = r->end };
-	struct signers_store store = { t, r->shard };
 	struct buf hashes = BUF_INIT;
 	struct msglog_checkpoint c;
 	struct audit_head head;
@@ -144,50 +205,48 @@ static int build_proof(struct tool *t, struct reader *r, struct msglog_proof *pr
 	    !msglog_checkpoint_parse(&c, head.witnessed.p, cursor_left(&head.witnessed), NULL) &&
 	    c.size == r->end)
 		proof->checkpoint = head.witnessed;
-	if (msglog_proof_verify_inclusion(proof, e))
-		return e->code;
-	return verify_checkpoint(&store, r->signers.version, proof->checkpoint, &c, e);
+	return msglog_proof_verify_inclusion(proof, e);
 }
 
-static int report_error(const char *object, const struct err *e)
+static int print_proof(struct tool *t, struct reader *r, struct msglog_proof *proof)
 {
-	if (e->code == ERR_CLOSED)
-		return AUDIT_INTERRUPTED;
-	return tool_report(e->code == ERR_SIGNATURE || e->code == ERR_FORMAT ||
-					   e->code == ERR_CORRUPT ?
-				   AUDIT_FAILED :
-				   AUDIT_UNAVAILABLE,
-			   "%s: %s", object, e->msg);
+	struct msglog_checkpoint c;
+	struct buf text = BUF_INIT;
+	struct err e;
+	int status;
+
+	if (build_proof(t, r, proof, &e))
+		return report_error("cannot build the proof", &e);
+	status = verify_checkpoint(t, r, r->shard, proof->checkpoint, &c);
+	if (status)
+		return status;
+	msglog_proof_put(&text, proof);
+	if (file_write_all(STDOUT_FILENO, text.data, text.len, "the proof", &e))
+		status = tool_report(AUDIT_USAGE, "%s", e.msg);
+	buf_release(&text);
+	return status;
 }
 
 /* Prints the proof if the shard has the record. Returns AUDIT_INCOMPLETE if it does not. */
 static int prove_in_shard(struct tool *t, uint32_t shard, const uint8_t *mid)
 {
 	uint64_t end = t->source->bounds[shard].end;
-	struct buf entry = BUF_INIT, text = BUF_INIT;
+	struct buf entry = BUF_INIT;
 	enum reader_event event = READER_FAILED;
 	struct msglog_proof proof = { 0 };
 	int status = AUDIT_INCOMPLETE;
 	struct reader r;
-	struct err e;
 
 	tool_reader_init(t, &r, shard);
 	if (!reader_update(&r, mid ? end : t->proof.offset < end ? t->proof.offset + 1 : 0))
 		event = find_record(t, &r, mid, &entry, &proof.index);
 	proof.entry = cursor_of(entry.data, entry.len);
-	if (event == READER_FAILED) {
+	if (event == READER_FAILED)
 		status = tool_report_finding(&r.finding);
-	} else if (event == READER_RECORD && build_proof(t, &r, &proof, &e)) {
-		status = report_error("cannot build the proof", &e);
-	} else if (event == READER_RECORD) {
-		msglog_proof_put(&text, &proof);
-		status = file_write_all(STDOUT_FILENO, text.data, text.len, "the proof", &e) ?
-				 tool_report(AUDIT_USAGE, "%s", e.msg) :
-				 AUDIT_OK;
-	}
+	else if (event == READER_RECORD)
+		status = print_proof(t, &r, &proof);
 	reader_release(&r);
 	buf_release(&entry);
-	buf_release(&text);
 	return status;
 }
 
@@ -219,6 +278,7 @@ int cmd_prove(struct tool *t)
 static void print_record(const struct tool *t, const struct record *r,
 			 const struct msglog_checkpoint *c)
 {
+	static const uint8_t no_mid[sizeof r->mid];
 	char mid[33], sender[17], recipient[17];
 	const char *key;
 	json_t *o, *v;
@@ -233,11 +293,20 @@ static void print_record(const struct tool *t, const struct record *r,
 		      (json_int_t)c->id.epoch, "checkpoint_size", (json_int_t)c->size, "signed_at",
 		      result_time(c->time_s), "cosignatures", (int)c->cosignatures, "witnesses",
 		      (int)c->witnesses, "compared_with_log", t->source != NULL);
+	/* The server's own records lack some of the fields. */
+	if (!r->sender) {
+		json_object_del(o, "from");
+		json_object_del(o, "device");
+	}
+	if (!r->key)
+		json_object_del(o, "to");
+	if (!memcmp(r->mid, no_mid, sizeof no_mid))
+		json_object_del(o, "mid");
 	if (t->json) {
 		json_dumpf(o, stdout, JSON_COMPACT);
 		putchar('\n');
 	} else {
-		puts(t->source ? "The proof is valid, and the latest checkpoint extends it." :
+		puts(t->source ? "The proof is valid, and the source's checkpoint extends it." :
 				 "The proof is valid. It was not compared with the current log.");
 		json_object_foreach(o, key, v) {
 			if (json_is_string(v))
@@ -275,34 +344,64 @@ static int check_current(const struct reader *r, const struct msglog_checkpoint 
 			   r->shard);
 }
 
-static int check_signatures(struct tool *t, struct cursor note, struct msglog_checkpoint *c)
+/* Like reader_update(), but gives a cluster time to reach the checkpoint of the proof. A deposed
+ * leader may serve an older one for a moment, and witnesses sign later than the nodes. */
+static enum finding_class catch_up(struct reader *r, const struct msglog_checkpoint *c)
 {
-	struct signers_store store = { t, c->id.shard };
-	struct reader r;
-	struct err e;
-	int status = AUDIT_OK;
+	enum finding_class class = reader_update(r, 0);
 
-	if (t->source) {
-		reader_init(&r, t->source, &t->trust, store.shard, NULL);
-		if (reader_update(&r, 0))
-			status = tool_report_finding(&r.finding);
-	}
-	if (!status &&
-	    verify_checkpoint(&store, t->source ? r.signers.version : latest_saved_version(&store),
-			      note, c, &e))
-		status = report_error(t->argv[0], &e);
-	if (!status && t->source)
-		status = check_current(&r, c);
+	if (class || r->end >= c->size || r->checkpoint.id.epoch > c->id.epoch)
+		return class;
+	r->source->patience_ms = min_u64(r->source->patience_ms, CATCH_UP_MS);
+	class = reader_update(r, c->size);
+	return class == FINDING_UNAVAILABLE ? reader_update(r, 0) : class;
+}
+
+/* `r` is NULL without a source. */
+static int check_signatures(const struct tool *t, struct reader *r, struct cursor note,
+			    struct msglog_checkpoint *c)
+{
+	int status;
+
+	if (r && catch_up(r, c))
+		return tool_report_finding(&r->finding);
+	status = verify_checkpoint(t, r, c->id.shard, note, c);
+	if (status && status != AUDIT_USAGE && !t->live.n_servers)
+		tool_report(status,
+			    "the signers may have changed since %s was written; "
+			    "use --server to fetch their keys",
+			    r ? r->source->name : t->proof.signers_dir);
+	if (!status && r)
+		status = check_current(r, c);
 	/* Witnesses also vouch for the checkpoints that a witnessed one extends. */
-	if (!status && c->witnesses < t->trust.witness_quorum && !(t->source && c->size <= r.end))
-		status = tool_report(
-			AUDIT_UNAVAILABLE,
-			"%s: its checkpoint has %u of %u required witness cosignatures; "
-			"check it against the cluster after the witnesses have signed",
-			t->argv[0], c->witnesses, t->trust.witness_quorum);
-	if (t->source)
-		reader_release(&r);
+	if (status || c->witnesses >= t->trust.witness_quorum || (r && c->size <= r->end))
+		return status;
+	return tool_report(AUDIT_UNAVAILABLE,
+			   "%s: its checkpoint has %u of %u required witness cosignatures; "
+			   "check it against the cluster after the witnesses have signed",
+			   t->argv[0], c->witnesses, t->trust.witness_quorum);
+}
+
+/* Opens the source for the proof's shard only, because a bundle may lack the others. */
+static int check_with_source(struct tool *t, struct cursor note, struct msglog_checkpoint *c)
+{
+	struct reader r;
+	int status;
+
+	t->public_only = true;
+	t->shard = c->id.shard;
+	status = tool_open(t);
+	if (status)
+		return status;
+	reader_init(&r, t->source, &t->trust, t->shard, NULL);
+	status = check_signatures(t, &r, note, c);
+	reader_release(&r);
 	return status;
+}
+
+static bool has_source(const struct tool *t)
+{
+	return t->live.n_servers || t->backup || t->bundle;
 }
 
 static int check_proof(struct tool *t, const struct buf *text, struct buf *entry)
@@ -324,7 +423,8 @@ static int check_proof(struct tool *t, const struct buf *text, struct buf *entry
 	if (record_get_entry(&record, entry->data, entry->len))
 		return tool_report(AUDIT_FAILED, "%s: the entry is not a record", t->argv[0]);
 	record.offset = proof.index;
-	status = check_signatures(t, proof.checkpoint, &c);
+	status = has_source(t) ? check_with_source(t, proof.checkpoint, &c) :
+				 check_signatures(t, NULL, proof.checkpoint, &c);
 	if (!status)
 		print_record(t, &record, &c);
 	return status;
@@ -332,15 +432,13 @@ static int check_proof(struct tool *t, const struct buf *text, struct buf *entry
 
 int cmd_check_proof(struct tool *t)
 {
-	bool has_source = t->live.n_servers || t->backup || t->bundle;
 	struct buf text = BUF_INIT, entry = BUF_INIT;
 	struct err e;
 	int status;
 
-	if (!has_source && !t->proof.signers_dir)
+	if (!has_source(t) && !t->proof.signers_dir)
 		return cli_usage_error("specify --server, --backup, --bundle or --signers");
-	t->public_only = true;
-	status = has_source ? tool_open(t) : tool_load_trust(t);
+	status = tool_load_trust(t);
 	if (!status && file_read_all(t->argv[0], MSGLOG_PROOF_MAX, &text, &e))
 		status = tool_report(AUDIT_USAGE, "%s", e.msg);
 	if (!status)
