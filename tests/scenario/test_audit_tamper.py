@@ -5,19 +5,19 @@ The forgeries come from lib/forgery.py, which recomputes all checksums. Most are
 ways: as a backup, as an export bundle, and by a lying gateway.
 """
 
-import asyncio
 import base64
 import contextlib
 import copy
 import json
 import os
+import re
 import shutil
 import subprocess
 
 import pytest
 
 from lib import msglog
-from lib.audit_api import wait_signed
+from lib.audit_api import Witness, send_messages, wait_signed
 from lib.device import new_accounts
 from lib.forgery import BackupLog, LyingGateway, write_bundle
 from lib.msglog import Key, Note
@@ -39,13 +39,7 @@ def run(program, *args, status=0):
 
 def send(node, sender, recipient, n, size=2000, **fields):
     """Returns the acknowledgements."""
-    async def send_all():
-        await sender.connect(node.address)
-        acks = [await sender.send(recipient.account, os.urandom(size), **fields)
-                for _ in range(n)]
-        await sender.close()
-        return acks
-    return asyncio.run(send_all())
+    return send_messages(node, sender, recipient.account, n, size, **fields)
 
 
 class Auditor:
@@ -186,6 +180,13 @@ class Forger:
         assert (self.directory / "state").read_bytes() == self.victim.state.read_bytes()
         return result["findings"][0]
 
+    def require_witness(self):
+        """Returns the key of a new witness, and a trust file that requires it."""
+        witness, trust = Key(os.urandom(32)), self.directory / "trust"
+        trust.write_text(self.victim.trust.read_text() +
+                         f"witness {witness.witness_key('witness.example')}\nwitness-quorum 1\n")
+        return witness, trust
+
     def append(self, kind, payload=b"", key=0):
         """Appends a system record."""
         last = self.log.records[-1]
@@ -260,6 +261,18 @@ def test_change_with_recomputed_hashes_is_located_by_earlier_audits_or_a_copy(
     assert forger.expect("tree", victim.sizes[0])["offset_end"] == victim.sizes[1]
     exact = forger.expect("tree", victim.offset, "--compare", victim.backups[-1])
     assert exact["offset_end"] == victim.offset + 1
+
+
+@pytest.mark.parametrize("form, width", [("backup", 16), ("bundle", 2)])
+def test_forged_leaf_is_located_by_the_intact_hashes_above_it(victim, tmp_path, form, width):
+    """`width` is the number of leaves under the lowest inner hash that the form stores."""
+    forger, at = Forger(victim, tmp_path, form), victim.offset
+    forger.log.inner_leaves = forger.log.leaves
+    CHANGES["payload"][1](forger.log.records, at)
+    forger.log.rehash()
+    first = at - at % width
+    assert forger.expect("tree", first)["offset_end"] == first + width
+    assert forger.expect("tree", at, "--compare", victim.backups[-1])["offset_end"] == at + 1
 
 
 def retention_entry(op, *numbers):
@@ -404,10 +417,7 @@ def test_return_to_a_retired_signer_set_fails(liar, victim):
 
 
 def test_witness_must_have_cosigned_the_same_history(forger, victim, tmp_path):
-    witness, log = Key(os.urandom(32)), forger.log
-    trust = tmp_path / "trust"
-    trust.write_text(victim.trust.read_text() +
-                     f"witness {witness.witness_key('witness.example')}\nwitness-quorum 1\n")
+    (witness, trust), log = forger.require_witness(), forger.log
     live = forger.form == "gateway"
     result = forger.verify("--trust", trust, status=UNCHECKED if live else FAILED)
     assert finding(result)[1] == ("stale" if live else "witness")
@@ -420,7 +430,17 @@ def test_witness_must_have_cosigned_the_same_history(forger, victim, tmp_path):
             "--signers", tmp_path).stdout)
     victim.run("check-proof", tmp_path / "proof", "--trust", trust, "--signers", tmp_path)
     fork(forger, victim.keys(1, 2))
-    assert finding(forger.verify("--trust", trust, status=FAILED))[1] == "fork"
+    f, = forger.verify("--trust", trust, "--state", tmp_path / "new", status=FAILED)["findings"]
+    assert (f["check"], f["offset"], f["offset_end"]) == ("fork", 0, log.witnessed.size)
+    assert open(f"{f['evidence']}/witnessed.checkpoint", "rb").read() == log.witnessed.encode()
+
+
+def test_old_witnessed_checkpoint_does_not_hide_a_change(forger, victim):
+    (witness, trust), log = forger.require_witness(), forger.log
+    log.witnessed = log.checkpoint.for_tree(log.leaves[:3])
+    log.witnessed.signatures = [witness.cosign("witness.example", log.witnessed.text, 7)]
+    CHANGES["payload"][1](log.records, victim.offset)
+    forger.expect("stale", 3, "--trust", trust, status=UNCHECKED)
 
 
 # ---- Events during a run, in an order that the test controls
@@ -458,6 +478,24 @@ def test_trim_that_overtakes_the_reader_passes(liar, victim):
     shard, = liar.verify(status=VERIFIED, on_request=trim)["shards"]
     assert shard["redacted"] == 1 and shard["records"] == LyingGateway.PAGE_RECORDS + 1
     assert shard["unseen_records"] == shard["size"] - shard["records"]
+
+
+def test_fork_during_a_run_saves_both_of_its_checkpoints(liar, victim, tmp_path):
+    first = liar.log.checkpoint.encode()
+    liar.append(msglog.OPERATOR, b"{}")
+    routes = []
+
+    def fork_after_reading(route):
+        if route == "head" and "records" in routes:
+            routes.clear()
+            fork(liar, victim.keys(1, 2))
+        routes.append(route)
+
+    f, = liar.verify("--state", tmp_path / "new", status=FAILED,
+                     on_request=fork_after_reading)["findings"]
+    assert f["check"] == "fork"
+    assert [open(f"{f['evidence']}/{name}.checkpoint", "rb").read()
+            for name in ("verified", "conflicting")] == [first, liar.log.checkpoint.encode()]
 
 
 def test_records_that_stay_unsigned_are_reported(liar, victim):
@@ -555,6 +593,65 @@ def test_forged_proof_is_rejected(liar, victim, tmp_path):
     assert "does not extend" in check(entry, FAILED, *victim.server())
 
 
+def prove(forger, offset, *args):
+    """Returns the path of the proof."""
+    with forger.source() as source:
+        (forger.directory / "proof").write_text(forger.victim.run(
+            "prove", *source, "--shard", forger.victim.shard, "--offset", offset, *args).stdout)
+    return forger.directory / "proof"
+
+
+def test_proof_of_a_system_record_is_checked_with_a_bundle_of_one_shard(victim, tmp_path):
+    forger = Forger(victim, tmp_path, "bundle")
+    forger.append(msglog.OPERATOR, b"{}")
+    vars(forger.log.records[-1]).update(sender=0, mid=bytes(16))
+    victim.sign(forger.log, victim.keys(1, 2))
+    proof = prove(forger, forger.log.end - 1)
+    proven = json.loads(victim.run("check-proof", "--json", proof, "--bundle",
+                                   tmp_path / "bundle").stdout)
+    assert proven["kind"] == "operator" and not {"from", "device", "to", "mid"} & {*proven}
+
+
+def test_check_proof_waits_for_a_deposed_leader_to_be_replaced(liar, victim):
+    proof, latest, routes = prove(liar, 3), liar.log.checkpoint, []
+    liar.log.checkpoint = BackupLog(victim.backups[0], victim.shard).checkpoint
+
+    def replace_leader(route):
+        routes.append(route)
+        if routes.count("head") == 3:
+            liar.log.checkpoint = latest
+
+    with liar.source(on_request=replace_leader) as source:
+        victim.run("check-proof", proof, *source, "--timeout", WAIT_S)
+    liar.log.checkpoint = BackupLog(victim.backups[0], victim.shard).checkpoint
+    with liar.source() as source:
+        assert "rollback" in victim.run("check-proof", proof, *source, status=FAILED).stderr
+
+
+def test_source_cannot_replace_the_saved_signer_sets(liar, victim, tmp_path):
+    proof = prove(liar, 3, "--signers", tmp_path)
+
+    def forge_after_the_head(route):
+        if route == f"signers/{len(liar.log.signers)}":
+            liar.log.signers[-1] = signer_set(liar.log.signers[-1], new_keys(), False)
+
+    with liar.source(on_request=forge_after_the_head) as source:
+        victim.run("check-proof", proof, *source, "--signers", tmp_path, status=FAILED)
+    victim.run("check-proof", proof, "--signers", tmp_path)
+
+
+def test_proof_by_later_signers_suggests_the_server(liar, victim, tmp_path):
+    prove(liar, 3, "--signers", tmp_path)
+    keys, log = new_keys(), liar.log
+    log.signers.append(victim.cosign(signer_set(log.signers[-1], keys, True), victim.keys(1, 2)))
+    victim.sign(log, keys)
+    offline = "check-proof", prove(liar, 3), "--signers", tmp_path
+    assert "use --server" in victim.run(*offline, status=FAILED).stderr
+    with liar.source() as source:
+        victim.run(*offline, *source)
+    victim.run(*offline)
+
+
 # ---- Honest clusters
 
 def test_retention_raises_no_alarm(work_dir):
@@ -595,6 +692,19 @@ def test_retention_raises_no_alarm(work_dir):
         node.finish()
 
 
+def restore(auditor, backup):
+    """Restores the auditor's single node with its keys, and waits for the new epoch."""
+    node, old = auditor.node, auditor.directory / "old"
+    node.stop()
+    node.data.rename(old)
+    run("quipuctl", "--from", backup, "--data", node.data, "restore")
+    for key in old.glob("*.key"):
+        shutil.copy(key, node.data)
+    node.start()
+    until(lambda: not re.search(r"^signers \d+ 1 ", node.admin("audit-trust")["trust"], re.M),
+          "the signer sets of the new epoch")
+
+
 def test_restore_is_reported_until_it_is_accepted(work_dir):
     node = Node(work_dir / "data", [*SETTINGS, "shards.count=1"]).start()
     try:
@@ -605,14 +715,9 @@ def test_restore_is_reported_until_it_is_accepted(work_dir):
         backup = auditor.back_up("backup")
         send(node, sender, recipient, 7)
         lost = auditor.audit()["shards"][0]["size"] - kept
-        node.stop()
-        node.data.rename(work_dir / "old")
-        run("quipuctl", "--from", backup, "--data", node.data, "restore")
-        for key in (work_dir / "old").glob("*.key"):
-            shutil.copy(key, node.data)
-        node.start()
-        until(lambda: node.admin("audit-trust")["trust"] != auditor.trust.read_text(),
-              "the signer set of the new epoch")
+        restore(auditor, backup)
+        refusal = auditor.run("verify", *auditor.server(), status=UNCHECKED).stderr
+        assert "auditor credential was rejected" in refusal and "restored" in refusal
         auditor.enroll(node)
 
         for _ in range(2):
@@ -626,6 +731,41 @@ def test_restore_is_reported_until_it_is_accepted(work_dir):
         assert finding(old)[1] == "older"
     finally:
         node.finish()
+
+
+def test_witness_cosigns_a_restored_log_once_it_knows_the_new_origins(work_dir):
+    with contextlib.closing(Witness("a.example")) as witness:
+        node = Node(work_dir / "data", [
+            *SETTINGS, "shards.count=3", f"witness.servers={witness.setting}", "witness.quorum=1",
+            "witness.interval_ms=20ms"]).start()
+        try:
+            auditor = Auditor(node, work_dir)
+            backup = auditor.back_up("backup")      # has no witnessed checkpoint
+            witness.register(node)
+            node.auditor()                          # a record in shard 0 that will be lost
+            wait_signed(node, "witnessed")
+            auditor.audit()
+            witness.statuses.clear()
+            restore(auditor, backup)
+            auditor.enroll(node)
+            until(lambda: 404 in witness.statuses, "a submission of the new epoch")
+            assert "larger tree" not in node.process.log
+            unwitnessed = auditor.verify(*auditor.server(), "--shard", 0, "--timeout", 1,
+                                         status=UNCHECKED)
+            assert finding(unwitnessed) == (0, "stale", 0)
+
+            witness.register(node)
+            text = auditor.run("verify", *auditor.server(), "--state", auditor.state,
+                               status=RESTORED).stdout
+            assert text.count("--accept-epoch") == 1
+            assert re.search(r"Shard 1 and 1 more: the epoch changed .*; no verified record", text)
+            text = auditor.run("verify", *auditor.server(), "--state", auditor.state,
+                               "--accept-epoch").stdout
+            assert "The restore is accepted" in text and "conflicting" not in text
+            assert [s["witnesses"] for s in auditor.audit()["shards"]] == [1, 1, 1]
+            assert len(witness.trees) == 2 * 3
+        finally:
+            node.finish()
 
 
 def test_key_rotation_node_replacement_and_moves_raise_no_alarm(work_dir):
@@ -663,10 +803,8 @@ def test_key_rotation_node_replacement_and_moves_raise_no_alarm(work_dir):
                     sum("node 2" in c["change"] for c in changes) > 1)
 
 
-def test_gateway_cannot_avoid_the_witnesses_by_reporting_a_short_log(liar, victim, tmp_path):
-    witness, trust = Key(os.urandom(32)), tmp_path / "trust"
-    trust.write_text(victim.trust.read_text() +
-                     f"witness {witness.witness_key('witness.example')}\nwitness-quorum 1\n")
+def test_gateway_cannot_avoid_the_witnesses_by_reporting_a_short_log(liar, victim):
+    _, trust = liar.require_witness()
     fork(liar, victim.keys(1, 2))
     liar.log.records.clear()
     result = liar.verify("--trust", trust, status=UNCHECKED)

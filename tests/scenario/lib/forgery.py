@@ -41,8 +41,11 @@ class Log:
 
     start, records  the first retained offset, and the records from there on
     leaves          the stored leaf hashes, from offset 0
+    inner_leaves    if set, the leaves from which a backup or bundle computes the higher levels
     checkpoint, witnessed, signers   Notes; `signers` lists all versions
     """
+
+    inner_leaves = None
 
     def true_leaves(self):
         return self.leaves[:self.start] + [r.leaf() for r in self.records]
@@ -173,7 +176,7 @@ class BackupLog(Log):
 
     def _put_log_rows(self):
         for level in range(0, len(self.leaves).bit_length(), 4):
-            hashes = msglog.subtrees(self.leaves, level)
+            hashes = msglog.subtrees(level and self.inner_leaves or self.leaves, level)
             for i in range(0, len(hashes), 16):
                 self.rows[TREE, bytes([level]) + be64(i // 16)] = (
                     b"".join(hashes[i:i + 16]).ljust(512, b"\0") +
@@ -251,7 +254,7 @@ def write_bundle(path, log):
                       for data in (r.encode() for r in log.records))
     notes = b"".join(struct.pack("<I", len(note)) + note
                      for note in (log.head(), *(signers.encode() for signers in log.signers)))
-    hashes = b"".join(msglog.root(leaves[end - (1 << level):end])
+    hashes = b"".join(msglog.root((level and log.inner_leaves or leaves)[end - (1 << level):end])
                       for end in range(1, len(leaves) + 1)
                       for level in range((end & -end).bit_length()))
     entries = [bytes(56)] * log.catalog["shards"]

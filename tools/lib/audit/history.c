@@ -17,11 +17,6 @@
 #define HISTORY_FORMAT 1
 #define SHARD_BYTES_MAX (8 * NOTE_MAX) /* in the file */
 
-static struct cursor note_of(const struct buf *b)
-{
-	return cursor_of(b->data, b->len);
-}
-
 /* Forgets the tree that leaves the smallest gap relative to its age, so that the spacing of the
  * remaining ones grows with their age. */
 static void thin_trees(struct shard_history *s)
@@ -245,27 +240,30 @@ int history_save(struct history *s, struct err *e)
 	return rv ? err_wrap(e, "cannot save state file %s", s->path) : 0;
 }
 
-char *history_save_evidence(const struct history *s, uint32_t shard, struct cursor checkpoint,
-			    struct cursor signers, struct err *e)
+char *history_save_evidence(const struct history *s, uint32_t shard,
+			    const struct audit_head *verified, const struct audit_head *conflicting,
+			    struct err *e)
 {
 	const struct {
 		const char *name;
 		struct cursor note;
 	} files[] = {
-		{ "verified.checkpoint", note_of(&s->shards[shard].checkpoint_note) },
-		{ "verified.signers", note_of(&s->shards[shard].signers_note) },
-		{ "conflicting.checkpoint", checkpoint },
-		{ "conflicting.signers", signers },
+		{ "verified.checkpoint", verified->checkpoint },
+		{ "verified.signers", verified->signers },
+		{ "conflicting.checkpoint", conflicting->checkpoint },
+		{ "conflicting.signers", conflicting->signers },
+		{ "witnessed.checkpoint", conflicting->witnessed },
 	};
-	struct hash_part pair[] = { { files[0].note.p, cursor_left(&files[0].note) },
-				    { checkpoint.p, cursor_left(&checkpoint) } };
+	struct hash_part parts[sizeof files / sizeof *files];
 	char hex[17], *dir;
 	tlog_hash id;
 	unsigned i;
 	int rv = 0;
 
 	/* The name depends on the contents, so that no run overwrites the evidence of another. */
-	sha256_parts(pair, 2, id);
+	for (i = 0; i < sizeof files / sizeof *files; i++)
+		parts[i] = (struct hash_part){ files[i].note.p, cursor_left(&files[i].note) };
+	sha256_parts(parts, i, id);
 	dir = xasprintf("%s.evidence-%u-%s", s->path ? s->path : "quipu-audit", shard,
 			hex_encode(hex, id, 8));
 	if (mkdir(dir, 0777) && errno != EEXIST)
@@ -273,8 +271,8 @@ char *history_save_evidence(const struct history *s, uint32_t shard, struct curs
 	for (i = 0; i < sizeof files / sizeof *files && !rv; i++) {
 		char *path = xasprintf("%s/%s", dir, files[i].name);
 
-		rv = file_write_atomic(path, ".new", files[i].note.p, cursor_left(&files[i].note),
-				       0666, 0, e);
+		if (parts[i].n)
+			rv = file_write_atomic(path, ".new", parts[i].p, parts[i].n, 0666, 0, e);
 		free(path);
 	}
 	if (!rv && !file_sync_parent(dir, e))

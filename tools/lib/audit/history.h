@@ -9,6 +9,7 @@
 #define QUIPU_TOOLS_LIB_AUDIT_HISTORY_H
 
 #include "base/proto/msglog.h"
+#include "services/audit/audit.h"
 
 #define HISTORY_TREES_MAX 32
 
@@ -55,9 +56,10 @@ int history_put(struct buf *out, const struct history *s, struct err *e);
 /* Replaces the file atomically if the state has changed. Returns 0 or an I/O error. */
 int history_save(struct history *s, struct err *e);
 
-/* Writes the shard's checkpoint, a conflicting one, and their signer sets to a new directory next
- * to the file. Returns its path, which the caller frees, or NULL with an error. */
-char *history_save_evidence(const struct history *s, uint32_t shard, struct cursor checkpoint,
-			    struct cursor signers, struct err *e);
+/* Writes the notes of two conflicting heads to a new directory next to the file, omitting empty
+ * ones. Returns its path, which the caller frees, or NULL with an error. */
+char *history_save_evidence(const struct history *s, uint32_t shard,
+			    const struct audit_head *verified, const struct audit_head *conflicting,
+			    struct err *e);
 
 #endif

@@ -5,7 +5,6 @@
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
-#include "base/os/file.h"
 #include "tools/lib/display.h"
 #include "tools/lib/table.h"
 
@@ -15,8 +14,7 @@
 #include <string.h>
 #include <time.h>
 
-#define TEXT_MAX 1024		  /* bytes of one text from the log */
-#define TRUST_FILE_MAX (4u << 20) /* bytes */
+#define TEXT_MAX 1024 /* bytes of one text from the log */
 
 static const struct {
 	const char *name, *headline;
@@ -265,11 +263,31 @@ static json_t *findings_json(const struct audit_result *result)
 	return list;
 }
 
-static json_t *finding_text(const json_t *f)
+/* Findings that have no offset can be the same in many shards, and then share a line. */
+static bool share_line(const json_t *a, const json_t *b)
 {
-	char place[80] = "";
+	return !json_object_get(a, "offset") && !json_object_get(b, "offset") &&
+	       !json_object_get(a, "evidence") && !json_object_get(b, "evidence") &&
+	       !strcmp(get_text(a, "message"), get_text(b, "message"));
+}
 
-	if (get_number(f, "offset_end") > get_number(f, "offset") + 1)
+/* Returns the line for finding number `index`, or NULL if an earlier line covers it. */
+static json_t *finding_text(const json_t *findings, size_t index)
+{
+	const json_t *f = json_array_get(findings, index), *other;
+	char place[80] = "";
+	size_t i, others = 0;
+
+	json_array_foreach(findings, i, other) {
+		if (i == index || !share_line(f, other))
+			continue;
+		if (i < index)
+			return NULL;
+		others++;
+	}
+	if (others)
+		snprintf(place, sizeof place, " and %zu more", others);
+	else if (get_number(f, "offset_end") > get_number(f, "offset") + 1)
 		snprintf(place, sizeof place, ", between offsets %" PRIu64 " and %" PRIu64,
 			 get_number(f, "offset"), get_number(f, "offset_end") - 1);
 	else if (json_object_get(f, "offset"))
@@ -319,40 +337,43 @@ static json_t *notes_json(const struct audit_result *result, const json_t *shard
 	return notes;
 }
 
-static json_t *trust_digest(const char *path)
+static json_t *summary_json(const struct audit_result *result, const json_t *shards,
+			    const json_t *findings)
 {
-	char hex[2 * SHA256_LEN + 1];
-	uint8_t digest[SHA256_LEN];
-	struct buf file = BUF_INIT;
-	bool read = !file_read_all(path, TRUST_FILE_MAX, &file, NULL);
+	uint64_t records = total(shards, "records");
 
-	if (read)
-		sha256(file.data, file.len, digest);
-	buf_release(&file);
-	return read ? json_string(hex_encode(hex, digest, sizeof digest)) : json_null();
+	switch (result_verdict(result)) {
+	case VERDICT_VERIFIED:
+		/* An accepted restore is the only finding that leaves this verdict. */
+		return text("%" PRIu64 " %s signed checkpoints, and every deletion is logged "
+			    "(shards read: %zu of %u).%s",
+			    records, records == 1 ? "record matches the" : "records match the",
+			    json_array_size(shards), result->tool->trust.shards,
+			    json_array_size(findings) ? " The restore is accepted." : "");
+	case VERDICT_RESTORED:
+		return text("If the operator confirms the restore, pass --accept-epoch once.");
+	default:
+		return finding_text(findings, 0);
+	}
 }
 
 json_t *result_json(const struct audit_result *result)
 {
 	const struct tool *t = result->tool;
 	enum verdict verdict = result_verdict(result);
-	json_t *shards = json_array(), *findings = findings_json(result), *summary;
-	char cluster[33];
+	json_t *shards = json_array(), *findings = findings_json(result);
+	char cluster[33], digest[2 * SHA256_LEN + 1];
 	uint32_t i;
 
 	for (i = t->first_shard; i < t->end_shard; i++)
 		json_array_append_new(shards, shard_json(i, &result->shards[i]));
-	summary = verdict != VERDICT_VERIFIED ?
-			  finding_text(json_array_get(findings, 0)) :
-			  text("%" PRIu64 " records in %zu of %u shards match signed checkpoints, "
-			       "and every deletion is logged.",
-			       total(shards, "records"), json_array_size(shards), t->trust.shards);
-	return json_pack("{s:s,s:s,s:o,s:o,s:s,s:o,s:o,s:o?,s:I,s:o,s:o,s:o,s:O,s:O}", "verdict",
+	return json_pack("{s:s,s:s,s:o,s:o,s:s,s:o,s:s,s:o?,s:I,s:o,s:o,s:o,s:O,s:O}", "verdict",
 			 verdicts[verdict].name, "headline", verdicts[verdict].headline, "summary",
-			 summary, "source", text("%s", t->source->name), "cluster",
+			 summary_json(result, shards, findings), "source",
+			 text("%s", t->source->name), "cluster",
 			 hex_encode(cluster, t->trust.cluster, sizeof t->trust.cluster), "time",
 			 result_time(clock_wall_ms(&clock_real) / 1000), "trust_sha256",
-			 trust_digest(t->trust_path), "state",
+			 hex_encode(digest, t->trust_sha256, SHA256_LEN), "state",
 			 t->verify.history ? text("%s", t->verify.history) : NULL, "records",
 			 (json_int_t)total(shards, "records"), "findings", findings, "notes",
 			 notes_json(result, shards), "shards", shards, "operator_actions",
@@ -384,20 +405,22 @@ static void print_shards(const json_t *shards)
 void result_print(const json_t *result, bool details)
 {
 	const json_t *findings = json_object_get(result, "findings"), *v;
-	bool verified = !strcmp(get_text(result, "verdict"), verdicts[VERDICT_VERIFIED].name);
 	size_t i;
 
 	if (details)
 		print_shards(json_object_get(result, "shards"));
 	printf("%s. %s\n", get_text(result, "headline"), get_text(result, "summary"));
 	json_array_foreach(findings, i, v) {
-		json_t *line = finding_text(v);
+		json_t *line = finding_text(findings, i);
+		bool restore = !strcmp(get_text(v, "check"), finding_name(FINDING_EPOCH));
 
-		/* The summary of any other verdict is its first finding. */
-		if (i || (verified && details))
+		if (line && !json_equal(line, json_object_get(result, "summary")))
 			printf("%s\n", json_string_value(line));
 		if (json_object_get(v, "evidence"))
-			printf("The conflicting checkpoints are in %s\n", get_text(v, "evidence"));
+			printf("  The %s are in %s\n",
+			       restore ? "checkpoints from before and after the restore" :
+					 "conflicting checkpoints",
+			       get_text(v, "evidence"));
 		json_decref(line);
 	}
 	if (details)

@@ -73,26 +73,64 @@ static struct audit_head decode_head(const struct buf *encoded)
 	return head;
 }
 
-static void save_evidence(struct pass *p, const struct buf *conflicting_head)
+/* `verified_head` is the encoded head that the other one contradicts. If it is NULL or empty, that
+ * is the checkpoint of the history. */
+static void save_evidence(struct pass *p, const struct buf *verified_head,
+			  const struct buf *conflicting_head)
 {
-	struct audit_head head = decode_head(conflicting_head);
+	const struct shard_history *h = p->history;
+	struct audit_head conflicting = decode_head(conflicting_head);
+	struct audit_head verified = {
+		.signers = cursor_of(h->signers_note.data, h->signers_note.len),
+		.checkpoint = cursor_of(h->checkpoint_note.data, h->checkpoint_note.len),
+	};
 	struct err e;
 
-	p->result->outcome.evidence = history_save_evidence(&p->v->history, p->shard,
-							    head.checkpoint, head.signers, &e);
+	if (verified_head && verified_head->len)
+		verified = decode_head(verified_head);
+	if (!cursor_left(&verified.checkpoint) && !cursor_left(&conflicting.witnessed))
+		return;
+	p->result->outcome.evidence = history_save_evidence(&p->v->history, p->shard, &verified,
+							    &conflicting, &e);
 	if (!p->result->outcome.evidence)
 		tool_report(AUDIT_FAILED, "cannot save the conflicting checkpoints: %s", e.msg);
 }
 
-static void locate_change(struct pass *p, uint64_t end)
+/* Narrows a range with earlier audits and --compare, and adds it to the finding. */
+static void locate_change(struct pass *p, struct suspect_range range)
 {
-	static const struct shard_history none;
-	struct outcome *outcome = &p->result->outcome;
+	unsigned i;
 
-	outcome->offset = 0;
-	outcome->offset_end = end;
-	tree_locate_change(p->source, p->shard, p->restored ? &none : p->history, p->v->reference,
-			   &outcome->offset, &outcome->offset_end);
+	for (i = 0; i < p->n_prefixes; i++)
+		suspect_range_narrow(&range, p->history->trees[i].size, p->history->trees[i].root);
+	if (p->v->reference)
+		suspect_range_compare(&range, p->v->reference);
+	if (range.end) {
+		p->result->outcome.offset = range.first;
+		p->result->outcome.offset_end = range.end;
+	}
+}
+
+static void locate_forged_hashes(struct pass *p)
+{
+	struct suspect_range range = { .source = p->source, .shard = p->shard };
+
+	suspect_range_descend(&range, &p->reader.checkpoint, p->reader.finding.offset);
+	locate_change(p, range);
+}
+
+/* The rejected checkpoint contradicts either the previous one or the witnessed one. */
+static void locate_fork(struct pass *p)
+{
+	const struct shard_state *previous = &p->reader.state;
+	struct cursor text = decode_head(&p->reader.rejected_head).witnessed;
+	struct suspect_range range = { p->source, p->shard, 0, previous->size };
+	struct note witnessed;
+
+	if (!note_parse(&witnessed, text.p, cursor_left(&text), NULL))
+		range.end = max_u64(range.end, witnessed.size);
+	suspect_range_narrow(&range, previous->size, previous->root);
+	locate_change(p, range);
 }
 
 static bool report_finding(struct pass *p)
@@ -105,11 +143,11 @@ static bool report_finding(struct pass *p)
 						VERDICT_INCOMPLETE,
 	       finding_name(f->class), f->offset, "%s", f->message);
 	if (f->class == FINDING_TREE)
-		locate_change(p, p->reader.checkpoint.size);
-	if (f->class == FINDING_FORK && p->reader.state.size)
-		locate_change(p, p->reader.state.size);
-	if ((f->class == FINDING_FORK || f->class == FINDING_ROLLBACK) && p->history->n_trees)
-		save_evidence(p, &p->reader.rejected_head);
+		locate_forged_hashes(p);
+	if (f->class == FINDING_FORK)
+		locate_fork(p);
+	if (f->class == FINDING_FORK || f->class == FINDING_ROLLBACK)
+		save_evidence(p, &p->reader.head, &p->reader.rejected_head);
 	return false;
 }
 
@@ -177,8 +215,9 @@ static bool check_older_copy(struct pass *p)
 			       "the first %" PRIu64
 			       " records differ from those of an earlier audit",
 			       h->trees[i].size);
-			locate_change(p, h->trees[i].size);
-			save_evidence(p, &p->reader.head);
+			locate_change(p, (struct suspect_range){ p->source, p->shard, 0,
+								 h->trees[i].size });
+			save_evidence(p, NULL, &p->reader.head);
 			return false;
 		}
 	}
@@ -232,26 +271,25 @@ static bool check_restore(struct pass *p)
 	uint64_t size = history_size(h);
 	uint64_t kept = p->n_prefixes ? h->trees[p->n_prefixes - 1].size : 0;
 	bool accepted = p->v->tool->accept_epoch;
-	char lost[64];
+	char loss[128] = "no verified record is lost";
 
 	s->restored = true;
 	s->previous_epoch = h->id.epoch;
 	s->lost_max = size - kept;
 	s->lost_min = min_u64(s->lost_max, max_u64(1, size - min_u64(size, p->restore_end)));
-	if (s->lost_min == s->lost_max)
-		snprintf(lost, sizeof lost, "%" PRIu64, s->lost_max);
-	else
-		snprintf(lost, sizeof lost, "%" PRIu64 " to %" PRIu64, s->lost_min, s->lost_max);
+	if (s->lost_min < s->lost_max)
+		snprintf(loss, sizeof loss,
+			 "verified records lost: %" PRIu64 " to %" PRIu64 " of %" PRIu64,
+			 s->lost_min, s->lost_max, size);
+	else if (s->lost_max)
+		snprintf(loss, sizeof loss, "verified records lost: %" PRIu64 " of %" PRIu64,
+			 s->lost_max, size);
 	report(p, accepted ? VERDICT_VERIFIED : VERDICT_RESTORED, finding_name(FINDING_EPOCH),
-	       s->lost_max ? kept : FINDING_NO_OFFSET,
-	       "the epoch changed from %u to %u, and %s of the %" PRIu64
-	       " verified records are lost; %s",
-	       h->id.epoch, p->reader.checkpoint.id.epoch, lost, size,
-	       accepted ? "accepted with --accept-epoch" :
-			  "if the operator confirms the restore, pass --accept-epoch once");
+	       s->lost_max ? kept : FINDING_NO_OFFSET, "the epoch changed from %u to %u; %s",
+	       h->id.epoch, p->reader.checkpoint.id.epoch, loss);
 	if (s->lost_max && !strcmp(s->outcome.check, finding_name(FINDING_EPOCH))) {
 		s->outcome.offset_end = size - s->lost_min + 1;
-		save_evidence(p, &p->reader.head);
+		save_evidence(p, NULL, &p->reader.head);
 	}
 	return accepted;
 }
@@ -441,8 +479,8 @@ static void advance(struct pass *p)
 	p->position->next = p->reader.state.next;
 	p->position->lamport = p->reader.state.lamport;
 	p->position->trimmed = p->summary.trimmed;
-	history_advance(&p->v->history, p->shard, p->n_prefixes, p->reader.state.next,
-			head.checkpoint, head.signers);
+	history_advance(&p->v->history, p->shard, p->n_prefixes,
+			max_u64(p->seen, p->reader.state.next), head.checkpoint, head.signers);
 }
 
 static void run_pass(struct pass *p, const struct source_bounds *bounds)
@@ -464,11 +502,16 @@ static void run_pass(struct pass *p, const struct source_bounds *bounds)
 		return;
 	if (p->older)
 		report(p, VERDICT_INCOMPLETE, "older", FINDING_NO_OFFSET,
-		       "this copy (epoch %u, %" PRIu64 " records) is older than the state file "
-		       "(epoch %u, %" PRIu64 " records), so it cannot be proved to be the same "
+		       "this copy (epoch %u, size %" PRIu64 ") is older than the state file "
+		       "(epoch %u, size %" PRIu64 "), so it cannot be proved to be the same "
 		       "history; omit --state to verify the copy by itself",
 		       s->checkpoint.id.epoch, s->checkpoint.size, p->history->id.epoch,
 		       history_size(p->history));
+	else if (p->reader.end < p->seen)
+		/* An old witnessed checkpoint must not exempt known records from verification. */
+		report(p, VERDICT_INCOMPLETE, "stale", p->reader.end,
+		       "no witnessed checkpoint covers the records from this offset on, although "
+		       "an earlier audit verified them");
 	else if (passed)
 		advance(p);
 }

@@ -27,15 +27,17 @@ int tree_prove_prefix(struct source *source, const struct verified_tree *tree,
 struct hash_reader {
 	struct source *source;
 	uint32_t shard;
+	uint64_t first; /* offset of the subtree that is read */
 	bool failed;
 };
 
 static void read_hash(void *arg, unsigned level, uint64_t i, tlog_hash out)
 {
-	struct audit_request request = {
-		.op = AUDIT_Q_HASHES, .level = (uint8_t)level, .from = i, .count = 1
-	};
 	struct hash_reader *r = arg;
+	struct audit_request request = { .op = AUDIT_Q_HASHES,
+					 .level = (uint8_t)level,
+					 .from = (r->first >> level) + i,
+					 .count = 1 };
 	struct buf hash = BUF_INIT;
 	struct err e;
 
@@ -48,46 +50,59 @@ static void read_hash(void *arg, unsigned level, uint64_t i, tlog_hash out)
 	buf_release(&hash);
 }
 
-static bool stored_root(struct source *source, uint32_t shard, uint64_t size, tlog_hash root)
+/* [first, end) must be a subtree as defined by RFC 6962, section 2.1. */
+static bool stored_root(struct source *source, uint32_t shard, uint64_t first, uint64_t end,
+			tlog_hash root)
 {
-	struct hash_reader r = { source, shard, false };
+	struct hash_reader r = { source, shard, first, false };
 
-	tlog_root(size, read_hash, &r, root);
+	tlog_root(end - first, read_hash, &r, root);
 	return !r.failed;
 }
 
-/* Moves one bound of the range to `size`, depending on whether the source's tree of that size has
- * the right root. Returns false if the source lacks the hashes. */
-static bool narrow(struct source *source, uint32_t shard, uint64_t size, const tlog_hash right,
-		   uint64_t *first, uint64_t *end)
+void suspect_range_descend(struct suspect_range *range, const struct msglog_checkpoint *checkpoint,
+			   uint64_t offset)
 {
-	tlog_hash root;
+	tlog_hash proven, left, right, parent;
 
-	if (!stored_root(source, shard, size, root))
+	range->first = 0;
+	range->end = checkpoint->size;
+	memcpy(proven, checkpoint->root, sizeof proven);
+	while (range->end - range->first > 1) {
+		uint64_t middle = range->first +
+				  (1ull << (63 - __builtin_clzll(range->end - range->first - 1)));
+
+		if (!stored_root(range->source, range->shard, range->first, middle, left) ||
+		    !stored_root(range->source, range->shard, middle, range->end, right))
+			return;
+		tlog_node(left, right, parent);
+		if (memcmp(parent, proven, sizeof parent))
+			return;
+		memcpy(proven, offset < middle ? left : right, sizeof proven);
+		*(offset < middle ? &range->end : &range->first) = middle;
+	}
+}
+
+bool suspect_range_narrow(struct suspect_range *range, uint64_t size, const tlog_hash root)
+{
+	tlog_hash stored;
+
+	if (size <= range->first || size >= range->end ||
+	    !stored_root(range->source, range->shard, 0, size, stored))
 		return false;
-	*(memcmp(root, right, sizeof root) ? end : first) = size;
+	*(memcmp(stored, root, sizeof stored) ? &range->end : &range->first) = size;
 	return true;
 }
 
-void tree_locate_change(struct source *source, uint32_t shard, const struct shard_history *history,
-			struct source *reference, uint64_t *first, uint64_t *end)
+void suspect_range_compare(struct suspect_range *range, struct source *reference)
 {
-	tlog_hash right;
-	unsigned i;
+	uint64_t common = min_u64(range->source->bounds[range->shard].end,
+				  reference->bounds[range->shard].end);
+	tlog_hash root;
+	uint64_t size;
 
-	for (i = 0; i < history->n_trees; i++) {
-		const struct verified_tree *tree = &history->trees[i];
-
-		if (tree->size > *first && tree->size < *end)
-			narrow(source, shard, tree->size, tree->root, first, end);
-	}
-	while (reference && *first + 1 < *end) {
-		uint64_t size =
-			min_u64(*first + (*end - *first) / 2,
-				min_u64(source->bounds[shard].end, reference->bounds[shard].end));
-
-		if (size <= *first || !stored_root(reference, shard, size, right) ||
-		    !narrow(source, shard, size, right, first, end))
-			break;
-	}
+	do
+		size = min_u64(range->first + (range->end - range->first) / 2, common);
+	while (size > range->first && stored_root(reference, range->shard, 0, size, root) &&
+	       suspect_range_narrow(range, size, root));
 }

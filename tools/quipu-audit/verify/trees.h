@@ -10,10 +10,25 @@
 int tree_prove_prefix(struct source *source, const struct verified_tree *tree,
 		      const struct msglog_checkpoint *checkpoint, bool *is_prefix, struct err *e);
 
-/* Narrows [*first, *end), a range that contains the first offset at which the source's stored
- * hashes are wrong. The right hashes are those of `history` and of `reference`, which may be NULL.
- * The range stays wider if hashes are unavailable. The result is a diagnosis, not a proof. */
-void tree_locate_change(struct source *source, uint32_t shard, const struct shard_history *history,
-			struct source *reference, uint64_t *first, uint64_t *end);
+/* A range that contains the first offset at which a source's stored hashes are wrong. It comes from
+ * hashes that the source chose, so it is a diagnosis and not a proof. The functions that narrow it
+ * leave it wider if hashes are unavailable. */
+struct suspect_range {
+	struct source *source;
+	uint32_t shard;
+	uint64_t first, end;
+};
+
+/* Sets the range to the smallest subtree around `offset` whose hash the checkpoint proves. That is
+ * the whole tree if the stored hashes were recomputed up to the root. */
+void suspect_range_descend(struct suspect_range *range, const struct msglog_checkpoint *checkpoint,
+			   uint64_t offset);
+
+/* Narrows the range with the right root of the first `size` records. Returns false if that size is
+ * not inside the range, or if the source lacks the hashes. */
+bool suspect_range_narrow(struct suspect_range *range, uint64_t size, const tlog_hash root);
+
+/* Narrows the range by bisection with the hashes of an intact source. */
+void suspect_range_compare(struct suspect_range *range, struct source *reference);
 
 #endif
