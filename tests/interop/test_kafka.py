@@ -3,6 +3,7 @@ rebalances, leader kills, a full restart, a pause and a seek, while messages are
 
 import asyncio
 import contextlib
+import itertools
 import json
 import os
 import subprocess
@@ -16,7 +17,7 @@ from conftest import HERE
 from lib.device import new_accounts
 from lib.kafka import Connection
 from lib.server import Cluster
-from lib.waiting import until
+from lib.waiting import until, until_async
 
 SHARDS = 6
 SETTLE_S = 90   # clients back off for a long time while all nodes are down
@@ -37,15 +38,16 @@ class Writer:
         self.rounds = 0
 
     async def _submit(self, fields):
-        for attempt in range(10 * SETTLE_S):
-            try:
+        attempts = itertools.count()
+
+        async def try_next_node():
+            attempt = next(attempts)
+            with contextlib.suppress(Exception):
                 if attempt or not self.device.reader:
                     await self.device.close()
                     await self.device.connect(self.cluster.nodes[attempt % 3 + 1].address)
                 return await self.device.submit(fields)
-            except Exception:
-                await asyncio.sleep(0.1)
-        raise AssertionError("no node accepted the message")
+        return await until_async(try_next_node, "a node to accept the message", SETTLE_S)
 
     async def _run(self, stop):
         while not stop.is_set():
