@@ -1,6 +1,7 @@
-/* Fuzzes the Kafka server on node 1 of a simulated cluster of two nodes and two shards. The input
- * is a script of requests and raw bytes on several connections, new records, leadership transfers,
- * revocations and delays.
+/* Fuzzes the Kafka server on node 1 of a simulated cluster with two shards. The input is a script
+ * of requests and raw bytes on several connections, new records, leadership transfers, revocations
+ * and delays. Starting the cluster dominates the time of a run, so there is a second node only if
+ * the input begins with the byte TWO_NODES.
  *
  * Each response must be one frame with the correlation ID of its request. A session without a
  * credential must receive no record, and no router call may outlive the server. */
@@ -20,7 +21,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-#define NODES 2
+#define NODES_MAX 2
+#define TWO_NODES 0xff
 #define SHARDS 2
 #define CONNECTIONS 4
 #define STEPS_MAX 200
@@ -54,7 +56,8 @@ struct script {
 	struct conf conf;
 	struct rand rand;
 	struct router *router;
-	struct kafka_brokers *brokers[NODES + 1];
+	unsigned nodes;
+	struct kafka_brokers *brokers[NODES_MAX + 1];
 	struct auditor_gate *gate;
 	struct kafka_server *server;
 	struct connection connections[CONNECTIONS];
@@ -137,7 +140,7 @@ static void serve_all(struct script *s)
 static void run_for(struct script *s, uint64_t us)
 {
 	s->now_us += us;
-	sim_cluster_poll(&s->cluster, 2);
+	sim_cluster_poll(&s->cluster, s->nodes);
 	do
 		serve_all(s);
 	while (s->cluster.sim.n && s->cluster.sim.heap[0].at_us <= s->now_us &&
@@ -155,7 +158,7 @@ static void on_applied(struct router_call *c, int status, const struct result *r
 
 static void propose(struct script *s, uint32_t shard, const struct auditor_cmd *cmd)
 {
-	struct router *router = &s->cluster.nodes[2].route;
+	struct router *router = &s->cluster.nodes[s->nodes].route;
 	struct router_call *c = router_alloc(router);
 	struct buf bytes = BUF_INIT;
 
@@ -182,7 +185,8 @@ static void append_record(struct script *s, uint8_t units)
 
 static void transfer(struct script *s, uint32_t shard, unsigned to)
 {
-	node_transfer(s->cluster.nodes[to % NODES + 1].node, shard, to);
+	if (s->nodes > 1)
+		node_transfer(s->cluster.nodes[to % NODES_MAX + 1].node, shard, to);
 }
 
 /* Returns true if node 1 leads all shards. Otherwise asks for them. */
@@ -194,12 +198,12 @@ static bool take_leadership(struct script *s)
 		transfer(s, shard, 1);
 	node_info(s->cluster.nodes[1].node, &info);
 	return info.led == SHARDS && node_ready(s->cluster.nodes[1].node) &&
-	       node_ready(s->cluster.nodes[2].node);
+	       node_ready(s->cluster.nodes[s->nodes].node);
 }
 
 static void start(struct script *s)
 {
-	struct sim_cluster_config cfg = { .seed = 1, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = 1, .nodes = s->nodes };
 	struct auditor_cmd grant = { AUDITOR_GRANT, .credential = { .name = "a", .epoch = 1 } };
 	struct sim_node *first = &s->cluster.nodes[1];
 
@@ -209,7 +213,7 @@ static void start(struct script *s)
 	cfg.node.election_ms = 300;
 	cfg.node.heartbeat_ms = 100;
 	sim_cluster_init(&s->cluster, &cfg);
-	for (unsigned i = 1; i <= NODES; i++) {
+	for (unsigned i = 1; i <= s->nodes; i++) {
 		AN(sim_cluster_start(&s->cluster, i));
 		s->brokers[i] = kafka_brokers_new(s->cluster.nodes[i].node,
 						  &(struct addr){ "broker", (uint16_t)i });
@@ -302,10 +306,12 @@ static void run_step(struct script *s, struct cursor *in)
 		break;
 	case STEP_TRANSFER:
 		a = cursor_u8(in);
-		transfer(s, a % SHARDS, a / SHARDS % NODES + 1);
+		transfer(s, a % SHARDS, a / SHARDS % NODES_MAX + 1);
 		break;
 	case STEP_ADDRESS:
-		forge_address(s, take(in, cursor_u8(in)));
+		bytes = take(in, cursor_u8(in));
+		if (s->nodes > 1)
+			forge_address(s, bytes);
 		break;
 	default:
 		propose(s, 0,
@@ -319,6 +325,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct script *s = xcalloc(1, sizeof *s);
 	struct cursor in = cursor_of(data, size);
 
+	s->nodes = size && data[0] == TWO_NODES ? 2 : 1;
+	take(&in, s->nodes - 1);
 	sim_quiet();
 	start(s);
 	for (unsigned i = 0; i < STEPS_MAX && cursor_left(&in) && s->now_us < DURATION_MAX_US; i++)
@@ -329,7 +337,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	kafka_server_free(s->server);
 	auditor_gate_free(s->gate);
 	AZ(s->router->n_open);
-	for (unsigned i = 1; i <= NODES; i++)
+	for (unsigned i = 1; i <= s->nodes; i++)
 		kafka_brokers_free(s->brokers[i]);
 	sim_cluster_release(&s->cluster);
 	free(s);
