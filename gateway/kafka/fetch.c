@@ -12,6 +12,7 @@
 #include "base/minmax.h"
 #include "consensus/subsystem.h"
 #include "gateway/kafka/handlers.h"
+#include "gateway/kafka/quota.h"
 #include "gateway/kafka/record_batch.h"
 #include "gateway/router.h"
 #include "services/audit/audit.h"
@@ -61,7 +62,6 @@ struct fetch {
 	size_t bytes, reserved; /* sums over the partitions */
 	unsigned reads;		/* queries in flight */
 	bool expired;		/* max_wait_ms has passed */
-	bool finished;		/* an error, a size limit or the rate limit ends the fetch */
 	int32_t turn;		/* the partition to consider next */
 	int32_t n_topics, n_partitions;
 	struct topic {
@@ -81,14 +81,21 @@ static uint64_t local_end(const struct kafka_fetcher *fetcher, uint32_t shard)
 	return m ? store_meta(m->store)->next_offset : 0;
 }
 
-static void cancel_read(struct partition *p)
+/* Ends the query in flight, and charges `bytes` for it. */
+static void end_read(struct partition *p, size_t bytes)
 {
-	if (!p->call)
-		return;
 	router_cancel(p->call->router, p->call);
 	p->call = NULL;
 	p->fetch->reads--;
 	p->fetch->reserved -= p->reserved;
+	kafka_end_read(p->fetch->request, bytes);
+}
+
+/* The shard may read the page anyway. */
+static void cancel_read(struct partition *p)
+{
+	if (p->call)
+		end_read(p, p->reserved);
 }
 
 static void free_fetch(struct kafka_request *r)
@@ -200,9 +207,6 @@ static bool append_page(struct partition *p, const struct result *res)
 	kafka_hold(f->request, p->records.len - before);
 	p->next += batch.count;
 	p->caught_up = p->next >= res->offset;
-	if (!kafka_charge(f->request, max_u64(p->records.len - before, res->records_len)) &&
-	    f->bytes)
-		f->finished = true;
 	return rv >= 0;
 }
 
@@ -211,19 +215,22 @@ static void on_page(struct router_call *c, int status, const struct result *res)
 	struct partition *p = c->arg;
 	struct fetch *f = p->fetch;
 	struct shard_state *shard = &f->fetcher->shards[p->index];
+	size_t before = p->records.len;
+	enum kafka_error error = KAFKA_NONE;
 
-	cancel_read(p);
-	if (status) {
-		fail_partition(p, KAFKA_NOT_LEADER_OR_FOLLOWER);
-	} else if (p->next < res->inbox_oldest || p->next > res->offset) {
-		kafka_charge(f->request, 0);
-		fail_partition(p, KAFKA_OFFSET_OUT_OF_RANGE);
-	} else if (res->status || !append_page(p, res)) {
-		fail_partition(p, KAFKA_UNKNOWN_SERVER_ERROR);
-	} else {
+	if (status)
+		error = KAFKA_NOT_LEADER_OR_FOLLOWER;
+	else if (p->next < res->inbox_oldest || p->next > res->offset)
+		error = KAFKA_OFFSET_OUT_OF_RANGE;
+	else if (res->status || !append_page(p, res))
+		error = KAFKA_UNKNOWN_SERVER_ERROR;
+	if (!error) {
 		shard->confirmed_epoch = p->epoch;
 		shard->start = res->inbox_oldest;
 	}
+	end_read(p, max_u64(p->records.len - before, status ? 0 : res->records_len));
+	if (error)
+		fail_partition(p, error);
 	advance(f);
 }
 
@@ -256,6 +263,7 @@ static void start_read(struct partition *p)
 
 	p->call = router_alloc(router);
 	if (!p->call) {
+		kafka_end_read(f->request, 0);
 		fail_partition(p, KAFKA_NOT_LEADER_OR_FOLLOWER);
 		return;
 	}
@@ -279,7 +287,7 @@ static bool may_start_read(const struct fetch *f)
 {
 	if (!f->bytes)
 		return !f->reads;
-	return !f->finished && f->reads < FETCH_READS_MAX && f->bytes + f->reserved < f->max_bytes;
+	return f->reads < FETCH_READS_MAX && f->bytes + f->reserved < f->max_bytes;
 }
 
 /* Checks that this node still leads the partitions, and returns true if one of them is full. */
@@ -299,19 +307,31 @@ static bool check_partitions(struct fetch *f)
 	return full;
 }
 
-/* Starts the next queries, responds, or leaves the fetch waiting for records. */
+static void resume_fetch(struct kafka_request *r)
+{
+	advance(r->arg);
+}
+
+/* Starts the next queries, responds, or leaves the fetch waiting for records or for admission. */
 static void advance(struct fetch *f)
 {
-	bool full = check_partitions(f);
+	bool full = check_partitions(f), throttled = false;
 
 	for (int32_t i = 0; i < f->n_partitions && may_start_read(f); i++) {
 		struct partition *p = &f->partitions[f->turn];
 
-		f->turn = (f->turn + 1) % f->n_partitions;
-		if (should_read(p))
+		if (should_read(p)) {
+			throttled = !kafka_begin_read(f->request, resume_fetch);
+			if (throttled)
+				break;
 			start_read(p);
+		}
+		f->turn = (f->turn + 1) % f->n_partitions;
 	}
-	if (!f->reads && (full || f->finished || f->expired || f->bytes >= f->min_bytes))
+	/* A fetch without records outlasts max_wait_ms, so that it keeps its place in the queue. */
+	if (f->reads || (throttled && !f->bytes))
+		return;
+	if (full || f->expired || f->bytes >= f->min_bytes)
 		respond(f);
 }
 

@@ -148,6 +148,7 @@ enum kafka_error group_find(struct kafka_request *r, struct kafka_str name, stru
 	struct kafka_group *found;
 
 	*group = NULL;
+	kafka_charge(r, KAFKA_COST_STEP);
 	if (error)
 		return error;
 	if (!group_leader_fsm(r->env, group_home(r->env, id), NULL))
@@ -250,8 +251,11 @@ enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *i
 	if (is_new &&
 	    (usage.groups >= GROUPS_MAX || usage.auditor_groups >= GROUPS_PER_AUDITOR_MAX))
 		return KAFKA_POLICY_VIOLATION;
-	if (is_new)
+	if (is_new) {
+		/* The claim is followed by a renewal in every shard. */
+		kafka_charge(r, (size_t)KAFKA_COST_WRITE * (1 + node_shard_count(r->env->node)));
 		group = new_group(r->env->groups, id);
+	}
 	loader = xcalloc(1, sizeof *loader);
 	*loader = (struct loader){ .request = r, .handler = handler };
 	list_append(&group->loaders, &loader->link);

@@ -37,7 +37,11 @@ static int32_t list_shard(struct kafka_request *r, uint32_t shard, const struct 
 	struct result result;
 	int32_t count = 0;
 
-	if (fsm && !services_query_local(fsm, query, &result, &states, NULL)) {
+	if (!fsm)
+		return 0;
+	/* The query scans the groups of all auditors. */
+	kafka_charge(r, (size_t)4 * KAFKA_COST_STEP);
+	if (!services_query_local(fsm, query, &result, &states, NULL)) {
 		struct cursor in = cursor_of(states.data, states.len);
 
 		while (consumer_state_next(&in, &state) == 1) {
@@ -49,8 +53,6 @@ static int32_t list_shard(struct kafka_request *r, uint32_t shard, const struct 
 			count++;
 		}
 	}
-	if (states.len)
-		kafka_charge(r, states.len);
 	buf_release(&states);
 	return count;
 }
@@ -151,7 +153,6 @@ void kafka_describe_groups(struct kafka_request *r)
 	kafka_put_i32(&r->out, count);
 	while (count-- > 0)
 		describe_group(r, kafka_get_string(&names));
-	kafka_charge(r, r->out.len);
 	kafka_respond(r);
 }
 
@@ -164,7 +165,7 @@ struct deletion {
 	struct cursor names; /* the groups that remain */
 };
 
-static void delete_next(struct deletion *d);
+static void delete_next(struct kafka_request *r);
 
 static void on_deleted(struct consumer_change *change)
 {
@@ -178,13 +179,17 @@ static void on_deleted(struct consumer_change *change)
 	else if (!change->status && !change->err)
 		error = KAFKA_NONE;
 	kafka_put_i16(&d->r->out, error);
-	delete_next(d);
+	delete_next(d->r);
 }
 
-static void delete_next(struct deletion *d)
+static void delete_next(struct kafka_request *r)
 {
-	struct kafka_request *r = d->r;
+	struct deletion *d = r->arg;
+	/* A deletion locks the group, and then writes to every shard. */
+	size_t cost = (size_t)KAFKA_COST_WRITE * (1 + node_shard_count(r->env->node));
 
+	if (!kafka_admit(r, delete_next))
+		return;
 	while (cursor_left(&d->names)) {
 		struct kafka_str name = kafka_get_string(&d->names);
 		struct kafka_group *group;
@@ -193,7 +198,7 @@ static void delete_next(struct deletion *d)
 		kafka_put_str(&r->out, name);
 		if (!error && !(group && group->n_members)) {
 			d->change.cmd.fence = group ? group->fence : 0;
-			kafka_charge(r, (size_t)GROUP_SHARD_COST * node_shard_count(r->env->node));
+			kafka_charge(r, cost);
 			consumer_change_start(&d->change, r->env->router);
 			return;
 		}
@@ -228,5 +233,5 @@ void kafka_delete_groups(struct kafka_request *r)
 	d->names = names;
 	r->arg = d;
 	r->cancel = cancel_deletion;
-	delete_next(d);
+	delete_next(r);
 }

@@ -5,6 +5,7 @@
 #define QUIPU_GATEWAY_KAFKA_GROUP_IMPL_H
 
 #include "gateway/kafka/group.h"
+#include "gateway/kafka/quota.h"
 #include "gateway/shard_batch.h"
 #include "services/audit/consumer_fsm.h"
 
@@ -16,8 +17,6 @@
 #define GROUP_MEMBERS_MAX 256
 #define GROUP_PROTOCOLS_MAX 16 /* assignors that a member may offer */
 #define GROUP_STRING_SIZE 256  /* of an ID or a protocol name, with its terminator */
-
-#define GROUP_SHARD_COST 2048 /* bytes charged to the rate limit for a request to one shard */
 
 #define GROUP_SESSION_MIN_MS 1000
 #define GROUP_TIMEOUT_MAX_MS 1800000 /* of sessions and rebalances */
@@ -41,10 +40,9 @@ struct group_member {
 	struct buf protocols; /* the array from its JoinGroup request, validated */
 	struct buf assignment;
 	uint32_t session_ms, rebalance_ms;
-	uint64_t expires_ms; /* monotonic; suspended while a request waits */
-	struct kafka_request
-		*waiting; /* a JoinGroup while preparing, a SyncGroup while completing */
-	bool knows_id;	  /* a response has told the client its member ID */
+	uint64_t expires_ms;	       /* monotonic; suspended while a request waits */
+	struct kafka_request *waiting; /* its JoinGroup or SyncGroup, or NULL */
+	bool knows_id;		       /* a response has told the client its member ID */
 };
 
 struct kafka_group {

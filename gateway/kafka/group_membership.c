@@ -476,6 +476,8 @@ void kafka_join_group(struct kafka_request *r)
 
 	if (!kafka_decoded(r))
 		return;
+	/* Joining and later leaving each change the replicated number of members. */
+	kafka_charge(r, (size_t)2 * KAFKA_COST_WRITE);
 	error = group_find(r, join.group, &id, &group);
 	if (!error && !storable)
 		error = KAFKA_INVALID_REQUEST;
@@ -498,6 +500,19 @@ void kafka_join_group(struct kafka_request *r)
 }
 
 /* ---- SyncGroup, Heartbeat and LeaveGroup ------------------------------------------------- */
+
+/* Finds the sender of a SyncGroup or Heartbeat request, which must not need to rejoin. */
+static enum kafka_error find_sender(struct kafka_request *r, struct kafka_str name,
+				    const struct member_ref *ref, struct group_member **member)
+{
+	struct kafka_group *group;
+	struct consumer_id id;
+	enum kafka_error error = group_find(r, name, &id, &group);
+
+	if (!error)
+		error = group_check_member(group, ref, member);
+	return !error && group->state == GROUP_PREPARING ? KAFKA_REBALANCE_IN_PROGRESS : error;
+}
 
 /* `in` holds the validated elements of the leader's array of assignments. */
 static void complete_sync(struct kafka_group *group, struct cursor in)
@@ -523,8 +538,6 @@ void kafka_sync_group(struct kafka_request *r)
 	int32_t count = kafka_get_count(&r->in, GROUP_MEMBERS_MAX);
 	struct cursor assignments = r->in;
 	struct group_member *member = NULL;
-	struct kafka_group *group;
-	struct consumer_id id;
 	enum kafka_error error;
 
 	while (count-- > 0) {
@@ -533,21 +546,17 @@ void kafka_sync_group(struct kafka_request *r)
 	}
 	if (!kafka_decoded(r))
 		return;
-	error = group_find(r, name, &id, &group);
-	if (!error)
-		error = group_check_member(group, &ref, &member);
-	if (!error && group->state == GROUP_PREPARING)
-		error = KAFKA_REBALANCE_IN_PROGRESS;
+	error = find_sender(r, name, &ref, &member);
 	if (error) {
 		fail_request(r, error);
-	} else if (group->state == GROUP_STABLE) {
+	} else if (member->group->state == GROUP_STABLE) {
 		respond_synced(r, member);
-	} else if (!group_has_room(group, cursor_left(&assignments))) {
+	} else if (!group_has_room(member->group, cursor_left(&assignments))) {
 		fail_request(r, KAFKA_GROUP_MAX_SIZE_REACHED);
 	} else {
 		hold_request(r, member);
-		if (member == leader_of(group))
-			complete_sync(group, assignments);
+		if (member == leader_of(member->group))
+			complete_sync(member->group, assignments);
 	}
 }
 
@@ -556,19 +565,11 @@ void kafka_heartbeat(struct kafka_request *r)
 	struct kafka_str name = kafka_get_string(&r->in);
 	struct member_ref ref = group_get_member_ref(r, 3);
 	struct group_member *member;
-	struct kafka_group *group;
-	struct consumer_id id;
-	enum kafka_error error;
 
 	if (!kafka_decoded(r))
 		return;
-	error = group_find(r, name, &id, &group);
-	if (!error)
-		error = group_check_member(group, &ref, &member);
-	if (!error && group->state == GROUP_PREPARING)
-		error = KAFKA_REBALANCE_IN_PROGRESS;
 	group_put_throttle(r, 1);
-	kafka_put_i16(&r->out, error);
+	kafka_put_i16(&r->out, find_sender(r, name, &ref, &member));
 	kafka_respond(r);
 }
 
@@ -614,6 +615,7 @@ void kafka_leave_group(struct kafka_request *r)
 		struct kafka_str member_id = kafka_get_string(&members);
 		struct kafka_str instance_id = kafka_get_nullable_string(&members);
 
+		kafka_charge(r, KAFKA_COST_STEP);
 		kafka_put_str(&r->out, member_id);
 		kafka_put_str(&r->out, instance_id);
 		kafka_put_i16(&r->out, remove_member(group, member_id, instance_id));

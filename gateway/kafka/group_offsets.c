@@ -25,7 +25,6 @@ struct offsets_request {
 	struct consumer_id id;
 	uint64_t fence, sequence;
 	enum kafka_error error; /* applies to all partitions */
-	size_t cost;		/* of the shard requests, in bytes for the rate limit */
 	uint32_t n_shards;
 	struct partition partitions[];
 };
@@ -193,7 +192,6 @@ static void respond(struct shard_batch *batch)
 	}
 	if (r->api == KAFKA_OFFSET_FETCH && r->version >= 2)
 		kafka_put_i16(&r->out, o->error);
-	kafka_charge(r, r->out.len + o->cost);
 	free_request(o);
 	kafka_respond(r);
 }
@@ -215,7 +213,7 @@ static bool prepare_commit(struct shard_batch *batch, uint32_t shard, struct sha
 
 	if (!p->requested || p->error)
 		return false;
-	o->cost += GROUP_SHARD_COST + p->metadata.len;
+	kafka_charge(o->r, KAFKA_COST_WRITE);
 	consumer_cmd_encode(
 		&request->cmd, &request->body,
 		&(struct consumer_cmd){
@@ -310,7 +308,7 @@ static bool prepare_fetch(struct shard_batch *batch, uint32_t shard, struct shar
 
 	if (!o->partitions[shard].requested || o->error)
 		return false;
-	o->cost += GROUP_SHARD_COST;
+	kafka_charge(o->r, KAFKA_COST_STEP);
 	consumer_query(&request->query, &o->id);
 	return true;
 }

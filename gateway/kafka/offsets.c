@@ -2,6 +2,7 @@
  * linearizable query per partition, one at a time, and write the response as they go. */
 #include "base/alloc.h"
 #include "gateway/kafka/handlers.h"
+#include "gateway/kafka/quota.h"
 #include "gateway/router.h"
 #include "services/audit/audit.h"
 
@@ -9,11 +10,10 @@
 
 #define TIMESTAMP_LATEST (-1)
 #define TIMESTAMP_EARLIEST (-2)
-#define TIME_SEARCH_COST (64u << 10) /* bytes charged to the read rate for a search by time */
 
 struct lookup {
 	struct kafka_request *request;
-	struct router_call *call;
+	struct router_call *call; /* NULL while waiting for admission */
 	int32_t topics_left, partitions_left, partitions_allowed;
 	/* The current partition. */
 	struct kafka_str topic;
@@ -100,7 +100,8 @@ static enum kafka_error start_query(struct lookup *l)
 	l->call = router_alloc(env->router);
 	if (!l->call)
 		return KAFKA_LEADER_NOT_AVAILABLE;
-	kafka_charge(l->request, query.op == AUDIT_Q_FIND_TIME ? TIME_SEARCH_COST : 0);
+	kafka_charge(l->request,
+		     query.op == AUDIT_Q_FIND_TIME ? KAFKA_COST_TIME_SEARCH : KAFKA_COST_STEP);
 	l->call->id = router_shard_key(env->router, (uint32_t)l->partition);
 	l->call->cb = on_result;
 	l->call->arg = l;
@@ -109,10 +110,12 @@ static enum kafka_error start_query(struct lookup *l)
 	return KAFKA_NONE;
 }
 
-static void continue_lookup(struct lookup *l)
+static void continue_lookup(struct kafka_request *r)
 {
-	struct kafka_request *r = l->request;
+	struct lookup *l = r->arg;
 
+	if (!kafka_admit(r, continue_lookup))
+		return;
 	while (next_partition(l)) {
 		enum kafka_error error = start_query(l);
 
@@ -131,14 +134,16 @@ static void on_result(struct router_call *c, int status, const struct result *re
 
 	put_partition(l, status || res->status ? KAFKA_NOT_LEADER_OR_FOLLOWER : KAFKA_NONE, res);
 	router_free(c->router, c);
-	continue_lookup(l);
+	l->call = NULL;
+	continue_lookup(l->request);
 }
 
 static void cancel_lookup(struct kafka_request *r)
 {
 	struct lookup *l = r->arg;
 
-	router_cancel(r->env->router, l->call);
+	if (l->call)
+		router_cancel(r->env->router, l->call);
 	free(l);
 }
 
@@ -151,15 +156,15 @@ static void start_lookup(struct kafka_request *r)
 	l->partitions_allowed = KAFKA_PARTITIONS_MAX;
 	r->arg = l;
 	r->cancel = cancel_lookup;
-	continue_lookup(l);
+	continue_lookup(r);
 }
 
 void kafka_list_offsets(struct kafka_request *r)
 {
 	kafka_get_i32(&r->in); /* replica_id */
 	if (r->version >= 2) {
-		kafka_get_i8(&r->in); /* isolation_level; there are no transactions */
-		kafka_put_i32(&r->out, kafka_throttle_ms(r, r->version >= 3));
+		kafka_get_i8(&r->in);	   /* isolation_level; there are no transactions */
+		kafka_put_i32(&r->out, 0); /* throttle_time_ms */
 	}
 	start_lookup(r);
 }

@@ -3,10 +3,14 @@
  *
  * As on a Kafka broker, a connection has one request in progress at a time. A handler decodes
  * r->in, appends the response body to r->out, and ends the request with kafka_respond() or
- * kafka_reject(). It may do so later, if it sets r->cancel before it returns. */
+ * kafka_reject(). It may do so later, if it sets r->cancel before it returns.
+ *
+ * The server charges each request and its response to the auditor. A handler charges any further
+ * work itself (quota.h). */
 #ifndef QUIPU_GATEWAY_KAFKA_REQUEST_H
 #define QUIPU_GATEWAY_KAFKA_REQUEST_H
 
+#include "base/list.h"
 #include "gateway/kafka/codec.h"
 
 #define KAFKA_TOPIC "messages"	     /* the only topic; its partitions are the shards */
@@ -42,6 +46,15 @@ struct kafka_request {
 	 * The handler must drop its references to `r`, and must not respond. */
 	void (*cancel)(struct kafka_request *r);
 	void *arg; /* for the handler */
+
+	/* Private to quota.c. */
+	struct kafka_quota *quota; /* NULL before authentication */
+	struct {
+		struct list link;
+		void (*resume)(struct kafka_request *r); /* NULL unless the request waits */
+		uint64_t since_ms, waited_ms;
+		size_t read_bytes;
+	} admission;
 };
 
 typedef void kafka_handler(struct kafka_request *r);
@@ -87,21 +100,13 @@ void kafka_set_timer(struct kafka_request *r, uint64_t due_ms, kafka_handler *ha
  * gateway.buffer_max. */
 void kafka_hold(struct kafka_request *r, size_t bytes);
 
-/* Charges `bytes` to the auditor's read rate. Returns true if the auditor may read more now. */
-bool kafka_charge(struct kafka_request *r, size_t bytes);
-
-/* Returns the throttle_time_ms for the response to a request that reads the log. Clients from
- * KIP-219 on wait for that long, and older ones only report it. */
-int32_t kafka_throttle_ms(struct kafka_request *r, bool client_waits);
-
 struct kafka_api {
 	enum kafka_api_key key;
 	int min_version, max_version;
 	kafka_handler *handler;
 	enum kafka_access {
 		KAFKA_AUTHENTICATED,
-		KAFKA_ANONYMOUS,    /* allowed before authentication */
-		KAFKA_RATE_LIMITED, /* authenticated, and delayed while the read rate is exceeded */
+		KAFKA_ANONYMOUS, /* allowed before authentication */
 	} access;
 };
 

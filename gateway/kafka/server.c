@@ -1,7 +1,7 @@
-/* Kafka sessions: framing, SASL PLAIN (RFC 4616), rate limiting and the dispatch of requests.
+/* Kafka sessions: framing, SASL PLAIN (RFC 4616) and the dispatch of requests.
  *
- * The auditor's credential is checked again before each request, and once a second while a
- * request is in progress, so a revocation also ends a long poll. */
+ * The auditor's credential is checked again before each request, and once a second, so a
+ * revocation also ends long polls and idle connections. */
 #include "gateway/kafka/server.h"
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
@@ -13,6 +13,7 @@
 #include "gateway/auth/auditor.h"
 #include "gateway/kafka/group.h"
 #include "gateway/kafka/handlers.h"
+#include "gateway/kafka/quota.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -23,6 +24,7 @@
 
 struct kafka_server {
 	struct kafka_env env;
+	struct kafka_quotas *quotas;
 	struct list sessions;
 	uint64_t timer_ms; /* no request's timer is due before this time */
 	uint64_t sweep_ms;
@@ -44,21 +46,22 @@ struct kafka_session {
 	char *host;
 
 	struct buf in;
-	size_t consumed,
-		sent; /* bytes of `in` that were parsed, and of request.out that were sent */
+	size_t consumed; /* bytes of `in` that were parsed */
+	size_t sent;	 /* bytes of request.out */
 	const struct kafka_api *api;
 	bool in_progress; /* the request has not ended */
 	bool dispatched;  /* its handler has been called */
 	bool closing;
-	size_t held;	       /* bytes that the handler has buffered */
-	uint64_t deadline_ms;  /* for the client's next step */
-	uint64_t throttled_ms; /* how long the rate limit has delayed the request */
+	size_t held;	      /* bytes that the handler has buffered */
+	uint64_t deadline_ms; /* for the client's next step */
 	uint64_t timer_ms;
 	kafka_handler *timer;
 
 	enum sasl_state sasl;
+	unsigned anonymous_requests;
 	struct auditor_check check;
 	bool checking;
+	struct kafka_quota *quota; /* NULL before SASL_DONE */
 };
 
 static struct kafka_session *session_of(struct kafka_request *r)
@@ -75,6 +78,8 @@ static uint64_t now_ms_of(const struct kafka_session *s)
 
 static void end_request(struct kafka_session *s)
 {
+	if (s->in_progress)
+		kafka_quota_end_request(&s->request);
 	s->in_progress = false;
 	s->held = 0;
 	s->timer = NULL;
@@ -150,8 +155,6 @@ void kafka_set_timer(struct kafka_request *r, uint64_t due_ms, kafka_handler *ha
 	s->server->timer_ms = min_u64(s->server->timer_ms, due_ms);
 }
 
-/* ---- Limits ------------------------------------------------------------------------------- */
-
 void kafka_hold(struct kafka_request *r, size_t bytes)
 {
 	struct kafka_session *s = session_of(r);
@@ -160,36 +163,13 @@ void kafka_hold(struct kafka_request *r, size_t bytes)
 	s->wake(s->arg);
 }
 
-bool kafka_charge(struct kafka_request *r, size_t bytes)
-{
-	return !auditor_read_charge(r->env->auditors, &session_of(r)->check.auditor, bytes);
-}
-
-int32_t kafka_throttle_ms(struct kafka_request *r, bool client_waits)
-{
-	struct kafka_session *s = session_of(r);
-	uint64_t ms = client_waits ? auditor_read_wait_ms(r->env->auditors, &s->check.auditor) :
-				     s->throttled_ms;
-
-	return (int32_t)min_u64(ms, INT32_MAX);
-}
-
-/* Calls the handler, as soon as the rate limit allows it. */
+/* Calls the handler, as soon as the request rate allows it. */
 static void dispatch(struct kafka_request *r)
 {
-	struct kafka_session *s = session_of(r);
-	uint64_t wait_ms = 0;
-
-	if (s->api->access == KAFKA_RATE_LIMITED)
-		wait_ms = auditor_read_wait_ms(r->env->auditors, &s->check.auditor);
-	if (!wait_ms) {
-		s->api->handler(r);
+	if (!kafka_admit(r, dispatch))
 		return;
-	}
-	if (!s->throttled_ms)
-		metric_add(M_KAFKA_THROTTLED, 1);
-	s->throttled_ms += wait_ms;
-	kafka_set_timer(r, now_ms_of(s) + wait_ms, dispatch);
+	kafka_charge(r, KAFKA_COST_STEP + r->client_id.len + cursor_left(&r->in));
+	session_of(r)->api->handler(r);
 }
 
 /* ---- Authentication ----------------------------------------------------------------------- */
@@ -199,8 +179,10 @@ static void on_rechecked(struct auditor_check *check, enum auditor_verdict verdi
 	struct kafka_session *s = check->arg;
 
 	s->checking = false;
-	if (verdict != AUDITOR_ALLOWED) {
-		close_session(s, verdict == AUDITOR_DENIED ? "revoked" : "unavailable");
+	if (verdict == AUDITOR_DENIED) {
+		close_session(s, "revoked");
+	} else if (s->in_progress && verdict == AUDITOR_UNAVAILABLE) {
+		close_session(s, "unavailable");
 	} else if (s->in_progress && !s->dispatched) {
 		s->dispatched = true;
 		dispatch(&s->request);
@@ -235,18 +217,6 @@ static void respond_to_token(struct kafka_session *s, enum kafka_error error, co
 	kafka_respond(r);
 }
 
-static uint64_t count_sessions(const struct kafka_server *server, const char *auditor)
-{
-	uint64_t n = 0;
-
-	LIST_FOREACH(it, &server->sessions) {
-		const struct kafka_session *s = container_of(it, struct kafka_session, link);
-
-		n += s->sasl == SASL_DONE && !strcmp(s->check.auditor.name, auditor);
-	}
-	return n;
-}
-
 /* Clients treat a failed authentication as final, so temporary causes only close the
  * connection. */
 static void on_authenticated(struct auditor_check *check, enum auditor_verdict verdict)
@@ -260,8 +230,7 @@ static void on_authenticated(struct auditor_check *check, enum auditor_verdict v
 		metric_add(M_KAFKA_AUTH_FAILURES, 1);
 		respond_to_token(s, KAFKA_SASL_AUTHENTICATION_FAILED,
 				 "the auditor credential is wrong, expired or revoked");
-	} else if (count_sessions(s->server, check->auditor.name) >=
-		   s->server->env.conf->kafka.auditor_connections) {
+	} else if (!(s->quota = kafka_quota_acquire(s->server->quotas, &check->auditor))) {
 		close_session(s, "too_many_connections");
 	} else {
 		log_event(LOG_INFO, "kafka_authenticated", "auditor=%s client=%s",
@@ -370,7 +339,9 @@ static void start_request(struct kafka_session *s)
 	} else if (s->sasl == SASL_DONE) {
 		s->dispatched = false;
 		check_credential(s);
-	} else if (s->api->access == KAFKA_ANONYMOUS) {
+	} else if (s->api->access == KAFKA_ANONYMOUS &&
+		   ++s->anonymous_requests <= KAFKA_ANONYMOUS_REQUESTS) {
+		/* Without that limit, unread responses could fill the socket's send buffer. */
 		s->api->handler(r);
 	} else {
 		kafka_reject(r, "unauthenticated");
@@ -397,11 +368,12 @@ void kafka_session_run(struct kafka_session *s)
 				     .api = -1,
 				     .in = cursor_of(frame + FRAME_PREFIX, len),
 				     .client_host = s->host,
-				     .principal = s->check.auditor.name };
+				     .principal = s->check.auditor.name,
+				     .quota = s->quota };
 	buf_extend(&r->out, FRAME_PREFIX);
 	s->consumed += FRAME_PREFIX + len;
 	s->in_progress = s->dispatched = true;
-	s->throttled_ms = s->sent = 0;
+	s->sent = 0;
 	if (s->sasl == SASL_BARE_TOKEN)
 		authenticate(s, (struct kafka_str){ (const char *)r->in.p, len });
 	else
@@ -481,6 +453,7 @@ struct kafka_session *kafka_session_new(struct kafka_server *server, const char 
 void kafka_session_free(struct kafka_session *s)
 {
 	cancel_request(s);
+	kafka_quota_release(s->quota);
 	list_remove(&s->link);
 	buf_release(&s->in);
 	free(s->host);
@@ -498,11 +471,14 @@ static void sweep_sessions(void *arg, uint64_t now_ms)
 	server->sweep_ms = now_ms + SWEEP_MS;
 	LIST_FOREACH(it, &server->sessions) {
 		struct kafka_session *s = container_of(it, struct kafka_session, link);
+		bool serving = s->sasl == SASL_DONE && s->in_progress;
 
-		if (s->sasl == SASL_DONE && s->in_progress)
-			check_credential(s);
-		else if (now_ms >= s->deadline_ms && kafka_session_state(s) != KAFKA_SESSION_CLOSE)
+		if (kafka_session_state(s) == KAFKA_SESSION_CLOSE)
+			continue;
+		if (!serving && now_ms >= s->deadline_ms)
 			close_session(s, "timeout");
+		else if (s->sasl == SASL_DONE)
+			check_credential(s);
 	}
 }
 
@@ -544,6 +520,7 @@ struct kafka_server *kafka_server_new(const struct kafka_env *env)
 	struct kafka_server *server = xcalloc(1, sizeof *server);
 
 	server->env = *env;
+	server->quotas = kafka_quotas_new(&server->env);
 	server->env.fetcher = kafka_fetcher_new(&server->env);
 	server->env.groups = kafka_groups_new(&server->env);
 	server->timer_ms = UINT64_MAX;
@@ -560,5 +537,6 @@ void kafka_server_free(struct kafka_server *server)
 	node_unregister(server->env.node, server);
 	kafka_groups_free(server->env.groups);
 	kafka_fetcher_free(server->env.fetcher);
+	kafka_quotas_free(server->quotas);
 	free(server);
 }

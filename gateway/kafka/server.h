@@ -10,6 +10,7 @@
 #include "gateway/kafka/request.h"
 
 #define KAFKA_ANONYMOUS_REQUEST_MAX 4096 /* bytes of a request before authentication */
+#define KAFKA_ANONYMOUS_REQUESTS 8	 /* requests before authentication; clients need 4 */
 #define KAFKA_AUTHENTICATE_MS 10000	 /* from the connection to its authentication */
 #define KAFKA_SEND_MS 30000		 /* for the client to read a response */
 #define KAFKA_IDLE_MS 600000		 /* between requests; the default of Kafka brokers */

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import itertools
+import signal
 import ssl
 import struct
 import subprocess
@@ -276,6 +277,7 @@ def test_only_api_versions_and_sasl_precede_authentication(node):
     with Connection(node.kafka_address) as client:
         client.send_body(18, 99, b"")
         assert struct.unpack_from(">ih", client.read_frame()) == (1, UNSUPPORTED_VERSION)
+        assert [bool(client.call("ApiVersions", 0)) for _ in range(8)] == [True] * 7 + [False]
 
 
 def test_failed_authentication_closes_the_connection(node):
@@ -318,8 +320,8 @@ def test_revocation_and_expiry_end_open_connections(node):
         started = time.monotonic()
         assert polling.receive() is None
         assert expiring.receive() is None
+        assert idle.read_frame() is None
         assert time.monotonic() - started < 10
-        assert idle.call("Metadata", 1) is None
     with Connection(node.kafka_address) as client:
         assert client.authenticate(*revoked)["error"] == SASL_AUTHENTICATION_FAILED
 
@@ -389,6 +391,38 @@ def test_tls_with_a_reloaded_certificate_and_the_rate_limit(work_dir):
             assert time.monotonic() - started > 1
             assert client.call("Fetch", 11, topics=topics({}))["throttle"] > 0
             assert client.call("Fetch", 7, topics=topics({}))["throttle"] > 0
+    finally:
+        node.finish()
+
+
+def test_fetches_at_the_rate_limit_delay_neither_other_auditors_nor_groups(work_dir):
+    """The burst of the node's limit is 6.4 MiB, which 100 concurrent pages would exceed."""
+    node = Node(work_dir / "data", [KAFKA, "shards.count=1", "audit.read_rate=1MiB"]).start()
+    try:
+        Writer(node, 1).send(node, 0, [b"x" * 50000] * 6)
+        greedy, other = grant(node, "greedy"), grant(node, "other")
+        with contextlib.ExitStack() as stack:
+            victim, member, *readers = (
+                stack.enter_context(Connection(node.kafka_address, credential))
+                for credential in [other] + [greedy] * 101)
+            node.process.process.send_signal(signal.SIGSTOP)    # the requests arrive together
+            for reader in readers:
+                reader.send("Fetch", 11, topics=topics({}))
+            node.process.process.send_signal(signal.SIGCONT)
+            until(lambda: metric(node, "kafka_out_bytes") > 1 << 20, "the first pages")
+            for version in 7, 11:
+                response = victim.call("Fetch", version, max_bytes=1, topics=topics({}))
+                assert fetched(response)[0] and response["throttle"] == 0
+            joined = member.call("JoinGroup", 5, group="g", type="consumer",
+                                 protocols=[{"name": "range"}])
+            identity = {"group": "g", "generation": joined["generation"],
+                        "member": joined["member"]}
+            assert member.call("SyncGroup", 3, **identity)["error"] == 0
+            committed = member.call("OffsetCommit", 7, **identity, topics=topics({"offset": 1}))
+            assert committed["topics"][0]["partitions"][0]["error"] == 0
+            assert member.offset(0, EARLIEST) == 0
+            # Serving all readers takes 30 seconds.
+            assert metric(node, "kafka_out_bytes") < 15 << 20
     finally:
         node.finish()
 

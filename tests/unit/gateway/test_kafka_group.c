@@ -1,5 +1,6 @@
 /* Tests the Kafka group coordinator in simulated time: rebalances, timeouts, static members,
- * operators' actions and failures. Clients connect to node 1 of three, which leads both shards. */
+ * operators' actions, failures and the request rate. Clients connect to node 1 of three, which
+ * leads both shards. */
 #include "base/conf.h"
 #include "consensus/subsystem.h"
 #include "gateway/auth/auditor.h"
@@ -283,6 +284,17 @@ static void ignore_wake(void *arg)
 	(void)arg;
 }
 
+static void connect_client(struct client *client)
+{
+	client->session = kafka_session_new(server, "::1", ignore_wake, NULL);
+	begin_request(KAFKA_SASL_HANDSHAKE, 1);
+	kafka_put_string(&request, "PLAIN");
+	call(client);
+	begin_request(KAFKA_SASL_AUTHENTICATE, 1);
+	kafka_put_bytes(&request, "\0a\0s", 4);
+	call(client);
+}
+
 static int setup(void **state)
 {
 	static struct conf conf = { .kafka.auditor_connections = CLIENTS };
@@ -311,17 +323,9 @@ static int setup(void **state)
 						       .conf = &conf,
 						       .auditors = gate });
 	for (struct client *client = clients; client < clients + CLIENTS; client++) {
-		*client = (struct client){ .protocol = "range",
-					   .metadata_len = 1,
-					   .generation = -1,
-					   .session = kafka_session_new(server, "::1", ignore_wake,
-									NULL) };
-		begin_request(KAFKA_SASL_HANDSHAKE, 1);
-		kafka_put_string(&request, "PLAIN");
-		call(client);
-		begin_request(KAFKA_SASL_AUTHENTICATE, 1);
-		kafka_put_bytes(&request, "\0a\0s", 4);
-		call(client);
+		*client =
+			(struct client){ .protocol = "range", .metadata_len = 1, .generation = -1 };
+		connect_client(client);
 	}
 	return 0;
 }
@@ -535,6 +539,76 @@ static void test_offsets_of_an_active_group_are_renewed(void **state)
 	assert_true(after.used_ms > before.used_ms && after.commit_ms == before.commit_ms);
 }
 
+/* ---- The request rate ----------------------------------------------------------------------- */
+
+/* Asserts that work of the given cost, begun at start_us, has not exceeded the rate and its
+ * burst. */
+static void expect_paced(uint64_t start_us, uint64_t cost)
+{
+	assert_true(cost > KAFKA_REQUEST_RATE);
+	assert_true(cluster->sim.now_us - start_us >= cost * S / KAFKA_REQUEST_RATE - S);
+}
+
+/* Sends the request from c. Heartbeats of the same auditor must not wait for it. */
+static void expect_paced_in_steps(uint64_t cost)
+{
+	uint64_t start_us = cluster->sim.now_us;
+
+	for (send_request(c); is_waiting(c); run_for_ms(50)) {
+		uint64_t sent_us = cluster->sim.now_us;
+
+		assert_int_equal(heartbeat(a), KAFKA_NONE);
+		assert_true(cluster->sim.now_us - sent_us < S / 20);
+	}
+	expect_paced(start_us, cost);
+	receive(c);
+}
+
+static void test_time_searches_and_deletions_are_paced_one_by_one(void **state)
+{
+	(void)state;
+	move_leader(1, 1);
+	form_group();
+	begin_request(KAFKA_LIST_OFFSETS, 1);
+	kafka_put_i32(&request, -1);
+	kafka_put_i32(&request, 1);
+	kafka_put_string(&request, KAFKA_TOPIC);
+	kafka_put_i32(&request, KAFKA_PARTITIONS_MAX);
+	for (unsigned i = 0; i < KAFKA_PARTITIONS_MAX; i++) {
+		kafka_put_i32(&request, 0);
+		kafka_put_i64(&request, 1);
+	}
+	expect_paced_in_steps((uint64_t)KAFKA_PARTITIONS_MAX * KAFKA_COST_TIME_SEARCH);
+	begin_request(KAFKA_DELETE_GROUPS, 1);
+	kafka_put_i32(&request, KAFKA_TOPICS_MAX);
+	for (unsigned i = 0; i < KAFKA_TOPICS_MAX; i++)
+		kafka_put_string(&request, "unknown");
+	/* The searches have used up the burst. */
+	expect_paced_in_steps(KAFKA_REQUEST_RATE + KAFKA_TOPICS_MAX * 2 * KAFKA_COST_WRITE);
+}
+
+static void test_joins_and_commits_are_paced_even_if_the_client_reconnects(void **state)
+{
+	uint64_t start_us = cluster->sim.now_us;
+	const uint64_t rounds = 1000;
+
+	(void)state;
+	for (unsigned i = 1; i < CLIENTS; i++) {
+		kafka_session_free(clients[i].session);
+		clients[i].session = NULL;
+	}
+	a->instance_id = "static";
+	for (unsigned i = 0; i < rounds; i++) {
+		assert_int_equal(join(a), KAFKA_NONE);
+		sync_group(a);
+		assert_int_equal(commit(a, 1), KAFKA_NONE);
+		kafka_session_free(a->session);
+		step();
+		connect_client(a);
+	}
+	expect_paced(start_us, rounds * 3 * KAFKA_COST_WRITE);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(test_##name, setup, stop)
 
 int main(void)
@@ -552,6 +626,8 @@ int main(void)
 		T(pause_empties_the_assignments_also_after_a_leader_change),
 		T(unreachable_shard_is_an_error_and_not_a_missing_offset),
 		T(offsets_of_an_active_group_are_renewed),
+		T(time_searches_and_deletions_are_paced_one_by_one),
+		T(joins_and_commits_are_paced_even_if_the_client_reconnects),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
