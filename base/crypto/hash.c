@@ -3,8 +3,9 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 
+#define OPENSSL_SUPPRESS_DEPRECATED /* see sha256_parts() */
 #include <openssl/evp.h>
-#include <pthread.h>
+#include <openssl/sha.h>
 #include <stdlib.h>
 #include <string.h>
 #define XXH_INLINE_ALL
@@ -28,41 +29,18 @@ uint64_t xxh3_parts(const struct hash_part *parts, size_t n)
 	return XXH3_64bits_digest(&st);
 }
 
-/* The algorithm is fetched once and each thread reuses one context, because an OpenSSL lookup
- * by name costs more than hashing a record. */
-static __thread EVP_MD_CTX *sha_ctx;
-static EVP_MD *sha_md;
-static pthread_key_t sha_key; /* Frees a thread's context when the thread exits. */
-static pthread_once_t sha_once = PTHREAD_ONCE_INIT;
-
-static void free_sha_context(void *ctx)
-{
-	EVP_MD_CTX_free(ctx);
-}
-
-static void init_sha256(void)
-{
-	AZ(pthread_key_create(&sha_key, free_sha_context));
-	sha_md = EVP_MD_fetch(NULL, "SHA256", NULL);
-	AN(sha_md);
-}
-
+/* OpenSSL 3.0 deprecates these functions in favor of EVP, which frees and allocates its state for
+ * every hash. That costs as much as hashing a short input, and a record needs four hashes. */
 void sha256_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA256_LEN])
 {
+	SHA256_CTX ctx;
 	size_t i;
 
-	if (!sha_ctx) {
-		pthread_once(&sha_once, init_sha256);
-		sha_ctx = EVP_MD_CTX_new();
-		AN(sha_ctx);
-		AZ(pthread_setspecific(sha_key, sha_ctx));
-		AN(EVP_DigestInit_ex2(sha_ctx, sha_md, NULL));
-	} else {
-		AN(EVP_DigestInit_ex2(sha_ctx, NULL, NULL));
-	}
+	SHA256_Init(&ctx);
 	for (i = 0; i < n; i++)
-		AN(EVP_DigestUpdate(sha_ctx, parts[i].p, parts[i].n));
-	AN(EVP_DigestFinal_ex(sha_ctx, out, NULL));
+		SHA256_Update(&ctx, parts[i].p, parts[i].n);
+	SHA256_Final(out, &ctx);
+	explicit_bzero(&ctx, sizeof ctx); /* The input or the result may be a key. */
 }
 
 void sha256(const void *p, size_t n, uint8_t out[SHA256_LEN])
@@ -72,8 +50,7 @@ void sha256(const void *p, size_t n, uint8_t out[SHA256_LEN])
 	sha256_parts(&part, 1, out);
 }
 
-/* Uses the thread's SHA-256 context, which is twice as fast as libsodium's portable HMAC. The
- * final hash of an empty string wipes the result from that context. */
+/* Uses OpenSSL's SHA-256, which is twice as fast as libsodium's portable HMAC. */
 void hmac_sha256(uint8_t out[SHA256_LEN], const void *key, size_t key_len,
 		 const struct hash_part *parts, size_t n)
 {
@@ -97,7 +74,7 @@ void hmac_sha256(uint8_t out[SHA256_LEN], const void *key, size_t key_len,
 		pad[i] ^= 0x36 ^ 0x5c;
 	all[1] = (struct hash_part){ inner, sizeof inner };
 	sha256_parts(all, 2, out);
-	sha256("", 0, inner);
+	explicit_bzero(inner, sizeof inner);
 	explicit_bzero(pad, sizeof pad);
 }
 

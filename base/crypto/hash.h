@@ -17,7 +17,7 @@ struct hash_part {
 };
 uint64_t xxh3_parts(const struct hash_part *parts, size_t n);
 
-/* Not async-signal-safe, because each thread reuses one context. */
+/* These allocate no memory, and wipe their state, so they are suitable for secrets. */
 void sha256_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA256_LEN]);
 void sha256(const void *p, size_t n, uint8_t out[SHA256_LEN]);
 

@@ -25,12 +25,9 @@ void EVP_MD_CTX_free(EVP_MD_CTX *ctx)
 	wipe_and_free(ctx, sizeof *ctx);
 }
 
-int EVP_DigestInit_ex2(EVP_MD_CTX *ctx, EVP_MD *md, const void *unused)
+int EVP_DigestInit_ex(EVP_MD_CTX *ctx, EVP_MD *md, const void *unused)
 {
 	(void)unused;
-	if (!md)
-		md = ctx->vtable;
-	memset(ctx, 0, sizeof *ctx); /* init() would leave the previous input in the buffer */
 	md->init(&ctx->vtable);
 	return 1;
 }

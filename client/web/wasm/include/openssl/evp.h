@@ -11,12 +11,10 @@ typedef br_hash_compat_context EVP_MD_CTX;
 #define EVP_md5() (&br_md5_vtable)
 #define EVP_sha1() (&br_sha1_vtable)
 #define EVP_sha256() (&br_sha256_vtable)
-#define EVP_MD_fetch(library, name, properties) (strcmp(name, "SHA256") ? NULL : EVP_sha256())
-#define EVP_DigestInit_ex EVP_DigestInit_ex2
 
 EVP_MD_CTX *EVP_MD_CTX_new(void);
 void EVP_MD_CTX_free(EVP_MD_CTX *ctx);
-int EVP_DigestInit_ex2(EVP_MD_CTX *ctx, EVP_MD *md, const void *unused);
+int EVP_DigestInit_ex(EVP_MD_CTX *ctx, EVP_MD *md, const void *unused);
 int EVP_DigestUpdate(EVP_MD_CTX *ctx, const void *p, size_t n);
 int EVP_DigestFinal_ex(EVP_MD_CTX *ctx, uint8_t *out, unsigned *unused);
 
