@@ -128,6 +128,8 @@ static void read_shard(struct source *source, uint32_t shard)
 	if (!rv && !audit_head_get(&head, response.data, response.len, &e) &&
 	    !msglog_signers_parse(&set, head.signers.p, cursor_left(&head.signers), &e))
 		read_records(source, shard, &set);
+	if (b->present)
+		source_verify_checksum(source, shard, &e);
 	buf_release(&response);
 }
 

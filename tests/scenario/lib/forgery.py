@@ -261,8 +261,10 @@ def write_bundle(path, log):
     at = 28 + 56 * len(entries)
     entries[log.shard] = struct.pack("<7Q", 0, log.start, log.end, len(leaves), at,
                                      at + len(blocks), at + len(blocks) + len(notes))
+    section = blocks + notes + hashes
     path.write_bytes(b"".join([b"QUIPUAB1", bytes.fromhex(log.catalog["cluster_id"]),
-                               struct.pack("<I", len(entries)), *entries, blocks, notes, hashes]))
+                               struct.pack("<I", len(entries)), *entries, section,
+                               sha256(entries[log.shard] + section)]))
 
 
 # ---- Gateways

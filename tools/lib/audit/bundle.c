@@ -1,6 +1,7 @@
 /* Writes and reads export bundles. docs/reference/audit-files.md specifies the format. */
 #include "tools/lib/audit/bundle.h"
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "base/os/file.h"
 #include "tools/lib/audit/offline.h"
 
@@ -30,12 +31,40 @@ enum {
 	HASHES_AT,
 	ENTRY_FIELDS,
 };
-#define ENTRY_LEN (8 * ENTRY_FIELDS)
+#define ENTRY_LEN (sizeof(uint64_t) * ENTRY_FIELDS)
 
 /* Returns the number of complete subtrees, of all heights, over n leaves. */
 static uint64_t subtree_count(uint64_t n)
 {
 	return 2 * n - (uint64_t)__builtin_popcountll(n);
+}
+
+static void put_entry(uint8_t out[ENTRY_LEN], const uint64_t entry[ENTRY_FIELDS])
+{
+	for (size_t i = 0; i < ENTRY_FIELDS; i++)
+		put_u64(out + 8 * i, entry[i]);
+}
+
+/* Computes the checksum of a shard whose hashes end at byte `end`. */
+static int compute_checksum(const struct offline_file *f, const uint64_t entry[ENTRY_FIELDS],
+			    uint64_t end, uint8_t out[DIGEST_LEN], struct err *e)
+{
+	struct digest *d = digest_new(DIGEST_SHA256);
+	uint8_t *bytes = xmalloc(BLOCK_BYTES);
+	int rv = 0;
+
+	put_entry(bytes, entry);
+	digest_put(d, bytes, ENTRY_LEN);
+	for (uint64_t at = entry[RECORDS_AT]; !rv && at < end; at += BLOCK_BYTES) {
+		size_t n = min_u64(end - at, BLOCK_BYTES);
+
+		rv = offline_file_read(f, at, bytes, n, e);
+		if (!rv)
+			digest_put(d, bytes, n);
+	}
+	digest_end(d, out);
+	free(bytes);
+	return rv;
 }
 
 /* ---- Writing ----------------------------------------------------------------------------- */
@@ -162,7 +191,7 @@ void bundle_add_note(struct bundle_writer *w, const void *p, size_t n)
 
 void bundle_end_shard(struct bundle_writer *w, uint32_t shard)
 {
-	struct offline_file hashes = { w->temp, w->hashes.fd, 0 };
+	struct offline_file hashes = { w->temp, w->hashes.fd, 0 }, file;
 	uint64_t done, n;
 
 	flush(w, &w->file);
@@ -173,14 +202,18 @@ void bundle_end_shard(struct bundle_writer *w, uint32_t shard)
 		w->entry[FIRST_RECORD] = w->entry[RECORD_END] = w->tree.size;
 	hashes.size = w->hashes.position;
 	for (done = 0; done < hashes.size && !w->error.code; done += n) {
-		n = hashes.size - done < BLOCK_BYTES ? hashes.size - done : BLOCK_BYTES;
+		n = min_u64(hashes.size - done, BLOCK_BYTES);
 		offline_file_read(&hashes, done, buf_extend(&w->file.pending, n), n, &w->error);
 		flush(w, &w->file);
 	}
+	file = (struct offline_file){ w->temp, w->file.fd, w->file.position };
+	if (!w->error.code)
+		compute_checksum(&file, w->entry, file.size,
+				 buf_extend(&w->file.pending, DIGEST_LEN), &w->error);
+	flush(w, &w->file);
 	w->committed = w->file.position;
 	w->file.position = HEADER_LEN + (uint64_t)shard * ENTRY_LEN;
-	for (unsigned i = 0; i < ENTRY_FIELDS; i++)
-		buf_u64(&w->file.pending, w->entry[i]);
+	put_entry(buf_extend(&w->file.pending, ENTRY_LEN), w->entry);
 	flush(w, &w->file);
 }
 
@@ -261,6 +294,14 @@ static int bundle_read_note(struct offline *o, uint32_t shard, uint64_t version,
 	return err_set(e, ERR_CORRUPT, "the signed notes in %s are incomplete", b->file.path);
 }
 
+/* Returns the number of hashes that are stored before the leaf at offset `end`. */
+static uint64_t hashes_before(const uint64_t entry[ENTRY_FIELDS], uint64_t end)
+{
+	uint64_t first = entry[FIRST_LEAF];
+
+	return (uint64_t)__builtin_popcountll(first) + subtree_count(end) - subtree_count(first);
+}
+
 static bool bundle_read_hash(struct offline *o, uint32_t shard, unsigned level, uint64_t i,
 			     tlog_hash out)
 {
@@ -272,8 +313,7 @@ static bool bundle_read_hash(struct offline *o, uint32_t shard, unsigned level, 
 		return false;
 	end = (i + 1) << level;
 	if (end > first)
-		number = (uint64_t)__builtin_popcountll(first) + subtree_count(end - 1) + level -
-			 subtree_count(first);
+		number = hashes_before(entry, end - 1) + level;
 	else if (i + 1 == first >> level && i % 2 == 0)
 		number = (uint64_t)__builtin_popcountll(i);
 	else
@@ -342,6 +382,22 @@ static int bundle_read_records(struct offline *o, uint32_t shard, struct record_
 	return 0;
 }
 
+static int bundle_verify_checksum(struct source *source, uint32_t shard, struct err *e)
+{
+	struct bundle *b = (struct bundle *)source;
+	const uint64_t *entry = b->shard[shard].entry;
+	uint64_t end = entry[HASHES_AT] + hashes_before(entry, entry[LEAF_END]) * HASH;
+	uint8_t stored[DIGEST_LEN], computed[DIGEST_LEN];
+	int rv = offline_file_read(&b->file, end, stored, sizeof stored, e);
+
+	if (!rv)
+		rv = compute_checksum(&b->file, entry, end, computed, e);
+	if (!rv && memcmp(stored, computed, sizeof stored))
+		rv = err_set(e, ERR_CORRUPT, "%s is damaged: the checksum of the shard is wrong",
+			     b->file.path);
+	return rv;
+}
+
 static void bundle_close(struct source *source)
 {
 	struct bundle *b = (struct bundle *)source;
@@ -355,18 +411,21 @@ static int read_entry(struct bundle *b, uint32_t shard, struct err *e)
 {
 	uint64_t *entry = b->shard[shard].entry;
 	uint8_t bytes[ENTRY_LEN];
+	bool omitted;
 	int rv = offline_file_read(&b->file, HEADER_LEN + (uint64_t)shard * ENTRY_LEN, bytes,
 				   sizeof bytes, e);
 
 	if (rv)
 		return rv;
+	omitted = !get_u64(bytes + sizeof(uint64_t) * RECORDS_AT);
 	for (size_t i = 0; i < ENTRY_FIELDS; i++) {
 		entry[i] = get_u64(bytes + 8 * i);
-		if (entry[i] > TLOG_SIZE_MAX || (i && i != RECORDS_AT && entry[i] < entry[i - 1]))
+		if (entry[i] > TLOG_SIZE_MAX || (entry[i] && omitted) ||
+		    (i && i != RECORDS_AT && entry[i] < entry[i - 1]))
 			return err_set(e, ERR_CORRUPT, "the entry of shard %u in %s is malformed",
 				       shard, b->file.path);
 	}
-	b->offline.source.bounds[shard] = (struct source_bounds){ .present = entry[RECORDS_AT],
+	b->offline.source.bounds[shard] = (struct source_bounds){ .present = !omitted,
 								  .start = entry[FIRST_RECORD],
 								  .end = entry[RECORD_END] };
 	return 0;
@@ -395,7 +454,9 @@ static int read_directory(struct bundle *b, struct err *e)
 
 int source_open_bundle(struct source **out, const char *path, struct err *e)
 {
-	static const struct source_ops ops = { .query = offline_query, .close = bundle_close };
+	static const struct source_ops ops = { .query = offline_query,
+					       .verify_checksum = bundle_verify_checksum,
+					       .close = bundle_close };
 	struct bundle *b = xcalloc(1, sizeof *b);
 	int rv;
 

@@ -64,6 +64,11 @@ int source_commit(struct source *s, uint32_t shard, const char *group, uint64_t 
 	return s->ops->commit(s, shard, group, offset, e);
 }
 
+int source_verify_checksum(struct source *s, uint32_t shard, struct err *e)
+{
+	return s->ops->verify_checksum ? s->ops->verify_checksum(s, shard, e) : 0;
+}
+
 void source_close(struct source *s)
 {
 	if (!s)

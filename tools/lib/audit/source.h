@@ -7,7 +7,7 @@
  *   ERR_UNAVAILABLE  no server responded in time, or a file cannot be read
  *   ERR_INVALID      the server rejected the credential or the request
  *   ERR_CLOSED       source_interrupt() was called
- *   ERR_TRUNCATED    retention has deleted the object
+ *   ERR_TRUNCATED    the source claims that retention has deleted the object
  *   ERR_NOT_FOUND    the source does not have the object
  *   ERR_CORRUPT      the backup or bundle is malformed */
 #ifndef QUIPU_TOOLS_LIB_AUDIT_SOURCE_H
@@ -76,13 +76,18 @@ int source_refresh(struct source *s, uint64_t *cut, struct err *e);
 int source_commit(struct source *s, uint32_t shard, const char *group, uint64_t offset,
 		  struct err *e);
 
+/* Verifies the checksum of a shard that is present in a bundle. This detects accidental damage to
+ * the hashes and signatures that the reader did not need. Returns 0 for other sources. */
+int source_verify_checksum(struct source *s, uint32_t shard, struct err *e);
+
 /* Makes all waits of all sources end with ERR_CLOSED. It is async-signal-safe. */
 void source_interrupt(void);
 bool source_interrupted(void);
 /* Sleeps. Returns 0, or ERR_CLOSED as soon as source_interrupt() is called. */
 int source_sleep(uint64_t ms, struct err *e);
 
-/* The implementation of a source. `prefetch`, `refresh` and `commit` are for live sources. */
+/* The implementation of a source. `prefetch`, `refresh` and `commit` are for live sources, and
+ * `verify_checksum` is optional. */
 struct source_ops {
 	int (*query)(struct source *s, uint32_t shard, const struct audit_request *request,
 		     struct buf *out, struct err *e);
@@ -91,6 +96,7 @@ struct source_ops {
 	int (*commit)(struct source *s, uint32_t shard, const char *group, uint64_t offset,
 		      struct err *e);
 	void (*close)(struct source *s);
+	int (*verify_checksum)(struct source *s, uint32_t shard, struct err *e);
 };
 
 #endif

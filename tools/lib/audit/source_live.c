@@ -555,8 +555,11 @@ static int load_credential(struct buf *out, const char *path, struct err *e)
 
 int source_open_live(struct source **out, const struct source_live_config *config, struct err *e)
 {
-	static const struct source_ops ops = { live_query, live_prefetch, live_refresh, live_commit,
-					       live_close };
+	static const struct source_ops ops = { .query = live_query,
+					       .prefetch = live_prefetch,
+					       .refresh = live_refresh,
+					       .commit = live_commit,
+					       .close = live_close };
 	struct live *l = xmalloc(sizeof *l);
 	unsigned i;
 	int rv = 0;

@@ -472,6 +472,14 @@ static bool check_offline_deletions(struct pass *p)
 
 /* ---- The pass ---------------------------------------------------------------------------- */
 
+/* This check runs last, because the others locate a change more precisely. */
+static bool check_checksum(struct pass *p)
+{
+	struct err e;
+
+	return !source_verify_checksum(p->source, p->shard, &e) || report_error(p, &e);
+}
+
 static void advance(struct pass *p)
 {
 	struct audit_head head = decode_head(&p->reader.head);
@@ -493,7 +501,7 @@ static void run_pass(struct pass *p, const struct source_bounds *bounds)
 
 	p->missing = missing_payloads_new(p->reader.state.next);
 	passed = read_records(p) && (!live || read_until(p, end)) && settle(p) &&
-		 (live ? check_live_deletions(p) : check_offline_deletions(p));
+		 (live ? check_live_deletions(p) : check_offline_deletions(p)) && check_checksum(p);
 	s->checkpoint = p->reader.checkpoint;
 	s->signers_version = p->reader.signers.version;
 	s->start = p->deleted;
