@@ -17,7 +17,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define PAGES_BYTES (12u << 20) /* for one page of each shard; prefetching takes as much again */
+#define PAGES_BYTES (16u << 20) /* for one page of each shard; prefetching takes as much again */
 #define OUTPUT_BYTES (64u << 10)
 #define TICK_RECORDS 256 /* between checks of the clock */
 #define SAVE_INTERVAL_MS 1000
@@ -236,12 +236,16 @@ static int update_stream(struct replay *p, struct stream *s)
 {
 	struct reader *r = &s->reader;
 
+	int status;
 	if (reader_update(r, r->source->bounds[r->shard].end))
 		return report_finding(p, &r->finding);
 	tool_report_update(r);
 	r->accept_epoch = false; /* The option does not apply to future restores. */
 	s->gap_is_loss &= !r->rewound;
-	return s->started ? AUDIT_OK : start_stream(p, s);
+	status = s->started ? AUDIT_OK : start_stream(p, s);
+	if (!status)
+		reader_prefetch(r);
+	return status;
 }
 
 /* ---- Merging ----------------------------------------------------------------------------- */

@@ -18,6 +18,7 @@
 #define STALE_HEAD_MS 10000 /* A head that stays outdated for longer is a rollback. */
 #define PAGE_RECORDS_MAX 8192
 #define RECORD_BYTES_GUESS 512
+#define CACHE_LINE 64
 #define HASH sizeof(tlog_hash)
 
 const char *finding_name(enum finding_class class)
@@ -482,6 +483,27 @@ static struct audit_request page_request(const struct reader *r, uint64_t from)
 				       .max_bytes = (uint32_t)r->page_bytes };
 }
 
+static void prefetch_page(const struct reader *r, uint64_t from)
+{
+	struct audit_request request;
+
+	if (from >= read_limit(r))
+		return;
+	request = page_request(r, from);
+	source_prefetch(r->source, r->shard, &request);
+}
+
+static uint64_t first_readable(const struct reader *r)
+{
+	return max_u64(r->source->bounds[r->shard].start, r->signers.start);
+}
+
+void reader_prefetch(const struct reader *r)
+{
+	if (r->records.n_read == r->n_verified)
+		prefetch_page(r, max_u64(r->state.next, first_readable(r)));
+}
+
 /* Computes the leaves of the page, up to the first malformed record. Returns their number. */
 static uint32_t hash_page(struct reader *r)
 {
@@ -556,10 +578,8 @@ static enum reader_event load_page(struct reader *r)
 		return handle_page_error(r, &e);
 	r->record_bytes = cursor_left(&page->records) / page->count;
 	oversized = cursor_left(&page->records) > 2 * r->page_bytes;
-	if (!oversized && page->first + page->count < read_limit(r)) {
-		request = page_request(r, page->first + page->count);
-		source_prefetch(r->source, r->shard, &request);
-	}
+	if (!oversized)
+		prefetch_page(r, page->first + page->count);
 	decoded = hash_page(r);
 	if (decoded == page->count && verify_leaves(r, page, decoded))
 		r->n_verified = decoded;
@@ -572,7 +592,7 @@ static enum reader_event load_page(struct reader *r)
 
 enum reader_event reader_next(struct reader *r, struct record *record)
 {
-	uint64_t start = max_u64(r->source->bounds[r->shard].start, r->signers.start);
+	uint64_t start = first_readable(r);
 
 	while (r->records.n_read == r->n_verified) {
 		enum reader_event event;
@@ -591,6 +611,10 @@ enum reader_event reader_next(struct reader *r, struct record *record)
 		return READER_END;
 	r->leaf = r->leaves.data + r->records.n_read * HASH;
 	audit_page_next(&r->records, record);
+	/* A merge holds more pages than the CPU's cache, and returns to this one a little later. */
+	__builtin_prefetch(r->records.records.p);
+	if (cursor_left(&r->records.records) > CACHE_LINE)
+		__builtin_prefetch(r->records.records.p + CACHE_LINE);
 	if (r->state.lamport && record->lamport <= r->state.lamport) {
 		fail(r, FINDING_ORDER, r->state.next,
 		     "the Lamport timestamp %" PRIu64 " does not exceed the previous one, %" PRIu64,

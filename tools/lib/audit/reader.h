@@ -109,6 +109,9 @@ enum finding_class reader_update(struct reader *r, uint64_t min_end);
 /* Makes reader_next() continue at `offset`. */
 void reader_seek(struct reader *r, uint64_t offset);
 
+/* Lets a live source start to download the next page, for a caller that reads several shards. */
+void reader_prefetch(const struct reader *r);
+
 enum reader_event {
 	READER_FAILED = -1, /* See r->finding. All records before its offset have been returned. */
 	READER_END = 0,	    /* state.next has reached r->end or r->stop. */
