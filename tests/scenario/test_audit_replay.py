@@ -206,9 +206,9 @@ def test_filters_select_records(history, auditor, copies, copy):
     since, until_time = records[200]["time"], records[500]["time"]
     shard = records[300]["shard"]
     for options, selects in [
-        (["--account", bob], lambda r: bob in (r["from"], r["to"])),
+        (["--account", bob], lambda r: bob in (r.get("from"), r.get("to"))),
         (["--group", group, "--kind", "message"],
-         lambda r: r["to"] == group and r["kind"] == "message"),
+         lambda r: r["kind"] == "message" and r["to"] == group),
         (["--kind", "operator,directory"], lambda r: r["kind"] in ("operator", "directory")),
         (["--since", since, "--until", until_time], lambda r: since <= r["time"] < until_time),
         (["--shard", shard, "--from", 17, "--to", 40],
@@ -217,6 +217,7 @@ def test_filters_select_records(history, auditor, copies, copy):
         expected = list(filter(selects, records))
         assert 0 < len(expected) < len(records)
         assert auditor.replay(*options, source=source) == expected
+    assert auditor.replay("--until=1970-01-01", source=source) == []
 
 
 def test_csv_and_table_show_the_same_records(auditor, copies):
@@ -230,6 +231,7 @@ def test_csv_and_table_show_the_same_records(auditor, copies):
         [str(r["shard"]), str(r["offset"]), r["time"], r["kind"]] for r in records]
     grant = next(r for r in records if "grant" in r.get("operator", {}).get("action", ""))
     assert f"{grant['operator']['action']} by {grant['operator']['actor']}" in grant["detail"]
+    assert not grant.keys() & {"from", "to", "mid"}
 
 
 @pytest.mark.parametrize("output", ["table", "jsonl", "csv"])
@@ -296,6 +298,21 @@ def test_bundle_that_omits_a_record_fails(auditor, copies, tmp_path):
     assert f"shard 0, offset {count - 1}: verification failed (dropped)" in errors
 
 
+def test_verify_detects_damage_in_every_part_of_a_bundle(auditor, copies, tmp_path):
+    path = auditor.export(tmp_path / "bundle", "--shard=0", source=copies[2])[1]
+    intact = path.read_bytes()
+    verify = ["quipu-audit", "verify", "--trust", auditor.trust, "--shard=0", "--bundle", path]
+    run(*verify)
+    records_at, notes_at, hashes_at = struct.unpack_from("<3Q", intact, 28 + 32)
+    entries = range(28, 28 + 2 * 56, 8)     # of shard 0, and of the omitted shard 1
+    sections = [at for first, end in [(records_at, notes_at), (notes_at, hashes_at),
+                                      (hashes_at, len(intact))]
+                for at in range(end - 1, first, -((end - first) // 8))]
+    for at in 8, *entries, *sections:
+        path.write_bytes(intact[:at] + bytes([intact[at] ^ 1]) + intact[at + 1:])
+        run(*verify, status=FAILED)
+
+
 # ---- Resuming and following. These tests add to the shared log.
 
 def test_state_resumes_after_the_last_record_in_any_source(history, auditor, copies, tmp_path):
@@ -310,14 +327,15 @@ def test_state_resumes_after_the_last_record_in_any_source(history, auditor, cop
     assert (tmp_path / "state").read_text() == saved
 
 
-def test_closed_pipe_skips_no_record(auditor, tmp_path):
+def test_failed_write_skips_no_record(auditor, tmp_path):
     state = ["--state", tmp_path / "state"]
     command = auditor.command("--format=jsonl", "--payload", *state)
-    with subprocess.Popen([BUILD / "quipu-audit", *command], stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE) as process:
-        process.stdout.readline()
-        process.stdout.close()
-        assert (process.wait(WAIT_S), process.stderr.read()) == (BROKEN_PIPE, b"")
+    reader, writer = os.pipe()
+    os.close(reader)
+    result = subprocess.run([BUILD / "quipu-audit", *command], stdout=writer,
+                            stderr=subprocess.PIPE, timeout=2 * WAIT_S)
+    os.close(writer)
+    assert (result.returncode, result.stderr) == (BROKEN_PIPE, b"")
     assert auditor.replay(*state) == auditor.replay()
 
 
@@ -355,7 +373,7 @@ def test_follow_survives_leader_kills_and_key_changes_and_resumes_exactly(
 
 
 def test_unavailability_is_not_reported_as_tampering(auditor, tmp_path):
-    (tmp_path / "wrong").write_text("nobody:secret\n")
+    (tmp_path / "wrong").write_text("unknown:secret\n")
     wrong = [auditor.server[0], "--credential", tmp_path / "wrong"]
     assert "401" in auditor.run(source=wrong, status=UNAVAILABLE).stderr
     down = ["--server=http://127.0.0.1:1", "--credential", auditor.credential]
@@ -393,7 +411,7 @@ def test_deleted_records_are_reported_and_consistency_survives(single, work_dir)
         result = auditor.run("--format=jsonl", "--state", path, source=source, status=INCOMPLETE)
         records = parse(result.stdout)
         # Retention goes on during the replay, so there can be several gaps.
-        gaps = re.findall(r"offsets (\d+) to (\d+) were deleted by retention before", result.stderr)
+        gaps = re.findall(r"offsets (\d+) to (\d+) are missing from the source", result.stderr)
         deleted = [i for first, last in gaps for i in range(int(first), int(last) + 1)]
         offsets = sorted(deleted + [r["offset"] for r in records])
         assert len(deleted) > 30 and offsets == list(range(read, offsets[-1] + 1))

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
+#include "base/minmax.h"
 #include "base/proto/group_change.h"
 #include "tools/lib/timestamp.h"
 
@@ -56,14 +57,16 @@ static bool parse_age(uint64_t *time_ms, const char *text)
 	if (!digits || digits > 9 || !unit || text[digits + 1])
 		return false;
 	age = strtoull(text, NULL, 10) * unit_ms[unit - units];
-	*time_ms = age < now ? now - age : 1;
+	*time_ms = age < now ? now - age : 0;
 	return true;
 }
 
 int filter_parse_time(uint64_t *time_ms, const char *text, struct err *e)
 {
-	if (parse_age(time_ms, text) || timestamp_parse(text, time_ms))
+	if (parse_age(time_ms, text) || timestamp_parse(text, time_ms)) {
+		*time_ms = max_u64(*time_ms, 1); /* 0 would disable the filter. */
 		return 0;
+	}
 	return err_set(e, ERR_INVALID,
 		       "expected a time such as 2030-01-31 or 2030-01-31T09:30:00Z, or an age such "
 		       "as 90m");

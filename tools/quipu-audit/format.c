@@ -95,6 +95,19 @@ static bool has_detail(const struct record *r)
 	return r->kind > RECORD_DIRECTORY;
 }
 
+/* System records have no sender or message ID. Only an erasure has a recipient. */
+static bool has_recipient(const struct record *r)
+{
+	return !has_detail(r) || r->key;
+}
+
+static bool has_sender(const struct record *r)
+{
+	static const uint8_t no_id[sizeof r->mid];
+
+	return !has_detail(r) || r->sender || memcmp(r->mid, no_id, sizeof no_id);
+}
+
 static void describe_retention(struct buf *out, const struct record *r)
 {
 	struct buf command = BUF_INIT;
@@ -217,9 +230,12 @@ static void put_jsonl(struct formatter *f, struct buf *out, uint32_t shard, cons
 	p = put_number(PUT_LITERAL(p, ",\"lamport\":"), r->lamport);
 	p = put_time(PUT_LITERAL(p, ",\"time\":\""), f, r->time_ms);
 	p = put_kind(PUT_LITERAL(p, "\",\"kind\":\""), r);
-	p = put_id(PUT_LITERAL(p, "\",\"from\":\""), r->sender);
-	p = put_id(PUT_LITERAL(p, "\",\"to\":\""), r->key);
-	p = put_message_id(PUT_LITERAL(p, "\",\"mid\":\""), r);
+	if (has_sender(r))
+		p = put_id(PUT_LITERAL(p, "\",\"from\":\""), r->sender);
+	if (has_recipient(r))
+		p = put_id(PUT_LITERAL(p, "\",\"to\":\""), r->key);
+	if (has_sender(r))
+		p = put_message_id(PUT_LITERAL(p, "\",\"mid\":\""), r);
 	p = put_number(PUT_LITERAL(p, "\",\"device\":"), r->device);
 	p = put_number(PUT_LITERAL(p, ",\"seq\":"), r->seq);
 	p = put_number(PUT_LITERAL(p, ",\"n\":"), r->n);
@@ -260,9 +276,9 @@ static void put_csv(struct formatter *f, struct buf *out, uint32_t shard, const 
 	p = PUT_LITERAL(put_number(p, r->lamport), ",");
 	p = PUT_LITERAL(put_time(p, f, r->time_ms), ",");
 	p = PUT_LITERAL(put_kind(p, r), ",");
-	p = PUT_LITERAL(put_id(p, r->sender), ",");
-	p = PUT_LITERAL(put_id(p, r->key), ",");
-	p = PUT_LITERAL(put_message_id(p, r), ",");
+	p = PUT_LITERAL(has_sender(r) ? put_id(p, r->sender) : p, ",");
+	p = PUT_LITERAL(has_recipient(r) ? put_id(p, r->key) : p, ",");
+	p = PUT_LITERAL(has_sender(r) ? put_message_id(p, r) : p, ",");
 	p = PUT_LITERAL(put_number(p, r->device), ",");
 	p = PUT_LITERAL(put_number(p, r->seq), ",");
 	p = PUT_LITERAL(put_number(p, r->n), ",");

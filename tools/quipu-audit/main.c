@@ -98,8 +98,9 @@ static const struct cli_option options[] = {
 	  CLI_FLAG(struct tool, accept_epoch) },
 	{ "state", 0, "FILE",
 	  "Continue after the last record of the replay that wrote FILE, verify that the logs have "
-	  "only been appended to since, and keep saving the position there. After a crash or a "
-	  "closed pipe, the next run can repeat records but never skips any. A resumed run omits "
+	  "only been appended to since, and keep saving the position there. After a crash, "
+	  "the next run can repeat records. It skips those that a filter excluded, and those that "
+	  "were written to a pipe even if its reader did not process them. A resumed run omits "
 	  "the CSV header.",
 	  .id = "replay-state", CLI_STRING(struct tool, state_path) },
 	{ "state", 0, "FILE",
@@ -121,7 +122,10 @@ static const struct cli_option options[] = {
 	  "Print the records from this time on. TIME is a date or time such as 2030-01-31 or "
 	  "2030-01-31T09:30:00+01:00, in UTC by default, or an age such as 45s, 90m, 12h or 7d.",
 	  CLI_CUSTOM(set_since) },
-	{ "until", 0, "TIME", "Print the records before this time.", CLI_CUSTOM(set_until) },
+	{ "until", 0, "TIME",
+	  "Print the records before this time. The log is still read to its end, because the "
+	  "correction of a clock can make times decrease.",
+	  CLI_CUSTOM(set_until) },
 	{ "from", 0, "OFFSET", "Start at this offset of --shard.",
 	  CLI_NUMBER(struct tool, replay.from, 0, TLOG_SIZE_MAX) },
 	{ "to", 0, "OFFSET", "Stop before this offset of --shard.",
@@ -181,9 +185,9 @@ static const struct cli_command commands[] = {
 		  "checkpoint. The shards are merged by Lamport timestamp, so a message follows "
 		  "every message that its sender had seen.\n"
 		  "A replay of a cluster includes all messages that were acknowledged before it "
-		  "started. Records that retention has deleted, and records in a backup that were "
-		  "not signed yet, are reported on standard error. Use `quipu-audit verify` to "
-		  "check that each deletion was logged.",
+		  "started. Records that are missing from the source, and records in a backup that "
+		  "were not signed yet, are reported on standard error. Use `quipu-audit verify` "
+		  "to check that each deletion was logged.",
 	  .example = "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt\n"
 		     "quipu-audit replay --backup /backup -t trust.txt --kind operator --since 7d\n"
 		     "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt "
@@ -254,7 +258,7 @@ static const struct cli_program program = {
 		       "3 A check was not possible, for example because the source is unavailable "
 		       "or refused the credential.\n"
 		       "4 The cluster has been restored from a backup; see --accept-epoch.\n"
-		       "5 Requested records were deleted by retention, or were not found.\n"
+		       "5 Requested records are missing from the source.\n"
 		       "130 A signal stopped the command.\n"
 		       "141 The reader of standard output closed it.",
 	.options = options,

@@ -170,9 +170,10 @@ static void report_gap(struct replay *p, const struct stream *s)
 	p->incomplete |= s->gap_is_loss;
 	tool_report(0, "shard %u: offsets %" PRIu64 " to %" PRIu64 " %s", r->shard, r->gap_first,
 		    r->gap_end - 1,
-		    r->gap_end <= r->signers.start ? "predate the signed history" :
-		    s->gap_is_loss ? "were deleted by retention before they could be read" :
-				     "were deleted by retention");
+		    r->gap_end <= r->signers.start ?
+			    "predate the signed history" :
+			    "are missing from the source; use `quipu-audit verify` to check that "
+			    "their deletion was logged");
 }
 
 /* Reads the stream's next record, if it has one. */
@@ -235,8 +236,8 @@ static bool needs_checkpoint(const struct stream *s)
 static int update_stream(struct replay *p, struct stream *s)
 {
 	struct reader *r = &s->reader;
-
 	int status;
+
 	if (reader_update(r, r->source->bounds[r->shard].end))
 		return report_finding(p, &r->finding);
 	tool_report_update(r);

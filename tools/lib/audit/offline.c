@@ -79,7 +79,7 @@ static int read_run(struct offline *o, uint32_t shard, struct record_run *run, s
 	run->count = 0;
 	buf_clear(&run->bytes);
 	if (run->first < o->source.bounds[shard].start)
-		return err_set(e, ERR_TRUNCATED, "retention has deleted record %" PRIu64,
+		return err_set(e, ERR_TRUNCATED, "%s starts after record %" PRIu64, o->source.name,
 			       run->first);
 	rv = o->read_records(o, shard, run, e);
 	if (run->count)
