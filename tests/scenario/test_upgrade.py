@@ -119,7 +119,8 @@ def test_rolling_upgrade_from_an_older_build(monkeypatch):
         data = contents(nodes[2])
         process = Process(supported_args(sources, args[2]), program=older)
         assert process.end() == 1
-        assert f"feature level {NEWEST}; this program knows {before}" in process.log
+        # The wording between the two levels depends on the older build.
+        assert re.search(rf"feature level {NEWEST}\D+ this program \D+{before}\b", process.log)
         assert contents(nodes[2]) == data
         nodes[2].start()
         assert_replicas_equal(cluster)
