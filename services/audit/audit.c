@@ -7,9 +7,9 @@
 
 #define REQUEST_LEN 26
 
-static void put_note(struct buf *out, const struct cursor *note)
+void audit_put_note(struct buf *out, struct cursor note)
 {
-	buf_lv(out, note->p, cursor_left(note));
+	buf_lv(out, note.p, cursor_left(&note));
 }
 
 static struct cursor get_note(struct cursor *in)
@@ -42,13 +42,6 @@ bool audit_request_decode(struct audit_request *request, const struct query *q)
 	request->count = cursor_u32(&in);
 	request->max_bytes = cursor_u32(&in);
 	return cursor_done(&in);
-}
-
-void audit_head_put(struct buf *out, const struct audit_head *head)
-{
-	put_note(out, &head->signers);
-	put_note(out, &head->checkpoint);
-	put_note(out, &head->witnessed);
 }
 
 int audit_head_get(struct audit_head *head, const void *p, size_t n, struct err *e)
@@ -116,8 +109,8 @@ void audit_cmd_encode(struct buf *out, const struct audit_cmd *cmd)
 	buf_u8(out, (uint8_t)cmd->op);
 	buf_varint(out, cmd->value);
 	buf_varint(out, cmd->signers_version);
-	put_note(out, &cmd->checkpoint);
-	put_note(out, &cmd->signers);
+	audit_put_note(out, cmd->checkpoint);
+	audit_put_note(out, cmd->signers);
 }
 
 bool audit_cmd_decode(struct audit_cmd *cmd, const void *p, size_t n)

@@ -67,7 +67,8 @@ struct audit_head {
 	struct cursor witnessed;
 };
 
-void audit_head_put(struct buf *out, const struct audit_head *head);
+/* Appends one field of a head. */
+void audit_put_note(struct buf *out, struct cursor note);
 /* Decodes a head, which then points into the input. Returns 0 or ERR_FORMAT. */
 int audit_head_get(struct audit_head *head, const void *p, size_t n, struct err *e);
 

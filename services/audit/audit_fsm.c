@@ -208,21 +208,15 @@ static int apply(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], st
 
 /* ---- Queries ----------------------------------------------------------------------------- */
 
-static void put_note(struct buf *out, struct cursor note)
-{
-	buf_lv(out, note.p, cursor_left(&note));
-}
-
-/* This cannot use audit_head_put(), because only one row pointer is valid at a time. */
 static int query_head(struct fsm *m, struct buf *out)
 {
 	uint64_t version = audit_get_state(m).signers_version;
 
 	if (!version)
 		return ST_NOT_FOUND;
-	put_note(out, get_signers_note(m, version));
-	put_note(out, audit_get_checkpoint(m));
-	put_note(out, get_row(m, "witnessed", 9));
+	audit_put_note(out, get_signers_note(m, version));
+	audit_put_note(out, audit_get_checkpoint(m));
+	audit_put_note(out, get_row(m, "witnessed", 9));
 	return ST_OK;
 }
 

@@ -73,7 +73,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (!audit_page_get(&page, data, size, NULL))
 		fuzz_page(&out, &page);
 	if (!audit_head_get(&head, data, size, NULL)) {
-		audit_head_put(&out, &head);
+		audit_put_note(&out, head.signers);
+		audit_put_note(&out, head.checkpoint);
+		audit_put_note(&out, head.witnessed);
 		assert_prefix(&out, data, size);
 	}
 	if (audit_cmd_decode(&cmd, data, size)) {
