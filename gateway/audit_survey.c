@@ -52,32 +52,34 @@ static void on_closed(struct shard_batch *batch, uint32_t shard, int err, const 
 	}
 }
 
-static bool prepare_unsigned_record(struct shard_batch *batch, uint32_t shard,
-				    struct shard_request *request)
+static bool prepare_pending_record(struct shard_batch *batch, uint32_t shard,
+				   struct shard_request *request)
 {
-	const struct audit_shard_state *state = &survey_of(batch)->shards[shard];
-	uint64_t from = max_u64(state->start, state->signed_size);
+	const struct audit_survey *s = survey_of(batch);
+	const struct audit_shard_state *state = &s->shards[shard];
+	uint64_t verifiable = s->needs_witnesses ? state->witnessed_size : state->signed_size;
+	uint64_t from = max_u64(state->start, verifiable);
 
 	audit_query(&request->query,
 		    &(struct audit_request){ .op = AUDIT_Q_RECORDS, .from = from, .count = 1 });
 	return state->responded && from < state->end;
 }
 
-static void on_unsigned_record(struct shard_batch *batch, uint32_t shard, int err,
-			       const struct result *res)
+static void on_pending_record(struct shard_batch *batch, uint32_t shard, int err,
+			      const struct result *res)
 {
 	struct audit_page page;
 	struct record record;
 
 	if (!err && !res->status && !audit_page_get(&page, res->records, res->records_len, NULL) &&
 	    audit_page_next(&page, &record) == 1)
-		survey_of(batch)->shards[shard].unsigned_ms = record.time_ms;
+		survey_of(batch)->shards[shard].pending_ms = record.time_ms;
 }
 
 static void start_second_batch(struct shard_batch *batch)
 {
 	static const struct shard_batch_ops cut = { prepare_close, on_closed, finish };
-	static const struct shard_batch_ops health = { prepare_unsigned_record, on_unsigned_record,
+	static const struct shard_batch_ops health = { prepare_pending_record, on_pending_record,
 						       finish };
 	struct audit_survey *s = survey_of(batch);
 

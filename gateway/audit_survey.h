@@ -14,7 +14,7 @@ enum audit_survey_kind {
 	AUDIT_SURVEY_CUT,
 	/* Reads the bounds and the signer sets. */
 	AUDIT_SURVEY_TRUST,
-	/* Also verifies the cosignatures, and finds the oldest unsigned record. */
+	/* Also verifies the cosignatures, and finds the oldest unverifiable record. */
 	AUDIT_SURVEY_HEALTH,
 };
 
@@ -26,15 +26,16 @@ struct audit_shard_state {
 	struct msglog_signers signers;
 	uint64_t witnessed_size; /* of the latest checkpoint that outside witnesses cosigned */
 	/* Set by AUDIT_SURVEY_HEALTH. */
-	uint32_t cosigners;   /* bit i is set if signers.signer[i] signed the checkpoint */
-	uint64_t signed_s;    /* Unix time of the earliest cosignature */
-	uint64_t unsigned_ms; /* Unix time of the first record after the checkpoint, or 0 */
+	uint32_t cosigners;  /* bit i is set if signers.signer[i] signed the checkpoint */
+	uint64_t signed_s;   /* Unix time of the earliest cosignature */
+	uint64_t pending_ms; /* Unix time of the first record that is not verifiable, or 0 */
 };
 
-/* The caller zeroes the struct and sets the first four fields. */
+/* The caller zeroes the struct and sets the first five fields. */
 struct audit_survey {
 	struct router *router;
 	enum audit_survey_kind kind;
+	bool needs_witnesses; /* a record is verifiable only under a witnessed checkpoint */
 	/* Runs once, possibly before audit_survey_start() returns. It may free the survey. */
 	void (*done)(struct audit_survey *survey);
 	void *arg;

@@ -21,9 +21,11 @@ static void start_survey(struct admin_req *r, enum audit_survey_kind kind,
 		return;
 	s = r->state = xmalloc(sizeof *s);
 	r->cleanup = free_survey;
-	*s = (struct audit_survey){
-		.router = r->env->router, .kind = kind, .done = done, .arg = r
-	};
+	*s = (struct audit_survey){ .router = r->env->router,
+				    .kind = kind,
+				    .needs_witnesses = r->env->conf->witness.quorum > 0,
+				    .done = done,
+				    .arg = r };
 	audit_survey_start(s);
 }
 
@@ -51,6 +53,7 @@ static void add_checkpoint(json_t *o, const struct audit_shard_state *state, uin
 static void respond_with_status(struct audit_survey *s)
 {
 	struct admin_req *r = s->arg;
+	const struct conf *conf = r->env->conf;
 	uint64_t now_ms = clock_wall_ms(r->env->clock);
 	json_t *shards = json_array();
 
@@ -63,12 +66,14 @@ static void respond_with_status(struct audit_survey *s)
 			continue;
 		admin_set_uint(o, "start", state->start);
 		admin_set_uint(o, "end", state->end);
-		admin_set_uint(o, "lag_ms", age_ms(now_ms, state->unsigned_ms));
+		admin_set_uint(o, "lag_ms", age_ms(now_ms, state->pending_ms));
 		if (state->has_head)
 			add_checkpoint(o, state, now_ms);
 	}
-	admin_ok(r, json_pack("{s:I,s:o}", "checkpoint_ms",
-			      (json_int_t)r->env->conf->audit.checkpoint_ms, "shards", shards));
+	admin_ok(r, json_pack("{s:I,s:I,s:o}", "checkpoint_ms",
+			      (json_int_t)conf->audit.checkpoint_ms, "witness_ms",
+			      (json_int_t)(s->needs_witnesses ? conf->witness.interval_ms : 0),
+			      "shards", shards));
 }
 
 void admin_audit_status(struct admin_req *r)

@@ -72,9 +72,16 @@ static void on_head_loaded(struct router_call *c, int err, const struct result *
 	} else if (http_now_ms(r) < r->poll_deadline_ms && !r->env->io->draining) {
 		http_set_timer(r, CHECKPOINT_POLL_MS, load_head);
 	} else {
-		r->retry_s = 1;
-		http_problem(r, 503, "not-signed", "No signed checkpoint exists yet",
-			     "the message is not under a signed checkpoint yet");
+		const struct conf *conf = r->env->conf;
+
+		r->retry_s = 1 + (conf->witness.quorum ?
+					  (uint32_t)(conf->witness.interval_ms / 1000) :
+					  0);
+		http_problem(
+			r, 503, "not-signed", "No signed checkpoint exists yet",
+			conf->witness.quorum ?
+				"the witnesses have not cosigned the message yet; try again later" :
+				"the replicas have not signed the message yet; try again later");
 	}
 }
 

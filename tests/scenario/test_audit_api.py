@@ -188,7 +188,8 @@ def test_trust_file_pins_the_rotated_key(node, log):
     checkpoint = api.latest_checkpoint(node)
     assert checkpoint.is_signed_by(new_key) and not checkpoint.is_signed_by(old_key)
     row = ctl(node, "audit", "status").splitlines()[1].split()
-    assert row[:4] + row[5:] == ["0", "0", str(shards[0]["end"]), str(shards[0]["end"]), "1", "-"]
+    end = str(shards[0]["end"])
+    assert row[:4] + row[5:] == ["0", "0", end, end, "1", "-", "2"]
 
 
 def test_unsigned_records_are_not_public_and_a_backup_waits_for_their_checkpoint(work_dir):

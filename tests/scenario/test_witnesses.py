@@ -10,6 +10,7 @@ from lib import audit_api as api
 from lib.device import new_accounts
 from lib.server import QUIPUD, Cluster, until
 from lib.testenv import WAIT_S
+from test_doctor import doctor
 
 
 class Setup:
@@ -89,6 +90,8 @@ def test_outage_of_a_witness_keeps_the_last_checkpoint_that_had_a_quorum(setup):
     submissions, failures = len(healthy.statuses), len(failing.statuses)
     until(lambda: len(failing.statuses) >= failures + 2, "two retries")
     assert api.witnessed_checkpoint(setup.cluster.any()).size == before.size
+    until(lambda: "unwitnessed records" in str(doctor("-d", setup.cluster.any().data)),
+          "a warning from doctor")
     failing.fault = None
     setup.assert_witnessed()
     # The witness may not have counted the last submission yet, and a new leader submits again.

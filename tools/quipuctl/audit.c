@@ -93,7 +93,7 @@ static void show_status(const json_t *o)
 	struct table t;
 	size_t i;
 
-	table_init(&t, "shard start end signed age cosigners witnessed");
+	table_init(&t, "shard start end signed age cosigners witnessed signer-set");
 	json_array_foreach(json_object_get(o, "shards"), i, shard) {
 		ctl_add_number_cell(&t, shard, "shard");
 		ctl_add_number_cell(&t, shard, "start");
@@ -101,6 +101,7 @@ static void show_status(const json_t *o)
 		ctl_add_number_cell(&t, shard, "signed");
 		add_checkpoint_cells(&t, shard);
 		ctl_add_number_cell(&t, shard, "witnessed");
+		ctl_add_number_cell(&t, shard, "signers_version");
 	}
 	table_print(&t, stdout);
 }
@@ -115,7 +116,7 @@ int ctl_audit_rotate_key(struct ctl *c)
 	return ctl_execute(
 		c, ctl_request("audit-rotate-key"),
 		"created a new cosigning key; each shard of this node now moves to a new "
-		"signer set");
+		"signer set; within seconds, quipuctl audit status shows a higher version");
 }
 
 /* Returns the number of shards whose checkpoint in `now` is smaller than their log in `before`. */

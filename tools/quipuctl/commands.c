@@ -289,7 +289,7 @@ static const struct cli_command commands[] = {
 	  .description = "The records from offset \"start\" up to \"end\" can be read. \"signed\" "
 			 "and \"witnessed\" are the sizes of the latest checkpoints that the "
 			 "replicas and outside witnesses have signed. An idle shard signs nothing, "
-			 "so its age grows.",
+			 "so its age grows. \"signer-set\" is the version of the shard's keys.",
 	  .example = "quipuctl audit status" },
 	{ "audit trust", "", "Print the trust file that auditors need", RUN(ctl_audit_trust),
 	  .description = "The file has the cluster's public keys and contains no secret. Give it "

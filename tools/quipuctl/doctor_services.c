@@ -8,6 +8,7 @@
 
 #define PUSH_LAG_WARN_MS 60000
 #define CHECKPOINT_LAG_WARN 30 /* intervals for which a record may stay unsigned */
+#define WITNESS_LAG_WARN 3     /* intervals for which it may then lack witnesses */
 #define ABANDONED_WARN 100     /* across all shards; a few are normal when users leave */
 #define MISSED_SCANS_WARN 3    /* scan intervals without a completed orphan scan */
 
@@ -135,21 +136,27 @@ void doctor_check_audit(struct doctor *d)
 	const struct doctor_node *nd = d->node;
 	const json_t *shard, *worst = NULL;
 	size_t i, lagging = 0;
+	bool awaits_witnesses;
 	uint64_t limit_ms;
 
 	while (nd < d->node + d->n && !nd->audit) /* every node reports all shards */
 		nd++;
 	if (nd == d->node + d->n || !ctl_uint(nd->audit, "checkpoint_ms"))
 		return;
-	limit_ms = CHECKPOINT_LAG_WARN * ctl_uint(nd->audit, "checkpoint_ms");
+	limit_ms = CHECKPOINT_LAG_WARN * ctl_uint(nd->audit, "checkpoint_ms") +
+		   WITNESS_LAG_WARN * ctl_uint(nd->audit, "witness_ms");
 	json_array_foreach(json_object_get(nd->audit, "shards"), i, shard) {
 		lagging += ctl_uint(shard, "lag_ms") > limit_ms;
 		if (ctl_uint(shard, "lag_ms") > ctl_uint(worst, "lag_ms"))
 			worst = shard;
 	}
+	awaits_witnesses = ctl_uint(nd->audit, "witness_ms") &&
+			   ctl_uint(worst, "signed") > ctl_uint(worst, "witnessed");
 	if (lagging)
 		doctor_report(d, DOCTOR_CHECKPOINT, DOCTOR_WARN, "cluster",
-			      "shard %" PRIu64 " has had unsigned records for %" PRIu64
+			      "shard %" PRIu64 " has had %s records for %" PRIu64
 			      " s; shards affected: %zu",
-			      ctl_uint(worst, "shard"), ctl_uint(worst, "lag_ms") / 1000, lagging);
+			      ctl_uint(worst, "shard"),
+			      awaits_witnesses ? "unwitnessed" : "unsigned",
+			      ctl_uint(worst, "lag_ms") / 1000, lagging);
 }
