@@ -5,7 +5,8 @@
  *
  * Only a shard's leader serves its partition. The local replica therefore shows whether there are
  * new records, and a long poll costs no query until there are. Each iteration of the event loop
- * compares one offset per watched shard, however many consumers wait. */
+ * compares one offset per watched shard, however many consumers wait. A fetch then considers
+ * only the partitions that have changed. */
 #include "base/alloc.h"
 #include "base/conf.h"
 #include "base/metric.h"
@@ -42,7 +43,7 @@ struct kafka_fetcher {
 
 struct partition {
 	struct fetch *fetch;
-	struct list watch;
+	struct list watch, pending;
 	struct router_call *call; /* the query in flight, or NULL */
 	size_t reserved;	  /* the part of the response that the query may fill */
 	int32_t index, epoch;
@@ -58,11 +59,14 @@ struct fetch {
 	struct kafka_request *request;
 	struct kafka_fetcher *fetcher;
 	struct list woken;
+	struct list pending; /* partitions that may have records to read, in turn */
 	size_t min_bytes, max_bytes;
 	size_t bytes, reserved; /* sums over the partitions */
 	unsigned reads;		/* queries in flight */
 	bool expired;		/* max_wait_ms has passed */
-	int32_t turn;		/* the partition to consider next */
+	bool full;		/* one of the partitions is full */
+	bool queued;		/* resume_fetch() will run when a read is admitted */
+	bool leader_changed;	/* in one of the shards, since check_partitions() */
 	int32_t n_topics, n_partitions;
 	struct topic {
 		struct kafka_str name;
@@ -168,6 +172,12 @@ static void respond(struct fetch *f)
 
 static void advance(struct fetch *f);
 
+static void mark_pending(struct partition *p)
+{
+	if (list_empty(&p->pending))
+		list_append(&p->fetch->pending, &p->pending);
+}
+
 static void fail_partition(struct partition *p, enum kafka_error error)
 {
 	cancel_read(p);
@@ -197,7 +207,7 @@ static bool append_page(struct partition *p, const struct result *res)
 		return false;
 	while ((rv = audit_page_next(&page, &record)) == 1) {
 		if (!kafka_batch_add(&batch, &record, f->bytes || batch.count ? limit : SIZE_MAX)) {
-			p->full = true;
+			p->full = f->full = true;
 			break;
 		}
 	}
@@ -231,6 +241,8 @@ static void on_page(struct router_call *c, int status, const struct result *res)
 	end_read(p, max_u64(p->records.len - before, status ? 0 : res->records_len));
 	if (error)
 		fail_partition(p, error);
+	else
+		mark_pending(p);
 	advance(f);
 }
 
@@ -290,11 +302,10 @@ static bool may_start_read(const struct fetch *f)
 	return f->reads < FETCH_READS_MAX && f->bytes + f->reserved < f->max_bytes;
 }
 
-/* Checks that this node still leads the partitions, and returns true if one of them is full. */
-static bool check_partitions(struct fetch *f)
+/* Fails the partitions that this node no longer leads. */
+static void check_partitions(struct fetch *f)
 {
-	bool full = false;
-
+	f->leader_changed = false;
 	for (int32_t i = 0; i < f->n_partitions; i++) {
 		struct partition *p = &f->partitions[i];
 		int32_t epoch;
@@ -302,37 +313,44 @@ static bool check_partitions(struct fetch *f)
 		if (!p->error &&
 		    kafka_check_partition(f->request->env, the_topic, p->index, p->epoch, &epoch))
 			fail_partition(p, KAFKA_NOT_LEADER_OR_FOLLOWER);
-		full |= p->full;
 	}
-	return full;
 }
 
 static void resume_fetch(struct kafka_request *r)
 {
-	advance(r->arg);
+	struct fetch *f = r->arg;
+
+	f->queued = false;
+	advance(f);
 }
 
-/* Starts the next queries, responds, or leaves the fetch waiting for records or for admission. */
+/* Starts the next queries, responds, or leaves the fetch waiting for records or for admission.
+ * This runs for every append and every page, so it must not visit all partitions each time. */
 static void advance(struct fetch *f)
 {
-	bool full = check_partitions(f), throttled = false;
+	bool throttled = false;
 
-	for (int32_t i = 0; i < f->n_partitions && may_start_read(f); i++) {
-		struct partition *p = &f->partitions[f->turn];
+	if (f->leader_changed)
+		check_partitions(f);
+	while (!list_empty(&f->pending) && may_start_read(f)) {
+		struct partition *p = container_of(f->pending.next, struct partition, pending);
+		bool wanted = should_read(p);
 
-		if (should_read(p)) {
-			throttled = !kafka_begin_read(f->request, resume_fetch);
-			if (throttled)
-				break;
-			start_read(p);
+		if (wanted && !kafka_begin_read(f->request, resume_fetch)) {
+			throttled = f->queued = true;
+			break;
 		}
-		f->turn = (f->turn + 1) % f->n_partitions;
+		list_remove(&p->pending);
+		if (wanted)
+			start_read(p);
 	}
 	/* A fetch without records outlasts max_wait_ms, so that it keeps its place in the queue. */
 	if (f->reads || (throttled && !f->bytes))
 		return;
-	if (full || f->expired || f->bytes >= f->min_bytes)
+	if (f->full || f->expired || f->bytes >= f->min_bytes) {
+		check_partitions(f);
 		respond(f);
+	}
 }
 
 static void on_expired(struct kafka_request *r)
@@ -399,17 +417,38 @@ static void skip_forgotten_topics(struct cursor *in)
 	}
 }
 
+/* A fetch adds all of its watchers at once, so an earlier one for this shard is the last. */
+static bool is_repeated(const struct partition *p)
+{
+	struct list *watchers = &p->fetch->fetcher->shards[p->index].watchers;
+
+	return !list_empty(watchers) &&
+	       container_of(watchers->prev, struct partition, watch)->fetch == p->fetch;
+}
+
 static void watch_partitions(struct fetch *f)
 {
 	for (int32_t i = 0; i < f->n_partitions; i++) {
 		struct partition *p = &f->partitions[i];
 
 		list_init(&p->watch);
+		list_init(&p->pending);
+		if (!p->error && is_repeated(p))
+			p->error = KAFKA_INVALID_REQUEST;
 		if (p->error)
 			f->expired = true;
 		else
 			list_append(&f->fetcher->shards[p->index].watchers, &p->watch);
 	}
+}
+
+static void mark_all_pending(struct fetch *f)
+{
+	uint64_t n = (uint64_t)f->n_partitions,
+		 first = n ? rand_below(f->request->env->rand, n) : 0;
+
+	for (uint64_t i = 0; i < n; i++)
+		mark_pending(&f->partitions[(first + i) % n]);
 }
 
 /* A response holds at most one second of the read rate, so that the delay of the next request
@@ -430,6 +469,7 @@ void kafka_fetch(struct kafka_request *r)
 	f->fetcher = r->env->fetcher;
 	f->fetcher->n_fetches++;
 	list_init(&f->woken);
+	list_init(&f->pending);
 	r->arg = f;
 	r->cancel = free_fetch;
 	kafka_get_i32(&r->in); /* replica_id */
@@ -455,8 +495,7 @@ void kafka_fetch(struct kafka_request *r)
 			kafka_respond(r);
 		return;
 	}
-	if (f->n_partitions)
-		f->turn = (int32_t)rand_below(r->env->rand, (uint64_t)f->n_partitions);
+	mark_all_pending(f);
 	if (wait_ms && f->n_partitions)
 		kafka_set_timer(r, clock_ms(r->env->clock) + wait_ms, on_expired);
 	else
@@ -466,12 +505,15 @@ void kafka_fetch(struct kafka_request *r)
 
 /* ---- Waking long polls -------------------------------------------------------------------- */
 
-static void wake_watchers(struct kafka_fetcher *fetcher, uint32_t shard)
+static void wake_watchers(struct kafka_fetcher *fetcher, uint32_t shard, bool leader_changed)
 {
 	LIST_FOREACH(it, &fetcher->shards[shard].watchers) {
-		struct fetch *f = container_of(it, struct partition, watch)->fetch;
+		struct partition *p = container_of(it, struct partition, watch);
+		struct fetch *f = p->fetch;
 
-		if (list_empty(&f->woken))
+		mark_pending(p);
+		f->leader_changed |= leader_changed;
+		if (list_empty(&f->woken) && (!f->queued || leader_changed))
 			list_append(&fetcher->woken, &f->woken);
 	}
 }
@@ -489,7 +531,7 @@ static bool poll_shards(void *arg)
 		if (list_empty(&shard->watchers) || shard->end == local_end(fetcher, i))
 			continue;
 		shard->end = local_end(fetcher, i);
-		wake_watchers(fetcher, i);
+		wake_watchers(fetcher, i, false);
 	}
 	for (; (it = list_pop(&fetcher->woken)); progress = true)
 		advance(container_of(it, struct fetch, woken));
@@ -501,7 +543,7 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 	struct kafka_fetcher *fetcher = arg;
 
 	(void)leading;
-	wake_watchers(fetcher, shard);
+	wake_watchers(fetcher, shard, true);
 	node_request_poll(fetcher->env->node);
 }
 

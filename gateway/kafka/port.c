@@ -7,8 +7,10 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "base/minmax.h"
+#include "base/rand.h"
 #include "gateway/gateway.h"
 #include "gateway/kafka/brokers.h"
+#include "gateway/kafka/handshake_limit.h"
 #include "gateway/kafka/server.h"
 #include "gateway/net/listen.h"
 #include "gateway/net/tls_conn.h"
@@ -23,6 +25,8 @@
 #define ANONYMOUS_PER_ADDRESS_MAX 64
 #define ANONYMOUS_READ_MAX 4096	  /* bytes per read before authentication */
 #define TLS_WRITE_MAX (64u << 10) /* plaintext bytes that are encrypted at once */
+/* Ciphertext before authentication. It bounds key updates, which never reach the session. */
+#define ANONYMOUS_TLS_BYTES_MAX 8192
 
 struct kafka_port {
 	struct io_context *io;
@@ -33,6 +37,7 @@ struct kafka_port {
 	struct list anonymous, authenticated; /* connections, oldest first */
 	struct list woken;		      /* those whose sessions have changed */
 	struct buf ciphertext;		      /* scratch space */
+	struct handshake_limit handshakes;
 };
 
 struct conn {
@@ -43,6 +48,7 @@ struct conn {
 	struct sched_conn sched;
 	uv_poll_t poll;
 	int fd, events;
+	size_t received; /* bytes */
 	bool authenticated;
 };
 
@@ -106,6 +112,11 @@ static bool read_input(struct conn *c)
 
 	if (n <= 0)
 		return n < 0 && (errno == EAGAIN || errno == EINTR);
+	if (c->tls && !c->authenticated && c->received >= ANONYMOUS_TLS_BYTES_MAX) {
+		metric_add_label(M_KAFKA_CONNECTIONS_CLOSED, "too_large", 1);
+		return false;
+	}
+	c->received += (size_t)n;
 	if (c->tls)
 		return tls_conn_decrypt(c->tls, bytes, (size_t)n,
 					kafka_session_input(c->session)) &&
@@ -142,6 +153,7 @@ static void update_conn(struct conn *c)
 	}
 	if (!c->authenticated && kafka_session_is_authenticated(c->session)) {
 		c->authenticated = true;
+		handshake_limit_mark_known(&c->port->handshakes, c->sched.client->key);
 		list_remove(&c->link);
 		list_append(&c->port->authenticated, &c->link);
 	}
@@ -237,7 +249,10 @@ static void on_accepted(void *arg, int fd, const struct sockaddr_in6 *client)
 	struct conn *c;
 	struct err e;
 
-	if (!admit_anonymous(port, address) || (port->tls && tls_new(&tls, port->tls, NULL, &e))) {
+	/* The rate limit comes first, so that a rejected connection displaces no other. */
+	if ((port->tls &&
+	     !handshake_limit_admit(&port->handshakes, address, clock_ms(port->io->clock))) ||
+	    !admit_anonymous(port, address) || (port->tls && tls_new(&tls, port->tls, NULL, &e))) {
 		metric_add(M_CONNECTIONS_REJECTED, 1);
 		close(fd);
 		return;
@@ -295,6 +310,7 @@ static int start_server(struct kafka_port *port, struct gateway *gateway, struct
 		return rv;
 	if (!advertised.port)
 		advertised.port = (uint16_t)listener_port(port->listener);
+	handshake_limit_init(&port->handshakes, rand_u64(port->io->rand));
 	port->brokers = kafka_brokers_new(node, &advertised);
 	port->server = kafka_server_new(&(struct kafka_env){ .node = node,
 							     .router = gateway_router(gateway),
@@ -365,6 +381,7 @@ void kafka_port_close(struct kafka_port *port)
 	kafka_server_free(port->server);
 	kafka_brokers_free(port->brokers);
 	tls_ctx_free(port->tls);
+	handshake_limit_release(&port->handshakes);
 	buf_release(&port->ciphertext);
 	free(port);
 }

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import signal
+import socket
 import ssl
 import struct
 import subprocess
@@ -23,6 +24,7 @@ TOPIC_AUTHORIZATION_FAILED, CLUSTER_AUTHORIZATION_FAILED = 29, 31
 UNSUPPORTED_SASL_MECHANISM, ILLEGAL_SASL_STATE, UNSUPPORTED_VERSION = 33, 34, 35
 SASL_AUTHENTICATION_FAILED, FETCH_SESSION_ID_NOT_FOUND = 58, 70
 FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH = 74, 75
+INVALID_REQUEST = 42
 
 
 class Writer:
@@ -161,8 +163,9 @@ def test_fetch_reports_errors_per_partition_without_waiting(client):
     epoch = client.partition("ListOffsets", 5, 0, time=-1)["epoch"]
     started = time.monotonic()
     response = client.call("Fetch", 11, max_wait=30000, topics=topics(
-        {"offset": end, "epoch": epoch}, {"offset": end + 1}, {"offset": -1}, {"index": SHARDS},
-        {"index": -1}, {"epoch": epoch - 1}, {"epoch": epoch + 1}) + topics({}, name="other"))
+        {"offset": end, "epoch": epoch}, {"index": 1, "offset": client.offset(1) + 1},
+        {"index": 2, "offset": -1}, {"index": SHARDS}, {"index": -1}, {"epoch": epoch - 1},
+        {"epoch": epoch + 1}) + topics({}, name="other"))
     assert time.monotonic() - started < 15
     assert [p["error"] for t in response["topics"] for p in t["partitions"]] == [
         0, OFFSET_OUT_OF_RANGE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION,
@@ -196,6 +199,24 @@ def test_long_poll_waits_for_min_bytes_or_max_wait(node, client):
     start_long_poll(node, client, 2, max_wait=200)
     assert fetched(client.receive()) == [[]]
     assert time.monotonic() - started >= 0.19
+
+
+def test_fetch_rejects_repeated_partitions_also_across_topics(node, client):
+    with Connection(node.kafka_address, node.credential) as other:
+        start_long_poll(node, other, 0)     # another fetch of the partition is no repetition
+        response = client.call("Fetch", 11, max_wait=30000, min_bytes=1 << 20,
+                               topics=topics({}, {"index": 1}, {}) + topics(*[{"index": 1}] * 1021))
+    errors = [p["error"] for t in response["topics"] for p in t["partitions"]]
+    assert errors == [0, 0] + [INVALID_REQUEST] * 1022
+
+
+def test_long_poll_collects_records_from_the_partitions_that_change(node, client):
+    ends = [{"index": shard, "offset": client.offset(shard)} for shard in range(SHARDS)]
+    client.send("Fetch", 11, max_wait=30000, min_bytes=25000, topics=topics(*ends))
+    for shard in 3, 1, 3:
+        node.writer.send(node, shard, [b"x" * 10000])
+    assert [sum(r.headers["kind"] == "message" for r in records)
+            for records in fetched(client.receive())] == [0, 1, 0, 2]
 
 
 def test_pipelined_requests_are_answered_in_order(client):
@@ -391,6 +412,33 @@ def test_tls_with_a_reloaded_certificate_and_the_rate_limit(work_dir):
             assert time.monotonic() - started > 1
             assert client.call("Fetch", 11, topics=topics({}))["throttle"] > 0
             assert client.call("Fetch", 7, topics=topics({}))["throttle"] > 0
+    finally:
+        node.finish()
+
+
+def test_anonymous_tls_clients_are_limited_without_locking_out_an_auditor(work_dir):
+    certs.ca(work_dir)
+    certs.leaf(work_dir, "kafka", "localhost", addresses=["127.0.0.1"])
+    tls = ssl.create_default_context(cafile=work_dir / "ca.crt")
+    node = Node(work_dir / "data", [KAFKA, "shards.count=1", f"kafka.tls_cert={work_dir}/kafka.crt",
+                                    f"kafka.tls_key={work_dir}/kafka.key"]).start()
+    try:
+        credential = grant(node, "reader")
+        host, port = node.kafka_address.split(":")
+        for _ in range(200):    # one at a time, so that only the rate limit applies
+            with socket.create_connection((host, int(port)), WAIT_S, ("127.0.0.2", 0)) as flood:
+                flood.shutdown(socket.SHUT_WR)
+                while flood.recv(4096):
+                    pass
+        assert metric(node, "connections_rejected") > 0
+        for _ in range(20):
+            with Connection(node.kafka_address, credential, tls=tls) as client:
+                assert client.offset(0, EARLIEST) == 0
+        with Connection(node.kafka_address, tls=tls) as client:
+            with contextlib.suppress(OSError):      # a small request in 1000 TLS records
+                for byte in struct.pack(">ihhih", 1000, 18, 0, 1, 990) + b"x" * 990:
+                    client.socket.sendall(bytes([byte]))
+                assert client.read_frame() is None
     finally:
         node.finish()
 
