@@ -5,6 +5,7 @@
 #include "base/codec/hex.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -126,6 +127,8 @@ int msglog_signers_parse(struct msglog_signers *set, const void *p, size_t n, st
 
 /* ---- Trust files ------------------------------------------------------------------------- */
 
+#define WITNESS_QUORUM_UNSET UINT_MAX /* only during parsing */
+
 void msglog_trust_put(struct buf *out, const struct msglog_trust *trust)
 {
 	char cluster[33];
@@ -138,11 +141,6 @@ void msglog_trust_put(struct buf *out, const struct msglog_trust *trust)
 		buf_u8(out, '\n');
 	}
 	buf_printf(out, "quorum %u\n", trust->quorum);
-	for (uint32_t shard = 0; shard < trust->shards; shard++) {
-		buf_printf(out, "signers %u %" PRIu64 " ", shard, trust->pins[shard].version);
-		base64_put(out, trust->pins[shard].hash, SHA256_LEN);
-		buf_u8(out, '\n');
-	}
 	for (unsigned i = 0; i < trust->n_witnesses; i++) {
 		buf_puts(out, "witness ");
 		note_key_put(out, &trust->witnesses[i]);
@@ -150,6 +148,12 @@ void msglog_trust_put(struct buf *out, const struct msglog_trust *trust)
 	}
 	if (trust->n_witnesses)
 		buf_printf(out, "witness-quorum %u\n", trust->witness_quorum);
+	/* These required lines come last, so that no truncated file is valid. */
+	for (uint32_t shard = 0; shard < trust->shards; shard++) {
+		buf_printf(out, "signers %u %" PRIu64 " ", shard, trust->pins[shard].version);
+		base64_put(out, trust->pins[shard].hash, SHA256_LEN);
+		buf_u8(out, '\n');
+	}
 }
 
 static bool parse_pin(struct msglog_trust *trust, struct cursor *line)
@@ -217,6 +221,10 @@ static int check_trust(const struct msglog_trust *trust, struct err *e)
 		if (!trust->pins[shard].version)
 			return err_set(e, ERR_FORMAT,
 				       "invalid trust file: shard %u has no signers line", shard);
+	if (trust->witness_quorum == WITNESS_QUORUM_UNSET)
+		return err_set(e, ERR_FORMAT,
+			       "invalid trust file: witnesses are listed, but the witness-quorum "
+			       "line is missing");
 	if (trust->witness_quorum > trust->n_witnesses)
 		return err_set(
 			e, ERR_FORMAT,
@@ -232,6 +240,7 @@ int msglog_trust_parse(struct msglog_trust *trust, const void *p, size_t n, stru
 	int rv = 0;
 
 	memset(trust, 0, sizeof *trust);
+	trust->witness_quorum = WITNESS_QUORUM_UNSET;
 	while (!rv && !in.bad && cursor_left(&in)) {
 		struct cursor line = note_get_line(&in);
 
@@ -246,6 +255,8 @@ int msglog_trust_parse(struct msglog_trust *trust, const void *p, size_t n, stru
 			rv = err_set(e, ERR_FORMAT, "invalid trust file: line %u is malformed",
 				     number);
 	}
+	if (!trust->n_witnesses && trust->witness_quorum == WITNESS_QUORUM_UNSET)
+		trust->witness_quorum = 0;
 	if (!rv)
 		rv = check_trust(trust, e);
 	if (rv)

@@ -83,9 +83,9 @@ static inline unsigned msglog_endorsements_needed(const struct msglog_signers *s
  *   shards N
  *   log-key BASE64              optional
  *   quorum N                    the least number of cosignatures, even if a signer set shrinks
- *   signers SHARD VERSION HASH  one line per shard; HASH is base64
  *   witness VERIFIER_KEY        optional, repeatable
- *   witness-quorum N            optional; the default is 0 */
+ *   witness-quorum N            required if witnesses are listed; may be 0
+ *   signers SHARD VERSION HASH  one line per shard; HASH is base64 */
 struct msglog_trust {
 	uint8_t cluster[16];
 	uint32_t shards;
