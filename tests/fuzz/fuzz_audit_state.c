@@ -1,7 +1,8 @@
 /* Fuzzes the decoder of quipu-audit's state file. An accepted file must re-encode to the same
- * bytes. */
+ * bytes. The decoder receives the input whether or not it has a valid checksum line. */
 #include "base/assert.h"
 #include "tools/lib/audit/state.h"
+#include "tools/lib/audit/state_file.h"
 
 #include <string.h>
 
@@ -13,6 +14,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf text = BUF_INIT;
 	struct err e = { 0 };
 
+	buf_put(&text, data, size);
+	if (!state_file_strip_checksum(&text, &e))
+		size = text.len;
+	buf_release(&text);
+	e = (struct err){ 0 };
 	if (audit_state_parse(&state, data, size, &e)) {
 		AN(e.code == ERR_FORMAT && e.msg[0]);
 		return 0;

@@ -313,6 +313,41 @@ def test_verify_detects_damage_in_every_part_of_a_bundle(auditor, copies, tmp_pa
         run(*verify, status=FAILED)
 
 
+@pytest.mark.parametrize("name", ["replay", "export", "verify", "keys"])
+def test_damaged_state_file_is_rejected_and_kept(auditor, copies, tmp_path, name):
+    path = tmp_path / "state"
+    source = ([f"ws://{auditor.nodes[0].address}"] if name == "keys" else
+              ["--trust", auditor.trust, *copies[2]])
+    output = [tmp_path / "bundle"] if name == "export" else []
+    command = ["quipu-audit", name, "--state", path, *source, *output]
+    if name == "export":
+        auditor.run("--state", path, source=copies[2])
+    run(*command)
+    intact = path.read_bytes()
+    lines = intact.splitlines(True)
+    digits = [m.start() for m in re.finditer(rb"\d", intact)]
+    for damaged in [*(b"".join(lines[:n]) for n in (0, 3, -2, -1)), intact[:-1],
+                    *(intact[:at] + bytes([intact[at] ^ 1]) + intact[at + 1:]
+                      for at in digits[::len(digits) // 8])]:
+        path.write_bytes(damaged)
+        assert f"state file {path}: the checksum" in run(*command, status=USAGE).stderr
+        assert path.read_bytes() == damaged
+    path.write_bytes(intact)
+    run(*command)
+
+
+def test_unusable_local_file_is_a_usage_error(auditor, tmp_path):
+    url, missing = f"{auditor.nodes[0].address}", tmp_path / "missing"
+    live = ["--trust", auditor.trust, f"--server=https://{url}", "--credential", auditor.credential]
+    for command in (["replay", *live], ["verify", *live], ["export", *live, tmp_path / "bundle"],
+                    ["prove", *live, "--shard=0", "--offset=0"], ["keys", f"wss://{url}"],
+                    ["check-proof", *live, auditor.credential]):
+        for ca in missing, auditor.trust:
+            assert str(ca) in run("quipu-audit", *command, "--ca", ca, status=USAGE).stderr
+    for option in "--backup", "--bundle":
+        assert str(missing) in auditor.run(source=[option, missing], status=USAGE).stderr
+
+
 # ---- Resuming and following. These tests add to the shared log.
 
 def test_state_resumes_after_the_last_record_in_any_source(history, auditor, copies, tmp_path):

@@ -13,6 +13,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 
 import pytest
 
@@ -758,7 +759,7 @@ def test_witness_cosigns_a_restored_log_once_it_knows_the_new_origins(work_dir):
             text = auditor.run("verify", *auditor.server(), "--state", auditor.state,
                                status=RESTORED).stdout
             assert text.count("--accept-epoch") == 1
-            assert re.search(r"Shard 1 and 1 more: the epoch changed .*; no verified record", text)
+            assert re.search(r"Shards 1-2: the epoch changed .*; no verified record", text)
             text = auditor.run("verify", *auditor.server(), "--state", auditor.state,
                                "--accept-epoch").stdout
             assert "The restore is accepted" in text and "conflicting" not in text
@@ -766,6 +767,70 @@ def test_witness_cosigns_a_restored_log_once_it_knows_the_new_origins(work_dir):
             assert len(witness.trees) == 2 * 3
         finally:
             node.finish()
+
+
+def test_truncated_trust_file_does_not_drop_the_witnesses(work_dir):
+    with contextlib.closing(Witness("a.example")) as witness:
+        node = Node(work_dir / "data", [*SETTINGS, "shards.count=1", "witness.quorum=1",
+                                        f"witness.servers={witness.setting}"]).start()
+        try:
+            auditor = Auditor(node, work_dir)
+            intact = auditor.trust.read_text()
+            lines = intact.splitlines(True)
+            for n in range(len(lines)):
+                auditor.trust.write_text("".join(lines[:n]))
+                auditor.run("verify", *auditor.server(), "--timeout", 1, status=USAGE)
+            auditor.trust.write_text(intact.replace("witness-quorum 1\n", ""))
+            assert "witness-quorum line is missing" in auditor.run(
+                "verify", *auditor.server(), status=USAGE).stderr
+            auditor.trust.write_text(intact.replace("witness-quorum 1", "witness-quorum 0"))
+            auditor.verify(*auditor.server())
+        finally:
+            node.finish()
+
+
+def test_shards_share_one_timeout(work_dir):
+    shards = 16
+    node = Node(work_dir / "data", [*SETTINGS, f"shards.count={shards}"]).start()
+    try:
+        auditor = Auditor(node, work_dir)
+        for device, in new_accounts(node, 3 * shards):
+            send(node, device, device, 1, size=10)
+        wait_signed(node)
+
+        def verify(*args):
+            begin = time.monotonic()
+            result = auditor.run("verify", *args, "--timeout", 1, status=UNCHECKED)
+            assert 1 <= time.monotonic() - begin < shards / 2
+            return result.stdout
+
+        with LyingGateway(node.address, None, None) as gateway:
+            gateway.shards_down = True
+            result = json.loads(verify(*auditor.server(gateway.url), "--json"))
+        assert [f["check"] for f in result["findings"]] == ["unavailable"] * shards
+
+        witness = Key(os.urandom(32)).witness_key("witness.example")
+        auditor.trust.write_text(f"{auditor.trust.read_text()}witness {witness}\n"
+                                 "witness-quorum 1\n")
+        result = json.loads(verify(*auditor.server(), "--json"))
+        assert [(f["shard"], f["check"]) for f in result["findings"]] == [
+            (s["shard"], "stale") for s in result["shards"] if s["size"]]
+        assert len(result["findings"]) > shards / 2
+    finally:
+        node.finish()
+
+
+def test_shards_with_the_same_finding_are_listed_as_ranges(work_dir):
+    node = Node(work_dir / "data", [*SETTINGS, "shards.count=6"]).start()
+    try:
+        auditor = Auditor(node, work_dir)
+        wrong = msglog.b64(bytes(32))
+        auditor.trust.write_text(re.sub(r"(?m)^(signers [02-5] 1) .*", rf"\1 {wrong}",
+                                        auditor.trust.read_text()))
+        assert "Shards 0, 2-5: signer set 1 differs" in auditor.run(
+            "verify", *auditor.server(), status=FAILED).stdout
+    finally:
+        node.finish()
 
 
 def test_key_rotation_node_replacement_and_moves_raise_no_alarm(work_dir):

@@ -1,6 +1,7 @@
 """Tests key transparency with real clients. Proofs must stay valid after a leader change, and
 clients must detect a dishonest server, which a proxy imitates by forging or rerouting responses."""
 
+import hashlib
 import json
 import shutil
 
@@ -104,15 +105,16 @@ def test_message_reveals_a_split_view_of_the_log(work_dir):
         ctl(node, "--home", work_dir / "more", "-g", f"ws://{node.address}", "invite", "carol")
         ctl(fork, "--home", work_dir / "more", "-g", f"ws://{fork.address}", "invite", "dave")
         # An auditor that keeps state between runs detects the fork.
-        state = ["--state", work_dir / "heads.json"]
+        state = ["--state", work_dir / "keys.state"]
         assert "3 entries in 1 log" in run([AUDIT, "keys", f"ws://{fork.address}"]).stdout
         run([AUDIT, "keys", *state, f"ws://{node.address}"])
         run([AUDIT, "keys", *state, f"ws://{node.address}"])
         assert "differ from the previous audit" in run(
             [AUDIT, "keys", *state, f"ws://{fork.address}"], want=1).stderr
         # A server cannot hide a log by announcing fewer shards.
-        heads = json.loads(state[1].read_text())
-        state[1].write_text(json.dumps(heads | {"1": heads["0"]}))
+        heads = json.loads(state[1].read_text().rpartition("sha256 ")[0])
+        text = json.dumps(heads | {"1": heads["0"]}) + "\n"
+        state[1].write_text(f"{text}sha256 {hashlib.sha256(text.encode()).hexdigest()}\n")
         assert "fewer logs" in run([AUDIT, "keys", *state, f"ws://{node.address}"], want=1).stderr
         proxy = Proxy(node.address)
         proxy.route = lambda path: fork.address

@@ -2,8 +2,8 @@
  * result against the signed tree heads. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
-#include "base/os/file.h"
 #include "client/engine/upgrade.h"
+#include "tools/lib/audit/state_file.h"
 #include "tools/lib/keylog_replay.h"
 #include "tools/lib/rest_sync.h"
 #include "tools/quipu-audit/tool.h"
@@ -16,6 +16,7 @@
 
 #define RATE_PAUSE_S 15 /* wait before retrying a rate-limited request */
 #define RATE_RETRIES_MAX 40
+#define STATE_BYTES_MAX (MSGLOG_SHARDS_MAX * 200)
 
 struct audit {
 	struct rest_sync rest;
@@ -231,13 +232,33 @@ static int audit_shard(struct audit *a, uint32_t shard)
 
 /* ---- State file -------------------------------------------------------------------------- */
 
+static int load_state(struct audit *a)
+{
+	struct buf text = BUF_INIT;
+	struct err e;
+	int rv = state_file_read(a->state, STATE_BYTES_MAX, &text, &e);
+
+	if (!rv) {
+		a->previous = json_loadb((char *)text.data, text.len, JSON_REJECT_DUPLICATES, NULL);
+		if (!json_is_string(json_object_get(a->previous, "key")))
+			rv = err_set(&e, ERR_FORMAT, "`quipu-audit keys` did not write it");
+	}
+	buf_release(&text);
+	return rv ? tool_report(AUDIT_USAGE, "cannot load the state file %s: %s", a->state, e.msg) :
+		    AUDIT_OK;
+}
+
 static int save_state(const struct audit *a)
 {
-	char *text = json_dumps(a->current, JSON_INDENT(1) | JSON_SORT_KEYS);
+	char *json = json_dumps(a->current, JSON_INDENT(1) | JSON_SORT_KEYS);
+	struct buf text = BUF_INIT;
 	struct err e;
-	int rv = file_write_atomic(a->state, ".new", text, strlen(text), 0666, 0, &e);
+	int rv;
 
-	free(text);
+	buf_printf(&text, "%s\n", json);
+	rv = state_file_write(a->state, &text, &e);
+	buf_release(&text);
+	free(json);
 	return rv ? tool_report(AUDIT_USAGE, "cannot save the state file: %s", e.msg) : AUDIT_OK;
 }
 
@@ -245,15 +266,9 @@ static int audit_cluster(struct audit *a)
 {
 	int rv = AUDIT_OK, status;
 	uint32_t i = 0;
-	json_error_t error;
 
-	if (a->state && access(a->state, F_OK) == 0) {
-		a->previous = json_load_file(a->state, JSON_REJECT_DUPLICATES, &error);
-		if (!json_is_string(json_object_get(a->previous, "key")))
-			return tool_report(AUDIT_USAGE, "cannot parse state file %s: %s", a->state,
-					   a->previous ? "`quipu-audit keys` did not write it" :
-							 error.text);
-	}
+	if (state_file_exists(a->state) && load_state(a))
+		return AUDIT_USAGE;
 	a->current = json_object();
 	do {
 		status = audit_shard(a, i);

@@ -84,7 +84,8 @@ static const struct cli_option options[] = {
 	  "The cluster's public keys, from `quipuctl audit trust`. This option is required.",
 	  CLI_STRING(struct tool, trust_path) },
 	{ "timeout", 0, "SECONDS",
-	  "Give up when the cluster has been unavailable for this time. The default is 60.",
+	  "Give up when the cluster has been unavailable, or its newest records unsigned, for this "
+	  "time. The limit applies to all shards together. The default is 60.",
 	  CLI_NUMBER(struct tool, timeout_s, 1, 86400) },
 	{ "shard", 0, "N", "Read only this shard.",
 	  CLI_NUMBER(struct tool, shard, 0, MSGLOG_SHARDS_MAX - 1) },
@@ -241,7 +242,7 @@ static const struct cli_command commands[] = {
 			 "GATEWAY is ws://HOST:PORT or wss://HOST:PORT. To detect rewritten "
 			 "history, run the audit regularly with --state, on a machine that the "
 			 "cluster's operator does not control.",
-	  .example = "quipu-audit keys --state heads.json wss://chat.example.org:443" },
+	  .example = "quipu-audit keys --state keys.state wss://chat.example.org:443" },
 	{ 0 },
 };
 
@@ -279,7 +280,9 @@ int main(int argc, char **argv)
 	call = cli_parse(&program, argc, argv, &t);
 	t.argc = call.argc;
 	t.argv = call.argv;
-	status = ((command_fn)call.command->handler)(&t);
+	status = tool_check_ca(&t);
+	if (!status)
+		status = ((command_fn)call.command->handler)(&t);
 	tool_close(&t);
 	return status;
 }

@@ -1,6 +1,7 @@
 /* Opens the source and the files that the command line names, and reports failures. */
 #include "tools/quipu-audit/tool.h"
 #include "base/codec/hex.h"
+#include "base/crypto/tls.h"
 #include "base/os/file.h"
 #include "tools/lib/display.h"
 
@@ -99,6 +100,19 @@ int tool_load_trust(struct tool *t)
 	return tool_report(AUDIT_USAGE, "cannot load the trust file %s: %s", t->trust_path, e.msg);
 }
 
+int tool_check_ca(const struct tool *t)
+{
+	struct tls_ctx *tls;
+	struct err e;
+
+	if (!t->live.ca)
+		return AUDIT_OK;
+	if (tls_ctx_new(&tls, TLS_CLIENT, &(struct tls_files){ .ca = t->live.ca }, &e))
+		return tool_report(AUDIT_USAGE, "%s", e.msg);
+	tls_ctx_free(tls);
+	return AUDIT_OK;
+}
+
 static int open_source(struct tool *t, struct err *e)
 {
 	if (t->backup)
@@ -142,8 +156,12 @@ int tool_open(struct tool *t)
 	if (audit_state_load(&t->state, t->state_path, &t->trust, &e))
 		return tool_report(AUDIT_USAGE, "%s", e.msg);
 	handle_signals();
-	if (open_source(t, &e))
+	if (open_source(t, &e)) {
+		/* A backup or bundle that cannot be opened is an unusable local file. */
+		if (!t->live.n_servers && e.code != ERR_CORRUPT)
+			return tool_report(AUDIT_USAGE, "%s", e.msg);
 		return tool_report_source_error(&e);
+	}
 	if (t->source->shards != t->trust.shards ||
 	    memcmp(t->source->cluster, t->trust.cluster, sizeof t->trust.cluster))
 		return tool_report(AUDIT_FAILED,

@@ -72,6 +72,9 @@ void tool_close(struct tool *t);
 /* The first step of tool_open(), for a command that needs no source, or not yet. */
 int tool_load_trust(struct tool *t);
 
+/* Checks that the file of --ca, if any, has a certificate. Returns like tool_open(). */
+int tool_check_ca(const struct tool *t);
+
 /* Initializes a reader with the shard's saved state and --accept-epoch. */
 void tool_reader_init(struct tool *t, struct reader *r, uint32_t shard);
 /* After reader_update(), prints a notice about an accepted epoch or an unsigned tail. */

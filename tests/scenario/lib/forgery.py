@@ -274,6 +274,7 @@ class LyingGateway(http.server.ThreadingHTTPServer):
     manager. on_request(route) may change the log before each response."""
 
     PAGE_RECORDS = 24
+    shards_down = False     # True: forward only the status, and fail all other requests
 
     def __init__(self, upstream, shard, log, on_request=lambda route: None):
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -330,6 +331,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def _respond(self):
         url, gateway = urllib.parse.urlsplit(self.path), self.server
+        if gateway.shards_down:
+            return self._forward() if url.path == "/v1/audit/status" else (503, b"{}")
         if own := re.fullmatch(f"/v1/audit/{gateway.shard}/(.*)", url.path):
             gateway.on_request(own[1])
             answer = gateway.answer(own[1], {name: int(value) for name, value

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/os/file.h"
+#include "tools/lib/audit/state_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -164,9 +165,9 @@ int history_open(struct history *s, const char *path, const struct msglog_trust 
 	s->shards = xcalloc(s->n_shards, sizeof *s->shards);
 	if (path && take_lock(s, e))
 		return e->code;
-	if (!path || (access(path, F_OK) && errno == ENOENT))
+	if (!state_file_exists(path))
 		return 0;
-	rv = file_read_all(path, (size_t)s->n_shards * SHARD_BYTES_MAX, &text, e);
+	rv = state_file_read(path, (size_t)s->n_shards * SHARD_BYTES_MAX, &text, e);
 	if (!rv)
 		rv = history_parse(s, text.data, text.len, e);
 	buf_release(&text);
@@ -234,7 +235,7 @@ int history_save(struct history *s, struct err *e)
 		return 0;
 	rv = history_put(&text, s, e);
 	if (!rv)
-		rv = file_write_atomic(s->path, ".new", text.data, text.len, 0666, 0, e);
+		rv = state_file_write(s->path, &text, e);
 	s->changed = rv != 0;
 	buf_release(&text);
 	return rv ? err_wrap(e, "cannot save state file %s", s->path) : 0;

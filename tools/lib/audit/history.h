@@ -4,7 +4,8 @@
  *   {"format": 1, "cluster": HEX, "shards": [null or SHARD, ...]}
  *   SHARD: {"checkpoint": NOTE, "signers": NOTE, "seen": OFFSET, "earlier": [[SIZE, ROOT], ...]}
  *
- * The file is trusted, so loading it verifies no signature. */
+ * A checksum line follows (state_file.h), which only opening and saving handle. The file is
+ * trusted, so loading it verifies no signature. */
 #ifndef QUIPU_TOOLS_LIB_AUDIT_HISTORY_H
 #define QUIPU_TOOLS_LIB_AUDIT_HISTORY_H
 

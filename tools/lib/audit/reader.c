@@ -306,9 +306,19 @@ static enum finding_class update_once(struct reader *r)
 	return class;
 }
 
+/* All shards catch up concurrently, so the wait for the records within the bounds began when the
+ * bounds were read. Records beyond the bounds may have been appended just now. */
+static uint64_t wait_begin_ms(const struct reader *r, uint64_t min_end)
+{
+	const struct source *s = r->source;
+
+	return min_end <= s->bounds[r->shard].end ? s->bounds_ms : clock_ms(&clock_real);
+}
+
 enum finding_class reader_update(struct reader *r, uint64_t min_end)
 {
-	uint64_t patience = r->source->patience_ms, begin = clock_ms(&clock_real), stale_since = 0;
+	uint64_t patience = r->source->patience_ms, begin = wait_begin_ms(r, min_end),
+		 stale_since = 0;
 	bool confirmed = false;
 	struct err e;
 
@@ -331,10 +341,12 @@ enum finding_class reader_update(struct reader *r, uint64_t min_end)
 				return class;
 			confirmed = true;
 		}
-		if (!class && now - begin >= patience)
+		if (!class && (r->source->checkpoint_timed_out || now - begin >= patience)) {
+			r->source->checkpoint_timed_out = true;
 			return fail(r, FINDING_UNAVAILABLE, r->end,
 				    "timed out waiting for a %s checkpoint of %" PRIu64 " records",
 				    r->trust->witness_quorum ? "witnessed" : "signed", min_end);
+		}
 		if (source_sleep(HEAD_POLL_MS, &e))
 			return fail_source(r, FINDING_NO_OFFSET, &e);
 	}

@@ -100,7 +100,8 @@ void reader_init(struct reader *r, struct source *source, const struct msglog_tr
 void reader_release(struct reader *r);
 
 /* Obtains the latest checkpoint, verifies its signer chain and signatures, and proves that it
- * extends the previous one. On a live source, waits until r->end is at least `min_end`.
+ * extends the previous one. On a live source, waits until r->end is at least `min_end`. The
+ * shards share the time limit of that wait (see struct source), but each is tried at least once.
  *
  * A checkpoint of a later epoch than the previous one is FINDING_EPOCH, unless r->accept_epoch is
  * set. Returns FINDING_NONE or the class of r->finding. */

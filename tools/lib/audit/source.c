@@ -57,6 +57,11 @@ int source_refresh(struct source *s, uint64_t *cut, struct err *e)
 	return s->live ? s->ops->refresh(s, cut, e) : 0;
 }
 
+void source_begin_pass(struct source *s)
+{
+	s->checkpoint_timed_out = s->request_timed_out = false;
+}
+
 int source_commit(struct source *s, uint32_t shard, const char *group, uint64_t offset,
 		  struct err *e)
 {

@@ -35,6 +35,11 @@ struct source {
 	uint32_t shards;	      /* 1 to MSGLOG_SHARDS_MAX. */
 	struct source_bounds *bounds; /* One per shard, as of opening or source_refresh(). */
 	uint64_t patience_ms;	      /* The time for which a live source retries one operation. */
+	uint64_t bounds_ms;	      /* The monotonic time at which a live source read `bounds`. */
+	/* Set when patience_ms has run out in a wait for a checkpoint, or in the retries of a
+	 * request. Until source_begin_pass(), later operations then do not wait for the same cause,
+	 * so that the time limit does not multiply by the number of shards. */
+	bool checkpoint_timed_out, request_timed_out;
 };
 
 /* The strings must outlive the source. */
@@ -71,6 +76,9 @@ void source_prefetch(struct source *s, uint32_t shard, const struct audit_reques
  * up to that timestamp is below its shard's end; this writes to the shards of a live cluster. For
  * other sources the bounds never change, and *cut is UINT64_MAX. */
 int source_refresh(struct source *s, uint64_t *cut, struct err *e);
+
+/* Restores the full patience, for a caller that reads the shards again after a timeout. */
+void source_begin_pass(struct source *s);
 
 /* Commits the offset of a consumer group, which holds retention back. Live sources only. */
 int source_commit(struct source *s, uint32_t shard, const char *group, uint64_t offset,

@@ -188,6 +188,7 @@ static int send_with_retries(struct live *l, const struct request *r, struct buf
 		int rv = send_once(&l->main, r, out, e);
 		uint64_t now = clock_ms(&clock_real);
 		uint64_t wait = backoff_delay(RETRY_FIRST_MS, RETRY_MAX_MS, attempt);
+		bool outage = rv == ERR_UNAVAILABLE && l->main.status != 429;
 		curl_off_t retry_after_s = 0;
 
 		if (rv != ERR_UNAVAILABLE && rv != ERR_NOT_FOUND)
@@ -196,9 +197,18 @@ static int send_with_retries(struct live *l, const struct request *r, struct buf
 			return ERR_CLOSED;
 		if (rv != ERR_NOT_FOUND || !not_found_since)
 			not_found_since = rv == ERR_NOT_FOUND ? now : 0;
-		if (now - begin >= l->source.patience_ms ||
-		    (not_found_since && now - not_found_since >= NOT_FOUND_PATIENCE_MS))
+		if (now - begin >= l->source.patience_ms) {
+			l->source.request_timed_out |= outage;
 			return rv;
+		}
+		if (not_found_since && now - not_found_since >= NOT_FOUND_PATIENCE_MS)
+			return rv;
+		/* After an earlier timeout, each server gets one attempt, without a pause. */
+		if (outage && l->source.request_timed_out) {
+			if (attempt + 1 >= l->config.n_servers)
+				return rv;
+			wait = 0;
+		}
 		if (l->main.status == 429) {
 			curl_easy_getinfo(l->main.curl, CURLINFO_RETRY_AFTER, &retry_after_s);
 			wait = max_u64(wait, min_u64(retry_after_s, RETRY_AFTER_MAX_S) * 1000);
@@ -462,6 +472,8 @@ static int live_refresh(struct source *s, uint64_t *cut, struct err *e)
 		if (!parse_status(s, o, cut))
 			rv = invalid_response(l, r, e);
 	}
+	if (!rv)
+		s->bounds_ms = clock_ms(&clock_real);
 	json_decref(o);
 	buf_release(&response);
 	return rv;

@@ -3,13 +3,11 @@
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
-#include "base/os/file.h"
+#include "tools/lib/audit/state_file.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #define STATE_MAGIC "quipu-audit-state/v1\n"
 #define STATE_BYTES_MAX (MSGLOG_SHARDS_MAX * 300)
@@ -117,13 +115,13 @@ int audit_state_load(struct audit_state *state, const char *path, const struct m
 	struct buf text = BUF_INIT;
 	int rv;
 
-	if (!path || (access(path, F_OK) && errno == ENOENT)) {
+	if (!state_file_exists(path)) {
 		memcpy(state->cluster, trust->cluster, sizeof state->cluster);
 		state->shards = trust->shards;
 		state->shard = xcalloc(state->shards, sizeof *state->shard);
 		return 0;
 	}
-	rv = file_read_all(path, STATE_BYTES_MAX, &text, e);
+	rv = state_file_read(path, STATE_BYTES_MAX, &text, e);
 	if (!rv)
 		rv = audit_state_parse(state, text.data, text.len, e);
 	buf_release(&text);
@@ -141,7 +139,7 @@ int audit_state_save(const struct audit_state *state, const char *path, struct e
 	int rv;
 
 	audit_state_put(&text, state);
-	rv = file_write_atomic(path, ".new", text.data, text.len, 0666, 0, e);
+	rv = state_file_write(path, &text, e);
 	buf_release(&text);
 	return rv ? err_wrap(e, "cannot save the state file") : 0;
 }

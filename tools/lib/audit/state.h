@@ -5,7 +5,9 @@
  *   quipu-audit-state/v1
  *   cluster HEX
  *   shards N
- *   shard S epoch N size N next N lamport N signers VERSION HASH root HASH */
+ *   shard S epoch N size N next N lamport N signers VERSION HASH root HASH
+ *
+ * A checksum line follows (state_file.h), which only loading and saving handle. */
 #ifndef QUIPU_TOOLS_LIB_AUDIT_STATE_H
 #define QUIPU_TOOLS_LIB_AUDIT_STATE_H
 

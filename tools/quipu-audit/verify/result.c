@@ -14,7 +14,8 @@
 #include <string.h>
 #include <time.h>
 
-#define TEXT_MAX 1024 /* bytes of one text from the log */
+#define TEXT_MAX 1024	   /* bytes of one text from the log */
+#define SHARD_LIST_MAX 400 /* bytes; leaves room for the message within TEXT_MAX */
 
 static const struct {
 	const char *name, *headline;
@@ -271,23 +272,55 @@ static bool share_line(const json_t *a, const json_t *b)
 	       !strcmp(get_text(a, "message"), get_text(b, "message"));
 }
 
+static void put_range(struct buf *list, uint64_t first, uint64_t last)
+{
+	if (list->len >= SHARD_LIST_MAX)
+		return;
+	buf_printf(list, "%s%" PRIu64, list->len ? ", " : "", first);
+	if (last > first)
+		buf_printf(list, "-%" PRIu64, last);
+	if (list->len >= SHARD_LIST_MAX)
+		buf_puts(list, ", ...");
+}
+
+/* Returns the line of finding number `index` and the later ones that share it, such as
+ * "Shards 0, 2-5: ...". */
+static json_t *shared_text(const json_t *findings, size_t index)
+{
+	const json_t *f = json_array_get(findings, index);
+	uint64_t first = get_number(f, "shard"), last = first;
+	struct buf list = BUF_INIT;
+	json_t *line;
+
+	for (size_t i = index + 1; i < json_array_size(findings); i++) {
+		const json_t *other = json_array_get(findings, i);
+		uint64_t shard = get_number(other, "shard");
+
+		if (!share_line(f, other))
+			continue;
+		if (shard != last + 1) {
+			put_range(&list, first, last);
+			first = shard;
+		}
+		last = shard;
+	}
+	put_range(&list, first, last);
+	line = text("Shards %.*s: %s", (int)list.len, (char *)list.data, get_text(f, "message"));
+	buf_release(&list);
+	return line;
+}
+
 /* Returns the line for finding number `index`, or NULL if an earlier line covers it. */
 static json_t *finding_text(const json_t *findings, size_t index)
 {
 	const json_t *f = json_array_get(findings, index), *other;
 	char place[80] = "";
-	size_t i, others = 0;
+	size_t i;
 
-	json_array_foreach(findings, i, other) {
-		if (i == index || !share_line(f, other))
-			continue;
-		if (i < index)
-			return NULL;
-		others++;
-	}
-	if (others)
-		snprintf(place, sizeof place, " and %zu more", others);
-	else if (get_number(f, "offset_end") > get_number(f, "offset") + 1)
+	json_array_foreach(findings, i, other)
+		if (i != index && share_line(f, other))
+			return i < index ? NULL : shared_text(findings, index);
+	if (get_number(f, "offset_end") > get_number(f, "offset") + 1)
 		snprintf(place, sizeof place, ", between offsets %" PRIu64 " and %" PRIu64,
 			 get_number(f, "offset"), get_number(f, "offset_end") - 1);
 	else if (json_object_get(f, "offset"))

@@ -50,6 +50,7 @@ static uint64_t verify_shards(struct verifier *v, bool show_progress)
 
 		expected += b->end - min_u64(b->start, b->end);
 	}
+	source_begin_pass(t->source);
 	progress_begin(&v->progress, "verify", expected, !show_progress);
 	v->progress.unit = "records";
 	for (i = t->first_shard; i < t->end_shard && !source_interrupted(); i++) {
