@@ -128,7 +128,7 @@ static bool query_succeeded(struct http_req *r, int err, const struct result *re
 		return false;
 	if (reader->covered > res->n)
 		reply_not_found(r, "no signed checkpoint covers the requested range yet");
-	else if (res->status == ST_TRUNCATED && reader->authenticated)
+	else if (res->status == ST_TRUNCATED && reader->queue)
 		http_problem_extended(r, ST_TRUNCATED, "\"start\":%" PRIu64, res->inbox_oldest);
 	else if (res->status)
 		http_problem_status(r, res->status);

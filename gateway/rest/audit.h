@@ -10,11 +10,13 @@
 
 #define REST_TYPE_TEXT "text/plain; charset=utf-8"
 
-/* The r->data of a request to an HTTP_AUDITOR* route. Its r->state is a struct map, which counts
- * the open requests of each auditor. */
+/* The r->data of a request to an HTTP_AUDITOR* route. Its r->state is a struct map, which has
+ * the queue of each auditor. */
 struct audit_reader {
 	struct auditor_check check;
-	bool authenticated;
+	struct audit_queue *queue; /* NULL unless the request has a valid credential */
+	struct list link;
+	bool has_turn;
 	uint64_t paced_since_ms;
 	void (*resume)(struct http_req *r); /* runs when the rate limit allows it */
 	/* For the handlers. */
@@ -26,7 +28,7 @@ struct audit_reader {
 };
 
 /* Calls next() as soon as the auditor's rate limit allows another read, or responds with 429 if
- * that takes more than a few seconds. */
+ * that takes more than a few seconds. Call rest_audit_charge() before pacing again. */
 void rest_audit_pace(struct http_req *r, void (*next)(struct http_req *r));
 
 /* Charges a read of `bytes` to the auditor, if the request has one. */

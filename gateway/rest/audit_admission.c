@@ -17,10 +17,11 @@
 #include <string.h>
 #include <strings.h>
 
-#define PACE_MAX_MS 5000 /* longest delay before a request is rejected */
-/* Open requests of one auditor. A read is charged only when it completes, so this also bounds the
- * auditor's debt. */
-#define OPEN_REQUESTS_MAX 128
+#define PACE_MAX_MS 5000      /* longest delay before a request is rejected */
+#define OPEN_REQUESTS_MAX 128 /* of one auditor */
+/* How many of them have a turn to read. A read is charged only when it completes, so all that have
+ * a turn start together when the rate allows one, and delay the sends on those shards together. */
+#define READS_MAX 4
 #define RETRY_MS 1000
 #define TITLE_REJECTED "The auditor credential was rejected"
 #define SURVEY_MS_PER_SHARD 2 /* anonymous surveys cause at most 500 queries per second */
@@ -42,7 +43,7 @@ bool rest_audit_limit_survey(struct http_req *r)
 	const struct rate_limit per_gateway = { "audit-trust-total", 20,
 						shards * SURVEY_MS_PER_SHARD };
 
-	return reader->authenticated || limit_anonymous(r, &per_address, &per_gateway);
+	return reader->queue || limit_anonymous(r, &per_address, &per_gateway);
 }
 
 bool rest_audit_is_available(struct http_req *r)
@@ -66,26 +67,59 @@ void rest_audit_query(struct http_req *r, uint32_t shard, const struct audit_req
 	router_query(r->env->router, c);
 }
 
-void rest_audit_charge(struct http_req *r, size_t bytes)
-{
-	const struct audit_reader *reader = r->data;
+/* ---- Pacing ------------------------------------------------------------------------------ */
 
-	if (reader->authenticated)
-		auditor_read_charge(r->env->auditors, &reader->check.auditor, bytes);
+/* The open requests of one auditor. */
+struct audit_queue {
+	unsigned open, reading;
+	struct list waiting; /* of struct audit_reader, oldest first */
+};
+
+static void resume_when_allowed(struct http_req *r);
+
+/* Leaves the queue, or passes the request's turn to the next one in it. */
+static void end_turn(struct audit_reader *reader)
+{
+	struct audit_reader *next;
+
+	list_remove(&reader->link);
+	if (!reader->has_turn)
+		return;
+	reader->has_turn = false;
+	if (list_empty(&reader->queue->waiting)) {
+		reader->queue->reading--;
+		return;
+	}
+	next = container_of(list_pop(&reader->queue->waiting), struct audit_reader, link);
+	next->has_turn = true;
+	http_set_timer(next->check.arg, 0, resume_when_allowed);
 }
 
+void rest_audit_charge(struct http_req *r, size_t bytes)
+{
+	struct audit_reader *reader = r->data;
+
+	if (!reader->queue)
+		return;
+	auditor_read_charge(r->env->auditors, &reader->check.auditor, bytes);
+	end_turn(reader);
+}
+
+/* Also runs when the request has waited too long for its turn. */
 static void resume_when_allowed(struct http_req *r)
 {
 	struct audit_reader *reader = r->data;
 	uint64_t wait_ms = auditor_read_wait_ms(r->env->auditors, &reader->check.auditor);
 
-	if (!wait_ms)
+	if (reader->has_turn && !wait_ms) {
 		reader->resume(r);
-	else if (r->env->io->draining ||
-		 http_now_ms(r) + wait_ms > reader->paced_since_ms + PACE_MAX_MS)
-		http_rate_limited(r, "audit-reads", wait_ms);
-	else
+	} else if (!reader->has_turn || r->env->io->draining ||
+		   http_now_ms(r) + wait_ms > reader->paced_since_ms + PACE_MAX_MS) {
+		end_turn(reader);
+		http_rate_limited(r, "audit-reads", wait_ms ? wait_ms : RETRY_MS);
+	} else {
 		http_set_timer(r, wait_ms, resume_when_allowed);
+	}
 }
 
 void rest_audit_pace(struct http_req *r, void (*next)(struct http_req *r))
@@ -94,28 +128,53 @@ void rest_audit_pace(struct http_req *r, void (*next)(struct http_req *r))
 
 	reader->resume = next;
 	reader->paced_since_ms = http_now_ms(r);
+	if (reader->queue->reading == READS_MAX) {
+		list_append(&reader->queue->waiting, &reader->link);
+		http_set_timer(r, PACE_MAX_MS, resume_when_allowed);
+		return;
+	}
+	reader->queue->reading++;
+	reader->has_turn = true;
 	resume_when_allowed(r);
 }
 
-/* Adds `delta` to the number of the auditor's open requests, and returns the sum. */
-static uintptr_t count_open_requests(struct http_req *r, int delta)
+static uint64_t queue_key(const struct audit_reader *reader)
 {
-	const struct audit_reader *reader = r->data;
 	const char *name = reader->check.auditor.name;
-	uint64_t key = xxh3(name, strlen(name)) | 1;
-	uintptr_t count = (uintptr_t)map_del(r->state, key) + (uintptr_t)delta;
 
-	if (count)
-		map_put(r->state, key, (void *)count);
-	return count;
+	return xxh3(name, strlen(name)) | 1;
 }
+
+/* Returns the number of the auditor's open requests, including this one. */
+static unsigned join_queue(struct http_req *r)
+{
+	struct audit_reader *reader = r->data;
+
+	reader->queue = map_get(r->state, queue_key(reader));
+	if (!reader->queue) {
+		reader->queue = xcalloc(1, sizeof *reader->queue);
+		list_init(&reader->queue->waiting);
+		map_put(r->state, queue_key(reader), reader->queue);
+	}
+	list_init(&reader->link);
+	return ++reader->queue->open;
+}
+
+static void leave_queue(struct http_req *r)
+{
+	struct audit_reader *reader = r->data;
+
+	end_turn(reader);
+	if (!--reader->queue->open)
+		free(map_del(r->state, queue_key(reader)));
+}
+
+/* ---- Admission --------------------------------------------------------------------------- */
 
 static void on_checked(struct auditor_check *check, enum auditor_verdict verdict)
 {
 	struct http_req *r = check->arg;
-	struct audit_reader *reader = r->data;
 
-	reader->authenticated = verdict == AUDITOR_ALLOWED;
 	if (verdict == AUDITOR_DENIED)
 		http_auth_failed(
 			r, TITLE_REJECTED,
@@ -123,7 +182,7 @@ static void on_checked(struct auditor_check *check, enum auditor_verdict verdict
 			"from a backup; ask the operator for a new one");
 	else if (verdict == AUDITOR_UNAVAILABLE)
 		http_problem_call(r, ERR_UNAVAILABLE);
-	else if (count_open_requests(r, 1) > OPEN_REQUESTS_MAX)
+	else if (join_queue(r) > OPEN_REQUESTS_MAX)
 		http_rate_limited(r, "open-requests", RETRY_MS);
 	else
 		rest_audit_pace(r, r->route->handle);
@@ -159,8 +218,8 @@ static void free_reader(struct http_req *r)
 {
 	struct audit_reader *reader = r->data;
 
-	if (reader->authenticated)
-		count_open_requests(r, -1);
+	if (reader->queue)
+		leave_queue(r);
 	auditor_check_cancel(&reader->check);
 	audit_survey_release(&reader->survey);
 	free(reader);

@@ -1,7 +1,10 @@
 """Tests the audit routes, senders' proofs and `quipuctl audit` (docs/reference/audit-api.md)."""
 
 import json
+import signal
 import time
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 
 import pytest
 
@@ -10,6 +13,7 @@ from lib import msglog
 from lib.audit_api import fetch, request
 from lib.device import new_accounts
 from lib.server import Node, until
+from lib.testenv import WAIT_S
 from test_backup import quipuctl
 from test_quipu import GroupUsers
 
@@ -138,6 +142,23 @@ def test_auditor_at_the_rate_limit_is_delayed_and_not_rejected(node, log):
     while total < 2.5 * READ_RATE:
         total += len(fetch(node, f"{log.path}/records?from=0", auditor))
     assert time.monotonic() - start > 1     # the burst is at most one second of the rate
+
+
+def test_concurrent_requests_cannot_exceed_the_rate_limit_together(node, log):
+    headers, pages = {"Authorization": api.authorization(node.auditor())}, 16
+    with ExitStack() as stack:
+        connections = [stack.enter_context(closing(HTTPConnection(node.address, timeout=WAIT_S)))
+                       for _ in range(pages)]
+        node.process.process.send_signal(signal.SIGSTOP)    # the requests arrive together
+        try:
+            for connection in connections:
+                connection.request("GET", f"{log.path}/records?from=0", headers=headers)
+        finally:
+            start = time.monotonic()
+            node.process.process.send_signal(signal.SIGCONT)
+        total = sum(len(connection.getresponse().read()) for connection in connections)
+    assert total > pages * (200 << 10)
+    assert time.monotonic() - start > total / READ_RATE / 2
 
 
 def test_anonymous_limits_do_not_apply_to_auditors(node, log):
