@@ -63,7 +63,7 @@ static void on_event(struct quipu *q, const struct quipu_event *ev, void *arg)
 		count_fault(pool, "a message was rejected: ", ev->message->problem);
 	else if (ev->type == QUIPU_EVENT_SETTLED)
 		pool->sent++;
-	else if (ev->type == QUIPU_EVENT_SECURITY &&
+	else if (ev->type == QUIPU_EVENT_SECURITY && ev->error &&
 		 (!strcmp(ev->error->name, "unreadable") || !strcmp(ev->error->name, "alarm")))
 		count_fault(pool, ev->error->message, "");
 	if (pool->on_event)

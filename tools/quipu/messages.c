@@ -14,7 +14,7 @@ static bool read_page(struct app *a, struct messages *it, uint64_t limit)
 	it->query.limit = limit < PAGE_MESSAGES ? (unsigned)limit : PAGE_MESSAGES;
 	if (quipu_get_messages(a->q, &it->query, &it->page, &e))
 		it->status = app_report(a, &e);
-	return !it->status && it->page->n;
+	return !it->status && it->page && it->page->n;
 }
 
 const struct quipu_message *messages_next(struct app *a, struct messages *it)

@@ -80,7 +80,7 @@ static int find_numbers(struct app *a, char **numbers, size_t n, char (*e164)[QU
 int cmd_find(struct app *a, char **argv)
 {
 	char e164[QUIPU_FIND_MAX][QUIPU_NUMBER_SIZE];
-	uint64_t accounts[QUIPU_FIND_MAX];
+	uint64_t accounts[QUIPU_FIND_MAX] = { 0 };
 	size_t n = 0, matches = 0;
 	struct table t;
 	int rv;

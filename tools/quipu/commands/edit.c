@@ -28,6 +28,7 @@ static int open_target(struct app *a, const char *chat, unsigned always, unsigne
 	const struct quipu_message *m;
 	int rv;
 
+	*conversation = *id = 0;
 	if (a->opt.message && !*a->opt.message)
 		return cli_usage_error("the value of --message is empty");
 	rv = app_open_chat(a, chat, conversation);

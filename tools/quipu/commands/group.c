@@ -129,7 +129,7 @@ static int prepare(struct app *a, struct change *c, const char *group, char **co
 		return cli_usage_error("cannot change %zu members in one command: the limit is %d",
 				       c->n, MEMBERS_MAX);
 	rv = group ? group_open(a, group, &c->group) : app_open(a);
-	for (size_t i = 0; !rv && i < c->n; i++) {
+	for (size_t i = 0; !rv && contacts && i < c->n; i++) {
 		rv = app_resolve(a, contacts[i], &c->accounts[i]);
 		if (!rv && quipu_is_group(c->accounts[i]))
 			rv = app_fail(a, "not-found", "%s is a group, not a contact", contacts[i]);
