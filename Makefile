@@ -24,6 +24,7 @@
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
 #   make mutants        check that the tests detect each bug in tests/mutants
 #   make interop        test against third-party clients and servers
+#   make test-deploy    package, image, Helm chart and monitoring; needs root (ONLY=package)
 #   make fresh          check `make run` and `make test` on a minimal Debian; needs root
 #   make wasm           compile the client library to WebAssembly and test it under Node
 #   make bench          benchmarks (ARGS=publish)
@@ -249,7 +250,7 @@ $(DEPS_LIBS): build/deps/.done ;
 
 # This must be a static pattern rule, because make skips implicit rules for phony targets.
 SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop \
-	setup-torture setup-wasm setup-web-tests setup-web-all
+	setup-torture setup-wasm setup-web-tests setup-web-all setup-deploy
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*
@@ -312,6 +313,9 @@ mutants: $(B)/quipu-sim
 	$(Q)B=$(B) tools/dev/mutants
 interop: programs $(PEERS:%=$(B)/%) setup-interop
 	$(RUN_TESTS) interop
+.PHONY: test-deploy
+test-deploy: programs $(WEB:%=%-tests) setup-deploy
+	$(RUN_TESTS) deploy
 MINUTES ?= 30
 torture: programs $(B)/torture-shim.so setup-torture
 	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/torture --minutes $(MINUTES) \

@@ -1,0 +1,60 @@
+"""Shared fixtures for `make test-deploy`, which checks tools/deploy/ with the real tools.
+
+The helpers of the scenario tests are available as the package `lib`.
+"""
+
+import fcntl
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "scenario"))
+
+from lib.server import make_temp_dir, remove_dir  # noqa: E402
+from lib.testenv import ROOT  # noqa: E402
+
+CONDA_DIR = ROOT / "build/conda"
+INSTALL_TIMEOUT_S = 900
+
+
+@pytest.fixture
+def work_dir():
+    """A temporary directory that is removed after the test."""
+    path = make_temp_dir()
+    yield path
+    remove_dir(path)
+
+
+@pytest.fixture(scope="session")
+def conda_tool():
+    """Returns a function that provides a program from conda-forge.
+
+    conda_tool("kubernetes-helm=4.2", "helm") returns the path of the program, and installs the
+    package under build/conda on first use. The program's name defaults to the package's. The test
+    is skipped if micromamba is missing.
+    """
+    def provide(package, program=None):
+        prefix = CONDA_DIR / re.sub(r"[^\w.-]+", "-", package)
+        path = prefix / "bin" / (program or re.match(r"[\w-]+", package).group())
+        CONDA_DIR.mkdir(parents=True, exist_ok=True)
+        with open(CONDA_DIR / "lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not (prefix / "installed").exists():
+                install_conda_package(package, prefix)
+        assert os.access(path, os.X_OK), f"the package {package} has no program {path.name}"
+        return path
+    return provide
+
+
+def install_conda_package(package, prefix):
+    if not shutil.which("micromamba"):
+        pytest.skip(f"needs {package} from conda-forge, and micromamba is not on the PATH")
+    shutil.rmtree(prefix, ignore_errors=True)   # an interrupted installation
+    subprocess.run(["micromamba", "create", "--yes", "--prefix", prefix, "--override-channels",
+                    "--channel", "conda-forge", package], check=True, timeout=INSTALL_TIMEOUT_S)
+    (prefix / "installed").touch()
