@@ -2,6 +2,7 @@
 #include "gateway/gateway.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/crypto/key_files.h"
 #include "base/crypto/sign.h"
 #include "base/logf.h"
 #include "gateway/auth/auditor.h"
@@ -58,13 +59,13 @@ static int load_credentials(struct gateway_credentials *out, const struct conf *
 			    struct err *e)
 {
 	struct tls_files files = { .cert = c->gateway.tls_cert, .key = c->gateway.tls_key };
-	char *path = c->tokens.key[0] ? xstrdup(c->tokens.key) :
-					xasprintf("%s/token.key", c->node.data);
+	struct key_file key;
 	int rv;
 
 	*out = (struct gateway_credentials){ 0 };
-	rv = token_keys_open(&out->keys, path, create, &rand_real, e);
-	free(path);
+	if (key_file_prepare(&key, c, KEY_TOKEN, e))
+		return err_wrap(e, "cannot load token keys");
+	rv = token_keys_open(&out->keys, key.path, create && key.generate, &rand_real, e);
 	if (!rv)
 		rv = token_keys_set_names(out->keys, c->tokens.issuer, c->tokens.audience, e);
 	if (!rv && files.cert[0] && tls_ctx_new(&out->tls, TLS_SERVER, &files, e))

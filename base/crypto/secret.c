@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 void secret_release(struct buf *b)
@@ -18,6 +19,14 @@ void secret_release(struct buf *b)
 	if (b->data)
 		explicit_bzero(b->data, b->cap);
 	buf_release(b);
+}
+
+/* A server may read a file of root through its group, so a replacement stays group-readable. */
+static mode_t replacement_mode(const char *path)
+{
+	struct stat st;
+
+	return stat(path, &st) || (st.st_mode & S_IRWXO) ? 0600 : 0600 | (st.st_mode & S_IRGRP);
 }
 
 static int write_secret(const char *path, const void *p, size_t n, bool replace, struct err *e)
@@ -31,8 +40,8 @@ static int write_secret(const char *path, const void *p, size_t n, bool replace,
 	/* Serialize concurrent writers. Without directory locks, one of them may fail. */
 	flock(lock, LOCK_EX);
 	/* Keep the owner, so that the server can read a file that root has replaced. */
-	rv = file_write_atomic(path, ".tmp", p, n, 0600,
-			       replace ? FILE_KEEP_OWNER : FILE_NO_REPLACE, e);
+	rv = file_write_atomic(path, ".tmp", p, n, replacement_mode(path),
+			       FILE_EXACT_MODE | (replace ? FILE_KEEP_OWNER : FILE_NO_REPLACE), e);
 	if (rv == ERR_EXISTS && !replace && access(path, F_OK) == 0)
 		rv = file_sync_parent(path, e);
 	close(lock);
@@ -49,9 +58,21 @@ int secret_replace(const char *path, const void *p, size_t n, struct err *e)
 	return write_secret(path, p, n, true, e);
 }
 
+bool secret_is_exposed(const char *path, mode_t mode)
+{
+	static const char container_secrets[] = "/run/secrets/";
+	struct statvfs fs;
+
+	if (!(mode & (S_IROTH | S_IWOTH)))
+		return false;
+	if (!statvfs(path, &fs) && (fs.f_flag & ST_RDONLY))
+		return false;
+	return (mode & S_IWOTH) || strncmp(path, container_secrets, sizeof container_secrets - 1);
+}
+
 int secret_read(const char *path, struct buf *out, struct err *e)
 {
-	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rv = 0;
+	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rv = 0; /* a FIFO must not block */
 	struct stat st;
 
 	if (fd < 0)
@@ -59,11 +80,13 @@ int secret_read(const char *path, struct buf *out, struct err *e)
 					 err_errno(e, errno, "cannot open %s", path);
 	if (fstat(fd, &st))
 		rv = err_errno(e, errno, "cannot stat %s", path);
-	else if (!S_ISREG(st.st_mode) || (st.st_mode & 077))
+	else if (!S_ISREG(st.st_mode))
+		rv = err_set(e, ERR_PERM, "%s is not a regular file", path);
+	else if (secret_is_exposed(path, st.st_mode))
 		rv = err_set(e, ERR_PERM,
-			     "%s contains secrets and must be a regular file with mode "
-			     "0600",
-			     path);
+			     "%s contains secrets, but all users can access it (mode %04o): "
+			     "change its mode to 0600 or 0640",
+			     path, st.st_mode & 07777);
 	else if (st.st_size <= 0 || st.st_size > SECRET_FILE_MAX)
 		rv = err_set(e, ERR_FORMAT, "%s is empty or larger than %d bytes", path,
 			     SECRET_FILE_MAX);

@@ -4,6 +4,7 @@
 #include "gateway/auth/registration.h"
 #include "base/alloc.h"
 #include "base/conf.h"
+#include "base/crypto/key_files.h"
 #include "gateway/net/io.h"
 
 #include <stdlib.h>
@@ -12,19 +13,18 @@ int registration_open(struct registration *reg, struct io_context *io, const str
 		      struct err *e)
 {
 	const char *name = c->registration.provider;
-	char *path;
+	struct key_file key = key_file_locate(c, KEY_NUMBER);
 	int rv;
 
 	if (!*name)
 		return 0;
-	if (!*c->registration.key && c->n_peers > 1)
+	if (!key.configured)
 		return err_set(e, ERR_CONFIG,
-			       "cannot enable registration: in a cluster, registration.key "
-			       "must name a file that is identical on all nodes");
-	path = *c->registration.key ? xstrdup(c->registration.key) :
-				      xasprintf("%s/number.key", c->node.data);
-	rv = verification_key_open(&reg->key, path, true, io->rand, e);
-	free(path);
+			       "cannot enable registration: in a cluster, registration.key or "
+			       "node.keys must provide a key that is identical on all nodes");
+	if (key_file_prepare(&key, c, KEY_NUMBER, e))
+		return err_wrap(e, "cannot load registration.key");
+	rv = verification_key_open(&reg->key, key.path, key.generate, io->rand, e);
 	if (!rv && c->web.development)
 		rv = demo_open(&reg->demo, c->node.data, io->rand, e);
 	if (rv)

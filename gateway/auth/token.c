@@ -271,6 +271,16 @@ unsigned token_keys_count(const struct token_keys *k)
 	return k->n;
 }
 
+/* If `path` is a symbolic link, the link stays and the file that it points to is replaced. */
+static int replace_link_target(const char *path, const struct buf *text, struct err *e)
+{
+	char *target = realpath(path, NULL);
+	int rv = secret_replace(target ? target : path, text->data, text->len, e);
+
+	free(target);
+	return rv;
+}
+
 int token_keys_rotate(const char *path, enum token_step step, struct rand *rand, struct err *e)
 {
 	struct token_keys *k;
@@ -307,7 +317,7 @@ int token_keys_rotate(const char *path, enum token_step step, struct rand *rand,
 		put_private_jwk(&b, &k->key[i], i ? ",\n" : "");
 	buf_puts(&b, "]}\n");
 	if (!rv)
-		rv = secret_replace(path, b.data, b.len, e);
+		rv = replace_link_target(path, &b, e);
 	secret_release(&b);
 	token_keys_free(k);
 	return rv;

@@ -36,9 +36,9 @@ void rest_add_message_proof(struct http *h);
 /* Fails if the settings of the TURN servers are invalid. */
 int rest_add_calls(struct http *h, const struct conf *conf, struct err *e);
 
-/* Returns true if the cluster has a log key: transparency.key is set, or this is a single node. */
+/* Returns true if the cluster has a log key: it is configured, or this is a single node. */
 bool transparency_has_key(const struct conf *conf);
-/* Reads that key, generating it if necessary. Returns 0 or an error of secret_load_key(). */
+/* Reads that key, generating it if necessary. Returns 0 or an error of key_file_load(). */
 struct sign_key;
 int transparency_load_key(struct sign_key *key, const struct conf *conf, struct rand *rand,
 			  struct err *e);

@@ -14,10 +14,10 @@
  * The shard's leader supplies the root and the proofs, and the gateway signs the tree head.
  * Verifying the proofs is left to the client. */
 #include "base/alloc.h"
+#include "base/crypto/key_files.h"
 #include "base/proto/keylog.h"
 #include "services/keys/keys.h"
 #include "gateway/rest/rest.h"
-#include "base/crypto/secret.h"
 #include "gateway/rest/routes.h"
 
 #include <inttypes.h>
@@ -332,20 +332,16 @@ static const struct http_route routes[] = {
 
 bool transparency_has_key(const struct conf *c)
 {
-	return *c->transparency.key || c->n_peers <= 1;
+	return key_file_locate(c, KEY_LOG).configured;
 }
 
 int transparency_load_key(struct sign_key *key, const struct conf *c, struct rand *rand,
 			  struct err *e)
 {
-	char *path = *c->transparency.key ? xstrdup(c->transparency.key) :
-					    xasprintf("%s/log.key", c->node.data);
 	uint8_t seed[SIGN_SEED_LEN];
-	int rv = secret_load_key(path, seed, true, rand, e);
 
-	free(path);
-	if (rv)
-		return err_wrap(e, "cannot load transparency.key");
+	if (key_file_load(seed, c, KEY_LOG, rand, e))
+		return e->code;
 	sign_key_from_seed(key, seed);
 	explicit_bzero(seed, sizeof seed);
 	return 0;

@@ -13,6 +13,7 @@
 #include "base/backoff.h"
 #include "base/codec/base64.h"
 #include "base/conf.h"
+#include "base/crypto/key_files.h"
 #include "base/logf.h"
 #include "base/metric.h"
 #include "base/minmax.h"
@@ -139,8 +140,9 @@ int witness_config_parse(struct witness_config *out, const struct conf *conf, st
 					       "witness.servers lists the key of %s twice",
 					       server->key.name);
 	}
-	if (out->n && conf->n_peers > 1 && !*conf->transparency.key)
-		return err_set(e, ERR_CONFIG, "witness.servers requires transparency.key");
+	if (out->n && !key_file_locate(conf, KEY_LOG).configured)
+		return err_set(e, ERR_CONFIG,
+			       "witness.servers requires transparency.key or node.keys");
 	if (conf->witness.quorum > out->n)
 		return err_set(e, ERR_CONFIG,
 			       "witness.quorum is %" PRIu64 ", but witness.servers lists only %u",

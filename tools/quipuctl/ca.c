@@ -12,6 +12,7 @@
  * time. */
 #include "base/alloc.h"
 #include "base/conf.h"
+#include "base/crypto/secret.h"
 #include "base/rand.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
@@ -360,7 +361,7 @@ static void check_key(const struct ctl *c, struct cert_file *entry)
 	snprintf(file, sizeof file, "%.*s.key", (int)strlen(entry->name) - 4, entry->name);
 	if (stat(build_path(c, path, file), &st))
 		snprintf(entry->key_status, sizeof entry->key_status, "none");
-	else if (st.st_mode & 077)
+	else if (secret_is_exposed(path, st.st_mode))
 		snprintf(entry->key_status, sizeof entry->key_status, "mode %04o!",
 			 st.st_mode & 07777);
 	else if (pki_read_key(path, &key, &e))

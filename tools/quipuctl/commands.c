@@ -166,9 +166,9 @@ static const struct cli_option options[] = {
 #define ABOUT_ACCOUNT "ACCOUNT is an account ID of 16 hexadecimal digits."
 #define ABOUT_DEVICE "DEVICE is a device number listed by \"quipuctl account show\"."
 #define ABOUT_DURATION "DURATION is 0, or a number followed by s, m, h, d or w, up to ten years."
-#define ABOUT_KEY_FILE                                                                      \
-	"FILE is the key file in the tokens.key setting, by default token.key in the data " \
-	"directory. Afterwards, copy it to all nodes and run \"quipuctl reload\" on each."
+#define ABOUT_KEY_FILE                                                                 \
+	"FILE is the key file in the tokens.key setting, by default token.key in the " \
+	"node.keys directory. Afterwards, copy it to all nodes and run \"quipuctl reload\" on each."
 
 static const struct cli_command commands[] = {
 	{ "status", "", "Show the state of a node", RUN(ctl_status), .section = "Monitoring",

@@ -1,6 +1,7 @@
 /* The cluster, shard and node checks of quipuctl doctor. An unreachable node is reported once
  * and skipped by all other checks. */
 #include "base/conf.h"
+#include "base/crypto/secret.h"
 #include "consensus/node.h"
 #include "gateway/router.h"
 #include "tools/quipuctl/ctl.h"
@@ -426,7 +427,7 @@ static void check_key_permissions(struct doctor *d, struct doctor_node *nd, cons
 	const char *path = text_setting(nd, field);
 	struct stat st;
 
-	if (*path && stat(path, &st) == 0 && (st.st_mode & 077))
+	if (*path && stat(path, &st) == 0 && secret_is_exposed(path, st.st_mode))
 		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
 			      "%s %s is accessible to other users (mode %04o); run chmod "
 			      "600 on it",

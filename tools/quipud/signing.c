@@ -1,6 +1,7 @@
 /* Reads and writes the files of the node's cosigning keys. */
 #include "tools/quipud/signing.h"
 #include "base/alloc.h"
+#include "base/crypto/key_files.h"
 #include "base/crypto/secret.h"
 #include "gateway/rest/routes.h"
 
@@ -11,8 +12,7 @@
 
 static char *key_path(const struct conf *c, const char *suffix)
 {
-	return *c->audit.key ? xasprintf("%s%s", c->audit.key, suffix) :
-			       xasprintf("%s/cosign.key%s", c->node.data, suffix);
+	return xasprintf("%s%s", key_file_locate(c, KEY_COSIGN).path, suffix);
 }
 
 static int load_key(struct sign_key *key, const struct conf *c, const char *suffix, bool create,
@@ -31,8 +31,11 @@ static int load_key(struct sign_key *key, const struct conf *c, const char *suff
 
 int signing_load(struct audit_signer_config *out, const struct conf *c, struct err *e)
 {
-	int rv = load_key(&out->key, c, "", true, e);
+	struct key_file file;
+	int rv = key_file_prepare(&file, c, KEY_COSIGN, e);
 
+	if (!rv)
+		rv = load_key(&out->key, c, "", file.generate, e);
 	if (rv)
 		return err_wrap(e, "cannot load audit.key");
 	out->previous_key = out->key;

@@ -89,7 +89,7 @@ static void test_bad_key_files_are_rejected(void **state)
 
 	(void)state;
 	snprintf(path, sizeof path, "%s/one", dir);
-	assert_int_equal(chmod(path, 0640), 0);
+	assert_int_equal(chmod(path, 0644), 0);
 	assert_int_equal(verification_key_open(&k, path, true, &rand_real, &e), ERR_PERM);
 	assert_int_equal(chmod(path, 0600), 0);
 	assert_int_equal(truncate(path, 20), 0);
