@@ -4,6 +4,8 @@
 #   make run            start a single node on 127.0.0.1:8080, with two users and an auditor
 #   make cluster        start three nodes with mutual TLS (make cluster-stop stops them)
 #   make install        install programs, web app, libquipu and man pages (PREFIX, LIBDIR, DESTDIR)
+#   make deb            build the Debian packages into build/deploy
+#   make image          build the OCI image localhost/quipu (BASE=IMAGE; without it, needs root)
 #
 # Testing:
 #   make check          fast: static checks, unit tests, simulator, one end-to-end test
@@ -250,7 +252,7 @@ $(DEPS_LIBS): build/deps/.done ;
 
 # This must be a static pattern rule, because make skips implicit rules for phony targets.
 SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop \
-	setup-torture setup-wasm setup-web-tests setup-web-all setup-deploy
+	setup-torture setup-wasm setup-web-tests setup-web-all setup-deploy setup-image
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*
@@ -328,6 +330,7 @@ client-crash: programs
 
 include client/web/wasm/build.mk
 include client/web/build.mk
+include tools/deploy/build.mk
 
 # ---- Running -----------------------------------------------------------------------------
 
@@ -379,6 +382,7 @@ $(B)/completions/%: $(B)/%
 	$(Q)mkdir -p $(@D) && $< --help=bash > $@
 clean:
 	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/mutants build/tidy \
-		build/wasm build/web build/web-cache build/web-tests
+		build/wasm build/web build/web-components.json build/web-cache build/web-tests \
+		build/deploy
 help:
 	@sed -n '/^#/!q; s/^# \{0,1\}//p' Makefile

@@ -16,9 +16,10 @@ import pytest
 sys.path.append(str(Path(__file__).resolve().parents[1] / "scenario"))
 
 from lib.server import make_temp_dir, remove_dir  # noqa: E402
-from lib.testenv import ROOT  # noqa: E402
+from lib.testenv import BUILD, ROOT  # noqa: E402
 
 CONDA_DIR = ROOT / "build/conda"
+DEPLOY_DIR = ROOT / "build/deploy"
 INSTALL_TIMEOUT_S = 900
 
 
@@ -58,3 +59,24 @@ def install_conda_package(package, prefix):
     subprocess.run(["micromamba", "create", "--yes", "--prefix", prefix, "--override-channels",
                     "--channel", "conda-forge", package], check=True, timeout=INSTALL_TIMEOUT_S)
     (prefix / "installed").touch()
+
+
+def make(target):
+    if os.geteuid():
+        pytest.skip(f"the tests of `make {target}` need root")
+    subprocess.run(["make", "-s", "-C", ROOT, f"MODE={BUILD.name}", target], check=True,
+                   timeout=INSTALL_TIMEOUT_S)
+
+
+@pytest.fixture(scope="session")
+def packages():
+    """Runs `make deb`, and returns the path of each package by its name."""
+    make("deb")
+    return {path.name.split("_")[0]: path for path in DEPLOY_DIR.glob("*.deb")}
+
+
+@pytest.fixture(scope="session")
+def image():
+    """Runs `make image`, and returns the image's ID, which no other build can change."""
+    make("image")
+    return (DEPLOY_DIR / "image.id").read_text().strip().removeprefix("sha256:")
