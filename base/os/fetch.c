@@ -2,12 +2,19 @@
  *
  * fetch_send() queues a request and on_woken() starts it. libcurl resolves the host name on its
  * own thread and calls on_socket_open(), which validates the address. Socket and timer events
- * then advance the transfer, and on_completed() runs the callback. */
+ * then advance the transfer, and on_completed() runs the callback.
+ *
+ * If an address must be validated but the request goes through a proxy, a first transfer only
+ * resolves the name: on_socket_open() records a public address and refuses to connect. This uses
+ * libcurl's resolver threads, so a slow name server of an attacker cannot occupy libuv's. */
 #include "base/os/fetch.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/ipaddr.h"
+#include "base/os/curl_env.h"
 #include "base/os/curl_loop.h"
 
+#include <arpa/inet.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -78,13 +85,30 @@ bool fetch_is_private_address(const struct sockaddr *sa)
 	       (a[0] == 0x20 && a[1] == 0x01 && a[2] == 0x0d && a[3] == 0xb8);
 }
 
+/* Prefers IPv4, because the proxy may have no IPv6 route. */
+static void record_address(struct fetch_req *r, const struct sockaddr *sa)
+{
+	struct in6_addr a = ipaddr_from_sockaddr(sa);
+	char text[INET6_ADDRSTRLEN];
+
+	if (IN6_IS_ADDR_V4MAPPED(&a) && (!r->address[0] || r->address[0] == '['))
+		inet_ntop(AF_INET, a.s6_addr + 12, r->address, sizeof r->address);
+	else if (!r->address[0] && inet_ntop(AF_INET6, &a, text, sizeof text))
+		snprintf(r->address, sizeof r->address, "[%s]", text);
+}
+
 static curl_socket_t on_socket_open(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
 {
 	struct fetch_req *r = arg;
 
 	(void)purpose;
-	if (!r->allow_private && fetch_is_private_address(&a->addr)) {
+	/* With FETCH_PROXY, this is the address of the proxy, which is usually private. */
+	if (r->route != FETCH_PROXY && !r->allow_private && fetch_is_private_address(&a->addr)) {
 		r->address_rejected = true;
+		return CURL_SOCKET_BAD;
+	}
+	if (r->route == FETCH_RESOLVE) {
+		record_address(r, &a->addr);
 		return CURL_SOCKET_BAD;
 	}
 	return socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
@@ -163,6 +187,42 @@ static void prepare_stream(CURL *c, struct fetch_req *r, long timeout_ms)
 	AZ(curl_easy_setopt(c, CURLOPT_READDATA, r));
 }
 
+static bool must_validate_before_proxy(const struct fetch_req *r)
+{
+	char host[URL_HOST_MAX];
+	struct in6_addr literal;
+
+	return !r->allow_private && (r->untrusted_host || !url_host(host, r->url) ||
+				     ipaddr_parse(&literal, host, strlen(host)));
+}
+
+static void set_route(CURL *c, struct fetch_req *r)
+{
+	const char *proxy = proxy_for_url(r->url);
+
+	r->route = !proxy			 ? FETCH_DIRECT :
+		   must_validate_before_proxy(r) ? FETCH_RESOLVE :
+						   FETCH_PROXY;
+	transfer_set_url(c, r->url, r->route == FETCH_PROXY ? proxy : NULL);
+}
+
+/* Restarts a FETCH_RESOLVE transfer through the proxy. TLS still verifies the name in the URL. */
+static void connect_through_proxy(struct fetch_req *r, CURLM *multi)
+{
+	char rule[sizeof r->address + 3];
+
+	AZ(curl_multi_remove_handle(multi, r->curl));
+	snprintf(rule, sizeof rule, "::%s:", r->address);
+	r->connect_to = curl_slist_append(NULL, rule);
+	AN(r->connect_to);
+	AZ(curl_easy_setopt(r->curl, CURLOPT_CONNECT_TO, r->connect_to));
+	r->route = FETCH_PROXY;
+	r->address_rejected = false;
+	r->error[0] = 0;
+	transfer_set_url(r->curl, r->url, proxy_for_url(r->url));
+	AZ(curl_multi_add_handle(multi, r->curl));
+}
+
 static CURL *create_handle(struct fetch_req *r)
 {
 	long timeout_ms = r->timeout_ms ? r->timeout_ms : TIMEOUT_MS;
@@ -171,9 +231,8 @@ static CURL *create_handle(struct fetch_req *r)
 	unsigned i;
 
 	AN(c);
-	set_string(c, CURLOPT_URL, r->url);
+	set_route(c, r);
 	set_string(c, CURLOPT_PROTOCOLS_STR, r->allow_private ? "http,https" : "https");
-	set_string(c, CURLOPT_PROXY, ""); /* Ignore proxy environment variables. */
 	set_string(c, CURLOPT_USERAGENT, "quipu");
 	set_num(c, CURLOPT_FOLLOWLOCATION, 0);
 	set_num(c, CURLOPT_NOSIGNAL, 1);
@@ -183,6 +242,7 @@ static CURL *create_handle(struct fetch_req *r)
 		set_num(c, CURLOPT_TIMEOUT_MS, timeout_ms);
 	/* Prefer waiting for a connection that can be multiplexed to opening another. */
 	set_num(c, CURLOPT_PIPEWAIT, 1);
+	transfer_set_default_trust(c);
 	if (r->ca)
 		set_string(c, CURLOPT_CAINFO, r->ca);
 	for (i = 0; i < FETCH_HEADERS_MAX && r->headers[i]; i++)
@@ -231,7 +291,8 @@ static CURL *detach_request(struct fetch_req *r)
 		/* This fails inside a streaming callback, where the handle is in use. */
 		AZ(curl_multi_remove_handle(curl_loop_multi(pool_of(r)), c));
 		curl_slist_free_all(r->header_list);
-		r->header_list = NULL;
+		curl_slist_free_all(r->connect_to);
+		r->header_list = r->connect_to = NULL;
 		f->n_open--;
 		if (f->n_waiting)
 			curl_loop_wake(pool_of(r));
@@ -347,7 +408,10 @@ static void on_completed(void *arg, CURL *easy, CURLcode result)
 
 	(void)arg;
 	AZ(curl_easy_getinfo(easy, CURLINFO_PRIVATE, &r));
-	complete_request(r, result);
+	if (r->route == FETCH_RESOLVE && r->address[0])
+		connect_through_proxy(r, curl_loop_multi(pool_of(r)));
+	else
+		complete_request(r, result);
 }
 
 static void on_woken(void *arg)
@@ -364,8 +428,8 @@ int fetch_send(struct fetch *f, struct fetch_req *r)
 	r->address_rejected = r->connection_lost = r->too_large = r->held = r->paused = false;
 	list_init(&r->resume);
 	r->retry_after_s = 0;
-	r->error[0] = 0;
-	r->curl = r->header_list = NULL;
+	r->error[0] = r->address[0] = 0;
+	r->curl = r->header_list = r->connect_to = NULL;
 	buf_init(&r->response);
 	list_append(&f->waiting, &r->link);
 	f->n_waiting++;

@@ -7,6 +7,10 @@
  * HTTPS and a public address. The address is validated when connecting, which defeats DNS
  * rebinding.
  *
+ * Requests use the proxy that the environment names (base/os/curl_env.h). The proxy resolves host
+ * names that the operator chose. For a request with untrusted_host, the client resolves and
+ * validates the name itself, and asks the proxy for a tunnel to that address.
+ *
  * A client has two connection pools, one for requests with allow_private and one for all others,
  * so that a connection to an unvalidated address is never reused for an untrusted URL.
  *
@@ -55,7 +59,8 @@ struct fetch_req {
 	size_t response_max; /* In bytes; 0 means FETCH_RESPONSE_MAX. */
 	/* Total timeout, or inactivity timeout when streaming. 0 means 10 seconds. */
 	uint32_t timeout_ms;
-	bool allow_private; /* Allow plain HTTP and private addresses. */
+	bool allow_private;  /* Allow plain HTTP and private addresses. */
+	bool untrusted_host; /* The operator did not choose the host; a proxy must not resolve it. */
 	/* `status` is the HTTP status, or 0 if the transfer failed, in which case `reason`
 	 * describes the failure. `response` is valid only during the call. */
 	void (*done)(struct fetch_req *r, unsigned status, const struct buf *response,
@@ -68,7 +73,13 @@ struct fetch_req {
 	/* Private to fetch.c. */
 	struct list link;
 	struct fetch *fetch;
-	void *curl, *header_list;
+	void *curl, *header_list, *connect_to;
+	enum fetch_route {
+		FETCH_DIRECT,
+		FETCH_RESOLVE, /* Finding a public address to request from the proxy. */
+		FETCH_PROXY,
+	} route;
+	char address[48]; /* The result of FETCH_RESOLVE, with brackets for IPv6; or empty. */
 	struct buf response;
 	struct list resume;
 	bool held, paused; /* held: the caller requested a pause. paused: libcurl has paused. */

@@ -1,6 +1,7 @@
 /* Keeps one libcurl multi handle per libuv loop, and configures the transfers on it. */
 #include "client/uv/http_pool.h"
 #include "base/alloc.h"
+#include "base/os/curl_env.h"
 #include "base/os/file.h"
 
 #include <pthread.h>
@@ -100,13 +101,6 @@ void http_pool_release(struct http_pool *pool)
 
 /* ---- Trusted certificates ---------------------------------------------------------------- */
 
-static const char *get_variable(const char *name)
-{
-	const char *value = getenv(name);
-
-	return value && *value ? value : NULL;
-}
-
 /* Trusts `ca` and the system's bundle. libcurl accepts only one file, so they are concatenated. */
 static void trust_both(CURL *easy, const char *ca, const char *bundle)
 {
@@ -127,18 +121,8 @@ static void trust_both(CURL *easy, const char *ca, const char *bundle)
 
 static void set_trust(CURL *easy, const char *ca, bool also_system)
 {
-	const char *bundle = get_variable("CURL_CA_BUNDLE"), *dir = get_variable("SSL_CERT_DIR");
+	const char *bundle = transfer_set_default_trust(easy);
 
-	if (!bundle)
-		bundle = get_variable("SSL_CERT_FILE");
-	if (bundle) {
-		curl_easy_setopt(easy, CURLOPT_CAINFO, bundle);
-		curl_easy_setopt(easy, CURLOPT_PROXY_CAINFO, bundle);
-	}
-	if (dir) {
-		curl_easy_setopt(easy, CURLOPT_CAPATH, dir);
-		curl_easy_setopt(easy, CURLOPT_PROXY_CAPATH, dir);
-	}
 	if (ca && also_system) {
 		trust_both(easy, ca, bundle);
 	} else if (ca) {
@@ -201,7 +185,7 @@ void http_transfer_prepare(struct http_transfer *t, const struct gateway_url *ur
 	t->easy = easy;
 	t->error[0] = t->curl_error[0] = 0;
 	snprintf(t->authority, sizeof t->authority, "%.80s", url->authority);
-	curl_easy_setopt(easy, CURLOPT_URL, text);
+	transfer_set_url(easy, text, proxy_for_url(text));
 	free(text);
 	curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
 	curl_easy_setopt(easy, CURLOPT_USERAGENT, "quipu");

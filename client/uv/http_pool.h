@@ -1,8 +1,7 @@
 /* The libcurl state that all clients on one libuv loop share, above all the idle connections, and
  * the settings that REST requests and stream connections have in common.
  *
- * libcurl applies the variables http_proxy, https_proxy, all_proxy and no_proxy. Like the curl
- * program, this file also applies CURL_CA_BUNDLE, SSL_CERT_FILE and SSL_CERT_DIR. */
+ * Proxies and trusted certificates come from the environment (base/os/curl_env.h). */
 #ifndef QUIPU_CLIENT_UV_HTTP_POOL_H
 #define QUIPU_CLIENT_UV_HTTP_POOL_H
 

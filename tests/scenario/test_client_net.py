@@ -69,7 +69,8 @@ def test_http_proxy_with_credentials(users, node, monkeypatch):
         exchange_file(users, f"ws://{HIDDEN}")
         assert ("CONNECT", f"{HIDDEN}:80") in proxy.requests
         assert ("POST", f"http://{HIDDEN}/v1/media") in proxy.requests
-        monkeypatch.setenv("http_proxy", f"http://{proxy.address}")
+        monkeypatch.delenv("http_proxy")
+        monkeypatch.setenv("HTTP_PROXY", f"http://{proxy.address}")
         assert "407" in connection_error(users, f"ws://{HIDDEN}")
 
 
@@ -82,8 +83,13 @@ def test_socks5_proxy_resolves_the_name(users, node, monkeypatch):
 
 def test_no_proxy_bypasses_an_unreachable_proxy(users, node, monkeypatch):
     monkeypatch.setenv("all_proxy", "http://127.0.0.1:1")
-    assert "127.0.0.1 port 1: connection refused" in connection_error(users, f"ws://{node.address}")
-    monkeypatch.setenv("no_proxy", "example.org,127.0.0.0/8")
+    assert "127.0.0.1 port 1: connection refused" in connection_error(users, f"ws://{HIDDEN}")
+    monkeypatch.setenv("NO_PROXY", "example.org, .invalid")
+    assert "resolve host" in connection_error(users, f"ws://{HIDDEN}")
+
+
+def test_loopback_never_uses_the_proxy(users, node, monkeypatch):
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
     exchange_file(users, f"ws://{node.address}")
 
 

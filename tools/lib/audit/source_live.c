@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
+#include "base/os/curl_env.h"
 #include "base/os/file.h"
 #include "tools/lib/audit/source.h"
 
@@ -114,6 +115,7 @@ static void connection_open(struct connection *c, struct live *l)
 	curl_easy_setopt(curl, CURLOPT_TIMEOUT, (long)REQUEST_MAX_S);
 	curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
 	curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, stall_s);
+	transfer_set_default_trust(curl);
 	if (l->config.ca)
 		curl_easy_setopt(curl, CURLOPT_CAINFO, l->config.ca);
 }
@@ -150,7 +152,7 @@ static int send_once(struct connection *c, const struct request *r, struct buf *
 	buf_clear(out);
 	c->status = 0;
 	c->error[0] = 0;
-	curl_easy_setopt(c->curl, CURLOPT_URL, url);
+	transfer_set_url(c->curl, url, proxy_for_url(url));
 	curl_easy_setopt(c->curl, CURLOPT_WRITEDATA, out);
 	curl_easy_setopt(c->curl, CURLOPT_USERPWD,
 			 r->anonymous ? NULL : (char *)l->credential.data);
