@@ -7,6 +7,7 @@
 #include "base/crypto/hash.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "push/address_key.h"
 #include "push/consumer_impl.h"
 #include "push/fsm.h"
 #include "services/chat/inbox.h"
@@ -213,6 +214,11 @@ static int send_notification(struct push_target *target, const struct push_devic
 				     &len);
 	if (!endpoint) {
 		finish_target(target);
+		return 0;
+	}
+	if (!push_stored_belongs_to(endpoint, len, target->account, target->device)) {
+		target->seq = target->newest;
+		abandon_target(target, "the endpoint was encrypted for another device");
 		return 0;
 	}
 	/* An attempt without a response may have been delivered, so a retry uses the same ID.

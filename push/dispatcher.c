@@ -36,7 +36,6 @@ static int on_send(struct push_sender *sender, struct push_notification *notific
 {
 	struct push_dispatcher *dispatcher = (struct push_dispatcher *)(void *)sender;
 	struct dispatch *d = xcalloc(1, sizeof *d);
-	struct err error;
 	int rv;
 
 	d->source = notification;
@@ -46,12 +45,8 @@ static int on_send(struct push_sender *sender, struct push_notification *notific
 	d->job.ttl_s = notification->ttl_s;
 	d->job.done = on_done;
 	memcpy(d->job.id, notification->id, sizeof d->job.id);
-	/* An endpoint that cannot be decoded may come from a newer version. It is treated like
-	 * a missing provider. */
-	rv = push_endpoint_decode(&d->job.endpoint, notification->endpoint,
-				  notification->endpoint_len, &error) ?
-		     ERR_NOT_FOUND :
-		     push_send(dispatcher->push, &d->job);
+	rv = push_send_stored(dispatcher->push, &d->job, notification->endpoint,
+			      notification->endpoint_len);
 	if (rv)
 		free(d);
 	else

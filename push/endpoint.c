@@ -1,7 +1,7 @@
 /* Validates and encodes push endpoints. Providers insert the strings into URLs, headers and
  * JSON without escaping, so validation allows only characters that are safe there.
  *
- * The encoding is stored in the log. It is canonical, so endpoints can be compared as bytes
+ * The encoding is encrypted (push/address_key.h) and then stored in the log
  * ("lv" is a length-prefixed string):
  *
  *   kind u8, flags u8, topic lv, token lv [, Web Push only: p256dh 65, auth 16] */
@@ -18,7 +18,9 @@
 #define P256DH_LEN 65
 #define AUTH_LEN 16
 
-_Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN <= PUSH_ENDPOINT_MAX,
+_Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN +
+			       PUSH_ENCRYPTION_OVERHEAD <=
+		       PUSH_ENDPOINT_MAX,
 	       "the largest valid endpoint must fit into PUSH_ENDPOINT_MAX");
 
 /* ---- Strings ----------------------------------------------------------------------------- */

@@ -16,6 +16,7 @@
 #include <uv.h>
 
 #define DEVICE_BACKOFF_MS 60000 /* backoff for a throttled device without Retry-After */
+#define DECRYPTION_LOG_INTERVAL_MS 10000
 
 static const struct push_provider *const providers[PUSH_KINDS] = {
 	[PUSH_APNS] = &push_apns,
@@ -132,6 +133,8 @@ static void request_free(struct push_request *req)
 	list_remove(&req->link);
 	request_clear(req);
 	secret_release(&req->body);
+	secret_release(&req->endpoint);
+	free(req->failure);
 	req->push->n_jobs--;
 	req->job->request = NULL;
 	free(req);
@@ -349,8 +352,14 @@ static void on_start_timer(uv_timer_t *timer)
 	list_init(&batch);
 	while ((l = list_pop(&p->queued)) != NULL)
 		list_append(&batch, l);
-	while ((l = list_pop(&batch)) != NULL)
-		start_request(container_of(l, struct push_request, link));
+	while ((l = list_pop(&batch)) != NULL) {
+		struct push_request *req = container_of(l, struct push_request, link);
+
+		if (req->failure)
+			defer_request(req, 0, req->failure);
+		else
+			start_request(req);
+	}
 }
 
 static void schedule_start(struct push *p)
@@ -399,6 +408,38 @@ int push_send(struct push *p, struct push_job *job)
 	list_append(&p->queued, &req->link);
 	p->n_jobs++;
 	schedule_start(p);
+	return 0;
+}
+
+static void log_decryption_failure(struct push *p, const char *reason)
+{
+	if (now_ms(p) < p->next_decryption_log_ms)
+		return;
+	p->next_decryption_log_ms = now_ms(p) + DECRYPTION_LOG_INTERVAL_MS;
+	log_event(LOG_ERROR, "push_decryption_failed", "reason=%s", log_quote(reason));
+}
+
+int push_send_stored(struct push *p, struct push_job *job, const uint8_t *stored, size_t n)
+{
+	struct buf plain = BUF_INIT;
+	struct err e = { 0 };
+	bool decrypted = !push_endpoint_decrypt(&plain, &p->address_keys, stored, n, &e);
+	int rv;
+
+	job->endpoint = (struct push_endpoint){ .kind = push_stored_kind(stored, n) };
+	if (decrypted && push_endpoint_decode(&job->endpoint, plain.data, plain.len, &e))
+		rv = ERR_NOT_FOUND;
+	else
+		rv = push_send(p, job);
+	if (rv) {
+		secret_release(&plain);
+		return rv;
+	}
+	job->request->endpoint = plain;
+	if (!decrypted) {
+		job->request->failure = xstrdup(e.msg);
+		log_decryption_failure(p, e.msg);
+	}
 	return 0;
 }
 
@@ -451,6 +492,30 @@ static void server_reset(struct push_server *s)
 	s->breaker = (struct circuit_breaker){ 0 };
 }
 
+/* Replaces the address keys, unless there is an error. `keys` are those of the providers. */
+static int load_address_keys(struct push *p, void *const keys[PUSH_KINDS], struct err *e)
+{
+	bool has_provider = keys[PUSH_APNS] || keys[PUSH_FCM] || keys[PUSH_WEB];
+	struct push_address_keys loaded;
+	int rv = push_address_keys_load(&loaded, p->conf, has_provider, p->rand, e);
+
+	if (!rv)
+		p->address_keys = loaded;
+	explicit_bzero(&loaded, sizeof loaded);
+	return rv;
+}
+
+int push_load_address_keys(struct push *p, struct err *e)
+{
+	p->uses_address_keys = true;
+	return load_address_keys(p, p->keys, e);
+}
+
+const struct push_address_keys *push_address_keys(const struct push *p)
+{
+	return &p->address_keys;
+}
+
 int push_reload(struct push *p, struct err *e)
 {
 	void *keys[PUSH_KINDS] = { 0 };
@@ -458,6 +523,10 @@ int push_reload(struct push *p, struct err *e)
 
 	if (rv)
 		return rv;
+	if (p->uses_address_keys && load_address_keys(p, keys, e)) {
+		unload_keys(p, keys);
+		return e->code;
+	}
 	unload_keys(p, p->keys);
 	memcpy(p->keys, keys, sizeof keys);
 	server_reset(&p->apple[0]);
@@ -581,5 +650,6 @@ void push_close(struct push *p)
 	fetch_close(p->fetch);
 	fetch_close(p->fetch_web);
 	uv_close(p->timer, on_closed);
+	explicit_bzero(&p->address_keys, sizeof p->address_keys);
 	free(p);
 }

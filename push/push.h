@@ -82,6 +82,7 @@ struct push_job {
 struct clock;
 struct conf;
 struct push;
+struct push_address_keys;
 struct rand;
 
 /* Loads the providers that are configured in the [push] settings. `loop` is a uv_loop_t. `conf`
@@ -92,6 +93,13 @@ int push_open(struct push **out, void *loop, const struct conf *conf, struct clo
 /* Reloads all key files and resets the circuit breakers. On error, all previous keys remain in
  * use. */
 int push_reload(struct push *p, struct err *e);
+
+/* Loads the keys that encrypt endpoints (push/address_key.h). push_reload() then reloads them too.
+ * Returns 0 or an error of push_address_keys_load(). */
+int push_load_address_keys(struct push *p, struct err *e);
+
+/* Returns those keys. They change with each reload. */
+const struct push_address_keys *push_address_keys(const struct push *p);
 
 /* Returns true if the provider is configured. */
 bool push_has_provider(const struct push *p, enum push_kind kind);
@@ -108,6 +116,12 @@ bool push_web_key(const struct push *p, uint8_t out[65]);
  * exactly once, after this call has returned. Returns 0, ERR_FULL at PUSH_JOBS_MAX, or
  * ERR_NOT_FOUND if the provider is not configured. */
 int push_send(struct push *p, struct push_job *job);
+
+/* Like push_send(), but sets job->endpoint from an endpoint as the log stores it, which is not
+ * needed after the call. If decryption fails, the job completes with PUSH_RETRY, so the notification
+ * is sent once the key has been corrected. An endpoint that cannot be decoded may come from a newer
+ * version, and yields ERR_NOT_FOUND. */
+int push_send_stored(struct push *p, struct push_job *job, const uint8_t *stored, size_t n);
 
 /* Abandons a job without calling done(). The notification may still be delivered. */
 void push_cancel(struct push_job *job);

@@ -8,6 +8,7 @@
  *   4  the push and media services
  *   5  isolation between accounts; each batch records the level of its leader
  *   6  the audit log: provable records, signed checkpoints, auditors and consumer groups
+ *   7  encrypted push endpoints
  *
  * A new cluster starts at the highest level that its nodes support. Later, the leader of the
  * metadata shard raises the level once every node is connected and supports it. A node saves a
@@ -29,9 +30,10 @@
 #define FEATURE_RETENTION 2u
 #define FEATURE_ISOLATION 5u
 #define FEATURE_AUDIT 6u
+#define FEATURE_PUSH_ENCRYPTION 7u
 /* The highest level that this program supports. It is not in any release yet, so its
  * formats may still change between builds. */
-#define FEATURE_MAX 6u
+#define FEATURE_MAX 7u
 
 struct node;
 struct cursor;

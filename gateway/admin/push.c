@@ -307,7 +307,6 @@ void admin_push_retry(struct admin_req *r)
 struct test_push {
 	struct push_job job;
 	struct admin_req *req;
-	struct buf endpoint;
 	uint64_t started_us;
 };
 
@@ -316,7 +315,6 @@ static void cancel_test(struct admin_req *r)
 	struct test_push *t = r->state;
 
 	push_cancel(&t->job);
-	buf_release(&t->endpoint);
 	free(t);
 }
 
@@ -336,7 +334,6 @@ static void on_test_done(struct push_job *j, enum push_outcome o, uint32_t retry
 			    uint_json((clock_us(r->env->clock) - t->started_us) / 1000));
 	r->state = NULL;
 	r->cleanup = NULL;
-	buf_release(&t->endpoint);
 	free(t);
 	admin_ok(r, response);
 }
@@ -344,25 +341,20 @@ static void on_test_done(struct push_job *j, enum push_outcome o, uint32_t retry
 static void send_test(struct admin_req *r, const uint8_t *endpoint, size_t len)
 {
 	struct test_push *t = xcalloc(1, sizeof *t);
-	struct err e = { 0 };
 	int rv;
 
 	t->req = r;
 	t->started_us = clock_us(r->env->clock);
-	buf_put(&t->endpoint, endpoint, len);
 	t->job = (struct push_job){
 		.urgent = true, .badge = UINT32_MAX, .ttl_s = TEST_TTL_S, .done = on_test_done
 	};
 	rand_fill(r->env->rand, t->job.id, sizeof t->job.id);
-	rv = push_endpoint_decode(&t->job.endpoint, t->endpoint.data, t->endpoint.len, &e);
-	if (!rv)
-		rv = push_send(r->env->push, &t->job);
+	rv = push_send_stored(r->env->push, &t->job, endpoint, len);
 	if (!rv) {
 		r->state = t;
 		r->cleanup = cancel_test;
 		return;
 	}
-	buf_release(&t->endpoint);
 	free(t);
 	if (rv == ERR_FULL)
 		admin_fail(r, "busy", "too many requests to push providers are in flight");

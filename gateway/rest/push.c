@@ -6,10 +6,12 @@
  *   DELETE /v1/push       Removes the endpoint.
  *   GET    /v1/push/key   Returns the VAPID public key for Web Push subscriptions.
  *
- * The shard stores the endpoint as opaque bytes (push/command.h). It is deleted with the
+ * The shard stores the endpoint encrypted (push/address_key.h). It is deleted with the
  * device, or when the provider reports that it has expired. The API never returns a push token. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
+#include "consensus/cluster/feature.h"
+#include "push/address_key.h"
 #include "push/command.h"
 #include "gateway/rest/rest.h"
 #include "push/push.h"
@@ -51,6 +53,26 @@ static void store_endpoint(struct http_req *r, const void *endpoint, size_t len)
 			  (uint32_t)len, &b);
 	AN(c.bytes == b.data && c.bytes_len == b.len);
 	rest_propose(r, c.type, c.account, c.device, &b, on_endpoint_stored);
+	buf_release(&b);
+}
+
+static void register_endpoint(struct http_req *r, const struct push_endpoint *p)
+{
+	const struct push_address_keys *keys = push_address_keys(r->state);
+	struct buf b = BUF_INIT;
+
+	if (shard_client_feature_level(r->env->router->shards) < FEATURE_PUSH_ENCRYPTION) {
+		push_endpoint_encode(&b, p); /* older nodes cannot decrypt */
+	} else if (keys->n) {
+		push_endpoint_encrypt(&b, keys, p, r->claims.account, r->claims.device,
+				      r->env->io->rand);
+	} else {
+		http_problem(r, 409, "no-carrier", "Push notifications are not available",
+			     "cannot encrypt the endpoint: the server has no push.address_key");
+		return;
+	}
+	AN(b.len && b.len <= PUSH_CMD_ENDPOINT_MAX);
+	store_endpoint(r, b.data, b.len);
 	buf_release(&b);
 }
 
@@ -114,7 +136,6 @@ static bool parse_endpoint(struct http_req *r, json_t *o, struct push_endpoint *
 static void put_push(struct http_req *r)
 {
 	struct push *push = r->state;
-	struct buf b = BUF_INIT;
 	struct push_endpoint p;
 	struct err e = { 0 };
 	uint8_t keys[81];
@@ -132,11 +153,8 @@ static void put_push(struct http_req *r)
 	} else if (push_endpoint_validate(&p, &e)) {
 		rest_bad_request(r, e.msg);
 	} else {
-		push_endpoint_encode(&b, &p);
-		AN(b.len && b.len <= PUSH_CMD_ENDPOINT_MAX);
-		store_endpoint(r, b.data, b.len);
+		register_endpoint(r, &p);
 	}
-	buf_release(&b);
 	json_decref(o);
 }
 
@@ -162,8 +180,7 @@ static void put_time_field(struct buf *out, const char *name, uint64_t ms)
 static void on_endpoint_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct push_endpoint p;
-	struct err e;
+	enum push_kind kind = 0;
 
 	if (!rest_end_call(r, err))
 		return;
@@ -171,13 +188,14 @@ static void on_endpoint_loaded(struct router_call *c, int err, const struct resu
 		http_problem_status(r, ST_DEVICE_REMOVED);
 		return;
 	}
-	if (res->status || res->records_len < PUSH_ENDPOINT_HEADER_LEN ||
-	    push_endpoint_decode(&p, res->records + PUSH_ENDPOINT_HEADER_LEN,
-				 res->records_len - PUSH_ENDPOINT_HEADER_LEN, &e)) {
+	if (!res->status && res->records_len > PUSH_ENDPOINT_HEADER_LEN)
+		kind = push_stored_kind(res->records + PUSH_ENDPOINT_HEADER_LEN,
+					res->records_len - PUSH_ENDPOINT_HEADER_LEN);
+	if (!kind) {
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
-	buf_printf(&r->reply, "{\"kind\":\"%s\"", kinds[p.kind]);
+	buf_printf(&r->reply, "{\"kind\":\"%s\"", kinds[kind]);
 	put_time_field(&r->reply, "registered", get_u64(res->records));
 	if (get_u64(res->records + 8))
 		put_time_field(&r->reply, "woken", get_u64(res->records + 8));

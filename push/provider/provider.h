@@ -13,6 +13,7 @@
 #include "base/conf.h"
 #include "base/os/fetch.h"
 #include "base/map.h"
+#include "push/address_key.h"
 #include "push/circuit_breaker.h"
 #include "push/push.h"
 #include "push/provider/webpush_crypto.h"
@@ -54,7 +55,10 @@ struct push {
 	struct map web;			     /* hash of the origin -> struct push_server */
 	/* Requests in flight to Web Push servers that have never responded. */
 	unsigned n_unproven;
-	unsigned last_credential; /* the last credential.serial that was assigned */
+	struct push_address_keys address_keys;
+	bool uses_address_keys;		 /* push_load_address_keys() has been called */
+	uint64_t next_decryption_log_ms; /* monotonic; limits the rate of the log event */
+	unsigned last_credential;	 /* the last credential.serial that was assigned */
 };
 
 struct push_request {
@@ -67,7 +71,9 @@ struct push_request {
 	char *url, *headers[FETCH_HEADERS_MAX];
 	unsigned n_headers;
 	struct buf body;
-	unsigned credential;	   /* serial number of the credential that was sent */
+	struct buf endpoint; /* push_send_stored(): the plaintext that job->endpoint points into */
+	char *failure;	     /* push_send_stored(): the reason why decryption failed, or NULL */
+	unsigned credential; /* serial number of the credential that was sent */
 	bool renewed, reconnected; /* already retried with a new credential; on a new connection */
 	uint64_t sent_us;
 };

@@ -7,6 +7,7 @@
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/secret.h"
+#include "base/os/curl_env.h"
 #include "push/provider/provider.h"
 #include "base/crypto/jws.h"
 
@@ -194,8 +195,12 @@ static void put_body(struct push_request *req)
 static void web_build_request(struct push_request *req)
 {
 	const struct push_job *job = req->job;
+	char host[URL_HOST_MAX];
 
 	push_request_set_url(req, "%.*s", (int)job->endpoint.token_len, job->endpoint.token);
+	req->http.untrusted_host = !url_host(host, req->url) ||
+				   !host_list_contains(req->push->conf->push.web_trusted_hosts,
+						       host);
 	push_request_add_header(req, "content-type: application/octet-stream");
 	push_request_add_header(req, "content-encoding: aes128gcm");
 	push_request_add_header(req, "ttl: %" PRIu32, job->ttl_s);

@@ -7,6 +7,21 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* Arbitrary bytes never authenticate, so decryption either copies them or fails. */
+static void decrypt_arbitrary_bytes(const uint8_t *data, size_t size)
+{
+	struct push_address_keys keys = { .n = 1 }; /* an ID of zeros is easy to find */
+	struct buf out = BUF_INIT;
+	struct err e;
+
+	AN(push_stored_kind(data, size) <= PUSH_WEB);
+	if (push_endpoint_decrypt(&out, &keys, data, size, &e))
+		AZ(out.len);
+	else
+		AN(out.len == size && push_stored_belongs_to(data, size, 1, 1));
+	buf_release(&out);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf out = BUF_INIT;
@@ -14,6 +29,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct err e = { 0 };
 	int rv = push_endpoint_decode(&p, data, size, &e);
 
+	decrypt_arbitrary_bytes(data, size);
 	AN(rv == 0 || (rv == ERR_FORMAT && e.msg[0] && !p.token));
 	if (rv)
 		return 0;

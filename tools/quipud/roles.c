@@ -259,6 +259,8 @@ static int open_push(struct roles *r, struct err *e)
 {
 	int rv = push_open(&r->push, r->env.loop, r->env.conf, r->clock, &rand_real, e);
 
+	if (!rv)
+		rv = push_load_address_keys(r->push, e);
 	if (rv)
 		return rv;
 	r->dispatcher = push_dispatcher_start(r->env.node, r->push, r->env.conf);

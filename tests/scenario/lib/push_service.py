@@ -30,8 +30,16 @@ def vapid_key(work_dir):
     return path
 
 
+def write_address_key(path):
+    """Writes a new key for the push.address_key setting and returns its path."""
+    path.touch(0o600)
+    path.write_text(b64(os.urandom(32)) + "\n")
+    return path
+
+
 def settings(work_dir):
-    return [f"push.web_key={vapid_key(work_dir)}", "push.web_contact=mailto:admin@example.org"]
+    return [f"push.web_key={vapid_key(work_dir)}", "push.web_contact=mailto:admin@example.org",
+            f"push.address_key={write_address_key(work_dir / 'push-address.key')}"]
 
 
 def point(key):

@@ -36,7 +36,10 @@ abstract class PushService {
     const { privateKey } = crypto.generateKeyPairSync('ec', { namedCurve: 'P-256' });
     const file = path.join(directory, 'vapid.pem');
     fs.writeFileSync(file, privateKey.export({ type: 'pkcs8', format: 'pem' }), { mode: 0o600 });
+    const addressKey = path.join(directory, 'push-address.key');
+    fs.writeFileSync(addressKey, crypto.randomBytes(32).toString('base64url'), { mode: 0o600 });
     return {
+      'push.address_key': addressKey,
       'push.web_key': file,
       'push.web_contact': 'mailto:admin@example.org',
       'push.allow_private_hosts': 'yes',
