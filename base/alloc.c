@@ -7,9 +7,22 @@
 #include <stdlib.h>
 #include <string.h>
 
+static void (*reporter)(const char *message);
+
+void assert_set_reporter(void (*report)(const char *message))
+{
+	reporter = report;
+}
+
 void assert_fail(const char *expr, const char *file, int line, const char *func)
 {
-	fprintf(stderr, "assertion failed: %s at %s:%d in %s()\n", expr, file, line, func);
+	char message[1024];
+
+	snprintf(message, sizeof message, "%s at %s:%d in %s()", expr, file, line, func);
+	if (reporter)
+		reporter(message);
+	else
+		fprintf(stderr, "assertion failed: %s\n", message);
 	fflush(stderr);
 	abort();
 }

@@ -10,6 +10,10 @@
 void assert_fail(const char *expr, const char *file, int line, const char *func)
 	__attribute__((noreturn, cold));
 
+/* Passes the message of a failed assertion to `report` instead of writing it to stderr. NULL
+ * restores the default. `report` must not allocate memory. */
+void assert_set_reporter(void (*report)(const char *message));
+
 #define AN(x)                                                          \
 	do {                                                           \
 		if (__builtin_expect(!(x), 0))                         \

@@ -650,6 +650,9 @@ int conf_check(const struct conf *c, struct err *e)
 				       "node.cluster \"%s\" must contain only letters, digits "
 				       "and hyphens, and must not start or end with a hyphen",
 				       c->node.cluster);
+	if (strcmp(c->node.log_format, "logfmt") != 0 && strcmp(c->node.log_format, "json") != 0)
+		return err_set(e, ERR_CONFIG, "node.log_format must be logfmt or json, not \"%s\"",
+			       c->node.log_format);
 	if (c->journal.file_size % 4096)
 		return err_set(e, ERR_CONFIG, "journal.file_size must be a multiple of 4096");
 	if (c->journal.max < 2 * c->journal.file_size)

@@ -124,7 +124,7 @@ static void on_peer_level(void *arg, uint64_t peer, struct cursor *c)
 		l = PRESSURE_READONLY;
 	if (state_of(n)->peer_level[peer] == l)
 		return;
-	log_event(LOG_INFO, "peer_disk_pressure", "peer=%" PRIu64 " level=%s previous=%s", peer,
+	log_event(LOG_INFO, "peer_disk_pressure", "peer=%" PRIu64 " pressure=%s previous=%s", peer,
 		  disk_pressure_name((enum disk_pressure)l),
 		  disk_pressure_name(state_of(n)->peer_level[peer]));
 	state_of(n)->peer_level[peer] = (enum disk_pressure)l;
@@ -174,7 +174,8 @@ static void poll_disk(struct node *n)
 		log_event(l >= PRESSURE_REFUSE ? LOG_ERROR :
 			  l == PRESSURE_WARN   ? LOG_WARN :
 						 LOG_INFO,
-			  "disk_pressure", "level=%s previous=%s free=%" PRIu64 " total=%" PRIu64,
+			  "disk_pressure",
+			  "pressure=%s previous=%s free=%" PRIu64 " total=%" PRIu64,
 			  disk_pressure_name(l), disk_pressure_name(state_of(n)->usage.level),
 			  free_bytes, state_of(n)->usage.total_bytes);
 	state_of(n)->usage.level = l;

@@ -66,7 +66,8 @@ static void on_disk_polled(struct disk_work *w)
 	metric_set(M_MEDIA_DISK_FREE, media->free_bytes);
 	if (media->disk_pressure != previous)
 		log_event(media->disk_pressure >= PRESSURE_REFUSE ? LOG_ERROR : LOG_WARN,
-			  "media_disk_pressure", "level=%s was=%s free=%" PRIu64 " total=%" PRIu64,
+			  "media_disk_pressure",
+			  "pressure=%s previous=%s free=%" PRIu64 " total=%" PRIu64,
 			  disk_pressure_name(media->disk_pressure), disk_pressure_name(previous),
 			  media->free_bytes, media->total_bytes);
 }

@@ -83,7 +83,7 @@ static void adopt_level(struct node *n, uint32_t level, uint32_t epoch)
 		f->epoch = epoch;
 		memset(f->announced, 0, sizeof f->announced);
 	}
-	log_event(LOG_INFO, "feature_level", "level=%u epoch=%u", f->level, f->epoch);
+	log_event(LOG_INFO, "feature_level", "feature_level=%u epoch=%u", f->level, f->epoch);
 	metric_set(M_FEATURE_LEVEL, f->level);
 	save_level(n);
 }

@@ -94,7 +94,8 @@ static void on_readable(uv_poll_t *p, int status, int events)
 		}
 		if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
 			/* The socket stays readable, so pause to avoid a busy loop. */
-			log_event(LOG_WARN, "accept_failed", "error=%s", strerror(errno));
+			log_event(LOG_WARN, "accept_failed", "error=%s",
+				  log_quote(strerror(errno)));
 			metric_add(M_CONNECTIONS_REJECTED, 1);
 			uv_poll_stop(&l->poll);
 			l->resume_ms = clock_ms(l->io->clock) + ACCEPT_PAUSE_MS;

@@ -164,7 +164,7 @@ def test_disk_pressure_rises_through_all_levels_and_recovers(disk, node):
         run(scenario())
     log = node.process.log
     for level in ("warn", "refuse", "readonly", "ok"):
-        assert f"event=disk_pressure level={level} " in log
+        assert f"event=disk_pressure pressure={level} " in log
     assert "fatal" not in log
 
 

@@ -83,8 +83,7 @@ static void on_fatal(void *arg, const struct err *e)
 	bool config = e->code == ERR_CONFIG || e->code == ERR_VERSION;
 
 	(void)arg;
-	fprintf(stderr, "quipud: %s%s\n", config ? "" : "fatal: ", e->msg);
-	fflush(stderr);
+	log_exit_reason(config ? "quipud" : "quipud: fatal", e->msg);
 	_exit(config ? 1 : 3);
 }
 
@@ -533,7 +532,7 @@ static int serve(struct quipud *q)
 	if (!rv && !q->stopping)
 		rv = open_roles(q, &e);
 	if (rv)
-		fprintf(stderr, "quipud: %s\n", e.msg);
+		log_exit_reason("quipud", e.msg);
 	else if (q->roles)
 		run_loop(q);
 	roles_close(q->roles);

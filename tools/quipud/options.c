@@ -115,18 +115,34 @@ static int load_config(struct conf *conf, const struct options *o, struct err *e
 	return rv ? rv : witness_config_parse(&witnesses, conf, e);
 }
 
+/* Loading stops at the first invalid setting, possibly before node.log_format. The environment
+ * and the command line are searched again, so that the error has the requested format. */
+static void select_log_format(const struct conf *conf, const struct options *o)
+{
+	const char *format = getenv("QUIPU_NODE_LOG_FORMAT");
+
+	for (unsigned i = 0; i < o->n_overrides; i++)
+		if (strcmp(o->overrides[i].name, "node.log_format") == 0)
+			format = o->overrides[i].value;
+	if (strcmp(format ? format : conf->node.log_format, "json") == 0)
+		log_set_format(LOG_FORMAT_JSON);
+}
+
 void options_load(struct conf *conf, int argc, char **argv)
 {
 	struct options o = { 0 };
 	struct err e = { 0 };
+	int rv;
 
 	cli_parse(&program, argc, argv, &o);
 	if (o.list) {
 		conf_help(stdout);
 		exit(EXIT_SUCCESS);
 	}
-	if (load_config(conf, &o, &e)) {
-		fprintf(stderr, "quipud: %s\n", e.msg);
+	rv = load_config(conf, &o, &e);
+	select_log_format(conf, &o);
+	if (rv) {
+		log_exit_reason("quipud", e.msg);
 		exit(EXIT_FAILURE);
 	}
 	if (o.print)
