@@ -7,6 +7,12 @@
 /* Length of an array that is indexed by node ID. */
 #define NODE_ID_LIMIT (NODE_ID_MAX + 1)
 
+/* Workers (processes without the log role) that one node serves at a time. The node gives each
+ * connection a temporary peer ID from NODE_ID_LIMIT upward. */
+#define WORKERS_MAX 256
+/* Length of an array that is indexed by the peer ID of a node or a worker. */
+#define PEER_ID_LIMIT (NODE_ID_LIMIT + WORKERS_MAX)
+
 /* Shards per cluster. They are numbered from 0. */
 #define SHARDS_MAX 256
 

@@ -537,16 +537,15 @@ static int check_peers(const struct conf *c, struct err *e)
 		return err_set(e, ERR_CONFIG,
 			       "node.join requires [peers] to list this node and at least "
 			       "one existing node");
-	if (c->n_peers == 0)
+	if (c->peers.timeout_ms < 2 * c->peers.keepalive_ms)
+		return err_set(e, ERR_CONFIG,
+			       "peers.timeout_ms must be at least twice peers.keepalive_ms");
+	if (c->n_peers == 0 || !conf_has_role(c, ROLE_LOG))
 		return 0;
 	if (!conf_peer_addr(c, c->node.id))
 		return err_set(e, ERR_CONFIG,
 			       "node.id is %llu, but [peers] has no entry for that node",
 			       (unsigned long long)c->node.id);
-	if (c->peers.timeout_ms < 2 * c->peers.keepalive_ms)
-		return err_set(e, ERR_CONFIG,
-			       "peers.timeout_ms must be at least "
-			       "twice peers.keepalive_ms");
 	if (n_tls)
 		return 0;
 	for (i = 0; i <= c->n_peers; i++) {
@@ -636,8 +635,10 @@ static int check_kafka(const struct conf *c, struct err *e)
 int conf_check(const struct conf *c, struct err *e)
 {
 	const char *p;
-	int rv = check_peers(c, e);
+	int rv = conf_check_roles(c, e);
 
+	if (!rv)
+		rv = check_peers(c, e);
 	if (!rv)
 		rv = check_gateway(c, e);
 	if (!rv)

@@ -62,10 +62,27 @@ int conf_parse(struct conf *c, const char *text, size_t len, const char *path, s
  * addresses. Does not open any file. */
 int conf_check(const struct conf *c, struct err *e);
 
+/* The part of conf_check() that validates node.roles and the settings of a worker. */
+int conf_check_roles(const struct conf *c, struct err *e);
+
 /* Fills *out with the ranges of the trusted proxies. The list is empty unless
  * gateway.forwarded or gateway.proxy_protocol is set. Returns 0 or ERR_CONFIG. */
 struct cidr_list;
 int conf_trusted_proxies(const struct conf *c, struct cidr_list *out, struct err *e);
+
+enum role { ROLE_LOG = 1, ROLE_GATEWAY = 2, ROLE_PUSH = 4, ROLE_MEDIA = 8 };
+
+/* Returns true if node.roles contains any of `roles`, a set of enum role bits. */
+bool conf_has_role(const struct conf *c, unsigned roles);
+
+/* Returns true if this process is the cluster's only node, rather than one of several or a
+ * worker. */
+bool conf_is_single_node(const struct conf *c);
+
+/* Stores the addresses in peers.seeds in `out`, with ID 0. Sets *n to their number. Returns 0 or
+ * ERR_CONFIG. */
+int conf_seeds(const struct conf *c, struct conf_peer out[CONF_PEERS_MAX], unsigned *n,
+	       struct err *e);
 
 /* Returns the address of node `id`, or NULL if [peers] does not list it. */
 const char *conf_peer_addr(const struct conf *c, uint64_t id);

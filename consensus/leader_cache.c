@@ -6,6 +6,7 @@
 #include "consensus/node_core.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define ENTRY_SIZE 20 /* bytes */
 
@@ -15,7 +16,7 @@ struct leader_entry {
 };
 
 struct leader_cache {
-	bool announcement_due[NODE_ID_LIMIT]; /* the last announcement could not be sent */
+	bool announcement_due[PEER_ID_LIMIT]; /* the last announcement could not be sent */
 	struct leader_entry shards[];
 };
 
@@ -122,7 +123,7 @@ void leader_cache_announce(struct shard *s)
 		return;
 	msg = node_message_begin(n, MSG_LEADERS);
 	encode_entry(msg, s->id, node_id(n), s->term);
-	for (peer = 1; peer < NODE_ID_LIMIT; peer++)
+	for (peer = 1; peer < PEER_ID_LIMIT; peer++)
 		if (node_peer(n, peer)->connected_ms && node_message_send(n, peer))
 			state_of(n)->announcement_due[peer] = true;
 }
@@ -148,7 +149,7 @@ static void on_leaders(void *arg, uint64_t peer, struct cursor *c)
 		uint32_t shard = cursor_u32(c);
 		uint64_t leader = cursor_u64(c), term = cursor_u64(c);
 
-		if (shard < node_shard_count(n))
+		if (shard < node_shard_capacity(n))
 			update_entry(n, shard, leader, term);
 	}
 }
@@ -167,9 +168,12 @@ static void on_peer_down(void *arg, uint64_t peer)
 	uint32_t i;
 
 	state_of(n)->announcement_due[peer] = false;
-	for (i = 0; i < node_shard_count(n); i++)
+	for (i = 0; i < node_shard_capacity(n); i++)
 		if (entry_of(node_shard(n, i))->leader == peer)
 			entry_of(node_shard(n, i))->leader = 0;
+	/* A worker may outlive its cluster, and the terms of a new one start again from 1. */
+	if (node_is_worker(n) && !node_has_connection(n))
+		memset(state_of(n)->shards, 0, SHARDS_MAX * sizeof state_of(n)->shards[0]);
 }
 
 static void on_tick(void *arg, uint64_t now_ms)
@@ -178,7 +182,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	uint64_t peer;
 
 	(void)now_ms;
-	for (peer = 1; peer < NODE_ID_LIMIT; peer++)
+	for (peer = 1; peer < PEER_ID_LIMIT; peer++)
 		if (state_of(n)->announcement_due[peer] && node_peer(n, peer)->connected_ms)
 			announce_led_shards(n, peer);
 }
@@ -205,13 +209,14 @@ static const struct subsystem_ops handlers = {
 	.tick = on_tick,
 	.peer_up = on_peer_up,
 	.peer_down = on_peer_down,
+	.worker_up = on_peer_up,
 	.close = on_close,
 };
 
 struct leader_cache *leader_cache_create(struct node *n)
 {
 	struct leader_cache *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + node_shard_capacity(n) * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_LEADERS, on_leaders, n);

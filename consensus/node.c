@@ -15,6 +15,7 @@
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
+#include "consensus/cluster/workers.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_impl.h"
@@ -50,6 +51,17 @@ uint32_t node_shard_count(const struct node *n)
 	return n->n_shards;
 }
 
+uint32_t node_shard_capacity(const struct node *n)
+{
+	return node_is_worker(n) ? SHARDS_MAX : n->n_shards;
+}
+
+void node_set_shard_count(struct node *n, uint32_t shards)
+{
+	AN(node_is_worker(n) && shards && shards <= SHARDS_MAX);
+	n->n_shards = shards;
+}
+
 uint32_t node_shard_of(const struct node *n, uint64_t id)
 {
 	return slot_table_lookup(n, slot_of_key(id));
@@ -70,8 +82,8 @@ static void init_loop(struct node *n)
 	n->loop.checkpoint_shard = UINT32_MAX;
 	n->loop.records = xcalloc(FSM_RECORDS_MAX, sizeof *n->loop.records);
 	n->loop.results = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.results);
-	n->loop.shards = xcalloc(n->n_shards, sizeof *n->loop.shards);
-	for (uint32_t i = 0; i < n->n_shards; i++) {
+	n->loop.shards = xcalloc(node_shard_capacity(n), sizeof *n->loop.shards);
+	for (uint32_t i = 0; i < node_shard_capacity(n); i++) {
 		n->loop.shards[i].node = n;
 		n->loop.shards[i].id = i;
 	}
@@ -106,7 +118,33 @@ static void create_modules(struct node *n)
 	m->retention = retention_create(n);
 	m->subscription_server = subscription_server_create(n);
 	m->subscription_client = subscription_client_create(n);
+	m->worker_list = worker_list_create(n);
 	rpc_server_register(n);
+}
+
+/* A worker has only the subsystems that route requests, and all of its shards are absent. */
+static void open_worker(struct node *n)
+{
+	struct node_modules *m = &n->modules;
+
+	n->n_shards = 1;
+	n->cfg.meta = (struct nodemeta){ .joined = true };
+	n->cfg.joined = true;
+	init_loop(n);
+	m->shard_client = shard_client_create(n);
+	m->feature_gate = feature_gate_create(n);
+	m->time_sync = time_sync_create(n);
+	n->env.clock = node_clock(n);
+	m->node_table_cache = node_table_cache_create(n);
+	m->leader_cache = leader_cache_create(n);
+	m->slot_table = slot_table_create(n);
+	m->subscription_client = subscription_client_create(n);
+	node_attach_network(n);
+	AZ(feature_open(n, NULL));
+	for (uint32_t i = 0; i < SHARDS_MAX; i++) {
+		n->loop.shards[i].absent = true;
+		AZ(shard_open(&n->loop.shards[i], NULL));
+	}
 }
 
 static int open_shards(struct node *n, struct err *e)
@@ -145,6 +183,11 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	*out = NULL;
 	n->cfg = *cfg;
 	n->env = *env;
+	if (node_is_worker(n)) {
+		open_worker(n);
+		*out = n;
+		return 0;
+	}
 	n->n_shards = cfg->shards				? cfg->shards :
 		      cfg->n_bootstrap_nodes > 1 || cfg->joined ? 64 :
 								  16;
@@ -185,20 +228,24 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	return 0;
 }
 
-void node_close(struct node *n)
+static void close_storage(struct node *n)
 {
-	uint32_t i;
-
-	n->halted = true;
 	retention_close(n);
 	scrub_close(n);
 	/* Close the journal first: after a simulated crash it still refers to requests of the
 	 * shards. */
 	if (n->loop.journal)
 		journal_close(n->loop.journal);
-	for (i = 0; i < n->n_shards; i++)
+	for (uint32_t i = 0; i < n->n_shards; i++)
 		shard_close(&n->loop.shards[i]);
-	for (i = n->n_subsystems; i-- > 0;)
+}
+
+void node_close(struct node *n)
+{
+	n->halted = true;
+	if (!node_is_worker(n))
+		close_storage(n);
+	for (unsigned i = n->n_subsystems; i-- > 0;)
 		if (n->subsystems[i].ops->close)
 			n->subsystems[i].ops->close(n->subsystems[i].arg);
 	buf_release(&n->loop.message);

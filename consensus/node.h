@@ -1,6 +1,10 @@
 /* Configuration and lifecycle of a node, which hosts the local replicas of all shards. See
  * shard_client.h for reading and writing, and node_admin.h for maintenance.
  *
+ * A worker is a node with ID 0. It has no disk and no replicas, takes no part in Raft, and only
+ * routes the requests of its shard client to the leaders (cluster/workers.h). Of the
+ * configuration it uses cluster_id, feature_max and description.
+ *
  * A node runs on one event loop and does all I/O through the interfaces in node_env, so the
  * simulator runs the same code. The owner calls node_poll() in every loop iteration before it
  * blocks, and node_tick() at node_deadline_us(). */
@@ -27,7 +31,8 @@
 struct node;
 
 struct node_config {
-	uint64_t id; /* this node's ID, 1 to 63 */
+	uint64_t id;		 /* this node's ID, 1 to 63, or 0 for a worker */
+	const char *description; /* of a worker, for operators; see cluster/workers.h */
 	uint8_t cluster_id[16];
 	/* IDs of the bootstrap nodes, with which the cluster was created. They are the initial
 	 * voters of every shard; later membership is in the Raft configurations. Any node that the

@@ -32,6 +32,7 @@ struct node_modules {
 	struct retention *retention;
 	struct subscription_server *subscription_server;
 	struct subscription_client *subscription_client;
+	struct worker_list *worker_list;
 };
 
 struct node_peer {
@@ -40,11 +41,18 @@ struct node_peer {
 	bool draining;	       /* the peer is shutting down and must not become a leader */
 };
 
-/* Returns the connection state of the node with the given valid ID. */
+/* Returns the connection state of the node or worker with the given valid peer ID. */
 const struct node_peer *node_peer(const struct node *n, uint64_t id);
 
-/* Returns true if the transport has a connection to `peer`, and false for 0 and for this node. */
-bool node_can_send(const struct node *n, uint64_t peer);
+/* Returns the number of shards for which per-shard state must be allocated. A worker learns the
+ * shard count only after it has been opened. */
+uint32_t node_shard_capacity(const struct node *n);
+
+/* Sets the shard count of a worker, which is 1 until then. */
+void node_set_shard_count(struct node *n, uint32_t shards);
+
+/* Returns true if any other node is connected. */
+bool node_has_connection(const struct node *n);
 
 /* Logs that a message from `peer` could not be decoded. */
 void node_log_malformed(uint64_t peer, enum peer_message_type type);

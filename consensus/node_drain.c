@@ -77,8 +77,9 @@ static void continue_drain(struct node *n, uint64_t now_ms)
 		return;
 	}
 	n->drain.done = NULL;
-	log_event(remaining ? LOG_WARN : LOG_INFO, "leadership_drained", "left=%u ms=%" PRIu64,
-		  remaining, now_ms - n->drain.started_ms);
+	if (!node_is_worker(n))
+		log_event(remaining ? LOG_WARN : LOG_INFO, "leadership_drained",
+			  "left=%u ms=%" PRIu64, remaining, now_ms - n->drain.started_ms);
 	done(n->drain.arg);
 }
 
@@ -147,7 +148,7 @@ static bool stop_is_done(struct node *n, uint64_t now_ms)
 		return false;
 	/* Entries that wait for space in a full journal would wait forever now. They were never
 	 * acknowledged, so it is safe to drop them. */
-	return journal_idle(n->loop.journal) ||
+	return node_is_worker(n) || journal_idle(n->loop.journal) ||
 	       (now_ms >= n->stop.started_ms + STOP_TIMEOUT_MS && journal_stalled(n->loop.journal));
 }
 

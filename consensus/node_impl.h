@@ -14,6 +14,7 @@ struct subsystem {
 struct message_handler {
 	peer_message_fn *fn;
 	void *arg;
+	bool from_workers; /* workers may send the message */
 };
 
 /* Iterates over the subsystems of node `n` that have a handler for `event`. */
@@ -33,7 +34,7 @@ struct node {
 	struct node_config cfg;
 	struct node_env env;
 	uint32_t n_shards;
-	struct node_peer peers[NODE_ID_LIMIT];
+	struct node_peer peers[PEER_ID_LIMIT];
 	struct node_loop loop;
 
 	struct node_modules modules;

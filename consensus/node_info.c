@@ -12,10 +12,25 @@
 #include <stdio.h>
 #include <string.h>
 
+/* All workers see the same leaders. If each of them failed its readiness check for one leaderless
+ * shard, the load balancer would make the other shards unavailable too. */
+static bool worker_ready(const struct node *n)
+{
+	uint32_t led = 0;
+	uint64_t term;
+
+	for (uint32_t i = 0; i < node_shard_count(n); i++)
+		led += node_can_send(n, leader_cache_get(node_shard(n, i), &term));
+	return shard_client_can_route(node_modules(n)->shard_client) &&
+	       2 * led >= node_shard_count(n);
+}
+
 bool node_ready(const struct node *n)
 {
 	uint32_t i;
 
+	if (node_is_worker(n))
+		return worker_ready(n);
 	for (i = 0; i < node_shard_count(n); i++) {
 		uint64_t term;
 

@@ -51,7 +51,8 @@ void node_poll(struct node *n)
 	}
 	if (n->halted)
 		return;
-	journal_flush(n->loop.journal);
+	if (n->loop.journal)
+		journal_flush(n->loop.journal);
 	if (n->env.net)
 		n->env.net->ops->flush(n->env.net);
 }
@@ -90,6 +91,8 @@ uint64_t node_deadline_us(const struct node *n)
 	/* Rounding up aligns the timers of all shards, so their heartbeats share one write per
 	 * peer. */
 	ms = (ms + TICK_MS - 1) / TICK_MS * TICK_MS;
+	if (node_is_worker(n))
+		return ms * 1000;
 	journal_us = journal_tick(n->loop.journal, clock_us(n->env.clock));
 	return ms * 1000 < journal_us ? ms * 1000 : journal_us;
 }
@@ -145,19 +148,23 @@ void node_tick(struct node *n)
 			shard_refresh_deadline(s);
 		}
 	}
-	journal_tick(n->loop.journal, clock_us(n->env.clock));
+	if (n->loop.journal)
+		journal_tick(n->loop.journal, clock_us(n->env.clock));
 	if (now_ms >= n->loop.next_tick_ms) {
 		n->loop.next_tick_ms = now_ms + (n->draining ? TICK_MS : 5 * TICK_MS);
 		FOREACH_HANDLER(h, n, tick)
 			h->ops->tick(h->arg, now_ms);
 		node_drain_tick(n, now_ms);
 		release_journal_entries(n, now_ms);
-		disk_monitor_tick(n, now_ms);
+		if (!node_is_worker(n))
+			disk_monitor_tick(n, now_ms);
 		if (node_finish_stop(n, now_ms))
 			return;
 	}
 	FOREACH_HANDLER(h, n, timer)
 		h->ops->timer(h->arg, now_ms);
+	if (node_is_worker(n))
+		return;
 	retention_tick(n, now_ms);
 	if (n->halted)
 		return;

@@ -3,6 +3,7 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/time_sync.h"
+#include "consensus/cluster/workers.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_impl.h"
 #include "consensus/replica/install.h"
@@ -45,7 +46,13 @@ void node_dispatch_message(void *arg, uint64_t peer, const uint8_t *p, size_t le
 
 	if (n->halted || n->quiesced)
 		return;
-	if (feature_peer_fenced(n, peer) && type != MSG_FEATURES)
+	if (peer >= NODE_ID_LIMIT && !n->message_handlers[type].from_workers) {
+		log_event(LOG_WARN, "peer_message_invalid",
+			  "peer=%" PRIu64 " type=%u reason=\"not allowed from a worker\"", peer,
+			  type);
+		return;
+	}
+	if (peer < NODE_ID_LIMIT && feature_peer_fenced(n, peer) && type != MSG_FEATURES)
 		return;
 	if (n->message_handlers[type].fn) {
 		n->message_handlers[type].fn(n->message_handlers[type].arg, peer, &c);
@@ -59,12 +66,29 @@ void node_announce_draining(struct node *n, uint64_t to)
 {
 	uint64_t peer;
 
-	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
+	for (peer = 1; peer < NODE_ID_LIMIT && !node_is_worker(n); peer++) {
 		if (!n->peers[peer].connected_ms || (to && peer != to))
 			continue;
 		node_message_begin(n, MSG_DRAINING);
 		node_message_send(n, peer);
 	}
+}
+
+static void on_worker_up(struct node *n, uint64_t peer)
+{
+	feature_worker_up(n, peer);
+	node_table_peer_up(n, peer);
+	FOREACH_HANDLER(h, n, worker_up)
+		h->ops->worker_up(h->arg, peer);
+}
+
+/* Runs on a worker when it has connected to a node. */
+static void on_node_up(struct node *n, uint64_t peer)
+{
+	feature_peer_up(n, peer);
+	worker_send_info(n, peer);
+	FOREACH_HANDLER(h, n, peer_up)
+		h->ops->peer_up(h->arg, peer);
 }
 
 static void on_peer_up(void *arg, uint64_t peer)
@@ -74,8 +98,16 @@ static void on_peer_up(void *arg, uint64_t peer)
 
 	if (n->halted)
 		return;
-	log_event(LOG_INFO, "peer_up", "peer=%" PRIu64, peer);
 	n->peers[peer].connected_ms = clock_ms(n->env.clock);
+	if (peer >= NODE_ID_LIMIT) {
+		on_worker_up(n, peer);
+		return;
+	}
+	log_event(LOG_INFO, "peer_up", "peer=%" PRIu64, peer);
+	if (node_is_worker(n)) {
+		on_node_up(n, peer);
+		return;
+	}
 	n->peers[peer].draining = false;
 	if (n->draining)
 		node_announce_draining(n, peer);
@@ -104,11 +136,17 @@ static void on_peer_down(void *arg, uint64_t peer)
 
 	if (n->halted)
 		return;
-	log_event(LOG_INFO, "peer_down", "peer=%" PRIu64, peer);
 	n->peers[peer].connected_ms = 0;
 	n->peers[peer].connection++;
+	if (peer >= NODE_ID_LIMIT) {
+		FOREACH_HANDLER(h, n, worker_down)
+			h->ops->worker_down(h->arg, peer);
+		return;
+	}
+	log_event(LOG_INFO, "peer_down", "peer=%" PRIu64, peer);
 	feature_peer_down(n, peer);
-	disk_monitor_update_shards(n);
+	if (!node_is_worker(n))
+		disk_monitor_update_shards(n);
 	FOREACH_HANDLER(h, n, peer_down)
 		h->ops->peer_down(h->arg, peer);
 	for (i = 0; i < n->n_shards; i++) {
@@ -144,6 +182,14 @@ const struct node_peer *node_peer(const struct node *n, uint64_t id)
 bool node_can_send(const struct node *n, uint64_t peer)
 {
 	return n->env.net && peer && peer != n->cfg.id && n->env.net->ops->is_up(n->env.net, peer);
+}
+
+bool node_has_connection(const struct node *n)
+{
+	for (uint64_t peer = 1; peer < NODE_ID_LIMIT; peer++)
+		if (n->peers[peer].connected_ms)
+			return true;
+	return false;
 }
 
 void node_log_malformed(uint64_t peer, enum peer_message_type type)

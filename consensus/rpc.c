@@ -40,7 +40,8 @@ static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 	struct shard *s = node_find_shard(n, shard);
 	int rv = ERR_FORMAT;
 
-	if (!c->bad && s)
+	/* System commands change the membership and delete records, so only nodes may send them. */
+	if (!c->bad && s && (peer < NODE_ID_LIMIT || !cmd_is_system(c->p, cursor_left(c))))
 		rv = shard_propose(s, c->p, cursor_left(c), &w);
 	if (rv == ERR_NOT_LEADER)
 		leader_cache_redirect(n, s, peer);
@@ -68,6 +69,6 @@ static void on_query(void *arg, uint64_t peer, struct cursor *c)
 
 void rpc_server_register(struct node *n)
 {
-	node_register_message(n, MSG_PROPOSE, on_propose, n);
-	node_register_message(n, MSG_QUERY, on_query, n);
+	node_register_worker_message(n, MSG_PROPOSE, on_propose, n);
+	node_register_worker_message(n, MSG_QUERY, on_query, n);
 }

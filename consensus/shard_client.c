@@ -3,6 +3,7 @@
 #include "consensus/shard_client.h"
 #include "base/alloc.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 #include "consensus/rpc.h"
@@ -315,6 +316,11 @@ uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 bool shard_client_ready(const struct shard_client *client)
 {
 	return node_ready(client->node);
+}
+
+bool shard_client_can_route(const struct shard_client *client)
+{
+	return !node_is_worker(client->node) || slot_table_epoch(client->node);
 }
 
 uint32_t shard_client_epoch(const struct shard_client *client)

@@ -39,7 +39,18 @@ void node_unregister(struct node *n, void *arg)
 void node_register_message(struct node *n, uint8_t type, peer_message_fn *handler, void *arg)
 {
 	AN(!n->message_handlers[type].fn);
-	n->message_handlers[type] = (struct message_handler){ handler, arg };
+	n->message_handlers[type] = (struct message_handler){ .fn = handler, .arg = arg };
+}
+
+void node_register_worker_message(struct node *n, uint8_t type, peer_message_fn *handler, void *arg)
+{
+	node_register_message(n, type, handler, arg);
+	n->message_handlers[type].from_workers = true;
+}
+
+bool node_is_worker(const struct node *n)
+{
+	return !n->cfg.id;
 }
 
 void node_notify_leadership(struct node *n, uint32_t shard, bool leading)

@@ -36,6 +36,9 @@ struct subsystem_ops {
 	/* The connection to `peer` was established or lost. */
 	void (*peer_up)(void *arg, uint64_t peer);
 	void (*peer_down)(void *arg, uint64_t peer);
+	/* The same for a worker, whose `peer` is from NODE_ID_LIMIT to PEER_ID_LIMIT - 1. */
+	void (*worker_up)(void *arg, uint64_t peer);
+	void (*worker_down)(void *arg, uint64_t peer);
 	/* Frees the subsystem in node_close(). The shards are already closed, and pending requests
 	 * will never complete. Subsystems close in reverse order of registration. */
 	void (*close)(void *arg);
@@ -58,6 +61,17 @@ typedef void peer_message_fn(void *arg, uint64_t peer, struct cursor *body);
 
 /* Registers the only handler for peer messages of `type`. */
 void node_register_message(struct node *n, uint8_t type, peer_message_fn *handler, void *arg);
+
+/* Like node_register_message(), but workers may also send the message. The handler must accept any
+ * `peer` below PEER_ID_LIMIT. All other messages from workers are dropped. */
+void node_register_worker_message(struct node *n, uint8_t type, peer_message_fn *handler,
+				  void *arg);
+
+/* Returns true if the transport has a connection to `peer`, and false for 0 and for this node. */
+bool node_can_send(const struct node *n, uint64_t peer);
+
+/* Returns true if this process is a worker (node.h). */
+bool node_is_worker(const struct node *n);
 
 /* Starts a peer message in the node's shared buffer and returns the buffer, to which the caller
  * appends the body. The next message overwrites it. */

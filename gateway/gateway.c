@@ -55,19 +55,27 @@ struct gateway {
 
 /* ---- credentials ---- */
 
+static int load_token_keys(struct token_keys **out, const struct conf *c, bool create,
+			   struct err *e)
+{
+	struct key_file key;
+
+	if (key_file_prepare(&key, c, KEY_TOKEN, e))
+		return err_wrap(e, "cannot load token keys");
+	if (token_keys_open(out, key.path, create && key.generate, &rand_real, e))
+		return e->code;
+	return token_keys_set_names(*out, c->tokens.issuer, c->tokens.audience, e);
+}
+
 static int load_credentials(struct gateway_credentials *out, const struct conf *c, bool create,
 			    struct err *e)
 {
 	struct tls_files files = { .cert = c->gateway.tls_cert, .key = c->gateway.tls_key };
-	struct key_file key;
+	bool needs_tokens = conf_has_role(c, ROLE_LOG | ROLE_GATEWAY | ROLE_MEDIA);
 	int rv;
 
 	*out = (struct gateway_credentials){ 0 };
-	if (key_file_prepare(&key, c, KEY_TOKEN, e))
-		return err_wrap(e, "cannot load token keys");
-	rv = token_keys_open(&out->keys, key.path, create && key.generate, &rand_real, e);
-	if (!rv)
-		rv = token_keys_set_names(out->keys, c->tokens.issuer, c->tokens.audience, e);
+	rv = needs_tokens ? load_token_keys(&out->keys, c, create, e) : 0;
 	if (!rv && files.cert[0] && tls_ctx_new(&out->tls, TLS_SERVER, &files, e))
 		rv = err_wrap(e, "cannot load gateway.tls_cert or gateway.tls_key");
 	if (rv)
@@ -149,13 +157,14 @@ static int open_http_server(struct gateway *g, struct err *e)
 		.admit_auditor = rest_admit_auditor,
 	};
 	rv = http_open(&g->http, &g->http_env, e);
-	if (rv)
+	if (rv || !conf_has_role(g->conf, ROLE_GATEWAY))
 		return rv;
 	rest_add_websocket(g->http, g->ws);
 	rest_add_messages(g->http, g->session_env.auto_accept);
 	rest_add_account(g->http, &g->registration);
 	rest_add_register(g->http, &g->registration);
 	rest_add_tokens(g->http);
+	rest_add_jwks(g->http);
 	rest_add_link(g->http);
 	rest_add_devices(g->http, g->io.rand);
 	rest_add_keys(g->http);
@@ -202,11 +211,11 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 	rv = conf_trusted_proxies(conf, &g->admit.trusted, e);
 	if (!rv)
 		rv = load_credentials(&g->credentials, conf, true, e);
-	if (!rv)
+	if (!rv && conf_has_role(conf, ROLE_GATEWAY))
 		rv = registration_open(&g->registration, io, conf, e);
 	if (!rv)
 		rv = open_http_server(g, e);
-	if (!rv)
+	if (!rv && conf_has_role(conf, ROLE_LOG | ROLE_GATEWAY))
 		rv = load_log_key(g, e);
 	if (rv) {
 		gateway_close(g);

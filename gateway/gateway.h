@@ -19,7 +19,8 @@ struct http;
 struct router;
 struct shard_client;
 
-/* Loads the certificate and keys, creating missing key files, and registers the core routes.
+/* Loads the certificate and keys, creating missing key files, and registers the core routes
+ * if the process has the gateway role. Other processes use the HTTP server for their own routes.
  * Borrows its arguments until gateway_close(); `loop` is a uv_loop_t. An error names the
  * setting or file at fault. */
 int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct shard_client *shards,
@@ -47,8 +48,8 @@ void gateway_close(struct gateway *g);
 
 /* Reloading takes two steps, so that the owner can abandon it if another subsystem fails. */
 struct gateway_credentials {
-	struct tls_ctx *tls; /* NULL without gateway.tls_cert */
-	struct token_keys *keys;
+	struct tls_ctx *tls;	 /* NULL without gateway.tls_cert */
+	struct token_keys *keys; /* NULL on a worker that has only the push role */
 };
 
 /* Reads the certificate and the token keys. On error, `out` is left empty. */

@@ -7,9 +7,8 @@
 #include "base/bytes.h"
 #include "base/logf.h"
 #include "base/metric.h"
-#include "consensus/node_admin.h"
+#include "consensus/subsystem.h"
 #include "media/command.h"
-#include "consensus/node.h"
 #include "consensus/cluster/time_sync.h"
 #include "media/service.h"
 #include "media/cdn/origin.h"
@@ -55,14 +54,6 @@ struct media_gc {
 static void query_expired(struct media_gc *gc);
 static void continue_scan(struct media_gc *gc);
 static void process_orphans(struct media_gc *gc);
-
-static bool leads_shard(const struct media_gc *gc, uint32_t shard)
-{
-	struct node_retention_info ri;
-
-	node_retention_info(gc->media->node, shard, &ri);
-	return ri.leader;
-}
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
@@ -205,7 +196,8 @@ static void query_expired(struct media_gc *gc)
 {
 	uint8_t key[9] = { MEDIA_QUERY_EXPIRED };
 
-	while (gc->shard < node_shard_count(gc->media->node) && !leads_shard(gc, gc->shard))
+	while (gc->shard < node_shard_count(gc->media->node) &&
+	       !node_leads(gc->media->node, gc->shard))
 		gc->shard++;
 	if (gc->shard < node_shard_count(gc->media->node)) {
 		put_u64(key + 1, clock_expiry_ms(gc->media->clock));
@@ -348,7 +340,7 @@ static bool query_next_batch(struct media_gc *gc)
 		if (!gc->n) {
 			shard = shard_of(gc, id);
 			gc->i = i;
-			if (!leads_shard(gc, shard)) {
+			if (!node_leads(gc->media->node, shard)) {
 				name[0] = 0;
 				continue;
 			}
@@ -403,7 +395,9 @@ static void continue_scan(struct media_gc *gc)
 {
 	if (query_next_batch(gc))
 		return;
-	if (!gc->more && (++gc->area == AREA_COUNT || !scanned_store(gc))) {
+	/* A worker leads no shard, so it only cleans its staging directory. */
+	if (!gc->more &&
+	    (++gc->area == AREA_COUNT || !scanned_store(gc) || node_is_worker(gc->media->node))) {
 		finish_scan(gc, true);
 		return;
 	}

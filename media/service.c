@@ -6,6 +6,7 @@
 #include "base/crypto/hash.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "consensus/subsystem.h"
 #include "media/gc.h"
 #include "media/store/store_fs.h"
 #include "media/store/s3.h"
@@ -127,7 +128,8 @@ static void start_background_work(struct media_service *media, const struct orig
 	media->store = o->from;
 	media->origin_store = o->to;
 	media->gc = media_gc_new(media);
-	media->origin = origin_new(&cfg);
+	if (!node_is_worker(media->node))
+		media->origin = origin_new(&cfg);
 }
 
 struct media_service *media_service_attach(const struct conf *conf, const struct origin_config *o)
@@ -213,10 +215,10 @@ int media_service_open(struct media_service **out, void *loop, struct node *node
 	int rv;
 
 	*out = NULL;
-	if (!conf->media.path[0] && !conf->media.store[0] && conf->n_peers > 1)
+	if (!conf->media.path[0] && !conf->media.store[0] && !conf_is_single_node(conf))
 		return 0;
 	media = service_new(node, clock, conf);
-	media->private_staging = !conf->media.path[0] && conf->n_peers > 1;
+	media->private_staging = !conf->media.path[0] && !conf_is_single_node(conf);
 	conf_cluster_id(conf, cluster_id);
 	path = conf->media.path[0] ? xstrdup(conf->media.path) :
 				     xasprintf("%s/media", conf->node.data);

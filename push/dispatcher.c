@@ -5,7 +5,9 @@
 #include "push/consumer.h"
 #include "base/conf.h"
 #include "consensus/node.h"
+#include "consensus/subsystem.h"
 #include "push/push.h"
+#include "push/remote.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +16,8 @@ struct push_dispatcher {
 	struct push_sender sender; /* must be the first member */
 	struct node *node;
 	struct push *push;
+	struct push_remote *remote; /* on a node */
+	struct push_worker *worker; /* on a worker */
 };
 
 /* A notification in flight. */
@@ -71,20 +75,37 @@ struct push_dispatcher *push_dispatcher_start(struct node *node, struct push *pu
 					    .low_priority_delay_ms = c->push.low_priority_delay_s *
 								     1000,
 					    .max_attempts = (unsigned)c->push.max_attempts };
-	struct push_dispatcher *d;
+	struct push_dispatcher *d = xmalloc(sizeof *d);
 
-	if (!push_has_provider(push, PUSH_APNS) && !push_has_provider(push, PUSH_FCM) &&
-	    !push_has_provider(push, PUSH_WEB))
-		return NULL;
-	d = xmalloc(sizeof *d);
-	*d = (struct push_dispatcher){ { on_send, on_cancel }, node, push };
-	push_consumer_configure(node, &d->sender, &cfg);
+	*d = (struct push_dispatcher){ .sender = { on_send, on_cancel },
+				       .node = node,
+				       .push = push };
+	if (node_is_worker(node)) {
+		d->worker = push_worker_start(node, push, &d->sender);
+		return d;
+	}
+	d->remote = push_remote_start(node, push, &cfg);
+	if (push_local_providers(push).kinds)
+		push_consumer_configure(node, &d->sender, &cfg);
 	return d;
+}
+
+struct push_sender *push_dispatcher_sender(struct push_dispatcher *d)
+{
+	return push_local_providers(d->push).kinds ? &d->sender : push_remote_sender(d->remote);
+}
+
+bool push_dispatcher_is_idle(const struct push_dispatcher *d)
+{
+	return !d->worker || push_worker_is_idle(d->worker);
 }
 
 void push_dispatcher_stop(struct push_dispatcher *d)
 {
-	if (d)
-		push_consumer_configure(d->node, NULL, NULL);
+	if (!d)
+		return;
+	push_consumer_configure(d->node, NULL, NULL);
+	push_remote_stop(d->remote);
+	push_worker_stop(d->worker);
 	free(d);
 }

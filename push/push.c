@@ -478,7 +478,7 @@ static int load_keys(struct push *p, void *keys[PUSH_KINDS], struct err *e)
 	unsigned i;
 	int rv = 0;
 
-	for (i = 0; !rv && i < PUSH_KINDS; i++)
+	for (i = 0; !rv && i < PUSH_KINDS && conf_has_role(p->conf, ROLE_PUSH); i++)
 		if (providers[i])
 			rv = providers[i]->load(p, &keys[i], e);
 	if (rv)
@@ -548,6 +548,28 @@ int push_reload(struct push *p, struct err *e)
 bool push_has_provider(const struct push *p, enum push_kind kind)
 {
 	return (unsigned)kind < PUSH_KINDS && p->keys[kind];
+}
+
+struct push_providers push_local_providers(const struct push *p)
+{
+	struct push_providers local = { 0 };
+
+	for (enum push_kind kind = PUSH_APNS; kind <= PUSH_WEB; kind++)
+		local.kinds |= (uint8_t)(push_has_provider(p, kind) << kind);
+	push_web_key(p, local.web_key);
+	return local;
+}
+
+struct push_providers push_available_providers(const struct push *p)
+{
+	struct push_providers local = push_local_providers(p);
+
+	return local.kinds ? local : p->remote;
+}
+
+void push_set_remote_providers(struct push *p, const struct push_providers *remote)
+{
+	p->remote = *remote;
 }
 
 static bool is_backing_off(const struct push *p, const struct push_server *s)

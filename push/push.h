@@ -104,6 +104,22 @@ const struct push_address_keys *push_address_keys(const struct push *p);
 /* Returns true if the provider is configured. */
 bool push_has_provider(const struct push *p, enum push_kind kind);
 
+/* The providers that a process can send to. */
+struct push_providers {
+	uint8_t kinds;	     /* bit 1 << kind for each enum push_kind */
+	uint8_t web_key[65]; /* the VAPID public key, if kinds has PUSH_WEB */
+};
+
+/* Returns the providers of this process. A process without the push role has none. */
+struct push_providers push_local_providers(const struct push *p);
+
+/* Returns the providers for which devices may register: the local ones if there are any, and
+ * otherwise those last passed to push_set_remote_providers(). */
+struct push_providers push_available_providers(const struct push *p);
+
+/* Records the providers of the cluster's push processes (push/remote.h). */
+void push_set_remote_providers(struct push *p, const struct push_providers *providers);
+
 /* Returns true if a circuit breaker of the provider is open. For Web Push, whose servers are
  * chosen by clients, more than half must be open. */
 bool push_is_backing_off(const struct push *p, enum push_kind kind);

@@ -26,14 +26,11 @@ static const char *explicit_path(const struct conf *c, enum key_kind kind)
 	return (const char *)c + keys[kind].offset;
 }
 
-static bool is_single_node(const struct conf *c)
-{
-	return c->n_peers <= 1;
-}
-
 static bool may_generate(const struct conf *c, enum key_kind kind)
 {
-	if (is_single_node(c) || kind == KEY_COSIGN) /* every node has its own cosigning key */
+	if (!conf_has_role(c, ROLE_LOG)) /* a worker's key would match nothing in the cluster */
+		return false;
+	if (conf_is_single_node(c) || kind == KEY_COSIGN) /* every node has its own cosigning key */
 		return true;
 	/* Nodes with different address keys would appear to work, but lose notifications. */
 	if (kind == KEY_PUSH_ADDRESS)
@@ -48,7 +45,7 @@ struct key_file key_file_locate(const struct conf *c, enum key_kind kind)
 	const char *path = explicit_path(c, kind);
 	struct key_file f = { .name = keys[kind].name,
 			      .setting = keys[kind].setting,
-			      .configured = *path || *c->node.keys || is_single_node(c),
+			      .configured = *path || *c->node.keys || conf_is_single_node(c),
 			      .generate = may_generate(c, kind) };
 
 	if (*path)

@@ -307,6 +307,11 @@ static int verify_local_cert(const struct tls_ctx *ctx, X509 *x, const char *pur
 	return rv;
 }
 
+int tls_ctx_local_name(const struct tls_ctx *ctx, char name[TLS_NAME_MAX], struct err *e)
+{
+	return cert_name(SSL_CTX_get0_certificate(ctx->ssl), name, e);
+}
+
 int tls_ctx_check_local_cert(const struct tls_ctx *ctx, const char *name, struct err *e)
 {
 	X509 *x = SSL_CTX_get0_certificate(ctx->ssl);
@@ -324,7 +329,8 @@ int tls_ctx_check_local_cert(const struct tls_ctx *ctx, const char *name, struct
 			       local_name, name);
 	if (is_mutual(ctx->role)) {
 		/* A node both accepts and initiates peer connections. */
-		rv = verify_local_cert(ctx, x, "ssl_server", local_name, e);
+		if (ctx->role == TLS_MUTUAL_SERVER)
+			rv = verify_local_cert(ctx, x, "ssl_server", local_name, e);
 		return rv ? rv : verify_local_cert(ctx, x, "ssl_client", local_name, e);
 	}
 	if (X509_cmp_current_time(X509_get0_notAfter(x)) < 0)

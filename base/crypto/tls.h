@@ -47,6 +47,9 @@ void tls_ctx_free(struct tls_ctx *ctx);
  * or ERR_TLS. */
 int tls_ctx_check_local_cert(const struct tls_ctx *ctx, const char *name, struct err *e);
 
+/* Copies the name of the context's own certificate. Fails like tls_peer_name(). */
+int tls_ctx_local_name(const struct tls_ctx *ctx, char name[TLS_NAME_MAX], struct err *e);
+
 /* Returns the earliest expiry in the local certificate chain, in Unix seconds. Not for
  * TLS_CLIENT. */
 int64_t tls_ctx_expires(const struct tls_ctx *ctx);

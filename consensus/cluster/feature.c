@@ -11,6 +11,7 @@
 #include "base/metric.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
+#include "consensus/cluster/workers.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 #include "consensus/rpc.h"
@@ -31,7 +32,7 @@ struct feature_gate {
 	struct shard_call call;
 	/* Highest level of each peer, or 0 if it has announced none on this connection. */
 	uint32_t peer_max[NODE_ID_LIMIT];
-	uint32_t announced[NODE_ID_LIMIT]; /* level last sent to each peer, or 0 */
+	uint32_t announced[PEER_ID_LIMIT]; /* level last sent to each peer, or 0 */
 };
 
 static struct feature_gate *state_of(const struct node *n)
@@ -146,6 +147,13 @@ void feature_peer_up(struct node *n, uint64_t peer)
 	 * they belong to epoch 1. */
 	if (state_of(n)->epoch > 1)
 		state_of(n)->fenced |= 1ull << peer;
+	if (!node_is_worker(n))
+		announce_features(n, peer);
+}
+
+void feature_worker_up(struct node *n, uint64_t peer)
+{
+	state_of(n)->announced[peer] = 0;
 	announce_features(n, peer);
 }
 
@@ -164,6 +172,16 @@ void feature_on_announcement(struct node *n, uint64_t peer, struct cursor *c)
 		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " type=%u reason=\"levels out of range\"", peer,
 			  MSG_FEATURES);
+		return;
+	}
+	/* The sessions of a worker must not continue on a rewound log. */
+	if (node_is_worker(n) && state_of(n)->epoch && epoch > state_of(n)->epoch) {
+		struct err e = { 0 };
+
+		err_set(&e, ERR_VERSION,
+			"the cluster was restored (epoch %u, formerly %u): restart this process",
+			epoch, state_of(n)->epoch);
+		node_fatal(n, &e);
 		return;
 	}
 	/* One of the two nodes predates a restore or an unsafe recovery. Their terms and
@@ -241,7 +259,10 @@ uint32_t feature_initial_level(struct node *n, uint64_t now_ms)
 
 uint32_t feature_common_level(struct node *n, uint64_t *lacking)
 {
-	return common_level(n, feature_other_nodes(n), lacking);
+	uint32_t nodes = common_level(n, feature_other_nodes(n), lacking);
+	uint32_t workers = workers_feature_level(n);
+
+	return workers < nodes ? workers : nodes;
 }
 
 static void on_raise_done(struct shard_call *c, int status, const struct fsm_result *r)
@@ -262,8 +283,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	uint64_t peer, lacking;
 
 	(void)now_ms;
-	if (node_env(n)->net)
-		for (peer = 1; peer < NODE_ID_LIMIT; peer++)
+	if (node_env(n)->net && !node_is_worker(n))
+		for (peer = 1; peer < PEER_ID_LIMIT; peer++)
 			if (node_peer(n, peer)->connected_ms && f->announced[peer] != f->level)
 				announce_features(n, peer);
 	if (f->raising || !node_config(n)->feature_auto || node_is_stopping(n) ||

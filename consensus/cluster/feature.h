@@ -47,6 +47,7 @@ void feature_load(struct node *n);
 
 /* Handle a new connection, a lost connection and a FEATURES message. */
 void feature_peer_up(struct node *n, uint64_t peer);
+void feature_worker_up(struct node *n, uint64_t peer);
 void feature_peer_down(struct node *n, uint64_t peer);
 void feature_on_announcement(struct node *n, uint64_t peer, struct cursor *c);
 /* Returns the members of the cluster other than this node, one bit per node ID. */
@@ -56,8 +57,8 @@ uint64_t feature_other_nodes(struct node *n);
  * nodes. */
 uint32_t feature_initial_level(struct node *n, uint64_t now_ms);
 
-/* Returns the highest level that all nodes support. *lacking receives the nodes that have not
- * announced support for this node's maximum, one bit per node ID. */
+/* Returns the highest level that all nodes and connected workers support. *lacking receives the
+ * nodes that have not announced support for this node's maximum, one bit per node ID. */
 uint32_t feature_common_level(struct node *n, uint64_t *lacking);
 
 /* Returns the active feature level as far as this node knows, which is at least 1. */

@@ -128,7 +128,7 @@ static void broadcast_epoch(struct node *n)
 {
 	uint64_t peer;
 
-	for (peer = 1; peer < NODE_ID_LIMIT && node_env(n)->net; peer++)
+	for (peer = 1; peer < PEER_ID_LIMIT && node_env(n)->net && !node_is_worker(n); peer++)
 		if (peer != node_id(n) && node_peer(n, peer)->connected_ms)
 			announce_epoch(n, peer);
 }
@@ -374,6 +374,9 @@ static void on_tick(void *arg, uint64_t now_ms)
 		s->fsm.nodes_changed = false;
 		cache->due_ms = 0;
 	}
+	/* A worker relies on announcements, so that hundreds of them do not poll shard 0. */
+	if (node_is_worker(n))
+		return;
 	save_if_changed(cache, now_ms);
 	if (node_is_draining(n))
 		return;
@@ -397,6 +400,14 @@ int node_table_open(struct node *n, struct err *e)
 	return rv;
 }
 
+/* A worker may outlive its cluster, and the epochs of a new one start again from 1. */
+static void on_peer_down(void *arg, uint64_t peer)
+{
+	(void)peer;
+	if (node_is_worker(arg) && !node_has_connection(arg))
+		state_of(arg)->table.epoch = 0;
+}
+
 static void on_close(void *arg)
 {
 	struct node_table_cache *state = state_of(arg);
@@ -409,6 +420,7 @@ static void on_close(void *arg)
 
 static const struct subsystem_ops handlers = {
 	.tick = on_tick,
+	.peer_down = on_peer_down,
 	.close = on_close,
 };
 
@@ -419,7 +431,7 @@ struct node_table_cache *node_table_cache_create(struct node *n)
 	state->n = n;
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_NODE_TABLE_EPOCH, on_table_epoch, n);
-	node_register_message(n, MSG_NODE_TABLE_REQUEST, on_table_request, n);
+	node_register_worker_message(n, MSG_NODE_TABLE_REQUEST, on_table_request, n);
 	node_register_message(n, MSG_NODE_TABLE_RESPONSE, on_table_response, n);
 	return state;
 }

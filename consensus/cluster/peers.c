@@ -5,6 +5,7 @@
 #include "base/logf.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/node_admin.h"
+#include "consensus/subsystem.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -84,26 +85,29 @@ static void on_table_changed(void *arg)
 {
 	struct peers *p = arg;
 	const struct node_table *t = node_table_get(p->node);
-	struct node_info ni;
+	/* The table of a new cluster does not list all bootstrap nodes yet. */
+	uint64_t expected = node_is_worker(p->node) && t->epoch < 2 * RAFT_GROUP_VOTERS_MAX ?
+				    t->bootstrap_nodes :
+				    p->configured;
 	unsigned id;
 
 	if (!t->epoch)
 		return;
-	node_info(p->node, &ni);
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		const struct node_row *m = &t->rows[id];
 		struct err e = { 0 };
 
-		if (id == ni.id)
+		if (id == node_id(p->node))
 			continue;
 		if (m->state == NODE_STATE_GONE ||
-		    (m->state == NODE_STATE_NONE && !(p->configured >> id & 1))) {
+		    (m->state == NODE_STATE_NONE && !(expected >> id & 1))) {
 			transport_remove_peer(p->net, id);
 			continue;
 		}
 		if (m->state == NODE_STATE_NONE)
 			continue;
-		record_disk(p, t, m);
+		if (p->disks)
+			record_disk(p, t, m);
 		if (m->address[0] && transport_set_peer(p->net, id, m->address, &e))
 			log_event(LOG_WARN, "peer_address_invalid", "peer=%u reason=%s", id,
 				  log_quote(e.msg));

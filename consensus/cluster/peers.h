@@ -8,9 +8,9 @@
 #include "consensus/node.h"
 
 struct peers {
-	struct peer_disks *disks;
-	struct net *net;   /* NULL on a node without peers */
-	struct node *node; /* NULL until the node is open */
+	struct peer_disks *disks; /* NULL on a worker */
+	struct net *net;	  /* NULL on a node without peers */
+	struct node *node;	  /* NULL until the node is open */
 	/* Bit set of the node IDs in the [peers] section of the configuration. These nodes are
 	 * dialed even without a row in the node table. */
 	uint64_t configured;

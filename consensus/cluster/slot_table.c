@@ -97,16 +97,20 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	uint32_t epoch = cursor_u32(c), shards = cursor_u32(c), i;
 	struct cursor lookahead = *c;
 
-	if (c->bad || cursor_left(c) != 2 * SLOT_COUNT || epoch <= state_of(n)->epoch)
+	if (c->bad || cursor_left(c) != 2 * SLOT_COUNT || !shards || shards > SHARDS_MAX)
 		return;
+	if (node_is_worker(n) && !state_of(n)->epoch)
+		node_set_shard_count(n, shards);
 	if (shards != node_shard_count(n)) {
 		struct err e = { 0 };
 
-		err_set(&e, ERR_CONFIG, "node %" PRIu64 " has %u shards, but shards.count is %u",
+		err_set(&e, ERR_CONFIG, "node %" PRIu64 " has %u shards, but this process has %u",
 			peer, shards, node_shard_count(n));
 		node_fatal(n, &e);
 		return;
 	}
+	if (epoch <= state_of(n)->epoch)
+		return;
 	for (i = 0; i < SLOT_COUNT; i++)
 		if (cursor_u16(&lookahead) >= node_shard_count(n))
 			return;
@@ -118,8 +122,14 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 
 static void on_peer_up(void *arg, uint64_t peer)
 {
-	(void)peer;
-	state_of(arg)->next_request_ms = 0;
+	struct node *n = arg;
+
+	state_of(n)->next_request_ms = 0;
+	if (!node_is_worker(n))
+		return;
+	/* Ask even if the table is known, to notice a cluster that was created again. */
+	node_message_begin(n, MSG_SLOT_TABLE_REQUEST);
+	node_message_send(n, peer);
 }
 
 static void on_close(void *arg)
@@ -140,7 +150,7 @@ struct slot_table *slot_table_create(struct node *n)
 	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
 		state->shards[slot] = (uint16_t)slot_initial_shard(slot, node_shard_count(n));
 	node_register(n, &handlers, n);
-	node_register_message(n, MSG_SLOT_TABLE_REQUEST, on_request, n);
+	node_register_worker_message(n, MSG_SLOT_TABLE_REQUEST, on_request, n);
 	node_register_message(n, MSG_SLOT_TABLE_RESPONSE, on_response, n);
 	return state;
 }

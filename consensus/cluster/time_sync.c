@@ -114,7 +114,7 @@ static void update_membership(struct node *n)
 static void evaluate_round(struct node *n)
 {
 	struct time_sync *s = state_of(n);
-	unsigned members = (unsigned)__builtin_popcountll(s->peers) + 1;
+	unsigned members = (unsigned)__builtin_popcountll(s->peers) + !node_is_worker(n);
 
 	if (s->peers)
 		cluster_time_vote(&s->time, s->round.offsets, s->round.count, members / 2 + 1);
@@ -132,7 +132,7 @@ static void start_round(struct node *n)
 	update_membership(n);
 	s->round.started_ms = clock_ms(s->time.system);
 	s->round.offsets[0] = cluster_time_system_offset(&s->time);
-	s->round.count = 1;
+	s->round.count = !node_is_worker(n); /* a worker's own clock has no vote */
 	s->round.pending = 0;
 	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
 		if (!(s->peers >> peer & 1) || feature_peer_supported(n, peer) < FEATURE_ISOLATION)
@@ -317,7 +317,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	if (now_ms >= s->round.started_ms + TIME_POLL_MS && !node_is_quiesced(n))
 		start_round(n);
 	report_status(s, now_ms);
-	save_if_due(n, now_ms);
+	if (!node_is_worker(n))
+		save_if_due(n, now_ms);
 }
 
 struct clock *node_clock(struct node *n)
@@ -385,7 +386,7 @@ struct time_sync *time_sync_create(struct node *n)
 	state->opened_ms = state->ceiling_ms = node_now_ms(n);
 	state->save.disk = node_env(n)->disk;
 	node_register(n, &handlers, n);
-	node_register_message(n, MSG_TIME_REQUEST, handle_request, n);
+	node_register_worker_message(n, MSG_TIME_REQUEST, handle_request, n);
 	node_register_message(n, MSG_TIME_RESPONSE, handle_response, n);
 	return state;
 }

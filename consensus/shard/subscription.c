@@ -539,6 +539,7 @@ struct subscription_server *subscription_server_create(struct node *n)
 		.leadership = on_leadership,
 		.fsm_events = on_fsm_events,
 		.peer_down = on_peer_down,
+		.worker_down = on_peer_down,
 		.close = on_close,
 	};
 	struct subscription_server *server = xcalloc(1, sizeof *server);
@@ -546,11 +547,11 @@ struct subscription_server *subscription_server_create(struct node *n)
 	server->node = n;
 	map_init(&server->remote);
 	node_register(n, &ops, server);
-	node_register_message(n, MSG_SUB, on_subscribe, server);
-	node_register_message(n, MSG_CREDIT, on_credit, server);
-	node_register_message(n, MSG_SUB_FLAGS, on_flags, server);
-	node_register_message(n, MSG_UNSUB, on_unsubscribe, server);
-	node_register_message(n, MSG_DATAGRAM, on_datagram, server);
+	node_register_worker_message(n, MSG_SUB, on_subscribe, server);
+	node_register_worker_message(n, MSG_CREDIT, on_credit, server);
+	node_register_worker_message(n, MSG_SUB_FLAGS, on_flags, server);
+	node_register_worker_message(n, MSG_UNSUB, on_unsubscribe, server);
+	node_register_worker_message(n, MSG_DATAGRAM, on_datagram, server);
 	return server;
 }
 

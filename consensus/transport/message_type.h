@@ -68,6 +68,12 @@ enum peer_message_type {
 	/* ../gateway/kafka/brokers.h */
 	MSG_KAFKA_ADDRESS_REQUEST = 110,
 	MSG_KAFKA_ADDRESS_RESPONSE = 111,
+	/* cluster/workers.h */
+	MSG_WORKER_INFO = 120,
+	/* ../push/remote.h */
+	MSG_PUSH_PROVIDERS = 121,
+	MSG_PUSH_SEND = 122,
+	MSG_PUSH_RESULT = 123,
 };
 
 #endif

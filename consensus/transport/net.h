@@ -2,7 +2,10 @@
  * simulator has its own implementation.
  *
  * Between on_up() and on_down() for a peer, messages are delivered in order, without loss or
- * duplication. Messages that were queued when the connection broke may or may not have arrived. */
+ * duplication. Messages that were queued when the connection broke may or may not have arrived.
+ *
+ * A peer ID of NODE_ID_LIMIT or more denotes one connection of a worker. It may be reused after
+ * on_down(). */
 #ifndef QUIPU_CONSENSUS_TRANSPORT_NET_H
 #define QUIPU_CONSENSUS_TRANSPORT_NET_H
 

@@ -23,7 +23,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BACKLOG 64
+#define BACKLOG 256
 #define TICK_MAX_MS 50
 
 static const struct net_ops transport_ops;
@@ -36,7 +36,7 @@ static struct peer_transport *transport_of(const struct net *n)
 
 struct transport_peer *transport_find_peer(struct peer_transport *t, uint64_t id)
 {
-	struct transport_peer *p = id < NODE_ID_LIMIT ? &t->peers[id] : NULL;
+	struct transport_peer *p = id < PEER_ID_LIMIT ? &t->peers[id] : NULL;
 
 	return p && p->id && !p->dropped ? p : NULL;
 }
@@ -55,7 +55,7 @@ static void net_release(struct peer_transport *t)
 {
 	unsigned i;
 
-	for (i = 0; i < NODE_ID_LIMIT; i++)
+	for (i = 0; i < PEER_ID_LIMIT; i++)
 		peer_queue_release(&t->peers[i].queue);
 	tls_ctx_free(t->server);
 	tls_ctx_free(t->client);
@@ -81,6 +81,18 @@ void transport_unref(struct peer_transport *t)
 void transport_node_name(const struct peer_transport *t, uint64_t id, char out[TLS_NAME_MAX])
 {
 	snprintf(out, TLS_NAME_MAX, "node-%" PRIu64 ".%s.quipu", id, t->cluster);
+}
+
+int transport_check_worker_name(const struct peer_transport *t, const char *name, struct err *e)
+{
+	const char *dot = strchr(name, '.');
+	char domain[TLS_NAME_MAX];
+
+	snprintf(domain, sizeof domain, ".%s.quipu", t->cluster);
+	if (!strncmp(name, "worker-", 7) && dot && !strcmp(dot, domain))
+		return 0;
+	return err_set(e, ERR_TLS, "the certificate is for %s, but a worker needs worker-NAME%s",
+		       name, domain);
 }
 
 /* ---- Dialing and accepting --------------------------------------------------------------- */
@@ -245,6 +257,7 @@ static void on_timer(uv_timer_t *h)
 {
 	struct peer_transport *t = h->data;
 	uint64_t now = uv_now(t->loop), stall_ms;
+	bool connected = false;
 	unsigned i;
 
 	/* Time during which this process was stalled does not count toward a peer's timeout,
@@ -263,9 +276,15 @@ static void on_timer(uv_timer_t *h)
 	for (i = 1; i < NODE_ID_LIMIT; i++) {
 		struct transport_peer *p = &t->peers[i];
 
-		if (p->id > t->self && !p->dropped && !p->dial && now >= p->dial_at_ms)
+		connected |= p->conn != NULL;
+		/* A node that a worker found through a seed has no address yet. */
+		if (p->id > t->self && p->addr.port && !p->dropped && !p->dial &&
+		    now >= p->dial_at_ms)
 			dial(t, p);
 	}
+	for (i = 0; i < t->n_seeds && !connected; i++)
+		if (!t->seeds[i].dial && now >= t->seeds[i].dial_at_ms)
+			dial(t, &t->seeds[i]);
 }
 
 static void on_async(uv_async_t *h)
@@ -337,17 +356,26 @@ static const struct net_ops transport_ops = { net_send, net_flush, net_is_up, ne
 
 /* ---- Configuration, opening and closing -------------------------------------------------- */
 
+static int check_own_cert(const struct peer_transport *t, const struct tls_ctx *ctx, struct err *e)
+{
+	char name[TLS_NAME_MAX];
+
+	if (t->self)
+		transport_node_name(t, t->self, name);
+	else if (tls_ctx_local_name(ctx, name, e) || transport_check_worker_name(t, name, e))
+		return e->code;
+	return tls_ctx_check_local_cert(ctx, name, e);
+}
+
 /* Replaces both TLS contexts, or neither on error. */
 static int load_tls(struct peer_transport *t, const struct tls_files *files, struct err *e)
 {
-	struct tls_ctx *server, *client = NULL;
-	char name[TLS_NAME_MAX];
-	int rv = tls_ctx_new(&server, TLS_MUTUAL_SERVER, files, e);
+	struct tls_ctx *server = NULL, *client = NULL;
+	int rv = t->self ? tls_ctx_new(&server, TLS_MUTUAL_SERVER, files, e) : 0;
 
 	if (!rv)
 		rv = tls_ctx_new(&client, TLS_MUTUAL_CLIENT, files, e);
-	transport_node_name(t, t->self, name);
-	if (!rv && tls_ctx_check_local_cert(server, name, e))
+	if (!rv && check_own_cert(t, server ? server : client, e))
 		rv = err_wrap(e, "certificate file %s", files->cert);
 	if (rv) {
 		tls_ctx_free(server);
@@ -366,14 +394,14 @@ int transport_reload(struct net *n, const struct tls_files *files, struct err *e
 {
 	struct peer_transport *t = transport_of(n);
 
-	return t->server ? load_tls(t, files, e) : 0;
+	return t->client ? load_tls(t, files, e) : 0;
 }
 
 int64_t transport_cert_expires(const struct net *n)
 {
 	const struct peer_transport *t = transport_of(n);
 
-	return t->server ? tls_ctx_expires(t->server) : 0;
+	return t->client ? tls_ctx_expires(t->client) : 0;
 }
 
 static int open_tls(struct peer_transport *t, const struct transport_config *cfg, struct err *e)
@@ -400,7 +428,7 @@ static int parse_peer(const struct peer_transport *t, uint64_t id, const char *t
 	rv = addr_parse(a, text, e);
 	if (rv)
 		return err_wrap(e, "address of node %" PRIu64, id);
-	if (!t->server && !addr_is_loopback(a))
+	if (!t->client && !addr_is_loopback(a))
 		return err_set(e, ERR_CONFIG,
 			       "cannot connect to node %" PRIu64
 			       " at %s: a non-loopback address requires TLS",
@@ -426,6 +454,22 @@ static int set_peers(struct peer_transport *t, const struct transport_config *cf
 				       id);
 		t->peers[id].addr = a;
 		t->peers[id].id = id;
+	}
+	return 0;
+}
+
+static int set_seeds(struct peer_transport *t, const struct transport_config *cfg, struct err *e)
+{
+	AN(cfg->n_peers <= PEER_SEEDS_MAX);
+	for (; t->n_seeds < cfg->n_peers; t->n_seeds++) {
+		const char *text = cfg->peers[t->n_seeds].addr;
+
+		if (addr_parse(&t->seeds[t->n_seeds].addr, text, e))
+			return err_wrap(e, "seed address");
+		if (!t->client && !addr_is_loopback(&t->seeds[t->n_seeds].addr))
+			return err_set(e, ERR_CONFIG,
+				       "cannot connect to %s: a non-loopback address requires TLS",
+				       text);
 	}
 	return 0;
 }
@@ -531,9 +575,11 @@ static void open_handles(struct peer_transport *t, int fd)
 	AZ(uv_async_init(t->loop, &t->async, on_async));
 	t->listener.data = t->timer.data = t->async.data = t;
 	t->open = 3;
+	AZ(uv_timer_start(&t->timer, on_timer, 0, t->tick_ms));
+	if (!t->self)
+		return;
 	AZ(uv_tcp_open(&t->listener, fd));
 	AZ(uv_listen((uv_stream_t *)&t->listener, BACKLOG, on_connection));
-	AZ(uv_timer_start(&t->timer, on_timer, 0, t->tick_ms));
 }
 
 int transport_open(struct net **out, void *loop, const struct transport_config *cfg,
@@ -543,13 +589,13 @@ int transport_open(struct net **out, void *loop, const struct transport_config *
 	int fd = -1, rv;
 
 	*out = NULL;
-	if (cfg->self == 0 || cfg->self >= NODE_ID_LIMIT)
+	if (cfg->self >= NODE_ID_LIMIT)
 		return err_set(e, ERR_CONFIG, "node ID %" PRIu64 " is outside the range 1 to %d",
 			       cfg->self, NODE_ID_LIMIT - 1);
 	if (strlen(cfg->cluster_name) > PEER_CLUSTER_NAME_MAX)
 		return err_set(e, ERR_CONFIG, "the cluster name is longer than %d bytes",
 			       PEER_CLUSTER_NAME_MAX);
-	if (!cfg->listen)
+	if (cfg->self && !cfg->listen)
 		return err_set(e, ERR_CONFIG, "no peer listen address is configured");
 	t = xcalloc(1, sizeof *t);
 	t->net.ops = &transport_ops;
@@ -572,8 +618,8 @@ int transport_open(struct net **out, void *loop, const struct transport_config *
 	list_init(&t->conns);
 	rv = open_tls(t, cfg, e);
 	if (!rv)
-		rv = set_peers(t, cfg, e);
-	if (!rv)
+		rv = t->self ? set_peers(t, cfg, e) : set_seeds(t, cfg, e);
+	if (!rv && t->self)
 		rv = open_socket(cfg->listen, !t->server, &t->port, &fd, e);
 	if (rv) {
 		net_release(t);
@@ -582,8 +628,9 @@ int transport_open(struct net **out, void *loop, const struct transport_config *
 	t->read_buffer = xmalloc(PEER_READ_BYTES);
 	t->record_buffer = xmalloc(TLS_RECORD_MAX);
 	open_handles(t, fd);
-	log_event(LOG_INFO, "peer_listening", "node=%" PRIu64 " listen=%s port=%u tls=%s", t->self,
-		  cfg->listen, t->port, t->server ? "yes" : "no");
+	if (t->self)
+		log_event(LOG_INFO, "peer_listening", "node=%" PRIu64 " listen=%s port=%u tls=%s",
+			  t->self, cfg->listen, t->port, t->server ? "yes" : "no");
 	*out = &t->net;
 	return 0;
 }

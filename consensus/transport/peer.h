@@ -7,6 +7,11 @@
  * no message is delivered before both sides have accepted. A failed connection is redialed with
  * backoff.
  *
+ * A worker, which is a process without the log role, has no ID and does not listen. It dials every
+ * node, and dials its seed addresses while it is connected to none. Its certificate is named
+ * worker-NAME.CLUSTER.quipu, which no node ID matches. A node reports each worker's connection under
+ * a temporary peer ID of at least NODE_ID_LIMIT.
+ *
  * Each message is preceded by its length (u32), and length 0 is a keepalive.
  *
  * Without certificates, connections are unencrypted and restricted to loopback. */
@@ -21,7 +26,8 @@
 #define PEER_KEEPALIVE_MS 500
 #define PEER_TIMEOUT_MS 2000
 #define PEER_HANDSHAKE_MS 5000 /* time limit for the whole handshake */
-#define PEER_ACCEPTING_MAX 32  /* incoming handshakes in progress */
+#define PEER_SEEDS_MAX 9
+#define PEER_ACCEPTING_MAX 128 /* incoming handshakes in progress */
 #define PEER_RETRY_MIN_MS 50
 #define PEER_RETRY_MAX_MS 2000
 
@@ -43,7 +49,7 @@ struct peer_admission {
 };
 
 struct transport_config {
-	uint64_t self;		     /* this node's ID */
+	uint64_t self;		     /* this node's ID, or 0 for a worker */
 	uint8_t disk_id[16];	     /* random ID of this node's data directory */
 	bool joined;		     /* this node joined after the cluster was created */
 	uint64_t bootstrap_nodes;    /* the original nodes, one bit per ID; 0 if unknown */
@@ -52,7 +58,7 @@ struct transport_config {
 	uint8_t cluster_id[16];
 	const char *cluster_name;	  /* part of the certificates' names */
 	const char *listen;		  /* host:port; port 0 selects a free one */
-	const struct peer_address *peers; /* may include self */
+	const struct peer_address *peers; /* may include self; a worker's seeds, with ID 0 */
 	unsigned n_peers;
 	const char *ca, *cert, *key;	   /* PEM files; all NULL disables TLS */
 	unsigned keepalive_ms, timeout_ms; /* 0 selects the default */
@@ -67,6 +73,7 @@ struct peer_stats {
 	uint64_t connects;     /* connections established */
 	uint64_t bytes_in, bytes_out, messages_in, messages_out;
 	uint64_t writes;      /* socket writes */
+	char address[64];     /* of the established connection */
 	char last_error[160]; /* reason for the last failure; empty while up */
 };
 

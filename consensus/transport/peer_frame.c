@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #define FLAG_JOINED 1u
+#define FLAG_WORKER 2u
 
 static const char magic_hello[4] = "QPLK", magic_rejection[4] = "QPNO", magic_disk[4] = "QPND",
 		  magic_welcome[4] = "QPOK";
@@ -18,7 +19,7 @@ void peer_hello_put(struct buf *out, const struct peer_hello *h)
 	buf_u32(out, old ? PEER_HELLO_LEN_1 : PEER_HELLO_LEN);
 	buf_put(out, magic_hello, sizeof magic_hello);
 	buf_u16(out, h->version);
-	buf_u16(out, h->joined && !old ? FLAG_JOINED : 0);
+	buf_u16(out, old ? 0 : (h->joined ? FLAG_JOINED : 0) | (h->worker ? FLAG_WORKER : 0));
 	buf_put(out, h->cluster_id, sizeof h->cluster_id);
 	buf_u64(out, h->from);
 	buf_u64(out, h->to);
@@ -110,7 +111,8 @@ int peer_hello_get(struct peer_hello *h, const uint8_t *p, size_t n, struct err 
 		h->shards = cursor_u32(&c);
 		zero = cursor_u32(&c);
 		h->joined = flags & FLAG_JOINED;
-		flags &= ~FLAG_JOINED;
+		h->worker = flags & FLAG_WORKER;
+		flags &= ~(FLAG_JOINED | FLAG_WORKER);
 	}
 	if (!cursor_done(&c) || zero != 0 || flags != 0)
 		return err_set(e, ERR_PROTOCOL, "malformed peer hello");

@@ -15,9 +15,12 @@
 #define PEER_HELLO_LEN 80      /* bytes of a hello in version 2 */
 #define PEER_REJECTION_MAX 200 /* bytes of text */
 
-/* A hello is: magic "QPLK", version u16, flags u16 (1: joined), cluster ID (16 bytes), sender
- * u64, recipient u64, and a nonce u64 that changes at each restart. Version 2 appends: disk ID
+/* A hello is: magic "QPLK", version u16, flags u16 (1: joined, 2: worker), cluster ID (16 bytes),
+ * sender u64, recipient u64, and a nonce u64 that changes at each restart. Version 2 appends: disk ID
  * (16 bytes), bootstrap node bitmask u64, shard count u32, zero u32.
+ *
+ * A worker sends 0 as the sender, and also as the recipient if it dials a seed. It sends no
+ * welcome.
  *
  * A welcome is "QPOK". A rejection is "QPNO", or "QPND" for a rejected disk, followed by the
  * reason as text. */
@@ -27,7 +30,7 @@ struct peer_hello {
 	uint64_t from, to;   /* node IDs */
 	uint64_t boot;	     /* random; changes when the sender restarts */
 	uint8_t disk_id[16]; /* this and later fields are zero in version 1 */
-	bool joined;
+	bool joined, worker;
 	uint64_t bootstrap_nodes;
 	uint32_t shards;
 	bool disk_rejected; /* set with ERR_PERM if the peer rejected the disk */

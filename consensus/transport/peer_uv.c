@@ -78,6 +78,7 @@ void peer_conn_close(struct peer_conn *c)
 	if (old_state == UP) {
 		p->conn = NULL;
 		p->stats.up = false;
+		p->dropped |= p->id >= NODE_ID_LIMIT; /* a worker's ID ends with its connection */
 		peer_queue_clear(&p->queue);
 	}
 	uv_close((uv_handle_t *)&c->tcp, on_conn_closed);
@@ -90,7 +91,10 @@ void peer_conn_close(struct peer_conn *c)
 static void log_failure(const struct peer_conn *c, const struct transport_peer *p,
 			const struct err *e, bool repeated)
 {
-	if (c->disk == REJECTED_LOCALLY)
+	if (p->id >= NODE_ID_LIMIT)
+		log_event(LOG_INFO, "worker_disconnected", "peer=%" PRIu64 " addr=%s reason=%s",
+			  p->id, c->from, log_quote(e->msg));
+	else if (c->disk == REJECTED_LOCALLY)
 		log_event(repeated ? LOG_DEBUG : LOG_WARN, "peer_disk_rejected",
 			  "peer=%" PRIu64 " addr=%s reason=%s", p->id, c->from, log_quote(e->msg));
 	else if (c->disk == REJECTED_BY_PEER)
@@ -300,6 +304,7 @@ static int send_hello(struct peer_conn *c, uint64_t to, struct err *e)
 				.to = to,
 				.boot = t->boot,
 				.joined = t->joined,
+				.worker = !t->self,
 				.bootstrap_nodes = t->bootstrap_nodes,
 				.shards = t->shards };
 	struct buf frame = BUF_INIT;
@@ -367,22 +372,35 @@ static void conn_up(struct peer_conn *c, struct transport_peer *p, uint64_t boot
 	p->stats.connects++;
 	p->stats.last_error[0] = 0;
 	t->rejections = 0;
+	memcpy(p->stats.address, c->from, sizeof p->stats.address);
 	metric_add(M_PEER_CONNECTS, 1);
-	log_event(LOG_INFO, "peer_connected", "peer=%" PRIu64 " addr=%s tls=%s", p->id, c->from,
-		  c->tls ? "yes" : "no");
+	if (p->id >= NODE_ID_LIMIT)
+		log_event(LOG_INFO, "worker_connected", "peer=%" PRIu64 " addr=%s certificate=%s",
+			  p->id, c->from, log_quote(c->name));
+	else
+		log_event(LOG_INFO, "peer_connected", "peer=%" PRIu64 " addr=%s tls=%s", p->id,
+			  c->from, c->tls ? "yes" : "no");
 	if (t->net.on_up)
 		t->net.on_up(t->net.arg, p->id);
+}
+
+static int check_cluster(const struct peer_transport *t, const struct peer_hello *h, struct err *e)
+{
+	if (!memcmp(h->cluster_id, t->cluster_id, sizeof h->cluster_id))
+		return 0;
+	if (h->worker)
+		return err_set(e, ERR_PERM, "the worker belongs to another cluster than %s",
+			       t->cluster);
+	return err_set(e, ERR_PERM, "node %" PRIu64 " belongs to another cluster than %s", h->from,
+		       t->cluster);
 }
 
 static int check_hello(struct peer_conn *c, const struct peer_hello *h,
 		       struct transport_peer **peer, struct err *e)
 {
 	struct peer_transport *t = c->net;
-	struct transport_peer *p = transport_find_peer(t, h->from);
+	struct transport_peer *p = h->from < NODE_ID_LIMIT ? transport_find_peer(t, h->from) : NULL;
 
-	if (memcmp(h->cluster_id, t->cluster_id, sizeof h->cluster_id) != 0)
-		return err_set(e, ERR_PERM, "node %" PRIu64 " belongs to another cluster than %s",
-			       h->from, t->cluster);
 	if (h->to != t->self)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " expected node %" PRIu64
@@ -455,6 +473,73 @@ static void on_rejection(struct peer_conn *c, const struct peer_hello *h, struct
 	}
 }
 
+/* On a node: completes the handshake of a worker, under a free peer ID. */
+static int accept_worker(struct peer_conn *c, const struct peer_hello *h, struct err *e)
+{
+	struct peer_transport *t = c->net;
+	uint64_t id = NODE_ID_LIMIT;
+
+	if (c->tls && transport_check_worker_name(t, c->name, e))
+		return e->code;
+	if (h->to && h->to != t->self)
+		return err_set(e, ERR_PERM,
+			       "the worker expected node %" PRIu64 " but reached node %" PRIu64,
+			       h->to, t->self);
+	while (id < PEER_ID_LIMIT && t->peers[id].id)
+		id++;
+	if (id == PEER_ID_LIMIT)
+		return err_set(e, ERR_FULL, "node %" PRIu64 " already serves %d workers", t->self,
+			       WORKERS_MAX);
+	if (send_hello(c, 0, e))
+		return e->code;
+	t->peers[id].id = id;
+	conn_up(c, &t->peers[id], h->boot);
+	return 0;
+}
+
+/* On a worker: completes the handshake with a node. A connection to a seed becomes the connection
+ * to the node that responded, and replaces any other attempt to reach that node. */
+static int accept_node(struct peer_conn *c, const struct peer_hello *h, struct err *e)
+{
+	struct transport_peer *seed = c->peer->id ? NULL : c->peer, *p;
+
+	if (!h->from || h->from >= NODE_ID_LIMIT ||
+	    (!seed && transport_find_peer(c->net, h->from) != c->peer))
+		return err_set(e, ERR_PERM, "an unexpected node (%" PRIu64 ") responded", h->from);
+	if (check_name(c, h->from, e))
+		return e->code;
+	p = &c->net->peers[h->from];
+	if (seed && p->conn) {
+		peer_conn_close(c);
+		return 0;
+	}
+	if (seed) {
+		if (p->dial)
+			peer_conn_close(p->dial);
+		redial_later(seed);
+		seed->dial = NULL;
+		seed->retry_ms = 0;
+		seed->stats.last_error[0] = 0;
+		p->id = h->from;
+		p->dropped = false;
+		p->dial = c;
+	}
+	conn_up(c, p, h->boot);
+	return 0;
+}
+
+/* Handles a hello if either end of the connection is a worker. */
+static void on_worker_hello(struct peer_conn *c, const struct peer_hello *h)
+{
+	struct err e = { 0 };
+
+	if (!(c->dialed ? accept_node(c, h, &e) : accept_worker(c, h, &e)))
+		return;
+	if (!c->dialed)
+		send_rejection(c, &e);
+	peer_conn_fail(c, &e);
+}
+
 static void on_hello(struct peer_conn *c, const uint8_t *msg, size_t n)
 {
 	struct peer_hello h;
@@ -464,6 +549,12 @@ static void on_hello(struct peer_conn *c, const uint8_t *msg, size_t n)
 
 	if (rv == ERR_PERM && c->dialed) {
 		on_rejection(c, &h, &e);
+		return;
+	}
+	if (!rv)
+		rv = check_cluster(c->net, &h, &e);
+	if (!rv && (!c->net->self || (h.worker && !c->dialed))) {
+		on_worker_hello(c, &h);
 		return;
 	}
 	if (!rv)
@@ -578,7 +669,7 @@ static void on_tls_established(struct peer_conn *c)
 	struct err e;
 	int rv = tls_peer_name(c->tls, c->name, &e);
 
-	if (!rv && c->dialed)
+	if (!rv && c->dialed && c->peer->id) /* a seed may be any node */
 		rv = check_name(c, c->peer->id, &e);
 	if (!rv && c->dialed)
 		rv = send_hello(c, c->peer->id, &e);
@@ -651,7 +742,7 @@ void peer_conn_start(struct peer_conn *c)
 		c->version = c->peer->version;
 		c->peer->version = 0; /* the peer may be upgraded before the next attempt */
 	}
-	if (t->server) {
+	if (t->client) {
 		c->state = TLS_HANDSHAKE;
 		rv = tls_new(&c->tls, c->dialed ? t->client : t->server, NULL, &e);
 		if (!rv && c->dialed)

@@ -71,7 +71,9 @@ struct peer_transport {
 	char cluster[PEER_CLUSTER_NAME_MAX + 1];
 	unsigned keepalive_ms, timeout_ms, tick_ms;
 	struct tls_ctx *server, *client; /* NULL without TLS */
-	struct transport_peer peers[NODE_ID_LIMIT];
+	struct transport_peer peers[PEER_ID_LIMIT];
+	struct transport_peer seeds[PEER_SEEDS_MAX]; /* of a worker; their ID is 0 */
+	unsigned n_seeds;
 	struct list conns;
 	unsigned n_accepting; /* incoming handshakes in progress */
 	uint16_t port;
@@ -101,6 +103,9 @@ struct transport_peer *transport_find_peer(struct peer_transport *t, uint64_t id
 
 /* Formats a node's certificate name: node-ID.CLUSTER.quipu. */
 void transport_node_name(const struct peer_transport *t, uint64_t id, char out[TLS_NAME_MAX]);
+
+/* Returns 0 if `name` has the form worker-NAME.CLUSTER.quipu, or else ERR_TLS. */
+int transport_check_worker_name(const struct peer_transport *t, const char *name, struct err *e);
 
 /* Allocates a connection and starts its handshake timeout. */
 struct peer_conn *peer_conn_new(struct peer_transport *t, bool dialed);

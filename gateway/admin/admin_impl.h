@@ -90,6 +90,7 @@ void operator_log_release(struct admin_req *r);
 /* node.c */
 void admin_reload(struct admin_req *r);
 void admin_certs(struct admin_req *r);
+void admin_workers(struct admin_req *r);
 void admin_histograms(struct admin_req *r);
 
 /* auditor.c */

@@ -665,6 +665,7 @@ static void handle_token(struct admin_req *r)
 static const struct admin_command commands[] = {
 	{ "status", .run = handle_status, .kind = ADMIN_READ },
 	{ "nodes", .run = handle_nodes, .kind = ADMIN_READ },
+	{ "workers", .run = admin_workers, .kind = ADMIN_READ },
 	{ "shards", .run = handle_shards, .kind = ADMIN_READ },
 	{ "leaders", .run = handle_leaders, .kind = ADMIN_READ },
 	{ "account-add", .run = handle_account_add, .prepare = choose_account_id },

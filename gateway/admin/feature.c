@@ -89,7 +89,7 @@ void admin_feature_raise(struct admin_req *r)
 	if (target > fi.possible) {
 		admin_fail(r, "feature-level",
 			   "cannot raise the feature level to %" PRIu64
-			   ": the highest level that all nodes are known to support is "
+			   ": the highest level that all nodes and workers are known to support is "
 			   "%u",
 			   (uint64_t)target, fi.possible);
 		return;

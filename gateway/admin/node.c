@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/metric.h"
 #include "gateway/admin/admin_impl.h"
+#include "consensus/cluster/workers.h"
 #include "consensus/transport/peer.h"
 
 #include <stdlib.h>
@@ -75,4 +76,28 @@ void admin_histograms(struct admin_req *r)
 #include "base/metric.tbl"
 #undef X
 	admin_ok(r, json_pack("{s:o}", "histograms", o));
+}
+
+void admin_workers(struct admin_req *r)
+{
+	json_t *list = json_array();
+	struct peer_stats st;
+
+	for (uint64_t peer = NODE_ID_LIMIT; peer < PEER_ID_LIMIT; peer++) {
+		const struct worker_info *info = worker_get(r->env->node, peer);
+		char name[64] = "", roles[101] = "", version[32] = "";
+
+		if (!info || transport_stats(r->env->net, peer, &st))
+			continue;
+		/* tools/quipud/main.c composes the description. */
+		sscanf(info->description, "%31s %63s %100[^\n]", version, name, roles);
+		json_array_append_new(
+			list,
+			json_pack("{s:s,s:s,s:s,s:s,s:I,s:I}", "name", name, "roles", roles,
+				  "version", version, "address", st.address, "feature_max",
+				  (json_int_t)info->feature_max, "connected_s",
+				  (json_int_t)((clock_ms(r->env->clock) - info->connected_ms) /
+					       1000)));
+	}
+	admin_ok(r, json_pack("{s:o}", "workers", list));
 }

@@ -122,7 +122,7 @@ static void respond_with_status(struct admin_req *r)
 	unsigned i;
 
 	for (i = 0; i < 3; i++) {
-		if (push_has_provider(r->env->push, all[i].kind))
+		if (push_available_providers(r->env->push).kinds >> all[i].kind & 1)
 			json_array_append_new(providers, json_string(all[i].name));
 		if (push_is_backing_off(r->env->push, all[i].kind))
 			json_array_append_new(open_circuits, json_string(all[i].name));

@@ -199,6 +199,18 @@ static bool header_too_large(const struct http_req *r)
 	return info && info->header_size > HTTP_HEADER_MAX;
 }
 
+/* A worker serves only its health checks until it knows which shard holds an account. */
+static bool reject_while_starting(struct http_req *r, const char *path)
+{
+	if (shard_client_can_route(r->env->router->shards) || !strcmp(path, "/livez") ||
+	    !strcmp(path, "/readyz") || !strcmp(path, "/metrics"))
+		return false;
+	r->retry_s = 1;
+	http_problem(r, 503, "unavailable", "The server is starting",
+		     "this process has not reached the cluster yet");
+	return true;
+}
+
 void http_process_header(struct http_req *r, const char *url, const char *method,
 			 const char *version)
 {
@@ -229,7 +241,7 @@ void http_process_header(struct http_req *r, const char *url, const char *method
 		reject_unmatched(r, url);
 		return;
 	}
-	if (!check_body_headers(r))
+	if (reject_while_starting(r, url) || !check_body_headers(r))
 		r->close = true;
 	else if (r->route->bearer && !http_is_auditor_route(r->route) && !http_authenticate(r))
 		/* Do not read the body of an unauthenticated request. */

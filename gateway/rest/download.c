@@ -65,7 +65,10 @@ static void free_download(struct http_req *r)
 
 void rest_media_disabled(struct http_req *r)
 {
-	http_problem(r, 404, "no-media", "Media is disabled on this cluster", NULL);
+	http_problem(r, 404, "no-media", "Media is disabled on this cluster",
+		     conf_has_role(r->env->conf, ROLE_MEDIA) ?
+			     NULL :
+			     "the request reached a process without the media role");
 }
 
 void rest_store_unavailable(struct http_req *r)

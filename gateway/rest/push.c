@@ -148,7 +148,7 @@ static void put_push(struct http_req *r)
 		return;
 	if (!parse_endpoint(r, o, &p, keys)) {
 		;
-	} else if (!push_has_provider(push, p.kind)) {
+	} else if (!(push_available_providers(push).kinds >> p.kind & 1)) {
 		reply_no_provider(r);
 	} else if (push_endpoint_validate(&p, &e)) {
 		rest_bad_request(r, e.msg);
@@ -214,14 +214,14 @@ static void get_push(struct http_req *r)
 static void get_key(struct http_req *r)
 {
 	struct push *push = r->state;
-	uint8_t key[65];
+	struct push_providers providers = push_available_providers(push);
 
-	if (!push_web_key(push, key)) {
+	if (!(providers.kinds >> PUSH_WEB & 1)) {
 		reply_no_provider(r);
 		return;
 	}
 	buf_puts(&r->reply, "{\"key\":");
-	rest_put_bytes(r, key, sizeof key);
+	rest_put_bytes(r, providers.web_key, sizeof providers.web_key);
 	buf_u8(&r->reply, '}');
 	http_reply(r, 200, "application/json");
 }

@@ -26,6 +26,7 @@ void rest_add_register(struct http *h, struct registration *registration);
 void rest_add_discovery(struct http *h, struct registration *registration);
 void rest_add_server_info(struct http *h, struct registration *registration);
 void rest_add_tokens(struct http *h);
+void rest_add_jwks(struct http *h);
 void rest_add_link(struct http *h);
 void rest_add_devices(struct http *h, struct rand *rand);
 void rest_add_keys(struct http *h);

@@ -67,9 +67,18 @@ static const struct http_route routes[] = {
 	{ "GET", "/livez", get_livez, false, false },
 	{ "GET", "/readyz", get_readyz, false, false },
 	{ "GET", "/metrics", get_metrics, false, false },
+	{ NULL, NULL, NULL, false, false },
+};
+
+static const struct http_route key_routes[] = {
 	{ "GET", "/.well-known/jwks.json", get_jwks, false, false },
 	{ NULL, NULL, NULL, false, false },
 };
+
+void rest_add_jwks(struct http *h)
+{
+	http_add_routes(h, key_routes, NULL, NULL);
+}
 
 void rest_add_system(struct http *h, struct health_source *health)
 {

@@ -559,6 +559,8 @@ struct origin *origin_new(const struct origin_config *cfg)
 
 void origin_free(struct origin *o)
 {
+	if (!o)
+		return;
 	consumer_stop(&o->consumer);
 	AZ(o->n_jobs || o->n_in_flight);
 	free(o);

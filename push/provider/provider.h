@@ -40,6 +40,7 @@ struct push_server {
 };
 
 struct push {
+	struct push_providers remote;
 	const struct conf *conf;
 	struct clock *clock;
 	struct rand *rand;

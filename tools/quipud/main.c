@@ -4,13 +4,18 @@
  * Each loop iteration handles socket and disk events, runs the node, flushes client output, and
  * blocks until the next event or deadline.
  *
- * A graceful shutdown transfers leadership, drains the clients, and then checkpoints the node. */
+ * A process without the log role is a worker, whose node has no data directory (consensus/node.h).
+ *
+ * A graceful shutdown waits for the load balancers, transfers leadership, drains the clients, and
+ * then checkpoints the node. */
 #include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/conf.h"
 #include "base/os/fetch.h"
 #include "base/logf.h"
 #include "base/os/stdfd.h"
+#include "base/version.h"
+#include "consensus/cluster/workers.h"
 #include "consensus/node_admin.h"
 #include "consensus/transport/peer.h"
 #include "consensus/node.h"
@@ -36,10 +41,13 @@
 #include <unistd.h>
 #include <uv.h>
 
+#define IDLE_POLL_MS 50
+#define IDLE_TIMEOUT_MS 5000
+
 struct quipud {
 	uv_loop_t loop;
 	uv_prepare_t prepare;
-	uv_timer_t timer;
+	uv_timer_t timer, shutdown_timer;
 	uv_signal_t sigint, sigterm, sighup;
 	struct conf conf;
 	struct nodemeta meta;		  /* identity stored in the data directory */
@@ -50,9 +58,17 @@ struct quipud {
 	struct net *net;
 	struct node *node;
 	struct roles *roles;
-	uint64_t armed_us; /* monotonic time for which `timer` is set */
+	uint64_t armed_us;	   /* monotonic time for which `timer` is set */
+	uint64_t idle_deadline_ms; /* until which a shutdown waits for roles_idle() */
+	char description[WORKER_DESCRIPTION_MAX];
 	bool ready, stopping;
 };
+
+/* Returns the node ID, which is 0 for a worker. */
+static uint64_t self_id(const struct conf *c)
+{
+	return conf_has_role(c, ROLE_LOG) ? c->node.id : 0;
+}
 
 /* Sends a state change to the service manager, if there is one. See sd_notify(3). */
 static void notify_service_manager(const char *state)
@@ -115,7 +131,7 @@ static void run_iteration(struct quipud *q)
 		const char *address = gateway_info(roles_gateway(q->roles)).address;
 
 		q->ready = true;
-		log_event(LOG_INFO, "ready", "node=%" PRIu64 " gateway=%s", q->conf.node.id,
+		log_event(LOG_INFO, "ready", "node=%" PRIu64 " gateway=%s", self_id(&q->conf),
 			  address);
 		notify_service_manager("READY=1");
 	}
@@ -152,11 +168,24 @@ static void on_node_stopped(void *arg)
 	uv_stop(&q->loop);
 }
 
+static void stop_when_idle(uv_timer_t *t)
+{
+	struct quipud *q = t->data;
+
+	if (!roles_idle(q->roles) && uv_now(&q->loop) < q->idle_deadline_ms)
+		return;
+	uv_timer_stop(t);
+	node_stop(q->node, on_node_stopped, q);
+}
+
 static void on_drained(void *arg)
 {
 	struct quipud *q = arg;
 
-	node_stop(q->node, on_node_stopped, q);
+	/* A worker waits once for requests that the nodes sent before they saw it drain. */
+	q->idle_deadline_ms = uv_now(&q->loop) + IDLE_TIMEOUT_MS;
+	uv_timer_start(&q->shutdown_timer, stop_when_idle, self_id(&q->conf) ? 0 : IDLE_POLL_MS,
+		       IDLE_POLL_MS);
 }
 
 /* Clients are drained only after leadership has moved, so that they do not wait for this node
@@ -166,6 +195,13 @@ static void on_leadership_transferred(void *arg)
 	struct quipud *q = arg;
 
 	gateway_drain(roles_gateway(q->roles), on_drained, q);
+}
+
+static void on_drain_delay_over(uv_timer_t *t)
+{
+	struct quipud *q = t->data;
+
+	node_drain(q->node, on_leadership_transferred, q);
 }
 
 static void begin_shutdown(void *arg)
@@ -180,14 +216,14 @@ static void begin_shutdown(void *arg)
 		_exit(4);
 	}
 	q->stopping = true;
-	log_event(LOG_INFO, "stopping", "node=%" PRIu64, q->conf.node.id);
+	log_event(LOG_INFO, "stopping", "node=%" PRIu64, self_id(&q->conf));
 	notify_service_manager("STOPPING=1");
 	if (!q->roles) { /* still waiting to join the cluster */
 		uv_stop(&q->loop);
 		return;
 	}
 	roles_set_stopping(q->roles);
-	node_drain(q->node, on_leadership_transferred, q);
+	uv_timer_start(&q->shutdown_timer, on_drain_delay_over, q->conf.gateway.drain_delay_ms, 0);
 }
 
 static void on_signal(uv_signal_t *s, int signum)
@@ -265,32 +301,40 @@ static int open_disk(struct quipud *q, struct err *e)
 	return 0;
 }
 
+/* Returns the part of the transport's configuration that nodes and workers share. */
+static struct transport_config common_transport_config(const struct conf *c)
+{
+	struct transport_config config = {
+		.self = self_id(c),
+		.cluster_name = c->node.cluster,
+		.ca = c->tls.ca[0] ? c->tls.ca : NULL,
+		.cert = c->tls.cert[0] ? c->tls.cert : NULL,
+		.key = c->tls.key[0] ? c->tls.key : NULL,
+		.keepalive_ms = (unsigned)c->peers.keepalive_ms,
+		.timeout_ms = (unsigned)c->peers.timeout_ms,
+	};
+
+	conf_cluster_id(c, config.cluster_id);
+	return config;
+}
+
 static int open_transport(struct quipud *q, struct err *e)
 {
 	const struct conf *c = &q->conf;
 	struct peer_address peers[CONF_PEERS_MAX];
-	struct transport_config config = {
-		.self = c->node.id,
-		.cluster_name = c->node.cluster,
-		.listen = conf_peer_listen(c),
-		.peers = peers,
-		.n_peers = c->n_peers,
-		.ca = c->tls.ca[0] ? c->tls.ca : NULL,
-		.cert = c->tls.cert[0] ? c->tls.cert : NULL,
-		.key = c->tls.key[0] ? c->tls.key : NULL,
-		.joined = q->meta.joined,
-		.bootstrap_nodes = q->meta.bootstrap_nodes,
-		.shards = q->meta.shards,
-		.admit = peers_admit(&q->peers),
-		.keepalive_ms = (unsigned)c->peers.keepalive_ms,
-		.timeout_ms = (unsigned)c->peers.timeout_ms,
-	};
+	struct transport_config config = common_transport_config(c);
 	unsigned i;
 
 	/* A node that lists only itself in [peers] still listens, so that others can join. */
 	if (c->n_peers == 0)
 		return 0;
-	conf_cluster_id(c, config.cluster_id);
+	config.listen = conf_peer_listen(c);
+	config.peers = peers;
+	config.n_peers = c->n_peers;
+	config.joined = q->meta.joined;
+	config.bootstrap_nodes = q->meta.bootstrap_nodes;
+	config.shards = q->meta.shards;
+	config.admit = peers_admit(&q->peers);
 	memcpy(config.disk_id, q->meta.disk_id, sizeof config.disk_id);
 	q->peers.disks = &q->peer_disks;
 	for (i = 0; i < c->n_peers; i++) {
@@ -419,6 +463,44 @@ static int open_node(struct quipud *q, struct err *e)
 	return 0;
 }
 
+static int start_node(struct quipud *q, struct err *e)
+{
+	if (open_disk(q, e) || open_transport(q, e) || learn_shard_count(q, e))
+		return e->code;
+	return q->stopping ? 0 : open_node(q, e);
+}
+
+static int start_worker(struct quipud *q, struct err *e)
+{
+	const struct conf *c = &q->conf;
+	struct conf_peer seeds[CONF_PEERS_MAX];
+	struct peer_address addresses[CONF_PEERS_MAX];
+	struct transport_config config = common_transport_config(c);
+	struct node_config nc = { .description = q->description,
+				  .feature_max = (uint32_t)c->feature.max };
+	struct node_env env = { .fsm = &services_fsm,
+				.fsm_arg = quipu_services,
+				.clock = &clock_real,
+				.rand = &rand_real,
+				.fatal = on_fatal,
+				.fatal_arg = q };
+	char host[48] = "";
+
+	if (conf_seeds(c, seeds, &config.n_peers, e))
+		return e->code;
+	for (unsigned i = 0; i < config.n_peers; i++)
+		addresses[i] = (struct peer_address){ 0, seeds[i].addr };
+	config.peers = addresses;
+	if (transport_open(&q->net, &q->loop, &config, &rand_real, e))
+		return e->code;
+	env.net = q->net;
+	conf_cluster_id(c, nc.cluster_id);
+	gethostname(host, sizeof host - 1);
+	snprintf(q->description, sizeof q->description, "%s %s/%d %.100s", QUIPU_VERSION, host,
+		 (int)getpid(), c->node.roles);
+	return node_open(&q->node, &nc, &env, e);
+}
+
 static int open_roles(struct quipud *q, struct err *e)
 {
 	const struct roles_env env = {
@@ -445,7 +527,8 @@ static void run_loop(struct quipud *q)
 	peers_watch(&q->peers, q->net, q->node);
 	uv_prepare_init(&q->loop, &q->prepare);
 	uv_timer_init(&q->loop, &q->timer);
-	q->prepare.data = q->timer.data = q;
+	uv_timer_init(&q->loop, &q->shutdown_timer);
+	q->prepare.data = q->timer.data = q->shutdown_timer.data = q;
 	uv_prepare_start(&q->prepare, on_prepare);
 	uv_run(&q->loop, UV_RUN_DEFAULT);
 	uv_prepare_stop(&q->prepare);
@@ -484,8 +567,9 @@ static void preallocate_descriptors(uint64_t n)
 static void budget_descriptors(struct conf *c)
 {
 	uint64_t shards = c->shards.count ? c->shards.count : default_shard_count(c->n_peers);
-	uint64_t reserved = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
-			    FDS_OTHER;
+	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
+			   (c->n_peers ? WORKERS_MAX : 0);
+	uint64_t reserved = FDS_OTHER + (self_id(c) ? for_log : 0);
 	uint64_t needed = reserved + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
 	struct rlimit rl;
 	uint64_t clients;
@@ -522,13 +606,7 @@ static int serve(struct quipud *q)
 	budget_descriptors(&q->conf);
 	uv_loop_init(&q->loop);
 	catch_signals(q);
-	rv = open_disk(q, &e);
-	if (!rv)
-		rv = open_transport(q, &e);
-	if (!rv)
-		rv = learn_shard_count(q, &e);
-	if (!rv && !q->stopping)
-		rv = open_node(q, &e);
+	rv = self_id(&q->conf) ? start_node(q, &e) : start_worker(q, &e);
 	if (!rv && !q->stopping)
 		rv = open_roles(q, &e);
 	if (rv)
@@ -550,7 +628,7 @@ static int serve(struct quipud *q)
 	uv_run(&q->loop, UV_RUN_DEFAULT);
 	uv_loop_close(&q->loop);
 	if (!rv)
-		log_event(LOG_INFO, "stopped", "node=%" PRIu64, q->conf.node.id);
+		log_event(LOG_INFO, "stopped", "node=%" PRIu64, self_id(&q->conf));
 	return rv ? 1 : 0;
 }
 

@@ -57,6 +57,11 @@ static int parse_listen(void *options, const char *address, struct err *e)
 	return add_override(options, "gateway.listen", address, e);
 }
 
+static int parse_roles(void *options, const char *roles, struct err *e)
+{
+	return add_override(options, "node.roles", roles, e);
+}
+
 static int parse_join(void *options, const char *value, struct err *e)
 {
 	(void)value;
@@ -69,6 +74,9 @@ static const struct cli_option option_table[] = {
 	{ "data", 'd', "DIR", "Data directory (sets node.data).", CLI_CUSTOM(parse_data) },
 	{ "listen", 'l', "ADDR:PORT", "Address for client connections (sets gateway.listen).",
 	  CLI_CUSTOM(parse_listen) },
+	{ "roles", 0, "LIST",
+	  "Roles of this process: log, gateway, push and media (sets node.roles). Default: all.",
+	  CLI_CUSTOM(parse_roles) },
 	{ "set", 's', "NAME=VALUE", "Override any setting. May be repeated.",
 	  CLI_CUSTOM(parse_set) },
 	{ "join", 0, NULL,
@@ -87,13 +95,16 @@ static const struct cli_option option_table[] = {
 static const struct cli_program program = {
 	.name = "quipud",
 	.summary = "Run a Quipu server",
-	.description = "Runs the replicated log and the client gateway in one process. By "
-		       "default it is a single node that listens on 127.0.0.1:8080 and stores "
-		       "its data in ./data.\n"
-		       "Options override environment variables of the form QUIPU_SECTION_KEY, "
-		       "which override the configuration file. SIGTERM and SIGINT shut the "
-		       "server down gracefully. SIGHUP reloads certificates and token keys.",
+	.description =
+		"Runs the replicated log and the client gateway in one process. By "
+		"default it is a single node that listens on 127.0.0.1:8080 and stores "
+		"its data in ./data. A process without the log role stores nothing, and finds "
+		"its cluster through the setting peers.seeds.\n"
+		"Options override environment variables of the form QUIPU_SECTION_KEY, "
+		"which override the configuration file. SIGTERM and SIGINT shut the "
+		"server down gracefully. SIGHUP reloads certificates and token keys.",
 	.example = "quipud --data /var/lib/quipu\n"
+		   "quipud --roles gateway --config worker.conf\n"
 		   "quipud --config node1.conf --set node.loglevel=debug",
 	.exit_status = "0 The server shut down gracefully.\n"
 		       "1 The configuration is invalid, or the server could not start.\n"

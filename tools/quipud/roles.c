@@ -48,8 +48,11 @@ struct roles {
 static int load_signing_keys(struct roles *r, struct err *e)
 {
 	struct audit_signer_config cfg;
-	int rv = signing_load(&cfg, r->env.conf, e);
+	int rv;
 
+	if (node_is_worker(r->env.node))
+		return 0;
+	rv = signing_load(&cfg, r->env.conf, e);
 	if (!rv && r->signer)
 		audit_signer_configure(r->signer, &cfg);
 	else if (!rv)
@@ -105,14 +108,15 @@ int roles_reload(struct roles *r, struct err *e)
 		log_event(LOG_ERROR, "certs_reload_failed", "reason=%s", log_quote(e->msg));
 		return rv;
 	}
-	admin_record_token_keys(&r->admin_env, credentials.keys);
+	if (r->admin)
+		admin_record_token_keys(&r->admin_env, credentials.keys);
 	gateway_set_credentials(r->gateway, credentials);
 	kafka_port_set_tls(r->kafka, kafka_tls);
 	metric_add(M_CERT_RELOADS, 1);
 	log_event(LOG_INFO, "certs_reloaded",
 		  "peer_expires=%" PRIu64 " gateway_expires=%" PRIu64 " token_keys=%u",
 		  peer_cert_expiry(r), gateway_info(r->gateway).cert_expires_s,
-		  token_keys_count(credentials.keys));
+		  credentials.keys ? token_keys_count(credentials.keys) : 0);
 	return 0;
 }
 
@@ -167,6 +171,11 @@ static void update_gauges(void *arg)
 	char detail[READINESS_DETAIL_MAX];
 	struct node_info ni;
 
+	metric_set(M_SESSIONS, gi.sessions);
+	metric_set(M_PEER_CERT_SECONDS, seconds_until_expiry(peer_cert_expiry(r), now_s));
+	metric_set(M_GATEWAY_CERT_SECONDS, seconds_until_expiry(gi.cert_expires_s, now_s));
+	if (node_is_worker(r->env.node))
+		return;
 	node_info(r->env.node, &ni);
 	metric_set(M_PEER_REJECTED_BY,
 		   r->env.net ? transport_disk_rejections(r->env.net, detail) : 0);
@@ -175,9 +184,6 @@ static void update_gauges(void *arg)
 	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);
 	metric_set(M_FANOUT_BACKLOG, fanout_backlog(r->env.node));
 	metric_set(M_CONSUMER_LAG, consumer_lag(r->env.node));
-	metric_set(M_SESSIONS, gi.sessions);
-	metric_set(M_PEER_CERT_SECONDS, seconds_until_expiry(peer_cert_expiry(r), now_s));
-	metric_set(M_GATEWAY_CERT_SECONDS, seconds_until_expiry(gi.cert_expires_s, now_s));
 }
 
 /* ---- admin socket ---- */
@@ -243,15 +249,20 @@ static int open_gateway(struct roles *r, struct err *e)
 	return 0;
 }
 
+/* A node needs the stores even without the media role, because garbage collection and the copies to
+ * the CDN origin run on the shard leaders. */
 static int open_media(struct roles *r, struct err *e)
 {
-	int rv = media_service_open(&r->media, r->env.loop, r->env.node, r->clock, r->env.conf, e);
+	const struct conf *c = r->env.conf;
+	bool serving = conf_has_role(c, ROLE_MEDIA);
 
-	if (rv)
-		return rv;
-	if (!r->media)
+	if (conf_has_role(c, ROLE_LOG | ROLE_MEDIA) &&
+	    media_service_open(&r->media, r->env.loop, r->env.node, r->clock, c, e))
+		return e->code;
+	if (serving && !r->media)
 		log_event(LOG_WARN, "media_disabled", "reason=\"media.path is not set\"");
-	rest_add_media(gateway_http(r->gateway), r->media, r->env.loop, r->env.conf);
+	if (conf_has_role(c, ROLE_GATEWAY | ROLE_MEDIA))
+		rest_add_media(gateway_http(r->gateway), serving ? r->media : NULL, r->env.loop, c);
 	return 0;
 }
 
@@ -264,7 +275,8 @@ static int open_push(struct roles *r, struct err *e)
 	if (rv)
 		return rv;
 	r->dispatcher = push_dispatcher_start(r->env.node, r->push, r->env.conf);
-	rest_add_push(gateway_http(r->gateway), r->push);
+	if (conf_has_role(r->env.conf, ROLE_GATEWAY))
+		rest_add_push(gateway_http(r->gateway), r->push);
 	return 0;
 }
 
@@ -283,11 +295,11 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 		rv = open_media(r, e);
 	if (!rv)
 		rv = open_push(r, e);
-	if (!rv)
+	if (!rv && conf_has_role(env->conf, ROLE_GATEWAY))
 		web_add_routes(gateway_http(r->gateway), env->loop, env->conf, r->media);
-	if (!rv)
+	if (!rv && !node_is_worker(env->node))
 		rv = witness_client_start(&r->witnesses, env->node, env->loop, env->conf, e);
-	if (!rv)
+	if (!rv && !node_is_worker(env->node))
 		rv = open_admin(r, e);
 	/* Listen last, so that a client that can connect can also be served. */
 	if (!rv)
@@ -338,6 +350,11 @@ void roles_tick(struct roles *r)
 void roles_set_stopping(struct roles *r)
 {
 	r->stopping = true;
+}
+
+bool roles_idle(const struct roles *r)
+{
+	return push_dispatcher_is_idle(r->dispatcher);
 }
 
 void roles_close(struct roles *r)

@@ -40,5 +40,7 @@ int roles_reload(struct roles *r, struct err *e);
 
 /* Makes /readyz fail from now on. Clients are still served. */
 void roles_set_stopping(struct roles *r);
+/* Returns false while work for other processes is in flight, which a shutdown should wait for. */
+bool roles_idle(const struct roles *r);
 
 #endif

@@ -229,6 +229,17 @@ class Node:
         return name, self.admin("auditor-grant", name=name, **fields)["secret"]
 
 
+class Worker(Node):
+    """A process without the log role. Its data directory must never be created."""
+
+    def __init__(self, cluster, roles, settings=()):
+        super().__init__(cluster.dir / "absent", settings, ["--roles", roles])
+        self.cluster = cluster
+
+    def admin(self, command, /, **fields):
+        return self.cluster.any().admin(command, **fields)
+
+
 def make_temp_dir():
     return Path(tempfile.mkdtemp(prefix="quipu-test-"))
 
@@ -264,6 +275,7 @@ class Cluster:
         self.kafka = kafka
         self.bootstrap_ids = range(1, n + 1)
         self.nodes = {}
+        self.workers = []
         for i in self.bootstrap_ids:
             self.nodes[i] = self._node(i, [f"shards.count={shards}"])
 
@@ -295,6 +307,19 @@ class Cluster:
                      f"media.path={self.dir}/media", *peers, *self.settings],
                     args)
 
+    def worker(self, roles, settings=()):
+        """Returns a stopped worker, whose only seed is the first running node."""
+        from . import certs
+
+        if not (self.dir / "worker.crt").exists():
+            certs.leaf(self.dir, "worker", "worker-test.quipu.quipu")
+        seed = next((i for i, node in self.nodes.items() if node.up), 1)
+        self.workers.append(Worker(self, roles, [
+            f"peers.seeds={self.peer_address(seed)}", f"tls.ca={self.dir}/ca.crt",
+            f"tls.cert={self.dir}/worker.crt", f"tls.key={self.dir}/worker.key",
+            f"node.keys={self.dir}", f"media.path={self.dir}/media", *settings]))
+        return self.workers[-1]
+
     def joining_node(self, i):
         """Returns a stopped node i that joins through the bootstrap nodes when started."""
         self.nodes[i] = self._node(i, [], ["--join"])
@@ -314,10 +339,10 @@ class Cluster:
     def __exit__(self, *exc):
         try:
             if not any(exc):
-                for node in self.nodes.values():
+                for node in [*self.workers, *self.nodes.values()]:
                     node.finish()
         finally:
-            for node in self.nodes.values():
+            for node in [*self.workers, *self.nodes.values()]:
                 node.kill()
             remove_dir(self.dir)
 

@@ -1,0 +1,264 @@
+"""Tests clusters whose gateway, push and media roles run in workers (docs/operations/roles.md)."""
+
+import asyncio
+import hashlib
+import os
+import signal
+import socket
+import ssl
+import struct
+import subprocess
+
+import pytest
+
+from lib import certs, push_service, tus
+from lib.device import new_accounts
+from lib.keyring import b64, rest
+from lib.server import QUIPUD, Cluster, remove_dir, until
+from lib.testenv import WAIT_S
+
+FAST_PUSH = ["push.grace_ms=100", "push.min_interval_s=1"]
+MSG_RAFT, MSG_PROPOSE, MSG_RESULT, MSG_FEATURES = 1, 16, 18, 60
+SYSTEM_CMD_FEATURE, ERR_FORMAT = 7, -1997
+
+
+def log_nodes(n=3, settings=()):
+    cluster = Cluster(n, ["node.roles=log", *FAST_PUSH, *settings])
+    for name in ("push-address.key", "number.key"):
+        (cluster.dir / name).touch(0o600)
+        (cluster.dir / name).write_text(b64(os.urandom(32)))
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def shared_cluster():
+    with log_nodes() as instance:
+        instance.wait_balanced()
+        yield instance
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    yield shared_cluster
+    while shared_cluster.workers:
+        shared_cluster.workers.pop().finish()
+    assert not (shared_cluster.dir / "absent").exists()
+
+
+def status_of(process, path):
+    return tus.call(process.address, "GET", path).status
+
+
+def workers_of(node):
+    return node.admin("workers")["workers"]
+
+
+def chat(first, second):
+    """Sends a message each way between new accounts on two gateways."""
+    async def run():
+        (alice,), (bob,) = new_accounts(first, 2)
+        await alice.connect(first.address)
+        await bob.connect(second.address)
+        await alice.send(bob.account, b"ping")
+        await bob.wait_inbox(1)
+        await bob.send(alice.account, b"pong")
+        await alice.wait_inbox(1)
+        assert (alice.bodies(), bob.bodies()) == ([b"pong"], [b"ping"])
+        await alice.close()
+        await bob.close()
+    asyncio.run(run())
+
+
+def test_gateways_find_all_nodes_through_one_seed_and_leave_no_trace(cluster):
+    table = cluster.any().admin("nodes")["nodes"]
+    first, second = cluster.worker("gateway").start(), cluster.worker("gateway").start()
+    chat(first, second)
+    for node in cluster.running():
+        until(lambda: [w["roles"] for w in workers_of(node)] == ["gateway"] * 2, "two workers")
+    first.stop()
+    second.kill()
+    for node in cluster.running():
+        until(lambda: not workers_of(node), "the workers to be gone")
+    assert cluster.any().admin("nodes")["nodes"] == table
+
+
+def test_each_role_serves_only_its_own_routes(cluster):
+    gateway, media, push = (cluster.worker(r).start() for r in ("gateway", "media", "push"))
+    (alice,), = new_accounts(gateway, 1)
+    for process in (cluster.any(), gateway, media, push):
+        assert [status_of(process, p) for p in ("/livez", "/readyz", "/metrics")] == [200] * 3
+        assert status_of(process, "/v1/server") == (200 if process is gateway else 404)
+        upload = tus.Upload(process.address, alice.token, b"x" * 100)
+        assert upload.create().status == (201 if process is media else 404)
+
+
+def test_an_upload_resumes_on_another_media_worker(cluster):
+    first, second = cluster.worker("media").start(), cluster.worker("media").start()
+    (alice,), = new_accounts(first, 1)
+    upload = tus.Upload(first.address, alice.token, os.urandom(200_000))
+    assert upload.create().status == 201 and upload.patch(0, 70_000).status == 204
+    first.stop()
+    upload.address = second.address
+    assert upload.patch(upload.offset()).status == 204
+    assert upload.get().content == upload.data
+
+
+def test_notifications_wait_in_the_log_until_a_push_worker_sends_them(cluster, tmp_path):
+    service = push_service.Service()
+    settings = ["push.allow_private_hosts=yes", *push_service.settings(tmp_path)]
+    gateway = cluster.worker("gateway").start()
+    (alice,), (bob,) = new_accounts(gateway, 2)
+    browser = push_service.Browser(service, "bob")
+
+    async def send():
+        await alice.connect(gateway.address)
+        await alice.send(bob.account, b"hello")
+        await alice.close()
+
+    try:
+        push = cluster.worker("push", settings).start()
+        until(lambda: status_of(gateway, "/v1/push/key") == 200, "the VAPID key")
+        assert rest(gateway, bob, "PUT", "/v1/push", browser.subscription())[0] == 204
+        push.stop()
+        asyncio.run(send())
+        until(lambda: any(n.admin("push-status")["lag_ms"] for n in cluster.running()),
+              "the notification to be overdue")
+        assert service.received.empty()
+        push.start()
+        path, _, body = service.received.get(timeout=WAIT_S)
+        assert path == "/bob" and browser.open(body)["badge"] == 1
+        until(lambda: rest(gateway, bob, "GET", "/v1/push")[1].get("woken"), "the outcome")
+        assert service.received.empty()
+    finally:
+        service.close()
+
+
+def test_a_stopping_worker_fails_readiness_before_it_refuses_clients(cluster):
+    gateway = cluster.worker("gateway", ["gateway.drain_delay_ms=10min"]).start()
+    gateway.process.process.send_signal(signal.SIGTERM)
+    until(lambda: status_of(gateway, "/readyz") == 503, "readiness to fail")
+    chat(gateway, gateway)
+    gateway.kill()
+
+
+def test_sessions_survive_the_loss_of_each_node_including_the_seed():
+    async def run(cluster, gateway):
+        (alice,), (bob,) = new_accounts(gateway, 2)
+        await alice.connect(gateway.address)
+        await bob.connect(gateway.address)
+        for i, node in cluster.nodes.items():
+            node.kill()
+            await alice.send(bob.account, b"%d" % i)
+            await bob.wait_inbox(i)
+            node.start()
+            await asyncio.to_thread(until, lambda: workers_of(node), "the worker to reconnect")
+        assert bob.bodies() == [b"1", b"2", b"3"] and not bob.duplicates
+        await alice.close()
+        await bob.close()
+
+    with log_nodes() as cluster:
+        asyncio.run(run(cluster, cluster.worker("gateway").start()))
+
+
+def test_a_worker_waits_for_its_cluster_and_follows_one_that_is_created_again():
+    with log_nodes(1) as cluster:
+        node = cluster.nodes[1]
+        node.stop()
+        gateway = cluster.worker("gateway").start(wait=False)
+        assert [status_of(gateway, p) for p in ("/livez", "/readyz", "/v1/server")] == \
+            [200, 503, 503]
+        node.start()
+        gateway.wait_ready()
+        chat(gateway, gateway)
+        node.stop()
+        until(lambda: status_of(gateway, "/readyz") == 503, "readiness to fail")
+        remove_dir(node.data)
+        node.start()
+        until(lambda: status_of(gateway, "/readyz") == 200, "readiness")
+        chat(gateway, gateway)
+
+
+def test_the_feature_level_waits_for_old_workers():
+    with log_nodes(1, ["feature.max=5", "feature.auto_raise=no"]) as cluster:
+        node = cluster.nodes[1]
+        old = cluster.worker("gateway", ["feature.max=5"]).start()
+        node.stop()
+        node.args += ["--set", "feature.max=0"]
+        node.start()
+        until(lambda: workers_of(node), "the worker to reconnect")
+        assert node.admin("feature")["supported"] == 5
+        old.stop()
+        until(lambda: node.admin("feature")["supported"] > 5, "a higher possible level")
+
+
+class PeerConnection:
+    """A TLS connection to the peer port of node 3 that has sent a hello."""
+
+    def __init__(self, cluster, certificate, sender=0):
+        context = ssl.create_default_context(cafile=cluster.dir / "ca.crt")
+        context.load_cert_chain(*(cluster.dir / f"{certificate}.{x}" for x in ("crt", "key")))
+        host, port = cluster.peer_address(3).split(":")
+        self.socket = context.wrap_socket(socket.create_connection((host, port), WAIT_S),
+                                          server_hostname="node-3.quipu.quipu")
+        self.file = self.socket.makefile("rb")
+        cluster_id = hashlib.sha256(b"quipu cluster\0quipu").digest()[:16]
+        self.send(b"QPLK" + struct.pack("<HH16sQQQ16sQII", 2, 0 if sender else 2, cluster_id,
+                                        sender, 3, 1, b"", 0, 0, 0))
+        self.response = self.receive()
+
+    def send(self, message):
+        self.socket.sendall(struct.pack("<I", len(message)) + message)
+
+    def receive(self):
+        return self.file.read(struct.unpack("<I", self.file.read(4))[0])
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *exc):
+        self.file.close()
+        self.socket.close()
+
+
+@pytest.mark.parametrize("name, sender", [
+    ("worker-a.quipu.quipu", 1), ("node-1.quipu.quipu", 0), ("admin-a.quipu.quipu", 0),
+    ("worker-a.other.quipu", 0), ("worker-a.b.quipu.quipu", 0), ("chat.example.org", 0)])
+def test_a_certificate_is_accepted_only_for_its_own_kind_of_peer(cluster, name, sender):
+    certs.leaf(cluster.dir, "other", name)
+    with PeerConnection(cluster, "other", sender) as peer:
+        assert peer.response.startswith(b"QPNO") and name.encode() in peer.response
+
+
+def test_a_worker_cannot_send_raft_messages_or_system_commands(cluster):
+    cluster.worker("gateway")
+    node = cluster.nodes[3]
+    before = node.admin("feature")
+    with PeerConnection(cluster, "worker") as peer:
+        assert peer.response.startswith(b"QPLK")
+        peer.send(bytes([MSG_RAFT]) + bytes(64))
+        peer.send(struct.pack("<BIIII", MSG_FEATURES, 1, 99, 99, 9))
+        for kind in range(256):
+            for body in (b"", bytes(64), b"\xff" * 64):
+                peer.send(bytes([kind]) + body)
+        peer.send(struct.pack("<BQI", MSG_PROPOSE, 4711, 0) +
+                  bytes([SYSTEM_CMD_FEATURE, before["level"]]))
+        while (message := peer.receive())[:9] != struct.pack("<BQ", MSG_RESULT, 4711):
+            pass
+        assert message[9:] == struct.pack("<i", ERR_FORMAT)
+    assert f'type={MSG_RAFT} reason="not allowed from a worker"' in node.process.log
+    after = node.admin("feature")
+    assert (after["level"], after["epoch"]) == (before["level"], before["epoch"])
+
+
+@pytest.mark.parametrize("args, message", [
+    (["--roles", "gateway,db"], 'unknown role "db"'),
+    (["--roles", ","], "names no role"),
+    (["--roles", "gateway"], "requires peers.seeds"),
+    (["--roles", "push", "--set", "peers.seeds=log.example.org:9081"], "requires tls.ca"),
+    (["--roles", "media", "--set", "peers.seeds=127.0.0.1:1"], "requires media.path"),
+    (["--roles", "gateway", "--set", "peers.seeds=127.0.0.1:1"], "token.key does not exist")])
+def test_an_incomplete_worker_configuration_is_explained(tmp_path, args, message):
+    result = subprocess.run([QUIPUD, *args], cwd=tmp_path, capture_output=True, text=True,
+                            timeout=WAIT_S)
+    assert result.returncode == 1 and message in result.stderr
+    assert not list(tmp_path.iterdir())
