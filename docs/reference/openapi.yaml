@@ -1928,6 +1928,75 @@ paths:
           $ref: '#/components/responses/busy-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited'
         '431':
           description: The request header is too large
+  /api/messages/{account}:
+    put:
+      summary: Send a message (an alias of PUT /v1/messages/{account})
+      operationId: putApiMessagesAccount
+      security:
+      - token: []
+      parameters:
+      - name: account
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 4f0c9a1be2d37715
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/Send'
+            example:
+              seq: 2
+              after: 1
+              mid: YHzq1mVBTK2c0y1vS1n3Xw
+              seen: 0
+              class: 2
+              body: aGVsbG8
+              list: 1
+              keys:
+              - device: 1
+                kind: 2
+                bytes: AgoQ
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Ack'
+        '400':
+          $ref: '#/components/responses/bad-request-or-clock-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/unknown-recipient-limited'
+        '409':
+          $ref: '#/components/responses/device-mismatch-or-gap-or-seq-conflict-or-settled-limited'
+        '410':
+          $ref: '#/components/responses/device-stale-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/storage-quota-or-too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/busy-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/messages/proof:
     get:
       summary: Get an inclusion proof for a message of this account (see audit-api.md)

@@ -2,6 +2,7 @@
  * base/proto/wire.tbl; requests omit the fields `t`, `id` and `to`.
  *
  *   PUT  /v1/messages/{account}             takes `send`, returns `ack`
+ *   PUT  /api/messages/{account}            an alias of the previous route
  *   PUT  /v1/groups/{group}/messages        takes `send`, returns `ack`
  *   GET  /v1/sync?cursor|before,limit,wait  returns `page`
  *   POST /v1/sync/ack                       takes `recv`, returns 204
@@ -345,6 +346,7 @@ static void post_ack(struct http_req *r)
 
 static const struct http_route routes[] = {
 	{ "PUT", "/v1/messages/{}", put_message, true, HTTP_BODY_MESSAGE },
+	{ "PUT", "/api/messages/{}", put_message, true, HTTP_BODY_MESSAGE },
 	{ "PUT", "/v1/groups/{}/messages", put_group_message, true, HTTP_BODY_MESSAGE },
 	{ "GET", "/v1/sync", get_sync, true, false },
 	{ "POST", "/v1/sync/ack", post_ack, true, true },

@@ -257,12 +257,16 @@ routes:
     response: {entries: [bytes], size: u53}
     errors: [no-log, not-found, rate, unavailable]
 
-  PUT /v1/messages/{account}:
+  PUT /v1/messages/{account}: &send
     summary: Send a message and wait until it is durable
     body: Send
     example: {seq: 1, after: 0, mid: $mid, seen: 0, class: 2, body: aGVsbG8, list: 1, keys: [{device: 1, kind: 2, bytes: AgoQ}]}
     response: Ack
     errors: [clock, storage-quota, unknown-recipient, seq-conflict, settled, gap, device-mismatch, device-stale, mailbox-full, rate, busy]
+  PUT /api/messages/{account}:
+    <<: *send
+    example: {seq: 2, after: 1, mid: $mid, seen: 0, class: 2, body: aGVsbG8, list: 1, keys: [{device: 1, kind: 2, bytes: AgoQ}]}
+    summary: Send a message (an alias of PUT /v1/messages/{account})
   GET /v1/messages/proof:
     summary: Get an inclusion proof for a message of this account (see audit-api.md)
     query: {shard: u32, offset: u53}

@@ -341,7 +341,8 @@ class Model:
         device.after.pop(to, None)      # so that one missing predecessor does not block the rest
         return acknowledged
 
-    @builds("PUT /v1/messages/{account}", "PUT /v1/groups/{group}/messages")
+    @builds("PUT /v1/messages/{account}", "PUT /api/messages/{account}",
+            "PUT /v1/groups/{group}/messages")
     def send_rest(self, account, device, request):
         return self.compose(account, device, request["body"], *request["path"].values())
 

@@ -360,6 +360,7 @@ def test_send_sync_and_ack_over_rest(node):
     status, again = call(node, "PUT", f"/v1/messages/{to}", a.token, send)
     assert status == 200 and again["dup"] is True
     assert again["offset"] == ack["offset"]
+    assert call(node, "PUT", f"/api/messages/{to}", a.token, send) == (200, again)
     status, page = call(node, "GET", "/v1/sync?cursor=0&limit=10", b.token)
     assert status == 200 and page["complete"] is True and page["next"] == 2
     assert [wire.unb64(i["body"]) for i in page["items"]] == [b"by post"]
