@@ -57,14 +57,13 @@ bool http_address(const struct http_req *r, uint8_t out[8])
 
 bool http_client_is_private(struct http_req *r)
 {
-	struct forwarded_chain chain = resolve_client(r);
+	struct in6_addr client = connection_address(r);
 
-	/* A forwarding header or entry that resolve_client() ignored indicates an untrusted
-	 * proxy, whose private address reveals nothing about its client. */
-	if (chain.relayed || (!chain.entries && http_header(r, FORWARDED_FOR)) ||
-	    http_header(r, "Forwarded"))
+	/* Even a trusted HTTP proxy reports a private address for a public client if NAT precedes
+	 * it, which is the default for the Service of a Kubernetes ingress controller. */
+	if (http_header(r, FORWARDED_FOR) || http_header(r, "Forwarded"))
 		return false;
-	return ipaddr_is_private(&chain.client);
+	return ipaddr_is_private(&client);
 }
 
 static bool is_loopback_host(const char *host)

@@ -253,7 +253,8 @@ void http_reply_direct(struct http_req *r, unsigned status, const char *type, ui
  * the client is exempt: it is on loopback and the gateway is not behind a proxy. */
 bool http_address(const struct http_req *r, uint8_t out[8]);
 
-/* True if the client is known to be on loopback or on a private network. */
+/* True if the client is on loopback or on a private network, and no HTTP proxy has forwarded the
+ * request. */
 bool http_client_is_private(struct http_req *r);
 /* True if the request came from loopback with a loopback Host header, which rules out DNS
  * rebinding, and shows no sign of a proxy or of another site. A proxy can hide itself, so this

@@ -18,10 +18,8 @@ static void add_entry(struct forwarded_chain *chain, const struct cidr_list *tru
 		end--;
 	valid = ipaddr_parse(&a, p, (size_t)(end - p));
 	/* The client is the rightmost address that is not a trusted proxy. */
-	if (!chain->entries || !valid || !cidr_list_contains(trusted, &a)) {
+	if (!chain->entries || !valid || !cidr_list_contains(trusted, &a))
 		chain->client = valid ? a : in6addr_any;
-		chain->relayed = chain->entries > 0;
-	}
 	chain->entries++;
 }
 

@@ -10,11 +10,10 @@
 #define PROXY_V2_MAX 4096 /* bytes of a whole header, including its TLVs */
 
 /* The result of reading X-Forwarded-For. Start with `client` set to the proxy's address
- * and the other members zero. */
+ * and the other member zero. */
 struct forwarded_chain {
 	struct in6_addr client;
 	unsigned entries; /* number of addresses read so far */
-	bool relayed;	  /* other entries precede `client`, so it may be an untrusted proxy */
 };
 
 /* Adds one header line of `len` bytes. Call it for every line, in the order received.

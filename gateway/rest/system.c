@@ -46,7 +46,7 @@ static void get_metrics(struct http_req *r)
 
 	if (!http_client_is_private(r)) {
 		http_problem(r, 403, "forbidden",
-			     "Metrics are available only from private networks", NULL);
+			     "Metrics are available only directly, from private networks", NULL);
 		return;
 	}
 	health->update_gauges(health->arg);

@@ -39,7 +39,7 @@ static void check_forwarded(const char *text, size_t size)
 	AZ(cidr_list_parse(&trusted, "10.0.0.0/8", NULL));
 	forwarded_chain_add(&chain, &trusted, text, size);
 	forwarded_chain_add(&chain, &trusted, line, size + strlen(appended));
-	AN(IN6_ARE_ADDR_EQUAL(&chain.client, &want) && chain.relayed);
+	AN(IN6_ARE_ADDR_EQUAL(&chain.client, &want));
 	if (cidr_list_parse(&trusted, line, NULL) == 0 && !memchr(text, 0, size))
 		AN(cidr_list_contains(&trusted, &want));
 	free(line);

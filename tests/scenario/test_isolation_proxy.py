@@ -175,12 +175,10 @@ def test_loopback_is_exempt_without_a_proxy(start):
     assert [request_code(node) for _ in range(LIMIT + 1)] == [202] * (LIMIT + 1)
 
 
-def test_metrics_are_served_only_to_private_clients(start):
+def test_metrics_are_not_served_through_an_http_proxy(start):
     node = start("gateway.forwarded=yes")
-    for lines in [], ["10.1.1.1"], ["fd00::1, 127.0.0.1"]:
-        assert get(node, "/metrics", forwarded(*lines)) == 200, lines
-    for lines in (["8.8.8.8"], ["10.1.1.1", "8.8.8.8"], ["8.8.8.8, 10.1.1.1"], ["x"], [""],
-                  ["2002:808:808::1"]):
+    assert get(node, "/metrics") == 200
+    for lines in ["8.8.8.8"], ["10.1.1.1"], ["fd00::1, 127.0.0.1"], ["x"], [""]:
         assert get(node, "/metrics", forwarded(*lines)) == 403, lines
 
 
