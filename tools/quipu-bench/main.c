@@ -225,7 +225,8 @@ static const struct cli_command commands[] = {
 	  RUN(bench_corpus), .section = "Correctness",
 	  .options = "encrypted groups rate inflight ready-file acks stall window" CORPUS CLUSTER,
 	  .description = "CORPUS is a tab-separated file, optionally gzipped, with the columns "
-			 "id, from, to, time and text. Without it, synthetic messages are used.",
+			 "id, from, to, time and text. Without it, synthetic messages are used. "
+			 "In an unencrypted run, deleting the --ready-file lifts the --rate limit.",
 	  .example = "quipu-bench corpus --encrypted sms.tsv.gz" },
 	{ "search", "[CORPUS]", "Search server files and memory for plaintext", RUN(bench_search),
 	  .options = "paths search-pids" CORPUS,

@@ -19,6 +19,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define LIVE_MS 120000
 #define SYNC_ID (1ull << 52) /* base of sync request IDs, above all send IDs */
@@ -58,6 +59,7 @@ struct corpus_run {
 	uint32_t in_flight, in_flight_max, sent, acked, delivered, read;
 	uint32_t n_reading;
 	uint64_t begin_us, progress_us;
+	bool rate_lifted; /* the ready file has been deleted */
 	struct hist ack, delivery;
 };
 
@@ -104,7 +106,7 @@ static uint32_t messages_due(const struct corpus_run *run)
 {
 	uint64_t us = run->fleet.now_us - run->begin_us;
 
-	if (!run->o->rate || us * run->o->rate / 1000000 > run->traffic.n)
+	if (!run->o->rate || run->rate_lifted || us * run->o->rate / 1000000 > run->traffic.n)
 		return run->traffic.n;
 	return (uint32_t)(us * run->o->rate / 1000000);
 }
@@ -444,6 +446,7 @@ static void send_all(struct corpus_run *run)
 			continue;
 		next = run->fleet.now_us + 1000000;
 		servers_sample(&run->servers);
+		run->rate_lifted = run->o->ready_file && access(run->o->ready_file, F_OK) != 0;
 		log_progress(run->o,
 			     "%3.0f s: %u sent, %u acked, %u delivered; %u of %u "
 			     "devices live, %" PRIu64 " reconnects, %" PRIu64 " retries",
