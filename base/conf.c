@@ -632,6 +632,19 @@ static int check_kafka(const struct conf *c, struct err *e)
 	return 0;
 }
 
+static int check_admin(const struct conf *c, struct err *e)
+{
+	struct addr a;
+
+	if (!*c->admin.listen)
+		return 0;
+	if (addr_parse(&a, c->admin.listen, e))
+		return err_wrap(e, "admin.listen");
+	if (!*c->tls.ca)
+		return err_set(e, ERR_CONFIG, "admin.listen requires tls.ca, tls.cert and tls.key");
+	return 0;
+}
+
 int conf_check(const struct conf *c, struct err *e)
 {
 	const char *p;
@@ -643,6 +656,8 @@ int conf_check(const struct conf *c, struct err *e)
 		rv = check_gateway(c, e);
 	if (!rv)
 		rv = check_kafka(c, e);
+	if (!rv)
+		rv = check_admin(c, e);
 	if (rv)
 		return rv;
 	for (p = c->node.cluster; *p; p++)

@@ -363,6 +363,30 @@ int64_t tls_ctx_expires(const struct tls_ctx *ctx)
 	return earliest;
 }
 
+int tls_verify_client(struct tls *t, const struct tls_ctx *ctx, int64_t *expires_s, struct err *e)
+{
+	X509_STORE_CTX *sc = X509_STORE_CTX_new();
+	int rv = 0;
+
+	AN(sc);
+	AN(X509_STORE_CTX_init(sc, SSL_CTX_get_cert_store(ctx->ssl),
+			       SSL_get0_peer_certificate(t->ssl), SSL_get_peer_cert_chain(t->ssl)));
+	AN(X509_STORE_CTX_set_default(sc, "ssl_client"));
+	if (X509_verify_cert(sc) != 1)
+		rv = err_set(e, ERR_TLS, "cannot verify the client's certificate: %s",
+			     X509_verify_cert_error_string(X509_STORE_CTX_get_error(sc)));
+	*expires_s = INT64_MAX;
+	for (int i = 0; !rv && i < sk_X509_num(X509_STORE_CTX_get0_chain(sc)); i++) {
+		int64_t s = cert_expires(sk_X509_value(X509_STORE_CTX_get0_chain(sc), i));
+
+		if (s < *expires_s)
+			*expires_s = s;
+	}
+	X509_STORE_CTX_free(sc);
+	ERR_clear_error();
+	return rv;
+}
+
 /* ---- Connections ------------------------------------------------------------------------- */
 
 static int expect_host(SSL *s, const char *host, struct err *e)

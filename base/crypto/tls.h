@@ -85,4 +85,9 @@ void tls_close(struct tls *t, struct buf *out);
  * not also one of the certificate's dNSNames. */
 int tls_peer_name(struct tls *t, char name[TLS_NAME_MAX], struct err *e);
 
+/* Verifies the client's certificate of an established connection again, against the CAs of `ctx`
+ * and the current time. Returns 0 and sets *expires_s to the earliest expiry in its chain, in
+ * Unix seconds, or returns ERR_TLS. */
+int tls_verify_client(struct tls *t, const struct tls_ctx *ctx, int64_t *expires_s, struct err *e);
+
 #endif

@@ -4,7 +4,8 @@
 #include "tools/quipuctl/commands.h"
 
 #include "base/alloc.h"
-#include "tools/quipuctl/pki.h"
+#include "base/conf.h"
+#include "tools/quipuctl/pki/pki.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -65,6 +66,27 @@ static int set_reason(void *settings, const char *text, struct err *e)
 	return 0;
 }
 
+static int add_pair(struct ctl_list *list, const char *text, const char *form, struct err *e)
+{
+	if (!strchr(text, '='))
+		return err_set(e, ERR_INVALID, "expected %s", form);
+	if (list->n == CTL_LIST_MAX)
+		return err_set(e, ERR_INVALID, "the option can be given at most %d times",
+			       CTL_LIST_MAX);
+	list->items[list->n++] = text;
+	return 0;
+}
+
+static int add_worker(void *settings, const char *text, struct err *e)
+{
+	return add_pair(&((struct ctl *)settings)->workers, text, "HOST=ROLES", e);
+}
+
+static int add_setting(void *settings, const char *text, struct err *e)
+{
+	return add_pair(&((struct ctl *)settings)->settings, text, "SECTION.KEY=VALUE", e);
+}
+
 static const struct cli_option options[] = {
 	{ "data", 'd', "DIR",
 	  "Data directory of the node, which contains its admin socket (default: "
@@ -72,6 +94,12 @@ static const struct cli_option options[] = {
 	  CLI_CUSTOM(add_data_dir), .global = true },
 	{ "socket", 's', "PATH", "Connect to the admin socket at PATH.", CLI_CUSTOM(add_socket),
 	  .global = true },
+	{ "context", 0, "NAME",
+	  "Saved context with which to reach a cluster over the network (default: $QUIPU_CONTEXT, "
+	  "or the current context unless $QUIPU_NODE_DATA is set).",
+	  CLI_STRING(struct ctl, context_name), .global = true },
+	{ "node", 0, "ID", "Send the request to this node of the context's cluster.",
+	  CLI_NUMBER(struct ctl, node_id, 1, NODE_ID_MAX), .global = true },
 	{ "json", 'j', NULL, "Print the result as one line of JSON.", CLI_FLAG(struct ctl, json),
 	  .global = true },
 	{ "reason", 0, "TEXT", "Reason for a change, which auditors can read in the message log.",
@@ -89,6 +117,44 @@ static const struct cli_option options[] = {
 	{ "ca", 0, "FILE", "CA certificate for verifying wss:// gateways.",
 	  CLI_STRING(struct ctl, ca) },
 	{ "dir", 0, "DIR", "Directory of the CA (default: ./ca).", CLI_CUSTOM(set_ca_dir) },
+	{ "dir", 0, "DIR", "Directory to write to, which must be new or empty (default: ./NAME).",
+	  CLI_STRING(struct ctl, output), .id = "cluster-dir" },
+	{ "nodes", 0, "N", "Generate only the secrets for N nodes, for Kubernetes or Compose.",
+	  CLI_NUMBER(struct ctl, node_count, 1, CONF_PEERS_MAX) },
+	{ "worker", 0, "HOST=ROLES",
+	  "Add a host that stores no log. ROLES is a comma-separated list of gateway, push and "
+	  "media. May be repeated.",
+	  CLI_CUSTOM(add_worker) },
+	{ "set", 0, "KEY=VALUE", "Add a setting to every configuration file. May be repeated.",
+	  CLI_CUSTOM(add_setting) },
+	{ "admin", 0, "NAME", "Name of the first administrator (default: root).",
+	  CLI_STRING(struct ctl, admin_name) },
+	{ "in-place", 0, NULL,
+	  "Configure the servers to run from the generated directories, for a trial on one "
+	  "machine with hosts such as 127.0.0.1 and 127.0.0.2.",
+	  CLI_FLAG(struct ctl, in_place) },
+	{ "gateway", 'g', "URL",
+	  "Public address of the gateways, as wss://HOST:PORT, which \"quipuctl invite\" gives to "
+	  "users. May be repeated.",
+	  CLI_CUSTOM(add_gateway), .id = "public-gateway" },
+	{ "gateway-cert", 0, "FILE",
+	  "Certificate chain to present to clients (default: a certificate from the new CA for "
+	  "all hosts and --gateway addresses).",
+	  CLI_STRING(struct ctl, cert) },
+	{ "gateway-key", 0, "FILE", "Private key for --gateway-cert.",
+	  CLI_STRING(struct ctl, key) },
+	{ "gateway-ca", 0, "FILE",
+	  "CA certificate with which invited users verify the gateways (default: the system's).",
+	  CLI_STRING(struct ctl, gateway_ca) },
+	{ "ca", 0, "FILE", "Trust bundle of the cluster (required).", CLI_STRING(struct ctl, ca),
+	  .id = "cluster-ca" },
+	{ "cert", 0, "FILE", "An admin or viewer certificate (required).",
+	  CLI_STRING(struct ctl, cert) },
+	{ "key", 0, "FILE", "Private key for --cert (required).", CLI_STRING(struct ctl, key) },
+	{ "no-discovery", 0, NULL,
+	  "Use only the given addresses. Choose this if the nodes' own addresses are unreachable, "
+	  "as with \"kubectl port-forward\".",
+	  CLI_FLAG(struct ctl, no_discovery) },
 	{ "days", 0, "N", "Validity in days (default: 3650 for a CA, 365 for other certificates).",
 	  CLI_NUMBER(struct ctl, days, 1, 36500) },
 	{ "force", 0, NULL, "Overwrite an existing key and certificate.",
@@ -583,6 +649,38 @@ static const struct cli_command commands[] = {
 			 "recovered node after you have informed the affected users.",
 	  .example = "quipuctl unsafe-recover acknowledge" },
 
+	{ "cluster", "", "Set up a new cluster", .section = "Setup and remote access" },
+	{ "cluster init", "NAME [HOST...]", "Generate a cluster's keys, certificates and settings",
+	  RUN(ctl_cluster_init),
+	  .options = "cluster-dir nodes worker set public-gateway gateway-cert gateway-key admin "
+		     "in-place",
+	  .description =
+		  "Each HOST is the name or IP address of a log node. Writes the CA to "
+		  "DIR/pki, the contents of each host's /etc/quipu to DIR/HOST, and the files "
+		  "for a Kubernetes Secret to DIR/secrets. Then saves and selects a context, "
+		  "named NAME unless --context is given, and prints the next steps. No "
+		  "existing file or context is overwritten.",
+	  .example = "quipuctl cluster init prod 10.0.0.1 10.0.0.2 10.0.0.3\n"
+		     "quipuctl cluster init prod a b c --worker d=gateway --set media.path=/mnt/q\n"
+		     "quipuctl cluster init prod --nodes 3" },
+	{ "context", "", "Save and select the clusters to administer remotely",
+	  .description = "A context holds a cluster's addresses and the paths of your certificate "
+			 "files. Contexts are stored in $XDG_CONFIG_HOME/quipu, by default "
+			 "~/.config/quipu." },
+	{ "context add", "NAME ADDRESS...", "Save a context and select it", RUN(ctl_context_add),
+	  .options = "cluster-ca cert key no-discovery public-gateway gateway-ca",
+	  .description = "Each ADDRESS is the admin.listen address of a node, as HOST:PORT. The "
+			 "other nodes are discovered through these.",
+	  .example =
+		  "quipuctl context add prod a:9082 --ca bundle.crt --cert me.crt --key me.key" },
+	{ "context use", "NAME", "Select the context that commands use by default",
+	  RUN(ctl_context_use), .example = "quipuctl context use prod" },
+	{ "context list", "", "List the saved contexts", RUN(ctl_context_list),
+	  .example = "quipuctl context list" },
+	{ "context remove", "NAME", "Delete a saved context", RUN(ctl_context_remove),
+	  .description = "The certificate files are kept.",
+	  .example = "quipuctl context remove prod" },
+
 	{ "ca", "", "Manage the cluster's private certificate authority",
 	  .section = "Certificates and keys",
 	  .description = "These commands work on local files and do not need a running node." },
@@ -598,6 +696,22 @@ static const struct cli_command commands[] = {
 	  .description = "Writes node-NODE.crt and node-NODE.key to the --dir directory, "
 			 "signed by the CA that \"quipuctl ca init\" created there.\n" ABOUT_NODE,
 	  .example = "quipuctl ca issue node 1" },
+	{ "ca issue worker", "NAME", "Issue a certificate for processes without the log role",
+	  RUN(ctl_ca_issue_worker), .options = "dir days overwrite",
+	  .description = "Writes worker-NAME.crt and worker-NAME.key to the --dir directory. Many "
+			 "processes may share them. They cannot take part in Raft.",
+	  .example = "quipuctl ca issue worker edge" },
+	{ "ca issue admin", "NAME", "Issue a certificate for remote administration",
+	  RUN(ctl_ca_issue_admin), .options = "dir days overwrite",
+	  .description = "Writes admin-NAME.crt and admin-NAME.key to the --dir directory, for "
+			 "\"quipuctl context add\". Their holder may run every command.",
+	  .example = "quipuctl ca issue admin alice --days 90" },
+	{ "ca issue viewer", "NAME", "Issue a certificate for read-only remote access",
+	  RUN(ctl_ca_issue_viewer), .options = "dir days overwrite",
+	  .description = "Writes viewer-NAME.crt and viewer-NAME.key to the --dir directory, for "
+			 "\"quipuctl context add\". Their holder can see the state of the cluster, "
+			 "but no secrets and no data about users.",
+	  .example = "quipuctl ca issue viewer oncall" },
 	{ "ca issue gateway", "HOST...", "Issue the server certificate that clients verify",
 	  RUN(ctl_ca_issue_gateway), .options = "dir days overwrite",
 	  .description = "Each HOST is a host name or an IP address to which clients connect. "
@@ -654,7 +768,7 @@ static const struct cli_command commands[] = {
 
 const struct cli_program ctl_program = {
 	.name = "quipuctl",
-	.summary = "Administer a Quipu cluster through a node's admin socket",
+	.summary = "Administer a Quipu cluster, locally or over the network",
 	.exit_status = "0 Success.\n"
 		       "1 The request was rejected, or a file is invalid.\n"
 		       "2 The command line is invalid.\n"

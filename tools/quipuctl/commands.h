@@ -101,9 +101,19 @@ int ctl_repair(struct ctl *c);
 int ctl_unsafe_recover(struct ctl *c);
 int ctl_unsafe_recover_acknowledge(struct ctl *c);
 
+/* Setup and remote access */
+int ctl_cluster_init(struct ctl *c);
+int ctl_context_add(struct ctl *c);
+int ctl_context_use(struct ctl *c);
+int ctl_context_list(struct ctl *c);
+int ctl_context_remove(struct ctl *c);
+
 /* Certificates and keys */
 int ctl_ca_init(struct ctl *c);
 int ctl_ca_issue_node(struct ctl *c);
+int ctl_ca_issue_worker(struct ctl *c);
+int ctl_ca_issue_admin(struct ctl *c);
+int ctl_ca_issue_viewer(struct ctl *c);
 int ctl_ca_issue_gateway(struct ctl *c);
 int ctl_ca_rotate_begin(struct ctl *c);
 int ctl_ca_rotate_switch(struct ctl *c);

@@ -97,6 +97,19 @@ json_t *ctl_account_json(uint64_t account)
 	return json_string(text);
 }
 
+json_t *ctl_string_array(const char *const *strings, unsigned n)
+{
+	json_t *array = json_array();
+
+	for (unsigned i = 0; i < n; i++) {
+		if (json_array_append_new(array, json_string(strings[i]))) {
+			json_decref(array);
+			return NULL;
+		}
+	}
+	return array;
+}
+
 uint64_t ctl_uint(const json_t *o, const char *name)
 {
 	return (uint64_t)json_integer_value(json_object_get(o, name));

@@ -22,8 +22,15 @@ enum {
 };
 
 #define CTL_GATEWAYS_MAX 8
+#define CTL_LIST_MAX 64
 
 struct table;
+
+/* The values of a repeated option. */
+struct ctl_list {
+	const char *items[CTL_LIST_MAX];
+	unsigned n;
+};
 
 /* The parsed command line and the connection to the node. */
 struct ctl {
@@ -44,6 +51,10 @@ struct ctl {
 	const char *addr, *rack, *with, *disk;
 	const char *dead, *confirm, *shard;
 	const char *expires, *output, *reason;
+	const char *context_name, *cert, *key, *gateway_ca, *admin_name;
+	struct ctl_list workers, settings;
+	bool in_place, no_discovery;
+	uint32_t node_id, node_count;
 	uint64_t rate_mib, ttl_s;
 	uint32_t epoch, days;
 };
@@ -84,6 +95,9 @@ bool ctl_parse_number(const char *name, const char *s, uint64_t min, uint64_t ma
 
 /* Returns a new JSON string with the account ID as 16 hexadecimal digits. */
 json_t *ctl_account_json(uint64_t account);
+
+/* Returns a new JSON array of n strings, or NULL if one of them is not valid UTF-8. */
+json_t *ctl_string_array(const char *const *strings, unsigned n);
 
 /* These return a field of `o`, or 0 or "" if the field is missing or has another type. */
 uint64_t ctl_uint(const json_t *o, const char *name);

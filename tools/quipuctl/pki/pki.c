@@ -1,5 +1,5 @@
 /* X.509 certificate and key handling for quipuctl ca, implemented with OpenSSL. */
-#include "tools/quipuctl/pki.h"
+#include "tools/quipuctl/pki/pki.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/file.h"
@@ -77,7 +77,9 @@ void pki_generate(struct pki_pair *out, enum pki_kind kind, const char *cluster,
 		add_ext(x, issuer, NID_basic_constraints, "critical,CA:FALSE");
 		add_ext(x, issuer, NID_key_usage, "critical,digitalSignature");
 		add_ext(x, issuer, NID_ext_key_usage,
-			kind == PKI_NODE ? "serverAuth,clientAuth" : "serverAuth");
+			kind == PKI_NODE   ? "serverAuth,clientAuth" :
+			kind == PKI_CLIENT ? "clientAuth" :
+					     "serverAuth");
 		add_ext(x, issuer, NID_subject_alt_name, san);
 	}
 	/* Key identifiers distinguish the old CA from the new one during a rotation. */
@@ -225,6 +227,8 @@ enum pki_kind pki_kind_of(X509 *x)
 {
 	if (X509_check_ca(x))
 		return PKI_CA;
+	if (!(X509_get_extended_key_usage(x) & XKU_SSL_SERVER))
+		return PKI_CLIENT;
 	return X509_get_extended_key_usage(x) & XKU_SSL_CLIENT ? PKI_NODE : PKI_GATEWAY;
 }
 

@@ -5,18 +5,19 @@
  *   bundle.crt                 the trust bundle (tls.ca); holds both CAs during a rotation
  *   node-N.crt, node-N.key     for peer connections of node N
  *   gateway.crt, gateway.key   the server certificate for clients
+ *   KIND-NAME.crt and .key     client certificates of the kinds admin, viewer and worker
  *   next.crt, next.key         the new CA, between `rotate begin` and `rotate switch`
  *   old.crt, old.key           the old CA, between `rotate switch` and `rotate finish`
  *
  * The files of consecutive rotation steps are compatible, so nodes can be updated one at a
  * time. */
+#include "tools/quipuctl/pki/ca.h"
 #include "base/alloc.h"
 #include "base/conf.h"
 #include "base/crypto/secret.h"
 #include "base/rand.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
-#include "tools/quipuctl/pki.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -54,11 +55,6 @@ static int report_failure(const struct ctl *c, int rv, const struct err *e)
 				       "ca",
 		 e);
 	return CTL_FAILED;
-}
-
-static int report_error(const struct ctl *c, struct err *e)
-{
-	return report_failure(c, e->code, e);
 }
 
 static int read_ca(const struct ctl *c, struct pki_pair *ca, struct err *e)
@@ -124,34 +120,34 @@ static int write_bundle(const struct ctl *c, const char *other, struct err *e)
 
 /* ---- Creating the CA and issuing certificates -------------------------------------------- */
 
-int ctl_ca_init(struct ctl *c)
+int ca_create(const struct ctl *c, const char *cluster, struct err *e)
 {
 	struct pki_pair ca;
-	struct err e = { 0 };
 	int rv;
+
+	if (mkdir(c->dir, 0700) && errno != EEXIST)
+		return err_errno(e, errno, "cannot create directory %s", c->dir);
+	if (ca_file_exists(c, "next.crt") || ca_file_exists(c, "old.crt"))
+		return err_set(e, ERR_EXISTS,
+			       "cannot create a CA in %s: a rotation is in progress (see "
+			       "quipuctl ca show)",
+			       c->dir);
+	generate_ca(&ca, cluster, c->days ? c->days : CA_DAYS);
+	rv = write_pair(c, "ca", &ca, c->force, e);
+	pki_release(&ca);
+	return rv ? rv : write_bundle(c, NULL, e);
+}
+
+int ctl_ca_init(struct ctl *c)
+{
+	struct err e = { 0 };
 
 	if (!pki_cluster_name_valid(c->args[0]))
 		return cli_usage_error(
 			"invalid CLUSTER: expected at most %d letters, digits and dashes",
 			PKI_CLUSTER_MAX);
-	if (mkdir(c->dir, 0700) && errno != EEXIST) {
-		err_errno(&e, errno, "cannot create directory %s", c->dir);
-		return report_error(c, &e);
-	}
-	if (ca_file_exists(c, "next.crt") || ca_file_exists(c, "old.crt")) {
-		err_set(&e, ERR_EXISTS,
-			"cannot create a CA in %s: a rotation is in progress (see "
-			"quipuctl ca show)",
-			c->dir);
-		return report_error(c, &e);
-	}
-	generate_ca(&ca, c->args[0], c->days ? c->days : CA_DAYS);
-	rv = write_pair(c, "ca", &ca, c->force, &e);
-	pki_release(&ca);
-	if (!rv)
-		rv = write_bundle(c, NULL, &e);
-	if (rv)
-		return report_failure(c, rv, &e);
+	if (ca_create(c, c->args[0], &e))
+		return report_failure(c, e.code, &e);
 	if (c->json)
 		return ctl_print_json(json_pack("{s:b,s:s}", "ok", 1, "dir", c->dir));
 	printf("Created %s/ca.key for cluster %s. Do not store it on a node.\n"
@@ -160,95 +156,151 @@ int ctl_ca_init(struct ctl *c)
 	return CTL_OK;
 }
 
-/* Derives the file name (without suffix), common name and subject alternative names from the
- * command's arguments. */
-static int build_leaf_names(const struct ctl *c, bool node, const char *cluster, char name[128],
-			    char cn[128], char san[2048])
+int ca_name_member(struct ca_leaf *out, enum cert_kind kind, const char *label, const char *cluster,
+		   struct err *e)
 {
-	uint64_t id;
-	int i;
+	const char *prefix = cert_kind_name(kind);
+	int n;
 
-	san[0] = 0;
-	if (node) {
-		if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
-			return CTL_USAGE;
-		snprintf(name, 128, "node-%" PRIu64, id);
-		snprintf(cn, 128, "node-%" PRIu64 ".%.40s.quipu", id, cluster);
-		if (!pki_san_add(san, 2048, cn))
-			return cli_usage_error(
-				"cannot issue %s: the CA's organization \"%s\" is not a "
-				"cluster name",
-				name, cluster);
-		return CTL_OK;
-	}
-	if (c->n_args > PKI_NAMES_MAX)
-		return cli_usage_error("a gateway certificate can have at most %d host names",
-				       PKI_NAMES_MAX);
-	snprintf(name, 128, "gateway");
-	snprintf(cn, 128, "%.64s", c->args[0]);
-	for (i = 0; i < c->n_args; i++) {
-		size_t n = strlen(c->args[i]);
+	*out = (struct ca_leaf){ .kind = kind == CERT_NODE ? PKI_NODE : PKI_CLIENT };
+	if (!pki_cluster_name_valid(label))
+		return err_set(e, ERR_INVALID,
+			       "invalid %s name: expected at most %d letters, digits and dashes",
+			       prefix, PKI_CLUSTER_MAX);
+	snprintf(out->file, sizeof out->file, "%s-%s", prefix, label);
+	if (!pki_cluster_name_valid(cluster))
+		return err_set(
+			e, ERR_INVALID,
+			"cannot issue %s: the CA's organization \"%s\" is not a cluster name",
+			out->file, cluster);
+	n = snprintf(out->cn, sizeof out->cn, "%s-%s.%s.quipu", prefix, label, cluster);
+	if (n > CERT_NAME_MAX || !pki_san_add(out->san, sizeof out->san, out->cn))
+		return err_set(e, ERR_INVALID,
+			       "cannot issue %s.%s.quipu: the name is longer than %d characters",
+			       out->file, cluster, CERT_NAME_MAX);
+	return 0;
+}
 
-		if (n >= 6 && strcmp(c->args[i] + n - 6, ".quipu") == 0)
-			return cli_usage_error(
-				"invalid host \"%s\": names that end in .quipu are reserved "
-				"for nodes",
-				c->args[i]);
-		if (!pki_san_add(san, 2048, c->args[i]))
-			return cli_usage_error(
-				"invalid host \"%s\": expected a host name or an IP address",
-				c->args[i]);
+int ca_name_gateway(struct ca_leaf *out, const char *const *hosts, unsigned n, struct err *e)
+{
+	*out = (struct ca_leaf){ .kind = PKI_GATEWAY, .file = "gateway" };
+	if (n > PKI_NAMES_MAX)
+		return err_set(e, ERR_INVALID,
+			       "a gateway certificate can have at most %d host names",
+			       PKI_NAMES_MAX);
+	snprintf(out->cn, sizeof out->cn, "%.64s", hosts[0]);
+	for (unsigned i = 0; i < n; i++) {
+		size_t len = strlen(hosts[i]);
+
+		if (len >= 6 && strcmp(hosts[i] + len - 6, ".quipu") == 0)
+			return err_set(e, ERR_INVALID,
+				       "invalid host \"%s\": names that end in .quipu are reserved "
+				       "for nodes",
+				       hosts[i]);
+		if (!pki_san_add(out->san, sizeof out->san, hosts[i]))
+			return err_set(e, ERR_INVALID,
+				       "invalid host \"%s\": expected a host name or an IP address",
+				       hosts[i]);
 	}
+	return 0;
+}
+
+static unsigned leaf_days(const struct ctl *c)
+{
+	return c->days ? c->days : LEAF_DAYS;
+}
+
+int ca_issue(const struct ctl *c, const struct ca_leaf *leaf, struct err *e)
+{
+	char cluster[PKI_CLUSTER_MAX + 1];
+	struct pki_pair ca, pair;
+	int64_t ca_days;
+	int rv = read_ca(c, &ca, e);
+
+	if (rv)
+		return rv;
+	pki_name(ca.cert, NID_organizationName, cluster, sizeof cluster);
+	ca_days = (pki_expiry(ca.cert) - (int64_t)time(NULL)) / 86400;
+	if ((int64_t)leaf_days(c) > ca_days) {
+		rv = err_set(e, ERR_CONFIG,
+			     "cannot issue the certificate: the CA expires in %" PRId64
+			     " days; reduce --days or run quipuctl ca rotate begin",
+			     ca_days);
+	} else {
+		pki_generate(&pair, leaf->kind, cluster, leaf->cn, leaf->san, leaf_days(c), &ca);
+		rv = write_pair(c, leaf->file, &pair, c->force, e);
+		pki_release(&pair);
+	}
+	pki_release(&ca);
+	return rv;
+}
+
+static int issue_and_report(const struct ctl *c, const struct ca_leaf *leaf)
+{
+	struct err e = { 0 };
+	int rv = ca_issue(c, leaf, &e);
+
+	if (rv)
+		return report_failure(c, rv, &e);
+	if (c->json)
+		return ctl_print_json(
+			json_pack("{s:b,s:s,s:s}", "ok", 1, "name", leaf->cn, "file", leaf->file));
+	printf("wrote %s/%s.crt and its key for %s, valid for %u days\n", c->dir, leaf->file,
+	       leaf->cn, leaf_days(c));
 	return CTL_OK;
 }
 
-static int issue_certificate(struct ctl *c, bool node)
+static int issue_member(const struct ctl *c, enum cert_kind kind, const char *label)
 {
-	char cluster[PKI_CLUSTER_MAX + 1], name[128], cn[128], san[2048];
-	unsigned days = c->days ? c->days : LEAF_DAYS;
-	struct pki_pair ca, leaf;
+	char cluster[PKI_CLUSTER_MAX + 1];
 	struct err e = { 0 };
-	int64_t ca_days;
+	struct ca_leaf leaf;
+	struct pki_pair ca;
 	int rv = read_ca(c, &ca, &e);
 
 	if (rv)
 		return report_failure(c, rv, &e);
 	pki_name(ca.cert, NID_organizationName, cluster, sizeof cluster);
-	rv = build_leaf_names(c, node, cluster, name, cn, san);
-	if (rv) {
-		pki_release(&ca);
-		return rv;
-	}
-	ca_days = (pki_expiry(ca.cert) - (int64_t)time(NULL)) / 86400;
-	if ((int64_t)days > ca_days) {
-		pki_release(&ca);
-		err_set(&e, ERR_CONFIG,
-			"cannot issue the certificate: the CA expires in %" PRId64
-			" days; reduce --days or run quipuctl ca rotate begin",
-			ca_days);
-		return report_error(c, &e);
-	}
-	pki_generate(&leaf, node ? PKI_NODE : PKI_GATEWAY, cluster, cn, san, days, &ca);
-	rv = write_pair(c, name, &leaf, c->force, &e);
-	pki_release(&leaf);
 	pki_release(&ca);
-	if (rv)
-		return report_failure(c, rv, &e);
-	if (c->json)
-		return ctl_print_json(
-			json_pack("{s:b,s:s,s:s}", "ok", 1, "name", cn, "file", name));
-	printf("wrote %s/%s.crt and its key for %s, valid for %u days\n", c->dir, name, cn, days);
-	return CTL_OK;
+	if (ca_name_member(&leaf, kind, label, cluster, &e))
+		return cli_usage_error("%s", e.msg);
+	return issue_and_report(c, &leaf);
 }
 
 int ctl_ca_issue_node(struct ctl *c)
 {
-	return issue_certificate(c, true);
+	char label[24];
+	uint64_t id;
+
+	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
+		return CTL_USAGE;
+	snprintf(label, sizeof label, "%" PRIu64, id);
+	return issue_member(c, CERT_NODE, label);
+}
+
+int ctl_ca_issue_worker(struct ctl *c)
+{
+	return issue_member(c, CERT_WORKER, c->args[0]);
+}
+
+int ctl_ca_issue_admin(struct ctl *c)
+{
+	return issue_member(c, CERT_ADMIN, c->args[0]);
+}
+
+int ctl_ca_issue_viewer(struct ctl *c)
+{
+	return issue_member(c, CERT_VIEWER, c->args[0]);
 }
 
 int ctl_ca_issue_gateway(struct ctl *c)
 {
-	return issue_certificate(c, false);
+	struct ca_leaf leaf;
+	struct err e;
+
+	if (ca_name_gateway(&leaf, (const char *const *)c->args, (unsigned)c->n_args, &e))
+		return cli_usage_error("%s", e.msg);
+	return issue_and_report(c, &leaf);
 }
 
 /* ---- Rotation ---------------------------------------------------------------------------- */
@@ -276,7 +328,7 @@ int ctl_ca_rotate_begin(struct ctl *c)
 		err_set(&e, ERR_EXISTS,
 			"cannot begin a rotation: the previous one is not finished; "
 			"run quipuctl ca rotate finish");
-		return report_error(c, &e);
+		return report_failure(c, e.code, &e);
 	}
 	if (!ca_file_exists(c, "next.crt")) { /* an interrupted run may have created it */
 		generate_ca(&next, cluster, c->days ? c->days : CA_DAYS);
@@ -322,7 +374,7 @@ int ctl_ca_rotate_switch(struct ctl *c)
 		err_set(&e, ERR_NOT_FOUND,
 			"cannot switch CAs: no rotation is in progress; run quipuctl "
 			"ca rotate begin");
-		return report_error(c, &e);
+		return report_failure(c, e.code, &e);
 	}
 	/* Rename next.crt last: its presence shows that the switch is incomplete. */
 	rv = promote_next_file(c, "key", &e);
@@ -459,7 +511,7 @@ static const char *find_issuer(const struct cert_file *list, unsigned n, X509 *x
 
 int ctl_ca_show(struct ctl *c)
 {
-	static const char *const kinds[] = { "ca", "node", "gateway" };
+	static const char *const kinds[] = { "ca", "node", "gateway", "client" };
 	struct cert_file *list = xcalloc(CERTS_MAX, sizeof *list);
 	json_t *all = json_array();
 	struct err e = { 0 };
@@ -482,9 +534,12 @@ int ctl_ca_show(struct ctl *c)
 		const char *issuer = find_issuer(list, n, entry->cert);
 		time_t at = (time_t)expires;
 		char cn[128], date[16];
+		struct cert_name parsed;
 		struct tm tm;
 
 		pki_name(entry->cert, NID_commonName, cn, sizeof cn);
+		if (pki_kind_of(entry->cert) == PKI_CLIENT && cert_name_parse(&parsed, cn))
+			kind = cert_kind_name(parsed.kind);
 		strftime(date, sizeof date, "%F", gmtime_r(&at, &tm));
 		json_array_append_new(all,
 				      json_pack("{s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "file",

@@ -1,6 +1,6 @@
 /* Creates, reads and writes the X.509 certificates (RFC 5280) and keys of a private CA. */
-#ifndef QUIPU_TOOLS_QUIPUCTL_PKI_H
-#define QUIPU_TOOLS_QUIPUCTL_PKI_H
+#ifndef QUIPU_TOOLS_QUIPUCTL_PKI_PKI_H
+#define QUIPU_TOOLS_QUIPUCTL_PKI_PKI_H
 
 #include "base/err.h"
 
@@ -17,6 +17,7 @@ enum pki_kind {
 	PKI_CA,	     /* may sign only certificates and CRLs */
 	PKI_NODE,    /* for peer connections: serverAuth and clientAuth */
 	PKI_GATEWAY, /* for client connections: serverAuth only */
+	PKI_CLIENT,  /* for workers, administrators and viewers: clientAuth only */
 };
 
 struct pki_pair {
