@@ -6,6 +6,8 @@
 #   make install        install programs, web app, libquipu and man pages (PREFIX, LIBDIR, DESTDIR)
 #   make deb            build the Debian packages into build/deploy
 #   make image          build the OCI image localhost/quipu (BASE=IMAGE; without it, needs root)
+#   make publish        push the image and create a GitHub release (tools/deploy/publish)
+#   make rollout        upgrade a Helm release, with rollback on failure (tools/deploy/rollout)
 #
 # Testing:
 #   make check          fast: static checks, unit tests, simulator, one end-to-end test
@@ -252,7 +254,7 @@ $(DEPS_LIBS): build/deps/.done ;
 
 # This must be a static pattern rule, because make skips implicit rules for phony targets.
 SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop \
-	setup-torture setup-wasm setup-web-tests setup-web-all setup-deploy setup-image
+	setup-torture setup-wasm setup-web-tests setup-web-all setup-deploy setup-image setup-publish
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*

@@ -11,3 +11,9 @@ image: deb setup-image $(if $(BASE),,$(DEPLOY)/debian.tar)
 	$(Q)BASE='$(BASE)' tools/deploy/image/build $(DEPLOY) $(IMAGE) $(VERSION)
 $(DEPLOY)/debian.tar: | setup-image
 	$(Q)tools/dev/debian-root $@
+
+.PHONY: publish rollout
+publish: setup-publish
+	$(Q)tools/deploy/publish $(DEPLOY) $(VERSION)
+rollout:
+	$(Q)tools/deploy/rollout $(VERSION)
