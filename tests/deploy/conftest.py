@@ -15,6 +15,7 @@ import pytest
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "scenario"))
 
+from debian_host import build_host_image  # noqa: E402
 from lib.server import make_temp_dir, remove_dir  # noqa: E402
 from lib.testenv import BUILD, ROOT  # noqa: E402
 
@@ -80,3 +81,10 @@ def image():
     """Runs `make image`, and returns the image's ID, which no other build can change."""
     make("image")
     return (DEPLOY_DIR / "image.id").read_text().strip().removeprefix("sha256:")
+
+
+@pytest.fixture(scope="session")
+def host_image(packages):
+    """The image of a debian_host.Host on which quipu and quipu-image can be installed."""
+    return build_host_image(path for name, path in sorted(packages.items())
+                            if name != "quipu-video")
