@@ -12,8 +12,8 @@ struct push_dispatcher;
 
 /* Starts sending notifications for the shards that `node` leads: to the providers of `push` if it
  * has any, and otherwise through push workers (push/remote.h). While neither exists, due
- * notifications remain in the log. On a worker, starts serving the nodes instead. Borrows `node` and
- * `push`. */
+ * notifications remain in the log. On a worker, starts serving the nodes instead. Borrows `node`
+ * and `push`. */
 struct push_dispatcher *push_dispatcher_start(struct node *node, struct push *push,
 					      const struct conf *c);
 /* Returns the sender that the node's consumer uses. Not for workers. */

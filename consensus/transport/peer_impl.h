@@ -16,8 +16,8 @@
 #define PEER_REJECTION_MAX 200 /* bytes of text */
 
 /* A hello is: magic "QPLK", version u16, flags u16 (1: joined, 2: worker), cluster ID (16 bytes),
- * sender u64, recipient u64, and a nonce u64 that changes at each restart. Version 2 appends: disk ID
- * (16 bytes), bootstrap node bitmask u64, shard count u32, zero u32.
+ * sender u64, recipient u64, and a nonce u64 that changes at each restart. Version 2 appends: disk
+ * ID (16 bytes), bootstrap node bitmask u64, shard count u32, zero u32.
  *
  * A worker sends 0 as the sender, and also as the recipient if it dials a seed. It sends no
  * welcome.

@@ -37,6 +37,7 @@ struct admin_env {
 	struct router *router;
 	struct media_service *media; /* NULL if media is disabled */
 	struct push *push;
+	struct push_dispatcher *push_dispatcher;
 
 	/* Control of the process. Each callback receives `arg`. */
 	int (*reload)(void *arg, struct err *e);

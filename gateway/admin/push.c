@@ -8,6 +8,7 @@
 #include "base/crypto/hash.h"
 #include "push/command.h"
 #include "push/consumer.h"
+#include "push/dispatcher.h"
 #include "gateway/admin/admin_impl.h"
 #include "push/push.h"
 
@@ -305,20 +306,22 @@ void admin_push_retry(struct admin_req *r)
 /* ---- push-test --------------------------------------------------------------------------- */
 
 struct test_push {
-	struct push_job job;
+	struct push_notification job;
+	struct push_sender *sender;
 	struct admin_req *req;
 	uint64_t started_us;
+	uint8_t endpoint[];
 };
 
 static void cancel_test(struct admin_req *r)
 {
 	struct test_push *t = r->state;
 
-	push_cancel(&t->job);
+	t->sender->cancel(t->sender, &t->job);
 	free(t);
 }
 
-static void on_test_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms,
+static void on_test_done(struct push_notification *j, enum push_outcome o, uint32_t retry_ms,
 			 uint64_t gone_ms, const char *reason)
 {
 	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
@@ -340,24 +343,29 @@ static void on_test_done(struct push_job *j, enum push_outcome o, uint32_t retry
 
 static void send_test(struct admin_req *r, const uint8_t *endpoint, size_t len)
 {
-	struct test_push *t = xcalloc(1, sizeof *t);
+	struct test_push *t = xcalloc(1, sizeof *t + len);
 	int rv;
 
 	t->req = r;
 	t->started_us = clock_us(r->env->clock);
-	t->job = (struct push_job){
-		.urgent = true, .badge = UINT32_MAX, .ttl_s = TEST_TTL_S, .done = on_test_done
-	};
+	t->job = (struct push_notification){ .endpoint = memcpy(t->endpoint, endpoint, len),
+					     .endpoint_len = (uint32_t)len,
+					     .urgent = true,
+					     .badge = UINT32_MAX,
+					     .ttl_s = TEST_TTL_S,
+					     .done = on_test_done };
 	rand_fill(r->env->rand, t->job.id, sizeof t->job.id);
-	rv = push_send_stored(r->env->push, &t->job, endpoint, len);
+	t->sender = push_dispatcher_sender(r->env->push_dispatcher);
+	rv = t->sender->send(t->sender, &t->job);
 	if (!rv) {
 		r->state = t;
 		r->cleanup = cancel_test;
 		return;
 	}
 	free(t);
-	if (rv == ERR_FULL)
-		admin_fail(r, "busy", "too many requests to push providers are in flight");
+	if (rv == ERR_FULL && push_available_providers(r->env->push).kinds)
+		admin_fail(r, "busy",
+			   "no push worker is connected, or too many notifications are in flight");
 	else
 		admin_fail(r, "not-enabled",
 			   "the device's push provider is not configured in [push]");

@@ -105,7 +105,8 @@ def test_an_upload_resumes_on_another_media_worker(cluster):
 
 def test_notifications_wait_in_the_log_until_a_push_worker_sends_them(cluster, tmp_path):
     service = push_service.Service()
-    settings = ["push.allow_private_hosts=yes", *push_service.settings(tmp_path)]
+    settings = ["push.allow_private_hosts=yes", *push_service.settings(tmp_path),
+                f"push.address_key={cluster.dir}/push-address.key"]
     gateway = cluster.worker("gateway").start()
     (alice,), (bob,) = new_accounts(gateway, 2)
     browser = push_service.Browser(service, "bob")
@@ -129,6 +130,8 @@ def test_notifications_wait_in_the_log_until_a_push_worker_sends_them(cluster, t
         assert path == "/bob" and browser.open(body)["badge"] == 1
         until(lambda: rest(gateway, bob, "GET", "/v1/push")[1].get("woken"), "the outcome")
         assert service.received.empty()
+        test = cluster.any().admin("push-test", account=f"{bob.account:016x}", device=bob.number)
+        assert test["outcome"] == "sent"
     finally:
         service.close()
 

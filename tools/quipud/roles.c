@@ -223,6 +223,7 @@ static int open_admin(struct roles *r, struct err *e)
 		.router = gateway_router(r->gateway),
 		.media = r->media,
 		.push = r->push,
+		.push_dispatcher = r->dispatcher,
 		.reload = on_admin_reload,
 		.rotate_audit_key = rotate_audit_key,
 		.stop = on_admin_stop,
