@@ -155,18 +155,27 @@ void node_feature_info(struct node *n, struct node_feature_info *out);
 
 struct snap_manifest;
 struct node_backup_info {
-	uint32_t generation;		      /* of the shard directory that holds the files */
-	const struct snap_manifest *manifest; /* valid until control returns to the event loop */
-	const uint8_t *bytes;		      /* the encoded manifest */
+	uint32_t generation; /* of the shard directory that holds the files */
+	/* The pointers are valid until control returns to the event loop. */
+	const struct snap_manifest *manifest;
+	const uint8_t *bytes; /* the encoded manifest */
 	size_t len;
 };
 /* Exports a snapshot of the local replica that includes log index `index`, so that the caller
  * can copy its files. They stay in place until node_backup_end(), or until 30 seconds after the
- * last call. Returns 0, ERR_AGAIN while the snapshot is being prepared, ERR_NOT_FOUND if there
- * is no healthy local replica, ERR_NOSPACE, or ERR_UNAVAILABLE during shutdown. */
+ * last call of this function or of node_backup_pinned(). Returns 0, ERR_AGAIN while the snapshot
+ * is being prepared, ERR_NOT_FOUND if there is no healthy local replica, ERR_NOSPACE, or
+ * ERR_UNAVAILABLE during shutdown. */
 int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_backup_info *out,
 		struct err *e);
 void node_backup_end(struct node *n, uint32_t shard);
+
+/* Describes the shard's snapshot if it has the manifest ID `id` and is pinned by node_backup(). */
+bool node_backup_pinned(struct node *n, uint32_t shard, uint64_t id, struct node_backup_info *out);
+
+/* Charges a read of `bytes` to the rate limit that all backups of this node share. Returns false,
+ * and charges nothing, if the caller must wait. */
+bool node_backup_admit(struct node *n, uint32_t bytes);
 
 /* Returns the marker of the last unsafe recovery. Its phase is 0 if there was none. */
 const struct recovery_marker *node_recovery_marker(const struct node *n);

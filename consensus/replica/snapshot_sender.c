@@ -9,6 +9,7 @@
 #include "base/cursor.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "base/token_bucket.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
@@ -24,6 +25,7 @@
 #define EVICT_IDLE_MS 2000 /* idle time after which an export may be evicted; exceeds OFFER_MS */
 #define OFFER_MS 1000	   /* minimum interval between offers to one peer */
 #define RETRY_MS 1000	   /* delay after a failed export */
+#define BACKUP_BURST_US 100000
 #define BACKLOG_MAX (2u << 20) /* bytes queued to a peer above which chunks wait */
 
 struct exported_snapshot {
@@ -31,7 +33,7 @@ struct exported_snapshot {
 	struct node *node;
 	struct disk_work work;
 	bool running, ready, cancelled;
-	bool pinned; /* a local backup is copying the files */
+	bool pinned; /* a backup is copying the files */
 	int status;
 	struct err err;
 	struct snap_manifest manifest;
@@ -58,6 +60,8 @@ struct snapshot_sender {
 	struct chunk_request queue[SNAPSHOT_QUEUE_MAX]; /* ring buffer */
 	unsigned queue_head, queue_len;
 	uint64_t rate, tokens, tokens_us; /* token bucket in bytes; rate 0 is unlimited */
+	/* Backups have their own bucket of the same rate, so that they cannot starve a follower. */
+	uint64_t backup_full_at_us;
 	struct sender_shard shards[];
 };
 
@@ -246,6 +250,33 @@ void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 
 /* ---- Backup ------------------------------------------------------------------------------ */
 
+bool node_backup_pinned(struct node *n, uint32_t shard, uint64_t id, struct node_backup_info *out)
+{
+	struct exported_snapshot *snapshot = shard_state(node_shard(n, shard))->snapshot;
+
+	if (!snapshot || !snapshot->pinned || snapshot->manifest.id != id)
+		return false;
+	snapshot->used_ms = node_now_ms(n);
+	out->generation = snapshot->generation;
+	out->manifest = &snapshot->manifest;
+	out->bytes = snapshot->offer.data + 1; /* skips the message type */
+	out->len = snapshot->offer.len - 1;
+	return true;
+}
+
+bool node_backup_admit(struct node *n, uint32_t bytes)
+{
+	struct snapshot_sender *sender = state_of(n);
+	uint64_t now_us = clock_us(node_env(n)->clock);
+
+	if (!sender->rate)
+		return true;
+	if (token_bucket_wait(sender->backup_full_at_us, now_us, BACKUP_BURST_US, 1))
+		return false;
+	token_bucket_charge(&sender->backup_full_at_us, now_us, bytes * 1000000ull / sender->rate);
+	return true;
+}
+
 int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_backup_info *out,
 		struct err *e)
 {
@@ -261,11 +292,7 @@ int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_back
 			       "cannot export a snapshot: the node is shutting down");
 	if (snapshot && snapshot->ready && snapshot->manifest.index >= index) {
 		snapshot->pinned = true;
-		snapshot->used_ms = now_ms;
-		out->generation = snapshot->generation;
-		out->manifest = &snapshot->manifest;
-		out->bytes = snapshot->offer.data + 1; /* skips the message type */
-		out->len = snapshot->offer.len - 1;
+		node_backup_pinned(n, shard, snapshot->manifest.id, out);
 		return 0;
 	}
 	if (snapshot && snapshot->running)

@@ -31,6 +31,7 @@ struct admin_conn {
 	struct list link;
 	struct admin *admin;
 	struct admin_actor actor;
+	struct admin_session session;
 	uv_pipe_t pipe;
 	struct buf in;	  /* input that has not been parsed yet */
 	struct list reqs; /* in request order */
@@ -136,6 +137,19 @@ void admin_ok(struct admin_req *r, json_t *fields)
 	complete_request(r, o);
 }
 
+void admin_ok_encoded(struct admin_req *r, struct buf *line)
+{
+	AZ(r->out);
+	r->out = (char *)buf_take(line, &r->out_len);
+	if (!r->conn->closing)
+		flush_responses(r->conn);
+}
+
+unsigned admin_backlog(const struct admin_req *r)
+{
+	return r->conn->n_reqs + r->conn->n_writes;
+}
+
 void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 {
 	char text[ERR_MSG_MAX];
@@ -168,6 +182,7 @@ static struct admin_req *req_new(struct admin_conn *c)
 	struct admin_req *r = xcalloc(1, sizeof *r);
 
 	r->conn = c;
+	r->session = &c->session;
 	r->env = c->admin->env;
 	r->actor = &c->actor;
 	list_append(&c->reqs, &r->link);

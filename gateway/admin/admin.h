@@ -18,7 +18,8 @@
 
 #include <stdbool.h>
 
-#define ADMIN_LINE_MAX 4096 /* bytes per request */
+#define ADMIN_LINE_MAX 4096		 /* bytes per request */
+#define ADMIN_BACKUP_READ_MAX (1u << 20) /* bytes of a file per backup-read request */
 #define ADMIN_CONNS_MAX 16
 /* The server stops reading from a connection that has this many unsent responses. */
 #define ADMIN_PIPELINE_MAX 64

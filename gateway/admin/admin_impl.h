@@ -46,10 +46,16 @@ struct admin_actor {
 	char name[64]; /* the user name, or else the UID in decimal */
 };
 
+/* The state that commands keep for the lifetime of a connection. */
+struct admin_session {
+	bool backup_started; /* the command "backup" has been recorded */
+};
+
 /* A request whose response has not been written yet. */
 struct admin_req {
 	struct list link; /* admin_conn->reqs */
 	struct admin_conn *conn;
+	struct admin_session *session;
 	const struct admin_env *env;
 	const struct admin_actor *actor;
 	const struct admin_command *command; /* NULL if the request is malformed */
@@ -68,6 +74,12 @@ struct admin_req {
 
 /* Completes the request successfully. Takes ownership of `fields`, which may be NULL. */
 void admin_ok(struct admin_req *r, json_t *fields);
+
+/* Like admin_ok(), with a whole response line and its newline. Takes the contents of `line`. */
+void admin_ok_encoded(struct admin_req *r, struct buf *line);
+
+/* Returns the number of requests on the connection, including `r`, whose response is unsent. */
+unsigned admin_backlog(const struct admin_req *r);
 
 /* Completes the request with an error name and a human-readable explanation. */
 void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
@@ -111,6 +123,7 @@ void admin_audit_rotate_key(struct admin_req *r);
 void admin_backup(struct admin_req *r);
 void admin_backup_index(struct admin_req *r);
 void admin_backup_shard(struct admin_req *r);
+void admin_backup_read(struct admin_req *r);
 void admin_backup_end(struct admin_req *r);
 
 /* clock.c */

@@ -1,18 +1,33 @@
-/* Admin commands for online backups. The client (tools/quipuctl/backup.c) copies the files
- * directly from the data directory.
+/* Admin commands for online backups. tools/quipuctl/backup.c is the client.
  *
  *   backup        Describes the cluster.
  *   backup-index  Returns the log index that a shard's leader has applied.
  *   backup-shard  Pins a local snapshot that includes this index, and returns its manifest. The
  *                 client repeats the command until the response has "ready": true.
- *   backup-end    Unpins the snapshot. */
+ *   backup-read   Returns a byte range of a file of the pinned snapshot.
+ *   backup-end    Unpins the snapshot.
+ *
+ * Only "backup" is recorded for auditors, so a connection must send it before it can read files.
+ * A file is selected by its number in the manifest; no path comes from the client. */
+#include "base/alloc.h"
+#include "base/assert.h"
 #include "base/codec/base64.h"
+#include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/metric.h"
+#include "base/minmax.h"
 #include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
+#include "log/store/snapshot.h"
 
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+#include <uv.h>
+
+#define READ_BACKLOG_MAX 4 /* unsent responses per connection; bounds the memory for reads */
 
 static bool require_shard(struct admin_req *r, uint32_t *shard)
 {
@@ -49,6 +64,7 @@ void admin_backup(struct admin_req *r)
 	for (i = 0; i < ni.n_nodes; i++)
 		json_array_append_new(nodes, json_integer((json_int_t)ni.nodes[i]));
 	json_object_set_new(o, "nodes", nodes);
+	r->session->backup_started = true;
 	admin_ok(r, o);
 }
 
@@ -125,9 +141,134 @@ void admin_backup_shard(struct admin_req *r)
 	}
 	base64url_put(&text, bi.bytes, bi.len);
 	o = json_pack("{s:b,s:s#}", "ready", 1, "manifest", (char *)text.data, (int)text.len);
-	admin_set_uint(o, "generation", bi.generation);
 	buf_release(&text);
 	admin_ok(r, o);
+}
+
+/* ---- Reading files ----------------------------------------------------------------------- */
+
+/* A read on libuv's thread pool. The thread also encodes the response, which would otherwise
+ * occupy the event loop for milliseconds. */
+struct file_read {
+	uv_work_t work;
+	struct admin_req *r; /* NULL after the connection has closed */
+	uint32_t shard;
+	uint64_t snapshot, offset, length;
+	char *path;
+	struct buf response;
+	struct err err;
+};
+
+static void read_file(uv_work_t *work)
+{
+	struct file_read *job = work->data;
+	uint8_t *data = xmalloc(job->length);
+	int fd = open(job->path, O_RDONLY | O_CLOEXEC);
+	ssize_t n = fd < 0 ? -1 : pread(fd, data, job->length, (off_t)job->offset);
+
+	if (n < 0) {
+		err_errno(&job->err, errno, "cannot read %s", job->path);
+	} else if ((uint64_t)n != job->length) {
+		err_set(&job->err, ERR_CORRUPT, "cannot read %s: the file is truncated", job->path);
+	} else {
+		buf_puts(&job->response, "{\"ok\":true,\"data\":\"");
+		base64url_put(&job->response, data, job->length);
+		buf_puts(&job->response, "\"}\n");
+	}
+	if (fd >= 0)
+		close(fd);
+	free(data);
+}
+
+static bool require_pinned(struct admin_req *r, uint32_t shard, uint64_t snapshot,
+			   struct node_backup_info *out)
+{
+	if (node_backup_pinned(r->env->node, shard, snapshot, out))
+		return true;
+	admin_fail(r, "not-found", "this snapshot of shard %u is not pinned", shard);
+	return false;
+}
+
+static void on_file_read(uv_work_t *work, int status)
+{
+	struct file_read *job = work->data;
+	struct admin_req *r = job->r;
+	struct node_backup_info info;
+
+	(void)status; /* Only a read without a request is canceled. */
+	if (r)
+		r->cleanup = NULL;
+	/* If the snapshot was released meanwhile, the next one may have overwritten the file. */
+	if (r && require_pinned(r, job->shard, job->snapshot, &info)) {
+		if (job->err.code)
+			admin_fail(r, "unavailable", "%s", job->err.msg);
+		else
+			admin_ok_encoded(r, &job->response);
+	}
+	buf_release(&job->response);
+	free(job->path);
+	free(job);
+}
+
+static void cancel_read(struct admin_req *r)
+{
+	struct file_read *job = r->state;
+
+	job->r = NULL;
+	uv_cancel((uv_req_t *)&job->work); /* fails harmlessly if the read has begun */
+}
+
+/* Validates the request against the manifest, and fills in `job`. */
+static bool parse_read(struct admin_req *r, struct file_read *job)
+{
+	const char *id_text = json_string_value(json_object_get(r->in, "snapshot"));
+	struct node_backup_info info;
+	uint64_t file, size;
+	uint8_t id[8];
+	char path[96];
+
+	if (!id_text || !hex_decode(id, sizeof id, id_text)) {
+		admin_fail(r, "bad-request",
+			   "\"snapshot\" must be an ID of 16 lowercase hex digits");
+		return false;
+	}
+	job->snapshot = get_be64(id);
+	if (!require_shard(r, &job->shard) ||
+	    !require_pinned(r, job->shard, job->snapshot, &info) ||
+	    !admin_require_uint(r, "file", 0, snap_files(info.manifest) - 1, &file))
+		return false;
+	size = snap_file_bytes(info.manifest, (uint32_t)file);
+	if (!admin_require_uint(r, "offset", 0, size, &job->offset) ||
+	    !admin_require_uint(r, "length", 1, min_u64(size - job->offset, ADMIN_BACKUP_READ_MAX),
+				&job->length))
+		return false;
+	snap_file_path(info.manifest, (uint32_t)file, info.generation, path, sizeof path);
+	job->path = xasprintf("%s/%s", r->env->conf->node.data, path);
+	return true;
+}
+
+void admin_backup_read(struct admin_req *r)
+{
+	struct file_read parsed = { .r = r }, *job;
+
+	if (!r->session->backup_started) {
+		admin_fail(r, "rejected", "send the command \"backup\" on this connection first");
+		return;
+	}
+	if (!parse_read(r, &parsed))
+		return;
+	if (admin_backlog(r) > READ_BACKLOG_MAX ||
+	    !node_backup_admit(r->env->node, (uint32_t)parsed.length)) {
+		free(parsed.path);
+		admin_fail(r, "busy", "too many reads are pending, or snapshot.rate is exceeded");
+		return;
+	}
+	job = xmalloc(sizeof *job);
+	*job = parsed;
+	job->work.data = job;
+	r->state = job;
+	r->cleanup = cancel_read;
+	AZ(uv_queue_work(r->env->loop, &job->work, read_file, on_file_read));
 }
 
 void admin_backup_end(struct admin_req *r)

@@ -685,6 +685,7 @@ static const struct admin_command commands[] = {
 	{ "backup", .run = admin_backup, .kind = ADMIN_REPAIR },
 	{ "backup-index", .run = admin_backup_index, .kind = ADMIN_READ },
 	{ "backup-shard", .run = admin_backup_shard, .kind = ADMIN_READ },
+	{ "backup-read", .run = admin_backup_read, .kind = ADMIN_READ },
 	{ "backup-end", .run = admin_backup_end, .kind = ADMIN_READ },
 	{ "clock", .run = admin_clock, .kind = ADMIN_READ },
 	{ "clock-accept", .run = admin_clock_accept, .kind = ADMIN_REPAIR },

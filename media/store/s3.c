@@ -30,16 +30,8 @@ static struct s3 *to_s3(const struct media_store *s)
 
 /* ---- Job lifecycle ----------------------------------------------------------------------- */
 
-static void job_free(struct s3_job *job)
+void s3_job_release(struct s3_job *job)
 {
-	s3_cancel_request(job);
-	job->finished = true;
-	if (job->working || job->in_callback)
-		return; /* called again when the worker or callback returns */
-	list_remove(&job->link);
-	job->s3->n_jobs--;
-	if (job->fd >= 0)
-		close(job->fd);
 	digest_free(job->hash);
 	digest_free(job->part_hash);
 	s3_page_release(&job->page);
@@ -52,6 +44,19 @@ static void job_free(struct s3_job *job)
 	buf_release(&job->etags);
 	buf_release(&job->complete_body);
 	free(job->chunk);
+}
+
+static void job_free(struct s3_job *job)
+{
+	s3_cancel_request(job);
+	job->finished = true;
+	if (job->working || job->in_callback)
+		return; /* called again when the worker or callback returns */
+	list_remove(&job->link);
+	job->s3->n_jobs--;
+	if (job->fd >= 0)
+		close(job->fd);
+	s3_job_release(job);
 	free(job);
 }
 
@@ -472,9 +477,10 @@ static void on_list(struct s3_job *job, unsigned status, const struct buf *body)
 	}
 }
 
-static void list_next(struct s3_job *job)
+void s3_begin_list(struct s3_job *job,
+		   void (*done)(struct s3_job *job, unsigned status, const struct buf *body))
 {
-	struct s3_request *request = s3_begin_request(job, "GET", NULL, on_list);
+	struct s3_request *request = s3_begin_request(job, "GET", NULL, done);
 
 	request->response_max = S3_LIST_BYTES;
 	snprintf(job->max_keys, sizeof job->max_keys, "%d", MEDIA_LIST_MAX);
@@ -485,6 +491,11 @@ static void list_next(struct s3_job *job)
 		s3_add_query(job, "prefix", job->s3->config.prefix);
 	if (*job->after)
 		s3_add_query(job, "start-after", job->after);
+}
+
+static void list_next(struct s3_job *job)
+{
+	s3_begin_list(job, on_list);
 	s3_send(job);
 }
 

@@ -1,5 +1,6 @@
 /* Private declarations of the S3 store: s3.c implements the store operations, s3_put.c
- * implements uploads, and s3_request.c signs, sends and retries single requests. */
+ * implements uploads, and s3_request.c signs, sends and retries single requests. s3_blocking.c
+ * sends such requests for command-line tools. */
 #ifndef QUIPU_MEDIA_STORE_S3_IMPL_H
 #define QUIPU_MEDIA_STORE_S3_IMPL_H
 
@@ -140,6 +141,20 @@ void s3_finish(struct s3_job *job, int status);
 struct s3_request *s3_begin_request(struct s3_job *job, const char *method, const char *name,
 				    void (*done)(struct s3_job *job, unsigned status,
 						 const struct buf *body));
+
+/* Like s3_begin_request(), for the page of the prefix's listing that follows job->after. */
+void s3_begin_list(struct s3_job *job,
+		   void (*done)(struct s3_job *job, unsigned status, const struct buf *body));
+
+/* Like s3_begin_request(), for the completion of the job's multipart upload. */
+void s3_begin_complete(struct s3_job *job, const char *name,
+		       void (*done)(struct s3_job *job, unsigned status, const struct buf *body));
+
+/* Appends the ETag of the current response to job->etags. Returns false if it is invalid. */
+bool s3_record_etag(struct s3_job *job);
+
+/* Frees the memory that a job owns, but not the job itself. */
+void s3_job_release(struct s3_job *job);
 
 /* Adds a query parameter to the current request. */
 void s3_add_query(struct s3_job *job, const char *name, const char *value);

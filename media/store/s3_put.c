@@ -332,19 +332,15 @@ static void on_complete(struct s3_job *job, unsigned status, const struct buf *b
 	}
 }
 
-static void complete_multipart(struct s3_job *job)
+void s3_begin_complete(struct s3_job *job, const char *name,
+		       void (*done)(struct s3_job *job, unsigned status, const struct buf *body))
 {
 	const char *tag = (char *)job->etags.data;
-	struct s3_request *request = s3_begin_request(job, "POST", job->name, on_complete);
+	struct s3_request *request = s3_begin_request(job, "POST", name, done);
 	uint8_t digest[DIGEST_LEN];
 	unsigned i;
 
-	digest_end(job->hash, digest);
-	job->hash = NULL;
-	if (memcmp(digest, job->digest, 32)) {
-		abort_upload(job, set_digest_error(job));
-		return;
-	}
+	buf_clear(&job->complete_body);
 	buf_puts(&job->complete_body, "<CompleteMultipartUpload>");
 	for (i = 1; i <= job->part; i++, tag += strlen(tag) + 1)
 		buf_printf(&job->complete_body,
@@ -359,25 +355,45 @@ static void complete_multipart(struct s3_job *job)
 	request->timeout_ms = S3_COMPLETE_MS;
 	request->headers[request->n_headers++] = (struct sigv4_pair){ "content-type",
 								      "application/xml" };
+}
+
+static void complete_multipart(struct s3_job *job)
+{
+	uint8_t digest[DIGEST_LEN];
+
+	digest_end(job->hash, digest);
+	job->hash = NULL;
+	if (memcmp(digest, job->digest, 32)) {
+		abort_upload(job, set_digest_error(job));
+		return;
+	}
+	s3_begin_complete(job, job->name, on_complete);
 	s3_send(job);
 }
 
 /* The ETag is validated because it is later inserted into XML without escaping. */
+bool s3_record_etag(struct s3_job *job)
+{
+	const char *tag = fetch_response_header(&job->http, "etag");
+
+	if (!tag || !*tag || strlen(tag) > ETAG_MAX || strpbrk(tag, "<>&"))
+		return false;
+	buf_put(&job->etags, tag, strlen(tag) + 1);
+	return true;
+}
+
 static void on_part(struct s3_job *job, unsigned status, const struct buf *body)
 {
-	const char *tag = status / 100 == 2 ? fetch_response_header(&job->http, "etag") : NULL;
-
 	if (status / 100 != 2) {
 		abort_upload(job, s3_set_response_error(job, status, body, job->name));
 	} else if (!all_sent(job)) {
 		abort_upload(job, set_early_success_error(job));
-	} else if (!tag || !*tag || strlen(tag) > ETAG_MAX || strpbrk(tag, "<>&")) {
+	} else if (!s3_record_etag(job)) {
 		abort_upload(job,
 			     err_set(&job->err, ERR_UNAVAILABLE,
 				     "cannot upload %s: the response for a part has no valid ETag",
 				     job->name));
 	} else {
-		buf_put(&job->etags, tag, strlen(tag) + 1);
 		start_next_part(job);
 	}
 }

@@ -27,6 +27,8 @@ ADMIN_COMMANDS = {
     "audit-status": {}, "audit-trust": {}, "audit-keys": {},
     "backup-index": {"shard": "u32"},
     "backup-shard": {"shard": "u32", "index": "u53"},
+    "backup-read": {"shard": "u32", "snapshot": "id", "file": "u32", "offset": "u53",
+                    "length": "u32"},
     "backup-end": {"shard": "u32"},
     "feature-raise": {"level": "u32"},
     "media-verify": {"bytes?": "bool"},

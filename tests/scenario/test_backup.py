@@ -88,7 +88,7 @@ def test_backup_under_load_passes_verification(backed_up):
     assert time.time() - 600 < max(times) <= time.time()
     assert summary["shards"] == 8 and summary["bytes"] > 0 and summary["reused"] == 0
     info = verify(dest)
-    assert info["cut"] == summary["cut"] and info["cluster"] == "quipu"
+    assert info["begun_ms"] == summary["begun_ms"] and info["cluster"] == "quipu"
     assert not list(dest.rglob("*.part"))
 
 

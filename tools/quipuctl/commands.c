@@ -163,10 +163,17 @@ static const struct cli_option options[] = {
 	  "Keep this node's replica and declare it correct instead of rebuilding it. Use this "
 	  "on one node only, when the replicas differ and no majority of them agrees.",
 	  CLI_FLAG(struct ctl, force), .id = "trust-replica" },
-	{ "to", 0, "DIR", "Directory to write the backup to (required).",
+	{ "to", 0, "LOCATION", "Directory or S3 URL to write the backup to (required).",
 	  CLI_STRING(struct ctl, to) },
-	{ "from", 0, "DIR", "Directory that contains the backup (required).",
+	{ "from", 0, "LOCATION", "Directory or S3 URL that contains the backup (required).",
 	  CLI_STRING(struct ctl, from) },
+	{ "encryption-key", 0, "FILE",
+	  "Key with which the backup is encrypted, from \"quipuctl backup keygen\".",
+	  CLI_STRING(struct ctl, encryption_key) },
+	{ "checksums", 0, NULL,
+	  "Download the objects of the previous backup in S3, and replace those that are corrupt. "
+	  "Files in a directory are always checked.",
+	  CLI_FLAG(struct ctl, checksums), .id = "backup-checksums" },
 	{ "rate", 0, "N", "Copy at most N MiB per second; 0 means unlimited (default: 64).",
 	  CLI_NUMBER(struct ctl, rate_mib, 0, 100000) },
 	{ "config", 0, "FILE",
@@ -229,6 +236,9 @@ static const struct cli_option options[] = {
 
 /* Definitions of the common arguments, which the help of each command repeats. */
 #define ABOUT_NODE "NODE is a node ID: the node.id setting of that node."
+#define ABOUT_LOCATION                                                                    \
+	"LOCATION is a directory, or s3://BUCKET/PREFIX?key=FILE with the parameters of " \
+	"the setting media.store."
 #define ABOUT_ACCOUNT "ACCOUNT is an account ID of 16 hexadecimal digits."
 #define ABOUT_DEVICE "DEVICE is a device number listed by \"quipuctl account show\"."
 #define ABOUT_DURATION "DURATION is 0, or a number followed by s, m, h, d or w, up to ten years."
@@ -597,17 +607,27 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl push test 1f0c6a52d93be470 1" },
 
 	{ "backup", "", "Back up a running cluster", RUN(ctl_backup),
-	  .section = "Backup and repair", .options = "to rate",
-	  .description = "Copies a snapshot of every shard from data directories on this "
-			 "machine. Repeat --data until the given nodes together have a replica "
-			 "of every shard. If the destination contains an earlier backup, only "
-			 "new files are copied.",
-	  .example = "quipuctl backup --data node1 --data node2 --to /backup/quipu" },
-	{ "backup verify", "DIR", "Verify the size and checksum of every file in a backup",
-	  RUN(ctl_backup_verify), .description = "Does not need a running node.",
+	  .section = "Backup and repair", .options = "to encryption-key rate backup-checksums",
+	  .description = "Copies a snapshot of every shard from a node that has a replica, and "
+			 "continues with another node if one fails. With local sockets, repeat "
+			 "--data until the given nodes together have every shard. If the "
+			 "destination contains an earlier backup, only new files are "
+			 "copied. " ABOUT_LOCATION,
+	  .example = "quipuctl backup --to /backup/quipu --encryption-key backup.key" },
+	{ "backup verify", "LOCATION", "Verify the size and checksum of every file in a backup",
+	  RUN(ctl_backup_verify), .options = "encryption-key",
+	  .description = "Does not need a running node. " ABOUT_LOCATION,
 	  .example = "quipuctl backup verify /backup/quipu" },
+	{ "backup download", "LOCATION DIR", "Make an unencrypted local copy of a backup",
+	  RUN(ctl_backup_download), .options = "encryption-key rate",
+	  .description = "quipu-audit can read the copy. Repeating the command copies only new "
+			 "files. " ABOUT_LOCATION,
+	  .example = "quipuctl backup download /backup/quipu copy --encryption-key backup.key" },
+	{ "backup keygen", "FILE", "Generate a key for encrypting backups", RUN(ctl_backup_keygen),
+	  .description = "Never overwrites an existing file.",
+	  .example = "quipuctl backup keygen backup.key" },
 	{ "restore", "", "Create a node's data directory from a backup", RUN(ctl_restore),
-	  .options = "from restore-config epoch rate",
+	  .options = "from encryption-key restore-config epoch rate",
 	  .description = "Run this while the node is stopped. Its data directory must be "
 			 "empty. Restore all nodes from the same backup before you start any "
 			 "of them.",

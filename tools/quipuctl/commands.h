@@ -93,6 +93,8 @@ int ctl_push_test(struct ctl *c);
 /* Backup and repair */
 int ctl_backup(struct ctl *c);
 int ctl_backup_verify(struct ctl *c);
+int ctl_backup_download(struct ctl *c);
+int ctl_backup_keygen(struct ctl *c);
 int ctl_restore(struct ctl *c);
 int ctl_scrub(struct ctl *c);
 int ctl_scrub_status(struct ctl *c);

@@ -47,7 +47,7 @@ struct ctl {
 	const char *gateway[CTL_GATEWAYS_MAX];
 	unsigned n_gateways;
 	const char *home, *ca, *dir;
-	const char *to, *from, *config;
+	const char *to, *from, *config, *encryption_key;
 	const char *addr, *rack, *with, *disk;
 	const char *dead, *confirm, *shard;
 	const char *expires, *output, *reason;

@@ -9,7 +9,7 @@
 #include "consensus/transport/peer_disks.h"
 #include "consensus/replica/restore.h"
 #include "log/meta/node_meta.h"
-#include "tools/lib/backup_dir.h"
+#include "tools/lib/backup/store.h"
 #include "tools/quipuctl/commands.h"
 #include "tools/quipuctl/journal_sync.h"
 
@@ -26,6 +26,7 @@
 struct restore_job {
 	struct ctl *c;
 	struct conf conf;
+	struct backup_store *source, *data_dir;
 	json_t *backup; /* contents of backup.json */
 	uv_loop_t loop;
 	struct disk *disk;
@@ -146,38 +147,21 @@ static int check_directory_empty(const char *path, struct err *e)
 static int copy_file(struct restore_job *r, const json_t *shard, const struct snap_manifest *m,
 		     uint32_t file, struct err *e)
 {
-	const json_t *f = backup_file(shard, file);
-	char to[BACKUP_PATH_MAX], name[BACKUP_PATH_MAX], sha[BACKUP_SHA], *from, *path;
-	uint64_t bytes = snap_file_bytes(m, file);
-	int rv;
+	char path[BACKUP_PATH_MAX];
 
-	if (!bytes)
+	if (!snap_file_bytes(m, file))
 		return 0;
-	backup_name(m, file, name);
-	if (!f || ctl_uint(f, "bytes") != bytes)
-		return err_set(e, ERR_CORRUPT,
-			       "cannot restore %s: backup.json does not list it with the expected "
-			       "size",
-			       name);
-	snap_file_path(m, file, RESTORE_GENERATION, to, sizeof to);
+	snap_file_path(m, file, RESTORE_GENERATION, path, sizeof path);
 	if (!file) /* file 0 of a snapshot holds the rows */
-		snprintf(strrchr(to, '/'), 32, "/" RESTORE_ROWS);
-	from = xasprintf("%s/%s", r->c->from, name);
-	path = xasprintf("%s/%s", r->conf.node.data, to);
-	rv = backup_copy(from, path, bytes, sha, &r->progress, e);
-	if (!rv && strcmp(sha, ctl_string(f, "sha256")))
-		rv = err_set(e, ERR_CORRUPT,
-			     "cannot restore %s: its checksum does not match backup.json", from);
-	free(from);
-	free(path);
-	return rv;
+		snprintf(strrchr(path, '/'), 32, "/" RESTORE_ROWS);
+	return backup_copy(r->source, backup_file(shard, file), r->data_dir, path, e);
 }
 
 static int install_shard(struct restore_job *r, const json_t *shard, struct err *e)
 {
 	struct snap_manifest m;
 	uint32_t i, id;
-	int rv = backup_manifest(r->c->from, shard, &m, e);
+	int rv = backup_manifest(r->source, shard, &m, e);
 
 	if (rv)
 		return rv;
@@ -284,12 +268,24 @@ static int populate_directory(struct restore_job *r, struct err *e)
 	return rv;
 }
 
+static int open_stores(struct restore_job *r, struct err *e)
+{
+	struct backup_options source = { .location = r->c->from, .key_file = r->c->encryption_key };
+	struct backup_options data_dir = { .location = r->conf.node.data,
+					   .progress = &r->progress };
+	int rv = backup_store_open(&r->source, &source, e);
+
+	return rv ? rv : backup_store_open(&r->data_dir, &data_dir, e);
+}
+
 static int run_restore(struct restore_job *r, struct err *e)
 {
 	int rv = load_config(r, e);
 
 	if (!rv)
-		rv = backup_load(r->c->from, &r->backup, e);
+		rv = open_stores(r, e);
+	if (!rv)
+		rv = backup_load(r->source, &r->backup, e);
 	if (!rv)
 		rv = check_compatibility(r, e);
 	if (!rv)
@@ -325,10 +321,11 @@ int ctl_restore(struct ctl *c)
 	if (rv) {
 		rv = ctl_fail(c, ERR_INVALID, "", &e);
 	} else if (c->json) {
-		rv = ctl_print_json(json_pack(
-			"{s:b,s:I,s:s,s:I,s:I,s:I}", "ok", 1, "node", (json_int_t)r.conf.node.id,
-			"data", r.conf.node.data, "shards", (json_int_t)r.shards, "epoch",
-			(json_int_t)r.rc.epoch, "cut", (json_int_t)ctl_uint(r.backup, "cut")));
+		rv = ctl_print_json(json_pack("{s:b,s:I,s:s,s:I,s:I,s:I}", "ok", 1, "node",
+					      (json_int_t)r.conf.node.id, "data", r.conf.node.data,
+					      "shards", (json_int_t)r.shards, "epoch",
+					      (json_int_t)r.rc.epoch, "begun_ms",
+					      (json_int_t)ctl_uint(r.backup, "begun_ms")));
 	} else {
 		printf("restored %s for node %" PRIu64
 		       " (cluster size %u): %u shards, cluster epoch %u\n",
@@ -341,5 +338,7 @@ int ctl_restore(struct ctl *c)
 	free(r.manifests);
 	free(r.reqs);
 	json_decref(r.backup);
+	backup_store_close(r.source);
+	backup_store_close(r.data_dir);
 	return rv;
 }

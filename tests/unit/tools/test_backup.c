@@ -1,8 +1,11 @@
 /* Tests the backup directory format (docs/reference/disk-format.md, "Backup"): parsing and
- * validation of backup.json, file naming, and checksummed file copies. */
+ * validation of backup.json, file naming, atomic copies and encryption. */
 #include "base/alloc.h"
 #include "base/buf.h"
-#include "tools/lib/backup_dir.h"
+#include "base/crypto/secret.h"
+#include "base/os/file.h"
+#include "tools/lib/backup/cipher.h"
+#include "tools/lib/backup/store.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -28,49 +31,22 @@ static char *read_text(const char *path, size_t *n)
 	return text;
 }
 
-static void write_text(const char *path, const char *text)
+static void test_files_of_the_golden_catalog_are_found_by_number(void **state)
 {
-	FILE *f = fopen(path, "wb");
-
-	assert_non_null(f);
-	assert_int_equal(fwrite(text, 1, strlen(text), f), strlen(text));
-	assert_int_equal(fclose(f), 0);
-}
-
-/* Parsing and saving reproduces the golden file, and files can be looked up by number. */
-static void test_golden_file_round_trips(void **state)
-{
-	char dir[] = "/tmp/quipu-backup-XXXXXX", path[64];
-	struct err e = { 0 };
-	size_t n, n2;
-	char *want = read_text(GOLDEN, &n), *got;
+	size_t n;
+	char *text = read_text(GOLDEN, &n);
 	const json_t *s;
 	json_t *o;
 
 	(void)state;
-	assert_int_equal(backup_parse(want, n, &o, &e), 0);
-	assert_non_null(mkdtemp(dir));
-	assert_int_equal(backup_save(dir, o, &e), 0);
-	json_decref(o);
-	snprintf(path, sizeof path, "%s/" BACKUP_JSON, dir);
-	got = read_text(path, &n2);
-	assert_string_equal(got, want);
-	assert_int_equal(backup_load(dir, &o, &e), 0);
+	assert_int_equal(backup_parse(text, n, &o, NULL), 0);
 	s = json_array_get(json_object_get(o, "shard"), 1);
-	assert_string_equal(json_string_value(json_object_get(backup_file(s, 3), "path")),
+	assert_string_equal(backup_entry_path(backup_file(s, 3)),
 			    "0001/seg/000000000000001e.1.40.open.seg");
 	assert_non_null(backup_file(s, 0));
 	assert_null(backup_file(s, 4));
 	json_decref(o);
-	assert_int_equal(unlink(path), 0);
-	assert_int_equal(backup_load(dir, &o, &e), ERR_NOT_FOUND);
-	assert_null(o);
-	assert_int_equal(mkdir(path, 0700), 0);
-	assert_int_equal(backup_load(dir, &o, &e), ERR_FORMAT);
-	assert_int_equal(rmdir(path), 0);
-	assert_int_equal(rmdir(dir), 0);
-	free(want);
-	free(got);
+	free(text);
 }
 
 static void test_invalid_backup_json_is_rejected(void **state)
@@ -126,8 +102,8 @@ static void test_invalid_backup_json_is_rejected(void **state)
 	free(text);
 }
 
-/* Each file has a distinct name. A segment's name includes its end offset, so an open segment gets
- * a new name whenever it has grown. */
+/* Each file has a distinct name. A segment's name includes its end offset, chain hash and size, so
+ * it changes whenever the contents do. */
 static void test_file_names_identify_their_contents(void **state)
 {
 	struct snap_segment segs[2] = {
@@ -136,18 +112,21 @@ static void test_file_names_identify_their_contents(void **state)
 		  .bytes = 5000,
 		  .idx_bytes = 200,
 		  .generation = 7,
-		  .sealed = true },
-		{ .base = 5000, .end = UINT64_MAX, .bytes = 4400, .generation = UINT32_MAX },
+		  .sealed = true,
+		  .chain = { 1, 2, 3, 4, 5, 6, 7, 8, 9 } },
+		{ .base = 5000, .end = UINT64_MAX, .bytes = UINT64_MAX, .generation = UINT32_MAX },
 	};
 	struct snap_manifest m = {
 		.id = UINT64_MAX, .shard = 255, .base = 4096, .n_segments = 2, .segments = segs
 	};
 	static const char *const names[] = {
 		"0255/rows-ffffffffffffffff.snap",
-		"0255/seg/0000000000001000.7.5000.seg",
-		"0255/seg/0000000000001000.7.5000.idx",
-		"0255/seg/0000000000001388.4294967295.18446744073709551615.open.seg",
-		"0255/seg/0000000000001388.4294967295.18446744073709551615.open.idx",
+		"0255/seg/0000000000001000.7.5000.0102030405060708.5000.seg",
+		"0255/seg/0000000000001000.7.5000.0102030405060708.5000.idx",
+		"0255/seg/0000000000001388.4294967295.18446744073709551615.0000000000000000."
+		"18446744073709551615.open.seg",
+		"0255/seg/0000000000001388.4294967295.18446744073709551615.0000000000000000."
+		"18446744073709551615.open.idx",
 	};
 	char name[BACKUP_PATH_MAX];
 	uint32_t i;
@@ -157,59 +136,151 @@ static void test_file_names_identify_their_contents(void **state)
 	for (i = 0; i < 5; i++) {
 		backup_name(&m, i, name);
 		assert_string_equal(name, names[i]);
+		assert_true(backup_is_snapshot_file(name));
 	}
 	backup_manifest_name(&m, name);
 	assert_string_equal(name, "0255/manifest-ffffffffffffffff.snap");
 }
 
-static void test_file_copies_are_checksummed_and_atomic(void **state)
+static struct backup_store *open_store(const char *dir, const char *key_file)
 {
-	static const char abc[] = "ba7816bf8f01cfea414140de5dae2223"
-				  "b00361a396177a9cb410ff61f20015ad";
-	char dir[] = "/tmp/quipu-backup-XXXXXX", from[64], to[64], sha[BACKUP_SHA];
-	struct err e = { 0 };
-	size_t n;
-	char *got;
+	struct backup_options options = { .location = dir, .key_file = key_file };
+	struct backup_store *store;
+
+	assert_int_equal(backup_store_open(&store, &options, NULL), 0);
+	return store;
+}
+
+static int copy(struct backup_store *from, uint64_t bytes, const char *sha, struct backup_store *to)
+{
+	json_t *entry = json_pack("{s:s,s:I,s:s}", "path", "from", "bytes", (json_int_t)bytes,
+				  "sha256", sha);
+	struct err e;
+	int rv = backup_copy(from, entry, to, "to", &e);
+
+	json_decref(entry);
+	return rv;
+}
+
+/* The sizes include the boundaries of a chunk, and of the 8 MiB that one read returns. */
+static void test_only_intact_files_are_copied(void **state)
+{
+	static const size_t sizes[] = { 3, BACKUP_CHUNK, (8u << 20) - 2224, (8u << 20) - 2223,
+					8u << 20 };
+	char dir[] = "/tmp/quipu-backup-XXXXXX", key[64], from[64], to[64], sha[BACKUP_SHA];
+	struct buf contents = BUF_INIT, copied = BUF_INIT;
+	struct backup_store *encrypted, *plain;
+	uint8_t secret[32];
 
 	(void)state;
 	assert_non_null(mkdtemp(dir));
-	snprintf(from, sizeof from, "%s/a/from", dir);
-	snprintf(to, sizeof to, "%s/a/to", dir);
-	assert_int_equal(backup_mkdirs(dir, "a/from", &e), 0);
-	assert_int_equal(backup_mkdirs(dir, "a/from", &e), 0);
-	assert_int_equal(backup_put(from, "abc", 3, sha, &e), 0);
-	assert_string_equal(sha, abc);
-	/* If the source has grown, only the requested length is copied. */
-	write_text(from, "abcd");
-	assert_int_equal(backup_copy(from, to, 3, sha, NULL, &e), 0);
-	assert_string_equal(sha, abc);
-	got = read_text(to, &n);
-	assert_string_equal(got, "abc");
-	free(got);
-	assert_int_equal(backup_copy(from, to, 5, sha, NULL, &e), ERR_CORRUPT);
-	got = read_text(to, &n);
-	assert_string_equal(got, "abc"); /* the failed copy left the destination intact */
-	free(got);
-	assert_int_equal(backup_sha(to, 3, sha, NULL, &e), 0);
-	assert_int_equal(backup_sha(to, 2, sha, NULL, &e), ERR_CORRUPT);
-	assert_int_equal(backup_sha(to, 4, sha, NULL, &e), ERR_CORRUPT);
-	unlink(to);
-	assert_int_equal(backup_sha(to, 3, sha, NULL, &e), ERR_NOT_FOUND);
-	snprintf(to, sizeof to, "%s/a/to.part", dir);
-	unlink(to);
-	unlink(from);
-	snprintf(to, sizeof to, "%s/a", dir);
-	assert_int_equal(rmdir(to), 0);
-	assert_int_equal(rmdir(dir), 0);
+	snprintf(key, sizeof key, "%s/key", dir);
+	snprintf(from, sizeof from, "%s/from", dir);
+	snprintf(to, sizeof to, "%s/to", dir);
+	assert_int_equal(secret_load_key(key, secret, true, &rand_real, NULL), 0);
+	encrypted = open_store(dir, key);
+	plain = open_store(dir, NULL);
+	assert_int_equal(backup_encrypted_size(sizes[2]), 8u << 20);
+	for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+		buf_clear(&contents);
+		buf_clear(&copied);
+		rand_fill(&rand_real, buf_extend(&contents, sizes[i]), sizes[i]);
+		assert_int_equal(backup_put(encrypted, "from", &contents, sha, NULL), 0);
+		assert_int_equal(copy(encrypted, sizes[i] + 1, sha, plain), ERR_CORRUPT);
+		sha[0] ^= 1;
+		assert_int_equal(copy(encrypted, sizes[i], sha, plain), ERR_CORRUPT);
+		assert_int_equal(access(to, F_OK), -1);
+		sha[0] ^= 1;
+		assert_int_equal(copy(encrypted, sizes[i], sha, plain), 0);
+		assert_int_equal(file_read_all(to, sizes[i], &copied, NULL), 0);
+		assert_int_equal(copied.len, sizes[i]);
+		assert_memory_equal(copied.data, contents.data, sizes[i]);
+		assert_int_equal(unlink(to) | unlink(from), 0);
+	}
+	assert_int_equal(copy(encrypted, 3, sha, plain), ERR_NOT_FOUND);
+	assert_int_equal(unlink(key) | rmdir(dir), 0); /* no temporary file is left */
+	backup_store_close(encrypted);
+	backup_store_close(plain);
+	buf_release(&contents);
+	buf_release(&copied);
+}
+
+/* Decrypts a file with a key whose 32 bytes are all `key_byte`, in pieces of 1,000 bytes. */
+static int decrypt(const uint8_t *p, size_t n, uint8_t key_byte, const char *path, struct buf *out)
+{
+	struct backup_key key;
+	struct backup_cipher cipher = { .key = &key, .path = path };
+	uint8_t secret[32];
+	int rv = 0;
+
+	backup_key_derive(&key, memset(secret, key_byte, sizeof secret));
+	buf_clear(out);
+	for (; !rv && n > 1000; p += 1000, n -= 1000)
+		rv = backup_decrypt(&cipher, p, 1000, false, out, NULL);
+	if (!rv)
+		rv = backup_decrypt(&cipher, p, n, true, out, NULL);
+	backup_cipher_release(&cipher);
+	return rv;
+}
+
+static void test_golden_encrypted_file_needs_its_key_and_its_path(void **state)
+{
+	size_t n;
+	uint8_t *file = (uint8_t *)read_text("tests/golden/format/backup-encrypted.bin", &n);
+	struct buf text = BUF_INIT;
+
+	(void)state;
+	assert_int_equal(decrypt(file, n, 0, "0000/a.seg", &text), 0);
+	assert_int_equal(text.len, 5);
+	assert_memory_equal(text.data, "Hello", 5);
+	assert_int_equal(decrypt(file, n, 1, "0000/a.seg", &text), ERR_PERM);
+	assert_int_equal(decrypt(file, n, 0, "0001/a.seg", &text), ERR_CORRUPT);
+	assert_int_equal(decrypt(file, n + 1, 0, "0000/a.seg", &text), ERR_CORRUPT);
+	for (size_t i = 0; i < n; i++) {
+		assert_int_not_equal(decrypt(file, i, 0, "0000/a.seg", &text), 0);
+		file[i] ^= 1;
+		assert_int_not_equal(decrypt(file, n, 0, "0000/a.seg", &text), 0);
+		assert_int_equal(text.len, 0);
+		file[i] ^= 1;
+	}
+	buf_release(&text);
+	free(file);
+}
+
+static void test_chunks_cannot_be_dropped_or_reordered(void **state)
+{
+	static const uint8_t zeros[2 * BACKUP_CHUNK];
+	const size_t header = 48, chunk = BACKUP_CHUNK + 17;
+	struct buf file = BUF_INIT, text = BUF_INIT;
+	struct backup_key key;
+	struct backup_cipher cipher = { .key = &key, .path = "a" };
+
+	(void)state;
+	backup_key_derive(&key, zeros);
+	backup_encrypt(&cipher, zeros, sizeof zeros, true, &file);
+	assert_int_equal(file.len, backup_encrypted_size(sizeof zeros));
+	assert_int_equal(decrypt(file.data, file.len, 0, "a", &text), 0);
+	assert_int_equal(text.len, sizeof zeros);
+	for (size_t i = 0; i <= 2; i++)
+		assert_int_equal(decrypt(file.data, header + i * chunk, 0, "a", &text),
+				 ERR_CORRUPT);
+	memcpy(file.data + header, file.data + header + chunk, chunk);
+	assert_int_equal(decrypt(file.data, file.len, 0, "a", &text), ERR_CORRUPT);
+	assert_int_equal(text.len, 0);
+	backup_cipher_release(&cipher);
+	buf_release(&file);
+	buf_release(&text);
 }
 
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_golden_file_round_trips),
+		cmocka_unit_test(test_files_of_the_golden_catalog_are_found_by_number),
 		cmocka_unit_test(test_invalid_backup_json_is_rejected),
 		cmocka_unit_test(test_file_names_identify_their_contents),
-		cmocka_unit_test(test_file_copies_are_checksummed_and_atomic),
+		cmocka_unit_test(test_only_intact_files_are_copied),
+		cmocka_unit_test(test_golden_encrypted_file_needs_its_key_and_its_path),
+		cmocka_unit_test(test_chunks_cannot_be_dropped_or_reordered),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -11,9 +11,10 @@
 #include "log/segment/segment.h"
 #include "log/store/row_format.h"
 #include "log/store/tree.h"
+#include "media/store/s3_config.h"
 #include "services/service.h"
 #include "tools/lib/audit/offline.h"
-#include "tools/lib/backup_dir.h"
+#include "tools/lib/backup/store.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -59,8 +60,7 @@ struct backup {
 
 static char *file_path(const struct backup *b, const json_t *file)
 {
-	return xasprintf("%s/%s", b->offline.source.name,
-			 json_string_value(json_object_get(file, "path")));
+	return xasprintf("%s/%s", b->offline.source.name, backup_entry_path(file));
 }
 
 /* Opens file number `file` of the shard's snapshot. */
@@ -400,6 +400,25 @@ static void backup_close(struct source *source)
 	buf_release(&b->raw);
 }
 
+/* Random access needs plain files, so other backups must be downloaded first. */
+static int load_catalog(const char *dir, json_t **catalog, struct err *e)
+{
+	struct backup_store *store = NULL;
+	int rv = s3_is_url(dir) ?
+			 ERR_PERM :
+			 backup_store_open(&store, &(struct backup_options){ .location = dir }, e);
+
+	if (!rv)
+		rv = backup_load(store, catalog, e);
+	backup_store_close(store);
+	if (rv == ERR_PERM && (s3_is_url(dir) || !e->sys))
+		return err_set(e, rv,
+			       "cannot read %s in place: the backup is %s; copy it to a directory "
+			       "with \"quipuctl backup download\"",
+			       dir, s3_is_url(dir) ? "in a bucket" : "encrypted");
+	return rv;
+}
+
 int source_open_backup(struct source **out, const char *dir, struct err *e)
 {
 	static const struct source_ops ops = { .query = backup_query, .close = backup_close };
@@ -410,7 +429,7 @@ int source_open_backup(struct source **out, const char *dir, struct err *e)
 	json_t *catalog;
 	size_t i;
 
-	if (backup_load(dir, &catalog, e))
+	if (load_catalog(dir, &catalog, e))
 		return e->code = e->code == ERR_FORMAT ? ERR_CORRUPT : ERR_UNAVAILABLE;
 	cluster = json_string_value(json_object_get(catalog, "cluster_id"));
 	if (!cluster || !hex_decode(source.cluster, sizeof source.cluster, cluster)) {
