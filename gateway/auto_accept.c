@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
+#include "base/metric.h"
 #include "services/account/contact.h"
 
 /* An entry with `to` = 0 records that the account has no contact settings and needs no updates.
@@ -96,7 +97,13 @@ void auto_accept_recipient(struct auto_accept *cache, struct router *r, uint64_t
 			   uint32_t device, uint32_t epoch, uint64_t to)
 {
 	struct contact_cmd update = { .op = CONTACT_AUTO_ACCEPT, .epoch = epoch, .other = to };
+	uint64_t now_ms = clock_ms(r->clock);
+	bool hit;
 
-	if (account != to && !is_cached(cache, account, to, clock_ms(r->clock)))
+	if (account == to)
+		return;
+	hit = is_cached(cache, account, to, now_ms) || is_cached(cache, account, 0, now_ms);
+	metric_add(hit ? M_AUTO_ACCEPT_CACHE_HITS : M_AUTO_ACCEPT_CACHE_MISSES, 1);
+	if (!hit)
 		auto_accept_propose(cache, r, account, device, &update);
 }

@@ -1,6 +1,8 @@
 /* Maps the error results of shards to problem details. */
 #include "gateway/problem.h"
 
+#include <string.h>
+
 void shard_problem_init(struct shard_problem *out, const struct result *res)
 {
 	struct keys_mismatch *mismatch = &out->devices;
@@ -31,4 +33,18 @@ void shard_problem_init(struct shard_problem *out, const struct result *res)
 	default:
 		break;
 	}
+}
+
+bool problem_is_failure(unsigned status, const char *name)
+{
+	/* A healthy server sends these with status 503, and clients can provoke most of them. */
+	static const char *const expected[] = { "mailbox-full", "group-busy", "not-signed",
+						"draining" };
+
+	if (status < 500)
+		return false;
+	for (size_t i = 0; i < sizeof expected / sizeof expected[0]; i++)
+		if (strcmp(name, expected[i]) == 0)
+			return false;
+	return true;
 }

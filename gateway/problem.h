@@ -14,4 +14,8 @@ struct shard_problem {
  * request, such as missing devices or the current epoch. */
 void shard_problem_init(struct shard_problem *out, const struct result *res);
 
+/* Returns true if an error response counts against the availability objective. `name` is the
+ * problem type without its /problems/ prefix. */
+bool problem_is_failure(unsigned status, const char *name);
+
 #endif

@@ -65,6 +65,7 @@ static void on_disk_polled(struct disk_work *w)
 	media->disk_pressure = disk_pressure_compute(&c, previous, media->free_bytes,
 						     media->total_bytes);
 	metric_set(M_MEDIA_DISK_FREE, media->free_bytes);
+	metric_set(M_MEDIA_DISK_PRESSURE, media->disk_pressure);
 	if (media->disk_pressure != previous)
 		log_event(media->disk_pressure >= PRESSURE_REFUSE ? LOG_ERROR : LOG_WARN,
 			  "media_disk_pressure",

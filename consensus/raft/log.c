@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
+#include "base/metric.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -89,6 +90,7 @@ struct entry *log_get(struct raft_group *g, uint64_t index)
 	struct err err = { 0 };
 	int rv;
 
+	metric_add(e ? M_RAFT_CACHE_HITS : M_RAFT_CACHE_MISSES, 1);
 	if (e)
 		return entry_ref(e);
 	rv = journal_read(g->journal, g->cfg.shard, index, &e, &err);

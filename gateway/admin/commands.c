@@ -368,15 +368,19 @@ static void handle_config(struct admin_req *r)
 /* handle_stats() selects one of these functions by pasting the kind from base/metric.tbl. */
 static void stat_COUNTER(json_t *o, const char *name, enum metric m, const char *label)
 {
-	if (!label[0])
-		admin_set_uint(o, name, metric_get(m));
+	char key[128];
+
+	snprintf(key, sizeof key, "%s{%s}", name, label);
+	if (m != M_PROCESS_CPU && (!label[0] || strchr(label, '=')))
+		admin_set_uint(o, label[0] ? key : name, metric_get(m));
 }
 
 static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const char *label)
 {
 	struct hist h;
 
-	(void)label;
+	if (label[0])
+		return;
 	metric_hist(m, &h);
 	json_object_set_new(o, name,
 			    json_pack("{s:I,s:I,s:I,s:I}", "count", (json_int_t)h.count, "p50_us",
@@ -386,7 +390,8 @@ static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const cha
 }
 #define stat_GAUGE stat_COUNTER
 
-/* Omits labeled metrics, which only /metrics reports. */
+/* Only /metrics reports the metrics with variable labels, and the CPU time, which is not an
+ * integer. */
 static void handle_stats(struct admin_req *r)
 {
 	json_t *o = json_object();

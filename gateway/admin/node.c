@@ -72,7 +72,9 @@ void admin_histograms(struct admin_req *r)
 {
 	json_t *o = json_object();
 
-#define X(kind, id, name, help, label) hist_##kind(o, name, id);
+#define X(kind, id, name, help, label) \
+	if (!label[0])                 \
+		hist_##kind(o, name, id);
 #include "base/metric.tbl"
 #undef X
 	admin_ok(r, json_pack("{s:o}", "histograms", o));

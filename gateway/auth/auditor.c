@@ -2,6 +2,7 @@
 #include "gateway/auth/auditor.h"
 #include "base/alloc.h"
 #include "base/conf.h"
+#include "base/metric.h"
 #include "consensus/cluster/feature.h"
 #include "gateway/router.h"
 
@@ -64,8 +65,10 @@ int auditor_check(struct auditor_gate *gate, struct auditor_check *check)
 
 	if (age_ms < AUDITOR_CACHE_MS && table_allows(gate, &check->auditor)) {
 		gate->prefetch |= age_ms >= PREFETCH_MS && !gate->query;
+		metric_add(M_AUDITOR_CACHE_HITS, 1);
 		return AUDITOR_ALLOWED;
 	}
+	metric_add(M_AUDITOR_CACHE_MISSES, 1);
 	list_append(&gate->queued, &check->link);
 	return AUDITOR_CHECK_PENDING;
 }

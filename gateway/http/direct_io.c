@@ -127,6 +127,7 @@ void http_transferred(struct http_req *r, uint64_t n, bool disconnected)
 	r->timeout_ms += n * 1000 / HTTP_RATE_MIN;
 	if (r->timeout_ms > IO_BODY_TIMEOUT_MS)
 		r->timeout_ms = IO_BODY_TIMEOUT_MS;
+	http_restart_latency(r);
 	if (!r->remaining && !r->status)
 		r->on_end(r);
 	else if (disconnected || !r->remaining)

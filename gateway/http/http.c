@@ -110,7 +110,7 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 	r->mc = mc;
 	r->target = xstrdup(uri);
 	r->target_len = strlen(uri);
-	r->start_us = clock_us(h->env->io->clock);
+	r->start_us = r->work_start_us = clock_us(h->env->io->clock);
 	snprintf(r->id, sizeof r->id, "%016" PRIx64, rand_u64(h->env->io->rand));
 	list_append(&h->reqs, &r->link);
 	return r;
@@ -321,6 +321,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 		if (!r->body.data && !allocate_body(r))
 			return MHD_NO;
 		buf_put(&r->body, data, *size);
+		http_restart_latency(r);
 		*size = 0;
 		return MHD_YES;
 	}
@@ -371,7 +372,7 @@ void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 	http_add_mhd_header(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
 	http_add_mhd_header(resp, "Sec-WebSocket-Accept", accept);
 	http_add_mhd_header(resp, "Sec-WebSocket-Protocol", protocol);
-	metric_add_label(M_HTTP_REQUESTS, "101", 1);
+	http_count_response(r, MHD_HTTP_SWITCHING_PROTOCOLS);
 	r->queued = r->upgrade = true;
 	AN(MHD_queue_response(r->mc, MHD_HTTP_SWITCHING_PROTOCOLS, resp) == MHD_YES);
 	MHD_destroy_response(resp);
@@ -519,6 +520,7 @@ static void run_timers(struct http *h, uint64_t now_ms)
 			continue;
 		if (r->timer_ms <= now_ms || h->env->io->draining) {
 			r->timer_ms = 0;
+			http_restart_latency(r);
 			r->on_timer(r); /* may respond, but cannot free the request */
 		}
 		if (r->timer_ms && r->timer_ms < h->next_timer_ms)
@@ -584,6 +586,7 @@ void http_close(struct http *h)
 	uv_poll_stop(&h->poll);
 	MHD_stop_daemon(h->daemon);
 	map_release(&h->usage);
+	http_release_metrics(h);
 	tls_proxy_free(h->tls_proxy);
 	for (i = 0; i < h->n_tables; i++)
 		if (h->tables[i].release)

@@ -76,6 +76,7 @@ struct http_req {
 	bool suspended;	   /* libmicrohttpd ignores the connection until http_resume() */
 	bool queued;	   /* the response has been handed over for sending */
 	bool upgrade;	   /* the response is 101 Switching Protocols */
+	bool failed;	   /* the response counts against the availability objective */
 	bool http_1_0;
 	bool is_head;			    /* the method is HEAD */
 	const char *url, *method, *version; /* borrowed from libmicrohttpd */
@@ -102,6 +103,7 @@ struct http_req {
 	char id[17];		    /* request ID, also the `instance` of problem details */
 	struct token_claims claims; /* of the access token; zero without one */
 	uint64_t start_us;
+	uint64_t work_start_us; /* when the server last stopped waiting for the body or a timer */
 	/* The shard call in flight. It is canceled if the request ends. */
 	struct router_call *call;
 	bool write_admitted; /* rest_submit() need not check the write rate again */

@@ -28,7 +28,8 @@ struct http {
 	struct MHD_Daemon *daemon;
 	uv_poll_t poll;
 	struct list conns, reqs;
-	struct map usage; /* key of a device or client -> struct http_usage (budget.c) */
+	struct map usage;	  /* key of a device or client -> struct http_usage (budget.c) */
+	struct map route_metrics; /* address of a route -> its series (metrics.c) */
 	uint32_t n_conns, n_transfers;
 	uint64_t deadline_ms;	/* when MHD must run next */
 	uint64_t next_timer_ms; /* earliest request timer */
@@ -78,6 +79,14 @@ size_t http_block_size(const struct http_req *r);
  * rejections, schedules http_resume() and returns true, once per request; the caller then
  * suspends the connection. This slows down clients that reconnect at once. */
 bool http_delay_rejection(struct http_req *r);
+
+/* Records a response in the metrics of its route. Call it once per request. */
+void http_count_response(struct http_req *r, unsigned status);
+/* Records the response to a request that matched no route. */
+void http_count_unrouted(unsigned status);
+/* Excludes the time until now from the request's latency, because the server was not working. */
+void http_restart_latency(struct http_req *r);
+void http_release_metrics(struct http *h);
 
 /* Passes the request's response to MHD. */
 enum MHD_Result http_queue_response(struct http_req *r);

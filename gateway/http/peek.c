@@ -4,7 +4,6 @@
 #include "gateway/http/peek.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/metric.h"
 #include "gateway/http/header_check.h"
 #include "gateway/http/http_impl.h"
 
@@ -48,10 +47,8 @@ static void put_error_response(struct io_context *io, bool tls, const char *p, s
 {
 	struct buf body = BUF_INIT;
 	uint64_t id = rand_u64(io->rand);
-	char label[8];
 
-	snprintf(label, sizeof label, "%u", status);
-	metric_add_label(M_HTTP_REQUESTS, label, 1);
+	http_count_unrouted(status);
 	buf_printf(&body,
 		   "{\"type\":\"/problems/bad-request\",\"title\":\"Malformed request "
 		   "header\","

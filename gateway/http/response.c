@@ -12,14 +12,6 @@
 #include <strings.h>
 #include <time.h>
 
-static const char *status_name(unsigned status)
-{
-	static __thread char text[8];
-
-	snprintf(text, sizeof text, "%u", status);
-	return text;
-}
-
 void http_add_mhd_header(struct MHD_Response *resp, const char *name, const char *value)
 {
 	AN(MHD_add_response_header(resp, name, value) == MHD_YES);
@@ -140,7 +132,7 @@ static struct MHD_Response *build_response(struct http_req *r)
 		add_rate_limit_headers(resp, r);
 	if (r->etag[0])
 		http_add_mhd_header(resp, MHD_HTTP_HEADER_ETAG, r->etag);
-	metric_add_label(M_HTTP_REQUESTS, status_name(r->status), 1);
+	http_count_response(r, r->status);
 	return resp;
 }
 
@@ -239,6 +231,7 @@ void http_problem(struct http_req *r, unsigned status, const char *name, const c
 		buf_u8(&r->reply, ',');
 	}
 	buf_printf(&r->reply, "\"instance\":\"%s\"}", r->id);
+	r->failed = problem_is_failure(status, name);
 	http_reply(r, status, "application/problem+json");
 }
 
@@ -254,6 +247,7 @@ void http_problem_result(struct http_req *r, const struct result *res)
 		r->retry_s = DISK_FULL_RETRY_MS / 1000;
 	else if (f.problem.status == 503)
 		r->retry_s = 1;
+	r->failed = problem_is_failure(f.problem.status, f.problem.type);
 	http_reply(r, f.problem.status, "application/problem+json");
 }
 
@@ -277,6 +271,7 @@ void http_problem_call(struct http_req *r, int err)
 		   "\"outcome\":\"%s\",\"instance\":\"%s\"}",
 		   unknown ? "unknown" : "none", r->id);
 	r->retry_s = 1;
+	r->failed = true;
 	http_reply(r, 503, "application/problem+json");
 }
 

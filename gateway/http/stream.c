@@ -89,6 +89,7 @@ enum MHD_Result http_stream_continue(struct http_req *r, const char *data, size_
 		return consume_body(r, data, size);
 	if (!r->status && r->stream == STREAM_BODY) {
 		r->stream = STREAM_COMPLETE;
+		http_restart_latency(r);
 		r->on_end(r);
 	}
 	return r->status ? http_queue_response(r) : http_suspend(r);

@@ -114,13 +114,20 @@ static void put_problem(struct ws_session *s, const struct wire_problem *p, uint
 	session_send_frame(s, &w);
 }
 
+static void count_send_error(const struct wire_problem *p)
+{
+	metric_add_label(M_SENDS_REJECTED, p->type, 1);
+	metric_add(problem_is_failure(p->status, p->type) ? M_WS_SENDS_FAILED : M_WS_SENDS_REJECTED,
+		   1);
+}
+
 void session_error(struct ws_session *s, enum session_problem p, uint64_t id, uint64_t seq,
 		   const char *detail, const char *outcome)
 {
 	struct wire_problem wp = problem_of(p, detail, outcome);
 
 	if (seq != SESSION_NO_ID)
-		metric_add_label(M_SENDS_REJECTED, wp.type, 1);
+		count_send_error(&wp);
 	put_problem(s, &wp, id, seq, 0, 0);
 }
 
@@ -130,7 +137,7 @@ void session_error_result(struct ws_session *s, const struct result *res, uint64
 
 	shard_problem_init(&f, res);
 	if (seq != SESSION_NO_ID)
-		metric_add_label(M_SENDS_REJECTED, f.problem.type, 1);
+		count_send_error(&f.problem);
 	put_problem(s, &f.problem, id, seq, 0,
 		    res->status == ST_DISK_FULL ? DISK_FULL_RETRY_MS : 0);
 }
@@ -144,7 +151,7 @@ void session_error_rate(struct ws_session *s, const char *bucket, uint64_t wait_
 					.bucket = bucket,
 					.outcome = "none" };
 
-	metric_add_label(M_SENDS_REJECTED, p.type, 1);
+	count_send_error(&p);
 	metric_add_label(M_RATE_LIMITED, bucket, 1);
 	put_problem(s, &p, id, seq, 0, wait_ms);
 }

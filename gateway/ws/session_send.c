@@ -84,6 +84,7 @@ static void acknowledge_send(struct ws_session *s, struct router_call *c, uint64
 	send_build_ack(&w, send->id, c->cmd.send.seq, &send->position, n);
 	session_send_frame(s, &w);
 	metric_add(M_ACKS, 1);
+	metric_add(M_WS_SENDS_OK, 1);
 	if (send->position.dup)
 		metric_add(M_DUP_ACKS, 1);
 	metric_observe_us(M_ACK_SECONDS, clock_us(s->env->clock) - send->start_us);

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
+#include "base/metric.h"
 #include "log/store/store_impl.h"
 
 #include <stdio.h>
@@ -147,6 +148,7 @@ static struct row *row_fetch(struct store *s, unsigned table, const void *key, u
 	uint64_t hash = row_hash(table, key, klen);
 	struct row *r = row_find(s, hash, table, key, klen);
 
+	metric_add(r ? M_ROW_CACHE_HITS : M_ROW_CACHE_MISSES, 1);
 	if (!r)
 		r = row_load(s, hash, table, key, klen);
 	if (r)

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/big_endian.h"
+#include "base/metric.h"
 #include "log/store/store_impl.h"
 #include "log/segment/frame_reader.h"
 
@@ -421,10 +422,12 @@ int segment_read_frame(struct store *s, struct segment *seg, const struct frame_
 
 	if (c->seg == seg->base + 1 && c->off == location->off) {
 		s->stats.tail_hits++;
+		metric_add(M_TAIL_CACHE_HITS, 1);
 		*out = c;
 		return 0;
 	}
 	s->stats.tail_misses++;
+	metric_add(M_TAIL_CACHE_MISSES, 1);
 	rv = segment_open_file(s, seg, e);
 	if (rv)
 		return rv;

@@ -521,7 +521,7 @@ static bool dispatch_jobs(struct consumer *consumer)
 	if (!consumer_must_wait(consumer, o->metrics_due_ms)) {
 		o->metrics_due_ms = clock_ms(consumer->clock) + METRICS_INTERVAL_MS;
 		count_backlog(o);
-		metric_set(M_MEDIA_ORIGIN_WAITING, o->info.uploads + o->info.deletions);
+		metric_set(M_MEDIA_ORIGIN_STUCK, o->info.stuck);
 	}
 	read_next_page(o);
 	return start_due_jobs(o);

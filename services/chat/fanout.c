@@ -514,19 +514,3 @@ void fanout_start(struct node *node)
 	list_init(&fanout->orphans);
 	consumer_start(&fanout->consumer, &fanout_ops, node);
 }
-
-uint64_t fanout_backlog(const struct node *node)
-{
-	struct consumer *consumer = consumer_find(node, &fanout_ops);
-	uint64_t records = 0, committed, end;
-	uint32_t i;
-
-	for (i = 0; consumer && i < container_of(consumer, struct fanout, consumer)->n_shards;
-	     i++) {
-		struct fsm *fsm = consumer_leader_fsm(consumer, i);
-
-		if (fsm && chat_fanout_pending(fsm, &committed, &end))
-			records += end - committed;
-	}
-	return records;
-}

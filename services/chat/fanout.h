@@ -25,8 +25,4 @@ struct node;
 /* Starts the fan-out for the shards that `node` leads. It runs until node_close(). */
 void fanout_start(struct node *node);
 
-/* Returns the number of records from the committed offset to the last record that needs copies,
- * summed over the shards that `node` leads. Call it from the node's event loop. */
-uint64_t fanout_backlog(const struct node *node);
-
 #endif

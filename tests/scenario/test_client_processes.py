@@ -206,7 +206,8 @@ def test_all_kinds_of_commands_cooperate_while_holders_are_killed(users, node):
     observer.until(lambda events: any(e.get("state") == "live" for e in events), "a new holder")
     observer.kill()
 
-    until(lambda: node.admin("stats")["stats"]["fanout_backlog"] == 0, "group fan-out")
+    until(lambda: node.admin("stats")["stats"]['consumer_lag_records{consumer="fanout"}'] == 0,
+          "group fan-out")
     for name in ("alice", "bob"):
         history = users.json(name, "--sync", "-n", 100_000, "history")
         assert sorted(texts(history)) == sorted(expected), name

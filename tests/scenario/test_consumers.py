@@ -90,7 +90,7 @@ def test_kcat_resumes_from_its_offsets_and_from_a_seek(node):
     assert offsets_after_seek("2020-01-01T01:00:00+01:00") == 0
     assert offsets_after_seek("2999-01-01") > acks[1]["offset"]
     assert offsets_after_seek("earliest") == 0
-    assert node.admin("stats")["stats"]["consumer_lag"] >= 3
+    assert node.admin("stats")["stats"]['consumer_lag_records{consumer="kafka"}'] >= 3
     until(lambda: ctl(node, "delete", "acme/etl").returncode == 0, "the deletion")
     assert "acme/etl" not in ctl(node).stdout
 

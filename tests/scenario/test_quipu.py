@@ -122,7 +122,8 @@ class GroupUsers(Users):
     """
 
     def run(self, name, *args, **kwargs):
-        until(lambda: self.node.admin("stats")["stats"]["fanout_backlog"] == 0, "group fan-out")
+        lag = 'consumer_lag_records{consumer="fanout"}'
+        until(lambda: self.node.admin("stats")["stats"][lag] == 0, "group fan-out")
         return super().run(name, *args, **kwargs)
 
 

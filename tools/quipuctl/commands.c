@@ -266,7 +266,7 @@ static const struct cli_command commands[] = {
 			 "its largest replication lag, in Raft entries.",
 	  .example = "quipuctl top --data node1 --data node2" },
 	{ "stats", "", "Show a node's metrics", RUN(ctl_stats),
-	  .description = "Metrics with labels are available only from the /metrics endpoint.",
+	  .description = "Metrics with variable labels are available only from /metrics.",
 	  .example = "quipuctl stats --json" },
 	{ "nodes", "", "Show which nodes are reachable from this node", RUN(ctl_nodes),
 	  .description = "Also shows how full each node's disk is. For membership states and "

@@ -15,9 +15,8 @@
 #include "push/dispatcher.h"
 #include "push/push.h"
 #include "services/audit/witness.h"
-#include "services/audit/consumer_fsm.h"
-#include "services/chat/fanout.h"
 #include "tools/quipud/certs.h"
+#include "tools/quipud/gauges.h"
 #include "tools/quipud/signing.h"
 #include "consensus/node_admin.h"
 #include "consensus/subsystem.h"
@@ -143,26 +142,6 @@ static uint64_t seconds_until_expiry(uint64_t expires_s, uint64_t now_s)
 	return expires_s > now_s + 1 ? expires_s - now_s : 1;
 }
 
-/* Sums the lag of the slowest consumer group over the shards that this node leads. */
-static uint64_t consumer_lag(struct node *node)
-{
-	uint64_t lag = 0;
-	uint32_t i;
-
-	for (i = 0; i < node_shard_count(node); i++) {
-		struct fsm *fsm = node_local_fsm(node, i);
-		struct node_shard_info si;
-		uint64_t lowest;
-
-		node_shard_info(node, i, &si);
-		if (!fsm || si.raft.role != RAFT_GROUP_LEADER)
-			continue;
-		lowest = consumer_fsm_lowest_offset(fsm);
-		lag += lowest < si.records ? si.records - lowest : 0;
-	}
-	return lag;
-}
-
 static void update_gauges(void *arg)
 {
 	const struct roles *r = arg;
@@ -171,6 +150,7 @@ static void update_gauges(void *arg)
 	char detail[READINESS_DETAIL_MAX];
 	struct node_info ni;
 
+	gauges_update(r->env.node, r->env.conf, check_readiness(arg, detail) == READINESS_OK);
 	metric_set(M_SESSIONS, gi.sessions);
 	metric_set(M_PEER_CERT_SECONDS, seconds_until_expiry(peer_cert_expiry(r), now_s));
 	metric_set(M_GATEWAY_CERT_SECONDS, seconds_until_expiry(gi.cert_expires_s, now_s));
@@ -182,8 +162,6 @@ static void update_gauges(void *arg)
 	metric_set(M_SHARDS_LED, ni.led);
 	metric_set(M_SHARDS_FAULTY, ni.faulty);
 	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);
-	metric_set(M_FANOUT_BACKLOG, fanout_backlog(r->env.node));
-	metric_set(M_CONSUMER_LAG, consumer_lag(r->env.node));
 }
 
 /* ---- admin socket ---- */
@@ -245,6 +223,7 @@ static int open_gateway(struct roles *r, struct err *e)
 
 	if (rv)
 		return rv;
+	gauges_init(r->env.conf);
 	r->health = (struct health_source){ check_readiness, update_gauges, r };
 	rest_add_system(gateway_http(r->gateway), &r->health);
 	return 0;

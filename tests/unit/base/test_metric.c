@@ -1,4 +1,4 @@
-/* Tests that metrics updated by several threads add up. */
+/* Tests concurrent updates of metrics, and series with labels. */
 #include "base/metric.h"
 
 #include <pthread.h>
@@ -14,7 +14,7 @@
 static void *update_metrics(void *arg)
 {
 	for (unsigned i = 0; i < UPDATES; i++) {
-		metric_add_label(M_HTTP_REQUESTS, "200", 1);
+		metric_add_label(M_SMS, "sent", 1);
 		metric_observe_us(M_COMMIT_SECONDS, i);
 	}
 	metric_set(M_CONNECTIONS, 3);
@@ -34,7 +34,7 @@ static void concurrent_updates_are_not_lost(void **state)
 	for (unsigned i = 0; i < THREADS; i++)
 		assert_int_equal(pthread_join(threads[i], NULL), 0);
 
-	assert_int_equal(metric_get(M_HTTP_REQUESTS), THREADS * UPDATES);
+	assert_int_equal(metric_get(M_SMS), THREADS * UPDATES);
 	metric_sub(M_CONNECTIONS, 1);
 	assert_int_equal(metric_get(M_CONNECTIONS), THREADS * 3 - 1);
 	metric_hist(M_COMMIT_SECONDS, &hist);
@@ -42,13 +42,53 @@ static void concurrent_updates_are_not_lost(void **state)
 	buf_clear(&text);
 	metric_render(&text, false);
 	buf_u8(&text, 0);
-	assert_non_null(strstr((const char *)text.data, "=\"200\"} 200000\n"));
+	assert_non_null(strstr((const char *)text.data, "=\"sent\"} 200000\n"));
 	buf_release(&text);
+}
+
+static void assert_rendered(const char *expected)
+{
+	struct buf text = BUF_INIT;
+
+	metric_render(&text, false);
+	buf_u8(&text, 0);
+	assert_non_null(strstr((const char *)text.data, expected));
+	buf_release(&text);
+}
+
+static void histogram_buckets_are_cumulative_and_inclusive(void **state)
+{
+	struct metric_series *s = metric_series(M_HTTP_SECONDS, (const char *[]){ "GET", "/\"" });
+
+	(void)state;
+	metric_series_observe_us(s, 1000);
+	metric_series_observe_us(s, 1001);
+	metric_series_observe_us(s, 60000000);
+	assert_rendered("_bucket{method=\"GET\",route=\"/?\",le=\"0.001\"} 1\n");
+	assert_rendered("_bucket{method=\"GET\",route=\"/?\",le=\"5.0\"} 2\n");
+	assert_rendered("_bucket{method=\"GET\",route=\"/?\",le=\"+Inf\"} 3\n");
+	assert_rendered("_sum{method=\"GET\",route=\"/?\"} 60.002001\n");
+}
+
+static void series_beyond_the_limit_are_merged(void **state)
+{
+	char label[16];
+
+	(void)state;
+	for (unsigned i = 0; i < METRIC_SERIES_MAX + 9; i++) {
+		snprintf(label, sizeof label, "%u", i);
+		metric_add_label(M_RATE_LIMITED, label, 1);
+	}
+	assert_rendered("quipu_rate_limited_total{bucket=\"other\"} 10\n");
 }
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(concurrent_updates_are_not_lost) };
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(concurrent_updates_are_not_lost),
+		cmocka_unit_test(histogram_buckets_are_cumulative_and_inclusive),
+		cmocka_unit_test(series_beyond_the_limit_are_merged),
+	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -261,8 +261,17 @@ static void test_a_leader_that_lost_the_member_list_skips_no_message(void **stat
 
 static uint64_t cluster_backlog(void)
 {
-	return fanout_backlog(cluster->nodes[1].node) + fanout_backlog(cluster->nodes[2].node) +
-	       fanout_backlog(cluster->nodes[3].node);
+	uint64_t records = 0, committed, end;
+
+	for (unsigned id = 1; id <= 3; id++) {
+		struct node *n = cluster->nodes[id].node;
+
+		for (uint32_t i = 0; i < node_shard_count(n); i++)
+			if (node_shard(n, i)->role == RAFT_GROUP_LEADER &&
+			    chat_fanout_pending(&node_shard(n, i)->fsm, &committed, &end))
+				records += end - committed;
+	}
+	return records;
 }
 
 static bool backlog_is_empty(void)

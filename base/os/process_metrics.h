@@ -1,0 +1,11 @@
+/* The process_* metrics that Prometheus client libraries export. */
+#ifndef QUIPU_BASE_OS_PROCESS_METRICS_H
+#define QUIPU_BASE_OS_PROCESS_METRICS_H
+
+#include <stdint.h>
+
+/* Updates the metrics of the calling process, which started at the Unix time start_s. Without
+ * /proc, the memory and descriptor counts are 0. Always call it from the same thread. */
+void process_metrics_update(uint64_t start_s);
+
+#endif
