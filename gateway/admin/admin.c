@@ -1,11 +1,14 @@
 /* The transport of the admin server: accepts connections, splits their input into lines, and
- * writes the responses in request order. commands.c executes the requests. */
+ * writes the responses in request order. commands.c executes the requests, and handshake.c
+ * supplies the TLS connections. */
 #include "gateway/admin/admin.h"
 #include "base/alloc.h"
 #include "base/os/unix_socket.h"
 #include "base/assert.h"
 #include "base/logf.h"
+#include "gateway/admin/access.h"
 #include "gateway/admin/admin_impl.h"
+#include "gateway/admin/handshake.h"
 
 #include <errno.h>
 #include <pwd.h>
@@ -20,9 +23,13 @@
 struct admin {
 	const struct admin_env *env;
 	uv_pipe_t listener;
+	unsigned n_closed; /* of `listener` and `timer` */
 	char *path;
 	struct list conns;
-	unsigned n_conns;
+	unsigned n_conns[ADMIN_ROLES];
+	struct admin_acceptor *acceptor; /* NULL without admin.listen */
+	struct admin_access *access;	 /* likewise */
+	uv_timer_t timer;		 /* expires TLS connections */
 	/* The user of this process, looked up at startup because a lookup can block. */
 	struct admin_actor owner;
 };
@@ -32,9 +39,17 @@ struct admin_conn {
 	struct admin *admin;
 	struct admin_actor actor;
 	struct admin_session session;
-	uv_pipe_t pipe;
-	struct buf in;	  /* input that has not been parsed yet */
-	struct list reqs; /* in request order */
+	union {
+		uv_stream_t stream;
+		uv_pipe_t pipe;
+		uv_tcp_t tcp;
+	};
+	struct tls *tls; /* NULL on the Unix socket, which does not use the next three fields */
+	struct in6_addr client;
+	int64_t verified_until_s; /* Unix time at which the certificate is checked again */
+	uint64_t active_ms;	  /* loop time of the last read or completed write */
+	struct buf in;		  /* input that has not been parsed yet */
+	struct list reqs;	  /* in request order */
 	unsigned n_reqs, n_writes;
 	bool reading, input_ended, closing;
 	char chunk[ADMIN_LINE_MAX];
@@ -75,35 +90,50 @@ static void on_written(uv_write_t *req, int status)
 	free(w);
 	if (c->closing)
 		return;
+	c->active_ms = uv_now(c->stream.loop);
 	if (status < 0 || (c->input_ended && !c->n_writes && !c->n_reqs))
 		close_connection(c);
 	else
 		read_more(c);
 }
 
+/* Takes ownership of `bytes`. */
+static void write_bytes(struct admin_conn *c, char *bytes, size_t n)
+{
+	struct response_write *w = xcalloc(1, sizeof *w);
+	uv_buf_t b = uv_buf_init(bytes, (unsigned)n);
+
+	w->conn = c;
+	w->bytes = bytes;
+	if (uv_write(&w->req, &c->stream, &b, 1, on_written) == 0) {
+		c->n_writes++;
+		return;
+	}
+	free(bytes);
+	free(w);
+	close_connection(c);
+}
+
 /* Writes the completed responses at the head of the request queue. */
 static void flush_responses(struct admin_conn *c)
 {
-	while (!list_empty(&c->reqs)) {
+	while (!c->closing && !list_empty(&c->reqs)) {
 		struct admin_req *r = container_of(c->reqs.next, struct admin_req, link);
-		struct response_write *w;
-		uv_buf_t b;
+		struct buf out = BUF_INIT;
+		int rv = 0;
 
 		if (!r->out)
 			break;
-		w = xcalloc(1, sizeof *w);
-		w->conn = c;
-		w->bytes = r->out;
-		b = uv_buf_init(r->out, (unsigned)r->out_len);
-		r->out = NULL;
+		if (c->tls)
+			rv = tls_write(c->tls, r->out, r->out_len, &out, NULL);
+		else
+			buf_put(&out, r->out, r->out_len);
 		req_free(r);
-		c->n_writes++;
-		if (uv_write(&w->req, (uv_stream_t *)&c->pipe, &b, 1, on_written)) {
-			c->n_writes--;
-			free(w->bytes);
-			free(w);
+		if (rv) {
+			buf_release(&out);
 			close_connection(c);
-			return;
+		} else {
+			write_bytes(c, (char *)out.data, out.len);
 		}
 	}
 }
@@ -190,11 +220,38 @@ static struct admin_req *req_new(struct admin_conn *c)
 	return r;
 }
 
+/* Responds with an error, reads no further requests, and closes the connection afterwards. */
+static void refuse_client(struct admin_conn *c, const char *error, const char *reason)
+{
+	admin_acceptor_log_rejection(c->admin->acceptor, &c->client, reason);
+	c->input_ended = true;
+	admin_fail(req_new(c), error, "%s", reason);
+}
+
+/* Checks the certificate again if it has expired or the access rules have changed. */
+static int reauthorize(struct admin_conn *c, struct err *e)
+{
+	struct admin_grant grant;
+
+	if (!c->tls || (int64_t)(clock_wall_ms(&clock_real) / 1000) < c->verified_until_s)
+		return 0;
+	if (admin_access_check(c->admin->access, c->tls, &grant, e))
+		return e->code;
+	c->verified_until_s = grant.expires_s;
+	return 0;
+}
+
 static void handle_line(struct admin_conn *c, const char *p, size_t n)
 {
-	struct admin_req *r = req_new(c);
 	json_error_t parse_error;
+	struct admin_req *r;
+	struct err e;
 
+	if (reauthorize(c, &e)) {
+		refuse_client(c, "forbidden", e.msg);
+		return;
+	}
+	r = req_new(c);
 	r->in = json_loadb(p, n, JSON_REJECT_DUPLICATES, &parse_error);
 	if (!r->in)
 		admin_fail(r, "bad-request", "cannot parse the request as JSON: %s",
@@ -205,10 +262,12 @@ static void handle_line(struct admin_conn *c, const char *p, size_t n)
 		admin_dispatch(r);
 }
 
-/* Counts unsent responses too, so a client that does not read cannot make the queue grow. */
+/* Counts unsent responses too, so a client that does not read cannot make the queue grow. A viewer
+ * runs one request at a time, which limits its share of the event loop. */
 static bool pipeline_is_full(const struct admin_conn *c)
 {
-	return c->n_reqs + c->n_writes >= ADMIN_PIPELINE_MAX;
+	return c->n_reqs + c->n_writes >=
+	       (c->actor.role == ADMIN_ROLE_VIEWER ? 1 : ADMIN_PIPELINE_MAX);
 }
 
 static void handle_lines(struct admin_conn *c)
@@ -246,14 +305,34 @@ static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b)
 static void stop_reading(struct admin_conn *c)
 {
 	if (c->reading)
-		uv_read_stop((uv_stream_t *)&c->pipe);
+		uv_read_stop(&c->stream);
 	c->reading = false;
+}
+
+/* Returns 0, UV_EOF after the client's close_notify, or UV_EPROTO. */
+static int decrypt_input(struct admin_conn *c, const void *p, size_t n)
+{
+	struct buf out = BUF_INIT;
+	int rv = tls_feed(c->tls, p, n, &c->in, &out, NULL);
+
+	if (out.len)
+		write_bytes(c, (char *)out.data, out.len);
+	else
+		buf_release(&out);
+	return rv == ERR_CLOSED ? UV_EOF : rv ? UV_EPROTO : 0;
 }
 
 static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 {
 	struct admin_conn *c = s->data;
 
+	c->active_ms = uv_now(s->loop);
+	if (n > 0 && c->tls)
+		n = decrypt_input(c, b->base, (size_t)n);
+	else if (n > 0)
+		buf_put(&c->in, b->base, (size_t)n);
+	if (n == UV_EOF)
+		handle_lines(c);
 	if (n < 0) {
 		/* A client that has only shut down its sending side still receives its
 		 * responses. */
@@ -263,7 +342,6 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 			close_connection(c);
 		return;
 	}
-	buf_put(&c->in, b->base, (size_t)n);
 	read_more(c);
 }
 
@@ -277,7 +355,7 @@ static void read_more(struct admin_conn *c)
 		stop_reading(c);
 	} else if (!c->reading) {
 		c->reading = true;
-		uv_read_start((uv_stream_t *)&c->pipe, on_alloc, on_read);
+		uv_read_start(&c->stream, on_alloc, on_read);
 	}
 }
 
@@ -288,6 +366,7 @@ static void on_conn_closed(uv_handle_t *h)
 	struct admin_conn *c = h->data;
 
 	buf_release(&c->in);
+	tls_free(c->tls);
 	free(c);
 }
 
@@ -301,7 +380,7 @@ static void close_connection(struct admin_conn *c)
 	while ((l = list_pop(&c->reqs)))
 		req_free(container_of(l, struct admin_req, link));
 	list_remove(&c->link);
-	c->admin->n_conns--;
+	c->admin->n_conns[c->actor.role]--;
 	uv_close((uv_handle_t *)&c->pipe, on_conn_closed);
 }
 
@@ -334,6 +413,20 @@ static bool identify_peer(struct admin_conn *c)
 	return true;
 }
 
+/* The caller initializes the stream. */
+static struct admin_conn *conn_new(struct admin *a, enum admin_role role)
+{
+	struct admin_conn *c = xcalloc(1, sizeof *c);
+
+	c->admin = a;
+	c->actor.role = role;
+	c->stream.data = c;
+	list_init(&c->reqs);
+	list_append(&a->conns, &c->link);
+	a->n_conns[role]++;
+	return c;
+}
+
 static void on_connection(uv_stream_t *s, int status)
 {
 	struct admin *a = s->data;
@@ -341,19 +434,108 @@ static void on_connection(uv_stream_t *s, int status)
 
 	if (status < 0)
 		return;
-	c = xcalloc(1, sizeof *c);
-	c->admin = a;
-	list_init(&c->reqs);
+	c = conn_new(a, ADMIN_ROLE_LOCAL);
 	AZ(uv_pipe_init(a->env->loop, &c->pipe, 0));
-	c->pipe.data = c;
-	list_append(&a->conns, &c->link);
-	a->n_conns++;
-	if (uv_accept(s, (uv_stream_t *)&c->pipe) || a->n_conns > ADMIN_CONNS_MAX ||
+	if (uv_accept(s, &c->stream) || a->n_conns[ADMIN_ROLE_LOCAL] > ADMIN_CONNS_MAX ||
 	    !identify_peer(c)) {
 		close_connection(c);
 		return;
 	}
 	read_more(c);
+}
+
+/* ---- TLS connections --------------------------------------------------------------------- */
+
+/* A refused client counts as a viewer until its error response, which fits into the socket's
+ * buffer, has been written. */
+static void on_tls_connection(void *arg, int fd, struct tls *tls, struct buf *plain,
+			      const struct in6_addr *client)
+{
+	struct admin *a = arg;
+	struct admin_grant grant = { 0 };
+	struct err e;
+	int rv = admin_access_check(a->access, tls, &grant, &e);
+	struct admin_conn *c = conn_new(a,
+					rv || grant.viewer ? ADMIN_ROLE_VIEWER : ADMIN_ROLE_ADMIN);
+
+	c->tls = tls;
+	c->client = *client;
+	c->verified_until_s = grant.expires_s;
+	c->active_ms = uv_now(a->env->loop);
+	c->in = *plain;
+	buf_init(plain);
+	snprintf(c->actor.name, sizeof c->actor.name, "%s", grant.name);
+	AZ(uv_tcp_init(a->env->loop, &c->tcp));
+	if (uv_tcp_open(&c->tcp, fd)) {
+		close(fd);
+		close_connection(c);
+		return;
+	}
+	/* Frees the slot of a laptop that went to sleep sooner than ADMIN_IDLE_MS does. */
+	uv_tcp_keepalive(&c->tcp, 1, 60);
+	if (rv)
+		refuse_client(c, "forbidden", e.msg);
+	else if (a->n_conns[c->actor.role] > ADMIN_CONNS_MAX)
+		refuse_client(c, "busy", "too many admin connections with this role are open");
+	else
+		read_more(c);
+}
+
+static void expire_connections(uv_timer_t *timer)
+{
+	struct admin *a = timer->data;
+
+	admin_acceptor_tick(a->acceptor);
+	LIST_FOREACH_SAFE(it, &a->conns) {
+		struct admin_conn *c = container_of(it, struct admin_conn, link);
+		struct err e;
+
+		if (reauthorize(c, &e)) {
+			admin_acceptor_log_rejection(a->acceptor, &c->client, e.msg);
+			close_connection(c);
+		} else if (c->tls && !c->n_reqs &&
+			   uv_now(timer->loop) - c->active_ms > ADMIN_IDLE_MS) {
+			close_connection(c);
+		}
+	}
+}
+
+/* Closes no connection itself, because it may be running inside a client's "reload" request. */
+void admin_set_access(struct admin *a, struct admin_access *access)
+{
+	if (!access)
+		return;
+	admin_acceptor_set_tls(a->acceptor, access->tls);
+	admin_access_free(a->access);
+	a->access = access;
+	LIST_FOREACH(it, &a->conns)
+		container_of(it, struct admin_conn, link)->verified_until_s = 0;
+}
+
+const struct buf *admin_denied_names(const struct admin_req *r)
+{
+	const struct admin_access *access = r->conn->admin->access;
+
+	return access ? &access->denied : NULL;
+}
+
+static int listen_tls(struct admin *a, struct err *e)
+{
+	const struct conf *conf = a->env->conf;
+	struct admin_access *access;
+	int rv = admin_access_load(&access, conf, e);
+
+	if (rv || !access)
+		return rv;
+	rv = admin_acceptor_open(&a->acceptor, a->env->loop, conf->admin.listen, on_tls_connection,
+				 a, e);
+	if (rv) {
+		admin_access_free(access);
+		return rv;
+	}
+	admin_set_access(a, access);
+	uv_timer_start(&a->timer, expire_connections, 1000, 1000);
+	return 0;
 }
 
 /* ---- Listener ---------------------------------------------------------------------------- */
@@ -409,14 +591,22 @@ int admin_open(struct admin **out, const struct admin_env *env, const char *path
 	a->listener.data = a;
 	AZ(uv_pipe_open(&a->listener, fd));
 	AZ(uv_listen((uv_stream_t *)&a->listener, ADMIN_CONNS_MAX, on_connection));
-	*out = a;
-	return 0;
+	AZ(uv_timer_init(env->loop, &a->timer));
+	a->timer.data = a;
+	rv = listen_tls(a, e);
+	if (rv)
+		admin_close(a);
+	else
+		*out = a;
+	return rv;
 }
 
-static void on_listener_closed(uv_handle_t *h)
+static void on_handle_closed(uv_handle_t *h)
 {
 	struct admin *a = h->data;
 
+	if (++a->n_closed < 2)
+		return;
 	free(a->path);
 	free(a);
 }
@@ -428,5 +618,8 @@ void admin_close(struct admin *a)
 	while (!list_empty(&a->conns))
 		close_connection(container_of(a->conns.next, struct admin_conn, link));
 	unlink(a->path);
-	uv_close((uv_handle_t *)&a->listener, on_listener_closed);
+	admin_acceptor_close(a->acceptor);
+	admin_access_free(a->access);
+	uv_close((uv_handle_t *)&a->listener, on_handle_closed);
+	uv_close((uv_handle_t *)&a->timer, on_handle_closed);
 }

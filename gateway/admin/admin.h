@@ -1,8 +1,11 @@
 /* The admin server, through which quipuctl controls a node.
  *
- * It listens on the Unix stream socket DATA/admin.sock. The socket's mode, 0600, is the only
- * access control. A request is one line of JSON with a "command" field. Requests may be
- * pipelined, and each receives one line in response, in request order:
+ * It listens on the Unix stream socket DATA/admin.sock, whose mode, 0600, is its only access
+ * control. If admin.listen is set, it also serves the same protocol over mutual TLS, where the
+ * client's certificate determines its role (access.h).
+ *
+ * A request is one line of JSON with a "command" field. Requests may be pipelined, and each
+ * receives one line in response, in request order:
  *
  *   {"ok":true, ...}
  *   {"ok":false, "error":"NAME", "detail":"explanation"}
@@ -20,7 +23,9 @@
 
 #define ADMIN_LINE_MAX 4096		 /* bytes per request */
 #define ADMIN_BACKUP_READ_MAX (1u << 20) /* bytes of a file per backup-read request */
+/* The limit applies separately to the Unix socket, to administrators and to viewers. */
 #define ADMIN_CONNS_MAX 16
+#define ADMIN_IDLE_MS 600000 /* after which a TLS connection without progress is closed */
 /* The server stops reading from a connection that has this many unsent responses. */
 #define ADMIN_PIPELINE_MAX 64
 
@@ -50,9 +55,20 @@ struct admin_env {
 	void *arg;
 };
 
-/* Listens on `path`, replacing a stale socket file. Returns 0, ERR_EXISTS if another process is
- * listening there, or a system error. Commands run on env->loop. */
+/* Listens on `path`, replacing a stale socket file, and on admin.listen. Returns 0, ERR_EXISTS if
+ * another process is listening on `path`, an error of admin_access_load(), or a system error.
+ * Commands run on env->loop. */
 int admin_open(struct admin **out, const struct admin_env *env, const char *path, struct err *e);
+
+/* Loads the certificates and the deny list for admin.listen, or sets *out to NULL if that is not
+ * set. Borrows `c`. Returns 0, ERR_TLS, ERR_CONFIG or a file error. */
+struct admin_access;
+int admin_access_load(struct admin_access **out, const struct conf *c, struct err *e);
+void admin_access_free(struct admin_access *access); /* accepts NULL */
+
+/* Takes ownership of `access`, which may be NULL, and applies it to new and open connections. A
+ * client that it rejects cannot start another request, and is disconnected within a second. */
+void admin_set_access(struct admin *a, struct admin_access *access);
 
 /* Records in the log that the gateway is about to switch to `keys`, if they differ from its
  * current token keys. Does not wait for the record. */

@@ -36,14 +36,27 @@ struct admin_command {
 	enum admin_command_kind kind;
 	/* Optional: a request field, such as "dry_run", that makes it an ADMIN_READ if true. */
 	const char *read_flag;
+	/* Viewers may run it. Set this only for an ADMIN_READ that starts no work, and whose
+	 * response has no secret and no data about an individual user. */
+	bool viewer;
+	/* Optional: a request field that allows the command to viewers if it is true. */
+	const char *viewer_flag;
 	/* Optional: adds fields to the request before it is recorded. */
 	void (*prepare)(struct admin_req *r);
 };
 
-/* The user at the other end of a connection, according to the kernel. */
+enum admin_role {
+	ADMIN_ROLE_LOCAL,  /* a client of the Unix socket, which may run every command */
+	ADMIN_ROLE_ADMIN,  /* an admin certificate, which may too */
+	ADMIN_ROLE_VIEWER, /* a viewer certificate */
+	ADMIN_ROLES
+};
+
+/* The user at the other end of a connection, according to the kernel or its certificate. */
 struct admin_actor {
-	uint32_t uid;
-	char name[64]; /* the user name, or else the UID in decimal */
+	enum admin_role role;
+	uint32_t uid;	/* only for ADMIN_ROLE_LOCAL */
+	char name[128]; /* the certificate's name, the user name, or else the UID in decimal */
 };
 
 /* The state that commands keep for the lifetime of a connection. */
@@ -89,6 +102,9 @@ void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 void admin_fail_retryable(struct admin_req *r, const char *error, unsigned retry_ms,
 			  const char *detail);
 
+/* Returns the loaded deny list (access.h), or NULL without admin.listen. */
+const struct buf *admin_denied_names(const struct admin_req *r);
+
 /* operator_log.c */
 
 /* Records the request as r->command->kind requires, and then runs its handler. */
@@ -103,6 +119,7 @@ void operator_log_release(struct admin_req *r);
 void admin_reload(struct admin_req *r);
 void admin_certs(struct admin_req *r);
 void admin_workers(struct admin_req *r);
+void admin_members(struct admin_req *r);
 void admin_histograms(struct admin_req *r);
 
 /* auditor.c */

@@ -147,6 +147,7 @@ static void handle_status(struct admin_req *r)
 	node_info(env->node, &ni);
 	admin_set_uint(o, "id", ni.id);
 	json_object_set_new(o, "version", json_string(QUIPU_VERSION));
+	json_object_set_new(o, "roles", json_string(env->conf->node.roles));
 	admin_set_uint(o, "uptime_s", gi.uptime_s);
 	admin_set_uint(o, "now_ms", clock_wall_ms(&clock_real));
 	json_object_set_new(o, "clock", admin_clock_status(env->node));
@@ -336,8 +337,16 @@ static json_t *log_level_json(enum log_level l)
 	return json_string(names[l]);
 }
 
-/* All settings are safe to show, because they contain the paths of secrets and never the
- * secrets themselves. */
+/* Settings contain the paths of secrets, not the secrets themselves. A URL can nevertheless embed a
+ * credential, such as a webhook's token or a proxy's password, so viewers do not receive URLs. */
+static json_t *text_setting_json(const struct admin_req *r, const char *value)
+{
+	bool hide = r->actor->role == ADMIN_ROLE_VIEWER &&
+		    (strstr(value, "://") || strchr(value, '@'));
+
+	return json_string(hide ? "(hidden)" : value);
+}
+
 static void handle_config(struct admin_req *r)
 {
 	const struct conf *c = r->env->conf;
@@ -347,8 +356,8 @@ static void handle_config(struct admin_req *r)
 
 #define SECTION(name, doc)
 #define END(name)
-#define VALUE_STR(v) json_string(v)
-#define VALUE_LIST(v) json_string(v)
+#define VALUE_STR(v) text_setting_json(r, v)
+#define VALUE_LIST(v) text_setting_json(r, v)
 #define VALUE_U64(v) json_integer((json_int_t)(v))
 #define VALUE_BOOL(v) json_boolean(v)
 #define VALUE_LEVEL(v) log_level_json(v)
@@ -666,13 +675,15 @@ static void handle_token(struct admin_req *r)
 
 /* ---- Dispatch ---------------------------------------------------------------------------- */
 
-/* A command without a kind is an ADMIN_CHANGE, and is recorded in the log before it runs. */
+/* A command without a kind is an ADMIN_CHANGE, and is recorded in the log before it runs. A
+ * command without .viewer is denied to viewers. */
 static const struct admin_command commands[] = {
-	{ "status", .run = handle_status, .kind = ADMIN_READ },
-	{ "nodes", .run = handle_nodes, .kind = ADMIN_READ },
-	{ "workers", .run = admin_workers, .kind = ADMIN_READ },
-	{ "shards", .run = handle_shards, .kind = ADMIN_READ },
-	{ "leaders", .run = handle_leaders, .kind = ADMIN_READ },
+	{ "status", .run = handle_status, .kind = ADMIN_READ, .viewer = true },
+	{ "nodes", .run = handle_nodes, .kind = ADMIN_READ, .viewer = true },
+	{ "workers", .run = admin_workers, .kind = ADMIN_READ, .viewer = true },
+	{ "members", .run = admin_members, .kind = ADMIN_READ, .viewer = true },
+	{ "shards", .run = handle_shards, .kind = ADMIN_READ, .viewer = true },
+	{ "leaders", .run = handle_leaders, .kind = ADMIN_READ, .viewer = true },
 	{ "account-add", .run = handle_account_add, .prepare = choose_account_id },
 	{ "account-protect", .run = admin_account_protect },
 	{ "device-add", .run = handle_device_add },
@@ -681,27 +692,27 @@ static const struct admin_command commands[] = {
 	{ "transfer", .run = handle_transfer, .kind = ADMIN_REPAIR },
 	{ "drain", .run = handle_drain, .kind = ADMIN_REPAIR },
 	{ "reload", .run = admin_reload, .kind = ADMIN_REPAIR },
-	{ "certs", .run = admin_certs, .kind = ADMIN_READ },
-	{ "histograms", .run = admin_histograms, .kind = ADMIN_READ },
-	{ "audit-status", .run = admin_audit_status, .kind = ADMIN_READ },
-	{ "audit-trust", .run = admin_audit_trust, .kind = ADMIN_READ },
-	{ "audit-keys", .run = admin_audit_keys, .kind = ADMIN_READ },
+	{ "certs", .run = admin_certs, .kind = ADMIN_READ, .viewer = true },
+	{ "histograms", .run = admin_histograms, .kind = ADMIN_READ, .viewer = true },
+	{ "audit-status", .run = admin_audit_status, .kind = ADMIN_READ, .viewer = true },
+	{ "audit-trust", .run = admin_audit_trust, .kind = ADMIN_READ, .viewer = true },
+	{ "audit-keys", .run = admin_audit_keys, .kind = ADMIN_READ, .viewer = true },
 	{ "audit-rotate-key", .run = admin_audit_rotate_key },
 	{ "backup", .run = admin_backup, .kind = ADMIN_REPAIR },
 	{ "backup-index", .run = admin_backup_index, .kind = ADMIN_READ },
 	{ "backup-shard", .run = admin_backup_shard, .kind = ADMIN_READ },
 	{ "backup-read", .run = admin_backup_read, .kind = ADMIN_READ },
 	{ "backup-end", .run = admin_backup_end, .kind = ADMIN_READ },
-	{ "clock", .run = admin_clock, .kind = ADMIN_READ },
+	{ "clock", .run = admin_clock, .kind = ADMIN_READ, .viewer = true },
 	{ "clock-accept", .run = admin_clock_accept, .kind = ADMIN_REPAIR },
-	{ "feature", .run = admin_feature, .kind = ADMIN_READ },
+	{ "feature", .run = admin_feature, .kind = ADMIN_READ, .viewer = true },
 	{ "feature-raise", .run = admin_feature_raise },
-	{ "media", .run = admin_media, .kind = ADMIN_READ },
+	{ "media", .run = admin_media, .kind = ADMIN_READ, .viewer = true },
 	{ "media-gc", .run = admin_media_gc, .kind = ADMIN_REPAIR },
 	{ "media-verify", .run = admin_media_verify, .kind = ADMIN_READ },
 	{ "media-stuck", .run = admin_media_stuck, .kind = ADMIN_READ },
 	{ "media-retry", .run = admin_media_retry },
-	{ "retention", .run = admin_retention, .kind = ADMIN_READ },
+	{ "retention", .run = admin_retention, .kind = ADMIN_READ, .viewer = true },
 	{ "retention-ttl", .run = admin_retention_ttl },
 	{ "retention-minimum", .run = admin_retention_minimum },
 	{ "retention-consumer-hold", .run = admin_retention_consumer_hold },
@@ -710,30 +721,36 @@ static const struct admin_command commands[] = {
 	{ "auditor-list", .run = admin_auditor_list, .kind = ADMIN_READ },
 	{ "account-erase", .run = admin_account_erase },
 	{ "account-hold", .run = admin_account_hold },
-	{ "consumers", .run = admin_consumers, .kind = ADMIN_READ },
+	{ "consumers", .run = admin_consumers, .kind = ADMIN_READ, .viewer = true },
 	{ "consumer-seek", .run = admin_consumer_seek },
 	{ "consumer-pause", .run = admin_consumer_pause },
 	{ "consumer-resume", .run = admin_consumer_resume },
 	{ "consumer-delete", .run = admin_consumer_delete },
-	{ "push-status", .run = admin_push_status, .kind = ADMIN_READ },
+	{ "push-status", .run = admin_push_status, .kind = ADMIN_READ, .viewer = true },
 	{ "push-abandoned", .run = admin_push_abandoned, .kind = ADMIN_READ },
 	{ "push-retry", .run = admin_push_retry },
 	{ "push-test", .run = admin_push_test },
-	{ "scrub", .run = admin_scrub, .kind = ADMIN_READ },
+	{ "scrub", .run = admin_scrub, .kind = ADMIN_READ, .viewer_flag = "status" },
 	{ "repair", .run = admin_repair, .kind = ADMIN_REPAIR },
 	{ "verify", .run = admin_verify, .kind = ADMIN_READ },
 	{ "recovery-acknowledge", .run = handle_recovery_acknowledge, .kind = ADMIN_REPAIR },
-	{ "node-list", .run = admin_node_list, .kind = ADMIN_READ },
+	{ "node-list", .run = admin_node_list, .kind = ADMIN_READ, .viewer = true },
 	{ "node-set", .run = admin_node_set },
-	{ "placement", .run = admin_placement, .kind = ADMIN_READ },
-	{ "plan", .run = admin_plan, .kind = ADMIN_READ },
+	{ "placement", .run = admin_placement, .kind = ADMIN_READ, .viewer = true },
+	{ "plan", .run = admin_plan, .kind = ADMIN_READ, .viewer = true },
 	{ "shard-move", .run = admin_shard_move, .kind = ADMIN_REPAIR, .read_flag = "dry_run" },
 	{ "leaders-balance", .run = admin_leaders_balance, .kind = ADMIN_REPAIR,
 	  .read_flag = "dry_run" },
-	{ "config", .run = handle_config, .kind = ADMIN_READ },
-	{ "stats", .run = handle_stats, .kind = ADMIN_READ },
+	{ "config", .run = handle_config, .kind = ADMIN_READ, .viewer = true },
+	{ "stats", .run = handle_stats, .kind = ADMIN_READ, .viewer = true },
 	{ "token", .run = handle_token },
 };
+
+static bool is_permitted(const struct admin_req *r, const struct admin_command *command)
+{
+	return r->actor->role != ADMIN_ROLE_VIEWER || command->viewer ||
+	       (command->viewer_flag && json_is_true(json_object_get(r->in, command->viewer_flag)));
+}
 
 void admin_dispatch(struct admin_req *r)
 {
@@ -746,6 +763,12 @@ void admin_dispatch(struct admin_req *r)
 	}
 	for (i = 0; i < sizeof commands / sizeof commands[0]; i++) {
 		if (strcmp(name, commands[i].name) == 0) {
+			if (!is_permitted(r, &commands[i])) {
+				admin_fail(r, "forbidden",
+					   "cannot run \"%s\": %s is a read-only certificate", name,
+					   r->actor->name);
+				return;
+			}
 			r->command = &commands[i];
 			if (r->command->prepare)
 				r->command->prepare(r);

@@ -1,11 +1,19 @@
-/* Admin commands for the local process: certificate expiry, reloading and latency histograms. */
+/* Admin commands for the local process: certificate expiry, reloading, discovery and latency
+ * histograms. */
 #include "base/alloc.h"
+#include "base/codec/hex.h"
+#include "base/crypto/hash.h"
+#include "base/crypto/key_files.h"
+#include "base/crypto/secret.h"
 #include "base/metric.h"
+#include "base/os/addr.h"
+#include "consensus/cluster/node_table.h"
 #include "gateway/admin/admin_impl.h"
 #include "consensus/cluster/workers.h"
 #include "consensus/transport/peer.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 static json_t *cert_expiry_json(const struct admin_env *env)
 {
@@ -15,10 +23,51 @@ static json_t *cert_expiry_json(const struct admin_env *env)
 			 "gateway_expires", (json_int_t)gateway_info(env->gateway).cert_expires_s);
 }
 
+static void set_fingerprint(json_t *o, const char *name, const void *p, size_t n)
+{
+	static const char label[] = "quipu key fingerprint";
+	const struct hash_part parts[] = { { label, sizeof label }, { p, n } };
+	uint8_t sum[SHA256_LEN];
+	char text[17];
+
+	sha256_parts(parts, 2, sum);
+	hex_encode(text, sum, 8);
+	json_object_set_new(o, name, json_string(text));
+}
+
+/* Identifies what must be equal on all nodes. The keys that are loaded only at startup are read
+ * from their files, and omitted if this node has none. */
+static json_t *key_fingerprints_json(const struct admin_req *r)
+{
+	const struct admin_env *env = r->env;
+	static const enum key_kind kinds[] = { KEY_LOG, KEY_NUMBER, KEY_PUSH_ADDRESS };
+	const struct buf *denied = admin_denied_names(r);
+	struct buf jwks = BUF_INIT;
+	json_t *o = json_object();
+
+	token_keys_jwks(gateway_token_keys(env->gateway), &jwks);
+	set_fingerprint(o, "token.key", jwks.data, jwks.len);
+	buf_release(&jwks);
+	for (unsigned i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
+		struct key_file file = key_file_locate(env->conf, kinds[i]);
+		uint8_t key[32];
+		struct err e;
+
+		if (file.configured && !secret_load_key(file.path, key, false, env->rand, &e))
+			set_fingerprint(o, file.name, key, sizeof key);
+		explicit_bzero(key, sizeof key);
+	}
+	if (denied)
+		set_fingerprint(o, "admin.deny_file", denied->len ? denied->data : (uint8_t *)"",
+				denied->len);
+	return o;
+}
+
 void admin_certs(struct admin_req *r)
 {
 	json_t *o = cert_expiry_json(r->env);
 
+	json_object_set_new(o, "keys", key_fingerprints_json(r));
 	json_object_set_new(o, "now",
 			    json_integer((json_int_t)(clock_wall_ms(r->env->clock) / 1000)));
 	admin_ok(r, o);
@@ -32,6 +81,41 @@ void admin_reload(struct admin_req *r)
 		admin_fail(r, "rejected", "%s", e.msg);
 	else
 		admin_ok(r, cert_expiry_json(r->env));
+}
+
+/* Returns a node's peer address, or NULL. The node table is empty until the cluster has formed. */
+static const char *member_address(const struct admin_env *env, uint64_t id)
+{
+	const struct node_table *table = node_table_get(env->node);
+
+	if (table->epoch && table->rows[id].state == NODE_STATE_NONE)
+		return NULL;
+	return *table->rows[id].address ? table->rows[id].address : conf_peer_addr(env->conf, id);
+}
+
+/* Nodes do not exchange their admin addresses. Each node's admin port is assumed to be as far from
+ * its peer port as on this node, which covers both uniform ports and several nodes on one host. */
+void admin_members(struct admin_req *r)
+{
+	const struct conf *c = r->env->conf;
+	const char *own = conf_peer_addr(c, c->node.id);
+	json_t *list = json_array();
+	struct addr admin, self, peer;
+	bool known = own && !addr_parse(&admin, c->admin.listen, NULL) &&
+		     !addr_parse(&self, own, NULL);
+
+	for (uint64_t id = 1; known && id <= NODE_ID_MAX; id++) {
+		const char *address = member_address(r->env, id);
+
+		if (!address || addr_parse(&peer, address, NULL))
+			continue;
+		json_array_append_new(
+			list,
+			json_pack("{s:I,s:o}", "id", (json_int_t)id, "address",
+				  json_sprintf(strchr(peer.host, ':') ? "[%s]:%d" : "%s:%d",
+					       peer.host, peer.port + admin.port - self.port)));
+	}
+	admin_ok(r, json_pack("{s:o}", "members", list));
 }
 
 static json_t *buckets_json(const struct hist *h)

@@ -37,7 +37,8 @@ static json_t *request_payload(const struct admin_req *r, const char *action)
 {
 	json_t *o = new_payload(r->env, action, r->actor->name);
 
-	admin_set_uint(o, "uid", r->actor->uid);
+	if (r->actor->role == ADMIN_ROLE_LOCAL)
+		admin_set_uint(o, "uid", r->actor->uid);
 	json_object_set_new(o, "id", json_string(r->action->id));
 	return o;
 }

@@ -21,6 +21,9 @@ for variable in list(os.environ):
         del os.environ[variable]
     elif variable.lower().endswith("_proxy"):    # a proxy cannot reach this machine's loopback
         del os.environ[variable]
+# A saved context of the user must never direct a test's quipuctl to a real cluster.
+os.environ.pop("QUIPU_CONTEXT", None)
+os.environ["XDG_CONFIG_HOME"] = "/nonexistent"
 # Most tests send many messages to accounts that never reply, so these limits are disabled.
 # Regression tests also run against older builds (QUIPU_BUILD), which reject unknown settings,
 # so each setting is probed first.

@@ -75,11 +75,12 @@ struct cli_command {
 	/* If not 0, the position, from 1, of the first argument that is free text, such as a
 	 * message. From there on nothing is parsed as an option. See cli_parse(). */
 	int text_from;
+	int tag; /* for the program's own use */
 };
 
 /* Stores `fn` after checking that it has the function pointer type T. Each program chooses its
  * own handler type, and casts cli_command.handler back to T to call it. */
-#define CLI_HANDLER(T, fn) .handler = (void (*)(void)) _Generic((fn), T: (fn))
+#define CLI_HANDLER(T, fn) .handler = (void (*)(void)) _Generic((fn), T : (fn))
 
 /* Both tables end with a zeroed row. */
 struct cli_program {

@@ -407,7 +407,7 @@ static int back_up_cluster(struct backup_job *job)
 		return status;
 	if (backup_update_begin(job->store, ctl_string(job->cluster, "cluster_id"), &e))
 		return ctl_fail(job->c, ERR_INVALID, "", &e);
-	job->c->socket = job->c->sockets[job->node];
+	job->c->target = &ctl_cluster(job->c)->nodes[job->node];
 	if (ctl_await_checkpoints(job->c))
 		fputs("quipuctl: warning: the newest records have no signed checkpoint, so they "
 		      "cannot be verified from this backup; see quipuctl audit status\n",
@@ -442,6 +442,8 @@ int ctl_backup(struct ctl *c)
 
 	if (!c->to)
 		return cli_usage_error("option --to is required");
+	if (c->context)
+		return cli_usage_error("backup needs admin sockets; give them with --data");
 	if (backup_store_open(&job.store, &options, &e))
 		return ctl_fail(c, ERR_INVALID, "", &e);
 	job.shards = json_array();

@@ -110,7 +110,7 @@ static const struct cli_option options[] = {
 	  CLI_NUMBER(struct ctl, ttl_s, 1, TOKEN_TTL_LIMIT_S), .id = "invite-ttl" },
 	{ "gateway", 'g', "URL",
 	  "Gateway to store in the profile, as ws://HOST:PORT or wss://HOST:PORT. May be "
-	  "repeated (default: the node's listen address).",
+	  "repeated (default: those of the context, or a node's listen address).",
 	  CLI_CUSTOM(add_gateway) },
 	{ "home", 'H', "DIR", "Directory with one profile directory per user (default: ./people).",
 	  CLI_STRING(struct ctl, home) },
@@ -233,6 +233,7 @@ static const struct cli_option options[] = {
 };
 
 #define RUN(fn) CLI_HANDLER(ctl_handler *, fn)
+#define RUN_ON(scope, fn) RUN(fn), .tag = (scope) /* see enum ctl_scope */
 
 /* Definitions of the common arguments, which the help of each command repeats. */
 #define ABOUT_NODE "NODE is a node ID: the node.id setting of that node."
@@ -247,32 +248,43 @@ static const struct cli_option options[] = {
 	"node.keys directory. Afterwards, copy it to all nodes and run \"quipuctl reload\" on each."
 
 static const struct cli_command commands[] = {
-	{ "status", "", "Show the state of a node", RUN(ctl_status), .section = "Monitoring",
-	  .description = "Includes readiness, shard and session counts, disk usage and journal "
-			 "statistics.",
+	{ "status", "", "Show the state of a cluster or a node", RUN_ON(CTL_ALL_NODES, ctl_status),
+	  .section = "Monitoring",
+	  .description =
+		  "With a context or several --data options, prints one row per node and "
+		  "worker, and exits with status 4 if only some nodes respond. \"up\" is the "
+		  "view of the other nodes.\n"
+		  "For a single node, prints its readiness, shard and session counts, disk "
+		  "usage and journal statistics.",
 	  .example = "quipuctl status" },
-	{ "doctor", "", "Diagnose problems and suggest remedies", RUN(ctl_doctor),
-	  .description = "Checks connectivity, quorum, replicas, disks, clocks, certificates "
-			 "and settings, and changes nothing. Repeat --data or --socket to "
-			 "check several nodes. Exits with status 4 if there are warnings, or 5 "
-			 "if there are errors.",
+	{ "doctor", "", "Diagnose problems and suggest remedies", RUN_ON(CTL_ALL_NODES, ctl_doctor),
+	  .description =
+		  "Checks connectivity, quorum, replicas, disks, clocks, certificates "
+		  "and settings, and changes nothing. Checks all nodes of a context, or those "
+		  "given with --data. Exits with status 4 if there are warnings, or 5 if "
+		  "there are errors.",
 	  .example = "quipuctl doctor --data node1 --data node2 --data node3" },
-	{ "top", "", "Show throughput and latency every two seconds", RUN(ctl_top),
-	  .options = "once",
-	  .description = "Prints one row per node. Repeat --data or --socket to watch several "
-			 "nodes.\n"
+	{ "top", "", "Show throughput and latency every two seconds",
+	  RUN_ON(CTL_ALL_NODES, ctl_top), .options = "once",
+	  .description = "Prints one row per node of a context, or per --data option.\n"
 			 "\"deliv/s\" counts deliveries to clients, \"led\" the shards that "
 			 "the node leads, and \"faulty\" its corrupt replicas. \"behind\" is "
 			 "its largest replication lag, in Raft entries.",
 	  .example = "quipuctl top --data node1 --data node2" },
-	{ "stats", "", "Show a node's metrics", RUN(ctl_stats),
+	{ "stats", "", "Show a node's metrics", RUN_ON(CTL_EACH_NODE, ctl_stats),
 	  .description = "Metrics with variable labels are available only from /metrics.",
 	  .example = "quipuctl stats --json" },
 	{ "nodes", "", "Show which nodes are reachable from this node", RUN(ctl_nodes),
 	  .description = "Also shows how full each node's disk is. For membership states and "
 			 "replica counts, use \"quipuctl node list\".",
 	  .example = "quipuctl nodes" },
-	{ "shards", "[SHARD]", "Show the Raft state of this node's replicas", RUN(ctl_shards),
+	{ "workers", "", "List the connected gateway, push and media workers",
+	  RUN_ON(CTL_ALL_NODES, ctl_workers),
+	  .description = "A worker is a process without the log role. It should be connected to "
+			 "every node.",
+	  .example = "quipuctl workers" },
+	{ "shards", "[SHARD]", "Show the Raft state of this node's replicas",
+	  RUN_ON(CTL_EACH_NODE, ctl_shards),
 	  .description = "\"applied\", \"commit\" and \"last\" are Raft log indexes, and "
 			 "\"durable\" is the index of the last checkpoint. \"subs\" counts "
 			 "subscriptions.\n"
@@ -355,8 +367,8 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl leaders balance --wait" },
 	{ "transfer", "SHARD NODE", "Transfer a shard's leadership to another node",
 	  RUN(ctl_transfer),
-	  .description = "NODE is the ID of the new leader. Run this command on the node that "
-			 "currently leads the shard, which \"quipuctl leaders\" shows.",
+	  .description = "NODE is the ID of the new leader. Without a context, run this command "
+			 "on the node that leads the shard, which \"quipuctl leaders\" shows.",
 	  .example = "quipuctl transfer 3 2" },
 	{ "audit", "", "Show the state and the keys of the signed message log",
 	  .description = "The replicas of each shard sign checkpoints of its log. Auditors verify "
@@ -376,7 +388,7 @@ static const struct cli_command commands[] = {
 			 "needs the origin and the log key of every shard.",
 	  .example = "quipuctl audit keys" },
 	{ "audit rotate-key", "", "Replace the key with which this node cosigns checkpoints",
-	  RUN(ctl_audit_rotate_key),
+	  RUN_ON(CTL_ONE_NODE, ctl_audit_rotate_key),
 	  .description = "The replicas of each shard endorse the new key, so existing trust files "
 			 "remain valid. Rotate one node at a time, while all nodes are up.",
 	  .example = "quipuctl audit rotate-key" },
@@ -398,15 +410,17 @@ static const struct cli_command commands[] = {
 			 "not support it can no longer run in the cluster.",
 	  .example = "quipuctl feature raise" },
 
-	{ "config", "", "Show the settings of a running node", RUN(ctl_config),
+	{ "config", "", "Show the settings of a running node", RUN_ON(CTL_EACH_NODE, ctl_config),
 	  .section = "Node operation", .example = "quipuctl config" },
-	{ "config check", "FILE", "Validate a configuration file", RUN(ctl_config_check),
-	  .description = "Does not need a running node.",
+	{ "config check", "FILE", "Validate a configuration file",
+	  RUN_ON(CTL_NO_NODE, ctl_config_check), .description = "Does not need a running node.",
 	  .example = "quipuctl config check quipu.conf" },
-	{ "reload", "", "Reload TLS certificates and token signing keys", RUN(ctl_reload),
-	  .description = "Equivalent to sending SIGHUP to the node.",
+	{ "reload", "", "Reload certificates, keys and the deny list",
+	  RUN_ON(CTL_EACH_NODE, ctl_reload),
+	  .description =
+		  "Equivalent to sending SIGHUP to the node. With a context, reloads all log nodes.",
 	  .example = "quipuctl reload" },
-	{ "drain", "", "Shut a node down gracefully", RUN(ctl_drain),
+	{ "drain", "", "Shut a node down gracefully", RUN_ON(CTL_ONE_NODE, ctl_drain),
 	  .description = "The node transfers leadership of its shards, disconnects its clients "
 			 "and exits. Equivalent to sending SIGTERM. To move leadership off a "
 			 "node that keeps running, use \"quipuctl node drain\" instead.",
@@ -415,13 +429,13 @@ static const struct cli_command commands[] = {
 	  .description = "A node suspends the deletion of expired data when it cannot verify "
 			 "the time, so that a wrong clock does not delete data early." },
 	{ "clock status", "", "Show the system clock, the cluster time and their skew",
-	  RUN(ctl_clock_status),
+	  RUN_ON(CTL_EACH_NODE, ctl_clock_status),
 	  .description = "The cluster time is the time on which a majority of the nodes' "
 			 "clocks agrees. The expiry time is the time by which this node "
 			 "decides whether stored data has expired.",
 	  .example = "quipuctl clock status" },
 	{ "clock accept", "", "Trust this node's clock and resume the expiry of data",
-	  RUN(ctl_clock_accept),
+	  RUN_ON(CTL_ONE_NODE, ctl_clock_accept),
 	  .description = "A node suspends the expiry of stored data when it cannot verify the "
 			 "time, for example after a long downtime. Check that the system clock "
 			 "is correct before you run this command.",
@@ -439,7 +453,7 @@ static const struct cli_command commands[] = {
 			 "devices of the account.",
 	  .example = "quipuctl invite alice --gateway wss://chat.example.org:443" },
 	{ "introduce", "NAME NAME", "Add two invited users to each other's contacts",
-	  RUN(ctl_introduce), .options = "home",
+	  RUN_ON(CTL_NO_NODE, ctl_introduce), .options = "home",
 	  .description = "Both users must have been created with \"quipuctl invite\", and "
 			 "their profiles must be under the --home directory.",
 	  .example = "quipuctl introduce alice bob" },
@@ -558,16 +572,17 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl consumers delete acme/archive" },
 	{ "media", "", "Manage stored attachments and CDN uploads", .handler = NULL },
 	{ "media status", "", "Show media storage usage and the CDN upload backlog",
-	  RUN(ctl_media_status),
+	  RUN_ON(CTL_EACH_NODE, ctl_media_status),
 	  .description = "Object counts cover the shards that this node leads.",
 	  .example = "quipuctl media status" },
-	{ "media gc", "", "Start garbage collection of media objects", RUN(ctl_media_gc),
+	{ "media gc", "", "Start garbage collection of media objects",
+	  RUN_ON(CTL_EACH_NODE, ctl_media_gc),
 	  .description = "Deletes expired attachments in the background. A stored object that "
 			 "has no metadata record (an orphan) is deleted when two consecutive "
 			 "scans find it.",
 	  .example = "quipuctl media gc" },
 	{ "media verify", "", "Check that all media objects exist in storage",
-	  RUN(ctl_media_verify), .options = "checksums",
+	  RUN_ON(CTL_EACH_NODE, ctl_media_verify), .options = "checksums",
 	  .description = "Covers the shards that this node leads. Exits with status 4 if a "
 			 "shard did not respond, or 5 if an object is missing or corrupt.",
 	  .example = "quipuctl media verify --checksums" },
@@ -585,7 +600,7 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl media retry" },
 	{ "push", "", "Inspect, retry and test push notifications", .handler = NULL },
 	{ "push status", "", "Show the push providers and the notification backlog",
-	  RUN(ctl_push_status),
+	  RUN_ON(CTL_EACH_NODE, ctl_push_status),
 	  .description = "A provider is an external service that delivers push notifications. "
 			 "For each shard, \"backlog\" counts the log records that have not "
 			 "been processed yet. \"retrying\" and \"abandoned\" count the devices "
@@ -606,7 +621,7 @@ static const struct cli_command commands[] = {
 	  RUN(ctl_push_test), .description = ABOUT_ACCOUNT " " ABOUT_DEVICE,
 	  .example = "quipuctl push test 1f0c6a52d93be470 1" },
 
-	{ "backup", "", "Back up a running cluster", RUN(ctl_backup),
+	{ "backup", "", "Back up a running cluster", RUN_ON(CTL_ALL_NODES, ctl_backup),
 	  .section = "Backup and repair", .options = "to encryption-key rate backup-checksums",
 	  .description = "Copies a snapshot of every shard from a node that has a replica, and "
 			 "continues with another node if one fails. With local sockets, repeat "
@@ -615,32 +630,34 @@ static const struct cli_command commands[] = {
 			 "copied. " ABOUT_LOCATION,
 	  .example = "quipuctl backup --to /backup/quipu --encryption-key backup.key" },
 	{ "backup verify", "LOCATION", "Verify the size and checksum of every file in a backup",
-	  RUN(ctl_backup_verify), .options = "encryption-key",
+	  RUN_ON(CTL_NO_NODE, ctl_backup_verify), .options = "encryption-key",
 	  .description = "Does not need a running node. " ABOUT_LOCATION,
 	  .example = "quipuctl backup verify /backup/quipu" },
 	{ "backup download", "LOCATION DIR", "Make an unencrypted local copy of a backup",
-	  RUN(ctl_backup_download), .options = "encryption-key rate",
+	  RUN_ON(CTL_NO_NODE, ctl_backup_download), .options = "encryption-key rate",
 	  .description = "quipu-audit can read the copy. Repeating the command copies only new "
 			 "files. " ABOUT_LOCATION,
 	  .example = "quipuctl backup download /backup/quipu copy --encryption-key backup.key" },
-	{ "backup keygen", "FILE", "Generate a key for encrypting backups", RUN(ctl_backup_keygen),
+	{ "backup keygen", "FILE", "Generate a key for encrypting backups",
+	  RUN_ON(CTL_NO_NODE, ctl_backup_keygen),
 	  .description = "Never overwrites an existing file.",
 	  .example = "quipuctl backup keygen backup.key" },
-	{ "restore", "", "Create a node's data directory from a backup", RUN(ctl_restore),
+	{ "restore", "", "Create a node's data directory from a backup",
+	  RUN_ON(CTL_LOCAL_DISK, ctl_restore),
 	  .options = "from encryption-key restore-config epoch rate",
 	  .description = "Run this while the node is stopped. Its data directory must be "
 			 "empty. Restore all nodes from the same backup before you start any "
 			 "of them.",
 	  .example = "quipuctl restore --from /backup/quipu --config node1.conf" },
-	{ "scrub", "SHARD|node|all", "Check a node's files for corruption", RUN(ctl_scrub),
-	  .options = "scrub-wait",
+	{ "scrub", "SHARD|node|all", "Check a node's files for corruption",
+	  RUN_ON(CTL_EACH_NODE, ctl_scrub), .options = "scrub-wait",
 	  .description = "Reads the files and verifies their checksums. A shard number selects "
 			 "this node's replica of that shard, \"node\" selects the journal (the "
 			 "write-ahead log) and the metadata files, and \"all\" selects "
 			 "everything.",
 	  .example = "quipuctl scrub all --wait" },
 	{ "scrub status", "", "Show the progress and results of corruption checks",
-	  RUN(ctl_scrub_status), .options = "scrub-wait",
+	  RUN_ON(CTL_EACH_NODE, ctl_scrub_status), .options = "scrub-wait",
 	  .description = "Prints one row per replica on this node, and a row \"node\" for the "
 			 "journal and the metadata files. \"quipuctl scrub\" starts a check.",
 	  .example = "quipuctl scrub status" },
@@ -649,21 +666,22 @@ static const struct cli_command commands[] = {
 			 "shard or for \"all\" shards. Exits with status 4 if a replica did "
 			 "not respond, or 5 if the replicas differ.",
 	  .example = "quipuctl verify all" },
-	{ "repair", "SHARD", "Rebuild this node's replica from another node", RUN(ctl_repair),
-	  .options = "trust-replica",
+	{ "repair", "SHARD", "Rebuild this node's replica from another node",
+	  RUN_ON(CTL_ONE_NODE, ctl_repair), .options = "trust-replica",
 	  .description = "Replaces this node's copy of the shard with that of a healthy "
 			 "replica, even if no corruption was found. \"quipuctl shards\" shows "
 			 "the progress.",
 	  .example = "quipuctl repair 3" },
 	{ "unsafe-recover", "", "Recover from permanent quorum loss; may lose data",
-	  RUN(ctl_unsafe_recover), .options = "dead confirm recover-config dry-run",
+	  RUN_ON(CTL_LOCAL_DISK, ctl_unsafe_recover),
+	  .options = "dead confirm recover-config dry-run",
 	  .description = "Stop all surviving nodes and pass each one's directory with --data. "
 			 "Every shard that has lost its quorum continues from its most "
 			 "up-to-date surviving replica. Writes that reached only the dead nodes "
 			 "are lost. Nothing changes until you confirm the plan.",
 	  .example = "quipuctl unsafe-recover --data node1 --dead 2,3 --dry-run" },
 	{ "unsafe-recover acknowledge", "", "Clear the warning that an unsafe recovery leaves",
-	  RUN(ctl_unsafe_recover_acknowledge),
+	  RUN_ON(CTL_ONE_NODE, ctl_unsafe_recover_acknowledge),
 	  .description = "After \"quipuctl unsafe-recover\", \"quipuctl doctor\" warns that "
 			 "acknowledged writes may have been lost. Run this command on each "
 			 "recovered node after you have informed the affected users.",
@@ -671,7 +689,7 @@ static const struct cli_command commands[] = {
 
 	{ "cluster", "", "Set up a new cluster", .section = "Setup and remote access" },
 	{ "cluster init", "NAME [HOST...]", "Generate a cluster's keys, certificates and settings",
-	  RUN(ctl_cluster_init),
+	  RUN_ON(CTL_NO_NODE, ctl_cluster_init),
 	  .options = "cluster-dir nodes worker set public-gateway gateway-cert gateway-key admin "
 		     "in-place",
 	  .description =
@@ -687,24 +705,25 @@ static const struct cli_command commands[] = {
 	  .description = "A context holds a cluster's addresses and the paths of your certificate "
 			 "files. Contexts are stored in $XDG_CONFIG_HOME/quipu, by default "
 			 "~/.config/quipu." },
-	{ "context add", "NAME ADDRESS...", "Save a context and select it", RUN(ctl_context_add),
+	{ "context add", "NAME ADDRESS...", "Save a context and select it",
+	  RUN_ON(CTL_NO_NODE, ctl_context_add),
 	  .options = "cluster-ca cert key no-discovery public-gateway gateway-ca",
 	  .description = "Each ADDRESS is the admin.listen address of a node, as HOST:PORT. The "
 			 "other nodes are discovered through these.",
 	  .example =
 		  "quipuctl context add prod a:9082 --ca bundle.crt --cert me.crt --key me.key" },
 	{ "context use", "NAME", "Select the context that commands use by default",
-	  RUN(ctl_context_use), .example = "quipuctl context use prod" },
-	{ "context list", "", "List the saved contexts", RUN(ctl_context_list),
+	  RUN_ON(CTL_NO_NODE, ctl_context_use), .example = "quipuctl context use prod" },
+	{ "context list", "", "List the saved contexts", RUN_ON(CTL_NO_NODE, ctl_context_list),
 	  .example = "quipuctl context list" },
-	{ "context remove", "NAME", "Delete a saved context", RUN(ctl_context_remove),
-	  .description = "The certificate files are kept.",
+	{ "context remove", "NAME", "Delete a saved context",
+	  RUN_ON(CTL_NO_NODE, ctl_context_remove), .description = "The certificate files are kept.",
 	  .example = "quipuctl context remove prod" },
 
 	{ "ca", "", "Manage the cluster's private certificate authority",
 	  .section = "Certificates and keys",
 	  .description = "These commands work on local files and do not need a running node." },
-	{ "ca init", "CLUSTER", "Create a certificate authority", RUN(ctl_ca_init),
+	{ "ca init", "CLUSTER", "Create a certificate authority", RUN_ON(CTL_NO_NODE, ctl_ca_init),
 	  .options = "dir days overwrite",
 	  .description = "Writes the CA's certificate and key (ca.crt, ca.key) and the trust "
 			 "bundle for the nodes (bundle.crt) to the --dir directory. CLUSTER "
@@ -712,28 +731,28 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl ca init production" },
 	{ "ca issue", "", "Issue a certificate and its private key", .handler = NULL },
 	{ "ca issue node", "NODE", "Issue a certificate for connections between nodes",
-	  RUN(ctl_ca_issue_node), .options = "dir days overwrite",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_issue_node), .options = "dir days overwrite",
 	  .description = "Writes node-NODE.crt and node-NODE.key to the --dir directory, "
 			 "signed by the CA that \"quipuctl ca init\" created there.\n" ABOUT_NODE,
 	  .example = "quipuctl ca issue node 1" },
 	{ "ca issue worker", "NAME", "Issue a certificate for processes without the log role",
-	  RUN(ctl_ca_issue_worker), .options = "dir days overwrite",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_issue_worker), .options = "dir days overwrite",
 	  .description = "Writes worker-NAME.crt and worker-NAME.key to the --dir directory. Many "
 			 "processes may share them. They cannot take part in Raft.",
 	  .example = "quipuctl ca issue worker edge" },
 	{ "ca issue admin", "NAME", "Issue a certificate for remote administration",
-	  RUN(ctl_ca_issue_admin), .options = "dir days overwrite",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_issue_admin), .options = "dir days overwrite",
 	  .description = "Writes admin-NAME.crt and admin-NAME.key to the --dir directory, for "
 			 "\"quipuctl context add\". Their holder may run every command.",
 	  .example = "quipuctl ca issue admin alice --days 90" },
 	{ "ca issue viewer", "NAME", "Issue a certificate for read-only remote access",
-	  RUN(ctl_ca_issue_viewer), .options = "dir days overwrite",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_issue_viewer), .options = "dir days overwrite",
 	  .description = "Writes viewer-NAME.crt and viewer-NAME.key to the --dir directory, for "
 			 "\"quipuctl context add\". Their holder can see the state of the cluster, "
 			 "but no secrets and no data about users.",
 	  .example = "quipuctl ca issue viewer oncall" },
 	{ "ca issue gateway", "HOST...", "Issue the server certificate that clients verify",
-	  RUN(ctl_ca_issue_gateway), .options = "dir days overwrite",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_issue_gateway), .options = "dir days overwrite",
 	  .description = "Each HOST is a host name or an IP address to which clients connect. "
 			 "Writes gateway.crt and gateway.key to the --dir directory.",
 	  .example = "quipuctl ca issue gateway chat.example.org 192.0.2.10" },
@@ -741,44 +760,44 @@ static const struct cli_command commands[] = {
 	  .description = "Run \"begin\", \"switch\" and \"finish\" in that order. Each step "
 			 "prints which files to distribute before the next one." },
 	{ "ca rotate begin", "", "Create a new CA and add it to the trust bundle",
-	  RUN(ctl_ca_rotate_begin), .options = "dir days",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_rotate_begin), .options = "dir days",
 	  .description = "This is step 1 of 3 in replacing the CA. Afterwards, copy bundle.crt "
 			 "to every node, run \"quipuctl reload\" on each, and continue with "
 			 "\"quipuctl ca rotate switch\".",
 	  .example = "quipuctl ca rotate begin" },
 	{ "ca rotate switch", "", "Start signing certificates with the new CA",
-	  RUN(ctl_ca_rotate_switch), .options = "dir",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_rotate_switch), .options = "dir",
 	  .description = "This is step 2 of 3 in replacing the CA, after \"quipuctl ca rotate "
 			 "begin\". Afterwards, reissue and install every certificate, run "
 			 "\"quipuctl reload\" on each node, and continue with \"quipuctl ca "
 			 "rotate finish\".",
 	  .example = "quipuctl ca rotate switch" },
 	{ "ca rotate finish", "", "Remove the old CA from the trust bundle",
-	  RUN(ctl_ca_rotate_finish), .options = "dir",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_rotate_finish), .options = "dir",
 	  .description = "This is the last step in replacing the CA. It fails if a certificate "
 			 "in the --dir directory is still signed by the old CA. Afterwards, "
 			 "copy bundle.crt to every node and run \"quipuctl reload\" on each.",
 	  .example = "quipuctl ca rotate finish" },
-	{ "ca show", "", "List the certificates and their expiry dates", RUN(ctl_ca_show),
-	  .options = "dir", .example = "quipuctl ca show" },
+	{ "ca show", "", "List the certificates and their expiry dates",
+	  RUN_ON(CTL_NO_NODE, ctl_ca_show), .options = "dir", .example = "quipuctl ca show" },
 	{ "token-keys", "", "Rotate the key that signs access tokens",
 	  .description = "Run \"add\", \"switch\" and \"retire\" in that order. After each "
 			 "step, copy the key file to all nodes and run \"quipuctl reload\" on "
 			 "each. Users stay logged in." },
 	{ "token-keys add", "FILE", "Add a token key that verifies but does not sign yet",
-	  RUN(ctl_token_keys_add),
+	  RUN_ON(CTL_NO_NODE, ctl_token_keys_add),
 	  .description = "This is step 1 of 3 in rotating the key that signs access tokens. "
 			 "The next step is \"quipuctl token-keys switch\".\n" ABOUT_KEY_FILE,
 	  .example = "quipuctl token-keys add data/token.key" },
 	{ "token-keys switch", "FILE", "Start signing tokens with the newest key",
-	  RUN(ctl_token_keys_switch),
+	  RUN_ON(CTL_NO_NODE, ctl_token_keys_switch),
 	  .description = "This is step 2 of 3 in rotating the key that signs access tokens, "
 			 "after \"quipuctl token-keys add\". Tokens signed with older keys "
 			 "remain valid until you run \"quipuctl token-keys "
 			 "retire\".\n" ABOUT_KEY_FILE,
 	  .example = "quipuctl token-keys switch data/token.key" },
 	{ "token-keys retire", "FILE", "Remove all token keys except the signing key",
-	  RUN(ctl_token_keys_retire),
+	  RUN_ON(CTL_NO_NODE, ctl_token_keys_retire),
 	  .description = "This is the last step in rotating the key that signs access tokens. "
 			 "Tokens signed with the removed keys become invalid, so wait until "
 			 "they have expired.\n" ABOUT_KEY_FILE,

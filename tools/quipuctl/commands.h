@@ -12,6 +12,8 @@ typedef int ctl_handler(struct ctl *c);
 
 /* Monitoring */
 int ctl_status(struct ctl *c);
+int ctl_cluster_status(struct ctl *c); /* ctl_status() for several nodes */
+int ctl_workers(struct ctl *c);
 int ctl_doctor(struct ctl *c);
 int ctl_top(struct ctl *c);
 int ctl_stats(struct ctl *c);

@@ -29,21 +29,6 @@ int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
 	return CTL_UNREACHABLE;
 }
 
-int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[ADMIN_NAME_MAX],
-		 struct err *e)
-{
-	int rv = 0;
-
-	name[0] = 0;
-	if (!c->admin)
-		rv = admin_client_open(&c->admin, c->socket, e);
-	if (rv) {
-		json_decref(request);
-		return rv;
-	}
-	return admin_client_call(c->admin, ctl_add_claims(c, request), response, name, e);
-}
-
 int ctl_call(struct ctl *c, json_t *request, json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
@@ -53,8 +38,17 @@ int ctl_call(struct ctl *c, json_t *request, json_t **response)
 	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
 }
 
+static uint64_t json_label;
+
+void ctl_label_json(uint64_t node_id)
+{
+	json_label = node_id;
+}
+
 int ctl_print_json(json_t *o)
 {
+	if (json_label)
+		json_object_set_new(o, "node_id", json_integer((json_int_t)json_label));
 	json_dumpf(o, stdout, JSON_COMPACT);
 	putchar('\n');
 	json_decref(o);

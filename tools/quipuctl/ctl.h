@@ -4,7 +4,7 @@
 
 #include "base/cluster_limits.h"
 #include "base/err.h"
-#include "tools/lib/admin_client.h"
+#include "tools/lib/admin_cluster.h"
 #include "tools/lib/cli.h"
 
 #include <jansson.h>
@@ -32,15 +32,28 @@ struct ctl_list {
 	unsigned n;
 };
 
-/* The parsed command line and the connection to the node. */
+/* The nodes that a command uses when it runs with a context. It is the tag of the command's row. */
+enum ctl_scope {
+	CTL_ANY_NODE,	/* any reachable node, because the request concerns the whole cluster */
+	CTL_ONE_NODE,	/* the node that --node names */
+	CTL_EACH_NODE,	/* the handler runs once per node */
+	CTL_ALL_NODES,	/* the handler calls ctl_cluster(); several sockets are accepted too */
+	CTL_LOCAL_DISK, /* none, because the command opens data directories */
+	CTL_NO_NODE,
+};
+
+/* The parsed command line and the connections to the nodes. */
 struct ctl {
 	const char *command; /* its name, such as "node add" */
 	char **args;	     /* arguments after the command's name */
 	int n_args;
 	char *sockets[NODE_ID_MAX]; /* admin socket paths, from --data and --socket */
 	unsigned n_sockets;
-	const char *socket;	    /* sockets[0] */
-	struct admin_client *admin; /* connection to `socket`, opened by the first request */
+	const char *socket;	      /* sockets[0]; NULL with a context */
+	json_t *context;	      /* the selected context (remote/context.h), or NULL */
+	struct admin_cluster cluster; /* use ctl_cluster() */
+	bool discovered;
+	struct admin_node *target; /* receives the requests; NULL until the first one selects it */
 
 	/* Option values, documented in commands.c. Zero or NULL if absent and without a default. */
 	bool json, once, force, dry_run, wait, permanent, checksums, all;
@@ -58,6 +71,20 @@ struct ctl {
 	uint64_t rate_mib, ttl_s;
 	uint32_t epoch, days;
 };
+
+/* Determines the sockets or the context to use, without connecting. Returns CTL_OK, or prints the
+ * error and returns its exit status. */
+int ctl_select_cluster(struct ctl *c, bool use_contexts);
+
+/* Returns all nodes: the given sockets, the node that --node names, or the nodes of the context's
+ * cluster, including unreachable ones. With a context, the first call discovers them. */
+struct admin_cluster *ctl_cluster(struct ctl *c);
+
+/* Directs further requests to a node of the context. Fails like ctl_select_cluster(). */
+int ctl_select_node(struct ctl *c, uint64_t id);
+
+/* Prints node->error and returns its exit status. */
+int ctl_fail_node(const struct ctl *c, const struct admin_node *node);
 
 /* Returns a new request object for an admin command. Every function below that has a `request`
  * parameter takes ownership of it. */
@@ -88,6 +115,17 @@ int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
 
 /* Prints `o` as one line of JSON, releases it and returns CTL_OK. */
 int ctl_print_json(json_t *o);
+
+/* Makes ctl_print_json() add the field "node_id" from now on. */
+void ctl_label_json(uint64_t node_id);
+
+/* Interpret the response to "status", which may be NULL. */
+const char *ctl_node_state(const json_t *status);
+uint64_t ctl_disk_percent(const json_t *status);
+
+/* Merges one node's response to "workers", which may be NULL, into an array. The field "nodes" of
+ * each worker counts the responses that list it. */
+void ctl_merge_workers(json_t *merged, const json_t *response);
 
 /* These parse an argument. On failure they print a usage error and return false. */
 bool ctl_parse_account(const char *s, uint64_t *id);

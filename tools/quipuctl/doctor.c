@@ -44,19 +44,27 @@ void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severi
 		d->worst = severity;
 }
 
+/* Older versions have all roles, and do not report them. */
+bool doctor_has_role(const struct doctor_node *nd, const char *role)
+{
+	const char *roles = ctl_string(nd->status, "roles");
+
+	return !*roles || strstr(roles, role);
+}
+
 /* ---- Collecting node state --------------------------------------------------------------- */
 
-/* Stores a connection error without its leading socket path, which the finding shows anyway. */
+/* Stores a connection error without its leading address, which the finding shows anyway. */
 static void mark_unreachable(struct doctor_node *nd, const struct err *e)
 {
-	size_t n = strlen(nd->socket);
-	bool has_path = strncmp(e->msg, nd->socket, n) == 0 && e->msg[n] == ':';
+	size_t n = strlen(nd->address);
+	bool has_path = strncmp(e->msg, nd->address, n) == 0 && e->msg[n] == ':';
 
 	snprintf(nd->error, sizeof nd->error, "%.250s", has_path ? e->msg + n + 2 : e->msg);
 }
 
 /* Takes ownership of `request`. Sends nothing if the node is already marked unreachable. */
-static bool send_request(struct admin_client *a, struct doctor_node *nd, json_t *request,
+static bool send_request(struct admin_node *a, struct doctor_node *nd, json_t *request,
 			 json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
@@ -66,7 +74,7 @@ static bool send_request(struct admin_client *a, struct doctor_node *nd, json_t 
 		json_decref(request);
 		return false;
 	}
-	if (!admin_client_call(a, request, response, name, &e))
+	if (!admin_node_call(a, request, response, name, &e))
 		return true;
 	/* An error response, for example from an older version, shows that the node is
 	 * reachable. */
@@ -75,34 +83,34 @@ static bool send_request(struct admin_client *a, struct doctor_node *nd, json_t 
 	return false;
 }
 
-static bool fetch_state(struct admin_client *a, struct doctor_node *nd, const char *command,
+static bool fetch_state(struct admin_node *a, struct doctor_node *nd, const char *command,
 			json_t **response)
 {
 	return send_request(a, nd, ctl_request(command), response);
 }
 
 /* Sends a command whose failure or timeout does not mark the node unreachable. */
-static void fetch_optional_state(struct admin_client *a, struct doctor_node *nd,
-				 const char *command, json_t **response)
+static void fetch_optional_state(struct admin_node *a, struct doctor_node *nd, const char *command,
+				 json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
 	struct err e = { 0 };
 
 	if (!nd->error[0])
-		admin_client_call(a, ctl_request(command), response, name, &e);
+		admin_node_call(a, ctl_request(command), response, name, &e);
 }
 
-static void collect_node(struct doctor_node *nd, const char *socket)
+static void collect_node(struct admin_node *a, unsigned i, void *arg)
 {
-	struct admin_client *a = NULL;
-	struct err e = { 0 };
+	struct doctor_node *nd = &((struct doctor *)arg)->node[i];
 	uint64_t before, after;
 
-	if (admin_client_open(&a, socket, &e)) {
-		mark_unreachable(nd, &e);
+	nd->address = a->address;
+	if (a->error.code || admin_node_connect(a, &a->error)) {
+		mark_unreachable(nd, &a->error);
 		return;
 	}
-	admin_client_set_timeout(a, RESPONSE_TIMEOUT_MS);
+	a->timeout_ms = RESPONSE_TIMEOUT_MS;
 	before = clock_wall_ms(&clock_real);
 	if (fetch_state(a, nd, "status", &nd->status)) {
 		after = clock_wall_ms(&clock_real);
@@ -116,6 +124,7 @@ static void collect_node(struct doctor_node *nd, const char *socket)
 	fetch_state(a, nd, "stats", &nd->stats);
 	fetch_state(a, nd, "config", &nd->config);
 	fetch_state(a, nd, "certs", &nd->certs);
+	fetch_state(a, nd, "workers", &nd->workers);
 	/* The "status" field keeps this request from starting a scrub. */
 	send_request(a, nd, json_pack("{s:s,s:b}", "command", "scrub", "status", 1), &nd->scrub);
 	/* These commands query many shards, so they can time out when a shard has no leader. A
@@ -125,7 +134,6 @@ static void collect_node(struct doctor_node *nd, const char *socket)
 		fetch_optional_state(a, nd, "media", &nd->media);
 		fetch_optional_state(a, nd, "audit-status", &nd->audit);
 	}
-	admin_client_free(a);
 }
 
 static void release_node(struct doctor_node *nd)
@@ -140,6 +148,7 @@ static void release_node(struct doctor_node *nd)
 	json_decref(nd->push);
 	json_decref(nd->media);
 	json_decref(nd->audit);
+	json_decref(nd->workers);
 }
 
 /* ---- Output ------------------------------------------------------------------------------ */
@@ -187,10 +196,9 @@ int ctl_doctor(struct ctl *c)
 
 	d = xcalloc(1, sizeof *d);
 	d->findings = json_array();
-	for (i = 0; i < c->n_sockets; i++) {
-		d->node[d->n].socket = c->sockets[i];
-		collect_node(&d->node[d->n++], c->sockets[i]);
-	}
+	d->n = ctl_cluster(c)->n;
+	d->remote = c->context != NULL;
+	admin_cluster_for_each(ctl_cluster(c), collect_node, d);
 	doctor_run_checks(d);
 	sort_findings(d);
 	rv = status[d->worst];

@@ -6,6 +6,7 @@
 #include "base/cluster_limits.h"
 
 #include <jansson.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 enum doctor_check {
@@ -20,15 +21,17 @@ enum doctor_severity { DOCTOR_OK, DOCTOR_WARN, DOCTOR_ERROR };
 
 /* One node's responses to admin commands. A response is NULL if its command failed. */
 struct doctor_node {
-	const char *socket;
-	char error[256]; /* the connection error, or empty if the node was reachable */
+	const char *address; /* HOST:PORT, or the path of a socket */
+	char error[256];     /* the connection error, or empty if the node was reachable */
 	json_t *status, *nodes, *shards, *stats, *config, *certs, *scrub, *push, *media, *audit;
+	json_t *workers;
 	int64_t skew_ms; /* the node's clock minus the local clock, corrected for latency */
 };
 
 struct doctor {
 	struct doctor_node node[NODE_ID_LIMIT];
 	unsigned n;
+	bool remote;	  /* the paths in the nodes' settings are not on this machine */
 	json_t *findings; /* array of {id, severity, location, detail, meaning, action} */
 	enum doctor_severity worst;
 };
@@ -37,6 +40,9 @@ struct doctor {
 void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severity severity,
 		   const char *location, const char *fmt, ...)
 	__attribute__((format(printf, 5, 6)));
+
+/* Returns true if the node has a role such as "push". */
+bool doctor_has_role(const struct doctor_node *nd, const char *role);
 
 /* Check push notifications, media storage and checkpoints. Called by doctor_run_checks(). */
 void doctor_check_push(struct doctor *d);

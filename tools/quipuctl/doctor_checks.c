@@ -100,7 +100,7 @@ static void check_nodes(struct doctor *d, const struct membership *members)
 
 	for (i = 0; i < d->n; i++)
 		if (d->node[i].error[0])
-			doctor_report(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR, d->node[i].socket, "%s",
+			doctor_report(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR, d->node[i].address, "%s",
 				      d->node[i].error);
 	for (i = 1; i < NODE_ID_LIMIT; i++)
 		if (members->member[i] && !members->up[i])
@@ -427,7 +427,7 @@ static void check_key_permissions(struct doctor *d, struct doctor_node *nd, cons
 	const char *path = text_setting(nd, field);
 	struct stat st;
 
-	if (*path && stat(path, &st) == 0 && secret_is_exposed(path, st.st_mode))
+	if (!d->remote && *path && stat(path, &st) == 0 && secret_is_exposed(path, st.st_mode))
 		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
 			      "%s %s is accessible to other users (mode %04o); run chmod "
 			      "600 on it",
@@ -448,7 +448,9 @@ static void check_config(struct doctor *d, struct doctor_node *nd, const char *n
 	if (members > 1 && !*text_setting(nd, "tls.ca"))
 		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
 			      "peer connections are not encrypted because tls.ca is not set");
-	if (json_is_true(nested_field(nd->config, "config", "gateway.insecure")))
+	/* Without these roles, the port serves only health checks and metrics. */
+	if (json_is_true(nested_field(nd->config, "config", "gateway.insecure")) &&
+	    (doctor_has_role(nd, "gateway") || doctor_has_role(nd, "media")))
 		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
 			      "gateway.insecure is enabled, which is safe only behind a "
 			      "TLS proxy");
@@ -542,6 +544,48 @@ static void check_nodes_agree(struct doctor *d)
 	}
 }
 
+/* Compares each key with that of the first node that has it. */
+static void check_keys_agree(struct doctor *d)
+{
+	char name[24];
+
+	FOR_EACH_REACHABLE(d, nd) {
+		const char *file;
+		json_t *fingerprint;
+
+		json_object_foreach(json_object_get(nd->certs, "keys"), file, fingerprint) {
+			const struct doctor_node *first = d->node;
+
+			while (!nested_field(first->certs, "keys", file))
+				first++;
+			if (!json_equal(fingerprint, nested_field(first->certs, "keys", file)))
+				doctor_report(d, DOCTOR_KEYS_DIFFER, DOCTOR_ERROR,
+					      node_name(nd, name),
+					      "%s differs from that of node %" PRIu64, file,
+					      ctl_uint(first->status, "id"));
+		}
+	}
+}
+
+/* Every node lists the same workers, so the first one is enough. */
+static void check_worker_versions(struct doctor *d)
+{
+	FOR_EACH_REACHABLE(d, nd) {
+		const char *version = ctl_string(nd->status, "version");
+		json_t *w;
+		size_t i;
+
+		json_array_foreach(json_object_get(nd->workers, "workers"), i, w)
+			if (strcmp(ctl_string(w, "version"), version) != 0)
+				doctor_report(d, DOCTOR_VERSION, DOCTOR_WARN, ctl_string(w, "name"),
+					      "the worker runs version %s, but node %" PRIu64
+					      " runs %s",
+					      ctl_string(w, "version"), ctl_uint(nd->status, "id"),
+					      version);
+		return;
+	}
+}
+
 void doctor_run_checks(struct doctor *d)
 {
 	struct membership members;
@@ -566,6 +610,8 @@ void doctor_run_checks(struct doctor *d)
 		check_origin(d, nd, name);
 	}
 	check_nodes_agree(d);
+	check_keys_agree(d);
+	check_worker_versions(d);
 	check_leader_balance(d, &members);
 	doctor_check_push(d);
 	doctor_check_media(d);

@@ -31,7 +31,7 @@ static uint64_t count_abandoned(const struct doctor_node *nd)
 
 void doctor_check_push(struct doctor *d)
 {
-	const struct doctor_node *first = NULL;
+	const struct doctor_node *first = NULL, *sender = NULL;
 	struct doctor_node *nd;
 	char name[24];
 
@@ -53,15 +53,17 @@ void doctor_check_push(struct doctor *d)
 			doctor_report(d, DOCTOR_PUSH, DOCTOR_WARN, name,
 				      "a push notification is %" PRIu64 " s overdue",
 				      ctl_uint(nd->push, "lag_ms") / 1000);
-		if (first) {
-			if (strcmp(ctl_string(first->push, "settings"),
+		if (doctor_has_role(nd, "push")) {
+			sender = sender ? sender : nd;
+			if (strcmp(ctl_string(sender->push, "settings"),
 				   ctl_string(nd->push, "settings")) != 0)
 				doctor_report(
 					d, DOCTOR_PUSH_DIFFERS, DOCTOR_ERROR, name,
 					"the [push] settings differ from those of node %" PRIu64,
-					ctl_uint(first->status, "id"));
-			continue;
+					ctl_uint(sender->status, "id"));
 		}
+		if (first)
+			continue;
 		first = nd; /* every node reports all shards, so count only once */
 		if (count_abandoned(nd) >= ABANDONED_WARN)
 			doctor_report(d, DOCTOR_PUSH, DOCTOR_WARN, "cluster",

@@ -75,6 +75,8 @@ int ctl_status(struct ctl *c)
 	json_t *o;
 	int rv;
 
+	if (c->context ? !c->node_id : c->n_sockets > 1)
+		return ctl_cluster_status(c);
 	rv = ctl_call(c, ctl_request("status"), &o);
 	return rv ? rv : print_fields(c, o, NULL);
 }
@@ -198,13 +200,35 @@ int ctl_leaders(struct ctl *c)
 
 /* ---- Leadership transfer and shutdown ---------------------------------------------------- */
 
+static int select_leader(struct ctl *c, uint64_t shard)
+{
+	uint64_t leader;
+	struct err e;
+	json_t *o;
+	int rv = ctl_call(
+		c, json_pack("{s:s,s:I}", "command", "shards", "shard", (json_int_t)shard), &o);
+
+	if (rv)
+		return rv;
+	leader = ctl_uint(json_array_get(json_object_get(o, "shards"), 0), "leader");
+	json_decref(o);
+	if (leader)
+		return ctl_select_node(c, leader);
+	err_set(&e, ERR_NOT_LEADER, "cannot transfer shard %" PRIu64 ": it has no leader", shard);
+	return ctl_fail(c, e.code, "no-leader", &e);
+}
+
 int ctl_transfer(struct ctl *c)
 {
 	uint64_t shard, to;
+	int rv;
 
 	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &shard) ||
 	    !ctl_parse_number("NODE", c->args[1], 1, NODE_ID_MAX, &to))
 		return CTL_USAGE;
+	rv = c->context && !c->node_id ? select_leader(c, shard) : CTL_OK;
+	if (rv)
+		return rv;
 	return ctl_execute(c,
 			   json_pack("{s:s,s:I,s:I}", "command", "transfer", "shard",
 				     (json_int_t)shard, "to", (json_int_t)to),

@@ -16,17 +16,14 @@
 #define REFRESH_MS 2000
 #define ONCE_MS 1000
 #define RESPONSE_TIMEOUT_MS 3000 /* a slower node is shown as "down" */
-#define IDS_MAX 64		 /* node IDs are lower than this */
 
 /* One node's responses at one point in time. */
 struct sample {
 	uint64_t at_us; /* 0 if the node did not respond */
-	json_t *status, *stats, *histograms;
+	json_t *status, *stats, *histograms, *shards, *workers;
 };
 
 struct node_row {
-	const char *socket;
-	struct admin_client *admin;
 	struct sample previous, current;
 	uint64_t id; /* 0 until the node has responded once */
 };
@@ -34,7 +31,8 @@ struct node_row {
 struct top {
 	struct node_row node[NODE_ID_MAX];
 	unsigned n;
-	uint64_t lag[IDS_MAX]; /* largest replication lag per node ID, in entries */
+	uint64_t lag[NODE_ID_LIMIT]; /* largest replication lag per node ID, in entries */
+	json_t *workers;
 };
 
 /* ---- Sampling ---------------------------------------------------------------------------- */
@@ -44,26 +42,16 @@ static void release_sample(struct sample *s)
 	json_decref(s->status);
 	json_decref(s->stats);
 	json_decref(s->histograms);
+	json_decref(s->shards);
+	json_decref(s->workers);
 	memset(s, 0, sizeof *s);
 }
 
-static bool call_node(struct node_row *r, const char *command, json_t **response)
+static bool call_node(struct admin_node *node, const char *command, json_t **response)
 {
 	char name[ADMIN_NAME_MAX];
-	struct err e;
 
-	if (!r->admin) {
-		if (admin_client_open(&r->admin, r->socket, &e))
-			return false;
-		admin_client_set_timeout(r->admin, RESPONSE_TIMEOUT_MS);
-	}
-	if (!admin_client_call(r->admin, ctl_request(command), response, name, &e))
-		return true;
-	if (!name[0]) { /* a connection failure, not an error response */
-		admin_client_free(r->admin);
-		r->admin = NULL;
-	}
-	return false;
+	return !admin_node_call(node, ctl_request(command), response, name, &node->error);
 }
 
 /* Updates the followers' lag from the shards that the sampled node leads. */
@@ -79,30 +67,42 @@ static void update_lag(struct top *t, const json_t *shards)
 			uint64_t id = ctl_uint(v, "id"), last = ctl_uint(s, "last");
 			uint64_t match = ctl_uint(v, "match");
 
-			if (id < IDS_MAX && last > match && last - match > t->lag[id])
+			if (id < NODE_ID_LIMIT && last > match && last - match > t->lag[id])
 				t->lag[id] = last - match;
 		}
 	}
 }
 
-static void sample_node(struct top *t, struct node_row *r)
+static void sample_node(struct admin_node *node, unsigned i, void *arg)
 {
-	json_t *shards = NULL;
+	struct node_row *r = &((struct top *)arg)->node[i];
 
 	release_sample(&r->previous);
 	r->previous = r->current;
 	memset(&r->current, 0, sizeof r->current);
-	if (!call_node(r, "status", &r->current.status) ||
-	    !call_node(r, "stats", &r->current.stats)) {
+	node->timeout_ms = RESPONSE_TIMEOUT_MS;
+	if (!call_node(node, "status", &r->current.status) ||
+	    !call_node(node, "stats", &r->current.stats)) {
 		release_sample(&r->current);
 		return;
 	}
 	r->current.at_us = clock_us(&clock_real);
 	r->id = ctl_uint(r->current.status, "id");
-	call_node(r, "histograms", &r->current.histograms); /* optional */
-	if (call_node(r, "shards", &shards))
-		update_lag(t, shards);
-	json_decref(shards);
+	/* These are optional. */
+	call_node(node, "histograms", &r->current.histograms);
+	call_node(node, "shards", &r->current.shards);
+	call_node(node, "workers", &r->current.workers);
+}
+
+static void sample_cluster(struct top *t, struct admin_cluster *cluster)
+{
+	admin_cluster_for_each(cluster, sample_node, t);
+	memset(t->lag, 0, sizeof t->lag);
+	json_array_clear(t->workers);
+	for (unsigned i = 0; i < t->n; i++) {
+		update_lag(t, t->node[i].current.shards);
+		ctl_merge_workers(t->workers, t->node[i].current.workers);
+	}
 }
 
 /* ---- Statistics -------------------------------------------------------------------------- */
@@ -171,23 +171,6 @@ static double interval_p99(const struct node_row *r, const char *name)
 	return ms;
 }
 
-static const char *state_name(const struct node_row *r)
-{
-	if (!r->current.at_us)
-		return "down";
-	if (json_is_true(json_object_get(r->current.status, "draining")))
-		return "draining";
-	return json_is_true(json_object_get(r->current.status, "ready")) ? "ready" : "not ready";
-}
-
-static uint64_t disk_percent(const struct node_row *r)
-{
-	const json_t *d = json_object_get(r->current.status, "disk");
-	uint64_t size = ctl_uint(d, "size_bytes"), left = ctl_uint(d, "free_bytes");
-
-	return size && left <= size ? (size - left) * 100 / size : 0;
-}
-
 /* ---- Output ------------------------------------------------------------------------------ */
 
 static void add_number_cell(struct table *t, double v, int digits)
@@ -206,7 +189,7 @@ static void show_row(struct top *t, struct table *out, const struct node_row *r)
 		table_cell(out, "%" PRIu64, r->id);
 	else
 		table_cell(out, "?");
-	table_cell(out, "%s", state_name(r));
+	table_cell(out, "%s", ctl_node_state(r->current.status));
 	if (!r->current.at_us) {
 		unsigned i;
 
@@ -221,10 +204,11 @@ static void show_row(struct top *t, struct table *out, const struct node_row *r)
 		table_cell(out, "%" PRIu64, get_stat(&r->current, "connections"));
 		table_cell(out, "%" PRIu64 "/%" PRIu64, ctl_uint(r->current.status, "led"),
 			   ctl_uint(r->current.status, "shards"));
-		table_cell(out, "%" PRIu64 "%% %s", disk_percent(r), ctl_string(disk, "level"));
+		table_cell(out, "%" PRIu64 "%% %s", ctl_disk_percent(r->current.status),
+			   ctl_string(disk, "level"));
 		table_cell(out, "%" PRIu64, ctl_uint(r->current.status, "faulty"));
 	}
-	table_cell(out, "%" PRIu64, r->id < IDS_MAX ? t->lag[r->id] : 0);
+	table_cell(out, "%" PRIu64, r->id < NODE_ID_LIMIT ? t->lag[r->id] : 0);
 }
 
 static void show_table(struct top *t, FILE *f, const char *hint)
@@ -242,7 +226,11 @@ static void show_table(struct top *t, FILE *f, const char *hint)
 		acks += a > 0 ? a : 0;
 	}
 	table_print(&out, f);
-	fprintf(f, "%.0f acks/s in total%s\n", acks, hint);
+	fprintf(f, "%.0f acks/s in total", acks);
+	if (json_array_size(t->workers))
+		fprintf(f, ", not counting the clients of %zu connected workers",
+			json_array_size(t->workers));
+	fprintf(f, "%s\n", hint);
 }
 
 static void set_number_or_null(json_t *o, const char *name, double v)
@@ -257,7 +245,8 @@ static int show_json(struct top *t)
 
 	for (i = 0; i < t->n; i++) {
 		struct node_row *r = &t->node[i];
-		json_t *o = json_pack("{s:I,s:s}", "id", (json_int_t)r->id, "state", state_name(r));
+		json_t *o = json_pack("{s:I,s:s}", "id", (json_int_t)r->id, "state",
+				      ctl_node_state(r->current.status));
 
 		set_number_or_null(o, "acks_s", counter_rate(r, "acks"));
 		set_number_or_null(o, "sends_s", counter_rate(r, "sends"));
@@ -270,15 +259,16 @@ static int show_json(struct top *t)
 				json_integer((json_int_t)get_stat(&r->current, "connections")));
 			json_object_set(o, "led", json_object_get(r->current.status, "led"));
 			json_object_set(o, "faulty", json_object_get(r->current.status, "faulty"));
-			json_object_set_new(o, "disk_percent",
-					    json_integer((json_int_t)disk_percent(r)));
+			json_object_set_new(
+				o, "disk_percent",
+				json_integer((json_int_t)ctl_disk_percent(r->current.status)));
 		}
 		json_object_set_new(
 			o, "behind",
-			json_integer((json_int_t)(r->id < IDS_MAX ? t->lag[r->id] : 0)));
+			json_integer((json_int_t)(r->id < NODE_ID_LIMIT ? t->lag[r->id] : 0)));
 		json_array_append_new(rows, o);
 	}
-	ctl_print_json(json_pack("{s:b,s:o}", "ok", 1, "nodes", rows));
+	ctl_print_json(json_pack("{s:b,s:o,s:O}", "ok", 1, "nodes", rows, "workers", t->workers));
 	return fflush(stdout) ? CTL_FAILED : CTL_OK;
 }
 
@@ -302,22 +292,24 @@ static int redraw(struct top *t)
 int ctl_top(struct ctl *c)
 {
 	bool tty = isatty(1) && !c->json && !c->once, any_reachable = false;
+	struct admin_cluster *cluster = ctl_cluster(c);
 	struct top *t;
 	unsigned i;
 	int rv = CTL_OK;
 
 	t = xcalloc(1, sizeof *t);
-	for (; t->n < c->n_sockets; t->n++)
-		t->node[t->n].socket = c->sockets[t->n];
+	t->workers = json_array();
+	for (; t->n < cluster->n; t->n++)
+		t->node[t->n].id = cluster->nodes[t->n].id;
 	if (tty)
 		fputs("\033[2J", stdout);
-	for (i = 0; i < t->n; i++)
-		sample_node(t, &t->node[i]);
+	sample_cluster(t, cluster);
+	for (i = 0; c->context && i < t->n; i++)
+		if (!t->node[i].current.at_us)
+			fprintf(stderr, "quipuctl: %s\n", cluster->nodes[i].error.msg);
 	do {
 		poll(NULL, 0, c->once ? ONCE_MS : REFRESH_MS);
-		memset(t->lag, 0, sizeof t->lag);
-		for (i = 0; i < t->n; i++)
-			sample_node(t, &t->node[i]);
+		sample_cluster(t, cluster);
 		if (c->json)
 			rv = show_json(t);
 		else if (tty)
@@ -331,8 +323,8 @@ int ctl_top(struct ctl *c)
 		any_reachable |= t->node[i].current.at_us != 0;
 		release_sample(&t->node[i].previous);
 		release_sample(&t->node[i].current);
-		admin_client_free(t->node[i].admin);
 	}
+	json_decref(t->workers);
 	free(t);
 	return rv || any_reachable ? rv : CTL_UNREACHABLE;
 }

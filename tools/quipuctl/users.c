@@ -131,7 +131,18 @@ static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 	return rv;
 }
 
-/* Returns the URL of the node's own gateway in *url, which the caller frees. */
+/* Returns the URL of the node's own gateway, which the caller frees. A remote node that listens on
+ * all interfaces is reached under the same host name as its admin port. */
+static char *node_gateway_url(const struct ctl *c, const char *listen, bool tls)
+{
+	const char *host = listen, *port = strrchr(listen, ':');
+
+	if (c->context && (!strncmp(listen, "0.0.0.0:", 8) || !strncmp(listen, "[::]:", 5)))
+		host = c->target->address;
+	return xasprintf("%s://%.*s%s", tls ? "wss" : "ws",
+			 port ? (int)(strrchr(host, ':') - host) : 0, host, port ? port : "");
+}
+
 static int find_node_gateway(struct ctl *c, char **url)
 {
 	json_t *o, *conf = NULL;
@@ -139,15 +150,33 @@ static int find_node_gateway(struct ctl *c, char **url)
 
 	if (rv)
 		return rv;
-	rv = ctl_call(c, ctl_request("config"), &conf);
-	if (rv == CTL_OK) {
-		bool tls = *ctl_string(json_object_get(conf, "config"), "gateway.tls_cert");
-
-		*url = xasprintf("%s://%s", tls ? "wss" : "ws", ctl_string(o, "listen"));
-	}
+	if (*ctl_string(o, "roles") && !strstr(ctl_string(o, "roles"), "gateway"))
+		rv = cli_usage_error(
+			"this node has no gateway role; name a gateway with --gateway");
+	else
+		rv = ctl_call(c, ctl_request("config"), &conf);
+	if (rv == CTL_OK)
+		*url = node_gateway_url(
+			c, ctl_string(o, "listen"),
+			*ctl_string(json_object_get(conf, "config"), "gateway.tls_cert"));
 	json_decref(conf);
 	json_decref(o);
 	return rv;
+}
+
+/* Takes the defaults of --gateway and --ca from the context. Its CA belongs to its gateways. */
+static void use_context_gateways(struct ctl *c)
+{
+	json_t *url;
+	size_t i;
+
+	if (c->n_gateways)
+		return;
+	json_array_foreach(json_object_get(c->context, "gateways"), i, url)
+		if (json_is_string(url) && c->n_gateways < CTL_GATEWAYS_MAX)
+			c->gateway[c->n_gateways++] = json_string_value(url);
+	if (!c->ca)
+		c->ca = json_string_value(json_object_get(c->context, "gateway_ca"));
 }
 
 static int issue_token(struct ctl *c, uint64_t id, uint64_t device, json_t **response)
@@ -389,6 +418,7 @@ int ctl_invite(struct ctl *c)
 	if (!user_name_valid(c->args[0]))
 		return cli_usage_error("invalid NAME: use only letters, digits and dashes");
 	home = xasprintf("%s/%s", c->home, c->args[0]);
+	use_context_gateways(c);
 	rv = open_for_invite(c, home, &q);
 	if (rv == CTL_OK)
 		rv = set_up_user(c, q, c->args[0], home);

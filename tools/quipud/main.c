@@ -549,7 +549,7 @@ static void catch_signals(struct quipud *q)
 /* ---- descriptors ------------------------------------------------------------- */
 
 #define FDS_PER_SHARD 24     /* state store, segments and directory syncs */
-#define FDS_OTHER 96	     /* peers, admin socket, threads and temporary files */
+#define FDS_OTHER 160	     /* peers, admin clients, threads and temporary files */
 #define FDS_PER_TLS_CLIENT 3 /* the client's socket and the TLS proxy's socket pair */
 
 /* Once a process has threads, Linux waits for an RCU grace period whenever its descriptor table

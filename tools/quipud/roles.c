@@ -86,12 +86,15 @@ int roles_reload(struct roles *r, struct err *e)
 	struct tls_files files = { .ca = c->tls.ca, .cert = c->tls.cert, .key = c->tls.key };
 	struct gateway_credentials credentials;
 	struct tls_ctx *kafka_tls = NULL;
+	struct admin_access *admin_access = NULL;
 	int rv;
 
 	cert_watch_reset(&r->certs, c);
 	rv = gateway_credentials_load(&credentials, c, e);
 	if (!rv)
 		rv = kafka_port_load_tls(&kafka_tls, c, e);
+	if (!rv && r->admin)
+		rv = admin_access_load(&admin_access, c, e);
 	if (!rv)
 		rv = push_reload(r->push, e);
 	if (!rv && r->media)
@@ -103,6 +106,7 @@ int roles_reload(struct roles *r, struct err *e)
 	if (rv) {
 		gateway_credentials_release(&credentials);
 		tls_ctx_free(kafka_tls);
+		admin_access_free(admin_access);
 		metric_add(M_CERT_RELOADS_FAILED, 1);
 		log_event(LOG_ERROR, "certs_reload_failed", "reason=%s", log_quote(e->msg));
 		return rv;
@@ -111,6 +115,7 @@ int roles_reload(struct roles *r, struct err *e)
 		admin_record_token_keys(&r->admin_env, credentials.keys);
 	gateway_set_credentials(r->gateway, credentials);
 	kafka_port_set_tls(r->kafka, kafka_tls);
+	admin_set_access(r->admin, admin_access);
 	metric_add(M_CERT_RELOADS, 1);
 	log_event(LOG_INFO, "certs_reloaded",
 		  "peer_expires=%" PRIu64 " gateway_expires=%" PRIu64 " token_keys=%u",

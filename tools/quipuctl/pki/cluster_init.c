@@ -36,9 +36,10 @@
 
 struct host {
 	char name[ADDR_HOST_MAX];
-	unsigned id;	   /* 0 for a worker */
-	const char *roles; /* of a worker */
-	struct buf conf;   /* the text of quipud.conf */
+	unsigned id;	       /* 0 for a worker */
+	const char *roles;     /* of a worker */
+	unsigned gateway_port; /* 0 without the gateway role */
+	struct buf conf;       /* the text of quipud.conf */
 };
 
 struct plan {
@@ -155,6 +156,7 @@ static int plan_conf(const struct plan *p, struct host *h, struct err *e)
 	struct conf *conf = xmalloc(sizeof *conf);
 	const char *kind = h->id ? "node" : "worker";
 	json_t *s = json_object();
+	struct addr gateway;
 	int rv = 0;
 
 	conf_init(conf);
@@ -184,6 +186,9 @@ static int plan_conf(const struct plan *p, struct host *h, struct err *e)
 		rv = conf_parse(conf, (const char *)h->conf.data, h->conf.len, "quipud.conf", e);
 	if (!rv)
 		rv = conf_check(conf, e);
+	if (!rv && conf_has_role(conf, ROLE_GATEWAY) &&
+	    !addr_parse(&gateway, conf->gateway.listen, e))
+		h->gateway_port = gateway.port;
 	json_decref(s);
 	free(conf);
 	free(etc);
@@ -466,6 +471,21 @@ static int write_host(const struct plan *p, const struct host *h, struct err *e)
 	return rv ? rv : write_host_keys(p, h, e);
 }
 
+/* Returns the --gateway URLs, or else those of the hosts with the gateway role. */
+static json_t *gateway_urls(const struct plan *p)
+{
+	json_t *urls = ctl_string_array(p->c->gateway, p->c->n_gateways);
+
+	for (unsigned i = 0; !p->c->n_gateways && i < p->n_hosts; i++) {
+		char *address = join_address(p->hosts[i].name, p->hosts[i].gateway_port);
+
+		if (p->hosts[i].gateway_port && json_array_size(urls) < CTL_GATEWAYS_MAX)
+			json_array_append_new(urls, json_sprintf("wss://%s", address));
+		free(address);
+	}
+	return urls;
+}
+
 /* Without hosts, the context has one loopback port per node, for `kubectl port-forward`. */
 static int save_context(const struct plan *p, struct err *e)
 {
@@ -485,8 +505,7 @@ static int save_context(const struct plan *p, struct err *e)
 				     "discover", p->n_hosts > 0, "ca", ca, "cert",
 				     output_path(cert, p, "pki/%s.crt", p->admin.file), "key",
 				     output_path(key, p, "pki/%s.key", p->admin.file), "gateways",
-				     ctl_string_array(p->c->gateway, p->c->n_gateways),
-				     "gateway_ca", *p->gateway.file ? ca : NULL),
+				     gateway_urls(p), "gateway_ca", *p->gateway.file ? ca : NULL),
 			   e);
 }
 
