@@ -21,9 +21,9 @@ class Server(socketserver.ThreadingTCPServer):
     """Serves on loopback within a `with` block. `requests` lists what the handlers have seen."""
     daemon_threads = True
 
-    def __init__(self, handler, upstream, host="127.0.0.1", tls=None):
+    def __init__(self, handler, upstream, host="127.0.0.1", tls=None, port=0):
         self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        super().__init__((host, 0), handler)
+        super().__init__((host, port), handler)
         self.upstream, self.tls, self.requests = upstream, tls, []
         self.port = self.server_address[1]
         self.address = f"[{host}]:{self.port}" if ":" in host else f"{host}:{self.port}"

@@ -1,4 +1,4 @@
-"""Runs nginx with one of the example configurations in docs/operations."""
+"""Runs nginx with one of the configurations in the source tree."""
 
 import contextlib
 import os
@@ -16,18 +16,32 @@ def free_port():
         return s.getsockname()[1]
 
 
-@contextlib.contextmanager
-def nginx(work_dir, name, *changes):
-    """Runs nginx with docs/operations/NAME and yields its address.
+def is_listening(process, port):
+    """Returns whether `port` accepts connections on loopback. Fails if `process` has exited."""
+    assert process.poll() is None, process.stderr and process.stderr.read()
+    with socket.socket() as s:
+        return s.connect_ex(("127.0.0.1", port)) == 0
+
+
+def edited(path, port, changes):
+    """Returns the text of a file after `changes`.
 
     Each change is a (pattern, replacement) pair that must match exactly once. "PORT" in a
-    replacement stands for nginx's port.
+    replacement stands for `port`.
     """
-    port = free_port()
-    conf = (ROOT / "docs/operations" / name).read_text()
+    text = path.read_text()
     for pattern, replacement in changes:
-        conf, n = re.subn(pattern, replacement.replace("PORT", str(port)), conf)
+        text, n = re.subn(pattern, replacement.replace("PORT", str(port)), text)
         assert n == 1, pattern
+    return text
+
+
+@contextlib.contextmanager
+def nginx(work_dir, name, *changes):
+    """Runs nginx with an edited() file, and yields its address. `name` is an absolute path, or
+    relative to docs/operations."""
+    port = free_port()
+    conf = edited(ROOT / "docs/operations" / name, port, changes)
     temp_paths = "".join(f"{name}_temp_path {work_dir}/{name};" for name in
                          ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     (work_dir / "conf").write_text(
@@ -38,11 +52,7 @@ def nginx(work_dir, name, *changes):
     process = subprocess.Popen(["nginx", "-c", work_dir / "conf", "-p", work_dir, *user],
                                stderr=subprocess.PIPE)
     try:
-        def is_listening():
-            assert process.poll() is None, process.stderr.read()
-            with socket.socket() as s:
-                return s.connect_ex(("127.0.0.1", port)) == 0
-        until(is_listening, "nginx to listen")
+        until(lambda: is_listening(process, port), "nginx to listen")
         yield f"127.0.0.1:{port}"
     finally:
         process.terminate()

@@ -78,7 +78,8 @@ class Browser:
 class Service:
     """Responds with `status` and queues (path, headers, body) of each message in `received`."""
 
-    def __init__(self):
+    def __init__(self, host="127.0.0.1", tls=None):
+        """With `tls`, an ssl.SSLContext, the service uses HTTPS."""
         self.status, self.received = 201, queue.Queue()
         service = self
 
@@ -95,9 +96,11 @@ class Service:
             def log_message(self, *_):
                 pass
 
-        self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.server = ThreadingHTTPServer((host, 0), Handler)
         self.server.daemon_threads = True
-        self.url = f"http://127.0.0.1:{self.server.server_port}"
+        if tls:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://{host}:{self.server.server_port}"
         self.thread = Thread(target=self.server.serve_forever)
         self.thread.start()
 

@@ -184,11 +184,14 @@ class Node:
             self._admin = Admin(self.data)
         return self._admin(command, **fields)
 
-    def _clear_process(self):
-        self.port = None
+    def close_admin(self):
         if self._admin:
             self._admin.close()
-        self._admin = self.process = None
+        self._admin = None
+
+    def _clear_process(self):
+        self.close_admin()
+        self.port = self.process = None
 
     def kill(self):
         """Kills the process with SIGKILL."""
