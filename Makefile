@@ -59,6 +59,7 @@ LIBDIR ?= $(PREFIX)/lib
 SEEDS ?= 60
 FUZZ_SECONDS ?= 120
 CORPUS ?= ../shared/data/sms-en.tsv.gz
+ISTIO_CRDS ?= ../shared/data/istio-crds.yaml
 
 # Build in parallel by default. A recursive make uses its parent's job server.
 ifeq ($(MAKELEVEL)$(filter -j% --jobserver%,$(MAKEFLAGS)),0)
@@ -318,6 +319,8 @@ mutants: $(B)/quipu-sim
 interop: programs $(PEERS:%=$(B)/%) setup-interop
 	$(RUN_TESTS) interop
 .PHONY: test-deploy
+test-deploy: export QUIPU_CORPUS = $(abspath $(CORPUS))
+test-deploy: export QUIPU_ISTIO_CRDS = $(abspath $(ISTIO_CRDS))
 test-deploy: programs $(WEB:%=%-tests) setup-deploy
 	$(RUN_TESTS) deploy
 MINUTES ?= 30

@@ -27,6 +27,8 @@ export default defineConfig({
             '--disable-gpu',
             '--use-fake-device-for-media-stream=device-count=2',
             '--allow-loopback-in-peer-connection',
+            // The deployments that tests/deploy starts have certificates from a temporary CA.
+            ...(process.env.QUIPU_WEB_URL ? ['--ignore-certificate-errors'] : []),
           ],
         },
       },

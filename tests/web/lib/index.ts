@@ -4,7 +4,7 @@ import type { BrowserContext, BrowserContextOptions, LaunchOptions } from '@play
 import fs from 'node:fs';
 import path from 'node:path';
 import { Device } from './device';
-import { Server, Terminal, type Settings } from './server';
+import { ExternalServer, Server, Terminal, type Settings } from './server';
 
 export { expect };
 export * from './chat';
@@ -71,7 +71,8 @@ export const test = base.extend<Fixtures, { server: Server }>({
   // The fixtures below start the node again, in case an earlier test left it stopped.
   server: [
     async ({}, use) => {
-      const server = new Server();
+      const { QUIPU_WEB_URL: url, QUIPU_SMS_LOG: smsLog } = process.env;
+      const server = url ? new ExternalServer(url, smsLog!) : new Server();
       await use(await server.start());
       await server.close();
     },

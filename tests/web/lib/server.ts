@@ -167,11 +167,15 @@ export class Server {
     return `+1202555${1000 + this.numbers++}`;
   }
 
+  protected smsLogs(): string[] {
+    return this.nodes.map((node) => path.join(node.data, 'sms.log'));
+  }
+
   /** Waits for a verification code for `number`, and returns the latest one. */
   async smsCode(number: string): Promise<string> {
     const latest = () =>
-      this.nodes
-        .flatMap((node) => fs.readFileSync(path.join(node.data, 'sms.log'), 'utf8').split('\n'))
+      this.smsLogs()
+        .flatMap((file) => fs.readFileSync(file, 'utf8').split('\n'))
         .filter((line) => line.includes(`"${number}"`))
         .map((line) => JSON.parse(line))
         .sort((a, b) => a.time - b.time)
@@ -184,6 +188,22 @@ export class Server {
   logs(): string {
     const servers = this.programs.filter(({ child }) => child.spawnargs[3].endsWith('/quipud'));
     return servers.map((program) => program.stderr).join('\n');
+  }
+}
+
+/** A deployment that another program runs. `smsLog` has the format of a node's sms.log. */
+export class ExternalServer extends Server {
+  constructor(
+    url: string,
+    private smsLog: string,
+  ) {
+    super();
+    this.url = url;
+    this.nodes.length = 0;
+  }
+
+  protected override smsLogs(): string[] {
+    return [this.smsLog];
   }
 }
 
