@@ -36,8 +36,8 @@ struct admin_command {
 	enum admin_command_kind kind;
 	/* Optional: a request field, such as "dry_run", that makes it an ADMIN_READ if true. */
 	const char *read_flag;
-	/* Viewers may run it. Set this only for an ADMIN_READ that starts no work, and whose
-	 * response has no secret and no data about an individual user. */
+	/* Viewers may run it. Set this only for an ADMIN_READ that starts no background work,
+	 * and whose response has no secret and no data about an individual user. */
 	bool viewer;
 	/* Optional: a request field that allows the command to viewers if it is true. */
 	const char *viewer_flag;

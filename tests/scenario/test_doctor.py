@@ -207,6 +207,15 @@ def uneven(responses):
         responses[n]["status"]["led"] = led
 
 
+def other_log_key(responses):
+    responses[1]["certs"]["keys"] = {"log.key": "01"}
+    responses[3]["certs"]["keys"] = {"log.key": "02", "number.key": "03"}
+
+
+def old_worker(responses):
+    responses[1]["workers"] = {"workers": [{"name": "edge/7", "version": "0.0.1"}]}
+
+
 def two_nodes(responses):
     for n in responses:
         del responses[n]["nodes"]["nodes"][2]
@@ -288,6 +297,8 @@ CASES = [
     ("push", WARN, on_node_2(["push-status", "lag_ms"], 90_000), "90 s overdue"),
     ("push", WARN, lambda s: s[1]["push-status"]["shards"][3].update(abandoned=500),
      "505 devices were abandoned"),
+    ("keys-differ", ERROR, other_log_key, "log.key differs from that of node 1"),
+    ("version-skew", WARN, old_worker, "the worker runs version 0.0.1"),
     ("push-differs", ERROR, on_node_2(["push-status", "settings"], "0123abce"), "those of node 1"),
     ("media", ERROR, on_node_2(["media", "readonly"], True), "not writable"),
     ("media", WARN, on_node_2(["media", "level"], "warn"), "level warn"),
@@ -315,6 +326,14 @@ def test_missing_optional_fields_cause_no_findings(fake):
     del responses[2]["push-status"]["settings"], responses[2]["push-status"]["open_circuits"]
     del responses[3]["media"]["directory_id"], responses[3]["media"]["readonly"]
     del responses[1]["media"]
+    assert doctor(*fake.node_args) == (GOOD, [])
+
+
+def test_node_with_only_the_log_role_causes_no_findings(fake):
+    node = fake.responses[1]
+    node["status"]["roles"] = "log"
+    node["push-status"]["settings"] = "no providers"
+    node["config"]["config"]["gateway.insecure"] = True
     assert doctor(*fake.node_args) == (GOOD, [])
 
 

@@ -11,6 +11,7 @@ import socket
 import ssl
 import stat
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 
@@ -144,11 +145,15 @@ def site():
             site.start(i)
         for process in site.processes.values():
             process.wait_line("event=ready")
-        yield site
-        for process in site.processes.values():
-            process.process.terminate()
-        for process in site.processes.values():
-            assert process.end() == 0, process.log
+        # These two connections expire while other tests run.
+        certs.leaf(site.pki, "brief", "admin-brief.prod.quipu",
+                   days=datetime.timedelta(seconds=10) / certs.DAY)
+        with site.connect("brief", 3) as site.brief_client, \
+                socket.create_connection((host(3), ADMIN_PORT), WAIT_S) as site.silent_client:
+            site.brief_client("status")
+            yield site
+        # A graceful stop runs the leak checks. Node 1 has had most of the connections.
+        assert site.processes[1].terminate() == 0, site.processes[1].log
     finally:
         for process in site.processes.values():
             process.kill()
@@ -192,7 +197,8 @@ def test_cluster_init_installs_a_public_gateway_certificate(laptop):
     certs.leaf(laptop.dir, "public", "chat.example.org")
     laptop.run("cluster", "init", "prod", "a", "--gateway", "wss://chat.example.org:443",
                "--gateway-cert", "public.crt", "--gateway-key", "public.key")
-    assert (laptop.dir / "prod/a/gateway.crt").read_text() == (laptop.dir / "public.crt").read_text()
+    installed = laptop.dir / "prod/a/gateway.crt"
+    assert installed.read_text() == (laptop.dir / "public.crt").read_text()
     context = laptop.json("context", "list")["contexts"]["prod"]
     assert context["gateways"] == ["wss://chat.example.org:443"] and "gateway_ca" not in context
 
@@ -286,10 +292,12 @@ def test_commands_find_the_right_nodes(site):
 def test_hung_node_is_reported_and_avoided(site):
     site.processes[1].process.send_signal(signal.SIGSTOP)
     try:
-        result = site.json("status", status=4)
+        with ThreadPoolExecutor() as pool:
+            account = pool.submit(site.json, "account", "add")
+            result = site.json("status", status=4)
         assert [n["id"] for n in result["nodes"] if n["state"] == "unreachable"] == [1]
         assert "no response" in result["nodes"][0]["error"]
-        assert site.json("account", "add")["id"]
+        assert account.result()["id"]
     finally:
         site.processes[1].process.send_signal(signal.SIGCONT)
     until(lambda: set(site.states().values()) == {"ready"}, "all nodes")
@@ -366,14 +374,8 @@ def test_deny_file_revokes_one_certificate_and_closes_its_connections(site):
             assert "is revoked" in client.refusal()
 
 
-def test_connection_ends_when_its_certificate_expires(site, work_dir):
-    for name in ("ca.crt", "ca.key"):
-        shutil.copy(site.pki / name, work_dir)
-    certs.leaf(work_dir, "brief", "admin-brief.prod.quipu",
-               days=datetime.timedelta(seconds=3) / certs.DAY)
-    with site.connect(work_dir / "brief") as client:
-        client("status")
-        assert client.file.readline() == b""
+def test_connection_ends_when_its_certificate_expires(site):
+    assert site.brief_client.file.readline() == b""
 
 
 def test_reload_applies_a_changed_trust_bundle_to_open_connections(site, work_dir):
@@ -407,7 +409,10 @@ def test_unauthenticated_clients_cannot_lock_out_administrators(site):
             assert json.loads(tls.recv(4096))["ok"]
         assert site.json("status", "--node", 1)["id"] == 1
         assert site.json("status", "--data", site.etc(1) / "data")["id"] == 1
-        assert flood[-1].recv(1) == b""    # the handshake's deadline
+
+
+def test_unfinished_handshake_is_closed(site):
+    assert site.silent_client.recv(1) == b""
 
 
 def test_viewers_cannot_use_up_the_connections_of_administrators(site):

@@ -95,10 +95,9 @@ static const struct cli_option options[] = {
 	{ "socket", 's', "PATH", "Connect to the admin socket at PATH.", CLI_CUSTOM(add_socket),
 	  .global = true },
 	{ "context", 0, "NAME",
-	  "Saved context with which to reach a cluster over the network (default: $QUIPU_CONTEXT, "
-	  "or the current context unless $QUIPU_NODE_DATA is set).",
+	  "Saved context of a remote cluster (default: $QUIPU_CONTEXT or the current one).",
 	  CLI_STRING(struct ctl, context_name), .global = true },
-	{ "node", 0, "ID", "Send the request to this node of the context's cluster.",
+	{ "node", 0, "ID", "Use only this node of the context's cluster.",
 	  CLI_NUMBER(struct ctl, node_id, 1, NODE_ID_MAX), .global = true },
 	{ "json", 'j', NULL, "Print the result as one line of JSON.", CLI_FLAG(struct ctl, json),
 	  .global = true },
@@ -417,8 +416,8 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl config check quipu.conf" },
 	{ "reload", "", "Reload certificates, keys and the deny list",
 	  RUN_ON(CTL_EACH_NODE, ctl_reload),
-	  .description =
-		  "Equivalent to sending SIGHUP to the node. With a context, reloads all log nodes.",
+	  .description = "Equivalent to sending SIGHUP to the node. With a context, reloads all "
+			 "log nodes.",
 	  .example = "quipuctl reload" },
 	{ "drain", "", "Shut a node down gracefully", RUN_ON(CTL_ONE_NODE, ctl_drain),
 	  .description = "The node transfers leadership of its shards, disconnects its clients "
@@ -687,7 +686,7 @@ static const struct cli_command commands[] = {
 			 "recovered node after you have informed the affected users.",
 	  .example = "quipuctl unsafe-recover acknowledge" },
 
-	{ "cluster", "", "Set up a new cluster", .section = "Setup and remote access" },
+	{ "cluster", "", "Set up a new cluster", .section = "Setup, certificates and keys" },
 	{ "cluster init", "NAME [HOST...]", "Generate a cluster's keys, certificates and settings",
 	  RUN_ON(CTL_NO_NODE, ctl_cluster_init),
 	  .options = "cluster-dir nodes worker set public-gateway gateway-cert gateway-key admin "
@@ -719,9 +718,7 @@ static const struct cli_command commands[] = {
 	{ "context remove", "NAME", "Delete a saved context",
 	  RUN_ON(CTL_NO_NODE, ctl_context_remove), .description = "The certificate files are kept.",
 	  .example = "quipuctl context remove prod" },
-
 	{ "ca", "", "Manage the cluster's private certificate authority",
-	  .section = "Certificates and keys",
 	  .description = "These commands work on local files and do not need a running node." },
 	{ "ca init", "CLUSTER", "Create a certificate authority", RUN_ON(CTL_NO_NODE, ctl_ca_init),
 	  .options = "dir days overwrite",

@@ -105,14 +105,12 @@ int ctl_repair(struct ctl *c);
 int ctl_unsafe_recover(struct ctl *c);
 int ctl_unsafe_recover_acknowledge(struct ctl *c);
 
-/* Setup and remote access */
+/* Setup, certificates and keys */
 int ctl_cluster_init(struct ctl *c);
 int ctl_context_add(struct ctl *c);
 int ctl_context_use(struct ctl *c);
 int ctl_context_list(struct ctl *c);
 int ctl_context_remove(struct ctl *c);
-
-/* Certificates and keys */
 int ctl_ca_init(struct ctl *c);
 int ctl_ca_issue_node(struct ctl *c);
 int ctl_ca_issue_worker(struct ctl *c);

@@ -53,6 +53,7 @@ struct ctl {
 	json_t *context;	      /* the selected context (remote/context.h), or NULL */
 	struct admin_cluster cluster; /* use ctl_cluster() */
 	bool discovered;
+	bool may_fail_over;	   /* another node may replace `target` if that is unreachable */
 	struct admin_node *target; /* receives the requests; NULL until the first one selects it */
 
 	/* Option values, documented in commands.c. Zero or NULL if absent and without a default. */

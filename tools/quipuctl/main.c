@@ -16,9 +16,10 @@ static int run_on_each_node(struct ctl *c, ctl_handler *handler)
 		struct admin_node *node = c->target = &cluster->nodes[i];
 		int rv;
 
-		if (!c->json)
-			printf("%snode %" PRIu64 " (%s):\n", i ? "\n" : "", node->id,
-			       node->address);
+		if (!c->json && i)
+			putchar('\n');
+		if (!c->json && node->id)
+			printf("node %" PRIu64 " (%s):\n", node->id, node->address);
 		fflush(stdout);
 		ctl_label_json(node->id);
 		rv = node->error.code ? ctl_fail_node(c, node) : handler(c);
@@ -40,6 +41,8 @@ static int run_remotely(struct ctl *c, enum ctl_scope scope, ctl_handler *handle
 		return cli_usage_error("this command changes one node; select it with --node");
 	} else if (scope == CTL_EACH_NODE) {
 		return run_on_each_node(c, handler);
+	} else {
+		c->may_fail_over = scope == CTL_ANY_NODE;
 	}
 	return handler(c);
 }

@@ -39,7 +39,8 @@ struct host {
 	unsigned id;	       /* 0 for a worker */
 	const char *roles;     /* of a worker */
 	unsigned gateway_port; /* 0 without the gateway role */
-	struct buf conf;       /* the text of quipud.conf */
+	unsigned admin_port;
+	struct buf conf; /* the text of quipud.conf */
 };
 
 struct plan {
@@ -156,7 +157,7 @@ static int plan_conf(const struct plan *p, struct host *h, struct err *e)
 	struct conf *conf = xmalloc(sizeof *conf);
 	const char *kind = h->id ? "node" : "worker";
 	json_t *s = json_object();
-	struct addr gateway;
+	struct addr gateway, admin;
 	int rv = 0;
 
 	conf_init(conf);
@@ -189,6 +190,7 @@ static int plan_conf(const struct plan *p, struct host *h, struct err *e)
 	if (!rv && conf_has_role(conf, ROLE_GATEWAY) &&
 	    !addr_parse(&gateway, conf->gateway.listen, e))
 		h->gateway_port = gateway.port;
+	h->admin_port = addr_parse(&admin, conf->admin.listen, NULL) ? ADMIN_PORT : admin.port;
 	json_decref(s);
 	free(conf);
 	free(etc);
@@ -493,8 +495,9 @@ static int save_context(const struct plan *p, struct err *e)
 	json_t *addresses = json_array();
 
 	for (unsigned i = 0; i < p->n_nodes; i++) {
-		char *address = p->n_hosts ? join_address(p->hosts[i].name, ADMIN_PORT) :
-					     join_address("127.0.0.1", ADMIN_PORT + i);
+		char *address = p->n_hosts ?
+					join_address(p->hosts[i].name, p->hosts[i].admin_port) :
+					join_address("127.0.0.1", ADMIN_PORT + i);
 
 		json_array_append_new(addresses, json_string(address));
 		free(address);
@@ -555,6 +558,8 @@ static void print_next_steps(const struct plan *p, const char *dir)
 			       "quipud'\n",
 			       dir, p->hosts[i].name, p->hosts[i].name);
 	}
+	if (p->n_hosts > 1 && !memmem(p->hosts[0].conf.data, p->hosts[0].conf.len, "[media]", 7))
+		puts("\nAttachments are disabled until you set media.path or media.store.");
 	puts("\nCheck the cluster from this machine:\n\n  quipuctl status");
 }
 

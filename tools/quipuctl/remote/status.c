@@ -203,7 +203,11 @@ static int show_cluster(struct ctl *c, bool with_nodes)
 	bool ok = rv == CTL_OK || rv == CTL_WARNINGS;
 
 	if (c->json) {
-		ctl_print_json(json_pack("{s:b,s:O*,s:O}", "ok", ok, "nodes",
+		const char *error = rv == CTL_FAILED ? "forbidden" : "unreachable";
+
+		ctl_print_json(json_pack("{s:b,s:s*,s:s*,s:O*,s:O}", "ok", ok, "error",
+					 ok ? NULL : error, "detail",
+					 ok ? NULL : c->cluster.nodes[0].error.msg, "nodes",
 					 with_nodes ? rows : NULL, "workers", workers));
 	} else if (ok) {
 		if (with_nodes)

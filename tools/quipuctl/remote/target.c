@@ -82,6 +82,7 @@ int ctl_select_node(struct ctl *c, uint64_t id)
 	for (struct admin_node *node = cluster->nodes; node < cluster->nodes + cluster->n; node++) {
 		if (node->id == id) {
 			c->target = node;
+			c->may_fail_over = false;
 			return node->error.code ? ctl_fail_node(c, node) : CTL_OK;
 		}
 		if (!node->id)
@@ -132,6 +133,9 @@ int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[AD
 	int rv;
 
 	name[0] = 0;
+	/* This request has not been sent yet, so it is safe to send it elsewhere. */
+	if (c->may_fail_over && c->target && admin_node_connect(c->target, e))
+		c->target = NULL;
 	rv = c->target ? 0 : try_known_nodes(c, name, e);
 	if (rv) {
 		json_decref(request);
