@@ -265,3 +265,16 @@ def test_an_incomplete_worker_configuration_is_explained(tmp_path, args, message
                             timeout=WAIT_S)
     assert result.returncode == 1 and message in result.stderr
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("roles", ["gateway", "media", "push"])
+def test_a_worker_reloads_its_certificate(cluster, roles):
+    worker = cluster.worker(roles).start()
+    certs.leaf(cluster.dir, "worker", "worker-renewed.quipu.quipu", days=20)
+    worker.process.process.send_signal(signal.SIGHUP)
+    worker.process.wait_line("event=certs_reloaded")
+    certs.leaf(cluster.dir, "worker", "node-1.quipu.quipu")
+    worker.process.process.send_signal(signal.SIGHUP)
+    worker.process.wait_line("event=certs_reload_failed .*a worker needs worker-NAME")
+    certs.leaf(cluster.dir, "worker", "worker-test.quipu.quipu")
+    assert status_of(worker, "/readyz") == 200

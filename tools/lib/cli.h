@@ -80,7 +80,7 @@ struct cli_command {
 
 /* Stores `fn` after checking that it has the function pointer type T. Each program chooses its
  * own handler type, and casts cli_command.handler back to T to call it. */
-#define CLI_HANDLER(T, fn) .handler = (void (*)(void)) _Generic((fn), T : (fn))
+#define CLI_HANDLER(T, fn) .handler = (void (*)(void)) _Generic((fn), T: (fn))
 
 /* Both tables end with a zeroed row. */
 struct cli_program {
