@@ -5,15 +5,18 @@ The tests share one backup, taken from a three-node cluster while clients were w
 
 import asyncio
 import json
+import re
 import shutil
 import subprocess
 import time
+from base64 import urlsafe_b64decode
+from datetime import datetime
 
 import pytest
 
 from lib.testenv import BUILD, WAIT_S
 from lib.device import device_of, new_accounts
-from lib.server import Cluster, Node, Process, until
+from lib.server import Admin, AdminError, Cluster, Node, Process, until
 from test_cluster import Sender
 
 SENDERS = 4
@@ -208,6 +211,69 @@ def test_backup_rejects_invalid_destinations(backed_up, tmp_path):
     (other / "backup.json").write_text(json.dumps(info))
     result = quipuctl(*data, "--to", other, "backup")
     assert result.returncode == 1 and "format 99" in result.stderr
+
+
+def test_summary_states_the_start_time_although_shards_are_empty(node, tmp_path):
+    started = int(time.time())
+    for result in (quipuctl("--data", node.data, "backup", "--to", tmp_path / "to"),
+                   quipuctl("backup", "verify", tmp_path / "to")):
+        stated = re.search(r"complete up to (\S+)Z$", result.stdout).group(1)
+        assert started <= datetime.fromisoformat(stated + "+00:00").timestamp() <= time.time()
+    catalog = json.loads((tmp_path / "to/backup.json").read_text())
+    assert min(s["clock"] for s in catalog["shard"]) == 0
+
+
+def pin_snapshot(admin):
+    """Returns a backup-read request for the whole row stream of shard 0."""
+    index = admin("backup-index", shard=0)["index"]
+    manifest = urlsafe_b64decode(until(
+        lambda: admin("backup-shard", shard=0, index=index).get("manifest"), "a snapshot") + "==")
+    return {"shard": 0, "snapshot": manifest[-8:][::-1].hex(), "file": 0, "offset": 0,
+            "length": int.from_bytes(manifest[144:152], "little")}
+
+
+def test_node_serves_only_the_files_of_a_pinned_snapshot(node):
+    with Admin(node.data) as admin:
+        request = pin_snapshot(admin)
+
+        def assert_refused(reason, **changes):
+            with pytest.raises(AdminError, match=reason):
+                admin("backup-read", **request | changes)
+
+        assert_refused('send the command "backup"')     # which is recorded for auditors
+        admin("backup")
+        rows = urlsafe_b64decode(admin("backup-read", **request)["data"] + "==")
+        assert rows.startswith(b"QUIPURS1") and len(rows) == request["length"]
+        assert_refused("not pinned", snapshot="0123456789abcdef")
+        assert_refused("not pinned", shard=1)
+        for field, value in (("snapshot", "../../token.key"), ("file", "../../token.key"),
+                             ("file", -1), ("file", 1000), ("offset", 2**62), ("length", 0),
+                             ("length", len(rows) + 1), ("shard", 1000)):
+            assert_refused(f'bad-request: "{field}"', **{field: value})
+        assert_refused('bad-request: "length"', offset=1)
+
+        # A client that sends many requests at once cannot make the node buffer their data.
+        line = json.dumps({"command": "backup-read", **request}).encode() + b"\n"
+        admin.sock.sendall(line * 20)
+        errors = [json.loads(admin.file.readline()).get("error") for _ in range(20)]
+        assert errors == [None] * 4 + ["busy"] * 16
+        with Admin(node.data) as departing:
+            departing("backup")
+            departing.sock.sendall(line * 4)
+        admin("backup-end", shard=0)
+        assert_refused("not pinned")
+
+
+def test_node_limits_the_rate_of_reads(tmp_path):
+    node = Node(tmp_path / "data", ["snapshot.rate=1"]).start()
+    try:
+        node.admin("backup")
+        request = pin_snapshot(node.admin)
+        node.admin("backup-read", **request)
+        with pytest.raises(AdminError, match="busy"):
+            node.admin("backup-read", **request)
+    finally:
+        node.finish()
 
 
 # ---- restore ----------------------------------------------------------------------
