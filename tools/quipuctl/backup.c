@@ -32,11 +32,6 @@
 #define BUSY_TIMEOUT_US 120000000ull
 #define RENEW_INTERVAL_US 5000000ull
 
-struct backup_node {
-	struct admin_client *client; /* NULL while disconnected */
-	bool failed;		     /* the last connection has failed */
-};
-
 /* The failure of an admin request, as ctl_fail() takes it. */
 struct failure {
 	char name[ADMIN_NAME_MAX];
@@ -45,9 +40,10 @@ struct failure {
 
 struct backup_job {
 	struct ctl *c;
-	struct backup_node nodes[NODE_ID_MAX];
+	struct admin_node *nodes; /* `error` is set if the node's last connection has failed */
 	unsigned n_nodes;
-	unsigned node;	 /* index of the node in use */
+	bool started[NODE_ID_MAX]; /* "backup" has been sent on the node's current connection */
+	unsigned node;		   /* index of the node in use */
 	json_t *cluster; /* response to the admin command "backup", which describes the cluster */
 	json_t *shards;	 /* catalog entries of the shards copied so far */
 	struct backup_store *store;
@@ -71,24 +67,15 @@ struct shard_copy {
 
 /* ---- Admin requests ---------------------------------------------------------------------- */
 
-static void disconnect_node(struct backup_node *node)
+/* Sends the command "backup". The node records it for auditors, and only then serves files on
+ * this connection. */
+static int start_session(struct backup_job *job, struct failure *f)
 {
-	admin_client_free(node->client);
-	node->client = NULL;
-	node->failed = true;
-}
-
-/* Connects, and sends the command "backup". The node records it for auditors, and only then
- * serves files on this connection. */
-static int connect_node(struct backup_job *job, struct failure *f)
-{
-	struct backup_node *node = &job->nodes[job->node];
+	struct admin_node *node = &job->nodes[job->node];
 	json_t *cluster = NULL;
-	int rv = admin_client_open(&node->client, job->c->sockets[job->node], &f->err);
+	int rv = admin_node_call(node, ctl_add_claims(job->c, ctl_request("backup")), &cluster,
+				 f->name, &f->err);
 
-	if (!rv)
-		rv = admin_client_call(node->client, ctl_add_claims(job->c, ctl_request("backup")),
-				       &cluster, f->name, &f->err);
 	if (!rv && !job->cluster)
 		job->cluster = json_incref(cluster);
 	if (!rv &&
@@ -96,29 +83,35 @@ static int connect_node(struct backup_job *job, struct failure *f)
 	     ctl_uint(cluster, "epoch") != ctl_uint(job->cluster, "epoch")))
 		rv = err_set(&f->err, ERR_INVALID,
 			     "%s belongs to another cluster, or to another epoch of this one",
-			     job->c->sockets[job->node]);
+			     node->address);
 	json_decref(cluster);
-	node->failed = false;
-	if (rv)
-		disconnect_node(node);
+	job->started[job->node] = !rv;
+	node->error = rv ? f->err : (struct err){ 0 };
 	return rv;
+}
+
+static bool has_session(const struct backup_job *job)
+{
+	const struct admin_client *client = job->nodes[job->node].client;
+
+	return job->started[job->node] && client && !admin_client_is_closed(client);
 }
 
 /* Sends a request, of which it takes ownership, to the node in use. */
 static int call_node(struct backup_job *job, json_t *request, json_t **response, struct failure *f)
 {
-	struct backup_node *node = &job->nodes[job->node];
-	int rv;
+	struct admin_node *node = &job->nodes[job->node];
+	int rv = has_session(job) ? 0 : start_session(job, f);
 
-	f->name[0] = 0;
-	rv = node->client ? 0 : connect_node(job, f);
 	if (rv) {
 		json_decref(request);
 		return rv;
 	}
-	rv = admin_client_call(node->client, request, response, f->name, &f->err);
-	if (rv && !f->name[0]) /* A late response would be taken for that of the next request. */
-		disconnect_node(node);
+	rv = admin_node_call(node, request, response, f->name, &f->err);
+	if (rv && !f->name[0])
+		node->error = f->err;
+	if (rv && !strcmp(f->name, "rejected")) /* The connection may have been replaced. */
+		job->started[job->node] = false;
 	return rv;
 }
 
@@ -128,7 +121,7 @@ static void notify_node(struct backup_job *job, json_t *request)
 	struct failure ignored;
 	json_t *response;
 
-	if (!job->nodes[job->node].client)
+	if (!has_session(job))
 		json_decref(request);
 	else if (!call_node(job, request, &response, &ignored))
 		json_decref(response);
@@ -313,7 +306,7 @@ static int back_up_shard(struct backup_job *job, uint32_t shard)
 
 		if (i)
 			job->node = (job->node + 1) % job->n_nodes;
-		if (i < job->n_nodes && job->nodes[job->node].failed)
+		if (i < job->n_nodes && job->nodes[job->node].error.code)
 			continue;
 		if (i && i % job->n_nodes == 0)
 			usleep(ROUND_DELAY_US);
@@ -332,17 +325,16 @@ static int back_up_shard(struct backup_job *job, uint32_t shard)
 
 /* ---- The whole cluster ------------------------------------------------------------------- */
 
-/* Connects to the first node that responds. Returns the exit status. */
+/* Starts a session with the first node that responds. Returns the exit status. */
 static int find_node(struct backup_job *job)
 {
 	struct failure f = { 0 };
 
-	for (job->node = 0; job->node < job->n_nodes; job->node++) {
-		f.name[0] = 0;
-		if (!connect_node(job, &f))
+	for (job->node = 0; job->node < job->n_nodes; job->node++)
+		if (!job->nodes[job->node].error.code && !start_session(job, &f))
 			return CTL_OK;
-	}
-	return ctl_fail(job->c, f.err.code, f.name, &f.err);
+	return f.err.code ? ctl_fail(job->c, f.err.code, f.name, &f.err) :
+			    ctl_fail_node(job->c, &job->nodes[0]);
 }
 
 /* Estimates the size of the backup for the progress display. Returns 0 if it is unknown. */
@@ -407,7 +399,7 @@ static int back_up_cluster(struct backup_job *job)
 		return status;
 	if (backup_update_begin(job->store, ctl_string(job->cluster, "cluster_id"), &e))
 		return ctl_fail(job->c, ERR_INVALID, "", &e);
-	job->c->target = &ctl_cluster(job->c)->nodes[job->node];
+	job->c->target = &job->nodes[job->node];
 	if (ctl_await_checkpoints(job->c))
 		fputs("quipuctl: warning: the newest records have no signed checkpoint, so they "
 		      "cannot be verified from this backup; see quipuctl audit status\n",
@@ -428,9 +420,7 @@ static int back_up_cluster(struct backup_job *job)
 
 int ctl_backup(struct ctl *c)
 {
-	struct backup_job job = { .c = c,
-				  .n_nodes = c->n_sockets,
-				  .progress = { .rate = c->rate_mib << 20 } };
+	struct backup_job job = { .c = c, .progress = { .rate = c->rate_mib << 20 } };
 	struct backup_options options = { .location = c->to,
 					  .key_file = c->encryption_key,
 					  .progress = &job.progress,
@@ -442,14 +432,12 @@ int ctl_backup(struct ctl *c)
 
 	if (!c->to)
 		return cli_usage_error("option --to is required");
-	if (c->context)
-		return cli_usage_error("backup needs admin sockets; give them with --data");
 	if (backup_store_open(&job.store, &options, &e))
 		return ctl_fail(c, ERR_INVALID, "", &e);
+	job.nodes = ctl_cluster(c)->nodes;
+	job.n_nodes = ctl_cluster(c)->n;
 	job.shards = json_array();
 	status = back_up_cluster(&job);
-	for (unsigned i = 0; i < job.n_nodes; i++)
-		admin_client_free(job.nodes[i].client);
 	backup_store_close(job.store);
 	json_decref(job.cluster);
 	json_decref(job.shards);
