@@ -236,6 +236,10 @@ static CURL *create_handle(struct fetch_req *r)
 	set_string(c, CURLOPT_USERAGENT, "quipu");
 	set_num(c, CURLOPT_FOLLOWLOCATION, 0);
 	set_num(c, CURLOPT_NOSIGNAL, 1);
+#if LIBCURL_VERSION_NUM >= 0x075700
+	/* Otherwise a timeout or a cancellation blocks the event loop until a DNS lookup ends. */
+	set_num(c, CURLOPT_QUICK_EXIT, 1);
+#endif
 	if (r->read_body || r->on_data)
 		prepare_stream(c, r, timeout_ms);
 	else
