@@ -82,6 +82,7 @@ static void init_loop(struct node *n)
 	n->loop.checkpoint_shard = UINT32_MAX;
 	n->loop.records = xcalloc(FSM_RECORDS_MAX, sizeof *n->loop.records);
 	n->loop.results = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.results);
+	n->loop.outputs = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.outputs);
 	n->loop.shards = xcalloc(node_shard_capacity(n), sizeof *n->loop.shards);
 	for (uint32_t i = 0; i < node_shard_capacity(n); i++) {
 		n->loop.shards[i].node = n;
@@ -120,6 +121,7 @@ static void create_modules(struct node *n)
 	m->subscription_client = subscription_client_create(n);
 	m->worker_list = worker_list_create(n);
 	rpc_server_register(n);
+	shard_trace_register(n);
 }
 
 /* A worker has only the subsystems that route requests, and all of its shards are absent. */
@@ -254,5 +256,6 @@ void node_close(struct node *n)
 	free(n->loop.shards);
 	free(n->loop.records);
 	free(n->loop.results);
+	free(n->loop.outputs);
 	free(n);
 }

@@ -41,6 +41,7 @@ struct node {
 	struct subsystem subsystems[NODE_SUBSYSTEMS_MAX];
 	unsigned n_subsystems;
 	struct message_handler message_handlers[UINT8_MAX + 1];
+	struct trace_context received_trace; /* of the peer message that is being handled */
 
 	bool draining, stopping, quiesced, halted; /* see the node_is_*() functions */
 	struct shutdown_phase drain, stop;
@@ -51,6 +52,9 @@ void node_attach_network(struct node *n);
 
 /* Dispatches a peer message to its handler. `arg` is the node. */
 void node_dispatch_message(void *arg, uint64_t peer, const uint8_t *p, size_t len);
+
+/* Handles a TRACED message (trace.h). `arg` is the node. */
+void node_on_traced_message(void *arg, uint64_t peer, struct cursor *body);
 
 /* Notifies `peer`, or all peers if it is 0, that this node no longer accepts leadership. */
 void node_announce_draining(struct node *n, uint64_t peer);

@@ -16,6 +16,7 @@ struct node_loop {
 	struct buf page;	    /* records for a query or subscription; empty between uses */
 	struct record *records;	    /* appended by the batch that is being applied */
 	struct fsm_result *results; /* one per command of that batch */
+	struct command_output *outputs; /* likewise */
 	struct buf result_data;
 	uint8_t nonces[4096]; /* random bytes, fetched in bulk to save system calls */
 	unsigned nonces_left; /* bytes */

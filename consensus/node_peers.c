@@ -166,6 +166,7 @@ void node_attach_network(struct node *n)
 	node_register_message(n, MSG_RAFT, on_raft_message, n);
 	node_register_message(n, MSG_DRAINING, on_draining, n);
 	node_register_message(n, MSG_FEATURES, on_features, n);
+	node_register_worker_message(n, MSG_TRACED, node_on_traced_message, n);
 	if (!net)
 		return;
 	net->on_up = on_peer_up;

@@ -2,6 +2,7 @@
 #include "consensus/rpc.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
+#include "consensus/trace.h"
 
 void rpc_respond(struct node *n, const struct waiter *w, int status, const struct fsm_result *r)
 {
@@ -42,7 +43,7 @@ static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 
 	/* System commands change the membership and delete records, so only nodes may send them. */
 	if (!c->bad && s && (peer < NODE_ID_LIMIT || !cmd_is_system(c->p, cursor_left(c))))
-		rv = shard_propose(s, c->p, cursor_left(c), &w);
+		rv = shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
 	if (rv == ERR_NOT_LEADER)
 		leader_cache_redirect(n, s, peer);
 	if (rv)

@@ -7,6 +7,7 @@
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 #include "consensus/rpc.h"
+#include "consensus/trace.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -40,8 +41,11 @@ struct shard_client {
 /* The client's state of a call, stored in its `priv` field. */
 struct call_priv {
 	struct shard_call *next;
-	int status;
 	uint64_t id;
+	struct trace_span span;
+	enum span_type span_type;
+	uint32_t shard;
+	int status;
 	uint32_t remote; /* slot + 1 while the call is forwarded, otherwise 0 */
 };
 _Static_assert(sizeof(struct call_priv) <= sizeof(((struct shard_call *)0)->priv),
@@ -112,10 +116,18 @@ static void release_slot(struct node *n, struct shard_call *c)
 
 /* ---- Completion ---- */
 
+static void end_span(struct shard_call *c, const char *error)
+{
+	struct call_priv *cp = call_priv(c);
+
+	TRACE_END(&cp->span, cp->span_type, .number = cp->shard, .error = error);
+}
+
 void shard_call_defer(struct node *n, struct shard_call *c, int status)
 {
 	struct call_priv *cp = call_priv(c);
 
+	end_span(c, trace_error(status));
 	cp->next = NULL;
 	cp->status = status;
 	*node_client(n)->done_tail = c;
@@ -124,6 +136,7 @@ void shard_call_defer(struct node *n, struct shard_call *c, int status)
 
 void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r)
 {
+	end_span(c, NULL);
 	node_client(n)->calls--;
 	c->cb(c, 0, r);
 }
@@ -195,9 +208,11 @@ static void on_peer_down(void *arg, uint64_t peer)
 
 /* ---- Requests ---- */
 
-static struct shard *begin_call(struct node *n, uint32_t shard, struct shard_call *c)
+static struct shard *begin_call(struct node *n, uint32_t shard, struct shard_call *c,
+				enum span_type span_type)
 {
-	memset(c->priv, 0, sizeof c->priv);
+	*call_priv(c) = (struct call_priv){ .span_type = span_type, .shard = shard };
+	trace_start(&call_priv(c)->span, &c->trace);
 	node_request_poll(n);
 	node_client(n)->calls++;
 	AN(shard < node_shard_count(n));
@@ -224,6 +239,8 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	buf_u64(msg, call_priv(c)->id);
 	buf_u32(msg, s->id);
 	buf_put(msg, request, len);
+	if (type == MSG_PROPOSE && trace_is_active(&call_priv(c)->span))
+		node_trace_wrap(n, msg, &call_priv(c)->span.context);
 	rv = node_message_send(n, peer);
 	if (!rv)
 		return 0;
@@ -235,7 +252,7 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 			  struct shard_call *c)
 {
 	struct node *n = client->node;
-	struct shard *s = begin_call(n, shard, c);
+	struct shard *s = begin_call(n, shard, c, SPAN_PROPOSE);
 	int rv;
 
 	if (!s)
@@ -244,7 +261,8 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 	if (fsm_command_level(node_env(n)->fsm, cmd, len) > feature_level(n))
 		rv = ERR_BUSY;
 	else if (s->role == RAFT_GROUP_LEADER)
-		rv = shard_propose(s, cmd, len, &(struct waiter){ .call = c });
+		rv = shard_propose(s, cmd, len, &(struct waiter){ .call = c },
+				   &call_priv(c)->span.context);
 	else
 		rv = forward_to_leader(s, MSG_PROPOSE, cmd, len, c);
 	if (rv)
@@ -264,7 +282,7 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 			struct shard_call *c)
 {
 	struct node *n = client->node;
-	struct shard *s = begin_call(n, shard, c);
+	struct shard *s = begin_call(n, shard, c, SPAN_QUERY);
 	int rv;
 
 	if (!s)
@@ -284,6 +302,7 @@ void shard_client_cancel(struct shard_client *client, struct shard_call *c)
 	struct shard_call **pp = &node_client(n)->done_head;
 	uint32_t i;
 
+	end_span(c, "cancelled");
 	node_client(n)->calls--;
 	if (call_priv(c)->remote) {
 		release_slot(n, c);

@@ -8,6 +8,7 @@
 #ifndef QUIPU_CONSENSUS_SHARD_CLIENT_H
 #define QUIPU_CONSENSUS_SHARD_CLIENT_H
 
+#include "base/trace/trace.h"
 #include "consensus/cmd.h"
 
 #define SHARD_CLIENT_CALLS_MAX 65536 /* requests in flight per client */
@@ -49,7 +50,8 @@ uint32_t shard_client_feature_level(const struct shard_client *client);
 struct shard_call {
 	void (*cb)(struct shard_call *c, int status, const struct fsm_result *r);
 	void *arg;
-	void *priv[8]; /* used by the client */
+	struct trace_context trace; /* the parent of the attempt's span, or zero */
+	void *priv[10];		    /* used by the client */
 };
 
 /* Returns an empty buffer in which to encode the next request, which saves an allocation. The

@@ -96,6 +96,7 @@ struct router_call *router_alloc(struct router *r)
 	list_init(&c->retry);
 	c->call.cb = on_response;
 	c->call.arg = c;
+	c->call.raw.trace.span_id = 0;
 	c->router = r;
 	c->attempts = 0;
 	c->is_query = c->in_flight = c->outcome_unknown = c->at_most_once = false;

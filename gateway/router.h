@@ -99,6 +99,12 @@ uint64_t router_shard_key(const struct router *r, uint32_t shard);
 /* Returns an unused call, or NULL if ROUTER_CALLS_MAX calls are allocated. */
 struct router_call *router_alloc(struct router *r);
 
+/* Makes the spans of the call's attempts children of `span`, if that is active. */
+static inline void router_trace(struct router_call *c, const struct trace_span *span)
+{
+	c->call.raw.trace = span->context;
+}
+
 /* Returns a call that is not in flight to the pool. */
 void router_free(struct router *r, struct router_call *c);
 

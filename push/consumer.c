@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "consensus/trace.h"
 #include "push/consumer_impl.h"
 #include "push/fsm.h"
 #include "services/audit/consumer_fsm.h"
@@ -154,11 +155,15 @@ static void add_record_to_target(struct push_task *pt, const struct record *r,
 {
 	struct push_target *target = find_target(pt, r->key, state->device);
 	uint64_t due_ms = record_due_ms(pt, r, priority, state), ttl = r->ttl ? r->ttl : TTL_MAX_S;
+	const struct trace_context *trace = node_trace_of_record(pt->task.consumer->node,
+								 pt->task.shard, r->offset);
 
 	if (!target) {
 		target = add_target(pt, r->key, state->device);
 		target->cursor = state->cursor;
 	}
+	if (trace->span_id)
+		target->trace = *trace;
 	target->newest = r->n;
 	if (priority >= PUSH_PRIORITY_HIGH)
 		target->newest_urgent = r->n;

@@ -48,6 +48,7 @@ struct push_notification {
 	bool call;	/* a call is among the new records */
 	uint32_t badge; /* number of unread messages */
 	uint32_t ttl_s;
+	struct trace_context trace; /* for the sender's span; never sent to a provider */
 	void (*done)(struct push_notification *notification, enum push_outcome outcome,
 		     uint32_t retry_ms, uint64_t gone_ms, const char *reason);
 	void *priv; /* for use by the sender */

@@ -66,8 +66,9 @@ struct push_target {
 	uint64_t span_last_seq;	       /* last sequence number held by `span`, or UINT64_MAX */
 	struct span *span, *next_span; /* `next_span` holds the records after span_last_seq */
 	struct push_attempt *attempt;
-	struct push_report report; /* the outcome to commit */
-	char *reason;		   /* owns the text of report.reason */
+	struct push_report report;  /* the outcome to commit */
+	struct trace_context trace; /* of the newest sampled record that is not yet notified */
+	char *reason;		    /* owns the text of report.reason */
 };
 
 /* The push work of one shard. */

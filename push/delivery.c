@@ -24,6 +24,7 @@ struct push_attempt {
 	struct push_notification job;
 	struct push_target *target;
 	uint64_t registered_ms, started_us;
+	struct trace_span span;
 	uint32_t unread;
 	uint8_t endpoint[];
 };
@@ -36,6 +37,8 @@ void push_target_end_attempt(struct push_task *pt, struct push_target *target, b
 		return;
 	if (cancel)
 		pt->push->sender->cancel(pt->push->sender, &attempt->job);
+	TRACE_END(&attempt->span, SPAN_PUSH_NOTIFY, .number = target->attempts + 1,
+		  .error = "cancelled");
 	pt->push->in_flight--;
 	target->attempt = NULL;
 	free(attempt);
@@ -147,7 +150,7 @@ static void retry_target(struct push_target *target, uint32_t retry_ms, const ch
 static void on_sent(struct push_notification *notification, enum push_outcome outcome,
 		    uint32_t retry_ms, uint64_t gone_ms, const char *reason)
 {
-	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
+	const char *name = push_outcome_name(outcome);
 	struct push_attempt *attempt = container_of(notification, struct push_attempt, job);
 	struct push_target *target = attempt->target;
 	struct push_consumer *pc = target->owner->push;
@@ -156,9 +159,14 @@ static void on_sent(struct push_notification *notification, enum push_outcome ou
 	char text[PUSH_REASON_MAX + 1];
 
 	snprintf(text, sizeof text, "%s", reason ? reason : "");
-	metric_add_label(M_PUSH_ATTEMPTS, names[outcome], 1);
+	metric_add_label(M_PUSH_ATTEMPTS, name, 1);
 	metric_observe_us(M_PUSH_DISPATCH_SECONDS,
 			  clock_us(pc->consumer.clock) - attempt->started_us);
+	/* A retry continues the trace, unless a newer record has replaced it. */
+	if (outcome != PUSH_RETRY && target->trace.span_id == attempt->span.parent_id)
+		target->trace.span_id = 0;
+	TRACE_END(&attempt->span, SPAN_PUSH_NOTIFY, .number = target->attempts + 1,
+		  .text = { name }, .error = outcome == PUSH_SENT ? NULL : name);
 	push_target_end_attempt(target->owner, target, false);
 	/* The device registered again after the provider invalidated the token, so the
 	 * provider's information may be stale. */
@@ -244,6 +252,8 @@ static int send_notification(struct push_target *target, const struct push_devic
 		wall = min_u64(clock_expiry_ms(pc->consumer.clock), target->expires_ms);
 	attempt->job.ttl_s = (uint32_t)min_u64((target->expires_ms - wall) / 1000 + 1,
 					       PUSH_TTL_MAX_S);
+	trace_start(&attempt->span, &target->trace);
+	attempt->job.trace = attempt->span.context;
 	rv = pc->sender->send(pc->sender, &attempt->job);
 	if (rv) {
 		free(attempt);

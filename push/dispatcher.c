@@ -24,6 +24,7 @@ struct push_dispatcher {
 struct dispatch {
 	struct push_job job;
 	struct push_notification *source;
+	struct trace_span span;
 };
 
 static void on_done(struct push_job *job, enum push_outcome outcome, uint32_t retry_ms,
@@ -32,6 +33,9 @@ static void on_done(struct push_job *job, enum push_outcome outcome, uint32_t re
 	struct dispatch *d = container_of(job, struct dispatch, job);
 	struct push_notification *source = d->source;
 
+	TRACE_END(&d->span, SPAN_PUSH_SEND,
+		  .text = { push_outcome_name(outcome), push_kind_name(job->endpoint.kind) },
+		  .error = outcome == PUSH_SENT ? NULL : push_outcome_name(outcome));
 	source->done(source, outcome, retry_ms, gone_ms, reason);
 	free(d);
 }
@@ -49,6 +53,7 @@ static int on_send(struct push_sender *sender, struct push_notification *notific
 	d->job.ttl_s = notification->ttl_s;
 	d->job.done = on_done;
 	memcpy(d->job.id, notification->id, sizeof d->job.id);
+	trace_start(&d->span, &notification->trace);
 	rv = push_send_stored(dispatcher->push, &d->job, notification->endpoint,
 			      notification->endpoint_len);
 	if (rv)

@@ -259,3 +259,15 @@ int push_endpoint_decode(struct push_endpoint *p, const void *bytes, size_t n, s
 	memset(p, 0, sizeof *p);
 	return err_set(e, ERR_FORMAT, "cannot decode push endpoint: %s", cause.msg);
 }
+
+const char *push_kind_name(enum push_kind kind)
+{
+	return kind == PUSH_APNS ? "apns" : kind == PUSH_FCM ? "fcm" : "web";
+}
+
+const char *push_outcome_name(enum push_outcome outcome)
+{
+	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
+
+	return names[outcome];
+}

@@ -143,11 +143,10 @@ static void request_free(struct push_request *req)
 static void complete_request(struct push_request *req, enum push_outcome outcome,
 			     const struct provider_result *result)
 {
-	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
 	struct push_job *job = req->job;
 	char label[METRIC_LABEL_LEN];
 
-	snprintf(label, sizeof label, "%s_%s", req->provider->name, names[outcome]);
+	snprintf(label, sizeof label, "%s_%s", req->provider->name, push_outcome_name(outcome));
 	metric_add_label(M_PUSH_COMPLETED, label, 1);
 	/* Only the notification ID is logged. It does not reveal the account or device. */
 	log_event(LOG_DEBUG, "push_completed", "id=%08x%08x%08x%08x outcome=%s reason=%s",

@@ -63,6 +63,10 @@ enum push_outcome {
 	PUSH_RETRY,    /* temporary failure; retry after retry_ms */
 };
 
+/* Return the names that the API, metrics and spans use. The argument must be valid. */
+const char *push_kind_name(enum push_kind kind);
+const char *push_outcome_name(enum push_outcome outcome);
+
 struct push_job {
 	/* Its strings must remain valid until done() or push_cancel(). */
 	struct push_endpoint endpoint;

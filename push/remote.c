@@ -4,6 +4,7 @@
 #include "base/map.h"
 #include "base/metric.h"
 #include "consensus/subsystem.h"
+#include "consensus/trace.h"
 #include "push/command.h"
 
 #include <stdlib.h>
@@ -90,6 +91,7 @@ static int send_to_worker(struct push_sender *sender, struct push_notification *
 	buf_u32(msg, n->badge);
 	buf_u32(msg, n->ttl_s);
 	buf_put(msg, n->endpoint, n->endpoint_len);
+	node_trace_wrap(r->node, msg, &n->trace);
 	if (node_message_send(r->node, peer))
 		return ERR_FULL;
 	n->priv = req = xmalloc(sizeof *req);
@@ -281,7 +283,8 @@ static void on_job_done(struct push_notification *n, enum push_outcome outcome, 
 static void on_send(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct push_worker *w = arg;
-	struct push_notification n = { .done = on_job_done };
+	struct push_notification n = { .done = on_job_done,
+				       .trace = *node_trace_received(w->node) };
 	uint64_t id = cursor_u64(c);
 	const uint8_t *notification_id = cursor_bytes(c, sizeof n.id);
 	struct job *job;

@@ -14,7 +14,7 @@ struct service_call {
 	/* Runs once. `r` is NULL unless status is 0, and is valid only during the callback. */
 	void (*cb)(struct service_call *call, int status, const struct result *r);
 	void *arg;
-	struct shard_call raw; /* private */
+	struct shard_call raw; /* private, except that the caller may set raw.trace */
 };
 
 /* Proposes a command, without retrying. `cmd` is copied. */

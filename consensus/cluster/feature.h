@@ -30,6 +30,7 @@
 #define FEATURE_RETENTION 2u
 #define FEATURE_ISOLATION 5u
 #define FEATURE_AUDIT 6u
+#define FEATURE_TRACING 7u
 #define FEATURE_PUSH_ENCRYPTION 7u
 /* The highest level that this program supports. It is not in any release yet, so its
  * formats may still change between builds. */

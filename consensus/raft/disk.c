@@ -199,6 +199,11 @@ void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
 	}
 }
 
+uint64_t raft_group_durable_index(const struct raft_group *g)
+{
+	return g->durable;
+}
+
 void disk_release(struct raft_group *g)
 {
 	struct list *it;

@@ -251,6 +251,9 @@ struct raft_group_info {
 };
 void raft_group_info(const struct raft_group *g, struct raft_group_info *out);
 
+/* Returns the highest index that is durable in the local journal. */
+uint64_t raft_group_durable_index(const struct raft_group *g);
+
 /* Returns the lowest log index that any member still needs, or 0 if unknown. See
  * journal_hold(). */
 uint64_t raft_group_needed_index(const struct raft_group *g);

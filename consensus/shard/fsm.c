@@ -280,10 +280,13 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 		if (!p)
 			return err_set(err, ERR_FORMAT, "cannot apply batch %llu: it is truncated",
 				       (unsigned long long)e->index);
+		m->job = 0;
 		rv = apply_command(m, p, len, nonce, &m->results[i], err);
 		if (rv)
 			return err_wrap(err, "shard %u index %llu command %u", m->shard,
 					(unsigned long long)e->index, i);
+		if (m->outputs)
+			m->outputs[i] = (struct command_output){ m->n_recs, m->job };
 	}
 	if (!cursor_done(&in))
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: it has trailing bytes",

@@ -48,6 +48,12 @@ struct fsm_settings {
 	uint64_t value[FSM_SETTINGS];
 };
 
+/* What one command of a batch produced, by which a trace follows it (consensus/trace.h). */
+struct command_output {
+	uint32_t records_end; /* fsm.n_recs after the command */
+	uint64_t job;	      /* fsm.job after the command */
+};
+
 struct fsm {
 	const struct fsm_ops *ops;
 	const void *arg; /* for use by `ops` */
@@ -64,10 +70,14 @@ struct fsm {
 	/* The output of the batch. All state machines of a thread share these buffers. */
 	struct record *recs; /* capacity: FSM_RECORDS_MAX */
 	unsigned n_recs;
-	struct fsm_result *results; /* capacity: BATCH_COMMANDS_MAX */
-	struct buf *result_data;    /* the data of all results, concatenated */
-	bool roll;		    /* seal the open segment after the batch */
+	struct fsm_result *results;	/* capacity: BATCH_COMMANDS_MAX */
+	struct command_output *outputs; /* the same capacity; may be NULL */
+	struct buf *result_data;	/* the data of all results, concatenated */
+	bool roll;			/* seal the open segment after the batch */
 
+	/* A command that queues work for a consumer in a row, instead of appending a record, may
+	 * set this to a number that identifies the work in the shard. It starts as 0. */
+	uint64_t job;
 	/* The application increments this when it erases the records of a key. Retention then
 	 * scans the segments for their content. */
 	uint64_t erased;

@@ -30,6 +30,7 @@
 static void batch_clear(struct batch *b)
 {
 	buf_clear(&b->bytes);
+	buf_clear(&b->traces);
 	b->n = b->records = b->extra_bytes = 0;
 	if (b->entry)
 		entry_unref(b->entry);
@@ -40,6 +41,7 @@ static void batch_release(struct batch *b)
 {
 	batch_clear(b);
 	buf_release(&b->bytes);
+	buf_release(&b->traces);
 	free(b->waiters);
 }
 
@@ -47,6 +49,8 @@ static void batch_fail(struct shard *s, struct batch *b, int status)
 {
 	unsigned i;
 
+	if (b->traces.len)
+		shard_trace_finished(s, b, status);
 	for (i = 0; i < b->n; i++)
 		rpc_respond(s->node, &b->waiters[i], status, NULL);
 	batch_clear(b);
@@ -107,10 +111,13 @@ static bool batch_submit(struct shard *s)
 	slot->submitted_us = clock_us(node_env(s->node)->clock);
 	*b = tmp;
 	s->n_inflight++;
+	if (slot->traces.len)
+		shard_trace_submitted(s, slot);
 	return true;
 }
 
-int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w)
+int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w,
+		  const struct trace_context *trace)
 {
 	struct batch *b = &s->open_batch;
 	struct command_cost cost;
@@ -144,6 +151,8 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	b->extra_bytes += cost.extra_bytes;
 	node_nonce(s->node, buf_extend(&b->bytes, 16));
 	buf_lv(&b->bytes, cmd, len);
+	if (trace->span_id)
+		shard_trace_command(s, trace);
 	return 0;
 }
 
@@ -207,17 +216,28 @@ void shard_read_failed(struct shard *s, int status, const struct err *cause)
 		shard_fail(s, FAULT_STATE, cause);
 }
 
+/* Returns the batch that this node submitted as entry `e`, or NULL. */
+static struct batch *batch_of_entry(struct shard *s, const struct entry *e)
+{
+	struct batch *b = &s->inflight[s->inflight_head];
+
+	return s->n_inflight && b->entry->index == e->index && b->entry->term == e->term ? b : NULL;
+}
+
 static void on_apply(void *arg, struct entry *e)
 {
 	struct shard *s = arg;
 	struct node *n = s->node;
-	struct batch *b = NULL;
+	struct batch *b;
 	struct err err = { 0 };
 	unsigned count = 0, i;
 	int rv;
 
 	if (node_is_halted(n) || !shard_is_healthy(s))
 		return;
+	b = batch_of_entry(s, e);
+	if (b && b->traces.len)
+		shard_trace_committed(b);
 	switch (entry_payload(e)[0]) {
 	case RAFT_GROUP_COMMAND:
 		rv = fsm_apply(&s->fsm, e, &count, &err);
@@ -250,14 +270,11 @@ static void on_apply(void *arg, struct entry *e)
 	node_loop(n)->applied_bytes += e->rec_len;
 	disk_monitor_count_write(n, e->rec_len);
 	metric_add(M_APPLIED, 1);
-	if (s->n_inflight) {
-		struct entry *oldest = s->inflight[s->inflight_head].entry;
-
-		if (oldest->index == e->index && oldest->term == e->term)
-			b = &s->inflight[s->inflight_head];
-	}
+	b = batch_of_entry(s, e); /* again, because a consistency check can fail the batches */
 	if (b) {
 		AN(b->n == count);
+		if (b->traces.len)
+			shard_trace_finished(s, b, 0);
 		metric_observe_us(M_COMMIT_SECONDS, clock_us(node_env(n)->clock) - b->submitted_us);
 		for (i = 0; i < count; i++)
 			rpc_respond(n, &b->waiters[i], 0, &s->fsm.results[i]);
@@ -429,6 +446,8 @@ bool shard_poll(struct shard *s)
 
 	if (!shard_is_healthy(s))
 		return false;
+	if (s->traces)
+		shard_trace_poll(s);
 	if (s->open_batch.n)
 		progressed |= batch_submit(s);
 	if (raft_group_wants_run(s->group)) {
@@ -513,6 +532,7 @@ static int open_replica(struct shard *s, struct err *e)
 				       .shard = id,
 				       .recs = node_loop(n)->records,
 				       .results = node_loop(n)->results,
+				       .outputs = node_loop(n)->outputs,
 				       .result_data = &node_loop(n)->result_data,
 				       .feature_max = feature_supported(n) };
 		s->durable_index = store_meta(s->store)->applied_index;
@@ -575,6 +595,7 @@ void shard_close_replica(struct shard *s)
 	scrub_cancel(s);
 	change_router_abort(s);
 	consistency_cancel(s);
+	shard_trace_release(s);
 	if (s->group)
 		raft_group_close(s->group);
 	s->group = NULL;
@@ -638,6 +659,7 @@ void shard_close(struct shard *s)
 	unsigned i;
 
 	shard_streams_release(s);
+	shard_trace_release(s);
 	while ((it = list_pop(&s->reads))) {
 		struct read_wait *w = container_of(it, struct read_wait, link);
 

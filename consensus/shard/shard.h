@@ -13,6 +13,7 @@
 #include "base/map.h"
 #include "consensus/shard/fsm.h"
 #include "consensus/node.h"
+#include "consensus/shard/shard_trace.h"
 #include "consensus/shard/subscription_impl.h"
 
 #define SHARD_INFLIGHT_MAX 32 /* batches submitted but not yet applied */
@@ -39,6 +40,7 @@ struct batch {
 	uint32_t extra_bytes;
 	struct entry *entry;   /* NULL until submitted */
 	uint64_t submitted_us; /* monotonic time of the submission */
+	struct buf traces;     /* of the sampled commands; see shard_trace.c */
 };
 
 /* A query or a new subscription that waits for Raft to confirm a linearizable read. */
@@ -80,6 +82,7 @@ struct shard {
 	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring buffer */
 	unsigned inflight_head, n_inflight;
 
+	struct shard_traces *traces; /* NULL until a command is sampled */
 	struct shard_streams streams;
 	struct list reads;   /* all open read_waits */
 	struct list queries; /* those that Raft has confirmed, waiting to be executed */
@@ -134,8 +137,9 @@ void shard_close(struct shard *s);
 
 /* Copies a command into the open batch. Returns 0, and `w` later receives the result. Otherwise
  * returns ERR_FORMAT, ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_BUSY or ERR_NOSPACE, and does not
- * notify `w`. */
-int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w);
+ * notify `w`. `trace` is the parent of the command's spans, and may be unsampled. */
+int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w,
+		  const struct trace_context *trace);
 
 /* Starts a linearizable query. Returns as shard_propose() does. */
 int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w);

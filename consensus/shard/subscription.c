@@ -12,6 +12,7 @@
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
 #include "consensus/subscription.h"
+#include "consensus/trace.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -212,11 +213,13 @@ void stream_set_flags(struct stream *st, uint8_t flags)
 static bool on_record(void *arg, const struct record *record)
 {
 	struct stream *st = arg;
-	struct buf *page = &node_loop(st->shard->node)->page;
+	struct node *n = st->shard->node;
+	struct buf *page = &node_loop(n)->page;
+	const struct trace_context *trace = node_trace_of_record(n, st->shard->id, record->offset);
 
 	st->subscriber.next_seq = record->n + 1;
 	if (st->local) {
-		st->local->record(st->local, record);
+		subscription_deliver(st->local, record, trace);
 		return !st->paused && !st->closed;
 	}
 	if (!page->len) {
@@ -224,7 +227,10 @@ static bool on_record(void *arg, const struct record *record)
 		buf_u64(page, st->id);
 	}
 	record_put_wire(page, record);
-	return true;
+	if (!trace->span_id)
+		return true;
+	node_trace_wrap(n, page, trace);
+	return false;
 }
 
 /* Completes a page. Returns ERR_FULL if the peer's send queue rejected it. */

@@ -6,6 +6,7 @@
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 #include "consensus/rpc.h"
+#include "consensus/trace.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -80,6 +81,16 @@ void subscription_client_end(struct node *n, struct shard_subscription *sub, int
 	detach_from_leader(n, state);
 	state->end_status = status;
 	list_append(&node_modules(n)->subscription_client->ended, &state->link);
+}
+
+void subscription_deliver(struct shard_subscription *sub, const struct record *record,
+			  const struct trace_context *trace)
+{
+	struct trace_span span;
+
+	trace_start(&span, trace);
+	sub->record(sub, record);
+	TRACE_END(&span, SPAN_DELIVER);
 }
 
 uint64_t subscription_client_count(const struct node *n)
@@ -259,7 +270,10 @@ static void on_records(void *arg, uint64_t peer, struct cursor *body)
 			subscription_client_end(subs->node, sub, ERR_UNAVAILABLE);
 			return;
 		}
-		sub->record(sub, &record);
+		if (cursor_left(body))
+			sub->record(sub, &record);
+		else
+			subscription_deliver(sub, &record, node_trace_received(subs->node));
 		if (!map_get(&subs->by_id, id))
 			return; /* unsubscribed in the callback */
 	}

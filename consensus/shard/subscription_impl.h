@@ -16,6 +16,9 @@
  *     SUB_DATAGRAM  id u64, payload
  *     END           id u64, status i32
  *
+ * A traced record ends its page, and the RECORDS message then has an envelope with that record's
+ * context (consensus/trace.h).
+ *
  * The client chooses the IDs. A lost connection ends all subscriptions that used it. */
 #ifndef QUIPU_CONSENSUS_SHARD_SUBSCRIPTION_IMPL_H
 #define QUIPU_CONSENSUS_SHARD_SUBSCRIPTION_IMPL_H
@@ -66,6 +69,9 @@ bool subscription_peer_congested(struct node *n, uint64_t peer);
 struct subscription_client *subscription_client_create(struct node *n);
 /* Detaches `sub` from its leader and schedules its end() callback. */
 void subscription_client_end(struct node *n, struct shard_subscription *sub, int status);
+/* Passes a record to sub->record(), in a span if `trace` is sampled. */
+void subscription_deliver(struct shard_subscription *sub, const struct record *record,
+			  const struct trace_context *trace);
 /* Returns the number of subscriptions of local clients. */
 uint64_t subscription_client_count(const struct node *n);
 /* Returns the ID of a subscription that a peer serves, or 0. */

@@ -54,6 +54,9 @@ enum peer_message_type {
 	MSG_REPORT_RESPONSE = 72,
 	MSG_NODE_TABLE_REQUEST = 73,
 	MSG_NODE_TABLE_RESPONSE = 74,
+	/* trace.h and shard/shard_trace.h */
+	MSG_TRACED = 76,
+	MSG_TRACE_ENTRY = 77,
 	/* shard/subscription_impl.h */
 	MSG_DATAGRAM = 80,
 	MSG_SUB_DATAGRAM = 81,

@@ -324,14 +324,13 @@ static void cancel_test(struct admin_req *r)
 static void on_test_done(struct push_notification *j, enum push_outcome o, uint32_t retry_ms,
 			 uint64_t gone_ms, const char *reason)
 {
-	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
 	struct test_push *t = container_of(j, struct test_push, job);
 	struct admin_req *r = t->req;
 	json_t *response = json_object(), *text = json_string(reason ? reason : "");
 
 	(void)retry_ms;
 	(void)gone_ms; /* the next real notification removes an invalid endpoint */
-	json_object_set_new(response, "outcome", json_string(names[o]));
+	json_object_set_new(response, "outcome", json_string(push_outcome_name(o)));
 	json_object_set_new(response, "reason", text ? text : json_string("(invalid UTF-8)"));
 	json_object_set_new(response, "ms",
 			    uint_json((clock_us(r->env->clock) - t->started_us) / 1000));

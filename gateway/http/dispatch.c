@@ -211,6 +211,16 @@ static bool reject_while_starting(struct http_req *r, const char *path)
 	return true;
 }
 
+/* Probes, scrapes and the files of the web app are not traced. */
+static void sample_request(struct http_req *r)
+{
+	const char *path = r->route->path;
+
+	if (path && (strncmp(path, "/v1/", 4) == 0 || strncmp(path, "/api/", 5) == 0))
+		trace_sample(&r->span,
+			     trace_accepts_parents() ? http_header(r, "traceparent") : NULL);
+}
+
 void http_process_header(struct http_req *r, const char *url, const char *method,
 			 const char *version)
 {
@@ -241,6 +251,7 @@ void http_process_header(struct http_req *r, const char *url, const char *method
 		reject_unmatched(r, url);
 		return;
 	}
+	sample_request(r);
 	if (reject_while_starting(r, url) || !check_body_headers(r))
 		r->close = true;
 	else if (r->route->bearer && !http_is_auditor_route(r->route) && !http_authenticate(r))

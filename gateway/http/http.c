@@ -140,6 +140,18 @@ void http_release_body(struct http_req *r)
 	r->body = (struct buf)BUF_INIT;
 }
 
+/* A 4xx response is not an error of the server. The span has only the route, never the path. */
+static void end_span(struct http_req *r, bool completed)
+{
+	const char *error = r->status >= 500	    ? "server_error" :
+			    completed || r->upgrade ? NULL :
+						      "aborted";
+
+	TRACE_END(&r->span, SPAN_HTTP, .number = r->upgrade ? 101 : r->status,
+		  .text = { r->is_head ? "HEAD" : r->route->method, r->route->path },
+		  .error = error);
+}
+
 static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 			 enum MHD_RequestTerminationCode reason)
 {
@@ -147,7 +159,6 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 	struct http_req *r = *con_cls;
 	struct http_conn *conn = conn_of(mc);
 
-	(void)reason;
 	if (conn) {
 		conn->req = NULL;
 		sched_set_buffered(&h->env->io->sched, &conn->sched, 0);
@@ -160,6 +171,9 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 		router_cancel(r->env->router, r->call);
 	if (r->cleanup)
 		r->cleanup(r);
+	/* After direct I/O the connection is closed, which the library reports as an error. */
+	end_span(r, reason == MHD_REQUEST_TERMINATED_COMPLETED_OK ||
+			    (r->direct && r->status && !r->remaining));
 	http_direct_free(r);
 	http_release_budget(r);
 	list_remove(&r->link);

@@ -104,6 +104,7 @@ struct http_req {
 	struct token_claims claims; /* of the access token; zero without one */
 	uint64_t start_us;
 	uint64_t work_start_us; /* when the server last stopped waiting for the body or a timer */
+	struct trace_span span; /* active if the request is sampled */
 	/* The shard call in flight. It is canceled if the request ends. */
 	struct router_call *call;
 	bool write_admitted; /* rest_submit() need not check the write rate again */

@@ -62,21 +62,7 @@ static void on_account_loaded(struct router_call *c, int err, const struct resul
 
 static void get_account(struct http_req *r)
 {
-	struct router_call *c = router_alloc(r->env->router);
-
-	if (!c) {
-		http_problem_call(r, ERR_UNAVAILABLE);
-		return;
-	}
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_ACCOUNT;
-	c->query.account = r->claims.account;
-	c->query.device = r->claims.device;
-	c->id = r->claims.account;
-	c->cb = on_account_loaded;
-	c->arg = r;
-	r->call = c;
-	router_query(r->env->router, c);
+	rest_check_device(r, on_account_loaded);
 }
 
 /* ---- authorization ----------------------------------------------------------------------- */

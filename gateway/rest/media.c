@@ -35,6 +35,8 @@
 
 static const struct rate_limit create_limit = { "attachments", 50, 1200 };
 
+enum tus_step { OPENING, RECEIVING, SYNCING, TRUNCATING, FINISHING, UNLOCKING };
+
 struct tus_request {
 	uint8_t id[MEDIA_ID], digest[SHA256_LEN];
 	char name[MEDIA_NAME_SIZE];
@@ -45,8 +47,9 @@ struct tus_request {
 	bool has_checksum;
 	unsigned success_status; /* HTTP status on success */
 	bool offset_only;	 /* the request only queries the offset */
-	enum { OPENING, RECEIVING, SYNCING, TRUNCATING, FINISHING, UNLOCKING } step;
+	enum tus_step step;
 	struct upload *file;
+	struct trace_span span; /* of the step */
 	/* Content from rest_store_object(), which replaces the request body, and how much of it
 	 * has been written. */
 	struct buf content;
@@ -58,10 +61,27 @@ static struct tus_request *tus_of(struct http_req *r)
 	return r->data;
 }
 
+static void begin_step(struct http_req *r, enum tus_step step)
+{
+	tus_of(r)->step = step;
+	if (step == OPENING || step == SYNCING || step == FINISHING)
+		trace_start(&tus_of(r)->span, &r->span.context);
+}
+
+static void end_step(struct tus_request *tus, const char *error)
+{
+	TRACE_END(&tus->span,
+		  tus->step == OPENING ? SPAN_UPLOAD_OPEN :
+		  tus->step == SYNCING ? SPAN_UPLOAD_FSYNC :
+					 SPAN_UPLOAD_STORE,
+		  .error = error);
+}
+
 static void free_tus_request(struct http_req *r)
 {
 	struct tus_request *tus = tus_of(r);
 
+	end_step(tus, "aborted");
 	if (tus->file)
 		upload_end(tus->file, false);
 	buf_release(&tus->content);
@@ -163,14 +183,14 @@ static void on_stored(struct http_req *r)
 
 static void finish_upload(struct http_req *r)
 {
-	tus_of(r)->step = FINISHING;
+	begin_step(r, FINISHING);
 	upload_finish(tus_of(r)->file);
 }
 
 /* Unlocks the file before responding, because the next request may reach another node. */
 static void unlock_upload(struct http_req *r)
 {
-	tus_of(r)->step = UNLOCKING;
+	begin_step(r, UNLOCKING);
 	upload_unlock(tus_of(r)->file);
 }
 
@@ -201,7 +221,7 @@ static size_t on_body_data(struct http_req *r, const void *p, size_t n)
 
 static void receive_direct(struct http_req *r)
 {
-	tus_of(r)->step = RECEIVING;
+	begin_step(r, RECEIVING);
 	upload_pull(tus_of(r)->file, http_socket(r), r->remaining);
 }
 
@@ -216,7 +236,7 @@ static void on_received(struct http_req *r)
 
 static void on_body_end(struct http_req *r)
 {
-	tus_of(r)->step = SYNCING;
+	begin_step(r, SYNCING);
 	upload_sync(tus_of(r)->file);
 }
 
@@ -237,7 +257,7 @@ static void on_synced(struct http_req *r)
 
 	if (tus->has_checksum &&
 	    !upload_checksum_matches(tus->file, tus->checksum.sum, tus->checksum.n)) {
-		tus->step = TRUNCATING;
+		begin_step(r, TRUNCATING);
 		upload_truncate(tus->file, tus->offset);
 	} else if (upload_offset(tus->file) == tus->size) {
 		finish_upload(r);
@@ -277,6 +297,7 @@ static void on_step_done(void *arg, int status, const struct err *e)
 {
 	struct http_req *r = arg;
 
+	end_step(tus_of(r), trace_error(status));
 	if (status == ERR_CHECKSUM) {
 		metric_add_label(M_MEDIA_UPLOADS, "mismatch", 1);
 		reject_upload(r, 422, "digest",
@@ -331,7 +352,7 @@ static void open_file(struct http_req *r)
 		return;
 	tus->file = upload_new(api->service->workers, api->service->store, tus->name, tus->size,
 			       tus->digest, &callbacks);
-	tus->step = OPENING;
+	begin_step(r, OPENING);
 	upload_open(tus->file);
 }
 

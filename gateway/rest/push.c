@@ -26,8 +26,6 @@ static const struct rate_limit endpoint_limit = { "push-places", 60, 60000 };
 _Static_assert(PUSH_CMD_ENDPOINT_MAX >= PUSH_ENDPOINT_MAX,
 	       "the shard must be able to store every endpoint");
 
-static const char *const kinds[] = { [PUSH_APNS] = "apns", [PUSH_FCM] = "fcm", [PUSH_WEB] = "web" };
-
 static void reply_no_provider(struct http_req *r)
 {
 	http_problem(r, 409, "no-carrier", "This kind of push notification is not available",
@@ -83,7 +81,7 @@ static bool parse_kind(struct http_req *r, json_t *o, enum push_kind *kind)
 	if (!name)
 		return false;
 	for (*kind = PUSH_APNS; *kind <= PUSH_WEB; (*kind)++)
-		if (!strcmp(name, kinds[*kind]))
+		if (!strcmp(name, push_kind_name(*kind)))
 			return true;
 	rest_bad_request(r, "kind must be apns, fcm or web");
 	return false;
@@ -195,7 +193,7 @@ static void on_endpoint_loaded(struct router_call *c, int err, const struct resu
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
-	buf_printf(&r->reply, "{\"kind\":\"%s\"", kinds[kind]);
+	buf_printf(&r->reply, "{\"kind\":\"%s\"", push_kind_name(kind));
 	put_time_field(&r->reply, "registered", get_u64(res->records));
 	if (get_u64(res->records + 8))
 		put_time_field(&r->reply, "woken", get_u64(res->records + 8));

@@ -142,6 +142,7 @@ struct router_call *rest_begin_call(struct http_req *r, uint64_t id, router_cb *
 	c->client = http_client(r);
 	c->cb = cb;
 	c->arg = r;
+	router_trace(c, &r->span);
 	r->call = c;
 	http_report_buffers(r);
 	return c;

@@ -25,12 +25,13 @@ struct pending_send {
 	uint64_t id;	  /* request ID of the frame */
 	uint64_t start_us;
 	struct send_position position; /* result of part 0 */
-	uint32_t bytes;		       /* counted in session->send_bytes */
-	uint8_t part;		       /* 0 or 1 */
-	uint8_t gaps;		       /* retries after ST_GAP */
-	bool needs_copy;	       /* has a part 1 if the sender has other devices */
-	bool awaits_info;	       /* waiting for the device count (on_account_loaded) */
-	bool parked;		       /* waiting for its predecessor */
+	struct trace_span span;
+	uint32_t bytes;	  /* counted in session->send_bytes */
+	uint8_t part;	  /* 0 or 1 */
+	uint8_t gaps;	  /* retries after ST_GAP */
+	bool needs_copy;  /* has a part 1 if the sender has other devices */
+	bool awaits_info; /* waiting for the device count (on_account_loaded) */
+	bool parked;	  /* waiting for its predecessor */
 };
 _Static_assert(sizeof(struct pending_send) <= sizeof(((struct router_call *)0)->priv),
 	       "the send state must fit into the call's private storage");
@@ -63,9 +64,11 @@ void session_cancel_sends(struct ws_session *s)
 {
 	while (!list_empty(&s->sends)) {
 		struct router_call *c = call_of(s->sends.next);
+		struct trace_span span = send_of(c)->span;
 
 		untrack_send(s, c);
 		router_cancel(s->env->router, c);
+		TRACE_END(&span, SPAN_WEBSOCKET_SEND, .error = "aborted");
 	}
 }
 
@@ -88,6 +91,7 @@ static void acknowledge_send(struct ws_session *s, struct router_call *c, uint64
 	if (send->position.dup)
 		metric_add(M_DUP_ACKS, 1);
 	metric_observe_us(M_ACK_SECONDS, clock_us(s->env->clock) - send->start_us);
+	TRACE_END(&send_of(c)->span, SPAN_WEBSOCKET_SEND);
 	finish_send(s, c);
 }
 
@@ -111,6 +115,7 @@ static void reject_send(struct ws_session *s, struct router_call *c, const struc
 {
 	uint64_t to = c->cmd.send.to;
 
+	TRACE_END(&send_of(c)->span, SPAN_WEBSOCKET_SEND, .text = { status_problem(res->status) });
 	if (res->status == ST_RATE)
 		session_error_rate(s, send_limit_name(res->device), (uint32_t)res->n,
 				   send_of(c)->id, c->cmd.send.seq);
@@ -128,6 +133,7 @@ static void fail_send(struct ws_session *s, struct router_call *c, int err)
 	bool not_applied = err == ERR_UNAVAILABLE && send->part == 0 && !send->awaits_info;
 	uint64_t to = c->cmd.send.to;
 
+	TRACE_END(&send_of(c)->span, SPAN_WEBSOCKET_SEND, .error = trace_error(err));
 	if (err == ERR_FORMAT)
 		session_error(s, P_INTERNAL, send->id, c->cmd.send.seq, NULL, NULL);
 	else
@@ -285,6 +291,8 @@ static int start_send(struct ws_session *s, const struct wire *w)
 		router_free(s->env->router, c);
 		return rv;
 	}
+	trace_sample(&send->span, NULL);
+	router_trace(c, &send->span);
 	send->id = w->u[W_ID];
 	send->start_us = s->env->now_us;
 	c->payer = s->account;

@@ -339,6 +339,7 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 	j->files[j->cur].end = j->cur_off;
 	j->stats.syncs++;
 	j->stats.sync_us_last = us;
+	j->stats.sync_end_us = j->write_start_us + us;
 	metric_observe_us(M_FSYNC_SECONDS, us);
 	while (b < 31 && us >> (b + 1))
 		b++;

@@ -12,6 +12,7 @@
 #include "base/minmax.h"
 #include "consensus/consumer.h"
 #include "consensus/node.h"
+#include "consensus/trace.h"
 #include "media/cdn/object_copy.h"
 #include "media/command.h"
 #include "media/fsm.h"
@@ -51,6 +52,7 @@ struct origin_transfer {
 	struct object_copy copy;
 	struct origin_job *job;
 	uint64_t started_us;
+	struct trace_span span;
 };
 
 /* The work of one shard. */
@@ -286,6 +288,8 @@ static void on_transfer_done(struct object_copy *copy, int status, bool from_sou
 
 	metric_observe_us(M_MEDIA_ORIGIN_SECONDS,
 			  clock_us(o->consumer.clock) - transfer->started_us);
+	TRACE_END(&transfer->span, SPAN_CDN_COPY, .number = job->attempts + 1,
+		  .error = trace_error(status));
 	job->transfer = NULL;
 	o->n_in_flight--;
 	if (status) {
@@ -328,10 +332,14 @@ static void start_transfer(struct origin *o, struct origin_job *job)
 	job->transfer = transfer;
 	o->n_in_flight++;
 	move_job(job, &o->in_flight);
-	if (job->kind == ORIGIN_UPLOAD)
+	if (job->kind == ORIGIN_UPLOAD) {
+		trace_start(
+			&transfer->span,
+			node_trace_of_job(o->consumer.node, job->queue->task.shard, job->position));
 		object_copy_start(copy);
-	else
+	} else {
 		object_copy_delete(copy);
+	}
 }
 
 static bool start_due_jobs(struct origin *o)

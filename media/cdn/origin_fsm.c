@@ -56,6 +56,7 @@ void origin_fsm_enqueue(struct fsm *m, const uint8_t *id)
 	uint8_t *row = media_get_row(m, id), key[9];
 	enum origin_action action = action_for_row(row);
 
+	m->job = n;
 	put_u64(row + MR_QUEUE_POSITION, n);
 	row_dirty(m->store, row);
 	make_queue_key(key, action, n);

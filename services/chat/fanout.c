@@ -11,6 +11,7 @@
 #include "base/metric.h"
 #include "consensus/consumer.h"
 #include "consensus/node.h"
+#include "consensus/trace.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
@@ -34,6 +35,7 @@ struct fanout_item {
 	struct chat_copy copy; /* points into `body` and `headers` */
 	struct buf body;
 	uint8_t headers[CHAT_HEADERS];
+	struct trace_span span;
 };
 
 /* One command, which delivers an item to some of the recipients in a target shard. */
@@ -111,6 +113,7 @@ static struct consumer_task *start_task(struct consumer *consumer, uint64_t comm
 
 static void item_free(struct fanout_item *item)
 {
+	TRACE_END(&item->span, SPAN_FANOUT, .error = item->pending_jobs ? "cancelled" : NULL);
 	buf_release(&item->body);
 	free(item);
 }
@@ -207,6 +210,8 @@ static void item_new(struct fanout_task *source, const struct record *rec)
 	struct chat_copy *copy = &item->copy;
 	unsigned n_members = 0;
 
+	trace_start(&item->span, node_trace_of_record(source->task.consumer->node,
+						      source->task.shard, rec->offset));
 	item->is_notice = !chat_is_group(rec->key);
 	item->key = rec->key;
 	chat_headers(item->headers, rec->key);
@@ -386,6 +391,7 @@ static void job_send(struct fanout_task *source, struct fanout_job *job,
 	job->target->in_flight++;
 	job->target->in_flight_bytes += job->copy_bytes;
 	job->call = (struct service_call){ .cb = on_job_result, .arg = job };
+	job->call.raw.trace = job->item->span.context;
 	service_propose(source->fanout->client, job->target->shard, &cmd, &job->call);
 }
 

@@ -8,10 +8,19 @@
  * are rotated in steps, and the operator reloads all nodes explicitly after each step. */
 static uint64_t fingerprint_files(const struct conf *c)
 {
-	const char *const paths[] = { c->tls.ca,	   c->tls.cert,	       c->tls.key,
-				      c->gateway.tls_cert, c->gateway.tls_key, c->push.apns_key,
-				      c->push.fcm_account, c->push.web_key,    c->push.ca,
-				      c->kafka.tls_cert,   c->kafka.tls_key,   c->admin.deny_file };
+	const char *const paths[] = { c->tls.ca,
+				      c->tls.cert,
+				      c->tls.key,
+				      c->gateway.tls_cert,
+				      c->gateway.tls_key,
+				      c->push.apns_key,
+				      c->push.fcm_account,
+				      c->push.web_key,
+				      c->push.ca,
+				      c->kafka.tls_cert,
+				      c->kafka.tls_key,
+				      c->admin.deny_file,
+				      c->tracing.headers_file };
 	uint64_t all[sizeof paths / sizeof paths[0]][4] = { 0 };
 	struct stat st;
 	size_t i;

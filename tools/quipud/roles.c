@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "base/trace/otlp.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/node.h"
 #include "consensus/transport/peer.h"
@@ -36,6 +37,7 @@ struct roles {
 	struct audit_signer *signer;	  /* owned by the node */
 	struct witness_client *witnesses; /* NULL if there are none */
 	struct admin *admin;
+	struct otlp *otlp; /* NULL if tracing is disabled */
 	struct admin_env admin_env;
 	struct health_source health;
 	struct cert_watch certs;
@@ -97,6 +99,8 @@ int roles_reload(struct roles *r, struct err *e)
 		rv = admin_access_load(&admin_access, c, e);
 	if (!rv)
 		rv = push_reload(r->push, e);
+	if (!rv)
+		rv = otlp_reload(r->otlp, e);
 	if (!rv && r->media)
 		rv = media_service_reload(r->media, e);
 	if (!rv)
@@ -273,7 +277,9 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 	r->env = *env;
 	r->clock = node_clock(env->node);
 	cert_watch_reset(&r->certs, env->conf);
-	rv = open_gateway(r, e);
+	rv = otlp_open(&r->otlp, env->loop, env->conf, e);
+	if (!rv)
+		rv = open_gateway(r, e);
 	if (!rv)
 		rv = load_signing_keys(r, e);
 	if (!rv)
@@ -339,7 +345,7 @@ void roles_set_stopping(struct roles *r)
 
 bool roles_idle(const struct roles *r)
 {
-	return push_dispatcher_is_idle(r->dispatcher);
+	return push_dispatcher_is_idle(r->dispatcher) && otlp_flush(r->otlp);
 }
 
 void roles_close(struct roles *r)
@@ -355,5 +361,6 @@ void roles_close(struct roles *r)
 	push_dispatcher_stop(r->dispatcher);
 	if (r->push)
 		push_close(r->push);
+	otlp_close(r->otlp);
 	free(r);
 }

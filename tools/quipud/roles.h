@@ -40,7 +40,8 @@ int roles_reload(struct roles *r, struct err *e);
 
 /* Makes /readyz fail from now on. Clients are still served. */
 void roles_set_stopping(struct roles *r);
-/* Returns false while work for other processes is in flight, which a shutdown should wait for. */
+/* Returns false while a shutdown should wait for work in flight: requests of other processes, or
+ * the export of the last spans, which this call starts. */
 bool roles_idle(const struct roles *r);
 
 #endif

@@ -1,0 +1,39 @@
+/* Records the spans of sampled commands on a shard's leader and followers:
+ *
+ *   shard.command      from the arrival of the command to its result
+ *     batch.wait       until its batch is submitted
+ *     raft.commit      until the entry is committed
+ *       journal.fsync  the write that made the entry durable, on each replica
+ *     shard.apply      the parent of the spans of subscriptions and consumers
+ *
+ * The leader announces a traced entry to the other replicas, in an envelope (consensus/trace.h):
+ *
+ *   TRACE_ENTRY  shard u32, term u64, index u64 */
+#ifndef QUIPU_CONSENSUS_SHARD_SHARD_TRACE_H
+#define QUIPU_CONSENSUS_SHARD_SHARD_TRACE_H
+
+#include "base/trace/trace.h"
+
+struct batch;
+struct node;
+struct shard;
+
+/* Registers the handler of TRACE_ENTRY. */
+void shard_trace_register(struct node *n);
+
+/* Traces the last command of the open batch. `parent` must be sampled. */
+void shard_trace_command(struct shard *s, const struct trace_context *parent);
+
+/* The following steps apply to a batch with traced commands, in this order. The last one also
+ * reports a batch that has failed with the error `status`, at any earlier step. */
+void shard_trace_submitted(struct shard *s, struct batch *b);
+void shard_trace_committed(struct batch *b);
+void shard_trace_finished(struct shard *s, struct batch *b, int status);
+
+/* Records the spans of journal writes that have completed. Requires s->traces. */
+void shard_trace_poll(struct shard *s);
+
+/* Frees s->traces, which forgets all contexts. */
+void shard_trace_release(struct shard *s);
+
+#endif
