@@ -27,11 +27,12 @@ lock() {
 	B=$DIR.bin
 }
 
+UNLIMITED="sends.burst=0 sends.non_contact_burst=0 quota.write_rate=0 quota.storage=0
+	quota.request_percent=0 quota.upload_rate=0"
+
 # Starts a new cluster with rate limits and quotas disabled.
 cluster_new() {
-	local unlimited="sends.burst=0 sends.non_contact_burst=0 quota.write_rate=0 quota.storage=0
-		quota.request_percent=0 quota.upload_rate=0"
-	export QUIPU_CLUSTER_SET="$unlimited ${QUIPU_CLUSTER_SET:-}"
+	export QUIPU_CLUSTER_SET="$UNLIMITED ${QUIPU_CLUSTER_SET:-}"
 	cluster_with_limits
 }
 
