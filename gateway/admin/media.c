@@ -91,11 +91,11 @@ static void cancel_check(struct admin_req *r)
 
 static bool require_media(struct admin_req *r)
 {
-	if (!r->env->media)
-		admin_fail(r, "not-enabled",
-			   "media storage is disabled: set media.path or media.store on "
-			   "all nodes");
-	return r->env->media != NULL;
+	if (r->env->media)
+		return true;
+	admin_fail(r, "not-enabled",
+		   "media storage is disabled: set media.path or media.store on all nodes");
+	return false;
 }
 
 static void start_check(struct admin_req *r, enum check_depth depth)
