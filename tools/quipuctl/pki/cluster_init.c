@@ -535,13 +535,13 @@ static void print_next_steps(const struct plan *p, const char *dir)
 	       "Keep this directory private and back it up: it holds the CA and all keys.\n\n",
 	       p->cluster, dir, p->context);
 	if (!p->n_hosts) {
-		printf("Store the keys in Kubernetes, and install the Helm chart:\n\n"
-		       "  kubectl create secret generic quipu --from-file=%s/secrets\n\n"
+		printf("Store the keys in Kubernetes, and install the Helm chart as release %s:\n\n"
+		       "  kubectl create secret generic %s-quipu-keys --from-file=%s/secrets\n\n"
 		       "Then forward the admin port of each log node:\n\n",
-		       dir);
+		       p->cluster, p->cluster, dir);
 		for (unsigned i = 0; i < p->n_nodes; i++)
-			printf("  kubectl port-forward POD-OF-NODE-%u %u:%u &\n", i + 1,
-			       ADMIN_PORT + i, ADMIN_PORT);
+			printf("  kubectl port-forward %s-quipu-log-%u %u:%u &\n", p->cluster,
+			       i + 1, ADMIN_PORT + i, ADMIN_PORT);
 	} else if (p->c->in_place) {
 		puts("Start the servers:\n");
 		for (unsigned i = 0; i < p->n_hosts; i++)
