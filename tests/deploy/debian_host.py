@@ -78,7 +78,7 @@ class Host:
 
     def __exit__(self, failure, *details):
         if failure:
-            print(self.sh("journalctl -u quipud -n 40", check=False).stdout)
+            print(self.sh("journalctl -u quipud | grep -v shard_state | tail", check=False).stdout)
         run(*PODMAN, "rm", "--force", "--time=0", self.id)
 
     def wait_booted(self):

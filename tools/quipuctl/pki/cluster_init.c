@@ -547,16 +547,11 @@ static void print_next_steps(const struct plan *p, const char *dir)
 		for (unsigned i = 0; i < p->n_hosts; i++)
 			printf("  quipud --config %s/%s/quipud.conf &\n", dir, p->hosts[i].name);
 	} else {
-		printf("Install the quipu package on each host. Allow TCP ports %u (clients), %u "
-		       "(between\nthe hosts) and %u (administrators). Then copy the files and "
-		       "start the servers:\n\n",
+		printf("Allow TCP ports %u (clients), %u (between the hosts) and %u "
+		       "(administrators).\nThen install and start the servers over SSH:\n\n",
 		       GATEWAY_PORT, PEER_PORT, ADMIN_PORT);
 		for (unsigned i = 0; i < p->n_hosts; i++)
-			printf("  tar -C %s/%s -c --owner=quipu --group=quipu . | ssh root@%s \\\n"
-			       "    'tar -C " CONFIG_DIR " -x --no-overwrite-dir && "
-			       "systemctl enable --now --no-block "
-			       "quipud'\n",
-			       dir, p->hosts[i].name, p->hosts[i].name);
+			printf("  quipu-install-host %s/%s quipu_*.deb\n", dir, p->hosts[i].name);
 	}
 	if (p->n_hosts > 1 && !memmem(p->hosts[0].conf.data, p->hosts[0].conf.len, "[media]", 7))
 		puts("\nAttachments are disabled until you set media.path or media.store.");
