@@ -33,8 +33,8 @@ void metric_sub(enum metric m, uint64_t n);
 void metric_set(enum metric m, uint64_t value);
 
 /* Returns the series of a metric with variable labels, and creates it with the value 0 if it is
- * new. `values` has one string per label. They are copied, truncated if necessary, and must not come
- * from clients. The lookup takes linear time, so a frequent caller keeps the series, which is
+ * new. `values` has one string per label. They are copied, truncated if necessary, and must not
+ * come from clients. The lookup takes linear time, so a frequent caller keeps the series, which is
  * never freed. */
 struct metric_series *metric_series(enum metric m, const char *const *values);
 

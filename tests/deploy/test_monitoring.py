@@ -3,6 +3,7 @@
 Grafana is not run. The test sends each panel's queries to Prometheus, as Grafana would.
 """
 
+import asyncio
 import json
 import math
 import os
@@ -17,7 +18,7 @@ import pytest
 import yaml
 
 from lib import push_service, tus
-from lib.audit_api import fetch, request, send_messages
+from lib.audit_api import fetch, request
 from lib.device import RequestError, new_accounts
 from lib.keyring import rest
 from lib.server import Cluster, make_temp_dir, own_address, remove_dir
@@ -34,8 +35,9 @@ DASHBOARDS = [json.loads(path.read_text()) for path in sorted(GRAFANA_DIR.glob("
 # The live tests use the shipped expressions, but shorten every `for` of up to five minutes.
 SHORT_FOR_S = 8
 ALERT_WAIT_S = WAIT_S + 4 * SHORT_FOR_S
-# These alerts may be pending on a busy test machine, or after the tests have killed nodes.
-TIMING_DEPENDENT = {"QuipuSlowFsync", "QuipuSlowSends", "QuipuFrequentElections"}
+# The test machine may be busy, and the test certificates are short-lived.
+MAY_BE_PENDING = {"QuipuSlowFsync", "QuipuSlowSends", "QuipuFrequentElections",
+                  "QuipuCertificateExpiring"}
 
 
 def promtool(*args, **options):
@@ -84,7 +86,7 @@ class Deployment:
         push = [*push_service.settings(work_dir), "push.allow_private_hosts=yes"]
         media = [f"media.origin={work_dir}/origin", "media.origin_url=http://cdn.example.org/"]
         common = [*media, "push.grace_ms=100", "push.min_interval_s=1", "disk.warn=92",
-                  "sends.burst=0", "sends.non_contact_burst=0"]
+                  "sends.burst=0", "sends.non_contact_burst=0", "quota.write_rate=0"]
         self.cluster = stack.enter_context(Cluster(
             settings=common + (["node.roles=log"] if separate_roles else push)))
         self.gateway = self.media = self.cluster.nodes[1]
@@ -99,15 +101,26 @@ class Deployment:
         browser = push_service.Browser(stack.enter_context(closing(push_service.Service())), "a")
         assert rest(self.gateway, self.offline, "PUT", "/v1/push", browser.subscription())[0] == 204
 
-    def apply_load(self):
-        send_messages(self.gateway, self.alice, self.bob.account, 10)
-        send_messages(self.gateway, self.bob, self.offline.account, 1)
+    async def _send_messages(self):
+        for device in (self.alice, self.bob):
+            await device.connect(self.gateway.address)
+        await asyncio.gather(*(self.alice.send(self.bob.account, b"hello") for _ in range(20)))
+        await self.bob.send(self.offline.account, b"wake up")
         with pytest.raises(RequestError):
-            send_messages(self.gateway, self.alice, 1, 1)       # an unknown account
-        fetch(self.gateway, "/v1/audit/status", self.auditor)
-        upload = tus.Upload(self.media.address, self.alice.token, os.urandom(4096)).upload_all()
-        upload.get()
-        assert upload.get(If_None_Match="*").status in (302, 304)   # 302 once the CDN has it
+            await self.alice.send(1, b"to an unknown account")
+        for device in (self.alice, self.bob):
+            await device.close()
+
+    def apply_load(self):
+        asyncio.run(self._send_messages())
+        for _ in range(2):      # The second request finds the credential in the cache.
+            fetch(self.gateway, "/v1/audit/0/head", self.auditor)
+        upload = tus.Upload(self.media.address, self.alice.token, os.urandom(4096))
+        if upload.create().status != 429:       # The load exceeds the rate limit of uploads.
+            assert upload.patch().status == 204
+            upload.get()
+        etag = request(self.gateway, "/v1/contacts", self.alice.token).headers["ETag"]
+        request(self.gateway, "/v1/contacts", self.alice.token, headers={"If-None-Match": etag})
 
 
 class Prometheus:
@@ -208,8 +221,7 @@ def test_every_dashboard_query_returns_data(monitored):
         until_under_load(deployments.values(), all_have_data, "data for every query")
     finally:
         print(*sorted(empty), sep="\n")
-    until_under_load(deployments.values(), lambda: not prometheus.query(
-        "sum by (quipu_cluster, cache) (quipu_cache_hits_total) == 0"), "hits in every cache")
+    assert prometheus.query("sum by (quipu_cluster, cache) (quipu_cache_hits_total) == 0") == []
 
 
 def test_metrics_pass_promtool_and_include_all_that_the_rules_use(monitored):
@@ -228,7 +240,7 @@ def test_healthy_clusters_raise_no_alert(monitored):
         f"min(count_over_time(quipu_cluster:outage[1h])) > {2 * SHORT_FOR_S}"), "rule evaluations")
     for cluster in deployments:
         assert prometheus.alerts(cluster, window="1h") == set()
-        assert prometheus.alerts(cluster, "pending") <= TIMING_DEPENDENT
+        assert prometheus.alerts(cluster, "pending") <= MAY_BE_PENDING
     assert {rule["health"] for group in prometheus.get("rules")["groups"]
             for rule in group["rules"]} == {"ok"}
 

@@ -1,4 +1,5 @@
 /* The logfmt and JSON formats of log lines. */
+#include "base/assert.h"
 #include "base/logf.h"
 
 #include <jansson.h>
@@ -80,12 +81,33 @@ static void test_json_is_valid_for_any_value(void **state)
 	assert_non_null(field("a"));
 }
 
+static jmp_buf before_abort;
+
+static void keep_line_and_skip_abort(void *arg, const char *line)
+{
+	keep_line(arg, line);
+	longjmp(before_abort, 1);
+}
+
+static void test_failed_assertion_is_json(void **state)
+{
+	(void)state;
+	log_set_format(LOG_FORMAT_JSON);
+	log_set_sink(keep_line_and_skip_abort, NULL);
+	if (!setjmp(before_abort))
+		WRONG("a \"message\"");
+	log_set_sink(keep_line, NULL);
+	assert_string_equal(field("event"), "assertion_failed");
+	assert_non_null(strstr(field("reason"), "a \"message\" at "));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_logfmt_escapes_invalid_utf8),
 		cmocka_unit_test(test_json_has_the_original_values),
 		cmocka_unit_test(test_json_is_valid_for_any_value),
+		cmocka_unit_test(test_failed_assertion_is_json),
 	};
 
 	log_set_sink(keep_line, NULL);
