@@ -441,6 +441,37 @@ static int load_file(struct conf *c, const char *path, struct err *e)
 
 /* ---- Reading the environment ------------------------------------------------------------- */
 
+/* Kubernetes describes each Service to every pod in its namespace. For one named quipu-gateway, it
+ * sets QUIPU_GATEWAY_SERVICE_HOST, _SERVICE_PORT, _SERVICE_PORT_NAME, _PORT=tcp://ADDRESS and
+ * _PORT_8080_TCP with several suffixes. `eq` points to the "=" in `variable`. */
+static bool is_service_link(const char *variable, const char *eq)
+{
+	const char *p;
+
+	for (p = variable; p < eq; p++)
+		if (!strncmp(p, "_SERVICE_HOST=", 14) || !strncmp(p, "_SERVICE_PORT", 13) ||
+		    (!strncmp(p, "_PORT=", 6) && strstr(eq, "://")) ||
+		    (!strncmp(p, "_PORT_", 6) && isdigit((unsigned char)p[6])))
+			return true;
+	return false;
+}
+
+/* A value that was copied from a file often ends with a newline. Templates produce an empty value
+ * for a parameter that was not given, so such a variable counts as unset. */
+static int set_from_variable(struct conf *c, const char *section, const char *key,
+			     const char *value, struct err *e)
+{
+	char *text = xstrdup(value);
+	size_t n = strlen(text);
+	int rv;
+
+	while (n && (text[n - 1] == '\n' || text[n - 1] == '\r'))
+		text[--n] = 0;
+	rv = n ? set_key(c, section, key, text, false, e) : 0;
+	free(text);
+	return rv;
+}
+
 /* Applies variables named QUIPU_SECTION_KEY. Variables that do not name a section, such as
  * QUIPU_TOKEN, belong to other programs and are ignored. */
 static int load_env(struct conf *c, struct err *e)
@@ -453,7 +484,7 @@ static int load_env(struct conf *c, struct err *e)
 		char var[64], key[32];
 		int rv;
 
-		if (strncmp(name, "QUIPU_", 6) != 0 || !eq)
+		if (strncmp(name, "QUIPU_", 6) != 0 || !eq || is_service_link(name, eq))
 			continue;
 		rest = name + 6;
 		for (i = 0; i < N_SECTIONS; i++) {
@@ -474,7 +505,7 @@ static int load_env(struct conf *c, struct err *e)
 		for (k = 0; rest + k < eq; k++)
 			key[k] = (char)tolower((unsigned char)rest[k]);
 		key[k] = 0;
-		rv = set_key(c, sections[i].name, key, eq + 1, false, e);
+		rv = set_from_variable(c, sections[i].name, key, eq + 1, e);
 		if (rv)
 			return err_wrap(e, "environment variable %s", var);
 	}

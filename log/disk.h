@@ -95,6 +95,9 @@ int disk_replace_file(struct disk *d, const char *name, const char *temporary, v
  * demand. Callbacks run on `loop`, which is a uv_loop_t. */
 int disk_uv_open(struct disk **out, void *loop, const char *root, struct err *e);
 
+/* Like disk_uv_open(), but for a directory that exists and that may be read-only. */
+int disk_uv_open_existing(struct disk **out, void *loop, const char *root, struct err *e);
+
 /* Waits for all submitted requests and discards their pending callbacks, so that their owners
  * can be freed. Only blocking operations may be used afterwards. */
 void disk_uv_stop(struct disk *d);

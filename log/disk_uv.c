@@ -480,23 +480,42 @@ static int sync_parent(const char *root, bool created, struct err *e)
 	return rv;
 }
 
+/* Resolves `root` to `full`, and checks that it is a directory with the access(2) rights `mode`. */
+static int check_root(const char *root, char full[PATH_MAX], int mode, struct err *e)
+{
+	struct stat st;
+
+	if (!realpath(root, full) || stat(full, &st))
+		return err_errno(e, errno, "cannot open directory %s", root);
+	if (!S_ISDIR(st.st_mode))
+		return err_errno(e, ENOTDIR, "cannot use directory %s", full);
+	if (access(full, mode) < 0)
+		return err_errno(e, errno,
+				 "cannot access directory %s (owner %u:%u, mode %04o) as user %u",
+				 full, st.st_uid, st.st_gid, st.st_mode & 07777, geteuid());
+	return 0;
+}
+
 int disk_uv_open(struct disk **out, void *loop, const char *root, struct err *e)
 {
-	struct disk_uv *u;
-	struct stat st;
 	char full[PATH_MAX];
 	bool created = mkdir(root, 0700) == 0;
 	int rv;
 
 	if (!created && errno != EEXIST)
 		return err_errno(e, errno, "cannot create directory %s", root);
-	if (!realpath(root, full))
-		return err_errno(e, errno, "cannot open directory %s", root);
-	if (stat(full, &st) == 0 && !S_ISDIR(st.st_mode))
-		return err_errno(e, ENOTDIR, "cannot use directory %s", full);
-	if (access(full, R_OK | W_OK | X_OK) < 0)
-		return err_errno(e, errno, "cannot access directory %s", full);
-	rv = sync_parent(full, created, e);
+	rv = check_root(root, full, R_OK | W_OK | X_OK, e);
+	if (!rv)
+		rv = sync_parent(full, created, e);
+	return rv ? rv : disk_uv_open_existing(out, loop, full, e);
+}
+
+int disk_uv_open_existing(struct disk **out, void *loop, const char *root, struct err *e)
+{
+	struct disk_uv *u;
+	char full[PATH_MAX];
+	int rv = check_root(root, full, R_OK | X_OK, e);
+
 	if (rv)
 		return rv;
 	u = xcalloc(1, sizeof *u);

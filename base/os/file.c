@@ -85,6 +85,11 @@ char *file_parent_dir(const char *path)
 	return xasprintf("%.*s", slash == path ? 1 : (int)(slash - path), path);
 }
 
+bool file_is_volume_metadata(const char *name)
+{
+	return *name == '.' || !strcmp(name, "lost+found");
+}
+
 int file_sync_dir(int at_fd, const char *dir, struct err *e)
 {
 	int fd = openat(at_fd, dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rv = 0;

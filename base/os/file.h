@@ -8,6 +8,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -25,6 +26,10 @@ int file_pwrite_all(int fd, const void *p, size_t n, uint64_t *offset, const cha
 
 /* Returns the directory that contains `path`, or "." if there is no slash. The caller frees it. */
 char *file_parent_dir(const char *path);
+
+/* Returns true for directory entries that a new volume may already contain: lost+found, and hidden
+ * names such as .snapshot, .zfs and "..". A directory with only such entries counts as empty. */
+bool file_is_volume_metadata(const char *name);
 
 /* Fsyncs a directory, which makes the creation, renaming and removal of its entries durable. A
  * relative `dir` is resolved against at_fd, which may be AT_FDCWD. */

@@ -78,14 +78,30 @@ static void set_thumbnail(struct source_file *f, const struct image_job *job)
 	}
 }
 
+/* For a video, which may not fit in memory. The file is unlinked at once, so that a crash leaves
+ * nothing behind. */
+static int create_disk_file(struct sanitizer *s, struct err *e)
+{
+	char *path = xasprintf("%s/video-XXXXXX", s->temp_dir);
+	int rv = 0;
+
+	s->temp_fd = mkostemp(path, O_CLOEXEC);
+	if (s->temp_fd < 0)
+		rv = err_errno(e, errno, "cannot create temporary file %s", path);
+	else
+		unlink(path);
+	free(path);
+	return rv;
+}
+
 /* Makes the temporary file an anonymous in-memory file that contains the `n` bytes at `p`. */
 static int create_memory_file(struct sanitizer *s, const uint8_t *p, size_t n, struct err *e)
 {
 	uint64_t offset = 0;
 
 	s->temp_fd = memfd_create("quipu-image", MFD_CLOEXEC);
-	if (s->temp_fd < 0)
-		return err_errno(e, errno, "cannot create a memory file for the sanitized image");
+	if (s->temp_fd < 0 && create_disk_file(s, e)) /* a seccomp profile may deny memfd_create */
+		return e->code;
 	return file_pwrite_all(s->temp_fd, p, n, &offset, "the sanitized image", e);
 }
 
@@ -214,22 +230,6 @@ static void on_video_copied(struct video_job *video, int status, const struct er
 		f->metadata.type = span_text(type);
 	if (run_video_helper(s, on_video_probed))
 		finish_without_thumbnail(s, TOO_MANY);
-}
-
-/* A video may not fit in memory. Its copy is unlinked at once, so that a crash leaves nothing
- * behind. */
-static int create_disk_file(struct sanitizer *s, struct err *e)
-{
-	char *path = xasprintf("%s/video-XXXXXX", s->temp_dir);
-	int rv = 0;
-
-	s->temp_fd = mkostemp(path, O_CLOEXEC);
-	if (s->temp_fd < 0)
-		rv = err_errno(e, errno, "cannot create temporary file %s", path);
-	else
-		unlink(path);
-	free(path);
-	return rv;
 }
 
 static int start_video(struct sanitizer *s, struct err *e)

@@ -114,15 +114,15 @@ static int bind_address(struct listener *l, const struct addrinfo *ai, const cha
 		struct sockaddr_in6 v6;
 	} bound = { 0 };
 	socklen_t len = sizeof bound;
-	int one = 1, rv;
+	int one = 1, zero = 0, rv;
 	int fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
 	if (fd < 0)
 		return err_errno(e, errno, "cannot create a socket for %s %s", l->config.setting,
 				 text);
 	setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
-	if (ai->ai_family == AF_INET6)
-		setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one);
+	if (ai->ai_family == AF_INET6) /* [::] accepts IPv4 too, whatever the system's default */
+		setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof zero);
 	if (bind(fd, ai->ai_addr, ai->ai_addrlen) || listen(fd, 4096) ||
 	    getsockname(fd, &bound.sa, &len)) {
 		rv = err_errno(e, errno, "cannot bind %s %s", l->config.setting, text);

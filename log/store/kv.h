@@ -41,7 +41,8 @@ struct kv_ops {
 	int (*del)(struct kv *kv, const void *key, size_t klen, struct err *e);
 	int (*commit)(struct kv *kv, struct err *e);
 	void (*abort)(struct kv *kv);
-	/* Makes the latest commit visible to get() and walk(). Call it on the event loop. */
+	/* Makes the latest commit visible to get() and walk(), and makes room for the next one.
+	 * Call it after each commit, on the thread that reads. */
 	void (*renew)(struct kv *kv);
 };
 

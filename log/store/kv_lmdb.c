@@ -1,27 +1,39 @@
 /* Implements struct kv_ops with one LMDB environment per shard and synchronous commits. The
  * event loop keeps one read transaction open and renews it after each checkpoint, so LMDB can
- * reuse old pages. */
+ * reuse old pages.
+ *
+ * A transaction cannot outgrow the memory map, and the map can be replaced only while no
+ * transaction is open. It is therefore enlarged ahead of need, when the read transaction is renewed. */
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "log/store/kv.h"
 
 #include <errno.h>
 #include <limits.h>
 #include <lmdb.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define MAP_BYTES (16ull << 30) /* Reserves address space, not memory or disk. */
-#define FREE_LIST_DBI 0		/* LMDB's own database of free pages */
+/* Room in the map for new rows. It reserves address space, not memory or disk. */
+#define HEADROOM_MIN (64ull << 20)
+#define HEADROOM_MAX (16ull << 30)
+#define HEADROOM_SHARE 128 /* a shard reserves this fraction of RLIMIT_AS */
+#define ADDRESS_SPACE_HINT "raise the address space limit (ulimit -v, LimitAS=)"
+#define FREE_LIST_DBI 0 /* LMDB's own database of free pages */
 
 struct kv {
 	MDB_env *env;
 	MDB_dbi dbi;
 	MDB_txn *read, *write;
+	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
 	char path[PATH_MAX];
 };
 
@@ -36,7 +48,8 @@ static int lmdb_err(const struct kv *kv, int rc, const char *operation, struct e
 		   rc == MDB_VERSION_MISMATCH ? ERR_VERSION :
 						ERR_IO;
 
-	err_set(e, code, "%s: LMDB %s failed: %s", kv->path, operation, mdb_strerror(rc));
+	err_set(e, code, "%s: LMDB %s failed: %s", kv->path, operation,
+		rc == MDB_MAP_FULL ? "the map is full; " ADDRESS_SPACE_HINT : mdb_strerror(rc));
 	if (e && rc > 0)
 		e->sys = rc;
 	return code;
@@ -50,7 +63,50 @@ static void kv_close_env(struct kv *kv)
 		mdb_txn_abort(kv->read);
 	if (kv->env)
 		mdb_env_close(kv->env);
+	pthread_mutex_destroy(&kv->map_lock);
 	free(kv);
+}
+
+static uint64_t headroom(void)
+{
+	struct rlimit limit;
+
+	if (getrlimit(RLIMIT_AS, &limit))
+		return HEADROOM_MAX;
+	return min_u64(max_u64(limit.rlim_cur / HEADROOM_SHARE, HEADROOM_MIN), HEADROOM_MAX);
+}
+
+/* A transaction copies each page at most once, so it needs twice the used size, plus its new rows.
+ * The third share makes resizing rare. */
+static size_t map_size_for(uint64_t used_bytes)
+{
+	return (size_t)((3 * used_bytes + headroom()) >> 20 << 20);
+}
+
+/* Enlarges the map if the next transaction might fill it. No transaction may be open, except that
+ * of walk_all(), which postpones this until the next call. */
+static void grow_map(struct kv *kv)
+{
+	MDB_envinfo info;
+	MDB_stat stat;
+	uint64_t used;
+	size_t more;
+	void *probe;
+
+	mdb_env_info(kv->env, &info);
+	mdb_env_stat(kv->env, &stat);
+	used = (info.me_last_pgno + 1) * stat.ms_psize;
+	if (info.me_mapsize >= 2 * used + headroom() / 2 || pthread_mutex_trylock(&kv->map_lock))
+		return;
+	/* LMDB cannot recover if it fails to create the new map, so test for the space first. */
+	more = map_size_for(used) - info.me_mapsize;
+	probe = mmap(NULL, more, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+	if (probe != MAP_FAILED) {
+		munmap(probe, more);
+		if (mdb_env_set_mapsize(kv->env, info.me_mapsize + more))
+			abort();
+	}
+	pthread_mutex_unlock(&kv->map_lock);
 }
 
 /* Touches every page that the database `dbi` refers to. */
@@ -98,8 +154,7 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 		       struct err *e)
 {
 	struct kv *kv = xcalloc(1, sizeof *kv);
-	/* QUIPU_SMALL_MAPS is for environments with little address space. */
-	size_t map = getenv("QUIPU_SMALL_MAPS") ? 256u << 20 : MAP_BYTES;
+	size_t map;
 	MDB_txn *txn = NULL;
 	struct stat st;
 	bool exists;
@@ -108,6 +163,8 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 	(void)arg;
 	snprintf(kv->path, sizeof kv->path, "%s/%s", disk->root, path);
 	exists = !stat(kv->path, &st) && st.st_size;
+	map = map_size_for(exists ? (uint64_t)st.st_size : 0);
+	pthread_mutex_init(&kv->map_lock, NULL);
 	rc = mdb_env_create(&kv->env);
 	if (!rc)
 		rc = mdb_env_set_mapsize(kv->env, map);
@@ -132,9 +189,7 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 		if (txn)
 			mdb_txn_abort(txn);
 		if (rc == ENOMEM)
-			rc = err_set(e, ERR_IO,
-				     "%s: cannot reserve %zu MiB of address space; "
-				     "raise the limit (ulimit -v, LimitAS=)",
+			rc = err_set(e, ERR_IO, "%s: cannot map %zu MiB; " ADDRESS_SPACE_HINT,
 				     kv->path, map >> 20);
 		else
 			rc = lmdb_err(kv, rc, "open", e);
@@ -180,10 +235,10 @@ static int kv_walk_rows(struct kv *kv, const void *key, size_t klen,
 	return rc && rc != MDB_NOTFOUND ? lmdb_err(kv, rc, "walk", e) : 0;
 }
 
-static int kv_walk_all(struct kv *kv,
-		       bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
-				  size_t vlen),
-		       void *arg, struct err *e)
+static int walk_committed(struct kv *kv,
+			  bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
+				     size_t vlen),
+			  void *arg, struct err *e)
 {
 	MDB_val k = { 0, NULL }, v;
 	MDB_txn *txn;
@@ -201,6 +256,19 @@ static int kv_walk_all(struct kv *kv,
 	}
 	mdb_txn_abort(txn);
 	return rc && rc != MDB_NOTFOUND ? lmdb_err(kv, rc, "walk", e) : 0;
+}
+
+static int kv_walk_all(struct kv *kv,
+		       bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
+				  size_t vlen),
+		       void *arg, struct err *e)
+{
+	int rv;
+
+	pthread_mutex_lock(&kv->map_lock);
+	rv = walk_committed(kv, cb, arg, e);
+	pthread_mutex_unlock(&kv->map_lock);
+	return rv;
 }
 
 static int kv_begin(struct kv *kv, struct err *e)
@@ -246,6 +314,7 @@ static void kv_abort(struct kv *kv)
 static void kv_renew(struct kv *kv)
 {
 	mdb_txn_reset(kv->read);
+	grow_map(kv);
 	if (mdb_txn_renew(kv->read))
 		abort(); /* Fails only if the API is misused. */
 }

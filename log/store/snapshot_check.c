@@ -337,7 +337,10 @@ static int rows_step(struct snap_check *c, struct err *e)
 		return rv;
 	}
 	buf_consume(&c->in, at);
-	return c->kv_ops->commit(c->kv, e);
+	rv = c->kv_ops->commit(c->kv, e);
+	if (!rv)
+		c->kv_ops->renew(c->kv);
+	return rv;
 }
 
 /* ---- Final verification ------------------------------------------------------------------ */

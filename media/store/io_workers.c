@@ -33,9 +33,10 @@ static void on_dir_entry(void *arg, const char *name, bool is_dir)
 {
 	struct entry_count *entries = arg;
 
+	(void)is_dir;
 	/* Ignore the temporary ID_FILE of a node that is starting concurrently. */
 	entries->n += strncmp(name, ID_FILE, strlen(ID_FILE)) != 0 &&
-		      (strcmp(name, "lost+found") != 0 || !is_dir);
+		      !file_is_volume_metadata(name);
 }
 
 static int open_subdir(int parent_fd, const char *name, struct err *e)
@@ -154,23 +155,35 @@ int io_workers_open(struct io_workers **out, void *loop, const char *path,
 	return 0;
 }
 
-int io_workers_publish_dir(struct io_workers *workers, struct err *e)
+/* Adds permissions to a directory, and keeps those of its group. Returns 0 or an errno value. */
+static int add_mode(int parent, const char *name, mode_t bits)
 {
 	struct stat st;
-	char name[3];
-	int i;
 
-	if (fstat(workers->root, &st))
-		return err_errno(e, errno, "cannot stat the directory");
-	if (st.st_mode & S_IXOTH) /* set last, so the other modes are already set */
+	if (fstatat(parent, name, &st, 0))
+		return errno;
+	if ((st.st_mode & bits) == bits)
 		return 0;
-	for (i = 0; i < 256; i++) {
+	return fchmodat(parent, name, (st.st_mode & 07777) | bits, 0) ? errno : 0;
+}
+
+int io_workers_publish_dir(struct io_workers *workers, struct err *e)
+{
+	char name[3];
+	int i, failure = 0;
+
+	for (i = 0; i < 256 && !failure; i++) {
 		snprintf(name, sizeof name, "%02x", i);
-		if (fchmodat(workers->objects, name, 0755, 0))
-			return err_errno(e, errno, "cannot change the mode of objects/%s", name);
+		failure = add_mode(workers->objects, name, 0055);
 	}
-	if (fchmod(workers->objects, 0755) || fchmod(workers->root, 0711))
-		return err_errno(e, errno, "cannot make objects/ world-readable");
+	if (!failure)
+		failure = add_mode(workers->objects, ".", 0055);
+	if (failure)
+		return err_errno(e, failure, "cannot make objects/ world-readable");
+	/* The top of a volume may belong to root. Its mode is then the operator's choice. */
+	failure = add_mode(workers->root, ".", 0011);
+	if (failure && failure != EPERM)
+		return err_errno(e, failure, "cannot change the mode of the directory");
 	return 0;
 }
 

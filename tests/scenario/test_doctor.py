@@ -264,6 +264,7 @@ CASES = [
     ("scrub-corruption", WARN, on_node_2(["scrub"], {"node": {
         "corrupt": True, "reason": "journal file 00000002 at 0: bad", "repairing": True}}),
      "at 0: bad; do not stop"),
+    ("keys-in-data", WARN, on_node_2(["config", "config", "node.data"], "/data"), "token.key"),
     ("disk", WARN, on_node_2(["status", "disk", "level"], "warn"), "level warn"),
     ("disk", ERROR, on_node_2(["status", "disk", "level"], "readonly"), "level readonly"),
     ("fsync-slow", WARN, on_node_2(["stats", "stats", "journal_fsync_seconds", "p99_us"],

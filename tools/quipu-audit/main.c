@@ -1,6 +1,6 @@
 /* quipu-audit: replays and verifies a cluster's logs without trusting its operator. This file has
  * the command line. The verification itself is in tools/lib/audit. */
-#include "base/os/stdfd.h"
+#include "base/os/process.h"
 #include "tools/quipu-audit/tool.h"
 
 #include <string.h>
@@ -276,7 +276,7 @@ int main(int argc, char **argv)
 	struct cli_call call;
 	int status;
 
-	stdfd_reserve();
+	process_init();
 	call = cli_parse(&program, argc, argv, &t);
 	t.argc = call.argc;
 	t.argv = call.argv;

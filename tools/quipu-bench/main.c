@@ -1,7 +1,7 @@
 /* quipu-bench: load generator and benchmarks for running Quipu servers. This file defines the
  * command line. The commands are implemented in tools/quipu-bench/commands/. */
 #include "base/alloc.h"
-#include "base/os/stdfd.h"
+#include "base/os/process.h"
 #include "client/engine/upgrade.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-bench/bench.h"
@@ -314,7 +314,7 @@ int main(int argc, char **argv)
 	command_fn run;
 	struct err e;
 
-	stdfd_reserve();
+	process_init();
 	call = cli_parse(&program, argc, argv, &o);
 	run = (command_fn)call.command->handler;
 	o.file = call.argv[0];

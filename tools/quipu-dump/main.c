@@ -1,7 +1,8 @@
 /* quipu-dump: prints and verifies data files offline. This file walks the given paths and
  * selects a decoder by file name. */
 #include "base/alloc.h"
-#include "base/os/stdfd.h"
+#include "base/os/file.h"
+#include "base/os/process.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-dump/dump.h"
 
@@ -57,6 +58,8 @@ static void on_name(void *arg, const char *name, bool is_dir)
 {
 	struct listing *listing = arg;
 
+	if (file_is_volume_metadata(name))
+		return;
 	listing->names = xrealloc(listing->names, (listing->n + 1) * sizeof *listing->names);
 	listing->names[listing->n++] = xasprintf("%c%s", is_dir ? 'd' : 'f', name);
 }
@@ -148,7 +151,8 @@ static int dump_path(struct dump *d, const char *arg, uv_loop_t *loop, struct er
 	slash = strrchr(path, '/');
 	if (!S_ISDIR(st.st_mode))
 		*slash = 0;
-	rv = disk_uv_open(&d->disk, loop, S_ISDIR(st.st_mode) || slash != path ? path : "/", e);
+	rv = disk_uv_open_existing(&d->disk, loop,
+				   S_ISDIR(st.st_mode) || slash != path ? path : "/", e);
 	if (rv)
 		return rv;
 	if (S_ISDIR(st.st_mode))
@@ -168,7 +172,7 @@ int main(int argc, char **argv)
 	uv_loop_t loop;
 	int i, unreadable = 0;
 
-	stdfd_reserve();
+	process_init();
 	call = cli_parse(&program, argc, argv, &d);
 	if (uv_loop_init(&loop)) {
 		fputs("quipu-dump: cannot initialize the event loop\n", stderr);

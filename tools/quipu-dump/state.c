@@ -77,6 +77,16 @@ static bool dump_row(struct dump *d, const char *path, const uint8_t *k, size_t 
 	return true;
 }
 
+/* A running server may have enlarged the database since it was opened. */
+static int begin_reading(MDB_env *env, MDB_txn **txn)
+{
+	int rc = mdb_txn_begin(env, NULL, MDB_RDONLY, txn);
+
+	if (rc == MDB_MAP_RESIZED && !(rc = mdb_env_set_mapsize(env, 1u << 20)))
+		rc = mdb_txn_begin(env, NULL, MDB_RDONLY, txn);
+	return rc;
+}
+
 static int read_rows(struct dump *d, const char *path)
 {
 	char full[PATH_MAX];
@@ -89,10 +99,11 @@ static int read_rows(struct dump *d, const char *path)
 	int rc;
 
 	snprintf(full, sizeof full, "%s/%s", d->disk->root, path);
-	if ((rc = mdb_env_create(&env)) || (rc = mdb_env_set_mapsize(env, 16ull << 30)) ||
+	/* LMDB raises the size of the map to that of the data. */
+	if ((rc = mdb_env_create(&env)) || (rc = mdb_env_set_mapsize(env, 1u << 20)) ||
 	    (rc = mdb_env_open(env, full, MDB_NOSUBDIR | MDB_RDONLY | MDB_NOTLS, 0)) ||
-	    (rc = mdb_txn_begin(env, NULL, MDB_RDONLY, &txn)) ||
-	    (rc = mdb_dbi_open(txn, NULL, 0, &dbi)) || (rc = mdb_cursor_open(txn, dbi, &c))) {
+	    (rc = begin_reading(env, &txn)) || (rc = mdb_dbi_open(txn, NULL, 0, &dbi)) ||
+	    (rc = mdb_cursor_open(txn, dbi, &c))) {
 		out_corruption(d, path, 0, mdb_strerror(rc));
 		return 1;
 	}

@@ -20,10 +20,14 @@
 
 /* ---- Resource limits --------------------------------------------------------------------- */
 
+/* An inherited limit that is already lower stays in place, because raising it needs privileges. */
 static int set_limit(unsigned resource, rlim_t n, rlim_t hard, struct err *e)
 {
-	const struct rlimit l = { n, hard };
+	struct rlimit l = { n, hard };
 
+	getrlimit((__rlimit_resource_t)resource, &l);
+	l.rlim_cur = l.rlim_cur < n ? l.rlim_cur : n;
+	l.rlim_max = l.rlim_max < hard ? l.rlim_max : hard;
 	return setrlimit((__rlimit_resource_t)resource, &l) ?
 		       err_errno(e, errno, "cannot set resource limit %u", resource) :
 		       0;

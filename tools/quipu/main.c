@@ -1,7 +1,7 @@
 /* quipu: the terminal client, for interactive use and for scripts. This file defines the command
  * line. The commands are implemented in tools/quipu/commands/. */
 #include "base/alloc.h"
-#include "base/os/stdfd.h"
+#include "base/os/process.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/lib/duration.h"
 #include "tools/quipu/input.h"
@@ -491,10 +491,11 @@ int main(int argc, char **argv)
 	struct cli_call call;
 	int rv;
 
-	stdfd_reserve();
+	process_init();
 	call = cli_parse(&program, argc, argv, &app.opt);
 	if (!app.opt.home || !*app.opt.home)
-		app.opt.home = default_home = xasprintf("%s/.quipu", user_home ? user_home : ".");
+		app.opt.home = default_home = xasprintf("%s/.quipu",
+							user_home && *user_home ? user_home : ".");
 	signal(SIGPIPE, SIG_IGN);
 	app_init(&app);
 	rv = ((command_fn *)call.command->handler)(&app, call.argv);

@@ -1,6 +1,8 @@
 /* The cluster, shard and node checks of quipuctl doctor. An unreachable node is reported once
  * and skipped by all other checks. */
 #include "base/conf.h"
+#include "base/alloc.h"
+#include "base/crypto/key_files.h"
 #include "base/crypto/secret.h"
 #include "consensus/node.h"
 #include "gateway/router.h"
@@ -434,10 +436,61 @@ static void check_key_permissions(struct doctor *d, struct doctor_node *nd, cons
 			      field, path, st.st_mode & 07777);
 }
 
+/* The cosigning key may be anywhere: it identifies only this node, and protects no stored data. */
+static bool key_protects_data(const struct doctor_node *nd, enum key_kind kind)
+{
+	switch (kind) {
+	case KEY_LOG: /* a cluster has none by default */
+		return json_array_size(json_object_get(nd->nodes, "nodes")) <= 1 ||
+		       *text_setting(nd, "transparency.key") || *text_setting(nd, "node.keys");
+	case KEY_NUMBER:
+		return *text_setting(nd, "registration.provider");
+	case KEY_PUSH_ADDRESS:
+		return *text_setting(nd, "push.apns_key") ||
+		       *text_setting(nd, "push.fcm_account") || *text_setting(nd, "push.web_key");
+	default:
+		return kind == KEY_TOKEN;
+	}
+}
+
+static bool is_below(const char *path, const char *dir)
+{
+	size_t n = strlen(dir);
+
+	while (n && dir[n - 1] == '/')
+		n--;
+	return n && !strncmp(path, dir, n) && path[n] == '/';
+}
+
+static void check_key_locations(struct doctor *d, struct doctor_node *nd, const char *name)
+{
+	struct conf *c = xcalloc(1, sizeof *c);
+	struct buf found = BUF_INIT;
+	struct err ignored;
+
+	conf_set(c, "node.data", text_setting(nd, "node.data"), &ignored);
+	conf_set(c, "node.keys", text_setting(nd, "node.keys"), &ignored);
+	for (enum key_kind kind = 0; kind < KEY_KINDS; kind++) {
+		struct key_file f = key_file_locate(c, kind);
+
+		conf_set(c, f.setting, text_setting(nd, f.setting), &ignored);
+		f = key_file_locate(c, kind);
+		if (key_protects_data(nd, kind) && is_below(f.path, c->node.data))
+			buf_printf(&found, "%s%s", found.len ? ", " : "", f.name);
+	}
+	if (found.len)
+		doctor_report(d, DOCTOR_KEYS_IN_DATA, DOCTOR_WARN, name,
+			      "the data directory %s contains %.*s", c->node.data, (int)found.len,
+			      (const char *)found.data);
+	buf_release(&found);
+	free(c);
+}
+
 static void check_config(struct doctor *d, struct doctor_node *nd, const char *name)
 {
 	size_t members = json_array_size(json_object_get(nd->nodes, "nodes"));
 
+	check_key_locations(d, nd, name);
 	check_key_permissions(d, nd, name, "tls.key");
 	check_key_permissions(d, nd, name, "gateway.tls_key");
 	if (members > 1 && members % 2 == 0)

@@ -1,5 +1,5 @@
 /* Entry point of quipuctl, the administration tool. Its commands are listed in commands.c. */
-#include "base/os/stdfd.h"
+#include "base/os/process.h"
 #include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>
@@ -75,7 +75,7 @@ int main(int argc, char **argv)
 	struct cli_call call;
 	int rv;
 
-	stdfd_reserve();
+	process_init();
 	call = cli_parse(&ctl_program, argc, argv, &c);
 	rv = run_command(&c, &call);
 	admin_cluster_release(&c.cluster);

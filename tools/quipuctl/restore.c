@@ -4,6 +4,7 @@
 #include "base/codec/hex.h"
 #include "base/conf.h"
 #include "base/crypto/hash.h"
+#include "base/os/file.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/transport/peer_disks.h"
@@ -133,7 +134,7 @@ static int check_directory_empty(const char *path, struct err *e)
 	if (!d)
 		return errno == ENOENT ? 0 : err_errno(e, errno, "cannot read directory %s", path);
 	while (!rv && (de = readdir(d)))
-		if (strcmp(de->d_name, ".") && strcmp(de->d_name, ".."))
+		if (!file_is_volume_metadata(de->d_name))
 			rv = err_set(e, ERR_EXISTS,
 				     "cannot restore into %s: the directory is not empty (it "
 				     "contains %s)",

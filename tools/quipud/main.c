@@ -13,7 +13,7 @@
 #include "base/conf.h"
 #include "base/os/fetch.h"
 #include "base/logf.h"
-#include "base/os/stdfd.h"
+#include "base/os/process.h"
 #include "base/version.h"
 #include "consensus/cluster/workers.h"
 #include "consensus/node_admin.h"
@@ -22,6 +22,7 @@
 #include "gateway/gateway.h"
 #include "consensus/cluster/peers.h"
 #include "log/meta/node_meta.h"
+#include "tools/quipud/platform.h"
 #include "tools/quipud/roles.h"
 #include "services/account/quota.h"
 #include "tools/lib/service_list.h"
@@ -36,8 +37,6 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -47,7 +46,7 @@
 struct quipud {
 	uv_loop_t loop;
 	uv_prepare_t prepare;
-	uv_timer_t timer, shutdown_timer;
+	uv_timer_t watchdog, timer, shutdown_timer;
 	uv_signal_t sigint, sigterm, sighup;
 	struct conf conf;
 	struct nodemeta meta;		  /* identity stored in the data directory */
@@ -68,27 +67,6 @@ struct quipud {
 static uint64_t self_id(const struct conf *c)
 {
 	return conf_has_role(c, ROLE_LOG) ? c->node.id : 0;
-}
-
-/* Sends a state change to the service manager, if there is one. See sd_notify(3). */
-static void notify_service_manager(const char *state)
-{
-	const char *path = getenv("NOTIFY_SOCKET");
-	struct sockaddr_un sa = { .sun_family = AF_UNIX };
-	int fd;
-
-	if (!path || strlen(path) >= sizeof sa.sun_path)
-		return;
-	memcpy(sa.sun_path, path, strlen(path));
-	if (sa.sun_path[0] == '@')
-		sa.sun_path[0] = 0;
-	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-	if (fd < 0)
-		return;
-	if (sendto(fd, state, strlen(state), MSG_NOSIGNAL, (struct sockaddr *)&sa,
-		   (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path))) < 0)
-		log_event(LOG_WARN, "notify_failed", "reason=%s", log_quote(strerror(errno)));
-	close(fd);
 }
 
 /* Exits without a checkpoint. After a storage failure (status 3), memory may no longer match
@@ -604,8 +582,14 @@ static int serve(struct quipud *q)
 	int rv;
 
 	budget_descriptors(&q->conf);
+	if (platform_check_limits(&q->conf, &e)) {
+		log_exit_reason("quipud", e.msg);
+		return 1;
+	}
+	platform_wait_for_own_name(&q->conf);
 	uv_loop_init(&q->loop);
 	catch_signals(q);
+	watchdog_start(&q->loop, &q->watchdog);
 	rv = self_id(&q->conf) ? start_node(q, &e) : start_worker(q, &e);
 	if (!rv && !q->stopping)
 		rv = open_roles(q, &e);
@@ -637,7 +621,7 @@ int main(int argc, char **argv)
 	struct quipud *q = xcalloc(1, sizeof *q);
 	int rv;
 
-	stdfd_reserve();
+	process_init();
 	options_load(&q->conf, argc, argv);
 	log_set_level(q->conf.node.loglevel);
 	signal(SIGPIPE, SIG_IGN);

@@ -259,7 +259,7 @@ static int open_push(struct roles *r, struct err *e)
 {
 	int rv = push_open(&r->push, r->env.loop, r->env.conf, r->clock, &rand_real, e);
 
-	if (!rv)
+	if (!rv && conf_has_role(r->env.conf, ROLE_GATEWAY | ROLE_PUSH))
 		rv = push_load_address_keys(r->push, e);
 	if (rv)
 		return rv;
@@ -276,7 +276,6 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 
 	r->env = *env;
 	r->clock = node_clock(env->node);
-	cert_watch_reset(&r->certs, env->conf);
 	rv = otlp_open(&r->otlp, env->loop, env->conf, e);
 	if (!rv)
 		rv = open_gateway(r, e);
@@ -301,6 +300,7 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 		roles_close(r);
 		return rv;
 	}
+	cert_watch_reset(&r->certs, env->conf); /* only now do the generated keys exist */
 	*out = r;
 	return 0;
 }

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -432,6 +433,43 @@ static void test_corrupt_row_blocks_appends_and_checkpoints(void **state)
 	assert_int_equal(store_checkpoint(fx->store, on_checkpoint, NULL), ERR_CORRUPT);
 }
 
+/* Under this limit, the first map has 64 MiB. */
+static void test_map_grows_under_an_address_space_limit(void **state)
+{
+	static const uint8_t value[1 << 20];
+	struct rlimit before, limited;
+	const void *found;
+	struct kv *kv;
+	struct err e;
+	uint8_t key;
+	size_t n;
+
+	(void)state;
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+	skip(); /* shadow memory needs terabytes of address space */
+#endif
+	store_close(fx->store);
+	assert_int_equal(getrlimit(RLIMIT_AS, &before), 0);
+	limited = (struct rlimit){ 4ull << 30, before.rlim_max };
+	assert_int_equal(setrlimit(RLIMIT_AS, &limited), 0);
+	assert_int_equal(kv_lmdb.open(NULL, fx->disk, "grow.mdb", &kv, &e), 0);
+	for (key = 0; key < 80;) {
+		assert_int_equal(kv_lmdb.begin(kv, &e), 0);
+		do
+			assert_int_equal(kv_lmdb.put(kv, &key, 1, value, sizeof value, &e), 0);
+		while (++key % 8);
+		assert_int_equal(kv_lmdb.commit(kv, &e), 0);
+		kv_lmdb.renew(kv);
+	}
+	for (key = 0; key < 80; key++) {
+		assert_int_equal(kv_lmdb.get(kv, &key, 1, &found, &n, &e), 0);
+		assert_memory_equal(found, value, sizeof value);
+	}
+	kv_lmdb.close(kv);
+	assert_int_equal(setrlimit(RLIMIT_AS, &before), 0);
+	open_store();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -445,6 +483,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_row_changes_survive_reopen, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_corrupt_row_blocks_appends_and_checkpoints,
 						setup, teardown),
+		cmocka_unit_test_setup_teardown(test_map_grows_under_an_address_space_limit, setup,
+						teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -14,6 +14,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #define CHUNK_ENTRIES 4096u		   /* list entries that are read or written at once */
@@ -66,6 +67,9 @@ static int open_temporary(int *fd, struct err *e)
 	*fd = mkstemp(path);
 	if (*fd < 0 || unlink(path))
 		rv = err_errno(e, errno, "cannot create temporary file %s", path);
+	/* A container may have no writable /tmp. */
+	if (*fd < 0 && !(dir && *dir) && (*fd = memfd_create("quipu-audit", MFD_CLOEXEC)) >= 0)
+		rv = 0;
 	free(path);
 	return rv;
 }

@@ -46,7 +46,7 @@ static int list_below(struct backup_backend *b, const char *prefix, backup_list_
 		if (is_shard_directory(path) &&
 		    !fstatat(dirfd(d), de->d_name, &st, AT_SYMLINK_NOFOLLOW) && S_ISDIR(st.st_mode))
 			rv = list_below(b, below, cb, arg, e);
-		else if (de->d_name[0] != '.' && strcmp(path, "lost+found"))
+		else if (!file_is_volume_metadata(de->d_name))
 			rv = cb(arg, path, e);
 		free(below);
 		free(path);

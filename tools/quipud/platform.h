@@ -1,0 +1,23 @@
+/* Connects quipud to its service manager, and checks the limits under which it was started. */
+#ifndef QUIPU_TOOLS_QUIPUD_PLATFORM_H
+#define QUIPU_TOOLS_QUIPUD_PLATFORM_H
+
+#include "base/conf.h"
+
+#include <uv.h>
+
+/* Sends a state change to the service manager, if there is one. See sd_notify(3). */
+void notify_service_manager(const char *state);
+
+/* If the service manager has a watchdog, initializes `timer` to send it keepalives from `loop`, so
+ * that it detects a blocked event loop. The caller closes the timer. See sd_watchdog_enabled(3). */
+void watchdog_start(uv_loop_t *loop, uv_timer_t *timer);
+
+/* Returns 0, or ERR_CONFIG if the limit on threads or on file size would stop the server later. */
+int platform_check_limits(const struct conf *c, struct err *e);
+
+/* Blocks until the name in the peer listen address resolves, for at most a minute. Kubernetes
+ * publishes the name of a pod only some time after it has started the pod. */
+void platform_wait_for_own_name(const struct conf *c);
+
+#endif
