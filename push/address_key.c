@@ -3,23 +3,22 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/crypto/aead.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/key_files.h"
 #include "base/crypto/secret.h"
 #include "base/logf.h"
 
 #include <errno.h>
-#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #define ENCRYPTED 0x80u /* in the first byte */
-#define TAG_LEN crypto_aead_xchacha20poly1305_ietf_ABYTES
 
 enum { AT_ACCOUNT = 1, AT_DEVICE = 9, AT_KEY_ID = 13, AT_NONCE = 17, AT_CIPHERTEXT = 41 };
 
-_Static_assert(AT_CIPHERTEXT + TAG_LEN == PUSH_ENCRYPTION_OVERHEAD, "see the format");
+_Static_assert(AT_CIPHERTEXT + AEAD_TAG_LEN == PUSH_ENCRYPTION_OVERHEAD, "see the format");
 
 static void derive(uint8_t out[SHA256_LEN], const char *label, const uint8_t seed[32])
 {
@@ -63,7 +62,7 @@ int push_address_keys_load(struct push_address_keys *keys, const struct conf *c,
 	uint8_t seed[32];
 
 	*keys = (struct push_address_keys){ 0 };
-	/* A cluster that predates the key must still start, and notify the devices that it knows. */
+	/* A cluster that predates the key must still start, and use its existing endpoints. */
 	if (!file.configured) {
 		if (has_provider)
 			log_event(LOG_ERROR, "push_address_key_missing", "setting=%s",
@@ -94,9 +93,8 @@ void push_endpoint_encrypt(struct buf *out, const struct push_address_keys *keys
 	put_u32(s + AT_DEVICE, device);
 	memcpy(s + AT_KEY_ID, keys->key[0].id, AT_NONCE - AT_KEY_ID);
 	rand_fill(rand, s + AT_NONCE, AT_CIPHERTEXT - AT_NONCE);
-	AZ(crypto_aead_xchacha20poly1305_ietf_encrypt(s + AT_CIPHERTEXT, NULL, plain.data,
-						      plain.len, s, AT_NONCE, NULL, s + AT_NONCE,
-						      keys->key[0].secret));
+	aead_encrypt(s + AT_CIPHERTEXT, plain.data, plain.len, s, AT_NONCE, s + AT_NONCE,
+		     keys->key[0].secret);
 	secret_release(&plain);
 }
 
@@ -120,10 +118,9 @@ int push_endpoint_decrypt(struct buf *out, const struct push_address_keys *keys,
 	if (i == keys->n)
 		return err_set(e, ERR_NOT_FOUND, "cannot decrypt the endpoint: %s",
 			       keys->n ? "wrong push.address_key" : "no push.address_key");
-	if (!crypto_aead_xchacha20poly1305_ietf_decrypt(
-		    buf_extend(out, n - PUSH_ENCRYPTION_OVERHEAD), NULL, NULL,
-		    stored + AT_CIPHERTEXT, n - AT_CIPHERTEXT, stored, AT_NONCE, stored + AT_NONCE,
-		    keys->key[i].secret))
+	if (aead_decrypt(buf_extend(out, n - PUSH_ENCRYPTION_OVERHEAD), stored + AT_CIPHERTEXT,
+			 n - AT_CIPHERTEXT, stored, AT_NONCE, stored + AT_NONCE,
+			 keys->key[i].secret))
 		return 0;
 	out->len = start;
 	return err_set(e, ERR_CORRUPT, "cannot decrypt the endpoint: it has been modified");

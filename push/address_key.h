@@ -24,7 +24,7 @@ struct push_address_keys {
 	} key[2];
 };
 
-/* Appends a key that is derived from `seed`, the contents of a key file. keys->n must be below 2. */
+/* Appends a key derived from `seed`, the contents of a key file. keys->n must be below 2. */
 void push_address_keys_add(struct push_address_keys *keys, const uint8_t seed[32]);
 
 /* Reads push.address_key, and the optional file with the suffix ".previous". Blocks.

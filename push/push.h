@@ -138,9 +138,9 @@ bool push_web_key(const struct push *p, uint8_t out[65]);
 int push_send(struct push *p, struct push_job *job);
 
 /* Like push_send(), but sets job->endpoint from an endpoint as the log stores it, which is not
- * needed after the call. If decryption fails, the job completes with PUSH_RETRY, so the notification
- * is sent once the key has been corrected. An endpoint that cannot be decoded may come from a newer
- * version, and yields ERR_NOT_FOUND. */
+ * needed after the call. If decryption fails, the job completes with PUSH_RETRY, so the
+ * notification is sent once the key has been corrected. An endpoint that cannot be decoded may come
+ * from a newer version, and yields ERR_NOT_FOUND. */
 int push_send_stored(struct push *p, struct push_job *job, const uint8_t *stored, size_t n);
 
 /* Abandons a job without calling done(). The notification may still be delivered. */

@@ -60,7 +60,7 @@ struct fetch_req {
 	/* Total timeout, or inactivity timeout when streaming. 0 means 10 seconds. */
 	uint32_t timeout_ms;
 	bool allow_private;  /* Allow plain HTTP and private addresses. */
-	bool untrusted_host; /* The operator did not choose the host; a proxy must not resolve it. */
+	bool untrusted_host; /* A client chose the host, so a proxy must not resolve it. */
 	/* `status` is the HTTP status, or 0 if the transfer failed, in which case `reason`
 	 * describes the failure. `response` is valid only during the call. */
 	void (*done)(struct fetch_req *r, unsigned status, const struct buf *response,

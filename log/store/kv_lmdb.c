@@ -3,7 +3,8 @@
  * reuse old pages.
  *
  * A transaction cannot outgrow the memory map, and the map can be replaced only while no
- * transaction is open. It is therefore enlarged ahead of need, when the read transaction is renewed. */
+ * transaction is open. It is therefore enlarged ahead of need, when the read transaction is
+ * renewed. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "log/store/kv.h"

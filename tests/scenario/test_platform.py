@@ -310,7 +310,7 @@ def test_command_as_process_1_is_stopped_by_sigterm(work_dir):
         silent_server.bind(str(work_dir / "admin.sock"))
         silent_server.settimeout(WAIT_S)
         silent_server.listen()
-        with subprocess.Popen([*AS_PID_1, BUILD / "quipuctl", "--data", work_dir, "status"]) as job, \
-                silent_server.accept()[0]:
+        command = [*AS_PID_1, BUILD / "quipuctl", "--data", work_dir, "status"]
+        with subprocess.Popen(command) as job, silent_server.accept()[0]:
             os.kill(children(job.pid)[0], signal.SIGTERM)
             assert job.wait(WAIT_S) == 128 + signal.SIGTERM

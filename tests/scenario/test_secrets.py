@@ -129,7 +129,7 @@ def test_new_endpoints_are_encrypted_and_old_ones_still_work(work_dir, service):
     assert stored_secrets(data, new) == set()
 
 
-def test_wrong_address_key_keeps_the_endpoint_until_the_key_is_back(work_dir, service):  # noqa: F811
+def test_wrong_address_key_never_deletes_the_endpoint(work_dir, service):  # noqa: F811
     key, browser = work_dir / "data/push-address.key", Browser(service, "bob")
     with running(work_dir / "data", [*push_settings(work_dir), "push.max_attempts=1"]) as node:
         (alice,), (bob,) = new_accounts(node, 2)
