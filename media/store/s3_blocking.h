@@ -29,9 +29,9 @@ int s3_client_get(struct s3_client *c, const char *name, uint64_t offset, size_t
 /* Succeeds also if the object does not exist. */
 int s3_client_delete(struct s3_client *c, const char *name, struct err *e);
 
-/* These upload one non-empty object of `size` bytes at a time, holding one part of it in memory. The object
- * appears when s3_upload_finish() succeeds. Every upload must end with s3_upload_discard(), which
- * aborts an unfinished one. Other requests may be sent during an upload. */
+/* These upload one non-empty object of `size` bytes at a time, holding one part of it in memory.
+ * The object appears when s3_upload_finish() succeeds. Every upload must end with
+ * s3_upload_discard(), which aborts an unfinished one. Other requests may be sent meanwhile. */
 void s3_upload_begin(struct s3_client *c, const char *name, uint64_t size);
 int s3_upload_append(struct s3_client *c, const void *p, size_t n, struct err *e);
 int s3_upload_finish(struct s3_client *c, struct err *e);

@@ -127,7 +127,8 @@ int ctl_backup_keygen(struct ctl *c)
 		return ctl_fail(c, ERR_INVALID, "", &e);
 	if (c->json)
 		return ctl_print_json(json_pack("{s:b,s:o*}", "ok", 1, "key", json_string(path)));
-	printf("created %s\nKeep a copy apart from the backups, which cannot be restored without it.\n",
+	printf("created %s\n"
+	       "Keep a copy apart from the backups, which cannot be restored without it.\n",
 	       path);
 	return CTL_OK;
 }
