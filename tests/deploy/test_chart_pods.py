@@ -35,7 +35,9 @@ CORPUS_RATE = 200
 SMS_PORT = 8000
 VALUES = {
     # All clients have one address, and the corpus exceeds the limits of real users.
+    # Fewer shards make a change of the log nodes faster.
     "config": {"gateway": {"connect_burst": 0}, "sends": {"burst": 0, "non_contact_burst": 0},
+               "shards": {"count": 16},
                "quota": {"write_rate": 0, "storage": 0, "request_percent": 0},
                "push": {"allow_private_hosts": True, "grace_ms": 100}},
     "gateway": {"service": {"headless": True}, "drainDelaySeconds": 5, "secrets": ["sms"],
@@ -60,8 +62,9 @@ class SmsWebhook(Handler):
 
 
 def quipuctl(directory, *args):
-    subprocess.run([BUILD / "quipuctl", *args], check=True, timeout=WAIT_S,
-                   env={"HOME": str(directory)})
+    """Runs quipuctl outside the pods, with `directory` as its home. Returns the output."""
+    return subprocess.check_output([BUILD / "quipuctl", *args], text=True, timeout=WAIT_S,
+                                   env={"HOME": str(directory)})
 
 
 class Deployment(Kubelet):
@@ -125,7 +128,9 @@ class Deployment(Kubelet):
 @pytest.fixture(scope="module")
 def deployment(image, helm, tmp_path_factory):
     directory = tmp_path_factory.mktemp("pods")
-    quipuctl(directory, "cluster", "init", RELEASE, "--nodes", "3", "--dir", directory / "init")
+    steps = quipuctl(directory, "cluster", "init", RELEASE, "--nodes", "3",
+                     "--dir", directory / "init")
+    assert f"create secret generic {name_of('keys')} " in steps
     secrets = {name_of("keys"): directory / "init/secrets", "sms": directory / "sms",
                "push": directory / "push"}
     for name in "sms", "push":
@@ -209,6 +214,16 @@ def test_no_key_is_written_to_a_persistent_volume(deployment):
         assert not list(volumes[path].rglob("*.key"))
 
 
+def test_admin_ports_accept_the_certificate_from_cluster_init(deployment):
+    pki = deployment.dir / "init/pki"
+    quipuctl(deployment.dir, "context", "add", "pods", "--no-discovery", "--ca", pki / "bundle.crt",
+             "--cert", pki / "admin-root.crt", "--key", pki / "admin-root.key",
+             *[f"{pod.ip}:9082" for pod in deployment.of("log")])
+    for node_id in 1, 2, 3:
+        assert json.loads(quipuctl(deployment.dir, "--json", "--node", str(node_id),
+                                   "status"))["ready"]
+
+
 def test_smoke_test_of_the_rollout_passes_in_a_log_pod(deployment):
     script = (ROOT / "tools/deploy/smoke-test").read_text()
     assert "delivered a message" in deployment.node(1).exec(
@@ -246,9 +261,10 @@ def test_log_nodes_can_be_added_and_replaced(deployment, helm):
     (secret / "cosign-4.key").write_text(b64(os.urandom(32)) + "\n")
     deployment.manifests = helm.render({**VALUES, "log": {"replicas": 4}})
     pod = deployment.start_node(4)
-    deployment.quipuctl("node", "add", "4", "--addr", f"{pod.name}.{name_of('log')}.{DOMAIN}:9081",
-                        "--wait")
+    deployment.quipuctl("node", "add", "4", "--addr", f"{pod.name}.{name_of('log')}.{DOMAIN}:9081")
     deployment.wait_ready(pod)
+    until(lambda: len(list(deployment.data(4).glob("shards/*"))) >= 16 * 3 // 4,
+          "node 4 to get its share of the replicas", START_S)
 
     deployment.manifests = helm.render({**VALUES, "log": {"replicas": 4, "rejoin": [2]}})
     volume = deployment.data(2).parent

@@ -13,9 +13,9 @@ image:
 # The name that was given to `quipuctl cluster init`. Defaults to the name of the release.
 clusterName: ""
 # The Secret that was created from the directory secrets/ of `quipuctl cluster init`.
-# Defaults to FULLNAME-keys, where FULLNAME is the prefix of all resource names.
+# Defaults to CLUSTERNAME-quipu-keys.
 existingSecret: ""
-# Replaces FULLNAME, which is RELEASE-quipu, or RELEASE if that contains "quipu".
+# The prefix of resource names. Defaults to RELEASE-quipu, or to RELEASE if that contains "quipu".
 fullnameOverride: ""
 clusterDomain: cluster.local
 

@@ -18,7 +18,7 @@ the additional key `role`, which `merge (dict "role" ROLE) $` creates.
 {{- end -}}
 
 {{- define "quipu.secretName" -}}
-{{ .Values.existingSecret | default (print (include "quipu.fullname" .) "-keys") }}
+{{ .Values.existingSecret | default (print (include "quipu.clusterName" .) "-quipu-keys" | lower) }}
 {{- end -}}
 
 {{/* The DNS name of the role's Service. */}}
