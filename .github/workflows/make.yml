@@ -42,6 +42,7 @@ jobs:
           name: results of ${{ inputs.arguments }}
           path: |
             build/*/results/
-            build/torture/
+            build/*/torture/
+            !build/*/torture/*/work/
             build/web-tests/
           retention-days: 14

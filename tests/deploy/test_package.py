@@ -9,6 +9,7 @@ from PIL import Image
 
 from debian_host import Host, run
 from lib.testenv import BUILD, ROOT
+from lib.waiting import until
 
 UNIT = ROOT / "tools/deploy/systemd/quipud.service"
 CTL = "quipuctl --data /var/lib/quipu"
@@ -60,6 +61,16 @@ def test_server_runs_confined_with_its_keys_outside_the_data_directory(host):
     assert host.service("MainPID") == pid
 
 
+def test_server_feeds_the_watchdog(host):
+    override = "/run/systemd/system/quipud.service.d"
+    host.sh(f"mkdir {override}; cat >{override}/test.conf; systemctl daemon-reload; "
+            "systemctl restart quipud", input="[Service]\nWatchdogSec=6\n")
+    pid, started = host.service("MainPID"), int(host.service("ActiveEnterTimestampMonotonic"))
+    until(lambda: int(host.service("WatchdogTimestampMonotonic")) > started + 1e6, "a keepalive")
+    assert host.service("MainPID") == pid
+    host.sh(f"rm -r {override}; systemctl daemon-reload; systemctl restart quipud")
+
+
 def test_server_serves_the_web_app(host):
     if not (ROOT / "build/web").exists():
         pytest.skip("the web app has not been built")
@@ -104,7 +115,7 @@ def test_messages_and_keys_survive_upgrade_removal_and_purge(host, work_dir):
     assert "Keeping /var/lib/quipu" in host.sh("apt purge quipu")
     host.sh("test ! -e /etc/quipu/quipud.conf")
     assert host.sh("find /etc/systemd -name quipud.service") == ""
-    assert host.sh("journalctl -u quipud | grep -c event=stopped") == "2\n"
+    assert "event=stopped" in host.sh("journalctl -u quipud --grep event= --lines 1")
 
     # Bob has been offline all along, so only the server can have kept the messages.
     host.sh("apt install ./new/*.deb; systemctl start quipud")
