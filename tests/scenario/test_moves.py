@@ -57,10 +57,15 @@ def four_nodes():
         cluster.wait_ready()
         one = cluster.nodes[1]
         until(lambda: len(ctl_json(one, "node", "list")["nodes"]) == 3, "three known nodes")
-        ctl(one, "node", "add", 4, "--addr", cluster.peer_address(4))
-        cluster.joining_node(4).start(wait=False)
-        until(lambda: any(4 in voters for _, voters in get_placement(one).values()),
-              "replicas on node 4", 4 * WAIT_S)
+        with subprocess.Popen([BUILD / "quipuctl", "--data", one.data, "node", "add", "4", "--wait",
+                               "--addr", cluster.peer_address(4)], stdout=subprocess.PIPE) as add:
+            try:
+                assert b"was added" in add.stdout.readline()
+                cluster.joining_node(4).start(wait=False)
+                assert add.wait(4 * WAIT_S) == 0
+            finally:
+                add.kill()
+        assert any(4 in voters for _, voters in get_placement(one).values())
         cluster.wait_ready()
         wait_stable(cluster)
         yield cluster

@@ -135,10 +135,39 @@ static int wait_for_moves(struct ctl *c)
 	return stuck ? CTL_FAILED : CTL_OK;
 }
 
+/* Sets *up to whether the connected node can reach node `id`. */
+static int query_node_up(struct ctl *c, uint64_t id, bool *up)
+{
+	json_t *o, *n;
+	size_t i;
+	int rv = ctl_call(c, ctl_request("node-list"), &o);
+
+	*up = false;
+	if (rv)
+		return rv;
+	json_array_foreach(json_object_get(o, "nodes"), i, n)
+		if (ctl_uint(n, "id") == id)
+			*up = json_is_true(json_object_get(n, "up"));
+	json_decref(o);
+	return CTL_OK;
+}
+
+/* Nothing is planned for a node that has not connected yet, so the moves would seem complete. */
+static int wait_until_up(struct ctl *c, uint64_t id)
+{
+	bool up;
+	int rv;
+
+	while (!(rv = query_node_up(c, id, &up)) && !up)
+		ctl_poll_delay();
+	return rv;
+}
+
 /* ---- Changing nodes ---------------------------------------------------------------------- */
 
 static int submit_change(struct ctl *c, json_t *request, const char *message, uint64_t id)
 {
+	bool is_new = json_object_get(request, "create");
 	uint64_t version;
 	json_t *o;
 	int rv = ctl_call(c, request, &o);
@@ -156,6 +185,8 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 	if (!c->wait)
 		return CTL_OK;
 	rv = wait_for_node_table(c, version);
+	if (!rv && is_new)
+		rv = wait_until_up(c, id);
 	return rv ? rv : wait_for_moves(c);
 }
 
@@ -190,23 +221,6 @@ static int set_node_state(struct ctl *c, uint64_t id, const char *state, uint64_
 
 	json_object_set_new(o, "successor", json_integer((json_int_t)successor));
 	return c->dry_run ? ctl_dry_run(c, o) : submit_change(c, o, message, id);
-}
-
-/* Sets *up to whether the connected node can reach node `id`. */
-static int query_node_up(struct ctl *c, uint64_t id, bool *up)
-{
-	json_t *o, *n;
-	size_t i;
-	int rv = ctl_call(c, ctl_request("node-list"), &o);
-
-	*up = false;
-	if (rv)
-		return rv;
-	json_array_foreach(json_object_get(o, "nodes"), i, n)
-		if (ctl_uint(n, "id") == id)
-			*up = json_is_true(json_object_get(n, "up"));
-	json_decref(o);
-	return CTL_OK;
 }
 
 int ctl_node_replace(struct ctl *c)
