@@ -10,6 +10,7 @@
 #include "consensus/transport/peer.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/crypto/cert_name.h"
 #include "base/logf.h"
 #include "base/metric.h"
 #include "consensus/transport/peer_uv.h"
@@ -85,14 +86,14 @@ void transport_node_name(const struct peer_transport *t, uint64_t id, char out[T
 
 int transport_check_worker_name(const struct peer_transport *t, const char *name, struct err *e)
 {
-	const char *dot = strchr(name, '.');
-	char domain[TLS_NAME_MAX];
+	struct cert_name parsed;
 
-	snprintf(domain, sizeof domain, ".%s.quipu", t->cluster);
-	if (!strncmp(name, "worker-", 7) && dot && !strcmp(dot, domain))
+	if (cert_name_parse(&parsed, name) && parsed.kind == CERT_WORKER &&
+	    !strcmp(parsed.cluster, t->cluster))
 		return 0;
-	return err_set(e, ERR_TLS, "the certificate is for %s, but a worker needs worker-NAME%s",
-		       name, domain);
+	return err_set(e, ERR_TLS,
+		       "the certificate is for %s, but a worker needs worker-NAME.%s.quipu", name,
+		       t->cluster);
 }
 
 /* ---- Dialing and accepting --------------------------------------------------------------- */

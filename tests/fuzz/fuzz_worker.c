@@ -1,5 +1,5 @@
-/* Fuzzes the messages between nodes and workers, in both directions. The input is a script of forged
- * messages, reconnections and notifications, for one simulated node and one worker.
+/* Fuzzes the messages between nodes and workers, in both directions. The input is a script of
+ * forged messages, reconnections and notifications, for one simulated node and one worker.
  *
  * Nothing that a worker sends may stop the node or change its feature level or epoch, and each
  * notification must complete exactly once. */
