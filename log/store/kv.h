@@ -42,7 +42,7 @@ struct kv_ops {
 	int (*commit)(struct kv *kv, struct err *e);
 	void (*abort)(struct kv *kv);
 	/* Makes the latest commit visible to get() and walk(), and makes room for the next one.
-	 * Call it after each commit, on the thread that reads. */
+	 * Call it after each write transaction, even a failed one, on the thread that reads. */
 	void (*renew)(struct kv *kv);
 };
 

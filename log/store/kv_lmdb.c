@@ -35,10 +35,11 @@ struct kv {
 	MDB_dbi dbi;
 	MDB_txn *read, *write;
 	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
+	bool overflowed;	  /* a transaction has filled the map */
 	char path[PATH_MAX];
 };
 
-static int lmdb_err(const struct kv *kv, int rc, const char *operation, struct err *e)
+static int lmdb_err(struct kv *kv, int rc, const char *operation, struct err *e)
 {
 	int code = rc == ENOSPC		      ? ERR_NOSPACE :
 		   rc == MDB_MAP_FULL	      ? ERR_NOSPACE :
@@ -51,6 +52,8 @@ static int lmdb_err(const struct kv *kv, int rc, const char *operation, struct e
 
 	err_set(e, code, "%s: LMDB %s failed: %s", kv->path, operation,
 		rc == MDB_MAP_FULL ? "the map is full; " ADDRESS_SPACE_HINT : mdb_strerror(rc));
+	if (rc == MDB_MAP_FULL)
+		kv->overflowed = true;
 	if (e && rc > 0)
 		e->sys = rc;
 	return code;
@@ -84,8 +87,8 @@ static size_t map_size_for(uint64_t used_bytes)
 	return (size_t)((3 * used_bytes + headroom()) >> 20 << 20);
 }
 
-/* Enlarges the map if the next transaction might fill it. No transaction may be open, except that
- * of walk_all(), which postpones this until the next call. */
+/* Enlarges the map if the last transaction filled it, or the next one might. No transaction may be
+ * open, except that of walk_all(), which postpones this until the next call. */
 static void grow_map(struct kv *kv)
 {
 	MDB_envinfo info;
@@ -97,6 +100,8 @@ static void grow_map(struct kv *kv)
 	mdb_env_info(kv->env, &info);
 	mdb_env_stat(kv->env, &stat);
 	used = (info.me_last_pgno + 1) * stat.ms_psize;
+	if (kv->overflowed) /* the map grows by half, plus the headroom */
+		used = max_u64(used, info.me_mapsize / 2);
 	if (info.me_mapsize >= 2 * used + headroom() / 2 || pthread_mutex_trylock(&kv->map_lock))
 		return;
 	/* LMDB cannot recover if it fails to create the new map, so test for the space first. */
@@ -106,6 +111,7 @@ static void grow_map(struct kv *kv)
 		munmap(probe, more);
 		if (mdb_env_set_mapsize(kv->env, info.me_mapsize + more))
 			abort();
+		kv->overflowed = false;
 	}
 	pthread_mutex_unlock(&kv->map_lock);
 }

@@ -476,10 +476,9 @@ static void on_checkpoint_done(struct disk_work *w)
 	struct checkpoint *c = container_of(w, struct checkpoint, work);
 	uint32_t i;
 
-	if (!c->status) {
-		s->kv_ops->renew(s->kv);
+	s->kv_ops->renew(s->kv);
+	if (!c->status)
 		s->stats.checkpoints++;
-	}
 	LIST_FOREACH_SAFE(it, &s->all) {
 		struct row *r = container_of(it, struct row, all);
 

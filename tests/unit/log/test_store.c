@@ -433,18 +433,12 @@ static void test_corrupt_row_blocks_appends_and_checkpoints(void **state)
 	assert_int_equal(store_checkpoint(fx->store, on_checkpoint, NULL), ERR_CORRUPT);
 }
 
-/* Under this limit, the first map has 64 MiB. */
-static void test_map_grows_under_an_address_space_limit(void **state)
+/* Closes the store, and limits the address space so that a new map has 64 MiB. Returns the previous
+ * limit. */
+static struct rlimit limit_address_space(void)
 {
-	static const uint8_t value[1 << 20];
 	struct rlimit before, limited;
-	const void *found;
-	struct kv *kv;
-	struct err e;
-	uint8_t key;
-	size_t n;
 
-	(void)state;
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 	skip(); /* shadow memory needs terabytes of address space */
 #endif
@@ -452,6 +446,20 @@ static void test_map_grows_under_an_address_space_limit(void **state)
 	assert_int_equal(getrlimit(RLIMIT_AS, &before), 0);
 	limited = (struct rlimit){ 4ull << 30, before.rlim_max };
 	assert_int_equal(setrlimit(RLIMIT_AS, &limited), 0);
+	return before;
+}
+
+static void test_map_grows_under_an_address_space_limit(void **state)
+{
+	static const uint8_t value[1 << 20];
+	struct rlimit before = limit_address_space();
+	const void *found;
+	struct kv *kv;
+	struct err e;
+	uint8_t key;
+	size_t n;
+
+	(void)state;
 	assert_int_equal(kv_lmdb.open(NULL, fx->disk, "grow.mdb", &kv, &e), 0);
 	for (key = 0; key < 80;) {
 		assert_int_equal(kv_lmdb.begin(kv, &e), 0);
@@ -470,6 +478,33 @@ static void test_map_grows_under_an_address_space_limit(void **state)
 	open_store();
 }
 
+static void save_status(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
+{
+	(void)index;
+	(void)term;
+	(void)e;
+	*(int *)arg = status;
+}
+
+static void test_checkpoint_that_fills_the_map_succeeds_when_retried(void **state)
+{
+	struct rlimit before = limit_address_space();
+	int status = 1;
+	struct err e;
+
+	(void)state;
+	open_store();
+	for (uint16_t key = 0; key < 1100; key++)
+		row_put(fx->store, 5, &key, sizeof key, 60 << 10);
+	store_append(fx->store, 2, ++fx->index, NULL, 0, &e);
+	assert_int_equal(store_checkpoint(fx->store, save_status, &status), 0);
+	while (status == 1)
+		uv_run(&fx->loop, UV_RUN_ONCE);
+	assert_int_equal(status, ERR_NOSPACE);
+	checkpoint();
+	assert_int_equal(setrlimit(RLIMIT_AS, &before), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -485,6 +520,8 @@ int main(void)
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(test_map_grows_under_an_address_space_limit, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(
+			test_checkpoint_that_fills_the_map_succeeds_when_retried, setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
