@@ -51,7 +51,9 @@ struct admin_conn {
 	struct buf in;		  /* input that has not been parsed yet */
 	struct list reqs;	  /* in request order */
 	unsigned n_reqs, n_writes;
-	bool reading, input_ended, closing;
+	bool eof;	  /* the client has finished sending, but `in` may still contain requests */
+	bool input_ended; /* no further request will be executed */
+	bool reading, closing;
 	char chunk[ADMIN_LINE_MAX];
 };
 
@@ -91,7 +93,7 @@ static void on_written(uv_write_t *req, int status)
 	if (c->closing)
 		return;
 	c->active_ms = uv_now(c->stream.loop);
-	if (status < 0 || (c->input_ended && !c->n_writes && !c->n_reqs))
+	if (status < 0)
 		close_connection(c);
 	else
 		read_more(c);
@@ -331,18 +333,12 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 		n = decrypt_input(c, b->base, (size_t)n);
 	else if (n > 0)
 		buf_put(&c->in, b->base, (size_t)n);
-	if (n == UV_EOF)
-		handle_lines(c);
-	if (n < 0) {
-		/* A client that has only shut down its sending side still receives its
-		 * responses. */
-		c->input_ended = true;
-		stop_reading(c);
-		if (n != UV_EOF || (!c->n_reqs && !c->n_writes))
-			close_connection(c);
-		return;
-	}
-	read_more(c);
+	/* A client that has only shut down its sending side still receives its responses. */
+	c->eof = n == UV_EOF;
+	if (n < 0 && !c->eof)
+		close_connection(c);
+	else
+		read_more(c);
 }
 
 /* Executes the buffered lines, then reads from the socket unless the pipeline is full. */
@@ -351,7 +347,9 @@ static void read_more(struct admin_conn *c)
 	handle_lines(c);
 	if (c->closing)
 		return;
-	if (c->input_ended || pipeline_is_full(c)) {
+	if ((c->eof || c->input_ended) && !c->n_reqs && !c->n_writes) {
+		close_connection(c);
+	} else if (c->eof || c->input_ended || pipeline_is_full(c)) {
 		stop_reading(c);
 	} else if (!c->reading) {
 		c->reading = true;

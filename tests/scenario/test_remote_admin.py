@@ -336,6 +336,20 @@ def test_viewer_may_run_only_the_listed_commands(site):
         assert "hook-secret" in admin("config")["config"]["registration.url"]
 
 
+def test_requests_that_arrive_with_close_notify_are_all_answered(site):
+    with site.connect("viewer-oncall") as viewer:
+        viewer("status")
+        # Corking puts the requests and the alert into one segment.
+        viewer.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+        viewer.sock.sendall(b'{"command":"feature"}\n' * 3)
+        viewer.sock.setblocking(False)
+        with pytest.raises(ssl.SSLWantReadError):
+            viewer.sock.unwrap()
+        viewer.sock.settimeout(WAIT_S)
+        viewer.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+        assert [json.loads(viewer.file.readline())["ok"] for _ in range(3)] == [True] * 3
+
+
 def test_other_certificates_are_refused(site, work_dir):
     for name in ("ca.crt", "ca.key"):
         shutil.copy(site.pki / name, work_dir)
