@@ -179,12 +179,20 @@ static void on_worker_up(void *arg, uint64_t peer)
 static void on_worker_down(void *arg, uint64_t peer)
 {
 	struct push_remote *r = arg;
+	struct list lost;
 
 	set_offering(r, peer, false);
-	LIST_FOREACH_SAFE(l, &r->requests)
-		if (container_of(l, struct request, link)->peer == peer)
-			retry_request(r, container_of(l, struct request, link),
-				      "the push worker disconnected");
+	/* Collect the requests first, because the callback of one may cancel others. */
+	list_init(&lost);
+	LIST_FOREACH_SAFE(l, &r->requests) {
+		if (container_of(l, struct request, link)->peer == peer) {
+			list_remove(l);
+			list_append(&lost, l);
+		}
+	}
+	while (!list_empty(&lost))
+		retry_request(r, container_of(lost.next, struct request, link),
+			      "the push worker disconnected");
 }
 
 static void on_node_tick(void *arg, uint64_t now_ms)
