@@ -546,7 +546,7 @@ static void budget_descriptors(struct conf *c)
 {
 	uint64_t shards = c->shards.count ? c->shards.count : default_shard_count(c->n_peers);
 	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
-			   (c->n_peers ? WORKERS_MAX : 0);
+			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0);
 	uint64_t reserved = FDS_OTHER + (self_id(c) ? for_log : 0);
 	uint64_t needed = reserved + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
 	struct rlimit rl;
