@@ -219,7 +219,10 @@ int media_service_open(struct media_service **out, void *loop, struct node *node
 	if (!conf->media.path[0] && !conf->media.store[0] && !conf_is_single_node(conf))
 		return 0;
 	media = service_new(node, clock, conf);
-	media->private_staging = !conf->media.path[0] && !conf_is_single_node(conf);
+	/* With a bucket, a worker's media.path may be a volume that no shard leader can see. */
+	media->private_staging = node_is_worker(node) ?
+					 conf->media.store[0] :
+					 !conf->media.path[0] && !conf_is_single_node(conf);
 	conf_cluster_id(conf, cluster_id);
 	path = conf->media.path[0] ? xstrdup(conf->media.path) :
 				     xasprintf("%s/media", conf->node.data);

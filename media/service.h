@@ -25,7 +25,7 @@ struct media_service {
 	struct io_workers *workers; /* NULL in the simulator, which has no staging directory */
 	struct media_store *store;
 	bool bucket;			   /* `store` is an S3 bucket */
-	bool private_staging;		   /* each node has its own staging directory */
+	bool private_staging;		   /* other processes may not see the staged files */
 	struct io_workers *origin_workers; /* set if the origin is a directory */
 	struct media_store *origin_store;  /* NULL if no origin is configured */
 	bool origin_bucket;		   /* origin_store is an S3 bucket */

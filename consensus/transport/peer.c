@@ -258,7 +258,7 @@ static void on_timer(uv_timer_t *h)
 {
 	struct peer_transport *t = h->data;
 	uint64_t now = uv_now(t->loop), stall_ms;
-	bool connected = false;
+	bool found_cluster = false;
 	unsigned i;
 
 	/* Time during which this process was stalled does not count toward a peer's timeout,
@@ -277,13 +277,14 @@ static void on_timer(uv_timer_t *h)
 	for (i = 1; i < NODE_ID_LIMIT; i++) {
 		struct transport_peer *p = &t->peers[i];
 
-		connected |= p->conn != NULL;
-		/* A node that a worker found through a seed has no address yet. */
+		/* A node that a worker found through a seed has no address until a node table lists
+		 * it. A node that is still waiting to join never sends a table. */
+		found_cluster |= p->conn && p->addr.port;
 		if (p->id > t->self && p->addr.port && !p->dropped && !p->dial &&
 		    now >= p->dial_at_ms)
 			dial(t, p);
 	}
-	for (i = 0; i < t->n_seeds && !connected; i++)
+	for (i = 0; i < t->n_seeds && !found_cluster; i++)
 		if (!t->seeds[i].dial && now >= t->seeds[i].dial_at_ms)
 			dial(t, &t->seeds[i]);
 }

@@ -8,9 +8,9 @@
  * backoff.
  *
  * A worker, which is a process without the log role, has no ID and does not listen. It dials every
- * node, and dials its seed addresses while it is connected to none. Its certificate is named
- * worker-NAME.CLUSTER.quipu, which no node ID matches. A node reports each worker's connection
- * under a temporary peer ID of at least NODE_ID_LIMIT.
+ * node, and dials its seed addresses while it is connected to no node whose address it knows. Its
+ * certificate is named worker-NAME.CLUSTER.quipu, which no node ID matches. A node reports each
+ * worker's connection under a temporary peer ID of at least NODE_ID_LIMIT.
  *
  * Each message is preceded by its length (u32), and length 0 is a keepalive.
  *

@@ -14,7 +14,7 @@ import pytest
 from lib import certs, push_service, tus
 from lib.device import new_accounts
 from lib.keyring import b64, rest
-from lib.server import QUIPUD, Cluster, remove_dir, until
+from lib.server import QUIPUD, Cluster, Process, remove_dir, until
 from lib.testenv import WAIT_S
 
 FAST_PUSH = ["push.grace_ms=100", "push.min_interval_s=1"]
@@ -103,6 +103,21 @@ def test_an_upload_resumes_on_another_media_worker(cluster):
     assert upload.get().content == upload.data
 
 
+def test_a_media_worker_with_a_bucket_deletes_its_abandoned_uploads(cluster, tmp_path):
+    key = tmp_path / "credentials"
+    key.touch(0o600)
+    key.write_text("aws_access_key_id=a\naws_secret_access_key=b\n")
+    cluster.worker("media", [
+        f"media.path={tmp_path}/private", "media.orphan_scan_interval_s=1",
+        f"media.store=s3://bucket/q?key={key}&allow_private=yes&server=http://127.0.0.1:1"]).start()
+    recent, abandoned = (tmp_path / "private/staging" / (digit * 32) for digit in "12")
+    recent.touch()
+    abandoned.touch()
+    os.utime(abandoned, (0, 0))
+    until(lambda: not abandoned.exists(), "the abandoned upload to be deleted")
+    assert recent.exists()
+
+
 def test_notifications_wait_in_the_log_until_a_push_worker_sends_them(cluster, tmp_path):
     service = push_service.Service()
     settings = ["push.allow_private_hosts=yes", *push_service.settings(tmp_path),
@@ -181,6 +196,20 @@ def test_a_worker_waits_for_its_cluster_and_follows_one_that_is_created_again():
         chat(gateway, gateway)
 
 
+def test_a_worker_keeps_dialing_its_seeds_after_reaching_a_node_that_has_not_joined():
+    with log_nodes(1) as cluster:
+        cluster.nodes[1].stop()
+        joining = Process(cluster.joining_node(2).args)
+        try:
+            seeds = f"peers.seeds={cluster.peer_address(2)},{cluster.peer_address(1)}"
+            gateway = cluster.worker("gateway", [seeds]).start(wait=False)
+            gateway.process.wait_line("event=peer_up peer=2")
+            cluster.nodes[1].start()
+            gateway.wait_ready()
+        finally:
+            joining.kill()
+
+
 def test_the_feature_level_waits_for_old_workers():
     with log_nodes(1, ["feature.max=5", "feature.auto_raise=no"]) as cluster:
         node = cluster.nodes[1]
@@ -225,7 +254,8 @@ class PeerConnection:
 
 @pytest.mark.parametrize("name, sender", [
     ("worker-a.quipu.quipu", 1), ("node-1.quipu.quipu", 0), ("admin-a.quipu.quipu", 0),
-    ("worker-a.other.quipu", 0), ("worker-a.b.quipu.quipu", 0), ("chat.example.org", 0)])
+    ("worker-a.other.quipu", 0), ("worker-a.b.quipu.quipu", 0), ("worker-.quipu.quipu", 0),
+    ("chat.example.org", 0)])
 def test_a_certificate_is_accepted_only_for_its_own_kind_of_peer(cluster, name, sender):
     certs.leaf(cluster.dir, "other", name)
     with PeerConnection(cluster, "other", sender) as peer:
