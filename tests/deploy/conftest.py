@@ -23,6 +23,10 @@ CONDA_DIR = ROOT / "build/conda"
 DEPLOY_DIR = ROOT / "build/deploy"
 INSTALL_TIMEOUT_S = 900
 
+# These take precedence over the contexts that the tests save, and could name a real cluster.
+for variable in ("QUIPU_CONTEXT", "QUIPU_NODE_DATA"):
+    os.environ.pop(variable, None)
+
 
 @pytest.fixture
 def work_dir():

@@ -192,6 +192,11 @@ def test_cluster_init_without_hosts_writes_only_secrets(laptop):
         "push-address.key", "token.key", "worker.crt", "worker.key"]
 
 
+@pytest.mark.parametrize("name, pod", [("prod", "prod-quipu-log-1"), ("quipu", "quipu-log-1")])
+def test_cluster_init_prints_the_pod_names_of_the_chart(laptop, name, pod):
+    assert f"port-forward {pod} " in laptop.run("cluster", "init", name, "--nodes", 1).stdout
+
+
 def test_cluster_init_installs_a_public_gateway_certificate(laptop):
     certs.ca(laptop.dir)
     certs.leaf(laptop.dir, "public", "chat.example.org")
@@ -230,6 +235,10 @@ def test_cluster_init_writes_nothing_if_an_argument_is_invalid(laptop, args, mes
     assert os.listdir(laptop.dir) == []
 
 
+def test_cluster_init_rejects_a_name_that_kubernetes_would(laptop):
+    assert "capital" in laptop.run("cluster", "init", "Prod", "--nodes", 1, status=2).stderr
+
+
 def test_context_selection_has_a_fixed_precedence(laptop):
     laptop.run("cluster", "init", "one", host(5))
     laptop.run("cluster", "init", "two", host(6))
@@ -244,6 +253,10 @@ def test_context_selection_has_a_fixed_precedence(laptop):
     assert host(6) in target(QUIPU_NODE_DATA="local", QUIPU_CONTEXT="two")
     assert host(5) in target("--context", "one", QUIPU_CONTEXT="two")
     assert "local/admin.sock" in target("--data", "local", QUIPU_CONTEXT="two")
+    (laptop.dir / "data").mkdir()
+    (laptop.dir / "data/node.meta").touch()
+    assert "choose one" in laptop.run("invite", "anna", status=2).stderr
+    assert host(6) in target(QUIPU_CONTEXT="two")
     laptop.run("context", "remove", "one")
     assert "data/admin.sock" in target()
     assert "no context named" in laptop.run("status", "--context", "one", status=1).stderr

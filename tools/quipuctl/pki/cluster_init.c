@@ -232,6 +232,9 @@ static int plan_hosts(struct plan *p, struct err *e)
 		return err_set(e, ERR_INVALID,
 			       "--nodes writes no configuration, so it cannot be combined with "
 			       "--worker, --set, --gateway-cert or --in-place");
+	if (c->node_count && strpbrk(p->cluster, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"))
+		return err_set(e, ERR_INVALID,
+			       "invalid NAME: Kubernetes does not allow capital letters in names");
 	p->n_nodes = c->node_count ? c->node_count : (unsigned)c->n_args - 1;
 	if (p->n_nodes > CONF_PEERS_MAX)
 		return err_set(e, ERR_INVALID, "a new cluster can have at most %d nodes",
@@ -539,9 +542,11 @@ static void print_next_steps(const struct plan *p, const char *dir)
 		       "  kubectl create secret generic %s-quipu-keys --from-file=%s/secrets\n\n"
 		       "Then forward the admin port of each log node:\n\n",
 		       p->cluster, p->cluster, dir);
+		/* The names follow quipu.fullname in the chart's _names.tpl. */
 		for (unsigned i = 0; i < p->n_nodes; i++)
-			printf("  kubectl port-forward %s-quipu-log-%u %u:%u &\n", p->cluster,
-			       i + 1, ADMIN_PORT + i, ADMIN_PORT);
+			printf("  kubectl port-forward %s%s-log-%u %u:%u &\n", p->cluster,
+			       strstr(p->cluster, "quipu") ? "" : "-quipu", i + 1, ADMIN_PORT + i,
+			       ADMIN_PORT);
 	} else if (p->c->in_place) {
 		puts("Start the servers:\n");
 		for (unsigned i = 0; i < p->n_hosts; i++)

@@ -1,6 +1,6 @@
 /* Selects the nodes that a command talks to. In order of precedence, these are the sockets given
  * with --data or --socket, the context in --context or $QUIPU_CONTEXT, the socket in
- * $QUIPU_NODE_DATA, the current context, and the socket in ./data. */
+ * $QUIPU_NODE_DATA, and then either the current context or the socket in ./data. */
 #include "base/alloc.h"
 #include "tools/quipuctl/ctl.h"
 #include "tools/quipuctl/remote/context.h"
@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 static const char *nonempty_env(const char *name)
 {
@@ -43,6 +44,10 @@ int ctl_select_cluster(struct ctl *c, bool use_contexts)
 	if (use_contexts && !c->n_sockets && (name || !data) &&
 	    (context_load(&c->context, name, &e) || (c->context && use_context(c, &e))))
 		return ctl_fail(c, e.code, "context", &e);
+	/* A command that is meant for a development node must never reach a production cluster. */
+	if (c->context && !name && access("data/node.meta", F_OK) == 0)
+		return cli_usage_error("a context is selected, but ./data is also a node's data "
+				       "directory; choose one with --context NAME or --data data");
 	if (c->context)
 		return CTL_OK;
 	if (c->node_id)
