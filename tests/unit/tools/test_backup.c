@@ -205,6 +205,41 @@ static void test_only_intact_files_are_copied(void **state)
 	buf_release(&copied);
 }
 
+static void test_unusable_catalog_is_not_committed(void **state)
+{
+	char dir[] = "/tmp/quipu-backup-XXXXXX", path[64], sha[BACKUP_SHA];
+	json_t *catalog = json_pack("{s:i,s:i,s:i,s:i,s:[]}", "format", BACKUP_FORMAT, "shards", 0,
+				    "level", 1, "epoch", 1, "shard");
+	struct buf manifest = BUF_INIT;
+	struct backup_store *store;
+	struct err e;
+
+	(void)state;
+	assert_non_null(mkdtemp(dir));
+	store = open_store(dir, NULL);
+	assert_int_equal(backup_update_commit(store, catalog, &e), ERR_FORMAT);
+	assert_non_null(strstr(e.msg, "number of shard entries"));
+
+	buf_puts(&manifest, "not a manifest");
+	assert_int_equal(backup_put(store, "0000/m.snap", &manifest, sha, &e), 0);
+	json_object_set_new(catalog, "shards", json_integer(1));
+	json_array_append_new(json_object_get(catalog, "shard"),
+			      json_pack("{s:i,s:[{s:i,s:s,s:i,s:s}]}", "shard", 0, "files", "file",
+					-1, "path", "0000/m.snap", "bytes", (int)manifest.len,
+					"sha256", sha));
+	assert_int_equal(backup_update_commit(store, catalog, &e), ERR_FORMAT);
+	assert_non_null(strstr(e.msg, "0000/m.snap"));
+
+	snprintf(path, sizeof path, "%s/0000/m.snap", dir);
+	assert_int_equal(unlink(path), 0);
+	*strrchr(path, '/') = 0;
+	assert_int_equal(rmdir(path), 0);
+	assert_int_equal(rmdir(dir), 0); /* it has no catalog */
+	backup_store_close(store);
+	buf_release(&manifest);
+	json_decref(catalog);
+}
+
 /* Decrypts a file with a key whose 32 bytes are all `key_byte`, in pieces of 1,000 bytes. */
 static int decrypt(const uint8_t *p, size_t n, uint8_t key_byte, const char *path, struct buf *out)
 {
@@ -279,6 +314,7 @@ int main(void)
 		cmocka_unit_test(test_invalid_backup_json_is_rejected),
 		cmocka_unit_test(test_file_names_identify_their_contents),
 		cmocka_unit_test(test_only_intact_files_are_copied),
+		cmocka_unit_test(test_unusable_catalog_is_not_committed),
 		cmocka_unit_test(test_golden_encrypted_file_needs_its_key_and_its_path),
 		cmocka_unit_test(test_chunks_cannot_be_dropped_or_reordered),
 	};

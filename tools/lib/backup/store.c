@@ -460,6 +460,22 @@ bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes, char
 	return true;
 }
 
+/* The catalog is built from the nodes' responses, so a faulty node could make it unusable. It must
+ * then not replace the previous one. */
+static int check_restorable(struct backup_store *s, const struct buf *text, struct err *e)
+{
+	json_t *catalog, *shard;
+	struct snap_manifest m;
+	size_t i;
+	int rv = backup_parse(text->data, text->len, &catalog, e);
+
+	json_array_foreach(json_object_get(catalog, "shard"), i, shard)
+		if (!rv && !(rv = backup_manifest(s, shard, &m, e)))
+			snap_release(&m);
+	json_decref(catalog);
+	return rv ? err_wrap(e, "cannot complete the backup") : 0;
+}
+
 int backup_update_commit(struct backup_store *s, const json_t *catalog, struct err *e)
 {
 	char *json = json_dumps(catalog, JSON_INDENT(1)), sha[BACKUP_SHA];
@@ -479,6 +495,8 @@ int backup_update_commit(struct backup_store *s, const json_t *catalog, struct e
 		rv = err_set(e, ERR_TOO_LARGE,
 			     "cannot complete the backup: " BACKUP_JSON " would exceed %u MiB",
 			     BACKUP_JSON_MAX >> 20);
+	if (!rv)
+		rv = check_restorable(s, &text, e);
 	if (!rv)
 		rv = backup_put(s, BACKUP_JSON, &text, sha, e);
 	free(json);

@@ -76,7 +76,8 @@ int backup_write(struct backup_store *s, const char *path, uint64_t bytes, backu
 int backup_put(struct backup_store *s, const char *path, const struct buf *contents,
 	       char sha[BACKUP_SHA], struct err *e);
 
-/* Makes `catalog` the current backup, after checking that its files exist. */
+/* Makes `catalog` the current backup, after checking that it is valid, that its files exist and
+ * that it agrees with its manifests. */
 int backup_update_commit(struct backup_store *s, const json_t *catalog, struct err *e);
 
 /* After a commit, deletes the files of earlier and interrupted backups. Keeps unrelated files. */
