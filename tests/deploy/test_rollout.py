@@ -16,6 +16,7 @@ from control_plane import ControlPlane
 from debian_host import run
 from lib.server import Node
 from lib.testenv import BUILD, ROOT
+from lib.waiting import until
 
 VALUES = {"image": {"tag": "1.0"}, "log": {"minReadySeconds": 0}, "push": {"replicas": 1},
           "gateway": {"replicas": 1, "autoscaling": {"enabled": False}},
@@ -104,4 +105,15 @@ def test_cluster_that_already_fails_is_not_upgraded(release):
     history = release.history()
     result = release.roll_out("3.0", GATEWAY="invalid")
     assert result.returncode == 1 and "already fails the smoke test" in result.stderr
+    assert release.history() == history
+
+
+def test_cluster_with_an_unready_log_pod_is_not_upgraded(release):
+    history, log = release.history(), name_of("log")
+    release.plane.run("patch", "pod", f"{log}-1", "-n", NAMESPACE, "--subresource=status",
+                      "--patch", json.dumps(READY).replace("True", "False"))
+    until(lambda: release.plane.get("statefulset", log, "-n", NAMESPACE)["status"]["readyReplicas"]
+          == 2, "the StatefulSet's status")
+    result = release.roll_out("3.0")
+    assert result.returncode == 1 and "not all log pods are ready" in result.stderr
     assert release.history() == history
