@@ -12,13 +12,14 @@ alerting:
 
 scrape_configs:
   - job_name: quipu
-    # Remove these three lines if the processes serve plain HTTP behind a load balancer.
+    # Remove scheme and tls_config if the processes serve plain HTTP behind a load balancer.
     scheme: https
     tls_config:
       server_name: chat.example.org  # a name in gateway.tls_cert
+      # ca_file: bundle.crt          # if that certificate is from the cluster's own CA
     static_configs:
       # List gateway.listen of every process, whatever its roles, and never the load balancer.
-      - targets: [node1.example.org:8080, node2.example.org:8080, node3.example.org:8080]
+      - targets: [node1.example.org:8443, node2.example.org:8443, node3.example.org:8443]
         labels:
           # The rules and dashboards require this label. Use a different value for each cluster.
           quipu_cluster: production
