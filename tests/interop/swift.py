@@ -38,6 +38,8 @@ pipeline = catch_errors gatekeeper healthcheck cache s3api tempauth bulk slo pro
 [app:proxy-server]
 use = egg:swift#proxy
 account_autocreate = true
+# By default, a server that starts later than the proxy is avoided for a minute.
+error_suppression_interval = 0
 [filter:catch_errors]
 use = egg:swift#catch_errors
 [filter:gatekeeper]
