@@ -37,6 +37,34 @@ void worker_send_info(struct node *n, uint64_t peer)
 	node_message_send(n, peer); /* The queue of a new connection is empty. */
 }
 
+void worker_report_load(struct node *n, const struct worker_load *load)
+{
+	struct buf *msg = node_message_begin(n, MSG_WORKER_LOAD);
+
+	buf_u32(msg, load->acks_s);
+	buf_u32(msg, load->sends_s);
+	buf_u32(msg, load->deliveries_s);
+	buf_u32(msg, load->ack_p99_us);
+	buf_u32(msg, load->connections);
+	for (uint64_t peer = 1; peer < NODE_ID_LIMIT; peer++)
+		if (node_can_send(n, peer))
+			node_message_send(n, peer);
+}
+
+static void on_load(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct worker_list *list = arg;
+	struct worker_load load;
+
+	load.acks_s = cursor_u32(c);
+	load.sends_s = cursor_u32(c);
+	load.deliveries_s = cursor_u32(c);
+	load.ack_p99_us = cursor_u32(c);
+	load.connections = cursor_u32(c);
+	if (!c->bad && list->by_peer[peer])
+		list->by_peer[peer]->load = load;
+}
+
 static void on_info(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct worker_list *list = arg;
@@ -81,5 +109,6 @@ struct worker_list *worker_list_create(struct node *n)
 	list->node = n;
 	node_register(n, &ops, list);
 	node_register_worker_message(n, MSG_WORKER_INFO, on_info, list);
+	node_register_worker_message(n, MSG_WORKER_LOAD, on_load, list);
 	return list;
 }

@@ -5,7 +5,8 @@
  * worker may send only the messages registered with node_register_worker_message().
  *
  * A worker's first message is WORKER_INFO: the highest feature level that it supports (u32,
- * little-endian), followed by its description as text. */
+ * little-endian), followed by its description as text. WORKER_LOAD has the fields of struct
+ * worker_load, each as a u32. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_WORKERS_H
 #define QUIPU_CONSENSUS_CLUSTER_WORKERS_H
 
@@ -15,7 +16,15 @@
 
 struct node;
 
+/* A worker's recent traffic, for operators. */
+struct worker_load {
+	uint32_t acks_s, sends_s, deliveries_s; /* per second */
+	uint32_t ack_p99_us;			/* 0 without acknowledgements */
+	uint32_t connections;
+};
+
 struct worker_info {
+	struct worker_load load;
 	uint64_t connected_ms; /* monotonic */
 	uint32_t feature_max;
 	/* Printable ASCII. The worker chooses it, and consensus/ does not interpret it. */
@@ -25,6 +34,9 @@ struct worker_info {
 /* Returns the worker with the peer ID `peer`, from NODE_ID_LIMIT to PEER_ID_LIMIT - 1, or NULL if
  * there is none. Do not keep the pointer. */
 const struct worker_info *worker_get(const struct node *n, uint64_t peer);
+
+/* On a worker: sends its load to all connected nodes, on a best-effort basis. */
+void worker_report_load(struct node *n, const struct worker_load *load);
 
 /* The remaining functions are internal to consensus/. */
 

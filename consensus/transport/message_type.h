@@ -72,6 +72,7 @@ enum peer_message_type {
 	MSG_KAFKA_ADDRESS_REQUEST = 110,
 	MSG_KAFKA_ADDRESS_RESPONSE = 111,
 	/* cluster/workers.h */
+	MSG_WORKER_LOAD = 119,
 	MSG_WORKER_INFO = 120,
 	/* ../push/remote.h */
 	MSG_PUSH_PROVIDERS = 121,

@@ -164,6 +164,18 @@ void admin_histograms(struct admin_req *r)
 	admin_ok(r, json_pack("{s:o}", "histograms", o));
 }
 
+static json_t *load_json(const struct worker_load *load)
+{
+	json_t *o = json_object();
+
+	admin_set_uint(o, "acks_s", load->acks_s);
+	admin_set_uint(o, "sends_s", load->sends_s);
+	admin_set_uint(o, "deliveries_s", load->deliveries_s);
+	admin_set_uint(o, "ack_p99_us", load->ack_p99_us);
+	admin_set_uint(o, "connections", load->connections);
+	return o;
+}
+
 void admin_workers(struct admin_req *r)
 {
 	json_t *list = json_array();
@@ -179,9 +191,10 @@ void admin_workers(struct admin_req *r)
 		sscanf(info->description, "%31s %63s %100[^\n]", version, name, roles);
 		json_array_append_new(
 			list,
-			json_pack("{s:s,s:s,s:s,s:s,s:I,s:I}", "name", name, "roles", roles,
-				  "version", version, "address", st.address, "feature_max",
-				  (json_int_t)info->feature_max, "connected_s",
+			json_pack("{s:o,s:s,s:s,s:s,s:s,s:I,s:I}", "load", load_json(&info->load),
+				  "name", name, "roles", roles, "version", version, "address",
+				  st.address, "feature_max", (json_int_t)info->feature_max,
+				  "connected_s",
 				  (json_int_t)((clock_ms(r->env->clock) - info->connected_ms) /
 					       1000)));
 	}

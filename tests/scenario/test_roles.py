@@ -15,7 +15,7 @@ from lib import certs, push_service, tus
 from lib.device import new_accounts
 from lib.keyring import b64, rest
 from lib.server import QUIPUD, Cluster, Process, remove_dir, until
-from lib.testenv import WAIT_S
+from lib.testenv import BUILD, WAIT_S
 
 FAST_PUSH = ["push.grace_ms=100", "push.min_interval_s=1"]
 MSG_RAFT, MSG_PROPOSE, MSG_RESULT, MSG_FEATURES = 1, 16, 18, 60
@@ -80,6 +80,30 @@ def test_gateways_find_all_nodes_through_one_seed_and_leave_no_trace(cluster):
     for node in cluster.running():
         until(lambda: not workers_of(node), "the workers to be gone")
     assert cluster.any().admin("nodes")["nodes"] == table
+
+
+def test_top_shows_the_traffic_of_workers(cluster):
+    gateway = cluster.worker("gateway").start()
+    (alice,), (bob,) = new_accounts(gateway, 2)
+
+    async def run():
+        await alice.connect(gateway.address)
+        top = await asyncio.create_subprocess_exec(
+            BUILD / "quipuctl", "--data", cluster.any().data, "top", stdout=subprocess.PIPE)
+        output = asyncio.ensure_future(top.stdout.readuntil(b"in total"))
+        try:
+            while not output.done():
+                await alice.send(bob.account, b"hello")
+        finally:
+            top.kill()
+            await top.wait()
+        await alice.close()
+        return output.result().decode()
+
+    *_, row, total = asyncio.run(asyncio.wait_for(run(), WAIT_S)).splitlines()
+    _, roles, acks, _, _, p99, connections, _ = row.split()
+    assert (roles, connections) == ("gateway", "1") and int(acks) > 0 and float(p99) > 0
+    assert total == f"{acks} acks/s in total"
 
 
 def test_each_role_serves_only_its_own_routes(cluster):

@@ -1,5 +1,5 @@
-/* quipuctl top: shows live throughput and latency per node. Rates and percentiles are computed
- * from the difference between two consecutive samples. */
+/* quipuctl top: shows live throughput and latency per node and worker. A node's rates and
+ * percentiles are the difference between two consecutive samples. Workers compute their own. */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/hist.h"
@@ -211,6 +211,34 @@ static void show_row(struct top *t, struct table *out, const struct node_row *r)
 	table_cell(out, "%" PRIu64, r->id < NODE_ID_LIMIT ? t->lag[r->id] : 0);
 }
 
+/* Returns the workers' acknowledgements per second. */
+static double show_workers(const json_t *workers, FILE *f)
+{
+	struct table out;
+	double acks = 0;
+	json_t *w;
+	size_t i;
+
+	table_init(&out, "worker roles acks/s sends/s deliv/s ack_p99_ms conns nodes");
+	json_array_foreach(workers, i, w) {
+		const json_t *load = json_object_get(w, "load");
+		double p99_us = (double)ctl_uint(load, "ack_p99_us");
+
+		table_cell(&out, "%s", ctl_string(w, "name"));
+		table_cell(&out, "%s", ctl_string(w, "roles"));
+		table_cell(&out, "%" PRIu64, ctl_uint(load, "acks_s"));
+		table_cell(&out, "%" PRIu64, ctl_uint(load, "sends_s"));
+		table_cell(&out, "%" PRIu64, ctl_uint(load, "deliveries_s"));
+		add_number_cell(&out, p99_us ? p99_us / 1000 : -1, 1);
+		table_cell(&out, "%" PRIu64, ctl_uint(load, "connections"));
+		table_cell(&out, "%" PRIu64, ctl_uint(w, "nodes"));
+		acks += (double)ctl_uint(load, "acks_s");
+	}
+	fputc('\n', f);
+	table_print(&out, f);
+	return acks;
+}
+
 static void show_table(struct top *t, FILE *f, const char *hint)
 {
 	double acks = 0;
@@ -226,11 +254,9 @@ static void show_table(struct top *t, FILE *f, const char *hint)
 		acks += a > 0 ? a : 0;
 	}
 	table_print(&out, f);
-	fprintf(f, "%.0f acks/s in total", acks);
 	if (json_array_size(t->workers))
-		fprintf(f, ", not counting the clients of %zu connected workers",
-			json_array_size(t->workers));
-	fprintf(f, "%s\n", hint);
+		acks += show_workers(t->workers, f);
+	fprintf(f, "%.0f acks/s in total%s\n", acks, hint);
 }
 
 static void set_number_or_null(json_t *o, const char *name, double v)

@@ -18,6 +18,7 @@
 #include "services/audit/witness.h"
 #include "tools/quipud/certs.h"
 #include "tools/quipud/gauges.h"
+#include "tools/quipud/load.h"
 #include "tools/quipud/signing.h"
 #include "consensus/node_admin.h"
 #include "consensus/subsystem.h"
@@ -41,6 +42,7 @@ struct roles {
 	struct admin_env admin_env;
 	struct health_source health;
 	struct cert_watch certs;
+	struct load_sample load;
 	bool stopping;
 };
 
@@ -334,6 +336,8 @@ void roles_tick(struct roles *r)
 	/* The gateway ticks at least once per second, so this poll needs no deadline of its own. */
 	if (cert_watch_poll(&r->certs, r->env.conf, now_ms))
 		roles_reload(r, &e); /* logs its errors */
+	if (node_is_worker(r->env.node))
+		load_report(&r->load, r->env.node, now_ms);
 	kafka_port_tick(r->kafka, now_ms);
 	gateway_tick(r->gateway);
 }

@@ -1,0 +1,18 @@
+/* Reports a worker's traffic to the nodes, where `quipuctl top` reads it. */
+#ifndef QUIPU_TOOLS_QUIPUD_LOAD_H
+#define QUIPU_TOOLS_QUIPUD_LOAD_H
+
+#include "base/hist.h"
+
+struct node;
+
+/* The metrics at the time of the last report. Initialize it with zeros. */
+struct load_sample {
+	uint64_t at_ms, acks, sends, deliveries;
+	struct hist ack_us;
+};
+
+/* Sends a report if one is due, about once per second. now_ms is monotonic. */
+void load_report(struct load_sample *last, struct node *worker, uint64_t now_ms);
+
+#endif
