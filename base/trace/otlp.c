@@ -291,12 +291,15 @@ bool otlp_flush(struct otlp *o)
 
 static bool is_header_line(const char *line, size_t len)
 {
-	size_t name_len = strspn(line, HOST_NAME_CHARS);
+	const char *colon = memchr(line, ':', len);
 
-	for (size_t i = 0; i < len; i++)
-		if ((uint8_t)line[i] < ' ' && line[i] != '\t')
+	if (!colon || colon == line)
+		return false;
+	for (const char *p = line; p < line + len; p++)
+		if (((uint8_t)*p < ' ' && *p != '\t') ||
+		    (p < colon && !strchr(HOST_NAME_CHARS, *p)))
 			return false;
-	return name_len && line[name_len] == ':';
+	return true;
 }
 
 /* Splits `text`, which ends with a newline, into headers. Errors never quote the secret text. */

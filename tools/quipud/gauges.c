@@ -88,7 +88,7 @@ static bool quorum_at_risk(const struct raft_group_info *raft, uint64_t reachabl
 	unsigned up = 0;
 
 	for (unsigned i = 0; i < raft->n_voters; i++)
-		up += reachable >> raft->voters[i] & 1;
+		up += (reachable >> raft->voters[i] & 1) != 0;
 	return (up < raft->n_voters || up < factor) && up < raft->n_voters / 2 + 2;
 }
 
