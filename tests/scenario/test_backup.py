@@ -5,6 +5,7 @@ The tests share one backup, taken from a three-node cluster while clients were w
 
 import asyncio
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -393,6 +394,16 @@ def test_restore_of_a_corrupt_backup_leaves_no_usable_node(backed_up, tmp_path):
     assert result.returncode == 1 and victim.name in result.stderr
     process = Process(["--data", tmp_path / "data", "--listen", "127.0.0.1:0"])
     assert process.end() == 1 and "node.meta is missing" in process.log
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_root_cannot_write_to_the_data_directory_of_another_user(backed_up, tmp_path):
+    _, dest, *_ = backed_up
+    os.chown(tmp_path, 54321, 54321)
+    for command in (["restore", "--from", dest], ["unsafe-recover", "--dead", 2]):
+        result = quipuctl(*command, "--data", tmp_path)
+        assert result.returncode == 1 and "sudo -u '#54321'" in result.stderr, result.stderr
+    assert os.listdir(tmp_path) == []
 
 
 def test_restore_rejects_a_mismatched_configuration(backed_up, tmp_path):

@@ -83,8 +83,9 @@ class Site(Laptop):
     def etc(self, i):
         return self.dir / "prod" / host(i)
 
-    def start(self, i, *args):
-        self.processes[i] = Process(["--config", self.etc(i) / "quipud.conf", *args])
+    def start(self, i, *args, like=None):
+        etc = self.etc(i if like is None else like)
+        self.processes[i] = Process(["--config", etc / "quipud.conf", *args])
 
     def issue(self, kind, name):
         self.run("ca", "issue", kind, name, "--dir", self.pki)
@@ -184,6 +185,14 @@ def test_cluster_init_writes_the_layout_of_the_package(laptop):
     assert {stat.S_IMODE(p.stat().st_mode) for p in root.rglob("*.key")} == {0o600}
 
 
+def test_cluster_init_prints_the_ports_that_it_configured(laptop):
+    output = laptop.run("cluster", "init", "prod", "a", "--set", "node.roles=log",
+                        "--set", "gateway.listen=0.0.0.0:8080", "--set", "gateway.insecure=yes",
+                        "--set", "gateway.tls_cert=", "--set", "gateway.tls_key=",
+                        "--set", "admin.listen=0.0.0.0:7000").stdout
+    assert "8080 (clients)" in output and "7000 (administrators)" in output
+
+
 def test_cluster_init_without_hosts_writes_only_secrets(laptop):
     laptop.run("cluster", "init", "k", "--nodes", 1, "--dir", "out")
     assert sorted(os.listdir(laptop.dir / "out")) == ["pki", "secrets"]
@@ -258,7 +267,8 @@ def test_context_selection_has_a_fixed_precedence(laptop):
     assert "choose one" in laptop.run("invite", "anna", status=2).stderr
     assert host(6) in target(QUIPU_CONTEXT="two")
     laptop.run("context", "remove", "one")
-    assert "data/admin.sock" in target()
+    assert "data/admin.sock" in target() and "no cluster is selected" in target()
+    assert "no cluster is selected" not in target("--data", "data")
     assert "no context named" in laptop.run("status", "--context", "one", status=1).stderr
     (laptop.dir / "config/quipu/contexts.json").write_text("{")
     assert "cannot parse" in laptop.run("status", status=1).stderr
@@ -330,6 +340,16 @@ def test_doctor_reports_keys_that_differ(site):
 
 
 # ---- authorization ----
+
+def test_doctor_reports_nodes_that_lack_the_storage_of_a_media_worker(site, work_dir):
+    site.start(4, "--roles", "media", "--listen", f"{host(0)}:8444",
+               "--set", f"media.path={work_dir}/media", like=0)
+    try:
+        until(lambda: ["cannot delete attachments" in f["detail"] for f in site.findings()]
+              == [True] * 3, "doctor reports each node")
+    finally:
+        site.processes.pop(4).terminate()
+
 
 def test_viewer_may_run_only_the_listed_commands(site):
     table = (ROOT / "gateway/admin/commands.c").read_text()

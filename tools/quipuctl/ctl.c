@@ -2,8 +2,11 @@
 #include "tools/quipuctl/ctl.h"
 
 #include <inttypes.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 json_t *ctl_request(const char *command)
 {
@@ -26,7 +29,28 @@ int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
 	fprintf(stderr, "quipuctl: %s%s%s\n", name, *name ? ": " : "", e->msg);
 	if (*name || rv == ERR_CONFIG || rv == ERR_FORMAT || rv == ERR_INVALID)
 		return CTL_FAILED;
+	if (c->default_socket)
+		fputs("quipuctl: no cluster is selected: give a node's data directory with --data, "
+		      "or see \"quipuctl context --help\"\n",
+		      stderr);
 	return CTL_UNREACHABLE;
+}
+
+int ctl_check_data_owner(const char *path, struct err *e)
+{
+	const struct passwd *owner;
+	char uid[16];
+	struct stat st;
+
+	if (geteuid() || stat(path, &st) || !st.st_uid)
+		return 0;
+	owner = getpwuid(st.st_uid);
+	snprintf(uid, sizeof uid, "'#%u'", (unsigned)st.st_uid);
+	return err_set(
+		e, ERR_INVALID,
+		"cannot write to %s as root, because its owner could not open the new files; "
+		"run this command with sudo -u %s",
+		path, owner ? owner->pw_name : uid);
 }
 
 int ctl_call(struct ctl *c, json_t *request, json_t **response)

@@ -67,6 +67,7 @@ struct ctl {
 	const char *expires, *output, *reason;
 	const char *context_name, *cert, *key, *gateway_ca, *admin_name;
 	struct ctl_list workers, settings;
+	bool default_socket; /* no option, variable or context selected a node */
 	bool in_place, no_discovery;
 	uint32_t node_id, node_count;
 	uint64_t rate_mib, ttl_s;
@@ -113,6 +114,10 @@ int ctl_show(struct ctl *c, json_t *request, void (*show)(const json_t *o));
 /* Prints an error and returns its exit status. `rv` is the error code, and `name` is the error
  * name from the node's response, or "" if there was none. */
 int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e);
+
+/* Call this before creating files in the data directory `path`. Returns ERR_INVALID if the process
+ * runs as root and the directory belongs to another user, and otherwise 0. */
+int ctl_check_data_owner(const char *path, struct err *e);
 
 /* Prints `o` as one line of JSON, releases it and returns CTL_OK. */
 int ctl_print_json(json_t *o);

@@ -91,6 +91,24 @@ static void check_media_gc(struct doctor *d, const struct doctor_node *nd, const
 			      since / 3600, interval);
 }
 
+/* Shard leaders delete media objects, so they need the store that the media workers write to. */
+static void check_media_workers(struct doctor *d, const struct doctor_node *nd, const char *name)
+{
+	const json_t *config = json_object_get(nd->config, "config"), *worker;
+	size_t i;
+
+	if (!config || *ctl_string(config, "media.path") || *ctl_string(config, "media.store"))
+		return;
+	json_array_foreach(json_object_get(nd->workers, "workers"), i, worker)
+		if (strstr(ctl_string(worker, "roles"), "media")) {
+			doctor_report(
+				d, DOCTOR_CONFIG, DOCTOR_WARN, name,
+				"a media worker is connected, but this node has neither "
+				"media.path nor media.store, so it cannot delete attachments");
+			return;
+		}
+}
+
 void doctor_check_media(struct doctor *d)
 {
 	const struct doctor_node *first = NULL;
@@ -101,9 +119,11 @@ void doctor_check_media(struct doctor *d)
 		const json_t *bucket;
 		const char *level;
 
-		if (nd->error[0] || !nd->media)
+		if (nd->error[0])
 			continue;
-		node_name(nd, name);
+		check_media_workers(d, nd, node_name(nd, name));
+		if (!nd->media)
+			continue;
 		bucket = json_object_get(nd->media, "bucket");
 		if (bucket && ctl_uint(bucket, "down_s"))
 			doctor_report(d, DOCTOR_MEDIA, DOCTOR_ERROR, name,

@@ -19,7 +19,7 @@ static void show_status(const json_t *o)
 		printf(" %s", json_string_value(s));
 	puts(json_array_size(providers) ?
 		     "" :
-		     " none configured in [push]; this node sends no notifications");
+		     " none configured in [push], on this node or on a push worker");
 	printf("shards led by this node: %" PRIu64 " devices pending, %" PRIu64
 	       " requests in flight, %" PRIu64 " ms behind\n",
 	       ctl_uint(o, "waiting"), ctl_uint(o, "in_flight"), ctl_uint(o, "lag_ms"));

@@ -284,6 +284,8 @@ static int run_restore(struct restore_job *r, struct err *e)
 	int rv = load_config(r, e);
 
 	if (!rv)
+		rv = ctl_check_data_owner(r->conf.node.data, e);
+	if (!rv)
 		rv = open_stores(r, e);
 	if (!rv)
 		rv = backup_load(r->source, &r->backup, e);

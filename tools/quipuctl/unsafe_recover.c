@@ -156,7 +156,9 @@ static int open_survivor(struct recovery *r, struct survivor *node, struct err *
 
 	if (stat(node->path, &st) || !S_ISDIR(st.st_mode))
 		return err_set(e, ERR_INVALID, "no such directory");
-	rv = disk_uv_open(&node->disk, &r->loop, node->path, e);
+	rv = ctl_check_data_owner(node->path, e);
+	if (!rv)
+		rv = disk_uv_open(&node->disk, &r->loop, node->path, e);
 	if (!rv)
 		rv = nodemeta_has_data(node->disk, &has_data, e);
 	if (!rv && !has_data)

@@ -368,7 +368,9 @@ static bool publish_keys(struct quipu *q, const char *name)
 		return true;
 	fprintf(stderr,
 		"quipuctl: cannot publish keys, so %s must connect once before receiving "
-		"messages: %s\n",
+		"messages: %s\n"
+		"quipuctl: check that the gateway is reachable; if it has a private CA, "
+		"--gateway needs --ca\n",
 		name, op.error.message);
 	return false;
 }

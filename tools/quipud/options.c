@@ -96,13 +96,13 @@ static const struct cli_program program = {
 	.name = "quipud",
 	.summary = "Run a Quipu server",
 	.description =
-		"Runs the replicated log and the client gateway in one process. By "
+		"Runs the log, gateway, push and media roles, or some of them. By "
 		"default it is a single node that listens on 127.0.0.1:8080 and stores "
 		"its data in ./data. A process without the log role stores nothing, and finds "
 		"its cluster through the setting peers.seeds.\n"
 		"Options override environment variables of the form QUIPU_SECTION_KEY, "
 		"which override the configuration file. SIGTERM and SIGINT shut the "
-		"server down gracefully. SIGHUP reloads certificates and token keys.",
+		"server down gracefully. SIGHUP reloads certificates and keys.",
 	.example = "quipud --data /var/lib/quipu\n"
 		   "quipud --roles gateway --config worker.conf\n"
 		   "quipud --config node1.conf --set node.loglevel=debug",

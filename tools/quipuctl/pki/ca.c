@@ -582,7 +582,7 @@ int ctl_reload(struct ctl *c)
 		return rv;
 	if (c->json)
 		return ctl_print_json(o);
-	puts("reloaded the certificates and token keys");
+	puts("reloaded the certificates, keys and deny list");
 	json_decref(o);
 	return CTL_OK;
 }

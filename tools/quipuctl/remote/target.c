@@ -52,6 +52,7 @@ int ctl_select_cluster(struct ctl *c, bool use_contexts)
 		return CTL_OK;
 	if (c->node_id)
 		return cli_usage_error("--node needs a context; see quipuctl context add");
+	c->default_socket = use_contexts && !c->n_sockets && !data;
 	if (!c->n_sockets)
 		c->sockets[c->n_sockets++] = xasprintf("%s/admin.sock", data ? data : "./data");
 	c->socket = c->sockets[0];
