@@ -15,8 +15,10 @@ scrape_configs:
     # Remove scheme and tls_config if the processes serve plain HTTP behind a load balancer.
     scheme: https
     tls_config:
-      server_name: chat.example.org  # a name in gateway.tls_cert
-      # ca_file: bundle.crt          # if that certificate is from the cluster's own CA
+      # For the certificate that `quipuctl cluster init` issues, copy pki/bundle.crt and set:
+      # ca_file: bundle.crt
+      # For a public certificate, set a name that it contains:
+      # server_name: chat.example.org
     static_configs:
       # List gateway.listen of every process, whatever its roles, and never the load balancer.
       - targets: [node1.example.org:8443, node2.example.org:8443, node3.example.org:8443]
