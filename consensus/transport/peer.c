@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/cert_name.h"
+#include "base/ipaddr.h"
 #include "base/logf.h"
 #include "base/metric.h"
 #include "consensus/transport/peer_uv.h"
@@ -118,6 +119,36 @@ static void addr_text(const struct sockaddr *sa, char *out, size_t n)
 	}
 }
 
+/* Closes the oldest incoming handshake of the address that has the most. Refusing the newest one
+ * would let idle connections, which need no certificate, keep every peer out. */
+static void evict_handshake(struct peer_transport *t)
+{
+	struct peer_conn *pending[PEER_ACCEPTING_MAX + 1], *victim = NULL;
+	unsigned n = 0, most = 0;
+	struct err e;
+
+	LIST_FOREACH(it, &t->conns) {
+		struct peer_conn *c = container_of(it, struct peer_conn, link);
+
+		if (!c->dialed && c->state < UP && n <= PEER_ACCEPTING_MAX)
+			pending[n++] = c;
+	}
+	for (unsigned i = 0; i + most < n; i++) {
+		unsigned same = 0;
+
+		for (unsigned k = i; k < n; k++)
+			same += IN6_ARE_ADDR_EQUAL(&pending[i]->source, &pending[k]->source);
+		if (same > most) {
+			most = same;
+			victim = pending[i];
+		}
+	}
+	AN(victim);
+	err_set(&e, ERR_FULL, "too many peer handshakes in progress (limit %d)",
+		PEER_ACCEPTING_MAX);
+	peer_conn_fail(victim, &e);
+}
+
 static void on_connection(uv_stream_t *server, int status)
 {
 	struct peer_transport *t = server->data;
@@ -140,17 +171,13 @@ static void on_connection(uv_stream_t *server, int status)
 		peer_conn_close(c);
 		return;
 	}
-	if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&ss, &n) == 0)
+	if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&ss, &n) == 0) {
 		addr_text((struct sockaddr *)&ss, c->from, sizeof c->from);
-	if (t->n_accepting > PEER_ACCEPTING_MAX) {
-		struct err e;
-
-		err_set(&e, ERR_FULL, "too many peer handshakes in progress (limit %d)",
-			PEER_ACCEPTING_MAX);
-		peer_conn_fail(c, &e);
-		return;
+		c->source = ipaddr_from_sockaddr((struct sockaddr *)&ss);
 	}
 	peer_conn_start(c);
+	if (t->n_accepting > PEER_ACCEPTING_MAX)
+		evict_handshake(t);
 }
 
 static void on_connect(uv_connect_t *req, int status)

@@ -34,6 +34,7 @@ struct peer_conn {
 	struct tls *tls;	    /* NULL without TLS */
 	char name[TLS_NAME_MAX];    /* of the peer's certificate */
 	char from[64];		    /* address, for the log */
+	struct in6_addr source;	    /* of an accepted connection */
 	struct buf plain;	    /* received plaintext, not yet delivered */
 	struct buf out;		    /* to be written; TLS may add to it at any time */
 	struct buf inflight;	    /* owned by libuv while `writing` */

@@ -1,8 +1,10 @@
 """Tests clusters whose gateway, push and media roles run in workers (docs/operations/roles.md)."""
 
 import asyncio
+import contextlib
 import hashlib
 import os
+import select
 import signal
 import socket
 import ssl
@@ -284,6 +286,17 @@ def test_a_certificate_is_accepted_only_for_its_own_kind_of_peer(cluster, name, 
     certs.leaf(cluster.dir, "other", name)
     with PeerConnection(cluster, "other", sender) as peer:
         assert peer.response.startswith(b"QPNO") and name.encode() in peer.response
+
+
+def test_idle_connections_to_the_peer_port_displace_only_each_other(cluster):
+    cluster.worker("gateway")
+    address = tuple(cluster.peer_address(3).split(":"))
+    with contextlib.ExitStack() as stack:
+        slow, *idle = (stack.enter_context(socket.create_connection(address, WAIT_S, (source, 0)))
+                       for source in ["127.0.0.2"] + ["127.0.0.1"] * 200)
+        with PeerConnection(cluster, "worker") as peer:
+            assert peer.response.startswith(b"QPLK")
+        assert select.select([slow, idle[0]], [], [], 0)[0] == [idle[0]]
 
 
 def test_a_worker_cannot_send_raft_messages_or_system_commands(cluster):

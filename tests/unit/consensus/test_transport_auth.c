@@ -197,7 +197,8 @@ static void test_invalid_frames_close_connection(void **state)
 	buf_release(&b);
 }
 
-/* At most PEER_ACCEPTING_MAX connections may be waiting for their handshake. */
+/* At most PEER_ACCEPTING_MAX connections may be waiting for their handshake. The oldest ones
+ * are closed first. */
 static void test_pending_handshakes_are_limited(void **state)
 {
 	int fds[PEER_ACCEPTING_MAX + 4];
@@ -216,8 +217,9 @@ static void test_pending_handshakes_are_limited(void **state)
 			n_closed += closed_by_peer(fds[i]);
 	} while (n_closed < 4);
 	assert_int_equal(n_closed, 4);
+	assert_true(closed_by_peer(fds[0]));
 	/* The remaining ones are closed after PEER_HANDSHAKE_MS. */
-	WAIT(&n, NULL, closed_by_peer(fds[0]));
+	WAIT(&n, NULL, closed_by_peer(fds[4]));
 	for (i = 0; i < PEER_ACCEPTING_MAX + 4; i++)
 		close(fds[i]);
 	node_close(&n);
