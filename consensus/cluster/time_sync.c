@@ -157,6 +157,8 @@ static void handle_request(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 	struct cluster_time *t = &state_of(n)->time;
 	uint64_t sent_ms = cursor_u64(c);
+	/* A single node has no majority to confirm its time, but its workers must use it. */
+	bool trusted = t->confirmed || (peer >= NODE_ID_LIMIT && !state_of(n)->peers);
 	struct buf *msg;
 
 	if (c->bad)
@@ -164,7 +166,7 @@ static void handle_request(void *arg, uint64_t peer, struct cursor *c)
 	msg = node_message_begin(n, MSG_TIME_RESPONSE);
 	buf_u64(msg, sent_ms);
 	buf_u64(msg, clock_wall_ms(t->system));
-	buf_u64(msg, t->confirmed ? cluster_time_reference_ms(t) : 0);
+	buf_u64(msg, trusted ? clock_wall_ms(&t->clock) : 0);
 	buf_u64(msg, time_sync_lamport_ceiling(n));
 	node_message_send(n, peer); /* if the link is full, the peer polls again */
 }
