@@ -35,7 +35,8 @@ static int log_open(struct io_context *io, const struct conf *c, void **state, s
 			       c->gateway.listen);
 	path = xasprintf("%s/sms.log", c->node.data);
 	fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (fd < 0) {
+	/* A worker need not have a data directory. */
+	if (fd < 0 && (errno != ENOENT || conf_has_role(c, ROLE_LOG))) {
 		err_errno(e, errno, "cannot open %s", path);
 		free(path);
 		return ERR_IO;
@@ -57,7 +58,7 @@ static void log_send(void *state, struct sms *m)
 	log_event(LOG_INFO, "sms", "to=%s code=%s", m->to, m->code);
 	buf_printf(&b, "{\"to\":\"%s\",\"code\":\"%s\",\"text\":\"%s\",\"time\":%" PRIu64 "}\n",
 		   m->to, m->code, m->text, clock_wall_ms(f->clock));
-	n = write(f->fd, b.data, b.len);
+	n = f->fd < 0 ? (ssize_t)b.len : write(f->fd, b.data, b.len);
 	m->done(m, n == (ssize_t)b.len ? SMS_ACCEPTED : SMS_RETRY);
 	buf_release(&b);
 }
@@ -72,7 +73,8 @@ static void log_close(void *state)
 {
 	struct sms_file *f = state;
 
-	close(f->fd);
+	if (f->fd >= 0)
+		close(f->fd);
 	free(f);
 }
 
