@@ -229,6 +229,12 @@ def test_task_limit_is_reported_at_startup(work_dir):
                              work_dir, want=1)
 
 
+@unsanitized
+def test_stacks_that_exceed_the_address_space_are_reported_at_startup(work_dir):
+    assert "ulimit -s" in run(["prlimit", f"--stack={1 << 30}", f"--as={4 << 30}"], "quipud",
+                              "--data", work_dir, want=1)
+
+
 def test_node_waits_for_its_own_name(work_dir):
     with namespace(own_hosts_file(work_dir, "") + "; ip link set lo up", "--net") as wrap:
         certs.ca(work_dir)

@@ -18,7 +18,6 @@
 /* Two for the data directory, six for media and its origin, four in libuv's pool, and a few for DNS
  * lookups and child processes. */
 #define THREADS_NEEDED 16
-#define PROBE_STACK_BYTES (256u << 10)
 #define OWN_NAME_WAIT_MS 60000
 #define OWN_NAME_RETRY_MS 250
 
@@ -77,24 +76,22 @@ static int check_threads(struct err *e)
 {
 	pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 	pthread_t threads[THREADS_NEEDED];
-	pthread_attr_t attr;
 	unsigned n = 0, i;
 
-	pthread_attr_init(&attr);
-	pthread_attr_setstacksize(&attr, PROBE_STACK_BYTES);
 	pthread_mutex_lock(&mutex);
-	while (n < THREADS_NEEDED && !pthread_create(&threads[n], &attr, wait_for_mutex, &mutex))
+	while (n < THREADS_NEEDED && !pthread_create(&threads[n], NULL, wait_for_mutex, &mutex))
 		n++;
 	pthread_mutex_unlock(&mutex);
 	for (i = 0; i < n; i++)
 		pthread_join(threads[i], NULL);
-	pthread_attr_destroy(&attr);
 	if (n == THREADS_NEEDED)
 		return 0;
-	return err_set(e, ERR_CONFIG,
-		       "cannot start %d threads, only %u: raise the task limit (ulimit -u, "
-		       "TasksMax=, pids.max)",
-		       THREADS_NEEDED, n);
+	return err_set(
+		e, ERR_CONFIG,
+		"cannot start %d threads, only %u: raise the task limit (ulimit -u, "
+		"TasksMax=, pids.max), or fit their stacks (ulimit -s) into the address space "
+		"(ulimit -v)",
+		THREADS_NEEDED, n);
 }
 
 static int check_file_size(const struct conf *c, struct err *e)
