@@ -15,6 +15,7 @@ from lib.group import CREATE, Group, publish_devices
 from lib.phones import Phone, call, code_reader
 from lib.server import Cluster, Node, until
 from test_quipu import Users
+from test_roles import chat, log_nodes
 
 DAY_S = 86400
 LAMPORT_PER_S = 2048 * 1000
@@ -205,3 +206,11 @@ def test_the_terminal_client_renews_its_token_after_each_step(single_node, work_
     clock.set(days=0)
     users.run("bob", "group", "invitations")
     users.run("bob", "send", alice, "after the correction")
+
+
+@needs_shim
+def test_a_worker_with_a_wrong_clock_accepts_tokens_as_soon_as_it_is_ready():
+    with log_nodes(1) as cluster:
+        gateway = cluster.worker("gateway")
+        SystemClock(gateway).set(-1)
+        chat(gateway.start(), gateway)

@@ -16,6 +16,7 @@ import pytest
 from lib import certs, push_service, tus
 from lib.device import new_accounts
 from lib.keyring import b64, rest
+from lib.phones import Phone
 from lib.server import QUIPUD, Cluster, Process, remove_dir, until
 from lib.testenv import BUILD, WAIT_S
 
@@ -116,6 +117,12 @@ def test_each_role_serves_only_its_own_routes(cluster):
         assert status_of(process, "/v1/server") == (200 if process is gateway else 404)
         upload = tus.Upload(process.address, alice.token, b"x" * 100)
         assert upload.create().status == (201 if process is media else 404)
+
+
+def test_a_gateway_logs_verification_codes_without_a_data_directory(cluster):
+    gateway = cluster.worker("gateway", ["registration.provider=log"]).start()
+    phone = Phone("+12025550123", lambda _: gateway.process.wait_line(r"event=sms .*code=(\d+)")[1])
+    phone.register(gateway.address)
 
 
 def test_an_upload_resumes_on_another_media_worker(cluster):
