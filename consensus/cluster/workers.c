@@ -46,21 +46,30 @@ void worker_report_load(struct node *n, const struct worker_load *load)
 	buf_u32(msg, load->deliveries_s);
 	buf_u32(msg, load->ack_p99_us);
 	buf_u32(msg, load->connections);
+	buf_puts(msg, load->keys);
 	for (uint64_t peer = 1; peer < NODE_ID_LIMIT; peer++)
 		if (node_can_send(n, peer))
 			node_message_send(n, peer);
 }
 
+/* Copies the rest of a message into a zeroed buffer, as printable ASCII. */
+static void read_text(char out[WORKER_DESCRIPTION_MAX], const struct cursor *c)
+{
+	for (size_t i = 0; i < cursor_left(c) && i < WORKER_DESCRIPTION_MAX - 1; i++)
+		out[i] = c->p[i] >= ' ' && c->p[i] <= '~' ? (char)c->p[i] : '?';
+}
+
 static void on_load(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct worker_list *list = arg;
-	struct worker_load load;
+	struct worker_load load = { 0 };
 
 	load.acks_s = cursor_u32(c);
 	load.sends_s = cursor_u32(c);
 	load.deliveries_s = cursor_u32(c);
 	load.ack_p99_us = cursor_u32(c);
 	load.connections = cursor_u32(c);
+	read_text(load.keys, c);
 	if (!c->bad && list->by_peer[peer])
 		list->by_peer[peer]->load = load;
 }
@@ -78,8 +87,7 @@ static void on_info(void *arg, uint64_t peer, struct cursor *c)
 	info = list->by_peer[peer] = xcalloc(1, sizeof *info);
 	info->connected_ms = node_now_ms(list->node);
 	info->feature_max = feature_max;
-	for (size_t i = 0; i < cursor_left(c) && i < WORKER_DESCRIPTION_MAX - 1; i++)
-		info->description[i] = c->p[i] >= ' ' && c->p[i] <= '~' ? (char)c->p[i] : '?';
+	read_text(info->description, c);
 	metric_add(M_WORKERS, 1);
 }
 

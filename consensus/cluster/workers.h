@@ -6,7 +6,7 @@
  *
  * A worker's first message is WORKER_INFO: the highest feature level that it supports (u32,
  * little-endian), followed by its description as text. WORKER_LOAD has the fields of struct
- * worker_load, each as a u32. */
+ * worker_load, each number as a u32, and then `keys` without its NUL. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_WORKERS_H
 #define QUIPU_CONSENSUS_CLUSTER_WORKERS_H
 
@@ -16,11 +16,12 @@
 
 struct node;
 
-/* A worker's recent traffic, for operators. */
+/* A worker's recent traffic and its keys, for operators. */
 struct worker_load {
 	uint32_t acks_s, sends_s, deliveries_s; /* per second */
 	uint32_t ack_p99_us;			/* 0 without acknowledgements */
 	uint32_t connections;
+	char keys[WORKER_DESCRIPTION_MAX]; /* fingerprints; consensus/ does not interpret them */
 };
 
 struct worker_info {

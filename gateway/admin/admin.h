@@ -79,4 +79,8 @@ void admin_record_token_keys(const struct admin_env *env, const struct token_key
  * freed when the loop next runs. `a` may be NULL. */
 void admin_close(struct admin *a);
 
+/* Writes the fingerprints of the keys that all processes must share, as a JSON object with a NUL.
+ * `size` must be at least 160. A worker sends the text to the nodes, for `quipuctl doctor`. */
+void admin_key_fingerprints(char *out, size_t size, const struct conf *c, struct gateway *gateway);
+
 #endif

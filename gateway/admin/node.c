@@ -1,6 +1,7 @@
 /* Admin commands for the local process: certificate expiry, reloading, discovery and latency
  * histograms. */
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/key_files.h"
@@ -35,39 +36,51 @@ static void set_fingerprint(json_t *o, const char *name, const void *p, size_t n
 	json_object_set_new(o, name, json_string(text));
 }
 
-/* Identifies what must be equal on all nodes. The keys that are loaded only at startup are read
- * from their files, and omitted if this node has none. */
-static json_t *key_fingerprints_json(const struct admin_req *r)
+/* The keys that are loaded only at startup are read from their files, and omitted if this process
+ * has none. */
+static json_t *key_fingerprints_json(const struct conf *c, struct gateway *gateway)
 {
-	const struct admin_env *env = r->env;
 	static const enum key_kind kinds[] = { KEY_LOG, KEY_NUMBER, KEY_PUSH_ADDRESS };
-	const struct buf *denied = admin_denied_names(r);
 	struct buf jwks = BUF_INIT;
 	json_t *o = json_object();
 
-	token_keys_jwks(gateway_token_keys(env->gateway), &jwks);
-	set_fingerprint(o, "token.key", jwks.data, jwks.len);
-	buf_release(&jwks);
+	if (gateway_token_keys(gateway)) {
+		token_keys_jwks(gateway_token_keys(gateway), &jwks);
+		set_fingerprint(o, "token.key", jwks.data, jwks.len);
+		buf_release(&jwks);
+	}
 	for (unsigned i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
-		struct key_file file = key_file_locate(env->conf, kinds[i]);
+		struct key_file file = key_file_locate(c, kinds[i]);
 		uint8_t key[32];
 		struct err e;
 
-		if (file.configured && !secret_load_key(file.path, key, false, env->rand, &e))
+		if (file.configured && !secret_load_key(file.path, key, false, &rand_real, &e))
 			set_fingerprint(o, file.name, key, sizeof key);
 		explicit_bzero(key, sizeof key);
 	}
-	if (denied)
-		set_fingerprint(o, "admin.deny_file", denied->len ? denied->data : (uint8_t *)"",
-				denied->len);
 	return o;
+}
+
+void admin_key_fingerprints(char *out, size_t size, const struct conf *c, struct gateway *gateway)
+{
+	json_t *o = key_fingerprints_json(c, gateway);
+	size_t n = json_dumpb(o, out, size, JSON_COMPACT);
+
+	AN(n < size);
+	out[n] = 0;
+	json_decref(o);
 }
 
 void admin_certs(struct admin_req *r)
 {
+	const struct buf *denied = admin_denied_names(r);
 	json_t *o = cert_expiry_json(r->env);
+	json_t *keys = key_fingerprints_json(r->env->conf, r->env->gateway);
 
-	json_object_set_new(o, "keys", key_fingerprints_json(r));
+	if (denied)
+		set_fingerprint(keys, "admin.deny_file", denied->len ? denied->data : (uint8_t *)"",
+				denied->len);
+	json_object_set_new(o, "keys", keys);
 	json_object_set_new(o, "now",
 			    json_integer((json_int_t)(clock_wall_ms(r->env->clock) / 1000)));
 	admin_ok(r, o);
@@ -191,10 +204,11 @@ void admin_workers(struct admin_req *r)
 		sscanf(info->description, "%31s %63s %100[^\n]", version, name, roles);
 		json_array_append_new(
 			list,
-			json_pack("{s:o,s:s,s:s,s:s,s:s,s:I,s:I}", "load", load_json(&info->load),
-				  "name", name, "roles", roles, "version", version, "address",
-				  st.address, "feature_max", (json_int_t)info->feature_max,
-				  "connected_s",
+			json_pack("{s:o,s:o*,s:s,s:s,s:s,s:s,s:I,s:I}", "load",
+				  load_json(&info->load), "keys",
+				  json_loads(info->load.keys, 0, NULL), "name", name, "roles",
+				  roles, "version", version, "address", st.address, "feature_max",
+				  (json_int_t)info->feature_max, "connected_s",
 				  (json_int_t)((clock_ms(r->env->clock) - info->connected_ms) /
 					       1000)));
 	}

@@ -339,6 +339,18 @@ def test_doctor_reports_keys_that_differ(site):
         assert [(f["id"], f["location"]) for f in site.findings()] == [("keys-differ", "node 2")]
 
 
+def test_doctor_reports_a_worker_whose_keys_differ(site):
+    def differences():
+        return [f["detail"] for f in site.findings() if f["id"] == "keys-differ"]
+
+    worker = site.processes[0].process
+    with site.replaced(site.etc(0) / "keys/log.key", (site.etc(2) / "keys/number.key").read_text()):
+        worker.send_signal(signal.SIGHUP)
+        assert until(differences, "the finding") == ["log.key differs from that of node 1"]
+    worker.send_signal(signal.SIGHUP)
+    until(lambda: not differences(), "the finding to disappear")
+
+
 # ---- authorization ----
 
 def test_doctor_reports_nodes_that_lack_the_storage_of_a_media_worker(site, work_dir):

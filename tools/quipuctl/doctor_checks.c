@@ -620,21 +620,56 @@ static void check_keys_agree(struct doctor *d)
 	}
 }
 
+/* Returns the fingerprint of `file` on the first node that has it, or else on the first worker, and
+ * sets *owner to the name of that process. */
+static json_t *first_fingerprint(struct doctor *d, json_t *workers, const char *file,
+				 const char **owner, char name[24])
+{
+	json_t *w;
+	size_t i;
+
+	FOR_EACH_REACHABLE(d, nd) {
+		*owner = node_name(nd, name);
+		if (nested_field(nd->certs, "keys", file))
+			return nested_field(nd->certs, "keys", file);
+	}
+	json_array_foreach(workers, i, w) {
+		*owner = ctl_string(w, "name");
+		if (nested_field(w, "keys", file))
+			return nested_field(w, "keys", file);
+	}
+	return NULL;
+}
+
+static void check_worker_keys(struct doctor *d, json_t *workers, json_t *w)
+{
+	const char *file, *owner = "";
+	json_t *fingerprint;
+	char name[24];
+
+	json_object_foreach(json_object_get(w, "keys"), file, fingerprint)
+		if (!json_equal(fingerprint, first_fingerprint(d, workers, file, &owner, name)))
+			doctor_report(d, DOCTOR_KEYS_DIFFER, DOCTOR_ERROR, ctl_string(w, "name"),
+				      "%s differs from that of %s", file, owner);
+}
+
 /* Every node lists the same workers, so the first one is enough. */
-static void check_worker_versions(struct doctor *d)
+static void check_workers(struct doctor *d)
 {
 	FOR_EACH_REACHABLE(d, nd) {
 		const char *version = ctl_string(nd->status, "version");
-		json_t *w;
+		json_t *workers = json_object_get(nd->workers, "workers"), *w;
 		size_t i;
 
-		json_array_foreach(json_object_get(nd->workers, "workers"), i, w)
+		json_array_foreach(workers, i, w) {
+			check_worker_keys(d, workers, w);
 			if (strcmp(ctl_string(w, "version"), version) != 0)
 				doctor_report(d, DOCTOR_VERSION, DOCTOR_WARN, ctl_string(w, "name"),
 					      "the worker runs version %s, but node %" PRIu64
 					      " runs %s",
 					      ctl_string(w, "version"), ctl_uint(nd->status, "id"),
 					      version);
+		}
 		return;
 	}
 }
@@ -664,7 +699,7 @@ void doctor_run_checks(struct doctor *d)
 	}
 	check_nodes_agree(d);
 	check_keys_agree(d);
-	check_worker_versions(d);
+	check_workers(d);
 	check_leader_balance(d, &members);
 	doctor_check_push(d);
 	doctor_check_media(d);

@@ -1,7 +1,8 @@
 /* Computes a worker's load from the change in its metrics. */
 #include "tools/quipud/load.h"
 #include "base/metric.h"
-#include "consensus/cluster/workers.h"
+
+#include <string.h>
 
 #define REPORT_INTERVAL_MS 1000
 
@@ -38,5 +39,6 @@ void load_report(struct load_sample *last, struct node *worker, uint64_t now_ms)
 	load.deliveries_s = rate_since(&last->deliveries, M_DELIVERIES, elapsed_ms);
 	load.ack_p99_us = p99_since(&last->ack_us, M_ACK_SECONDS);
 	load.connections = (uint32_t)metric_get(M_CONNECTIONS);
+	memcpy(load.keys, last->keys, sizeof load.keys);
 	worker_report_load(worker, &load);
 }

@@ -84,6 +84,12 @@ static uint64_t peer_cert_expiry(const struct roles *r)
 	return expires_s > 0 ? (uint64_t)expires_s : 0;
 }
 
+static void update_key_report(struct roles *r)
+{
+	if (node_is_worker(r->env.node))
+		admin_key_fingerprints(r->load.keys, sizeof r->load.keys, r->env.conf, r->gateway);
+}
+
 int roles_reload(struct roles *r, struct err *e)
 {
 	const struct conf *c = r->env.conf;
@@ -122,6 +128,7 @@ int roles_reload(struct roles *r, struct err *e)
 	gateway_set_credentials(r->gateway, credentials);
 	kafka_port_set_tls(r->kafka, kafka_tls);
 	admin_set_access(r->admin, admin_access);
+	update_key_report(r);
 	metric_add(M_CERT_RELOADS, 1);
 	log_event(LOG_INFO, "certs_reloaded",
 		  "peer_expires=%" PRIu64 " gateway_expires=%" PRIu64 " token_keys=%u",
@@ -303,6 +310,7 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 		return rv;
 	}
 	cert_watch_reset(&r->certs, env->conf); /* only now do the generated keys exist */
+	update_key_report(r);
 	*out = r;
 	return 0;
 }
