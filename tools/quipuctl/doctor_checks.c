@@ -622,8 +622,8 @@ static void check_keys_agree(struct doctor *d)
 
 /* Returns the fingerprint of `file` on the first node that has it, or else on the first worker, and
  * sets *owner to the name of that process. */
-static json_t *first_fingerprint(struct doctor *d, json_t *workers, const char *file,
-				 const char **owner, char name[24])
+static const json_t *first_fingerprint(struct doctor *d, json_t *workers, const char *file,
+				       const char **owner, char name[24])
 {
 	json_t *w;
 	size_t i;
