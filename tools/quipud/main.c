@@ -527,7 +527,8 @@ static void catch_signals(struct quipud *q)
 /* ---- descriptors ------------------------------------------------------------- */
 
 #define FDS_PER_SHARD 24     /* state store, segments and directory syncs */
-#define FDS_OTHER 160	     /* peers, admin clients, threads and temporary files */
+#define FDS_OTHER 96	     /* peers, admin socket, threads and temporary files */
+#define FDS_ADMIN_PORT 64    /* connections and handshakes */
 #define FDS_PER_TLS_CLIENT 3 /* the client's socket and the TLS proxy's socket pair */
 
 /* Once a process has threads, Linux waits for an RCU grace period whenever its descriptor table
@@ -546,7 +547,8 @@ static void budget_descriptors(struct conf *c)
 {
 	uint64_t shards = c->shards.count ? c->shards.count : default_shard_count(c->n_peers);
 	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
-			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0);
+			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0) +
+			   (*c->admin.listen ? FDS_ADMIN_PORT : 0);
 	uint64_t reserved = FDS_OTHER + (self_id(c) ? for_log : 0);
 	uint64_t needed = reserved + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
 	struct rlimit rl;
