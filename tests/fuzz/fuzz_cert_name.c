@@ -12,9 +12,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	char *text = size ? strndup((const char *)data, size) : xstrdup("");
+	char *text = xcalloc(1, size + 1);
 	struct cert_name name;
 
+	if (size)
+		memcpy(text, data, size);
 	if (cert_name_parse(&name, text)) {
 		char *joined = xasprintf("%s-%s.%s.quipu", cert_kind_name(name.kind), name.label,
 					 name.cluster);

@@ -177,9 +177,9 @@ def test_stalled_reader_uses_bounded_memory_and_does_not_block_others(work_dir):
 @pytest.mark.skipif(SANITIZED, reason="sanitizers need more address space")
 def test_startup_error_names_the_address_space_limit(work_dir):
     result = subprocess.run(
-        ["sh", "-c", 'ulimit -v 8388608 && exec "$@"', "sh", BUILD / "quipud",
+        ["sh", "-c", 'ulimit -v 1048576 && exec "$@"', "sh", BUILD / "quipud",
          "--data", work_dir / "data", "--set", "gateway.listen=127.0.0.1:0",
-         "--set", "shards.count=1", "--set", "journal.file_size=4MiB"],
+         "--set", "shards.count=256", "--set", "journal.file_size=4MiB"],
         capture_output=True, text=True, timeout=WAIT_S)
     assert result.returncode and "ulimit -v" in result.stderr
 

@@ -148,7 +148,12 @@ class Node:
         try:
             with socket.socket(socket.AF_UNIX) as s:
                 s.settimeout(timeout)
-                s.connect(str(self.data / "admin.sock"))
+                # A socket path is limited to 107 bytes, so connect through a descriptor.
+                directory = os.open(self.data, os.O_PATH)
+                try:
+                    s.connect(f"/proc/self/fd/{directory}/admin.sock")
+                finally:
+                    os.close(directory)
                 s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
                 received = b""
                 while not received.endswith(b"\n"):
