@@ -37,11 +37,16 @@ EMPTY_VARIABLES = [f"{name}=" for name in (
 HAS_IMAGE_HELPER = (BUILD / "quipu-image").exists()
 
 unsanitized = pytest.mark.skipif(SANITIZED, reason="the sanitizers need more resources")
+AS_PID_1 = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
+needs_namespaces = pytest.mark.skipif(
+    subprocess.run([*AS_PID_1, "true"], capture_output=True).returncode != 0,
+    reason="cannot create a user namespace")
 
 
 def needs_root(test):
+    # setpriv keeps root's access until it has started its command, so `env` starts quipud.
     usable = os.geteuid() == 0 and subprocess.run(
-        [*AS_UNKNOWN_USER, QUIPUD, "--version"], capture_output=True).returncode == 0
+        [*AS_UNKNOWN_USER, "env", QUIPUD, "--version"], capture_output=True).returncode == 0
     return pytest.mark.skipif(not usable, reason="cannot run quipud as another user")(test)
 
 
@@ -199,6 +204,7 @@ def test_dump_reads_a_read_only_volume(work_dir):
 
 @unsanitized
 @pytest.mark.skipif(not HAS_IMAGE_HELPER, reason="quipu-image is not built")
+@needs_namespaces
 def test_image_sandbox_keeps_lower_inherited_limits(work_dir):
     drop = ["unshare", "--user", "--map-root-user"]     # the right to raise a hard limit
     with running(work_dir / "data", wrap=[*drop, "prlimit", "--cpu=9"]) as node:
@@ -289,10 +295,8 @@ def children(pid):
     return [int(p) for p in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
-AS_PID_1 = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
-
-
 @unsanitized
+@needs_namespaces
 def test_server_as_process_1_reaps_orphans_and_stops_gracefully(work_dir):
     node = Node(work_dir / "data", SMALL, wrap=AS_PID_1).start()
     try:
@@ -311,6 +315,7 @@ def test_server_as_process_1_reaps_orphans_and_stops_gracefully(work_dir):
 
 
 @unsanitized
+@needs_namespaces
 def test_command_as_process_1_is_stopped_by_sigterm(work_dir):
     with socket.socket(socket.AF_UNIX) as silent_server:
         silent_server.bind(str(work_dir / "admin.sock"))
