@@ -490,9 +490,13 @@ def test_unsafe_settings_are_rejected(work_dir, settings, message):
 # ---- Clusters
 
 def test_consumers_follow_leader_changes():
-    with Cluster(shards=3, kafka=True) as cluster, Connection(cluster.kafka_address(1)) as silent:
+    with Cluster(shards=3, kafka=True, settings=["placement.automatic=no"]) as cluster, \
+            Connection(cluster.kafka_address(1)) as silent:
         cluster.wait_balanced()
         first, second, third = cluster.nodes.values()
+        # Cordoning a node stops the leader balancer, which would undo the transfer below.
+        first.admin("node-set", id=1, state="cordoned")
+        until(lambda: third.admin("node-list")["nodes"][0]["state"] == "cordoned", "the new state")
         credential = grant(first, "reader")
         writer = Writer(first, 3)
         for shard in range(3):
