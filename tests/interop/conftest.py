@@ -25,6 +25,7 @@ WAIT_S = 30
 ENV = {k: v for k, v in os.environ.items() if not re.match(r"QUIPU_[A-Z]+_", k)}
 
 sys.path.append(str(ROOT / "tests/scenario"))
+from lib.unix_socket import connect_unix  # noqa: E402
 from lib.waiting import until  # noqa: E402
 from seaweed import WEED, Seaweed  # noqa: E402
 from swift import Swift  # noqa: E402
@@ -87,7 +88,7 @@ class Quipud:
     def admin(self, command, **params):
         with socket.socket(socket.AF_UNIX) as s:
             s.settimeout(WAIT_S)
-            s.connect(str(self.data / "admin.sock"))
+            connect_unix(s, self.data / "admin.sock")
             s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
             response = json.loads(s.makefile().readline())
         assert response["ok"], (command, params, response)

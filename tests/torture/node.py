@@ -10,6 +10,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from lib.unix_socket import connect_unix
 from testbed import Disk, NetNamespace
 
 GATEWAY, PEER, KAFKA = 8443, 9081, 9092      # TCP ports
@@ -148,12 +149,7 @@ class Node:
         try:
             with socket.socket(socket.AF_UNIX) as s:
                 s.settimeout(timeout)
-                # A socket path is limited to 107 bytes, so connect through a descriptor.
-                directory = os.open(self.data, os.O_PATH)
-                try:
-                    s.connect(f"/proc/self/fd/{directory}/admin.sock")
-                finally:
-                    os.close(directory)
+                connect_unix(s, self.data / "admin.sock")
                 s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
                 received = b""
                 while not received.endswith(b"\n"):

@@ -22,9 +22,13 @@ import os
 import socket
 import sys
 import time
+from pathlib import Path
 
 from http_client import TIMEOUT_S, NoEffect, OutcomeUnknown
 from worker_pool import WorkerPool, Worker
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "scenario"))
+from lib.unix_socket import connect_unix  # noqa: E402
 
 WORKERS_PER_ACCOUNT = 3
 CALLS_PER_ACCOUNT = (100, 220)
@@ -99,7 +103,7 @@ class AccountWorker(Worker):
         with socket.socket(socket.AF_UNIX) as s:
             s.settimeout(TIMEOUT_S)
             try:
-                s.connect(path)
+                connect_unix(s, path)
                 s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
             except OSError as e:
                 # The server ignores a request until its final newline has arrived.

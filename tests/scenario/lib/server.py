@@ -17,6 +17,7 @@ import time
 from pathlib import Path
 
 from .testenv import BUILD, WAIT_S
+from .unix_socket import connect_unix
 from .waiting import until
 
 QUIPUD = BUILD / "quipud"
@@ -35,17 +36,12 @@ class Admin:
     def __init__(self, data, timeout=WAIT_S):
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(timeout)
-        # A socket path is limited to 107 bytes, so connect through a directory descriptor.
-        dir_fd = os.open(data, os.O_PATH | os.O_DIRECTORY)
-        try:
-            until(lambda: self._connect(dir_fd), "space in the listen backlog")
-        finally:
-            os.close(dir_fd)
+        until(lambda: self._connect(Path(data) / "admin.sock"), "space in the listen backlog")
         self.file = self.sock.makefile("rwb")
 
-    def _connect(self, dir_fd):
+    def _connect(self, path):
         try:
-            self.sock.connect(f"/proc/self/fd/{dir_fd}/admin.sock")
+            connect_unix(self.sock, path)
             return True
         except BlockingIOError:     # the listen backlog is full
             return False
