@@ -669,8 +669,10 @@ def test_retention_raises_no_alarm(work_dir):
         node.admin("account-erase", account="%016x" % erased.account)
 
         def deleted():
+            """Counts all 145 payloads. The number of redacted records alone can fall again, when
+            a compacted segment is trimmed."""
             shard, = auditor.verify(*auditor.server())["shards"]
-            return shard["start"] > 30 and shard["redacted"] >= 75
+            return shard["start"] > 30 and shard["start"] - seen + shard["redacted"] == 145
 
         until(deleted, "trimming, compaction and erasure")
         result = auditor.audit()
