@@ -45,19 +45,30 @@ bool controller_manages_placement(const struct node *n)
 
 uint64_t controller_ineligible_nodes(const struct node *n)
 {
-	uint64_t ineligible = 0, id, now_ms = node_now_ms(n);
+	uint64_t ineligible = 0, id;
 
-	for (id = 1; id < NODE_ID_LIMIT; id++) {
-		uint64_t up = node_peer(n, id)->connected_ms;
-
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (id == node_id(n) ?
 			    node_is_draining(n) || disk_monitor_level(n) >= PRESSURE_REFUSE :
 			    node_peer(n, id)->draining ||
-				    disk_monitor_peer_level(n, id) >= PRESSURE_REFUSE ||
-				    (up && now_ms - up < MIN_UPTIME_MS))
+				    disk_monitor_peer_level(n, id) >= PRESSURE_REFUSE)
 			ineligible |= 1ull << id;
-	}
 	return ineligible;
+}
+
+/* The controller postpones steps for these nodes, so that a node in a crash loop receives none.
+ * Dry runs must not exclude them: an empty plan means that placement is complete. */
+static uint64_t recently_connected_nodes(const struct node *n, uint64_t now_ms)
+{
+	uint64_t recent = 0, id;
+
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
+		uint64_t connected_ms = node_peer(n, id)->connected_ms;
+
+		if (id != node_id(n) && connected_ms && now_ms - connected_ms < MIN_UPTIME_MS)
+			recent |= 1ull << id;
+	}
+	return recent;
 }
 
 const struct placement_plan *controller_plan(const struct node *n)
@@ -181,8 +192,9 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct node *n = arg;
 	bool active = is_controller(n);
 
-	reconcile_tick(&state_of(n)->reconciler, now_ms, active, node_table_get(n),
-		       node_reachable_set(n), controller_ineligible_nodes(n));
+	reconcile_tick(
+		&state_of(n)->reconciler, now_ms, active, node_table_get(n), node_reachable_set(n),
+		controller_ineligible_nodes(n) | recently_connected_nodes(n, node_now_ms(n)));
 }
 
 static void on_close(void *arg)

@@ -13,7 +13,7 @@ struct node;
 bool controller_manages_placement(const struct node *n);
 
 /* Returns the nodes that should currently neither lead nor receive replicas, one bit per node
- * ID. Such a node is short of disk space, is shutting down, or has only just connected. */
+ * ID. Such a node is short of disk space or is shutting down. */
 uint64_t controller_ineligible_nodes(const struct node *n);
 
 /* Returns the current or most recent plan. It is meaningful only on the controller. */

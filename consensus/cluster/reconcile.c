@@ -190,8 +190,8 @@ static int validate_target(const struct placement_cluster *cluster, uint8_t id, 
 	/* A temporarily ineligible node also appears as draining. */
 	if (n->state == NODE_STATE_DRAINING)
 		return err_set(e, ERR_UNAVAILABLE,
-			       "node %u does not accept replicas: it is draining, has just "
-			       "connected, is shutting down, or has a full disk",
+			       "node %u does not accept replicas: it is draining, is shutting "
+			       "down, or has a full disk",
 			       id);
 	if (n->state != NODE_STATE_ACTIVE)
 		return err_set(e, ERR_UNAVAILABLE, "node %u does not accept replicas: it is %s", id,

@@ -11,6 +11,7 @@
 #include "gateway/admin/admin_impl.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -528,6 +529,30 @@ static json_t *stuck_json(const struct placement_plan *p)
 	return list;
 }
 
+/* Removes the replicas that their nodes have lost from the model, as the controller will, so that
+ * the plan includes their reconstruction. */
+static void plan_lost_replicas(const struct node *n, struct placement_cluster *cluster,
+			       struct admin_steps *steps)
+{
+	struct placement_step step = { .op = PLACEMENT_REMOVE };
+
+	for (; step.shard < cluster->n_shards; step.shard++) {
+		const struct placement_shard *s = &cluster->shard[step.shard];
+		unsigned k = s->n;
+
+		while (k--) {
+			step.node = s->replica[k].node;
+			if (step.node == s->leader ||
+			    !replica_report_missing(n, step.node, step.shard))
+				continue;
+			snprintf(step.reason, sizeof step.reason, "node %u has lost its replica",
+				 step.node);
+			placement_apply(cluster, &step);
+			admin_collect_step(steps, &step);
+		}
+	}
+}
+
 static void respond_with_plan(struct admin_req *r)
 {
 	struct node *n = r->env->node;
@@ -535,7 +560,7 @@ static void respond_with_plan(struct admin_req *r)
 	struct placement_cluster cluster;
 	struct admin_steps steps = { .max = STEPS_SHOWN };
 	struct placement_plan last = { 0 };
-	uint64_t up = node_reachable_set(n), total = 0, unknown;
+	uint64_t up = node_reachable_set(n), unknown;
 	json_t *o;
 
 	*t = *node_table_get(n);
@@ -547,14 +572,15 @@ static void respond_with_plan(struct admin_req *r)
 	}
 	steps.list = json_array();
 	unknown = admin_planner_input(r, t, up, &cluster);
-	if (t->epoch && reconcile_needed(t))
-		total = reconcile_dry_run(&cluster,
-					  admin_placement_config(r->env)->automatic ?
-						  RECONCILE_ALL :
-						  RECONCILE_REQUIRED,
-					  admin_collect_step, &steps, &last);
+	if (t->epoch && reconcile_needed(t)) {
+		plan_lost_replicas(n, &cluster, &steps);
+		reconcile_dry_run(&cluster,
+				  admin_placement_config(r->env)->automatic ? RECONCILE_ALL :
+									      RECONCILE_REQUIRED,
+				  admin_collect_step, &steps, &last);
+	}
 	o = json_object();
-	admin_set_uint(o, "total", total);
+	admin_set_uint(o, "total", steps.total);
 	admin_set_uint(o, "stuck", last.n_stuck);
 	admin_set_uint(o, "unknown", unknown);
 	json_object_set_new(o, "steps", steps.list);

@@ -167,7 +167,8 @@ static int wait_until_up(struct ctl *c, uint64_t id)
 
 static int submit_change(struct ctl *c, json_t *request, const char *message, uint64_t id)
 {
-	bool is_new = json_object_get(request, "create");
+	/* A new node, or one with a new disk, can connect only after the change. */
+	bool is_new = json_object_get(request, "create") || json_object_get(request, "op");
 	uint64_t version;
 	json_t *o;
 	int rv = ctl_call(c, request, &o);
