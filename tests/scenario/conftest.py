@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -21,6 +22,9 @@ for variable in list(os.environ):
         del os.environ[variable]
     elif variable.lower().endswith("_proxy"):    # a proxy cannot reach this machine's loopback
         del os.environ[variable]
+# A shell starts background jobs with SIGINT ignored. The programs that tests interrupt would
+# inherit that.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 # A saved context of the user must never direct a test's quipuctl to a real cluster.
 os.environ.pop("QUIPU_CONTEXT", None)
 os.environ["XDG_CONFIG_HOME"] = "/nonexistent"

@@ -6,6 +6,7 @@ recover by itself when space is freed.
 
 import asyncio
 import base64
+import errno
 import json
 import os
 import subprocess
@@ -47,12 +48,25 @@ def run(coroutine):
 
 
 def leave_free(disk, free):
-    """Creates a filler file that leaves `free` bytes available. None removes the file."""
+    """Resizes a filler file so that `free` bytes are available. None removes the file."""
     filler = disk.path / "filler"
-    filler.unlink(missing_ok=True)
-    if free is not None:
-        with open(filler, "wb") as f:
-            os.posix_fallocate(f.fileno(), 0, disk.free() - free)
+    if free is None:
+        filler.unlink(missing_ok=True)
+        return
+
+    def resize():
+        size = f.seek(0, os.SEEK_END) + disk.free() - free
+        try:
+            os.posix_fallocate(f.fileno(), 0, size)
+        except OSError as e:
+            if e.errno != errno.ENOSPC:
+                raise
+            return False    # the node wrote after the free space was measured
+        f.truncate(size)
+        return True
+
+    with open(filler, "ab") as f:
+        until(resize, "a filler file of the right size")
 
 
 def wait_level(node, name):
