@@ -43,6 +43,6 @@ jobs:
           path: |
             build/*/results/
             build/*/torture/
-            !build/*/torture/*/work/
+            !build/*/torture/*/work
             build/web-tests/
           retention-days: 14
