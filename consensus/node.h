@@ -119,8 +119,10 @@ struct shard_client *node_client(struct node *n);
 /* The following functions are equivalent to their counterparts in shard_client.h. */
 uint32_t node_shard_count(const struct node *n);
 uint32_t node_shard_of(const struct node *n, uint64_t id);
-bool node_ready(const struct node *n);
-
 uint32_t node_epoch(const struct node *n);
+
+/* Returns true if the slot table and the leader of every shard are known, and no local replica
+ * is faulty. A worker needs the leaders of only half of the shards. */
+bool node_ready(const struct node *n);
 
 #endif

@@ -332,11 +332,6 @@ uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 	return node_shard_of(client->node, key);
 }
 
-bool shard_client_ready(const struct shard_client *client)
-{
-	return node_ready(client->node);
-}
-
 bool shard_client_can_route(const struct shard_client *client)
 {
 	return !node_is_worker(client->node) || slot_table_epoch(client->node);

@@ -22,10 +22,6 @@ uint32_t shard_client_shard_count(const struct shard_client *client);
 /* Returns the shard that owns `key`, according to the slot table. */
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key);
 
-/* Returns true if the slot table and the leader of every shard are known, and no local replica
- * is faulty. A worker needs the leaders of only half of the shards. */
-bool shard_client_ready(const struct shard_client *client);
-
 /* Returns false on a worker that has not yet received the slot table. Until then, the shard count
  * and the shard of a key are wrong, and no request may be started. */
 bool shard_client_can_route(const struct shard_client *client);
