@@ -111,4 +111,16 @@ static inline uint64_t cursor_varint_max(struct cursor *c, uint64_t max)
 	return v;
 }
 
+/* Consumes the rest of the input as text for logs and operators. Stores at most size - 1 bytes
+ * and a NUL in `out`, with '?' for each byte that is not printable ASCII. size must be positive. */
+static inline void cursor_printable(struct cursor *c, char *out, size_t size)
+{
+	size_t left = cursor_left(c), i;
+	const uint8_t *p = cursor_bytes(c, left);
+
+	for (i = 0; p && i < left && i < size - 1; i++)
+		out[i] = p[i] >= ' ' && p[i] <= '~' ? (char)p[i] : '?';
+	out[i] = 0;
+}
+
 #endif

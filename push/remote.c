@@ -135,13 +135,12 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 	uint8_t outcome = cursor_u8(c);
 	uint32_t retry_ms = cursor_u32(c);
 	uint64_t gone_ms = cursor_u64(c);
-	char reason[REASON_MAX + 1] = "";
+	char reason[REASON_MAX + 1];
 	struct push_notification *n;
 
 	if (c->bad || !req || req->peer != peer || outcome > PUSH_RETRY)
 		return;
-	for (size_t i = 0; i < cursor_left(c) && i < REASON_MAX; i++)
-		reason[i] = c->p[i] >= ' ' && c->p[i] <= '~' ? (char)c->p[i] : '?';
+	cursor_printable(c, reason, sizeof reason);
 	n = end_request(r, req);
 	n->done(n, outcome, retry_ms, gone_ms, reason);
 }

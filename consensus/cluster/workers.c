@@ -52,13 +52,6 @@ void worker_report_load(struct node *n, const struct worker_load *load)
 			node_message_send(n, peer);
 }
 
-/* Copies the rest of a message into a zeroed buffer, as printable ASCII. */
-static void read_text(char out[WORKER_DESCRIPTION_MAX], const struct cursor *c)
-{
-	for (size_t i = 0; i < cursor_left(c) && i < WORKER_DESCRIPTION_MAX - 1; i++)
-		out[i] = c->p[i] >= ' ' && c->p[i] <= '~' ? (char)c->p[i] : '?';
-}
-
 static void on_load(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct worker_list *list = arg;
@@ -69,7 +62,7 @@ static void on_load(void *arg, uint64_t peer, struct cursor *c)
 	load.deliveries_s = cursor_u32(c);
 	load.ack_p99_us = cursor_u32(c);
 	load.connections = cursor_u32(c);
-	read_text(load.keys, c);
+	cursor_printable(c, load.keys, sizeof load.keys);
 	if (!c->bad && list->by_peer[peer])
 		list->by_peer[peer]->load = load;
 }
@@ -87,7 +80,7 @@ static void on_info(void *arg, uint64_t peer, struct cursor *c)
 	info = list->by_peer[peer] = xcalloc(1, sizeof *info);
 	info->connected_ms = node_now_ms(list->node);
 	info->feature_max = feature_max;
-	read_text(info->description, c);
+	cursor_printable(c, info->description, sizeof info->description);
 	metric_add(M_WORKERS, 1);
 }
 

@@ -69,16 +69,11 @@ unsigned peer_rejection_version(const char *reason)
 static int decode_rejection(struct cursor *c, struct err *e)
 {
 	char text[PEER_REJECTION_MAX + 1];
-	size_t i, n = cursor_left(c);
+	size_t n = cursor_left(c);
 
 	if (n > PEER_REJECTION_MAX)
 		return err_set(e, ERR_PROTOCOL, "the peer's rejection is too long (%zu bytes)", n);
-	for (i = 0; i < n; i++) {
-		uint8_t b = c->p[i];
-
-		text[i] = b >= ' ' && b <= '~' ? (char)b : '?';
-	}
-	text[n] = 0;
+	cursor_printable(c, text, sizeof text);
 	return err_set(e, ERR_PERM, "rejected by the peer: %s", text);
 }
 
