@@ -205,7 +205,8 @@ def test_file_and_get_commands_in_a_chat(users, work_dir, monkeypatch):
 def test_a_sender_killed_at_any_moment_sends_the_file_once(users, work_dir):
     path = make_file(work_dir / "large.bin", MIB << 20)
     rng = random.Random(4)
-    command = ("--json", "--file", path, "send", "bob", "one")
+    # A kill can arrive after the upload has finished. Only --id identifies the message then.
+    command = ("--json", "--id", "one", "--file", path, "send", "bob", "one")
     kept = 0
     for _ in range(12):
         alice = users.start("alice", *command)
@@ -360,3 +361,16 @@ def test_attachment_is_queued_while_offline(users, node, work_dir):
     assert [f[0] for f in files_of(users, "bob").values()] == ["later.bin"]
     assert json.loads((users.home / "alice" / "profile.json").read_text())
     assert os.listdir(users.home / "alice" / "sending") == []
+
+
+def test_repeating_a_command_joins_its_pending_upload(users, node, work_dir):
+    path = make_file(work_dir / "once.bin", 100000)
+    command = ("--json", "--file", path, "send", "bob")
+    users.gateways("alice", ["ws://127.0.0.1:9"])
+    alice = users.start("alice", *command)
+    alice.wait_event(event="kept", files=1)
+    alice.kill()
+    users.gateways("alice", [f"ws://{node.address}"])
+    users.run("alice", *command)
+    users.run("alice", "flush")
+    assert [f[0] for f in files_of(users, "bob").values()] == ["once.bin"]
