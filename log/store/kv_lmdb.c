@@ -7,27 +7,26 @@
  * renewed. */
 #include "base/alloc.h"
 #include "base/minmax.h"
+#include "log/store/fault_guard.h"
 #include "log/store/kv.h"
 
 #include <errno.h>
 #include <limits.h>
 #include <lmdb.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 /* Room in the map for new rows. It reserves address space, not memory or disk. */
 #define HEADROOM_MIN (64ull << 20)
 #define HEADROOM_MAX (16ull << 30)
 #define HEADROOM_SHARE 128 /* a shard reserves this fraction of RLIMIT_AS */
 #define ADDRESS_SPACE_HINT "raise the address space limit (ulimit -v, LimitAS=)"
+#define PAGE_SIZE_MIN 4096
 #define FREE_LIST_DBI 0 /* LMDB's own database of free pages */
 
 struct kv {
@@ -46,6 +45,7 @@ static int lmdb_err(struct kv *kv, int rc, const char *operation, struct err *e)
 		   rc == MDB_NOTFOUND	      ? ERR_NOT_FOUND :
 		   rc == MDB_CORRUPTED	      ? ERR_CORRUPT :
 		   rc == MDB_PAGE_NOTFOUND    ? ERR_CORRUPT :
+		   rc == MDB_CURSOR_FULL      ? ERR_CORRUPT : /* a cycle of pages */
 		   rc == MDB_INVALID	      ? ERR_CORRUPT :
 		   rc == MDB_VERSION_MISMATCH ? ERR_VERSION :
 						ERR_IO;
@@ -116,45 +116,95 @@ static void grow_map(struct kv *kv)
 	pthread_mutex_unlock(&kv->map_lock);
 }
 
-/* Touches every page that the database `dbi` refers to. */
-static bool read_all_pages(MDB_txn *txn, MDB_dbi dbi)
-{
-	MDB_cursor *c;
-	MDB_val k, v;
-	int rc = mdb_cursor_open(txn, dbi, &c);
+/* ---- Reading pages that may be corrupt --------------------------------------------------- */
 
-	while (!rc && !(rc = mdb_cursor_get(c, &k, &v, MDB_NEXT)))
-		if (v.mv_size)
-			(void)((const volatile char *)v.mv_data)[v.mv_size - 1];
-	return rc == MDB_NOTFOUND;
+struct row_read {
+	MDB_txn *txn;
+	MDB_dbi dbi;
+	MDB_cursor *cursor; /* NULL to look up `key` */
+	MDB_cursor_op op;
+	MDB_val key, value;
+};
+
+static void touch_pages(const MDB_val *v)
+{
+	const volatile char *p = v->mv_data;
+
+	for (size_t i = 0; i < v->mv_size; i += PAGE_SIZE_MIN)
+		(void)p[i];
+	if (v->mv_size)
+		(void)p[v->mv_size - 1];
 }
 
-/* Reading a mapped page beyond the end of the file raises SIGBUS. A short file alone does
- * not prove corruption, because LMDB need not write trailing pages that are free, so a
- * child process tries the reads. Returns 0, MDB_PAGE_NOTFOUND or an errno value. */
-static int check_truncation(struct kv *kv, uint64_t file_bytes)
+static int read_row_unguarded(void *arg)
+{
+	struct row_read *r = arg;
+	int rc = r->cursor ? mdb_cursor_get(r->cursor, &r->key, &r->value, r->op) :
+			     mdb_get(r->txn, r->dbi, &r->key, &r->value);
+
+	if (!rc) { /* The caller reads the row outside of the guard. */
+		touch_pages(&r->key);
+		touch_pages(&r->value);
+	}
+	return rc;
+}
+
+/* Reads in a read-only transaction take no lock and modify only their cursor, so they can be
+ * abandoned. Writes cannot, and are not guarded. */
+static int read_row(struct row_read *r)
+{
+	return fault_guard_run(read_row_unguarded, r, MDB_CORRUPTED);
+}
+
+static void on_lmdb_assertion(MDB_env *env, const char *message)
+{
+	(void)env, (void)message;
+	fault_guard_escape();
+}
+
+/* Visits the rows from `key` on, or all rows if klen is 0. `cb` may be NULL. Returns an LMDB
+ * status. */
+static int walk_database(MDB_txn *txn, MDB_dbi dbi, const void *key, size_t klen,
+			 bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
+				    size_t vlen),
+			 void *arg)
+{
+	struct row_read r = { .op = klen ? MDB_SET_RANGE : MDB_FIRST,
+			      .key = { klen, (void *)(uintptr_t)key } };
+	int rc = mdb_cursor_open(txn, dbi, &r.cursor);
+
+	if (rc)
+		return rc;
+	while (!(rc = read_row(&r)) &&
+	       (!cb || cb(arg, r.key.mv_data, r.key.mv_size, r.value.mv_data, r.value.mv_size)))
+		r.op = MDB_NEXT;
+	mdb_cursor_close(r.cursor);
+	return rc == MDB_NOTFOUND ? 0 : rc;
+}
+
+/* Reads the pages that a write could otherwise be the first to use: the free list, and all pages
+ * of a short file. A short file alone does not prove corruption, because LMDB need not write
+ * trailing pages that are free. */
+static int check_pages(struct kv *kv, uint64_t file_bytes)
 {
 	MDB_envinfo info;
 	MDB_stat stat;
-	int status;
-	pid_t pid;
+	int rc = walk_database(kv->read, FREE_LIST_DBI, NULL, 0, NULL, NULL);
 
 	mdb_env_info(kv->env, &info);
 	mdb_env_stat(kv->env, &stat);
 	if (file_bytes >= (info.me_last_pgno + 1) * stat.ms_psize)
-		return 0;
-	pid = fork();
-	if (pid < 0)
-		return errno;
-	if (pid == 0) {
-		signal(SIGBUS, _exit);
-		_exit(!read_all_pages(kv->read, FREE_LIST_DBI) ||
-		      !read_all_pages(kv->read, kv->dbi));
-	}
-	while (waitpid(pid, &status, 0) < 0)
-		if (errno != EINTR)
-			return errno;
-	return status ? MDB_PAGE_NOTFOUND : 0;
+		return rc;
+	return rc || walk_database(kv->read, kv->dbi, NULL, 0, NULL, NULL) ? MDB_PAGE_NOTFOUND : 0;
+}
+
+/* ---- Operations -------------------------------------------------------------------------- */
+
+static int map_file(void *arg)
+{
+	struct kv *kv = arg;
+
+	return mdb_env_open(kv->env, kv->path, MDB_NOSUBDIR | MDB_NOTLS, 0600);
 }
 
 static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv **out,
@@ -172,11 +222,14 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 	exists = !stat(kv->path, &st) && st.st_size;
 	map = map_size_for(exists ? (uint64_t)st.st_size : 0);
 	pthread_mutex_init(&kv->map_lock, NULL);
+	fault_guard_install();
 	rc = mdb_env_create(&kv->env);
+	if (!rc)
+		rc = mdb_env_set_assert(kv->env, on_lmdb_assertion);
 	if (!rc)
 		rc = mdb_env_set_mapsize(kv->env, map);
 	if (!rc)
-		rc = mdb_env_open(kv->env, kv->path, MDB_NOSUBDIR | MDB_NOTLS, 0600);
+		rc = fault_guard_run(map_file, kv, MDB_CORRUPTED);
 	if (!rc)
 		rc = mdb_txn_begin(kv->env, NULL, 0, &txn);
 	if (!rc)
@@ -188,7 +241,7 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 	if (!rc)
 		rc = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, &kv->read);
 	if (!rc && exists)
-		rc = check_truncation(kv, (uint64_t)st.st_size);
+		rc = check_pages(kv, (uint64_t)st.st_size);
 	if (rc) {
 		/* Opening an existing database writes nothing, so EIO means that a read failed. */
 		bool unreadable = rc == EIO && exists;
@@ -212,15 +265,15 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 static int kv_get_row(struct kv *kv, const void *key, size_t klen, const void **val, size_t *vlen,
 		      struct err *e)
 {
-	MDB_val k = { klen, (void *)(uintptr_t)key }, v;
-	int rc = mdb_get(kv->read, kv->dbi, &k, &v);
+	struct row_read r = { kv->read, kv->dbi, .key = { klen, (void *)(uintptr_t)key } };
+	int rc = read_row(&r);
 
 	if (rc == MDB_NOTFOUND)
 		return ERR_NOT_FOUND;
 	if (rc)
 		return lmdb_err(kv, rc, "get", e);
-	*val = v.mv_data;
-	*vlen = v.mv_size;
+	*val = r.value.mv_data;
+	*vlen = r.value.mv_size;
 	return 0;
 }
 
@@ -229,40 +282,9 @@ static int kv_walk_rows(struct kv *kv, const void *key, size_t klen,
 				   size_t vlen),
 			void *arg, struct err *e)
 {
-	MDB_val k = { klen, (void *)(uintptr_t)key }, v;
-	MDB_cursor *c;
-	int rc = mdb_cursor_open(kv->read, kv->dbi, &c);
+	int rc = walk_database(kv->read, kv->dbi, key, klen, cb, arg);
 
-	if (rc)
-		return lmdb_err(kv, rc, "walk", e);
-	rc = mdb_cursor_get(c, &k, &v, klen ? MDB_SET_RANGE : MDB_FIRST);
-	while (!rc && cb(arg, k.mv_data, k.mv_size, v.mv_data, v.mv_size))
-		rc = mdb_cursor_get(c, &k, &v, MDB_NEXT);
-	mdb_cursor_close(c);
-	return rc && rc != MDB_NOTFOUND ? lmdb_err(kv, rc, "walk", e) : 0;
-}
-
-static int walk_committed(struct kv *kv,
-			  bool (*cb)(void *arg, const void *key, size_t klen, const void *val,
-				     size_t vlen),
-			  void *arg, struct err *e)
-{
-	MDB_val k = { 0, NULL }, v;
-	MDB_txn *txn;
-	MDB_cursor *c;
-	int rc = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, &txn);
-
-	if (rc)
-		return lmdb_err(kv, rc, "walk", e);
-	rc = mdb_cursor_open(txn, kv->dbi, &c);
-	if (!rc) {
-		rc = mdb_cursor_get(c, &k, &v, MDB_FIRST);
-		while (!rc && cb(arg, k.mv_data, k.mv_size, v.mv_data, v.mv_size))
-			rc = mdb_cursor_get(c, &k, &v, MDB_NEXT);
-		mdb_cursor_close(c);
-	}
-	mdb_txn_abort(txn);
-	return rc && rc != MDB_NOTFOUND ? lmdb_err(kv, rc, "walk", e) : 0;
+	return rc ? lmdb_err(kv, rc, "walk", e) : 0;
 }
 
 static int kv_walk_all(struct kv *kv,
@@ -270,12 +292,17 @@ static int kv_walk_all(struct kv *kv,
 				  size_t vlen),
 		       void *arg, struct err *e)
 {
-	int rv;
+	MDB_txn *txn;
+	int rc;
 
 	pthread_mutex_lock(&kv->map_lock);
-	rv = walk_committed(kv, cb, arg, e);
+	rc = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, &txn);
+	if (!rc) {
+		rc = walk_database(txn, kv->dbi, NULL, 0, cb, arg);
+		mdb_txn_abort(txn);
+	}
 	pthread_mutex_unlock(&kv->map_lock);
-	return rv;
+	return rc ? lmdb_err(kv, rc, "walk", e) : 0;
 }
 
 static int kv_begin(struct kv *kv, struct err *e)

@@ -1,0 +1,241 @@
+/* Tests that no damage to a page of an LMDB file crashes a reader. */
+#include "base/alloc.h"
+#include "base/os/file.h"
+#include "base/rand.h"
+#include "log/store/kv.h"
+
+#include <fcntl.h>
+#include <setjmp.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#define ROWS 200
+#define PAGE 4096
+#define HEADER_BYTES 160 /* a page's header and first row offsets, or a whole meta page */
+
+static char dir[] = "/tmp/quipu-kv-XXXXXX", path[64];
+static struct disk disk = { .root = dir };
+static struct buf intact;
+static volatile uint8_t sink;
+
+static void make_key(uint8_t key[8], unsigned row)
+{
+	snprintf((char *)key, 8, "k%06u", 2 * row % 1000000);
+}
+
+/* Several commits give the file a free list, and every 50th value needs overflow pages. */
+static int create_database(void **state)
+{
+	static const uint8_t value[3 * PAGE] = { 1 };
+	struct err e = { 0 };
+	struct kv *kv;
+	uint8_t key[8];
+
+	(void)state;
+	assert_non_null(mkdtemp(dir));
+	snprintf(path, sizeof path, "%s/state.mdb", dir);
+	assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), 0);
+	for (unsigned commit = 0; commit < 4; commit++) {
+		assert_int_equal(kv_lmdb.begin(kv, &e), 0);
+		for (unsigned row = commit; row < ROWS; row += 4) {
+			make_key(key, row);
+			assert_int_equal(
+				kv_lmdb.put(kv, key, 8, value, row % 50 ? 100 : sizeof value, &e),
+				0);
+		}
+		assert_int_equal(kv_lmdb.commit(kv, &e), 0);
+		kv_lmdb.renew(kv);
+	}
+	kv_lmdb.close(kv);
+	return file_read_all(path, 16u << 20, &intact, &e);
+}
+
+static int remove_database(void **state)
+{
+	(void)state;
+	buf_release(&intact);
+	unlink(path);
+	unlink(strcat(path, "-lock"));
+	return rmdir(dir);
+}
+
+static void write_file(const void *p, size_t n)
+{
+	int fd = open(path, O_WRONLY | O_CLOEXEC);
+	struct err e;
+
+	assert_true(fd >= 0);
+	assert_int_equal(file_write_all(fd, p, n, path, &e), 0);
+	assert_int_equal(ftruncate(fd, (off_t)n), 0);
+	close(fd);
+}
+
+static void use_bytes(const void *p, size_t n)
+{
+	for (size_t i = 0; i < n; i += 64)
+		sink = ((const uint8_t *)p)[i];
+}
+
+static bool use_row(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
+{
+	use_bytes(key, klen);
+	use_bytes(val, vlen);
+	return !arg;
+}
+
+/* Reads all rows in every way. Returns the number of reads that reported corruption. */
+static unsigned read_everything(struct kv *kv)
+{
+	struct err e = { 0 };
+	unsigned corrupt = kv_lmdb.walk_all(kv, use_row, NULL, &e) == ERR_CORRUPT;
+
+	for (unsigned row = 0; row < ROWS; row++) {
+		const void *val;
+		uint8_t key[8];
+		size_t n;
+		int rv;
+
+		make_key(key, row);
+		rv = kv_lmdb.get(kv, key, 8, &val, &n, &e);
+		if (!rv)
+			use_bytes(val, n);
+		corrupt += rv == ERR_CORRUPT;
+		key[6]++; /* After the last row of a page, this key leads to the next page. */
+		corrupt += kv_lmdb.walk(kv, key, 8, use_row, "first only", &e) == ERR_CORRUPT;
+		kv_lmdb.renew(kv); /* An error makes the transaction refuse further reads. */
+	}
+	return corrupt;
+}
+
+/* Replaces the file with a copy of which `damage` has changed one page, for each page in turn.
+ * Returns the number of copies that were reported as corrupt. */
+static unsigned damage_each_page(void (*damage)(uint8_t *page, struct rand *r), struct rand *r)
+{
+	uint8_t *copy = xmalloc(intact.len);
+	unsigned reported = 0;
+
+	for (size_t offset = 0; offset < intact.len; offset += PAGE) {
+		struct err e = { 0 };
+		struct kv *kv;
+		int rv;
+
+		memcpy(copy, intact.data, intact.len);
+		damage(copy + offset, r);
+		write_file(copy, intact.len);
+		rv = kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e);
+		reported += rv ? rv == ERR_CORRUPT : read_everything(kv) > 0;
+		if (!rv)
+			kv_lmdb.close(kv);
+	}
+	free(copy);
+	return reported;
+}
+
+static void zero_page(uint8_t *page, struct rand *r)
+{
+	(void)r;
+	memset(page, 0, PAGE);
+}
+
+static void randomize_rows(uint8_t *page, struct rand *r)
+{
+	rand_fill(r, page + 16, PAGE - 16);
+}
+
+static void change_header_byte(uint8_t *page, struct rand *r)
+{
+	page[rand_below(r, HEADER_BYTES)] = (uint8_t)rand_u64(r);
+}
+
+static void test_zeroed_page_is_reported(void **state)
+{
+	(void)state;
+	assert_true(damage_each_page(zero_page, NULL) >= ROWS * 100 / PAGE);
+}
+
+static void test_page_with_random_rows_is_reported(void **state)
+{
+	struct rand r;
+
+	(void)state;
+	rand_seeded(&r, 1);
+	for (int i = 0; i < 4; i++)
+		assert_true(damage_each_page(randomize_rows, &r) > 0);
+}
+
+static void test_damaged_page_header_does_not_crash_a_reader(void **state)
+{
+	unsigned reported = 0;
+	struct rand r;
+
+	(void)state;
+	rand_seeded(&r, 2);
+	for (int i = 0; i < 30; i++)
+		reported += damage_each_page(change_header_byte, &r);
+	assert_true(reported > 0);
+}
+
+/* This raises the same signal as an unreadable sector. */
+static void test_truncation_of_an_open_file_is_reported(void **state)
+{
+	struct err e = { 0 };
+	struct kv *kv;
+
+	(void)state;
+	write_file(intact.data, intact.len);
+	assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), 0);
+	assert_int_equal(read_everything(kv), 0);
+	assert_int_equal(truncate(path, 2 * sysconf(_SC_PAGESIZE)), 0);
+	assert_int_equal(read_everything(kv), 1 + 2 * ROWS);
+	kv_lmdb.close(kv);
+}
+
+static bool write_to_map(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
+{
+	(void)arg, (void)klen, (void)val, (void)vlen;
+	*(volatile char *)(uintptr_t)key = 0; /* the map is read-only */
+	return false;
+}
+
+static void test_fault_in_a_callback_still_terminates_the_process(void **state)
+{
+	int status;
+	pid_t pid;
+
+	(void)state;
+	write_file(intact.data, intact.len);
+	pid = fork();
+	if (!pid) {
+		struct err e = { 0 };
+		struct kv *kv;
+
+		setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 });
+		signal(SIGSEGV, SIG_DFL);
+		if (!kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e))
+			kv_lmdb.walk_all(kv, write_to_map, NULL, &e);
+		_exit(0);
+	}
+	assert_int_equal(waitpid(pid, &status, 0), pid);
+	assert_true(WIFSIGNALED(status) && WTERMSIG(status) == SIGSEGV);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_zeroed_page_is_reported),
+		cmocka_unit_test(test_page_with_random_rows_is_reported),
+		cmocka_unit_test(test_damaged_page_header_does_not_crash_a_reader),
+		cmocka_unit_test(test_truncation_of_an_open_file_is_reported),
+		cmocka_unit_test(test_fault_in_a_callback_still_terminates_the_process),
+	};
+
+	return cmocka_run_group_tests(tests, create_database, remove_database);
+}
