@@ -4,13 +4,18 @@
  *
  * A transaction cannot outgrow the memory map, and the map can be replaced only while no
  * transaction is open. It is therefore enlarged ahead of need, when the read transaction is
- * renewed. */
+ * renewed.
+ *
+ * LMDB does not validate its pages. A read that crashes is abandoned and reports corruption. A
+ * write cannot be abandoned, and a failed checkpoint terminates the process. Such a write leaves a
+ * marker file, so that the next start repairs the replica instead of repeating the write. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "log/store/fault_guard.h"
 #include "log/store/kv.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <lmdb.h>
 #include <pthread.h>
@@ -20,12 +25,15 @@
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 /* Room in the map for new rows. It reserves address space, not memory or disk. */
 #define HEADROOM_MIN (64ull << 20)
 #define HEADROOM_MAX (16ull << 30)
 #define HEADROOM_SHARE 128 /* a shard reserves this fraction of RLIMIT_AS */
 #define ADDRESS_SPACE_HINT "raise the address space limit (ulimit -v, LimitAS=)"
+#define MARKER_SUFFIX "-corrupt"
+#define UNWRITTEN_MAX (1ull << 30) /* plausible size of the free pages beyond the file's end */
 #define PAGE_SIZE_MIN 4096
 #define FREE_LIST_DBI 0 /* LMDB's own database of free pages */
 
@@ -36,19 +44,36 @@ struct kv {
 	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
 	bool overflowed;	  /* a transaction has filled the map */
 	char path[PATH_MAX];
+	char marker[PATH_MAX + sizeof MARKER_SUFFIX]; /* exists if a write has met corruption */
 };
+
+/* Returns true for the statuses that, given valid arguments, only a damaged file can cause. */
+static bool indicates_corruption(int rc)
+{
+	switch (rc) {
+	case MDB_CORRUPTED:
+	case MDB_PAGE_NOTFOUND:
+	case MDB_INVALID:
+	case MDB_VERSION_MISMATCH:
+	case MDB_MAP_RESIZED: /* no other process writes the file */
+	case MDB_CURSOR_FULL:
+	case MDB_PAGE_FULL:
+	case MDB_INCOMPATIBLE:
+	case MDB_BAD_VALSIZE:
+	case MDB_KEYEXIST:
+	case EFAULT:
+		return true;
+	default:
+		return false;
+	}
+}
 
 static int lmdb_err(struct kv *kv, int rc, const char *operation, struct err *e)
 {
-	int code = rc == ENOSPC		      ? ERR_NOSPACE :
-		   rc == MDB_MAP_FULL	      ? ERR_NOSPACE :
-		   rc == MDB_NOTFOUND	      ? ERR_NOT_FOUND :
-		   rc == MDB_CORRUPTED	      ? ERR_CORRUPT :
-		   rc == MDB_PAGE_NOTFOUND    ? ERR_CORRUPT :
-		   rc == MDB_CURSOR_FULL      ? ERR_CORRUPT : /* a cycle of pages */
-		   rc == MDB_INVALID	      ? ERR_CORRUPT :
-		   rc == MDB_VERSION_MISMATCH ? ERR_VERSION :
-						ERR_IO;
+	int code = rc == ENOSPC || rc == MDB_MAP_FULL ? ERR_NOSPACE :
+		   rc == MDB_NOTFOUND		      ? ERR_NOT_FOUND :
+		   indicates_corruption(rc)	      ? ERR_CORRUPT :
+							ERR_IO;
 
 	err_set(e, code, "%s: LMDB %s failed: %s", kv->path, operation,
 		rc == MDB_MAP_FULL ? "the map is full; " ADDRESS_SPACE_HINT : mdb_strerror(rc));
@@ -87,6 +112,13 @@ static size_t map_size_for(uint64_t used_bytes)
 	return (size_t)((3 * used_bytes + headroom()) >> 20 << 20);
 }
 
+static bool has_address_space(size_t bytes)
+{
+	void *p = mmap(NULL, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+	return p != MAP_FAILED && !munmap(p, bytes);
+}
+
 /* Enlarges the map if the last transaction filled it, or the next one might. No transaction may be
  * open, except that of walk_all(), which postpones this until the next call. */
 static void grow_map(struct kv *kv)
@@ -95,7 +127,6 @@ static void grow_map(struct kv *kv)
 	MDB_stat stat;
 	uint64_t used;
 	size_t more;
-	void *probe;
 
 	mdb_env_info(kv->env, &info);
 	mdb_env_stat(kv->env, &stat);
@@ -106,9 +137,7 @@ static void grow_map(struct kv *kv)
 		return;
 	/* LMDB cannot recover if it fails to create the new map, so test for the space first. */
 	more = map_size_for(used) - info.me_mapsize;
-	probe = mmap(NULL, more, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-	if (probe != MAP_FAILED) {
-		munmap(probe, more);
+	if (has_address_space(more)) {
 		if (mdb_env_set_mapsize(kv->env, info.me_mapsize + more))
 			abort();
 		kv->overflowed = false;
@@ -150,7 +179,7 @@ static int read_row_unguarded(void *arg)
 }
 
 /* Reads in a read-only transaction take no lock and modify only their cursor, so they can be
- * abandoned. Writes cannot, and are not guarded. */
+ * abandoned. */
 static int read_row(struct row_read *r)
 {
 	return fault_guard_run(read_row_unguarded, r, MDB_CORRUPTED);
@@ -193,8 +222,10 @@ static int check_pages(struct kv *kv, uint64_t file_bytes)
 
 	mdb_env_info(kv->env, &info);
 	mdb_env_stat(kv->env, &stat);
-	if (file_bytes >= (info.me_last_pgno + 1) * stat.ms_psize)
+	if (info.me_last_pgno < file_bytes / stat.ms_psize)
 		return rc;
+	if (info.me_last_pgno > (2 * file_bytes + UNWRITTEN_MAX) / stat.ms_psize)
+		return MDB_CORRUPTED;
 	return rc || walk_database(kv->read, kv->dbi, NULL, 0, NULL, NULL) ? MDB_PAGE_NOTFOUND : 0;
 }
 
@@ -212,7 +243,6 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 {
 	struct kv *kv = xcalloc(1, sizeof *kv);
 	size_t map;
-	MDB_txn *txn = NULL;
 	struct stat st;
 	bool exists;
 	int rc;
@@ -222,6 +252,13 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 	exists = !stat(kv->path, &st) && st.st_size;
 	map = map_size_for(exists ? (uint64_t)st.st_size : 0);
 	pthread_mutex_init(&kv->map_lock, NULL);
+	snprintf(kv->marker, sizeof kv->marker, "%s" MARKER_SUFFIX, kv->path);
+	if (!access(kv->marker, F_OK)) {
+		rc = err_set(e, ERR_CORRUPT, "%s exists: a write has found the database corrupt",
+			     kv->marker);
+		kv_close_env(kv);
+		return rc;
+	}
 	fault_guard_install();
 	rc = mdb_env_create(&kv->env);
 	if (!rc)
@@ -230,24 +267,19 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 		rc = mdb_env_set_mapsize(kv->env, map);
 	if (!rc)
 		rc = fault_guard_run(map_file, kv, MDB_CORRUPTED);
-	if (!rc)
-		rc = mdb_txn_begin(kv->env, NULL, 0, &txn);
-	if (!rc)
-		rc = mdb_dbi_open(txn, NULL, 0, &kv->dbi);
-	if (!rc) {
-		rc = mdb_txn_commit(txn);
-		txn = NULL;
-	}
+	/* LMDB asks for a larger map than `map` only if a meta page overstates the file's size. */
+	if (rc == ENOMEM && exists && has_address_space(map + UNWRITTEN_MAX))
+		rc = MDB_CORRUPTED;
 	if (!rc)
 		rc = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, &kv->read);
+	if (!rc)
+		rc = mdb_dbi_open(kv->read, NULL, 0, &kv->dbi);
 	if (!rc && exists)
 		rc = check_pages(kv, (uint64_t)st.st_size);
 	if (rc) {
 		/* Opening an existing database writes nothing, so EIO means that a read failed. */
 		bool unreadable = rc == EIO && exists;
 
-		if (txn)
-			mdb_txn_abort(txn);
 		if (rc == ENOMEM)
 			rc = err_set(e, ERR_IO, "%s: cannot map %zu MiB; " ADDRESS_SPACE_HINT,
 				     kv->path, map >> 20);
@@ -305,11 +337,19 @@ static int kv_walk_all(struct kv *kv,
 	return rc ? lmdb_err(kv, rc, "walk", e) : 0;
 }
 
+/* Ends a call that began with fault_guard_mark_crash(), and converts its LMDB status. */
+static int end_write(struct kv *kv, int rc, const char *operation, struct err *e)
+{
+	fault_guard_mark_crash(NULL);
+	if (indicates_corruption(rc))
+		close(open(kv->marker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+	return rc ? lmdb_err(kv, rc, operation, e) : 0;
+}
+
 static int kv_begin(struct kv *kv, struct err *e)
 {
-	int rc = mdb_txn_begin(kv->env, NULL, 0, &kv->write);
-
-	return rc ? lmdb_err(kv, rc, "begin", e) : 0;
+	fault_guard_mark_crash(kv->marker);
+	return end_write(kv, mdb_txn_begin(kv->env, NULL, 0, &kv->write), "begin", e);
 }
 
 static int kv_put_row(struct kv *kv, const void *key, size_t klen, const void *val, size_t vlen,
@@ -317,25 +357,28 @@ static int kv_put_row(struct kv *kv, const void *key, size_t klen, const void *v
 {
 	MDB_val k = { klen, (void *)(uintptr_t)key };
 	MDB_val v = { vlen, (void *)(uintptr_t)val };
-	int rc = mdb_put(kv->write, kv->dbi, &k, &v, 0);
 
-	return rc ? lmdb_err(kv, rc, "put", e) : 0;
+	fault_guard_mark_crash(kv->marker);
+	return end_write(kv, mdb_put(kv->write, kv->dbi, &k, &v, 0), "put", e);
 }
 
 static int kv_del_row(struct kv *kv, const void *key, size_t klen, struct err *e)
 {
 	MDB_val k = { klen, (void *)(uintptr_t)key };
-	int rc = mdb_del(kv->write, kv->dbi, &k, NULL);
+	int rc;
 
-	return rc && rc != MDB_NOTFOUND ? lmdb_err(kv, rc, "del", e) : 0;
+	fault_guard_mark_crash(kv->marker);
+	rc = mdb_del(kv->write, kv->dbi, &k, NULL);
+	return end_write(kv, rc == MDB_NOTFOUND ? 0 : rc, "del", e);
 }
 
 static int kv_commit(struct kv *kv, struct err *e)
 {
-	int rc = mdb_txn_commit(kv->write);
+	MDB_txn *txn = kv->write;
 
 	kv->write = NULL;
-	return rc ? lmdb_err(kv, rc, "commit", e) : 0;
+	fault_guard_mark_crash(kv->marker);
+	return end_write(kv, mdb_txn_commit(txn), "commit", e);
 }
 
 static void kv_abort(struct kv *kv)

@@ -1,4 +1,4 @@
-/* Tests that no damage to a page of an LMDB file crashes a reader. */
+/* Tests that no damage to a page of an LMDB file crashes a reader, or a writer more than once. */
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "base/rand.h"
@@ -21,7 +21,7 @@
 #define PAGE 4096
 #define HEADER_BYTES 160 /* a page's header and first row offsets, or a whole meta page */
 
-static char dir[] = "/tmp/quipu-kv-XXXXXX", path[64];
+static char dir[] = "/tmp/quipu-kv-XXXXXX", path[64], marker[80];
 static struct disk disk = { .root = dir };
 static struct buf intact;
 static volatile uint8_t sink;
@@ -42,6 +42,7 @@ static int create_database(void **state)
 	(void)state;
 	assert_non_null(mkdtemp(dir));
 	snprintf(path, sizeof path, "%s/state.mdb", dir);
+	snprintf(marker, sizeof marker, "%s-corrupt", path);
 	assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), 0);
 	for (unsigned commit = 0; commit < 4; commit++) {
 		assert_int_equal(kv_lmdb.begin(kv, &e), 0);
@@ -62,8 +63,10 @@ static int remove_database(void **state)
 {
 	(void)state;
 	buf_release(&intact);
+	unlink(marker);
 	unlink(path);
-	unlink(strcat(path, "-lock"));
+	snprintf(path, sizeof path, "%s/state.mdb-lock", dir);
+	unlink(path);
 	return rmdir(dir);
 }
 
@@ -73,6 +76,7 @@ static void write_file(const void *p, size_t n)
 	struct err e;
 
 	assert_true(fd >= 0);
+	unlink(marker);
 	assert_int_equal(file_write_all(fd, p, n, path, &e), 0);
 	assert_int_equal(ftruncate(fd, (off_t)n), 0);
 	close(fd);
@@ -131,7 +135,9 @@ static unsigned damage_each_page(void (*damage)(uint8_t *page, struct rand *r), 
 		damage(copy + offset, r);
 		write_file(copy, intact.len);
 		rv = kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e);
-		reported += rv ? rv == ERR_CORRUPT : read_everything(kv) > 0;
+		if (rv && rv != ERR_CORRUPT)
+			fail_msg("page %zu: %s", offset / PAGE, e.msg);
+		reported += rv || read_everything(kv) > 0;
 		if (!rv)
 			kv_lmdb.close(kv);
 	}
@@ -183,6 +189,81 @@ static void test_damaged_page_header_does_not_crash_a_reader(void **state)
 	assert_true(reported > 0);
 }
 
+/* Lets a child process die of a fault, without a core file. */
+static void forget_test_handlers(void)
+{
+	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 });
+	signal(SIGSEGV, SIG_DFL);
+	signal(SIGBUS, SIG_DFL);
+	signal(SIGFPE, SIG_DFL);
+}
+
+/* Opens the database and changes every row in a child process. Returns its wait status, which is 0
+ * unless a write has crashed or reported corruption. */
+static int write_in_child(void)
+{
+	static const uint8_t value[120];
+	int status;
+	pid_t pid = fork();
+
+	if (!pid) {
+		struct err e = { 0 };
+		struct kv *kv;
+		uint8_t key[8];
+		int rv;
+
+		forget_test_handlers();
+		if (kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e))
+			_exit(0);
+		rv = kv_lmdb.begin(kv, &e);
+		for (unsigned row = 0; row < ROWS && !rv; row++) {
+			make_key(key, row);
+			rv = row % 3 ? kv_lmdb.del(kv, key, 8, &e) :
+				       kv_lmdb.put(kv, key, 8, value, sizeof value, &e);
+		}
+		if (!rv)
+			rv = kv_lmdb.commit(kv, &e);
+		_exit(rv == ERR_CORRUPT);
+	}
+	assert_int_equal(waitpid(pid, &status, 0), pid);
+	return status;
+}
+
+/* Damages a page's flags and free space, and the flags of both databases. */
+static void test_write_that_meets_corruption_is_not_repeated(void **state)
+{
+	static const struct {
+		unsigned offset;
+		uint8_t mask;
+	} flips[] = { { 10, 2 }, { 10, 4 }, { 10, 16 }, { 15, 128 }, { 44, 4 }, { 92, 4 } };
+	unsigned crashed = 0, failed = 0;
+
+	(void)state;
+	for (size_t page = 0; page < intact.len; page += PAGE) {
+		for (size_t i = 0; i < sizeof flips / sizeof flips[0]; i++) {
+			uint8_t *byte = intact.data + page + flips[i].offset;
+			struct err e = { 0 };
+			struct kv *kv;
+			int status;
+
+			*byte ^= flips[i].mask;
+			write_file(intact.data, intact.len);
+			*byte ^= flips[i].mask;
+			status = write_in_child();
+			/* EIO and ENOMEM also occur with intact files, so they leave no marker. */
+			if (!status) {
+				assert_int_equal(access(marker, F_OK), -1);
+				continue;
+			}
+			crashed += WIFSIGNALED(status);
+			failed += WIFEXITED(status);
+			assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e),
+					 ERR_CORRUPT);
+		}
+	}
+	assert_true(crashed && failed);
+}
+
 /* This raises the same signal as an unreadable sector. */
 static void test_truncation_of_an_open_file_is_reported(void **state)
 {
@@ -217,14 +298,14 @@ static void test_fault_in_a_callback_still_terminates_the_process(void **state)
 		struct err e = { 0 };
 		struct kv *kv;
 
-		setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 });
-		signal(SIGSEGV, SIG_DFL);
+		forget_test_handlers();
 		if (!kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e))
 			kv_lmdb.walk_all(kv, write_to_map, NULL, &e);
 		_exit(0);
 	}
 	assert_int_equal(waitpid(pid, &status, 0), pid);
 	assert_true(WIFSIGNALED(status) && WTERMSIG(status) == SIGSEGV);
+	assert_int_equal(access(marker, F_OK), -1);
 }
 
 int main(void)
@@ -233,6 +314,7 @@ int main(void)
 		cmocka_unit_test(test_zeroed_page_is_reported),
 		cmocka_unit_test(test_page_with_random_rows_is_reported),
 		cmocka_unit_test(test_damaged_page_header_does_not_crash_a_reader),
+		cmocka_unit_test(test_write_that_meets_corruption_is_not_repeated),
 		cmocka_unit_test(test_truncation_of_an_open_file_is_reported),
 		cmocka_unit_test(test_fault_in_a_callback_still_terminates_the_process),
 	};
