@@ -104,8 +104,9 @@ def dev_cluster(work_dir):
                QUIPU_CLUSTER_SET="shards.count=8 journal.file_size=4MiB")
 
     def cluster(*args, code=0):
+        """Expects the exit status `code`, or any if it is None."""
         result = script("cluster", *args, env=env)
-        assert result.returncode == code, result.stdout + result.stderr
+        assert code in (None, result.returncode), result.stdout + result.stderr
         return result.stdout + result.stderr
 
     yield cluster
@@ -117,8 +118,8 @@ def test_cluster_starts_loses_a_node_and_stops(dev_cluster, work_dir):
     for n in (1, 2, 3):
         assert f"http://{HOST}:{8090 + n}" in output
     check_auditor_commands(output)
-    status = dev_cluster("status")
-    assert status.count("ready") == 3
+    # A node is briefly not ready while the leaders are being balanced.
+    until(lambda: dev_cluster("status", code=None).count("   ready") == 3, "three ready nodes")
     keys = [work_dir / "cluster/ca/ca.key", work_dir / "cluster/token.key",
             *(work_dir / "cluster/ca").glob("node-[1-3].key")]
     assert len(keys) == 5

@@ -113,7 +113,8 @@ def test_each_role_serves_only_its_own_routes(cluster):
     gateway, media, push = (cluster.worker(r).start() for r in ("gateway", "media", "push"))
     (alice,), = new_accounts(gateway, 1)
     for process in (cluster.any(), gateway, media, push):
-        assert [status_of(process, p) for p in ("/livez", "/readyz", "/metrics")] == [200] * 3
+        until(lambda: status_of(process, "/readyz") == 200, "readiness")  # leaders may be moving
+        assert [status_of(process, p) for p in ("/livez", "/metrics")] == [200] * 2
         assert status_of(process, "/v1/server") == (200 if process is gateway else 404)
         upload = tus.Upload(process.address, alice.token, b"x" * 100)
         assert upload.create().status == (201 if process is media else 404)
