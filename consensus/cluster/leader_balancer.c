@@ -66,6 +66,29 @@ static uint64_t choose_leader(struct node *n, struct shard *s, uint64_t now_ms)
 	return 0;
 }
 
+void leader_balancer_dry_run(const struct placement_cluster *cluster,
+			     void (*cb)(void *arg, const struct placement_step *s), void *arg)
+{
+	for (uint32_t i = 0; i < cluster->n_shards; i++) {
+		const struct placement_shard *s = &cluster->shard[i];
+		struct placement_step step = { PLACEMENT_TRANSFER, i, .from = s->leader,
+					       .reason =
+						       "the node is the shard's preferred leader" };
+		uint8_t voters[PLACEMENT_REPLICAS_MAX];
+		unsigned n = 0;
+
+		for (unsigned k = 0; k < s->n; k++)
+			if (s->replica[k].voter)
+				voters[n++] = s->replica[k].node;
+		if (!n)
+			continue;
+		step.node = voters[i % n];
+		if (step.node != s->leader && cluster->node[step.node].up &&
+		    cluster->node[step.node].state == NODE_STATE_ACTIVE)
+			cb(arg, &step);
+	}
+}
+
 /* Transfers only a few shards per pass, because requests to a shard stall during its transfer. */
 static void on_tick(void *arg, uint64_t now_ms)
 {

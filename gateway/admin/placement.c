@@ -7,6 +7,7 @@
 #include "base/codec/hex.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
+#include "consensus/cluster/leader_balancer.h"
 #include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 
@@ -228,6 +229,18 @@ static bool read_disk_id(struct admin_req *r, struct node_row *row, bool replace
 	return false;
 }
 
+/* Fails the request if it would create an existing node or change a missing one. */
+static bool check_existence(struct admin_req *r, unsigned id, bool exists)
+{
+	bool create = json_is_true(json_object_get(r->in, "create"));
+
+	if (create && exists)
+		admin_fail(r, "exists", "node %u is already in the cluster", id);
+	else if (!create && !exists)
+		admin_fail(r, "not-found", "the cluster has no node %u", id);
+	return create != exists;
+}
+
 static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum node_op *op)
 {
 	const char *op_name = json_string_value(json_object_get(r->in, "op"));
@@ -240,14 +253,8 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum
 		admin_fail(r, "bad-request", "\"op\" must be \"set\" or \"replace\"");
 		return false;
 	}
-	if (json_is_true(json_object_get(r->in, "create")) && row->version) {
-		admin_fail(r, "exists", "node %u is already in the cluster", row->id);
+	if (!check_existence(r, row->id, row->version))
 		return false;
-	}
-	if (!json_is_true(json_object_get(r->in, "create")) && !row->version) {
-		admin_fail(r, "not-found", "the cluster has no node %u", row->id);
-		return false;
-	}
 	if (json_object_get(r->in, "version")) {
 		if (!admin_require_uint(r, "version", 0, UINT32_MAX, &n))
 			return false;
@@ -503,6 +510,8 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 		return false;
 	row = &t->rows[id];
 	row->id = (uint8_t)id;
+	if (!check_existence(r, row->id, row->state != NODE_STATE_NONE))
+		return false;
 	if (row->state == NODE_STATE_NONE)
 		*up |= 1ull << id;
 	if (!parse_state(state, &row->state)) {
@@ -578,6 +587,8 @@ static void respond_with_plan(struct admin_req *r)
 				  admin_placement_config(r->env)->automatic ? RECONCILE_ALL :
 									      RECONCILE_REQUIRED,
 				  admin_collect_step, &steps, &last);
+	} else {
+		leader_balancer_dry_run(&cluster, admin_collect_step, &steps);
 	}
 	o = json_object();
 	admin_set_uint(o, "total", steps.total);

@@ -63,6 +63,8 @@ def test_invalid_node_commands_are_rejected(three_nodes):
     node = three_nodes.nodes[1]
     assert "no node 9" in ctl(node, "node", "cordon", "9", status=1)
     assert "already" in ctl(node, "node", "add", "2", "--addr", "h:1", status=1)
+    assert "no node 9" in ctl(node, "node", "drain", "9", "--dry-run", status=1)
+    assert "already" in ctl(node, "node", "add", "2", "--dry-run", status=1)
     assert "--addr" in ctl(node, "node", "add", "4", status=2)
     assert "in-use" in ctl(node, "node", "forget", "2", status=1)
     assert "new disk" in ctl(node, "node", "replace", "2", status=1)

@@ -31,16 +31,22 @@ def rows(node):
     return {row["id"]: row for row in node.admin("node-list")["nodes"]}
 
 
+def run_while_starting(via, node, node_id, *args):
+    """Runs `quipuctl node ARGS --wait`, and starts `node` once the command waits for it."""
+    with subprocess.Popen([BUILD / "quipuctl", "--data", via.data, "node", *map(str, args),
+                           "--wait"], stderr=subprocess.PIPE, text=True) as command:
+        try:
+            assert command.stderr.readline() == f"waiting for node {node_id} to connect\n"
+            node.start(wait=False)
+            errors = command.communicate(timeout=4 * WAIT_S)[1]
+            assert command.returncode == 0, errors
+        finally:
+            command.kill()
+
+
 def test_add_waits_until_the_new_node_has_its_share(settled):
     one = settled.nodes[1]
-    with subprocess.Popen([BUILD / "quipuctl", "--data", one.data, "node", "add", "4", "--wait",
-                           "--addr", settled.peer_address(4)], stdout=subprocess.PIPE) as add:
-        try:
-            assert b"was added" in add.stdout.readline()
-            settled.joining_node(4).start(wait=False)
-            assert add.wait(4 * WAIT_S) == 0
-        finally:
-            add.kill()
+    run_while_starting(one, settled.joining_node(4), 4, "add", 4, "--addr", settled.peer_address(4))
     assert rows(one)[4]["replicas"] >= 3 * SHARDS // 4
 
 
@@ -58,13 +64,24 @@ def test_replace_waits_until_the_replicas_are_rebuilt(settled):
     until(lambda: sum(rows(one)[n]["leads"] for n in (1, 2)) == SHARDS, "leaders for all shards")
 
 
-def test_undrain_after_a_restart_waits_until_the_node_leads_again(settled):
+@pytest.mark.parametrize("managed", [False, True], ids=["balancer", "controller"])
+def test_undrain_waits_until_the_restarted_node_leads_again(settled, managed):
     one, two = settled.nodes[1], settled.nodes[2]
-    ctl(one, "node", "cordon", 3)   # keeps placement with the controller after the undrain
+    if managed:
+        ctl(one, "node", "cordon", 3)   # keeps placement with the controller after the undrain
     ctl(one, "node", "drain", 2, "--wait")
     assert rows(one)[2]["leads"] == 0
     two.stop()
-    two.start()
-    until(lambda: rows(one)[2]["up"], "node 2 to reconnect")
-    ctl(one, "node", "undrain", 2, "--wait")
+    until(lambda: not rows(one)[2]["up"], "node 2 to disconnect")
+    run_while_starting(one, two, 2, "undrain", 2)
     assert rows(one)[2]["leads"] > 0
+
+
+def test_replace_with_waits_for_the_replacement(settled):
+    one = settled.nodes[1]
+    settled.nodes[2].kill()
+    until(lambda: not rows(one)[2]["up"], "node 2 to disconnect")
+    ctl(one, "node", "add", 4, "--addr", settled.peer_address(4))
+    until(lambda: 4 in rows(one), "node 4 in the node table")
+    run_while_starting(one, settled.joining_node(4), 4, "replace", 2, "--with", 4)
+    assert [rows(one)[n]["replicas"] for n in (2, 4)] == [0, SHARDS]

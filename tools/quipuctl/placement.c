@@ -116,8 +116,9 @@ static int wait_for_moves(struct ctl *c)
 		if (left > total)
 			total = left;
 		if (!c->json)
-			ctl_progress("steps", total - left, total, 0,
-				     clock_ms(&clock_real) - started_ms);
+			ctl_progress(ctl_uint(o, "unknown") ? "steps (some shards have no leader)" :
+							      "steps",
+				     total - left, total, 0, clock_ms(&clock_real) - started_ms);
 		if (idle_polls == 2)
 			break;
 		json_decref(o);
@@ -135,19 +136,19 @@ static int wait_for_moves(struct ctl *c)
 	return stuck ? CTL_FAILED : CTL_OK;
 }
 
-/* Sets *up to whether the connected node can reach node `id`. */
-static int query_node_up(struct ctl *c, uint64_t id, bool *up)
+/* Sets *down to whether node `id` is in the cluster but unreachable for the connected node. */
+static int query_node_down(struct ctl *c, uint64_t id, bool *down)
 {
 	json_t *o, *n;
 	size_t i;
 	int rv = ctl_call(c, ctl_request("node-list"), &o);
 
-	*up = false;
+	*down = false;
 	if (rv)
 		return rv;
 	json_array_foreach(json_object_get(o, "nodes"), i, n)
 		if (ctl_uint(n, "id") == id)
-			*up = json_is_true(json_object_get(n, "up"));
+			*down = !json_is_true(json_object_get(n, "up"));
 	json_decref(o);
 	return CTL_OK;
 }
@@ -155,11 +156,15 @@ static int query_node_up(struct ctl *c, uint64_t id, bool *up)
 /* Nothing is planned for a node that has not connected yet, so the moves would seem complete. */
 static int wait_until_up(struct ctl *c, uint64_t id)
 {
-	bool up;
+	bool down, announced = c->json;
 	int rv;
 
-	while (!(rv = query_node_up(c, id, &up)) && !up)
+	while (!(rv = query_node_down(c, id, &down)) && down) {
+		if (!announced)
+			fprintf(stderr, "waiting for node %" PRIu64 " to connect\n", id);
+		announced = true;
 		ctl_poll_delay();
+	}
 	return rv;
 }
 
@@ -167,8 +172,9 @@ static int wait_until_up(struct ctl *c, uint64_t id)
 
 static int submit_change(struct ctl *c, json_t *request, const char *message, uint64_t id)
 {
-	/* A new node, or one with a new disk, can connect only after the change. */
-	bool is_new = json_object_get(request, "create") || json_object_get(request, "op");
+	/* The change makes the node a target for replicas or leaderships. */
+	bool activates = json_object_get(request, "op") ||
+			 !strcmp(ctl_string(request, "state"), "active");
 	uint64_t version;
 	json_t *o;
 	int rv = ctl_call(c, request, &o);
@@ -186,7 +192,7 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 	if (!c->wait)
 		return CTL_OK;
 	rv = wait_for_node_table(c, version);
-	if (!rv && is_new)
+	if (!rv && activates)
 		rv = wait_until_up(c, id);
 	return rv ? rv : wait_for_moves(c);
 }
@@ -208,10 +214,10 @@ int ctl_node_add(struct ctl *c)
 	o = build_node_request(c->dry_run ? "plan" : "node-set", id, "active");
 	if (c->rack)
 		json_object_set_new(o, "rack", json_string(c->rack));
+	json_object_set_new(o, "create", json_true());
 	if (c->dry_run)
 		return ctl_dry_run(c, o);
 	json_object_set_new(o, "address", json_string(c->addr));
-	json_object_set_new(o, "create", json_true());
 	return submit_change(c, o, "was added; start it with quipud --join", id);
 }
 
@@ -228,7 +234,7 @@ int ctl_node_replace(struct ctl *c)
 {
 	uint64_t id, successor;
 	json_t *o;
-	bool up;
+	bool down;
 	int rv;
 
 	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
@@ -236,13 +242,18 @@ int ctl_node_replace(struct ctl *c)
 	if (c->with) {
 		if (!ctl_parse_number("--with", c->with, 1, NODE_ID_MAX, &successor))
 			return CTL_USAGE;
-		rv = query_node_up(c, id, &up);
+		/* While the replacement is down, the replicas would go to other nodes. */
+		rv = c->wait && !c->dry_run && successor != id ? wait_until_up(c, successor) :
+								 CTL_OK;
+		if (!rv)
+			rv = query_node_down(c, id, &down);
 		if (rv)
 			return rv;
-		return set_node_state(c, id, up ? "leaving" : "gone", successor,
-				      up ? "is moving its replicas to its replacement" :
-					   "is marked as lost; its replicas will be rebuilt on its "
-					   "replacement");
+		return set_node_state(
+			c, id, down ? "gone" : "leaving", successor,
+			down ? "is marked as lost; its replicas will be rebuilt on its "
+			       "replacement" :
+			       "is moving its replicas to its replacement");
 	}
 	o = json_pack("{s:s,s:I,s:s}", "command", "node-set", "id", (json_int_t)id, "op",
 		      "replace");
