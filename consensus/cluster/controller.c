@@ -6,6 +6,7 @@
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/disk_monitor.h"
+#include "consensus/leader_cache.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 
@@ -57,10 +58,11 @@ uint64_t controller_ineligible_nodes(const struct node *n)
 }
 
 /* The controller postpones steps for these nodes, so that a node in a crash loop receives none.
- * Dry runs must not exclude them: an empty plan means that placement is complete. */
+ * Dry runs must not exclude them: an empty plan means that placement is complete. Nodes that lead a
+ * shard are exempt, because the planner would take their leaderships away. */
 static uint64_t recently_connected_nodes(const struct node *n, uint64_t now_ms)
 {
-	uint64_t recent = 0, id;
+	uint64_t recent = 0, id, term;
 
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		uint64_t connected_ms = node_peer(n, id)->connected_ms;
@@ -68,6 +70,8 @@ static uint64_t recently_connected_nodes(const struct node *n, uint64_t now_ms)
 		if (id != node_id(n) && connected_ms && now_ms - connected_ms < MIN_UPTIME_MS)
 			recent |= 1ull << id;
 	}
+	for (uint32_t i = 0; recent && i < node_shard_count(n); i++)
+		recent &= ~(1ull << leader_cache_lookup(n, i, &term));
 	return recent;
 }
 

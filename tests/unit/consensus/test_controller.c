@@ -17,6 +17,13 @@ static int setup(void **state)
 	return 0;
 }
 
+static int setup_without_balancing(void **state)
+{
+	(void)state;
+	start_three_nodes(11, SHARDS, false);
+	return 0;
+}
+
 static bool never(void)
 {
 	return false;
@@ -197,6 +204,26 @@ static void test_leaderships_do_not_oscillate(void **state)
 	assert_int_equal(n_leader_changes, 0);
 }
 
+/* The controller gives no leadership to a node that has just connected, but must not take any away
+ * from it either. */
+static void test_recently_connected_leader_keeps_its_shards(void **state)
+{
+	(void)state;
+	assert_true(run_until(cluster_settled, 60 * S));
+	set_state(1, NODE_STATE_CORDONED);
+	assert_false(run_until(keep_counting, 30 * S));
+	n_leader_changes = 0;
+	/* Both nodes keep their quorums through node 3. */
+	net_sim_cut(cluster->net, 1, 2, true);
+	net_sim_cut(cluster->net, 2, 1, true);
+	assert_false(run_until(keep_counting, 10 * S));
+	assert_true(led_by(2) > 0);
+	assert_false(net_sim_is_up(cluster->net, 1, 2));
+	net_sim_heal_all(cluster->net);
+	assert_false(run_until(keep_counting, 20 * S));
+	assert_int_equal(n_leader_changes, 0);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -205,6 +232,8 @@ int main(void)
 		T(test_draining_node_gives_up_leaderships),
 		T(test_controller_can_drain_its_own_node),
 		T(test_leaderships_do_not_oscillate),
+		cmocka_unit_test_setup_teardown(test_recently_connected_leader_keeps_its_shards,
+						setup_without_balancing, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
