@@ -27,9 +27,11 @@ static void on_fault_signal(int number, siginfo_t *info, void *context)
 {
 	const int sent_by_process = info->si_code <= 0;
 
-	(void)context;
-	if (!sent_by_process)
+	if (resume && !sent_by_process) {
+		/* Saving the mask in sigsetjmp() instead would cost a system call per run. */
+		pthread_sigmask(SIG_SETMASK, &((ucontext_t *)context)->uc_sigmask, NULL);
 		fault_guard_escape();
+	}
 	if (crash_marker && (!sent_by_process || info->si_pid == getpid()))
 		close(open(crash_marker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
 	/* On return, the faulting instruction runs again and triggers the previous action. */
@@ -40,9 +42,8 @@ static void on_fault_signal(int number, siginfo_t *info, void *context)
 
 void fault_guard_install(void)
 {
-	/* SA_NODEFER leaves the signal unblocked, so the jump need not restore a signal mask. */
 	const struct sigaction action = { .sa_sigaction = on_fault_signal,
-					  .sa_flags = SA_SIGINFO | SA_NODEFER | SA_ONSTACK };
+					  .sa_flags = SA_SIGINFO | SA_ONSTACK };
 
 	for (size_t i = 0; i < sizeof fault_signals / sizeof fault_signals[0]; i++) {
 		struct sigaction old;

@@ -239,6 +239,9 @@ static void test_write_that_meets_corruption_is_not_repeated(void **state)
 	unsigned crashed = 0, failed = 0;
 
 	(void)state;
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+	skip(); /* the sanitizer would end the child itself when LMDB overruns a page */
+#endif
 	for (size_t page = 0; page < intact.len; page += PAGE) {
 		for (size_t i = 0; i < sizeof flips / sizeof flips[0]; i++) {
 			uint8_t *byte = intact.data + page + flips[i].offset;
