@@ -1,9 +1,9 @@
 """Tests `quipu` under adverse conditions: suspended processes, unwritable disks and old keys."""
 
+import glob
 import os
 import pathlib
 import shlex
-import shutil
 import signal
 import subprocess
 
@@ -73,12 +73,16 @@ def test_history_can_be_read_and_backed_up_on_an_unwritable_disk(users, follower
     assert "bob: first" in result.stdout and (work_dir / "backup").stat().st_size
 
 
-@pytest.mark.skipif(BUILD.name != "release" or not shutil.which("faketime"),
+# The faketime wrapper fails if a killed one with the same process ID has left its semaphore behind.
+LIBFAKETIME = glob.glob("/usr/lib/*/faketime/libfaketime.so.1")
+
+
+@pytest.mark.skipif(BUILD.name != "release" or not LIBFAKETIME,
                     reason="needs libfaketime, which conflicts with sanitizers")
 def test_first_message_to_a_device_with_old_prekeys_is_readable(users):
     users.run("alice", "send", "bob", "hello")
-    result = subprocess.run(["faketime", "-f", "+100d",
-                             *users.args("bob", "--sync", "history")],
-                            env={**os.environ, "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
+    result = subprocess.run(users.args("bob", "--sync", "history"),
+                            env={**os.environ, "LD_PRELOAD": LIBFAKETIME[0], "FAKETIME": "+100d",
+                                 "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
                             text=True, capture_output=True, timeout=WAIT_S, check=True)
     assert "alice: hello" in result.stdout
