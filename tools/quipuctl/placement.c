@@ -383,6 +383,7 @@ int ctl_shard_replicas(struct ctl *c)
 		table_print(&t, stdout);
 	else
 		puts("the shard has no reachable leader");
+	table_drop(&t);
 	json_decref(o);
 	return CTL_OK;
 }

@@ -33,6 +33,8 @@ void ctl_print_plan(const json_t *o)
 	}
 	if (i)
 		table_print(&t, stdout);
+	else
+		table_drop(&t);
 	printf("%" PRIu64 " steps\n", ctl_uint(o, "total"));
 	if (ctl_uint(o, "unknown"))
 		printf("the plan omits %" PRIu64 " shards that have no reachable leader\n",

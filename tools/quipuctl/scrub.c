@@ -91,6 +91,7 @@ int ctl_verify(struct ctl *c)
 
 		rv = verify_shard(c, i, &o);
 		if (rv) {
+			table_drop(&t);
 			json_decref(all);
 			return rv;
 		}
@@ -112,6 +113,7 @@ int ctl_verify(struct ctl *c)
 		ctl_print_json(json_pack("{s:b,s:O}", "ok", 1, "shards", all));
 	else
 		table_print(&t, stdout);
+	table_drop(&t);
 	json_decref(all);
 	return mismatch ? CTL_ERRORS : incomplete ? CTL_WARNINGS : CTL_OK;
 }
