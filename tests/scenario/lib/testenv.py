@@ -33,7 +33,7 @@ def enable_reports():
              "detect_stack_use_after_return=1:handle_abort=1"),
             ("UBSAN_OPTIONS", "print_stacktrace=1:abort_on_error=1"),
             ("TSAN_OPTIONS", "second_deadlock_stack=1:history_size=4:"
-             "handle_abort=1")):
+             f"handle_abort=1:suppressions={Path(__file__).with_name('tsan.supp')}")):
         inherited = os.environ.get(name)
         os.environ[name] = ":".join(x for x in (inherited, specific, common) if x)
 
