@@ -71,7 +71,8 @@ static int write_preview(struct input *in)
 	replace_unsafe_chars(p.error.msg);
 	printf("{\"width\":%u,\"height\":%u,\"duration\":%u,\"length\":%zu,\"why\":\"%s\"}\n",
 	       p.width, p.height, p.duration_ms, p.len, p.png ? "" : p.error.msg);
-	fwrite(p.png, 1, p.len, stdout);
+	if (p.png)
+		fwrite(p.png, 1, p.len, stdout);
 	return fflush(stdout) ? HELPER_MALFORMED : HELPER_DONE;
 }
 
