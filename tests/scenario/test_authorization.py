@@ -13,6 +13,7 @@ import pytest
 from lib.device import new_accounts
 from lib.push_service import settings
 from lib.server import Node
+from lib.testenv import BUILD
 from lib.waiting import until
 from test_contracts import ROUTES, SOURCE, ExampleValues, example_of, substitute, send
 
@@ -74,6 +75,8 @@ AFTER_REMOVAL = {"PUT /v1/devices/list": (400, "/problems/bad-request"),
 
 @pytest.mark.parametrize("method, path", WITH_TOKEN, ids=[name_of(*r) for r in WITH_TOKEN])
 def test_missing_forged_or_revoked_token_is_rejected(values, method, path):
+    if BUILD.name == "tsan" and (method, path) == ("POST", "/v1/pictures"):
+        pytest.skip("quipu-image is not built with TSan")
     (_, removed), = new_accounts(values.node, 1, devices=2)
     values.node.admin("device-remove", account=f"{removed.account:016x}", device=removed.number)
     signed, signature = removed.token.rsplit(".", 1)

@@ -96,9 +96,10 @@ def test_message_larger_than_a_chunk_is_transferred(node, work_dir):
 
 def test_transfer_stopped_by_the_storage_quota_warns_and_resumes(node, work_dir):
     users = GroupUsers(node, work_dir / "users")
-    send_corpus(users, "alice", "bob", MESSAGES)
+    count = 12000   # in all builds, because a shorter history can arrive before the quota applies
+    send_corpus(users, "alice", "bob", count)
     expected = timeline(users, "alice")
-    restart(node, f"quota.storage={MESSAGES * 40}")
+    restart(node, f"quota.storage={count * 40}")
 
     old, new = start_linking(users, "alice", "tablet")
     old.wait_event(event="error", error="history")
@@ -106,7 +107,7 @@ def test_transfer_stopped_by_the_storage_quota_warns_and_resumes(node, work_dir)
     old.kill()
     new.kill()
     partial = timeline(users, "tablet", "--sync")
-    assert 0 < len(partial) < MESSAGES and partial[-1] == expected[-1]
+    assert 0 < len(partial) < count and partial[-1] == expected[-1]
 
     # The rest is slowed down by the default write rate.
     restart(node, "quota.storage=0", "quota.write_rate=512KiB", "quota.write_burst=128KiB")

@@ -14,7 +14,7 @@ import jsonschema
 import pytest
 import yaml
 
-from lib.testenv import ROOT, WAIT_S
+from lib.testenv import BUILD, ROOT, WAIT_S
 from lib.audit_api import authorization, wait_signed
 from lib.device import new_accounts
 from lib.group import ADD, CREATE, Group
@@ -231,6 +231,7 @@ def test_documented_routes_match_the_route_tables():
     assert {(m, re.sub(r"{\w+}", "{}", p)) for m, p, _ in ROUTES} == tables
 
 
+@pytest.mark.skipif(BUILD.name == "tsan", reason="quipu-image is not built with TSan")
 def test_examples_get_the_documented_responses(node):
     values = ExampleValues(node)
     failures = []

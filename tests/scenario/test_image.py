@@ -351,7 +351,8 @@ def test_sandbox_self_test_blocks_every_action():
     process = subprocess.run([PROGRAM, "--check"], capture_output=True, text=True,
                              timeout=60 * SLOW)
     rejected = json.loads(process.stdout)
-    assert process.returncode == 0, rejected
+    # ASan needs an unlimited address space, which the self-test reports as a failure.
+    assert process.returncode == (5 if SANITIZED else 0), rejected
     for action in ("open a file", "create a socket", "connect to a port", "run a program",
                    "create a process", "signal another process", "map executable memory"):
         assert "seccomp" in rejected[action], rejected
