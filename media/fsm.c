@@ -503,10 +503,18 @@ static const struct builtin_consumer origin_consumer = {
 	.seek_rule = "it works through a queue of uploads and deletions, which has no offsets",
 };
 
+static bool allows_worker(const struct cmd *c)
+{
+	const uint8_t op = c->bytes[0];
+
+	return op == MEDIA_CREATE || op == MEDIA_FINISH || op == MEDIA_DROP;
+}
+
 const struct service_ops media_service = {
 	.type = CMD_MEDIA,
 	.apply = apply_command,
 	.query = execute_query,
+	.allows_worker = allows_worker,
 	.account_erased = on_account_erased,
 	.cost = estimate_cost,
 	.consumer = &origin_consumer,

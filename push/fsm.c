@@ -584,10 +584,16 @@ static const struct builtin_consumer push_consumer = {
 		"it can only skip forward, because a device is never notified of a record twice",
 };
 
+static bool allows_worker(const struct cmd *c)
+{
+	return c->bytes[0] == PUSH_OP_REGISTER;
+}
+
 const struct service_ops push_service = {
 	.type = CMD_PUSH,
 	.apply = apply_command,
 	.query = execute_query,
+	.allows_worker = allows_worker,
 	.consumer = &push_consumer,
 	.record_appended = on_record_appended,
 	.device_removed = remove_endpoint,

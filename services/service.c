@@ -77,6 +77,33 @@ static bool validate_command(const void *services, const uint8_t *cmd, size_t le
 	}
 }
 
+bool service_allows_all(const struct cmd *c)
+{
+	(void)c;
+	return true;
+}
+
+static bool allows_worker(const void *services, const uint8_t *cmd, size_t len)
+{
+	const struct service_ops *service;
+	struct cmd c;
+
+	if (cmd_decode(&c, cmd, len, NULL))
+		return false;
+	switch (c.type) {
+	case CMD_SEND:
+	case CMD_CURSOR:
+	case CMD_DEVICE_REMOVE:
+		return true;
+	case CMD_RETAIN: /* Users can delete their accounts, unless an operator has set a hold. */
+		return c.retain.op == RETAIN_ERASE;
+	default:
+		service = find_service(services, c.type);
+		return service && service->allows_worker && c.bytes_len &&
+		       service->allows_worker(&c);
+	}
+}
+
 static int dispatch_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			    struct result *r, struct err *e)
 {
@@ -174,6 +201,7 @@ const struct fsm_ops services_fsm = {
 	.query = execute_query,
 	.command_level = cmd_feature_level,
 	.validate_query = validate_query,
+	.allows_worker = allows_worker,
 	.query_is_cheap = query_is_cheap,
 	.validate_settings = quota_settings_valid,
 	.retention = &chat_retention,

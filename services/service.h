@@ -30,6 +30,10 @@ struct service_ops {
 		     struct err *e);
 	/* Optional: adjusts the default cost of a command. c->bytes may be malformed. */
 	void (*cost)(const struct cmd *c, struct command_cost *cost);
+	/* Returns true if a worker may propose the command. Allow only what clients can request,
+	 * not the commands of operators or consumers. c->bytes is not empty, but may be malformed.
+	 * If NULL, only nodes may use the service's commands. */
+	bool (*allows_worker)(const struct cmd *c);
 	/* Optional: the service's consumer, for operators (services/audit/consumer_fsm.h). */
 	const struct builtin_consumer *consumer;
 
@@ -41,6 +45,9 @@ struct service_ops {
 	/* Runs after device_removed() has run for each of the account's devices. */
 	void (*account_erased)(struct fsm *m, uint64_t account);
 };
+
+/* Implements service_ops.allows_worker for a service whose commands all come from clients. */
+bool service_allows_all(const struct cmd *c);
 
 /* The state machine for node_env.fsm. Its fsm_arg is a NULL-terminated array of pointers to
  * struct service_ops, which must be the same on every node. */

@@ -147,6 +147,9 @@ struct fsm_ops {
 	uint32_t (*command_level)(unsigned type);
 	/* Returns false to reject a peer's query with ERR_FORMAT. */
 	bool (*validate_query)(const uint8_t *query, size_t len);
+	/* Returns true if a worker may propose this command, which may be malformed. If NULL,
+	 * workers may propose every command of the application. */
+	bool (*allows_worker)(const void *arg, const uint8_t *cmd, size_t len);
 	/* Returns true if queries of this type bypass the shard's read budget. */
 	bool (*query_is_cheap)(unsigned type);
 	/* Returns false if a batch's settings are out of range, which stops the node. */

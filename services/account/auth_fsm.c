@@ -637,6 +637,7 @@ const struct service_ops auth_service = {
 	.type = CMD_AUTH,
 	.apply = apply_command,
 	.query = execute_query,
+	.allows_worker = service_allows_all,
 	.device_removed = on_device_removed,
 	.account_erased = on_account_erased,
 	.cost = estimate_cost,

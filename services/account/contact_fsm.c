@@ -356,6 +356,7 @@ const struct service_ops contact_service = {
 	.type = CMD_CONTACT,
 	.apply = apply_command,
 	.query = execute_query,
+	.allows_worker = service_allows_all,
 	.account_erased = on_account_erased,
 	.cost = estimate_cost,
 };

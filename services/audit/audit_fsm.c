@@ -366,4 +366,14 @@ static int query(struct fsm *m, const struct query *raw, struct result *r, struc
 	return rv;
 }
 
-const struct service_ops audit_service = { .type = CMD_AUDIT, .apply = apply, .query = query };
+static bool allows_worker(const struct cmd *c)
+{
+	return c->bytes[0] == AUDIT_CLOSE;
+}
+
+const struct service_ops audit_service = {
+	.type = CMD_AUDIT,
+	.apply = apply,
+	.query = query,
+	.allows_worker = allows_worker,
+};

@@ -444,9 +444,18 @@ static void estimate_cost(const struct cmd *c, struct command_cost *cost)
 	*cost = (struct command_cost){ 0 };
 }
 
+static bool allows_worker(const struct cmd *c)
+{
+	struct consumer_cmd cmd;
+
+	/* Without an auditor, a commit would move a built-in consumer. */
+	return consumer_cmd_decode(&cmd, c) && cmd.op == CONSUMER_COMMIT && cmd.id.auditor[0];
+}
+
 const struct service_ops consumer_service = {
 	.type = CMD_CONSUMER,
 	.apply = apply_command,
 	.query = execute_query,
+	.allows_worker = allows_worker,
 	.cost = estimate_cost,
 };

@@ -576,10 +576,16 @@ static const struct builtin_consumer fanout_consumer = {
 		     "discard repeated ones",
 };
 
+static bool allows_worker(const struct cmd *c)
+{
+	return chat_op(c) == CHAT_SEND || chat_op(c) == CHAT_CHANGE;
+}
+
 const struct service_ops group_service = {
 	.type = CMD_GROUP,
 	.apply = apply_command,
 	.query = execute_query,
+	.allows_worker = allows_worker,
 	.cost = estimate_cost,
 	.consumer = &fanout_consumer,
 };

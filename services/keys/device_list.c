@@ -498,6 +498,7 @@ const struct service_ops keys_service = {
 	.type = CMD_KEYS,
 	.apply = apply_command,
 	.query = execute_query,
+	.allows_worker = service_allows_all,
 	.device_removed = on_device_removed,
 	.account_erased = on_account_erased,
 };

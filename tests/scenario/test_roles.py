@@ -280,6 +280,13 @@ class PeerConnection:
     def receive(self):
         return self.file.read(struct.unpack("<I", self.file.read(4))[0])
 
+    def propose(self, command):
+        """Proposes a command to shard 0, and returns the error code of the result."""
+        self.send(struct.pack("<BQI", MSG_PROPOSE, 4711, 0) + command)
+        while (message := self.receive())[:9] != struct.pack("<BQ", MSG_RESULT, 4711):
+            pass
+        return struct.unpack_from("<i", message, 9)[0]
+
     def __enter__(self):
         return self
 
@@ -320,14 +327,35 @@ def test_a_worker_cannot_send_raft_messages_or_system_commands(cluster):
         for kind in range(256):
             for body in (b"", bytes(64), b"\xff" * 64):
                 peer.send(bytes([kind]) + body)
-        peer.send(struct.pack("<BQI", MSG_PROPOSE, 4711, 0) +
-                  bytes([SYSTEM_CMD_FEATURE, before["level"]]))
-        while (message := peer.receive())[:9] != struct.pack("<BQ", MSG_RESULT, 4711):
-            pass
-        assert message[9:] == struct.pack("<i", ERR_FORMAT)
+        assert peer.propose(bytes([SYSTEM_CMD_FEATURE, before["level"]])) == ERR_FORMAT
     assert f'type={MSG_RAFT} reason="not allowed from a worker"' in node.process.log
     after = node.admin("feature")
     assert (after["level"], after["epoch"]) == (before["level"], before["epoch"])
+
+
+def test_a_worker_can_propose_only_what_clients_can_request(cluster):
+    cluster.worker("gateway")
+    account = struct.pack("<Q", 1)
+    with PeerConnection(cluster, "worker") as peer:
+        def allowed(command):
+            return peer.propose(command) != ERR_FORMAT
+
+        def allowed_ops(service, arguments=b""):
+            header = bytes([service]) + account + bytes([0, 1 + len(arguments)])
+            return [op for op in range(12) if allowed(header + bytes([op]) + arguments)]
+
+        # The numbers are from services/command.h and services/service.tbl.
+        assert not allowed(b"\x01" + account)                   # add an account
+        assert not allowed(b"\x02" + account)                   # add a device
+        assert not allowed(b"\x14\x07" + account + b"\0")       # release an audit hold
+        assert allowed(b"\x14\x08" + account)                   # delete an account
+        assert allowed_ops(34) == [1, 2]                        # groups: send, change
+        assert allowed_ops(36) == [1]                           # push: register
+        assert allowed_ops(37) == [1, 2, 3]                     # media: create, finish, drop
+        assert allowed_ops(38) == [3]                           # audit: raise the Lamport clock
+        assert allowed_ops(39) == []                            # auditors and the operator log
+        assert allowed_ops(40, b"\1a\1g" + bytes(6)) == [1]     # an auditor's consumer: commit
+        assert allowed_ops(40, b"\0\4push" + bytes(6)) == []    # a built-in consumer
 
 
 @pytest.mark.parametrize("args, message", [
