@@ -59,7 +59,8 @@ uint64_t controller_ineligible_nodes(const struct node *n)
 
 /* The controller postpones steps for these nodes, so that a node in a crash loop receives none.
  * Dry runs must not exclude them: an empty plan means that placement is complete. Nodes that lead a
- * shard are exempt, because the planner would take their leaderships away. */
+ * shard are exempt, because the planner would take their leaderships away. So are replacement
+ * nodes, because it would give their replicas to other nodes. */
 static uint64_t recently_connected_nodes(const struct node *n, uint64_t now_ms)
 {
 	uint64_t recent = 0, id, term;
@@ -72,7 +73,7 @@ static uint64_t recently_connected_nodes(const struct node *n, uint64_t now_ms)
 	}
 	for (uint32_t i = 0; recent && i < node_shard_count(n); i++)
 		recent &= ~(1ull << leader_cache_lookup(n, i, &term));
-	return recent;
+	return recent & ~reconcile_successors(node_table_get(n));
 }
 
 const struct placement_plan *controller_plan(const struct node *n)

@@ -434,6 +434,9 @@ static void remove_surplus(struct planner *p, uint32_t i)
 	/* Prefer the chosen victim, because the loads already assume its removal. */
 	if (k < 0 || !s->replica[k].voter || !may_remove(p, s, id))
 		id = is_move_source(s, id) ? 0 : removable_victim(p, s, 0);
+	/* A departing node must be vacated anyway, so a remaining node cannot take its place. */
+	if (id && is_departing(p, p->victim[i]) && !is_departing(p, id))
+		id = 0;
 	/* If the victim leads and no voter can take over, remove another replica, unless the
 	 * victim's node must be vacated. */
 	if (id && id == s->leader && !choose_next_leader(p, s) && !is_departing(p, id) &&

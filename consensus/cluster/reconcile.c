@@ -76,6 +76,16 @@ unsigned reconcile_factor(const struct node_table *table, unsigned replicas)
 	return replicas ? replicas : 1;
 }
 
+uint64_t reconcile_successors(const struct node_table *table)
+{
+	uint64_t successors = 0;
+
+	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
+		if (table->rows[id].successor)
+			successors |= 1ull << table->rows[id].successor;
+	return successors;
+}
+
 void reconcile_nodes(struct placement_cluster *cluster, const struct node_table *table, uint64_t up,
 		     uint64_t ineligible, unsigned replicas)
 {
@@ -585,11 +595,15 @@ void reconcile_on_step_done(struct reconcile *r, uint32_t round, const struct pl
 void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
 		    const struct node_table *table, uint64_t up, uint64_t ineligible)
 {
+	const uint64_t successors = reconcile_successors(table);
 	unsigned id;
 
+	/* A replacement that has just started may not have reached this node yet. It gets the same
+	 * grace period as a node that has just disconnected, before other nodes take its place. */
 	for (id = 1; id < NODE_ID_LIMIT; id++)
-		if (up >> id & 1)
+		if ((up | (successors & ~r->successors)) >> id & 1)
 			r->up_ms[id] = now_ms;
+	r->successors = successors;
 	if (!is_controller || !table->epoch) {
 		if (r->state != RECONCILE_IDLE || r->plan.n_stuck) {
 			r->plan.n = r->plan.n_stuck = 0;

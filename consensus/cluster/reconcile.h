@@ -89,6 +89,7 @@ struct reconcile {
 	unsigned waiting;	       /* outstanding reports or steps */
 	uint32_t round;		       /* responses from earlier rounds are ignored */
 	uint64_t up_ms[NODE_ID_LIMIT]; /* when each node was last reachable */
+	uint64_t successors;	       /* reconcile_successors() at the previous tick */
 	struct shard_report reports[SHARDS_MAX];
 	struct reconcile_standby standby[SHARDS_MAX];
 	struct move_request requests[SHARDS_MAX];
@@ -132,6 +133,9 @@ bool reconcile_needed(const struct node_table *table);
 
 /* Returns the target number of voters per shard, given the configured value `replicas`. */
 unsigned reconcile_factor(const struct node_table *table, unsigned replicas);
+
+/* Returns the nodes that an operator has named as replacements, one bit per node ID. */
+uint64_t reconcile_successors(const struct node_table *table);
 
 /* Fills in the nodes and the replication factor of `cluster`. Ineligible nodes become draining. */
 void reconcile_nodes(struct placement_cluster *cluster, const struct node_table *table, uint64_t up,

@@ -521,6 +521,12 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 	if (json_object_get(r->in, "successor") &&
 	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &successor))
 		return false;
+	if (successor && (successor == id || t->rows[successor].state != NODE_STATE_ACTIVE)) {
+		admin_fail(r, "bad-request",
+			   "node %u cannot replace node %u: it must be another active node",
+			   (unsigned)successor, row->id);
+		return false;
+	}
 	row->successor = (uint8_t)successor;
 	return read_text_field(r, "rack", row->rack, sizeof row->rack, node_rack_valid);
 }

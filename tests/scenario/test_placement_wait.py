@@ -85,3 +85,26 @@ def test_replace_with_waits_for_the_replacement(settled):
     until(lambda: 4 in rows(one), "node 4 in the node table")
     run_while_starting(one, settled.joining_node(4), 4, "replace", 2, "--with", 4)
     assert [rows(one)[n]["replicas"] for n in (2, 4)] == [0, SHARDS]
+
+
+def test_replace_with_prefers_the_new_node_to_a_spare():
+    with Cluster(3, ["placement.automatic=no"], shards=SHARDS) as cluster:
+        cluster.wait_balanced()
+        one = cluster.nodes[1]
+        until(lambda: sum(bool(n["disk"]) for n in rows(one).values()) == 3, "registered nodes")
+        for node_id in (4, 5):
+            ctl(one, "node", "add", node_id, "--addr", cluster.peer_address(node_id))
+        spare = cluster.joining_node(4).start()
+        until(lambda: spare.admin("status")["uptime_s"] > MIN_UPTIME_S + 1, "an eligible spare")
+        run_while_starting(one, cluster.joining_node(5), 5, "replace", 2, "--with", 5)
+        assert [rows(one)[n]["replicas"] for n in (2, 4, 5)] == [0, 0, SHARDS]
+
+
+def test_invalid_replacement_fails_without_waiting(settled):
+    one = settled.nodes[1]
+    ctl(one, "node", "add", 4, "--addr", settled.peer_address(4))
+    until(lambda: 4 in rows(one), "node 4 in the node table")
+    ctl(one, "node", "replace", 9, "--with", 4, "--wait", status=1)
+    ctl(one, "node", "cordon", 4)
+    until(lambda: rows(one)[4]["state"] == "cordoned", "node 4 to be cordoned")
+    ctl(one, "node", "replace", 2, "--with", 4, "--wait", status=1)

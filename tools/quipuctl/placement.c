@@ -230,6 +230,25 @@ static int set_node_state(struct ctl *c, uint64_t id, const char *state, uint64_
 	return c->dry_run ? ctl_dry_run(c, o) : submit_change(c, o, message, id);
 }
 
+/* While the replacement is down, the replicas would go to other nodes. A dry run comes first, so
+ * that an invalid request fails instead of waiting. */
+static int wait_for_replacement(struct ctl *c, uint64_t id, uint64_t successor)
+{
+	json_t *request, *plan;
+	bool down;
+	int rv = query_node_down(c, successor, &down);
+
+	if (rv || !down)
+		return rv;
+	request = build_node_request("plan", id, "gone");
+	json_object_set_new(request, "successor", json_integer((json_int_t)successor));
+	rv = ctl_call(c, request, &plan);
+	if (rv)
+		return rv;
+	json_decref(plan);
+	return wait_until_up(c, successor);
+}
+
 int ctl_node_replace(struct ctl *c)
 {
 	uint64_t id, successor;
@@ -242,9 +261,7 @@ int ctl_node_replace(struct ctl *c)
 	if (c->with) {
 		if (!ctl_parse_number("--with", c->with, 1, NODE_ID_MAX, &successor))
 			return CTL_USAGE;
-		/* While the replacement is down, the replicas would go to other nodes. */
-		rv = c->wait && !c->dry_run && successor != id ? wait_until_up(c, successor) :
-								 CTL_OK;
+		rv = c->wait && !c->dry_run ? wait_for_replacement(c, id, successor) : CTL_OK;
 		if (!rv)
 			rv = query_node_down(c, id, &down);
 		if (rv)

@@ -590,6 +590,27 @@ static void test_irreplaceable_replica_is_reported_as_stuck(void **state)
 	assert_int_equal(placement_count_leaders(&fx.cluster, 3), 0);
 }
 
+static void test_unreachable_node_is_not_removed_instead_of_a_leaving_one(void **state)
+{
+	static struct fixture fx;
+	struct placement_plan p;
+
+	(void)state;
+	init_three_nodes(&fx, 1);
+	fx.cluster.factor = 2;
+	fx.cluster.node[2].state = NODE_STATE_LEAVING;
+	fx.cluster.node[3].up = false;
+	placement_plan(&fx.cluster, &placement_default_limits, &p);
+	assert_int_equal(p.n, 0);
+	assert_int_equal(p.n_stuck, 1);
+
+	fx.cluster.node[3].up = true;
+	placement_plan(&fx.cluster, &placement_default_limits, &p);
+	assert_int_equal(p.n, 1);
+	assert_int_equal(p.step[0].op, PLACEMENT_REMOVE);
+	assert_int_equal(p.step[0].node, 2);
+}
+
 static const struct placement_step *step_of(const struct placement_plan *p, uint32_t shard)
 {
 	unsigned i;
@@ -718,6 +739,7 @@ int main(void)
 		cmocka_unit_test(test_draining_node_loses_leaderships),
 		cmocka_unit_test(test_replacement_is_added_before_removal),
 		cmocka_unit_test(test_irreplaceable_replica_is_reported_as_stuck),
+		cmocka_unit_test(test_unreachable_node_is_not_removed_instead_of_a_leaving_one),
 		cmocka_unit_test(test_requested_move_is_carried_out),
 		cmocka_unit_test(test_rack_diversity_outranks_balance),
 		cmocka_unit_test(test_cluster_grows_to_three_nodes_and_shrinks),
