@@ -211,6 +211,30 @@ static int walk_database(MDB_txn *txn, MDB_dbi dbi, const void *key, size_t klen
 	return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
+struct free_list_check {
+	size_t last_page;
+	bool valid;
+};
+
+/* A row of the free list maps a transaction ID to a count, followed by that many page numbers. It
+ * may have unused space at its end. Pages 0 and 1 are the meta pages. */
+static bool check_free_list_row(void *arg, const void *key, size_t klen, const void *val,
+				size_t vlen)
+{
+	struct free_list_check *check = arg;
+	size_t count = 0, page;
+
+	(void)key, (void)klen;
+	if (vlen >= sizeof count)
+		memcpy(&count, val, sizeof count);
+	check->valid = count < vlen / sizeof page;
+	for (size_t i = 1; check->valid && i <= count; i++) {
+		memcpy(&page, (const char *)val + i * sizeof page, sizeof page);
+		check->valid = page >= 2 && page <= check->last_page;
+	}
+	return check->valid;
+}
+
 /* Reads the pages that a write could otherwise be the first to use: the free list, and all pages
  * of a short file. A short file alone does not prove corruption, because LMDB need not write
  * trailing pages that are free. */
@@ -218,10 +242,15 @@ static int check_pages(struct kv *kv, uint64_t file_bytes)
 {
 	MDB_envinfo info;
 	MDB_stat stat;
-	int rc = walk_database(kv->read, FREE_LIST_DBI, NULL, 0, NULL, NULL);
+	struct free_list_check check = { .valid = true };
+	int rc;
 
 	mdb_env_info(kv->env, &info);
 	mdb_env_stat(kv->env, &stat);
+	check.last_page = info.me_last_pgno;
+	rc = walk_database(kv->read, FREE_LIST_DBI, NULL, 0, check_free_list_row, &check);
+	if (!check.valid)
+		return MDB_CORRUPTED;
 	if (info.me_last_pgno < file_bytes / stat.ms_psize)
 		return rc;
 	if (info.me_last_pgno > (2 * file_bytes + UNWRITTEN_MAX) / stat.ms_psize)

@@ -267,6 +267,66 @@ static void test_write_that_meets_corruption_is_not_repeated(void **state)
 	assert_true(crashed && failed);
 }
 
+static uint64_t read_number(size_t offset, size_t bytes)
+{
+	uint64_t n = 0;
+
+	memcpy(&n, intact.data + offset, bytes);
+	return n;
+}
+
+static void test_free_list_with_a_wrong_count_or_page_number_is_reported(void **state)
+{
+	/* Offsets in a meta page, a leaf page and a row with an 8-byte key. */
+	enum { FREE_LIST_ROOT = 80, TRANSACTION_ID = 144, FIRST_ROW = 16, VALUE = 16 };
+	static const unsigned damaged_bytes[] = { 1, 7, 8 + 2, 8 + 4, 8 + 7 };
+	size_t meta = read_number(TRANSACTION_ID, 8) > read_number(PAGE + TRANSACTION_ID, 8) ? 0 :
+											       PAGE;
+	size_t leaf = read_number(meta + FREE_LIST_ROOT, 8) * PAGE;
+	uint8_t *list = intact.data + leaf + read_number(leaf + FIRST_ROW, 2) + VALUE;
+
+	(void)state;
+	for (size_t i = 0; i < sizeof damaged_bytes / sizeof damaged_bytes[0]; i++) {
+		struct err e = { 0 };
+		struct kv *kv;
+
+		list[damaged_bytes[i]] ^= 1;
+		write_file(intact.data, intact.len);
+		list[damaged_bytes[i]] ^= 1;
+		assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), ERR_CORRUPT);
+	}
+}
+
+/* Large deletions produce free lists that span several rows and overflow pages. */
+static void test_free_list_of_an_intact_file_is_accepted(void **state)
+{
+	static const uint8_t value[5 * PAGE];
+	struct err e = { 0 };
+	struct rand r;
+	struct kv *kv;
+	uint8_t key[8];
+
+	(void)state;
+	rand_seeded(&r, 3);
+	write_file(intact.data, intact.len);
+	for (unsigned commit = 0; commit < 60; commit++) {
+		bool deleting = rand_below(&r, 2);
+
+		assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), 0);
+		assert_int_equal(kv_lmdb.begin(kv, &e), 0);
+		for (unsigned row = 1u << rand_below(&r, 10); row; row--) {
+			make_key(key, row);
+			assert_int_equal(
+				kv_lmdb.put(kv, key, 8, value, rand_below(&r, sizeof value), &e),
+				0);
+			if (deleting)
+				assert_int_equal(kv_lmdb.del(kv, key, 8, &e), 0);
+		}
+		assert_int_equal(kv_lmdb.commit(kv, &e), 0);
+		kv_lmdb.close(kv);
+	}
+}
+
 /* This raises the same signal as an unreadable sector. */
 static void test_truncation_of_an_open_file_is_reported(void **state)
 {
@@ -318,6 +378,8 @@ int main(void)
 		cmocka_unit_test(test_page_with_random_rows_is_reported),
 		cmocka_unit_test(test_damaged_page_header_does_not_crash_a_reader),
 		cmocka_unit_test(test_write_that_meets_corruption_is_not_repeated),
+		cmocka_unit_test(test_free_list_with_a_wrong_count_or_page_number_is_reported),
+		cmocka_unit_test(test_free_list_of_an_intact_file_is_accepted),
 		cmocka_unit_test(test_truncation_of_an_open_file_is_reported),
 		cmocka_unit_test(test_fault_in_a_callback_still_terminates_the_process),
 	};
