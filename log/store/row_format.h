@@ -31,4 +31,9 @@ static inline bool row_is_local(uint8_t table)
 	return table == T_STORE_SEGMENT || table == T_STORE_PENDING_DELETE;
 }
 
+static inline bool row_is_in_digest(uint8_t table)
+{
+	return table != T_STORE_META && !row_is_local(table);
+}
+
 #endif

@@ -192,6 +192,8 @@ struct export_state {
 	struct open_segment open;
 	struct disk_file *file;
 	struct buf out;
+	uint64_t digest; /* Of the rows that were visited. */
+	uint64_t trim;	 /* Offset of the first retained record. */
 	bool has_meta;
 	int rv;
 	struct err *e;
@@ -243,7 +245,11 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 		export_segment(x, k, v);
 	} else if (k[0] == T_STORE_PENDING_DELETE) {
 		return true; /* Pending deletes concern only this replica's files. */
+	} else if (k[0] == T_STORE_LOG_START && klen == 5 && !memcmp(k + 1, "trim", 4)) {
+		x->trim = get_u64(v);
 	}
+	if (row_is_in_digest(k[0]))
+		x->digest += get_u64(v + vlen - 8);
 	buf_u32(&x->out, (uint32_t)klen);
 	buf_u32(&x->out, (uint32_t)vlen);
 	buf_put(&x->out, k, klen);
@@ -325,6 +331,11 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 		rv = x.rv;
 	if (!rv)
 		rv = export_flush(&x);
+	/* A damaged page can hide rows, although all remaining rows have valid checksums. */
+	if (!rv && x.digest != x.meta->meta.digest)
+		rv = err_set(e, ERR_CORRUPT,
+			     "cannot export a snapshot: the rows do not match the checkpoint's "
+			     "digest");
 	if (!rv && (!x.has_meta || !x.meta->meta.applied_index))
 		rv = err_set(e, ERR_NOT_FOUND,
 			     "cannot export a snapshot: the shard has no checkpoint yet");
@@ -343,7 +354,8 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 		m->digest = sm->digest;
 		rv = export_chains(&x, generation);
 	}
-	if (!rv && !manifest_is_consistent(m))
+	/* The digest excludes the segment rows. Only `trim` reveals that the first is missing. */
+	if (!rv && (!manifest_is_consistent(m) || m->base > x.trim))
 		rv = err_set(e, ERR_CORRUPT,
 			     "cannot export a snapshot: the segment list is inconsistent");
 	if (x.file)

@@ -22,7 +22,8 @@ struct edit {
 	struct buf in_buf, out;
 	uint8_t *meta; /* The new metadata row, without its checksum. */
 	uint32_t meta_len;
-	uint64_t digest, rows;
+	uint64_t in_digest, in_rows; /* Of the input. */
+	uint64_t digest, rows;	     /* Of the output. */
 };
 
 static int flush_output(struct edit *x, struct err *e)
@@ -44,12 +45,6 @@ static void put_row(struct edit *x, const uint8_t *key, uint32_t klen, const uin
 	buf_put(&x->out, val, vlen);
 	buf_u64(&x->out, checksum);
 	x->rows++;
-}
-
-/* The digest excludes the metadata row and replica-local tables. */
-static bool table_in_digest(uint8_t table)
-{
-	return table != T_STORE_META && table != T_STORE_SEGMENT && table != T_STORE_PENDING_DELETE;
 }
 
 static const struct snap_put *find_replacement(const struct edit *x, const uint8_t *key,
@@ -74,6 +69,8 @@ static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen, struct e
 
 	if (x->meta || old_conf_len > vlen - META_DIGEST - 8)
 		return err_set(e, ERR_CORRUPT, "the snapshot's metadata row is corrupt");
+	if (get_u64(val + META_DIGEST) != x->m->digest)
+		return err_set(e, ERR_CORRUPT, "the snapshot's digest does not match its manifest");
 	prefix_len = vlen - old_conf_len;
 	x->meta_len = prefix_len + edits->conf_len;
 	x->meta = xmalloc(x->meta_len);
@@ -91,6 +88,9 @@ static int edit_row(struct edit *x, const uint8_t *key, uint32_t klen, const uin
 
 	if (get_u64(val + vlen) != checksum)
 		return err_set(e, ERR_CORRUPT, "a snapshot row is corrupt");
+	x->in_rows++;
+	if (row_is_in_digest(key[0]))
+		x->in_digest += checksum;
 	if (key[0] == T_STORE_META)
 		return edit_meta(x, val, vlen, e);
 	if (!x->meta)
@@ -99,7 +99,7 @@ static int edit_row(struct edit *x, const uint8_t *key, uint32_t klen, const uin
 	if (find_replacement(x, key, klen) ||
 	    (x->edits->drop && x->edits->drop(key[0], key + 1, klen - 1)))
 		return 0;
-	if (table_in_digest(key[0]))
+	if (row_is_in_digest(key[0]))
 		x->digest += checksum;
 	put_row(x, key, klen, val, vlen, checksum);
 	return 0;
@@ -169,7 +169,7 @@ static int finish_output(struct edit *x, struct err *e)
 
 		key[0] = p->table;
 		memcpy(key + 1, p->key, p->klen);
-		if (table_in_digest(p->table))
+		if (row_is_in_digest(p->table))
 			x->digest += checksum;
 		put_row(x, key, 1 + p->klen, p->val, p->vlen, checksum);
 	}
@@ -216,6 +216,9 @@ int snap_edit_rows(struct disk *disk, struct snap_manifest *m, uint32_t generati
 		rv = edit_all(&x, e);
 	if (!rv && !x.meta)
 		rv = err_set(e, ERR_CORRUPT, "%s: the metadata row is missing", in);
+	/* The output gets a new digest, which would conceal a missing row from later checks. */
+	if (!rv && (x.in_digest != m->digest || x.in_rows != m->rows))
+		rv = err_set(e, ERR_CORRUPT, "%s: the rows do not match the snapshot manifest", in);
 	if (!rv)
 		rv = finish_output(&x, e);
 	if (x.in)

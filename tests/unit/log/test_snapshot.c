@@ -7,6 +7,7 @@
 #include "consensus/replica/restore.h"
 #include "log/journal/journal.h"
 #include "log/store/snapshot.h"
+#include "log/store/store_impl.h"
 #include "tests/lib/disk_fixture.h"
 #include "tests/lib/kv_mem.h"
 
@@ -325,6 +326,60 @@ static void test_export_requires_a_checkpoint(void **state)
 	append(fx.s, 2);
 	assert_int_equal(snap_export(fx.s, &m, &e), ERR_NOT_FOUND);
 	store_close(fx.s);
+	fixture_free(&fx);
+}
+
+static void test_export_detects_a_missing_row(void **state)
+{
+	static const struct {
+		uint8_t key[9], len;
+	} rows[] = { { { 1, 2 }, 9 }, { { T_STORE_SEGMENT }, 9 }, { "\0meta", 5 } };
+	struct snap_manifest m;
+	struct fixture fx;
+	struct err e;
+
+	(void)state;
+	for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+		fixture_init(&fx);
+		populate_store(&fx, 12);
+		assert_int_equal(kv_mem.begin(fx.s->kv, &e), 0);
+		assert_int_equal(kv_mem.del(fx.s->kv, rows[i].key, rows[i].len, &e), 0);
+		assert_int_equal(kv_mem.commit(fx.s->kv, &e), 0);
+		kv_mem.renew(fx.s->kv);
+		assert_int_equal(snap_export(fx.s, &m, &e), ERR_CORRUPT);
+		store_close(fx.s);
+		fixture_free(&fx);
+	}
+}
+
+static bool measure_row(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
+{
+	(void)key;
+	(void)val;
+	*(size_t *)arg = 8 + klen + vlen;
+	return true;
+}
+
+static void test_edit_does_not_conceal_a_missing_row(void **state)
+{
+	const struct snap_edit edit = { .conf = "new", .conf_len = 3 };
+	struct snap_manifest m;
+	struct fixture fx;
+	size_t last_row = 0;
+	struct err e;
+
+	(void)state;
+	fixture_init(&fx);
+	populate_store(&fx, 12);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
+	assert_int_equal(kv_mem.walk_all(fx.s->kv, measure_row, &last_row, &e), 0);
+	m.rows--;
+	m.rows_bytes -= last_row;
+	copy(&fx, "shards/0005-1/rows.snap", "shards/0005-1/input", m.rows_bytes);
+	assert_int_equal(snap_edit_rows(fx.d.disk, &m, 1, "input", &edit, &e), ERR_CORRUPT);
+	assert_non_null(strstr(e.msg, "the rows do not match"));
+	store_close(fx.s);
+	snap_release(&m);
 	fixture_free(&fx);
 }
 
@@ -739,6 +794,8 @@ int main(void)
 		cmocka_unit_test(test_exported_snapshot_opens_as_identical_store),
 		cmocka_unit_test(test_trimmed_snapshot_is_verified_from_first_segment_header),
 		cmocka_unit_test(test_export_requires_a_checkpoint),
+		cmocka_unit_test(test_export_detects_a_missing_row),
+		cmocka_unit_test(test_edit_does_not_conceal_a_missing_row),
 		cmocka_unit_test(test_corruption_is_detected_throughout_the_files),
 		cmocka_unit_test(test_verification_deletes_all_corrupt_segments),
 		cmocka_unit_test(test_mismatched_manifest_is_rejected),
