@@ -417,3 +417,10 @@ def test_restore_rejects_a_mismatched_configuration(backed_up, tmp_path):
         assert result.returncode == 1 and reason in result.stderr, result.stderr
     result = quipuctl("--from", dest, "--data", tmp_path / "data", "--epoch", 70000, "restore")
     assert result.returncode == 0
+
+
+def test_data_option_overrides_the_configuration(backed_up, tmp_path):
+    _, dest, *_ = backed_up
+    path = config(tmp_path / "n.ini", [f"node.data={tmp_path}/configured"])
+    restore(dest, "--config", path, "--data", tmp_path / "given")
+    assert (tmp_path / "given/node.meta").exists() and not (tmp_path / "configured").exists()

@@ -21,6 +21,7 @@ static int add_socket(void *settings, const char *path, struct err *e)
 	if (c->n_sockets == NODE_ID_MAX)
 		return err_set(e, ERR_INVALID, "at most %d nodes can be given", NODE_ID_MAX);
 	c->sockets[c->n_sockets++] = xstrdup(path);
+	c->socket_given = true;
 	return 0;
 }
 
@@ -177,7 +178,7 @@ static const struct cli_option options[] = {
 	  CLI_NUMBER(struct ctl, rate_mib, 0, 100000) },
 	{ "config", 0, "FILE",
 	  "Configuration of the node to restore (default: a single node in the --data "
-	  "directory).",
+	  "directory). --data overrides its node.data.",
 	  CLI_STRING(struct ctl, config), .id = "restore-config" },
 	{ "config", 0, "FILE",
 	  "Node configuration from which to read the cluster name and journal size.",

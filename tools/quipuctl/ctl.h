@@ -49,6 +49,7 @@ struct ctl {
 	int n_args;
 	char *sockets[NODE_ID_MAX]; /* admin socket paths, from --data and --socket */
 	unsigned n_sockets;
+	bool socket_given;	      /* `sockets` comes from the command line */
 	const char *socket;	      /* sockets[0]; NULL with a context */
 	json_t *context;	      /* the selected context (remote/context.h), or NULL */
 	struct admin_cluster cluster; /* use ctl_cluster() */

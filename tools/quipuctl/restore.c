@@ -52,7 +52,7 @@ static int load_config(struct restore_job *r, struct err *e)
 	unsigned i;
 	int rv = conf_load(c, r->c->config, e);
 
-	if (!rv && !r->c->config) {
+	if (!rv && (!r->c->config || r->c->socket_given)) {
 		char *slash;
 
 		snprintf(c->node.data, sizeof c->node.data, "%s", r->c->socket);
