@@ -7,6 +7,7 @@
 #include "base/os/file.h"
 #include "log/segment/frame.h"
 #include "tools/lib/audit/reader.h"
+#include "tools/lib/backup/catalog.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -58,9 +59,13 @@ static int open_source(struct source **source, const uint8_t *data, size_t size,
 	static bool created;
 
 	if (!created) {
+		json_t *o = json_loads(catalog, 0, NULL);
+
 		AN(mkdtemp(dir));
 		AZ(atexit(remove_dir));
-		write_file("backup.json", catalog, strlen(catalog));
+		backup_set_checksum(o);
+		AZ(json_dump_file(o, path_of("backup.json"), 0));
+		json_decref(o);
 		created = true;
 	}
 	if (size >= 5 && !memcmp(data, "QUIPU", 5)) {

@@ -17,6 +17,8 @@ static void parse_catalog(const uint8_t *data, size_t size)
 
 	if (backup_parse(data, size, &catalog, NULL))
 		return;
+	backup_set_checksum(catalog);
+	AN(backup_checksum_matches(catalog));
 	json_array_foreach(json_object_get(catalog, "shard"), i, shard) {
 		json_array_foreach(json_object_get(shard, "files"), k, entry) {
 			const char *path = backup_entry_path(entry);

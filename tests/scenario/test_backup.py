@@ -17,6 +17,7 @@ import pytest
 
 from lib.testenv import BUILD, WAIT_S
 from lib.device import device_of, new_accounts
+from lib.forgery import write_catalog
 from lib.server import Admin, AdminError, Cluster, Node, Process, until
 from test_cluster import Sender
 
@@ -174,7 +175,7 @@ def test_invalid_backup_json_is_rejected(backed_up, tmp_path):
     def assert_rejected(change, reason):
         info = json.loads(text)
         change(info)
-        (copy / "backup.json").write_text(json.dumps(info))
+        write_catalog(copy, info)
         for result in (quipuctl("backup", "verify", copy),
                        quipuctl("--from", copy, "--data", tmp_path / "data", "restore")):
             assert result.returncode == 1 and reason in result.stderr, result.stderr
@@ -196,6 +197,17 @@ def test_invalid_backup_json_is_rejected(backed_up, tmp_path):
     assert quipuctl("backup", "verify", copy).returncode == 1
 
 
+def test_changed_field_of_the_catalog_is_detected(backed_up, tmp_path):
+    copy = shutil.copytree(backed_up[1], tmp_path / "copy")
+    info = json.loads((copy / "backup.json").read_text())
+    for change in ({"cluster_id": "00" * 16}, {"epoch": 3}, {"level": 3}, {"begun_ms": 1},
+                   {"checksum": None}, {"shard": [s | {"index": 1} for s in info["shard"]]}):
+        (copy / "backup.json").write_text(json.dumps(info | change))
+        for result in (quipuctl("backup", "verify", copy),
+                       quipuctl("restore", "--from", copy, "--data", tmp_path / "data")):
+            assert result.returncode == 1 and "backup.json is corrupt" in result.stderr, change
+
+
 def test_backup_rejects_invalid_destinations(backed_up, tmp_path):
     cluster, dest, *_ = backed_up
     assert quipuctl("backup").returncode == 2
@@ -204,12 +216,12 @@ def test_backup_rejects_invalid_destinations(backed_up, tmp_path):
     other.mkdir()
     info = json.loads((dest / "backup.json").read_text())
     info["cluster_id"] = "00" * 16
-    (other / "backup.json").write_text(json.dumps(info))
+    write_catalog(other, info)
     data = ["--data", cluster.any().data]
     result = quipuctl(*data, "--to", other, "backup")
     assert result.returncode == 1 and "another cluster" in result.stderr
     info["format"] = 99
-    (other / "backup.json").write_text(json.dumps(info))
+    write_catalog(other, info)
     result = quipuctl(*data, "--to", other, "backup")
     assert result.returncode == 1 and "format 99" in result.stderr
 

@@ -370,8 +370,10 @@ static int commit_catalog(struct backup_job *job, uint64_t begun_ms, struct err 
 			  (json_int_t)ctl_uint(job->cluster, "epoch"), "begun_ms",
 			  (json_int_t)begun_ms, "ended_ms", (json_int_t)clock_wall_ms(&clock_real),
 			  "bytes", (json_int_t)job->bytes, "shard", job->shards);
-	int rv = backup_update_commit(job->store, o, e);
+	int rv;
 
+	backup_set_checksum(o);
+	rv = backup_update_commit(job->store, o, e);
 	json_decref(o);
 	return rv;
 }

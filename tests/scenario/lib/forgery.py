@@ -73,6 +73,14 @@ class Log:
 
 # ---- Backups (docs/reference/disk-format.md)
 
+def write_catalog(directory, catalog):
+    """Writes backup.json with a valid checksum."""
+    fields = {name: value for name, value in catalog.items() if name != "checksum"}
+    text = json.dumps(fields, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
+    fields["checksum"] = sha256(text.encode()).hex()
+    (directory / "backup.json").write_text(json.dumps(fields))
+
+
 class BackupLog(Log):
     """A shard of a backup directory, which save() rewrites in place."""
 
@@ -242,7 +250,7 @@ class BackupLog(Log):
                 self.entry["files"].append({"file": number, "path": path, "bytes": len(data),
                                             "sha256": sha256(data).hex()})
         self.catalog["bytes"] = sum(f["bytes"] for s in self.catalog["shard"] for f in s["files"])
-        (self.directory / "backup.json").write_text(json.dumps(self.catalog))
+        write_catalog(self.directory, self.catalog)
 
 
 # ---- Export bundles (docs/reference/audit-files.md)

@@ -40,6 +40,7 @@ static void test_files_of_the_golden_catalog_are_found_by_number(void **state)
 
 	(void)state;
 	assert_int_equal(backup_parse(text, n, &o, NULL), 0);
+	assert_true(backup_checksum_matches(o));
 	s = json_array_get(json_object_get(o, "shard"), 1);
 	assert_string_equal(backup_entry_path(backup_file(s, 3)),
 			    "0001/seg/000000000000001e.1.40.open.seg");

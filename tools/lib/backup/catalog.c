@@ -1,11 +1,14 @@
 /* Names the files of a backup, and parses and validates its catalog. */
 #include "tools/lib/backup/catalog.h"
 #include "base/codec/big_endian.h"
+#include "base/codec/hex.h"
+#include "base/crypto/hash.h"
 #include "consensus/cmd.h"
 #include "tools/lib/backup/cipher.h"
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* ---- File names -------------------------------------------------------------------------- */
@@ -145,6 +148,29 @@ int backup_parse(const void *p, size_t n, json_t **out, struct err *e)
 	else
 		*out = o;
 	return rv;
+}
+
+void backup_set_checksum(json_t *catalog)
+{
+	uint8_t sum[SHA256_LEN];
+	char hex[BACKUP_SHA], *text;
+
+	json_object_del(catalog, "checksum");
+	text = json_dumps(catalog, JSON_COMPACT | JSON_SORT_KEYS);
+	sha256(text, strlen(text), sum);
+	free(text);
+	json_object_set_new(catalog, "checksum", json_string(hex_encode(hex, sum, sizeof sum)));
+}
+
+bool backup_checksum_matches(json_t *catalog)
+{
+	json_t *expected = json_copy(catalog);
+	bool matches;
+
+	backup_set_checksum(expected);
+	matches = json_equal(expected, catalog);
+	json_decref(expected);
+	return matches;
 }
 
 const json_t *backup_file(const json_t *shard, uint32_t file)

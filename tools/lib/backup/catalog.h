@@ -28,6 +28,10 @@ bool backup_is_snapshot_file(const char *path);
  * ERR_FORMAT, ERR_VERSION, or ERR_PERM if the catalog is encrypted. */
 int backup_parse(const void *p, size_t n, json_t **out, struct err *e);
 
+/* Set and check the field "checksum", which covers all other fields of a catalog. */
+void backup_set_checksum(json_t *catalog);
+bool backup_checksum_matches(json_t *catalog);
+
 /* Returns the entry for file number `file` (borrowed), or NULL. `shard` is an element of the
  * catalog's "shard" array. */
 const json_t *backup_file(const json_t *shard, uint32_t file);

@@ -216,6 +216,13 @@ int backup_load(struct backup_store *s, json_t **out, struct err *e)
 				     "%s is encrypted: give its key with --encryption-key",
 				     s->backend->name) :
 			     err_wrap(e, "%s/" BACKUP_JSON, s->backend->name);
+	if (!rv && !backup_checksum_matches(*out)) {
+		rv = err_set(e, ERR_FORMAT,
+			     "%s/" BACKUP_JSON " is corrupt: its checksum is wrong or missing",
+			     s->backend->name);
+		json_decref(*out);
+		*out = NULL;
+	}
 	buf_release(&text);
 	return rv;
 }

@@ -77,7 +77,7 @@ int backup_put(struct backup_store *s, const char *path, const struct buf *conte
 	       char sha[BACKUP_SHA], struct err *e);
 
 /* Makes `catalog` the current backup, after checking that it is valid, that its files exist and
- * that it agrees with its manifests. */
+ * that it agrees with its manifests. The caller must have called backup_set_checksum(). */
 int backup_update_commit(struct backup_store *s, const json_t *catalog, struct err *e);
 
 /* After a commit, deletes the files of earlier and interrupted backups. Keeps unrelated files. */
