@@ -433,6 +433,14 @@ int frame_unpack(const struct frame *f, const uint8_t *p, struct buf *raw)
 	return 0;
 }
 
+bool frame_verify_padding(const struct frame *f, const uint8_t *p)
+{
+	for (uint32_t i = FRAME_HEADER + f->stored_len; i < f->length; i++)
+		if (p[i])
+			return false;
+	return true;
+}
+
 bool frame_verify_chain(const uint8_t *header, const uint8_t chain[SHA256_LEN])
 {
 	struct hash_part chain_input[] = { { chain, 32 }, { header + 32, 88 } };

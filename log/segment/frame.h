@@ -68,6 +68,9 @@ int frame_unpack(const struct frame *f, const uint8_t *p, struct buf *raw);
 /* Returns true if the frame's chain hash is correct, given the previous one in `chain`. */
 bool frame_verify_chain(const uint8_t *header, const uint8_t chain[SHA256_LEN]);
 
+/* Returns true if the padding of the frame at `p`, which no checksum covers, is zero. */
+bool frame_verify_padding(const struct frame *f, const uint8_t *p);
+
 /* Iterates over the records of an uncompressed body. The records point into the body. */
 struct frame_iter {
 	const struct frame *f;

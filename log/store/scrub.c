@@ -202,10 +202,8 @@ static int verify_frame(struct scrub *sc, const struct frame *f, const uint8_t *
 			"frame",
 			e);
 	/* Readers ignore the padding, but replicas and backups are compared byte by byte. */
-	for (i = FRAME_HEADER + f->stored_len; i < f->length; i++)
-		if (header[i])
-			return corruption_error(sc, sc->path, off,
-						"the frame's padding is not zero", e);
+	if (!frame_verify_padding(f, header))
+		return corruption_error(sc, sc->path, off, "the frame's padding is not zero", e);
 	if (f->count > sc->cap) {
 		sc->cap = f->count;
 		sc->recs = xrealloc(sc->recs, sc->cap * sizeof *sc->recs);

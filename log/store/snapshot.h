@@ -8,6 +8,7 @@
 #define QUIPU_LOG_STORE_SNAPSHOT_H
 
 #include "base/buf.h"
+#include "log/segment/frame.h"
 #include "log/store/store.h"
 
 #define SNAP_SEGMENTS_MAX 65536	   /* 4 TiB at the default segment size. */
@@ -80,6 +81,23 @@ struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, vo
 				  const struct snap_manifest *m, uint32_t generation);
 int snap_check_step(struct snap_check *c, bool *done, struct err *e);
 void snap_check_free(struct snap_check *c);
+
+/* The input of snap_verify_file(). Use the same one for all files of a snapshot. */
+struct snap_stream {
+	/* Reads exactly the next n bytes of the file. Returns 0 or an error code. */
+	int (*read)(void *arg, void *p, size_t n, struct err *e);
+	/* Optional. Receives each row that has a valid checksum. */
+	void (*on_row)(void *arg, unsigned table, const void *key, unsigned klen, const void *val,
+		       uint32_t vlen);
+	void *arg;
+	struct frontier tree; /* Initially zero. Links a verified segment to the next one. */
+};
+
+/* Applies the checks of snap_check_step() to one file, which is read sequentially, and writes
+ * nothing. Files may be skipped or repeated. An index file is not read, because it can be rebuilt.
+ * Blocks. Returns 0, ERR_CORRUPT or the error of read(). */
+int snap_verify_file(const struct snap_manifest *m, uint32_t file, struct snap_stream *stream,
+		     struct err *e);
 
 /* ---- Editing a snapshot for restore into another cluster --------------------------------- */
 

@@ -5,10 +5,13 @@
  * metadata row are compared with the manifest, and the directory is synced.
  *
  * The hashes of trimmed records come from the first segment's header, and the final comparison
- * verifies them. */
+ * verifies them.
+ *
+ * Backups run the same checks on one file at a time, without importing it. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "log/segment/frame_reader.h"
 #include "log/store/snapshot_impl.h"
 
 #include <inttypes.h>
@@ -25,8 +28,9 @@ struct snap_check {
 	const struct kv_ops *kv_ops;
 	void *kv_arg;
 	const struct snap_manifest *m;
-	struct store *s;    /* Accumulates the Merkle tree of the verified segments. */
-	struct store *meta; /* Holds the decoded metadata row. */
+	struct snap_stream *stream; /* Set if a file is only verified. */
+	struct store *s;	    /* Accumulates the Merkle tree of the verified segments. */
+	struct store *meta;	    /* Holds the decoded metadata row. */
 	struct open_segment open;
 	uint32_t segment;	/* The next segment to verify. */
 	struct err first_error; /* The error for the first corrupt segment. */
@@ -92,10 +96,9 @@ void snap_check_free(struct snap_check *c)
 /* ---- Segments ---------------------------------------------------------------------------- */
 
 /* Re-encodes a frame's records to obtain their leaf hashes, and checks its Merkle root. */
-static int check_frame(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
-		       struct err *e)
+static int check_frame(struct snap_check *c, const struct frame *f, uint32_t off,
+		       const struct buf *raw, struct err *e)
 {
-	struct snap_check *c = arg;
 	struct frame_iter it;
 	uint8_t root[32];
 	uint32_t i;
@@ -153,6 +156,71 @@ static int check_index(struct snap_check *c, uint32_t k, uint64_t checksum, cons
 	return rv;
 }
 
+static int check_frames(struct snap_check *c, struct disk_file *file, uint64_t end, struct err *e)
+{
+	struct frame_reader r;
+	const uint8_t *header;
+	struct frame f;
+	int rv;
+
+	frame_reader_init(&r, c->disk, file, end);
+	while ((rv = frame_reader_next(&r, &f, &header, e)) == 1) {
+		/* Damaged padding in a backup would fail the scrub of every restored replica. */
+		if (!frame_verify_chain(header, c->chain) ||
+		    (c->stream && !frame_verify_padding(&f, header)))
+			rv = ERR_CORRUPT;
+		else
+			rv = check_frame(c, &f, (uint32_t)(r.off - f.length), &r.raw, e);
+		if (rv)
+			break;
+		memcpy(c->chain, f.chain, 32);
+	}
+	frame_reader_release(&r);
+	return rv;
+}
+
+/* Reads a segment sequentially, and returns its footer in *f if it is sealed. The caller must
+ * supply the message for ERR_CORRUPT. */
+static int verify_segment(struct snap_check *c, const struct snap_segment *g,
+			  struct disk_file *file, bool tree_from_header, struct segment_footer *f,
+			  struct err *e)
+{
+	const struct disk_ops *ops = c->disk->ops;
+	uint8_t bytes[SEGMENT_HEADER], root[32];
+	struct segment_header h;
+	size_t n_read;
+	int rv;
+
+	rv = ops->pread(file, bytes, sizeof bytes, 0, &n_read, e);
+	if (!rv && n_read != sizeof bytes)
+		rv = ERR_CORRUPT;
+	if (!rv && segment_header_decode(&h, bytes, e))
+		rv = ERR_CORRUPT;
+	if (!rv && g == c->m->segments && g->base)
+		memcpy(c->chain, h.chain, 32);
+	if (!rv && tree_from_header)
+		c->s->tree = h.tree;
+	if (!rv &&
+	    (memcmp(h.cluster_id, c->m->cluster_id, 16) || h.shard != c->m->shard ||
+	     h.base != g->base || h.generation != g->generation || memcmp(h.chain, c->chain, 32) ||
+	     (!c->first_error.code && memcmp(h.tree.peak, c->s->tree.peak, 32 * (size_t)h.tree.n))))
+		rv = ERR_CORRUPT;
+	if (!rv)
+		rv = check_frames(c, file, g->bytes, e);
+	if (!rv && (c->next != g->end || memcmp(c->chain, g->chain, 32)))
+		rv = ERR_CORRUPT;
+	if (!rv && g->sealed) {
+		rv = ops->pread(file, bytes, sizeof bytes, g->bytes, &n_read, e);
+		frontier_root(&c->s->tree, root);
+		if (!rv && (n_read != sizeof bytes || segment_footer_decode(f, bytes, NULL) ||
+			    f->shard != c->m->shard || f->base != g->base || f->end != g->end ||
+			    f->bytes != g->bytes || memcmp(f->chain, g->chain, 32) ||
+			    (!c->first_error.code && memcmp(f->root, root, 32))))
+			rv = ERR_CORRUPT;
+	}
+	return rv;
+}
+
 static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 {
 	const struct snap_segment *g = &c->m->segments[k];
@@ -162,11 +230,8 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 			       .end = g->end,
 			       .bytes = g->bytes,
 			       .generation = g->generation };
-	uint8_t bytes[SEGMENT_HEADER], root[32];
-	struct segment_header h;
 	struct segment_footer f = { 0 };
 	char path[96];
-	size_t n_read;
 	int rv;
 
 	/* After a corrupt segment, resume from the manifest's values. */
@@ -178,37 +243,11 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 	rv = ops->open(c->disk, path, DISK_WRITE, &seg.file, e);
 	if (rv)
 		return rv;
-	rv = ops->pread(seg.file, bytes, sizeof bytes, 0, &n_read, e);
-	if (!rv && n_read != sizeof bytes)
-		rv = ERR_CORRUPT;
-	if (!rv)
-		rv = segment_header_decode(&h, bytes, e);
-	if (!rv && !k && c->m->base) {
-		memcpy(c->chain, h.chain, 32);
-		c->s->tree = h.tree;
-	}
-	if (!rv &&
-	    (memcmp(h.cluster_id, c->m->cluster_id, 16) || h.shard != c->m->shard ||
-	     h.base != g->base || h.generation != g->generation || memcmp(h.chain, c->chain, 32) ||
-	     (!c->first_error.code && memcmp(h.tree.peak, c->s->tree.peak, 32 * (size_t)h.tree.n))))
-		rv = ERR_CORRUPT;
-	if (!rv)
-		rv = segment_scan(c->s, &seg, g->bytes, c->chain, check_frame, c, e);
-	if (!rv && (c->next != g->end || memcmp(c->chain, g->chain, 32)))
-		rv = ERR_CORRUPT;
-	if (!rv && g->sealed) {
-		rv = ops->pread(seg.file, bytes, sizeof bytes, g->bytes, &n_read, e);
-		frontier_root(&c->s->tree, root);
-		if (!rv && (n_read != sizeof bytes || segment_footer_decode(&f, bytes, NULL) ||
-			    f.shard != c->m->shard || f.base != g->base || f.end != g->end ||
-			    f.bytes != g->bytes || memcmp(f.chain, g->chain, 32) ||
-			    (!c->first_error.code && memcmp(f.root, root, 32))))
-			rv = ERR_CORRUPT;
-	}
+	rv = verify_segment(c, g, seg.file, !k && c->m->base, &f, e);
 	if (!rv)
 		rv = ops->fdatasync(seg.file, e);
 	ops->close(seg.file);
-	if (rv == ERR_CORRUPT || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION) {
+	if (rv == ERR_CORRUPT) {
 		/* Delete the file, so that the next attempt fetches only the corrupt segments. */
 		ops->unlink(c->disk, path, NULL);
 		return err_set(e, ERR_CORRUPT, "%s does not match the snapshot manifest", path);
@@ -221,26 +260,30 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 
 /* ---- Rows -------------------------------------------------------------------------------- */
 
+static int read_rows_header(struct snap_check *c, struct err *e)
+{
+	uint8_t *p = buf_reserve(&c->in, SNAP_ROWS_HEADER);
+	size_t n_read;
+	int rv = c->disk->ops->pread(c->rows, p, SNAP_ROWS_HEADER, 0, &n_read, e);
+
+	if (!rv && (n_read != SNAP_ROWS_HEADER || memcmp(p, SNAP_ROWS_MAGIC, SNAP_ROWS_HEADER)))
+		return err_set(e, ERR_CORRUPT, "the snapshot row stream has an invalid header");
+	c->rows_at = SNAP_ROWS_HEADER;
+	return rv;
+}
+
 static int rows_begin(struct snap_check *c, struct err *e)
 {
 	const struct disk_ops *ops = c->disk->ops;
 	char path[64];
-	size_t n_read;
-	uint8_t *p;
 	int rv;
 
 	snprintf(path, sizeof path, "%s/" SNAP_ROWS, c->s->dir);
 	rv = ops->open(c->disk, path, DISK_READ, &c->rows, e);
+	if (!rv)
+		rv = read_rows_header(c, e);
 	if (rv)
 		return rv;
-	p = buf_extend(&c->in, SNAP_ROWS_HEADER);
-	rv = ops->pread(c->rows, p, SNAP_ROWS_HEADER, 0, &n_read, e);
-	if (rv)
-		return rv;
-	if (n_read != SNAP_ROWS_HEADER || memcmp(p, SNAP_ROWS_MAGIC, SNAP_ROWS_HEADER))
-		return err_set(e, ERR_CORRUPT, "%s is not a snapshot row stream", path);
-	buf_clear(&c->in);
-	c->rows_at = SNAP_ROWS_HEADER;
 	snprintf(path, sizeof path, "%s/state.mdb", c->s->dir);
 	rv = c->kv_ops->open(c->kv_arg, c->disk, path, &c->kv, e);
 	if (rv)
@@ -279,7 +322,9 @@ static int row_import(struct snap_check *c, const uint8_t *p, size_t n, size_t *
 	}
 	c->n_rows++;
 	*used = 8 + (size_t)klen + vlen;
-	return c->kv_ops->put(c->kv, k, klen, v, vlen, e);
+	if (c->stream && c->stream->on_row)
+		c->stream->on_row(c->stream->arg, k[0], k + 1, klen - 1, v, vlen - 8);
+	return c->stream ? 0 : c->kv_ops->put(c->kv, k, klen, v, vlen, e);
 corrupt:
 	return err_set(e, ERR_CORRUPT, "row %" PRIu64 " of the snapshot is corrupt", c->n_rows);
 }
@@ -310,19 +355,12 @@ static bool all_rows_imported(const struct snap_check *c)
 	return !c->in.len && c->rows_at == c->m->rows_bytes;
 }
 
-/* Imports up to STEP_ROWS rows in one transaction. A partial import is harmless, because the
- * directory is not used until the journal records the install. */
-static int rows_step(struct snap_check *c, struct err *e)
+static int read_rows(struct snap_check *c, struct err *e)
 {
 	size_t at = 0, used = 0;
 	unsigned n;
-	int rv = c->rows ? 0 : rows_begin(c, e);
+	int rv = 0;
 
-	if (rv)
-		return rv;
-	rv = c->kv_ops->begin(c->kv, e);
-	if (rv)
-		return rv;
 	for (n = 0; n < STEP_ROWS && !rv; n++) {
 		if (at == c->in.len && c->rows_at == c->m->rows_bytes)
 			break;
@@ -332,11 +370,26 @@ static int rows_step(struct snap_check *c, struct err *e)
 		else if (!rv)
 			at += used;
 	}
+	buf_consume(&c->in, at);
+	return rv;
+}
+
+/* Imports up to STEP_ROWS rows in one transaction. A partial import is harmless, because the
+ * directory is not used until the journal records the install. */
+static int rows_step(struct snap_check *c, struct err *e)
+{
+	int rv = c->rows ? 0 : rows_begin(c, e);
+
+	if (rv)
+		return rv;
+	rv = c->kv_ops->begin(c->kv, e);
+	if (rv)
+		return rv;
+	rv = read_rows(c, e);
 	if (rv) {
 		c->kv_ops->abort(c->kv);
 		return rv;
 	}
-	buf_consume(&c->in, at);
 	rv = c->kv_ops->commit(c->kv, e);
 	if (!rv)
 		c->kv_ops->renew(c->kv);
@@ -345,23 +398,36 @@ static int rows_step(struct snap_check *c, struct err *e)
 
 /* ---- Final verification ------------------------------------------------------------------ */
 
+static bool rows_match_manifest(const struct snap_check *c)
+{
+	const struct snap_manifest *m = c->m;
+	const struct store_meta *sm = &c->meta->meta;
+
+	return c->meta_seen && c->n_rows == m->rows && sm->applied_index == m->index &&
+	       sm->applied_term == m->term && sm->next_offset == m->leaves &&
+	       sm->digest == m->digest && c->digest == m->digest &&
+	       sm->conf_index == m->conf_index && sm->conf_len == m->conf_len &&
+	       !memcmp(sm->conf, m->conf, m->conf_len) && !memcmp(sm->chain, m->chain, 32) &&
+	       !memcmp(sm->root, m->root, 32);
+}
+
+/* Call after the last segment, or after the rows if there is no segment. */
+static bool records_match_manifest(const struct snap_check *c)
+{
+	uint8_t root[32];
+
+	frontier_root(c->m->n_segments ? &c->s->tree : &c->meta->tree, root);
+	return !memcmp(c->chain, c->m->chain, 32) && !memcmp(root, c->m->root, 32);
+}
+
 static int finish_import(struct snap_check *c, struct err *e)
 {
 	static const char *const dirs[] = { "/seg", "" };
-	const struct snap_manifest *m = c->m;
-	const struct store_meta *sm = &c->meta->meta;
-	uint8_t root[32];
 	char path[64];
 	unsigned i;
 	int rv;
 
-	frontier_root(m->n_segments ? &c->s->tree : &c->meta->tree, root);
-	if (!c->meta_seen || c->n_rows != m->rows || sm->applied_index != m->index ||
-	    sm->applied_term != m->term || sm->next_offset != m->leaves ||
-	    sm->digest != m->digest || c->digest != m->digest || sm->conf_index != m->conf_index ||
-	    sm->conf_len != m->conf_len || memcmp(sm->conf, m->conf, m->conf_len) ||
-	    memcmp(sm->chain, m->chain, 32) || memcmp(sm->root, m->root, 32) ||
-	    memcmp(c->chain, m->chain, 32) || memcmp(root, m->root, 32))
+	if (!rows_match_manifest(c) || !records_match_manifest(c))
 		return err_set(e, ERR_CORRUPT,
 			       "the snapshot's rows or records do not match its manifest");
 	c->kv_ops->close(c->kv);
@@ -405,6 +471,71 @@ int snap_check_step(struct snap_check *c, bool *done, struct err *e)
 		return rows_step(c, e);
 	rv = finish_import(c, e);
 	*done = !rv;
+	return rv;
+}
+
+/* ---- Verifying a stream --------------------------------------------------------------------- */
+
+/* Presents a struct snap_stream as a file. The checks above read each byte once, in order. */
+static int stream_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
+			struct err *e)
+{
+	const struct snap_stream *stream = (void *)f;
+	int rv = stream->read(stream->arg, p, n, e);
+
+	(void)off;
+	*n_read = rv ? 0 : n;
+	return rv;
+}
+
+static int verify_streamed_rows(struct snap_check *c, struct err *e)
+{
+	int rv;
+
+	c->rows = (void *)c->stream;
+	rv = read_rows_header(c, e);
+	while (!rv && !all_rows_imported(c))
+		rv = read_rows(c, e);
+	c->rows = NULL;
+	if (!rv && (!rows_match_manifest(c) || (!c->m->n_segments && !records_match_manifest(c))))
+		rv = ERR_CORRUPT;
+	return rv;
+}
+
+static int verify_streamed_segment(struct snap_check *c, uint32_t k, struct err *e)
+{
+	const struct snap_segment *g = &c->m->segments[k];
+	struct segment_footer footer;
+	int rv;
+
+	c->next = g->base;
+	c->s->tree = c->stream->tree;
+	if (k)
+		memcpy(c->chain, g[-1].chain, 32);
+	rv = verify_segment(c, g, (void *)c->stream, c->s->tree.size != g->base, &footer, e);
+	if (!rv && k + 1 == c->m->n_segments && !records_match_manifest(c))
+		rv = ERR_CORRUPT;
+	if (!rv)
+		c->stream->tree = c->s->tree;
+	return rv;
+}
+
+int snap_verify_file(const struct snap_manifest *m, uint32_t file, struct snap_stream *stream,
+		     struct err *e)
+{
+	static const struct disk_ops ops = { .pread = stream_pread };
+	struct disk disk = { .ops = &ops };
+	struct snap_check *c = snap_check_new(&disk, NULL, NULL, m, 1);
+	int rv = 0;
+
+	c->stream = stream;
+	if (!file)
+		rv = verify_streamed_rows(c, e);
+	else if (file % 2)
+		rv = verify_streamed_segment(c, file / 2, e);
+	snap_check_free(c);
+	if (rv == ERR_CORRUPT)
+		return err_set(e, rv, "the file does not match the snapshot manifest");
 	return rv;
 }
 

@@ -180,3 +180,48 @@ struct tree_reader store_tree_reader(struct store *s)
 {
 	return (struct tree_reader){ .get = get_row, .arg = s };
 }
+
+/* ---- The root of a prefix ------------------------------------------------------------------- */
+
+/* Returns the slot for a row, or NULL if the root does not depend on it. The peaks of a tree are
+ * computed from the last, incomplete row of each level. */
+static struct tree_prefix_row *prefix_slot(struct tree_prefix *p, const uint8_t *key, unsigned klen)
+{
+	if (klen == 5 && !memcmp(key, "start", 5))
+		return &p->start;
+	if (klen != KEY_LEN || key[0] >= 64 ||
+	    get_be64(key + 1) != (p->size >> key[0]) / TREE_ROW_HASHES)
+		return NULL;
+	return &p->levels[key[0] / TREE_ROW_HEIGHT];
+}
+
+void tree_prefix_add_row(struct tree_prefix *p, const void *key, unsigned klen, const void *val,
+			 uint32_t len)
+{
+	struct tree_prefix_row *row = prefix_slot(p, key, klen);
+
+	if (row && len <= sizeof row->value) {
+		memcpy(row->value, val, len);
+		row->len = len;
+	}
+}
+
+static const void *get_prefix_row(void *arg, const void *key, unsigned klen, uint32_t *len)
+{
+	const struct tree_prefix_row *row = prefix_slot(arg, key, klen);
+
+	if (!row || !row->len)
+		return NULL;
+	*len = row->len;
+	return row->value;
+}
+
+bool tree_prefix_root(struct tree_prefix *p, tlog_hash out)
+{
+	struct tree_reader r = { .get = get_prefix_row, .arg = p };
+
+	if (!p->size || p->size > TLOG_SIZE_MAX)
+		return false;
+	tlog_root(p->size, tree_read, &r, out);
+	return !r.missing;
+}

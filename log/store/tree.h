@@ -31,4 +31,19 @@ struct tree_reader {
 /* A tlog_read function, whose `reader` is a struct tree_reader. */
 void tree_read(void *reader, unsigned level, uint64_t i, tlog_hash out);
 
+/* Computes the root of the first `size` leaves from one pass over the rows, in constant memory.
+ * Set `size` and zero the rest, then pass each row of T_STORE_TREE to tree_prefix_add_row(). */
+struct tree_prefix {
+	uint64_t size;
+	struct tree_prefix_row {
+		uint32_t len;
+		uint8_t value[16 + 64 * SHA256_LEN];
+	} start, levels[64 / TREE_ROW_HEIGHT];
+};
+void tree_prefix_add_row(struct tree_prefix *p, const void *key, unsigned klen, const void *val,
+			 uint32_t len);
+
+/* Returns false if a required hash is not stored, or if the prefix is empty. */
+bool tree_prefix_root(struct tree_prefix *p, tlog_hash out);
+
 #endif

@@ -418,6 +418,105 @@ static void test_corruption_is_detected_throughout_the_files(void **state)
 	fixture_free(&fx);
 }
 
+struct file_stream {
+	struct disk *disk;
+	struct disk_file *file;
+	uint64_t offset;
+	struct tree_prefix *prefix;
+};
+
+static int read_stream(void *arg, void *p, size_t n, struct err *e)
+{
+	struct file_stream *s = arg;
+	size_t n_read;
+
+	assert_int_equal(s->disk->ops->pread(s->file, p, n, s->offset, &n_read, e), 0);
+	assert_int_equal(n_read, n);
+	s->offset += n;
+	return 0;
+}
+
+static void collect_row(void *arg, unsigned table, const void *key, unsigned klen, const void *val,
+			uint32_t vlen)
+{
+	const struct file_stream *s = arg;
+
+	if (s->prefix && table == T_STORE_TREE)
+		tree_prefix_add_row(s->prefix, key, klen, val, vlen);
+}
+
+static int verify_file(struct fixture *fx, const struct snap_manifest *m, uint32_t file,
+		       struct tree_prefix *prefix)
+{
+	struct file_stream s = { .disk = fx->d.disk, .prefix = prefix };
+	struct snap_stream stream = { .read = read_stream, .on_row = collect_row, .arg = &s };
+	char path[96];
+	struct err e;
+	int rv;
+
+	snap_file_path(m, file, 1, path, sizeof path);
+	assert_int_equal(s.disk->ops->open(s.disk, path, DISK_READ, &s.file, &e), 0);
+	rv = snap_verify_file(m, file, &stream, &e);
+	s.disk->ops->close(s.file);
+	return rv;
+}
+
+static void test_every_byte_of_a_streamed_file_is_verified(void **state)
+{
+	struct snap_manifest m;
+	struct fixture fx;
+	char path[96];
+	struct err e;
+
+	(void)state;
+	fixture_init(&fx);
+	populate_store(&fx, 16);
+	trim_and_compact(&fx);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
+	for (uint32_t f = 0; f < snap_files(&m); f += f ? 2 : 1) {
+		snap_file_path(&m, f, 1, path, sizeof path);
+		for (uint64_t off = 0; off < snap_file_bytes(&m, f); off++) {
+			assert_true(disk_sim_flip(fx.d.ds, path, off, (unsigned)off % 8));
+			assert_int_equal(verify_file(&fx, &m, f, NULL), ERR_CORRUPT);
+			assert_true(disk_sim_flip(fx.d.ds, path, off, (unsigned)off % 8));
+		}
+		assert_int_equal(verify_file(&fx, &m, f, NULL), 0);
+	}
+	store_close(fx.s);
+	snap_release(&m);
+	fixture_free(&fx);
+}
+
+/* The log becomes provable after entry 20, as it does in an upgrade. */
+static void test_row_stream_yields_every_earlier_root(void **state)
+{
+	uint8_t roots[300][32], root[32];
+	struct snap_manifest m;
+	struct fixture fx;
+	struct err e;
+
+	(void)state;
+	fixture_init(&fx);
+	populate_store(&fx, 18);
+	store_make_provable(fx.s);
+	for (uint64_t i = 20; i < 300; i++) {
+		store_root(fx.s, roots[i]);
+		append(fx.s, i + 1);
+	}
+	trim_and_compact(&fx);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
+	for (uint64_t i = 20; i < 300; i++) {
+		struct tree_prefix prefix = { .size = 2 * (i - 1) };
+
+		assert_int_equal(verify_file(&fx, &m, 0, &prefix), 0);
+		assert_true(tree_prefix_root(&prefix, root));
+		assert_memory_equal(root, roots[i], 32);
+	}
+	store_close(fx.s);
+	snap_release(&m);
+	fixture_free(&fx);
+}
+
 /* One verification pass deletes every corrupt segment, so that all can be fetched again together,
  * and keeps the intact ones. */
 static void test_verification_deletes_all_corrupt_segments(void **state)
@@ -797,6 +896,8 @@ int main(void)
 		cmocka_unit_test(test_export_detects_a_missing_row),
 		cmocka_unit_test(test_edit_does_not_conceal_a_missing_row),
 		cmocka_unit_test(test_corruption_is_detected_throughout_the_files),
+		cmocka_unit_test(test_every_byte_of_a_streamed_file_is_verified),
+		cmocka_unit_test(test_row_stream_yields_every_earlier_root),
 		cmocka_unit_test(test_verification_deletes_all_corrupt_segments),
 		cmocka_unit_test(test_mismatched_manifest_is_rejected),
 		cmocka_unit_test(test_install_record_discards_earlier_entries),
