@@ -7,8 +7,8 @@
  *   backup-read    returns a piece of one of the snapshot's files
  *   backup-end     releases the snapshot
  *
- * If a node fails, the shard starts again with a snapshot from the next node. Files that are
- * already stored are reused, whichever node or earlier run they came from. */
+ * If a node fails or sends a corrupt file, the shard starts again with a snapshot from the next
+ * node. Files that are already stored are reused, whichever node or earlier run they came from. */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/codec/base64.h"
@@ -59,6 +59,7 @@ struct shard_copy {
 	uint32_t shard;
 	uint32_t file; /* the file that is being read */
 	struct snap_manifest manifest;
+	struct backup_check check;
 	json_t *files; /* catalog entries */
 	uint64_t bytes, reused;
 	uint64_t renewed_us;
@@ -241,33 +242,54 @@ static int copy_file(struct shard_copy *s, json_int_t file, const struct buf *ma
 	}
 	if (!bytes)
 		return 0;
-	if (backup_reuse(store, path, bytes, sha))
-		s->reused += bytes;
-	else if (file < 0)
+	s->check.file = file;
+	if (file < 0)
 		rv = backup_put(store, path, manifest, sha, &e);
+	else if (backup_reuse(store, path, bytes, &s->check, sha))
+		s->reused += bytes;
 	else
-		rv = backup_write(store, path, bytes, read_from_node, s, sha, &e);
+		rv = backup_write(store, path, bytes, read_from_node, s, &s->check, sha, &e);
+	if (rv == ERR_CORRUPT && file >= 0) {
+		s->node_failed = true;
+		snprintf(s->failure.name, sizeof s->failure.name, "corrupt");
+		fprintf(stderr,
+			"quipuctl: warning: %s sent a corrupt file; "
+			"run \"quipuctl scrub %u\" on that node\n",
+			s->job->nodes[s->job->node].address, s->shard);
+	}
 	if (rv) {
 		s->failure.err = e;
 		return rv;
 	}
 	s->bytes += bytes;
-	json_array_append_new(s->files, json_pack("{s:I,s:s,s:I,s:s}", "file", file, "path", path,
-						  "bytes", (json_int_t)bytes, "sha256", sha));
+	json_array_insert_new(s->files, file < 0 ? 0 : json_array_size(s->files),
+			      json_pack("{s:I,s:s,s:I,s:s}", "file", file, "path", path, "bytes",
+					(json_int_t)bytes, "sha256", sha));
 	return 0;
 }
 
 static void add_to_catalog(struct shard_copy *s, uint64_t clock)
 {
 	const struct snap_manifest *m = &s->manifest;
+	const char *aligned_root = s->check.aligned_root;
 	char root[65];
 
+	/* The rows of an unchanged shard are not read from a bucket. */
+	if (m->leaves == ctl_uint(s->check.previous, "records"))
+		aligned_root =
+			json_string_value(json_object_get(s->check.previous, "aligned_root"));
+	if (s->check.history_unknown)
+		fprintf(stderr,
+			"quipuctl: warning: shard %u has no hashes with which to compare its log "
+			"with the previous backup\n",
+			s->shard);
 	json_array_append_new(s->job->shards,
-			      json_pack("{s:I,s:I,s:I,s:I,s:I,s:s,s:O}", "shard",
+			      json_pack("{s:I,s:I,s:I,s:I,s:I,s:s,s:s*,s:O}", "shard",
 					(json_int_t)s->shard, "index", (json_int_t)m->index, "term",
 					(json_int_t)m->term, "records", (json_int_t)m->leaves,
 					"clock", (json_int_t)clock, "root",
-					hex_encode(root, m->root, 32), "files", s->files));
+					hex_encode(root, m->root, 32), "aligned_root", aligned_root,
+					"files", s->files));
 	s->job->bytes += s->bytes;
 	s->job->reused += s->reused;
 }
@@ -286,8 +308,12 @@ static int copy_shard(struct shard_copy *s)
 		job->copy = s;
 		s->renewed_us = clock_us(&clock_real);
 		s->files = json_array();
-		for (json_int_t file = -1; !rv && file < snap_files(&s->manifest); file++)
+		s->check.manifest = &s->manifest;
+		s->check.previous = backup_previous_shard(job->store, s->shard);
+		for (json_int_t file = 0; !rv && file < snap_files(&s->manifest); file++)
 			rv = copy_file(s, file, &manifest);
+		if (!rv) /* last, so that a refused snapshot leaves no file behind */
+			rv = copy_file(s, -1, &manifest);
 		if (!rv)
 			add_to_catalog(s, ctl_uint(position, "clock"));
 		job->copy = NULL;
@@ -405,7 +431,7 @@ static int back_up_cluster(struct backup_job *job)
 
 	if (status)
 		return status;
-	if (backup_update_begin(job->store, ctl_string(job->cluster, "cluster_id"), &e))
+	if (backup_update_begin(job->store, job->cluster, &e))
 		return ctl_fail(job->c, ERR_INVALID, "", &e);
 	job->c->target = &job->nodes[job->node];
 	if (ctl_await_checkpoints(job->c))

@@ -54,7 +54,7 @@ int ctl_backup_verify(struct ctl *c)
 }
 
 static int download_file(struct backup_store *from, const json_t *entry, struct backup_store *to,
-			 struct err *e)
+			 struct backup_check *check, struct err *e)
 {
 	const char *path = backup_entry_path(entry);
 	char sha[BACKUP_SHA];
@@ -62,23 +62,42 @@ static int download_file(struct backup_store *from, const json_t *entry, struct 
 	if (!backup_is_snapshot_file(path))
 		return err_set(e, ERR_FORMAT, "cannot download %s: a backup has no such file",
 			       path);
-	if (backup_reuse(to, path, backup_entry_bytes(entry), sha) &&
+	check->file = json_integer_value(json_object_get(entry, "file"));
+	if (backup_reuse(to, path, backup_entry_bytes(entry), check, sha) &&
 	    !strcmp(sha, backup_entry_sha(entry)))
 		return 0;
-	return backup_copy(from, entry, to, path, e);
+	return backup_copy(from, entry, to, path, check, e);
+}
+
+static int download_shard(struct backup_store *from, const json_t *shard, struct backup_store *to,
+			  struct err *e)
+{
+	struct snap_manifest m;
+	struct backup_check check = { .manifest = &m };
+	const json_t *entry;
+	size_t i;
+	int rv = backup_manifest(from, shard, &m, e);
+
+	if (rv)
+		return rv;
+	check.previous = backup_previous_shard(to, m.shard);
+	json_array_foreach(json_object_get(shard, "files"), i, entry)
+		if (!rv)
+			rv = download_file(from, entry, to, &check, e);
+	snap_release(&m);
+	return rv;
 }
 
 static int download_backup(struct backup_store *from, const json_t *catalog,
 			   struct backup_store *to, struct err *e)
 {
-	const json_t *shard, *entry;
-	size_t i, k;
-	int rv = backup_update_begin(to, ctl_string(catalog, "cluster_id"), e);
+	const json_t *shard;
+	size_t i;
+	int rv = backup_update_begin(to, catalog, e);
 
 	json_array_foreach(json_object_get(catalog, "shard"), i, shard)
-		json_array_foreach(json_object_get(shard, "files"), k, entry)
-			if (!rv)
-				rv = download_file(from, entry, to, e);
+		if (!rv)
+			rv = download_shard(from, shard, to, e);
 	if (!rv)
 		rv = backup_update_commit(to, catalog, e);
 	return rv ? rv : backup_update_prune(to, e);

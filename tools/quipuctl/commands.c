@@ -629,7 +629,7 @@ static const struct cli_command commands[] = {
 			 "destination contains an earlier backup, only new files are "
 			 "copied. " ABOUT_LOCATION,
 	  .example = "quipuctl backup --to /backup/quipu --encryption-key backup.key" },
-	{ "backup verify", "LOCATION", "Verify the size and checksum of every file in a backup",
+	{ "backup verify", "LOCATION", "Verify every file, record and state row of a backup",
 	  RUN_ON(CTL_NO_NODE, ctl_backup_verify), .options = "encryption-key",
 	  .description = "Does not need a running node. " ABOUT_LOCATION,
 	  .example = "quipuctl backup verify /backup/quipu" },

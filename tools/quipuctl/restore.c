@@ -155,7 +155,7 @@ static int copy_file(struct restore_job *r, const json_t *shard, const struct sn
 	snap_file_path(m, file, RESTORE_GENERATION, path, sizeof path);
 	if (!file) /* file 0 of a snapshot holds the rows */
 		snprintf(strrchr(path, '/'), 32, "/" RESTORE_ROWS);
-	return backup_copy(r->source, backup_file(shard, file), r->data_dir, path, e);
+	return backup_copy(r->source, backup_file(shard, file), r->data_dir, path, NULL, e);
 }
 
 static int install_shard(struct restore_job *r, const json_t *shard, struct err *e)

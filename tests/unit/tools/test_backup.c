@@ -123,11 +123,11 @@ static void test_file_names_identify_their_contents(void **state)
 	static const char *const names[] = {
 		"0255/rows-ffffffffffffffff.snap",
 		"0255/seg/0000000000001000.7.5000.0102030405060708.5000.seg",
-		"0255/seg/0000000000001000.7.5000.0102030405060708.5000.idx",
+		"0255/seg/0000000000001000.7.5000.0102030405060708.5000.200.idx",
 		"0255/seg/0000000000001388.4294967295.18446744073709551615.0000000000000000."
 		"18446744073709551615.open.seg",
 		"0255/seg/0000000000001388.4294967295.18446744073709551615.0000000000000000."
-		"18446744073709551615.open.idx",
+		"18446744073709551615.open.0.idx",
 	};
 	char name[BACKUP_PATH_MAX];
 	uint32_t i;
@@ -157,7 +157,7 @@ static int copy(struct backup_store *from, uint64_t bytes, const char *sha, stru
 	json_t *entry = json_pack("{s:s,s:I,s:s}", "path", "from", "bytes", (json_int_t)bytes,
 				  "sha256", sha);
 	struct err e;
-	int rv = backup_copy(from, entry, to, "to", &e);
+	int rv = backup_copy(from, entry, to, "to", NULL, &e);
 
 	json_decref(entry);
 	return rv;

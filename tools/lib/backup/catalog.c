@@ -21,6 +21,7 @@ void backup_manifest_name(const struct snap_manifest *m, char out[BACKUP_PATH_MA
 void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_PATH_MAX])
 {
 	const struct snap_segment *g;
+	char suffix[16] = "seg";
 
 	if (!file) {
 		snprintf(out, BACKUP_PATH_MAX, "%04u/rows-%016" PRIx64 ".snap", m->shard, m->id);
@@ -29,10 +30,13 @@ void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_P
 	/* The offsets alone do not identify a segment. A restored cluster writes other records at
 	 * the same offsets, and replicas may compress the same records to different sizes. */
 	g = &m->segments[(file - 1) / 2];
+	/* An index is not validated, so a truncated one must not replace the intact one. */
+	if (file % 2 == 0)
+		snprintf(suffix, sizeof suffix, "%u.idx", (uint32_t)g->idx_bytes);
 	snprintf(out, BACKUP_PATH_MAX,
 		 "%04u/seg/%016" PRIx64 ".%u.%" PRIu64 ".%016" PRIx64 ".%" PRIu64 "%s.%s", m->shard,
 		 g->base, g->generation, g->end, get_be64(g->chain), g->bytes,
-		 g->sealed ? "" : ".open", file % 2 ? "seg" : "idx");
+		 g->sealed ? "" : ".open", suffix);
 }
 
 bool backup_is_snapshot_file(const char *path)

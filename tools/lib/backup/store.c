@@ -23,6 +23,8 @@ struct backup_store {
 	struct backup_backend *backend;
 	struct backup_key key; /* valid if options.key_file is set */
 
+	json_t *previous; /* the catalog that an update replaces, or NULL */
+
 	/* During an update. The JSON objects are maps whose keys are paths. */
 	json_t *present; /* the snapshot files that exist */
 	json_t *listed;	 /* the entries of the current catalog; NULL if there is none */
@@ -65,6 +67,7 @@ void backup_store_close(struct backup_store *s)
 		return;
 	if (s->backend)
 		s->backend->ops->close(s->backend);
+	json_decref(s->previous);
 	json_decref(s->present);
 	json_decref(s->listed);
 	explicit_bzero(&s->key, sizeof s->key);
@@ -187,18 +190,33 @@ static int read_whole(struct file_reader *r, size_t max, struct buf *out, struct
 	return rv;
 }
 
-/* Reads the file only to check it, and releases the reader. */
-static int check_file(struct file_reader *r, struct err *e)
+/* The last block is returned only after the whole file has been checked, although the final chunk
+ * of an encrypted file may be empty and follow in a block of its own. */
+static int read_from_store(void *arg, uint64_t offset, struct buf *out, struct err *e)
 {
-	struct buf block = BUF_INIT;
-	int rv = 0;
+	struct file_reader *r = arg;
+	int rv;
 
-	while (!rv && !r->done) {
-		buf_clear(&block);
-		rv = read_block(r, &block, e);
-		report_progress(r->store, block.len, false);
-	}
-	buf_release(&block);
+	do
+		rv = read_block(r, out, e);
+	while (!rv && !r->done && (!out->len || offset + out->len == r->expected_bytes));
+	return rv;
+}
+
+static int read_with_progress(void *arg, uint64_t offset, struct buf *out, struct err *e)
+{
+	struct file_reader *r = arg;
+	int rv = read_from_store(r, offset, out, e);
+
+	report_progress(r->store, out->len, false);
+	return rv;
+}
+
+/* Reads the file only to check it, and releases the reader. */
+static int check_file(struct file_reader *r, struct backup_check *check, struct err *e)
+{
+	int rv = backup_check_file(check, r->expected_bytes, read_with_progress, r, e);
+
 	reader_release(r);
 	return rv;
 }
@@ -263,76 +281,107 @@ int backup_manifest(struct backup_store *s, const json_t *shard, struct snap_man
 	return rv;
 }
 
+/* Counts an invalid file. Returns an error only if the bucket has failed, and not the file. */
+static int count_failure(const struct err *failure, unsigned *n_failed, struct err *e)
+{
+	if (failure->code == ERR_UNAVAILABLE || !(*n_failed)++)
+		*e = *failure;
+	return failure->code == ERR_UNAVAILABLE ? ERR_UNAVAILABLE : 0;
+}
+
+static int verify_shard(struct backup_store *s, const json_t *shard, unsigned *n_failed,
+			struct err *e)
+{
+	struct snap_manifest m;
+	struct backup_check check = { .manifest = &m };
+	const json_t *entry;
+	struct err failure;
+	size_t i;
+	int rv = 0;
+
+	if (backup_manifest(s, shard, &m, &failure))
+		return count_failure(&failure, n_failed, e);
+	json_array_foreach(json_object_get(shard, "files"), i, entry) {
+		struct file_reader r = reader_of_entry(s, entry);
+
+		check.file = json_integer_value(json_object_get(entry, "file"));
+		if (check_file(&r, &check, &failure) && (rv = count_failure(&failure, n_failed, e)))
+			break;
+	}
+	snap_release(&m);
+	return rv;
+}
+
 int backup_verify(struct backup_store *s, const json_t *catalog, unsigned *n_failed, struct err *e)
 {
-	const json_t *shard, *entry;
-	struct snap_manifest m;
-	struct err failure;
-	size_t i, k;
+	const json_t *shard;
+	size_t i;
 
 	*n_failed = 0;
-	json_array_foreach(json_object_get(catalog, "shard"), i, shard) {
-		unsigned failed_before = *n_failed;
-
-		json_array_foreach(json_object_get(shard, "files"), k, entry) {
-			struct file_reader r = reader_of_entry(s, entry);
-			int rv = check_file(&r, &failure);
-
-			if (rv == ERR_UNAVAILABLE) { /* The bucket has failed, not the file. */
-				*e = failure;
-				return rv;
-			}
-			if (rv && !(*n_failed)++)
-				*e = failure;
-		}
-		if (*n_failed != failed_before)
-			continue;
-		if (!backup_manifest(s, shard, &m, &failure))
-			snap_release(&m);
-		else if (!(*n_failed)++)
-			*e = failure;
-	}
+	json_array_foreach(json_object_get(catalog, "shard"), i, shard)
+		if (verify_shard(s, shard, n_failed, e))
+			return e->code;
 	return *n_failed ? ERR_CORRUPT : 0;
 }
 
 /* ---- Writing ----------------------------------------------------------------------------- */
 
+struct file_writer {
+	struct backup_store *store;
+	uint64_t bytes;
+	backup_source_cb *source;
+	void *arg;
+	struct buf ciphertext;
+	struct backup_cipher cipher;
+	struct digest *hash;
+};
+
+/* Reads the next block from the source, and also appends it to the uncommitted file. */
+static int copy_block(void *arg, uint64_t offset, struct buf *block, struct err *e)
+{
+	struct file_writer *w = arg;
+	struct backup_store *s = w->store;
+	const struct buf *stored = s->options.key_file ? &w->ciphertext : block;
+	int rv = w->source(w->arg, offset, block, e);
+
+	if (rv)
+		return rv;
+	if (!block->len || block->len > w->bytes - offset)
+		return err_set(e, ERR_CORRUPT,
+			       "cannot copy %s: the source does not have %" PRIu64 " bytes",
+			       w->cipher.path, w->bytes);
+	digest_put(w->hash, block->data, block->len);
+	buf_clear(&w->ciphertext);
+	if (s->options.key_file)
+		backup_encrypt(&w->cipher, block->data, block->len, offset + block->len == w->bytes,
+			       &w->ciphertext);
+	rv = s->backend->ops->append(s->backend, stored->data, stored->len, e);
+	report_progress(s, block->len, true);
+	return rv;
+}
+
 int backup_write(struct backup_store *s, const char *path, uint64_t bytes, backup_source_cb *source,
-		 void *arg, char sha[BACKUP_SHA], struct err *e)
+		 void *arg, struct backup_check *check, char sha[BACKUP_SHA], struct err *e)
 {
 	struct backup_backend *b = s->backend;
-	struct backup_cipher cipher = { .key = &s->key, .path = path };
-	struct buf block = BUF_INIT, ciphertext = BUF_INIT;
-	const struct buf *stored = s->options.key_file ? &ciphertext : &block;
-	struct digest *hash = digest_new(DIGEST_SHA256);
+	struct file_writer w = { .store = s,
+				 .bytes = bytes,
+				 .source = source,
+				 .arg = arg,
+				 .cipher = { .key = &s->key, .path = path },
+				 .hash = digest_new(DIGEST_SHA256) };
 	int rv = b->ops->create(b, path, stored_size(s, bytes), e);
 
-	for (uint64_t offset = 0; !rv && offset < bytes; offset += block.len) {
-		buf_clear(&block);
-		buf_clear(&ciphertext);
-		rv = source(arg, offset, &block, e);
-		if (!rv && (!block.len || block.len > bytes - offset))
-			rv = err_set(e, ERR_CORRUPT,
-				     "cannot copy %s: the source does not have %" PRIu64 " bytes",
-				     path, bytes);
-		if (rv)
-			break;
-		digest_put(hash, block.data, block.len);
-		if (s->options.key_file)
-			backup_encrypt(&cipher, block.data, block.len, offset + block.len == bytes,
-				       &ciphertext);
-		rv = b->ops->append(b, stored->data, stored->len, e);
-		report_progress(s, block.len, true);
-	}
+	if (!rv)
+		rv = backup_check_file(check, bytes, copy_block, &w, e);
 	if (!rv)
 		rv = b->ops->commit(b, e);
 	if (!rv && s->present)
 		json_object_set_new(s->present, path, json_true());
 	b->ops->discard(b);
-	finish_hash(&hash, sha);
-	backup_cipher_release(&cipher);
-	buf_release(&ciphertext);
-	buf_release(&block);
+	finish_hash(&w.hash, sha);
+	backup_cipher_release(&w.cipher);
+	buf_release(&w.ciphertext);
 	return rv;
 }
 
@@ -350,28 +399,15 @@ int backup_put(struct backup_store *s, const char *path, const struct buf *conte
 {
 	struct buf borrowed = *contents;
 
-	return backup_write(s, path, contents->len, read_from_memory, &borrowed, sha, e);
-}
-
-/* The last block is returned only after the whole file has been checked, although the final chunk
- * of an encrypted file may be empty and follow in a block of its own. */
-static int read_from_store(void *arg, uint64_t offset, struct buf *out, struct err *e)
-{
-	struct file_reader *r = arg;
-	int rv;
-
-	do
-		rv = read_block(r, out, e);
-	while (!rv && !r->done && (!out->len || offset + out->len == r->expected_bytes));
-	return rv;
+	return backup_write(s, path, contents->len, read_from_memory, &borrowed, NULL, sha, e);
 }
 
 int backup_copy(struct backup_store *from, const json_t *entry, struct backup_store *to,
-		const char *path, struct err *e)
+		const char *path, struct backup_check *check, struct err *e)
 {
 	struct file_reader r = reader_of_entry(from, entry);
 	char sha[BACKUP_SHA];
-	int rv = backup_write(to, path, r.expected_bytes, read_from_store, &r, sha, e);
+	int rv = backup_write(to, path, r.expected_bytes, read_from_store, &r, check, sha, e);
 
 	reader_release(&r);
 	return rv;
@@ -419,34 +455,56 @@ static void index_catalog(struct backup_store *s, const json_t *catalog)
 			json_object_set(s->listed, backup_entry_path(entry), entry);
 }
 
-static int inspect_destination(struct backup_store *s, const char *cluster_id, struct err *e)
+static bool same_field(const json_t *a, const json_t *b, const char *name)
+{
+	return json_equal(json_object_get(a, name), json_object_get(b, name));
+}
+
+static int inspect_destination(struct backup_store *s, const json_t *cluster, struct err *e)
 {
 	json_t *catalog;
 	int rv = backup_load(s, &catalog, e);
-	const char *id = json_string_value(json_object_get(catalog, "cluster_id"));
 
-	if (!rv && (!id || strcmp(id, cluster_id)))
+	if (!rv && !same_field(catalog, cluster, "cluster_id"))
 		rv = err_set(e, ERR_EXISTS,
 			     "cannot back up to %s: it contains a backup of another cluster",
 			     s->backend->name);
+	if (!rv && !same_field(catalog, cluster, "shards"))
+		rv = err_set(e, ERR_EXISTS,
+			     "cannot back up to %s: it contains a backup with a different number "
+			     "of shards; " BACKUP_HISTORY_ADVICE,
+			     s->backend->name);
 	if (!rv)
 		index_catalog(s, catalog);
-	json_decref(catalog);
+	json_decref(s->previous);
+	s->previous = catalog;
 	return rv && rv != ERR_NOT_FOUND ? rv : list_files(s, e);
 }
 
-int backup_update_begin(struct backup_store *s, const char *cluster_id, struct err *e)
+int backup_update_begin(struct backup_store *s, const json_t *cluster, struct err *e)
 {
 	/* Locking writes a file, so a wrong destination must be rejected first. Only the state
 	 * that is read under the lock is reliable. */
-	int rv = inspect_destination(s, cluster_id, e);
+	int rv = inspect_destination(s, cluster, e);
 
 	if (!rv)
 		rv = s->backend->ops->lock(s->backend, e);
-	return rv ? rv : inspect_destination(s, cluster_id, e);
+	return rv ? rv : inspect_destination(s, cluster, e);
 }
 
-bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes, char sha[BACKUP_SHA])
+const json_t *backup_previous_shard(const struct backup_store *s, uint32_t shard)
+{
+	const json_t *entry;
+	size_t i;
+
+	json_array_foreach(json_object_get(s->previous, "shard"), i, entry)
+		if (json_integer_value(json_object_get(entry, "shard")) == shard)
+			return entry;
+	return NULL;
+}
+
+bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes,
+		  struct backup_check *check, char sha[BACKUP_SHA])
 {
 	const json_t *entry = json_object_get(s->listed, path);
 	struct file_reader r;
@@ -454,6 +512,7 @@ bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes, char
 
 	if (!json_object_get(s->present, path))
 		return false;
+	/* A listed object passed its check when it was written. */
 	if (backup_entry_bytes(entry) == bytes && s3_is_url(s->options.location) &&
 	    !s->options.check_objects) {
 		memcpy(sha, backup_entry_sha(entry), BACKUP_SHA);
@@ -461,7 +520,7 @@ bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes, char
 		return true;
 	}
 	r = reader_of(s, path, bytes, backup_entry_sha(entry));
-	if (check_file(&r, &ignored))
+	if (check_file(&r, check, &ignored))
 		return false;
 	memcpy(sha, r.sha, BACKUP_SHA);
 	return true;

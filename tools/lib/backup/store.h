@@ -5,12 +5,15 @@
  * the catalog atomically, and only then deletes the files that are no longer listed. It can
  * therefore be interrupted at any point.
  *
+ * A function that takes a `check` (check.h), which may be NULL, neither stores nor reuses a file
+ * that fails it.
+ *
  * All functions block. Those that return int return 0 or an error code, which may be an I/O or
  * network error in addition to the listed ones. */
 #ifndef QUIPU_TOOLS_LIB_BACKUP_STORE_H
 #define QUIPU_TOOLS_LIB_BACKUP_STORE_H
 
-#include "tools/lib/backup/catalog.h"
+#include "tools/lib/backup/check.h"
 #include "tools/lib/progress.h"
 
 struct backup_store;
@@ -46,31 +49,31 @@ int backup_load(struct backup_store *s, json_t **out, struct err *e);
 int backup_manifest(struct backup_store *s, const json_t *shard, struct snap_manifest *m,
 		    struct err *e);
 
-/* Checks every file and manifest of `catalog`. If some are missing or invalid, returns
+/* Checks every file of `catalog` as a restore does. If some are missing or invalid, returns
  * ERR_CORRUPT, counts them in *n_failed and describes the first one in `e`. */
 int backup_verify(struct backup_store *s, const json_t *catalog, unsigned *n_failed, struct err *e);
 
 /* Copies the file of the catalog entry `entry` to `path` in another store, if it is intact. */
 int backup_copy(struct backup_store *from, const json_t *entry, struct backup_store *to,
-		const char *path, struct err *e);
+		const char *path, struct backup_check *check, struct err *e);
 
 /* ---- Updating ---------------------------------------------------------------------------- */
 
 /* Creates and locks the backup. It must be empty, or hold a complete or interrupted backup of
- * the cluster `cluster_id` (in hexadecimal). Fails like backup_load(), or with ERR_EXISTS or
- * ERR_LOCKED. */
-int backup_update_begin(struct backup_store *s, const char *cluster_id, struct err *e);
+ * a cluster with the same "cluster_id" and "shards" as the object `cluster`. Fails like
+ * backup_load(), or with ERR_EXISTS or ERR_LOCKED. */
+int backup_update_begin(struct backup_store *s, const json_t *cluster, struct err *e);
+
+/* Returns a shard's entry (borrowed) in the catalog that the update replaces, or NULL. */
+const json_t *backup_previous_shard(const struct backup_store *s, uint32_t shard);
 
 /* Returns true, and the file's hash, if an earlier run has already stored the file intact. */
-bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes, char sha[BACKUP_SHA]);
-
-/* Appends the bytes of a file that follow `offset` to `out`: at least one, and at most a few MiB.
- * Returns 0 or an error code. */
-typedef int backup_source_cb(void *arg, uint64_t offset, struct buf *out, struct err *e);
+bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes,
+		  struct backup_check *check, char sha[BACKUP_SHA]);
 
 /* Stores a file of `bytes` bytes atomically and durably, and returns its hash. */
 int backup_write(struct backup_store *s, const char *path, uint64_t bytes, backup_source_cb *source,
-		 void *arg, char sha[BACKUP_SHA], struct err *e);
+		 void *arg, struct backup_check *check, char sha[BACKUP_SHA], struct err *e);
 
 /* Like backup_write(), for a file that is in memory. */
 int backup_put(struct backup_store *s, const char *path, const struct buf *contents,
