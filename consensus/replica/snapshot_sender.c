@@ -53,6 +53,7 @@ struct chunk_request {
 struct sender_shard {
 	struct exported_snapshot *snapshot; /* NULL if there is no export */
 	uint64_t retry_ms;		    /* earliest time of the next export */
+	struct err failure; /* of the last export; backups receive it until retry_ms */
 };
 
 struct snapshot_sender {
@@ -130,9 +131,12 @@ static void on_exported(struct disk_work *w)
 		int status = snapshot->status;
 		struct err reason = snapshot->err;
 
-		if (status && status != ERR_NOT_FOUND)
+		shard_state(s)->failure.code = 0;
+		if (status && status != ERR_NOT_FOUND) {
 			log_event(LOG_WARN, "snapshot_failed", "shard=%u reason=%s", s->id,
 				  log_quote(reason.msg));
+			shard_state(s)->failure = reason;
+		}
 		shard_state(s)->retry_ms = node_now_ms(n) + RETRY_MS;
 		snapshot_sender_discard(s);
 		/* A corrupt replica must step down, or its followers would wait for a snapshot
@@ -297,6 +301,10 @@ int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_back
 	}
 	if (snapshot && snapshot->running)
 		return ERR_AGAIN;
+	if (shard_state(s)->failure.code && now_ms < shard_state(s)->retry_ms) {
+		*e = shard_state(s)->failure;
+		return e->code;
+	}
 	snapshot_sender_discard(s); /* A peer that is downloading it will be offered the new one. */
 	if (s->durable_index < index) {
 		if (s->backup_index < index)

@@ -84,6 +84,12 @@ def test_previous_backup_is_kept_if_no_replica_is_intact(start, work_dir):
     restore(dest, "--data", work_dir / "restored", *key)
 
 
+def test_failed_export_is_reported_instead_of_timing_out(start, work_dir):
+    node = start("node")
+    (next(node.data.glob("shards/*")) / "rows.snap").mkdir()
+    assert "rows.snap" in back_up(node, work_dir / "to", status=1)
+
+
 @pytest.mark.parametrize("file", [0, 1], ids=["rows", "segment"])
 def test_corrupt_file_with_a_matching_hash_is_detected_and_not_reused(start, work_dir, file):
     node, dest = start("node"), work_dir / "to"

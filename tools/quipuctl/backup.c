@@ -28,7 +28,6 @@
 #define ROUNDS_MAX 4 /* attempts per shard and node */
 #define ROUND_DELAY_US 1000000
 #define POLL_DELAY_US 20000
-#define POLL_DELAY_MAX_US 1000000
 #define SNAPSHOT_TIMEOUT_US 120000000ull
 #define BUSY_TIMEOUT_US 120000000ull
 #define RENEW_INTERVAL_US 5000000ull
@@ -172,10 +171,9 @@ static int decode_field(const json_t *response, const char *name, struct buf *ou
 static int pin_snapshot(struct shard_copy *s, uint64_t index, struct buf *manifest)
 {
 	uint64_t deadline_us = clock_us(&clock_real) + SNAPSHOT_TIMEOUT_US;
-	useconds_t delay_us = POLL_DELAY_US;
 	struct err *e = &s->failure.err;
 
-	for (; clock_us(&clock_real) < deadline_us; usleep(delay_us)) {
+	for (; clock_us(&clock_real) < deadline_us; usleep(POLL_DELAY_US)) {
 		json_t *request = shard_request("backup-shard", s->shard), *response;
 		int rv;
 
@@ -190,12 +188,8 @@ static int pin_snapshot(struct shard_copy *s, uint64_t index, struct buf *manife
 		if (rv != ERR_AGAIN)
 			return rv ? rv :
 				    snap_decode(&s->manifest, manifest->data, manifest->len, e);
-		/* Back off, because each request restarts an export that has failed. */
-		delay_us = (useconds_t)min_u64(delay_us + delay_us / 8, POLL_DELAY_MAX_US);
 	}
-	return err_set(e, ERR_TIMEOUT,
-		       "no snapshot was ready within %llu s; check the node's log for the "
-		       "event snapshot_failed",
+	return err_set(e, ERR_TIMEOUT, "no snapshot was ready within %llu s",
 		       SNAPSHOT_TIMEOUT_US / 1000000);
 }
 
