@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/file.h"
+#include "base/os/process.h"
 #include "log/disk.h"
 
 #include <dirent.h>
@@ -507,6 +508,8 @@ int disk_uv_open(struct disk **out, void *loop, const char *root, struct err *e)
 	rv = check_root(root, full, R_OK | W_OK | X_OK, e);
 	if (!rv)
 		rv = sync_parent(full, created, e);
+	if (!rv)
+		rv = process_check_threads(2, e); /* the writer and the helper */
 	return rv ? rv : disk_uv_open_existing(out, loop, full, e);
 }
 

@@ -1,10 +1,13 @@
-/* Prepares the descriptors, umask and signals of a new process. See process.h. */
+/* Prepares the descriptors, environment, umask and signals of a new process. See process.h. */
 #include "base/os/process.h"
+#include "base/alloc.h"
 
 #include <fcntl.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -19,6 +22,25 @@ static void reserve_standard_streams(void)
 			perror("cannot open /dev/null in place of a closed standard stream");
 			exit(1);
 		}
+}
+
+/* A value from a file, such as a Kubernetes Secret, often ends with a newline. */
+static void trim_environment(void)
+{
+	static const char *const names[] = {
+		"http_proxy",	 "HTTP_PROXY",	    "https_proxy",
+		"HTTPS_PROXY",	 "all_proxy",	    "ALL_PROXY",
+		"no_proxy",	 "NO_PROXY",	    "CURL_CA_BUNDLE",
+		"SSL_CERT_FILE", "SSL_CERT_DIR",    "QUIPU_CONTEXT",
+		"QUIPU_HOME",	 "QUIPU_NODE_DATA", "QUIPU_NODE_LOG_FORMAT",
+	};
+
+	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+		char *value = getenv(names[i]);
+
+		for (size_t n = value ? strlen(value) : 0; n && strchr("\r\n", value[n - 1]); n--)
+			value[n - 1] = 0;
+	}
 }
 
 static _Noreturn void supervise(pid_t child, const sigset_t *signals)
@@ -63,6 +85,7 @@ void process_init(void)
 	sigset_t none;
 
 	reserve_standard_streams();
+	trim_environment();
 	umask(umask(0) & ~(mode_t)S_IRWXU);
 	signal(SIGCHLD, SIG_DFL); /* waitpid() fails if it is ignored */
 	signal(SIGXFSZ, SIG_IGN);
@@ -70,4 +93,36 @@ void process_init(void)
 		fork_below_init();
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
+}
+
+static void *wait_for_mutex(void *mutex)
+{
+	pthread_mutex_lock(mutex);
+	pthread_mutex_unlock(mutex);
+	return NULL;
+}
+
+/* Several mechanisms limit threads, and count other processes too, so the only reliable check is
+ * to try. */
+int process_check_threads(unsigned needed, struct err *e)
+{
+	pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	pthread_t *threads = xcalloc(needed, sizeof *threads);
+	unsigned n = 0, i;
+
+	pthread_mutex_lock(&mutex);
+	while (n < needed && !pthread_create(&threads[n], NULL, wait_for_mutex, &mutex))
+		n++;
+	pthread_mutex_unlock(&mutex);
+	for (i = 0; i < n; i++)
+		pthread_join(threads[i], NULL);
+	free(threads);
+	if (n == needed)
+		return 0;
+	return err_set(
+		e, ERR_CONFIG,
+		"cannot start %u threads, only %u: raise the task limit (ulimit -u, "
+		"TasksMax=, pids.max), or fit their stacks (ulimit -s) into the address space "
+		"(ulimit -v)",
+		needed, n);
 }

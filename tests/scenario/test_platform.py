@@ -214,6 +214,12 @@ def test_image_sandbox_keeps_lower_inherited_limits(work_dir):
         assert response.status == 201, response
 
 
+def test_cluster_init_accepts_a_new_volume(work_dir):
+    (work_dir / "volume/lost+found").mkdir(parents=True)
+    run(["env", f"XDG_CONFIG_HOME={work_dir}"], "quipuctl", "cluster", "init", "prod",
+        "node1.example.org", "--dir", work_dir / "volume")
+
+
 # ---- Environment and limits --------------------------------------------------------------
 
 def test_variables_lose_their_newline_and_misspelt_ones_are_still_errors():
@@ -233,6 +239,8 @@ def test_file_size_limit_is_reported_at_startup(work_dir):
 def test_task_limit_is_reported_at_startup(work_dir):
     assert "TasksMax" in run([*AS_UNKNOWN_USER, "prlimit", "--nproc=6"], "quipud", "--data",
                              work_dir, want=1)
+    assert "TasksMax" in run([*AS_UNKNOWN_USER, "prlimit", "--nproc=1"], "quipu", "--home",
+                             work_dir, "devices", want=1)
 
 
 @unsanitized

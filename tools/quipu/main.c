@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #define TTL_MAX_S (30 * 86400) /* the server's maximum retention time */
+#define THREADS_NEEDED 5       /* libuv's pool, and one DNS lookup */
 
 static int parse_timeout(void *settings, const char *value, struct err *e)
 {
@@ -489,10 +490,15 @@ int main(int argc, char **argv)
 	const char *user_home = getenv("HOME");
 	char *default_home = NULL;
 	struct cli_call call;
+	struct err e;
 	int rv;
 
 	process_init();
 	call = cli_parse(&program, argc, argv, &app.opt);
+	if (process_check_threads(THREADS_NEEDED, &e)) {
+		fprintf(stderr, "quipu: %s\n", e.msg);
+		return APP_FAILED;
+	}
 	if (!app.opt.home || !*app.opt.home)
 		app.opt.home = default_home = xasprintf("%s/.quipu",
 							user_home && *user_home ? user_home : ".");

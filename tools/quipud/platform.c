@@ -2,12 +2,12 @@
 #include "tools/quipud/platform.h"
 #include "base/logf.h"
 #include "base/minmax.h"
+#include "base/os/process.h"
 #include "base/os/addr.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <netdb.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -63,37 +63,6 @@ void watchdog_start(uv_loop_t *loop, uv_timer_t *timer)
 
 /* ---- Limits ------------------------------------------------------------------------------ */
 
-static void *wait_for_mutex(void *mutex)
-{
-	pthread_mutex_lock(mutex);
-	pthread_mutex_unlock(mutex);
-	return NULL;
-}
-
-/* Threads start on demand, and libuv aborts if it cannot start its own. Several mechanisms limit
- * them, and count other processes too, so the only reliable check is to try. */
-static int check_threads(struct err *e)
-{
-	pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-	pthread_t threads[THREADS_NEEDED];
-	unsigned n = 0, i;
-
-	pthread_mutex_lock(&mutex);
-	while (n < THREADS_NEEDED && !pthread_create(&threads[n], NULL, wait_for_mutex, &mutex))
-		n++;
-	pthread_mutex_unlock(&mutex);
-	for (i = 0; i < n; i++)
-		pthread_join(threads[i], NULL);
-	if (n == THREADS_NEEDED)
-		return 0;
-	return err_set(
-		e, ERR_CONFIG,
-		"cannot start %d threads, only %u: raise the task limit (ulimit -u, "
-		"TasksMax=, pids.max), or fit their stacks (ulimit -s) into the address space "
-		"(ulimit -v)",
-		THREADS_NEEDED, n);
-}
-
 static int check_file_size(const struct conf *c, struct err *e)
 {
 	/* A segment is sealed only after it has exceeded its size. */
@@ -113,7 +82,7 @@ int platform_check_limits(const struct conf *c, struct err *e)
 {
 	int rv = check_file_size(c, e);
 
-	return rv ? rv : check_threads(e);
+	return rv ? rv : process_check_threads(THREADS_NEEDED, e);
 }
 
 /* ---- DNS --------------------------------------------------------------------------------- */

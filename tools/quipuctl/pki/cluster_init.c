@@ -339,7 +339,7 @@ static int make_dir(const char *path, struct err *e)
 	if ((mkdir(path, 0700) && errno != EEXIST) || !(d = opendir(path)))
 		return err_errno(e, errno, "cannot create directory %s", path);
 	while (empty && (entry = readdir(d)))
-		empty = !strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..");
+		empty = file_is_volume_metadata(entry->d_name);
 	closedir(d);
 	if (empty)
 		return file_sync_parent(path, e);
