@@ -3,6 +3,7 @@
  * libcurl reads the proxy variables itself, but it ignores HTTP_PROXY, sends loopback requests to
  * the proxy, and does not report its choice, which the address checks in fetch.c depend on. */
 #include "base/os/curl_env.h"
+#include "base/alloc.h"
 #include "base/ipaddr.h"
 
 #include <stdio.h>
@@ -94,11 +95,35 @@ const char *proxy_for_url(const char *url)
 	return proxy;
 }
 
+/* libcurl quotes an invalid proxy URL in its errors, so the credentials are passed separately. It
+ * decodes percent escapes in them either way. */
+static void set_proxy(CURL *easy, const char *proxy)
+{
+	const char *at = strrchr(proxy, '@');
+	size_t scheme_len = strcspn(proxy, ":@");
+	char *address, *credentials = NULL;
+
+	scheme_len = strncmp(proxy + scheme_len, "://", 3) ? 0 : scheme_len + 3;
+	if (at) {
+		const char *user = proxy + scheme_len;
+
+		credentials = xasprintf("%.*s", (int)(at - user), user);
+		address = scheme_len ? xasprintf("%.*s%s", (int)scheme_len, proxy, at + 1) :
+				       xasprintf("http://%s", at + 1);
+	} else {
+		address = xstrdup(proxy);
+	}
+	curl_easy_setopt(easy, CURLOPT_PROXY, address);
+	curl_easy_setopt(easy, CURLOPT_PROXYUSERPWD, credentials);
+	free(address);
+	free(credentials);
+}
+
 void transfer_set_url(CURL *easy, const char *url, const char *proxy)
 {
 	curl_easy_setopt(easy, CURLOPT_URL, url);
 	/* With empty strings, libcurl does not consult the environment. */
-	curl_easy_setopt(easy, CURLOPT_PROXY, proxy ? proxy : "");
+	set_proxy(easy, proxy ? proxy : "");
 	curl_easy_setopt(easy, CURLOPT_NOPROXY, "");
 }
 

@@ -11,6 +11,7 @@ from lib.device import new_accounts
 from lib.namespace import namespace, own_hosts_file
 from lib.network import CREDENTIALS, Handler, HttpProxy, Server
 from lib.push_service import Browser, settings
+from lib.tus import call
 from test_platform import run, running, write_trust_file
 from test_push import service, subscribe  # noqa: F401 (a fixture)
 
@@ -69,6 +70,16 @@ def test_auditor_uses_the_proxy(work_dir):
     with running(work_dir / "data") as node, Server(HttpProxy, node.address) as proxy:
         (work_dir / "credential").write_text("%s:%s\r\n" % node.auditor())
         write_trust_file(node, work_dir / "trust")
-        run(["env", f"HTTP_PROXY=http://{CREDENTIALS}@{proxy.address}"], "quipu-audit", "replay",
-            "--trust", work_dir / "trust", "--credential", work_dir / "credential", "--server",
-            "http://gateway.invalid")
+        for url in (f"http://{CREDENTIALS}@{proxy.address}", f"{CREDENTIALS}@{proxy.address}\r\n"):
+            run(["env", f"HTTP_PROXY={url}"], "quipu-audit", "replay", "--trust",
+                work_dir / "trust", "--credential", work_dir / "credential", "--server",
+                "http://gateway.invalid")
+
+
+@pytest.mark.parametrize("url", ["http://user:hunter2@proxy:port", "gopher://user:hunter2#@proxy"])
+def test_invalid_proxy_is_logged_without_its_password(work_dir, url):
+    tracing = ["tracing.endpoint=http://collector.invalid", "tracing.sample_ppm=1000000"]
+    with running(work_dir / "data", tracing, ["env", f"http_proxy={url}"]) as node:
+        call(node.address, "GET", "/v1/sync")
+        node.process.wait_line("trace_export_failed.*://proxy")
+        assert "hunter2" not in node.process.log
