@@ -207,7 +207,7 @@ enum quipu_state {
 	QUIPU_STATE_STANDBY, /* another process holds the connection on behalf of this one */
 	/* The user must act, and sending fails. The error name gives the cause:
 	 *   "rollback"        the directory was restored from an older copy (permanent)
-	 *   "device-removed"  the device was removed from its account (permanent)
+	 *   "device-removed"  the device was removed from its account, or the server has lost it
 	 *   "device-unknown"  the same, noticed only after its access token had expired
 	 *   "token"           the server rejects the device's credentials
 	 *   "ahead"           the server has lost messages that this device has received

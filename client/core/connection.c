@@ -92,7 +92,14 @@ bool core_wants_connection(const struct quipu *q)
 
 bool connection_stop_is_permanent(const char *name)
 {
-	return strcmp(name, "rollback") == 0 || strcmp(name, "device-removed") == 0;
+	return strcmp(name, "rollback") == 0;
+}
+
+/* These causes last until quipu_connect() retries, even across restarts. They are not permanent,
+ * because a server that has lost its data reports them for every device until it is restored. */
+static bool is_removal(const char *name)
+{
+	return strcmp(name, "device-removed") == 0 || strcmp(name, "device-unknown") == 0;
 }
 
 static void enter_stopped(struct quipu *q, const char *name)
@@ -106,6 +113,9 @@ void connection_stop(struct quipu *q, const char *name)
 {
 	if (connection_stop_is_permanent(q->core->stop.name))
 		return;
+	/* Keep the more precise cause when a retry fails because the access token has expired. */
+	if (is_removal(name) && strcmp(q->core->credentials.stop, "device-removed") == 0)
+		name = "device-removed";
 	credentials_set_stop(q, name);
 	enter_stopped(q, name);
 }
@@ -114,10 +124,8 @@ void connection_on_credentials_loaded(struct quipu *q)
 {
 	struct core *c = q->core;
 
-	/* An unknown device is almost certainly a removed one, so only quipu_connect() retries. */
-	if (!c->stop.code &&
-	    (connection_stop_is_permanent(c->credentials.stop) ||
-	     (!c->want_connection && strcmp(c->credentials.stop, "device-unknown") == 0)))
+	if (!c->stop.code && (connection_stop_is_permanent(c->credentials.stop) ||
+			      (!c->want_connection && is_removal(c->credentials.stop))))
 		enter_stopped(q, c->credentials.stop);
 }
 
@@ -313,7 +321,7 @@ static void poll_logout(struct core_op *op)
 
 	if (!stop->code)
 		return;
-	if (strcmp(stop->name, "device-removed") == 0 || strcmp(stop->name, "device-unknown") == 0)
+	if (is_removal(stop->name))
 		core_op_succeed(op);
 	else
 		core_op_fail(op, stop->code, stop->name, "cannot log out: %s", stop->message);

@@ -260,8 +260,8 @@ static void on_renewal_response(struct core_op *op, const struct core_response *
 	} else if (r->status == 403 && strcmp(r->problem, "device-removed") == 0) {
 		connection_stop(q, "device-removed");
 	} else if (r->status == 401 && strcmp(r->problem, "token-invalid") == 0) {
-		/* The server deletes a removed device's refresh secret. This is not permanent,
-		 * because the gateway of another cluster gives the same response. */
+		/* The server deletes a removed device's refresh secret. The gateway of another
+		 * cluster gives the same response. */
 		connection_stop(q, "device-unknown");
 	} else {
 		core_op_fail_response(op, r, "cannot renew the access token");

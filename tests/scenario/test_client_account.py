@@ -188,8 +188,7 @@ def check_stopped(people, name, cause, delivered):
     assert people.refusal(name, "send", "bob", "late") == cause
     for command in ["flush"], ["settings"]:
         assert people.refusal(name, *command) == cause
-    if cause != "device-unknown":  # that is not permanent, so the message would be queued
-        assert people.refusal(name, "send", "bob", "refused") == cause
+    assert people.refusal(name, "send", "bob", "refused") == cause
     assert people.history("bob", "alice", "--sync") == delivered
 
 
@@ -240,6 +239,27 @@ def test_a_device_recovers_after_its_number_was_registered_elsewhere(own_node, w
     check_stopped(people, "alice", cause, ["one"])
     people.set_up_again()
     check_recovered(people, "alice", ["one"], ["one"])
+
+
+@pytest.mark.parametrize("registered", [False, True], ids=["invited", "registered"])
+def test_devices_resume_after_the_server_was_empty_until_its_restore(own_node, work_dir,
+                                                                     registered):
+    node, people = own_node, People(own_node, work_dir / "users", registered)
+    people.run("alice", "send", "bob", "one")
+    ctl(node, "backup", "--to", work_dir / "backup")
+    node.args += ["--set", f"gateway.listen={node.address}", "--set", f"node.keys={work_dir}/old"]
+    node.stop()
+    node.data.rename(work_dir / "old")
+    node.start()
+    assert people.refusal("alice", "send", "bob", "late") == "device-removed"
+    assert people.refusal("bob", "devices") == "device-removed"
+
+    node.stop()
+    shutil.rmtree(node.data)
+    ctl(node, "restore", "--from", work_dir / "backup")
+    node.start()
+    check_recovered(people, "alice", ["one"], ["one"])
+    people.run("bob", "settings")
 
 
 def test_a_removed_device_is_linked_again(node, work_dir):

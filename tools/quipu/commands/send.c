@@ -272,6 +272,19 @@ static int queue_messages(struct app *a, char **words)
 	return rv;
 }
 
+/* A device that has stopped queues no message until the server has accepted the device again. */
+static int connect_to_send(struct app *a)
+{
+	bool was_stopped = quipu_state(a->q, NULL) == QUIPU_STATE_STOPPED;
+	struct quipu_op op = app_op(a);
+
+	app_connect(a);
+	if (a->status || !was_stopped)
+		return a->status;
+	quipu_sync(a->q, &op);
+	return app_wait(a, &op);
+}
+
 int cmd_send(struct app *a, char **argv)
 {
 	struct sender s = { 0 };
@@ -290,8 +303,9 @@ int cmd_send(struct app *a, char **argv)
 	map_init(&s.pending);
 	a->arg = &s;
 	a->on_event = on_event;
-	app_connect(a);
-	rv = a->status ? a->status : queue_messages(a, argv + 1);
+	rv = connect_to_send(a);
+	if (!rv)
+		rv = queue_messages(a, argv + 1);
 	while (!rv && s.pending.len)
 		rv = app_step(a);
 	if (!rv)

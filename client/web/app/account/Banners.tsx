@@ -30,7 +30,7 @@ import { dismissNotice, useNotices, type Notice } from './notices';
 
 const CONNECTION_DELAY_MS = 1500; // shorter interruptions, as at startup, are not shown
 const NOTICES_SHOWN = 2;
-const RETRYABLE_STOPS = ['token', 'ahead', 'elsewhere'];
+const RETRYABLE_STOPS = ['device-removed', 'device-unknown', 'token', 'ahead', 'elsewhere'];
 
 interface BannerProps {
   icon: LucideIcon;
