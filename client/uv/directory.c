@@ -133,6 +133,16 @@ static int open_database(struct device_directory *d, const struct quipu_options 
 	return rv;
 }
 
+/* A CA file inside the directory is stored under a relative path, so the directory can move. */
+static const char *stored_ca_path(const struct device_directory *d)
+{
+	size_t n = strlen(d->path);
+
+	if (d->ca && strncmp(d->ca, d->path, n) == 0 && d->ca[n] == '/')
+		return d->ca + n + strspn(d->ca + n, "/");
+	return d->ca;
+}
+
 static int open_files(struct device_directory *d, const struct quipu_options *o,
 		      struct quipu_error *error)
 {
@@ -143,7 +153,8 @@ static int open_files(struct device_directory *d, const struct quipu_options *o,
 	if ((o->create && make_directories(d->path, &e)) ||
 	    directory_lock(d->path, writes ? LOCK_EX : LOCK_SH, QUIPU_BUSY_MS, &fd, &e))
 		return storage_error(error, &e);
-	if (o->create && device_profile_set_server(d->path, o->gateways, o->n_gateways, d->ca, &e))
+	if (o->create &&
+	    device_profile_set_server(d->path, o->gateways, o->n_gateways, stored_ca_path(d), &e))
 		rv = storage_error(error, &e);
 	else
 		rv = load_profile(d, error);

@@ -556,6 +556,30 @@ def test_wss_with_a_private_ca(work_dir):
         node.kill()
 
 
+@pytest.fixture
+def tls_node(work_dir):
+    certs.ca(work_dir)
+    certs.leaf(work_dir, "web", "localhost", addresses=["127.0.0.1"])
+    node = Node(work_dir / "data", [f"gateway.tls_cert={work_dir}/web.crt",
+                                    f"gateway.tls_key={work_dir}/web.key"]).start()
+    yield node
+    node.kill()
+
+
+def test_invited_profile_can_move_and_has_no_ca_key(tls_node, work_dir):
+    certificate, bundle = (work_dir / "ca.crt").read_text(), work_dir / "bundle.pem"
+    bundle.write_text(certificate + (work_dir / "ca.key").read_text() + certificate)
+    ctl(tls_node, "-H", work_dir, "--ca", bundle, "invite", "alice")
+    bundle.unlink()
+    home = (work_dir / "alice").rename(work_dir / "moved")
+    assert [p for p in home.iterdir() if p.is_file() and bytes(work_dir) in p.read_bytes()] == []
+    assert (home / "ca.crt").read_text() == 2 * certificate
+    run([QUIPU, "--home", home, "devices"])
+    # This refusal requires a response from the gateway, and therefore the CA.
+    result = run([QUIPU, "--home", work_dir / "new", "login", home / "profile.json"], want=1)
+    assert "pass that whole directory" in result.stderr
+
+
 # ---- quipuctl --------------------------------------------------------------------
 
 def test_quipuctl_commands_on_a_single_node(node, work_dir):

@@ -1,6 +1,7 @@
 /* Commands that set up users without phone numbers. They create the account through the admin
  * socket, and the user's directory through libquipu. */
 #include "base/alloc.h"
+#include "base/os/file.h"
 #include "base/rand.h"
 #include "client/quipu.h"
 #include "tools/quipuctl/commands.h"
@@ -18,6 +19,7 @@
 #define RETRY_DELAY_US 500000
 #define GATEWAY_TIMEOUT_MS 15000
 #define USER_NAME_MAX 63
+#define CA_FILE_MAX (8u << 20)
 
 /* ---- Requests to the node ---------------------------------------------------------------- */
 
@@ -268,6 +270,52 @@ static int open_directory(struct quipu **q, struct quipu_options options, struct
 	return quipu_open(q, &options, error);
 }
 
+/* Copies the certificates of a PEM file, but no private key that it may also contain. */
+static int copy_certificates(const char *from, const char *to, struct err *e)
+{
+	struct buf pem = BUF_INIT, out = BUF_INIT;
+	int rv = file_read_all(from, CA_FILE_MAX, &pem, e);
+	bool in_certificate = false;
+	char *rest;
+
+	buf_u8(&pem, 0);
+	for (char *line = strtok_r((char *)pem.data, "\n", &rest); line;
+	     line = strtok_r(NULL, "\n", &rest)) {
+		if (strstr(line, "-----BEGIN "))
+			in_certificate = strstr(line, "CERTIFICATE-----") != NULL;
+		if (in_certificate)
+			buf_printf(&out, "%s\n", line);
+		if (strstr(line, "-----END "))
+			in_certificate = false;
+	}
+	if (!rv)
+		rv = file_write_atomic(to, ".new", out.data, out.len, 0600, 0, e);
+	buf_release(&pem);
+	buf_release(&out);
+	return rv;
+}
+
+/* Reopens a new directory with its own copy of the CA file, for use on another machine. */
+static int embed_ca(struct ctl *c, struct quipu **q, struct quipu_options options)
+{
+	char *copy = xasprintf("%s/ca.crt", options.directory);
+	struct quipu_error error;
+	struct err e;
+	int rv = copy_certificates(options.ca_file, copy, &e);
+
+	if (rv) {
+		rv = ctl_fail(c, ERR_CONFIG, "ca", &e);
+	} else {
+		quipu_close(*q);
+		*q = NULL;
+		options.ca_file = copy;
+		if (open_directory(q, options, &error))
+			rv = fail_with(c, "profile", "", &error);
+	}
+	free(copy);
+	return rv;
+}
+
 /* Opens the user's directory, or creates it without an account. */
 static int open_for_invite(struct ctl *c, const char *home, struct quipu **q)
 {
@@ -298,6 +346,8 @@ static int open_for_invite(struct ctl *c, const char *home, struct quipu **q)
 	}
 	if (rv == CTL_OK && open_directory(q, options, &error))
 		rv = fail_with(c, "profile", "", &error);
+	if (rv == CTL_OK && ca)
+		rv = embed_ca(c, q, options);
 	free(url);
 	free(ca);
 	return rv;

@@ -1,5 +1,6 @@
 /* `quipu register`, `login`, `whoami`, `token`, `lock`, `settings`, `backup` and `restore`. */
 #include "base/alloc.h"
+#include "base/os/file.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/input.h"
@@ -199,6 +200,8 @@ static int login(struct app *a)
 static int login_from_file(struct app *a, const char *path)
 {
 	json_t *profile, *gateways = NULL, *url;
+	const char *ca = "";
+	char *directory, *ca_path;
 	json_error_t e;
 	size_t i;
 	int rv;
@@ -210,16 +213,22 @@ static int login_from_file(struct app *a, const char *path)
 				a->opt.home);
 	profile = strcmp(path, "-") == 0 ? json_loadf(stdin, JSON_REJECT_DUPLICATES, &e) :
 					   json_load_file(path, JSON_REJECT_DUPLICATES, &e);
-	if (!profile ||
-	    json_unpack_ex(profile, &e, 0, "{s:s,s:s,s:o,s?s}", "token", &a->opt.token, "name",
-			   &a->opt.name, "gateways", &gateways, "ca", &a->opt.ca)) {
+	if (!profile || json_unpack_ex(profile, &e, 0, "{s:s,s:s,s:o,s?s}", "token", &a->opt.token,
+				       "name", &a->opt.name, "gateways", &gateways, "ca", &ca)) {
 		json_decref(profile);
 		return app_fail(a, "profile", "cannot import the profile %s: %s", path, e.text);
 	}
 	json_array_foreach(gateways, i, url)
 		if (json_is_string(url) && a->opt.n_gateways < QUIPU_GATEWAYS_MAX)
 			a->opt.gateway[a->opt.n_gateways++] = json_string_value(url);
+	directory = file_parent_dir(path);
+	ca_path = *ca == '/' ? xstrdup(ca) : xasprintf("%s/%s", directory, ca);
+	if (*ca && !a->opt.ca)
+		a->opt.ca = ca_path;
 	rv = login(a);
+	a->opt.ca = NULL;
+	free(ca_path);
+	free(directory);
 	json_decref(profile);
 	return rv;
 }
