@@ -580,6 +580,22 @@ def test_invited_profile_can_move_and_has_no_ca_key(tls_node, work_dir):
     assert "pass that whole directory" in result.stderr
 
 
+@pytest.mark.parametrize("ca", ["missing.crt", "other.crt"])
+@pytest.mark.parametrize("command", [["devices"], ["follow"]])
+def test_certificate_error_mentions_the_retries(tls_node, work_dir, ca, command):
+    certs.ca(work_dir, "other")
+    ctl(tls_node, "-H", work_dir, "--ca", work_dir / "ca.crt", "invite", "alice")
+    (work_dir / "alice/ca.crt").unlink()
+    (work_dir / "alice/ca.crt").symlink_to(work_dir / ca)
+    with subprocess.Popen([QUIPU, "--home", work_dir / "alice", *command], text=True,
+                          stderr=subprocess.PIPE) as client:
+        try:
+            assert select.select([client.stderr], [], [], WAIT_S)[0]
+            assert re.search("certificate.*trying again.*--timeout", client.stderr.readline())
+        finally:
+            client.kill()
+
+
 # ---- quipuctl --------------------------------------------------------------------
 
 def test_quipuctl_commands_on_a_single_node(node, work_dir):

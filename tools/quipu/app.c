@@ -178,6 +178,14 @@ static void show_progress(struct app *a, const struct quipu_event *ev)
 	}
 }
 
+/* The interactive chat, which displays notices itself, has no use for --timeout. */
+static const char *retry_hint(const struct app *a)
+{
+	if (a->on_notice || a->opt.timeout_s >= 0)
+		return "; trying again";
+	return "; trying again until interrupted (--timeout limits the wait)";
+}
+
 static void show_state(struct app *a, const struct quipu_event *ev)
 {
 	if (ev->state == QUIPU_STATE_STOPPED && a->connected) {
@@ -185,7 +193,7 @@ static void show_state(struct app *a, const struct quipu_event *ev)
 		a->status = APP_FAILED;
 	} else if (ev->state == QUIPU_STATE_OFFLINE && ev->error && ev->error->code) {
 		if (!a->offline && a->connected)
-			app_notice(a, "not connected (%s); trying again", ev->error->message);
+			app_notice(a, "not connected (%s)%s", ev->error->message, retry_hint(a));
 		a->offline = true;
 	} else if (ev->state == QUIPU_STATE_ONLINE || ev->state == QUIPU_STATE_STANDBY) {
 		a->offline = false;
@@ -212,7 +220,9 @@ static void show_warning(struct app *a, const struct quipu_error *e)
 		app_report(a, e);
 	} else if (strcmp(e->name, a->last_warning) != 0 &&
 		   !(a->offline && e->code == QUIPU_ERR_NETWORK)) {
-		app_notice(a, "%s", e->message);
+		bool explain = e->code == QUIPU_ERR_NETWORK && !strstr(e->message, "trying again");
+
+		app_notice(a, "%s%s", e->message, explain ? retry_hint(a) : "");
 		memcpy(a->last_warning, e->name, sizeof a->last_warning);
 	}
 }
