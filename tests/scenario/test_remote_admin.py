@@ -297,6 +297,16 @@ def test_invited_users_reach_the_gateway_and_the_log_names_the_certificate(site)
     assert {(r["actor"], r.get("uid")) for r in records} == {("admin-root.prod.quipu", None)}
 
 
+def test_refused_invite_removes_only_a_directory_that_it_created(site, work_dir):
+    (work_dir / "old").mkdir()
+    (work_dir / "old/notes").touch()
+    with site.context("viewer", site.pki / "viewer-oncall", f"{host(1)}:{ADMIN_PORT}",
+                      "--gateway", f"wss://{host(0)}:8443"):
+        for name in ("eve", "old"):
+            assert site.json("invite", name, "--home", work_dir, status=1)["error"] == "forbidden"
+    assert not (work_dir / "eve").exists() and (work_dir / "old/notes").exists()
+
+
 def test_commands_find_the_right_nodes(site):
     def transferred():
         leader = site.json("leaders")["leaders"][0]["leader"]

@@ -8,6 +8,7 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <ftw.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -461,20 +462,33 @@ static int set_up_user(struct ctl *c, struct quipu *q, const char *name, const c
 	return CTL_OK;
 }
 
+static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *walk)
+{
+	(void)st;
+	(void)type;
+	(void)walk;
+	return remove(path);
+}
+
 int ctl_invite(struct ctl *c)
 {
 	struct quipu *q = NULL;
+	bool is_new, discard;
 	char *home;
 	int rv;
 
 	if (!user_name_valid(c->args[0]))
 		return cli_usage_error("invalid NAME: use only letters, digits and dashes");
 	home = xasprintf("%s/%s", c->home, c->args[0]);
+	is_new = access(home, F_OK) != 0 && errno == ENOENT;
 	use_context_gateways(c);
 	rv = open_for_invite(c, home, &q);
 	if (rv == CTL_OK)
 		rv = set_up_user(c, q, c->args[0], home);
+	discard = is_new && q && !quipu_account(q)->id;
 	quipu_close(q);
+	if (discard)
+		nftw(home, remove_entry, 1, FTW_DEPTH | FTW_PHYS);
 	free(home);
 	return rv;
 }
