@@ -59,6 +59,14 @@ def test_quipuctl_grants_lists_and_revokes_credentials(node, work_dir):
     assert list(auditors(node)) == ["b"]
 
 
+def test_grant_refuses_to_overwrite_a_file(node, work_dir):
+    (work_dir / "credential").write_text("old:secret\n")
+    result = ctl(node, "auditor", "grant", "new", "--output", work_dir / "credential")
+    assert result.returncode == 1 and "already exists" in result.stderr
+    assert (work_dir / "credential").read_text() == "old:secret\n"
+    assert "new" not in auditors(node)
+
+
 @pytest.mark.parametrize("fields", [{}, {"name": ""}, {"name": "a:b"}, {"name": "x" * 33},
                                     {"name": 1}, {"name": "a", "seconds": 0}])
 def test_invalid_grant_is_rejected(node, fields):

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 /* Formats a field that holds a Unix time in seconds. The next call overwrites the result. */
 static const char *format_time(const json_t *o, const char *field)
@@ -76,6 +77,12 @@ int ctl_auditor_grant(struct ctl *c)
 		return cli_usage_error("invalid value \"%s\" for --expires: expected a duration "
 				       "such as 12h, 30d or 52w",
 				       c->expires);
+	if (c->output && access(c->output, F_OK) == 0) {
+		struct err e;
+
+		err_set(&e, ERR_EXISTS, "cannot grant a credential: %s already exists", c->output);
+		return ctl_fail(c, ERR_EXISTS, "exists", &e);
+	}
 	request = auditor_request("auditor-grant", c->args[0]);
 	if (seconds)
 		json_object_set_new(request, "seconds", json_integer((json_int_t)seconds));

@@ -225,7 +225,7 @@ static const struct cli_option options[] = {
 	  "Lifetime of the credential, such as 12h, 90d or 52w (default: 30d).",
 	  CLI_STRING(struct ctl, expires) },
 	{ "output", 'o', "FILE",
-	  "Write the credential to FILE, with mode 0600, instead of printing it.",
+	  "Write the credential to a new FILE, with mode 0600, instead of printing it.",
 	  CLI_STRING(struct ctl, output), .id = "credential-output" },
 	{ "all", 0, NULL, "Upload all objects again, for example to fill a new origin.",
 	  CLI_FLAG(struct ctl, all) },
