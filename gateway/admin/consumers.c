@@ -161,8 +161,13 @@ static void on_list_result(struct shard_batch *batch, uint32_t shard, int err,
 		return;
 	}
 	in = cursor_of(res->records, res->records_len);
-	while (consumer_state_next(&in, &state) == 1)
+	while (consumer_state_next(&in, &state) == 1) {
+		/* Uploads are queued even without a CDN, in case one is added later. */
+		if (!job->r->env->conf->media.origin[0] && !state.id.auditor[0] &&
+		    strcmp(state.id.name, "origin") == 0)
+			state.lag = 0;
 		add_state(job, shard, res->offset, &state);
+	}
 }
 
 static bool is_known_missing(const struct job *job)

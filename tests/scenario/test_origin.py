@@ -88,6 +88,15 @@ def test_paused_consumer_keeps_uploads_and_deletions_in_its_queue(node, origin):
     until(lambda: origin_matches(origin, new) and lag() == 0, "an empty queue")
 
 
+def test_consumer_has_no_lag_without_an_origin(tmp_path):
+    node = Node(tmp_path / "data").start()
+    try:
+        upload(node, 100).upload_all()
+        assert node.admin("consumers", consumer="origin")["consumers"][0]["lag"] == 0
+    finally:
+        node.kill()
+
+
 def test_downloads_are_redirected_to_a_signed_cdn_url(node, origin):
     u = upload(node, 5000).upload_all()
     response = until(lambda: (a := u.get()).status == 302 and a, "a redirect to the CDN")
