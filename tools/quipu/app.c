@@ -105,9 +105,6 @@ static void report_stop(struct app *a, const struct quipu_error *reason, bool fa
 	app_fail(a, failed ? reason->name : NULL, "%s", reason->message);
 	if (strcmp(reason->name, "elsewhere") == 0)
 		app_fail(a, NULL, "if the other copy is no longer in use, repeat the command");
-	if (strncmp(reason->name, "device-", 7) == 0)
-		app_fail(a, NULL,
-			 "if the server has lost its data, run `quipu flush` once it is restored");
 	if (quipu_account(a->q)->operator_token)
 		app_fail(
 			a, NULL,
