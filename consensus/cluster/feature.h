@@ -9,6 +9,7 @@
  *   5  isolation between accounts; each batch records the level of its leader
  *   6  the audit log: provable records, signed checkpoints, auditors and consumer groups
  *   7  encrypted push endpoints
+ *   8  resharding, quiescent shards and large clusters
  *
  * A new cluster starts at the highest level that its nodes support. Later, the leader of the
  * metadata shard raises the level once every node is connected and supports it. A node saves a
@@ -32,9 +33,10 @@
 #define FEATURE_AUDIT 6u
 #define FEATURE_TRACING 7u
 #define FEATURE_PUSH_ENCRYPTION 7u
+#define FEATURE_SCALE 8u
 /* The highest level that this program supports. It is not in any release yet, so its
  * formats may still change between builds. */
-#define FEATURE_MAX 7u
+#define FEATURE_MAX 8u
 
 struct node;
 struct cursor;
