@@ -18,6 +18,7 @@
 #   make fuzz-smoke     replay the fuzz corpora under ASan and UBSan
 #
 # Longer tests:
+#   make test-scale     resharding and large clusters, with real processes (ONLY=split)
 #   make test-web       the web app in Chromium and Firefox (ONLY=core)
 #   make test-web-soak  browsers and terminals chat while nodes fail (MESSAGES=2000)
 #   make fuzz           run each fuzz target (FUZZ_SECONDS=120, ONLY=frame)
@@ -297,6 +298,10 @@ sim: $(B)/quipu-sim
 	$(RUN_TESTS) sim
 scenario: programs $(MEDIA_TESTS) $(B)/torture-shim.so
 	$(RUN_TESTS) scenario
+.PHONY: test-scale
+test-scale: export QUIPU_CORPUS = $(abspath $(CORPUS))
+test-scale: programs $(B)/torture-shim.so
+	$(RUN_TESTS) scale
 # Runs both modes even if the first one fails.
 sanitize:
 	$(Q)rc=0; for mode in asan tsan; do \
