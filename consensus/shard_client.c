@@ -6,6 +6,7 @@
 #include "consensus/cluster/slot_table.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
+#include "consensus/relay/relay_impl.h"
 #include "consensus/rpc.h"
 #include "consensus/trace.h"
 
@@ -31,6 +32,7 @@ struct call_table {
 };
 
 struct shard_client {
+	struct relay_client *relay; /* if set, only `request` is used besides it */
 	struct node *node;
 	struct buf request; /* see shard_client_request_buffer() */
 	struct call_table forwarded;
@@ -252,9 +254,14 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 			  struct shard_call *c)
 {
 	struct node *n = client->node;
-	struct shard *s = begin_call(n, shard, c, SPAN_PROPOSE);
+	struct shard *s;
 	int rv;
 
+	if (client->relay) {
+		relay_call(client->relay, RELAY_PROPOSE, shard, cmd, len, c);
+		return;
+	}
+	s = begin_call(n, shard, c, SPAN_PROPOSE);
 	if (!s)
 		return;
 	/* A node with older software could not apply a command above the active feature level. */
@@ -282,9 +289,14 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 			struct shard_call *c)
 {
 	struct node *n = client->node;
-	struct shard *s = begin_call(n, shard, c, SPAN_QUERY);
+	struct shard *s;
 	int rv;
 
+	if (client->relay) {
+		relay_call(client->relay, RELAY_QUERY, shard, query, len, c);
+		return;
+	}
+	s = begin_call(n, shard, c, SPAN_QUERY);
 	if (!s)
 		return;
 	if (s->role == RAFT_GROUP_LEADER)
@@ -299,9 +311,13 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 void shard_client_cancel(struct shard_client *client, struct shard_call *c)
 {
 	struct node *n = client->node;
-	struct shard_call **pp = &node_client(n)->done_head;
+	struct shard_call **pp = &client->done_head;
 	uint32_t i;
 
+	if (client->relay) {
+		relay_cancel(client->relay, c);
+		return;
+	}
 	end_span(c, "cancelled");
 	node_client(n)->calls--;
 	if (call_priv(c)->remote) {
@@ -324,27 +340,32 @@ void shard_client_cancel(struct shard_client *client, struct shard_call *c)
 
 uint32_t shard_client_shard_count(const struct shard_client *client)
 {
-	return node_shard_count(client->node);
+	return client->relay ? relay_view(client->relay)->shard_count :
+			       node_shard_count(client->node);
 }
 
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 {
-	return node_shard_of(client->node, key);
+	return client->relay ? relay_shard_of(client->relay, key) :
+			       node_shard_of(client->node, key);
 }
 
 bool shard_client_can_route(const struct shard_client *client)
 {
+	if (client->relay)
+		return relay_view(client->relay)->can_route;
 	return !node_is_worker(client->node) || slot_table_epoch(client->node);
 }
 
 uint32_t shard_client_epoch(const struct shard_client *client)
 {
-	return node_epoch(client->node);
+	return client->relay ? relay_view(client->relay)->cluster_epoch : node_epoch(client->node);
 }
 
 uint32_t shard_client_feature_level(const struct shard_client *client)
 {
-	return feature_level(client->node);
+	return client->relay ? relay_view(client->relay)->feature_level :
+			       feature_level(client->node);
 }
 
 struct buf *shard_client_request_buffer(struct shard_client *client)
@@ -378,13 +399,29 @@ uint64_t rpc_request_id(struct shard_call *c)
 	return call_priv(c)->remote ? call_priv(c)->id : 0;
 }
 
+struct relay_client *shard_client_relay(const struct shard_client *client)
+{
+	return client->relay;
+}
+
+struct shard_client *shard_client_new_relayed(struct relay_client *relay)
+{
+	struct shard_client *client = xcalloc(1, sizeof *client);
+
+	client->relay = relay;
+	return client;
+}
+
+void shard_client_free(struct shard_client *client)
+{
+	free(client->forwarded.slots);
+	buf_release(&client->request);
+	free(client);
+}
+
 static void on_close(void *arg)
 {
-	struct shard_client *state = node_client(arg);
-
-	free(state->forwarded.slots);
-	buf_release(&state->request);
-	free(state);
+	shard_client_free(node_client(arg));
 }
 
 static const struct subsystem_ops handlers = {

@@ -4,7 +4,8 @@
  * the only part of consensus/ that the gateway's data path uses.
  *
  * A client belongs to one event loop. Callbacks run on that loop, and never from inside the
- * function that started the request. */
+ * function that started the request. Loops other than the node's get their client from a relay
+ * (consensus/relay/relay.h). */
 #ifndef QUIPU_CONSENSUS_SHARD_CLIENT_H
 #define QUIPU_CONSENSUS_SHARD_CLIENT_H
 
@@ -12,7 +13,7 @@
 #include "consensus/cmd.h"
 
 #define SHARD_CLIENT_CALLS_MAX 65536 /* requests in flight per client */
-#define SUBSCRIPTIONS_MAX 262144     /* subscriptions per client */
+#define SUBSCRIPTIONS_MAX (1u << 24) /* of a process, and those that it serves to peers */
 
 struct shard_client;
 

@@ -7,7 +7,26 @@
 #include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "base/metric.h"
+#include "base/minmax.h"
 #include "services/account/contact.h"
+
+struct auto_accept {
+	uint64_t seed, n_entries;
+	struct auto_accept_entry {
+		_Atomic uint64_t key;	     /* seeded hash of the pair */
+		_Atomic uint64_t expires_ms; /* monotonic */
+	} entries[];
+};
+
+struct auto_accept *auto_accept_new(uint64_t entries, uint64_t seed)
+{
+	uint64_t n = max_u64(entries, AUTO_ACCEPT_ENTRIES_MIN);
+	struct auto_accept *cache = xcalloc(1, sizeof *cache + n * sizeof cache->entries[0]);
+
+	cache->seed = seed;
+	cache->n_entries = n;
+	return cache;
+}
 
 /* An entry with `to` = 0 records that the account has no contact settings and needs no updates.
  * Accounts created by admin tools are an example. */
@@ -17,7 +36,7 @@ static struct auto_accept_entry *find_slot(struct auto_accept *cache, uint64_t a
 	uint64_t pair[3] = { cache->seed, account, to };
 
 	*key = xxh3(pair, sizeof pair);
-	return &cache->entries[*key % AUTO_ACCEPT_ENTRIES];
+	return &cache->entries[*key % cache->n_entries];
 }
 
 static bool is_cached(struct auto_accept *cache, uint64_t account, uint64_t to, uint64_t now_ms)

@@ -3,24 +3,22 @@
  * parallel with the send.
  *
  * Recently accepted (sender, recipient) pairs are cached to avoid one update per message. An
- * eviction only causes a redundant update. The owner zeroes the cache and sets a random seed. */
+ * eviction only causes a redundant update. The event loops of a process share the cache, so that
+ * an invalidation by a REST request reaches every session before the response does. */
 #ifndef QUIPU_GATEWAY_AUTO_ACCEPT_H
 #define QUIPU_GATEWAY_AUTO_ACCEPT_H
 
 #include "gateway/router.h"
 
-#define AUTO_ACCEPT_ENTRIES 16384
+#define AUTO_ACCEPT_ENTRIES_MIN 16384
 #define AUTO_ACCEPT_TTL_MS 600000 /* lifetime of a cache entry */
 
-struct auto_accept {
-	uint64_t seed;
-	struct auto_accept_entry {
-		uint64_t key;	     /* seeded hash of the pair */
-		uint64_t expires_ms; /* monotonic */
-	} entries[AUTO_ACCEPT_ENTRIES];
-};
-
+struct auto_accept;
 struct contact_cmd;
+
+/* Returns an empty cache of at least `entries` pairs, which the caller frees with free(). `seed`
+ * must be unpredictable. */
+struct auto_accept *auto_accept_new(uint64_t entries, uint64_t seed);
 
 /* Accepts `to` as a contact of `account`, unless the pair is cached. Call it for each send
  * for which send_accepts_recipient() is true. `epoch` is the sending device's epoch. */

@@ -5,10 +5,12 @@
 #include "base/crypto/key_files.h"
 #include "base/crypto/sign.h"
 #include "base/logf.h"
+#include "base/metric.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/auth/registration.h"
 #include "gateway/auto_accept.h"
 #include "gateway/http/server.h"
+#include "gateway/loops.h"
 #include "gateway/net/listen.h"
 #include "gateway/rest/routes.h"
 #include "gateway/ws/conn.h"
@@ -28,7 +30,7 @@
 struct drain {
 	bool active;
 	uint64_t deadline_ms, next_step_ms;
-	unsigned remaining, per_step; /* sessions that are to receive `goodbye` */
+	unsigned steps_left;
 	void (*done)(void *arg);
 	void *arg;
 };
@@ -47,6 +49,7 @@ struct gateway {
 	struct listener *listener; /* NULL before gateway_listen() and while draining */
 	struct http *http;
 	struct ws_server *ws;
+	struct gateway_loops *loops;
 	struct drain drain;
 	char *address;
 	uint64_t started_ms, next_reclaim_ms;
@@ -101,6 +104,7 @@ void gateway_set_credentials(struct gateway *g, struct gateway_credentials c)
 	gateway_credentials_release(&g->credentials);
 	g->credentials = c;
 	g->http_env.keys = c.keys;
+	gateway_loops_set_keys(g->loops, c.keys);
 }
 
 static enum token_status verify_token(void *arg, const char *token, size_t len, uint64_t now_s,
@@ -119,7 +123,7 @@ static void init_router(struct gateway *g, struct shard_client *shards)
 	g->router.sched = &g->io.sched;
 	g->router.timeout_ms = (uint32_t)c->gateway.send_timeout_ms;
 	usage_rate_init(&g->router.writes, c->quota.write_rate, c->quota.write_burst,
-			rand_u64(g->io.rand));
+			c->gateway.max_connections, rand_u64(g->io.rand));
 }
 
 static void open_websocket_server(struct gateway *g, struct shard_client *shards)
@@ -135,9 +139,9 @@ static void open_websocket_server(struct gateway *g, struct shard_client *shards
 		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_s,
 		.window_max = (uint32_t)g->conf->gateway.window_max,
 		.cluster_epoch = shard_client_epoch(shards),
-		.auto_accept = xcalloc(1, sizeof(struct auto_accept)),
+		.auto_accept = auto_accept_new(g->conf->gateway.max_connections,
+					       rand_u64(g->io.rand)),
 	};
-	g->session_env.auto_accept->seed = rand_u64(g->io.rand);
 	g->ws = ws_server_new(&g->io, &g->session_env);
 }
 
@@ -159,7 +163,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 	rv = http_open(&g->http, &g->http_env, e);
 	if (rv || !conf_has_role(g->conf, ROLE_GATEWAY))
 		return rv;
-	rest_add_websocket(g->http, g->ws);
+	rest_add_websocket(g->http, g->loops);
 	rest_add_messages(g->http, g->session_env.auto_accept);
 	rest_add_account(g->http, &g->registration);
 	rest_add_register(g->http, &g->registration);
@@ -193,18 +197,19 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 {
 	struct gateway *g = xcalloc(1, sizeof *g);
 	struct io_context *io = &g->io;
+	uint64_t clients = conf->gateway.max_connections;
 	int rv;
 
 	io->loop = loop;
 	io->clock = clock;
 	io->rand = &rand_real;
-	sched_init(&io->sched, io->clock, conf->gateway.buffer_max,
-		   (unsigned)conf->quota.request_percent, rand_u64(io->rand));
+	sched_init(&io->sched, io->clock, conf->gateway.buffer_max, rand_u64(io->rand));
+	sched_set_quota(&io->sched, (unsigned)conf->quota.request_percent, clients);
 	g->conf = conf;
 	g->started_ms = clock_ms(io->clock);
 	g->next_reclaim_ms = g->started_ms + RECLAIM_INTERVAL_MS;
-	admit_init(&g->admit, (uint32_t)conf->gateway.connect_burst, rand_u64(io->rand));
-	rate_limiter_init(&g->limits, rand_u64(io->rand));
+	admit_init(&g->admit, (uint32_t)conf->gateway.connect_burst, clients, rand_u64(io->rand));
+	rate_limiter_init(&g->limits, clients, rand_u64(io->rand));
 	init_router(g, shards);
 	g->auditors = auditor_gate_new(&g->router, conf);
 	open_websocket_server(g, shards);
@@ -214,6 +219,8 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 	if (!rv && conf_has_role(conf, ROLE_GATEWAY))
 		rv = registration_open(&g->registration, io, conf, e);
 	if (!rv)
+		rv = gateway_loops_open(&g->loops, conf, io, g->ws, &g->session_env, e);
+	if (!rv)
 		rv = open_http_server(g, e);
 	if (!rv && conf_has_role(conf, ROLE_LOG | ROLE_GATEWAY))
 		rv = load_log_key(g, e);
@@ -221,6 +228,7 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 		gateway_close(g);
 		return rv;
 	}
+	gateway_loops_set_keys(g->loops, g->credentials.keys);
 	*out = g;
 	return 0;
 }
@@ -299,7 +307,7 @@ struct gateway_info gateway_info(const struct gateway *g)
 	return (struct gateway_info){
 		.address = g->address,
 		.uptime_s = (clock_ms(g->io.clock) - g->started_ms) / 1000,
-		.sessions = g->session_env.live,
+		.sessions = metric_get(M_SESSIONS),
 		.http_connections = http_connections(g->http),
 		.media_transfers = http_transfers(g->http),
 		.cert_expires_s = expires_s > 0 ? (uint64_t)expires_s : 0,
@@ -311,6 +319,7 @@ struct gateway_info gateway_info(const struct gateway *g)
 void gateway_resume(struct gateway *g)
 {
 	sched_run(&g->io.sched);
+	gateway_loops_poll(g->loops);
 }
 
 void gateway_flush(struct gateway *g)
@@ -318,6 +327,7 @@ void gateway_flush(struct gateway *g)
 	/* The node may have learned a new cluster epoch from its peers. */
 	g->session_env.cluster_epoch = shard_client_epoch(g->router.shards);
 	http_flush(g->http);
+	gateway_loops_flush(g->loops);
 	ws_server_flush(g->ws);
 }
 
@@ -345,16 +355,13 @@ static void advance_drain(struct gateway *g, uint64_t now_ms)
 {
 	struct drain *d = &g->drain;
 
-	if (d->remaining && now_ms >= d->next_step_ms) {
-		unsigned n = (unsigned)min_u64(d->remaining, d->per_step);
-
-		ws_server_drain(g->ws, n);
-		d->remaining -= n;
+	if (d->steps_left && now_ms >= d->next_step_ms) {
+		gateway_loops_drain(g->loops, d->steps_left--);
 		d->next_step_ms = now_ms + DRAIN_STEP_MS;
 	}
-	if (g->io.n_sockets && now_ms < d->deadline_ms)
+	if (io_connections(&g->io) && now_ms < d->deadline_ms)
 		return;
-	log_event(LOG_INFO, "drained", "left=%u", g->io.n_sockets);
+	log_event(LOG_INFO, "drained", "left=%u", io_connections(&g->io));
 	d->active = false;
 	d->done(d->arg);
 }
@@ -366,7 +373,7 @@ static void reclaim_connections(struct gateway *g)
 	uint32_t max = (uint32_t)g->conf->gateway.max_connections, target = max - max / 8;
 
 	if (io_slots_used(&g->io) > target)
-		sched_shed_connections(&g->io.sched, io_slots_used(&g->io) - target);
+		gateway_loops_shed(g->loops, io_slots_used(&g->io) - target);
 }
 
 void gateway_tick(struct gateway *g)
@@ -392,7 +399,7 @@ void gateway_tick(struct gateway *g)
 void gateway_drain(struct gateway *g, void (*done)(void *arg), void *arg)
 {
 	uint64_t now_ms = clock_ms(g->io.clock);
-	unsigned sessions = ws_server_connections(g->ws);
+	unsigned sessions = ws_server_connections(g->ws) + atomic_load(&g->io.n_on_other_loops);
 	unsigned spread_ms = (unsigned)min_u64(sessions * DRAIN_PER_SESSION_MS,
 					       DRAIN_SPREAD_MAX_MS);
 
@@ -402,14 +409,13 @@ void gateway_drain(struct gateway *g, void (*done)(void *arg), void *arg)
 		.active = true,
 		.deadline_ms = now_ms + DRAIN_TIMEOUT_MS,
 		.next_step_ms = now_ms,
-		.remaining = sessions,
-		.per_step = sessions * DRAIN_STEP_MS / (spread_ms + 1) + 1,
+		.steps_left = spread_ms / DRAIN_STEP_MS + 1,
 		.done = done,
 		.arg = arg,
 	};
 	listener_close(g->listener);
 	g->listener = NULL;
-	log_event(LOG_INFO, "draining", "sessions=%u sockets=%u", sessions, g->io.n_sockets);
+	log_event(LOG_INFO, "draining", "sessions=%u sockets=%u", sessions, io_connections(&g->io));
 }
 
 void gateway_close(struct gateway *g)
@@ -419,6 +425,7 @@ void gateway_close(struct gateway *g)
 	listener_close(g->listener);
 	/* Close HTTP first, because closing it may still complete a WebSocket upgrade. */
 	http_close(g->http);
+	gateway_loops_close(g->loops);
 	ws_server_free(g->ws);
 	sched_release(&g->io.sched);
 	auditor_gate_free(g->auditors);

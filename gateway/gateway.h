@@ -1,7 +1,7 @@
 /* The gateway serves the REST and WebSocket APIs on top of consensus/shard_client.h. It keeps no
  * durable state. gateway/README.md describes its parts.
  *
- * All functions run on the thread of one event loop. Before the loop blocks, the owner calls
+ * All functions run on the main event loop (loops.h). Before that loop blocks, the owner calls
  * gateway_resume(), runs the node, and calls gateway_flush(). All output of an iteration
  * therefore reaches each connection in one write. */
 #ifndef QUIPU_GATEWAY_GATEWAY_H
@@ -30,7 +30,7 @@ struct http *gateway_http(struct gateway *g);
 /* Binds gateway.listen and starts accepting clients. */
 int gateway_listen(struct gateway *g, struct err *e);
 
-/* Processes client input that the scheduler deferred. */
+/* Processes client input that the scheduler deferred, and the requests of the gateway loops. */
 void gateway_resume(struct gateway *g);
 /* Writes the output of this loop iteration to the sockets. */
 void gateway_flush(struct gateway *g);

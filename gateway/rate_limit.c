@@ -2,6 +2,7 @@
 #include "gateway/rate_limit.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
+#include "base/minmax.h"
 #include "base/token_bucket.h"
 
 #include <stdlib.h>
@@ -9,9 +10,10 @@
 
 #define NAME_SHIFT 48 /* the top 16 bits of a key identify its limit */
 
-void rate_limiter_init(struct rate_limiter *l, uint64_t seed)
+void rate_limiter_init(struct rate_limiter *l, uint64_t keys, uint64_t seed)
 {
-	l->buckets = xcalloc(RATE_LIMITER_BUCKETS, sizeof *l->buckets);
+	l->sets = max_u64(2 * keys, RATE_LIMITER_BUCKETS_MIN) / RATE_LIMITER_WAYS;
+	l->buckets = xcalloc(l->sets * RATE_LIMITER_WAYS, sizeof *l->buckets);
 	l->seed = seed;
 }
 
@@ -47,9 +49,7 @@ static unsigned eviction_rank(const struct rate_bucket *set, const struct rate_b
 /* Returns the bucket of `key`, or the bucket to evict for it. */
 static struct rate_bucket *find_bucket(struct rate_limiter *l, uint64_t key, uint64_t now_ms)
 {
-	struct rate_bucket *set = l->buckets + key / 2 %
-						       (RATE_LIMITER_BUCKETS / RATE_LIMITER_WAYS) *
-						       RATE_LIMITER_WAYS;
+	struct rate_bucket *set = l->buckets + key / 2 % l->sets * RATE_LIMITER_WAYS;
 	struct rate_bucket *bucket = set;
 	unsigned i, best_rank = 0;
 

@@ -13,8 +13,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define RATE_LIMITER_BUCKETS 32768 /* capacity of the table */
-#define RATE_LIMITER_WAYS 8	   /* buckets per set */
+#define RATE_LIMITER_BUCKETS_MIN 32768
+#define RATE_LIMITER_WAYS 8 /* buckets per set */
 
 struct rate_limit {
 	const char *name;   /* appears in 429 responses and metrics */
@@ -27,7 +27,7 @@ struct rate_limiter {
 		uint64_t key;	  /* hash of the limit and key; 0 if unused */
 		uint64_t full_ms; /* time at which the bucket is full again */
 	} *buckets;
-	uint64_t seed;
+	uint64_t sets, seed;
 };
 
 /* The state of a bucket, for the RateLimit response header. */
@@ -36,8 +36,9 @@ struct rate_status {
 	uint64_t full_ms; /* time remaining until the bucket is full */
 };
 
-/* `seed` keys the hash table and must be unpredictable. */
-void rate_limiter_init(struct rate_limiter *l, uint64_t seed);
+/* Sizes the table for about `keys` keys whose buckets are not full, at 32 bytes each. 0 selects the
+ * minimum. `seed` keys the hash table and must be unpredictable. */
+void rate_limiter_init(struct rate_limiter *l, uint64_t keys, uint64_t seed);
 void rate_limiter_release(struct rate_limiter *l);
 
 /* Takes one token for the n-byte `key`. Returns 0, or the milliseconds until a token is

@@ -11,15 +11,19 @@
 #define ADDRESS_BIT (1ull << 63) /* never set in an account ID */
 #define CEILING_TTL_US 1000000	 /* how long the memory ceiling applies after shed_memory() */
 
-void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max,
-		unsigned quota_percent, uint64_t seed)
+void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max, uint64_t seed)
 {
-	uint64_t us_per_s = quota_percent * 10000ull;
-
 	*s = (struct scheduler){ .clock = clock, .bytes_max = bytes_max, .seed = seed };
-	list_init(&s->conns);
+	list_init(&s->buffering);
+	list_init(&s->crowded);
 	list_init(&s->queue);
-	usage_rate_init(&s->quota, us_per_s, us_per_s * SCHED_QUOTA_BURST_S, seed);
+}
+
+void sched_set_quota(struct scheduler *s, unsigned percent, uint64_t accounts)
+{
+	uint64_t us_per_s = percent * 10000ull;
+
+	usage_rate_init(&s->quota, us_per_s, us_per_s * SCHED_QUOTA_BURST_S, accounts, s->seed);
 }
 
 void sched_release(struct scheduler *s)
@@ -55,13 +59,25 @@ static void attach_conn(struct scheduler *s, struct sched_conn *c, uint64_t key)
 		client = xcalloc(1, sizeof *client);
 		client->key = key;
 		list_init(&client->link);
+		list_init(&client->conns);
 		list_init(&client->waiting);
 		map_put(&s->clients, key, client);
 	}
 	client->references++;
-	client->connections += !c->evicted;
 	client->bytes += c->bytes;
 	c->client = client;
+	if (c->evicted)
+		return;
+	list_append(&client->conns, &c->link);
+	if (client->connections++ == SCHED_CONNECTIONS_KEPT)
+		list_append(&s->crowded, &client->crowded);
+}
+
+static void uncount_conn(struct sched_conn *c)
+{
+	list_remove(&c->link);
+	if (--c->client->connections == SCHED_CONNECTIONS_KEPT)
+		list_remove(&c->client->crowded);
 }
 
 static void free_if_unused(struct scheduler *s, struct sched_client *client)
@@ -76,7 +92,8 @@ static void detach_conn(struct scheduler *s, struct sched_conn *c)
 {
 	c->client->bytes -= c->bytes;
 	c->client->references--;
-	c->client->connections -= !c->evicted;
+	if (!c->evicted)
+		uncount_conn(c);
 	free_if_unused(s, c->client);
 	c->client = NULL;
 }
@@ -85,7 +102,6 @@ void sched_add(struct scheduler *s, struct sched_conn *c, const struct sched_ops
 {
 	*c = (struct sched_conn){ .ops = ops };
 	list_init(&c->wait);
-	list_append(&s->conns, &c->link);
 	attach_conn(s, c, key);
 }
 
@@ -93,7 +109,6 @@ void sched_remove(struct scheduler *s, struct sched_conn *c)
 {
 	sched_cancel(c);
 	sched_set_buffered(s, c, 0);
-	list_remove(&c->link);
 	detach_conn(s, c);
 }
 
@@ -243,6 +258,10 @@ void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes)
 {
 	if (bytes == c->bytes || c->evicted)
 		return;
+	if (!c->bytes)
+		list_append(&s->buffering, &c->buffering);
+	else if (!bytes)
+		list_remove(&c->buffering);
 	s->bytes = s->bytes - c->bytes + bytes;
 	c->client->bytes = c->client->bytes - c->bytes + bytes;
 	c->bytes = (uint32_t)bytes;
@@ -252,9 +271,8 @@ static void evict_conn(struct scheduler *s, struct sched_conn *c, const char *re
 {
 	metric_add_label(M_CONNECTIONS_EVICTED, resource, 1);
 	sched_set_buffered(s, c, 0);
-	list_remove(&c->link);
+	uncount_conn(c);
 	c->evicted = true;
-	c->client->connections--;
 	c->ops->evict(c);
 }
 
@@ -267,10 +285,10 @@ static void shed_memory(struct scheduler *s)
 
 	while (s->bytes > target) {
 		ceiling /= 2;
-		LIST_FOREACH_SAFE(l, &s->conns) {
-			struct sched_conn *c = container_of(l, struct sched_conn, link);
+		LIST_FOREACH_SAFE(l, &s->buffering) {
+			struct sched_conn *c = container_of(l, struct sched_conn, buffering);
 
-			if (c->bytes && c->client->bytes > ceiling && s->bytes > target)
+			if (c->client->bytes > ceiling && s->bytes > target)
 				evict_conn(s, c, "memory");
 		}
 	}
@@ -278,24 +296,24 @@ static void shed_memory(struct scheduler *s)
 	s->ceiling_until_us = clock_us(s->clock) + CEILING_TTL_US;
 }
 
-void sched_shed_connections(struct scheduler *s, uint32_t n)
+uint32_t sched_shed_connections(struct scheduler *s, uint32_t n)
 {
-	uint32_t ceiling = SCHED_CONNECTIONS_KEPT;
+	uint32_t ceiling = SCHED_CONNECTIONS_KEPT, closed = 0;
 
-	MAP_FOREACH(slot, &s->clients) {
-		const struct sched_client *client = slot->val;
+	LIST_FOREACH(l, &s->crowded) {
+		const struct sched_client *client = container_of(l, struct sched_client, crowded);
 
 		if (client->connections / 2 > ceiling)
 			ceiling = client->connections / 2;
 	}
-	LIST_FOREACH_SAFE(l, &s->conns) {
-		struct sched_conn *c = container_of(l, struct sched_conn, link);
+	LIST_FOREACH_SAFE(l, &s->crowded) {
+		struct sched_client *client = container_of(l, struct sched_client, crowded);
 
-		if (n && c->client->connections > ceiling) {
-			n--;
-			evict_conn(s, c, "connections");
-		}
+		for (; closed < n && client->connections > ceiling; closed++)
+			evict_conn(s, container_of(client->conns.next, struct sched_conn, link),
+				   "connections");
 	}
+	return closed;
 }
 
 void sched_run(struct scheduler *s)

@@ -39,6 +39,8 @@
 struct sched_client {
 	uint64_t key;	      /* account ID, or see sched_address_key() */
 	struct list link;     /* in scheduler.queue while `waiting` is not empty */
+	struct list conns;    /* not evicted, oldest first */
+	struct list crowded;  /* in scheduler.crowded */
 	struct list waiting;  /* its connections that wait for time, oldest first */
 	uint64_t debt_us;     /* time used and not yet covered by quanta */
 	uint64_t iteration;   /* loop iteration in which it last received a quantum */
@@ -62,9 +64,10 @@ struct sched_ops {
 struct sched_conn {
 	const struct sched_ops *ops;
 	struct sched_client *client;
-	struct list link; /* in scheduler.conns */
-	struct list wait; /* in client->waiting */
-	uint32_t bytes;	  /* buffered */
+	struct list link;      /* in client->conns */
+	struct list buffering; /* in scheduler.buffering */
+	struct list wait;      /* in client->waiting */
+	uint32_t bytes;	       /* buffered */
 	bool evicted;
 };
 
@@ -72,7 +75,8 @@ struct scheduler {
 	struct clock *clock;
 	uint64_t seed;
 	struct map clients;	      /* key -> struct sched_client */
-	struct list conns;	      /* oldest first */
+	struct list buffering;	      /* connections that hold buffers, longest first */
+	struct list crowded;	      /* clients above SCHED_CONNECTIONS_KEPT */
 	struct list queue;	      /* clients with waiting connections */
 	uint64_t queue_us;	      /* none of them can run before this time */
 	struct usage_rate quota;      /* microseconds of work per account */
@@ -86,10 +90,10 @@ struct scheduler {
 	uint64_t ceiling, ceiling_until_us;
 };
 
-/* `clock` is borrowed. `seed` is random and secret; it keys the hash of addresses.
- * quota_percent is 1 to 100, or 0 for no quota. */
-void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max,
-		unsigned quota_percent, uint64_t seed);
+/* `clock` is borrowed. `seed` is random and secret; it keys the hash of addresses. */
+void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max, uint64_t seed);
+/* Enables the quota, for about `accounts` active accounts, unless `percent` is 0. */
+void sched_set_quota(struct scheduler *s, unsigned percent, uint64_t accounts);
 /* All connections must have been removed. */
 void sched_release(struct scheduler *s);
 
@@ -138,7 +142,8 @@ void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes)
 void sched_run(struct scheduler *s);
 /* Returns the monotonic time by which the loop must call sched_run(), or UINT64_MAX. */
 uint64_t sched_deadline_us(const struct scheduler *s);
-/* Closes up to `n` of the oldest connections of the clients that have the most. */
-void sched_shed_connections(struct scheduler *s, uint32_t n);
+/* Closes up to `n` of the oldest connections of the clients that have the most, and returns how
+ * many it has closed. */
+uint32_t sched_shed_connections(struct scheduler *s, uint32_t n);
 
 #endif

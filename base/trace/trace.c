@@ -9,6 +9,7 @@
 #include "base/rand.h"
 #include "base/token_bucket.h"
 
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,33 +18,49 @@
 
 static struct {
 	struct trace_config config;
+	struct finished_span *queue; /* ring buffer; NULL while tracing is disabled */
+	/* `lock` protects the contents of the queue and the fields below. */
+	unsigned head, length;
+	unsigned samplers; /* threads that have seeded their sampler */
+} tracer;
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+
+/* Each event loop samples by itself, so that a request that is not sampled takes no lock. */
+static _Thread_local struct {
 	/* IDs are not secrets, so a fast generator suffices. Being separate, it also leaves the
 	 * random numbers of all other code unchanged. */
 	struct rand rand;
-	uint64_t unsampled;	     /* requests until the next sampled one */
-	uint64_t parent_bucket;	     /* token bucket for config.parent_rate */
-	struct finished_span *queue; /* ring buffer; NULL while tracing is disabled */
-	unsigned head, length;
-} tracer;
+	uint64_t unsampled;	/* requests until the next sampled one */
+	uint64_t parent_bucket; /* token bucket for config.parent_rate */
+} sampler;
 
 /* Chooses how many requests to skip. A random gap keeps periodic traffic from biasing the sample,
  * and its mean of MILLION / sample_ppm - 1 yields the configured share. */
 static uint64_t next_gap(void)
 {
 	uint64_t ppm = tracer.config.sample_ppm;
-	uint64_t scaled = rand_below(&tracer.rand, 2 * (MILLION - ppm) + 1);
+	uint64_t scaled = rand_below(&sampler.rand, 2 * (MILLION - ppm) + 1);
 
-	return (scaled + rand_below(&tracer.rand, ppm)) / ppm; /* rounds up or down without bias */
+	return (scaled + rand_below(&sampler.rand, ppm)) / ppm; /* rounds up or down without bias */
+}
+
+void trace_enter_thread(void)
+{
+	pthread_mutex_lock(&lock);
+	rand_seeded(&sampler.rand, tracer.config.seed + tracer.samplers++);
+	pthread_mutex_unlock(&lock);
+	sampler.parent_bucket = 0;
+	if (tracer.config.sample_ppm)
+		sampler.unsampled = next_gap();
 }
 
 void trace_enable(const struct trace_config *config)
 {
 	AN(!tracer.queue && config->sample_ppm <= MILLION && config->parent_rate <= MILLION);
 	tracer.config = *config;
-	rand_seeded(&tracer.rand, config->seed);
 	tracer.queue = xmalloc(TRACE_QUEUE_MAX * sizeof *tracer.queue);
-	if (config->sample_ppm)
-		tracer.unsampled = next_gap();
+	trace_enter_thread();
 }
 
 void trace_disable(void)
@@ -86,7 +103,7 @@ bool traceparent_parse(const char *text, struct trace_context *parent, bool *sam
 
 static uint64_t new_id(void)
 {
-	uint64_t id = rand_u64(&tracer.rand);
+	uint64_t id = rand_u64(&sampler.rand);
 
 	return id ? id : 1;
 }
@@ -113,7 +130,7 @@ static bool accept_parent(const char *traceparent, struct trace_context *parent)
 	bool sampled;
 
 	return rate && traceparent_parse(traceparent, parent, &sampled) && sampled &&
-	       !token_bucket_take(&tracer.parent_bucket, clock_us(tracer.config.clock), rate,
+	       !token_bucket_take(&sampler.parent_bucket, clock_us(tracer.config.clock), rate,
 				  MILLION / rate);
 }
 
@@ -124,8 +141,8 @@ void trace_sample(struct trace_span *span, const char *traceparent)
 	span->context.span_id = 0;
 	if (traceparent && accept_parent(traceparent, &parent)) {
 		trace_start_sampled(span, &parent);
-	} else if (tracer.config.sample_ppm && !tracer.unsampled--) {
-		tracer.unsampled = next_gap();
+	} else if (tracer.config.sample_ppm && !sampler.unsampled--) {
+		sampler.unsampled = next_gap();
 		parent.trace_id[0] = new_id();
 		parent.trace_id[1] = new_id();
 		parent.span_id = 0;
@@ -136,12 +153,13 @@ void trace_sample(struct trace_span *span, const char *traceparent)
 static void enqueue(const struct trace_span *span, uint64_t end_us,
 		    const struct span_result *result)
 {
-	if (tracer.length == TRACE_QUEUE_MAX) {
+	pthread_mutex_lock(&lock);
+	if (tracer.length == TRACE_QUEUE_MAX)
 		metric_add_label(M_TRACE_SPANS_DROPPED, "queue_full", 1);
-		return;
-	}
-	tracer.queue[(tracer.head + tracer.length++) % TRACE_QUEUE_MAX] =
-		(struct finished_span){ *span, end_us, *result };
+	else
+		tracer.queue[(tracer.head + tracer.length++) % TRACE_QUEUE_MAX] =
+			(struct finished_span){ *span, end_us, *result };
+	pthread_mutex_unlock(&lock);
 }
 
 void trace_end_sampled(struct trace_span *span, const struct span_result *result)
@@ -169,17 +187,24 @@ const char *trace_error(int status)
 
 unsigned trace_queue_length(void)
 {
-	return tracer.length;
+	unsigned length;
+
+	pthread_mutex_lock(&lock);
+	length = tracer.length;
+	pthread_mutex_unlock(&lock);
+	return length;
 }
 
 const struct finished_span *trace_queue_pop(void)
 {
-	const struct finished_span *span;
+	static struct finished_span span;
 
-	if (!tracer.length)
+	if (!trace_queue_length())
 		return NULL;
-	span = &tracer.queue[tracer.head];
+	pthread_mutex_lock(&lock);
+	span = tracer.queue[tracer.head];
 	/* An empty queue restarts at the front, so that light use touches few pages. */
 	tracer.head = --tracer.length ? (tracer.head + 1) % TRACE_QUEUE_MAX : 0;
-	return span;
+	pthread_mutex_unlock(&lock);
+	return &span;
 }

@@ -6,7 +6,8 @@
  * costs one comparison in each call.
  *
  * Like the metrics, the tracer belongs to the process. Until trace_enable() it is disabled, and
- * reads neither a clock nor random numbers. Call every function from the same event loop. */
+ * reads neither a clock nor random numbers. Any event loop may start and end spans. Only the main
+ * loop empties the queue, and it enables and disables the tracer while no other loop runs. */
 #ifndef QUIPU_BASE_TRACE_TRACE_H
 #define QUIPU_BASE_TRACE_TRACE_H
 
@@ -61,6 +62,9 @@ struct trace_config {
 /* Enables tracing, which must be disabled. The clock is borrowed until trace_disable(). */
 void trace_enable(const struct trace_config *config);
 
+/* Prepares the calling thread for starting spans. trace_enable() does so for its own thread. */
+void trace_enter_thread(void);
+
 /* Disables tracing and discards the queued spans. */
 void trace_disable(void);
 
@@ -113,7 +117,7 @@ void trace_record(const struct trace_context *parent, uint64_t start_us, uint64_
 unsigned trace_queue_length(void);
 
 /* Removes the oldest span from the queue. Returns NULL if the queue is empty. The result is valid
- * until another span ends. */
+ * until the next call. */
 const struct finished_span *trace_queue_pop(void);
 
 #endif

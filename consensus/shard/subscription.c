@@ -370,7 +370,7 @@ void subscriber_send_datagram(struct subscriber *subscriber, const uint8_t *data
 	if (st->pinned)
 		return;
 	if (st->local) {
-		if (st->local->datagram && !st->paused)
+		if (st->local->datagram)
 			st->local->datagram(st->local, data, len);
 	} else if (!subscription_peer_congested(n, st->peer)) {
 		buf_put(begin_message(n, MSG_SUB_DATAGRAM, st->id), data, len);

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
+#include "consensus/relay/relay_impl.h"
 #include "consensus/rpc.h"
 #include "consensus/trace.h"
 
@@ -135,6 +136,10 @@ void shard_client_subscribe(struct shard_client *client, uint32_t shard,
 	struct node *n = shard_client_node(client);
 	int rv = 0;
 
+	if (shard_client_relay(client)) {
+		relay_subscribe(shard_client_relay(client), shard, sub);
+		return;
+	}
 	AN(shard < node_shard_count(n));
 	memset(sub->priv, 0, sizeof sub->priv);
 	list_init(&state->link);
@@ -152,6 +157,10 @@ void shard_client_subscribe(struct shard_client *client, uint32_t shard,
 
 void shard_client_unsubscribe(struct shard_client *client, struct shard_subscription *sub)
 {
+	if (shard_client_relay(client)) {
+		relay_unsubscribe(shard_client_relay(client), sub);
+		return;
+	}
 	subscriptions_of(client)->count--;
 	detach_from_leader(shard_client_node(client), state_of(sub));
 }
@@ -180,11 +189,19 @@ void shard_client_credit(struct shard_client *client, struct shard_subscription 
 			 uint64_t acked, uint32_t window)
 {
 	sub->window = window;
+	if (shard_client_relay(client)) {
+		relay_credit(shard_client_relay(client), sub, acked);
+		return;
+	}
 	send_credit(shard_client_node(client), sub, acked, STREAM_UNCHANGED);
 }
 
 void shard_client_pause(struct shard_client *client, struct shard_subscription *sub, bool paused)
 {
+	if (shard_client_relay(client)) {
+		relay_pause(shard_client_relay(client), sub, paused);
+		return;
+	}
 	send_credit(shard_client_node(client), sub, 0, paused ? STREAM_PAUSE : STREAM_RESUME);
 }
 
@@ -193,7 +210,9 @@ void shard_client_set_flags(struct shard_client *client, struct shard_subscripti
 {
 	struct sub_state *state = state_of(sub);
 
-	if (state->stream) {
+	if (shard_client_relay(client)) {
+		relay_set_flags(shard_client_relay(client), sub, flags);
+	} else if (state->stream) {
 		stream_set_flags(state->stream, flags);
 	} else if (state->peer && shard_client_feature_level(client) >= DATAGRAM_FEATURE_LEVEL) {
 		buf_u8(begin_message(shard_client_node(client), MSG_SUB_FLAGS, state), flags);
@@ -204,13 +223,18 @@ void shard_client_set_flags(struct shard_client *client, struct shard_subscripti
 void shard_client_send_datagram(struct shard_client *client, uint32_t shard, const uint8_t *data,
 				size_t len)
 {
-	struct buf *message, *queue = &subscriptions_of(client)->datagrams;
+	struct buf *message, *queue;
 	struct node *n = shard_client_node(client);
 	uint64_t peer;
 
+	if (shard_client_relay(client)) {
+		relay_send_datagram(shard_client_relay(client), shard, data, len);
+		return;
+	}
 	AN(shard < node_shard_count(n));
 	if (node_shard(n, shard)->role == RAFT_GROUP_LEADER) {
 		/* Deliver it from on_poll(), so that no callback runs inside this call. */
+		queue = &subscriptions_of(client)->datagrams;
 		if (queue->len > DATAGRAM_QUEUE_MAX)
 			return;
 		buf_u32(queue, shard);

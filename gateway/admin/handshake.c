@@ -204,7 +204,7 @@ int admin_acceptor_open(struct admin_acceptor **out, uv_loop_t *loop, const char
 	a->arg = arg;
 	list_init(&a->pending);
 	list_init(&a->ready);
-	admit_init(&a->admit, 0, 0);
+	admit_init(&a->admit, 0, 0, 0);
 	AZ(uv_timer_init(loop, &a->turn));
 	a->turn.data = a;
 	rv = listener_open(&a->listener, &a->io, &config, &a->admit, on_accepted, a, e);

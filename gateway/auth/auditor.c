@@ -174,7 +174,7 @@ static void init_rate(struct usage_rate *rate, uint64_t bytes_per_s, struct rand
 {
 	uint64_t burst = bytes_per_s * BURST_MS / 1000 + 1;
 
-	usage_rate_init(rate, bytes_per_s, burst < BURST_BYTES_MAX ? burst : BURST_BYTES_MAX,
+	usage_rate_init(rate, bytes_per_s, burst < BURST_BYTES_MAX ? burst : BURST_BYTES_MAX, 0,
 			rand_u64(rand));
 }
 

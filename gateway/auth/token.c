@@ -249,6 +249,11 @@ int token_keys_open(struct token_keys **out, const char *path, bool create, stru
 	return 0;
 }
 
+struct token_keys *token_keys_copy(const struct token_keys *k)
+{
+	return memcpy(xmalloc(sizeof *k), k, sizeof *k);
+}
+
 void token_keys_free(struct token_keys *k)
 {
 	unsigned i;

@@ -57,6 +57,8 @@ struct token_keys;
 int token_keys_open(struct token_keys **out, const char *path, bool create, struct rand *rand,
 		    struct err *e);
 
+/* Returns a copy, which the caller frees. */
+struct token_keys *token_keys_copy(const struct token_keys *k);
 /* Wipes and frees the keys. Accepts NULL. */
 void token_keys_free(struct token_keys *k);
 unsigned token_keys_count(const struct token_keys *k);

@@ -97,7 +97,7 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 	(void)events;
 	uv_poll_stop(poll);
 	r->timeout_ms = conn->deadline_ms > now_ms ? conn->deadline_ms - now_ms : 1;
-	conn->deadline_ms = UINT64_MAX;
+	http_set_deadline(conn, UINT64_MAX);
 	r->transfer(r);
 }
 
@@ -116,7 +116,7 @@ static void wait_for_socket(struct http_req *r)
 		poll->data = r;
 		r->poll = poll;
 	}
-	conn->deadline_ms = http_now_ms(r) + r->timeout_ms;
+	http_set_deadline(conn, http_now_ms(r) + r->timeout_ms);
 	uv_poll_start(poll, r->status ? UV_WRITABLE : UV_READABLE, on_ready);
 }
 

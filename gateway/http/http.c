@@ -19,6 +19,7 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "base/minmax.h"
 #include "gateway/http/peek.h"
 #include "gateway/net/tls_proxy.h"
 
@@ -37,9 +38,10 @@
 #define MHD_IDLE_S 60
 #define KEEPALIVE_MS 75000	  /* between requests */
 #define HEAP_BODY_MAX (32u << 10) /* see allocate_body() */
-#define SCAN_INTERVAL_MS 1000
-#define RUN_MAX_US 500	/* run_daemon() stops calling MHD_run() after this time */
-#define STEP_COST_US 20 /* estimated time in the library per step of a request */
+#define EOF_CHECK_MS 500	  /* see http_stream_check_eof() */
+#define REQUEST_TIMER_MS 1	  /* resolution of http_set_timer() */
+#define RUN_MAX_US 500		  /* run_daemon() stops calling MHD_run() after this time */
+#define STEP_COST_US 20		  /* estimated time in the library per step of a request */
 
 static void on_resume(struct sched_conn *sc);
 
@@ -64,6 +66,18 @@ struct http_conn *http_conn_of(const struct http_req *r)
 	return conn_of(r->mc);
 }
 
+void http_set_deadline(struct http_conn *conn, uint64_t deadline_ms)
+{
+	struct http *h = conn->server;
+	uint64_t check_ms = conn->req ? clock_ms(h->env->io->clock) + EOF_CHECK_MS : UINT64_MAX;
+
+	conn->deadline_ms = deadline_ms;
+	if (deadline_ms == UINT64_MAX)
+		list_remove(&conn->timer.link);
+	else
+		timer_wheel_arm(&h->conn_timers, &conn->timer, min_u64(deadline_ms, check_ms));
+}
+
 static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 			  enum MHD_ConnectionNotificationCode event)
 {
@@ -78,15 +92,17 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 		conn->address = sched_sockaddr_key(&h->env->io->sched, from->client_addr);
 		sched_add(&h->env->io->sched, &conn->sched, &http_sched_ops, conn->address);
 		conn->server = h;
+		list_init(&conn->timer.link);
 		conn->fd =
 			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-		conn->deadline_ms = clock_ms(h->env->io->clock) + IO_HEADER_TIMEOUT_MS;
+		http_set_deadline(conn, clock_ms(h->env->io->clock) + IO_HEADER_TIMEOUT_MS);
 		list_append(&h->conns, &conn->link);
 		h->n_conns++;
 		io_socket_opened(h->env->io);
 		*ctx = conn;
 	} else if (conn) {
 		list_remove(&conn->link);
+		list_remove(&conn->timer.link);
 		sched_remove(&h->env->io->sched, &conn->sched);
 		h->n_conns--;
 		io_socket_closed(h->env->io);
@@ -113,6 +129,7 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 	r->start_us = r->work_start_us = clock_us(h->env->io->clock);
 	snprintf(r->id, sizeof r->id, "%016" PRIx64, rand_u64(h->env->io->rand));
 	list_append(&h->reqs, &r->link);
+	list_init(&r->timer.link);
 	return r;
 }
 
@@ -162,7 +179,7 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 	if (conn) {
 		conn->req = NULL;
 		sched_set_buffered(&h->env->io->sched, &conn->sched, 0);
-		conn->deadline_ms = clock_ms(h->env->io->clock) + KEEPALIVE_MS;
+		http_set_deadline(conn, clock_ms(h->env->io->clock) + KEEPALIVE_MS);
 	}
 	if (!r)
 		return;
@@ -177,6 +194,7 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 	http_direct_free(r);
 	http_release_budget(r);
 	list_remove(&r->link);
+	list_remove(&r->timer.link);
 	http_release_body(r);
 	buf_release(&r->reply);
 	buf_release(&r->saved);
@@ -210,7 +228,7 @@ enum MHD_Result http_suspend(struct http_req *r)
 	if (conn) {
 		if (r->stream && conn->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
 			r->timeout_ms = conn->deadline_ms > now_ms ? conn->deadline_ms - now_ms : 1;
-		conn->deadline_ms = UINT64_MAX;
+		http_set_deadline(conn, UINT64_MAX);
 	}
 	r->suspended = true;
 	MHD_suspend_connection(r->mc);
@@ -228,7 +246,7 @@ void http_resume(struct http_req *r)
 		http_direct_end(r);
 	conn = http_conn_of(r);
 	if (conn)
-		conn->deadline_ms = http_now_ms(r) + r->timeout_ms;
+		http_set_deadline(conn, http_now_ms(r) + r->timeout_ms);
 	MHD_resume_connection(r->mc);
 	r->server->run_again = true;
 }
@@ -263,7 +281,7 @@ static void run_step(struct http_req *r, struct http_conn *conn)
 		return;
 	}
 	r->checked = true;
-	conn->deadline_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
+	http_set_deadline(conn, http_now_ms(r) + IO_BODY_TIMEOUT_MS);
 	http_process_header(r, r->url, r->method, r->version);
 	if (!r->usage)
 		sched_assign(&r->env->io->sched, &conn->sched, conn->address);
@@ -447,7 +465,9 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 
 	h->env = env;
 	h->tls = env->conf->gateway.tls_cert[0];
-	h->deadline_ms = h->next_timer_ms = UINT64_MAX;
+	h->deadline_ms = UINT64_MAX;
+	timer_wheel_init(&h->request_timers, REQUEST_TIMER_MS, clock_ms(env->io->clock));
+	timer_wheel_init(&h->conn_timers, IO_TIMER_MS, clock_ms(env->io->clock));
 	list_init(&h->conns);
 	list_init(&h->reqs);
 	h->daemon = MHD_start_daemon(
@@ -499,17 +519,13 @@ uint64_t http_deadline_ms(const struct http *h)
 {
 	if (h->run_again)
 		return 0;
-	return h->next_timer_ms < h->deadline_ms ? h->next_timer_ms : h->deadline_ms;
+	return min_u64(timer_wheel_deadline_ms(&h->request_timers), h->deadline_ms);
 }
 
 void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *))
 {
-	struct http *h = r->server;
-
 	r->on_timer = on_timer;
-	r->timer_ms = http_now_ms(r) + ms;
-	if (r->timer_ms < h->next_timer_ms)
-		h->next_timer_ms = r->timer_ms;
+	timer_wheel_arm(&r->server->request_timers, &r->timer, http_now_ms(r) + ms);
 }
 
 bool http_client_disconnected(const struct http_req *r)
@@ -524,42 +540,64 @@ bool http_client_disconnected(const struct http_req *r)
 	return n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
 }
 
-static void run_timers(struct http *h, uint64_t now_ms)
+/* A drain makes all timers expire at once. */
+static void run_request_timers(struct http *h, uint64_t now_ms)
 {
-	h->next_timer_ms = UINT64_MAX;
-	LIST_FOREACH(l, &h->reqs) {
-		struct http_req *r = container_of(l, struct http_req, link);
+	struct list due, *l;
 
-		if (!r->timer_ms)
-			continue;
-		if (r->timer_ms <= now_ms || h->env->io->draining) {
-			r->timer_ms = 0;
-			http_restart_latency(r);
-			r->on_timer(r); /* may respond, but cannot free the request */
+	list_init(&due);
+	timer_wheel_advance(&h->request_timers, now_ms, &due);
+	for (l = h->reqs.next; h->env->io->draining && l != &h->reqs; l = l->next) {
+		struct list *timer = &container_of(l, struct http_req, link)->timer.link;
+
+		if (!list_empty(timer)) {
+			list_remove(timer);
+			list_append(&due, timer);
 		}
-		if (r->timer_ms && r->timer_ms < h->next_timer_ms)
-			h->next_timer_ms = r->timer_ms;
+	}
+	while ((l = list_pop(&due))) {
+		struct http_req *r = container_of(l, struct http_req, timer.link);
+
+		http_restart_latency(r);
+		r->on_timer(r);
+	}
+}
+
+static void run_conn_timers(struct http *h, uint64_t now_ms)
+{
+	struct list due, *l;
+
+	list_init(&due);
+	timer_wheel_advance(&h->conn_timers, now_ms, &due);
+	while ((l = list_pop(&due))) {
+		struct http_conn *conn = container_of(l, struct http_conn, timer.link);
+
+		if (conn->deadline_ms <= now_ms) {
+			shutdown(conn->fd, SHUT_RDWR);
+			continue;
+		}
+		if (conn->req)
+			http_stream_check_eof(conn->req);
+		http_set_deadline(conn, conn->deadline_ms);
+	}
+}
+
+static void close_idle_connections(struct http *h)
+{
+	LIST_FOREACH(l, &h->conns) {
+		struct http_conn *conn = container_of(l, struct http_conn, link);
+
+		if (!conn->req)
+			shutdown(conn->fd, SHUT_RDWR);
 	}
 }
 
 void http_tick(struct http *h, uint64_t now_ms)
 {
-	if (h->next_timer_ms <= now_ms || h->env->io->draining)
-		run_timers(h, now_ms);
-	/* Scanning the connection deadlines once per second is precise enough. */
-	if (h->next_scan_ms <= now_ms || h->env->io->draining) {
-		h->next_scan_ms = now_ms + SCAN_INTERVAL_MS;
-		LIST_FOREACH(l, &h->conns) {
-			struct http_conn *conn = container_of(l, struct http_conn, link);
-
-			if (conn->deadline_ms > now_ms && (conn->req || !h->env->io->draining))
-				continue;
-			conn->deadline_ms = UINT64_MAX;
-			shutdown(conn->fd, SHUT_RDWR);
-		}
-		LIST_FOREACH(l, &h->reqs)
-			http_stream_check_eof(container_of(l, struct http_req, link));
-	}
+	run_request_timers(h, now_ms);
+	run_conn_timers(h, now_ms);
+	if (h->env->io->draining)
+		close_idle_connections(h);
 	if (h->deadline_ms <= now_ms)
 		run_daemon(h);
 	tls_proxy_tick(h->tls_proxy, now_ms);

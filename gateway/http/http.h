@@ -5,6 +5,7 @@
 #define QUIPU_GATEWAY_HTTP_HTTP_H
 
 #include "base/proto/wire.h"
+#include "base/timer_wheel.h"
 #include "gateway/http/server.h"
 
 #include <sys/types.h>
@@ -117,7 +118,7 @@ struct http_req {
 	enum wire_format format;
 	bool wants_proof;
 	uint64_t poll_deadline_ms; /* deadline of a long poll */
-	uint64_t timer_ms;	   /* when on_timer() is due, or 0 */
+	struct wheel_timer timer;  /* runs on_timer() */
 	void (*on_timer)(struct http_req *r);
 };
 

@@ -31,11 +31,10 @@ struct http {
 	struct map usage;	  /* key of a device or client -> struct http_usage (budget.c) */
 	struct map route_metrics; /* address of a route -> its series (metrics.c) */
 	uint32_t n_conns, n_transfers;
-	uint64_t deadline_ms;	/* when MHD must run next */
-	uint64_t next_timer_ms; /* earliest request timer */
-	uint64_t next_scan_ms;	/* next scan of the connection deadlines */
-	bool tls;		/* clients connect through tls_proxy */
-	bool run_again;		/* MHD has work that no socket event will announce */
+	uint64_t deadline_ms; /* when MHD must run next */
+	struct timer_wheel request_timers, conn_timers;
+	bool tls;	/* clients connect through tls_proxy */
+	bool run_again; /* MHD has work that no socket event will announce */
 	bool closing;
 };
 
@@ -46,10 +45,14 @@ struct http_conn {
 	int fd;
 	bool charged;	      /* http_admit_proxied() has counted it against a client's limit */
 	uint64_t deadline_ms; /* when the connection times out, or UINT64_MAX */
+	struct wheel_timer timer;
 	struct http_req *req; /* the open request, or NULL */
 	struct sched_conn sched;
 	uint64_t address; /* scheduler key of the latest request's client address */
 };
+
+/* Sets the monotonic time at which the connection times out, or UINT64_MAX for none. */
+void http_set_deadline(struct http_conn *conn, uint64_t deadline_ms);
 
 /* Returns the request's connection, or NULL if it has been closed. */
 struct http_conn *http_conn_of(const struct http_req *r);

@@ -19,7 +19,7 @@ struct peek_queue {
 	struct io_context *io;
 	io_accept_cb *next;
 	void *arg;
-	struct list peeks;
+	struct list peeks, rejected; /* each has one timeout, and so is sorted by deadline */
 };
 
 struct peek {
@@ -115,6 +115,8 @@ static void forward_socket(struct peek *peek)
 static void reject_socket(struct peek *peek, const struct buf *response)
 {
 	peek->rejected = true;
+	list_remove(&peek->link);
+	list_append(&peek->queue->rejected, &peek->link);
 	peek->deadline_ms = clock_ms(peek->queue->io->clock) + PEEK_LINGER_MS;
 	/* The response is small enough for a single write. */
 	if (send(peek->fd, response->data, response->len, MSG_NOSIGNAL) < 0 ||
@@ -171,6 +173,7 @@ struct peek_queue *peek_queue_new(struct io_context *io, io_accept_cb *next, voi
 
 	*queue = (struct peek_queue){ .io = io, .next = next, .arg = arg };
 	list_init(&queue->peeks);
+	list_init(&queue->rejected);
 	return queue;
 }
 
@@ -191,19 +194,26 @@ void peek_accept(struct peek_queue *queue, int fd, const struct sockaddr_in6 *cl
 	uv_poll_start(&peek->poll, UV_READABLE, on_poll);
 }
 
-void peek_tick(struct peek_queue *queue, uint64_t now_ms)
+static void close_expired(struct list *peeks, uint64_t now_ms)
 {
-	LIST_FOREACH_SAFE(l, &queue->peeks) {
+	LIST_FOREACH_SAFE(l, peeks) {
 		struct peek *peek = container_of(l, struct peek, link);
 
-		if (peek->deadline_ms <= now_ms || (queue->io->draining && !peek->rejected))
-			close_peek(peek);
+		if (peek->deadline_ms > now_ms)
+			break;
+		close_peek(peek);
 	}
+}
+
+void peek_tick(struct peek_queue *queue, uint64_t now_ms)
+{
+	close_expired(&queue->peeks, queue->io->draining ? UINT64_MAX : now_ms);
+	close_expired(&queue->rejected, now_ms);
 }
 
 void peek_queue_free(struct peek_queue *queue)
 {
-	while (!list_empty(&queue->peeks))
-		close_peek(container_of(queue->peeks.next, struct peek, link));
+	close_expired(&queue->peeks, UINT64_MAX);
+	close_expired(&queue->rejected, UINT64_MAX);
 	free(queue);
 }

@@ -9,6 +9,7 @@
  * Each transferred byte extends the client's deadline by 1/HTTP_RATE_MIN seconds, up to
  * IO_BODY_TIMEOUT_MS from now. Time spent waiting for the server does not count. */
 #include "gateway/http/http_impl.h"
+#include "base/minmax.h"
 #include "base/assert.h"
 
 #define DISCARD_MAX (256u << 10) /* largest body that is read to its end after an early response */
@@ -20,11 +21,10 @@ static void extend_deadline(struct http_req *r, size_t n)
 	struct http_conn *conn = http_conn_of(r);
 	uint64_t max_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
 
-	if (!conn)
-		return;
-	conn->deadline_ms += (uint64_t)n * 1000 / HTTP_RATE_MIN;
-	if (conn->deadline_ms > max_ms)
-		conn->deadline_ms = max_ms;
+	if (conn)
+		http_set_deadline(
+			conn,
+			min_u64(conn->deadline_ms + (uint64_t)n * 1000 / HTTP_RATE_MIN, max_ms));
 }
 
 /* ---- request bodies ---------------------------------------------------------------------- */

@@ -8,7 +8,7 @@ static const struct rate_limit known_limit = { "known", HANDSHAKE_ADDRESS_BURST,
 void handshake_limit_init(struct handshake_limit *l, uint64_t seed)
 {
 	*l = (struct handshake_limit){ 0 };
-	rate_limiter_init(&l->addresses, seed);
+	rate_limiter_init(&l->addresses, 0, seed);
 }
 
 void handshake_limit_release(struct handshake_limit *l)

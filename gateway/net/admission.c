@@ -4,10 +4,10 @@
 
 #include <string.h>
 
-void admit_init(struct admit *a, uint32_t burst, uint64_t seed)
+void admit_init(struct admit *a, uint32_t burst, uint64_t addresses, uint64_t seed)
 {
 	*a = (struct admit){ .burst = burst };
-	rate_limiter_init(&a->buckets, seed);
+	rate_limiter_init(&a->buckets, addresses, seed);
 }
 
 void admit_release(struct admit *a)

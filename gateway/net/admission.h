@@ -16,8 +16,8 @@ struct admit {
 	uint32_t burst; /* connections per address; 0 disables the limit */
 };
 
-/* `seed` keys the hash table and must be unpredictable. */
-void admit_init(struct admit *a, uint32_t burst, uint64_t seed);
+/* `addresses` and `seed` are passed to rate_limiter_init(). */
+void admit_init(struct admit *a, uint32_t burst, uint64_t addresses, uint64_t seed);
 void admit_release(struct admit *a);
 
 /* Takes one token from the bucket of `client`, for a new connection. now_ms is monotonic.

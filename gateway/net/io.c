@@ -16,7 +16,12 @@ void io_socket_closed(struct io_context *io)
 	metric_set(M_CONNECTIONS, io->n_sockets);
 }
 
+uint32_t io_connections(const struct io_context *io)
+{
+	return io->n_sockets + atomic_load(&io->n_on_other_loops);
+}
+
 uint32_t io_slots_used(const struct io_context *io)
 {
-	return io->n_sockets + io->reserved_fds;
+	return io_connections(io) + io->reserved_fds;
 }

@@ -8,11 +8,13 @@
 #include "gateway/scheduler.h"
 
 #include <netinet/in.h>
+#include <stdatomic.h>
 #include <uv.h>
 
 #define IO_READ_MAX (64u << 10)	   /* bytes per read */
 #define IO_HEADER_TIMEOUT_MS 10000 /* for a PROXY header, TLS handshake or HTTP header */
 #define IO_BODY_TIMEOUT_MS 30000   /* for the body of a request or response */
+#define IO_TIMER_MS 250		   /* resolution of these timeouts */
 
 struct io_context {
 	uv_loop_t *loop;
@@ -20,6 +22,7 @@ struct io_context {
 	struct rand *rand;
 	struct scheduler sched;
 	uint32_t n_sockets;	       /* open client connections */
+	atomic_uint n_on_other_loops;  /* open connections that were passed to gateway loops */
 	uint32_t reserved_fds;	       /* other descriptors held for clients, such as media files */
 	bool draining;		       /* the gateway is shutting down */
 	uint8_t read_buf[IO_READ_MAX]; /* scratch space, valid during one callback */
@@ -31,6 +34,9 @@ typedef void io_accept_cb(void *arg, int fd, const struct sockaddr_in6 *client);
 /* Update the connection count. The layer that currently owns a socket counts it. */
 void io_socket_opened(struct io_context *io);
 void io_socket_closed(struct io_context *io);
+
+/* Returns the number of open connections, including those that were passed to gateway loops. */
+uint32_t io_connections(const struct io_context *io);
 
 /* Returns how much of gateway.max_connections is in use. Reserved descriptors count too,
  * because that limit also keeps descriptors free for storage. */

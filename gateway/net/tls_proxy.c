@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "base/timer_wheel.h"
 #include "gateway/net/tls_conn.h"
 
 #include <errno.h>
@@ -31,6 +32,7 @@ struct tls_proxy {
 	void *arg;
 	struct list conns;
 	struct map by_backend_fd;
+	struct timer_wheel deadlines;
 };
 
 /* One of the two sockets of a connection. */
@@ -51,11 +53,11 @@ struct proxy_conn {
 	struct sched_conn sched;
 	int backend_fd; /* the backend's end of the pair, or -1 */
 	struct sockaddr_in6 addr;
-	uint64_t deadline_ms; /* UINT64_MAX if there is no deadline */
-	unsigned handles;     /* libuv handles that must close before the struct is freed */
-	bool counted;	      /* the proxy, not the backend, counts it in io->n_sockets */
-	bool failed;	      /* a fatal TLS error has occurred */
-	bool shutdown_sent;   /* close_notify has been queued */
+	struct wheel_timer deadline;
+	unsigned handles;   /* libuv handles that must close before the struct is freed */
+	bool counted;	    /* the proxy, not the backend, counts it in io->n_sockets */
+	bool failed;	    /* a fatal TLS error has occurred */
+	bool shutdown_sent; /* close_notify has been queued */
 	bool closing;
 	bool rejected; /* the first request was rejected; further input is discarded */
 };
@@ -95,6 +97,11 @@ static void side_close(struct side *s)
 		close(fd);
 }
 
+static void close_after(struct proxy_conn *c, uint64_t ms)
+{
+	timer_wheel_arm(&c->proxy->deadlines, &c->deadline, clock_ms(c->proxy->io->clock) + ms);
+}
+
 static void release_slot(struct proxy_conn *c)
 {
 	if (c->counted)
@@ -109,6 +116,7 @@ static void close_conn(struct proxy_conn *c)
 	c->closing = true;
 	release_slot(c);
 	list_remove(&c->link);
+	list_remove(&c->deadline.link);
 	sched_remove(&c->proxy->io->sched, &c->sched);
 	/* Another connection may have reused the descriptor number. */
 	if (c->backend_fd >= 0 && map_get(&c->proxy->by_backend_fd, (uint64_t)c->backend_fd) == c)
@@ -205,8 +213,8 @@ static void flush_and_poll(struct proxy_conn *c)
 		/* close() with unread input would send a reset and could discard the response. */
 		shutdown(c->client.fd, SHUT_WR);
 	}
-	if ((c->shutdown_sent || c->failed) && c->deadline_ms == UINT64_MAX)
-		c->deadline_ms = clock_ms(c->proxy->io->clock) + LINGER_MS;
+	if ((c->shutdown_sent || c->failed) && list_empty(&c->deadline.link))
+		close_after(c, LINGER_MS);
 	if (c->client.eof && !c->backend.out.len && c->backend.fd >= 0)
 		shutdown(c->backend.fd, SHUT_WR);
 	sched_set_buffered(&c->proxy->io->sched, &c->sched,
@@ -229,7 +237,7 @@ static bool connect_backend(struct proxy_conn *c)
 	side_open(&c->backend, c, pair[0]);
 	c->backend_fd = pair[1];
 	map_put(&c->proxy->by_backend_fd, (uint64_t)pair[1], c);
-	c->deadline_ms = UINT64_MAX;
+	list_remove(&c->deadline.link);
 	release_slot(c);
 	c->proxy->backend->accept(c->proxy->arg, pair[1], &c->addr);
 	return true;
@@ -245,7 +253,7 @@ static bool on_first_plaintext(struct proxy_conn *c)
 				       &response))
 		return connect_backend(c);
 	c->rejected = c->shutdown_sent = true;
-	c->deadline_ms = clock_ms(c->proxy->io->clock) + LINGER_MS;
+	close_after(c, LINGER_MS);
 	if (tls_write(c->tls, response.data, response.len, &c->client.out, &e))
 		c->failed = true;
 	tls_close(c->tls, &c->client.out);
@@ -339,6 +347,7 @@ struct tls_proxy *tls_proxy_new(struct io_context *io, const struct tls_backend 
 
 	*proxy = (struct tls_proxy){ .io = io, .backend = backend, .arg = arg };
 	list_init(&proxy->conns);
+	timer_wheel_init(&proxy->deadlines, IO_TIMER_MS, clock_ms(io->clock));
 	return proxy;
 }
 
@@ -358,9 +367,10 @@ void tls_proxy_accept(struct tls_proxy *proxy, int fd, const struct sockaddr_in6
 		return;
 	}
 	c->addr = *client;
+	list_init(&c->deadline.link);
 	c->counted = true;
 	io_socket_opened(proxy->io);
-	c->deadline_ms = clock_ms(proxy->io->clock) + IO_HEADER_TIMEOUT_MS;
+	close_after(c, IO_HEADER_TIMEOUT_MS);
 	list_append(&proxy->conns, &c->link);
 	sched_add(&proxy->io->sched, &c->sched, &proxy_sched_ops,
 		  sched_sockaddr_key(&proxy->io->sched, (const struct sockaddr *)client));
@@ -421,18 +431,18 @@ void tls_proxy_backend_closed(struct tls_proxy *proxy, int backend_fd)
 		return;
 	c->counted = true;
 	io_socket_opened(proxy->io);
-	if (c->deadline_ms == UINT64_MAX)
-		c->deadline_ms = clock_ms(proxy->io->clock) + IO_BODY_TIMEOUT_MS;
+	if (list_empty(&c->deadline.link))
+		close_after(c, IO_BODY_TIMEOUT_MS);
 }
 
 void tls_proxy_tick(struct tls_proxy *proxy, uint64_t now_ms)
 {
-	LIST_FOREACH_SAFE(l, &proxy->conns) {
-		struct proxy_conn *c = container_of(l, struct proxy_conn, link);
+	struct list due, *l;
 
-		if (c->deadline_ms <= now_ms)
-			close_conn(c);
-	}
+	list_init(&due);
+	timer_wheel_advance(&proxy->deadlines, now_ms, &due);
+	while ((l = list_pop(&due)))
+		close_conn(container_of(l, struct proxy_conn, deadline.link));
 }
 
 void tls_proxy_free(struct tls_proxy *proxy)

@@ -296,6 +296,6 @@ void rest_add_devices(struct http *h, struct rand *rand)
 {
 	struct usage_rate *statements = xmalloc(sizeof *statements);
 
-	usage_rate_init(statements, STATEMENTS_PER_S, STATEMENTS_BURST, rand_u64(rand));
+	usage_rate_init(statements, STATEMENTS_PER_S, STATEMENTS_BURST, 0, rand_u64(rand));
 	http_add_routes(h, routes, statements, free_rate);
 }

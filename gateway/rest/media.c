@@ -703,7 +703,7 @@ void rest_add_media(struct http *h, struct media_service *media, uv_loop_t *loop
 	api->service = media;
 	api->transcoders = child_pool_open(loop, IMAGE_CONCURRENCY);
 	usage_rate_init(&api->uploads, conf->quota.upload_rate, conf->quota.upload_burst,
-			rand_u64(&rand_real));
+			conf->gateway.max_connections, rand_u64(&rand_real));
 	http_add_routes(h, routes, api, free_api);
 	rest_add_images(h, api);
 }

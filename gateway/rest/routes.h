@@ -9,7 +9,7 @@ struct media_service;
 struct auto_accept;
 struct push;
 struct registration;
-struct ws_server;
+struct gateway_loops;
 
 /* The implementation of http_env.verify_signature. */
 void rest_verify_signature(struct http_req *r);
@@ -18,7 +18,7 @@ void rest_admit_auditor(struct http_req *r);
 
 /* gateway_open() registers the following routes. */
 
-void rest_add_websocket(struct http *h, struct ws_server *server);
+void rest_add_websocket(struct http *h, struct gateway_loops *loops);
 void rest_add_messages(struct http *h, struct auto_accept *auto_accept);
 void rest_add_contacts(struct http *h, struct auto_accept *auto_accept);
 void rest_add_account(struct http *h, struct registration *registration);

@@ -3,7 +3,7 @@
 #include "base/codec/wsframe.h"
 #include "gateway/http/http.h"
 #include "gateway/rest/routes.h"
-#include "gateway/ws/conn.h"
+#include "gateway/loops.h"
 
 #include <string.h>
 #include <strings.h>
@@ -144,7 +144,7 @@ static void handle_upgrade(struct http_req *r)
 static void on_upgraded(struct http_req *r, int fd, struct tls_conn *tls, uint64_t client,
 			const struct buf *in)
 {
-	ws_server_accept(r->state, fd, tls, client, r->format, in->data, in->len);
+	gateway_loops_accept(r->state, fd, tls, client, r->format, in->data, in->len);
 }
 
 static const struct http_route routes[] = {
@@ -152,7 +152,7 @@ static const struct http_route routes[] = {
 	{ NULL, NULL, NULL, false, false },
 };
 
-void rest_add_websocket(struct http *h, struct ws_server *server)
+void rest_add_websocket(struct http *h, struct gateway_loops *loops)
 {
-	http_add_upgrade_routes(h, routes, server, on_upgraded);
+	http_add_upgrade_routes(h, routes, loops, on_upgraded);
 }

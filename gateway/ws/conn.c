@@ -35,9 +35,11 @@ struct ws_server {
 	struct io_context *io;
 	struct session_env *env;
 	struct list conns;
+	struct list drained; /* connections that ws_server_drain() has taken out of `conns` */
 	struct list dirty;   /* connections with output from this loop iteration */
 	struct list buffers; /* pool of output buffers */
-	unsigned n_buffers;
+	unsigned n_buffers, n_conns;
+	unsigned drain_step; /* connections per call of ws_server_drain() */
 	struct timer_wheel wheel;
 	struct buf plaintext, ciphertext; /* scratch space for one TLS read or write */
 };
@@ -168,6 +170,7 @@ static void conn_destroy(struct ws_conn *c)
 	tls_conn_free(c->tls);
 	uv_close((uv_handle_t *)&c->poll, on_closed);
 	close(c->fd);
+	server->n_conns--;
 	io_socket_closed(server->io);
 }
 
@@ -523,6 +526,7 @@ struct ws_server *ws_server_new(struct io_context *io, struct session_env *env)
 	server->io = io;
 	server->env = env;
 	list_init(&server->conns);
+	list_init(&server->drained);
 	list_init(&server->dirty);
 	list_init(&server->buffers);
 	timer_wheel_init(&server->wheel, CONN_TIMER_MS, clock_ms(io->clock));
@@ -547,6 +551,7 @@ void ws_server_accept(struct ws_server *server, int fd, struct tls_conn *tls, ui
 	list_append(&server->conns, &c->link);
 	list_init(&c->dirty);
 	list_init(&c->timer.link);
+	server->n_conns++;
 	io_socket_opened(server->io);
 	sched_add(&server->io->sched, &c->sched, &conn_sched_ops, client);
 	ws_reader_init(&c->reader, true, SESSION_MESSAGE_MAX);
@@ -594,11 +599,7 @@ uint64_t ws_server_deadline_ms(const struct ws_server *server)
 
 unsigned ws_server_connections(const struct ws_server *server)
 {
-	unsigned n = 0;
-
-	LIST_FOREACH(l, &server->conns)
-		n++;
-	return n;
+	return server->n_conns;
 }
 
 unsigned ws_server_spare_buffers(const struct ws_server *server)
@@ -606,13 +607,15 @@ unsigned ws_server_spare_buffers(const struct ws_server *server)
 	return server->n_buffers;
 }
 
-void ws_server_drain(struct ws_server *server, unsigned n)
+void ws_server_drain(struct ws_server *server, unsigned steps_left)
 {
-	while (n-- && !list_empty(&server->conns)) {
+	if (!server->drain_step)
+		server->drain_step = (server->n_conns + steps_left - 1) / steps_left;
+	for (unsigned n = server->drain_step; n && !list_empty(&server->conns); n--) {
 		struct ws_conn *c = container_of(server->conns.next, struct ws_conn, link);
 
 		list_remove(&c->link);
-		list_append(&server->conns, &c->link);
+		list_append(&server->drained, &c->link);
 		session_drain(&c->session, rand_below(server->io->rand, DRAIN_RETRY_MS));
 	}
 }
@@ -621,6 +624,8 @@ void ws_server_free(struct ws_server *server)
 {
 	struct list *l;
 
+	while ((l = list_pop(&server->drained)) != NULL)
+		conn_destroy(container_of(l, struct ws_conn, link));
 	while (!list_empty(&server->conns))
 		conn_destroy(container_of(server->conns.next, struct ws_conn, link));
 	while ((l = list_pop(&server->buffers)) != NULL) {

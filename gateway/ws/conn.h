@@ -32,10 +32,11 @@ void ws_server_flush(struct ws_server *server);
 uint64_t ws_server_deadline_ms(const struct ws_server *server);
 void ws_server_tick(struct ws_server *server, uint64_t now_ms);
 
-/* Sends `goodbye` to the next n connections, oldest first. No session receives it twice. */
-void ws_server_drain(struct ws_server *server, unsigned n);
+/* Sends `goodbye` to the oldest connections that have not received it, so that all have after
+ * steps_left calls, including this one. */
+void ws_server_drain(struct ws_server *server, unsigned steps_left);
 
-/* Counts the open connections, in linear time. */
+/* Returns the number of open connections. */
 unsigned ws_server_connections(const struct ws_server *server);
 /* Returns the number of output buffers in the pool. */
 unsigned ws_server_spare_buffers(const struct ws_server *server);

@@ -155,7 +155,7 @@ void presence_on_datagram(struct shard_subscription *sub, const uint8_t *data, s
 
 	if (s->state != SESSION_CATCHING_UP && s->state != SESSION_LIVE)
 		return;
-	if (!ephemeral_decode(&signal, data, len))
+	if (s->paused || !ephemeral_decode(&signal, data, len))
 		return;
 	if (signal.kind == EPHEMERAL_SIGNAL)
 		deliver_signal(s, &signal);

@@ -314,6 +314,7 @@ bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 		.window_max = cluster->cfg.window_max,
 		.cluster_epoch = node_epoch(sn->node),
 	};
+	sim_loop_start(sn);
 	if (cluster->started)
 		cluster->started(cluster->arg, node);
 	node_arm(sn);
@@ -340,6 +341,7 @@ void sim_cluster_crash(struct sim_cluster *cluster, unsigned node, enum sim_cras
 		conns_node_down(sn, reset);
 		if (sn->env.shards) {
 			router_release(&sn->route);
+			sim_loop_stop(sn);
 			buf_release(&sn->env.scratch);
 			sn->env.shards = NULL;
 		}
@@ -466,6 +468,7 @@ static void poll_until_idle(struct sim_node *sn)
 	} else if (sn->stopped) {
 		sim_cluster_crash(cluster, sn->id, SIM_CRASH_KILL);
 	} else {
+		sim_loop_flush(sn);
 		node_arm(sn);
 		if (cluster->polled)
 			cluster->polled(cluster->arg, sn->id);

@@ -25,6 +25,13 @@
 struct sim_cluster;
 struct sim_conn;
 
+/* The queues between a node's main loop and the gateway loop that runs its router and sessions. */
+struct sim_loop_config {
+	size_t backlog_max;	 /* see struct relay_config; 0 runs everything on one loop */
+	unsigned stall_permille; /* of the wake-ups, which then take up to stall_us */
+	uint64_t stall_us;
+};
+
 struct sim_cluster_config {
 	uint64_t seed;
 	unsigned nodes;
@@ -32,6 +39,7 @@ struct sim_cluster_config {
 	struct node_config node;  /* template; the ID and bootstrap nodes are filled in */
 	struct net_sim_config net;
 	struct disk_sim_config disk;
+	struct sim_loop_config loop;
 	uint64_t conn_min_us, conn_max_us; /* latency of client connections */
 	unsigned conn_refused_permille;
 	uint32_t heartbeat_s, window_max;
@@ -66,6 +74,9 @@ struct sim_node {
 	struct rand rand;
 	struct router route;
 	struct session_env env;
+	struct relay_server *relay_server; /* NULL without a gateway loop */
+	struct relay_client *relay_client;
+	bool waking[2];	   /* a wake-up of the relay's client or server is scheduled */
 	struct list conns; /* open client connections */
 	uint64_t armed_us;
 	bool frozen;		  /* disk_sim_crash_at() has triggered */
@@ -190,5 +201,10 @@ void conns_drain(struct sim_node *sn);
 uint64_t conns_deadline_us(const struct sim_node *sn);
 void conns_node_down(struct sim_node *sn, bool reset);
 void conns_release(struct sim_cluster *cluster);
+
+/* Internal: implemented in sim_cluster_loop.c. */
+void sim_loop_start(struct sim_node *sn);
+void sim_loop_flush(struct sim_node *sn);
+void sim_loop_stop(struct sim_node *sn);
 
 #endif

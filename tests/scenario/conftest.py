@@ -33,11 +33,12 @@ os.environ["XDG_CONFIG_HOME"] = "/nonexistent"
 # so each setting is probed first.
 UNLIMITED = ["sends.burst", "sends.non_contact_burst", "quota.write_rate", "quota.storage",
              "quota.upload_rate"]
+DEFAULTS = {**dict.fromkeys(UNLIMITED, "0"), "node.loops": os.environ.get("QUIPU_TEST_LOOPS", "1")}
 if QUIPUD.exists():
-    for setting in UNLIMITED:
+    for setting, value in DEFAULTS.items():
         if subprocess.run([QUIPUD, "--print-config", "--set", f"{setting}=0"],
                           capture_output=True).returncode == 0:
-            os.environ["QUIPU_" + setting.replace(".", "_").upper()] = "0"
+            os.environ["QUIPU_" + setting.replace(".", "_").upper()] = value
 
 
 @pytest.fixture(scope="session", autouse=True)

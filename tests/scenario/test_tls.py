@@ -32,7 +32,7 @@ def tls_node():
     path = make_temp_dir()
     certs.ca(path)
     certs.leaf(path, "web", "localhost", addresses=["127.0.0.1"])
-    node = Node(path / "data", [f"gateway.tls_cert={path}/web.crt",
+    node = Node(path / "data", ["node.loops=4", f"gateway.tls_cert={path}/web.crt",
                                 f"gateway.tls_key={path}/web.key"]).start()
     node.ca = path / "ca.crt"
     node.context = ssl.create_default_context(cafile=str(node.ca))

@@ -59,7 +59,7 @@ def deployment(tmp_path_factory):
     (directory / "origin").mkdir()
     with Collector() as collector:
         settings = [f"tracing.endpoint={collector.url}", "tracing.sample_ppm=1000000",
-                    "tracing.parent_rate=1000", f"media.origin={directory}/origin"]
+                    "tracing.parent_rate=1000", f"media.origin={directory}/origin", "node.loops=3"]
         cluster = Cluster(3, ["node.roles=log", "push.grace_ms=100", *settings])
         push_settings = ["push.allow_private_hosts=yes", *push_service.settings(cluster.dir)]
         (cluster.dir / "number.key").touch(0o600)

@@ -62,6 +62,7 @@ def assert_replicas_equal(cluster):
 def test_rolling_upgrade_from_an_older_build(monkeypatch):
     sources = Path(OLDER).resolve()
     older = sources / "build/release/quipud"
+    monkeypatch.delenv("QUIPU_NODE_LOOPS", raising=False)
     # conftest.py disables limits through the environment, but the older build needs other names.
     settings = ["feature.auto_raise=no"]
     for variable in [v for v in os.environ if v.startswith(("QUIPU_SENDS_", "QUIPU_QUOTA_"))]:

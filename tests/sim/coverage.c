@@ -57,11 +57,17 @@ static const struct {
 	enum metric metric;
 	const char *name;
 } counts[COVER_COUNTS] = {
-	{ M_ELECTIONS, "elections" },	    { M_LEADER_CHANGES, "leader changes observed" },
-	{ M_REPAIRS, "repairs" },	    { M_SCRUB_PASSES, "scrub passes" },
-	{ M_SCRUB_ERRORS, "scrub errors" }, { M_CONSISTENCY_CHECKS, "consistency checks" },
-	{ M_CHECKPOINTS, "checkpoints" },   { M_JOURNAL_BATCHES, "commit batches" },
+	{ M_ELECTIONS, "elections" },
+	{ M_LEADER_CHANGES, "leader changes observed" },
+	{ M_REPAIRS, "repairs" },
+	{ M_SCRUB_PASSES, "scrub passes" },
+	{ M_SCRUB_ERRORS, "scrub errors" },
+	{ M_CONSISTENCY_CHECKS, "consistency checks" },
+	{ M_CHECKPOINTS, "checkpoints" },
+	{ M_JOURNAL_BATCHES, "commit batches" },
 	{ M_APPLIED, "entries applied" },
+	{ M_LOOP_REQUESTS_REFUSED, "full queues to the main loop" },
+	{ M_LOOP_RESPONSES_DELAYED, "full queues to gateway loops" },
 };
 
 void coverage_add(struct coverage *sum, const struct coverage *c)

@@ -200,6 +200,11 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.node.retention.roll_ms = 500;
 		p->cluster.node.checkpoint_age_ms = 500;
 	}
+	if (rand_below(&r, 2)) {
+		p->cluster.loop.backlog_max = PICK(&r, 512, 4 << 10, 1 << 20);
+		p->cluster.loop.stall_permille = (unsigned)PICK(&r, 2, 20, 50);
+		p->cluster.loop.stall_us = PICK(&r, 20000, 300000);
+	}
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)
@@ -246,6 +251,10 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 	      (uint64_t)n->checkpoint_age_ms, n->store.dirty_max_bytes >> 10,
 	      n->store.tail_cache_bytes >> 10, n->store.row_cache_max,
 	      (uint64_t)n->snapshot_rate >> 10);
+	if (w->loop.backlog_max)
+		PRINT(f, indent,
+		      "gateway loop: queues of %zu bytes, %u/1000 stalled by %" PRIu64 " us",
+		      w->loop.backlog_max, w->loop.stall_permille, w->loop.stall_us);
 	if (p->groups)
 		PRINT(f, indent, "%s", "group, key and media workloads enabled");
 	if (p->push)

@@ -116,7 +116,7 @@ enum cover {
 	COVER_EXPIRED,
 	COVER_END
 };
-#define COVER_COUNTS 9
+#define COVER_COUNTS 11
 struct coverage {
 	uint64_t faults[FAULTS];
 	uint64_t seen[COVER_END];

@@ -1,5 +1,6 @@
 /* quipud, the Quipu server. It opens the data directory, the peer transport, the node and the
- * subsystems on top of it (roles.h), and runs them on one event loop.
+ * subsystems on top of it (roles.h), and runs them on the main event loop. The gateway may start
+ * further loops for its sessions (gateway/loops.h).
  *
  * Each loop iteration handles socket and disk events, runs the node, flushes client output, and
  * blocks until the next event or deadline.
@@ -528,6 +529,7 @@ static void catch_signals(struct quipud *q)
 
 #define FDS_PER_SHARD 24     /* state store, segments and directory syncs */
 #define FDS_OTHER 96	     /* peers, admin socket, threads and temporary files */
+#define FDS_PER_LOOP 6	     /* libuv's own */
 #define FDS_ADMIN_PORT 64    /* connections and handshakes */
 #define FDS_PER_TLS_CLIENT 3 /* the client's socket and the TLS proxy's socket pair */
 
@@ -549,7 +551,8 @@ static void budget_descriptors(struct conf *c)
 	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
 			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0) +
 			   (*c->admin.listen ? FDS_ADMIN_PORT : 0);
-	uint64_t reserved = FDS_OTHER + (self_id(c) ? for_log : 0);
+	uint64_t reserved = FDS_OTHER + (c->node.loops - 1) * FDS_PER_LOOP +
+			    (self_id(c) ? for_log : 0);
 	uint64_t needed = reserved + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
 	struct rlimit rl;
 	uint64_t clients;
@@ -583,6 +586,7 @@ static int serve(struct quipud *q)
 	struct err e = { 0 };
 	int rv;
 
+	platform_choose_loops(&q->conf);
 	budget_descriptors(&q->conf);
 	if (platform_check_limits(&q->conf, &e)) {
 		log_exit_reason("quipud", e.msg);

@@ -2,6 +2,7 @@
 #include "tools/quipud/platform.h"
 #include "base/logf.h"
 #include "base/minmax.h"
+#include "base/os/cpu_count.h"
 #include "base/os/process.h"
 #include "base/os/addr.h"
 
@@ -18,6 +19,8 @@
 /* Two for the data directory, six for media and its origin, four in libuv's pool, and a few for DNS
  * lookups and child processes. */
 #define THREADS_NEEDED 16
+/* More gateway loops would only wait for the main loop, which handles all of their requests. */
+#define AUTOMATIC_LOOPS_MAX 8
 #define OWN_NAME_WAIT_MS 60000
 #define OWN_NAME_RETRY_MS 250
 
@@ -78,11 +81,19 @@ static int check_file_size(const struct conf *c, struct err *e)
 		       needed, (uint64_t)limit.rlim_cur);
 }
 
+void platform_choose_loops(struct conf *c)
+{
+	if (!conf_has_role(c, ROLE_GATEWAY))
+		c->node.loops = 1;
+	else if (!c->node.loops)
+		c->node.loops = min_u64(cpu_count(), AUTOMATIC_LOOPS_MAX);
+}
+
 int platform_check_limits(const struct conf *c, struct err *e)
 {
 	int rv = check_file_size(c, e);
 
-	return rv ? rv : process_check_threads(THREADS_NEEDED, e);
+	return rv ? rv : process_check_threads(THREADS_NEEDED + (unsigned)c->node.loops - 1, e);
 }
 
 /* ---- DNS --------------------------------------------------------------------------------- */

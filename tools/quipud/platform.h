@@ -13,6 +13,9 @@ void notify_service_manager(const char *state);
  * that it detects a blocked event loop. The caller closes the timer. See sd_watchdog_enabled(3). */
 void watchdog_start(uv_loop_t *loop, uv_timer_t *timer);
 
+/* Sets node.loops to the number of event loops that the process will run. */
+void platform_choose_loops(struct conf *c);
+
 /* Returns 0, or ERR_CONFIG if the limit on threads or on file size would stop the server later. */
 int platform_check_limits(const struct conf *c, struct err *e);
 

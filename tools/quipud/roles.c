@@ -169,7 +169,6 @@ static void update_gauges(void *arg)
 	struct node_info ni;
 
 	gauges_update(r->env.node, r->env.conf, check_readiness(arg, detail) == READINESS_OK);
-	metric_set(M_SESSIONS, gi.sessions);
 	metric_set(M_PEER_CERT_SECONDS, seconds_until_expiry(peer_cert_expiry(r), now_s));
 	metric_set(M_GATEWAY_CERT_SECONDS, seconds_until_expiry(gi.cert_expires_s, now_s));
 	if (node_is_worker(r->env.node))

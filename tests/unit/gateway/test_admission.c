@@ -32,7 +32,7 @@ static void admits_a_burst_then_one_connection_per_second(void **state)
 	struct admit a;
 
 	(void)state;
-	admit_init(&a, BURST, 1);
+	admit_init(&a, BURST, 0, 1);
 	assert_admitted(&a, "192.0.2.1", 5000, BURST);
 	assert_false(connect_from(&a, "192.0.2.1", 5000));
 	assert_false(connect_from(&a, "192.0.2.1", 5999));
@@ -52,7 +52,7 @@ static void refill_is_capped_at_burst_size(void **state)
 	struct admit a;
 
 	(void)state;
-	admit_init(&a, BURST, 2);
+	admit_init(&a, BURST, 0, 2);
 	assert_admitted(&a, "192.0.2.1", 0, BURST);
 	assert_admitted(&a, "192.0.2.1", 100000000, BURST);
 	assert_false(connect_from(&a, "192.0.2.1", 100000000));
@@ -64,13 +64,13 @@ static void refill_rate_scales_with_burst_and_zero_disables_limit(void **state)
 	struct admit a;
 
 	(void)state;
-	admit_init(&a, 2000, 2);
+	admit_init(&a, 2000, 0, 2);
 	assert_admitted(&a, "192.0.2.1", 0, 2000);
 	assert_false(connect_from(&a, "192.0.2.1", 99));
 	assert_admitted(&a, "192.0.2.1", 1000, 10);
 	assert_false(connect_from(&a, "192.0.2.1", 1000));
 	admit_release(&a);
-	admit_init(&a, 0, 2);
+	admit_init(&a, 0, 0, 2);
 	assert_admitted(&a, "192.0.2.1", 0, 10000);
 	admit_release(&a);
 }
@@ -80,7 +80,7 @@ static void addresses_have_their_own_buckets(void **state)
 	struct admit a;
 
 	(void)state;
-	admit_init(&a, BURST, 3);
+	admit_init(&a, BURST, 0, 3);
 	assert_admitted(&a, "192.0.2.1", 0, BURST);
 	assert_false(connect_from(&a, "192.0.2.1", 0));
 	assert_true(connect_from(&a, "192.0.2.2", 0));
@@ -94,7 +94,7 @@ static void an_ipv6_network_shares_one_bucket(void **state)
 	struct admit a;
 
 	(void)state;
-	admit_init(&a, BURST, 4);
+	admit_init(&a, BURST, 0, 4);
 	assert_admitted(&a, "2001:db8:0:1::1", 0, BURST - 1);
 	assert_true(connect_from(&a, "2001:db8:0:1:ffff::2", 0));
 	assert_false(connect_from(&a, "2001:db8:0:1::3", 0));
@@ -107,7 +107,7 @@ static void ipv4_mapped_address_shares_the_ipv4_bucket(void **state)
 	struct admit a;
 
 	(void)state;
-	admit_init(&a, BURST, 5);
+	admit_init(&a, BURST, 0, 5);
 	assert_admitted(&a, "::ffff:192.0.2.1", 0, BURST);
 	assert_false(connect_from(&a, "192.0.2.1", 0));
 	admit_release(&a);
@@ -118,7 +118,7 @@ static void an_ipv6_prefix_never_shares_a_bucket_with_ipv4(void **state)
 	struct admit a;
 
 	(void)state;
-	admit_init(&a, BURST, 6);
+	admit_init(&a, BURST, 0, 6);
 	assert_admitted(&a, "32.1.13.184", 0, BURST); /* 0x20010db8 */
 	assert_true(connect_from(&a, "2001:db8::1", 0));
 	assert_true(connect_from(&a, "2001:db8:400::1", 0));

@@ -125,7 +125,7 @@ static int setup(void **state)
 	io->loop = &b->loop;
 	io->clock = &b->w.clock;
 	io->rand = &b->w.rand;
-	sched_init(&io->sched, io->clock, 64u << 20, 0, 1);
+	sched_init(&io->sched, io->clock, 64u << 20, 1);
 	router_init(&b->router, NULL, io->clock, io->rand);
 	b->env = (struct session_env){
 		.router = &b->router,

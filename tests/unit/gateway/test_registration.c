@@ -109,7 +109,7 @@ static void test_rate_limits_refill_and_survive_table_overflow(void **state)
 	uint64_t i, rejected = 0;
 
 	(void)state;
-	rate_limiter_init(&l, 1);
+	rate_limiter_init(&l, 0, 1);
 	for (i = 0; i < 3; i++)
 		assert_int_equal(rate_limit_take(&l, &b, "x", 1, 5000, NULL), 0);
 	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 5000, NULL), 1000);
@@ -125,12 +125,12 @@ static void test_rate_limits_refill_and_survive_table_overflow(void **state)
 	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 6000, NULL), 1000);
 	/* When the table overflows, new keys are still admitted and the emptiest bucket is evicted
 	 * last. */
-	for (i = 0; i < 10 * RATE_LIMITER_BUCKETS; i++)
+	for (i = 0; i < 10 * RATE_LIMITER_BUCKETS_MIN; i++)
 		rejected += rate_limit_take(&l, &b, &i, 8, 6000, NULL) != 0;
 	assert_int_equal(rejected, 0);
 	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 6000, NULL), 1000);
 	/* Many keys of a limit that takes hours to refill do not evict another limit's bucket. */
-	for (i = 0; i < 10 * RATE_LIMITER_BUCKETS; i++)
+	for (i = 0; i < 10 * RATE_LIMITER_BUCKETS_MIN; i++)
 		rejected += rate_limit_take(&l, &slow, &i, 8, 6000, NULL) != 0;
 	assert_int_equal(rejected, 0);
 	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 6000, NULL), 1000);

@@ -60,7 +60,7 @@ static int setup(void **state)
 
 	(void)state;
 	now_us = 0;
-	sched_init(&s, &clock, BYTES_MAX, 0, 1);
+	sched_init(&s, &clock, BYTES_MAX, 1);
 	return 0;
 }
 
@@ -124,7 +124,8 @@ static void test_idle_client_runs_ahead_of_the_backlog(void **state)
 static void set_quota(unsigned percent)
 {
 	sched_release(&s);
-	sched_init(&s, s.clock, BYTES_MAX, percent, 1);
+	sched_init(&s, s.clock, BYTES_MAX, 1);
+	sched_set_quota(&s, percent, 0);
 }
 
 /* Runs the loop, which sleeps until each deadline. Returns the time slept. */

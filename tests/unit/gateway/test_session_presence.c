@@ -226,7 +226,7 @@ static void sending_a_message_accepts_the_recipient(void **state)
 	struct session_fixture *d = *state;
 	struct wire w;
 
-	d->env.auto_accept = xcalloc(1, sizeof *d->env.auto_accept);
+	d->env.auto_accept = auto_accept_new(0, 0);
 	establish_session(d, 1);
 	send_one(d, 2, 7, 0);
 	assert_int_equal(d->n_calls, 2);

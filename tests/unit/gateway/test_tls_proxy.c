@@ -67,7 +67,7 @@ static int setup(void **state)
 	b->io.clock = &clock_real;
 	b->io.rand = &rand_real;
 	b->proxy = tls_proxy_new(&b->io, &backend, &b->io);
-	sched_init(&b->io.sched, b->io.clock, 64u << 20, 0, 1);
+	sched_init(&b->io.sched, b->io.clock, 64u << 20, 1);
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
 	tls_proxy_accept(b->proxy, fds[1], &addr, b->server_ctx);
 	b->fd = fds[0];
@@ -171,7 +171,7 @@ static void connection_that_outlives_the_parser_is_counted_and_times_out(void **
 	first_plaintext_starts_the_parser(state);
 	tls_proxy_backend_closed(b->proxy, parser_fd);
 	assert_int_equal(b->io.n_sockets, 1);
-	tls_proxy_tick(b->proxy, clock_ms(b->io.clock) + IO_BODY_TIMEOUT_MS);
+	tls_proxy_tick(b->proxy, clock_ms(b->io.clock) + IO_BODY_TIMEOUT_MS + IO_TIMER_MS);
 	assert_int_equal(b->io.n_sockets, 0);
 }
 

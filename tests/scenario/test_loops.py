@@ -1,0 +1,139 @@
+"""Tests what must hold across the event loops of one process (node.loops)."""
+
+import asyncio
+import os
+import subprocess
+
+import pytest
+import websockets
+
+from lib import tus
+from lib.device import Closed, RequestError, Stream, device_of, new_accounts
+from lib.server import Node
+from lib.testenv import BUILD
+from lib.waiting import until_async
+from test_contacts import call, run
+
+GATEWAY_LOOPS = 3
+
+
+@pytest.fixture
+def start(work_dir):
+    nodes = []
+
+    def start_node(*settings, loops=1 + GATEWAY_LOOPS, **options):
+        nodes.append(Node(work_dir / "data", ["shards.count=2", f"node.loops={loops}", *settings],
+                          **options).start())
+        return nodes[-1]
+    yield start_node
+    for node in nodes:
+        node.finish()
+
+
+def metric(node, name):
+    lines = tus.call(node.address, "GET", "/metrics").content.decode().splitlines()
+    return sum(int(line.split()[1]) for line in lines if line.startswith(f"quipu_{name}"))
+
+
+async def connect(node, devices):
+    """Consecutive connections go to different loops."""
+    for device in devices:
+        await device.connect(node.address)
+    return devices
+
+
+async def close(devices):
+    await asyncio.gather(*(device.close() for device in devices))
+
+
+def test_the_default_follows_the_cpu_affinity(start):
+    node = start(loops=0, wrap=["taskset", "-c", str(min(os.sched_getaffinity(0)))])
+    assert metric(node, "event_loops") == 1
+
+
+def test_messages_cross_loops_in_order_and_every_loop_is_counted_and_drained(start):
+    node = start()
+    bodies = [os.urandom(20000) for _ in range(30)]
+
+    async def scenario():
+        ring = await connect(node, [d for d, in new_accounts(node, 2 * GATEWAY_LOOPS)])
+        await asyncio.gather(*(device.send(ring[i - 1].account, body)
+                               for body in bodies for i, device in enumerate(ring)))
+        for device in ring:
+            await device.wait_inbox(len(bodies))
+            assert device.bodies() == bodies and not device.duplicates
+        assert metric(node, "event_loops") == 1 + GATEWAY_LOOPS
+        assert metric(node, "sessions ") == len(ring)
+        assert "event=drained left=0" in await asyncio.to_thread(node.stop)
+        assert all(device.goodbye for device in ring)
+    run(scenario())
+
+
+def test_an_account_has_one_write_rate_on_all_loops(start):
+    node = start("quota.write_rate=1", "quota.write_burst=16KiB")
+
+    async def scenario():
+        first, *others = await connect(node, new_accounts(node, 1, GATEWAY_LOOPS)[0])
+        await first.send(first.account, bytes(20000))
+        for device in others:
+            with pytest.raises(RequestError, match="writes"):
+                await device.send(device.account, b"x")
+        assert call(node, first, "PUT", "/v1/settings", {})[0] == 429
+        await close([first, *others])
+    run(scenario())
+
+
+def test_the_connection_limit_counts_all_loops(start):
+    node = start("gateway.max_connections=6", "gateway.hello_timeout_ms=10min")
+
+    async def scenario():
+        streams = []
+
+        async def try_open():
+            try:
+                streams.append(await Stream.open(node.address))
+                return True
+            except (OSError, EOFError, websockets.InvalidMessage):
+                return False
+        for _ in range(6):
+            await until_async(try_open, "a connection")
+        assert not await try_open()
+        await streams.pop().close()
+        await until_async(try_open, "the freed slot")
+        await close(streams)
+    run(scenario())
+
+
+def test_the_buffer_budget_covers_all_loops(start):
+    node = start("gateway.buffer_max=32MiB", "gateway.hello_timeout_ms=10min")
+    # No loop alone exceeds the budget with its part of these incomplete frames.
+    frame = b"\x82\xff" + (128000).to_bytes(8, "big") + bytes(127000)
+
+    async def scenario():
+        ann, = await connect(node, new_accounts(node, 1)[0])
+        streams = [await Stream.open(node.address) for _ in range(330)]
+        for stream in streams:
+            stream.socket.transport.write(frame)
+        await until_async(lambda: metric(node, "connections_evicted"), "an eviction")
+        await ann.send(ann.account, b"still connected")
+        for stream in streams:
+            stream.socket.transport.abort()
+        await ann.close()
+    run(scenario())
+
+
+def test_every_loop_uses_the_reloaded_token_keys(start):
+    node = start()
+    old = new_accounts(node, 1, GATEWAY_LOOPS)[0]
+    for step in "add", "switch", "retire":
+        subprocess.run([BUILD / "quipuctl", "token-keys", step, node.data / "token.key"],
+                       check=True, capture_output=True)
+    node.admin("reload")
+
+    async def scenario():
+        new = await connect(node, [device_of(node, f"{d.account:016x}", d.number) for d in old])
+        for device, retired in zip(new, old):
+            with pytest.raises((RequestError, Closed), match="token-invalid"):
+                await device.request("auth", token=retired.token)
+        await close(new)
+    run(scenario())
