@@ -14,10 +14,12 @@
  *     SUMMARIES   end varint, summaries lv
  *     POLICY      TTL in milliseconds, varint; likewise MINIMUM and CONSUMER_HOLD
  *     EXPIRE      as TRIM
+ *   MOVE          see reshard/move_cmd.c
  *
  * A result is a varint bit mask followed by the nonzero fields. Bit 0 stands for the status
  * varint, bit i + 1 for the varint value[i], and bit 31 for the data lv. */
 #include "consensus/cmd.h"
+#include "consensus/reshard/move_cmd.h"
 
 #define MASK_STATUS 1u
 #define MASK_VALUE(i) (2u << (i))
@@ -48,7 +50,7 @@ bool cmd_is_system(const uint8_t *p, size_t n)
 	if (p[0] == SYSTEM_CMD_RETAIN)
 		return n == 1 || p[1] <= RETAIN_POLICY || p[1] >= RETAIN_MINIMUM;
 	return p[0] == SYSTEM_CMD_META_INIT || p[0] == SYSTEM_CMD_FEATURE ||
-	       p[0] == SYSTEM_CMD_NODE_SET;
+	       p[0] == SYSTEM_CMD_NODE_SET || p[0] == SYSTEM_CMD_MOVE;
 }
 
 static void retain_encode(struct buf *out, const struct cmd_retain *r)
@@ -113,6 +115,9 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 		break;
 	case SYSTEM_CMD_RETAIN:
 		retain_encode(out, &c->retain);
+		break;
+	case SYSTEM_CMD_MOVE:
+		buf_put(out, c->bytes + 1, c->bytes_len - 1);
 		break;
 	}
 }
@@ -206,6 +211,13 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 	case SYSTEM_CMD_RETAIN:
 		retain_decode(&c->retain, &in);
 		break;
+	case SYSTEM_CMD_MOVE:
+		c->bytes = p;
+		c->bytes_len = (uint32_t)n;
+		if (move_cmd_decode(&(struct move_cmd){ 0 }, p, n))
+			return 0;
+		in.bad = true;
+		break;
 	default:
 		in.bad = true;
 	}
@@ -274,6 +286,12 @@ void record_put_wire(struct buf *out, const struct record *r)
 		buf_varint(out, r->source_offset);
 		buf_varint(out, r->source_lamport);
 	}
+	if (r->flags & RECORD_MOVED) {
+		buf_varint(out, r->first_shard);
+		buf_varint(out, r->first_offset);
+		buf_varint(out, r->first_lamport);
+		buf_varint(out, r->first_time_ms);
+	}
 	buf_lv(out, r->headers, r->headers_len);
 	buf_lv(out, r->payload, r->payload_len);
 }
@@ -308,6 +326,12 @@ int record_get_wire(struct record *r, struct cursor *c)
 		r->source_shard = (uint32_t)cursor_varint_max(c, UINT32_MAX);
 		r->source_offset = cursor_varint(c);
 		r->source_lamport = cursor_varint(c);
+	}
+	if (r->flags & RECORD_MOVED) {
+		r->first_shard = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+		r->first_offset = cursor_varint(c);
+		r->first_lamport = cursor_varint(c);
+		r->first_time_ms = cursor_varint(c);
 	}
 	r->headers = cursor_lv(c, RECORD_HEADERS_MAX, &n);
 	r->headers_len = (uint32_t)n;

@@ -41,6 +41,7 @@ enum fsm_status {
 	FSM_HELD = 15,	  /* the application still needs the records */
 	FSM_CHANGED = 16, /* a compare-and-set found another version */
 	FSM_WRONG_STATE = 17,
+	FSM_MOVED = 62, /* the shard does not serve the key; the caller receives ERR_MOVED */
 };
 
 #define RESULT_VALUES 17
@@ -75,6 +76,7 @@ enum system_cmd_type {
 	SYSTEM_CMD_FEATURE = 7,	  /* raises the feature level */
 	SYSTEM_CMD_NODE_SET = 16, /* changes a node's row; returns its RESULT_VERSION */
 	SYSTEM_CMD_RETAIN = 20,	  /* see enum retain_op */
+	SYSTEM_CMD_MOVE = 21,	  /* a step of a slot move (consensus/reshard/) */
 };
 
 /* Operators propose the three policies. The leader's segment scan proposes the others
@@ -126,6 +128,8 @@ struct system_cmd {
 	uint32_t level;	 /* FEATURE, META_INIT: the feature level; META_INIT decodes 1 as 0 */
 	struct cmd_retain retain;
 	struct cmd_node node;
+	const uint8_t *bytes; /* MOVE: the whole command, including its type byte */
+	uint32_t bytes_len;
 };
 
 /* Returns a command that writes row `m` if the stored row has version m->version. The command
@@ -146,6 +150,9 @@ enum system_query_type {
 	/* Returns a shard's applied index as RESULT_VERSION, its Lamport clock as RESULT_LAMPORT
 	 * and the offset of its next record as RESULT_OFFSET. */
 	SYSTEM_QUERY_READ_INDEX = 4,
+	/* Returns the metadata shard's latest RESULT_COUNT slot moves (reshard/move_queue.h), and
+	 * the epoch of the slot table as RESULT_VERSION. */
+	SYSTEM_QUERY_MOVES = 21,
 };
 #define SYSTEM_QUERY_SIZE 14
 

@@ -27,6 +27,7 @@
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/scrub_node.h"
 #include "consensus/replica/snapshot_sender.h"
+#include "consensus/reshard/driver.h"
 #include "consensus/rpc.h"
 #include "consensus/shard/retention.h"
 
@@ -219,6 +220,7 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 		return rv;
 	}
 	time_sync_load(n);
+	move_driver_start(n);
 	n->loop.next_tick_ms = clock_ms(env->clock);
 	/* The disk may already be full, so poll it before accepting any entry. */
 	disk_monitor_tick(n, n->loop.next_tick_ms);

@@ -138,6 +138,12 @@ void shard_call_defer(struct node *n, struct shard_call *c, int status)
 
 void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r)
 {
+	if (r->status == FSM_MOVED) {
+		slot_table_refresh(n);
+		shard_call_defer(n, c, ERR_MOVED);
+		node_request_poll(n);
+		return;
+	}
 	end_span(c, NULL);
 	node_client(n)->calls--;
 	c->cb(c, 0, r);
@@ -348,6 +354,11 @@ uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 {
 	return client->relay ? relay_shard_of(client->relay, key) :
 			       node_shard_of(client->node, key);
+}
+
+uint32_t shard_client_slot_epoch(const struct shard_client *client)
+{
+	return slot_table_epoch(client->node);
 }
 
 bool shard_client_can_route(const struct shard_client *client)

@@ -23,6 +23,10 @@ uint32_t shard_client_shard_count(const struct shard_client *client);
 /* Returns the shard that owns `key`, according to the slot table. */
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key);
 
+/* Returns the version of the slot table, which increases with each slot move, or 0 if the table is
+ * not known yet. */
+uint32_t shard_client_slot_epoch(const struct shard_client *client);
+
 /* Returns false on a worker that has not yet received the slot table. Until then, the shard count
  * and the shard of a key are wrong, and no request may be started. */
 bool shard_client_can_route(const struct shard_client *client);
@@ -40,6 +44,7 @@ uint32_t shard_client_feature_level(const struct shard_client *client);
  * The callback runs exactly once. With status 0, `r` is valid during the callback. Errors:
  *   ERR_UNKNOWN_OUTCOME  the command may have been applied; retry the identical command
  *   ERR_NOT_LEADER       not applied: the leader is unknown or has changed; retry soon
+ *   ERR_MOVED            not applied: look up the key's shard again, and retry soon
  *   ERR_BUSY, ERR_FULL   not applied: a queue is full; retry later
  *   ERR_NOSPACE          not applied: a majority of the voters is short of disk space
  *   ERR_UNAVAILABLE      not applied: the leader is unreachable
@@ -74,6 +79,7 @@ void shard_client_cancel(struct shard_client *client, struct shard_call *call);
  * record() then receives the records in sequence order, and flush() follows each page of them.
  * end() is the last callback. It reports an error of the policy or the store, or one of these:
  *   ERR_NOT_LEADER, ERR_UNAVAILABLE  subscribe again, from the next sequence number
+ *   ERR_MOVED                        likewise, after looking up the key's shard again
  *   ERR_TRUNCATED                    retention has deleted the next record */
 struct shard_subscription {
 	uint64_t key;

@@ -71,15 +71,6 @@ static void add_slab(struct router *r)
 
 static void on_response(struct service_call *call, int status, const struct result *res);
 
-uint64_t router_shard_key(const struct router *r, uint32_t shard)
-{
-	uint64_t key = 1;
-
-	while (shard_client_shard_of(r->shards, key) != shard)
-		key++;
-	return key;
-}
-
 struct router_call *router_alloc(struct router *r)
 {
 	struct router_call *c;
@@ -98,6 +89,7 @@ struct router_call *router_alloc(struct router *r)
 	c->call.arg = c;
 	c->call.raw.trace.span_id = 0;
 	c->router = r;
+	c->shard = ROUTER_BY_KEY;
 	c->attempts = 0;
 	c->is_query = c->in_flight = c->outcome_unknown = c->at_most_once = false;
 	c->deadline_ms = c->payer = c->client = 0;
@@ -141,7 +133,8 @@ static bool enter_window(struct router *r, struct router_call *c)
 
 static void start_attempt(struct router *r, struct router_call *c)
 {
-	uint32_t shard = shard_client_shard_of(r->shards, c->id);
+	uint32_t shard = c->shard == ROUTER_BY_KEY ? shard_client_shard_of(r->shards, c->id) :
+						     c->shard;
 
 	if (c->is_query && c->client && !enter_window(r, c))
 		return;
@@ -316,6 +309,16 @@ static void on_response(struct service_call *call, int status, const struct resu
 	end_attempt(r, c);
 	if (!status && res->status == ST_CLOCK && wait_for_ceiling(r, c, res->n))
 		return;
+	/* The send was stored before its recipient moved. That shard has the acknowledgement. */
+	if (!status && res->status == ST_ELSEWHERE) {
+		c->outcome_unknown = true;
+		if (res->n < shard_client_shard_count(r->shards) && res->n != res->shard) {
+			c->in_flight = true;
+			service_propose(r->shards, (uint32_t)res->n, &c->cmd, &c->call);
+			return;
+		}
+		status = ERR_MOVED;
+	}
 	switch (status) {
 	case ERR_UNKNOWN_OUTCOME:
 		c->outcome_unknown = true;
@@ -325,6 +328,7 @@ static void on_response(struct service_call *call, int status, const struct resu
 		}
 		break;
 	case ERR_NOT_LEADER:
+	case ERR_MOVED:
 	case ERR_BUSY:
 	case ERR_FULL:
 	case ERR_UNAVAILABLE:

@@ -2,8 +2,8 @@
  * it until there is a result or the timeout expires. It performs no I/O itself, so the
  * simulator can run it.
  *
- * The caller obtains a call from router_alloc(), sets `id`, `cb`, `arg` and either `cmd` or
- * `query`, and starts it with router_propose() or router_query(). After the callback, the
+ * The caller obtains a call from router_alloc(), sets `id` or `shard`, `cb`, `arg` and either
+ * `cmd` or `query`, and starts it with router_propose() or router_query(). After the callback, the
  * caller frees, retries or reuses the call.
  *
  * After an unknown outcome, the router repeats the identical command, and the shard
@@ -32,6 +32,7 @@
 #define ROUTER_BACKOFF_MIN_MS 10
 #define ROUTER_BACKOFF_MAX_MS 200
 #define ROUTER_PRIV_WORDS 16
+#define ROUTER_BY_KEY UINT32_MAX /* the default of router_call.shard */
 /* Queries of one client that may be at shard leaders at once. The others wait here, so a
  * client cannot fill a leader's queue, or a peer connection with large responses. */
 #define ROUTER_CLIENT_QUERIES_MAX 4
@@ -50,6 +51,7 @@ struct router_call {
 	struct list retry;		/* in router.waiting, or in its client's queue of queries */
 	uint64_t deadline_ms, retry_ms; /* monotonic times of the timeout and the next retry */
 	uint64_t id;			/* routing key, usually an account or group ID */
+	uint32_t shard;			/* an existing shard to use instead, or ROUTER_BY_KEY */
 	uint64_t payer;			/* key whose write rate the command counts against, or 0 */
 	uint64_t client; /* scheduler key for ROUTER_CLIENT_QUERIES_MAX; 0 for no limit */
 	struct cmd cmd;
@@ -92,9 +94,6 @@ void router_init(struct router *r, struct shard_client *shards, struct clock *cl
 
 /* Cancels all open calls without running their callbacks. */
 void router_release(struct router *r);
-
-/* Returns a value for router_call.id that selects `shard`, which must exist. */
-uint64_t router_shard_key(const struct router *r, uint32_t shard);
 
 /* Returns an unused call, or NULL if ROUTER_CALLS_MAX calls are allocated. */
 struct router_call *router_alloc(struct router *r);

@@ -19,7 +19,7 @@ static struct router_call *send_request(struct shard_batch *batch, uint32_t shar
 		router_free(router, call);
 		return NULL;
 	}
-	call->id = router_shard_key(router, shard);
+	call->shard = shard;
 	call->cb = on_result;
 	call->arg = batch;
 	call->priv[PRIV_SHARD] = shard;

@@ -31,6 +31,8 @@ enum record_flags {
 	/* The Merkle leaf covers the time and the Lamport timestamp, instead of their differences
 	 * within a frame. Set on all records from feature level 6. */
 	RECORD_PROVABLE = 4,
+	/* Repeats a record of another shard because its key has moved. It is not a new event. */
+	RECORD_MOVED = 8,
 };
 
 struct record {
@@ -52,6 +54,9 @@ struct record {
 	/* With RECORD_HAS_SOURCE: the record that was copied. */
 	uint64_t source_offset, source_lamport;
 	uint32_t source_shard;
+	/* With RECORD_MOVED: where and when the record was first appended. */
+	uint32_t first_shard;
+	uint64_t first_offset, first_lamport, first_time_ms;
 	const uint8_t *headers; /* Opaque; at most RECORD_HEADERS_MAX bytes. */
 	uint32_t headers_len;
 	uint8_t nonce[16]; /* Random, so that a deleted payload cannot be guessed from its hash. */
@@ -61,6 +66,18 @@ struct record {
 	 * SHA-256(nonce | payload). Otherwise unused. */
 	const uint8_t *content_hash;
 };
+
+/* Sets RECORD_MOVED on a record of `shard`, unless the record has moved before. */
+static inline void record_mark_moved(struct record *r, uint32_t shard)
+{
+	if (r->flags & RECORD_MOVED)
+		return;
+	r->flags |= RECORD_MOVED;
+	r->first_shard = shard;
+	r->first_offset = r->offset;
+	r->first_lamport = r->lamport;
+	r->first_time_ms = r->time_ms;
+}
 
 /* Returns the name by which programs print a kind, or "unknown". */
 static inline const char *record_kind_name(unsigned kind)

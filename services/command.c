@@ -109,7 +109,9 @@ static struct cmd from_system_cmd(const struct system_cmd *s)
 			     .shards = s->shards,
 			     .level = s->level,
 			     .retain = s->retain,
-			     .node = s->node };
+			     .node = s->node,
+			     .bytes = s->bytes,
+			     .bytes_len = s->bytes_len };
 }
 
 static void encode_system_cmd(struct buf *out, const struct cmd *c)
@@ -118,7 +120,9 @@ static void encode_system_cmd(struct buf *out, const struct cmd *c)
 				.shards = c->shards,
 				.level = c->level,
 				.retain = c->retain,
-				.node = c->node };
+				.node = c->node,
+				.bytes = c->bytes,
+				.bytes_len = c->bytes_len };
 
 	system_cmd_encode(out, &s);
 }
@@ -272,8 +276,7 @@ static void service_cmd_decode(struct cmd *c, struct cursor *in)
 	c->bytes_len = (uint32_t)n;
 }
 
-/* Returns true for the services whose commands and queries need no account. */
-static bool is_about_shard(unsigned type)
+bool cmd_is_about_shard(unsigned type)
 {
 	return type == CMD_AUDIT || type == CMD_AUDITOR || type == CMD_CONSUMER;
 }
@@ -321,7 +324,7 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode command type %d: wrong length or field out of range",
 			       (int)c->type);
-	if (c->type != CMD_SEND && !is_about_shard(c->type) && !c->account)
+	if (c->type != CMD_SEND && !cmd_is_about_shard(c->type) && !c->account)
 		return err_set(e, ERR_FORMAT, "cannot decode command: the account ID is 0");
 	return 0;
 }
@@ -346,6 +349,7 @@ static bool query_known(enum query_type type)
 	case QUERY_PAGE:
 	case QUERY_NODES:
 	case QUERY_READ_INDEX:
+	case QUERY_MOVES:
 #define X(NAME, number, level) case QUERY_##NAME:
 #include "services/service.tbl"
 #undef X
@@ -384,8 +388,9 @@ int query_decode(struct query *q, const uint8_t *p, size_t n, struct err *e)
 {
 	if (!query_parse(q, p, n) || q->from > U53_MAX || q->limit > QUERY_LIMIT_MAX ||
 	    q->max_bytes > QUERY_BYTES_MAX || (q->key_len && q->type <= QUERY_READ_INDEX) ||
-	    (!is_about_shard(q->type) &&
-	     !q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX)))
+	    (!cmd_is_about_shard(q->type) &&
+	     !q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX ||
+			     q->type == QUERY_MOVES)))
 		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
 	return 0;
 }

@@ -26,6 +26,9 @@ enum status {
 #define X(name, num, http, problem, title) name = num,
 #include "services/status.tbl"
 #undef X
+	/* Clients never receive these two. */
+	ST_MOVED = FSM_MOVED,
+	ST_ELSEWHERE = 63, /* a retried send, whose acknowledgement is in shard result.n */
 };
 
 /* These return the RFC 9457 problem type, title and HTTP status code of an enum status. The
@@ -44,6 +47,7 @@ enum cmd_type {
 	CMD_FEATURE = SYSTEM_CMD_FEATURE,
 	CMD_NODE_SET = SYSTEM_CMD_NODE_SET,
 	CMD_RETAIN = SYSTEM_CMD_RETAIN,
+	CMD_MOVE = SYSTEM_CMD_MOVE, /* `bytes` is a command from consensus/reshard/move_queue.h */
 #define X(NAME, number, level) CMD_##NAME = number,
 #include "services/service.tbl"
 #undef X
@@ -108,6 +112,8 @@ struct cmd {
 struct cmd cmd_set_node(enum node_op op, const struct node_row *m);
 /* Returns the feature level that introduced a command type of the services. */
 uint32_t cmd_feature_level(unsigned type);
+/* Returns true for the services whose commands and queries need no account. */
+bool cmd_is_about_shard(unsigned type);
 void cmd_encode(struct buf *out, const struct cmd *c);
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e);
 
@@ -155,6 +161,8 @@ enum query_type {
 	QUERY_NODES = SYSTEM_QUERY_NODES,
 	/* Returns the shard's applied index in n, its clock in lamport, and its next offset. */
 	QUERY_READ_INDEX = SYSTEM_QUERY_READ_INDEX,
+	/* Returns n_records slot moves, and the epoch of the slot table in n. */
+	QUERY_MOVES = SYSTEM_QUERY_MOVES,
 /* The arguments of these types are in query.key. */
 #define X(NAME, number, level) QUERY_##NAME = number,
 #include "services/service.tbl"

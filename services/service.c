@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "services/account/quota.h"
 #include "services/chat/chat_impl.h"
+#include "services/move.h"
 
 static const struct service_ops *find_service(const struct service_ops *const *list, unsigned type)
 {
@@ -136,6 +137,26 @@ static int dispatch_command(struct fsm *m, const struct cmd *c, const uint8_t no
 	}
 }
 
+static bool serves_command(const struct fsm *m, const struct cmd *c)
+{
+	const struct service_ops *service;
+	uint64_t key;
+
+	if (c->type == CMD_SEND)
+		return fsm_key_writable(m, c->send.to);
+	service = find_service(m->arg, c->type);
+	key = service && service->command_key ? service->command_key(c) : c->account;
+	return !key || cmd_is_about_shard(c->type) || fsm_key_writable(m, key);
+}
+
+static bool serves_query(const struct fsm *m, const struct query *q)
+{
+	const struct service_ops *service = find_service(m->arg, q->type);
+	uint64_t key = service && service->query_key ? service->query_key(q) : q->account;
+
+	return !key || cmd_is_about_shard(q->type) || fsm_key_readable(m, key);
+}
+
 static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
 			 struct fsm_result *packed, struct err *e)
 {
@@ -144,7 +165,8 @@ static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const ui
 	int rv = cmd_decode(&c, cmd, len, e);
 
 	if (!rv)
-		rv = dispatch_command(m, &c, nonce, &r, e);
+		rv = serves_command(m, &c) ? dispatch_command(m, &c, nonce, &r, e) :
+					     chat_apply_moved(m, &c, &r, e);
 	result_pack(packed, &r, m->result_data);
 	return rv;
 }
@@ -177,6 +199,10 @@ static int execute_query(struct fsm *m, const uint8_t *query, size_t len, struct
 
 	if (!query_parse(&q, query, len))
 		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
+	if (!serves_query(m, &q)) {
+		packed->status = ST_MOVED;
+		return 0;
+	}
 	rv = services_query_local(m, &q, &r, out, e);
 	result_pack(packed, &r, out);
 	return rv;
@@ -205,4 +231,5 @@ const struct fsm_ops services_fsm = {
 	.query_is_cheap = query_is_cheap,
 	.validate_settings = quota_settings_valid,
 	.retention = &chat_retention,
+	.move = &services_move_ops,
 };

@@ -8,12 +8,12 @@
 #define QUIPU_SERVICES_SERVICE_H
 
 #include "base/bytes.h"
-#include "consensus/shard/fsm.h"
+#include "consensus/reshard/slot_fsm.h"
 #include "services/command.h"
 
 /* The tables of a shard's store. */
 enum shard_table {
-#define X(NAME, number, name, purpose) T_##NAME = number,
+#define X(NAME, number, name, moves, purpose) T_##NAME = number,
 #include "services/table.tbl"
 #undef X
 };
@@ -44,6 +44,21 @@ struct service_ops {
 	void (*device_removed)(struct fsm *m, uint64_t account, uint32_t device);
 	/* Runs after device_removed() has run for each of the account's devices. */
 	void (*account_erased)(struct fsm *m, uint64_t account);
+
+	/* Optional members for slot moves (consensus/reshard/slot_fsm.h). */
+
+	/* Return the key that the shard must serve, or 0 if the request is addressed to the shard
+	 * itself. The default is the request's account. Its other fields may be malformed. */
+	uint64_t (*command_key)(const struct cmd *c);
+	uint64_t (*query_key)(const struct query *q);
+	/* The rules for the service's CUSTOM tables (table.tbl), followed by a zeroed entry. */
+	const struct table_rule *tables;
+	/* See struct fsm_move_ops. */
+	void (*slots_changed)(struct fsm *m, const struct slot_transfer *t);
+	void (*record_imported)(struct fsm *m, const struct record *record, bool pending);
+	bool (*record_pending)(struct fsm *m, const struct record *record);
+	bool (*may_freeze)(struct fsm *m);
+	bool (*drained)(struct fsm *m);
 };
 
 /* Implements service_ops.allows_worker for a service whose commands all come from clients. */

@@ -13,8 +13,10 @@
 struct slot_table {
 	uint16_t shards[SLOT_COUNT];
 	uint32_t epoch;
+	uint32_t announced; /* the highest epoch that a peer has announced */
 	uint64_t next_request_ms;
 	uint64_t last_peer; /* recipient of the last request */
+	bool outdated;	    /* a shard has rejected a route, or a peer has a newer table */
 };
 
 static struct slot_table *state_of(const struct node *n)
@@ -32,9 +34,41 @@ uint32_t slot_table_epoch(const struct node *n)
 	return state_of(n)->epoch;
 }
 
+/* Epoch 1 is not announced, because peers may predate FEATURE_SCALE until the first move. */
+static void announce_epoch(struct node *n, uint64_t peer)
+{
+	if (state_of(n)->epoch < 2 || node_is_worker(n) || !node_peer(n, peer)->connected_ms)
+		return;
+	buf_u32(node_message_begin(n, MSG_SLOT_TABLE_EPOCH), state_of(n)->epoch);
+	node_message_send(n, peer);
+}
+
+/* Replaces the table if `epoch` is newer. `owners` has a u16 shard for each slot. */
+static void adopt_table(struct node *n, uint32_t epoch, const uint8_t *owners)
+{
+	struct slot_table *table = state_of(n);
+
+	if (epoch <= table->epoch)
+		return;
+	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+		if (get_u16(owners + 2 * slot) >= node_shard_count(n))
+			return;
+	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+		table->shards[slot] = get_u16(owners + 2 * slot);
+	table->epoch = epoch;
+	for (uint64_t peer = 1; peer < PEER_ID_LIMIT; peer++)
+		announce_epoch(n, peer);
+	node_request_poll(n);
+}
+
+void slot_table_refresh(struct node *n)
+{
+	state_of(n)->outdated = true;
+}
+
 int slot_table_load(struct node *n, struct err *e)
 {
-	uint32_t len, i;
+	uint32_t len;
 	const uint8_t *row = row_get(node_shard(n, 0)->store, SYSTEM_TABLE_META, "slots", 5, &len);
 
 	if (!row)
@@ -45,19 +79,18 @@ int slot_table_load(struct node *n, struct err *e)
 			       "the cluster was created with %u shards, but shards.count is "
 			       "%u",
 			       get_u32(row + 4), node_shard_count(n));
-	state_of(n)->epoch = get_u32(row);
-	for (i = 0; i < SLOT_COUNT; i++)
-		state_of(n)->shards[i] = get_u16(row + 8 + 2 * i);
+	adopt_table(n, get_u32(row), row + 8);
 	return 0;
 }
 
-/* A node without a healthy metadata shard requests the table from its peers in turn. */
+/* Requests a missing or outdated table from the peers in turn. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
+	bool missing = !state_of(n)->epoch && !shard_is_healthy(node_shard(n, 0));
 	unsigned i;
 
-	if (state_of(n)->epoch || shard_is_healthy(node_shard(n, 0)) || !node_env(n)->net ||
+	if (!(missing || state_of(n)->outdated) || !node_env(n)->net ||
 	    now_ms < state_of(n)->next_request_ms)
 		return;
 	for (i = 1; i <= NODE_ID_LIMIT; i++) {
@@ -69,6 +102,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 		if (node_message_send(n, peer))
 			continue;
 		state_of(n)->last_peer = peer;
+		state_of(n)->outdated = state_of(n)->announced > state_of(n)->epoch;
 		state_of(n)->next_request_ms = now_ms + REQUEST_INTERVAL_MS;
 		return;
 	}
@@ -94,8 +128,7 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 static void on_response(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	uint32_t epoch = cursor_u32(c), shards = cursor_u32(c), i;
-	struct cursor lookahead = *c;
+	uint32_t epoch = cursor_u32(c), shards = cursor_u32(c);
 
 	if (c->bad || cursor_left(c) != 2 * SLOT_COUNT || !shards || shards > SHARDS_MAX)
 		return;
@@ -109,15 +142,20 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 		node_fatal(n, &e);
 		return;
 	}
-	if (epoch <= state_of(n)->epoch)
+	adopt_table(n, epoch, c->p);
+}
+
+static void on_epoch(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct slot_table *table = state_of(arg);
+	uint32_t epoch = cursor_u32(c);
+
+	if (!cursor_done(c) || epoch <= table->epoch || epoch <= table->announced)
 		return;
-	for (i = 0; i < SLOT_COUNT; i++)
-		if (cursor_u16(&lookahead) >= node_shard_count(n))
-			return;
-	for (i = 0; i < SLOT_COUNT; i++)
-		state_of(n)->shards[i] = cursor_u16(c);
-	state_of(n)->epoch = epoch;
-	node_request_poll(n);
+	table->announced = epoch;
+	table->outdated = true; /* in case this request is lost */
+	node_message_begin(arg, MSG_SLOT_TABLE_REQUEST);
+	node_message_send(arg, peer);
 }
 
 static void on_peer_up(void *arg, uint64_t peer)
@@ -125,6 +163,7 @@ static void on_peer_up(void *arg, uint64_t peer)
 	struct node *n = arg;
 
 	state_of(n)->next_request_ms = 0;
+	announce_epoch(n, peer);
 	if (!node_is_worker(n))
 		return;
 	/* Ask even if the table is known, to notice a cluster that was created again. */
@@ -152,5 +191,6 @@ struct slot_table *slot_table_create(struct node *n)
 	node_register(n, &handlers, n);
 	node_register_worker_message(n, MSG_SLOT_TABLE_REQUEST, on_request, n);
 	node_register_message(n, MSG_SLOT_TABLE_RESPONSE, on_response, n);
+	node_register_message(n, MSG_SLOT_TABLE_EPOCH, on_epoch, n);
 	return state;
 }

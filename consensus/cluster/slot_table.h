@@ -2,7 +2,9 @@
  * slot to a shard.
  *
  * The metadata shard stores the table. A node without a replica of that shard fetches it from a
- * peer. Peer messages, little-endian, after the type byte:
+ * peer. A slot move raises the table's epoch, and each node announces the new epoch to its peers
+ * and workers. Peer messages, little-endian, after the type byte:
+ *   SLOT_TABLE_EPOCH     epoch u32
  *   SLOT_TABLE_REQUEST   empty
  *   SLOT_TABLE_RESPONSE  epoch u32, shard count u32, then a u16 shard for each slot */
 #ifndef QUIPU_CONSENSUS_CLUSTER_SLOT_TABLE_H
@@ -20,6 +22,10 @@ uint32_t slot_table_lookup(const struct node *n, uint32_t slot);
 
 /* Returns the version of the table, or 0 if the table is not known yet. */
 uint32_t slot_table_epoch(const struct node *n);
+
+/* Reports that a shard has rejected a route. The table is soon requested from a peer, in case an
+ * announcement was lost. */
+void slot_table_refresh(struct node *n);
 
 /* Reads the table, if it exists, from the local replica of the metadata shard. Returns 0, or
  * ERR_CONFIG if the configured shard count differs from the cluster's. */

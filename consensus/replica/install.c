@@ -17,7 +17,6 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "consensus/cluster/feature.h"
-#include "consensus/cluster/slot_table.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/replica/install_impl.h"
 #include "consensus/replica/repair.h"
@@ -240,10 +239,7 @@ static void activate_snapshot(struct install *in)
 	shard_reopen(s);
 	if (node_is_halted(n) || s->id || !shard_is_healthy(s)) /* Reopening may have failed. */
 		return;
-	if (!slot_table_epoch(n))
-		node_load_metadata(n);
-	else
-		feature_load(n);
+	node_load_metadata(n);
 }
 
 static void quarantine_files(struct disk_work *w)

@@ -1,6 +1,7 @@
 /* Decodes batch entries, and dispatches commands and queries to the system handlers or to the
  * application. The records of one batch are appended to the store atomically. */
 #include "base/slot.h"
+#include "consensus/reshard/transfer.h"
 #include "consensus/shard/fsm_impl.h"
 #include "base/assert.h"
 #include "base/clock.h"
@@ -72,6 +73,8 @@ uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t
 		return len && ops->command_level ? ops->command_level(cmd[0]) : 1;
 	if (cmd[0] == SYSTEM_CMD_NODE_SET)
 		return FEATURE_NODE_TABLE;
+	if (cmd[0] == SYSTEM_CMD_MOVE)
+		return FEATURE_SCALE;
 	if (cmd[0] != SYSTEM_CMD_RETAIN)
 		return 1;
 	return len > 1 && cmd[1] >= RETAIN_MINIMUM ? FEATURE_AUDIT : FEATURE_RETENTION;
@@ -86,6 +89,9 @@ bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_m
 				       .extra_bytes = COMMAND_RECORDS_MAX * FSM_RECORD_OVERHEAD };
 	if (!len || len > CMD_MAX || fsm_command_level(ops, cmd, len) > feature_max)
 		return false;
+	if (cmd[0] == SYSTEM_CMD_MOVE && len > 1 && cmd[1] == MOVE_OP_CHUNK)
+		/* Only the time and the Lamport timestamp of an imported record can grow. */
+		*cost = (struct command_cost){ CHUNK_RECORDS_MAX, CHUNK_RECORDS_MAX * 20, true };
 	if (cmd_is_system(cmd, len))
 		return !decode_system_cmd(ops, &c, cmd, len, NULL) && c.level <= feature_max;
 	return ops->validate(arg, cmd, len, cost) && cost->records <= FSM_RECORDS_MAX &&
@@ -100,6 +106,19 @@ static int check_command_level(const struct fsm *m, unsigned type, uint32_t leve
 		       "cannot apply command type %u: it needs feature level %u, "
 		       "which this program does not support",
 		       type, level);
+}
+
+static int apply_move(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+		      struct fsm_result *r)
+{
+	struct move_cmd c;
+
+	if (!m->ops->move || !move_cmd_decode(&c, cmd, len))
+		return FSM_BAD_REQUEST;
+	if (c.op <= MOVE_OP_REPORT)
+		return move_queue_apply(m, &c, r);
+	return c.op >= MOVE_OP_VERDICT ? former_owner_apply(m, &c, nonce) :
+					 transfer_apply(m, &c, r);
 }
 
 static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
@@ -124,6 +143,9 @@ static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const
 		break;
 	case SYSTEM_CMD_RETAIN:
 		r->status = retention_fsm_apply(m, &c.retain, nonce);
+		break;
+	case SYSTEM_CMD_MOVE:
+		r->status = apply_move(m, cmd, len, nonce, r);
 		break;
 	}
 	return 0;
@@ -292,6 +314,7 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: it has trailing bytes",
 			       (unsigned long long)e->index);
 	*n = h.count;
+	transfer_log_changes(m);
 	if (m->result_data->len)
 		attach_result_data(m, *n);
 	rv = store_append(m->store, e->term, e->index, m->recs, m->n_recs, err);
@@ -302,7 +325,8 @@ bool fsm_validate_query(const struct fsm_ops *ops, const uint8_t *query, size_t 
 {
 	if (!len || len > CMD_MAX)
 		return false;
-	if (query[0] == SYSTEM_QUERY_NODES || query[0] == SYSTEM_QUERY_READ_INDEX)
+	if (query[0] == SYSTEM_QUERY_NODES || query[0] == SYSTEM_QUERY_READ_INDEX ||
+	    query[0] == SYSTEM_QUERY_MOVES)
 		return len >= SYSTEM_QUERY_SIZE;
 	return !ops->validate_query || ops->validate_query(query, len);
 }
@@ -317,6 +341,9 @@ int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result
 	switch (query[0]) {
 	case SYSTEM_QUERY_NODES:
 		node_fsm_query(m, r, out);
+		break;
+	case SYSTEM_QUERY_MOVES:
+		move_queue_query(m, r, out);
 		break;
 	case SYSTEM_QUERY_READ_INDEX:
 		r->value[RESULT_VERSION] = store_meta(m->store)->applied_index;

@@ -40,6 +40,11 @@
 enum system_table {
 	SYSTEM_TABLE_META = 4,
 	SYSTEM_TABLE_NODE = 5,
+	SYSTEM_TABLE_MOVE_QUEUE = 6,
+	SYSTEM_TABLE_TRANSFER = 7,
+	SYSTEM_TABLE_FORMER_OWNERS = 8,
+	SYSTEM_TABLE_DEPARTED = 9,
+	SYSTEM_TABLE_VERDICT_QUEUE = 10,
 	SYSTEM_TABLE_RETAIN = 20,
 };
 
@@ -54,10 +59,15 @@ struct command_output {
 	uint64_t job;	      /* fsm.job after the command */
 };
 
+/* The bit of fsm.events that the consensus layer reserves. It is raised when the slot table, the
+ * queue of moves or the state of a slot has changed. */
+#define FSM_EVENT_SLOTS (1u << 31)
+
 struct fsm {
 	const struct fsm_ops *ops;
 	const void *arg; /* for use by `ops` */
 	struct store *store;
+	struct shard_slots *slots; /* see consensus/reshard/slot_fsm.h */
 	uint32_t shard;
 	uint32_t feature_max; /* highest feature level to accept; 0 means FEATURE_MAX */
 
@@ -156,6 +166,8 @@ struct fsm_ops {
 	bool (*validate_settings)(const struct fsm_settings *settings);
 	/* If NULL, records are kept forever. */
 	const struct fsm_retention_ops *retention;
+	/* If NULL, slots cannot be moved (consensus/reshard/slot_fsm.h). */
+	const struct fsm_move_ops *move;
 };
 
 /* Functions for the application's callbacks. */

@@ -12,6 +12,7 @@
 #include "consensus/disk_monitor.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
+#include "consensus/reshard/transfer.h"
 #include "consensus/rpc.h"
 #include "consensus/shard/retention_impl.h"
 
@@ -256,7 +257,8 @@ static void propose_bits(struct retention_scan *scan)
 /* Returns true if none of the records that were classified so far prevents a trim. */
 static bool may_trim_segment(const struct retention_scan *scan)
 {
-	return scan->first && !scan->n_live && !scan->n_kept;
+	return scan->first && !scan->n_live && !scan->n_kept &&
+	       !transfer_is_copying(&scan->shard->fsm);
 }
 
 /* A segment is compacted if it holds erased content, or if it is mostly dead and compaction
@@ -290,7 +292,8 @@ static void act_on_findings(struct retention_scan *scan, uint64_t now_ms)
 		return;
 	}
 	/* Records that are kept only for readers of the log leave the inboxes on time. */
-	if (!scan->n_live && starts_inboxes(scan->shard, &scan->seg)) {
+	if (!scan->n_live && starts_inboxes(scan->shard, &scan->seg) &&
+	    !transfer_is_copying(&scan->shard->fsm)) {
 		propose(scan, RETAIN_EXPIRE);
 		return;
 	}
@@ -608,7 +611,8 @@ static bool is_scan_due(struct shard *s, const struct store_segment *seg, bool f
 {
 	const struct scan_schedule *m = get_schedule(shard_state(s), seg->base);
 
-	return (m->dead && ((first && !m->kept) || starts_inboxes(s, seg))) ||
+	return (m->dead && !transfer_is_copying(&s->fsm) &&
+		((first && !m->kept) || starts_inboxes(s, seg))) ||
 	       (seg->target_generation <= seg->generation && m->next_ms <= now_ms);
 }
 

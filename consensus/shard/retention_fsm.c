@@ -3,6 +3,7 @@
  * This code reads no segment. It trusts the leader's scan (retention.c), provided that the
  * retention policy has not changed since the scan began. */
 #include "consensus/shard/fsm_impl.h"
+#include "consensus/reshard/transfer.h"
 
 /* Byte offsets of the u64 fields in the policy row. */
 enum policy_row {
@@ -191,7 +192,9 @@ static int apply_compact(struct fsm *m, const struct cmd_retain *c)
 
 int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
 {
-
+	/* The target of a slot move must receive each inbox without a gap. */
+	if ((c->op == RETAIN_TRIM || c->op == RETAIN_EXPIRE) && transfer_is_copying(m))
+		return FSM_HELD;
 	switch (c->op) {
 	case RETAIN_TRIM:
 	case RETAIN_DEAD:

@@ -17,6 +17,7 @@
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/scrub.h"
+#include "consensus/reshard/transfer.h"
 #include "consensus/rpc.h"
 #include "consensus/shard/retention.h"
 
@@ -284,7 +285,7 @@ static void on_apply(void *arg, struct entry *e)
 	}
 	if (entry_payload(e)[0] != RAFT_GROUP_COMMAND)
 		return;
-	if (s->id == 0 && !slot_table_epoch(n))
+	if (s->id == 0 && (!slot_table_epoch(n) || s->fsm.events & FSM_EVENT_SLOTS))
 		node_load_metadata(n);
 	if (s->fsm.feature_raised) {
 		s->fsm.feature_raised = false;
@@ -535,6 +536,7 @@ static int open_replica(struct shard *s, struct err *e)
 				       .outputs = node_loop(n)->outputs,
 				       .result_data = &node_loop(n)->result_data,
 				       .feature_max = feature_supported(n) };
+		transfer_load(&s->fsm);
 		s->durable_index = store_meta(s->store)->applied_index;
 		s->durable_term = store_meta(s->store)->applied_term;
 		s->ckpt_ms = node_now_ms(n);
@@ -601,6 +603,7 @@ void shard_close_replica(struct shard *s)
 	s->group = NULL;
 	if (s->store)
 		store_close(s->store);
+	transfer_release(&s->fsm);
 	s->store = NULL;
 	s->role = RAFT_GROUP_FOLLOWER;
 	s->leader = 0;
@@ -673,4 +676,5 @@ void shard_close(struct shard *s)
 		raft_group_close(s->group);
 	if (s->store)
 		store_close(s->store);
+	transfer_release(&s->fsm);
 }

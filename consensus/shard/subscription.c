@@ -11,6 +11,7 @@
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
+#include "consensus/reshard/slot_fsm.h"
 #include "consensus/subscription.h"
 #include "consensus/trace.h"
 
@@ -128,6 +129,8 @@ static int stream_admit(struct stream *st)
 
 	if (!policy)
 		return ERR_UNAVAILABLE;
+	if (!fsm_key_readable(&st->shard->fsm, st->subscriber.key))
+		return ERR_MOVED;
 	buf_clear(&server_of(n)->start_data);
 	rv = policy->admit(n, &st->shard->fsm, &st->subscriber, &start, &server_of(n)->start_data);
 	if (rv)
@@ -475,6 +478,24 @@ static struct stream *find_revoked(const struct subscription_policy *policy, str
 	return NULL;
 }
 
+static void end_moved_streams(struct shard *s)
+{
+	const struct slot_transfer *transfer = fsm_transfer(&s->fsm);
+	struct buf keys = BUF_INIT;
+	struct stream *st;
+
+	if (!transfer || transfer->phase != TRANSFER_RELEASED)
+		return;
+	/* Collect the keys first, because ending a stream rearranges the map. */
+	MAP_FOREACH(slot, &s->streams.by_key)
+		if (!fsm_key_readable(&s->fsm, slot->key))
+			buf_u64(&keys, slot->key);
+	for (size_t at = 0; at < keys.len; at += 8)
+		while ((st = map_get(&s->streams.by_key, get_u64(keys.data + at))))
+			stream_end(st, ERR_MOVED);
+	buf_release(&keys);
+}
+
 /* Revocation is rare, so a scan is acceptable. A corrupt row must not count as a revocation. */
 static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
 {
@@ -482,6 +503,8 @@ static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
 	struct shard *s = node_shard(server->node, shard);
 	struct stream *st;
 
+	if (events & FSM_EVENT_SLOTS)
+		end_moved_streams(s);
 	if (!server->policy || !(events & server->policy->revoke_events))
 		return;
 	while ((st = find_revoked(server->policy, s)) && !store_check(s->store, NULL))

@@ -3,6 +3,7 @@
  * is a small best-effort message that bypasses the log. Each operation runs locally if this node
  * leads the shard, and is otherwise sent to the leader. */
 #include "base/alloc.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 #include "consensus/relay/relay_impl.h"
@@ -82,6 +83,8 @@ void subscription_client_end(struct node *n, struct shard_subscription *sub, int
 	detach_from_leader(n, state);
 	state->end_status = status;
 	list_append(&node_modules(n)->subscription_client->ended, &state->link);
+	if (status == ERR_MOVED)
+		slot_table_refresh(n);
 }
 
 void subscription_deliver(struct shard_subscription *sub, const struct record *record,

@@ -38,6 +38,7 @@ enum peer_message_type {
 	/* cluster/slot_table.h */
 	MSG_SLOT_TABLE_REQUEST = 46,
 	MSG_SLOT_TABLE_RESPONSE = 47,
+	MSG_SLOT_TABLE_EPOCH = 130,
 	/* replica/repair.h */
 	MSG_REPAIR_REQUEST = 52,
 	/* replica/consistency.h */

@@ -36,7 +36,7 @@ int admin_propose_auditor(struct router_call *c, const struct auditor_cmd *cmd)
 	buf_release(&bytes);
 	if (rv)
 		return rv;
-	c->id = router_shard_key(c->router, 0);
+	c->shard = 0;
 	c->cmd = (struct cmd){ .type = CMD_AUDITOR,
 			       .account = c->id,
 			       .bytes = c->body.data,
@@ -166,7 +166,7 @@ void admin_auditor_list(struct admin_req *r)
 	c = admin_new_call(r, on_listed);
 	if (!c)
 		return;
-	c->id = router_shard_key(r->env->router, 0);
+	c->shard = 0;
 	c->query = (struct query){ .type = QUERY_AUDITOR, .account = c->id };
 	router_query(r->env->router, c);
 }

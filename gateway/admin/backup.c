@@ -86,7 +86,6 @@ void admin_backup_index(struct admin_req *r)
 	struct node_feature_info fi;
 	struct router_call *c;
 	uint32_t shard;
-	uint64_t id = 1;
 
 	node_feature_info(r->env->node, &fi);
 	if (!require_shard(r, &shard))
@@ -100,10 +99,7 @@ void admin_backup_index(struct admin_req *r)
 	c = admin_new_call(r, on_read_index);
 	if (!c)
 		return;
-	/* Calls are routed by account ID, so find an ID that maps to the shard. */
-	while (node_shard_of(r->env->node, id) != shard)
-		id++;
-	c->id = id;
+	c->shard = shard;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_READ_INDEX;
 	router_query(r->env->router, c);

@@ -72,7 +72,6 @@ void admin_feature_raise(struct admin_req *r)
 	json_int_t target = json_integer_value(v);
 	struct node_feature_info fi;
 	struct router_call *c;
-	uint64_t id = 1;
 
 	node_feature_info(r->env->node, &fi);
 	if (!json_is_integer(v) || target < 1 || target > FEATURE_LEVEL_MAX) {
@@ -97,9 +96,7 @@ void admin_feature_raise(struct admin_req *r)
 	c = admin_new_call(r, on_level_raised);
 	if (!c)
 		return;
-	while (node_shard_of(r->env->node, id) != 0)
-		id++; /* find an ID that routes to the metadata shard */
-	c->id = id;
+	c->shard = 0;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_FEATURE;
 	c->cmd.level = (uint32_t)target;

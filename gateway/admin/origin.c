@@ -52,7 +52,6 @@ static bool require_origin(struct admin_req *r)
 
 struct shard_scan {
 	uint32_t shard;
-	uint64_t id;			       /* an account ID that routes to `shard` */
 	uint8_t last[MEDIA_ID];		       /* the next page starts after this object */
 	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID]; /* the next batch of objects to retry */
 	uint32_t n;			       /* number of IDs in `ids` */
@@ -88,12 +87,10 @@ static void query_shard(struct admin_req *r, enum media_query_kind kind, router_
 
 	if (!c)
 		return;
-	for (scan->id = 2; node_shard_of(r->env->node, scan->id) != scan->shard;)
-		scan->id++;
-	c->id = scan->id;
+	c->shard = scan->shard;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_MEDIA;
-	c->query.account = scan->id;
+	c->query.account = 1; /* unused, but must not be 0 */
 	c->query.key_len = 1 + MEDIA_ID;
 	c->query.key[0] = (uint8_t)kind;
 	memcpy(c->query.key + 1, scan->last, MEDIA_ID);

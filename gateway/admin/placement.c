@@ -303,16 +303,6 @@ static void on_row_written(struct router_call *c, int err, const struct result *
 		admin_ok(r, json_pack("{s:I}", "version", (json_int_t)res->n));
 }
 
-/* Returns an account ID that routes to the metadata shard. */
-static uint64_t metadata_shard_key(struct node *n)
-{
-	uint64_t id = 1;
-
-	while (node_shard_of(n, id) != 0)
-		id++;
-	return id;
-}
-
 /* The proposed command points into the row, so the row lives as long as the request. */
 static void free_row(struct admin_req *r)
 {
@@ -350,7 +340,7 @@ static void on_table_read(struct router_call *c, int err, const struct result *r
 	c = admin_new_call(r, on_row_written);
 	if (!c)
 		return;
-	c->id = metadata_shard_key(r->env->node);
+	c->shard = 0;
 	c->at_most_once = true; /* a retry would fail the version check */
 	c->cmd = cmd_set_node(op, row);
 	AZ(router_propose(r->env->router, c));
@@ -368,7 +358,7 @@ static void update_node(struct admin_req *r, uint64_t id)
 	row->id = (uint8_t)id;
 	r->state = row;
 	r->cleanup = free_row;
-	c->id = metadata_shard_key(r->env->node);
+	c->shard = 0;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_NODES;
 	router_query(r->env->router, c);

@@ -24,7 +24,6 @@
 struct shard_scan {
 	uint32_t shard;
 	uint32_t slot; /* where the shard's next page of abandoned notifications starts */
-	uint64_t id;   /* an account ID that routes to `shard` */
 	json_t *list;
 	uint64_t retried;
 };
@@ -49,14 +48,10 @@ static struct shard_scan *start_scan(struct admin_req *r)
 	return scan;
 }
 
-/* Finds an ID that routes to the current shard. Returns false after the last shard. */
-static bool select_shard(struct admin_req *r, struct shard_scan *scan)
+/* Returns false after the last shard. */
+static bool shard_remains(struct admin_req *r, struct shard_scan *scan)
 {
-	if (scan->shard >= node_shard_count(r->env->node))
-		return false;
-	for (scan->id = 2; node_shard_of(r->env->node, scan->id) != scan->shard;)
-		scan->id++;
-	return true;
+	return scan->shard < node_shard_count(r->env->node);
 }
 
 static void query_shard(struct admin_req *r, const void *key, uint8_t len, router_cb *cb)
@@ -66,10 +61,10 @@ static void query_shard(struct admin_req *r, const void *key, uint8_t len, route
 
 	if (!c)
 		return;
-	c->id = scan->id;
+	c->shard = scan->shard;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_PUSH;
-	c->query.account = scan->id;
+	c->query.account = 1; /* unused, but must not be 0 */
 	c->query.key_len = len;
 	memcpy(c->query.key, key, len);
 	router_query(r->env->router, c);
@@ -167,7 +162,7 @@ static void query_next_status(struct admin_req *r)
 {
 	static const uint8_t query = PUSH_QUERY_STATUS;
 
-	if (select_shard(r, r->state))
+	if (shard_remains(r, r->state))
 		query_shard(r, &query, 1, on_shard_status);
 	else
 		respond_with_status(r);
@@ -231,7 +226,7 @@ static void query_next_abandoned(struct admin_req *r)
 	uint8_t key[5] = { PUSH_QUERY_DEAD_LETTERS };
 	json_t *o;
 
-	if (json_array_size(scan->list) < RESULTS_MAX && select_shard(r, scan)) {
+	if (json_array_size(scan->list) < RESULTS_MAX && shard_remains(r, scan)) {
 		put_u32(key + 1, __builtin_bswap32(scan->slot));
 		query_shard(r, key, sizeof key, on_abandoned_page);
 		return;
@@ -276,7 +271,7 @@ static void retry_next_shard(struct admin_req *r)
 	struct router_call *c;
 	json_t *o;
 
-	if (!select_shard(r, scan)) {
+	if (!shard_remains(r, scan)) {
 		o = json_object();
 		json_object_set_new(o, "retried", uint_json(scan->retried));
 		free_scan(r);
@@ -286,7 +281,8 @@ static void retry_next_shard(struct admin_req *r)
 	c = admin_new_call(r, on_shard_retried);
 	if (!c)
 		return;
-	c->id = r->account ? r->account : scan->id;
+	c->id = r->account;
+	c->shard = r->account ? ROUTER_BY_KEY : scan->shard;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_PUSH;
 	c->cmd.account = r->account ? r->account : PUSH_ALL_ACCOUNTS;

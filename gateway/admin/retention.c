@@ -54,13 +54,14 @@ void admin_retention(struct admin_req *r)
 }
 
 static void propose_retention(struct admin_req *r, unsigned op, bool hold, uint64_t ttl_s,
-			      uint64_t id, router_cb *cb)
+			      uint32_t shard, router_cb *cb)
 {
 	struct router_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
-	c->id = id;
+	c->id = r->account;
+	c->shard = shard;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_RETAIN;
 	c->cmd.account = r->account;
@@ -87,7 +88,7 @@ static void on_account_updated(struct router_call *c, int err, const struct resu
 void admin_account_erase(struct admin_req *r)
 {
 	if (require_retention(r) && admin_require_account(r))
-		propose_retention(r, RETAIN_ERASE, false, 0, r->account, on_account_updated);
+		propose_retention(r, RETAIN_ERASE, false, 0, ROUTER_BY_KEY, on_account_updated);
 }
 
 void admin_account_hold(struct admin_req *r)
@@ -99,7 +100,7 @@ void admin_account_hold(struct admin_req *r)
 	if (!json_is_boolean(on))
 		admin_fail(r, "bad-request", "\"on\" must be true or false");
 	else
-		propose_retention(r, RETAIN_HOLD, json_is_true(on), 0, r->account,
+		propose_retention(r, RETAIN_HOLD, json_is_true(on), 0, ROUTER_BY_KEY,
 				  on_account_updated);
 }
 
@@ -129,8 +130,7 @@ static void set_next_shard_policy(struct admin_req *r, unsigned op)
 	if (r->device >= node_shard_count(r->env->node))
 		admin_ok(r, NULL);
 	else
-		propose_retention(r, op, false, seconds,
-				  router_shard_key(r->env->router, r->device), on_policy_set);
+		propose_retention(r, op, false, seconds, r->device, on_policy_set);
 }
 
 void admin_retention_ttl(struct admin_req *r)

@@ -133,7 +133,7 @@ void auditor_gate_tick(struct auditor_gate *gate)
 		complete_checks(gate, false);
 		return;
 	}
-	gate->query->id = router_shard_key(gate->router, 0);
+	gate->query->shard = 0;
 	gate->query->cb = on_table;
 	gate->query->arg = gate;
 	gate->query->query = (struct query){ .type = QUERY_AUDITOR, .account = gate->query->id };

@@ -286,7 +286,7 @@ static void start_read(struct partition *p)
 	f->reads++;
 	/* The headers make a record larger in a batch than in a page. */
 	query.max_bytes = (uint32_t)(p->reserved * 3 / 4 + 1);
-	p->call->id = router_shard_key(router, (uint32_t)p->index);
+	p->call->shard = (uint32_t)p->index;
 	p->call->cb = on_page;
 	p->call->arg = p;
 	audit_query(&p->call->query, &query);

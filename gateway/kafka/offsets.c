@@ -102,7 +102,7 @@ static enum kafka_error start_query(struct lookup *l)
 		return KAFKA_LEADER_NOT_AVAILABLE;
 	kafka_charge(l->request,
 		     query.op == AUDIT_Q_FIND_TIME ? KAFKA_COST_TIME_SEARCH : KAFKA_COST_STEP);
-	l->call->id = router_shard_key(env->router, (uint32_t)l->partition);
+	l->call->shard = (uint32_t)l->partition;
 	l->call->cb = on_result;
 	l->call->arg = l;
 	audit_query(&l->call->query, &query);

@@ -373,10 +373,10 @@ static void put_consumer(struct http_req *r)
 		return;
 	}
 	rest_audit_charge(r, 0);
-	c = rest_begin_call(r, router_shard_key(r->env->router, reader->shard),
-			    on_offset_committed);
+	c = rest_begin_call(r, 0, on_offset_committed);
 	if (!c)
 		return;
+	c->shard = reader->shard;
 	consumer_cmd_encode(&cmd, &r->saved, &commit);
 	c->cmd = cmd;
 	rest_submit(r);

@@ -59,10 +59,11 @@ bool rest_audit_is_available(struct http_req *r)
 void rest_audit_query(struct http_req *r, uint32_t shard, const struct audit_request *request,
 		      router_cb *cb)
 {
-	struct router_call *c = rest_begin_call(r, router_shard_key(r->env->router, shard), cb);
+	struct router_call *c = rest_begin_call(r, 0, cb);
 
 	if (!c)
 		return;
+	c->shard = shard;
 	audit_query(&c->query, request);
 	router_query(r->env->router, c);
 }

@@ -220,21 +220,34 @@ static void get_monitor(struct http_req *r)
 
 static const struct rate_limit address_limit = { "transparency", 100, 15000 };
 
-/* Returns a routing key that maps to the requested shard, or 0 after responding with an error. */
-static uint64_t parse_shard_param(struct http_req *r)
+static void query_shard_log(struct http_req *r, uint64_t shard, uint8_t kind, uint64_t a,
+			    uint64_t b, router_cb *cb)
 {
-	uint64_t shard = 0;
+	struct router_call *c = rest_begin_call(r, 0, cb);
+
+	if (!c)
+		return;
+	c->shard = (uint32_t)shard;
+	c->query =
+		(struct query){ .type = QUERY_KEYS, .account = 1, .key_len = KEYS_LOG_QUERY_LEN };
+	keys_log_query(c->query.key, kind, a, b);
+	router_query(r->env->router, c);
+}
+
+/* Sets *shard if the request names one. Returns false after responding with an error. */
+static bool parse_shard_param(struct http_req *r, uint64_t *shard)
+{
 	bool invalid = false;
 
 	if (!require_log_key(r) || !rest_limit_address(r, &address_limit))
-		return 0;
-	http_query_u64(r, "shard", shard_client_shard_count(r->env->router->shards) - 1, &shard,
+		return false;
+	http_query_u64(r, "shard", shard_client_shard_count(r->env->router->shards) - 1, shard,
 		       &invalid);
 	if (invalid) {
 		rest_bad_request(r, "shard must be the number of an existing shard");
-		return 0;
+		return false;
 	}
-	return router_shard_key(r->env->router, (uint32_t)shard);
+	return true;
 }
 
 static void on_tree_loaded(struct router_call *c, int err, const struct result *res)
@@ -266,18 +279,18 @@ static void on_tree_loaded(struct router_call *c, int err, const struct result *
 
 static void get_head(struct http_req *r)
 {
-	uint64_t id = parse_shard_param(r);
+	uint64_t shard = 0;
 
-	if (id)
-		query_log(r, id, KEYS_Q_LOG_CONSISTENCY, 0, 0, on_tree_loaded);
+	if (parse_shard_param(r, &shard))
+		query_shard_log(r, shard, KEYS_Q_LOG_CONSISTENCY, 0, 0, on_tree_loaded);
 }
 
 static void get_consistency(struct http_req *r)
 {
-	uint64_t id = parse_shard_param(r), to = 0;
+	uint64_t shard = 0, to = 0;
 	bool invalid = false;
 
-	if (!id)
+	if (!parse_shard_param(r, &shard))
 		return;
 	http_query_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
 	http_query_u64(r, "to", SIZE_ARG_MAX, &to, &invalid);
@@ -285,7 +298,7 @@ static void get_consistency(struct http_req *r)
 	if (invalid)
 		rest_bad_request(r, "from and to must be sizes of the log");
 	else
-		query_log(r, id, KEYS_Q_LOG_CONSISTENCY, r->from, to, on_tree_loaded);
+		query_shard_log(r, shard, KEYS_Q_LOG_CONSISTENCY, r->from, to, on_tree_loaded);
 }
 
 static void on_entries_loaded(struct router_call *rc, int err, const struct result *res)
@@ -309,16 +322,16 @@ static void on_entries_loaded(struct router_call *rc, int err, const struct resu
 
 static void get_entries(struct http_req *r)
 {
-	uint64_t id = parse_shard_param(r);
+	uint64_t shard = 0;
 	bool invalid = false;
 
-	if (!id)
+	if (!parse_shard_param(r, &shard))
 		return;
 	http_query_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
 	if (invalid)
 		rest_bad_request(r, "from must be the index of an entry");
 	else
-		query_log(r, id, KEYS_Q_LOG_ENTRIES, r->from, 0, on_entries_loaded);
+		query_shard_log(r, shard, KEYS_Q_LOG_ENTRIES, r->from, 0, on_entries_loaded);
 }
 
 static const struct http_route routes[] = {

@@ -309,6 +309,7 @@ static void on_end(struct shard_subscription *sub, int reason)
 		session_fail(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 		return;
 	case ERR_NOT_LEADER:
+	case ERR_MOVED:
 	case ERR_UNAVAILABLE:
 	case ERR_TRUNCATED:
 		break;

@@ -13,14 +13,15 @@
  *   canonical  kind u8, flags u8, class u8, part u8, time varint, Lamport timestamp varint,
  *              key u64, n varint, sender u64, device varint, seq varint, after varint,
  *              message ID[16], message flags varint, TTL varint, optional source shard, offset
- *              and Lamport varints, length-prefixed headers
+ *              and Lamport varints, optional first shard, offset, Lamport and time varints,
+ *              length-prefixed headers
  *   content    nonce[16] and length-prefixed payload, or their SHA-256 if redacted
  *
  * Without RECORD_PROVABLE, the time is relative to the frame's, and the Lamport timestamp to the
  * previous record's. The leaf hash is then SHA-256(0x00 | canonical | content hash), with
  * RECORD_REDACTED cleared, where the content hash is SHA-256(nonce | payload). For a provable
  * record, see encode_entry(). Redaction changes neither leaf. */
-#define METADATA_MAX 160 /* The canonical part without the bytes of the headers. */
+#define METADATA_MAX 176 /* The canonical part without the bytes of the headers. */
 
 static uint8_t *put_varint(uint8_t *p, uint64_t v)
 {
@@ -56,6 +57,12 @@ static size_t encode_metadata(uint8_t *out, const struct record *r, uint64_t tim
 		p = put_varint(p, r->source_shard);
 		p = put_varint(p, r->source_offset);
 		p = put_varint(p, r->source_lamport);
+	}
+	if (r->flags & RECORD_MOVED) {
+		p = put_varint(p, r->first_shard);
+		p = put_varint(p, r->first_offset);
+		p = put_varint(p, r->first_lamport);
+		p = put_varint(p, r->first_time_ms);
 	}
 	return (size_t)(put_varint(p, r->headers_len) - out);
 }
@@ -243,6 +250,14 @@ static void get_canonical(struct cursor *c, struct record *r, uint64_t time_ms, 
 		r->source_shard = read_varint32(c);
 		r->source_offset = cursor_varint(c);
 		r->source_lamport = cursor_varint(c);
+	}
+	r->first_shard = 0;
+	r->first_offset = r->first_lamport = r->first_time_ms = 0;
+	if (r->flags & RECORD_MOVED) {
+		r->first_shard = read_varint32(c);
+		r->first_offset = cursor_varint(c);
+		r->first_lamport = cursor_varint(c);
+		r->first_time_ms = cursor_varint(c);
 	}
 	r->headers = cursor_lv(c, RECORD_HEADERS_MAX, &n);
 	r->headers_len = (uint32_t)n;

@@ -55,7 +55,7 @@ static void add_summary(struct segment_scanner *s, const struct record *r)
 		.offset = r->offset,
 		.key = r->key,
 		.n = r->n,
-		.time_ms = r->time_ms,
+		.time_ms = r->flags & RECORD_MOVED ? r->first_time_ms : r->time_ms,
 		.sender = r->sender,
 		.seq = r->seq,
 		.lamport = r->flags & RECORD_HAS_SOURCE ? r->source_lamport : r->lamport,
@@ -66,6 +66,7 @@ static void add_summary(struct segment_scanner *s, const struct record *r)
 		.kind = r->kind,
 		.part = r->part,
 		.redacted = r->flags & RECORD_REDACTED,
+		.moved = r->flags & RECORD_MOVED,
 	};
 	memcpy(f->mid, r->mid, 16);
 	if (f->redacted)

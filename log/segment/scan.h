@@ -15,6 +15,7 @@ struct record_summary {
 	uint32_t content_bytes; /* Size of the nonce and payload; 0 if redacted. */
 	uint8_t kind, part, mid[16];
 	bool redacted;
+	bool moved; /* RECORD_MOVED is set, and time_ms is the time of the first append. */
 };
 #define REDACTED_CONTENT_BYTES 32u /* Size of the hash that replaces redacted content. */
 

@@ -17,7 +17,7 @@
 
 /* A T_STORE_INBOX_INDEX row holds four u64 values: the key's last sequence number, that record's
  * offset, the base of its segment, and the base of the previous segment with the key (or
- * KEY_INDEX_NO_PREV). */
+ * KEY_INDEX_NO_PREV). store_start_key() adds a fifth: the first sequence number in this log. */
 #define KEY_ROW 32u
 
 struct sindex *sindex_new(void)
@@ -76,6 +76,21 @@ static void add_key_frame(struct key_index *k, uint32_t frame, uint64_t first)
 	k->first_seqs[k->n++] = first;
 }
 
+void store_start_key(struct store *s, uint64_t key, uint64_t first)
+{
+	uint8_t name[8], *row;
+	uint32_t len;
+
+	put_be64(name, key);
+	if (row_get(s, T_STORE_INBOX_INDEX, name, 8, &len))
+		return;
+	row = row_put(s, T_STORE_INBOX_INDEX, name, 8, KEY_ROW + 8);
+	put_u64(row, first - 1);
+	put_u64(row + 16, KEY_INDEX_NO_PREV);
+	put_u64(row + 24, KEY_INDEX_NO_PREV);
+	put_u64(row + KEY_ROW, first);
+}
+
 /* Records `r` as the latest record of its key. Returns the base of the key's previous segment. */
 static uint64_t update_key_row(struct store *s, uint64_t base, const struct record *r)
 {
@@ -89,7 +104,7 @@ static uint64_t update_key_row(struct store *s, uint64_t base, const struct reco
 		put_u64(row + 16, base);
 		put_u64(row + 24, KEY_INDEX_NO_PREV);
 	} else {
-		AN(len == KEY_ROW);
+		AN(len >= KEY_ROW);
 		if (get_u64(row + 16) != base) {
 			put_u64(row + 24, get_u64(row + 16));
 			put_u64(row + 16, base);
@@ -111,7 +126,7 @@ static uint64_t lookup_prev_segment(struct store *s, uint64_t base, uint64_t key
 
 	put_be64(k, key);
 	row = row_get(s, T_STORE_INBOX_INDEX, k, 8, &len);
-	if (!row || len != KEY_ROW || get_u64(row + 16) != base)
+	if (!row || len < KEY_ROW || get_u64(row + 16) != base)
 		return KEY_INDEX_NO_PREV;
 	return get_u64(row + 24);
 }

@@ -179,19 +179,32 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
 
 /* ---- Reading by key ---------------------------------------------------------------------- */
 
-static const uint8_t *key_row(struct store *s, uint64_t key)
+/* Sets *start to the key's first sequence number in this log. Records with lower numbers are left
+ * from an earlier stay of the key, and a rebuilt index can lead to them. */
+static const uint8_t *key_row(struct store *s, uint64_t key, uint64_t *start)
 {
 	uint64_t be = __builtin_bswap64(key);
 	uint32_t len;
+	const uint8_t *row = row_get(s, T_STORE_INBOX_INDEX, &be, 8, &len);
 
-	return row_get(s, T_STORE_INBOX_INDEX, &be, 8, &len);
+	*start = row && len >= 40 ? get_u64(row + 32) : 1;
+	return row;
 }
 
 uint64_t store_key_last(struct store *s, uint64_t key)
 {
-	const uint8_t *row = key_row(s, key);
+	uint64_t start;
+	const uint8_t *row = key_row(s, key, &start);
 
 	return row ? get_u64(row) : 0;
+}
+
+bool store_key_is_empty(struct store *s, uint64_t key)
+{
+	uint64_t start;
+	const uint8_t *row = key_row(s, key, &start);
+
+	return !row || get_u64(row) < start || get_u64(row + 8) < s->inbox_start;
 }
 
 struct key_read {
@@ -206,7 +219,7 @@ struct key_read {
 	void *arg;
 };
 
-static void emit_record(struct store *s, struct key_read *k, const struct record *r)
+static void emit_record(struct store *s, struct key_read *k, struct record *r)
 {
 	size_t bytes = (size_t)r->payload_len + r->headers_len;
 
@@ -216,6 +229,11 @@ static void emit_record(struct store *s, struct key_read *k, const struct record
 	}
 	k->bytes_left -= bytes < k->bytes_left ? bytes : k->bytes_left;
 	k->emitted = true;
+	if (r->flags & RECORD_MOVED) {
+		r->offset = r->first_offset;
+		r->lamport = r->first_lamport;
+		r->time_ms = r->first_time_ms;
+	}
 	s->stats.read_cost += RECORD_COST + bytes;
 	k->stop = !k->cb(k->arg, r) || !--k->limit ||
 		  s->stats.read_cost - k->cost_before >= STORE_READ_COST_MAX;
@@ -287,8 +305,9 @@ static uint64_t first_retained_seq(const struct store *s, const struct segment *
 static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segment **out,
 			struct sindex **x, struct key_index **ki, struct err *e)
 {
-	const uint8_t *row = key_row(s, key);
-	uint64_t base = row ? get_u64(row + 16) : KEY_INDEX_NO_PREV;
+	uint64_t start;
+	const uint8_t *row = key_row(s, key, &start);
+	uint64_t base = row && n >= start ? get_u64(row + 16) : KEY_INDEX_NO_PREV;
 
 	for (;;) {
 		struct segment *seg = segment_by_base(s, base);
@@ -318,15 +337,16 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segmen
 
 int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e)
 {
-	const uint8_t *row = s->inbox_start ? key_row(s, key) : NULL;
+	uint64_t start;
+	const uint8_t *row = key_row(s, key, &start);
 	uint64_t base;
 
-	*oldest = 1;
-	if (!row)
+	*oldest = start;
+	if (!row || !s->inbox_start)
 		return 0;
 	*oldest = get_u64(row) + 1;
 	base = get_u64(row + 8) < s->inbox_start ? KEY_INDEX_NO_PREV : get_u64(row + 16);
-	while (*oldest > from) {
+	while (*oldest > max_u64(from, start)) {
 		struct segment *seg = segment_by_base(s, base);
 		struct sindex *x;
 		struct key_index *ki;

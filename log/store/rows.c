@@ -178,6 +178,19 @@ static void mark_dirty(struct store *s, struct row *r)
 	s->dirty_bytes += r->len + ROW_OVERHEAD;
 }
 
+void store_observe_rows(struct store *s, row_observer_fn *cb, void *arg)
+{
+	s->observer = cb;
+	s->observer_arg = arg;
+}
+
+static void mark_changed(struct store *s, struct row *r)
+{
+	mark_dirty(s, r);
+	if (s->observer)
+		s->observer(s->observer_arg, r->table, r->key, r->klen);
+}
+
 void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t len)
 {
 	struct row *r = row_fetch(s, table, key, klen);
@@ -207,14 +220,14 @@ void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, u
 	if (len > r->len && r->len < r->cap)
 		memset(r->val + r->len, 0, len - r->len);
 	r->len = len;
-	mark_dirty(s, r);
+	mark_changed(s, r);
 	s->last_row = r;
 	return r->val;
 }
 
 void row_dirty(struct store *s, void *value)
 {
-	mark_dirty(s, container_of(value, struct row, val));
+	mark_changed(s, container_of(value, struct row, val));
 }
 
 void row_del(struct store *s, unsigned table, const void *key, unsigned klen)
@@ -223,7 +236,7 @@ void row_del(struct store *s, unsigned table, const void *key, unsigned klen)
 
 	if (!r || r->absent)
 		return;
-	mark_dirty(s, r);
+	mark_changed(s, r);
 	r->absent = true;
 }
 

@@ -190,6 +190,11 @@ void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, u
 void row_dirty(struct store *s, void *value);
 void row_del(struct store *s, unsigned table, const void *key, unsigned klen);
 
+/* Calls `cb`, which must not access rows, in every later row_put(), row_dirty() and row_del() of an
+ * existing row. The calls do not depend on the state of the cache. NULL removes the observer. */
+typedef void row_observer_fn(void *arg, unsigned table, const void *key, unsigned klen);
+void store_observe_rows(struct store *s, row_observer_fn *cb, void *arg);
+
 /* Visits the rows of a table in key order, including uncheckpointed changes, until `cb` returns
  * false. It scans the whole row cache, so do not use it when applying entries. Returns 0,
  * ERR_CORRUPT or a read error. */
@@ -230,7 +235,8 @@ int store_checkpoint(struct store *s,
 uint64_t store_read_cost(const struct store *s);
 
 /* Passes the records of `key` to `cb` in order, starting at inbox sequence number `from`. A
- * record is valid only during the callback.
+ * record is valid only during the callback. A record with RECORD_MOVED has the offset, Lamport
+ * timestamp and time of its first append.
  *
  * The read stops when `cb` returns false, after `limit` records, at max_bytes of payloads and
  * headers, or at a cost of STORE_READ_COST_MAX. The last two limits allow at least one record.
@@ -261,6 +267,14 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
 
 /* Returns the last inbox sequence number of `key`, or 0 if it has no records. Reads no segment. */
 uint64_t store_key_last(struct store *s, uint64_t key);
+
+/* Returns true if none of the records of `key` is retained. Reads no segment. */
+bool store_key_is_empty(struct store *s, uint64_t key);
+
+/* Starts the inbox of `key` at sequence number `first` (at least 1), unless the key has a row in
+ * T_STORE_INBOX_INDEX. Lower numbers read as trimmed. Any records from before that row was deleted
+ * must be in sealed segments. Call it only when applying an entry. */
+void store_start_key(struct store *s, uint64_t key, uint64_t first);
 
 /* Sets *oldest to the first retained sequence number of `key` if that is greater than `from`,
  * and otherwise to some number not greater than `from`. It is 1 if nothing was trimmed. */

@@ -89,6 +89,8 @@ struct checkpoint {
 };
 
 struct store {
+	row_observer_fn *observer;
+	void *observer_arg;
 	struct disk *disk;
 	struct store_config cfg;
 	const struct kv_ops *kv_ops;

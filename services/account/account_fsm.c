@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "services/events.h"
 #include "base/codec/big_endian.h"
+#include "services/move.h"
 
 unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device)
 {
@@ -172,3 +173,24 @@ int account_advance_cursor(struct fsm *m, const struct cmd *c)
 	}
 	return ST_OK;
 }
+
+/* The trim count in A_FLAGS is the source's. Storing one that has passed makes the next
+ * account_skip_trimmed() check the inbox. */
+static void import_account(struct fsm *m, const struct moved_row *moved)
+{
+	uint32_t trims = (uint32_t)(fsm_trim_count(m) - 1) << ACCOUNT_TRIMS_SHIFT;
+	uint8_t *row;
+
+	if (moved->len < ACCOUNT_ROW)
+		return; /* account rows are never deleted */
+	row = row_put(m->store, T_ACCOUNT, moved->key, moved->key_len, moved->len);
+	memcpy(row, moved->value, moved->len);
+	put_u32(row + A_FLAGS,
+		(get_u32(row + A_FLAGS) & ((1u << ACCOUNT_TRIMS_SHIFT) - 1)) | trims);
+}
+
+const struct table_rule account_table_rule = {
+	.table = T_ACCOUNT,
+	.slot = row_slot_by_id,
+	.import_row = import_account,
+};

@@ -201,13 +201,19 @@ static void demote_in_groups(struct fsm *m, uint64_t account)
 bool auth_demotion_pending(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account), delivered, end;
+	/* The previous shard delivers its notices before the slot has settled. */
+	bool settling = fsm_key_state(m, account) == SLOT_SETTLING;
 	const uint8_t *row;
 	uint32_t len;
 
-	if (!chat_fanout_pending(m, &delivered, &end))
+	if (!chat_fanout_pending(m, &delivered, &end) && !settling)
 		return false;
 	row = row_get(m->store, T_REGISTRATION, &key, 8, &len);
-	return row && len >= AUTH_ROW_DEMOTED && get_u64(row + AR_DEMOTION) >= delivered;
+	if (!row || len < AUTH_ROW_DEMOTED)
+		return false;
+	return get_u64(row + AR_DEMOTION) == DEMOTED_ELSEWHERE ?
+		       settling :
+		       get_u64(row + AR_DEMOTION) >= delivered;
 }
 
 /* Replaces all of the account's devices with a new one, which starts at the end of the inbox. a->n
@@ -641,4 +647,5 @@ const struct service_ops auth_service = {
 	.device_removed = on_device_removed,
 	.account_erased = on_account_erased,
 	.cost = estimate_cost,
+	.tables = auth_table_rules,
 };

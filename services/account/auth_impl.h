@@ -46,6 +46,7 @@ enum auth_row {
 	AR_DEMOTION = 128, /* u64, offset of the record that notifies the groups */
 	AUTH_ROW_DEMOTED = 136,
 };
+#define DEMOTED_ELSEWHERE UINT64_MAX /* AR_DEMOTION after the account has moved */
 
 /* T_DEVICE_CREDENTIALS: the credentials of a device. */
 enum auth_device_row {
@@ -69,6 +70,8 @@ enum expiry_row {
 	EXPIRY_KEY = 12,  /* 16 bytes, key of that row */
 	EXPIRY_ROW = 28,
 };
+
+extern const struct table_rule auth_table_rules[];
 
 /* Compares in constant time. */
 static inline bool auth_equal(const uint8_t *a, const uint8_t *b, size_t n)

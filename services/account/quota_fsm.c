@@ -11,6 +11,8 @@
  * The time (m->time_ms) and the limits come from the leader, in the batch of commands that is
  * being applied. Neither mechanism stays locked when that time moves backward. */
 #include "services/account/quota_fsm.h"
+#include "base/codec/big_endian.h"
+#include "services/move.h"
 
 #define DRAIN_STEP_MS 3600000ull
 #define DRAIN_STEPS (TTL_MAX_S * 1000ull / DRAIN_STEP_MS)
@@ -81,6 +83,25 @@ void storage_quota_charge_permanent(struct fsm *m, uint64_t account, uint32_t by
 {
 	storage_quota_charge(m, account, PERMANENT_WEIGHT * (bytes + QUOTA_RECORD_OVERHEAD));
 }
+
+/* The row does not show which recipients the bytes went to. The target of a slot move takes the
+ * higher of the two counts, so that a move neither resets a quota nor exhausts it. */
+static void merge_storage_row(struct fsm *m, const struct moved_row *moved)
+{
+	const uint8_t *row;
+
+	if (moved->key_len != 8 || moved->len != STORAGE_ROW)
+		return;
+	row = drained_storage_row(m, get_be64(moved->key));
+	if (!row || get_u64(row + STORAGE_USED) < get_u64(moved->value + STORAGE_USED))
+		fsm_store_row(m, moved);
+}
+
+const struct table_rule storage_quota_table_rule = {
+	.table = T_STORAGE_QUOTA,
+	.shared = true,
+	.import_row = merge_storage_row,
+};
 
 /* Returns the sender's bucket, in a row that is marked dirty. A new bucket is full. */
 static uint8_t *find_bucket(struct fsm *m, const uint8_t key[9], uint64_t sender)

@@ -18,6 +18,9 @@ enum dedupe_row {
 	DEDUPE_SLOT_SIZE = 16,
 };
 
+/* Set in place of an offset, together with a shard number, for a send that another shard stored. */
+#define DEDUPE_ELSEWHERE (1ull << 63)
+
 /* T_DEDUPE_RESULT: a stored struct dedupe_result. */
 enum dedupe_result_row {
 	R_MID = 0,	/* 16 bytes, message ID */
@@ -76,6 +79,10 @@ int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t 
 /* Applies a send and stores its status in *st. group_epoch is NULL for a direct message. */
 int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
 		    const uint8_t nonce[16], struct result *r, struct err *e, int *st);
+
+/* Applies a command whose key the shard does not serve. The status is ST_MOVED, unless the command
+ * repeats a send that the shard remembers. */
+int chat_apply_moved(struct fsm *m, const struct cmd *c, struct result *r, struct err *e);
 
 bool chat_group_exists(struct fsm *m, uint64_t group);
 

@@ -125,6 +125,7 @@ static int apply_hold(struct fsm *m, uint64_t account, bool held)
 	row_dirty(m->store, row);
 	/* A scan that began before this change may have classified held records as dead. */
 	fsm_invalidate_scans(m);
+	fsm_key_verdict_changed(m, account);
 	return ST_OK;
 }
 
@@ -166,6 +167,7 @@ static int apply_erase(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 	quota_erase_account(m, account);
 	m->events |= EVENT_DEVICE_REMOVED;
 	m->erased++;
+	fsm_key_verdict_changed(m, account);
 	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;
 	chat_notify_groups(m, account, 0); /* device list epoch 0 announces an erasure */
 	return ST_OK;
@@ -215,12 +217,15 @@ enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summ
 {
 	uint64_t fanout_start, fanout_end;
 	const uint8_t *row;
+	enum retain_verdict verdict;
 	bool expired;
 
 	/* Fan-out has yet to copy the records in this range to the inboxes of group members. */
 	if (chat_fanout_pending(m, &fanout_start, &fanout_end) && record->offset >= fanout_start &&
 	    record->offset < fanout_end)
 		return VERDICT_LIVE;
+	if (record->n && fsm_classify_moved(m, record, &verdict))
+		return verdict;
 	/* A record that belongs to no inbox or group does not keep a segment alive. */
 	if (!record->n)
 		return VERDICT_DEAD;

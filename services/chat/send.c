@@ -15,11 +15,13 @@
  * FEATURE_ISOLATION is the cluster feature level (m->level) that enables quotas, mailbox pools and
  * the Lamport ceiling. */
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/proto/message_class.h"
 #include "services/account/contact.h"
 #include "services/chat/group.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
+#include "services/move.h"
 
 /* Limits the retry delay for a rate-limited send, because the recipient may accept the sender at
  * any moment, which lifts the limit. */
@@ -59,6 +61,11 @@ static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64
 	uint64_t batch_offset = store_meta(m->store)->next_offset;
 	int rv;
 
+	if (offset & DEDUPE_ELSEWHERE) {
+		r->n = offset & ~DEDUPE_ELSEWHERE;
+		*st = ST_ELSEWHERE;
+		return 0;
+	}
 	if (offset < store_trim_offset(m->store)) {
 		const uint8_t *saved = dedupe_result_find(m, s->from, s->device,
 							  s->seq << 1 | s->part);
@@ -394,6 +401,8 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 		row = row_get(m->store, T_DEDUPE, key, 12, &len);
 	}
 	dedupe_insert(m, s, row, len, key, id, rec->offset);
+	if (fsm_key_state(m, s->to) == SLOT_COPYING)
+		fsm_resend_row(m, T_DEDUPE, key, 12);
 	if (group_epoch && n)
 		chat_schedule_fanout(m, rec->offset);
 	r->lamport = s->part ? s->origin_lamport : stamp;
@@ -404,3 +413,95 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 	*st = ST_OK;
 	return 0;
 }
+
+/* ---- Slot moves -------------------------------------------------------------------------- */
+
+/* A dedupe set covers a device's sends to all recipients in the shard, so it cannot be divided. The
+ * source keeps the set and the acknowledgements. The target merges the send IDs into its own set,
+ * and refers a retry to the shard that stored the send.
+ *
+ * A full set spans more than a client's window (SEND_SPAN_MAX). Evicted sends have therefore been
+ * acknowledged, and one shard's floor is valid in every shard. */
+
+int chat_apply_moved(struct fsm *m, const struct cmd *c, struct result *r, struct err *e)
+{
+	struct cmd_send s = c->send;
+	uint32_t len, group_epoch;
+	const uint8_t *row;
+	uint8_t key[12];
+	uint64_t offset;
+
+	r->status = ST_MOVED;
+	if (c->type != CMD_SEND && !(c->type == CMD_GROUP && chat_op(c) == CHAT_SEND &&
+				     chat_send_get(&s, &group_epoch, c)))
+		return 0;
+	row = row_get(m->store, T_DEDUPE, key, account_device_key(key, s.from, s.device), &len);
+	if (row && dedupe_row_find(row, s.seq << 1 | s.part, &offset))
+		return acknowledge_duplicate(m, &s, offset, r, e, &r->status);
+	if (row && s.seq <= get_u64(row + DEDUPE_FLOOR))
+		r->status = ST_SETTLED;
+	return 0;
+}
+
+/* Writes varints: the floor, and for each send the increase of the ID and the shard. */
+static void export_dedupe_set(struct fsm *m, const struct moved_row *row, struct buf *value)
+{
+	const uint8_t *slot = row->value + DEDUPE_SLOTS;
+	uint64_t previous_id = 0;
+
+	buf_varint(value, get_u64(row->value + DEDUPE_FLOOR));
+	for (uint32_t i = get_u32(row->value + DEDUPE_COUNT); i > 0;
+	     i--, slot += DEDUPE_SLOT_SIZE) {
+		uint64_t offset = get_u64(slot + 8);
+
+		buf_varint(value, get_u64(slot) - previous_id);
+		buf_varint(value,
+			   offset & DEDUPE_ELSEWHERE ? offset & ~DEDUPE_ELSEWHERE : m->shard);
+		previous_id = get_u64(slot);
+	}
+}
+
+static void raise_dedupe_floor(struct fsm *m, uint8_t *row, uint64_t seq)
+{
+	put_u64(row + DEDUPE_FLOOR, max_u64(get_u64(row + DEDUPE_FLOOR), seq));
+	row_dirty(m->store, row);
+}
+
+static void merge_dedupe_set(struct fsm *m, const struct moved_row *moved)
+{
+	struct cursor in = cursor_of(moved->value, moved->len);
+	uint32_t len = DEDUPE_SLOTS + 2 * DEDUPE_SLOT_SIZE;
+	struct cmd_send s = { 0 };
+	uint64_t id = 0, offset;
+	uint8_t *row;
+
+	if (moved->key_len != 12 || !moved->value)
+		return;
+	s.from = get_be64(moved->key);
+	s.device = get_be32(moved->key + 8);
+	row = row_get(m->store, T_DEDUPE, moved->key, 12, &len);
+	if (!row)
+		row = row_put(m->store, T_DEDUPE, moved->key, 12, len);
+	raise_dedupe_floor(m, row, cursor_varint(&in));
+	while (!in.bad && cursor_left(&in)) {
+		uint64_t shard;
+
+		id += cursor_varint(&in);
+		shard = cursor_varint(&in);
+		if (id >> 1 <= get_u64(row + DEDUPE_FLOOR) || dedupe_row_find(row, id, &offset))
+			continue;
+		if (get_u32(row + DEDUPE_COUNT) == DEDUPE_SET_MAX &&
+		    id < get_u64(row + DEDUPE_SLOTS))
+			raise_dedupe_floor(m, row, id >> 1);
+		else
+			dedupe_insert(m, &s, row, len, moved->key, id, DEDUPE_ELSEWHERE | shard);
+		row = row_get(m->store, T_DEDUPE, moved->key, 12, &len);
+	}
+}
+
+const struct table_rule dedupe_table_rule = {
+	.table = T_DEDUPE,
+	.shared = true,
+	.export_row = export_dedupe_set,
+	.import_row = merge_dedupe_set,
+};

@@ -201,6 +201,7 @@ static void model_apply(struct model *m, const struct cmd *c, struct result *r)
 		r->status = ST_BAD_REQUEST; /* valid only on the metadata shard */
 		break;
 	case CMD_NODE_SET:
+	case CMD_MOVE:
 		r->status = ST_BAD_REQUEST; /* valid only on the metadata shard */
 		break;
 	case CMD_RETAIN:

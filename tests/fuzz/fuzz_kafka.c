@@ -165,7 +165,7 @@ static void propose(struct script *s, uint32_t shard, const struct auditor_cmd *
 	auditor_cmd_encode(&bytes, cmd);
 	AZ(router_append_body(router, c, bytes.data, bytes.len));
 	buf_release(&bytes);
-	c->id = router_shard_key(router, shard);
+	c->shard = shard;
 	c->cb = on_applied;
 	c->cmd = (struct cmd){ .type = CMD_AUDITOR,
 			       .account = c->id,

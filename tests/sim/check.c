@@ -1,6 +1,5 @@
 /* Records every direct message independently of the product, and checks each ack, delivery,
  * history page and linearizable read against that record as it occurs. */
-#include "base/slot.h"
 #include "tests/sim/run.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -198,14 +197,9 @@ void check_page(struct check *c, struct device *d, const struct client_event *ev
  * checks that the redaction was permitted. */
 static bool was_redacted(struct run *r, struct device *d, uint64_t n)
 {
-	uint64_t slot = slot_of_key(d->account);
-	struct history *h = &r->history[slot % r->p.cluster.node.shards];
-	size_t i;
+	const struct record_info *k = history_find_deleted(r, d->account, n);
 
-	for (i = 0; i < h->n; i++)
-		if (h->v[i].key == d->account && h->v[i].n == n)
-			return h->v[i].redacted_later;
-	return false;
+	return k && k->redacted_later;
 }
 
 void check_gap(struct check *c, struct device *d, uint64_t from, uint64_t to)

@@ -173,28 +173,38 @@ static void check_devices(struct check *c, const struct record_info *k)
 	}
 }
 
-static void check_shard(struct check *c, uint32_t shard, uint64_t last[ACCOUNTS_MAX])
+static void check_messages(struct check *c)
 {
-	struct run *r = c->run;
-	struct history *h = &r->history[shard];
+	struct history all = history_merged(c->run);
+	uint64_t last[ACCOUNTS_MAX] = { 0 };
 	struct map fifo;
-	unsigned node;
-	size_t k;
 
 	map_init(&fifo);
-	for (k = 0; k < h->n; k++) {
-		const struct record_info *x = &h->v[k];
-		int i = account_index(r, x->key);
+	for (const struct record_info *x = all.v; x < all.v + all.n; x++) {
+		int i = account_index(c->run, x->key);
 
-		if (x->offset != k || (k && x->lamport <= h->v[k - 1].lamport))
-			run_fail(r, "shard %u: record %zu has a wrong offset or timestamp", shard,
-				 k);
 		if (x->cls && i >= 0 && x->n != ++last[i])
-			run_fail(r, "account %d: inbox number %" PRIu64 " instead of %" PRIu64, i,
-				 x->n, last[i]);
+			run_fail(c->run, "account %d: inbox number %" PRIu64 " instead of %" PRIu64,
+				 i, x->n, last[i]);
 		check_logged_message(c, x, &fifo);
 		check_devices(c, x);
 	}
+	MAP_FOREACH(slot, &fifo)
+		free(slot->val);
+	map_release(&fifo);
+	free(all.v);
+}
+
+static void check_shard(struct check *c, uint32_t shard)
+{
+	struct run *r = c->run;
+	struct history *h = &r->history[shard];
+	unsigned node;
+
+	for (size_t k = 0; k < h->n; k++)
+		if (h->v[k].offset != k || (k && h->v[k].lamport <= h->v[k - 1].lamport))
+			run_fail(r, "shard %u: record %zu has a wrong offset or timestamp", shard,
+				 k);
 	for (node = 1; node <= r->cluster.cfg.nodes; node++) {
 		struct log l = { r, node, shard, NULL, 0, 0 };
 
@@ -205,9 +215,6 @@ static void check_shard(struct check *c, uint32_t shard, uint64_t last[ACCOUNTS_
 			check_log_matches(&l, h);
 		free(l.v);
 	}
-	MAP_FOREACH(slot, &fifo)
-		free(slot->val);
-	map_release(&fifo);
 }
 
 /* Checks that each cursor equals the inbox end, both in the shard and on the device. */
@@ -239,11 +246,11 @@ static void check_cursors(struct check *c)
 void check_end(struct check *c)
 {
 	struct run *r = c->run;
-	uint64_t last[ACCOUNTS_MAX] = { 0 };
 	uint32_t shard;
 
 	for (shard = 0; shard < node_shard_count(r->cluster.nodes[1].node); shard++)
-		check_shard(c, shard, last);
+		check_shard(c, shard);
+	check_messages(c);
 	check_cursors(c);
 	MAP_FOREACH(slot, &c->sends) {
 		struct sent_message *s = slot->val;

@@ -51,6 +51,10 @@ static const char *const names[COVER_END] = {
 	[COVER_FENCED] = "commits fenced",
 	[COVER_HOLD_EXCEEDED] = "deletions beyond the hold",
 	[COVER_EXPIRED] = "records kept only for readers",
+	[COVER_MOVE_DONE] = "slot moves",
+	[COVER_MOVE_CANCELLED] = "slot moves cancelled",
+	[COVER_MOVE_REFUSED] = "slot moves refused",
+	[COVER_MOVED_RECORD] = "records moved",
 };
 
 static const struct {

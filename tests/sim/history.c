@@ -11,6 +11,7 @@
 #include "base/slot.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/node_core.h"
+#include "consensus/reshard/slot_fsm.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
@@ -27,7 +28,8 @@ void record_info_init(struct record_info *k, const struct record *rec, uint32_t 
 	k->lamport = rec->lamport;
 	k->sender = rec->sender;
 	k->seq = rec->seq;
-	k->time_ms = rec->time_ms;
+	k->moved = rec->flags & RECORD_MOVED;
+	k->time_ms = k->moved ? rec->first_time_ms : rec->time_ms;
 	k->device = rec->device;
 	k->part = rec->part;
 	k->cls = rec->cls;
@@ -74,11 +76,13 @@ static bool all_stored(const struct run *r, unsigned account, uint64_t n)
 	return r->p.devices[account] > 0;
 }
 
-static void check_deletion(struct run *r, const struct record_info *k, unsigned node,
-			   const char *action)
+static void check_deletion(struct run *r, struct record_info *k, unsigned node, const char *action)
 {
 	int i = account_index(r, k->key);
 
+	if (k->left_behind)
+		return;
+	k->deleted = true;
 	if (!k->n || i < 0 || k->key == r->erased || all_stored(r, (unsigned)i, k->n))
 		return;
 	if (latest_wall_ms(r) >= k->time_ms + r->p.ttl_ms)
@@ -94,7 +98,7 @@ static bool check_redaction(void *arg, const struct record *rec)
 	struct scan *scan = arg;
 	struct record_info *k = &scan->h->v[rec->offset];
 
-	if (rec->flags & RECORD_REDACTED && !k->redacted_later) {
+	if (rec->flags & RECORD_REDACTED && !k->redacted && !k->redacted_later) {
 		k->redacted_later = true;
 		/* Below FEATURE_AUDIT, redactions are not logged. */
 		if (!k->redaction_logged && !scan->run->p.old_nodes)
@@ -114,7 +118,7 @@ static void check_logged_redactions(struct run *r, struct history *h, const stru
 		if (!(c->bytes[i / 8] >> i % 8 & 1) || block[i].redaction_logged)
 			continue;
 		block[i].redaction_logged = true;
-		if (block[i].key != r->erased)
+		if (block[i].key != r->erased && !block[i].moved)
 			consumer_workload_check_deletion(r, &block[i], latest_wall_ms(r),
 							 "redacted");
 	}
@@ -155,9 +159,21 @@ static bool append_record(void *arg, const struct record *rec)
 			 "day and would expire early",
 			 scan->shard, rec->offset);
 	record_info_init(&h->v[h->n++], rec, scan->shard);
+	scan->run->coverage.seen[COVER_MOVED_RECORD] += h->v[h->n - 1].moved;
 	if (rec->kind == RECORD_TRIM || rec->kind == RECORD_REDACT)
 		check_logged_deletions(scan->run, h, rec);
 	return true;
+}
+
+/* Another shard now answers for the records of the slots that this one is purging. */
+static void mark_left_behind(struct history *h, const struct slot_transfer *t)
+{
+	if (!t || t->id <= h->purged_move ||
+	    (t->phase != TRANSFER_PURGING && t->phase != TRANSFER_DISCARDING))
+		return;
+	h->purged_move = t->id;
+	for (size_t i = 0; i < h->n; i++)
+		h->v[i].left_behind |= slot_set_has(&t->slots, slot_of_key(h->v[i].key));
 }
 
 /* Copies the replica's new records into the history, and checks its new deletions. */
@@ -181,6 +197,7 @@ void history_update(struct run *r, struct shard *s, unsigned node)
 			run_fail(r, "node %u shard %u cannot be read: %s", node, s->id, e.msg);
 		return;
 	}
+	mark_left_behind(h, fsm_transfer(&s->fsm));
 	/* A trim also raises the start of the inboxes. */
 	for (; h->inbox_start < store_inbox_start(s->store); h->inbox_start++) {
 		check_deletion(r, &h->v[h->inbox_start], node, "removed from its inbox");
@@ -206,25 +223,48 @@ void history_update(struct run *r, struct shard *s, unsigned node)
 /* Checks that every record in a gap reported to a device existed and has left its inbox. */
 void history_check_gap(struct run *r, struct device *d, uint64_t from, uint64_t to)
 {
-	uint64_t slot = slot_of_key(d->account);
-	struct history *h = &r->history[slot % r->p.cluster.node.shards];
-	uint64_t n = from;
-	size_t i;
-
-	for (i = 0; i < h->n && n <= to; i++) {
-		if (h->v[i].key != d->account || h->v[i].n != n)
-			continue;
-		if (h->v[i].offset >= h->inbox_start && !h->v[i].redacted_later)
+	for (uint64_t n = from; n <= to; n++)
+		if (!history_find_deleted(r, d->account, n))
 			run_fail(r,
 				 "device %u.%u received a gap at %" PRIu64
-				 ", but the record is still in its inbox",
+				 ", but no such record was deleted",
 				 d->account_i, d->number, n);
-		n++;
-	}
-	if (n <= to)
-		run_fail(r,
-			 "device %u.%u received a gap at %" PRIu64 ", but the record never existed",
-			 d->account_i, d->number, n);
+}
+
+const struct record_info *history_find_deleted(const struct run *r, uint64_t key, uint64_t n)
+{
+	const struct record_info *found = NULL;
+
+	for (const struct history *h = r->history; h < r->history + SHARDS_MAX; h++)
+		for (size_t i = 0; i < h->n; i++)
+			if (h->v[i].key == key && h->v[i].n == n && h->v[i].deleted &&
+			    (!found || h->v[i].redacted_later))
+				found = &h->v[i];
+	return found;
+}
+
+static int compare_timestamps(const void *a, const void *b)
+{
+	const struct record_info *x = a, *y = b;
+
+	if (x->lamport != y->lamport)
+		return x->lamport < y->lamport ? -1 : 1;
+	return (int)x->shard - (int)y->shard;
+}
+
+struct history history_merged(const struct run *r)
+{
+	struct history all = { .cap = 1 };
+
+	for (uint32_t shard = 0; shard < SHARDS_MAX; shard++)
+		all.cap += r->history[shard].n;
+	all.v = xmalloc(all.cap * sizeof *all.v);
+	for (const struct history *h = r->history; h < r->history + SHARDS_MAX; h++)
+		for (size_t i = 0; i < h->n; i++)
+			if (!h->v[i].moved)
+				all.v[all.n++] = h->v[i];
+	qsort(all.v, all.n, sizeof *all.v, compare_timestamps);
+	return all;
 }
 
 void history_release(struct run *r)

@@ -205,6 +205,9 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.loop.stall_permille = (unsigned)PICK(&r, 2, 20, 50);
 		p->cluster.loop.stall_us = PICK(&r, 20000, 300000);
 	}
+	p->move_mean_us = PICK(&r, 0, 300000, 1000000, 3000000);
+	if (p->groups)
+		p->move_mean_us = 0;
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)
@@ -265,6 +268,8 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 		      "consumer workload enabled, %u/1000 rewinds, hold %" PRIu64
 		      " ms, minimum retention %" PRIu64 " ms",
 		      p->rewind_permille, p->consumer_hold_ms, p->minimum_ms);
+	if (p->move_mean_us)
+		PRINT(f, indent, "a slot move every %" PRIu64 " ms", p->move_mean_us / 1000);
 	if (w->verify_peer_disks)
 		PRINT(f, indent, "%s", "nodes verify their peers' disk IDs");
 	if (p->old_nodes)

@@ -215,7 +215,7 @@ static void check_cursors(struct run *r, struct shard *s, unsigned node)
 	unsigned i, k;
 
 	for (i = 0; i < r->p.accounts; i++) {
-		if (node_shard_of(s->node, r->ids[i]) != s->id)
+		if (!fsm_key_readable(&s->fsm, r->ids[i]))
 			continue;
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];

@@ -89,7 +89,7 @@ static bool device_converged(struct run *r, const struct device *d)
 	uint64_t end;
 	struct result res = { 0 };
 
-	if (!run_replica_healthy(r, 1, shard))
+	if (!run_replica_healthy(r, 1, shard) || !fsm_key_readable(m, d->account))
 		return false;
 	end = account_inbox_end(m, d->account);
 	account_device_active(m, d->account, d->device, &res);
@@ -140,7 +140,7 @@ static bool converged(struct run *r)
 				return false;
 	if (!bit_flips_repaired(r) || !features_converged(r) || !group_workload_converged(r) ||
 	    !key_workload_converged(r) || !media_workload_converged(r) ||
-	    !push_workload_converged(r) || !auditor_converged(r))
+	    !push_workload_converged(r) || !auditor_converged(r) || !move_workload_converged(r))
 		return false;
 	r->upgraded = r->p.old_nodes != 0;
 	return replicas_converged(r);
@@ -172,7 +172,7 @@ static bool quiesce(struct run *r)
 			return true;
 		progress = r->check.acked + r->check.refused + r->check.delivered +
 			   r->check.workload_responses + push_workload_request_count(r) +
-			   installs(r) + 1;
+			   r->coverage.seen[COVER_MOVED_RECORD] + installs(r) + 1;
 	} while (progress != previous && !failed(r));
 	return false;
 }
@@ -209,6 +209,8 @@ static void report_hang(struct run *r)
 		run_fail(r, "a flipped bit was not repaired");
 	else if (erasure_pending(r))
 		run_fail(r, "the account was not erased");
+	else if (!move_workload_converged(r))
+		run_fail(r, "a slot move did not finish");
 	else if (!group_workload_converged(r))
 		run_fail(r, "group requests or fan-out did not complete");
 	else if (!key_workload_converged(r))
@@ -356,6 +358,7 @@ static void run_phases(struct run *r)
 	push_workload_start(r);
 	media_workload_start(r);
 	consumer_workload_start(r);
+	move_workload_start(r);
 	chaos_start(r);
 	step_until(r, NULL, r->p.chaos_us);
 	if (failed(r))
@@ -374,6 +377,7 @@ static void run_phases(struct run *r)
 	push_workload_check_end(r);
 	media_workload_check_end(r);
 	consumer_workload_check_end(r);
+	move_workload_check_end(r);
 }
 
 static void report(struct run *r, struct run_result *out)

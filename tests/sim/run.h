@@ -12,6 +12,7 @@
  *	workload_push.c      push notifications
  *	workload_media.c     uploads, garbage collection and copies to the CDN origin
  *	workload_consumers.c committed offsets, the consumer hold and the minimum retention
+ *	workload_moves.c     slot moves
  *	auditor.c            signed checkpoints
  *	check.c              checks of acks, deliveries and reads as they occur
  *	check_end.c          final comparison of the logs with the messages that were sent
@@ -60,6 +61,7 @@ struct params {
 	bool consumers;		    /* enables the consumer workload and the policies below */
 	uint32_t rewind_permille;   /* share of commits that move an offset back */
 	uint64_t minimum_ms, consumer_hold_ms;
+	uint64_t move_mean_us; /* mean interval between requests for slot moves; 0: none */
 };
 void params_draw(struct params *p, uint64_t seed);
 /* Prints a summary of the parameters, with `indent` before each line. */
@@ -114,6 +116,10 @@ enum cover {
 	COVER_FENCED,
 	COVER_HOLD_EXCEEDED,
 	COVER_EXPIRED,
+	COVER_MOVE_DONE,
+	COVER_MOVE_CANCELLED,
+	COVER_MOVE_REFUSED,
+	COVER_MOVED_RECORD,
 	COVER_END
 };
 #define COVER_COUNTS 11
@@ -163,6 +169,9 @@ struct record_info {
 	bool redacted;	       /* redacted in the log from which it was read */
 	bool redacted_later;   /* since redacted on at least one replica */
 	bool redaction_logged; /* listed in a RECORD_REDACT */
+	bool moved;	       /* has RECORD_MOVED; time_ms is that of the original */
+	bool left_behind;      /* its key has since left the shard */
+	bool deleted;	       /* trimmed or redacted while the shard owned its key */
 };
 
 struct history {
@@ -172,6 +181,7 @@ struct history {
 	uint64_t inbox_start; /* highest store_inbox_start() on any replica */
 	uint64_t trim_logged; /* end of the latest RECORD_TRIM */
 	uint64_t compactions;
+	uint64_t purged_move; /* the latest move after which records were marked as left behind */
 };
 
 struct check {
@@ -234,6 +244,7 @@ struct run {
 	bool over;  /* the run is being torn down */
 	uint64_t faults, restarts, superseded;
 	bool upgraded;
+	uint64_t last_move;	  /* ID of the latest slot move that was accepted */
 	uint64_t erased;	  /* the account whose erasure was requested, or 0 */
 	bool erasure_acked;	  /* the erasure was acknowledged */
 	uint64_t readonly_us;	  /* when a shard was last read-only from disk pressure, or 0 */
@@ -337,6 +348,11 @@ void consumer_workload_check_deletion(struct run *r, const struct record_info *k
 void consumer_workload_check_end(struct run *r);
 void consumer_workload_release(struct run *r);
 
+/* workload_moves.c */
+void move_workload_start(struct run *r);
+bool move_workload_converged(struct run *r);
+void move_workload_check_end(struct run *r);
+
 /* device.c */
 struct device *device_new(struct run *r, unsigned account_i, unsigned number);
 void device_free(struct device *d);
@@ -387,6 +403,11 @@ struct shard;
 void record_info_init(struct record_info *k, const struct record *rec, uint32_t shard);
 void history_update(struct run *r, struct shard *s, unsigned node);
 void history_check_gap(struct run *r, struct device *d, uint64_t from, uint64_t to);
+/* Returns the record with inbox number n of `key` that its owner has deleted, or NULL. */
+const struct record_info *history_find_deleted(const struct run *r, uint64_t key, uint64_t n);
+/* Returns the records of all shards, without moved copies, in the order of their timestamps. That
+ * is the log order for each key. The caller frees `v`. */
+struct history history_merged(const struct run *r);
 void history_release(struct run *r);
 
 /* replicas.c */

@@ -187,7 +187,7 @@ static void send_request(struct run *r, struct router_call *c)
 	const struct partition *p;
 
 	c->arg = r;
-	c->id = router_shard_key(c->router, shard);
+	c->shard = shard;
 	c->priv[CALL_GROUP] = rand_below(&r->rand, GROUPS);
 	c->priv[CALL_SHARD] = shard;
 	p = partition_of(c);

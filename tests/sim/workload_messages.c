@@ -31,7 +31,7 @@ static void on_command_done(struct router_call *c, int status, const struct resu
 }
 
 /* Proposes a command through node 1 and runs the simulation until its result arrives. */
-static bool run_command(struct run *r, const struct cmd *cmd, uint64_t account, struct result *res)
+static bool run_command(struct run *r, const struct cmd *cmd, uint32_t shard, struct result *res)
 {
 	struct sim_cluster *w = &r->cluster;
 	uint64_t end = w->sim.now_us + SETUP_TIMEOUT_US;
@@ -41,7 +41,8 @@ static bool run_command(struct run *r, const struct cmd *cmd, uint64_t account, 
 		struct router_call *c = router_alloc(&w->nodes[1].route);
 
 		c->cmd = *cmd;
-		c->id = account;
+		c->id = cmd->account;
+		c->shard = shard;
 		c->cb = on_command_done;
 		c->arg = &s;
 		AZ(router_propose(&w->nodes[1].route, c));
@@ -64,7 +65,7 @@ static bool protect_account(struct run *r, uint64_t account)
 	struct result res;
 	bool ok;
 
-	if (!run_command(r, &cmd, account, &res) || res.status)
+	if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) || res.status)
 		return false;
 	contact_encode(&bytes, &(struct contact_cmd){ .op = CONTACT_SETTINGS, .epoch = res.epoch });
 	cmd = (struct cmd){ .type = CMD_CONTACT,
@@ -72,7 +73,7 @@ static bool protect_account(struct run *r, uint64_t account)
 			    .device = res.device,
 			    .bytes = bytes.data,
 			    .bytes_len = (uint32_t)bytes.len };
-	ok = run_command(r, &cmd, account, &res) && !res.status;
+	ok = run_command(r, &cmd, ROUTER_BY_KEY, &res) && !res.status;
 	buf_release(&bytes);
 	return ok;
 }
@@ -84,9 +85,7 @@ static bool set_policy(struct run *r, enum retain_op op, uint64_t ms)
 	struct result res;
 
 	for (uint32_t shard = 0; shard < r->p.cluster.node.shards; shard++) {
-		uint64_t key = router_shard_key(&r->cluster.nodes[1].route, shard);
-
-		if (!run_command(r, &cmd, key, &res) || res.status)
+		if (!run_command(r, &cmd, shard, &res) || res.status)
 			return false;
 	}
 	return true;
@@ -104,7 +103,7 @@ bool message_workload_setup(struct run *r)
 			r->ids[i] = rand_u64(&r->rand) >> 1;
 		while (account_index(r, r->ids[i]) != (int)i);
 		cmd.account = r->ids[i];
-		if (!run_command(r, &cmd, r->ids[i], &res) ||
+		if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) ||
 		    (res.status && res.status != ST_EXISTS))
 			return false;
 		r->n_created = i + 1;
@@ -114,7 +113,7 @@ bool message_workload_setup(struct run *r)
 			r->devices[i][k] = d;
 			r->n_devices++;
 			cmd.type = CMD_DEVICE_ADD;
-			if (!run_command(r, &cmd, r->ids[i], &res) || res.status)
+			if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) || res.status)
 				return false;
 			d->device = res.device;
 			d->epoch = res.epoch;
@@ -128,7 +127,7 @@ bool message_workload_setup(struct run *r)
 		struct result res;
 
 		cmd.account = group_workload_account(r, i);
-		if (!run_command(r, &cmd, cmd.account, &res) ||
+		if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) ||
 		    (res.status && res.status != ST_EXISTS))
 			return false;
 	}
@@ -143,7 +142,7 @@ bool message_workload_setup(struct run *r)
 
 		cmd.account = key_workload_account(r, i);
 		while (res.device < KEY_WORKLOAD_DEVICES)
-			if (!run_command(r, &cmd, cmd.account, &res) || res.status)
+			if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) || res.status)
 				return false;
 	}
 	if (r->p.consumers && (!set_policy(r, RETAIN_MINIMUM, r->p.minimum_ms) ||

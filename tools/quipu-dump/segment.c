@@ -33,6 +33,12 @@ static void out_record(struct dump *d, const char *file, uint64_t at, const stru
 		out_uint(d, "source_offset", r->source_offset);
 		out_uint(d, "source_lamport", r->source_lamport);
 	}
+	if (r->flags & RECORD_MOVED) {
+		out_uint(d, "first_shard", r->first_shard);
+		out_uint(d, "first_offset", r->first_offset);
+		out_uint(d, "first_lamport", r->first_lamport);
+		out_uint(d, "first_time_ms", r->first_time_ms);
+	}
 	out_uint(d, "headers_len", r->headers_len);
 	if (r->flags & RECORD_REDACTED) {
 		out_uint(d, "redacted", 1);

@@ -32,8 +32,8 @@ static const char *table_name(unsigned t)
 		return "tree";
 	case T_STORE_PENDING_DELETE:
 		return "pending-delete";
-#define X(NAME, number, name, purpose) \
-	case T_##NAME:                 \
+#define X(NAME, number, name, moves, purpose) \
+	case T_##NAME:                        \
 		return name;
 #include "services/table.tbl"
 #undef X
@@ -66,7 +66,7 @@ static bool dump_row(struct dump *d, const char *path, const uint8_t *k, size_t 
 		out_uint(d, "clock", get_u64(v + 24));
 		out_uint(d, "next_offset", get_u64(v + 32));
 		out_id(d, "digest", get_u64(v + 48));
-	} else if (k[0] == T_STORE_INBOX_INDEX && len == 32) {
+	} else if (k[0] == T_STORE_INBOX_INDEX && len >= 32) {
 		out_uint(d, "last_n", get_u64(v));
 		out_uint(d, "offset", get_u64(v + 8));
 		out_id(d, "segment", get_u64(v + 16));

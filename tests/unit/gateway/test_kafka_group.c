@@ -82,7 +82,7 @@ static void propose(const struct auditor_cmd *cmd)
 
 	buf_clear(&request);
 	auditor_cmd_encode(&request, cmd);
-	call->id = router_shard_key(router_of(1), 0);
+	call->shard = 0;
 	call->cb = on_proposed;
 	call->cmd = (struct cmd){ .type = CMD_AUDITOR,
 				  .account = 1,
