@@ -13,7 +13,13 @@
 /* Length of an array that is indexed by the peer ID of a node or a worker. */
 #define PEER_ID_LIMIT (NODE_ID_LIMIT + WORKERS_MAX)
 
-/* Shards per cluster. They are numbered from 0. */
-#define SHARDS_MAX 256
+/* Shards per cluster. They are numbered from 0. The count can grow at run time, so per-shard
+ * arrays are allocated with this length. Only the entries of existing shards may be touched; the
+ * others then occupy no memory. */
+#define SHARDS_MAX 4096
+/* The limit before feature level 8. Formats keep their earlier layout up to this many shards. */
+#define SHARDS_BASE 256
+/* Voters with which a shard can be created. */
+#define SHARD_VOTERS_MAX 9
 
 #endif

@@ -6,6 +6,8 @@
  *   META_INIT     shards varint, [level varint, if 2 or higher]
  *   FEATURE       level varint
  *   NODE_SET      op, id, state, successor u8; version varint, disk ID 16, address lv, rack lv
+ *   SHARD_ADD     shard, number of voters varints; per voter: node ID varint, disk ID 16
+ *   INHERIT       TTL, minimum retention, consumer hold in milliseconds, varints
  *   RETAIN        op u8, then:
  *     TRIM        base, end, epoch varints
  *     DEAD        base, end, epoch, generation, block varints; bitmap lv
@@ -49,6 +51,8 @@ bool cmd_is_system(const uint8_t *p, size_t n)
 		return false;
 	if (p[0] == SYSTEM_CMD_RETAIN)
 		return n == 1 || p[1] <= RETAIN_POLICY || p[1] >= RETAIN_MINIMUM;
+	if (p[0] == SYSTEM_CMD_SHARD_ADD || p[0] == SYSTEM_CMD_INHERIT)
+		return true;
 	return p[0] == SYSTEM_CMD_META_INIT || p[0] == SYSTEM_CMD_FEATURE ||
 	       p[0] == SYSTEM_CMD_NODE_SET || p[0] == SYSTEM_CMD_MOVE;
 }
@@ -98,6 +102,16 @@ static void node_encode(struct buf *out, const struct cmd_node *n)
 	buf_lv(out, n->rack, n->rack_len);
 }
 
+static void shard_encode(struct buf *out, const struct cmd_shard *s)
+{
+	buf_varint(out, s->shard);
+	buf_varint(out, s->n_voters);
+	for (unsigned i = 0; i < s->n_voters; i++) {
+		buf_varint(out, s->voters[i].node);
+		buf_put(out, s->voters[i].disk_id, 16);
+	}
+}
+
 void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 {
 	buf_u8(out, (uint8_t)c->type);
@@ -112,6 +126,14 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 		break;
 	case SYSTEM_CMD_NODE_SET:
 		node_encode(out, &c->node);
+		break;
+	case SYSTEM_CMD_SHARD_ADD:
+		shard_encode(out, &c->added);
+		break;
+	case SYSTEM_CMD_INHERIT:
+		buf_varint(out, c->policies.ttl_ms);
+		buf_varint(out, c->policies.minimum_ms);
+		buf_varint(out, c->policies.consumer_hold_ms);
 		break;
 	case SYSTEM_CMD_RETAIN:
 		retain_encode(out, &c->retain);
@@ -186,6 +208,32 @@ static void node_decode(struct cmd_node *n, struct cursor *in)
 		   n->successor > NODE_ID_MAX || (unsigned)n->state >= NODE_STATE_COUNT;
 }
 
+static void shard_decode(struct cmd_shard *s, struct cursor *in)
+{
+	s->shard = (uint32_t)cursor_varint_max(in, SHARDS_MAX - 1);
+	s->n_voters = (unsigned)cursor_varint_max(in, SHARD_VOTERS_MAX);
+	in->bad |= !s->n_voters;
+	for (unsigned i = 0; i < s->n_voters && !in->bad; i++) {
+		uint16_t node = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
+		const uint8_t *disk_id = cursor_bytes(in, 16);
+
+		in->bad |= !node;
+		for (unsigned k = 0; k < i; k++)
+			in->bad |= s->voters[k].node == node;
+		s->voters[i].node = node;
+		if (disk_id)
+			memcpy(s->voters[i].disk_id, disk_id, 16);
+	}
+}
+
+static void policies_decode(struct cmd_policies *p, struct cursor *in)
+{
+	p->ttl_ms = cursor_varint_max(in, TTL_MAX_S * 1000ull);
+	p->minimum_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
+	p->consumer_hold_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
+	in->bad |= p->ttl_ms < RETAIN_TTL_MIN_MS;
+}
+
 int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor in = cursor_of(p, n);
@@ -207,6 +255,12 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 		break;
 	case SYSTEM_CMD_NODE_SET:
 		node_decode(&c->node, &in);
+		break;
+	case SYSTEM_CMD_SHARD_ADD:
+		shard_decode(&c->added, &in);
+		break;
+	case SYSTEM_CMD_INHERIT:
+		policies_decode(&c->policies, &in);
 		break;
 	case SYSTEM_CMD_RETAIN:
 		retain_decode(&c->retain, &in);

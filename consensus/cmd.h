@@ -72,11 +72,13 @@ int fsm_result_decode(struct fsm_result *r, const uint8_t *p, size_t n, struct e
 
 /* Only the metadata shard (shard 0) accepts the first three. */
 enum system_cmd_type {
-	SYSTEM_CMD_META_INIT = 6, /* creates the slot table of a new cluster */
-	SYSTEM_CMD_FEATURE = 7,	  /* raises the feature level */
-	SYSTEM_CMD_NODE_SET = 16, /* changes a node's row; returns its RESULT_VERSION */
-	SYSTEM_CMD_RETAIN = 20,	  /* see enum retain_op */
-	SYSTEM_CMD_MOVE = 21,	  /* a step of a slot move (consensus/reshard/) */
+	SYSTEM_CMD_META_INIT = 6,  /* creates the slot table of a new cluster */
+	SYSTEM_CMD_FEATURE = 7,	   /* raises the feature level */
+	SYSTEM_CMD_NODE_SET = 16,  /* changes a node's row; returns its RESULT_VERSION */
+	SYSTEM_CMD_RETAIN = 20,	   /* see enum retain_op */
+	SYSTEM_CMD_MOVE = 21,	   /* a step of a slot move (consensus/reshard/) */
+	SYSTEM_CMD_SHARD_ADD = 24, /* adds an empty shard; for the metadata shard only */
+	SYSTEM_CMD_INHERIT = 25, /* sets the retention policies that the shard does not have yet */
 };
 
 /* Operators propose the three policies. The leader's segment scan proposes the others
@@ -122,6 +124,22 @@ struct cmd_node {
 	uint32_t address_len, rack_len;
 };
 
+/* A new shard and its initial voters. The disk ID keeps a node whose disk has been replaced from
+ * creating the same replica again, without its votes and entries. */
+struct cmd_shard {
+	uint32_t shard;
+	unsigned n_voters;
+	struct {
+		uint16_t node;
+		uint8_t disk_id[16];
+	} voters[SHARD_VOTERS_MAX];
+};
+
+/* The values of RETAIN_POLICY, RETAIN_MINIMUM and RETAIN_CONSUMER_HOLD. */
+struct cmd_policies {
+	uint64_t ttl_ms, minimum_ms, consumer_hold_ms;
+};
+
 struct system_cmd {
 	enum system_cmd_type type;
 	uint32_t shards; /* META_INIT: the number of shards */
@@ -130,6 +148,8 @@ struct system_cmd {
 	struct cmd_node node;
 	const uint8_t *bytes; /* MOVE: the whole command, including its type byte */
 	uint32_t bytes_len;
+	struct cmd_shard added;
+	struct cmd_policies policies;
 };
 
 /* Returns a command that writes row `m` if the stored row has version m->version. The command
@@ -150,11 +170,18 @@ enum system_query_type {
 	/* Returns a shard's applied index as RESULT_VERSION, its Lamport clock as RESULT_LAMPORT
 	 * and the offset of its next record as RESULT_OFFSET. */
 	SYSTEM_QUERY_READ_INDEX = 4,
-	/* Returns the metadata shard's latest RESULT_COUNT slot moves (reshard/move_queue.h), and
-	 * the epoch of the slot table as RESULT_VERSION. */
+	/* Returns the metadata shard's latest RESULT_COUNT slot moves (reshard/move_queue.h), the
+	 * epoch of the slot table as RESULT_VERSION, and the shard count as RESULT_OFFSET. */
 	SYSTEM_QUERY_MOVES = 21,
+	/* Is followed by a shard u32, a node ID u16 and a disk ID. Returns the first SHARD_ADD
+	 * command from that shard on that has this voter, or FSM_NOT_FOUND. */
+	SYSTEM_QUERY_ADDED_SHARD = 24,
+	/* Returns a shard's retention policies as an INHERIT command, and fsm_has_policies() as
+	 * RESULT_VERSION. */
+	SYSTEM_QUERY_POLICIES = 25,
 };
 #define SYSTEM_QUERY_SIZE 14
+#define SHARD_QUERY_SIZE 23 /* of SYSTEM_QUERY_ADDED_SHARD */
 
 /* Appends a record in the format used for subscribers and in results. The nonce is omitted,
  * because it only salts the Merkle leaf. */

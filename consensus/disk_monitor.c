@@ -241,8 +241,8 @@ static const struct subsystem_ops handlers = {
 
 struct disk_monitor *disk_monitor_create(struct node *n)
 {
-	struct disk_monitor *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+	struct disk_monitor *state = xcalloc(1,
+					     sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_DISK_PRESSURE, on_peer_level, n);

@@ -84,14 +84,15 @@ void leader_cache_on_status(struct node *n, uint32_t shard, uint64_t peer, int s
 
 static void update_entry(struct node *n, uint32_t shard, uint64_t leader, uint64_t term)
 {
-	struct shard *s = node_shard(n, shard);
+	/* The leader of a shard may be announced before the shard count. */
+	struct leader_entry *entry = &state_of(n)->shards[shard];
 
-	if (term < entry_of(s)->term || leader >= NODE_ID_LIMIT || !term)
+	if (term < entry->term || leader >= NODE_ID_LIMIT || !term)
 		return;
-	if (entry_of(s)->leader != leader || entry_of(s)->term != term)
+	if (entry->leader != leader || entry->term != term)
 		node_request_poll(n);
-	entry_of(s)->leader = leader;
-	entry_of(s)->term = term;
+	entry->leader = leader;
+	entry->term = term;
 }
 
 static void encode_entry(struct buf *b, uint32_t shard, uint64_t leader, uint64_t term)
@@ -149,7 +150,7 @@ static void on_leaders(void *arg, uint64_t peer, struct cursor *c)
 		uint32_t shard = cursor_u32(c);
 		uint64_t leader = cursor_u64(c), term = cursor_u64(c);
 
-		if (shard < node_shard_capacity(n))
+		if (shard < SHARDS_MAX)
 			update_entry(n, shard, leader, term);
 	}
 }
@@ -168,7 +169,7 @@ static void on_peer_down(void *arg, uint64_t peer)
 	uint32_t i;
 
 	state_of(n)->announcement_due[peer] = false;
-	for (i = 0; i < node_shard_capacity(n); i++)
+	for (i = 0; i < node_shard_count(n); i++)
 		if (entry_of(node_shard(n, i))->leader == peer)
 			entry_of(node_shard(n, i))->leader = 0;
 	/* A worker may outlive its cluster, and the terms of a new one start again from 1. */
@@ -215,8 +216,8 @@ static const struct subsystem_ops handlers = {
 
 struct leader_cache *leader_cache_create(struct node *n)
 {
-	struct leader_cache *state =
-		xcalloc(1, sizeof *state + node_shard_capacity(n) * sizeof state->shards[0]);
+	struct leader_cache *state = xcalloc(1,
+					     sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_LEADERS, on_leaders, n);

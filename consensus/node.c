@@ -13,6 +13,7 @@
 #include "consensus/cluster/membership_change.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/replica_report.h"
+#include "consensus/cluster/shard_table.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/cluster/workers.h"
@@ -52,15 +53,43 @@ uint32_t node_shard_count(const struct node *n)
 	return n->n_shards;
 }
 
-uint32_t node_shard_capacity(const struct node *n)
+uint32_t node_initial_shard_count(const struct node *n)
 {
-	return node_is_worker(n) ? SHARDS_MAX : n->n_shards;
+	return n->cfg.shards;
 }
 
-void node_set_shard_count(struct node *n, uint32_t shards)
+static void init_shard(struct node *n, uint32_t id)
 {
-	AN(node_is_worker(n) && shards && shards <= SHARDS_MAX);
-	n->n_shards = shards;
+	n->loop.shards[id].node = n;
+	n->loop.shards[id].id = id;
+}
+
+static void add_absent_shard(struct node *n)
+{
+	uint32_t id = n->n_shards++;
+
+	init_shard(n, id);
+	n->loop.shards[id].absent = true;
+	AZ(shard_open(&n->loop.shards[id], NULL));
+	FOREACH_HANDLER(h, n, shard_added)
+		h->ops->shard_added(h->arg, id);
+}
+
+void node_extend_shards(struct node *n, uint32_t count)
+{
+	AN(count <= SHARDS_MAX);
+	if (count <= n->n_shards)
+		return;
+	while (n->n_shards < count)
+		add_absent_shard(n);
+	shard_table_on_growth(n);
+}
+
+void node_set_initial_shard_count(struct node *n, uint32_t count)
+{
+	AN(node_is_worker(n) && count);
+	n->cfg.shards = count;
+	node_extend_shards(n, count);
 }
 
 uint32_t node_shard_of(const struct node *n, uint64_t id)
@@ -84,11 +113,9 @@ static void init_loop(struct node *n)
 	n->loop.records = xcalloc(FSM_RECORDS_MAX, sizeof *n->loop.records);
 	n->loop.results = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.results);
 	n->loop.outputs = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.outputs);
-	n->loop.shards = xcalloc(node_shard_capacity(n), sizeof *n->loop.shards);
-	for (uint32_t i = 0; i < node_shard_capacity(n); i++) {
-		n->loop.shards[i].node = n;
-		n->loop.shards[i].id = i;
-	}
+	n->loop.shards = xcalloc(SHARDS_MAX, sizeof *n->loop.shards);
+	for (uint32_t i = 0; i < n->n_shards; i++)
+		init_shard(n, i);
 }
 
 /* Creates the built-in subsystems. Their handlers run in this order. */
@@ -102,6 +129,7 @@ static void create_modules(struct node *n)
 	m->time_sync = time_sync_create(n);
 	n->env.clock = node_clock(n); /* Everything else uses cluster time. */
 	m->node_table_cache = node_table_cache_create(n);
+	m->shard_table = shard_table_create(n);
 	m->replica_poller = replica_poller_create(n);
 	m->replica_manager = replica_manager_create(n);
 	m->recovery_state = recovery_state_create(n);
@@ -130,7 +158,7 @@ static void open_worker(struct node *n)
 {
 	struct node_modules *m = &n->modules;
 
-	n->n_shards = 1;
+	n->n_shards = n->cfg.shards = 1;
 	n->cfg.meta = (struct nodemeta){ .joined = true };
 	n->cfg.joined = true;
 	init_loop(n);
@@ -139,15 +167,14 @@ static void open_worker(struct node *n)
 	m->time_sync = time_sync_create(n);
 	n->env.clock = node_clock(n);
 	m->node_table_cache = node_table_cache_create(n);
+	m->shard_table = shard_table_create(n);
 	m->leader_cache = leader_cache_create(n);
 	m->slot_table = slot_table_create(n);
 	m->subscription_client = subscription_client_create(n);
 	node_attach_network(n);
 	AZ(feature_open(n, NULL));
-	for (uint32_t i = 0; i < SHARDS_MAX; i++) {
-		n->loop.shards[i].absent = true;
-		AZ(shard_open(&n->loop.shards[i], NULL));
-	}
+	n->loop.shards[0].absent = true;
+	AZ(shard_open(&n->loop.shards[0], NULL));
 }
 
 static int open_shards(struct node *n, struct err *e)
@@ -191,10 +218,16 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 		*out = n;
 		return 0;
 	}
-	n->n_shards = cfg->shards				? cfg->shards :
-		      cfg->n_bootstrap_nodes > 1 || cfg->joined ? 64 :
-								  16;
-	AN(n->n_shards <= SHARDS_MAX);
+	if (!cfg->shards)
+		n->cfg.shards = cfg->n_bootstrap_nodes > 1 || cfg->joined ? 64 : 16;
+	if ((uint64_t)n->cfg.shards + cfg->meta.added_shards > SHARDS_MAX) {
+		free(n);
+		return err_set(
+			e, ERR_CONFIG,
+			"%u initial and %u added shards exceed the limit of %u; check shards.count",
+			cfg->shards, cfg->meta.added_shards, SHARDS_MAX);
+	}
+	n->n_shards = n->cfg.shards + cfg->meta.added_shards;
 	AN(cfg->batch_inflight <= SHARD_INFLIGHT_MAX);
 	/* Every replica must be able to apply this node's batches. A record is slightly larger
 	 * than its command, and the records of a batch must fit into one frame. */

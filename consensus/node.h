@@ -118,6 +118,14 @@ struct shard_client *node_client(struct node *n);
 
 /* The following functions are equivalent to their counterparts in shard_client.h. */
 uint32_t node_shard_count(const struct node *n);
+
+/* Returns the number of shards with which the cluster was created. Unlike node_shard_count(),
+ * which can grow at any time, it never changes. */
+uint32_t node_initial_shard_count(const struct node *n);
+
+/* Raises the shard count to `count`, at most SHARDS_MAX, unless it is that high already. The
+ * metadata shard must have committed these shards. They start without a local replica. */
+void node_extend_shards(struct node *n, uint32_t count);
 uint32_t node_shard_of(const struct node *n, uint64_t id);
 uint32_t node_epoch(const struct node *n);
 

@@ -14,6 +14,7 @@ struct node_modules {
 	struct feature_gate *feature_gate;
 	struct time_sync *time_sync;
 	struct node_table_cache *node_table_cache;
+	struct shard_table *shard_table;
 	struct replica_poller *replica_poller;
 	struct replica_manager *replica_manager;
 	struct recovery_state *recovery_state;
@@ -44,12 +45,8 @@ struct node_peer {
 /* Returns the connection state of the node or worker with the given valid peer ID. */
 const struct node_peer *node_peer(const struct node *n, uint64_t id);
 
-/* Returns the number of shards for which per-shard state must be allocated. A worker learns the
- * shard count only after it has been opened. */
-uint32_t node_shard_capacity(const struct node *n);
-
-/* Sets the shard count of a worker, which is 1 until then. */
-void node_set_shard_count(struct node *n, uint32_t shards);
+/* Sets the initial shard count of a worker, which is 1 until then. */
+void node_set_initial_shard_count(struct node *n, uint32_t count);
 
 /* Returns true if any other node is connected. */
 bool node_has_connection(const struct node *n);

@@ -1,4 +1,5 @@
 /* Collects the status of the node and its shards for operators. */
+#include "base/slot.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
@@ -12,29 +13,47 @@
 #include <stdio.h>
 #include <string.h>
 
+/* Fills in a bitmap of the shards that readiness depends on. A shard that has just been added
+ * serves no client, and its first election must not make every node unready at once. */
+static void find_serving_shards(const struct node *n, uint8_t serving[SHARD_BITMAP_BYTES])
+{
+	bool grown = node_shard_count(n) > node_initial_shard_count(n);
+
+	memset(serving, grown ? 0 : 0xff, SHARD_BITMAP_BYTES);
+	shard_bitmap_set(serving, 0);
+	for (uint32_t slot = 0; grown && slot < SLOT_COUNT; slot++)
+		shard_bitmap_set(serving, slot_table_lookup(n, slot));
+}
+
 /* All workers see the same leaders. If each of them failed its readiness check for one leaderless
  * shard, the load balancer would make the other shards unavailable too. */
-static bool worker_ready(const struct node *n)
+static bool worker_ready(const struct node *n, const uint8_t *serving)
 {
-	uint32_t led = 0;
+	uint32_t led = 0, count = 0;
 	uint64_t term;
 
-	for (uint32_t i = 0; i < node_shard_count(n); i++)
+	for (uint32_t i = 0; i < node_shard_count(n); i++) {
+		if (!shard_bitmap_test(serving, i))
+			continue;
+		count++;
 		led += node_can_send(n, leader_cache_get(node_shard(n, i), &term));
-	return shard_client_can_route(node_modules(n)->shard_client) &&
-	       2 * led >= node_shard_count(n);
+	}
+	return shard_client_can_route(node_modules(n)->shard_client) && 2 * led >= count;
 }
 
 bool node_ready(const struct node *n)
 {
+	uint8_t serving[SHARD_BITMAP_BYTES];
 	uint32_t i;
 
+	find_serving_shards(n, serving);
 	if (node_is_worker(n))
-		return worker_ready(n);
+		return worker_ready(n, serving);
 	for (i = 0; i < node_shard_count(n); i++) {
 		uint64_t term;
 
-		if (node_shard(n, i)->faulty || !leader_cache_get(node_shard(n, i), &term))
+		if (node_shard(n, i)->faulty ||
+		    (shard_bitmap_test(serving, i) && !leader_cache_get(node_shard(n, i), &term)))
 			return false;
 	}
 	return slot_table_epoch(n) != 0;

@@ -40,6 +40,12 @@ static bool worker_may_propose(const struct node *n, const uint8_t *cmd, size_t 
 	       (!env->fsm->allows_worker || env->fsm->allows_worker(env->fsm_arg, cmd, len));
 }
 
+/* The peer may have learned of a new shard before this node, and must then try elsewhere. */
+static int rejection_status(const struct shard *s, uint32_t shard)
+{
+	return !s && shard < SHARDS_MAX ? ERR_UNAVAILABLE : ERR_FORMAT;
+}
+
 static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
@@ -48,7 +54,7 @@ static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 			    .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
 	struct shard *s = node_find_shard(n, shard);
-	int rv = ERR_FORMAT;
+	int rv = rejection_status(s, shard);
 
 	if (!c->bad && s && (peer < NODE_ID_LIMIT || worker_may_propose(n, c->p, cursor_left(c))))
 		rv = shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
@@ -66,7 +72,7 @@ static void on_query(void *arg, uint64_t peer, struct cursor *c)
 			    .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
 	struct shard *s = node_find_shard(n, shard);
-	int rv = ERR_FORMAT;
+	int rv = rejection_status(s, shard);
 
 	if (!c->bad && s && fsm_validate_query(node_env(n)->fsm, c->p, cursor_left(c)))
 		rv = shard_query(s, c->p, cursor_left(c), &w);

@@ -350,6 +350,12 @@ uint32_t shard_client_shard_count(const struct shard_client *client)
 			       node_shard_count(client->node);
 }
 
+uint32_t shard_client_initial_shard_count(const struct shard_client *client)
+{
+	return client->relay ? relay_view(client->relay)->initial_shard_count :
+			       node_initial_shard_count(client->node);
+}
+
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 {
 	return client->relay ? relay_shard_of(client->relay, key) :

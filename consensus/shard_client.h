@@ -20,6 +20,9 @@ struct shard_client;
 /* Returns the number of shards in the cluster. */
 uint32_t shard_client_shard_count(const struct shard_client *client);
 
+/* Returns the number of shards with which the cluster was created. */
+uint32_t shard_client_initial_shard_count(const struct shard_client *client);
+
 /* Returns the shard that owns `key`, according to the slot table. */
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key);
 

@@ -28,6 +28,8 @@ struct subsystem_ops {
 	/* This node became the leader of `shard`, or no longer leads it. The handler also runs with
 	 * `leading` false when a follower replica fails or is removed. */
 	void (*leadership)(void *arg, uint32_t shard, bool leading);
+	/* The cluster has a new shard, which has no local replica yet. */
+	void (*shard_added)(void *arg, uint32_t shard);
 	/* A local replica applied a batch that raised `events` (consensus/shard/fsm.h). */
 	void (*fsm_events)(void *arg, uint32_t shard, uint32_t events);
 	/* Returns true if the leader of `shard` must not change its voters yet. The change fails

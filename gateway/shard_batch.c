@@ -50,12 +50,11 @@ static struct router_call *start_call(struct shard_batch *batch, uint32_t shard)
 
 static void fill_window(struct shard_batch *batch)
 {
-	uint32_t shards = shard_client_shard_count(batch->router->shards);
 	bool in_flight = false;
 	unsigned slot;
 
 	for (slot = 0; slot < SHARD_BATCH_WINDOW; slot++) {
-		while (!batch->calls[slot] && batch->next_shard < shards)
+		while (!batch->calls[slot] && batch->next_shard < batch->n_shards)
 			batch->calls[slot] = start_call(batch, batch->next_shard++);
 		if (batch->calls[slot]) {
 			batch->calls[slot]->priv[PRIV_SLOT] = slot;
@@ -82,6 +81,7 @@ void shard_batch_start(struct shard_batch *batch, const struct shard_batch_ops *
 	*batch =
 		(struct shard_batch){ .ops = ops,
 				      .router = router,
+				      .n_shards = shard_client_shard_count(router->shards),
 				      .deadline_ms = clock_ms(router->clock) + router->timeout_ms };
 	fill_window(batch);
 }

@@ -33,10 +33,10 @@ struct shard_batch {
 	struct router *router;
 	struct router_call *calls[SHARD_BATCH_WINDOW];
 	uint64_t deadline_ms;
-	uint32_t next_shard;
+	uint32_t next_shard, n_shards;
 };
 
-/* Starts visiting all shards in ascending order. `ops` is not copied. */
+/* Starts visiting the shards that exist now, in ascending order. `ops` is not copied. */
 void shard_batch_start(struct shard_batch *batch, const struct shard_batch_ops *ops,
 		       struct router *router);
 

@@ -1,8 +1,15 @@
 /* Reads, writes and repairs small files that are stored in two copies. */
 #include "log/mirrored_file.h"
 #include "base/assert.h"
+#include "base/bytes.h"
 
 #include <string.h>
+
+/* Returns the size of valid contents. */
+static size_t size_of(const struct mirrored_format *format, const uint8_t *bytes)
+{
+	return format->size ? format->size : get_u32(bytes + 12);
+}
 
 static int read_copy(struct mirrored_file *file, int i, uint64_t *seq, struct err *e)
 {
@@ -15,7 +22,8 @@ static int read_copy(struct mirrored_file *file, int i, uint64_t *seq, struct er
 	if (rv)
 		return rv;
 	/* Read one extra byte to detect an oversized file. */
-	rv = ops->pread(f, file->bytes[i], format->size + 1, 0, &n_read, e);
+	rv = ops->pread(f, file->bytes[i], (format->size ? format->size : MIRRORED_SIZE_MAX) + 1, 0,
+			&n_read, e);
 	ops->close(f);
 	if (rv)
 		return rv;
@@ -26,7 +34,7 @@ static int read_copy(struct mirrored_file *file, int i, uint64_t *seq, struct er
 static int write_copy(const struct mirrored_format *format, struct disk *d, int i,
 		      const uint8_t *bytes, struct err *e)
 {
-	struct iovec iov = { (void *)(uintptr_t)bytes, format->size };
+	struct iovec iov = { (void *)(uintptr_t)bytes, size_of(format, bytes) };
 	struct disk_file *f;
 	uint64_t size;
 	int rv = d->ops->open(d, format->names[i], DISK_WRITE | DISK_CREATE, &f, e);
@@ -35,8 +43,8 @@ static int write_copy(const struct mirrored_format *format, struct disk *d, int 
 		return rv;
 	/* An oversized file would remain invalid after being overwritten in place. */
 	rv = d->ops->size(f, &size, e);
-	if (!rv && size > format->size)
-		rv = d->ops->truncate(f, format->size, e);
+	if (!rv && size > iov.iov_len)
+		rv = d->ops->truncate(f, iov.iov_len, e);
 	if (!rv)
 		rv = d->ops->pwritev(f, &iov, 1, 0, e);
 	if (!rv)
@@ -78,7 +86,7 @@ int mirrored_repair(const struct mirrored_file *file, struct err *e)
 	const uint8_t *best = mirrored_contents(file);
 	int other = !file->best;
 
-	if (!file->status[other] && !memcmp(file->bytes[other], best, file->format->size))
+	if (!file->status[other] && !memcmp(file->bytes[other], best, size_of(file->format, best)))
 		return 0;
 	return write_copy(file->format, file->disk, other, best, e);
 }
@@ -99,7 +107,7 @@ bool mirrored_is_intact(const struct mirrored_format *format, struct disk *d, bo
 				file.status[i] == ERR_NOT_FOUND ? "missing" : "corrupt");
 			return false;
 		}
-	if (memcmp(file.bytes[0], file.bytes[1], format->size)) {
+	if (memcmp(file.bytes[0], file.bytes[1], size_of(format, file.bytes[0]))) {
 		err_set(e, ERR_CORRUPT, "%s and %s differ", format->names[0], format->names[1]);
 		return false;
 	}

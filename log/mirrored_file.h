@@ -1,4 +1,4 @@
-/* A small fixed-size file, such as node.meta, that is stored in two copies.
+/* A small file, such as node.meta, that is stored in two copies.
  *
  * The copies are overwritten in place, the second only after the first is durable, so a crash
  * leaves at least one intact. If both are valid, the higher sequence number wins; on a tie, the
@@ -8,11 +8,12 @@
 
 #include "log/disk.h"
 
-#define MIRRORED_SIZE_MAX 4608u
+#define MIRRORED_SIZE_MAX (145u << 10)
 
 struct mirrored_format {
 	const char *names[2];
-	size_t size; /* File size in bytes. */
+	/* File size in bytes, or 0 if it varies and the header (checked_header.h) states it. */
+	size_t size;
 	/* Returns 0 if a copy is valid, and sets *seq to its sequence number (0 if the format
 	 * has none). */
 	int (*validate)(const uint8_t *p, size_t n, uint64_t *seq, struct err *e);

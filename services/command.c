@@ -103,6 +103,12 @@ static void send_encode(struct buf *out, const struct cmd_send *s)
 	buf_lv(out, s->body, s->body_len);
 }
 
+/* Returns true for the system commands that struct cmd carries in encoded form, in `bytes`. */
+static bool is_opaque(enum system_cmd_type type)
+{
+	return type == SYSTEM_CMD_SHARD_ADD || type == SYSTEM_CMD_INHERIT;
+}
+
 static struct cmd from_system_cmd(const struct system_cmd *s)
 {
 	return (struct cmd){ .type = (enum cmd_type)s->type,
@@ -124,7 +130,10 @@ static void encode_system_cmd(struct buf *out, const struct cmd *c)
 				.bytes = c->bytes,
 				.bytes_len = c->bytes_len };
 
-	system_cmd_encode(out, &s);
+	if (is_opaque(s.type))
+		buf_put(out, c->bytes, c->bytes_len);
+	else
+		system_cmd_encode(out, &s);
 }
 
 static int decode_system_cmd(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
@@ -133,6 +142,10 @@ static int decode_system_cmd(struct cmd *c, const uint8_t *p, size_t n, struct e
 	int rv = system_cmd_decode(&s, p, n, e);
 
 	*c = from_system_cmd(&s);
+	if (is_opaque(s.type)) {
+		c->bytes = p;
+		c->bytes_len = (uint32_t)n;
+	}
 	return rv;
 }
 
@@ -350,6 +363,7 @@ static bool query_known(enum query_type type)
 	case QUERY_NODES:
 	case QUERY_READ_INDEX:
 	case QUERY_MOVES:
+	case QUERY_POLICIES:
 #define X(NAME, number, level) case QUERY_##NAME:
 #include "services/service.tbl"
 #undef X
@@ -390,7 +404,7 @@ int query_decode(struct query *q, const uint8_t *p, size_t n, struct err *e)
 	    q->max_bytes > QUERY_BYTES_MAX || (q->key_len && q->type <= QUERY_READ_INDEX) ||
 	    (!cmd_is_about_shard(q->type) &&
 	     !q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX ||
-			     q->type == QUERY_MOVES)))
+			     q->type == QUERY_MOVES || q->type == QUERY_POLICIES)))
 		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
 	return 0;
 }

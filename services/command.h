@@ -159,6 +159,7 @@ enum query_type {
 	QUERY_PAGE = 2,	   /* returns a page of inbox records */
 	/* Returns the node table, with its epoch in n and the bootstrap nodes in stamp. */
 	QUERY_NODES = SYSTEM_QUERY_NODES,
+	QUERY_POLICIES = SYSTEM_QUERY_POLICIES, /* `n` is 1 if the shard has all policies */
 	/* Returns the shard's applied index in n, its clock in lamport, and its next offset. */
 	QUERY_READ_INDEX = SYSTEM_QUERY_READ_INDEX,
 	/* Returns n_records slot moves, and the epoch of the slot table in n. */

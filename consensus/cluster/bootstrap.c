@@ -32,7 +32,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
 	struct shard *s = node_shard(n, 0);
-	struct system_cmd cmd = { .type = SYSTEM_CMD_META_INIT, .shards = node_shard_count(n) };
+	struct system_cmd cmd = { .type = SYSTEM_CMD_META_INIT,
+				  .shards = node_initial_shard_count(n) };
 	struct raft_group_info raft;
 
 	if (!shard_is_healthy(s) || slot_table_epoch(n) || state_of(n)->proposing ||

@@ -202,6 +202,12 @@ static void on_tick(void *arg, uint64_t now_ms)
 		controller_ineligible_nodes(n) | recently_connected_nodes(n, node_now_ms(n)));
 }
 
+static void on_shard_added(void *arg, uint32_t shard)
+{
+	(void)shard;
+	reconcile_add_shard(&state_of(arg)->reconciler);
+}
+
 static void on_close(void *arg)
 {
 	free(state_of(arg));
@@ -209,6 +215,7 @@ static void on_close(void *arg)
 
 static const struct subsystem_ops handlers = {
 	.tick = on_tick,
+	.shard_added = on_shard_added,
 	.close = on_close,
 };
 

@@ -127,7 +127,7 @@ static const struct subsystem_ops handlers = {
 struct leader_balancer *leader_balancer_create(struct node *n)
 {
 	struct leader_balancer *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	return state;

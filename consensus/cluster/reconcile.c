@@ -389,7 +389,6 @@ static void abandon_requests(struct reconcile *r)
 void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconcile_config *cfg,
 		    const struct reconcile_ops *ops, void *arg)
 {
-	memset(r, 0, sizeof *r);
 	AN(n_shards <= SHARDS_MAX);
 	AN(cfg->replicas < PLACEMENT_REPLICAS_MAX);
 	r->n_shards = n_shards;
@@ -406,6 +405,14 @@ static void enter_idle(struct reconcile *r, uint64_t due_ms)
 	r->due_ms = due_ms;
 }
 
+void reconcile_add_shard(struct reconcile *r)
+{
+	AN(r->n_shards < SHARDS_MAX);
+	r->n_shards++;
+	if (r->state == RECONCILE_POLL && r->waiting)
+		r->waiting++;
+}
+
 static void start_poll(struct reconcile *r, uint64_t now_ms)
 {
 	uint32_t i;
@@ -414,7 +421,7 @@ static void start_poll(struct reconcile *r, uint64_t now_ms)
 	r->round++;
 	r->due_ms = now_ms + RECONCILE_POLL_MS;
 	r->waiting = r->n_shards;
-	memset(r->reports, 0, sizeof r->reports);
+	memset(r->reports, 0, r->n_shards * sizeof r->reports[0]);
 	for (i = 0; i < r->n_shards; i++)
 		r->ops->request_report(r->arg, i);
 }

@@ -101,9 +101,12 @@ struct reconcile {
 	uint64_t steps, failed;	    /* number of steps started, and of those that failed */
 };
 
-/* Initializes the loop in the idle state. `cfg` is copied; `ops` must outlive `r`. */
+/* Initializes a zeroed loop in the idle state. `cfg` is copied; `ops` must outlive `r`. */
 void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconcile_config *cfg,
 		    const struct reconcile_ops *ops, void *arg);
+
+/* Adds a shard. A poll that is in progress then expects a report on that shard too. */
+void reconcile_add_shard(struct reconcile *r);
 
 /* Advances the loop. `up` holds the reachable nodes, and `ineligible` those that should
  * currently neither lead nor receive replicas, with one bit per node ID. now_ms is monotonic. */

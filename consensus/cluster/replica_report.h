@@ -9,7 +9,8 @@
  *     per led shard  shard u16, term u64, flags u8 (1: change or transfer in progress),
  *                    number of replicas u8
  *     per replica    node ID u8, flags u8 (1: voter, 2: connected and caught up),
- *                    match index u64 */
+ *                    match index u64
+ *     at the end     the rest of the bitmap (480 bytes), if there are more than 256 shards */
 #ifndef QUIPU_CONSENSUS_CLUSTER_REPLICA_REPORT_H
 #define QUIPU_CONSENSUS_CLUSTER_REPLICA_REPORT_H
 

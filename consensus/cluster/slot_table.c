@@ -47,12 +47,16 @@ static void announce_epoch(struct node *n, uint64_t peer)
 static void adopt_table(struct node *n, uint32_t epoch, const uint8_t *owners)
 {
 	struct slot_table *table = state_of(n);
+	uint32_t highest = 0;
 
 	if (epoch <= table->epoch)
 		return;
 	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
-		if (get_u16(owners + 2 * slot) >= node_shard_count(n))
-			return;
+		if (get_u16(owners + 2 * slot) > highest)
+			highest = get_u16(owners + 2 * slot);
+	if (highest >= SHARDS_MAX)
+		return;
+	node_extend_shards(n, highest + 1);
 	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
 		table->shards[slot] = get_u16(owners + 2 * slot);
 	table->epoch = epoch;
@@ -74,11 +78,11 @@ int slot_table_load(struct node *n, struct err *e)
 	if (!row)
 		return 0;
 	/* The row has the same layout as the body of a SLOT_TABLE_RESPONSE. */
-	if (get_u32(row + 4) != node_shard_count(n))
+	if (get_u32(row + 4) != node_initial_shard_count(n))
 		return err_set(e, ERR_CONFIG,
 			       "the cluster was created with %u shards, but shards.count is "
 			       "%u",
-			       get_u32(row + 4), node_shard_count(n));
+			       get_u32(row + 4), node_initial_shard_count(n));
 	adopt_table(n, get_u32(row), row + 8);
 	return 0;
 }
@@ -119,7 +123,7 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 		return;
 	msg = node_message_begin(n, MSG_SLOT_TABLE_RESPONSE);
 	buf_u32(msg, state_of(n)->epoch);
-	buf_u32(msg, node_shard_count(n));
+	buf_u32(msg, node_initial_shard_count(n));
 	for (i = 0; i < SLOT_COUNT; i++)
 		buf_u16(msg, state_of(n)->shards[i]);
 	node_message_send(n, peer);
@@ -133,12 +137,12 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	if (c->bad || cursor_left(c) != 2 * SLOT_COUNT || !shards || shards > SHARDS_MAX)
 		return;
 	if (node_is_worker(n) && !state_of(n)->epoch)
-		node_set_shard_count(n, shards);
-	if (shards != node_shard_count(n)) {
+		node_set_initial_shard_count(n, shards);
+	if (shards != node_initial_shard_count(n)) {
 		struct err e = { 0 };
 
 		err_set(&e, ERR_CONFIG, "node %" PRIu64 " has %u shards, but this process has %u",
-			peer, shards, node_shard_count(n));
+			peer, shards, node_initial_shard_count(n));
 		node_fatal(n, &e);
 		return;
 	}
@@ -187,7 +191,8 @@ struct slot_table *slot_table_create(struct node *n)
 	struct slot_table *state = xcalloc(1, sizeof *state);
 
 	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
-		state->shards[slot] = (uint16_t)slot_initial_shard(slot, node_shard_count(n));
+		state->shards[slot] = (uint16_t)slot_initial_shard(slot,
+								   node_initial_shard_count(n));
 	node_register(n, &handlers, n);
 	node_register_worker_message(n, MSG_SLOT_TABLE_REQUEST, on_request, n);
 	node_register_message(n, MSG_SLOT_TABLE_RESPONSE, on_response, n);

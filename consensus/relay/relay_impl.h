@@ -59,7 +59,7 @@ struct relay_result {
 /* The state of the node that a shard client returns without a request. */
 struct relay_view {
 	int64_t wall_offset_ms, expiry_offset_ms; /* relative to monotonic time */
-	uint32_t shard_count, slot_epoch, cluster_epoch, feature_level;
+	uint32_t shard_count, initial_shard_count, slot_epoch, cluster_epoch, feature_level;
 	bool can_route, has_expiry;
 };
 

@@ -227,6 +227,7 @@ static struct relay_view current_view(const struct relay_server *s)
 		.wall_offset_ms = (int64_t)(wall_ms - now_ms),
 		.expiry_offset_ms = expiry_ms ? (int64_t)(expiry_ms - now_ms) : 0,
 		.has_expiry = expiry_ms != 0,
+		.initial_shard_count = shard_client_initial_shard_count(s->upstream),
 		.shard_count = shard_client_shard_count(s->upstream),
 		.slot_epoch = slot_table_epoch(n),
 		.cluster_epoch = shard_client_epoch(s->upstream),

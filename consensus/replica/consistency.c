@@ -576,7 +576,7 @@ static const struct subsystem_ops handlers = {
 struct consistency_checker *consistency_checker_create(struct node *n)
 {
 	struct consistency_checker *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	state->interval_ms = node_config(n)->consistency_check_ms;
 	list_init(&state->verifies);

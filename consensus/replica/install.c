@@ -525,8 +525,7 @@ static const struct subsystem_ops handlers = {
 
 struct installer *installer_create(struct node *n)
 {
-	struct installer *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+	struct installer *state = xcalloc(1, sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_SNAPSHOT_OFFER, on_offer, n);

@@ -25,6 +25,9 @@
 
 #define SAVE_RETRY_MS 1000 /* after a full disk */
 
+_Static_assert(SHARD_VOTERS_MAX == RAFT_GROUP_VOTERS_MAX,
+	       "the lists of voters must have one length");
+
 enum retire_phase {
 	RETIRE_NONE,
 	RETIRE_QUIESCING,  /* waiting for the jobs that use its files */
@@ -224,13 +227,58 @@ static void advance_retirement(struct shard *s)
 
 /* ---- Creation ---------------------------------------------------------------------------- */
 
+static bool can_create(const struct shard *s)
+{
+	const struct node *n = s->node;
+
+	return s->absent && !shard_state(s)->phase && !shard_state(s)->creating &&
+	       !node_is_stopping(n) && disk_monitor_level(n) < PRESSURE_REFUSE &&
+	       !journal_shard(node_journal(n), s->id)->faulty;
+}
+
+unsigned replica_initial_voters(const struct shard *s, uint64_t *out)
+{
+	const struct node_config *c = node_config(s->node);
+
+	if (s->id >= node_initial_shard_count(s->node))
+		return replicameta_voters(&state_of(s->node)->meta, s->id, out);
+	if (out)
+		memcpy(out, c->bootstrap_nodes, sizeof c->bootstrap_nodes);
+	return c->n_bootstrap_nodes;
+}
+
+bool replica_never_existed(const struct shard *s)
+{
+	if (state_of(s->node)->meta.shard[s->id].state != REPLICA_INITIAL)
+		return false;
+	if (s->id < node_initial_shard_count(s->node))
+		return node_config(s->node)->joined;
+	return !replica_initial_voters(s, NULL);
+}
+
+void replica_bootstrap(struct shard *s, const struct cmd_shard *added)
+{
+	if (!replica_never_existed(s) || !can_create(s))
+		return;
+	for (unsigned i = 0; i < added->n_voters; i++)
+		state_of(s->node)->meta.shard[s->id].voters[i] = added->voters[i].node;
+	shard_state(s)->creating = true;
+	set_replica_state(s, REPLICA_INITIAL, 0);
+}
+
+/* Corruption that the journal could not attribute has marked unused shard numbers as faulty too.
+ * Discarding the empty log clears that mark. */
+static void on_shard_added(void *arg, uint32_t shard)
+{
+	if (journal_shard(node_journal(arg), shard)->faulty)
+		shard_state(node_shard(arg, shard))->phase = RETIRE_SAVING;
+}
+
 static void start_creation(struct node *n, struct shard *s)
 {
 	uint64_t replica_id = 0;
 
-	if (!s->absent || shard_state(s)->phase || shard_state(s)->creating ||
-	    node_is_stopping(n) || disk_monitor_level(n) >= PRESSURE_REFUSE ||
-	    journal_shard(node_journal(n), s->id)->faulty)
+	if (!can_create(s))
 		return; /* The leader repeats its request. */
 	while (!replica_id)
 		replica_id = rand_u64(node_env(n)->rand);
@@ -261,7 +309,7 @@ static bool has_other_replicas(const struct shard *s)
 	unsigned i;
 
 	if (!m || !m->conf_len || raft_group_conf_decode(&c, m->conf_index, m->conf, m->conf_len))
-		return node_config(s->node)->n_bootstrap_nodes > 1 || s->replica_id;
+		return replica_initial_voters(s, NULL) > 1 || s->replica_id;
 	for (i = 0; i < c.n; i++)
 		if (c.members[i].id != node_id(s->node))
 			return true;
@@ -418,14 +466,13 @@ int replica_manager_load(struct node *n, struct err *e)
 
 		/* The journal shows a creation or retirement, which replicas.meta must have
 		 * recorded. */
-		if (state == REPLICA_INITIAL &&
-		    (node_config(n)->joined ? has_log : js->generation > 1 && !has_log))
+		if (state == REPLICA_INITIAL && !r->meta.shard[i].voters[0] &&
+		    (replica_never_existed(s) ? has_log : js->generation > 1 && !has_log))
 			return err_set(e, ERR_CORRUPT,
 				       "cannot identify the local replica of shard %u: "
 				       "replicas.meta is missing; nothing was changed",
 				       i);
-		s->absent = state == REPLICA_ABSENT ||
-			    (state == REPLICA_INITIAL && node_config(n)->joined);
+		s->absent = state == REPLICA_ABSENT || replica_never_existed(s);
 		shard_state(s)->state_lost = state == REPLICA_STATE_LOST;
 		s->replica_id = r->meta.shard[i].replica_id;
 		/* Discard the log again if its discard record is missing or may be corrupt. */
@@ -445,6 +492,11 @@ bool replica_is_creating(const struct shard *s)
 	return shard_state(s)->creating;
 }
 
+bool replica_is_bootstrapping(const struct shard *s)
+{
+	return shard_state(s)->creating && !state_of(s->node)->meta.shard[s->id].replica_id;
+}
+
 bool replica_is_retiring(const struct shard *s)
 {
 	return shard_state(s)->phase != RETIRE_NONE;
@@ -462,13 +514,14 @@ static void on_close(void *arg)
 
 static const struct subsystem_ops handlers = {
 	.tick = on_tick,
+	.shard_added = on_shard_added,
 	.close = on_close,
 };
 
 struct replica_manager *replica_manager_create(struct node *n)
 {
 	struct replica_manager *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	state->node = n;
 	node_register(n, &handlers, n);

@@ -10,6 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct cmd_shard;
 struct node;
 struct shard;
 
@@ -20,6 +21,17 @@ int replica_manager_load(struct node *n, struct err *e);
 /* Synchronously saves the faults that were found while the shards were opened. On a full disk it
  * returns 0 and retries in the background. */
 int replica_manager_flush(struct node *n, struct err *e);
+
+/* Returns true if this data directory has never had a replica of the shard. */
+bool replica_never_existed(const struct shard *s);
+
+/* Starts creating one of the initial replicas of an added shard. Does nothing if a replica has
+ * existed before, or if none can be created now; replica_never_existed() then stays true. */
+void replica_bootstrap(struct shard *s, const struct cmd_shard *added);
+
+/* Returns the number of voters with which the shard was created, or 0 if this node was not one of
+ * them. Stores up to SHARD_VOTERS_MAX node IDs in `out`, unless it is NULL. */
+unsigned replica_initial_voters(const struct shard *s, uint64_t *out);
 
 /* Asks `peer` to create an empty replica of `shard`. There is no response; the caller retries. */
 void replica_request_creation(struct node *n, uint32_t shard, uint64_t peer);
@@ -41,6 +53,9 @@ bool replica_state_lost(const struct shard *s);
 
 /* Returns true while an empty replica is being created. */
 bool replica_is_creating(const struct shard *s);
+
+/* Returns true from replica_bootstrap() until the replica is open. */
+bool replica_is_bootstrapping(const struct shard *s);
 
 /* Returns true while the replica is being shut down and deleted. */
 bool replica_is_retiring(const struct shard *s);

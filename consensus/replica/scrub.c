@@ -319,8 +319,7 @@ static const struct subsystem_ops handlers = {
 
 struct scrubber *scrubber_create(struct node *n)
 {
-	struct scrubber *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+	struct scrubber *state = xcalloc(1, sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	return state;

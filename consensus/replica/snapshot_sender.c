@@ -506,7 +506,7 @@ static const struct subsystem_ops handlers = {
 struct snapshot_sender *snapshot_sender_create(struct node *n)
 {
 	struct snapshot_sender *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	state->rate = node_config(n)->snapshot_rate;
 	node_register(n, &handlers, n);

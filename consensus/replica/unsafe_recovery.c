@@ -14,9 +14,16 @@ static void mark_unusable(struct recover_replica *r, const char *reason)
 	snprintf(r->reason, sizeof r->reason, "%.*s", (int)sizeof r->reason - 1, reason);
 }
 
-/* Builds the initial configuration, which is entry 1 and consists of the bootstrap nodes. */
-static int bootstrap_conf(const struct nodemeta *m, struct raft_group_conf *out)
+static bool is_added_shard(const struct recover_env *env, uint32_t shard)
 {
+	return shard >= env->meta->shards;
+}
+
+/* Builds the initial configuration, which is entry 1. */
+static int bootstrap_conf(const struct recover_env *env, uint32_t shard,
+			  struct raft_group_conf *out)
+{
+	const struct nodemeta *m = env->meta;
 	uint64_t ids[RAFT_GROUP_VOTERS_MAX];
 	struct buf b = BUF_INIT;
 	unsigned i, n = 0;
@@ -25,6 +32,8 @@ static int bootstrap_conf(const struct nodemeta *m, struct raft_group_conf *out)
 	for (i = 1; i < NODE_ID_LIMIT && n < RAFT_GROUP_VOTERS_MAX; i++)
 		if (m->bootstrap_nodes >> i & 1)
 			ids[n++] = i;
+	if (is_added_shard(env, shard))
+		n = replicameta_voters(env->replicas, shard, ids);
 	if (!n)
 		return ERR_FORMAT;
 	raft_group_conf_initial(ids, n, &b);
@@ -55,7 +64,7 @@ static int read_applied_state(const struct recover_env *env, uint32_t shard,
 		if (raft_group_conf_decode(&r->conf, m->conf_index, m->conf, m->conf_len))
 			rv = err_set(e, ERR_CORRUPT,
 				     "the Raft configuration in the shard's store is malformed");
-	} else if (!r->replica_id && bootstrap_conf(env->meta, &r->conf)) {
+	} else if (!r->replica_id && bootstrap_conf(env, shard, &r->conf)) {
 		mark_unusable(r, "the replica has no Raft configuration");
 	}
 	store_close(s);
@@ -109,11 +118,14 @@ int recover_inspect(const struct recover_env *env, uint32_t shard, struct recove
 {
 	const struct journal_shard *js = journal_shard(env->journal, shard);
 	enum replica_state recorded = env->replicas->shard[shard].state;
+	bool initial_voter = is_added_shard(env, shard) ?
+				     replicameta_voters(env->replicas, shard, NULL) > 0 :
+				     !env->meta->joined;
 	int rv;
 
 	memset(r, 0, sizeof *r);
 	r->replica_id = env->replicas->shard[shard].replica_id;
-	if (recorded == REPLICA_ABSENT || (recorded == REPLICA_INITIAL && env->meta->joined))
+	if (recorded == REPLICA_ABSENT || (recorded == REPLICA_INITIAL && !initial_voter))
 		return 0;
 	r->present = true;
 	r->log_unknown = true;

@@ -10,7 +10,7 @@
 #define REFUSE(m, status, ...) (buf_printf((m)->result_data, __VA_ARGS__), status)
 
 /* Byte offsets in the row of the slot table. */
-enum { TABLE_EPOCH = 0, TABLE_SHARDS = 4, TABLE_OWNERS = 8 };
+enum { TABLE_EPOCH = 0, TABLE_OWNERS = 8 };
 
 const char *move_phase_name(enum move_phase phase)
 {
@@ -78,11 +78,6 @@ static uint8_t *slot_table_row(struct fsm *m)
 	uint32_t len;
 
 	return row_get(m->store, SYSTEM_TABLE_META, "slots", 5, &len);
-}
-
-static uint32_t shard_count(struct fsm *m)
-{
-	return get_u32(slot_table_row(m) + TABLE_SHARDS);
 }
 
 static uint64_t newest_id(struct fsm *m)
@@ -158,7 +153,7 @@ void move_queue_query(struct fsm *m, struct fsm_result *r, struct buf *out)
 
 static int check_against_table(struct fsm *m, const struct slot_move *move)
 {
-	uint32_t shards = shard_count(m);
+	uint32_t shards = fsm_shard_count(m);
 	const uint8_t *owners = slot_table_row(m) + TABLE_OWNERS;
 
 	if (move->source >= shards || move->target >= shards)

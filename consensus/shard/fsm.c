@@ -71,6 +71,8 @@ uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t
 {
 	if (!cmd_is_system(cmd, len))
 		return len && ops->command_level ? ops->command_level(cmd[0]) : 1;
+	if (cmd[0] == SYSTEM_CMD_SHARD_ADD || cmd[0] == SYSTEM_CMD_INHERIT)
+		return FEATURE_SCALE;
 	if (cmd[0] == SYSTEM_CMD_NODE_SET)
 		return FEATURE_NODE_TABLE;
 	if (cmd[0] == SYSTEM_CMD_MOVE)
@@ -137,6 +139,12 @@ static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const
 		break;
 	case SYSTEM_CMD_FEATURE:
 		r->status = apply_feature(m, &c);
+		break;
+	case SYSTEM_CMD_SHARD_ADD:
+		r->status = shard_table_fsm_add(m, c.added.shard, cmd, len);
+		break;
+	case SYSTEM_CMD_INHERIT:
+		retention_fsm_inherit(m, &c.policies);
 		break;
 	case SYSTEM_CMD_NODE_SET:
 		r->status = node_fsm_apply(m, &c.node, r);
@@ -328,6 +336,10 @@ bool fsm_validate_query(const struct fsm_ops *ops, const uint8_t *query, size_t 
 	if (query[0] == SYSTEM_QUERY_NODES || query[0] == SYSTEM_QUERY_READ_INDEX ||
 	    query[0] == SYSTEM_QUERY_MOVES)
 		return len >= SYSTEM_QUERY_SIZE;
+	if (query[0] == SYSTEM_QUERY_ADDED_SHARD)
+		return len == SHARD_QUERY_SIZE;
+	if (query[0] == SYSTEM_QUERY_POLICIES)
+		return true;
 	return !ops->validate_query || ops->validate_query(query, len);
 }
 
@@ -339,6 +351,13 @@ int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result
 	*r = (struct fsm_result){ 0 };
 	buf_clear(out);
 	switch (query[0]) {
+	case SYSTEM_QUERY_ADDED_SHARD:
+		r->status = len == SHARD_QUERY_SIZE ? shard_table_fsm_query(m, query, out) :
+						      FSM_BAD_REQUEST;
+		break;
+	case SYSTEM_QUERY_POLICIES:
+		retention_fsm_query(m, r, out);
+		break;
 	case SYSTEM_QUERY_NODES:
 		node_fsm_query(m, r, out);
 		break;

@@ -779,8 +779,7 @@ static const struct subsystem_ops handlers = {
 
 struct retention *retention_create(struct node *n)
 {
-	struct retention *state =
-		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
+	struct retention *state = xcalloc(1, sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
 	state->cfg = node_config(n)->retention;
 	state->tokens = state->cfg.rate / 10;

@@ -98,6 +98,34 @@ uint64_t fsm_trim_count(struct fsm *m)
 	return get_policy(m, POLICY_TRIMS);
 }
 
+bool fsm_has_policies(struct fsm *m)
+{
+	return get_policy(m, POLICY_TTL) &&
+	       get_duration(m, MINIMUM_ROW, UINT64_MAX) != UINT64_MAX &&
+	       get_duration(m, CONSUMER_HOLD_ROW, UINT64_MAX) != UINT64_MAX;
+}
+
+/* A policy that an operator has set in the meantime is newer than the inherited one. */
+void retention_fsm_inherit(struct fsm *m, const struct cmd_policies *p)
+{
+	if (!get_policy(m, POLICY_TTL))
+		set_policy(m, POLICY_TTL, p->ttl_ms);
+	apply_duration(m, MINIMUM_ROW, get_duration(m, MINIMUM_ROW, p->minimum_ms));
+	apply_duration(m, CONSUMER_HOLD_ROW,
+		       get_duration(m, CONSUMER_HOLD_ROW, p->consumer_hold_ms));
+}
+
+void retention_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out)
+{
+	struct system_cmd c = { .type = SYSTEM_CMD_INHERIT };
+
+	c.policies.ttl_ms = fsm_ttl_ms(m);
+	c.policies.minimum_ms = fsm_minimum_retention_ms(m);
+	c.policies.consumer_hold_ms = fsm_consumer_hold_ms(m);
+	system_cmd_encode(out, &c);
+	r->value[RESULT_VERSION] = fsm_has_policies(m);
+}
+
 void retention_fsm_begin_batch(struct fsm *m)
 {
 	m->summarized_end = get_policy(m, POLICY_SUMMARIZED_END);

@@ -486,13 +486,12 @@ static int open_group(struct shard *s, struct err *e)
 	struct raft_group_boot boot = {
 		.applied_index = m->applied_index,
 		.applied_term = m->applied_term,
-		.n_voters = node_config(n)->n_bootstrap_nodes,
 		.conf = m->conf,
 		.conf_len = m->conf_len,
 		.conf_index = m->conf_index,
 	};
 
-	memcpy(boot.voters, node_config(n)->bootstrap_nodes, sizeof boot.voters);
+	boot.n_voters = replica_initial_voters(s, boot.voters);
 	return raft_group_open(&s->group, &gc, &boot, node_journal(n), node_env(n)->net,
 			       node_env(n)->clock, node_env(n)->rand, &shard_group_ops, s, e);
 }
@@ -583,7 +582,7 @@ bool shard_has_peers(const struct shard *s)
 		return false;
 	c = raft_group_conf(s->group);
 	if (!c->n) /* no configuration has been applied yet */
-		return node_config(s->node)->n_bootstrap_nodes > 1 || s->replica_id;
+		return replica_initial_voters(s, NULL) > 1 || s->replica_id;
 	for (i = 0; i < c->n; i++)
 		if (c->members[i].voter && c->members[i].id != node_id(s->node))
 			return true;

@@ -39,6 +39,8 @@ enum peer_message_type {
 	MSG_SLOT_TABLE_REQUEST = 46,
 	MSG_SLOT_TABLE_RESPONSE = 47,
 	MSG_SLOT_TABLE_EPOCH = 130,
+	/* cluster/shard_table.h */
+	MSG_SHARD_COUNT = 140,
 	/* replica/repair.h */
 	MSG_REPAIR_REQUEST = 52,
 	/* replica/consistency.h */

@@ -105,9 +105,11 @@ static int check_chunk(struct journal_check *c, const uint8_t *p, uint64_t n)
 	uint64_t off = 0;
 
 	if (!c->offset) {
+		off = jf_header_length(p);
+		if (off > n)
+			return report_corruption(c, 0, "the file header is truncated");
 		if (check_header(c, p))
 			return ERR_CORRUPT;
-		off = JF_HEADER;
 	}
 	while (off < n) {
 		uint32_t length = jb_length(p + off);
@@ -128,15 +130,15 @@ void journal_check_read(struct journal_check *c, const struct disk *disk, uint64
 {
 	uint64_t n = jf_round(budget < CHUNK_MIN ? CHUNK_MIN : budget);
 	uint8_t header[JB_HEADER];
+	uint32_t first;
 	struct buf b = BUF_INIT;
 
 	c->error = (struct err){ 0 };
-	if (c->offset) {
-		if (read_at(c, disk, header, sizeof header))
-			return;
-		if (jb_length(header) > n)
-			n = jf_round(jb_length(header));
-	}
+	if (read_at(c, disk, header, sizeof header))
+		return;
+	first = c->offset ? jb_length(header) : jf_header_length(header);
+	if (first > n)
+		n = jf_round(first);
 	if (n > c->end - c->offset)
 		n = c->end - c->offset;
 	if (!read_at(c, disk, buf_extend(&b, n), n))

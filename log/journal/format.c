@@ -16,12 +16,27 @@ void jf_put_shard(uint8_t *p, uint32_t id, const struct journal_shard *s)
 	put_u64(p + 56, 0);
 }
 
+uint32_t jf_header_size(uint32_t n_shards)
+{
+	return n_shards <= SHARDS_BASE ? JF_HEADER :
+					 (uint32_t)jf_round(JF_SHARDS_AT + n_shards * JF_SHARD + 8);
+}
+
+uint32_t jf_header_length(const uint8_t *p)
+{
+	uint32_t len = get_u32(p + 12);
+
+	if (get_u32(p + 8) != 2 || len < JF_HEADER || len > JF_HEADER_MAX || len % JF_BLOCK)
+		return JF_HEADER;
+	return len;
+}
+
 void jf_put_header(uint8_t *p, const struct jf_header *h)
 {
-	memset(p, 0, JF_HEADER);
+	memset(p, 0, jf_header_size(h->n_shards));
 	memcpy(p, file_magic, 8);
-	put_u32(p + 8, JF_VERSION);
-	put_u32(p + 12, JF_HEADER);
+	put_u32(p + 8, h->n_shards > SHARDS_BASE ? 2 : 1);
+	put_u32(p + 12, jf_header_size(h->n_shards));
 	put_u64(p + 16, h->file_seq);
 	memcpy(p + 24, h->cluster_id, 16);
 	put_u64(p + 40, h->node_id);
@@ -31,25 +46,30 @@ void jf_put_header(uint8_t *p, const struct jf_header *h)
 
 void jf_put_checksum(uint8_t *p)
 {
-	put_u64(p + JF_HEADER - 8, xxh3(p, JF_HEADER - 8));
+	uint32_t len = jf_header_length(p);
+
+	put_u64(p + len - 8, xxh3(p, len - 8));
 }
 
 int jf_get_header(struct jf_header *h, const uint8_t *p)
 {
+	uint32_t len = jf_header_length(p);
+
 	if (memcmp(p, file_magic, 8))
 		return ERR_FORMAT;
 	/* Check the version first, because a newer format may store its checksum elsewhere. An
 	 * implausibly high version is treated as corruption. */
 	if (get_u32(p + 8) > JF_VERSION && get_u32(p + 8) < 1000)
 		return ERR_VERSION;
-	if (get_u64(p + JF_HEADER - 8) != xxh3(p, JF_HEADER - 8))
+	if (get_u64(p + len - 8) != xxh3(p, len - 8))
 		return ERR_CHECKSUM;
 	h->file_seq = get_u64(p + 16);
 	memcpy(h->cluster_id, p + 24, 16);
 	h->node_id = get_u64(p + 40);
 	h->first_batch = get_u64(p + 48);
 	h->n_shards = get_u32(p + 56);
-	if (get_u32(p + 12) != JF_HEADER || h->n_shards > SHARDS_MAX)
+	if (get_u32(p + 12) != len || h->n_shards > SHARDS_MAX ||
+	    jf_header_size(h->n_shards) != len)
 		return ERR_CHECKSUM;
 	return 0;
 }

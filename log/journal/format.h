@@ -3,7 +3,8 @@
  * from which recovery can tell which shards a corrupt batch affects. Each field below is given as
  * offset, size and name.
  *
- * File header, JF_HEADER bytes:
+ * File header, JF_HEADER bytes. Version 2, for more than 256 shards, has as many more blocks as
+ * they need:
  *    0   8  magic QUIPUJN1        8   4  version       12  4  header length
  *   16   8  file sequence number 24  16  cluster ID    40  8  node ID
  *   48   8  first batch number   56   4  shard count   60  4  zero
@@ -31,8 +32,9 @@
 #include "base/crypto/hash.h"
 #include "log/journal/journal.h"
 
-#define JF_VERSION 1
+#define JF_VERSION 2
 #define JF_HEADER 20480u
+#define JF_HEADER_MAX (SHARDS_MAX * JF_SHARD + JF_BLOCK)
 #define JF_BLOCK 4096u
 #define JF_SHARD 64u	 /* Size of one shard's state in the file header. */
 #define JF_SHARDS_AT 64u /* Offset of the first of them. */
@@ -40,8 +42,8 @@
 #define JB_ROW 24u /* Size of a summary row. */
 #define JB_RECORDS_MAX 16384u
 
-_Static_assert(JF_SHARDS_AT + SHARDS_MAX * JF_SHARD + 8 <= JF_HEADER,
-	       "all shards must fit in the file header");
+_Static_assert(JF_SHARDS_AT + SHARDS_BASE * JF_SHARD + 8 <= JF_HEADER,
+	       "the shards of version 1 must fit in its file header");
 
 struct jf_header {
 	uint64_t file_seq, node_id, first_batch;
@@ -61,14 +63,21 @@ static inline uint64_t jf_round(uint64_t n)
 	return (n + JF_BLOCK - 1) & ~(uint64_t)(JF_BLOCK - 1);
 }
 
+/* Returns the length of a file header that lists n_shards shards. */
+uint32_t jf_header_size(uint32_t n_shards);
+
+/* Returns the length of the file header that starts with the 16 bytes at `p`. Even for a corrupt
+ * header, this is a multiple of JF_BLOCK from JF_HEADER to JF_HEADER_MAX. */
+uint32_t jf_header_length(const uint8_t *p);
+
 /* To encode a file header, call jf_put_header(), then jf_put_shard() for each shard, then
  * jf_put_checksum(). */
 void jf_put_shard(uint8_t *p, uint32_t id, const struct journal_shard *s);
 void jf_put_header(uint8_t *p, const struct jf_header *h);
 void jf_put_checksum(uint8_t *p);
 
-/* Decodes JF_HEADER bytes. Returns 0, ERR_FORMAT (no magic, as in an unused file), ERR_CHECKSUM
- * or ERR_VERSION. */
+/* Decodes jf_header_length() bytes. Returns 0, ERR_FORMAT (no magic, as in an unused file),
+ * ERR_CHECKSUM or ERR_VERSION. */
 int jf_get_header(struct jf_header *h, const uint8_t *p);
 
 /* Encodes a batch header. The summary rows that follow it must already be written. */

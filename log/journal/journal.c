@@ -29,28 +29,46 @@ void journal_fail(struct journal *j, const struct err *e)
 	j->fatal(j->fatal_arg, e);
 }
 
+struct jindex *journal_use_shard(struct journal *j, uint32_t shard)
+{
+	AN(shard < SHARDS_MAX);
+	for (; j->n_shards <= shard; j->n_shards++) {
+		j->shards[j->n_shards].hold = UINT64_MAX;
+		j->shards[j->n_shards].s.first_index = 1;
+	}
+	return &j->shards[shard];
+}
+
 /* ---- Writing a batch --------------------------------------------------------------------- */
 
-/* A batch has one summary row per shard, in order of first appearance. */
-struct summary_rows {
-	uint16_t by_shard[SHARDS_MAX]; /* Row number + 1, or 0 if none. */
-	uint16_t n;
-};
-
-static uint8_t *get_summary_row(struct summary_rows *rows, uint8_t *base, uint32_t shard,
-				const struct journal_shard *s)
+/* Gives each shard of the batch a summary row, in order of first appearance, and appends the rows
+ * to the scratch buffer. Returns their number. */
+static uint32_t put_summary_rows(struct journal *j, uint64_t batch)
 {
-	uint8_t *p;
+	uint32_t n = 0;
 
-	if (!rows->by_shard[shard]) {
-		rows->by_shard[shard] = ++rows->n;
-		p = base + (size_t)(rows->n - 1) * JB_ROW;
-		put_u32(p, shard);
-		put_u32(p + 4, 0);
-		put_u64(p + 8, s->last_index);
-		put_u64(p + 16, s->last_term);
+	for (struct journal_req *r = j->w_head; r; r = jreq_priv(r)->next) {
+		struct jindex *x = &j->shards[r->shard];
+
+		if (x->batch == batch)
+			continue;
+		x->batch = batch;
+		x->row = n++;
+		buf_u32(&j->scratch, r->shard);
+		buf_u32(&j->scratch, 0);
+		buf_u64(&j->scratch, x->s.last_index);
+		buf_u64(&j->scratch, x->s.last_term);
 	}
-	return base + (size_t)(rows->by_shard[shard] - 1) * JB_ROW;
+	return n;
+}
+
+static uint32_t count_present_shards(const struct journal *j)
+{
+	uint32_t n = 0;
+
+	for (uint32_t s = 0; s < j->n_shards; s++)
+		n += j->shards[s].s.present;
+	return n;
 }
 
 static void iov_add(struct journal *j, unsigned *n, const void *p, size_t len)
@@ -71,11 +89,10 @@ static void put_file_header(struct journal *j, uint8_t *p)
 	uint32_t s;
 
 	memcpy(h.cluster_id, j->cfg.cluster_id, 16);
-	for (s = 0; s < SHARDS_MAX; s++)
-		h.n_shards += j->shards[s].s.present;
+	h.n_shards = count_present_shards(j);
 	jf_put_header(p, &h);
 	p += JF_SHARDS_AT;
-	for (s = 0; s < SHARDS_MAX; s++) {
+	for (s = 0; s < j->n_shards; s++) {
 		if (!j->shards[s].s.present)
 			continue;
 		jf_put_shard(p, s, &j->shards[s].s);
@@ -97,10 +114,10 @@ static void put_control_record(struct journal *j, unsigned *n, uint8_t type, uin
 }
 
 static void put_request(struct journal *j, struct journal_req *r, unsigned *n, uint64_t *off,
-			struct summary_rows *rows, uint8_t *base)
+			uint8_t *rows)
 {
 	struct jreq_priv *rp = jreq_priv(r);
-	uint8_t *row = get_summary_row(rows, base, r->shard, &j->shards[r->shard].s);
+	uint8_t *row = rows + j->shards[r->shard].row * JB_ROW;
 	uint8_t vote[8];
 	unsigned i;
 
@@ -153,35 +170,29 @@ static void on_written(struct disk_write *w, int status, const struct err *e);
 
 static void write_batch(struct journal *j, unsigned records, unsigned n_control)
 {
-	struct summary_rows rows = { { 0 }, 0 };
 	bool first = j->cur_off == 0;
-	uint32_t header_len = first ? JF_HEADER : 0, n_rows = 0;
+	uint32_t header_len = first ? jf_header_size(count_present_shards(j)) : 0, n_rows;
 	struct jb_header batch = { .file_seq = j->files[j->cur].file_seq,
 				   .number = j->next_batch++,
 				   .records = (uint16_t)records };
-	uint8_t seen[SHARDS_MAX] = { 0 };
 	struct journal_req *r;
 	uint64_t off, end;
 	unsigned n = 0;
 	uint8_t *base;
 
-	for (r = j->w_head; r; r = jreq_priv(r)->next) {
-		n_rows += !seen[r->shard];
-		seen[r->shard] = 1;
-	}
-	/* Reserve all space now: the I/O vector points into the buffer, so it must not move. */
 	buf_clear(&j->scratch);
-	buf_reserve(&j->scratch,
-		    header_len + JB_HEADER + (size_t)n_rows * JB_ROW + n_control * 64u);
-	base = buf_extend(&j->scratch, header_len + JB_HEADER + n_rows * JB_ROW);
+	buf_extend(&j->scratch, header_len + JB_HEADER);
+	n_rows = put_summary_rows(j, batch.number);
+	/* Reserve all space now: the I/O vector points into the buffer, so it must not move. */
+	buf_reserve(&j->scratch, n_control * 64u);
+	base = j->scratch.data;
 	if (first)
 		put_file_header(j, base);
 	iov_add(j, &n, base, header_len + JB_HEADER + (size_t)n_rows * JB_ROW);
 	off = j->cur_off + header_len + JB_HEADER + (uint64_t)n_rows * JB_ROW;
 	j->n_entry_offsets = 0;
 	for (r = j->w_head; r; r = jreq_priv(r)->next)
-		put_request(j, r, &n, &off, &rows, base + header_len + JB_HEADER);
-	AN(rows.n == n_rows);
+		put_request(j, r, &n, &off, base + header_len + JB_HEADER);
 	if (first)
 		jf_put_checksum(base);
 	batch.length = (uint32_t)(off - j->cur_off - header_len);
@@ -214,7 +225,7 @@ static uint64_t batch_header_size(const struct journal *j)
 	const struct journal_req *r = j->q_head;
 	uint32_t rows = 0;
 
-	for (; r && rows < SHARDS_MAX; r = jreq_priv((struct journal_req *)(uintptr_t)r)->next)
+	for (; r && rows < j->n_shards; r = jreq_priv((struct journal_req *)(uintptr_t)r)->next)
 		rows++;
 	return JB_HEADER + (uint64_t)rows * JB_ROW;
 }
@@ -373,7 +384,7 @@ int journal_submit(struct journal *j, struct journal_req *r)
 	struct jreq_priv *rp = jreq_priv(r);
 	unsigned i;
 
-	AN(r->shard < SHARDS_MAX);
+	journal_use_shard(j, r->shard);
 	AN(r->n_entries <= JOURNAL_REQ_ENTRIES_MAX);
 	AN(!r->install_generation || !r->n_entries);
 	if (r->install_generation && !r->install_keeps_log)
@@ -455,8 +466,10 @@ bool journal_stalled(const struct journal *j)
 
 const struct journal_shard *journal_shard(const struct journal *j, uint32_t shard)
 {
+	static const struct journal_shard unused = { .first_index = 1 };
+
 	AN(shard < SHARDS_MAX);
-	return &j->shards[shard].s;
+	return shard < j->n_shards ? &j->shards[shard].s : &unused;
 }
 
 uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index)
@@ -500,7 +513,7 @@ int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry
 
 void journal_hold(struct journal *j, uint32_t shard, uint64_t index)
 {
-	j->shards[shard].hold = index;
+	journal_use_shard(j, shard)->hold = index;
 }
 
 void journal_stats(const struct journal *j, struct journal_stats *out)
@@ -520,7 +533,6 @@ int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 		 struct err *e)
 {
 	struct journal *j = xcalloc(1, sizeof *j);
-	uint32_t s;
 	int rv;
 
 	AN(cfg->file_size % JF_BLOCK == 0 && cfg->file_size >= 8 * JF_HEADER);
@@ -534,10 +546,7 @@ int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 	j->idle_at_us = UINT64_MAX;
 	j->grow_left = UINT64_MAX;
 	j->next_batch = 1;
-	for (s = 0; s < SHARDS_MAX; s++) {
-		j->shards[s].hold = UINT64_MAX;
-		j->shards[s].s.first_index = 1;
-	}
+	journal_use_shard(j, SHARDS_BASE - 1);
 	rv = disk->ops->mkdir(disk, JOURNAL_DIR, e);
 	if (!rv)
 		rv = journal_scan(j, e);
@@ -585,7 +594,7 @@ void journal_close(struct journal *j)
 			j->disk->ops->close(j->files[i].file);
 		free(j->files[i].last_index);
 	}
-	for (i = 0; i < SHARDS_MAX; i++)
+	for (i = 0; i < j->n_shards; i++)
 		free(j->shards[i].locations);
 	buf_release(&j->scratch);
 	free(j->iov);

@@ -21,6 +21,9 @@ struct jindex {
 	struct jlocation *locations;
 	uint32_t head, n, cap;
 	uint64_t hold; /* See journal_hold(). */
+	/* The number of the last batch that included the shard, and its summary row there. */
+	uint64_t batch;
+	uint32_t row;
 };
 
 #define JOURNAL_NO_FILE UINT32_MAX
@@ -40,6 +43,7 @@ struct journal {
 	journal_fatal_cb fatal;
 	void *fatal_arg;
 	struct jindex shards[SHARDS_MAX];
+	uint32_t n_shards; /* Initialized entries of `shards`; see journal_use_shard(). */
 
 	struct jfile files[JOURNAL_FILES_MAX];
 	uint32_t n_files;
@@ -113,6 +117,9 @@ void jindex_drop_below(struct jindex *x, uint64_t index);
 /* Updates the locations after a file has moved within journal.files. */
 void jindex_renumber_file(struct jindex *x, uint32_t from, uint32_t to);
 void jindex_vote(struct jindex *x, uint64_t term, uint64_t vote);
+
+/* Initializes the indexes up to that of `shard`, and returns the latter. */
+struct jindex *journal_use_shard(struct journal *j, uint32_t shard);
 
 /* Stops all further writes and calls the fatal error callback, once. */
 void journal_fail(struct journal *j, const struct err *e);

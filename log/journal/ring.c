@@ -75,7 +75,7 @@ static bool file_is_recyclable(const struct journal *j, const struct jfile *f, b
 
 	if (!f->file_seq)
 		return true;
-	for (s = 0; s < SHARDS_MAX; s++) {
+	for (s = 0; s < j->n_shards; s++) {
 		const struct jindex *x = &j->shards[s];
 
 		if (f->last_index[s] > x->s.checkpoint_index ||
@@ -158,7 +158,7 @@ void jring_switch_file(struct journal *j, uint32_t i)
 	struct jfile *f = &j->files[i];
 	uint32_t s;
 
-	for (s = 0; s < SHARDS_MAX; s++) {
+	for (s = 0; s < j->n_shards; s++) {
 		if (f->file_seq && f->last_index[s])
 			jindex_drop_below(&j->shards[s], f->last_index[s] + 1);
 		f->last_index[s] = 0;
@@ -194,7 +194,7 @@ static bool any_shard_faulty(const struct journal *j)
 {
 	uint32_t i;
 
-	for (i = 0; i < SHARDS_MAX; i++)
+	for (i = 0; i < j->n_shards; i++)
 		if (j->shards[i].s.faulty)
 			return true;
 	return false;
@@ -245,7 +245,7 @@ uint32_t journal_pinned_by(const struct journal *j)
 	if (oldest == NONE || (j->files[oldest].file_seq > j->recycle_through &&
 			       (uint64_t)(used + 1) * j->cfg.file_size * 4 < ring_max(j) * 3))
 		return NONE;
-	for (s = 0; s < SHARDS_MAX; s++)
+	for (s = 0; s < j->n_shards; s++)
 		if (j->files[oldest].last_index[s] > j->shards[s].s.checkpoint_index)
 			return s;
 	return NONE;
@@ -386,7 +386,7 @@ static void detach_file(struct journal *j, uint32_t i)
 	struct jfile *f = &j->files[i];
 	uint32_t s, last = j->n_files - 1;
 
-	for (s = 0; s < SHARDS_MAX; s++) {
+	for (s = 0; s < j->n_shards; s++) {
 		if (f->file_seq && f->last_index[s])
 			jindex_drop_below(&j->shards[s], f->last_index[s] + 1);
 		f->last_index[s] = 0;

@@ -64,6 +64,7 @@ static void add_batch(struct scan *sc, struct scanned_batch f)
 
 static void add_record(struct scan *sc, const struct journal_record *r, uint64_t off)
 {
+	journal_use_shard(sc->j, r->shard);
 	if (sc->n_recs == sc->cap_recs) {
 		sc->cap_recs = sc->cap_recs ? 2 * sc->cap_recs : 1024;
 		sc->recs = xrealloc(sc->recs, sc->cap_recs * sizeof *sc->recs);
@@ -106,7 +107,7 @@ static bool scan_records(struct scan *sc, const uint8_t *p, const struct jb_head
 static void scan_batches(struct scan *sc, uint32_t file, const uint8_t *p, uint64_t size,
 			 uint64_t file_seq)
 {
-	uint64_t off = JF_HEADER;
+	uint64_t off = jf_header_length(p);
 	bool gap = false;
 	uint64_t gap_at = 0;
 
@@ -158,7 +159,7 @@ static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 
 		if (id >= SHARDS_MAX)
 			continue;
-		s = &j->shards[id].s;
+		s = &journal_use_shard(j, id)->s;
 		s->present = true;
 		/* Files are read in name order, so keep the highest term. */
 		if (get_u64(q + 8) > s->term || (get_u64(q + 8) == s->term && get_u64(q + 16))) {
@@ -186,13 +187,13 @@ static int file_read(struct scan *sc, struct jfile *f, uint64_t *size)
 	if (rv)
 		return rv;
 	buf_clear(&sc->file);
-	buf_reserve(&sc->file, *size + JF_HEADER);
+	buf_reserve(&sc->file, *size + JF_HEADER_MAX);
 	rv = d->ops->pread(f->file, sc->file.data, *size, 0, &n_read, sc->e);
 	if (!rv && n_read != *size)
 		rv = err_set(sc->e, ERR_IO, "unexpected end of file");
 	/* Pad with zeros, so that the header of a truncated file can be parsed safely. */
-	if (!rv)
-		memset(sc->file.data + *size, 0, JF_HEADER);
+	if (!rv && *size < JF_HEADER_MAX)
+		memset(sc->file.data + *size, 0, JF_HEADER_MAX - *size);
 	return rv;
 }
 
@@ -266,7 +267,7 @@ static int compare_batches(const void *a, const void *b)
 static void mark_faulty(struct scan *sc, uint32_t shard, uint64_t last, const char *reason,
 			uint64_t batch)
 {
-	struct journal_shard *s = &sc->j->shards[shard].s;
+	struct journal_shard *s = &journal_use_shard(sc->j, shard)->s;
 
 	if (batch && batch < sc->removed_at_batch[shard])
 		return;
@@ -289,7 +290,7 @@ static void mark_all_faulty(struct scan *sc, const char *reason, uint64_t batch)
 {
 	uint32_t i;
 
-	for (i = 0; i < SHARDS_MAX; i++)
+	for (i = 0; i < sc->j->n_shards; i++)
 		mark_faulty(sc, i, 0, reason, batch);
 }
 
@@ -605,7 +606,7 @@ static void check_last_indexes(struct scan *sc)
 	struct journal *j = sc->j;
 	uint32_t i;
 
-	for (i = 0; i < SHARDS_MAX; i++) {
+	for (i = 0; i < j->n_shards; i++) {
 		struct journal_shard *s = &j->shards[i].s;
 
 		if (sc->expected_last[i] > s->last_index &&
@@ -663,9 +664,9 @@ static int load_expected_indexes(struct scan *sc)
 	if (best == UINT32_MAX)
 		return 0;
 	sc->newest_file_seq = j->files[best].file_seq;
-	p = xmalloc(JF_HEADER);
-	rv = j->disk->ops->pread(j->files[best].file, p, JF_HEADER, 0, &n_read, sc->e);
-	if (!rv && n_read == JF_HEADER && !jf_get_header(&h, p))
+	p = xmalloc(JF_HEADER_MAX);
+	rv = j->disk->ops->pread(j->files[best].file, p, JF_HEADER_MAX, 0, &n_read, sc->e);
+	if (!rv && n_read >= JF_HEADER && n_read >= jf_header_length(p) && !jf_get_header(&h, p))
 		for (i = 0; i < h.n_shards; i++) {
 			const uint8_t *q = p + JF_SHARDS_AT + i * JF_SHARD;
 

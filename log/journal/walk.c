@@ -56,7 +56,7 @@ static void walk_records(struct walk *w, struct journal_walk_event *ev, const ui
 static void walk_batches(struct walk *w, const char *name, const uint8_t *p, uint64_t size,
 			 uint64_t file_seq)
 {
-	uint64_t off = JF_HEADER, gap = 0;
+	uint64_t off = jf_header_length(p), gap = 0;
 
 	while (off + JB_HEADER <= size) {
 		struct journal_walk_event ev = { .file = name,
@@ -111,7 +111,7 @@ static void walk_file(struct walk *w, const char *name)
 	if (!w->rv && size > WALK_FILE_MAX)
 		w->rv = err_set(w->e, ERR_TOO_LARGE, "%s is too large to read (%" PRIu64 " bytes)",
 				path, size);
-	p = w->rv ? NULL : xcalloc(1, size + JF_HEADER);
+	p = w->rv ? NULL : xcalloc(1, size + JF_HEADER_MAX);
 	if (!w->rv)
 		w->rv = w->disk->ops->pread(f, p, size, 0, &n_read, w->e);
 	w->disk->ops->close(f);

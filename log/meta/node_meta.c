@@ -3,10 +3,10 @@
  *     0  8 magic QUIPUNM1       8  4 version         12  4 file size (512)
  *    16  8 node ID             24 16 cluster ID      40 16 disk ID
  *    56  4 flags (1: joined)   60  4 feature level   64  8 cluster epoch
- *    72  8 bootstrap nodes     80  4 shard count
+ *    72  8 bootstrap nodes     80  4 initial shards  84  4 added shards
  *   504  8 XXH3-64 of bytes 0..503
  *
- * Bytes 56 to 83 are zero in version 1. */
+ * Bytes 56 to 87 are zero in version 1. */
 #include "log/meta/node_meta.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -34,6 +34,7 @@ void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 		put_u64(out + 64, m->cluster_epoch);
 		put_u64(out + 72, m->bootstrap_nodes);
 		put_u32(out + 80, m->shards);
+		put_u32(out + 84, m->added_shards);
 	}
 	checked_header_finish(out, NODEMETA_SIZE);
 }
@@ -58,6 +59,7 @@ int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *
 	m->cluster_epoch = get_u64(p + 64);
 	m->bootstrap_nodes = get_u64(p + 72);
 	m->shards = get_u32(p + 80);
+	m->added_shards = get_u32(p + 84);
 	return 0;
 }
 

@@ -20,7 +20,8 @@ struct nodemeta {
 	uint32_t feature_level;	  /* The cluster-wide version that enables new formats. */
 	uint64_t cluster_epoch;	  /* Changes after a restore or an unsafe recovery. */
 	uint64_t bootstrap_nodes; /* Bitmap of the initial node IDs; 0 if `joined`. */
-	uint32_t shards;	  /* Number of shards in the cluster; 0 if unknown. */
+	uint32_t shards;	  /* Initial number of shards; 0 if unknown. */
+	uint32_t added_shards;	  /* Shards added since then, as far as this node knows. */
 };
 
 extern const struct mirrored_format nodemeta_format;

@@ -5,7 +5,10 @@
  *    48  4 phase               52  4 cluster epoch   56  8 dead nodes
  *    64  8 surviving nodes     72  8 marked nodes    80  8 time
  *    96 32 kept shards        128 32 discarded shards
- *   504  8 XXH3-64 of bytes 0..503 */
+ *   504  8 XXH3-64 of bytes 0..503
+ *
+ * Version 2 is written if a shard above 255 is affected. It has 1,536 bytes, and its bitmaps have
+ * 512 bytes each. */
 #include "log/meta/recovery_marker.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -16,7 +19,6 @@
 #include <string.h>
 
 #define KEPT_AT 96
-#define DISCARDED_AT 128
 
 static const struct checked_format format = { "QUIPURC1", "recovery marker file",
 					      RECOVERY_MARKER_VERSION };
@@ -30,9 +32,21 @@ unsigned shard_bitmap_count(const uint8_t *bits)
 	return n;
 }
 
-void recovery_marker_encode(const struct recovery_marker *r, uint8_t out[RECOVERY_MARKER_SIZE])
+static bool needs_wide_format(const struct recovery_marker *r)
 {
-	checked_header_init(&format, RECOVERY_MARKER_VERSION, out, RECOVERY_MARKER_SIZE);
+	for (unsigned i = SHARDS_BASE / 8; i < SHARD_BITMAP_BYTES; i++)
+		if (r->kept[i] | r->discarded[i])
+			return true;
+	return false;
+}
+
+size_t recovery_marker_encode(const struct recovery_marker *r, uint8_t *out)
+{
+	bool wide = needs_wide_format(r);
+	uint32_t size = wide ? RECOVERY_MARKER_SIZE_MAX : RECOVERY_MARKER_SIZE;
+	size_t bitmap = wide ? SHARD_BITMAP_BYTES : SHARDS_BASE / 8;
+
+	checked_header_init(&format, wide ? 2 : 1, out, size);
 	put_u64(out + 16, r->seq);
 	memcpy(out + 24, r->cluster_id, 16);
 	put_u64(out + 40, r->node_id);
@@ -42,15 +56,19 @@ void recovery_marker_encode(const struct recovery_marker *r, uint8_t out[RECOVER
 	put_u64(out + 64, r->survivors);
 	put_u64(out + 72, r->marked);
 	put_u64(out + 80, r->time_ms);
-	memcpy(out + KEPT_AT, r->kept, SHARD_BITMAP_BYTES);
-	memcpy(out + DISCARDED_AT, r->discarded, SHARD_BITMAP_BYTES);
-	checked_header_finish(out, RECOVERY_MARKER_SIZE);
+	memcpy(out + KEPT_AT, r->kept, bitmap);
+	memcpy(out + KEPT_AT + bitmap, r->discarded, bitmap);
+	checked_header_finish(out, size);
+	return size;
 }
 
 int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n, struct err *e)
 {
+	bool wide = n >= 12 && get_u32(p + 8) >= 2;
+	size_t bitmap = wide ? SHARD_BITMAP_BYTES : SHARDS_BASE / 8;
 	uint32_t phase, i;
-	int rv = checked_header_verify(&format, p, n, RECOVERY_MARKER_SIZE, e);
+	int rv = checked_header_verify(&format, p, n,
+				       wide ? RECOVERY_MARKER_SIZE_MAX : RECOVERY_MARKER_SIZE, e);
 
 	memset(r, 0, sizeof *r);
 	if (rv)
@@ -67,8 +85,8 @@ int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n
 	r->survivors = get_u64(p + 64);
 	r->marked = get_u64(p + 72);
 	r->time_ms = get_u64(p + 80);
-	memcpy(r->kept, p + KEPT_AT, SHARD_BITMAP_BYTES);
-	memcpy(r->discarded, p + DISCARDED_AT, SHARD_BITMAP_BYTES);
+	memcpy(r->kept, p + KEPT_AT, bitmap);
+	memcpy(r->discarded, p + KEPT_AT + bitmap, bitmap);
 	if (!r->seq || r->epoch < 2 || !r->dead || r->dead & r->survivors || r->marked & ~r->dead ||
 	    r->node_id < 1 || r->node_id > 63 || !(r->survivors >> r->node_id & 1))
 		return err_set(e, ERR_FORMAT, "invalid sequence number, cluster epoch or node set");
@@ -89,12 +107,12 @@ static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *
 }
 
 const struct mirrored_format recovery_marker_format = { { "recovered", "recovered.2" },
-							RECOVERY_MARKER_SIZE,
+							0,
 							validate_copy };
 
 int recovery_marker_save(struct disk *disk, struct recovery_marker *r, struct err *e)
 {
-	uint8_t bytes[RECOVERY_MARKER_SIZE];
+	uint8_t bytes[RECOVERY_MARKER_SIZE_MAX];
 
 	r->seq++;
 	recovery_marker_encode(r, bytes);
@@ -121,7 +139,8 @@ int recovery_marker_open(struct disk *disk, struct recovery_marker *r, struct er
 		r->phase = RECOVERY_NONE;
 		return 0;
 	}
-	AZ(recovery_marker_decode(&stored, mirrored_contents(&file), RECOVERY_MARKER_SIZE, e));
+	AZ(recovery_marker_decode(&stored, mirrored_contents(&file),
+				  get_u32(mirrored_contents(&file) + 12), e));
 	if (stored.node_id != r->node_id || memcmp(stored.cluster_id, r->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "the file `recovered` belongs to another cluster or node "

@@ -13,8 +13,9 @@
 
 #include <stdbool.h>
 
-#define RECOVERY_MARKER_SIZE 512u
-#define RECOVERY_MARKER_VERSION 1
+#define RECOVERY_MARKER_SIZE 512u /* Of version 1. */
+#define RECOVERY_MARKER_SIZE_MAX 1536u
+#define RECOVERY_MARKER_VERSION 2
 #define SHARD_BITMAP_BYTES (SHARDS_MAX / 8) /* Size of a shard bitmap. */
 
 enum recovery_phase {
@@ -52,7 +53,8 @@ unsigned shard_bitmap_count(const uint8_t *bits);
 
 extern const struct mirrored_format recovery_marker_format;
 
-void recovery_marker_encode(const struct recovery_marker *r, uint8_t out[RECOVERY_MARKER_SIZE]);
+/* Returns the number of bytes written, at most RECOVERY_MARKER_SIZE_MAX. */
+size_t recovery_marker_encode(const struct recovery_marker *r, uint8_t *out);
 
 /* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION for a newer format. */
 int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n, struct err *e);

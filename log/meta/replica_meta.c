@@ -3,51 +3,110 @@
  *      0  8 magic QUIPURP1       8  4 version         12  4 file size (4608)
  *     16  8 sequence number     24 16 cluster ID      40  8 node ID
  *     64 16 for each of 256 shards: state u8, 3 zeros, corrupt generation u32, replica ID u64
- *   4600  8 XXH3-64 of bytes 0..4599 */
+ *   4600  8 XXH3-64 of bytes 0..4599
+ *
+ * Version 3 has a multiple of 256 rows, directly followed by the checksum. Each row has 20 more
+ * bytes: the node IDs of the initial voters as u16, padded with zeros. */
 #include "log/meta/replica_meta.h"
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "log/checked_header.h"
 #include "log/mirrored_file.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define SHARDS_AT 64u
 #define ROW_SIZE 16u
-#define CHECKSUM_AT (REPLICAMETA_SIZE - 8)
+#define WIDE_ROW_SIZE 36u
 
-_Static_assert(SHARDS_AT + SHARDS_MAX * ROW_SIZE <= CHECKSUM_AT, "all shards must fit in the file");
-
-_Static_assert(REPLICAMETA_SIZE <= MIRRORED_SIZE_MAX,
+_Static_assert(REPLICAMETA_SIZE_MAX <= MIRRORED_SIZE_MAX,
 	       "the file must fit in a struct mirrored_file");
 
 static const struct checked_format format = { "QUIPURP1", "replicas.meta file",
 					      REPLICAMETA_VERSION };
 
-void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZE])
+unsigned replicameta_voters(const struct replicameta *m, uint32_t shard, uint64_t *out)
 {
-	uint32_t i;
+	unsigned n;
 
-	checked_header_init(&format, 1, out, REPLICAMETA_SIZE);
+	for (n = 0; n < SHARD_VOTERS_MAX && m->shard[shard].voters[n]; n++)
+		if (out)
+			out[n] = m->shard[shard].voters[n];
+	return n;
+}
+
+/* Returns the version that `m` needs, and its number of rows. */
+static uint32_t choose_version(const struct replicameta *m, uint32_t *rows)
+{
+	uint32_t version = 1;
+
+	*rows = SHARDS_BASE;
+	for (uint32_t i = 0; i < SHARDS_MAX; i++) {
+		if (!m->shard[i].state && !m->shard[i].corrupt_generation && !m->shard[i].voters[0])
+			continue;
+		/* Version 2 keeps an older server from opening the replica and letting it vote. */
+		if (m->shard[i].state == REPLICA_STATE_LOST && version < 2)
+			version = 2;
+		if (i >= SHARDS_BASE || m->shard[i].voters[0])
+			version = 3;
+		*rows = (i / SHARDS_BASE + 1) * SHARDS_BASE;
+	}
+	return version;
+}
+
+static uint32_t row_offset(uint32_t version, uint32_t shard)
+{
+	return SHARDS_AT + shard * (version < 3 ? ROW_SIZE : WIDE_ROW_SIZE);
+}
+
+static uint32_t file_size(uint32_t version, uint32_t rows)
+{
+	return version < 3 ? REPLICAMETA_SIZE : row_offset(version, rows) + 8;
+}
+
+size_t replicameta_encode(const struct replicameta *m, uint8_t *out)
+{
+	uint32_t rows, version = choose_version(m, &rows), size = file_size(version, rows);
+
+	checked_header_init(&format, version, out, size);
 	put_u64(out + 16, m->seq);
 	memcpy(out + 24, m->cluster_id, 16);
 	put_u64(out + 40, m->node_id);
-	for (i = 0; i < SHARDS_MAX; i++) {
-		out[SHARDS_AT + i * ROW_SIZE] = (uint8_t)m->shard[i].state;
-		/* Version 2 keeps an older server from opening the replica and letting it vote. */
-		if (m->shard[i].state == REPLICA_STATE_LOST)
-			put_u32(out + 8, 2);
-		put_u32(out + SHARDS_AT + i * ROW_SIZE + 4, m->shard[i].corrupt_generation);
-		put_u64(out + SHARDS_AT + i * ROW_SIZE + 8, m->shard[i].replica_id);
+	for (uint32_t i = 0; i < rows; i++) {
+		uint8_t *row = out + row_offset(version, i);
+
+		row[0] = (uint8_t)m->shard[i].state;
+		put_u32(row + 4, m->shard[i].corrupt_generation);
+		put_u64(row + 8, m->shard[i].replica_id);
+		for (unsigned k = replicameta_voters(m, i, NULL); k--;)
+			put_u16(row + ROW_SIZE + 2 * k, m->shard[i].voters[k]);
 	}
-	checked_header_finish(out, REPLICAMETA_SIZE);
+	checked_header_finish(out, size);
+	return size;
+}
+
+/* Returns false if a node ID is out of range or repeated. */
+static bool decode_voters(uint16_t voters[SHARD_VOTERS_MAX], const uint8_t *p)
+{
+	for (unsigned i = 0; i < SHARD_VOTERS_MAX && get_u16(p + 2 * i); i++) {
+		voters[i] = get_u16(p + 2 * i);
+		if (voters[i] > NODE_ID_MAX)
+			return false;
+		for (unsigned k = 0; k < i; k++)
+			if (voters[k] == voters[i])
+				return false;
+	}
+	return true;
 }
 
 int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e)
 {
-	uint32_t i;
-	int rv = checked_header_verify(&format, p, n, REPLICAMETA_SIZE, e);
+	uint32_t version = n > SHARDS_AT && n <= REPLICAMETA_SIZE_MAX ? get_u32(p + 8) : 1;
+	uint32_t rows = version < 3 ? SHARDS_BASE : (uint32_t)(n - SHARDS_AT) / WIDE_ROW_SIZE;
+	int rv = checked_header_verify(&format, p, n, file_size(version, rows), e);
 
 	memset(m, 0, sizeof *m);
 	if (rv)
@@ -57,12 +116,12 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct
 	m->node_id = get_u64(p + 40);
 	if (!m->seq)
 		return err_set(e, ERR_FORMAT, "invalid sequence number 0");
-	for (i = 0; i < SHARDS_MAX; i++) {
-		uint8_t state = p[SHARDS_AT + i * ROW_SIZE];
-		uint64_t replica_id = get_u64(p + SHARDS_AT + i * ROW_SIZE + 8);
+	for (uint32_t i = 0; i < rows; i++) {
+		const uint8_t *row = p + row_offset(version, i);
+		uint8_t state = row[0];
+		uint64_t replica_id = get_u64(row + 8);
 
-		if (state > REPLICA_STATE_LOST ||
-		    (state == REPLICA_STATE_LOST && get_u32(p + 8) < 2) ||
+		if (state > REPLICA_STATE_LOST || (state == REPLICA_STATE_LOST && version < 2) ||
 		    (state != REPLICA_STATE_LOST &&
 		     (state == REPLICA_PRESENT) != (replica_id != 0)))
 			return err_set(e, ERR_FORMAT,
@@ -70,35 +129,41 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct
 				       state, replica_id);
 		m->shard[i].state = (enum replica_state)state;
 		m->shard[i].replica_id = replica_id;
-		m->shard[i].corrupt_generation = get_u32(p + SHARDS_AT + i * ROW_SIZE + 4);
+		m->shard[i].corrupt_generation = get_u32(row + 4);
+		if (version >= 3 && !decode_voters(m->shard[i].voters, row + ROW_SIZE))
+			return err_set(e, ERR_FORMAT, "shard %u: invalid initial voters", i);
 	}
 	return 0;
 }
 
 static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
-	struct replicameta m;
-	int rv = replicameta_decode(&m, p, n, e);
+	struct replicameta *m = xmalloc(sizeof *m);
+	int rv = replicameta_decode(m, p, n, e);
 
-	*seq = m.seq;
+	*seq = m->seq;
+	free(m);
 	return rv;
 }
 
 const struct mirrored_format replicameta_format = { { "replicas.meta", "replicas.meta.2" },
-						    REPLICAMETA_SIZE,
+						    0,
 						    validate_copy };
 
 int replicameta_save(struct disk *disk, const struct replicameta *m, struct err *e)
 {
-	uint8_t bytes[REPLICAMETA_SIZE];
+	uint8_t *bytes = xmalloc(REPLICAMETA_SIZE_MAX);
+	int rv;
 
 	replicameta_encode(m, bytes);
-	return mirrored_write(&replicameta_format, disk, bytes, e);
+	rv = mirrored_write(&replicameta_format, disk, bytes, e);
+	free(bytes);
+	return rv;
 }
 
 int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e)
 {
-	struct replicameta stored;
+	const uint8_t *stored;
 	struct mirrored_file file;
 	int rv = mirrored_read(&file, &replicameta_format, disk, e);
 
@@ -115,12 +180,12 @@ int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e)
 		memset(m->shard, 0, sizeof m->shard);
 		return 0;
 	}
-	AZ(replicameta_decode(&stored, mirrored_contents(&file), REPLICAMETA_SIZE, e));
-	if (stored.node_id != m->node_id || memcmp(stored.cluster_id, m->cluster_id, 16))
+	stored = mirrored_contents(&file);
+	if (get_u64(stored + 40) != m->node_id || memcmp(stored + 24, m->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "replicas.meta belongs to another cluster or node (its node "
 			       "ID is %" PRIu64 ")",
-			       stored.node_id);
-	*m = stored;
+			       get_u64(stored + 40));
+	AZ(replicameta_decode(m, stored, get_u32(stored + 12), e));
 	return mirrored_repair(&file, e);
 }

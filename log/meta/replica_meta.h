@@ -8,11 +8,12 @@
 #include "log/disk.h"
 #include "log/journal/journal.h"
 
-#define REPLICAMETA_SIZE 4608u
-#define REPLICAMETA_VERSION 2 /* Version 1 is written unless a replica has lost state. */
+#define REPLICAMETA_SIZE 4608u /* Of versions 1 and 2. */
+#define REPLICAMETA_SIZE_MAX (72u + 36 * SHARDS_MAX)
+#define REPLICAMETA_VERSION 3 /* The lowest version that can hold the contents is written. */
 
 enum replica_state {
-	REPLICA_INITIAL = 0, /* As created with the cluster; no replica on a node that joined. */
+	REPLICA_INITIAL = 0, /* As created with the shard; a replica only on its initial voters. */
 	REPLICA_PRESENT = 1, /* Created at run time, with a replica ID. */
 	REPLICA_ABSENT = 2,  /* Removed; any remaining files must be deleted. */
 	/* Durable Raft state may be lost. The replica must not take part in Raft under this ID,
@@ -30,12 +31,18 @@ struct replicameta {
 		/* The generation of a shard directory that was found corrupt and must not be
 		 * used again, or 0. Older versions ignore this field. */
 		uint32_t corrupt_generation;
+		/* The initial voters of an added shard, if this node is one; padded with zeros. */
+		uint16_t voters[SHARD_VOTERS_MAX];
 	} shard[SHARDS_MAX];
 };
 
 extern const struct mirrored_format replicameta_format;
 
-void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZE]);
+/* Returns the number of `voters` of a shard, and copies them to `out` unless it is NULL. */
+unsigned replicameta_voters(const struct replicameta *m, uint32_t shard, uint64_t *out);
+
+/* Returns the number of bytes written, at most REPLICAMETA_SIZE_MAX. */
+size_t replicameta_encode(const struct replicameta *m, uint8_t *out);
 
 /* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION for a newer format. */
 int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e);

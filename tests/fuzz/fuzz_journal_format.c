@@ -11,12 +11,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void fuzz_file_header(const uint8_t *p, size_t n, bool fix_checksums)
 {
-	uint8_t *block = calloc(1, JF_HEADER);
+	uint8_t *block = calloc(1, JF_HEADER_MAX);
 	struct jf_header h;
 	int rv;
 
 	AN(block);
-	memcpy(block, p, n < JF_HEADER ? n : JF_HEADER);
+	memcpy(block, p, n < JF_HEADER_MAX ? n : JF_HEADER_MAX);
 	if (fix_checksums)
 		jf_put_checksum(block);
 	rv = jf_get_header(&h, block);

@@ -30,7 +30,7 @@ static void check_clock_file(const uint8_t *p, size_t n)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct recovery_marker r, decoded;
-	uint8_t out[RECOVERY_MARKER_SIZE], reencoded[RECOVERY_MARKER_SIZE], *b;
+	uint8_t out[RECOVERY_MARKER_SIZE_MAX], reencoded[RECOVERY_MARKER_SIZE_MAX], *b;
 	struct err e;
 	size_t n;
 	int rv;
@@ -40,16 +40,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	n = size - 1;
 	b = xmalloc(n ? n : 1); /* exact size, so that ASan detects an overread */
 	memcpy(b, data + 1, n);
-	if (data[0] & 1 && (n == RECOVERY_MARKER_SIZE || n == CLOCK_FILE_SIZE))
+	if (data[0] & 1 && n >= 8)
 		put_u64(b + n - 8, xxh3(b, n - 8));
 	check_clock_file(b, n);
 	rv = recovery_marker_decode(&r, b, n, &e);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (!rv) {
-		recovery_marker_encode(&r, out);
-		AZ(recovery_marker_decode(&decoded, out, sizeof out, &e));
+		n = recovery_marker_encode(&r, out);
+		AZ(recovery_marker_decode(&decoded, out, n, &e));
 		recovery_marker_encode(&decoded, reencoded);
-		AZ(memcmp(out, reencoded, sizeof out));
+		AZ(memcmp(out, reencoded, n));
 	}
 	free(b);
 	return 0;

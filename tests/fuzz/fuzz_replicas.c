@@ -14,7 +14,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct replicameta m, decoded;
-	uint8_t out[REPLICAMETA_SIZE], reencoded[REPLICAMETA_SIZE], *b;
+	uint8_t out[REPLICAMETA_SIZE_MAX], reencoded[REPLICAMETA_SIZE_MAX], *b;
 	struct err e;
 	size_t n;
 	int rv;
@@ -24,15 +24,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	n = size - 1;
 	b = xmalloc(n ? n : 1); /* exact size, so that ASan detects an overread */
 	memcpy(b, data + 1, n);
-	if (data[0] & 1 && n == REPLICAMETA_SIZE)
+	if (data[0] & 1 && n >= 8)
 		put_u64(b + n - 8, xxh3(b, n - 8));
 	rv = replicameta_decode(&m, b, n, &e);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (!rv) {
-		replicameta_encode(&m, out);
-		AZ(replicameta_decode(&decoded, out, sizeof out, &e));
+		n = replicameta_encode(&m, out);
+		AZ(replicameta_decode(&decoded, out, n, &e));
 		replicameta_encode(&decoded, reencoded);
-		AZ(memcmp(out, reencoded, sizeof out));
+		AZ(memcmp(out, reencoded, n));
 	}
 	free(b);
 	return 0;

@@ -73,7 +73,8 @@ static bool flip_mirrored_bit(struct sim_node *sn)
 	const char *path = k->names[random_below(sn, 2)];
 
 	return mirrored_files_intact(sn) &&
-	       disk_sim_flip(sn->disk_sim, path, 16 + random_below(sn, k->size - 16),
+	       disk_sim_flip(sn->disk_sim, path,
+			     16 + random_below(sn, (k->size ? k->size : REPLICAMETA_SIZE) - 16),
 			     (unsigned)random_below(sn, 8));
 }
 

@@ -52,7 +52,7 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 	uint8_t *p;
 	size_t n;
 	uint32_t i;
-	int rv = dump_read(d, path, 65536, &p, &n, e);
+	int rv = dump_read(d, path, REPLICAMETA_SIZE_MAX + 1, &p, &n, e);
 
 	if (rv) {
 		free(m);
@@ -68,7 +68,7 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 		for (i = 0; i < SHARDS_MAX; i++) {
 			if (m->shard[i].state == REPLICA_INITIAL && !m->shard[i].corrupt_generation)
 				continue;
-			out_begin(d, "replica", path, 64 + 16 * i);
+			out_begin(d, "replica", path, 64 + (get_u32(p + 8) < 3 ? 16 : 36) * i);
 			out_uint(d, "shard", i);
 			out_string(d, "state",
 				   m->shard[i].state == REPLICA_PRESENT	   ? "present" :
@@ -88,7 +88,7 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 
 static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
 {
-	char list[4 * SHARDS_MAX + 1] = "";
+	char list[5 * SHARDS_MAX + 1] = "";
 	size_t at = 0;
 	uint32_t i;
 

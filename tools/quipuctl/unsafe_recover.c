@@ -135,15 +135,18 @@ static int check_identity(struct recovery *r, struct survivor *node, struct err 
 		return err_set(
 			e, ERR_INVALID,
 			"the directory belongs to node %" PRIu64 ", which is listed in --dead", id);
-	if (!node->meta.shards || node->meta.shards > SHARDS_MAX)
+	if (!node->meta.shards ||
+	    (uint64_t)node->meta.shards + node->meta.added_shards > SHARDS_MAX)
 		return err_set(e, ERR_INVALID,
 			       "node.meta has no valid shard count; this version of quipud "
 			       "has never run on the directory");
-	if (r->shards && r->shards != node->meta.shards)
+	if (r->nodes[0].meta.shards != node->meta.shards)
 		return err_set(e, ERR_INVALID,
-			       "the directory has %u shards, but another directory has %u",
-			       node->meta.shards, r->shards);
-	r->shards = node->meta.shards;
+			       "the directory has %u initial shards, but another directory has %u",
+			       node->meta.shards, r->nodes[0].meta.shards);
+	/* A survivor may not have learned of the latest shards. */
+	if (r->shards < node->meta.shards + node->meta.added_shards)
+		r->shards = node->meta.shards + node->meta.added_shards;
 	r->alive |= 1ull << id;
 	return 0;
 }

@@ -161,6 +161,7 @@ static void bootstrap(unsigned n_nodes, struct reconcile_config cfg)
 {
 	unsigned id, i;
 
+	memset(&fx->r, 0, sizeof fx->r);
 	reconcile_init(&fx->r, SHARDS, &cfg, &ops, NULL);
 	for (id = 1; id <= n_nodes; id++) {
 		set_node((uint8_t)id, NODE_STATE_ACTIVE);

@@ -9,6 +9,7 @@
 #include "log/meta/node_meta.h"
 #include "log/meta/recovery_marker.h"
 #include "log/meta/replica_meta.h"
+#include "log/mirrored_file.h"
 #include "log/store/store.h"
 #include "tests/lib/disk_fixture.h"
 #include "tests/lib/kv_mem.h"
@@ -164,6 +165,37 @@ static void sample_recovery_marker(struct recovery_marker *r)
 	shard_bitmap_set(r->kept, 0);
 	shard_bitmap_set(r->kept, 255);
 	shard_bitmap_set(r->discarded, 9);
+}
+
+static void test_meta_files_grow_with_the_shard_count(void **state)
+{
+	static struct replicameta m, got;
+	struct recovery_marker r, got_marker;
+	struct disk_fixture fx;
+	struct err e;
+
+	(void)state;
+	disk_fixture_init(&fx);
+	sample_replicameta(&m);
+	sample_replicameta(&got);
+	m.shard[7].voters[0] = 4;
+	m.shard[7].voters[1] = 63;
+	assert_int_equal(replicameta_save(fx.disk, &m, &e), 0);
+	assert_golden_file(&fx, "grown/replicas.meta", "replicas.meta");
+	m.shard[SHARDS_MAX - 1].state = REPLICA_ABSENT;
+	assert_int_equal(replicameta_save(fx.disk, &m, &e), 0);
+	assert_true(disk_sim_flip(fx.ds, "replicas.meta", REPLICAMETA_SIZE_MAX - 20, 0));
+	assert_int_equal(replicameta_open(fx.disk, &got, &e), 0);
+	assert_memory_equal(&got, &m, sizeof m);
+	assert_true(mirrored_is_intact(&replicameta_format, fx.disk, true, &e));
+
+	sample_recovery_marker(&r);
+	sample_recovery_marker(&got_marker);
+	shard_bitmap_set(r.discarded, SHARDS_MAX - 1);
+	assert_int_equal(recovery_marker_save(fx.disk, &r, &e), 0);
+	assert_int_equal(recovery_marker_open(fx.disk, &got_marker, &e), 0);
+	assert_memory_equal(&got_marker, &r, sizeof r);
+	disk_fixture_free(&fx);
 }
 
 static void test_recovery_marker_format_and_repair(void **state)
@@ -531,6 +563,7 @@ int main(void)
 		cmocka_unit_test(test_nodemeta_survives_one_corrupt_copy),
 		cmocka_unit_test(test_replicameta_matches_golden_bytes),
 		cmocka_unit_test(test_replicameta_survives_one_corrupt_copy),
+		cmocka_unit_test(test_meta_files_grow_with_the_shard_count),
 		cmocka_unit_test(test_recovery_marker_format_and_repair),
 		cmocka_unit_test(test_clock_file_matches_golden_bytes),
 		cmocka_unit_test(test_nodemeta_is_upgraded_only_when_saved),

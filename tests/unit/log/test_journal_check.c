@@ -248,9 +248,33 @@ static void test_recycling_survives_power_failure(void **state)
 	assert_true(interrupted > 4 && interrupted < 56);
 }
 
+static void test_file_header_preserves_votes_of_all_shards(void **state)
+{
+	struct fixture *fx = xmalloc(sizeof *fx);
+	uint32_t s;
+
+	(void)state;
+	fixture_init_sized(fx, 1, 1u << 20, 2, 1u << 20);
+	for (s = 0; s < SHARDS_MAX; s++)
+		submit(fx, &(struct journal_req){
+				   .shard = s, .has_vote = true, .term = s + 1, .vote = 2 });
+	assert_true(fx->j->next_file_seq > 4); /* The files with the early votes were recycled. */
+	assert_int_equal(scrub(fx, 0, NULL).code, 0);
+	assert_int_equal(restart(fx).code, 0);
+	for (s = 0; s < SHARDS_MAX; s++) {
+		assert_false(journal_shard(fx->j, s)->faulty);
+		assert_int_equal(journal_shard(fx->j, s)->term, s + 1);
+	}
+	assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl", 8 * JF_HEADER, 0));
+	assert_int_equal(scrub(fx, 0, NULL).code, ERR_CORRUPT);
+	fixture_free(fx);
+	free(fx);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_file_header_preserves_votes_of_all_shards),
 		cmocka_unit_test(test_scrub_reads_every_durable_byte),
 		cmocka_unit_test(test_scrub_recycles_corrupt_file_before_restart),
 		cmocka_unit_test(test_recycling_survives_power_failure),
