@@ -161,7 +161,7 @@ static uint64_t compute_write_budget(const struct node *n)
 static void poll_disk(struct node *n)
 {
 	uint64_t free_bytes, min_free;
-	enum disk_pressure l;
+	enum disk_pressure l, previous = state_of(n)->usage.level;
 
 	state_of(n)->written = 0;
 	/* Ignore a failure: the next write reports any real disk error. */
@@ -191,8 +191,12 @@ static void poll_disk(struct node *n)
 	journal_set_disk_limits(node_journal(n), free_bytes > min_free ? free_bytes - min_free : 0,
 				l < PRESSURE_READONLY);
 	broadcast_level(n);
+	if (l != previous)
+		disk_monitor_update_shards(n);
 	/* The voters may have changed even if the local level has not. */
-	disk_monitor_update_shards(n);
+	FOREACH_ACTIVE_SHARD(i, n)
+		if (shard_is_healthy(node_shard(n, i)))
+			state_of(n)->shards[i] = median_voter_level(n, node_shard(n, i));
 }
 
 void disk_monitor_tick(struct node *n, uint64_t now_ms)

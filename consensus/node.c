@@ -110,6 +110,9 @@ void node_load_metadata(struct node *n)
 static void init_loop(struct node *n)
 {
 	n->loop.checkpoint_shard = UINT32_MAX;
+	list_init(&n->loop.ready);
+	list_init(&n->loop.blocked);
+	timer_wheel_init(&n->loop.raft_timers, NODE_TICK_MS, node_now_ms(n));
 	n->loop.records = xcalloc(FSM_RECORDS_MAX, sizeof *n->loop.records);
 	n->loop.results = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.results);
 	n->loop.outputs = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.outputs);

@@ -7,6 +7,9 @@
 #include "consensus/subsystem.h"
 #include "consensus/transport/message_type.h"
 
+/* Shards that a round-robin search for background work examines in one tick. */
+#define NODE_SHARDS_PER_TICK 64
+
 /* Handles of the built-in subsystems. Each type is private to the module that implements it. */
 struct node_modules {
 	struct shard_client *shard_client;

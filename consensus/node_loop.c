@@ -1,5 +1,9 @@
-/* The work of one event loop iteration: shards, subsystem handlers, timers and checkpoints. */
+/* The work of one event loop iteration: shards, subsystem handlers, timers and checkpoints.
+ *
+ * No step visits every shard. A shard is polled when an event has scheduled it, its Raft timer is
+ * in a timer wheel, and periodic work covers only the active shards (subsystem.h). */
 #include "consensus/node_loop.h"
+#include "base/minmax.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_impl.h"
 #include "consensus/rpc.h"
@@ -7,7 +11,8 @@
 
 #include <string.h>
 
-#define TICK_MS 20 /* timer granularity */
+#define ACTIVE_TICKS 3 /* lifetime of an activation */
+#define SWEEP_TICKS 50 /* interval at which an idle shard is activated */
 #define JOURNAL_RELEASE_MS 1000
 #define POLL_ROUNDS_MAX 16
 #define POLL_READ_MAX (512u << 10) /* read cost after which no further round starts */
@@ -30,24 +35,118 @@ void node_nonce(struct node *n, uint8_t out[16])
 	memset(n->loop.nonces + n->loop.nonces_left, 0, 16);
 }
 
+/* ---- Active shards ----------------------------------------------------------------------- */
+
+void node_activate_shard(struct node *n, uint32_t shard)
+{
+	n->loop.active[shard / 64] |= 1ull << shard % 64;
+	node_shard(n, shard)->activated_tick = n->loop.ticks;
+}
+
+uint32_t node_next_active_shard(const struct node *n, uint32_t from)
+{
+	for (; from < n->n_shards && !n->halted; from = (from | 63) + 1) {
+		uint64_t bits = n->loop.active[from / 64] >> from % 64;
+
+		if (bits)
+			return from + (uint32_t)__builtin_ctzll(bits);
+	}
+	return UINT32_MAX;
+}
+
+static bool is_busy(const struct shard *s)
+{
+	if (!shard_is_healthy(s))
+		return s->faulty;
+	return !list_empty(&s->raft_timer.link) || store_pending_deletes(s->store) ||
+	       store_meta(s->store)->applied_index > s->durable_index;
+}
+
+static void update_active_shards(struct node *n)
+{
+	n->loop.ticks++;
+	FOREACH_ACTIVE_SHARD(i, n) {
+		struct shard *s = node_shard(n, i);
+
+		if (n->loop.ticks - s->activated_tick <= ACTIVE_TICKS)
+			continue;
+		if (is_busy(s))
+			s->activated_tick = n->loop.ticks;
+		else
+			n->loop.active[i / 64] &= ~(1ull << i % 64);
+	}
+	for (uint32_t i = (uint32_t)(n->loop.ticks % SWEEP_TICKS); i < n->n_shards;
+	     i += SWEEP_TICKS)
+		shard_schedule(node_shard(n, i));
+}
+
+/* ---- Polling ----------------------------------------------------------------------------- */
+
+void shard_schedule(struct shard *s)
+{
+	if (s->scheduled)
+		return;
+	s->scheduled = true;
+	list_remove(&s->poll_link);
+	list_append(&s->node->loop.ready, &s->poll_link);
+	node_activate_shard(s->node, s->id);
+}
+
+/* Arranges the next poll of a shard that has just been polled. */
+static void reschedule(struct node *n, struct shard *s)
+{
+	uint64_t due_ms;
+
+	s->scheduled = false;
+	list_remove(&s->raft_timer.link);
+	if (!shard_is_healthy(s))
+		return;
+	due_ms = raft_group_deadline_ms(s->group);
+	if (due_ms != UINT64_MAX)
+		timer_wheel_arm(&n->loop.raft_timers, &s->raft_timer, due_ms);
+	/* An open batch may be waiting for journal space, which the events of other shards free. */
+	if (s->open_batch.n)
+		list_append(&n->loop.blocked, &s->poll_link);
+}
+
+/* Polls each scheduled shard once. A shard stays scheduled until it makes no progress. */
+static bool poll_ready_shards(struct node *n)
+{
+	struct list *last = n->loop.ready.prev, *l = NULL;
+	bool progress = false;
+
+	while (l != last && !n->halted && (l = list_pop(&n->loop.ready))) {
+		struct shard *s = container_of(l, struct shard, poll_link);
+		bool progressed = shard_poll(s);
+
+		reschedule(n, s);
+		if (progressed)
+			shard_schedule(s);
+		progress |= progressed;
+	}
+	return progress;
+}
+
 void node_poll(struct node *n)
 {
 	bool progress = true;
 	unsigned round;
-	uint32_t i;
+	struct list *l;
 
 	n->loop.applied_bytes = n->loop.read_cost = 0;
 	n->loop.iteration++;
+	while ((l = list_pop(&n->loop.blocked)))
+		shard_schedule(container_of(l, struct shard, poll_link));
 	for (round = 0; progress && round < POLL_ROUNDS_MAX && !n->halted &&
 			n->loop.applied_bytes < POLL_APPLY_MAX && n->loop.read_cost < POLL_READ_MAX;
 	     round++) {
-		progress = n->loop.poll_requested = false;
-		for (i = 0; i < n->n_shards && !n->halted; i++)
-			progress |= shard_poll(&n->loop.shards[i]);
+		n->loop.poll_requested = false;
+		progress = poll_ready_shards(n);
 		if (n->halted)
 			return;
 		FOREACH_HANDLER(h, n, poll)
 			progress |= h->ops->poll(h->arg);
+		progress |= !list_empty(&n->loop.ready);
 	}
 	if (n->halted)
 		return;
@@ -57,31 +156,17 @@ void node_poll(struct node *n)
 		n->env.net->ops->flush(n->env.net);
 }
 
-static bool has_pending_work(const struct node *n)
-{
-	uint32_t i;
-
-	if (n->loop.poll_requested || shard_client_has_callbacks(n->modules.shard_client))
-		return true;
-	for (i = 0; i < n->n_shards; i++)
-		if (shard_is_healthy(&n->loop.shards[i]) &&
-		    (!list_empty(&n->loop.shards[i].streams.ready) ||
-		     !list_empty(&n->loop.shards[i].queries) ||
-		     raft_group_wants_run(n->loop.shards[i].group)))
-			return true;
-	return false;
-}
+/* ---- Timers ------------------------------------------------------------------------------ */
 
 uint64_t node_deadline_us(const struct node *n)
 {
 	uint64_t ms = n->loop.next_tick_ms, journal_us;
-	uint32_t i;
 
-	if (has_pending_work(n))
+	if (n->loop.poll_requested || !list_empty(&n->loop.ready) ||
+	    shard_client_has_callbacks(n->modules.shard_client))
 		return 0;
-	for (i = 0; i < n->n_shards && !n->quiesced; i++)
-		if (n->loop.shards[i].deadline_ms < ms)
-			ms = n->loop.shards[i].deadline_ms;
+	if (!n->quiesced)
+		ms = min_u64(ms, timer_wheel_deadline_ms(&n->loop.raft_timers));
 	FOREACH_HANDLER(h, n, deadline_ms) {
 		uint64_t due_ms = h->ops->deadline_ms(h->arg);
 
@@ -90,7 +175,7 @@ uint64_t node_deadline_us(const struct node *n)
 	}
 	/* Rounding up aligns the timers of all shards, so their heartbeats share one write per
 	 * peer. */
-	ms = (ms + TICK_MS - 1) / TICK_MS * TICK_MS;
+	ms = (ms + NODE_TICK_MS - 1) / NODE_TICK_MS * NODE_TICK_MS;
 	if (node_is_worker(n))
 		return ms * 1000;
 	journal_us = journal_tick(n->loop.journal, clock_us(n->env.clock));
@@ -101,16 +186,12 @@ uint64_t node_deadline_us(const struct node *n)
  * Followers also retain such entries, because they may become the leader. */
 static void release_journal_entries(struct node *n, uint64_t now_ms)
 {
-	uint32_t i;
-
-	if (now_ms < n->loop.next_journal_release_ms)
-		return;
-	n->loop.next_journal_release_ms = now_ms + JOURNAL_RELEASE_MS;
-	for (i = 0; i < n->n_shards; i++) {
+	FOREACH_ACTIVE_SHARD(i, n) {
 		struct shard *s = &n->loop.shards[i];
 
-		if (!shard_is_healthy(s))
+		if (!shard_is_healthy(s) || now_ms < s->journal_release_ms)
 			continue;
+		s->journal_release_ms = now_ms + JOURNAL_RELEASE_MS;
 		shard_record_checkpoint(s);
 		raft_group_send_needed_index(s->group);
 		raft_group_announce(s->group);
@@ -120,11 +201,11 @@ static void release_journal_entries(struct node *n, uint64_t now_ms)
 
 static void start_due_checkpoint(struct node *n, uint64_t now_ms)
 {
-	uint32_t i, best = UINT32_MAX;
+	uint32_t best = UINT32_MAX;
 
 	if (n->loop.checkpoint_shard != UINT32_MAX)
 		return;
-	for (i = 0; i < n->n_shards; i++)
+	FOREACH_ACTIVE_SHARD(i, n)
 		if (shard_checkpoint_due(&n->loop.shards[i], now_ms) &&
 		    (best == UINT32_MAX ||
 		     n->loop.shards[i].bytes_since_ckpt > n->loop.shards[best].bytes_since_ckpt))
@@ -133,25 +214,35 @@ static void start_due_checkpoint(struct node *n, uint64_t now_ms)
 		shard_checkpoint_start(&n->loop.shards[best]);
 }
 
+static void run_raft_timers(struct node *n, uint64_t now_ms)
+{
+	struct list expired, *l;
+
+	list_init(&expired);
+	timer_wheel_advance(&n->loop.raft_timers, now_ms, &expired);
+	while ((l = list_pop(&expired))) {
+		struct shard *s = container_of(l, struct shard, raft_timer.link);
+
+		if (shard_is_healthy(s))
+			raft_group_timeout(s->group);
+		shard_schedule(s);
+	}
+}
+
 void node_tick(struct node *n)
 {
 	uint64_t now_ms = clock_ms(n->env.clock);
-	uint32_t i;
 
 	if (n->halted)
 		return;
-	for (i = 0; i < n->n_shards; i++) {
-		struct shard *s = &n->loop.shards[i];
-
-		if (s->deadline_ms <= now_ms && !n->quiesced) {
-			raft_group_timeout(s->group);
-			shard_refresh_deadline(s);
-		}
-	}
+	if (!n->quiesced)
+		run_raft_timers(n, now_ms);
 	if (n->loop.journal)
 		journal_tick(n->loop.journal, clock_us(n->env.clock));
 	if (now_ms >= n->loop.next_tick_ms) {
-		n->loop.next_tick_ms = now_ms + (n->draining ? TICK_MS : 5 * TICK_MS);
+		n->loop.next_tick_ms = now_ms + (n->draining ? NODE_TICK_MS : 5 * NODE_TICK_MS);
+		if (!node_is_worker(n))
+			update_active_shards(n);
 		FOREACH_HANDLER(h, n, tick)
 			h->ops->tick(h->arg, now_ms);
 		node_drain_tick(n, now_ms);

@@ -7,9 +7,17 @@
 
 #include "consensus/shard/shard.h"
 
+#define NODE_TICK_MS 20 /* timer granularity */
+
 struct node_loop {
 	struct journal *journal;
 	struct shard *shards; /* indexed by shard number */
+
+	struct list ready;   /* shards to poll; see shard_schedule() */
+	struct list blocked; /* shards whose open batch waits; polled once per iteration */
+	struct timer_wheel raft_timers;
+	uint64_t active[SHARDS_MAX / 64]; /* one bit per shard; see FOREACH_ACTIVE_SHARD */
+	uint64_t ticks;			  /* number of times that the tick() handlers have run */
 
 	/* Scratch space that the shards share. */
 	struct buf message;	    /* see node_message_begin() */
@@ -28,7 +36,7 @@ struct node_loop {
 	bool poll_requested;
 
 	/* Background work. Times are monotonic. */
-	uint64_t next_tick_ms, next_journal_release_ms;
+	uint64_t next_tick_ms;
 	uint32_t checkpoint_shard; /* UINT32_MAX while no checkpoint is running */
 	unsigned helper_jobs;	   /* see node_work_submit() */
 };

@@ -21,7 +21,6 @@ static void on_raft_message(void *arg, uint64_t peer, struct cursor *c)
 	if (raft_group_receive(s->group, peer, c->p, cursor_left(c), &e))
 		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " shard=%u reason=%s",
 			  peer, s->id, log_quote(e.msg));
-	shard_refresh_deadline(s);
 }
 
 static void on_draining(void *arg, uint64_t peer, struct cursor *c)
@@ -122,7 +121,6 @@ static void on_peer_up(void *arg, uint64_t peer)
 		if (!shard_is_healthy(s))
 			continue;
 		raft_group_peer_up(s->group, peer);
-		shard_refresh_deadline(s);
 	}
 	install_peer_up(n, peer);
 	FOREACH_HANDLER(h, n, peer_up)
@@ -155,7 +153,6 @@ static void on_peer_down(void *arg, uint64_t peer)
 		if (!shard_is_healthy(s))
 			continue;
 		raft_group_peer_down(s->group, peer);
-		shard_refresh_deadline(s);
 	}
 }
 

@@ -86,6 +86,21 @@ int node_message_send(struct node *n, uint64_t peer);
 /* Schedules another round of poll() handlers before the event loop blocks. */
 void node_request_poll(struct node *n);
 
+/* Iterates over the active shards in ascending order, until the node halts. Handlers use this
+ * instead of visiting every shard, so that idle shards cost nothing. A shard is active:
+ *   - while its Raft group has a timer, its replica is faulty or it needs a checkpoint;
+ *   - for at least two ticks after a request, a Raft event or node_activate_shard();
+ *   - about every five seconds, so that work which depends only on time is found. */
+#define FOREACH_ACTIVE_SHARD(shard, n) \
+	for (uint32_t shard = 0; (shard = node_next_active_shard(n, shard)) != UINT32_MAX; shard++)
+
+/* Returns the first active shard whose number is at least `from`, or UINT32_MAX. */
+uint32_t node_next_active_shard(const struct node *n, uint32_t from);
+
+/* Makes `shard` active. A subsystem calls this when work arrives for the shard, and in every tick
+ * until that work is finished. */
+void node_activate_shard(struct node *n, uint32_t shard);
+
 /* Return the node's copies of the arguments of node_open(). */
 const struct node_config *node_config(const struct node *n);
 const struct node_env *node_env(const struct node *n);

@@ -94,12 +94,11 @@ static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
 	unsigned moved = 0;
-	uint32_t i;
 
 	if (!node_env(n)->net || now_ms < state_of(n)->next_pass_ms || node_is_draining(n))
 		return;
 	state_of(n)->next_pass_ms = now_ms + PASS_INTERVAL_MS;
-	for (i = 0; i < node_shard_count(n) && moved < PASS_TRANSFERS_MAX; i++) {
+	FOREACH_ACTIVE_SHARD(i, n) {
 		struct shard *s = node_shard(n, i);
 		uint64_t to;
 
@@ -108,6 +107,9 @@ static void on_tick(void *arg, uint64_t now_ms)
 			continue;
 		to = choose_leader(n, s, now_ms);
 		if (!to)
+			continue;
+		node_activate_shard(n, i);
+		if (moved == PASS_TRANSFERS_MAX)
 			continue;
 		state_of(n)->shards[i].retry_ms = now_ms + TRANSFER_RETRY_MS;
 		moved += !raft_group_transfer(s->group, to);

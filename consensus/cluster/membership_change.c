@@ -170,7 +170,6 @@ static void execute_change(struct node *n, struct change *change)
 		return;
 	}
 	change->in_raft = true;
-	shard_refresh_deadline(s);
 }
 
 static bool is_valid_request(uint8_t op, uint64_t id)

@@ -84,13 +84,12 @@ static void update_ceiling(struct node *n)
 {
 	struct time_sync *s = state_of(n);
 	uint64_t ms = cluster_time_reference_ms(&s->time), minimum = 0;
-	uint32_t i;
 
 	/* Deriving a minimum from the date keeps the ceiling above the timestamps that clients
 	 * still hold after a restore from backup. */
 	if (s->time.confirmed || !s->peers)
 		minimum = (ms < CEILING_TIME_MAX_MS ? ms : CEILING_TIME_MAX_MS) * LAMPORT_PER_MS;
-	for (i = 0; i < node_shard_count(n); i++)
+	FOREACH_ACTIVE_SHARD(i, n)
 		if (shard_is_healthy(node_shard(n, i)) &&
 		    store_meta(node_shard(n, i)->store)->clock >= minimum)
 			minimum = store_meta(node_shard(n, i)->store)->clock + 1;

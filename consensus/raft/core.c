@@ -27,6 +27,7 @@ uint64_t group_now(struct raft_group *g)
 static void stop_serving(struct raft_group *g)
 {
 	g->stopped = true;
+	group_notify(g);
 	reads_fail(g, &g->reads_new, ERR_UNAVAILABLE);
 	reads_fail(g, &g->reads_probing, ERR_UNAVAILABLE);
 	reads_fail(g, &g->reads_ok, ERR_UNAVAILABLE);
@@ -175,6 +176,7 @@ int core_step(struct raft_group *g, struct raft_event *ev)
 	int rv;
 
 	ev->time = group_now(g);
+	group_notify(g);
 	rv = raft_step(&g->raft, ev, &u);
 	if (rv) {
 		if (ev->type != RAFT_SUBMIT && ev->type != RAFT_TRANSFER)

@@ -45,6 +45,7 @@ static void on_disk(struct journal_req *r)
 	struct raft_group *g = d->g;
 
 	list_remove(&d->link);
+	group_notify(g);
 	if (r->has_vote)
 		g->votes_pending--;
 	if (!g->discarded && d->count && d->first + d->count - 1 > g->durable)

@@ -113,6 +113,7 @@ static void shorten_election_timeout(struct raft_group *g)
 		return;
 	g->raft.follower_state.randomized_election_timeout = (unsigned)at;
 	g->early_election = true;
+	group_notify(g);
 }
 
 /* Restores the normal timeout after contact with a leader. libraft would keep the short one. */

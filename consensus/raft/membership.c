@@ -269,6 +269,7 @@ int raft_group_change(struct raft_group *g, struct raft_group_change *c, struct 
 		g->chg = NULL;
 	}
 	g->chg = c;
+	group_notify(g);
 	g->chg_term = raft_current_term(&g->raft);
 	g->chg_index = 0;
 	g->chg_applied = false;

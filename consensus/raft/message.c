@@ -722,6 +722,7 @@ int raft_group_receive(struct raft_group *g, uint64_t from, const uint8_t *p, si
 		return msg_reject(e, from, "unexpected Raft message");
 	if (g->stopped || g->frozen)
 		return 0;
+	group_notify(g);
 	switch (cursor_u8(&c)) {
 	case GM_APPEND:
 		return on_append(g, from, &c, e);

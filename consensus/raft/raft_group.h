@@ -77,6 +77,10 @@ struct raft_group_ops {
 	void (*state)(void *arg, enum raft_group_role role, uint64_t term, uint64_t leader);
 	/* Optional. Reports the new configuration immediately after apply() of a change. */
 	void (*conf)(void *arg, const struct raft_group_conf *c);
+	/* Optional. Reports an event that may change raft_group_wants_run() or
+	 * raft_group_deadline_ms(). Unlike the other callbacks, it can run from any function and
+	 * from the journal, and it must not call into the group. */
+	void (*event)(void *arg);
 };
 
 /* Loads the shard's term, vote and entries from the journal. A sole voter becomes leader

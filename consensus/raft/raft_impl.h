@@ -188,6 +188,11 @@ void expire_leader(struct raft_group *g);
 void group_fail(struct raft_group *g, const char *reason);
 /* Updates and returns g->now_ms. */
 uint64_t group_now(struct raft_group *g);
+static inline void group_notify(struct raft_group *g)
+{
+	if (g->ops->event)
+		g->ops->event(g->arg);
+}
 static inline bool group_is_leader(const struct raft_group *g)
 {
 	return !g->stopped && g->raft.state == RAFT_LEADER;

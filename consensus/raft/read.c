@@ -53,6 +53,7 @@ void raft_group_read_index(struct raft_group *g, struct raft_group_read *r)
 	else if (!group_is_leader(g))
 		r->priv[0] = (uint64_t)(int64_t)ERR_NOT_LEADER;
 	reads_push(r->priv[0] ? &g->reads_failed : &g->reads_new, r);
+	group_notify(g);
 }
 
 bool raft_group_leader_ready(const struct raft_group *g)
@@ -174,6 +175,7 @@ int raft_group_transfer(struct raft_group *g, uint64_t to)
 	if (to == g->cfg.self || !conf_has_voter(&g->raft.configuration, to))
 		return ERR_NOT_FOUND;
 	g->xfer_to = to;
+	group_notify(g);
 	g->xfer_sent = false;
 	g->xfer_deadline_ms = group_now(g) + g->cfg.election_ms;
 	transfer_poll(g);

@@ -56,11 +56,13 @@ bool raft_group_wants_snapshot(const struct raft_group *g, uint64_t index, uint6
 void raft_group_freeze(struct raft_group *g, bool on)
 {
 	g->frozen = on;
+	group_notify(g);
 }
 
 void raft_group_discard(struct raft_group *g)
 {
 	g->frozen = g->discarded = true;
+	group_notify(g);
 }
 
 bool raft_group_is_idle(const struct raft_group *g)

@@ -305,6 +305,7 @@ static int start_check(struct shard *s, const struct requester *requester, uint6
 		return ERR_BUSY;
 	if (fresh) {
 		r = shard_state(s)->run = xcalloc(1, sizeof *r);
+		node_activate_shard(s->node, s->id);
 		r->started_ms = now_ms;
 	}
 	if (requester)
@@ -336,6 +337,7 @@ static void advance_check(struct shard *s, uint64_t now_ms)
 		finish_run(s, ERR_NOT_LEADER, NULL);
 		return;
 	}
+	node_activate_shard(s->node, s->id);
 	if (!r->retry && !all_responded(s->node, r) &&
 	    now_ms - r->started_ms < CONSISTENCY_TIMEOUT_MS)
 		return;
@@ -520,7 +522,6 @@ static void start_periodic_check(struct shard *s, uint64_t now_ms)
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	uint32_t i;
 
 	LIST_FOREACH(it, &state_of(n)->verifies) {
 		struct verify_request *v = container_of(it, struct verify_request, link);
@@ -531,7 +532,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 		v->status = ERR_TIMEOUT;
 		node_request_poll(n);
 	}
-	for (i = 0; i < node_shard_count(n); i++) {
+	FOREACH_ACTIVE_SHARD(i, n) {
 		struct shard *s = node_shard(n, i);
 
 		if (shard_state(s)->run)

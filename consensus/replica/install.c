@@ -216,12 +216,10 @@ static void quiesce_replica(struct install *in)
 	if (node_is_stopping(n) ||
 	    !raft_group_wants_snapshot(s->group, in->manifest.index, in->manifest.term)) {
 		raft_group_freeze(s->group, false);
-		shard_refresh_deadline(s);
 		install_end(in);
 		return;
 	}
 	raft_group_freeze(s->group, true);
-	shard_refresh_deadline(s);
 	if (store_checkpoint_running(s->store) || snapshot_sender_busy(s))
 		return;
 	snapshot_sender_discard(s); /* The export refers to the old directory. */
@@ -383,6 +381,7 @@ static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 	in->manifest = m;
 	in->generation = (js->generation ? js->generation : 1) + 1;
 	in->started_ms = in->progress_ms = now_ms;
+	node_activate_shard(s->node, s->id);
 	log_event(LOG_INFO, in->repair ? "repair_started" : "install_started",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " segments=%u"
 		  " id=%016" PRIx64,
@@ -426,15 +425,16 @@ static void tick_faulty_replica(struct shard *s, uint64_t now_ms)
 static void on_timer(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	uint32_t i;
 
 	if (now_ms < installer_of(n)->due_ms)
 		return;
 	installer_of(n)->due_ms = now_ms + TICK_MS;
-	for (i = 0; i < node_shard_count(n) && !node_is_halted(n); i++) {
+	FOREACH_ACTIVE_SHARD(i, n) {
 		struct shard *s = node_shard(n, i);
 		bool swapping;
 
+		if (install_slot(s)->active || snapshot_sender_has_export(s))
+			node_activate_shard(n, i);
 		if (s->absent) {
 			if (install_slot(s)->active && install_slot(s)->active->state < RECORD)
 				install_end(install_slot(s)->active);

@@ -317,6 +317,7 @@ static void on_repair_request(void *arg, uint64_t peer, struct cursor *c)
 	if (!shard_state(s)->requesters || min_index > shard_state(s)->min_index)
 		shard_state(s)->min_index = min_index;
 	shard_state(s)->requesters |= 1ull << peer;
+	node_activate_shard(s->node, s->id);
 	shard_state(s)->requested_ms = node_now_ms(n);
 }
 

@@ -171,7 +171,6 @@ static void quiesce_replica(struct shard *s)
 {
 	if (s->group) {
 		raft_group_freeze(s->group, true);
-		shard_refresh_deadline(s);
 	}
 	if (!install_abort_transfers(s) || s->recording_ckpt ||
 	    (s->store && store_checkpoint_running(s->store)))
@@ -283,6 +282,7 @@ static void start_creation(struct node *n, struct shard *s)
 	while (!replica_id)
 		replica_id = rand_u64(node_env(n)->rand);
 	shard_state(s)->creating = true;
+	node_activate_shard(s->node, s->id);
 	set_replica_state(s, REPLICA_PRESENT, replica_id);
 	node_request_tick(n);
 }
@@ -412,9 +412,8 @@ void replica_request_creation(struct node *n, uint32_t shard, uint64_t peer)
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	uint32_t i;
 
-	for (i = 0; i < node_shard_count(n) && !node_is_halted(n); i++) {
+	FOREACH_ACTIVE_SHARD(i, n) {
 		struct shard *s = node_shard(n, i);
 
 		if (!shard_state(s)->phase && shard_is_healthy(s) && !node_is_stopping(n) &&
@@ -426,6 +425,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 			advance_retirement(s);
 		if (shard_state(s)->creating && !node_is_stopping(n))
 			finish_creation(s);
+		if (shard_state(s)->phase || shard_state(s)->creating)
+			node_activate_shard(n, i);
 	}
 	if (!node_is_halted(n) && !node_is_stopping(n))
 		save_if_changed(n, now_ms);
@@ -475,6 +476,7 @@ int replica_manager_load(struct node *n, struct err *e)
 		s->absent = state == REPLICA_ABSENT || replica_never_existed(s);
 		shard_state(s)->state_lost = state == REPLICA_STATE_LOST;
 		s->replica_id = r->meta.shard[i].replica_id;
+		node_activate_shard(n, i); /* to resume an interrupted retirement */
 		/* Discard the log again if its discard record is missing or may be corrupt. */
 		if (s->absent && (has_log || js->faulty))
 			shard_state(s)->phase = RETIRE_SAVING;

@@ -239,7 +239,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 
 	if (file_scrubber_tick(n, now_ms, bytes_per_tick(n), !p))
 		return;
-	for (k = 0; k < node_shard_count(n) && !p; k++) {
+	for (k = 0; k < node_shard_count(n) && k < NODE_SHARDS_PER_TICK && !p; k++) {
 		struct shard *s = node_shard(n, state_of(n)->next_shard++ % node_shard_count(n));
 
 		if (!pass_is_due(s, now_ms))

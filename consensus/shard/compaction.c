@@ -106,8 +106,8 @@ static void start_next_task(struct node *n, uint64_t now_ms)
 	if (now_ms < rn->compaction_retry_ms || node_is_stopping(n) ||
 	    disk_monitor_level(n) >= PRESSURE_READONLY)
 		return;
-	for (i = 0; i < node_shard_count(n) && !rn->compaction; i++) {
-		struct shard *s = node_shard(n, i);
+	for (i = 0; i < node_shard_count(n) && i < NODE_SHARDS_PER_TICK && !rn->compaction; i++) {
+		struct shard *s = node_shard(n, rn->next_compaction_shard++ % node_shard_count(n));
 		struct compaction_task *task;
 		struct compaction *job;
 

@@ -657,7 +657,7 @@ static void scan_next_shard(struct node *n, uint64_t now_ms)
 	    feature_level(n) < FEATURE_RETENTION || node_is_stopping(n) ||
 	    disk_monitor_level(n) >= PRESSURE_READONLY)
 		return;
-	for (k = 0; k < node_shard_count(n); k++) {
+	for (k = 0; k < node_shard_count(n) && k < NODE_SHARDS_PER_TICK; k++) {
 		struct shard *s = node_shard(n, rn->next_shard % node_shard_count(n));
 
 		rn->next_shard++;

@@ -27,7 +27,7 @@ struct retention {
 	struct retention_config cfg;
 	struct retention_scan *scan; /* NULL if no scan is running */
 	struct compaction_task *compaction;
-	uint32_t next_shard; /* round-robin position */
+	uint32_t next_shard, next_compaction_shard; /* round-robin positions */
 	uint64_t due_ms;
 	uint64_t tokens, tokens_ms; /* I/O budget in bytes, and its last refill */
 	uint64_t compaction_retry_ms;

@@ -148,6 +148,7 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 		b->waiters = xrealloc(b->waiters, b->cap * sizeof *b->waiters);
 	}
 	b->waiters[b->n++] = *w;
+	shard_schedule(s);
 	b->records += cost.records;
 	b->extra_bytes += cost.extra_bytes;
 	node_nonce(s->node, buf_extend(&b->bytes, 16));
@@ -188,7 +189,7 @@ static void mark_faulty(struct shard *s, enum shard_fault fault, const struct er
 	s->fault = fault;
 	s->fault_ms = node_now_ms(s->node);
 	metric_add_label(M_CORRUPTIONS_DETECTED, kind, 1);
-	s->deadline_ms = UINT64_MAX;
+	shard_schedule(s);
 	snprintf(s->fault_reason, sizeof s->fault_reason, "%.*s", (int)sizeof s->fault_reason - 1,
 		 cause->msg);
 	log_event(LOG_ERROR, "shard_faulty", "shard=%u kind=%s reason=%s", s->id, kind,
@@ -328,7 +329,16 @@ static void on_state(void *arg, enum raft_group_role role, uint64_t term, uint64
 	}
 }
 
-static const struct raft_group_ops shard_group_ops = { on_apply, on_state, NULL };
+static void on_event(void *arg)
+{
+	shard_schedule(arg);
+}
+
+static const struct raft_group_ops shard_group_ops = {
+	.apply = on_apply,
+	.state = on_state,
+	.event = on_event,
+};
 
 /* ---- Queries ----------------------------------------------------------------------------- */
 
@@ -436,11 +446,6 @@ void shard_cancel_call(struct shard *s, struct shard_call *c)
 	}
 }
 
-void shard_refresh_deadline(struct shard *s)
-{
-	s->deadline_ms = shard_is_healthy(s) ? raft_group_deadline_ms(s->group) : UINT64_MAX;
-}
-
 bool shard_poll(struct shard *s)
 {
 	bool progressed = false;
@@ -464,8 +469,6 @@ bool shard_poll(struct shard *s)
 
 		store_check(s->store, &err);
 		shard_fail(s, FAULT_STATE, &err);
-	} else if (progressed) {
-		shard_refresh_deadline(s);
 	}
 	return progressed;
 }
@@ -557,7 +560,7 @@ static int open_replica(struct shard *s, struct err *e)
 		return err_wrap(e, "shard %u", id);
 	}
 	install_cleanup(s, sc.generation);
-	shard_refresh_deadline(s);
+	shard_schedule(s);
 	return 0;
 }
 
@@ -566,11 +569,9 @@ int shard_open(struct shard *s, struct err *e)
 	list_init(&s->reads);
 	list_init(&s->queries);
 	shard_streams_init(s);
-	if (s->absent) {
-		s->deadline_ms = UINT64_MAX;
-		return 0;
-	}
-	return open_replica(s, e);
+	list_init(&s->poll_link);
+	list_init(&s->raft_timer.link);
+	return s->absent ? 0 : open_replica(s, e);
 }
 
 bool shard_has_peers(const struct shard *s)
@@ -624,7 +625,7 @@ void shard_retire_replica(struct shard *s)
 	s->replica_id = 0;
 	s->stop_index = s->durable_index = s->durable_term = 0;
 	install_reset(s);
-	shard_refresh_deadline(s);
+	shard_schedule(s);
 }
 
 void shard_create_replica(struct shard *s)

@@ -11,6 +11,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "base/timer_wheel.h"
 #include "consensus/shard/fsm.h"
 #include "consensus/node.h"
 #include "consensus/shard/shard_trace.h"
@@ -87,7 +88,12 @@ struct shard {
 	struct list reads;   /* all open read_waits */
 	struct list queries; /* those that Raft has confirmed, waiting to be executed */
 
-	uint64_t deadline_ms;		      /* cached deadline of the Raft group */
+	struct list poll_link; /* in node_loop.ready or node_loop.blocked */
+	bool scheduled;	       /* it is in node_loop.ready, or being polled */
+	struct wheel_timer raft_timer;
+	uint64_t activated_tick;     /* node_loop.ticks at the last node_activate_shard() */
+	uint64_t journal_release_ms; /* when to update journal_hold() next */
+
 	uint64_t durable_index, durable_term; /* of the last checkpoint */
 	uint64_t bytes_since_ckpt;	      /* size of the entries applied since then */
 	uint64_t ckpt_ms;		      /* monotonic time of the last checkpoint */
@@ -153,8 +159,9 @@ bool shard_poll(struct shard *s);
 /* Detaches `c` from the command or query for which it waits in this shard, if any. */
 void shard_cancel_call(struct shard *s, struct shard_call *c);
 
-/* Updates deadline_ms. Call it after any operation on the Raft group. */
-void shard_refresh_deadline(struct shard *s);
+/* Arranges for shard_poll() to run, and for the Raft timer to be updated, before the event loop
+ * blocks. Operations on the Raft group do this automatically. */
+void shard_schedule(struct shard *s);
 
 /* Returns true if the shard needs a checkpoint. now_ms is monotonic. */
 bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms);

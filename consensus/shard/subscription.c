@@ -69,8 +69,10 @@ bool subscription_peer_congested(struct node *n, uint64_t peer)
 
 static void stream_wake(struct stream *st)
 {
-	if (st->admitted && !st->closed && list_empty(&st->link))
-		list_append(&st->shard->streams.ready, &st->link);
+	if (!st->admitted || st->closed || !list_empty(&st->link))
+		return;
+	list_append(&st->shard->streams.ready, &st->link);
+	shard_schedule(st->shard);
 }
 
 /* Returns false, after freeing the stream, if it was closed while it was pinned. */

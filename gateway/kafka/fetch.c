@@ -521,11 +521,12 @@ static void wake_watchers(struct kafka_fetcher *fetcher, uint32_t shard, bool le
 static bool poll_shards(void *arg)
 {
 	struct kafka_fetcher *fetcher = arg;
-	uint32_t n = fetcher->n_fetches ? node_shard_count(fetcher->env->node) : 0;
 	bool progress = false;
 	struct list *it;
 
-	for (uint32_t i = 0; i < n; i++) {
+	if (!fetcher->n_fetches)
+		return false;
+	FOREACH_ACTIVE_SHARD(i, fetcher->env->node) {
 		struct shard_state *shard = &fetcher->shards[i];
 
 		if (list_empty(&shard->watchers) || shard->end == local_end(fetcher, i))

@@ -25,6 +25,7 @@
 #include <string.h>
 
 #define METRICS_INTERVAL_MS 1000
+#define METRICS_SHARDS 128     /* the interval is extended for each multiple of this many shards */
 #define CONFLICT_DELAY_MS 1000 /* wait while another job works on the same object */
 #define OUTAGE_FAILURES 5      /* consecutive failures that count as an outage */
 #define OUTAGE_BACKOFF_MS 1000 /* first delay between probes during an outage */
@@ -527,7 +528,9 @@ static bool dispatch_jobs(struct consumer *consumer)
 	struct origin *o = to_origin(consumer);
 
 	if (!consumer_must_wait(consumer, o->metrics_due_ms)) {
-		o->metrics_due_ms = clock_ms(consumer->clock) + METRICS_INTERVAL_MS;
+		o->metrics_due_ms = clock_ms(consumer->clock) +
+				    METRICS_INTERVAL_MS * (1 + shard_client_shard_count(o->client) /
+								       METRICS_SHARDS);
 		count_backlog(o);
 		metric_set(M_MEDIA_ORIGIN_STUCK, o->info.stuck);
 	}

@@ -86,6 +86,14 @@ struct audit_signer {
 
 /* ---- Keys and signer sets ---------------------------------------------------------------- */
 
+/* A new key can change the signer set of any shard, including an idle one. */
+static void activate_led_shards(struct audit_signer *s)
+{
+	for (uint32_t shard = 0; shard < node_shard_count(s->node); shard++)
+		if (s->shards[shard].leadership)
+			node_activate_shard(s->node, shard);
+}
+
 static void send_keys(struct audit_signer *s, uint64_t peer)
 {
 	struct buf *b = node_message_begin(s->node, MSG_SIGNER_KEYS);
@@ -106,6 +114,7 @@ static void on_keys(void *arg, uint64_t peer, struct cursor *in)
 		return;
 	memcpy(&s->keys[peer], keys, sizeof(struct node_keys));
 	s->known |= NODE_BIT(peer);
+	activate_led_shards(s);
 	if (reply)
 		send_keys(s, peer);
 }
@@ -599,7 +608,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	/* A peer drops messages until it knows this node's epoch, so ask until it replies. */
 	for (uint64_t left = s->connected & ~(s->known & s->informed); left; left &= left - 1)
 		send_keys(s, (uint64_t)__builtin_ctzll(left));
-	for (uint32_t shard = 0; shard < node_shard_count(s->node); shard++) {
+	FOREACH_ACTIVE_SHARD(shard, s->node) {
 		struct leadership *l = s->shards[shard].leadership;
 		struct fsm *m;
 
@@ -611,6 +620,9 @@ static void on_tick(void *arg, uint64_t now_ms)
 		m = node_local_fsm(s->node, shard);
 		if (m && l->loaded)
 			unsigned_records += store_meta(m->store)->next_offset - l->signed_size;
+		if (m && (!l->loaded || l->round || l->set_stale_ms || l->lacks_log_signature ||
+			  store_meta(m->store)->next_offset > l->signed_size))
+			node_activate_shard(s->node, shard);
 	}
 	metric_set(M_AUDIT_UNSIGNED_RECORDS, unsigned_records);
 }
@@ -709,6 +721,7 @@ void audit_signer_configure(struct audit_signer *s, const struct audit_signer_co
 	memcpy(own->previous, cfg->previous_key.public, SIGN_PUBLIC_LEN);
 	s->known |= NODE_BIT(node_id(s->node));
 	s->informed = 0;
+	activate_led_shards(s);
 }
 
 bool audit_signer_needs_previous_key(const struct audit_signer *s)

@@ -187,7 +187,7 @@ static void on_state(void *arg, enum raft_group_role role, uint64_t term, uint64
 		check_leader(n->cluster, n);
 }
 
-const struct raft_group_ops raft_cluster_ops = { on_apply, on_state, NULL };
+const struct raft_group_ops raft_cluster_ops = { .apply = on_apply, .state = on_state };
 
 /* ---- Checks at the end of a run ---- */
 
