@@ -12,7 +12,7 @@
 #include "services/command.h"
 
 /* The tables of a shard's store. */
-enum shard_table {
+enum service_table {
 #define X(NAME, number, name, moves, purpose) T_##NAME = number,
 #include "services/table.tbl"
 #undef X
