@@ -12,7 +12,7 @@ static void fill_kernel(struct rand *r, void *p, size_t n)
 
 	(void)r;
 	while (n) {
-		ssize_t got = getrandom(q, n > 256 ? 256 : n, 0);
+		ssize_t got = getrandom(q, n, 0);
 
 		if (got < 0 && errno == EINTR)
 			continue;

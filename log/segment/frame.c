@@ -330,6 +330,39 @@ int frame_next(struct frame_iter *it, struct record *r)
 	return 1;
 }
 
+/* Returns true if a sample of the data has about as many distinct bytes as random data, which has
+ * 30 in 32 on average. Text has about 17. */
+static bool looks_random(const uint8_t *p, size_t len)
+{
+	enum { SAMPLE = 32, DISTINCT_MIN = 26 };
+	bool seen[256] = { false };
+	unsigned distinct = 0;
+
+	for (size_t i = 0; len >= SAMPLE && i < SAMPLE; i++) {
+		uint8_t byte = p[(len - SAMPLE) / 2 + i];
+
+		distinct += !seen[byte];
+		seen[byte] = true;
+	}
+	return distinct >= DISTINCT_MIN;
+}
+
+/* Returns false if the body is mostly ciphertext. The copies of a group message do compress. */
+static bool may_compress(const struct record *recs, unsigned n, size_t raw_len)
+{
+	size_t random_bytes = 0;
+
+	for (unsigned i = 0; i < n; i++) {
+		const struct record *r = &recs[i];
+
+		if ((!i || memcmp(r->mid, r[-1].mid, sizeof r->mid)) &&
+		    !(r->flags & RECORD_REDACTED) && looks_random(r->payload, r->payload_len))
+			random_bytes += r->payload_len + r->headers_len + sizeof r->nonce +
+					sizeof r->mid;
+	}
+	return raw_len >= 128 && random_bytes < raw_len / 4 * 3;
+}
+
 /* The frame header, as offset, size and field:
  *
  *     0  4 magic QFR1           4  4 low 32 bits of XXH3-64 of bytes 8..151
@@ -361,9 +394,8 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 	f->lamport_first = recs[0].lamport;
 	f->lamport_last = recs[n - 1].lamport;
 	f->time_ms = recs[0].time_ms;
-	/* Use compression only if it saves at least an eighth, which it does not for
-	 * ciphertext. */
-	if (raw->len >= 128) {
+	/* Use compression only if it saves at least an eighth. */
+	if (may_compress(recs, n, raw->len)) {
 		int max = (int)(raw->len - raw->len / 8);
 
 		packed = LZ4_compress_default((const char *)raw->data,
