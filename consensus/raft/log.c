@@ -5,9 +5,12 @@
 #include "base/assert.h"
 #include "base/logf.h"
 #include "base/metric.h"
+#include "base/minmax.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
+
+#define CACHE_UNNEEDED_MAX (8u << 10) /* bytes of entries that no replica is waiting for */
 
 void raft_cache_init(struct raft_cache *c, size_t max_bytes, uint64_t next)
 {
@@ -66,15 +69,20 @@ void raft_cache_truncate(struct raft_cache *c, uint64_t from)
 	}
 }
 
-void raft_cache_evict(struct raft_cache *c, uint64_t upto)
+static void cache_shrink(struct raft_cache *c, uint64_t upto, size_t max_bytes)
 {
-	while (c->bytes > c->max_bytes && c->first <= c->last && c->first <= upto) {
+	while (c->bytes > max_bytes && c->first <= c->last && c->first <= upto) {
 		struct entry *e = c->ring[c->first & (c->cap - 1)];
 
 		c->bytes -= e->rec_len;
 		entry_unref(e);
 		c->first++;
 	}
+}
+
+void raft_cache_evict(struct raft_cache *c, uint64_t upto)
+{
+	cache_shrink(c, upto, c->max_bytes);
 }
 
 struct entry *raft_cache_get(const struct raft_cache *c, uint64_t index)
@@ -120,4 +128,8 @@ void log_evict(struct raft_group *g)
 	uint64_t upto = g->applied < g->durable ? g->applied : g->durable;
 
 	raft_cache_evict(&g->cache, upto);
+	/* Only a leader with a lagging follower is likely to read the entries again. */
+	if (group_is_leader(g))
+		upto = min_u64(upto, raft_group_needed_index(g));
+	cache_shrink(&g->cache, upto, CACHE_UNNEEDED_MAX);
 }
