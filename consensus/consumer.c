@@ -23,6 +23,7 @@ struct consumer_shard {
 	struct consumer_task *task; /* NULL while there is no work */
 	uint32_t events;	    /* raised since the last poll */
 	uint64_t read_end;	    /* offset at which the backlog ends */
+	struct cold_read cold;	    /* valid while there is a task */
 
 	enum { COMMIT_NONE, COMMIT_PROPOSED, COMMIT_BACKOFF } commit;
 	struct buf command;
@@ -123,8 +124,14 @@ bool consumer_is_draining(const struct consumer *c)
 	return node_is_draining(c->node);
 }
 
+static void resume_reading(struct cold_read *r)
+{
+	consumer_wake(container_of(r, struct consumer_shard, cold)->task->consumer);
+}
+
 static void start_task(struct consumer *c, struct consumer_shard *cs, uint64_t committed)
 {
+	cold_read_init(&cs->cold, c->node, resume_reading);
 	cs->task = c->ops->start(c, committed);
 	*cs->task = (struct consumer_task){ .consumer = c,
 					    .shard = cs->shard->id,
@@ -143,6 +150,7 @@ static void deactivate_shard(struct consumer *c, struct consumer_shard *cs)
 	buf_release(&cs->command);
 	if (!cs->task)
 		return;
+	cold_read_cancel(&cs->cold);
 	list_remove(&cs->task->link);
 	c->ops->stop(cs->task);
 	cs->task = NULL;
@@ -187,18 +195,22 @@ static int read_records(struct consumer *c, struct consumer_shard *cs, struct er
 	struct consumer_task *task = cs->task;
 	struct store *store = cs->shard->store;
 	uint64_t count;
+	int rv;
 
 	/* Skip records that retention has already deleted. */
 	task->read_offset = max_u64(task->read_offset,
 				    min_u64(store_trim_offset(store), cs->read_end));
-	if (task->read_offset >= cs->read_end || !c->ops->has_room(task))
+	if (task->read_offset >= cs->read_end || cold_read_is_suspended(&cs->cold) ||
+	    !c->ops->has_room(task))
 		return 0;
 	if (c->ops->read_budget && c->records_read >= c->ops->read_budget) {
 		consumer_wake(c);
 		return 0;
 	}
 	count = min_u64(c->ops->read_batch, cs->read_end - task->read_offset);
-	return store_read(store, task->read_offset, (unsigned)count, on_record, task, e);
+	cold_read_begin(&cs->cold, store);
+	rv = store_read(store, task->read_offset, (unsigned)count, on_record, task, e);
+	return cold_read_end(&cs->cold, store, rv) ? 0 : rv;
 }
 
 /* Gives the task its new work. Corruption ends the leadership, and with it the task. */

@@ -109,6 +109,8 @@ void node_load_metadata(struct node *n)
 
 static void init_loop(struct node *n)
 {
+	store_caches_init(&n->loop.caches, &n->cfg.store.cache);
+	cold_read_queue_init(&n->loop.cold_reads);
 	n->loop.checkpoint_shard = UINT32_MAX;
 	list_init(&n->loop.ready);
 	list_init(&n->loop.blocked);

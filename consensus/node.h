@@ -50,6 +50,8 @@ struct node_config {
 	struct store_config store;
 	/* A shard writes a checkpoint after this many applied bytes or this much time. */
 	uint64_t checkpoint_bytes, checkpoint_age_ms;
+	/* Journal bytes, of all shards, after which it does so too. 0 disables this rule. */
+	uint64_t checkpoint_journal_bytes;
 	/* Limits on the bytes and commands of a batch, and on a shard's unapplied batches. */
 	uint32_t batch_bytes, batch_records, batch_inflight;
 	struct fsm_settings settings;

@@ -39,6 +39,7 @@ struct node_info {
 	uint32_t present, led, faulty;	  /* local replicas: all, leaders, and faulty ones */
 	uint64_t calls, subs;		  /* pending requests and subscriptions of local clients */
 	uint64_t dirty_bytes;		  /* changes that no checkpoint has written yet */
+	struct cache_sizes cache_bytes;	  /* in use */
 	enum disk_pressure disk_pressure; /* of the local disk */
 	uint64_t disk_free, disk_total;	  /* bytes, at the last poll */
 	struct journal_stats journal;

@@ -6,7 +6,7 @@
 #include "consensus/disk_monitor.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_impl.h"
 #include "consensus/replica/repair.h"
 #include "consensus/rpc.h"
 
@@ -149,6 +149,7 @@ void node_info(struct node *n, struct node_info *out)
 	out->disk_free = disk_monitor_usage(n)->free_bytes;
 	out->disk_total = disk_monitor_usage(n)->total_bytes;
 	journal_stats(node_journal(n), &out->journal);
+	out->cache_bytes = store_caches_usage(&n->loop.caches);
 }
 
 uint32_t node_epoch(const struct node *n)

@@ -12,6 +12,8 @@
 struct node_loop {
 	struct journal *journal;
 	struct shard *shards; /* indexed by shard number */
+	struct store_caches caches;
+	struct cold_read_queue cold_reads;
 
 	struct list ready;   /* shards to poll; see shard_schedule() */
 	struct list blocked; /* shards whose open batch waits; polled once per iteration */

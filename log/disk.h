@@ -1,8 +1,8 @@
 /* The file system interface of the storage layer. disk_uv.c implements it with real files; the
  * simulator's implementation models the page cache and power failures.
  *
- * Paths are relative to the disk's root directory. All operations except write_sync() and
- * work() block the calling thread, and return 0 or an error code with `e` set.
+ * Paths are relative to the disk's root directory. Unless noted otherwise, operations block the
+ * calling thread, and return 0 or an error code with `e` set.
  *
  * The caller must treat a failed write_sync() or fdatasync() as fatal. A sync is never retried,
  * because the kernel may already have discarded the dirty pages. */
@@ -24,6 +24,11 @@ enum disk_open_flags {
 	DISK_WRITE = 1,	 /* Open for reading and writing. */
 	DISK_CREATE = 2, /* With DISK_WRITE: create the file if it is missing. */
 	DISK_EXCL = 4,	 /* With DISK_CREATE: fail with ERR_EXISTS if it exists. */
+	/* With DISK_WRITE: pwritev() only copies sequential data, and another thread writes it. It
+	 * blocks only if that thread is several megabytes behind. Other handles of the file see
+	 * the data after fdatasync() or close(). A write error is returned by every later
+	 * pwritev() and fdatasync(). Only fdatasync() may be called from a second thread. */
+	DISK_WRITE_BEHIND = 8,
 };
 
 /* An asynchronous pwritev() followed by fdatasync(). The writer thread executes requests in
@@ -56,17 +61,19 @@ struct disk_ops {
 	/* Reads n bytes. On success, *n_read is less than n only at the end of the file. */
 	int (*pread)(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
 		     struct err *e);
+	/* Like pread(), but returns ERR_AGAIN instead of waiting for the device, and then loads the
+	 * range into the page cache in the background. Retry from after_loads(). */
+	int (*try_pread)(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
+			 struct err *e);
 	/* Writes to the page cache. The data is durable only after fdatasync(). */
 	int (*pwritev)(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
 		       struct err *e);
 	int (*fdatasync)(struct disk_file *f, struct err *e);
 	int (*truncate)(struct disk_file *f, uint64_t size, struct err *e);
-	/* Evicts the file from the page cache if possible, for benchmarks. */
-	void (*drop_cache)(struct disk_file *f);
 	/* Calls `cb` for each directory entry except "." and "..", in name order. */
 	int (*list)(struct disk *d, const char *dir,
 		    void (*cb)(void *arg, const char *name, bool is_dir), void *arg, struct err *e);
-	/* Succeeds if the directory exists. */
+	/* Creates a directory unless it exists, and makes its entry durable. */
 	int (*mkdir)(struct disk *d, const char *dir, struct err *e);
 	int (*unlink)(struct disk *d, const char *path, struct err *e);
 	int (*rename)(struct disk *d, const char *from, const char *to, struct err *e);
@@ -79,6 +86,9 @@ struct disk_ops {
 	/* Submit an asynchronous request; see struct disk_write and struct disk_work. */
 	void (*write_sync)(struct disk *d, struct disk_write *w);
 	void (*work)(struct disk *d, struct disk_work *w);
+	/* Calls w->done() on the event loop when the loads of all earlier try_pread() calls have
+	 * ended. Does not block. w->run must be NULL. */
+	void (*after_loads)(struct disk *d, struct disk_work *w);
 };
 
 struct disk {

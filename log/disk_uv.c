@@ -1,19 +1,24 @@
 /* Implements struct disk with real files and a libuv loop.
  *
- * A writer thread executes write_sync() requests and a helper thread runs background jobs. Each
- * starts on first use. Completed jobs are queued under a mutex and signaled through one
- * uv_async handle, so a burst of completions wakes the loop once. */
+ * Each kind of work has its own thread, so that it never waits behind another kind. The writer
+ * executes write_sync(), the helper runs background jobs, the flusher empties write-behind buffers,
+ * and the loader waits for the reads that try_pread() has started. Each starts on first use.
+ * Completed jobs are queued under a mutex and signaled through one uv_async handle, so a burst of
+ * completions wakes the loop once. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "base/os/file.h"
 #include "base/os/process.h"
 #include "log/disk.h"
+#include "log/write_buffer.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,23 +28,31 @@
 #include <unistd.h>
 #include <uv.h>
 
+#define LOADS_MAX 256 /* queued loads, each of which may keep a descriptor open */
+#define LOAD_CHUNK (64u << 10)
+
 struct disk_file {
 	int fd;
 	char *path; /* For error messages. */
+	struct disk_uv *disk;
+	struct write_buffer *buffer; /* NULL without DISK_WRITE_BEHIND. */
+	atomic_uint refs;	     /* The owner, and each queued flush or load. */
 };
 
-/* A request for a worker thread. Exactly one of `write` and `work` is set. */
+/* A request for a worker thread. Exactly one of `write`, `work` and `file` is set. */
 struct job {
 	struct job *next;
 	struct disk_write *write;
 	struct disk_work *work;
+	struct disk_file *file; /* To load, or to flush if `len` is 0. There is no callback. */
+	uint64_t offset, len;
 	int status;
 	struct err err;
 };
 
 struct worker {
 	pthread_t thread;
-	bool started, stop, busy;
+	bool started, stop;
 	pthread_cond_t wake;
 	struct job *head, **tail;
 	struct disk_uv *disk;
@@ -50,7 +63,9 @@ struct disk_uv {
 	uv_loop_t *loop;
 	uv_async_t async;
 	pthread_mutex_t mutex;
-	struct worker writer, helper;
+	struct worker writer, helper, flusher, loader;
+	atomic_uint loads;	 /* Queued at the loader. */
+	atomic_bool load_failed; /* Makes try_pread() block until it has reported an error. */
 	struct job *done, **done_tail;
 	unsigned pending; /* Jobs whose callback has not run. They keep the loop alive. */
 	int lock_fd;
@@ -74,6 +89,29 @@ static int full_path(struct disk *d, const char *path, char out[PATH_MAX], struc
 
 /* ---- Files ------------------------------------------------------------------------------- */
 
+static void worker_enqueue(struct disk_uv *u, struct worker *w, struct job *j);
+
+static void submit_file_job(struct disk_file *f, struct worker *w, uint64_t offset, uint64_t len)
+{
+	struct job *j = xmalloc(sizeof *j);
+
+	*j = (struct job){ .file = f, .offset = offset, .len = len };
+	f->refs++;
+	worker_enqueue(f->disk, w, j);
+}
+
+static int flush_file(struct disk_file *f, struct err *e)
+{
+	int error = f->buffer ? write_buffer_flush(f->buffer) : 0;
+
+	return error ? err_errno(e, error, "cannot write %s", f->path) : 0;
+}
+
+static uint64_t buffered_end(struct disk_file *f)
+{
+	return f->buffer ? write_buffer_end(f->buffer) : 0;
+}
+
 static int uv_open_file(struct disk *d, const char *path, int flags, struct disk_file **out,
 			struct err *e)
 {
@@ -91,49 +129,114 @@ static int uv_open_file(struct disk *d, const char *path, int flags, struct disk
 	if (fd < 0)
 		return err_errno(e, errno, "cannot open %s", full);
 	*out = xmalloc(sizeof **out);
-	(*out)->fd = fd;
-	(*out)->path = xstrdup(full);
+	**out = (struct disk_file){
+		.fd = fd, .path = xstrdup(full), .disk = to_disk_uv(d), .refs = 1
+	};
+	if (flags & DISK_WRITE_BEHIND)
+		(*out)->buffer = write_buffer_new(fd);
 	return 0;
+}
+
+static void file_unref(struct disk_file *f)
+{
+	if (--f->refs)
+		return;
+	if (f->buffer)
+		write_buffer_free(f->buffer);
+	close(f->fd);
+	free(f->path);
+	free(f);
 }
 
 static void uv_close_file(struct disk_file *f)
 {
 	if (!f)
 		return;
-	close(f->fd);
-	free(f->path);
-	free(f);
+	flush_file(f, NULL);
+	file_unref(f);
 }
 
 static int uv_size(struct disk_file *f, uint64_t *size, struct err *e)
 {
+	uint64_t end = buffered_end(f);
 	struct stat st;
 
 	if (fstat(f->fd, &st) < 0)
 		return err_errno(e, errno, "cannot stat %s", f->path);
-	*size = (uint64_t)st.st_size;
+	*size = max_u64(end, (uint64_t)st.st_size);
 	return 0;
+}
+
+/* Reads from the file itself. With RWF_NOWAIT, the kernel starts to read missing pages and this
+ * returns ERR_AGAIN. */
+static int read_range(struct disk_file *f, uint8_t *p, size_t n, uint64_t off, int flags,
+		      size_t *n_read, struct err *e)
+{
+	*n_read = 0;
+	while (*n_read < n) {
+		struct iovec iov = { p + *n_read, n - *n_read };
+		off_t at = (off_t)(off + *n_read);
+		ssize_t k = flags ? preadv2(f->fd, &iov, 1, at, flags) :
+				    pread(f->fd, iov.iov_base, iov.iov_len, at);
+
+		if (k > 0)
+			*n_read += (size_t)k;
+		else if (flags && k < 0 && errno == EAGAIN)
+			return ERR_AGAIN;
+		else if (flags) /* Unsupported, or a false end of file; see preadv2(2), BUGS. */
+			flags = 0;
+		else if (k == 0)
+			break;
+		else if (errno != EINTR)
+			return err_errno(e, errno, "cannot read %s at offset %llu", f->path,
+					 (unsigned long long)off);
+	}
+	return 0;
+}
+
+static int read_through_buffer(struct disk_file *f, void *p, size_t n, uint64_t off, int flags,
+			       size_t *n_read, struct err *e)
+{
+	size_t in_file = f->buffer ? write_buffer_read(f->buffer, p, n, off) : n;
+	int rv = read_range(f, p, in_file, off, flags, n_read, e);
+
+	if (rv == ERR_AGAIN && f->disk->loads < LOADS_MAX) {
+		f->disk->loads++;
+		submit_file_job(f, &f->disk->loader, off, in_file);
+	}
+	if (!rv && *n_read == in_file)
+		*n_read = n;
+	return rv;
 }
 
 static int uv_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
 		    struct err *e)
 {
-	uint8_t *q = p;
+	return read_through_buffer(f, p, n, off, 0, n_read, e);
+}
 
-	*n_read = 0;
-	while (*n_read < n) {
-		ssize_t k = pread(f->fd, q + *n_read, n - *n_read, (off_t)(off + *n_read));
+static int uv_try_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
+			struct err *e)
+{
+	bool block = f->disk->load_failed || f->disk->loader.stop;
+	int rv = read_through_buffer(f, p, n, off, block ? 0 : RWF_NOWAIT, n_read, e);
 
-		if (k < 0 && errno == EINTR)
-			continue;
-		if (k < 0)
-			return err_errno(e, errno, "cannot read %s at offset %llu", f->path,
-					 (unsigned long long)off);
-		if (k == 0)
-			break;
-		*n_read += (size_t)k;
-	}
-	return 0;
+	if (rv && block)
+		f->disk->load_failed = false;
+	return rv;
+}
+
+static void load_range(struct disk_file *f, uint64_t off, uint64_t len)
+{
+	uint8_t *scratch = xmalloc(min_u64(len, LOAD_CHUNK));
+	size_t n_read;
+
+	for (uint64_t at = 0; at < len; at += LOAD_CHUNK)
+		if (read_range(f, scratch, min_u64(len - at, LOAD_CHUNK), off + at, 0, &n_read,
+			       NULL))
+			f->disk->load_failed = true;
+	free(scratch);
+	f->disk->loads--;
 }
 
 /* Writes all buffers. After a short write, finishes the partial buffer separately so that the
@@ -181,11 +284,25 @@ static int write_vectored(struct disk_file *f, const struct iovec *iov, int iovc
 static int uv_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
 		      struct err *e)
 {
-	return write_vectored(f, iov, iovcnt, off, e);
+	bool flush_due;
+	int error;
+
+	if (!f->buffer)
+		return write_vectored(f, iov, iovcnt, off, e);
+	error = write_buffer_append(f->buffer, iov, iovcnt, off, &flush_due);
+	if (error)
+		return err_errno(e, error, "cannot write %s", f->path);
+	if (flush_due && !f->disk->flusher.stop)
+		submit_file_job(f, &f->disk->flusher, 0, 0);
+	return 0;
 }
 
 static int uv_fdatasync(struct disk_file *f, struct err *e)
 {
+	int rv = flush_file(f, e);
+
+	if (rv)
+		return rv;
 	if (fdatasync(f->fd) < 0)
 		return err_errno(e, errno, "cannot fdatasync %s", f->path);
 	return 0;
@@ -193,14 +310,13 @@ static int uv_fdatasync(struct disk_file *f, struct err *e)
 
 static int uv_truncate(struct disk_file *f, uint64_t size, struct err *e)
 {
+	int rv = size < buffered_end(f) ? flush_file(f, e) : 0;
+
+	if (rv)
+		return rv;
 	if (ftruncate(f->fd, (off_t)size) < 0)
 		return err_errno(e, errno, "cannot truncate %s", f->path);
 	return 0;
-}
-
-static void uv_drop_cache(struct disk_file *f)
-{
-	posix_fadvise(f->fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
 /* ---- Directories ------------------------------------------------------------------------- */
@@ -343,8 +459,17 @@ static int uv_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes,
 
 static void job_run(struct job *j)
 {
+	if (j->file) {
+		if (j->len)
+			load_range(j->file, j->offset, j->len);
+		else
+			flush_file(j->file, NULL); /* The buffer keeps the error. */
+		file_unref(j->file);
+		return;
+	}
 	if (j->work) {
-		j->work->run(j->work);
+		if (j->work->run)
+			j->work->run(j->work);
 		return;
 	}
 	j->status = write_vectored(j->write->file, j->write->iov, j->write->iovcnt,
@@ -371,21 +496,26 @@ static void *worker_main(void *arg)
 		w->head = j->next;
 		if (!w->head)
 			w->tail = &w->head;
-		w->busy = true;
 		pthread_mutex_unlock(&u->mutex);
 		job_run(j);
 		pthread_mutex_lock(&u->mutex);
-		w->busy = false;
+		if (j->file) {
+			free(j);
+			continue;
+		}
 		j->next = NULL;
 		*u->done_tail = j;
 		u->done_tail = &j->next;
+		/* The loop needs the mutex as soon as it wakes up. */
+		pthread_mutex_unlock(&u->mutex);
 		uv_async_send(&u->async);
+		pthread_mutex_lock(&u->mutex);
 	}
 	pthread_mutex_unlock(&u->mutex);
 	return NULL;
 }
 
-static void worker_submit(struct disk_uv *u, struct worker *w, struct job *j)
+static void worker_enqueue(struct disk_uv *u, struct worker *w, struct job *j)
 {
 	AN(!w->stop);
 	pthread_mutex_lock(&u->mutex);
@@ -398,8 +528,14 @@ static void worker_submit(struct disk_uv *u, struct worker *w, struct job *j)
 	}
 	*w->tail = j;
 	w->tail = &j->next;
-	pthread_cond_signal(&w->wake);
 	pthread_mutex_unlock(&u->mutex);
+	pthread_cond_signal(&w->wake);
+}
+
+/* Queues a job that has a callback. */
+static void worker_submit(struct disk_uv *u, struct worker *w, struct job *j)
+{
+	worker_enqueue(u, w, j);
 	if (!u->pending++)
 		uv_ref((uv_handle_t *)&u->async);
 }
@@ -444,15 +580,23 @@ static void uv_work_submit(struct disk *d, struct disk_work *w)
 	worker_submit(to_disk_uv(d), &to_disk_uv(d)->helper, j);
 }
 
+static void uv_after_loads(struct disk *d, struct disk_work *w)
+{
+	struct job *j = xcalloc(1, sizeof *j);
+
+	j->work = w;
+	worker_submit(to_disk_uv(d), &to_disk_uv(d)->loader, j);
+}
+
 static const struct disk_ops disk_uv_ops = {
 	.open = uv_open_file,
 	.close = uv_close_file,
 	.size = uv_size,
 	.pread = uv_pread,
+	.try_pread = uv_try_pread,
 	.pwritev = uv_pwritev,
 	.fdatasync = uv_fdatasync,
 	.truncate = uv_truncate,
-	.drop_cache = uv_drop_cache,
 	.list = uv_list,
 	.mkdir = uv_mkdir,
 	.unlink = uv_unlink_file,
@@ -462,6 +606,7 @@ static const struct disk_ops disk_uv_ops = {
 	.space = uv_space,
 	.write_sync = uv_write_sync,
 	.work = uv_work_submit,
+	.after_loads = uv_after_loads,
 };
 
 /* Makes the root's own directory entry durable. If the root already existed, its parent may be
@@ -509,7 +654,7 @@ int disk_uv_open(struct disk **out, void *loop, const char *root, struct err *e)
 	if (!rv)
 		rv = sync_parent(full, created, e);
 	if (!rv)
-		rv = process_check_threads(2, e); /* the writer and the helper */
+		rv = process_check_threads(4, e); /* the workers */
 	return rv ? rv : disk_uv_open_existing(out, loop, full, e);
 }
 
@@ -548,6 +693,15 @@ static void worker_stop(struct disk_uv *u, struct worker *w)
 	w->started = false;
 }
 
+static void stop_workers(struct disk_uv *u)
+{
+	worker_stop(u, &u->writer);
+	worker_stop(u, &u->helper); /* Before the flusher, because its jobs may write. */
+	worker_stop(u, &u->flusher);
+	worker_stop(u, &u->loader);
+	u->flusher.stop = u->loader.stop = true;
+}
+
 static void on_closed(uv_handle_t *h)
 {
 	struct disk_uv *u = h->data;
@@ -562,8 +716,7 @@ void disk_uv_stop(struct disk *d)
 	struct disk_uv *u = to_disk_uv(d);
 	struct job *j;
 
-	worker_stop(u, &u->writer);
-	worker_stop(u, &u->helper);
+	stop_workers(u);
 	while ((j = u->done)) {
 		u->done = j->next;
 		free(j);
@@ -578,8 +731,7 @@ void disk_uv_close(struct disk *d)
 {
 	struct disk_uv *u = to_disk_uv(d);
 
-	worker_stop(u, &u->writer);
-	worker_stop(u, &u->helper);
+	stop_workers(u);
 	while (u->done) { /* Run the callbacks of the last completed jobs. */
 		on_async(&u->async);
 	}

@@ -113,8 +113,8 @@ static void open_next_file(struct install *in)
 			continue;
 		}
 		snap_file_path(&in->manifest, file, in->generation, path, sizeof path);
-		rv = ops->open(node_env(in->node)->disk, path, DISK_WRITE | DISK_CREATE, &in->out,
-			       &e);
+		rv = ops->open(node_env(in->node)->disk, path,
+			       DISK_WRITE | DISK_CREATE | DISK_WRITE_BEHIND, &in->out, &e);
 		if (!rv)
 			rv = ops->size(in->out, &in->written, &e);
 		if (!rv && (in->written > in->size || !file)) {
@@ -214,7 +214,8 @@ static int copy_file(struct install *in, const char *from, const char *to, uint6
 	if (rv)
 		return 0;
 	if (!d->ops->size(src, &existing, NULL) && existing == size)
-		rv = d->ops->open(d, to, DISK_WRITE | DISK_CREATE, &dst, &in->err);
+		rv = d->ops->open(d, to, DISK_WRITE | DISK_CREATE | DISK_WRITE_BEHIND, &dst,
+				  &in->err);
 	existing = 0;
 	if (dst && !rv)
 		rv = d->ops->size(dst, &existing, &in->err);

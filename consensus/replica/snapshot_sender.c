@@ -60,6 +60,7 @@ struct snapshot_sender {
 	unsigned n_exports;
 	struct chunk_request queue[SNAPSHOT_QUEUE_MAX]; /* ring buffer */
 	unsigned queue_head, queue_len;
+	struct cold_read cold;		  /* of the request at the head of the queue */
 	uint64_t rate, tokens, tokens_us; /* token bucket in bytes; rate 0 is unlimited */
 	/* Backups have their own bucket of the same rate, so that they cannot starve a follower. */
 	uint64_t backup_full_at_us;
@@ -358,6 +359,8 @@ static int open_export_file(struct exported_snapshot *snapshot, uint32_t file, s
 static void send_chunk(struct node *n, const struct chunk_request *req)
 {
 	struct exported_snapshot *snapshot = shard_state(node_shard(n, req->shard))->snapshot;
+	const struct disk_ops *ops = node_env(n)->disk->ops;
+	struct cold_read *cold = &state_of(n)->cold;
 	struct buf *out;
 	struct err e = { 0 };
 	uint64_t size;
@@ -385,8 +388,10 @@ static void send_chunk(struct node *n, const struct chunk_request *req)
 	buf_u64(out, req->off);
 	rv = open_export_file(snapshot, req->file, &e);
 	if (!rv)
-		rv = node_env(n)->disk->ops->pread(snapshot->file, buf_extend(out, req->len),
-						   req->len, req->off, &n_read, &e);
+		rv = (cold_read_may_suspend(cold) ? ops->try_pread : ops->pread)(
+			snapshot->file, buf_extend(out, req->len), req->len, req->off, &n_read, &e);
+	if (cold_read_suspend(cold, rv))
+		return;
 	if (rv || n_read != req->len) {
 		log_event(LOG_WARN, "snapshot_unreadable", "shard=%u file=%u reason=%s", req->shard,
 			  req->file, log_quote(rv ? e.msg : "the file is truncated"));
@@ -415,7 +420,7 @@ static void serve_requests(struct node *n)
 	struct snapshot_sender *sender = state_of(n);
 	uint64_t left = sender->queue_len;
 
-	if (!sender->queue_len)
+	if (!sender->queue_len || cold_read_is_suspended(&sender->cold))
 		return;
 	if (sender->rate)
 		refill_tokens(sender, clock_us(node_env(n)->clock));
@@ -431,7 +436,18 @@ static void serve_requests(struct node *n)
 				      SNAPSHOT_QUEUE_MAX] = req;
 		else
 			send_chunk(n, &req);
+		if (cold_read_is_suspended(&sender->cold)) { /* put the request back */
+			sender->queue_head = (sender->queue_head + SNAPSHOT_QUEUE_MAX - 1) %
+					     SNAPSHOT_QUEUE_MAX;
+			sender->queue_len++;
+			break;
+		}
 	}
+}
+
+static void resume_requests(struct cold_read *r)
+{
+	serve_requests(r->node);
 }
 
 static void on_corruption_report(void *arg, uint64_t peer, struct cursor *c)
@@ -495,6 +511,7 @@ static void on_timer(void *arg, uint64_t now_ms)
 
 static void on_close(void *arg)
 {
+	cold_read_cancel(&state_of(arg)->cold);
 	free(state_of(arg));
 }
 
@@ -508,6 +525,7 @@ struct snapshot_sender *snapshot_sender_create(struct node *n)
 	struct snapshot_sender *state =
 		xcalloc(1, sizeof *state + SHARDS_MAX * sizeof state->shards[0]);
 
+	cold_read_init(&state->cold, n, resume_requests);
 	state->rate = node_config(n)->snapshot_rate;
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_SNAPSHOT_GET, on_chunk_request, n);

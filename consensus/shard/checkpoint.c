@@ -15,14 +15,25 @@
 #define CKPT_DELETE_MS 2000	   /* minimum interval of checkpoints that only delete files */
 #define CKPT_BACKOFF_MAX_MS 600000 /* maximum backoff after failed deletions */
 
-/* Each replica has its own interval, between half and all of checkpoint.age_s. Otherwise nodes
+/* Each replica has its own thresholds, between half and all of the configured ones. Otherwise nodes
  * that started together flush all shards at once, which stalls the journals of a quorum. */
-static uint64_t checkpoint_interval_ms(const struct shard *s)
+static uint64_t staggered(const struct shard *s, uint64_t max)
 {
 	const uint64_t replica[] = { node_id(s->node), s->id };
-	uint64_t max_ms = node_config(s->node)->checkpoint_age_ms;
 
-	return max_ms - xxh3(replica, sizeof replica) % (max_ms / 2 + 1);
+	return max - xxh3(replica, sizeof replica) % (max / 2 + 1);
+}
+
+static uint64_t checkpoint_interval_ms(const struct shard *s)
+{
+	return staggered(s, node_config(s->node)->checkpoint_age_ms);
+}
+
+static bool trails_journal(const struct shard *s)
+{
+	uint64_t max = node_config(s->node)->checkpoint_journal_bytes;
+
+	return max && journal_position(node_journal(s->node)) - s->replay_from >= staggered(s, max);
 }
 
 static bool needs_checkpoint(const struct shard *s, uint64_t now_ms)
@@ -40,7 +51,7 @@ static bool needs_checkpoint(const struct shard *s, uint64_t now_ms)
 		return false;
 	if (s->ckpt_retry_ms || repair_needs_checkpoint(s))
 		return true;
-	return s->bytes_since_ckpt >= config->checkpoint_bytes ||
+	return s->bytes_since_ckpt >= config->checkpoint_bytes || trails_journal(s) ||
 	       now_ms - s->ckpt_ms >= checkpoint_interval_ms(s) ||
 	       store_dirty_bytes(s->store) > config->store.dirty_max_bytes / 4 * 3 ||
 	       journal_pinned_by(node_journal(n)) == s->id || s->stop_index > s->durable_index ||

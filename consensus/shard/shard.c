@@ -174,7 +174,7 @@ static void abort_requests(struct shard *s)
 		s->n_inflight--;
 	}
 	batch_fail(s, &s->open_batch, ERR_NOT_LEADER);
-	while ((l = list_pop(&s->queries)))
+	while ((l = list_pop(&s->queries)) || (l = list_pop(&s->cold_queries)))
 		finish_query(container_of(l, struct read_wait, confirmed), ERR_NOT_LEADER);
 	node_notify_leadership(s->node, s->id, false);
 }
@@ -268,6 +268,8 @@ static void on_apply(void *arg, struct entry *e)
 		return;
 	}
 	consistency_on_applied(s, e->index);
+	if (!s->bytes_since_ckpt)
+		s->replay_from = journal_position(node_journal(n));
 	s->bytes_since_ckpt += e->rec_len;
 	node_loop(n)->applied_bytes += e->rec_len;
 	disk_monitor_count_write(n, e->rec_len);
@@ -344,7 +346,8 @@ static const struct raft_group_ops shard_group_ops = {
 
 #define QUERY_COST 1024 /* bytes charged for any query, whatever it reads */
 
-/* Executes the query, or fails it with `status`, and frees it. Returns its read cost. */
+/* Executes the query, or fails it with `status`, and frees it unless it must wait for the
+ * disk. Returns its read cost. */
 static uint64_t finish_query(struct read_wait *w, int status)
 {
 	struct shard *s = w->shard;
@@ -354,13 +357,20 @@ static uint64_t finish_query(struct read_wait *w, int status)
 	uint64_t cost = QUERY_COST;
 	int rv = 0;
 
-	list_remove(&w->link);
 	if (!status) {
 		uint64_t before = store_read_cost(s->store);
 
+		cold_read_begin(&w->cold, s->store);
 		rv = fsm_query(&s->fsm, w->query, w->query_len, &res, &node_loop(n)->page, &err);
 		cost += store_read_cost(s->store) - before + node_loop(n)->page.len;
+		if (cold_read_end(&w->cold, s->store, rv)) {
+			buf_clear(&node_loop(n)->page);
+			list_append(&s->cold_queries, &w->confirmed);
+			return cost;
+		}
 	}
+	list_remove(&w->link);
+	cold_read_cancel(&w->cold);
 	if (rv) {
 		log_event(LOG_ERROR, "query_failed", "shard=%u reason=%s", s->id,
 			  log_quote(err.msg));
@@ -389,6 +399,15 @@ static void on_read(struct raft_group_read *r, int status, uint64_t index)
 		list_append(&s->queries, &w->confirmed);
 }
 
+static void resume_query(struct cold_read *r)
+{
+	struct read_wait *w = container_of(r, struct read_wait, cold);
+
+	list_remove(&w->confirmed);
+	list_append(&w->shard->queries, &w->confirmed);
+	shard_schedule(w->shard);
+}
+
 static bool serve_queries(struct shard *s)
 {
 	uint64_t cost = 0;
@@ -415,6 +434,7 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 	rw->waiter = *w;
 	rw->query_len = len;
 	memcpy(rw->query, query, len);
+	cold_read_init(&rw->cold, s->node, resume_query);
 	rw->read.cb = on_read;
 	rw->read.arg = rw;
 	list_append(&s->reads, &rw->link);
@@ -524,6 +544,7 @@ static int open_replica(struct shard *s, struct err *e)
 		return 0;
 	}
 	sc.shard = id;
+	sc.shared = &node_loop(n)->caches;
 	sc.generation = journal_shard(node_journal(n), id)->generation;
 	memcpy(sc.cluster_id, node_config(n)->cluster_id, 16);
 	rv = store_open(&s->store, node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg, &sc,
@@ -568,6 +589,7 @@ int shard_open(struct shard *s, struct err *e)
 {
 	list_init(&s->reads);
 	list_init(&s->queries);
+	list_init(&s->cold_queries);
 	shard_streams_init(s);
 	list_init(&s->poll_link);
 	list_init(&s->raft_timer.link);
@@ -666,6 +688,8 @@ void shard_close(struct shard *s)
 	while ((it = list_pop(&s->reads))) {
 		struct read_wait *w = container_of(it, struct read_wait, link);
 
+		if (w->query_len)
+			cold_read_cancel(&w->cold);
 		free(w);
 	}
 	batch_release(&s->open_batch);

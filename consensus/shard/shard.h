@@ -12,6 +12,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/timer_wheel.h"
+#include "consensus/cold_read.h"
 #include "consensus/shard/fsm.h"
 #include "consensus/node.h"
 #include "consensus/shard/shard_trace.h"
@@ -48,7 +49,8 @@ struct batch {
 struct read_wait {
 	struct raft_group_read read;
 	struct list link;      /* shard->reads */
-	struct list confirmed; /* shard->queries */
+	struct list confirmed; /* shard->queries or shard->cold_queries */
+	struct cold_read cold; /* for a query */
 	struct shard *shard;
 	struct waiter waiter;  /* for a query */
 	struct stream *stream; /* for a subscription */
@@ -85,8 +87,9 @@ struct shard {
 
 	struct shard_traces *traces; /* NULL until a command is sampled */
 	struct shard_streams streams;
-	struct list reads;   /* all open read_waits */
-	struct list queries; /* those that Raft has confirmed, waiting to be executed */
+	struct list reads;	  /* all open read_waits */
+	struct list queries;	  /* those that Raft has confirmed, waiting to be executed */
+	struct list cold_queries; /* confirmed, but waiting for the disk */
 
 	struct list poll_link; /* in node_loop.ready or node_loop.blocked */
 	bool scheduled;	       /* it is in node_loop.ready, or being polled */
@@ -96,7 +99,8 @@ struct shard {
 
 	uint64_t durable_index, durable_term; /* of the last checkpoint */
 	uint64_t bytes_since_ckpt;	      /* size of the entries applied since then */
-	uint64_t ckpt_ms;		      /* monotonic time of the last checkpoint */
+	uint64_t replay_from;	    /* journal_position() when the first of them was applied */
+	uint64_t ckpt_ms;	    /* monotonic time of the last checkpoint */
 	uint64_t ckpt_retry_ms;	    /* earliest retry after a checkpoint found the disk full */
 	uint64_t delete_backoff_ms; /* extra delay before retrying failed file deletions */
 	uint64_t stop_index;	    /* applied index when shutdown began */

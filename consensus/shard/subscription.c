@@ -28,6 +28,7 @@ struct stream {
 	struct shard *shard;
 	struct shard_subscription *local; /* NULL for a remote client */
 	uint64_t peer, id;		  /* of a remote client */
+	struct cold_read cold;
 	uint64_t acked;
 	uint32_t window;
 	bool admitted, paused, closed;
@@ -75,6 +76,11 @@ static void stream_wake(struct stream *st)
 	shard_schedule(st->shard);
 }
 
+static void resume_stream(struct cold_read *r)
+{
+	stream_wake(container_of(r, struct stream, cold));
+}
+
 /* Returns false, after freeing the stream, if it was closed while it was pinned. */
 static bool stream_unpin(struct stream *st)
 {
@@ -99,6 +105,7 @@ void stream_close(struct stream *st)
 		map_del(&streams->by_key, st->subscriber.key);
 	streams->count--;
 	list_remove(&st->link);
+	cold_read_cancel(&st->cold);
 	if (!st->local)
 		map_del(&server_of(st->shard->node)->remote, remote_key(st->peer, st->id));
 	st->closed = true;
@@ -175,6 +182,7 @@ static struct stream *stream_open(struct shard *s, const struct stream *request)
 	st->shard = s;
 	st->pinned = true;
 	list_init(&st->link);
+	cold_read_init(&st->cold, s->node, resume_stream);
 	st->next = map_put(&s->streams.by_key, st->subscriber.key, st);
 	s->streams.count++;
 	wait->shard = s;
@@ -281,7 +289,8 @@ static void send_page(struct stream *st)
 	bool dropped;
 	int rv;
 
-	if (st->paused || first > min_u64(last, st->acked + st->window))
+	if (st->paused || cold_read_is_suspended(&st->cold) ||
+	    first > min_u64(last, st->acked + st->window))
 		return;
 	if (!st->local && subscription_peer_congested(s->node, st->peer)) {
 		server->congested = true;
@@ -289,8 +298,11 @@ static void send_page(struct stream *st)
 	}
 	limit = (unsigned)min_u64(PAGE_RECORDS_MAX, st->acked + st->window - first + 1);
 	st->pinned = true;
+	cold_read_begin(&st->cold, s->store);
 	rv = store_read_key(s->store, st->subscriber.key, first, limit, PAGE_BYTES_MAX, on_record,
 			    st, &oldest, &e);
+	if (cold_read_end(&st->cold, s->store, st->closed ? 0 : rv))
+		rv = 0;
 	dropped = !st->closed && flush_page(st) == ERR_FULL;
 	if (!stream_unpin(st))
 		return;
@@ -605,6 +617,7 @@ void shard_streams_release(struct shard *s)
 	MAP_FOREACH(slot, &s->streams.by_key) {
 		for (st = slot->val; st; st = next) {
 			next = st->next;
+			cold_read_cancel(&st->cold);
 			free(st);
 		}
 	}

@@ -516,6 +516,11 @@ void journal_hold(struct journal *j, uint32_t shard, uint64_t index)
 	journal_use_shard(j, shard)->hold = index;
 }
 
+uint64_t journal_position(const struct journal *j)
+{
+	return j->stats.bytes;
+}
+
 void journal_stats(const struct journal *j, struct journal_stats *out)
 {
 	uint32_t i;

@@ -157,6 +157,9 @@ void journal_set_disk_limits(struct journal *j, uint64_t grow_bytes, bool accept
 /* Returns the bytes by which the ring has grown since journal_set_disk_limits(). */
 uint64_t journal_grown_bytes(const struct journal *j);
 
+/* Returns the number of bytes written since the journal was opened. */
+uint64_t journal_position(const struct journal *j);
+
 struct journal_stats {
 	uint64_t batches, requests, entries, bytes, syncs;
 	uint64_t files, files_used, queued_bytes;

@@ -232,7 +232,7 @@ static int open_files(struct compaction *c, struct err *e)
 	if (rv)
 		return rv;
 	format_path(c, c->plan.to, "seg", path);
-	rv = ops->open(c->disk, path, DISK_WRITE | DISK_CREATE, &c->file, e);
+	rv = ops->open(c->disk, path, DISK_WRITE | DISK_CREATE | DISK_WRITE_BEHIND, &c->file, e);
 	if (!rv)
 		rv = ops->truncate(c->file, 0, e);
 	if (rv)

@@ -9,14 +9,17 @@ static uint64_t current_digest(const struct store *s)
 {
 	uint64_t digest = s->meta.digest;
 
-	LIST_FOREACH(it, &s->dirty) {
-		const struct row *r = container_of(it, struct row, dirty);
-
-		if (row_is_local(r->table))
+	for (uint8_t table = 0; table < ROW_TABLES; table++) {
+		if (row_is_local(table))
 			continue;
-		if (!r->absent)
-			digest += row_checksum(r->table, r->key, r->klen, r->val, r->len);
-		digest -= r->checksum;
+		LIST_FOREACH(it, &s->dirty[table]) {
+			const struct row *r = container_of(it, struct row, item.link);
+
+			if (!r->absent)
+				digest += row_checksum(table, key_of_row(r), r->klen, r->val,
+						       r->len);
+			digest -= r->checksum;
+		}
 	}
 	return digest;
 }

@@ -8,6 +8,8 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/big_endian.h"
+#include "base/metric.h"
+#include "base/minmax.h"
 #include "log/store/store_impl.h"
 
 #include <inttypes.h>
@@ -19,6 +21,11 @@
  * offset, the base of its segment, and the base of the previous segment with the key (or
  * KEY_INDEX_NO_PREV). store_start_key() adds a fifth: the first sequence number in this log. */
 #define KEY_ROW 32u
+
+/* With many accounts, most keys occur in very few frames of a segment. Their arrays are then part
+ * of the key's own allocation. */
+#define INLINE_FRAMES 2
+#define KEY_FRAME_BYTES (sizeof(uint64_t) + sizeof(uint32_t))
 
 struct sindex *sindex_new(void)
 {
@@ -32,16 +39,40 @@ void sindex_free(struct sindex *x)
 {
 	if (!x)
 		return;
+	if (x->item.store)
+		cache_remove(&x->item.store->caches->index, &x->item);
 	MAP_FOREACH(slot, &x->keys) {
 		struct key_index *k = slot->val;
 
-		free(k->frames);
-		free(k->first_seqs);
+		if (k->cap > INLINE_FRAMES)
+			free(k->first_seqs);
 		free(k);
 	}
 	map_release(&x->keys);
 	free(x->locations);
 	free(x);
+}
+
+void sindex_cache(struct store *s, struct segment *seg)
+{
+	struct sindex *x = seg->index;
+	uint64_t bytes = sizeof *x + x->cap_locations * sizeof *x->locations;
+	struct cache_item *victim;
+
+	MAP_FOREACH(slot, &x->keys) {
+		const struct key_index *k = slot->val;
+
+		bytes += sizeof *k + CACHE_OVERHEAD + k->cap * KEY_FRAME_BYTES;
+	}
+	x->base = seg->base;
+	x->item = (struct cache_item){ .store = s, .bytes = (uint32_t)min_u64(bytes, UINT32_MAX) };
+	cache_add(&s->caches->index, &x->item);
+	while ((victim = cache_victim(&s->caches->index, &x->item))) {
+		struct sindex *old = container_of(victim, struct sindex, item);
+
+		segment_by_base(victim->store, old->base)->index = NULL;
+		sindex_free(old);
+	}
 }
 
 static uint32_t add_location(struct sindex *x, uint64_t base, uint32_t off, uint32_t count)
@@ -56,11 +87,11 @@ static uint32_t add_location(struct sindex *x, uint64_t base, uint32_t off, uint
 
 static struct key_index *add_key(struct sindex *x, uint64_t key, uint64_t first, uint64_t prev)
 {
-	struct key_index *k = xcalloc(1, sizeof *k);
+	struct key_index *k = xmalloc(sizeof *k + INLINE_FRAMES * KEY_FRAME_BYTES);
 
-	k->key = key;
-	k->first_n = first;
-	k->prev = prev;
+	*k = (struct key_index){ .key = key, .first_n = first, .prev = prev, .cap = INLINE_FRAMES };
+	k->first_seqs = (uint64_t *)(k + 1);
+	k->frames = (uint32_t *)(k->first_seqs + k->cap);
 	map_put(&x->keys, key, k);
 	return k;
 }
@@ -68,9 +99,14 @@ static struct key_index *add_key(struct sindex *x, uint64_t key, uint64_t first,
 static void add_key_frame(struct key_index *k, uint32_t frame, uint64_t first)
 {
 	if (k->n == k->cap) {
-		k->cap = k->cap ? 2 * k->cap : 2;
-		k->frames = xrealloc(k->frames, k->cap * sizeof *k->frames);
-		k->first_seqs = xrealloc(k->first_seqs, k->cap * sizeof *k->first_seqs);
+		uint64_t *arrays = xmalloc(2 * KEY_FRAME_BYTES * k->cap);
+
+		k->cap *= 2;
+		memcpy(arrays, k->first_seqs, k->n * sizeof *k->first_seqs);
+		k->frames = memcpy(arrays + k->cap, k->frames, k->n * sizeof *k->frames);
+		if (k->n > INLINE_FRAMES)
+			free(k->first_seqs);
+		k->first_seqs = arrays;
 	}
 	k->frames[k->n] = frame;
 	k->first_seqs[k->n++] = first;
@@ -160,8 +196,7 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t base, const struct f
 
 static int compare_keys(const void *a, const void *b)
 {
-	const struct key_index *x = *(struct key_index *const *)a,
-			       *y = *(struct key_index *const *)b;
+	const struct map_slot *x = a, *y = b;
 
 	return x->key < y->key ? -1 : x->key > y->key;
 }
@@ -169,7 +204,7 @@ static int compare_keys(const void *a, const void *b)
 int sindex_write(struct store *s, struct segment *seg, uint64_t *checksum, struct err *e)
 {
 	struct sindex *x = seg->index;
-	struct key_index **keys = xmalloc((x->keys.len + 1) * sizeof(void *));
+	struct map_slot *keys = xmalloc(x->keys.len * sizeof *keys);
 	struct buf b = BUF_INIT;
 	struct disk_file *file;
 	struct iovec iov;
@@ -178,13 +213,13 @@ int sindex_write(struct store *s, struct segment *seg, uint64_t *checksum, struc
 	int rv;
 
 	MAP_FOREACH(slot, &x->keys)
-		keys[n++] = slot->val;
+		keys[n++] = *slot;
 	qsort(keys, n, sizeof *keys, compare_keys);
 	index_header_put(&b, s->cfg.shard, seg->base, seg->end, x->n_locations, n);
 	for (i = 0; i < x->n_locations; i++)
 		index_location_put(&b, &x->locations[i]);
 	for (i = 0; i < n; i++)
-		index_key_put(&b, keys[i]);
+		index_key_put(&b, keys[i].val);
 	free(keys);
 	*checksum = index_checksum_put(&b);
 	segment_path(s, seg, "idx", path, sizeof path);
@@ -245,7 +280,7 @@ static int index_load(struct store *s, const struct segment *seg, struct sindex 
 		rv = ERR_CORRUPT;
 	p = rv ? NULL : xmalloc(size + 1);
 	if (!rv)
-		rv = s->disk->ops->pread(file, p, size, 0, &n_read, NULL);
+		rv = store_pread(s, file, p, size, 0, &n_read, NULL);
 	s->disk->ops->close(file);
 	if (!rv)
 		rv = index_open(&r, p, n_read, NULL);
@@ -345,34 +380,19 @@ static int index_rebuild(struct store *s, struct segment *seg, struct sindex **o
 
 int segment_load_index(struct store *s, struct segment *seg, struct sindex **out, struct err *e)
 {
-	struct segment *lru = NULL;
-	unsigned loaded = 0;
-	uint32_t i;
-	int rv;
-
 	seg->last_used = ++s->use_clock;
-	if (seg->index) {
-		*out = seg->index;
-		return 0;
-	}
-	rv = index_load(s, seg, &seg->index);
-	if (rv)
-		rv = index_rebuild(s, seg, &seg->index, e);
-	if (rv)
-		return rv;
-	for (i = 0; i < s->n_segs; i++) {
-		struct segment *x = &s->segs[i];
+	if (seg->sealed)
+		metric_add(seg->index ? M_INDEX_CACHE_HITS : M_INDEX_CACHE_MISSES, 1);
+	if (!seg->index) {
+		int rv = index_load(s, seg, &seg->index);
 
-		if (!x->sealed || !x->index || x == seg)
-			continue;
-		loaded++;
-		if (!lru || x->last_used < lru->last_used)
-			lru = x;
+		if (rv && rv != ERR_AGAIN)
+			rv = index_rebuild(s, seg, &seg->index, e);
+		if (rv)
+			return rv;
+		sindex_cache(s, seg);
 	}
-	if (loaded >= SEALED_INDEXES_MAX) {
-		sindex_free(lru->index);
-		lru->index = NULL;
-	}
+	seg->index->item.referenced = true;
 	*out = seg->index;
 	return 0;
 }

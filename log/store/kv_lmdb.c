@@ -29,7 +29,7 @@
 
 /* Room in the map for new rows. It reserves address space, not memory or disk. */
 #define HEADROOM_MIN (64ull << 20)
-#define HEADROOM_MAX (16ull << 30)
+#define HEADROOM_MAX (2ull << 30)
 #define HEADROOM_SHARE 128 /* a shard reserves this fraction of RLIMIT_AS */
 #define ADDRESS_SPACE_HINT "raise the address space limit (ulimit -v, LimitAS=)"
 #define MARKER_SUFFIX "-corrupt"

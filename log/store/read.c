@@ -10,6 +10,7 @@
 #include <string.h>
 
 #define RECORD_COST 256 /* Fixed cost per record, in bytes; see store_read_cost(). */
+#define LOAD_COST 16384 /* The same for a request to the device. */
 
 uint64_t store_read_cost(const struct store *s)
 {
@@ -158,8 +159,8 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
 	in.bad = stop <= start || stop - start > max_bytes + 2 * FRAME_RAW_MAX;
 	if (!in.bad) {
 		buf_clear(&s->io);
-		rv = s->disk->ops->pread(seg->file, buf_extend(&s->io, stop - start), stop - start,
-					 start, &n_read, e);
+		rv = store_pread(s, seg->file, buf_extend(&s->io, stop - start), stop - start,
+				 start, &n_read, e);
 		if (rv)
 			return rv;
 		s->stats.read_cost += n_read;
@@ -247,6 +248,27 @@ static int index_mismatch_error(struct store *s, struct segment *seg, uint64_t n
 		       s->cfg.shard, n, seg->base);
 }
 
+/* After frame `i` of a key was not in memory, starts to load the frames that the read needs next,
+ * so that the device works on them in parallel. `step` is 1 or -1. */
+static void read_ahead(struct store *s, struct segment *seg, const struct sindex *x,
+		       const struct key_index *ki, uint32_t i, int step, unsigned limit)
+{
+	uint64_t first = ki->first_seqs[i], bytes = 0;
+	size_t n_read;
+
+	for (i += step; i < ki->n && bytes < STORE_READ_COST_MAX; i += step) {
+		uint64_t off = x->locations[ki->frames[i]].off;
+		uint64_t len = min_u64(frame_end(seg, x, ki->frames[i]) - off, FRAME_RAW_MAX);
+
+		if ((ki->first_seqs[i] - first) * step >= limit)
+			break;
+		buf_clear(&s->io);
+		store_pread(s, seg->file, buf_extend(&s->io, len), len, off, &n_read, NULL);
+		bytes += len + LOAD_COST;
+	}
+	s->stats.read_cost += bytes;
+}
+
 /* Emits the key's records in one segment, starting at sequence number k->from. */
 static int read_segment(struct store *s, struct segment *seg, const struct sindex *x,
 			const struct key_index *ki, struct key_read *k, struct err *e)
@@ -268,6 +290,8 @@ static int read_segment(struct store *s, struct segment *seg, const struct sinde
 		int rv = segment_read_frame(s, seg, &x->locations[at], frame_end(seg, x, at), &c,
 					    e);
 
+		if (rv == ERR_AGAIN)
+			read_ahead(s, seg, x, ki, lo, 1, k->limit);
 		if (rv)
 			return rv;
 		for (i = 0; i < c->f.count && !k->stop; i++) {
@@ -470,11 +494,14 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 
 		if (rv == ERR_TRUNCATED)
 			return missing_record_error(s, key, k.before - 1, oldest, e);
-		for (i = rv ? 0 : ki->n; i-- > 0 && !k.stop && !rv;)
+		for (i = rv ? 0 : ki->n; i-- > 0 && !k.stop && !rv;) {
 			if (x->locations[ki->frames[i]].base < s->inbox_start)
 				break;
-			else if (ki->first_seqs[i] < k.before)
+			if (ki->first_seqs[i] < k.before)
 				rv = read_frame_backwards(s, seg, x, ki->frames[i], &k, e);
+			if (rv == ERR_AGAIN)
+				read_ahead(s, seg, x, ki, i, -1, k.limit);
+		}
 		if (rv)
 			return rv;
 		if (k.before == start && !k.stop)

@@ -113,7 +113,7 @@ static void unload_segment(struct store *s, struct segment *seg)
 	file_close(s, seg);
 	sindex_free(seg->index);
 	seg->index = NULL;
-	frame_cache_evict_segment(s, seg->base);
+	frame_cache_evict(s, seg->base, seg->end);
 }
 
 static uint64_t file_bytes(const struct segment *seg)

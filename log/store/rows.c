@@ -15,27 +15,28 @@
 
 #define VALUE_MAX (60u << 10)
 #define ROW_OVERHEAD 128u /* Bytes counted for each dirty row in addition to its value. */
-#define EVICT_SCAN_MAX 64
+#define SHORT_VALUE_MAX 256
 
 uint64_t row_checksum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len)
 {
-	uint8_t full_key[1 + ROW_KEY_MAX];
+	uint8_t full_key[1 + ROW_KEY_MAX + SHORT_VALUE_MAX];
 	struct hash_part parts[] = { { full_key, 1 + klen }, { val, len } };
 	uint64_t checksum;
 
 	full_key[0] = table;
 	memcpy(full_key + 1, key, klen);
-	checksum = xxh3_parts(parts, 2);
+	if (len && len <= SHORT_VALUE_MAX) { /* One call is faster than the streaming interface. */
+		memcpy(full_key + 1 + klen, val, len);
+		checksum = xxh3(full_key, 1 + klen + len);
+	} else {
+		checksum = xxh3_parts(parts, 2);
+	}
 	return checksum ? checksum : 1;
 }
 
 static uint64_t row_hash(unsigned table, const void *key, unsigned klen)
 {
-	uint8_t full_key[1 + ROW_KEY_MAX];
-
-	full_key[0] = (uint8_t)table;
-	memcpy(full_key + 1, key, klen);
-	return xxh3(full_key, 1 + klen);
+	return xxh3(key, klen) + table;
 }
 
 static struct row *row_find(const struct store *s, uint64_t hash, unsigned table, const void *key,
@@ -43,70 +44,66 @@ static struct row *row_find(const struct store *s, uint64_t hash, unsigned table
 {
 	struct row *r = map_get(&s->rows, hash);
 
-	while (r && (r->table != table || r->klen != klen || memcmp(r->key, key, klen)))
+	while (r && (r->table != table || r->klen != klen || memcmp(key_of_row(r), key, klen)))
 		r = r->next;
 	return r;
 }
 
-static void row_unlink(struct store *s, struct row *r)
+static struct row *row_of(struct list *link)
 {
-	struct row *head = map_get(&s->rows, r->hash), **pp = &head;
+	return container_of(link, struct row, item.link);
+}
+
+/* Removes a row from the list of its state. */
+static void row_detach(struct store *s, struct row *r)
+{
+	if (r->state == ROW_CLEAN)
+		cache_remove(&s->caches->rows, &r->item);
+	else
+		list_remove(&r->item.link);
+}
+
+static void row_free(struct row *r)
+{
+	struct store *s = r->item.store;
+	struct row *head = map_del(&s->rows, r->hash), **pp = &head;
 
 	while (*pp != r)
 		pp = &(*pp)->next;
 	*pp = r->next;
 	if (head)
 		map_put(&s->rows, r->hash, head);
-	else
-		map_del(&s->rows, r->hash);
-	list_remove(&r->all);
-	list_remove(&r->dirty);
+	row_detach(s, r);
 	s->n_rows--;
+	free(r);
 }
 
-static void row_link(struct store *s, struct row *r)
+static void evict_rows(struct store *s, const struct cache_item *keep)
 {
-	r->next = map_get(&s->rows, r->hash);
-	map_put(&s->rows, r->hash, r);
-	list_append(&s->all, &r->all);
-	list_init(&r->dirty);
-	s->n_rows++;
+	struct cache_item *victim;
+
+	while ((victim = cache_victim(&s->caches->rows, keep)))
+		row_free(row_of(&victim->link));
 }
 
-/* Evicts clean rows with the CLOCK algorithm. The scan is bounded: while most rows are dirty,
- * a full scan on every lookup would take quadratic time. */
-static void evict_rows(struct store *s)
-{
-	uint64_t tries = s->n_rows < EVICT_SCAN_MAX ? s->n_rows : EVICT_SCAN_MAX;
-
-	while (s->n_rows > s->cfg.row_cache_max && tries--) {
-		struct row *r = container_of(s->all.next, struct row, all);
-
-		list_remove(&r->all);
-		list_append(&s->all, &r->all);
-		if (r->is_dirty || r->pinned || r == s->last_row)
-			continue;
-		if (r->referenced) {
-			r->referenced = false;
-			continue;
-		}
-		row_unlink(s, r);
-		free(r);
-	}
-}
-
+/* Adds a clean row with an uninitialized value. */
 static struct row *row_new(struct store *s, uint64_t hash, unsigned table, const void *key,
 			   unsigned klen, uint32_t len)
 {
-	struct row *r = xcalloc(1, sizeof *r + len);
+	uint32_t size = (uint32_t)sizeof(struct row) + len + klen;
+	struct row *r = xmalloc(size);
 
 	AN(table < ROW_TABLES && klen <= ROW_KEY_MAX && len <= VALUE_MAX);
-	r->hash = hash;
-	r->table = (uint8_t)table;
-	r->klen = (uint8_t)klen;
-	memcpy(r->key, key, klen);
-	r->len = r->cap = len;
-	row_link(s, r);
+	*r = (struct row){ .item = { .store = s, .bytes = size + CACHE_OVERHEAD },
+			   .hash = hash,
+			   .len = (uint16_t)len,
+			   .cap = (uint16_t)len,
+			   .table = (uint8_t)table,
+			   .klen = (uint8_t)klen };
+	memcpy(r->val + len, key, klen);
+	r->next = map_put(&s->rows, hash, r);
+	cache_add(&s->caches->rows, &r->item);
+	s->n_rows++;
 	return r;
 }
 
@@ -149,13 +146,16 @@ static struct row *row_fetch(struct store *s, unsigned table, const void *key, u
 	struct row *r = row_find(s, hash, table, key, klen);
 
 	metric_add(r ? M_ROW_CACHE_HITS : M_ROW_CACHE_MISSES, 1);
-	if (!r)
-		r = row_load(s, hash, table, key, klen);
-	if (r)
-		r->referenced = true;
-	s->last_row = r;
-	if (s->n_rows > s->cfg.row_cache_max)
-		evict_rows(s);
+	if (r) {
+		r->item.referenced = true;
+		return r;
+	}
+	r = row_load(s, hash, table, key, klen);
+	if (!r) {
+		r = row_new(s, hash, table, key, klen, 0);
+		r->absent = true;
+	}
+	evict_rows(s, &r->item);
 	return r;
 }
 
@@ -163,7 +163,7 @@ void *row_get(struct store *s, unsigned table, const void *key, unsigned klen, u
 {
 	struct row *r = row_fetch(s, table, key, klen);
 
-	if (!r || r->absent)
+	if (r->absent)
 		return NULL;
 	*len = r->len;
 	return r->val;
@@ -171,10 +171,11 @@ void *row_get(struct store *s, unsigned table, const void *key, unsigned klen, u
 
 static void mark_dirty(struct store *s, struct row *r)
 {
-	if (r->is_dirty)
+	if (r->state == ROW_DIRTY)
 		return;
-	r->is_dirty = true;
-	list_append(&s->dirty, &r->dirty);
+	row_detach(s, r);
+	r->state = ROW_DIRTY;
+	list_append(&s->dirty[r->table], &r->item.link);
 	s->dirty_bytes += r->len + ROW_OVERHEAD;
 }
 
@@ -188,40 +189,31 @@ static void mark_changed(struct store *s, struct row *r)
 {
 	mark_dirty(s, r);
 	if (s->observer)
-		s->observer(s->observer_arg, r->table, r->key, r->klen);
+		s->observer(s->observer_arg, r->table, key_of_row(r), r->klen);
 }
 
 void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t len)
 {
 	struct row *r = row_fetch(s, table, key, klen);
+	uint32_t kept = r->absent ? 0 : r->len;
 
-	if (!r) {
-		r = row_new(s, row_hash(table, key, klen), table, key, klen, len);
-	} else if (r->absent) {
-		r->absent = false;
-		memset(r->val, 0, r->cap);
-		r->len = 0;
-	}
+	mark_changed(s, r);
+	s->dirty_bytes -= r->len + ROW_OVERHEAD;
 	if (len > r->cap) {
 		struct row *old = r;
 
-		r = row_new(s, old->hash, table, key, klen, len);
-		memcpy(r->val, old->val, old->len);
+		r = row_new(s, old->hash, table, key_of_row(old), klen, len);
+		memcpy(r->val, old->val, kept);
 		r->checksum = old->checksum;
-		r->pinned = old->pinned;
-		if (old->is_dirty)
-			s->dirty_bytes -= old->len + ROW_OVERHEAD;
-		row_unlink(s, old);
-		free(old);
-	} else if (r->is_dirty) {
-		s->dirty_bytes += len;
-		s->dirty_bytes -= r->len;
+		row_free(old);
+		mark_dirty(s, r);
+	} else {
+		r->len = (uint16_t)len;
+		r->absent = false;
+		s->dirty_bytes += len + ROW_OVERHEAD;
 	}
-	if (len > r->len && r->len < r->cap)
-		memset(r->val + r->len, 0, len - r->len);
-	r->len = len;
-	mark_changed(s, r);
-	s->last_row = r;
+	if (len > kept)
+		memset(r->val + kept, 0, len - kept);
 	return r->val;
 }
 
@@ -234,7 +226,7 @@ void row_del(struct store *s, unsigned table, const void *key, unsigned klen)
 {
 	struct row *r = row_fetch(s, table, key, klen);
 
-	if (!r || r->absent)
+	if (r->absent)
 		return;
 	mark_changed(s, r);
 	r->absent = true;
@@ -274,7 +266,7 @@ struct walk {
 	unsigned table;
 	bool (*cb)(void *arg, const void *key, unsigned klen, const void *val, uint32_t len);
 	void *arg;
-	struct row **cached; /* The table's cached rows, in key order. */
+	struct row **cached; /* The table's modified rows, in key order. */
 	size_t n, i;
 	bool stopped, corrupt;
 };
@@ -283,7 +275,7 @@ static int compare_rows(const void *a, const void *b)
 {
 	const struct row *x = *(struct row *const *)a, *y = *(struct row *const *)b;
 	unsigned n = x->klen < y->klen ? x->klen : y->klen;
-	int c = memcmp(x->key, y->key, n);
+	int c = memcmp(key_of_row(x), key_of_row(y), n);
 
 	return c ? c : x->klen - y->klen;
 }
@@ -291,7 +283,7 @@ static int compare_rows(const void *a, const void *b)
 static int compare_row_key(const struct row *r, const void *key, size_t klen)
 {
 	size_t n = r->klen < klen ? r->klen : klen;
-	int c = memcmp(r->key, key, n);
+	int c = memcmp(key_of_row(r), key, n);
 
 	return c ? c : (int)r->klen - (int)klen;
 }
@@ -300,7 +292,7 @@ static bool emit_cached_row(struct walk *w)
 {
 	const struct row *r = w->cached[w->i++];
 
-	return r->absent || w->cb(w->arg, r->key, r->klen, r->val, r->len);
+	return r->absent || w->cb(w->arg, key_of_row(r), r->klen, r->val, r->len);
 }
 
 static bool on_stored_row(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
@@ -329,6 +321,17 @@ static bool on_stored_row(void *arg, const void *key, size_t klen, const void *v
 	return !w->stopped;
 }
 
+/* Appends pointers to the listed rows whose keys are not less than `from`. */
+static void collect_rows(struct buf *out, const struct list *rows, const void *from, unsigned flen)
+{
+	LIST_FOREACH(it, rows) {
+		struct row *r = row_of(it);
+
+		if (compare_row_key(r, from, flen) >= 0)
+			buf_put(out, &r, sizeof(struct row *));
+	}
+}
+
 int row_walk_from(struct store *s, unsigned table, const void *from, unsigned flen,
 		  bool (*cb)(void *arg, const void *key, unsigned klen, const void *val,
 			     uint32_t len),
@@ -336,24 +339,23 @@ int row_walk_from(struct store *s, unsigned table, const void *from, unsigned fl
 {
 	struct walk w = { .s = s, .table = table, .cb = cb, .arg = arg };
 	uint8_t first[1 + ROW_KEY_MAX] = { (uint8_t)table };
+	struct buf modified = BUF_INIT;
 	int rv;
 
-	AN(flen <= ROW_KEY_MAX);
+	AN(table < ROW_TABLES && flen <= ROW_KEY_MAX);
 	if (flen)
 		memcpy(first + 1, from, flen);
-	w.cached = xmalloc((s->n_rows + 1) * sizeof *w.cached);
-	LIST_FOREACH(it, &s->all) {
-		struct row *r = container_of(it, struct row, all);
-
-		if (r->table == table && compare_row_key(r, first + 1, flen) >= 0)
-			w.cached[w.n++] = r;
-	}
-	qsort(w.cached, w.n, sizeof *w.cached, compare_rows);
+	collect_rows(&modified, &s->dirty[table], first + 1, flen);
+	collect_rows(&modified, &s->pinned[table], first + 1, flen);
+	w.cached = (struct row **)(void *)modified.data;
+	w.n = modified.len / sizeof *w.cached;
+	if (w.n)
+		qsort(w.cached, w.n, sizeof *w.cached, compare_rows);
 	rv = s->kv_ops->walk(s->kv, first, 1 + flen, on_stored_row, &w, e);
 	while (!rv && !w.stopped && !w.corrupt && w.i < w.n)
 		if (!emit_cached_row(&w))
 			break;
-	free(w.cached);
+	buf_release(&modified);
 	if (!rv && w.corrupt)
 		rv = err_set(e, ERR_CORRUPT, "shard %u: a row of table %u is corrupt", s->cfg.shard,
 			     table);
@@ -374,14 +376,16 @@ int row_walk(struct store *s, unsigned table,
 static void checkpoint_add_row(struct store *s, struct checkpoint *c, struct row *r)
 {
 	uint8_t *p = buf_extend(&c->rows, 8);
-	uint64_t checksum = r->absent ? 0 : row_checksum(r->table, r->key, r->klen, r->val, r->len);
+	uint64_t checksum = r->absent ?
+				    0 :
+				    row_checksum(r->table, key_of_row(r), r->klen, r->val, r->len);
 
 	p[0] = r->table;
 	p[1] = r->klen;
 	p[2] = r->absent;
 	p[3] = 0;
 	put_u32(p + 4, r->absent ? 0 : r->len);
-	buf_put(&c->rows, r->key, r->klen);
+	buf_put(&c->rows, key_of_row(r), r->klen);
 	if (!r->absent)
 		buf_put(&c->rows, r->val, r->len);
 	buf_u64(&c->rows, checksum);
@@ -483,6 +487,19 @@ void checkpoint_abandon(struct store *s)
 	s->ckpt = NULL;
 }
 
+static void unpin_row(struct store *s, struct row *r, bool durable)
+{
+	if (!durable) {
+		mark_dirty(s, r);
+	} else if (r->absent) {
+		row_free(r);
+	} else {
+		row_detach(s, r);
+		r->state = ROW_CLEAN;
+		cache_add(&s->caches->rows, &r->item);
+	}
+}
+
 static void on_checkpoint_done(struct disk_work *w)
 {
 	struct store *s = w->arg;
@@ -492,19 +509,10 @@ static void on_checkpoint_done(struct disk_work *w)
 	s->kv_ops->renew(s->kv);
 	if (!c->status)
 		s->stats.checkpoints++;
-	LIST_FOREACH_SAFE(it, &s->all) {
-		struct row *r = container_of(it, struct row, all);
-
-		if (r->pinned != c->gen)
-			continue;
-		r->pinned = 0;
-		if (c->status)
-			mark_dirty(s, r); /* The row is still not durable. */
-		else if (r->absent && !r->is_dirty) {
-			row_unlink(s, r);
-			free(r);
-		}
-	}
+	for (i = 0; i < ROW_TABLES; i++)
+		LIST_FOREACH_SAFE(it, &s->pinned[i])
+			unpin_row(s, row_of(it), !c->status);
+	evict_rows(s, NULL);
 	/* The segment files stay marked as synced, because only the later transaction can fail
 	 * without being fatal. */
 	if (c->status)
@@ -542,17 +550,17 @@ int store_checkpoint(struct store *s,
 	if (s->corruption.code)
 		return s->corruption.code;
 	c = s->ckpt = xcalloc(1, sizeof *c);
-	c->gen = ++s->gen;
 	c->index = s->meta.applied_index;
 	c->term = s->meta.applied_term;
 	c->done = done;
 	c->arg = arg;
-	while ((it = list_pop(&s->dirty))) {
-		struct row *r = container_of(it, struct row, dirty);
-
-		checkpoint_add_row(s, c, r);
-		r->is_dirty = false;
-		r->pinned = c->gen;
+	buf_reserve(&c->rows, s->dirty_bytes);
+	for (i = 0; i < ROW_TABLES; i++) {
+		while ((it = list_pop(&s->dirty[i]))) {
+			checkpoint_add_row(s, c, row_of(it));
+			row_of(it)->state = ROW_PINNED;
+			list_append(&s->pinned[i], it);
+		}
 	}
 	s->pinned_bytes = s->dirty_bytes;
 	s->dirty_bytes = 0;
@@ -591,8 +599,10 @@ int store_checkpoint(struct store *s,
 void rows_init(struct store *s)
 {
 	map_init(&s->rows);
-	list_init(&s->all);
-	list_init(&s->dirty);
+	for (unsigned i = 0; i < ROW_TABLES; i++) {
+		list_init(&s->dirty[i]);
+		list_init(&s->pinned[i]);
+	}
 }
 
 int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e)
@@ -628,10 +638,9 @@ int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e)
 
 void rows_close(struct store *s)
 {
-	struct list *it;
-
-	while ((it = list_pop(&s->all)))
-		free(container_of(it, struct row, all));
+	MAP_FOREACH(slot, &s->rows)
+		while (slot->val)
+			row_free(slot->val);
 	map_release(&s->rows);
 	if (s->kv)
 		s->kv_ops->close(s->kv);

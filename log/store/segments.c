@@ -12,7 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SEGMENT_ROW 48u /* Size of a T_STORE_SEGMENT row; see segment_save_row(). */
+#define SEGMENT_ROW 48u	     /* Size of a T_STORE_SEGMENT row; see segment_save_row(). */
+#define FRAMES_AFTER_READ 64 /* New frames that are cached after each read. */
 
 void segment_path(const struct store *s, const struct segment *seg, const char *ext, char *path,
 		  size_t size)
@@ -84,14 +85,12 @@ void segment_save_row(struct store *s, const struct segment *seg)
 /* ---- Segment files ----------------------------------------------------------------------- */
 
 /* Closes the least recently used sealed segment if more than SEALED_FILES_MAX are open. */
-static void close_idle_file(struct store *s)
+static bool close_idle_file(struct store *s)
 {
 	struct segment *victim = NULL;
 	unsigned open = 0;
 	uint32_t i;
 
-	if (s->ckpt)
-		return; /* The checkpoint may be syncing one of the files. */
 	for (i = 0; i < s->n_segs; i++) {
 		struct segment *seg = &s->segs[i];
 
@@ -101,10 +100,18 @@ static void close_idle_file(struct store *s)
 		if (!victim || seg->last_used < victim->last_used)
 			victim = seg;
 	}
-	if (open > SEALED_FILES_MAX) {
-		s->disk->ops->close(victim->file);
-		victim->file = NULL;
-	}
+	if (open <= SEALED_FILES_MAX)
+		return false;
+	s->disk->ops->close(victim->file);
+	victim->file = NULL;
+	return true;
+}
+
+static void close_idle_files(struct store *s)
+{
+	/* A running checkpoint may be syncing one of the files. */
+	while (!s->ckpt && close_idle_file(s))
+		continue;
 }
 
 int segment_open_file(struct store *s, struct segment *seg, struct err *e)
@@ -115,9 +122,11 @@ int segment_open_file(struct store *s, struct segment *seg, struct err *e)
 	seg->last_used = ++s->use_clock;
 	if (seg->file)
 		return 0;
-	close_idle_file(s);
+	close_idle_files(s);
 	segment_path(s, seg, "seg", path, sizeof path);
-	rv = s->disk->ops->open(s->disk, path, DISK_WRITE, &seg->file, e);
+	rv = s->disk->ops->open(s->disk, path,
+				seg->sealed ? DISK_WRITE : DISK_WRITE | DISK_WRITE_BEHIND,
+				&seg->file, e);
 	if (rv == ERR_NOT_FOUND)
 		return err_set(e, ERR_CORRUPT, "%s is missing", path);
 	return rv;
@@ -146,7 +155,8 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint
 	seg->index = sindex_new();
 	s->new_files = true;
 	segment_path(s, seg, "seg", path, sizeof path);
-	if (s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &seg->file, e) ||
+	if (s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE | DISK_WRITE_BEHIND,
+			       &seg->file, e) ||
 	    s->disk->ops->pwritev(seg->file, &iov, 1, 0, e))
 		return NULL;
 	segment_save_row(s, seg);
@@ -185,6 +195,8 @@ int segment_seal(struct store *s, struct segment *seg, struct err *e)
 		return rv;
 	seg->sealed = true;
 	seg->last_used = ++s->use_clock;
+	sindex_cache(s, seg);
+	close_idle_files(s);
 	segment_save_row(s, seg);
 	return 0;
 }
@@ -290,7 +302,7 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		rv = verify_segment_identity(s, &s->segs[i], e);
 		if (rv)
 			return rv;
-		close_idle_file(s);
+		close_idle_files(s);
 	}
 	s->stats.segments = s->n_segs;
 	rv = retention_state_load(s, e);
@@ -313,31 +325,29 @@ void segments_close(struct store *s)
 	free(s->segs);
 	free(s->pending_deletes);
 	close_deferred_files(s);
-	for (i = 0; i < FRAME_CACHE_SLOTS; i++) {
-		buf_release(&s->cache[i].raw);
-		free(s->cache[i].slots);
-	}
+	frame_cache_evict(s, 0, UINT64_MAX);
+	map_release(&s->frames);
+}
+
+void store_set_nonblocking(struct store *s, bool on)
+{
+	s->nonblocking = on;
+}
+
+int store_pread(struct store *s, struct disk_file *file, void *p, size_t n, uint64_t off,
+		size_t *n_read, struct err *e)
+{
+	return (s->nonblocking ? s->disk->ops->try_pread : s->disk->ops->pread)(file, p, n, off,
+										n_read, e);
 }
 
 /* ---- The frame cache --------------------------------------------------------------------- */
 
-static struct cached_frame *cache_slot(struct store *s, uint64_t base, uint32_t off)
+static void cache_drop(struct cached_frame *c)
 {
-	uint64_t h = (base + 1) * 0x9e3779b97f4a7c15u + off / 8;
-
-	h ^= h >> 29;
-	h *= 0xbf58476d1ce4e5b9u;
-	return &s->cache[(h >> 40) % FRAME_CACHE_SLOTS];
-}
-
-static void cache_drop(struct store *s, struct cached_frame *c)
-{
-	s->cache_bytes -= c->raw.cap + c->cap_slots * sizeof *c->slots;
-	buf_release(&c->raw);
-	free(c->slots);
-	c->slots = NULL;
-	c->cap_slots = 0;
-	c->seg = 0;
+	map_del(&c->item.store->frames, c->f.base);
+	cache_remove(&c->item.store->caches->log, &c->item);
+	free(c);
 }
 
 /* Records the position and key of each record. Returns false if the body is corrupt. */
@@ -347,17 +357,12 @@ static bool fill_slots(struct cached_frame *c)
 	struct record r;
 	uint32_t i;
 
-	if (c->cap_slots < c->f.count) {
-		c->cap_slots = c->f.count;
-		c->slots = xrealloc(c->slots, c->cap_slots * sizeof *c->slots);
-	}
 	frame_iter_init(&it, &c->f, &c->raw);
 	for (i = 0; i < c->f.count; i++) {
 		struct rec_slot *sl = &c->slots[i];
 
 		sl->off = (uint32_t)(it.p - c->raw.data);
 		sl->prev_lamport = it.lamport;
-		sl->zero = 0;
 		if (frame_next(&it, &r) != 1)
 			return false;
 		sl->key = r.key;
@@ -365,69 +370,67 @@ static bool fill_slots(struct cached_frame *c)
 	return frame_next(&it, &r) == 0;
 }
 
-static struct cached_frame *cache_fill(struct store *s, uint64_t base, uint32_t off,
-				       const struct frame *f, struct buf *raw)
+/* Returns NULL if the frame is corrupt. */
+static struct cached_frame *cache_fill(struct store *s, const struct frame *f,
+				       const struct buf *raw)
 {
-	struct cached_frame *c = cache_slot(s, base, off);
-	struct buf victim = c->raw;
+	size_t size = sizeof(struct cached_frame) + f->count * sizeof(struct rec_slot) + raw->len;
+	struct cache_item *victim;
+	struct cached_frame *c;
 
-	/* Swap buffers, so that the caller reuses the evicted frame's memory. */
-	s->cache_bytes -= c->raw.cap + c->cap_slots * sizeof *c->slots;
-	c->raw = *raw;
-	*raw = victim;
-	buf_clear(raw);
+	if (f->count >= raw->len)
+		return NULL;
+	c = xmalloc(size);
+	c->item = (struct cache_item){ .store = s, .bytes = (uint32_t)size + CACHE_OVERHEAD };
 	c->f = *f;
-	c->off = off;
-	c->seg = 0;
-	if (f->count > (1u << 20) || !fill_slots(c)) {
-		s->cache_bytes += c->raw.cap + c->cap_slots * sizeof *c->slots;
+	c->raw = (struct buf){ .data = (uint8_t *)(c->slots + f->count), .len = raw->len };
+	memcpy(c->raw.data, raw->data, raw->len);
+	if (!fill_slots(c)) {
+		free(c);
 		return NULL;
 	}
-	c->seg = base + 1;
-	s->cache_bytes += c->raw.cap + c->cap_slots * sizeof *c->slots;
-	while (s->cache_bytes > s->cfg.tail_cache_bytes) {
-		struct cached_frame *v = &s->cache[s->cache_hand++ % FRAME_CACHE_SLOTS];
-
-		if (v != c && (v->raw.cap || v->cap_slots))
-			cache_drop(s, v);
-		else if (s->cache_bytes == c->raw.cap + c->cap_slots * sizeof *c->slots)
-			break; /* Only the new frame remains. */
-	}
+	AZ(map_put(&s->frames, f->base, c));
+	cache_add(&s->caches->log, &c->item);
+	while ((victim = cache_victim(&s->caches->log, &c->item)))
+		cache_drop(container_of(victim, struct cached_frame, item));
 	return c;
 }
 
-void frame_cache_evict_segment(struct store *s, uint64_t base)
+void frame_cache_evict(struct store *s, uint64_t base, uint64_t end)
 {
-	unsigned i;
-
-	for (i = 0; i < FRAME_CACHE_SLOTS; i++)
-		if (s->cache[i].seg == base + 1)
-			cache_drop(s, &s->cache[i]);
+	/* A deletion may move a later entry into the same slot. */
+	MAP_FOREACH(slot, &s->frames)
+		while (slot->val && slot->key >= base && slot->key < end)
+			cache_drop(slot->val);
 }
 
-void frame_cache_put(struct store *s, uint64_t base, uint32_t off, const struct frame *f,
-		     struct buf *raw)
+void frame_cache_put(struct store *s, const struct frame *f, const struct buf *raw)
 {
-	AN(cache_fill(s, base, off, f, raw));
+	if (!s->frames_to_cache)
+		return;
+	s->frames_to_cache--;
+	AN(cache_fill(s, f, raw));
 }
 
 int segment_read_frame(struct store *s, struct segment *seg, const struct frame_location *location,
 		       uint64_t next, const struct cached_frame **out, struct err *e)
 {
-	struct cached_frame *c = cache_slot(s, seg->base, location->off);
+	struct cached_frame *c = map_get(&s->frames, location->base);
 	struct frame f;
 	size_t n, n_read;
 	uint8_t *p;
 	int rv;
 
-	if (c->seg == seg->base + 1 && c->off == location->off) {
+	s->frames_to_cache = FRAMES_AFTER_READ;
+	if (c) {
+		c->item.referenced = true;
 		s->stats.tail_hits++;
-		metric_add(M_TAIL_CACHE_HITS, 1);
+		metric_add(M_LOG_CACHE_HITS, 1);
 		*out = c;
 		return 0;
 	}
 	s->stats.tail_misses++;
-	metric_add(M_TAIL_CACHE_MISSES, 1);
+	metric_add(M_LOG_CACHE_MISSES, 1);
 	rv = segment_open_file(s, seg, e);
 	if (rv)
 		return rv;
@@ -438,7 +441,7 @@ int segment_read_frame(struct store *s, struct segment *seg, const struct frame_
 	n = next - location->off;
 	buf_clear(&s->io);
 	p = buf_extend(&s->io, n);
-	rv = s->disk->ops->pread(seg->file, p, n, location->off, &n_read, e);
+	rv = store_pread(s, seg->file, p, n, location->off, &n_read, e);
 	if (rv)
 		return rv;
 	rv = n_read == n ? frame_decode_header(&f, p, n) : ERR_CHECKSUM;
@@ -446,7 +449,7 @@ int segment_read_frame(struct store *s, struct segment *seg, const struct frame_
 		rv = ERR_CHECKSUM;
 	if (!rv)
 		rv = frame_unpack(&f, p, &s->raw);
-	c = rv ? NULL : cache_fill(s, seg->base, location->off, &f, &s->raw);
+	c = rv ? NULL : cache_fill(s, &f, &s->raw);
 	if (!c)
 		return err_set(e, ERR_CORRUPT,
 			       "shard %u: segment %016" PRIx64

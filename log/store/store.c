@@ -114,6 +114,7 @@ void store_dir_path(char out[32], uint32_t shard, uint32_t generation)
 	snprintf(out, 32, "shards/%04u-%u", shard, generation ? generation : 1);
 }
 
+/* mkdir() syncs the parent of each directory. */
 static int create_directories(struct store *s, struct err *e)
 {
 	static const char *const names[] = { "shards", "", "/seg" };
@@ -125,12 +126,6 @@ static int create_directories(struct store *s, struct err *e)
 		snprintf(path, sizeof path, "%s%s", i ? s->dir : "", names[i]);
 		rv = s->disk->ops->mkdir(s->disk, path, e);
 	}
-	if (!rv)
-		rv = s->disk->ops->fsync_dir(s->disk, "", e);
-	if (!rv)
-		rv = s->disk->ops->fsync_dir(s->disk, "shards", e);
-	if (!rv)
-		rv = s->disk->ops->fsync_dir(s->disk, s->dir, e);
 	return rv;
 }
 
@@ -147,6 +142,8 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 	s->kv_ops = kv;
 	AN(cfg->segment_bytes && cfg->segment_bytes < UINT32_MAX - (4u << 20));
 	store_dir_path(s->dir, cfg->shard, cfg->generation);
+	store_caches_init(&s->own_caches, &cfg->cache);
+	s->caches = cfg->shared ? cfg->shared : &s->own_caches;
 	rows_init(s);
 	rv = create_directories(s, e);
 	if (!rv) {
@@ -274,7 +271,7 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	s->stats.raw_bytes += s->raw.len;
 	s->stats.stored_bytes += s->out.len;
 	sindex_add(s, seg->index, seg->base, &f, off, recs, n, false);
-	frame_cache_put(s, seg->base, off, &f, &s->raw);
+	frame_cache_put(s, &f, &s->raw);
 	if (seg->raw_bytes >= s->cfg.segment_bytes)
 		return segment_seal(s, seg, e);
 	return 0;

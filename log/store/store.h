@@ -18,6 +18,7 @@
 
 #include "base/clock.h"
 #include "log/disk.h"
+#include "log/store/cache.h"
 #include "log/store/kv.h"
 #include "log/record.h"
 #include "log/segment/compact.h"
@@ -32,11 +33,11 @@ struct store;
 struct store_config {
 	uint8_t cluster_id[16];
 	uint32_t shard;
-	uint32_t generation;	   /* Of the shard's directory; 0 means 1. */
-	uint64_t segment_bytes;	   /* Uncompressed size at which a segment is sealed. */
-	uint64_t dirty_max_bytes;  /* store_full() is true above twice this size. */
-	uint64_t tail_cache_bytes; /* Size of the cache of decoded frames. */
-	uint32_t row_cache_max;	   /* Cached rows above which clean ones are evicted. */
+	uint32_t generation;	  /* Of the shard's directory; 0 means 1. */
+	uint64_t segment_bytes;	  /* Uncompressed size at which a segment is sealed. */
+	uint64_t dirty_max_bytes; /* store_full() is true above twice this size. */
+	struct cache_sizes cache;
+	struct store_caches *shared; /* If NULL, the store has its own caches, sized by `cache`. */
 };
 
 /* The store's position and hashes. Every checkpoint saves them in the metadata row. */
@@ -181,8 +182,8 @@ void store_segment_path(const struct store *s, uint32_t i, char *path, size_t si
 /* Returns the value of a state row, or NULL if it does not exist. `table` is below ROW_TABLES,
  * keys are at most 64 bytes, and values at most 60 KiB.
  *
- * The pointer is valid until the next call that accesses a row. The caller may modify the value
- * in place, and must then call row_dirty(). */
+ * The pointer is valid until the next call that accesses a row of any store with the same caches.
+ * The caller may modify the value in place, and must then call row_dirty(). */
 void *row_get(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t *len);
 /* Creates or resizes a row, marks it dirty and returns its value. Existing bytes are kept and
  * new bytes are zero. */
@@ -196,7 +197,7 @@ typedef void row_observer_fn(void *arg, unsigned table, const void *key, unsigne
 void store_observe_rows(struct store *s, row_observer_fn *cb, void *arg);
 
 /* Visits the rows of a table in key order, including uncheckpointed changes, until `cb` returns
- * false. It scans the whole row cache, so do not use it when applying entries. Returns 0,
+ * false. It sorts the table's modified rows, so avoid it when applying entries. Returns 0,
  * ERR_CORRUPT or a read error. */
 int row_walk(struct store *s, unsigned table,
 	     bool (*cb)(void *arg, const void *key, unsigned klen, const void *val, uint32_t len),
@@ -227,6 +228,11 @@ int store_checkpoint(struct store *s,
 		     void *arg);
 
 /* ---- Reading records --------------------------------------------------------------------- */
+
+/* While this is on, a read that would wait for the device starts to load its data and returns
+ * ERR_AGAIN, possibly after it has passed some records to its callback. Retry it from the disk's
+ * after_loads(). It must be off while entries are applied. Rows are always read synchronously. */
+void store_set_nonblocking(struct store *s, bool on);
 
 #define STORE_READ_COST_MAX (1u << 20)
 /* Returns the total cost of all reads since the store was opened, in bytes: frames loaded

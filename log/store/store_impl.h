@@ -11,25 +11,36 @@
 
 #include <errno.h>
 
-#define STATE_VERSION 3 /* Versions 1 and 2 were never released. */
-#define FRAME_CACHE_SLOTS 256
+#define STATE_VERSION 3	  /* Versions 1 and 2 were never released. */
+#define CACHE_OVERHEAD 48 /* Bytes per cached object in the allocator and in a hash table. */
 
-/* A state row in the cache. */
-struct row {
-	struct row *next;	 /* The next row with the same hash. */
-	struct list all, dirty;	 /* Links in the store's lists of the same names. */
-	uint64_t hash, checksum; /* `checksum` is the row's contribution to the digest, or 0. */
-	uint64_t pinned;	 /* `gen` of the running checkpoint if it has the row, or 0. */
-	uint32_t len, cap;
-	uint8_t table, klen, key[ROW_KEY_MAX];
-	bool is_dirty;
-	bool absent;	 /* Deleted, but possibly still in the key-value store. */
-	bool referenced; /* Used since the last eviction scan. */
-	uint8_t val[] __attribute__((aligned(8)));
+/* Determines the list that a row is in. */
+enum row_state {
+	ROW_CLEAN,  /* The shared cache: the key-value store has the same value. */
+	ROW_DIRTY,  /* store.dirty: modified since the last checkpoint began. */
+	ROW_PINNED, /* store.pinned: the running checkpoint writes it. */
 };
+
+/* A state row in memory. */
+struct row {
+	struct cache_item item;
+	struct row *next;	 /* The next row with the same hash. */
+	uint64_t hash, checksum; /* `checksum` is the row's contribution to the digest, or 0. */
+	uint16_t len, cap;
+	uint8_t table, klen, state;
+	bool absent;				   /* The row does not exist. */
+	uint8_t val[] __attribute__((aligned(8))); /* `cap` bytes, followed by the key. */
+};
+
+static inline const uint8_t *key_of_row(const struct row *r)
+{
+	return r->val + r->cap;
+}
 
 /* The in-memory index of a segment. */
 struct sindex {
+	struct cache_item item; /* Used once the segment is sealed. */
+	uint64_t base;		/* Of that segment. */
 	struct frame_location *locations;
 	uint32_t n_locations, cap_locations;
 	struct map keys; /* Maps a key to its struct key_index. */
@@ -48,21 +59,19 @@ struct segment {
 	struct sindex *index; /* Loaded on demand for a sealed segment. */
 	uint64_t last_used;   /* Value of use_clock at the last access, for LRU eviction. */
 };
-#define SEALED_INDEXES_MAX 8 /* Indexes of sealed segments that are kept in memory. */
-#define SEALED_FILES_MAX 16  /* Sealed segment files that are kept open. */
+#define SEALED_FILES_MAX 16 /* Sealed segment files that are kept open. */
 
 /* Locates a record in a cached frame, so that it can be decoded without its predecessors. */
 struct rec_slot {
 	uint64_t key, prev_lamport;
-	uint32_t off, zero;
+	uint32_t off;
 };
 
 struct cached_frame {
-	uint64_t seg; /* The segment's base + 1, or 0 if the slot is empty. */
-	uint32_t off, cap_slots;
+	struct cache_item item;
 	struct frame f;
-	struct buf raw;
-	struct rec_slot *slots; /* One per record. */
+	struct buf raw;		 /* Points behind `slots`, into the same allocation. */
+	struct rec_slot slots[]; /* One per record. */
 };
 
 struct pending_delete {
@@ -80,7 +89,6 @@ struct checkpoint {
 	/* Files to delete after the commit; then those actually deleted. */
 	struct pending_delete *deletes;
 	uint32_t n_deletes, n_failed_deletes;
-	uint64_t gen;	      /* Number of this checkpoint since the store was opened. */
 	uint64_t index, term; /* The last applied Raft entry that it covers. */
 	int status;
 	struct err err;
@@ -105,11 +113,9 @@ struct store {
 	bool new_files; /* A segment file was created since the last checkpoint. */
 
 	struct map rows; /* Maps a hash to a chain of struct row. */
-	struct list all, dirty;
+	struct list dirty[ROW_TABLES], pinned[ROW_TABLES];
 	uint64_t n_rows, dirty_bytes;
 	uint64_t pinned_bytes;	 /* Size of the rows in the running checkpoint. */
-	uint64_t gen;		 /* Number of checkpoints started. */
-	struct row *last_row;	 /* The row returned most recently, which must not be evicted. */
 	struct checkpoint *ckpt; /* The running checkpoint, or NULL. */
 	struct err corruption;	 /* Set when a corrupt row is first encountered. */
 
@@ -126,10 +132,11 @@ struct store {
 	struct buf raw, out, io; /* Scratch buffers for encoding and reading frames. */
 	uint8_t *leaves;
 	unsigned cap_leaves;
-	struct cached_frame cache[FRAME_CACHE_SLOTS];
-	size_t cache_bytes;
-	unsigned cache_hand; /* The next slot to evict. */
-	uint64_t use_clock;  /* Counts segment accesses, for LRU eviction. */
+	struct store_caches *caches, own_caches;
+	struct map frames; /* Maps the offset of a first record to its struct cached_frame. */
+	unsigned frames_to_cache; /* See frame_cache_put(). */
+	bool nonblocking;
+	uint64_t use_clock; /* Counts segment accesses, for LRU eviction. */
 	struct store_stats stats;
 };
 
@@ -176,6 +183,9 @@ void tree_append(struct store *s, const uint8_t *leaves, unsigned n);
 struct sindex *sindex_new(void);
 void sindex_free(struct sindex *x);
 
+/* Makes the index of a sealed segment evictable. May evict other indexes. */
+void sindex_cache(struct store *s, struct segment *seg);
+
 /* Adds a frame and its records to an index. Also updates the key rows, unless `rebuild` is set. */
 void sindex_add(struct store *s, struct sindex *x, uint64_t base, const struct frame *f,
 		uint32_t off, const struct record *recs, unsigned n, bool rebuild);
@@ -208,15 +218,20 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		  struct err *e);
 void segments_close(struct store *s);
 
+/* Reads from a file as store_set_nonblocking() has selected. */
+int store_pread(struct store *s, struct disk_file *file, void *p, size_t n, uint64_t off,
+		size_t *n_read, struct err *e);
+
 /* Returns a decoded frame, valid until the cache is next used. `next` is the file offset at
  * which the frame ends. */
 int segment_read_frame(struct store *s, struct segment *seg, const struct frame_location *location,
 		       uint64_t next, const struct cached_frame **out, struct err *e);
-void frame_cache_evict_segment(struct store *s, uint64_t base);
 
-/* Caches a frame. Takes over the memory of `raw` and leaves an empty buffer in its place. */
-void frame_cache_put(struct store *s, uint64_t base, uint32_t off, const struct frame *f,
-		     struct buf *raw);
+/* Evicts the frames of the records [base, end). */
+void frame_cache_evict(struct store *s, uint64_t base, uint64_t end);
+
+/* Caches a copy of a new frame if the log has been read recently. A follower's rarely is. */
+void frame_cache_put(struct store *s, const struct frame *f, const struct buf *raw);
 
 /* Calls `cb` for each frame before file offset `end`. Unless `chain` is NULL, it holds the
  * chain hash before the first frame, and is verified and advanced with each frame. */

@@ -42,8 +42,8 @@ static void replica_open(struct replica *r, unsigned replica_index)
 	struct store_config cfg = { .shard = 7,
 				    .segment_bytes = 1 << 20,
 				    .dirty_max_bytes = 1 << 20,
-				    .tail_cache_bytes = 1 << 16,
-				    .row_cache_max = replica_index ? 1 : 256 };
+				    .cache.log = 1 << 16,
+				    .cache.rows = replica_index ? 1 : 1 << 16 };
 	struct err e;
 
 	sim_init(&r->sim, replica_index);

@@ -57,8 +57,8 @@ static inline void replica_open(struct replica *r, unsigned replica_index)
 	r->cfg = (struct store_config){ .shard = 7,
 					.segment_bytes = replica_index ? 4096 : 1 << 20,
 					.dirty_max_bytes = 1 << 20,
-					.tail_cache_bytes = replica_index ? 1 : 1 << 16,
-					.row_cache_max = replica_index ? 1 : 256 };
+					.cache.log = replica_index ? 1 : 1 << 16,
+					.cache.rows = replica_index ? 1 : 1 << 16 };
 	replica_start(r);
 }
 

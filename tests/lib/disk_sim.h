@@ -25,6 +25,7 @@ struct disk_sim_config {
 	uint64_t slow_us;
 	uint64_t work_min_us, work_max_us; /* delay before run(), and again before done() */
 	uint64_t total_bytes;		   /* capacity; 0 means 1 TiB */
+	unsigned cold_permille;		   /* share of try_pread() calls that miss the page cache */
 };
 
 extern const struct disk_sim_config disk_sim_fast;

@@ -146,6 +146,16 @@ static int ds_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t
 	return 0;
 }
 
+static int ds_try_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
+			struct err *e)
+{
+	struct disk_sim *ds = f->process->ds;
+
+	if (ds->cfg.cold_permille && rand_permille(&ds->rand, ds->cfg.cold_permille))
+		return ERR_AGAIN;
+	return ds_pread(f, p, n, off, n_read, e);
+}
+
 static size_t iov_bytes(const struct iovec *iov, int iovcnt)
 {
 	size_t n = 0;
@@ -209,11 +219,6 @@ static int ds_truncate(struct disk_file *f, uint64_t size, struct err *e)
 	if (!rv)
 		inode_resize(f->process->ds, f->inode, size);
 	return rv < 0 ? rv : 0;
-}
-
-static void ds_drop_cache(struct disk_file *f)
-{
-	(void)f;
 }
 
 /* ---- directories ------------------------------------------------------------------------- */
@@ -481,15 +486,35 @@ static void ds_work(struct disk *d, struct disk_work *w)
 		schedule_work(p, j);
 }
 
+static void on_loaded(void *arg)
+{
+	struct job *j = arg;
+
+	if (!is_dead(j->process))
+		j->work->done(j->work);
+	free(j);
+}
+
+static void ds_after_loads(struct disk *d, struct disk_work *w)
+{
+	struct disk_sim *ds = process_of(d)->ds;
+	struct job *j = xmalloc(sizeof *j);
+
+	*j = (struct job){ .process = process_of(d), .work = w };
+	sim_after(ds->sim, ds->node,
+		  rand_between(&ds->rand, ds->cfg.write_min_us, ds->cfg.write_max_us), on_loaded,
+		  j);
+}
+
 const struct disk_ops disk_sim_ops = {
 	.open = ds_open,
 	.close = ds_close,
 	.size = ds_size,
 	.pread = ds_pread,
+	.try_pread = ds_try_pread,
 	.pwritev = ds_pwritev,
 	.fdatasync = ds_fdatasync,
 	.truncate = ds_truncate,
-	.drop_cache = ds_drop_cache,
 	.list = ds_list,
 	.mkdir = ds_mkdir,
 	.unlink = ds_unlink,
@@ -499,4 +524,5 @@ const struct disk_ops disk_sim_ops = {
 	.space = ds_space,
 	.write_sync = ds_write_sync,
 	.work = ds_work,
+	.after_loads = ds_after_loads,
 };

@@ -35,8 +35,8 @@ void sim_cluster_config_small(struct sim_cluster_config *cfg)
 	n->journal.queue_bytes = 256 << 10;
 	n->store.segment_bytes = 256 << 10;
 	n->store.dirty_max_bytes = 1 << 20;
-	n->store.tail_cache_bytes = 64 << 10;
-	n->store.row_cache_max = 256;
+	n->store.cache.log = n->store.cache.index = 64 << 10;
+	n->store.cache.rows = 128u << 10;
 	n->checkpoint_bytes = 1 << 20;
 	n->checkpoint_age_ms = 20000;
 	n->batch_bytes = 128 << 10;

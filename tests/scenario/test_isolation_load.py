@@ -219,7 +219,7 @@ def test_a_sync_page_is_bounded_by_bytes_read(work_dir):
         assert await read_inbox(eve, "before", notes + 1) == list(range(notes, 0, -1))
         await eve.close()
 
-    node = Node(work_dir / "data", ["shards.count=1", "store.tail_cache=0"]).start()
+    node = Node(work_dir / "data", ["shards.count=1", "cache.log=0"]).start()
     try:
         asyncio.run(scenario())
     finally:

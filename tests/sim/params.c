@@ -32,9 +32,10 @@ static void draw_node(struct node_config *n, struct rand *r, bool cluster)
 	n->journal.queue_bytes = PICK(r, 256 << 10, 8 << 20);
 	n->store.segment_bytes = PICK(r, 64 << 10, 256 << 10, 1 << 20);
 	n->store.dirty_max_bytes = PICK(r, 256 << 10, 1 << 20);
-	n->store.tail_cache_bytes = PICK(r, 4 << 10, 64 << 10, 1 << 20);
-	n->store.row_cache_max = (uint32_t)PICK(r, 16, 256, 4096);
+	n->store.cache.log = PICK(r, 4 << 10, 64 << 10, 1 << 20);
+	n->store.cache.rows = n->store.cache.index = PICK(r, 4 << 10, 128 << 10, 4 << 20);
 	n->checkpoint_bytes = PICK(r, 16 << 10, 128 << 10, 1 << 20);
+	n->checkpoint_journal_bytes = PICK(r, 0, 0, 1 << 20);
 	n->checkpoint_age_ms = PICK(r, 500, 3000, 20000);
 	n->batch_bytes = (uint32_t)PICK(r, 8 << 10, 128 << 10);
 	n->batch_records = (uint32_t)PICK(r, 2, 16, 1024);
@@ -80,6 +81,7 @@ void params_draw(struct params *p, uint64_t seed)
 		.slow_us = PICK(&r, 20000, 400000),
 		.work_min_us = 200,
 		.work_max_us = PICK(&r, 2000, 100000),
+		.cold_permille = (unsigned)PICK(&r, 0, 20, 200),
 	};
 	p->cluster.conn_min_us = 200;
 	p->cluster.conn_max_us = PICK(&r, 1000, 30000, 150000);
@@ -248,11 +250,11 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 	      n->batch_inflight);
 	PRINT(f, indent,
 	      "segments %" PRIu64 " KiB, checkpoint %" PRIu64 " KiB or %" PRIu64
-	      " ms, dirty %" PRIu64 " KiB, tail %" PRIu64 " KiB, %u rows, snapshots %" PRIu64
-	      " KiB/s",
+	      " ms, dirty %" PRIu64 " KiB, log cache %" PRIu64 " KiB, row cache %" PRIu64
+	      " KiB, snapshots %" PRIu64 " KiB/s",
 	      n->store.segment_bytes >> 10, n->checkpoint_bytes >> 10,
 	      (uint64_t)n->checkpoint_age_ms, n->store.dirty_max_bytes >> 10,
-	      n->store.tail_cache_bytes >> 10, n->store.row_cache_max,
+	      n->store.cache.log >> 10, n->store.cache.rows >> 10,
 	      (uint64_t)n->snapshot_rate >> 10);
 	if (w->loop.backlog_max)
 		PRINT(f, indent,

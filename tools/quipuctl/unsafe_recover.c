@@ -196,8 +196,8 @@ static int inspect_replicas(struct recovery *r, struct survivor *node, struct er
 		.journal = node->journal,
 		.store = { .segment_bytes = r->conf.store.segment_size,
 			   .dirty_max_bytes = r->conf.store.dirty_max,
-			   .tail_cache_bytes = r->conf.store.tail_cache,
-			   .row_cache_max = (uint32_t)r->conf.store.row_cache },
+			   .cache = { r->conf.cache.rows, r->conf.cache.log,
+				      r->conf.cache.index } },
 		.meta = &node->meta,
 		.replicas = &node->replicas,
 	};

@@ -16,9 +16,9 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-/* Two for the data directory, six for media and its origin, four in libuv's pool, and a few for DNS
- * lookups and child processes. */
-#define THREADS_NEEDED 16
+/* Four for the data directory, six for media and its origin, four in libuv's pool, and a few for
+ * DNS lookups and child processes. */
+#define THREADS_NEEDED 18
 /* More gateway loops would only wait for the main loop, which handles all of their requests. */
 #define AUTOMATIC_LOOPS_MAX 8
 #define OWN_NAME_WAIT_MS 60000

@@ -179,6 +179,9 @@ static void update_gauges(void *arg)
 	metric_set(M_SHARDS_LED, ni.led);
 	metric_set(M_SHARDS_FAULTY, ni.faulty);
 	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);
+	metric_set(M_ROW_CACHE_BYTES, ni.cache_bytes.rows);
+	metric_set(M_LOG_CACHE_BYTES, ni.cache_bytes.log);
+	metric_set(M_INDEX_CACHE_BYTES, ni.cache_bytes.index);
 }
 
 /* ---- admin socket ---- */

@@ -1,12 +1,18 @@
 /* Tests the worker threads of the real (libuv) disk in a temporary directory. Completion callbacks
  * run on the event loop, unless the disk has been stopped. */
+#include "base/alloc.h"
+#include "base/rand.h"
 #include "log/disk.h"
+#include "log/write_buffer.h"
 
+#include <fcntl.h>
 #include <setjmp.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <uv.h>
@@ -130,11 +136,125 @@ static void test_stop_finishes_work_without_callbacks(void **state)
 	assert_int_equal(size, JOBS);
 }
 
+static struct disk_file *open_write_behind(void)
+{
+	struct disk_file *f;
+
+	assert_int_equal(
+		fx->disk->ops->open(fx->disk, "file", DISK_WRITE | DISK_WRITE_BEHIND, &f, NULL), 0);
+	return f;
+}
+
+static int write_at(struct disk_file *f, void *p, size_t n, uint64_t off)
+{
+	return fx->disk->ops->pwritev(f, &(struct iovec){ p, n }, 1, off, NULL);
+}
+
+static void check_range(struct disk_file *f, const uint8_t *model, size_t size, size_t off,
+			size_t n)
+{
+	uint8_t *p = xmalloc(n);
+	size_t n_read;
+
+	assert_int_equal(fx->disk->ops->pread(f, p, n, off, &n_read, NULL), 0);
+	assert_int_equal(n_read, off + n < size ? n : size - off);
+	assert_false(memcmp(p, model + off, n_read));
+	free(p);
+}
+
+/* The reads race with the flusher, so their data is in the file, in either buffer, or in several. */
+static void test_write_behind_file_reads_its_own_writes(void **state)
+{
+	enum { TOTAL = 32 << 20, WRITE_MAX = 40000, TAIL = 3 * WRITE_BUFFER_CHUNK };
+	struct disk_file *f = open_write_behind();
+	uint8_t *model = xmalloc(TOTAL + WRITE_MAX);
+	uint64_t size = 0, reported;
+	struct rand r;
+
+	(void)state;
+	rand_seeded(&r, 1);
+	while (size < TOTAL) {
+		size_t n = 1 + rand_below(&r, WRITE_MAX), back;
+		uint64_t off = size > n && rand_permille(&r, 10) ? size - n / 2 : size;
+
+		rand_fill(&r, model + off, n);
+		assert_int_equal(write_at(f, model + off, n, off), 0);
+		size = off + n;
+		if (rand_permille(&r, 10))
+			assert_int_equal(fx->disk->ops->truncate(f, size -= n / 2, NULL), 0);
+		assert_int_equal(fx->disk->ops->size(f, &reported, NULL), 0);
+		assert_int_equal(reported, size);
+		back = 1 + rand_below(&r, size < TAIL ? size : TAIL);
+		check_range(f, model, size, size - back, 1 + rand_below(&r, back + 1000));
+	}
+	assert_int_equal(fx->disk->ops->fdatasync(f, NULL), 0);
+	check_range(fx->file, model, size, 0, size);
+	fx->disk->ops->close(f);
+	free(model);
+}
+
+static void test_write_behind_error_is_never_forgotten(void **state)
+{
+	struct disk_file *f = open_write_behind();
+	struct rlimit limit;
+	uint8_t data[] = "data";
+	int rv;
+
+	(void)state;
+	assert_int_equal(write_at(f, data, sizeof data, 0), 0);
+	signal(SIGXFSZ, SIG_IGN);
+	getrlimit(RLIMIT_FSIZE, &limit);
+	setrlimit(RLIMIT_FSIZE, &(struct rlimit){ 2, limit.rlim_max });
+	rv = fx->disk->ops->fdatasync(f, NULL);
+	setrlimit(RLIMIT_FSIZE, &limit);
+	assert_int_not_equal(rv, 0);
+	assert_int_equal(fx->disk->ops->fdatasync(f, NULL), rv);
+	assert_int_equal(write_at(f, data, 1, sizeof data), rv);
+	check_range(f, data, sizeof data, 0, sizeof data);
+	fx->disk->ops->close(f);
+}
+
+static void set_flag(struct disk_work *w)
+{
+	*(bool *)w->arg = true;
+}
+
+static void test_cold_read_succeeds_after_its_load(void **state)
+{
+	static uint8_t data[8 << 20], copy[sizeof data];
+	char *path = xasprintf("%s/file", fx->dir);
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	bool loaded = false;
+	struct disk_work barrier = { .done = set_flag, .arg = &loaded };
+	size_t n_read;
+
+	(void)state;
+	memset(data, 7, sizeof data);
+	assert_int_equal(write_at(fx->file, data, sizeof data, 0), 0);
+	assert_int_equal(fdatasync(fd) || posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED), 0);
+	close(fd);
+	free(path);
+	if (!fx->disk->ops->try_pread(fx->file, copy, sizeof copy, 0, &n_read, NULL))
+		skip(); /* tmpfs, or a file system without RWF_NOWAIT */
+	fx->disk->ops->after_loads(fx->disk, &barrier);
+	uv_run(&fx->loop, UV_RUN_DEFAULT);
+	assert_true(loaded);
+	assert_int_equal(fx->disk->ops->try_pread(fx->file, copy, sizeof copy, 0, &n_read, NULL),
+			 0);
+	assert_false(memcmp(copy, data, sizeof data));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_callbacks_run_on_the_loop, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_stop_finishes_work_without_callbacks, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(test_write_behind_file_reads_its_own_writes, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(test_write_behind_error_is_never_forgotten, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(test_cold_read_succeeds_after_its_load, setup,
 						teardown),
 	};
 

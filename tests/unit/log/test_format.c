@@ -485,8 +485,8 @@ static void test_segments_match_golden_bytes(void **state)
 	struct store_config cfg = { .shard = 5,
 				    .segment_bytes = 440,
 				    .dirty_max_bytes = 1u << 20,
-				    .tail_cache_bytes = 1u << 20,
-				    .row_cache_max = 100 };
+				    .cache.log = 1u << 20,
+				    .cache.rows = 16u << 10 };
 	struct record recs[2] = {
 		{ .kind = RECORD_MESSAGE,
 		  .cls = 1,

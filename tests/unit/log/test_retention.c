@@ -61,8 +61,8 @@ static int setup(void **state)
 	fx.cfg = (struct store_config){ .shard = 7,
 					.segment_bytes = 8u << 10,
 					.dirty_max_bytes = 1u << 20,
-					.tail_cache_bytes = 4u << 10,
-					.row_cache_max = 8 };
+					.cache.log = 4u << 10,
+					.cache.rows = 1u << 10 };
 	open_store();
 	return 0;
 }

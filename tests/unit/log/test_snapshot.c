@@ -46,8 +46,8 @@ static struct store_config config(uint32_t generation)
 				    .generation = generation,
 				    .segment_bytes = 2000,
 				    .dirty_max_bytes = 1u << 20,
-				    .tail_cache_bytes = 1u << 20,
-				    .row_cache_max = 100 };
+				    .cache.log = 1u << 20,
+				    .cache.rows = 16u << 10 };
 
 	memcpy(cfg.cluster_id, "cluster-0123456", 16);
 	return cfg;

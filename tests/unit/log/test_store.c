@@ -67,8 +67,8 @@ static int setup(void **state)
 	fx->cfg = (struct store_config){ .shard = 7,
 					 .segment_bytes = 64u << 10,
 					 .dirty_max_bytes = 1u << 20,
-					 .tail_cache_bytes = 64u << 10,
-					 .row_cache_max = 32 };
+					 .cache.log = 64u << 10,
+					 .cache.rows = 4u << 10 };
 	memset(fx->cfg.cluster_id, 9, 16);
 	rand_seeded(&fx->rand, 4711);
 	open_store();
@@ -505,6 +505,53 @@ static void test_checkpoint_that_fills_the_map_succeeds_when_retried(void **stat
 	assert_int_equal(setrlimit(RLIMIT_AS, &before), 0);
 }
 
+static void assert_nearly_full(const struct cache *c)
+{
+	assert_in_range(c->bytes, c->limit / 2, c->limit);
+}
+
+static void test_stores_share_bounded_caches(void **state)
+{
+	static struct store_caches caches;
+	struct store_config other_cfg;
+	struct store_stats stats;
+	struct store *other;
+	struct err e;
+	uint32_t len;
+
+	(void)state;
+	store_caches_init(&caches, &(struct cache_sizes){ 8 << 10, 64 << 10, 64 << 10 });
+	store_close(fx->store);
+	fx->cfg.shared = &caches;
+	open_store();
+	append_random_records(3000);
+	assert_nearly_full(&caches.index);     /* Sealing evicts too. */
+	assert_int_equal(caches.log.bytes, 0); /* The log has no reader yet. */
+	checkpoint();
+	check_all();
+	assert_nearly_full(&caches.rows);
+	assert_nearly_full(&caches.log);
+	assert_nearly_full(&caches.index);
+
+	/* Lookups in another store displace all rows but the modified one. */
+	put_u64(row_put(fx->store, 1, "key", 3, 8), 42);
+	other_cfg = fx->cfg;
+	other_cfg.shard++;
+	assert_int_equal(store_open(&other, fx->disk, &kv_lmdb, NULL, &other_cfg, &e), 0);
+	for (unsigned i = 0; i < 1000; i++)
+		assert_null(row_get(other, 1, &i, sizeof i, &len));
+	assert_nearly_full(&caches.rows);
+	store_stats(fx->store, &stats);
+	assert_int_equal(stats.cached_rows, 1);
+	assert_int_equal(get_u64(row_get(fx->store, 1, "key", 3, &len)), 42);
+	check_all();
+
+	store_close(other);
+	store_close(fx->store);
+	assert_int_equal(caches.rows.bytes + caches.log.bytes + caches.index.bytes, 0);
+	open_store();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -522,6 +569,7 @@ int main(void)
 						teardown),
 		cmocka_unit_test_setup_teardown(
 			test_checkpoint_that_fills_the_map_succeeds_when_retried, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_stores_share_bounded_caches, setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -97,8 +97,8 @@ static inline struct fsm_fixture *fsm_fixture_new(uint32_t shard)
 	fx->cfg = (struct store_config){ .shard = shard,
 					 .segment_bytes = 64u << 10,
 					 .dirty_max_bytes = 64u << 20,
-					 .tail_cache_bytes = 16u << 10,
-					 .row_cache_max = 2 };
+					 .cache.log = 16u << 10,
+					 .cache.rows = 256 };
 	fx->kv = kv_mem;
 	fx->time_ms = 1000;
 	fx->level = FEATURE_MAX;
@@ -168,7 +168,7 @@ static inline bool fork_with_lost_rows(void)
 	disk_sim_kill(fx->ds);
 	store_close(fx->m.store);
 	run_until_idle();
-	fx->cfg.row_cache_max = UINT32_MAX;
+	fx->cfg.cache.rows = UINT32_MAX;
 	open_shard();
 	fx->kv.get = kv_lossy_get;
 	return true;

@@ -359,7 +359,7 @@ static void start_cluster(void)
 	cfg.node.election_ms = 150;
 	cfg.node.heartbeat_ms = 30;
 	cfg.node.journal.max_bytes = 4 << 20; /* small, because each restart reads it */
-	cfg.node.store.row_cache_max = 4096;
+	cfg.node.store.cache.rows = 4u << 20;
 	cfg.node.store.dirty_max_bytes = 8 << 20;
 	log_set_sink(no_log, NULL);
 	t = xcalloc(1, sizeof *t);
