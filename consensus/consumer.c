@@ -129,6 +129,18 @@ static void resume_reading(struct cold_read *r)
 	consumer_wake(container_of(r, struct consumer_shard, cold)->task->consumer);
 }
 
+void consumer_rewind(struct consumer_task *task, uint64_t offset)
+{
+	task->read_offset = offset;
+	consumer_wake(task->consumer);
+}
+
+void consumer_reload(struct consumer_task *task, uint32_t events)
+{
+	task->consumer->shards[task->shard].events |= events;
+	consumer_wake(task->consumer);
+}
+
 static void start_task(struct consumer *c, struct consumer_shard *cs, uint64_t committed)
 {
 	cold_read_init(&cs->cold, c->node, resume_reading);
@@ -297,6 +309,15 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 		deactivate_shard(c, &c->shards[shard]);
 }
 
+static void on_shard_added(void *arg, uint32_t shard)
+{
+	struct consumer *c = arg;
+
+	list_init(&c->shards[shard].link);
+	c->shards[shard].shard = node_shard(c->node, shard);
+	on_fsm_events(c, shard, c->ops->events);
+}
+
 static uint64_t next_deadline_ms(void *arg)
 {
 	struct consumer *c = arg;
@@ -338,6 +359,7 @@ static const struct subsystem_ops consumer_subsystem = {
 	.deadline_ms = next_deadline_ms,
 	.timer = on_timer,
 	.leadership = on_leadership,
+	.shard_added = on_shard_added,
 	.fsm_events = on_fsm_events,
 	.close = on_close,
 };
@@ -355,12 +377,9 @@ void consumer_start(struct consumer *c, const struct consumer_ops *ops, struct n
 	list_init(&c->due);
 	list_init(&c->active);
 	timer_wheel_init(&c->wheel, TIMER_SLOT_MS, clock_ms(c->clock));
-	c->shards = xcalloc(node_shard_count(node), sizeof *c->shards);
-	for (i = 0; i < node_shard_count(node); i++) {
-		list_init(&c->shards[i].link);
-		c->shards[i].shard = node_shard(node, i);
-		on_fsm_events(c, i, ops->events);
-	}
+	c->shards = xcalloc(SHARDS_MAX, sizeof *c->shards);
+	for (i = 0; i < node_shard_count(node); i++)
+		on_shard_added(c, i);
 	node_register(node, &consumer_subsystem, c);
 	consumer_wake(c);
 }

@@ -108,7 +108,8 @@ void media_id_format(char name[2 * MEDIA_ID + 1], const uint8_t id[MEDIA_ID]);
 bool media_id_parse(uint8_t id[MEDIA_ID], const char *name);
 
 /* The first byte of a QUERY_MEDIA key; the arguments follow it. Responses are little endian.
- * Only ROW and USAGE use the query's account; the others accept any nonzero value. */
+ * Only ROW and USAGE use the query's account; the others accept any nonzero value. STATES and
+ * LOCATIONS fail with ERR_MOVED if one of the objects has moved to another shard. */
 enum media_query_kind {
 	/* Takes an ID. Returns its row, or ST_NOT_FOUND unless the account owns the object. */
 	MEDIA_QUERY_ROW = 'r',

@@ -1,9 +1,10 @@
 /* The state machine of the media service (see command.h). Besides the object rows, it maintains
  * usage totals per account and per shard, for quotas, and indexes by owner and by expiry time,
- * for the garbage collector. */
+ * for the garbage collector. When a slot moves, the target rebuilds these from the object rows. */
 #include "services/account/account_fsm.h"
 #include "media/command.h"
 #include "base/assert.h"
+#include "base/slot.h"
 #include "media/fsm.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/events.h"
@@ -133,10 +134,32 @@ static void make_owner_key(uint8_t key[8 + MEDIA_ID], uint64_t account, const ui
 	memcpy(key + 8, id, MEDIA_ID);
 }
 
+/* Adds the object's row to the indexes and usage totals (sign 1), or removes it (sign -1). */
+static void index_object(struct fsm *m, const uint8_t *id, int sign)
+{
+	const uint8_t *row = media_get_row(m, id);
+	uint64_t account = get_u64(row + MR_ACCOUNT), size = get_u64(row + MR_SIZE);
+	uint32_t state = get_u32(row + MR_STATE);
+	int charged = state < MEDIA_PENDING_DELETE ? sign : 0;
+	uint8_t key[8 + MEDIA_ID];
+
+	if (state == MEDIA_ORIGIN_DELETE)
+		return;
+	make_owner_key(key, account, id);
+	if (sign > 0) {
+		insert_expiry(m, id, get_u64(row + MR_EXPIRES));
+		put_u64(row_put(m->store, T_MEDIA_BY_OWNER, key, sizeof key, 8), size);
+	} else {
+		remove_expiry(m, id);
+		row_del(m->store, T_MEDIA_BY_OWNER, key, sizeof key);
+	}
+	update_usage(m, account, charged * (int64_t)size, charged, sign);
+}
+
 static int apply_create(struct fsm *m, const struct cmd *c, const struct media_cmd *args,
 			struct result *r)
 {
-	uint8_t *row = media_get_row(m, args->ids), key[8 + MEDIA_ID];
+	uint8_t *row = media_get_row(m, args->ids);
 	uint64_t bytes = 0;
 	uint32_t objects = 0;
 
@@ -167,10 +190,8 @@ static int apply_create(struct fsm *m, const struct cmd *c, const struct media_c
 	memcpy(row + MR_DIGEST, args->digest, SHA256_LEN);
 	put_u32(row + MR_STATE, MEDIA_PENDING);
 	r->time_ms = m->time_ms + args->ttl_s * 1000;
-	insert_expiry(m, args->ids, r->time_ms);
-	make_owner_key(key, c->account, args->ids);
-	put_u64(row_put(m->store, T_MEDIA_BY_OWNER, key, sizeof key, 8), args->size);
-	update_usage(m, c->account, (int64_t)args->size, 1, 1);
+	put_u64(row + MR_EXPIRES, r->time_ms);
+	index_object(m, args->ids, 1);
 	return ST_OK;
 }
 
@@ -231,7 +252,7 @@ static bool sweep_object(struct fsm *m, const uint8_t *id)
 	uint64_t due, account;
 	uint32_t flags;
 
-	if (!row || get_u32(row + MR_STATE) == MEDIA_ORIGIN_DELETE)
+	if (!row || !media_is_local(m, id) || get_u32(row + MR_STATE) == MEDIA_ORIGIN_DELETE)
 		return false;
 	due = get_u64(row + MR_EXPIRES);
 	account = get_u64(row + MR_ACCOUNT);
@@ -250,12 +271,9 @@ static bool sweep_object(struct fsm *m, const uint8_t *id)
 static void unindex_object(struct fsm *m, const uint8_t *id)
 {
 	uint64_t account = get_u64(media_get_row(m, id) + MR_ACCOUNT);
-	uint8_t key[8 + MEDIA_ID];
+	uint8_t key[16];
 
-	remove_expiry(m, id);
-	make_owner_key(key, account, id);
-	row_del(m->store, T_MEDIA_BY_OWNER, key, sizeof key);
-	update_usage(m, account, 0, 0, -1);
+	index_object(m, id, -1);
 	if (!get_usage_row(m, account) && account_flags(m, account) & ACCOUNT_ERASED) {
 		make_erasure_key(key, account);
 		row_del(m->store, T_MEDIA_BY_EXPIRY, key, 16);
@@ -267,7 +285,7 @@ static void apply_deleted(struct fsm *m, const uint8_t *id, bool everywhere)
 	const uint8_t *row = media_get_row(m, id);
 	uint32_t state = row ? get_u32(row + MR_STATE) : MEDIA_NONE;
 
-	if (state < MEDIA_PENDING_DELETE)
+	if (state < MEDIA_PENDING_DELETE || !media_is_local(m, id))
 		return;
 	everywhere |= get_u32(row + MR_LOCATION) == LOCATION_STORE && state == MEDIA_PENDING_DELETE;
 	if (state == MEDIA_PENDING_DELETE)
@@ -347,6 +365,7 @@ static int query_row(struct fsm *m, const struct query *q, struct result *r, str
 }
 
 struct listing {
+	struct fsm *fsm;
 	struct buf *out;
 	const uint8_t *after;	  /* the exclusive start key */
 	uint64_t now_ms, account; /* the walk stops after this expiry time, or this owner */
@@ -358,7 +377,8 @@ static bool on_row(void *arg, const void *key, unsigned klen, const void *val, u
 {
 	struct listing *l = arg;
 
-	if (klen != MEDIA_ID || len != MEDIA_ROW || !memcmp(key, l->after, MEDIA_ID))
+	if (klen != MEDIA_ID || len != MEDIA_ROW || !memcmp(key, l->after, MEDIA_ID) ||
+	    !media_is_local(l->fsm, key))
 		return true;
 	buf_put(l->out, key, MEDIA_ID);
 	buf_put(l->out, val, MEDIA_ROW);
@@ -374,6 +394,8 @@ static bool on_expiry_row(void *arg, const void *key, unsigned klen, const void 
 	memcpy(&due, key, 8);
 	if (__builtin_bswap64(due) > l->now_ms)
 		return false;
+	if (!fsm_key_readable(l->fsm, get_u64(val)))
+		return true;
 	if (klen == 16) {
 		l->erased = get_u64(val);
 		return false;
@@ -398,7 +420,7 @@ static bool on_owner_row(void *arg, const void *key, unsigned klen, const void *
 
 static int query_expired(struct fsm *m, const struct query *q, struct buf *out, struct err *e)
 {
-	struct listing l = { .out = out, .now_ms = get_u64(q->key + 1) };
+	struct listing l = { .fsm = m, .out = out, .now_ms = get_u64(q->key + 1) };
 	uint64_t from;
 	int rv;
 
@@ -421,6 +443,10 @@ static int query_objects(struct fsm *m, const struct query *q, struct buf *out)
 
 	if (!n || (q->key_len - 1u) % MEDIA_ID)
 		return ST_BAD_REQUEST;
+	/* The garbage collector would take a row that has moved for one that does not exist. */
+	for (i = 0; i < n; i++)
+		if (!media_is_local(m, q->key + 1 + i * MEDIA_ID))
+			return ST_MOVED;
 	for (i = 0; i < n; i++) {
 		const uint8_t *row = media_get_row(m, q->key + 1 + i * MEDIA_ID);
 		uint32_t state = row ? get_u32(row + MR_STATE) : MEDIA_NONE;
@@ -437,7 +463,7 @@ static int query_objects(struct fsm *m, const struct query *q, struct buf *out)
 static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
 			 struct err *e)
 {
-	struct listing l = { .out = out, .after = q->key + 1 };
+	struct listing l = { .fsm = m, .out = out, .after = q->key + 1 };
 	const uint8_t *row;
 	int rv = 0;
 
@@ -510,6 +536,67 @@ static bool allows_worker(const struct cmd *c)
 	return op == MEDIA_CREATE || op == MEDIA_FINISH || op == MEDIA_DROP;
 }
 
+/* ---- Slot moves -------------------------------------------------------------------------- */
+
+/* The commands of the garbage collector and of the origin consumer are addressed to a shard, which
+ * skips the objects that have moved. */
+static uint64_t command_key(const struct cmd *c)
+{
+	return c->bytes_len && (allows_worker(c) || c->bytes[0] == MEDIA_REQUEUE) ? c->account : 0;
+}
+
+static uint64_t query_key(const struct query *q)
+{
+	uint8_t kind = q->key_len ? q->key[0] : 0;
+
+	return kind == MEDIA_QUERY_ROW || kind == MEDIA_QUERY_USAGE ? q->account : 0;
+}
+
+static uint32_t object_slot(const uint8_t *key, unsigned key_len)
+{
+	return key_len == MEDIA_ID ? slot_of_key(media_routing_key(key)) : SLOT_NONE;
+}
+
+/* Erasure markers are the only part of the expiry index that cannot be rebuilt. */
+static uint32_t erasure_marker_slot(const uint8_t *key, unsigned key_len)
+{
+	return key_len == 16 ? row_slot_by_id(key + 8, 8) : SLOT_NONE;
+}
+
+static void purge_object(struct fsm *m, const struct moved_row *row)
+{
+	if (!media_get_row(m, row->key))
+		return;
+	index_object(m, row->key, -1);
+	origin_fsm_delete_entry(m, row->key);
+}
+
+static void import_object(struct fsm *m, const struct moved_row *row)
+{
+	if (row->value && row->len != MEDIA_ROW)
+		return;
+	purge_object(m, row);
+	fsm_store_row(m, row);
+	if (!row->value)
+		return;
+	index_object(m, row->key, 1);
+	if (get_u64(row->value + MR_QUEUE_POSITION))
+		origin_fsm_enqueue(m, row->key);
+}
+
+static const struct table_rule tables[] = {
+	{ .table = T_MEDIA,
+	  .slot = object_slot,
+	  .import_row = import_object,
+	  .purge_row = purge_object },
+	{ .table = T_MEDIA_BY_EXPIRY, .slot = erasure_marker_slot },
+	{ .table = T_ORIGIN_FAILED_UPLOAD,
+	  .slot = object_slot,
+	  .import_row = origin_fsm_import_stuck,
+	  .purge_row = origin_fsm_purge_stuck },
+	{ 0 },
+};
+
 const struct service_ops media_service = {
 	.type = CMD_MEDIA,
 	.apply = apply_command,
@@ -518,4 +605,7 @@ const struct service_ops media_service = {
 	.account_erased = on_account_erased,
 	.cost = estimate_cost,
 	.consumer = &origin_consumer,
+	.command_key = command_key,
+	.query_key = query_key,
+	.tables = tables,
 };

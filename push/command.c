@@ -66,6 +66,7 @@ void push_progress_add(struct buf *out, const struct push_report *report)
 		buf_varint(out, report->registered_ms);
 		break;
 	case PUSH_REPORT_CANCELLED:
+	case PUSH_REPORT_HANDLED:
 		break;
 	}
 }
@@ -113,11 +114,13 @@ bool push_report_decode(struct push_report *report, struct cursor *c)
 		report->registered_ms = cursor_varint(c);
 		break;
 	case PUSH_REPORT_CANCELLED:
+	case PUSH_REPORT_HANDLED:
 		break;
 	default:
 		c->bad = true;
 	}
-	return !c->bad && report->account && report->device;
+	return !c->bad && report->account &&
+	       (report->outcome == PUSH_REPORT_HANDLED) == (report->device == 0);
 }
 
 bool push_cmd_decode(struct push_cmd *s, const struct cmd *c)

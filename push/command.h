@@ -11,6 +11,7 @@
  *               ABANDONED  attempts (varint), since_ms (varint), reason (string)
  *               GONE       registered_ms (varint)
  *               CANCELLED  no further fields
+ *               HANDLED    no further fields; the device is 0
  *
  * The commands are:
  *
@@ -42,6 +43,7 @@ enum push_report_outcome {
 	PUSH_REPORT_ABANDONED = 3, /* failed permanently; creates a dead letter */
 	PUSH_REPORT_GONE = 4,	   /* the provider no longer knows the endpoint */
 	PUSH_REPORT_CANCELLED = 5, /* a pending retry is no longer needed */
+	PUSH_REPORT_HANDLED = 6,   /* the moved record `seq` needs no more work */
 };
 
 /* The outcome of a notification for one device. */

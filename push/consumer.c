@@ -20,6 +20,14 @@
 #define READ_BATCH 256
 #define READ_BUDGET 1024	/* per loop iteration; a new leader may face millions of records */
 #define COMMIT_INTERVAL_MS 1000 /* minimum interval between commits that only advance the offset */
+#define MOVED_BATCHES_MAX (PUSH_TARGETS_MAX / PUSH_MOVED_PAGE)
+
+/* A page of moved records. They are tracked as if they were in the log at `offset`. */
+struct moved_batch {
+	struct list link; /* in the task's `moved_batches` */
+	uint64_t offset;
+	struct push_moved_page page;
+};
 
 static struct push_task *to_push_task(struct consumer_task *task)
 {
@@ -125,16 +133,18 @@ static uint64_t earliest_push_ms(const struct push_task *pt)
 
 /* Returns the monotonic time at which a record calls for a notification. The record's timestamp
  * may come from another node's clock, so the delay is capped at its configured value. */
-static uint64_t record_due_ms(const struct push_task *pt, const struct record *r,
-			      enum push_priority priority, const struct push_device *state)
+static uint64_t record_due_ms(const struct push_task *pt, const struct push_record *r,
+			      const struct push_device *state)
 {
+	const enum push_priority priority = r->priority;
 	const struct push_consumer_config *c = &pt->push->cfg;
 	struct clock *clock = pt->task.consumer->clock;
 	uint64_t delay_ms = priority == PUSH_PRIORITY_LOW ? c->low_priority_delay_ms : c->grace_ms,
 		 due_ms, now, max_delay_ms;
 
 	if (priority == PUSH_PRIORITY_CALL &&
-	    !inbox_device_connected(pt->task.consumer->node, pt->task.shard, r->key, state->device))
+	    !inbox_device_connected(pt->task.consumer->node, pt->task.shard, r->account,
+				    state->device))
 		delay_ms = 0;
 	due_ms = r->time_ms + delay_ms;
 	max_delay_ms = delay_ms;
@@ -150,51 +160,145 @@ static uint64_t record_due_ms(const struct push_task *pt, const struct record *r
 	return max_u64(clock_ms(clock) + due_ms, earliest_push_ms(pt));
 }
 
-static void add_record_to_target(struct push_task *pt, const struct record *r,
-				 enum push_priority priority, const struct push_device *state)
+/* `offset` is the record's place in the log, or the read offset if the record was `moved`. A moved
+ * record can be added repeatedly, and after newer records. */
+static void add_record_to_target(struct push_task *pt, const struct push_record *r, uint64_t offset,
+				 bool moved, const struct push_device *state)
 {
-	struct push_target *target = find_target(pt, r->key, state->device);
-	uint64_t due_ms = record_due_ms(pt, r, priority, state), ttl = r->ttl ? r->ttl : TTL_MAX_S;
+	struct push_target *target = find_target(pt, r->account, state->device);
+	uint64_t due_ms = record_due_ms(pt, r, state), ttl = r->ttl ? r->ttl : TTL_MAX_S;
 	const struct trace_context *trace = node_trace_of_record(pt->task.consumer->node,
-								 pt->task.shard, r->offset);
+								 pt->task.shard, offset);
+	bool counted;
 
 	if (!target) {
-		target = add_target(pt, r->key, state->device);
+		target = add_target(pt, r->account, state->device);
 		target->cursor = state->cursor;
 	}
-	if (trace->span_id)
+	counted = r->n <= max_u64(target->row_newest, target->newest_moved);
+	if (moved) {
+		target->newest_moved = max_u64(target->newest_moved, r->n);
+		/* A connected device needs time to subscribe at this shard. */
+		due_ms = max_u64(due_ms,
+				 clock_ms(pt->task.consumer->clock) + pt->push->cfg.grace_ms);
+	} else if (trace->span_id) {
 		target->trace = *trace;
-	target->newest = r->n;
-	if (priority >= PUSH_PRIORITY_HIGH)
-		target->newest_urgent = r->n;
-	if (priority == PUSH_PRIORITY_CALL)
-		target->newest_call = r->n;
-	else if (priority == PUSH_PRIORITY_HIGH) /* the retry row may already include this record */
-		target->unread += r->n > target->row_newest;
+	}
+	target->newest = max_u64(target->newest, r->n);
+	if (r->priority >= PUSH_PRIORITY_HIGH)
+		target->newest_urgent = max_u64(target->newest_urgent, r->n);
+	if (r->priority == PUSH_PRIORITY_CALL)
+		target->newest_call = max_u64(target->newest_call, r->n);
+	else if (r->priority == PUSH_PRIORITY_HIGH)
+		target->unread += !counted;
 	else
 		target->low_priority_due_ms = min_u64(target->low_priority_due_ms, due_ms);
 	target->expires_ms = max_u64(target->expires_ms, r->time_ms + ttl * 1000);
 	if (r->n > target->span_last_seq && !target->next_span)
-		target->next_span = span_hold(pt, r->offset);
+		target->next_span = span_hold(pt, offset);
 	else if (r->n <= target->span_last_seq && !target->span)
-		target->span = span_hold(pt, r->offset);
+		target->span = span_hold(pt, offset);
 	target->record_due_ms = min_u64(target->record_due_ms, due_ms);
 	if (target->state == TARGET_WAITING && !target->attempts && due_ms < target->timer.due_ms) {
 		push_target_schedule(target, due_ms);
 	}
 }
 
-static void on_record(struct consumer_task *task, const struct record *r)
+static void add_record(struct push_task *pt, const struct push_record *r, uint64_t offset,
+		       bool moved)
 {
 	struct push_device state[DEVICES_MAX];
-	enum push_priority priority = push_priority_of(r);
-	struct push_task *pt = to_push_task(task);
-	unsigned i, n;
+	unsigned n = r->priority ? push_fsm_devices(pt->task.fsm, r->account, state) : 0;
 
-	n = priority ? push_fsm_devices(pt->task.fsm, r->key, state) : 0;
-	for (i = 0; i < n; i++)
+	for (unsigned i = 0; i < n; i++)
 		if (state[i].cursor < r->n && state[i].notified_seq < r->n)
-			add_record_to_target(pt, r, priority, &state[i]);
+			add_record_to_target(pt, r, offset, moved, &state[i]);
+}
+
+static void on_record(struct consumer_task *task, const struct record *r)
+{
+	const struct push_record record = { r->key, r->n, r->time_ms, r->ttl, push_priority_of(r) };
+
+	if (!(r->flags & RECORD_MOVED))
+		add_record(to_push_task(task), &record, r->offset, false);
+}
+
+/* ---- Slot moves -------------------------------------------------------------------------- */
+
+static void free_moved_batch(struct push_task *pt)
+{
+	free(container_of(list_pop(&pt->moved_batches), struct moved_batch, link));
+	pt->n_moved_batches--;
+}
+
+/* Drops the targets of accounts that have left the shard, and starts to load the records of those
+ * that have arrived. */
+static void on_slots_changed(struct push_task *pt)
+{
+	struct buf *departed = &pt->push->scratch;
+	struct push_target *target;
+
+	buf_clear(departed);
+	MAP_FOREACH(entry, &pt->targets)
+		if (!fsm_key_readable(pt->task.fsm, entry->key))
+			buf_u64(departed, entry->key);
+	for (size_t at = 0; at < departed->len; at += 8)
+		while ((target = map_get(&pt->targets, get_u64(departed->data + at))))
+			push_target_free(target);
+	while (pt->n_moved_batches)
+		free_moved_batch(pt);
+	pt->last_moved = (struct push_record){ 0 };
+	pt->loading_moved = push_moved_count(pt->task.fsm) > 0;
+}
+
+static bool can_load_moved_records(const struct push_task *pt)
+{
+	return pt->loading_moved && pt->n_targets < PUSH_TARGETS_MAX &&
+	       pt->n_moved_batches < MOVED_BATCHES_MAX;
+}
+
+static int load_moved_records(struct push_task *pt, struct err *e)
+{
+	struct moved_batch *batch = xcalloc(1, sizeof *batch);
+	struct push_moved_page page;
+	int rv = push_moved_list(pt->task.fsm, &pt->last_moved, &page, e);
+
+	batch->offset = pt->task.read_offset;
+	for (unsigned i = 0; i < page.n; i++) {
+		pt->last_moved = page.records[i];
+		if (!fsm_key_readable(pt->task.fsm, page.records[i].account))
+			continue;
+		batch->page.records[batch->page.n++] = page.records[i];
+		add_record(pt, &page.records[i], batch->offset, true);
+	}
+	pt->loading_moved = !rv && page.n == PUSH_MOVED_PAGE;
+	if (batch->page.n) {
+		list_append(&pt->moved_batches, &batch->link);
+		pt->n_moved_batches++;
+	} else {
+		free(batch);
+	}
+	return rv;
+}
+
+/* Returns the oldest page of moved records if no target depends on it any more, or else NULL. */
+static const struct push_moved_page *handled_page(const struct push_task *pt)
+{
+	const struct moved_batch *batch;
+
+	if (!pt->n_moved_batches)
+		return NULL;
+	batch = container_of(pt->moved_batches.next, struct moved_batch, link);
+	return list_empty(&pt->spans) || committable_offset(pt) > batch->offset ? &batch->page :
+										  NULL;
+}
+
+static void report_handled(struct buf *body, const struct push_moved_page *page)
+{
+	for (unsigned i = 0; i < page->n; i++)
+		push_progress_add(body, &(struct push_report){ .account = page->records[i].account,
+							       .seq = page->records[i].n,
+							       .outcome = PUSH_REPORT_HANDLED });
 }
 
 /* ---- Resuming committed retries ---------------------------------------------------------- */
@@ -205,6 +309,8 @@ static void on_retry_row(void *arg, const struct push_retry *retry)
 	struct push_target *target = find_target(pt, retry->account, retry->device);
 	uint64_t now = clock_ms(pt->task.consumer->clock);
 
+	if (!fsm_key_readable(pt->task.fsm, retry->account))
+		return;
 	if (target && (target->has_retry_row || target->state != TARGET_WAITING))
 		return;
 	if (!target)
@@ -223,14 +329,19 @@ static void on_retry_row(void *arg, const struct push_retry *retry)
 				     rand_below(pt->task.consumer->rand, pt->push->cfg.retry_ms));
 }
 
-static int load_retries(struct consumer_task *task, uint32_t events, struct err *e)
+static int load_rows(struct consumer_task *task, uint32_t events, struct err *e)
 {
-	uint64_t committed, end, retrying;
+	struct push_task *pt = to_push_task(task);
+	uint64_t committed, end, retrying = 0;
+	int rv = 0;
 
-	if (!(events & EVENT_PUSH_REQUEUED))
-		return 0;
-	push_fsm_backlog(task->fsm, &committed, &end, &retrying);
-	return retrying ? push_fsm_list_retries(task->fsm, on_retry_row, to_push_task(task), e) : 0;
+	if (events & FSM_EVENT_SLOTS)
+		on_slots_changed(pt);
+	if (events & (EVENT_PUSH_REQUEUED | FSM_EVENT_SLOTS))
+		push_fsm_backlog(task->fsm, &committed, &end, &retrying);
+	if (retrying)
+		rv = push_fsm_list_retries(task->fsm, on_retry_row, pt, e);
+	return !rv && can_load_moved_records(pt) ? load_moved_records(pt, e) : rv;
 }
 
 /* ---- Committing outcomes ----------------------------------------------------------------- */
@@ -298,17 +409,22 @@ static bool commit_progress(struct consumer_task *task)
 {
 	struct push_task *pt = to_push_task(task);
 	struct buf *body = &pt->push->scratch;
+	const struct push_moved_page *handled = handled_page(pt);
 	uint64_t offset = committable_offset(pt);
 	struct cmd cmd;
 	unsigned n = 0;
 
 	if (!consumer_can_commit(task))
 		return false;
-	if (list_empty(&pt->finished) &&
+	if (list_empty(&pt->finished) && !handled &&
 	    (offset == pt->committed || consumer_must_wait(task->consumer, pt->next_commit_ms)))
 		return false;
 	pt->proposed = offset;
 	push_progress_begin(offset, body);
+	if (handled) {
+		report_handled(body, handled);
+		free_moved_batch(pt);
+	}
 	while (!list_empty(&pt->finished) && n++ < PUSH_REPORTS_MAX &&
 	       body->len < PUSH_PROGRESS_BYTES) {
 		struct list *l = list_pop(&pt->finished);
@@ -323,6 +439,15 @@ static bool commit_progress(struct consumer_task *task)
 }
 
 /* ---- Consumer interface ------------------------------------------------------------------ */
+
+static bool poll_task(struct consumer_task *task)
+{
+	bool progress = commit_progress(task);
+
+	if (can_load_moved_records(to_push_task(task)))
+		consumer_reload(task, EVENT_PUSH_DUE);
+	return progress;
+}
 
 static bool has_work(struct consumer *consumer, struct fsm *fsm, struct consumer_backlog *backlog)
 {
@@ -343,6 +468,7 @@ static struct consumer_task *start_task(struct consumer *consumer, uint64_t comm
 	list_init(&pt->spans);
 	list_init(&pt->finished);
 	list_init(&pt->committing);
+	list_init(&pt->moved_batches);
 	return &pt->task;
 }
 
@@ -355,7 +481,8 @@ static bool is_idle(struct consumer_task *task)
 {
 	const struct push_task *pt = to_push_task(task);
 
-	return !pt->n_targets && committable_offset(pt) == pt->committed;
+	return !pt->n_targets && !pt->n_moved_batches && !pt->loading_moved &&
+	       committable_offset(pt) == pt->committed;
 }
 
 static void stop_task(struct consumer_task *task)
@@ -365,6 +492,8 @@ static void stop_task(struct consumer_task *task)
 
 	while ((target = map_any(&pt->targets)) != NULL)
 		push_target_free(target);
+	while (pt->n_moved_batches)
+		free_moved_batch(pt);
 	map_release(&pt->targets);
 	free(pt);
 }
@@ -379,12 +508,12 @@ static void free_consumer(struct consumer *consumer)
 
 static const struct consumer_ops push_consumer_ops = {
 	.name = "push",
-	.events = EVENT_PUSH_DUE | EVENT_PUSH_REQUEUED,
+	.events = EVENT_PUSH_DUE | EVENT_PUSH_REQUEUED | FSM_EVENT_SLOTS,
 	.has_work = has_work,
 	.is_paused = consumer_fsm_is_paused,
 	.start = start_task,
-	.load = load_retries,
-	.poll = commit_progress,
+	.load = load_rows,
+	.poll = poll_task,
 	.committed = on_committed,
 	.is_idle = is_idle,
 	.stop = stop_task,

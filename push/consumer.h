@@ -65,8 +65,8 @@ struct push_sender {
 
 /* Derives the ID of the notification for inbox sequence number `n`. Every leader derives the
  * same ID. Without the device's salt, the ID cannot be linked to the account. */
-void push_notification_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t device,
-			  uint64_t n, uint8_t id[16]);
+void push_notification_id(const uint8_t salt[16], uint64_t account, uint32_t device, uint64_t n,
+			  uint8_t id[16]);
 
 struct node;
 

@@ -10,6 +10,7 @@
 #include "consensus/consumer.h"
 #include "push/command.h"
 #include "push/consumer.h"
+#include "push/moved_records.h"
 
 struct push_consumer {
 	struct consumer consumer;
@@ -54,6 +55,7 @@ struct push_target {
 	uint64_t newest;	      /* inbox sequence number of its newest record */
 	uint64_t newest_urgent;	      /* the same for its newest high-priority record or call */
 	uint64_t newest_call;	      /* the same for its newest call */
+	uint64_t newest_moved;	      /* the same for its newest moved record */
 	uint64_t cursor; /* the device's acknowledged sequence number at the last check */
 	uint32_t unread; /* messages since the last notification */
 	uint32_t badge;	 /* badge count of the current attempt */
@@ -82,6 +84,11 @@ struct push_task {
 	struct list committing;	      /* targets in the commit that is in flight */
 	uint64_t committed, proposed; /* offsets of the last applied and the last proposed commit */
 	uint64_t next_commit_ms;      /* earliest time to commit an offset without outcomes */
+	/* Pending records of accounts that have moved here (moved_records.h). */
+	struct list moved_batches; /* loaded, and not yet reported as handled */
+	unsigned n_moved_batches;
+	bool loading_moved; /* there may be more rows after last_moved */
+	struct push_record last_moved;
 };
 
 /* Cancels the target's attempt, releases its spans and frees it. */

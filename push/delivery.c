@@ -17,6 +17,7 @@
 #include <string.h>
 
 #define SENDER_FULL_DELAY_MS 50 /* delay after the sender's queue was full */
+#define FROZEN_DELAY_MS 100	/* delay while the account's slot is frozen */
 #define DISPATCH_BATCH 1024	/* targets per call of the dispatch function */
 
 /* A notification in flight, with its own copy of the endpoint. */
@@ -192,16 +193,15 @@ static void on_sent(struct push_notification *notification, enum push_outcome ou
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-void push_notification_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t device,
-			  uint64_t n, uint8_t id[16])
+void push_notification_id(const uint8_t salt[16], uint64_t account, uint32_t device, uint64_t n,
+			  uint8_t id[16])
 {
-	uint8_t b[40], hash[SHA256_LEN];
+	uint8_t b[36], hash[SHA256_LEN];
 
 	memcpy(b, salt, 16);
-	put_u32(b + 16, shard);
-	put_u64(b + 20, account);
-	put_u32(b + 28, device);
-	put_u64(b + 32, n);
+	put_u64(b + 16, account);
+	put_u32(b + 24, device);
+	put_u64(b + 28, n);
 	sha256(b, sizeof b, hash);
 	memcpy(id, hash, 16);
 }
@@ -243,8 +243,8 @@ static int send_notification(struct push_target *target, const struct push_devic
 						   .urgent = urgent,
 						   .done = on_sent };
 	attempt->job.call = target->newest_call > max_u64(state->cursor, state->notified_seq);
-	push_notification_id(state->salt, target->owner->task.shard, target->account,
-			     target->device, target->seq, attempt->job.id);
+	push_notification_id(state->salt, target->account, target->device, target->seq,
+			     attempt->job.id);
 	target->badge = target->unread + (state->cursor < state->notified_seq ? state->unread : 0);
 	target->badge = (uint32_t)min_u64(target->badge, target->newest - state->cursor);
 	attempt->job.badge = target->badge;
@@ -297,6 +297,11 @@ static int process_target(struct push_target *target, uint64_t now_ms)
 	if (!state || state->cursor >= target->newest || state->notified_seq >= target->newest ||
 	    clock_expiry_ms(target->owner->task.consumer->clock) >= target->expires_ms) {
 		finish_target(target);
+		return 0;
+	}
+	/* The outcome would arrive after the move, and the new shard would send a duplicate. */
+	if (!fsm_key_writable(target->owner->task.fsm, target->account)) {
+		push_target_schedule(target, now_ms + FROZEN_DELAY_MS);
 		return 0;
 	}
 	if (state->cursor > target->cursor) { /* the device is making progress */

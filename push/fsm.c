@@ -5,9 +5,11 @@
  * The endpoints have separate rows because they are long and are read only for sending. Records
  * for accounts without an endpoint cause no work. */
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "base/minmax.h"
 #include "push/fsm.h"
+#include "push/moved_records.h"
 #include "services/account/account_fsm.h"
 #include "push/command.h"
 #include "services/audit/consumer_fsm.h"
@@ -85,7 +87,7 @@ bool push_fsm_backlog(struct fsm *m, uint64_t *committed, uint64_t *end, uint64_
 	*committed = row ? get_u64(row + PROGRESS_COMMITTED) : 0;
 	*end = row ? get_u64(row + PROGRESS_END) : 0;
 	*retries = row ? get_u64(row + PROGRESS_RETRIES) : 0;
-	return *committed < *end || *retries;
+	return *committed < *end || *retries || push_moved_count(m);
 }
 
 /* ---- Device state ------------------------------------------------------------------------ */
@@ -128,7 +130,7 @@ static void set_push_flag(struct fsm *m, uint64_t account, bool on)
 unsigned push_fsm_devices(struct fsm *m, uint64_t account, struct push_device out[DEVICES_MAX])
 {
 	uint32_t len, i;
-	const uint8_t *row = account_get_row(m, account);
+	const uint8_t *row = fsm_key_readable(m, account) ? account_get_row(m, account) : NULL;
 	unsigned n = 0;
 
 	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_PUSH))
@@ -226,25 +228,53 @@ static uint8_t *get_dead_letter(struct fsm *m, uint32_t slot, uint32_t *len)
 	return row_get(m->store, T_PUSH_DEAD_LETTER, &key, 4, len);
 }
 
-/* Deletes the device's dead letter, unless its slot has been reused. `dead` is the slot plus 1. */
+/* Like get_dead_letter(), but hides the dead letters of accounts that the shard does not own. */
+static const uint8_t *get_local_dead_letter(struct fsm *m, uint32_t slot, uint32_t *len)
+{
+	const uint8_t *row = get_dead_letter(m, slot, len);
+
+	return row && fsm_key_readable(m, get_u64(row + DL_ACCOUNT)) ? row : NULL;
+}
+
+/* Returns the device's dead letter, unless its slot has been reused. `dead` is the slot plus 1. */
+static const uint8_t *find_dead_letter(struct fsm *m, uint64_t account, uint32_t device,
+				       uint32_t dead, uint32_t *len)
+{
+	const uint8_t *row = dead ? get_dead_letter(m, dead - 1, len) : NULL;
+
+	if (row && get_u64(row + DL_ACCOUNT) == account && get_u32(row + DL_DEVICE) == device)
+		return row;
+	*len = 0;
+	return NULL;
+}
+
 static void delete_dead_letter(struct fsm *m, uint64_t account, uint32_t device, uint32_t dead)
 {
 	uint32_t len, key = __builtin_bswap32(dead - 1);
-	const uint8_t *row = dead ? get_dead_letter(m, dead - 1, &len) : NULL;
 
-	if (row && get_u64(row + DL_ACCOUNT) == account && get_u32(row + DL_DEVICE) == device)
+	if (find_dead_letter(m, account, device, dead, &len))
 		row_del(m->store, T_PUSH_DEAD_LETTER, &key, 4);
+}
+
+/* Returns a row of `len` bytes in the next slot of the ring, and sets *slot. */
+static uint8_t *allocate_dead_letter(struct fsm *m, uint32_t len, uint32_t *slot)
+{
+	uint8_t *row = get_progress_row(m, true);
+	uint64_t n = get_u64(row + PROGRESS_DEAD_LETTERS);
+	uint32_t key;
+
+	put_u64(row + PROGRESS_DEAD_LETTERS, n + 1);
+	row_dirty(m->store, row);
+	*slot = (uint32_t)(n % PUSH_DEAD_LETTERS_MAX);
+	key = __builtin_bswap32(*slot);
+	return row_put(m->store, T_PUSH_DEAD_LETTER, &key, 4, len);
 }
 
 static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
 {
-	uint8_t *row = get_progress_row(m, true);
-	uint64_t n = get_u64(row + PROGRESS_DEAD_LETTERS);
-	uint32_t slot = (uint32_t)(n % PUSH_DEAD_LETTERS_MAX), key = __builtin_bswap32(slot);
+	uint32_t slot;
+	uint8_t *row = allocate_dead_letter(m, DEAD_LETTER_ROW + report->reason_len, &slot);
 
-	put_u64(row + PROGRESS_DEAD_LETTERS, n + 1);
-	row_dirty(m->store, row);
-	row = row_put(m->store, T_PUSH_DEAD_LETTER, &key, 4, DEAD_LETTER_ROW + report->reason_len);
 	put_u64(row + DL_ACCOUNT, report->account);
 	put_u64(row + DL_SEQ, report->seq);
 	put_u64(row + DL_SINCE, report->since_ms);
@@ -380,7 +410,12 @@ static int apply_progress(struct fsm *m, const struct push_cmd *args)
 	}
 	while (cursor_left(&in)) {
 		AN(push_report_decode(&report, &in));
-		apply_report(m, &report);
+		if (!fsm_key_readable(m, report.account))
+			continue; /* the account's new shard repeats the work */
+		if (report.outcome == PUSH_REPORT_HANDLED)
+			push_moved_delete(m, report.account, report.seq);
+		else
+			apply_report(m, &report);
 	}
 	return ST_OK;
 }
@@ -412,7 +447,7 @@ static int apply_requeue(struct fsm *m, uint64_t account, struct result *r)
 	uint32_t slot, len;
 
 	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++) {
-		const uint8_t *row = get_dead_letter(m, slot, &len);
+		const uint8_t *row = get_local_dead_letter(m, slot, &len);
 
 		if (!row || (account != PUSH_ALL_ACCOUNTS && get_u64(row + DL_ACCOUNT) != account))
 			continue;
@@ -513,7 +548,7 @@ static void query_status(struct fsm *m, struct buf *out)
 
 	push_fsm_backlog(m, &committed, &end, &retries);
 	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++)
-		dead += get_dead_letter(m, slot, &len) != NULL;
+		dead += get_local_dead_letter(m, slot, &len) != NULL;
 	buf_u64(out, committed);
 	buf_u64(out, end);
 	buf_u64(out, retries);
@@ -526,7 +561,7 @@ static void query_dead_letters(struct fsm *m, uint32_t slot, struct buf *out)
 
 	buf_u32(out, 0);
 	for (; slot < PUSH_DEAD_LETTERS_MAX && out->len < QUERY_BYTES_MAX; slot++) {
-		const uint8_t *row = get_dead_letter(m, slot, &len);
+		const uint8_t *row = get_local_dead_letter(m, slot, &len);
 
 		if (!row)
 			continue;
@@ -589,6 +624,107 @@ static bool allows_worker(const struct cmd *c)
 	return c->bytes[0] == PUSH_OP_REGISTER;
 }
 
+/* ---- Slot moves -------------------------------------------------------------------------- */
+
+static uint64_t command_key(const struct cmd *c)
+{
+	return c->account == PUSH_ALL_ACCOUNTS ? 0 : c->account;
+}
+
+static uint64_t query_key(const struct query *q)
+{
+	return q->key_len && q->key[0] == PUSH_QUERY_ENDPOINT ? q->account : 0;
+}
+
+static void purge_retry(struct fsm *m, const struct moved_row *row)
+{
+	uint32_t len;
+
+	if (row_get(m->store, T_PUSH_PROGRESS, row->key, row->key_len, &len))
+		add_retry_count(m, -1);
+}
+
+static void import_retry(struct fsm *m, const struct moved_row *row)
+{
+	purge_retry(m, row);
+	fsm_store_row(m, row);
+	if (row->value)
+		add_retry_count(m, 1);
+}
+
+/* Dead letters are keyed by their place in the shard's ring, so they travel with the device state:
+ * each entry is followed by its length-prefixed dead letter, which may be empty. */
+static void export_devices(struct fsm *m, const struct moved_row *row, struct buf *value)
+{
+	uint8_t entries[DEVICES_MAX * DEVICE_ENTRY_SIZE];
+	uint32_t size = (uint32_t)min_u64(row->len, sizeof entries), len;
+	uint64_t account = get_be64(row->key);
+
+	memcpy(entries, row->value, size);
+	for (const uint8_t *entry = entries; entry < entries + size; entry += DEVICE_ENTRY_SIZE) {
+		const uint8_t *letter = find_dead_letter(m, account, get_u32(entry + ENTRY_DEVICE),
+							 get_u32(entry + ENTRY_DEAD_LETTER), &len);
+
+		buf_put(value, entry, DEVICE_ENTRY_SIZE);
+		buf_lv(value, letter, len);
+	}
+}
+
+static void purge_devices(struct fsm *m, const struct moved_row *row)
+{
+	uint64_t account = get_be64(row->key);
+	const uint8_t *entries;
+	uint32_t at, len;
+
+	for (at = 0; (entries = get_devices_row(m, account, &len)) && at < len;
+	     at += DEVICE_ENTRY_SIZE)
+		delete_dead_letter(m, account, get_u32(entries + at + ENTRY_DEVICE),
+				   get_u32(entries + at + ENTRY_DEAD_LETTER));
+}
+
+static void import_devices(struct fsm *m, const struct moved_row *row)
+{
+	struct cursor in = cursor_of(row->value, row->len);
+	uint32_t size = 0;
+
+	purge_devices(m, row);
+	row_del(m->store, T_PUSH_DEVICE_STATE, row->key, 8);
+	while (cursor_left(&in) && size < DEVICES_MAX * DEVICE_ENTRY_SIZE) {
+		size_t len;
+		const uint8_t *entry = cursor_bytes(&in, DEVICE_ENTRY_SIZE);
+		const uint8_t *letter = cursor_lv(&in, DEAD_LETTER_ROW + PUSH_REASON_MAX, &len);
+		uint32_t slot = 0;
+		uint8_t *entries;
+
+		if (in.bad || (len && len < DEAD_LETTER_ROW))
+			return;
+		if (len)
+			memcpy(allocate_dead_letter(m, (uint32_t)len, &slot), letter, len);
+		entries = row_put(m->store, T_PUSH_DEVICE_STATE, row->key, 8,
+				  size + DEVICE_ENTRY_SIZE);
+		memcpy(entries + size, entry, DEVICE_ENTRY_SIZE);
+		put_u32(entries + size + ENTRY_DEAD_LETTER, len ? slot + 1 : 0);
+		size += DEVICE_ENTRY_SIZE;
+	}
+}
+
+static const struct table_rule tables[] = {
+	{ .table = T_PUSH_DEVICE_STATE,
+	  .slot = row_slot_by_id,
+	  .export_row = export_devices,
+	  .import_row = import_devices,
+	  .purge_row = purge_devices },
+	{ .table = T_PUSH_PROGRESS,
+	  .slot = row_slot_by_id,
+	  .import_row = import_retry,
+	  .purge_row = purge_retry },
+	{ .table = T_PUSH_MOVED,
+	  .slot = row_slot_by_id,
+	  .import_row = push_moved_import,
+	  .purge_row = push_moved_purge },
+	{ 0 },
+};
+
 const struct service_ops push_service = {
 	.type = CMD_PUSH,
 	.apply = apply_command,
@@ -597,4 +733,9 @@ const struct service_ops push_service = {
 	.consumer = &push_consumer,
 	.record_appended = on_record_appended,
 	.device_removed = remove_endpoint,
+	.command_key = command_key,
+	.query_key = query_key,
+	.tables = tables,
+	.record_pending = push_record_pending,
+	.record_imported = push_record_imported,
 };

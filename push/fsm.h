@@ -7,7 +7,8 @@
 extern const struct service_ops push_service;
 
 /* Reports the shard's pending work: the records in [*committed, *end), and the number of
- * devices that await a retry. Returns false if there is none. */
+ * devices that await a retry. Returns false if there is none, and no moved record is pending
+ * (moved_records.h). */
 bool push_fsm_backlog(struct fsm *m, uint64_t *committed, uint64_t *end, uint64_t *retries);
 
 /* The notification state of a device that has an endpoint. Times are Unix milliseconds. */
@@ -18,7 +19,8 @@ struct push_device {
 	uint64_t cursor;       /* last sequence number that the device acknowledged */
 	uint8_t salt[16];      /* input of push_notification_id() */
 };
-/* Lists the account's devices that have an endpoint, and returns their number. */
+/* Lists the account's devices that have an endpoint, and returns their number. It is 0 if the
+ * shard does not own the account. */
 unsigned push_fsm_devices(struct fsm *m, uint64_t account, struct push_device out[DEVICES_MAX]);
 
 /* Returns the device's encoded endpoint, or NULL. The pointer is valid until the next row

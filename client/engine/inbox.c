@@ -144,8 +144,10 @@ static void decode_envelope(const struct wire *w, const struct client_record *r,
 	envelope->record = *r;
 	envelope->record.form = CLIENT_ENCRYPTED;
 	envelope->list_epoch = (uint32_t)wire_u(w, W_LIST);
+	/* 0 would mean that the body is inline. Only a group that has moved can have a message at
+	 * offset 0, and the server then finds it by its Lamport timestamp. */
 	if (r->flags & CLIENT_RECORD_POINTER)
-		envelope->offset = wire_u(w, W_OFFSET);
+		envelope->offset = wire_u(w, W_OFFSET) ? wire_u(w, W_OFFSET) : 1;
 	if (!wire_has(w, W_KEY))
 		return;
 	wire_iter_init(&it, w, W_KEY);

@@ -34,6 +34,7 @@ void group_pointers_add(struct group_pointers *p, const struct client_in_envelop
 		p->entries = xrealloc(p->entries, p->cap * sizeof *p->entries);
 	}
 	p->entries[p->n].n = envelope->record.n;
+	p->entries[p->n].lamport = envelope->record.lamport;
 	p->entries[p->n++].offset = envelope->offset;
 }
 
@@ -43,8 +44,9 @@ bool groups_prepare_body_request(struct messenger *m, const struct messenger_gro
 
 	if (p->next == p->n)
 		return false;
-	snprintf(m->path, sizeof m->path, "/v1/groups/%016" PRIx64 "/messages?offset=%" PRIu64,
-		 g->group, p->entries[p->next].offset);
+	snprintf(m->path, sizeof m->path,
+		 "/v1/groups/%016" PRIx64 "/messages?offset=%" PRIu64 "&lamport=%" PRIu64, g->group,
+		 p->entries[p->next].offset, p->entries[p->next].lamport);
 	return true;
 }
 

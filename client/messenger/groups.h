@@ -18,6 +18,7 @@ struct group_pointers {
 	size_t n, cap, next; /* `next` is the index of the record being fetched */
 	struct {
 		uint64_t n, offset; /* inbox number, and log offset in the group's shard */
+		uint64_t lamport;   /* identifies the message if the group has moved */
 	} *entries;
 };
 

@@ -69,7 +69,8 @@ struct fsm {
 	struct store *store;
 	struct shard_slots *slots; /* see consensus/reshard/slot_fsm.h */
 	uint32_t shard;
-	uint32_t feature_max; /* highest feature level to accept; 0 means FEATURE_MAX */
+	uint32_t initial_shards; /* shard count at the cluster's creation; 0 without a cluster */
+	uint32_t feature_max;	 /* highest feature level to accept; 0 means FEATURE_MAX */
 
 	/* The batch being applied; see struct batch_header. */
 	uint64_t time_ms, expiry_ms, lamport_ceiling;

@@ -551,6 +551,7 @@ static int open_replica(struct shard *s, struct err *e)
 			&cause);
 	if (!rv) {
 		s->fsm = (struct fsm){ .ops = node_env(n)->fsm,
+				       .initial_shards = node_initial_shard_count(n),
 				       .arg = node_env(n)->fsm_arg,
 				       .store = s->store,
 				       .shard = id,

@@ -21,6 +21,7 @@
 #include "services/chat/group.h"
 #include "services/account/contact.h"
 #include "services/keys/keys.h"
+#include "consensus/cluster/feature.h"
 #include "gateway/deliver.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
@@ -214,6 +215,8 @@ static void on_read_authorized(struct router_call *c, int err, const struct resu
 	chat_query(&c->query, q->kind, r->account, r->claims.account);
 	c->query.from = r->from;
 	c->query.limit = r->limit;
+	if (r->to && shard_client_feature_level(r->env->router->shards) >= FEATURE_SCALE)
+		chat_query_set_lamport(&c->query, r->to);
 	router_query(r->env->router, c);
 }
 
@@ -338,8 +341,9 @@ static void get_record(struct http_req *r)
 	uint64_t offset = 0;
 	bool invalid = false;
 
+	http_query_u64(r, "lamport", WIRE_U_MAX, &r->to, &invalid);
 	if (!http_query_u64(r, "offset", WIRE_U_MAX, &offset, &invalid) || invalid)
-		rest_bad_request(r, "offset must be the log offset from a pointer record");
+		rest_bad_request(r, "offset and lamport must be the values from a pointer record");
 	else
 		read_group(r, &q, offset, 0);
 }

@@ -63,6 +63,7 @@ struct origin_queue {
 	struct origin *origin;
 	struct origin_counts counts;
 	uint64_t read_position[ORIGIN_DELETE + 1]; /* last position read, by kind */
+	uint64_t reread_end; /* entries up to this position may already have a job */
 	struct list jobs, finished, committing;
 };
 
@@ -162,6 +163,43 @@ static void free_job(struct origin_job *job)
 
 /* ---- Reading the durable queues ---------------------------------------------------------- */
 
+static bool needs_job(const struct origin_queue *queue, const uint8_t *entry)
+{
+	uint64_t position = get_u64(entry + ORIGIN_ENTRY_POSITION);
+
+	if (position > queue->reread_end)
+		return true;
+	LIST_FOREACH(l, &queue->jobs) {
+		const struct origin_job *job = container_of(l, struct origin_job, link);
+
+		/* The shard ignores an outcome if it does not own the object at that moment. */
+		if (job->position == position && !job->outcome)
+			return false;
+	}
+	return true;
+}
+
+static void cancel_page(struct origin_queue *queue)
+{
+	struct origin *o = queue->origin;
+
+	if (o->reading != queue)
+		return;
+	if (o->consumer.node)
+		service_cancel(o->client, &o->read_call);
+	o->reading = NULL;
+}
+
+/* The jobs of objects in incoming slots are dropped, so the queue is read again after a move. */
+static void reread_queue(struct origin_queue *queue)
+{
+	cancel_page(queue);
+	for (unsigned kind = ORIGIN_UPLOAD; kind <= ORIGIN_DELETE; kind++) {
+		queue->reread_end = max_u64(queue->reread_end, queue->read_position[kind]);
+		queue->read_position[kind] = 0;
+	}
+}
+
 static void on_page(struct service_call *call, int status, const struct result *r)
 {
 	struct origin *o = call->arg;
@@ -176,7 +214,8 @@ static void on_page(struct service_call *call, int status, const struct result *
 	entries = r->records + 8;
 	count = (r->records_len - 8) / ORIGIN_ENTRY_SIZE;
 	for (i = 0; i < count; i++)
-		add_job(queue, o->reading_kind, entries + i * ORIGIN_ENTRY_SIZE);
+		if (needs_job(queue, entries + i * ORIGIN_ENTRY_SIZE))
+			add_job(queue, o->reading_kind, entries + i * ORIGIN_ENTRY_SIZE);
 	/* A partial page reaches the end of the queue, whose last position starts the response. */
 	queue->read_position[o->reading_kind] =
 		get_u64(count < MEDIA_IDS_MAX ?
@@ -354,7 +393,9 @@ static bool start_due_jobs(struct origin *o)
 		struct fsm *fsm = job->queue->task.fsm;
 
 		job->delayed = false;
-		if (!job->rollback && !origin_fsm_is_queued(fsm, job->kind, job->position))
+		if (!media_is_local(fsm, job->id))
+			free_job(job); /* another shard is responsible */
+		else if (!job->rollback && !origin_fsm_is_queued(fsm, job->kind, job->position))
 			free_job(job); /* the entry was removed after it was read */
 		else if (object_is_in_flight(o, job->id))
 			delay_job(job, CONFLICT_DELAY_MS);
@@ -475,8 +516,9 @@ static struct consumer_task *start_task(struct consumer *consumer, uint64_t comm
 
 static int load_counts(struct consumer_task *task, uint32_t events, struct err *e)
 {
-	(void)events;
 	(void)e;
+	if (events & FSM_EVENT_SLOTS)
+		reread_queue(to_queue(task));
 	origin_fsm_counts(task->fsm, &to_queue(task)->counts);
 	return 0;
 }
@@ -491,15 +533,10 @@ static bool is_idle(struct consumer_task *task)
 static void stop_task(struct consumer_task *task)
 {
 	struct origin_queue *queue = to_queue(task);
-	struct origin *o = queue->origin;
 
 	LIST_FOREACH_SAFE(l, &queue->jobs)
 		free_job(container_of(l, struct origin_job, link));
-	if (o->reading == queue) {
-		if (o->consumer.node)
-			service_cancel(o->client, &o->read_call);
-		o->reading = NULL;
-	}
+	cancel_page(queue);
 	list_remove(&queue->link);
 	free(queue);
 }
@@ -540,7 +577,7 @@ static bool dispatch_jobs(struct consumer *consumer)
 
 static const struct consumer_ops origin_ops = {
 	.name = "origin",
-	.events = EVENT_ORIGIN_QUEUE,
+	.events = EVENT_ORIGIN_QUEUE | FSM_EVENT_SLOTS,
 	.has_work = has_work,
 	.is_paused = consumer_fsm_is_paused,
 	.start = start_task,

@@ -66,25 +66,50 @@ void origin_fsm_enqueue(struct fsm *m, const uint8_t *id)
 	add_to_counter(m, COUNTER_QUEUED + 8 * action, 1);
 }
 
-void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location location)
+void origin_fsm_delete_entry(struct fsm *m, const uint8_t *id)
 {
 	uint8_t *row = media_get_row(m, id), key[9];
 	enum origin_action action = action_for_row(row);
 	uint64_t n = get_u64(row + MR_QUEUE_POSITION);
-	bool was_stuck = get_u32(row + MR_LOCATION) == LOCATION_STUCK;
 
+	if (!n)
+		return;
+	make_queue_key(key, action, n);
+	row_del(m->store, T_ORIGIN_QUEUE, key, sizeof key);
+	add_to_counter(m, COUNTER_QUEUED + 8 * action, UINT64_MAX);
+}
+
+void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location location)
+{
+	uint8_t *row;
+	bool was_stuck;
+
+	origin_fsm_delete_entry(m, id);
+	row = media_get_row(m, id);
+	was_stuck = get_u32(row + MR_LOCATION) == LOCATION_STUCK;
 	put_u64(row + MR_QUEUE_POSITION, 0);
 	put_u32(row + MR_LOCATION, location);
 	row_dirty(m->store, row);
-	if (n) {
-		make_queue_key(key, action, n);
-		row_del(m->store, T_ORIGIN_QUEUE, key, sizeof key);
-		add_to_counter(m, COUNTER_QUEUED + 8 * action, UINT64_MAX);
-	}
 	if (was_stuck) {
 		row_del(m->store, T_ORIGIN_FAILED_UPLOAD, id, MEDIA_ID);
 		add_to_counter(m, COUNTER_STUCK, UINT64_MAX);
 	}
+}
+
+void origin_fsm_purge_stuck(struct fsm *m, const struct moved_row *row)
+{
+	uint32_t len;
+
+	if (row_get(m->store, T_ORIGIN_FAILED_UPLOAD, row->key, row->key_len, &len))
+		add_to_counter(m, COUNTER_STUCK, UINT64_MAX);
+}
+
+void origin_fsm_import_stuck(struct fsm *m, const struct moved_row *row)
+{
+	origin_fsm_purge_stuck(m, row);
+	fsm_store_row(m, row);
+	if (row->value)
+		add_to_counter(m, COUNTER_STUCK, 1);
 }
 
 void origin_fsm_counts(struct fsm *m, struct origin_counts *out)
@@ -115,7 +140,7 @@ static bool is_final(struct fsm *m, const uint8_t *id)
 {
 	const uint8_t *row = media_get_row(m, id);
 
-	return row && get_u32(row + MR_STATE) == MEDIA_FINAL;
+	return row && media_is_local(m, id) && get_u32(row + MR_STATE) == MEDIA_FINAL;
 }
 
 static void mark_stuck(struct fsm *m, const struct media_cmd *args)
@@ -154,8 +179,10 @@ void origin_fsm_apply(struct fsm *m, const struct media_cmd *args, struct result
 		if (args->op == MEDIA_REQUEUE) {
 			r->n += requeue_upload(m, id);
 		} else if (args->op == MEDIA_UPLOADED) {
-			wanted[i] = is_final(m, id);
-			if (wanted[i])
+			/* The consumer deletes an unwanted upload, but the object's new shard may
+			 * already serve it. */
+			wanted[i] = is_final(m, id) || !media_is_local(m, id);
+			if (is_final(m, id))
 				origin_fsm_dequeue(m, id, LOCATION_ORIGIN);
 		}
 	}
@@ -169,6 +196,7 @@ void origin_fsm_apply(struct fsm *m, const struct media_cmd *args, struct result
 /* ---- Queries ----------------------------------------------------------------------------- */
 
 struct listing {
+	struct fsm *fsm;
 	struct buf *out;
 	const uint8_t *key; /* the query's key */
 	unsigned n;
@@ -191,7 +219,7 @@ static bool on_queue_row(void *arg, const void *key, unsigned klen, const void *
 
 static int query_queue(struct fsm *m, const struct query *q, struct buf *out, struct err *e)
 {
-	struct listing l = { .out = out, .key = q->key };
+	struct listing l = { .fsm = m, .out = out, .key = q->key };
 	struct origin_counts counts;
 	const uint8_t *row;
 	uint8_t key[9], *p;
@@ -241,7 +269,8 @@ static bool on_stuck_row(void *arg, const void *key, unsigned klen, const void *
 {
 	struct listing *l = arg;
 
-	if (klen != MEDIA_ID || len < STUCK_REASON || !memcmp(key, l->key + 1, MEDIA_ID))
+	if (klen != MEDIA_ID || len < STUCK_REASON || !memcmp(key, l->key + 1, MEDIA_ID) ||
+	    !media_is_local(l->fsm, key))
 		return true;
 	buf_put(l->out, key, MEDIA_ID);
 	buf_put(l->out, val, STUCK_REASON);
@@ -252,7 +281,7 @@ static bool on_stuck_row(void *arg, const void *key, unsigned klen, const void *
 int origin_fsm_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
 		     struct err *e)
 {
-	struct listing l = { .out = out, .key = q->key };
+	struct listing l = { .fsm = m, .out = out, .key = q->key };
 
 	r->status = ST_OK;
 	if (q->key[0] == MEDIA_QUERY_ORIGIN_STATUS)

@@ -7,11 +7,11 @@
 /* Returns true if records await fan-out. Their offsets are in [*committed, *end). */
 bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end);
 
-/* Writes the account IDs of the recipients of the group's record at `offset` to `members`, in
+/* Writes the account IDs of the recipients of the group record `rec` to `members`, in
  * ascending order, and returns their number. If the record ends a recipient's membership, the bit
  * CHAT_LEAVES (group.h) is set in that recipient's ID. `members` must have room for 2 *
- * CHAT_MEMBERS_MAX entries. The list is complete only until fan-out passes `offset`. */
-unsigned chat_group_recipients(struct fsm *m, uint64_t group, uint64_t offset, uint64_t *members);
+ * CHAT_MEMBERS_MAX entries. The list is complete only until fan-out passes the record. */
+unsigned chat_group_recipients(struct fsm *m, const struct record *rec, uint64_t *members);
 
 /* Lists the account's groups in ascending order, and returns their number (at most
  * CHAT_GROUPS_MAX). */

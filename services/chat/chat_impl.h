@@ -39,27 +39,10 @@ enum group_row {
 	GROUP_ROW = 24,
 };
 
-/* A membership is a range of offsets. A record therefore reaches the accounts that were members
- * when it was appended, however late it is fanned out. */
-enum {
-	GM_ACCOUNT = 0, /* u64 */
-	GM_SINCE = 8,	/* u64, first offset << 8 | role */
-	GM_UNTIL = 16,	/* u64, exclusive end offset; 0 for a current member */
-	MEMBER_SIZE = 24,
-};
-
 enum fanout_row {
 	FANOUT_COMMITTED = 0, /* u64, all records before this offset have been copied */
 	FANOUT_END = 8,	      /* u64, offset after the last record that needs copies */
 	FANOUT_ROW = 16,
-};
-
-/* T_FANIN_POSITION: the last group copy applied from one source shard, to detect duplicates. */
-enum fanin_row {
-	FI_OFFSET = 0, /* u64, offset of the source record */
-	FI_MEMBER = 8, /* u64, ID of the last recipient processed for that record */
-	FI_EPOCH = 16, /* u64, the cluster epoch to which the offset belongs */
-	FANIN_ROW = 24,
 };
 
 /* Identifies the inbox records of a previous owner of the account's phone number: they are
@@ -84,6 +67,10 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
  * repeats a send that the shard remembers. */
 int chat_apply_moved(struct fsm *m, const struct cmd *c, struct result *r, struct err *e);
 
+/* Returns the shard that owned `key` when the cluster was created. The key's rows must be in this
+ * shard. */
+uint32_t chat_initial_shard(struct fsm *m, uint64_t key);
+
 bool chat_group_exists(struct fsm *m, uint64_t group);
 
 /* Checks the sender's membership, role and group epoch, and returns the status. */
@@ -107,6 +94,10 @@ int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 
 /* Applies CHAT_FANOUT_OFFSET and returns the status. */
 int chat_apply_fanout_offset(struct fsm *m, const struct cmd *c);
+
+/* Implement service_ops.may_freeze and service_ops.drained. */
+bool chat_fanout_keeps_up(struct fsm *m);
+bool chat_fanout_drained(struct fsm *m);
 
 /* Schedules fan-out of the record at `offset`, which is in the current batch. */
 void chat_schedule_fanout(struct fsm *m, uint64_t offset);

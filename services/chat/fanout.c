@@ -8,7 +8,9 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
+#include "base/map.h"
 #include "base/metric.h"
+#include "base/minmax.h"
 #include "consensus/consumer.h"
 #include "consensus/node.h"
 #include "consensus/trace.h"
@@ -23,6 +25,8 @@
 #include <string.h>
 
 #define STALLED_ATTEMPTS 10   /* about 6 seconds of retries, longer than an election */
+#define MOVED_RETRY_MS 20     /* retry interval while a recipient's slot is frozen */
+#define MOVED_ATTEMPTS 50     /* such retries before the usual backoff begins */
 #define LOG_INTERVAL_MS 10000 /* rate limit of each log event */
 #define COMMIT_INTERVAL 256   /* records between commits while there is a backlog */
 
@@ -53,12 +57,16 @@ struct fanout_job {
 
 /* The ordered queue of jobs for one target shard. */
 struct fanout_target {
+	struct list link; /* in the task's `targets` */
 	struct list jobs;
 	struct list ready; /* in the task's `ready` list if a job may be ready to send */
 	uint32_t shard;
 	uint32_t in_flight, in_flight_bytes;
 	bool failed;		  /* a job failed; wait for all responses, then resend */
 	unsigned attempts;	  /* consecutive failed attempts */
+	bool moved;		  /* one of the failures was ERR_MOVED */
+	unsigned moved_attempts;  /* consecutive attempts that failed in this way */
+	uint32_t next;		  /* used by item_split(), and otherwise 0 */
 	struct wheel_timer retry; /* armed during a backoff */
 	struct fanout_task *source;
 };
@@ -67,10 +75,12 @@ struct fanout_target {
 struct fanout_task {
 	struct consumer_task task;
 	struct fanout *fanout;
-	struct list items, ready;
-	struct fanout_target *targets; /* indexed by shard */
-	uint64_t delivered;	       /* all records before this offset have been delivered */
-	uint64_t proposed, committed;  /* the offsets of the last commit sent and applied */
+	struct list items, targets, ready;
+	struct map targets_by_shard;
+	uint32_t slot_epoch;	      /* of the slot table that routed the jobs */
+	bool waiting;		      /* the next record's slot is settling after a move */
+	uint64_t delivered;	      /* all records before this offset have been delivered */
+	uint64_t proposed, committed; /* the offsets of the last commit sent and applied */
 	unsigned n_jobs;
 	uint64_t copy_bytes; /* sum over all unfinished jobs */
 };
@@ -78,7 +88,6 @@ struct fanout_task {
 struct fanout {
 	struct consumer consumer;
 	struct shard_client *client;
-	uint32_t n_shards;
 	struct list orphans; /* jobs of stopped tasks that still await a response */
 	uint64_t log_dropped_ms, log_stalled_ms; /* earliest time to log these events again */
 	struct buf scratch;
@@ -94,20 +103,14 @@ static struct fanout_task *to_fanout_task(struct consumer_task *task)
 static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
 {
 	struct fanout_task *source = xcalloc(1, sizeof *source);
-	uint32_t i;
 
 	source->fanout = container_of(consumer, struct fanout, consumer);
 	source->delivered = source->committed = committed;
 	list_init(&source->items);
 	list_init(&source->ready);
-	source->targets = xcalloc(source->fanout->n_shards, sizeof *source->targets);
-	for (i = 0; i < source->fanout->n_shards; i++) {
-		list_init(&source->targets[i].jobs);
-		list_init(&source->targets[i].ready);
-		list_init(&source->targets[i].retry.link);
-		source->targets[i].shard = i;
-		source->targets[i].source = source;
-	}
+	list_init(&source->targets);
+	map_init(&source->targets_by_shard);
+	source->slot_epoch = shard_client_slot_epoch(source->fanout->client);
 	return &source->task;
 }
 
@@ -130,24 +133,71 @@ static void abandon_job(struct fanout *fanout, struct fanout_job *job)
 	list_append(&fanout->orphans, &job->link);
 }
 
-static void stop_task(struct consumer_task *task)
+static void discard_work(struct fanout_task *source)
 {
-	struct fanout_task *source = to_fanout_task(task);
 	struct list *l;
-	uint32_t i;
 
-	for (i = 0; i < source->fanout->n_shards; i++) {
-		list_remove(&source->targets[i].retry.link);
-		while ((l = list_pop(&source->targets[i].jobs)))
+	while ((l = list_pop(&source->targets))) {
+		struct fanout_target *target = container_of(l, struct fanout_target, link);
+
+		while ((l = list_pop(&target->jobs)))
 			abandon_job(source->fanout, container_of(l, struct fanout_job, link));
+		list_remove(&target->retry.link);
+		list_remove(&target->ready);
+		map_del(&source->targets_by_shard, target->shard);
+		free(target);
 	}
 	while ((l = list_pop(&source->items)))
 		item_free(container_of(l, struct fanout_item, link));
-	free(source->targets);
+	source->n_jobs = 0;
+	source->copy_bytes = 0;
+}
+
+static void stop_task(struct consumer_task *task)
+{
+	struct fanout_task *source = to_fanout_task(task);
+
+	discard_work(source);
+	map_release(&source->targets_by_shard);
 	free(source);
 }
 
+/* Reads the undelivered records again if the slot table has changed since they were routed. */
+static void follow_slot_table(struct fanout_task *source)
+{
+	uint32_t epoch = shard_client_slot_epoch(source->fanout->client);
+
+	if (epoch == source->slot_epoch)
+		return;
+	if (!list_empty(&source->items))
+		consumer_rewind(
+			&source->task,
+			container_of(source->items.next, struct fanout_item, link)->copy.offset);
+	discard_work(source);
+	source->slot_epoch = epoch;
+	source->waiting = false;
+}
+
 /* ---- Turning records into jobs ----------------------------------------------------------- */
+
+/* Returns the queue for the shard of `recipient`, and creates it if necessary. */
+static struct fanout_target *target_of(struct fanout_task *source, uint64_t recipient)
+{
+	uint32_t shard = shard_client_shard_of(source->fanout->client, recipient);
+	struct fanout_target *target = map_get(&source->targets_by_shard, shard);
+
+	if (target)
+		return target;
+	target = xcalloc(1, sizeof *target);
+	target->shard = shard;
+	target->source = source;
+	list_init(&target->jobs);
+	list_init(&target->ready);
+	list_init(&target->retry.link);
+	list_append(&source->targets, &target->link);
+	map_put(&source->targets_by_shard, shard, target);
+	return target;
+}
 
 static void job_new(struct fanout_task *source, struct fanout_item *item,
 		    struct fanout_target *target, const uint64_t *members, uint32_t n_members)
@@ -175,35 +225,38 @@ static void job_new(struct fanout_task *source, struct fanout_item *item,
 static void item_split(struct fanout_task *source, struct fanout_item *item,
 		       const uint64_t *members, unsigned n_members)
 {
-	const struct fanout *fanout = source->fanout;
 	uint32_t per_job = CHAT_COPY_BYTES_MAX /
 			   (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
 	/* The top bit is a flag in a member's ID (CHAT_LEAVES), but part of a group's ID. */
 	uint64_t sorted[CHAT_RECIPIENTS_MAX], id_mask = item->is_notice ? UINT64_MAX : ~CHAT_LEAVES;
-	uint16_t shard[CHAT_RECIPIENTS_MAX];
-	uint32_t first[SHARDS_MAX + 1] = { 0 }, next[SHARDS_MAX], i, k;
+	struct fanout_target *targets[CHAT_RECIPIENTS_MAX], *distinct[CHAT_RECIPIENTS_MAX];
+	uint32_t n_distinct = 0, i, at, count;
 
 	if (per_job > CHAT_MEMBERS_MAX)
 		per_job = CHAT_MEMBERS_MAX;
 	for (i = 0; i < n_members; i++) {
-		shard[i] = (uint16_t)shard_client_shard_of(fanout->client, members[i] & id_mask);
-		first[shard[i] + 1]++;
+		targets[i] = target_of(source, members[i] & id_mask);
+		if (!targets[i]->next++)
+			distinct[n_distinct++] = targets[i];
 	}
-	for (i = 0; i < fanout->n_shards; i++) {
-		first[i + 1] += first[i];
-		next[i] = first[i];
+	for (i = at = 0; i < n_distinct; i++, at += count) {
+		count = distinct[i]->next;
+		distinct[i]->next = at;
 	}
 	for (i = 0; i < n_members; i++)
-		sorted[next[shard[i]]++] = members[i];
-	for (i = 0; i < fanout->n_shards; i++)
-		for (k = first[i]; k < first[i + 1]; k += per_job)
-			job_new(source, item, &source->targets[i], sorted + k,
-				first[i + 1] - k < per_job ? first[i + 1] - k : per_job);
+		sorted[targets[i]->next++] = members[i];
+	for (i = at = 0; i < n_distinct; i++) {
+		for (; at < distinct[i]->next; at += count) {
+			count = (uint32_t)min_u64(distinct[i]->next - at, per_job);
+			job_new(source, item, distinct[i], sorted + at, count);
+		}
+		distinct[i]->next = 0;
+	}
 }
 
 /* Queues a record for its recipients. A notice reuses two record fields: `after` is the account's
  * device list epoch, and with CHAT_FLAG_ONE_GROUP, `mid` begins with the only group to notify. */
-static void item_new(struct fanout_task *source, const struct record *rec)
+static void item_new(struct fanout_task *source, const struct record *rec, enum slot_state state)
 {
 	uint64_t members[CHAT_RECIPIENTS_MAX];
 	struct fanout_item *item = xcalloc(1, sizeof *item);
@@ -235,8 +288,12 @@ static void item_new(struct fanout_task *source, const struct record *rec)
 				    .body_len = (uint32_t)item->body.len };
 	memcpy(copy->mid, rec->mid, 16);
 	list_append(&source->items, &item->link);
+	/* The rows are deleted only after the record is delivered. The commit of a former leader can
+	 * have established that since this task started. */
+	if (state == SLOT_ABSENT || state == SLOT_IMPORTING)
+		return;
 	if (!item->is_notice)
-		n_members = chat_group_recipients(source->task.fsm, rec->key, rec->offset, members);
+		n_members = chat_group_recipients(source->task.fsm, rec, members);
 	else if (rec->msg_flags & CHAT_FLAG_ONE_GROUP)
 		members[n_members++] = get_u64(rec->mid);
 	else
@@ -248,17 +305,43 @@ static bool has_room(struct consumer_task *task)
 {
 	const struct fanout_task *source = to_fanout_task(task);
 
-	return source->copy_bytes < FANOUT_BYTES_MAX && source->n_jobs < FANOUT_JOBS_MAX;
+	return !source->waiting && source->copy_bytes < FANOUT_BYTES_MAX &&
+	       source->n_jobs < FANOUT_JOBS_MAX;
 }
 
 /* Selects notices and group records. A group record without a sequence number (`n`) is a cancelled
  * send, which is not delivered. */
+static bool needs_fanout(const struct record *rec)
+{
+	if (rec->flags & RECORD_MOVED)
+		return false;
+	if (chat_is_group(rec->key))
+		return rec->n != 0;
+	return rec->kind == RECORD_DIRECTORY && rec->msg_flags & CHAT_FLAG_NOTICE;
+}
+
 static void on_record(struct consumer_task *task, const struct record *rec)
 {
-	if (chat_is_group(rec->key) ?
-		    rec->n != 0 :
-		    rec->kind == RECORD_DIRECTORY && rec->msg_flags & CHAT_FLAG_NOTICE)
-		item_new(to_fanout_task(task), rec);
+	struct fanout_task *source = to_fanout_task(task);
+	enum slot_state state;
+
+	if (!needs_fanout(rec))
+		return;
+	state = fsm_key_state(task->fsm, rec->key);
+	/* The key's former shard is still delivering earlier records. */
+	source->waiting = state == SLOT_SETTLING;
+	if (source->waiting)
+		consumer_rewind(task, rec->offset);
+	else
+		item_new(source, rec, state);
+}
+
+static int on_events(struct consumer_task *task, uint32_t events, struct err *e)
+{
+	(void)e;
+	if (events & FSM_EVENT_SLOTS)
+		to_fanout_task(task)->waiting = false;
+	return 0;
 }
 
 /* Frees the leading items that are fully delivered, and advances the delivered offset. */
@@ -321,9 +404,11 @@ static void complete_job(struct fanout_task *source, struct fanout_job *job)
 static void schedule_retry(struct fanout_task *source, struct fanout_target *target)
 {
 	struct consumer *consumer = source->task.consumer;
-	uint64_t delay_ms = consumer_proposal_backoff_ms(consumer, target->attempts++);
+	uint64_t delay_ms = MOVED_RETRY_MS;
 
-	target->failed = false;
+	if (!target->moved || target->moved_attempts++ >= MOVED_ATTEMPTS)
+		delay_ms = consumer_proposal_backoff_ms(consumer, target->attempts++);
+	target->failed = target->moved = false;
 	consumer_schedule(consumer, &target->retry, clock_ms(consumer->clock) + delay_ms);
 	LIST_FOREACH(l, &target->jobs)
 		container_of(l, struct fanout_job, link)->sent = false;
@@ -345,7 +430,7 @@ static void on_job_result(struct service_call *c, int status, const struct resul
 	if (!status)
 		status = r->status;
 	if (!status) {
-		target->attempts = 0;
+		target->attempts = target->moved_attempts = 0;
 		complete_job(source, job);
 	} else if (status == ERR_FORMAT || (status > 0 && status != ST_COPY_GAP)) {
 		report_dropped_job(source, job, status);
@@ -353,6 +438,7 @@ static void on_job_result(struct service_call *c, int status, const struct resul
 	} else {
 		job->sent = false;
 		target->failed = true;
+		target->moved |= status == ERR_MOVED;
 		if (target->attempts > STALLED_ATTEMPTS &&
 		    may_log(source, &source->fanout->log_stalled_ms))
 			log_event(LOG_WARN, "fanout_stalled",
@@ -380,6 +466,7 @@ static void job_send(struct fanout_task *source, struct fanout_job *job,
 	struct cmd cmd;
 
 	copy.epoch = shard_client_epoch(source->fanout->client);
+	copy.slot_epoch = source->slot_epoch > 1 ? source->slot_epoch : 0;
 	copy.prev = previous ? job_position(previous) : (struct chat_position){ 0, 0 };
 	copy.members = job->members;
 	copy.n_members = job->n_members;
@@ -422,12 +509,13 @@ static bool target_send(struct fanout_task *source, struct fanout_target *target
 
 /* ---- Consumer interface ------------------------------------------------------------------ */
 
+/* A slot move waits for the committed offset, so commits are not deferred during one. */
 static bool commit_offset(struct fanout_task *source)
 {
 	struct cmd cmd;
 
 	if (!consumer_can_commit(&source->task) || source->delivered == source->committed ||
-	    (!list_empty(&source->items) &&
+	    (!list_empty(&source->items) && !fsm_transfer(source->task.fsm) &&
 	     source->delivered - source->committed < COMMIT_INTERVAL))
 		return false;
 	source->proposed = source->delivered;
@@ -452,6 +540,7 @@ static bool poll_task(struct consumer_task *task)
 	struct list *l;
 
 	retire_items(source);
+	follow_slot_table(source);
 	while ((l = list_pop(&source->ready)))
 		progress |= target_send(source, container_of(l, struct fanout_target, ready));
 	return commit_offset(source) || progress;
@@ -496,10 +585,11 @@ static void on_closed(struct consumer *consumer)
 
 static const struct consumer_ops fanout_ops = {
 	.name = "fanout",
-	.events = EVENT_FANOUT_DUE,
+	.events = EVENT_FANOUT_DUE | FSM_EVENT_SLOTS,
 	.has_work = has_work,
 	.is_paused = consumer_fsm_is_paused,
 	.start = start_task,
+	.load = on_events,
 	.poll = poll_task,
 	.committed = on_committed,
 	.is_idle = is_idle,
@@ -516,7 +606,6 @@ void fanout_start(struct node *node)
 	struct fanout *fanout = xcalloc(1, sizeof *fanout);
 
 	fanout->client = node_client(node);
-	fanout->n_shards = shard_client_shard_count(fanout->client);
 	list_init(&fanout->orphans);
 	consumer_start(&fanout->consumer, &fanout_ops, node);
 }

@@ -7,7 +7,11 @@
  *
  * Commands to one shard are pipelined. Each names its predecessor, so the receiver rejects a
  * command that would leave a gap. After a failure, the unacknowledged commands are resent in
- * order. */
+ * order.
+ *
+ * When the slot table changes, the undelivered records are read and routed again. When a group or
+ * account moves, its former shard delivers the records that it has appended, and the new shard
+ * waits for that before it delivers later ones (decision 50). */
 #ifndef QUIPU_SERVICES_CHAT_FANOUT_H
 #define QUIPU_SERVICES_CHAT_FANOUT_H
 

@@ -49,10 +49,13 @@ void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device,
 	*c = make_command(group, device, out);
 }
 
-/* Writes the identity of the original record, and the position of the preceding command from the
+/* Writes the operation, the identity of the original record, and the position of the preceding command from the
  * same shard, by which the receiver detects a gap. */
-static void write_source(struct buf *out, const struct chat_copy *copy)
+static void write_source(struct buf *out, enum chat_op op, const struct chat_copy *copy)
 {
+	buf_u8(out, (uint8_t)(copy->slot_epoch ? op | CHAT_OP_ROUTED : op));
+	if (copy->slot_epoch)
+		buf_varint(out, copy->slot_epoch);
 	buf_varint(out, copy->source);
 	buf_varint(out, copy->epoch);
 	buf_varint(out, copy->offset);
@@ -64,8 +67,7 @@ static void write_source(struct buf *out, const struct chat_copy *copy)
 void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *copy, struct buf *out)
 {
 	buf_clear(out);
-	buf_u8(out, CHAT_COPY);
-	write_source(out, copy);
+	write_source(out, CHAT_COPY, copy);
 	buf_u64(out, copy->sender);
 	buf_varint(out, copy->device);
 	buf_varint(out, copy->seq);
@@ -84,8 +86,7 @@ void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *copy, 
 void chat_notice_cmd(struct cmd *c, uint64_t account, const struct chat_copy *copy, struct buf *out)
 {
 	buf_clear(out);
-	buf_u8(out, CHAT_ACCOUNT_NOTICE);
-	write_source(out, copy);
+	write_source(out, CHAT_ACCOUNT_NOTICE, copy);
 	buf_varint(out, copy->list_epoch);
 	buf_lv(out, copy->members, 8 * (size_t)copy->n_members);
 	if (copy->flags & CHAT_FLAG_REREGISTERED)
@@ -111,9 +112,19 @@ void chat_query(struct query *q, enum chat_query_kind kind, uint64_t group, uint
 	q->key_len = CHAT_QUERY_KEY_LEN;
 }
 
+void chat_query_set_lamport(struct query *q, uint64_t lamport)
+{
+	put_u64(q->key + CHAT_QUERY_KEY_LEN, lamport);
+	q->key_len = CHAT_QUERY_KEY_LEN + 8;
+}
+
 enum chat_op chat_op(const struct cmd *c)
 {
-	return c->bytes_len ? (enum chat_op)c->bytes[0] : 0;
+	unsigned op = c->bytes_len ? c->bytes[0] : 0;
+
+	if (op == (CHAT_COPY | CHAT_OP_ROUTED) || op == (CHAT_ACCOUNT_NOTICE | CHAT_OP_ROUTED))
+		op -= CHAT_OP_ROUTED;
+	return (enum chat_op)op;
 }
 
 static struct cursor skip_op(const struct cmd *c)
@@ -188,6 +199,10 @@ bool chat_copy_get(struct chat_copy *copy, const struct cmd *c)
 	size_t len;
 
 	memset(copy, 0, sizeof *copy);
+	if (c->bytes_len && c->bytes[0] & CHAT_OP_ROUTED) {
+		copy->slot_epoch = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		in.bad |= !copy->slot_epoch;
+	}
 	copy->source = (uint32_t)cursor_varint_max(&in, SHARDS_MAX - 1);
 	copy->epoch = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
 	copy->offset = cursor_varint_max(&in, LAMPORT_MAX);

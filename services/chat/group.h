@@ -27,7 +27,10 @@
  *                   message ID (16 bytes), members (ID list), headers (string), body (string)
  *   FANOUT_OFFSET   offset (varint)
  *   ACCOUNT_NOTICE  original record (source), device list epoch (varint), groups (ID list),
- *                   re-registered (u8 with the value 1; present only after a re-registration) */
+ *                   re-registered (u8 with the value 1; present only after a re-registration)
+ *
+ * Once a slot has moved, COPY and ACCOUNT_NOTICE have CHAT_OP_ROUTED set in the operation, and the
+ * slot table's epoch (varint) precedes the other fields. */
 #ifndef QUIPU_SERVICES_CHAT_GROUP_H
 #define QUIPU_SERVICES_CHAT_GROUP_H
 
@@ -63,6 +66,7 @@ enum chat_op {
 	CHAT_FANOUT_OFFSET = 4,
 	CHAT_ACCOUNT_NOTICE = 5,
 };
+#define CHAT_OP_ROUTED 0x80
 
 static inline bool chat_is_group(uint64_t id)
 {
@@ -85,6 +89,9 @@ static inline bool chat_position_before(struct chat_position a, struct chat_posi
 struct chat_copy {
 	uint32_t source, epoch;	  /* source shard and cluster epoch */
 	uint64_t offset, lamport; /* of the source record */
+	/* The epoch of the slot table that routed this command and its predecessor, or 0 for the
+	 * cluster's initial table. */
+	uint32_t slot_epoch;
 	/* `prev` is the position at which the preceding command from the source shard to the same
 	 * destination shard ends. The destination returns ST_COPY_GAP if it has not reached that
 	 * position yet. Both fields are 0 if no earlier command is outstanding. */
@@ -134,6 +141,9 @@ enum chat_query_kind {
 #define CHAT_QUERY_KEY_LEN 9
 /* Initializes a query about `group` on behalf of `account`. */
 void chat_query(struct query *q, enum chat_query_kind kind, uint64_t group, uint64_t account);
+/* Adds the record's Lamport timestamp to a CHAT_RECORD query, which then also finds a record that
+ * was appended before the group moved. Requires FEATURE_SCALE. */
+void chat_query_set_lamport(struct query *q, uint64_t lamport);
 
 /* Returns the operation of a CMD_GROUP command without validating it, or 0 if it is empty. */
 enum chat_op chat_op(const struct cmd *c);

@@ -1,15 +1,15 @@
 /* The replicated state of group fan-out (group.h). The source shard tracks the range of records
  * that still have to be copied. The destination shard appends the copies to inboxes and
- * discards duplicates.
- *
- * Copies from one source shard arrive ordered by position: the source record's offset, then the
- * recipient's ID. The destination stores the last position that it applied, its high-water mark. */
+ * discards duplicates (fanin.c). */
 #include "base/assert.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
-#include "services/chat/group.h"
+#include "services/audit/consumer_fsm.h"
+#include "services/chat/fanin.h"
 #include "services/account/quota_fsm.h"
 #include "services/events.h"
+
+#define MOVE_LAG_MAX_MS 2000 /* a longer delay of the fan-out postpones a slot move */
 
 /* Returns the shard's only fan-out row, or NULL. The records at offsets from FANOUT_COMMITTED up
  * to, but excluding, FANOUT_END may still need copies. */
@@ -57,6 +57,33 @@ bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end)
 	return *committed < *end;
 }
 
+static bool read_time(void *time_ms, const struct record *rec)
+{
+	*(uint64_t *)time_ms = rec->time_ms;
+	return false;
+}
+
+/* After a move, the target's fan-out waits for this shard's backlog, so that must be short. */
+bool chat_fanout_keeps_up(struct fsm *m)
+{
+	uint64_t committed, end, oldest_ms = 0;
+	struct err e;
+
+	if (consumer_fsm_is_paused(m, "fanout"))
+		return false;
+	return !chat_fanout_pending(m, &committed, &end) ||
+	       (!store_read(m->store, committed, 1, read_time, &oldest_ms, &e) &&
+		oldest_ms + MOVE_LAG_MAX_MS >= m->time_ms);
+}
+
+bool chat_fanout_drained(struct fsm *m)
+{
+	uint64_t committed, end;
+
+	return !chat_fanout_pending(m, &committed, &end) ||
+	       committed >= fsm_transfer(m)->frozen_offset;
+}
+
 /* Appends a notice, which fan-out delivers to the account's groups. list_epoch is the version of
  * the account's new device list, or 0 if the account was erased; it travels in the `after` field.
  * Returns the record, or NULL if the account is in no group. */
@@ -95,37 +122,53 @@ unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups)
 	return i;
 }
 
-/* Appends one member's copy. A member with too many unacknowledged records never blocks the
- * group: its copy becomes a pointer to the source record, or is dropped if the member has not
- * accepted the group.
+/* Allocates the inbox number of a member's copy, or sets *inbox_seq to 0 if the copy is dropped. A
+ * member with too many unacknowledged records (*full) never blocks the group: its copy becomes a
+ * pointer to the source record, or is dropped if the member has not accepted the group.
  *
  * Unacknowledged records are counted in pools with separate limits (mailbox.c). `inviter` is
  * nonzero while the member has not accepted the group; the copy then counts as a message from
  * that non-contact. */
-static int append_copy(struct fsm *m, const struct group_delivery *delivery,
-		       const uint8_t nonce[16], struct err *e)
+static int admit_copy(struct fsm *m, const struct group_delivery *delivery, uint64_t inviter,
+		      uint64_t *inbox_seq, bool *full, struct err *e)
 {
 	const struct chat_copy *copy = delivery->copy;
 	enum send_limit limit = class_is_visible(copy->cls) ? SEND_LIMIT_INVITATION :
 							      SEND_LIMIT_INVITATION_QUIET;
+	enum mailbox_pool pool = inviter ? non_contact_pool(copy->cls) : POOL_GROUPS;
+	uint64_t account = delivery->account;
+	int rv;
+
+	*full = false;
+	*inbox_seq = inviter ? 0 : mailbox_try_append_copy(m, account, copy->body_len);
+	if (*inbox_seq)
+		return 0;
+	rv = mailbox_check(m, account, pool, full, e);
+	if (!rv && !*full && !inviter)
+		rv = mailbox_check(m, account, POOL_CONTACTS, full, e);
+	if (rv)
+		return rv;
+	if (inviter && (*full || send_limit_take(m, limit, account, inviter, copy->body_len)))
+		return 0;
+	*inbox_seq = mailbox_append(m, account, pool, *full ? 0 : copy->body_len);
+	return 0;
+}
+
+static int append_copy(struct fsm *m, const struct group_delivery *delivery,
+		       const uint8_t nonce[16], struct err *e)
+{
+	const struct chat_copy *copy = delivery->copy;
 	uint64_t account = delivery->account, inviter;
 	uint64_t lamport_clock = fsm_lamport(m), inbox_seq;
-	enum mailbox_pool pool;
 	struct record *rec;
 	bool full;
 	int rv;
 
 	if (!invitation_filter(m, delivery, &inviter))
 		return 0;
-	pool = inviter ? non_contact_pool(copy->cls) : POOL_GROUPS;
-	rv = mailbox_check(m, account, pool, &full, e);
-	if (!rv && !full && !inviter)
-		rv = mailbox_check(m, account, POOL_CONTACTS, &full, e);
-	if (rv)
+	rv = admit_copy(m, delivery, inviter, &inbox_seq, &full, e);
+	if (rv || !inbox_seq)
 		return rv;
-	if (inviter && (full || send_limit_take(m, limit, account, inviter, copy->body_len)))
-		return 0;
-	inbox_seq = mailbox_append(m, account, pool, full ? 0 : copy->body_len);
 	rec = &m->recs[m->n_recs];
 	*rec = (struct record){
 		.kind = copy->kind,
@@ -158,45 +201,29 @@ static int append_copy(struct fsm *m, const struct group_delivery *delivery,
 	return 0;
 }
 
-/* Reads the position of the last copy from the same source shard. Returns false if `copy`
- * belongs to an older cluster epoch.
- *
- * After a restore or an unsafe recovery (docs/decisions, 0016 and 0019), the source reuses offsets
- * for different records. The position therefore restarts in each epoch, which can duplicate
- * copies but never drops one. */
-static bool get_high_water_mark(struct fsm *m, const struct chat_copy *copy,
-				struct chat_position *applied)
+/* Returns the ID of the i-th account or group to which the command is addressed. */
+static uint64_t recipient_at(const struct chat_copy *copy, bool is_notice, uint32_t i)
 {
-	uint32_t key = __builtin_bswap32(copy->source), len;
-	const uint8_t *row = row_get(m->store, T_FANIN_POSITION, &key, 4, &len);
-
-	*applied = (struct chat_position){ 0, 0 };
-	if (row && get_u64(row + FI_EPOCH) == copy->epoch)
-		*applied = (struct chat_position){ get_u64(row + FI_OFFSET),
-						   get_u64(row + FI_MEMBER) };
-	return !row || get_u64(row + FI_EPOCH) <= copy->epoch;
+	return get_u64(copy->members + 8 * i) & (is_notice ? UINT64_MAX : ~CHAT_LEAVES);
 }
 
-static void set_high_water_mark(struct fsm *m, const struct chat_copy *copy, uint64_t member)
+static bool owns_recipients(struct fsm *m, const struct chat_copy *copy, bool is_notice)
 {
-	uint32_t key = __builtin_bswap32(copy->source), len;
-	uint8_t *row = row_get(m->store, T_FANIN_POSITION, &key, 4, &len);
-
-	if (!row)
-		row = row_put(m->store, T_FANIN_POSITION, &key, 4, FANIN_ROW);
-	put_u64(row + FI_OFFSET, copy->offset);
-	put_u64(row + FI_MEMBER, member);
-	put_u64(row + FI_EPOCH, copy->epoch);
-	row_dirty(m->store, row);
+	for (uint32_t i = 0; i < copy->n_members; i++)
+		if (!fsm_key_writable(m, recipient_at(copy, is_notice, i)))
+			return false;
+	return true;
 }
 
-/* Applies CHAT_COPY or CHAT_ACCOUNT_NOTICE to each recipient past the high-water mark. *st is
- * ST_COPY_GAP if the preceding command has not been applied or the cluster epoch is outdated; the
- * source then resends. Returns 0, or an error that fails the batch. */
+/* Applies CHAT_COPY or CHAT_ACCOUNT_NOTICE to each recipient that has not received it. *st is
+ * ST_MOVED if a recipient's slot is frozen or has moved, and ST_COPY_GAP if the preceding command
+ * has not been applied or the cluster epoch is outdated. In both cases nothing changes, and the
+ * source resends. Returns 0, or an error that fails the batch. */
 int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct err *e,
 		    int *st)
 {
-	struct chat_position applied, position = { 0, 0 };
+	const bool is_notice = chat_op(c) == CHAT_ACCOUNT_NOTICE;
+	struct fanin fanin;
 	struct chat_copy copy;
 	struct group_delivery delivery = { .group = c->account, .copy = &copy };
 	struct groupchange change;
@@ -206,8 +233,11 @@ int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 	*st = ST_BAD_REQUEST;
 	if (!chat_copy_get(&copy, c))
 		return 0;
+	*st = ST_MOVED;
+	if (!owns_recipients(m, &copy, is_notice))
+		return 0;
 	*st = ST_COPY_GAP;
-	if (!get_high_water_mark(m, &copy, &applied) || chat_position_before(applied, copy.prev))
+	if (!fanin_begin(&fanin, m, &copy))
 		return 0;
 	*st = ST_OK;
 	if (m->n_recs + copy.n_members > FSM_RECORDS_MAX)
@@ -216,23 +246,19 @@ int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			       copy.n_members);
 	if (copy.cls == CLASS_EVENT && !groupchange_decode(&change, copy.body, copy.body_len, NULL))
 		delivery.change = &change;
-	position.offset = copy.offset;
 	for (i = 0; i < copy.n_members && !rv; i++) {
-		uint64_t recipient = get_u64(copy.members + 8 * i);
+		uint64_t recipient = recipient_at(&copy, is_notice, i);
 
-		position.member = chat_op(c) == CHAT_ACCOUNT_NOTICE ? recipient :
-								      recipient & ~CHAT_LEAVES;
-		if (!chat_position_before(applied, position)) /* a duplicate */
+		if (!fanin_accept(&fanin, recipient))
 			continue;
-		if (chat_op(c) == CHAT_ACCOUNT_NOTICE) {
+		if (is_notice) {
 			rv = chat_group_apply_notice(m, recipient, c->account, &copy, nonce, e);
 			continue;
 		}
-		delivery.account = position.member;
-		delivery.leaves = recipient & CHAT_LEAVES;
+		delivery.account = recipient;
+		delivery.leaves = get_u64(copy.members + 8 * i) & CHAT_LEAVES;
 		rv = append_copy(m, &delivery, nonce, e);
 	}
-	if (!rv && chat_position_before(applied, position))
-		set_high_water_mark(m, &copy, position.member);
+	fanin_end(&fanin);
 	return rv;
 }

@@ -1,22 +1,19 @@
-/* The group chat service (group.h) in a group's own shard: membership, permission checks on
- * sends, and the chain of signed changes.
+/* The group chat service (group.h) in a group's own shard: permission checks on sends, the chain
+ * of signed changes, and queries.
  *
  * Each change increments the group epoch. A send must name the current epoch, which shows that its
  * sender knew the current members.
- *
- * The members row is sorted by account and has one entry per membership, which is a range of log
- * offsets. GM_SINCE is the first offset << 8 | role. GM_UNTIL is the exclusive end, or 0 for a
- * current member. Fan-out, which copies the group's records to the members' inboxes, therefore
- * finds the members as of each record, however late it runs.
  *
  * A `stamp` is the Lamport timestamp of a new record. */
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"
 #include "base/proto/message_class.h"
+#include "base/slot.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/events.h"
-#include "services/chat/group.h"
+#include "services/chat/fanin.h"
+#include "services/chat/group_members.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 
@@ -28,47 +25,10 @@ static uint8_t *group_row(struct fsm *m, uint64_t group)
 	return row_get(m->store, T_GROUP, &key, 8, &len);
 }
 
-static uint8_t *members_row(struct fsm *m, uint64_t group, uint32_t *n_entries)
+uint32_t chat_initial_shard(struct fsm *m, uint64_t key)
 {
-	uint64_t key = __builtin_bswap64(group);
-	uint32_t len = 0;
-	uint8_t *row = row_get(m->store, T_GROUP_MEMBERS, &key, 8, &len);
-
-	*n_entries = len / MEMBER_SIZE;
-	return row;
-}
-
-/* Returns the index of the account's first entry, or the index at which it would be inserted. */
-static uint32_t search_members(const uint8_t *row, uint32_t n_entries, uint64_t account)
-{
-	uint32_t lo = 0, hi = n_entries;
-
-	while (lo < hi) {
-		uint32_t mid = (lo + hi) / 2;
-
-		if (get_u64(row + mid * MEMBER_SIZE + GM_ACCOUNT) < account)
-			lo = mid + 1;
-		else
-			hi = mid;
-	}
-	return lo;
-}
-
-/* Returns the account's role, or 0 if it is not a member. */
-static unsigned member_role(struct fsm *m, uint64_t group, uint64_t account)
-{
-	uint32_t n_entries, i;
-	const uint8_t *row = members_row(m, group, &n_entries);
-
-	for (i = search_members(row, n_entries, account); i < n_entries; i++) {
-		const uint8_t *entry = row + i * MEMBER_SIZE;
-
-		if (get_u64(entry + GM_ACCOUNT) != account)
-			break;
-		if (!get_u64(entry + GM_UNTIL))
-			return (unsigned)(get_u64(entry + GM_SINCE) & 0xff);
-	}
-	return 0;
+	return fsm_last_move(m) ? slot_initial_shard(slot_of_key(key), m->initial_shards) :
+				  m->shard;
 }
 
 bool chat_group_exists(struct fsm *m, uint64_t group)
@@ -79,7 +39,7 @@ bool chat_group_exists(struct fsm *m, uint64_t group)
 int chat_group_check_send(struct fsm *m, const struct cmd_send *s, uint32_t group_epoch,
 			  struct result *r)
 {
-	unsigned role = member_role(m, s->to, s->from);
+	unsigned role = group_member_role(m, s->to, s->from);
 	const uint8_t *row;
 
 	if (!role)
@@ -107,102 +67,6 @@ uint64_t chat_group_next_sequence(struct fsm *m, uint64_t group)
 	put_u64(row + G_LAST_N, n);
 	row_dirty(m->store, row);
 	return n;
-}
-
-/* Estimates the total size of the members' copies of one record. */
-uint64_t chat_group_copy_bytes(struct fsm *m, uint64_t group, size_t body_len)
-{
-	uint32_t n_entries;
-
-	members_row(m, group, &n_entries);
-	return n_entries * (body_len + CHAT_RECORD_OVERHEAD);
-}
-
-/* Lists the members as of the record at `offset` in ascending order, and returns their number.
- * CHAT_LEAVES is set in the ID of a member for which this record is the last. */
-unsigned chat_group_recipients(struct fsm *m, uint64_t group, uint64_t offset, uint64_t *members)
-{
-	uint32_t n_entries, i;
-	const uint8_t *row = members_row(m, group, &n_entries);
-	unsigned n_recipients = 0;
-
-	if (!row && group_row(m, group)) /* even an empty group has the row */
-		store_report_missing_row(m->store, T_GROUP_MEMBERS);
-	for (i = 0; row && i < n_entries; i++) {
-		const uint8_t *entry = row + i * MEMBER_SIZE;
-		uint64_t until = get_u64(entry + GM_UNTIL);
-
-		if (get_u64(entry + GM_SINCE) >> 8 > offset || (until && until <= offset))
-			continue;
-		AN(n_recipients < 2 * CHAT_MEMBERS_MAX);
-		members[n_recipients++] = get_u64(entry + GM_ACCOUNT) |
-					  (until == offset + 1 ? CHAT_LEAVES : 0);
-	}
-	return n_recipients;
-}
-
-/* Returns the offset before which all records have been copied to their recipients. */
-static uint64_t fanout_completed_offset(struct fsm *m)
-{
-	uint64_t committed, end;
-
-	return chat_fanout_pending(m, &committed, &end) ? committed : UINT64_MAX;
-}
-
-static void write_member(struct buf *b, uint64_t account, uint64_t since, uint64_t until)
-{
-	buf_u64(b, account);
-	buf_u64(b, since);
-	buf_u64(b, until);
-}
-
-/* Makes the members of `state` effective from the record at `offset`, which is the last one that
- * departing members receive. Their entries stay until fan-out has passed it. Returns false if
- * there are too many such entries. */
-static bool update_members(struct fsm *m, const struct groupstate *state, uint64_t offset)
-{
-	uint64_t key = __builtin_bswap64(state->group), fanout_done = fanout_completed_offset(m);
-	struct buf b = BUF_INIT;
-	uint32_t old_n, old_i = 0;
-	const uint8_t *old = members_row(m, state->group, &old_n);
-	unsigned new_i = 0;
-	bool fits;
-
-	while (old_i < old_n || new_i < state->n) {
-		const uint8_t *entry = old_i < old_n ? old + old_i * MEMBER_SIZE : NULL;
-		uint64_t account = entry ? get_u64(entry + GM_ACCOUNT) : UINT64_MAX;
-		uint64_t since, until;
-
-		if (!entry ||
-		    (new_i < state->n && state->members[new_i] < account)) { /* a new member */
-			write_member(&b, state->members[new_i], offset << 8 | state->roles[new_i],
-				     0);
-			new_i++;
-			continue;
-		}
-		since = get_u64(entry + GM_SINCE);
-		until = get_u64(entry + GM_UNTIL);
-		old_i++;
-		if (until) { /* a former membership */
-			if (until > fanout_done)
-				write_member(&b, account, since, until);
-		} else if (new_i < state->n && state->members[new_i] == account) {
-			write_member(&b, account, (since & ~0xffull) | state->roles[new_i], 0);
-			new_i++;
-		} else {
-			write_member(&b, account, since, offset + 1);
-		}
-	}
-	fits = b.len <= 2 * CHAT_MEMBERS_MAX * MEMBER_SIZE;
-	if (fits) {
-		uint8_t *row = row_put(m->store, T_GROUP_MEMBERS, &key, 8, (uint32_t)b.len);
-
-		if (b.len)
-			memcpy(row, b.data, b.len);
-		row_dirty(m->store, row);
-	}
-	buf_release(&b);
-	return fits;
 }
 
 static unsigned change_key(uint8_t key[12], uint64_t group, uint32_t group_epoch)
@@ -300,7 +164,8 @@ static int commit_change(struct fsm *m, const struct groupstate *s, const struct
 	uint64_t offset = store_meta(m->store)->next_offset + m->n_recs;
 	uint8_t key[12], *row;
 
-	if (!update_members(m, s, offset))
+	row = group_row(m, s->group);
+	if (!group_members_update(m, s, offset, row ? get_u64(row + G_LAST_N) + 1 : 1))
 		return ST_GROUP_BUSY;
 	save_state(m, s);
 	row = row_put(m->store, T_GROUP_CHANGE, key, change_key(key, s->group, s->epoch),
@@ -478,59 +343,82 @@ static void query_changes(struct fsm *m, uint64_t group, const struct query *q, 
 }
 
 struct record_lookup {
-	uint64_t group;
-	struct result *r;
-	struct buf *out;
+	uint64_t group, lamport; /* the wanted record; a timestamp of 0 matches any */
+	struct record seen;	 /* the last record that was read; its pointers are invalid */
+	struct buf *out;	 /* receives the wanted record */
 };
 
 static bool on_record(void *arg, const struct record *rec)
 {
 	struct record_lookup *lookup = arg;
 
-	if (rec->key == lookup->group && rec->n) {
+	lookup->seen = *rec;
+	if (rec->key == lookup->group && rec->n &&
+	    (!lookup->lamport || rec->lamport == lookup->lamport))
 		record_put_wire(lookup->out, rec);
-		lookup->r->n_records = 1;
-	}
 	return false;
+}
+
+/* Binary search among the group's records. Reads by key return their original timestamps, which
+ * ascend even across moves. */
+static int search_by_lamport(struct fsm *m, struct record_lookup *lookup, struct err *e)
+{
+	uint64_t low = 1, high = store_key_last(m->store, lookup->group), oldest;
+
+	while (low <= high && !lookup->out->len) {
+		uint64_t middle = low + (high - low) / 2;
+		struct err read_error;
+		int rv = store_read_key(m->store, lookup->group, middle, 1, QUERY_BYTES_MAX,
+					on_record, lookup, &oldest, &read_error);
+
+		if (rv && rv != ERR_TRUNCATED)
+			return err_set(e, rv, "%s", read_error.msg);
+		if (rv || lookup->seen.lamport < lookup->lamport)
+			low = middle + 1;
+		else
+			high = middle - 1;
+	}
+	return 0;
 }
 
 /* Returns a record only if the account was a member when it was appended. */
 static int query_record(struct fsm *m, uint64_t group, uint64_t account, const struct query *q,
 			struct result *r, struct buf *out, struct err *e)
 {
-	struct record_lookup lookup = { group, r, out };
-	uint32_t n_entries, i;
-	const uint8_t *row = members_row(m, group, &n_entries);
+	struct record_lookup lookup = { .group = group, .out = out };
 	int rv = 0;
 
-	r->status = ST_NOT_FOUND;
-	for (i = search_members(row, n_entries, account); i < n_entries; i++) {
-		const uint8_t *entry = row + i * MEMBER_SIZE;
-		uint64_t until = get_u64(entry + GM_UNTIL);
-
-		if (get_u64(entry + GM_ACCOUNT) != account)
-			return 0;
-		if (get_u64(entry + GM_SINCE) >> 8 <= q->from && (!until || q->from < until))
-			break;
-	}
-	if (i < n_entries && q->from >= store_inbox_start(m->store))
+	if (q->key_len > CHAT_QUERY_KEY_LEN)
+		lookup.lamport = get_u64(q->key + CHAT_QUERY_KEY_LEN);
+	if (q->from >= store_inbox_start(m->store))
 		rv = store_read(m->store, q->from, 1, on_record, &lookup, e);
-	if (r->n_records)
-		r->status = ST_OK;
+	/* The offset may refer to another shard's log. If the group has left and returned, it may
+	 * also refer to an original that was redacted in the meantime. */
+	if (!rv && fsm_last_move(m) &&
+	    (!out->len || lookup.seen.flags & (RECORD_MOVED | RECORD_REDACTED))) {
+		buf_clear(out);
+		if (lookup.lamport)
+			rv = search_by_lamport(m, &lookup, e);
+	}
+	if (out->len && !group_member_received(m, account, &lookup.seen))
+		buf_clear(out);
+	r->n_records = out->len > 0;
+	r->status = r->n_records ? ST_OK : ST_NOT_FOUND;
 	return rv;
 }
 
 static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
 			 struct err *e)
 {
-	uint64_t account = q->key_len == CHAT_QUERY_KEY_LEN ? get_u64(q->key + 1) : 0;
+	bool well_formed = q->key_len == CHAT_QUERY_KEY_LEN || q->key_len == CHAT_QUERY_KEY_LEN + 8;
+	uint64_t account = well_formed ? get_u64(q->key + 1) : 0;
 
 	r->status = ST_BAD_REQUEST;
 	if (!account || !chat_is_group(q->account))
 		return 0;
 	/* Do not reveal to a non-member that the group exists. */
 	r->status = ST_NOT_FOUND;
-	if (!member_role(m, q->account, account) ||
+	if (!group_member_role(m, q->account, account) ||
 	    !chat_group_exists(m, q->account)) /* a corrupt store may lack the row */
 		return 0;
 	r->status = ST_OK;
@@ -581,6 +469,19 @@ static bool allows_worker(const struct cmd *c)
 	return chat_op(c) == CHAT_SEND || chat_op(c) == CHAT_CHANGE;
 }
 
+/* The commands of the fan-out are addressed to a shard. */
+static uint64_t command_key(const struct cmd *c)
+{
+	return allows_worker(c) ? c->account : 0;
+}
+
+static const struct table_rule tables[] = {
+	{ .table = T_GROUP_MEMBERS, .slot = row_slot_by_id, .export_row = group_members_export },
+	{ .table = T_FANIN_POSITION, .shared = true, .import_row = fanin_import_position },
+	{ .table = T_FANIN_SLOT, .slot = fanin_row_slot },
+	{ 0 },
+};
+
 const struct service_ops group_service = {
 	.type = CMD_GROUP,
 	.apply = apply_command,
@@ -588,4 +489,8 @@ const struct service_ops group_service = {
 	.allows_worker = allows_worker,
 	.cost = estimate_cost,
 	.consumer = &fanout_consumer,
+	.command_key = command_key,
+	.tables = tables,
+	.may_freeze = chat_fanout_keeps_up,
+	.drained = chat_fanout_drained,
 };

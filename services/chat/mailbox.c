@@ -35,22 +35,40 @@ static const struct usage pool_limits[MAILBOX_POOLS] = {
 	[POOL_GROUPS] = { MAILBOX_RECORDS_MAX, MAILBOX_GROUP_BYTES_MAX },
 };
 
-/* Sums the pool's runs that are not yet fully acknowledged. */
-static struct usage pool_usage(struct fsm *m, uint64_t account, unsigned pool, uint64_t floor)
+static uint8_t *pool_row(struct fsm *m, uint64_t account, unsigned pool, uint32_t *len)
+{
+	uint8_t key[9];
+
+	*len = 0;
+	quota_row_key(key, account, pool);
+	return row_get(m->store, T_MAILBOX_POOL, key, 9, len);
+}
+
+/* Sums the runs that are not yet fully acknowledged. */
+static struct usage sum_runs(const uint8_t *row, uint32_t len, uint64_t floor)
 {
 	struct usage sum = { 0, 0 };
-	uint32_t len = 0, at;
-	uint8_t key[9], *row;
 
-	quota_row_key(key, account, pool);
-	row = row_get(m->store, T_MAILBOX_POOL, key, 9, &len);
-	for (at = 0; at < len; at += RUN_SIZE) {
+	for (uint32_t at = 0; at < len; at += RUN_SIZE) {
 		if (get_u64(row + at + RUN_LAST_N) <= floor)
 			continue;
 		sum.records += get_u64(row + at + RUN_RECORDS);
 		sum.bytes += get_u64(row + at + RUN_BYTES);
 	}
 	return sum;
+}
+
+static struct usage pool_usage(struct fsm *m, uint64_t account, unsigned pool, uint64_t floor)
+{
+	uint32_t len;
+	const uint8_t *row = pool_row(m, account, pool, &len);
+
+	return sum_runs(row, len, floor);
+}
+
+static bool reaches_limit(struct usage used, enum mailbox_pool pool)
+{
+	return used.records >= pool_limits[pool].records || used.bytes >= pool_limits[pool].bytes;
 }
 
 static bool pool_is_full(struct fsm *m, uint64_t account, enum mailbox_pool pool)
@@ -60,12 +78,8 @@ static bool pool_is_full(struct fsm *m, uint64_t account, enum mailbox_pool pool
 	uint64_t limit = MAILBOX_RECORDS_MAX;
 	unsigned other;
 
-	if (pool != POOL_CONTACTS && m->level >= FEATURE_ISOLATION) {
-		struct usage used = pool_usage(m, account, pool, floor);
-
-		return used.records >= pool_limits[pool].records ||
-		       used.bytes >= pool_limits[pool].bytes;
-	}
+	if (pool != POOL_CONTACTS && m->level >= FEATURE_ISOLATION)
+		return reaches_limit(pool_usage(m, account, pool, floor), pool);
 	/* Records in the other pools do not count against contacts, so they raise the limit. */
 	for (other = POOL_REQUESTS; other < MAILBOX_POOLS && total >= limit; other++)
 		limit += pool_usage(m, account, other, floor).records;
@@ -112,21 +126,53 @@ static uint8_t *current_run(struct fsm *m, uint64_t account, enum mailbox_pool p
 	return memset(row + len, 0, RUN_SIZE);
 }
 
-/* Counts the record that the caller is about to append, and returns its inbox number. */
-uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes)
+static void extend_run(uint8_t *run, uint64_t n, uint32_t bytes)
 {
-	uint8_t *row = account_get_row(m, account), *run;
-	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
+	put_u64(run + RUN_LAST_N, n);
+	put_u64(run + RUN_RECORDS, get_u64(run + RUN_RECORDS) + 1);
+	put_u64(run + RUN_BYTES, get_u64(run + RUN_BYTES) + bytes);
+}
 
+/* `row` is the account's row. */
+static void set_last_number(struct fsm *m, uint8_t *row, uint64_t n)
+{
 	put_u64(row + A_LAST_N, n);
 	row_dirty(m->store, row);
 	services_record_appended(m, get_u32(row + A_FLAGS),
 				 store_meta(m->store)->next_offset + m->n_recs);
-	if (pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION)
-		return n;
-	run = current_run(m, account, pool, floor);
-	put_u64(run + RUN_LAST_N, n);
-	put_u64(run + RUN_RECORDS, get_u64(run + RUN_RECORDS) + 1);
-	put_u64(run + RUN_BYTES, get_u64(run + RUN_BYTES) + bytes);
+}
+
+/* Counts the record that the caller is about to append, and returns its inbox number. */
+uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes)
+{
+	uint8_t *row = account_get_row(m, account);
+	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
+
+	set_last_number(m, row, n);
+	if (pool != POOL_CONTACTS && m->level >= FEATURE_ISOLATION)
+		extend_run(current_run(m, account, pool, floor), n, bytes);
+	return n;
+}
+
+uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes)
+{
+	uint8_t *row = account_get_row(m, account), *runs;
+	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
+	uint32_t len;
+
+	if (m->level < FEATURE_ISOLATION || n - floor > MAILBOX_RECORDS_MAX)
+		return 0;
+	row_dirty(m->store, row); /* keeps the pointer valid, because dirty rows are not evicted */
+	runs = pool_row(m, account, POOL_GROUPS, &len);
+	if (reaches_limit(sum_runs(runs, len, floor), POOL_GROUPS))
+		return 0;
+	if (len && get_u64(runs + RUN_LAST_N) > floor &&
+	    run_has_room(runs + len - RUN_SIZE, POOL_GROUPS)) {
+		extend_run(runs + len - RUN_SIZE, n, bytes);
+		row_dirty(m->store, runs);
+	} else {
+		extend_run(current_run(m, account, POOL_GROUPS, floor), n, bytes);
+	}
+	set_last_number(m, row, n);
 	return n;
 }

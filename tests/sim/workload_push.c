@@ -104,7 +104,7 @@ static void on_push_request(void *arg, unsigned node, const struct push_notifica
 	end = account_inbox_end(m, a->account);
 	/* The ID must belong to a record that is neither acknowledged nor notified. */
 	for (i = end; i > (s.cursor > s.notified_seq ? s.cursor : s.notified_seq); i--) {
-		push_notification_id(s.salt, shard, a->account, a->device, i, id);
+		push_notification_id(s.salt, a->account, a->device, i, id);
 		if (!memcmp(id, j->id, 16))
 			return;
 	}
@@ -359,7 +359,7 @@ static void check_target(struct run *r, const struct target *a, uint64_t newest)
 	account_device_active(m, a->account, a->device, &res);
 	if (res.cursor >= newest)
 		return;
-	push_notification_id(s.salt, shard, a->account, a->device, s.notified_seq, id);
+	push_notification_id(s.salt, a->account, a->device, s.notified_seq, id);
 	if (s.notified_seq < newest || !map_get(&r->push->outcomes, get_u64(id)))
 		run_fail(r,
 			 "device %016" PRIx64 ".%u missed a notification: notified %" PRIu64

@@ -8,9 +8,10 @@
 #include "consensus/node_impl.h"
 #include "push/command.h"
 #include "push/fsm.h"
+#include "push/moved_records.h"
 #include "services/audit/consumer_offsets.h"
 #include "tests/lib/push_sim.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/unit/consensus/slot_moves.h"
 
 enum {
 	ALICE = 11,
@@ -205,9 +206,9 @@ static void assert_idle(void)
 		if (n)
 			push_consumer_get_info(n, &info);
 		assert_int_equal(info.shards, 0);
-		if (n)
-			assert_false(push_fsm_backlog(&node_shard(n, node_shard_of(n, BOB))->fsm,
-						      &committed, &end, &retries));
+		for (uint32_t shard = 0; n && shard < node_shard_count(n); shard++)
+			assert_false(push_fsm_backlog(&node_shard(n, shard)->fsm, &committed, &end,
+						      &retries));
 	}
 }
 
@@ -590,6 +591,100 @@ static void test_pause_stops_a_running_task_and_survives_a_leader_change(void **
 	assert_idle();
 }
 
+/* ---- Slot moves ----------------------------------------------------------------------------- */
+
+static void move_bob(void)
+{
+	move_key(BOB, (owner_of(BOB) + 1) % 4);
+}
+
+static void test_pending_notification_survives_moves_and_a_crash(void **state)
+{
+	unsigned node;
+
+	(void)state;
+	start_cluster();
+	for (uint64_t seq = 1; seq <= PUSH_MOVED_PAGE + 10; seq++)
+		send_message(seq);
+	move_bob();
+	move_bob();
+	node = leader();
+	sim_cluster_crash(cluster, node, SIM_CRASH_POWER);
+	assert_true(sim_cluster_start(cluster, node));
+	assert_int_equal(n_received, 0);
+	run_for(20 * S);
+	assert_int_equal(n_received, 1);
+	assert_true(received[0].urgent);
+	assert_int_equal(received[0].badge, PUSH_MOVED_PAGE + 10);
+	assert_idle();
+}
+
+static void test_moved_records_cause_no_new_notification(void **state)
+{
+	struct buf b = BUF_INIT;
+	struct cmd c;
+
+	(void)state;
+	start_cluster();
+	/* This record precedes the endpoint, and is neither notified nor acknowledged. */
+	push_register_cmd(&c, BOB, 1, 1, "", 0, &b);
+	propose(&c);
+	send_message(1);
+	push_register_cmd(&c, BOB, 1, 1, "here", 4, &b);
+	propose(&c);
+	move_bob();
+	run_for(15 * S);
+	assert_int_equal(n_received, 0);
+	send_message(2);
+	run_for(15 * S);
+	assert_int_equal(n_received, 1);
+	move_bob();
+	run_for(35 * S);
+	assert_int_equal(n_received, 1);
+	assert_idle();
+	buf_release(&b);
+}
+
+static void test_retry_continues_after_a_move_with_the_same_id(void **state)
+{
+	unsigned before;
+
+	(void)state;
+	start_cluster();
+	provider.lost_response_permille = 1000;
+	send_message(1);
+	run_for(15 * S);
+	before = n_received;
+	assert_true(before > 0);
+	move_bob();
+	provider.lost_response_permille = 0;
+	run_for(60 * S);
+	assert_true(n_received > before);
+	assert_memory_equal(received[0].id, received[n_received - 1].id, 16);
+	assert_idle();
+}
+
+static void test_dead_letter_can_be_requeued_after_moves(void **state)
+{
+	struct buf b = BUF_INIT;
+	struct cmd c;
+
+	(void)state;
+	start_cluster();
+	provider.rejected_permille = 1000;
+	send_message(1);
+	run_for(15 * S);
+	provider.rejected_permille = 0;
+	for (unsigned i = 0; i < 4; i++) /* ends in the first shard, which must not have two */
+		move_bob();
+	push_requeue_cmd(&c, BOB, &b);
+	assert_int_equal(propose(&c)->n, 1);
+	run_for(30 * S);
+	assert_int_equal(n_received, 1);
+	assert_idle();
+	buf_release(&b);
+}
+
 #define T(name) cmocka_unit_test_teardown(test_##name, teardown)
 
 int main(void)
@@ -605,6 +700,10 @@ int main(void)
 		T(connected_device_is_notified_only_without_ack),
 		T(requests_in_flight_are_limited),
 		T(pause_stops_a_running_task_and_survives_a_leader_change),
+		T(pending_notification_survives_moves_and_a_crash),
+		T(moved_records_cause_no_new_notification),
+		T(retry_continues_after_a_move_with_the_same_id),
+		T(dead_letter_can_be_requeued_after_moves),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
 /* Tests fan-out, which copies a group's records into the inboxes of its members, on a simulated
- * cluster of three nodes. The tests crash leaders and corrupt rows, and then check the inboxes. */
+ * cluster of three nodes. The tests crash leaders, move slots and corrupt rows, and then check the
+ * inboxes. */
 #include "base/cursor.h"
 #include "base/proto/group_rules.h"
 #include "base/metric.h"
@@ -9,7 +10,7 @@
 #include "services/chat/fanout.h"
 #include "services/chat/group.h"
 #include "consensus/node_core.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/unit/consensus/slot_moves.h"
 
 enum { MEMBERS = 40, MESSAGES = 60 };
 static const uint64_t GROUP = CHAT_GROUP_BIT | 77, FIRST_ACCOUNT = 1000;
@@ -336,17 +337,211 @@ static void test_fanout_continues_in_new_cluster_epoch(void **state)
 	assert_inbox(FIRST_ACCOUNT + 2, 2, 1);
 }
 
+/* ---- Slot moves ----------------------------------------------------------------------------- */
+
+enum { SHARDS = 4 };
+static uint32_t shards[SHARDS];	   /* shards[0] is the group's initial shard */
+static uint64_t residents[SHARDS]; /* a member that starts in each of them */
+
+/* Creates a group of all accounts but the last. */
+static void start_group(uint64_t cluster_seed)
+{
+	static const uint8_t seed[32] = { 9 };
+	uint64_t members[MEMBERS - 1];
+
+	start_three_nodes(cluster_seed, SHARDS, false);
+	memset(&group_state, 0, sizeof group_state);
+	sign_key_from_seed(&identity_key, seed);
+	create_accounts();
+	for (unsigned i = 0; i < SHARDS; i++)
+		shards[i] = (owner_of(GROUP) + i) % SHARDS;
+	for (unsigned i = 0; i < MEMBERS - 1; i++) {
+		members[i] = FIRST_ACCOUNT + 1 + i;
+		residents[(owner_of(members[i]) + SHARDS - shards[0]) % SHARDS] = members[i];
+	}
+	change_group(GROUPCHANGE_CREATE, members, MEMBERS - 1);
+	assert_true(run_until(backlog_is_empty, 5 * S));
+}
+
+static bool never(void)
+{
+	return false;
+}
+
+/* Starts or ends a stall of the copies from shards[0] to `shard`, which rejects them while its
+ * position claims a later cluster epoch. */
+static void toggle_stall(uint32_t shard)
+{
+	uint32_t key = __builtin_bswap32(shards[0]), len;
+	unsigned table = fsm_last_move(fsm_of(shard)) ? T_FANIN_STREAM : T_FANIN_POSITION;
+
+	run_until(never, S / 5); /* the followers apply the last copies */
+	for (unsigned i = 1; i <= 3; i++) {
+		struct store *store = node_shard(cluster->nodes[i].node, shard)->store;
+		uint8_t *row = row_get(store, table, &key, 4, &len);
+
+		assert_non_null(row);
+		row[18] ^= 1;
+		row_dirty(store, row);
+	}
+}
+
+/* The stall keeps the offset uncommitted, so every change of the slot table resends all copies. */
+static void test_member_that_is_ahead_of_its_new_shard_gets_no_duplicate(void **state)
+{
+	(void)state;
+	start_group(3);
+	toggle_stall(shards[3]);
+	send_to_group(1);
+	assert_inbox(residents[1], 2, 1);
+	move_key(residents[1], shards[2]);
+	move_key(residents[1], shards[0]);
+	send_to_group(2);
+	assert_inbox(residents[2], 3, 2);
+	move_key(residents[2], shards[1]);
+	toggle_stall(shards[3]);
+	assert_true(run_until(backlog_is_empty, 5 * S));
+	for (unsigned i = 0; i < MEMBERS; i++)
+		assert_inbox(FIRST_ACCOUNT + i, 3, 2);
+}
+
+static void test_member_that_is_behind_its_new_shard_misses_nothing(void **state)
+{
+	(void)state;
+	start_group(3);
+	move_key(residents[1], shards[2]);
+	send_to_group(1);
+	toggle_stall(shards[2]);
+	send_to_group(2);
+	send_to_group(3);
+	assert_inbox(residents[3], 4, 3);
+	assert_int_equal(inbox_end(residents[1]), 2);
+	move_key(residents[1], shards[3]);
+	assert_inbox(residents[1], 4, 3);
+}
+
+static void test_moved_group_accepts_sends_but_delivers_its_backlog_first(void **state)
+{
+	const uint64_t newcomer = FIRST_ACCOUNT + MEMBERS;
+
+	(void)state;
+	start_group(3);
+	toggle_stall(shards[3]);
+	send_to_group(1);
+	change_group(GROUPCHANGE_REMOVE, &residents[3], 1);
+	start_move(GROUP, shards[1]);
+	assert_true(run_until(move_switched, 5 * S));
+	send_to_group(2);
+	change_group(GROUPCHANGE_ADD, &newcomer, 1);
+	send_to_group(3);
+	assert_false(run_until(move_finished, 2 * S));
+	toggle_stall(shards[3]);
+	assert_true(run_until(move_finished, 10 * S));
+	assert_true(run_until(backlog_is_empty, 5 * S));
+	assert_inbox(residents[3], 3, 0);
+	assert_inbox(newcomer, 2, 3);
+	for (uint64_t member = FIRST_ACCOUNT; member < newcomer; member++)
+		if (member != residents[3])
+			assert_inbox(member, 6, 3);
+}
+
+static void test_fanout_is_exactly_once_across_moves_and_crashes(void **state)
+{
+	uint64_t seq = 0;
+
+	(void)state;
+	start_group(4);
+	for (unsigned round = 0; round < 8; round++) {
+		uint64_t key = round % 2 ? GROUP : residents[1];
+		unsigned node = 1 + round / 2 % 2;
+
+		start_move(key, (owner_of(key) + 1) % SHARDS);
+		while (!fsm_transfer(fsm_of(owner_of(key))) && !move_switched())
+			assert_true(sim_cluster_step(cluster));
+		for (unsigned i = 0; i < 12; i++) {
+			if (i == round)
+				sim_cluster_crash(cluster, node, SIM_CRASH_POWER);
+			send_to_group(++seq);
+		}
+		assert_true(sim_cluster_start(cluster, node));
+		assert_true(run_until(move_finished, 30 * S));
+	}
+	assert_true(run_until(backlog_is_empty, 10 * S));
+	for (unsigned i = 0; i < MEMBERS; i++)
+		assert_inbox(FIRST_ACCOUNT + i, (unsigned)seq + 1, seq);
+}
+
+static void test_removed_device_is_reported_once_after_member_and_group_moved(void **state)
+{
+	struct cmd c = { .type = CMD_DEVICE_ADD };
+
+	(void)state;
+	start_group(3);
+	c.account = residents[1];
+	c.device = request(c.account, &c, NULL)->device;
+	move_key(c.account, shards[2]);
+	move_key(GROUP, shards[3]);
+	c.type = CMD_DEVICE_REMOVE;
+	assert_int_equal(request(c.account, &c, NULL)->status, ST_OK);
+	move_key(c.account, shards[1]);
+	assert_inbox(FIRST_ACCOUNT, 2, 0);
+}
+
+/* Fetches a message as the holder of a pointer would. Returns its `seq`, or 0 if it is refused. */
+static uint64_t fetch_message(uint64_t account, const struct result *ack)
+{
+	struct record rec;
+	struct cursor in;
+	struct query q;
+
+	chat_query(&q, CHAT_RECORD, GROUP, account);
+	chat_query_set_lamport(&q, ack->lamport);
+	q.from = ack->offset;
+	if (request(GROUP, NULL, &q)->status == ST_NOT_FOUND)
+		return 0;
+	in = cursor_of(last_response.records.data, last_response.records.len);
+	assert_int_equal(record_get_wire(&rec, &in), 0);
+	return rec.seq;
+}
+
+static void test_pointers_resolve_after_moves_only_for_members_of_that_time(void **state)
+{
+	const uint64_t early = FIRST_ACCOUNT + MEMBERS, late = early + 1;
+	struct result acks[7];
+
+	(void)state;
+	start_group(3);
+	for (uint64_t last = 1; last <= 6; last++) {
+		if (last == 2 || last == 4)
+			change_group(GROUPCHANGE_ADD, last == 2 ? &early : &late, 1);
+		send_to_group(last);
+		acks[last] = last_response.res;
+		if (last % 2 == 0)
+			move_key(GROUP, shards[last / 2 % 3]);
+		for (uint64_t seq = 1; seq <= last; seq++) {
+			assert_int_equal(fetch_message(FIRST_ACCOUNT, &acks[seq]), seq);
+			assert_int_equal(fetch_message(early, &acks[seq]), seq >= 2 ? seq : 0);
+			assert_int_equal(fetch_message(late, &acks[seq]), seq >= 4 ? seq : 0);
+		}
+	}
+}
+
+#define T(name) cmocka_unit_test_teardown(test_##name, teardown)
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_teardown(test_fanout_is_exactly_once_across_leader_crash,
-					  teardown),
-		cmocka_unit_test_teardown(test_rejected_copy_does_not_block_fanout, teardown),
-		cmocka_unit_test_teardown(test_backlog_counts_messages_until_they_are_copied,
-					  teardown),
-		cmocka_unit_test_teardown(test_a_leader_that_lost_the_member_list_skips_no_message,
-					  teardown),
-		cmocka_unit_test_teardown(test_fanout_continues_in_new_cluster_epoch, teardown),
+		T(fanout_is_exactly_once_across_leader_crash),
+		T(rejected_copy_does_not_block_fanout),
+		T(a_leader_that_lost_the_member_list_skips_no_message),
+		T(backlog_counts_messages_until_they_are_copied),
+		T(fanout_continues_in_new_cluster_epoch),
+		T(member_that_is_ahead_of_its_new_shard_gets_no_duplicate),
+		T(member_that_is_behind_its_new_shard_misses_nothing),
+		T(moved_group_accepts_sends_but_delivers_its_backlog_first),
+		T(fanout_is_exactly_once_across_moves_and_crashes),
+		T(removed_device_is_reported_once_after_member_and_group_moved),
+		T(pointers_resolve_after_moves_only_for_members_of_that_time),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -83,7 +83,9 @@ static struct cmd send_cmd(uint64_t from, uint64_t seq, uint32_t gepoch)
 
 static unsigned get_recipients(uint64_t offset, uint64_t *recipients)
 {
-	return chat_group_recipients(&fx->m, GROUP, offset, recipients);
+	const struct record rec = record_at(offset);
+
+	return chat_group_recipients(&fx->m, &rec, recipients);
 }
 
 static void test_changes_determine_members_and_recipients(void **state)

@@ -1,0 +1,25 @@
+/* The members of a group as of each of its records. Call these functions from the state machine of
+ * the group's shard. */
+#ifndef QUIPU_SERVICES_CHAT_GROUP_MEMBERS_H
+#define QUIPU_SERVICES_CHAT_GROUP_MEMBERS_H
+
+#include "base/proto/group_rules.h"
+#include "services/service.h"
+
+/* Returns the account's role, or 0 if it is not a member. */
+unsigned group_member_role(struct fsm *m, uint64_t group, uint64_t account);
+
+/* Returns true if the account was a member when the group record `rec` was appended. A membership
+ * that has ended may have been forgotten. */
+bool group_member_received(struct fsm *m, uint64_t account, const struct record *rec);
+
+/* Makes the members of `state` effective from the group's n-th record, which is at `offset`. It is
+ * the last record that departing members receive, so their entries stay until fan-out has passed
+ * it. Returns false, and changes nothing, if there are too many such entries. */
+bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_t offset,
+			  uint64_t n);
+
+/* Implements table_rule.export_row for T_GROUP_MEMBERS. */
+void group_members_export(struct fsm *m, const struct moved_row *row, struct buf *value);
+
+#endif
