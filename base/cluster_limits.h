@@ -2,8 +2,11 @@
 #ifndef QUIPU_BASE_CLUSTER_LIMITS_H
 #define QUIPU_BASE_CLUSTER_LIMITS_H
 
-/* Node IDs range from 1 to this value, so a set of nodes fits in a 64-bit mask. */
-#define NODE_ID_MAX 63
+/* Node IDs range from 1 to this value. */
+#define NODE_ID_MAX 1023
+/* The highest node ID below feature level 8. It also limits the nodes with which a cluster is
+ * created (the bootstrap nodes), because they connect before the cluster has a feature level. */
+#define NODE_ID_BASE_MAX 63
 /* Length of an array that is indexed by node ID. */
 #define NODE_ID_LIMIT (NODE_ID_MAX + 1)
 

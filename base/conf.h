@@ -87,6 +87,10 @@ int conf_seeds(const struct conf *c, struct conf_peer out[CONF_PEERS_MAX], unsig
 /* Returns the address of node `id`, or NULL if [peers] does not list it. */
 const char *conf_peer_addr(const struct conf *c, uint64_t id);
 
+/* Stores this node and those in [peers] in *mask, one bit per ID. Returns 0, or ERR_CONFIG if an ID
+ * is too high for a node with which a cluster is created. */
+int conf_bootstrap_nodes(const struct conf *c, uint64_t *mask, struct err *e);
+
 /* Returns the listen address for peer connections: peers.listen, or else this node's entry in
  * [peers], or else NULL. */
 const char *conf_peer_listen(const struct conf *c);

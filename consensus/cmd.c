@@ -5,7 +5,8 @@
  *
  *   META_INIT     shards varint, [level varint, if 2 or higher]
  *   FEATURE       level varint
- *   NODE_SET      op, id, state, successor u8; version varint, disk ID 16, address lv, rack lv
+ *   NODE_SET      op u8, id varint, state u8, successor and version varints,
+ *                 disk ID 16, address lv, rack lv
  *   SHARD_ADD     shard, number of voters varints; per voter: node ID varint, disk ID 16
  *   INHERIT       TTL, minimum retention, consumer hold in milliseconds, varints
  *   RETAIN        op u8, then:
@@ -93,9 +94,9 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 static void node_encode(struct buf *out, const struct cmd_node *n)
 {
 	buf_u8(out, (uint8_t)n->op);
-	buf_u8(out, n->id);
+	buf_varint(out, n->id);
 	buf_u8(out, (uint8_t)n->state);
-	buf_u8(out, n->successor);
+	buf_varint(out, n->successor);
 	buf_varint(out, n->expect);
 	buf_put(out, n->disk_id, 16);
 	buf_lv(out, n->address, n->address_len);
@@ -193,9 +194,9 @@ static void node_decode(struct cmd_node *n, struct cursor *in)
 	size_t len;
 
 	n->op = (enum node_op)cursor_u8(in);
-	n->id = cursor_u8(in);
+	n->id = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
 	n->state = (enum node_state)cursor_u8(in);
-	n->successor = cursor_u8(in);
+	n->successor = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
 	n->expect = cursor_varint_max(in, U53_MAX);
 	n->disk_id = cursor_bytes(in, 16);
 	n->address = (const char *)cursor_lv(in, NODE_ADDRESS_MAX, &len);
@@ -204,8 +205,9 @@ static void node_decode(struct cmd_node *n, struct cursor *in)
 	n->rack = (const char *)cursor_lv(in, PLACEMENT_RACK_MAX, &len);
 	n->rack_len = (uint32_t)len;
 	in->bad |= !node_rack_valid(n->rack, len);
-	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id || n->id > NODE_ID_MAX ||
-		   n->successor > NODE_ID_MAX || (unsigned)n->state >= NODE_STATE_COUNT;
+	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id ||
+		   (n->op == NODE_BOOTSTRAP && n->id > NODE_ID_BASE_MAX) ||
+		   (unsigned)n->state >= NODE_STATE_COUNT;
 }
 
 static void shard_decode(struct cmd_shard *s, struct cursor *in)

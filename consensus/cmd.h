@@ -116,8 +116,8 @@ struct cmd_retain {
 /* A compare-and-set of a node's row, so that concurrent changes cannot overwrite each other. */
 struct cmd_node {
 	enum node_op op;
-	uint64_t expect;       /* expected version of the row; 0 if it must not exist */
-	uint8_t id, successor; /* node IDs; see struct node_row */
+	uint64_t expect;	/* expected version of the row; 0 if it must not exist */
+	uint16_t id, successor; /* node IDs; see struct node_row */
 	enum node_state state;
 	const uint8_t *disk_id;	    /* 16 bytes */
 	const char *address, *rack; /* not NUL-terminated */

@@ -31,7 +31,7 @@
 struct node;
 
 struct node_config {
-	uint64_t id;		 /* this node's ID, 1 to 63, or 0 for a worker */
+	uint64_t id;		 /* this node's ID, 1 to NODE_ID_MAX, or 0 for a worker */
 	const char *description; /* of a worker, for operators; see cluster/workers.h */
 	uint8_t cluster_id[16];
 	/* IDs of the bootstrap nodes, with which the cluster was created. They are the initial

@@ -137,7 +137,7 @@ void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_c
  * request was accepted; it is lost if the controller changes. ERR_BUSY means that another move
  * of the shard is pending, and ERR_INVALID that the cluster still has its bootstrap membership.
  * Check a move with reconcile_validate_move() first. */
-void node_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to,
+void node_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to,
 	       struct node_change_call *c);
 void node_balance(struct node *n, struct node_change_call *c);
 
@@ -147,7 +147,7 @@ struct node_feature_info {
 	uint32_t possible;		  /* highest level that all nodes support */
 	uint32_t epoch;			  /* cluster epoch */
 	bool automatic;			  /* the level is raised automatically */
-	uint64_t lacking;		  /* disconnected or older nodes, one bit per node ID */
+	struct node_set lacking;	  /* disconnected or older nodes */
 	uint32_t peer_max[NODE_ID_LIMIT]; /* 0 if the peer has announced no level */
 };
 void node_feature_info(struct node *n, struct node_feature_info *out);

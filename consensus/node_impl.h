@@ -35,6 +35,7 @@ struct node {
 	struct node_env env;
 	uint32_t n_shards;
 	struct node_peer peers[PEER_ID_LIMIT];
+	struct node_set connected;
 	struct node_loop loop;
 
 	struct node_modules modules;

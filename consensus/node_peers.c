@@ -102,6 +102,7 @@ static void on_peer_up(void *arg, uint64_t peer)
 		on_worker_up(n, peer);
 		return;
 	}
+	node_set_add(&n->connected, peer);
 	log_event(LOG_INFO, "peer_up", "peer=%" PRIu64, peer);
 	if (node_is_worker(n)) {
 		on_node_up(n, peer);
@@ -141,6 +142,7 @@ static void on_peer_down(void *arg, uint64_t peer)
 			h->ops->worker_down(h->arg, peer);
 		return;
 	}
+	node_set_remove(&n->connected, peer);
 	log_event(LOG_INFO, "peer_down", "peer=%" PRIu64, peer);
 	feature_peer_down(n, peer);
 	if (!node_is_worker(n))
@@ -184,10 +186,12 @@ bool node_can_send(const struct node *n, uint64_t peer)
 
 bool node_has_connection(const struct node *n)
 {
-	for (uint64_t peer = 1; peer < NODE_ID_LIMIT; peer++)
-		if (n->peers[peer].connected_ms)
-			return true;
-	return false;
+	return !node_set_is_empty(n->connected);
+}
+
+const struct node_set *node_connected_nodes(const struct node *n)
+{
+	return &n->connected;
 }
 
 void node_log_malformed(uint64_t peer, enum peer_message_type type)

@@ -99,16 +99,17 @@ bool node_leads(const struct node *n, uint32_t shard)
 	return node_local_fsm(n, shard) && node_shard(n, shard)->role == RAFT_GROUP_LEADER;
 }
 
-uint64_t node_shard_voters(const struct node *n, uint32_t shard)
+struct node_set node_shard_voters(const struct node *n, uint32_t shard)
 {
 	const struct raft_group_conf *conf;
-	uint64_t voters = 0;
+	struct node_set voters = { 0 };
 
 	if (!node_local_fsm(n, shard))
-		return 0;
+		return voters;
 	conf = raft_group_conf(node_shard(n, shard)->group);
 	for (unsigned i = 0; i < conf->n; i++)
-		voters |= (uint64_t)conf->members[i].voter << conf->members[i].id;
+		if (conf->members[i].voter)
+			node_set_add(&voters, conf->members[i].id);
 	return voters;
 }
 

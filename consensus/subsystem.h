@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 #include "base/cursor.h"
+#include "base/node_set.h"
 #include "consensus/node.h"
 #include "consensus/transport/message_type.h"
 
@@ -72,6 +73,9 @@ void node_register_worker_message(struct node *n, uint8_t type, peer_message_fn 
 /* Returns true if the transport has a connection to `peer`, and false for 0 and for this node. */
 bool node_can_send(const struct node *n, uint64_t peer);
 
+/* Returns the other nodes that are connected. The set is updated in place. */
+const struct node_set *node_connected_nodes(const struct node *n);
+
 /* Returns true if this process is a worker (node.h). */
 bool node_is_worker(const struct node *n);
 
@@ -112,9 +116,9 @@ struct fsm *node_local_fsm(const struct node *n, uint32_t shard);
 /* Returns true if the local replica of `shard` is its leader. */
 bool node_leads(const struct node *n, uint32_t shard);
 
-/* Returns the voters in the configuration that the local replica applied last, one bit per node
- * ID, or 0 if there is no healthy replica. */
-uint64_t node_shard_voters(const struct node *n, uint32_t shard);
+/* Returns the voters in the configuration that the local replica applied last. The set is empty
+ * if there is no healthy replica. */
+struct node_set node_shard_voters(const struct node *n, uint32_t shard);
 
 /* Returns true once node_stop() has been called. */
 bool node_is_stopping(const struct node *n);

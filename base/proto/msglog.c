@@ -84,7 +84,7 @@ static bool parse_signer(struct msglog_signers *set, struct cursor line)
 
 	if (set->n == MSGLOG_SIGNERS_MAX || !note_skip(&line, "node "))
 		return false;
-	signer->node = (uint8_t)note_get_number(&line, UINT8_MAX);
+	signer->node = (uint16_t)note_get_number(&line, UINT16_MAX);
 	line.bad |= !note_skip(&line, " ");
 	note_get_base64(&line, signer->key, SIGN_PUBLIC_LEN);
 	return !line.bad && signer->node > (set->n++ ? signer[-1].node : 0);

@@ -56,7 +56,7 @@ struct msglog_signers {
 	tlog_hash hash; /* SHA-256 of the text, without signatures. */
 	unsigned n;	/* 1 to MSGLOG_SIGNERS_MAX. */
 	struct msglog_signer {
-		uint8_t node;
+		uint16_t node;
 		uint8_t key[SIGN_PUBLIC_LEN];
 	} signer[MSGLOG_SIGNERS_MAX];
 };

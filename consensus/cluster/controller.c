@@ -44,16 +44,16 @@ bool controller_manages_placement(const struct node *n)
 	return t->epoch && reconcile_needed(t);
 }
 
-uint64_t controller_ineligible_nodes(const struct node *n)
+struct node_set controller_ineligible_nodes(const struct node *n)
 {
-	uint64_t ineligible = 0, id;
+	struct node_set ineligible = { 0 };
 
-	for (id = 1; id < NODE_ID_LIMIT; id++)
+	for (uint64_t id = 1; id < NODE_ID_LIMIT; id++)
 		if (id == node_id(n) ?
 			    node_is_draining(n) || disk_monitor_level(n) >= PRESSURE_REFUSE :
 			    node_peer(n, id)->draining ||
 				    disk_monitor_peer_level(n, id) >= PRESSURE_REFUSE)
-			ineligible |= 1ull << id;
+			node_set_add(&ineligible, id);
 	return ineligible;
 }
 
@@ -61,19 +61,20 @@ uint64_t controller_ineligible_nodes(const struct node *n)
  * Dry runs must not exclude them: an empty plan means that placement is complete. Nodes that lead a
  * shard are exempt, because the planner would take their leaderships away. So are replacement
  * nodes, because it would give their replicas to other nodes. */
-static uint64_t recently_connected_nodes(const struct node *n, uint64_t now_ms)
+static struct node_set recently_connected_nodes(const struct node *n, uint64_t now_ms)
 {
-	uint64_t recent = 0, id, term;
+	struct node_set recent = { 0 };
+	uint64_t term;
 
-	for (id = 1; id < NODE_ID_LIMIT; id++) {
+	FOREACH_NODE(id, node_connected_nodes(n)) {
 		uint64_t connected_ms = node_peer(n, id)->connected_ms;
 
-		if (id != node_id(n) && connected_ms && now_ms - connected_ms < MIN_UPTIME_MS)
-			recent |= 1ull << id;
+		if (now_ms - connected_ms < MIN_UPTIME_MS)
+			node_set_add(&recent, id);
 	}
-	for (uint32_t i = 0; recent && i < node_shard_count(n); i++)
-		recent &= ~(1ull << leader_cache_lookup(n, i, &term));
-	return recent & ~reconcile_successors(node_table_get(n));
+	for (uint32_t i = 0; !node_set_is_empty(recent) && i < node_shard_count(n); i++)
+		node_set_remove(&recent, leader_cache_lookup(n, i, &term));
+	return node_set_difference(recent, reconcile_successors(node_table_get(n)));
 }
 
 const struct placement_plan *controller_plan(const struct node *n)
@@ -147,7 +148,7 @@ static void execute_step(void *arg, const struct placement_step *s, bool allow_s
 			    &pending->call);
 }
 
-static bool replica_missing(void *arg, uint8_t id, uint32_t shard)
+static bool replica_missing(void *arg, uint16_t id, uint32_t shard)
 {
 	struct controller *controller = arg;
 
@@ -174,7 +175,7 @@ static int check_accepts_requests(const struct node *n, struct err *e)
 	return 0;
 }
 
-int controller_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e)
+int controller_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to, struct err *e)
 {
 	int rv = check_accepts_requests(n, e);
 
@@ -196,10 +197,13 @@ static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
 	bool active = is_controller(n);
+	struct node_set ineligible = { 0 };
 
-	reconcile_tick(
-		&state_of(n)->reconciler, now_ms, active, node_table_get(n), node_reachable_set(n),
-		controller_ineligible_nodes(n) | recently_connected_nodes(n, node_now_ms(n)));
+	if (active)
+		ineligible = node_set_union(controller_ineligible_nodes(n),
+					    recently_connected_nodes(n, node_now_ms(n)));
+	reconcile_tick(&state_of(n)->reconciler, now_ms, active, node_table_get(n),
+		       node_reachable_set(n), ineligible);
 }
 
 static void on_shard_added(void *arg, uint32_t shard)

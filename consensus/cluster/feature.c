@@ -23,10 +23,10 @@
 #define BOOTSTRAP_WAIT_MS 2000 /* how long a new cluster waits for all bootstrap nodes */
 
 struct feature_gate {
-	uint32_t level;	 /* active level, at least 1 */
-	uint32_t epoch;	 /* cluster epoch; 0 until a joining node learns it */
-	uint64_t fenced; /* peers not known to share the epoch, one bit per node ID */
-	uint32_t max;	 /* highest level that this node supports */
+	uint32_t level;		/* active level, at least 1 */
+	uint32_t epoch;		/* cluster epoch; 0 until a joining node learns it */
+	struct node_set fenced; /* peers not known to share the epoch */
+	uint32_t max;		/* highest level that this node supports */
 	uint64_t opened_ms;
 	bool raising;
 	struct shard_call call;
@@ -146,7 +146,7 @@ void feature_peer_up(struct node *n, uint64_t peer)
 	/* Fence the peer until it announces its epoch. Versions without epochs never do, and
 	 * they belong to epoch 1. */
 	if (state_of(n)->epoch > 1)
-		state_of(n)->fenced |= 1ull << peer;
+		node_set_add(&state_of(n)->fenced, peer);
 	if (!node_is_worker(n))
 		announce_features(n, peer);
 }
@@ -159,7 +159,7 @@ void feature_worker_up(struct node *n, uint64_t peer)
 
 void feature_peer_down(struct node *n, uint64_t peer)
 {
-	state_of(n)->fenced &= ~(1ull << peer);
+	node_set_remove(&state_of(n)->fenced, peer);
 	state_of(n)->peer_max[peer] = 0;
 }
 
@@ -187,22 +187,22 @@ void feature_on_announcement(struct node *n, uint64_t peer, struct cursor *c)
 	/* One of the two nodes predates a restore or an unsafe recovery. Their terms and
 	 * indexes refer to different logs. */
 	if (epoch && state_of(n)->epoch && epoch != state_of(n)->epoch) {
-		state_of(n)->fenced |= 1ull << peer;
+		node_set_add(&state_of(n)->fenced, peer);
 		log_event(LOG_ERROR, "peer_epoch_mismatch", "peer=%" PRIu64 " epoch=%u own=%u",
 			  peer, epoch, state_of(n)->epoch);
 		return;
 	}
-	state_of(n)->fenced &= ~(1ull << peer);
+	node_set_remove(&state_of(n)->fenced, peer);
 	state_of(n)->peer_max[peer] = max;
 	adopt_level(n, level, epoch);
 }
 
 /* ---- Raising the level ------------------------------------------------------------------- */
 
-uint64_t feature_other_nodes(struct node *n)
+struct node_set feature_other_nodes(struct node *n)
 {
 	const struct node_table *t = node_table_get(n);
-	uint64_t bits = 0;
+	struct node_set nodes = { 0 };
 	struct raft_group_info gi;
 	unsigned i;
 
@@ -210,33 +210,31 @@ uint64_t feature_other_nodes(struct node *n)
 		for (i = 1; i < NODE_ID_LIMIT; i++)
 			if (t->rows[i].state != NODE_STATE_NONE &&
 			    t->rows[i].state != NODE_STATE_GONE)
-				bits |= 1ull << i;
-	if (!bits)
+				node_set_add(&nodes, i);
+	if (node_set_is_empty(nodes))
 		for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
-			bits |= 1ull << node_config(n)->bootstrap_nodes[i];
+			node_set_add(&nodes, node_config(n)->bootstrap_nodes[i]);
 	if (shard_is_healthy(node_shard(n, 0))) {
 		raft_group_info(node_shard(n, 0)->group, &gi);
 		for (i = 0; i < gi.conf.n; i++)
-			bits |= 1ull << gi.conf.members[i].id;
+			node_set_add(&nodes, gi.conf.members[i].id);
 	}
-	return bits & ~(1ull << node_id(n));
+	node_set_remove(&nodes, node_id(n));
+	return nodes;
 }
 
 /* Returns the highest level that this node and all of `nodes` support. A node that has
  * announced nothing counts as level 1. *lacking receives the nodes below this node's maximum. */
-static uint32_t common_level(const struct node *n, uint64_t nodes, uint64_t *lacking)
+static uint32_t common_level(const struct node *n, struct node_set nodes, struct node_set *lacking)
 {
 	uint32_t level = state_of(n)->max;
-	uint64_t peer;
 
-	*lacking = 0;
-	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
+	*lacking = (struct node_set){ 0 };
+	FOREACH_NODE(peer, &nodes) {
 		uint32_t max = state_of(n)->peer_max[peer];
 
-		if (!(nodes >> peer & 1))
-			continue;
 		if (max < state_of(n)->max)
-			*lacking |= 1ull << peer;
+			node_set_add(lacking, peer);
 		if (max < level)
 			level = max ? max : 1;
 	}
@@ -245,19 +243,16 @@ static uint32_t common_level(const struct node *n, uint64_t nodes, uint64_t *lac
 
 uint32_t feature_initial_level(struct node *n, uint64_t now_ms)
 {
-	uint64_t nodes = feature_other_nodes(n), lacking, peer;
+	struct node_set nodes = feature_other_nodes(n), lacking;
+	struct node_set connected = node_set_intersection(nodes, *node_connected_nodes(n));
 
-	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
-		if (!(nodes >> peer & 1) || node_peer(n, peer)->connected_ms)
-			continue;
-		if (now_ms - state_of(n)->opened_ms < BOOTSTRAP_WAIT_MS)
-			return 0;
-		nodes &= ~(1ull << peer);
-	}
-	return common_level(n, nodes, &lacking);
+	if (!node_set_equal(connected, nodes) &&
+	    now_ms - state_of(n)->opened_ms < BOOTSTRAP_WAIT_MS)
+		return 0;
+	return common_level(n, connected, &lacking);
 }
 
-uint32_t feature_common_level(struct node *n, uint64_t *lacking)
+uint32_t feature_common_level(struct node *n, struct node_set *lacking)
 {
 	uint32_t nodes = common_level(n, feature_other_nodes(n), lacking);
 	uint32_t workers = workers_feature_level(n);
@@ -280,15 +275,17 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct feature_gate *f = state_of(n);
 	struct shard *s = node_shard(n, 0);
 	struct system_cmd cmd = { .type = SYSTEM_CMD_FEATURE };
-	uint64_t peer, lacking;
+	struct node_set lacking;
+	uint64_t peer;
 
 	(void)now_ms;
 	if (node_env(n)->net && !node_is_worker(n))
 		for (peer = 1; peer < PEER_ID_LIMIT; peer++)
 			if (node_peer(n, peer)->connected_ms && f->announced[peer] != f->level)
 				announce_features(n, peer);
-	if (f->raising || !node_config(n)->feature_auto || node_is_stopping(n) ||
-	    !shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER || !slot_table_epoch(n))
+	if (f->raising || f->level == f->max || !node_config(n)->feature_auto ||
+	    node_is_stopping(n) || !shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER ||
+	    !slot_table_epoch(n))
 		return;
 	cmd.level = feature_common_level(n, &lacking);
 	if (cmd.level <= f->level)
@@ -325,7 +322,7 @@ void feature_override_epoch(struct node *n, uint32_t epoch)
 
 bool feature_peer_fenced(const struct node *n, uint64_t peer)
 {
-	return state_of(n)->fenced >> peer & 1;
+	return node_set_has(&state_of(n)->fenced, peer);
 }
 
 void node_feature_info(struct node *n, struct node_feature_info *out)

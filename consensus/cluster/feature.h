@@ -23,6 +23,7 @@
 #ifndef QUIPU_CONSENSUS_CLUSTER_FEATURE_H
 #define QUIPU_CONSENSUS_CLUSTER_FEATURE_H
 
+#include "base/node_set.h"
 #include "consensus/cmd.h"
 #include "consensus/transport/net.h"
 
@@ -53,16 +54,16 @@ void feature_peer_up(struct node *n, uint64_t peer);
 void feature_worker_up(struct node *n, uint64_t peer);
 void feature_peer_down(struct node *n, uint64_t peer);
 void feature_on_announcement(struct node *n, uint64_t peer, struct cursor *c);
-/* Returns the members of the cluster other than this node, one bit per node ID. */
-uint64_t feature_other_nodes(struct node *n);
+/* Returns the members of the cluster other than this node. */
+struct node_set feature_other_nodes(struct node *n);
 
 /* Returns the level for a new cluster, or 0 while the node still waits for other bootstrap
  * nodes. */
 uint32_t feature_initial_level(struct node *n, uint64_t now_ms);
 
 /* Returns the highest level that all nodes and connected workers support. *lacking receives the
- * nodes that have not announced support for this node's maximum, one bit per node ID. */
-uint32_t feature_common_level(struct node *n, uint64_t *lacking);
+ * nodes that have not announced support for this node's maximum. */
+uint32_t feature_common_level(struct node *n, struct node_set *lacking);
 
 /* Returns the active feature level as far as this node knows, which is at least 1. */
 uint32_t feature_level(const struct node *n);

@@ -49,8 +49,6 @@ static uint64_t choose_leader(struct node *n, struct shard *s, uint64_t now_ms)
 	uint64_t voters[RAFT_GROUP_VOTERS_MAX];
 	unsigned i, k, n_voters = 0;
 
-	if (controller_manages_placement(n))
-		return 0;
 	for (i = 0; i < c->n && n_voters < RAFT_GROUP_VOTERS_MAX; i++)
 		if (c->members[i].voter)
 			voters[n_voters++] = c->members[i].id;
@@ -74,7 +72,7 @@ void leader_balancer_dry_run(const struct placement_cluster *cluster,
 		struct placement_step step = { PLACEMENT_TRANSFER, i, .from = s->leader,
 					       .reason =
 						       "the node is the shard's preferred leader" };
-		uint8_t voters[PLACEMENT_REPLICAS_MAX];
+		uint16_t voters[PLACEMENT_REPLICAS_MAX];
 		unsigned n = 0;
 
 		for (unsigned k = 0; k < s->n; k++)
@@ -98,6 +96,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	if (!node_env(n)->net || now_ms < state_of(n)->next_pass_ms || node_is_draining(n))
 		return;
 	state_of(n)->next_pass_ms = now_ms + PASS_INTERVAL_MS;
+	if (controller_manages_placement(n))
+		return;
 	FOREACH_ACTIVE_SHARD(i, n) {
 		struct shard *s = node_shard(n, i);
 		uint64_t to;

@@ -4,8 +4,9 @@
  * Peer messages, little-endian, after the type byte:
  *   CHANGE_REQUEST   request ID u64, shard u32, operation u8, node u64, allow_single_voter u8
  *   CHANGE_RESPONSE  request ID u64, status i32, error text up to the end of the message
- * The operation is a Raft membership operation, 16 (transfer leadership), 17 (move a replica; the
- * node field is source | target << 8) or 18 (balance leaders). */
+ * The operation is a Raft membership operation, 16 (transfer leadership), 17 (move a replica) or
+ * 18 (balance leaders). For a move, bytes 0 and 2 of the node field hold the source, and bytes 1
+ * and 3 the target. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_MEMBERSHIP_CHANGE_H
 #define QUIPU_CONSENSUS_CLUSTER_MEMBERSHIP_CHANGE_H
 

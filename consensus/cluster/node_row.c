@@ -69,9 +69,9 @@ bool node_transition_allowed(enum node_state from, enum node_state to)
 
 void node_row_encode(struct buf *out, const struct node_row *row)
 {
-	buf_u8(out, row->id);
+	buf_varint(out, row->id);
 	buf_u8(out, (uint8_t)row->state);
-	buf_u8(out, row->successor);
+	buf_varint(out, row->successor);
 	buf_u8(out, row->replaced);
 	buf_put(out, row->disk_id, 16);
 	buf_varint(out, row->version);
@@ -87,9 +87,9 @@ int node_row_decode(struct node_row *row, struct cursor *c)
 	size_t n;
 
 	memset(row, 0, sizeof *row);
-	row->id = cursor_u8(c);
+	row->id = (uint16_t)cursor_varint_max(c, NODE_ID_MAX);
 	row->state = (enum node_state)cursor_u8(c);
-	row->successor = cursor_u8(c);
+	row->successor = (uint16_t)cursor_varint_max(c, NODE_ID_MAX);
 	replaced = cursor_u8(c);
 	row->replaced = replaced;
 	disk = cursor_bytes(c, 16);
@@ -105,8 +105,7 @@ int node_row_decode(struct node_row *row, struct cursor *c)
 	c->bad |= !node_rack_valid((const char *)p, n);
 	if (n && !c->bad)
 		memcpy(row->rack, p, n);
-	c->bad |= !row->id || row->id > NODE_ID_MAX || row->state == NODE_STATE_NONE ||
-		  (unsigned)row->state >= NODE_STATE_COUNT || row->successor > NODE_ID_MAX ||
-		  replaced > 1 || !row->version;
+	c->bad |= !row->id || row->state == NODE_STATE_NONE ||
+		  (unsigned)row->state >= NODE_STATE_COUNT || replaced > 1 || !row->version;
 	return c->bad ? ERR_FORMAT : 0;
 }

@@ -7,6 +7,7 @@
 #include "base/cluster_limits.h"
 #include "base/cursor.h"
 #include "base/err.h"
+#include "base/node_set.h"
 #include "consensus/cluster/placement.h"
 
 #define NODE_ADDRESS_MAX 300 /* length of host:port */
@@ -19,9 +20,9 @@ enum node_op {
 };
 
 struct node_row {
-	uint8_t id; /* 1..63 */
+	uint16_t id; /* 1..NODE_ID_MAX */
 	enum node_state state;
-	uint8_t successor;   /* preferred target for a departing node's replicas, or 0 */
+	uint16_t successor;  /* preferred target for a departing node's replicas, or 0 */
 	uint8_t disk_id[16]; /* from node.meta; zeros until the node registers it */
 	uint64_t version;    /* table epoch of the row's last change */
 	uint64_t since_ms;   /* Unix time at which the node entered `state` */
@@ -44,7 +45,7 @@ bool node_row_has_disk(const struct node_row *row);
 bool node_transition_allowed(enum node_state from, enum node_state to);
 
 /* Appends a row in the format of query results, peer messages and the `members` file:
- *   id, state, successor, replaced  u8 each
+ *   id, state, successor, replaced  varint, u8, varint, u8
  *   disk_id                         16 bytes
  *   version, since_ms               varints
  *   address, rack                   length-prefixed strings */

@@ -21,6 +21,7 @@
 #define RECENT_CHANGE_MS 30000 /* how long a change counts as recent */
 #define REFRESH_SLOW_MS 30000
 #define SAVE_RETRY_MS 10000
+#define SOURCES_MAX 4 /* peers that are asked for the same table within REFRESH_FAST_MS */
 
 struct save_job {
 	struct disk_work work;
@@ -38,6 +39,8 @@ struct node_table_cache {
 	uint64_t saved_epoch;	     /* epoch of the table on disk */
 	uint64_t announced_epoch;    /* highest epoch that a peer has announced */
 	uint64_t due_ms, changed_ms; /* monotonic times of the next refresh and last change */
+	unsigned sources;	     /* peers that were asked for that table since sources_ms */
+	uint64_t sources_ms;
 	/* Addresses of the bootstrap nodes. NULL disables their registration. */
 	char *address[RAFT_GROUP_VOTERS_MAX];
 	struct shard_call query;	/* reads the table */
@@ -45,8 +48,8 @@ struct node_table_cache {
 	bool querying, registering;
 	struct save_job save;
 	uint8_t rejected_disk[NODE_ID_LIMIT][16];
-	uint64_t rejected;     /* nodes with an entry in rejected_disk, one bit per ID */
-	void (*cb)(void *arg); /* see node_table_watch() */
+	struct node_set rejected; /* nodes with an entry in rejected_disk */
+	void (*cb)(void *arg);	  /* see node_table_watch() */
 	void *arg;
 };
 
@@ -75,7 +78,7 @@ void node_table_refresh(struct node *n)
 
 const uint8_t *node_rejected_disk(const struct node *n, uint64_t id)
 {
-	if (id >= NODE_ID_LIMIT || !(state_of(n)->rejected >> id & 1))
+	if (!node_set_has(&state_of(n)->rejected, id))
 		return NULL;
 	return state_of(n)->rejected_disk[id];
 }
@@ -97,14 +100,14 @@ int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct er
 			       id);
 	if (node_row_has_disk(m) && memcmp(m->disk_id, disk_id, 16)) {
 		memcpy(cache->rejected_disk[id], disk_id, 16);
-		cache->rejected |= 1ull << id;
+		node_set_add(&cache->rejected, id);
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64
 			       " has a different disk ID from the one in the node table; use "
 			       "quipuctl node replace",
 			       id);
 	}
-	cache->rejected &= ~(1ull << id);
+	node_set_remove(&cache->rejected, id);
 	if (m->state == NODE_STATE_GONE)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64
@@ -154,7 +157,7 @@ static void adopt_table(struct node_table_cache *cache, const struct node_table 
 		rows += t->rows[id].state != NODE_STATE_NONE;
 		/* A changed row makes an earlier rejection obsolete. */
 		if (t->rows[id].version != cache->table.rows[id].version)
-			cache->rejected &= ~(1ull << id);
+			node_set_remove(&cache->rejected, id);
 	}
 	cache->table = *t;
 	cache->changed_ms = node_now_ms(n);
@@ -181,7 +184,13 @@ static void on_table_epoch(void *arg, uint64_t peer, struct cursor *c)
 
 	if (!cursor_done(c))
 		return;
-	if (epoch > cache->table.epoch)
+	if (epoch > cache->announced_epoch ||
+	    node_now_ms(n) - cache->sources_ms >= REFRESH_FAST_MS) {
+		cache->sources = 0;
+		cache->sources_ms = node_now_ms(n);
+	}
+	/* Every node announces each change, so the number of transfers would be quadratic. */
+	if (epoch > cache->table.epoch && cache->sources++ < SOURCES_MAX)
 		send_table_message(n, peer, MSG_NODE_TABLE_REQUEST);
 	if (epoch > cache->announced_epoch) {
 		cache->announced_epoch = epoch;
@@ -221,10 +230,12 @@ static void on_query_done(struct shard_call *call, int status, const struct fsm_
 	struct node_table *t;
 	struct cursor c;
 	uint64_t now_ms = node_now_ms(cache->n);
+	/* In a large cluster, these queries must not overload the metadata shard. */
+	uint64_t stretch = 1 + node_set_count(*node_connected_nodes(cache->n)) / 32;
 	uint32_t i;
 
 	cache->querying = false;
-	cache->due_ms = now_ms + REFRESH_FAST_MS;
+	cache->due_ms = now_ms + stretch * REFRESH_FAST_MS;
 	if (status || r->status)
 		return;
 	t = xcalloc(1, sizeof *t);
@@ -242,7 +253,7 @@ static void on_query_done(struct shard_call *call, int status, const struct fsm_
 		adopt_table(cache, t);
 		if (cache->announced_epoch <= cache->table.epoch &&
 		    now_ms - cache->changed_ms >= RECENT_CHANGE_MS)
-			cache->due_ms = now_ms + REFRESH_SLOW_MS;
+			cache->due_ms = now_ms + stretch * REFRESH_SLOW_MS;
 	}
 	free(t);
 }
@@ -297,7 +308,7 @@ static void register_bootstrap_nodes(struct node_table_cache *cache)
 			break;
 	if (i == node_config(n)->n_bootstrap_nodes)
 		return;
-	m.id = (uint8_t)node_config(n)->bootstrap_nodes[i];
+	m.id = (uint16_t)node_config(n)->bootstrap_nodes[i];
 	if (cache->address[i])
 		snprintf(m.address, sizeof m.address, "%s", cache->address[i]);
 	propose_row(cache, NODE_BOOTSTRAP, &m);
@@ -405,7 +416,7 @@ static void on_peer_down(void *arg, uint64_t peer)
 {
 	(void)peer;
 	if (node_is_worker(arg) && !node_has_connection(arg))
-		state_of(arg)->table.epoch = 0;
+		state_of(arg)->table.epoch = state_of(arg)->announced_epoch = 0;
 }
 
 static void on_close(void *arg)

@@ -18,7 +18,7 @@
 
 struct node;
 
-#define NODE_TABLE_FILE_MAX (32u << 10) /* bytes */
+#define NODE_TABLE_FILE_MAX (512u << 10) /* bytes */
 #define NODE_TABLE_VERSION 1
 
 struct node_table {

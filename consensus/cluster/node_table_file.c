@@ -54,7 +54,7 @@ int node_table_decode(struct node_table *table, const uint8_t cluster_id[16], co
 {
 	struct cursor c;
 	uint32_t rows;
-	uint8_t last = 0;
+	uint16_t last = 0;
 	int rv;
 
 	memset(table, 0, sizeof *table);

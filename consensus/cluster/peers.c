@@ -21,7 +21,7 @@ static int check_node_table(struct peers *p, uint64_t id, const uint8_t disk_id[
 	bool disk_differs = node_row_has_disk(m) && memcmp(m->disk_id, disk_id, 16);
 	int rv;
 
-	if (m->state == NODE_STATE_NONE && p->disks->bootstrap_nodes >> id & 1)
+	if (m->state == NODE_STATE_NONE && node_mask_has(p->disks->bootstrap_nodes, id))
 		return 0;
 	rv = node_admit(p->node, id, disk_id, e);
 	if (rv == ERR_PERM && !disk_differs)
@@ -68,7 +68,7 @@ struct peer_admission peers_admit(struct peers *p)
 
 static void record_disk(struct peers *p, const struct node_table *t, const struct node_row *m)
 {
-	bool joined = m->replaced || !(t->bootstrap_nodes >> m->id & 1);
+	bool joined = m->replaced || !node_mask_has(t->bootstrap_nodes, m->id);
 	const uint8_t *disk = node_row_has_disk(m) ? m->disk_id : NULL;
 	struct err e = { 0 };
 	int rv = 0;
@@ -86,9 +86,9 @@ static void on_table_changed(void *arg)
 	struct peers *p = arg;
 	const struct node_table *t = node_table_get(p->node);
 	/* The table of a new cluster does not list all bootstrap nodes yet. */
-	uint64_t expected = node_is_worker(p->node) && t->epoch < 2 * RAFT_GROUP_VOTERS_MAX ?
-				    t->bootstrap_nodes :
-				    p->configured;
+	struct node_set expected = node_is_worker(p->node) && t->epoch < 2 * RAFT_GROUP_VOTERS_MAX ?
+					   node_set_from_mask(t->bootstrap_nodes) :
+					   p->configured;
 	unsigned id;
 
 	if (!t->epoch)
@@ -100,7 +100,7 @@ static void on_table_changed(void *arg)
 		if (id == node_id(p->node))
 			continue;
 		if (m->state == NODE_STATE_GONE ||
-		    (m->state == NODE_STATE_NONE && !(expected >> id & 1))) {
+		    (m->state == NODE_STATE_NONE && !node_set_has(&expected, id))) {
 			transport_remove_peer(p->net, id);
 			continue;
 		}

@@ -11,9 +11,9 @@ struct peers {
 	struct peer_disks *disks; /* NULL on a worker */
 	struct net *net;	  /* NULL on a node without peers */
 	struct node *node;	  /* NULL until the node is open */
-	/* Bit set of the node IDs in the [peers] section of the configuration. These nodes are
+	/* The node IDs in the [peers] section of the configuration. These nodes are
 	 * dialed even without a row in the node table. */
-	uint64_t configured;
+	struct node_set configured;
 };
 
 /* Returns the admission callbacks for the transport. `p` must outlive the transport. */

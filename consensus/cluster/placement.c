@@ -12,6 +12,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 const struct placement_limits placement_default_limits = {
@@ -40,43 +41,48 @@ struct planner {
 	const struct placement_cluster *cluster;
 	const struct placement_limits *limits;
 	struct placement_plan *out;
-	uint8_t rack[NODE_ID_LIMIT]; /* rack of each node, named by its lowest node ID */
-	int load[NODE_ID_LIMIT];     /* replicas per node after all moves have finished */
-	int leads[NODE_ID_LIMIT];    /* shards led per node after the steps planned so far */
+	uint16_t rack[NODE_ID_LIMIT]; /* rack of each node, named by its lowest node ID */
+	int load[NODE_ID_LIMIT];      /* replicas per node after all moves have finished */
+	int leads[NODE_ID_LIMIT];     /* shards led per node after the steps planned so far */
 	/* For each shard with surplus replicas, the node to remove first. */
-	uint8_t victim[SHARDS_MAX];
-	uint64_t victims[SHARDS_MAX]; /* all nodes to remove, one bit per node ID */
-	unsigned moves, transfers;    /* running and planned */
+	uint16_t victim[SHARDS_MAX];
+	uint16_t
+		victims[SHARDS_MAX]; /* all replicas to remove, one bit per position in the shard */
+	bool has_step[SHARDS_MAX];
+	uint16_t targets[NODE_ID_LIMIT]; /* see rank_targets() */
+	unsigned n_targets;
+	int max_load;		   /* of the active nodes */
+	unsigned moves, transfers; /* running and planned */
 };
 
 /* ---- Cluster state ----------------------------------------------------------------------- */
 
-static const struct placement_node *node_of(const struct planner *p, uint8_t id)
+static const struct placement_node *node_of(const struct planner *p, uint16_t id)
 {
 	AN(id < NODE_ID_LIMIT);
 	return &p->cluster->node[id];
 }
 
-static bool is_departing(const struct planner *p, uint8_t id)
+static bool is_departing(const struct planner *p, uint16_t id)
 {
 	enum node_state s = node_of(p, id)->state;
 
 	return s == NODE_STATE_LEAVING || s == NODE_STATE_GONE || s == NODE_STATE_NONE;
 }
 
-static bool accepts_replicas(const struct planner *p, uint8_t id)
+static bool accepts_replicas(const struct planner *p, uint16_t id)
 {
 	return node_of(p, id)->state == NODE_STATE_ACTIVE && node_of(p, id)->up;
 }
 
-static bool may_lead(const struct planner *p, uint8_t id)
+static bool may_lead(const struct planner *p, uint16_t id)
 {
 	enum node_state s = node_of(p, id)->state;
 
 	return s == NODE_STATE_ACTIVE || s == NODE_STATE_CORDONED;
 }
 
-static int find_replica(const struct placement_shard *s, uint8_t id)
+static int find_replica(const struct placement_shard *s, uint16_t id)
 {
 	unsigned i;
 
@@ -102,12 +108,13 @@ static bool has_standby(const struct placement_shard *s)
 
 static void number_racks(struct planner *p)
 {
-	uint8_t i, k;
+	uint16_t i, k;
 
 	for (i = 1; i < NODE_ID_LIMIT; i++) {
 		p->rack[i] = i;
 		for (k = 1; k < i && node_of(p, i)->rack[0]; k++) {
-			if (strcmp(node_of(p, k)->rack, node_of(p, i)->rack) == 0) {
+			if (p->rack[k] == k &&
+			    strcmp(node_of(p, k)->rack, node_of(p, i)->rack) == 0) {
 				p->rack[i] = k;
 				break;
 			}
@@ -117,16 +124,16 @@ static void number_racks(struct planner *p)
 
 /* Counts the replicas in the rack of node `id`, apart from those on `id`, on `except` and on
  * departing nodes. */
-static int count_in_rack(const struct planner *p, const struct placement_shard *s, uint8_t id,
-			 uint8_t except)
+static int count_in_rack(const struct planner *p, const struct placement_shard *s, uint16_t id,
+			 uint16_t except)
 {
 	unsigned i;
 	int n = 0;
 
 	for (i = 0; i < s->n; i++) {
-		uint8_t k = s->replica[i].node;
+		uint16_t k = s->replica[i].node;
 
-		n += k != id && k != except && !is_departing(p, k) && p->rack[k] == p->rack[id];
+		n += k != id && k != except && p->rack[k] == p->rack[id] && !is_departing(p, k);
 	}
 	return n;
 }
@@ -138,19 +145,9 @@ static bool plan_is_full(const struct planner *p)
 	return p->out->n == PLACEMENT_STEPS_MAX;
 }
 
-static bool has_step(const struct planner *p, uint32_t shard)
-{
-	unsigned i;
-
-	for (i = 0; i < p->out->n; i++)
-		if (p->out->step[i].shard == shard)
-			return true;
-	return false;
-}
-
-static void add_step(struct planner *p, enum placement_op op, uint32_t shard, uint8_t node,
+static void add_step(struct planner *p, enum placement_op op, uint32_t shard, uint16_t node,
 		     const char *fmt, ...) __attribute__((format(printf, 5, 6)));
-static void add_step(struct planner *p, enum placement_op op, uint32_t shard, uint8_t node,
+static void add_step(struct planner *p, enum placement_op op, uint32_t shard, uint16_t node,
 		     const char *fmt, ...)
 {
 	struct placement_step *s = &p->out->step[p->out->n];
@@ -158,6 +155,7 @@ static void add_step(struct planner *p, enum placement_op op, uint32_t shard, ui
 
 	AN(p->out->n < PLACEMENT_STEPS_MAX);
 	p->out->n++;
+	p->has_step[shard] = true;
 	s->op = op;
 	s->shard = shard;
 	s->node = node;
@@ -186,14 +184,14 @@ static void report_stuck(struct planner *p, uint32_t shard, const char *fmt, ...
 /* ---- Choosing surplus replicas ----------------------------------------------------------- */
 
 /* Returns true if `id` is the source of a requested move whose target already has a replica. */
-static bool is_move_source(const struct placement_shard *s, uint8_t id)
+static bool is_move_source(const struct placement_shard *s, uint16_t id)
 {
 	return id && s->from == id && find_replica(s, s->to) >= 0;
 }
 
 /* Returns true if enough other voters are up and caught up to commit the removal and later
  * entries. */
-static bool may_remove(const struct planner *p, const struct placement_shard *s, uint8_t id)
+static bool may_remove(const struct planner *p, const struct placement_shard *s, uint16_t id)
 {
 	unsigned i, n = 0, up = 0;
 
@@ -209,8 +207,8 @@ static bool may_remove(const struct planner *p, const struct placement_shard *s,
 }
 
 /* Returns true if the replica on node `a` should be removed before the one on node `b`. */
-static bool remove_before(const struct planner *p, const struct placement_shard *s, uint8_t a,
-			  uint8_t b)
+static bool remove_before(const struct planner *p, const struct placement_shard *s, uint16_t a,
+			  uint16_t b)
 {
 	const int gone_a = node_of(p, a)->state == NODE_STATE_GONE ? 2 : is_departing(p, a);
 	const int gone_b = node_of(p, b)->state == NODE_STATE_GONE ? 2 : is_departing(p, b);
@@ -230,9 +228,9 @@ static bool remove_before(const struct planner *p, const struct placement_shard 
 }
 
 /* Returns the best replica to remove eventually, whether or not it can be removed now. */
-static uint8_t eventual_victim(const struct planner *p, const struct placement_shard *s)
+static uint16_t eventual_victim(const struct planner *p, const struct placement_shard *s)
 {
-	uint8_t best = 0;
+	uint16_t best = 0;
 	unsigned i;
 
 	for (i = 0; i < s->n; i++)
@@ -242,14 +240,14 @@ static uint8_t eventual_victim(const struct planner *p, const struct placement_s
 }
 
 /* Returns the best voter other than `except` that can be removed now, or 0. */
-static uint8_t removable_victim(const struct planner *p, const struct placement_shard *s,
-				uint8_t except)
+static uint16_t removable_victim(const struct planner *p, const struct placement_shard *s,
+				 uint16_t except)
 {
-	uint8_t best = 0;
+	uint16_t best = 0;
 	unsigned i;
 
 	for (i = 0; i < s->n; i++) {
-		uint8_t id = s->replica[i].node;
+		uint16_t id = s->replica[i].node;
 
 		if (id == except || !s->replica[i].voter || !may_remove(p, s, id))
 			continue;
@@ -259,7 +257,7 @@ static uint8_t removable_victim(const struct planner *p, const struct placement_
 	return best;
 }
 
-static void drop_replica(struct placement_shard *s, uint8_t id)
+static void drop_replica(struct placement_shard *s, uint16_t id)
 {
 	int i = find_replica(s, id);
 
@@ -272,24 +270,25 @@ static void drop_replica(struct placement_shard *s, uint8_t id)
 static bool choose_victims(struct planner *p, uint32_t i)
 {
 	struct placement_shard s = p->cluster->shard[i];
-	uint64_t previous = p->victims[i], chosen = 0;
+	unsigned previous = p->victims[i], chosen = 0;
 	unsigned k;
 
 	if (s.n <= p->cluster->factor)
 		return false;
 	for (k = 0; k < s.n; k++)
-		p->load[s.replica[k].node] += (int)(previous >> s.replica[k].node & 1);
+		p->load[s.replica[k].node] += (int)(previous >> k & 1);
 	p->victim[i] = 0;
 	while (s.n > p->cluster->factor) {
-		uint8_t id = eventual_victim(p, &s);
+		uint16_t id = eventual_victim(p, &s);
 
 		if (!p->victim[i])
 			p->victim[i] = id;
-		chosen |= 1ull << id;
+		for (k = 0; k < p->cluster->shard[i].n; k++)
+			chosen |= (unsigned)(p->cluster->shard[i].replica[k].node == id) << k;
 		p->load[id]--;
 		drop_replica(&s, id);
 	}
-	p->victims[i] = chosen;
+	p->victims[i] = (uint16_t)chosen;
 	return chosen != previous;
 }
 
@@ -320,10 +319,10 @@ static void compute_loads(struct planner *p)
 
 /* Returns the caught-up follower that leads the fewest shards, or 0. It is chosen among the
  * draining nodes if `draining` is true, and otherwise among the nodes that may lead. */
-static uint8_t least_loaded_voter(const struct planner *p, const struct placement_shard *s,
-				  bool draining)
+static uint16_t least_loaded_voter(const struct planner *p, const struct placement_shard *s,
+				   bool draining)
 {
-	uint8_t best = 0;
+	uint16_t best = 0;
 	unsigned i;
 
 	for (i = 0; i < s->n; i++) {
@@ -341,14 +340,14 @@ static uint8_t least_loaded_voter(const struct planner *p, const struct placemen
 
 /* Returns the voter that should take over leadership, or 0. A draining node is a last resort
  * when the leader's node is departing permanently. */
-static uint8_t choose_next_leader(const struct planner *p, const struct placement_shard *s)
+static uint16_t choose_next_leader(const struct planner *p, const struct placement_shard *s)
 {
-	uint8_t id = least_loaded_voter(p, s, false);
+	uint16_t id = least_loaded_voter(p, s, false);
 
 	return id || !is_departing(p, s->leader) ? id : least_loaded_voter(p, s, true);
 }
 
-static void count_transfer(struct planner *p, uint32_t shard, uint8_t to)
+static void count_transfer(struct planner *p, uint32_t shard, uint16_t to)
 {
 	p->leads[p->cluster->shard[shard].leader]--;
 	p->leads[to]++;
@@ -359,7 +358,7 @@ static bool can_plan_step(const struct planner *p, uint32_t shard)
 {
 	const struct placement_shard *s = &p->cluster->shard[shard];
 
-	return s->leader && !s->busy && !plan_is_full(p) && !has_step(p, shard);
+	return s->leader && !s->busy && !plan_is_full(p) && !p->has_step[shard];
 }
 
 static void evacuate_leaders(struct planner *p)
@@ -368,7 +367,7 @@ static void evacuate_leaders(struct planner *p)
 
 	for (i = 0; i < p->cluster->n_shards; i++) {
 		const struct placement_shard *s = &p->cluster->shard[i];
-		uint8_t to;
+		uint16_t to;
 
 		if (!can_plan_step(p, i) || may_lead(p, s->leader))
 			continue;
@@ -392,11 +391,11 @@ static bool balance_one_leader(struct planner *p)
 {
 	uint32_t i, best_shard = 0;
 	int max_gap = 0;
-	uint8_t to = 0;
+	uint16_t to = 0;
 
 	for (i = 0; i < p->cluster->n_shards; i++) {
 		const struct placement_shard *s = &p->cluster->shard[i];
-		uint8_t successor;
+		uint16_t successor;
 
 		if (!can_plan_step(p, i) || has_standby(s))
 			continue;
@@ -428,7 +427,7 @@ static void balance_leaders(struct planner *p)
 static void remove_surplus(struct planner *p, uint32_t i)
 {
 	const struct placement_shard *s = &p->cluster->shard[i];
-	uint8_t id = p->victim[i], to;
+	uint16_t id = p->victim[i], to;
 	int k = find_replica(s, id);
 
 	/* Prefer the chosen victim, because the loads already assume its removal. */
@@ -520,12 +519,68 @@ static void finish_moves(struct planner *p)
 
 /* ---- Starting new moves ------------------------------------------------------------------ */
 
+static int compare_keys(const void *a, const void *b)
+{
+	return *(const int *)a - *(const int *)b;
+}
+
+/* Lists the nodes that accept replicas by ascending load. A shard cannot occupy all of the first
+ * PLACEMENT_REPLICAS_MAX + 1 nodes of a rack, so the rack's other nodes are left out. The cost of
+ * finding a shard's target therefore does not depend on the size of the cluster. */
+static void rank_targets(struct planner *p)
+{
+	uint16_t in_rack[NODE_ID_LIMIT] = { 0 };
+	int keys[NODE_ID_LIMIT];
+	unsigned n = 0;
+
+	p->max_load = 0;
+	for (uint16_t id = 1; id < NODE_ID_LIMIT; id++) {
+		if (node_of(p, id)->state != NODE_STATE_ACTIVE)
+			continue;
+		if (p->load[id] > p->max_load)
+			p->max_load = p->load[id];
+		if (accepts_replicas(p, id))
+			keys[n++] = p->load[id] * NODE_ID_LIMIT + id;
+	}
+	qsort(keys, n, sizeof *keys, compare_keys);
+	p->n_targets = 0;
+	for (unsigned i = 0; i < n; i++) {
+		uint16_t id = (uint16_t)((unsigned)keys[i] % NODE_ID_LIMIT);
+
+		if (in_rack[p->rack[id]]++ <= PLACEMENT_REPLICAS_MAX)
+			p->targets[p->n_targets++] = id;
+	}
+}
+
+/* Returns the least loaded node among those whose racks have the fewest replicas of `s`, not
+ * counting the one on `replaced`. Returns 0 if no node can take a replica. */
+static uint16_t least_loaded_target(const struct planner *p, const struct placement_shard *s,
+				    uint16_t replaced)
+{
+	int fewest = PLACEMENT_REPLICAS_MAX + 1;
+	uint16_t best = 0;
+
+	for (unsigned i = 0; i < p->n_targets && fewest; i++) {
+		uint16_t id = p->targets[i];
+		int in_rack;
+
+		if (p->rack[id] == p->rack[best] || find_replica(s, id) >= 0)
+			continue;
+		in_rack = count_in_rack(p, s, id, replaced);
+		if (in_rack < fewest) {
+			fewest = in_rack;
+			best = id;
+		}
+	}
+	return best;
+}
+
 /* Returns the best node for a new replica of `s`, or 0 if there is none. `replaced` is the node
  * whose replica it replaces, or 0 for an additional replica. */
-static uint8_t choose_target(const struct planner *p, const struct placement_shard *s,
-			     uint8_t replaced)
+static uint16_t choose_target(const struct planner *p, const struct placement_shard *s,
+			      uint16_t replaced)
 {
-	uint8_t id, best = 0, successor = replaced ? node_of(p, replaced)->successor : 0;
+	uint16_t successor = replaced ? node_of(p, replaced)->successor : 0;
 
 	if (replaced && s->from == replaced && accepts_replicas(p, s->to) &&
 	    find_replica(s, s->to) < 0)
@@ -533,17 +588,7 @@ static uint8_t choose_target(const struct planner *p, const struct placement_sha
 	if (successor && successor < NODE_ID_LIMIT && accepts_replicas(p, successor) &&
 	    find_replica(s, successor) < 0)
 		return successor;
-	for (id = 1; id < NODE_ID_LIMIT; id++) {
-		int a, b;
-
-		if (!accepts_replicas(p, id) || find_replica(s, id) >= 0)
-			continue;
-		a = count_in_rack(p, s, id, replaced);
-		b = best ? count_in_rack(p, s, best, replaced) : 0;
-		if (!best || a < b || (a == b && p->load[id] < p->load[best]))
-			best = id;
-	}
-	return best;
+	return least_loaded_target(p, s, replaced);
 }
 
 /* Returns true if the shard has no change in progress, so that a move may start. */
@@ -554,13 +599,13 @@ static bool can_start_move(const struct planner *p, uint32_t i)
 	return can_plan_step(p, i) && !has_standby(s) && count_voters(s) <= p->cluster->factor;
 }
 
-static uint8_t find_departing(const struct planner *p, const struct placement_shard *s)
+static uint16_t find_departing(const struct planner *p, const struct placement_shard *s)
 {
-	uint8_t best = 0;
+	uint16_t best = 0;
 	unsigned i;
 
 	for (i = 0; i < s->n; i++) {
-		uint8_t id = s->replica[i].node;
+		uint16_t id = s->replica[i].node;
 
 		if (is_departing(p, id) && (!best || remove_before(p, s, id, best)))
 			best = id;
@@ -578,12 +623,13 @@ static unsigned count_reachable_voters(const struct planner *p, const struct pla
 }
 
 /* Accounts for the effect that a new move will have on the loads. */
-static void count_move(struct planner *p, uint8_t to, uint8_t replaced)
+static void count_move(struct planner *p, uint16_t to, uint16_t replaced)
 {
 	p->moves++;
 	p->load[to]++;
 	if (replaced)
 		p->load[replaced]--;
+	rank_targets(p);
 }
 
 /* Adds missing replicas and replaces those on departing nodes, starting with the shards that
@@ -593,11 +639,11 @@ static void restore_replication(struct planner *p)
 	unsigned up;
 	uint32_t i;
 
-	for (up = 0; up < PLACEMENT_REPLICAS_MAX; up++) {
+	for (up = 0; up <= p->cluster->factor; up++) {
 		for (i = 0; i < p->cluster->n_shards; i++) {
 			const struct placement_shard *s = &p->cluster->shard[i];
 			unsigned n = count_voters(s);
-			uint8_t departing, to;
+			uint16_t departing, to;
 
 			if (count_reachable_voters(p, s) != up || !can_start_move(p, i))
 				continue;
@@ -660,7 +706,7 @@ static void start_requested_moves(struct planner *p)
 
 struct move {
 	uint32_t shard;
-	uint8_t from, to;
+	uint16_t from, to;
 	int rack_gain, load_gap; /* gain in rack diversity; load difference of the nodes */
 };
 
@@ -678,37 +724,39 @@ static void find_best_move(const struct planner *p, uint32_t i, struct move *bes
 	for (k = 0; k < s->n; k++) {
 		struct move m = { .shard = i, .from = s->replica[k].node };
 		int previous = count_in_rack(p, s, m.from, 0);
-		uint8_t id;
 
 		/* Only active nodes give up replicas for balancing. */
 		if (node_of(p, m.from)->state != NODE_STATE_ACTIVE)
 			continue;
-		for (id = 1; id < NODE_ID_LIMIT; id++) {
-			if (!accepts_replicas(p, id) || find_replica(s, id) >= 0)
-				continue;
-			m.to = id;
-			m.rack_gain = previous - count_in_rack(p, s, id, m.from);
-			m.load_gap = p->load[m.from] - p->load[id];
-			if ((m.rack_gain > 0 ||
-			     (m.rack_gain == 0 && m.load_gap >= (int)p->limits->replica_slack)) &&
-			    (!best->to || is_better_move(&m, best)))
-				*best = m;
-		}
+		m.to = least_loaded_target(p, s, m.from);
+		if (!m.to)
+			return;
+		m.rack_gain = previous - count_in_rack(p, s, m.to, m.from);
+		m.load_gap = p->load[m.from] - p->load[m.to];
+		if ((m.rack_gain > 0 ||
+		     (m.rack_gain == 0 && m.load_gap >= (int)p->limits->replica_slack)) &&
+		    (!best->to || is_better_move(&m, best)))
+			*best = m;
 	}
 }
 
 static void balance_replicas(struct planner *p)
 {
-	while (p->moves < p->limits->moves_max && !plan_is_full(p)) {
+	/* No move is better than this, so the search ends when it finds one as good. */
+	struct move bound = { .rack_gain = PLACEMENT_REPLICAS_MAX };
+
+	while (p->moves < p->limits->moves_max && !plan_is_full(p) && p->n_targets) {
 		struct move best = { 0 };
 		uint32_t i;
 
-		for (i = 0; i < p->cluster->n_shards; i++)
+		bound.load_gap = p->max_load - p->load[p->targets[0]];
+		for (i = 0; i < p->cluster->n_shards && is_better_move(&bound, &best); i++)
 			if (can_start_move(p, i) && !p->cluster->shard[i].held &&
 			    count_voters(&p->cluster->shard[i]) == p->cluster->factor)
 				find_best_move(p, i, &best);
 		if (!best.to)
 			return;
+		bound.rack_gain = best.rack_gain;
 		if (best.rack_gain)
 			add_step(p, PLACEMENT_ADD, best.shard, best.to,
 				 "the replica on node %u shares a rack; the rack of node %u "
@@ -735,6 +783,7 @@ void placement_plan(const struct placement_cluster *cluster, const struct placem
 	memset(out, 0, sizeof *out);
 	number_racks(&p);
 	compute_loads(&p);
+	rank_targets(&p);
 	evacuate_leaders(&p);
 	finish_moves(&p);
 	restore_replication(&p);
@@ -767,7 +816,7 @@ void placement_apply(struct placement_cluster *cluster, const struct placement_s
 	}
 }
 
-unsigned placement_count_replicas(const struct placement_cluster *cluster, uint8_t id)
+unsigned placement_count_replicas(const struct placement_cluster *cluster, uint16_t id)
 {
 	unsigned n = 0;
 	uint32_t i;
@@ -777,7 +826,7 @@ unsigned placement_count_replicas(const struct placement_cluster *cluster, uint8
 	return n;
 }
 
-unsigned placement_count_leaders(const struct placement_cluster *cluster, uint8_t id)
+unsigned placement_count_leaders(const struct placement_cluster *cluster, uint16_t id)
 {
 	unsigned n = 0;
 	uint32_t i;

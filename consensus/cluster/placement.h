@@ -52,24 +52,24 @@ struct placement_node {
 	bool up; /* reachable; the caller smooths over brief outages */
 	/* Preferred target for the replicas of a leaving or gone node, or 0 to let the planner
 	 * choose. */
-	uint8_t successor;
+	uint16_t successor;
 	char rack[PLACEMENT_RACK_MAX + 1]; /* empty if the node shares no rack */
 };
 
 struct placement_replica {
-	uint8_t node;
+	uint16_t node;
 	bool voter; /* false for a standby (Raft learner) */
 	bool ready; /* caught up with the leader's log */
 };
 
 struct placement_shard {
 	struct placement_replica replica[PLACEMENT_REPLICAS_MAX];
-	unsigned n;	/* number of replicas */
-	uint8_t leader; /* 0 if unknown; the planner then skips the shard */
-	bool busy;	/* a membership change or leadership transfer is running */
+	unsigned n;	 /* number of replicas */
+	uint16_t leader; /* 0 if unknown; the planner then skips the shard */
+	bool busy;	 /* a membership change or leadership transfer is running */
 	/* Source and target node of a move that an operator requested, or zeros. They have no
 	 * effect once the move is complete. */
-	uint8_t from, to;
+	uint16_t from, to;
 	bool held; /* exempt from rack and replica balancing */
 };
 
@@ -100,7 +100,7 @@ const char *placement_op_name(enum placement_op op);
 struct placement_step {
 	enum placement_op op;
 	uint32_t shard;
-	uint8_t node, from; /* node IDs; see enum placement_op */
+	uint16_t node, from; /* node IDs; see enum placement_op */
 	char reason[PLACEMENT_REASON_MAX];
 };
 
@@ -124,7 +124,7 @@ void placement_plan(const struct placement_cluster *cluster, const struct placem
 void placement_apply(struct placement_cluster *cluster, const struct placement_step *s);
 
 /* Return the number of replicas that node `id` holds, and the number of shards that it leads. */
-unsigned placement_count_replicas(const struct placement_cluster *cluster, uint8_t id);
-unsigned placement_count_leaders(const struct placement_cluster *cluster, uint8_t id);
+unsigned placement_count_replicas(const struct placement_cluster *cluster, uint16_t id);
+unsigned placement_count_leaders(const struct placement_cluster *cluster, uint16_t id);
 
 #endif

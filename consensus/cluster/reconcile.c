@@ -23,7 +23,7 @@ bool reconcile_needed(const struct node_table *table)
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		const struct node_row *m = &table->rows[id];
 
-		if ((m->state != NODE_STATE_NONE) != (table->bootstrap_nodes >> id & 1) ||
+		if ((m->state != NODE_STATE_NONE) != node_mask_has(table->bootstrap_nodes, id) ||
 		    m->state > NODE_STATE_ACTIVE || m->replaced)
 			return true;
 	}
@@ -39,7 +39,7 @@ static bool all_nodes_registered(const struct node_table *table, const struct sh
 
 	for (; n--; p++)
 		for (k = 0; p->known && k < p->n; k++)
-			if (!(table->bootstrap_nodes >> p->member[k].id & 1))
+			if (!node_mask_has(table->bootstrap_nodes, p->member[k].id))
 				return false;
 	return true;
 }
@@ -76,18 +76,18 @@ unsigned reconcile_factor(const struct node_table *table, unsigned replicas)
 	return replicas ? replicas : 1;
 }
 
-uint64_t reconcile_successors(const struct node_table *table)
+struct node_set reconcile_successors(const struct node_table *table)
 {
-	uint64_t successors = 0;
+	struct node_set successors = { 0 };
 
 	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
 		if (table->rows[id].successor)
-			successors |= 1ull << table->rows[id].successor;
+			node_set_add(&successors, table->rows[id].successor);
 	return successors;
 }
 
-void reconcile_nodes(struct placement_cluster *cluster, const struct node_table *table, uint64_t up,
-		     uint64_t ineligible, unsigned replicas)
+void reconcile_nodes(struct placement_cluster *cluster, const struct node_table *table,
+		     struct node_set up, struct node_set ineligible, unsigned replicas)
 {
 	unsigned id;
 
@@ -95,9 +95,9 @@ void reconcile_nodes(struct placement_cluster *cluster, const struct node_table 
 		const struct node_row *m = &table->rows[id];
 
 		cluster->node[id] = (struct placement_node){ .state = m->state,
-							     .up = up >> id & 1,
+							     .up = node_set_has(&up, id),
 							     .successor = m->successor };
-		if (ineligible >> id & 1 && remains_in_cluster(m))
+		if (node_set_has(&ineligible, id) && remains_in_cluster(m))
 			cluster->node[id].state = NODE_STATE_DRAINING;
 		memcpy(cluster->node[id].rack, m->rack, sizeof cluster->node[id].rack);
 	}
@@ -178,7 +178,7 @@ unsigned reconcile_dry_run(struct placement_cluster *cluster, enum reconcile_mod
 
 /* ---- Operator requests ------------------------------------------------------------------- */
 
-static const struct placement_replica *replica_on(const struct placement_shard *s, uint8_t id)
+static const struct placement_replica *replica_on(const struct placement_shard *s, uint16_t id)
 {
 	unsigned i;
 
@@ -188,12 +188,12 @@ static const struct placement_replica *replica_on(const struct placement_shard *
 	return NULL;
 }
 
-static bool node_exists(const struct placement_cluster *cluster, uint8_t id)
+static bool node_exists(const struct placement_cluster *cluster, uint16_t id)
 {
 	return id && id < NODE_ID_LIMIT && cluster->node[id].state != NODE_STATE_NONE;
 }
 
-static int validate_target(const struct placement_cluster *cluster, uint8_t id, struct err *e)
+static int validate_target(const struct placement_cluster *cluster, uint16_t id, struct err *e)
 {
 	const struct placement_node *n = &cluster->node[id];
 
@@ -211,8 +211,8 @@ static int validate_target(const struct placement_cluster *cluster, uint8_t id, 
 	return 0;
 }
 
-static int validate_shard(const struct placement_cluster *cluster, uint32_t shard, uint8_t from,
-			  uint8_t to, struct err *e)
+static int validate_shard(const struct placement_cluster *cluster, uint32_t shard, uint16_t from,
+			  uint16_t to, struct err *e)
 {
 	const struct placement_shard *s = &cluster->shard[shard];
 	unsigned i, voters = 0, up = 0;
@@ -242,7 +242,7 @@ static int validate_shard(const struct placement_cluster *cluster, uint32_t shar
 }
 
 int reconcile_validate_move(struct placement_cluster *cluster, enum reconcile_mode mode,
-			    uint32_t shard, uint8_t from, uint8_t to,
+			    uint32_t shard, uint16_t from, uint16_t to,
 			    void (*cb)(void *arg, const struct placement_step *s), void *arg,
 			    unsigned *n, struct err *e)
 {
@@ -280,7 +280,7 @@ int reconcile_validate_move(struct placement_cluster *cluster, enum reconcile_mo
 	return 0;
 }
 
-int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint8_t from, uint8_t to,
+int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint16_t from, uint16_t to,
 		   struct err *e)
 {
 	struct move_request *request;
@@ -436,7 +436,7 @@ void reconcile_on_report(struct reconcile *r, uint32_t round, uint32_t shard,
 }
 
 /* Returns true, with its node in *node_id, if the standby of shard `i` has stalled. */
-static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, uint8_t *node_id)
+static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, uint16_t *node_id)
 {
 	struct reconcile_standby *sb = &r->standby[i];
 	const struct shard_report *p = &r->reports[i];
@@ -466,7 +466,7 @@ static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms
 				struct placement_step *out)
 {
 	const struct shard_report *p = &r->reports[i];
-	uint8_t node_id = 0;
+	uint16_t node_id = 0;
 	unsigned k;
 
 	*out = (struct placement_step){ .op = PLACEMENT_REMOVE, .shard = i };
@@ -480,7 +480,7 @@ static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms
 	if (!p->known || p->busy)
 		return false;
 	for (k = 0; k < p->n; k++) {
-		uint8_t id = p->member[k].id;
+		uint16_t id = p->member[k].id;
 
 		/* Ignore `ready`: the leader still has the match index of the lost replica. */
 		if (id == p->leader || !r->ops->replica_missing(r->arg, id, i))
@@ -493,14 +493,16 @@ static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms
 }
 
 static void update_cluster_model(struct reconcile *r, uint64_t now_ms,
-				 const struct node_table *table, uint64_t up, uint64_t ineligible)
+				 const struct node_table *table, struct node_set up,
+				 struct node_set ineligible)
 {
-	uint64_t seen = 0;
+	struct node_set seen = { 0 };
 	unsigned id;
 
 	for (id = 1; id < NODE_ID_LIMIT; id++)
-		if (up >> id & 1 || (r->up_ms[id] && now_ms - r->up_ms[id] < RECONCILE_DOWN_MS))
-			seen |= 1ull << id;
+		if (node_set_has(&up, id) ||
+		    (r->up_ms[id] && now_ms - r->up_ms[id] < RECONCILE_DOWN_MS))
+			node_set_add(&seen, id);
 	r->cluster.shard = r->placements;
 	r->cluster.n_shards = r->n_shards;
 	reconcile_nodes(&r->cluster, table, seen, ineligible, r->cfg.replicas);
@@ -528,7 +530,7 @@ static void keep_only_additions(struct placement_plan *p)
 }
 
 static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct node_table *table,
-			     uint64_t up, uint64_t ineligible)
+			     struct node_set up, struct node_set ineligible)
 {
 	struct placement_step removals[PLACEMENT_STEPS_MAX];
 	struct placement_limits limits;
@@ -600,16 +602,16 @@ void reconcile_on_step_done(struct reconcile *r, uint32_t round, const struct pl
 }
 
 void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
-		    const struct node_table *table, uint64_t up, uint64_t ineligible)
+		    const struct node_table *table, struct node_set up, struct node_set ineligible)
 {
-	const uint64_t successors = reconcile_successors(table);
-	unsigned id;
+	const struct node_set successors = reconcile_successors(table);
+	const struct node_set seen = node_set_union(up,
+						    node_set_difference(successors, r->successors));
 
 	/* A replacement that has just started may not have reached this node yet. It gets the same
 	 * grace period as a node that has just disconnected, before other nodes take its place. */
-	for (id = 1; id < NODE_ID_LIMIT; id++)
-		if ((up | (successors & ~r->successors)) >> id & 1)
-			r->up_ms[id] = now_ms;
+	FOREACH_NODE(id, &seen)
+		r->up_ms[id] = now_ms;
 	r->successors = successors;
 	if (!is_controller || !table->epoch) {
 		if (r->state != RECONCILE_IDLE || r->plan.n_stuck) {

@@ -34,11 +34,11 @@
 /* The membership of a shard, as reported by its leader. */
 struct shard_report {
 	bool known; /* false if no leader responded */
-	uint8_t leader;
+	uint16_t leader;
 	bool busy;  /* a membership change or leadership transfer is running */
 	unsigned n; /* number of members */
 	struct {
-		uint8_t id; /* node ID */
+		uint16_t id; /* node ID */
 		bool voter;
 		bool ready;	/* connected and caught up */
 		uint64_t match; /* Raft match index */
@@ -54,7 +54,7 @@ struct reconcile_ops {
 	void (*execute_step)(void *arg, const struct placement_step *s, bool allow_single_voter);
 	/* Returns true if node `id` reported in the last poll that it has no replica of
 	 * `shard`. */
-	bool (*replica_missing)(void *arg, uint8_t id, uint32_t shard);
+	bool (*replica_missing)(void *arg, uint16_t id, uint32_t shard);
 };
 
 struct reconcile_config {
@@ -65,13 +65,13 @@ struct reconcile_config {
 
 /* The progress of a shard's standby, tracked to detect a stall. */
 struct reconcile_standby {
-	uint8_t id;		  /* node ID, or 0 if the shard has no standby */
+	uint16_t id;		  /* node ID, or 0 if the shard has no standby */
 	uint64_t match, since_ms; /* its match index, and the time of its last progress */
 };
 
 /* An operator's request to move a shard's replica between two nodes. */
 struct move_request {
-	uint8_t from, to;  /* 0 if there is no request */
+	uint16_t from, to; /* 0 if there is no request */
 	bool done;	   /* complete; the shard is temporarily exempt from balancing */
 	uint64_t since_ms; /* time of the request, or of its completion */
 };
@@ -89,7 +89,7 @@ struct reconcile {
 	unsigned waiting;	       /* outstanding reports or steps */
 	uint32_t round;		       /* responses from earlier rounds are ignored */
 	uint64_t up_ms[NODE_ID_LIMIT]; /* when each node was last reachable */
-	uint64_t successors;	       /* reconcile_successors() at the previous tick */
+	struct node_set successors;    /* reconcile_successors() at the previous tick */
 	struct shard_report reports[SHARDS_MAX];
 	struct reconcile_standby standby[SHARDS_MAX];
 	struct move_request requests[SHARDS_MAX];
@@ -109,9 +109,9 @@ void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconci
 void reconcile_add_shard(struct reconcile *r);
 
 /* Advances the loop. `up` holds the reachable nodes, and `ineligible` those that should
- * currently neither lead nor receive replicas, with one bit per node ID. now_ms is monotonic. */
+ * currently neither lead nor receive replicas. now_ms is monotonic. */
 void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
-		    const struct node_table *table, uint64_t up, uint64_t ineligible);
+		    const struct node_table *table, struct node_set up, struct node_set ineligible);
 
 /* Complete the operations of reconcile_ops. `round` is the value that r->round had when the
  * operation started. */
@@ -122,7 +122,7 @@ void reconcile_on_step_done(struct reconcile *r, uint32_t round, const struct pl
 
 /* Records a move request. Repeating a pending request succeeds. Returns 0, ERR_INVALID for
  * invalid arguments, or ERR_BUSY if a different move of the shard is pending. */
-int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint8_t from, uint8_t to,
+int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint16_t from, uint16_t to,
 		   struct err *e);
 
 /* Enables leader balancing until it completes, for at most RECONCILE_BALANCE_MS. */
@@ -137,12 +137,12 @@ bool reconcile_needed(const struct node_table *table);
 /* Returns the target number of voters per shard, given the configured value `replicas`. */
 unsigned reconcile_factor(const struct node_table *table, unsigned replicas);
 
-/* Returns the nodes that an operator has named as replacements, one bit per node ID. */
-uint64_t reconcile_successors(const struct node_table *table);
+/* Returns the nodes that an operator has named as replacements. */
+struct node_set reconcile_successors(const struct node_table *table);
 
 /* Fills in the nodes and the replication factor of `cluster`. Ineligible nodes become draining. */
-void reconcile_nodes(struct placement_cluster *cluster, const struct node_table *table, uint64_t up,
-		     uint64_t ineligible, unsigned replicas);
+void reconcile_nodes(struct placement_cluster *cluster, const struct node_table *table,
+		     struct node_set up, struct node_set ineligible, unsigned replicas);
 
 /* Converts a report to planner input. Returns false if the shard's state is unknown. */
 bool reconcile_shard(struct placement_shard *out, const struct shard_report *report);
@@ -166,7 +166,7 @@ struct placement_limits reconcile_limits(struct placement_cluster *cluster,
  *   ERR_UNAVAILABLE  the shard has no majority, or the target accepts no replicas
  *   ERR_INVALID      automatic placement would undo the move */
 int reconcile_validate_move(struct placement_cluster *cluster, enum reconcile_mode mode,
-			    uint32_t shard, uint8_t from, uint8_t to,
+			    uint32_t shard, uint16_t from, uint16_t to,
 			    void (*cb)(void *arg, const struct placement_step *s), void *arg,
 			    unsigned *n, struct err *e);
 

@@ -24,9 +24,9 @@ struct replica_poller {
 	struct list queued;  /* callers that wait for the next poll */
 	uint32_t round;
 	bool polling;
-	uint64_t pending; /* peers that have not responded yet, one bit per node ID */
+	struct node_set pending; /* peers that have not responded yet */
 	uint64_t deadline_ms;
-	uint64_t unresponsive; /* peers that timed out, one bit per node ID */
+	struct node_set unresponsive; /* peers that timed out */
 	struct cluster_view view;
 };
 
@@ -35,13 +35,12 @@ static struct replica_poller *state_of(const struct node *n)
 	return node_modules(n)->replica_poller;
 }
 
-uint64_t node_reachable_set(const struct node *n)
+struct node_set node_reachable_set(const struct node *n)
 {
-	uint64_t up = 1ull << node_id(n), id;
+	struct node_set up = *node_connected_nodes(n);
 
-	for (id = 1; id < NODE_ID_LIMIT; id++)
-		if (node_peer(n, id)->connected_ms)
-			up |= 1ull << id;
+	if (!node_is_worker(n))
+		node_set_add(&up, node_id(n));
 	return up;
 }
 
@@ -50,7 +49,7 @@ const struct shard_report *replica_report_get(const struct node *n, uint32_t sha
 	return &state_of(n)->view.shard[shard];
 }
 
-bool replica_report_missing(const struct node *n, uint8_t id, uint32_t shard)
+bool replica_report_missing(const struct node *n, uint16_t id, uint32_t shard)
 {
 	const struct cluster_view_node *p = &state_of(n)->view.peer[id];
 
@@ -93,7 +92,7 @@ static void encode_shard(struct node *n, const struct shard *s, struct buf *out)
 	for (i = 0; i < gi.conf.n; i++) {
 		const struct raft_group_member *m = &gi.conf.members[i];
 
-		buf_u8(out, (uint8_t)m->id);
+		buf_varint(out, m->id);
 		buf_u8(out, (uint8_t)((m->voter ? MEMBER_VOTER : 0) |
 				      (is_caught_up(n, &gi, i) ? MEMBER_READY : 0)));
 		buf_u64(out, m->id == node_id(n) ? gi.last_index : gi.member_match[i]);
@@ -130,7 +129,7 @@ static void encode_report(struct node *n, uint32_t round, struct buf *out)
 static bool merge_shard(struct cluster_view *view, uint32_t n_shards, uint64_t from,
 			struct cursor *c)
 {
-	struct shard_report p = { .known = true, .leader = (uint8_t)from };
+	struct shard_report p = { .known = true, .leader = (uint16_t)from };
 	uint32_t shard = cursor_u16(c);
 	uint64_t term = cursor_u64(c);
 	uint8_t members, k;
@@ -138,10 +137,11 @@ static bool merge_shard(struct cluster_view *view, uint32_t n_shards, uint64_t f
 	p.busy = cursor_u8(c) & SHARD_BUSY;
 	members = cursor_u8(c);
 	for (k = 0; k < members && !c->bad; k++) {
-		uint8_t id = cursor_u8(c), flags = cursor_u8(c);
+		uint16_t id = (uint16_t)cursor_varint_max(c, NODE_ID_MAX);
+		uint8_t flags = cursor_u8(c);
 		uint64_t match = cursor_u64(c);
 
-		if (!id || id >= NODE_ID_LIMIT)
+		if (!id)
 			c->bad = true;
 		/* The planner cannot represent this many replicas, so it must skip the shard. */
 		if (p.n == PLACEMENT_REPLICAS_MAX) {
@@ -216,10 +216,11 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	struct replica_poller *poller = state_of(n);
 
 	/* Even a late response shows that the peer is alive. */
-	poller->unresponsive &= ~(1ull << peer);
-	if (cursor_u32(c) != poller->round || !poller->polling || !(poller->pending >> peer & 1))
+	node_set_remove(&poller->unresponsive, peer);
+	if (cursor_u32(c) != poller->round || !poller->polling ||
+	    !node_set_has(&poller->pending, peer))
 		return;
-	poller->pending &= ~(1ull << peer);
+	node_set_remove(&poller->pending, peer);
 	merge_report(n, peer, c);
 }
 
@@ -229,14 +230,15 @@ static void start_poll(struct node *n, uint64_t now_ms)
 {
 	struct replica_poller *poller = state_of(n);
 	struct cursor c;
-	uint64_t id;
 	struct buf *msg;
 
 	poller->polling = true;
 	poller->round++;
-	poller->pending = node_reachable_set(n) & ~(1ull << node_id(n));
+	poller->pending = *node_connected_nodes(n);
 	poller->deadline_ms = now_ms + REPLICA_POLL_TIMEOUT_MS;
-	memset(poller->view.peer, 0, sizeof poller->view.peer);
+	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
+		if (poller->view.peer[id].responded)
+			poller->view.peer[id] = (struct cluster_view_node){ 0 };
 	memset(poller->view.shard, 0, node_shard_count(n) * sizeof poller->view.shard[0]);
 	/* Process the local report like a response from a peer. */
 	msg = node_message_begin(n, MSG_REPORT_RESPONSE);
@@ -244,13 +246,11 @@ static void start_poll(struct node *n, uint64_t now_ms)
 	c = cursor_of(msg->data + 1, msg->len - 1);
 	cursor_u32(&c);
 	merge_report(n, node_id(n), &c);
-	for (id = 1; id < NODE_ID_LIMIT; id++) {
-		if (!(poller->pending >> id & 1))
-			continue;
+	FOREACH_NODE(id, &poller->pending) {
 		msg = node_message_begin(n, MSG_REPORT_REQUEST);
 		buf_u32(msg, poller->round);
 		if (node_message_send(n, id))
-			poller->pending &= ~(1ull << id);
+			node_set_remove(&poller->pending, id);
 	}
 }
 
@@ -272,15 +272,17 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct node *n = arg;
 	struct replica_poller *poller = state_of(n);
 	struct list *it;
+	struct node_set awaited;
+	char ids[128];
 
-	poller->pending &= node_reachable_set(n);
-	if (poller->polling &&
-	    (!(poller->pending & ~poller->unresponsive) || now_ms >= poller->deadline_ms)) {
+	poller->pending = node_set_intersection(poller->pending, *node_connected_nodes(n));
+	awaited = node_set_difference(poller->pending, poller->unresponsive);
+	if (poller->polling && (node_set_is_empty(awaited) || now_ms >= poller->deadline_ms)) {
 		poller->polling = false;
-		if (poller->pending & ~poller->unresponsive)
-			log_event(LOG_INFO, "replica_report_timeout", "peers=%016" PRIx64,
-				  poller->pending & ~poller->unresponsive);
-		poller->unresponsive |= poller->pending;
+		if (!node_set_is_empty(awaited))
+			log_event(LOG_INFO, "replica_report_timeout", "peers=%s",
+				  node_set_format(awaited, ids, sizeof ids));
+		poller->unresponsive = node_set_union(poller->unresponsive, awaited);
 		while ((it = list_pop(&poller->waiting))) {
 			struct replica_poll_request *request =
 				container_of(it, struct replica_poll_request, link);
@@ -300,7 +302,7 @@ static void on_peer_up(void *arg, uint64_t peer)
 {
 	struct node *n = arg;
 
-	state_of(n)->unresponsive &= ~(1ull << peer);
+	node_set_remove(&state_of(n)->unresponsive, peer);
 }
 
 static void on_close(void *arg)

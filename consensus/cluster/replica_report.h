@@ -8,7 +8,7 @@
  *                    number of led shards u16
  *     per led shard  shard u16, term u64, flags u8 (1: change or transfer in progress),
  *                    number of replicas u8
- *     per replica    node ID u8, flags u8 (1: voter, 2: connected and caught up),
+ *     per replica    node ID varint, flags u8 (1: voter, 2: connected and caught up),
  *                    match index u64
  *     at the end     the rest of the bitmap (480 bytes), if there are more than 256 shards */
 #ifndef QUIPU_CONSENSUS_CLUSTER_REPLICA_REPORT_H
@@ -35,10 +35,10 @@ void replica_poll_cancel(struct node *n, struct replica_poll_request *request);
 const struct shard_report *replica_report_get(const struct node *n, uint32_t shard);
 
 /* Returns true if node `id` responded to the latest poll and has no replica of `shard`. */
-bool replica_report_missing(const struct node *n, uint8_t id, uint32_t shard);
+bool replica_report_missing(const struct node *n, uint16_t id, uint32_t shard);
 
-/* Returns this node and its connected peers, one bit per node ID. */
-uint64_t node_reachable_set(const struct node *n);
+/* Returns this node and its connected peers. */
+struct node_set node_reachable_set(const struct node *n);
 
 /* The cluster view and its decoder are exposed for fuzzing. */
 struct cluster_view_node {

@@ -31,13 +31,15 @@
 struct time_sync {
 	struct cluster_time time;
 	uint64_t ceiling, ceiling_ms;  /* the Lamport ceiling at a monotonic time */
-	uint64_t peers;		       /* the other members, one bit per node ID */
+	struct node_set members;       /* other than this node */
+	unsigned peers;		       /* their number */
 	uint64_t opened_ms, skewed_ms; /* monotonic; skewed_ms is 0 if never skewed */
 	bool logged_skew, logged_suspension;
 	/* The current polling round. Only clock samples of the same round are compared. Otherwise
 	 * two clocks that were wrong one after the other could form a majority. */
 	struct {
-		uint64_t started_ms, pending; /* pending: one bit per node ID */
+		uint64_t started_ms;
+		struct node_set pending;
 		int64_t offsets[NODE_ID_LIMIT];
 		unsigned count;
 	} round;
@@ -103,7 +105,8 @@ static void update_membership(struct node *n)
 	struct time_sync *s = state_of(n);
 	bool unknown = node_config(n)->joined && !node_table_get(n)->epoch;
 
-	s->peers = unknown ? ~(1ull << node_id(n)) : feature_other_nodes(n);
+	s->members = unknown ? *node_connected_nodes(n) : feature_other_nodes(n);
+	s->peers = unknown ? NODE_ID_MAX : node_set_count(s->members);
 	/* At a lower feature level, some members may not support TIME_REQUEST. */
 	s->time.needs_majority = s->peers && feature_level(n) >= FEATURE_ISOLATION;
 	if (!s->peers)
@@ -113,7 +116,7 @@ static void update_membership(struct node *n)
 static void evaluate_round(struct node *n)
 {
 	struct time_sync *s = state_of(n);
-	unsigned members = (unsigned)__builtin_popcountll(s->peers) + !node_is_worker(n);
+	unsigned members = s->peers + !node_is_worker(n);
 
 	if (s->peers)
 		cluster_time_vote(&s->time, s->round.offsets, s->round.count, members / 2 + 1);
@@ -123,25 +126,24 @@ static void evaluate_round(struct node *n)
 static void start_round(struct node *n)
 {
 	struct time_sync *s = state_of(n);
-	uint64_t peer;
 	struct buf *msg;
 
-	if (s->round.pending)
+	if (!node_set_is_empty(s->round.pending))
 		evaluate_round(n);
 	update_membership(n);
 	s->round.started_ms = clock_ms(s->time.system);
 	s->round.offsets[0] = cluster_time_system_offset(&s->time);
 	s->round.count = !node_is_worker(n); /* a worker's own clock has no vote */
-	s->round.pending = 0;
-	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
-		if (!(s->peers >> peer & 1) || feature_peer_supported(n, peer) < FEATURE_ISOLATION)
+	s->round.pending = (struct node_set){ 0 };
+	FOREACH_NODE(peer, &s->members) {
+		if (feature_peer_supported(n, peer) < FEATURE_ISOLATION)
 			continue;
 		msg = node_message_begin(n, MSG_TIME_REQUEST);
 		buf_u64(msg, s->round.started_ms);
 		if (!node_message_send(n, peer))
-			s->round.pending |= 1ull << peer;
+			node_set_add(&s->round.pending, peer);
 	}
-	if (!s->round.pending)
+	if (node_set_is_empty(s->round.pending))
 		evaluate_round(n);
 }
 
@@ -183,14 +185,14 @@ static void handle_response(void *arg, uint64_t peer, struct cursor *c)
 	    ceiling > LAMPORT_CEILING_MAX)
 		return;
 	raise_ceiling(s, ceiling);
-	if (sent_ms != s->round.started_ms || !(s->round.pending >> peer & 1) ||
+	if (sent_ms != s->round.started_ms || !node_set_has(&s->round.pending, peer) ||
 	    round_trip_ms > TIME_POLL_MS)
 		return;
-	s->round.pending &= ~(1ull << peer);
+	node_set_remove(&s->round.pending, peer);
 	s->round.offsets[s->round.count++] = (int64_t)(system_ms - sampled_ms);
 	if (cluster_ms && !s->time.confirmed)
 		cluster_time_confirm(&s->time, (int64_t)(cluster_ms - sampled_ms));
-	if (!s->round.pending || !s->time.has_majority)
+	if (node_set_is_empty(s->round.pending) || !s->time.has_majority)
 		evaluate_round(n);
 }
 

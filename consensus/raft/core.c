@@ -118,13 +118,12 @@ static void update_entries(struct raft_group *g, const struct raft_update *u, bo
 void update_role(struct raft_group *g)
 {
 	bool leads = group_is_leader(g);
-	unsigned i;
 
 	if (leads && !g->was_leader) {
 		g->terms_led++;
 		g->election_index = raft_last_index(&g->raft);
-		for (i = 0; i < NODE_ID_LIMIT; i++)
-			g->peers[i].probe_seq = 0;
+		for (struct group_peer *p = g->peers; p; p = p->next)
+			p->probe_seq = 0;
 	}
 	if (g->raft.state == RAFT_CANDIDATE && !leads)
 		g->elections++;
@@ -507,9 +506,9 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 		out->voters[out->n_voters++] = c->servers[i].id;
 	}
 	out->conf_committed = !g->raft.configuration_uncommitted_index;
-	for (i = 1; i < NODE_ID_LIMIT; i++)
-		if (g->peers[i].joining)
-			out->joiners |= 1ull << i;
+	for (struct group_peer *p = g->peers; p; p = p->next)
+		if (p->joining)
+			node_set_add(&out->joiners, p->id);
 	out->changing = g->chg || !out->conf_committed;
 	out->removed = raft_group_is_removed(g);
 	out->elections = g->elections;
@@ -536,8 +535,8 @@ uint64_t raft_group_needed_index(const struct raft_group *g)
 		if (raft_match_index(&g->raft, c->servers[i].id, &match))
 			continue;
 		/* A peer that is installing a snapshot resumes from that snapshot. */
-		if (match < g->peers[c->servers[i].id].offered)
-			match = g->peers[c->servers[i].id].offered;
+		if (match < peer_view(g, c->servers[i].id)->offered)
+			match = peer_view(g, c->servers[i].id)->offered;
 		if (match < low)
 			low = match;
 	}

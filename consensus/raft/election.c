@@ -3,8 +3,6 @@
 #include "consensus/raft/raft_impl.h"
 #include "base/assert.h"
 
-#include <string.h>
-
 /* ---- Votes ------------------------------------------------------------------------------- */
 
 /* Handles a vote request although the local configuration does not make this replica a voter.
@@ -131,13 +129,12 @@ void restore_election_timeout(struct raft_group *g)
 
 static void peer_reset(struct raft_group *g, uint64_t peer)
 {
-	struct group_peer *p = &g->peers[peer];
-	bool reported = p->lag_reported;
-	uint64_t seq = p->probe_seq;
-
-	memset(p, 0, sizeof *p);
-	p->lag_reported = reported;
-	p->probe_seq = seq;
+	for (struct group_peer *p = g->peers; p; p = p->next)
+		if (p->id == peer)
+			*p = (struct group_peer){ .next = p->next,
+						  .id = peer,
+						  .lag_reported = p->lag_reported,
+						  .probe_seq = p->probe_seq };
 }
 
 void raft_group_peer_up(struct raft_group *g, uint64_t peer)

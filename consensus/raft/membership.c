@@ -24,8 +24,9 @@ static const char *const op_names[] = { "add", "promote", "demote", "remove" };
 
 static bool is_responsive(const struct raft_group *g, uint64_t id)
 {
-	return id == g->cfg.self || (g->peers[id].response_ms &&
-				     g->now_ms - g->peers[id].response_ms < g->cfg.election_ms);
+	return id == g->cfg.self ||
+	       (peer_view(g, id)->response_ms &&
+		g->now_ms - peer_view(g, id)->response_ms < g->cfg.election_ms);
 }
 
 /* Requires that a majority of the new configuration's voters is responsive. */
@@ -54,12 +55,13 @@ static int check_add(const struct raft_group *g, const struct raft_group_change 
 	if (next->n == RAFT_GROUP_MEMBERS_MAX)
 		return err_set(e, ERR_INVALID, "a Raft group can have at most %d members",
 			       RAFT_GROUP_MEMBERS_MAX);
-	if (!g->peers[c->id].joining)
+	if (!peer_view(g, c->id)->joining)
 		return err_set(e, ERR_NOT_FOUND,
 			       "no empty replica of shard %u on node %" PRIu64 " has asked to join",
 			       g->cfg.shard, c->id);
-	next->members[next->n++] =
-		(struct raft_group_member){ .id = c->id, .replica_id = g->peers[c->id].joining };
+	next->members[next->n++] = (struct raft_group_member){
+		.id = c->id, .replica_id = peer_view(g, c->id)->joining
+	};
 	return 0;
 }
 
@@ -220,11 +222,11 @@ static void change_submit(struct raft_group *g)
 	}
 	/* Reset the send state, which belongs to the node's previous replica (B22). */
 	if (c->op == RAFT_GROUP_ADD) {
-		g->peers[c->id].sent_upto = 0;
-		g->peers[c->id].ae_any = false;
-		g->peers[c->id].offered = 0;
-		g->peers[c->id].lag_reported = false;
-		g->peers[c->id].joining = 0;
+		peer_get(g, c->id)->sent_upto = 0;
+		peer_get(g, c->id)->ae_any = false;
+		peer_get(g, c->id)->offered = 0;
+		peer_get(g, c->id)->lag_reported = false;
+		peer_get(g, c->id)->joining = 0;
 	}
 	g->chg_index = g->cache.last + 1;
 	rv = conf_submit(g, &next);
@@ -464,7 +466,7 @@ void handle_announcement(struct raft_group *g, uint64_t from, uint64_t replica_i
 			 const struct membership_start *since, bool joins)
 {
 	if (joins && replica_id && !peer_is_member(g, from, replica_id))
-		g->peers[from].joining = replica_id;
+		peer_get(g, from)->joining = replica_id;
 	if (!joins && g->conf.index && !conf_view_has(&g->conf, from, replica_id) &&
 	    proves_removal(since, g->applied, g->applied_term))
 		msg_send_removed(g, from, replica_id);

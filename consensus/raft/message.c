@@ -28,6 +28,29 @@
 
 #define APPEND_ROW 12 /* bytes per entry in an APPEND's table */
 
+const struct group_peer *peer_view(const struct raft_group *g, uint64_t id)
+{
+	static const struct group_peer none;
+	const struct group_peer *p = g->peers;
+
+	while (p && p->id != id)
+		p = p->next;
+	return p ? p : &none;
+}
+
+struct group_peer *peer_get(struct raft_group *g, uint64_t id)
+{
+	struct group_peer **p = &g->peers;
+
+	while (*p && (*p)->id != id)
+		p = &(*p)->next;
+	if (!*p) {
+		*p = xcalloc(1, sizeof **p);
+		(*p)->id = id;
+	}
+	return *p;
+}
+
 /* ---- Sending ----------------------------------------------------------------------------- */
 
 void msg_begin(struct raft_group *g, enum group_msg kind)
@@ -93,6 +116,10 @@ void msg_release(struct raft_group *g)
 
 	while ((it = list_pop(&g->held)))
 		held_free(container_of(it, struct held_msg, link));
+	for (struct group_peer *next; g->peers; g->peers = next) {
+		next = g->peers->next;
+		free(g->peers);
+	}
 	buf_release(&g->out);
 }
 
@@ -139,10 +166,10 @@ static bool append_one(struct raft_group *g, uint64_t peer, const struct raft_ap
 
 static void lag_report(struct raft_group *g, uint64_t peer, uint64_t index)
 {
-	g->lagging |= 1ull << peer;
-	if (g->peers[peer].lag_reported)
+	node_set_add(&g->lagging, peer);
+	if (peer_view(g, peer)->lag_reported)
 		return;
-	g->peers[peer].lag_reported = true;
+	peer_get(g, peer)->lag_reported = true;
 	log_event(LOG_WARN, "follower_behind_journal", "shard=%u peer=%" PRIu64 " needs=%" PRIu64,
 		  g->cfg.shard, peer, index);
 }
@@ -152,7 +179,7 @@ static void lag_report(struct raft_group *g, uint64_t peer, uint64_t index)
  * once per election timeout, in case the follower had no space for them. */
 static void append_skip_sent(struct raft_group *g, uint64_t peer, struct raft_append_entries *a)
 {
-	struct group_peer *p = &g->peers[peer];
+	struct group_peer *p = peer_get(g, peer);
 	uint64_t end = a->prev_log_index + a->n_entries, term;
 
 	if (p->sent_term != a->term || p->sent_upto <= a->prev_log_index ||
@@ -174,7 +201,7 @@ static void append_skip_sent(struct raft_group *g, uint64_t peer, struct raft_ap
 
 static void append_send(struct raft_group *g, uint64_t peer, const struct raft_append_entries *msg)
 {
-	struct group_peer *p = &g->peers[peer];
+	struct group_peer *p = peer_get(g, peer);
 	struct raft_append_entries a = *msg;
 	struct entry *es[RAFT_GROUP_INFLIGHT_MAX];
 	unsigned left, n, i;
@@ -555,7 +582,7 @@ static uint64_t best_transfer_target(const struct raft_group *g)
 
 	for (i = 0; i < c->n; i++) {
 		uint64_t id = c->servers[i].id;
-		const struct group_peer *p = &g->peers[id];
+		const struct group_peer *p = peer_view(g, id);
 		raft_index match = 0;
 
 		if (id == g->cfg.self || c->servers[i].role != RAFT_VOTER ||
@@ -575,7 +602,7 @@ static uint64_t best_transfer_target(const struct raft_group *g)
  * index, so only a new leader can bring that follower up to date. */
 static void handle_lost_entries(struct raft_group *g, uint64_t from, uint64_t last, uint64_t match)
 {
-	struct group_peer *p = &g->peers[from];
+	struct group_peer *p = peer_get(g, from);
 	uint64_t now = group_now(g), to;
 
 	if (!p->lost_since_ms)
@@ -611,10 +638,10 @@ static int on_append_result(struct raft_group *g, uint64_t from, struct cursor *
 		g->dropped_non_member++;
 		return 0;
 	}
-	g->peers[from].response_ms = group_now(g);
+	peer_get(g, from)->response_ms = group_now(g);
 	if (r->rejected) {
 		/* The follower did not store the entries, so they must be sent again. */
-		g->peers[from].sent_upto = 0;
+		peer_get(g, from)->sent_upto = 0;
 		/* libraft aborts on a rejection below the match index (B11). */
 		if (group_is_leader(g) && r->term == raft_current_term(&g->raft) &&
 		    !raft_match_index(&g->raft, from, &match) &&
@@ -625,7 +652,7 @@ static int on_append_result(struct raft_group *g, uint64_t from, struct cursor *
 			return 0;
 		}
 	} else {
-		g->peers[from].lost_since_ms = 0;
+		peer_get(g, from)->lost_since_ms = 0;
 	}
 	msg_receive(g, from, &m);
 	transfer_poll(g);

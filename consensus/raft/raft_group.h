@@ -8,6 +8,7 @@
 #define QUIPU_CONSENSUS_RAFT_RAFT_GROUP_H
 
 #include "base/clock.h"
+#include "base/node_set.h"
 #include "base/rand.h"
 #include "consensus/transport/net.h"
 #include "log/entry.h"
@@ -200,9 +201,9 @@ void raft_group_checkpointed(struct raft_group *g, uint64_t index, uint64_t term
 
 /* ---- Snapshots (consensus/replica/install.h) --------------------------------------------- */
 
-/* Returns and clears the bitmask of peers that need entries which the leader no longer has. A
+/* Returns and clears the set of peers that need entries which the leader no longer has. A
  * peer that stays behind is reported again. */
-uint64_t raft_group_take_lagging(struct raft_group *g);
+struct node_set raft_group_take_lagging(struct raft_group *g);
 
 /* Returns true if the leader can still replicate to a follower whose log ends at `index`. */
 bool raft_group_can_resume_at(const struct raft_group *g, uint64_t index);
@@ -243,10 +244,10 @@ struct raft_group_info {
 	struct raft_group_conf conf;		       /* the latest, which may be uncommitted */
 	uint64_t member_match[RAFT_GROUP_MEMBERS_MAX]; /* match indexes of conf.members */
 	bool conf_committed;
-	uint64_t joiners;  /* bitmask of nodes whose empty replicas ask to be added */
-	bool changing;	   /* a membership change is in progress */
-	bool removed;	   /* see raft_group_is_removed() */
-	bool transferring; /* a leadership transfer is in progress */
+	struct node_set joiners; /* nodes whose empty replicas ask to be added */
+	bool changing;		 /* a membership change is in progress */
+	bool removed;		 /* see raft_group_is_removed() */
+	bool transferring;	 /* a leadership transfer is in progress */
 	/* Counters since the group was opened. */
 	uint64_t elections, terms_led;
 	uint64_t dropped_stale;	     /* AppendEntries of an earlier term */

@@ -79,6 +79,8 @@ struct held_msg {
 };
 
 struct group_peer {
+	struct group_peer *next;
+	uint64_t id;
 	/* Entries up to sent_upto were sent in sent_term on the current connection (B22). */
 	uint64_t sent_term, sent_upto, sent_ms;
 	/* The last AppendEntries (AE) sent, used to suppress duplicates (B15). */
@@ -105,13 +107,13 @@ struct raft_group {
 	struct rand *rand;
 	const struct raft_group_ops *ops;
 	void *arg;
-	char addr[24];		/* sender of the message that libraft is handling */
-	uint64_t lagging;	/* bitmask of peers that need a snapshot */
-	bool report_match;	/* report the match index on the next AppendEntries */
-	bool frozen, discarded; /* see raft_group_freeze() and raft_group_discard() */
-	bool stopped;		/* the group has stopped permanently */
-	uint64_t now_ms;	/* never decreases */
-	uint64_t hold_until_ms; /* after a restart, vote requests are ignored until then */
+	char addr[24];		 /* sender of the message that libraft is handling */
+	struct node_set lagging; /* peers that need a snapshot */
+	bool report_match;	 /* report the match index on the next AppendEntries */
+	bool frozen, discarded;	 /* see raft_group_freeze() and raft_group_discard() */
+	bool stopped;		 /* the group has stopped permanently */
+	uint64_t now_ms;	 /* never decreases */
+	uint64_t hold_until_ms;	 /* after a restart, vote requests are ignored until then */
 	uint64_t last_timeout_ms;
 	bool early_election; /* the election timeout is short: the leader disconnected */
 	uint64_t leader_contact_ms;
@@ -140,8 +142,8 @@ struct raft_group {
 
 	/* Messages */
 	struct buf out;
-	struct group_peer peers[NODE_ID_LIMIT];
-	uint64_t prevote_from; /* sender of the stale pre-vote being handled (B18) */
+	struct group_peer *peers; /* the nodes that are, were or ask to be members */
+	uint64_t prevote_from;	  /* sender of the stale pre-vote being handled (B18) */
 
 	/* Progress and state as last reported to the owner */
 	uint64_t commit, applied, applied_term;
@@ -242,6 +244,10 @@ void disk_retry(struct raft_group *g);
 void disk_release(struct raft_group *g);
 
 /* message.c */
+/* Returns the state of node `id`, creating it if necessary. It lives as long as the group. */
+struct group_peer *peer_get(struct raft_group *g, uint64_t id);
+/* Returns the state of node `id`, or a zeroed state if it has none. */
+const struct group_peer *peer_view(const struct raft_group *g, uint64_t id);
 void msg_send(struct raft_group *g, const struct raft_message *m);
 void msg_send_probe(struct raft_group *g, uint64_t peer);
 void msg_held_flush(struct raft_group *g);

@@ -81,7 +81,7 @@ static void round_check(struct raft_group *g)
 
 		if (c->servers[i].role != RAFT_VOTER)
 			continue;
-		confirmed += id == g->cfg.self || g->peers[id].probe_seq == g->probe_seq;
+		confirmed += id == g->cfg.self || peer_view(g, id)->probe_seq == g->probe_seq;
 	}
 	if (confirmed <= conf_voters(c) / 2)
 		return;
@@ -102,7 +102,7 @@ void reads_resend(struct raft_group *g, uint64_t peer)
 		uint64_t id = c->servers[i].id;
 
 		if (c->servers[i].role == RAFT_VOTER && id != g->cfg.self &&
-		    (!peer || peer == id) && g->peers[id].probe_seq != g->probe_seq)
+		    (!peer || peer == id) && peer_view(g, id)->probe_seq != g->probe_seq)
 			msg_send_probe(g, id);
 	}
 	g->probe_ms = g->now_ms;
@@ -114,7 +114,7 @@ void reads_on_probe_result(struct raft_group *g, uint64_t from, uint64_t term, u
 		return;
 	if (term != raft_current_term(&g->raft))
 		return; /* the voter may follow a newer leader */
-	g->peers[from].probe_seq = seq;
+	peer_get(g, from)->probe_seq = seq;
 	round_check(g);
 }
 

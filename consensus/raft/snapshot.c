@@ -22,11 +22,11 @@ void raft_group_report_match_later(struct raft_group *g)
 	g->report_match = true;
 }
 
-uint64_t raft_group_take_lagging(struct raft_group *g)
+struct node_set raft_group_take_lagging(struct raft_group *g)
 {
-	uint64_t lagging = group_is_leader(g) ? g->lagging : 0;
+	struct node_set lagging = group_is_leader(g) ? g->lagging : (struct node_set){ 0 };
 
-	g->lagging = 0;
+	g->lagging = (struct node_set){ 0 };
 	return lagging;
 }
 
@@ -37,7 +37,7 @@ bool raft_group_can_resume_at(const struct raft_group *g, uint64_t index)
 
 void raft_group_snapshot_offered(struct raft_group *g, uint64_t peer, uint64_t index)
 {
-	g->peers[peer].offered = index;
+	peer_get(g, peer)->offered = index;
 }
 
 bool raft_group_wants_snapshot(const struct raft_group *g, uint64_t index, uint64_t term)

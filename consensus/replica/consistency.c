@@ -210,18 +210,6 @@ void consistency_cancel(struct shard *s)
 		finish_run(s, ERR_NOT_LEADER, NULL);
 }
 
-static void format_node_ids(uint64_t bits, char out[128])
-{
-	size_t at = 0;
-	unsigned i;
-
-	out[0] = '-';
-	out[1] = 0;
-	for (i = 1; i < NODE_ID_LIMIT && at < 120; i++)
-		if (bits >> i & 1)
-			at += (size_t)snprintf(out + at, 128 - at, "%s%u", at ? "," : "", i);
-}
-
 static void send_mismatch(struct shard *s, uint64_t peer, uint64_t run, enum consistency_verdict v)
 {
 	struct node *n = s->node;
@@ -237,23 +225,24 @@ static void enforce_result(struct shard *s, uint64_t run, const struct consisten
 {
 	struct node *n = s->node;
 	char same[128], differ[128], silent[128];
-	uint64_t to_stop = res->diverged ? res->same | res->differ : res->differ, peer;
+	struct node_set to_stop = res->diverged ? node_set_union(res->same, res->differ) :
+						  res->differ;
 	enum consistency_verdict v = res->diverged ? CONSISTENCY_DIVERGED : CONSISTENCY_DIFFERS;
 
 	metric_add(M_CONSISTENCY_CHECKS, 1);
-	if (!to_stop)
+	if (node_set_is_empty(to_stop))
 		return;
 	metric_add(M_CONSISTENCY_MISMATCHES, 1);
-	format_node_ids(res->same, same);
-	format_node_ids(res->differ, differ);
-	format_node_ids(res->unresponsive, silent);
+	node_set_format(res->same, same, sizeof same);
+	node_set_format(res->differ, differ, sizeof differ);
+	node_set_format(res->unresponsive, silent, sizeof silent);
 	log_event(LOG_ERROR, res->diverged ? "replicas_diverged" : "replicas_differ",
 		  "shard=%u index=%" PRIu64 " same=%s differ=%s unresponsive=%s", s->id, res->index,
 		  same, differ, silent);
-	for (peer = 1; peer < NODE_ID_LIMIT; peer++)
-		if (to_stop >> peer & 1 && peer != node_id(n))
+	FOREACH_NODE(peer, &to_stop)
+		if (peer != node_id(n))
 			send_mismatch(s, peer, run, v);
-	if (to_stop >> node_id(n) & 1)
+	if (node_set_has(&to_stop, node_id(n)))
 		stop_replica(s, v);
 }
 

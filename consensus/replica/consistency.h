@@ -30,16 +30,17 @@
  *   HASH_MISMATCH    shard u32, run u64, verdict u8 (below)
  *   VERIFY_REQUEST   request ID u64, shard u32; asks the leader to run a check
  *   VERIFY_RESPONSE  request ID u64, status i32; index, same, differ and unresponsive
- *                    as u64; diverged u8 */
+ *                    as u64; diverged u8; the extensions of the three sets, if any
+ *                    needs one (base/node_set.h) */
 enum consistency_verdict {
 	CONSISTENCY_DIFFERS = 1,  /* the replica differs from the majority */
 	CONSISTENCY_DIVERGED = 2, /* no majority agrees */
 };
 
 struct consistency_result {
-	uint64_t index;			     /* Raft index at which the replicas were compared */
-	uint64_t same, differ, unresponsive; /* one bit per node ID */
-	bool diverged;			     /* no majority agrees */
+	uint64_t index; /* Raft index at which the replicas were compared */
+	struct node_set same, differ, unresponsive;
+	bool diverged; /* no majority agrees */
 };
 
 /* The responses collected during one check. */

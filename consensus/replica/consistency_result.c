@@ -77,7 +77,7 @@ void consistency_evaluate(const struct consistency_poll *p, struct consistency_r
 		voters += p->replicas[i].voter;
 		missing += p->replicas[i].voter && !p->replicas[i].responded;
 		if (!p->replicas[i].responded)
-			out->unresponsive |= 1ull << p->replicas[i].id;
+			node_set_add(&out->unresponsive, p->replicas[i].id);
 	}
 	quorum = voters / 2 + 1;
 	best = find_plurality(p, NULL, &votes);
@@ -85,7 +85,7 @@ void consistency_evaluate(const struct consistency_poll *p, struct consistency_r
 		out->diverged = best < p->n && votes + missing < quorum;
 		for (i = 0; i < p->n && out->diverged; i++)
 			if (p->replicas[i].responded)
-				out->differ |= 1ull << p->replicas[i].id;
+				node_set_add(&out->differ, p->replicas[i].id);
 		return;
 	}
 	log = &p->replicas[best].roots;
@@ -100,9 +100,9 @@ void consistency_evaluate(const struct consistency_poll *p, struct consistency_r
 		if (!p->replicas[i].responded)
 			continue;
 		if (!same_log(r, log) || (rows && rows_conflict(r, rows)) || out->diverged)
-			out->differ |= 1ull << p->replicas[i].id;
+			node_set_add(&out->differ, p->replicas[i].id);
 		else
-			out->same |= 1ull << p->replicas[i].id;
+			node_set_add(&out->same, p->replicas[i].id);
 	}
 }
 
@@ -146,10 +146,16 @@ bool consistency_hashes_decode(struct consistency_hashes *r, struct cursor *c)
 void consistency_result_encode(struct buf *b, const struct consistency_result *r)
 {
 	buf_u64(b, r->index);
-	buf_u64(b, r->same);
-	buf_u64(b, r->differ);
-	buf_u64(b, r->unresponsive);
+	buf_u64(b, node_set_mask(r->same));
+	buf_u64(b, node_set_mask(r->differ));
+	buf_u64(b, node_set_mask(r->unresponsive));
 	buf_u8(b, r->diverged);
+	if (!node_set_needs_extension(&r->same) && !node_set_needs_extension(&r->differ) &&
+	    !node_set_needs_extension(&r->unresponsive))
+		return;
+	node_set_put_extension(&r->same, buf_extend(b, NODE_SET_EXTENSION_SIZE));
+	node_set_put_extension(&r->differ, buf_extend(b, NODE_SET_EXTENSION_SIZE));
+	node_set_put_extension(&r->unresponsive, buf_extend(b, NODE_SET_EXTENSION_SIZE));
 }
 
 bool consistency_result_decode(struct consistency_result *r, struct cursor *c)
@@ -158,10 +164,15 @@ bool consistency_result_decode(struct consistency_result *r, struct cursor *c)
 
 	memset(r, 0, sizeof *r);
 	r->index = cursor_u64(c);
-	r->same = cursor_u64(c);
-	r->differ = cursor_u64(c);
-	r->unresponsive = cursor_u64(c);
+	r->same = node_set_from_mask(cursor_u64(c));
+	r->differ = node_set_from_mask(cursor_u64(c));
+	r->unresponsive = node_set_from_mask(cursor_u64(c));
 	diverged = cursor_u8(c);
 	r->diverged = diverged;
+	if (!c->bad && cursor_left(c) == 3 * NODE_SET_EXTENSION_SIZE) {
+		node_set_get_extension(&r->same, cursor_bytes(c, NODE_SET_EXTENSION_SIZE));
+		node_set_get_extension(&r->differ, cursor_bytes(c, NODE_SET_EXTENSION_SIZE));
+		node_set_get_extension(&r->unresponsive, cursor_bytes(c, NODE_SET_EXTENSION_SIZE));
+	}
 	return cursor_done(c) && diverged <= 1;
 }

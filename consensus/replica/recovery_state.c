@@ -30,6 +30,7 @@ static struct recovery_state *state_of(const struct node *n)
 int recovery_state_load(struct node *n, struct err *e)
 {
 	const struct recovery_marker *r = &node_config(n)->recovered;
+	char dead[128];
 
 	if (r->phase == RECOVERY_STARTED)
 		return err_set(e, ERR_CONFIG,
@@ -37,8 +38,8 @@ int recovery_state_load(struct node *n, struct err *e)
 			       "this data directory; run it again");
 	state_of(n)->marker = *r;
 	if (r->phase == RECOVERY_DONE)
-		log_event(LOG_WARN, "unsafe_recovered",
-			  "epoch=%u dead=%" PRIx64 " shards=%u yielded=%u", r->epoch, r->dead,
+		log_event(LOG_WARN, "unsafe_recovered", "epoch=%u dead=%s shards=%u yielded=%u",
+			  r->epoch, node_set_format(r->dead, dead, sizeof dead),
 			  shard_bitmap_count(r->kept), shard_bitmap_count(r->discarded));
 	return 0;
 }
@@ -72,7 +73,7 @@ static void record_node_gone(struct node *n, unsigned id)
 {
 	struct err e = { 0 };
 
-	state_of(n)->marker.marked |= 1ull << id;
+	node_set_add(&state_of(n)->marker.marked, id);
 	log_event(LOG_INFO, "node_abandoned", "peer=%u", id);
 	if (recovery_marker_save(node_env(n)->disk, &state_of(n)->marker, &e))
 		node_fatal(n, &e);
@@ -84,20 +85,19 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct node *n = arg;
 	const struct node_table *t = node_table_get(n);
 	struct recovery_marker *r = &state_of(n)->marker;
-	uint64_t remaining = r->dead & ~r->marked;
-	unsigned id;
+	struct node_set remaining = node_set_difference(r->dead, r->marked);
+	unsigned id = node_set_next(&remaining, 0);
 
-	if (!r->phase || !remaining || !shard_bitmap_test(r->kept, 0) || state_of(n)->proposing ||
+	if (!r->phase || !id || !shard_bitmap_test(r->kept, 0) || state_of(n)->proposing ||
 	    now_ms < state_of(n)->retry_ms || node_is_stopping(n) ||
 	    !shard_is_healthy(node_shard(n, 0)) || node_shard(n, 0)->role != RAFT_GROUP_LEADER ||
 	    !t->epoch)
 		return;
 	state_of(n)->retry_ms = now_ms + RETRY_MS;
-	for (id = 1; !(remaining >> id & 1); id++)
-		;
 	/* Wait until the bootstrap node has been registered. */
 	if (t->rows[id].state == NODE_STATE_NONE &&
-	    node_config(n)->meta.bootstrap_nodes >> id & 1 && !(t->bootstrap_nodes >> id & 1))
+	    node_mask_has(node_config(n)->meta.bootstrap_nodes, id) &&
+	    !node_mask_has(t->bootstrap_nodes, id))
 		return;
 	if (t->rows[id].state == NODE_STATE_NONE || t->rows[id].state == NODE_STATE_GONE)
 		record_node_gone(n, id);

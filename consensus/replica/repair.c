@@ -26,9 +26,9 @@ struct repair_shard {
 	uint64_t next_request_ms; /* earliest time of the next request */
 	uint64_t last_peer;	  /* recipient of the last request */
 	bool trusted;		  /* an operator declared this diverged replica authoritative */
-	/* Requests from peers: one bit per node ID, the index they need, and the time of the
-	 * latest. */
-	uint64_t requesters, min_index, requested_ms;
+	/* The peers that have sent requests, the index they need, and the time of the latest. */
+	struct node_set requesters;
+	uint64_t min_index, requested_ms;
 };
 
 struct repairer {
@@ -314,9 +314,9 @@ static void on_repair_request(void *arg, uint64_t peer, struct cursor *c)
 	if (!shard_is_healthy(s) || node_is_stopping(n) ||
 	    store_meta(s->store)->applied_index < min_index)
 		return;
-	if (!shard_state(s)->requesters || min_index > shard_state(s)->min_index)
+	if (node_set_is_empty(shard_state(s)->requesters) || min_index > shard_state(s)->min_index)
 		shard_state(s)->min_index = min_index;
-	shard_state(s)->requesters |= 1ull << peer;
+	node_set_add(&shard_state(s)->requesters, peer);
 	node_activate_shard(s->node, s->id);
 	shard_state(s)->requested_ms = node_now_ms(n);
 }
@@ -324,15 +324,15 @@ static void on_repair_request(void *arg, uint64_t peer, struct cursor *c)
 bool repair_needs_checkpoint(const struct shard *s)
 {
 	/* A snapshot needs at least one checkpoint. */
-	return shard_state(s)->requesters &&
+	return !node_set_is_empty(shard_state(s)->requesters) &&
 	       (!s->durable_index || s->durable_index < shard_state(s)->min_index);
 }
 
-uint64_t repair_waiting_peers(struct shard *s, uint64_t now_ms)
+struct node_set repair_waiting_peers(struct shard *s, uint64_t now_ms)
 {
 	if (now_ms - shard_state(s)->requested_ms > REPAIR_REQUEST_TTL_MS)
-		shard_state(s)->requesters = 0;
-	return repair_needs_checkpoint(s) ? 0 : shard_state(s)->requesters;
+		shard_state(s)->requesters = (struct node_set){ 0 };
+	return repair_needs_checkpoint(s) ? (struct node_set){ 0 } : shard_state(s)->requesters;
 }
 
 uint64_t repair_min_index(const struct shard *s)
@@ -342,7 +342,7 @@ uint64_t repair_min_index(const struct shard *s)
 
 void repair_on_offer_sent(struct shard *s, uint64_t peer)
 {
-	shard_state(s)->requesters &= ~(1ull << peer);
+	node_set_remove(&shard_state(s)->requesters, peer);
 }
 
 static void on_close(void *arg)

@@ -17,6 +17,7 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_REPAIR_H
 #define QUIPU_CONSENSUS_REPLICA_REPAIR_H
 
+#include "base/node_set.h"
 #include "log/disk.h"
 
 #include <stdbool.h>
@@ -53,9 +54,9 @@ int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, unsig
 /* Returns the name of the current repair phase, or "" if the replica needs no repair. */
 const char *repair_state(const struct shard *s);
 
-/* Returns the peers that wait for a snapshot of this healthy replica, one bit per node ID.
- * Returns 0 while a checkpoint is needed first. */
-uint64_t repair_waiting_peers(struct shard *s, uint64_t now_ms);
+/* Returns the peers that wait for a snapshot of this healthy replica.
+ * The set is empty while a checkpoint is needed first. */
+struct node_set repair_waiting_peers(struct shard *s, uint64_t now_ms);
 
 /* Returns true if a waiting peer needs a newer checkpoint than the replica has. */
 bool repair_needs_checkpoint(const struct shard *s);

@@ -212,8 +212,9 @@ void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
 	struct exported_snapshot *snapshot = shard_state(s)->snapshot;
-	uint64_t lagging = raft_group_take_lagging(s->group), peer;
-	uint64_t repairing = repair_waiting_peers(s, now_ms);
+	struct node_set lagging = raft_group_take_lagging(s->group);
+	struct node_set repairing = repair_waiting_peers(s, now_ms);
+	struct node_set waiting = node_set_union(lagging, repairing);
 
 	if (snapshot && snapshot->ready &&
 	    ((export_is_stale(snapshot) && !snapshot->pinned) || node_is_stopping(n) ||
@@ -221,10 +222,10 @@ void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 		snapshot_sender_discard(s);
 		snapshot = NULL;
 	}
-	if (!(lagging | repairing) || node_is_stopping(n) || !node_env(n)->net ||
+	if (node_set_is_empty(waiting) || node_is_stopping(n) || !node_env(n)->net ||
 	    scrub_is_suspect(s))
 		return;
-	if (snapshot && snapshot->ready && repairing &&
+	if (snapshot && snapshot->ready && !node_set_is_empty(repairing) &&
 	    snapshot->manifest.index < repair_min_index(s)) {
 		snapshot_sender_discard(s);
 		snapshot = NULL;
@@ -238,9 +239,8 @@ void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 	}
 	if (!snapshot->ready)
 		return;
-	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
-		if (!((lagging | repairing) >> peer & 1) ||
-		    (snapshot->offered_ms[peer] &&
+	FOREACH_NODE(peer, &waiting) {
+		if ((snapshot->offered_ms[peer] &&
 		     now_ms - snapshot->offered_ms[peer] < OFFER_MS) ||
 		    node_env(n)->net->ops->send(node_env(n)->net, peer, snapshot->offer.data,
 						snapshot->offer.len, NULL, 0))
@@ -248,7 +248,7 @@ void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 		snapshot->offered_ms[peer] = now_ms;
 		snapshot->used_ms = now_ms;
 		repair_on_offer_sent(s, peer);
-		if (lagging >> peer & 1)
+		if (node_set_has(&lagging, peer))
 			raft_group_snapshot_offered(s->group, peer, snapshot->manifest.index);
 	}
 }

@@ -30,7 +30,7 @@ static int bootstrap_conf(const struct recover_env *env, uint32_t shard,
 	int rv;
 
 	for (i = 1; i < NODE_ID_LIMIT && n < RAFT_GROUP_VOTERS_MAX; i++)
-		if (m->bootstrap_nodes >> i & 1)
+		if (node_mask_has(m->bootstrap_nodes, i))
 			ids[n++] = i;
 	if (is_added_shard(env, shard))
 		n = replicameta_voters(env->replicas, shard, ids);

@@ -73,8 +73,11 @@ uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t
 		return len && ops->command_level ? ops->command_level(cmd[0]) : 1;
 	if (cmd[0] == SYSTEM_CMD_SHARD_ADD || cmd[0] == SYSTEM_CMD_INHERIT)
 		return FEATURE_SCALE;
+	/* The node and its successor are varints, whose first byte reveals a high ID. */
 	if (cmd[0] == SYSTEM_CMD_NODE_SET)
-		return FEATURE_NODE_TABLE;
+		return len > 4 && (cmd[2] > NODE_ID_BASE_MAX || cmd[4] > NODE_ID_BASE_MAX) ?
+			       FEATURE_SCALE :
+			       FEATURE_NODE_TABLE;
 	if (cmd[0] == SYSTEM_CMD_MOVE)
 		return FEATURE_SCALE;
 	if (cmd[0] != SYSTEM_CMD_RETAIN)

@@ -242,6 +242,6 @@ uint32_t fsm_shard_count(struct fsm *m);
 /* Returns true if all retention policies have been set, as they are after SYSTEM_CMD_INHERIT. */
 bool fsm_has_policies(struct fsm *m);
 /* Reads a node's row from the metadata shard. Returns false if there is none. */
-bool fsm_get_node(struct fsm *m, uint8_t id, struct node_row *out);
+bool fsm_get_node(struct fsm *m, uint16_t id, struct node_row *out);
 
 #endif

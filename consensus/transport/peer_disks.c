@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/logf.h"
+#include "base/node_set.h"
 #include "log/checked_header.h"
 #include "log/mirrored_file.h"
 
@@ -20,23 +21,35 @@
  *       32    16  cluster ID
  *       48     8  ID of a peer that rejected this node's disk, or 0
  *       64  2048  per node ID: disk ID (16 bytes), flags u32, zero u32, approval serial u64
- *     4088     8  XXH3-64 of all preceding bytes; unlisted bytes are zero */
+ *     4088     8  XXH3-64 of all preceding bytes; unlisted bytes are zero
+ *
+ * Version 2 is written once a node above 63 is recorded. It has 1,024 rows and 36,864 bytes. */
 
 enum { SEEN = 1, JOINED = 2, REPLACEABLE = 4, ALL_FLAGS = 7 };
 
 static const struct checked_format file_format = { "QUIPUKN1", "peer disk file",
 						   PEER_DISKS_VERSION };
 
-void peer_disks_encode(const struct peer_disks *disks, uint8_t out[PEER_DISKS_SIZE])
+static bool needs_wide_format(const struct peer_disks *disks)
 {
-	unsigned i;
+	for (unsigned id = NODE_ID_BASE_MAX + 1; id < NODE_ID_LIMIT; id++)
+		if (disks->peers[id].seen || disks->peers[id].serial)
+			return true;
+	return false;
+}
 
-	checked_header_init(&file_format, PEER_DISKS_VERSION, out, PEER_DISKS_SIZE);
+size_t peer_disks_encode(const struct peer_disks *disks, uint8_t *out)
+{
+	bool wide = needs_wide_format(disks);
+	uint32_t size = wide ? PEER_DISKS_SIZE_MAX : PEER_DISKS_SIZE;
+	unsigned i, last = wide ? NODE_ID_MAX : NODE_ID_BASE_MAX;
+
+	checked_header_init(&file_format, wide ? 2 : 1, out, size);
 	put_u64(out + 16, disks->seq);
 	put_u64(out + 24, disks->self);
 	memcpy(out + 32, disks->cluster_id, 16);
 	put_u64(out + 48, disks->rejected_by);
-	for (i = 0; i < NODE_ID_LIMIT; i++) {
+	for (i = 0; i <= last; i++) {
 		const struct peer_disk *p = &disks->peers[i];
 		uint8_t *row = out + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE;
 
@@ -45,17 +58,20 @@ void peer_disks_encode(const struct peer_disks *disks, uint8_t out[PEER_DISKS_SI
 					  (p->replaceable ? REPLACEABLE : 0));
 		put_u64(row + 24, p->serial);
 	}
-	checked_header_finish(out, PEER_DISKS_SIZE);
+	checked_header_finish(out, size);
+	return size;
 }
 
 int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, struct err *e)
 {
-	unsigned i;
-	int rv = checked_header_verify(&file_format, p, n, PEER_DISKS_SIZE, e);
+	bool wide = n >= 12 && get_u32(p + 8) >= 2;
+	unsigned i, last = wide ? NODE_ID_MAX : NODE_ID_BASE_MAX;
+	int rv = checked_header_verify(&file_format, p, n,
+				       wide ? PEER_DISKS_SIZE_MAX : PEER_DISKS_SIZE, e);
 
 	if (rv)
 		return rv;
-	for (i = 0; i < NODE_ID_LIMIT; i++)
+	for (i = 0; i <= last; i++)
 		if (get_u32(p + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE + 16) &
 		    ~(uint32_t)ALL_FLAGS)
 			return err_set(e, ERR_FORMAT,
@@ -65,7 +81,8 @@ int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, stru
 	disks->self = get_u64(p + 24);
 	memcpy(disks->cluster_id, p + 32, 16);
 	disks->rejected_by = get_u64(p + 48);
-	for (i = 0; i < NODE_ID_LIMIT; i++) {
+	memset(disks->peers, 0, sizeof disks->peers);
+	for (i = 0; i <= last; i++) {
 		const uint8_t *row = p + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE;
 		uint32_t flags = get_u32(row + 16);
 
@@ -89,13 +106,11 @@ static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *
 	return rv;
 }
 
-const struct mirrored_format peer_disks_file = { { "known", "known.2" },
-						 PEER_DISKS_SIZE,
-						 validate_copy };
+const struct mirrored_format peer_disks_file = { { "known", "known.2" }, 0, validate_copy };
 
 int peer_disks_save(struct peer_disks *disks, struct err *e)
 {
-	uint8_t bytes[PEER_DISKS_SIZE];
+	uint8_t bytes[PEER_DISKS_SIZE_MAX];
 
 	disks->seq++;
 	peer_disks_encode(disks, bytes);
@@ -153,7 +168,8 @@ int peer_disks_open(struct peer_disks *disks, struct disk *disk, const struct no
 	if (t.best < 0)
 		return create_file(disks, m, t.status, e);
 	loaded = *disks;
-	AZ(peer_disks_decode(&loaded, mirrored_contents(&t), PEER_DISKS_SIZE, e));
+	AZ(peer_disks_decode(&loaded, mirrored_contents(&t), get_u32(mirrored_contents(&t) + 12),
+			     e));
 	if (loaded.self != disks->self || memcmp(loaded.cluster_id, disks->cluster_id, 16))
 		return err_set(
 			e, ERR_CONFIG,
@@ -209,7 +225,7 @@ int peer_disks_check(const struct peer_disks *disks, uint64_t id, const uint8_t 
 	if (p->replaceable ? !joined : p->seen)
 		return reject_disk(id, joined, e);
 	if (!p->seen && disks->bootstrap_nodes && !p->replaceable &&
-	    joined == (disks->bootstrap_nodes >> id & 1))
+	    joined == node_mask_has(disks->bootstrap_nodes, id))
 		return err_set(e, ERR_PERM,
 			       joined ? "node %" PRIu64
 					" is a bootstrap node but is trying to join; run quipuctl "

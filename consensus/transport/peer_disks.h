@@ -15,8 +15,9 @@
 #include "log/disk.h"
 #include "log/meta/node_meta.h"
 
-#define PEER_DISKS_SIZE 4096u
-#define PEER_DISKS_VERSION 1
+#define PEER_DISKS_SIZE 4096u /* of version 1 */
+#define PEER_DISKS_SIZE_MAX 36864u
+#define PEER_DISKS_VERSION 2
 #define PEER_DISKS_ROWS_OFFSET 64 /* byte offset of the first row */
 #define PEER_DISKS_ROW_SIZE 32
 
@@ -76,7 +77,8 @@ extern const struct mirrored_format peer_disks_file;
 /* Rewrites both copies from memory. */
 int peer_disks_save(struct peer_disks *disks, struct err *e);
 
-void peer_disks_encode(const struct peer_disks *disks, uint8_t out[PEER_DISKS_SIZE]);
+/* Returns the number of bytes written, at most PEER_DISKS_SIZE_MAX. */
+size_t peer_disks_encode(const struct peer_disks *disks, uint8_t *out);
 
 /* Decodes one copy, leaving `disk` and `bootstrap_nodes` unchanged. Returns 0, ERR_FORMAT,
  * ERR_CHECKSUM, or ERR_VERSION for a newer format. */

@@ -216,9 +216,9 @@ struct admin_steps {
 };
 void admin_collect_step(void *arg, const struct placement_step *s);
 
-/* Builds the planner's input from the last poll. `up` is a bit mask of reachable node IDs.
+/* Builds the planner's input from the last poll. `up` holds the reachable nodes.
  * Returns the number of shards whose state is unknown. The caller frees cluster->shard. */
-uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, uint64_t up,
+uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, struct node_set up,
 			     struct placement_cluster *cluster);
 
 /* move.c */

@@ -112,7 +112,7 @@ static void add_recovery_status(const struct admin_env *env, json_t *o)
 	if (!rec->phase)
 		return;
 	for (id = 1; id < NODE_ID_LIMIT; id++)
-		if (rec->dead >> id & 1)
+		if (node_set_has(&rec->dead, id))
 			snprintf(dead + strlen(dead), sizeof dead - strlen(dead), "%s%u",
 				 *dead ? "," : "", id);
 	info = json_object();

@@ -38,12 +38,12 @@ void admin_feature(struct admin_req *r)
 		uint32_t max = id == ni.id ? fi.max : fi.peer_max[id];
 		json_t *n;
 
-		if (!max && !(fi.lacking >> id & 1))
+		if (!max && !node_set_has(&fi.lacking, id))
 			continue;
 		n = json_object();
 		admin_set_uint(n, "id", id);
 		admin_set_uint(n, "max", max);
-		json_object_set_new(n, "blocking", json_boolean(fi.lacking >> id & 1));
+		json_object_set_new(n, "blocking", json_boolean(node_set_has(&fi.lacking, id)));
 		json_array_append_new(list, n);
 	}
 	json_object_set_new(o, "nodes", list);

@@ -125,7 +125,7 @@ static bool has_replica(const struct shard_report *report, uint64_t id, bool vot
 
 struct move {
 	uint32_t shard;
-	uint8_t from, to; /* node IDs */
+	uint16_t from, to; /* node IDs */
 	bool dry_run;
 	bool resume; /* the client is repeating an earlier request */
 };
@@ -149,8 +149,8 @@ static void resume_move(struct admin_req *r, const struct move *m,
 static void start_move(struct admin_req *r)
 {
 	struct node *n = r->env->node;
-	const struct move m = { (uint32_t)get_uint(r, "shard"), (uint8_t)get_uint(r, "from"),
-				(uint8_t)get_uint(r, "to"), get_flag(r, "dry_run"),
+	const struct move m = { (uint32_t)get_uint(r, "shard"), (uint16_t)get_uint(r, "from"),
+				(uint16_t)get_uint(r, "to"), get_flag(r, "dry_run"),
 				get_flag(r, "resume") };
 	const struct shard_report *report = replica_report_get(n, m.shard);
 	struct admin_steps plan = { .max = STEPS_SHOWN };

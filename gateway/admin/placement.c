@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
 #include "consensus/cluster/leader_balancer.h"
@@ -95,6 +96,14 @@ void admin_poll_replicas(struct admin_req *r, void (*then)(struct admin_req *r))
 	replica_poll_start(r->env->node, &pending->poll);
 }
 
+/* Reads a node ID that the cluster's feature level supports, or fails the request. */
+static bool require_node_id(struct admin_req *r, const char *field, uint64_t min, uint64_t *id)
+{
+	return admin_require_uint(r, field, min, NODE_ID_MAX, id) &&
+	       (*id <= NODE_ID_BASE_MAX ||
+		admin_require_level(r, FEATURE_SCALE, "a node ID above 63"));
+}
+
 /* ---- node-list --------------------------------------------------------------------------- */
 
 static unsigned count_replicas(struct node *n, unsigned id, unsigned *leads)
@@ -116,6 +125,7 @@ static unsigned count_replicas(struct node *n, unsigned id, unsigned *leads)
 static json_t *node_json(struct node *n, const struct node_row *row, uint64_t self)
 {
 	unsigned leads, replicas = count_replicas(n, row->id, &leads);
+	struct node_set up = node_reachable_set(n);
 	json_t *o = json_object();
 
 	admin_set_uint(o, "id", row->id);
@@ -123,7 +133,7 @@ static json_t *node_json(struct node *n, const struct node_row *row, uint64_t se
 	json_object_set_new(o, "address", json_string(row->address));
 	json_object_set_new(o, "rack", json_string(row->rack));
 	set_hex(o, "disk", node_row_has_disk(row) ? row->disk_id : NULL, 16);
-	set_bool(o, "up", node_reachable_set(n) >> row->id & 1);
+	set_bool(o, "up", node_set_has(&up, row->id));
 	set_bool(o, "self", row->id == self);
 	admin_set_uint(o, "successor", row->successor);
 	admin_set_uint(o, "version", row->version);
@@ -271,11 +281,10 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum
 		return false;
 	}
 	n = row->successor;
-	if (json_object_get(r->in, "successor") &&
-	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &n))
+	if (json_object_get(r->in, "successor") && !require_node_id(r, "successor", 0, &n))
 		return false;
 	row->successor = row->state == NODE_STATE_LEAVING || row->state == NODE_STATE_GONE ?
-				 (uint8_t)n :
+				 (uint16_t)n :
 				 0;
 	if (replace)
 		row->state = NODE_STATE_ACTIVE;
@@ -355,7 +364,7 @@ static void update_node(struct admin_req *r, uint64_t id)
 	if (!c)
 		return;
 	row = xcalloc(1, sizeof *row);
-	row->id = (uint8_t)id;
+	row->id = (uint16_t)id;
 	r->state = row;
 	r->cleanup = free_row;
 	c->shard = 0;
@@ -393,7 +402,7 @@ void admin_node_set(struct admin_req *r)
 	const char *state = json_string_value(json_object_get(r->in, "state"));
 	uint64_t id;
 
-	if (!admin_require_uint(r, "id", 1, NODE_ID_MAX, &id))
+	if (!require_node_id(r, "id", 1, &id))
 		return;
 	if (state && strcmp(state, "none") == 0)
 		admin_poll_replicas(r, remove_node_if_empty);
@@ -469,7 +478,7 @@ void admin_collect_step(void *arg, const struct placement_step *s)
 	json_array_append_new(steps->list, o);
 }
 
-uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, uint64_t up,
+uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, struct node_set up,
 			     struct placement_cluster *cluster)
 {
 	struct node *n = r->env->node;
@@ -488,7 +497,8 @@ uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, ui
 
 /* Applies the request's hypothetical node change to `t`, a copy of the node table. A new node
  * is assumed to be up. */
-static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t, uint64_t *up)
+static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
+				      struct node_set *up)
 {
 	const char *state = json_string_value(json_object_get(r->in, "state"));
 	uint64_t id, successor = 0;
@@ -496,20 +506,19 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 
 	if (!json_object_get(r->in, "id"))
 		return true;
-	if (!admin_require_uint(r, "id", 1, NODE_ID_MAX, &id))
+	if (!require_node_id(r, "id", 1, &id))
 		return false;
 	row = &t->rows[id];
-	row->id = (uint8_t)id;
+	row->id = (uint16_t)id;
 	if (!check_existence(r, row->id, row->state != NODE_STATE_NONE))
 		return false;
 	if (row->state == NODE_STATE_NONE)
-		*up |= 1ull << id;
+		node_set_add(up, id);
 	if (!parse_state(state, &row->state)) {
 		admin_fail(r, "bad-request", "\"state\" must be a node state, such as \"active\"");
 		return false;
 	}
-	if (json_object_get(r->in, "successor") &&
-	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &successor))
+	if (json_object_get(r->in, "successor") && !require_node_id(r, "successor", 0, &successor))
 		return false;
 	if (successor && (successor == id || t->rows[successor].state != NODE_STATE_ACTIVE)) {
 		admin_fail(r, "bad-request",
@@ -517,7 +526,7 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 			   (unsigned)successor, row->id);
 		return false;
 	}
-	row->successor = (uint8_t)successor;
+	row->successor = (uint16_t)successor;
 	return read_text_field(r, "rack", row->rack, sizeof row->rack, node_rack_valid);
 }
 
@@ -565,7 +574,8 @@ static void respond_with_plan(struct admin_req *r)
 	struct placement_cluster cluster;
 	struct admin_steps steps = { .max = STEPS_SHOWN };
 	struct placement_plan last = { 0 };
-	uint64_t up = node_reachable_set(n), unknown;
+	struct node_set up = node_reachable_set(n);
+	uint64_t unknown;
 	json_t *o;
 
 	*t = *node_table_get(n);

@@ -119,14 +119,12 @@ void admin_repair(struct admin_req *r)
 
 /* ---- Replica consistency check ----------------------------------------------------------- */
 
-static json_t *node_ids_json(uint64_t bits)
+static json_t *node_ids_json(struct node_set nodes)
 {
 	json_t *list = json_array();
-	unsigned i;
 
-	for (i = 1; i < NODE_ID_LIMIT; i++)
-		if (bits >> i & 1)
-			json_array_append_new(list, json_integer(i));
+	FOREACH_NODE(id, &nodes)
+		json_array_append_new(list, json_integer(id));
 	return list;
 }
 

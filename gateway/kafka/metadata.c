@@ -60,12 +60,11 @@ static void put_brokers(struct kafka_request *r)
 	kafka_set_i32(&r->out, count_at, n);
 }
 
-/* Appends the IDs in a set that has one bit per node. */
-static void put_nodes(struct buf *out, uint64_t nodes)
+static void put_nodes(struct buf *out, struct node_set nodes)
 {
-	kafka_put_i32(out, __builtin_popcountll(nodes));
-	for (; nodes; nodes &= nodes - 1)
-		kafka_put_i32(out, __builtin_ctzll(nodes));
+	kafka_put_i32(out, (int32_t)node_set_count(nodes));
+	FOREACH_NODE(id, &nodes)
+		kafka_put_i32(out, id);
 }
 
 /* A node without a replica of the shard knows only its leader. Reachable replicas count as being
@@ -74,14 +73,17 @@ static void put_partition(struct kafka_request *r, uint32_t shard)
 {
 	uint64_t term, leader = kafka_shard_leader(r->env, shard, &term);
 	bool available = kafka_broker(r->env, leader) != NULL;
-	uint64_t replicas = available ? 1ull << leader : 0, online = replicas;
+	struct node_set replicas = { 0 }, online;
 	struct node_shard_info info;
 
+	if (available)
+		node_set_add(&replicas, leader);
+	online = replicas;
 	node_shard_info(r->env->node, shard, &info);
 	for (unsigned i = 0; i < info.raft.n_voters; i++) {
-		replicas |= 1ull << info.raft.voters[i];
+		node_set_add(&replicas, info.raft.voters[i]);
 		if (kafka_broker(r->env, info.raft.voters[i]))
-			online |= 1ull << info.raft.voters[i];
+			node_set_add(&online, info.raft.voters[i]);
 	}
 	kafka_put_i16(&r->out, available ? KAFKA_NONE : KAFKA_LEADER_NOT_AVAILABLE);
 	kafka_put_i32(&r->out, (int32_t)shard);
@@ -91,7 +93,7 @@ static void put_partition(struct kafka_request *r, uint32_t shard)
 	put_nodes(&r->out, replicas);
 	put_nodes(&r->out, online);
 	if (r->version >= 5)
-		put_nodes(&r->out, replicas & ~online);
+		put_nodes(&r->out, node_set_difference(replicas, online));
 }
 
 static void put_topic(struct kafka_request *r, struct kafka_str name)

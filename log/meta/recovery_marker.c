@@ -7,8 +7,8 @@
  *    96 32 kept shards        128 32 discarded shards
  *   504  8 XXH3-64 of bytes 0..503
  *
- * Version 2 is written if a shard above 255 is affected. It has 1,536 bytes, and its bitmaps have
- * 512 bytes each. */
+ * Version 2 is written if a shard above 255 or a node above 63 is affected. It has 1,536 bytes.
+ * Its shard bitmaps have 512 bytes each, and the extensions of the three node sets follow them. */
 #include "log/meta/recovery_marker.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -19,6 +19,9 @@
 #include <string.h>
 
 #define KEPT_AT 96
+#define DEAD_EXTENSION_AT 1120
+#define SURVIVORS_EXTENSION_AT 1240
+#define MARKED_EXTENSION_AT 1360
 
 static const struct checked_format format = { "QUIPURC1", "recovery marker file",
 					      RECOVERY_MARKER_VERSION };
@@ -37,7 +40,7 @@ static bool needs_wide_format(const struct recovery_marker *r)
 	for (unsigned i = SHARDS_BASE / 8; i < SHARD_BITMAP_BYTES; i++)
 		if (r->kept[i] | r->discarded[i])
 			return true;
-	return false;
+	return node_set_needs_extension(&r->dead) || node_set_needs_extension(&r->survivors);
 }
 
 size_t recovery_marker_encode(const struct recovery_marker *r, uint8_t *out)
@@ -52,12 +55,17 @@ size_t recovery_marker_encode(const struct recovery_marker *r, uint8_t *out)
 	put_u64(out + 40, r->node_id);
 	put_u32(out + 48, (uint32_t)r->phase);
 	put_u32(out + 52, r->epoch);
-	put_u64(out + 56, r->dead);
-	put_u64(out + 64, r->survivors);
-	put_u64(out + 72, r->marked);
+	put_u64(out + 56, node_set_mask(r->dead));
+	put_u64(out + 64, node_set_mask(r->survivors));
+	put_u64(out + 72, node_set_mask(r->marked));
 	put_u64(out + 80, r->time_ms);
 	memcpy(out + KEPT_AT, r->kept, bitmap);
 	memcpy(out + KEPT_AT + bitmap, r->discarded, bitmap);
+	if (wide) {
+		node_set_put_extension(&r->dead, out + DEAD_EXTENSION_AT);
+		node_set_put_extension(&r->survivors, out + SURVIVORS_EXTENSION_AT);
+		node_set_put_extension(&r->marked, out + MARKED_EXTENSION_AT);
+	}
 	checked_header_finish(out, size);
 	return size;
 }
@@ -81,14 +89,21 @@ int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n
 	memcpy(r->cluster_id, p + 24, 16);
 	r->node_id = get_u64(p + 40);
 	r->epoch = get_u32(p + 52);
-	r->dead = get_u64(p + 56);
-	r->survivors = get_u64(p + 64);
-	r->marked = get_u64(p + 72);
+	r->dead = node_set_from_mask(get_u64(p + 56));
+	r->survivors = node_set_from_mask(get_u64(p + 64));
+	r->marked = node_set_from_mask(get_u64(p + 72));
 	r->time_ms = get_u64(p + 80);
 	memcpy(r->kept, p + KEPT_AT, bitmap);
 	memcpy(r->discarded, p + KEPT_AT + bitmap, bitmap);
-	if (!r->seq || r->epoch < 2 || !r->dead || r->dead & r->survivors || r->marked & ~r->dead ||
-	    r->node_id < 1 || r->node_id > 63 || !(r->survivors >> r->node_id & 1))
+	if (wide) {
+		node_set_get_extension(&r->dead, p + DEAD_EXTENSION_AT);
+		node_set_get_extension(&r->survivors, p + SURVIVORS_EXTENSION_AT);
+		node_set_get_extension(&r->marked, p + MARKED_EXTENSION_AT);
+	}
+	if (!r->seq || r->epoch < 2 || node_set_is_empty(r->dead) ||
+	    !node_set_is_empty(node_set_intersection(r->dead, r->survivors)) ||
+	    !node_set_is_empty(node_set_difference(r->marked, r->dead)) ||
+	    !node_set_has(&r->survivors, r->node_id))
 		return err_set(e, ERR_FORMAT, "invalid sequence number, cluster epoch or node set");
 	for (i = 0; i < SHARD_BITMAP_BYTES; i++)
 		if (r->kept[i] & r->discarded[i])

@@ -8,6 +8,7 @@
 #ifndef QUIPU_LOG_META_RECOVERY_MARKER_H
 #define QUIPU_LOG_META_RECOVERY_MARKER_H
 
+#include "base/node_set.h"
 #include "log/disk.h"
 #include "log/journal/journal.h"
 
@@ -30,11 +31,11 @@ struct recovery_marker {
 	uint64_t node_id;
 	uint8_t cluster_id[16];
 	enum recovery_phase phase;
-	uint32_t epoch;	    /* The new cluster epoch. */
-	uint64_t dead;	    /* Bitmap of the lost node IDs. */
-	uint64_t survivors; /* Bitmap of the nodes that took part. */
-	uint64_t marked;    /* Lost nodes already marked as gone in the node table. */
-	uint64_t time_ms;   /* Unix time of the recovery. */
+	uint32_t epoch;		   /* The new cluster epoch. */
+	struct node_set dead;	   /* The lost nodes. */
+	struct node_set survivors; /* The nodes that took part. */
+	struct node_set marked;	   /* Lost nodes already marked as gone in the node table. */
+	uint64_t time_ms;	   /* Unix time of the recovery. */
 	/* Shard bitmaps. kept: this node's replica becomes the only member of the Raft group.
 	 * discarded: another survivor has a longer log. */
 	uint8_t kept[SHARD_BITMAP_BYTES], discarded[SHARD_BITMAP_BYTES];

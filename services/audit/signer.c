@@ -23,8 +23,6 @@
 #define ENDORSEMENT_WAIT_MS 60000 /* see may_change_set() */
 #define PHASES 10 /* groups of shards that sign at different times within the interval */
 
-#define NODE_BIT(id) (1ull << (id))
-
 struct node_keys {
 	uint8_t key[SIGN_PUBLIC_LEN], previous[SIGN_PUBLIC_LEN];
 };
@@ -32,7 +30,7 @@ struct node_keys {
 /* The verified signature lines of one text. */
 struct tally {
 	struct buf lines;
-	uint64_t nodes; /* one bit per node ID */
+	struct node_set nodes;
 };
 
 /* What a COSIGN_REQUEST asks for. */
@@ -44,7 +42,7 @@ struct subject {
 struct round {
 	struct subject subject;
 	uint64_t started_ms;
-	uint64_t awaited; /* the voters that have not responded */
+	struct node_set awaited; /* the voters that have not responded */
 	bool changes_set;
 	struct msglog_signers next;
 	struct buf checkpoint_text, set_text;
@@ -77,9 +75,9 @@ struct shard_state {
 struct audit_signer {
 	struct node *node;
 	struct audit_signer_config cfg;
-	/* One bit per node ID: connected peers, nodes whose keys are known, and peers that have
+	/* Connected peers, nodes whose keys are known, and peers that have
 	 * been sent this node's keys. */
-	uint64_t connected, known, informed;
+	struct node_set connected, known, informed;
 	struct node_keys keys[NODE_ID_LIMIT];
 	struct shard_state shards[];
 };
@@ -99,9 +97,9 @@ static void send_keys(struct audit_signer *s, uint64_t peer)
 	struct buf *b = node_message_begin(s->node, MSG_SIGNER_KEYS);
 
 	buf_put(b, &s->keys[node_id(s->node)], sizeof(struct node_keys));
-	buf_u8(b, !(s->known & NODE_BIT(peer)));
+	buf_u8(b, !node_set_has(&s->known, peer));
 	if (!node_message_send(s->node, peer))
-		s->informed |= NODE_BIT(peer);
+		node_set_add(&s->informed, peer);
 }
 
 static void on_keys(void *arg, uint64_t peer, struct cursor *in)
@@ -113,7 +111,7 @@ static void on_keys(void *arg, uint64_t peer, struct cursor *in)
 	if (in->bad)
 		return;
 	memcpy(&s->keys[peer], keys, sizeof(struct node_keys));
-	s->known |= NODE_BIT(peer);
+	node_set_add(&s->known, peer);
 	activate_led_shards(s);
 	if (reply)
 		send_keys(s, peer);
@@ -148,14 +146,15 @@ static struct msglog_id log_id(const struct audit_signer *s, uint32_t shard)
 static bool derive_next_set(const struct audit_signer *s, struct fsm *m,
 			    const struct msglog_signers *current, struct msglog_signers *next)
 {
+	struct node_set voters = node_shard_voters(s->node, m->shard);
+
 	*next = (struct msglog_signers){ .id = log_id(s, m->shard),
 					 .version = current->version + 1,
 					 .start = store_provable_from(m->store) };
 	memcpy(next->previous, current->hash, SHA256_LEN);
-	for (uint64_t left = node_shard_voters(s->node, m->shard); left; left &= left - 1) {
-		uint8_t id = (uint8_t)__builtin_ctzll(left);
-		const uint8_t *key = s->known & NODE_BIT(id) ? s->keys[id].key :
-							       find_key(current, id);
+	FOREACH_NODE(id, &voters) {
+		const uint8_t *key = node_set_has(&s->known, id) ? s->keys[id].key :
+								   find_key(current, id);
 
 		if (key && next->n < MSGLOG_SIGNERS_MAX) {
 			next->signer[next->n].node = id;
@@ -170,15 +169,15 @@ static bool derive_next_set(const struct audit_signer *s, struct fsm *m,
 static unsigned possible_endorsements(const struct audit_signer *s,
 				      const struct msglog_signers *set)
 {
-	uint64_t voters = node_shard_voters(s->node, set->id.shard);
+	struct node_set voters = node_shard_voters(s->node, set->id.shard);
 	unsigned able = 0;
 
 	for (unsigned i = 0; i < set->n; i++) {
 		const struct msglog_signer *member = &set->signer[i];
 
-		if (member->node >= NODE_ID_LIMIT || !(voters & NODE_BIT(member->node)))
+		if (!node_set_has(&voters, member->node))
 			continue;
-		able += !(s->known & NODE_BIT(member->node)) ||
+		able += !node_set_has(&s->known, member->node) ||
 			is_same_key(member->key, s->keys[member->node].key) ||
 			is_same_key(member->key, s->keys[member->node].previous);
 	}
@@ -339,7 +338,7 @@ static bool add_to_tally(const struct leadership *l, struct tally *t,
 			continue;
 		if (!rv) {
 			buf_put(&t->lines, note.signatures.p, cursor_left(&note.signatures));
-			t->nodes |= NODE_BIT(node);
+			node_set_add(&t->nodes, node);
 		}
 		return !rv;
 	}
@@ -353,7 +352,7 @@ static void add_signatures(struct leadership *l, uint64_t node, struct cursor in
 	const uint8_t *p = cursor_lv(&in, NOTE_MAX, &len);
 	struct cursor lines = cursor_of(p, len);
 
-	r->awaited &= ~NODE_BIT(node);
+	node_set_remove(&r->awaited, node);
 	if (!add_to_tally(l, &r->by_next, &r->next, node, &r->checkpoint_text, lines)) {
 		metric_add(M_AUDIT_COSIGNATURES_INVALID, 1);
 		log_event(LOG_ERROR, "cosignature_invalid",
@@ -422,7 +421,7 @@ static void propose_checkpoint(struct leadership *l, struct tally *cosignatures,
 
 static unsigned count(const struct tally *t)
 {
-	return (unsigned)__builtin_popcountll(t->nodes);
+	return node_set_count(t->nodes);
 }
 
 /* Returns true if waiting for more endorsements is pointless. Those of exactly half of the set are
@@ -447,7 +446,8 @@ static void conclude_round(struct leadership *l, uint64_t now_ms)
 	/* A change waits longer, because a verifier's quorum may need every endorsement. */
 	uint64_t wait_ms = r->changes_set || !signed_by_next ? ROUND_TIMEOUT_MS : STRAGGLER_WAIT_MS;
 
-	if (r->awaited & l->signer->connected && now_ms - r->started_ms < wait_ms)
+	if (!node_set_is_empty(node_set_intersection(r->awaited, l->signer->connected)) &&
+	    now_ms - r->started_ms < wait_ms)
 		return;
 	if (signed_by_next && !r->changes_set) {
 		propose_checkpoint(l, &r->by_next, false);
@@ -474,7 +474,7 @@ static void on_response(void *arg, uint64_t peer, struct cursor *in)
 	struct shard_state *state = get_subject(s, in, &subject);
 	struct leadership *l = state ? state->leadership : NULL;
 
-	if (!l || !l->round || !(l->round->awaited & NODE_BIT(peer)) ||
+	if (!l || !l->round || !node_set_has(&l->round->awaited, peer) ||
 	    memcmp(&subject, &l->round->subject, sizeof subject))
 		return;
 	add_signatures(l, peer, *in);
@@ -512,8 +512,8 @@ static void start_round(struct leadership *l, struct fsm *m, const struct msglog
 	for (unsigned i = 0; i < next->n; i++) {
 		uint64_t id = next->signer[i].node;
 
-		if (s->connected & NODE_BIT(id) && !node_message_send(s->node, id))
-			r->awaited |= NODE_BIT(id);
+		if (node_set_has(&s->connected, id) && !node_message_send(s->node, id))
+			node_set_add(&r->awaited, id);
 	}
 	put_signatures(s, m, &r->subject, &own);
 	add_signatures(l, node_id(s->node), cursor_of(own.data, own.len));
@@ -581,7 +581,7 @@ static void lead(struct leadership *l, uint64_t now_ms)
 		return;
 	}
 	changed = check_set(l, m, &next, now_ms);
-	voters = (unsigned)__builtin_popcountll(node_shard_voters(node, l->shard));
+	voters = node_set_count(node_shard_voters(node, l->shard));
 	if (next.n <= voters / 2 ||
 	    (!l->current.version && next.n < voters && now_ms - l->set_stale_ms < SETTLE_MS))
 		return;
@@ -606,8 +606,9 @@ static void on_tick(void *arg, uint64_t now_ms)
 	if (!is_enabled(s))
 		return;
 	/* A peer drops messages until it knows this node's epoch, so ask until it replies. */
-	for (uint64_t left = s->connected & ~(s->known & s->informed); left; left &= left - 1)
-		send_keys(s, (uint64_t)__builtin_ctzll(left));
+	FOREACH_NODE(peer, &s->connected)
+		if (!node_set_has(&s->known, peer) || !node_set_has(&s->informed, peer))
+			send_keys(s, peer);
 	FOREACH_ACTIVE_SHARD(shard, s->node) {
 		struct leadership *l = s->shards[shard].leadership;
 		struct fsm *m;
@@ -679,7 +680,7 @@ static void on_peer_up(void *arg, uint64_t peer)
 {
 	struct audit_signer *s = arg;
 
-	s->connected |= NODE_BIT(peer);
+	node_set_add(&s->connected, peer);
 }
 
 /* The peer may return with a new data directory, and therefore a new key. */
@@ -687,9 +688,9 @@ static void on_peer_down(void *arg, uint64_t peer)
 {
 	struct audit_signer *s = arg;
 
-	s->connected &= ~NODE_BIT(peer);
-	s->known &= ~NODE_BIT(peer);
-	s->informed &= ~NODE_BIT(peer);
+	node_set_remove(&s->connected, peer);
+	node_set_remove(&s->known, peer);
+	node_set_remove(&s->informed, peer);
 }
 
 static void on_close(void *arg)
@@ -719,8 +720,8 @@ void audit_signer_configure(struct audit_signer *s, const struct audit_signer_co
 	s->cfg = *cfg;
 	memcpy(own->key, cfg->key.public, SIGN_PUBLIC_LEN);
 	memcpy(own->previous, cfg->previous_key.public, SIGN_PUBLIC_LEN);
-	s->known |= NODE_BIT(node_id(s->node));
-	s->informed = 0;
+	node_set_add(&s->known, node_id(s->node));
+	s->informed = (struct node_set){ 0 };
 	activate_led_shards(s);
 }
 

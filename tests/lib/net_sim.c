@@ -66,6 +66,18 @@ struct timer {
 	uint64_t epoch;
 };
 
+uint64_t net_sim_id(const struct net_sim *ns, unsigned node)
+{
+	return node == ns->n && ns->cfg.last_node_id ? ns->cfg.last_node_id : node;
+}
+
+unsigned net_sim_node(const struct net_sim *ns, uint64_t id)
+{
+	if (id == net_sim_id(ns, ns->n))
+		return ns->n;
+	return id < ns->n ? (unsigned)id : 0;
+}
+
 static struct pair *pair_of(struct net_sim *ns, unsigned a, unsigned b)
 {
 	return a < b ? &ns->pairs[a][b] : &ns->pairs[b][a];
@@ -115,7 +127,7 @@ static void notify_down(void *arg)
 
 	free(arg);
 	if (same_generation(&t) && t.ns->ends[t.a]->net.on_down)
-		t.ns->ends[t.a]->net.on_down(t.ns->ends[t.a]->net.arg, t.b);
+		t.ns->ends[t.a]->net.on_down(t.ns->ends[t.a]->net.arg, net_sim_id(t.ns, t.b));
 }
 
 static void notify_up(void *arg)
@@ -124,7 +136,7 @@ static void notify_up(void *arg)
 
 	free(arg);
 	if (same_generation(&t) && pair_of(t.ns, t.a, t.b)->epoch == t.epoch)
-		t.ns->ends[t.a]->net.on_up(t.ns->ends[t.a]->net.arg, t.b);
+		t.ns->ends[t.a]->net.on_up(t.ns->ends[t.a]->net.arg, net_sim_id(t.ns, t.b));
 }
 
 static void pair_down(struct net_sim *ns, unsigned a, unsigned b)
@@ -150,7 +162,7 @@ static int check_admission(struct net_sim *ns, unsigned node, unsigned peer)
 	const struct net_sim_handshake *d = &ns->ends[peer]->handshake;
 	struct err e = { 0 };
 
-	return a->admit ? a->admit(a->arg, peer, d->disk_id, d->joined, &e) : 0;
+	return a->admit ? a->admit(a->arg, net_sim_id(ns, peer), d->disk_id, d->joined, &e) : 0;
 }
 
 /* Notifies `node` that a peer rejected its disk ID, and disconnects `node` from all peers if
@@ -160,7 +172,7 @@ static void notify_rejected(struct net_sim *ns, unsigned node, unsigned by)
 	const struct peer_admission *a = &ns->ends[node]->handshake.admit;
 	unsigned i;
 
-	if (!a->on_rejected || !a->on_rejected(a->arg, by, "disk ID mismatch"))
+	if (!a->on_rejected || !a->on_rejected(a->arg, net_sim_id(ns, by), "disk ID mismatch"))
 		return;
 	for (i = 1; i <= ns->n; i++)
 		if (i != node)
@@ -244,7 +256,7 @@ static void deliver_message(struct message *m)
 
 	ns->pipes[m->from][m->to].queued -= m->len;
 	ns->messages++;
-	e->net.on_message(e->net.arg, m->from, m->data, m->len);
+	e->net.on_message(e->net.arg, net_sim_id(ns, m->from), m->data, m->len);
 	free(m);
 }
 
@@ -294,10 +306,11 @@ static void on_release(void *arg)
 	free(held);
 }
 
-static int ns_send(struct net *net, uint64_t peer, const void *head, size_t len,
+static int ns_send(struct net *net, uint64_t id, const void *head, size_t len,
 		   struct entry *const *entries, unsigned n_entries)
 {
 	struct endpoint *e = (struct endpoint *)(void *)net;
+	unsigned peer = net_sim_node(e->ns, id);
 	struct net_sim *ns = e->ns;
 	struct pipe *p = &ns->pipes[e->node][peer];
 	const struct net_sim_config *c = &ns->cfg;
@@ -310,20 +323,19 @@ static int ns_send(struct net *net, uint64_t peer, const void *head, size_t len,
 	for (i = 0; i < n_entries; i++)
 		total += entries[i]->len;
 	AN(total <= NET_MESSAGE_MAX);
-	if (!e->alive || !pair_of(ns, e->node, (unsigned)peer)->up)
+	if (!e->alive || !pair_of(ns, e->node, peer)->up)
 		return ERR_CLOSED;
 	if (p->queued + total > NET_QUEUE_MAX - (n_entries ? NET_QUEUE_RESERVE : 0))
 		return ERR_FULL;
 	m = xmalloc(sizeof *m + total);
-	*m = (struct message){ ns, e->node, (unsigned)peer,
-			       pair_of(ns, e->node, (unsigned)peer)->epoch, total };
+	*m = (struct message){ ns, e->node, peer, pair_of(ns, e->node, peer)->epoch, total };
 	memcpy(m->data, head, len);
 	for (i = 0; i < n_entries; i++) {
 		memcpy(m->data + at, entry_payload(entries[i]), entries[i]->len);
 		at += entries[i]->len;
 	}
 	if (ns->tap)
-		ns->tap(ns->tap_arg, e->node, (unsigned)peer, m->data, total);
+		ns->tap(ns->tap_arg, e->node, peer, m->data, total);
 	us = c->delay_min_us + p->extra_delay_us +
 	     rand_below(&ns->sim->rand, c->delay_max_us - c->delay_min_us + 1);
 	if (rand_permille(&ns->sim->rand, c->slow_permille))
@@ -342,17 +354,19 @@ static void ns_flush(struct net *net)
 	(void)net;
 }
 
-static bool ns_is_up(struct net *net, uint64_t peer)
+static bool ns_is_up(struct net *net, uint64_t id)
 {
 	struct endpoint *e = (struct endpoint *)(void *)net;
+	unsigned peer = net_sim_node(e->ns, id);
 
 	return e->alive && peer >= 1 && peer <= e->ns->n && peer != e->node &&
-	       pair_of(e->ns, e->node, (unsigned)peer)->up;
+	       pair_of(e->ns, e->node, peer)->up;
 }
 
-static size_t ns_queued(struct net *net, uint64_t peer)
+static size_t ns_queued(struct net *net, uint64_t id)
 {
 	struct endpoint *e = (struct endpoint *)(void *)net;
+	unsigned peer = net_sim_node(e->ns, id);
 
 	return e->ns->pipes[e->node][peer].queued;
 }

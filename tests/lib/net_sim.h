@@ -18,12 +18,18 @@ struct net_sim_config {
 	uint64_t delay_min_us, delay_max_us;
 	unsigned slow_permille; /* share of messages delayed by up to slow_us */
 	uint64_t slow_us;
-	uint64_t far_us; /* limit of a constant extra delay, drawn per pair and direction */
+	uint64_t far_us;       /* limit of a constant extra delay, drawn per pair and direction */
+	unsigned last_node_id; /* if not 0, the node ID of the last node */
 };
 
 /* Creates a network for nodes 1 to n. */
 struct net_sim *net_sim_new(struct sim *s, unsigned n, const struct net_sim_config *cfg);
 void net_sim_free(struct net_sim *ns);
+
+/* Convert between a node's number, which the simulator's functions take, and its node ID. They
+ * differ only with last_node_id. An unknown ID yields 0. */
+uint64_t net_sim_id(const struct net_sim *ns, unsigned node);
+unsigned net_sim_node(const struct net_sim *ns, uint64_t id);
 
 /* Returns the endpoint of a starting node and begins connecting it to the running peers. */
 struct net *net_sim_start(struct net_sim *ns, unsigned node);

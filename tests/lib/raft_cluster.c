@@ -285,15 +285,15 @@ static void install_try(void *arg)
 
 static void start_installs(struct raft_node *leader)
 {
-	uint64_t lagging = raft_group_take_lagging(leader->group);
+	struct node_set lagging = raft_group_take_lagging(leader->group);
 	unsigned i;
 
 	for (i = 1; i <= leader->cluster->cfg.nodes; i++) {
 		struct raft_node *n = &leader->cluster->nodes[i];
 		struct node_event *c;
 
-		if (!(lagging >> i & 1) || !n->alive || n->installing || !leader->recorded_index ||
-		    !leader->net->ops->is_up(leader->net, i))
+		if (!node_set_has(&lagging, i) || !n->alive || n->installing ||
+		    !leader->recorded_index || !leader->net->ops->is_up(leader->net, i))
 			continue;
 		raft_group_snapshot_offered(leader->group, i, leader->recorded_index);
 		if (!raft_group_wants_snapshot(

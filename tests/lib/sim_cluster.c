@@ -265,9 +265,9 @@ bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 	sn->armed_us = UINT64_MAX;
 	rand_seeded(&sn->rand, derive_seed(cluster->cfg.seed, node, sn->generation));
 	sn->disk = disk_sim_start(sn->disk_sim);
-	cfg.id = node;
+	cfg.id = net_sim_id(cluster->net, node);
 	memset(cfg.disk_id, (int)node, 16);
-	cfg.journal.node_id = node;
+	cfg.journal.node_id = cfg.id;
 	cfg.joined = node > cluster->cfg.bootstrap_nodes;
 	env.fsm = &services_fsm;
 	env.fsm_arg = quipu_services;
@@ -282,7 +282,7 @@ bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 	cluster->starts++;
 	sim_trace(&cluster->sim, "start %u", node);
 	cfg.feature_max = sn->feature_max;
-	cfg.meta.node_id = node;
+	cfg.meta.node_id = cfg.id;
 	memcpy(cfg.meta.cluster_id, cfg.cluster_id, 16);
 	for (i = 0; i < cfg.n_bootstrap_nodes; i++)
 		cfg.meta.bootstrap_nodes |= 1ull << cfg.bootstrap_nodes[i];

@@ -118,8 +118,8 @@ def test_existing_files_are_overwritten_only_with_force(work_dir):
 @pytest.mark.parametrize("args, reason", [
     (("init",), "CLUSTER"),
     (("init", "a,CA:TRUE"), "letters"),
-    (("issue", "node", "0"), "1 to 63"),
-    (("issue", "node", "64"), "1 to 63"),
+    (("issue", "node", "0"), "1 to 1023"),
+    (("issue", "node", "1024"), "1 to 1023"),
     (("issue", "gateway", "a,DNS:b"), "invalid host"),
     (("issue", "gateway", "node-1.prod.quipu"), "reserved for nodes"),
     (("issue", "gateway", "*.example.com"), "invalid host"),

@@ -150,7 +150,7 @@ static void transfer_leadership(struct run *r)
 		shard = (uint32_t)random_below(r, node_shard_count(n));
 		if (node_shard(n, shard)->role != RAFT_GROUP_LEADER)
 			continue;
-		node_transfer(n, shard, random_node(r));
+		node_transfer(n, shard, net_sim_id(r->cluster.net, random_node(r)));
 		sim_cluster_poll(&r->cluster, i);
 		return;
 	}

@@ -40,7 +40,8 @@ static void request_change(struct run *r, uint32_t shard, enum raft_group_change
 		r->changing[at] = true;
 		r->change[at] = (struct node_change_call){ .cb = on_changed,
 							   .arg = &r->changing[at] };
-		node_change(sn->node, shard, op, id, allow_single_voter, &r->change[at]);
+		node_change(sn->node, shard, op, net_sim_id(r->cluster.net, (unsigned)id),
+			    allow_single_voter, &r->change[at]);
 		sim_cluster_poll(&r->cluster, at);
 		return;
 	}
@@ -74,7 +75,8 @@ static bool add_next_voter(struct run *r, uint32_t shard)
 	if (!leader_info(r, shard, &gi) || gi.changing || !gi.conf_committed)
 		return true;
 	for (id = 1; id <= r->cluster.cfg.nodes; id++) {
-		for (i = 0; i < gi.conf.n && gi.conf.members[i].id != id; i++)
+		for (i = 0;
+		     i < gi.conf.n && gi.conf.members[i].id != net_sim_id(r->cluster.net, id); i++)
 			;
 		if (i < gi.conf.n && gi.conf.members[i].voter)
 			continue;

@@ -210,6 +210,11 @@ void params_draw(struct params *p, uint64_t seed)
 	p->move_mean_us = PICK(&r, 0, 300000, 1000000, 3000000);
 	if (p->groups)
 		p->move_mean_us = 0;
+	/* The last node joins with an ID that needs feature level 8. */
+	if (p->weight[FAULT_MEMBER] && !p->old_nodes && !p->cluster.verify_peer_disks) {
+		p->cluster.bootstrap_nodes = p->cluster.nodes - 1;
+		p->cluster.net.last_node_id = (unsigned)PICK(&r, 64, 257, NODE_ID_MAX);
+	}
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)
@@ -272,6 +277,8 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 		      p->rewind_permille, p->consumer_hold_ms, p->minimum_ms);
 	if (p->move_mean_us)
 		PRINT(f, indent, "a slot move every %" PRIu64 " ms", p->move_mean_us / 1000);
+	if (w->net.last_node_id)
+		PRINT(f, indent, "the last node joins with ID %u", w->net.last_node_id);
 	if (w->verify_peer_disks)
 		PRINT(f, indent, "%s", "nodes verify their peers' disk IDs");
 	if (p->old_nodes)

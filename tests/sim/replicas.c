@@ -29,7 +29,7 @@ static uint64_t durable_index_in(struct run *r, const struct raft_group_info *gi
 	unsigned i;
 
 	for (i = 0; i < gi->conf.n; i++)
-		if (gi->conf.members[i].id == node)
+		if (gi->conf.members[i].id == net_sim_id(r->cluster.net, node))
 			return gi->member_match[i];
 	/* A joining replica is not yet in its own copy of the configuration. */
 	return journal_shard(node_journal(r->cluster.nodes[node].node), shard)->last_index;
@@ -101,12 +101,14 @@ static void on_message(void *arg, unsigned from, unsigned to, const uint8_t *p, 
 		break;
 	case VOTE:
 		if (!(body[16] & VOTE_PRE))
-			check_vote_durable(r, from, to, shard, term, from);
+			check_vote_durable(r, from, to, shard, term,
+					   net_sim_id(r->cluster.net, from));
 		break;
 	case VOTE_RESULT:
 		if (!(body[0] & VOTE_PRE))
 			check_vote_durable(r, from, to, shard, term,
-					   body[0] & VOTE_GRANTED ? to : 0);
+					   body[0] & VOTE_GRANTED ? net_sim_id(r->cluster.net, to) :
+								    0);
 		break;
 	default:
 		break;
@@ -164,7 +166,7 @@ static void check_durability(struct run *r, const struct shard *s, unsigned node
 	r->coverage.seen[COVER_SINGLE_VOTER] += gi.n_voters == 1 && r->cluster.cfg.nodes > 1;
 	r->stored[node][s->id] = own;
 	for (i = 0; i < gi.n_voters; i++) {
-		unsigned peer = (unsigned)gi.voters[i];
+		unsigned peer = net_sim_node(r->cluster.net, gi.voters[i]);
 		uint64_t *stored = &r->stored[peer][s->id];
 
 		if (peer != node && gi.role == RAFT_GROUP_LEADER && gi.match[i] > *stored &&

@@ -344,6 +344,8 @@ static void run_phases(struct run *r)
 			r->cluster.nodes[i].feature_max = 1;
 		sim_cluster_start(&r->cluster, i);
 	}
+	if (r->p.cluster.net.last_node_id)
+		members_restore(r);
 	if (!step_until(r, ready, READY_US)) {
 		run_fail(r, "the cluster did not become ready");
 		return;

@@ -104,6 +104,7 @@ int dump_recovered(struct dump *d, const char *path, struct err *e)
 {
 	static const char *const phases[] = { "none", "begun", "done", "acknowledged" };
 	struct recovery_marker r;
+	char ids[NODE_SET_TEXT_MAX];
 	uint8_t *p;
 	size_t n;
 	int rv = dump_read(d, path, 65536, &p, &n, e);
@@ -118,9 +119,9 @@ int dump_recovered(struct dump *d, const char *path, struct err *e)
 		out_uint(d, "seq", r.seq);
 		out_string(d, "phase", phases[r.phase]);
 		out_uint(d, "epoch", r.epoch);
-		out_uint(d, "dead", r.dead);
-		out_uint(d, "survivors", r.survivors);
-		out_uint(d, "marked", r.marked);
+		out_string(d, "dead", node_set_format(r.dead, ids, sizeof ids));
+		out_string(d, "survivors", node_set_format(r.survivors, ids, sizeof ids));
+		out_string(d, "marked", node_set_format(r.marked, ids, sizeof ids));
 		out_uint(d, "time", r.time_ms);
 		out_shards(d, "kept", r.kept);
 		out_shards(d, "discarded", r.discarded);

@@ -298,7 +298,7 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl node list" },
 	{ "node add", "NODE", "Allow a new node to join the cluster", RUN(ctl_node_add),
 	  .options = "addr rack dry-run wait",
-	  .description = "NODE is the ID of the new node, from 1 to 63. Afterwards, start the "
+	  .description = "NODE is the ID of the new node, from 1 to 1023. Afterwards, start the "
 			 "node with \"quipud --join\".",
 	  .example = "quipuctl node add 4 --addr 10.0.0.4:7400 --rack b" },
 	{ "node cordon", "NODE", "Stop placing new replicas on a node", RUN(ctl_node_cordon),

@@ -33,7 +33,7 @@ struct restore_job {
 	struct disk *disk;
 	struct journal *journal;
 	struct restore_config rc;
-	uint64_t bootstrap_nodes[CONF_PEERS_MAX];
+	uint64_t bootstrap_nodes[CONF_PEERS_MAX], bootstrap_mask;
 	struct nodemeta meta;
 	struct peer_disks peer_disks;
 	struct snap_manifest *manifests; /* per shard; only shard, index and term are set */
@@ -62,6 +62,8 @@ static int load_config(struct restore_job *r, struct err *e)
 	}
 	if (!rv)
 		rv = conf_check(c, e);
+	if (!rv)
+		rv = conf_bootstrap_nodes(c, &r->bootstrap_mask, e);
 	if (rv)
 		return rv;
 	r->rc.n_bootstrap_nodes = c->n_peers ? c->n_peers : 1;
@@ -238,7 +240,6 @@ static int create_journal(struct restore_job *r, struct err *e)
 static int populate_directory(struct restore_job *r, struct err *e)
 {
 	const json_t *s;
-	unsigned i;
 	size_t k;
 	int rv = 0;
 
@@ -249,8 +250,7 @@ static int populate_directory(struct restore_job *r, struct err *e)
 	r->meta.feature_level = (uint32_t)ctl_uint(r->backup, "level");
 	r->meta.cluster_epoch = r->rc.epoch;
 	r->meta.shards = r->shards;
-	for (i = 0; i < r->rc.n_bootstrap_nodes; i++)
-		r->meta.bootstrap_nodes |= 1ull << r->bootstrap_nodes[i];
+	r->meta.bootstrap_nodes = r->bootstrap_mask;
 	/* The peer disk file must exist before any data does. The peers' disk IDs are recorded
 	 * when they first connect. */
 	rv = peer_disks_open(&r->peer_disks, r->disk, &r->meta, e);

@@ -26,7 +26,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#define TEXT_MAX 1024
+#define TEXT_MAX (1024 + NODE_SET_TEXT_MAX)
 
 /* The data directory of a surviving node. */
 struct survivor {
@@ -44,9 +44,9 @@ struct recovery {
 	struct ctl *c;
 	struct conf conf;
 	uv_loop_t loop;
-	struct survivor nodes[NODE_ID_MAX];
+	struct survivor *nodes;
 	unsigned n;
-	uint64_t alive, dead;  /* bit masks of node IDs */
+	struct node_set alive, dead;
 	bool resuming;	       /* continuing the plan of an interrupted run */
 	uint32_t epoch;	       /* the new cluster epoch */
 	uint32_t shards, lost; /* number of shards, and of those that have lost their quorum */
@@ -60,33 +60,21 @@ struct recovery {
 
 /* ---- Helpers ----------------------------------------------------------------------------- */
 
-/* Formats a bit mask of node IDs as a list such as "2,3". Returns `out`. */
-static const char *format_ids(uint64_t bits, char out[256])
-{
-	unsigned id;
-
-	out[0] = 0;
-	for (id = 1; id < NODE_ID_LIMIT; id++)
-		if (bits >> id & 1)
-			snprintf(out + strlen(out), 256 - strlen(out), "%s%u", *out ? "," : "", id);
-	return out;
-}
-
-static int parse_dead_nodes(const char *s, uint64_t *dead)
+static int parse_dead_nodes(const char *s, struct node_set *dead)
 {
 	char *copy = xstrdup(s ? s : ""), *save = NULL, *p;
 	uint64_t id;
 	int rv = 0;
 
-	*dead = 0;
+	*dead = (struct node_set){ 0 };
 	for (p = strtok_r(copy, ",", &save); p && !rv; p = strtok_r(NULL, ",", &save)) {
 		if (ctl_parse_number("--dead", p, 1, NODE_ID_LIMIT - 1, &id))
-			*dead |= 1ull << id;
+			node_set_add(dead, id);
 		else
 			rv = CTL_USAGE;
 	}
 	free(copy);
-	if (!rv && !*dead)
+	if (!rv && node_set_is_empty(*dead))
 		rv = cli_usage_error(
 			"option --dead is required and must list the permanently lost nodes");
 	return rv;
@@ -129,9 +117,9 @@ static int check_identity(struct recovery *r, struct survivor *node, struct err 
 			       "the directory belongs to a cluster other than \"%s\"; pass "
 			       "the node's configuration with --config",
 			       r->conf.node.cluster);
-	if (id < 1 || id >= NODE_ID_LIMIT || r->alive >> id & 1)
+	if (id < 1 || id >= NODE_ID_LIMIT || node_set_has(&r->alive, id))
 		return err_set(e, ERR_INVALID, "node %" PRIu64 " is given twice", id);
-	if (r->dead >> id & 1)
+	if (node_set_has(&r->dead, id))
 		return err_set(
 			e, ERR_INVALID,
 			"the directory belongs to node %" PRIu64 ", which is listed in --dead", id);
@@ -147,7 +135,7 @@ static int check_identity(struct recovery *r, struct survivor *node, struct err 
 	/* A survivor may not have learned of the latest shards. */
 	if (r->shards < node->meta.shards + node->meta.added_shards)
 		r->shards = node->meta.shards + node->meta.added_shards;
-	r->alive |= 1ull << id;
+	node_set_add(&r->alive, id);
 	return 0;
 }
 
@@ -221,7 +209,7 @@ static int inspect_replicas(struct recovery *r, struct survivor *node, struct er
 static int detect_interrupted_run(struct recovery *r, struct err *e)
 {
 	const struct recovery_marker *first = NULL;
-	char a[256], b[256];
+	char a[NODE_SET_TEXT_MAX], b[NODE_SET_TEXT_MAX];
 	unsigned i, same = 0;
 
 	for (i = 0; i < r->n; i++)
@@ -229,21 +217,22 @@ static int detect_interrupted_run(struct recovery *r, struct err *e)
 			first = &r->nodes[i].marker;
 	if (!first)
 		return 0;
-	if (first->survivors != r->alive)
+	if (!node_set_equal(first->survivors, r->alive))
 		return err_set(e, ERR_INVALID,
 			       "cannot resume the interrupted recovery: it needs the "
 			       "directories of nodes %s, but those of nodes %s were given",
-			       format_ids(first->survivors, a), format_ids(r->alive, b));
+			       node_set_format(first->survivors, a, sizeof a),
+			       node_set_format(r->alive, b, sizeof b));
 	for (i = 0; i < r->n; i++)
 		same += r->nodes[i].marker.phase != RECOVERY_NONE &&
 			r->nodes[i].marker.epoch == first->epoch;
 	if (same < r->n)
 		return 0; /* step 1 was incomplete, so start over */
-	if (first->dead != r->dead)
+	if (!node_set_equal(first->dead, r->dead))
 		return err_set(e, ERR_INVALID,
 			       "an interrupted recovery exists; finish it first with --dead "
 			       "%s",
-			       format_ids(first->dead, a));
+			       node_set_format(first->dead, a, sizeof a));
 	r->resuming = true;
 	r->epoch = first->epoch;
 	return 0;
@@ -253,40 +242,43 @@ static int detect_interrupted_run(struct recovery *r, struct err *e)
  * the old cluster epoch. */
 static int check_nodes(struct recovery *r, struct err *e)
 {
-	uint64_t known = r->alive, required = r->alive;
+	struct node_set known = r->alive, required = r->alive, unknown, omitted;
 	unsigned i, k;
 	uint32_t s;
-	char a[256];
+	char a[NODE_SET_TEXT_MAX];
 
 	for (i = 0; i < r->n; i++) {
 		const struct survivor *node = &r->nodes[i];
 
-		known |= node->meta.bootstrap_nodes;
+		known = node_set_union(known, node_set_from_mask(node->meta.bootstrap_nodes));
 		for (k = 1; k < NODE_ID_LIMIT; k++) {
 			if (node->table.rows[k].state == NODE_STATE_NONE)
 				continue;
-			known |= 1ull << k;
+			node_set_add(&known, k);
 			if (node->table.rows[k].state != NODE_STATE_GONE)
-				required |= 1ull << k;
+				node_set_add(&required, k);
 		}
 		if (!node->table.epoch)
-			required |= node->meta.bootstrap_nodes;
+			required = node_set_union(required,
+						  node_set_from_mask(node->meta.bootstrap_nodes));
 		for (s = 0; s < r->shards; s++)
 			for (k = 0; k < node->shard[s].conf.n; k++) {
-				known |= 1ull << node->shard[s].conf.members[k].id;
-				required |= 1ull << node->shard[s].conf.members[k].id;
+				node_set_add(&known, node->shard[s].conf.members[k].id);
+				node_set_add(&required, node->shard[s].conf.members[k].id);
 			}
 	}
-	if (r->dead & ~known)
+	unknown = node_set_difference(r->dead, known);
+	omitted = node_set_difference(required, node_set_union(r->dead, r->alive));
+	if (!node_set_is_empty(unknown))
 		return err_set(e, ERR_INVALID, "--dead lists unknown node %s",
-			       format_ids(r->dead & ~known, a));
-	if (required & ~r->dead & ~r->alive)
+			       node_set_format(unknown, a, sizeof a));
+	if (!node_set_is_empty(omitted))
 		return err_set(e, ERR_INVALID,
 			       "node %s is neither listed in --dead nor given with --data. "
 			       "If it is alive, pass its directory too. If that is on "
 			       "another machine, list the node as dead and rejoin it later "
 			       "with an empty directory",
-			       format_ids(required & ~r->dead & ~r->alive, a));
+			       node_set_format(omitted, a, sizeof a));
 	return 0;
 }
 
@@ -336,7 +328,7 @@ static int select_replica(struct recovery *r, uint32_t s, struct err *e)
 	c = &r->nodes[best].shard[s].conf;
 	for (i = 0; i < c->n; i++) {
 		voters += c->members[i].voter;
-		alive += c->members[i].voter && !(r->dead >> c->members[i].id & 1);
+		alive += c->members[i].voter && !node_set_has(&r->dead, c->members[i].id);
 	}
 	if (2 * alive > voters)
 		return 0; /* the quorum is intact */
@@ -352,7 +344,7 @@ static int select_replica(struct recovery *r, uint32_t s, struct err *e)
 static int build_plan(struct recovery *r, struct err *e)
 {
 	uint32_t s;
-	char a[256];
+	char a[NODE_SET_TEXT_MAX];
 	int rv = check_nodes(r, e);
 
 	for (s = 0; s < r->shards && !rv; s++)
@@ -361,7 +353,7 @@ static int build_plan(struct recovery *r, struct err *e)
 		rv = err_set(e, ERR_INVALID,
 			     "nothing to recover: every shard has a quorum without node "
 			     "%s; start the surviving nodes",
-			     format_ids(r->dead, a));
+			     node_set_format(r->dead, a, sizeof a));
 	return rv;
 }
 
@@ -392,7 +384,7 @@ static void fill_recovery_marker(struct recovery *r, struct survivor *node)
 	marker->epoch = r->epoch;
 	marker->dead = r->dead;
 	marker->survivors = r->alive;
-	marker->marked = 0;
+	marker->marked = (struct node_set){ 0 };
 	marker->time_ms = clock_wall_ms(&clock_real);
 	memset(marker->kept, 0, sizeof marker->kept);
 	memset(marker->discarded, 0, sizeof marker->discarded);
@@ -524,9 +516,9 @@ static json_t *shard_json(const struct recovery *r, uint32_t s)
 	for (i = 0; t >= 0 && i < r->nodes[t].shard[s].conf.n; i++) {
 		const struct raft_group_member *m = &r->nodes[t].shard[s].conf.members[i];
 
-		json_array_append_new(members,
-				      json_pack("{s:I,s:b,s:b}", "node", (json_int_t)m->id, "voter",
-						m->voter, "dead", (int)(r->dead >> m->id & 1)));
+		json_array_append_new(members, json_pack("{s:I,s:b,s:b}", "node", (json_int_t)m->id,
+							 "voter", m->voter, "dead",
+							 (int)(node_set_has(&r->dead, m->id))));
 	}
 	return json_pack(
 		"{s:I,s:o,s:o,s:I}", "shard", (json_int_t)s, "replicas", replicas, "members",
@@ -551,7 +543,7 @@ static void print_shard(const struct recovery *r, uint32_t s)
 	for (i = 0; i < x->conf.n; i++)
 		printf(" %" PRIu64 "%s%s", x->conf.members[i].id,
 		       x->conf.members[i].voter ? "" : " (standby)",
-		       r->dead >> x->conf.members[i].id & 1 ? " (dead)" : "");
+		       node_set_has(&r->dead, x->conf.members[i].id) ? " (dead)" : "");
 	for (i = 0; i < r->n; i++)
 		if ((int)i != t && r->nodes[i].shard[s].present)
 			printf("; node %" PRIu64 " discards its replica at index %" PRIu64
@@ -563,7 +555,7 @@ static void print_shard(const struct recovery *r, uint32_t s)
 
 static void print_plan(const struct recovery *r)
 {
-	char a[256];
+	char a[NODE_SET_TEXT_MAX];
 	uint32_t s;
 
 	if (r->resuming) {
@@ -578,17 +570,17 @@ static void print_plan(const struct recovery *r)
 	       "number is unknown.\n"
 	       "Unacknowledged writes in the selected logs will be committed.\n"
 	       "Never start a dead node with its old disk again.\n",
-	       r->lost, r->shards, format_ids(r->dead, a));
+	       r->lost, r->shards, node_set_format(r->dead, a, sizeof a));
 }
 
 /* Returns true if the operator confirmed the plan and this is not a dry run. Sets `e` if the
  * confirmation text is wrong. */
 static bool confirm_plan(struct recovery *r, struct err *e)
 {
-	char expected[TEXT_MAX], typed[TEXT_MAX] = "", a[256];
+	char expected[TEXT_MAX], typed[TEXT_MAX] = "", a[NODE_SET_TEXT_MAX];
 
 	snprintf(expected, sizeof expected, "cluster %s loses nodes %s", r->conf.node.cluster,
-		 format_ids(r->dead, a));
+		 node_set_format(r->dead, a, sizeof a));
 	if (r->c->confirm) {
 		snprintf(typed, sizeof typed, "%s", r->c->confirm);
 	} else if (!r->c->dry_run && !r->c->json && isatty(STDIN_FILENO)) {
@@ -661,7 +653,7 @@ static void close_survivors(struct recovery *r)
 static int print_result(struct recovery *r, bool done)
 {
 	json_t *list = json_array();
-	char a[256];
+	char a[NODE_SET_TEXT_MAX];
 	uint32_t s;
 
 	if (r->c->json) {
@@ -669,7 +661,7 @@ static int print_result(struct recovery *r, bool done)
 			json_array_append_new(list, shard_json(r, s));
 		return ctl_print_json(json_pack("{s:b,s:b,s:s,s:s,s:I,s:o}", "ok", 1, "done",
 						(int)done, "cluster", r->conf.node.cluster, "dead",
-						format_ids(r->dead, a), "epoch",
+						node_set_format(r->dead, a, sizeof a), "epoch",
 						(json_int_t)(done ? r->epoch : 0), "shard", list));
 	}
 	json_decref(list);
@@ -702,6 +694,7 @@ int ctl_unsafe_recover(struct ctl *c)
 	rv = conf_load(&r->conf, c->config, &e);
 	if (!rv) {
 		uv_loop_init(&r->loop);
+		r->nodes = xcalloc(c->n_sockets, sizeof *r->nodes);
 		for (i = 0; i < c->n_sockets; i++) {
 			r->nodes[i].path = xstrdup(c->sockets[i]);
 			slash = strrchr(r->nodes[i].path, '/');
@@ -717,6 +710,7 @@ int ctl_unsafe_recover(struct ctl *c)
 		free(r->nodes[i].shard);
 		free(r->nodes[i].path);
 	}
+	free(r->nodes);
 	free(r->selected);
 	free(r->term);
 	free(r);

@@ -83,12 +83,13 @@ static void add_shard_lag(struct lag lag[N_CONSUMERS], struct fsm *fsm, uint64_t
 
 /* True if a shard lacks a voter and would lose its quorum with the next one. A cluster that is
  * meant to have no redundancy, such as a single node, is not at risk. */
-static bool quorum_at_risk(const struct raft_group_info *raft, uint64_t reachable, unsigned factor)
+static bool quorum_at_risk(const struct raft_group_info *raft, struct node_set reachable,
+			   unsigned factor)
 {
 	unsigned up = 0;
 
 	for (unsigned i = 0; i < raft->n_voters; i++)
-		up += (reachable >> raft->voters[i] & 1) != 0;
+		up += node_set_has(&reachable, raft->voters[i]);
 	return (up < raft->n_voters || up < factor) && up < raft->n_voters / 2 + 2;
 }
 

@@ -229,22 +229,18 @@ static unsigned default_shard_count(unsigned bootstrap_nodes)
 }
 
 /* Builds the metadata with which an empty data directory would be initialized. */
-static void init_node_meta(const struct conf *c, struct nodemeta *m)
+static int init_node_meta(const struct conf *c, struct nodemeta *m, struct err *e)
 {
-	unsigned i;
-
 	memset(m, 0, sizeof *m);
 	m->node_id = c->node.id;
 	m->joined = c->node.join;
 	m->shards = (uint32_t)c->shards.count;
 	conf_cluster_id(c, m->cluster_id);
 	if (m->joined)
-		return;
-	m->bootstrap_nodes = 1ull << c->node.id;
-	for (i = 0; i < c->n_peers; i++)
-		m->bootstrap_nodes |= 1ull << c->peer[i].id;
+		return 0;
 	if (!m->shards)
 		m->shards = default_shard_count(c->n_peers);
+	return conf_bootstrap_nodes(c, &m->bootstrap_nodes, e);
 }
 
 static int open_disk(struct quipud *q, struct err *e)
@@ -258,8 +254,9 @@ static int open_disk(struct quipud *q, struct err *e)
 	rv = q->disk->ops->lock(q->disk, "lock", e);
 	if (rv)
 		return err_wrap(e, "cannot lock data directory %s", q->conf.node.data);
-	init_node_meta(&q->conf, m);
-	rv = nodemeta_open(q->disk, m, &rand_real, &created, e);
+	rv = init_node_meta(&q->conf, m, e);
+	if (!rv)
+		rv = nodemeta_open(q->disk, m, &rand_real, &created, e);
 	if (!rv)
 		rv = peer_disks_open(&q->peer_disks, q->disk, m, e);
 	if (!rv) {
@@ -318,7 +315,7 @@ static int open_transport(struct quipud *q, struct err *e)
 	q->peers.disks = &q->peer_disks;
 	for (i = 0; i < c->n_peers; i++) {
 		peers[i] = (struct peer_address){ c->peer[i].id, c->peer[i].addr };
-		q->peers.configured |= 1ull << c->peer[i].id;
+		node_set_add(&q->peers.configured, c->peer[i].id);
 	}
 	return transport_open(&q->net, &q->loop, &config, &rand_real, e);
 }
@@ -429,7 +426,7 @@ static int open_node(struct quipud *q, struct err *e)
 	memcpy(nc.store.cluster_id, nc.cluster_id, 16);
 	memcpy(nc.disk_id, q->meta.disk_id, 16);
 	for (i = 1; i < NODE_ID_LIMIT && nc.n_bootstrap_nodes < RAFT_GROUP_VOTERS_MAX; i++) {
-		if (!(q->meta.bootstrap_nodes >> i & 1))
+		if (!node_mask_has(q->meta.bootstrap_nodes, i))
 			continue;
 		nc.addresses[nc.n_bootstrap_nodes] = conf_peer_addr(c, i);
 		if (!nc.addresses[nc.n_bootstrap_nodes])

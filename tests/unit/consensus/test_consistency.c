@@ -49,41 +49,45 @@ static void test_majority_decides_which_replicas_differ(void **state)
 
 	(void)state;
 	r = evaluate("AAA", "111", "xxx");
-	assert_true(r.same == 14 && !r.differ && !r.unresponsive && !r.diverged);
+	assert_true(node_set_mask(r.same) == 14 && !node_set_mask(r.differ) &&
+		    !node_set_mask(r.unresponsive) && !r.diverged);
 	r = evaluate("ABA", "111", "xxx");
-	assert_true(r.same == 10 && r.differ == 4 && !r.diverged);
+	assert_true(node_set_mask(r.same) == 10 && node_set_mask(r.differ) == 4 && !r.diverged);
 	r = evaluate("AAA", "121", "xxx");
-	assert_true(r.same == 10 && r.differ == 4 && !r.diverged);
+	assert_true(node_set_mask(r.same) == 10 && node_set_mask(r.differ) == 4 && !r.diverged);
 	/* Row digests with different layouts are not compared. */
 	r = evaluate("AAA", "121", "xyx");
-	assert_true(r.same == 14 && !r.differ);
+	assert_true(node_set_mask(r.same) == 14 && !node_set_mask(r.differ));
 	r = evaluate("AAA", "123", "xyz");
-	assert_true(r.same == 14 && !r.differ && !r.diverged);
+	assert_true(node_set_mask(r.same) == 14 && !node_set_mask(r.differ) && !r.diverged);
 	/* A tie is left undecided while a voter is unresponsive. */
 	r = evaluate("AB.", "111", "xxx");
-	assert_true(!r.same && !r.differ && r.unresponsive == 8 && !r.diverged);
+	assert_true(!node_set_mask(r.same) && !node_set_mask(r.differ) &&
+		    node_set_mask(r.unresponsive) == 8 && !r.diverged);
 	r = evaluate("AA.", "12.", "xx.");
-	assert_true(r.same == 6 && !r.differ && !r.diverged);
+	assert_true(node_set_mask(r.same) == 6 && !node_set_mask(r.differ) && !r.diverged);
 	r = evaluate("AA.", "111", "xxx");
-	assert_true(r.same == 6 && !r.differ && r.unresponsive == 8);
+	assert_true(node_set_mask(r.same) == 6 && !node_set_mask(r.differ) &&
+		    node_set_mask(r.unresponsive) == 8);
 	/* Without a majority, the shard has diverged. */
 	r = evaluate("ABC", "111", "xxx");
-	assert_true(r.diverged && r.differ == 14 && !r.same);
+	assert_true(r.diverged && node_set_mask(r.differ) == 14 && !node_set_mask(r.same));
 	r = evaluate("AAA", "123", "xxx");
-	assert_true(r.diverged && r.differ == 14);
+	assert_true(r.diverged && node_set_mask(r.differ) == 14);
 	r = evaluate("AB", "11", "xx");
-	assert_true(r.diverged && r.differ == 6);
+	assert_true(r.diverged && node_set_mask(r.differ) == 6);
 	r = evaluate("AABC.", "11111", "xxxxx");
-	assert_true(!r.diverged && !r.differ);
+	assert_true(!r.diverged && !node_set_mask(r.differ));
 	r = evaluate("AABB", "1111", "xxxx");
 	assert_true(r.diverged);
 	/* A standby is checked, but does not count toward the majority. */
 	r = evaluate("Aab", "111", "xxx");
-	assert_true(r.same == 6 && r.differ == 8);
+	assert_true(node_set_mask(r.same) == 6 && node_set_mask(r.differ) == 8);
 	r = evaluate("AAAbb", "11111", "xxxxx");
-	assert_true(r.same == 14 && r.differ == 48);
+	assert_true(node_set_mask(r.same) == 14 && node_set_mask(r.differ) == 48);
 	r = evaluate("...", "111", "xxx");
-	assert_true(!r.same && !r.differ && r.unresponsive == 14 && !r.diverged);
+	assert_true(!node_set_mask(r.same) && !node_set_mask(r.differ) &&
+		    node_set_mask(r.unresponsive) == 14 && !r.diverged);
 }
 
 /* ---- Encoding ---- */
@@ -106,9 +110,9 @@ static void test_messages_match_golden_bytes(void **state)
 						    .layout = 7 } },
 				  out;
 	struct consistency_result rin = { .index = 9,
-					  .same = 2,
-					  .differ = 4,
-					  .unresponsive = 8,
+					  .same = node_set_from_mask(2),
+					  .differ = node_set_from_mask(4),
+					  .unresponsive = node_set_from_mask(8),
 					  .diverged = true },
 				  rout;
 	struct buf b = BUF_INIT;
@@ -136,8 +140,9 @@ static void test_messages_match_golden_bytes(void **state)
 	assert_memory_equal(b.data, result_golden, b.len);
 	c = cursor_of(b.data, b.len);
 	assert_true(consistency_result_decode(&rout, &c));
-	assert_true(rout.index == 9 && rout.same == 2 && rout.differ == 4 &&
-		    rout.unresponsive == 8 && rout.diverged);
+	assert_true(rout.index == 9 && node_set_mask(rout.same) == 2 &&
+		    node_set_mask(rout.differ) == 4 && node_set_mask(rout.unresponsive) == 8 &&
+		    rout.diverged);
 	b.data[b.len - 1] = 2;
 	c = cursor_of(b.data, b.len);
 	assert_false(consistency_result_decode(&rout, &c));
@@ -272,8 +277,9 @@ static void test_equal_replicas_pass(void **state)
 	for (i = 1; i <= NODES; i++) {
 		verify(i);
 		assert_int_equal(fx->status, 0);
-		assert_true(fx->result.same == 14 && !fx->result.differ &&
-			    !fx->result.unresponsive && fx->result.index);
+		assert_true(node_set_mask(fx->result.same) == 14 &&
+			    !node_set_mask(fx->result.differ) &&
+			    !node_set_mask(fx->result.unresponsive) && fx->result.index);
 	}
 	run_for(10 * SECOND);
 	assert_true(metric_get(M_CONSISTENCY_CHECKS) > runs + 10);
@@ -297,13 +303,13 @@ static void check_repair_of_differing_replica(bool on_leader, bool in_log)
 	assert_true(all_healthy()); /* no check has run yet */
 	verify(node);
 	assert_int_equal(fx->status, 0);
-	assert_int_equal(fx->result.differ, 1u << node);
-	assert_int_equal(fx->result.same, 14 & ~(1u << node));
+	assert_int_equal(node_set_mask(fx->result.differ), 1u << node);
+	assert_int_equal(node_set_mask(fx->result.same), 14 & ~(1u << node));
 	run_until(all_healthy, 30);
 	assert_true(journal_shard(node_journal(fx->cluster.nodes[node].node), 1)->generation >
 		    generation);
 	verify(node);
-	assert_int_equal(fx->result.same, 14);
+	assert_int_equal(node_set_mask(fx->result.same), 14);
 	stop_cluster();
 }
 
@@ -370,7 +376,7 @@ static void test_divergence_without_majority_needs_operator(void **state)
 	assert_int_equal(node_repair(fx->cluster.nodes[3].node, 1, &e), 0);
 	run_until(all_healthy, 30);
 	verify(3);
-	assert_int_equal(fx->result.same, 14);
+	assert_int_equal(node_set_mask(fx->result.same), 14);
 	/* All replicas now have the trusted replica's row. */
 	for (i = 1; i <= NODES; i++) {
 		uint32_t len;
@@ -398,8 +404,8 @@ static void test_unreachable_replica_is_not_compared(void **state)
 	verify(lead);
 	assert_int_equal(leader(), lead);
 	assert_int_equal(fx->status, 0);
-	assert_int_equal(fx->result.unresponsive, 1u << other);
-	assert_int_equal(fx->result.differ, 0);
+	assert_int_equal(node_set_mask(fx->result.unresponsive), 1u << other);
+	assert_int_equal(node_set_mask(fx->result.differ), 0);
 	net_sim_heal_all(fx->cluster.net);
 	stop_cluster();
 }

@@ -188,7 +188,7 @@ static void test_oldest_release_limits_level(void **state)
 	}
 	node_feature_info(node(1), &fi);
 	assert_int_equal(fi.possible, 1);
-	assert_int_equal(fi.lacking, 1u << 2);
+	assert_int_equal(node_set_mask(fi.lacking), 1u << 2);
 	restart(2, 0);
 	for (i = 1; i <= NODES; i++) {
 		assert_int_equal(level(i), FEATURE_MAX);
@@ -196,7 +196,7 @@ static void test_oldest_release_limits_level(void **state)
 		assert_int_equal(set_ttl(i).result, ST_OK);
 	}
 	node_feature_info(node(1), &fi);
-	assert_int_equal(fi.lacking, 0);
+	assert_int_equal(node_set_mask(fi.lacking), 0);
 }
 
 /* The level does not rise while a node is down, because it might restart with any release. */

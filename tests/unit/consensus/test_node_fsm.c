@@ -9,7 +9,7 @@ static int setup_meta(void **state)
 	return 0;
 }
 
-static struct node_row row_of(uint8_t id)
+static struct node_row row_of(uint16_t id)
 {
 	struct node_row m;
 
@@ -33,7 +33,7 @@ static struct result apply_row(enum node_op op, const struct node_row *m)
 }
 
 /* Sets a node's state, using the current version of its row. Returns the command's status. */
-static int set_state(uint8_t id, enum node_state to)
+static int set_state(uint16_t id, enum node_state to)
 {
 	struct node_row m = row_of(id);
 
@@ -221,7 +221,7 @@ static void test_query_lists_rows_in_id_order(void **state)
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.n, 0);
-	assert_int_equal(set_state(63, NODE_STATE_ACTIVE), ST_OK);
+	assert_int_equal(set_state(NODE_ID_MAX, NODE_STATE_ACTIVE), ST_OK);
 	assert_int_equal(set_state(5, NODE_STATE_CORDONED), ST_OK);
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 2);
@@ -232,7 +232,7 @@ static void test_query_lists_rows_in_id_order(void **state)
 	assert_int_equal(m.id, 5);
 	assert_int_equal(m.state, NODE_STATE_CORDONED);
 	assert_int_equal(node_row_decode(&m, &in), 0);
-	assert_int_equal(m.id, 63);
+	assert_int_equal(m.id, NODE_ID_MAX);
 	assert_true(cursor_done(&in));
 	buf_release(&bytes);
 }
@@ -283,7 +283,7 @@ static void test_command_matches_golden_bytes(void **state)
 	for (i = 1; i < 5; i++) {
 		uint8_t was = b.data[i];
 
-		b.data[i] = 64;
+		b.data[i] = 0xff;
 		assert_int_equal(cmd_decode(&got, b.data, b.len, &e), ERR_FORMAT);
 		b.data[i] = was;
 	}

@@ -167,7 +167,7 @@ static void test_admission_requires_listed_node_and_disk(void **state)
 	assert_true(run_until(all_registered, 60 * S));
 	assert_int_equal(node_admit(n, 4, disk, &e), ERR_PERM);
 	assert_non_null(strstr(e.msg, "node add"));
-	assert_int_equal(node_admit(n, 64, disk, &e), ERR_PERM);
+	assert_int_equal(node_admit(n, NODE_ID_LIMIT, disk, &e), ERR_PERM);
 	assert_null(node_rejected_disk(n, 3));
 	assert_int_equal(node_admit(n, 3, disk, &e), ERR_PERM);
 	assert_non_null(strstr(e.msg, "different disk"));

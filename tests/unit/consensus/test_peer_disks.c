@@ -169,7 +169,7 @@ static void test_approval_admits_one_replacement(void **state)
 	/* A bootstrap node can be replaced even if it never connected. */
 	assert_int_equal(peer_disks_approve(&disks, 3, NULL, 1, &fx.e), 0);
 	assert_int_equal(admit(&fx, &disks, 3, disk_a, true), 0);
-	assert_int_equal(peer_disks_approve(&disks, 64, NULL, 1, &fx.e), ERR_INVALID);
+	assert_int_equal(peer_disks_approve(&disks, NODE_ID_LIMIT, NULL, 1, &fx.e), ERR_INVALID);
 	assert_int_equal(peer_disks_approve(&disks, 1, NULL, 9, &fx.e), 0); /* the local node */
 	disk_fixture_free(&fx.d);
 }

@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/rand.h"
 #include "consensus/cluster/placement.h"
+#include "consensus/cluster/reconcile.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -16,6 +17,7 @@
 #include <cmocka.h>
 
 #define MAX_TEST_SHARDS 64
+#define MAX_TEST_NODES 64
 
 struct fixture {
 	struct placement_cluster cluster;
@@ -37,7 +39,7 @@ struct fixture {
 		}                                                                          \
 	} while (0)
 
-static struct placement_replica *find_replica(struct placement_shard *s, uint8_t id)
+static struct placement_replica *find_replica(struct placement_shard *s, uint16_t id)
 {
 	unsigned i;
 
@@ -57,7 +59,7 @@ static unsigned n_voters(const struct placement_shard *s, const struct placement
 	return n;
 }
 
-static bool is_leaving(const struct placement_cluster *cluster, uint8_t id)
+static bool is_leaving(const struct placement_cluster *cluster, uint16_t id)
 {
 	return cluster->node[id].state == NODE_STATE_LEAVING ||
 	       cluster->node[id].state == NODE_STATE_GONE;
@@ -137,7 +139,7 @@ static void check_plan(struct fixture *fx, const struct placement_plan *p)
 
 /* ---- Expected state after convergence ---- */
 
-static bool same_rack(const struct placement_cluster *cluster, uint8_t a, uint8_t b)
+static bool same_rack(const struct placement_cluster *cluster, uint16_t a, uint16_t b)
 {
 	return a == b || (cluster->node[a].rack[0] &&
 			  strcmp(cluster->node[a].rack, cluster->node[b].rack) == 0);
@@ -146,7 +148,7 @@ static bool same_rack(const struct placement_cluster *cluster, uint8_t a, uint8_
 /* Counts the shard's other replicas in the rack of node `id`, ignoring node `excluded` and nodes
  * that are leaving. */
 static unsigned rack_neighbors(const struct fixture *fx, const struct placement_shard *s,
-			       uint8_t id, uint8_t excluded)
+			       uint16_t id, uint16_t excluded)
 {
 	unsigned i, n = 0;
 
@@ -157,7 +159,7 @@ static unsigned rack_neighbors(const struct fixture *fx, const struct placement_
 	return n;
 }
 
-static bool is_candidate(const struct fixture *fx, struct placement_shard *s, uint8_t id)
+static bool is_candidate(const struct fixture *fx, struct placement_shard *s, uint16_t id)
 {
 	return fx->cluster.node[id].state == NODE_STATE_ACTIVE && fx->cluster.node[id].up &&
 	       !find_replica(s, id);
@@ -165,9 +167,9 @@ static bool is_candidate(const struct fixture *fx, struct placement_shard *s, ui
 
 static bool has_candidate(const struct fixture *fx, struct placement_shard *s)
 {
-	uint8_t id;
+	uint16_t id;
 
-	for (id = 1; id < NODE_ID_LIMIT; id++)
+	for (id = 1; id < MAX_TEST_NODES; id++)
 		if (is_candidate(fx, s, id))
 			return true;
 	return false;
@@ -177,7 +179,7 @@ static void check_final_replicas(struct fixture *fx, uint32_t i)
 {
 	struct placement_shard *s = &fx->shard[i];
 	unsigned k, v = n_voters(s, &fx->cluster, false);
-	uint8_t id;
+	uint16_t id;
 
 	if (!s->leader)
 		return;
@@ -189,13 +191,13 @@ static void check_final_replicas(struct fixture *fx, uint32_t i)
 	if (has_candidate(fx, s))
 		CHECK(fx, v >= fx->cluster.factor, "shard %u has only %u voters", i, v);
 	for (k = 0; k < s->n; k++) {
-		uint8_t a = s->replica[k].node;
+		uint16_t a = s->replica[k].node;
 
 		CHECK(fx, !is_leaving(&fx->cluster, a) || !has_candidate(fx, s),
 		      "shard %u is still on leaving node %u", i, a);
 		if (fx->cluster.node[a].state != NODE_STATE_ACTIVE)
 			continue;
-		for (id = 1; id < NODE_ID_LIMIT; id++)
+		for (id = 1; id < MAX_TEST_NODES; id++)
 			if (is_candidate(fx, s, id))
 				CHECK(fx,
 				      rack_neighbors(fx, s, id, a) >= rack_neighbors(fx, s, a, 0),
@@ -214,7 +216,7 @@ static void check_final_leader(struct fixture *fx, uint32_t i)
 	if (!s->leader)
 		return;
 	for (k = 0; k < s->n; k++) {
-		uint8_t id = s->replica[k].node;
+		uint16_t id = s->replica[k].node;
 		enum node_state state = fx->cluster.node[id].state;
 
 		if (id == s->leader || !fx->cluster.node[id].up ||
@@ -237,14 +239,14 @@ static void check_final_balance(struct fixture *fx, uint32_t i)
 {
 	struct placement_shard *s = &fx->shard[i];
 	unsigned k;
-	uint8_t id;
+	uint16_t id;
 
 	if (!s->leader || n_voters(s, &fx->cluster, false) != fx->cluster.factor)
 		return;
 	for (k = 0; k < s->n; k++) {
-		uint8_t a = s->replica[k].node;
+		uint16_t a = s->replica[k].node;
 
-		for (id = 1; id < NODE_ID_LIMIT; id++) {
+		for (id = 1; id < MAX_TEST_NODES; id++) {
 			if (!is_candidate(fx, s, id) ||
 			    fx->cluster.node[a].state != NODE_STATE_ACTIVE ||
 			    rack_neighbors(fx, s, id, a) > rack_neighbors(fx, s, a, 0))
@@ -317,12 +319,12 @@ static unsigned count_nodes_in_state(const struct fixture *fx, enum node_state s
 {
 	unsigned id, n = 0;
 
-	for (id = 1; id < NODE_ID_LIMIT; id++)
+	for (id = 1; id < MAX_TEST_NODES; id++)
 		n += fx->cluster.node[id].state == state;
 	return n;
 }
 
-static void assign_random_rack(struct fixture *fx, uint8_t id)
+static void assign_random_rack(struct fixture *fx, uint16_t id)
 {
 	if (rand_below(&fx->rand, 3))
 		snprintf(fx->cluster.node[id].rack, sizeof fx->cluster.node[id].rack, "rack-%u",
@@ -330,7 +332,7 @@ static void assign_random_rack(struct fixture *fx, uint8_t id)
 }
 
 /* Simulates an operator's request to move a random replica to node `to`. It may be infeasible. */
-static void request_random_move(struct fixture *fx, uint8_t to)
+static void request_random_move(struct fixture *fx, uint16_t to)
 {
 	struct placement_shard *s = &fx->shard[rand_below(&fx->rand, fx->cluster.n_shards)];
 
@@ -358,7 +360,7 @@ static void clear_move_requests(struct fixture *fx, bool all)
 
 static void random_event(struct fixture *fx)
 {
-	uint8_t id = (uint8_t)(1 + rand_below(&fx->rand, 12));
+	uint16_t id = (uint16_t)(1 + rand_below(&fx->rand, 12));
 	struct placement_node *n = &fx->cluster.node[id];
 
 	switch (rand_below(&fx->rand, 7)) {
@@ -389,7 +391,7 @@ static void random_event(struct fixture *fx)
 		if (n->state == NODE_STATE_ACTIVE && !n->up &&
 		    count_nodes_in_state(fx, NODE_STATE_ACTIVE) > fx->cluster.factor) {
 			n->state = NODE_STATE_GONE;
-			n->successor = (uint8_t)rand_below(&fx->rand, 12);
+			n->successor = (uint16_t)rand_below(&fx->rand, 12);
 		}
 		break;
 	default:
@@ -412,14 +414,14 @@ static void init_random_cluster(struct fixture *fx, uint64_t seed)
 	for (i = 1; i <= nodes; i++) {
 		fx->cluster.node[i].state = NODE_STATE_ACTIVE;
 		fx->cluster.node[i].up = true;
-		assign_random_rack(fx, (uint8_t)i);
+		assign_random_rack(fx, (uint16_t)i);
 	}
 	for (i = 0; i < fx->cluster.n_shards; i++) {
 		struct placement_shard *s = &fx->shard[i];
 
 		/* Put half of the shards on the first nodes, as in a cluster that has grown. */
 		for (k = 0; s->n < fx->cluster.factor; k++) {
-			uint8_t id = (uint8_t)(1 + (i % 2 ? rand_below(&fx->rand, nodes) : k));
+			uint16_t id = (uint16_t)(1 + (i % 2 ? rand_below(&fx->rand, nodes) : k));
 			if (!find_replica(s, id))
 				s->replica[s->n++] = (struct placement_replica){ id, true, true };
 		}
@@ -478,7 +480,7 @@ static void test_random_clusters_converge(void **state)
 		}
 		converge_and_check(fx);
 		/* Restart all nodes that are not permanently gone. */
-		for (k = 1; k < NODE_ID_LIMIT; k++)
+		for (k = 1; k < MAX_TEST_NODES; k++)
 			if (fx->cluster.node[k].state != NODE_STATE_GONE)
 				fx->cluster.node[k].up = fx->cluster.node[k].state !=
 							 NODE_STATE_NONE;
@@ -494,7 +496,7 @@ static void test_random_clusters_converge(void **state)
 static void init_three_nodes(struct fixture *fx, uint32_t shards)
 {
 	uint32_t i;
-	uint8_t k;
+	uint16_t k;
 
 	memset(fx, 0, sizeof *fx);
 	fx->cluster.shard = fx->shard;
@@ -507,7 +509,7 @@ static void init_three_nodes(struct fixture *fx, uint32_t shards)
 		for (k = 1; k <= 3; k++)
 			fx->shard[i].replica[fx->shard[i].n++] =
 				(struct placement_replica){ k, true, true };
-		fx->shard[i].leader = (uint8_t)(1 + i % 3);
+		fx->shard[i].leader = (uint16_t)(1 + i % 3);
 	}
 }
 
@@ -628,7 +630,7 @@ static void test_requested_move_is_carried_out(void **state)
 	static struct fixture s;
 	struct fixture *fx = &s;
 	struct placement_plan p;
-	uint8_t id;
+	uint16_t id;
 	uint32_t i;
 
 	(void)state;
@@ -644,7 +646,7 @@ static void test_requested_move_is_carried_out(void **state)
 			if (id != i + 1)
 				fx->shard[i].replica[fx->shard[i].n++] =
 					(struct placement_replica){ id, true, true };
-		fx->shard[i].leader = (uint8_t)(1 + (i + 1) % 4);
+		fx->shard[i].leader = (uint16_t)(1 + (i + 1) % 4);
 	}
 	placement_plan(&fx->cluster, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
@@ -685,7 +687,7 @@ static void test_rack_diversity_outranks_balance(void **state)
 {
 	struct fixture fx;
 	uint32_t i;
-	uint8_t k;
+	uint16_t k;
 
 	(void)state;
 	init_three_nodes(&fx, 8);
@@ -732,6 +734,45 @@ static void test_cluster_grows_to_three_nodes_and_shrinks(void **state)
 	assert_int_equal(placement_count_leaders(&fx.cluster, 1), 16);
 }
 
+/* 1,000 nodes in 50 racks lose one rack, and 23 empty nodes join. */
+static void test_largest_cluster_replaces_a_rack_with_few_moves(void **state)
+{
+	enum { NODES = 1000, RACKS = 50 };
+	static struct placement_shard shards[SHARDS_MAX];
+	static struct placement_cluster cluster = { .shard = shards,
+						    .n_shards = SHARDS_MAX,
+						    .factor = 3 };
+	struct placement_plan last;
+	unsigned steps;
+
+	(void)state;
+	for (unsigned id = 1; id <= NODE_ID_MAX; id++) {
+		struct placement_node *node = &cluster.node[id];
+
+		node->up = true;
+		node->state = id % RACKS ? NODE_STATE_ACTIVE : NODE_STATE_LEAVING;
+		snprintf(node->rack, sizeof node->rack, "rack-%u", id % RACKS);
+	}
+	for (unsigned i = 0; i < 3 * SHARDS_MAX; i++) {
+		struct placement_shard *s = &shards[i / 3];
+
+		s->leader = (uint16_t)(1 + i % NODES);
+		s->replica[s->n++] = (struct placement_replica){ s->leader, true, true };
+	}
+	steps = reconcile_dry_run(&cluster, RECONCILE_ALL, NULL, NULL, &last);
+	assert_int_equal(last.n + last.n_stuck, 0);
+	/* Each new node needs 12 replicas, and a move takes three steps and some transfers. */
+	assert_in_range(steps, 23 * 12 * 3, 23 * 12 * 5);
+	for (uint16_t id = 1; id <= NODE_ID_MAX; id++)
+		if (id % RACKS)
+			assert_in_range(placement_count_replicas(&cluster, id), 12, 13);
+		else
+			assert_int_equal(placement_count_replicas(&cluster, id), 0);
+	for (unsigned i = 0; i < 3 * SHARDS_MAX; i++)
+		assert_false(same_rack(&cluster, shards[i / 3].replica[i % 3].node,
+				       shards[i / 3].replica[(i + 1) % 3].node));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -744,6 +785,7 @@ int main(void)
 		cmocka_unit_test(test_rack_diversity_outranks_balance),
 		cmocka_unit_test(test_cluster_grows_to_three_nodes_and_shrinks),
 		cmocka_unit_test(test_random_clusters_converge),
+		cmocka_unit_test(test_largest_cluster_replaces_a_rack_with_few_moves),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

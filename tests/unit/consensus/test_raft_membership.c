@@ -53,7 +53,7 @@ static void test_invalid_changes_are_rejected(void **state)
 	assert_int_equal(request_change(RAFT_GROUP_ADD, 4),
 			 ERR_NOT_FOUND); /* has not announced itself */
 	assert_int_equal(request_change(RAFT_GROUP_ADD, 2), ERR_EXISTS);
-	assert_int_equal(request_change(RAFT_GROUP_ADD, 64), ERR_INVALID);
+	assert_int_equal(request_change(RAFT_GROUP_ADD, NODE_ID_LIMIT), ERR_INVALID);
 	assert_int_equal(request_change(RAFT_GROUP_ADD, 0), ERR_INVALID);
 	assert_int_equal(request_change(RAFT_GROUP_PROMOTE, 4), ERR_NOT_FOUND);
 	assert_int_equal(request_change(RAFT_GROUP_PROMOTE, 2), ERR_EXISTS);

@@ -80,7 +80,7 @@ static void request_random_change(void)
 	change.allow_single_voter = random_below(3) == 0;
 	if (random_below(4) == 0)
 		change.op = (enum raft_group_change_op)random_below(OPS);
-	else if (info.joiners >> id & 1)
+	else if (node_set_has(&info.joiners, id))
 		change.op = RAFT_GROUP_ADD;
 	else if (count_voters() < goal)
 		change.op = RAFT_GROUP_PROMOTE;

@@ -16,7 +16,7 @@ enum { SHARDS = 12 };
 static struct fixture {
 	struct reconcile r;
 	struct node_table t;
-	uint64_t up, ineligible; /* bit masks of node IDs */
+	struct node_set up, ineligible;
 	uint64_t now_ms;
 	struct shard_report shard[SHARDS];
 	uint64_t missing[SHARDS]; /* bit mask of the nodes that report having no replica */
@@ -51,7 +51,7 @@ static void execute_step(void *arg, const struct placement_step *s, bool allow_s
 	fx->steps++;
 }
 
-static bool replica_missing(void *arg, uint8_t id, uint32_t shard)
+static bool replica_missing(void *arg, uint16_t id, uint32_t shard)
 {
 	(void)arg;
 	return fx->missing[shard] >> id & 1;
@@ -68,7 +68,7 @@ static unsigned voters(uint32_t shard)
 	return n;
 }
 
-static bool has_replica(uint32_t shard, uint8_t id)
+static bool has_replica(uint32_t shard, uint16_t id)
 {
 	unsigned i;
 
@@ -143,7 +143,7 @@ static void run_for(uint64_t ms)
 	}
 }
 
-static void set_node(uint8_t id, enum node_state s)
+static void set_node(uint16_t id, enum node_state s)
 {
 	struct node_row *m = &fx->t.rows[id];
 
@@ -151,9 +151,9 @@ static void set_node(uint8_t id, enum node_state s)
 		.id = id, .state = s, .version = ++fx->t.epoch, .replaced = m->replaced
 	};
 	if (s != NODE_STATE_GONE)
-		fx->up |= 1ull << id;
+		node_set_add(&fx->up, id);
 	else
-		fx->up &= ~(1ull << id);
+		node_set_remove(&fx->up, id);
 }
 
 /* Creates a cluster of bootstrap nodes, each with a replica of every shard. */
@@ -164,14 +164,14 @@ static void bootstrap(unsigned n_nodes, struct reconcile_config cfg)
 	memset(&fx->r, 0, sizeof fx->r);
 	reconcile_init(&fx->r, SHARDS, &cfg, &ops, NULL);
 	for (id = 1; id <= n_nodes; id++) {
-		set_node((uint8_t)id, NODE_STATE_ACTIVE);
+		set_node((uint16_t)id, NODE_STATE_ACTIVE);
 		fx->t.bootstrap_nodes |= 1ull << id;
 		for (i = 0; i < SHARDS; i++) {
 			struct shard_report *p = &fx->shard[i];
 
 			p->known = true;
-			p->leader = (uint8_t)(1 + i % n_nodes);
-			p->member[p->n].id = (uint8_t)id;
+			p->leader = (uint16_t)(1 + i % n_nodes);
+			p->member[p->n].id = (uint16_t)id;
 			p->member[p->n].voter = p->member[p->n].ready = true;
 			p->n++;
 		}
@@ -197,7 +197,7 @@ static int teardown(void **state)
 	return 0;
 }
 
-static unsigned replicas_on(uint8_t id)
+static unsigned replicas_on(uint16_t id)
 {
 	unsigned n = 0;
 	uint32_t i;
@@ -207,7 +207,7 @@ static unsigned replicas_on(uint8_t id)
 	return n;
 }
 
-static unsigned led_by(uint8_t id)
+static unsigned led_by(uint16_t id)
 {
 	unsigned n = 0;
 	uint32_t i;
@@ -293,7 +293,7 @@ static void test_only_the_controller_reconciles(void **state)
  * back to three. */
 static void test_cluster_grows_and_shrinks(void **state)
 {
-	uint8_t id;
+	uint16_t id;
 
 	(void)state;
 	bootstrap(1, auto_config);
@@ -326,9 +326,9 @@ static void test_cluster_grows_and_shrinks(void **state)
 	assert_voters_per_shard(3);
 	assert_int_equal(replicas_on(4) + replicas_on(5), 0);
 	assert_int_equal(replicas_on(1), SHARDS);
-	id = (uint8_t)fx->steps;
+	id = (uint16_t)fx->steps;
 	run_for(60000);
-	assert_int_equal((uint8_t)fx->steps, id); /* no further steps */
+	assert_int_equal((uint16_t)fx->steps, id); /* no further steps */
 }
 
 static void test_cluster_shrinks_to_one_node(void **state)
@@ -427,7 +427,7 @@ static void test_standbys_survive_short_outage(void **state)
 	fx->standbys_stalled = true;
 	run_for(20000);
 	assert_true(replicas_on(4) > 0);
-	fx->up &= ~(1ull << 4); /* node 4 goes down */
+	node_set_remove(&fx->up, 4); /* node 4 goes down */
 	run_for(RECONCILE_DOWN_MS - 1000);
 	assert_true(replicas_on(4) > 0);
 	run_for(20000);
@@ -440,12 +440,12 @@ static void test_ineligible_node_gets_no_new_work(void **state)
 	(void)state;
 	bootstrap(3, auto_config);
 	set_node(4, NODE_STATE_ACTIVE);
-	fx->ineligible = 1ull << 4 | 1ull << 2;
+	fx->ineligible = node_set_from_mask(1ull << 4 | 1ull << 2);
 	run_for(120000);
 	assert_int_equal(replicas_on(4), 0);
 	assert_int_equal(replicas_on(2), SHARDS);
 	assert_int_equal(led_by(2), 0);
-	fx->ineligible = 0;
+	fx->ineligible = node_set_from_mask(0);
 	run_for(300000);
 	assert_in_range(replicas_on(4), 8, 9);
 	assert_in_range(led_by(2), 2, 4);
@@ -473,7 +473,7 @@ static void test_dry_run_lists_all_steps(void **state)
 	set_node(2, NODE_STATE_LEAVING);
 	for (i = 0; i < SHARDS; i++)
 		assert_true(reconcile_shard(&shards[i], &fx->shard[i]));
-	reconcile_nodes(&view, &fx->t, fx->up, 0, 0);
+	reconcile_nodes(&view, &fx->t, fx->up, (struct node_set){ 0 }, 0);
 	n_planned = 0;
 	n = reconcile_dry_run(&view, RECONCILE_ALL, count_step, NULL, &last);
 	assert_int_equal(n, n_planned);
@@ -511,7 +511,7 @@ static void test_dry_run_includes_moves_in_progress(void **state)
 		if (shards[i].n == 4)
 			shards[k++] = shards[i];
 	view.n_shards = k;
-	reconcile_nodes(&view, &fx->t, fx->up, 0, 0);
+	reconcile_nodes(&view, &fx->t, fx->up, (struct node_set){ 0 }, 0);
 	/* Each needs a promotion and a removal. */
 	assert_true(reconcile_dry_run(&view, RECONCILE_ALL, NULL, NULL, &last) >= 2 * k);
 	assert_int_equal(last.n_stuck, 0);
@@ -548,7 +548,7 @@ static void build_view(struct placement_cluster *view, struct placement_shard *s
 	reconcile_nodes(view, &fx->t, fx->up, fx->ineligible, fx->r.cfg.replicas);
 }
 
-static int validate_move(uint32_t shard, uint8_t from, uint8_t to, struct err *e)
+static int validate_move(uint32_t shard, uint16_t from, uint16_t to, struct err *e)
 {
 	static struct placement_shard shards[SHARDS];
 	struct placement_cluster view;
@@ -562,7 +562,7 @@ static int validate_move(uint32_t shard, uint8_t from, uint8_t to, struct err *e
 }
 
 /* Returns a shard that has a replica on `from` and none on `to`. */
-static uint32_t movable_shard(uint8_t from, uint8_t to)
+static uint32_t movable_shard(uint16_t from, uint16_t to)
 {
 	uint32_t i;
 
@@ -639,18 +639,20 @@ static void test_invalid_moves_are_rejected(void **state)
 	fx->shard[s].busy = true;
 	assert_int_equal(validate_move(s, 2, 4, &e), ERR_BUSY);
 	fx->shard[s].busy = false;
-	fx->up &= ~(1ull << 4);
+	node_set_remove(&fx->up, 4);
 	assert_int_equal(validate_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "down"));
-	fx->up |= 1ull << 4;
+	node_set_add(&fx->up, 4);
 	fx->t.rows[4].state = NODE_STATE_CORDONED;
 	assert_int_equal(validate_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "cordoned"));
 	fx->t.rows[4].state = NODE_STATE_ACTIVE;
-	fx->up &= ~(1ull << 1 | 1ull << 3);
+	node_set_remove(&fx->up, 1);
+	node_set_remove(&fx->up, 3);
 	assert_int_equal(validate_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "majority"));
-	fx->up |= 1ull << 1 | 1ull << 3;
+	node_set_add(&fx->up, 1);
+	node_set_add(&fx->up, 3);
 	fx->shard[s].known = false;
 	assert_int_equal(validate_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	fx->shard[s].known = true;

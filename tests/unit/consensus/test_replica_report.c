@@ -51,7 +51,7 @@ static void test_poll_reports_all_shards(void **state)
 	sim_cluster_poll(cluster, 2);
 	run_for(2 * S);
 	assert_int_equal(n_completed, 2);
-	assert_int_equal(node_reachable_set(n), 0xe);
+	assert_int_equal(node_set_mask(node_reachable_set(n)), 0xe);
 	for (i = 0; i < SHARDS; i++) {
 		const struct shard_report *p = replica_report_get(n, i);
 
@@ -84,7 +84,7 @@ static void test_poll_completes_without_crashed_node(void **state)
 	sim_cluster_poll(cluster, 2);
 	run_for(2 * S);
 	assert_int_equal(n_completed, 2);
-	assert_int_equal(node_reachable_set(n), 6);
+	assert_int_equal(node_set_mask(node_reachable_set(n)), 6);
 	for (i = 0; i < SHARDS; i++) {
 		const struct shard_report *p = replica_report_get(n, i);
 

@@ -220,7 +220,7 @@ static void test_peers_can_change_at_runtime(void **state)
 	snprintf(address2, sizeof address2, "127.0.0.1:%u", transport_port(b.net));
 	node_open(&a, 1, &s1);
 	assert_int_equal(transport_set_peer(a.net, 1, address2, &e), ERR_CONFIG);
-	assert_int_equal(transport_set_peer(a.net, 64, address2, &e), ERR_CONFIG);
+	assert_int_equal(transport_set_peer(a.net, NODE_ID_LIMIT, address2, &e), ERR_CONFIG);
 	assert_int_equal(transport_set_peer(a.net, 2, "nowhere", &e), ERR_CONFIG);
 	assert_int_equal(transport_stats(a.net, 2, &st), ERR_NOT_FOUND);
 	/* The connection is rejected until both nodes list each other. */

@@ -158,9 +158,9 @@ static void sample_recovery_marker(struct recovery_marker *r)
 	set_cluster_id(r->cluster_id);
 	r->phase = RECOVERY_DONE;
 	r->epoch = 65543;
-	r->dead = 1 << 2 | 1 << 3;
-	r->survivors = 1 << 1 | 1 << 4;
-	r->marked = 1 << 3;
+	r->dead = node_set_from_mask(1 << 2 | 1 << 3);
+	r->survivors = node_set_from_mask(1 << 1 | 1 << 4);
+	r->marked = node_set_from_mask(1 << 3);
 	r->time_ms = 1700000000000;
 	shard_bitmap_set(r->kept, 0);
 	shard_bitmap_set(r->kept, 255);

@@ -26,13 +26,15 @@ projected:
           {{- range include "quipu.secretFiles" . | splitList " " }}
           - {key: {{ . }}, path: {{ . }}}
           {{- end }}
-    {{- if and (eq .role "log") (lt (int .Values.log.initialReplicas) 9) }}
-    # All nodes that may join later are listed, so that adding one restarts no other node.
+    {{- if eq .role "log" }}
+    {{- $replicas := int .Values.log.replicas }}
+    {{- $listed := le $replicas 9 | ternary 9 (mul (div (add $replicas 99) 100) 100) }}
+    # Nodes that may join later are listed, so that adding one rarely restarts the others.
     - secret:
         name: {{ include "quipu.secretName" . }}
         optional: true
         items:
-          {{- range $id := untilStep (add1 .Values.log.initialReplicas | int) 10 1 }}
+          {{- range $id := untilStep (add1 .Values.log.initialReplicas | int) (add1 $listed | int) 1 }}
           {{- range list "node-%d.crt" "node-%d.key" "cosign-%d.key" }}
           - {key: {{ printf . $id }}, path: {{ printf . $id }}}
           {{- end }}
