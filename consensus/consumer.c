@@ -74,7 +74,8 @@ static void on_commit_result(struct shard_call *call, int status, const struct f
 		return;
 	}
 	cs->commit = COMMIT_NONE;
-	c->ops->committed(cs->task, result);
+	if (c->ops->committed)
+		c->ops->committed(cs->task, result);
 }
 
 static void propose_commit(struct consumer *c, struct consumer_shard *cs)
@@ -284,7 +285,7 @@ static bool on_poll(void *arg)
 	}
 	LIST_FOREACH_SAFE(l, &c->active)
 		progress |= poll_shard(c, container_of(l, struct consumer_shard, link));
-	return c->ops->dispatch(c) || progress;
+	return (c->ops->dispatch && c->ops->dispatch(c)) || progress;
 }
 
 static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)

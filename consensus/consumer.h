@@ -63,7 +63,7 @@ struct consumer_ops {
 	int (*load)(struct consumer_task *task, uint32_t events, struct err *e);
 	/* Advances the task and commits its progress. Returns true if it did anything. */
 	bool (*poll)(struct consumer_task *task);
-	/* The command passed to consumer_commit() has been applied. */
+	/* Optional. The command passed to consumer_commit() has been applied. */
 	void (*committed)(struct consumer_task *task, const struct fsm_result *result);
 	/* Returns true if all work that the task has loaded or read is done and committed. */
 	bool (*is_idle)(struct consumer_task *task);
@@ -76,7 +76,7 @@ struct consumer_ops {
 	unsigned read_batch;  /* records per shard and poll */
 	unsigned read_budget; /* records per event loop iteration for all shards; 0 for no limit */
 
-	/* Takes work items from consumer->due and starts them. Returns true if it did anything. */
+	/* Optional. Starts the work items in consumer->due. Returns true if it did anything. */
 	bool (*dispatch)(struct consumer *consumer);
 	/* Optional. The node is closing, and the consumer has been stopped. */
 	void (*closed)(struct consumer *consumer);

@@ -81,7 +81,8 @@ void consumer_change_start(struct consumer_change *change, struct router *router
 
 	change->err = change->status = 0;
 	change->locked = change->found = false;
-	change->home = shard_client_shard_of(router->shards, consumer_home_key(&change->cmd.id));
+	change->home = consumer_home_shard(&change->cmd.id,
+					   shard_client_initial_shard_count(router->shards));
 	change->phase = locks ? CHANGE_LOCK : CHANGE_SHARDS;
 	shard_batch_start(&change->batch, &change_ops, router);
 }

@@ -4,12 +4,14 @@
 #define QUIPU_SERVICES_EVENTS_H
 
 enum service_event {
-	EVENT_DEVICE_REMOVED = 1 << 0, /* the device's subscription must end */
-	EVENT_FANOUT_DUE = 1 << 1,     /* a record must be copied to other shards */
-	EVENT_PUSH_DUE = 1 << 2,       /* a record may need a push notification */
-	EVENT_PUSH_REQUEUED = 1 << 3,  /* dead letters were queued for another attempt */
-	EVENT_ORIGIN_QUEUE = 1 << 4,   /* the queue of the CDN origin changed */
-	EVENT_CHECKPOINT = 1 << 5,     /* a signed checkpoint was stored */
+	EVENT_DEVICE_REMOVED = 1 << 0,	    /* the device's subscription must end */
+	EVENT_FANOUT_DUE = 1 << 1,	    /* a record must be copied to other shards */
+	EVENT_PUSH_DUE = 1 << 2,	    /* a record may need a push notification */
+	EVENT_PUSH_REQUEUED = 1 << 3,	    /* dead letters were queued for another attempt */
+	EVENT_ORIGIN_QUEUE = 1 << 4,	    /* the queue of the CDN origin changed */
+	EVENT_CHECKPOINT = 1 << 5,	    /* a signed checkpoint was stored */
+	EVENT_KEYLOG_QUEUED = 1 << 8,	    /* an account's key log must be updated */
+	EVENT_CONSUMERS_INHERITED = 1 << 9, /* an added shard has received the consumers */
 };
 
 #endif

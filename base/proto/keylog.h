@@ -1,5 +1,5 @@
-/* The key transparency log (decision 0023). Each shard keeps a Merkle log (RFC 9162) of all
- * device lists that its accounts have published. To give different lists to different clients,
+/* The key transparency log (decision 0023). Each initial shard keeps a Merkle log (RFC 9162)
+ * of the device lists of its initial slots. To give different lists to different clients,
  * the server must fork the log, and the two signed tree heads are then evidence of the fork.
  *
  * An entry has these fields, with big-endian integers:
@@ -20,7 +20,7 @@
  *   — quipu/8d1f...c2/keys/3-of-8 Az3grlgtzPICa5OS8npVmf1M...
  *
  * The server cannot choose which log holds an account: clients compute that with
- * keylog_shard(). */
+ * keylog_shard(). Moving slots and adding shards do not change the result (decision 0049). */
 #ifndef QUIPU_BASE_PROTO_KEYLOG_H
 #define QUIPU_BASE_PROTO_KEYLOG_H
 
@@ -42,7 +42,7 @@ struct keylog_entry {
 void keylog_entry_put(uint8_t out[KEYLOG_ENTRY_LEN], const struct keylog_entry *e);
 void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]);
 
-/* Returns the shard whose key log holds `account`, in a cluster of `shards` shards. */
+/* Returns the shard whose key log holds `account`, given the cluster's initial shard count. */
 uint32_t keylog_shard(uint64_t account, uint32_t shards);
 
 /* ---- Signed tree heads ------------------------------------------------------------------- */
@@ -51,7 +51,7 @@ uint32_t keylog_shard(uint64_t account, uint32_t shards);
 
 struct keylog_head {
 	uint8_t cluster[16];
-	uint32_t shard, shards; /* This log's shard, and the cluster's shard count. */
+	uint32_t shard, shards; /* This log's shard, and the initial shard count. */
 	uint64_t size;		/* Number of entries. */
 	tlog_hash root;		/* For an empty tree, the SHA-256 of the empty string. */
 	uint64_t time_s;	/* Unix time of the signature. */

@@ -76,7 +76,7 @@ static struct job *new_job(struct admin_req *r, bool needs_name)
 
 	if (!admin_require_level(r, FEATURE_AUDIT, "managing consumers"))
 		return NULL;
-	job = xcalloc(1, sizeof *job + node_shard_count(r->env->node) * sizeof *job->offsets);
+	job = xcalloc(1, sizeof *job + SHARDS_MAX * sizeof *job->offsets);
 	job->r = r;
 	job->name = json_string_value(name);
 	job->consumers = json_object();

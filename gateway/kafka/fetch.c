@@ -548,22 +548,29 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 	node_request_poll(fetcher->env->node);
 }
 
+static void init_shard(void *arg, uint32_t shard)
+{
+	struct kafka_fetcher *fetcher = arg;
+
+	list_init(&fetcher->shards[shard].watchers);
+	fetcher->shards[shard].confirmed_epoch = -1;
+}
+
 static const struct subsystem_ops fetcher_ops = {
+	.shard_added = init_shard,
 	.poll = poll_shards,
 	.leadership = on_leadership,
 };
 
 struct kafka_fetcher *kafka_fetcher_new(const struct kafka_env *env)
 {
-	uint32_t n = node_shard_count(env->node);
-	struct kafka_fetcher *fetcher = xcalloc(1, sizeof *fetcher + n * sizeof *fetcher->shards);
+	struct kafka_fetcher *fetcher =
+		xcalloc(1, sizeof *fetcher + SHARDS_MAX * sizeof *fetcher->shards);
 
 	fetcher->env = env;
 	list_init(&fetcher->woken);
-	for (uint32_t i = 0; i < n; i++) {
-		list_init(&fetcher->shards[i].watchers);
-		fetcher->shards[i].confirmed_epoch = -1;
-	}
+	for (uint32_t i = 0; i < node_shard_count(env->node); i++)
+		init_shard(fetcher, i);
 	node_register(env->node, &fetcher_ops, fetcher);
 	return fetcher;
 }

@@ -49,7 +49,7 @@ void group_put_throttle(struct kafka_request *r, int since_version)
 
 uint32_t group_home(const struct kafka_env *env, const struct consumer_id *id)
 {
-	return node_shard_of(env->node, consumer_home_key(id));
+	return consumer_home_shard(id, node_initial_shard_count(env->node));
 }
 
 struct fsm *group_leader_fsm(const struct kafka_env *env, uint32_t shard, uint64_t *term)
@@ -122,7 +122,10 @@ static bool refresh_group(struct kafka_group *group)
 		group_unload(group);
 		return false;
 	}
-	if (stored.paused != group->paused) {
+	/* The group's leader refreshes its metadata for an assignment, and finds added shards. */
+	if (stored.paused != group->paused ||
+	    group->shards != node_shard_count(group->groups->env->node)) {
+		group->shards = node_shard_count(group->groups->env->node);
 		group->paused = stored.paused;
 		group_rebalance(group);
 	}
@@ -228,6 +231,7 @@ static struct kafka_group *new_group(struct kafka_groups *groups, const struct c
 	group->groups = groups;
 	group->id = *id;
 	group->home = group_home(groups->env, id);
+	group->shards = node_shard_count(groups->env->node);
 	group->used_ms = now_ms(groups);
 	kafka_shard_leader(groups->env, group->home, &group->term);
 	list_init(&group->loaders);

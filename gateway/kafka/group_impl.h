@@ -54,7 +54,8 @@ struct kafka_group {
 
 	/* Fields of group.c. Times are monotonic. */
 	uint32_t home;
-	uint64_t term; /* of the home shard when the group was loaded */
+	uint32_t shards; /* the shard count for which the members were last rebalanced */
+	uint64_t term;	 /* of the home shard when the group was loaded */
 	uint64_t fence, sequence;
 	struct list loaders;	     /* requests that wait while the group is loading */
 	enum kafka_error load_error; /* set while those requests are failed */

@@ -328,7 +328,8 @@ static void on_fetch_result(struct shard_batch *batch, uint32_t shard, int err,
 		in = cursor_of(res->records, res->records_len);
 		found = consumer_state_next(&in, &state);
 	}
-	if (found < 0)
+	/* An added shard may be about to inherit the group. */
+	if (found < 0 || (!found && res->next))
 		o->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
 	if (found <= 0 || state.offset == CONSUMER_NO_OFFSET)
 		return;

@@ -115,7 +115,8 @@ static uint8_t *put_headers(uint8_t *start, const struct record *r)
 	uint8_t *p = start + 1;
 	int n = 2;
 
-	p = put_text(put_text(p, "kind"), record_kind_name(r->kind));
+	p = put_text(put_text(p, "kind"),
+		     r->flags & RECORD_MOVED ? "moved" : record_kind_name(r->kind));
 	p = put_decimal(put_text(p, "lamport"), r->lamport);
 	if (r->n) {
 		p = put_decimal(put_text(p, "n"), r->n);
@@ -146,7 +147,7 @@ static uint8_t *put_headers(uint8_t *start, const struct record *r)
 	return p;
 }
 
-bool kafka_batch_add(struct kafka_batch *batch, const struct record *r, size_t limit)
+static bool add_record(struct kafka_batch *batch, const struct record *r, size_t limit)
 {
 	/* Shared between calls, because the build zeroes local arrays on every entry. */
 	static _Thread_local uint8_t front[FIELDS_MAX], headers[FIELDS_MAX];
@@ -183,6 +184,24 @@ bool kafka_batch_add(struct kafka_batch *batch, const struct record *r, size_t l
 		batch->max_time_ms = r->time_ms;
 	batch->count++;
 	return true;
+}
+
+/* A copy from a slot move becomes an empty record. If it were left out, a group could not commit an
+ * offset past it, and some clients fail on a batch without records. */
+static bool add_placeholder(struct kafka_batch *batch, const struct record *r, size_t limit)
+{
+	struct record placeholder = { .flags = RECORD_MOVED,
+				      .offset = r->offset,
+				      .time_ms = r->time_ms,
+				      .lamport = r->lamport };
+
+	return add_record(batch, &placeholder, limit);
+}
+
+bool kafka_batch_add(struct kafka_batch *batch, const struct record *r, size_t limit)
+{
+	return r->flags & RECORD_MOVED ? add_placeholder(batch, r, limit) :
+					 add_record(batch, r, limit);
 }
 
 /* The timestamp type is CreateTime. With LogAppendTime, clients would give all records of the

@@ -16,7 +16,7 @@
 #define KAFKA_TOPIC "messages"	     /* the only topic; its partitions are the shards */
 #define KAFKA_REQUEST_MAX (1u << 20) /* bytes, after authentication */
 #define KAFKA_TOPICS_MAX 256	     /* topics or other resources per request */
-#define KAFKA_PARTITIONS_MAX 1024    /* partitions per request */
+#define KAFKA_PARTITIONS_MAX 4096    /* partitions per request */
 #define KAFKA_HOST_MAX 256	     /* size of an advertised host name, with its terminator */
 
 /* The parts of the node that handlers use. They outlive the server. */

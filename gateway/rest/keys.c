@@ -12,6 +12,7 @@
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
 #include "base/metric.h"
+#include "base/minmax.h"
 #include "base/proto/prekey.h"
 #include "services/keys/keys.h"
 #include "gateway/rest/rest.h"
@@ -172,6 +173,12 @@ static void on_batch_checked(struct router_call *rc, int err, const struct resul
 
 	if (!rest_call_succeeded(r, err, res)) /* an error replaces the partial response */
 		return;
+	/* If the query followed its first account to another shard, the batch is formed again. */
+	if (res->shard != ((const struct list_check *)r->saved.data)[r->from].shard) {
+		check_next_batch(r);
+		return;
+	}
+	r->from += r->limit - min_u64(res->next, r->limit - 1);
 	c = cursor_of(res->records, res->records_len);
 	while (cursor_left(&c) >= KEYS_CHANGED_LEN) {
 		const uint8_t *p = cursor_bytes(&c, KEYS_CHANGED_LEN);
@@ -188,10 +195,12 @@ static void on_batch_checked(struct router_call *rc, int err, const struct resul
 	check_next_batch(r);
 }
 
-/* Queries the next batch of contacts, starting at index r->from. */
+/* Queries the next batch of contacts, which are the r->limit from index r->from. A slot may have
+ * moved since they were sorted. */
 static void check_next_batch(struct http_req *r)
 {
-	const struct list_check *all = (const void *)r->saved.data, *first = all + r->from;
+	const struct shard_client *shards = r->env->router->shards;
+	struct list_check *all = (void *)r->saved.data, *first = all + r->from;
 	uint8_t key[1 + KEYS_CHECK_MAX * KEYS_KNOWN_LEN];
 	size_t n = r->saved.len / sizeof *all, len = 1;
 
@@ -201,8 +210,13 @@ static void check_next_batch(struct http_req *r)
 		return;
 	}
 	key[0] = KEYS_Q_CHECK;
-	while (r->from < n && all[r->from].shard == first->shard && len < sizeof key) {
-		memcpy(key + len, all[r->from++].known, KEYS_KNOWN_LEN);
+	first->shard = shard_client_shard_of(shards, get_u64(first->known));
+	for (r->limit = 0; r->from + r->limit < n && len < sizeof key; r->limit++) {
+		const uint8_t *known = first[r->limit].known;
+
+		if (shard_client_shard_of(shards, get_u64(known)) != first->shard)
+			break;
+		memcpy(key + len, known, KEYS_KNOWN_LEN);
 		len += KEYS_KNOWN_LEN;
 	}
 	rest_query(r, QUERY_KEYS, get_u64(first->known), 0, key, len, on_batch_checked);

@@ -1,6 +1,6 @@
 /* Key transparency routes, with which clients and auditors verify that all users see the same
- * device lists. Each shard has a key log, which is a Merkle tree of the lists that its accounts
- * have published. base/proto/keylog.h defines the log, its tree heads and its proofs.
+ * device lists. Each initial shard has a key log, which is a Merkle tree of the lists of its
+ * initial slots. base/proto/keylog.h defines the log, its tree heads and its proofs.
  *
  *   GET /v1/transparency/search?account,from         The newest list, with proofs of inclusion
  *                                                    and of consistency with tree size `from`.
@@ -17,6 +17,7 @@
 #include "base/crypto/key_files.h"
 #include "base/proto/keylog.h"
 #include "services/keys/keys.h"
+#include "gateway/key_lookup.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 
@@ -27,6 +28,11 @@
 #define SIZE_ARG_MAX ((1ull << 53) - 1)
 
 /* ---- helpers ----------------------------------------------------------------------------- */
+
+static uint32_t log_count(const struct http_req *r)
+{
+	return shard_client_initial_shard_count(r->env->router->shards);
+}
 
 static bool require_log_key(struct http_req *r)
 {
@@ -39,22 +45,27 @@ static bool require_log_key(struct http_req *r)
 }
 
 /* The meaning of the arguments `a` and `b` depends on `kind` (services/keys/keys.h). */
-static void query_log(struct http_req *r, uint64_t account, uint8_t kind, uint64_t a, uint64_t b,
+static void query_log(struct http_req *r, uint64_t shard, uint8_t kind, uint64_t a, uint64_t b,
 		      router_cb *cb)
 {
-	uint8_t key[KEYS_LOG_QUERY_LEN];
+	struct router_call *c = rest_begin_call(r, 0, cb);
 
-	keys_log_query(key, kind, a, b);
-	rest_query(r, QUERY_KEYS, account, 0, key, sizeof key, cb);
+	if (!c)
+		return;
+	c->shard = (uint32_t)shard;
+	/* A query needs an account even if it concerns the whole log. */
+	c->query = (struct query){ .type = QUERY_KEYS,
+				   .account = r->account ? r->account : 1,
+				   .key_len = KEYS_LOG_QUERY_LEN };
+	keys_log_query(c->query.key, kind, a, b);
+	router_query(r->env->router, c);
 }
 
 /* Appends the signed tree head and the public key as the JSON fields "head" and "key". */
 static void put_tree_head(struct http_req *r, uint32_t shard, uint64_t size, const uint8_t *root)
 {
 	const struct sign_key *log_key = r->env->log_key;
-	struct keylog_head h = { .shard = shard,
-				 .shards = shard_client_shard_count(r->env->router->shards),
-				 .size = size };
+	struct keylog_head h = { .shard = shard, .shards = log_count(r), .size = size };
 	struct buf text = BUF_INIT;
 	size_t i;
 
@@ -134,8 +145,8 @@ static void on_search_authorized(struct router_call *c, int err, const struct re
 {
 	struct http_req *r = c->arg;
 
-	if (rest_device_is_active(r, err, res))
-		query_log(r, r->account, KEYS_Q_LOG_ACCOUNT, r->from, 0, on_search_result);
+	if (rest_device_is_active(r, err, res) && rest_begin_call(r, r->account, on_search_result))
+		key_lookup_start(r->call, r->from);
 }
 
 static void get_search(struct http_req *r)
@@ -195,8 +206,8 @@ static void on_monitor_authorized(struct router_call *c, int err, const struct r
 	struct http_req *r = c->arg;
 
 	if (rest_device_is_active(r, err, res))
-		query_log(r, r->account, KEYS_Q_LOG_HISTORY, r->from, get_u64(r->saved.data),
-			  on_history_loaded);
+		query_log(r, keylog_shard(r->account, log_count(r)), KEYS_Q_LOG_HISTORY, r->from,
+			  get_u64(r->saved.data), on_history_loaded);
 }
 
 static void get_monitor(struct http_req *r)
@@ -220,20 +231,6 @@ static void get_monitor(struct http_req *r)
 
 static const struct rate_limit address_limit = { "transparency", 100, 15000 };
 
-static void query_shard_log(struct http_req *r, uint64_t shard, uint8_t kind, uint64_t a,
-			    uint64_t b, router_cb *cb)
-{
-	struct router_call *c = rest_begin_call(r, 0, cb);
-
-	if (!c)
-		return;
-	c->shard = (uint32_t)shard;
-	c->query =
-		(struct query){ .type = QUERY_KEYS, .account = 1, .key_len = KEYS_LOG_QUERY_LEN };
-	keys_log_query(c->query.key, kind, a, b);
-	router_query(r->env->router, c);
-}
-
 /* Sets *shard if the request names one. Returns false after responding with an error. */
 static bool parse_shard_param(struct http_req *r, uint64_t *shard)
 {
@@ -241,10 +238,9 @@ static bool parse_shard_param(struct http_req *r, uint64_t *shard)
 
 	if (!require_log_key(r) || !rest_limit_address(r, &address_limit))
 		return false;
-	http_query_u64(r, "shard", shard_client_shard_count(r->env->router->shards) - 1, shard,
-		       &invalid);
+	http_query_u64(r, "shard", log_count(r) - 1, shard, &invalid);
 	if (invalid) {
-		rest_bad_request(r, "shard must be the number of an existing shard");
+		rest_bad_request(r, "shard must be the number of an initial shard");
 		return false;
 	}
 	return true;
@@ -264,8 +260,7 @@ static void on_tree_loaded(struct router_call *c, int err, const struct result *
 	buf_u8(&r->reply, '{');
 	if (!r->wants_proof) {
 		put_tree_head(r, res->shard, p.size, p.root);
-		buf_printf(&r->reply, ",\"shards\":%u",
-			   shard_client_shard_count(r->env->router->shards));
+		buf_printf(&r->reply, ",\"shards\":%u", log_count(r));
 		finish_reply(r);
 		return;
 	}
@@ -282,7 +277,7 @@ static void get_head(struct http_req *r)
 	uint64_t shard = 0;
 
 	if (parse_shard_param(r, &shard))
-		query_shard_log(r, shard, KEYS_Q_LOG_CONSISTENCY, 0, 0, on_tree_loaded);
+		query_log(r, shard, KEYS_Q_LOG_CONSISTENCY, 0, 0, on_tree_loaded);
 }
 
 static void get_consistency(struct http_req *r)
@@ -298,7 +293,7 @@ static void get_consistency(struct http_req *r)
 	if (invalid)
 		rest_bad_request(r, "from and to must be sizes of the log");
 	else
-		query_shard_log(r, shard, KEYS_Q_LOG_CONSISTENCY, r->from, to, on_tree_loaded);
+		query_log(r, shard, KEYS_Q_LOG_CONSISTENCY, r->from, to, on_tree_loaded);
 }
 
 static void on_entries_loaded(struct router_call *rc, int err, const struct result *res)
@@ -331,7 +326,7 @@ static void get_entries(struct http_req *r)
 	if (invalid)
 		rest_bad_request(r, "from must be the index of an entry");
 	else
-		query_shard_log(r, shard, KEYS_Q_LOG_ENTRIES, r->from, 0, on_entries_loaded);
+		query_log(r, shard, KEYS_Q_LOG_ENTRIES, r->from, 0, on_entries_loaded);
 }
 
 static const struct http_route routes[] = {

@@ -11,6 +11,7 @@
 #include "services/audit/consumer_fsm.h"
 #include "base/crypto/hash.h"
 #include "base/minmax.h"
+#include "services/events.h"
 
 #include <string.h>
 
@@ -43,6 +44,14 @@ static void set_control(struct fsm *m, enum control_row field, uint64_t value)
 	uint8_t *row = row_put(m->store, T_CONSUMER_INDEX, "control", 7, CONTROL_ROW);
 
 	put_u64(row + field, value);
+}
+
+bool consumer_fsm_is_inheriting(struct fsm *m)
+{
+	uint32_t len;
+
+	return m->initial_shards && m->shard >= m->initial_shards &&
+	       !row_get(m->store, T_CONSUMER_INDEX, "inherited", 9, &len);
 }
 
 /* ---- Rows of groups ---------------------------------------------------------------------- */
@@ -164,7 +173,7 @@ bool consumer_fsm_holds(struct fsm *m, const struct record_summary *record, uint
 {
 	uint64_t hold_ms;
 
-	if (record->offset < consumer_fsm_lowest_offset(m) &&
+	if (record->offset < consumer_fsm_lowest_offset(m) && !consumer_fsm_is_inheriting(m) &&
 	    get_control(m, CONTROL_REWINDS) <= now_ms + REWIND_BURST_MS)
 		return false;
 	hold_ms = fsm_consumer_hold_ms(m);
@@ -315,8 +324,9 @@ static int update_state(struct fsm *m, const struct consumer_cmd *cmd, struct co
 		return ST_OK;
 	case CONSUMER_DELETE:
 		return ST_OK;
+	default:
+		return ST_BAD_REQUEST;
 	}
-	return ST_BAD_REQUEST;
 }
 
 static void write_group(struct fsm *m, const uint8_t key[KEY_LEN],
@@ -366,6 +376,26 @@ static int apply_group(struct fsm *m, const struct consumer_cmd *cmd, struct res
 	return ST_OK;
 }
 
+static int apply_consumer(struct fsm *m, const struct consumer_cmd *cmd, struct result *r)
+{
+	return cmd->id.auditor[0] ? apply_group(m, cmd, r) : apply_builtin(m, cmd);
+}
+
+static void apply_inherit(struct fsm *m, const struct consumer_cmd *cmd, struct result *r)
+{
+	struct consumer_state state;
+
+	if (cmd->op == CONSUMER_INHERITED) {
+		row_put(m->store, T_CONSUMER_INDEX, "inherited", 9, 1);
+		m->events |= EVENT_CONSUMERS_INHERITED;
+		return;
+	}
+	if (cmd->id.auditor[0] && !consumer_fsm_get(m, &cmd->id, &state))
+		apply_group(m, &(struct consumer_cmd){ .op = CONSUMER_COMMIT, .id = cmd->id }, r);
+	if (cmd->op == CONSUMER_INHERIT_PAUSED)
+		apply_consumer(m, &(struct consumer_cmd){ .op = CONSUMER_PAUSE, .id = cmd->id }, r);
+}
+
 static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
@@ -375,8 +405,10 @@ static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce
 	(void)e;
 	if (!consumer_cmd_decode(&cmd, c))
 		r->status = ST_BAD_REQUEST;
-	else
-		r->status = cmd.id.auditor[0] ? apply_group(m, &cmd, r) : apply_builtin(m, &cmd);
+	else if (cmd.op < CONSUMER_INHERIT)
+		r->status = apply_consumer(m, &cmd, r);
+	else if (consumer_fsm_is_inheriting(m))
+		apply_inherit(m, &cmd, r);
 	return 0;
 }
 
@@ -434,6 +466,7 @@ static int execute_query(struct fsm *m, const struct query *q, struct result *r,
 	else if (consumer_fsm_get(m, &id, &state))
 		put_group(m, &state, out);
 	r->offset = store_meta(m->store)->next_offset;
+	r->next = consumer_fsm_is_inheriting(m);
 	r->n_records = out->len > 0;
 	return 0;
 }

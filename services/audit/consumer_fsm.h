@@ -28,6 +28,9 @@ bool consumer_fsm_is_paused(struct fsm *m, const char *name);
  * the next access to a row. */
 bool consumer_fsm_get(struct fsm *m, const struct consumer_id *id, struct consumer_state *state);
 
+/* Returns true if this is an added shard that has not applied CONSUMER_INHERITED yet. */
+bool consumer_fsm_is_inheriting(struct fsm *m);
+
 /* Returns the lowest committed offset of all groups, or CONSUMER_NO_OFFSET. */
 uint64_t consumer_fsm_lowest_offset(struct fsm *m);
 

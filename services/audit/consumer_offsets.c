@@ -7,6 +7,7 @@
  *   state     ID; offset + 1, lag, commit time, time of use, fence, sequence, time of renewal,
  *             time of locking, leader epoch, members, paused varints; metadata lv */
 #include "base/crypto/hash.h"
+#include "base/slot.h"
 #include "services/audit/consumer_fsm.h"
 
 #include <string.h>
@@ -37,9 +38,14 @@ bool consumer_id_set(struct consumer_id *id, const char *auditor, const void *na
 	       copy_name(id->name, CONSUMER_NAME_MAX, name, name_len);
 }
 
-uint64_t consumer_home_key(const struct consumer_id *id)
+static uint64_t consumer_home_key(const struct consumer_id *id)
 {
 	return xxh3(id->name, strlen(id->name)) | 1;
+}
+
+uint32_t consumer_home_shard(const struct consumer_id *id, uint32_t initial_shards)
+{
+	return slot_initial_shard(slot_of_key(consumer_home_key(id)), initial_shards);
 }
 
 static void put_id(struct buf *out, const struct consumer_id *id)
@@ -100,8 +106,8 @@ bool consumer_cmd_decode(struct consumer_cmd *cmd, const struct cmd *c)
 	cmd->leader_epoch = (uint32_t)cursor_varint_max(&in, (uint64_t)INT32_MAX + 1);
 	cmd->members = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
 	cmd->metadata = get_metadata(&in);
-	return cursor_done(&in) && cmd->id.name[0] && cmd->op >= CONSUMER_COMMIT &&
-	       cmd->op <= CONSUMER_DELETE;
+	return cursor_done(&in) && (cmd->id.name[0] || cmd->op == CONSUMER_INHERITED) &&
+	       cmd->op >= CONSUMER_COMMIT && cmd->op <= CONSUMER_INHERITED;
 }
 
 void consumer_query(struct query *q, const struct consumer_id *id)

@@ -4,7 +4,7 @@
  * Each shard stores every group's offset in that shard. An offset holds retention back. A group is
  * identified by its auditor and its name together, so an auditor cannot reach another's groups.
  *
- * A group's home shard, the one that consumer_home_key() maps to, also issues its fencing tokens.
+ * A group's home shard, which consumer_home_shard() returns, also issues its fencing tokens.
  * A coordinator obtains one with CONSUMER_CLAIM, and an operator with CONSUMER_LOCK. Each token is
  * greater than all earlier ones, and a shard rejects a command with a lower token than it has
  * seen. A deposed coordinator therefore cannot overwrite newer commits or a seek.
@@ -37,8 +37,8 @@ struct consumer_id {
 bool consumer_id_set(struct consumer_id *id, const char *auditor, const void *name,
 		     size_t name_len);
 
-/* Returns the routing key of the group's home shard. It is never 0. */
-uint64_t consumer_home_key(const struct consumer_id *id);
+/* Returns the group's home shard. It is one of the initial shards, and slot moves do not change it. */
+uint32_t consumer_home_shard(const struct consumer_id *id, uint32_t initial_shards);
 
 /* All operations may be retried. Besides the listed statuses they return ST_BAD_REQUEST,
  * ST_CHANGED if `fence` is not 0 and lower than the stored token, and ST_TOO_LARGE if the group is
@@ -67,6 +67,12 @@ enum consumer_op {
 	CONSUMER_RESUME = 7,
 	/* Deletes the group from the shard. ST_NOT_FOUND. */
 	CONSUMER_DELETE = 8,
+	/* Added shards (consumer_inherit.h): create the group with offset 0, unless it exists or a
+	 * limit has been reached. The second operation also pauses the consumer. */
+	CONSUMER_INHERIT = 9,
+	CONSUMER_INHERIT_PAUSED = 10,
+	/* Ends the inheritance, after which those two have no effect. `id` is empty. */
+	CONSUMER_INHERITED = 11,
 };
 
 struct consumer_cmd {
@@ -87,7 +93,8 @@ void consumer_cmd_encode(struct cmd *out, struct buf *body, const struct consume
  * id->auditor instead; if both are empty, all groups and the built-in consumers.
  *
  * The status is ST_OK even if nothing matches. result.records holds the matches, which
- * consumer_state_next() decodes, and result.offset is the end of the log. */
+ * consumer_state_next() decodes, and result.offset is the end of the log. result.next is 1
+ * while an added shard has not inherited all groups yet. */
 void consumer_query(struct query *q, const struct consumer_id *id);
 
 /* The state of a consumer in one shard. Times are Unix milliseconds. */

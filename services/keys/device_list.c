@@ -215,7 +215,7 @@ static int apply_list(struct fsm *m, const struct cmd *c, const uint8_t nonce[16
 		return ST_SIGNATURE;
 	store_list(m, &l, p, n);
 	r->next = charge_list(m, c->account, n);
-	keylog_store_add(m, l.account, l.epoch, l.hash);
+	keylog_publish(m, l.account, l.epoch, l.hash);
 	/* The event notifies the account's devices and commits the list to the Merkle log. */
 	chat_append_event(m, c->account, c->device, "devices-changed", nonce, p, n);
 	/* The other members of its groups must encrypt for the new set of devices. */
@@ -247,7 +247,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 	uint8_t key[12], *row;
 
 	if (epoch)
-		keylog_store_add(m, account, epoch + 1, NULL);
+		keylog_publish(m, account, KEYS_EPOCH_ERASED, NULL);
 	for (; epoch; epoch--)
 		row_del(m->store, T_DEVICE_LIST, key, list_key(key, account, epoch));
 	row_del(m->store, T_DEVICE_LIST_SUMMARY, &id, 8);
@@ -366,6 +366,10 @@ static void query_check(struct fsm *m, const struct query *q, struct result *r, 
 			r->status = ST_BAD_REQUEST;
 			return;
 		}
+		if (!fsm_key_readable(m, account)) {
+			r->next = 1 + cursor_left(&c) / KEYS_KNOWN_LEN;
+			return;
+		}
 		row = device_list_summary(m, account);
 		if (row && memcmp(row + L_HASH, hash, KEYS_KNOWN_LEN - 8) == 0)
 			continue;
@@ -468,12 +472,42 @@ static int execute_query(struct fsm *m, const struct query *q, struct result *r,
 	return 0;
 }
 
+static int apply_enqueue(struct fsm *m, uint64_t account, struct result *r)
+{
+	const uint8_t *row = account_get_row(m, account);
+
+	r->epoch = row && get_u32(row + A_FLAGS) & ACCOUNT_ERASED ? KEYS_EPOCH_ERASED :
+								    device_list_epoch(m, account);
+	if (r->epoch)
+		keylog_enqueue(m, account, r->epoch);
+	return ST_OK;
+}
+
+static int apply_log_command(struct fsm *m, const struct cmd *c, struct result *r)
+{
+	switch (m->level >= FEATURE_SCALE ? c->bytes[0] : 0) {
+	case KEYS_LOG_ENQUEUE:
+		return apply_enqueue(m, c->account, r);
+	case KEYS_LOG_APPEND:
+		return keylog_apply_append(m, c, r);
+	case KEYS_LOG_DEQUEUE:
+		return keylog_apply_dequeue(m, c);
+	default:
+		return ST_BAD_REQUEST;
+	}
+}
+
 static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
-	const uint8_t *row = account_get_row(m, c->account);
+	const uint8_t *row;
 
 	(void)e;
+	if (c->bytes_len && c->bytes[0] >= KEYS_LOG_ENQUEUE) {
+		r->status = apply_log_command(m, c, r);
+		return 0;
+	}
+	row = account_get_row(m, c->account);
 	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
 		r->status = ST_UNKNOWN_RECIPIENT;
 		return 0;
@@ -494,11 +528,29 @@ static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce
 	return 0;
 }
 
+/* A worker must not write to the key log, because it could then prove a list of its own. */
+static bool is_account_command(const struct cmd *c)
+{
+	return !c->bytes_len || c->bytes[0] < KEYS_LOG_APPEND;
+}
+
+static uint64_t command_key(const struct cmd *c)
+{
+	return is_account_command(c) ? c->account : 0;
+}
+
+static uint64_t query_key(const struct query *q)
+{
+	return q->key_len && q->key[0] >= KEYS_Q_LOG ? 0 : q->account;
+}
+
 const struct service_ops keys_service = {
 	.type = CMD_KEYS,
 	.apply = apply_command,
 	.query = execute_query,
-	.allows_worker = service_allows_all,
+	.allows_worker = is_account_command,
+	.command_key = command_key,
+	.query_key = query_key,
 	.device_removed = on_device_removed,
 	.account_erased = on_account_erased,
 };

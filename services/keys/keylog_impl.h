@@ -14,6 +14,7 @@
 
 #define KEYLOG_FANOUT 16u /* 1 << KEYLOG_BITS */
 #define KEYLOG_BITS 4u
+#define KEYLOG_DEQUEUE_MAX 64 /* accounts in one KEYS_LOG_DEQUEUE */
 
 enum keymap_row {
 	KM_HASH = 0,   /* 32 bytes */
@@ -40,9 +41,28 @@ void keylog_store_read(void *arg, unsigned level, uint64_t i, tlog_hash out);
  * yet. Returns the index of the account's previous entry + 1, or 0. */
 uint64_t keymap_store_set(struct fsm *m, const struct keymap_leaf *l, tlog_hash root);
 
+/* Reads the latest entry of an account. Returns false if there is none. */
+bool keymap_store_find(struct fsm *m, const uint8_t path[SHA256_LEN], struct keylog_entry *e);
+
 /* Builds a proof of presence or absence. `siblings` must hold KEYMAP_DEPTH_MAX hashes. */
 void keymap_store_prove(struct fsm *m, const uint8_t path[SHA256_LEN], tlog_hash *siblings,
 			struct keymap_proof *p);
+
+/* Returns the epoch of the account's latest entry in this shard: 0 if there is none, and
+ * KEYS_EPOCH_ERASED if it is an erasure. */
+uint32_t keylog_epoch(struct fsm *m, uint64_t account);
+
+/* Logs the hash of a list that this shard has accepted, or queues the account for the relay.
+ * An erasure has the epoch KEYS_EPOCH_ERASED and no `list`. */
+void keylog_publish(struct fsm *m, uint64_t account, uint32_t epoch, const uint8_t *list);
+
+/* Makes the relay bring the account's log up to `epoch`, which is not 0. */
+void keylog_enqueue(struct fsm *m, uint64_t account, uint32_t epoch);
+uint64_t keylog_queue_length(struct fsm *m);
+
+/* These two apply KEYS_LOG_APPEND and KEYS_LOG_DEQUEUE, and return the status. */
+int keylog_apply_append(struct fsm *m, const struct cmd *c, struct result *r);
+int keylog_apply_dequeue(struct fsm *m, const struct cmd *c);
 
 /* Executes a KEYS_Q_LOG_* query. */
 void keylog_store_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out);

@@ -140,6 +140,23 @@ uint64_t keymap_store_set(struct fsm *m, const struct keymap_leaf *l, tlog_hash 
 	return previous;
 }
 
+bool keymap_store_find(struct fsm *m, const uint8_t path[SHA256_LEN], struct keylog_entry *e)
+{
+	for (unsigned depth = 0; depth <= KEYMAP_DEPTH_MAX - 3; depth += KEYLOG_BITS) {
+		const uint8_t *row = get_row(m, path, depth);
+		uint64_t entry_ref;
+
+		if (!row)
+			break;
+		entry_ref = get_u64(row + slot_of(path, depth) * KEYMAP_SLOT + KM_ENTRY);
+		if (entry_ref) {
+			keylog_store_entry(m, entry_ref - 1, e);
+			return memcmp(e->path, path, sizeof e->path) == 0;
+		}
+	}
+	return false;
+}
+
 void keymap_store_prove(struct fsm *m, const uint8_t path[SHA256_LEN], tlog_hash *siblings,
 			struct keymap_proof *p)
 {

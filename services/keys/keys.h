@@ -28,7 +28,20 @@ enum keys_op {
 	KEYS_LIST = 1,	  /* stores a signed device list */
 	KEYS_PUBLISH = 2, /* stores prekeys of cmd.device */
 	KEYS_CLAIM = 3,	  /* claims prekey bundles of cmd.account */
+
+	/* The remaining operations serve keylog_relay.h, and need FEATURE_SCALE. */
+
+	/* Queues cmd.account for the relay. r->epoch is the epoch that the log will reach, or 0 if
+	 * the account has nothing to log. */
+	KEYS_LOG_ENQUEUE = 4,
+	/* For the shard of the key log. Takes an epoch (u32) and the hash of a list, and logs them
+	 * if the epoch is the next one of cmd.account. Returns like KEYS_Q_LOG_EPOCH. */
+	KEYS_LOG_APPEND = 5,
+	/* Takes pairs of an account (u64) and the epoch (u32) that its log has reached. */
+	KEYS_LOG_DEQUEUE = 6,
 };
+#define KEYS_LOG_APPEND_LEN 37
+#define KEYS_EPOCH_ERASED UINT32_MAX /* stands for the erasure of an account */
 
 /* Encodes a KEYS_LIST command. */
 void keys_list_put(struct buf *out, const void *list, size_t n);
@@ -102,16 +115,20 @@ enum keys_query {
 	KEYS_Q_COUNT = 3,
 	/* Takes entries of KEYS_KNOWN_LEN bytes instead of `arg`. Returns account (u64),
 	 * epoch (u32) and hash (32 bytes) for each account whose list differs. Epoch 0 means that
-	 * there is no list. */
+	 * there is no list. Stops at the first account that has moved to another shard; r->next is
+	 * the number of entries from there on. */
 	KEYS_Q_CHECK = 4,
 	/* Returns the latest list (length-prefixed, possibly empty) followed by a keys_device
 	 * per device. Sets r->epoch. */
 	KEYS_Q_DEVICES = 5,
 
-	/* The remaining queries read the key transparency log; see keys_log_query(). */
+	/* The remaining queries read the key transparency log; see keys_log_query(). An account's
+	 * entries are in the shard that keylog_shard() returns, wherever the account is. */
 	KEYS_Q_LOG = 16,
 	/* Returns a length-prefixed keylog_proof for q->account, including consistency with log
-	 * size `a`. The account's latest list follows, if it has one. */
+	 * size `a`. The account's latest list follows, if it has one. If the account has moved or its
+	 * latest list is not logged yet, r->next is 1 instead, and r->epoch is set as by
+	 * KEYS_Q_LOG_EPOCH. gateway/key_lookup.h handles that case. */
 	KEYS_Q_LOG_ACCOUNT = 16,
 	/* Returns a consistency proof from size `a` to size `b` (0 for the current size), or
 	 * ST_NOT_FOUND if a size is out of range. */
@@ -124,6 +141,8 @@ enum keys_query {
 	 * count (u8), proof (`count` hashes of 32 bytes). `a` is 0 or the r->next of the previous
 	 * page; r->next is 0 after the last page. */
 	KEYS_Q_LOG_HISTORY = 19,
+	/* Sets r->epoch to that of the latest entry of q->account, 0 or KEYS_EPOCH_ERASED. */
+	KEYS_Q_LOG_EPOCH = 20,
 };
 #define KEYS_LOG_QUERY_LEN 17
 /* Builds the query.key of a KEYS_Q_LOG_* query. */

@@ -25,6 +25,20 @@ static void add_consistency_proof(struct fsm *m, uint64_t from, struct keylog_pr
 	p->consistency = hashes;
 }
 
+/* Appends the account's latest list, if this shard has it and the log is up to date. */
+static void add_list(struct fsm *m, uint64_t account, struct result *r, struct buf *out)
+{
+	const uint8_t *list;
+	uint32_t len;
+
+	r->epoch = keylog_epoch(m, account);
+	r->next = !fsm_key_readable(m, account) ||
+		  device_list_epoch(m, account) != (r->epoch == KEYS_EPOCH_ERASED ? 0 : r->epoch);
+	list = r->next ? NULL : device_list_latest(m, account, &len);
+	if (list)
+		buf_put(out, list, len);
+}
+
 static void query_account(struct fsm *m, const struct query *q, uint64_t from, struct buf *out)
 {
 	tlog_hash root, consistency[TLOG_PROOF_MAX], inclusion[TLOG_PROOF_MAX],
@@ -33,8 +47,6 @@ static void query_account(struct fsm *m, const struct query *q, uint64_t from, s
 	uint8_t entry[KEYLOG_ENTRY_LEN], path[SHA256_LEN];
 	struct keylog_entry newest;
 	struct buf b = BUF_INIT;
-	const uint8_t *list;
-	uint32_t len;
 
 	compute_root(m, p.size, root);
 	add_consistency_proof(m, from, &p, consistency);
@@ -51,9 +63,6 @@ static void query_account(struct fsm *m, const struct query *q, uint64_t from, s
 	keylog_proof_put(&b, &p);
 	buf_lv(out, b.data, b.len);
 	buf_release(&b);
-	list = device_list_latest(m, q->account, &len);
-	if (list)
-		buf_put(out, list, len);
 }
 
 static int query_consistency(struct fsm *m, uint64_t from, uint64_t to, struct buf *out)
@@ -132,6 +141,10 @@ void keylog_store_query(struct fsm *m, const struct query *q, struct result *r, 
 	switch (q->key[0]) {
 	case KEYS_Q_LOG_ACCOUNT:
 		query_account(m, q, a, out);
+		add_list(m, q->account, r, out);
+		break;
+	case KEYS_Q_LOG_EPOCH:
+		r->epoch = keylog_epoch(m, q->account);
 		break;
 	case KEYS_Q_LOG_CONSISTENCY:
 		r->status = query_consistency(m, a, b, out);

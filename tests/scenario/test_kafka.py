@@ -371,7 +371,7 @@ def test_malformed_requests_close_only_their_connection(node, client):
     cases = [(1, 11, body[:n]) for n in range(0, len(body), 3)]
     cases += [(1, 11, body + b"x"), (1, 12, body), (1, -1, body), (999, 0, b""), (3, 1, huge),
               (3, 1, b"\xff\xff\xff\xfe"), (3, 1, b"\0\0\0\1\xff\xff"), (2, 1, b"\0\0\0\0" + huge),
-              (1, 11, kafka.request_body("Fetch", 11, topics=topics(*[{}] * 1025)))]
+              (1, 11, kafka.request_body("Fetch", 11, topics=topics(*[{}] * 4097)))]
     for case in cases:
         with Connection(node.kafka_address, node.credential) as victim:
             victim.send_body(*case)

@@ -100,7 +100,8 @@ static void claim(struct router_call *c)
 {
 	struct consumer_cmd cmd = { .op = CONSUMER_CLAIM, .id = group_of(c)->id };
 
-	c->id = consumer_home_key(&cmd.id);
+	c->shard = consumer_home_shard(&cmd.id,
+				       shard_client_initial_shard_count(c->router->shards));
 	propose(c, &cmd, on_claimed);
 }
 

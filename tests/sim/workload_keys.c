@@ -4,10 +4,15 @@
  *
  * No one-time prekey may go to two claims. A claim must return exactly the devices of a list that
  * was current at some time during the claim. At the end, the directory must hold the last
- * acknowledged list. */
+ * acknowledged list, and the key log an entry for each list.
+ *
+ * Lookups are verified as a client does. Each must prove a list that was current at some time during
+ * the lookup, in a log that extends the one that the account saw before. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "gateway/key_lookup.h"
+#include "services/keys/keylog_impl.h"
 #include "services/keys/keys.h"
 #include "consensus/node_core.h"
 #include "services/service.h"
@@ -20,7 +25,7 @@
 
 enum { KEY_ACCOUNTS = 3, TICK_US = 20000, ONE_TIME_KEYS = 8, KEM_KEYS = 2 };
 
-enum op { OP_NONE, OP_PUBLISH_LIST, OP_PUBLISH_PREKEYS, OP_CLAIM };
+enum op { OP_NONE, OP_PUBLISH_LIST, OP_PUBLISH_PREKEYS, OP_CLAIM, OP_LOOKUP };
 
 struct key_account {
 	struct run *run;
@@ -31,11 +36,12 @@ struct key_account {
 	enum op op;
 	bool in_flight;
 	unsigned node, generation;
-	struct key_account *target; /* OP_CLAIM: the account whose prekeys are claimed */
-	uint32_t since;		    /* OP_CLAIM: the target's list epoch when the claim began */
+	struct key_account *target; /* the subject of a claim or lookup */
+	uint32_t since;		    /* the target's list epoch when that began */
 	uint32_t token;		    /* OP_CLAIM: unique claim ID; OP_PUBLISH_PREKEYS: the device */
 	struct buf bytes;	    /* the encoded command */
 	struct map claimed;	    /* key kind, device, key ID -> token of the claim */
+	struct keylog_head heads[KEY_ACCOUNTS]; /* from the last lookup of each account */
 };
 
 struct key_workload {
@@ -93,10 +99,22 @@ static void begin_claim(struct key_workload *all, struct key_account *h)
 	h->op = OP_CLAIM;
 }
 
+static void begin_lookup(struct key_workload *all, struct key_account *h)
+{
+	h->target = &all->accounts[rand_below(&h->run->rand, KEY_ACCOUNTS)];
+	h->since = h->target->acked;
+	h->op = OP_LOOKUP;
+}
+
+static struct keylog_head *pinned_head(struct key_account *h)
+{
+	return &h->heads[h->target - h->run->keys->accounts];
+}
+
 static void begin_op(struct key_workload *all, struct key_account *h)
 {
 	uint8_t mask = h->acked ? h->masks[h->acked] : 0;
-	uint64_t choice = rand_below(&h->run->rand, 8);
+	uint64_t choice = rand_below(&h->run->rand, 10);
 
 	buf_clear(&h->bytes);
 	if (!mask) /* the first list has device 1 and a random subset of the others */
@@ -105,6 +123,8 @@ static void begin_op(struct key_workload *all, struct key_account *h)
 		begin_list(h, mask ^ (uint8_t)(2 << rand_below(&h->run->rand, 2)));
 	else if (choice < 3)
 		begin_prekeys(h);
+	else if (choice < 5)
+		begin_lookup(all, h);
 	else
 		begin_claim(all, h);
 }
@@ -157,6 +177,37 @@ static void check_claim(struct key_account *h, const struct result *res)
 			 mask, all.epoch, h->since);
 }
 
+static void check_lookup(struct key_account *h, const struct result *res)
+{
+	struct keylog_head head = { .shard = res->shard, .shards = h->run->p.cluster.node.shards };
+	struct keylog_head *known = pinned_head(h);
+	struct cursor in = cursor_of(res->records, res->records_len);
+	uint8_t hash[SHA256_LEN];
+	struct keylog_proof proof;
+	struct keymap_leaf leaf;
+	struct err e = { 0 };
+	size_t len;
+	const uint8_t *p = cursor_lv(&in, res->records_len, &len);
+
+	if (keylog_proof_get(&proof, p, len, &e)) {
+		run_fail(h->run, "a lookup has a malformed proof: %s", e.msg);
+		return;
+	}
+	head.size = proof.size;
+	memcpy(head.root, proof.root, sizeof head.root);
+	sha256(in.p, cursor_left(&in), hash);
+	if (keylog_proof_verify(&proof, &head, known->size ? known : NULL, h->target->keys.account,
+				&leaf, &e))
+		run_fail(h->run, "a lookup has an invalid proof: %s", e.msg);
+	else if (leaf.epoch ? memcmp(hash, leaf.list, sizeof hash) != 0 : cursor_left(&in) != 0)
+		run_fail(h->run, "a lookup returned another list than entry %u of the key log",
+			 leaf.epoch);
+	else if (leaf.epoch < h->since)
+		run_fail(h->run, "a lookup proved list %u, and began at list %u", leaf.epoch,
+			 h->since);
+	*known = head;
+}
+
 static void on_response(struct router_call *call, int status, const struct result *res)
 {
 	struct key_account *h = call->arg;
@@ -174,6 +225,8 @@ static void on_response(struct router_call *call, int status, const struct resul
 	} else if (h->op == OP_PUBLISH_LIST) {
 		h->acked = h->keys.list.epoch;
 		h->run->coverage.seen[COVER_LIST]++;
+	} else if (h->op == OP_LOOKUP) {
+		check_lookup(h, res);
 	} else {
 		check_claim(h, res);
 	}
@@ -188,7 +241,7 @@ static void send_request(struct key_account *h, struct sim_node *sn)
 	if (!call)
 		return;
 	AZ(router_append_body(&sn->route, call, h->bytes.data, h->bytes.len));
-	call->id = h->op == OP_CLAIM ? h->target->keys.account : h->keys.account;
+	call->id = h->op >= OP_CLAIM ? h->target->keys.account : h->keys.account;
 	call->cmd = (struct cmd){ .type = CMD_KEYS,
 				  .account = call->id,
 				  .device = h->op == OP_PUBLISH_PREKEYS ? h->token : 1,
@@ -199,7 +252,10 @@ static void send_request(struct key_account *h, struct sim_node *sn)
 	h->in_flight = true;
 	h->node = sn->id;
 	h->generation = sn->generation;
-	AZ(router_propose(&sn->route, call));
+	if (h->op == OP_LOOKUP)
+		key_lookup_start(call, pinned_head(h)->size);
+	else
+		AZ(router_propose(&sn->route, call));
 	sim_cluster_poll(&h->run->cluster, sn->id);
 }
 
@@ -257,12 +313,27 @@ void key_workload_start(struct run *r)
 		sim_after(&r->cluster.sim, -1, TICK_US, on_tick, r);
 }
 
+/* Returns true if the leader of the account's key log has logged the last list. */
+static bool is_logged(const struct run *r, const struct key_account *h)
+{
+	uint32_t shard = keylog_shard(h->keys.account, r->p.cluster.node.shards);
+
+	for (unsigned id = 1; id <= r->cluster.cfg.nodes; id++) {
+		struct node *n = r->cluster.nodes[id].node;
+		struct fsm *m = n && node_leads(n, shard) ? node_local_fsm(n, shard) : NULL;
+
+		if (m && keylog_epoch(m, h->keys.account) == h->acked)
+			return true;
+	}
+	return false;
+}
+
 bool key_workload_converged(const struct run *r)
 {
 	unsigned i;
 
 	for (i = 0; r->keys && i < KEY_ACCOUNTS; i++)
-		if (r->keys->accounts[i].op != OP_NONE)
+		if (r->keys->accounts[i].op != OP_NONE || !is_logged(r, &r->keys->accounts[i]))
 			return false;
 	return true;
 }

@@ -4,9 +4,11 @@
 #include "push/fsm.h"
 #include "services/audit/audit.h"
 #include "services/audit/auditors.h"
+#include "services/audit/consumer_inherit.h"
 #include "services/audit/consumer_offsets.h"
 #include "services/chat/fanout.h"
 #include "services/chat/inbox.h"
+#include "services/keys/keylog_relay.h"
 
 /* Hooks run in this order, which must be the same on every replica. */
 const struct service_ops *const quipu_services[] = {
@@ -17,5 +19,7 @@ const struct service_ops *const quipu_services[] = {
 void quipu_services_start(struct node *node)
 {
 	inbox_serve(node);
+	keylog_relay_start(node);
+	consumer_inherit_start(node);
 	fanout_start(node);
 }

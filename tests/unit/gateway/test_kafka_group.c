@@ -313,7 +313,7 @@ static int setup(void **state)
 	for (unsigned i = 0; i < 5; i++)
 		propose(&(struct auditor_cmd){ AUDITOR_RECORD, .payload = cursor_of("{}", 2) });
 	group = (struct consumer_id){ "a", "a" };
-	while (node_shard_of(first->node, consumer_home_key(&group)) != 0)
+	while (consumer_home_shard(&group, node_initial_shard_count(first->node)) != 0)
 		group.name[0]++;
 	gate = auditor_gate_new(router_of(1), &conf);
 	server = kafka_server_new(&(struct kafka_env){ .node = first->node,
@@ -566,6 +566,8 @@ static void expect_paced_in_steps(uint64_t cost)
 
 static void test_time_searches_and_deletions_are_paced_one_by_one(void **state)
 {
+	const uint16_t searches = 1024; /* more would outlast the session of member b */
+
 	(void)state;
 	move_leader(1, 1);
 	form_group();
@@ -573,12 +575,12 @@ static void test_time_searches_and_deletions_are_paced_one_by_one(void **state)
 	kafka_put_i32(&request, -1);
 	kafka_put_i32(&request, 1);
 	kafka_put_string(&request, KAFKA_TOPIC);
-	kafka_put_i32(&request, KAFKA_PARTITIONS_MAX);
-	for (unsigned i = 0; i < KAFKA_PARTITIONS_MAX; i++) {
+	kafka_put_i32(&request, searches);
+	for (unsigned i = 0; i < searches; i++) {
 		kafka_put_i32(&request, 0);
 		kafka_put_i64(&request, 1);
 	}
-	expect_paced_in_steps((uint64_t)KAFKA_PARTITIONS_MAX * KAFKA_COST_TIME_SEARCH);
+	expect_paced_in_steps((uint64_t)searches * KAFKA_COST_TIME_SEARCH);
 	begin_request(KAFKA_DELETE_GROUPS, 1);
 	kafka_put_i32(&request, KAFKA_TOPICS_MAX);
 	for (unsigned i = 0; i < KAFKA_TOPICS_MAX; i++)

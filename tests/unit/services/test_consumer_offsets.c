@@ -280,6 +280,29 @@ static void test_only_paused_push_consumer_can_seek(void **state)
 	assert_int_equal(state_of((struct consumer_id){ "", "push" }).lag, 1);
 }
 
+static void test_added_shard_holds_its_records_for_inherited_groups(void **state)
+{
+	struct consumer_state s;
+
+	(void)state;
+	fx->m.initial_shards = fx->m.shard;
+	add_records(3);
+	assert_true(is_held(0, 0));
+	assert_int_equal(COMMIT(.id = GROUP, .offset = 2), ST_OK);
+	RUN(.op = CONSUMER_INHERIT, .id = GROUP);
+	assert_int_equal(group_offset(), 2);
+	RUN(.op = CONSUMER_INHERIT_PAUSED, .id = { "acme", "idle" });
+	RUN(.op = CONSUMER_INHERIT_PAUSED, .id = { "", "push" });
+	assert_int_equal(RUN(.op = CONSUMER_INHERITED).status, ST_OK);
+	s = state_of((struct consumer_id){ "acme", "idle" });
+	assert_true(s.offset == 0 && s.paused && consumer_fsm_is_paused(&fx->m, "push"));
+	assert_true(is_held(0, 0));
+	/* A delayed command must not bring a deleted group back. */
+	RUN(.op = CONSUMER_DELETE, .id = { "acme", "idle" });
+	RUN(.op = CONSUMER_INHERIT, .id = { "acme", "idle" });
+	assert_false(is_held(0, 0));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -293,6 +316,7 @@ int main(void)
 		T(constant_rewinds_hold_all_records_but_let_scans_finish),
 		T(rewind_under_a_wrong_clock_does_not_hold_records_forever),
 		T(only_paused_push_consumer_can_seek),
+		T(added_shard_holds_its_records_for_inherited_groups),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -331,12 +331,124 @@ static void test_device_lists_and_erasure_are_logged(void **state)
 	buf_release(&returned_list);
 }
 
+/* ---- Moved accounts ------------------------------------------------------------------------- */
+
+/* Applies a command for BOB, and releases `bytes`. */
+static struct result apply_keys(struct buf *bytes)
+{
+	struct result r = apply_one((struct cmd){ .type = CMD_KEYS,
+						  .account = BOB,
+						  .device = 1,
+						  .bytes = bytes->data,
+						  .bytes_len = (uint32_t)bytes->len });
+
+	buf_release(bytes);
+	return r;
+}
+
+static void publish_list(struct keychain *bob)
+{
+	struct buf b = BUF_INIT, list = BUF_INIT;
+
+	keychain_list(bob, &list);
+	keys_list_put(&b, list.data, list.len);
+	buf_release(&list);
+	assert_int_equal(apply_keys(&b).status, ST_OK);
+}
+
+static struct result relay_entry(uint32_t epoch)
+{
+	struct buf b = BUF_INIT;
+
+	buf_u8(&b, KEYS_LOG_APPEND);
+	buf_u32(&b, epoch);
+	memset(buf_extend(&b, SHA256_LEN), 1, SHA256_LEN);
+	return apply_keys(&b);
+}
+
+static uint64_t queue_length_after_relaying(uint32_t epoch)
+{
+	struct buf b = BUF_INIT;
+
+	buf_u8(&b, KEYS_LOG_DEQUEUE);
+	buf_u64(&b, BOB);
+	buf_u32(&b, epoch);
+	assert_int_equal(apply_keys(&b).status, ST_OK);
+	return keylog_queue_length(&fx->m);
+}
+
+static void test_log_accepts_only_the_next_epoch_and_only_from_nodes(void **state)
+{
+	(void)state;
+	assert_int_equal(relay_entry(2).epoch, 0);
+	assert_int_equal(relay_entry(1).epoch, 1);
+	assert_int_equal(relay_entry(1).epoch, 1);
+	assert_int_equal(relay_entry(KEYS_EPOCH_ERASED).epoch, KEYS_EPOCH_ERASED);
+	relay_entry(KEYS_EPOCH_ERASED);
+	relay_entry(0);
+	relay_entry(3);
+	assert_int_equal(keylog_store_size(&fx->m), 2);
+	for (uint8_t op = KEYS_LOG_APPEND; op <= KEYS_LOG_DEQUEUE; op++)
+		assert_false(
+			keys_service.allows_worker(&(struct cmd){ .bytes = &op, .bytes_len = 1 }));
+}
+
+static void test_moved_account_stays_queued_until_its_latest_list_is_logged(void **state)
+{
+	struct buf proof = BUF_INIT, list = BUF_INIT;
+	struct keychain bob;
+
+	(void)state;
+	generate_signing_key();
+	add_users();
+	keychain_init(&bob, BOB);
+	keychain_add(&bob, 1, true);
+	fx->m.initial_shards = 1; /* The log is in another shard. */
+	publish_list(&bob);
+	assert_int_equal(relay_entry(1).status, ST_BAD_REQUEST);
+	fx->m.initial_shards = 0; /* The account has moved back before the relay ran. */
+	publish_list(&bob);
+	assert_int_equal(keylog_store_size(&fx->m), 0);
+	relay_entry(1);
+	assert_int_equal(queue_length_after_relaying(1), 1);
+	query_proof(BOB, 0, &proof, &list);
+	assert_int_equal(list.len, 0);
+	relay_entry(2);
+	assert_int_equal(queue_length_after_relaying(2), 0);
+	publish_list(&bob);
+	assert_int_equal(keylog_epoch(&fx->m, BOB), 3);
+	assert_int_equal(keylog_queue_length(&fx->m), 0);
+	buf_release(&proof);
+	buf_release(&list);
+}
+
+/* A dishonest server claims that the account has moved, and presents a valid proof from a log that
+ * the account's owner does not monitor. */
+static void test_proof_from_the_log_of_another_shard_is_rejected(void **state)
+{
+	struct buf proof = BUF_INIT;
+	struct keymap_leaf l;
+
+	(void)state;
+	generate_signing_key();
+	relay_entry(1);
+	query_proof(BOB, 0, &proof, NULL);
+	head.shards = 4;
+	for (head.shard = 0; head.shard < 8; head.shard++)
+		assert_int_equal(verify_proof(&proof, NULL, BOB, &l),
+				 head.shard != keylog_shard(BOB, 4));
+	buf_release(&proof);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(roots_match_reference_and_proofs_verify),
 		T(any_flipped_bit_fails_verification),
 		T(device_lists_and_erasure_are_logged),
+		T(log_accepts_only_the_next_epoch_and_only_from_nodes),
+		T(moved_account_stays_queued_until_its_latest_list_is_logged),
+		T(proof_from_the_log_of_another_shard_is_rejected),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

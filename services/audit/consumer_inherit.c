@@ -1,0 +1,144 @@
+/* The leader of an added shard lists the consumers of each initial shard, which includes every
+ * group's home shard. It commits CONSUMER_INHERIT for each that the added shard lacks, and finally
+ * CONSUMER_INHERITED. A new leader starts again from the first shard. */
+#include "services/audit/consumer_inherit.h"
+#include "base/alloc.h"
+#include "consensus/consumer.h"
+#include "consensus/subsystem.h"
+#include "services/audit/consumer_fsm.h"
+#include "services/client.h"
+#include "services/events.h"
+
+#include <stdlib.h>
+
+#define RETRY_MS 200
+
+struct inherit_task {
+	struct consumer_task task; /* must be first */
+	uint32_t source;	   /* the next shard to list */
+	struct service_call call;
+	bool querying;
+	uint64_t retry_ms;
+	struct buf listing;
+	struct cursor unread; /* the rest of `listing` */
+};
+
+static void on_listing(struct service_call *call, int status, const struct result *res)
+{
+	struct inherit_task *t = call->arg;
+
+	t->querying = false;
+	consumer_wake(t->task.consumer);
+	if (status || res->status) {
+		t->retry_ms = clock_ms(t->task.consumer->clock) + RETRY_MS;
+		return;
+	}
+	buf_clear(&t->listing);
+	buf_put(&t->listing, res->records, res->records_len);
+	t->unread = cursor_of(t->listing.data, t->listing.len);
+	t->source++;
+}
+
+static void list_consumers(struct inherit_task *t)
+{
+	struct query q;
+
+	consumer_query(&q, &(struct consumer_id){ 0 });
+	t->call = (struct service_call){ .cb = on_listing, .arg = t };
+	t->querying = true;
+	service_query(node_client(t->task.consumer->node), t->source, &q, &t->call);
+}
+
+static void commit(struct consumer_task *task, const struct consumer_cmd *cmd)
+{
+	struct buf body = BUF_INIT;
+	struct cmd c;
+
+	consumer_cmd_encode(&c, &body, cmd);
+	cmd_encode(consumer_commit_buffer(task), &c);
+	consumer_commit(task);
+	buf_release(&body);
+}
+
+/* Finds the next consumer in the listing that needs a command. */
+static bool next_missing(struct inherit_task *t, struct consumer_state *state)
+{
+	struct fsm *m = t->task.fsm;
+	struct consumer_state own;
+
+	while (consumer_state_next(&t->unread, state) == 1)
+		if (state->id.auditor[0] ?
+			    !consumer_fsm_get(m, &state->id, &own) :
+			    state->paused && !consumer_fsm_is_paused(m, state->id.name))
+			return true;
+	return false;
+}
+
+static bool is_idle(struct consumer_task *task)
+{
+	return !consumer_fsm_is_inheriting(task->fsm);
+}
+
+static bool poll_task(struct consumer_task *task)
+{
+	struct inherit_task *t = (struct inherit_task *)task;
+	struct consumer_state state;
+
+	if (t->querying || !consumer_can_commit(task) || is_idle(task) ||
+	    consumer_must_wait(task->consumer, t->retry_ms))
+		return false;
+	if (next_missing(t, &state))
+		commit(task, &(struct consumer_cmd){ .op = state.paused ? CONSUMER_INHERIT_PAUSED :
+									  CONSUMER_INHERIT,
+						     .id = state.id });
+	else if (t->source < task->fsm->initial_shards)
+		list_consumers(t);
+	else
+		commit(task, &(struct consumer_cmd){ .op = CONSUMER_INHERITED });
+	return true;
+}
+
+static bool has_work(struct consumer *consumer, struct fsm *m, struct consumer_backlog *backlog)
+{
+	(void)consumer;
+	(void)backlog;
+	return consumer_fsm_is_inheriting(m);
+}
+
+static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
+{
+	(void)consumer;
+	(void)committed;
+	return xcalloc(1, sizeof(struct inherit_task));
+}
+
+static void stop_task(struct consumer_task *task)
+{
+	struct inherit_task *t = (struct inherit_task *)task;
+
+	if (t->querying && task->consumer->node)
+		service_cancel(node_client(task->consumer->node), &t->call);
+	buf_release(&t->listing);
+	free(t);
+}
+
+static void on_closed(struct consumer *consumer)
+{
+	free(consumer);
+}
+
+void consumer_inherit_start(struct node *node)
+{
+	static const struct consumer_ops ops = {
+		.name = "inherit",
+		.events = EVENT_CONSUMERS_INHERITED,
+		.has_work = has_work,
+		.start = start_task,
+		.poll = poll_task,
+		.is_idle = is_idle,
+		.stop = stop_task,
+		.closed = on_closed,
+	};
+
+	consumer_start(xcalloc(1, sizeof(struct consumer)), &ops, node);
+}

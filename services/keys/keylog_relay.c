@@ -1,0 +1,258 @@
+/* The consumer of T_KEYLOG_QUEUE.
+ *
+ * For each queued account, the relay reads the epoch in the key log, fetches the next list from the
+ * account's current shard, and appends its hash, until the log has reached the queued epoch. The
+ * log accepts only the next epoch. Several shards can therefore relay one account at the same time,
+ * and the queue does not have to move with the slot.
+ *
+ * The relay cycles through the queue in rounds. An account that fails stays queued for the next
+ * cycle, so an unavailable shard does not block the logs of the others. */
+#include "services/keys/keylog_relay.h"
+#include "base/alloc.h"
+#include "base/codec/big_endian.h"
+#include "base/proto/devlist.h"
+#include "consensus/consumer.h"
+#include "consensus/subsystem.h"
+#include "services/client.h"
+#include "services/events.h"
+#include "services/keys/keylog_impl.h"
+#include "services/keys/keys.h"
+
+#include <stdlib.h>
+
+#define ROUND_TIMEOUT_MS 2000
+#define RETRY_MS 50 /* the pause after a round in which no account was finished */
+
+struct item {
+	struct relay_task *task;
+	struct service_call call;
+	uint64_t account;
+	uint32_t epoch; /* that the log must reach */
+	enum { ITEM_FAILED, ITEM_RUNNING, ITEM_DONE } state;
+};
+
+struct relay_task {
+	struct consumer_task task; /* must be first */
+	struct item items[KEYLOG_DEQUEUE_MAX];
+	unsigned n_items, n_running;
+	uint64_t next_account; /* where the next round starts */
+	uint64_t due_ms;       /* the timeout of the round, or the start of the next one */
+};
+
+/* ---- One account ------------------------------------------------------------------------- */
+
+static void on_log_epoch(struct service_call *call, int status, const struct result *res);
+
+static struct shard_client *client_of(const struct item *item)
+{
+	return node_client(item->task->task.consumer->node);
+}
+
+static uint32_t log_shard(const struct item *item)
+{
+	return keylog_shard(item->account, shard_client_initial_shard_count(client_of(item)));
+}
+
+static void finish_item(struct item *item, bool done)
+{
+	item->state = done ? ITEM_DONE : ITEM_FAILED;
+	if (!--item->task->n_running)
+		consumer_wake(item->task->task.consumer);
+}
+
+static void append_entry(struct item *item, uint32_t epoch, const uint8_t list[SHA256_LEN])
+{
+	uint8_t bytes[KEYS_LOG_APPEND_LEN] = { KEYS_LOG_APPEND };
+	struct cmd c = { .type = CMD_KEYS,
+			 .account = item->account,
+			 .bytes = bytes,
+			 .bytes_len = sizeof bytes };
+
+	put_u32(bytes + 1, epoch);
+	if (list)
+		memcpy(bytes + 5, list, SHA256_LEN);
+	item->call = (struct service_call){ .cb = on_log_epoch, .arg = item };
+	service_propose(client_of(item), log_shard(item), &c, &item->call);
+}
+
+static void on_lists(struct service_call *call, int status, const struct result *res)
+{
+	struct item *item = call->arg;
+	const uint8_t *bytes;
+	struct devlist list;
+	struct cursor in;
+	size_t len;
+
+	if (status || (res->status && res->status != ST_UNKNOWN_RECIPIENT)) {
+		finish_item(item, false);
+		return;
+	}
+	in = cursor_of(res->records, res->records_len);
+	bytes = cursor_lv(&in, DEVLIST_BYTES_MAX, &len);
+	if (!bytes) /* The account was erased, which queued it again, or a restore lost the list. */
+		finish_item(item, true);
+	else if (devlist_decode(&list, bytes, len, NULL))
+		finish_item(item, false);
+	else
+		append_entry(item, list.epoch, list.hash);
+}
+
+static void on_log_epoch(struct service_call *call, int status, const struct result *res)
+{
+	struct item *item = call->arg;
+	struct query q = { .type = QUERY_KEYS,
+			   .account = item->account,
+			   .key_len = KEYS_QUERY_LEN };
+
+	if (status || res->status) {
+		finish_item(item, false);
+	} else if (res->epoch >= item->epoch) {
+		finish_item(item, true);
+	} else if (item->epoch == KEYS_EPOCH_ERASED) {
+		append_entry(item, KEYS_EPOCH_ERASED, NULL);
+	} else {
+		keys_query(q.key, KEYS_Q_LISTS, res->epoch + 1);
+		item->call = (struct service_call){ .cb = on_lists, .arg = item };
+		service_query(client_of(item), shard_client_shard_of(client_of(item), q.account),
+			      &q, &item->call);
+	}
+}
+
+static void start_item(struct item *item)
+{
+	struct query q = { .type = QUERY_KEYS,
+			   .account = item->account,
+			   .key_len = KEYS_LOG_QUERY_LEN };
+
+	keys_log_query(q.key, KEYS_Q_LOG_EPOCH, 0, 0);
+	item->state = ITEM_RUNNING;
+	item->task->n_running++;
+	item->call = (struct service_call){ .cb = on_log_epoch, .arg = item };
+	service_query(client_of(item), log_shard(item), &q, &item->call);
+}
+
+/* ---- Rounds ------------------------------------------------------------------------------ */
+
+static bool add_item(void *arg, const void *key, unsigned key_len, const void *value, uint32_t len)
+{
+	struct relay_task *t = arg;
+
+	if (key_len == 8 && len == 4)
+		t->items[t->n_items++] = (struct item){ .task = t,
+							.account = get_be64(key),
+							.epoch = get_u32(value) };
+	return t->n_items < KEYLOG_DEQUEUE_MAX;
+}
+
+static void start_round(struct relay_task *t)
+{
+	uint64_t now_ms = clock_ms(t->task.consumer->clock);
+	uint8_t from[8];
+	struct err e;
+
+	put_be64(from, t->next_account);
+	if (row_walk_from(t->task.fsm->store, T_KEYLOG_QUEUE, from, sizeof from, add_item, t, &e))
+		t->n_items = 0;
+	t->next_account = t->n_items == KEYLOG_DEQUEUE_MAX ? t->items[t->n_items - 1].account + 1 :
+							     0;
+	t->due_ms = now_ms + (t->n_items ? ROUND_TIMEOUT_MS : RETRY_MS);
+	for (unsigned i = 0; i < t->n_items; i++)
+		start_item(&t->items[i]);
+}
+
+static void cancel_items(struct relay_task *t)
+{
+	for (unsigned i = 0; i < t->n_items; i++)
+		if (t->items[i].state == ITEM_RUNNING)
+			service_cancel(client_of(&t->items[i]), &t->items[i].call);
+	t->n_items = t->n_running = 0;
+}
+
+static void end_round(struct relay_task *t)
+{
+	struct cmd c = { .type = CMD_KEYS };
+	struct buf bytes = BUF_INIT;
+
+	buf_u8(&bytes, KEYS_LOG_DEQUEUE);
+	for (const struct item *item = t->items; item < t->items + t->n_items; item++) {
+		if (item->state != ITEM_DONE)
+			continue;
+		c.account = item->account; /* unused, but a command needs one */
+		buf_u64(&bytes, item->account);
+		buf_u32(&bytes, item->epoch);
+	}
+	cancel_items(t);
+	t->due_ms = c.account ? 0 : clock_ms(t->task.consumer->clock) + RETRY_MS;
+	if (c.account) {
+		c.bytes = bytes.data;
+		c.bytes_len = (uint32_t)bytes.len;
+		cmd_encode(consumer_commit_buffer(&t->task), &c);
+		consumer_commit(&t->task);
+	}
+	buf_release(&bytes);
+}
+
+/* ---- The consumer ------------------------------------------------------------------------ */
+
+static bool is_idle(struct consumer_task *task)
+{
+	return !keylog_queue_length(task->fsm);
+}
+
+static bool poll_task(struct consumer_task *task)
+{
+	struct relay_task *t = (struct relay_task *)task;
+	bool round_finished = t->n_items && !t->n_running;
+
+	if (!consumer_can_commit(task) || is_idle(task) ||
+	    (!round_finished && consumer_must_wait(task->consumer, t->due_ms)))
+		return false;
+	if (t->n_items)
+		end_round(t);
+	else
+		start_round(t);
+	consumer_must_wait(task->consumer, t->due_ms);
+	return true;
+}
+
+static bool has_work(struct consumer *consumer, struct fsm *m, struct consumer_backlog *backlog)
+{
+	(void)consumer;
+	(void)backlog;
+	return keylog_queue_length(m) > 0;
+}
+
+static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
+{
+	(void)consumer;
+	(void)committed;
+	return xcalloc(1, sizeof(struct relay_task));
+}
+
+static void stop_task(struct consumer_task *task)
+{
+	if (task->consumer->node)
+		cancel_items((struct relay_task *)task);
+	free(task);
+}
+
+static void on_closed(struct consumer *consumer)
+{
+	free(consumer);
+}
+
+void keylog_relay_start(struct node *node)
+{
+	static const struct consumer_ops ops = {
+		.name = "key-log",
+		.events = EVENT_KEYLOG_QUEUED,
+		.has_work = has_work,
+		.start = start_task,
+		.poll = poll_task,
+		.is_idle = is_idle,
+		.stop = stop_task,
+		.closed = on_closed,
+	};
+
+	consumer_start(xcalloc(1, sizeof(struct consumer)), &ops, node);
+}
