@@ -1,5 +1,5 @@
 /* A survey is a batch of queries to all shards. For a cut or a health check, a second batch
- * follows to the shards that are behind. */
+ * follows to the shards that are behind. A cut ends with a check that no shard has been added. */
 #include "gateway/audit_survey.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -32,7 +32,7 @@ static bool prepare_close(struct shard_batch *batch, uint32_t shard, struct shar
 {
 	const struct audit_survey *s = survey_of(batch);
 
-	if (s->shards[shard].lamport == s->lamport)
+	if (shard >= s->n_shards || s->shards[shard].lamport == s->lamport)
 		return false;
 	audit_cmd_encode(&request->body,
 			 &(struct audit_cmd){ .op = AUDIT_CLOSE, .value = s->lamport });
@@ -52,14 +52,41 @@ static void on_closed(struct shard_batch *batch, uint32_t shard, int err, const 
 	}
 }
 
+static bool prepare_count(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+{
+	(void)batch;
+	audit_query(&request->query, &(struct audit_request){ .op = AUDIT_Q_BOUNDS });
+	return shard == 0;
+}
+
+static void on_count(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+{
+	struct audit_survey *s = survey_of(batch);
+
+	record_outcome(s, shard, !err && res->stamp > s->n_shards ? ERR_UNAVAILABLE : err);
+}
+
+/* A shard that the survey has missed could hold messages before the cut. One that is added after
+ * this check takes its clock from a shard that has been closed. */
+static void check_shard_count(struct shard_batch *batch)
+{
+	static const struct shard_batch_ops ops = { prepare_count, on_count, finish };
+
+	shard_batch_start(batch, &ops, survey_of(batch)->router);
+}
+
 static bool prepare_pending_record(struct shard_batch *batch, uint32_t shard,
 				   struct shard_request *request)
 {
 	const struct audit_survey *s = survey_of(batch);
-	const struct audit_shard_state *state = &s->shards[shard];
-	uint64_t verifiable = s->needs_witnesses ? state->witnessed_size : state->signed_size;
-	uint64_t from = max_u64(state->start, verifiable);
+	const struct audit_shard_state *state;
+	uint64_t from;
 
+	if (shard >= s->n_shards)
+		return false;
+	state = &s->shards[shard];
+	from = max_u64(state->start,
+		       s->needs_witnesses ? state->witnessed_size : state->signed_size);
 	audit_query(&request->query,
 		    &(struct audit_request){ .op = AUDIT_Q_RECORDS, .from = from, .count = 1 });
 	return state->responded && from < state->end;
@@ -78,7 +105,7 @@ static void on_pending_record(struct shard_batch *batch, uint32_t shard, int err
 
 static void start_second_batch(struct shard_batch *batch)
 {
-	static const struct shard_batch_ops cut = { prepare_close, on_closed, finish };
+	static const struct shard_batch_ops cut = { prepare_close, on_closed, check_shard_count };
 	static const struct shard_batch_ops health = { prepare_pending_record, on_pending_record,
 						       finish };
 	struct audit_survey *s = survey_of(batch);
@@ -146,6 +173,9 @@ static void on_state(struct shard_batch *batch, uint32_t shard, int err, const s
 	struct audit_shard_state *state = &s->shards[shard];
 
 	if (!err && res->status && res->status != ST_NOT_FOUND)
+		err = ERR_UNAVAILABLE;
+	/* This gateway has yet to learn of an added shard. */
+	if (!err && res->stamp > s->n_shards && s->kind != AUDIT_SURVEY_HEALTH)
 		err = ERR_UNAVAILABLE;
 	if (!err && !res->status && reads_heads(s))
 		err = parse_head(state, res, s->kind == AUDIT_SURVEY_HEALTH);

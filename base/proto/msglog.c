@@ -32,7 +32,7 @@ static bool parse_origin(struct msglog_id *id, const char *origin, const char *k
 	id->shard = (uint32_t)note_get_number(&in, MSGLOG_SHARDS_MAX);
 	in.bad |= !note_skip(&in, "-of-");
 	id->shards = (uint32_t)note_get_number(&in, MSGLOG_SHARDS_MAX);
-	return cursor_done(&in) && id->shard < id->shards;
+	return cursor_done(&in) && id->shard < MSGLOG_SHARDS_MAX && id->shards;
 }
 
 void msglog_origin(char out[NOTE_NAME_MAX], const struct msglog_id *id)
@@ -62,6 +62,22 @@ struct note_key msglog_node_key(const uint8_t cluster[16], unsigned node,
 
 /* ---- Signer sets ------------------------------------------------------------------------- */
 
+static void put_pin(struct buf *out, const struct msglog_pin *pin)
+{
+	buf_printf(out, " %" PRIu64 " ", pin->version);
+	base64_put(out, pin->hash, SHA256_LEN);
+	buf_u8(out, '\n');
+}
+
+static bool get_pin(struct msglog_pin *pin, struct cursor *line)
+{
+	line->bad |= !note_skip(line, " ");
+	pin->version = note_get_number(line, TLOG_SIZE_MAX);
+	line->bad |= !note_skip(line, " ");
+	note_get_base64(line, pin->hash, SHA256_LEN);
+	return !line->bad && pin->version;
+}
+
 void msglog_signers_put(struct buf *out, struct msglog_signers *set)
 {
 	char origin[NOTE_NAME_MAX];
@@ -74,6 +90,12 @@ void msglog_signers_put(struct buf *out, struct msglog_signers *set)
 		buf_printf(out, "node %u ", set->signer[i].node);
 		base64_put(out, set->signer[i].key, SIGN_PUBLIC_LEN);
 		buf_u8(out, '\n');
+	}
+	if (set->added)
+		buf_printf(out, "added %u\n", set->added);
+	for (unsigned i = 0; i < set->n_pins; i++) {
+		buf_puts(out, "pin");
+		put_pin(out, &set->pins[i]);
 	}
 	sha256(out->data + start, out->len - start, set->hash);
 }
@@ -88,6 +110,24 @@ static bool parse_signer(struct msglog_signers *set, struct cursor line)
 	line.bad |= !note_skip(&line, " ");
 	note_get_base64(&line, signer->key, SIGN_PUBLIC_LEN);
 	return !line.bad && signer->node > (set->n++ ? signer[-1].node : 0);
+}
+
+/* Parses the lines that follow the signers. */
+static bool parse_added_shards(struct msglog_signers *set, struct cursor in)
+{
+	struct cursor line = note_get_line(&in);
+
+	line.bad |= !note_skip(&line, "added ");
+	set->added = (uint32_t)note_get_number(&line, MSGLOG_SHARDS_MAX - set->id.shards);
+	if (!cursor_done(&line) || !set->added || set->id.shard)
+		return false;
+	while (cursor_left(&in)) {
+		line = note_get_line(&in);
+		if (set->n_pins == MSGLOG_PINS_MAX || !note_skip(&line, "pin") ||
+		    !get_pin(&set->pins[set->n_pins++], &line))
+			return false;
+	}
+	return set->n_pins <= set->added;
 }
 
 static int parse_signers(struct msglog_signers *set, struct note *note, const void *p, size_t n,
@@ -114,7 +154,9 @@ static int parse_signers(struct msglog_signers *set, struct note *note, const vo
 	do
 		if (!parse_signer(set, note_get_line(&in)))
 			return err_set(e, ERR_FORMAT, "invalid signer set: malformed node line");
-	while (cursor_left(&in));
+	while (cursor_left(&in) && *in.p == 'n');
+	if (cursor_left(&in) && !parse_added_shards(set, in))
+		return err_set(e, ERR_FORMAT, "invalid signer set: malformed added or pin line");
 	return 0;
 }
 
@@ -150,9 +192,8 @@ void msglog_trust_put(struct buf *out, const struct msglog_trust *trust)
 		buf_printf(out, "witness-quorum %u\n", trust->witness_quorum);
 	/* These required lines come last, so that no truncated file is valid. */
 	for (uint32_t shard = 0; shard < trust->shards; shard++) {
-		buf_printf(out, "signers %u %" PRIu64 " ", shard, trust->pins[shard].version);
-		base64_put(out, trust->pins[shard].hash, SHA256_LEN);
-		buf_u8(out, '\n');
+		buf_printf(out, "signers %u", shard);
+		put_pin(out, &trust->pins[shard]);
 	}
 }
 
@@ -160,12 +201,7 @@ static bool parse_pin(struct msglog_trust *trust, struct cursor *line)
 {
 	struct msglog_pin *pin = &trust->pins[note_get_number(line, trust->shards - 1)];
 
-	if (pin->version || !note_skip(line, " "))
-		return false;
-	pin->version = note_get_number(line, TLOG_SIZE_MAX);
-	line->bad |= !note_skip(line, " ");
-	note_get_base64(line, pin->hash, SHA256_LEN);
-	return pin->version != 0;
+	return !pin->version && get_pin(pin, line);
 }
 
 /* A key that is listed twice would count twice toward the quorum. */
@@ -326,7 +362,7 @@ static int fetch_set(struct chain_walk *w, uint64_t version, struct msglog_signe
 		rv = parse_signers(set, &w->note, w->bytes.data, w->bytes.len, e);
 	if (!rv &&
 	    (set->version != version || set->id.shard != w->shard ||
-	     set->id.shards != w->trust->shards || memcmp(set->id.cluster, w->trust->cluster, 16)))
+	     set->id.shards > w->trust->shards || memcmp(set->id.cluster, w->trust->cluster, 16)))
 		rv = err_set(e, ERR_SIGNATURE,
 			     "signer set %" PRIu64 " belongs to another cluster, shard or version",
 			     version);
@@ -344,6 +380,14 @@ static int fetch_set_with_hash(struct chain_walk *w, struct msglog_pin pin,
 	return rv;
 }
 
+static int fetch_previous_set(struct chain_walk *w, struct msglog_signers *set, struct err *e)
+{
+	struct msglog_pin previous = { .version = set->version - 1 };
+
+	memcpy(previous.hash, set->previous, SHA256_LEN);
+	return fetch_set_with_hash(w, previous, set, e);
+}
+
 static int follow_endorsement(struct chain_walk *w, struct msglog_signers *set, struct err *e)
 {
 	unsigned count, needed = at_least_quorum(w->trust, msglog_endorsements_needed(set));
@@ -353,7 +397,8 @@ static int follow_endorsement(struct chain_walk *w, struct msglog_signers *set, 
 	if (rv)
 		return rv;
 	if (memcmp(next.previous, set->hash, SHA256_LEN) || next.start != set->start ||
-	    next.id.epoch < set->id.epoch)
+	    next.id.epoch < set->id.epoch || next.id.shards != set->id.shards ||
+	    next.added != set->added + next.n_pins)
 		return err_set(e, ERR_SIGNATURE,
 			       "signer set %" PRIu64 " does not continue the trusted one",
 			       next.version);
@@ -377,12 +422,32 @@ int msglog_signers_verify(struct msglog_signers *set, const struct msglog_trust 
 
 	while (!rv && set->version < version)
 		rv = follow_endorsement(&w, set, e);
-	while (!rv && set->version > version) {
-		struct msglog_pin previous = { .version = set->version - 1 };
+	while (!rv && set->version > version)
+		rv = fetch_previous_set(&w, set, e);
+	buf_release(&w.bytes);
+	return rv;
+}
 
-		memcpy(previous.hash, set->previous, SHA256_LEN);
-		rv = fetch_set_with_hash(&w, previous, set, e);
+int msglog_trust_extend(struct msglog_trust *trust, const struct msglog_signers *verified,
+			msglog_fetch_signers *fetch, void *arg, struct err *e)
+{
+	struct chain_walk w = { .trust = trust, .fetch = fetch, .arg = arg };
+	struct msglog_signers set = *verified;
+	uint32_t end = msglog_signed_shards(verified); /* of the shards that still lack a pin */
+	int rv = 0;
+
+	if (end <= trust->shards)
+		return 0;
+	trust->pins = xrealloc(trust->pins, end * sizeof *trust->pins);
+	while (!rv && end > trust->shards) {
+		if (set.n_pins)
+			trust->pins[--end] = set.pins[--set.n_pins];
+		else if (set.version == 1 || (!(rv = fetch_previous_set(&w, &set, e)) &&
+					      msglog_signed_shards(&set) != end))
+			rv = err_set(e, ERR_SIGNATURE, "no signer set pins shard %u", end - 1);
 	}
+	if (!rv)
+		trust->shards = msglog_signed_shards(verified);
 	buf_release(&w.bytes);
 	return rv;
 }

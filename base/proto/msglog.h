@@ -5,7 +5,9 @@
  *
  *   quipu/CLUSTER/messages/EPOCH/SHARD-of-SHARDS
  *
- * It has a cosignature from a majority of the shard's replicas, each of which computed the root
+ * SHARDS is the cluster's initial shard count, so it does not exceed the number of an added shard.
+ *
+ * A checkpoint has a cosignature from a majority of the replicas, each of which computed the root
  * itself. If the cluster has a log key (the setting transparency.key), the checkpoint also has an
  * ordinary signature under the name of its origin, which outside witnesses check.
  *
@@ -16,11 +18,16 @@
  *   PREVIOUS            SHA-256 of the text of the previous version; zeros for version 1
  *   start OFFSET        the first provable record; not 0 if the shard predates feature level 6
  *   node ID BASE64KEY   one line per replica, in ascending order
+ *   added COUNT         shard 0 only: the added shards that the chain has pinned so far, if any
+ *   pin VERSION HASH    shard 0 only: a signer set of each shard that this version adds to COUNT
  *
  * A set is endorsed if at least half of the previous set has cosigned it. A verifier starts from
  * the set that its trust file pins, moves forward only through endorsed sets, and moves backward
  * through the hashes. A set is unendorsed if most of the previous keys were lost, as after a
  * restore onto new machines; verifiers then need a new trust file.
+ *
+ * The pins let a verifier trust the shards that were added after its trust file was written, and
+ * notice a source that omits them (docs/decisions/0049-proofs-across-slot-moves.md).
  *
  * The functions keep no state and are thread-safe. */
 #ifndef QUIPU_BASE_PROTO_MSGLOG_H
@@ -31,12 +38,14 @@
 #define MSGLOG_SHARDS_MAX 16384
 #define MSGLOG_SIGNERS_MAX 16
 #define MSGLOG_WITNESSES_MAX 16
+#define MSGLOG_PINS_MAX 16 /* pins of added shards in one signer set */
 
 /* Identifies the log of one shard in one cluster epoch. */
 struct msglog_id {
 	uint8_t cluster[16];
 	uint32_t epoch; /* Changes with each restore or unsafe recovery. */
-	uint32_t shard, shards;
+	uint32_t shard;
+	uint32_t shards; /* The initial shard count. */
 };
 
 /* Writes the origin of the log's checkpoints. */
@@ -49,6 +58,12 @@ struct note_key msglog_node_key(const uint8_t cluster[16], unsigned node,
 
 /* ---- Signer sets ------------------------------------------------------------------------- */
 
+/* Identifies one signer set of a shard. */
+struct msglog_pin {
+	uint64_t version;
+	tlog_hash hash;
+};
+
 struct msglog_signers {
 	struct msglog_id id;
 	uint64_t version, start;
@@ -59,7 +74,15 @@ struct msglog_signers {
 		uint16_t node;
 		uint8_t key[SIGN_PUBLIC_LEN];
 	} signer[MSGLOG_SIGNERS_MAX];
+	uint32_t added, n_pins;
+	struct msglog_pin pins[MSGLOG_PINS_MAX]; /* Of the last n_pins of the added shards. */
 };
+
+/* Returns the number of shards whose existence a signer set attests. */
+static inline uint32_t msglog_signed_shards(const struct msglog_signers *set)
+{
+	return set->id.shards + set->added;
+}
 
 /* Appends the text of a signer set, without the empty line, and sets set->hash. */
 void msglog_signers_put(struct buf *out, struct msglog_signers *set);
@@ -80,7 +103,7 @@ static inline unsigned msglog_endorsements_needed(const struct msglog_signers *s
  *
  *   quipu-trust/v1
  *   cluster HEX
- *   shards N
+ *   shards N                    the shard count when the file was written
  *   log-key BASE64              optional
  *   quorum N                    the least number of cosignatures, even if a signer set shrinks
  *   witness VERIFIER_KEY        optional, repeatable
@@ -92,10 +115,7 @@ struct msglog_trust {
 	bool has_log_key;
 	uint8_t log_key[SIGN_PUBLIC_LEN];
 	unsigned quorum;
-	struct msglog_pin {
-		uint64_t version;
-		tlog_hash hash;
-	} *pins; /* One per shard, allocated with malloc(). */
+	struct msglog_pin *pins; /* One per shard, allocated with malloc(). */
 	unsigned n_witnesses, witness_quorum;
 	struct note_key witnesses[MSGLOG_WITNESSES_MAX];
 };
@@ -116,6 +136,12 @@ typedef int msglog_fetch_signers(void *arg, uint64_t version, struct buf *out, s
 int msglog_signers_verify(struct msglog_signers *set, const struct msglog_trust *trust,
 			  uint32_t shard, const struct msglog_pin *pin, uint64_t version,
 			  msglog_fetch_signers *fetch, void *arg, struct err *e);
+
+/* Adds to `trust` the shards that it lacks and that the chain of shard 0 has pinned. `verified` is
+ * a verified signer set of shard 0, and fetch() reads its predecessors. May reallocate trust->pins.
+ * Returns like msglog_signers_verify(); after an error, no shard has been added. */
+int msglog_trust_extend(struct msglog_trust *trust, const struct msglog_signers *verified,
+			msglog_fetch_signers *fetch, void *arg, struct err *e);
 
 struct msglog_checkpoint {
 	struct msglog_id id;

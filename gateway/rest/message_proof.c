@@ -95,7 +95,7 @@ static void load_head(struct http_req *r)
 static bool is_sent_by(const struct record *record, uint64_t account)
 {
 	return (record->kind == RECORD_MESSAGE || record->kind == RECORD_RECEIPT) &&
-	       record->sender == account && record->part == 0;
+	       record->sender == account && record->part == 0 && !(record->flags & RECORD_MOVED);
 }
 
 static void on_record_loaded(struct router_call *c, int err, const struct result *res)

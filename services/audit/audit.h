@@ -10,6 +10,7 @@
  *   result.offset        the offset of the next record
  *   result.lamport       the shard's Lamport clock
  *   result.n             the size of the latest signed checkpoint
+ *   result.stamp         shard 0 only: the number of shards in the cluster, or 0 if unknown
  *
  * Its status is ST_OK, ST_NOT_FOUND if the object does not exist yet, ST_TRUNCATED if retention
  * has deleted it, or ST_BAD_REQUEST. The response is in result.records. */

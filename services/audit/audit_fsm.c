@@ -335,6 +335,7 @@ static int query(struct fsm *m, const struct query *raw, struct result *r, struc
 	r->offset = log_size(m);
 	r->lamport = store_meta(m->store)->clock;
 	r->n = audit_get_state(m).size;
+	r->stamp = m->shard ? 0 : fsm_shard_count(m);
 	switch (audit_request_decode(&q, raw) ? q.op : 0) {
 	case AUDIT_Q_BOUNDS:
 		break;

@@ -1,12 +1,14 @@
 /* Collects and gives the cosignatures of checkpoints and signer sets. See signer.h. */
 #include "services/audit/signer.h"
 #include "base/alloc.h"
+#include "base/list.h"
 #include "base/logf.h"
 #include "base/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/subsystem.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
+#include "services/audit/shard_pins.h"
 #include "services/client.h"
 #include "services/events.h"
 
@@ -75,6 +77,7 @@ struct shard_state {
 struct audit_signer {
 	struct node *node;
 	struct audit_signer_config cfg;
+	struct shard_pins pins;
 	/* Connected peers, nodes whose keys are known, and peers that have
 	 * been sent this node's keys. */
 	struct node_set connected, known, informed;
@@ -135,7 +138,7 @@ static struct msglog_id log_id(const struct audit_signer *s, uint32_t shard)
 {
 	struct msglog_id id = { .epoch = feature_epoch(s->node),
 				.shard = shard,
-				.shards = node_shard_count(s->node) };
+				.shards = node_initial_shard_count(s->node) };
 
 	memcpy(id.cluster, node_config(s->node)->cluster_id, 16);
 	return id;
@@ -150,6 +153,7 @@ static bool derive_next_set(const struct audit_signer *s, struct fsm *m,
 
 	*next = (struct msglog_signers){ .id = log_id(s, m->shard),
 					 .version = current->version + 1,
+					 .added = current->added,
 					 .start = store_provable_from(m->store) };
 	memcpy(next->previous, current->hash, SHA256_LEN);
 	FOREACH_NODE(id, &voters) {
@@ -184,6 +188,21 @@ static unsigned possible_endorsements(const struct audit_signer *s,
 	return able;
 }
 
+/* Compares the set of an added shard with the keys that its members last announced to this node.
+ * The leader of that shard could otherwise have its own keys pinned under their names. */
+static bool is_genuine_set(struct shard_pins *pins, const struct msglog_signers *set)
+{
+	const struct audit_signer *s = container_of(pins, struct audit_signer, pins);
+	static const uint8_t unknown[SIGN_PUBLIC_LEN];
+	struct msglog_id id = log_id(s, set->id.shard);
+
+	for (const struct msglog_signer *m = set->signer; m < set->signer + set->n; m++)
+		if (m->node >= NODE_ID_LIMIT || is_same_key(m->key, unknown) ||
+		    !is_same_key(m->key, s->keys[m->node].key))
+			return false;
+	return !memcmp(&set->id, &id, sizeof id);
+}
+
 /* ---- Cosigning --------------------------------------------------------------------------- */
 
 static bool put_checkpoint_text(const struct audit_signer *s, struct fsm *m, uint64_t size,
@@ -210,13 +229,32 @@ static void cosign(const struct audit_signer *s, const struct sign_key *secret,
 		  clock_wall_ms(node_env(s->node)->clock) / 1000);
 }
 
+/* Writes the text of the next signer set, if this node derives one with the requested hash. The
+ * leader may have collected fewer pins than this node. */
+static bool put_requested_set(const struct audit_signer *s, struct fsm *m,
+			      const struct msglog_signers *current, const tlog_hash hash,
+			      struct buf *text)
+{
+	struct msglog_signers next;
+
+	if (!derive_next_set(s, m, current, &next) && !shard_pins_append(&s->pins, &next))
+		return false;
+	do {
+		buf_clear(text);
+		msglog_signers_put(text, &next);
+		if (!memcmp(next.hash, hash, SHA256_LEN))
+			return true;
+	} while (shard_pins_append(&s->pins, &next));
+	return false;
+}
+
 /* Appends the signatures of a COSIGN_RESPONSE to `out`. */
 static void put_signatures(const struct audit_signer *s, struct fsm *m,
 			   const struct subject *subject, struct buf *out)
 {
 	struct buf text = BUF_INIT, lines = BUF_INIT;
 	const struct sign_key *listed = &s->cfg.key;
-	struct msglog_signers current, next;
+	struct msglog_signers current;
 
 	audit_get_signers(m, &current);
 	if (is_same_key(find_key(&current, node_id(s->node)), s->cfg.previous_key.public))
@@ -229,12 +267,8 @@ static void put_signatures(const struct audit_signer *s, struct fsm *m,
 			cosign(s, listed, &text, &lines);
 	}
 	buf_lv(out, lines.data, lines.len);
-	if (derive_next_set(s, m, &current, &next)) {
-		buf_clear(&text);
-		msglog_signers_put(&text, &next);
-		if (!memcmp(next.hash, subject->set_hash, SHA256_LEN))
-			cosign(s, listed, &text, out);
-	}
+	if (put_requested_set(s, m, &current, subject->set_hash, &text))
+		cosign(s, listed, &text, out);
 	buf_release(&text);
 	buf_release(&lines);
 }
@@ -433,6 +467,8 @@ static bool may_change_set(const struct leadership *l, uint64_t now_ms)
 		 needed = msglog_endorsements_needed(&l->current);
 	unsigned possible = possible_endorsements(l->signer, &l->current);
 
+	if (l->round->next.n_pins)
+		return n > l->current.n / 2;
 	return n > l->current.n / 2 || n >= possible || possible < needed ||
 	       (n >= needed && now_ms - l->set_stale_ms >= ENDORSEMENT_WAIT_MS);
 }
@@ -585,6 +621,11 @@ static void lead(struct leadership *l, uint64_t now_ms)
 	if (next.n <= voters / 2 ||
 	    (!l->current.version && next.n < voters && now_ms - l->set_stale_ms < SETTLE_MS))
 		return;
+	/* Pins get a version of their own, so that a disagreement about them cannot delay a change
+	 * of signers. */
+	if (!changed)
+		while (shard_pins_append(&l->signer->pins, &next))
+			changed = true;
 	if (changed || l->lacks_log_signature ||
 	    (store_meta(m->store)->next_offset > l->signed_size && now_ms >= l->next_round_ms))
 		start_round(l, m, &next, changed, now_ms);
@@ -605,6 +646,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 
 	if (!is_enabled(s))
 		return;
+	shard_pins_tick(&s->pins, now_ms);
 	/* A peer drops messages until it knows this node's epoch, so ask until it replies. */
 	FOREACH_NODE(peer, &s->connected)
 		if (!node_set_has(&s->known, peer) || !node_set_has(&s->informed, peer))
@@ -742,9 +784,10 @@ bool audit_signer_needs_previous_key(const struct audit_signer *s)
 
 struct audit_signer *audit_signer_start(struct node *node, const struct audit_signer_config *cfg)
 {
-	struct audit_signer *s = xcalloc(1, sizeof *s + node_shard_count(node) * sizeof *s->shards);
+	struct audit_signer *s = xcalloc(1, sizeof *s + SHARDS_MAX * sizeof *s->shards);
 
 	s->node = node;
+	s->pins = (struct shard_pins){ .node = node, .is_genuine = is_genuine_set };
 	audit_signer_configure(s, cfg);
 	node_register(node, &handlers, s);
 	node_register_message(node, MSG_SIGNER_KEYS, on_keys, s);

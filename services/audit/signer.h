@@ -14,6 +14,8 @@
  * collects endorsements of a new set. Each voter derives that set from its own Raft configuration
  * and from the keys that the other nodes announced to it directly.
  *
+ * Shard 0 also changes its set to pin the sets of added shards (shard_pins.h).
+ *
  * Peer messages, little-endian, after the type byte:
  *   SIGNER_KEYS      key[32], previous key[32], whether the sender needs the peer's keys u8
  *   COSIGN_REQUEST   shard u32, size u64, hash of the new signer set[32] (zeros if none)

@@ -208,6 +208,12 @@ static int export_shard(struct exporter *x, uint32_t shard)
 	for (unsigned i = 0; status == RETRY && i < ATTEMPTS_MAX; i++)
 		status = copy_shard(x);
 	reader_release(&x->reader);
+	/* The bundle would attest shards that it does not contain. */
+	if (!status && x->tool->shard == ALL_SHARDS &&
+	    msglog_signed_shards(&x->reader.signers) > x->tool->end_shard)
+		return tool_report(AUDIT_UNAVAILABLE,
+				   "%s did not list shard %u when the export began; repeat it",
+				   x->tool->source->name, x->tool->end_shard);
 	if (status == RETRY)
 		return tool_report(AUDIT_INCOMPLETE,
 				   "shard %u: retention deletes records faster than they can be "
@@ -220,11 +226,11 @@ int cmd_export(struct tool *t)
 {
 	struct exporter x = { .tool = t };
 	uint64_t records = 0;
-	int status = tool_open(t);
+	int status = tool_open_all(t);
 
 	if (status)
 		return status;
-	if (bundle_create(&x.bundle, t->argv[0], t->trust.cluster, t->trust.shards, &x.error))
+	if (bundle_create(&x.bundle, t->argv[0], t->trust.cluster, t->source->shards, &x.error))
 		return tool_report(AUDIT_USAGE, "%s", x.error.msg);
 	progress_begin(&x.progress, "export", 0, t->quiet);
 	x.progress.unit = "records";

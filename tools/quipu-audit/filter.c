@@ -74,6 +74,8 @@ int filter_parse_time(uint64_t *time_ms, const char *text, struct err *e)
 
 bool filter_matches(const struct filter *f, const struct record *r)
 {
+	if (f->moved != !!(r->flags & RECORD_MOVED))
+		return false;
 	if (r->time_ms < f->since_ms || (f->until_ms && r->time_ms >= f->until_ms))
 		return false;
 	if (f->kinds && (r->kind > RECORD_SIGNERS || !(f->kinds >> r->kind & 1)))

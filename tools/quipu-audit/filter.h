@@ -9,13 +9,14 @@
 
 #define FILTER_IDS_MAX 64
 
-/* All zeros selects every record. */
+/* All zeros selects every record except the copies that slot moves append. */
 struct filter {
 	/* Accounts and groups. A record matches if its sender or recipient is any of them. */
 	uint64_t ids[FILTER_IDS_MAX];
 	unsigned n_ids;
 	uint32_t kinds;		     /* Bit k selects record kind k. */
 	uint64_t since_ms, until_ms; /* Unix times; until_ms is exclusive. */
+	bool moved;		     /* Selects only those copies instead. */
 };
 
 /* Parse the value of an option. They return 0 or ERR_INVALID. */

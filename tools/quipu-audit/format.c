@@ -142,6 +142,8 @@ static void describe_signers(struct buf *out, const struct record *r)
 	buf_printf(out, "signer set %" PRIu64 " of epoch %u: nodes", set.version, set.id.epoch);
 	for (unsigned i = 0; i < set.n; i++)
 		buf_printf(out, " %u", set.signer[i].node);
+	if (set.n_pins)
+		buf_printf(out, "; raises the shard count to %u", msglog_signed_shards(&set));
 }
 
 static void put_json(struct buf *out, const json_t *value)
@@ -243,6 +245,10 @@ static void put_jsonl(struct formatter *f, struct buf *out, uint32_t shard, cons
 	if (r->flags & RECORD_HAS_SOURCE) {
 		p = put_number(PUT_LITERAL(p, ",\"source_shard\":"), r->source_shard);
 		p = put_number(PUT_LITERAL(p, ",\"source_offset\":"), r->source_offset);
+	}
+	if (r->flags & RECORD_MOVED && r->n) {
+		p = put_number(PUT_LITERAL(p, ",\"first_shard\":"), r->first_shard);
+		p = put_number(PUT_LITERAL(p, ",\"first_offset\":"), r->first_offset);
 	}
 	if (r->flags & RECORD_REDACTED)
 		p = PUT_LITERAL(p, ",\"redacted\":true");

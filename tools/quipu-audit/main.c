@@ -119,6 +119,10 @@ static const struct cli_option options[] = {
 	  "Print only these kinds of record: message, receipt, directory, erase, trim, redact, "
 	  "operator or signers.",
 	  CLI_CUSTOM(add_kinds) },
+	{ "moved", 0, NULL,
+	  "Print only the copies that slot moves have appended to their target shards. Without this "
+	  "option they are verified but not printed, so that each message appears once.",
+	  CLI_FLAG(struct tool, replay.filter.moved) },
 	{ "since", 0, "TIME",
 	  "Print the records from this time on. TIME is a date or time such as 2030-01-31 or "
 	  "2030-01-31T09:30:00+01:00, in UTC by default, or an age such as 45s, 90m, 12h or 7d.",
@@ -178,8 +182,8 @@ static const struct cli_option options[] = {
 
 static const struct cli_command commands[] = {
 	{ "replay", "", "Print the verified records of the message log", RUN(cmd_replay),
-	  .options = SOURCE_OPTIONS " shard account group kind since until from to format payload "
-				    "follow replay-state consumer accept-epoch quiet",
+	  .options = SOURCE_OPTIONS " shard account group kind moved since until from to format "
+				    "payload follow replay-state consumer accept-epoch quiet",
 	  .section = "Message log",
 	  .description =
 		  "A record is printed only after it has been proven to be under a signed "

@@ -3,7 +3,10 @@
  * The merge runs in rounds. Each round obtains a cut, which is a timestamp that no future record
  * can precede, waits for checkpoints that cover it, and prints all records up to it. Without
  * --follow there is one round. The saved position never passes a record that has not been written,
- * so a crash can repeat records but cannot skip any. */
+ * so a crash can repeat records but cannot skip any.
+ *
+ * A shard that is added after a cut joins the next round. It receives messages only after a slot
+ * move has raised its clock above the source shard's, and therefore above the cut. */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/minmax.h"
@@ -88,6 +91,8 @@ static int save_position(struct replay *p)
 	int status = flush_output(p);
 
 	p->saved_ms = clock_ms(&clock_real);
+	for (uint32_t i = 0; !status && i < p->n_streams; i++)
+		t->state.shard[t->first_shard + i] = printed_state(&p->streams[i]);
 	if (status || (!t->state_path && !p->options->consumer))
 		return status;
 	/* Pipes and terminals cannot be synced. */
@@ -95,8 +100,6 @@ static int save_position(struct replay *p)
 		p->output_failed = true;
 		return tool_report(AUDIT_USAGE, "cannot sync standard output: %s", strerror(errno));
 	}
-	for (uint32_t i = 0; i < p->n_streams; i++)
-		t->state.shard[t->first_shard + i] = printed_state(&p->streams[i]);
 	if (t->state_path && audit_state_save(&t->state, t->state_path, &e)) {
 		p->output_failed = true;
 		return tool_report(AUDIT_USAGE, "%s", e.msg);
@@ -316,17 +319,55 @@ static int merge(struct replay *p, uint64_t cut)
 	return status;
 }
 
+/* Opens a stream for each selected shard that has none yet. */
+static void open_streams(struct replay *p)
+{
+	struct tool *t = p->tool;
+	uint32_t n = t->end_shard - t->first_shard;
+
+	p->streams = xrealloc(p->streams, n * sizeof *p->streams);
+	p->heap = xrealloc(p->heap, n * sizeof *p->heap);
+	for (; p->n_streams < n; p->n_streams++) {
+		struct stream *s = &p->streams[p->n_streams];
+
+		*s = (struct stream){ .committed = NOT_COMMITTED };
+		tool_reader_init(t, &s->reader, t->first_shard + p->n_streams);
+		s->reader.stop = p->options->to;
+		/* All records of an added shard follow those that were replayed before. */
+		s->gap_is_loss = s->reader.state.signers.version ||
+				 (s->reader.shard >= t->trust_file_shards &&
+				  p->streams[0].reader.state.signers.version);
+	}
+	for (uint32_t i = 0; i < n; i++)
+		p->streams[i].reader.page_bytes = min_u64(PAGES_BYTES / n, AUDIT_PAGE_BYTES_MAX);
+}
+
+/* Opens streams for added shards. Returns AUDIT_OK or the exit status. */
+static int add_streams(struct replay *p)
+{
+	struct tool *t = p->tool;
+	struct finding f;
+
+	if (!tool_add_shards(t, msglog_signed_shards(&p->streams[0].reader.signers), &f))
+		return report_finding(p, &f);
+	open_streams(p);
+	return AUDIT_OK;
+}
+
 static int run_round(struct replay *p)
 {
 	uint64_t cut = UINT64_MAX;
 	int status = AUDIT_OK;
 	struct err e;
 
-	if (p->n_streams > 1 && source_refresh(p->tool->source, &cut, &e))
+	if (p->tool->shard == ALL_SHARDS && source_refresh(p->tool->source, &cut, &e))
 		return report_refresh_error(p, &e);
-	for (uint32_t i = 0; !status && i < p->n_streams; i++)
+	for (uint32_t i = 0; !status && i < p->n_streams; i++) {
 		if (needs_checkpoint(&p->streams[i]))
 			status = update_stream(p, &p->streams[i]);
+		if (!status && i == 0)
+			status = add_streams(p);
+	}
 	/* The first commit registers the consumer, so it precedes the reading. */
 	if (!status && !p->committed_ms && !(status = save_position(p)))
 		status = commit_position(p);
@@ -339,7 +380,7 @@ static bool has_new_records(const struct replay *p)
 		if (s->has_record || needs_checkpoint(s) ||
 		    s->reader.state.next < min_u64(s->reader.end, s->reader.stop))
 			return true;
-	return false;
+	return p->tool->shard == ALL_SHARDS && p->tool->source->shards > p->n_streams;
 }
 
 /* Polls the status, which unlike a cut writes nothing to the shards. */
@@ -387,24 +428,6 @@ static int check_options(const struct tool *t)
 	return AUDIT_OK;
 }
 
-static void open_streams(struct replay *p)
-{
-	struct tool *t = p->tool;
-
-	p->n_streams = t->end_shard - t->first_shard;
-	p->streams = xcalloc(p->n_streams, sizeof *p->streams);
-	p->heap = xcalloc(p->n_streams, sizeof *p->heap);
-	for (uint32_t i = 0; i < p->n_streams; i++) {
-		struct stream *s = &p->streams[i];
-
-		tool_reader_init(t, &s->reader, t->first_shard + i);
-		s->reader.page_bytes = min_u64(PAGES_BYTES / p->n_streams, AUDIT_PAGE_BYTES_MAX);
-		s->reader.stop = p->options->to;
-		s->gap_is_loss = s->reader.state.signers.version;
-		s->committed = NOT_COMMITTED;
-	}
-}
-
 int cmd_replay(struct tool *t)
 {
 	struct replay p = { .tool = t,
@@ -412,7 +435,7 @@ int cmd_replay(struct tool *t)
 			    .formatter = { t->replay.format, t->replay.payload } };
 	int status = check_options(t), saved;
 
-	if (status || (status = tool_open(t)))
+	if (status || (status = tool_open_all(t)))
 		return status;
 	if (t->follow)
 		t->source->patience_ms = SOURCE_PATIENCE_UNLIMITED;

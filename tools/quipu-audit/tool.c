@@ -2,6 +2,7 @@
 #include "tools/quipu-audit/tool.h"
 #include "base/codec/hex.h"
 #include "base/crypto/tls.h"
+#include "base/minmax.h"
 #include "base/os/file.h"
 #include "tools/lib/display.h"
 
@@ -93,6 +94,7 @@ int tool_load_trust(struct tool *t)
 		rv = msglog_trust_parse(&t->trust, text.data, text.len, &e);
 	if (!rv)
 		sha256(text.data, text.len, t->trust_sha256);
+	t->trust_file_shards = t->trust.shards;
 	buf_release(&text);
 	if (!rv)
 		return AUDIT_OK;
@@ -126,19 +128,62 @@ static int open_source(struct tool *t, struct err *e)
 
 /* A bundle may have only some of the shards. Ignoring the others silently would let its author
  * hide them, so the user has to select a shard. */
+static bool source_has_shards(const struct tool *t, uint32_t end, struct finding *f)
+{
+	for (uint32_t i = t->first_shard; i < end; i++) {
+		if (i < t->source->shards && t->source->bounds[i].present)
+			continue;
+		*f = (struct finding){ FINDING_UNAVAILABLE, i, FINDING_NO_OFFSET, "" };
+		snprintf(f->message, sizeof f->message,
+			 "%s does not contain shard %u; select another one with --shard",
+			 t->source->name, i);
+		return false;
+	}
+	return true;
+}
+
 static int select_shards(struct tool *t)
 {
+	uint32_t known = (uint32_t)max_u64(t->trust.shards, t->source->shards);
+	struct finding f;
+
 	t->first_shard = t->shard == ALL_SHARDS ? 0 : t->shard;
 	t->end_shard = t->shard == ALL_SHARDS ? t->trust.shards : t->shard + 1;
-	if (t->end_shard > t->trust.shards)
-		return cli_usage_error("--shard must be less than %u", t->trust.shards);
-	for (uint32_t i = t->first_shard; i < t->end_shard; i++)
-		if (!t->source->bounds[i].present)
-			return tool_report(AUDIT_UNAVAILABLE,
-					   "%s does not contain shard %u; select another one with "
-					   "--shard",
-					   t->source->name, i);
+	if (t->end_shard > known && !t->public_only)
+		return cli_usage_error("--shard must be less than %u", known);
+	if (!source_has_shards(t, t->end_shard, &f))
+		return tool_report(AUDIT_UNAVAILABLE, "%s", f.message);
 	return AUDIT_OK;
+}
+
+static bool extend_trust(struct tool *t, uint32_t shards, struct finding *f)
+{
+	struct reader r;
+
+	tool_reader_init(t, &r, 0);
+	r.accept_epoch = true; /* The readers of the selected shards report a restore. */
+	reader_extend_trust(&r, &t->trust, shards);
+	*f = r.finding;
+	reader_release(&r);
+	audit_state_extend(&t->state, t->trust.shards);
+	return !f->class;
+}
+
+bool tool_add_shards(struct tool *t, uint32_t signed_shards, struct finding *f)
+{
+	uint32_t end = t->end_shard;
+	struct err e;
+
+	if (t->shard == ALL_SHARDS) {
+		/* The bounds may predate the signer set. After an error they lack the shards. */
+		if (signed_shards > t->source->shards)
+			source_refresh(t->source, NULL, &e);
+		end = (uint32_t)max_u64(signed_shards, t->source->shards);
+	}
+	if (!source_has_shards(t, end, f) || (end > t->trust.shards && !extend_trust(t, end, f)))
+		return false;
+	t->end_shard = end;
+	return true;
 }
 
 int tool_open(struct tool *t)
@@ -162,15 +207,20 @@ int tool_open(struct tool *t)
 			return tool_report(AUDIT_USAGE, "%s", e.msg);
 		return tool_report_source_error(&e);
 	}
-	if (t->source->shards != t->trust.shards ||
-	    memcmp(t->source->cluster, t->trust.cluster, sizeof t->trust.cluster))
+	if (memcmp(t->source->cluster, t->trust.cluster, sizeof t->trust.cluster))
 		return tool_report(AUDIT_FAILED,
-				   "%s is cluster %s with %u shards, but the trust file is for "
-				   "cluster %s with %u",
+				   "%s is cluster %s, but the trust file is for cluster %s",
 				   t->source->name, hex_encode(found, t->source->cluster, 16),
-				   t->source->shards, hex_encode(trusted, t->trust.cluster, 16),
-				   t->trust.shards);
+				   hex_encode(trusted, t->trust.cluster, 16));
 	return select_shards(t);
+}
+
+int tool_open_all(struct tool *t)
+{
+	struct finding f;
+	int status = tool_open(t);
+
+	return status || tool_add_shards(t, 0, &f) ? status : tool_report_finding(&f);
 }
 
 void tool_close(struct tool *t)

@@ -60,9 +60,11 @@ struct tool {
 	/* Set by tool_open(). */
 	struct msglog_trust trust;
 	uint8_t trust_sha256[SHA256_LEN];
-	struct audit_state state; /* Empty without --state. */
+	uint32_t trust_file_shards; /* trust.shards before it was extended */
+	struct audit_state state;   /* Empty without --state. */
 	struct source *source;
-	uint32_t first_shard, end_shard; /* The range that --shard selects. */
+	/* The range that --shard selects. Without the option, tool_add_shards() extends it. */
+	uint32_t first_shard, end_shard;
 };
 
 /* Loads the trust file and the state file, and opens the source. Returns AUDIT_OK, or prints the
@@ -71,6 +73,16 @@ int tool_open(struct tool *t);
 void tool_close(struct tool *t);
 /* The first step of tool_open(), for a command that needs no source, or not yet. */
 int tool_load_trust(struct tool *t);
+
+/* Extends the trust, the state and the selected range by the shards that were added to the cluster.
+ * Call it before reading a shard that the trust file lacks, and after reading shard 0.
+ *
+ * signed_shards is the shard count in a verified signer set, or 0. A source that has fewer shards
+ * is incomplete. The chain of shard 0 must continue the set in t->state, which excludes retired
+ * keys. Returns false with the cause in *f. */
+bool tool_add_shards(struct tool *t, uint32_t signed_shards, struct finding *f);
+/* Calls tool_open() and tool_add_shards(), and returns like the former. */
+int tool_open_all(struct tool *t);
 
 /* Checks that the file of --ca, if any, has a certificate. Returns like tool_open(). */
 int tool_check_ca(const struct tool *t);

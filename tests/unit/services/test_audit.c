@@ -281,6 +281,48 @@ static void a_minority_cannot_change_the_signers(void **state)
 		buf_release(&chain[i]);
 }
 
+/* Makes a successor that pins the last n_pins of `added` shards. A pin's version is its shard. */
+static struct msglog_signers pin_shards(const struct msglog_signers *previous, uint32_t added,
+					uint32_t n_pins, const char *endorsers)
+{
+	struct msglog_signers set = make_set(previous, "123", "");
+
+	for (set.added = added - n_pins; set.added < added; set.n_pins++)
+		set.pins[set.n_pins].version = ++set.added;
+	buf_clear(&chain[set.version]);
+	msglog_signers_put(&chain[set.version], &set);
+	cosign(&chain[set.version], endorsers);
+	return set;
+}
+
+static void added_shards_are_trusted_only_through_endorsed_pins(void **state)
+{
+	struct msglog_signers first = make_set(&(struct msglog_signers){ 0 }, "123", "");
+	struct msglog_signers second = pin_shards(&first, 3, 3, "12");
+	struct msglog_signers third = pin_shards(&second, 4, 1, "23");
+	struct msglog_trust trust = { .shards = 2, .pins = xcalloc(2, sizeof *trust.pins) };
+
+	(void)state;
+	assert_int_equal(walk(&first, 3, 2), 0);
+	assert_int_equal(msglog_trust_extend(&trust, &third, fetch, NULL, NULL), 0);
+	assert_int_equal(trust.shards, 5);
+	for (uint32_t shard = 0; shard < 5; shard++)
+		assert_int_equal(trust.pins[shard].version, shard < 2 ? 0 : shard);
+	pin_shards(&second, 4, 1, "2"); /* one node invents a shard */
+	assert_int_equal(walk(&first, 3, 1), ERR_SIGNATURE);
+	pin_shards(&second, 2, 0, "123"); /* all nodes hide one */
+	assert_int_equal(walk(&first, 3, 1), ERR_SIGNATURE);
+	pin_shards(&second, 3, 1, "123"); /* all nodes replace a pin */
+	assert_int_equal(walk(&first, 3, 1), ERR_SIGNATURE);
+	pin_shards(&first, 3, 2, "123"); /* the source substitutes an earlier set */
+	trust.shards = 2;
+	assert_int_equal(msglog_trust_extend(&trust, &third, fetch, NULL, NULL), ERR_SIGNATURE);
+	assert_int_equal(trust.shards, 2);
+	msglog_trust_release(&trust);
+	for (unsigned i = 0; i < 4; i++)
+		buf_release(&chain[i]);
+}
+
 static int verify(const struct msglog_signers *set, uint32_t epoch, const char *nodes,
 		  struct msglog_trust trust)
 {
@@ -324,6 +366,7 @@ int main(void)
 		SHARD_TEST(a_time_is_mapped_to_its_first_record),
 		SHARD_TEST(closing_raises_the_clock_inside_a_batch),
 		cmocka_unit_test(a_minority_cannot_change_the_signers),
+		cmocka_unit_test(added_shards_are_trusted_only_through_endorsed_pins),
 		cmocka_unit_test(a_checkpoint_needs_a_majority_of_distinct_signers),
 	};
 

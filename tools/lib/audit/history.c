@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #define HISTORY_FORMAT 1
-#define SHARD_BYTES_MAX (8 * NOTE_MAX) /* in the file */
+#define FILE_BYTES_MAX (MSGLOG_SHARDS_MAX * NOTE_MAX)
 
 /* Forgets the tree that leaves the smallest gap relative to its age, so that the spacing of the
  * remaining ones grows with their age. */
@@ -84,6 +84,14 @@ void history_advance(struct history *s, uint32_t shard, unsigned keep, uint64_t 
 	s->changed = true;
 }
 
+void history_extend(struct history *s, uint32_t shards)
+{
+	if (shards > s->n_shards)
+		s->shards = xrealloc(s->shards, shards * sizeof *s->shards);
+	while (s->n_shards < shards)
+		s->shards[s->n_shards++] = (struct shard_history){ 0 };
+}
+
 /* ---- The file ---------------------------------------------------------------------------- */
 
 static int load_shard(struct shard_history *s, json_t *o, struct err *e)
@@ -119,11 +127,12 @@ static int load_shards(struct history *s, json_t *file, struct err *e)
 
 	if (json_unpack(file, "{s:i,s:s,s:o}", "format", &format, "cluster", &hex, "shards",
 			&shards) ||
-	    format != HISTORY_FORMAT)
+	    format != HISTORY_FORMAT || !json_array_size(shards) ||
+	    json_array_size(shards) > MSGLOG_SHARDS_MAX)
 		return err_set(e, ERR_FORMAT, "not a state file of format %d", HISTORY_FORMAT);
-	if (strcmp(hex, hex_encode(cluster, s->cluster, sizeof s->cluster)) ||
-	    json_array_size(shards) != s->n_shards)
+	if (strcmp(hex, hex_encode(cluster, s->cluster, sizeof s->cluster)))
 		return err_set(e, ERR_FORMAT, "the trust file is of another cluster");
+	history_extend(s, (uint32_t)json_array_size(shards));
 	json_array_foreach(shards, i, o)
 		if (!json_is_null(o) && load_shard(&s->shards[i], o, e))
 			return err_wrap(e, "shard %zu", i);
@@ -160,14 +169,14 @@ int history_open(struct history *s, const char *path, const struct msglog_trust 
 	struct buf text = BUF_INIT;
 	int rv;
 
-	*s = (struct history){ .path = path, .lock = -1, .n_shards = trust->shards };
+	*s = (struct history){ .path = path, .lock = -1 };
 	memcpy(s->cluster, trust->cluster, sizeof s->cluster);
-	s->shards = xcalloc(s->n_shards, sizeof *s->shards);
+	history_extend(s, trust->shards);
 	if (path && take_lock(s, e))
 		return e->code;
 	if (!state_file_exists(path))
 		return 0;
-	rv = state_file_read(path, (size_t)s->n_shards * SHARD_BYTES_MAX, &text, e);
+	rv = state_file_read(path, FILE_BYTES_MAX, &text, e);
 	if (!rv)
 		rv = history_parse(s, text.data, text.len, e);
 	buf_release(&text);

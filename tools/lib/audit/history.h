@@ -44,6 +44,8 @@ struct history {
 int history_open(struct history *s, const char *path, const struct msglog_trust *trust,
 		 struct err *e);
 void history_close(struct history *s);
+/* Raises the number of shards to at least `shards`. May move s->shards. */
+void history_extend(struct history *s, uint32_t shards);
 /* Adds the contents of a file to an empty state. Returns 0 or ERR_FORMAT. */
 int history_parse(struct history *s, const void *p, size_t n, struct err *e);
 

@@ -160,6 +160,10 @@ int missing_payloads_add(struct missing_payloads *m, const struct record *r, str
 		if (m->erasures.len == ERASURES_MAX && missing_payloads_settle(m, &unused, e))
 			return e->code;
 	}
+	/* A slot move also copies records that have no payload. The original's shard has to
+	 * authorize that deletion. */
+	if (r->flags & RECORD_MOVED)
+		return 0;
 	if (r->flags & RECORD_REDACTED)
 		return add_redacted(m, r, e);
 	if (r->kind == RECORD_TRIM || r->kind == RECORD_REDACT)

@@ -352,6 +352,31 @@ enum finding_class reader_update(struct reader *r, uint64_t min_end)
 	}
 }
 
+enum finding_class reader_extend_trust(struct reader *r, struct msglog_trust *trust,
+				       uint32_t shards)
+{
+	uint64_t begin = clock_ms(&clock_real);
+	struct update u = { .reader = r };
+	struct err e;
+
+	while (!reader_update(r, 0)) {
+		if (msglog_trust_extend(trust, &r->signers, fetch_signers, &u, &e))
+			return u.fetch_failed ?
+				       fail_source(r, FINDING_NO_OFFSET, &e) :
+				       fail(r, FINDING_SIGNERS, FINDING_NO_OFFSET, "%s", e.msg);
+		if (trust->shards >= shards)
+			break;
+		if (!r->source->live || clock_ms(&clock_real) - begin >= r->source->patience_ms)
+			return fail(r, FINDING_UNAVAILABLE, FINDING_NO_OFFSET,
+				    "neither the trust file nor the signer sets of shard 0 pin the "
+				    "added shard %u yet",
+				    trust->shards);
+		if (source_sleep(HEAD_POLL_MS, &e))
+			return fail_source(r, FINDING_NO_OFFSET, &e);
+	}
+	return r->finding.class;
+}
+
 /* Replaces r->finding if a restore explains it. */
 static void check_for_restore(struct reader *r)
 {

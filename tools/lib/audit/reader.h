@@ -94,7 +94,7 @@ struct reader {
 };
 
 /* `previous` is the state of an earlier run, or NULL. Reading starts at previous->next, or at 0.
- * `source` and `trust` must outlive the reader, and have the same number of shards. */
+ * `source` and `trust` must outlive the reader, and both must include `shard`. */
 void reader_init(struct reader *r, struct source *source, const struct msglog_trust *trust,
 		 uint32_t shard, const struct shard_state *previous);
 void reader_release(struct reader *r);
@@ -106,6 +106,12 @@ void reader_release(struct reader *r);
  * A checkpoint of a later epoch than the previous one is FINDING_EPOCH, unless r->accept_epoch is
  * set. Returns FINDING_NONE or the class of r->finding. */
 enum finding_class reader_update(struct reader *r, uint64_t min_end);
+
+/* Adds to `trust` the shards that were added after it was written, until it has at least `shards`.
+ * `r` must read shard 0 with the same `trust`. On a live source, waits for that shard to pin them.
+ * Returns like reader_update(), which it calls. */
+enum finding_class reader_extend_trust(struct reader *r, struct msglog_trust *trust,
+				       uint32_t shards);
 
 /* Makes reader_next() continue at `offset`. */
 void reader_seek(struct reader *r, uint64_t offset);

@@ -32,7 +32,7 @@ struct source {
 	const char *name; /* The first URL or the path, for messages. */
 	bool live;
 	uint8_t cluster[16];
-	uint32_t shards;	      /* 1 to MSGLOG_SHARDS_MAX. */
+	uint32_t shards;	      /* 1 to MSGLOG_SHARDS_MAX. source_refresh() can raise it. */
 	struct source_bounds *bounds; /* One per shard, as of opening or source_refresh(). */
 	uint64_t patience_ms;	      /* The time for which a live source retries one operation. */
 	uint64_t bounds_ms;	      /* The monotonic time at which a live source read `bounds`. */

@@ -71,7 +71,8 @@ struct live {
 	atomic_bool closing;
 	pthread_mutex_t lock; /* protects the fields below */
 	pthread_cond_t changed;
-	struct prefetch *prefetch; /* one per shard */
+	struct prefetch *prefetch; /* indexed by shard */
+	uint32_t prefetch_end;	   /* the entries from this one on are unused */
 	uint64_t tickets;
 };
 
@@ -284,7 +285,7 @@ static struct prefetch *oldest_queued(struct live *l)
 {
 	struct prefetch *p, *oldest = NULL;
 
-	for (p = l->prefetch; p < l->prefetch + l->source.shards; p++)
+	for (p = l->prefetch; p < l->prefetch + l->prefetch_end; p++)
 		if (p->state == PREFETCH_QUEUED && (!oldest || p->ticket < oldest->ticket))
 			oldest = p;
 	return oldest;
@@ -333,6 +334,7 @@ static void live_prefetch(struct source *s, uint32_t shard, const struct audit_r
 			break;
 	}
 	AZ(pthread_mutex_lock(&l->lock));
+	l->prefetch_end = s->shards;
 	if (p->state != PREFETCH_ACTIVE) {
 		p->state = PREFETCH_QUEUED;
 		p->ticket = l->tickets++;
@@ -398,16 +400,14 @@ static int live_query(struct source *s, uint32_t shard, const struct audit_reque
 	return rv;
 }
 
-/* Records the identity of the cluster. Returns false if it differs from an earlier response. */
+/* Records the identity of the cluster. Returns false if it contradicts an earlier response. */
 static bool set_cluster(struct source *s, const uint8_t cluster[16], size_t shards)
 {
-	if (s->bounds)
-		return shards == s->shards && !memcmp(cluster, s->cluster, sizeof s->cluster);
-	if (!shards || shards > MSGLOG_SHARDS_MAX)
+	if (!shards || shards < s->shards || shards > MSGLOG_SHARDS_MAX ||
+	    (s->shards && memcmp(cluster, s->cluster, sizeof s->cluster)))
 		return false;
 	memcpy(s->cluster, cluster, sizeof s->cluster);
 	s->shards = (uint32_t)shards;
-	s->bounds = xcalloc(shards, sizeof *s->bounds);
 	return true;
 }
 
@@ -434,23 +434,28 @@ static bool parse_status(struct source *s, const json_t *o, uint64_t *cut)
 	return !cut || get_number(o, "lamport", cut);
 }
 
-/* Without a credential, the checkpoints are the only description of the cluster. */
+/* Without a credential, the signed notes are the only description of the cluster. */
 static int refresh_from_checkpoints(struct live *l, struct buf *response, struct err *e)
 {
 	struct source *s = &l->source;
 	struct msglog_checkpoint c;
+	struct msglog_signers set;
+	struct audit_head head;
 	struct request r = { 0 };
 	uint32_t i = 0;
 
 	do {
 		int rv;
 
-		snprintf(r.path, sizeof r.path, "%u/checkpoint", i);
+		snprintf(r.path, sizeof r.path, "%u/head", i);
 		rv = send_with_retries(l, &r, response, e);
 		if (rv)
 			return rv;
-		if (msglog_checkpoint_parse(&c, response->data, response->len, e) ||
-		    !set_cluster(s, c.id.cluster, c.id.shards))
+		if (audit_head_get(&head, response->data, response->len, e) ||
+		    msglog_signers_parse(&set, head.signers.p, cursor_left(&head.signers), e) ||
+		    msglog_checkpoint_parse(&c, head.checkpoint.p, cursor_left(&head.checkpoint),
+					    e) ||
+		    !set_cluster(s, c.id.cluster, i ? s->shards : msglog_signed_shards(&set)))
 			return invalid_response(l, &r, e);
 		s->bounds[i] = (struct source_bounds){ .present = true, .end = c.size };
 	} while (++i < s->shards);
@@ -518,7 +523,7 @@ static void live_close(struct source *s)
 		curl_easy_cleanup(l->worker[i].curl);
 	curl_easy_cleanup(l->main.curl);
 	curl_slist_free_all(l->json_header);
-	for (i = 0; l->prefetch && i < s->shards; i++)
+	for (i = 0; i < l->prefetch_end; i++)
 		buf_release(&l->prefetch[i].response);
 	free(l->prefetch);
 	for (i = 0; i < SOURCE_SERVERS_MAX; i++)
@@ -590,6 +595,9 @@ int source_open_live(struct source **out, const struct source_live_config *confi
 		.lock = PTHREAD_MUTEX_INITIALIZER,
 		.changed = PTHREAD_COND_INITIALIZER,
 	};
+	/* These arrays must not move when the cluster adds shards. */
+	l->source.bounds = xcalloc(MSGLOG_SHARDS_MAX, sizeof *l->source.bounds);
+	l->prefetch = xcalloc(MSGLOG_SHARDS_MAX, sizeof *l->prefetch);
 	for (i = 0; !rv && i < config->n_servers; i++)
 		rv = parse_url(&l->urls[i], config->servers[i], e);
 	if (!rv && config->credential)
@@ -604,7 +612,6 @@ int source_open_live(struct source **out, const struct source_live_config *confi
 		source_close(&l->source);
 		return rv;
 	}
-	l->prefetch = xcalloc(l->source.shards, sizeof *l->prefetch);
 	*out = &l->source;
 	return 0;
 }

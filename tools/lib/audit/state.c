@@ -109,6 +109,14 @@ void audit_state_release(struct audit_state *state)
 	state->shard = NULL;
 }
 
+void audit_state_extend(struct audit_state *state, uint32_t shards)
+{
+	if (shards > state->shards)
+		state->shard = xrealloc(state->shard, shards * sizeof *state->shard);
+	while (state->shards < shards)
+		state->shard[state->shards++] = (struct shard_state){ 0 };
+}
+
 int audit_state_load(struct audit_state *state, const char *path, const struct msglog_trust *trust,
 		     struct err *e)
 {
@@ -125,11 +133,12 @@ int audit_state_load(struct audit_state *state, const char *path, const struct m
 	if (!rv)
 		rv = audit_state_parse(state, text.data, text.len, e);
 	buf_release(&text);
-	if (!rv && (state->shards != trust->shards ||
-		    memcmp(state->cluster, trust->cluster, sizeof state->cluster))) {
+	if (!rv && memcmp(state->cluster, trust->cluster, sizeof state->cluster)) {
 		audit_state_release(state);
 		rv = err_set(e, ERR_FORMAT, "it is for another cluster than the trust file");
 	}
+	if (!rv)
+		audit_state_extend(state, trust->shards);
 	return rv ? err_wrap(e, "cannot load the state file %s", path) : 0;
 }
 

@@ -33,6 +33,8 @@ void audit_state_put(struct buf *out, const struct audit_state *state);
 /* Returns 0, or ERR_FORMAT with the line number. On success, call audit_state_release(). */
 int audit_state_parse(struct audit_state *state, const void *p, size_t n, struct err *e);
 void audit_state_release(struct audit_state *state);
+/* Raises the number of shards to at least `shards`. May move state->shard. */
+void audit_state_extend(struct audit_state *state, uint32_t shards);
 
 /* Reads the file, or returns an empty state if `path` is NULL or does not exist. Returns 0, an
  * I/O error, or ERR_FORMAT if the file is malformed or is not for the cluster of `trust`. */

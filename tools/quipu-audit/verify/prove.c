@@ -24,7 +24,7 @@
 #define CATCH_UP_MS 10000 /* wait for a cluster whose checkpoint is older than that of a proof */
 
 struct signers_store {
-	const struct tool *tool;
+	struct tool *tool;
 	uint32_t shard;
 	struct map notes; /* version -> struct buf; the sets that have been read */
 };
@@ -63,6 +63,15 @@ static int fetch_signers(void *arg, uint64_t version, struct buf *out, struct er
 	}
 	buf_put(out, note->data, note->len);
 	return 0;
+}
+
+static void release_signers(struct signers_store *store)
+{
+	MAP_FOREACH(slot, &store->notes) {
+		buf_release(slot->val);
+		free(slot->val);
+	}
+	map_release(&store->notes);
 }
 
 static int save_signers(const struct signers_store *store, struct err *e)
@@ -134,27 +143,46 @@ static int report_error(const char *object, const struct err *e)
 			   "%s: %s", object, e->msg);
 }
 
+/* Follows the signer sets of shard 0 until one pins `shard`, which the trust file lacks. With a
+ * source the shard is already trusted, and this only collects the sets for --signers. */
+static int trust_added_shard(struct signers_store *store, uint32_t shard, struct err *e)
+{
+	struct msglog_trust *trust = &store->tool->trust;
+	struct msglog_pin pin = trust->pins[0];
+	struct msglog_signers set;
+
+	for (uint64_t version = pin.version;; version++) {
+		if (msglog_signers_verify(&set, trust, 0, &pin, version, fetch_signers, store, e) ||
+		    msglog_trust_extend(trust, &set, fetch_signers, store, e))
+			return err_wrap(e, "cannot find the keys of the added shard %u", shard);
+		if (shard < msglog_signed_shards(&set))
+			return 0;
+		pin.version = version;
+		memcpy(pin.hash, set.hash, sizeof pin.hash);
+	}
+}
+
 /* Verifies the checkpoint of a proof, and returns the exit status. `r` has the latest signer set of
  * the source, and is NULL without a source. The sets are saved only after they have passed, so that
  * a source cannot replace those that earlier proofs need. */
-static int verify_checkpoint(const struct tool *t, const struct reader *r, uint32_t shard,
+static int verify_checkpoint(struct tool *t, const struct reader *r, uint32_t shard,
 			     struct cursor note, struct msglog_checkpoint *c)
 {
-	struct signers_store store = { .tool = t, .shard = shard };
+	struct signers_store store = { .tool = t, .shard = shard }, shard_0 = { .tool = t };
 	int status = AUDIT_OK;
 	struct err e;
 
 	map_init(&store.notes);
-	if (search_signers(&store, r ? r->signers.version : latest_saved_version(&store), note, c,
+	map_init(&shard_0.notes);
+	if ((shard >= t->trust_file_shards && trust_added_shard(&shard_0, shard, &e)) ||
+	    search_signers(&store, r ? r->signers.version : latest_saved_version(&store), note, c,
 			   &e))
 		status = report_error("cannot verify the proof", &e);
-	else if (r && t->proof.signers_dir && save_signers(&store, &e))
+	else if (r && t->proof.signers_dir &&
+		 (save_signers(&shard_0, &e) || save_signers(&store, &e)))
 		status = tool_report(AUDIT_USAGE, "cannot save the signer sets: %s", e.msg);
-	MAP_FOREACH(slot, &store.notes) {
-		buf_release(slot->val);
-		free(slot->val);
-	}
-	map_release(&store.notes);
+	release_signers(&shard_0);
+	release_signers(&store);
 	return status;
 }
 
@@ -172,9 +200,12 @@ static enum reader_event find_record(const struct tool *t, struct reader *r, con
 		r->stop = t->proof.offset + 1;
 	}
 	while ((event = reader_next(r, &record)) > READER_END) {
-		/* Without --shard, skip the copies in the inboxes of the sender or of members. */
-		if (event == READER_GAP || (mid && (memcmp(record.mid, mid, sizeof record.mid) ||
-						    (record.part && t->shard == ALL_SHARDS))))
+		/* Without --shard, skip the copies for the sender or members, and those of moves. */
+		bool skipped = event == READER_GAP ||
+			       (t->shard == ALL_SHARDS &&
+				(record.part || record.flags & RECORD_MOVED));
+
+		if (skipped || (mid && memcmp(record.mid, mid, sizeof record.mid)))
 			continue;
 		record_put_entry(entry, &record);
 		*offset = record.offset;
@@ -261,7 +292,7 @@ int cmd_prove(struct tool *t)
 		return cli_usage_error("specify either --shard and --offset, or --message-id");
 	if (t->proof.message_id && !hex_decode(mid, sizeof mid, t->proof.message_id))
 		return cli_usage_error("--message-id must be 32 lowercase hexadecimal digits");
-	status = tool_open(t);
+	status = tool_open_all(t);
 	if (status)
 		return status;
 	for (shard = t->first_shard; shard < t->end_shard; shard++) {
@@ -293,6 +324,11 @@ static void print_record(const struct tool *t, const struct record *r,
 		      (json_int_t)c->id.epoch, "checkpoint_size", (json_int_t)c->size, "signed_at",
 		      result_time(c->time_s), "cosignatures", (int)c->cosignatures, "witnesses",
 		      (int)c->witnesses, "compared_with_log", t->source != NULL);
+	if (r->flags & RECORD_MOVED)
+		json_object_update_new(o, json_pack("{s:I,s:I,s:o}", "first_shard",
+						    (json_int_t)r->first_shard, "first_offset",
+						    (json_int_t)r->first_offset, "first_time",
+						    result_time(r->first_time_ms / 1000)));
 	/* The server's own records lack some of the fields. */
 	if (!r->sender) {
 		json_object_del(o, "from");
@@ -358,7 +394,7 @@ static enum finding_class catch_up(struct reader *r, const struct msglog_checkpo
 }
 
 /* `r` is NULL without a source. */
-static int check_signatures(const struct tool *t, struct reader *r, struct cursor note,
+static int check_signatures(struct tool *t, struct reader *r, struct cursor note,
 			    struct msglog_checkpoint *c)
 {
 	int status;
@@ -390,7 +426,7 @@ static int check_with_source(struct tool *t, struct cursor note, struct msglog_c
 
 	t->public_only = true;
 	t->shard = c->id.shard;
-	status = tool_open(t);
+	status = tool_open_all(t);
 	if (status)
 		return status;
 	reader_init(&r, t->source, &t->trust, t->shard, NULL);
@@ -416,8 +452,7 @@ static int check_proof(struct tool *t, const struct buf *text, struct buf *entry
 	    msglog_proof_verify_inclusion(&proof, &e) ||
 	    msglog_checkpoint_parse(&c, proof.checkpoint.p, cursor_left(&proof.checkpoint), &e))
 		return report_error(t->argv[0], &e);
-	if (memcmp(c.id.cluster, t->trust.cluster, sizeof c.id.cluster) ||
-	    c.id.shard >= t->trust.shards)
+	if (memcmp(c.id.cluster, t->trust.cluster, sizeof c.id.cluster))
 		return tool_report(AUDIT_FAILED, "%s: the proof is for another cluster",
 				   t->argv[0]);
 	if (record_get_entry(&record, entry->data, entry->len))

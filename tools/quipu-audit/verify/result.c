@@ -72,10 +72,11 @@ static uint64_t get_number(const json_t *o, const char *key)
 
 void result_init(struct audit_result *result, const struct tool *t)
 {
-	*result = (struct audit_result){ .tool = t,
-					 .shards = xcalloc(t->trust.shards, sizeof *result->shards),
-					 .operator_actions = json_array(),
-					 .signer_changes = json_array() };
+	*result =
+		(struct audit_result){ .tool = t,
+				       .shards = xcalloc(MSGLOG_SHARDS_MAX, sizeof *result->shards),
+				       .operator_actions = json_array(),
+				       .signer_changes = json_array() };
 }
 
 void result_release(struct audit_result *result)
@@ -359,6 +360,8 @@ static json_t *notes_json(const struct audit_result *result, const json_t *shard
 	add_count(notes, "Newest records that no accepted checkpoint covers",
 		  total(shards, "unverified"));
 	add_count(notes, "Shards that were not read", t->trust.shards - json_array_size(shards));
+	add_count(notes, "Shards that were verified before, but are not in the source",
+		  result->lost_shards);
 	add_count(notes, "Older operator actions and signer changes that are not listed",
 		  result->omitted_events);
 	if (!t->verify.history)

@@ -28,8 +28,9 @@ struct shard_result {
 	/* The latest checkpoint with valid signatures. signers_version is 0 if there is none. */
 	struct msglog_checkpoint checkpoint;
 	uint64_t signers_version;
-	uint64_t start;	     /* The first readable offset. */
-	uint64_t unverified; /* Records of the source after the last verified one. */
+	uint32_t signed_shards; /* The shard count that the signer set attests. */
+	uint64_t start;		/* The first readable offset. */
+	uint64_t unverified;	/* Records of the source after the last verified one. */
 
 	/* Totals of all passes. */
 	uint64_t records, redacted;
@@ -43,9 +44,10 @@ struct shard_result {
 
 struct audit_result {
 	const struct tool *tool;
-	struct shard_result *shards; /* One per shard of the cluster. */
+	struct shard_result *shards; /* Indexed by shard. */
 	json_t *operator_actions, *signer_changes;
 	uint64_t omitted_events;
+	uint32_t lost_shards; /* Shards of the state file that the source does not have. */
 };
 
 void result_init(struct audit_result *result, const struct tool *t);

@@ -103,7 +103,7 @@ static void locate_change(struct pass *p, struct suspect_range range)
 
 	for (i = 0; i < p->n_prefixes; i++)
 		suspect_range_narrow(&range, p->history->trees[i].size, p->history->trees[i].root);
-	if (p->v->reference)
+	if (p->v->reference && p->shard < p->v->reference->shards)
 		suspect_range_compare(&range, p->v->reference);
 	if (range.end) {
 		p->result->outcome.offset = range.first;
@@ -504,6 +504,7 @@ static void run_pass(struct pass *p, const struct source_bounds *bounds)
 		 (live ? check_live_deletions(p) : check_offline_deletions(p)) && check_checksum(p);
 	s->checkpoint = p->reader.checkpoint;
 	s->signers_version = p->reader.signers.version;
+	s->signed_shards = msglog_signed_shards(&p->reader.signers);
 	s->start = p->deleted;
 	s->unverified = end - min_u64(end, p->reader.end);
 	if (p->restored && !check_restore(p))

@@ -32,10 +32,35 @@ static int open_reference(struct verifier *v, struct err *e)
 		rv = source_open_backup(&v->reference, t->verify.compare, e);
 	else
 		rv = source_open_bundle(&v->reference, t->verify.compare, e);
-	if (!rv && (v->reference->shards != t->trust.shards ||
-		    memcmp(v->reference->cluster, t->trust.cluster, sizeof t->trust.cluster)))
+	if (!rv && memcmp(v->reference->cluster, t->trust.cluster, sizeof t->trust.cluster))
 		rv = err_set(e, ERR_FORMAT, "it is of another cluster");
 	return rv ? err_wrap(e, "cannot compare with %s", t->verify.compare) : 0;
+}
+
+/* Extends the audit to added shards. A failure becomes the finding of the first selected shard. */
+static bool add_shards(struct verifier *v)
+{
+	struct tool *t = v->tool;
+	struct shard_result *first = &v->result.shards[t->first_shard];
+	struct finding f;
+
+	v->result.lost_shards = v->history.n_shards -
+				(uint32_t)min_u64(v->history.n_shards, t->source->shards);
+	t->state.shard[0].signers = v->history.shards[0].signers;
+	t->state.shard[0].epoch = v->history.shards[0].id.epoch;
+	if (tool_add_shards(t, first->signed_shards, &f)) {
+		history_extend(&v->history, t->end_shard);
+		return true;
+	}
+	if (first->outcome.verdict == VERDICT_VERIFIED) {
+		first->outcome.verdict = finding_is_tampering(f.class) ? VERDICT_FAILED :
+									 VERDICT_INCOMPLETE;
+		first->outcome.check = finding_name(f.class);
+		first->outcome.offset = FINDING_NO_OFFSET;
+		first->outcome.offset_end = 0;
+		memcpy(first->outcome.message, f.message, sizeof f.message);
+	}
+	return false;
 }
 
 /* Returns the number of records that it verified. */
@@ -45,18 +70,22 @@ static uint64_t verify_shards(struct verifier *v, bool show_progress)
 	uint64_t expected = 0, verified = 0;
 	uint32_t i;
 
+	source_begin_pass(t->source);
+	if (t->shard != ALL_SHARDS && !add_shards(v))
+		return 0;
 	for (i = t->first_shard; i < t->end_shard; i++) {
 		const struct source_bounds *b = &t->source->bounds[i];
 
 		expected += b->end - min_u64(b->start, b->end);
 	}
-	source_begin_pass(t->source);
 	progress_begin(&v->progress, "verify", expected, !show_progress);
 	v->progress.unit = "records";
 	for (i = t->first_shard; i < t->end_shard && !source_interrupted(); i++) {
 		verified -= v->result.shards[i].records;
 		verify_shard(v, i);
 		verified += v->result.shards[i].records;
+		if (i == 0)
+			add_shards(v);
 	}
 	v->progress.total = v->progress.done = verified;
 	progress_end(&v->progress);
@@ -144,7 +173,7 @@ int cmd_verify(struct tool *t)
 	if (status)
 		return status;
 	result_init(&v.result, t);
-	v.positions = xcalloc(t->trust.shards, sizeof *v.positions);
+	v.positions = xcalloc(MSGLOG_SHARDS_MAX, sizeof *v.positions);
 	if (history_open(&v.history, t->verify.history, &t->trust, &e) ||
 	    (t->verify.compare && open_reference(&v, &e)))
 		status = tool_report(AUDIT_USAGE, "%s", e.msg);
