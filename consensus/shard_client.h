@@ -27,7 +27,7 @@ uint32_t shard_client_initial_shard_count(const struct shard_client *client);
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key);
 
 /* Returns the version of the slot table, which increases with each slot move, or 0 if the table is
- * not known yet. */
+ * not known yet. Call it only on the node's own event loop. */
 uint32_t shard_client_slot_epoch(const struct shard_client *client);
 
 /* Returns false on a worker that has not yet received the slot table. Until then, the shard count

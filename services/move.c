@@ -40,6 +40,13 @@ static enum retain_verdict key_verdict(struct fsm *m, uint64_t key)
 	return flags & ACCOUNT_ERASED ? VERDICT_ERASED : VERDICT_DEAD;
 }
 
+static uint64_t key_floor(struct fsm *m, uint64_t key)
+{
+	const uint8_t *row = account_get_row(m, key);
+
+	return row ? get_u64(row + A_FLOOR) : 0;
+}
+
 static void slots_changed(struct fsm *m, const struct slot_transfer *t)
 {
 	for (const struct service_ops *const *s = m->arg; *s; s++)
@@ -81,6 +88,7 @@ static bool drained(struct fsm *m)
 const struct fsm_move_ops services_move_ops = {
 	.table_rule = find_table_rule,
 	.key_verdict = key_verdict,
+	.key_floor = key_floor,
 	.slots_changed = slots_changed,
 	.record_imported = record_imported,
 	.record_pending = record_pending,

@@ -9,7 +9,13 @@
 
 /* Byte offsets. A row of SYSTEM_TABLE_VERDICT_QUEUE ends before DEPARTED_END. */
 enum { OWNERS_VERSION = 0, OWNERS_SHARDS = 8 };
-enum { DEPARTED_VERSION = 0, DEPARTED_VERDICT = 8, DEPARTED_END = 9, DEPARTED_ROW = 17 };
+enum {
+	DEPARTED_VERSION = 0,
+	DEPARTED_VERDICT = 8,
+	DEPARTED_END = 9,
+	DEPARTED_FLOOR = 17,
+	DEPARTED_ROW = 25,
+};
 #define QUEUE_KEY 12
 
 static uint8_t *get_key_row(struct fsm *m, unsigned table, uint64_t key, uint32_t *len)
@@ -74,12 +80,15 @@ static void purge_inbox(struct fsm *m, const struct moved_row *row)
 	bool was_owner = fsm_transfer(m)->phase == TRANSFER_PURGING;
 	uint64_t key = get_be64(row->key);
 	enum retain_verdict verdict = was_owner ? m->ops->move->key_verdict(m, key) : VERDICT_DEAD;
+	uint64_t floor = was_owner ? m->ops->move->key_floor(m, key) : 0;
 	uint32_t len;
 	const uint8_t *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
 	uint64_t version = owners ? get_u64(owners + OWNERS_VERSION) : 0;
 	uint8_t *departed = put_key_row(m, SYSTEM_TABLE_DEPARTED, key, DEPARTED_ROW);
 
 	put_u64(departed + DEPARTED_END, store_meta(m->store)->next_offset);
+	if (was_owner)
+		put_u64(departed + DEPARTED_FLOOR, floor);
 	if (was_owner && version >= get_u64(departed + DEPARTED_VERSION)) {
 		put_u64(departed + DEPARTED_VERSION, version);
 		departed[DEPARTED_VERDICT] = (uint8_t)verdict;
@@ -110,7 +119,7 @@ uint64_t former_owner_end(struct fsm *m, uint64_t key)
 	return row ? get_u64(row + DEPARTED_END) : 0;
 }
 
-bool fsm_classify_moved(struct fsm *m, const struct record_summary *record,
+bool fsm_classify_moved(struct fsm *m, const struct record_summary *record, bool expired,
 			enum retain_verdict *verdict)
 {
 	uint32_t len;
@@ -120,6 +129,10 @@ bool fsm_classify_moved(struct fsm *m, const struct record_summary *record,
 		/* No reader needs a copy that has been copied again or was never served. */
 		*verdict = record->moved ? VERDICT_ERASED :
 					   (enum retain_verdict)row[DEPARTED_VERDICT];
+		/* Readers of the log skip copies, so an original must last as long as its copy may. */
+		if (*verdict == VERDICT_DEAD && !expired &&
+		    record->n > get_u64(row + DEPARTED_FLOOR))
+			*verdict = VERDICT_LIVE;
 		return true;
 	}
 	*verdict = VERDICT_LIVE;

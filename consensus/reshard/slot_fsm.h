@@ -120,8 +120,8 @@ void fsm_resend_row(struct fsm *m, unsigned table, const void *key, unsigned key
 
 /* Returns true, and sets *verdict, if the rows of the record's key do not decide on its retention,
  * because the key has left the shard since the record was appended, or is still arriving.
- * record->n must not be 0. */
-bool fsm_classify_moved(struct fsm *m, const struct record_summary *record,
+ * `expired` is true if the record's TTL has passed. record->n must not be 0. */
+bool fsm_classify_moved(struct fsm *m, const struct record_summary *record, bool expired,
 			enum retain_verdict *verdict);
 
 /* Reports that the current command changed the result of fsm_move_ops.key_verdict(). The leader
@@ -135,6 +135,8 @@ struct fsm_move_ops {
 	/* Returns the verdict for the records that an owned key left in other shards: VERDICT_HELD,
 	 * VERDICT_ERASED, or otherwise VERDICT_DEAD. */
 	enum retain_verdict (*key_verdict)(struct fsm *m, uint64_t key);
+	/* Returns the sequence number up to which the records of an owned key are no longer needed. */
+	uint64_t (*key_floor)(struct fsm *m, uint64_t key);
 	/* Runs on every replica after each change of t->phase. Must not append records. */
 	void (*slots_changed)(struct fsm *m, const struct slot_transfer *t);
 	/* Runs on every replica of the target for each record that arrives. */

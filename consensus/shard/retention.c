@@ -40,7 +40,7 @@ struct retention_scan {
 	bool running;	/* the helper thread is reading a slice */
 	bool cancelled; /* the scan must end when that slice returns */
 	struct store_segment seg;
-	bool first; /* the oldest segment, the only one that can be trimmed */
+	bool first; /* the oldest segment, which can be trimmed unless slots are being copied */
 	/* The policy epoch, TTL, Raft term and clock_expiry_ms() when the scan started. */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
 	uint64_t minimum_ms; /* the minimum retention of that epoch */
@@ -257,8 +257,7 @@ static void propose_bits(struct retention_scan *scan)
 /* Returns true if none of the records that were classified so far prevents a trim. */
 static bool may_trim_segment(const struct retention_scan *scan)
 {
-	return scan->first && !scan->n_live && !scan->n_kept &&
-	       !transfer_is_copying(&scan->shard->fsm);
+	return scan->first && !scan->n_live && !scan->n_kept;
 }
 
 /* A segment is compacted if it holds erased content, or if it is mostly dead and compaction
@@ -551,7 +550,7 @@ static void start_scan(struct node *n, struct shard *s, uint32_t i)
 	store_segment_info(s->store, i, &seg);
 	store_segment_path(s->store, i, path, sizeof path);
 	scan = new_scan(n, s, &seg);
-	scan->first = i == 0;
+	scan->first = i == 0 && !transfer_is_copying(&s->fsm);
 	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
 	rv = segment_scanner_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e);
 	if (!rv)

@@ -38,7 +38,6 @@ int admin_propose_auditor(struct router_call *c, const struct auditor_cmd *cmd)
 		return rv;
 	c->shard = 0;
 	c->cmd = (struct cmd){ .type = CMD_AUDITOR,
-			       .account = c->id,
 			       .bytes = c->body.data,
 			       .bytes_len = (uint32_t)c->body.len };
 	return router_propose(c->router, c);
@@ -167,6 +166,6 @@ void admin_auditor_list(struct admin_req *r)
 	if (!c)
 		return;
 	c->shard = 0;
-	c->query = (struct query){ .type = QUERY_AUDITOR, .account = c->id };
+	c->query = (struct query){ .type = QUERY_AUDITOR };
 	router_query(r->env->router, c);
 }

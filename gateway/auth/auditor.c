@@ -136,7 +136,7 @@ void auditor_gate_tick(struct auditor_gate *gate)
 	gate->query->shard = 0;
 	gate->query->cb = on_table;
 	gate->query->arg = gate;
-	gate->query->query = (struct query){ .type = QUERY_AUDITOR, .account = gate->query->id };
+	gate->query->query = (struct query){ .type = QUERY_AUDITOR };
 	router_query(gate->router, gate->query);
 }
 

@@ -224,13 +224,13 @@ enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summ
 	if (chat_fanout_pending(m, &fanout_start, &fanout_end) && record->offset >= fanout_start &&
 	    record->offset < fanout_end)
 		return VERDICT_LIVE;
-	if (record->n && fsm_classify_moved(m, record, &verdict))
-		return verdict;
 	/* A record that belongs to no inbox or group does not keep a segment alive. */
 	if (!record->n)
 		return VERDICT_DEAD;
 	expired = now_ms > record->time_ms &&
 		  now_ms - record->time_ms >= fsm_record_ttl_ms(record, ttl_ms);
+	if (fsm_classify_moved(m, record, expired, &verdict))
+		return verdict;
 	row = account_get_row(m, record->key);
 	if (!row) {
 		/* A key without an account row is normally a group, whose records live until they

@@ -80,9 +80,9 @@ static void check_deletion(struct run *r, struct record_info *k, unsigned node, 
 {
 	int i = account_index(r, k->key);
 
-	if (k->left_behind)
+	if (k->left_behind && k->moved)
 		return;
-	k->deleted = true;
+	k->deleted |= !k->left_behind;
 	if (!k->n || i < 0 || k->key == r->erased || all_stored(r, (unsigned)i, k->n))
 		return;
 	if (latest_wall_ms(r) >= k->time_ms + r->p.ttl_ms)

@@ -1,0 +1,434 @@
+/* Tests slot moves on a simulated cluster of three nodes and three shards. */
+#include "consensus/cluster/feature.h"
+#include "consensus/reshard/move_queue.h"
+#include "consensus/reshard/transfer.h"
+#include "consensus/subsystem.h"
+#include "services/account/account_fsm.h"
+#include "services/account/auth.h"
+#include "tests/unit/consensus/three_nodes.h"
+
+#define SENDER 7
+#define TIMEOUT_US (60 * S)
+
+/* Runs the cluster until `condition` holds. */
+#define AWAIT(condition)                                                     \
+	for (uint64_t end = cluster->sim.now_us + TIMEOUT_US; !(condition);) \
+	assert_true(cluster->sim.now_us < end && sim_cluster_step(cluster) && !cluster->failure[0])
+
+static uint64_t account; /* starts in shard 1 */
+static uint64_t token;
+static struct result result;
+static struct buf data, request;
+
+/* ---- Requests ---------------------------------------------------------------------------- */
+
+static void on_result(struct router_call *c, int status, const struct result *res)
+{
+	assert_int_equal(status, 0);
+	result = *res;
+	buf_clear(&data);
+	buf_put(&data, res->records, res->records_len);
+	*buf_reserve(&data, 1) = 0;
+	router_free(c->router, c);
+}
+
+/* Runs a command or a query, and returns its status. The rest is in `result` and `data`. */
+static int call(uint32_t shard, const struct cmd *cmd, const struct query *query)
+{
+	struct router *router = &cluster->nodes[1].route;
+	struct router_call *c = router_alloc(router);
+
+	c->shard = shard;
+	c->id = cmd ? cmd->account : query->account;
+	c->cb = on_result;
+	if (cmd) {
+		c->cmd = *cmd;
+		assert_int_equal(router_propose(router, c), 0);
+	} else {
+		c->query = *query;
+		router_query(router, c);
+	}
+	sim_cluster_poll(cluster, 1);
+	AWAIT(!router->n_open);
+	return result.status;
+}
+
+#define COMMAND(...) call(ROUTER_BY_KEY, &(struct cmd){ .account = account, __VA_ARGS__ }, NULL)
+#define QUERY(...) call(ROUTER_BY_KEY, NULL, &(struct query){ .account = account, __VA_ARGS__ })
+
+/* Proposes the contents of `request`. */
+static int propose(uint32_t shard, enum cmd_type type)
+{
+	struct cmd cmd = { type, account, .bytes = request.data,
+			   .bytes_len = (uint32_t)request.len };
+
+	buf_clear(&request);
+	return call(shard, &cmd, NULL);
+}
+
+static struct result send_message(uint64_t seq, uint32_t len)
+{
+	static const uint8_t body[BODY_MAX];
+	struct cmd_send s = { account,	    SENDER,	    1,
+			      .cls = 1,	    .seq = seq,	    .after = seq - 1,
+			      .body = body, .body_len = len };
+
+	put_u64(s.mid, seq);
+	assert_int_equal(COMMAND(.type = CMD_SEND, .send = s), ST_OK);
+	return result;
+}
+
+/* Returns a hash of what a device sees of the inbox, which must have `count` records. */
+static uint64_t inbox_hash(uint64_t count)
+{
+	uint64_t hash = 0, n = 0;
+
+	do {
+		struct cursor in;
+		struct record r;
+
+		assert_int_equal(QUERY(.type = QUERY_PAGE, .from = n + 1), ST_OK);
+		for (in = cursor_of(data.data, data.len); !record_get_wire(&r, &in);) {
+			uint64_t fields[] = { hash, r.seq, r.lamport, r.time_ms, r.payload_len };
+
+			assert_int_equal(r.n, ++n);
+			hash = xxh3(fields, sizeof fields);
+		}
+	} while (!result.complete);
+	assert_int_equal(n, count);
+	return hash;
+}
+
+/* ---- Moves ------------------------------------------------------------------------------- */
+
+static struct fsm *fsm_of(uint32_t shard)
+{
+	return node_local_fsm(cluster->nodes[1].node, shard);
+}
+
+static uint32_t owner(void)
+{
+	return node_shard_of(cluster->nodes[1].node, account);
+}
+
+static bool in_phase(uint32_t shard, enum transfer_phase phase)
+{
+	for (unsigned i = 1; i <= 3; i++) {
+		const struct slot_transfer *t =
+			fsm_transfer(node_local_fsm(cluster->nodes[i].node, shard));
+
+		if (t && t->phase == phase)
+			return true;
+	}
+	return false;
+}
+
+static int add_move(uint32_t source, uint32_t target, uint32_t slot, bool dry_run)
+{
+	struct slot_set slots = { 0 };
+
+	if (slot != SLOT_NONE)
+		slot_set_add(&slots, slot);
+	move_encode_add(&request, ++token, source, target, &slots, dry_run);
+	return propose(0, CMD_MOVE);
+}
+
+static struct slot_move latest_move(void)
+{
+	struct slot_move move = { 0 };
+	struct cursor in;
+
+	call(0, NULL, &(struct query){ .type = QUERY_MOVES });
+	for (in = cursor_of(data.data, data.len); cursor_left(&in);)
+		assert_true(slot_move_decode(&move, &in));
+	return move;
+}
+
+static void start_move(uint32_t target)
+{
+	assert_int_equal(add_move(owner(), target, slot_of_key(account), false), ST_OK);
+}
+
+static void await_end(enum move_phase phase)
+{
+	AWAIT(latest_move().phase == phase);
+	AWAIT(!fsm_transfer(fsm_of(0)) && !fsm_transfer(fsm_of(1)) && !fsm_transfer(fsm_of(2)));
+}
+
+static void move_to(uint32_t target)
+{
+	start_move(target);
+	await_end(MOVE_DONE);
+	assert_int_equal(owner(), target);
+}
+
+static int propose_step(uint32_t shard, struct move_cmd c)
+{
+	move_cmd_encode(&request, &c);
+	return propose(shard, CMD_MOVE);
+}
+
+/* Starts move 1 to shard 2, and stalls it halfway by posing as a later leader of the source. */
+static void start_stalled_move(void)
+{
+	struct move_cmd open = { MOVE_OP_OPEN, 1, .source = 1, .target = 2, .term = 1000 };
+	struct slot_set slots = { 0 };
+
+	for (uint64_t seq = 1; seq <= 40; seq++)
+		send_message(seq, BODY_MAX);
+	start_move(2);
+	AWAIT(store_key_last(fsm_of(2)->store, account));
+	open.data = slots.bits;
+	open.len = sizeof slots;
+	assert_int_equal(propose_step(2, open), ST_OK);
+}
+
+static int setup(void **state)
+{
+	(void)state;
+	start_three_nodes(1, 3, false);
+	AWAIT(feature_level(cluster->nodes[1].node) >= FEATURE_SCALE);
+	for (account = 100; owner() != 1;)
+		account++;
+	assert_int_equal(COMMAND(.type = CMD_ACCOUNT_ADD), ST_OK);
+	assert_int_equal(COMMAND(.type = CMD_DEVICE_ADD), ST_OK);
+	return 0;
+}
+
+/* ---- Tests ------------------------------------------------------------------------------- */
+
+static void assert_refused(int status, const char *reason)
+{
+	assert_int_not_equal(status, ST_OK);
+	assert_string_equal((const char *)data.data, reason);
+}
+
+static void impossible_moves_and_dry_runs_change_nothing(void **state)
+{
+	(void)state;
+	assert_refused(add_move(1, 3, 1, false), "shard 3 does not exist; the last shard is 2");
+	assert_refused(add_move(1, 1, 1, false), "shard 1 is both the source and the target");
+	assert_refused(add_move(1, 2, SLOT_NONE, false), "no slot is selected");
+	assert_refused(add_move(1, 2, 3, false), "slot 3 belongs to shard 0, not to shard 1");
+	assert_int_equal(add_move(1, 2, 1, true), ST_OK);
+	assert_int_equal(latest_move().id, 0);
+}
+
+static void queue_is_bounded_and_recognizes_retries(void **state)
+{
+	(void)state;
+	start_stalled_move();
+	token--;
+	start_move(2);
+	assert_int_equal(result.n, 1);
+	assert_refused(add_move(1, 0, slot_of_key(account), false),
+		       "some of the slots are part of unfinished move 1");
+	for (uint32_t i = 1; i < MOVES_MAX; i++)
+		assert_int_equal(add_move(0, 1, 3 * i, false), ST_OK);
+	assert_refused(add_move(0, 1, 0, false), "the queue of 64 moves is full until move 1 ends");
+	move_encode_cancel(&request, 1);
+	assert_int_equal(propose(0, CMD_MOVE), ST_OK);
+	await_end(MOVE_DONE);
+	move_to(0);
+	assert_int_equal(latest_move().id, MOVES_MAX + 1);
+}
+
+static void inbox_cursor_and_acknowledgements_survive_repeated_moves(void **state)
+{
+	static const uint32_t targets[] = { 2, 0, 1, 2, 1 };
+	struct result acks[6] = { 0 };
+
+	(void)state;
+	for (uint64_t n = 1; n <= 5; n++) {
+		uint64_t hash;
+
+		acks[n] = send_message(n, 100);
+		assert_true(acks[n].lamport > acks[n - 1].lamport);
+		assert_int_equal(COMMAND(.type = CMD_CURSOR, .device = 1, .cursor = n), ST_OK);
+		hash = inbox_hash(n);
+		move_to(targets[n - 1]);
+		assert_int_equal(inbox_hash(n), hash);
+		QUERY(.type = QUERY_ACCOUNT, .device = 1);
+		assert_int_equal(result.cursor, n);
+		for (uint64_t seq = 1; seq <= n; seq++) {
+			assert_true(send_message(seq, 100).dup);
+			assert_int_equal(result.shard, acks[seq].shard);
+			assert_int_equal(result.offset, acks[seq].offset);
+			assert_int_equal(result.lamport, acks[seq].lamport);
+		}
+	}
+}
+
+static void move_resumes_after_a_power_cut_in_each_phase(void **state)
+{
+	uint64_t hash;
+
+	(void)state;
+	for (uint64_t seq = 1; seq <= 20; seq++)
+		send_message(seq, BODY_MAX);
+	hash = inbox_hash(20);
+	start_move(2);
+	AWAIT(store_key_last(fsm_of(2)->store, account));
+	for (enum transfer_phase phase = TRANSFER_COPYING; phase <= TRANSFER_PURGING; phase++) {
+		AWAIT(in_phase(1, phase));
+		for (unsigned i = 1; i <= 3; i++)
+			sim_cluster_crash(cluster, i, SIM_CRASH_POWER);
+		for (unsigned i = 1; i <= 3; i++)
+			assert_true(sim_cluster_start(cluster, i));
+	}
+	await_end(MOVE_DONE);
+	assert_int_equal(inbox_hash(20), hash);
+	assert_int_equal(store_meta(fsm_of(2)->store)->next_offset, 20);
+	assert_null(account_get_row(fsm_of(1), account));
+}
+
+static void cancelled_move_is_discarded_and_can_be_repeated(void **state)
+{
+	(void)state;
+	start_stalled_move();
+	move_encode_cancel(&request, 1);
+	assert_int_equal(propose(0, CMD_MOVE), ST_OK);
+	await_end(MOVE_CANCELLED);
+	assert_int_equal(store_key_last(fsm_of(2)->store, account), 0);
+	assert_int_equal(send_message(41, 10).shard, 1);
+	move_to(2);
+	inbox_hash(41);
+}
+
+static void freeze_is_abandoned_when_the_target_stalls(void **state)
+{
+	struct move_cmd advance = { MOVE_OP_ADVANCE, 1, .phase = TRANSFER_FROZEN };
+	uint64_t start_us;
+
+	(void)state;
+	start_stalled_move();
+	start_us = cluster->sim.now_us;
+	assert_int_equal(propose_step(1, advance), ST_OK);
+	advance.phase = TRANSFER_RELEASED;
+	assert_int_equal(propose_step(1, advance), ST_WRONG_STATE);
+	assert_int_equal(send_message(41, 10).shard, 1);
+	assert_in_range(cluster->sim.now_us - start_us, S / 4, S);
+}
+
+static void trimmed_inbox_reports_its_gap_after_a_move(void **state)
+{
+	struct cmd_retain trim = { .op = RETAIN_TRIM, .end = send_message(1, 10).offset + 1 };
+
+	(void)state;
+	assert_int_equal(COMMAND(.type = CMD_RETAIN, .retain = trim), ST_OK);
+	move_to(2);
+	move_to(0);
+	QUERY(.type = QUERY_PAGE, .from = 1);
+	assert_true(result.inbox_oldest == 2 && !result.n_records);
+	send_message(2, 10);
+	QUERY(.type = QUERY_PAGE, .back = true);
+	assert_true(result.inbox_oldest == 2 && result.n_records == 1);
+}
+
+static enum retain_verdict verdict_of(const struct result *ack, uint64_t now_ms)
+{
+	struct record_summary record = { .offset = ack->offset, .key = account, .n = ack->n };
+
+	return services_fsm.retention->classify(fsm_of(ack->shard), &record, now_ms, 1000);
+}
+
+static void holds_and_erasure_reach_all_former_owners(void **state)
+{
+	struct result delivered = send_message(1, 10), pending;
+
+	(void)state;
+	COMMAND(.type = CMD_CURSOR, .device = 1, .cursor = 1);
+	COMMAND(.type = CMD_RETAIN, .retain.op = RETAIN_HOLD, .hold = true);
+	move_to(2);
+	assert_int_equal(verdict_of(&delivered, 0), VERDICT_HELD);
+	pending = send_message(2, 10);
+	move_to(0);
+	COMMAND(.type = CMD_RETAIN, .retain.op = RETAIN_HOLD);
+	AWAIT(verdict_of(&delivered, 0) == VERDICT_DEAD && verdict_of(&pending, 0) == VERDICT_LIVE);
+	assert_int_equal(verdict_of(&pending, 1000), VERDICT_DEAD);
+	COMMAND(.type = CMD_RETAIN, .retain.op = RETAIN_ERASE);
+	AWAIT(verdict_of(&delivered, 0) == VERDICT_ERASED &&
+	      verdict_of(&pending, 0) == VERDICT_ERASED);
+}
+
+/* Runs one step of a registration or a link, and then moves the slot that it used. */
+static uint64_t authenticate_and_move(enum auth_op op, uint64_t n)
+{
+	struct auth_cmd a = { op, { 0xa5 }, { 9 }, .n = n, .m = op == AUTH_CODE ? 1000 : 0 };
+
+	a.bytes = a.key;
+	a.bytes_len = op == AUTH_LINK_REQUEST ? sizeof a.key : 0;
+	account = auth_is_number_op(op) ? auth_number_shard_key(a.tag) : auth_link_shard_key(a.id);
+	auth_encode(&request, &a);
+	assert_int_equal(propose(ROUTER_BY_KEY, CMD_AUTH), ST_OK);
+	n = result.n;
+	move_to((owner() + 1) % 3);
+	return n;
+}
+
+static void registration_and_linking_continue_across_moves(void **state)
+{
+	const uint8_t tag[16] = { 0xa5 };
+	uint32_t len;
+
+	(void)state;
+	authenticate_and_move(AUTH_CODE, 5);
+	authenticate_and_move(AUTH_CHECK, 1);
+	assert_int_equal(authenticate_and_move(AUTH_CLAIM, 77), 77);
+	assert_non_null(row_get(fsm_of(owner())->store, T_PHONE_NUMBER, tag, 16, &len));
+	QUERY(.type = QUERY_AUTH, .key = { AUTH_QUERY_BUCKET, 4, 0xa0 }, .key_len = 6);
+	assert_int_equal(data.len, 4 + AUTH_BUCKET_ENTRY_SIZE);
+	authenticate_and_move(AUTH_LINK_REQUEST, 0);
+	authenticate_and_move(AUTH_LINK_CLAIM, 77);
+}
+
+static void every_moving_table_has_a_rule(void **state)
+{
+	(void)state;
+#define X(NAME, number, name, moves, purpose) \
+	assert_int_equal(!transfer_rule(fsm_of(0), number), !strcmp(#moves, "STAYS"));
+#include "services/table.tbl"
+#undef X
+}
+
+static void command_matches_its_golden_bytes(void **state)
+{
+	static const uint8_t golden[] = { 21, 7,  1,  2,  3,  4, 5, 6, 7, 8, 9, 10,  11, 12,
+					  13, 14, 15, 16, 17, 3, 7, 0, 1, 2, 1, 'k', 1,	 'v' };
+	struct chunk_item item;
+	struct move_cmd c;
+	struct cursor in;
+
+	(void)state;
+	for (size_t len = 0; len <= sizeof golden; len++)
+		assert_int_equal(move_cmd_decode(&c, golden, len), len == sizeof golden);
+	assert_true(c.op == MOVE_OP_CHUNK && c.id == 1 && c.step == 7 && c.version == 17);
+	in = cursor_of(c.data + 1, c.len - 1);
+	assert_true(chunk_item_next(&item, &in));
+	assert_true(item.row.table == 2 && *item.row.key == 'k' && *item.row.value == 'v');
+	move_cmd_encode(&request, &c);
+	assert_int_equal(request.len, sizeof golden);
+	assert_memory_equal(request.data, golden, sizeof golden);
+	buf_clear(&request);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		TEST(impossible_moves_and_dry_runs_change_nothing),
+		TEST(queue_is_bounded_and_recognizes_retries),
+		TEST(inbox_cursor_and_acknowledgements_survive_repeated_moves),
+		TEST(move_resumes_after_a_power_cut_in_each_phase),
+		TEST(cancelled_move_is_discarded_and_can_be_repeated),
+		TEST(freeze_is_abandoned_when_the_target_stalls),
+		TEST(trimmed_inbox_reports_its_gap_after_a_move),
+		TEST(holds_and_erasure_reach_all_former_owners),
+		TEST(registration_and_linking_continue_across_moves),
+		TEST(every_moving_table_has_a_rule),
+		cmocka_unit_test(command_matches_its_golden_bytes),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
