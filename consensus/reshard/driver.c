@@ -9,6 +9,7 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "base/minmax.h"
+#include "consensus/cold_read.h"
 #include "consensus/consumer.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
@@ -70,6 +71,7 @@ struct task {
 	struct move_cmd verdict; /* being forwarded, unless its op is 0 */
 	uint64_t read_iteration; /* the loop iteration of the latest bulk read */
 	uint64_t read_retry_ms;
+	struct cold_read cold;
 	struct buf data;
 	struct err error; /* a store error that dispatch() has yet to report */
 };
@@ -152,7 +154,8 @@ static bool take_read_turn(struct task *t)
 {
 	uint64_t iteration = node_loop(node_of(t))->iteration;
 
-	if (consumer_must_wait(t->base.consumer, t->read_retry_ms))
+	if (cold_read_is_suspended(&t->cold) ||
+	    consumer_must_wait(t->base.consumer, t->read_retry_ms))
 		return false;
 	if (t->read_iteration == iteration) {
 		consumer_wake(t->base.consumer);
@@ -258,8 +261,12 @@ static void on_chunk_done(struct task *t, struct request *r, const struct fsm_re
 static void send_chunk(struct task *t, unsigned index, uint32_t target)
 {
 	struct move_cmd c = { .op = MOVE_OP_CHUNK, .id = t->move.id, .step = t->move.chunk_step++ };
+	int rv;
 
-	if (exporter_next_chunk(&t->move.exporter, t->base.fsm, &t->data, &t->error)) {
+	cold_read_begin(&t->cold, t->base.fsm->store);
+	rv = exporter_next_chunk(&t->move.exporter, t->base.fsm, &t->data, &t->error);
+	t->error.code = cold_read_end(&t->cold, t->base.fsm->store, rv) ? 0 : rv;
+	if (t->error.code) {
 		t->move.chunk_step = 0;
 		return;
 	}
@@ -510,12 +517,17 @@ static bool has_work(struct consumer *consumer, struct fsm *m, struct consumer_b
 	return m->slots || m->shard == 0; /* the task stops at once if it finds nothing */
 }
 
+static void resume_reading(struct cold_read *r)
+{
+	node_request_poll(r->node);
+}
+
 static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
 {
 	struct task *t = xcalloc(1, sizeof *t);
 
-	(void)consumer;
 	(void)committed;
+	cold_read_init(&t->cold, consumer->node, resume_reading);
 	return &t->base;
 }
 
@@ -557,6 +569,7 @@ static void stop_task(struct consumer_task *base)
 	if (node_of(t))
 		cancel_requests(t, 0, REQUESTS);
 	exporter_release(&t->move.exporter);
+	cold_read_cancel(&t->cold);
 	buf_release(&t->data);
 	free(t);
 }

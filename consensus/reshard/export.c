@@ -314,5 +314,5 @@ int exporter_next_chunk(struct exporter *x, struct fsm *m, struct buf *out, stru
 	buf_release(&c.items);
 	buf_release(&c.value);
 	/* A corrupt row reads as a missing row, which must not be sent as a deletion. */
-	return rv ? rv : store_check(m->store, e);
+	return store_check(m->store, e) ? ERR_CORRUPT : rv;
 }

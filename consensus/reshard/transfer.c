@@ -281,6 +281,9 @@ static int apply_open(struct fsm *m, const struct move_cmd *c, struct fsm_result
 {
 	struct cursor position;
 
+	/* An added shard would delete records under the default retention policies. */
+	if (m->shard >= m->initial_shards && !fsm_has_policies(m))
+		return FSM_WRONG_STATE;
 	if (c->id > fsm_last_move(m) && c->target == m->shard && !fsm_transfer(m))
 		begin_move(m, c, TRANSFER_IMPORTING);
 	/* A deposed leader of the source would overwrite rows with older values. */

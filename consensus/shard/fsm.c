@@ -116,14 +116,20 @@ static int check_command_level(const struct fsm *m, unsigned type, uint32_t leve
 static int apply_move(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
 		      struct fsm_result *r)
 {
+	size_t data_start = m->result_data->len;
 	struct move_cmd c;
+	int status;
 
 	if (!m->ops->move || !move_cmd_decode(&c, cmd, len))
 		return FSM_BAD_REQUEST;
 	if (c.op <= MOVE_OP_REPORT)
-		return move_queue_apply(m, &c, r);
-	return c.op >= MOVE_OP_VERDICT ? former_owner_apply(m, &c, nonce) :
-					 transfer_apply(m, &c, r);
+		status = move_queue_apply(m, &c, r);
+	else if (c.op < MOVE_OP_VERDICT)
+		status = transfer_apply(m, &c, r);
+	else
+		status = former_owner_apply(m, &c, nonce);
+	r->value[RESULT_COUNT] = m->result_data->len > data_start;
+	return status;
 }
 
 static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
