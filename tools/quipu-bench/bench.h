@@ -52,10 +52,11 @@ struct options {
 	unsigned size_mib; /* media and catchup: amount of data to write */
 	unsigned devices;  /* push: number of devices with a pending notification */
 	bool json, quiet;
-	bool encrypted;	 /* corpus: use end-to-end encryption */
-	unsigned groups; /* corpus --encrypted: number of groups */
-	unsigned stored; /* client: size of the large history */
-	unsigned every;	 /* corpus: use every Nth message */
+	bool json_frames; /* flood: use the JSON subprotocol */
+	bool encrypted;	  /* corpus: use end-to-end encryption */
+	unsigned groups;  /* corpus --encrypted: number of groups */
+	unsigned stored;  /* client: size of the large history */
+	unsigned every;	  /* corpus: use every Nth message */
 };
 
 /* ---- Test accounts, each with one device ------------------------------------------------- */
@@ -182,6 +183,7 @@ static inline const uint8_t *bench_body(const uint8_t *pool, uint64_t tag)
 /* ---- Commands; each bench_* function returns an exit status ------------------------------ */
 
 int bench_publish(const struct options *o);
+int bench_flood(const struct options *o);
 int bench_chat(const struct options *o);
 int bench_delivery(const struct options *o);
 int bench_sync(const struct options *o);

@@ -89,6 +89,7 @@ static const struct cli_option options[] = {
 	{ "grace", 0, "MS",
 	  "The node's push.grace_ms setting. This intended delay is subtracted from the latency.",
 	  NUMBER(grace_ms, 0, 600000) },
+	{ "json-frames", 0, NULL, "Encode frames as JSON instead of CBOR.", FLAG(json_frames) },
 	{ "encrypted", 0, NULL, "Use end-to-end encryption, with up to three devices per account.",
 	  FLAG(encrypted) },
 	{ "groups", 0, "N", "Number of groups in an encrypted run. Default: 200.",
@@ -118,6 +119,11 @@ static const struct cli_command commands[] = {
 			 "1 and 1,024 messages in flight, and with bodies of 256 and 1,024 "
 			 "bytes.",
 	  .example = "quipu-bench publish --inflight 1024 --bytes 256" },
+	{ "flood", "", "Measure the throughput of a server that shares its CPUs with the client",
+	  RUN(bench_flood), .options = "seconds bytes connections json-frames" CLUSTER,
+	  .description =
+		  "Like publish, but sends prepared frames and measures no latency, which costs the client much less CPU time. Each of 256 connections has 32 messages in flight.",
+	  .example = "quipu-bench flood --json-frames" },
 	{ "delivery", "", "Measure the latency from sender to recipient", RUN(bench_delivery),
 	  .options = "seconds bytes connections window" CLUSTER,
 	  .description = "Pairs of devices reply to each other. By default, runs with 1 pair and "
