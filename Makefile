@@ -300,7 +300,7 @@ scenario: programs $(MEDIA_TESTS) $(B)/torture-shim.so
 	$(RUN_TESTS) scenario
 .PHONY: test-scale
 test-scale: export QUIPU_CORPUS = $(abspath $(CORPUS))
-test-scale: programs $(B)/torture-shim.so
+test-scale: programs $(B)/torture-shim.so $(B)/tests/unit/gateway/test_capacity
 	$(RUN_TESTS) scale
 # Runs both modes even if the first one fails.
 sanitize:

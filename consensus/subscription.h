@@ -33,8 +33,8 @@ struct subscription_policy {
 		     struct fsm_result *start, struct buf *data);
 	/* Returns the sequence number of the key's newest record, or 0. */
 	uint64_t (*last_seq)(struct fsm *fsm, uint64_t key);
-	/* After a batch that raised one of revoke_events in fsm->events, each subscriber for which
-	 * is_revoked() returns true ends with ERR_PERM. */
+	/* After a batch that raised one of revoke_events with fsm_raise(), each subscriber of
+	 * that key for which is_revoked() returns true ends with ERR_PERM. */
 	uint32_t revoke_events;
 	bool (*is_revoked)(struct fsm *fsm, const struct subscriber *subscriber);
 	/* Receives an unvalidated datagram for a shard that this node leads. May be NULL. */
@@ -44,7 +44,7 @@ struct subscription_policy {
 /* Installs the policy, which is not copied. Without one, subscriptions end with ERR_UNAVAILABLE. */
 void subscription_set_policy(struct node *node, const struct subscription_policy *policy);
 
-/* Iterate over the admitted subscribers of `key`. Both return NULL at the end. */
+/* Iterate over the admitted subscribers of `key`, except observers. Both return NULL at the end. */
 struct subscriber *subscriber_first(struct node *node, uint32_t shard, uint64_t key);
 struct subscriber *subscriber_next(struct subscriber *subscriber);
 

@@ -19,6 +19,7 @@
 #include <string.h>
 
 #define RECLAIM_INTERVAL_MS 1000
+#define OBSERVERS_PER_CONNECTION 3 /* on average; stays within SUBSCRIPTIONS_MAX */
 
 /* A drain sends `goodbye` to a batch of sessions every DRAIN_STEP_MS. It spreads the batches over
  * DRAIN_PER_SESSION_MS for each session, but over at most DRAIN_SPREAD_MAX_MS. */
@@ -138,6 +139,8 @@ static void open_websocket_server(struct gateway *g, struct shard_client *shards
 		.hello_timeout_ms = (uint32_t)g->conf->gateway.hello_timeout_ms,
 		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_s,
 		.window_max = (uint32_t)g->conf->gateway.window_max,
+		.observers_max = OBSERVERS_PER_CONNECTION * g->conf->gateway.max_connections /
+				 g->conf->node.loops,
 		.cluster_epoch = shard_client_epoch(shards),
 		.auto_accept = auto_accept_new(g->conf->gateway.max_connections,
 					       rand_u64(g->io.rand)),

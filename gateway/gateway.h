@@ -21,8 +21,8 @@ struct shard_client;
 
 /* Loads the certificate and keys, creating missing key files, and registers the core routes
  * if the process has the gateway role. Other processes use the HTTP server for their own routes.
- * Borrows its arguments until gateway_close(); `loop` is a uv_loop_t. An error names the
- * setting or file at fault. */
+ * Borrows its arguments until gateway_close(); `loop` is a uv_loop_t. node.loops must not be 0.
+ * An error names the setting or file at fault. */
 int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct shard_client *shards,
 		 const struct conf *conf, struct err *e);
 /* Returns the HTTP server, on which the owner may register more routes (rest/routes.h). */

@@ -243,7 +243,7 @@ static int start_loop(struct gateway_loops *all, const struct session_env *model
 int gateway_loops_open(struct gateway_loops **out, const struct conf *conf, struct io_context *io,
 		       struct ws_server *ws, const struct session_env *env, struct err *e)
 {
-	unsigned n = conf->node.loops ? (unsigned)conf->node.loops - 1 : 0;
+	unsigned n = (unsigned)conf->node.loops - 1;
 	struct gateway_loops *all = xcalloc(1, sizeof *all + n * sizeof(struct gateway_loop *));
 	int rv = 0;
 

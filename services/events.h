@@ -4,7 +4,7 @@
 #define QUIPU_SERVICES_EVENTS_H
 
 enum service_event {
-	EVENT_DEVICE_REMOVED = 1 << 0,	    /* the device's subscription must end */
+	EVENT_DEVICE_REMOVED = 1 << 0,	    /* ends its subscription; needs fsm_raise() */
 	EVENT_FANOUT_DUE = 1 << 1,	    /* a record must be copied to other shards */
 	EVENT_PUSH_DUE = 1 << 2,	    /* a record may need a push notification */
 	EVENT_PUSH_REQUEUED = 1 << 3,	    /* dead letters were queued for another attempt */
@@ -12,6 +12,7 @@ enum service_event {
 	EVENT_CHECKPOINT = 1 << 5,	    /* a signed checkpoint was stored */
 	EVENT_KEYLOG_QUEUED = 1 << 8,	    /* an account's key log must be updated */
 	EVENT_CONSUMERS_INHERITED = 1 << 9, /* an added shard has received the consumers */
+	EVENT_PRESENCE = 1 << 12,	    /* contacts, settings or the last-seen time changed */
 };
 
 #endif

@@ -97,7 +97,16 @@ struct fsm {
 	/* Bits defined by the application. After each batch, the node passes them to its subsystems
 	 * and clears them. */
 	uint32_t events;
+	struct buf *event_keys; /* see fsm_raise(); NULL if the shard has had no subscriber */
 };
+
+/* Raises events that concern the subscribers of `key` (consensus/subscription.h). */
+static inline void fsm_raise(struct fsm *m, uint32_t events, uint64_t key)
+{
+	m->events |= events;
+	if (m->event_keys)
+		buf_u64(m->event_keys, key);
+}
 
 /* Upper bounds on a command's output. The leader uses them to size batches, whose records must
  * fit into one segment frame. */

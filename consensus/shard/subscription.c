@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/minmax.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
@@ -23,7 +24,7 @@
 
 struct stream {
 	struct subscriber subscriber;
-	struct list link;    /* in shard_streams.ready */
+	struct list link;    /* in shard_streams.ready, or in the server's `congested` */
 	struct stream *next; /* with the same key */
 	struct shard *shard;
 	struct shard_subscription *local; /* NULL for a remote client */
@@ -32,15 +33,23 @@ struct stream {
 	uint64_t acked;
 	uint32_t window;
 	bool admitted, paused, closed;
-	bool pinned; /* the ReadIndex or a client callback is in progress */
+	bool congested;
+	bool changed; /* an observer's datagram is due */
+	bool pinned;  /* the ReadIndex or a client callback is in progress */
+};
+
+struct deferred_end {
+	uint64_t peer, connection, id;
+	int status;
 };
 
 struct subscription_server {
 	struct node *node;
 	const struct subscription_policy *policy;
 	struct buf start_data;
-	struct map remote; /* remote_key() -> struct stream */
-	bool congested;	   /* a stream is waiting for a peer's send queue to drain */
+	struct buf deferred_ends; /* at most SUBSCRIPTIONS_MAX of struct deferred_end */
+	struct map remote;	  /* remote_key() -> struct stream */
+	struct list congested;	  /* streams that wait for a peer's send queue to drain */
 };
 
 static struct subscription_server *server_of(const struct node *n)
@@ -66,10 +75,18 @@ bool subscription_peer_congested(struct node *n, uint64_t peer)
 	return node_env(n)->net->ops->queued(node_env(n)->net, peer) > SUB_NET_BACKLOG_MAX;
 }
 
+bool subscription_peer_overloaded(struct node *n, uint64_t peer)
+{
+	return node_env(n)->net->ops->queued(node_env(n)->net, peer) > NET_QUEUE_MAX / 2;
+}
+
 /* ---- Stream lifecycle -------------------------------------------------------------------- */
 
 static void stream_wake(struct stream *st)
 {
+	if (st->congested)
+		list_remove(&st->link);
+	st->congested = false;
 	if (!st->admitted || st->closed || !list_empty(&st->link))
 		return;
 	list_append(&st->shard->streams.ready, &st->link);
@@ -79,6 +96,36 @@ static void stream_wake(struct stream *st)
 static void resume_stream(struct cold_read *r)
 {
 	stream_wake(container_of(r, struct stream, cold));
+}
+
+static void wait_for_peer(struct stream *st)
+{
+	st->congested = true;
+	list_remove(&st->link);
+	list_append(&server_of(st->shard->node)->congested, &st->link);
+}
+
+/* Adds the stream to a list of the caller's, from which stream_wake() does not take it. */
+static void collect_stream(struct list *list, struct stream *st)
+{
+	st->congested = false;
+	list_remove(&st->link);
+	list_append(list, &st->link);
+}
+
+static bool is_observer(const struct stream *st)
+{
+	return st->subscriber.reader == SUBSCRIPTION_OBSERVER;
+}
+
+static void wake_observers(struct shard *s, uint64_t key)
+{
+	for (struct stream *st = map_get(&s->streams.by_key, key); st; st = st->next) {
+		if (is_observer(st)) {
+			st->changed = true;
+			stream_wake(st);
+		}
+	}
 }
 
 /* Returns false, after freeing the stream, if it was closed while it was pinned. */
@@ -104,6 +151,7 @@ void stream_close(struct stream *st)
 	else
 		map_del(&streams->by_key, st->subscriber.key);
 	streams->count--;
+	stream_set_flags(st, 0);
 	list_remove(&st->link);
 	cold_read_cancel(&st->cold);
 	if (!st->local)
@@ -113,10 +161,32 @@ void stream_close(struct stream *st)
 		free(st);
 }
 
+/* A leader change can end more streams than the send queue holds, and a client that missed the END
+ * would wait forever. */
 static void send_end(struct node *n, uint64_t peer, uint64_t id, int status)
 {
+	const struct deferred_end end = { peer, node_peer(n, peer)->connection, id, status };
+	struct buf *deferred = &server_of(n)->deferred_ends;
+
+	if (subscription_peer_overloaded(n, peer) &&
+	    deferred->len / sizeof end < SUBSCRIPTIONS_MAX) {
+		buf_put(deferred, &end, sizeof end);
+		return;
+	}
 	buf_u32(begin_message(n, MSG_END, id), (uint32_t)status);
 	node_message_send(n, peer);
+}
+
+static void send_deferred_ends(struct subscription_server *server)
+{
+	struct buf batch = server->deferred_ends;
+	const struct deferred_end *ends = (const void *)batch.data;
+
+	buf_init(&server->deferred_ends);
+	for (size_t i = 0; i < batch.len / sizeof *ends; i++)
+		if (ends[i].connection == node_peer(server->node, ends[i].peer)->connection)
+			send_end(server->node, ends[i].peer, ends[i].id, ends[i].status);
+	buf_release(&batch);
 }
 
 static void stream_end(struct stream *st, int status)
@@ -129,6 +199,13 @@ static void stream_end(struct stream *st, int status)
 	stream_close(st);
 }
 
+static int admit_observer(struct node *n)
+{
+	if (feature_level(n) < FEATURE_SCALE)
+		return ERR_PERM;
+	return server_of(n)->remote.len < SUBSCRIPTIONS_MAX / 2 ? 0 : ERR_FULL;
+}
+
 static int stream_admit(struct stream *st)
 {
 	struct node *n = st->shard->node;
@@ -136,12 +213,16 @@ static int stream_admit(struct stream *st)
 	struct fsm_result start = { 0 };
 	int rv;
 
-	if (!policy)
+	if (!policy || (!st->local && subscription_peer_overloaded(n, st->peer)))
 		return ERR_UNAVAILABLE;
 	if (!fsm_key_readable(&st->shard->fsm, st->subscriber.key))
 		return ERR_MOVED;
 	buf_clear(&server_of(n)->start_data);
-	rv = policy->admit(n, &st->shard->fsm, &st->subscriber, &start, &server_of(n)->start_data);
+	if (is_observer(st))
+		rv = admit_observer(n);
+	else
+		rv = policy->admit(n, &st->shard->fsm, &st->subscriber, &start,
+				   &server_of(n)->start_data);
 	if (rv)
 		return rv;
 	st->admitted = true;
@@ -185,6 +266,7 @@ static struct stream *stream_open(struct shard *s, const struct stream *request)
 	cold_read_init(&st->cold, s->node, resume_stream);
 	st->next = map_put(&s->streams.by_key, st->subscriber.key, st);
 	s->streams.count++;
+	s->fsm.event_keys = &s->streams.event_keys;
 	wait->shard = s;
 	wait->stream = st;
 	wait->read.cb = on_read_index;
@@ -218,6 +300,8 @@ void stream_credit(struct stream *st, uint64_t acked, uint32_t window, enum stre
 
 void stream_set_flags(struct stream *st, uint8_t flags)
 {
+	if (flags != st->subscriber.flags)
+		wake_observers(st->shard, st->subscriber.key);
 	st->subscriber.flags = flags;
 }
 
@@ -293,7 +377,7 @@ static void send_page(struct stream *st)
 	    first > min_u64(last, st->acked + st->window))
 		return;
 	if (!st->local && subscription_peer_congested(s->node, st->peer)) {
-		server->congested = true;
+		wait_for_peer(st);
 		return;
 	}
 	limit = (unsigned)min_u64(PAGE_RECORDS_MAX, st->acked + st->window - first + 1);
@@ -308,12 +392,24 @@ static void send_page(struct stream *st)
 		return;
 	if (dropped) {
 		st->subscriber.next_seq = first;
-		server->congested = true;
+		wait_for_peer(st);
 	} else if (rv) {
 		fail_read(st, rv, &e);
 	} else if (st->subscriber.next_seq <= min_u64(last, st->acked + st->window)) {
 		stream_wake(st);
 	}
+}
+
+static void notify_observer(struct stream *st)
+{
+	if (!st->changed)
+		return;
+	if (!st->local && subscription_peer_congested(st->shard->node, st->peer)) {
+		wait_for_peer(st);
+		return;
+	}
+	st->changed = false;
+	subscriber_send_datagram(&st->subscriber, (const uint8_t *)"", 0);
 }
 
 bool shard_streams_serve(struct shard *s)
@@ -327,7 +423,12 @@ bool shard_streams_serve(struct shard *s)
 	/* A stream that needs another page queues behind this marker. */
 	list_append(ready, &end);
 	while (ready->next != &end && cost < SHARD_ROUND_READ_MAX) {
-		send_page(container_of(list_pop(ready), struct stream, link));
+		struct stream *st = container_of(list_pop(ready), struct stream, link);
+
+		if (is_observer(st))
+			notify_observer(st);
+		else
+			send_page(st);
 		cost = store_read_cost(s->store) - before;
 	}
 	list_remove(&end);
@@ -346,7 +447,8 @@ void shard_streams_notify(struct shard *s)
 		if (!record->n)
 			continue;
 		for (st = map_get(&s->streams.by_key, record->key); st; st = st->next)
-			stream_wake(st);
+			if (!is_observer(st))
+				stream_wake(st);
 	}
 }
 
@@ -359,7 +461,7 @@ void subscription_set_policy(struct node *n, const struct subscription_policy *p
 
 static struct subscriber *first_admitted(struct stream *st)
 {
-	while (st && !st->admitted)
+	while (st && (!st->admitted || is_observer(st)))
 		st = st->next;
 	return st ? &st->subscriber : NULL;
 }
@@ -481,15 +583,16 @@ static void on_datagram(void *arg, uint64_t peer, struct cursor *body)
 
 /* ---- Node events ------------------------------------------------------------------------- */
 
-static struct stream *find_revoked(const struct subscription_policy *policy, struct shard *s)
+/* A corrupt row must not count as a revocation. */
+static void end_revoked(const struct subscription_policy *policy, struct shard *s, uint64_t key)
 {
-	struct stream *st;
+	struct subscriber *sub, *next;
 
-	MAP_FOREACH(slot, &s->streams.by_key)
-		for (st = slot->val; st; st = st->next)
-			if (st->admitted && policy->is_revoked(&s->fsm, &st->subscriber))
-				return st;
-	return NULL;
+	for (sub = subscriber_first(s->node, s->id, key); sub; sub = next) {
+		next = subscriber_next(sub);
+		if (policy->is_revoked(&s->fsm, sub) && !store_check(s->store, NULL))
+			subscriber_end(sub, ERR_PERM);
+	}
 }
 
 static void end_moved_streams(struct shard *s)
@@ -510,28 +613,35 @@ static void end_moved_streams(struct shard *s)
 	buf_release(&keys);
 }
 
-/* Revocation is rare, so a scan is acceptable. A corrupt row must not count as a revocation. */
 static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
 {
 	struct subscription_server *server = arg;
 	struct shard *s = node_shard(server->node, shard);
-	struct stream *st;
+	struct buf *keys = &s->streams.event_keys;
 
 	if (events & FSM_EVENT_SLOTS)
 		end_moved_streams(s);
-	if (!server->policy || !(events & server->policy->revoke_events))
-		return;
-	while ((st = find_revoked(server->policy, s)) && !store_check(s->store, NULL))
-		stream_end(st, ERR_PERM);
+	for (size_t at = 0; at < keys->len; at += sizeof(uint64_t)) {
+		wake_observers(s, get_u64(keys->data + at));
+		if (server->policy && events & server->policy->revoke_events)
+			end_revoked(server->policy, s, get_u64(keys->data + at));
+	}
+	buf_clear(keys);
 }
 
 static void on_leadership(void *arg, uint32_t shard, bool leading)
 {
 	struct subscription_server *server = arg;
-	struct stream *st;
+	struct list all, *l;
 
-	while (!leading && (st = map_any(&node_shard(server->node, shard)->streams.by_key)))
-		stream_end(st, ERR_NOT_LEADER);
+	if (leading)
+		return;
+	list_init(&all);
+	MAP_FOREACH(slot, &node_shard(server->node, shard)->streams.by_key)
+		for (struct stream *st = slot->val; st; st = st->next)
+			collect_stream(&all, st);
+	while ((l = list_pop(&all)))
+		stream_end(container_of(l, struct stream, link), ERR_NOT_LEADER);
 }
 
 /* Retries the streams that met a full send queue. No further CREDIT may arrive to wake them. */
@@ -540,11 +650,9 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct subscription_server *server = arg;
 
 	(void)now_ms;
-	if (!server->congested)
-		return;
-	server->congested = false;
-	MAP_FOREACH(slot, &server->remote)
-		stream_wake(slot->val);
+	send_deferred_ends(server);
+	while (!list_empty(&server->congested))
+		stream_wake(container_of(server->congested.next, struct stream, link));
 }
 
 static void on_peer_down(void *arg, uint64_t peer)
@@ -557,10 +665,8 @@ static void on_peer_down(void *arg, uint64_t peer)
 	MAP_FOREACH(slot, &server->remote) {
 		struct stream *st = slot->val;
 
-		if (st->peer == peer) {
-			list_remove(&st->link);
-			list_append(&lost, &st->link);
-		}
+		if (st->peer == peer)
+			collect_stream(&lost, st);
 	}
 	while ((l = list_pop(&lost)))
 		stream_close(container_of(l, struct stream, link));
@@ -572,6 +678,7 @@ static void on_close(void *arg)
 
 	map_release(&server->remote);
 	buf_release(&server->start_data);
+	buf_release(&server->deferred_ends);
 	free(server);
 }
 
@@ -589,6 +696,7 @@ struct subscription_server *subscription_server_create(struct node *n)
 
 	server->node = n;
 	map_init(&server->remote);
+	list_init(&server->congested);
 	node_register(n, &ops, server);
 	node_register_worker_message(n, MSG_SUB, on_subscribe, server);
 	node_register_worker_message(n, MSG_CREDIT, on_credit, server);
@@ -618,8 +726,10 @@ void shard_streams_release(struct shard *s)
 		for (st = slot->val; st; st = next) {
 			next = st->next;
 			cold_read_cancel(&st->cold);
+			list_remove(&st->link);
 			free(st);
 		}
 	}
 	map_release(&s->streams.by_key);
+	buf_release(&s->streams.event_keys);
 }

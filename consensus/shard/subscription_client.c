@@ -118,6 +118,10 @@ static int subscribe_remote(struct subscription_client *subs, struct shard_subsc
 	state->peer = leader_cache_route(n, node_shard(n, state->shard));
 	if (!state->peer)
 		return ERR_NOT_LEADER;
+	if (subscription_peer_overloaded(n, state->peer)) {
+		state->peer = 0;
+		return ERR_UNAVAILABLE;
+	}
 	state->id = ++subs->last_id;
 	map_put(&subs->by_id, state->id, sub);
 	list_append(&subs->remote, &state->link);

@@ -37,8 +37,9 @@ struct stream; /* the leader's state of one subscription */
 
 /* The streams of one shard. */
 struct shard_streams {
-	struct map by_key; /* key -> chain of struct stream */
-	struct list ready; /* streams that may have records to send */
+	struct map by_key;     /* key -> chain of struct stream */
+	struct list ready;     /* streams that may have records to send */
+	struct buf event_keys; /* of the batch that is being applied */
 	unsigned count;
 };
 
@@ -62,6 +63,8 @@ void shard_receive_datagram(struct shard *s, const uint8_t *data, size_t len);
 
 /* Returns true if the peer's send queue is too long for records and datagrams. */
 bool subscription_peer_congested(struct node *n, uint64_t peer);
+/* Returns true if it is so long that a wave of subscriptions could crowd out Raft messages. */
+bool subscription_peer_overloaded(struct node *n, uint64_t peer);
 
 /* ---- The client's end (subscription_client.c) -------------------------------------------- */
 

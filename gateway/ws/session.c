@@ -556,6 +556,6 @@ void session_tick(struct ws_session *s)
 	if (s->resub_ms && now_ms >= s->resub_ms)
 		session_resubscribe(s);
 	notify_token_expiry(s, now_ms);
-	session_presence_tick(s, now_ms);
+	session_watch_tick(s, now_ms);
 	session_cursor_tick(s, now_ms);
 }

@@ -43,7 +43,7 @@ enum session_state {
 
 struct auto_accept;
 
-/* State that all sessions of a gateway share. The owner initializes it. */
+/* State that all sessions of an event loop share. The owner initializes it. */
 struct session_env {
 	struct shard_client *shards;
 	struct router *router;
@@ -57,6 +57,8 @@ struct session_env {
 	uint32_t cluster_epoch;		 /* see shard_client_epoch() */
 	struct buf scratch;		 /* for encoding and decoding; the owner releases it */
 	struct auto_accept *auto_accept; /* NULL disables automatic contact updates */
+	struct map observers;		 /* by account; see session_watch.c */
+	uint64_t observers_max;		 /* the presence of further accounts is polled */
 	uint64_t now_us;		 /* arrival time of the current message */
 	uint64_t live;			 /* number of sessions between welcome and close */
 };
@@ -98,7 +100,7 @@ struct ws_session {
 	uint64_t cursor_ms; /* when to persist the cursor */
 	uint64_t stall_ms;  /* when to close a session that makes no progress */
 	uint64_t resub_ms;  /* when to resubscribe */
-	uint64_t watch_ms;  /* when to poll the presence of watched accounts */
+	uint64_t watch_ms;  /* when to request the presence of watched accounts */
 	uint64_t notice_ms; /* when to warn of token expiry */
 
 	uint64_t info_ms;	/* when n_devices was loaded */

@@ -4,7 +4,8 @@
  *   session_inbox.c     the inbox subscription: welcome, deliver, recv and credit
  *   session_send.c      send and ack
  *   session_sync.c      paged reads of the inbox
- *   session_presence.c  ephemeral signals and presence */
+ *   session_presence.c  ephemeral signals, and the presence of this device
+ *   session_watch.c     the presence of other accounts */
 #ifndef QUIPU_GATEWAY_WS_SESSION_IMPL_H
 #define QUIPU_GATEWAY_WS_SESSION_IMPL_H
 
@@ -115,7 +116,14 @@ void session_on_watch(struct ws_session *s, const struct wire *w);
 void session_on_presence(struct ws_session *s, const struct wire *w);
 void presence_on_datagram(struct shard_subscription *sub, const uint8_t *data, size_t len);
 void session_presence_start(struct ws_session *s); /* after each start of the subscription */
-void session_presence_tick(struct ws_session *s, uint64_t now_ms);
 void session_presence_stop(struct ws_session *s);
+
+/* session_watch.c */
+void session_watch_replace(struct ws_session *s, const struct wire *w);
+void session_watch_update(struct ws_session *s, const struct ephemeral *response);
+/* Repeats the unanswered requests soon, after the inbox subscription has restarted. */
+void session_watch_resume(struct ws_session *s);
+void session_watch_tick(struct ws_session *s, uint64_t now_ms);
+void session_watch_stop(struct ws_session *s);
 
 #endif

@@ -1,8 +1,6 @@
 /* Ephemeral signals and presence, which bypass the log (services/chat/ephemeral.h).
  *
- * Leaders do not store watch lists, so a leader change cannot lose them. Instead, the session
- * polls each watched account every WATCH_POLL_MS and sends changes to the client. An online
- * account that stops responding is reported as offline.
+ * session_watch.c keeps track of the presence of other accounts.
  *
  * Between gateways, a signal is encoded as: varint ttl, u64 group, length-prefixed kind,
  * length-prefixed body. */
@@ -12,28 +10,12 @@
 #include "gateway/ws/session_impl.h"
 #include "base/token_bucket.h"
 
-#include <stdlib.h>
 #include <string.h>
 
-#define WATCH_POLL_MS 10000
-#define WATCH_MAX 200	/* accounts in a `watch` frame */
-#define WATCH_MISSES 3	/* unanswered polls before an account is offline */
 #define SIGNAL_MAX 1024 /* bytes of a body */
 #define SIGNAL_TTL_MAX_S 60
 #define SIGNAL_BURST 60
 #define SIGNAL_REFILL_MS 1000
-
-struct watched {
-	uint64_t account;
-	uint32_t last_seen;    /* last-seen time that was sent to the client */
-	bool reported, online; /* whether a state was sent to the client, and which */
-	uint8_t misses;	       /* consecutive polls without a response */
-};
-
-struct watch {
-	unsigned n;
-	struct watched entries[WATCH_MAX];
-};
 
 /* Applies the session's rate limit. Dropping a signal is harmless, because clients repeat them. */
 static bool admit_signal(struct ws_session *s)
@@ -110,44 +92,6 @@ static void deliver_signal(struct ws_session *s, const struct ephemeral *x)
 	session_send_frame(s, &w);
 }
 
-/* ---- presence of other accounts ---------------------------------------------------------- */
-
-static void put_presence(struct ws_session *s, const struct watched *p)
-{
-	struct wire w;
-
-	wire_start(&w, WIRE_PRESENCE);
-	wire_set(&w, W_PRESENCE, p->online);
-	wire_set(&w, W_FROM, p->account);
-	if (p->last_seen)
-		wire_set(&w, W_LAST, p->last_seen);
-	session_send_frame(s, &w);
-}
-
-static void update_presence(struct ws_session *s, const struct ephemeral *x)
-{
-	struct cursor c = cursor_of(x->bytes, x->len);
-	bool online = cursor_u8(&c);
-	uint32_t last_seen = cursor_u32(&c);
-	unsigned i;
-
-	if (!cursor_done(&c) || !s->watch)
-		return;
-	for (i = 0; i < s->watch->n; i++) {
-		struct watched *p = &s->watch->entries[i];
-
-		if (p->account != x->from)
-			continue;
-		p->misses = 0;
-		if (p->reported && p->online == online && p->last_seen == last_seen)
-			continue;
-		p->reported = true;
-		p->online = online;
-		p->last_seen = last_seen;
-		put_presence(s, p);
-	}
-}
-
 void presence_on_datagram(struct shard_subscription *sub, const uint8_t *data, size_t len)
 {
 	struct ws_session *s = sub->arg;
@@ -160,69 +104,22 @@ void presence_on_datagram(struct shard_subscription *sub, const uint8_t *data, s
 	if (signal.kind == EPHEMERAL_SIGNAL)
 		deliver_signal(s, &signal);
 	else if (signal.kind == EPHEMERAL_PRESENCE)
-		update_presence(s, &signal);
-}
-
-/* ---- watching ------------------------------------------------------------------------------ */
-
-static void poll_watched(struct ws_session *s)
-{
-	unsigned i;
-
-	for (i = 0; i < s->watch->n; i++) {
-		struct watched *p = &s->watch->entries[i];
-		struct ephemeral x = { .kind = EPHEMERAL_PRESENCE_REQUEST,
-				       .to = p->account,
-				       .from = s->account,
-				       .from_device = s->device };
-
-		if (p->online && p->misses++ == WATCH_MISSES) {
-			p->online = false;
-			p->last_seen = 0;
-			put_presence(s, p);
-		}
-		ephemeral_send(s->env->shards, &x);
-	}
-	s->watch_ms = session_now(s) + WATCH_POLL_MS;
-	session_arm_timer(s, s->watch_ms);
+		session_watch_update(s, &signal);
 }
 
 void session_on_watch(struct ws_session *s, const struct wire *w)
 {
-	struct wire_iter it;
-	struct watch *list;
 	struct wire ok;
-	uint64_t account;
 
 	if (!admit_signal(s)) {
 		session_error(s, P_TOO_MANY_OPEN, w->u[W_ID], SESSION_NO_ID,
 			      "the watch list is being changed too often", NULL);
 		return;
 	}
-	free(s->watch);
-	s->watch = NULL;
-	s->watch_ms = 0;
 	wire_start(&ok, WIRE_OK);
 	wire_set(&ok, W_ID, w->u[W_ID]);
 	session_send_frame(s, &ok);
-	list = xcalloc(1, sizeof *list);
-	wire_iter_init(&it, w, W_ACCOUNTS);
-	while (list->n < WATCH_MAX && wire_iter_id(&it, &account))
-		if (account && account != s->account)
-			list->entries[list->n++].account = account;
-	if (!list->n) {
-		free(list);
-		return;
-	}
-	s->watch = xrealloc(list,
-			    offsetof(struct watch, entries) + list->n * sizeof list->entries[0]);
-	poll_watched(s);
-}
-
-void session_presence_tick(struct ws_session *s, uint64_t now_ms)
-{
-	if (s->watch_ms && now_ms >= s->watch_ms)
-		poll_watched(s);
+	session_watch_replace(s, w);
 }
 
 /* ---- presence of this device ------------------------------------------------------------- */
@@ -254,13 +151,12 @@ void session_presence_start(struct ws_session *s)
 {
 	if (s->online)
 		ephemeral_set_online(s->env->shards, &s->sub, true);
+	session_watch_resume(s);
 }
 
 void session_presence_stop(struct ws_session *s)
 {
 	if (s->online)
 		go_offline(s);
-	free(s->watch);
-	s->watch = NULL;
-	s->watch_ms = 0;
+	session_watch_stop(s);
 }

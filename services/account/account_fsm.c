@@ -147,7 +147,7 @@ int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
 	row_dirty(m->store, device_row);
 	account_update_floor(m, account);
 	services_device_removed(m, account, device);
-	m->events |= EVENT_DEVICE_REMOVED;
+	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
 	/* The next device list will be the first without this device. */
 	chat_notify_groups(m, account, device_list_epoch(m, account) + 1);
 	return ST_OK;

@@ -11,6 +11,7 @@
 #include "base/codec/big_endian.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
+#include "services/events.h"
 
 static uint8_t *get_contacts_row(struct fsm *m, uint64_t account, uint32_t *len)
 {
@@ -124,6 +125,7 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 		put_u32(entry + 8, flags);
 	put_u32(row + CR_COUNT, count);
 	put_u32(row + CR_ACCEPTED, accepted);
+	fsm_raise(m, EVENT_PRESENCE, account);
 	put_u64(row + CR_VERSION, get_u64(row + CR_VERSION) + 1);
 	row_dirty(m->store, row);
 	return ST_OK;
@@ -149,6 +151,7 @@ void contact_reset_account(struct fsm *m, uint64_t account)
 	put_u32(row + CR_COUNT, kept);
 	put_u32(row + CR_ACCEPTED, 0);
 	put_u64(row + CR_SEEN, 0);
+	fsm_raise(m, EVENT_PRESENCE, account);
 	put_u64(row + CR_VERSION, get_u64(row + CR_VERSION) + (count > 0));
 	row_dirty(m->store, row);
 	encrypted_state_clear(m, account);
@@ -221,6 +224,7 @@ static int apply_settings(struct fsm *m, const struct cmd *c, const struct conta
 	r->n = get_u64(row + CR_SETTINGS_VERSION) + 1;
 	put_u32(row + CR_SETTINGS, request->flags);
 	put_u64(row + CR_SETTINGS_VERSION, r->n);
+	fsm_raise(m, EVENT_PRESENCE, c->account);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
@@ -234,6 +238,7 @@ static int apply_seen(struct fsm *m, const struct cmd *c)
 	if (!row)
 		return ST_NOT_FOUND;
 	put_u64(row + CR_SEEN, get_u32(row + CR_SETTINGS) & SETTING_HIDE_PRESENCE ? 0 : m->time_ms);
+	fsm_raise(m, EVENT_PRESENCE, c->account);
 	row_dirty(m->store, row);
 	return ST_OK;
 }

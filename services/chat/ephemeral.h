@@ -19,9 +19,10 @@
 enum ephemeral_kind {
 	/* The payload is defined by the gateway. */
 	EPHEMERAL_SIGNAL = 1,
-	/* Requests the presence of `to`. There is no response if `from` may not see it. */
+	/* Requests the presence of `to`. */
 	EPHEMERAL_PRESENCE_REQUEST = 2,
-	/* The response: online (u8), last seen (u32; Unix time in minutes, or 0 if unknown). */
+	/* The response: online (u8), last seen (u32; Unix time in minutes, or 0 if unknown). It is
+	 * empty if the requester may not see the presence. */
 	EPHEMERAL_PRESENCE = 3,
 };
 

@@ -98,7 +98,7 @@ static void forward_signal(struct node *node, uint32_t shard, const struct ephem
 
 /* Responds with an online flag (u8) and, if offline, the last-seen Unix time in minutes (u32). */
 static void send_presence(struct node *node, uint32_t shard, const struct ephemeral *request,
-			  uint64_t last_seen_ms)
+			  bool visible, uint64_t last_seen_ms)
 {
 	struct subscriber *online = subscriber_first(node, shard, request->to);
 	uint8_t payload[5];
@@ -107,7 +107,7 @@ static void send_presence(struct node *node, uint32_t shard, const struct epheme
 				      .from = request->to,
 				      .to_device = request->from_device,
 				      .bytes = payload,
-				      .len = sizeof payload };
+				      .len = visible ? sizeof payload : 0 };
 
 	while (online && !(online->flags & SUBSCRIBER_ONLINE))
 		online = subscriber_next(online);
@@ -136,12 +136,12 @@ static void route_signal(struct node *node, struct fsm *fsm, const uint8_t *data
 			forward_signal(node, fsm->shard, &signal, data, len);
 		break;
 	case EPHEMERAL_PRESENCE_REQUEST:
-		if (accepted && !(settings & SETTING_HIDE_PRESENCE))
-			send_presence(node, fsm->shard, &signal, last_seen_ms);
+		send_presence(node, fsm->shard, &signal,
+			      accepted && !(settings & SETTING_HIDE_PRESENCE), last_seen_ms);
 		break;
 	case EPHEMERAL_PRESENCE:
-		if (!(settings & SETTING_HIDE_PRESENCE))
-			forward_signal(node, fsm->shard, &signal, data, len);
+		forward_signal(node, fsm->shard, &signal, data,
+			       settings & SETTING_HIDE_PRESENCE ? EPHEMERAL_HEADER_LEN : len);
 		break;
 	}
 }

@@ -165,7 +165,7 @@ static int apply_erase(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 	}
 	services_account_erased(m, account);
 	quota_erase_account(m, account);
-	m->events |= EVENT_DEVICE_REMOVED;
+	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
 	m->erased++;
 	fsm_key_verdict_changed(m, account);
 	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;

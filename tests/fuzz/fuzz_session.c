@@ -33,6 +33,7 @@ static void open_session(struct session_fixture *d, uint8_t bits)
 	rand_seeded(&d->rand, bits);
 	router_init(&d->router, NULL, &d->clock, &d->rand);
 	d->env = (struct session_env){
+		.observers_max = 4,
 		.router = &d->router,
 		.clock = &d->clock,
 		.rand = &d->rand,

@@ -216,13 +216,46 @@ def test_signals_and_presence_cross_gateways(cluster):
         await ann.until(lambda: ann.events)
         assert ann.events == [("presence", {"presence": 1, "from": bob.account})]
         await bob.stream.put("presence", presence=0)
-        await ann.until(lambda: len(ann.events) == 2)
-        _, offline = ann.events[1]
+        await ann.until(lambda: "last" in ann.events[-1][1])
+        _, offline = ann.events[-1]
         assert offline["presence"] == 0
         assert abs(offline["last"] - time.time() / 60) < 3
         assert eve.events == []
         for device in (ann, bob, phone, eve):
             await device.close()
+    run(scenario())
+
+
+def test_presence_follows_privacy_changes_and_a_new_leader(cluster):
+    one, two = cluster.nodes[1], cluster.nodes[2]
+
+    async def scenario():
+        (ann,), (bob,) = new_accounts(one, 2)
+
+        async def ann_sees(presence):
+            await ann.until(lambda: ann.events and ann.events[-1][1]["presence"] == presence)
+        await ann.connect(one.address)
+        await bob.connect(two.address)
+        await bob.stream.put("presence", presence=1)
+        await ann.request("watch", accounts=[bob.account])
+        set_contact(one, bob, ann, accepted=True)
+        await ann_sees(1)
+        for device in bob, ann:
+            for shown in False, True:
+                assert call(one, device, "PUT", "/v1/settings", {"presence": shown})[0] == 204
+                await ann_sees(shown)
+        shard = cluster.shard_of(f"{bob.account:016x}")
+        old = cluster.leader_of(shard)
+        cluster.nodes[old].admin("transfer", shard=shard, to=old % 3 + 1)
+        await until_async(lambda: cluster.leader_of(shard) != old, "the new leader")
+        set_contact(one, bob, ann, blocked=True)
+        await ann_sees(0)
+        set_contact(one, bob, ann, accepted=True)
+        await ann_sees(1)
+        assert not any("last" in frame for _, frame in ann.events)
+        await bob.abort()
+        await ann_sees(0)
+        await ann.close()
     run(scenario())
 
 

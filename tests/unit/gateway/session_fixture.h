@@ -51,6 +51,8 @@ struct session_fixture {
 	struct rand rand;
 	struct router router;
 	struct session_env env;
+	struct shard_subscription *observer; /* the latest one */
+	unsigned n_observers;
 	struct ws_session s; /* the session under test */
 	enum wire_format format;
 
@@ -139,6 +141,11 @@ void service_cancel(struct shard_client *n, struct service_call *c)
 void shard_client_subscribe(struct shard_client *n, uint32_t shard, struct shard_subscription *s)
 {
 	(void)n;
+	if (s->reader == SUBSCRIPTION_OBSERVER) {
+		current_fixture->observer = s;
+		current_fixture->n_observers++;
+		return;
+	}
 	assert_null(current_fixture->sub);
 	assert_int_equal(shard, s->key % 16);
 	current_fixture->sub = s;
@@ -213,6 +220,10 @@ void shard_client_send_datagram(struct shard_client *n, uint32_t shard, const ui
 void shard_client_unsubscribe(struct shard_client *n, struct shard_subscription *s)
 {
 	(void)n;
+	if (s->reader == SUBSCRIPTION_OBSERVER) {
+		current_fixture->n_observers--;
+		return;
+	}
 	assert_ptr_equal(current_fixture->sub, s);
 	current_fixture->sub = NULL;
 	current_fixture->unsubs++;

@@ -142,7 +142,7 @@ static void online_flag_is_resent_after_leader_change(void **state)
 	expect_nothing(d);
 }
 
-static void watcher_is_notified_of_presence_changes(void **state)
+static void presence_without_an_observer_is_polled(void **state)
 {
 	static const uint64_t account_ids[] = { BOB, ALICE, 0, CAROL };
 	struct session_fixture *d = *state;
@@ -151,7 +151,7 @@ static void watcher_is_notified_of_presence_changes(void **state)
 	establish_session(d, 1);
 	watch(d, 7, account_ids, 4);
 	assert_int_equal(expect(d, WIRE_OK)->u[W_ID], 7);
-	assert_int_equal(d->n_datagrams, 2);
+	assert_int_equal(d->n_datagrams, 3); /* one is for the own account */
 	assert_int_equal(d->datagram.kind, EPHEMERAL_PRESENCE_REQUEST);
 	assert_int_equal(d->datagram.to, CAROL);
 	assert_int_equal(d->datagram.from, ALICE);
@@ -165,7 +165,7 @@ static void watcher_is_notified_of_presence_changes(void **state)
 	deliver_presence(d, 5, true, 0); /* not on the watch list */
 	expect_nothing(d);
 	advance_ms(d, 10000);
-	assert_int_equal(d->n_datagrams, 4);
+	assert_int_equal(d->n_datagrams, 6);
 	deliver_presence(d, BOB, false, 28000000);
 	w = expect(d, WIRE_PRESENCE);
 	assert_int_equal(w->u[W_PRESENCE], 0);
@@ -174,12 +174,48 @@ static void watcher_is_notified_of_presence_changes(void **state)
 	expect(d, WIRE_OK);
 	deliver_presence(d, BOB, true, 0);
 	advance_ms(d, 20000);
-	assert_int_equal(d->n_datagrams, 4);
+	assert_int_equal(d->n_datagrams, 6);
 	expect_nothing(d);
 }
 
-/* Presence responses stop when the account hides its presence or its shard has no leader. The
- * client must not show the account as online forever. */
+static void observed_presence_is_requested_only_after_a_change(void **state)
+{
+	static const uint64_t account_ids[] = { BOB };
+	struct session_fixture *d = *state;
+
+	d->env.observers_max = 2;
+	establish_session(d, 1);
+	watch(d, 7, account_ids, 1);
+	expect(d, WIRE_OK);
+	assert_int_equal(d->observer->key, BOB);
+	deliver_presence(d, ALICE, false, 0);
+	deliver_presence(d, BOB, true, 0);
+	expect(d, WIRE_PRESENCE);
+	advance_ms(d, 60000);
+	assert_int_equal(d->n_datagrams, 2);
+	/* Announcements are merged, and an earlier response does not cancel their request. */
+	d->observer->datagram(d->observer, NULL, 0);
+	d->observer->datagram(d->observer, NULL, 0);
+	deliver_presence(d, BOB, true, 0);
+	advance_ms(d, 500);
+	assert_int_equal(d->n_datagrams, 3);
+	/* A lost request is repeated. */
+	advance_ms(d, 10000);
+	assert_int_equal(d->n_datagrams, 4);
+	deliver_presence(d, BOB, true, 0);
+	/* After a leader change, the observer subscribes again. */
+	d->n_observers--;
+	d->observer->end(d->observer, ERR_NOT_LEADER);
+	advance_ms(d, 2000);
+	assert_int_equal(d->n_observers, 2);
+	assert_int_equal(d->n_datagrams, 5);
+	expect_nothing(d);
+	session_release(&d->s);
+	assert_int_equal(d->n_observers, 0);
+}
+
+/* Presence responses stop when the account's shard has no leader. The client
+ * must not show the account as online forever. */
 static void unresponsive_account_is_reported_offline(void **state)
 {
 	static const uint64_t account_ids[] = { BOB };
@@ -270,8 +306,9 @@ int main(void)
 		J(signal_round_trips),
 		T(signal_size_ttl_and_rate_are_limited),
 		T(online_flag_is_resent_after_leader_change),
-		T(watcher_is_notified_of_presence_changes),
-		J(watcher_is_notified_of_presence_changes),
+		T(presence_without_an_observer_is_polled),
+		J(presence_without_an_observer_is_polled),
+		T(observed_presence_is_requested_only_after_a_change),
 		T(unresponsive_account_is_reported_offline),
 		T(sending_a_message_accepts_the_recipient),
 	};
