@@ -364,7 +364,8 @@ uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 
 uint32_t shard_client_slot_epoch(const struct shard_client *client)
 {
-	return slot_table_epoch(client->node);
+	return client->relay ? relay_view(client->relay)->slot_epoch :
+			       slot_table_epoch(client->node);
 }
 
 bool shard_client_can_route(const struct shard_client *client)

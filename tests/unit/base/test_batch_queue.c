@@ -32,7 +32,7 @@ static void open_queue(void)
 
 static void put(uint64_t i)
 {
-	batch_queue_put(queue, i % 7, &i, sizeof i, text, i % sizeof text);
+	batch_queue_put(queue, (unsigned)(i % 7), &i, sizeof i, text, i % sizeof text);
 }
 
 static void check_message(void *arg, const struct batch_message *m)

@@ -130,6 +130,7 @@ export class Server {
       ...Object.fromEntries(
         this.nodes.map(({ id }) => [`peers.${id}`, `${this.host}:${9080 + id}`]),
       ),
+      'node.loops': Math.min(8, Math.ceil(os.cpus().length / this.nodes.length)),
       'tokens.key': path.join(this.dir, 'token.key'),
       'transparency.key': path.join(this.dir, 'log.key'),
       'registration.key': path.join(this.dir, 'number.key'),
