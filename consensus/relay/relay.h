@@ -4,7 +4,7 @@
  *   shard client -> relay client -- requests  -->   relay server -> the node's shard client
  *                                <-- responses --
  *
- * The two ends share only their queues (base/batch_queue.h). The node's client still finds leaders
+ * The two ends share only their queues (batch_queue.h). The node's client still finds leaders
  * and forwards requests to peers, so the other loop receives the same statuses as a caller on the
  * node's loop. The server also sends a copy of the slot table and of the cluster time.
  *
@@ -12,7 +12,7 @@
 #ifndef QUIPU_CONSENSUS_RELAY_RELAY_H
 #define QUIPU_CONSENSUS_RELAY_RELAY_H
 
-#include "base/batch_queue.h"
+#include "consensus/relay/batch_queue.h"
 #include "consensus/shard_client.h"
 
 #define RELAY_BACKLOG_MAX (4u << 20) /* backlog_max outside of tests */

@@ -3327,13 +3327,6 @@ paths:
           minimum: 0
           maximum: 9007199254740991
         example: 3
-      - name: lamport
-        in: query
-        description: The pointer's Lamport timestamp. Required if the group has moved to another shard.
-        schema:
-          type: integer
-          minimum: 0
-          maximum: 9007199254740991
       responses:
         '200':
           description: Success

@@ -125,7 +125,7 @@ static void route_signal(struct node *node, struct fsm *fsm, const uint8_t *data
 	uint64_t last_seen_ms;
 	bool accepted;
 
-	if (!ephemeral_decode(&signal, data, len))
+	if (!ephemeral_decode(&signal, data, len) || !fsm_key_readable(fsm, signal.to))
 		return;
 	flags = contact_lookup(fsm, signal.to, signal.from, &settings, &last_seen_ms);
 	accepted = signal.to == signal.from ||

@@ -121,8 +121,9 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench publish --inflight 1024 --bytes 256" },
 	{ "flood", "", "Measure the throughput of a server that shares its CPUs with the client",
 	  RUN(bench_flood), .options = "seconds bytes connections json-frames" CLUSTER,
-	  .description =
-		  "Like publish, but sends prepared frames and measures no latency, which costs the client much less CPU time. Each of 256 connections has 32 messages in flight.",
+	  .description = "Like publish, but sends prepared frames and measures no latency, "
+			 "which costs the client much less CPU time. "
+			 "Each of 256 connections has 32 messages in flight.",
 	  .example = "quipu-bench flood --json-frames" },
 	{ "delivery", "", "Measure the latency from sender to recipient", RUN(bench_delivery),
 	  .options = "seconds bytes connections window" CLUSTER,

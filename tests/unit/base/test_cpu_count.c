@@ -17,7 +17,8 @@ static unsigned quota_after(const char *cgroups, const char *script)
 
 	assert_non_null(mkdtemp(root));
 	command = xasprintf(
-		"cd %s && mkdir -p proc/self sys/fs/cgroup && echo '%s' >proc/self/cgroup && cd sys/fs/cgroup && %s",
+		"cd %s && mkdir -p proc/self sys/fs/cgroup && echo '%s' >proc/self/cgroup && "
+		"cd sys/fs/cgroup && %s",
 		root, cgroups, script);
 	assert_int_equal(system(command), 0);
 	free(command);
@@ -42,16 +43,13 @@ static void version_2_uses_the_tightest_ancestor(void **state)
 static void version_1_finds_the_quota_of_a_container(void **state)
 {
 	(void)state;
-	assert_int_equal(
-		quota_after(
-			"5:memory:/x\n4:cpu,cpuacct:/docker/x",
-			"mkdir cpu,cpuacct; cd cpu*; echo 200 >cpu.cfs_quota_us; echo 100 >cpu.cfs_period_us"),
-		2);
-	assert_int_equal(
-		quota_after(
-			"4:cpu:/",
-			"mkdir cpu; cd cpu; echo -1 >cpu.cfs_quota_us; echo 100 >cpu.cfs_period_us"),
-		UINT_MAX);
+	assert_int_equal(quota_after("5:memory:/x\n4:cpu,cpuacct:/docker/x",
+				     "mkdir cpu,cpuacct; cd cpu*; echo 200 >cpu.cfs_quota_us; "
+				     "echo 100 >cpu.cfs_period_us"),
+			 2);
+	assert_int_equal(quota_after("4:cpu:/", "mkdir cpu; cd cpu; echo -1 >cpu.cfs_quota_us; "
+						"echo 100 >cpu.cfs_period_us"),
+			 UINT_MAX);
 }
 
 int main(void)

@@ -1,4 +1,4 @@
-/* `quipu-bench flood`: sends to offline recipients at the least possible cost to the client, so that
+/* `quipu-bench flood`: sends to offline recipients at the least cost to the client, so that
  * a server on the same machine is the bottleneck.
  *
  * Each connection writes a full send window at once, and reads all its acks before it writes again.
@@ -106,10 +106,10 @@ static int read_frames(struct flood *f, struct connection *c, unsigned count, un
 				      memmem(m.p, m.n, problem, strlen(problem));
 
 			if (failed || (!--count && !is_frame(f, &m, type)))
-				return err_set(
-					&f->e, ERR_PROTOCOL,
-					"the gateway sent another frame instead of `%s`; are its rate limits disabled?",
-					wire_frame_name(type));
+				return err_set(&f->e, ERR_PROTOCOL,
+					       "the gateway sent another frame instead of `%s`; "
+					       "are its rate limits disabled?",
+					       wire_frame_name(type));
 		}
 	}
 	return 0;

@@ -7,8 +7,8 @@
  *
  * The queue creates no threads and never blocks. It wakes the other end through a callback, so the
  * simulator can run both ends in any order on one thread. */
-#ifndef QUIPU_BASE_BATCH_QUEUE_H
-#define QUIPU_BASE_BATCH_QUEUE_H
+#ifndef QUIPU_CONSENSUS_RELAY_BATCH_QUEUE_H
+#define QUIPU_CONSENSUS_RELAY_BATCH_QUEUE_H
 
 #include "base/buf.h"
 

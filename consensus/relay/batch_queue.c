@@ -1,6 +1,6 @@
 /* A single-producer, single-consumer ring of buffers. Publishing swaps the private buffer with that
  * of a free slot, so the steady state neither copies nor allocates. */
-#include "base/batch_queue.h"
+#include "consensus/relay/batch_queue.h"
 #include "base/alloc.h"
 
 #include <stdatomic.h>
