@@ -20,10 +20,10 @@
 struct auditor {
 	struct audit_signer *signers[SIM_NODES_MAX + 1];
 	unsigned rotations[SIM_NODES_MAX + 1];
-	uint64_t applied[SIM_NODES_MAX + 1][SHARDS_MAX];
+	uint64_t applied[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	struct msglog_trust trust;
-	struct msglog_pin pins[SHARDS_MAX];
-	struct msglog_checkpoint verified[SHARDS_MAX];
+	struct msglog_pin pins[RUN_SHARDS_MAX];
+	struct msglog_checkpoint verified[RUN_SHARDS_MAX];
 	struct buf response;
 };
 
@@ -185,7 +185,7 @@ void auditor_check(struct run *r, unsigned node)
 	/* On these nodes, a read could trigger the injected fault instead of the node's own I/O. */
 	if (sn->corrupt || sn->expect_exit)
 		return;
-	for (uint32_t shard = 0; shard < a->trust.shards; shard++) {
+	for (uint32_t shard = 0; shard < node_shard_count(sn->node); shard++) {
 		struct fsm *m = node_local_fsm(sn->node, shard);
 		struct audit_state state;
 		struct err e = { 0 };

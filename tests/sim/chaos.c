@@ -76,7 +76,7 @@ void chaos_node_down(void *arg, unsigned node)
 	struct run *r = arg;
 	uint32_t i;
 
-	for (i = 0; i < SHARDS_MAX; i++)
+	for (i = 0; i < RUN_SHARDS_MAX; i++)
 		r->applied[node][i] = UINT64_MAX;
 	r->changing[node] = false;
 	if (r->over)

@@ -51,6 +51,7 @@ static const char *const names[COVER_END] = {
 	[COVER_FENCED] = "commits fenced",
 	[COVER_HOLD_EXCEEDED] = "deletions beyond the hold",
 	[COVER_EXPIRED] = "records kept only for readers",
+	[COVER_SHARD_ADDED] = "shards added",
 	[COVER_MOVE_DONE] = "slot moves",
 	[COVER_MOVE_CANCELLED] = "slot moves cancelled",
 	[COVER_MOVE_REFUSED] = "slot moves refused",

@@ -235,7 +235,7 @@ const struct record_info *history_find_deleted(const struct run *r, uint64_t key
 {
 	const struct record_info *found = NULL;
 
-	for (const struct history *h = r->history; h < r->history + SHARDS_MAX; h++)
+	for (const struct history *h = r->history; h < r->history + RUN_SHARDS_MAX; h++)
 		for (size_t i = 0; i < h->n; i++)
 			if (h->v[i].key == key && h->v[i].n == n && h->v[i].deleted &&
 			    (!found || h->v[i].redacted_later))
@@ -256,10 +256,10 @@ struct history history_merged(const struct run *r)
 {
 	struct history all = { .cap = 1 };
 
-	for (uint32_t shard = 0; shard < SHARDS_MAX; shard++)
+	for (uint32_t shard = 0; shard < RUN_SHARDS_MAX; shard++)
 		all.cap += r->history[shard].n;
 	all.v = xmalloc(all.cap * sizeof *all.v);
-	for (const struct history *h = r->history; h < r->history + SHARDS_MAX; h++)
+	for (const struct history *h = r->history; h < r->history + RUN_SHARDS_MAX; h++)
 		for (size_t i = 0; i < h->n; i++)
 			if (!h->v[i].moved)
 				all.v[all.n++] = h->v[i];
@@ -271,6 +271,6 @@ void history_release(struct run *r)
 {
 	uint32_t i;
 
-	for (i = 0; i < SHARDS_MAX; i++)
+	for (i = 0; i < RUN_SHARDS_MAX; i++)
 		free(r->history[i].v);
 }

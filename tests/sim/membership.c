@@ -35,7 +35,8 @@ static void request_change(struct run *r, uint32_t shard, enum raft_group_change
 		unsigned at = 1 + (first + i) % r->cluster.cfg.nodes;
 		struct sim_node *sn = &r->cluster.nodes[at];
 
-		if (!sn->node || sn->stopping || r->changing[at])
+		if (!sn->node || sn->stopping || r->changing[at] ||
+		    shard >= node_shard_count(sn->node))
 			continue;
 		r->changing[at] = true;
 		r->change[at] = (struct node_change_call){ .cb = on_changed,
@@ -110,7 +111,7 @@ void members_change(struct run *r)
 {
 	struct steps *s = xmalloc(sizeof *s);
 
-	*s = (struct steps){ r, (uint32_t)rand_below(&r->rand, r->cluster.cfg.node.shards), STEPS };
+	*s = (struct steps){ r, (uint32_t)rand_below(&r->rand, r->shards), STEPS };
 	sim_after(&r->cluster.sim, -1, 0, on_step, s);
 }
 
@@ -122,7 +123,7 @@ static void on_restore(void *arg)
 	uint32_t i;
 
 	if (!r->over)
-		for (i = 0; i < r->cluster.cfg.node.shards; i++)
+		for (i = 0; i < r->shards; i++)
 			more |= add_next_voter(r, i);
 	if (r->over || (!more && !--s->left)) {
 		free(s);

@@ -208,6 +208,7 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.loop.stall_us = PICK(&r, 20000, 300000);
 	}
 	p->move_mean_us = PICK(&r, 0, 300000, 1000000, 3000000);
+	p->added_shards = (p->cluster.node.shards == 1) + (unsigned)PICK(&r, 0, 0, 1, 2);
 	if (p->groups)
 		p->move_mean_us = 0;
 	/* The last node joins with an ID that needs feature level 8. */
@@ -276,7 +277,8 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 		      " ms, minimum retention %" PRIu64 " ms",
 		      p->rewind_permille, p->consumer_hold_ms, p->minimum_ms);
 	if (p->move_mean_us)
-		PRINT(f, indent, "a slot move every %" PRIu64 " ms", p->move_mean_us / 1000);
+		PRINT(f, indent, "a slot move every %" PRIu64 " ms, %u added shards",
+		      p->move_mean_us / 1000, p->added_shards);
 	if (w->net.last_node_id)
 		PRINT(f, indent, "the last node joins with ID %u", w->net.last_node_id);
 	if (w->verify_peer_disks)

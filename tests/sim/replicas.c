@@ -59,6 +59,8 @@ static void check_append_result(struct run *r, unsigned from, unsigned to, uint3
 		return;
 	if (!node_shard(r->cluster.nodes[from].node, shard)->group)
 		return; /* the replica has been closed */
+	if (!rejected && last == 1)
+		return; /* the bootstrap configuration, which an empty replica creates at each start */
 	if (rejected ? !last && durable_index_of(r, from, shard) :
 		       last > durable_index_of(r, from, shard))
 		run_fail(r,
@@ -280,6 +282,8 @@ void replicas_check(struct run *r, unsigned node)
 	uint64_t *seen = r->coverage.seen;
 	uint32_t i;
 
+	if (node_shard_count(n) > r->shards)
+		r->shards = node_shard_count(n);
 	seen[COVER_JOURNAL_NEARLY_FULL] += journal_nearly_full(node_journal(n));
 	seen[COVER_DISK_PRESSURE] += disk_monitor_level(n) != PRESSURE_OK;
 	for (i = 0; i < node_shard_count(n); i++) {
@@ -422,6 +426,9 @@ void replicas_check_end(struct run *r)
 					   T_DEDUPE_RESULT,
 					   T_CONSUMER,
 					   T_CONSUMER_INDEX,
+					   T_TRANSFER,
+					   T_FORMER_OWNERS,
+					   T_DEPARTED,
 					   28,
 					   29 };
 	struct node_shard_info first, info;

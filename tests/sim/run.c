@@ -47,7 +47,7 @@ bool run_replica_healthy(const struct run *r, unsigned node, uint32_t shard)
 {
 	const struct node *n = r->cluster.nodes[node].node;
 
-	return n && shard_is_healthy(node_shard(n, shard)) &&
+	return n && shard < node_shard_count(n) && shard_is_healthy(node_shard(n, shard)) &&
 	       !replica_is_retiring(node_shard(n, shard));
 }
 
@@ -151,7 +151,7 @@ static bool converged(struct run *r)
 static uint64_t installs(const struct run *r)
 {
 	const struct sim_cluster_config *cfg = &r->cluster.cfg;
-	uint64_t n = 0, limit = 2ull * cfg->nodes * cfg->node.shards;
+	uint64_t n = 0, limit = 2ull * cfg->nodes * r->shards;
 	unsigned i;
 
 	for (i = 1; i <= cfg->nodes; i++)
@@ -235,7 +235,7 @@ static bool all_replicas_healthy(const struct run *r, unsigned node)
 
 	if (!sim_cluster_is_up(&r->cluster, node))
 		return false;
-	for (i = 0; i < r->p.cluster.node.shards; i++)
+	for (i = 0; i < r->shards; i++)
 		if (!run_replica_healthy(r, node, i))
 			return false;
 	return true;
@@ -268,7 +268,7 @@ static bool all_nodes_are_voters(const struct run *r)
 	unsigned node;
 	uint32_t i, led = 0;
 
-	for (i = 0; i < r->p.cluster.node.shards; i++)
+	for (i = 0; i < r->shards; i++)
 		for (node = 1; node <= r->cluster.cfg.nodes; node++) {
 			if (!chaos_is_leader(r, node, i))
 				continue;
@@ -276,7 +276,7 @@ static bool all_nodes_are_voters(const struct run *r)
 			led += gi.conf_committed && gi.n_voters == r->cluster.cfg.nodes;
 			break;
 		}
-	return led == r->p.cluster.node.shards;
+	return led == r->shards;
 }
 
 /* Returns true once the replicas that lost their Raft state are replaced and vote again. */
@@ -302,12 +302,12 @@ static bool repair_corrupt_node(struct run *r)
 		return false;
 	if (sn->bad_journal_headers)
 		return true;
-	for (i = 0; i < r->p.cluster.node.shards; i++)
+	for (i = 0; i < r->shards; i++)
 		r->generation_before_repair[i] = r->replica_generation[sn->id][i];
 	if (!step_until(r, rebuild_replicas, REPAIR_US))
 		return false;
 	sn->corrupt = false;
-	r->coverage.seen[COVER_REPAIRED] += r->p.cluster.node.shards;
+	r->coverage.seen[COVER_REPAIRED] += r->shards;
 	return step_until(r, converged, STUCK_US);
 }
 
@@ -402,7 +402,7 @@ static void report(struct run *r, struct run_result *out)
 	out->faults = r->faults;
 	out->crashes = w->crashes + w->kills + w->fatal_exits;
 	out->gaps = r->check.gaps;
-	for (i = 0; i < SHARDS_MAX; i++) {
+	for (i = 0; i < RUN_SHARDS_MAX; i++) {
 		out->trimmed += r->history[i].trimmed;
 		out->compactions += r->history[i].compactions;
 	}
@@ -442,6 +442,7 @@ void run_seed(uint64_t seed, bool verbose, struct run_result *out)
 	unsigned i, k;
 
 	params_draw(&r->p, seed);
+	r->shards = r->p.cluster.node.shards;
 	rand_seeded(&r->rand, seed * 31 + 7);
 	sim_cluster_init(&r->cluster, &r->p.cluster);
 	r->cluster.sim.verbose = verbose;

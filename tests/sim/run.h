@@ -12,7 +12,7 @@
  *	workload_push.c      push notifications
  *	workload_media.c     uploads, garbage collection and copies to the CDN origin
  *	workload_consumers.c committed offsets, the consumer hold and the minimum retention
- *	workload_moves.c     slot moves
+ *	workload_moves.c     added shards and slot moves
  *	auditor.c            signed checkpoints
  *	check.c              checks of acks, deliveries and reads as they occur
  *	check_end.c          final comparison of the logs with the messages that were sent
@@ -34,6 +34,7 @@
 #include <stdio.h>
 
 #define ACCOUNTS_MAX 8
+#define RUN_SHARDS_MAX 16 /* including added shards */
 #define DEVICES_RUN_MAX 3 /* per account */
 
 struct run;
@@ -62,6 +63,7 @@ struct params {
 	uint32_t rewind_permille;   /* share of commits that move an offset back */
 	uint64_t minimum_ms, consumer_hold_ms;
 	uint64_t move_mean_us; /* mean interval between requests for slot moves; 0: none */
+	unsigned added_shards; /* how many shards the move workload tries to add */
 };
 void params_draw(struct params *p, uint64_t seed);
 /* Prints a summary of the parameters, with `indent` before each line. */
@@ -116,6 +118,7 @@ enum cover {
 	COVER_FENCED,
 	COVER_HOLD_EXCEEDED,
 	COVER_EXPIRED,
+	COVER_SHARD_ADDED,
 	COVER_MOVE_DONE,
 	COVER_MOVE_CANCELLED,
 	COVER_MOVE_REFUSED,
@@ -244,6 +247,11 @@ struct run {
 	bool over;  /* the run is being torn down */
 	uint64_t faults, restarts, superseded;
 	bool upgraded;
+	uint32_t shards; /* the highest shard count on any node */
+	/* The request for another shard on each node, and the node generation that started it. */
+	struct shard_call add_shard[SIM_NODES_MAX + 1];
+	unsigned adding[SIM_NODES_MAX + 1];
+	struct cmd_shard voters;  /* all nodes, with their disks from before the first fault */
 	uint64_t last_move;	  /* ID of the latest slot move that was accepted */
 	uint64_t erased;	  /* the account whose erasure was requested, or 0 */
 	bool erasure_acked;	  /* the erasure was acknowledged */
@@ -252,22 +260,22 @@ struct run {
 	struct coverage coverage;
 	struct map chains;  /* shard, applied index -> state at that index */
 	struct map leaders; /* shard, term -> node */
-	uint64_t applied[SIM_NODES_MAX + 1][SHARDS_MAX];
-	struct history history[SHARDS_MAX];
-	uint64_t compacted[SIM_NODES_MAX + 1][SHARDS_MAX];
+	uint64_t applied[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
+	struct history history[RUN_SHARDS_MAX];
+	uint64_t compacted[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	int64_t wall_off_max_ms; /* largest offset that FAULT_CLOCK has set */
 	/* The membership change in flight on each node. */
 	struct node_change_call change[SIM_NODES_MAX + 1];
 	bool changing[SIM_NODES_MAX + 1];
 	/* Durable index of a replica when it was retired. It still counts toward past commits. */
-	uint64_t retired[SIM_NODES_MAX + 1][SHARDS_MAX];
-	bool absent[SIM_NODES_MAX + 1][SHARDS_MAX];
+	uint64_t retired[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
+	bool absent[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	/* Last observed durable index, term, checkpoint index and generation per replica. */
-	uint64_t stored[SIM_NODES_MAX + 1][SHARDS_MAX];
-	uint64_t term[SIM_NODES_MAX + 1][SHARDS_MAX];
-	uint64_t checkpoint_index[SIM_NODES_MAX + 1][SHARDS_MAX];
-	uint32_t replica_generation[SIM_NODES_MAX + 1][SHARDS_MAX];
-	uint32_t generation_before_repair[SHARDS_MAX]; /* on the corrupt node */
+	uint64_t stored[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
+	uint64_t term[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
+	uint64_t checkpoint_index[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
+	uint32_t replica_generation[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
+	uint32_t generation_before_repair[RUN_SHARDS_MAX]; /* on the corrupt node */
 };
 
 struct run_result {

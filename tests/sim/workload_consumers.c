@@ -279,7 +279,7 @@ void consumer_workload_start(struct run *r)
 		struct group *g = &r->consumers->groups[i];
 
 		g->id = (struct consumer_id){ "sim", { (char)('a' + i) } };
-		g->partitions = xcalloc(r->p.cluster.node.shards, sizeof *g->partitions);
+		g->partitions = xcalloc(RUN_SHARDS_MAX, sizeof *g->partitions);
 	}
 	on_timer(r);
 }

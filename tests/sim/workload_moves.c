@@ -1,11 +1,12 @@
-/* Moves random sets of slots between shards, and cancels some of the moves. The other workloads
- * check that their guarantees hold meanwhile. This one checks that every move ends, and that each
- * account is then in exactly one shard. */
+/* Adds shards, moves random sets of slots between shards, and cancels some of the moves. The other
+ * workloads check that their guarantees hold meanwhile. This one checks that every move ends, and
+ * that each account is then in exactly one shard. */
 #include "base/assert.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/node_core.h"
 #include "consensus/reshard/former_owner.h"
 #include "consensus/reshard/move_queue.h"
+#include "consensus/rpc.h"
 #include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 
@@ -56,6 +57,30 @@ static void encode_random_move(struct run *r, struct node *n, struct buf *out)
 	move_encode_add(out, token, source, (source + step) % shards, &slots, false);
 }
 
+static void on_shard_added(struct shard_call *call, int status, const struct fsm_result *result)
+{
+	unsigned *adding = call->arg;
+
+	(void)status;
+	(void)result;
+	*adding = 0;
+}
+
+/* Like the initial shards, an added shard has a voter on every node. */
+static void add_shard(struct run *r, struct sim_node *sn)
+{
+	struct system_cmd c = { .type = SYSTEM_CMD_SHARD_ADD, .added = r->voters };
+
+	if (r->shards == r->p.cluster.node.shards + r->p.added_shards ||
+	    r->adding[sn->id] == sn->generation)
+		return;
+	c.added.shard = r->shards;
+	r->adding[sn->id] = sn->generation;
+	r->add_shard[sn->id] = (struct shard_call){ .cb = on_shard_added,
+						    .arg = &r->adding[sn->id] };
+	node_propose_system(sn->node, 0, &c, &r->add_shard[sn->id]);
+}
+
 static void request_move(void *arg)
 {
 	struct run *r = arg;
@@ -75,6 +100,7 @@ static void request_move(void *arg)
 	c = unfinished < UNFINISHED_MAX ? router_alloc(&sn->route) : NULL;
 	if (!c)
 		return;
+	add_shard(r, sn);
 	if (unfinished && !rand_below(&r->rand, CANCEL_ODDS))
 		move_encode_cancel(&command, r->last_move);
 	else
@@ -93,6 +119,13 @@ static void request_move(void *arg)
 
 void move_workload_start(struct run *r)
 {
+	r->voters.n_voters = r->cluster.cfg.nodes;
+	for (unsigned i = 0; i < r->voters.n_voters; i++) {
+		const struct node *n = r->cluster.nodes[i + 1].node;
+
+		r->voters.voters[i].node = (uint16_t)node_id(n);
+		memcpy(r->voters.voters[i].disk_id, node_config(n)->disk_id, 16);
+	}
 	if (r->p.move_mean_us)
 		sim_after(&r->cluster.sim, -1, r->p.move_mean_us, request_move, r);
 }
@@ -112,7 +145,8 @@ bool move_workload_converged(struct run *r)
 		    verdict.op)
 			return false;
 	}
-	return !count_unfinished(node_local_fsm(n, 0), phases);
+	return fsm_shard_count(node_local_fsm(n, 0)) == node_shard_count(n) &&
+	       !count_unfinished(node_local_fsm(n, 0), phases);
 }
 
 /* The former owners of an erased account must delete the payloads that it left behind. */
@@ -140,6 +174,7 @@ void move_workload_check_end(struct run *r)
 	if (!r->p.move_mean_us)
 		return;
 	count_unfinished(node_local_fsm(n, 0), phases);
+	r->coverage.seen[COVER_SHARD_ADDED] = r->shards - r->p.cluster.node.shards;
 	r->coverage.seen[COVER_MOVE_DONE] = phases[MOVE_DONE];
 	r->coverage.seen[COVER_MOVE_CANCELLED] = phases[MOVE_CANCELLED];
 	for (uint32_t shard = 0; shard < node_shard_count(n); shard++) {
