@@ -31,15 +31,6 @@ void rpc_respond(struct node *n, const struct waiter *w, int status, const struc
 	node_message_send(n, w->peer);
 }
 
-/* System commands change the membership and delete records, so only nodes may send them. */
-static bool worker_may_propose(const struct node *n, const uint8_t *cmd, size_t len)
-{
-	const struct node_env *env = node_env(n);
-
-	return !cmd_is_system(cmd, len) &&
-	       (!env->fsm->allows_worker || env->fsm->allows_worker(env->fsm_arg, cmd, len));
-}
-
 /* The peer may have learned of a new shard before this node, and must then try elsewhere. */
 static int rejection_status(const struct shard *s, uint32_t shard)
 {
@@ -56,7 +47,7 @@ static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 	struct shard *s = node_find_shard(n, shard);
 	int rv = rejection_status(s, shard);
 
-	if (!c->bad && s && (peer < NODE_ID_LIMIT || worker_may_propose(n, c->p, cursor_left(c))))
+	if (!c->bad && s)
 		rv = shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
 	if (rv == ERR_NOT_LEADER)
 		leader_cache_redirect(n, s, peer);

@@ -47,6 +47,24 @@ void service_reply(struct fsm *m, struct result *r, const void *p, size_t n)
 	r->n_records = n > 0;
 }
 
+static bool allows_worker(const void *services, const struct cmd *c)
+{
+	const struct service_ops *service;
+
+	switch (c->type) {
+	case CMD_SEND:
+	case CMD_CURSOR:
+	case CMD_DEVICE_REMOVE:
+		return true;
+	case CMD_RETAIN: /* Users can delete their accounts, unless an operator has set a hold. */
+		return c->retain.op == RETAIN_ERASE;
+	default:
+		service = find_service(services, c->type);
+		return service && service->allows_worker && c->bytes_len &&
+		       service->allows_worker(c);
+	}
+}
+
 static bool validate_command(const void *services, const uint8_t *cmd, size_t len,
 			     struct command_cost *cost)
 {
@@ -55,6 +73,7 @@ static bool validate_command(const void *services, const uint8_t *cmd, size_t le
 
 	if (cmd_decode(&c, cmd, len, NULL))
 		return false;
+	cost->allows_worker = allows_worker(services, &c);
 	switch (c.type) {
 	case CMD_SEND:
 		cost->extra_bytes = 0;
@@ -82,27 +101,6 @@ bool service_allows_all(const struct cmd *c)
 {
 	(void)c;
 	return true;
-}
-
-static bool allows_worker(const void *services, const uint8_t *cmd, size_t len)
-{
-	const struct service_ops *service;
-	struct cmd c;
-
-	if (cmd_decode(&c, cmd, len, NULL))
-		return false;
-	switch (c.type) {
-	case CMD_SEND:
-	case CMD_CURSOR:
-	case CMD_DEVICE_REMOVE:
-		return true;
-	case CMD_RETAIN: /* Users can delete their accounts, unless an operator has set a hold. */
-		return c.retain.op == RETAIN_ERASE;
-	default:
-		service = find_service(services, c.type);
-		return service && service->allows_worker && c.bytes_len &&
-		       service->allows_worker(&c);
-	}
 }
 
 static int dispatch_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
@@ -227,7 +225,6 @@ const struct fsm_ops services_fsm = {
 	.query = execute_query,
 	.command_level = cmd_feature_level,
 	.validate_query = validate_query,
-	.allows_worker = allows_worker,
 	.query_is_cheap = query_is_cheap,
 	.validate_settings = quota_settings_valid,
 	.retention = &chat_retention,

@@ -96,7 +96,9 @@ bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_m
 		return false;
 	if (cmd[0] == SYSTEM_CMD_MOVE && len > 1 && cmd[1] == MOVE_OP_CHUNK)
 		/* Only the time and the Lamport timestamp of an imported record can grow. */
-		*cost = (struct command_cost){ CHUNK_RECORDS_MAX, CHUNK_RECORDS_MAX * 20, true };
+		*cost = (struct command_cost){ .records = CHUNK_RECORDS_MAX,
+					       .extra_bytes = CHUNK_RECORDS_MAX * 20,
+					       .needs_space = true };
 	if (cmd_is_system(cmd, len))
 		return !decode_system_cmd(ops, &c, cmd, len, NULL) && c.level <= feature_max;
 	return ops->validate(arg, cmd, len, cost) && cost->records <= FSM_RECORDS_MAX &&

@@ -114,6 +114,7 @@ struct command_cost {
 	unsigned records;
 	uint32_t extra_bytes; /* size of those records, beyond the size of the command */
 	bool needs_space;     /* reject the command when the disks are nearly full */
+	bool allows_worker;   /* a worker may propose it, not only a node; false by default */
 };
 
 enum retain_verdict {
@@ -167,9 +168,6 @@ struct fsm_ops {
 	uint32_t (*command_level)(unsigned type);
 	/* Returns false to reject a peer's query with ERR_FORMAT. */
 	bool (*validate_query)(const uint8_t *query, size_t len);
-	/* Returns true if a worker may propose this command, which may be malformed. If NULL,
-	 * workers may propose every command of the application. */
-	bool (*allows_worker)(const void *arg, const uint8_t *cmd, size_t len);
 	/* Returns true if queries of this type bypass the shard's read budget. */
 	bool (*query_is_cheap)(unsigned type);
 	/* Returns false if a batch's settings are out of range, which stops the node. */

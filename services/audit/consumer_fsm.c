@@ -474,7 +474,7 @@ static int execute_query(struct fsm *m, const struct query *q, struct result *r,
 static void estimate_cost(const struct cmd *c, struct command_cost *cost)
 {
 	(void)c;
-	*cost = (struct command_cost){ 0 };
+	cost->records = cost->extra_bytes = 0;
 }
 
 static bool allows_worker(const struct cmd *c)
