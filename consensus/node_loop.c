@@ -162,7 +162,7 @@ uint64_t node_deadline_us(const struct node *n)
 {
 	uint64_t ms = n->loop.next_tick_ms, journal_us;
 
-	if (n->loop.poll_requested || !list_empty(&n->loop.ready) ||
+	if (n->loop.poll_requested || n->loop.checkpoint_ended || !list_empty(&n->loop.ready) ||
 	    shard_client_has_callbacks(n->modules.shard_client))
 		return 0;
 	if (!n->quiesced)
@@ -233,6 +233,7 @@ void node_tick(struct node *n)
 {
 	uint64_t now_ms = clock_ms(n->env.clock);
 
+	n->loop.checkpoint_ended = false;
 	if (n->halted)
 		return;
 	if (!n->quiesced)

@@ -135,6 +135,7 @@ static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, 
 	}
 	metric_add(M_CHECKPOINTS, 1);
 	account_deletions(s);
+	node_loop(n)->checkpoint_ended = true;
 	s->durable_index = index;
 	s->durable_term = term;
 	shard_record_checkpoint(s);
