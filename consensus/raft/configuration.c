@@ -119,7 +119,8 @@ void conf_view(struct raft_group_conf *out, uint64_t index, const struct raft_co
 int raft_group_conf_decode(struct raft_group_conf *out, uint64_t index, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
-	uint64_t seen = 0, count, i;
+	struct node_set seen = { 0 };
+	uint64_t count, i;
 	unsigned voters = 0;
 
 	memset(out, 0, sizeof *out);
@@ -136,9 +137,9 @@ int raft_group_conf_decode(struct raft_group_conf *out, uint64_t index, const vo
 		uint8_t role;
 
 		m->id = cursor_u64(&c);
-		if (c.bad || m->id < 1 || m->id >= NODE_ID_LIMIT || seen >> m->id & 1)
+		if (c.bad || m->id < 1 || m->id >= NODE_ID_LIMIT || node_set_has(&seen, m->id))
 			return ERR_FORMAT;
-		seen |= 1ull << m->id;
+		node_set_add(&seen, m->id);
 		do
 			addr[k] = (char)cursor_u8(&c);
 		while (!c.bad && addr[k] && ++k < sizeof addr);
