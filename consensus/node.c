@@ -30,6 +30,7 @@
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/reshard/driver.h"
 #include "consensus/rpc.h"
+#include "consensus/shard/quiescence.h"
 #include "consensus/shard/retention.h"
 
 #include <stdlib.h>
@@ -151,6 +152,7 @@ static void create_modules(struct node *n)
 	m->installer = installer_create(n);
 	m->snapshot_sender = snapshot_sender_create(n);
 	m->retention = retention_create(n);
+	m->quiescence = quiescence_create(n);
 	m->subscription_server = subscription_server_create(n);
 	m->subscription_client = subscription_client_create(n);
 	m->worker_list = worker_list_create(n);
@@ -218,6 +220,10 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	*out = NULL;
 	n->cfg = *cfg;
 	n->env = *env;
+	if (!cfg->election_ms)
+		n->cfg.election_ms = RAFT_GROUP_ELECTION_MS;
+	if (!cfg->heartbeat_ms)
+		n->cfg.heartbeat_ms = RAFT_GROUP_HEARTBEAT_MS;
 	if (node_is_worker(n)) {
 		open_worker(n);
 		*out = n;

@@ -7,6 +7,7 @@
 #include "consensus/disk_monitor.h"
 #include "consensus/node_impl.h"
 #include "consensus/rpc.h"
+#include "consensus/shard/quiescence.h"
 #include "consensus/shard/retention.h"
 
 #include <string.h>
@@ -223,8 +224,10 @@ static void run_raft_timers(struct node *n, uint64_t now_ms)
 	while ((l = list_pop(&expired))) {
 		struct shard *s = container_of(l, struct shard, raft_timer.link);
 
-		if (shard_is_healthy(s))
-			raft_group_timeout(s->group);
+		if (!shard_is_healthy(s))
+			continue;
+		raft_group_timeout(s->group);
+		quiescence_try(s);
 		shard_schedule(s);
 	}
 }

@@ -363,9 +363,9 @@ int raft_group_open(struct raft_group **out, const struct raft_group_config *cfg
 
 	g->cfg = *cfg;
 	if (!g->cfg.election_ms)
-		g->cfg.election_ms = 1000;
+		g->cfg.election_ms = RAFT_GROUP_ELECTION_MS;
 	if (!g->cfg.heartbeat_ms)
-		g->cfg.heartbeat_ms = 100;
+		g->cfg.heartbeat_ms = RAFT_GROUP_HEARTBEAT_MS;
 	if (!g->cfg.cache_bytes)
 		g->cfg.cache_bytes = 2u << 20;
 	g->journal = journal;

@@ -26,6 +26,7 @@ uint64_t group_now(struct raft_group *g)
 
 static void stop_serving(struct raft_group *g)
 {
+	raft_group_wake(g);
 	g->stopped = true;
 	group_notify(g);
 	reads_fail(g, &g->reads_new, ERR_UNAVAILABLE);
@@ -111,6 +112,7 @@ static void update_entries(struct raft_group *g, const struct raft_update *u, bo
 	if (n && re[0].type == RAFT_CHANGE && !g->in_batch && !barrier &&
 	    g->raft.state == RAFT_LEADER)
 		vote = true;
+	g->active_ms = g->now_ms;
 	disk_write(g, vote, truncate, es, n);
 	entry_unref(barrier);
 }
@@ -121,6 +123,7 @@ void update_role(struct raft_group *g)
 
 	if (leads && !g->was_leader) {
 		g->terms_led++;
+		g->active_ms = g->now_ms;
 		g->election_index = raft_last_index(&g->raft);
 		for (struct group_peer *p = g->peers; p; p = p->next)
 			p->probe_seq = 0;
@@ -165,6 +168,18 @@ static void configurations_commit(struct raft_group *g)
 	}
 }
 
+/* Responses to a leader's last heartbeats arrive after it has quiesced. */
+static bool ends_quiescence(const struct raft_group *g, const struct raft_event *ev)
+{
+	const struct raft_message *m;
+
+	if (ev->type != RAFT_RECEIVE)
+		return ev->type != RAFT_SNAPSHOT;
+	m = ev->receive.message;
+	return m->type != RAFT_APPEND_ENTRIES_RESULT || m->append_entries_result.rejected ||
+	       m->append_entries_result.term != raft_current_term(&g->raft);
+}
+
 int core_step(struct raft_group *g, struct raft_event *ev)
 {
 	struct raft_update u = { 0 };
@@ -174,6 +189,8 @@ int core_step(struct raft_group *g, struct raft_event *ev)
 	unsigned i;
 	int rv;
 
+	if (g->quiescent && ends_quiescence(g, ev))
+		raft_group_wake(g);
 	ev->time = group_now(g);
 	group_notify(g);
 	rv = raft_step(&g->raft, ev, &u);
@@ -270,6 +287,8 @@ uint64_t raft_group_deadline_ms(const struct raft_group *g)
 		return UINT64_MAX;
 	if (g->frozen)
 		return UINT64_MAX;
+	if (g->quiescent)
+		return g->reads_probing.head ? g->probe_ms + g->cfg.heartbeat_ms : UINT64_MAX;
 	/* libraft's deadline can stay in the past (B6), so allow one timeout per millisecond. */
 	t = raft_timeout(&g->raft);
 	if (t <= g->last_timeout_ms)
@@ -319,6 +338,9 @@ void raft_group_timeout(struct raft_group *g)
 
 	if (g->stopped || g->frozen)
 		return;
+	if (g->quiescent && now < raft_group_deadline_ms(g))
+		return;
+	raft_group_wake(g);
 	if (now >= raft_timeout(&g->raft)) {
 		bool candidate = g->raft.state == RAFT_CANDIDATE;
 
@@ -510,6 +532,7 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 		if (p->joining)
 			node_set_add(&out->joiners, p->id);
 	out->changing = g->chg || !out->conf_committed;
+	out->quiescent = g->quiescent;
 	out->removed = raft_group_is_removed(g);
 	out->elections = g->elections;
 	out->terms_led = g->terms_led;

@@ -43,6 +43,7 @@ int on_vote(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e
 	 * requests for a while. A leadership transfer is exempt. */
 	if (group_now(g) < g->hold_until_ms && !v->disrupt_leader)
 		return 0;
+	raft_group_wake(g);
 	if (v->pre_vote && v->term < raft_current_term(&g->raft))
 		g->prevote_from = from;
 	if (self_is_voter(g) || g->raft.state != RAFT_FOLLOWER)
@@ -129,6 +130,12 @@ void restore_election_timeout(struct raft_group *g)
 
 static void peer_reset(struct raft_group *g, uint64_t peer)
 {
+	/* A leader also wakes for a member that was disconnected when the group quiesced. */
+	for (unsigned i = 0; i < g->conf.n; i++)
+		if (g->conf.members[i].id == peer && group_is_leader(g))
+			raft_group_wake(g);
+	if (node_set_has(&g->quiescent_peers, peer))
+		raft_group_wake(g);
 	for (struct group_peer *p = g->peers; p; p = p->next)
 		if (p->id == peer)
 			*p = (struct group_peer){ .next = p->next,

@@ -246,6 +246,7 @@ int raft_group_change(struct raft_group *g, struct raft_group_change *c, struct 
 	group_now(g);
 	if (!group_is_leader(g))
 		return err_set(e, ERR_NOT_LEADER, "this node does not lead shard %u", g->cfg.shard);
+	raft_group_wake(g);
 	/* A promotion that the new voter never confirms can be superseded by its demotion or
 	 * removal. */
 	if (g->chg && !(g->chg_applied && g->chg->id == c->id && c->op >= RAFT_GROUP_DEMOTE))
@@ -450,7 +451,7 @@ void raft_group_announce(struct raft_group *g)
 	struct membership_start since;
 	uint64_t id;
 
-	if (g->stopped || g->frozen || raft_group_is_removed(g) || !g->net ||
+	if (g->stopped || g->frozen || g->quiescent || raft_group_is_removed(g) || !g->net ||
 	    g->raft.state == RAFT_LEADER)
 		return;
 	if (!joins && group_now(g) - g->leader_contact_ms < 2 * g->cfg.election_ms)

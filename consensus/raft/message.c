@@ -540,6 +540,7 @@ static int on_append(struct raft_group *g, uint64_t from, struct cursor *c, stru
 			  g->cfg.shard, a.term, from);
 		return msg_reject(e, from, "AppendEntries from a second leader in the same term");
 	}
+	raft_group_wake(g);
 	g->leader_contact_ms = group_now(g);
 	append_trim(g, &a);
 	if (a.n > 16) {
@@ -680,7 +681,7 @@ void raft_group_send_needed_index(struct raft_group *g)
 	const struct raft_configuration *c = &g->raft.configuration;
 	unsigned i;
 
-	if (g->stopped || !g->net || !group_is_leader(g))
+	if (g->quiescent || !g->net || !group_is_leader(g))
 		return;
 	msg_begin(g, GM_NEEDED);
 	buf_u64(&g->out, raft_current_term(&g->raft));

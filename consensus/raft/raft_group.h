@@ -16,6 +16,8 @@
 
 #include <stdbool.h>
 
+#define RAFT_GROUP_ELECTION_MS 1000 /* default */
+#define RAFT_GROUP_HEARTBEAT_MS 100 /* default */
 #define RAFT_GROUP_VOTERS_MAX 9
 #define RAFT_GROUP_MEMBERS_MAX 18   /* voters and non-voting standbys */
 #define RAFT_GROUP_INFLIGHT_MAX 256 /* unacknowledged entries per follower */
@@ -82,6 +84,8 @@ struct raft_group_ops {
 	 * raft_group_deadline_ms(). Unlike the other callbacks, it can run from any function and
 	 * from the journal, and it must not call into the group. */
 	void (*event)(void *arg);
+	/* Required for quiescence, with the same restrictions as event(). Wakes the replica on `peer`, and returns the monotonic time at which that node was last known to be alive. */
+	uint64_t (*wake_peer)(void *arg, uint64_t peer);
 };
 
 /* Loads the shard's term, vote and entries from the journal. A sole voter becomes leader
@@ -141,6 +145,24 @@ bool raft_group_leader_ready(const struct raft_group *g);
  * rejected until the transfer completes or an election timeout passes. Returns 0,
  * ERR_NOT_LEADER, ERR_BUSY or ERR_NOT_FOUND. */
 int raft_group_transfer(struct raft_group *g, uint64_t to);
+
+/* ---- Quiescence (consensus/shard/quiescence.h) ------------------------------------------- */
+
+/* Stops the timer of a leader that has been idle for an election timeout, if its connected
+ * followers are up to date. If this returns true, the caller must notify them. */
+bool raft_group_quiesce_leader(struct raft_group *g);
+
+/* Stops the election timer if this replica follows `leader` in `term` and has applied exactly the
+ * entries up to `index`. Returns false otherwise. */
+bool raft_group_quiesce_follower(struct raft_group *g, uint64_t leader, uint64_t term,
+				 uint64_t index);
+
+/* Returns the nodes on which a quiescent replica relies, or NULL if it is not quiescent. */
+const struct node_set *raft_group_quiescent_peers(const struct raft_group *g);
+
+/* Restarts the timers of a quiescent replica. Submits, changes, transfers, Raft messages and
+ * connection events do so automatically. A read does only if its confirmation is late. */
+void raft_group_wake(struct raft_group *g);
 
 /* ---- Membership changes (dissertation, chapter 4) ---------------------------------------- */
 
@@ -248,7 +270,8 @@ struct raft_group_info {
 	bool changing;		 /* a membership change is in progress */
 	bool removed;		 /* see raft_group_is_removed() */
 	bool transferring;	 /* a leadership transfer is in progress */
-	/* Counters since the group was opened. */
+	bool quiescent;		 /* see raft_group_quiescent_peers() */
+				 /* Counters since the group was opened. */
 	uint64_t elections, terms_led;
 	uint64_t dropped_stale;	     /* AppendEntries of an earlier term */
 	uint64_t dropped_rejections; /* rejections below the follower's match index */

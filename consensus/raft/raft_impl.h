@@ -159,6 +159,11 @@ struct raft_group {
 
 	uint64_t needed; /* the needed index that the leader last sent, or 0 */
 
+	/* Quiescence */
+	bool quiescent;
+	struct node_set quiescent_peers;
+	uint64_t active_ms; /* time of the last election, new entry or wake-up */
+
 	/* Leadership transfer */
 	uint64_t xfer_to, xfer_deadline_ms; /* xfer_to is the target node, or 0 */
 	bool xfer_sent;			    /* the transfer has been passed to libraft */

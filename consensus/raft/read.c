@@ -105,7 +105,7 @@ void reads_resend(struct raft_group *g, uint64_t peer)
 		    (!peer || peer == id) && peer_view(g, id)->probe_seq != g->probe_seq)
 			msg_send_probe(g, id);
 	}
-	g->probe_ms = g->now_ms;
+	g->probe_ms = group_now(g);
 }
 
 void reads_on_probe_result(struct raft_group *g, uint64_t from, uint64_t term, uint64_t seq)
@@ -174,6 +174,7 @@ int raft_group_transfer(struct raft_group *g, uint64_t to)
 		return ERR_BUSY;
 	if (to == g->cfg.self || !conf_has_voter(&g->raft.configuration, to))
 		return ERR_NOT_FOUND;
+	raft_group_wake(g);
 	g->xfer_to = to;
 	group_notify(g);
 	g->xfer_sent = false;

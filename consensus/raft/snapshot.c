@@ -55,12 +55,14 @@ bool raft_group_wants_snapshot(const struct raft_group *g, uint64_t index, uint6
 
 void raft_group_freeze(struct raft_group *g, bool on)
 {
+	raft_group_wake(g);
 	g->frozen = on;
 	group_notify(g);
 }
 
 void raft_group_discard(struct raft_group *g)
 {
+	raft_group_wake(g);
 	g->frozen = g->discarded = true;
 	group_notify(g);
 }

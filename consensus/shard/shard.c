@@ -19,6 +19,7 @@
 #include "consensus/replica/scrub.h"
 #include "consensus/reshard/transfer.h"
 #include "consensus/rpc.h"
+#include "consensus/shard/quiescence.h"
 #include "consensus/shard/retention.h"
 
 #include <inttypes.h>
@@ -342,6 +343,7 @@ static const struct raft_group_ops shard_group_ops = {
 	.apply = on_apply,
 	.state = on_state,
 	.event = on_event,
+	.wake_peer = quiescence_wake_peer,
 };
 
 /* ---- Queries ----------------------------------------------------------------------------- */

@@ -81,6 +81,10 @@ enum peer_message_type {
 	MSG_PUSH_PROVIDERS = 121,
 	MSG_PUSH_SEND = 122,
 	MSG_PUSH_RESULT = 123,
+	/* shard/quiescence.h */
+	MSG_QUIESCE = 160,
+	MSG_WAKE = 161,
+	MSG_NODE_HEARTBEAT = 162,
 };
 
 #endif

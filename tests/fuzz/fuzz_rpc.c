@@ -342,6 +342,14 @@ static void forge_message(struct script *s, struct cursor *c, bool changes)
 		buf_release(&m);
 		return;
 	}
+	if (type >= 200 && type < 203) { /* quiescence */
+		buf_u8(&m, (uint8_t)(MSG_QUIESCE + type - 200));
+		buf_put(&m, p, len);
+		if (from != to)
+			node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);
+		buf_release(&m);
+		return;
+	}
 	buf_u8(&m, changes ? (uint8_t)(CHANGES_FIRST + type % (CHANGES_LAST - CHANGES_FIRST + 1)) :
 			     (uint8_t)(MSG_FIRST + type % (MSG_LAST - MSG_FIRST + 2)));
 	if (!(bits & 16))

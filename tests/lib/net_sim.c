@@ -482,6 +482,11 @@ void net_sim_heal_all(struct net_sim *ns)
 				net_sim_cut(ns, a, b, false);
 }
 
+bool net_sim_is_cut(const struct net_sim *ns, unsigned a, unsigned b)
+{
+	return ns->pipes[a][b].cut;
+}
+
 bool net_sim_is_up(const struct net_sim *ns, unsigned a, unsigned b)
 {
 	return a < b ? ns->pairs[a][b].up : ns->pairs[b][a].up;

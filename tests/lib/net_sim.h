@@ -51,6 +51,7 @@ void net_sim_stop(struct net_sim *ns, unsigned node, bool reset);
 /* Blocks or unblocks traffic from a to b. The reverse direction is unaffected. */
 void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut);
 void net_sim_heal_all(struct net_sim *ns);
+bool net_sim_is_cut(const struct net_sim *ns, unsigned a, unsigned b);
 bool net_sim_is_up(const struct net_sim *ns, unsigned a, unsigned b);
 
 /* Installs a callback that observes every message as it is sent. */

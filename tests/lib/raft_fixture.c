@@ -151,7 +151,7 @@ static void on_conf(void *arg, const struct raft_group_conf *c)
 	fx->n_confs++;
 }
 
-static const struct raft_group_ops ops = { on_apply, on_state, on_conf, NULL };
+static const struct raft_group_ops ops = { .apply = on_apply, .state = on_state, .conf = on_conf };
 
 static void on_fatal(void *arg, const struct err *e)
 {

@@ -292,6 +292,7 @@ void replicas_check(struct run *r, unsigned node)
 
 		if (disk_monitor_shard_level(s) == PRESSURE_READONLY)
 			r->readonly_us = r->cluster.sim.now_us;
+		idle_check(r, s, node);
 		check_journal(r, s, node);
 		if (track_absence(r, s, node))
 			continue;

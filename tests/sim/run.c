@@ -335,6 +335,17 @@ static void heal(struct run *r)
 		}
 }
 
+/* Lets the Raft groups quiesce, partitions the network, and lets them quiesce again. */
+static bool partition_idle_cluster(struct run *r)
+{
+	if (!step_until(r, idle_reached, STUCK_US))
+		return false;
+	idle_partition(r);
+	step_until(r, NULL, rand_below(&r->rand, 4000000));
+	net_sim_heal_all(r->cluster.net);
+	return step_until(r, idle_reached, STUCK_US) && quiesce(r);
+}
+
 static void run_phases(struct run *r)
 {
 	unsigned i;
@@ -370,6 +381,8 @@ static void run_phases(struct run *r)
 		report_hang(r);
 	if (!failed(r) && !repair_corrupt_node(r))
 		run_fail(r, "a corrupt replica was not repaired");
+	if (!failed(r) && idle_is_expected(r) && !partition_idle_cluster(r))
+		run_fail(r, "the idle Raft groups did not quiesce");
 	if (failed(r))
 		return;
 	replicas_check_end(r);

@@ -92,6 +92,8 @@ enum cover {
 	COVER_CREATED,
 	COVER_RETIRED,
 	COVER_SINGLE_VOTER,
+	COVER_QUIESCENT,
+	COVER_IDLE_PARTITION,
 	COVER_STATE_LOST,
 	COVER_DUP_ACK,
 	COVER_PAGE,
@@ -270,6 +272,7 @@ struct run {
 	/* Durable index of a replica when it was retired. It still counts toward past commits. */
 	uint64_t retired[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	bool absent[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
+	uint64_t must_wake_us[SIM_NODES_MAX + 1][RUN_SHARDS_MAX]; /* see idle_check() */
 	/* Last observed durable index, term, checkpoint index and generation per replica. */
 	uint64_t stored[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	uint64_t term[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
@@ -425,5 +428,12 @@ void replicas_check(struct run *r, unsigned node); /* called after each poll of 
 bool replicas_converged(struct run *r);		   /* all replicas have applied the same index */
 void replicas_trace(struct run *r);
 void replicas_check_end(struct run *r);
+
+/* idle.c */
+struct shard;
+void idle_check(struct run *r, const struct shard *s, unsigned node); /* after each poll */
+bool idle_is_expected(const struct run *r); /* no lasting fault or delay keeps groups awake */
+bool idle_reached(struct run *r);	    /* all replicas of the initial shards are quiescent */
+void idle_partition(struct run *r);	    /* cuts random links of one node */
 
 #endif

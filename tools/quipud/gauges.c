@@ -98,7 +98,8 @@ static void update_shards(struct node *node, const struct conf *conf)
 	const struct node_table *table = node_table_get(node);
 	unsigned replicas = (unsigned)conf->placement.replicas;
 	unsigned factor = table->epoch ? reconcile_factor(table, replicas) : 0;
-	uint64_t now_ms = clock_wall_ms(node_clock(node)), leaderless = 0, at_risk = 0;
+	uint64_t now_ms = clock_wall_ms(node_clock(node)), leaderless = 0, at_risk = 0,
+		 quiescent = 0;
 	struct lag lag[N_CONSUMERS] = { 0 };
 
 	for (uint32_t i = 0; i < node_shard_count(node); i++) {
@@ -107,11 +108,13 @@ static void update_shards(struct node *node, const struct conf *conf)
 
 		node_shard_info(node, i, &shard);
 		leaderless += !shard.raft.leader;
+		quiescent += shard.raft.quiescent;
 		if (!fsm || shard.raft.role != RAFT_GROUP_LEADER)
 			continue;
 		at_risk += quorum_at_risk(&shard.raft, node_reachable_set(node), factor);
 		add_shard_lag(lag, fsm, now_ms);
 	}
+	metric_set(M_SHARDS_QUIESCENT, quiescent);
 	metric_set(M_SHARDS, node_shard_count(node));
 	metric_set(M_SHARDS_LEADERLESS, leaderless);
 	metric_set(M_SHARDS_AT_RISK, at_risk);
