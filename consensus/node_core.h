@@ -75,7 +75,7 @@ void node_notify_events(struct node *n, uint32_t shard, uint32_t events);
 bool node_delays_membership_change(struct node *n, uint32_t shard);
 
 /* Returns true in the last phase of shutdown, when the node ignores its peers. */
-bool node_is_quiesced(const struct node *n);
+bool node_is_detached(const struct node *n);
 
 /* Returns true after a fatal error and during node_close(). No new work may start then. */
 bool node_is_halted(const struct node *n);

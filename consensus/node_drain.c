@@ -124,7 +124,7 @@ void node_drain_tick(struct node *n, uint64_t now_ms)
 }
 
 /* Returns true if all transfers and checkpoints are complete, or the deadline has passed. */
-static bool ready_to_quiesce(const struct node *n, uint64_t now_ms)
+static bool ready_to_detach(const struct node *n, uint64_t now_ms)
 {
 	uint32_t i;
 
@@ -139,12 +139,12 @@ static bool ready_to_quiesce(const struct node *n, uint64_t now_ms)
 	return true;
 }
 
-/* The node must quiesce before it waits for the journal, which would never become idle while
+/* The node must detach before it waits for the journal, which would never become idle while
  * peers keep sending entries. */
 static bool stop_is_done(struct node *n, uint64_t now_ms)
 {
-	n->quiesced |= ready_to_quiesce(n, now_ms);
-	if (!n->quiesced || n->loop.checkpoint_shard != UINT32_MAX || n->loop.helper_jobs)
+	n->detached |= ready_to_detach(n, now_ms);
+	if (!n->detached || n->loop.checkpoint_shard != UINT32_MAX || n->loop.helper_jobs)
 		return false;
 	/* Entries that wait for space in a full journal would wait forever now. They were never
 	 * acknowledged, so it is safe to drop them. */

@@ -44,7 +44,7 @@ struct node {
 	struct message_handler message_handlers[UINT8_MAX + 1];
 	struct trace_context received_trace; /* of the peer message that is being handled */
 
-	bool draining, stopping, quiesced, halted; /* see the node_is_*() functions */
+	bool draining, stopping, detached, halted; /* see the node_is_*() functions */
 	struct shutdown_phase drain, stop;
 };
 

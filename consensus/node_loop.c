@@ -166,7 +166,7 @@ uint64_t node_deadline_us(const struct node *n)
 	if (n->loop.poll_requested || n->loop.checkpoint_ended || !list_empty(&n->loop.ready) ||
 	    shard_client_has_callbacks(n->modules.shard_client))
 		return 0;
-	if (!n->quiesced)
+	if (!n->detached)
 		ms = min_u64(ms, timer_wheel_deadline_ms(&n->loop.raft_timers));
 	FOREACH_HANDLER(h, n, deadline_ms) {
 		uint64_t due_ms = h->ops->deadline_ms(h->arg);
@@ -239,7 +239,7 @@ void node_tick(struct node *n)
 	n->loop.checkpoint_ended = false;
 	if (n->halted)
 		return;
-	if (!n->quiesced)
+	if (!n->detached)
 		run_raft_timers(n, now_ms);
 	if (n->loop.journal)
 		journal_tick(n->loop.journal, clock_us(n->env.clock));
@@ -263,6 +263,6 @@ void node_tick(struct node *n)
 	retention_tick(n, now_ms);
 	if (n->halted)
 		return;
-	if (!n->quiesced)
+	if (!n->detached)
 		start_due_checkpoint(n, now_ms);
 }

@@ -43,7 +43,7 @@ void node_dispatch_message(void *arg, uint64_t peer, const uint8_t *p, size_t le
 	struct cursor c = cursor_of(p, len);
 	uint8_t type = cursor_u8(&c);
 
-	if (n->halted || n->quiesced)
+	if (n->halted || n->detached)
 		return;
 	if (peer >= NODE_ID_LIMIT && !n->message_handlers[type].from_workers) {
 		log_event(LOG_WARN, "peer_message_invalid",

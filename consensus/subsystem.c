@@ -147,9 +147,9 @@ void node_notify_events(struct node *n, uint32_t shard, uint32_t events)
 		h->ops->fsm_events(h->arg, shard, events);
 }
 
-bool node_is_quiesced(const struct node *n)
+bool node_is_detached(const struct node *n)
 {
-	return n->quiesced;
+	return n->detached;
 }
 
 bool node_is_halted(const struct node *n)

@@ -224,7 +224,7 @@ static void save_if_due(struct node *n, uint64_t now_ms)
 	bool stepped = llabs(s->time.reference - s->save.reference) > CLOCK_STEP_MS ||
 		       llabs(s->time.floor - s->save.floor) > CLOCK_STEP_MS;
 
-	if (s->save.running || node_is_quiesced(n) || disk_monitor_level(n) >= PRESSURE_READONLY ||
+	if (s->save.running || node_is_detached(n) || disk_monitor_level(n) >= PRESSURE_READONLY ||
 	    (now_ms < s->save.due_ms && !stepped))
 		return;
 	file.reference_ms = cluster_time_reference_ms(&s->time);
@@ -317,7 +317,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct time_sync *s = state_of(n);
 
 	cluster_time_update(&s->time);
-	if (now_ms >= s->round.started_ms + TIME_POLL_MS && !node_is_quiesced(n))
+	if (now_ms >= s->round.started_ms + TIME_POLL_MS && !node_is_detached(n))
 		start_round(n);
 	report_status(s, now_ms);
 	if (!node_is_worker(n))

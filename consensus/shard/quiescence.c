@@ -145,7 +145,7 @@ static uint64_t next_deadline_ms(void *arg)
 {
 	struct quiescence *q = arg;
 
-	return node_set_next(&q->monitored, 0) && !node_is_quiesced(q->node) ? q->timer_due_ms :
+	return node_set_next(&q->monitored, 0) && !node_is_detached(q->node) ? q->timer_due_ms :
 									       UINT64_MAX;
 }
 
