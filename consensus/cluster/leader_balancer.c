@@ -15,6 +15,7 @@
 
 struct leader_balancer {
 	uint64_t next_pass_ms;
+	uint32_t next_shard; /* round-robin position */
 	struct {
 		uint64_t retry_ms;
 	} shards[];
@@ -98,7 +99,10 @@ static void on_tick(void *arg, uint64_t now_ms)
 	state_of(n)->next_pass_ms = now_ms + PASS_INTERVAL_MS;
 	if (controller_manages_placement(n))
 		return;
-	FOREACH_ACTIVE_SHARD(i, n) {
+	for (uint32_t k = 0;
+	     k < node_shard_count(n) && k < NODE_SHARDS_PER_TICK && moved < PASS_TRANSFERS_MAX;
+	     k++) {
+		uint32_t i = state_of(n)->next_shard++ % node_shard_count(n);
 		struct shard *s = node_shard(n, i);
 		uint64_t to;
 
@@ -107,9 +111,6 @@ static void on_tick(void *arg, uint64_t now_ms)
 			continue;
 		to = choose_leader(n, s, now_ms);
 		if (!to)
-			continue;
-		node_activate_shard(n, i);
-		if (moved == PASS_TRANSFERS_MAX)
 			continue;
 		state_of(n)->shards[i].retry_ms = now_ms + TRANSFER_RETRY_MS;
 		moved += !raft_group_transfer(s->group, to);

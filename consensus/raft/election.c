@@ -23,6 +23,19 @@ static void vote_as_non_voter(struct raft_group *g, uint64_t from, struct raft_m
 	raft_configuration_close(&self);
 }
 
+/* If the pre-votes of two equally qualified candidates cross, both succeed, and the split vote
+ * costs another election timeout. Among the hundreds of groups of a failed node, that happens to some in every failover. One candidate therefore ignores the other's request. */
+static bool wins_tie(const struct raft_group *g, uint64_t from, const struct raft_request_vote *v)
+{
+	uint64_t sent_ms = peer_view(g, from)->prevote_ms;
+
+	return v->pre_vote && g->raft.state == RAFT_CANDIDATE && sent_ms &&
+	       g->now_ms - sent_ms < g->cfg.election_ms / 2 &&
+	       v->term == raft_current_term(&g->raft) + 1 && v->last_log_index == g->cache.last &&
+	       v->last_log_term == log_term(g, g->cache.last) &&
+	       (g->cfg.self < from) == (g->cfg.shard % 2 == 0);
+}
+
 int on_vote(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_REQUEST_VOTE };
@@ -42,6 +55,8 @@ int on_vote(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e
 	/* A restarted replica does not know whether a leader is active, so it ignores vote
 	 * requests for a while. A leadership transfer is exempt. */
 	if (group_now(g) < g->hold_until_ms && !v->disrupt_leader)
+		return 0;
+	if (wins_tie(g, from, v))
 		return 0;
 	raft_group_wake(g);
 	if (v->pre_vote && v->term < raft_current_term(&g->raft))
@@ -73,6 +88,7 @@ int on_vote_result(struct raft_group *g, uint64_t from, struct cursor *c, struct
 		g->dropped_non_member++;
 		return 0;
 	}
+	peer_get(g, from)->prevote_ms = 0;
 	/* Outside the candidate state, libraft would read the wrong union member (B16). */
 	if (g->raft.state != RAFT_CANDIDATE)
 		return 0;

@@ -279,6 +279,7 @@ void msg_send(struct raft_group *g, const struct raft_message *m)
 		msg_put_replica_id(g);
 		break;
 	case RAFT_REQUEST_VOTE:
+		peer_get(g, peer)->prevote_ms = m->request_vote.pre_vote ? g->now_ms : 0;
 		msg_begin(g, GM_VOTE);
 		buf_u64(&g->out, m->request_vote.term);
 		buf_u64(&g->out, m->request_vote.last_log_index);

@@ -90,6 +90,7 @@ struct group_peer {
 	uint64_t offered;	/* index of the snapshot that it was offered */
 	uint64_t probe_seq;	/* latest read probe confirmed in this term */
 	uint64_t response_ms;	/* time of the last AppendEntries response, or 0 */
+	uint64_t prevote_ms;	/* when it was sent a pre-vote that is unanswered, or 0 */
 	uint64_t lost_since_ms; /* when it first reported missing acknowledged entries */
 	uint64_t joining;	/* ID of the empty replica that asks to be added, or 0 */
 };

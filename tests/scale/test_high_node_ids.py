@@ -30,12 +30,10 @@ def test_nodes_with_high_ids_vote_sign_restart_and_recover():
             ctl(first, "node", "add", i, "--addr", cluster.peer_address(i))
             cluster.joining_node(i).start()
             until(lambda i=i: rows(first)[i]["disk"], f"the disk ID of node {i}")
-        ctl(first, "node", "replace", 2, "--with", 1023)
-        until(lambda: rows(first)[2]["replicas"] == 0, "the replacement of node 2")
+        ctl(first, "node", "replace", 2, "--with", 1023, "--wait")
         assert rows(first)[2]["successor"] == 1023
         for shard in range(SHARDS):
-            ctl(first, "shard", "move", shard, 3, 257)
-            until(lambda s=shard: rows(first)[3]["replicas"] == SHARDS - 1 - s, "the move")
+            ctl(first, "shard", "move", shard, 3, 257, "--wait")
         until(lambda: all(s["cosigners"] == [1, 257, 1023]
                           for s in first.admin("audit-status")["shards"]), "the new signers")
         assert cluster.nodes[3].admin("verify", shard=0)["same"] == [1, 257, 1023]

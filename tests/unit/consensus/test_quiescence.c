@@ -202,6 +202,27 @@ static void test_full_send_queue_does_not_hide_a_failure(void **state)
 	assert_true(run_until(leader_replaced, FAILOVER_US));
 }
 
+enum { MANY_SHARDS = 150 };
+
+static bool survivors_lead_all(void)
+{
+	for (uint32_t i = 0; i < MANY_SHARDS; i++)
+		if (replica(1, i)->role != RAFT_GROUP_LEADER &&
+		    replica(3, i)->role != RAFT_GROUP_LEADER)
+			return false;
+	return true;
+}
+
+static void test_many_groups_fail_over_without_a_split_vote(void **state)
+{
+	(void)state;
+	start_three_nodes(5, MANY_SHARDS, false);
+	run_until(never, 10 * S);
+	assert_false(survivors_lead_all());
+	sim_cluster_crash(cluster, LEADER, SIM_CRASH_KILL);
+	assert_true(run_until(survivors_lead_all, ELECTION_US / 2));
+}
+
 #define T(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(void)
@@ -216,6 +237,8 @@ int main(void)
 		T(test_failed_leader_on_a_live_node_is_replaced),
 		T(test_leader_steps_down_when_its_followers_fail),
 		T(test_full_send_queue_does_not_hide_a_failure),
+		cmocka_unit_test_teardown(test_many_groups_fail_over_without_a_split_vote,
+					  teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
