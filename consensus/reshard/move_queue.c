@@ -143,6 +143,7 @@ void move_queue_query(struct fsm *m, struct fsm_result *r, struct buf *out)
 	struct slot_move move;
 
 	r->value[RESULT_VERSION] = table ? get_u32(table + TABLE_EPOCH) : 0;
+	r->value[RESULT_OFFSET] = fsm_shard_count(m);
 	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++) {
 		slot_move_encode(out, &move);
 		r->value[RESULT_COUNT]++;

@@ -161,6 +161,12 @@ void admin_feature_raise(struct admin_req *r);
 /* Requires the cluster's feature level to be at least `level`. `what` names the feature. */
 bool admin_require_level(struct admin_req *r, uint32_t level, const char *what);
 
+/* reshard.c */
+void admin_slots(struct admin_req *r);
+void admin_shard_add(struct admin_req *r);
+void admin_slots_move(struct admin_req *r);
+void admin_slots_cancel(struct admin_req *r);
+
 /* retention.c */
 void admin_retention(struct admin_req *r);
 void admin_retention_ttl(struct admin_req *r);

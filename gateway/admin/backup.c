@@ -59,6 +59,7 @@ void admin_backup(struct admin_req *r)
 	json_object_set_new(o, "cluster", json_string(r->env->conf->node.cluster));
 	json_object_set_new(o, "cluster_id", json_string(hex));
 	admin_set_uint(o, "shards", node_shard_count(r->env->node));
+	admin_set_uint(o, "initial_shards", node_initial_shard_count(r->env->node));
 	admin_set_uint(o, "level", fi.level);
 	admin_set_uint(o, "epoch", fi.epoch);
 	for (i = 0; i < ni.n_nodes; i++)

@@ -8,12 +8,16 @@
  *   backup-end     releases the snapshot
  *
  * If a node fails or sends a corrupt file, the shard starts again with a snapshot from the next
- * node. Files that are already stored are reused, whichever node or earlier run they came from. */
+ * node. Files that are already stored are reused, whichever node or earlier run they came from.
+ *
+ * The snapshots are taken at different times, so a slot that moved in between would be in two of
+ * them or in none. The catalog is therefore written only if no move overlapped the backup. */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
+#include "consensus/cluster/feature.h"
 #include "gateway/admin/admin.h"
 #include "tools/lib/backup/store.h"
 #include "tools/lib/timestamp.h"
@@ -45,7 +49,8 @@ struct backup_job {
 	bool started[NODE_ID_MAX]; /* "backup" has been sent on the node's current connection */
 	unsigned node;		   /* index of the node in use */
 	json_t *cluster; /* response to the admin command "backup", which describes the cluster */
-	json_t *shards;	 /* catalog entries of the shards copied so far */
+	uint64_t last_move; /* ID of the latest slot move when the backup began */
+	json_t *shards;	    /* catalog entries of the shards copied so far */
 	struct backup_store *store;
 	struct progress progress;
 	uint64_t bytes, reused;	 /* of these shards: the size, and the part that was not copied */
@@ -363,6 +368,52 @@ static int find_node(struct backup_job *job)
 			    ctl_fail_node(job->c, &job->nodes[0]);
 }
 
+/* Sends the command "slots", a linearizable read of the shard count and the moves. *out is NULL if
+ * the cluster cannot reshard yet. Returns the exit status. */
+static int read_layout(struct backup_job *job, json_t **out)
+{
+	struct failure f = { 0 };
+
+	for (unsigned i = 1; i <= ROUNDS_MAX * job->n_nodes; i++) {
+		*out = NULL;
+		if (!call_node(job, ctl_request("slots"), out, &f))
+			return CTL_OK;
+		/* An older node does not know the command. */
+		if (ctl_uint(job->cluster, "level") < FEATURE_SCALE &&
+		    (!strcmp(f.name, "feature-level") || !strcmp(f.name, "bad-request")))
+			return CTL_OK;
+		job->node = (job->node + 1) % job->n_nodes;
+		if (i % job->n_nodes == 0)
+			usleep(ROUND_DELAY_US);
+	}
+	err_wrap(&f.err, "cannot back up shard 0");
+	return ctl_fail(job->c, f.err.code, f.name, &f.err);
+}
+
+/* Fails if a move is unfinished, or if a move or a shard has been added since the call with
+ * `first` set. Returns the exit status. */
+static int check_no_resharding(struct backup_job *job, bool first)
+{
+	json_t *layout;
+	struct err e;
+	int status = read_layout(job, &layout);
+
+	if (status || !layout)
+		return status;
+	if (first) {
+		job->last_move = ctl_uint(layout, "last_move");
+		json_object_set(job->cluster, "shards", json_object_get(layout, "shards"));
+	}
+	if (ctl_uint(layout, "unfinished") || ctl_uint(layout, "last_move") != job->last_move ||
+	    ctl_uint(layout, "shards") != ctl_uint(job->cluster, "shards")) {
+		err_set(&e, ERR_BUSY,
+			"cannot back up during resharding; any previous backup remains valid. Run \"quipuctl slots status --wait\" and repeat the backup");
+		status = ctl_fail(job->c, e.code, "busy", &e);
+	}
+	json_decref(layout);
+	return status;
+}
+
 /* Estimates the size of the backup for the progress display. Returns 0 if it is unknown. */
 static uint64_t estimate_size(struct backup_job *job)
 {
@@ -392,6 +443,7 @@ static int commit_catalog(struct backup_job *job, uint64_t begun_ms, struct err 
 			  "bytes", (json_int_t)job->bytes, "shard", job->shards);
 	int rv;
 
+	json_object_set(o, "initial_shards", json_object_get(job->cluster, "initial_shards"));
 	backup_set_checksum(o);
 	rv = backup_update_commit(job->store, o, e);
 	json_decref(o);
@@ -423,6 +475,8 @@ static int back_up_cluster(struct backup_job *job)
 	struct err e;
 	int status = find_node(job);
 
+	if (!status)
+		status = check_no_resharding(job, true);
 	if (status)
 		return status;
 	if (backup_update_begin(job->store, job->cluster, &e))
@@ -435,6 +489,8 @@ static int back_up_cluster(struct backup_job *job)
 	progress_begin(&job->progress, "backup", estimate_size(job), job->c->json);
 	for (uint32_t i = 0; i < ctl_uint(job->cluster, "shards") && !status; i++)
 		status = back_up_shard(job, i);
+	if (!status)
+		status = check_no_resharding(job, false);
 	if (status)
 		return status;
 	progress_end(&job->progress);

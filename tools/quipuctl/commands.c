@@ -213,6 +213,12 @@ static const struct cli_option options[] = {
 	{ "wait", 0, NULL,
 	  "Wait until the scrub has finished. Exit with status 5 if it found corruption.",
 	  CLI_FLAG(struct ctl, wait), .id = "scrub-wait" },
+	{ "wait", 0, NULL, "Show progress and wait until the slot moves have finished.",
+	  CLI_FLAG(struct ctl, wait), .id = "slots-wait" },
+	{ "count", 0, "N", "Add shards until there are N, and give all shards equally many slots.",
+	  CLI_NUMBER(struct ctl, shard_count, 1, SHARDS_MAX), .id = "shard-count" },
+	{ "from", 0, "SHARD", "Move only the slots that this shard owns.",
+	  CLI_STRING(struct ctl, from), .id = "source-shard" },
 	{ "once", 0, NULL, "Measure for one second, print the result and exit.",
 	  CLI_FLAG(struct ctl, once) },
 	{ "permanent", 0, NULL, "Confirm that the erasure cannot be undone (required).",
@@ -341,7 +347,7 @@ static const struct cli_command commands[] = {
 			 "decommission\" or \"quipuctl node replace --with\", and stop the "
 			 "node.\n" ABOUT_NODE,
 	  .example = "quipuctl node forget 4" },
-	{ "shard", "", "Inspect and move shard replicas",
+	{ "shard", "", "Split shards, and inspect and move their replicas",
 	  .description = "A shard is a partition of the accounts and groups. Its replicas are "
 			 "on different nodes and form a Raft group." },
 	{ "shard list", "", "List every shard's leader and replicas", RUN(ctl_shard_list),
@@ -360,6 +366,32 @@ static const struct cli_command commands[] = {
 	  .description = "FROM and TO are node IDs. The new replica catches up before the old "
 			 "one is removed.",
 	  .example = "quipuctl shard move 3 1 4 --wait" },
+	{ "shard split", "[SHARD]", "Add shards and move slots to them", RUN(ctl_shard_split),
+	  .options = "shard-count dry-run slots-wait",
+	  .description = "With SHARD, half of that shard's slots move to a new shard, or to the "
+			 "last shard if it is empty. With --count, all shards are split; repeat "
+			 "the command to resume it after an interruption. Queued moves continue "
+			 "without quipuctl. Shards cannot be removed.",
+	  .example = "quipuctl shard split --count 16 --wait" },
+	{ "slots", "", "Inspect and move hash slots",
+	  .description = "Each account and group hashes to one of 16384 slots, and each slot "
+			 "belongs to one shard." },
+	{ "slots list", "", "Show how many slots each shard owns", RUN(ctl_slots_list),
+	  .description = "With --json, \"owners\" lists the shard of every slot.",
+	  .example = "quipuctl slots list" },
+	{ "slots find", "ID", "Show the slot and shard of an account or group", RUN(ctl_slots_find),
+	  .example = "quipuctl slots find 5f3a9c0e7b21d486" },
+	{ "slots move", "SLOTS TARGET", "Move slots to another shard", RUN(ctl_slots_move),
+	  .options = "source-shard dry-run slots-wait",
+	  .description = "SLOTS is a number from 0 to 16383, or a range such as 100-199. TARGET "
+			 "is an existing shard. The slots are served while they are copied, and "
+			 "pause briefly at the end. Repeating the command is safe.",
+	  .example = "quipuctl slots move 0-1023 5 --from 2 --wait" },
+	{ "slots status", "", "Show the progress of the last 64 slot moves", RUN(ctl_slots_status),
+	  .options = "slots-wait", .example = "quipuctl slots status" },
+	{ "slots cancel", "ID", "Cancel a slot move", RUN(ctl_slots_cancel),
+	  .description = "A move that has already copied everything may still finish.",
+	  .example = "quipuctl slots cancel 12" },
 	{ "leaders", "", "Show the leader of each shard", RUN(ctl_leaders),
 	  .example = "quipuctl leaders" },
 	{ "leaders balance", "", "Spread shard leadership evenly across the nodes",

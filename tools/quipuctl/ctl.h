@@ -70,7 +70,7 @@ struct ctl {
 	struct ctl_list workers, settings;
 	bool default_socket; /* no option, variable or context selected a node */
 	bool in_place, no_discovery;
-	uint32_t node_id, node_count;
+	uint32_t node_id, node_count, shard_count;
 	uint64_t rate_mib, ttl_s;
 	uint32_t epoch, days;
 };

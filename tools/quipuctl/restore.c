@@ -10,6 +10,7 @@
 #include "consensus/transport/peer_disks.h"
 #include "consensus/replica/restore.h"
 #include "log/meta/node_meta.h"
+#include "log/meta/replica_meta.h"
 #include "tools/lib/backup/store.h"
 #include "tools/quipuctl/commands.h"
 #include "tools/quipuctl/journal_sync.h"
@@ -93,11 +94,11 @@ static int check_compatibility(struct restore_job *r, struct err *e)
 			       "cannot restore: the backup needs feature level %" PRIu64
 			       ", but this version supports only level %u",
 			       ctl_uint(b, "level"), FEATURE_MAX);
-	if (r->conf.shards.count && r->conf.shards.count != r->shards)
+	if (r->conf.shards.count && r->conf.shards.count != backup_initial_shards(b))
 		return err_set(e, ERR_CONFIG,
-			       "cannot restore: the backup has %u shards, but shards.count "
-			       "is %" PRIu64,
-			       r->shards, r->conf.shards.count);
+			       "cannot restore: the cluster was created with %u shards, but "
+			       "shards.count is %" PRIu64,
+			       backup_initial_shards(b), r->conf.shards.count);
 	return 0;
 }
 
@@ -237,6 +238,23 @@ static int create_journal(struct restore_job *r, struct err *e)
 
 /* ---- Data directory ---------------------------------------------------------------------- */
 
+/* A node opens an added shard only if replicas.meta lists the node as an initial voter. */
+static int record_added_shards(struct restore_job *r, struct err *e)
+{
+	struct replicameta *m = xcalloc(1, sizeof *m);
+	int rv;
+
+	m->seq = 1;
+	m->node_id = r->meta.node_id;
+	memcpy(m->cluster_id, r->meta.cluster_id, 16);
+	for (uint32_t shard = r->meta.shards; shard < r->shards; shard++)
+		for (unsigned i = 0; i < r->rc.n_bootstrap_nodes && i < SHARD_VOTERS_MAX; i++)
+			m->shard[shard].voters[i] = (uint16_t)r->bootstrap_nodes[i];
+	rv = replicameta_save(r->disk, m, e);
+	free(m);
+	return rv;
+}
+
 static int populate_directory(struct restore_job *r, struct err *e)
 {
 	const json_t *s;
@@ -249,7 +267,8 @@ static int populate_directory(struct restore_job *r, struct err *e)
 	rand_fill(&rand_real, r->meta.disk_id, 16);
 	r->meta.feature_level = (uint32_t)ctl_uint(r->backup, "level");
 	r->meta.cluster_epoch = r->rc.epoch;
-	r->meta.shards = r->shards;
+	r->meta.shards = backup_initial_shards(r->backup);
+	r->meta.added_shards = r->shards - r->meta.shards;
 	r->meta.bootstrap_nodes = r->bootstrap_mask;
 	/* The peer disk file must exist before any data does. The peers' disk IDs are recorded
 	 * when they first connect. */
@@ -263,6 +282,8 @@ static int populate_directory(struct restore_job *r, struct err *e)
 		rv = r->disk->ops->fsync_dir(r->disk, "shards", e);
 	if (!rv)
 		rv = create_journal(r, e);
+	if (!rv && r->meta.added_shards)
+		rv = record_added_shards(r, e);
 	/* Write node.meta last: it marks the directory as complete. */
 	if (!rv)
 		rv = nodemeta_save(r->disk, &r->meta, e);

@@ -100,6 +100,15 @@ static bool is_u32(const json_t *n)
 	       json_integer_value(n) <= (json_int_t)UINT32_MAX;
 }
 
+uint32_t backup_initial_shards(const json_t *catalog)
+{
+	const json_t *n = json_object_get(catalog, "initial_shards");
+
+	if (!n) /* The catalog predates resharding. */
+		n = json_object_get(catalog, "shards");
+	return is_u32(n) ? (uint32_t)json_integer_value(n) : 0;
+}
+
 /* Returns a description of the first violated rule, or NULL if the catalog is valid. */
 static const char *validate_catalog(const json_t *o)
 {
@@ -113,6 +122,8 @@ static const char *validate_catalog(const json_t *o)
 	if (!json_is_integer(shards) || n < 1 || n > SHARDS_MAX ||
 	    json_array_size(list) != (size_t)n)
 		return "the number of shard entries must equal \"shards\"";
+	if (!backup_initial_shards(o) || backup_initial_shards(o) > n)
+		return "\"initial_shards\" must be from 1 to \"shards\"";
 	if (!is_u32(json_object_get(o, "level")) || !is_u32(json_object_get(o, "epoch")))
 		return "level and epoch must be unsigned 32-bit numbers";
 	json_array_foreach(list, i, s) {

@@ -41,4 +41,7 @@ const char *backup_entry_path(const json_t *entry);
 const char *backup_entry_sha(const json_t *entry);
 uint64_t backup_entry_bytes(const json_t *entry);
 
+/* Returns the number of shards with which the cluster of a catalog was created. */
+uint32_t backup_initial_shards(const json_t *catalog);
+
 #endif

@@ -460,6 +460,14 @@ static bool same_field(const json_t *a, const json_t *b, const char *name)
 	return json_equal(json_object_get(a, name), json_object_get(b, name));
 }
 
+/* Shards are added but never removed, so a cluster with fewer shards has another history. */
+static bool has_all_shards(const json_t *cluster, const json_t *catalog)
+{
+	return backup_initial_shards(cluster) == backup_initial_shards(catalog) &&
+	       json_integer_value(json_object_get(cluster, "shards")) >=
+		       json_integer_value(json_object_get(catalog, "shards"));
+}
+
 static int inspect_destination(struct backup_store *s, const json_t *cluster, struct err *e)
 {
 	json_t *catalog;
@@ -469,7 +477,7 @@ static int inspect_destination(struct backup_store *s, const json_t *cluster, st
 		rv = err_set(e, ERR_EXISTS,
 			     "cannot back up to %s: it contains a backup of another cluster",
 			     s->backend->name);
-	if (!rv && !same_field(catalog, cluster, "shards"))
+	if (!rv && !has_all_shards(cluster, catalog))
 		rv = err_set(e, ERR_EXISTS,
 			     "cannot back up to %s: it contains a backup with a different number "
 			     "of shards; " BACKUP_HISTORY_ADVICE,
