@@ -422,7 +422,7 @@ def test_restore_rejects_a_mismatched_configuration(backed_up, tmp_path):
     _, dest, *_ = backed_up
     assert quipuctl("restore").returncode == 2
     for text, reason in (("[node]\ncluster = other\n", "node.cluster is other"),
-                         ("[shards]\ncount = 9\n", "has 8 shards")):
+                         ("[shards]\ncount = 9\n", "created with 8 shards")):
         path = tmp_path / "n.ini"
         path.write_text(text + f"[node]\ndata = {tmp_path}/data\n")
         result = quipuctl("--from", dest, "--config", path, "restore")

@@ -31,7 +31,7 @@ CONNS_MAX = 16
 VIEWER_COMMANDS = {
     "audit-keys", "audit-status", "audit-trust", "certs", "clock", "config", "consumers", "feature",
     "histograms", "leaders", "media", "members", "node-list", "nodes", "placement", "plan",
-    "push-status", "retention", "shards", "stats", "status", "workers"}
+    "push-status", "retention", "shards", "stats", "status", "workers", "slots"}
 
 
 def host(i):

@@ -65,11 +65,11 @@ def node_table(node):
                                                "list"))["nodes"]}
 
 
-def wait_voters(node, ids):
+def wait_voters(node, ids, count=SHARDS):
     """Waits until the voters of every shard are exactly `ids`."""
     def has_voters():
         shards = json.loads(ctl("-d", node.data, "--json", "shard", "list"))["shards"]
-        return len(shards) == SHARDS and all(
+        return len(shards) == count and all(
             sorted(m["id"] for m in s["members"] if m["voter"]) == ids for s in shards)
     until(has_voters, f"voters {ids} in every shard", 4 * WAIT_S)
 

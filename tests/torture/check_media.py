@@ -174,7 +174,7 @@ def check_store(run, directory):
         return store, [*violations, ("dangling", "media-verify failed on a node")]
     totals = {name: sum(r[name] for r in responses)
               for name in ("shards", "failed", "objects", "checked", "missing", "corrupt")}
-    if totals["shards"] != run.args.shards or totals["failed"]:
+    if totals["shards"] != run.shards or totals["failed"]:
         violations.append(("dangling", f"not all shards could be verified: {totals}"))
     if totals["missing"] or totals["corrupt"]:
         violations.append(("dangling",

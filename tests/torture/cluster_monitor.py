@@ -53,7 +53,7 @@ class ClusterMonitor(threading.Thread):
     def _is_caught_up(self, report):
         """Returns whether no replica is faulty and all have applied what was committed at
         the previous poll."""
-        return report is not None and all(
+        return report is not None and len(report) >= len(self.committed) and all(
             not s["faulty"] and s["applied"] >= self.committed.get(n, 0)
             for n, s in report.items())
 
@@ -127,6 +127,8 @@ class ClusterMonitor(threading.Thread):
             return "a node does not respond"
         first, *others = report.items()
         for n, shards in others:
+            if len(shards) != len(first[1]):
+                return f"node {first[0]} and node {n} differ in the number of shards"
             for number, s in shards.items():
                 f = first[1][number]
                 differing = [key for key in ("applied", "records", "root", "digest")

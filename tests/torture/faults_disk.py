@@ -198,7 +198,7 @@ class Transfers(Fault):
 
     def begin(self):
         self.moved = 0
-        for shard in range(self.run.args.shards):
+        for shard in range(self.run.shards):
             target = self.rng.choice(self.run.nodes)
             for node in self.run.nodes:
                 try:

@@ -16,7 +16,7 @@ usage: run.py [--minutes M] [--seed N] [--nodes N] [--rate N] [--only KIND,KIND]
 
 Size options, each followed by a number:
 
-    --shards, --disk         number of shards, and the size of each node's disk in MiB
+    --shards, --disk         initial number of shards, and the size of each node's disk in MiB
     --accounts, --processes  accounts and client processes of the message workload
     --offline-accounts       accounts that receive notifications in the push workload
     --account-workers, --upload-workers, --push-workers
@@ -52,6 +52,7 @@ import faults_disk  # noqa: E402
 import faults_member  # noqa: E402
 import faults_net  # noqa: E402
 import faults_corruption  # noqa: E402
+import faults_reshard  # noqa: E402
 import faults_store  # noqa: E402
 import summary  # noqa: E402
 import check_media  # noqa: E402
@@ -65,7 +66,7 @@ from schedule import Schedule  # noqa: E402
 from cluster_monitor import ClusterMonitor  # noqa: E402
 
 KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_corruption.ALL,
-         *faults_member.ALL, *faults_store.ALL]
+         *faults_member.ALL, *faults_reshard.ALL, *faults_store.ALL]
 EXIT_SKIPPED = 77
 
 
@@ -113,6 +114,7 @@ class Run:
             .randrange(1, 1 << 31)
         self.rng = random.Random(self.seed)
         self.build = Path(os.environ.get("B", ROOT / "build" / "release")).resolve()
+        self.shards = args.shards       # grows with each split
         self.quipud = self.build / "quipud"
         self.shim = self.build / "torture-shim.so"
         self.dump = self.build / "quipu-dump"

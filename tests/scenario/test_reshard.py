@@ -1,0 +1,106 @@
+"""Tests quipuctl shard split and slots move on a single node (docs/operations/resharding.md).
+tests/scale/test_split.py covers clusters and crashes."""
+
+import asyncio
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from lib.device import new_accounts
+from lib.server import AdminError, Node
+from lib.testenv import WAIT_S
+from test_auditors import actions
+from test_backup import quipuctl, read_all, restore, verify
+from test_unsafe_recover import send_all
+
+
+def ctl(node, *args):
+    result = quipuctl("--json", "--data", node.data, *args)
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)
+
+
+def shares(node):
+    layout = ctl(node, "slots", "list")
+    return [layout["owners"].count(shard) for shard in range(layout["shards"])]
+
+
+@pytest.fixture
+def small(work_dir):
+    node = Node(work_dir / "data", ["shards.count=2"]).start()
+    yield node
+    node.finish()
+
+
+def test_split_keeps_inboxes_and_policies_also_in_a_backup(small, work_dir):
+    sender, *recipients = [d for (d,) in new_accounts(small, 9)]
+    for recipient in recipients:
+        asyncio.run(send_all(small, sender, recipient, [b"one", b"two"]))
+
+    def inboxes(node):
+        return [asyncio.run(read_all(node.address, recipient)) for recipient in recipients]
+
+    before = inboxes(small)
+    small.admin("retention-minimum", seconds=77)
+    ctl(small, "backup", "--to", work_dir / "backup")
+    ctl(small, "shard", "split", "1", "--wait")
+    assert shares(small) == [8192, 4096, 4096]
+    ctl(small, "shard", "split", "--count", "4", "--wait")
+    assert shares(small) == [4096] * 4
+    assert not ctl(small, "shard", "split", "--count", "4")["moves"]
+    assert [s["minimum_s"] for s in small.admin("retention")["shards"]] == [77] * 4
+    assert inboxes(small) == before
+    account = f"{sender.account:016x}"
+    assert ctl(small, "slots", "find", account)["shard"] == \
+        small.admin("account", account=account)["shard"]
+    assert {"shard-add", "slots-move"} <= {a["action"] for a in actions(small)}
+
+    assert ctl(small, "backup", "--to", work_dir / "backup")["shards"] == 4
+    restore(work_dir / "backup", "--data", work_dir / "restored")
+    restored = Node(work_dir / "restored", [f"node.keys={small.data}"]).start()
+    try:
+        assert shares(restored) == [4096] * 4
+        assert inboxes(restored) == before
+    finally:
+        restored.finish()
+
+
+def test_dry_runs_and_impossible_moves_change_nothing(small):
+    before = small.admin("slots", owners=True)
+    assert ctl(small, "shard", "split", "--count", "3", "--dry-run")["added"] == 1
+    assert ctl(small, "slots", "move", "10-19", "1", "--dry-run")["moves"] == [
+        {"source": 0, "target": 1, "slots": 5, "first": 10, "last": 18}]
+    for line, reason in [("shard split 2", "shard 2 does not exist"),
+                         ("shard split --count 1", "cannot be removed"),
+                         ("slots move 5 2", "shard 2 does not exist"),
+                         ("slots move 9-5 1", "invalid value"),
+                         ("slots cancel 1", "not in the queue")]:
+        result = quipuctl("--data", small.data, *line.split())
+        assert result.returncode and reason in result.stderr
+    with pytest.raises(AdminError, match="no slot is selected"):
+        small.admin("slots-move", source=0, target=1, first=1, last=1, token=1)
+    with pytest.raises(AdminError, match="bad-request"):
+        small.admin("shard-add", shard=3)
+    assert small.admin("slots", owners=True) == before
+
+
+def test_backup_fails_if_slots_move_between_its_snapshots(small, work_dir):
+    dest, path = work_dir / "backup", str(work_dir / "relay.sock")
+    first = ctl(small, "backup", "--to", dest)
+    with (socket.socket(socket.AF_UNIX) as relay, socket.socket(socket.AF_UNIX) as upstream,
+          ThreadPoolExecutor() as pool):
+        relay.bind(path)
+        relay.listen()
+        relay.settimeout(WAIT_S)
+        upstream.connect(str(small.data / "admin.sock"))
+        backup = pool.submit(quipuctl, "--socket", path, "backup", "--to", dest)
+        with relay.accept()[0] as client, upstream.makefile("rb") as responses:
+            for line in client.makefile("rb"):
+                if json.loads(line) == {"command": "backup-index", "shard": 1}:
+                    ctl(small, "slots", "move", "0-99", "0", "--wait")
+                upstream.sendall(line)
+                client.sendall(responses.readline())
+    assert backup.result().returncode == 1 and "during resharding" in backup.result().stderr
+    assert verify(dest)["begun_ms"] == first["begun_ms"]
