@@ -262,6 +262,7 @@ void replica_bootstrap(struct shard *s, const struct cmd_shard *added)
 	for (unsigned i = 0; i < added->n_voters; i++)
 		state_of(s->node)->meta.shard[s->id].voters[i] = added->voters[i].node;
 	shard_state(s)->creating = true;
+	node_activate_shard(s->node, s->id);
 	set_replica_state(s, REPLICA_INITIAL, 0);
 }
 
@@ -269,8 +270,10 @@ void replica_bootstrap(struct shard *s, const struct cmd_shard *added)
  * Discarding the empty log clears that mark. */
 static void on_shard_added(void *arg, uint32_t shard)
 {
-	if (journal_shard(node_journal(arg), shard)->faulty)
-		shard_state(node_shard(arg, shard))->phase = RETIRE_SAVING;
+	if (!journal_shard(node_journal(arg), shard)->faulty)
+		return;
+	shard_state(node_shard(arg, shard))->phase = RETIRE_SAVING;
+	node_activate_shard(arg, shard);
 }
 
 static void start_creation(struct node *n, struct shard *s)

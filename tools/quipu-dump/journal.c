@@ -66,7 +66,8 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 		out_uint(d, "generation", m->seq);
 		out_end(d);
 		for (i = 0; i < SHARDS_MAX; i++) {
-			if (m->shard[i].state == REPLICA_INITIAL && !m->shard[i].corrupt_generation)
+			if (m->shard[i].state == REPLICA_INITIAL &&
+			    !m->shard[i].corrupt_generation && !m->shard[i].voters[0])
 				continue;
 			out_begin(d, "replica", path, 64 + (get_u32(p + 8) < 3 ? 16 : 36) * i);
 			out_uint(d, "shard", i);
@@ -74,6 +75,7 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 				   m->shard[i].state == REPLICA_PRESENT	   ? "present" :
 				   m->shard[i].state == REPLICA_STATE_LOST ? "state-lost" :
 				   m->shard[i].state == REPLICA_ABSENT	   ? "absent" :
+				   m->shard[i].voters[0]		   ? "initial-voter" :
 									     "unspecified");
 			out_id(d, "replica_id", m->shard[i].replica_id);
 			if (m->shard[i].corrupt_generation)
