@@ -123,6 +123,7 @@ void retention_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out)
 	c.policies.minimum_ms = fsm_minimum_retention_ms(m);
 	c.policies.consumer_hold_ms = fsm_consumer_hold_ms(m);
 	system_cmd_encode(out, &c);
+	r->value[RESULT_COUNT] = 1;
 	r->value[RESULT_VERSION] = fsm_has_policies(m);
 }
 
