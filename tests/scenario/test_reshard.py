@@ -12,7 +12,8 @@ from lib.device import new_accounts
 from lib.server import AdminError, Node
 from lib.testenv import WAIT_S
 from test_auditors import actions
-from test_backup import quipuctl, read_all, restore, verify
+from test_backup import quipuctl, restore, verify
+from test_cluster import read_inbox
 from test_unsafe_recover import send_all
 
 
@@ -40,7 +41,7 @@ def test_split_keeps_inboxes_and_policies_also_in_a_backup(small, work_dir):
         asyncio.run(send_all(small, sender, recipient, [b"one", b"two"]))
 
     def inboxes(node):
-        return [asyncio.run(read_all(node.address, recipient)) for recipient in recipients]
+        return [asyncio.run(read_inbox(None, recipient, 2, node)) for recipient in recipients]
 
     before = inboxes(small)
     small.admin("retention-minimum", seconds=77)
