@@ -276,9 +276,11 @@ replays: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan replays
 endif
 
+# The scenario tests mostly wait, so the deterministic suites run alongside them.
+test: export BACKGROUND = fuzz-smoke sim
 test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays \
 		$(WEB:%=%-tests)
-	$(RUN_TESTS) unit fuzz-smoke sim scenario $(WEB:%=%-core)
+	$(RUN_TESTS) unit scenario $(WEB:%=%-core)
 .PHONY: web-tests test-web test-web-soak
 web-tests: programs web web-modules setup-web-tests $(MEDIA_TESTS)
 test-web: web-tests setup-web-all
