@@ -21,6 +21,9 @@
 #define PIPELINE_DEPTH (ADMIN_PIPELINE_MAX / 2)
 #define ATTEMPTS_MAX 50
 #define WAIT_MS 20000
+#define BULK_ACCOUNTS 10000 /* from this many accounts on, each node gets several connections */
+#define BULK_CONNECTIONS 8
+#define CONNECTIONS_MAX (SERVERS_MAX * BULK_CONNECTIONS)
 
 static int admin_connect(const char *path, struct err *e)
 {
@@ -91,41 +94,38 @@ struct account_batch {
 struct admin_conn {
 	int fd;
 	const char *path;
-	struct buf in;
+	struct buf in, out;
 	/* Ring of `n` unanswered requests, starting at `first`. Each is encoded as 2 * the user's
 	 * index, plus 1 if it is device-add rather than account-add. */
 	size_t pending[PIPELINE_DEPTH];
 	unsigned first, n;
 };
 
-static int send_request(struct account_batch *batch, struct admin_conn *conn, size_t op)
+static void queue_request(struct account_batch *batch, struct admin_conn *conn, size_t op)
 {
 	const struct user *u = &batch->users[op / 2];
-	char line[128];
-	int n = snprintf(line, sizeof line,
-			 op & 1 ? "{\"command\":\"device-add\",\"account\":\"%016" PRIx64 "\"}\n" :
-				  "{\"command\":\"account-add\",\"id\":\"%016" PRIx64 "\"}\n",
-			 u->account);
 
+	buf_printf(&conn->out,
+		   op & 1 ? "{\"command\":\"device-add\",\"account\":\"%016" PRIx64 "\"}\n" :
+			    "{\"command\":\"account-add\",\"id\":\"%016" PRIx64 "\"}\n",
+		   u->account);
 	conn->pending[(conn->first + conn->n++) % PIPELINE_DEPTH] = op;
-	return file_write_all(conn->fd, line, (size_t)n, "the admin socket", batch->e);
 }
 
 static int fill_pipeline(struct account_batch *batch, struct admin_conn *conn)
 {
-	int rv = 0;
-
-	while (!rv && conn->n < PIPELINE_DEPTH) {
+	buf_clear(&conn->out);
+	while (conn->n < PIPELINE_DEPTH) {
 		if (batch->n_ready)
-			rv = send_request(batch, conn, batch->ready[--batch->n_ready] * 2 + 1);
+			queue_request(batch, conn, batch->ready[--batch->n_ready] * 2 + 1);
 		else if (batch->n_retry)
-			rv = send_request(batch, conn, batch->retry[--batch->n_retry] * 2);
+			queue_request(batch, conn, batch->retry[--batch->n_retry] * 2);
 		else if (batch->next_account < batch->n)
-			rv = send_request(batch, conn, batch->next_account++ * 2);
+			queue_request(batch, conn, batch->next_account++ * 2);
 		else
 			break;
 	}
-	return rv;
+	return file_write_all(conn->fd, conn->out.data, conn->out.len, conn->path, batch->e);
 }
 
 /* Handles the response to the oldest request. A failed request may still have been applied, so
@@ -197,7 +197,7 @@ static int read_responses(struct account_batch *batch, struct admin_conn *conn)
 
 static int create_accounts(struct account_batch *batch, struct admin_conn *conn, unsigned n_conns)
 {
-	struct pollfd pf[SERVERS_MAX];
+	struct pollfd pf[CONNECTIONS_MAX];
 	unsigned i;
 	int rv = 0;
 
@@ -245,24 +245,25 @@ static int issue_tokens(const struct options *o, struct user *u, size_t n, struc
 	return 0;
 }
 
-int users_create(const struct options *o, struct user *u, size_t n, struct err *e)
+int users_create_offline(const struct options *o, struct user *u, size_t n, struct err *e)
 {
-	struct admin_conn conns[SERVERS_MAX];
+	struct admin_conn conns[CONNECTIONS_MAX];
 	struct account_batch batch = { .users = u, .n = n, .e = e };
 	char *copy = xstrdup(o->admins ? o->admins : ""), *save, *t;
-	unsigned n_conns = 0, i;
+	unsigned per_node = n < BULK_ACCOUNTS ? 1 : BULK_CONNECTIONS, n_conns = 0, i;
 	size_t k;
 	int rv = 0;
 
 	memset(conns, 0, sizeof conns);
-	for (t = strtok_r(copy, ",", &save); t && n_conns < SERVERS_MAX;
-	     t = strtok_r(NULL, ",", &save)) {
-		int fd = admin_connect(t, e);
+	for (t = strtok_r(copy, ",", &save); t; t = strtok_r(NULL, ",", &save)) {
+		for (i = 0; i < per_node && n_conns < CONNECTIONS_MAX; i++) {
+			int fd = admin_connect(t, e);
 
-		if (fd < 0)
-			continue; /* one reachable node is enough */
-		conns[n_conns].fd = fd;
-		conns[n_conns++].path = t;
+			if (fd < 0)
+				break; /* one reachable node is enough */
+			conns[n_conns].fd = fd;
+			conns[n_conns++].path = t;
+		}
 	}
 	for (k = 0; k < n; k++) {
 		memset(&u[k], 0, sizeof u[k]);
@@ -275,17 +276,23 @@ int users_create(const struct options *o, struct user *u, size_t n, struct err *
 		rv = e->code ? e->code : err_set(e, ERR_CONFIG, "--admin is required");
 	if (!rv)
 		rv = create_accounts(&batch, conns, n_conns);
-	if (!rv)
-		rv = issue_tokens(o, u, n, e);
 	for (i = 0; i < n_conns; i++) {
 		close(conns[i].fd);
 		buf_release(&conns[i].in);
+		buf_release(&conns[i].out);
 	}
 	free(batch.attempts);
 	free(batch.ready);
 	free(batch.retry);
 	free(copy);
 	return rv;
+}
+
+int users_create(const struct options *o, struct user *u, size_t n, struct err *e)
+{
+	int rv = users_create_offline(o, u, n, e);
+
+	return rv ? rv : issue_tokens(o, u, n, e);
 }
 
 void users_free(struct user *u, size_t n)

@@ -27,6 +27,8 @@ struct options {
 	const char *admins;	 /* list of admin socket paths */
 	const char *pids;	 /* list of server PIDs; if NULL, found through `admins` */
 	const char *token_key;	 /* file with the cluster's token signing key */
+	const char *ca;		 /* CA of the gateways; NULL to connect without TLS */
+	const char *recipients;	 /* publish: file written by `populate` */
 	const char *data;	 /* directory in which disk latency is measured */
 	const char *file;	 /* the argument: a corpus, configuration file or directory */
 	const char *inbox_file;	 /* sync: file that describes a filled inbox */
@@ -41,6 +43,7 @@ struct options {
 	unsigned minutes, ttl_s; /* soak: duration and retention time */
 	unsigned port, grace_ms; /* push: mock provider's port; servers' grace period */
 	unsigned seconds;	 /* duration of each measurement */
+	unsigned warmup_ms;	 /* load before the measurement starts */
 	unsigned inflight;	 /* unacknowledged messages, across all senders */
 	unsigned bytes;		 /* size of a message body */
 	unsigned window;	 /* each device's receive window, in messages */
@@ -50,7 +53,7 @@ struct options {
 	unsigned procs;	   /* idle: minimum number of client processes */
 	unsigned rounds;   /* failover: number of node restarts */
 	unsigned size_mib; /* media and catchup: amount of data to write */
-	unsigned devices;  /* push: number of devices with a pending notification */
+	unsigned devices;  /* push and populate: number of offline devices */
 	bool json, quiet;
 	bool json_frames; /* flood: use the JSON subprotocol */
 	bool encrypted;	  /* corpus: use end-to-end encryption */
@@ -68,6 +71,9 @@ struct user {
 };
 /* Creates `n` accounts through the admin sockets, each with a device and an access token. */
 int users_create(const struct options *o, struct user *u, size_t n, struct err *e);
+
+/* Like users_create(), but issues no tokens. */
+int users_create_offline(const struct options *o, struct user *u, size_t n, struct err *e);
 
 /* Frees the tokens and the array itself. */
 void users_free(struct user *u, size_t n);
@@ -184,6 +190,7 @@ static inline const uint8_t *bench_body(const uint8_t *pool, uint64_t tag)
 
 int bench_publish(const struct options *o);
 int bench_flood(const struct options *o);
+int bench_populate(const struct options *o);
 int bench_chat(const struct options *o);
 int bench_delivery(const struct options *o);
 int bench_sync(const struct options *o);

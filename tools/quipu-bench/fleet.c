@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -67,6 +68,7 @@ int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct er
 	list_init(&f->all);
 	list_init(&f->dirty);
 	list_init(&f->wait);
+	list_init(&f->connect_queue);
 	f->window = window;
 	f->epoll = -1;
 	for (t = strtok_r(copy, ",", &save); t && !rv; t = strtok_r(NULL, ",", &save)) {
@@ -89,12 +91,19 @@ int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct er
 	return 0;
 }
 
+int fleet_use_tls(struct fleet *f, const char *ca, struct err *e)
+{
+	return ca ? tls_ctx_new(&f->tls, TLS_CLIENT, &(struct tls_files){ .ca = ca }, e) : 0;
+}
+
 void fleet_release(struct fleet *f)
 {
 	AN(list_empty(&f->all));
 	if (f->epoll >= 0)
 		close(f->epoll);
 	free(f->in);
+	tls_ctx_free(f->tls);
+	buf_release(&f->decrypted);
 	buf_release(&f->scratch);
 }
 
@@ -159,7 +168,10 @@ static void close_connection(struct fleet_device *dev)
 	ws_reader_release(&dev->ws);
 	buf_release(&dev->header);
 	buf_release(&dev->out);
+	buf_release(&dev->encrypted);
 	dev->out_at = 0;
+	tls_free(dev->tls);
+	dev->tls = NULL;
 }
 
 void device_connection_lost(struct fleet_device *dev, const char *reason)
@@ -168,8 +180,8 @@ void device_connection_lost(struct fleet_device *dev, const char *reason)
 	unsigned shift = dev->attempts < 6 ? dev->attempts : 6;
 	uint64_t ms = (uint64_t)FLEET_BACKOFF_MIN_MS << shift;
 
-	snprintf(f->stats.last_error, sizeof f->stats.last_error, "%s: %s", f->names[dev->gateway],
-		 reason);
+	snprintf(f->stats.last_error, sizeof f->stats.last_error, "%s: %.130s",
+		 f->names[dev->gateway], reason);
 	close_connection(dev);
 	if (ms > FLEET_BACKOFF_MAX_MS)
 		ms = FLEET_BACKOFF_MAX_MS;
@@ -212,6 +224,46 @@ static void send_upgrade_request(struct fleet_device *dev)
 	fleet_mark_dirty(dev);
 }
 
+static void start_tls(struct fleet_device *dev)
+{
+	char host[INET_ADDRSTRLEN];
+	struct err e;
+
+	inet_ntop(AF_INET, &dev->fleet->gateways[dev->gateway].sin_addr, host, sizeof host);
+	if (tls_new(&dev->tls, dev->fleet->tls, host, &e) ||
+	    tls_start(dev->tls, &dev->encrypted, &e))
+		device_connection_lost(dev, e.msg);
+}
+
+/* Replaces `*n` received bytes at `*at` by their plaintext. Returns false if there is none. */
+static bool decrypt_input(struct fleet_device *dev, uint8_t **at, size_t *n)
+{
+	struct buf *plain = &dev->fleet->decrypted;
+	struct err e;
+	int rv;
+
+	buf_clear(plain);
+	rv = tls_feed(dev->tls, *at, *n, plain, &dev->encrypted, &e);
+	if (rv && rv != ERR_CLOSED) { /* after close_notify, the socket is closed too */
+		device_connection_lost(dev, e.msg);
+		return false;
+	}
+	if (dev->encrypted.len)
+		fleet_mark_dirty(dev);
+	*at = plain->data;
+	*n = plain->len;
+	return *n > 0;
+}
+
+static void encrypt_output(struct fleet_device *dev)
+{
+	struct err e;
+
+	if (tls_write(dev->tls, dev->out.data, dev->out.len, &dev->encrypted, &e))
+		device_connection_lost(dev, e.msg);
+	buf_clear(&dev->out);
+}
+
 static void start_connect(struct fleet_device *dev)
 {
 	struct fleet *f = dev->fleet;
@@ -230,6 +282,8 @@ static void start_connect(struct fleet_device *dev)
 		return;
 	}
 	send_upgrade_request(dev);
+	if (f->tls)
+		start_tls(dev);
 }
 
 /* Consumes the HTTP response to the WebSocket upgrade. Returns how many of the `n` new bytes
@@ -287,6 +341,8 @@ static void on_readable(struct fleet_device *dev)
 	f->stats.reads++;
 	f->stats.bytes_in += (size_t)n;
 	left = (size_t)n;
+	if (dev->tls && !decrypt_input(dev, &at, &left))
+		return;
 	if (dev->state == DEVICE_UPGRADE) {
 		size_t used = read_upgrade_response(dev, at, left);
 
@@ -307,12 +363,16 @@ static void on_readable(struct fleet_device *dev)
 
 static void flush_output(struct fleet_device *dev)
 {
-	size_t n = dev->out.len - dev->out_at;
+	struct buf *out = dev->tls ? &dev->encrypted : &dev->out;
+	size_t n;
 	ssize_t w;
 
+	if (dev->tls && dev->out.len && tls_is_established(dev->tls))
+		encrypt_output(dev);
+	n = out->len - dev->out_at;
 	if (dev->fd < 0 || !n)
 		return;
-	w = send(dev->fd, dev->out.data + dev->out_at, n, MSG_NOSIGNAL);
+	w = send(dev->fd, out->data + dev->out_at, n, MSG_NOSIGNAL);
 	dev->fleet->stats.writes++;
 	if (w < 0) {
 		/* ENOTCONN and EAGAIN can mean that connect() is still in progress. */
@@ -325,16 +385,16 @@ static void flush_output(struct fleet_device *dev)
 	dev->fleet->stats.bytes_out += (size_t)w;
 	dev->write_us = dev->fleet->now_us;
 	dev->out_at += (size_t)w;
-	if (dev->out_at < dev->out.len) {
+	if (dev->out_at < out->len) {
 		if (!dev->writable)
 			set_epoll_events(dev, EPOLLIN | EPOLLOUT);
 		return;
 	}
 	if (dev->writable)
 		set_epoll_events(dev, EPOLLIN);
-	dev->out_at = dev->out.len = 0;
-	if (dev->out.cap > OUT_KEEP)
-		buf_release(&dev->out);
+	dev->out_at = out->len = 0;
+	if (out->cap > OUT_KEEP)
+		buf_release(out);
 }
 
 static void flush_all(struct fleet *f)
@@ -383,10 +443,8 @@ static void run_timers(struct fleet *f)
 
 		if (dev->state != DEVICE_BACKOFF)
 			device_tick(dev);
-		else if (f->connecting < FLEET_CONNECTING_MAX)
-			start_connect(dev);
 		else
-			fleet_schedule(dev, f->now_us + TICK_US);
+			list_append(&f->connect_queue, &dev->wait);
 	}
 	if (f->now_us - f->second_us > 1000000) {
 		f->second_us = f->now_us;
@@ -418,7 +476,20 @@ void fleet_poll(struct fleet *f, int ms)
 		f->tick_us = f->now_us;
 		run_timers(f);
 	}
+	while (f->connecting < FLEET_CONNECTING_MAX && !list_empty(&f->connect_queue))
+		start_connect(container_of(list_pop(&f->connect_queue), struct fleet_device, wait));
 	flush_all(f);
+}
+
+void fleet_sleep(struct fleet *f, uint64_t until_us)
+{
+	struct pollfd events = { .fd = f->epoll, .events = POLLIN };
+	uint64_t now = bench_now_us(), us = until_us > now ? until_us - now : 0;
+	struct timespec timeout = { (time_t)(us / 1000000), (long)(us % 1000000 * 1000) };
+
+	flush_all(f);
+	if (us)
+		ppoll(&events, 1, &timeout, NULL);
 }
 
 bool fleet_wait_live(struct fleet *f, unsigned n, unsigned ms)

@@ -14,6 +14,7 @@
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_FLEET_H
 #define QUIPU_TOOLS_QUIPU_BENCH_FLEET_H
 
+#include "base/crypto/tls.h"
 #include "base/hist.h"
 #include "base/list.h"
 #include "base/rand.h"
@@ -86,9 +87,11 @@ struct fleet_device {
 	bool no_recv;		       /* do not acknowledge deliveries */
 	struct ws_reader ws;
 	struct buf out;
-	size_t out_at;	   /* bytes of `out` already written to the socket */
-	struct buf header; /* partial HTTP response header */
-	char accept[29];   /* expected value of Sec-WebSocket-Accept */
+	struct tls *tls;      /* NULL without TLS */
+	struct buf encrypted; /* with TLS, written to the socket instead of `out` */
+	size_t out_at;	      /* bytes of that buffer already written */
+	struct buf header;    /* partial HTTP response header */
+	char accept[29];      /* expected value of Sec-WebSocket-Accept */
 	void *arg;
 };
 
@@ -107,6 +110,9 @@ struct fleet {
 	char names[FLEET_GATEWAYS_MAX][64]; /* host:port of each gateway */
 	unsigned n_gateways;
 	struct list all, dirty, wait; /* lists of devices; see struct fleet_device */
+	struct list connect_queue; /* devices held back by FLEET_CONNECTING_MAX, linked by `wait` */
+	struct tls_ctx *tls;	   /* NULL without TLS */
+	struct buf decrypted;	   /* shared, like `in` */
 	unsigned connecting, live, n_devices;
 	uint64_t now_us;	     /* monotonic time of the current loop iteration */
 	uint64_t tick_us, second_us; /* last run of the timers; last check for timeouts */
@@ -131,11 +137,19 @@ uint64_t bench_now_us(void);
  * is each device's receive window. Returns 0 or an ERR_* code. */
 int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct err *e);
 
+/* Makes later connections use TLS, unless `ca` is NULL. The certificate of each gateway must be
+ * issued for its IP address by a CA in the file `ca`. Returns 0 or an ERR_* code. */
+int fleet_use_tls(struct fleet *f, const char *ca, struct err *e);
+
 /* Releases the fleet. All of its devices must have been released. */
 void fleet_release(struct fleet *f);
 
 /* Runs one iteration of the event loop, waiting at most `ms` milliseconds. */
 void fleet_poll(struct fleet *f, int ms);
+
+/* Sleeps until a connection has an event or bench_now_us() reaches `until_us`. Unlike the
+ * timeout of fleet_poll(), the deadline is not rounded to milliseconds. */
+void fleet_sleep(struct fleet *f, uint64_t until_us);
 
 /* Polls until `n` devices are live. Returns false after `ms` milliseconds. */
 bool fleet_wait_live(struct fleet *f, unsigned n, unsigned ms);

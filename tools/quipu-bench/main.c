@@ -28,6 +28,9 @@ static const struct cli_option options[] = {
 
 	{ "gateway", 'g', "HOST:PORT,...", "Gateway addresses. Default: 127.0.0.1:8080.",
 	  STRING(gateways) },
+	{ "ca", 0, "FILE",
+	  "Connect with TLS. The gateways need certificates for their IP addresses from this CA.",
+	  STRING(ca) },
 	{ "admin", 'a', "SOCKET,...",
 	  "Admin sockets of all nodes, in node ID order. Default: data/admin.sock.",
 	  STRING(admins) },
@@ -44,6 +47,8 @@ static const struct cli_option options[] = {
 	{ "seconds", 't', "N",
 	  "Duration of each measurement, in seconds. Most benchmarks default to 10.",
 	  NUMBER(seconds, 1, 86400) },
+	{ "warmup", 0, "MS", "Duration of the load before the measurement. Default: 1000.",
+	  NUMBER(warmup_ms, 0, 3600000) },
 	{ "connections", 'c', "N", "Number of client connections.",
 	  NUMBER(connections, 1, CONNECTIONS_MAX) },
 	{ "connections", 'c', "N", "Number of accounts, each with one device.",
@@ -55,6 +60,15 @@ static const struct cli_option options[] = {
 	{ "stored", 0, "N", "Number of messages in the large history. Default: 1000000.",
 	  NUMBER(stored, 1, BENCH_MESSAGES_MAX) },
 	{ "rate", 0, "N", "Messages to send per second.", NUMBER(rate, 0, 10000000) },
+	{ "rate", 0, "N",
+	  "Send N messages per second on a fixed schedule, and measure latency from the scheduled "
+	  "time. Default: send as fast as acks arrive.",
+	  NUMBER(rate, 1, 10000000), .id = "offered-rate" },
+	{ "recipients", 0, "FILE",
+	  "Send to random accounts from FILE, which the populate command wrote.",
+	  STRING(recipients) },
+	{ "accounts", 0, "N", "Number of accounts. Default: 1000.",
+	  NUMBER(devices, 1, BENCH_MESSAGES_MAX), .id = "population" },
 	{ "only", 0, "PART",
 	  "Run only one part of the benchmark. The command's description names the parts.",
 	  STRING(only) },
@@ -63,6 +77,10 @@ static const struct cli_option options[] = {
 	  NUMBER(stall_s, 0, 86400) },
 	{ "restart", 0, "COMMAND",
 	  "Shell command that starts a node. The node ID is appended. Required.", STRING(restart) },
+	{ "restart", 0, "COMMAND",
+	  "Finally run this shell command, which must restart all gateways, and measure the time "
+	  "until every device has reconnected.",
+	  STRING(restart), .id = "restart-gateways" },
 
 	{ "inbox-file", 0, "FILE",
 	  "Save the description of the filled inbox in FILE, or load it from there.",
@@ -114,10 +132,12 @@ static const struct cli_option options[] = {
 
 static const struct cli_command commands[] = {
 	{ "publish", "", "Measure the throughput and latency of durable acks", RUN(bench_publish),
-	  .section = "Performance", .options = "seconds inflight bytes connections window" CLUSTER,
-	  .description = "The recipients are offline. Without --inflight and --bytes, runs with "
-			 "1 and 1,024 messages in flight, and with bodies of 256 and 1,024 "
-			 "bytes.",
+	  .section = "Performance",
+	  .options = "seconds warmup inflight offered-rate bytes connections recipients "
+		     "window ca" CLUSTER,
+	  .description = "The recipients are offline. Without --inflight, --rate and "
+			 "--bytes, runs with 1 and 1,024 messages in flight, and with bodies of "
+			 "256 and 1,024 bytes.",
 	  .example = "quipu-bench publish --inflight 1024 --bytes 256" },
 	{ "flood", "", "Measure the throughput of a server that shares its CPUs with the client",
 	  RUN(bench_flood), .options = "seconds bytes connections json-frames" CLUSTER,
@@ -125,13 +145,18 @@ static const struct cli_command commands[] = {
 			 "which costs the client much less CPU time. "
 			 "Each of 256 connections has 32 messages in flight.",
 	  .example = "quipu-bench flood --json-frames" },
+	{ "populate", "FILE", "Create many accounts for the publish command", RUN(bench_populate),
+	  .options = "population" CLUSTER,
+	  .description = "Each account has one device and no keys. FILE receives the account IDs, "
+			 "8 bytes each.",
+	  .example = "quipu-bench populate --accounts 1000000 recipients" },
 	{ "delivery", "", "Measure the latency from sender to recipient", RUN(bench_delivery),
-	  .options = "seconds bytes connections window" CLUSTER,
+	  .options = "seconds warmup bytes connections window ca" CLUSTER,
 	  .description = "Pairs of devices reply to each other. By default, runs with 1 pair and "
 			 "with 100 pairs.",
 	  .example = "quipu-bench delivery --connections 20" },
 	{ "chat", "", "Measure many online users messaging each other", RUN(bench_chat),
-	  .options = "seconds bytes accounts window" CLUSTER,
+	  .options = "seconds warmup offered-rate bytes accounts window ca" CLUSTER,
 	  .description = "Each user has one message in flight. The default is 1,000 users.",
 	  .example = "quipu-bench chat --connections 5000" },
 	{ "groups", "", "Measure fan-out in a large group", RUN(bench_groups),
@@ -147,7 +172,7 @@ static const struct cli_command commands[] = {
 			 "\"page\" fetches them with sync requests.",
 	  .example = "quipu-bench sync --messages 20000" },
 	{ "idle", "", "Measure the memory and CPU cost of idle connections", RUN(bench_idle),
-	  .options = "seconds connections procs window" CLUSTER,
+	  .options = "seconds connections procs restart-gateways window ca" CLUSTER,
 	  .description = "Use freshly started servers. The default is 15,000 connections.",
 	  .example = "quipu-bench idle --connections 5000" },
 	{ "media", "", "Compare file transfer throughput with nginx", RUN(bench_media),
@@ -314,6 +339,7 @@ int main(int argc, char **argv)
 			     .token_key = "data/token.key",
 			     .data = "data",
 			     .window = 1024,
+			     .warmup_ms = 1000,
 			     .seed = 1,
 			     .stall_s = 60,
 			     .groups = 200 };

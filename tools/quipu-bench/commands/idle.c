@@ -1,5 +1,5 @@
 /* `quipu-bench idle`: measures the server memory and CPU used by idle connections, including
- * their session state.
+ * their session state, and optionally the time to reconnect after a restart of the gateways.
  *
  * Child processes hold the connections, because of the per-process file descriptor limit. Each
  * child reports its connection count through a pipe. */
@@ -24,10 +24,14 @@
 #define SETTLE_MS 3000
 #define PROCS_MAX 64
 
+struct client_counts {
+	unsigned live, reconnects;
+};
+
 struct client_process {
 	pid_t pid;
-	int pipe; /* carries the child's connection count */
-	unsigned live;
+	int pipe; /* carries the child's counts */
+	struct client_counts counts;
 };
 
 /* Main loop of a child: keeps `n` devices connected until the parent exits. */
@@ -37,10 +41,10 @@ static void hold_connections(const struct options *o, struct user *u, size_t n, 
 	struct fleet f;
 	struct err e = { 0 };
 	struct fleet_device *p = xcalloc(n, sizeof *p);
-	unsigned reported = 0;
+	struct client_counts reported = { 0 };
 	size_t i;
 
-	if (fleet_init(&f, o->gateways, o->window, &e)) {
+	if (fleet_init(&f, o->gateways, o->window, &e) || fleet_use_tls(&f, o->ca, &e)) {
 		fprintf(stderr, "quipu-bench: %s\n", e.msg);
 		_exit(1);
 	}
@@ -52,10 +56,11 @@ static void hold_connections(const struct options *o, struct user *u, size_t n, 
 		struct pollfd pf = { out, 0, 0 };
 
 		fleet_poll(&f, 100);
-		if (f.live != reported) {
-			reported = f.live;
-			if (write(out, &reported, sizeof reported) < 0)
-				_exit(0);
+		if (f.live != reported.live || f.stats.reconnects != reported.reconnects) {
+			struct client_counts counts = { f.live, (unsigned)f.stats.reconnects };
+
+			if (write(out, &counts, sizeof counts) > 0) /* the pipe can be full */
+				reported = counts;
 		}
 		if (poll(&pf, 1, 0) > 0 && pf.revents & (POLLERR | POLLHUP))
 			_exit(0); /* the parent has exited */
@@ -78,40 +83,60 @@ static int start_child(const struct options *o, struct client_process *children,
 	}
 	close(fds[1]);
 	children->pipe = fds[0];
-	children->live = 0;
+	children->counts = (struct client_counts){ 0 };
 	return 0;
 }
 
-/* Returns the sum of the children's latest connection counts. */
-static unsigned count_live(struct client_process *children, unsigned n)
+/* Returns the sum of the children's latest counts. */
+static struct client_counts sum_counts(struct client_process *children, unsigned n)
 {
-	unsigned i, sum = 0, live;
+	struct client_counts sum = { 0 }, counts;
+	unsigned i;
 
 	for (i = 0; i < n; i++) {
-		while (read(children[i].pipe, &live, sizeof live) == sizeof live)
-			children[i].live = live;
-		sum += children[i].live;
+		while (read(children[i].pipe, &counts, sizeof counts) == sizeof counts)
+			children[i].counts = counts;
+		sum.live += children[i].counts.live;
+		sum.reconnects += children[i].counts.reconnects;
 	}
 	return sum;
 }
 
-static bool wait_until_live(const struct options *o, struct client_process *children, unsigned n,
-			    unsigned live)
+static int wait_for_counts(const struct options *o, struct client_process *children, unsigned n,
+			   struct client_counts target, struct err *e)
 {
 	uint64_t end = bench_now_us() + LIVE_MS * 1000ull, next = 0;
 
-	while (count_live(children, n) < live) {
+	for (;; usleep(50000)) {
+		struct client_counts now = sum_counts(children, n);
+
+		if (now.live >= target.live && now.reconnects >= target.reconnects)
+			return 0;
 		if (bench_now_us() > end)
-			return false;
+			return err_set(e, ERR_TIMEOUT,
+				       "timed out with %u of %u devices connected, %u reconnects",
+				       now.live, target.live, now.reconnects);
 		if (bench_now_us() > next) {
 			next = bench_now_us() + 2000000;
-			log_progress(o, "idle: %u of %u devices connected", count_live(children, n),
-				     live);
+			log_progress(o, "idle: %u of %u devices connected", now.live, target.live);
 		}
-		usleep(50000);
 	}
-	sleep(SETTLE_MS / 1000);
-	return true;
+}
+
+static int measure_reconnect(const struct options *o, struct report *r,
+			     struct client_process *children, unsigned n_children, unsigned n,
+			     struct err *e)
+{
+	uint64_t begin_us = bench_now_us();
+
+	log_progress(o, "idle: restarting the gateways");
+	if (system(o->restart)) /* NOLINT(cert-env33-c): the option is a shell command */
+		return err_set(e, ERR_UNAVAILABLE, "restart command \"%s\" failed", o->restart);
+	if (wait_for_counts(o, children, n_children, (struct client_counts){ n, n }, e))
+		return e->code;
+	report_real(r, "reconnect_s", seconds_since(begin_us));
+	report_u64(r, "reconnects", sum_counts(children, n_children).reconnects);
+	return 0;
 }
 
 struct memory_sample {
@@ -139,9 +164,9 @@ static int add_connections(const struct options *o, struct user *u, unsigned cur
 			return rv;
 		(*n_children)++;
 	}
-	if (!wait_until_live(o, children, *n_children, n))
-		return err_set(e, ERR_TIMEOUT, "only %u of %u devices connected",
-			       count_live(children, *n_children), n);
+	if (wait_for_counts(o, children, *n_children, (struct client_counts){ .live = n }, e))
+		return e->code;
+	sleep(SETTLE_MS / 1000);
 	servers_sample(servers);
 	servers_memory(servers, &sample->rss, &sample->anon);
 	sample->live = n;
@@ -157,6 +182,7 @@ static int measure(const struct options *o, struct report *r, struct servers *se
 	unsigned n = o->connections ? o->connections : 15000, per_child;
 	struct memory_sample sample[3];
 	struct user *u;
+	struct client_counts counts;
 	struct rlimit rl;
 	int rv;
 
@@ -197,9 +223,12 @@ static int measure(const struct options *o, struct report *r, struct servers *se
 	servers_sample(servers);
 	report_real(r, "server_cpu_permille_of_a_core",
 		    (double)servers_cpu_us(servers) / 1000.0 / o->seconds);
-	if (count_live(children, *n_children) != n)
-		rv = err_set(e, ERR_CLOSED, "only %u of %u devices stayed connected",
-			     count_live(children, *n_children), n);
+	counts = sum_counts(children, *n_children);
+	if (counts.live != n || counts.reconnects)
+		rv = err_set(e, ERR_CLOSED, "%u of %u connections were lost",
+			     n - counts.live + counts.reconnects, n);
+	else if (o->restart)
+		rv = measure_reconnect(o, r, children, *n_children, n, e);
 out:
 	users_free(u, n);
 	return rv;
