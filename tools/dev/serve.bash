@@ -25,10 +25,10 @@ need_port() { # address, how to choose another
 }
 
 # Returns 0 when the server is ready, 1 if it exits first, and 2 on timeout.
-wait_ready() { # pid, address of the gateway, seconds
+wait_ready() { # pid, address or URL of the gateway, seconds
 	local end=$((SECONDS + $3))
-	until curl -fsS --noproxy '*' -o /dev/null --max-time 2 \
-			"http://$2/readyz" 2>/dev/null; do
+	until curl -fksS --noproxy '*' -o /dev/null --max-time 2 \
+			"$2/readyz" 2>/dev/null; do
 		kill -0 "$1" 2>/dev/null || return 1
 		[ "$SECONDS" -lt "$end" ] || return 2
 		sleep 0.05

@@ -1,0 +1,77 @@
+"""Checks the load generator, and runs the scale benchmarks at small sizes. Their speed is not
+checked here."""
+
+import json
+import os
+import re
+import subprocess
+
+from lib import certs
+from lib.server import Node
+from lib.testenv import BUILD, ROOT, WAIT_S
+
+
+def start_load(node, *args):
+    return subprocess.Popen(
+        [BUILD / "quipu-bench", *map(str, args), "--json", "--gateway", node.address,
+         "--admin", node.data / "admin.sock", "--token-key", node.data / "token.key",
+         "--data", node.data], stdout=subprocess.PIPE)
+
+
+def finish_load(process):
+    report = json.loads(process.communicate(timeout=2 * WAIT_S)[0])
+    assert report["ok"], report
+    return report
+
+
+def benchmark(work_dir, name, *options):
+    env = dict(os.environ, B=str(BUILD), QUIPU_BENCH_DIR=str(work_dir / "bench"))
+    return subprocess.check_output([ROOT / "tools/dev/bench", name, "--", *map(str, options)],
+                                   env=env, text=True, timeout=6 * WAIT_S)
+
+
+def test_open_loop_counts_the_wait_of_delayed_messages(fresh_node):
+    # The warm-up is empty, and one send at a time cannot keep up with the schedule.
+    report = finish_load(start_load(fresh_node, "publish", "--inflight", 1, "--rate", 20000,
+                                    "--seconds", 1, "--warmup", 0))
+    assert report["acks"] >= 20000 - 1
+    # The last message was due after one second, so the rest of the run is its latency.
+    assert report["ack_max_us"] >= 0.9e6 * (report["seconds"] - 1)
+
+
+def test_load_generator_chats_over_tls(work_dir):
+    certs.ca(work_dir)
+    certs.leaf(work_dir, "gateway", "localhost", addresses=["127.0.0.1"])
+    node = Node(work_dir / "data", [f"gateway.tls_cert={work_dir}/gateway.crt",
+                                    f"gateway.tls_key={work_dir}/gateway.key"]).start()
+    try:
+        report = finish_load(start_load(node, "chat", "--connections", 20, "--seconds", 1,
+                                        "--bytes", 40000, "--ca", work_dir / "ca.crt"))
+        assert report["delivered_per_s"] > 0 and report["reconnects"] == 0
+    finally:
+        node.finish()
+
+
+def test_devices_reconnect_after_a_restart_of_the_workers(work_dir):
+    output = benchmark(work_dir, "connections", "--connections", 600, "--workers", 2,
+                       "--seconds", 1)
+    assert re.search(r"^reconnects +600$", output, re.M)
+
+
+def test_accounts_benchmark_measures_each_case(work_dir):
+    output = benchmark(work_dir, "accounts", "--accounts", 20000, "--nodes", 1, "--rounds", 1,
+                       "--seconds", 1)
+    assert len(re.findall(r"^\| (1|20),000", output, re.M)) == 3
+
+
+def test_plot_omits_a_rate_that_most_rounds_did_not_reach(work_dir):
+    row = dict(title="A", version="1", durability="none", cpus=2, workload="publish", p50_ms=1,
+               p99_ms=2, server_cpu_us=1, client_cpu_us=1)
+    results = work_dir / "results.jsonl"
+    results.write_text("".join(
+        json.dumps(dict(row, offered=offered, per_s=offered or maximum)) + "\n"
+        for maximum in (1500, 2500, 9000) for offered in (0, 1000, 2000, 4000)
+        if offered < maximum))
+    output = benchmark(work_dir, "compare", "--redraw", "--results", results)
+    assert "2,500 (1,500 to 9,000)" in output
+    assert results.with_suffix(".svg").read_text().count("<circle") == 4    # p50 and p99

@@ -1,0 +1,95 @@
+"""Compares this build with an older commit in alternating runs, each on a new cluster of three
+nodes. Each build is measured by its own quipu-bench."""
+import os
+import time
+from pathlib import Path
+
+from harness import DIR, Cluster, Results, interleave, make_parser, names_from, print_table, run
+
+RESTART = ["--restart", "tools/dev/cluster restart"]
+# The journals are small, so that a stopped node falls behind them and needs a snapshot.
+CATCHUP_SETTINGS = "journal.file_size=16MiB journal.max=128MiB shards.count=16"
+
+
+def option(cluster, command, name):
+    """Older builds use --messages in place of --rounds and --size."""
+    return name if name in cluster.shell("bench", command, "--help") else "--messages"
+
+
+def latencies(report, name):
+    return {f"{p} (ms)": report[f"{name}_{p}_us"] / 1000 for p in ("p50", "p99")}
+
+
+def load(command, throughput, latency):
+    def measure(cluster, args):
+        report = cluster.bench(command, "-q", "--bytes", 256, "--seconds", args.seconds,
+                               *(["--inflight", 64] if command == "groups" else []))
+        return {throughput.replace("_", " "): report[throughput], **latencies(report, latency),
+                "server CPU (µs)": report["server_cpu_us_per_message"]}
+    return measure
+
+
+def steady(cluster, _args):
+    """The acks at 1,000 sends per second before a failover, and while the node rejoins."""
+    report = cluster.bench("failover", "-q", *RESTART, "--only", "kill",
+                           option(cluster, "failover", "--rounds"), 1)
+    return latencies(report, "ack_baseline" if "ack_baseline_p50_us" in report else "ack_else")
+
+
+def catchup(cluster, args):
+    report = cluster.bench("catchup", "-q", *RESTART, option(cluster, "catchup", "--size"),
+                           args.catchup_mib)
+    return {"MiB per s": report["mib_per_s"], **latencies(report, "ack_during"),
+            "% of disk bandwidth": 100 * report["mib_per_s"] / report["disk_write_mib_per_s"]}
+
+
+def restart(cluster, args):
+    while (size := cluster.file_bytes("*.seg*")) < args.restart_mib << 20:
+        cluster.bench("publish", "-q", "--bytes", 4096, "--seconds", 1)
+    cluster.shell("cluster", "kill", 1)
+    time.sleep(1)   # as in `tools/dev/bench restart`
+    begin = time.monotonic()
+    cluster.shell("cluster", "restart", 1)
+    return {"until ready (s)": time.monotonic() - begin, "segments (MiB)": size >> 20}
+
+
+PARTS = {
+    "publish": (load("publish", "acks_per_s", "ack"), ""),
+    "chat": (load("chat", "delivered_per_s", "delivery"), ""),
+    "steady": (steady, ""),
+    "catchup": (catchup, CATCHUP_SETTINGS),
+    "catchup-unthrottled": (catchup, CATCHUP_SETTINGS + " snapshot.rate=0"),
+    "restart": (restart, ""),
+    "fanout": (load("groups", "copies_per_s", "last_member"), ""),
+}
+
+
+def main():
+    parser = make_parser("baseline", __doc__, rounds=(5, "runs of each build"),
+                         seconds=(10, "duration of publish, chat and fanout"),
+                         catchup_mib=(1024, "data that the stopped node misses"),
+                         restart_mib=(1200, "minimum size of the segments at the restart"))
+    parser.add_argument("--commit", default="064a7ce",
+                        help="the older commit, or a source tree in which it is already built")
+    parser.add_argument("--parts", type=names_from(PARTS), help=f"from {', '.join(PARTS)}",
+                        default="steady,catchup,catchup-unthrottled,restart,fanout")
+    args = parser.parse_args()
+    old = args.commit if Path(args.commit, "Makefile").exists() else run(
+        "tools/dev/build-commit", args.commit, "quipud", "quipuctl", "quipu-bench").strip()
+
+    trees = {"old": old, "new": None}
+    for part in args.parts:
+        measure, settings = PARTS[part]
+        results = Results(f"{DIR}.baseline-{part}.jsonl")
+        for number, build in interleave(list(trees), args.rounds):
+            os.sync()
+            with Cluster(settings, tree=trees[build]) as cluster:
+                figures = measure(cluster, args)
+            results.add(build=build, round=number, **figures)
+        print_table([part, Path(old).name, "This build", "Ratio"], [
+            [field, *(results.median_and_range(field, build=build) for build in trees),
+             results.median(field, build="new") / results.median(field, build="old")]
+            for field in figures])
+
+
+main()
