@@ -209,8 +209,6 @@ void params_draw(struct params *p, uint64_t seed)
 	}
 	p->move_mean_us = PICK(&r, 0, 300000, 1000000, 3000000);
 	p->added_shards = (p->cluster.node.shards == 1) + (unsigned)PICK(&r, 0, 0, 1, 2);
-	if (p->groups)
-		p->move_mean_us = 0;
 	/* The last node joins with an ID that needs feature level 8. */
 	if (p->weight[FAULT_MEMBER] && !p->old_nodes && !p->cluster.verify_peer_disks) {
 		p->cluster.bootstrap_nodes = p->cluster.nodes - 1;

@@ -10,7 +10,6 @@
 #include "base/bytes.h"
 #include "base/proto/group_rules.h"
 #include "base/crypto/hash.h"
-#include "base/slot.h"
 #include "services/account/auth.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
@@ -150,9 +149,9 @@ static void begin_change(struct group_workload *c, struct writer *w)
 /* Returns whether node 1 has applied the account's membership in the account's shard. */
 static bool membership_applied(struct run *r, uint64_t account, uint64_t group)
 {
-	uint32_t shard = (uint32_t)(slot_of_key(account) % r->p.cluster.node.shards);
 	uint64_t groups[CHAT_GROUPS_MAX];
 	struct node *n = r->cluster.nodes[1].node;
+	uint32_t shard = n ? node_shard_of(n, account) : 0;
 	unsigned i;
 
 	if (!n || !run_replica_healthy(r, 1, shard))
@@ -491,21 +490,20 @@ static unsigned check_group_record(struct run *r, const struct record_info *k, u
 
 /* Checks that the next record from this group in writer i's inbox is a copy of `source` if and
  * only if `expected` is true. The copy may be missing while an invitation is `pending`. at[i] is
- * the position in the inbox's shard up to which records have been matched. */
-static void check_inbox(struct run *r, unsigned i, const struct record_info *source, bool expected,
-			bool pending, size_t at[WRITERS])
+ * the position in the merged history `h` up to which records have been matched. */
+static void check_inbox(struct run *r, const struct history *h, unsigned i,
+			const struct record_info *source, bool expected, bool pending,
+			size_t at[WRITERS])
 {
 	uint64_t id = r->groups->writers[i].id;
-	struct history *h = &r->history[slot_of_key(id) % r->p.cluster.node.shards];
 	size_t k;
 
 	/* Skip the records of the other group, because groups are not ordered among each other. */
 	for (k = at[i]; k < h->n; k++)
 		if (h->v[k].key == id && h->v[k].source_lamport &&
-		    h->v[k].source_shard == source->shard &&
-		    r->history[source->shard].v[h->v[k].source_offset].key == source->key)
+		    r->history[h->v[k].source_shard].v[h->v[k].source_offset].key == source->key)
 			break;
-	if (expected && pending && (k == h->n || h->v[k].source_offset > source->offset)) {
+	if (expected && pending && (k == h->n || h->v[k].source_lamport > source->lamport)) {
 		r->coverage.seen[COVER_INVITATION_DROP]++;
 		return;
 	}
@@ -517,18 +515,17 @@ static void check_inbox(struct run *r, unsigned i, const struct record_info *sou
 			 source->offset, source->shard);
 	} else if (expected) {
 		at[i] = k + 1;
-	} else if (k < h->n && h->v[k].source_offset <= source->offset) {
+	} else if (k < h->n && h->v[k].source_lamport <= source->lamport) {
 		run_fail(r,
 			 "writer %u received offset %" PRIu64
 			 " of shard %u while it was not a member",
-			 i, h->v[k].source_offset, source->shard);
+			 i, h->v[k].source_offset, h->v[k].source_shard);
 	}
 }
 
-static void check_group(struct run *r, unsigned g)
+static void check_group(struct run *r, const struct history *h, unsigned g)
 {
 	uint64_t id = group_id(r, g);
-	struct history *h = &r->history[slot_of_key(id) % r->p.cluster.node.shards];
 	size_t at[WRITERS] = { 0 }, k;
 	unsigned members = 0, recipients, i;
 	bool accepted = false; /* the invitee has written since it was added */
@@ -543,17 +540,15 @@ static void check_group(struct run *r, unsigned g)
 		recipients = check_group_record(r, &h->v[k], &members);
 		accepted |= h->v[k].sender == group_workload_account(r, GROUP_WORKLOAD_INVITEE);
 		for (i = 0; i < WRITERS; i++)
-			check_inbox(r, i, &h->v[k], recipients >> i & 1,
+			check_inbox(r, h, i, &h->v[k], recipients >> i & 1,
 				    i == REGISTRANT || (i == GROUP_WORKLOAD_INVITEE && !accepted),
 				    at);
 		accepted = accepted && members >> GROUP_WORKLOAD_INVITEE & 1;
 	}
 	for (i = 0; i < WRITERS; i++) {
-		struct record_info none = { .key = id,
-					    .shard = (uint32_t)(h - r->history),
-					    .offset = UINT64_MAX };
+		struct record_info none = { .key = id, .lamport = UINT64_MAX };
 
-		check_inbox(r, i, &none, false, false, at);
+		check_inbox(r, h, i, &none, false, false, at);
 	}
 }
 
@@ -581,14 +576,17 @@ static void check_demotion(struct run *r, unsigned g)
 
 void group_workload_check_end(struct run *r)
 {
+	struct history all;
 	unsigned g;
 
 	if (!r->groups)
 		return;
+	all = history_merged(r);
 	for (g = 0; g < GROUPS; g++) {
-		check_group(r, g);
+		check_group(r, &all, g);
 		check_demotion(r, g);
 	}
+	free(all.v);
 	MAP_FOREACH(slot, &r->groups->submissions) {
 		struct submission *s = slot->val;
 

@@ -223,7 +223,7 @@ static bool is_stuck(struct run *r, const struct uploader *u, const struct file 
 			continue;
 		buf_clear(&out);
 		query_fsm(&node_shard(node, shard)->fsm, u->account, key, sizeof key, &out);
-		stuck = out.data[0] == LOCATION_STUCK;
+		stuck = out.len && out.data[0] == LOCATION_STUCK;
 	}
 	buf_release(&out);
 	return stuck;
@@ -370,6 +370,7 @@ bool media_workload_idle(const struct run *r)
 	return true;
 }
 
+/* Returns UINT8_MAX if the replica does not own the account. */
 static uint8_t query_file_state(struct fsm *m, uint64_t account, const uint8_t id[MEDIA_ID])
 {
 	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_STATES }, state;
@@ -377,7 +378,7 @@ static uint8_t query_file_state(struct fsm *m, uint64_t account, const uint8_t i
 
 	memcpy(key + 1, id, MEDIA_ID);
 	query_fsm(m, account, key, sizeof key, &out);
-	state = out.data[0];
+	state = out.len ? out.data[0] : UINT8_MAX;
 	buf_release(&out);
 	return state;
 }

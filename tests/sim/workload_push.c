@@ -79,39 +79,41 @@ static bool find_registration(struct fsm *m, const struct target *a, struct push
 	return false;
 }
 
+/* Returns true if the notification's ID belongs to a record that, according to this replica, is
+ * neither acknowledged nor notified. */
+static bool is_justified(struct fsm *m, const struct target *a, const struct push_notification *j)
+{
+	struct push_device s;
+	uint8_t id[16];
+
+	if (!find_registration(m, a, &s))
+		return false;
+	for (uint64_t i = account_inbox_end(m, a->account); i > s.cursor && i > s.notified_seq;
+	     i--) {
+		push_notification_id(s.salt, a->account, a->device, i, id);
+		if (!memcmp(id, j->id, 16))
+			return true;
+	}
+	return false;
+}
+
 static void on_push_request(void *arg, unsigned node, const struct push_notification *j)
 {
 	struct run *r = arg;
 	struct target *a = find_target(r->push, j);
 	struct node *n = r->cluster.nodes[node].node;
-	struct push_device s;
-	struct fsm *m;
-	uint64_t i, end;
-	uint32_t shard;
-	uint8_t id[16];
 
 	if (!a) {
 		run_fail(r, "a notification was sent to an unregistered endpoint");
 		return;
 	}
-	shard = node_shard_of(n, a->account);
-	m = &node_shard(n, shard)->fsm;
-	if (!find_registration(m, a, &s)) {
-		run_fail(r, "device %016" PRIx64 ".%u was notified but has no endpoint", a->account,
-			 a->device);
-		return;
-	}
-	end = account_inbox_end(m, a->account);
-	/* The ID must belong to a record that is neither acknowledged nor notified. */
-	for (i = end; i > (s.cursor > s.notified_seq ? s.cursor : s.notified_seq); i--) {
-		push_notification_id(s.salt, a->account, a->device, i, id);
-		if (!memcmp(id, j->id, 16))
+	/* During a move, the node's slot table need not name the shard that has sent it. */
+	for (uint32_t shard = 0; shard < node_shard_count(n); shard++)
+		if (node_shard(n, shard)->role == RAFT_GROUP_LEADER &&
+		    is_justified(&node_shard(n, shard)->fsm, a, j))
 			return;
-	}
-	run_fail(r,
-		 "device %016" PRIx64 ".%u received a redundant notification: "
-		 "acknowledged %" PRIu64 ", notified %" PRIu64 ", end %" PRIu64,
-		 a->account, a->device, s.cursor, s.notified_seq, end);
+	run_fail(r, "node %u sent device %016" PRIx64 ".%u a redundant notification", node,
+		 a->account, a->device);
 }
 
 static void on_outcome(void *arg, const struct push_notification *j, enum push_outcome o)
@@ -334,7 +336,8 @@ static bool track_newest(void *arg, const struct record *rec)
 	unsigned i;
 
 	for (i = 0; push_priority_of(rec) && i < all->n; i++)
-		if (all->targets[i].account == rec->key && rec->n > all->targets[i].since)
+		if (all->targets[i].account == rec->key && rec->n > all->targets[i].since &&
+		    rec->n > n->inbox_number[i])
 			n->inbox_number[i] = rec->n;
 	return true;
 }
