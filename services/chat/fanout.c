@@ -83,6 +83,7 @@ struct fanout_task {
 	uint64_t proposed, committed; /* the offsets of the last commit sent and applied */
 	unsigned n_jobs;
 	uint64_t copy_bytes; /* sum over all unfinished jobs */
+	uint64_t item_bytes; /* memory that the items occupy */
 };
 
 struct fanout {
@@ -114,8 +115,9 @@ static struct consumer_task *start_task(struct consumer *consumer, uint64_t comm
 	return &source->task;
 }
 
-static void item_free(struct fanout_item *item)
+static void item_free(struct fanout_task *source, struct fanout_item *item)
 {
+	source->item_bytes -= sizeof *item + item->body.len;
 	TRACE_END(&item->span, SPAN_FANOUT, .error = item->pending_jobs ? "cancelled" : NULL);
 	buf_release(&item->body);
 	free(item);
@@ -148,7 +150,7 @@ static void discard_work(struct fanout_task *source)
 		free(target);
 	}
 	while ((l = list_pop(&source->items)))
-		item_free(container_of(l, struct fanout_item, link));
+		item_free(source, container_of(l, struct fanout_item, link));
 	source->n_jobs = 0;
 	source->copy_bytes = 0;
 }
@@ -288,6 +290,7 @@ static void item_new(struct fanout_task *source, const struct record *rec, enum 
 				    .body_len = (uint32_t)item->body.len };
 	memcpy(copy->mid, rec->mid, 16);
 	list_append(&source->items, &item->link);
+	source->item_bytes += sizeof *item + item->body.len;
 	/* The rows are deleted only after the record is delivered. The commit of a former leader can
 	 * have established that since this task started. */
 	if (state == SLOT_ABSENT || state == SLOT_IMPORTING)
@@ -306,7 +309,7 @@ static bool has_room(struct consumer_task *task)
 	const struct fanout_task *source = to_fanout_task(task);
 
 	return !source->waiting && source->copy_bytes < FANOUT_BYTES_MAX &&
-	       source->n_jobs < FANOUT_JOBS_MAX;
+	       source->item_bytes < FANOUT_MEMORY_MAX && source->n_jobs < FANOUT_JOBS_MAX;
 }
 
 /* Selects notices and group records. A group record without a sequence number (`n`) is a cancelled
@@ -354,7 +357,7 @@ static void retire_items(struct fanout_task *source)
 			break;
 		source->delivered = item->copy.offset + 1;
 		list_remove(&item->link);
-		item_free(item);
+		item_free(source, item);
 	}
 }
 
