@@ -376,6 +376,8 @@ static uint8_t query_file_state(struct fsm *m, uint64_t account, const uint8_t i
 	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_STATES }, state;
 	struct buf out = BUF_INIT;
 
+	if (!media_routing_key(id)) /* the file has no ID yet */
+		return MEDIA_NONE;
 	memcpy(key + 1, id, MEDIA_ID);
 	query_fsm(m, account, key, sizeof key, &out);
 	state = out.len ? out.data[0] : UINT8_MAX;
