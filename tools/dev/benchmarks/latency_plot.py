@@ -45,7 +45,8 @@ def panel(title, lines, styles, left, top):
     for name, points in lines.items():
         yield line([(x(rate), y(ms)) for rate, ms in points], styles[name])
         for rate, ms in points:
-            yield f'<circle cx="{x(rate):.1f}" cy="{y(ms):.1f}" r="2" fill="#fff" {styles[name]}/>'
+            yield (f'<circle cx="{x(rate):.1f}" cy="{y(ms):.1f}" r="2" fill="#fff" {styles[name]} '
+                   'style="stroke-dasharray: none"/>')
 
 
 def render(panels, legend, caption):

@@ -43,8 +43,9 @@ var (
 	// These libraries multiplex senders, and their servers are faster with fewer connections.
 	shared = flag.Int("connections", 4, "nats, etcd: connections that the senders share")
 
-	epoch = time.Now()
-	pool  = make([]byte, poolBytes+bodyBytes)
+	epoch      = time.Now()
+	pool       = make([]byte, poolBytes+bodyBytes)
+	poolOffset atomic.Int64
 )
 
 // A driver connects to one kind of server. It passes each message's start time to load.acked, and
@@ -72,7 +73,8 @@ type load struct {
 
 func now() time.Duration { return time.Since(epoch) }
 
-func body() []byte { return pool[rand.Intn(poolBytes):][:bodyBytes] }
+// body reads the pool sequentially, which avoids cache misses.
+func body() []byte { return pool[poolOffset.Add(bodyBytes)%poolBytes:][:bodyBytes] }
 
 func check(operation string, err error) {
 	if err != nil {
