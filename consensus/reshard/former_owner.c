@@ -129,7 +129,7 @@ bool fsm_classify_moved(struct fsm *m, const struct record_summary *record, bool
 		/* No reader needs a copy that has been copied again or was never served. */
 		*verdict = record->moved ? VERDICT_ERASED :
 					   (enum retain_verdict)row[DEPARTED_VERDICT];
-		/* Readers of the log skip copies, so an original must last as long as its copy may. */
+		/* Readers of the log skip copies, so an original must outlast its copy. */
 		if (*verdict == VERDICT_DEAD && !expired &&
 		    record->n > get_u64(row + DEPARTED_FLOOR))
 			*verdict = VERDICT_LIVE;

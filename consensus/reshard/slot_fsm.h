@@ -135,7 +135,7 @@ struct fsm_move_ops {
 	/* Returns the verdict for the records that an owned key left in other shards: VERDICT_HELD,
 	 * VERDICT_ERASED, or otherwise VERDICT_DEAD. */
 	enum retain_verdict (*key_verdict)(struct fsm *m, uint64_t key);
-	/* Returns the sequence number up to which the records of an owned key are no longer needed. */
+	/* Returns the sequence number up to which an owned key needs no records. */
 	uint64_t (*key_floor)(struct fsm *m, uint64_t key);
 	/* Runs on every replica after each change of t->phase. Must not append records. */
 	void (*slots_changed)(struct fsm *m, const struct slot_transfer *t);
