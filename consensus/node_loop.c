@@ -15,6 +15,7 @@
 #define ACTIVE_TICKS 3 /* lifetime of an activation */
 #define SWEEP_TICKS 50 /* interval at which an idle shard is activated */
 #define JOURNAL_RELEASE_MS 1000
+#define CHECKPOINT_SEARCH_PER_MS 16 /* shards examined, on average, while none is due */
 #define POLL_ROUNDS_MAX 16
 #define POLL_READ_MAX (512u << 10) /* read cost after which no further round starts */
 /* After applying this many bytes, the loop yields to sockets and timers. */
@@ -202,17 +203,21 @@ static void release_journal_entries(struct node *n, uint64_t now_ms)
 
 static void start_due_checkpoint(struct node *n, uint64_t now_ms)
 {
-	uint32_t best = UINT32_MAX;
+	uint32_t best = UINT32_MAX, examined = 0;
 
-	if (n->loop.checkpoint_shard != UINT32_MAX)
+	if (n->loop.checkpoint_shard != UINT32_MAX || now_ms < n->loop.next_checkpoint_search_ms)
 		return;
-	FOREACH_ACTIVE_SHARD(i, n)
+	FOREACH_ACTIVE_SHARD(i, n) {
+		examined++;
 		if (shard_checkpoint_due(&n->loop.shards[i], now_ms) &&
 		    (best == UINT32_MAX ||
 		     n->loop.shards[i].bytes_since_ckpt > n->loop.shards[best].bytes_since_ckpt))
 			best = i;
+	}
 	if (best != UINT32_MAX)
 		shard_checkpoint_start(&n->loop.shards[best]);
+	else
+		n->loop.next_checkpoint_search_ms = now_ms + examined / CHECKPOINT_SEARCH_PER_MS;
 }
 
 static void run_raft_timers(struct node *n, uint64_t now_ms)

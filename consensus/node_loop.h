@@ -38,6 +38,7 @@ struct node_loop {
 	bool poll_requested;
 
 	/* Background work. Times are monotonic. */
+	uint64_t next_checkpoint_search_ms;
 	uint64_t next_tick_ms;
 	uint32_t checkpoint_shard; /* UINT32_MAX while no checkpoint is running */
 	bool checkpoint_ended;	   /* so the next one need not wait for a tick */
