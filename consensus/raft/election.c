@@ -24,7 +24,8 @@ static void vote_as_non_voter(struct raft_group *g, uint64_t from, struct raft_m
 }
 
 /* If the pre-votes of two equally qualified candidates cross, both succeed, and the split vote
- * costs another election timeout. Among the hundreds of groups of a failed node, that happens to some in every failover. One candidate therefore ignores the other's request. */
+ * costs another election timeout. Among the hundreds of groups of a failed node, that happens to
+ * some in every failover. One candidate therefore ignores the other's request. */
 static bool wins_tie(const struct raft_group *g, uint64_t from, const struct raft_request_vote *v)
 {
 	uint64_t sent_ms = peer_view(g, from)->prevote_ms;

@@ -110,7 +110,8 @@ void raft_group_wake(struct raft_group *g)
 	}
 	contact_ms = g->raft.state == RAFT_LEADER ? quorum_contact_ms(g) : g->leader_contact_ms;
 	g->active_ms = group_now(g);
-	/* A silent peer wakes the group after half of the election timeout. A longer gap means that this process was stalled, and the peer's heartbeats may be waiting unread. */
+	/* A silent peer wakes the group after half of the election timeout. A longer gap means that
+	 * this process was stalled, and the peer's heartbeats may be waiting unread. */
 	g->raft.election_timer_start = g->now_ms -
 				       min_u64(g->now_ms - contact_ms, g->cfg.election_ms / 2);
 	group_notify(g);

@@ -84,7 +84,8 @@ struct raft_group_ops {
 	 * raft_group_deadline_ms(). Unlike the other callbacks, it can run from any function and
 	 * from the journal, and it must not call into the group. */
 	void (*event)(void *arg);
-	/* Required for quiescence, with the same restrictions as event(). Wakes the replica on `peer`, and returns the monotonic time at which that node was last known to be alive. */
+	/* Required for quiescence, with the same restrictions as event(). Wakes the replica on
+	 * `peer`, and returns the monotonic time at which that node was last known to be alive. */
 	uint64_t (*wake_peer)(void *arg, uint64_t peer);
 };
 

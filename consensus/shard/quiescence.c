@@ -10,7 +10,8 @@
 
 struct quiescence {
 	struct node *node;
-	/* The peers that have shared a quiescent group with this node on their current connection. Heartbeats are exchanged only with these. */
+	/* The peers that have shared a quiescent group with this node on their current connection.
+	 * Heartbeats are exchanged only with these. */
 	struct node_set monitored;
 	struct node_set silent;	   /* their heartbeats are overdue, and their groups were woken */
 	struct node_set lost_wake; /* a WAKE to them could not be sent */

@@ -48,7 +48,7 @@ def test_idle_shards_are_cheap_and_fail_over_with_few_elections():
 
         def is_cheap():
             before = [cpu_s(node) for node in nodes]
-            time.sleep(SAMPLE_S)
+            time.sleep(SAMPLE_S)  # style: sleep, the interval over which CPU time is measured
             shares = [(cpu_s(node) - s) / SAMPLE_S for node, s in zip(nodes, before)]
             print("idle:", ", ".join(f"{share:.1%}" for share in shares), "of a core")
             return max(shares) < 0.02
