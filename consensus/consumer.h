@@ -118,8 +118,8 @@ struct fsm *consumer_leader_fsm(const struct consumer *consumer, uint32_t shard)
  * would probably not be committed. */
 bool consumer_is_draining(const struct consumer *consumer);
 
-/* Passes the records from `offset` on to the task again. `offset` must not exceed task->read_offset.
- * If this is called from record(), has_room() must then return false. */
+/* Passes the records from `offset` on to the task again. `offset` must not exceed
+ * task->read_offset. If this is called from record(), has_room() must then return false. */
 void consumer_rewind(struct consumer_task *task, uint64_t offset);
 
 /* Arranges another call of load() with `events`, for a task that loads its rows in pages. */

@@ -33,7 +33,7 @@ void origin_fsm_enqueue(struct fsm *m, const uint8_t *id);
 /* Removes the object from the queue and from the stuck list, and sets its location. */
 void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location location);
 
-/* Deletes the queue entry of an existing object, if it has one, without changing the object's row. */
+/* Deletes the queue entry of an existing object, if it has one, without changing its row. */
 void origin_fsm_delete_entry(struct fsm *m, const uint8_t *id);
 
 /* Implement table_rule.import_row and table_rule.purge_row for T_ORIGIN_FAILED_UPLOAD. */

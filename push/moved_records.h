@@ -2,7 +2,8 @@
  *
  * The consumer skips moved records in the log, because they arrive before the shard owns their
  * accounts, and most of them were handled long ago. Each of the others gets a T_PUSH_MOVED row. The
- * consumer loads these rows when the slots become active, and deletes them with PUSH_REPORT_HANDLED.
+ * consumer loads these rows when the slots become active, and deletes them with
+ * PUSH_REPORT_HANDLED.
  *
  * Call these functions from the shard's event loop. */
 #ifndef QUIPU_PUSH_MOVED_RECORDS_H
@@ -29,7 +30,7 @@ struct push_moved_page {
 /* Returns the number of rows, including those of slots that the shard does not own. */
 uint64_t push_moved_count(struct fsm *m);
 
-/* Lists the rows that follow `after`, by account and sequence number. Returns 0 or a store error. */
+/* Lists the rows that follow `after` in key order. Returns 0 or a store error. */
 int push_moved_list(struct fsm *m, const struct push_record *after, struct push_moved_page *page,
 		    struct err *e);
 

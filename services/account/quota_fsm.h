@@ -65,7 +65,8 @@ int mailbox_check(struct fsm *m, uint64_t account, enum mailbox_pool pool, bool 
 /* Counts the record that the caller is about to append, and returns its inbox sequence number. */
 uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes);
 /* Combines mailbox_check() and mailbox_append() for a copy from an accepted group, with fewer row
- * lookups. Returns the inbox number, or 0 without counting the record if the mailbox may be full. */
+ * lookups. Returns the inbox number, or 0 without counting the record if the mailbox may be
+ * full. */
 uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes);
 
 /* Builds the 9-byte key of T_MAILBOX_POOL and T_SEND_LIMIT. */

@@ -291,8 +291,8 @@ static void item_new(struct fanout_task *source, const struct record *rec, enum 
 	memcpy(copy->mid, rec->mid, 16);
 	list_append(&source->items, &item->link);
 	source->item_bytes += sizeof *item + item->body.len;
-	/* The rows are deleted only after the record is delivered. The commit of a former leader can
-	 * have established that since this task started. */
+	/* The rows are deleted only after the record is delivered. The commit of a former leader
+	 * can have established that since this task started. */
 	if (state == SLOT_ABSENT || state == SLOT_IMPORTING)
 		return;
 	if (!item->is_notice)

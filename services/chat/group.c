@@ -49,8 +49,8 @@ void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device,
 	*c = make_command(group, device, out);
 }
 
-/* Writes the operation, the identity of the original record, and the position of the preceding command from the
- * same shard, by which the receiver detects a gap. */
+/* Writes the operation, the identity of the original record, and the position of the preceding
+ * command from the same shard, by which the receiver detects a gap. */
 static void write_source(struct buf *out, enum chat_op op, const struct chat_copy *copy)
 {
 	buf_u8(out, (uint8_t)(copy->slot_epoch ? op | CHAT_OP_ROUTED : op));
