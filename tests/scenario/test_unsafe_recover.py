@@ -118,7 +118,7 @@ def test_one_survivor_of_three_recovers_and_the_cluster_grows_again(cluster):
     assert "nothing to recover" in recover(survivor, dead="1,2", fails=True)
 
     survivor.start()
-    survivor.process.wait_line("event=unsafe_recovered .*dead=2,3 shards=4")
+    survivor.process.wait_line("event=unsafe_recovered .*dead=1,2 shards=4")
     assert leads_all(survivor)
     run(assert_inbox(survivor, b, sent))
     more = [b"more %d" % i for i in range(10)]
