@@ -299,6 +299,14 @@ static void apply_deleted(struct fsm *m, const uint8_t *id, bool everywhere)
 	}
 }
 
+static bool names_frozen_object(struct fsm *m, const struct media_cmd *args)
+{
+	for (uint32_t i = 0; i < args->n; i++)
+		if (fsm_key_state(m, media_routing_key(args->ids + i * MEDIA_ID)) == SLOT_FROZEN)
+			return true;
+	return false;
+}
+
 static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
@@ -314,6 +322,11 @@ static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce
 	if ((args.op == MEDIA_CREATE || args.op == MEDIA_DROP) &&
 	    !device_is_current(m, c->account, c->device, args.epoch)) {
 		r->status = ST_DEVICE_REMOVED;
+		return 0;
+	}
+	/* Each change of a frozen row would prolong the pause of the move. The caller retries. */
+	if (names_frozen_object(m, &args)) {
+		r->status = ST_MOVED;
 		return 0;
 	}
 	switch (args.op) {

@@ -396,6 +396,16 @@ static void apply_report(struct fsm *m, const struct push_report *report)
 		       report->outcome == PUSH_REPORT_ABANDONED ? put_dead_letter(m, report) : 0);
 }
 
+static bool reports_frozen_account(struct fsm *m, struct cursor in)
+{
+	struct push_report report;
+
+	while (fsm_transfer(m) && cursor_left(&in) && push_report_decode(&report, &in))
+		if (fsm_key_state(m, report.account) == SLOT_FROZEN)
+			return true;
+	return false;
+}
+
 static int apply_progress(struct fsm *m, const struct push_cmd *args)
 {
 	struct cursor in = cursor_of(args->bytes, args->len);
@@ -404,6 +414,9 @@ static int apply_progress(struct fsm *m, const struct push_cmd *args)
 
 	if (args->offset > get_u64(row + PROGRESS_END))
 		return ST_BAD_REQUEST;
+	/* Each change of a frozen row would prolong the pause of the move. The consumer retries. */
+	if (reports_frozen_account(m, in))
+		return ST_MOVED;
 	if (args->offset > get_u64(row + PROGRESS_COMMITTED)) {
 		put_u64(row + PROGRESS_COMMITTED, args->offset);
 		row_dirty(m->store, row);

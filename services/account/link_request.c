@@ -31,6 +31,15 @@ static bool row_expired(struct fsm *m, uint32_t table, const uint8_t key[16])
 	return true;
 }
 
+/* Deleting a frozen row would let requests for other slots prolong the pause of a slot move. */
+static bool row_is_frozen(const struct fsm *m, uint32_t table, const uint8_t key[16])
+{
+	uint64_t routing_key = table == T_LINK_REQUEST ? auth_link_shard_key(key) :
+							 auth_number_shard_key(key);
+
+	return fsm_key_state(m, routing_key) == SLOT_FROZEN;
+}
+
 static void put_expiry_entry(struct fsm *m, uint64_t position, uint32_t table,
 			     const uint8_t key[16], uint64_t time_ms)
 {
@@ -70,7 +79,7 @@ void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], 
 		memcpy(due_key, row + EXPIRY_KEY, 16);
 		row_del(m->store, T_AUTH_EXPIRY, &entry_key, 8);
 		first++;
-		if (row_expired(m, due_table, due_key))
+		if (row_expired(m, due_table, due_key) && !row_is_frozen(m, due_table, due_key))
 			row_del(m->store, due_table, due_key, 16);
 		else
 			put_expiry_entry(m, end++, due_table, due_key, m->time_ms + AUTH_CODE_MS);

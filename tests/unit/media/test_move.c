@@ -208,7 +208,8 @@ static void test_former_shard_never_reports_a_moved_object_as_garbage(void **sta
 	start_move(OWNER, target);
 	while (!move_finished()) {
 		assert_true(cluster->sim.now_us < 60 * S);
-		assert_int_equal(propose_media(source, MEDIA_SWEEP, id, 0), ST_OK);
+		if (propose_media(source, MEDIA_SWEEP, id, 0) != ERR_MOVED)
+			assert_int_equal(response.status, ST_OK);
 		assert_false(response.first_byte);
 	}
 	assert_int_equal(services_query_local(fsm_of(source), &q, &r, &out, &e), 0);
@@ -260,6 +261,21 @@ static void test_target_deletes_the_objects_of_an_account_erased_before_the_move
 	assert_no_media_rows(target);
 }
 
+static void test_consumer_commands_do_not_prolong_the_pause(void **state)
+{
+	uint64_t start_us;
+	uint8_t id[MEDIA_ID];
+
+	(void)state;
+	assert_int_equal(create(id), ST_OK);
+	finish(id, 3600);
+	start_move(OWNER, target);
+	for (start_us = cluster->sim.now_us; !move_switched();) {
+		assert_true(cluster->sim.now_us < start_us + S / 2);
+		propose_media(source, MEDIA_UPLOADED, id, 0);
+	}
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(test_##name, start_cluster, stop_cluster)
 
 int main(void)
@@ -267,6 +283,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(uploads_quota_and_expiry_continue_at_the_target),
 		T(former_shard_never_reports_a_moved_object_as_garbage),
+		T(consumer_commands_do_not_prolong_the_pause),
 		T(stuck_upload_can_be_retried_at_the_target),
 		T(target_deletes_the_objects_of_an_account_erased_before_the_move),
 	};

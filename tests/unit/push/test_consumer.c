@@ -685,6 +685,28 @@ static void test_dead_letter_can_be_requeued_after_moves(void **state)
 	buf_release(&b);
 }
 
+/* The consumer of a busy shard commits one batch of reports after another. */
+static void test_stream_of_reports_does_not_prolong_the_pause(void **state)
+{
+	const struct push_report sent = { BOB, .seq = 1, .device = 1, .outcome = PUSH_REPORT_SENT };
+	struct buf b = BUF_INIT;
+	struct cmd c;
+
+	(void)state;
+	start_cluster();
+	push_progress_begin(0, &b);
+	push_progress_add(&b, &sent);
+	push_progress_end(&c, &b);
+	start_move(BOB, (owner_of(BOB) + 1) % 4);
+	while (fsm_key_writable(fsm_of(owner_of(BOB)), BOB) && !move_switched())
+		assert_int_equal(propose(&c)->status, ST_OK);
+	for (uint64_t end_us = cluster->sim.now_us + S / 10; !move_switched();) {
+		assert_true(cluster->sim.now_us < end_us);
+		assert_int_equal(propose(&c)->status, ST_OK);
+	}
+	buf_release(&b);
+}
+
 #define T(name) cmocka_unit_test_teardown(test_##name, teardown)
 
 int main(void)
@@ -704,6 +726,7 @@ int main(void)
 		T(moved_records_cause_no_new_notification),
 		T(retry_continues_after_a_move_with_the_same_id),
 		T(dead_letter_can_be_requeued_after_moves),
+		T(stream_of_reports_does_not_prolong_the_pause),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
