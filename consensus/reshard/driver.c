@@ -58,6 +58,7 @@ struct progress {
 	uint64_t chunk_step;	/* of the next chunk; 0 if the import must be opened first */
 	uint64_t copied_change; /* the target has acknowledged the change log up to here */
 	bool reported, cancel;	/* the latest report succeeded; it returned a cancel request */
+	bool probe_due;		/* a chunk must be sent, even if it is empty */
 	uint64_t freeze_limit_ms, next_freeze_ms;
 	struct row_scan purged, purging; /* before and after the purge command in flight */
 };
@@ -272,6 +273,7 @@ static void send_chunk(struct task *t, unsigned index, uint32_t target)
 	}
 	c.data = t->data.data;
 	c.len = t->data.len;
+	t->move.probe_due = false;
 	metric_add(M_SLOT_MOVE_BYTES, c.len);
 	propose(t, index, target, &c, on_chunk_done);
 }
@@ -290,6 +292,11 @@ static unsigned free_chunk_requests(struct task *t, unsigned *index)
 	return count;
 }
 
+static bool chunk_is_due(const struct task *t)
+{
+	return t->move.probe_due || !exporter_caught_up(&t->move.exporter, t->base.fsm);
+}
+
 /* Keeps chunks in flight. Returns true if all of the applied state has been sent. */
 static bool stream_chunks(struct task *t, const struct slot_transfer *transfer)
 {
@@ -301,9 +308,16 @@ static bool stream_chunks(struct task *t, const struct slot_transfer *transfer)
 			open_import(t, transfer);
 		return false;
 	}
-	if (n_free && !exporter_caught_up(&p->exporter, t->base.fsm) && take_read_turn(t))
+	if (n_free && chunk_is_due(t) && take_read_turn(t))
 		send_chunk(t, index, transfer->target);
-	return p->chunk_step && exporter_caught_up(&p->exporter, t->base.fsm);
+	return p->chunk_step && !chunk_is_due(t);
+}
+
+static void abandon_move(struct task *t, const struct slot_transfer *transfer)
+{
+	log_event(LOG_WARN, "slot_move_abandoned", "move=%" PRIu64 " source=%u target=%u",
+		  transfer->id, transfer->source, transfer->target);
+	advance(t, transfer->source, TRANSFER_CANCELLING);
 }
 
 static void poll_copying(struct task *t, const struct slot_transfer *transfer)
@@ -319,6 +333,8 @@ static void poll_copying(struct task *t, const struct slot_transfer *transfer)
 	/* The pause lasts until the slot table changes, so a freeze needs the metadata shard. */
 	if (p->cancel)
 		advance(t, transfer->source, TRANSFER_CANCELLING);
+	else if (m->slots->changes_end > m->slots->changes_start + CHANGE_LOG_MAX)
+		abandon_move(t, transfer);
 	else if (all_sent && p->reported && !t->requests[REPORT].pending &&
 		 !consumer_is_draining(t->base.consumer) &&
 		 !consumer_must_wait(t->base.consumer, p->next_freeze_ms) &&
@@ -432,6 +448,8 @@ static void enter_phase(struct task *t, const struct slot_transfer *transfer)
 	p->phase = transfer->phase;
 	p->phase_ms = now_ms(t);
 	p->steps_done = 0;
+	/* The release is final, and the target may have failed since it received the last chunk. */
+	p->probe_due = transfer->phase == TRANSFER_FROZEN;
 	log_event(LOG_INFO, "slot_move_phase", "move=%" PRIu64 " source=%u target=%u phase=%s",
 		  transfer->id, transfer->source, transfer->target, names[transfer->phase]);
 }

@@ -7,6 +7,7 @@
 /* While slots are copied, the source lists the name of each changed row in its change log. The log
  * is stored in pages, and a position in it is page number * CHANGE_PAGE + byte offset. */
 #define CHANGE_PAGE 4096u
+#define CHANGE_LOG_MAX (1ull << 30) /* stored bytes at which the source cancels the move */
 
 /* A copy of the rows of SYSTEM_TABLE_TRANSFER. fsm.slots is NULL until the shard's first move. */
 struct shard_slots {

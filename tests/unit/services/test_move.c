@@ -5,6 +5,7 @@
 #include "consensus/subsystem.h"
 #include "services/account/account_fsm.h"
 #include "services/account/auth.h"
+#include "services/audit/consumer_offsets.h"
 #include "tests/unit/consensus/three_nodes.h"
 
 #define SENDER 7
@@ -168,19 +169,31 @@ static int propose_step(uint32_t shard, struct move_cmd c)
 	return propose(shard, CMD_MOVE);
 }
 
-/* Starts move 1 to shard 2, and stalls it halfway by posing as a later leader of the source. */
-static void start_stalled_move(void)
+/* Makes shard 2 reject the chunks of move 1, by posing as a later leader of the source. */
+static void stall_target(void)
 {
 	struct move_cmd open = { MOVE_OP_OPEN, 1, .source = 1, .target = 2, .term = 1000 };
 	struct slot_set slots = { 0 };
 
+	open.data = slots.bits;
+	open.len = sizeof slots;
+	assert_int_equal(propose_step(2, open), ST_OK);
+}
+
+/* Starts move 1 to shard 2, and stalls it halfway. */
+static void start_stalled_move(void)
+{
 	for (uint64_t seq = 1; seq <= 40; seq++)
 		send_message(seq, BODY_MAX);
 	start_move(2);
 	AWAIT(store_key_last(fsm_of(2)->store, account));
-	open.data = slots.bits;
-	open.len = sizeof slots;
-	assert_int_equal(propose_step(2, open), ST_OK);
+	stall_target();
+}
+
+static void run_for(uint64_t us)
+{
+	for (uint64_t end = cluster->sim.now_us + us; cluster->sim.now_us < end;)
+		assert_true(sim_cluster_step(cluster));
 }
 
 static int setup(void **state)
@@ -310,6 +323,62 @@ static void freeze_is_abandoned_when_the_target_stalls(void **state)
 	assert_in_range(cluster->sim.now_us - start_us, S / 4, S);
 }
 
+static void control_fanout(enum consumer_op op)
+{
+	struct cmd c;
+
+	consumer_cmd_encode(&c, &request, &(struct consumer_cmd){ .op = op, .id.name = "fanout" });
+	assert_int_equal(call(1, &c, NULL), ST_OK);
+	buf_clear(&request);
+}
+
+static void slots_are_not_released_to_a_target_that_failed_after_the_copy(void **state)
+{
+	(void)state;
+	control_fanout(CONSUMER_PAUSE); /* delays the freeze */
+	start_move(2);
+	run_for(S);
+	stall_target();
+	control_fanout(CONSUMER_RESUME);
+	AWAIT(in_phase(1, TRANSFER_FROZEN));
+	assert_int_equal(send_message(1, 10).shard, 1);
+}
+
+static void stalled_move_is_cancelled_when_its_change_log_is_full(void **state)
+{
+	(void)state;
+	start_stalled_move();
+	run_for(S);
+	for (unsigned i = 1; i <= 3; i++)
+		node_local_fsm(cluster->nodes[i].node, 1)->slots->changes_end += CHANGE_LOG_MAX;
+	send_message(41, 10);
+	AWAIT(in_phase(1, TRANSFER_CANCELLING));
+}
+
+static void request_link(uint64_t key)
+{
+	struct auth_cmd a = { AUTH_LINK_REQUEST, .bytes = (const uint8_t *)"k", .bytes_len = 1 };
+
+	account = key;
+	put_u64(a.id, key);
+	auth_encode(&request, &a);
+	assert_int_equal(propose(1, CMD_AUTH), ST_OK);
+}
+
+static void request_for_another_slot_does_not_expire_a_frozen_row(void **state)
+{
+	const struct move_cmd freeze = { MOVE_OP_ADVANCE, 1, .phase = TRANSFER_FROZEN };
+
+	(void)state;
+	request_link(account);
+	run_for(AUTH_LINK_MS * 1000ull + S);
+	start_stalled_move();
+	assert_int_equal(propose_step(1, freeze), ST_OK);
+	request_link(account + 1);
+	run_for(S);
+	assert_int_equal(fsm_of(1)->slots->changes_end, 0);
+}
+
 static void trimmed_inbox_reports_its_gap_after_a_move(void **state)
 {
 	struct cmd_retain trim = { .op = RETAIN_TRIM, .end = send_message(1, 10).offset + 1 };
@@ -423,6 +492,9 @@ int main(void)
 		TEST(move_resumes_after_a_power_cut_in_each_phase),
 		TEST(cancelled_move_is_discarded_and_can_be_repeated),
 		TEST(freeze_is_abandoned_when_the_target_stalls),
+		TEST(slots_are_not_released_to_a_target_that_failed_after_the_copy),
+		TEST(stalled_move_is_cancelled_when_its_change_log_is_full),
+		TEST(request_for_another_slot_does_not_expire_a_frozen_row),
 		TEST(trimmed_inbox_reports_its_gap_after_a_move),
 		TEST(holds_and_erasure_reach_all_former_owners),
 		TEST(registration_and_linking_continue_across_moves),
