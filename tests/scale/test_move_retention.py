@@ -1,0 +1,92 @@
+"""Moves slots back and forth while retention trims and compacts the logs of all shards."""
+
+import asyncio
+import os
+import random
+
+import test_retention
+from lib.device import new_accounts
+from lib.server import Node, until
+from test_backup import restore, verify
+from test_cluster import read_inbox
+from test_reshard import ctl
+from test_retention import SIZE, on_disk
+
+ROUNDS = 8
+# Retention scans only ten segments per second, so they must not be too small.
+SETTINGS = [*test_retention.SETTINGS, "store.segment_size=1MiB"]
+
+
+def hex_id(device):
+    return f"{device.account:016x}"
+
+
+async def send_across_moves(node, sender, online, recipients):
+    """Returns the bodies that were sent to each recipient."""
+    sent = {recipient: [] for recipient in recipients}
+    rng = random.Random(1)
+    for device in (sender, *online):
+        await device.connect(node.address)
+    for _ in range(ROUNDS):
+        slots = rng.choice(["0-16383", "0-9999", "6000-16383"])
+        moving = asyncio.create_task(
+            asyncio.to_thread(ctl, node, "slots", "move", slots, str(rng.randrange(3)), "--wait"))
+        acks = []
+        for recipient in 6 * recipients:
+            sent[recipient].append(os.urandom(SIZE))
+            message = sender.compose(recipient.account, sent[recipient][-1])
+            acks.append((message, await sender.submit(message)))
+        await moving
+        for message, first in acks:
+            retry = await sender.submit(message)
+            assert all(retry[name] == first[name] for name in ("shard", "offset", "lamport", "n"))
+    for device in online:
+        await device.wait_inbox(len(sent[device]))
+        assert device.bodies() == sent[device]
+        await device.close()
+    await sender.close()
+    return sent
+
+
+def test_holds_erasure_and_expiry_apply_after_repeated_moves(work_dir):
+    node = Node(work_dir / "data", SETTINGS).start()
+    try:
+        ctl(node, "shard", "split", "--count", "3", "--wait")
+        (sender, _), = new_accounts(node, 1, devices=2)
+        recipients = online, held, offline, erased = [d for (d,) in new_accounts(node, 4)]
+        node.admin("account-hold", account=hex_id(held), on=True)
+        sent = asyncio.run(send_across_moves(node, sender, [online, held], recipients))
+
+        def is_deleted(device):
+            return not any(on_disk(node, body) for body in sent[device])
+
+        def assert_inbox_is_complete():
+            inbox = asyncio.run(read_inbox(None, offline, len(sent[offline]), node))
+            assert [record["body"] for record in inbox] == sent[offline]
+
+        for device in (erased, sender):  # the sender's inbox has a copy of every body
+            node.admin("account-erase", account=hex_id(device))
+        node.kill()
+        node.start()
+        until(lambda: is_deleted(erased), "the erasure in all former shards")
+        assert_inbox_is_complete()
+        ctl(node, "scrub", "all", "--wait")
+
+        ctl(node, "backup", "--to", work_dir / "backup")
+        verify(work_dir / "backup")
+        restore(work_dir / "backup", "--data", work_dir / "restored")
+        node.finish()
+        for index in (work_dir / "restored").glob("shards/*/seg/*.idx"):
+            index.unlink()
+        node = Node(work_dir / "restored", [*SETTINGS, f"node.keys={node.data}"]).start()
+        assert_inbox_is_complete()
+        ctl(node, "slots", "move", "0-16383", "1", "--wait")
+        assert_inbox_is_complete()
+
+        # These were acknowledged, so the compactions would have deleted them but for the hold.
+        assert all(on_disk(node, body) for body in sent[held])
+        node.admin("account-hold", account=hex_id(held), on=False)
+        node.admin("retention-ttl", seconds=1)
+        until(lambda: all(map(is_deleted, recipients)), "the expiry of originals and copies")
+    finally:
+        node.finish()
