@@ -427,6 +427,11 @@ void conf_applied(struct raft_group *g, const struct entry *e)
 	/* The configuration was validated when it was received. */
 	AZ(raft_group_conf_decode(&g->conf, e->index, p + 1, e->len - 1));
 	g->was_member |= conf_view_has(&g->conf, g->cfg.self, g->cfg.replica_id);
+	/* Forget fulfilled requests to join. As a later leader, this replica would otherwise add a
+	 * replica that has since been removed and deleted. */
+	for (struct group_peer *peer = g->peers; peer; peer = peer->next)
+		if (conf_view_has(&g->conf, peer->id, peer->joining))
+			peer->joining = 0;
 	if (g->ops->conf)
 		g->ops->conf(g->arg, &g->conf);
 }

@@ -135,7 +135,7 @@ static void send_heartbeats(struct quiescence *q, uint64_t now_ms)
 	q->heartbeat_due_ms = now_ms - now_ms % interval_ms + interval_ms;
 	FOREACH_NODE(peer, &q->monitored) {
 		buf_u8(node_message_begin(q->node, MSG_NODE_HEARTBEAT),
-		       node_set_has(&q->lost_wake, peer));
+		       node_set_has(&q->lost_wake, peer) || node_set_has(&q->silent, peer));
 		if (!node_message_send(q->node, peer))
 			node_set_remove(&q->lost_wake, peer);
 	}

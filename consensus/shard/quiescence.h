@@ -12,7 +12,8 @@
  * Peer messages, little-endian, after the type byte:
  *   QUIESCE         shard u32, term u64, commit index u64
  *   WAKE            shard u32
- *   NODE_HEARTBEAT  wake_all u8, which is 1 if a WAKE did not fit into the send queue
+ *   NODE_HEARTBEAT  wake_all u8, which is 1 if a WAKE did not fit into the send queue, or if the
+ *                   sender receives nothing from the recipient and may have missed a QUIESCE
  *
  * Call every function from the node's event loop. */
 #ifndef QUIPU_CONSENSUS_SHARD_QUIESCENCE_H

@@ -147,6 +147,21 @@ static void test_leader_that_cannot_receive_steps_down(void **state)
 	assert_true(run_until(leader_replaced, FAILOVER_US));
 }
 
+static bool leader_quiescent(void)
+{
+	return raft_group_quiescent_peers(replica(LEADER, SHARD)->group);
+}
+
+static void test_leader_wakes_if_its_quiesce_message_is_blocked(void **state)
+{
+	(void)state;
+	raft_group_wake(replica(LEADER, SHARD)->group);
+	assert_true(run_until(leader_quiescent, S));
+	cut_leader(true, false);
+	run_until(never, ELECTION_US / 2 + HEARTBEAT_US);
+	assert_false(leader_quiescent());
+}
+
 static void test_isolated_leader_serves_no_read(void **state)
 {
 	(void)state;
@@ -232,6 +247,7 @@ int main(void)
 		T(test_survivors_quiesce_and_wake_for_a_restarted_node),
 		T(test_leader_that_cannot_send_is_replaced),
 		T(test_leader_that_cannot_receive_steps_down),
+		T(test_leader_wakes_if_its_quiesce_message_is_blocked),
 		T(test_isolated_leader_serves_no_read),
 		T(test_one_broken_link_causes_no_election),
 		T(test_failed_leader_on_a_live_node_is_replaced),
