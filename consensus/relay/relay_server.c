@@ -4,7 +4,7 @@
  * A subscription is held (paused) after HOLD_BYTES of records, or after any record while the queue
  * is full, until the client has consumed those records. One large inbox therefore cannot delay the
  * responses of other sessions, and a slow reader's pause takes effect in time. Records from a
- * remote leader keep arriving during a hold. If the backlog reaches OVERFLOW_FACTOR times its limit,
+ * remote leader keep arriving during a hold. At a backlog of OVERFLOW_FACTOR times its limit,
  * their subscription ends, and the subscriber starts again from its next record. */
 #include "base/alloc.h"
 #include "base/map.h"

@@ -10,9 +10,9 @@ import websockets
 from lib import tus
 from lib.device import Closed, RequestError, Stream, device_of, new_accounts
 from lib.server import Node
-from lib.testenv import BUILD
+from lib.testenv import BUILD, WAIT_S
 from lib.waiting import until_async
-from test_contacts import call, run
+from test_contacts import call, run, set_contact
 
 GATEWAY_LOOPS = 3
 
@@ -33,6 +33,11 @@ def start(work_dir):
 def metric(node, name):
     lines = tus.call(node.address, "GET", "/metrics").content.decode().splitlines()
     return sum(int(line.split()[1]) for line in lines if line.startswith(f"quipu_{name}"))
+
+
+def ctl(node, *args):
+    subprocess.run([BUILD / "quipuctl", "--data", node.data, *map(str, args)], check=True,
+                   timeout=WAIT_S)
 
 
 async def connect(node, devices):
@@ -126,8 +131,7 @@ def test_every_loop_uses_the_reloaded_token_keys(start):
     node = start()
     old = new_accounts(node, 1, GATEWAY_LOOPS)[0]
     for step in "add", "switch", "retire":
-        subprocess.run([BUILD / "quipuctl", "token-keys", step, node.data / "token.key"],
-                       check=True, capture_output=True)
+        ctl(node, "token-keys", step, node.data / "token.key")
     node.admin("reload")
 
     async def scenario():
@@ -136,4 +140,23 @@ def test_every_loop_uses_the_reloaded_token_keys(start):
             with pytest.raises((RequestError, Closed), match="token-invalid"):
                 await device.request("auth", token=retired.token)
         await close(new)
+    run(scenario())
+
+
+def test_sessions_and_presence_follow_a_slot_move(start):
+    node = start()
+
+    async def scenario():
+        ann, bob = await connect(node, [d for d, in new_accounts(node, 2)])
+        set_contact(node, bob, ann, accepted=True)
+        await ann.request("watch", accounts=[bob.account])
+        await ann.until(lambda: ann.events)
+        source = node.admin("account", account=f"{bob.account:016x}")["shard"]
+        ctl(node, "slots", "move", "0-16383", 1 - source, "--from", source, "--wait")
+        await ann.send(bob.account, b"after the move")
+        await bob.until(lambda: b"after the move" in bob.bodies())
+        for presence in 1, 0, 1:
+            await bob.stream.put("presence", presence=presence)
+            await ann.until(lambda p=presence: ann.events[-1][1]["presence"] == p)
+        await close([ann, bob])
     run(scenario())
