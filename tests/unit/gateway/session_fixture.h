@@ -196,6 +196,12 @@ static inline void deliver_signal(struct session_fixture *d, const struct epheme
 	d->sub->datagram(d->sub, data, ephemeral_encode(data, signal));
 }
 
+uint32_t shard_client_shard_count(const struct shard_client *client)
+{
+	(void)client;
+	return 16;
+}
+
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 {
 	(void)client;

@@ -55,6 +55,12 @@ void service_cancel(struct shard_client *client, struct service_call *call)
 	fx.query = NULL;
 }
 
+uint32_t shard_client_shard_count(const struct shard_client *client)
+{
+	(void)client;
+	return 16;
+}
+
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 {
 	(void)client;
