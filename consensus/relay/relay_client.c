@@ -18,19 +18,23 @@ struct relay_client {
 	struct clock clock;
 	struct relay_channel channel;
 	struct shard_client *shards;
-	struct map calls, subscriptions; /* by ID; those that were sent to the server */
+	struct map subscriptions; /* by ID; those that were sent to the server */
 	struct list refused_calls, refused_subscriptions; /* their callbacks are due */
 	struct list updated;  /* subscriptions whose update waits for room in the queue */
 	struct list poll_end; /* marks the end of the refusals that a poll reports */
 	uint64_t last_id;
 	struct relay_view view;
 	uint16_t slots[SLOT_COUNT];
+	uint32_t n_used,
+		n_free; /* indexes of `calls` that were ever used, and that are free again */
+	uint32_t free_indexes[SHARD_CLIENT_CALLS_MAX];
+	struct shard_call *calls[SHARD_CLIENT_CALLS_MAX];
 };
 
 /* Stored in shard_call.priv. */
 struct call_state {
 	struct list link; /* must be first */
-	uint64_t id;
+	uint64_t id;	  /* 0 if the call was refused */
 };
 _Static_assert(sizeof(struct call_state) <= sizeof(((struct shard_call *)0)->priv),
 	       "call_state fits");
@@ -71,23 +75,39 @@ static bool admit_request(const struct relay_client *c)
 void relay_call(struct relay_client *c, enum relay_request_type type, uint32_t shard,
 		const void *request, size_t len, struct shard_call *call)
 {
-	const struct relay_request head = { ++c->last_id, shard, call->trace };
+	struct relay_request head = { .shard = shard, .trace = call->trace };
 	struct call_state *state = call_state(call);
+	uint32_t index;
 
-	state->id = head.id;
-	if (c->calls.len >= SHARD_CLIENT_CALLS_MAX || !admit_request(c)) {
+	if (c->n_used - c->n_free == SHARD_CLIENT_CALLS_MAX || !admit_request(c)) {
+		state->id = 0;
 		list_append(&c->refused_calls, &state->link);
 		return;
 	}
-	map_put(&c->calls, head.id, call);
+	index = c->n_free ? c->free_indexes[--c->n_free] : c->n_used++;
+	c->calls[index] = call;
+	state->id = head.id = ++c->last_id * SHARD_CLIENT_CALLS_MAX + index;
 	batch_queue_put(c->channel.requests, type, &head, sizeof head, request, len);
+}
+
+/* Returns NULL if no call with this ID is in flight. */
+static struct shard_call *remove_call(struct relay_client *c, uint64_t id)
+{
+	uint32_t index = (uint32_t)(id % SHARD_CLIENT_CALLS_MAX);
+	struct shard_call *call = c->calls[index];
+
+	if (!call || call_state(call)->id != id)
+		return NULL;
+	c->calls[index] = NULL;
+	c->free_indexes[c->n_free++] = index;
+	return call;
 }
 
 void relay_cancel(struct relay_client *c, struct shard_call *call)
 {
 	uint64_t id = call_state(call)->id;
 
-	if (map_del(&c->calls, id))
+	if (remove_call(c, id))
 		batch_queue_put(c->channel.requests, RELAY_CANCEL, &id, sizeof id, NULL, 0);
 	else
 		list_remove(&call_state(call)->link);
@@ -188,7 +208,7 @@ static struct fsm_result result_of(const struct batch_message *m)
 static void complete_call(struct relay_client *c, const struct batch_message *m)
 {
 	const struct relay_result *head = m->head;
-	struct shard_call *call = map_del(&c->calls, head->id);
+	struct shard_call *call = remove_call(c, head->id);
 	struct fsm_result result = result_of(m);
 
 	if (call)
@@ -325,7 +345,6 @@ struct relay_client *relay_client_new(struct relay_server *server)
 void relay_client_free(struct relay_client *c)
 {
 	shard_client_free(c->shards);
-	map_release(&c->calls);
 	map_release(&c->subscriptions);
 	free(c);
 }

@@ -2,7 +2,10 @@
  * messages never leave the process, so they are plain structs and need no validation.
  *
  * The client gives each call and subscription an ID that it never reuses. Either end ignores
- * messages for an ID that it has already finished. */
+ * messages for an ID that it has already finished.
+ *
+ * A call's ID modulo SHARD_CLIENT_CALLS_MAX is its index in an array at each end. The client reuses
+ * an index only after the result, or after a cancellation that the server receives first. */
 #ifndef QUIPU_CONSENSUS_RELAY_RELAY_IMPL_H
 #define QUIPU_CONSENSUS_RELAY_RELAY_IMPL_H
 

@@ -25,15 +25,17 @@
 struct relay_server {
 	struct relay_channel channel;
 	struct shard_client *upstream;
-	struct map calls, subscriptions; /* by ID */
-	struct relay_view view;		 /* as last sent; shard_count is 0 before the first */
+	struct relayed_call *calls; /* SHARD_CLIENT_CALLS_MAX of them */
+	uint64_t n_used;	    /* the remaining calls have never been touched */
+	struct map subscriptions;   /* by ID */
+	struct relay_view view;	    /* as last sent; shard_count is 0 before the first */
 	struct buf scratch;
 	bool blocked; /* the last flush found no free slot */
 };
 
 struct relayed_call {
 	struct shard_call call;
-	uint64_t id;
+	uint64_t id; /* 0 unless the call is in flight */
 	bool is_query;
 };
 
@@ -75,29 +77,32 @@ static void on_result(struct shard_call *call, int status, const struct fsm_resu
 	if (c->is_query && r && r->len && queue_is_full(s))
 		status = ERR_BUSY;
 	put_result(s, RELAY_RESULT, c->id, status, r);
-	free(map_del(&s->calls, c->id));
+	c->id = 0;
 }
 
 static void start_call(struct relay_server *s, const struct batch_message *m)
 {
 	const struct relay_request *head = m->head;
-	struct relayed_call *c = xmalloc(sizeof *c);
+	struct relayed_call *c = &s->calls[head->id % SHARD_CLIENT_CALLS_MAX];
 
+	AZ(c->id);
 	c->call = (struct shard_call){ .cb = on_result, .arg = s, .trace = head->trace };
 	c->id = head->id;
 	c->is_query = m->type == RELAY_QUERY;
-	map_put(&s->calls, c->id, c);
+	s->n_used += c == &s->calls[s->n_used];
 	if (c->is_query)
 		shard_client_query(s->upstream, head->shard, m->data, m->len, &c->call);
 	else
 		shard_client_propose(s->upstream, head->shard, m->data, m->len, &c->call);
 }
 
-static void cancel_call(struct relay_server *s, struct relayed_call *c)
+static void cancel_call(struct relay_server *s, uint64_t id)
 {
-	if (c)
+	struct relayed_call *c = &s->calls[id % SHARD_CLIENT_CALLS_MAX];
+
+	if (c->id)
 		shard_client_cancel(s->upstream, &c->call);
-	free(c);
+	c->id = 0;
 }
 
 /* ---- Subscriptions ---- */
@@ -268,7 +273,7 @@ static void on_request(void *arg, const struct batch_message *m)
 		start_call(s, m);
 		break;
 	case RELAY_CANCEL:
-		cancel_call(s, map_del(&s->calls, *(const uint64_t *)m->head));
+		cancel_call(s, *(const uint64_t *)m->head);
 		break;
 	case RELAY_SUBSCRIBE:
 		start_subscription(s, m->head);
@@ -306,6 +311,7 @@ struct relay_server *relay_server_new(struct shard_client *upstream,
 	struct relay_server *s = xcalloc(1, sizeof *s);
 
 	s->upstream = upstream;
+	s->calls = xcalloc(SHARD_CLIENT_CALLS_MAX, sizeof *s->calls);
 	s->channel = (struct relay_channel){
 		.config = *config,
 		.requests = batch_queue_new(config->client, config->server),
@@ -322,11 +328,11 @@ struct relay_channel relay_server_channel(const struct relay_server *s)
 
 void relay_server_free(struct relay_server *s)
 {
-	MAP_FOREACH(slot, &s->calls)
-		cancel_call(s, slot->val);
+	for (uint64_t index = 0; index < s->n_used; index++)
+		cancel_call(s, index);
 	MAP_FOREACH(slot, &s->subscriptions)
 		cancel_subscription(s, slot->val);
-	map_release(&s->calls);
+	free(s->calls);
 	map_release(&s->subscriptions);
 	batch_queue_free(s->channel.requests);
 	batch_queue_free(s->channel.responses);
