@@ -104,9 +104,26 @@ class Auditor:
             self._await_replay({s["shard"]: s["size"] for s in self.result["shards"]})
         self.kill()
 
+    def _moved_offsets(self):
+        """Returns the (shard, offset) of each copy that a slot move appended. An ordinary replay
+        omits these."""
+        path = self.run.directory / "audit-moved.jsonl"
+        status = self._start(path, "replay", "--moved", "--format", "jsonl").wait(600)
+        if status != VERIFIED:
+            self._alarm("replay --moved", status, self._log_tail())
+        with open(path) as output:
+            return {(r["shard"], r["offset"]) for r in map(json.loads, output)}
+
     def _await_replay(self, sizes):
         """Also checks that the offsets of each shard are consecutive."""
-        ends, partial = dict.fromkeys(sizes, 0), ""
+        moved = self._moved_offsets()
+
+        def skip_moved(shard, offset):
+            while (shard, offset) in moved:
+                offset += 1
+            return offset
+
+        ends, partial = {shard: skip_moved(shard, 0) for shard in sizes}, ""
 
         def caught_up():
             nonlocal partial
@@ -114,7 +131,7 @@ class Auditor:
             for record in map(json.loads, lines):
                 if record["offset"] != ends[record["shard"]]:
                     self.run.report_violation("audit", f"the replay is out of order at {record}")
-                ends[record["shard"]] = record["offset"] + 1
+                ends[record["shard"]] = skip_moved(record["shard"], record["offset"] + 1)
             self.stats["replayed"] += len(lines)
             return not self.replay or all(ends[shard] >= size for shard, size in sizes.items())
 
