@@ -46,7 +46,7 @@ static void on_disk(struct journal_req *r)
 
 	list_remove(&d->link);
 	group_notify(g);
-	if (r->has_vote)
+	if (r->has_vote || d->holds)
 		g->votes_pending--;
 	if (!g->discarded && d->count && d->first + d->count - 1 > g->durable)
 		g->durable = d->first + d->count - 1;
@@ -196,6 +196,9 @@ void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
 		v->jr.term = d->jr.term;
 		v->jr.vote = d->jr.vote;
 		d->jr.has_vote = false;
+		/* libraft takes the initial configuration for durable, and would acknowledge it. */
+		d->holds = d->first == 1 && !g->cfg.replica_id;
+		g->votes_pending += d->holds;
 		vote_submit(g, v);
 	}
 }

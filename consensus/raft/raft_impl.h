@@ -63,6 +63,7 @@ struct disk_req {
 	struct journal_req jr;
 	struct raft_group *g;
 	bool submitted; /* false while it waits for space in the journal */
+	bool holds;	/* counts in votes_pending although it has no vote */
 	uint64_t first; /* index of entries[0] */
 	unsigned count; /* entries that no later truncation has removed */
 	unsigned n;	/* length of `entries` */

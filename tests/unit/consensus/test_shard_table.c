@@ -119,6 +119,31 @@ static void test_voter_with_another_disk_joins_as_a_new_replica(void **state)
 			     0);
 }
 
+static bool acknowledged_by_full_node(void)
+{
+	journal_set_disk_limits(node_journal(node_at(3)), 0, false);
+	for (unsigned id = 1; id <= 2; id++) {
+		struct node_shard_info info;
+
+		if (node_shard_count(node_at(id)) == INITIAL)
+			continue;
+		node_shard_info(node_at(id), INITIAL, &info);
+		if (info.raft.member_match[2]) /* The initial members are sorted by node ID. */
+			return true;
+	}
+	return false;
+}
+
+static void test_first_entry_is_not_acknowledged_while_the_journal_is_full(void **state)
+{
+	(void)state;
+	start(4);
+	assert_int_equal(propose(0, &add_cmd), FSM_OK);
+	if (run_until(acknowledged_by_full_node, 5 * S))
+		assert_true(journal_shard(node_journal(node_at(3)), INITIAL)->last_index > 0);
+	assert_true(run_until(shard_has_started, 60 * S));
+}
+
 static bool started_despite_crashes(void)
 {
 	bool all_up = true;
@@ -149,6 +174,8 @@ int main(void)
 					  teardown),
 		cmocka_unit_test_teardown(test_voter_with_another_disk_joins_as_a_new_replica,
 					  teardown),
+		cmocka_unit_test_teardown(
+			test_first_entry_is_not_acknowledged_while_the_journal_is_full, teardown),
 		cmocka_unit_test(test_creation_survives_power_loss_at_each_disk_operation),
 	};
 
