@@ -56,9 +56,9 @@ def test_split_keeps_inboxes_and_policies_also_in_a_backup(small, work_dir):
     account = f"{sender.account:016x}"
     assert ctl(small, "slots", "find", account)["shard"] == \
         small.admin("account", account=account)["shard"]
-    assert {"shard-add", "slots-move"} <= {a["action"] for a in actions(small)}
 
     assert ctl(small, "backup", "--to", work_dir / "backup")["shards"] == 4
+    assert {"shard-add", "slots-move"} <= {a["action"] for a in actions(small)}
     restore(work_dir / "backup", "--data", work_dir / "restored")
     restored = Node(work_dir / "restored", [f"node.keys={small.data}"]).start()
     try:

@@ -222,7 +222,7 @@ def bump_version(path, at=8):
     data = bytearray(path.read_bytes())
     version = int.from_bytes(data[at:at + 4], "little")
     assert version in (1, 2)
-    data[at:at + 4] = (version + 1).to_bytes(4, "little")
+    data[at:at + 4] = (version + 10).to_bytes(4, "little")
     path.write_bytes(data)
 
 
