@@ -407,7 +407,9 @@ static int check_no_resharding(struct backup_job *job, bool first)
 	if (ctl_uint(layout, "unfinished") || ctl_uint(layout, "last_move") != job->last_move ||
 	    ctl_uint(layout, "shards") != ctl_uint(job->cluster, "shards")) {
 		err_set(&e, ERR_BUSY,
-			"cannot back up during resharding; any previous backup remains valid. Run \"quipuctl slots status --wait\" and repeat the backup");
+			"cannot back up during resharding; any previous backup "
+			"remains valid. Run \"quipuctl slots status --wait\" and "
+			"repeat the backup");
 		status = ctl_fail(job->c, e.code, "busy", &e);
 	}
 	json_decref(layout);

@@ -221,10 +221,10 @@ static int plan_split(struct reshard *job, uint32_t source)
 	if (check_exists(job, source))
 		return CTL_FAILED;
 	if (find_unfinished(job, "source", source) || find_unfinished(job, "target", source))
-		return REFUSE(
-			job, &e,
-			"cannot split shard %u: it has an unfinished move; follow that move with \"quipuctl slots status --wait\"",
-			source);
+		return REFUSE(job, &e,
+			      "cannot split shard %u: it has an unfinished move; follow "
+			      "that move with \"quipuctl slots status --wait\"",
+			      source);
 	if (job->owned[source] < 2)
 		return REFUSE(job, &e, "cannot split shard %u: it owns fewer than two slots",
 			      source);
@@ -246,7 +246,7 @@ static int surplus(const struct reshard *job, uint32_t shard)
 	       (int)(SLOT_COUNT / job->shards + (shard < SLOT_COUNT % job->shards));
 }
 
-/* Taking from the fullest shard alternates between the sources, whose moves then run in parallel. */
+/* Taking from the fullest shard alternates between the sources, so moves run in parallel. */
 static void fill_shard(struct reshard *job, uint32_t target)
 {
 	while (surplus(job, target) < 0) {
@@ -269,19 +269,19 @@ static int plan_even_shares(struct reshard *job, uint32_t count)
 		int rv;
 
 		if (job->c->dry_run)
-			return REFUSE(
-				job, &e,
-				"cannot plan the split while moves are unfinished; see \"quipuctl slots status\"");
+			return REFUSE(job, &e,
+				      "cannot plan the split while moves are unfinished; see "
+				      "\"quipuctl slots status\"");
 		job->retry_ms = RUN_RETRY_MS;
 		rv = wait_for_moves(job, 0);
 		if (rv || (rv = load_table(job)))
 			return rv;
 	}
 	if (count < job->shards)
-		return REFUSE(
-			job, &e,
-			"cannot split into %u shards: the cluster has %u, and shards cannot be removed",
-			count, job->shards);
+		return REFUSE(job, &e,
+			      "cannot split into %u shards: the cluster has %u, and "
+			      "shards cannot be removed",
+			      count, job->shards);
 	job->shards = count;
 	for (uint32_t target = 0; target < count; target++)
 		fill_shard(job, target);
