@@ -1,6 +1,7 @@
 /* Runs the checkpoint signer on every node, rotates its keys, and audits the result. Every stored
  * checkpoint must have valid signatures, extend the previous one, and prove the records that the
- * replica serves. At the end, every record must be under a checkpoint. */
+ * replica serves. At the end, every record must be under a checkpoint, and shard 0 must have
+ * pinned a signer set of every added shard. */
 #include "base/alloc.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_core.h"
@@ -62,6 +63,7 @@ void auditor_init(struct run *r)
 void auditor_release(struct run *r)
 {
 	buf_release(&r->auditor->response);
+	msglog_trust_release(&r->auditor->trust);
 	free(r->auditor);
 }
 
@@ -205,8 +207,25 @@ void auditor_check(struct run *r, unsigned node)
 	}
 }
 
+/* Returns true if an auditor who knows only the initial shards can trust the shard's signers. */
+static bool is_trusted(struct run *r, struct fsm *m)
+{
+	struct msglog_trust *trust = &r->auditor->trust;
+	struct msglog_signers set;
+	struct err e;
+
+	if (!m->shard && audit_get_signers(m, &set))
+		return !msglog_trust_extend(trust, &set, fetch_signers, m, &e);
+	return m->shard < m->initial_shards ||
+	       (m->shard < trust->shards &&
+		!msglog_signers_verify(&set, trust, m->shard, &trust->pins[m->shard],
+				       audit_get_state(m).signers_version, fetch_signers, m, &e));
+}
+
 bool auditor_converged(struct run *r)
 {
+	bool trusted = true;
+
 	for (unsigned node = 1; node <= r->cluster.cfg.nodes; node++) {
 		struct node *n = r->cluster.nodes[node].node;
 
@@ -218,7 +237,8 @@ bool auditor_converged(struct run *r)
 			if (node_leads(n, shard) &&
 			    audit_get_state(m).size < store_meta(m->store)->next_offset)
 				return false;
+			trusted &= !node_leads(n, shard) || is_trusted(r, m);
 		}
 	}
-	return true;
+	return trusted;
 }

@@ -139,8 +139,9 @@ static bool converged(struct run *r)
 			if (!device_converged(r, r->devices[i][k]))
 				return false;
 	if (!bit_flips_repaired(r) || !features_converged(r) || !group_workload_converged(r) ||
-	    !key_workload_converged(r) || !media_workload_converged(r) ||
-	    !push_workload_converged(r) || !auditor_converged(r) || !move_workload_converged(r))
+	    !consumer_workload_converged(r) || !key_workload_converged(r) ||
+	    !media_workload_converged(r) || !push_workload_converged(r) || !auditor_converged(r) ||
+	    !move_workload_converged(r))
 		return false;
 	r->upgraded = r->p.old_nodes != 0;
 	return replicas_converged(r);
@@ -218,7 +219,9 @@ static void report_hang(struct run *r)
 	else if (!push_workload_converged(r))
 		run_fail(r, "push notifications did not complete");
 	else if (!auditor_converged(r))
-		run_fail(r, "some records are not under a signed checkpoint");
+		run_fail(r, "some records are not under a trusted checkpoint");
+	else if (!consumer_workload_converged(r))
+		run_fail(r, "a replica is missing or did not inherit the consumer groups");
 	else if (!media_workload_idle(r))
 		run_fail(r, "media requests did not complete");
 	else if (!media_workload_converged(r))

@@ -356,6 +356,7 @@ void consumer_workload_observe(struct run *r, struct fsm *m);
 /* Checks a deletion that has just been logged. now_ms is the latest Unix time that it can have. */
 void consumer_workload_check_deletion(struct run *r, const struct record_info *k, uint64_t now_ms,
 				      const char *action);
+bool consumer_workload_converged(struct run *r);
 void consumer_workload_check_end(struct run *r);
 void consumer_workload_release(struct run *r);
 

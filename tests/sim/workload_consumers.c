@@ -4,6 +4,7 @@
  * - A read returns the latest acknowledged commit or a later one.
  * - Retention deletes no record within the minimum retention.
  * - Retention deletes no record at or after a group's offset within the bound of the hold.
+ * - A group has an offset in every shard that was added after the group was created.
  *
  * A deletion is checked when it is logged, because a later rewind does not cancel it. */
 #include "base/alloc.h"
@@ -35,6 +36,7 @@ struct group {
 	struct consumer_id id;
 	uint64_t fence, sequence; /* of the current coordinator */
 	struct partition *partitions;
+	uint32_t first_inherited; /* the shard count when the group was known to exist, or 0 */
 };
 
 struct consumer_workload {
@@ -90,6 +92,8 @@ static void on_claimed(struct router_call *c, int status, const struct result *r
 	struct group *g = group_of(c);
 
 	if (!status && res->status == ST_OK && res->n > g->fence) {
+		if (!g->fence)
+			g->first_inherited = ((const struct run *)c->arg)->shards;
 		g->fence = res->n;
 		g->sequence = 0;
 	}
@@ -183,7 +187,8 @@ static void read_offset(struct router_call *c)
 
 static void send_request(struct run *r, struct router_call *c)
 {
-	uint32_t shard = (uint32_t)rand_below(&r->rand, r->p.cluster.node.shards);
+	uint32_t shard = (uint32_t)rand_below(&r->rand,
+					      shard_client_shard_count(c->router->shards));
 	uint64_t choice = rand_below(&r->rand, 20);
 	const struct partition *p;
 
@@ -284,17 +289,32 @@ void consumer_workload_start(struct run *r)
 	on_timer(r);
 }
 
+bool consumer_workload_converged(struct run *r)
+{
+	struct node *n = r->cluster.nodes[1].node;
+
+	for (uint32_t shard = 0; r->consumers && shard < r->shards; shard++) {
+		struct fsm *m = n && shard < node_shard_count(n) ? node_local_fsm(n, shard) : NULL;
+
+		if (!m || consumer_fsm_is_inheriting(m))
+			return false;
+	}
+	return true;
+}
+
 void consumer_workload_check_end(struct run *r)
 {
 	for (unsigned i = 0; r->consumers && i < GROUPS; i++) {
 		const struct group *g = &r->consumers->groups[i];
 
-		for (uint32_t shard = 0; shard < r->p.cluster.node.shards; shard++) {
+		for (uint32_t shard = 0; shard < r->shards; shard++) {
 			const struct partition *p = &g->partitions[shard];
+			struct fsm *m = node_local_fsm(r->cluster.nodes[1].node, shard);
 			struct consumer_state state = { 0 };
 
-			consumer_fsm_get(node_local_fsm(r->cluster.nodes[1].node, shard), &g->id,
-					 &state);
+			if (!consumer_fsm_get(m, &g->id, &state) && g->first_inherited &&
+			    shard >= g->first_inherited)
+				run_fail(r, "shard %u did not inherit group %s", shard, g->id.name);
 			check_state(r, g, shard, &state,
 				    (uint32_t)max_u64(p->confirmed, p->applied));
 		}
