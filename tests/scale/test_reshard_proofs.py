@@ -5,7 +5,7 @@ import hashlib
 import json
 import signal
 import subprocess
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 
@@ -13,7 +13,7 @@ from lib import audit_api as api, kafka
 from lib.device import new_accounts
 from lib.keyring import Keyring, b64, rest
 from lib.proxy import Proxy
-from lib.server import Cluster, until
+from lib.server import AdminError, Cluster, until
 from lib.testenv import WAIT_S
 from test_audit_replay import INTERRUPTED, UNAVAILABLE, Auditor, Follower, bodies, run, send
 from test_keys import bundles, claim, publish_keys
@@ -39,7 +39,11 @@ def shard_of(node, account):
 
 
 def add_shard(node, shard=INITIAL_SHARDS):
-    node.admin("shard-add", shard=shard)
+    def added():
+        with suppress(AdminError):      # A new cluster has no node table yet.
+            node.admin("shard-add", shard=shard)
+            return True
+    until(added, f"shard {shard} to be added")
 
 
 def move(node, account, target):
