@@ -37,7 +37,7 @@ struct consumer_id {
 bool consumer_id_set(struct consumer_id *id, const char *auditor, const void *name,
 		     size_t name_len);
 
-/* Returns the group's home shard. It is one of the initial shards, and slot moves do not change it. */
+/* Returns the group's home shard. It is an initial shard, and slot moves do not change it. */
 uint32_t consumer_home_shard(const struct consumer_id *id, uint32_t initial_shards);
 
 /* All operations may be retried. Besides the listed statuses they return ST_BAD_REQUEST,

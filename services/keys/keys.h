@@ -126,7 +126,7 @@ enum keys_query {
 	 * entries are in the shard that keylog_shard() returns, wherever the account is. */
 	KEYS_Q_LOG = 16,
 	/* Returns a length-prefixed keylog_proof for q->account, including consistency with log
-	 * size `a`. The account's latest list follows, if it has one. If the account has moved or its
+	 * size `a`. The account's latest list follows, if any. If the account has moved or its
 	 * latest list is not logged yet, r->next is 1 instead, and r->epoch is set as by
 	 * KEYS_Q_LOG_EPOCH. gateway/key_lookup.h handles that case. */
 	KEYS_Q_LOG_ACCOUNT = 16,

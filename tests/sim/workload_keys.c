@@ -6,8 +6,8 @@
  * was current at some time during the claim. At the end, the directory must hold the last
  * acknowledged list, and the key log an entry for each list.
  *
- * Lookups are verified as a client does. Each must prove a list that was current at some time during
- * the lookup, in a log that extends the one that the account saw before. */
+ * Lookups are verified as a client does. Each must prove a list that was current at some time
+ * during the lookup, in a log that extends the one that the account saw before. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"

@@ -120,8 +120,8 @@ static const struct cli_option options[] = {
 	  "operator or signers.",
 	  CLI_CUSTOM(add_kinds) },
 	{ "moved", 0, NULL,
-	  "Print only the copies that slot moves have appended to their target shards. Without this "
-	  "option they are verified but not printed, so that each message appears once.",
+	  "Print only the copies that slot moves have appended to their target shards. Without "
+	  "this option they are verified but not printed, so that each message appears once.",
 	  CLI_FLAG(struct tool, replay.filter.moved) },
 	{ "since", 0, "TIME",
 	  "Print the records from this time on. TIME is a date or time such as 2030-01-31 or "

@@ -200,7 +200,7 @@ static enum reader_event find_record(const struct tool *t, struct reader *r, con
 		r->stop = t->proof.offset + 1;
 	}
 	while ((event = reader_next(r, &record)) > READER_END) {
-		/* Without --shard, skip the copies for the sender or members, and those of moves. */
+		/* Without --shard, skip the copies for senders, members and slot moves. */
 		bool skipped = event == READER_GAP ||
 			       (t->shard == ALL_SHARDS &&
 				(record.part || record.flags & RECORD_MOVED));
