@@ -17,6 +17,7 @@
 #include "gateway/admin/admin_impl.h"
 
 #include <inttypes.h>
+#include <sys/resource.h>
 
 /* Returns a request field that has been validated. */
 static uint32_t field(const struct admin_req *r, const char *name)
@@ -169,6 +170,24 @@ static void on_shard_added(struct router_call *c, int err, const struct result *
 	admin_ok(r, NULL);
 }
 
+/* A node that cannot open a replica's files stops, also after a restart. The limit of this node
+ * stands for those of the others. */
+static int check_descriptors(const struct node *n, struct err *e)
+{
+	enum { PER_REPLICA = 8, OTHER = 256 };
+	uint64_t needed = OTHER + PER_REPLICA;
+	struct rlimit limit;
+
+	for (uint32_t shard = 0; shard < node_shard_count(n); shard++)
+		needed += node_local_fsm(n, shard) ? PER_REPLICA : 0;
+	if (getrlimit(RLIMIT_NOFILE, &limit) || limit.rlim_cur >= needed)
+		return 0;
+	return err_set(e, ERR_FULL,
+		       "cannot add a shard: the node needs %" PRIu64
+		       " open files, but is limited to %" PRIu64 " (ulimit -n, LimitNOFILE=)",
+		       needed, (uint64_t)limit.rlim_cur);
+}
+
 static void on_count_known(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
@@ -182,7 +201,8 @@ static void on_count_known(struct router_call *c, int err, const struct result *
 		return;
 	if (shard < node_shard_count(r->env->node)) {
 		admin_ok(r, NULL);
-	} else if (shard_table_plan(r->env->node, (uint32_t)shard, &cmd, &e)) {
+	} else if (check_descriptors(r->env->node, &e) ||
+		   shard_table_plan(r->env->node, (uint32_t)shard, &cmd, &e)) {
 		admin_fail(r, e.code == ERR_FULL ? "rejected" : "unavailable", "%s", e.msg);
 	} else if (is_dry_run(r)) {
 		admin_ok(r, NULL);

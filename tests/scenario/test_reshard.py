@@ -3,6 +3,7 @@ tests/scale/test_split.py covers clusters and crashes."""
 
 import asyncio
 import json
+import resource
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
@@ -105,3 +106,11 @@ def test_backup_fails_if_slots_move_between_its_snapshots(small, work_dir):
                 client.sendall(responses.readline())
     assert backup.result().returncode == 1 and "during resharding" in backup.result().stderr
     assert verify(dest)["begun_ms"] == first["begun_ms"]
+
+
+def test_shard_is_not_added_without_descriptors(fresh_node):
+    shards = fresh_node.admin("slots")["shards"]
+    resource.prlimit(fresh_node.process.pid, resource.RLIMIT_NOFILE, (256, 256))
+    with pytest.raises(AdminError, match="open files"):
+        fresh_node.admin("shard-add", shard=shards)
+    assert fresh_node.admin("slots")["shards"] == shards

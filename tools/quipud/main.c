@@ -542,9 +542,8 @@ static void preallocate_descriptors(uint64_t n)
 
 /* Raises RLIMIT_NOFILE, and lowers gateway.max_connections if necessary to reserve descriptors
  * for storage. A checkpoint that fails for lack of a descriptor is fatal. */
-static void budget_descriptors(struct conf *c)
+static void budget_descriptors(struct conf *c, uint64_t shards)
 {
-	uint64_t shards = c->shards.count ? c->shards.count : default_shard_count(c->n_peers);
 	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
 			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0) +
 			   (*c->admin.listen ? FDS_ADMIN_PORT : 0);
@@ -581,10 +580,12 @@ static void budget_descriptors(struct conf *c)
 static int serve(struct quipud *q)
 {
 	struct err e = { 0 };
+	uint64_t shards = q->conf.shards.count ? q->conf.shards.count :
+						 default_shard_count(q->conf.n_peers);
 	int rv;
 
 	platform_choose_loops(&q->conf);
-	budget_descriptors(&q->conf);
+	budget_descriptors(&q->conf, shards);
 	if (platform_check_limits(&q->conf, &e)) {
 		log_exit_reason("quipud", e.msg);
 		return 1;
@@ -594,6 +595,8 @@ static int serve(struct quipud *q)
 	catch_signals(q);
 	watchdog_start(&q->loop, &q->watchdog);
 	rv = self_id(&q->conf) ? start_node(q, &e) : start_worker(q, &e);
+	if (q->node && node_shard_count(q->node) > shards) /* the cluster has been split */
+		budget_descriptors(&q->conf, node_shard_count(q->node));
 	if (!rv && !q->stopping)
 		rv = open_roles(q, &e);
 	if (rv)
