@@ -26,7 +26,8 @@ enum disk_open_flags {
 	DISK_EXCL = 4,	 /* With DISK_CREATE: fail with ERR_EXISTS if it exists. */
 	/* With DISK_WRITE: pwritev() only copies sequential data, and another thread writes it. It
 	 * blocks only if that thread is several megabytes behind. Other handles of the file see
-	 * the data after fdatasync() or close(). A write error is returned by every later
+	 * the data after half a second, fdatasync() or close().
+	 * A write error is returned by every later
 	 * pwritev() and fdatasync(). Only fdatasync() may be called from a second thread. */
 	DISK_WRITE_BEHIND = 8,
 };

@@ -28,7 +28,8 @@
 #include <unistd.h>
 #include <uv.h>
 
-#define LOADS_MAX 256 /* queued loads, each of which may keep a descriptor open */
+#define LOADS_MAX 256		 /* queued loads, each of which may keep a descriptor open */
+#define FLUSH_DELAY_NS 500000000 /* for a buffer that does not fill up */
 #define LOAD_CHUNK (64u << 10)
 
 struct disk_file {
@@ -37,6 +38,7 @@ struct disk_file {
 	struct disk_uv *disk;
 	struct write_buffer *buffer; /* NULL without DISK_WRITE_BEHIND. */
 	atomic_uint refs;	     /* The owner, and each queued flush or load. */
+	atomic_uint fd_refs; /* The owner and each load. A flush has no work after close(). */
 };
 
 /* A request for a worker thread. Exactly one of `write`, `work` and `file` is set. */
@@ -46,15 +48,20 @@ struct job {
 	struct disk_work *work;
 	struct disk_file *file; /* To load, or to flush if `len` is 0. There is no callback. */
 	uint64_t offset, len;
+	uint64_t due_ns; /* The uv_hrtime() before which it does not run, or 0. */
 	int status;
 	struct err err;
+};
+
+struct job_queue {
+	struct job *head, *last;
 };
 
 struct worker {
 	pthread_t thread;
 	bool started, stop;
-	pthread_cond_t wake;
-	struct job *head, **tail;
+	uv_cond_t wake;
+	struct job_queue ready, delayed; /* All delays are equal, so both are FIFO. */
 	struct disk_uv *disk;
 };
 
@@ -91,11 +98,12 @@ static int full_path(struct disk *d, const char *path, char out[PATH_MAX], struc
 
 static void worker_enqueue(struct disk_uv *u, struct worker *w, struct job *j);
 
-static void submit_file_job(struct disk_file *f, struct worker *w, uint64_t offset, uint64_t len)
+static void submit_file_job(struct disk_file *f, struct worker *w, struct job job)
 {
 	struct job *j = xmalloc(sizeof *j);
 
-	*j = (struct job){ .file = f, .offset = offset, .len = len };
+	*j = job;
+	j->file = f;
 	f->refs++;
 	worker_enqueue(f->disk, w, j);
 }
@@ -130,11 +138,17 @@ static int uv_open_file(struct disk *d, const char *path, int flags, struct disk
 		return err_errno(e, errno, "cannot open %s", full);
 	*out = xmalloc(sizeof **out);
 	**out = (struct disk_file){
-		.fd = fd, .path = xstrdup(full), .disk = to_disk_uv(d), .refs = 1
+		.fd = fd, .path = xstrdup(full), .disk = to_disk_uv(d), .refs = 1, .fd_refs = 1
 	};
 	if (flags & DISK_WRITE_BEHIND)
 		(*out)->buffer = write_buffer_new(fd);
 	return 0;
+}
+
+static void fd_unref(struct disk_file *f)
+{
+	if (!--f->fd_refs)
+		close(f->fd);
 }
 
 static void file_unref(struct disk_file *f)
@@ -143,7 +157,6 @@ static void file_unref(struct disk_file *f)
 		return;
 	if (f->buffer)
 		write_buffer_free(f->buffer);
-	close(f->fd);
 	free(f->path);
 	free(f);
 }
@@ -153,6 +166,7 @@ static void uv_close_file(struct disk_file *f)
 	if (!f)
 		return;
 	flush_file(f, NULL);
+	fd_unref(f);
 	file_unref(f);
 }
 
@@ -202,7 +216,8 @@ static int read_through_buffer(struct disk_file *f, void *p, size_t n, uint64_t 
 
 	if (rv == ERR_AGAIN && f->disk->loads < LOADS_MAX) {
 		f->disk->loads++;
-		submit_file_job(f, &f->disk->loader, off, in_file);
+		f->fd_refs++;
+		submit_file_job(f, &f->disk->loader, (struct job){ .offset = off, .len = in_file });
 	}
 	if (!rv && *n_read == in_file)
 		*n_read = n;
@@ -236,6 +251,7 @@ static void load_range(struct disk_file *f, uint64_t off, uint64_t len)
 			       NULL))
 			f->disk->load_failed = true;
 	free(scratch);
+	fd_unref(f);
 	f->disk->loads--;
 }
 
@@ -284,16 +300,19 @@ static int write_vectored(struct disk_file *f, const struct iovec *iov, int iovc
 static int uv_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
 		      struct err *e)
 {
-	bool flush_due;
+	enum flush_request flush;
+	uint64_t due_ns;
 	int error;
 
 	if (!f->buffer)
 		return write_vectored(f, iov, iovcnt, off, e);
-	error = write_buffer_append(f->buffer, iov, iovcnt, off, &flush_due);
+	error = write_buffer_append(f->buffer, iov, iovcnt, off, &flush);
 	if (error)
 		return err_errno(e, error, "cannot write %s", f->path);
-	if (flush_due && !f->disk->flusher.stop)
-		submit_file_job(f, &f->disk->flusher, 0, 0);
+	if (flush == FLUSH_NONE || f->disk->flusher.stop)
+		return 0;
+	due_ns = flush == FLUSH_SOON ? uv_hrtime() + FLUSH_DELAY_NS : 0;
+	submit_file_job(f, &f->disk->flusher, (struct job){ .due_ns = due_ns });
 	return 0;
 }
 
@@ -478,24 +497,34 @@ static void job_run(struct job *j)
 		j->status = uv_fdatasync(j->write->file, &j->err);
 }
 
+/* Waits for a job, with the mutex held. Returns NULL once a stopped worker has none left. */
+static struct job *next_job(struct worker *w)
+{
+	for (;;) {
+		uint64_t now_ns = w->delayed.head ? uv_hrtime() : 0;
+		bool due = w->delayed.head && (w->stop || w->delayed.head->due_ns <= now_ns);
+		struct job_queue *q = due ? &w->delayed : &w->ready;
+		struct job *j = q->head;
+
+		if (j)
+			q->head = j->next;
+		if (j || w->stop)
+			return j;
+		if (w->delayed.head)
+			uv_cond_timedwait(&w->wake, &w->disk->mutex,
+					  w->delayed.head->due_ns - now_ns);
+		else
+			uv_cond_wait(&w->wake, &w->disk->mutex);
+	}
+}
+
 static void *worker_main(void *arg)
 {
 	struct worker *w = arg;
 	struct disk_uv *u = w->disk;
 
 	pthread_mutex_lock(&u->mutex);
-	for (;;) {
-		struct job *j = w->head;
-
-		if (!j) {
-			if (w->stop)
-				break;
-			pthread_cond_wait(&w->wake, &u->mutex);
-			continue;
-		}
-		w->head = j->next;
-		if (!w->head)
-			w->tail = &w->head;
+	for (struct job *j; (j = next_job(w));) {
 		pthread_mutex_unlock(&u->mutex);
 		job_run(j);
 		pthread_mutex_lock(&u->mutex);
@@ -517,19 +546,23 @@ static void *worker_main(void *arg)
 
 static void worker_enqueue(struct disk_uv *u, struct worker *w, struct job *j)
 {
+	struct job_queue *q = j->due_ns ? &w->delayed : &w->ready;
+	bool first;
+
 	AN(!w->stop);
 	pthread_mutex_lock(&u->mutex);
 	if (!w->started) {
 		w->started = true;
 		w->disk = u;
-		w->tail = &w->head;
-		AZ(pthread_cond_init(&w->wake, NULL));
+		AZ(uv_cond_init(&w->wake));
 		AZ(pthread_create(&w->thread, NULL, worker_main, w));
 	}
-	*w->tail = j;
-	w->tail = &j->next;
+	first = !q->head;
+	*(first ? &q->head : &q->last->next) = j;
+	q->last = j;
 	pthread_mutex_unlock(&u->mutex);
-	pthread_cond_signal(&w->wake);
+	if (first)
+		uv_cond_signal(&w->wake);
 }
 
 /* Queues a job that has a callback. */
@@ -686,10 +719,10 @@ static void worker_stop(struct disk_uv *u, struct worker *w)
 		return;
 	pthread_mutex_lock(&u->mutex);
 	w->stop = true;
-	pthread_cond_signal(&w->wake);
+	uv_cond_signal(&w->wake);
 	pthread_mutex_unlock(&u->mutex);
 	pthread_join(w->thread, NULL);
-	pthread_cond_destroy(&w->wake);
+	uv_cond_destroy(&w->wake);
 	w->started = false;
 }
 

@@ -11,8 +11,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#define WRITEBACK_ALIGN 4096 /* the last, partial page will be modified again */
-
 struct write_buffer {
 	int fd;
 	pthread_mutex_t flush_lock; /* held during a whole flush */
@@ -48,7 +46,9 @@ static size_t buffered_bytes(const struct write_buffer *b)
 
 static int write_out(int fd, const struct buf *data, uint64_t off)
 {
-	uint64_t end = (off + data->len) / WRITEBACK_ALIGN * WRITEBACK_ALIGN;
+	/* The aligned chunks that this write completes. */
+	uint64_t from = off / WRITE_BUFFER_CHUNK * WRITE_BUFFER_CHUNK;
+	uint64_t to = (off + data->len) / WRITE_BUFFER_CHUNK * WRITE_BUFFER_CHUNK;
 
 	for (size_t done = 0; done < data->len;) {
 		ssize_t n = pwrite(fd, data->data + done, data->len - done, (off_t)(off + done));
@@ -58,8 +58,8 @@ static int write_out(int fd, const struct buf *data, uint64_t off)
 		done += n > 0 ? (size_t)n : 0;
 	}
 	/* This is only a hint. It does not wait, so it leaves any I/O error to fdatasync(). */
-	if (data->len >= WRITE_BUFFER_CHUNK)
-		sync_file_range(fd, (off_t)off, (off_t)(end - off), SYNC_FILE_RANGE_WRITE);
+	if (from < to)
+		sync_file_range(fd, (off_t)from, (off_t)(to - from), SYNC_FILE_RANGE_WRITE);
 	return 0;
 }
 
@@ -88,7 +88,7 @@ int write_buffer_flush(struct write_buffer *b)
 }
 
 int write_buffer_append(struct write_buffer *b, const struct iovec *iov, int iovcnt, uint64_t off,
-			bool *flush_due)
+			enum flush_request *flush)
 {
 	size_t before;
 	int error;
@@ -109,7 +109,10 @@ int write_buffer_append(struct write_buffer *b, const struct iovec *iov, int iov
 		buf_reserve(&b->filling, WRITE_BUFFER_CHUNK);
 	for (int i = 0; i < iovcnt && !error; i++)
 		buf_put(&b->filling, iov[i].iov_base, iov[i].iov_len);
-	*flush_due = before < WRITE_BUFFER_CHUNK && b->filling.len >= WRITE_BUFFER_CHUNK;
+	if (before < WRITE_BUFFER_CHUNK && b->filling.len >= WRITE_BUFFER_CHUNK)
+		*flush = FLUSH_NOW;
+	else
+		*flush = before ? FLUSH_NONE : FLUSH_SOON;
 	pthread_mutex_unlock(&b->lock);
 	return error;
 }

@@ -6,7 +6,6 @@
 #ifndef QUIPU_LOG_WRITE_BUFFER_H
 #define QUIPU_LOG_WRITE_BUFFER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>
@@ -16,15 +15,21 @@
 
 struct write_buffer;
 
-/* The caller keeps `fd` open until write_buffer_free(), which discards unflushed data. */
+/* When the caller of write_buffer_append() must arrange a flush. */
+enum flush_request {
+	FLUSH_NONE, /* it has been requested already */
+	FLUSH_SOON, /* the buffer was empty */
+	FLUSH_NOW,  /* it has reached WRITE_BUFFER_CHUNK */
+};
+
+/* The caller keeps `fd` open until it has flushed its last append. */
 struct write_buffer *write_buffer_new(int fd);
 void write_buffer_free(struct write_buffer *b);
 
 /* Copies data for the file offset `off`. Flushes first, and so blocks, if the buffer is full or the
- * data does not continue it. Sets *flush_due once per chunk. Returns 0, or the errno of any earlier
- * flush that failed. */
+ * data does not continue it. Returns 0, or the errno of any earlier flush that failed. */
 int write_buffer_append(struct write_buffer *b, const struct iovec *iov, int iovcnt, uint64_t off,
-			bool *flush_due);
+			enum flush_request *flush);
 
 /* Writes the buffered data to the file. Blocks. Returns 0, or the errno of this or any earlier
  * flush that failed. The data of a failed flush remains readable. */

@@ -59,8 +59,8 @@ static bool needs_checkpoint(const struct shard *s, uint64_t now_ms)
 		store_meta(s->store)->applied_index >= s->backup_index);
 }
 
-/* This runs for every active shard in each node_tick(), so the rarely decisive test comes last. Health
- * comes first, because a faulty replica may have no store. */
+/* This runs for every active shard in each node_tick(), so the rarely decisive test comes last.
+ * Health comes first, because a faulty replica may have no store. */
 bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 {
 	return shard_is_healthy(s) && !s->recording_ckpt && needs_checkpoint(s, now_ms) &&

@@ -76,11 +76,18 @@ def test_invalid_grant_is_rejected(node, fields):
 
 def actions(node):
     """Returns the payloads of the operator records in the node's segment files."""
-    files = sorted((node.data / "shards").glob("*/seg/*.seg"))
-    dump = subprocess.run([BUILD / "quipu-dump", "--json", "--payload", *files],
-                          capture_output=True, timeout=WAIT_S).stdout
-    return [json.loads(bytes.fromhex(item["payload"]))
-            for item in map(json.loads, dump.splitlines()) if item.get("kind") == "operator"]
+    applied = sum(shard["records"] for shard in node.admin("retention")["shards"])
+    records = []
+
+    def all_written():
+        files = sorted((node.data / "shards").glob("*/seg/*.seg"))
+        dump = subprocess.run([BUILD / "quipu-dump", "--json", "--payload", *files],
+                              capture_output=True, timeout=WAIT_S).stdout
+        records[:] = [item for item in map(json.loads, dump.splitlines()) if "stamp" in item]
+        return len(records) >= applied
+
+    until(all_written, "the applied records to reach their segments")
+    return [json.loads(bytes.fromhex(r["payload"])) for r in records if r["kind"] == "operator"]
 
 
 def test_record_names_the_actor_and_separates_claims(node):

@@ -108,7 +108,7 @@ def test_erasing_an_account_removes_its_messages_from_disk(node):
     async def scenario():
         await a.connect(node.address)
         await a.send(b.account, body)
-        assert on_disk(node, body)
+        until(lambda: on_disk(node, body), "the message to reach its segment")
         node.admin("account-hold", account=account, on=True)
         with pytest.raises(AdminError) as e:
             node.admin("account-erase", account=account)

@@ -162,7 +162,7 @@ static void check_range(struct disk_file *f, const uint8_t *model, size_t size, 
 	free(p);
 }
 
-/* The reads race with the flusher, so their data is in the file, in either buffer, or in several. */
+/* The reads race with the flusher, so their data may span the file and both buffers. */
 static void test_write_behind_file_reads_its_own_writes(void **state)
 {
 	enum { TOTAL = 32 << 20, WRITE_MAX = 40000, TAIL = 3 * WRITE_BUFFER_CHUNK };
