@@ -201,6 +201,18 @@ static void release_journal_entries(struct node *n, uint64_t now_ms)
 	}
 }
 
+/* Returns how close the shard is to its nearest checkpoint threshold, in percent. */
+static uint64_t checkpoint_urgency(const struct node *n, const struct shard *s)
+{
+	uint64_t rows = 100 * store_dirty_bytes(s->store) /
+			max_u64(n->cfg.store.dirty_max_bytes / 2, 1);
+	uint64_t applied = 100 * s->bytes_since_ckpt / max_u64(n->cfg.checkpoint_bytes, 1);
+	uint64_t behind = journal_position(n->loop.journal) - s->replay_from;
+	uint64_t limit = n->cfg.checkpoint_journal_bytes;
+
+	return max_u64(max_u64(rows, applied), limit ? 100 * behind / limit : 0);
+}
+
 static void start_due_checkpoint(struct node *n, uint64_t now_ms)
 {
 	uint32_t best = UINT32_MAX, examined = 0;
@@ -210,8 +222,8 @@ static void start_due_checkpoint(struct node *n, uint64_t now_ms)
 	FOREACH_ACTIVE_SHARD(i, n) {
 		examined++;
 		if (shard_checkpoint_due(&n->loop.shards[i], now_ms) &&
-		    (best == UINT32_MAX ||
-		     n->loop.shards[i].bytes_since_ckpt > n->loop.shards[best].bytes_since_ckpt))
+		    (best == UINT32_MAX || checkpoint_urgency(n, node_shard(n, i)) >
+						   checkpoint_urgency(n, node_shard(n, best))))
 			best = i;
 	}
 	if (best != UINT32_MAX)

@@ -461,15 +461,15 @@ void raft_group_run(struct raft_group *g)
 /* ---- Log compaction ---------------------------------------------------------------------- */
 
 /* Returns how many entries before the snapshot libraft should track: all that the journal can
- * still send to a lagging follower. */
+ * still send to a lagging follower, and their predecessor, whose term it needs. */
 static unsigned trailing(const struct raft_group *g, uint64_t index)
 {
 	const struct journal_shard *sh = journal_shard(g->journal, g->cfg.shard);
 	uint64_t count = GROUP_TRAILING_MIN;
 
 	if (sh && sh->present && sh->first_index && sh->first_index < index &&
-	    index - sh->first_index >= count)
-		count = index - sh->first_index + 1;
+	    index - sh->first_index + 2 > count)
+		count = index - sh->first_index + 2;
 	return count > UINT32_MAX ? UINT32_MAX : (unsigned)count;
 }
 
@@ -541,7 +541,7 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 	out->resent = g->resent;
 }
 
-uint64_t raft_group_needed_index(const struct raft_group *g)
+static uint64_t lowest_match(const struct raft_group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
 	uint64_t low = g->cache.last;
@@ -564,4 +564,13 @@ uint64_t raft_group_needed_index(const struct raft_group *g)
 			low = match;
 	}
 	return low;
+}
+
+/* An idle group releases its last entry too. It would otherwise keep the journal from reusing that
+ * entry's file, and every later one. */
+uint64_t raft_group_needed_index(const struct raft_group *g)
+{
+	uint64_t low = lowest_match(g);
+
+	return g->quiescent && low == g->cache.last ? low + 1 : low;
 }

@@ -238,12 +238,23 @@ static void test_many_groups_fail_over_without_a_split_vote(void **state)
 	assert_true(run_until(survivors_lead_all, ELECTION_US / 2));
 }
 
+static void test_idle_groups_hold_no_journal_entry(void **state)
+{
+	(void)state;
+	for (unsigned node = 1; node <= 3; node++) {
+		const struct raft_group *g = replica(node, SHARD)->group;
+
+		assert_true(raft_group_needed_index(g) > raft_group_durable_index(g));
+	}
+}
+
 #define T(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(test_idle_groups_send_nothing_but_confirm_reads),
+		T(test_idle_groups_hold_no_journal_entry),
 		T(test_survivors_quiesce_and_wake_for_a_restarted_node),
 		T(test_leader_that_cannot_send_is_replaced),
 		T(test_leader_that_cannot_receive_steps_down),
