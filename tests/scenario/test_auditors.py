@@ -7,6 +7,7 @@ import os
 import pwd
 import subprocess
 import time
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
@@ -76,14 +77,16 @@ def test_invalid_grant_is_rejected(node, fields):
 
 def actions(node):
     """Returns the payloads of the operator records in the node's segment files."""
-    applied = sum(shard["records"] for shard in node.admin("retention")["shards"])
+    with closing(Admin(node.data)) as admin:
+        applied = sum(shard["records"] for shard in admin("retention")["shards"])
     records = []
 
     def all_written():
         files = sorted((node.data / "shards").glob("*/seg/*.seg"))
         dump = subprocess.run([BUILD / "quipu-dump", "--json", "--payload", *files],
                               capture_output=True, timeout=WAIT_S).stdout
-        records[:] = [item for item in map(json.loads, dump.splitlines()) if "stamp" in item]
+        records[:] = [item for item in map(json.loads, dump.splitlines())
+                      if "stamp" in item and "kind" in item]
         return len(records) >= applied
 
     until(all_written, "the applied records to reach their segments")

@@ -61,7 +61,9 @@ def flip(path, offset):
 
 def corrupt_sealed_segment(node):
     until(lambda: len(list(node.data.glob("shards/*/seg/*.seg"))) > 2, "sealed segments")
-    flip(sorted(node.data.glob("shards/*/seg/*.seg"))[1], 30_000)
+    segment = sorted(node.data.glob("shards/*/seg/*.seg"))[1]
+    until(lambda: segment.read_bytes()[-4096:].startswith(b"QUIPUSF1"), "the segment's footer")
+    flip(segment, 30_000)
 
 
 def test_corrupt_segment_is_read_from_another_replica(work_dir):

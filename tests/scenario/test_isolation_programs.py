@@ -81,6 +81,7 @@ def test_a_node_starts_with_its_numeric_settings_at_their_bounds(work_dir, bound
     env = os.environ | {f"QUIPU_{row[1]}_{row[2]}".upper(): row[bound] for row in rows}
     del env["QUIPU_WITNESS_QUORUM"]  # limited by the number of witnesses
     del env["QUIPU_GATEWAY_DRAIN_DELAY_MS"]  # would delay the shutdown by ten minutes
+    env["QUIPU_NODE_ID"] = str(min(int(env["QUIPU_NODE_ID"]), 63))  # higher IDs must join
     node = Node(work_dir / "data", SMALL)
     try:
         node.start(wait=False, env=env).admin("status")

@@ -110,7 +110,7 @@ def test_backup_fails_if_slots_move_between_its_snapshots(small, work_dir):
 
 def test_shard_is_not_added_without_descriptors(fresh_node):
     shards = fresh_node.admin("slots")["shards"]
-    resource.prlimit(fresh_node.process.pid, resource.RLIMIT_NOFILE, (256, 256))
+    resource.prlimit(fresh_node.process.process.pid, resource.RLIMIT_NOFILE, (256, 256))
     with pytest.raises(AdminError, match="open files"):
         fresh_node.admin("shard-add", shard=shards)
     assert fresh_node.admin("slots")["shards"] == shards

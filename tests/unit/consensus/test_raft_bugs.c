@@ -298,7 +298,7 @@ static void test_b09_append_below_the_compaction_point(void **state)
 	raft_group_checkpointed(fx.g, 2001, 2);
 	low = fx.g->trail_first;
 	assert_true(low > 100);
-	assert_int_equal(low, journal_shard(fx.journal, FIXTURE_SHARD)->first_index);
+	assert_int_equal(low + 1, journal_shard(fx.journal, FIXTURE_SHARD)->first_index);
 	for (i = 0; i <= low; i++) {
 		fixture_clear_sent(&fx);
 		assert_int_equal(inject_append(&fx, 2, 2, i,

@@ -291,19 +291,18 @@ static void signals_are_delivered_only_from_accepted_contacts(void **state)
 	assert_int_equal(device2->n_received, 4);
 }
 
-/* ALICE requests BOB's presence. Checks the number of responses and the reported state. */
-static void check_presence(struct reader *x, unsigned n_received, bool online)
+/* ALICE requests BOB's presence. The response is empty unless she may see it. */
+static void check_presence(struct reader *x, bool visible, bool online)
 {
 	unsigned before = x->n_received;
 
 	send_ephemeral(3, EPHEMERAL_PRESENCE_REQUEST, ALICE, BOB, 0);
-	assert_int_equal(x->n_received - before, n_received);
-	if (!n_received)
-		return;
+	assert_int_equal(x->n_received - before, 1);
 	assert_int_equal(x->last.kind, EPHEMERAL_PRESENCE);
 	assert_int_equal(x->last.from, BOB);
-	assert_int_equal(x->last.len, 5);
-	assert_int_equal(x->bytes[0], online);
+	assert_int_equal(x->last.len, visible ? 5 : 0);
+	if (visible)
+		assert_int_equal(x->bytes[0], online);
 }
 
 static void presence_is_shared_only_with_accepted_contacts(void **state)
@@ -313,28 +312,28 @@ static void presence_is_shared_only_with_accepted_contacts(void **state)
 	(void)state;
 	alice = add_reader(0, 1, ALICE, 1);
 	bob = add_reader(1, 2, BOB, 2);
-	check_presence(alice, 0, false);
+	check_presence(alice, false, false);
 	set_contact(ALICE, BOB, CONTACT_ACCEPTED); /* not enough: BOB must accept ALICE */
-	check_presence(alice, 0, false);
+	check_presence(alice, false, false);
 	set_contact(BOB, ALICE, CONTACT_ACCEPTED);
-	check_presence(alice, 1, false);
+	check_presence(alice, true, false);
 	assert_int_equal(get_u32(alice->bytes + 1), 0);
 	bob->online = true;
 	ephemeral_set_online(node_client(node_at(2)), &bob->sub, true);
-	check_presence(alice, 1, true);
+	check_presence(alice, true, true);
 	bob->online = false;
 	ephemeral_set_online(node_client(node_at(2)), &bob->sub, false);
 	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SEEN });
-	check_presence(alice, 1, false);
+	check_presence(alice, true, false);
 	assert_true(get_u32(alice->bytes + 1) > 0);
 	/* An account that hides its presence neither shares nor receives presence. */
 	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SETTINGS,
 						 .flags = SETTING_HIDE_PRESENCE });
-	check_presence(alice, 0, false);
+	check_presence(alice, false, false);
 	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SETTINGS });
 	apply_contact(ALICE, (struct contact_cmd){ .op = CONTACT_SETTINGS,
 						   .flags = SETTING_HIDE_PRESENCE });
-	check_presence(alice, 0, false);
+	check_presence(alice, false, false);
 	assert_int_equal(bob->n_received, 0);
 }
 
