@@ -398,7 +398,7 @@ static int run_plan(struct reshard *job)
 		return ctl_print_json(json_pack("{s:b,s:i,s:i,s:O}", "ok", 1, "shards", job->shards,
 						"added", job->shards - job->old_shards, "moves",
 						job->moves));
-	if (!c->dry_run)
+	if (!c->dry_run && (c->wait || json_array_size(job->moves)))
 		puts(c->wait ?
 			     "all moves have finished" :
 			     "queued the moves; run `quipuctl slots status` to see their progress");
