@@ -54,7 +54,7 @@ def _estimate(users):
         "Merkle hashes, on all replicas": _scaled(hashes, "B"),
         "Account state, on all replicas": _scaled(state, "B"),
         "Nodes for the disk space": _count(disk_nodes),
-        "**Storage nodes**": f"**{_count(nodes)}**",
+        "**Log nodes**": f"**{_count(nodes)}**",
         "Disk space used per node": _scaled(disk / nodes, "B"),
         "Disk writes per node, without state and compaction":
             _scaled(rate * written / nodes, "B/s"),
