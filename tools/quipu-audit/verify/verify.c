@@ -87,6 +87,15 @@ static uint64_t verify_shards(struct verifier *v, bool show_progress)
 		if (i == 0)
 			add_shards(v);
 	}
+	for (; i < t->end_shard; i++) {
+		free(v->result.shards[i].outcome.evidence);
+		v->result.shards[i].outcome = (struct outcome){
+			.verdict = VERDICT_INCOMPLETE,
+			.check = finding_name(FINDING_INTERRUPTED),
+			.offset = FINDING_NO_OFFSET,
+			.message = "the audit was interrupted before it read this shard",
+		};
+	}
 	v->progress.total = v->progress.done = verified;
 	progress_end(&v->progress);
 	return verified;
