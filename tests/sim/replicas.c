@@ -59,9 +59,6 @@ static void check_append_result(struct run *r, unsigned from, unsigned to, uint3
 		return;
 	if (!node_shard(r->cluster.nodes[from].node, shard)->group)
 		return; /* the replica has been closed */
-	/* Entry 1 is the bootstrap configuration, which an empty replica creates at each start. */
-	if (!rejected && last == 1)
-		return;
 	if (rejected ? !last && durable_index_of(r, from, shard) :
 		       last > durable_index_of(r, from, shard))
 		run_fail(r,
@@ -172,9 +169,8 @@ static void check_durability(struct run *r, const struct shard *s, unsigned node
 		unsigned peer = net_sim_node(r->cluster.net, gi.voters[i]);
 		uint64_t *stored = &r->stored[peer][s->id];
 
-		if (peer != node && gi.role == RAFT_GROUP_LEADER && gi.match[i] > 1 &&
-		    gi.match[i] > *stored && gi.match[i] > r->retired[peer][s->id] &&
-		    r->term[peer][s->id] <= gi.term)
+		if (peer != node && gi.role == RAFT_GROUP_LEADER && gi.match[i] > *stored &&
+		    gi.match[i] > r->retired[peer][s->id] && r->term[peer][s->id] <= gi.term)
 			run_fail(r,
 				 "shard %u: leader %u counts %" PRIu64
 				 " entries at node %u, which has %" PRIu64,
