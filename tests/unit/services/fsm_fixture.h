@@ -51,7 +51,6 @@ static struct fsm_fixture {
 	struct buf batch; /* the encoded commands of the next batch */
 	unsigned n_batch;
 	int operations;	 /* batches and queries so far */
-	bool repeating;	 /* the batch is like the previous one, so it is not run with lost rows */
 	bool checkpoint; /* a checkpoint is in progress */
 } *fx;
 
@@ -161,8 +160,8 @@ static inline void checkpoint(void);
  * empty. */
 static inline bool fork_with_lost_rows(void)
 {
-	if (fx->repeating || fx->operations++ >= LOSSY_OPERATIONS ||
-	    store_check(fx->m.store, NULL) || !kv_lossy_fork())
+	if (fx->operations++ >= LOSSY_OPERATIONS || store_check(fx->m.store, NULL) ||
+	    !kv_lossy_fork())
 		return false;
 	run_until_idle();
 	checkpoint();

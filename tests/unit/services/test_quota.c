@@ -104,9 +104,7 @@ static uint64_t flood(uint64_t from, uint8_t cls, uint32_t bytes, int final_stat
 {
 	uint64_t before = account_inbox_end(&fx->m, BOB);
 	unsigned per_batch = bytes > 100 ? 12 : BATCH_COMMANDS_MAX, i;
-	bool full = false, was_full;
 
-	/* Lost rows are injected into the first batch, and into one more batch at the limit. */
 	do {
 		for (i = 0; i < per_batch; i++) {
 			struct cmd c = message(from == STRANGERS ? STRANGERS + i : from, cls,
@@ -115,10 +113,7 @@ static uint64_t flood(uint64_t from, uint8_t cls, uint32_t bytes, int final_stat
 			batch_add(&c);
 		}
 		apply_batch();
-		was_full = full;
-		full = results[per_batch - 1].status != ST_OK;
-		fx->repeating = !full;
-	} while (!was_full);
+	} while (results[per_batch - 1].status == ST_OK);
 	assert_int_equal(results[per_batch - 1].status, final_status);
 	return account_inbox_end(&fx->m, BOB) - before;
 }
@@ -136,7 +131,6 @@ static void test_non_contacts_and_groups_do_not_use_the_mailbox_limit_of_contact
 	assert_true(group_add(GROUP(2), ALICE));
 	for (i = 1; i <= MAILBOX_RECORDS_MAX; i++) {
 		queue_copy(GROUP(2), EVE, 1, body, 4);
-		fx->repeating = i > 1000 && i < MAILBOX_RECORDS_MAX;
 		if (i % 1000 == 0)
 			apply_batch();
 	}
