@@ -75,6 +75,10 @@ enum role { ROLE_LOG = 1, ROLE_GATEWAY = 2, ROLE_PUSH = 4, ROLE_MEDIA = 8 };
 /* Returns true if node.roles contains any of `roles`, a set of enum role bits. */
 bool conf_has_role(const struct conf *c, unsigned roles);
 
+/* Return how many of node.loops, which must not be 0, are shard loops and gateway loops. */
+unsigned conf_shard_loops(const struct conf *c);
+unsigned conf_gateway_loops(const struct conf *c);
+
 /* Returns true if this process is the cluster's only node, rather than one of several or a
  * worker. */
 bool conf_is_single_node(const struct conf *c);

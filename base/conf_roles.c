@@ -35,6 +35,18 @@ bool conf_has_role(const struct conf *c, unsigned roles)
 	return false;
 }
 
+unsigned conf_shard_loops(const struct conf *c)
+{
+	uint64_t percent = conf_has_role(c, ROLE_GATEWAY) ? c->node.shard_loop_percent : 100;
+
+	return conf_has_role(c, ROLE_LOG) ? (unsigned)((c->node.loops - 1) * percent / 100) : 0;
+}
+
+unsigned conf_gateway_loops(const struct conf *c)
+{
+	return (unsigned)c->node.loops - 1 - conf_shard_loops(c);
+}
+
 bool conf_is_single_node(const struct conf *c)
 {
 	return c->n_peers <= 1 && conf_has_role(c, ROLE_LOG);

@@ -41,7 +41,7 @@ static void on_loaded(struct disk_work *w)
 	struct cold_read_queue *q = &node_loop(n)->cold_reads;
 	struct list *link;
 
-	node_work_finished(n);
+	node_loop(n)->helper_jobs--;
 	if (node_is_halted(n))
 		return;
 	while ((link = list_pop(&q->loading))) {

@@ -24,6 +24,7 @@ struct consumer_shard {
 	uint32_t events;	    /* raised since the last poll */
 	uint64_t read_end;	    /* offset at which the backlog ends */
 	struct cold_read cold;	    /* valid while there is a task */
+	struct list postponed;	    /* see consumer_postpone_if_busy() */
 
 	enum { COMMIT_NONE, COMMIT_PROPOSED, COMMIT_BACKOFF } commit;
 	struct buf command;
@@ -110,6 +111,19 @@ void consumer_commit(struct consumer_task *task)
 
 /* ---- Tasks ------------------------------------------------------------------------------- */
 
+struct fsm *consumer_fsm(const struct consumer_task *task)
+{
+	return shard_fsm(task->consumer->shards[task->shard].shard);
+}
+
+bool consumer_postpone_if_busy(struct consumer_task *task, struct wheel_timer *item)
+{
+	if (!node_shard_is_busy(task->consumer->node, task->shard))
+		return false;
+	list_append(&task->consumer->shards[task->shard].postponed, &item->link);
+	return true;
+}
+
 struct fsm *consumer_leader_fsm(const struct consumer *c, uint32_t shard)
 {
 	struct shard *s = c->shards[shard].shard;
@@ -117,7 +131,7 @@ struct fsm *consumer_leader_fsm(const struct consumer *c, uint32_t shard)
 	if (!shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER ||
 	    !raft_group_leader_ready(s->group))
 		return NULL;
-	return &s->fsm;
+	return shard_fsm(s);
 }
 
 bool consumer_is_draining(const struct consumer *c)
@@ -148,7 +162,6 @@ static void start_task(struct consumer *c, struct consumer_shard *cs, uint64_t c
 	cs->task = c->ops->start(c, committed);
 	*cs->task = (struct consumer_task){ .consumer = c,
 					    .shard = cs->shard->id,
-					    .fsm = &cs->shard->fsm,
 					    .leader_since_ms = cs->shard->leader_since_ms,
 					    .read_offset = committed };
 	list_append(&c->tasks, &cs->task->link);
@@ -176,11 +189,11 @@ static int process_events(struct consumer *c, struct consumer_shard *cs, struct 
 	uint32_t events = cs->events;
 
 	cs->events = 0;
-	if (c->ops->is_paused && c->ops->is_paused(&cs->shard->fsm, c->ops->name)) {
+	if (c->ops->is_paused && c->ops->is_paused(shard_fsm(cs->shard), c->ops->name)) {
 		deactivate_shard(c, cs);
 		return 0;
 	}
-	if (c->ops->has_work(c, &cs->shard->fsm, &backlog) && !cs->task) {
+	if (c->ops->has_work(c, shard_fsm(cs->shard), &backlog) && !cs->task) {
 		start_task(c, cs, backlog.committed);
 		events = c->ops->events;
 	}
@@ -199,14 +212,14 @@ static bool on_record(void *arg, const struct record *record)
 	task->read_offset = record->offset + 1;
 	c->records_read++;
 	c->ops->record(task, record);
-	return c->ops->has_room(task) && !store_check(task->fsm->store, NULL);
+	return c->ops->has_room(task) && !store_check(consumer_fsm(task)->store, NULL);
 }
 
 /* Passes one batch of records to the task. Returns 0 or a store error. */
 static int read_records(struct consumer *c, struct consumer_shard *cs, struct err *e)
 {
 	struct consumer_task *task = cs->task;
-	struct store *store = cs->shard->store;
+	struct store *store = shard_store(cs->shard);
 	uint64_t count;
 	int rv;
 
@@ -243,7 +256,7 @@ static void fetch_work(struct consumer *c, struct consumer_shard *cs)
 	}
 	/* A corrupt row reads as a missing row, so the task may have skipped work. It must not
 	 * commit that as progress. */
-	if (shard_is_healthy(s) && store_check(s->store, &e))
+	if (shard_is_healthy(s) && store_check(shard_store(s), &e))
 		shard_fail(s, FAULT_STATE, &e);
 }
 
@@ -252,6 +265,14 @@ static bool poll_shard(struct consumer *c, struct consumer_shard *cs)
 	unsigned read_before = c->records_read;
 	bool progress;
 
+	if (shard_loop_is_busy(cs->shard->loop))
+		return false;
+	while (!list_empty(&cs->postponed)) { /* they keep their place at the front */
+		struct list *item = cs->postponed.prev;
+
+		list_remove(item);
+		list_prepend(&c->due, item);
+	}
 	/* Unapplied entries of earlier terms may hold the previous leader's last commits. A node
 	 * that has just joined must also learn the cluster epoch, which commands may carry. */
 	if (!cs->task && (!consumer_leader_fsm(c, cs->shard->id) || !feature_epoch(c->node)))
@@ -315,6 +336,7 @@ static void on_shard_added(void *arg, uint32_t shard)
 	struct consumer *c = arg;
 
 	list_init(&c->shards[shard].link);
+	list_init(&c->shards[shard].postponed);
 	c->shards[shard].shard = node_shard(c->node, shard);
 	on_fsm_events(c, shard, c->ops->events);
 }

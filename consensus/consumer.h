@@ -34,7 +34,6 @@ struct consumer_task {
 	struct list link; /* in consumer->tasks */
 	struct consumer *consumer;
 	uint32_t shard;
-	struct fsm *fsm; /* the applied state; do not modify it */
 	uint64_t leader_since_ms;
 	uint64_t read_offset; /* first record that has not been read */
 };
@@ -67,7 +66,7 @@ struct consumer_ops {
 	void (*committed)(struct consumer_task *task, const struct fsm_result *result);
 	/* Returns true if all work that the task has loaded or read is done and committed. */
 	bool (*is_idle)(struct consumer_task *task);
-	/* Abandons the task's work items and frees it. Must not access task->fsm. */
+	/* Abandons the task's work items and frees it. Must not call consumer_fsm(). */
 	void (*stop)(struct consumer_task *task);
 
 	/* Consumers of records only. record() receives the backlog in order while has_room(). */
@@ -109,6 +108,14 @@ void consumer_stop(struct consumer *consumer);
 
 /* Returns the consumer that was started with `ops`, or NULL. */
 struct consumer *consumer_find(const struct node *node, const struct consumer_ops *ops);
+
+/* Returns the applied state of the task's shard. Do not modify it or keep the pointer. Outside of
+ * the task's own callbacks, this may wait for the shard's loop. */
+struct fsm *consumer_fsm(const struct consumer_task *task);
+
+/* For dispatch(), which has taken `item` from consumer->due. If consumer_fsm() would wait, returns
+ * true, and makes the item due again when the shard's loop is idle. */
+bool consumer_postpone_if_busy(struct consumer_task *task, struct wheel_timer *item);
 
 /* Returns the state machine of `shard` if this node leads it and has applied the entries of
  * earlier terms, or else NULL. Do not keep the pointer. */

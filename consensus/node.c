@@ -63,6 +63,7 @@ static void init_shard(struct node *n, uint32_t id)
 {
 	n->loop.shards[id].node = n;
 	n->loop.shards[id].id = id;
+	n->loop.shards[id].loop = shard_loops_get(n->loop.shard_loops, id);
 }
 
 static void add_absent_shard(struct node *n)
@@ -110,15 +111,12 @@ void node_load_metadata(struct node *n)
 
 static void init_loop(struct node *n)
 {
-	store_caches_init(&n->loop.caches, &n->cfg.store.cache);
+	n->loop.shard_loops = shard_loops_new(n);
 	cold_read_queue_init(&n->loop.cold_reads);
 	n->loop.checkpoint_shard = UINT32_MAX;
 	list_init(&n->loop.ready);
 	list_init(&n->loop.blocked);
 	timer_wheel_init(&n->loop.raft_timers, NODE_TICK_MS, node_now_ms(n));
-	n->loop.records = xcalloc(FSM_RECORDS_MAX, sizeof *n->loop.records);
-	n->loop.results = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.results);
-	n->loop.outputs = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.outputs);
 	n->loop.shards = xcalloc(SHARDS_MAX, sizeof *n->loop.shards);
 	for (uint32_t i = 0; i < n->n_shards; i++)
 		init_shard(n, i);
@@ -291,6 +289,7 @@ static void close_storage(struct node *n)
 void node_close(struct node *n)
 {
 	n->halted = true;
+	shard_loops_abandon(n->loop.shard_loops);
 	if (!node_is_worker(n))
 		close_storage(n);
 	for (unsigned i = n->n_subsystems; i-- > 0;)
@@ -298,10 +297,7 @@ void node_close(struct node *n)
 			n->subsystems[i].ops->close(n->subsystems[i].arg);
 	buf_release(&n->loop.message);
 	buf_release(&n->loop.page);
-	buf_release(&n->loop.result_data);
+	shard_loops_free(n->loop.shard_loops);
 	free(n->loop.shards);
-	free(n->loop.records);
-	free(n->loop.results);
-	free(n->loop.outputs);
 	free(n);
 }

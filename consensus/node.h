@@ -5,7 +5,7 @@
  * routes the requests of its shard client to the leaders (cluster/workers.h). Of the
  * configuration it uses cluster_id, feature_max and description.
  *
- * A node runs on one event loop and does all I/O through the interfaces in node_env, so the
+ * A node runs on the main event loop. It gets I/O and threads through node_env, so the
  * simulator runs the same code. The owner calls node_poll() in every loop iteration before it
  * blocks, and node_tick() at node_deadline_us(). */
 #ifndef QUIPU_CONSENSUS_NODE_H
@@ -20,6 +20,7 @@
 #include "consensus/shard/fsm.h"
 #include "consensus/cluster/reconcile.h"
 #include "consensus/shard/retention.h"
+#include "consensus/shard/shard_threads.h"
 #include "consensus/replica/scrub.h"
 #include "log/disk.h"
 #include "log/journal/journal.h"
@@ -76,7 +77,8 @@ struct node_env {
 	struct disk *disk;
 	const struct kv_ops *kv; /* the key-value store that holds the rows */
 	void *kv_arg;
-	struct net *net; /* NULL on a single node */
+	struct net *net;		     /* NULL on a single node */
+	struct shard_threads *shard_threads; /* if NULL, the node's own loop applies entries */
 	struct clock *clock;
 	struct rand *rand;
 	/* The recorded disk IDs of the peers, whose file the node scrubs. May be NULL. */

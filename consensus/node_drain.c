@@ -109,7 +109,7 @@ void node_stop(struct node *n, void (*done)(void *arg), void *arg)
 	for (i = 0; i < n->n_shards; i++)
 		if (shard_is_healthy(&n->loop.shards[i]))
 			n->loop.shards[i].stop_index =
-				store_meta(n->loop.shards[i].store)->applied_index;
+				store_meta(shard_store(node_shard(n, i)))->applied_index;
 	if (n->env.net)
 		node_announce_draining(n, 0);
 	transfer_leaderships(n, now_ms, n->n_shards);

@@ -80,13 +80,13 @@ void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out
 	if (s->absent)
 		out->raft.term = term;
 	if (s->store) {
-		const struct store_meta *m = store_meta(s->store);
+		const struct store_meta *m = store_meta(shard_store(s));
 
-		store_stats(s->store, &out->store);
+		store_stats(shard_store(s), &out->store);
 		out->records = m->next_offset;
 		out->clock = m->clock;
 		out->digest = m->digest;
-		store_root(s->store, out->root);
+		store_root(shard_store(s), out->root);
 	}
 	out->durable_index = s->durable_index;
 	out->subs = s->streams.count;
@@ -141,7 +141,7 @@ void node_info(struct node *n, struct node_info *out)
 		out->led += node_shard(n, i)->role == RAFT_GROUP_LEADER;
 		out->faulty += node_shard(n, i)->faulty;
 		if (node_shard(n, i)->store)
-			out->dirty_bytes += store_dirty_bytes(node_shard(n, i)->store);
+			out->dirty_bytes += store_dirty_bytes(shard_store(node_shard(n, i)));
 	}
 	out->calls = shard_client_in_flight(node_client(n));
 	out->subs = subscription_client_count(n);
@@ -149,7 +149,7 @@ void node_info(struct node *n, struct node_info *out)
 	out->disk_free = disk_monitor_usage(n)->free_bytes;
 	out->disk_total = disk_monitor_usage(n)->total_bytes;
 	journal_stats(node_journal(n), &out->journal);
-	out->cache_bytes = store_caches_usage(&n->loop.caches);
+	out->cache_bytes = shard_loops_cache_usage(n->loop.shard_loops);
 }
 
 uint32_t node_epoch(const struct node *n)

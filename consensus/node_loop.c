@@ -45,10 +45,12 @@ void node_activate_shard(struct node *n, uint32_t shard)
 	node_shard(n, shard)->activated_tick = n->loop.ticks;
 }
 
-uint32_t node_next_active_shard(const struct node *n, uint32_t from)
+/* Returns the first shard from `from` on that is in either bitmap, or UINT32_MAX. */
+static uint32_t next_shard_in(const struct node *n, const uint64_t *a, const uint64_t *b,
+			      uint32_t from)
 {
 	for (; from < n->n_shards && !n->halted; from = (from | 63) + 1) {
-		uint64_t bits = n->loop.active[from / 64] >> from % 64;
+		uint64_t bits = (a[from / 64] | b[from / 64]) >> from % 64;
 
 		if (bits)
 			return from + (uint32_t)__builtin_ctzll(bits);
@@ -56,12 +58,26 @@ uint32_t node_next_active_shard(const struct node *n, uint32_t from)
 	return UINT32_MAX;
 }
 
-static bool is_busy(const struct shard *s)
+uint32_t node_next_active_shard(const struct node *n, uint32_t from)
+{
+	return next_shard_in(n, n->loop.active, n->loop.active, from);
+}
+
+static bool stays_active(const struct shard *s)
 {
 	if (!shard_is_healthy(s))
 		return s->faulty;
-	return !list_empty(&s->raft_timer.link) || store_pending_deletes(s->store) ||
-	       store_meta(s->store)->applied_index > s->durable_index;
+	return !list_empty(&s->raft_timer.link) || store_pending_deletes(shard_store(s));
+}
+
+static void deactivate_shard(struct node *n, const struct shard *s)
+{
+	uint64_t bit = 1ull << s->id % 64;
+
+	n->loop.active[s->id / 64] &= ~bit;
+	n->loop.unsaved[s->id / 64] &= ~bit;
+	if (shard_is_healthy(s) && store_meta(shard_store(s))->applied_index > s->durable_index)
+		n->loop.unsaved[s->id / 64] |= bit;
 }
 
 static void update_active_shards(struct node *n)
@@ -72,10 +88,10 @@ static void update_active_shards(struct node *n)
 
 		if (n->loop.ticks - s->activated_tick <= ACTIVE_TICKS)
 			continue;
-		if (is_busy(s))
+		if (stays_active(s))
 			s->activated_tick = n->loop.ticks;
 		else
-			n->loop.active[i / 64] &= ~(1ull << i % 64);
+			deactivate_shard(n, s);
 	}
 	for (uint32_t i = (uint32_t)(n->loop.ticks % SWEEP_TICKS); i < n->n_shards;
 	     i += SWEEP_TICKS)
@@ -135,8 +151,9 @@ void node_poll(struct node *n)
 	unsigned round;
 	struct list *l;
 
-	n->loop.applied_bytes = n->loop.read_cost = 0;
 	n->loop.iteration++;
+	shard_loops_poll(n->loop.shard_loops);
+	n->loop.applied_bytes = n->loop.read_cost = 0;
 	while ((l = list_pop(&n->loop.blocked)))
 		shard_schedule(container_of(l, struct shard, poll_link));
 	for (round = 0; progress && round < POLL_ROUNDS_MAX && !n->halted &&
@@ -152,6 +169,7 @@ void node_poll(struct node *n)
 	}
 	if (n->halted)
 		return;
+	shard_loops_start_jobs(n->loop.shard_loops);
 	if (n->loop.journal)
 		journal_flush(n->loop.journal);
 	if (n->env.net)
@@ -204,7 +222,7 @@ static void release_journal_entries(struct node *n, uint64_t now_ms)
 /* Returns how close the shard is to its nearest checkpoint threshold, in percent. */
 static uint64_t checkpoint_urgency(const struct node *n, const struct shard *s)
 {
-	uint64_t rows = 100 * store_dirty_bytes(s->store) /
+	uint64_t rows = 100 * store_dirty_bytes(shard_store(s)) /
 			max_u64(n->cfg.store.dirty_max_bytes / 2, 1);
 	uint64_t applied = 100 * s->bytes_since_ckpt / max_u64(n->cfg.checkpoint_bytes, 1);
 	uint64_t behind = journal_position(n->loop.journal) - s->replay_from;
@@ -219,7 +237,11 @@ static void start_due_checkpoint(struct node *n, uint64_t now_ms)
 
 	if (n->loop.checkpoint_shard != UINT32_MAX || now_ms < n->loop.next_checkpoint_search_ms)
 		return;
-	FOREACH_ACTIVE_SHARD(i, n) {
+	/* A job may have failed half-way through an entry, which only its completion reveals. */
+	if (shard_loops_busy(n->loop.shard_loops))
+		return;
+	for (uint32_t i = 0;
+	     (i = next_shard_in(n, n->loop.active, n->loop.unsaved, i)) != UINT32_MAX; i++) {
 		examined++;
 		if (shard_checkpoint_due(&n->loop.shards[i], now_ms) &&
 		    (best == UINT32_MAX || checkpoint_urgency(n, node_shard(n, i)) >
@@ -253,6 +275,11 @@ void node_tick(struct node *n)
 {
 	uint64_t now_ms = clock_ms(n->env.clock);
 
+	if (now_ms >= n->loop.next_tick_ms || n->loop.checkpoint_ended) {
+		/* Maintenance reads the state of all active shards. */
+		shard_loops_wait(n->loop.shard_loops);
+		shard_loops_poll(n->loop.shard_loops);
+	}
 	n->loop.checkpoint_ended = false;
 	if (n->halted)
 		return;

@@ -1,33 +1,30 @@
-/* State that belongs to one event loop: its shards, journal, scratch buffers and work budgets.
+/* State that belongs to the main event loop: the shards, journal, scratch buffers and work budgets.
  *
- * Only the loop's own thread may access it. A node currently runs one loop. Process-wide state,
- * such as the configuration, the peers and the lifecycle, is in struct node. */
+ * Only the loop's own thread may access it. The stores and state machines belong to the shard
+ * loops (shard/shard_loop.h). */
 #ifndef QUIPU_CONSENSUS_NODE_LOOP_H
 #define QUIPU_CONSENSUS_NODE_LOOP_H
 
-#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_loop.h"
 
 #define NODE_TICK_MS 20 /* timer granularity */
 
 struct node_loop {
 	struct journal *journal;
 	struct shard *shards; /* indexed by shard number */
-	struct store_caches caches;
+	struct shard_loops *shard_loops;
 	struct cold_read_queue cold_reads;
 
 	struct list ready;   /* shards to poll; see shard_schedule() */
 	struct list blocked; /* shards whose open batch waits; polled once per iteration */
 	struct timer_wheel raft_timers;
-	uint64_t active[SHARDS_MAX / 64]; /* one bit per shard; see FOREACH_ACTIVE_SHARD */
-	uint64_t ticks;			  /* number of times that the tick() handlers have run */
+	uint64_t active[SHARDS_MAX / 64];  /* one bit per shard; see FOREACH_ACTIVE_SHARD */
+	uint64_t unsaved[SHARDS_MAX / 64]; /* inactive shards that will need a checkpoint */
+	uint64_t ticks;			   /* number of times that the tick() handlers have run */
 
 	/* Scratch space that the shards share. */
-	struct buf message;	    /* see node_message_begin() */
-	struct buf page;	    /* records for a query or subscription; empty between uses */
-	struct record *records;	    /* appended by the batch that is being applied */
-	struct fsm_result *results; /* one per command of that batch */
-	struct command_output *outputs; /* likewise */
-	struct buf result_data;
+	struct buf message;   /* see node_message_begin() */
+	struct buf page;      /* records for a query or subscription; empty between uses */
 	uint8_t nonces[4096]; /* random bytes, fetched in bulk to save system calls */
 	unsigned nonces_left; /* bytes */
 

@@ -91,12 +91,18 @@ struct fsm *node_local_fsm(const struct node *n, uint32_t shard)
 {
 	struct shard *s = node_shard(n, shard);
 
-	return shard_is_healthy(s) ? &s->fsm : NULL;
+	return shard_is_healthy(s) ? shard_fsm(s) : NULL;
+}
+
+bool node_shard_is_busy(const struct node *n, uint32_t shard)
+{
+	return shard_loop_is_busy(node_shard(n, shard)->loop);
 }
 
 bool node_leads(const struct node *n, uint32_t shard)
 {
-	return node_local_fsm(n, shard) && node_shard(n, shard)->role == RAFT_GROUP_LEADER;
+	return shard_is_healthy(node_shard(n, shard)) &&
+	       node_shard(n, shard)->role == RAFT_GROUP_LEADER;
 }
 
 struct node_set node_shard_voters(const struct node *n, uint32_t shard)
@@ -104,7 +110,7 @@ struct node_set node_shard_voters(const struct node *n, uint32_t shard)
 	const struct raft_group_conf *conf;
 	struct node_set voters = { 0 };
 
-	if (!node_local_fsm(n, shard))
+	if (!shard_is_healthy(node_shard(n, shard)))
 		return voters;
 	conf = raft_group_conf(node_shard(n, shard)->group);
 	for (unsigned i = 0; i < conf->n; i++)
@@ -201,4 +207,5 @@ void node_work_submit(struct node *n, struct disk_work *work)
 void node_work_finished(struct node *n)
 {
 	n->loop.helper_jobs--;
+	shard_loops_wait(n->loop.shard_loops);
 }

@@ -92,7 +92,7 @@ void node_request_poll(struct node *n);
 
 /* Iterates over the active shards in ascending order, until the node halts. Handlers use this
  * instead of visiting every shard, so that idle shards cost nothing. A shard is active:
- *   - while its Raft group has a timer, its replica is faulty or it needs a checkpoint;
+ *   - while its Raft group has a timer, its replica is faulty or it has files to delete;
  *   - for at least two ticks after a request, a Raft event or node_activate_shard();
  *   - about every five seconds, so that work which depends only on time is found. */
 #define FOREACH_ACTIVE_SHARD(shard, n) \
@@ -110,8 +110,13 @@ const struct node_config *node_config(const struct node *n);
 const struct node_env *node_env(const struct node *n);
 
 /* Returns the applied state of the local replica of `shard`, whether it leads or follows, or NULL
- * if there is no healthy one. Do not modify the state or keep the pointer. */
+ * if there is no healthy one. Do not modify the state or keep the pointer. May block while
+ * node_shard_is_busy() is true. */
 struct fsm *node_local_fsm(const struct node *n, uint32_t shard);
+
+/* Returns true while a shard loop (shard/shard_loop.h) owns the state of `shard`. The poll()
+ * handlers run again when that ends, so they should skip the shard. */
+bool node_shard_is_busy(const struct node *n, uint32_t shard);
 
 /* Returns true if the local replica of `shard` is its leader. */
 bool node_leads(const struct node *n, uint32_t shard);

@@ -140,7 +140,7 @@ static void open_websocket_server(struct gateway *g, struct shard_client *shards
 		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_s,
 		.window_max = (uint32_t)g->conf->gateway.window_max,
 		.observers_max = OBSERVERS_PER_CONNECTION * g->conf->gateway.max_connections /
-				 g->conf->node.loops,
+				 (conf_gateway_loops(g->conf) + 1),
 		.cluster_epoch = shard_client_epoch(shards),
 		.auto_accept = auto_accept_new(g->conf->gateway.max_connections,
 					       rand_u64(g->io.rand)),

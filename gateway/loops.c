@@ -53,6 +53,7 @@ struct gateway_loop {
 	struct ws_server *ws;
 	uint32_t counted;	 /* the part of `connections` that has left the control queue */
 	uint64_t reported_bytes; /* see share_buffer_budget() */
+	uint64_t budget_parts;	 /* likewise */
 	struct io_context io;
 };
 
@@ -169,8 +170,7 @@ static void on_prepare(uv_prepare_t *prepare)
 	ws_server_flush(l->ws);
 	relay_client_flush(l->relay);
 	report_closed_connections(l);
-	share_buffer_budget(l->all, &l->io.sched, &l->reported_bytes,
-			    2 * (l->all->conf->node.loops - 1));
+	share_buffer_budget(l->all, &l->io.sched, &l->reported_bytes, l->budget_parts);
 	arm_timer(l);
 	if (atomic_load(&l->stopping))
 		uv_stop(&l->uv);
@@ -227,6 +227,7 @@ static int start_loop(struct gateway_loops *all, const struct session_env *model
 	}
 	all->loop[all->n++] = l;
 	l->all = all;
+	l->budget_parts = 2 * (uint64_t)conf_gateway_loops(all->conf);
 	AZ(uv_async_init(&l->uv, &l->wakeup, NULL));
 	uv_timer_init(&l->uv, &l->timer);
 	uv_prepare_init(&l->uv, &l->prepare);
@@ -243,7 +244,7 @@ static int start_loop(struct gateway_loops *all, const struct session_env *model
 int gateway_loops_open(struct gateway_loops **out, const struct conf *conf, struct io_context *io,
 		       struct ws_server *ws, const struct session_env *env, struct err *e)
 {
-	unsigned n = (unsigned)conf->node.loops - 1;
+	unsigned n = conf_gateway_loops(conf);
 	struct gateway_loops *all = xcalloc(1, sizeof *all + n * sizeof(struct gateway_loop *));
 	int rv = 0;
 
@@ -257,7 +258,7 @@ int gateway_loops_open(struct gateway_loops **out, const struct conf *conf, stru
 	metric_set(M_EVENT_LOOPS, 1);
 	while (!rv && all->n < n)
 		rv = start_loop(all, env);
-	return rv ? err_errno(e, -rv, "cannot start %u event loops (node.loops)", n + 1) : 0;
+	return rv ? err_errno(e, -rv, "cannot start %u gateway loops (node.loops)", n) : 0;
 }
 
 static void close_loop(struct gateway_loop *l)

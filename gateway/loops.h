@@ -14,7 +14,7 @@
 
 struct gateway_loops;
 
-/* Starts node.loops - 1 threads. `io` and `ws` belong to the main loop, and `env` is the model for
+/* Starts the gateway loops. `io` and `ws` belong to the main loop, and `env` is the model for
  * the sessions of the other loops. All arguments are borrowed until gateway_loops_close(), which
  * the caller must also call after an error. Fails if a thread cannot be started. */
 int gateway_loops_open(struct gateway_loops **out, const struct conf *conf, struct io_context *io,

@@ -208,7 +208,7 @@ static void add_record(struct push_task *pt, const struct push_record *r, uint64
 		       bool moved)
 {
 	struct push_device state[DEVICES_MAX];
-	unsigned n = r->priority ? push_fsm_devices(pt->task.fsm, r->account, state) : 0;
+	unsigned n = r->priority ? push_fsm_devices(consumer_fsm(&pt->task), r->account, state) : 0;
 
 	for (unsigned i = 0; i < n; i++)
 		if (state[i].cursor < r->n && state[i].notified_seq < r->n)
@@ -240,7 +240,7 @@ static void on_slots_changed(struct push_task *pt)
 
 	buf_clear(departed);
 	MAP_FOREACH(entry, &pt->targets)
-		if (!fsm_key_readable(pt->task.fsm, entry->key))
+		if (!fsm_key_readable(consumer_fsm(&pt->task), entry->key))
 			buf_u64(departed, entry->key);
 	for (size_t at = 0; at < departed->len; at += 8)
 		while ((target = map_get(&pt->targets, get_u64(departed->data + at))))
@@ -248,7 +248,7 @@ static void on_slots_changed(struct push_task *pt)
 	while (pt->n_moved_batches)
 		free_moved_batch(pt);
 	pt->last_moved = (struct push_record){ 0 };
-	pt->loading_moved = push_moved_count(pt->task.fsm) > 0;
+	pt->loading_moved = push_moved_count(consumer_fsm(&pt->task)) > 0;
 }
 
 static bool can_load_moved_records(const struct push_task *pt)
@@ -261,12 +261,12 @@ static int load_moved_records(struct push_task *pt, struct err *e)
 {
 	struct moved_batch *batch = xcalloc(1, sizeof *batch);
 	struct push_moved_page page;
-	int rv = push_moved_list(pt->task.fsm, &pt->last_moved, &page, e);
+	int rv = push_moved_list(consumer_fsm(&pt->task), &pt->last_moved, &page, e);
 
 	batch->offset = pt->task.read_offset;
 	for (unsigned i = 0; i < page.n; i++) {
 		pt->last_moved = page.records[i];
-		if (!fsm_key_readable(pt->task.fsm, page.records[i].account))
+		if (!fsm_key_readable(consumer_fsm(&pt->task), page.records[i].account))
 			continue;
 		batch->page.records[batch->page.n++] = page.records[i];
 		add_record(pt, &page.records[i], batch->offset, true);
@@ -309,7 +309,7 @@ static void on_retry_row(void *arg, const struct push_retry *retry)
 	struct push_target *target = find_target(pt, retry->account, retry->device);
 	uint64_t now = clock_ms(pt->task.consumer->clock);
 
-	if (!fsm_key_readable(pt->task.fsm, retry->account))
+	if (!fsm_key_readable(consumer_fsm(&pt->task), retry->account))
 		return;
 	if (target && (target->has_retry_row || target->state != TARGET_WAITING))
 		return;
@@ -338,9 +338,9 @@ static int load_rows(struct consumer_task *task, uint32_t events, struct err *e)
 	if (events & FSM_EVENT_SLOTS)
 		on_slots_changed(pt);
 	if (events & (EVENT_PUSH_REQUEUED | FSM_EVENT_SLOTS))
-		push_fsm_backlog(task->fsm, &committed, &end, &retrying);
+		push_fsm_backlog(consumer_fsm(task), &committed, &end, &retrying);
 	if (retrying)
-		rv = push_fsm_list_retries(task->fsm, on_retry_row, pt, e);
+		rv = push_fsm_list_retries(consumer_fsm(task), on_retry_row, pt, e);
 	return !rv && can_load_moved_records(pt) ? load_moved_records(pt, e) : rv;
 }
 

@@ -218,8 +218,8 @@ static int send_notification(struct push_target *target, const struct push_devic
 	uint32_t len;
 	int rv;
 
-	endpoint = push_fsm_endpoint(target->owner->task.fsm, target->account, target->device,
-				     &len);
+	endpoint = push_fsm_endpoint(consumer_fsm(&target->owner->task), target->account,
+				     target->device, &len);
 	if (!endpoint) {
 		finish_target(target);
 		return 0;
@@ -279,7 +279,8 @@ static int send_notification(struct push_target *target, const struct push_devic
 static const struct push_device *find_device_state(struct push_target *target,
 						   struct push_device *devices)
 {
-	unsigned n = push_fsm_devices(target->owner->task.fsm, target->account, devices), i;
+	unsigned n = push_fsm_devices(consumer_fsm(&target->owner->task), target->account, devices),
+		 i;
 
 	for (i = 0; i < n; i++)
 		if (devices[i].device == target->device)
@@ -300,7 +301,7 @@ static int process_target(struct push_target *target, uint64_t now_ms)
 		return 0;
 	}
 	/* The outcome would arrive after the move, and the new shard would send a duplicate. */
-	if (!fsm_key_writable(target->owner->task.fsm, target->account)) {
+	if (!fsm_key_writable(consumer_fsm(&target->owner->task), target->account)) {
 		push_target_schedule(target, now_ms + FROZEN_DELAY_MS);
 		return 0;
 	}
@@ -338,15 +339,17 @@ bool push_dispatch_targets(struct consumer *consumer)
 	       pc->in_flight < pc->cfg.max_in_flight &&
 	       !consumer_must_wait(consumer, pc->resume_ms)) {
 		uint64_t now_ms = clock_ms(consumer->clock);
-		struct list *l;
+		struct push_target *target;
 
 		if (!budget--) { /* let the event loop serve connected clients first */
 			consumer_wake(consumer);
 			return false;
 		}
-		l = list_pop(&consumer->due);
-		if (process_target(container_of(l, struct push_target, timer.link), now_ms)) {
-			list_prepend(&consumer->due, l);
+		target = container_of(list_pop(&consumer->due), struct push_target, timer.link);
+		if (consumer_postpone_if_busy(&target->owner->task, &target->timer))
+			continue;
+		if (process_target(target, now_ms)) {
+			list_prepend(&consumer->due, &target->timer.link);
 			pc->resume_ms = now_ms + SENDER_FULL_DELAY_MS;
 		}
 	}

@@ -58,6 +58,9 @@ void process_metrics_update(uint64_t start_s)
 			   microseconds(usage.ru_utime) + microseconds(usage.ru_stime));
 		metric_set(M_PAGE_CACHE_MISS_BYTES, (uint64_t)usage.ru_inblock * RUSAGE_BLOCK);
 	}
+	if (gettid() == getpid() && getrusage(RUSAGE_THREAD, &usage) == 0)
+		metric_set(M_MAIN_LOOP_CPU,
+			   microseconds(usage.ru_utime) + microseconds(usage.ru_stime));
 	if (getrlimit(RLIMIT_NOFILE, &limit) == 0)
 		metric_set(M_PROCESS_MAX_FDS, limit.rlim_cur);
 	metric_set(M_PROCESS_OPEN_FDS, count_descriptors());

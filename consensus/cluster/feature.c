@@ -92,7 +92,7 @@ static void adopt_level(struct node *n, uint32_t level, uint32_t epoch)
 static uint32_t read_meta_u32(struct node *n, const char *name, unsigned len)
 {
 	uint32_t row_len;
-	const uint8_t *row = row_get(node_shard(n, 0)->store, SYSTEM_TABLE_META, name, len,
+	const uint8_t *row = row_get(shard_store(node_shard(n, 0)), SYSTEM_TABLE_META, name, len,
 				     &row_len);
 
 	return row ? get_u32(row) : 0;

@@ -302,7 +302,7 @@ static void register_bootstrap_nodes(struct node_table_cache *cache)
 	if (cache->registering || !s->store || s->faulty || s->role != RAFT_GROUP_LEADER ||
 	    !cache->address[0] || !slot_table_epoch(n) || feature_level(n) < FEATURE_NODE_TABLE)
 		return;
-	fsm_node_table_epoch(&s->fsm, &registered);
+	fsm_node_table_epoch(shard_fsm(s), &registered);
 	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
 		if (!(registered >> node_config(n)->bootstrap_nodes[i] & 1))
 			break;
@@ -381,8 +381,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct node_table_cache *cache = state_of(n);
 	struct shard *s = node_shard(n, 0);
 
-	if (s->store && s->fsm.nodes_changed) {
-		s->fsm.nodes_changed = false;
+	if (s->store && shard_fsm(s)->nodes_changed) {
+		shard_fsm(s)->nodes_changed = false;
 		cache->due_ms = 0;
 	}
 	/* A worker relies on announcements, so that hundreds of them do not poll shard 0. */

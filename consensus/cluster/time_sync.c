@@ -93,8 +93,8 @@ static void update_ceiling(struct node *n)
 		minimum = (ms < CEILING_TIME_MAX_MS ? ms : CEILING_TIME_MAX_MS) * LAMPORT_PER_MS;
 	FOREACH_ACTIVE_SHARD(i, n)
 		if (shard_is_healthy(node_shard(n, i)) &&
-		    store_meta(node_shard(n, i)->store)->clock >= minimum)
-			minimum = store_meta(node_shard(n, i)->store)->clock + 1;
+		    store_meta(shard_store(node_shard(n, i)))->clock >= minimum)
+			minimum = store_meta(shard_store(node_shard(n, i)))->clock + 1;
 	raise_ceiling(s, minimum);
 }
 
@@ -260,8 +260,8 @@ static uint64_t newest_record_ms(const struct node *n)
 
 	for (i = 0; i < node_shard_count(n); i++)
 		if (shard_is_healthy(node_shard(n, i)) &&
-		    store_meta(node_shard(n, i)->store)->last_time_ms > ms)
-			ms = store_meta(node_shard(n, i)->store)->last_time_ms;
+		    store_meta(shard_store(node_shard(n, i)))->last_time_ms > ms)
+			ms = store_meta(shard_store(node_shard(n, i)))->last_time_ms;
 	return ms;
 }
 

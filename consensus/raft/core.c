@@ -396,7 +396,7 @@ static uint64_t apply_end(const struct raft_group *g)
 	return g->commit < g->durable ? g->commit : g->durable;
 }
 
-static bool state_changed(const struct raft_group *g)
+bool raft_group_state_changed(const struct raft_group *g)
 {
 	return g->reported_role != role_of(g) || g->reported_term != raft_current_term(&g->raft) ||
 	       g->reported_leader != leader_of(g);
@@ -404,31 +404,44 @@ static bool state_changed(const struct raft_group *g)
 
 bool raft_group_wants_run(const struct raft_group *g)
 {
-	return (!g->stopped && g->applied < apply_end(g)) || state_changed(g) ||
+	return (!g->stopped && g->applied < apply_end(g)) || raft_group_state_changed(g) ||
 	       reads_want_run(g) || change_wants_run(g);
 }
 
-/* Applies entries that are both committed and locally durable, so that the state never gets
- * ahead of this node's journal. */
+/* An entry must be both committed and locally durable, so that the state never gets ahead of this
+ * node's journal. */
+struct entry *raft_group_unapplied_entry(struct raft_group *g, unsigned position)
+{
+	struct entry *e;
+
+	if (g->stopped || g->applied + position >= apply_end(g))
+		return NULL;
+	e = log_get(g, g->applied + position + 1);
+	if (!e)
+		group_fail(g, "a committed entry is unreadable");
+	return e;
+}
+
+void raft_group_advance(struct raft_group *g, struct entry *e)
+{
+	AN(e->index == g->applied + 1);
+	g->applied = e->index;
+	g->applied_term = e->term;
+	g->ops->apply(g->arg, e);
+	if (entry_payload(e)[0] == RAFT_GROUP_CHANGE && !g->stopped)
+		conf_applied(g, e);
+	log_evict(g);
+}
+
 static void run_apply(struct raft_group *g)
 {
-	unsigned n = 0;
+	struct entry *e;
 
-	while (!g->stopped && g->applied < apply_end(g) && n++ < GROUP_RUN_APPLY_MAX) {
-		struct entry *e = log_get(g, g->applied + 1);
-
-		if (!e) {
-			group_fail(g, "a committed entry is unreadable");
-			return;
-		}
-		g->applied = e->index;
-		g->applied_term = e->term;
-		g->ops->apply(g->arg, e);
-		if (entry_payload(e)[0] == RAFT_GROUP_CHANGE && !g->stopped)
-			conf_applied(g, e);
+	for (unsigned n = 0; n < GROUP_RUN_APPLY_MAX && (e = raft_group_unapplied_entry(g, 0));
+	     n++) {
+		raft_group_advance(g, e);
 		entry_unref(e);
 	}
-	log_evict(g);
 }
 
 static void run_state(struct raft_group *g)
@@ -436,7 +449,7 @@ static void run_state(struct raft_group *g)
 	enum raft_group_role role = role_of(g);
 	uint64_t term = raft_current_term(&g->raft), leader = leader_of(g);
 
-	if (!state_changed(g))
+	if (!raft_group_state_changed(g))
 		return;
 	/* Leadership was lost and regained since the last call. Report the loss, because the
 	 * outcome of the old term's entries is unknown. */
@@ -456,6 +469,15 @@ void raft_group_run(struct raft_group *g)
 		run_state(g);
 	reads_run(g);
 	change_run(g);
+}
+
+bool raft_group_run_requests(struct raft_group *g)
+{
+	if (!reads_want_run(g) && !change_wants_run(g))
+		return false;
+	reads_run(g);
+	change_run(g);
+	return true;
 }
 
 /* ---- Log compaction ---------------------------------------------------------------------- */

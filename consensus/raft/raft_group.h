@@ -2,7 +2,7 @@
  * module adapts libraft to the journal and the transport. The algorithm is described in Ongaro,
  * "Consensus: Bridging Theory and Practice" (2014), cited here as the dissertation.
  *
- * Callbacks run only from raft_group_run(), which the owner calls whenever
+ * Callbacks run only from raft_group_run() or its parts, which the owner calls whenever
  * raft_group_wants_run() is true. Call every function from the owner's event loop. */
 #ifndef QUIPU_CONSENSUS_RAFT_RAFT_GROUP_H
 #define QUIPU_CONSENSUS_RAFT_RAFT_GROUP_H
@@ -118,6 +118,20 @@ void raft_group_timeout(struct raft_group *g);
 /* Returns true if callbacks are pending. raft_group_run() delivers them. */
 bool raft_group_wants_run(const struct raft_group *g);
 void raft_group_run(struct raft_group *g);
+
+/* An owner that applies entries on another thread uses the following functions instead of
+ * raft_group_run(), except while raft_group_state_changed() is true. */
+
+/* Returns true if the state() callback is pending. */
+bool raft_group_state_changed(const struct raft_group *g);
+/* Returns a new reference to the entry that comes `position` entries after the next one to apply,
+ * or NULL if it may not be applied yet. */
+struct entry *raft_group_unapplied_entry(struct raft_group *g, unsigned position);
+/* Marks the next entry as applied, and runs its callbacks. */
+void raft_group_advance(struct raft_group *g, struct entry *e);
+/* Advances reads and membership changes, and runs their callbacks. Returns false if none was
+ * ready. */
+bool raft_group_run_requests(struct raft_group *g);
 
 /* Appends entries to the log. The caller sets their type bytes, and the group assigns terms and
  * indexes. On success, takes over the caller's references. Returns 0, ERR_NOT_LEADER,

@@ -77,7 +77,7 @@ static void report_hashes(struct shard *s, uint64_t peer, uint64_t run, bool ind
 	struct consistency_hashes r = { .shard = s->id, .run = run, .index_passed = index_passed };
 	struct buf *msg;
 
-	store_roots(s->store, &r.roots);
+	store_roots(shard_store(s), &r.roots);
 	shard_state(s)->reported_run = run;
 	shard_state(s)->reported_peer = peer;
 	if (!peer) {
@@ -92,7 +92,7 @@ static void report_hashes(struct shard *s, uint64_t peer, uint64_t run, bool ind
 /* Reports the hashes now, or as soon as `index` has been applied. */
 static void report_at_index(struct shard *s, uint64_t peer, uint64_t run, uint64_t index)
 {
-	uint64_t applied = store_meta(s->store)->applied_index;
+	uint64_t applied = store_meta(shard_store(s))->applied_index;
 
 	shard_state(s)->pending_index = 0;
 	if (applied >= index) {
@@ -104,9 +104,14 @@ static void report_at_index(struct shard *s, uint64_t peer, uint64_t run, uint64
 	shard_state(s)->pending_peer = peer;
 }
 
+bool consistency_needs_state_at(struct shard *s, uint64_t index)
+{
+	return shard_state(s)->pending_index == index;
+}
+
 void consistency_on_applied(struct shard *s, uint64_t index)
 {
-	if (shard_state(s)->pending_index != index)
+	if (!consistency_needs_state_at(s, index))
 		return;
 	shard_state(s)->pending_index = 0;
 	report_hashes(s, shard_state(s)->pending_peer, shard_state(s)->pending_run, false);

@@ -77,6 +77,9 @@ struct shard;
 /* Call after each applied entry. Sends the hashes if a check waits for `index`. */
 void consistency_on_applied(struct shard *s, uint64_t index);
 
+/* Returns true if no later entry may be applied before consistency_on_applied() for `index`. */
+bool consistency_needs_state_at(struct shard *s, uint64_t index);
+
 /* Abandons the shard's check because its Raft group is closing. */
 void consistency_cancel(struct shard *s);
 

@@ -220,7 +220,7 @@ static void quiesce_replica(struct install *in)
 		return;
 	}
 	raft_group_freeze(s->group, true);
-	if (store_checkpoint_running(s->store) || snapshot_sender_busy(s))
+	if (store_checkpoint_running(shard_store(s)) || snapshot_sender_busy(s))
 		return;
 	snapshot_sender_discard(s); /* The export refers to the old directory. */
 	raft_group_discard(s->group);
@@ -294,7 +294,7 @@ static void swap_directories(struct install *in)
 		return;
 	}
 	/* Complete the requests that still wait for the old Raft group. */
-	raft_group_run(s->group);
+	shard_run_callbacks(s);
 	if (node_is_halted(n) || s->absent || !list_empty(&s->reads) || s->recording_ckpt ||
 	    !raft_group_is_idle(s->group) || s->role == RAFT_GROUP_LEADER)
 		return;

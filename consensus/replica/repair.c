@@ -54,12 +54,12 @@ static bool try_close_replica(struct shard *s)
 		return true;
 	if (s->group) {
 		raft_group_stop(s->group);
-		raft_group_run(s->group); /* completes pending requests */
+		shard_run_callbacks(s); /* completes pending requests */
 		if (!raft_group_is_idle(s->group))
 			return false;
 	}
 	if (snapshot_sender_has_export(s) || s->recording_ckpt || scrub_busy(s) ||
-	    !list_empty(&s->reads) || (s->store && store_checkpoint_running(s->store)))
+	    !list_empty(&s->reads) || (s->store && store_checkpoint_running(shard_store(s))))
 		return false;
 	shard_close_replica(s);
 	return true;
@@ -312,7 +312,7 @@ static void on_repair_request(void *arg, uint64_t peer, struct cursor *c)
 	s = node_shard(n, shard);
 	/* No response is needed: the requester moves on to its next peer. */
 	if (!shard_is_healthy(s) || node_is_stopping(n) ||
-	    store_meta(s->store)->applied_index < min_index)
+	    store_meta(shard_store(s))->applied_index < min_index)
 		return;
 	if (node_set_is_empty(shard_state(s)->requesters) || min_index > shard_state(s)->min_index)
 		shard_state(s)->min_index = min_index;

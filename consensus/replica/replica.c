@@ -173,7 +173,7 @@ static void quiesce_replica(struct shard *s)
 		raft_group_freeze(s->group, true);
 	}
 	if (!install_abort_transfers(s) || s->recording_ckpt ||
-	    (s->store && store_checkpoint_running(s->store)))
+	    (s->store && store_checkpoint_running(shard_store(s))))
 		return;
 	shard_state(s)->phase = RETIRE_SAVING;
 	set_replica_state(s, REPLICA_ABSENT, 0);
@@ -184,7 +184,7 @@ static void close_replica(struct shard *s)
 	struct node *n = s->node;
 
 	if (s->group) {
-		raft_group_run(s->group);
+		shard_run_callbacks(s);
 		if (node_is_halted(n) || !list_empty(&s->reads) || !raft_group_is_idle(s->group) ||
 		    s->role == RAFT_GROUP_LEADER)
 			return;
@@ -307,7 +307,7 @@ static void finish_creation(struct shard *s)
 
 static bool has_other_replicas(const struct shard *s)
 {
-	const struct store_meta *m = s->store ? store_meta(s->store) : NULL;
+	const struct store_meta *m = s->store ? store_meta(shard_store(s)) : NULL;
 	struct raft_group_conf c;
 	unsigned i;
 

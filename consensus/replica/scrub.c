@@ -248,7 +248,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 		p = state_of(n)->pass = xcalloc(1, sizeof *p);
 		p->node = n;
 		p->shard = s;
-		p->job = scrub_new(s->store);
+		p->job = scrub_new(shard_store(s));
 		p->started_ms = now_ms;
 	}
 	if (!p)

@@ -103,7 +103,7 @@ void snapshot_sender_discard(struct shard *s)
 	}
 	shard_state(s)->snapshot = NULL;
 	if (s->store)
-		store_hold(s->store, false);
+		store_hold(shard_store(s), false);
 	state_of(s->node)->n_exports--;
 	/* After a crash, the next start deletes the export. */
 	if (!node_is_halted(s->node))
@@ -114,8 +114,9 @@ void snapshot_sender_discard(struct shard *s)
 static void write_export(struct disk_work *w)
 {
 	struct exported_snapshot *snapshot = w->arg;
+	struct store *store = snapshot->shard->store; /* style: shard-state, reads a checkpoint */
 
-	snapshot->status = snap_export(snapshot->shard->store, &snapshot->manifest, &snapshot->err);
+	snapshot->status = snap_export(store, &snapshot->manifest, &snapshot->err);
 }
 
 static void on_exported(struct disk_work *w)
@@ -169,7 +170,7 @@ static void start_export(struct shard *s)
 	snapshot->work =
 		(struct disk_work){ .run = write_export, .done = on_exported, .arg = snapshot };
 	shard_state(s)->snapshot = snapshot;
-	store_hold(s->store, true); /* The files in the manifest must not be deleted. */
+	store_hold(shard_store(s), true); /* The files in the manifest must not be deleted. */
 	state_of(n)->n_exports++;
 	node_work_submit(n, &snapshot->work);
 }

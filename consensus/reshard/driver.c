@@ -182,7 +182,7 @@ static void advance(struct task *t, uint32_t shard, enum transfer_phase phase)
 			      .phase = phase,
 			      .offset = t->move.exporter.position.offset,
 			      .change = t->move.exporter.position.change,
-			      .lamport = store_meta(t->base.fsm->store)->clock };
+			      .lamport = store_meta(consumer_fsm(&t->base)->store)->clock };
 
 	propose(t, STEP, shard, &c, shard == t->base.shard ? NULL : on_step_done);
 }
@@ -191,7 +191,8 @@ static uint64_t pause_ms(const struct task *t)
 {
 	uint64_t wall_ms = clock_wall_ms(t->base.consumer->clock);
 
-	return min_u64(wall_ms - min_u64(wall_ms, t->base.fsm->slots->frozen_ms), UINT32_MAX);
+	return min_u64(wall_ms - min_u64(wall_ms, consumer_fsm(&t->base)->slots->frozen_ms),
+		       UINT32_MAX);
 }
 
 static void report(struct task *t, unsigned index, enum move_phase phase, request_fn *done)
@@ -203,8 +204,9 @@ static void report(struct task *t, unsigned index, enum move_phase phase, reques
 			      .rows = x->position.rows,
 			      .records = x->position.records,
 			      .bytes = x->position.bytes,
-			      .percent = phase == MOVE_DONE ? 100 :
-							      exporter_percent(x, t->base.fsm),
+			      .percent = phase == MOVE_DONE ?
+						 100 :
+						 exporter_percent(x, consumer_fsm(&t->base)),
 			      .pause_ms = phase == MOVE_PURGING ? pause_ms(t) : 0 };
 
 	propose(t, index, 0, &c, done);
@@ -264,9 +266,9 @@ static void send_chunk(struct task *t, unsigned index, uint32_t target)
 	struct move_cmd c = { .op = MOVE_OP_CHUNK, .id = t->move.id, .step = t->move.chunk_step++ };
 	int rv;
 
-	cold_read_begin(&t->cold, t->base.fsm->store);
-	rv = exporter_next_chunk(&t->move.exporter, t->base.fsm, &t->data, &t->error);
-	t->error.code = cold_read_end(&t->cold, t->base.fsm->store, rv) ? 0 : rv;
+	cold_read_begin(&t->cold, consumer_fsm(&t->base)->store);
+	rv = exporter_next_chunk(&t->move.exporter, consumer_fsm(&t->base), &t->data, &t->error);
+	t->error.code = cold_read_end(&t->cold, consumer_fsm(&t->base)->store, rv) ? 0 : rv;
 	if (t->error.code) {
 		t->move.chunk_step = 0;
 		return;
@@ -294,7 +296,7 @@ static unsigned free_chunk_requests(struct task *t, unsigned *index)
 
 static bool chunk_is_due(const struct task *t)
 {
-	return t->move.probe_due || !exporter_caught_up(&t->move.exporter, t->base.fsm);
+	return t->move.probe_due || !exporter_caught_up(&t->move.exporter, consumer_fsm(&t->base));
 }
 
 /* Keeps chunks in flight. Returns true if all of the applied state has been sent. */
@@ -323,7 +325,7 @@ static void abandon_move(struct task *t, const struct slot_transfer *transfer)
 static void poll_copying(struct task *t, const struct slot_transfer *transfer)
 {
 	struct progress *p = &t->move;
-	struct fsm *m = t->base.fsm;
+	struct fsm *m = consumer_fsm(&t->base);
 	bool all_sent = stream_chunks(t, transfer);
 
 	if (can_propose(t, REPORT))
@@ -377,8 +379,8 @@ static void step_released(struct task *t, const struct slot_transfer *transfer)
 		report(t, STEP, MOVE_PURGING, on_table_changed);
 		break;
 	case 2:
-		if (t->base.fsm->ops->move->drained(t->base.fsm) &&
-		    !store_check(t->base.fsm->store, NULL))
+		if (consumer_fsm(&t->base)->ops->move->drained(consumer_fsm(&t->base)) &&
+		    !store_check(consumer_fsm(&t->base)->store, NULL))
 			advance(t, transfer->target, TRANSFER_NONE);
 		break;
 	default:
@@ -401,7 +403,7 @@ static void purge_rows(struct task *t)
 
 	t->move.purging = t->move.purged;
 	if (!take_read_turn(t) ||
-	    row_scan_next(&t->move.purging, t->base.fsm, false, &t->data, &t->error))
+	    row_scan_next(&t->move.purging, consumer_fsm(&t->base), false, &t->data, &t->error))
 		return;
 	c.data = t->data.data;
 	c.len = t->data.len;
@@ -411,7 +413,7 @@ static void purge_rows(struct task *t)
 /* Takes the next step of PURGING, CANCELLING or DISCARDING. */
 static void step_cleanup(struct task *t, const struct slot_transfer *transfer)
 {
-	const struct shard_slots *s = t->base.fsm->slots;
+	const struct shard_slots *s = consumer_fsm(&t->base)->slots;
 	bool cancelling = transfer->phase == TRANSFER_CANCELLING;
 
 	if (s->changes_start < s->changes_end)
@@ -492,9 +494,9 @@ static void start_queued_move(struct task *t)
 			      .data = move.slots.bits,
 			      .len = sizeof move.slots };
 
-	t->check_queue = move_queue_next(t->base.fsm, t->started_id, &move) ||
-			 move_queue_next(t->base.fsm, 0, &move);
-	if (!t->check_queue || store_check(t->base.fsm->store, NULL))
+	t->check_queue = move_queue_next(consumer_fsm(&t->base), t->started_id, &move) ||
+			 move_queue_next(consumer_fsm(&t->base), 0, &move);
+	if (!t->check_queue || store_check(consumer_fsm(&t->base)->store, NULL))
 		return;
 	c.id = t->started_id = move.id;
 	c.source = move.source;
@@ -513,7 +515,8 @@ static void forward_verdict(struct task *t)
 {
 	struct move_cmd *c = &t->verdict;
 
-	if (!c->op && (!take_read_turn(t) || former_owner_next_verdict(t->base.fsm, c, &t->error)))
+	if (!c->op &&
+	    (!take_read_turn(t) || former_owner_next_verdict(consumer_fsm(&t->base), c, &t->error)))
 		return;
 	t->check_verdicts = c->op != 0;
 	if (c->op)
@@ -554,13 +557,13 @@ static int load_task(struct consumer_task *base, uint32_t events, struct err *e)
 	(void)events;
 	(void)e;
 	task_of(base)->check_queue = base->shard == 0;
-	task_of(base)->check_verdicts = base->fsm->slots != NULL;
+	task_of(base)->check_verdicts = consumer_fsm(base)->slots != NULL;
 	return 0;
 }
 
 static bool poll_task(struct consumer_task *base)
 {
-	const struct slot_transfer *transfer = driven_transfer(base->fsm);
+	const struct slot_transfer *transfer = driven_transfer(consumer_fsm(base));
 	struct task *t = task_of(base);
 
 	expire_requests(t);
@@ -577,7 +580,7 @@ static bool is_idle(struct consumer_task *base)
 {
 	const struct task *t = task_of(base);
 
-	return !t->check_queue && !t->check_verdicts && !driven_transfer(base->fsm);
+	return !t->check_queue && !t->check_verdicts && !driven_transfer(consumer_fsm(base));
 }
 
 static void stop_task(struct consumer_task *base)

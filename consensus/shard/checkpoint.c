@@ -44,19 +44,19 @@ static bool needs_checkpoint(const struct shard *s, uint64_t now_ms)
 	if (s->ckpt_retry_ms && now_ms < s->ckpt_retry_ms)
 		return false;
 	/* Obsolete segment files are deleted only after a checkpoint. */
-	if (store_pending_deletes(s->store) &&
+	if (store_pending_deletes(shard_store(s)) &&
 	    now_ms - s->ckpt_ms >= CKPT_DELETE_MS + s->delete_backoff_ms)
 		return true;
-	if (store_meta(s->store)->applied_index <= s->durable_index)
+	if (store_meta(shard_store(s))->applied_index <= s->durable_index)
 		return false;
 	if (s->ckpt_retry_ms || repair_needs_checkpoint(s))
 		return true;
 	return s->bytes_since_ckpt >= config->checkpoint_bytes || trails_journal(s) ||
 	       now_ms - s->ckpt_ms >= checkpoint_interval_ms(s) ||
-	       store_dirty_bytes(s->store) > config->store.dirty_max_bytes / 4 * 3 ||
+	       store_dirty_bytes(shard_store(s)) > config->store.dirty_max_bytes / 4 * 3 ||
 	       journal_pinned_by(node_journal(n)) == s->id || s->stop_index > s->durable_index ||
 	       (s->backup_index > s->durable_index &&
-		store_meta(s->store)->applied_index >= s->backup_index);
+		store_meta(shard_store(s))->applied_index >= s->backup_index);
 }
 
 /* This runs for every active shard in each node_tick(), so the rarely decisive test comes last.
@@ -100,7 +100,7 @@ void shard_record_checkpoint(struct shard *s)
 static void account_deletions(struct shard *s)
 {
 	struct store_stats st;
-	uint32_t undeleted = store_failed_deletes(s->store);
+	uint32_t undeleted = store_failed_deletes(shard_store(s));
 	uint64_t previous_ms = s->delete_backoff_ms;
 
 	s->delete_backoff_ms = undeleted ? 2 * previous_ms + CKPT_DELETE_MS : 0;
@@ -109,7 +109,7 @@ static void account_deletions(struct shard *s)
 	if (undeleted && !previous_ms)
 		log_event(LOG_WARN, "segment_delete_failed", "shard=%u files=%u", s->id, undeleted);
 
-	store_stats(s->store, &st);
+	store_stats(shard_store(s), &st);
 	metric_add(M_RETENTION_FREED_BYTES, st.freed_bytes - s->freed_bytes);
 	s->freed_bytes = st.freed_bytes;
 }
@@ -138,12 +138,13 @@ static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, 
 	node_loop(n)->checkpoint_ended = true;
 	s->durable_index = index;
 	s->durable_term = term;
+	shard_schedule(s);
 	shard_record_checkpoint(s);
 }
 
 int shard_checkpoint_start(struct shard *s)
 {
-	int rv = store_checkpoint(s->store, on_checkpoint, s);
+	int rv = store_checkpoint(shard_store(s), on_checkpoint, s);
 
 	if (!rv) {
 		node_loop(s->node)->checkpoint_shard = s->id;

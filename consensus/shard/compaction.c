@@ -60,7 +60,7 @@ static void handle_failure(struct compaction_task *task)
 		  task->shard->id, compaction_plan(task->job)->base, log_quote(e.msg));
 	/* Only a full disk is worth a retry. The scrubber deals with corruption. */
 	if (task->status != ERR_NOSPACE)
-		store_compaction_skip(task->shard->store, task->job);
+		store_compaction_skip(shard_store(task->shard), task->job);
 	finish_task(task, true);
 }
 
@@ -87,7 +87,7 @@ static void on_slice_done(struct disk_work *w)
 	if (!task->done)
 		return;
 	compaction_result(task->job, &res);
-	if (store_compaction_commit(task->shard->store, task->job)) {
+	if (store_compaction_commit(shard_store(task->shard), task->job)) {
 		metric_add(M_COMPACTIONS, 1);
 		log_event(LOG_INFO, "compacted",
 			  "shard=%u base=%" PRIu64 " generation=%u old_bytes=%" PRIu64
@@ -113,7 +113,7 @@ static void start_next_task(struct node *n, uint64_t now_ms)
 
 		job = !shard_is_healthy(s) || install_blocks_checkpoint(s) ?
 			      NULL :
-			      store_compaction_begin(s->store);
+			      store_compaction_begin(shard_store(s));
 		if (!job)
 			continue;
 		task = rn->compaction = xcalloc(1, sizeof *task);

@@ -18,7 +18,8 @@
  * The level selects the rules by which the batch is applied. Replaying an old journal, or
  * running two versions side by side, therefore gives the same state on every replica.
  *
- * All functions and callbacks run on the event loop that owns the shard. */
+ * One thread at a time uses a state machine, but different shards run concurrently (shard_loop.h).
+ * The callbacks must therefore not modify fsm.arg or any static variable. */
 #ifndef QUIPU_CONSENSUS_SHARD_FSM_H
 #define QUIPU_CONSENSUS_SHARD_FSM_H
 
@@ -97,7 +98,7 @@ struct fsm {
 	/* Bits defined by the application. After each batch, the node passes them to its subsystems
 	 * and clears them. */
 	uint32_t events;
-	struct buf *event_keys; /* see fsm_raise(); NULL if the shard has had no subscriber */
+	struct buf *event_keys; /* see fsm_raise(); NULL if the shard has no subscriber */
 };
 
 /* Raises events that concern the subscribers of `key` (consensus/subscription.h). */

@@ -229,7 +229,7 @@ static void propose_summaries(struct retention_scan *scan)
 	/* Take as many complete summaries as fit into one command. */
 	scan->chunk = 0;
 	while (cursor_left(&in)) {
-		scan->shard->fsm.ops->retention->skip_summary(&in);
+		shard_fsm(scan->shard)->ops->retention->skip_summary(&in);
 		AZ(in.bad);
 		if ((size_t)(in.p - scan->summaries.data) > RETAIN_SUMMARIES_MAX)
 			break;
@@ -275,7 +275,8 @@ static bool should_compact(const struct retention_scan *scan)
 /* Returns true for the oldest segment whose records are still in their inboxes. */
 static bool starts_inboxes(const struct shard *s, const struct store_segment *seg)
 {
-	return seg->base <= store_inbox_start(s->store) && store_inbox_start(s->store) < seg->end;
+	return seg->base <= store_inbox_start(shard_store(s)) &&
+	       store_inbox_start(shard_store(s)) < seg->end;
 }
 
 /* Takes the next step after all records of the segment have been classified. */
@@ -292,7 +293,7 @@ static void act_on_findings(struct retention_scan *scan, uint64_t now_ms)
 	}
 	/* Records that are kept only for readers of the log leave the inboxes on time. */
 	if (!scan->n_live && starts_inboxes(scan->shard, &scan->seg) &&
-	    !transfer_is_copying(&scan->shard->fsm)) {
+	    !transfer_is_copying(shard_fsm(scan->shard))) {
 		propose(scan, RETAIN_EXPIRE);
 		return;
 	}
@@ -319,12 +320,12 @@ static void act_on_findings(struct retention_scan *scan, uint64_t now_ms)
 static void count_trim_record(struct shard *s)
 {
 	struct retention_shard *rs = shard_state(s);
-	uint32_t count = store_segments(s->store);
+	uint32_t count = store_segments(shard_store(s));
 	struct store_segment seg;
 
 	if (!count)
 		return;
-	store_segment_info(s->store, count - 1, &seg);
+	store_segment_info(shard_store(s), count - 1, &seg);
 	if (rs->trim_records_base != seg.base)
 		rs->n_trim_records = 0;
 	rs->trim_records_base = seg.base;
@@ -378,7 +379,7 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 /* Returns true, and counts the record, if it is dead but readers of the log may still need it. */
 static bool keep_for_readers(struct retention_scan *scan, const struct record_summary *record)
 {
-	struct fsm *m = &scan->shard->fsm;
+	struct fsm *m = shard_fsm(scan->shard);
 	const struct fsm_retention_ops *ops = m->ops->retention;
 	uint64_t until_ms = record->time_ms + scan->minimum_ms;
 	bool young = scan->minimum_ms && until_ms > scan->expiry_ms;
@@ -393,7 +394,7 @@ static bool keep_for_readers(struct retention_scan *scan, const struct record_su
 
 static void classify_record(struct retention_scan *scan, const struct record_summary *record)
 {
-	struct fsm *m = &scan->shard->fsm;
+	struct fsm *m = shard_fsm(scan->shard);
 	uint64_t i = record->offset - scan->seg.base, expires_ms;
 	enum retain_verdict v = m->ops->retention->classify(m, record, scan->expiry_ms,
 							    scan->ttl_ms);
@@ -531,9 +532,9 @@ static struct retention_scan *new_scan(struct node *n, struct shard *s,
 	scan->shard = s;
 	scan->seg = *seg;
 	scan->term = s->term;
-	scan->epoch = fsm_retention_epoch(&s->fsm);
-	scan->ttl_ms = fsm_ttl_ms(&s->fsm);
-	scan->minimum_ms = fsm_minimum_retention_ms(&s->fsm);
+	scan->epoch = fsm_retention_epoch(shard_fsm(s));
+	scan->ttl_ms = fsm_ttl_ms(shard_fsm(s));
+	scan->minimum_ms = fsm_minimum_retention_ms(shard_fsm(s));
 	scan->expiry_ms = clock_expiry_ms(node_env(n)->clock);
 	retention_of(n)->scan = scan;
 	return scan;
@@ -547,10 +548,10 @@ static void start_scan(struct node *n, struct shard *s, uint32_t i)
 	char path[96];
 	int rv;
 
-	store_segment_info(s->store, i, &seg);
-	store_segment_path(s->store, i, path, sizeof path);
+	store_segment_info(shard_store(s), i, &seg);
+	store_segment_path(shard_store(s), i, path, sizeof path);
 	scan = new_scan(n, s, &seg);
-	scan->first = i == 0 && !transfer_is_copying(&s->fsm);
+	scan->first = i == 0 && !transfer_is_copying(shard_fsm(s));
 	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
 	rv = segment_scanner_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e);
 	if (!rv)
@@ -565,7 +566,7 @@ static void start_scan(struct node *n, struct shard *s, uint32_t i)
 static uint64_t roll_ms(struct node *n, struct shard *s)
 {
 	const struct retention_config *cfg = &retention_of(n)->cfg;
-	uint64_t ms = fsm_ttl_ms(&s->fsm) / ROLL_TTL_DIVISOR;
+	uint64_t ms = fsm_ttl_ms(shard_fsm(s)) / ROLL_TTL_DIVISOR;
 
 	if (ms < cfg->period_ms)
 		ms = cfg->period_ms;
@@ -577,14 +578,14 @@ static uint64_t roll_ms(struct node *n, struct shard *s)
 static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 {
 	struct retention_shard *rs = shard_state(s);
-	uint32_t count = store_segments(s->store);
-	bool erased = rs->erased != s->fsm.erased;
+	uint32_t count = store_segments(shard_store(s));
+	bool erased = rs->erased != shard_fsm(s)->erased;
 	struct store_segment seg;
 	struct retention_scan *scan;
 
 	if (!count)
 		return false;
-	store_segment_info(s->store, count - 1, &seg);
+	store_segment_info(shard_store(s), count - 1, &seg);
 	if (seg.sealed || seg.end == seg.base)
 		return false;
 	if (rs->open_base != seg.base || !rs->open_ms ||
@@ -597,7 +598,7 @@ static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 	if (erased) /* any segment may be affected, so rescan all */
 		clear_schedules(rs);
 	scan = new_scan(n, s, &seg);
-	scan->erasures = s->fsm.erased;
+	scan->erasures = shard_fsm(s)->erased;
 	propose(scan, RETAIN_ROLL);
 	return true;
 }
@@ -610,7 +611,7 @@ static bool is_scan_due(struct shard *s, const struct store_segment *seg, bool f
 {
 	const struct scan_schedule *m = get_schedule(shard_state(s), seg->base);
 
-	return (m->dead && !transfer_is_copying(&s->fsm) &&
+	return (m->dead && !transfer_is_copying(shard_fsm(s)) &&
 		((first && !m->kept) || starts_inboxes(s, seg))) ||
 	       (seg->target_generation <= seg->generation && m->next_ms <= now_ms);
 }
@@ -619,21 +620,21 @@ static bool is_scan_due(struct shard *s, const struct store_segment *seg, bool f
 static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 {
 	struct retention_shard *rs = shard_state(s);
-	uint32_t i, count = store_segments(s->store);
+	uint32_t i, count = store_segments(shard_store(s));
 
 	/* Schedules from an earlier term or policy are stale. */
-	if (rs->term != s->term || rs->minimum_ms != fsm_minimum_retention_ms(&s->fsm)) {
+	if (rs->term != s->term || rs->minimum_ms != fsm_minimum_retention_ms(shard_fsm(s))) {
 		clear_schedules(rs);
 		rs->term = s->term;
-		rs->minimum_ms = fsm_minimum_retention_ms(&s->fsm);
+		rs->minimum_ms = fsm_minimum_retention_ms(shard_fsm(s));
 	}
-	trim_schedules(rs, store_trim_offset(s->store));
+	trim_schedules(rs, store_trim_offset(shard_store(s)));
 	if (maybe_roll(n, s, now_ms))
 		return true;
 	for (i = 0; i < count; i++) {
 		struct store_segment seg;
 
-		store_segment_info(s->store, i, &seg);
+		store_segment_info(shard_store(s), i, &seg);
 		if (!seg.sealed || !seg.durable)
 			break;
 		if (!is_scan_due(s, &seg, i == 0, now_ms))
@@ -737,15 +738,15 @@ void node_retention_info(struct node *n, uint32_t shard, struct node_retention_i
 	out->enabled = retention_of(n)->cfg.enabled;
 	if (!shard_is_healthy(s))
 		return;
-	store_stats(s->store, &st);
+	store_stats(shard_store(s), &st);
 	out->leader = s->role == RAFT_GROUP_LEADER;
-	out->trimmed = store_trim_offset(s->store);
+	out->trimmed = store_trim_offset(shard_store(s));
 	out->records = st.records - out->trimmed;
-	out->segments = store_segments(s->store);
+	out->segments = store_segments(shard_store(s));
 	for (i = 0; i < out->segments; i++) {
 		struct store_segment seg;
 
-		store_segment_info(s->store, i, &seg);
+		store_segment_info(shard_store(s), i, &seg);
 		out->bytes += seg.bytes;
 		out->pending_compaction += seg.target_generation > seg.generation;
 	}
@@ -754,11 +755,11 @@ void node_retention_info(struct node *n, uint32_t shard, struct node_retention_i
 		out->live = shard_state(s)->live;
 		out->held = shard_state(s)->held;
 	}
-	out->pending_delete = store_pending_deletes(s->store);
+	out->pending_delete = store_pending_deletes(shard_store(s));
 	out->freed = st.freed_bytes;
-	out->ttl_ms = fsm_ttl_ms(&s->fsm);
-	out->minimum_ms = fsm_minimum_retention_ms(&s->fsm);
-	out->consumer_hold_ms = fsm_consumer_hold_ms(&s->fsm);
+	out->ttl_ms = fsm_ttl_ms(shard_fsm(s));
+	out->minimum_ms = fsm_minimum_retention_ms(shard_fsm(s));
+	out->consumer_hold_ms = fsm_consumer_hold_ms(shard_fsm(s));
 }
 
 void retention_disable(struct node *n)

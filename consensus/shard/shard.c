@@ -52,7 +52,7 @@ static void batch_fail(struct shard *s, struct batch *b, int status)
 	unsigned i;
 
 	if (b->traces.len)
-		shard_trace_finished(s, b, status);
+		shard_trace_finished(s, b, status, NULL);
 	for (i = 0; i < b->n; i++)
 		rpc_respond(s->node, &b->waiters[i], status, NULL);
 	batch_clear(b);
@@ -118,6 +118,11 @@ static bool batch_submit(struct shard *s)
 	return true;
 }
 
+static bool store_is_full(const struct shard *s)
+{
+	return shard_loop_is_busy(s->loop) ? s->store_was_full : store_full(shard_store(s));
+}
+
 int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w,
 		  const struct trace_context *trace)
 {
@@ -139,7 +144,7 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	rv = disk_monitor_admit(s, cost.needs_space);
 	if (rv)
 		return rv;
-	if (store_full(s->store))
+	if (store_is_full(s))
 		return ERR_BUSY;
 	if (!batch_has_room(s, len, &cost)) {
 		batch_submit(s);
@@ -229,79 +234,71 @@ static struct batch *batch_of_entry(struct shard *s, const struct entry *e)
 	return s->n_inflight && b->entry->index == e->index && b->entry->term == e->term ? b : NULL;
 }
 
+static void respond_to_batch(struct shard *s, struct batch *b, const struct applied_entry *applied)
+{
+	struct node *n = s->node;
+
+	AN(b->n == applied->n_commands);
+	if (b->traces.len)
+		shard_trace_finished(s, b, 0, applied);
+	metric_observe_us(M_COMMIT_SECONDS, clock_us(node_env(n)->clock) - b->submitted_us);
+	for (unsigned i = 0; i < applied->n_commands; i++)
+		rpc_respond(n, &b->waiters[i], 0, &applied->results[i]);
+	batch_clear(b);
+	s->inflight_head = (s->inflight_head + 1) % SHARD_INFLIGHT_MAX;
+	s->n_inflight--;
+}
+
+static void report_events(struct shard *s)
+{
+	struct fsm *m = shard_fsm(s);
+	struct node *n = s->node;
+
+	if (s->id == 0 && (!slot_table_epoch(n) || m->events & FSM_EVENT_SLOTS))
+		node_load_metadata(n);
+	if (m->feature_raised) {
+		m->feature_raised = false;
+		feature_load(n);
+	}
+	if (m->events) {
+		node_notify_events(n, s->id, m->events);
+		m->events = 0;
+	}
+}
+
 static void on_apply(void *arg, struct entry *e)
 {
 	struct shard *s = arg;
 	struct node *n = s->node;
+	struct applied_entry applied;
 	struct batch *b;
-	struct err err = { 0 };
-	unsigned count = 0, i;
-	int rv;
 
 	if (node_is_halted(n) || !shard_is_healthy(s))
 		return;
-	b = batch_of_entry(s, e);
-	if (b && b->traces.len)
-		shard_trace_committed(b);
-	switch (entry_payload(e)[0]) {
-	case RAFT_GROUP_COMMAND:
-		rv = fsm_apply(&s->fsm, e, &count, &err);
-		break;
-	case RAFT_GROUP_CHANGE:
-		store_set_conf(s->store, e->index, entry_payload(e) + 1, e->len - 1);
-		rv = store_append(s->store, e->term, e->index, NULL, 0, &err);
-		break;
-	case RAFT_GROUP_BARRIER:
-		rv = store_append(s->store, e->term, e->index, NULL, 0, &err);
-		break;
-	default:
-		rv = err_set(&err, ERR_FORMAT,
-			     "cannot apply shard %u index %" PRIu64 ": unknown entry type %d",
-			     s->id, e->index, entry_payload(e)[0]);
-		break;
-	}
-	if (rv == ERR_CORRUPT) {
+	applied = shard_loop_outcome(s, e);
+	if (applied.error && applied.error->code == ERR_CORRUPT) {
 		/* The partly applied changes never reach the disk, because a faulty replica
 		 * writes no checkpoints. */
-		shard_fail(s, FAULT_STATE, &err);
+		shard_fail(s, FAULT_STATE, applied.error);
 		return;
 	}
-	if (rv) {
-		node_fatal(n, &err);
+	if (applied.error) {
+		node_fatal(n, applied.error);
 		return;
 	}
-	consistency_on_applied(s, e->index);
+	consistency_on_applied(s, e->index); /* can fail the batches */
 	if (!s->bytes_since_ckpt)
 		s->replay_from = journal_position(node_journal(n));
 	s->bytes_since_ckpt += e->rec_len;
 	node_loop(n)->applied_bytes += e->rec_len;
 	disk_monitor_count_write(n, e->rec_len);
 	metric_add(M_APPLIED, 1);
-	b = batch_of_entry(s, e); /* again, because a consistency check can fail the batches */
-	if (b) {
-		AN(b->n == count);
-		if (b->traces.len)
-			shard_trace_finished(s, b, 0);
-		metric_observe_us(M_COMMIT_SECONDS, clock_us(node_env(n)->clock) - b->submitted_us);
-		for (i = 0; i < count; i++)
-			rpc_respond(n, &b->waiters[i], 0, &s->fsm.results[i]);
-		batch_clear(b);
-		s->inflight_head = (s->inflight_head + 1) % SHARD_INFLIGHT_MAX;
-		s->n_inflight--;
-	}
-	if (entry_payload(e)[0] != RAFT_GROUP_COMMAND)
-		return;
-	if (s->id == 0 && (!slot_table_epoch(n) || s->fsm.events & FSM_EVENT_SLOTS))
-		node_load_metadata(n);
-	if (s->fsm.feature_raised) {
-		s->fsm.feature_raised = false;
-		feature_load(n);
-	}
-	shard_streams_notify(s);
-	if (s->fsm.events) {
-		node_notify_events(n, s->id, s->fsm.events);
-		s->fsm.events = 0;
-	}
+	b = batch_of_entry(s, e);
+	if (b)
+		respond_to_batch(s, b, &applied);
+	shard_streams_notify(s, applied.keys, applied.n_keys);
+	if (applied.is_latest)
+		report_events(s);
 }
 
 static void on_state(void *arg, enum raft_group_role role, uint64_t term, uint64_t leader)
@@ -362,12 +359,13 @@ static uint64_t finish_query(struct read_wait *w, int status)
 	int rv = 0;
 
 	if (!status) {
-		uint64_t before = store_read_cost(s->store);
+		uint64_t before = store_read_cost(shard_store(s));
 
-		cold_read_begin(&w->cold, s->store);
-		rv = fsm_query(&s->fsm, w->query, w->query_len, &res, &node_loop(n)->page, &err);
-		cost += store_read_cost(s->store) - before + node_loop(n)->page.len;
-		if (cold_read_end(&w->cold, s->store, rv)) {
+		cold_read_begin(&w->cold, shard_store(s));
+		rv = fsm_query(shard_fsm(s), w->query, w->query_len, &res, &node_loop(n)->page,
+			       &err);
+		cost += store_read_cost(shard_store(s)) - before + node_loop(n)->page.len;
+		if (cold_read_end(&w->cold, shard_store(s), rv)) {
 			buf_clear(&node_loop(n)->page);
 			list_append(&s->cold_queries, &w->confirmed);
 			return cost;
@@ -470,28 +468,54 @@ void shard_cancel_call(struct shard *s, struct shard_call *c)
 	}
 }
 
+void shard_run_callbacks(struct shard *s)
+{
+	shard_loop_join(s->loop);
+	raft_group_run(s->group);
+}
+
+/* The shard's loop must be idle. */
+static bool run_group(struct shard *s)
+{
+	if (!raft_group_wants_run(s->group))
+		return false;
+	/* A new role is reported only when no committed entry is left. A loop might never get
+	 * there, because further entries commit while it works. */
+	if (!node_env(s->node)->shard_threads || raft_group_state_changed(s->group)) {
+		raft_group_run(s->group);
+		return true;
+	}
+	shard_loop_enqueue(s);
+	return raft_group_run_requests(s->group);
+}
+
 bool shard_poll(struct shard *s)
 {
 	bool progressed = false;
 
-	if (!shard_is_healthy(s))
+	if (shard_loop_is_busy(s->loop) && shard_is_healthy(s) &&
+	    raft_group_state_changed(s->group))
+		shard_loop_join(s->loop);
+	if (!shard_is_healthy(s) || node_is_halted(s->node))
 		return false;
 	if (s->traces)
 		shard_trace_poll(s);
 	if (s->open_batch.n)
 		progressed |= batch_submit(s);
-	if (raft_group_wants_run(s->group)) {
-		raft_group_run(s->group);
-		progressed = true;
+	if (shard_loop_is_busy(s->loop)) {
+		shard_loop_enqueue(s);
+		return progressed;
 	}
+	progressed |= run_group(s);
+	s->store_was_full = store_full(shard_store(s));
 	if (!node_is_halted(s->node))
 		progressed |= serve_queries(s);
 	if (!node_is_halted(s->node))
 		progressed |= shard_streams_serve(s);
-	if (!s->faulty && store_check(s->store, NULL)) {
+	if (!s->faulty && store_check(shard_store(s), NULL)) {
 		struct err err; /* declared here because the compiler zeroes it on every entry */
 
-		store_check(s->store, &err);
+		store_check(shard_store(s), &err);
 		shard_fail(s, FAULT_STATE, &err);
 	}
 	return progressed;
@@ -502,7 +526,7 @@ bool shard_poll(struct shard *s)
 static int open_group(struct shard *s, struct err *e)
 {
 	const struct node *n = s->node;
-	const struct store_meta *m = store_meta(s->store);
+	const struct store_meta *m = store_meta(shard_store(s));
 	struct raft_group_config gc = {
 		.shard = s->id,
 		.self = node_id(n),
@@ -548,7 +572,7 @@ static int open_replica(struct shard *s, struct err *e)
 		return 0;
 	}
 	sc.shard = id;
-	sc.shared = &node_loop(n)->caches;
+	sc.shared = shard_loop_caches(s->loop);
 	sc.generation = journal_shard(node_journal(n), id)->generation;
 	memcpy(sc.cluster_id, node_config(n)->cluster_id, 16);
 	rv = store_open(&s->store, node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg, &sc,
@@ -557,16 +581,12 @@ static int open_replica(struct shard *s, struct err *e)
 		s->fsm = (struct fsm){ .ops = node_env(n)->fsm,
 				       .initial_shards = node_initial_shard_count(n),
 				       .arg = node_env(n)->fsm_arg,
-				       .store = s->store,
+				       .store = shard_store(s),
 				       .shard = id,
-				       .recs = node_loop(n)->records,
-				       .results = node_loop(n)->results,
-				       .outputs = node_loop(n)->outputs,
-				       .result_data = &node_loop(n)->result_data,
 				       .feature_max = feature_supported(n) };
-		transfer_load(&s->fsm);
-		s->durable_index = store_meta(s->store)->applied_index;
-		s->durable_term = store_meta(s->store)->applied_term;
+		transfer_load(shard_fsm(s));
+		s->durable_index = store_meta(shard_store(s))->applied_index;
+		s->durable_term = store_meta(shard_store(s))->applied_term;
 		s->ckpt_ms = node_now_ms(n);
 		rv = open_group(s, &cause);
 	}
@@ -597,6 +617,7 @@ int shard_open(struct shard *s, struct err *e)
 	list_init(&s->cold_queries);
 	shard_streams_init(s);
 	list_init(&s->poll_link);
+	list_init(&s->loop_link);
 	list_init(&s->raft_timer.link);
 	return s->absent ? 0 : open_replica(s, e);
 }
@@ -620,6 +641,7 @@ bool shard_has_peers(const struct shard *s)
 void shard_close_replica(struct shard *s)
 {
 	AN(s->role != RAFT_GROUP_LEADER && list_empty(&s->reads));
+	shard_loop_remove(s);
 	retention_on_shard_close(s);
 	scrub_cancel(s);
 	change_router_abort(s);
@@ -629,8 +651,8 @@ void shard_close_replica(struct shard *s)
 		raft_group_close(s->group);
 	s->group = NULL;
 	if (s->store)
-		store_close(s->store);
-	transfer_release(&s->fsm);
+		store_close(shard_store(s));
+	transfer_release(shard_fsm(s));
 	s->store = NULL;
 	s->role = RAFT_GROUP_FOLLOWER;
 	s->leader = 0;
@@ -704,6 +726,6 @@ void shard_close(struct shard *s)
 	if (s->group)
 		raft_group_close(s->group);
 	if (s->store)
-		store_close(s->store);
-	transfer_release(&s->fsm);
+		store_close(shard_store(s));
+	transfer_release(shard_fsm(s));
 }

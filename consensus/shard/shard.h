@@ -70,8 +70,11 @@ struct shard {
 	struct node *node;
 	uint32_t id;
 	struct raft_group *group;
-	struct store *store;
-	struct fsm fsm;
+	struct shard_loop *loop; /* never changes */
+	struct list loop_link;	 /* see shard_loop_enqueue() */
+	struct store *store;	 /* use shard_store(), except to test for NULL */
+	struct fsm fsm;		 /* use shard_fsm() */
+	bool store_was_full;	 /* store_full() when the loop was last idle */
 	enum raft_group_role role;
 	uint64_t leader, term; /* leader is a node ID, or 0 if unknown */
 	bool faulty;
@@ -118,6 +121,13 @@ static inline bool shard_is_healthy(const struct shard *s)
 {
 	return !s->faulty && !s->absent;
 }
+
+/* Return the shard's state, after waiting until its loop (shard_loop.h) no longer uses it. The
+ * pointers are valid until the caller returns to the event loop. The state may include entries
+ * whose results and events have not been reported yet. */
+struct fsm *shard_fsm(struct shard *s);
+struct store *shard_store(const struct shard *s);
+
 /* Returns true if the last applied configuration has a voter on another node. */
 bool shard_has_peers(const struct shard *s);
 
@@ -160,6 +170,9 @@ void shard_read_failed(struct shard *s, int status, const struct err *cause);
 /* Runs one round of submitting, applying, queries and delivery. Returns true if it did any
  * work. */
 bool shard_poll(struct shard *s);
+/* Completes the job of the shard's loop, and runs the pending callbacks of the Raft group, which
+ * must be open. Must not be called from such a callback. */
+void shard_run_callbacks(struct shard *s);
 /* Detaches `c` from the command or query for which it waits in this shard, if any. */
 void shard_cancel_call(struct shard *s, struct shard_call *c);
 

@@ -3,6 +3,7 @@
 #include "consensus/shard/shard_trace.h"
 #include "base/alloc.h"
 #include "consensus/node_core.h"
+#include "consensus/shard/shard_loop.h"
 #include "consensus/trace.h"
 
 #include <stdlib.h>
@@ -14,6 +15,7 @@ struct command_trace {
 	struct trace_span command;
 	struct trace_span step; /* the child span that is in progress */
 	unsigned position;	/* in the batch */
+	bool committed;
 };
 
 struct unsynced_entry {
@@ -146,19 +148,29 @@ void shard_trace_submitted(struct shard *s, struct batch *b)
 	}
 }
 
-void shard_trace_committed(struct batch *b)
+void shard_trace_committed(struct shard *s, const struct entry *e)
 {
-	FOREACH_TRACE(t, b)
-	{
-		TRACE_END(&t->step, SPAN_COMMIT, .number = b->n);
-		trace_start(&t->step, &t->command.context);
+	for (unsigned i = 0; i < s->n_inflight; i++) {
+		struct batch *b = &s->inflight[(s->inflight_head + i) % SHARD_INFLIGHT_MAX];
+
+		if (b->entry->index != e->index || b->entry->term != e->term || !b->traces.len)
+			continue;
+		FOREACH_TRACE(t, b)
+		{
+			if (t->committed) /* an earlier job has skipped the entry */
+				return;
+			t->committed = true;
+			TRACE_END(&t->step, SPAN_COMMIT, .number = b->n);
+			trace_start(&t->step, &t->command.context);
+		}
 	}
 }
 
-static void remember_command(struct shard *s, const struct command_trace *t)
+static void remember_command(struct shard *s, const struct command_trace *t,
+			     const struct applied_entry *applied)
 {
-	const struct command_output *output = &s->fsm.outputs[t->position];
-	uint64_t batch_offset = store_meta(s->store)->next_offset - s->fsm.n_recs;
+	const struct command_output *output = &applied->outputs[t->position];
+	uint64_t batch_offset = applied->first_offset;
 	uint32_t first = t->position ? output[-1].records_end : 0;
 	struct shard_traces *traces = traces_of(s);
 
@@ -174,14 +186,15 @@ static void remember_command(struct shard *s, const struct command_trace *t)
 	};
 }
 
-void shard_trace_finished(struct shard *s, struct batch *b, int status)
+void shard_trace_finished(struct shard *s, struct batch *b, int status,
+			  const struct applied_entry *applied)
 {
 	enum span_type step = !status ? SPAN_APPLY : b->entry ? SPAN_COMMIT : SPAN_BATCH;
 
 	FOREACH_TRACE(t, b)
 	{
 		if (!status)
-			remember_command(s, t);
+			remember_command(s, t, applied);
 		TRACE_END(&t->step, step, .number = b->n, .error = trace_error(status));
 		TRACE_END(&t->command, SPAN_COMMAND, .number = s->id, .error = trace_error(status));
 	}

@@ -14,7 +14,9 @@
 
 #include "base/trace/trace.h"
 
+struct applied_entry;
 struct batch;
+struct entry;
 struct node;
 struct shard;
 
@@ -25,10 +27,12 @@ void shard_trace_register(struct node *n);
 void shard_trace_command(struct shard *s, const struct trace_context *parent);
 
 /* The following steps apply to a batch with traced commands, in this order. The last one also
- * reports a batch that has failed with the error `status`, at any earlier step. */
+ * reports a batch that has failed with the error `status`, at any earlier step; `applied` is then
+ * NULL. shard_trace_committed() ignores an entry that is not such a batch. */
 void shard_trace_submitted(struct shard *s, struct batch *b);
-void shard_trace_committed(struct batch *b);
-void shard_trace_finished(struct shard *s, struct batch *b, int status);
+void shard_trace_committed(struct shard *s, const struct entry *e);
+void shard_trace_finished(struct shard *s, struct batch *b, int status,
+			  const struct applied_entry *applied);
 
 /* Records the spans of journal writes that have completed. Requires s->traces. */
 void shard_trace_poll(struct shard *s);

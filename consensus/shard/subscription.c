@@ -21,6 +21,7 @@
 
 #define PAGE_RECORDS_MAX 256
 #define PAGE_BYTES_MAX (64u << 10)
+#define DATAGRAM_QUEUE_MAX (1u << 20) /* bytes per shard */
 
 struct stream {
 	struct subscriber subscriber;
@@ -215,13 +216,13 @@ static int stream_admit(struct stream *st)
 
 	if (!policy || (!st->local && subscription_peer_overloaded(n, st->peer)))
 		return ERR_UNAVAILABLE;
-	if (!fsm_key_readable(&st->shard->fsm, st->subscriber.key))
+	if (!fsm_key_readable(shard_fsm(st->shard), st->subscriber.key))
 		return ERR_MOVED;
 	buf_clear(&server_of(n)->start_data);
 	if (is_observer(st))
 		rv = admit_observer(n);
 	else
-		rv = policy->admit(n, &st->shard->fsm, &st->subscriber, &start,
+		rv = policy->admit(n, shard_fsm(st->shard), &st->subscriber, &start,
 				   &server_of(n)->start_data);
 	if (rv)
 		return rv;
@@ -266,7 +267,6 @@ static struct stream *stream_open(struct shard *s, const struct stream *request)
 	cold_read_init(&st->cold, s->node, resume_stream);
 	st->next = map_put(&s->streams.by_key, st->subscriber.key, st);
 	s->streams.count++;
-	s->fsm.event_keys = &s->streams.event_keys;
 	wait->shard = s;
 	wait->stream = st;
 	wait->read.cb = on_read_index;
@@ -366,7 +366,7 @@ static void send_page(struct stream *st)
 {
 	struct shard *s = st->shard;
 	struct subscription_server *server = server_of(s->node);
-	uint64_t last = server->policy->last_seq(&s->fsm, st->subscriber.key);
+	uint64_t last = server->policy->last_seq(shard_fsm(s), st->subscriber.key);
 	uint64_t first = st->subscriber.next_seq, oldest = 0;
 	struct err e = { 0 };
 	unsigned limit;
@@ -382,10 +382,10 @@ static void send_page(struct stream *st)
 	}
 	limit = (unsigned)min_u64(PAGE_RECORDS_MAX, st->acked + st->window - first + 1);
 	st->pinned = true;
-	cold_read_begin(&st->cold, s->store);
-	rv = store_read_key(s->store, st->subscriber.key, first, limit, PAGE_BYTES_MAX, on_record,
-			    st, &oldest, &e);
-	if (cold_read_end(&st->cold, s->store, st->closed ? 0 : rv))
+	cold_read_begin(&st->cold, shard_store(s));
+	rv = store_read_key(shard_store(s), st->subscriber.key, first, limit, PAGE_BYTES_MAX,
+			    on_record, st, &oldest, &e);
+	if (cold_read_end(&st->cold, shard_store(s), st->closed ? 0 : rv))
 		rv = 0;
 	dropped = !st->closed && flush_page(st) == ERR_FULL;
 	if (!stream_unpin(st))
@@ -412,14 +412,32 @@ static void notify_observer(struct stream *st)
 	subscriber_send_datagram(&st->subscriber, (const uint8_t *)"", 0);
 }
 
+/* Datagrams that the callbacks send wait for the next poll. */
+static void deliver_datagrams(struct shard *s)
+{
+	struct buf batch = s->streams.datagrams;
+	struct cursor in = cursor_of(batch.data, batch.len);
+
+	buf_init(&s->streams.datagrams);
+	while (cursor_left(&in) && node_leads(s->node, s->id)) {
+		size_t len;
+		const uint8_t *data = cursor_lv(&in, NET_MESSAGE_MAX, &len);
+
+		server_of(s->node)->policy->datagram(s->node, shard_fsm(s), data, len);
+	}
+	buf_release(&batch);
+}
+
 bool shard_streams_serve(struct shard *s)
 {
 	struct list end, *ready = &s->streams.ready;
 	uint64_t before, cost = 0;
 
-	if (list_empty(ready))
+	if (s->streams.datagrams.len)
+		deliver_datagrams(s);
+	else if (list_empty(ready))
 		return false;
-	before = store_read_cost(s->store);
+	before = store_read_cost(shard_store(s));
 	/* A stream that needs another page queues behind this marker. */
 	list_append(ready, &end);
 	while (ready->next != &end && cost < SHARD_ROUND_READ_MAX) {
@@ -429,27 +447,19 @@ bool shard_streams_serve(struct shard *s)
 			notify_observer(st);
 		else
 			send_page(st);
-		cost = store_read_cost(s->store) - before;
+		cost = store_read_cost(shard_store(s)) - before;
 	}
 	list_remove(&end);
 	node_loop(s->node)->read_cost += cost;
 	return true;
 }
 
-void shard_streams_notify(struct shard *s)
+void shard_streams_notify(struct shard *s, const uint64_t *keys, size_t n_keys)
 {
-	unsigned i;
-
-	for (i = 0; s->streams.count && i < s->fsm.n_recs; i++) {
-		const struct record *record = &s->fsm.recs[i];
-		struct stream *st;
-
-		if (!record->n)
-			continue;
-		for (st = map_get(&s->streams.by_key, record->key); st; st = st->next)
+	for (size_t i = 0; i < n_keys; i++)
+		for (struct stream *st = map_get(&s->streams.by_key, keys[i]); st; st = st->next)
 			if (!is_observer(st))
 				stream_wake(st);
-	}
 }
 
 /* ---- Interface for the policy ------------------------------------------------------------ */
@@ -501,8 +511,11 @@ void shard_receive_datagram(struct shard *s, const uint8_t *data, size_t len)
 {
 	const struct subscription_policy *policy = server_of(s->node)->policy;
 
-	if (s->role == RAFT_GROUP_LEADER && shard_is_healthy(s) && policy && policy->datagram)
-		policy->datagram(s->node, &s->fsm, data, len);
+	if (!node_leads(s->node, s->id) || !policy || !policy->datagram ||
+	    s->streams.datagrams.len > DATAGRAM_QUEUE_MAX)
+		return;
+	buf_lv(&s->streams.datagrams, data, len);
+	shard_schedule(s);
 }
 
 /* ---- Peer messages ----------------------------------------------------------------------- */
@@ -590,14 +603,14 @@ static void end_revoked(const struct subscription_policy *policy, struct shard *
 
 	for (sub = subscriber_first(s->node, s->id, key); sub; sub = next) {
 		next = subscriber_next(sub);
-		if (policy->is_revoked(&s->fsm, sub) && !store_check(s->store, NULL))
+		if (policy->is_revoked(shard_fsm(s), sub) && !store_check(shard_store(s), NULL))
 			subscriber_end(sub, ERR_PERM);
 	}
 }
 
 static void end_moved_streams(struct shard *s)
 {
-	const struct slot_transfer *transfer = fsm_transfer(&s->fsm);
+	const struct slot_transfer *transfer = fsm_transfer(shard_fsm(s));
 	struct buf keys = BUF_INIT;
 	struct stream *st;
 
@@ -605,7 +618,7 @@ static void end_moved_streams(struct shard *s)
 		return;
 	/* Collect the keys first, because ending a stream rearranges the map. */
 	MAP_FOREACH(slot, &s->streams.by_key)
-		if (!fsm_key_readable(&s->fsm, slot->key))
+		if (!fsm_key_readable(shard_fsm(s), slot->key))
 			buf_u64(&keys, slot->key);
 	for (size_t at = 0; at < keys.len; at += 8)
 		while ((st = map_get(&s->streams.by_key, get_u64(keys.data + at))))
@@ -636,6 +649,7 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 
 	if (leading)
 		return;
+	buf_release(&node_shard(server->node, shard)->streams.datagrams);
 	list_init(&all);
 	MAP_FOREACH(slot, &node_shard(server->node, shard)->streams.by_key)
 		for (struct stream *st = slot->val; st; st = st->next)
@@ -732,4 +746,5 @@ void shard_streams_release(struct shard *s)
 	}
 	map_release(&s->streams.by_key);
 	buf_release(&s->streams.event_keys);
+	buf_release(&s->streams.datagrams);
 }

@@ -13,8 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define DATAGRAM_FEATURE_LEVEL 3      /* older nodes reject datagrams and flags */
-#define DATAGRAM_QUEUE_MAX (1u << 20) /* bytes queued for local leaders */
+#define DATAGRAM_FEATURE_LEVEL 3 /* older nodes reject datagrams and flags */
 
 struct subscription_client {
 	struct node *node;
@@ -23,7 +22,6 @@ struct subscription_client {
 	struct list ended;    /* subscriptions whose end() callback is due */
 	struct list poll_end; /* during a poll, follows the entries of `ended` that it handles */
 	uint64_t count, last_id;
-	struct buf datagrams; /* for local leaders: shard u32, length u32, payload */
 };
 
 /* Stored in shard_subscription.priv. */
@@ -230,7 +228,7 @@ void shard_client_set_flags(struct shard_client *client, struct shard_subscripti
 void shard_client_send_datagram(struct shard_client *client, uint32_t shard, const uint8_t *data,
 				size_t len)
 {
-	struct buf *message, *queue;
+	struct buf *message;
 	struct node *n = shard_client_node(client);
 	uint64_t peer;
 
@@ -240,14 +238,7 @@ void shard_client_send_datagram(struct shard_client *client, uint32_t shard, con
 	}
 	AN(shard < node_shard_count(n));
 	if (node_shard(n, shard)->role == RAFT_GROUP_LEADER) {
-		/* Deliver it from on_poll(), so that no callback runs inside this call. */
-		queue = &subscriptions_of(client)->datagrams;
-		if (queue->len > DATAGRAM_QUEUE_MAX)
-			return;
-		buf_u32(queue, shard);
-		buf_u32(queue, (uint32_t)len);
-		buf_put(queue, data, len);
-		node_request_poll(n);
+		shard_receive_datagram(node_shard(n, shard), data, len);
 		return;
 	}
 	peer = leader_cache_route(n, node_shard(n, shard));
@@ -333,31 +324,14 @@ static void on_end(void *arg, uint64_t peer, struct cursor *body)
 
 /* ---- Node events ------------------------------------------------------------------------- */
 
-static void deliver_datagrams(struct subscription_client *subs)
-{
-	struct buf batch = subs->datagrams;
-	struct cursor in = cursor_of(batch.data, batch.len);
-
-	buf_init(&subs->datagrams);
-	while (cursor_left(&in)) {
-		uint32_t shard = cursor_u32(&in);
-		uint32_t len = cursor_u32(&in);
-
-		shard_receive_datagram(node_shard(subs->node, shard), cursor_bytes(&in, len), len);
-	}
-	buf_release(&batch);
-}
-
 /* Runs the deferred callbacks. Work that they add waits for the next poll. */
 static bool on_poll(void *arg)
 {
 	struct subscription_client *subs = arg;
 	struct list *l;
 
-	if (!subs->datagrams.len && list_empty(&subs->ended))
+	if (list_empty(&subs->ended))
 		return false;
-	if (subs->datagrams.len)
-		deliver_datagrams(subs);
 	list_append(&subs->ended, &subs->poll_end);
 	while ((l = list_pop(&subs->ended)) != &subs->poll_end) {
 		struct shard_subscription *sub = sub_of(l);
@@ -382,7 +356,6 @@ static void on_close(void *arg)
 	struct subscription_client *subs = arg;
 
 	map_release(&subs->by_id);
-	buf_release(&subs->datagrams);
 	free(subs);
 }
 

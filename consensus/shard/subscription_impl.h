@@ -39,7 +39,8 @@ struct stream; /* the leader's state of one subscription */
 struct shard_streams {
 	struct map by_key;     /* key -> chain of struct stream */
 	struct list ready;     /* streams that may have records to send */
-	struct buf event_keys; /* of the batch that is being applied */
+	struct buf event_keys; /* written while entries are applied */
+	struct buf datagrams;  /* for the policy, each preceded by its length */
 	unsigned count;
 };
 
@@ -47,9 +48,10 @@ struct shard_streams {
 struct subscription_server *subscription_server_create(struct node *n);
 
 void shard_streams_init(struct shard *s);
-/* Wakes the streams for whose keys the last batch appended records. */
-void shard_streams_notify(struct shard *s);
-/* Sends one page to each ready stream, within the read budget. Returns false if none was ready. */
+/* Wakes the streams of keys that have new records. */
+void shard_streams_notify(struct shard *s, const uint64_t *keys, size_t n_keys);
+/* Passes the queued datagrams to the policy, and sends one page to each ready stream, within the
+ * read budget. Returns false if there was nothing to do. */
 bool shard_streams_serve(struct shard *s);
 /* Frees all streams without notifying their clients. */
 void shard_streams_release(struct shard *s);

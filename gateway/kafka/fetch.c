@@ -529,7 +529,8 @@ static bool poll_shards(void *arg)
 	FOREACH_ACTIVE_SHARD(i, fetcher->env->node) {
 		struct shard_state *shard = &fetcher->shards[i];
 
-		if (list_empty(&shard->watchers) || shard->end == local_end(fetcher, i))
+		if (list_empty(&shard->watchers) || node_shard_is_busy(fetcher->env->node, i) ||
+		    shard->end == local_end(fetcher, i))
 			continue;
 		shard->end = local_end(fetcher, i);
 		wake_watchers(fetcher, i, false);

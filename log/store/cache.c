@@ -11,6 +11,7 @@ static void cache_init(struct cache *c, uint64_t limit)
 
 void store_caches_init(struct store_caches *c, const struct cache_sizes *limits)
 {
+	c->acquire = NULL;
 	cache_init(&c->rows, limits->rows);
 	cache_init(&c->log, limits->log);
 	cache_init(&c->index, limits->index);

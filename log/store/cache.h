@@ -1,7 +1,7 @@
 /* The memory budgets that all stores of an event loop share. Busy shards take the space of idle
  * ones, so the total does not depend on the number of shards.
  *
- * Each cache evicts with the CLOCK algorithm. Use it only from one thread. */
+ * Each cache evicts with the CLOCK algorithm. One thread at a time may use these stores. */
 #ifndef QUIPU_LOG_STORE_CACHE_H
 #define QUIPU_LOG_STORE_CACHE_H
 
@@ -33,6 +33,10 @@ struct cache {
 
 struct store_caches {
 	struct cache rows, log, index;
+	/* Optional, for an owner that lends its stores to another thread. A store calls this before
+	 * it completes a checkpoint. It must block until the other thread has returned them. */
+	void (*acquire)(void *arg);
+	void *acquire_arg;
 };
 
 /* The caches own no memory. They must stay at the same address until their stores are closed. */

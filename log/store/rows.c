@@ -506,6 +506,8 @@ static void on_checkpoint_done(struct disk_work *w)
 	struct checkpoint *c = container_of(w, struct checkpoint, work);
 	uint32_t i;
 
+	if (s->caches->acquire)
+		s->caches->acquire(s->caches->acquire_arg);
 	s->kv_ops->renew(s->kv);
 	if (!c->status)
 		s->stats.checkpoints++;

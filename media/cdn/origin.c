@@ -390,7 +390,7 @@ static bool start_due_jobs(struct origin *o)
 	while (!list_empty(&o->consumer.due) && o->n_in_flight < limit &&
 	       !consumer_must_wait(&o->consumer, o->probe_at_ms)) {
 		struct origin_job *job = to_job(list_pop(&o->consumer.due));
-		struct fsm *fsm = job->queue->task.fsm;
+		struct fsm *fsm = consumer_fsm(&job->queue->task);
 
 		job->delayed = false;
 		if (!media_is_local(fsm, job->id))
@@ -519,7 +519,7 @@ static int load_counts(struct consumer_task *task, uint32_t events, struct err *
 	(void)e;
 	if (events & FSM_EVENT_SLOTS)
 		reread_queue(to_queue(task));
-	origin_fsm_counts(task->fsm, &to_queue(task)->counts);
+	origin_fsm_counts(consumer_fsm(task), &to_queue(task)->counts);
 	return 0;
 }
 

@@ -63,7 +63,7 @@ static void commit(struct consumer_task *task, const struct consumer_cmd *cmd)
 /* Finds the next consumer in the listing that needs a command. */
 static bool next_missing(struct inherit_task *t, struct consumer_state *state)
 {
-	struct fsm *m = t->task.fsm;
+	struct fsm *m = consumer_fsm(&t->task);
 	struct consumer_state own;
 
 	while (consumer_state_next(&t->unread, state) == 1)
@@ -76,7 +76,7 @@ static bool next_missing(struct inherit_task *t, struct consumer_state *state)
 
 static bool is_idle(struct consumer_task *task)
 {
-	return !consumer_fsm_is_inheriting(task->fsm);
+	return !consumer_fsm_is_inheriting(consumer_fsm(task));
 }
 
 static bool poll_task(struct consumer_task *task)
@@ -91,7 +91,7 @@ static bool poll_task(struct consumer_task *task)
 		commit(task, &(struct consumer_cmd){ .op = state.paused ? CONSUMER_INHERIT_PAUSED :
 									  CONSUMER_INHERIT,
 						     .id = state.id });
-	else if (t->source < task->fsm->initial_shards)
+	else if (t->source < consumer_fsm(task)->initial_shards)
 		list_consumers(t);
 	else
 		commit(task, &(struct consumer_cmd){ .op = CONSUMER_INHERITED });

@@ -296,11 +296,11 @@ static void item_new(struct fanout_task *source, const struct record *rec, enum 
 	if (state == SLOT_ABSENT || state == SLOT_IMPORTING)
 		return;
 	if (!item->is_notice)
-		n_members = chat_group_recipients(source->task.fsm, rec, members);
+		n_members = chat_group_recipients(consumer_fsm(&source->task), rec, members);
 	else if (rec->msg_flags & CHAT_FLAG_ONE_GROUP)
 		members[n_members++] = get_u64(rec->mid);
 	else
-		n_members = chat_account_groups(source->task.fsm, rec->key, members);
+		n_members = chat_account_groups(consumer_fsm(&source->task), rec->key, members);
 	item_split(source, item, members, n_members);
 }
 
@@ -330,7 +330,7 @@ static void on_record(struct consumer_task *task, const struct record *rec)
 
 	if (!needs_fanout(rec))
 		return;
-	state = fsm_key_state(task->fsm, rec->key);
+	state = fsm_key_state(consumer_fsm(task), rec->key);
 	/* The key's former shard is still delivering earlier records. */
 	source->waiting = state == SLOT_SETTLING;
 	if (source->waiting)
@@ -518,7 +518,7 @@ static bool commit_offset(struct fanout_task *source)
 	struct cmd cmd;
 
 	if (!consumer_can_commit(&source->task) || source->delivered == source->committed ||
-	    (!list_empty(&source->items) && !fsm_transfer(source->task.fsm) &&
+	    (!list_empty(&source->items) && !fsm_transfer(consumer_fsm(&source->task)) &&
 	     source->delivered - source->committed < COMMIT_INTERVAL))
 		return false;
 	source->proposed = source->delivered;

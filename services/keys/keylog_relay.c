@@ -151,7 +151,8 @@ static void start_round(struct relay_task *t)
 	struct err e;
 
 	put_be64(from, t->next_account);
-	if (row_walk_from(t->task.fsm->store, T_KEYLOG_QUEUE, from, sizeof from, add_item, t, &e))
+	if (row_walk_from(consumer_fsm(&t->task)->store, T_KEYLOG_QUEUE, from, sizeof from,
+			  add_item, t, &e))
 		t->n_items = 0;
 	t->next_account = t->n_items == KEYLOG_DEQUEUE_MAX ? t->items[t->n_items - 1].account + 1 :
 							     0;
@@ -196,7 +197,7 @@ static void end_round(struct relay_task *t)
 
 static bool is_idle(struct consumer_task *task)
 {
-	return !keylog_queue_length(task->fsm);
+	return !keylog_queue_length(consumer_fsm(task));
 }
 
 static bool poll_task(struct consumer_task *task)

@@ -274,6 +274,7 @@ bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 	env.disk = sn->disk;
 	env.kv = &kv_mem;
 	env.net = cluster->cfg.nodes > 1 ? net_sim_start(cluster->net, node) : NULL;
+	env.shard_threads = sim_shard_threads_start(sn);
 	env.clock = &sn->clock;
 	env.rand = &sn->rand;
 	env.fatal = on_fatal;
@@ -327,6 +328,7 @@ void sim_cluster_crash(struct sim_cluster *cluster, unsigned node, enum sim_cras
 	bool reset = kind == SIM_CRASH_KILL || rand_below(&cluster->sim.rand, 2);
 
 	sim_trace(&cluster->sim, "crash %u %s", node, kind == SIM_CRASH_POWER ? "power" : "kill");
+	sn->holds_jobs = true;
 	sim_cluster_undo_journal_flip(cluster, node);
 	if (kind == SIM_CRASH_POWER || sn->frozen) {
 		disk_sim_crash(sn->disk_sim);
@@ -470,8 +472,10 @@ static void poll_until_idle(struct sim_node *sn)
 	} else {
 		sim_loop_flush(sn);
 		node_arm(sn);
+		sn->holds_jobs = true; /* inspecting the state must not shorten the jobs */
 		if (cluster->polled)
 			cluster->polled(cluster->arg, sn->id);
+		sn->holds_jobs = false;
 	}
 }
 

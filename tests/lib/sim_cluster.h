@@ -25,9 +25,12 @@
 struct sim_cluster;
 struct sim_conn;
 
-/* The queues between a node's main loop and the gateway loop that runs its router and sessions. */
+#define SIM_SHARD_LOOPS_MAX 4
+
+/* A node's shard loops, and the gateway loop that runs its router and sessions. */
 struct sim_loop_config {
-	size_t backlog_max;	 /* see struct relay_config; 0 runs everything on one loop */
+	size_t backlog_max; /* see struct relay_config; 0 omits the gateway loop */
+	unsigned shard_loops;
 	unsigned stall_permille; /* of the wake-ups, which then take up to stall_us */
 	uint64_t stall_us;
 };
@@ -76,7 +79,10 @@ struct sim_node {
 	struct session_env env;
 	struct relay_server *relay_server; /* NULL without a gateway loop */
 	struct relay_client *relay_client;
-	bool waking[2];	   /* a wake-up of the relay's client or server is scheduled */
+	bool waking[2]; /* a wake-up of the relay's client or server is scheduled */
+	struct shard_threads shard_threads;
+	struct shard_loop *shard_jobs[SIM_SHARD_LOOPS_MAX]; /* started, but not yet run */
+	bool holds_jobs;   /* no job runs, even if the node waits for it */
 	struct list conns; /* open client connections */
 	uint64_t armed_us;
 	bool frozen;		  /* disk_sim_crash_at() has triggered */
@@ -203,6 +209,7 @@ void conns_node_down(struct sim_node *sn, bool reset);
 void conns_release(struct sim_cluster *cluster);
 
 /* Internal: implemented in sim_cluster_loop.c. */
+struct shard_threads *sim_shard_threads_start(struct sim_node *sn);
 void sim_loop_start(struct sim_node *sn);
 void sim_loop_flush(struct sim_node *sn);
 void sim_loop_stop(struct sim_node *sn);

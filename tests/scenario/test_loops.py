@@ -15,13 +15,15 @@ from lib.waiting import until_async
 from test_contacts import call, run, set_contact
 
 GATEWAY_LOOPS = 3
+SHARD_LOOPS = 2
+LOOPS = 1 + GATEWAY_LOOPS + SHARD_LOOPS
 
 
 @pytest.fixture
 def start(work_dir):
     nodes = []
 
-    def start_node(*settings, loops=1 + GATEWAY_LOOPS, **options):
+    def start_node(*settings, loops=LOOPS, **options):
         nodes.append(Node(work_dir / "data", ["shards.count=2", f"node.loops={loops}", *settings],
                           **options).start())
         return nodes[-1]
@@ -67,7 +69,8 @@ def test_messages_cross_loops_in_order_and_every_loop_is_counted_and_drained(sta
         for device in ring:
             await device.wait_inbox(len(bodies))
             assert device.bodies() == bodies and not device.duplicates
-        assert metric(node, "event_loops") == 1 + GATEWAY_LOOPS
+        assert metric(node, "event_loops") == LOOPS
+        assert metric(node, "shard_loop_jobs") > 0
         assert metric(node, "sessions ") == len(ring)
         assert "event=drained left=0" in await asyncio.to_thread(node.stop)
         assert all(device.goodbye for device in ring)

@@ -75,6 +75,7 @@ static const struct {
 	{ M_APPLIED, "entries applied" },
 	{ M_LOOP_REQUESTS_REFUSED, "full queues to the main loop" },
 	{ M_LOOP_RESPONSES_DELAYED, "full queues to gateway loops" },
+	{ M_SHARD_LOOP_JOBS, "jobs of shard loops" },
 };
 
 void coverage_add(struct coverage *sum, const struct coverage *c)

@@ -214,6 +214,7 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.bootstrap_nodes = p->cluster.nodes - 1;
 		p->cluster.net.last_node_id = (unsigned)PICK(&r, 64, 257, NODE_ID_MAX);
 	}
+	p->cluster.loop.shard_loops = (unsigned)PICK(&r, 0, 0, 1, 2, 3);
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)
@@ -264,6 +265,8 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 		PRINT(f, indent,
 		      "gateway loop: queues of %zu bytes, %u/1000 stalled by %" PRIu64 " us",
 		      w->loop.backlog_max, w->loop.stall_permille, w->loop.stall_us);
+	if (w->loop.shard_loops)
+		PRINT(f, indent, "%u shard loops", w->loop.shard_loops);
 	if (p->groups)
 		PRINT(f, indent, "%s", "group, key and media workloads enabled");
 	if (p->push)

@@ -127,7 +127,7 @@ enum cover {
 	COVER_MOVED_RECORD,
 	COVER_END
 };
-#define COVER_COUNTS 11
+#define COVER_COUNTS 12
 struct coverage {
 	uint64_t faults[FAULTS];
 	uint64_t seen[COVER_END];

@@ -89,7 +89,7 @@ class Node:
     def start(self, *options):
         assert not self.process, f"node {self.n} is already running"
         env = dict(os.environ, LD_PRELOAD=str(self.run.shim),
-                   QUIPU_NODE_LOOPS=str(1 + (self.run.seed + self.n + self.starts) % 4),
+                   QUIPU_NODE_LOOPS=str(1 + (self.run.seed + self.n + self.starts) % 5),
                    QUIPU_SHIM=str(self.control.path),
                    QUIPU_STORE=str(self.run.store.path))
         with open(self.log_path, "ab") as log:

@@ -1,6 +1,6 @@
 /* quipud, the Quipu server. It opens the data directory, the peer transport, the node and the
- * subsystems on top of it (roles.h), and runs them on the main event loop. The gateway may start
- * further loops for its sessions (gateway/loops.h).
+ * subsystems on top of it (roles.h), and runs them on the main event loop. Further loops may run
+ * sessions (gateway/loops.h) and apply entries (consensus/shard/shard_loop.h).
  *
  * Each loop iteration handles socket and disk events, runs the node, flushes client output, and
  * blocks until the next event or deadline.
@@ -56,6 +56,7 @@ struct quipud {
 	struct peers peers;
 	struct disk *disk;
 	struct net *net;
+	struct shard_threads *shard_threads; /* NULL if the main loop applies entries */
 	struct node *node;
 	struct roles *roles;
 	uint64_t armed_us;	   /* monotonic time for which `timer` is set */
@@ -413,6 +414,7 @@ static int open_node(struct quipud *q, struct err *e)
 		.fsm_arg = quipu_services,
 		.kv = &kv_lmdb,
 		.net = q->net,
+		.shard_threads = q->shard_threads,
 		.clock = &clock_real,
 		.rand = &rand_real,
 		.peer_disks = &q->peer_disks,
@@ -442,6 +444,9 @@ static int open_node(struct quipud *q, struct err *e)
 static int start_node(struct quipud *q, struct err *e)
 {
 	if (open_disk(q, e) || open_transport(q, e) || learn_shard_count(q, e))
+		return e->code;
+	if (conf_shard_loops(&q->conf) &&
+	    shard_threads_open(&q->shard_threads, &q->loop, conf_shard_loops(&q->conf), e))
 		return e->code;
 	return q->stopping ? 0 : open_node(q, e);
 }
@@ -547,7 +552,7 @@ static void budget_descriptors(struct conf *c, uint64_t shards)
 	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
 			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0) +
 			   (*c->admin.listen ? FDS_ADMIN_PORT : 0);
-	uint64_t reserved = FDS_OTHER + (c->node.loops - 1) * FDS_PER_LOOP +
+	uint64_t reserved = FDS_OTHER + conf_gateway_loops(c) * FDS_PER_LOOP +
 			    (self_id(c) ? for_log : 0);
 	uint64_t needed = reserved + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
 	struct rlimit rl;
@@ -603,6 +608,7 @@ static int serve(struct quipud *q)
 		log_exit_reason("quipud", e.msg);
 	else if (q->roles)
 		run_loop(q);
+	shard_threads_close(q->shard_threads);
 	roles_close(q->roles);
 	q->roles = NULL;
 	if (q->net)

@@ -19,7 +19,7 @@
 /* Four for the data directory, six for media and its origin, four in libuv's pool, and a few for
  * DNS lookups and child processes. */
 #define THREADS_NEEDED 18
-/* More gateway loops would only wait for the main loop, which handles all of their requests. */
+/* More loops would only wait for the main loop, which handles all of their requests. */
 #define AUTOMATIC_LOOPS_MAX 8
 #define OWN_NAME_WAIT_MS 60000
 #define OWN_NAME_RETRY_MS 250
@@ -83,7 +83,7 @@ static int check_file_size(const struct conf *c, struct err *e)
 
 void platform_choose_loops(struct conf *c)
 {
-	if (!conf_has_role(c, ROLE_GATEWAY))
+	if (!conf_has_role(c, ROLE_GATEWAY) && !conf_has_role(c, ROLE_LOG))
 		c->node.loops = 1;
 	else if (!c->node.loops)
 		c->node.loops = min_u64(cpu_count(), AUTOMATIC_LOOPS_MAX);
