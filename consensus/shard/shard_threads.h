@@ -1,5 +1,5 @@
-/* The threads on which shard loops (shard_loop.h) run their jobs. shard_threads.c implements the
- * interface with real threads. The simulator runs each job after a random delay instead. */
+/* The threads on which shard loops (shard_loop.h) run their jobs. shard_threads_uv.c implements
+ * the interface with real threads. The simulator runs each job after a random delay instead. */
 #ifndef QUIPU_CONSENSUS_SHARD_SHARD_THREADS_H
 #define QUIPU_CONSENSUS_SHARD_SHARD_THREADS_H
 

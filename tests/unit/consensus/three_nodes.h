@@ -17,6 +17,7 @@
 #define S 1000000ull /* one second, in microseconds */
 
 static struct sim_cluster *cluster;
+static struct sim_loop_config loop_config; /* of the next cluster */
 
 static inline void no_log(void *arg, const char *line)
 {
@@ -28,6 +29,7 @@ static inline void start_three_nodes(uint64_t seed, unsigned shards, bool auto_p
 {
 	struct sim_cluster_config cfg = { .seed = seed,
 					  .nodes = 3,
+					  .loop = loop_config,
 					  .net = { .delay_min_us = 200, .delay_max_us = 2000 } };
 	unsigned i;
 
