@@ -35,8 +35,9 @@ struct stream {
 	uint32_t window;
 	bool admitted, paused, closed;
 	bool congested;
-	bool changed; /* an observer's datagram is due */
-	bool pinned;  /* the ReadIndex or a client callback is in progress */
+	bool confirmed; /* the ReadIndex has completed */
+	bool changed;	/* an observer's datagram is due */
+	bool pinned;	/* the ReadIndex or a client callback is in progress */
 };
 
 struct deferred_end {
@@ -88,7 +89,7 @@ static void stream_wake(struct stream *st)
 	if (st->congested)
 		list_remove(&st->link);
 	st->congested = false;
-	if (!st->admitted || st->closed || !list_empty(&st->link))
+	if (!st->confirmed || st->closed || !list_empty(&st->link))
 		return;
 	list_append(&st->shard->streams.ready, &st->link);
 	shard_schedule(st->shard);
@@ -219,11 +220,14 @@ static int stream_admit(struct stream *st)
 	if (!fsm_key_readable(shard_fsm(st->shard), st->subscriber.key))
 		return ERR_MOVED;
 	buf_clear(&server_of(n)->start_data);
+	cold_read_begin(&st->cold, shard_store(st->shard));
 	if (is_observer(st))
 		rv = admit_observer(n);
 	else
 		rv = policy->admit(n, shard_fsm(st->shard), &st->subscriber, &start,
 				   &server_of(n)->start_data);
+	if (cold_read_end(&st->cold, shard_store(st->shard), rv))
+		st->subscriber.resumed = true; /* a later session may be admitted meanwhile */
 	if (rv)
 		return rv;
 	st->admitted = true;
@@ -237,6 +241,20 @@ static int stream_admit(struct stream *st)
 	return 0;
 }
 
+/* Admits or ends the stream, unless it has to wait for the disk. `status` is that of ReadIndex. */
+static void try_admission(struct stream *st, int status)
+{
+	st->pinned = st->confirmed = true;
+	if (!status && !st->closed)
+		status = stream_admit(st);
+	if (!stream_unpin(st) || status == ERR_AGAIN)
+		return;
+	if (status)
+		stream_end(st, status);
+	else
+		stream_wake(st);
+}
+
 static void on_read_index(struct raft_group_read *read, int status, uint64_t index)
 {
 	struct read_wait *wait = read->arg;
@@ -245,14 +263,7 @@ static void on_read_index(struct raft_group_read *read, int status, uint64_t ind
 	(void)index;
 	list_remove(&wait->link);
 	free(wait);
-	if (!status && !st->closed)
-		status = stream_admit(st);
-	if (!stream_unpin(st))
-		return;
-	if (status)
-		stream_end(st, status);
-	else
-		stream_wake(st);
+	try_admission(st, status);
 }
 
 static struct stream *stream_open(struct shard *s, const struct stream *request)
@@ -373,8 +384,7 @@ static void send_page(struct stream *st)
 	bool dropped;
 	int rv;
 
-	if (st->paused || cold_read_is_suspended(&st->cold) ||
-	    first > min_u64(last, st->acked + st->window))
+	if (st->paused || first > min_u64(last, st->acked + st->window))
 		return;
 	if (!st->local && subscription_peer_congested(s->node, st->peer)) {
 		wait_for_peer(st);
@@ -443,7 +453,11 @@ bool shard_streams_serve(struct shard *s)
 	while (ready->next != &end && cost < SHARD_ROUND_READ_MAX) {
 		struct stream *st = container_of(list_pop(ready), struct stream, link);
 
-		if (is_observer(st))
+		if (cold_read_is_suspended(&st->cold))
+			continue;
+		if (!st->admitted)
+			try_admission(st, 0);
+		else if (is_observer(st))
 			notify_observer(st);
 		else
 			send_page(st);

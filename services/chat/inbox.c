@@ -63,7 +63,7 @@ static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *s
 	rv = fsm_query(fsm, encoded.data, encoded.len, start, data, &e);
 	buf_release(&encoded);
 	if (rv || !result_unpack(&account, start))
-		return ERR_UNAVAILABLE;
+		return rv == ERR_AGAIN ? rv : ERR_UNAVAILABLE;
 	if (account.status)
 		return account.status == ST_NOT_FOUND && !account.n_devices ? ERR_NOT_FOUND :
 									      ERR_PERM;

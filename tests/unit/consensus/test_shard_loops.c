@@ -2,6 +2,7 @@
  * and each test starts when the leader has handed over a command. */
 #include "consensus/node_core.h"
 #include "consensus/rpc.h"
+#include "consensus/subscription.h"
 #include "tests/unit/consensus/three_nodes.h"
 
 enum { SHARDS = 6, SHARD = 1, LEADER = 2 };
@@ -140,6 +141,55 @@ static void a_job_lost_in_a_crash_is_repeated_with_another_number_of_loops(void 
 	assert_int_equal(callbacks, 0);
 }
 
+/* ---- Subscriptions ---- */
+
+static unsigned admissions, datagrams;
+
+/* Behaves as if the subscriber's data were on disk, and then rejects the subscriber. */
+static int admit_on_third_attempt(struct node *node, struct fsm *fsm, struct subscriber *subscriber,
+				  struct fsm_result *start, struct buf *data)
+{
+	(void)node, (void)fsm, (void)start, (void)data;
+	assert_false(loop_is_busy());
+	assert_int_equal(subscriber->resumed, admissions > 0);
+	return ++admissions < 3 ? ERR_AGAIN : ERR_PERM;
+}
+
+static void count_datagram(struct node *node, struct fsm *fsm, const uint8_t *data, size_t len)
+{
+	(void)node, (void)fsm, (void)data;
+	assert_false(loop_is_busy());
+	assert_int_equal(len, 2);
+	datagrams++;
+}
+
+static void on_end(struct shard_subscription *sub, int status)
+{
+	(void)sub;
+	on_result(&second.call, status, NULL);
+}
+
+static void the_policy_runs_between_jobs_and_may_wait_for_the_disk(void **state)
+{
+	static const struct subscription_policy policy = { .admit = admit_on_third_attempt,
+							   .datagram = count_datagram };
+	struct shard_subscription sub = { .end = on_end };
+	struct node *n = leader()->node;
+
+	(void)state;
+	while (node_shard_of(n, sub.key) != SHARD)
+		sub.key++;
+	subscription_set_policy(n, &policy);
+	shard_client_subscribe(node_client(n), SHARD, &sub);
+	shard_client_send_datagram(node_client(n), SHARD, (const uint8_t *)"hi", 2);
+	sim_cluster_poll(cluster, LEADER);
+	assert_job_has_not_run();
+	assert_true(run_until(second_done, S));
+	assert_int_equal(second.status, ERR_PERM);
+	assert_int_equal(admissions, 3);
+	assert_int_equal(datagrams, 1);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -150,6 +200,7 @@ int main(void)
 		TEST(reading_the_state_waits_but_runs_no_callback),
 		TEST(a_replica_that_fails_during_a_job_is_repaired),
 		TEST(a_job_lost_in_a_crash_is_repeated_with_another_number_of_loops),
+		TEST(the_policy_runs_between_jobs_and_may_wait_for_the_disk),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
