@@ -3,7 +3,9 @@
  * over the records (RFC 6962) and the hash chain across frames, which detect tampering. */
 #include "log/segment/frame.h"
 #include "base/assert.h"
+#include "base/crypto/sha256_batch.h"
 #include "base/cursor.h"
+#include "base/minmax.h"
 
 #include <lz4.h>
 
@@ -22,6 +24,8 @@
  * RECORD_REDACTED cleared, where the content hash is SHA-256(nonce | payload). For a provable
  * record, see encode_entry(). Redaction changes neither leaf. */
 #define METADATA_MAX 176 /* The canonical part without the bytes of the headers. */
+#define HIDDEN_MAX 20
+#define CHUNK_LEAVES 32 /* Leaves that extend a tree together. */
 
 static uint8_t *put_varint(uint8_t *p, uint64_t v)
 {
@@ -31,9 +35,10 @@ static uint8_t *put_varint(uint8_t *p, uint64_t v)
 	return p;
 }
 
-/* Writes the canonical part up to the length of the headers, and returns its size. */
+/* Writes the canonical part up to the length of the headers, and returns its size. `hide` leaves
+ * the fields empty that encode_entry() hides. */
 static size_t encode_metadata(uint8_t *out, const struct record *r, uint64_t time_ms,
-			      uint64_t lamport)
+			      uint64_t lamport, bool hide)
 {
 	bool absolute = r->flags & RECORD_PROVABLE;
 	uint8_t *p = out;
@@ -45,13 +50,13 @@ static size_t encode_metadata(uint8_t *out, const struct record *r, uint64_t tim
 	p = put_varint(p, r->time_ms - (absolute ? 0 : time_ms));
 	p = put_varint(p, r->lamport - (absolute ? 0 : lamport));
 	put_u64(p, r->key);
-	p = put_varint(p + 8, r->n);
+	p = put_varint(p + 8, hide ? 0 : r->n);
 	put_u64(p, r->sender);
 	p = put_varint(p + 8, r->device);
 	p = put_varint(p, r->seq);
 	p = put_varint(p, r->after);
 	memcpy(p, r->mid, 16);
-	p = put_varint(p + 16, r->msg_flags);
+	p = put_varint(p + 16, hide ? 0 : r->msg_flags);
 	p = put_varint(p, r->ttl);
 	if (r->flags & RECORD_HAS_SOURCE) {
 		p = put_varint(p, r->source_shard);
@@ -64,12 +69,12 @@ static size_t encode_metadata(uint8_t *out, const struct record *r, uint64_t tim
 		p = put_varint(p, r->first_lamport);
 		p = put_varint(p, r->first_time_ms);
 	}
-	return (size_t)(put_varint(p, r->headers_len) - out);
+	return (size_t)(put_varint(p, hide ? 0 : r->headers_len) - out);
 }
 
 static void put_canonical(struct buf *b, const struct record *r, uint64_t time_ms, uint64_t lamport)
 {
-	size_t n = encode_metadata(buf_reserve(b, METADATA_MAX), r, time_ms, lamport);
+	size_t n = encode_metadata(buf_reserve(b, METADATA_MAX), r, time_ms, lamport, false);
 
 	b->len += n;
 	buf_put(b, r->headers, r->headers_len);
@@ -116,6 +121,12 @@ void record_encode(struct buf *out, const struct record *r)
 	put_content(out, at, r);
 }
 
+/* Writes the hidden numbers of a record (see encode_entry()), and returns their size. */
+static size_t encode_hidden(uint8_t out[HIDDEN_MAX], const struct record *r)
+{
+	return (size_t)(put_varint(put_varint(out, r->n), r->msg_flags) - out);
+}
+
 /* Writes the entry of a provable record, at most METADATA_MAX + SHA256_LEN bytes, and returns its
  * size. A sender can obtain the entry, and must not learn from it whether the recipient has blocked
  * or accepted the sender, or how many messages the recipient receives. The fields that show this
@@ -125,27 +136,14 @@ void record_encode(struct buf *out, const struct record *r)
  *           | SHA-256(content hash | n varint | message flags varint | headers) */
 static size_t encode_entry(uint8_t *out, const struct record *r, const uint8_t content[SHA256_LEN])
 {
-	uint8_t hidden[SHA256_LEN + 20];
-	struct hash_part parts[] = { { hidden, 0 }, { r->headers, r->headers_len } };
-	struct record visible = *r;
-	size_t n;
+	uint8_t hidden[HIDDEN_MAX];
+	struct hash_part parts[] = { { content, SHA256_LEN },
+				     { hidden, encode_hidden(hidden, r) },
+				     { r->headers, r->headers_len } };
+	size_t n = encode_metadata(out, r, 0, 0, true);
 
-	visible.n = visible.msg_flags = visible.headers_len = 0;
-	n = encode_metadata(out, &visible, 0, 0);
-	memcpy(hidden, content, SHA256_LEN);
-	parts[0].n =
-		(size_t)(put_varint(put_varint(hidden + SHA256_LEN, r->n), r->msg_flags) - hidden);
-	sha256_parts(parts, r->headers_len ? 2 : 1, out + n);
+	sha256_parts(parts, 3, out + n);
 	return n + SHA256_LEN;
-}
-
-static void provable_leaf_hash(const struct record *r, const uint8_t content[SHA256_LEN],
-			       uint8_t out[SHA256_LEN])
-{
-	uint8_t leaf[1 + METADATA_MAX + SHA256_LEN];
-
-	leaf[0] = 0;
-	sha256(leaf, 1 + encode_entry(leaf + 1, r, content), out);
 }
 
 void record_put_entry(struct buf *out, const struct record *r)
@@ -158,10 +156,11 @@ void record_put_entry(struct buf *out, const struct record *r)
 
 void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN])
 {
-	uint8_t content[SHA256_LEN];
+	uint8_t content[SHA256_LEN], leaf[1 + METADATA_MAX + SHA256_LEN];
 
 	record_content_hash(r, content);
-	provable_leaf_hash(r, content, out);
+	leaf[0] = 0;
+	sha256(leaf, 1 + encode_entry(leaf + 1, r, content), out);
 }
 
 /* The fan-out copies of a group message share one payload buffer, which needs hashing only
@@ -174,14 +173,60 @@ static bool has_same_content(const struct record *r, const struct record *previo
 	       !memcmp(r->nonce, previous->nonce, 16);
 }
 
+static void hash_contents(struct sha256_batch *batch, const struct record *recs, unsigned n,
+			  tlog_hash *out)
+{
+	for (unsigned i = 0; i < n; i++) {
+		const struct record *r = &recs[i];
+		struct hash_part parts[] = { { r->nonce, 16 }, { r->payload, r->payload_len } };
+
+		if (r->flags & RECORD_REDACTED)
+			memcpy(out[i], r->content_hash, SHA256_LEN);
+		else if (!i || !has_same_content(r, r - 1))
+			sha256_batch_add(batch, parts, 2, out[i]);
+	}
+	sha256_batch_flush(batch);
+	for (unsigned i = 1; i < n; i++)
+		if (has_same_content(&recs[i], &recs[i - 1]))
+			memcpy(out[i], out[i - 1], SHA256_LEN);
+}
+
+/* Replaces the content hash of each provable record by its record_leaf_hash(). */
+static void hash_entries(struct sha256_batch *batch, const struct record *recs, unsigned n,
+			 tlog_hash *hashes)
+{
+	uint8_t hidden[HIDDEN_MAX], leaf[1 + METADATA_MAX] = { 0 };
+
+	for (unsigned i = 0; i < n; i++) {
+		const struct record *r = &recs[i];
+		struct hash_part parts[] = { { hashes[i], SHA256_LEN },
+					     { hidden, encode_hidden(hidden, r) },
+					     { r->headers, r->headers_len } };
+
+		if (r->flags & RECORD_PROVABLE)
+			sha256_batch_add(batch, parts, 3, hashes[i]);
+	}
+	sha256_batch_flush(batch);
+	for (unsigned i = 0; i < n; i++) {
+		size_t len = 1 + encode_metadata(leaf + 1, &recs[i], 0, 0, true);
+		struct hash_part parts[] = { { leaf, len }, { hashes[i], SHA256_LEN } };
+
+		if (recs[i].flags & RECORD_PROVABLE)
+			sha256_batch_add(batch, parts, 2, hashes[i]);
+	}
+	sha256_batch_flush(batch);
+}
+
 void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves)
 {
 	uint64_t lamport = n ? recs[0].lamport : 0;
-	uint8_t content[SHA256_LEN];
-	unsigned i;
+	tlog_hash *hashes = (tlog_hash *)leaves;
+	struct sha256_batch batch = { .n = 0 };
 
+	hash_contents(&batch, recs, n, hashes);
+	hash_entries(&batch, recs, n, hashes);
 	buf_clear(raw);
-	for (i = 0; i < n; i++) {
+	for (unsigned i = 0; i < n; i++) {
 		const struct record *r = &recs[i];
 		size_t at = raw->len, start;
 
@@ -189,13 +234,8 @@ void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, u
 		buf_extend(raw, 4);
 		start = raw->len;
 		put_canonical(raw, r, recs[0].time_ms, lamport);
-		if (!i || !has_same_content(r, &recs[i - 1]))
-			record_content_hash(r, content);
-		if (r->flags & RECORD_PROVABLE)
-			provable_leaf_hash(r, content, leaves + 32 * (size_t)i);
-		else
-			leaf_hash(raw->data + start, raw->len - start, content,
-				  leaves + 32 * (size_t)i);
+		if (!(r->flags & RECORD_PROVABLE))
+			leaf_hash(raw->data + start, raw->len - start, hashes[i], hashes[i]);
 		put_content(raw, at, r);
 		lamport = r->lamport;
 	}
@@ -502,32 +542,61 @@ bool frame_verify_chain(const uint8_t *header, const uint8_t chain[SHA256_LEN])
 void merkle_root(const uint8_t *leaves, uint64_t n, uint8_t out[32])
 {
 	struct frontier t = { .size = 0 };
-	uint64_t i;
 
-	for (i = 0; i < n; i++)
-		frontier_add(&t, leaves + 32 * i);
+	frontier_extend(&t, leaves, n, NULL, NULL);
 	frontier_root(&t, out);
 }
 
-void frontier_extend(struct frontier *t, const uint8_t leaf[32], frontier_subtree_fn *completed,
-		     void *arg)
+/* Adds 1 to CHUNK_LEAVES leaves level by level, because the hashes of a level are independent. */
+static void add_chunk(struct frontier *t, const uint8_t *leaves, unsigned n,
+		      frontier_subtree_fn *completed, void *arg)
 {
-	uint64_t bits = t->size++;
-	unsigned level = 0;
+	struct sha256_batch batch = { .n = 0 };
+	tlog_hash nodes[CHUNK_LEAVES]; /* The level's n new nodes, of which nodes[0] is `first`. */
+	uint64_t first = t->size, unpaired = 0;
 
-	memcpy(t->peak[t->n++], leaf, 32);
-	/* Each trailing one bit of the old size is a subtree that merges with the new leaf. */
-	for (; bits & 1; bits >>= 1) {
-		t->n--;
-		tlog_node(t->peak[t->n - 1], t->peak[t->n], t->peak[t->n - 1]);
-		if (completed)
-			completed(arg, ++level, bits >> 1, t->peak[t->n - 1]);
+	memcpy(nodes, leaves, n * sizeof *nodes);
+	t->size += n;
+	for (unsigned level = 1; n; level++) {
+		unsigned odd = first % 2; /* The left sibling of nodes[0] is the last peak. */
+
+		/* A node without a sibling becomes a peak. Higher levels do not overwrite it. */
+		if ((n + odd) % 2)
+			unpaired |= 1ull << (n - 1);
+		n = (n + odd) / 2;
+		first /= 2;
+		for (unsigned i = 0; i < n; i++) {
+			const uint8_t *left = odd && !i ? t->peak[--t->n] : nodes[2 * i - odd];
+			struct hash_part parts[] = { { "\1", 1 },
+						     { left, SHA256_LEN },
+						     { nodes[2 * i + 1 - odd], SHA256_LEN } };
+
+			sha256_batch_add(&batch, parts, 3, nodes[i]);
+		}
+		sha256_batch_flush(&batch);
+		for (unsigned i = 0; completed && i < n; i++)
+			completed(arg, level, first + i, nodes[i]);
 	}
+	for (; unpaired; unpaired &= unpaired - 1)
+		memcpy(t->peak[t->n++], nodes[__builtin_ctzll(unpaired)], SHA256_LEN);
+}
+
+void frontier_extend(struct frontier *t, const uint8_t *leaves, uint64_t n,
+		     frontier_subtree_fn *completed, void *arg)
+{
+	for (uint64_t i = 0; i < n; i += CHUNK_LEAVES)
+		add_chunk(t, leaves + i * SHA256_LEN, (unsigned)min_u64(n - i, CHUNK_LEAVES),
+			  completed, arg);
 }
 
 void frontier_add(struct frontier *t, const uint8_t leaf[32])
 {
-	frontier_extend(t, leaf, NULL, NULL);
+	memcpy(t->peak[t->n++], leaf, 32);
+	/* Each trailing one bit of the old size is a subtree that merges with the new leaf. */
+	for (uint64_t bits = t->size++; bits & 1; bits >>= 1) {
+		t->n--;
+		tlog_node(t->peak[t->n - 1], t->peak[t->n], t->peak[t->n - 1]);
+	}
 }
 
 void frontier_root(const struct frontier *t, uint8_t out[32])

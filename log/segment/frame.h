@@ -94,10 +94,11 @@ struct frontier {
 	uint8_t peak[64][SHA256_LEN];
 };
 void frontier_add(struct frontier *t, const uint8_t leaf[32]);
-/* Like frontier_add(), but reports each subtree that the leaf completes, as tlog_read names it. */
+/* Adds n leaves, and reports each subtree that they complete, as tlog_read names it. `completed`
+ * may be NULL. */
 typedef void frontier_subtree_fn(void *arg, unsigned level, uint64_t i, const tlog_hash hash);
-void frontier_extend(struct frontier *t, const uint8_t leaf[32], frontier_subtree_fn *completed,
-		     void *arg);
+void frontier_extend(struct frontier *t, const uint8_t *leaves, uint64_t n,
+		     frontier_subtree_fn *completed, void *arg);
 void frontier_root(const struct frontier *t, uint8_t out[32]);
 
 #endif

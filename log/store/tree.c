@@ -75,14 +75,12 @@ void tree_append(struct store *s, const uint8_t *leaves, unsigned n)
 {
 	bool provable = s->provable_from != UINT64_MAX;
 
-	for (unsigned i = 0; i < n; i++) {
-		const uint8_t *leaf = leaves + (size_t)i * SHA256_LEN;
-		unsigned room = TREE_ROW_HASHES - s->tree.size % TREE_ROW_HASHES;
-
-		if (provable && (!i || room == TREE_ROW_HASHES))
-			put_hashes(s, 0, s->tree.size, leaf, n - i < room ? n - i : room);
-		frontier_extend(&s->tree, leaf, provable ? on_subtree : NULL, s);
+	for (uint64_t i = 0, room; provable && i < n; i += room) {
+		room = TREE_ROW_HASHES - (s->tree.size + i) % TREE_ROW_HASHES;
+		put_hashes(s, 0, s->tree.size + i, leaves + i * SHA256_LEN,
+			   n - i < room ? n - i : room);
 	}
+	frontier_extend(&s->tree, leaves, n, provable ? on_subtree : NULL, s);
 }
 
 void store_prune_leaves(struct store *s, uint64_t before_ms)

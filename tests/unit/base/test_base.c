@@ -3,6 +3,7 @@
 #include "base/cursor.h"
 #include "base/err.h"
 #include "base/crypto/hash.h"
+#include "base/crypto/sha256_batch.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "base/rand.h"
@@ -170,9 +171,36 @@ static void seeded_rng_is_deterministic(void **state)
 		assert_true(rand_below(&a, 7) < 7);
 }
 
+/* Each length is paired with similar and with very different ones, and is split at many places. */
+static void test_sha256_batch_matches_single_hashes(void **state)
+{
+	enum { LENGTHS = 907 };
+	uint8_t data[2 * LENGTHS], got[LENGTHS][SHA256_LEN], want[SHA256_LEN];
+	struct sha256_batch batch = { .n = 0 };
+
+	(void)state;
+	rand_fill(&rand_real, data, sizeof data);
+	for (size_t step = 1; step < LENGTHS; step += 37) {
+		for (size_t i = 0; i < LENGTHS; i++) {
+			size_t len = i * step % LENGTHS, cut = step % (len + 1);
+			struct hash_part parts[] = { { data + i, cut },
+						     { NULL, 0 },
+						     { data + i + cut, len - cut } };
+
+			sha256_batch_add(&batch, parts, 3, got[i]);
+		}
+		sha256_batch_flush(&batch);
+		for (size_t i = 0; i < LENGTHS; i++) {
+			sha256(data + i, i * step % LENGTHS, want);
+			assert_memory_equal(got[i], want, SHA256_LEN);
+		}
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_sha256_batch_matches_single_hashes),
 		cmocka_unit_test(varints_round_trip),
 		cmocka_unit_test(cursor_rejects_malformed_varints),
 		cmocka_unit_test(cursor_error_is_sticky_and_reads_return_zero),

@@ -552,9 +552,44 @@ static void test_stores_share_bounded_caches(void **state)
 	open_store();
 }
 
+static void check_subtree(void *leaves, unsigned level, uint64_t i, const tlog_hash hash)
+{
+	struct frontier t = { .size = 0 };
+
+	while (t.size < 1u << level)
+		frontier_add(&t, ((tlog_hash *)leaves)[(i << level) + t.size]);
+	assert_memory_equal(t.peak[0], hash, SHA256_LEN);
+}
+
+static void test_extending_a_tree_equals_adding_each_leaf(void **state)
+{
+	enum { MAX = 70 };
+	tlog_hash leaves[2 * MAX];
+
+	(void)state;
+	for (unsigned i = 0; i < 2 * MAX; i++)
+		sha256(&i, sizeof i, leaves[i]);
+	for (struct frontier old = { .size = 0 }; old.size < MAX;
+	     frontier_add(&old, leaves[old.size])) {
+		struct frontier want = old;
+
+		for (unsigned n = 0; n < MAX; n++) {
+			struct frontier got = old;
+
+			frontier_extend(&got, leaves[old.size], n, n % 11 ? NULL : check_subtree,
+					leaves);
+			assert_int_equal(got.size, want.size);
+			assert_int_equal(got.n, want.n);
+			assert_memory_equal(got.peak, want.peak, want.n * sizeof(tlog_hash));
+			frontier_add(&want, leaves[want.size]);
+		}
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_extending_a_tree_equals_adding_each_leaf),
 		cmocka_unit_test_setup_teardown(test_reads_and_merkle_root_match_model, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(test_replay_after_reopen_gives_same_state, setup,

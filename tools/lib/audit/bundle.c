@@ -161,7 +161,7 @@ static void add_subtree(void *hashes, unsigned level, uint64_t i, const tlog_has
 void bundle_add_leaf(struct bundle_writer *w, const uint8_t leaf[SHA256_LEN])
 {
 	buf_put(&w->hashes.pending, leaf, HASH);
-	frontier_extend(&w->tree, leaf, add_subtree, &w->hashes.pending);
+	frontier_extend(&w->tree, leaf, 1, add_subtree, &w->hashes.pending);
 	if (w->hashes.pending.len >= BLOCK_BYTES)
 		flush(w, &w->hashes);
 }
