@@ -243,6 +243,16 @@ static void validate_composite(struct cursor *c, const struct wire_field_def *f,
 	}
 }
 
+/* Like cbor_expect(c, CBOR_UINT), but inline, because a frame consists mostly of integers. */
+static inline uint64_t read_uint(struct cursor *c)
+{
+	uint64_t v;
+
+	if (cbor_head(c, &v) != CBOR_UINT)
+		c->bad = true;
+	return c->bad ? 0 : v;
+}
+
 /* Decodes field k and validates it against its declared type and limit. */
 static void decode_value(struct wire *w, unsigned k, struct cursor *c, unsigned depth,
 			 struct err *e)
@@ -254,11 +264,11 @@ static void decode_value(struct wire *w, unsigned k, struct cursor *c, unsigned 
 
 	switch (f->type) {
 	case WT_U:
-		w->u[k] = cbor_expect(c, CBOR_UINT);
+		w->u[k] = read_uint(c);
 		c->bad |= w->u[k] > f->max;
 		break;
 	case WT_ID:
-		w->u[k] = cbor_expect(c, CBOR_UINT);
+		w->u[k] = read_uint(c);
 		break;
 	case WT_T:
 		if (cbor_head(c, &v) != CBOR_SIMPLE || v == CBOR_NULL)
@@ -289,7 +299,7 @@ static void decode_fields(struct wire *w, struct cursor *c, uint64_t n, int64_t 
 			  uint64_t allowed, unsigned depth, struct err *e)
 {
 	for (; n; n--) {
-		uint64_t k = cbor_expect(c, CBOR_UINT);
+		uint64_t k = read_uint(c);
 
 		if (!c->bad && k > INT64_MAX)
 			c->bad = true;

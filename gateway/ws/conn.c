@@ -447,7 +447,7 @@ static void on_readable(struct ws_conn *c)
 	ssize_t n;
 
 	do
-		n = read(c->fd, server->io->read_buf, IO_READ_MAX);
+		n = recv(c->fd, server->io->read_buf, IO_READ_MAX, 0);
 	while (n < 0 && errno == EINTR);
 	if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
 		return;
