@@ -63,6 +63,7 @@ struct fleet_device {
 	struct list all;   /* link in fleet.all */
 	struct list dirty; /* linked while there is output to flush */
 	struct list wait;  /* linked while a connect, retry or recv frame is scheduled */
+	uint64_t wake_us;  /* when that work is due */
 	int fd;
 	enum fleet_device_state state;
 	unsigned gateway;  /* index into fleet.gateways */
@@ -70,7 +71,6 @@ struct fleet_device {
 	uint64_t account;
 	uint32_t device;
 	char *token;
-	uint64_t wake_us;    /* when the scheduled work is due */
 	uint64_t connect_us; /* time of the last connection attempt */
 	uint64_t write_us;   /* time of the last write */
 	bool writable;	     /* EPOLLOUT is enabled */
