@@ -1,8 +1,8 @@
 /* SHA-256 (FIPS 180-4) of two inputs at a time, with the x86 SHA extensions.
  *
  * Each round depends on the previous one, so a single hash leaves the CPU's SHA unit idle half of
- * the time. OpenSSL has no public interface that interleaves hashes. It still computes those of long
- * inputs, and all hashes on other CPUs and with other compilers. */
+ * the time. OpenSSL has no public interface that interleaves hashes. It still computes those
+ * of long inputs, and all hashes on other CPUs and with other compilers. */
 #include "base/crypto/sha256_batch.h"
 
 /* Clang before version 19 cannot test for the SHA extensions. */
