@@ -195,7 +195,7 @@ static void hash_contents(struct sha256_batch *batch, const struct record *recs,
 static void hash_entries(struct sha256_batch *batch, const struct record *recs, unsigned n,
 			 tlog_hash *hashes)
 {
-	uint8_t hidden[HIDDEN_MAX], leaf[1 + METADATA_MAX] = { 0 };
+	uint8_t hidden[HIDDEN_MAX] = { 0 }, leaf[1 + METADATA_MAX] = { 0 };
 
 	for (unsigned i = 0; i < n; i++) {
 		const struct record *r = &recs[i];
