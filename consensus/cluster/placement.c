@@ -15,26 +15,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-const struct placement_limits placement_default_limits = {
-	.moves_max = 4, .transfers_max = 4, .replica_slack = 2, .leader_slack = 2
-};
-
-const char *node_state_name(enum node_state s)
-{
-	static const char *const names[NODE_STATE_COUNT] = {
-		"none", "active", "cordoned", "draining", "leaving", "gone",
-	};
-
-	return (unsigned)s < NODE_STATE_COUNT ? names[s] : "?";
-}
-
-const char *placement_op_name(enum placement_op op)
-{
-	static const char *const names[] = { "add", "promote", "remove", "transfer" };
-
-	return (unsigned)op < 4 ? names[op] : "?";
-}
-
 #define VICTIM_ROUNDS 8
 
 struct planner {
@@ -80,16 +60,6 @@ static bool may_lead(const struct planner *p, uint16_t id)
 	enum node_state s = node_of(p, id)->state;
 
 	return s == NODE_STATE_ACTIVE || s == NODE_STATE_CORDONED;
-}
-
-static int find_replica(const struct placement_shard *s, uint16_t id)
-{
-	unsigned i;
-
-	for (i = 0; i < s->n; i++)
-		if (s->replica[i].node == id)
-			return (int)i;
-	return -1;
 }
 
 static unsigned count_voters(const struct placement_shard *s)
@@ -186,7 +156,7 @@ static void report_stuck(struct planner *p, uint32_t shard, const char *fmt, ...
 /* Returns true if `id` is the source of a requested move whose target already has a replica. */
 static bool is_move_source(const struct placement_shard *s, uint16_t id)
 {
-	return id && s->from == id && find_replica(s, s->to) >= 0;
+	return id && s->from == id && placement_find_replica(s, s->to) >= 0;
 }
 
 /* Returns true if enough other voters are up and caught up to commit the removal and later
@@ -257,15 +227,6 @@ static uint16_t removable_victim(const struct planner *p, const struct placement
 	return best;
 }
 
-static void drop_replica(struct placement_shard *s, uint16_t id)
-{
-	int i = find_replica(s, id);
-
-	AN(i >= 0);
-	s->n--;
-	memmove(&s->replica[i], &s->replica[i + 1], (s->n - (unsigned)i) * sizeof s->replica[0]);
-}
-
 /* Chooses the replicas that shard `i` will lose. Returns true if the choice has changed. */
 static bool choose_victims(struct planner *p, uint32_t i)
 {
@@ -286,7 +247,7 @@ static bool choose_victims(struct planner *p, uint32_t i)
 		for (k = 0; k < p->cluster->shard[i].n; k++)
 			chosen |= (unsigned)(p->cluster->shard[i].replica[k].node == id) << k;
 		p->load[id]--;
-		drop_replica(&s, id);
+		placement_drop_replica(&s, id);
 	}
 	p->victims[i] = (uint16_t)chosen;
 	return chosen != previous;
@@ -428,7 +389,7 @@ static void remove_surplus(struct planner *p, uint32_t i)
 {
 	const struct placement_shard *s = &p->cluster->shard[i];
 	uint16_t id = p->victim[i], to;
-	int k = find_replica(s, id);
+	int k = placement_find_replica(s, id);
 
 	/* Prefer the chosen victim, because the loads already assume its removal. */
 	if (k < 0 || !s->replica[k].voter || !may_remove(p, s, id))
@@ -564,7 +525,7 @@ static uint16_t least_loaded_target(const struct planner *p, const struct placem
 		uint16_t id = p->targets[i];
 		int in_rack;
 
-		if (p->rack[id] == p->rack[best] || find_replica(s, id) >= 0)
+		if (p->rack[id] == p->rack[best] || placement_find_replica(s, id) >= 0)
 			continue;
 		in_rack = count_in_rack(p, s, id, replaced);
 		if (in_rack < fewest) {
@@ -583,10 +544,10 @@ static uint16_t choose_target(const struct planner *p, const struct placement_sh
 	uint16_t successor = replaced ? node_of(p, replaced)->successor : 0;
 
 	if (replaced && s->from == replaced && accepts_replicas(p, s->to) &&
-	    find_replica(s, s->to) < 0)
+	    placement_find_replica(s, s->to) < 0)
 		return s->to;
 	if (successor && successor < NODE_ID_LIMIT && accepts_replicas(p, successor) &&
-	    find_replica(s, successor) < 0)
+	    placement_find_replica(s, successor) < 0)
 		return successor;
 	return least_loaded_target(p, s, replaced);
 }
@@ -687,8 +648,8 @@ static void start_requested_moves(struct planner *p)
 	for (i = 0; i < p->cluster->n_shards; i++) {
 		const struct placement_shard *s = &p->cluster->shard[i];
 
-		if (!s->from || find_replica(s, s->from) < 0 || find_replica(s, s->to) >= 0 ||
-		    !can_start_move(p, i))
+		if (!s->from || placement_find_replica(s, s->from) < 0 ||
+		    placement_find_replica(s, s->to) >= 0 || !can_start_move(p, i))
 			continue;
 		if (!accepts_replicas(p, s->to)) {
 			report_stuck(
@@ -790,48 +751,4 @@ void placement_plan(const struct placement_cluster *cluster, const struct placem
 	start_requested_moves(&p);
 	balance_replicas(&p);
 	balance_leaders(&p);
-}
-
-void placement_apply(struct placement_cluster *cluster, const struct placement_step *st)
-{
-	struct placement_shard *s = &cluster->shard[st->shard];
-	int i = find_replica(s, st->node);
-
-	switch (st->op) {
-	case PLACEMENT_ADD:
-		AN(i < 0 && s->n < PLACEMENT_REPLICAS_MAX);
-		s->replica[s->n++] = (struct placement_replica){ .node = st->node };
-		break;
-	case PLACEMENT_PROMOTE:
-		AN(i >= 0);
-		s->replica[i].voter = true;
-		break;
-	case PLACEMENT_REMOVE:
-		drop_replica(s, st->node);
-		break;
-	case PLACEMENT_TRANSFER:
-		AN(i >= 0);
-		s->leader = st->node;
-		break;
-	}
-}
-
-unsigned placement_count_replicas(const struct placement_cluster *cluster, uint16_t id)
-{
-	unsigned n = 0;
-	uint32_t i;
-
-	for (i = 0; i < cluster->n_shards; i++)
-		n += find_replica(&cluster->shard[i], id) >= 0;
-	return n;
-}
-
-unsigned placement_count_leaders(const struct placement_cluster *cluster, uint16_t id)
-{
-	unsigned n = 0;
-	uint32_t i;
-
-	for (i = 0; i < cluster->n_shards; i++)
-		n += cluster->shard[i].leader == id;
-	return n;
 }

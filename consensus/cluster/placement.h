@@ -127,4 +127,10 @@ void placement_apply(struct placement_cluster *cluster, const struct placement_s
 unsigned placement_count_replicas(const struct placement_cluster *cluster, uint16_t id);
 unsigned placement_count_leaders(const struct placement_cluster *cluster, uint16_t id);
 
+/* Returns the position in s->replica of the replica on node `id`, or -1. */
+int placement_find_replica(const struct placement_shard *s, uint16_t id);
+
+/* Removes the replica on node `id`, which must exist. */
+void placement_drop_replica(struct placement_shard *s, uint16_t id);
+
 #endif

@@ -5,6 +5,7 @@
 #include "tools/quipuctl/ctl.h"
 
 extern const struct cli_program ctl_program;
+extern const struct cli_option ctl_options[];
 
 /* Runs a command, prints its result or error, and returns the exit status. The parser has already
  * checked the number of arguments in c->args against the command's synopsis. */
