@@ -24,6 +24,7 @@
 #define REQUEST_TIMEOUT_MS 5000
 #define RETRY_MS 50
 #define READ_RETRY_MS 5000
+#define VERDICT_RETRY_MS 1000
 #define REPORT_INTERVAL_MS 1000
 /* A freeze is abandoned after this time. The limit then doubles, so that a move also completes in a
  * cluster whose commits are always slow. */
@@ -70,6 +71,7 @@ struct task {
 	bool check_queue, check_verdicts;
 	uint64_t started_id;	 /* the queued move that was last sent to its source */
 	struct move_cmd verdict; /* being forwarded, unless its op is 0 */
+	struct verdict_scan verdicts;
 	uint64_t read_iteration; /* the loop iteration of the latest bulk read */
 	uint64_t read_retry_ms;
 	struct cold_read cold;
@@ -504,24 +506,37 @@ static void start_queued_move(struct task *t)
 	propose(t, START, move.source, &c, on_started);
 }
 
+/* A shard that fails is skipped until the next pass, so that it cannot block the other shards. */
 static void on_verdict_done(struct task *t, struct request *r, const struct fsm_result *result)
 {
 	(void)r;
-	if (result)
-		t->verdict.op = t->verdict.op == MOVE_OP_VERDICT ? MOVE_OP_VERDICT_SENT : 0;
+	if (!result) {
+		shard_bitmap_set(t->verdicts.failed, (uint32_t)t->verdict.target);
+		t->verdicts.any_failed = true;
+	}
+	t->verdict.op = result && t->verdict.op == MOVE_OP_VERDICT ? MOVE_OP_VERDICT_SENT : 0;
 }
 
 static void forward_verdict(struct task *t)
 {
 	struct move_cmd *c = &t->verdict;
 
-	if (!c->op &&
-	    (!take_read_turn(t) || former_owner_next_verdict(consumer_fsm(&t->base), c, &t->error)))
+	if (!c->op && (!take_read_turn(t) || former_owner_next_verdict(consumer_fsm(&t->base),
+								       &t->verdicts, c, &t->error)))
 		return;
-	t->check_verdicts = c->op != 0;
-	if (c->op)
+	if (c->op) {
 		propose(t, VERDICT, c->op == MOVE_OP_VERDICT ? c->target : t->base.shard, c,
 			on_verdict_done);
+		return;
+	}
+	if (t->verdicts.ended) {
+		t->check_verdicts = t->verdicts.found;
+		if (t->verdicts.any_failed)
+			t->requests[VERDICT].due_ms = now_ms(t) + VERDICT_RETRY_MS;
+		t->verdicts = (struct verdict_scan){ 0 };
+	}
+	if (t->check_verdicts)
+		consumer_wake(t->base.consumer);
 }
 
 /* ---- Consumer callbacks ------------------------------------------------------------------ */

@@ -6,6 +6,7 @@
  * version that moves with the key. */
 #include "consensus/reshard/former_owner.h"
 #include "base/codec/big_endian.h"
+#include "log/meta/recovery_marker.h"
 
 /* Byte offsets. A row of SYSTEM_TABLE_VERDICT_QUEUE ends before DEPARTED_END. */
 enum { OWNERS_VERSION = 0, OWNERS_SHARDS = 8 };
@@ -17,6 +18,7 @@ enum {
 	DEPARTED_ROW = 25,
 };
 #define QUEUE_KEY 12
+#define SCAN_ROWS_MAX 4096 /* rows of the queue that one call skips */
 
 static uint8_t *get_key_row(struct fsm *m, unsigned table, uint64_t key, uint32_t *len)
 {
@@ -168,26 +170,47 @@ void fsm_key_verdict_changed(struct fsm *m, uint64_t key)
 	m->events |= FSM_EVENT_SLOTS;
 }
 
+struct queue_walk {
+	struct verdict_scan *scan;
+	struct move_cmd *cmd;
+	unsigned skipped;
+};
+
 static bool on_queue_row(void *arg, const void *key, unsigned key_len, const void *value,
 			 uint32_t len)
 {
 	const uint8_t *name = key, *row = value;
-	struct move_cmd *c = arg;
+	struct queue_walk *w = arg;
+	uint32_t shard = key_len == QUEUE_KEY ? get_be32(name + 8) : SHARDS_MAX;
 
-	if (key_len != QUEUE_KEY || len != DEPARTED_END)
+	if (shard >= SHARDS_MAX || len != DEPARTED_END)
 		return true;
-	c->op = MOVE_OP_VERDICT;
-	c->key = get_be64(name);
-	c->target = get_be32(name + 8);
-	c->version = get_u64(row + DEPARTED_VERSION);
-	c->verdict = row[DEPARTED_VERDICT];
+	w->scan->found = true;
+	w->scan->key = get_be64(name);
+	w->scan->shard = shard + 1;
+	if (shard_bitmap_test(w->scan->failed, shard))
+		return ++w->skipped < SCAN_ROWS_MAX;
+	*w->cmd = (struct move_cmd){ .op = MOVE_OP_VERDICT,
+				     .key = w->scan->key,
+				     .target = shard,
+				     .version = get_u64(row + DEPARTED_VERSION),
+				     .verdict = row[DEPARTED_VERDICT] };
 	return false;
 }
 
-int former_owner_next_verdict(struct fsm *m, struct move_cmd *c, struct err *e)
+int former_owner_next_verdict(struct fsm *m, struct verdict_scan *scan, struct move_cmd *c,
+			      struct err *e)
 {
+	struct queue_walk w = { .scan = scan, .cmd = c };
+	uint8_t from[QUEUE_KEY];
+	int rv;
+
 	*c = (struct move_cmd){ 0 };
-	return m->slots ? row_walk(m->store, SYSTEM_TABLE_VERDICT_QUEUE, on_queue_row, c, e) : 0;
+	make_queue_key(from, scan->key, scan->shard);
+	rv = row_walk_from(m->store, SYSTEM_TABLE_VERDICT_QUEUE, from, QUEUE_KEY, on_queue_row, &w,
+			   e);
+	scan->ended = !c->op && w.skipped < SCAN_ROWS_MAX;
+	return rv;
 }
 
 static void apply_verdict(struct fsm *m, const struct move_cmd *c, const uint8_t nonce[16])

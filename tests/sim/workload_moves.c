@@ -141,7 +141,8 @@ bool move_workload_converged(struct run *r)
 		struct fsm *m = node_local_fsm(n, shard);
 		struct move_cmd verdict;
 
-		if (!m || fsm_transfer(m) || former_owner_next_verdict(m, &verdict, NULL) ||
+		if (!m || fsm_transfer(m) ||
+		    former_owner_next_verdict(m, &(struct verdict_scan){ 0 }, &verdict, NULL) ||
 		    verdict.op)
 			return false;
 	}

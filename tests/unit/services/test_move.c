@@ -420,6 +420,25 @@ static void holds_and_erasure_reach_all_former_owners(void **state)
 	      verdict_of(&pending, 0) == VERDICT_ERASED);
 }
 
+static void unavailable_former_owner_does_not_block_erasure_at_the_others(void **state)
+{
+	/* This row precedes all others, and names shard 9, which never responds. */
+	static const uint8_t key[12] = { [7] = 1, [11] = 9 };
+	struct result ack = send_message(1, 10);
+	uint32_t len;
+
+	(void)state;
+	move_to(2);
+	run_for(S);
+	for (unsigned i = 1; i <= 3; i++)
+		row_put(node_local_fsm(cluster->nodes[i].node, 2)->store,
+			SYSTEM_TABLE_VERDICT_QUEUE, key, sizeof key, 9);
+	COMMAND(.type = CMD_RETAIN, .retain.op = RETAIN_ERASE);
+	AWAIT(verdict_of(&ack, 0) == VERDICT_ERASED);
+	assert_non_null(
+		row_get(fsm_of(2)->store, SYSTEM_TABLE_VERDICT_QUEUE, key, sizeof key, &len));
+}
+
 /* Runs one step of a registration or a link, and then moves the slot that it used. */
 static uint64_t authenticate_and_move(enum auth_op op, uint64_t n)
 {
@@ -498,6 +517,7 @@ int main(void)
 		TEST(trimmed_inbox_reports_its_gap_after_a_move),
 		TEST(holds_and_erasure_reach_all_former_owners),
 		TEST(registration_and_linking_continue_across_moves),
+		TEST(unavailable_former_owner_does_not_block_erasure_at_the_others),
 		TEST(every_moving_table_has_a_rule),
 		cmocka_unit_test(command_matches_its_golden_bytes),
 	};
