@@ -69,10 +69,10 @@ static bool record_pending(struct fsm *m, const struct record *record)
 	return false;
 }
 
-static bool may_freeze(struct fsm *m)
+static bool may_freeze(struct fsm *m, uint64_t lag_ms)
 {
 	for (const struct service_ops *const *s = m->arg; *s; s++)
-		if ((*s)->may_freeze && !(*s)->may_freeze(m))
+		if ((*s)->may_freeze && !(*s)->may_freeze(m, lag_ms))
 			return false;
 	return true;
 }

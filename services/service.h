@@ -57,7 +57,7 @@ struct service_ops {
 	void (*slots_changed)(struct fsm *m, const struct slot_transfer *t);
 	void (*record_imported)(struct fsm *m, const struct record *record, bool pending);
 	bool (*record_pending)(struct fsm *m, const struct record *record);
-	bool (*may_freeze)(struct fsm *m);
+	bool (*may_freeze)(struct fsm *m, uint64_t lag_ms);
 	bool (*drained)(struct fsm *m);
 };
 

@@ -9,6 +9,7 @@
 #include "base/logf.h"
 #include "base/metric.h"
 #include "base/minmax.h"
+#include "base/token_bucket.h"
 #include "consensus/cold_read.h"
 #include "consensus/consumer.h"
 #include "consensus/node_core.h"
@@ -25,11 +26,16 @@
 #define RETRY_MS 50
 #define READ_RETRY_MS 5000
 #define VERDICT_RETRY_MS 1000
+#define BURST_MS 20 /* how far the copy may be ahead of its rate limit */
 #define REPORT_INTERVAL_MS 1000
 /* A freeze is abandoned after this time. The limit then doubles, so that a move also completes in a
  * cluster whose commits are always slow. */
 #define FREEZE_LIMIT_MS 500
 #define FREEZE_LIMIT_MAX_MS 8000
+/* The lag of the source's consumers that a freeze tolerates, and the longest wait for them. */
+#define LAG_MIN_MS 2000
+#define LAG_MAX_MS 60000
+#define LAG_WAIT_MAX_MS 600000
 #define CHANGE_LOG_SLACK (16 * CHANGE_PAGE) /* copied bytes of the change log before a trim */
 
 struct task;
@@ -61,6 +67,8 @@ struct progress {
 	bool reported, cancel;	/* the latest report succeeded; it returned a cancel request */
 	bool probe_due;		/* a chunk must be sent, even if it is empty */
 	uint64_t freeze_limit_ms, next_freeze_ms;
+	uint64_t lagging_since_ms;	 /* when the consumers first delayed the freeze, or 0 */
+	uint64_t bucket_full_us;	 /* limits the rate of the copy (base/token_bucket.h) */
 	struct row_scan purged, purging; /* before and after the purge command in flight */
 };
 
@@ -266,6 +274,7 @@ static void on_chunk_done(struct task *t, struct request *r, const struct fsm_re
 static void send_chunk(struct task *t, unsigned index, uint32_t target)
 {
 	struct move_cmd c = { .op = MOVE_OP_CHUNK, .id = t->move.id, .step = t->move.chunk_step++ };
+	uint64_t rate = node_config(node_of(t))->snapshot_rate;
 	int rv;
 
 	cold_read_begin(&t->cold, consumer_fsm(&t->base)->store);
@@ -278,6 +287,9 @@ static void send_chunk(struct task *t, unsigned index, uint32_t target)
 	c.data = t->data.data;
 	c.len = t->data.len;
 	t->move.probe_due = false;
+	if (rate)
+		token_bucket_charge(&t->move.bucket_full_us, 1000 * now_ms(t),
+				    c.len * 1000000 / rate);
 	metric_add(M_SLOT_MOVE_BYTES, c.len);
 	propose(t, index, target, &c, on_chunk_done);
 }
@@ -301,6 +313,15 @@ static bool chunk_is_due(const struct task *t)
 	return t->move.probe_due || !exporter_caught_up(&t->move.exporter, consumer_fsm(&t->base));
 }
 
+/* The rate limit does not apply while writes wait for the move. */
+static bool is_throttled(struct task *t)
+{
+	uint64_t full_ms = t->move.bucket_full_us / 1000;
+
+	return t->move.phase == TRANSFER_COPYING && full_ms > BURST_MS &&
+	       consumer_must_wait(t->base.consumer, full_ms - BURST_MS);
+}
+
 /* Keeps chunks in flight. Returns true if all of the applied state has been sent. */
 static bool stream_chunks(struct task *t, const struct slot_transfer *transfer)
 {
@@ -312,16 +333,33 @@ static bool stream_chunks(struct task *t, const struct slot_transfer *transfer)
 			open_import(t, transfer);
 		return false;
 	}
-	if (n_free && chunk_is_due(t) && take_read_turn(t))
+	if (n_free && chunk_is_due(t) && !is_throttled(t) && take_read_turn(t))
 		send_chunk(t, index, transfer->target);
 	return p->chunk_step && !chunk_is_due(t);
 }
 
-static void abandon_move(struct task *t, const struct slot_transfer *transfer)
+static void abandon_move(struct task *t, const struct slot_transfer *transfer, const char *reason)
 {
-	log_event(LOG_WARN, "slot_move_abandoned", "move=%" PRIu64 " source=%u target=%u",
-		  transfer->id, transfer->source, transfer->target);
+	log_event(LOG_WARN, "slot_move_abandoned", "move=%" PRIu64 " source=%u target=%u reason=%s",
+		  transfer->id, transfer->source, transfer->target, reason);
+	metric_add(M_SLOT_MOVES_ABANDONED, 1);
 	advance(t, transfer->source, TRANSFER_CANCELLING);
+}
+
+/* The tolerance grows more slowly than the lag of a consumer that is stuck. It therefore admits
+ * only consumers that make progress, such as those of an overloaded shard. */
+static bool consumers_allow_freeze(struct task *t)
+{
+	struct progress *p = &t->move;
+	uint64_t since_ms = p->lagging_since_ms ? p->lagging_since_ms : now_ms(t);
+	uint64_t lag_ms = min_u64(LAG_MIN_MS + (now_ms(t) - since_ms) / 2, LAG_MAX_MS);
+	struct fsm *m = t->base.fsm;
+	/* The lag is measured in the shard's time, which stands still while the shard is idle. */
+	uint64_t idle_ms = max_u64(clock_wall_ms(t->base.consumer->clock), m->time_ms) - m->time_ms;
+	bool allowed = m->ops->move->may_freeze(m, lag_ms - min_u64(idle_ms, lag_ms - LAG_MIN_MS));
+
+	p->lagging_since_ms = allowed ? 0 : since_ms;
+	return allowed;
 }
 
 static void poll_copying(struct task *t, const struct slot_transfer *transfer)
@@ -338,11 +376,13 @@ static void poll_copying(struct task *t, const struct slot_transfer *transfer)
 	if (p->cancel)
 		advance(t, transfer->source, TRANSFER_CANCELLING);
 	else if (m->slots->changes_end > m->slots->changes_start + CHANGE_LOG_MAX)
-		abandon_move(t, transfer);
+		abandon_move(t, transfer, "changes");
+	else if (p->lagging_since_ms && now_ms(t) > p->lagging_since_ms + LAG_WAIT_MAX_MS)
+		abandon_move(t, transfer, "fanout");
 	else if (all_sent && p->reported && !t->requests[REPORT].pending &&
 		 !consumer_is_draining(t->base.consumer) &&
 		 !consumer_must_wait(t->base.consumer, p->next_freeze_ms) &&
-		 m->ops->move->may_freeze(m))
+		 consumers_allow_freeze(t))
 		advance(t, transfer->source, TRANSFER_FROZEN);
 	else if (p->copied_change > m->slots->changes_start + CHANGE_LOG_SLACK)
 		trim_change_log(t);

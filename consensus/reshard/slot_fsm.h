@@ -146,8 +146,8 @@ struct fsm_move_ops {
 
 	/* Returns true if a consumer at the target must process the record. */
 	bool (*record_pending)(struct fsm *m, const struct record *record);
-	/* Returns false to delay the freeze. */
-	bool (*may_freeze)(struct fsm *m);
+	/* Returns false to delay the freeze, because a consumer is more than lag_ms behind. */
+	bool (*may_freeze)(struct fsm *m, uint64_t lag_ms);
 	/* Returns true once the consumers no longer need the rows of the released slots. */
 	bool (*drained)(struct fsm *m);
 };

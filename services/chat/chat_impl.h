@@ -96,7 +96,7 @@ int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 int chat_apply_fanout_offset(struct fsm *m, const struct cmd *c);
 
 /* Implement service_ops.may_freeze and service_ops.drained. */
-bool chat_fanout_keeps_up(struct fsm *m);
+bool chat_fanout_keeps_up(struct fsm *m, uint64_t lag_ms);
 bool chat_fanout_drained(struct fsm *m);
 
 /* Schedules fan-out of the record at `offset`, which is in the current batch. */

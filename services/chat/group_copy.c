@@ -9,8 +9,6 @@
 #include "services/account/quota_fsm.h"
 #include "services/events.h"
 
-#define MOVE_LAG_MAX_MS 2000 /* a longer delay of the fan-out postpones a slot move */
-
 /* Returns the shard's only fan-out row, or NULL. The records at offsets from FANOUT_COMMITTED up
  * to, but excluding, FANOUT_END may still need copies. */
 static uint8_t *fanout_row(struct fsm *m)
@@ -64,7 +62,7 @@ static bool read_time(void *time_ms, const struct record *rec)
 }
 
 /* After a move, the target's fan-out waits for this shard's backlog, so that must be short. */
-bool chat_fanout_keeps_up(struct fsm *m)
+bool chat_fanout_keeps_up(struct fsm *m, uint64_t lag_ms)
 {
 	uint64_t committed, end, oldest_ms = 0;
 	struct err e;
@@ -73,7 +71,7 @@ bool chat_fanout_keeps_up(struct fsm *m)
 		return false;
 	return !chat_fanout_pending(m, &committed, &end) ||
 	       (!store_read(m->store, committed, 1, read_time, &oldest_ms, &e) &&
-		oldest_ms + MOVE_LAG_MAX_MS >= m->time_ms);
+		oldest_ms + lag_ms >= m->time_ms);
 }
 
 bool chat_fanout_drained(struct fsm *m)

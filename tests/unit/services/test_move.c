@@ -355,6 +355,39 @@ static void stalled_move_is_cancelled_when_its_change_log_is_full(void **state)
 	AWAIT(in_phase(1, TRANSFER_CANCELLING));
 }
 
+static void move_is_cancelled_if_the_fanout_stays_paused(void **state)
+{
+	(void)state;
+	control_fanout(CONSUMER_PAUSE);
+	start_move(2);
+	run_for(599 * S);
+	assert_int_equal(latest_move().phase, MOVE_COPYING);
+	await_end(MOVE_CANCELLED);
+}
+
+static void restart_nodes(void)
+{
+	for (unsigned i = 1; i <= 3; i++)
+		sim_cluster_crash(cluster, i, SIM_CRASH_POWER);
+	for (unsigned i = 1; i <= 3; i++)
+		assert_true(sim_cluster_start(cluster, i));
+}
+
+static void copy_keeps_to_the_rate_limit(void **state)
+{
+	uint64_t start_us;
+
+	(void)state;
+	cluster->config.node.snapshot_rate = 2 * BODY_MAX;
+	restart_nodes();
+	for (uint64_t seq = 1; seq <= 10; seq++)
+		send_message(seq, BODY_MAX);
+	start_us = cluster->sim.now_us;
+	move_to(2);
+	assert_in_range(cluster->sim.now_us - start_us, 4 * S, 6 * S);
+	assert_in_range(latest_move().pause_ms, 0, 200);
+}
+
 static void request_link(uint64_t key)
 {
 	struct auth_cmd a = { AUTH_LINK_REQUEST, .bytes = (const uint8_t *)"k", .bytes_len = 1 };
@@ -518,6 +551,8 @@ int main(void)
 		TEST(holds_and_erasure_reach_all_former_owners),
 		TEST(registration_and_linking_continue_across_moves),
 		TEST(unavailable_former_owner_does_not_block_erasure_at_the_others),
+		TEST(move_is_cancelled_if_the_fanout_stays_paused),
+		TEST(copy_keeps_to_the_rate_limit),
 		TEST(every_moving_table_has_a_rule),
 		cmocka_unit_test(command_matches_its_golden_bytes),
 	};
