@@ -1,18 +1,15 @@
 /* Turns the snapshot files of a backup into a replica of a new cluster. */
 #include "consensus/replica/restore.h"
 #include "base/bytes.h"
-#include "base/crypto/hash.h"
+#include "base/minmax.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/shard/fsm.h"
 
 #include <string.h>
 
-uint32_t restore_epoch(uint32_t old, const void *salt, size_t n)
+uint32_t restore_epoch(uint32_t old, uint64_t wall_ms)
 {
-	uint8_t sum[SHA256_LEN];
-
-	sha256(salt, n, sum);
-	return (((old >> 16) + 1) << 16) | (uint32_t)(sum[0] << 8 | sum[1]);
+	return (uint32_t)min_u64(max_u64(old + 1ull, wall_ms / 1000), UINT32_MAX);
 }
 
 /* Drops the node table, which describes the nodes and disks of the old cluster. */

@@ -28,9 +28,9 @@ struct restore_config {
 	uint32_t epoch; /* must exceed the backup's cluster epoch */
 };
 
-/* Returns the cluster epoch that follows `old`. The upper 16 bits are a counter. The lower 16
- * bits come from a hash of `salt`, which distinguishes two restores of the same backup. */
-uint32_t restore_epoch(uint32_t old, const void *salt, size_t n);
+/* Returns the cluster epoch that follows `old`: the Unix time in seconds, but at least old + 1. It
+ * thus also exceeds the epochs of earlier restores, of which an old backup has no record. */
+uint32_t restore_epoch(uint32_t old, uint64_t wall_ms);
 
 /* Rewrites the shard's rows for the new cluster, then verifies and syncs all files, so that
  * store_open() can open them. Updates `m` to match. Blocks. Returns 0, ERR_CORRUPT if the files

@@ -350,8 +350,9 @@ async def assert_clients_resume(nodes, backed_up, original, epoch):
 
 def test_restore_into_one_node(backed_up, tmp_path):
     cluster, dest, *_, original, _ = backed_up
+    began = int(time.time())    # no earlier restore has a higher epoch
     summary = restore(dest, "--data", tmp_path / "data")
-    assert summary["shards"] == 8 and summary["epoch"] >> 16 == 1
+    assert summary["shards"] == 8 and began <= summary["epoch"] <= time.time()
     again = quipuctl("--from", dest, "--data", tmp_path / "data", "restore")
     assert again.returncode == 1 and "not empty" in again.stderr
     node = Node(tmp_path / "data", [f"tokens.key={cluster.dir}/token.key"]).start()
@@ -367,7 +368,7 @@ def test_restore_into_one_node(backed_up, tmp_path):
         result = quipuctl("--json", "--data", node.data, "--to", second_backup, "backup")
         assert result.returncode == 0, result.stderr
         later = restore(second_backup, "--data", tmp_path / "data2")
-        assert later["epoch"] >> 16 == 2
+        assert later["epoch"] > summary["epoch"]
     finally:
         node.kill()
 
@@ -376,14 +377,15 @@ def test_restore_into_three_nodes(backed_up, tmp_path):
     old, dest, *_, original, _ = backed_up
     cluster = Cluster(shards=8, settings=["store.segment_size=64KiB"])
     shutil.copy(old.dir / "token.key", cluster.dir / "token.key")
-    epochs = set()
-    for i, node in cluster.nodes.items():
-        epochs.add(restore(dest, "--config", config(tmp_path / f"{i}.ini",
-                                                    settings_of(node)))["epoch"])
-    assert len(epochs) == 1
+    paths = [config(tmp_path / f"{i}.ini", settings_of(node)) for i, node in cluster.nodes.items()]
+    refused = quipuctl("restore", "--from", dest, "--config", paths[0])
+    assert refused.returncode == 1 and "the same --epoch" in refused.stderr
+    epoch = int(refused.stderr.split()[-1])
+    for path in paths:
+        assert restore(dest, "--config", path, "--epoch", epoch)["epoch"] == epoch
     with cluster:
         asyncio.run(asyncio.wait_for(
-            assert_clients_resume(cluster.running(), backed_up, original, *epochs), 4 * WAIT_S))
+            assert_clients_resume(cluster.running(), backed_up, original, epoch), 4 * WAIT_S))
         for shard in range(8):
             until(lambda s=shard: len({
                 (n.admin("shards", shard=s)["shards"][0]["applied"],

@@ -445,7 +445,8 @@ static const struct cli_command commands[] = {
 	  .description = "Run this while the node is stopped. Its data directory must be "
 			 "empty. Restore all nodes from the same backup before you start any "
 			 "of them.",
-	  .example = "quipuctl restore --from /backup/quipu --config node1.conf" },
+	  .example = "quipuctl restore --from /backup/quipu --config node1.conf "
+		     "--epoch 1798761600" },
 	{ "scrub", "SHARD|node|all", "Check a node's files for corruption",
 	  RUN_ON(CTL_EACH_NODE, ctl_scrub), .options = "scrub-wait",
 	  .description = "Reads the files and verifies their checksums. A shard number selects "

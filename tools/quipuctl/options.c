@@ -182,9 +182,9 @@ const struct cli_option ctl_options[] = {
 	  "Node configuration from which to read the cluster name and journal size.",
 	  CLI_STRING(struct ctl, config), .id = "recover-config" },
 	{ "epoch", 0, "N",
-	  "Cluster epoch, a number by which clients and nodes detect the restore (default: "
-	  "derived from the backup). It must be equal on all nodes. Set a higher one when you "
-	  "restore the same backup a second time.",
+	  "Cluster epoch, a number by which clients and nodes detect the restore. Use the current "
+	  "Unix time, which is the default for a single node. The nodes of a cluster require this "
+	  "option, and all need the same value.",
 	  CLI_NUMBER(struct ctl, epoch, 2, UINT32_MAX) },
 	{ "dead", 0, "NODES", "Comma-separated IDs of the permanently lost nodes (required).",
 	  CLI_STRING(struct ctl, dead) },

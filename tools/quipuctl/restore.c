@@ -102,25 +102,17 @@ static int check_compatibility(struct restore_job *r, struct err *e)
 	return 0;
 }
 
-/* Derives the new cluster epoch from the backup and the bootstrap node IDs alone, so that all
- * nodes compute the same value. */
+/* The nodes are restored separately and at different times, but need the same epoch. */
 static int choose_epoch(struct restore_job *r, struct err *e)
 {
 	uint32_t old = (uint32_t)ctl_uint(r->backup, "epoch");
-	struct buf salt = BUF_INIT;
-	const json_t *s;
-	unsigned i;
-	size_t k;
 
-	buf_u64(&salt, ctl_uint(r->backup, "begun_ms"));
-	json_array_foreach(json_object_get(r->backup, "shard"), k, s) {
-		buf_put(&salt, ctl_string(s, "root"), strlen(ctl_string(s, "root")));
-		buf_u64(&salt, ctl_uint(s, "index"));
-	}
-	for (i = 0; i < r->rc.n_bootstrap_nodes; i++)
-		buf_u64(&salt, r->bootstrap_nodes[i]);
-	r->rc.epoch = r->c->epoch ? r->c->epoch : restore_epoch(old, salt.data, salt.len);
-	buf_release(&salt);
+	r->rc.epoch = r->c->epoch ? r->c->epoch : restore_epoch(old, clock_wall_ms(&clock_real));
+	if (!r->c->epoch && r->rc.n_bootstrap_nodes > 1)
+		return err_set(e, ERR_INVALID,
+			       "all nodes of a cluster need the same --epoch; if this is the first "
+			       "node that you restore, use --epoch %u",
+			       r->rc.epoch);
 	if (r->rc.epoch <= old)
 		return err_set(e, ERR_INVALID,
 			       "--epoch must be greater than the backup's epoch, %u", old);
@@ -356,7 +348,7 @@ int ctl_restore(struct ctl *c)
 		       r.conf.node.data, r.conf.node.id, r.rc.n_bootstrap_nodes, r.shards,
 		       r.rc.epoch);
 		if (r.rc.n_bootstrap_nodes > 1)
-			puts("Restore the other nodes from the same backup before you "
+			puts("Restore the other nodes with the same backup and --epoch before you "
 			     "start any node.");
 	}
 	free(r.manifests);

@@ -361,7 +361,6 @@ static int build_plan(struct recovery *r, struct err *e)
 static void choose_epoch(struct recovery *r)
 {
 	uint64_t old = 1;
-	uint8_t salt[16];
 	unsigned i;
 
 	for (i = 0; i < r->n; i++) {
@@ -370,8 +369,7 @@ static void choose_epoch(struct recovery *r)
 		if (r->nodes[i].marker.epoch > old)
 			old = r->nodes[i].marker.epoch;
 	}
-	rand_fill(&rand_real, salt, sizeof salt);
-	r->epoch = restore_epoch((uint32_t)old, salt, sizeof salt);
+	r->epoch = restore_epoch((uint32_t)old, clock_wall_ms(&clock_real));
 }
 
 static void fill_recovery_marker(struct recovery *r, struct survivor *node)
