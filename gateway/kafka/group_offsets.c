@@ -2,6 +2,7 @@
  * both send a request to every shard that they name. They read their list of partitions twice:
  * first to decode it, and later to respond in the same order. */
 #include "base/alloc.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/node.h"
 #include "gateway/kafka/group_impl.h"
 
@@ -26,6 +27,7 @@ struct offsets_request {
 	uint64_t fence, sequence;
 	enum kafka_error error; /* applies to all partitions */
 	uint32_t n_shards;
+	bool unknown_shard; /* the request names a shard that this node does not know */
 	struct partition partitions[];
 };
 
@@ -109,11 +111,14 @@ static struct offsets_request *decode_topics(struct kafka_request *r)
 		allowed -= count;
 		r->in.bad |= count < 0;
 		while (count-- > 0 && !r->in.bad) {
-			struct partition *p = find_partition(o, topic, kafka_get_i32(&r->in));
+			int32_t index = kafka_get_i32(&r->in);
+			struct partition *p = find_partition(o, topic, index);
 			struct partition decoded = get_partition(r, &r->in);
 
 			if (p)
 				*p = decoded;
+			else if (kafka_str_is(topic, KAFKA_TOPIC) && (uint32_t)index < SHARDS_MAX)
+				o->unknown_shard = true;
 		}
 	}
 	if (kafka_decoded(r))
@@ -306,7 +311,7 @@ static bool prepare_fetch(struct shard_batch *batch, uint32_t shard, struct shar
 {
 	struct offsets_request *o = to_request(batch);
 
-	if (!o->partitions[shard].requested || o->error)
+	if (shard >= o->n_shards || !o->partitions[shard].requested || o->error)
 		return false;
 	kafka_charge(o->r, KAFKA_COST_STEP);
 	consumer_query(&request->query, &o->id);
@@ -354,9 +359,39 @@ static void on_fetch_done(struct shard_batch *batch)
 	respond(batch);
 }
 
+static const struct shard_batch_ops fetch_ops = { prepare_fetch, on_fetch_result, on_fetch_done };
+
+/* Another broker may have announced an added shard first. Only the metadata shard can confirm that
+ * a partition does not exist, and therefore has no offset. */
+static bool prepare_count(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+{
+	if (shard)
+		return false;
+	kafka_charge(to_request(batch)->r, KAFKA_COST_WRITE);
+	request->query = (struct query){ .type = QUERY_MOVES };
+	return true;
+}
+
+static void on_count_result(struct shard_batch *batch, uint32_t shard, int err,
+			    const struct result *res)
+{
+	struct offsets_request *o = to_request(batch);
+
+	(void)shard;
+	if (err || res->status || res->offset > o->n_shards)
+		o->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+}
+
+static void on_count_done(struct shard_batch *batch)
+{
+	start_request(to_request(batch), &fetch_ops);
+}
+
 void kafka_offset_fetch(struct kafka_request *r)
 {
-	static const struct shard_batch_ops ops = { prepare_fetch, on_fetch_result, on_fetch_done };
+	static const struct shard_batch_ops count_ops = { prepare_count, on_count_result,
+							  on_count_done };
+	bool can_grow = feature_level(r->env->node) >= FEATURE_SCALE;
 	struct kafka_str name = kafka_get_string(&r->in);
 	struct offsets_request *o = decode_topics(r);
 	struct kafka_group *group;
@@ -364,5 +399,5 @@ void kafka_offset_fetch(struct kafka_request *r)
 	if (!o)
 		return;
 	o->error = group_find(r, name, &o->id, &group);
-	start_request(o, &ops);
+	start_request(o, o->unknown_shard && can_grow ? &count_ops : &fetch_ops);
 }

@@ -2,6 +2,8 @@
  * operators' actions, failures and the request rate. Clients connect to node 1 of three, which
  * leads both shards. */
 #include "base/conf.h"
+#include "consensus/cluster/shard_table.h"
+#include "consensus/rpc.h"
 #include "consensus/subsystem.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/consumer_change.h"
@@ -521,6 +523,30 @@ static void test_unreachable_shard_is_an_error_and_not_a_missing_offset(void **s
 	assert_int_equal(fetch(a, 1), -1 - KAFKA_COORDINATOR_LOAD_IN_PROGRESS);
 }
 
+static void on_shard_added(struct shard_call *proposal, int status, const struct fsm_result *r)
+{
+	(void)proposal;
+	assert_true(!status && !r->status);
+}
+
+static void test_partition_that_is_being_added_is_not_reported_as_uncommitted(void **state)
+{
+	struct system_cmd add;
+	struct shard_call proposal = { .cb = on_shard_added };
+	struct node *node = cluster->nodes[1].node;
+	struct err e;
+
+	(void)state;
+	assert_int_equal(fetch(a, 2), -1);
+	assert_int_equal(shard_table_plan(node, 2, &add, &e), 0);
+	node_propose_system(node, 0, &add, &proposal);
+	sim_cluster_poll(cluster, 1);
+	while (fsm_shard_count(node_local_fsm(node, 0)) == 2)
+		assert_true(sim_cluster_step(cluster));
+	assert_int_equal(node_shard_count(node), 2);
+	assert_int_equal(fetch(a, 2), -1 - KAFKA_COORDINATOR_LOAD_IN_PROGRESS);
+}
+
 static void test_offsets_of_an_active_group_are_renewed(void **state)
 {
 	struct consumer_state before, after;
@@ -627,6 +653,7 @@ int main(void)
 		T(seek_removes_the_members_and_rejects_their_commits),
 		T(pause_empties_the_assignments_also_after_a_leader_change),
 		T(unreachable_shard_is_an_error_and_not_a_missing_offset),
+		T(partition_that_is_being_added_is_not_reported_as_uncommitted),
 		T(offsets_of_an_active_group_are_renewed),
 		T(time_searches_and_deletions_are_paced_one_by_one),
 		T(joins_and_commits_are_paced_even_if_the_client_reconnects),
