@@ -12,11 +12,13 @@
 #include "base/token_bucket.h"
 #include "consensus/cold_read.h"
 #include "consensus/consumer.h"
+#include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
 #include "consensus/reshard/export.h"
 #include "consensus/reshard/former_owner.h"
 #include "consensus/reshard/move_queue.h"
+#include "consensus/reshard/repair.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -27,6 +29,7 @@
 #define READ_RETRY_MS 5000
 #define VERDICT_RETRY_MS 1000
 #define BURST_MS 20 /* how far the copy may be ahead of its rate limit */
+#define REPAIR_RETRY_MS 500
 #define REPORT_INTERVAL_MS 1000
 /* A freeze is abandoned after this time. The limit then doubles, so that a move also completes in a
  * cluster whose commits are always slow. */
@@ -53,7 +56,7 @@ struct request {
 };
 
 /* The requests of a task. Those from STEP on belong to the shard's current move. */
-enum { START, VERDICT, STEP, REPORT, FIRST_CHUNK, REQUESTS = FIRST_CHUNK + CHUNK_WINDOW };
+enum { START, VERDICT, REPAIR, STEP, REPORT, FIRST_CHUNK, REQUESTS = FIRST_CHUNK + CHUNK_WINDOW };
 
 /* The leader's progress in the shard's current move. */
 struct progress {
@@ -77,7 +80,10 @@ struct task {
 	struct request requests[REQUESTS];
 	struct progress move;
 	bool check_queue, check_verdicts;
-	uint64_t started_id;	 /* the queued move that was last sent to its source */
+	uint64_t started_id; /* the queued move that was last sent to its source */
+	uint64_t
+		restarted_id; /* after an unsafe recovery, moves up to this ID have been started again */
+	struct move_repair repair;
 	struct move_cmd verdict; /* being forwarded, unless its op is 0 */
 	struct verdict_scan verdicts;
 	uint64_t read_iteration; /* the loop iteration of the latest bulk read */
@@ -107,13 +113,17 @@ static void on_result(struct shard_call *call, int status, const struct fsm_resu
 	r->pending = false;
 	r->due_ms = ok ? 0 : now_ms(r->task) + RETRY_MS;
 	consumer_wake(r->task->base.consumer);
+	if (r == &r->task->requests[REPAIR])
+		ok = !status; /* a refusal shows the state of the other shard */
 	if (r->done)
 		r->done(r->task, r, ok ? result : NULL);
 }
 
+/* Proposes `c`, or sends SYSTEM_QUERY_MOVES if c->op is 0. */
 static void propose(struct task *t, unsigned index, uint64_t shard, const struct move_cmd *c,
 		    request_fn *done)
 {
+	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_MOVES };
 	struct shard_client *client = node_client(node_of(t));
 	struct buf *encoded = shard_client_request_buffer(client);
 	struct request *r = &t->requests[index];
@@ -125,7 +135,9 @@ static void propose(struct task *t, unsigned index, uint64_t shard, const struct
 			       .due_ms = now_ms(t) + REQUEST_TIMEOUT_MS,
 			       .change = t->move.exporter.position.change };
 	move_cmd_encode(encoded, c);
-	if (shard < shard_client_shard_count(client))
+	if (!c->op)
+		shard_client_query(client, 0, query, sizeof query, &r->call);
+	else if (shard < shard_client_shard_count(client))
 		shard_client_propose(client, (uint32_t)shard, encoded->data, encoded->len,
 				     &r->call);
 	else /* this node has not learned of the shard yet */
@@ -353,7 +365,7 @@ static bool consumers_allow_freeze(struct task *t)
 	struct progress *p = &t->move;
 	uint64_t since_ms = p->lagging_since_ms ? p->lagging_since_ms : now_ms(t);
 	uint64_t lag_ms = min_u64(LAG_MIN_MS + (now_ms(t) - since_ms) / 2, LAG_MAX_MS);
-	struct fsm *m = t->base.fsm;
+	struct fsm *m = consumer_fsm(&t->base);
 	/* The lag is measured in the shard's time, which stands still while the shard is idle. */
 	uint64_t idle_ms = max_u64(clock_wall_ms(t->base.consumer->clock), m->time_ms) - m->time_ms;
 	bool allowed = m->ops->move->may_freeze(m, lag_ms - min_u64(idle_ms, lag_ms - LAG_MIN_MS));
@@ -413,8 +425,14 @@ static void on_table_changed(struct task *t, struct request *r, const struct fsm
 
 static void step_released(struct task *t, const struct slot_transfer *transfer)
 {
+	unsigned index;
+
 	switch (t->move.steps_done) {
 	case 0:
+		if (t->repair.resend &&
+		    !(stream_chunks(t, transfer) && free_chunk_requests(t, &index) == CHUNK_WINDOW))
+			break;
+		t->repair.resend = false;
 		advance(t, transfer->target, TRANSFER_SETTLING);
 		break;
 	case 1:
@@ -520,6 +538,50 @@ static void drive_transfer(struct task *t, const struct slot_transfer *transfer)
 		step_cleanup(t, transfer);
 }
 
+/* ---- After an unsafe recovery ------------------------------------------------------------ */
+
+static bool is_recovering(const struct task *t)
+{
+	return node_recovery_marker(node_of(t))->phase == RECOVERY_DONE;
+}
+
+static bool repair_is_due(const struct task *t)
+{
+	return consumer_fsm(&t->base)->slots && is_recovering(t) &&
+	       (t->repair.id != fsm_last_move(consumer_fsm(&t->base)) || !t->repair.done);
+}
+
+static void on_repair_result(struct task *t, struct request *r, const struct fsm_result *result)
+{
+	struct fsm *m = consumer_leader_fsm(t->base.consumer, t->base.shard);
+
+	if (result && m && t->repair.id == fsm_last_move(m) &&
+	    !move_repair_response(&t->repair, m, result))
+		r->due_ms = now_ms(t) + REPAIR_RETRY_MS;
+}
+
+static void repair_move(struct task *t)
+{
+	struct move_cmd c;
+	uint32_t shard;
+
+	if (t->repair.id != fsm_last_move(consumer_fsm(&t->base)))
+		t->repair = (struct move_repair){
+			.id = fsm_last_move(consumer_fsm(&t->base)),
+			.recovered_ms = node_recovery_marker(node_of(t))->time_ms
+		};
+	shard = move_repair_request(&t->repair, consumer_fsm(&t->base), &c);
+	c.term = node_shard(node_of(t), t->base.shard)->term;
+	propose(t, REPAIR, shard, &c, on_repair_result);
+}
+
+static void on_restarted(struct task *t, struct request *r, const struct fsm_result *result)
+{
+	(void)r;
+	if (result)
+		t->restarted_id = t->started_id;
+}
+
 /* ---- Starting moves and forwarding verdicts ---------------------------------------------- */
 
 static void on_started(struct task *t, struct request *r, const struct fsm_result *result)
@@ -535,15 +597,17 @@ static void start_queued_move(struct task *t)
 	struct move_cmd c = { .op = MOVE_OP_START,
 			      .data = move.slots.bits,
 			      .len = sizeof move.slots };
+	bool again = is_recovering(t) &&
+		     move_queue_next_started(consumer_fsm(&t->base), t->restarted_id, &move);
 
-	t->check_queue = move_queue_next(consumer_fsm(&t->base), t->started_id, &move) ||
+	t->check_queue = again || move_queue_next(consumer_fsm(&t->base), t->started_id, &move) ||
 			 move_queue_next(consumer_fsm(&t->base), 0, &move);
 	if (!t->check_queue || store_check(consumer_fsm(&t->base)->store, NULL))
 		return;
 	c.id = t->started_id = move.id;
 	c.source = move.source;
 	c.target = move.target;
-	propose(t, START, move.source, &c, on_started);
+	propose(t, START, move.source, &c, again ? on_restarted : on_started);
 }
 
 /* A shard that fails is skipped until the next pass, so that it cannot block the other shards. */
@@ -626,7 +690,9 @@ static bool poll_task(struct consumer_task *base)
 		start_queued_move(t);
 	if (t->check_verdicts && can_propose(t, VERDICT))
 		forward_verdict(t);
-	if (transfer)
+	if (repair_is_due(t) && can_propose(t, REPAIR))
+		repair_move(t);
+	if (transfer && !repair_is_due(t))
 		drive_transfer(t, transfer);
 	return false; /* each proposal and each result requests another poll */
 }
@@ -635,7 +701,8 @@ static bool is_idle(struct consumer_task *base)
 {
 	const struct task *t = task_of(base);
 
-	return !t->check_queue && !t->check_verdicts && !driven_transfer(consumer_fsm(base));
+	return !t->check_queue && !t->check_verdicts && !driven_transfer(consumer_fsm(base)) &&
+	       !repair_is_due(t);
 }
 
 static void stop_task(struct consumer_task *base)

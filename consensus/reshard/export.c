@@ -302,6 +302,11 @@ int exporter_next_chunk(struct exporter *x, struct fsm *m, struct buf *out, stru
 	struct chunk c = { .exporter = x, .fsm = m };
 	int rv = 0;
 
+	/* After an unsafe recovery, the target can lack changes that have been trimmed. */
+	if (x->position.change < m->slots->changes_start) {
+		x->position.change = m->slots->changes_end;
+		x->position.scan = (struct row_scan){ 0 };
+	}
 	/* The inputs take turns at being first, so that none can starve another. */
 	for (unsigned i = 0; i < 3 && !rv && !c.full; i++)
 		rv = inputs[(x->chunks + i) % 3](&c, e);

@@ -85,5 +85,7 @@ void move_queue_query(struct fsm *m, struct fsm_result *r, struct buf *out);
 /* Finds the first move with an ID above `after` that may start and has not reported yet. */
 struct slot_move;
 bool move_queue_next(struct fsm *m, uint64_t after, struct slot_move *move);
+/* Finds the first move with an ID above `after` that has reported and was not cancelled. */
+bool move_queue_next_started(struct fsm *m, uint64_t after, struct slot_move *move);
 
 #endif

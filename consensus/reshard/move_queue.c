@@ -137,6 +137,14 @@ bool move_queue_next(struct fsm *m, uint64_t after, struct slot_move *move)
 	return false;
 }
 
+bool move_queue_next_started(struct fsm *m, uint64_t after, struct slot_move *move)
+{
+	for (uint64_t id = max_u64(after + 1, oldest_id(m)); load_move(m, id, move); id++)
+		if (move->phase != MOVE_QUEUED && move->phase != MOVE_CANCELLED)
+			return true;
+	return false;
+}
+
 void move_queue_query(struct fsm *m, struct fsm_result *r, struct buf *out)
 {
 	const uint8_t *table = slot_table_row(m);

@@ -567,7 +567,7 @@ static void print_plan(const struct recovery *r)
 	       "Acknowledged writes that reached only the dead nodes will be lost. Their "
 	       "number is unknown.\n"
 	       "Unacknowledged writes in the selected logs will be committed.\n"
-	       "If steps of a slot move are lost, its slots can remain unavailable.\n"
+	       "If both copies of recently moved slots are lost, they remain unavailable.\n"
 	       "Never start a dead node with its old disk again.\n",
 	       r->lost, r->shards, node_set_format(r->dead, a, sizeof a));
 }

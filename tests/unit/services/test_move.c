@@ -378,7 +378,7 @@ static void copy_keeps_to_the_rate_limit(void **state)
 	uint64_t start_us;
 
 	(void)state;
-	cluster->config.node.snapshot_rate = 2 * BODY_MAX;
+	cluster->cfg.node.snapshot_rate = 2 * BODY_MAX;
 	restart_nodes();
 	for (uint64_t seq = 1; seq <= 10; seq++)
 		send_message(seq, BODY_MAX);
@@ -386,6 +386,105 @@ static void copy_keeps_to_the_rate_limit(void **state)
 	move_to(2);
 	assert_in_range(cluster->sim.now_us - start_us, 4 * S, 6 * S);
 	assert_in_range(latest_move().pause_ms, 0, 200);
+}
+
+/* The tests of unsafe recovery advance one shard instead of rewinding the others. */
+static void restart_as_recovered(void)
+{
+	cluster->cfg.node.recovered.phase = RECOVERY_DONE;
+	cluster->cfg.node.recovered.time_ms = clock_wall_ms(&cluster->nodes[1].clock);
+	restart_nodes();
+}
+
+/* Starts a move of the account's slot at its source only. */
+static void begin_unqueued(uint64_t id)
+{
+	struct slot_set slots = { 0 };
+	struct move_cmd c = { MOVE_OP_START,	  id, .source = 1, .target = 2, .data = slots.bits,
+			      .len = sizeof slots };
+
+	slot_set_add(&slots, slot_of_key(account));
+	assert_int_equal(propose_step(1, c), ST_OK);
+}
+
+static void force_phase(uint32_t shard, uint64_t id, enum transfer_phase phase)
+{
+	struct move_cmd c = { MOVE_OP_ADVANCE, id, .phase = phase, .offset = 1000, .change = 1000 };
+
+	assert_int_equal(propose_step(shard, c), ST_OK);
+}
+
+static void assert_repaired(void)
+{
+	await_end(MOVE_DONE);
+	assert_int_equal(send_message(2, 10).shard, 2);
+	assert_null(account_get_row(fsm_of(1), account));
+	move_to(1);
+	inbox_hash(2);
+}
+
+static void recovery_requeues_a_move_that_the_slot_table_lost(void **state)
+{
+	(void)state;
+	send_message(1, 10);
+	begin_unqueued(1);
+	run_for(S);
+	assert_true(owner() == 1 && fsm_key_state(fsm_of(1), account) == SLOT_ABSENT);
+	restart_as_recovered();
+	assert_repaired();
+}
+
+static void recovery_releases_slots_that_the_target_serves(void **state)
+{
+	(void)state;
+	send_message(1, 10);
+	control_fanout(CONSUMER_PAUSE);
+	start_move(2);
+	run_for(S);
+	force_phase(2, 1, TRANSFER_SETTLING);
+	restart_as_recovered();
+	assert_repaired();
+}
+
+static void recovery_restarts_a_move_that_the_source_lost(void **state)
+{
+	(void)state;
+	send_message(1, 10);
+	control_fanout(CONSUMER_PAUSE);
+	assert_int_equal(add_move(1, 0, 1, false), ST_OK); /* keeps move 2 from starting */
+	start_move(2);
+	propose_step(0, (struct move_cmd){ MOVE_OP_REPORT, 2, .phase = MOVE_COPYING });
+	control_fanout(CONSUMER_RESUME);
+	run_for(S);
+	assert_int_equal(fsm_last_move(fsm_of(1)), 1);
+	restart_as_recovered();
+	assert_repaired();
+}
+
+static void recovery_cancels_a_partial_copy(void **state)
+{
+	(void)state;
+	send_message(1, 10);
+	control_fanout(CONSUMER_PAUSE);
+	start_move(2);
+	run_for(S);
+	restart_as_recovered();
+	await_end(MOVE_CANCELLED);
+	assert_null(account_get_row(fsm_of(2), account));
+	inbox_hash(1);
+}
+
+static void recovery_copies_released_slots_again(void **state)
+{
+	(void)state;
+	send_message(1, 10);
+	restart_as_recovered();
+	begin_unqueued(2); /* waits until the queue has move 1 */
+	force_phase(1, 2, TRANSFER_FROZEN);
+	force_phase(1, 2, TRANSFER_RELEASED);
+	assert_int_equal(add_move(0, 2, 0, false), ST_OK);
+	AWAIT(latest_move().id == 2);
+	assert_repaired();
 }
 
 static void request_link(uint64_t key)
@@ -553,6 +652,11 @@ int main(void)
 		TEST(unavailable_former_owner_does_not_block_erasure_at_the_others),
 		TEST(move_is_cancelled_if_the_fanout_stays_paused),
 		TEST(copy_keeps_to_the_rate_limit),
+		TEST(recovery_requeues_a_move_that_the_slot_table_lost),
+		TEST(recovery_releases_slots_that_the_target_serves),
+		TEST(recovery_restarts_a_move_that_the_source_lost),
+		TEST(recovery_cancels_a_partial_copy),
+		TEST(recovery_copies_released_slots_again),
 		TEST(every_moving_table_has_a_rule),
 		cmocka_unit_test(command_matches_its_golden_bytes),
 	};
