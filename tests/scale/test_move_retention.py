@@ -29,8 +29,8 @@ async def send_across_moves(node, sender, online, recipients):
         await device.connect(node.address)
     for _ in range(ROUNDS):
         slots = rng.choice(["0-16383", "0-9999", "6000-16383"])
-        moving = asyncio.create_task(
-            asyncio.to_thread(ctl, node, "slots", "move", slots, str(rng.randrange(3)), "--wait"))
+        moving = asyncio.create_task(asyncio.to_thread(
+            ctl, node, "slots", "move", slots, str(rng.randrange(3)), "--all", "--wait"))
         acks = []
         for recipient in 6 * recipients:
             sent[recipient].append(os.urandom(SIZE))
@@ -80,7 +80,7 @@ def test_holds_erasure_and_expiry_apply_after_repeated_moves(work_dir):
             index.unlink()
         node = Node(work_dir / "restored", [*SETTINGS, f"node.keys={node.data}"]).start()
         assert_inbox_is_complete()
-        ctl(node, "slots", "move", "0-16383", "1", "--wait")
+        ctl(node, "slots", "move", "0-16383", "1", "--all", "--wait")
         assert_inbox_is_complete()
 
         # These were acknowledged, so the compactions would have deleted them but for the hold.

@@ -34,7 +34,7 @@ def reshard(cluster):
     victim.kill()
     victim.start()
     ctl(node, "shard", "split", "--count", "4", "--wait")
-    ctl(node, "slots", "move", "0-16383", "3", "--wait")
+    ctl(node, "slots", "move", "0-16383", "3", "--all", "--wait")
 
 
 def test_members_receive_each_group_record_once_and_in_order(cluster):

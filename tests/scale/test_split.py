@@ -70,7 +70,7 @@ def test_unsafe_recovery_includes_added_shards():
         asyncio.run(send_all(survivor, a, b, [b"kept"]))
         ctl(survivor, "shard", "split", "0", "--wait")
         cluster.nodes[3].kill()     # From here on, every commit needs the survivor.
-        ctl(survivor, "slots", "move", "0-16383", "1", "--wait")
+        ctl(survivor, "slots", "move", "0-16383", "1", "--all", "--wait")
         cluster.nodes[2].kill()
         survivor.kill()
         assert "2 of 2 shards have no quorum" in recover(survivor, dead="2,3")

@@ -5,13 +5,14 @@ import asyncio
 import json
 import resource
 import socket
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from lib.device import new_accounts
 from lib.server import AdminError, Node
-from lib.testenv import WAIT_S
+from lib.testenv import BUILD, WAIT_S
 from test_auditors import actions
 from test_backup import quipuctl, restore, verify
 from test_cluster import read_inbox
@@ -78,6 +79,7 @@ def test_dry_runs_and_impossible_moves_change_nothing(small):
                          ("shard split --count 1", "cannot be removed"),
                          ("slots move 5 2", "shard 2 does not exist"),
                          ("slots move 9-5 1", "invalid value"),
+                         ("slots move 5-9 1", "confirm with --all"),
                          ("slots cancel 1", "not in the queue")]:
         result = quipuctl("--data", small.data, *line.split())
         assert result.returncode and reason in result.stderr
@@ -86,6 +88,24 @@ def test_dry_runs_and_impossible_moves_change_nothing(small):
     with pytest.raises(AdminError, match="bad-request"):
         small.admin("shard-add", shard=3)
     assert small.admin("slots", owners=True) == before
+
+
+def test_cancelled_move_fails_the_waiting_command_and_can_be_repeated(small):
+    ctl(small, "consumers", "pause", "fanout")      # keeps the move from finishing
+    move = ["slots", "move", "0-999", "1", "--all", "--wait"]
+    with subprocess.Popen([BUILD / "quipuctl", "--data", small.data, *move], text=True,
+                          stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as waiting:
+        try:
+            assert " of 500 slots" in waiting.stderr.readline()
+            ctl(small, "slots", "cancel", "1")
+            assert waiting.wait(WAIT_S) == 1 and "move 1 was cancelled" in waiting.stderr.read()
+        finally:
+            waiting.kill()
+    assert shares(small) == [8192, 8192]
+    ctl(small, "consumers", "resume", "fanout")
+    ctl(small, *move)
+    assert [m["phase"] for m in ctl(small, "slots", "status")["moves"]] == ["cancelled", "done"]
+    assert "already serves" in quipuctl("--data", small.data, "slots", "cancel", "2").stderr
 
 
 def test_backup_fails_if_slots_move_between_its_snapshots(small, work_dir):
@@ -101,7 +121,7 @@ def test_backup_fails_if_slots_move_between_its_snapshots(small, work_dir):
         with relay.accept()[0] as client, upstream.makefile("rb") as responses:
             for line in client.makefile("rb"):
                 if json.loads(line) == {"command": "backup-index", "shard": 1}:
-                    ctl(small, "slots", "move", "0-99", "0", "--wait")
+                    ctl(small, "slots", "move", "0-99", "0", "--all", "--wait")
                 upstream.sendall(line)
                 client.sendall(responses.readline())
     assert backup.result().returncode == 1 and "during resharding" in backup.result().stderr

@@ -27,7 +27,7 @@ class SlotMove(Fault):
         first = self.rng.randrange(SLOTS - size)
         self.slots = range(first, first + size)
         self.target = self.rng.randrange(self.run.shards)
-        return ["slots", "move", f"{first}-{self.slots[-1]}", str(self.target)]
+        return ["slots", "move", f"{first}-{self.slots[-1]}", str(self.target), "--all"]
 
     def is_complete(self, owners):
         return all(owners[slot] == self.target for slot in self.slots)

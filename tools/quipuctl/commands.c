@@ -147,10 +147,11 @@ static const struct cli_command commands[] = {
 	{ "slots find", "ID", "Show the slot and shard of an account or group", RUN(ctl_slots_find),
 	  .example = "quipuctl slots find 5f3a9c0e7b21d486" },
 	{ "slots move", "SLOTS TARGET", "Move slots to another shard", RUN(ctl_slots_move),
-	  .options = "source-shard dry-run slots-wait",
+	  .options = "source-shard all-sources dry-run slots-wait",
 	  .description = "SLOTS is a number from 0 to 16383, or a range such as 100-199. TARGET "
 			 "is an existing shard. The slots are served while they are copied, and "
-			 "pause briefly at the end. Repeating the command is safe.",
+			 "pause briefly at the end. Repeating the command is safe. A range needs "
+			 "--from or --all, because neighboring slots belong to different shards.",
 	  .example = "quipuctl slots move 0-1023 5 --from 2 --wait" },
 	{ "slots status", "", "Show the progress of the last 64 slot moves", RUN(ctl_slots_status),
 	  .options = "slots-wait", .example = "quipuctl slots status" },

@@ -57,7 +57,7 @@ struct ctl {
 	bool may_fail_over;	   /* another node may replace `target` if that is unreachable */
 	struct admin_node *target; /* receives the requests; NULL until the first one selects it */
 
-	/* Option values, documented in commands.c. Zero or NULL if absent and without a default. */
+	/* Option values, documented in options.c. Zero or NULL if absent and without a default. */
 	bool json, once, force, dry_run, wait, permanent, checksums, all;
 	const char *gateway[CTL_GATEWAYS_MAX];
 	unsigned n_gateways;

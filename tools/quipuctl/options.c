@@ -217,6 +217,8 @@ const struct cli_option ctl_options[] = {
 	  CLI_NUMBER(struct ctl, shard_count, 1, SHARDS_MAX), .id = "shard-count" },
 	{ "from", 0, "SHARD", "Move only the slots that this shard owns.",
 	  CLI_STRING(struct ctl, from), .id = "source-shard" },
+	{ "all", 0, NULL, "Confirm that the slots are taken from all shards that own any of them.",
+	  CLI_FLAG(struct ctl, all), .id = "all-sources" },
 	{ "once", 0, NULL, "Measure for one second, print the result and exit.",
 	  CLI_FLAG(struct ctl, once) },
 	{ "permanent", 0, NULL, "Confirm that the erasure cannot be undone (required).",

@@ -24,8 +24,11 @@ struct reshard {
 	struct ctl *c;
 	uint64_t retry_ms;
 	json_t *state; /* the latest response to "slots" */
-	uint64_t
-		first_move; /* ID of the first move that was unfinished at the start, or the next */
+	/* ID of the first move that was unfinished at the start, or of the next move. */
+	uint64_t first_move;
+	/* For the progress bar: all slots to wait for, and those that are not queued yet. */
+	uint64_t total, unqueued;
+	uint64_t started_ms, initially_done;
 
 	/* The plan, and the assignment of slots after it. */
 	json_t *moves;
@@ -132,6 +135,30 @@ static uint64_t slots_left(const struct reshard *job, uint64_t last)
 	return left;
 }
 
+/* Starts to measure the progress of the unfinished and the planned moves. */
+static void begin_progress(struct reshard *job)
+{
+	const json_t *move;
+	size_t i;
+
+	job->total = job->unqueued = 0;
+	json_array_foreach(queue_of(job), i, move)
+		job->total += is_finished(move) ? 0 : ctl_uint(move, "slots");
+	job->initially_done = job->total - slots_left(job, UINT64_MAX);
+	json_array_foreach(job->moves, i, move)
+		job->unqueued += ctl_uint(move, "slots");
+	job->total += job->unqueued;
+	job->started_ms = clock_ms(&clock_real);
+}
+
+static void show_progress(const struct reshard *job)
+{
+	uint64_t left = min_u64(job->unqueued + slots_left(job, UINT64_MAX), job->total);
+
+	ctl_progress("slots", job->total - left, job->total, job->initially_done,
+		     clock_ms(&clock_real) - job->started_ms);
+}
+
 static int check_not_cancelled(const struct reshard *job)
 {
 	const json_t *move;
@@ -151,17 +178,15 @@ static int wait_for_moves(struct reshard *job, uint64_t spare)
 {
 	int rv = refresh(job, false);
 	uint64_t last = max_u64(ctl_uint(job->state, "last_move"), spare) - spare;
-	uint64_t total = slots_left(job, last), left = total, started_ms = clock_ms(&clock_real);
+	bool visible = !job->c->json && slots_left(job, last);
 
-	while (!rv && left) {
+	while (!rv && slots_left(job, last)) {
 		ctl_poll_delay();
 		rv = refresh(job, false);
-		left = slots_left(job, last);
-		if (!rv && !job->c->json)
-			ctl_progress("slots", total - left, total, 0,
-				     clock_ms(&clock_real) - started_ms);
+		if (!rv && visible)
+			show_progress(job);
 	}
-	if (total && !job->c->json)
+	if (visible)
 		ctl_progress_end();
 	return rv ? rv : check_not_cancelled(job);
 }
@@ -273,6 +298,7 @@ static int plan_even_shares(struct reshard *job, uint32_t count)
 				      "cannot plan the split while moves are unfinished; see "
 				      "\"quipuctl slots status\"");
 		job->retry_ms = RUN_RETRY_MS;
+		begin_progress(job);
 		rv = wait_for_moves(job, 0);
 		if (rv || (rv = load_table(job)))
 			return rv;
@@ -348,12 +374,14 @@ static int submit_plan(struct reshard *job)
 	int rv = CTL_OK;
 
 	job->retry_ms = RUN_RETRY_MS;
+	begin_progress(job);
 	for (uint32_t shard = job->old_shards; !rv && shard < job->shards; shard++)
 		rv = add_shard(job, shard, false);
 	for (size_t i = 0; !rv && i < json_array_size(job->moves); i++) {
 		rv = wait_for_moves(job, MOVES_MAX - 1); /* for a free place in the queue */
 		if (!rv)
 			rv = submit_move(job, json_array_get(job->moves, i), false);
+		job->unqueued -= ctl_uint(json_array_get(job->moves, i), "slots");
 	}
 	return rv || !job->c->wait ? rv : wait_for_moves(job, 0);
 }
@@ -468,6 +496,11 @@ int ctl_slots_move(struct ctl *c)
 		return CTL_USAGE;
 	if (c->from && only == target)
 		return cli_usage_error("--from and TARGET are the same shard");
+	if (c->from && c->all)
+		return cli_usage_error("give either --from or --all");
+	if (first < last && !c->from && !c->all && !c->dry_run)
+		return cli_usage_error("a range can take slots from every shard: select one with "
+				       "--from, or confirm with --all; --dry-run shows the plan");
 	job = new_job(c);
 	rv = load_table(job);
 	if (!rv)
@@ -530,6 +563,7 @@ int ctl_slots_status(struct ctl *c)
 	int rv = refresh(job, false);
 
 	job->retry_ms = RUN_RETRY_MS;
+	begin_progress(job);
 	job->first_move = UINT64_MAX; /* A cancelled move is not an error here. */
 	if (!rv && c->wait)
 		rv = wait_for_moves(job, 0);
