@@ -304,6 +304,21 @@ void disk_sampling_stop(struct servers *servers)
 	servers->disk_sampling = false;
 }
 
+/* Shards may have been added since the start, and some nodes may be down. */
+static size_t current_shards(const struct servers *servers)
+{
+	size_t count = 0;
+	struct err e;
+
+	for (unsigned i = 0; i < servers->n && !count; i++) {
+		json_t *j = admin_call(servers->node[i].path, "{\"command\":\"shards\"}", &e);
+
+		count = json_array_size(json_object_get(j, "shards"));
+		json_decref(j);
+	}
+	return count > servers->shards ? count : servers->shards;
+}
+
 void report_environment(struct report *r, const struct servers *servers, uint64_t messages)
 {
 	uint64_t syncs = 0, cpu = servers_cpu_us(servers);
@@ -311,7 +326,7 @@ void report_environment(struct report *r, const struct servers *servers, uint64_
 
 	if (servers->replicas) {
 		report_u64(r, "replicas", servers->replicas);
-		report_u64(r, "shards", servers->shards);
+		report_u64(r, "shards", current_shards(servers));
 	}
 	for (i = 0; i < servers->n; i++) {
 		struct err e;
