@@ -1,0 +1,133 @@
+/* Golden bytes of the formats that change for node IDs above 63 (docs/decisions/0052). */
+#include "base/bytes.h"
+#include "base/crypto/hash.h"
+#include "consensus/cluster/node_row.h"
+#include "consensus/cmd.h"
+#include "consensus/replica/consistency.h"
+#include "consensus/transport/peer_disks.h"
+#include "log/meta/recovery_marker.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+static const struct node_row row = { .id = 1023,
+				     .state = NODE_STATE_LEAVING,
+				     .successor = 128,
+				     .disk_id = { 7 },
+				     .version = 5,
+				     .since_ms = 6,
+				     .address = "a:1",
+				     .rack = "r" };
+
+static void assert_and_release(struct buf *encoded, const uint8_t *golden, size_t len)
+{
+	assert_int_equal(encoded->len, len);
+	assert_memory_equal(encoded->data, golden, len);
+	buf_release(encoded);
+}
+
+/* Adds the magic, the version and the checksum to the golden bytes of a file. */
+static void complete_file(uint8_t *golden, uint32_t size, const char *magic)
+{
+	memcpy(golden, magic, 8);
+	put_u32(golden + 8, 2);
+	put_u32(golden + 12, size);
+	put_u64(golden + size - 8, xxh3(golden, size - 8));
+}
+
+static void node_row_has_varint_ids(void **state)
+{
+	static const uint8_t golden[] = { 0xff, 7, 4,	0x80, 1,   0, 7,  [22] = 5,
+					  6,	3, 'a', ':',  '1', 1, 'r' };
+	struct cursor in = cursor_of(golden, sizeof golden);
+	struct buf out = BUF_INIT;
+	struct node_row got;
+
+	(void)state;
+	node_row_encode(&out, &row);
+	assert_and_release(&out, golden, sizeof golden);
+	assert_int_equal(node_row_decode(&got, &in), 0);
+	assert_true(got.id == 1023 && got.successor == 128);
+}
+
+static void node_command_has_varint_ids(void **state)
+{
+	static const uint8_t golden[] = {
+		SYSTEM_CMD_NODE_SET, 1, 0xff, 7, 4, 0x80, 1, 5, 7, [24] = 3, 'a', ':', '1', 1, 'r'
+	};
+	struct system_cmd cmd = system_cmd_set_node(NODE_SET, &row), got;
+	struct buf out = BUF_INIT;
+	struct err e;
+
+	(void)state;
+	system_cmd_encode(&out, &cmd);
+	assert_and_release(&out, golden, sizeof golden);
+	assert_int_equal(system_cmd_decode(&got, golden, sizeof golden, &e), 0);
+	assert_true(got.node.id == 1023 && got.node.successor == 128);
+}
+
+static void consistency_result_has_three_extensions(void **state)
+{
+	static const uint8_t golden[393] = { 9, [15] = 0x80, [33] = 1, [177] = 2, [392] = 0x80 };
+	struct cursor in = cursor_of(golden, sizeof golden);
+	struct consistency_result got;
+	struct buf out = BUF_INIT;
+
+	(void)state;
+	assert_true(consistency_result_decode(&got, &in));
+	assert_true(node_set_has(&got.same, 63) && node_set_has(&got.same, 64));
+	assert_true(node_set_has(&got.differ, 257) && node_set_has(&got.unresponsive, 1023));
+	consistency_result_encode(&out, &got);
+	assert_and_release(&out, golden, sizeof golden);
+}
+
+static void recovery_marker_has_three_extensions(void **state)
+{
+	uint8_t golden[1536] = { [16] = 1,   [40] = 64,	    [48] = 2,	[52] = 9,
+				 [1144] = 2, [1239] = 0x80, [1240] = 1, [1384] = 2 };
+	uint8_t out[RECOVERY_MARKER_SIZE_MAX];
+	struct recovery_marker got;
+	struct err e;
+
+	(void)state;
+	complete_file(golden, sizeof golden, "QUIPURC1");
+	assert_int_equal(recovery_marker_decode(&got, golden, sizeof golden, &e), 0);
+	assert_true(node_set_has(&got.dead, 257) && node_set_has(&got.dead, 1023));
+	assert_true(node_set_has(&got.survivors, 64) && node_set_has(&got.marked, 257));
+	assert_int_equal(recovery_marker_encode(&got, out), sizeof golden);
+	assert_memory_equal(out, golden, sizeof golden);
+}
+
+static void peer_disk_file_has_1024_rows(void **state)
+{
+	static uint8_t golden[36864] = {
+		[16] = 1, [24] = 64, [32800] = 7, [32816] = 3, [32824] = 9
+	};
+	static uint8_t out[PEER_DISKS_SIZE_MAX];
+	static struct peer_disks got;
+	const struct peer_disk *peer = &got.peers[1023];
+	struct err e;
+
+	(void)state;
+	complete_file(golden, sizeof golden, "QUIPUKN1");
+	assert_int_equal(peer_disks_decode(&got, golden, sizeof golden, &e), 0);
+	assert_true(peer->disk_id[0] == 7 && peer->seen && peer->joined && peer->serial == 9);
+	assert_int_equal(peer_disks_encode(&got, out), sizeof golden);
+	assert_memory_equal(out, golden, sizeof golden);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(node_row_has_varint_ids),
+		cmocka_unit_test(node_command_has_varint_ids),
+		cmocka_unit_test(consistency_result_has_three_extensions),
+		cmocka_unit_test(recovery_marker_has_three_extensions),
+		cmocka_unit_test(peer_disk_file_has_1024_rows),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
