@@ -226,6 +226,35 @@ groups:
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#disk-full
 
       # The threshold is a quarter of the default raft.election_ms.
+      - alert: QuipuSlotMoveAbandoned
+        expr: sum by (quipu_cluster) (increase(quipu_slot_moves_abandoned_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A slot move could not finish, and its source cancelled it.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#slot-moves
+
+      - alert: QuipuSlotMovePauses
+        expr: |
+          sum by (quipu_cluster) (increase(quipu_slot_move_pause_seconds_sum[15m]))
+          / sum by (quipu_cluster) (increase(quipu_slot_move_pause_seconds_count[15m])) > 1
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Slot moves pause writes for {{ $value | humanizeDuration }} on average.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#slot-moves
+
+      - alert: QuipuCacheHitRatioLow
+        expr: |
+          rate(quipu_cache_misses_total{cache=~"log|row|index"}[15m]) > 1000
+            > rate(quipu_cache_hits_total[15m])
+          and ignoring (cache) rate(quipu_page_cache_miss_bytes_total[15m]) > 16e6
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Most lookups miss the {{ $labels.cache }} cache of {{ $labels.instance }}.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#cache-misses
+
       - alert: QuipuSlowFsync
         expr: histogram_quantile(0.99, rate(quipu_journal_fsync_seconds_bucket[5m])) > 0.25
         for: 10m

@@ -503,3 +503,60 @@ tests:
           - value: 1
             labels: 'ALERTS{alertname="QuipuConsumerGroupLag",alertstate="firing",
               severity="warning",quipu_cluster="bad"}'
+
+  - name: QuipuSlotMoveAbandoned
+    interval: 1m
+    input_series:
+      - series: quipu_slot_moves_abandoned_total{quipu_cluster="bad",instance="a"}
+        values: 0+1x50
+      - series: quipu_slot_moves_abandoned_total{quipu_cluster="good",instance="a"}
+        values: 0+0x50
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuSlotMoveAbandoned",alertstate="firing"}
+        eval_time: 50m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuSlotMoveAbandoned",alertstate="firing",
+              severity="warning",quipu_cluster="bad"}'
+
+  - name: QuipuSlotMovePauses
+    interval: 1m
+    input_series:
+      - series: quipu_slot_move_pause_seconds_sum{quipu_cluster="bad",instance="a"}
+        values: 0+4x50
+      - series: quipu_slot_move_pause_seconds_sum{quipu_cluster="good",instance="a"}
+        values: 0+4x50
+      - series: quipu_slot_move_pause_seconds_count{quipu_cluster="bad",instance="a"}
+        values: 0+2x50
+      - series: quipu_slot_move_pause_seconds_count{quipu_cluster="good",instance="a"}
+        values: 0+40x50
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuSlotMovePauses",alertstate="firing"}
+        eval_time: 50m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuSlotMovePauses",alertstate="firing",
+              severity="warning",quipu_cluster="bad"}'
+
+  - name: QuipuCacheHitRatioLow
+    interval: 1m
+    input_series:
+      - series: quipu_cache_misses_total{quipu_cluster="bad",instance="a",cache="row"}
+        values: 0+200000x50
+      - series: quipu_cache_misses_total{quipu_cluster="good",instance="a",cache="row"}
+        values: 0+200000x50
+      - series: quipu_cache_hits_total{quipu_cluster="bad",instance="a",cache="row"}
+        values: 0+100000x50
+      - series: quipu_cache_hits_total{quipu_cluster="good",instance="a",cache="row"}
+        values: 0+900000x50
+      - series: quipu_page_cache_miss_bytes_total{quipu_cluster="bad",instance="a"}
+        values: 0+2000000000x50
+      - series: quipu_page_cache_miss_bytes_total{quipu_cluster="good",instance="a"}
+        values: 0+2000000000x50
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuCacheHitRatioLow",alertstate="firing"}
+        eval_time: 50m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuCacheHitRatioLow",alertstate="firing",
+              severity="warning",quipu_cluster="bad",instance="a",cache="row"}'
