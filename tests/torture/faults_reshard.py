@@ -39,7 +39,7 @@ class SlotMove(Fault):
     def _start(self):
         with open(self.run.directory / "reshard.log", "a") as log:
             self.process = subprocess.Popen(
-                [self.run.build / "quipuctl", "--data", self.via.data, *self.command, "--wait"],
+                [self.run.ctl, "--data", self.via.data, *self.command, "--wait"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def _kill(self):

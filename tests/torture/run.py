@@ -117,6 +117,7 @@ class Run:
         self.shards = args.shards       # grows with each split
         self.quipud = self.build / "quipud"
         self.shim = self.build / "torture-shim.so"
+        self.ctl = self.build / "quipuctl"
         self.dump = self.build / "quipu-dump"
         self.audit = self.build / "quipu-audit"
         stamp = time.strftime("%m%d-%H%M%S")
@@ -187,7 +188,7 @@ class Run:
     def set_up(self):
         self.work_dir.mkdir(parents=True)
         # Copy the binaries, so that a concurrent build cannot change them during the run.
-        for name in ("quipud", "dump", "audit", "shim"):
+        for name in ("quipud", "ctl", "dump", "audit", "shim"):
             setattr(self, name, Path(shutil.copy2(getattr(self, name), self.work_dir)))
         testbed.bridge()
         numbers = range(1, self.args.nodes + 1)
@@ -232,6 +233,7 @@ class Run:
             "journal.file_size": "2MiB", "journal.max": "24MiB",
             # Keep all records, so that every acked message can be found on disk at the end.
             "retain.enabled": "no",
+            "audit.read_rate": "256MiB",    # the final replay reads all of that
             "sends.burst": 0, "sends.non_contact_burst": 0, "quota.write_rate": 0,
             "quota.storage": "1024GiB",
             "store.segment_size": "1MiB", "checkpoint.age_s": 5,
@@ -567,7 +569,7 @@ def parse_args():
     p.add_argument("--upload-workers", type=int, default=4)
     p.add_argument("--offline-accounts", type=int, default=24)
     p.add_argument("--push-workers", type=int, default=3)
-    p.add_argument("--disk", type=int, default=768)
+    p.add_argument("--disk", type=int)
     p.add_argument("--only")
     p.add_argument("--self-test", action="store_true")
     p.add_argument("--directory")
@@ -577,6 +579,9 @@ def parse_args():
     if args.help:
         print(__doc__)
         sys.exit(0)
+    # Nothing is deleted, and each slot move copies a share of all messages so far, so the logs
+    # grow with the square of the duration. The images are sparse.
+    args.disk = args.disk or 768 + int(args.rate * args.minutes ** 2 / 100)
     if args.self_test:
         args.only = "power cut all"
     return args
