@@ -26,14 +26,16 @@ def _forward(a, b):
 
 
 class Proxy:
-    """Forwards to `to` (HOST:PORT). Tests replace two hooks:
+    """Forwards to `to` (HOST:PORT). Tests replace three hooks:
 
+    on_request(path)       runs before any request is handled
     route(path)            may return another address for an intercepted request
     forge(path, response)  returns the JSON object to send to the client, or None for a 404
     """
 
     def __init__(self, to):
         self.to = to
+        self.on_request = lambda path: None
         self.route = lambda path: None
         self.forge = lambda path, response: response
         self.paths = []
@@ -60,6 +62,7 @@ class Proxy:
             header += data
         method, path, _ = header.split(b"\r\n", 1)[0].decode().split(" ")
         self.paths.append(path)
+        self.on_request(path)
         if method == "GET" and path.startswith("/v1/transparency/"):
             self._intercept(client, path, header)
             return
