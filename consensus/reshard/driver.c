@@ -80,9 +80,8 @@ struct task {
 	struct request requests[REQUESTS];
 	struct progress move;
 	bool check_queue, check_verdicts;
-	uint64_t started_id; /* the queued move that was last sent to its source */
-	uint64_t
-		restarted_id; /* after an unsafe recovery, moves up to this ID have been started again */
+	uint64_t started_id;   /* the queued move that was last sent to its source */
+	uint64_t restarted_id; /* the last move that was started again after a recovery */
 	struct move_repair repair;
 	struct move_cmd verdict; /* being forwarded, unless its op is 0 */
 	struct verdict_scan verdicts;
