@@ -53,6 +53,7 @@ class SlotMove(Fault):
             return {}
 
     def begin(self):
+        self.run.latest_reshard = self
         self._start()
 
     def end(self):
@@ -67,6 +68,9 @@ class SlotMove(Fault):
         return self.owners
 
     def verify(self):
+        # Queued moves of a concurrent fault could take the slots away again.
+        if self.run.latest_reshard is not self:
+            self.run.wait_until(lambda: self._layout().get("unfinished") == 0, self.FINISH_S)
         self._start()
         if not self.run.wait_until(self._finished, self.FINISH_S):
             self._kill()

@@ -115,6 +115,7 @@ class Run:
         self.rng = random.Random(self.seed)
         self.build = Path(os.environ.get("B", ROOT / "build" / "release")).resolve()
         self.shards = args.shards       # grows with each split
+        self.latest_reshard = None      # the resharding fault that began last
         self.quipud = self.build / "quipud"
         self.shim = self.build / "torture-shim.so"
         self.ctl = self.build / "quipuctl"
