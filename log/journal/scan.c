@@ -14,12 +14,18 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/logf.h"
+#include "base/minmax.h"
 #include "log/journal/journal_impl.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#define READ_AHEAD (128u << 10) /* stays in the CPU's cache until it is verified */
+/* Unused bytes at the start of the read buffer. A large allocation begins 16 bytes into a page, and
+ * AMD Zen 3 copies page-aligned data to such an address six times more slowly. */
+#define WINDOW_SKEW 256
 
 struct scanned_batch {
 	uint64_t number, file_seq, off;
@@ -42,7 +48,8 @@ struct scan {
 	struct scanned_batch *batches;
 	struct scanned_record *recs;
 	size_t n, cap, n_recs, cap_recs;
-	struct buf file;      /* Contents of the file being scanned. */
+	struct buf window; /* Part of the file being scanned, from window_off on. */
+	uint64_t window_off, file_size;
 	uint32_t bad_headers; /* Files with several batches but an invalid header. */
 	/* Each shard's expected last index, from the newest file's header and the records after
 	 * it. */
@@ -103,21 +110,51 @@ static bool scan_records(struct scan *sc, const uint8_t *p, const struct jb_head
 	return true;
 }
 
-/* Finds all batches in the contents of one file. file_seq is 0 if its header is invalid. */
-static void scan_batches(struct scan *sc, uint32_t file, const uint8_t *p, uint64_t size,
-			 uint64_t file_seq)
+/* Points *p to `len` bytes at offset `off` of a file, or to all that remain. `off` must not decrease
+ * between calls. */
+static int read_window(struct scan *sc, uint32_t file, uint64_t off, uint64_t len,
+		       const uint8_t **p)
 {
-	uint64_t off = jf_header_length(p);
+	const struct jfile *f = &sc->j->files[file];
+	uint64_t end = sc->window_off + sc->window.len - WINDOW_SKEW;
+
+	if (end < min_u64(off + len, sc->file_size)) {
+		uint64_t from = max_u64(end, off);
+		size_t n = min_u64(jf_round(off + len + READ_AHEAD), sc->file_size) - from, n_read;
+		int rv;
+
+		buf_consume(&sc->window, min_u64(end, off) - sc->window_off);
+		sc->window_off = off;
+		rv = sc->j->disk->ops->pread(f->file, buf_extend(&sc->window, n), n, from, &n_read,
+					     sc->e);
+		if (!rv && n_read != n)
+			rv = err_set(sc->e, ERR_IO, "unexpected end of file");
+		if (rv)
+			return rv;
+	}
+	*p = sc->window.data + WINDOW_SKEW + (off - sc->window_off);
+	return 0;
+}
+
+/* Finds all batches of one file from `off` on. file_seq is 0 if its header is invalid. */
+static int scan_batches(struct scan *sc, uint32_t file, uint64_t off, uint64_t file_seq)
+{
+	const uint64_t size = sc->file_size;
 	bool gap = false;
 	uint64_t gap_at = 0;
 
 	while (off + JB_HEADER <= size) {
 		struct jb_header header;
-		int rv = jb_get(&header, p + off, size - off);
+		const uint8_t *p;
+		int rv = read_window(sc, file, off, JB_HEADER, &p);
 		size_t rec = sc->n_recs;
 		bool ok;
 
-		if (rv || (file_seq && header.file_seq != file_seq)) {
+		if (!rv)
+			rv = read_window(sc, file, off, jb_length(p), &p);
+		if (rv)
+			return rv;
+		if (jb_get(&header, p, size - off) || (file_seq && header.file_seq != file_seq)) {
 			/* Either the data ends here, or this block is corrupt and a valid batch
 			 * follows. */
 			if (!gap)
@@ -135,7 +172,7 @@ static void scan_batches(struct scan *sc, uint32_t file, const uint8_t *p, uint6
 							      .file = file,
 							      .unreadable = true });
 		gap = false;
-		ok = scan_records(sc, p + off, &header, off);
+		ok = scan_records(sc, p, &header, off);
 		add_batch(sc, (struct scanned_batch){ .number = header.number,
 						      .file_seq = file_seq,
 						      .off = off,
@@ -146,6 +183,7 @@ static void scan_batches(struct scan *sc, uint32_t file, const uint8_t *p, uint6
 						      .n_recs = sc->n_recs - rec });
 		off += jf_round(header.length);
 	}
+	return 0;
 }
 
 static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
@@ -178,23 +216,20 @@ static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 	}
 }
 
-static int file_read(struct scan *sc, struct jfile *f, uint64_t *size)
+static int read_file_header(struct scan *sc, uint32_t file, const uint8_t **p)
 {
-	struct disk *d = sc->j->disk;
-	size_t n_read;
-	int rv = d->ops->size(f->file, size, sc->e);
+	int rv = sc->j->disk->ops->size(sc->j->files[file].file, &sc->file_size, sc->e);
 
 	if (rv)
 		return rv;
-	buf_clear(&sc->file);
-	buf_reserve(&sc->file, *size + JF_HEADER_MAX);
-	rv = d->ops->pread(f->file, sc->file.data, *size, 0, &n_read, sc->e);
-	if (!rv && n_read != *size)
-		rv = err_set(sc->e, ERR_IO, "unexpected end of file");
+	sc->window_off = 0;
+	buf_clear(&sc->window);
+	buf_extend(&sc->window, WINDOW_SKEW);
+	buf_reserve(&sc->window, JF_HEADER_MAX);
 	/* Pad with zeros, so that the header of a truncated file can be parsed safely. */
-	if (!rv && *size < JF_HEADER_MAX)
-		memset(sc->file.data + *size, 0, JF_HEADER_MAX - *size);
-	return rv;
+	if (sc->file_size < JF_HEADER_MAX)
+		memset(sc->window.data + WINDOW_SKEW, 0, JF_HEADER_MAX);
+	return read_window(sc, file, 0, JF_HEADER_MAX, p);
 }
 
 static int scan_file(struct scan *sc, uint32_t i)
@@ -203,13 +238,11 @@ static int scan_file(struct scan *sc, uint32_t i)
 	struct jfile *f = &j->files[i];
 	struct jf_header h = { 0 };
 	size_t before = sc->n;
-	uint64_t size;
-	uint8_t *p;
-	int rv = file_read(sc, f, &size);
+	const uint8_t *p;
+	int rv = read_file_header(sc, i, &p);
 
 	if (rv)
 		return err_wrap(sc->e, "journal file %08u", f->number);
-	p = sc->file.data;
 	rv = jf_get_header(&h, p);
 	if (rv == ERR_VERSION) {
 		uint32_t version = get_u32(p + 8);
@@ -228,7 +261,8 @@ static int scan_file(struct scan *sc, uint32_t i)
 		}
 		load_header_shards(j, p, h.n_shards);
 	}
-	scan_batches(sc, i, p, size, h.file_seq);
+	if (scan_batches(sc, i, jf_header_length(p), h.file_seq))
+		return err_wrap(sc->e, "journal file %08u", f->number);
 	/* A file is in use only if it has a batch; the first one is written together with the
 	 * header. */
 	f->file_seq = sc->n > before ? sc->batches[sc->n - 1].file_seq : 0;
@@ -508,14 +542,16 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 	size_t i;
 	int rv = 0;
 
-	for (i = 0; i < end && !rv; i++) {
+	/* Missing trailing batches show only as a gap in the numbering. */
+	for (const struct scanned_batch *f = sc->batches; f < sc->batches + end; f++)
+		any_invalid |= f->file == file &&
+			       (!batch_is_valid(f) || f[1].number > f->number + 1);
+	for (i = 0; i < end && any_invalid && !rv; i++) {
 		const struct scanned_batch *f = &sc->batches[i];
 		struct jb_header header;
 
 		if (f->file != file)
 			continue;
-		/* Missing trailing batches show only as a gap in the numbering. */
-		any_invalid |= !batch_is_valid(f) || f[1].number > f->number + 1;
 		any_valid |= batch_is_valid(f);
 		if (f->unreadable || !checkpointed)
 			continue;
@@ -706,6 +742,6 @@ int journal_scan(struct journal *j, struct err *e)
 		check_last_indexes(&sc);
 	free(sc.batches);
 	free(sc.recs);
-	buf_release(&sc.file);
+	buf_release(&sc.window);
 	return rv;
 }

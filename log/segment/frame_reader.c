@@ -1,8 +1,10 @@
 /* A buffered sequential reader for the frames of a segment file. */
 #include "log/segment/frame_reader.h"
+#include "base/bytes.h"
 #include "log/segment/segment.h"
 
-#define READ_CHUNK (1u << 20)
+#define BODY_CHECKSUM_AT 24	/* in the frame header; see frame_encode() */
+#define READ_CHUNK (128u << 10) /* stays in the CPU's cache until it is verified */
 
 void frame_reader_init(struct frame_reader *r, struct disk *disk, struct disk_file *file,
 		       uint64_t end)
@@ -17,7 +19,7 @@ void frame_reader_init(struct frame_reader *r, struct disk *disk, struct disk_fi
 void frame_reader_release(struct frame_reader *r)
 {
 	buf_release(&r->in);
-	buf_release(&r->raw);
+	buf_release(&r->unpacked);
 }
 
 /* Discards the consumed input and reads the next chunk. */
@@ -27,7 +29,8 @@ static int refill_buffer(struct frame_reader *r, struct err *e)
 	size_t to_read = READ_CHUNK, n_read = 0;
 	int rv;
 
-	buf_consume(&r->in, (size_t)(r->off - r->buffer_off));
+	if (r->off > r->buffer_off)
+		buf_consume(&r->in, (size_t)(r->off - r->buffer_off));
 	r->buffer_off = r->off;
 	left = r->end - r->buffer_off - r->in.len;
 	if (to_read > left)
@@ -38,6 +41,20 @@ static int refill_buffer(struct frame_reader *r, struct err *e)
 	return rv ? rv : n_read ? 0 : ERR_CORRUPT;
 }
 
+/* Sets r->raw, without copying an uncompressed body. Returns false if the body is corrupt. */
+static bool load_body(struct frame_reader *r, const struct frame *f, uint8_t *p)
+{
+	if (f->flags & FRAME_LZ4) {
+		int rv = frame_unpack(f, p, &r->unpacked);
+
+		r->raw = r->unpacked;
+		return !rv;
+	}
+	r->raw = (struct buf){ .data = p + FRAME_HEADER, .len = f->stored_len };
+	return f->raw_len == f->stored_len &&
+	       get_u64(p + BODY_CHECKSUM_AT) == xxh3(r->raw.data, r->raw.len);
+}
+
 int frame_reader_next(struct frame_reader *r, struct frame *f, const uint8_t **header,
 		      struct err *e)
 {
@@ -45,7 +62,7 @@ int frame_reader_next(struct frame_reader *r, struct frame *f, const uint8_t **h
 		return r->off == r->end ? 0 : ERR_CORRUPT;
 	for (;;) {
 		size_t buffered = r->in.len - (size_t)(r->off - r->buffer_off);
-		const uint8_t *p = buffered ? r->in.data + (r->off - r->buffer_off) : NULL;
+		uint8_t *p = buffered ? r->in.data + (r->off - r->buffer_off) : NULL;
 		int rv = buffered < FRAME_HEADER ? ERR_AGAIN : frame_decode_header(f, p, buffered);
 
 		if (!rv && f->length > buffered)
@@ -56,7 +73,7 @@ int frame_reader_next(struct frame_reader *r, struct frame *f, const uint8_t **h
 				return rv;
 			continue;
 		}
-		if (rv || frame_unpack(f, p, &r->raw))
+		if (rv || !load_body(r, f, p))
 			return ERR_CORRUPT;
 		*header = p;
 		r->off += f->length;

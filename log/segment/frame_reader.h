@@ -11,7 +11,8 @@ struct frame_reader {
 	struct disk_file *file; /* Owned by the caller. */
 	uint64_t off, end;	/* File offsets of the next frame and of the end of the last one. */
 	uint64_t buffer_off;	/* File offset of the first byte of `in`. */
-	struct buf in, raw;	/* Bytes read ahead; the current frame's uncompressed body. */
+	struct buf in, unpacked; /* Bytes read ahead; the output of decompression. */
+	struct buf raw; /* The current frame's body. It points into one of those buffers. */
 };
 /* Starts at the first frame. `end` is the file size without the footer. The reader must be
  * released even after an error. */
