@@ -2,8 +2,9 @@
  * which those marked with * run on the helper thread:
  *
  *   PREPARE *     Create the new directory and copy reusable sealed segments into it.
- *   FETCH         Download the remaining files, the rows last.
- *   CHECK *       Verify and sync all files.
+ *   FETCH         Download the remaining files, the rows last. The helper thread verifies
+ *                 the segments as they arrive.
+ *   CHECK *       Verify and sync the rest.
  *   FREEZE        Quiesce the Raft group and wait for a running checkpoint.
  *   RECORD        Write the journal record that activates the new directory.
  *   SWAP          Reopen the Raft group and the store on the new directory.
@@ -31,6 +32,7 @@
 #define FREEZE_TICK_MS 20
 #define RESEND_MS 2000	       /* time without data after which requests are resent */
 #define FETCH_TIMEOUT_MS 20000 /* time without data after which the installation ends */
+#define OFFER_TTL_MS 3000      /* of a deferred offer; a live sender repeats it sooner */
 #define RETRY_MS 5000	       /* delay after a failure such as a full disk */
 #define CORRUPT_RETRY_MS 500   /* delay after a corrupt snapshot */
 
@@ -162,14 +164,35 @@ static void on_files_verified(struct disk_work *w)
 	installer_of(in->node)->due_ms = 0;
 }
 
+static void verify_segments(struct disk_work *w)
+{
+	struct install *in = w->arg;
+
+	in->status = snap_check_segments(in->check, in->complete_segments, &in->err);
+}
+
+static void on_segments_verified(struct disk_work *w)
+{
+	struct install *in = w->arg;
+
+	if (install_work_finish(in) && in->state == CHECK)
+		install_check(in);
+}
+
 void install_check(struct install *in)
 {
 	struct node *n = in->node;
 
-	in->state = CHECK;
-	in->check = snap_check_new(node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg,
-				   &in->manifest, in->generation);
-	install_work(in, verify_files, on_files_verified);
+	if (in->running)
+		return;
+	if (!in->check)
+		in->check = snap_check_new(node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg,
+					   &in->manifest, in->generation);
+	in->complete_segments = in->write_file / 2; /* each has two files */
+	if (in->state == CHECK)
+		install_work(in, verify_files, on_files_verified);
+	else
+		install_work(in, verify_segments, on_segments_verified);
 }
 
 /* ---- Activation -------------------------------------------------------------------------- */
@@ -333,24 +356,33 @@ static void install_tick(struct install *in, uint64_t now_ms)
 
 /* ---- Offers ------------------------------------------------------------------------------ */
 
-static void on_offer(void *arg, uint64_t peer, struct cursor *c)
+/* Keeps an offer, because the sender repeats it only after seconds. Takes ownership of `m`. */
+static void defer_offer(struct node *n, uint64_t peer, struct snap_manifest *m)
 {
-	struct node *n = arg;
-	struct snap_manifest m;
-	struct err e = { 0 };
+	struct installer *state = installer_of(n);
+	unsigned i = 0;
+
+	while (i < state->n_deferred && state->deferred[i].manifest.shard != m->shard)
+		i++;
+	if (i == DEFERRED_OFFERS_MAX) {
+		snap_release(m);
+		return;
+	}
+	if (i < state->n_deferred)
+		snap_release(&state->deferred[i].manifest);
+	else
+		state->n_deferred++;
+	state->deferred[i] = (struct deferred_offer){ *m, peer, node_now_ms(n) };
+}
+
+/* Accepts, defers or declines an offer. Takes ownership of `m`. */
+static void handle_offer(struct node *n, uint64_t peer, struct snap_manifest m)
+{
 	struct install *in;
 	struct shard *s;
 	uint64_t now_ms = node_now_ms(n);
 	const struct journal_shard *js;
 
-	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= node_shard_count(n) ||
-	    memcmp(m.cluster_id, node_config(n)->cluster_id, 16)) {
-		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " reason=%s", peer,
-			  log_quote(e.code ? e.msg : "snapshot of another cluster or shard"));
-		if (!e.code)
-			snap_release(&m);
-		return;
-	}
 	s = node_shard(n, m.shard);
 	in = install_slot(s)->active;
 	/* Under disk pressure, the reserve must not be spent on snapshots. */
@@ -368,9 +400,12 @@ static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 		install_end(in);
 		in = NULL;
 	}
-	if (in || install_slot(s)->active || now_ms < install_slot(s)->retry_ms ||
-	    installer_of(n)->installs >= SNAPSHOT_INSTALLS_MAX)
+	if (in || install_slot(s)->active || now_ms < install_slot(s)->retry_ms)
 		goto decline;
+	if (installer_of(n)->installs >= SNAPSHOT_INSTALLS_MAX) {
+		defer_offer(n, peer, &m);
+		return;
+	}
 	js = journal_shard(node_journal(n), s->id);
 	in = install_slot(s)->active = xcalloc(1, sizeof *in);
 	installer_of(n)->installs++;
@@ -390,6 +425,38 @@ static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 	return;
 decline:
 	snap_release(&m);
+}
+
+static void on_offer(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct node *n = arg;
+	struct snap_manifest m;
+	struct err e = { 0 };
+
+	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= node_shard_count(n) ||
+	    memcmp(m.cluster_id, node_config(n)->cluster_id, 16)) {
+		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " reason=%s", peer,
+			  log_quote(e.code ? e.msg : "snapshot of another cluster or shard"));
+		if (!e.code)
+			snap_release(&m);
+		return;
+	}
+	handle_offer(n, peer, m);
+}
+
+static void resume_deferred_offers(struct node *n)
+{
+	struct installer *state = installer_of(n);
+
+	while (state->n_deferred && state->installs < SNAPSHOT_INSTALLS_MAX && !node_is_halted(n)) {
+		struct deferred_offer offer = state->deferred[0];
+
+		memmove(state->deferred, state->deferred + 1, --state->n_deferred * sizeof offer);
+		if (node_now_ms(n) - offer.received_ms < OFFER_TTL_MS)
+			handle_offer(n, offer.peer, offer.manifest);
+		else
+			snap_release(&offer.manifest);
+	}
 }
 
 /* ---- Event handlers ---------------------------------------------------------------------- */
@@ -454,6 +521,7 @@ static void on_timer(void *arg, uint64_t now_ms)
 		else if (shard_is_healthy(s) && !node_is_halted(n))
 			snapshot_sender_tick(s, now_ms);
 	}
+	resume_deferred_offers(n);
 	if (snapshot_sender_has_requests(n))
 		installer_of(n)->due_ms = now_ms + FREEZE_TICK_MS;
 }
@@ -514,7 +582,11 @@ uint64_t install_completed_count(const struct node *n)
 
 static void on_close(void *arg)
 {
-	free(installer_of(arg));
+	struct installer *state = installer_of(arg);
+
+	while (state->n_deferred)
+		snap_release(&state->deferred[--state->n_deferred].manifest);
+	free(state);
 }
 
 static const struct subsystem_ops handlers = {

@@ -130,12 +130,14 @@ static void open_next_file(struct install *in)
 				request_chunks(in);
 			else
 				install_resend_requests(in);
+			install_check(in);
 			return;
 		}
 		ops->close(in->out);
 		in->out = NULL;
 		in->write_file++;
 	}
+	in->state = CHECK;
 	install_check(in);
 }
 
@@ -181,6 +183,7 @@ void install_on_data(void *arg, uint64_t peer, struct cursor *c)
 	in->requests_in_flight -= in->requests_in_flight != 0;
 	if (in->written < in->size) {
 		request_chunks(in);
+		install_check(in);
 		return;
 	}
 	node_env(n)->disk->ops->close(in->out);

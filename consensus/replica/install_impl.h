@@ -35,8 +35,9 @@ struct install {
 	int status;
 	struct err err;
 	struct snap_check *check;
-	struct journal_req req; /* activates the new directory */
-	unsigned quarantine_id; /* 0 if nothing was quarantined */
+	uint32_t complete_segments; /* when the job was submitted */
+	struct journal_req req;	    /* activates the new directory */
+	unsigned quarantine_id;	    /* 0 if nothing was quarantined */
 };
 
 /* The installer's state for one shard. */
@@ -47,7 +48,17 @@ struct install_slot {
 	bool last_was_corrupt;	      /* if so, local segments are not reused */
 };
 
+#define DEFERRED_OFFERS_MAX 32
+
+/* An offer that arrived while SNAPSHOT_INSTALLS_MAX installations were running. */
+struct deferred_offer {
+	struct snap_manifest manifest;
+	uint64_t peer, received_ms;
+};
+
 struct installer {
+	struct deferred_offer deferred[DEFERRED_OFFERS_MAX]; /* oldest first, one per shard */
+	unsigned n_deferred;
 	unsigned installs;  /* number of snapshot installations in progress */
 	uint64_t installed; /* completed */
 	uint64_t due_ms;
@@ -78,7 +89,8 @@ void install_work(struct install *in, void (*run)(struct disk_work *w),
  * Otherwise `in` may have been freed. */
 bool install_work_finish(struct install *in);
 
-/* Starts verification once all files are complete. */
+/* Verifies the data downloaded so far, unless a job is running. In the CHECK state, verification
+ * continues to the end. */
 void install_check(struct install *in);
 
 /* Prepares the directory and downloads the files, then calls install_check(). */

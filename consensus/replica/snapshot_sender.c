@@ -41,6 +41,8 @@ struct exported_snapshot {
 	uint32_t generation;
 	uint64_t used_ms;
 	uint64_t offered_ms[NODE_ID_LIMIT];
+	unsigned n_receivers;	/* peers that were offered the snapshot */
+	bool for_repair;	/* the match index of some receiver does not show its progress */
 	struct disk_file *file; /* the most recently requested file */
 	uint32_t file_no;
 };
@@ -53,6 +55,7 @@ struct chunk_request {
 struct sender_shard {
 	struct exported_snapshot *snapshot; /* NULL if there is no export */
 	uint64_t retry_ms;		    /* earliest time of the next export */
+	struct node_set lagging;	    /* followers that wait for an offer */
 	struct err failure; /* of the last export; backups receive it until retry_ms */
 };
 
@@ -186,6 +189,22 @@ static bool export_is_stale(const struct exported_snapshot *snapshot)
 	       !raft_group_can_resume_at(snapshot->shard->group, snapshot->manifest.index);
 }
 
+/* Returns true if all receivers are voters that have caught up with the snapshot. */
+static bool export_is_installed(const struct exported_snapshot *snapshot)
+{
+	struct raft_group_info info;
+	unsigned installed = 0;
+
+	if (snapshot->for_repair || !shard_is_healthy(snapshot->shard))
+		return false;
+	raft_group_info(snapshot->shard->group, &info);
+	for (unsigned i = 0; i < info.n_voters; i++)
+		installed += info.voters[i] < NODE_ID_LIMIT &&
+			     snapshot->offered_ms[info.voters[i]] &&
+			     info.match[i] >= snapshot->manifest.index;
+	return installed && installed == snapshot->n_receivers;
+}
+
 /* Returns true if another export may start, evicting the least recently used idle one if
  * necessary. */
 static bool reserve_export(struct node *n, uint64_t now_ms)
@@ -199,7 +218,8 @@ static bool reserve_export(struct node *n, uint64_t now_ms)
 		const struct exported_snapshot *snapshot = shard_state(node_shard(n, i))->snapshot;
 
 		if (snapshot && snapshot->ready && !snapshot->pinned &&
-		    now_ms - snapshot->used_ms >= EVICT_IDLE_MS &&
+		    (now_ms - snapshot->used_ms >= EVICT_IDLE_MS ||
+		     export_is_installed(snapshot)) &&
 		    (!idle || snapshot->used_ms < shard_state(idle)->snapshot->used_ms))
 			idle = node_shard(n, i);
 	}
@@ -209,11 +229,23 @@ static bool reserve_export(struct node *n, uint64_t now_ms)
 	return true;
 }
 
+/* Raft reports a lagging follower only every few seconds, so the report is kept until the export is
+ * ready. */
+static struct node_set collect_lagging(struct shard *s)
+{
+	struct node_set *lagging = &shard_state(s)->lagging;
+
+	if (s->role != RAFT_GROUP_LEADER)
+		*lagging = (struct node_set){ 0 };
+	*lagging = node_set_union(*lagging, raft_group_take_lagging(s->group));
+	return *lagging;
+}
+
 void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
 	struct exported_snapshot *snapshot = shard_state(s)->snapshot;
-	struct node_set lagging = raft_group_take_lagging(s->group);
+	struct node_set lagging = collect_lagging(s);
 	struct node_set repairing = repair_waiting_peers(s, now_ms);
 	struct node_set waiting = node_set_union(lagging, repairing);
 
@@ -240,12 +272,15 @@ void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 	}
 	if (!snapshot->ready)
 		return;
+	shard_state(s)->lagging = (struct node_set){ 0 };
+	snapshot->for_repair |= !node_set_is_empty(repairing);
 	FOREACH_NODE(peer, &waiting) {
 		if ((snapshot->offered_ms[peer] &&
 		     now_ms - snapshot->offered_ms[peer] < OFFER_MS) ||
 		    node_env(n)->net->ops->send(node_env(n)->net, peer, snapshot->offer.data,
 						snapshot->offer.len, NULL, 0))
 			continue;
+		snapshot->n_receivers += !snapshot->offered_ms[peer];
 		snapshot->offered_ms[peer] = now_ms;
 		snapshot->used_ms = now_ms;
 		repair_on_offer_sent(s, peer);

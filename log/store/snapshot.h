@@ -82,6 +82,11 @@ struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, vo
 int snap_check_step(struct snap_check *c, bool *done, struct err *e);
 void snap_check_free(struct snap_check *c);
 
+/* Does some of the work of snap_check_step() during the download. The files of the first n_complete
+ * segments are complete, and the next segment, if any, exists and only grows. Returns 0 or the
+ * disk's error; corruption is reported later by snap_check_step(). */
+int snap_check_segments(struct snap_check *c, uint32_t n_complete, struct err *e);
+
 /* The input of snap_verify_file(). Use the same one for all files of a snapshot. */
 struct snap_stream {
 	/* Reads exactly the next n bytes of the file. Returns 0 or an error code. */

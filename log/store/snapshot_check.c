@@ -32,8 +32,11 @@ struct snap_check {
 	struct store *s;	    /* Accumulates the Merkle tree of the verified segments. */
 	struct store *meta;	    /* Holds the decoded metadata row. */
 	struct open_segment open;
-	uint32_t segment;	/* The next segment to verify. */
-	struct err first_error; /* The error for the first corrupt segment. */
+	uint32_t segment;	    /* The next segment to verify. */
+	struct disk_file *file;	    /* Of that segment, once it is open. */
+	struct frame_reader reader; /* Has a file once the segment's header is verified. */
+	bool bad_frame;		    /* The reader has passed a frame with a wrong hash. */
+	struct err first_error;	    /* The error for the first corrupt segment. */
 	uint8_t chain[32];
 	uint64_t next; /* Offset of the next record. */
 	struct record *recs;
@@ -76,10 +79,20 @@ struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, vo
 	return c;
 }
 
+static void close_segment(struct snap_check *c)
+{
+	if (c->file)
+		c->disk->ops->close(c->file);
+	frame_reader_release(&c->reader);
+	c->file = c->reader.file = NULL;
+	c->bad_frame = false;
+}
+
 void snap_check_free(struct snap_check *c)
 {
 	if (!c)
 		return;
+	close_segment(c);
 	free(c->s);
 	free(c->meta);
 	if (c->kv)
@@ -156,37 +169,32 @@ static int check_index(struct snap_check *c, uint32_t k, uint64_t checksum, cons
 	return rv;
 }
 
-static int check_frames(struct snap_check *c, struct disk_file *file, uint64_t end, struct err *e)
+static int check_frames(struct snap_check *c, struct err *e)
 {
-	struct frame_reader r;
+	struct frame_reader *r = &c->reader;
 	const uint8_t *header;
 	struct frame f;
-	int rv;
 
-	frame_reader_init(&r, c->disk, file, end);
-	while ((rv = frame_reader_next(&r, &f, &header, e)) == 1) {
+	while (!c->bad_frame) {
+		int rv = frame_reader_next(r, &f, &header, e);
+
+		if (rv != 1)
+			return rv;
 		/* Damaged padding in a backup would fail the scrub of every restored replica. */
-		if (!frame_verify_chain(header, c->chain) ||
-		    (c->stream && !frame_verify_padding(&f, header)))
-			rv = ERR_CORRUPT;
-		else
-			rv = check_frame(c, &f, (uint32_t)(r.off - f.length), &r.raw, e);
-		if (rv)
-			break;
+		c->bad_frame = !frame_verify_chain(header, c->chain) ||
+			       (c->stream && !frame_verify_padding(&f, header)) ||
+			       check_frame(c, &f, (uint32_t)(r->off - f.length), &r->raw, e);
 		memcpy(c->chain, f.chain, 32);
 	}
-	frame_reader_release(&r);
-	return rv;
+	return ERR_CORRUPT;
 }
 
-/* Reads a segment sequentially, and returns its footer in *f if it is sealed. The caller must
- * supply the message for ERR_CORRUPT. */
-static int verify_segment(struct snap_check *c, const struct snap_segment *g,
-			  struct disk_file *file, bool tree_from_header, struct segment_footer *f,
-			  struct err *e)
+/* Verifies a segment's header, and starts the frame reader. */
+static int check_header(struct snap_check *c, const struct snap_segment *g, struct disk_file *file,
+			bool tree_from_header, struct err *e)
 {
 	const struct disk_ops *ops = c->disk->ops;
-	uint8_t bytes[SEGMENT_HEADER], root[32];
+	uint8_t bytes[SEGMENT_HEADER];
 	struct segment_header h;
 	size_t n_read;
 	int rv;
@@ -206,7 +214,24 @@ static int verify_segment(struct snap_check *c, const struct snap_segment *g,
 	     (!c->first_error.code && memcmp(h.tree.peak, c->s->tree.peak, 32 * (size_t)h.tree.n))))
 		rv = ERR_CORRUPT;
 	if (!rv)
-		rv = check_frames(c, file, g->bytes, e);
+		frame_reader_init(&c->reader, c->disk, file, g->bytes);
+	return rv;
+}
+
+/* Reads a segment sequentially, and returns its footer in *f if it is sealed. The caller must
+ * supply the message for ERR_CORRUPT. If the file was merely incomplete, another call resumes where
+ * this one stopped. */
+static int verify_segment(struct snap_check *c, const struct snap_segment *g,
+			  struct disk_file *file, bool tree_from_header, struct segment_footer *f,
+			  struct err *e)
+{
+	const struct disk_ops *ops = c->disk->ops;
+	uint8_t bytes[SEGMENT_HEADER], root[32];
+	size_t n_read;
+	int rv = c->reader.file ? 0 : check_header(c, g, file, tree_from_header, e);
+
+	if (!rv)
+		rv = check_frames(c, e);
 	if (!rv && (c->next != g->end || memcmp(c->chain, g->chain, 32)))
 		rv = ERR_CORRUPT;
 	if (!rv && g->sealed) {
@@ -221,7 +246,8 @@ static int verify_segment(struct snap_check *c, const struct snap_segment *g,
 	return rv;
 }
 
-static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
+/* Unless the segment's files are `complete`, this only advances through the frames that exist. */
+static int check_segment(struct snap_check *c, uint32_t k, bool complete, struct err *e)
 {
 	const struct snap_segment *g = &c->m->segments[k];
 	const struct disk_ops *ops = c->disk->ops;
@@ -235,18 +261,20 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 	int rv;
 
 	/* After a corrupt segment, resume from the manifest's values. */
-	if (c->first_error.code && k) {
+	if (c->first_error.code && k && !c->file) {
 		c->next = g->base;
 		memcpy(c->chain, g[-1].chain, 32);
 	}
 	segment_path(c->s, &seg, "seg", path, sizeof path);
-	rv = ops->open(c->disk, path, DISK_WRITE, &seg.file, e);
+	rv = c->file ? 0 : ops->open(c->disk, path, DISK_WRITE, &c->file, e);
 	if (rv)
 		return rv;
-	rv = verify_segment(c, g, seg.file, !k && c->m->base, &f, e);
+	rv = verify_segment(c, g, c->file, !k && c->m->base, &f, e);
+	if (!complete)
+		return rv == ERR_CORRUPT ? 0 : rv;
 	if (!rv)
-		rv = ops->fdatasync(seg.file, e);
-	ops->close(seg.file);
+		rv = ops->fdatasync(c->file, e);
+	close_segment(c);
 	if (rv == ERR_CORRUPT) {
 		/* Delete the file, so that the next attempt fetches only the corrupt segments. */
 		ops->unlink(c->disk, path, NULL);
@@ -443,16 +471,15 @@ static int finish_import(struct snap_check *c, struct err *e)
 	return rv;
 }
 
-int snap_check_step(struct snap_check *c, bool *done, struct err *e)
+int snap_check_segments(struct snap_check *c, uint32_t n_complete, struct err *e)
 {
 	uint64_t bytes = 0;
 	int rv = 0;
 
-	*done = false;
 	memset(e, 0, sizeof *e);
-	while (c->segment < c->m->n_segments && !rv) {
+	while (c->segment < n_complete) {
 		bytes += c->m->segments[c->segment].bytes;
-		rv = check_segment(c, c->segment++, e);
+		rv = check_segment(c, c->segment++, true, e);
 		/* Continue, to find all corrupt segments in one pass. A power failure during
 		 * the transfer can corrupt many, and every pass reads the entire snapshot. */
 		if (rv == ERR_CORRUPT) {
@@ -463,6 +490,17 @@ int snap_check_step(struct snap_check *c, bool *done, struct err *e)
 		if (rv || bytes >= STEP_BYTES)
 			return rv;
 	}
+	return c->segment < c->m->n_segments ? check_segment(c, c->segment, false, e) : 0;
+}
+
+int snap_check_step(struct snap_check *c, bool *done, struct err *e)
+{
+	int rv;
+
+	*done = false;
+	memset(e, 0, sizeof *e);
+	if (c->segment < c->m->n_segments)
+		return snap_check_segments(c, c->m->n_segments, e);
 	if (c->first_error.code) {
 		*e = c->first_error;
 		return e->code;

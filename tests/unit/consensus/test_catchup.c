@@ -171,7 +171,8 @@ static void test_finished_snapshots_free_export_slots(void **state)
 	/* More snapshots were installed than the two leaders can export at once. */
 	assert_true(install_completed_count(fx->cluster.nodes[LAGGING_NODE].node) >
 		    2 * SNAPSHOT_EXPORTS_MAX);
-	assert_true(seconds < 15);
+	/* Neither side waited for a timeout between snapshots. The time is simulated. */
+	assert_in_range(seconds, 1, 2);
 	stop_cluster();
 }
 

@@ -206,6 +206,64 @@ static void test_exported_snapshot_opens_as_identical_store(void **state)
 	fixture_free(&fx);
 }
 
+/* Delivers the segments a few bytes at a time, and verifies after each delivery. Damages byte
+ * `corrupt_at` of the second segment. */
+static int verify_while_receiving(struct fixture *fx, const struct snap_manifest *m,
+				  uint64_t corrupt_at)
+{
+	struct snap_check *c = snap_check_new(fx->d.disk, &kv_mem, NULL, m, 2);
+	const struct disk_ops *ops = fx->d.disk->ops;
+	static uint8_t bytes[16384];
+	struct err e = { 0 };
+	bool done = false;
+	int rv = 0;
+
+	transfer_snapshot(fx, m);
+	for (uint32_t k = 0; k < m->n_segments; k++) {
+		struct disk_file *f;
+		char path[96];
+		size_t size;
+
+		snap_file_path(m, 2 * k + 1, 2, path, sizeof path);
+		assert_int_equal(ops->open(fx->d.disk, path, DISK_WRITE, &f, &e), 0);
+		assert_int_equal(ops->pread(f, bytes, sizeof bytes, 0, &size, &e), 0);
+		assert_int_equal(ops->truncate(f, 0, &e), 0);
+		if (k == 1 && corrupt_at < size)
+			bytes[corrupt_at] ^= 1;
+		for (size_t at = 0; at < size; at += 97) {
+			struct iovec iov = { bytes + at, size - at < 97 ? size - at : 97 };
+
+			assert_int_equal(ops->pwritev(f, &iov, 1, at, &e), 0);
+			assert_int_equal(snap_check_segments(c, k, &e), 0);
+		}
+		ops->close(f);
+	}
+	while (!rv && !done)
+		rv = snap_check_step(c, &done, &e);
+	snap_check_free(c);
+	return rv;
+}
+
+static void test_growing_segments_are_verified(void **state)
+{
+	struct snap_manifest m;
+	struct fixture fx;
+	struct err e = { 0 };
+
+	(void)state;
+	fixture_init(&fx);
+	populate_store(&fx, 20);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
+	assert_int_equal(verify_while_receiving(&fx, &m, 40), ERR_CORRUPT);
+	assert_int_equal(verify_while_receiving(&fx, &m, SEGMENT_HEADER + FRAME_HEADER),
+			 ERR_CORRUPT);
+	assert_int_equal(verify_while_receiving(&fx, &m, m.segments[1].bytes + 40), ERR_CORRUPT);
+	assert_int_equal(verify_while_receiving(&fx, &m, UINT64_MAX), 0);
+	store_close(fx.s);
+	snap_release(&m);
+	fixture_free(&fx);
+}
+
 /* Trims two segments and redacts all records of the third. */
 static void trim_and_compact(struct fixture *fx)
 {
@@ -892,6 +950,7 @@ int main(void)
 		cmocka_unit_test(test_manifest_encoding_and_validation),
 		cmocka_unit_test(test_exported_snapshot_opens_as_identical_store),
 		cmocka_unit_test(test_trimmed_snapshot_is_verified_from_first_segment_header),
+		cmocka_unit_test(test_growing_segments_are_verified),
 		cmocka_unit_test(test_export_requires_a_checkpoint),
 		cmocka_unit_test(test_export_detects_a_missing_row),
 		cmocka_unit_test(test_edit_does_not_conceal_a_missing_row),
