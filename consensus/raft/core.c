@@ -269,7 +269,12 @@ int raft_group_submit(struct raft_group *g, struct entry **entries, unsigned n)
 	ev.type = RAFT_SUBMIT;
 	ev.submit.entries = re;
 	ev.submit.n = n;
+	/* A timeout may have put an idle follower into probe mode, where the entries would wait for
+	 * its next heartbeat (B23). Make that heartbeat due now. */
+	if (g->last_timeout_ms >= g->active_ms)
+		g->raft.heartbeat_timeout = 0;
 	rv = core_step(g, &ev);
+	g->raft.heartbeat_timeout = g->cfg.heartbeat_ms;
 	g->in_raft = NULL;
 	g->in_n = 0;
 	if (rv)

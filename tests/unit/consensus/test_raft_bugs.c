@@ -680,6 +680,27 @@ static void test_b22_window_is_sent_once(void **state)
 	fixture_close(&fx);
 }
 
+/* Node 3 is silent, so its heartbeats cause timeouts between those of node 2. */
+static void test_b23_idle_follower_gets_entries_at_once(void **state)
+{
+	(void)state;
+	become_leader_with_entries(1);
+	for (unsigned idle_ms = 10; idle_ms < 400; idle_ms += 13) {
+		const struct sent_msg *sent;
+
+		for (unsigned ms = 0; ms < idle_ms; ms++) {
+			if (fixture_count_sent(&fx, GM_APPEND, 2))
+				inject_ack(&fx, 2, term(), 0, info().last_index);
+			fixture_clear_sent(&fx);
+			fixture_run_ms(&fx, 1);
+		}
+		assert_int_equal(fixture_submit(&fx, 1), 0);
+		sent = fixture_last_sent(&fx, GM_APPEND, 2);
+		assert_true(sent && sent->n == 1);
+	}
+	fixture_close(&fx);
+}
+
 #define T(name) cmocka_unit_test(name)
 static const struct CMUnitTest tests[] = {
 	T(test_b01_stale_append_is_rejected),
@@ -705,6 +726,7 @@ static const struct CMUnitTest tests[] = {
 	T(test_b18_pre_vote_response_carries_term),
 	T(test_b19_transfer_waits_for_the_log),
 	T(test_b22_window_is_sent_once),
+	T(test_b23_idle_follower_gets_entries_at_once),
 };
 
 int main(void)
