@@ -348,8 +348,12 @@ static void shrink_run(struct disk_work *w)
 	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", j->removed_file.number);
 	j->shrink_status = j->disk->ops->unlink(j->disk, path, &j->shrink_err);
 	j->unlinked = !j->shrink_status;
-	if (j->unlinked)
-		j->shrink_status = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, &j->shrink_err);
+	if (!j->unlinked)
+		return;
+	/* Closing frees the blocks, which is too slow for the event loop. */
+	j->disk->ops->close(j->removed_file.file);
+	j->removed_file.file = NULL;
+	j->shrink_status = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, &j->shrink_err);
 }
 
 static void shrink_done(struct disk_work *w)
@@ -366,7 +370,6 @@ static void shrink_done(struct disk_work *w)
 	if (j->unlinked) {
 		log_event(LOG_INFO, "journal_shrunk", "bytes=%" PRIu64 " max=%" PRIu64,
 			  ring_bytes(j), j->cfg.max_bytes);
-		j->disk->ops->close(j->removed_file.file);
 		free(j->removed_file.last_index);
 	} else {
 		/* The file still exists, so return it to the ring as the oldest one. */
