@@ -180,6 +180,9 @@ void admin_media(struct admin_req *r);
 void admin_media_gc(struct admin_req *r);
 void admin_media_verify(struct admin_req *r);
 
+/* provision.c */
+void admin_accounts_provision(struct admin_req *r);
+
 /* contact.c */
 void admin_account_protect(struct admin_req *r);
 
@@ -237,6 +240,9 @@ void admin_set_uint(json_t *o, const char *name, uint64_t n);
 /* Reads the request field `name`, which must be an integer from `min` to `max`. */
 bool admin_require_uint(struct admin_req *r, const char *name, uint64_t min, uint64_t max,
 			uint64_t *n);
+
+/* Parses a nonzero ID of 16 lowercase hex digits. Returns false for any other value. */
+bool admin_parse_id(const json_t *v, uint64_t *id);
 
 /* Reads the request field "account" into r->account. */
 bool admin_require_account(struct admin_req *r);

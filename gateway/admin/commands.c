@@ -25,7 +25,7 @@ static json_t *id_json(uint64_t id)
 	return json_string(text);
 }
 
-static bool parse_id(const json_t *v, uint64_t *id)
+bool admin_parse_id(const json_t *v, uint64_t *id)
 {
 	const char *s = json_string_value(v);
 	unsigned i;
@@ -46,7 +46,7 @@ static bool parse_id(const json_t *v, uint64_t *id)
 
 static bool require_id(struct admin_req *r, const char *name, uint64_t *id)
 {
-	if (parse_id(json_object_get(r->in, name), id))
+	if (admin_parse_id(json_object_get(r->in, name), id))
 		return true;
 	admin_fail(r, "bad-request", "\"%s\" must be a nonzero ID of 16 lowercase hex digits",
 		   name);
@@ -685,6 +685,7 @@ static const struct admin_command commands[] = {
 	{ "shards", .run = handle_shards, .kind = ADMIN_READ, .viewer = true },
 	{ "leaders", .run = handle_leaders, .kind = ADMIN_READ, .viewer = true },
 	{ "account-add", .run = handle_account_add, .prepare = choose_account_id },
+	{ "accounts-provision", .run = admin_accounts_provision },
 	{ "account-protect", .run = admin_account_protect },
 	{ "device-add", .run = handle_device_add },
 	{ "device-remove", .run = handle_device_remove },

@@ -67,6 +67,16 @@ def test_shards(admin):
     assert error_of(admin, "shards", shard="0") == "bad-request"
 
 
+def test_provisioning_skips_existing_accounts(admin):
+    existing = admin("account-add")["id"]
+    ids = [f"{0x5150 << 32 | i:016x}" for i in range(199)]
+    for bad in ([], ids[0], [ids[0], 1], [ids[0], "f" * 16], ids + ids[:2]):
+        assert error_of(admin, "accounts-provision", ids=bad) == "bad-request"
+    assert sorted(admin("accounts-provision", ids=[existing, *ids])["created"]) == ids
+    assert admin("account", account=ids[-1])["devices"] == [1]
+    assert admin("account", account=existing)["devices"] == []
+
+
 def test_accounts_and_devices(admin):
     account = admin("account-add")["id"]
     assert len(account) == 16 and int(account, 16) >> 63 == 0

@@ -245,7 +245,7 @@ static int issue_tokens(const struct options *o, struct user *u, size_t n, struc
 	return 0;
 }
 
-int users_create_offline(const struct options *o, struct user *u, size_t n, struct err *e)
+static int users_create_offline(const struct options *o, struct user *u, size_t n, struct err *e)
 {
 	struct admin_conn conns[CONNECTIONS_MAX];
 	struct account_batch batch = { .users = u, .n = n, .e = e };

@@ -72,9 +72,6 @@ struct user {
 /* Creates `n` accounts through the admin sockets, each with a device and an access token. */
 int users_create(const struct options *o, struct user *u, size_t n, struct err *e);
 
-/* Like users_create(), but issues no tokens. */
-int users_create_offline(const struct options *o, struct user *u, size_t n, struct err *e);
-
 /* Frees the tokens and the array itself. */
 void users_free(struct user *u, size_t n);
 

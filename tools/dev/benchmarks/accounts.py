@@ -2,11 +2,11 @@
 accounts and one with millions. The large cluster is measured twice: with messages to 1,000 of its
 accounts, and to all of them at random, which is the worst case for the caches."""
 import os
+from array import array
 
 from harness import DIR, Cluster, Results, interleave, log, make_parser, print_table
 
 FEW = 1000
-ID_BYTES = 8
 ROW_CACHE = ['cache_hits_total{cache="row"}', 'cache_misses_total{cache="row"}']
 
 
@@ -35,7 +35,8 @@ def main():
         small.bench("populate", "-q", "--accounts", FEW, small.dir / "all")
         report = large.bench("populate", "--accounts", args.accounts, large.dir / "all")
         log(f"created {report['accounts_per_s']:,.0f} accounts per second")
-        (large.dir / "few").write_bytes((large.dir / "all").read_bytes()[:FEW * ID_BYTES])
+        ids = array("Q", (large.dir / "all").read_bytes())
+        (large.dir / "few").write_bytes(ids[::len(ids) // FEW][:FEW])
         cases = {f"{FEW:,}": (small, "all"),
                  f"{args.accounts:,}, of which {FEW:,} receive": (large, "few"),
                  f"{args.accounts:,}, of which all receive": (large, "all")}
