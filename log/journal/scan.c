@@ -110,8 +110,8 @@ static bool scan_records(struct scan *sc, const uint8_t *p, const struct jb_head
 	return true;
 }
 
-/* Points *p to `len` bytes at offset `off` of a file, or to all that remain. `off` must not decrease
- * between calls. */
+/* Points *p to `len` bytes at offset `off` of a file, or to all that remain. `off` must not
+ * decrease between calls. */
 static int read_window(struct scan *sc, uint32_t file, uint64_t off, uint64_t len,
 		       const uint8_t **p)
 {
