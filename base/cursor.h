@@ -65,23 +65,21 @@ static inline uint64_t cursor_u64(struct cursor *c)
 /* Reads an unsigned LEB128 integer. Rejects non-minimal encodings and overflow. */
 static inline uint64_t cursor_varint(struct cursor *c)
 {
+	const uint8_t *p = c->p, *end = c->bad ? p : c->end;
 	uint64_t v = 0;
-	unsigned shift;
 
-	for (shift = 0; shift < 64; shift += 7) {
-		uint8_t b = cursor_u8(c);
+	for (unsigned shift = 0; shift < 64 && p != end; shift += 7) {
+		uint8_t b = *p++;
 
-		if (c->bad)
-			return 0;
-		if (shift == 63 && b > 1)
-			break;
 		v |= (uint64_t)(b & 0x7f) << shift;
-		if (!(b & 0x80)) {
-			if (b == 0 && shift != 0)
-				break;
-			return v;
-		}
+		if (b & 0x80)
+			continue;
+		if (shift && (b == 0 || (shift == 63 && b > 1)))
+			break;
+		c->p = p;
+		return v;
 	}
+	c->p = p;
 	c->bad = true;
 	return 0;
 }
