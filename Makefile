@@ -99,9 +99,13 @@ HARD := -fstack-protector-strong -fstack-clash-protection \
 	-ftrivial-auto-var-init=zero -fzero-call-used-regs=used-gpr \
 	-fno-strict-overflow -fno-delete-null-pointer-checks \
 	$(if $(filter x86_64,$(shell uname -m)),-fcf-protection=full)
+# On x86, GCC clears and copies structures with `rep stos` and `rep movs`, which are slow to start.
+# Other compilers and targets reject the option that avoids them.
+TUNE := -fno-plt $(shell o=-mstringop-strategy=libcall; \
+	$(CC) $$o -E - </dev/null >/dev/null 2>&1 && echo $$o)
 SANE := -fno-sanitize-recover=all -fno-omit-frame-pointer
 
-CFLAGS_release := -O2 -D_FORTIFY_SOURCE=3 $(HARD)
+CFLAGS_release := -O2 -D_FORTIFY_SOURCE=3 $(HARD) $(TUNE)
 CFLAGS_debug   := -O0 $(HARD)
 CFLAGS_asan    := -O1 -fsanitize=address,undefined $(SANE)
 CFLAGS_tsan    := -O1 -fsanitize=thread $(SANE)
