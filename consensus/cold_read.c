@@ -41,7 +41,7 @@ static void on_loaded(struct disk_work *w)
 	struct cold_read_queue *q = &node_loop(n)->cold_reads;
 	struct list *link;
 
-	node_loop(n)->helper_jobs--;
+	node_work_finished(n);
 	if (node_is_halted(n))
 		return;
 	while ((link = list_pop(&q->loading))) {

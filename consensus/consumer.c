@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #define TIMER_SLOT_MS 20 /* the resolution of the node's own timers */
+#define RESUME_BATCH 64	 /* postponed items per shard and poll */
 #define PROPOSAL_BACKOFF_MIN_MS 20
 #define PROPOSAL_BACKOFF_MAX_MS 1000
 
@@ -267,12 +268,6 @@ static bool poll_shard(struct consumer *c, struct consumer_shard *cs)
 
 	if (shard_loop_is_busy(cs->shard->loop))
 		return false;
-	while (!list_empty(&cs->postponed)) { /* they keep their place at the front */
-		struct list *item = cs->postponed.prev;
-
-		list_remove(item);
-		list_prepend(&c->due, item);
-	}
 	/* Unapplied entries of earlier terms may hold the previous leader's last commits. A node
 	 * that has just joined must also learn the cluster epoch, which commands may carry. */
 	if (!cs->task && (!consumer_leader_fsm(c, cs->shard->id) || !feature_epoch(c->node)))
@@ -293,6 +288,23 @@ static bool poll_shard(struct consumer *c, struct consumer_shard *cs)
 
 /* ---- Node events ------------------------------------------------------------------------- */
 
+/* Items that the consumer does not start before the loop's next job are postponed again, so only a
+ * few are moved at a time. Returns true if there was one. */
+static bool resume_postponed(struct consumer *c)
+{
+	if (!list_empty(&c->due))
+		return false;
+	LIST_FOREACH(l, &c->active) {
+		struct consumer_shard *cs = container_of(l, struct consumer_shard, link);
+
+		if (shard_loop_is_busy(cs->shard->loop))
+			continue;
+		for (unsigned i = 0; i < RESUME_BATCH && !list_empty(&cs->postponed); i++)
+			list_append(&c->due, list_pop(&cs->postponed));
+	}
+	return !list_empty(&c->due);
+}
+
 static bool on_poll(void *arg)
 {
 	struct consumer *c = arg;
@@ -302,11 +314,17 @@ static bool on_poll(void *arg)
 		return false;
 	if (c->iteration != node_loop(c->node)->iteration) {
 		c->iteration = node_loop(c->node)->iteration;
+		/* The shards take turns at being the first to use the budget. */
+		if (c->ops->read_budget && c->records_read >= c->ops->read_budget &&
+		    !list_empty(&c->active))
+			list_append(&c->active, list_pop(&c->active));
 		c->records_read = 0;
 	}
 	LIST_FOREACH_SAFE(l, &c->active)
 		progress |= poll_shard(c, container_of(l, struct consumer_shard, link));
-	return (c->ops->dispatch && c->ops->dispatch(c)) || progress;
+	resume_postponed(c);
+	progress |= c->ops->dispatch && c->ops->dispatch(c);
+	return resume_postponed(c) || progress;
 }
 
 static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)

@@ -104,8 +104,7 @@ void node_request_tick(struct node *n);
 /* Runs `work` on the disk's helper thread. Shutdown waits until the work has finished. */
 void node_work_submit(struct node *n, struct disk_work *work);
 
-/* Must be called once from the done() callback of each submitted job. It waits for the shard
- * loops, so the callback may then use pointers to stores that the job has kept. */
+/* Must be called once from the done() callback of each submitted job. */
 void node_work_finished(struct node *n);
 
 #endif

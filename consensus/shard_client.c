@@ -286,7 +286,16 @@ void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd
 			 struct shard_call *c)
 {
 	struct buf *request = shard_client_request_buffer(node_client(n));
+	const struct fsm *m = node_leads(n, shard) ? node_local_fsm(n, shard) : NULL;
 
+	/* A corrupt row reads as a missing row, so the caller's decision may be wrong. The next
+	 * poll of the shard stops the replica. */
+	if (m && store_check(m->store, NULL)) {
+		shard_schedule(node_shard(n, shard));
+		if (begin_call(n, shard, c, SPAN_PROPOSE))
+			shard_call_defer(n, c, ERR_UNAVAILABLE);
+		return;
+	}
 	system_cmd_encode(request, cmd);
 	shard_client_propose(node_client(n), shard, request->data, request->len, c);
 }

@@ -29,7 +29,7 @@ struct subscription_policy {
 	 * next_seq to at least 1, fills *start for the client's start() callback and returns 0. An
 	 * error is passed to the client's end() callback. `data` is an empty buffer for
 	 * start->data. If a read of the store returns ERR_AGAIN, return that without other effects.
-	 * The call is then repeated with `resumed` set. */
+	 * The call is then repeated, with `resumed` set if the reader has subscribed again. */
 	int (*admit)(struct node *node, struct fsm *fsm, struct subscriber *subscriber,
 		     struct fsm_result *start, struct buf *data);
 	/* Returns the sequence number of the key's newest record, or 0. */

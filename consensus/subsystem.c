@@ -99,10 +99,19 @@ bool node_shard_is_busy(const struct node *n, uint32_t shard)
 	return shard_loop_is_busy(node_shard(n, shard)->loop);
 }
 
+bool node_has_replica(const struct node *n, uint32_t shard)
+{
+	return shard_is_healthy(node_shard(n, shard));
+}
+
+uint64_t node_log_end(const struct node *n, uint32_t shard)
+{
+	return node_has_replica(n, shard) ? node_shard(n, shard)->log_end : 0;
+}
+
 bool node_leads(const struct node *n, uint32_t shard)
 {
-	return shard_is_healthy(node_shard(n, shard)) &&
-	       node_shard(n, shard)->role == RAFT_GROUP_LEADER;
+	return node_has_replica(n, shard) && node_shard(n, shard)->role == RAFT_GROUP_LEADER;
 }
 
 struct node_set node_shard_voters(const struct node *n, uint32_t shard)
@@ -110,7 +119,7 @@ struct node_set node_shard_voters(const struct node *n, uint32_t shard)
 	const struct raft_group_conf *conf;
 	struct node_set voters = { 0 };
 
-	if (!shard_is_healthy(node_shard(n, shard)))
+	if (!node_has_replica(n, shard))
 		return voters;
 	conf = raft_group_conf(node_shard(n, shard)->group);
 	for (unsigned i = 0; i < conf->n; i++)
@@ -207,5 +216,4 @@ void node_work_submit(struct node *n, struct disk_work *work)
 void node_work_finished(struct node *n)
 {
 	n->loop.helper_jobs--;
-	shard_loops_wait(n->loop.shard_loops);
 }

@@ -118,6 +118,12 @@ struct fsm *node_local_fsm(const struct node *n, uint32_t shard);
  * handlers run again when that ends, so they should skip the shard. */
 bool node_shard_is_busy(const struct node *n, uint32_t shard);
 
+/* Returns true if this node has a replica of `shard` that is not faulty. */
+bool node_has_replica(const struct node *n, uint32_t shard);
+
+/* Returns the offset after the last record of that replica, or 0 without one. Never blocks. */
+uint64_t node_log_end(const struct node *n, uint32_t shard);
+
 /* Returns true if the local replica of `shard` is its leader. */
 bool node_leads(const struct node *n, uint32_t shard);
 

@@ -341,13 +341,14 @@ bool push_dispatch_targets(struct consumer *consumer)
 		uint64_t now_ms = clock_ms(consumer->clock);
 		struct push_target *target;
 
-		if (!budget--) { /* let the event loop serve connected clients first */
+		if (!budget) { /* let the event loop serve connected clients first */
 			consumer_wake(consumer);
 			return false;
 		}
 		target = container_of(list_pop(&consumer->due), struct push_target, timer.link);
 		if (consumer_postpone_if_busy(&target->owner->task, &target->timer))
 			continue;
+		budget--;
 		if (process_target(target, now_ms)) {
 			list_prepend(&consumer->due, &target->timer.link);
 			pc->resume_ms = now_ms + SENDER_FULL_DELAY_MS;

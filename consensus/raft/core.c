@@ -415,11 +415,16 @@ bool raft_group_wants_run(const struct raft_group *g)
 
 /* An entry must be both committed and locally durable, so that the state never gets ahead of this
  * node's journal. */
+uint64_t raft_group_apply_backlog(const struct raft_group *g)
+{
+	return !g->stopped && g->applied < apply_end(g) ? apply_end(g) - g->applied : 0;
+}
+
 struct entry *raft_group_unapplied_entry(struct raft_group *g, unsigned position)
 {
 	struct entry *e;
 
-	if (g->stopped || g->applied + position >= apply_end(g))
+	if (position >= raft_group_apply_backlog(g))
 		return NULL;
 	e = log_get(g, g->applied + position + 1);
 	if (!e)

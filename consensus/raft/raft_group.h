@@ -124,6 +124,8 @@ void raft_group_run(struct raft_group *g);
 
 /* Returns true if the state() callback is pending. */
 bool raft_group_state_changed(const struct raft_group *g);
+/* Returns the number of entries that may be applied. */
+uint64_t raft_group_apply_backlog(const struct raft_group *g);
 /* Returns a new reference to the entry that comes `position` entries after the next one to apply,
  * or NULL if it may not be applied yet. */
 struct entry *raft_group_unapplied_entry(struct raft_group *g, unsigned position);

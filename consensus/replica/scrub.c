@@ -8,6 +8,7 @@
 #include "base/metric.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
+#include "consensus/node_loop.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/scrub_node.h"
@@ -154,6 +155,7 @@ static void on_slice_done(struct disk_work *w)
 	struct scrub_pass *p = w->arg;
 	struct node *n = p->node;
 
+	shard_loop_join(p->shard->loop); /* the job has a pointer to the store */
 	p->running = false;
 	node_work_finished(n);
 	if (node_is_halted(n))

@@ -12,6 +12,7 @@
 #include "consensus/disk_monitor.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
+#include "consensus/node_loop.h"
 #include "consensus/reshard/transfer.h"
 #include "consensus/rpc.h"
 #include "consensus/shard/retention_impl.h"
@@ -461,6 +462,7 @@ static void on_slice_read(struct disk_work *w)
 	struct node *n = scan->node;
 	unsigned i;
 
+	shard_loop_join(scan->shard->loop); /* reveals an entry that failed half-way */
 	scan->running = false;
 	node_work_finished(n);
 	if (node_is_halted(n))

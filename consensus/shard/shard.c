@@ -286,6 +286,7 @@ static void on_apply(void *arg, struct entry *e)
 		node_fatal(n, applied.error);
 		return;
 	}
+	s->log_end = store_meta(shard_store(s))->next_offset;
 	consistency_on_applied(s, e->index); /* can fail the batches */
 	if (!s->bytes_since_ckpt)
 		s->replay_from = journal_position(node_journal(n));
@@ -446,6 +447,8 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 
 /* ---- Event loop -------------------------------------------------------------------------- */
 
+#define APPLY_BACKLOG_MAX 64 /* committed entries of a shard that may wait for its loop */
+
 static void cancel_waiters(struct batch *b, struct shard_call *c)
 {
 	unsigned i;
@@ -474,14 +477,21 @@ void shard_run_callbacks(struct shard *s)
 	raft_group_run(s->group);
 }
 
+/* Returns true if the main loop has to apply the shard's entries itself. A new role is reported
+ * only when no committed entry is left, which a shard loop might never achieve. A follower must
+ * not accept entries faster than it applies them, because they stay in memory until then. */
+static bool must_apply_now(const struct shard *s)
+{
+	return raft_group_state_changed(s->group) ||
+	       raft_group_apply_backlog(s->group) > APPLY_BACKLOG_MAX;
+}
+
 /* The shard's loop must be idle. */
 static bool run_group(struct shard *s)
 {
 	if (!raft_group_wants_run(s->group))
 		return false;
-	/* A new role is reported only when no committed entry is left. A loop might never get
-	 * there, because further entries commit while it works. */
-	if (!node_env(s->node)->shard_threads || raft_group_state_changed(s->group)) {
+	if (!node_env(s->node)->shard_threads || must_apply_now(s)) {
 		raft_group_run(s->group);
 		return true;
 	}
@@ -493,8 +503,7 @@ bool shard_poll(struct shard *s)
 {
 	bool progressed = false;
 
-	if (shard_loop_is_busy(s->loop) && shard_is_healthy(s) &&
-	    raft_group_state_changed(s->group))
+	if (shard_loop_is_busy(s->loop) && shard_is_healthy(s) && must_apply_now(s))
 		shard_loop_join(s->loop);
 	if (!shard_is_healthy(s) || node_is_halted(s->node))
 		return false;
@@ -587,6 +596,7 @@ static int open_replica(struct shard *s, struct err *e)
 		transfer_load(shard_fsm(s));
 		s->durable_index = store_meta(shard_store(s))->applied_index;
 		s->durable_term = store_meta(shard_store(s))->applied_term;
+		s->log_end = store_meta(shard_store(s))->next_offset;
 		s->ckpt_ms = node_now_ms(n);
 		rv = open_group(s, &cause);
 	}

@@ -75,6 +75,7 @@ struct shard {
 	struct store *store;	 /* use shard_store(), except to test for NULL */
 	struct fsm fsm;		 /* use shard_fsm() */
 	bool store_was_full;	 /* store_full() when the loop was last idle */
+	uint64_t log_end;	 /* the next offset at that time */
 	enum raft_group_role role;
 	uint64_t leader, term; /* leader is a node ID, or 0 if unknown */
 	bool faulty;

@@ -208,6 +208,17 @@ static int admit_observer(struct node *n)
 	return server_of(n)->remote.len < SUBSCRIPTIONS_MAX / 2 ? 0 : ERR_FULL;
 }
 
+/* Returns true if a newer stream of the same reader has been admitted. */
+static bool is_overtaken(const struct stream *st)
+{
+	const struct stream *newer = map_get(&st->shard->streams.by_key, st->subscriber.key);
+
+	for (; newer != st; newer = newer->next)
+		if (newer->admitted && newer->subscriber.reader == st->subscriber.reader)
+			return true;
+	return false;
+}
+
 static int stream_admit(struct stream *st)
 {
 	struct node *n = st->shard->node;
@@ -220,14 +231,14 @@ static int stream_admit(struct stream *st)
 	if (!fsm_key_readable(shard_fsm(st->shard), st->subscriber.key))
 		return ERR_MOVED;
 	buf_clear(&server_of(n)->start_data);
+	st->subscriber.resumed |= st->cold.attempts && is_overtaken(st);
 	cold_read_begin(&st->cold, shard_store(st->shard));
 	if (is_observer(st))
 		rv = admit_observer(n);
 	else
 		rv = policy->admit(n, shard_fsm(st->shard), &st->subscriber, &start,
 				   &server_of(n)->start_data);
-	if (cold_read_end(&st->cold, shard_store(st->shard), rv))
-		st->subscriber.resumed = true; /* a later session may be admitted meanwhile */
+	cold_read_end(&st->cold, shard_store(st->shard), rv);
 	if (rv)
 		return rv;
 	st->admitted = true;

@@ -116,7 +116,7 @@ enum kafka_error kafka_check_partition(const struct kafka_env *env, struct kafka
 	if (!kafka_str_is(topic, KAFKA_TOPIC) || shard >= node_shard_count(env->node))
 		return KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
 	if (kafka_shard_leader(env, shard, &term) != node_id(env->node) ||
-	    !node_local_fsm(env->node, shard))
+	    !node_has_replica(env->node, shard))
 		return KAFKA_NOT_LEADER_OR_FOLLOWER;
 	if (epoch >= 0 && epoch != (int32_t)term)
 		return epoch < (int32_t)term ? KAFKA_FENCED_LEADER_EPOCH :

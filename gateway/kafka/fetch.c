@@ -77,14 +77,6 @@ struct fetch {
 
 static const struct kafka_str the_topic = { KAFKA_TOPIC, sizeof KAFKA_TOPIC - 1 };
 
-/* Returns the end of the local replica's log, or 0 without one. */
-static uint64_t local_end(const struct kafka_fetcher *fetcher, uint32_t shard)
-{
-	const struct fsm *m = node_local_fsm(fetcher->env->node, shard);
-
-	return m ? store_meta(m->store)->next_offset : 0;
-}
-
 /* Ends the query in flight, and charges `bytes` for it. */
 static void end_read(struct partition *p, size_t bytes)
 {
@@ -137,7 +129,7 @@ static void put_partition(struct kafka_request *r, const struct partition *p)
 
 	if (!p->error) {
 		start = (int64_t)fetcher->shards[p->index].start;
-		end = (int64_t)local_end(fetcher, (uint32_t)p->index);
+		end = (int64_t)node_log_end(fetcher->env->node, (uint32_t)p->index);
 	}
 	kafka_put_i32(&r->out, p->index);
 	kafka_put_i16(&r->out, p->error);
@@ -264,7 +256,8 @@ static bool should_read(const struct partition *p)
 	    min_u64(room(p->max_bytes, p->records.len),
 		    room(f->max_bytes, f->bytes + f->reserved)) < FETCH_ROOM_MIN)
 		return false;
-	return !is_confirmed(p) || p->next != local_end(f->fetcher, (uint32_t)p->index);
+	return !is_confirmed(p) ||
+	       p->next != node_log_end(f->fetcher->env->node, (uint32_t)p->index);
 }
 
 static void start_read(struct partition *p)
@@ -529,10 +522,10 @@ static bool poll_shards(void *arg)
 	FOREACH_ACTIVE_SHARD(i, fetcher->env->node) {
 		struct shard_state *shard = &fetcher->shards[i];
 
-		if (list_empty(&shard->watchers) || node_shard_is_busy(fetcher->env->node, i) ||
-		    shard->end == local_end(fetcher, i))
+		if (list_empty(&shard->watchers) ||
+		    shard->end == node_log_end(fetcher->env->node, i))
 			continue;
-		shard->end = local_end(fetcher, i);
+		shard->end = node_log_end(fetcher->env->node, i);
 		wake_watchers(fetcher, i, false);
 	}
 	for (; (it = list_pop(&fetcher->woken)); progress = true)

@@ -73,18 +73,13 @@ static void put_partition(struct kafka_request *r, uint32_t shard)
 {
 	uint64_t term, leader = kafka_shard_leader(r->env, shard, &term);
 	bool available = kafka_broker(r->env, leader) != NULL;
-	struct node_set replicas = { 0 }, online;
-	struct node_shard_info info;
+	struct node_set replicas = node_shard_voters(r->env->node, shard), online = { 0 };
 
 	if (available)
 		node_set_add(&replicas, leader);
-	online = replicas;
-	node_shard_info(r->env->node, shard, &info);
-	for (unsigned i = 0; i < info.raft.n_voters; i++) {
-		node_set_add(&replicas, info.raft.voters[i]);
-		if (kafka_broker(r->env, info.raft.voters[i]))
-			node_set_add(&online, info.raft.voters[i]);
-	}
+	FOREACH_NODE(id, &replicas)
+		if (kafka_broker(r->env, id))
+			node_set_add(&online, id);
 	kafka_put_i16(&r->out, available ? KAFKA_NONE : KAFKA_LEADER_NOT_AVAILABLE);
 	kafka_put_i32(&r->out, (int32_t)shard);
 	kafka_put_i32(&r->out, available ? (int32_t)leader : -1);

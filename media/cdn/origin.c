@@ -390,8 +390,11 @@ static bool start_due_jobs(struct origin *o)
 	while (!list_empty(&o->consumer.due) && o->n_in_flight < limit &&
 	       !consumer_must_wait(&o->consumer, o->probe_at_ms)) {
 		struct origin_job *job = to_job(list_pop(&o->consumer.due));
-		struct fsm *fsm = consumer_fsm(&job->queue->task);
+		struct fsm *fsm;
 
+		if (consumer_postpone_if_busy(&job->queue->task, &job->timer))
+			continue;
+		fsm = consumer_fsm(&job->queue->task);
 		job->delayed = false;
 		if (!media_is_local(fsm, job->id))
 			free_job(job); /* another shard is responsible */

@@ -302,8 +302,13 @@ static struct shard_state *get_subject(struct audit_signer *s, struct cursor *in
 static void respond_if_applied(struct audit_signer *s, uint32_t shard)
 {
 	struct shard_state *state = &s->shards[shard];
-	struct fsm *m = node_local_fsm(s->node, shard);
+	struct fsm *m;
 
+	if (node_shard_is_busy(s->node, shard)) {
+		node_activate_shard(s->node, shard); /* the next tick responds */
+		return;
+	}
+	m = node_local_fsm(s->node, shard);
 	if (m && (store_provable_from(m->store) == UINT64_MAX ||
 		  store_meta(m->store)->next_offset < state->requested.size))
 		return;

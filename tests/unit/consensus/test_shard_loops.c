@@ -32,11 +32,15 @@ static void on_result(struct shard_call *call, int status, const struct fsm_resu
 }
 
 /* Any command that enters the log will do. This one changes nothing. */
+static const struct system_cmd command = { .type = SYSTEM_CMD_FEATURE, .level = 2 };
+
 static void propose(struct request *r)
 {
-	const struct system_cmd command = { .type = SYSTEM_CMD_FEATURE, .level = 2 };
+	struct shard_client *client = node_client(leader()->node);
+	struct buf *request = shard_client_request_buffer(client);
 
-	node_propose_system(leader()->node, SHARD, &command, &r->call);
+	system_cmd_encode(request, &command);
+	shard_client_propose(client, SHARD, request->data, request->len, &r->call);
 	sim_cluster_poll(cluster, LEADER);
 }
 
@@ -141,6 +145,17 @@ static void a_job_lost_in_a_crash_is_repeated_with_another_number_of_loops(void 
 	assert_int_equal(callbacks, 0);
 }
 
+static void no_system_command_is_proposed_after_a_corrupt_row_was_read(void **state)
+{
+	(void)state;
+	store_report_missing_row(shard_store(leader()), SYSTEM_TABLE_RETAIN);
+	node_propose_system(leader()->node, SHARD, &command, &second.call);
+	sim_cluster_poll(cluster, LEADER);
+	assert_int_equal(second.status, ERR_UNAVAILABLE);
+	assert_int_equal(raft_info().last_index, first_index);
+	assert_true(leader()->faulty);
+}
+
 /* ---- Subscriptions ---- */
 
 static unsigned admissions, datagrams;
@@ -151,7 +166,7 @@ static int admit_on_third_attempt(struct node *node, struct fsm *fsm, struct sub
 {
 	(void)node, (void)fsm, (void)start, (void)data;
 	assert_false(loop_is_busy());
-	assert_int_equal(subscriber->resumed, admissions > 0);
+	assert_false(subscriber->resumed);
 	return ++admissions < 3 ? ERR_AGAIN : ERR_PERM;
 }
 
@@ -200,6 +215,7 @@ int main(void)
 		TEST(reading_the_state_waits_but_runs_no_callback),
 		TEST(a_replica_that_fails_during_a_job_is_repaired),
 		TEST(a_job_lost_in_a_crash_is_repeated_with_another_number_of_loops),
+		TEST(no_system_command_is_proposed_after_a_corrupt_row_was_read),
 		TEST(the_policy_runs_between_jobs_and_may_wait_for_the_disk),
 	};
 
