@@ -84,7 +84,6 @@ struct fleet_device {
 	unsigned in_flight;
 	/* Receiving. */
 	uint64_t cursor, acked_cursor; /* last record received; last one acknowledged */
-	uint64_t recv_us;	       /* when the next acknowledgement is due, or 0 */
 	bool no_recv;		       /* do not acknowledge deliveries */
 	struct ws_reader ws;
 	struct buf out;

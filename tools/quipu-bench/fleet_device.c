@@ -41,7 +41,6 @@ static void queue_recv(struct fleet_device *dev)
 {
 	struct wire w;
 
-	dev->recv_us = 0;
 	wire_start(&w, WIRE_RECV);
 	wire_set(&w, W_CURSOR, dev->cursor);
 	queue_frame(dev, &w);
@@ -96,8 +95,6 @@ static void queue_send(struct fleet_device *dev, struct pending_send *s)
 	s->retry_us = 0;
 	s->sent_us = dev->fleet->now_us;
 	s->attempts++;
-	if (dev->recv_us) /* sharing this packet saves one of its own */
-		queue_recv(dev);
 }
 
 bool fleet_parse_tag(const struct fleet *f, struct wire_bytes mid, uint64_t *tag)
@@ -221,12 +218,10 @@ static void on_deliver(struct fleet_device *dev, const struct wire *w)
 	dev->cursor = w->u[W_N];
 	f->stats.delivered++;
 	if (!dev->no_recv) {
-		if (dev->cursor - dev->acked_cursor >= f->window / 4) {
+		if (dev->cursor - dev->acked_cursor >= f->window / 4)
 			queue_recv(dev);
-		} else if (!dev->recv_us) {
-			dev->recv_us = f->now_us + RECV_DELAY_US;
-			fleet_schedule(dev, dev->recv_us);
-		}
+		else
+			fleet_schedule(dev, f->now_us + RECV_DELAY_US);
 	}
 	if (f->on_deliver)
 		f->on_deliver(dev, w);
@@ -257,7 +252,6 @@ static void on_welcome(struct fleet_device *dev)
 		return;
 	dev->state = DEVICE_CATCHUP;
 	dev->acked_cursor = dev->cursor;
-	dev->recv_us = 0;
 	for (seq = dev->low_seq; seq < dev->next_seq; seq++) {
 		struct pending_send *s = &dev->ring[seq % DEVICE_SEND_WINDOW];
 
@@ -334,9 +328,7 @@ void device_tick(struct fleet_device *dev)
 
 	if (dev->state < DEVICE_CATCHUP)
 		return;
-	if (dev->recv_us > f->now_us)
-		next = dev->recv_us;
-	else if (dev->cursor > dev->acked_cursor && !dev->no_recv)
+	if (dev->cursor > dev->acked_cursor && !dev->no_recv)
 		queue_recv(dev);
 	for (seq = dev->low_seq; seq < dev->next_seq; seq++) {
 		struct pending_send *s = &dev->ring[seq % DEVICE_SEND_WINDOW];
