@@ -292,8 +292,8 @@ uint64_t raft_group_deadline_ms(const struct raft_group *g)
 		return UINT64_MAX;
 	if (g->frozen)
 		return UINT64_MAX;
-	if (g->quiescent)
-		return g->reads_probing.head ? g->probe_ms + g->cfg.heartbeat_ms : UINT64_MAX;
+	if (g->quiescent) /* the round trip of a read may exceed the heartbeat interval */
+		return g->reads_probing.head ? g->probe_ms + g->cfg.election_ms / 2 : UINT64_MAX;
 	/* libraft's deadline can stay in the past (B6), so allow one timeout per millisecond. */
 	t = raft_timeout(&g->raft);
 	if (t <= g->last_timeout_ms)
