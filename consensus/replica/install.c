@@ -339,7 +339,9 @@ static void install_tick(struct install *in, uint64_t now_ms)
 		if (node_is_stopping(n) || disk_monitor_level(n) >= PRESSURE_READONLY ||
 		    now_ms - in->progress_ms >= FETCH_TIMEOUT_MS) {
 			install_end(in);
-		} else if (now_ms - in->progress_ms >= RESEND_MS) {
+		} else if (now_ms - in->progress_ms >= RESEND_MS &&
+			   now_ms - in->resent_ms >= RESEND_MS) {
+			in->resent_ms = now_ms;
 			install_resend_requests(in);
 		}
 		break;

@@ -61,8 +61,8 @@ struct sender_shard {
 
 struct snapshot_sender {
 	unsigned n_exports;
-	struct chunk_request queue[SNAPSHOT_QUEUE_MAX]; /* ring buffer */
-	unsigned queue_head, queue_len;
+	struct chunk_request queue[SNAPSHOT_QUEUE_MAX]; /* oldest first */
+	unsigned queue_len;
 	struct cold_read cold;		  /* of the request at the head of the queue */
 	uint64_t rate, tokens, tokens_us; /* token bucket in bytes; rate 0 is unlimited */
 	/* Backups have their own bucket of the same rate, so that they cannot starve a follower. */
@@ -454,31 +454,28 @@ static void refill_tokens(struct snapshot_sender *sender, uint64_t now_us)
 static void serve_requests(struct node *n)
 {
 	struct snapshot_sender *sender = state_of(n);
-	uint64_t left = sender->queue_len;
+	struct net *net = node_env(n)->net;
+	unsigned kept = 0;
 
 	if (!sender->queue_len || cold_read_is_suspended(&sender->cold))
 		return;
 	if (sender->rate)
 		refill_tokens(sender, clock_us(node_env(n)->clock));
-	while (left-- && (!sender->rate || sender->tokens >= SNAPSHOT_CHUNK_SIZE)) {
-		struct chunk_request req = sender->queue[sender->queue_head];
+	/* The requests that have to wait keep their order, because receivers need it. */
+	for (unsigned i = 0; i < sender->queue_len; i++) {
+		const struct chunk_request req = sender->queue[i];
+		bool ready = !cold_read_is_suspended(&sender->cold) &&
+			     (!sender->rate || sender->tokens >= SNAPSHOT_CHUNK_SIZE);
 
-		sender->queue_head = (sender->queue_head + 1) % SNAPSHOT_QUEUE_MAX;
-		sender->queue_len--;
-		if (!node_env(n)->net->ops->is_up(node_env(n)->net, req.peer))
+		if (!net->ops->is_up(net, req.peer))
 			continue;
-		if (node_env(n)->net->ops->queued(node_env(n)->net, req.peer) > BACKLOG_MAX)
-			sender->queue[(sender->queue_head + sender->queue_len++) %
-				      SNAPSHOT_QUEUE_MAX] = req;
-		else
+		ready = ready && net->ops->queued(net, req.peer) <= BACKLOG_MAX;
+		if (ready)
 			send_chunk(n, &req);
-		if (cold_read_is_suspended(&sender->cold)) { /* put the request back */
-			sender->queue_head = (sender->queue_head + SNAPSHOT_QUEUE_MAX - 1) %
-					     SNAPSHOT_QUEUE_MAX;
-			sender->queue_len++;
-			break;
-		}
+		if (!ready || cold_read_is_suspended(&sender->cold))
+			sender->queue[kept++] = req;
 	}
+	sender->queue_len = kept;
 }
 
 static void resume_requests(struct cold_read *r)
@@ -505,6 +502,18 @@ static void on_corruption_report(void *arg, uint64_t peer, struct cursor *c)
 	scrub_mark_suspect(s);
 }
 
+/* A receiver repeats requests that wait for the rate limit. Serving them twice would use up the
+ * rate, and so cause further repetitions. */
+static bool is_queued(const struct snapshot_sender *sender, const struct chunk_request *req)
+{
+	for (const struct chunk_request *q = sender->queue; q < sender->queue + sender->queue_len;
+	     q++)
+		if (q->peer == req->peer && q->shard == req->shard && q->id == req->id &&
+		    q->file == req->file && q->off == req->off)
+			return true;
+	return false;
+}
+
 static void on_chunk_request(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
@@ -518,9 +527,10 @@ static void on_chunk_request(void *arg, uint64_t peer, struct cursor *c)
 	req.off = cursor_u64(c);
 	/* If the queue is full, the peer resends the request after a timeout. */
 	if (!cursor_done(c) || req.shard >= node_shard_count(n) || !req.len ||
-	    req.len > SNAPSHOT_CHUNK_SIZE || sender->queue_len == SNAPSHOT_QUEUE_MAX)
+	    req.len > SNAPSHOT_CHUNK_SIZE || sender->queue_len == SNAPSHOT_QUEUE_MAX ||
+	    is_queued(sender, &req))
 		return;
-	sender->queue[(sender->queue_head + sender->queue_len++) % SNAPSHOT_QUEUE_MAX] = req;
+	sender->queue[sender->queue_len++] = req;
 	serve_requests(n);
 }
 

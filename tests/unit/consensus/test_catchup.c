@@ -2,6 +2,7 @@
  * journals no longer have the entries that it needs. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/metric.h"
 #include "base/rand.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/install.h"
@@ -112,7 +113,7 @@ static unsigned shards_caught_up(void)
 
 /* Writes to all shards while one node is down, then restarts that node. Returns the number of
  * seconds that it takes to catch up. */
-static unsigned measure_catchup(struct sim_cluster_config *cfg, unsigned shards)
+static unsigned measure_catchup(struct sim_cluster_config *cfg, unsigned shards, uint64_t rate)
 {
 	struct cmd add = { .type = CMD_ACCOUNT_ADD };
 	unsigned i, seconds, n = 0;
@@ -121,6 +122,7 @@ static unsigned measure_catchup(struct sim_cluster_config *cfg, unsigned shards)
 
 	sim_cluster_config_small(cfg);
 	cfg->node.shards = shards;
+	cfg->node.snapshot_rate = rate;
 	cfg->node.election_ms = 400;
 	cfg->node.heartbeat_ms = 80;
 	cfg->node.journal.max_bytes = 2u << 20;
@@ -167,7 +169,7 @@ static void test_finished_snapshots_free_export_slots(void **state)
 	(void)state;
 	cfg.net.delay_min_us = 200;
 	cfg.net.delay_max_us = 3000;
-	seconds = measure_catchup(&cfg, SHARDS);
+	seconds = measure_catchup(&cfg, SHARDS, 64 << 20);
 	/* More snapshots were installed than the two leaders can export at once. */
 	assert_true(install_completed_count(fx->cluster.nodes[LAGGING_NODE].node) >
 		    2 * SNAPSHOT_EXPORTS_MAX);
@@ -186,9 +188,24 @@ static void test_small_files_transfer_quickly_at_high_latency(void **state)
 	(void)state;
 	cfg.net.delay_min_us = 50000;
 	cfg.net.delay_max_us = 50000;
-	seconds = measure_catchup(&cfg, 1);
+	seconds = measure_catchup(&cfg, 1, 64 << 20);
 	assert_true(install_completed_count(fx->cluster.nodes[LAGGING_NODE].node) >= 1);
 	assert_true(seconds < 15);
+	stop_cluster();
+}
+
+/* The downloads wait for each other for so long that they repeat their requests. */
+static void test_a_low_rate_limit_causes_no_duplicate_chunks(void **state)
+{
+	struct sim_cluster_config cfg = { .seed = 9, .nodes = NODES };
+	const uint64_t body_bytes = 500ull * SENDS * SHARDS;
+
+	(void)state;
+	cfg.net.delay_min_us = 200;
+	cfg.net.delay_max_us = 3000;
+	metric_reset();
+	assert_in_range(measure_catchup(&cfg, 4, 192 << 10), 10, 59);
+	assert_in_range(metric_get(M_SNAP_SERVED), body_bytes, body_bytes * 3 / 2);
 	stop_cluster();
 }
 
@@ -197,6 +214,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_finished_snapshots_free_export_slots),
 		cmocka_unit_test(test_small_files_transfer_quickly_at_high_latency),
+		cmocka_unit_test(test_a_low_rate_limit_causes_no_duplicate_chunks),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
