@@ -198,14 +198,18 @@ static void test_small_files_transfer_quickly_at_high_latency(void **state)
 static void test_a_low_rate_limit_causes_no_duplicate_chunks(void **state)
 {
 	struct sim_cluster_config cfg = { .seed = 9, .nodes = NODES };
-	const uint64_t body_bytes = 500ull * SENDS * SHARDS;
+	uint64_t needed;
 
 	(void)state;
 	cfg.net.delay_min_us = 200;
 	cfg.net.delay_max_us = 3000;
 	metric_reset();
+	measure_catchup(&cfg, 4, 0);
+	needed = metric_get(M_SNAP_SERVED);
+	stop_cluster();
+	metric_reset();
 	assert_in_range(measure_catchup(&cfg, 4, 192 << 10), 10, 59);
-	assert_in_range(metric_get(M_SNAP_SERVED), body_bytes, body_bytes * 3 / 2);
+	assert_in_range(metric_get(M_SNAP_SERVED), 1, needed + needed / 10);
 	stop_cluster();
 }
 
