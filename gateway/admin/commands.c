@@ -380,7 +380,7 @@ static void stat_COUNTER(json_t *o, const char *name, enum metric m, const char 
 	char key[128];
 
 	snprintf(key, sizeof key, "%s{%s}", name, label);
-	if (!strstr(name, "_seconds") && (!label[0] || strchr(label, '=')))
+	if (m != M_PROCESS_CPU && m != M_MAIN_LOOP_CPU && (!label[0] || strchr(label, '=')))
 		admin_set_uint(o, label[0] ? key : name, metric_get(m));
 }
 
