@@ -140,6 +140,12 @@ static void announce_features(struct node *n, uint64_t peer)
 		f->announced[peer] = f->level;
 }
 
+void feature_update_peer(struct node *n, uint64_t peer)
+{
+	if (state_of(n)->announced[peer] != state_of(n)->level)
+		announce_features(n, peer);
+}
+
 void feature_peer_up(struct node *n, uint64_t peer)
 {
 	state_of(n)->announced[peer] = 0;
@@ -281,8 +287,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	(void)now_ms;
 	if (node_env(n)->net && !node_is_worker(n))
 		for (peer = 1; peer < PEER_ID_LIMIT; peer++)
-			if (node_peer(n, peer)->connected_ms && f->announced[peer] != f->level)
-				announce_features(n, peer);
+			if (node_peer(n, peer)->connected_ms)
+				feature_update_peer(n, peer);
 	if (f->raising || f->level == f->max || !node_config(n)->feature_auto ||
 	    node_is_stopping(n) || !shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER ||
 	    !slot_table_epoch(n))

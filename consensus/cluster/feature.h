@@ -49,6 +49,9 @@ int feature_open(struct node *n, struct err *e);
 /* Adopts the level and epoch stored in the local metadata shard. An unsupported level is fatal. */
 void feature_load(struct node *n);
 
+/* Sends the feature level to a connected peer, unless the peer has already received it. */
+void feature_update_peer(struct node *n, uint64_t peer);
+
 /* Handle a new connection, a lost connection and a FEATURES message. */
 void feature_peer_up(struct node *n, uint64_t peer);
 void feature_worker_up(struct node *n, uint64_t peer);

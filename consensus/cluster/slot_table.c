@@ -3,6 +3,7 @@
 #include "consensus/cluster/slot_table.h"
 #include "base/alloc.h"
 #include "base/slot.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/node_core.h"
 
 #include <inttypes.h>
@@ -122,6 +123,7 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 	(void)c;
 	if (!state_of(n)->epoch)
 		return;
+	feature_update_peer(n, peer); /* the table can make the peer ready */
 	msg = node_message_begin(n, MSG_SLOT_TABLE_RESPONSE);
 	buf_u32(msg, state_of(n)->epoch);
 	buf_u32(msg, node_initial_shard_count(n));
