@@ -243,6 +243,9 @@ class RepairableCorruption(FileCorruption):
                    for d in (self.node.data / "shards").glob(f"{shard}-*")
                    if d.name.rsplit("-", 1)[1].isdigit())
 
+    def shard(self):
+        return int(self.path.relative_to(self.node.data).parts[1].split("-")[0])
+
     def verify(self):
         if not self.path:
             return None
@@ -258,7 +261,7 @@ class RepairableCorruption(FileCorruption):
             if self.command and now - last_request > 10.0:
                 last_request = now
                 try:
-                    self.node.admin(self.command)
+                    self.node.admin(self.command, shard=self.shard())
                 except (AdminError, NoResponse):
                     pass    # not ready yet
         self.repair_s = max(0.0, (self.run.monitor.caught_up_at(began) or time.monotonic()) - began)
