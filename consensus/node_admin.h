@@ -163,10 +163,12 @@ struct node_backup_info {
 	size_t len;
 };
 /* Exports a snapshot of the local replica that includes log index `index`, so that the caller
- * can copy its files. They stay in place until node_backup_end(), or until 30 seconds after the
- * last call of this function or of node_backup_pinned(). Returns 0, ERR_AGAIN while the snapshot
- * is being prepared, ERR_NOT_FOUND if there is no healthy local replica, ERR_NOSPACE,
- * ERR_UNAVAILABLE during shutdown, or the error of an export that failed within the last second. */
+ * can copy its files. They stay in place until node_backup_end(), until 30 seconds after the last
+ * call of this function or of node_backup_pinned(), or until a replica needs a newer snapshot.
+ *
+ * Returns 0, ERR_AGAIN while the snapshot is being prepared, ERR_NOT_FOUND if there is no healthy
+ * local replica, ERR_NOSPACE, ERR_UNAVAILABLE during shutdown, or the error of an export that
+ * failed within the last second. */
 int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_backup_info *out,
 		struct err *e);
 void node_backup_end(struct node *n, uint32_t shard);

@@ -33,7 +33,8 @@ struct exported_snapshot {
 	struct node *node;
 	struct disk_work work;
 	bool running, ready, cancelled;
-	bool pinned; /* a backup is copying the files */
+	bool pinned;	    /* a backup is copying the files */
+	uint64_t pinned_ms; /* time of the backup's latest request */
 	int status;
 	struct err err;
 	struct snap_manifest manifest;
@@ -249,6 +250,12 @@ void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 	struct node_set repairing = repair_waiting_peers(s, now_ms);
 	struct node_set waiting = node_set_union(lagging, repairing);
 
+	/* A waiting replica takes precedence over a backup, which can continue from another
+	 * snapshot. */
+	if (snapshot && snapshot->pinned &&
+	    (now_ms - snapshot->pinned_ms > EXPORT_IDLE_MS ||
+	     (!node_set_is_empty(waiting) && export_is_stale(snapshot))))
+		snapshot->pinned = false;
 	if (snapshot && snapshot->ready &&
 	    ((export_is_stale(snapshot) && !snapshot->pinned) || node_is_stopping(n) ||
 	     now_ms - snapshot->used_ms > EXPORT_IDLE_MS)) {
@@ -297,7 +304,7 @@ bool node_backup_pinned(struct node *n, uint32_t shard, uint64_t id, struct node
 
 	if (!snapshot || !snapshot->pinned || snapshot->manifest.id != id)
 		return false;
-	snapshot->used_ms = node_now_ms(n);
+	snapshot->used_ms = snapshot->pinned_ms = node_now_ms(n);
 	out->generation = snapshot->generation;
 	out->manifest = &snapshot->manifest;
 	out->bytes = snapshot->offer.data + 1; /* skips the message type */

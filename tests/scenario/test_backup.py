@@ -245,6 +245,31 @@ def pin_snapshot(admin):
             "length": int.from_bytes(manifest[144:152], "little")}
 
 
+def test_pinned_snapshot_does_not_block_a_lagging_follower():
+    async def send(count):
+        await sender.connect(leader.address)
+        for _ in range(count):
+            await sender.send(recipient.account, os.urandom(60000))
+        await sender.abort()
+
+    def applied(node):
+        return node.admin("shards")["shards"][0]["applied"]
+
+    with Cluster(shards=1, settings=["journal.file_size=1MiB", "journal.max=8MiB",
+                                     "journal.queue=2MiB", "checkpoint.age_s=1"]) as cluster:
+        cluster.wait_balanced()
+        leader, follower = cluster.nodes[1], cluster.nodes[3]
+        (sender,), (recipient,) = new_accounts(leader, 2)
+        asyncio.run(send(1))
+        pin_snapshot(leader.admin)
+        follower.kill()
+        asyncio.run(send(450))      # more than the journal holds
+        index = applied(leader)
+        follower.start()
+        until(lambda: leader.admin("backup-shard", shard=0, index=1) and applied(follower) >= index,
+              "the follower to catch up while the pin is renewed")
+
+
 def test_node_serves_only_the_files_of_a_pinned_snapshot(node):
     with Admin(node.data) as admin:
         request = pin_snapshot(admin)
