@@ -13,7 +13,10 @@
 #include <string.h>
 
 #define ACTIVE_TICKS 3 /* lifetime of an activation */
-#define SWEEP_TICKS 50 /* interval at which an idle shard is activated */
+/* Each tick activates SWEEP_SHARDS idle shards, within these limits on the period of the sweep. */
+#define SWEEP_SHARDS 8
+#define SWEEP_TICKS_MIN 50
+#define SWEEP_TICKS_MAX 150
 #define JOURNAL_RELEASE_MS 1000
 #define CHECKPOINT_SEARCH_PER_MS 16 /* shards examined, on average, while none is due */
 #define POLL_ROUNDS_MAX 16
@@ -82,6 +85,9 @@ static void deactivate_shard(struct node *n, const struct shard *s)
 
 static void update_active_shards(struct node *n)
 {
+	uint32_t period = (uint32_t)min_u64(max_u64(n->n_shards / SWEEP_SHARDS, SWEEP_TICKS_MIN),
+					    SWEEP_TICKS_MAX);
+
 	n->loop.ticks++;
 	FOREACH_ACTIVE_SHARD(i, n) {
 		struct shard *s = node_shard(n, i);
@@ -93,8 +99,7 @@ static void update_active_shards(struct node *n)
 		else
 			deactivate_shard(n, s);
 	}
-	for (uint32_t i = (uint32_t)(n->loop.ticks % SWEEP_TICKS); i < n->n_shards;
-	     i += SWEEP_TICKS)
+	for (uint32_t i = (uint32_t)(n->loop.ticks % period); i < n->n_shards; i += period)
 		shard_schedule(node_shard(n, i));
 }
 

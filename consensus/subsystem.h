@@ -94,7 +94,7 @@ void node_request_poll(struct node *n);
  * instead of visiting every shard, so that idle shards cost nothing. A shard is active:
  *   - while its Raft group has a timer, its replica is faulty or it has files to delete;
  *   - for at least two ticks after a request, a Raft event or node_activate_shard();
- *   - about every five seconds, so that work which depends only on time is found. */
+ *   - every 5 to 15 seconds, so that work which depends only on time is found. */
 #define FOREACH_ACTIVE_SHARD(shard, n) \
 	for (uint32_t shard = 0; (shard = node_next_active_shard(n, shard)) != UINT32_MAX; shard++)
 
