@@ -222,6 +222,8 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 		return;
 	node_set_remove(&poller->pending, peer);
 	merge_report(n, peer, c);
+	if (node_set_is_empty(poller->pending))
+		node_request_tick(n);
 }
 
 /* ---- Polling ----------------------------------------------------------------------------- */
@@ -295,6 +297,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	while ((it = list_pop(&poller->queued)))
 		list_append(&poller->waiting, it);
 	start_poll(n, now_ms);
+	if (node_set_is_empty(poller->pending))
+		node_request_tick(n);
 }
 
 /* A peer that reconnects may have restarted, so polls wait for it again. */
