@@ -206,6 +206,7 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 	io->loop = loop;
 	io->clock = clock;
 	io->rand = &rand_real;
+	io->max_slots = (uint32_t)clients;
 	sched_init(&io->sched, io->clock, conf->gateway.buffer_max, rand_u64(io->rand));
 	sched_set_quota(&io->sched, (unsigned)conf->quota.request_percent, clients);
 	g->conf = conf;
@@ -248,7 +249,6 @@ int gateway_listen(struct gateway *g, struct err *e)
 	const char *text = g->conf->gateway.listen, *colon = strrchr(text, ':');
 	struct listener_config config = { .setting = "gateway.listen",
 					  .address = text,
-					  .max_connections = g->conf->gateway.max_connections,
 					  .proxy_protocol = g->conf->gateway.proxy_protocol };
 	int rv = listener_open(&g->listener, &g->io, &config, &g->admit, on_accepted, g, e);
 
@@ -373,7 +373,7 @@ static void advance_drain(struct gateway *g, uint64_t now_ms)
  * that have the most. */
 static void reclaim_connections(struct gateway *g)
 {
-	uint32_t max = (uint32_t)g->conf->gateway.max_connections, target = max - max / 8;
+	uint32_t max = g->io.max_slots, target = max - max / 8;
 
 	if (io_slots_used(&g->io) > target)
 		gateway_loops_shed(g->loops, io_slots_used(&g->io) - target);

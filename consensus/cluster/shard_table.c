@@ -85,6 +85,15 @@ static unsigned replication_factor(const struct node *n)
 	return reconcile_factor(t, node_config(n)->placement.replicas);
 }
 
+uint32_t shard_table_replicas_per_node(const struct node *n, uint32_t shards)
+{
+	unsigned factor = replication_factor(n), nodes = 0;
+
+	for (uint16_t id = 1; id < NODE_ID_LIMIT; id++)
+		nodes += node_table_get(n)->rows[id].state == NODE_STATE_ACTIVE;
+	return nodes > factor ? (shards * factor + nodes - 1) / nodes : shards;
+}
+
 int shard_table_plan(const struct node *n, uint32_t shard, struct system_cmd *out, struct err *e)
 {
 	const struct node_row *rows = node_table_get(n)->rows;

@@ -22,6 +22,9 @@ struct node;
  * Returns 0, ERR_FULL at SHARDS_MAX, or ERR_UNAVAILABLE if too few nodes can take a replica. */
 int shard_table_plan(const struct node *n, uint32_t shard, struct system_cmd *out, struct err *e);
 
+/* Returns the number of replicas per active node if the cluster had `shards` shards, rounded up. */
+uint32_t shard_table_replicas_per_node(const struct node *n, uint32_t shards);
+
 /* Returns true until this node has checked whether it is an initial voter of `shard`. */
 bool shard_table_is_unchecked(const struct node *n, uint32_t shard);
 

@@ -192,13 +192,12 @@ static void on_accepted(void *arg, int fd, const struct sockaddr_in6 *client)
 int admin_acceptor_open(struct admin_acceptor **out, uv_loop_t *loop, const char *address,
 			admin_accept_cb *cb, void *arg, struct err *e)
 {
-	const struct listener_config config = { .setting = "admin.listen",
-						.address = address,
-						.max_connections = UINT64_MAX };
+	const struct listener_config config = { .setting = "admin.listen", .address = address };
 	struct admin_acceptor *a = xcalloc(1, sizeof *a);
 	int rv;
 
 	a->io.loop = loop;
+	a->io.max_slots = UINT32_MAX;
 	a->io.clock = &clock_real;
 	a->cb = cb;
 	a->arg = arg;

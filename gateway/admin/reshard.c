@@ -172,20 +172,19 @@ static void on_shard_added(struct router_call *c, int err, const struct result *
 
 /* A node that cannot open a replica's files stops, also after a restart. The limit of this node
  * stands for those of the others. */
-static int check_descriptors(const struct node *n, struct err *e)
+static int check_descriptors(const struct node *n, uint32_t shards, struct err *e)
 {
 	enum { PER_REPLICA = 8, OTHER = 256 };
-	uint64_t needed = OTHER + PER_REPLICA;
+	uint64_t needed = OTHER + PER_REPLICA * shard_table_replicas_per_node(n, shards);
 	struct rlimit limit;
 
-	for (uint32_t shard = 0; shard < node_shard_count(n); shard++)
-		needed += node_local_fsm(n, shard) ? PER_REPLICA : 0;
+	needed += needed / 3; /* Clients may always use a quarter of the limit. */
 	if (getrlimit(RLIMIT_NOFILE, &limit) || limit.rlim_cur >= needed)
 		return 0;
 	return err_set(e, ERR_FULL,
-		       "cannot add a shard: the node needs %" PRIu64
+		       "cannot grow to %u shards: the node needs %" PRIu64
 		       " open files, but is limited to %" PRIu64 " (ulimit -n, LimitNOFILE=)",
-		       needed, (uint64_t)limit.rlim_cur);
+		       shards, needed, (uint64_t)limit.rlim_cur);
 }
 
 static void on_count_known(struct router_call *c, int err, const struct result *res)
@@ -193,15 +192,19 @@ static void on_count_known(struct router_call *c, int err, const struct result *
 	struct admin_req *r = c->arg;
 	struct buf encoded = BUF_INIT;
 	struct system_cmd cmd;
-	uint64_t shard;
+	uint64_t shard, count;
 	struct err e;
 
 	if (!finish_moves_query(r, err, res) ||
 	    !admin_require_uint(r, "shard", 0, node_shard_count(r->env->node), &shard))
 		return;
+	count = shard + 1;
+	if (json_object_get(r->in, "count") &&
+	    !admin_require_uint(r, "count", shard + 1, SHARDS_MAX, &count))
+		return;
 	if (shard < node_shard_count(r->env->node)) {
 		admin_ok(r, NULL);
-	} else if (check_descriptors(r->env->node, &e) ||
+	} else if (check_descriptors(r->env->node, (uint32_t)count, &e) ||
 		   shard_table_plan(r->env->node, (uint32_t)shard, &cmd, &e)) {
 		admin_fail(r, e.code == ERR_FULL ? "rejected" : "unavailable", "%s", e.msg);
 	} else if (is_dry_run(r)) {

@@ -154,7 +154,7 @@ bool http_reserve_body(struct http_req *r)
 bool http_admit_transfer(struct http_req *r)
 {
 	struct http *h = r->server;
-	uint64_t used = io_slots_used(h->env->io), max = h->env->conf->gateway.max_connections;
+	uint64_t used = io_slots_used(h->env->io), max = h->env->io->max_slots;
 	uint64_t free_slots = used < max ? (max - used) / TRANSFER_FDS : 0;
 
 	if (free_slots > TRANSFERS_MAX - h->n_transfers)

@@ -295,9 +295,7 @@ static int start_server(struct kafka_port *port, struct gateway *gateway, struct
 			const struct conf *conf, struct err *e)
 {
 	const char *listen = conf->kafka.listen, *advertise = conf->kafka.advertise;
-	struct listener_config config = { .setting = "kafka.listen",
-					  .address = listen,
-					  .max_connections = conf->gateway.max_connections };
+	struct listener_config config = { .setting = "kafka.listen", .address = listen };
 	struct addr advertised;
 	int rv = addr_parse(&advertised, *advertise ? advertise : listen, e);
 

@@ -24,6 +24,7 @@ struct io_context {
 	uint32_t n_sockets;	       /* open client connections */
 	atomic_uint n_on_other_loops;  /* open connections that were passed to gateway loops */
 	uint32_t reserved_fds;	       /* other descriptors held for clients, such as media files */
+	uint32_t max_slots;	       /* limit of io_slots_used(); may fall at any time */
 	bool draining;		       /* the gateway is shutting down */
 	uint8_t read_buf[IO_READ_MAX]; /* scratch space, valid during one callback */
 };

@@ -66,7 +66,7 @@ static void on_accepted(struct listener *l, int fd, const struct sockaddr *sa)
 	struct sockaddr_in6 peer = { .sin6_family = AF_INET6,
 				     .sin6_addr = ipaddr_from_sockaddr(sa) };
 
-	if (io_slots_used(l->io) >= l->config.max_connections)
+	if (io_slots_used(l->io) >= l->io->max_slots)
 		reject_socket(fd);
 	else if (l->config.proxy_protocol &&
 		 cidr_list_contains(&l->admit->trusted, &peer.sin6_addr))

@@ -9,10 +9,9 @@
 struct listener;
 
 struct listener_config {
-	const char *setting;	  /* the name of the setting, for error messages */
-	const char *address;	  /* its value: host:port */
-	uint64_t max_connections; /* limit of io_slots_used() */
-	bool proxy_protocol;	  /* trusted proxies send a PROXY header */
+	const char *setting; /* the name of the setting, for error messages */
+	const char *address; /* its value: host:port */
+	bool proxy_protocol; /* trusted proxies send a PROXY header */
 };
 
 /* Starts listening and passes each admitted socket to `next`. Borrows `io` and `admit` until

@@ -526,6 +526,7 @@ static void on_checkpoint_done(struct disk_work *w)
 	s->pinned_bytes = 0;
 	s->ckpt = NULL;
 	close_deferred_files(s);
+	segments_close_idle(s);
 	c->done(c->arg, c->status, c->index, c->term, c->status ? &c->err : NULL);
 	checkpoint_free(c);
 }

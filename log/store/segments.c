@@ -107,7 +107,7 @@ static bool close_idle_file(struct store *s)
 	return true;
 }
 
-static void close_idle_files(struct store *s)
+void segments_close_idle(struct store *s)
 {
 	/* A running checkpoint may be syncing one of the files. */
 	while (!s->ckpt && close_idle_file(s))
@@ -122,7 +122,7 @@ int segment_open_file(struct store *s, struct segment *seg, struct err *e)
 	seg->last_used = ++s->use_clock;
 	if (seg->file)
 		return 0;
-	close_idle_files(s);
+	segments_close_idle(s);
 	segment_path(s, seg, "seg", path, sizeof path);
 	rv = s->disk->ops->open(s->disk, path,
 				seg->sealed ? DISK_WRITE : DISK_WRITE | DISK_WRITE_BEHIND,
@@ -196,7 +196,7 @@ int segment_seal(struct store *s, struct segment *seg, struct err *e)
 	seg->sealed = true;
 	seg->last_used = ++s->use_clock;
 	sindex_cache(s, seg);
-	close_idle_files(s);
+	segments_close_idle(s);
 	segment_save_row(s, seg);
 	return 0;
 }
@@ -302,7 +302,7 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		rv = verify_segment_identity(s, &s->segs[i], e);
 		if (rv)
 			return rv;
-		close_idle_files(s);
+		segments_close_idle(s);
 	}
 	s->stats.segments = s->n_segs;
 	rv = retention_state_load(s, e);

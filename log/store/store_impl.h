@@ -59,7 +59,8 @@ struct segment {
 	struct sindex *index; /* Loaded on demand for a sealed segment. */
 	uint64_t last_used;   /* Value of use_clock at the last access, for LRU eviction. */
 };
-#define SEALED_FILES_MAX 16 /* Sealed segment files that are kept open. */
+/* Sealed segment files that are kept open. Thousands of stores may share one descriptor limit. */
+#define SEALED_FILES_MAX 2
 
 /* Locates a record in a cached frame, so that it can be decoded without its predecessors. */
 struct rec_slot {
@@ -208,6 +209,8 @@ struct segment *segment_by_base(struct store *s, uint64_t base);
 void segment_path(const struct store *s, const struct segment *seg, const char *ext, char *path,
 		  size_t size);
 int segment_open_file(struct store *s, struct segment *seg, struct err *e);
+/* Closes the least recently used sealed files beyond SEALED_FILES_MAX. */
+void segments_close_idle(struct store *s);
 struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint64_t time_ms,
 			    struct err *e);
 int segment_seal(struct store *s, struct segment *seg, struct err *e);

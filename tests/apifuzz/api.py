@@ -25,7 +25,7 @@ ADMIN_COMMANDS = {
              "create?": "bool"},
     "shard-move": {"shard": "u32", "from": "u32", "to": "u32", "again?": "bool"},
     "slots": {"owners?": "bool"}, "slots-cancel": {"id": "u32"},
-    "shard-add": {"shard": "u32", "dry_run?": "bool"},
+    "shard-add": {"shard": "u32", "count?": "u32", "dry_run?": "bool"},
     "slots-move": {"source": "u32", "target": "u32", "first": "u32", "last": "u32", "token": "u32",
                    "dry_run?": "bool", "new_target?": "bool"},
     "scrub": {"shard?": "u32", "node?": "bool", "status?": "bool"},

@@ -3,15 +3,19 @@ tests/scale/test_split.py covers clusters and crashes."""
 
 import asyncio
 import json
+import os
+import re
 import resource
+import select
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 
 from lib.device import new_accounts
-from lib.server import AdminError, Node
+from lib.server import AdminError, Node, until
 from lib.testenv import BUILD, WAIT_S
 from test_auditors import actions
 from test_backup import quipuctl, restore, verify
@@ -134,3 +138,45 @@ def test_shard_is_not_added_without_descriptors(fresh_node):
     with pytest.raises(AdminError, match="open files"):
         fresh_node.admin("shard-add", shard=shards)
     assert fresh_node.admin("slots")["shards"] == shards
+
+
+def test_split_beyond_the_descriptor_limit_adds_no_shard(small):
+    resource.prlimit(small.process.process.pid, resource.RLIMIT_NOFILE, (512, 512))
+    result = quipuctl("--data", small.data, "shard", "split", "--count", 64)
+    assert result.returncode == 1 and "open files" in result.stderr
+    assert small.admin("slots")["shards"] == 2
+
+
+def test_added_shards_lower_the_connection_limit(small):
+    resource.prlimit(small.process.process.pid, resource.RLIMIT_NOFILE, (400, 400))
+    ctl(small, "shard", "split", 1, "--wait")
+    limit = int(until(lambda: re.search(r"descriptor_limit_low limit=400 .* now=(\d+)",
+                                        small.process.log), "the warning").group(1))
+    host, port = small.address.rsplit(":", 1)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(socket.create_connection((host, port)))
+                   for _ in range(limit + 1)]
+        refused, _, _ = select.select(clients, [], [], WAIT_S)
+        assert refused == clients[-1:]
+
+
+def test_replica_keeps_few_segments_open(work_dir):
+    def open_files():
+        return node.admin("stats")["stats"]["process_open_fds"]
+
+    async def fill():
+        await sender.connect(node.address)
+        for _ in range(40):
+            await sender.send(recipient.account, os.urandom(60000))
+        await sender.abort()
+
+    node = Node(work_dir / "data", ["shards.count=1", "store.segment_size=64KiB",
+                                    "checkpoint.age_s=1"]).start()
+    try:
+        (sender,), (recipient,) = new_accounts(node, 2)
+        before = open_files()
+        asyncio.run(fill())
+        assert len(list(node.data.glob("shards/*/seg/*.seg"))) > 16
+        until(lambda: open_files() <= before + 4, "the sealed segments to be closed")
+    finally:
+        node.kill()

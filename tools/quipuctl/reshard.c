@@ -45,6 +45,7 @@ static int call(struct reshard *job, json_t *request, json_t **response)
 	uint64_t deadline_ms = clock_ms(&clock_real) + job->retry_ms;
 	char name[ADMIN_NAME_MAX];
 	struct err e;
+	bool warned = false;
 	json_t *o;
 	int rv;
 
@@ -54,6 +55,10 @@ static int call(struct reshard *job, json_t *request, json_t **response)
 
 		if (!temporary || clock_ms(&clock_real) >= deadline_ms)
 			break;
+		if (!warned && !name[0] && !job->c->json) {
+			fprintf(stderr, "quipuctl: %s; retrying\n", e.msg);
+			warned = true;
+		}
 		ctl_poll_delay();
 	}
 	json_decref(request);
@@ -337,8 +342,8 @@ static bool is_queued(const struct reshard *job, const json_t *planned)
 static int add_shard(struct reshard *job, uint32_t shard, bool dry_run)
 {
 	return call(job,
-		    json_pack("{s:s,s:i,s:b}", "command", "shard-add", "shard", shard, "dry_run",
-			      dry_run),
+		    json_pack("{s:s,s:i,s:i,s:b}", "command", "shard-add", "shard", shard, "count",
+			      job->shards, "dry_run", dry_run),
 		    NULL);
 }
 

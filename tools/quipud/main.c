@@ -12,7 +12,6 @@
 #include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/conf.h"
-#include "base/os/fetch.h"
 #include "base/logf.h"
 #include "base/os/process.h"
 #include "base/version.h"
@@ -21,6 +20,7 @@
 #include "consensus/transport/peer.h"
 #include "consensus/node.h"
 #include "gateway/gateway.h"
+#include "gateway/net/io.h"
 #include "consensus/cluster/peers.h"
 #include "log/meta/node_meta.h"
 #include "tools/quipud/platform.h"
@@ -37,7 +37,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/resource.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -61,6 +60,7 @@ struct quipud {
 	struct roles *roles;
 	uint64_t armed_us;	   /* monotonic time for which `timer` is set */
 	uint64_t idle_deadline_ms; /* until which a shutdown waits for roles_idle() */
+	uint64_t reserved_shards;  /* number of shards for which descriptors are reserved */
 	char description[WORKER_DESCRIPTION_MAX];
 	bool ready, stopping;
 };
@@ -117,11 +117,22 @@ static void run_iteration(struct quipud *q)
 	}
 }
 
+/* Shards that are added while the node runs take their descriptors from the clients' share. */
+static void reserve_for_new_shards(struct quipud *q)
+{
+	if (node_shard_count(q->node) == q->reserved_shards)
+		return;
+	q->reserved_shards = node_shard_count(q->node);
+	gateway_io(roles_gateway(q->roles))->max_slots =
+		(uint32_t)platform_connection_limit(&q->conf, q->reserved_shards);
+}
+
 static void on_timer(uv_timer_t *t)
 {
 	struct quipud *q = t->data;
 
 	q->armed_us = 0;
+	reserve_for_new_shards(q);
 	node_tick(q->node);
 	roles_tick(q->roles);
 }
@@ -527,61 +538,6 @@ static void catch_signals(struct quipud *q)
 	uv_signal_start(&q->sighup, on_hangup, SIGHUP);
 }
 
-/* ---- descriptors ------------------------------------------------------------- */
-
-#define FDS_PER_SHARD 24     /* state store, segments and directory syncs */
-#define FDS_OTHER 96	     /* peers, admin socket, threads and temporary files */
-#define FDS_PER_LOOP 6	     /* libuv's own */
-#define FDS_ADMIN_PORT 64    /* connections and handshakes */
-#define FDS_PER_TLS_CLIENT 3 /* the client's socket and the TLS proxy's socket pair */
-
-/* Once a process has threads, Linux waits for an RCU grace period whenever its descriptor table
- * doubles. That would stall the event loop in accept() during the first burst of connections. */
-static void preallocate_descriptors(uint64_t n)
-{
-	int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, (int)n - 1);
-
-	if (fd >= 0)
-		close(fd);
-}
-
-/* Raises RLIMIT_NOFILE, and lowers gateway.max_connections if necessary to reserve descriptors
- * for storage. A checkpoint that fails for lack of a descriptor is fatal. */
-static void budget_descriptors(struct conf *c, uint64_t shards)
-{
-	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
-			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0) +
-			   (*c->admin.listen ? FDS_ADMIN_PORT : 0);
-	uint64_t reserved = FDS_OTHER + conf_gateway_loops(c) * FDS_PER_LOOP +
-			    (self_id(c) ? for_log : 0);
-	uint64_t needed = reserved + c->gateway.max_connections * FDS_PER_TLS_CLIENT;
-	struct rlimit rl;
-	uint64_t clients;
-
-	if (getrlimit(RLIMIT_NOFILE, &rl))
-		return;
-	if (rl.rlim_cur < rl.rlim_max) {
-		rl.rlim_cur = rl.rlim_max;
-		if (setrlimit(RLIMIT_NOFILE, &rl) || getrlimit(RLIMIT_NOFILE, &rl))
-			return;
-	}
-	preallocate_descriptors(rl.rlim_cur < needed ? rl.rlim_cur : needed);
-	clients = rl.rlim_cur > reserved ? rl.rlim_cur - reserved : 0;
-	if (clients < rl.rlim_cur / 4)
-		clients = rl.rlim_cur / 4; /* shards rarely use their full reservation */
-	/* Reserve descriptors for outgoing requests. Clients choose their Web Push servers, which
-	 * may never respond. */
-	clients -= clients / 4 < FETCH_OPEN_MAX ? clients / 4 : FETCH_OPEN_MAX;
-	if (c->gateway.tls_cert[0])
-		clients /= FDS_PER_TLS_CLIENT;
-	if (clients >= c->gateway.max_connections)
-		return;
-	log_event(LOG_WARN, "descriptor_limit_low",
-		  "limit=%" PRIu64 " max_connections=%" PRIu64 " now=%" PRIu64,
-		  (uint64_t)rl.rlim_cur, c->gateway.max_connections, clients);
-	c->gateway.max_connections = clients;
-}
-
 static int serve(struct quipud *q)
 {
 	struct err e = { 0 };
@@ -590,7 +546,7 @@ static int serve(struct quipud *q)
 	int rv;
 
 	platform_choose_loops(&q->conf);
-	budget_descriptors(&q->conf, shards);
+	platform_raise_descriptor_limit(&q->conf, shards);
 	if (platform_check_limits(&q->conf, &e)) {
 		log_exit_reason("quipud", e.msg);
 		return 1;
@@ -600,8 +556,8 @@ static int serve(struct quipud *q)
 	catch_signals(q);
 	watchdog_start(&q->loop, &q->watchdog);
 	rv = self_id(&q->conf) ? start_node(q, &e) : start_worker(q, &e);
-	if (q->node && node_shard_count(q->node) > shards) /* the cluster has been split */
-		budget_descriptors(&q->conf, node_shard_count(q->node));
+	q->reserved_shards = q->node ? node_shard_count(q->node) : shards;
+	q->conf.gateway.max_connections = platform_connection_limit(&q->conf, q->reserved_shards);
 	if (!rv && !q->stopping)
 		rv = open_roles(q, &e);
 	if (rv)

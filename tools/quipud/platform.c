@@ -5,8 +5,12 @@
 #include "base/os/cpu_count.h"
 #include "base/os/process.h"
 #include "base/os/addr.h"
+#include "base/os/fetch.h"
+#include "consensus/cluster/workers.h"
+#include "consensus/transport/peer.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <netdb.h>
 #include <stdlib.h>
@@ -119,4 +123,67 @@ void platform_wait_for_own_name(const struct conf *c)
 		uv_sleep(OWN_NAME_RETRY_MS);
 	}
 	freeaddrinfo(found);
+}
+
+/* ---- Descriptors ------------------------------------------------------------------------- */
+
+#define FDS_PER_SHARD 24     /* state store, segments and directory syncs */
+#define FDS_OTHER 96	     /* peers, admin socket, threads and temporary files */
+#define FDS_PER_LOOP 6	     /* libuv's own */
+#define FDS_ADMIN_PORT 64    /* connections and handshakes */
+#define FDS_PER_TLS_CLIENT 3 /* the client's socket and the TLS proxy's socket pair */
+
+/* Once a process has threads, Linux waits for an RCU grace period whenever its descriptor table
+ * doubles. That would stall the event loop in accept() during the first burst of connections. */
+static void preallocate_descriptors(uint64_t n)
+{
+	int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, (int)n - 1);
+
+	if (fd >= 0)
+		close(fd);
+}
+
+static uint64_t reserved_descriptors(const struct conf *c, uint64_t shards)
+{
+	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
+			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0) +
+			   (*c->admin.listen ? FDS_ADMIN_PORT : 0);
+
+	return FDS_OTHER + conf_gateway_loops(c) * FDS_PER_LOOP +
+	       (conf_has_role(c, ROLE_LOG) ? for_log : 0);
+}
+
+void platform_raise_descriptor_limit(const struct conf *c, uint64_t shards)
+{
+	uint64_t for_clients = c->gateway.max_connections * FDS_PER_TLS_CLIENT;
+	struct rlimit rl;
+
+	if (getrlimit(RLIMIT_NOFILE, &rl))
+		return;
+	rl.rlim_cur = rl.rlim_max;
+	if (!setrlimit(RLIMIT_NOFILE, &rl))
+		preallocate_descriptors(
+			min_u64(rl.rlim_cur, reserved_descriptors(c, shards) + for_clients));
+}
+
+uint64_t platform_connection_limit(const struct conf *c, uint64_t shards)
+{
+	uint64_t clients;
+	struct rlimit rl;
+
+	if (getrlimit(RLIMIT_NOFILE, &rl))
+		return c->gateway.max_connections;
+	clients = rl.rlim_cur - min_u64(rl.rlim_cur, reserved_descriptors(c, shards));
+	clients = max_u64(clients, rl.rlim_cur / 4); /* shards rarely use their full reservation */
+	/* Reserve descriptors for outgoing requests. Clients choose their Web Push servers, which
+	 * may never respond. */
+	clients -= min_u64(clients / 4, FETCH_OPEN_MAX);
+	if (c->gateway.tls_cert[0])
+		clients /= FDS_PER_TLS_CLIENT;
+	if (clients >= c->gateway.max_connections)
+		return c->gateway.max_connections;
+	log_event(LOG_WARN, "descriptor_limit_low",
+		  "limit=%" PRIu64 " max_connections=%" PRIu64 " now=%" PRIu64,
+		  (uint64_t)rl.rlim_cur, c->gateway.max_connections, clients);
+	return clients;
 }

@@ -19,6 +19,13 @@ void platform_choose_loops(struct conf *c);
 /* Returns 0, or ERR_CONFIG if the limit on threads or on file size would stop the server later. */
 int platform_check_limits(const struct conf *c, struct err *e);
 
+/* Raises RLIMIT_NOFILE to its hard limit. Call it before the first thread starts. */
+void platform_raise_descriptor_limit(const struct conf *c, uint64_t shards);
+
+/* Returns gateway.max_connections, or with a warning the lower limit that leaves descriptors for
+ * the storage of `shards` shards. A checkpoint that fails for lack of a descriptor is fatal. */
+uint64_t platform_connection_limit(const struct conf *c, uint64_t shards);
+
 /* Blocks until the name in the peer listen address resolves, for at most a minute. Kubernetes
  * publishes the name of a pod only some time after it has started the pod. */
 void platform_wait_for_own_name(const struct conf *c);
