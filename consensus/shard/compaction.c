@@ -55,12 +55,14 @@ static void handle_failure(struct compaction_task *task)
 		node_fatal(n, &e);
 		return;
 	}
-	retention_of(n)->compaction_retry_ms = node_now_ms(n) + COMPACTION_RETRY_MS;
-	log_event(LOG_WARN, "compaction_failed", "shard=%u base=%" PRIu64 " reason=%s",
-		  task->shard->id, compaction_plan(task->job)->base, log_quote(e.msg));
-	/* Only a full disk is worth a retry. The scrubber deals with corruption. */
-	if (task->status != ERR_NOSPACE)
-		store_compaction_skip(shard_store(task->shard), task->job);
+	/* Only a full disk is worth a retry. The scrubber deals with corruption. The file of a
+	 * segment that was trimmed meanwhile is expected to be missing. */
+	if (task->status == ERR_NOSPACE ||
+	    store_compaction_skip(shard_store(task->shard), task->job)) {
+		retention_of(n)->compaction_retry_ms = node_now_ms(n) + COMPACTION_RETRY_MS;
+		log_event(LOG_WARN, "compaction_failed", "shard=%u base=%" PRIu64 " reason=%s",
+			  task->shard->id, compaction_plan(task->job)->base, log_quote(e.msg));
+	}
 	finish_task(task, true);
 }
 

@@ -341,12 +341,13 @@ bool store_compaction_commit(struct store *s, struct compaction *c)
 	return true;
 }
 
-void store_compaction_skip(struct store *s, const struct compaction *c)
+bool store_compaction_skip(struct store *s, const struct compaction *c)
 {
 	struct segment *seg = find_compacted_segment(s, c);
 
 	if (seg)
 		seg->skip_compaction = true;
+	return seg != NULL;
 }
 
 /* ---- Listing segments -------------------------------------------------------------------- */

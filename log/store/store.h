@@ -152,8 +152,8 @@ struct compaction *store_compaction_begin(struct store *s);
 bool store_compaction_commit(struct store *s, struct compaction *c);
 
 /* Excludes the segment of a failed compaction from further attempts until the store is
- * reopened. */
-void store_compaction_skip(struct store *s, const struct compaction *c);
+ * reopened. Returns false if the segment was trimmed or the compaction superseded meanwhile. */
+bool store_compaction_skip(struct store *s, const struct compaction *c);
 
 /* Returns the number of segment files that the next checkpoint will delete; 0 during a hold. */
 uint32_t store_pending_deletes(const struct store *s);
