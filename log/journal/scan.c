@@ -57,6 +57,7 @@ struct scan {
 	/* Per shard, the last batch that recorded the removal of its replica. Corruption in
 	 * earlier batches affects only the removed replica. */
 	uint64_t removed_at_batch[SHARDS_MAX];
+	uint64_t kept_through[SHARDS_MAX]; /* See find_kept_entries(). */
 	struct err *e;
 };
 
@@ -489,7 +490,54 @@ static void release_torn_files(struct scan *sc, size_t end)
 	}
 }
 
-/* Returns true if every entry in a batch is checkpointed or belongs to a removed replica. */
+/* Sets last[shard] for each shard that the file's header lists, if the header is valid. */
+static int read_last_indexes(struct scan *sc, uint32_t file, uint64_t last[SHARDS_MAX])
+{
+	struct journal *j = sc->j;
+	uint8_t *p = xmalloc(JF_HEADER_MAX);
+	struct jf_header h;
+	size_t n_read;
+	int rv = j->disk->ops->pread(j->files[file].file, p, JF_HEADER_MAX, 0, &n_read, sc->e);
+
+	if (!rv && n_read >= JF_HEADER && n_read >= jf_header_length(p) && !jf_get_header(&h, p))
+		for (uint32_t i = 0; i < h.n_shards; i++) {
+			const uint8_t *q = p + JF_SHARDS_AT + i * JF_SHARD;
+
+			if (get_u32(q) < SHARDS_MAX)
+				last[get_u32(q)] = get_u64(q + 24);
+		}
+	free(p);
+	return rv;
+}
+
+/* Sets kept_through to the index above which a shard's entries in `file` have been discarded. Such
+ * entries did not prevent the file's recycling. The file's own truncation records may have been
+ * overwritten, but the next file's header shows their result. */
+static int find_kept_entries(struct scan *sc, uint32_t file, size_t end)
+{
+	size_t next = end;
+	int rv;
+
+	memset(sc->kept_through, 0xff, sizeof sc->kept_through);
+	for (size_t i = end; i > 0 && sc->batches[i - 1].file != file; i--)
+		if (batch_is_valid(&sc->batches[i - 1]))
+			next = i - 1;
+	rv = next < end ? read_last_indexes(sc, sc->batches[next].file, sc->kept_through) : 0;
+	for (const struct scanned_batch *f = sc->batches + next; f < sc->batches + end; f++)
+		for (size_t k = 0; k < f->n_recs; k++) {
+			const struct scanned_record *r = &sc->recs[f->rec + k];
+
+			if (r->type == JR_INSTALL)
+				sc->kept_through[r->shard] = 0;
+			else if (r->type == JR_TRUNCATE)
+				sc->kept_through[r->shard] = min_u64(sc->kept_through[r->shard],
+								     r->index - 1);
+		}
+	return rv;
+}
+
+/* Returns true if every entry in a batch of the oldest file is checkpointed or discarded, or
+ * belongs to a removed replica. */
 static bool batch_is_checkpointed(const struct scan *sc, const uint8_t *p,
 				  const struct jb_header *header)
 {
@@ -502,7 +550,8 @@ static bool batch_is_checkpointed(const struct scan *sc, const uint8_t *p,
 
 		if (shard < SHARDS_MAX && get_u32(row + 4) &&
 		    header->number >= sc->removed_at_batch[shard] &&
-		    get_u64(row + 8) > j->shards[shard].s.checkpoint_index)
+		    min_u64(get_u64(row + 8), sc->kept_through[shard]) >
+			    j->shards[shard].s.checkpoint_index)
 			return false;
 	}
 	return true;
@@ -528,8 +577,8 @@ static void drop_file(struct scan *sc, uint32_t file, size_t *end)
  * If the file has no valid batch, its first write was torn. That batch was rewritten in another
  * file, which has since been recycled.
  *
- * If all its readable batches are checkpointed, the file was being recycled and a torn write
- * overwrote part of its old contents.
+ * If all its readable batches are checkpointed or discarded, the file was being recycled and a torn
+ * write overwrote part of its old contents.
  *
  * If the cause was really corruption, any lost entries above a checkpoint are still detected:
  * as a gap before the entries in later files, or by check_last_indexes(). */
@@ -546,6 +595,8 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 	for (const struct scanned_batch *f = sc->batches; f < sc->batches + end; f++)
 		any_invalid |= f->file == file &&
 			       (!batch_is_valid(f) || f[1].number > f->number + 1);
+	if (any_invalid)
+		rv = find_kept_entries(sc, file, end);
 	for (i = 0; i < end && any_invalid && !rv; i++) {
 		const struct scanned_batch *f = &sc->batches[i];
 		struct jb_header header;
@@ -688,10 +739,6 @@ static int load_expected_indexes(struct scan *sc)
 {
 	struct journal *j = sc->j;
 	uint32_t i, best = UINT32_MAX;
-	struct jf_header h;
-	uint8_t *p;
-	size_t n_read;
-	int rv = 0;
 
 	for (i = 0; i < j->n_files; i++)
 		if (j->files[i].file_seq &&
@@ -700,17 +747,7 @@ static int load_expected_indexes(struct scan *sc)
 	if (best == UINT32_MAX)
 		return 0;
 	sc->newest_file_seq = j->files[best].file_seq;
-	p = xmalloc(JF_HEADER_MAX);
-	rv = j->disk->ops->pread(j->files[best].file, p, JF_HEADER_MAX, 0, &n_read, sc->e);
-	if (!rv && n_read >= JF_HEADER && n_read >= jf_header_length(p) && !jf_get_header(&h, p))
-		for (i = 0; i < h.n_shards; i++) {
-			const uint8_t *q = p + JF_SHARDS_AT + i * JF_SHARD;
-
-			if (get_u32(q) < SHARDS_MAX)
-				sc->expected_last[get_u32(q)] = get_u64(q + 24);
-		}
-	free(p);
-	return rv;
+	return read_last_indexes(sc, best, sc->expected_last);
 }
 
 int journal_scan(struct journal *j, struct err *e)
