@@ -243,7 +243,7 @@ static bool ensure_space(struct journal *j, uint64_t bytes)
 	}
 	next = jring_next(j);
 	if (next == NONE) {
-		jring_grow(j);
+		jring_grow(j, true);
 		return false;
 	}
 	jring_switch_file(j, next);
@@ -287,7 +287,7 @@ static void start_batch(struct journal *j)
 	write_batch(j, records, n_control);
 	/* Preallocate the next file once the current one is half full. */
 	if (j->cur_off * 2 > j->cfg.file_size && jring_next(j) == NONE)
-		jring_grow(j);
+		jring_grow(j, j->cur_off > j->cfg.file_size / 8 * 5);
 }
 
 /* Applies a request that has become durable to the in-memory state. */

@@ -141,8 +141,9 @@ bool journal_stalled(const struct journal *j);
  * needs to commit its log; a ring full of uncommitted entries could never be recycled. */
 bool journal_nearly_full(const struct journal *j);
 
-/* Returns a shard that should checkpoint because it pins the oldest file, or UINT32_MAX. A
- * shard is reported only if the ring is 3/4 used or a corrupt file needs recycling. */
+/* Returns a shard that should checkpoint because it pins the oldest file that is not free, or
+ * UINT32_MAX. A shard is reported only if the ring is 3/4 used or a corrupt file needs
+ * recycling. */
 uint32_t journal_pinned_by(const struct journal *j);
 
 /* Retains entries from `index` on for a lagging follower, while the ring is within 3/4 of

@@ -6,6 +6,8 @@
 #include "base/buf.h"
 #include "log/journal/format.h"
 
+#include <stdatomic.h>
+
 #define JOURNAL_FILES_MAX 4096
 #define JOURNAL_DIR "journal"
 
@@ -48,6 +50,7 @@ struct journal {
 	struct jfile files[JOURNAL_FILES_MAX];
 	uint32_t n_files;
 	uint32_t n_free;      /* Files that can be recycled now. */
+	uint64_t pinned_seq;  /* Their sequence numbers are below this one. */
 	uint32_t next_number; /* For the name of the next new file. */
 	uint64_t next_file_seq, next_batch;
 	uint32_t cur;	  /* The file being written, or JOURNAL_NO_FILE. */
@@ -73,6 +76,7 @@ struct journal {
 	/* The background job that adds a file. */
 	struct disk_work grow;
 	bool growing;
+	atomic_bool grow_urgent;	 /* Read by the helper thread. */
 	uint64_t grow_left, grown_bytes; /* See journal_set_disk_limits(). */
 	bool no_entries;		 /* Reject new entries because of disk pressure. */
 	int grow_status;
@@ -149,7 +153,11 @@ void jring_count_free(struct journal *j);
 /* Recycles `file` and makes it current. */
 void jring_switch_file(struct journal *j, uint32_t file);
 bool jring_may_grow(const struct journal *j);
-void jring_grow(struct journal *j); /* Adds a file in the background, if the limits allow. */
+
+/* Adds a file in the background, if the limits allow. `urgent` makes that faster, also if it has
+ * already started, at the expense of the latency of appends. */
+void jring_grow(struct journal *j, bool urgent);
+
 /* Removes the oldest file if the ring is oversized and at least half free. No write may be in
  * flight. */
 void jring_shrink(struct journal *j);

@@ -20,7 +20,7 @@
 #define GROW_RETRY_US 1000000
 /* Larger writes get larger page cache folios, which every later small sync has to scan. */
 #define GROW_CHUNK (128u << 10)
-#define GROW_SYNC_BYTES (2u << 20)
+#define GROW_URGENT_SYNC_BYTES (2u << 20)
 #define RECENT_REJECTION_US 200000 /* Longer than the retry interval of a rejected caller. */
 #define SHRINK_RETRY_US 60000000
 #define FULL_US 5000000 /* A ring that is full for this long may exceed max_bytes. */
@@ -148,6 +148,7 @@ void jring_count_free(struct journal *j)
 		if (i == j->cur || !file_is_recyclable(j, &j->files[i], true))
 			if (j->files[i].file_seq < stop)
 				stop = j->files[i].file_seq;
+	j->pinned_seq = stop;
 	j->n_free = 0;
 	for (i = 0; i < j->n_files; i++)
 		j->n_free += i != j->cur && j->files[i].file_seq < stop;
@@ -213,7 +214,7 @@ bool jring_recycle_corrupt(struct journal *j)
 	if (oldest == NONE || !file_is_recyclable(j, &j->files[oldest], true)) {
 		/* If the current file is the corrupt one, add a file to switch to. */
 		if (j->files[j->cur].file_seq <= j->recycle_through)
-			jring_grow(j);
+			jring_grow(j, false);
 		return false;
 	}
 	if (j->n_free + 1 < j->n_files && ring_free_bytes(j) < j->cfg.file_size + ring_max(j) / 4)
@@ -231,12 +232,14 @@ bool journal_nearly_full(const struct journal *j)
 	return space < ring_max(j) / 8;
 }
 
+/* Free files are skipped. Otherwise a ring at its size limit would have only one, and would be
+ * nearly full after every switch until the next file's checkpoints had finished. */
 uint32_t journal_pinned_by(const struct journal *j)
 {
 	uint32_t i, s, oldest = NONE, used = 0;
 
 	for (i = 0; i < j->n_files; i++) {
-		if (!j->files[i].file_seq || i == j->cur)
+		if (j->files[i].file_seq < j->pinned_seq || i == j->cur)
 			continue;
 		used++;
 		if (oldest == NONE || j->files[i].file_seq < j->files[oldest].file_seq)
@@ -253,8 +256,9 @@ uint32_t journal_pinned_by(const struct journal *j)
 
 /* ---- Growing and shrinking --------------------------------------------------------------- */
 
-/* Fills a file with zeros, syncing periodically. A single sync at the end would occupy the
- * device for hundreds of milliseconds and delay the syncs of appended entries. */
+/* Fills a file with zeros. The sync of appended entries waits for the zeros that the device is
+ * writing, so each chunk is synced separately. Larger steps are faster, and are used once the
+ * writer is about to need the file. */
 static int zero_file(struct journal *j, struct disk_file *f, struct err *e)
 {
 	uint64_t off;
@@ -266,7 +270,8 @@ static int zero_file(struct journal *j, struct disk_file *f, struct err *e)
 		struct iovec iov = { chunk, n < GROW_CHUNK ? n : GROW_CHUNK };
 
 		rv = j->disk->ops->pwritev(f, &iov, 1, off, e);
-		if (!rv && (n <= GROW_CHUNK || (off + GROW_CHUNK) % GROW_SYNC_BYTES == 0))
+		if (!rv && (n <= GROW_CHUNK || !atomic_load(&j->grow_urgent) ||
+			    (off + GROW_CHUNK) % GROW_URGENT_SYNC_BYTES == 0))
 			rv = j->disk->ops->fdatasync(f, e);
 	}
 	free(chunk);
@@ -328,8 +333,10 @@ static void grow_done(struct disk_work *w)
 	journal_flush(j);
 }
 
-void jring_grow(struct journal *j)
+void jring_grow(struct journal *j, bool urgent)
 {
+	if (urgent || !j->growing)
+		atomic_store(&j->grow_urgent, urgent);
 	if (j->growing || !jring_may_grow(j) || clock_us(j->clock) < j->grow_retry_us)
 		return;
 	j->growing = true;
@@ -444,7 +451,7 @@ void jring_grow_if_stuck(struct journal *j, uint64_t now_us)
 		j->full_us = 0;
 		log_event(LOG_WARN, "journal_over_limit", "bytes=%" PRIu64 " max=%" PRIu64,
 			  ring_bytes(j) + j->cfg.file_size, j->cfg.max_bytes);
-		jring_grow(j);
+		jring_grow(j, true);
 	}
 }
 
@@ -465,6 +472,7 @@ uint64_t journal_grown_bytes(const struct journal *j)
 
 int jring_create_first(struct journal *j, struct err *e)
 {
+	atomic_store(&j->grow_urgent, true);
 	grow_run(&(struct disk_work){ .arg = j });
 	if (j->grow_status)
 		*e = j->grow_err;

@@ -393,6 +393,115 @@ static void test_growing_ring_is_not_idle(void **state)
 	free(fx);
 }
 
+static void write_control(struct fixture *fx, struct journal_req r)
+{
+	r.cb = count_completion;
+	assert_int_equal(journal_submit(fx->j, &r), 0);
+	run_until_idle(fx);
+}
+
+static void write_checkpoint(struct fixture *fx, uint32_t shard)
+{
+	write_control(fx, (struct journal_req){
+				  .shard = shard,
+				  .has_checkpoint = true,
+				  .checkpoint_index = journal_shard(fx->j, shard)->last_index,
+				  .checkpoint_term = 1 });
+}
+
+static void write_entry(struct fixture *fx, uint32_t shard)
+{
+	struct journal_req r;
+
+	assert_int_equal(submit_entry(fx, &r, shard, journal_shard(fx->j, shard)->last_index + 1,
+				      2000, NULL),
+			 0);
+	run_until_idle(fx);
+}
+
+static void test_checkpoints_are_requested_before_the_ring_is_nearly_full(void **state)
+{
+	struct fixture *fx = xmalloc(sizeof *fx);
+
+	(void)state;
+	fixture_init(fx, 1);
+	while (fx->j->n_files < 8)
+		write_entry(fx, 0);
+	write_checkpoint(fx, 0);
+	for (unsigned i = 0; i < 2000; i++) {
+		write_entry(fx, i % SHARDS);
+		assert_false(journal_nearly_full(fx->j));
+		if (journal_pinned_by(fx->j) != UINT32_MAX)
+			write_checkpoint(fx, journal_pinned_by(fx->j));
+	}
+	fixture_free(fx);
+	free(fx);
+}
+
+/* Shard 0 has one entry in the first file, which is never checkpointed. `discard` is written to the
+ * same file or to the next. Returns true if damage to a later batch of the first file, as from a
+ * power failure during its recycling, makes a shard faulty. */
+static bool torn_reuse_causes_fault(struct journal_req discard, bool in_same_file)
+{
+	struct fixture *fx = xmalloc(sizeof *fx);
+	bool faulty;
+
+	fixture_init(fx, 1);
+	write_entry(fx, 0);
+	if (in_same_file)
+		write_control(fx, discard);
+	while (fx->j->cur == 0)
+		write_entry(fx, 1);
+	if (!in_same_file)
+		write_control(fx, discard);
+	write_checkpoint(fx, 1);
+	assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl", JF_HEADER + JF_BLOCK + 8, 0));
+	assert_int_equal(restart(fx).code, 0);
+	faulty = journal_shard(fx->j, 0)->faulty || journal_shard(fx->j, 1)->faulty;
+	fixture_free(fx);
+	free(fx);
+	return faulty;
+}
+
+static void test_torn_reuse_of_a_file_with_discarded_entries_is_not_corruption(void **state)
+{
+	const struct journal_req truncate = { .truncate_from = 1 };
+	const struct journal_req remove = { .install_generation = 2 };
+	const struct journal_req keep = { .has_vote = true, .term = 1 };
+
+	(void)state;
+	for (int in_same_file = 0; in_same_file <= 1; in_same_file++) {
+		assert_false(torn_reuse_causes_fault(truncate, in_same_file));
+		assert_false(torn_reuse_causes_fault(remove, in_same_file));
+		assert_true(torn_reuse_causes_fault(keep, in_same_file));
+	}
+}
+
+/* Returns the number of syncs with which a file of 8 MiB is added. */
+static uint64_t count_syncs_of_growth(bool becomes_urgent)
+{
+	struct fixture *fx = xmalloc(sizeof *fx);
+	struct disk_sim_stats before, after;
+
+	fixture_init_sized(fx, 1, 8u << 20, 4, 1u << 20);
+	disk_sim_stats(fx->ds, &before);
+	jring_grow(fx->j, false);
+	jring_grow(fx->j, becomes_urgent);
+	run_until_idle(fx);
+	assert_int_equal(fx->j->n_files, 2);
+	disk_sim_stats(fx->ds, &after);
+	fixture_free(fx);
+	free(fx);
+	return after.syncs - before.syncs;
+}
+
+static void test_preallocation_syncs_small_steps_unless_urgent(void **state)
+{
+	(void)state;
+	assert_in_range(count_syncs_of_growth(false), 64, 65);
+	assert_in_range(count_syncs_of_growth(true), 4, 5);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -402,6 +511,10 @@ int main(void)
 		cmocka_unit_test(test_priority_entries_are_split_into_batches),
 		cmocka_unit_test(test_full_ring_grows_and_shrinks_again),
 		cmocka_unit_test(test_growing_ring_is_not_idle),
+		cmocka_unit_test(test_checkpoints_are_requested_before_the_ring_is_nearly_full),
+		cmocka_unit_test(
+			test_torn_reuse_of_a_file_with_discarded_entries_is_not_corruption),
+		cmocka_unit_test(test_preallocation_syncs_small_steps_unless_urgent),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
