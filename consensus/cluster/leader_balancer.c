@@ -5,6 +5,7 @@
 #include "consensus/cluster/controller.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_core.h"
+#include "consensus/replica/snapshot_sender.h"
 
 #include <stdlib.h>
 
@@ -56,6 +57,10 @@ static uint64_t choose_leader(struct node *n, struct shard *s, uint64_t now_ms)
 	for (k = 0; k < n_voters; k++) {
 		uint64_t to = voters[(s->id + k) % n_voters];
 
+		/* A node that is downloading snapshots of other shards would be a slow leader. */
+		if (disk_monitor_level(n) < PRESSURE_REFUSE &&
+		    snapshot_sender_is_serving(n, to, now_ms))
+			break;
 		if (to != node_id(n) && disk_monitor_peer_level(n, to) < PRESSURE_REFUSE &&
 		    node_peer_can_lead(n, s, to, now_ms, MIN_UPTIME_MS))
 			return to;

@@ -31,7 +31,7 @@
 #define TICK_MS 100
 #define FREEZE_TICK_MS 20
 #define RESEND_MS 2000	       /* time without data after which requests are resent */
-#define FETCH_TIMEOUT_MS 20000 /* time without data after which the installation ends */
+#define FETCH_TIMEOUT_MS 20000 /* time without a response after which the installation ends */
 #define OFFER_TTL_MS 3000      /* of a deferred offer; a live sender repeats it sooner */
 #define RETRY_MS 5000	       /* delay after a failure such as a full disk */
 #define CORRUPT_RETRY_MS 500   /* delay after a corrupt snapshot */
@@ -337,7 +337,8 @@ static void install_tick(struct install *in, uint64_t now_ms)
 	switch (in->state) {
 	case FETCH:
 		if (node_is_stopping(n) || disk_monitor_level(n) >= PRESSURE_READONLY ||
-		    now_ms - in->progress_ms >= FETCH_TIMEOUT_MS) {
+		    (now_ms - in->progress_ms >= FETCH_TIMEOUT_MS &&
+		     now_ms - in->queued_ms >= FETCH_TIMEOUT_MS)) {
 			install_end(in);
 		} else if (now_ms - in->progress_ms >= RESEND_MS &&
 			   now_ms - in->resent_ms >= RESEND_MS) {

@@ -24,7 +24,8 @@
 /* Peer messages, little-endian, after the type byte:
  *   SNAPSHOT_OFFER    manifest
  *   SNAPSHOT_GET      shard u32, manifest ID u64, file u32, length u32, offset u64
- *   SNAPSHOT_DATA     shard u32, manifest ID u64, file u32, offset u64, data
+ *   SNAPSHOT_DATA     shard u32, manifest ID u64, file u32, offset u64, data; no data means that
+ *                     a repeated request is still queued
  *   SNAPSHOT_GONE     shard u32, manifest ID u64; the sender has discarded the snapshot
  *   SNAPSHOT_CORRUPT  shard u32, manifest ID u64; the files do not match the manifest */
 
@@ -39,6 +40,10 @@ bool install_blocks_checkpoint(const struct shard *s);
 
 /* Returns the name of the installation's current state, or NULL if none is running. */
 const char *install_state(const struct shard *s);
+
+/* Returns how many bytes of the snapshot being installed are on disk, including reused ones, or 0
+ * if no installation is running. */
+uint64_t install_bytes_present(const struct shard *s);
 
 /* Frees the shard's snapshot state in node_close(). No helper thread job may be running. */
 void install_close(struct shard *s);

@@ -141,6 +141,16 @@ static void open_next_file(struct install *in)
 	install_check(in);
 }
 
+uint64_t install_bytes_present(const struct shard *s)
+{
+	const struct install *in = install_slot(s)->active;
+	uint64_t bytes = in && in->out ? in->written : 0;
+
+	for (uint32_t i = 0; in && i < in->write_file; i++)
+		bytes += snap_file_bytes(&in->manifest, file_at(in, i));
+	return bytes;
+}
+
 static struct install *find_download(struct node *n, uint64_t peer, struct cursor *c)
 {
 	uint32_t shard = cursor_u32(c);
@@ -167,6 +177,8 @@ void install_on_data(void *arg, uint64_t peer, struct cursor *c)
 	struct iovec iov = { (void *)(uintptr_t)c->p, len };
 	int rv;
 
+	if (in && !c->bad && !len)
+		in->queued_ms = node_now_ms(n);
 	/* Data that is out of order belongs to a request that has since been resent. */
 	if (!in || c->bad || !len || !in->out || file != file_at(in, in->write_file) ||
 	    off != in->written || len > in->size - in->written)

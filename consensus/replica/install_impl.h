@@ -26,6 +26,7 @@ struct install {
 	unsigned requests_in_flight;
 	uint64_t started_ms, progress_ms; /* monotonic times of the start and last progress */
 	uint64_t resent_ms;		  /* when the requests were last repeated */
+	uint64_t queued_ms;		  /* when the sender last reported them as queued */
 	uint64_t fetched;		  /* bytes downloaded */
 	/* The helper thread job. */
 	struct disk_work work;

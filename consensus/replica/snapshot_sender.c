@@ -22,9 +22,11 @@
 #include <stdlib.h>
 
 #define EXPORT_IDLE_MS 30000
-#define EVICT_IDLE_MS 2000 /* idle time after which an export may be evicted; exceeds OFFER_MS */
-#define OFFER_MS 1000	   /* minimum interval between offers to one peer */
-#define RETRY_MS 1000	   /* delay after a failed export */
+#define EVICT_IDLE_MS 2000    /* idle time after which an export may be evicted; exceeds OFFER_MS */
+#define OFFER_MS 1000	      /* minimum interval between offers to one peer */
+#define RETRY_MS 1000	      /* delay after a failed export */
+#define RECEIVER_IDLE_MS 3000 /* exceeds the intervals at which offers and requests repeat */
+#define BURST_MS 25	      /* exceeds the timer interval while requests are queued */
 #define BACKUP_BURST_US 100000
 #define BACKLOG_MAX (2u << 20) /* bytes queued to a peer above which chunks wait */
 
@@ -68,6 +70,7 @@ struct snapshot_sender {
 	uint64_t rate, tokens, tokens_us; /* token bucket in bytes; rate 0 is unlimited */
 	/* Backups have their own bucket of the same rate, so that they cannot starve a follower. */
 	uint64_t backup_full_at_us;
+	uint64_t receiving_until_ms[NODE_ID_LIMIT]; /* per peer */
 	struct sender_shard shards[];
 };
 
@@ -289,6 +292,7 @@ void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 			continue;
 		snapshot->n_receivers += !snapshot->offered_ms[peer];
 		snapshot->offered_ms[peer] = now_ms;
+		state_of(n)->receiving_until_ms[peer] = now_ms + RECEIVER_IDLE_MS;
 		snapshot->used_ms = now_ms;
 		repair_on_offer_sent(s, peer);
 		if (node_set_has(&lagging, peer))
@@ -381,6 +385,28 @@ static void send_gone(struct node *n, const struct chunk_request *req)
 	node_message_send(n, req->peer);
 }
 
+static struct buf *begin_data_message(struct node *n, const struct chunk_request *req)
+{
+	struct buf *msg = node_message_begin(n, MSG_SNAPSHOT_DATA);
+
+	buf_u32(msg, req->shard);
+	buf_u64(msg, req->id);
+	buf_u32(msg, req->file);
+	buf_u64(msg, req->off);
+	return msg;
+}
+
+/* Returns the requested export and marks it as used, or returns NULL if it was discarded. */
+static struct exported_snapshot *use_export(struct node *n, const struct chunk_request *req)
+{
+	struct exported_snapshot *snapshot = shard_state(node_shard(n, req->shard))->snapshot;
+
+	if (!snapshot || !snapshot->ready || snapshot->manifest.id != req->id)
+		return NULL;
+	snapshot->used_ms = node_now_ms(n);
+	return snapshot;
+}
+
 static int open_export_file(struct exported_snapshot *snapshot, uint32_t file, struct err *e)
 {
 	const struct disk_ops *ops = node_env(snapshot->node)->disk->ops;
@@ -401,7 +427,7 @@ static int open_export_file(struct exported_snapshot *snapshot, uint32_t file, s
 
 static void send_chunk(struct node *n, const struct chunk_request *req)
 {
-	struct exported_snapshot *snapshot = shard_state(node_shard(n, req->shard))->snapshot;
+	struct exported_snapshot *snapshot = use_export(n, req);
 	const struct disk_ops *ops = node_env(n)->disk->ops;
 	struct cold_read *cold = &state_of(n)->cold;
 	struct buf *out;
@@ -410,11 +436,10 @@ static void send_chunk(struct node *n, const struct chunk_request *req)
 	size_t n_read = 0;
 	int rv;
 
-	if (!snapshot || !snapshot->ready || snapshot->manifest.id != req->id) {
+	if (!snapshot) {
 		send_gone(n, req);
 		return;
 	}
-	snapshot->used_ms = node_now_ms(n);
 	size = req->file < snap_files(&snapshot->manifest) ?
 		       snap_file_bytes(&snapshot->manifest, req->file) :
 		       0;
@@ -424,11 +449,7 @@ static void send_chunk(struct node *n, const struct chunk_request *req)
 			  req->peer, req->shard);
 		return;
 	}
-	out = node_message_begin(n, MSG_SNAPSHOT_DATA);
-	buf_u32(out, req->shard);
-	buf_u64(out, req->id);
-	buf_u32(out, req->file);
-	buf_u64(out, req->off);
+	out = begin_data_message(n, req);
 	rv = open_export_file(snapshot, req->file, &e);
 	if (!rv)
 		rv = (cold_read_may_suspend(cold) ? ops->try_pread : ops->pread)(
@@ -447,14 +468,14 @@ static void send_chunk(struct node *n, const struct chunk_request *req)
 	node_message_send(n, req->peer);
 }
 
-/* Refills the token bucket. Its capacity is 100 ms of traffic plus one chunk. */
+/* Refills the token bucket. Its capacity is small, because Raft messages wait behind a burst. */
 static void refill_tokens(struct snapshot_sender *sender, uint64_t now_us)
 {
 	uint64_t gap = now_us - sender->tokens_us;
 
 	sender->tokens += (gap < 1000000 ? gap : 1000000) * sender->rate / 1000000;
-	if (sender->tokens > sender->rate / 10 + SNAPSHOT_CHUNK_SIZE)
-		sender->tokens = sender->rate / 10 + SNAPSHOT_CHUNK_SIZE;
+	if (sender->tokens > sender->rate / 1000 * BURST_MS + SNAPSHOT_CHUNK_SIZE)
+		sender->tokens = sender->rate / 1000 * BURST_MS + SNAPSHOT_CHUNK_SIZE;
 	sender->tokens_us = now_us;
 }
 
@@ -479,6 +500,8 @@ static void serve_requests(struct node *n)
 		ready = ready && net->ops->queued(net, req.peer) <= BACKLOG_MAX;
 		if (ready)
 			send_chunk(n, &req);
+		else
+			use_export(n, &req); /* It must not expire while the request waits. */
 		if (!ready || cold_read_is_suspended(&sender->cold))
 			sender->queue[kept++] = req;
 	}
@@ -532,13 +555,25 @@ static void on_chunk_request(void *arg, uint64_t peer, struct cursor *c)
 	req.file = cursor_u32(c);
 	req.len = cursor_u32(c);
 	req.off = cursor_u64(c);
-	/* If the queue is full, the peer resends the request after a timeout. */
-	if (!cursor_done(c) || req.shard >= node_shard_count(n) || !req.len ||
-	    req.len > SNAPSHOT_CHUNK_SIZE || sender->queue_len == SNAPSHOT_QUEUE_MAX ||
-	    is_queued(sender, &req))
+	if (!cursor_done(c) || peer >= NODE_ID_LIMIT || req.shard >= node_shard_count(n) ||
+	    !req.len || req.len > SNAPSHOT_CHUNK_SIZE)
+		return;
+	sender->receiving_until_ms[peer] = node_now_ms(n) + RECEIVER_IDLE_MS;
+	/* The empty response prevents a timeout, which would discard the downloaded rows. */
+	if (is_queued(sender, &req)) {
+		begin_data_message(n, &req);
+		node_message_send(n, peer);
+		return;
+	}
+	if (sender->queue_len == SNAPSHOT_QUEUE_MAX) /* The peer will repeat the request. */
 		return;
 	sender->queue[sender->queue_len++] = req;
 	serve_requests(n);
+}
+
+bool snapshot_sender_is_serving(const struct node *n, uint64_t peer, uint64_t now_ms)
+{
+	return peer < NODE_ID_LIMIT && now_ms < state_of(n)->receiving_until_ms[peer];
 }
 
 bool snapshot_sender_has_export(const struct shard *s)

@@ -23,6 +23,9 @@ bool snapshot_sender_busy(const struct shard *s);
 /* Returns true if the shard has an exported snapshot, or an export is running. */
 bool snapshot_sender_has_export(const struct shard *s);
 
+/* Returns true if `peer` was offered a snapshot, or requested a chunk, in the last few seconds. */
+bool snapshot_sender_is_serving(const struct node *n, uint64_t peer, uint64_t now_ms);
+
 /* Returns true if chunk requests are queued. */
 bool snapshot_sender_has_requests(const struct node *n);
 

@@ -111,12 +111,11 @@ static unsigned shards_caught_up(void)
 	return n;
 }
 
-/* Writes to all shards while one node is down, then restarts that node. Returns the number of
- * seconds that it takes to catch up. */
-static unsigned measure_catchup(struct sim_cluster_config *cfg, unsigned shards, uint64_t rate)
+/* Writes to all shards while one node is down, then restarts that node. */
+static void start_catchup(struct sim_cluster_config *cfg, unsigned shards, uint64_t rate)
 {
 	struct cmd add = { .type = CMD_ACCOUNT_ADD };
-	unsigned i, seconds, n = 0;
+	unsigned i, n = 0;
 	uint64_t account, seq;
 	uint32_t s;
 
@@ -150,6 +149,14 @@ static unsigned measure_catchup(struct sim_cluster_config *cfg, unsigned shards,
 			write_to_shard(s, seq);
 	run_for(SECOND);
 	assert_true(sim_cluster_start(&fx->cluster, LAGGING_NODE));
+}
+
+/* Returns the number of seconds that the restarted node takes to catch up. */
+static unsigned measure_catchup(struct sim_cluster_config *cfg, unsigned shards, uint64_t rate)
+{
+	unsigned seconds;
+
+	start_catchup(cfg, shards, rate);
 	for (seconds = 0; seconds < 60 && shards_caught_up() < shards; seconds++)
 		run_for(SECOND);
 	return seconds;
@@ -213,12 +220,59 @@ static void test_a_low_rate_limit_causes_no_duplicate_chunks(void **state)
 	stop_cluster();
 }
 
+/* The sender needs 32 seconds to earn one chunk, which is longer than the timeouts of both the
+ * download and the export. */
+static void test_download_that_waits_for_the_rate_limit_does_not_time_out(void **state)
+{
+	struct sim_cluster_config cfg = { .seed = 10, .nodes = NODES };
+	const struct shard *replica;
+
+	(void)state;
+	start_catchup(&cfg, 1, SNAPSHOT_CHUNK_SIZE / 32);
+	replica = node_shard(fx->cluster.nodes[LAGGING_NODE].node, 0);
+	run_for(5 * SECOND);
+	for (unsigned ms = 0; ms < 40000; ms += 10) {
+		assert_true(install_running(replica));
+		run_for(SECOND / 100);
+	}
+	assert_true(install_bytes_present(replica) > 0);
+	stop_cluster();
+}
+
+static unsigned shards_led_by_lagging_node(void)
+{
+	unsigned led = 0;
+
+	for (uint32_t s = 0; s < fx->shards; s++)
+		led += node_shard(fx->cluster.nodes[LAGGING_NODE].node, s)->role ==
+		       RAFT_GROUP_LEADER;
+	return led;
+}
+
+static void test_node_receives_leaderships_after_its_downloads(void **state)
+{
+	struct sim_cluster_config cfg = { .seed = 11, .nodes = NODES };
+
+	(void)state;
+	start_catchup(&cfg, SHARDS, 192 << 10);
+	/* Each sender waits only for its own snapshots, so the last ones are not checked. */
+	for (unsigned i = 0; i < 600 && shards_caught_up() < SHARDS * 2 / 3; i++) {
+		assert_int_equal(shards_led_by_lagging_node(), 0);
+		run_for(SECOND / 10);
+	}
+	run_for(60 * SECOND);
+	assert_int_equal(shards_led_by_lagging_node(), SHARDS / NODES);
+	stop_cluster();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_finished_snapshots_free_export_slots),
 		cmocka_unit_test(test_small_files_transfer_quickly_at_high_latency),
 		cmocka_unit_test(test_a_low_rate_limit_causes_no_duplicate_chunks),
+		cmocka_unit_test(test_download_that_waits_for_the_rate_limit_does_not_time_out),
+		cmocka_unit_test(test_node_receives_leaderships_after_its_downloads),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
