@@ -2,6 +2,7 @@
  * cluster to converge, repairs a corrupt node, and runs the final checks. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
@@ -161,6 +162,26 @@ static uint64_t installs(const struct run *r)
 	return n < limit ? n : limit;
 }
 
+/* Counts downloaded snapshot data as progress, because the rate limit can make a download last
+ * longer than STUCK_US. Only each replica's maximum counts, so that downloading the same data
+ * repeatedly is detected as a hang. */
+static uint64_t snapshot_chunks(struct run *r)
+{
+	uint64_t total = 0;
+
+	for (unsigned i = 1; i <= r->cluster.cfg.nodes; i++)
+		for (uint32_t shard = 0; shard < r->shards; shard++) {
+			const struct node *n = r->cluster.nodes[i].node;
+			uint64_t *max = &r->snapshot_bytes_max[i][shard];
+
+			if (n && shard < node_shard_count(n))
+				*max = max_u64(*max, install_bytes_present(node_shard(n, shard)));
+			total += *max;
+		}
+	sim_trace(&r->cluster.sim, "snapshot downloads have reached %" PRIu64 " bytes", total);
+	return total / SNAPSHOT_CHUNK_SIZE;
+}
+
 /* Runs until the cluster converges, without a fixed deadline because networks and snapshots may
  * be slow. Returns false after STUCK_US without progress. */
 static bool quiesce(struct run *r)
@@ -173,7 +194,8 @@ static bool quiesce(struct run *r)
 			return true;
 		progress = r->check.acked + r->check.refused + r->check.delivered +
 			   r->check.workload_responses + push_workload_request_count(r) +
-			   r->coverage.seen[COVER_MOVED_RECORD] + installs(r) + 1;
+			   r->coverage.seen[COVER_MOVED_RECORD] + installs(r) + snapshot_chunks(r) +
+			   1;
 	} while (progress != previous && !failed(r));
 	return false;
 }

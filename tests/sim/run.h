@@ -278,6 +278,7 @@ struct run {
 	uint64_t term[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	uint64_t checkpoint_index[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	uint32_t replica_generation[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
+	uint64_t snapshot_bytes_max[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	uint32_t generation_before_repair[RUN_SHARDS_MAX]; /* on the corrupt node */
 };
 
