@@ -30,6 +30,10 @@
 #define PEER_ACCEPTING_MAX 128 /* incoming handshakes in progress */
 #define PEER_RETRY_MIN_MS 50
 #define PEER_RETRY_MAX_MS 2000
+/* A peer that stops accepting TCP connections is probably restarting, and cannot dial back. For
+ * PEER_RESTART_MS, nodes therefore use a lower maximum. */
+#define PEER_RESTART_MS 60000
+#define PEER_RESTART_RETRY_MAX_MS 200
 
 struct tls_files;
 

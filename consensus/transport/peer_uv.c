@@ -40,14 +40,14 @@ static void on_conn_closed(uv_handle_t *h)
 	peer_conn_release(c);
 }
 
-static void redial_later(struct transport_peer *p)
+static void redial_later(struct transport_peer *p, uint64_t max_ms)
 {
 	struct peer_transport *t = p->dial->net;
 	uint64_t half;
 
 	p->retry_ms = p->retry_ms ? 2 * p->retry_ms : PEER_RETRY_MIN_MS;
-	if (p->retry_ms > PEER_RETRY_MAX_MS)
-		p->retry_ms = PEER_RETRY_MAX_MS;
+	if (p->retry_ms > max_ms)
+		p->retry_ms = max_ms;
 	half = p->retry_ms / 2;
 	p->dial_at_ms = uv_now(t->loop) + half + rand_below(t->rand, half + 1);
 }
@@ -69,7 +69,12 @@ void peer_conn_close(struct peer_conn *c)
 		/* A connection that stayed up for a second resets the backoff. */
 		if (old_state == UP && uv_now(t->loop) - p->stats.up_since_ms > 1000)
 			p->retry_ms = 0;
-		redial_later(p);
+		if (old_state == UP && t->self)
+			p->restarting_until_ms = uv_now(t->loop) + PEER_RESTART_MS;
+		if (old_state == CONNECT && uv_now(t->loop) < p->restarting_until_ms)
+			redial_later(p, PEER_RESTART_RETRY_MAX_MS);
+		else
+			redial_later(p, PEER_RETRY_MAX_MS);
 	}
 	if (c->dialed)
 		p->dial = NULL;
@@ -516,7 +521,7 @@ static int accept_node(struct peer_conn *c, const struct peer_hello *h, struct e
 	if (seed) {
 		if (p->dial)
 			peer_conn_close(p->dial);
-		redial_later(seed);
+		redial_later(seed, PEER_RETRY_MAX_MS);
 		seed->dial = NULL;
 		seed->retry_ms = 0;
 		seed->stats.last_error[0] = 0;

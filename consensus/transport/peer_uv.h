@@ -54,6 +54,7 @@ struct transport_peer {
 	uint64_t retry_ms, dial_at_ms; /* current backoff, and time of the next attempt */
 	uint64_t boot;		       /* of the last established connection */
 	unsigned attempts;	       /* since the last success; selects the resolved address */
+	uint64_t restarting_until_ms;  /* see PEER_RESTART_MS */
 	unsigned version;	       /* protocol version for the next dial; 0 for the latest */
 	struct peer_stats stats;
 };
