@@ -13,9 +13,9 @@ struct jlocation *jindex_lookup(const struct jindex *x, uint64_t index)
 
 void jindex_truncate(struct jindex *x, uint64_t from)
 {
-	if (!x->n || from > x->s.last_index)
+	if (from > x->s.last_index)
 		return;
-	if (from <= x->s.first_index) {
+	if (!x->n || from <= x->s.first_index) {
 		x->n = 0;
 		x->s.last_index = from - 1;
 		x->s.first_index = from;

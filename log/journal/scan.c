@@ -578,7 +578,7 @@ static void drop_file(struct scan *sc, uint32_t file, size_t *end)
  * file, which has since been recycled.
  *
  * If all its readable batches are checkpointed or discarded, the file was being recycled and a torn
- * write overwrote part of its old contents.
+ * write overwrote part of its old contents. Its votes must survive in a later file's header.
  *
  * If the cause was really corruption, any lost entries above a checkpoint are still detected:
  * as a gap before the entries in later files, or by check_last_indexes(). */
@@ -586,7 +586,7 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 {
 	struct journal *j = sc->j;
 	uint32_t file = sc->batches[0].file;
-	bool any_invalid = false, checkpointed = true, any_valid = false;
+	bool any_invalid = false, checkpointed = true, any_valid = false, later_header = false;
 	struct buf b = BUF_INIT;
 	size_t i;
 	int rv = 0;
@@ -601,8 +601,10 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 		const struct scanned_batch *f = &sc->batches[i];
 		struct jb_header header;
 
-		if (f->file != file)
+		if (f->file != file) {
+			later_header |= batch_is_valid(f) && !f->bad_file_header;
 			continue;
+		}
 		any_valid |= batch_is_valid(f);
 		if (f->unreadable || !checkpointed)
 			continue;
@@ -611,7 +613,7 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 			       batch_is_checkpointed(sc, b.data, &header);
 	}
 	buf_release(&b);
-	*torn = !rv && any_invalid && (checkpointed || !any_valid);
+	*torn = !rv && any_invalid && ((checkpointed && later_header) || !any_valid);
 	return rv;
 }
 
@@ -696,7 +698,8 @@ static void check_last_indexes(struct scan *sc)
 	for (i = 0; i < j->n_shards; i++) {
 		struct journal_shard *s = &j->shards[i].s;
 
-		if (sc->expected_last[i] > s->last_index &&
+		/* A truncation sets last_index even if the preceding entries were not found. */
+		if ((sc->expected_last[i] > s->last_index || !j->shards[i].n) &&
 		    sc->expected_last[i] > s->checkpoint_index)
 			mark_faulty(sc, i, 0, "entries listed in a file header are missing", 0);
 	}

@@ -1,6 +1,7 @@
 /* Tests the journal when its ring of files is full: which requests take priority, which free space,
  * and when the ring grows. A shard "pins" a file, preventing its reuse, while the file holds
  * entries above the shard's checkpoint index. */
+#include "base/logf.h"
 #include "tests/unit/log/journal_fixture.h"
 
 static void count_completion(struct journal_req *r)
@@ -477,6 +478,76 @@ static void test_torn_reuse_of_a_file_with_discarded_entries_is_not_corruption(v
 	}
 }
 
+static void write_random_request(struct fixture *fx)
+{
+	struct journal_req r = { .shard = (uint32_t)rand_below(&fx->rand, 2) };
+	const struct journal_shard *s = journal_shard(fx->j, r.shard);
+	uint64_t kind = rand_below(&fx->rand, 12), live = s->last_index - s->checkpoint_index;
+	uint64_t index = live ? s->last_index - rand_below(&fx->rand, live) : 0;
+
+	if (kind < 3) {
+		write_entry(fx, r.shard);
+		return;
+	}
+	if (kind < 5 && live) {
+		r.truncate_from = index;
+	} else if (kind == 5 && live) {
+		r.has_checkpoint = true;
+		r.checkpoint_index = index;
+	} else {
+		r.has_vote = true;
+		r.term = s->term + 1;
+		r.shard = kind == 6 ? r.shard : 2; /* Shard 2 only fills the files. */
+	}
+	write_control(fx, r);
+}
+
+static void discard_line(void *arg, const char *line)
+{
+	(void)arg;
+	(void)line;
+}
+
+/* Corruption of the oldest file can resemble a torn reuse. Each shard must be intact or faulty, or
+ * have a gap before its entries, which Raft rejects. */
+static void test_corruption_of_the_oldest_file_loses_nothing_silently(void **state)
+{
+	struct fixture *fx = xmalloc(sizeof *fx);
+
+	(void)state;
+	log_set_sink(discard_line, NULL);
+	for (uint64_t seed = 1; seed <= 3000; seed++) {
+		struct journal_shard before[2];
+		uint64_t block;
+
+		fixture_init_sized(fx, seed, 8 * JF_HEADER, 8, 1u << 20);
+		while (fx->j->cur != 1 || fx->j->cur_off < JF_HEADER + 8 * JF_BLOCK)
+			write_random_request(fx);
+		for (uint32_t i = 0; i < 2; i++)
+			before[i] = *journal_shard(fx->j, i);
+		block = rand_below(&fx->rand, (fx->j->files[0].end - JF_HEADER) / JF_BLOCK);
+		assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl",
+					  JF_HEADER + block * JF_BLOCK + 8, 0));
+		if (seed % 4 == 0)
+			assert_true(disk_sim_flip(fx->ds, "journal/00000001.jnl", 40, 0));
+		assert_int_equal(restart(fx).code, 0);
+		for (uint32_t i = 0; i < 2; i++) {
+			const struct journal_shard *s = journal_shard(fx->j, i);
+
+			if (s->faulty ||
+			    (fx->j->shards[i].n && s->first_index > before[i].checkpoint_index + 1))
+				continue;
+			assert_int_equal(s->term, before[i].term);
+			assert_true(s->last_index <= before[i].last_index);
+			for (uint64_t k = before[i].last_index; k > before[i].checkpoint_index; k--)
+				assert_int_equal(journal_term(fx->j, i, k), 1);
+		}
+		fixture_free(fx);
+	}
+	log_set_sink(NULL, NULL);
+	free(fx);
+}
+
 /* Returns the number of syncs with which a file of 8 MiB is added. */
 static uint64_t count_syncs_of_growth(bool becomes_urgent)
 {
@@ -514,6 +585,7 @@ int main(void)
 		cmocka_unit_test(test_checkpoints_are_requested_before_the_ring_is_nearly_full),
 		cmocka_unit_test(
 			test_torn_reuse_of_a_file_with_discarded_entries_is_not_corruption),
+		cmocka_unit_test(test_corruption_of_the_oldest_file_loses_nothing_silently),
 		cmocka_unit_test(test_preallocation_syncs_small_steps_unless_urgent),
 	};
 
