@@ -26,7 +26,7 @@
 #define OFFER_MS 1000	      /* minimum interval between offers to one peer */
 #define RETRY_MS 1000	      /* delay after a failed export */
 #define RECEIVER_IDLE_MS 3000 /* exceeds the intervals at which offers and requests repeat */
-#define BURST_MS 25	      /* exceeds the timer interval while requests are queued */
+#define BURST_MS 40	      /* covers the timer interval while requests are queued */
 #define BACKUP_BURST_US 100000
 #define BACKLOG_MAX (2u << 20) /* bytes queued to a peer above which chunks wait */
 
@@ -472,8 +472,11 @@ static void send_chunk(struct node *n, const struct chunk_request *req)
 static void refill_tokens(struct snapshot_sender *sender, uint64_t now_us)
 {
 	uint64_t gap = now_us - sender->tokens_us;
+	uint64_t earned = (gap < 1000000 ? gap : 1000000) * sender->rate / 1000000;
 
-	sender->tokens += (gap < 1000000 ? gap : 1000000) * sender->rate / 1000000;
+	if (!earned) /* Let the fraction accumulate. */
+		return;
+	sender->tokens += earned;
 	if (sender->tokens > sender->rate / 1000 * BURST_MS + SNAPSHOT_CHUNK_SIZE)
 		sender->tokens = sender->rate / 1000 * BURST_MS + SNAPSHOT_CHUNK_SIZE;
 	sender->tokens_us = now_us;
@@ -559,8 +562,11 @@ static void on_chunk_request(void *arg, uint64_t peer, struct cursor *c)
 	    !req.len || req.len > SNAPSHOT_CHUNK_SIZE)
 		return;
 	sender->receiving_until_ms[peer] = node_now_ms(n) + RECEIVER_IDLE_MS;
-	/* The empty response prevents a timeout, which would discard the downloaded rows. */
+	/* The empty response prevents a timeout, which would discard the downloaded rows. A hung
+	 * disk must still cause one. */
 	if (is_queued(sender, &req)) {
+		if (cold_read_is_suspended(&sender->cold))
+			return;
 		begin_data_message(n, &req);
 		node_message_send(n, peer);
 		return;
