@@ -22,6 +22,7 @@
 /* How long a first signer set waits for the keys of all voters, and how long a membership change
  * waits for the signer set of the previous one. */
 #define SETTLE_MS 3000
+#define SETTLE_CRITICAL_MS 30000  /* see delays_membership_change() */
 #define ENDORSEMENT_WAIT_MS 60000 /* see may_change_set() */
 #define PHASES 10 /* groups of shards that sign at different times within the interval */
 
@@ -676,7 +677,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 }
 
 /* Only the members of a signer set can endorse its successor, so the set has to keep up with the
- * Raft configuration. The wait is bounded, because repairs must not depend on signing. */
+ * Raft configuration. The wait is bounded, because repairs must not depend on signing. It is
+ * longer if the loss of one more member would break the chain of sets for good. */
 static bool delays_membership_change(void *arg, uint32_t shard)
 {
 	struct audit_signer *s = arg;
@@ -684,9 +686,13 @@ static bool delays_membership_change(void *arg, uint32_t shard)
 	struct fsm *m = node_local_fsm(s->node, shard);
 	uint64_t now_ms = node_now_ms(s->node);
 	struct msglog_signers next;
+	bool critical;
 
-	return l && m && is_enabled(s) && s->cfg.interval_ms && check_set(l, m, &next, now_ms) &&
-	       l->current.version && now_ms - l->set_stale_ms < SETTLE_MS;
+	if (!l || !m || !is_enabled(s) || !s->cfg.interval_ms || !check_set(l, m, &next, now_ms) ||
+	    !l->current.version)
+		return false;
+	critical = possible_endorsements(s, &l->current) == msglog_endorsements_needed(&l->current);
+	return now_ms - l->set_stale_ms < (critical ? SETTLE_CRITICAL_MS : SETTLE_MS);
 }
 
 static void on_events(void *arg, uint32_t shard, uint32_t events)
