@@ -68,14 +68,19 @@ class SlotMove(Fault):
         return self.owners
 
     def verify(self):
-        # Queued moves of a concurrent fault could take the slots away again.
-        if self.run.latest_reshard is not self:
-            self.run.wait_until(lambda: self._layout().get("unfinished") == 0, self.FINISH_S)
-        self._start()
-        if not self.run.wait_until(self._finished, self.FINISH_S):
-            self._kill()
-            return f"{self.detail}: unfinished after {self.FINISH_S:.0f} s; see reshard.log"
-        return None if self.is_complete(self.owners) else f"{self.detail}: wrong slot table"
+        # The moves of a concurrent fault can take the slots away again. Its killed quipuctl may
+        # have one request in flight that is not yet in the queue, which requires a second attempt.
+        concurrent = self.run.latest_reshard is not self
+        for _ in range(2 if concurrent else 1):
+            if concurrent:
+                self.run.wait_until(lambda: self._layout().get("unfinished") == 0, self.FINISH_S)
+            self._start()
+            if not self.run.wait_until(self._finished, self.FINISH_S):
+                self._kill()
+                return f"{self.detail}: unfinished after {self.FINISH_S:.0f} s; see reshard.log"
+            if self.is_complete(self.owners):
+                return None
+        return f"{self.detail}: wrong slot table"
 
 
 class PowerCutDuringMove(SlotMove):
