@@ -43,6 +43,7 @@ struct kv {
 	MDB_txn *read, *write;
 	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
 	bool overflowed;	  /* a transaction has filled the map */
+	bool commit_failed;	  /* until the next commit, or until the map is full */
 	char path[PATH_MAX];
 	char marker[PATH_MAX + sizeof MARKER_SUFFIX]; /* exists if a write has met corruption */
 };
@@ -77,8 +78,10 @@ static int lmdb_err(struct kv *kv, int rc, const char *operation, struct err *e)
 
 	err_set(e, code, "%s: LMDB %s failed: %s", kv->path, operation,
 		rc == MDB_MAP_FULL ? "the map is full; " ADDRESS_SPACE_HINT : mdb_strerror(rc));
-	if (rc == MDB_MAP_FULL)
+	if (rc == MDB_MAP_FULL) {
 		kv->overflowed = true;
+		kv->commit_failed = false;
+	}
 	if (e && rc > 0)
 		e->sys = rc;
 	return code;
@@ -404,10 +407,13 @@ static int kv_del_row(struct kv *kv, const void *key, size_t klen, struct err *e
 static int kv_commit(struct kv *kv, struct err *e)
 {
 	MDB_txn *txn = kv->write;
+	int rc;
 
 	kv->write = NULL;
 	fault_guard_mark_crash(kv->marker);
-	return end_write(kv, mdb_txn_commit(txn), "commit", e);
+	rc = mdb_txn_commit(txn);
+	kv->commit_failed = rc != 0;
+	return end_write(kv, rc, "commit", e);
 }
 
 static void kv_abort(struct kv *kv)
@@ -419,6 +425,10 @@ static void kv_abort(struct kv *kv)
 
 static void kv_renew(struct kv *kv)
 {
+	/* After a failed write of a meta page, LMDB starts no more transactions. The old one still
+	 * has the current rows, so it is renewed only if the map has to grow. */
+	if (kv->commit_failed)
+		return;
 	mdb_txn_reset(kv->read);
 	grow_map(kv);
 	if (mdb_txn_renew(kv->read))

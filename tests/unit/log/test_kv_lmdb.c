@@ -371,6 +371,29 @@ static void test_fault_in_a_callback_still_terminates_the_process(void **state)
 	assert_int_equal(access(marker, F_OK), -1);
 }
 
+static void test_failed_write_of_the_meta_page_is_reported(void **state)
+{
+	struct err e = { 0 };
+	struct kv *kv;
+	int read_only;
+
+	(void)state;
+	write_file(intact.data, intact.len);
+	assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), 0);
+	/* LMDB writes meta pages through a separate, synchronous descriptor. */
+	read_only = open(path, O_RDONLY | O_CLOEXEC);
+	for (int fd = STDERR_FILENO + 1; fd < read_only; fd++)
+		if (fcntl(fd, F_GETFL) & O_DSYNC)
+			assert_int_equal(dup2(read_only, fd), fd);
+	close(read_only);
+	assert_int_equal(kv_lmdb.begin(kv, &e), 0);
+	assert_int_equal(kv_lmdb.put(kv, "k", 1, "v", 1, &e), 0);
+	assert_int_equal(kv_lmdb.commit(kv, &e), ERR_IO);
+	kv_lmdb.renew(kv);
+	assert_int_equal(kv_lmdb.begin(kv, &e), ERR_IO);
+	kv_lmdb.close(kv);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -382,6 +405,7 @@ int main(void)
 		cmocka_unit_test(test_free_list_of_an_intact_file_is_accepted),
 		cmocka_unit_test(test_truncation_of_an_open_file_is_reported),
 		cmocka_unit_test(test_fault_in_a_callback_still_terminates_the_process),
+		cmocka_unit_test(test_failed_write_of_the_meta_page_is_reported),
 	};
 
 	return cmocka_run_group_tests(tests, create_database, remove_database);
