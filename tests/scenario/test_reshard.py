@@ -154,8 +154,9 @@ def test_added_shards_lower_the_connection_limit(small):
                                         small.process.log), "the warning").group(1))
     host, port = small.address.rsplit(":", 1)
     with ExitStack() as stack:
-        clients = [stack.enter_context(socket.create_connection((host, port)))
-                   for _ in range(limit + 1)]
+        # The gateway would close some connections early if one address had many.
+        clients = [stack.enter_context(socket.create_connection(
+            (host, port), source_address=(f"127.0.1.{1 + i % 16}", 0))) for i in range(limit + 1)]
         refused, _, _ = select.select(clients, [], [], WAIT_S)
         assert refused == clients[-1:]
 
