@@ -1,7 +1,8 @@
-"""Compares this build with an older commit in alternating runs, each on a new cluster of three
-nodes. Each build is measured by its own quipu-bench."""
+"""Compares this build with an older commit in alternating runs on clusters of three nodes.
+Each build is measured by its own quipu-bench."""
 import os
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 from harness import DIR, Cluster, Results, interleave, make_parser, names_from, print_table, run
@@ -44,8 +45,10 @@ def catchup(cluster, args):
 
 
 def restart(cluster, args):
-    while (size := cluster.file_bytes("*.seg*")) < args.restart_mib << 20:
+    size = 0    # Every round writes, so that there are entries to replay.
+    while size < args.restart_mib << 20:
         cluster.bench("publish", "-q", "--bytes", 4096, "--seconds", 1)
+        size = cluster.file_bytes("*.seg*")
     cluster.shell("cluster", "kill", 1)
     time.sleep(1)   # as in `tools/dev/bench restart`
     begin = time.monotonic()
@@ -62,6 +65,20 @@ PARTS = {
     "restart": (restart, ""),
     "fanout": (load("groups", "copies_per_s", "last_member"), ""),
 }
+
+
+def clusters_for_rounds(stack, trees, settings, rounds, reuse):
+    """Yields the round, the build and its cluster, which is new unless `reuse` is set."""
+    clusters = {}
+    for number, build in interleave(list(trees), rounds):
+        if not reuse:
+            stack.close()
+            clusters.clear()
+        os.sync()
+        if build not in clusters:
+            clusters[build] = stack.enter_context(
+                Cluster(settings, tree=trees[build], position=len(clusters)))
+        yield number, build, clusters[build]
 
 
 def main():
@@ -81,11 +98,12 @@ def main():
     for part in args.parts:
         measure, settings = PARTS[part]
         results = Results(f"{DIR}.baseline-{part}.jsonl")
-        for number, build in interleave(list(trees), args.rounds):
-            os.sync()
-            with Cluster(settings, tree=trees[build]) as cluster:
+        with ExitStack() as stack:
+            # Filling a cluster takes much longer than restarting one of its nodes.
+            for number, build, cluster in clusters_for_rounds(stack, trees, settings, args.rounds,
+                                                              reuse=part == "restart"):
                 figures = measure(cluster, args)
-            results.add(build=build, round=number, **figures)
+                results.add(build=build, round=number, **figures)
         print_table([part, Path(old).name, "This build", "Ratio"], [
             [field, *(results.median_and_range(field, build=build) for build in trees),
              results.median(field, build="new") / results.median(field, build="old")]
