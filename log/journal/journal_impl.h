@@ -50,7 +50,7 @@ struct journal {
 	struct jfile files[JOURNAL_FILES_MAX];
 	uint32_t n_files;
 	uint32_t n_free;      /* Files that can be recycled now. */
-	uint64_t pinned_seq;  /* Their sequence numbers are below this one. */
+	uint64_t pinned_seq;  /* Sequence number of the oldest file that is not free. */
 	uint32_t next_number; /* For the name of the next new file. */
 	uint64_t next_file_seq, next_batch;
 	uint32_t cur;	  /* The file being written, or JOURNAL_NO_FILE. */

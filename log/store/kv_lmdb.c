@@ -43,7 +43,7 @@ struct kv {
 	MDB_txn *read, *write;
 	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
 	bool overflowed;	  /* a transaction has filled the map */
-	bool commit_failed;	  /* until the next commit, or until the map is full */
+	bool commit_failed;	  /* kv_renew() must keep the read transaction */
 	char path[PATH_MAX];
 	char marker[PATH_MAX + sizeof MARKER_SUFFIX]; /* exists if a write has met corruption */
 };
