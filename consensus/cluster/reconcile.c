@@ -291,12 +291,14 @@ int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint16_
 			e, ERR_INVALID,
 			"cannot move the replica: invalid shard, source node or target node");
 	request = &r->requests[shard];
-	if (request->from && !request->done && (request->from != from || request->to != to))
+	/* An operator can see that a move is complete before the next poll does. While its source
+	 * is being removed, reconcile_validate_move() refuses other moves. */
+	if (request->from && !request->target_votes && (request->from != from || request->to != to))
 		return err_set(e, ERR_BUSY, "shard %u is already moving from node %u to node %u",
 			       shard, request->from, request->to);
 	if (request->from == from && request->to == to && !request->done)
 		return 0;
-	*request = (struct move_request){ from, to, false, now_ms };
+	*request = (struct move_request){ .from = from, .to = to, .since_ms = now_ms };
 	r->has_requests = true;
 	if (r->state == RECONCILE_IDLE)
 		r->due_ms = now_ms;
@@ -344,8 +346,10 @@ static void update_move_request(struct reconcile *r, uint32_t shard, uint64_t no
 	s->to = request->to;
 	if (!s->leader)
 		return;
-	if (to && to->voter && !replica_on(s, request->from)) {
-		*request = (struct move_request){ request->from, request->to, true, now_ms };
+	request->target_votes = to && to->voter;
+	if (request->target_votes && !replica_on(s, request->from)) {
+		request->done = true;
+		request->since_ms = now_ms;
 		log_event(LOG_INFO, "placement_done", "shard=%u from=%u to=%u", shard,
 			  request->from, request->to);
 	} else if (table->rows[request->to].state != NODE_STATE_ACTIVE) {

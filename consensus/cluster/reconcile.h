@@ -72,6 +72,7 @@ struct reconcile_standby {
 /* An operator's request to move a shard's replica between two nodes. */
 struct move_request {
 	uint16_t from, to; /* 0 if there is no request */
+	bool target_votes; /* at most the removal of the source remains */
 	bool done;	   /* complete; the shard is temporarily exempt from balancing */
 	uint64_t since_ms; /* time of the request, or of its completion */
 };
@@ -121,7 +122,7 @@ void reconcile_on_step_done(struct reconcile *r, uint32_t round, const struct pl
 			    int status, const char *reason);
 
 /* Records a move request. Repeating a pending request succeeds. Returns 0, ERR_INVALID for
- * invalid arguments, or ERR_BUSY if a different move of the shard is pending. */
+ * invalid arguments, or ERR_BUSY if the target of a different move of the shard is no voter yet. */
 int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint16_t from, uint16_t to,
 		   struct err *e);
 

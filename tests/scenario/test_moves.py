@@ -42,12 +42,16 @@ def wait_stable(cluster):
     node = cluster.any()
 
     def is_stable():
-        plan = ctl_json(node, "node", "cordon", 1, "--dry-run")
+        plan = node.admin("plan")
+        busy = any(s["busy"] for s in node.admin("placement")["shards"])
         placement = get_placement(node)
-        return (not plan["total"] and not plan["unknown"] and
-                all(len(voters) == 3 for _, voters in placement.values()))
-    until(is_stable, "a stable placement", 4 * WAIT_S)
-    return get_placement(node)
+        return (not plan["total"] and not plan["unknown"] and not busy and
+                all(len(voters) == 3 for _, voters in placement.values()) and placement)
+    return until(is_stable, "a stable placement", 4 * WAIT_S)
+
+
+def replicas(placement):
+    return {shard: voters for shard, (_, voters) in placement.items()}
 
 
 @pytest.fixture(scope="module")
@@ -100,8 +104,7 @@ def test_invalid_moves_are_rejected(four_nodes):
           if ctl_json(node, "node", "list")["nodes"][to - 1]["state"] == "cordoned"
           else False, "the rejection of a move to a cordoned node")
     ctl(node, "node", "uncordon", to)
-    wait_stable(four_nodes)
-    assert get_placement(node) == get_placement(four_nodes.nodes[1])
+    assert replicas(wait_stable(four_nodes)) == replicas(placement)
 
 
 def test_a_dry_run_moves_nothing(four_nodes):
@@ -113,8 +116,7 @@ def test_a_dry_run_moves_nothing(four_nodes):
     assert ("add", to) == ops[0] and ("remove", source) in ops
     assert "transfer" in [op for op, _ in ops]
     assert "requested move" in ctl(node, "shard", "move", shard, source, to, "--dry-run")
-    assert {s: v for s, (_, v) in get_placement(node).items()} == \
-           {s: v for s, (_, v) in placement.items()}
+    assert replicas(get_placement(node)) == replicas(placement)
 
 
 def move_under_load(four_nodes, from_leader, moves):
@@ -147,11 +149,11 @@ def test_replica_moves_under_load_and_is_not_moved_back(four_nodes, from_leader)
     moves = []
     move_under_load(four_nodes, from_leader, moves)
     shard, source, target = moves[0]
-    voters = wait_stable(four_nodes)[shard][1]
+    placement = wait_stable(four_nodes)
+    voters = placement[shard][1]
     assert target in voters and source not in voters
     # The controller restores the balance by moving other replicas.
-    counts = {n: sum(n in v for _, v in get_placement(four_nodes.any()).values())
-              for n in (1, 2, 3, 4)}
+    counts = {n: sum(n in v for _, v in placement.values()) for n in (1, 2, 3, 4)}
     assert max(counts.values()) - min(counts.values()) <= 2
 
 

@@ -599,6 +599,25 @@ static void test_requested_move_is_not_undone(void **state)
 	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, SHARDS, 2, 4, &e), ERR_INVALID);
 }
 
+static void test_next_move_is_accepted_as_soon_as_the_previous_one_is_visible(void **state)
+{
+	struct err e = { 0 };
+	uint32_t s;
+
+	(void)state;
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	run_for(300000);
+	s = movable_shard(2, 4);
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
+	for (unsigned i = 0; i < 200 && has_replica(s, 2); i++)
+		run_for(100);
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 1, 2, &e), 0);
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 3, 2, &e), ERR_BUSY);
+	run_for(20000);
+	assert_true(has_replica(s, 4) && has_replica(s, 2) && !has_replica(s, 1));
+}
+
 /* A controller that loses leadership drops its requests, but the shard still ends up with three
  * voters. */
 static void test_move_finishes_after_controller_failover(void **state)
@@ -755,6 +774,7 @@ int main(void)
 		T(test_move_that_breaks_rack_diversity_is_rejected),
 		T(test_move_to_leaving_node_is_abandoned),
 		T(test_balance_request_spreads_leaders_once),
+		T(test_next_move_is_accepted_as_soon_as_the_previous_one_is_visible),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
