@@ -39,6 +39,14 @@ def test_valid_media_history_has_no_violations():
     assert violations_in(MediaChecker(), UPLOADS, STORE) == set()
 
 
+def test_lost_response_explains_an_object_that_equals_another_upload():
+    second_empty_file = [
+        ("create", "b", "d3", 0), ("created", "b", "five", "d3", 0), ("offset", "b", "five", 0),
+        ("completed", "b", "five"), ("download", "b", "five", "g", 0, 0, "good")]
+    store = {**STORE, "five": (0, "d3")}
+    assert violations_in(MediaChecker(), [*UPLOADS, *second_empty_file], store) == set()
+
+
 @pytest.mark.parametrize("event, name", [
     (("download", "a", "one", "g", 5, 50, "changed"), "changed"),
     (("download", "a", "one", "g", 5, 50, "404"), "lost"),
@@ -64,6 +72,7 @@ def test_detects_file_never_downloaded_in_full():
     ({**STORE, "four": (7, "d4")}, "not_deleted"),
     ({**STORE, "five": (5, "d5")}, "orphan"),
     ({**STORE, "five": (1, "d3")}, "orphan"),
+    ({**STORE, "five": (0, "d3")}, "orphan"),
     ({**STORE, "five": (9000, "d1")}, "orphan")])
 def test_detects_missing_or_extra_object_in_store(store, name):
     assert violations_in(MediaChecker(), UPLOADS, store) == {name}

@@ -34,7 +34,7 @@ CLOCK_ADVANCE_MS = 4 * 3600 * 1000
 class MediaChecker:
     def __init__(self):
         self.violations = collections.defaultdict(list)
-        self.requested = {}                # digest -> size
+        self.unanswered = collections.Counter()     # (size, digest) -> creations without a name
         self.created = {}               # name -> event
         self.offsets = {}               # name -> last offset that the server reported
         self.completed = {}             # name -> time
@@ -49,9 +49,10 @@ class MediaChecker:
         getattr(self, f"_on_{e.kind}", lambda e: None)(e)
 
     def _on_create(self, e):
-        self.requested[e.digest] = e.size
+        self.unanswered[e.size, e.digest] += 1
 
     def _on_created(self, e):
+        self.unanswered[e.size, e.digest] -= 1
         self.created[e.name] = e
 
     def _on_offset(self, e):
@@ -93,16 +94,18 @@ class MediaChecker:
             if store is not None and name not in store:
                 self.report("lost", f"{name} is not in the store")
         # If the response to a single-request upload is lost, the object exists although the
-        # client never learned its name. Such an object is recognized by its digest and size.
-        known = {e.digest for e in self.created.values()}
+        # client never learned its name. Each such request explains one object with its size and
+        # digest. These do not identify an upload: all empty files, and some tiny ones, are equal.
+        unnamed = collections.Counter()
         for name, (size, digest) in (store or {}).items():
             if name in self.deleted:
                 self.report("not_deleted", f"{name} was deleted")
             elif name in self.created and name not in self.completed:
                 self.report("not_deleted", f"{name} was never completed")
-            elif name not in self.created and (digest in known or
-                                               self.requested.get(digest) != size):
-                self.report("orphan", f"{name}, {size} bytes: matches no upload")
+            elif name not in self.created:
+                unnamed[size, digest] += 1
+                if unnamed[size, digest] > self.unanswered[size, digest]:
+                    self.report("orphan", f"{name}, {size} bytes: matches no upload")
         return self
 
     def stats(self):
