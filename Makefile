@@ -11,9 +11,10 @@
 #
 # Testing:
 #   make check          fast: static checks, unit tests, simulator, one end-to-end test
-#   make test           everything that CI runs: the next four suites and a browser test
+#   make test           everything that CI runs: the next five suites and a browser test
 #   make unit           unit tests (ONLY=journal selects by name)
 #   make sim            deterministic simulator (SEEDS=300, or SEED=17 for one trace)
+#   make system-sim     the same with real clients and gateways (SEEDS=300, SEED=17)
 #   make scenario       end-to-end tests with real processes (ONLY=leader)
 #   make fuzz-smoke     replay the fuzz corpora under ASan and UBSan
 #
@@ -23,7 +24,7 @@
 #   make test-web-soak  browsers and terminals chat while nodes fail (MESSAGES=2000)
 #   make fuzz           run each fuzz target (FUZZ_SECONDS=120, ONLY=frame)
 #   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)
-#   make sanitize       unit, sim and scenario under ASan and UBSan, then under TSan
+#   make sanitize       unit, both simulators and scenario under ASan and UBSan, then TSan
 #   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
 #   make client-crash   kill clients at random points, and fill their disks (KILLS=500, SEED=n)
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
@@ -57,7 +58,6 @@ PYTHON ?= /usr/bin/python3
 PREFIX ?= /usr/local
 LIBDIR ?= $(PREFIX)/lib
 
-SEEDS ?= 60
 FUZZ_SECONDS ?= 120
 CORPUS ?= ../shared/data/sms-en.tsv.gz
 ISTIO_CRDS ?= ../shared/data/istio-crds.yaml
@@ -84,6 +84,7 @@ PROGRAMS := $(MEDIA_TOOLS) $(filter-out quipu-image quipu-video, \
 WEB     := $(if $(NO_WEB),,web)
 UNITS   := $(patsubst %.c,%,$(wildcard tests/unit/*/*.c))
 SIM     := $(wildcard tests/sim/*.c)
+SYSTEM  := $(wildcard tests/system/*.c tests/system/*/*.c)
 PEERS   := $(patsubst %.c,%,$(wildcard tests/interop/*.c))
 FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
 
@@ -138,7 +139,7 @@ SONAME := libquipu.so.0
 .PHONY: all programs tests setup deps
 all: setup deps $(MODULE_LIBS) programs $(WEB)
 programs: $(PROGRAMS:%=$(B)/%) $(B)/$(SONAME)
-tests: $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim)
+tests: $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) $(B)/quipu-system-sim
 
 define library # name, source directory, build directory
 $(3)/lib$(1).a: $(call objects,$(call sources,$(2)),$(3))
@@ -197,6 +198,11 @@ $(B)/tests/interop/%: $(B)/obj/tests/interop/%.o $(B)/libclient.a $(B)/libpush.a
 $(B)/quipu-sim: $(call objects,$(SIM),$(B)) $(B)/libtest.a $(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
 	@echo "  LINK    $@"
 	$(LINK) -lcmocka
+
+$(B)/quipu-system-sim: $(call objects,$(SYSTEM),$(B)) $(B)/libtest.a $(B)/libtools.a $(MODULE_LIBS) \
+		$(DEPS_LIBS)
+	@echo "  LINK    $@"
+	$(LINK)
 
 # Each fuzz target is built twice: with libFuzzer for fuzzing, and with gcc to replay its
 # corpus.
@@ -267,7 +273,7 @@ $(SETUPS): setup-%:
 
 # ---- Test suites -------------------------------------------------------------------------
 
-.PHONY: check test unit sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
+.PHONY: check test unit sim system-sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
 MEDIA_TESTS = $(if $(MEDIA_TOOLS),setup-media-tests)
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(ARGS)' \
 	PYTHON=$(PYTHON) tools/dev/tests
@@ -281,9 +287,9 @@ replays: | build/.setup build/deps/.done
 endif
 
 # The scenario tests mostly wait, so the deterministic suites run alongside them.
-test: export BACKGROUND = fuzz-smoke sim
+test: export BACKGROUND = fuzz-smoke sim system-sim
 test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays \
-		$(WEB:%=%-tests)
+		$(B)/quipu-system-sim $(WEB:%=%-tests)
 	$(RUN_TESTS) unit scenario $(WEB:%=%-core)
 .PHONY: web-tests test-web test-web-soak
 web-tests: programs web web-modules setup-web-tests $(MEDIA_TESTS)
@@ -302,6 +308,8 @@ unit: $(UNITS:%=$(B)/%)
 	$(RUN_TESTS) unit
 sim: $(B)/quipu-sim
 	$(RUN_TESTS) sim
+system-sim: $(B)/quipu-system-sim
+	$(RUN_TESTS) system-sim
 scenario: programs $(MEDIA_TESTS) $(B)/torture-shim.so
 	$(RUN_TESTS) scenario
 .PHONY: test-scale
@@ -314,9 +322,10 @@ sanitize:
 		echo "=== MODE=$$mode"; \
 		$(MAKE) --no-print-directory -k MODE=$$mode tested || rc=1; \
 	done; exit $$rc
+# The system simulator has one thread, and coroutines that TSan cannot follow.
 .PHONY: tested
-tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(B)/quipu-sim
-	$(RUN_TESTS) unit sim scenario
+tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(B)/quipu-sim $(B)/quipu-system-sim
+	$(RUN_TESTS) unit sim $(if $(filter tsan,$(MODE)),,system-sim) scenario
 fuzz-smoke: replays
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
@@ -325,7 +334,7 @@ fuzz-api: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(MEDIA_TOOLS:%=build/asan/%)
 	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan $(PYTHON) tests/apifuzz/run.py \
 		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
-mutants: $(B)/quipu-sim
+mutants: $(B)/quipu-sim $(B)/quipu-system-sim
 	$(Q)B=$(B) tools/dev/mutants
 interop: programs $(PEERS:%=$(B)/%) setup-interop
 	$(RUN_TESTS) interop
@@ -387,7 +396,7 @@ install-library: $(B)/$(SONAME)
 	$(Q)install -D $< $(DESTDIR)$(LIBDIR)/libquipu.so.$(VERSION)
 	$(Q)ln -sf libquipu.so.$(VERSION) $(DESTDIR)$(LIBDIR)/$(SONAME)
 	$(Q)ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libquipu.so
-	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/include client/quipu.h client/quipu_calls.h
+	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/include $(wildcard client/quipu*.h)
 	$(Q)sed 's|@PREFIX@|$(PREFIX)|; s|@LIBDIR@|$(LIBDIR)|; s|@VERSION@|$(VERSION)|' \
 		client/quipu.pc.in > $(B)/quipu.pc
 	$(Q)install -D -m 644 -t $(DESTDIR)$(LIBDIR)/pkgconfig $(B)/quipu.pc

@@ -141,9 +141,9 @@ struct quipu_options {
 	unsigned n_gateways;
 	const char *ca_file; /* PEM file of a private CA, or NULL; stored like `gateways` */
 	const char *agent;   /* name of the application, like an HTTP User-Agent; optional */
-	/* Name of a durable position in the history, such as "bot". QUIPU_EVENT_MESSAGE is then
-	 * delivered at least once for each message, even for those stored while this application
-	 * was not running. A new name starts at the end of the history, as does NULL. */
+	/* Name of a durable position in the history, such as "bot". Each run then receives
+	 * QUIPU_EVENT_MESSAGE for every message after that position, which only quipu_acknowledge()
+	 * advances. A new name starts at the end of the history, as does NULL. */
 	const char *consumer;
 	bool send_receipts; /* confirm the delivery of messages from contacts */
 	/* Called from quipu_poll(), quipu_wait() or `uv_loop`. The event is valid only during the
@@ -168,9 +168,15 @@ int quipu_open(struct quipu **out, const struct quipu_options *options, struct q
  * run. With `uv_loop`, run the loop afterwards to let handles close. Accepts NULL. */
 void quipu_close(struct quipu *q);
 
-/* Connects, and stays connected. If already called, skips the reconnection backoff: call it
- * again when the network returns. */
+/* Connects, and stays connected. If already called, skips the reconnection backoff. */
 void quipu_connect(struct quipu *q);
+
+/* Reports that the connection may be dead, or the network back: the system has woken up, the
+ * network has changed, or the user has returned to the application. The library sends one ping and
+ * replaces a dead connection within seconds, or skips the reconnection backoff. It does the same
+ * by itself after an unanswered request, and after a resume or an address change that Linux
+ * reports. It neither starts connecting nor revives a stopped device. */
+void quipu_check_connection(struct quipu *q);
 
 /* Acknowledges the received messages and closes the connection. Completes within 2 seconds. */
 int quipu_disconnect(struct quipu *q, struct quipu_op *op);
@@ -181,7 +187,9 @@ int quipu_disconnect(struct quipu *q, struct quipu_op *op);
 bool quipu_release(struct quipu *q);
 
 /* Connects, and completes once all waiting messages are received and decrypted, and the server
- * has accepted or rejected all queued ones. It waits through network outages. */
+ * has accepted or rejected all queued ones. It waits through network outages, but not for a
+ * conversation that cannot take messages now (quipu_message.waiting). quipu_pending_count() shows
+ * whether any remain. */
 int quipu_sync(struct quipu *q, struct quipu_op *op);
 
 /* Waits up to timeout_ms (-1 for no limit) for network activity, processes it and delivers
@@ -540,8 +548,10 @@ enum quipu_message_kind {
 	QUIPU_MESSAGE_TIMER,	    /* the author set the conversation's timer to `timer_s` */
 	/* Decryption failed. The sender was asked to resend it, which updates this message. */
 	QUIPU_MESSAGE_UNDECRYPTABLE,
-	QUIPU_MESSAGE_UNSUPPORTED, /* it was decrypted, but is malformed or needs a newer client */
-	QUIPU_MESSAGE_CORRUPT,	   /* its copy in the local database is damaged */
+	/* It was decrypted, but is malformed or needs a newer version of the library. That version
+	 * decodes it, and causes QUIPU_EVENT_UPDATED. */
+	QUIPU_MESSAGE_UNSUPPORTED,
+	QUIPU_MESSAGE_CORRUPT, /* its copy in the local database is damaged */
 	/* The server deleted inbox records `inbox_number` to `gap_end` before this device fetched
 	 * them. Their senders are unknown, so the conversation is 0. */
 	QUIPU_MESSAGE_GAP,
@@ -558,7 +568,7 @@ enum quipu_message_kind {
 enum quipu_delivery {
 	QUIPU_DELIVERY_INCOMING, /* sent by another account */
 	QUIPU_DELIVERY_PENDING,	 /* queued on this device */
-	QUIPU_DELIVERY_REJECTED, /* it will not be delivered; see `problem` */
+	QUIPU_DELIVERY_REJECTED, /* not delivered, unless `problem` is "outcome-unknown" */
 	QUIPU_DELIVERY_SENT,	 /* stored durably by the server */
 	QUIPU_DELIVERY_DELIVERED,
 	QUIPU_DELIVERY_READ, /* in a group, by at least one member; see `receipts` */
@@ -588,14 +598,24 @@ struct quipu_group_change {
 	const uint64_t *targets;
 };
 
+enum quipu_attachment_state {
+	QUIPU_ATTACHMENT_REMOTE,      /* not on this device, and not downloaded automatically now */
+	QUIPU_ATTACHMENT_DOWNLOADING, /* or waiting for its turn, or for a connection */
+	QUIPU_ATTACHMENT_STORED,      /* on this device, until its message is deleted or expires */
+	QUIPU_ATTACHMENT_REQUESTED,   /* gone from the server; other devices were asked for it */
+	QUIPU_ATTACHMENT_UNAVAILABLE, /* nobody has supplied it; reading it tries again */
+};
+const char *quipu_attachment_state_name(enum quipu_attachment_state state);
+
 struct quipu_attachment {
-	uint64_t id; /* local and stable, from 1; see quipu_download() */
+	uint64_t id; /* local and stable, from 1; see quipu_attachments.h */
+	enum quipu_attachment_state state;
 	const char *name, *media_type;
 	uint64_t size;			     /* bytes */
 	uint32_t width, height, duration_ms; /* 0 if not applicable */
 	const char *blurhash;
 	struct quipu_picture thumbnail;
-	uint8_t object[16]; /* ID of the encrypted object on the server */
+	uint8_t object[16]; /* ID of the encrypted object when it was sent */
 };
 
 struct quipu_reaction {
@@ -615,7 +635,13 @@ struct quipu_message {
 	uint8_t mid[16]; /* identifies the message on all devices, together with the author */
 	enum quipu_message_kind kind;
 	enum quipu_delivery delivery;
-	const char *problem; /* error name if rejected; see quipu_explain() */
+	/* Why it was rejected, or stays undecryptable; see quipu_explain(). A text from this device
+	 * gets "unconfirmed" if it has no receipt after 30 days, when the server has dropped it.
+	 * A sent message gets "not-resent" if a recipient has asked for it again in vain. */
+	const char *problem;
+	/* Why a pending message waits, or ""; see quipu_explain(). A change causes
+	 * QUIPU_EVENT_TIMELINE, and QUIPU_EVENT_UPDATED for the oldest such message. */
+	const char *waiting;
 	uint64_t lamport;    /* Lamport timestamp, which orders the timeline; 0 while pending */
 	uint64_t position;   /* the timeline is sorted by (position, author, id) */
 	uint64_t time_ms;    /* by the server's clock, or the local one while pending */
@@ -655,6 +681,7 @@ struct quipu_message {
 enum quipu_send_flags {
 	QUIPU_SEND_UNENCRYPTED = 1, /* for testing; text only, and not to groups */
 	QUIPU_SEND_ORIGINAL = 2,    /* see quipu_send_files() */
+	QUIPU_SEND_DETACHED = 4,    /* likewise */
 };
 
 struct quipu_draft {
@@ -667,7 +694,8 @@ struct quipu_draft {
 	/* Makes the message disappear this long after it is sent, at most 30 days. With 0 the
 	 * conversation's timer applies. */
 	uint32_t ttl_s;
-	/* If a message to this conversation was sent with the same key, nothing is sent again. */
+	/* Nothing is sent if a message to this conversation has this key. Cancelling frees the
+	 * key, except before the outcome (QUIPU_ERR_BUSY) or without one (QUIPU_ERR_EXISTS). */
 	const char *idempotency_key;
 	unsigned flags; /* enum quipu_send_flags */
 };
@@ -680,7 +708,6 @@ struct quipu_sent {
 /* Queues a message. It is delivered exactly once and in order, across crashes and outages, and
  * QUIPU_EVENT_SETTLED reports the outcome. `sent` may be NULL. Errors: QUIPU_ERR_INVALID if the
  * text is empty, too long or not UTF-8; QUIPU_ERR_NOT_FOUND for `reply_to`; QUIPU_ERR_STOPPED.
- *
  * A message to an unknown account, or to this one, is queued and then rejected.
  *
  * A group message can settle before the keys that decrypt it are sent. A program that exits after
@@ -692,7 +719,8 @@ int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft 
  * `message` does not exist or was deleted, and QUIPU_ERR_DENIED if it does not allow the action. */
 
 /* Sends a copy of a message, with its attachments, marked as forwarded. Copying a rejected message
- * to its own conversation is a retry, which adds no mark and keeps mentions, reply and TTL. */
+ * to its own conversation is a retry, which adds no mark and keeps mentions, reply and TTL. Files
+ * that the server has deleted are uploaded again afterwards, which quipu_sync() waits for. */
 int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, struct quipu_sent *sent,
 		  struct quipu_error *error);
 /* Replaces the text and mentions of this account's message, within 24 hours of sending it. */
@@ -701,12 +729,21 @@ int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draf
 /* Sets this account's reaction to a message, or removes it if `emoji` is NULL or empty. */
 int quipu_react(struct quipu *q, uint64_t message, const char *emoji, struct quipu_sent *sent,
 		struct quipu_error *error);
-/* Deletes a message for everyone. Its author may do so, and so may the admins of its group. */
+/* Deletes a message for everyone. Its author may do so, and so may the admins of its group. A
+ * pending message is cancelled instead, and `sent` then identifies that message itself. */
 int quipu_delete(struct quipu *q, uint64_t message, struct quipu_sent *sent,
 		 struct quipu_error *error);
 
-/* Deletes a message from this device only. Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_BUSY while it is
- * pending. */
+/* Cancels a pending message, with its edits and reactions. A text leaves the timeline at once.
+ *
+ * QUIPU_EVENT_SETTLED reports the outcome. If that is a rejection with the problem "cancelled", no
+ * other device ever receives the message. If the server had stored it already, and only the
+ * acknowledgement was missing, it is settled as sent, and a text is then deleted for everyone.
+ * Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless it is pending. */
+int quipu_cancel_message(struct quipu *q, uint64_t message, struct quipu_error *error);
+
+/* Deletes a message from this device only, or cancels it if it is a pending text. Errors:
+ * QUIPU_ERR_NOT_FOUND; QUIPU_ERR_BUSY for other pending messages. */
 int quipu_delete_locally(struct quipu *q, uint64_t message, struct quipu_error *error);
 /* Does the same for all messages of a conversation, except the pending ones. */
 int quipu_clear_conversation(struct quipu *q, uint64_t conversation, struct quipu_error *error);
@@ -771,11 +808,11 @@ struct quipu_conversation {
 	uint64_t id;
 	const char *name; /* as from quipu_name() */
 	uint64_t n_received, n_sent, n_pending, n_unread;
-	uint64_t first_unread;		  /* ID of the oldest unread message, or 0 */
-	const struct quipu_message *last; /* NULL if there are no messages */
-	bool request, invitation;	  /* as in struct quipu_message */
-	bool blocked, pinned, archived;
-	uint64_t muted_until_ms; /* 0 if not muted; may be QUIPU_FOREVER */
+	uint64_t first_unread;			/* ID of the oldest unread message, or 0 */
+	const struct quipu_message *last;	/* NULL if there are no messages */
+	bool request, invitation;		/* as in struct quipu_message */
+	bool blocked, pinned, archived, lapsed; /* lapsed: a declined or withdrawn invitation */
+	uint64_t muted_until_ms;		/* 0 if not muted; may be QUIPU_FOREVER */
 	uint32_t timer_s;
 	size_t n_labels;
 	const char *const *labels;
@@ -792,10 +829,14 @@ int quipu_get_conversation(struct quipu *q, uint64_t id, struct quipu_conversati
 
 /* The following settings reach all devices of this account. */
 
-/* Marks the conversation as read up to its newest message, which starts the timers of
- * disappearing messages. With `send_receipts`, contacts and trusted groups are informed. */
-int quipu_mark_read(struct quipu *q, uint64_t conversation, bool send_receipts,
-		    struct quipu_error *error);
+/* Marks the n messages in `seen`, which were visible to the user, as read, and starts their timers.
+ * The messages that the user has skipped to reach them become read too, except disappearing ones
+ * and any that was stored after all of `seen`. IDs that are not in the conversation are ignored.
+ *
+ * If `seen` is NULL, all messages become read; use that only at the user's explicit request. With
+ * `send_receipts`, contacts and trusted groups are informed. */
+int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen, size_t n,
+		    bool send_receipts, struct quipu_error *error);
 int quipu_set_muted(struct quipu *q, uint64_t conversation, uint64_t until_ms,
 		    struct quipu_error *error);
 int quipu_set_pinned(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error);
@@ -818,34 +859,6 @@ void quipu_set_foreground(struct quipu *q, bool foreground);
 /* Call it on each keystroke. It is rate-limited, respects the privacy settings, and does nothing
  * in groups of more than 16 members. The server forwards it only to this account's contacts. */
 void quipu_typing(struct quipu *q, uint64_t conversation);
-
-/* ---- Attachments ------------------------------------------------------------------------- */
-
-/* Sends a message with 1 to QUIPU_ATTACHMENTS_MAX files. Completes when the files are uploaded and
- * the message is queued. After QUIPU_EVENT_STAGED the upload survives a restart, and repeating
- * the call then joins it. `draft` and `sent` may be NULL.
- *
- * Location, time and camera metadata is removed from photos and videos first, by the programs
- * quipu-image and quipu-video. If that is impossible, the operation fails with QUIPU_ERR_DENIED,
- * unless the draft has QUIPU_SEND_ORIGINAL. Other errors: those of quipu_send(). */
-int quipu_send_files(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,
-		     const char *const *paths, size_t n, struct quipu_sent *sent,
-		     struct quipu_op *op);
-
-/* Downloads, decrypts and verifies an attachment, and saves it in `directory` under a safe, unused
- * name. The directory must exist; NULL means the current one. `path` may be NULL. An interrupted
- * download resumes when the call is repeated. Errors: QUIPU_ERR_NOT_FOUND, with the name "gone" if
- * the server has deleted the file; QUIPU_ERR_VERIFY. */
-int quipu_download(struct quipu *q, uint64_t attachment, const char *directory, char **path,
-		   struct quipu_op *op);
-/* Returns the message that contains an attachment. Error: QUIPU_ERR_NOT_FOUND. */
-int quipu_get_attachment_message(struct quipu *q, uint64_t attachment,
-				 struct quipu_message **message, struct quipu_error *error);
-
-/* Scales an image file down to a picture for a profile or group, without its metadata. Needs no
- * network. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_DENIED if quipu-image is not installed. */
-int quipu_make_picture(struct quipu *q, const char *path, struct quipu_picture **picture,
-		       struct quipu_op *op);
 
 /* ---- Backup ------------------------------------------------------------------------------ */
 
@@ -882,8 +895,8 @@ enum quipu_event_type {
 	QUIPU_EVENT_SECURITY,
 	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
 	QUIPU_EVENT_WARNING,
-	/* File `name` of `op` (NULL if an earlier run began it) has `done` of `total` bytes through
-	 * `phase`. */
+	/* `op`, or background work if that is NULL, has `done` of `total` bytes through `phase`,
+	 * and is at file `name`. In a download, `id` is the attachment. */
 	QUIPU_EVENT_PROGRESS,
 	QUIPU_EVENT_STAGED, /* the `total` files of `op` are saved; the sources may be deleted */
 	/* `done` messages of a history transfer were sent to, or received by, device `id`. It has
@@ -895,6 +908,9 @@ enum quipu_event_type {
 	QUIPU_EVENT_TIMELINE,	  /* messages were imported, or moved without another event */
 	QUIPU_EVENT_CALL,	  /* the state of call `id` changed; see quipu_calls.h */
 	QUIPU_EVENT_CALL_DATA,	  /* `name` is text from the other device of call `id` */
+	/* The state of an attachment of message `id`, or of any if that is 0, may have changed.
+	 * Only the process that made the change gets this event. */
+	QUIPU_EVENT_ATTACHMENT,
 };
 
 enum quipu_phase { QUIPU_PHASE_ENCRYPT, QUIPU_PHASE_UPLOAD, QUIPU_PHASE_DOWNLOAD };
@@ -910,11 +926,19 @@ struct quipu_event {
 	const char *name;
 	enum quipu_phase phase;
 	uint64_t done, total;
+	uint64_t cursor; /* for quipu_acknowledge(); set whenever `message` is */
 };
 
+/* Records that the consumer has handled the event with this cursor and all earlier ones, so that
+ * later runs do not receive them. Within a callback, it commits together with the callback's other
+ * calls. It may also be called later, or by another process with the same consumer name. A cursor
+ * before the position has no effect. Errors: QUIPU_ERR_INVALID without a consumer name, or for a
+ * cursor of no event; QUIPU_ERR_NOT_FOUND for a name that was never opened with `on_event`. */
+int quipu_acknowledge(struct quipu *q, uint64_t cursor, struct quipu_error *error);
+
 /* Call it while handling QUIPU_EVENT_MESSAGE if the application cannot take the message now.
- * That event and all later ones about messages then wait for quipu_resume_messages(), or for the
- * consumer's next run. The device keeps receiving and sending meanwhile. */
+ * That event and all later ones about messages then wait for quipu_resume_messages(). The device
+ * keeps receiving and sending meanwhile. */
 void quipu_defer_messages(struct quipu *q);
 void quipu_resume_messages(struct quipu *q);
 

@@ -1,7 +1,7 @@
-/* Accepts the recipient of a message as a contact of the sender, so that a reply is not treated as
- * a message request from a stranger. The gateway proposes this update to the sender's shard on a
- * best-effort basis. A direct-mapped cache of recent (sender, recipient) pairs avoids one update
- * per message. */
+/* Accepts the recipient of a message with the accept flag as a contact of the sender, so that a
+ * reply is not treated as a message request. The gateway proposes this update to the sender's shard
+ * on a best-effort basis. A direct-mapped cache of recent (sender, recipient) pairs avoids one
+ * update per message. */
 #include "gateway/auto_accept.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -14,11 +14,14 @@ size_t deliver_encode_headers(struct buf *out, const struct wire *send, enum wir
 	struct wire_iter it;
 	struct wire_key key;
 
-	if (!wire_has(send, keys))
+	/* Without headers, a device that is linked later would take the copy for plain text. */
+	if (!wire_has(send, keys) && !wire_has(send, W_KEYS))
 		return 0;
 	buf_varint(out, wire_u(send, list));
 	count = out->len;
 	buf_u8(out, 0);
+	if (!wire_has(send, keys))
+		return out->len - start;
 	wire_iter_init(&it, send, keys);
 	while (wire_iter_key(&it, &key)) {
 		out->data[count]++;

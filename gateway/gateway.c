@@ -59,20 +59,21 @@ struct gateway {
 
 /* ---- credentials ---- */
 
-static int load_token_keys(struct token_keys **out, const struct conf *c, bool create,
+/* `create` is the generator for a key file that is missing, or NULL if that is an error. */
+static int load_token_keys(struct token_keys **out, const struct conf *c, struct rand *create,
 			   struct err *e)
 {
 	struct key_file key;
 
 	if (key_file_prepare(&key, c, KEY_TOKEN, e))
 		return err_wrap(e, "cannot load token keys");
-	if (token_keys_open(out, key.path, create && key.generate, &rand_real, e))
+	if (token_keys_open(out, key.path, create && key.generate, create, e))
 		return e->code;
 	return token_keys_set_names(*out, c->tokens.issuer, c->tokens.audience, e);
 }
 
-static int load_credentials(struct gateway_credentials *out, const struct conf *c, bool create,
-			    struct err *e)
+static int load_credentials(struct gateway_credentials *out, const struct conf *c,
+			    struct rand *create, struct err *e)
 {
 	struct tls_files files = { .cert = c->gateway.tls_cert, .key = c->gateway.tls_key };
 	bool needs_tokens = conf_has_role(c, ROLE_LOG | ROLE_GATEWAY | ROLE_MEDIA);
@@ -90,7 +91,7 @@ static int load_credentials(struct gateway_credentials *out, const struct conf *
 int gateway_credentials_load(struct gateway_credentials *out, const struct conf *conf,
 			     struct err *e)
 {
-	return load_credentials(out, conf, false, e);
+	return load_credentials(out, conf, NULL, e);
 }
 
 void gateway_credentials_release(struct gateway_credentials *c)
@@ -195,8 +196,8 @@ static int load_log_key(struct gateway *g, struct err *e)
 	return transparency_load_key(&g->log_key, g->conf, g->io.rand, e);
 }
 
-int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct shard_client *shards,
-		 const struct conf *conf, struct err *e)
+int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct rand *rand,
+		 struct shard_client *shards, const struct conf *conf, struct err *e)
 {
 	struct gateway *g = xcalloc(1, sizeof *g);
 	struct io_context *io = &g->io;
@@ -205,7 +206,7 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 
 	io->loop = loop;
 	io->clock = clock;
-	io->rand = &rand_real;
+	io->rand = rand;
 	io->max_slots = (uint32_t)clients;
 	sched_init(&io->sched, io->clock, conf->gateway.buffer_max, rand_u64(io->rand));
 	sched_set_quota(&io->sched, (unsigned)conf->quota.request_percent, clients);
@@ -219,7 +220,7 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 	open_websocket_server(g, shards);
 	rv = conf_trusted_proxies(conf, &g->admit.trusted, e);
 	if (!rv)
-		rv = load_credentials(&g->credentials, conf, true, e);
+		rv = load_credentials(&g->credentials, conf, rand, e);
 	if (!rv && conf_has_role(conf, ROLE_GATEWAY))
 		rv = registration_open(&g->registration, io, conf, e);
 	if (!rv)
@@ -266,6 +267,11 @@ int gateway_listen(struct gateway *g, struct err *e)
 struct http *gateway_http(struct gateway *g)
 {
 	return g->http;
+}
+
+struct session_env *gateway_session_env(struct gateway *g)
+{
+	return &g->session_env;
 }
 
 struct io_context *gateway_io(struct gateway *g)

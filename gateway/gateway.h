@@ -16,6 +16,7 @@ struct clock;
 struct conf;
 struct gateway;
 struct http;
+struct rand;
 struct router;
 struct shard_client;
 
@@ -23,10 +24,13 @@ struct shard_client;
  * if the process has the gateway role. Other processes use the HTTP server for their own routes.
  * Borrows its arguments until gateway_close(); `loop` is a uv_loop_t. node.loops must not be 0.
  * An error names the setting or file at fault. */
-int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct shard_client *shards,
-		 const struct conf *conf, struct err *e);
+int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct rand *rand,
+		 struct shard_client *shards, const struct conf *conf, struct err *e);
 /* Returns the HTTP server, on which the owner may register more routes (rest/routes.h). */
 struct http *gateway_http(struct gateway *g);
+/* Returns the environment in which the owner may run sessions on a transport of its own
+ * (ws/session.h). It must release them before gateway_close(). */
+struct session_env *gateway_session_env(struct gateway *g);
 /* Binds gateway.listen and starts accepting clients. */
 int gateway_listen(struct gateway *g, struct err *e);
 

@@ -47,7 +47,7 @@ static int copy_group_send(struct router_call *c, const struct wire *w)
 	struct buf b = BUF_INIT;
 	int rv;
 
-	chat_send_cmd(&c->cmd, &m, (uint32_t)w->u[W_GEPOCH], &b);
+	chat_send_cmd(&c->cmd, &m, (uint32_t)wire_u(w, W_GEPOCH), &b);
 	rv = router_append_body(c->router, c, b.data, b.len);
 	buf_release(&b);
 	c->cmd.bytes = c->body.data;
@@ -66,7 +66,7 @@ int send_build_command(struct router_call *c, const struct wire *send, uint64_t 
 	m->from = account;
 	m->device = device;
 	m->cls = (uint8_t)send->u[W_CLASS];
-	m->flags = (uint32_t)wire_u(send, W_FLAGS) & DELIVER_URGENT;
+	m->flags = (uint32_t)wire_u(send, W_FLAGS) & (DELIVER_URGENT | DELIVER_ACCEPT);
 	m->ttl = (uint32_t)wire_u(send, W_TTL);
 	m->seq = send->u[W_SEQ];
 	m->after = send->u[W_AFTER];
@@ -95,10 +95,9 @@ bool send_needs_own_copy(const struct cmd_send *m)
 	       !chat_is_group(m->to);
 }
 
-bool send_accepts_recipient(uint64_t cls, uint64_t to)
+bool send_accepts_recipient(const struct cmd_send *m)
 {
-	return (cls == CLASS_MESSAGE || cls == CLASS_CONTROL || cls == CLASS_CALL) &&
-	       !chat_is_group(to);
+	return m->flags & DELIVER_ACCEPT && m->cls != CLASS_VOID && !chat_is_group(m->to);
 }
 
 void send_build_own_copy(struct router_call *c, const struct send_position *position)

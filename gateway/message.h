@@ -34,8 +34,8 @@ int send_build_command(struct router_call *c, const struct wire *send, uint64_t 
 bool send_needs_own_copy(const struct cmd_send *m);
 /* Turns the acknowledged call `c` into the command for that copy (part 1). */
 void send_build_own_copy(struct router_call *c, const struct send_position *position);
-/* Whether a send of class `cls` implicitly accepts `to` as a contact (auto_accept.h). */
-bool send_accepts_recipient(uint64_t cls, uint64_t to);
+/* Whether the send accepts its recipient as a contact (auto_accept.h). */
+bool send_accepts_recipient(const struct cmd_send *m);
 /* Builds the ack frame.  own_n is the record's number in the sender's inbox, or 0. */
 void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
 		    const struct send_position *position, uint64_t own_n);

@@ -1,5 +1,6 @@
 /* Validates the fields of a `send` frame. */
 #include "base/proto/message_class.h"
+#include "base/proto/send_lane.h"
 #include "gateway/send_validation.h"
 #include "services/chat/group.h"
 
@@ -23,6 +24,8 @@ const char *send_validate(const struct wire *w, uint64_t account)
 		return "seq must not be 0";
 	if (wire_u(w, W_AFTER) >= wire_u(w, W_SEQ))
 		return "the field after must be less than seq";
+	if (wire_u(w, W_AFTER) && seq_lane(w->u[W_AFTER]) != seq_lane(w->u[W_SEQ]))
+		return "the field after must be in the same lane as seq";
 	if (w->u[W_TO] == 0)
 		return "the recipient (to) must not be 0";
 	if (cls >= CLASSES)
@@ -31,7 +34,7 @@ const char *send_validate(const struct wire *w, uint64_t account)
 		return "a void message (class 0) must not have a body";
 	if (cls == CLASS_VOID && (wire_has(w, W_KEYS) || wire_has(w, W_OWN)))
 		return "a void message (class 0) must not have keys";
-	if (chat_is_group(w->u[W_TO]) && !wire_u(w, W_GEPOCH))
+	if (chat_is_group(w->u[W_TO]) && cls != CLASS_VOID && !wire_u(w, W_GEPOCH))
 		return "a group message requires gepoch, the group epoch";
 	if (chat_is_group(w->u[W_TO]) && (wire_has(w, W_KEYS) || wire_has(w, W_OWN)))
 		return "a group message must not have per-device keys";

@@ -15,8 +15,7 @@
 #define CMD_BYTES_MAX (96u << 10)  /* limit of cmd.bytes_len */
 #define DEVICES_MAX 6		   /* per account */
 #define MAILBOX_RECORDS_MAX 100000 /* unacknowledged records of an account */
-#define SEND_SPAN_MAX 32	   /* a client's window of unacknowledged sends */
-#define DEDUPE_SET_MAX 64	   /* recent sends remembered per device */
+#define DEDUPE_SET_MAX 64	   /* recent sends remembered per lane of a device */
 #define DISK_FULL_RETRY_MS 2000	   /* retry delay for clients after ST_DISK_FULL */
 /* How far a send may advance the shard's Lamport clock while the cluster's feature level is
  * lower than FEATURE_ISOLATION. */

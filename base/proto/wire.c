@@ -182,7 +182,7 @@ static void validate_key(struct cursor *c, unsigned depth)
 			c->bad |= v > UINT32_MAX;
 		} else if (k == 1) {
 			v = cbor_expect(c, CBOR_UINT);
-			c->bad |= v < 1 || v > 2;
+			c->bad |= v > 2;
 		} else if (k == 2) {
 			cbor_string(c, CBOR_BYTES, WIRE_KEY_BYTES_MAX, &len);
 		} else {

@@ -109,7 +109,7 @@ void wire_make_array(struct buf *b, uint32_t n)
 
 void wire_make_key(struct buf *b, const struct wire_key *key)
 {
-	AN(key->kind == 1 || key->kind == 2);
+	AN(key->kind <= 2);
 	AN(key->bytes.n <= WIRE_KEY_BYTES_MAX);
 	cbor_put_head(b, CBOR_MAP, 3);
 	cbor_put_head(b, CBOR_UINT, 0);

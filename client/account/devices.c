@@ -3,6 +3,7 @@
  * The primary device changes its local device list, and the messenger publishes it. Every step is
  * idempotent, so a failed operation can be repeated. */
 #include "client/account/account.h"
+#include "client/messenger/account_state.h"
 #include "client/account/link_text.h"
 #include "client/core/modules.h"
 
@@ -297,7 +298,6 @@ static void on_grant_uploaded(struct core_op *core, const struct core_response *
 		return;
 	}
 	op->out->device = op->device;
-	history_transfer_start(core->q, op->device);
 	core_op_succeed(core);
 }
 
@@ -316,11 +316,16 @@ static void upload_grant(struct account_op *base)
 	g.list = span_of(list.data, list.len);
 	messenger_state_key(q->messenger, g.state_key);
 	if (linking_encrypt_grant(&op->request, &op->code.qr, &g, q->rand, &sealed, op->out->digits,
-				  &e))
+				  &e)) {
 		core_op_fail(&base->core, QUIPU_ERR_VERIFY, "link", "%s", e.msg);
-	else
+	} else {
+		/* The grant links the device even if its response is lost. */
+		history_transfer_start(q, op->device);
+		/* The snapshot lacks the deltas that were in transit when the list changed. */
+		account_state_request_snapshot(q->messenger);
 		put_approval(op, json_pack("{s:o}", "sealed", json_bytes(sealed.data, sealed.len)),
 			     on_grant_uploaded);
+	}
 	prim_wipe(g.state_key, sizeof g.state_key);
 	buf_release(&list);
 	buf_release(&sealed);

@@ -135,8 +135,11 @@ int quipu_link_request(struct quipu *q, const char *invitation, const char *name
 
 /* ---- The grant --------------------------------------------------------------------------- */
 
+/* The heartbeat gives the primary device a session, so the history need not wait for its next
+ * claim of prekeys. */
 static void finish_linking(struct account_op *op)
 {
+	messenger_send_heartbeat(op->core.q->messenger, op->core.q->account);
 	core_op_succeed(&op->core);
 }
 

@@ -10,6 +10,8 @@
 #define ATTEMPTS_MAX 4 /* another device may upload concurrently */
 #define ETAG_MAX 64
 #define CHECK_INTERVAL_US (3600ull * 1000000)
+#define OVERDUE_RETRY_US 60000000
+#define REQUEST_DELAY_US 5000000 /* lets the delta that caused a request be acknowledged first */
 
 static void fetch_snapshot(struct account_op *op);
 
@@ -32,6 +34,8 @@ static void abandon_after_response(struct account_op *op, const struct core_resp
 {
 	char cause[80];
 
+	if (!account_state_snapshot_overdue(op->core.q->messenger))
+		account_state_request_snapshot(op->core.q->messenger);
 	snprintf(cause, sizeof cause, "HTTP status %u %.40s", r->status, r->problem);
 	abandon_sync(op, r->status ? QUIPU_ERR_SERVER : QUIPU_ERR_NETWORK, cause);
 }
@@ -78,6 +82,7 @@ static void upload_snapshot(struct account_op *op, const struct core_response *f
 		abandon_sync(op, QUIPU_ERR_SERVER, "the response has no valid ETag");
 		return;
 	}
+	account_state_on_uploading(op->core.q->messenger);
 	account_state_export_snapshot(op->core.q->messenger, &encrypted);
 	request.json = json_pack("{s:o}", "state", json_bytes(encrypted.data, encrypted.len));
 	buf_release(&encrypted);
@@ -162,9 +167,13 @@ void snapshot_poll(struct quipu *q)
 	uint64_t now_us = clock_us(q->clock);
 	struct core_op *op;
 
+	if (!a->snapshot.running && account_state_take_snapshot_request(q->messenger))
+		a->snapshot.check_us = now_us + REQUEST_DELAY_US;
 	if (now_us < a->snapshot.check_us)
 		return;
-	a->snapshot.check_us = now_us + CHECK_INTERVAL_US;
+	a->snapshot.check_us = now_us + (account_state_snapshot_overdue(q->messenger) ?
+						 OVERDUE_RETRY_US :
+						 CHECK_INTERVAL_US);
 	if (a->snapshot.running || !account_state_snapshot_due(q->messenger))
 		return;
 	op = core_op_start(q, &daily_type, NULL);

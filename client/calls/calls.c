@@ -13,9 +13,6 @@
 
 #define SIGNAL_TTL_S 120 /* the maximum of CLASS_CALL */
 #define LOST_CALL_SIZE 33
-/* With fewer messages in the outbox the timeline's queue is empty, so a CALL_DATA cannot overtake
- * the CALL_STATUS that selects its recipient. */
-#define OUTBOX_MAX (4 * CLIENT_SEND_WINDOW)
 
 _Static_assert(QUIPU_CALL_DATA_MAX == CONTENT_TEXT_MAX &&
 		       (int)QUIPU_OUTCOME_ANSWERED == (int)CONTENT_OUTCOME_MAX,
@@ -311,7 +308,10 @@ static int send_data(struct quipu *q, uint64_t id, const char *text, struct quip
 		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
 				 "cannot send call data: it must be 1 to %d bytes of UTF-8",
 				 QUIPU_CALL_DATA_MAX);
-	if (client_outbox_len(q->engine) >= OUTBOX_MAX)
+	/* While the outbox has room the timeline's queue is empty, so the data cannot overtake the
+	 * CALL_STATUS that selects its recipient. */
+	if (!client_has_room(q->engine, call->peer, false) ||
+	    client_backlog(q->engine, call->peer) >= CLIENT_BACKLOG)
 		return core_fail(error, QUIPU_ERR_BUSY, "busy",
 				 "cannot send call data: too many messages are waiting");
 	return send_signal(q, CONTENT_CALL_DATA, text, &e) ? core_fail_err(error, &e) : QUIPU_OK;

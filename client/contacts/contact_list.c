@@ -36,6 +36,8 @@ static void set_status(struct quipu *q, uint64_t account, uint8_t status)
 
 	if (changed)
 		db_value_put(q->db, DB_VALUE_CONTACT, account, &status, status != 0);
+	if (changed)
+		timeline_on_consent(q, account);
 	if (changed & STATUS_BLOCKED)
 		core_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
 	contacts_list(q)->checked = false;
@@ -97,6 +99,11 @@ static bool store_list(struct quipu *q, const json_t *response)
 	forget_accounts(q, STATUS_ACCEPTED | STATUS_BLOCKED, &listed);
 	map_release(&listed);
 	return true;
+}
+
+bool contacts_is_accepted(struct quipu *q, uint64_t account)
+{
+	return get_status(q, account) & STATUS_ACCEPTED;
 }
 
 bool contacts_is_blocked(struct quipu *q, uint64_t account)
@@ -184,6 +191,28 @@ int quipu_refresh_contacts(struct quipu *q, struct quipu_op *user)
 	return QUIPU_OK;
 }
 
+/* The other devices may have receipts for the account. The data is its ID (u64) and its status. */
+static void share_status(struct quipu *q, uint64_t account, uint8_t status)
+{
+	uint8_t data[9] = { [8] = status };
+	struct content c = { .kind = CONTENT_CONTACT_STATUS, .data = span_of(data, sizeof data) };
+	uint64_t seq;
+
+	put_be64(data, account);
+	if (q->messenger && messenger_has_other_devices(q->messenger))
+		messenger_send(q->messenger, q->account, &c, 0, &seq, NULL);
+}
+
+/* The message may be outdated, so it counts only until the list has been fetched. */
+void contact_list_on_record(struct quipu *q, const struct client_record *r, const struct content *c)
+{
+	if (c->kind != CONTENT_CONTACT_STATUS || r->from != q->account || c->data.n < 9 ||
+	    !get_be64(c->data.p))
+		return;
+	set_status(q, get_be64(c->data.p), c->data.p[8] & (STATUS_ACCEPTED | STATUS_BLOCKED));
+	contacts_list(q)->outdated = true;
+}
+
 static void on_block_response(struct core_op *op, const struct core_response *r)
 {
 	const struct contact_op *c = (struct contact_op *)op;
@@ -193,18 +222,21 @@ static void on_block_response(struct core_op *op, const struct core_response *r)
 		return;
 	}
 	set_status(op->q, c->account, c->status);
+	share_status(op->q, c->account, c->status);
 	core_op_succeed(op);
 }
 
 int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op *user)
 {
+	static const struct core_op_type type = { .size = sizeof(struct contact_op),
+						  .needs = CORE_ACTIVE | CORE_DEVICE };
 	struct contact_op *c;
 
 	if (!account || is_group_id(account) || account == q->account)
 		return core_op_reject(user, QUIPU_ERR_INVALID, "contacts",
 				      "cannot block or unblock %s",
 				      is_group_id(account) ? "a group" : "your own account");
-	c = core_op_start(q, &contact_op_type, user);
+	c = core_op_start(q, &type, user);
 	if (!c)
 		return user->error.code;
 	c->account = account;
@@ -244,6 +276,7 @@ static void retry_later(struct core_op *op, const struct core_response *r)
 			  "cannot add a contact on the server: HTTP status %u %s", r->status,
 			  r->problem);
 	backoff_fail(backoff, op->q);
+	contacts_list(op->q)->outdated = true;
 	core_op_succeed(op);
 }
 
@@ -322,12 +355,13 @@ void contact_list_poll(struct quipu *q)
 	if (!list->checked || list->checksum != checksum) {
 		list->checked = true;
 		list->checksum = checksum;
-		list->pending = next_to_accept(q, 0) != 0;
+		list->pending = list->outdated || next_to_accept(q, 0) != 0;
 	}
 	if (!list->pending || !backoff_elapsed(&list->backoff, q))
 		return;
 	op = core_op_start(q, &type, NULL);
 	list->running = op != NULL;
+	list->outdated = false;
 	if (op)
 		request_list(op, on_list_fetched);
 }

@@ -12,7 +12,8 @@
 struct contact_list {
 	uint64_t checksum; /* of CRDT_NAME when `pending` was computed */
 	bool checked;	   /* `pending` is up to date */
-	bool pending;	   /* a named account must be accepted */
+	bool outdated;	   /* the list must be fetched again */
+	bool pending;	   /* for that reason, or because a named account must be accepted */
 	bool running;	   /* an operation is doing so */
 	struct backoff backoff;
 };
@@ -23,6 +24,9 @@ struct contact_list *contacts_list(struct quipu *q);
 /* Discards the recorded acceptances if they belong to an earlier registration. */
 void contact_list_started(struct quipu *q);
 void contact_list_poll(struct quipu *q);
+/* Applies a CONTENT_CONTACT_STATUS, and ignores other content. */
+void contact_list_on_record(struct quipu *q, const struct client_record *r,
+			    const struct content *c);
 
 /* Makes the background work check the account's status on the server again. */
 void contact_list_recheck(struct quipu *q, uint64_t account);

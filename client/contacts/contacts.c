@@ -220,8 +220,10 @@ static void on_close(struct quipu *q)
 
 static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *c)
 {
-	if (ev->type == CLIENT_EV_RECORD && c)
+	if (ev->type == CLIENT_EV_RECORD && c) {
 		timer_recovery_on_record(q, &q->contacts->timers, ev->record, c);
+		contact_list_on_record(q, ev->record, c);
+	}
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
 		q->contacts->list.backoff = (struct backoff){ 0 };
 }

@@ -36,7 +36,8 @@ static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 	g->epoch = s->epoch;
 	g->rules = s->rules;
 	g->timer_s = s->timer;
-	g->role = (enum quipu_role)groupstate_role(s, q->account);
+	if (!info || !(info->flags & GROUP_DENIED))
+		g->role = (enum quipu_role)groupstate_role(s, q->account);
 	g->has_invitation = !prim_is_zero(s->invite_key, sizeof s->invite_key);
 	g->n_members = s->n;
 	g->members = members = result_alloc(result, (s->n + 1) * sizeof *members);
@@ -63,7 +64,8 @@ int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu
 		const struct group_info *info = t->items[i];
 		const struct groupstate *s = core_group_state(q, info->id);
 
-		if (s ? !groupstate_role(s, q->account) : !(info->flags & GROUP_REFETCH))
+		if (info->flags & GROUP_DENIED ||
+		    (s ? !groupstate_role(s, q->account) : !(info->flags & GROUP_REFETCH)))
 			continue;
 		items[list->n].id = info->id;
 		describe_group(q, list, &items[list->n++], info, s);
@@ -108,7 +110,7 @@ int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
 struct change_op {
 	struct core_op op;
 	uint64_t group;
-	bool submitted, applied;
+	bool submitted, applied, leaves;
 	char **code;			      /* receives the invitation, if not NULL */
 	char title[INVITATION_TITLE_MAX + 1]; /* of the invitation that is being joined */
 };
@@ -173,6 +175,7 @@ static void return_invitation(struct change_op *c, const struct group_info *info
 static void poll_change(struct core_op *op)
 {
 	struct change_op *c = (struct change_op *)op;
+	const struct groupstate *s;
 	struct group_info *info;
 
 	if (!c->applied || groups_announcing(op->q, c->group))
@@ -184,6 +187,11 @@ static void poll_change(struct core_op *op)
 			       1);
 	if (c->code)
 		return_invitation(c, info);
+	/* The server takes any change by a member as its consent. An account that is a member after
+	 * leaving has been added again, and that invitation is open. */
+	s = core_group_state(op->q, c->group);
+	if (c->leaves != (s && groupstate_role(s, op->q->account)))
+		timeline_answer_invitation(op->q, c->group, !c->leaves);
 	core_op_succeed(op);
 }
 
@@ -234,6 +242,7 @@ static void submit(struct change_op *c, const struct messenger_group_request *re
 	int rv = messenger_group_change(c->op.q->messenger, c->group, request, &e);
 
 	c->submitted = rv == 0;
+	c->leaves = request->action == GROUPCHANGE_LEAVE;
 	if (rv)
 		core_op_fail(&c->op, rv == ERR_FULL ? QUIPU_ERR_BUSY : QUIPU_ERR_INVALID, "group",
 			     "%s", e.msg);
@@ -531,7 +540,7 @@ static void on_accepted(struct core_op *op, const struct core_response *r)
 		core_op_fail_response(op, r, "cannot accept the invitation");
 		return;
 	}
-	timeline_close_invitation(op->q, ((struct change_op *)op)->group);
+	timeline_answer_invitation(op->q, ((struct change_op *)op)->group, true);
 	core_op_succeed(op);
 }
 
@@ -544,7 +553,7 @@ static void on_declined(struct core_op *op, const struct core_response *r)
 		core_op_fail_response(op, r, "cannot decline the invitation");
 		return;
 	}
-	timeline_close_invitation(op->q, c->group);
+	timeline_answer_invitation(op->q, c->group, false);
 	submit(c, &(struct messenger_group_request){ .action = GROUPCHANGE_LEAVE });
 }
 

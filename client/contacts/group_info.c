@@ -118,6 +118,13 @@ void group_table_clear(struct group_table *t)
 	*t = (struct group_table){ .generation = t->generation };
 }
 
+void group_info_delete(struct quipu *q, uint64_t group)
+{
+	db_value_put(q->db, DB_VALUE_GROUP_INFO, group, NULL, 0);
+	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, group, NULL, 0);
+	group_table_clear(group_table(q));
+}
+
 struct group_info *group_info_find(struct quipu *q, uint64_t group)
 {
 	const struct group_table *t = group_table(q);
@@ -215,5 +222,5 @@ bool group_details_decode(struct group_details *d, struct span bytes)
 	d->key.p = cursor_lv(&c, PRIM_KEY, &d->key.n);
 	d->title.p = cursor_lv(&c, CONTENT_TITLE_MAX, &d->title.n);
 	d->picture.p = cursor_lv(&c, CONTENT_PICTURE_MAX, &d->picture.n);
-	return cursor_done(&c) && (d->key.n == 0 || d->key.n == PRIM_KEY);
+	return !c.bad && (d->key.n == 0 || d->key.n == PRIM_KEY);
 }

@@ -19,6 +19,8 @@ enum group_info_flags {
 	GROUP_HAS_PICTURE = 2,
 	GROUP_ANNOUNCE = 4, /* this device must send the info to the group */
 	GROUP_REFETCH = 8,  /* this device may have missed changes */
+	/* The server has refused them: a change that it cannot see has removed this account. */
+	GROUP_DENIED = 16,
 };
 
 /* The record of a group that this account is or was a member of. The picture is stored apart. */
@@ -57,6 +59,8 @@ struct group_info *group_info_find(struct quipu *q, uint64_t group);
 struct group_info *group_info_find_or_add(struct quipu *q, uint64_t group);
 /* Stores a record, and clears `checked`. */
 void group_info_save(struct quipu *q, struct group_info *info);
+/* Deletes a record and its picture, and drops the cache. */
+void group_info_delete(struct quipu *q, uint64_t group);
 
 /* Return true if the stored or the given info is the one that the signed state commits to. */
 bool group_info_is_current(const struct group_info *info, const struct groupstate *s);
@@ -72,8 +76,8 @@ void group_info_set(struct quipu *q, struct group_info *info, const struct group
 void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,
 		    struct buf *picture);
 
-/* The encoding is the three spans, each with a varint length. The decoder returns false if the
- * input is malformed or exceeds a limit. */
+/* The encoding is the three spans, each with a varint length. The decoder ignores anything after
+ * them, and returns false if the input is malformed or exceeds a limit. */
 void group_details_encode(const struct group_details *d, struct buf *out);
 bool group_details_decode(struct group_details *d, struct span bytes);
 

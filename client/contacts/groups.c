@@ -6,8 +6,9 @@
  * A device whose group history failed verification also queries, because an answer carries the
  * hash of the member's history (messenger_group_confirm()).
  *
- * A device that is new to the group queries at once. After another member's change it first waits
- * for the announcement, for a random time that grows with the group. */
+ * Nothing is sent about a pending invitation. A device that is new to the group queries at once.
+ * After another member's change it first waits for the announcement, for a random time that grows
+ * with the group. */
 #include "client/contacts/groups.h"
 #include "base/alloc.h"
 #include "base/map.h"
@@ -29,6 +30,9 @@
 #define PICTURE_FANOUT_MAX 32
 
 #define QUERIES_MAX 512		    /* received queries that wait or are remembered */
+#define SENDER_QUERIES_MAX 32	    /* those of one account */
+#define OUTSIDER_QUERIES_MAX 64	    /* the queue takes no more from accounts that are not members */
+#define INVITATION_CHECK_MS 10000   /* between checks whether a query's group was accepted */
 #define REPEAT_US (30 * 1000000ull) /* between answers to one device about one group */
 #define ANSWER_BURST 200	    /* answers to other accounts at once */
 #define ANSWER_US (30 * 1000000ull) /* refill interval of that limit */
@@ -74,14 +78,6 @@ struct group_table *group_table(struct quipu *q)
 static bool may_read(const struct groupstate *s, uint64_t account)
 {
 	return s && groupstate_role(s, account) && !groupstate_unapproved(s, account);
-}
-
-static bool has_other_devices(struct quipu *q)
-{
-	struct messenger_contact_info self;
-
-	messenger_get_contact(q->messenger, q->account, &self);
-	return self.devices > 1;
 }
 
 /* Adds the info to a message if it is current. The caller wipes `picture`. */
@@ -150,8 +146,8 @@ static void on_settled(struct quipu *q, const struct client_settled *settled)
 	MAP_FOREACH(slot, &q->groups->announcements) {
 		struct announcement *a = slot->val;
 
-		if (a->seq == settled->seq)
-			a->remaining = client_outbox_len(q->engine) + 1;
+		if (a->seq == settled->id)
+			a->remaining = client_outbox_unblocked(q->engine) + 1;
 		else if (a->remaining > 1)
 			a->remaining--;
 	}
@@ -162,7 +158,7 @@ bool groups_announcing(struct quipu *q, uint64_t group)
 	const struct announcement *a = map_get(&q->groups->announcements, group);
 	const struct group_info *info = group_info_find(q, group);
 
-	if (a && (a->remaining == 1 || client_outbox_len(q->engine) == 0)) {
+	if (a && (a->remaining == 1 || client_outbox_unblocked(q->engine) == 0)) {
 		free(map_del(&q->groups->announcements, group));
 		a = NULL;
 	}
@@ -203,9 +199,11 @@ static size_t choose_targets(struct quipu *q, const struct group_info *info,
 	size_t n = 0,
 	       max = info->queries < QUERY_TARGETS_MAX ? info->queries + 1u : QUERY_TARGETS_MAX;
 	uint32_t start = s->n ? (uint32_t)rand_below(q->rand, s->n) : 0, i, pass;
-	bool include_self = has_other_devices(q);
+	bool include_self = messenger_has_other_devices(q->messenger);
 
-	if (info->source == q->account ? include_self : may_read(s, info->source))
+	if (info->source == q->account ?
+		    include_self :
+		    may_read(s, info->source) && !contacts_is_blocked(q, info->source))
 		targets[n++] = info->source;
 	for (pass = info->queries ? 1 : 0; pass < 2; pass++)
 		for (i = 0; i < s->n && n < max; i++) {
@@ -246,6 +244,10 @@ static void on_member_active(struct quipu *q, uint64_t group, uint64_t sender)
 {
 	struct group_info *info = group_info_find(q, group);
 
+	if (info && (info->flags & (GROUP_DENIED | GROUP_REFETCH)) == GROUP_DENIED) {
+		info->flags |= GROUP_REFETCH;
+		group_info_save(q, info);
+	}
 	if (!info || !info->query_ms || (info->queries && info->source == sender) ||
 	    (!info->queries && info->author != sender && info->query_ms > clock_wall_ms(q->clock)))
 		return;
@@ -289,9 +291,10 @@ static void on_answer(struct quipu *q, uint64_t from, const struct content *c)
 static void on_query(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	struct group_module *g = q->groups;
-	size_t i;
+	bool member = may_read(messenger_group_state(q->messenger, c->group), r->from);
+	size_t i, of_sender = 0;
 
-	if (!group_info_find(q, c->group))
+	if (!group_info_find(q, c->group) || !timeline_is_accepted(q, c->group))
 		return;
 	for (i = 0; i < g->n_queries;) {
 		const struct query *other = &g->queries[i];
@@ -303,9 +306,10 @@ static void on_query(struct quipu *q, const struct client_record *r, const struc
 			 (!other->handled_us || other->epoch >= c->version))
 			return;
 		else
-			i++;
+			of_sender += g->queries[i++].account == r->from;
 	}
-	if (g->n_queries == QUERIES_MAX)
+	if (g->n_queries >= (member ? QUERIES_MAX : OUTSIDER_QUERIES_MAX) ||
+	    (of_sender >= SENDER_QUERIES_MAX && r->from != q->account))
 		return;
 	g->queries = xrealloc(g->queries, (g->n_queries + 1) * sizeof *g->queries);
 	g->queries[g->n_queries++] = (struct query){
@@ -350,7 +354,8 @@ static bool handle_query(struct quipu *q, struct query *query)
 	}
 	status = messenger_group_status(q->messenger, query->group);
 	if (status == MESSENGER_GROUP_CURRENT && s && s->epoch >= query->epoch &&
-	    may_read(s, q->account) && may_read(s, query->account))
+	    may_read(s, q->account) && may_read(s, query->account) &&
+	    !contacts_is_blocked(q, query->account))
 		send_answer(q, query, s);
 	return status != MESSENGER_GROUP_FETCHING;
 }
@@ -378,6 +383,7 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 	struct group_info *info = group_info_find_or_add(q, c->group);
 	bool own = c->actor == q->account, targeted = contains(c->targets, c->n, q->account);
 
+	info->flags &= (uint8_t)~GROUP_DENIED;
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
 	case GROUPCHANGE_TITLE:
@@ -416,14 +422,14 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 }
 
 /* The lost records may have included changes and announcements of any group. */
-static void on_gap(struct quipu *q)
+void groups_on_gap(struct quipu *q)
 {
 	const struct group_table *t = group_table(q);
 	size_t i;
 
 	for (i = 0; i < t->n; i++) {
 		struct group_info *info = t->items[i];
-		const struct groupstate *s = messenger_group_state(q->messenger, info->id);
+		const struct groupstate *s = core_group_state(q, info->id);
 
 		info->refetching = false;
 		if (!s || !groupstate_role(s, q->account) || info->flags & GROUP_REFETCH)
@@ -433,6 +439,27 @@ static void on_gap(struct quipu *q)
 			schedule_query(q, info, 0);
 		group_info_save(q, info);
 	}
+}
+
+/* An invitation may have been withdrawn before any of its changes was fetched. */
+static void on_denied(struct quipu *q, uint64_t group)
+{
+	struct group_info *info = timeline_is_accepted(q, group) ? group_info_find(q, group) :
+								   group_info_find_or_add(q, group);
+
+	if (!info || info->flags & GROUP_DENIED)
+		return;
+	info->flags |= GROUP_DENIED;
+	group_info_save(q, info);
+	core_emit_change(q, QUIPU_EVENT_PROFILE, group);
+	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
+}
+
+bool groups_is_denied(struct quipu *q, uint64_t group)
+{
+	const struct group_info *info = group_info_find(q, group);
+
+	return info && info->flags & GROUP_DENIED;
 }
 
 /* Returns false until the fetch that GROUP_REFETCH asks for has ended. */
@@ -446,8 +473,11 @@ static bool refetch(struct quipu *q, struct group_info *info)
 	if (messenger_group_status(q->messenger, info->id) == MESSENGER_GROUP_FETCHING)
 		return false;
 	info->refetching = false;
-	info->flags &= (uint8_t)~GROUP_REFETCH;
+	info->flags &= (uint8_t)~(GROUP_REFETCH | GROUP_DENIED);
+	if (messenger_group_denied(q->messenger, info->id))
+		info->flags |= GROUP_DENIED;
 	group_info_save(q, info);
+	core_emit_change(q, QUIPU_EVENT_PROFILE, info->id);
 	return true;
 }
 
@@ -469,7 +499,9 @@ static bool check_group(struct quipu *q, struct group_info *info)
 	lacking = s &&
 		  (status == MESSENGER_GROUP_REJECTED ||
 		   (may_read(s, q->account) && s->title_len && !group_info_is_current(info, s)));
-	if (lacking && info->query_ms <= clock_wall_ms(q->clock)) {
+	if (lacking && !timeline_is_accepted(q, info->id)) {
+		info->query_ms = clock_wall_ms(q->clock) + INVITATION_CHECK_MS;
+	} else if (lacking && info->query_ms <= clock_wall_ms(q->clock)) {
 		if (!core_caught_up(q))
 			return false;
 		send_queries(q, info, s);
@@ -523,7 +555,7 @@ static void on_engine(struct quipu *q, const struct client_event *ev, const stru
 	const struct client_record *r = ev->record;
 
 	if (ev->type == CLIENT_EV_GAP)
-		on_gap(q);
+		groups_on_gap(q);
 	if (ev->type == CLIENT_EV_SETTLED)
 		on_settled(q, ev->settled);
 	if (ev->type != CLIENT_EV_RECORD || !c)
@@ -544,6 +576,10 @@ static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 
 	if (ev->type == MESSENGER_EV_GROUP_CHANGE)
 		on_change(q, ev->change);
+	if (ev->type == MESSENGER_EV_GROUP_FORGOTTEN)
+		group_info_delete(q, ev->account);
+	if (ev->type == MESSENGER_EV_GROUP_DENIED)
+		on_denied(q, ev->account);
 	if (ev->type == MESSENGER_EV_GROUP_REJECTED)
 		db_value_put(q->db, DB_VALUE_GROUP_DRAFT, ev->account, NULL, 0);
 	if (ev->type == MESSENGER_EV_ALARM && (info = group_info_find(q, ev->account)))

@@ -11,6 +11,7 @@
 #include "client/contacts/profiles.h"
 #include "base/alloc.h"
 #include "base/map.h"
+#include "base/token_bucket.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/if_match.h"
 #include "client/content/text.h"
@@ -23,7 +24,10 @@
 
 #define PEERS_MAX 16384		      /* cached announcements */
 #define RECHECK_US (600 * 1000000ull) /* before the same announcement causes another fetch */
-#define FETCH_TRIES 4		      /* fetches that find no profile or an old one */
+#define STRANGER_BURST 100	      /* fetches that message requests can cause at once */
+#define STRANGER_US (10 * 1000000ull) /* refill interval of that limit */
+#define PEER_BURST 5  /* fetches that one account can cause at once; one more per RECHECK_US */
+#define FETCH_TRIES 4 /* fetches that find no profile or an old one */
 
 _Static_assert(QUIPU_NAME_MAX == PROFILE_NAME_LEN_MAX && QUIPU_PICTURE_MAX == CONTENT_PICTURE_MAX,
 	       "the API and the format must have the same limits");
@@ -31,6 +35,7 @@ _Static_assert(QUIPU_NAME_MAX == PROFILE_NAME_LEN_MAX && QUIPU_PICTURE_MAX == CO
 /* The last announcement of an account. */
 struct peer {
 	uint64_t version, recheck_us;
+	uint64_t fetches_us;	/* token bucket */
 	bool pending;		/* the profile must be fetched */
 	struct backoff backoff; /* after a fetch that did not find that version */
 };
@@ -38,6 +43,7 @@ struct peer {
 struct profiles {
 	struct map peers;
 	size_t n_pending;
+	uint64_t strangers_us;	/* token bucket */
 	bool scanned;		/* the pending fetches have been read from the database */
 	bool running;		/* a background operation is in progress */
 	struct backoff backoff; /* after a failed request */
@@ -412,9 +418,20 @@ static struct peer *find_peer(struct profiles *p, uint64_t account)
 	return peer;
 }
 
-/* A delayed message can announce an old version, which must not replace the key. */
-static void on_announcement(struct quipu *q, uint64_t account, const struct content *c)
+/* Beyond the limits the announcement is ignored, and the account's next message repeats it. */
+static bool may_fetch(struct quipu *q, struct peer *peer, const struct client_record *r)
 {
+	uint64_t now = clock_us(q->clock);
+
+	return !token_bucket_take(&peer->fetches_us, now, PEER_BURST, RECHECK_US) &&
+	       (messenger_may_respond(q->messenger, r) ||
+		!token_bucket_take(&q->profiles->strangers_us, now, STRANGER_BURST, STRANGER_US));
+}
+
+/* A delayed message can announce an old version, which must not replace the key. */
+static void on_announcement(struct quipu *q, const struct client_record *r, const struct content *c)
+{
+	uint64_t account = r->from;
 	struct profiles *p = q->profiles;
 	struct profile_key k;
 	struct peer *peer;
@@ -425,9 +442,11 @@ static void on_announcement(struct quipu *q, uint64_t account, const struct cont
 	peer = find_peer(p, account);
 	if (peer->version == c->profile_version && clock_us(q->clock) < peer->recheck_us)
 		return;
+	stored = profile_version(q, account);
+	if (c->profile_version > stored && !may_fetch(q, peer, r))
+		return;
 	peer->version = c->profile_version;
 	peer->recheck_us = clock_us(q->clock) + RECHECK_US;
-	stored = profile_version(q, account);
 	profile_key_get(q, account, &k);
 	if (c->profile_version > stored || !k.version) {
 		memcpy(k.key, c->profile_key, sizeof k.key);
@@ -490,17 +509,18 @@ static void on_engine(struct quipu *q, const struct client_event *ev, const stru
 {
 	if (ev->type == CLIENT_EV_RECORD && c && c->profile_version &&
 	    ev->record->from != q->account)
-		on_announcement(q, ev->record->from, c);
+		on_announcement(q, ev->record, c);
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
 		q->profiles->backoff = (struct backoff){ 0 };
 }
 
-/* The account may now belong to another person. */
+/* After an identity change, the account may belong to another person. */
 static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 {
 	struct peer *peer;
 
-	if (ev->type != MESSENGER_EV_IDENTITY || ev->account == q->account)
+	if ((ev->type != MESSENGER_EV_IDENTITY && ev->type != MESSENGER_EV_FORGOTTEN) ||
+	    ev->account == q->account)
 		return;
 	profile_forget(q, ev->account);
 	core_emit_change(q, QUIPU_EVENT_PROFILE, ev->account);

@@ -5,7 +5,6 @@
 
 #include <stdlib.h>
 
-#define FLAG_REQUEST 2u /* record flag: the sender is not a contact */
 #define PEERS_MAX 4096
 #define INTERVAL_US (3600 * 1000000ull) /* between two messages of one kind to an account */
 
@@ -47,13 +46,13 @@ void timer_recovery_on_record(struct quipu *q, struct timer_recovery *t,
 	struct timer own;
 	struct peer *peer;
 
-	/* A message with a TTL has a timer of its own, and a non-contact may not set one. */
+	/* A message with a TTL has a timer of its own. */
 	if (r->group || r->from == q->account ||
-	    (!query && (r->cls != CLASS_MESSAGE || r->ttl || c->resent)) ||
-	    (r->flags & FLAG_REQUEST && !contacts_is_named(q, r->from)))
+	    (!query && (r->cls != CLASS_MESSAGE || r->ttl || r->replayed)))
 		return;
 	own = own_timer(q, r->from);
-	if (own.seconds == c->timer_s || (!query && own.lamport > r->lamport))
+	if (own.seconds == c->timer_s || (!query && own.lamport > r->lamport) ||
+	    !messenger_may_respond(q->messenger, r))
 		return;
 	peer = map_get(&t->peers, r->from);
 	if (!peer) {

@@ -152,12 +152,18 @@ void archive_encode_header(const struct archive_header *h, struct buf *out)
 
 int archive_open(struct cursor *c, struct archive_header *h, const void *p, size_t n)
 {
+	struct fields f;
+
 	*c = cursor_of(p, n);
-	if (cbor_expect(c, CBOR_MAP) != 4)
-		c->bad = true;
-	h->device = (uint32_t)cbor_uint_at(c, 1, UINT32_MAX);
-	h->transfer = cbor_uint_at(c, 2, UINT64_MAX);
-	h->index = (uint32_t)cbor_uint_at(c, 3, UINT32_MAX);
-	h->last = cbor_uint_at(c, 4, 1);
+	f = fields_begin(c);
+	fields_require(&f, 1);
+	h->device = (uint32_t)fields_uint(&f, UINT32_MAX);
+	fields_require(&f, 2);
+	h->transfer = fields_uint(&f, UINT64_MAX);
+	fields_require(&f, 3);
+	h->index = (uint32_t)fields_uint(&f, UINT32_MAX);
+	fields_require(&f, 4);
+	h->last = fields_uint(&f, 1);
+	fields_skip_rest(&f, 4);
 	return c->bad ? ERR_FORMAT : 0;
 }

@@ -110,7 +110,7 @@ void attachment_decode(struct cursor *c, struct attachment *a)
 		a->blurhash = require_nonempty(&f, fields_text(&f, ATTACHMENT_BLURHASH_MAX));
 	if (fields_take(&f, 11))
 		a->thumb = require_nonempty(&f, fields_bytes(&f, ATTACHMENT_THUMB_MAX));
-	fields_end(&f);
+	fields_skip_rest(&f, 11);
 	if (!c->bad && validation_error(a))
 		c->bad = true;
 }
@@ -204,6 +204,17 @@ int attachment_decrypt_chunk(const struct attachment_keys *k, uint32_t chunk, bo
 	return prim_aead_decrypt(out, k->key, nonce, NULL, 0, in, n);
 }
 
+int attachment_open_chunk(const struct attachment_keys *k, uint32_t chunk,
+			  const struct attachment_range *range, uint8_t *data)
+{
+	if (attachment_decrypt_chunk(k, chunk, range->last, data, data, range->n))
+		return ERR_CHECKSUM;
+	return prim_is_zero(data + range->plaintext_len,
+			    range->n - PRIM_AEAD_TAG - range->plaintext_len) ?
+		       0 :
+		       ERR_FORMAT;
+}
+
 /* Streaming encryption. A full chunk stays buffered until more input arrives, because only then
  * is it known not to be the last. */
 
@@ -271,73 +282,4 @@ size_t attachment_encrypt_final(struct attachment_encryptor *enc,
 		prim_wipe(enc->plaintext, sizeof enc->plaintext);
 	}
 	return written;
-}
-
-/* ---- streaming decryption ---------------------------------------------------------------- */
-
-void attachment_decrypt_init(struct attachment_decryptor *dec, const struct attachment *a)
-{
-	memset(dec, 0, offsetof(struct attachment_decryptor, ciphertext));
-	AN(a->len <= ATTACHMENT_LEN_MAX);
-	attachment_derive_keys(&dec->keys, a->key);
-	memcpy(dec->expected_digest, a->digest, sizeof dec->expected_digest);
-	dec->len = a->len;
-	prim_sha256_init(&dec->digest);
-}
-
-int attachment_decrypt_update(struct attachment_decryptor *dec, const void *in, size_t n,
-			      size_t *consumed, uint8_t out[ATTACHMENT_CHUNK], size_t *out_len)
-{
-	struct attachment_range range;
-	size_t needed;
-
-	*consumed = *out_len = 0;
-	if (n == 0)
-		return 0;
-	if (dec->ended)
-		return ERR_FORMAT;
-	AZ(attachment_chunk_range(dec->len, dec->chunk, &range));
-	needed = range.n - dec->buffered;
-	*consumed = n < needed ? n : needed;
-	memcpy(dec->ciphertext + dec->buffered, in, *consumed);
-	dec->buffered += *consumed;
-	if (dec->buffered < range.n)
-		return 0;
-	prim_sha256_update(&dec->digest, dec->ciphertext, range.n);
-	if (attachment_decrypt_chunk(&dec->keys, dec->chunk, range.last, out, dec->ciphertext,
-				     range.n))
-		return ERR_CHECKSUM;
-	if (!prim_is_zero(out + range.plaintext_len, range.n - PRIM_AEAD_TAG - range.plaintext_len))
-		return ERR_FORMAT;
-	*out_len = range.plaintext_len;
-	dec->buffered = 0;
-	dec->chunk++;
-	dec->ended = range.last;
-	return 0;
-}
-
-/* Encryption is deterministic, so re-encrypting the plaintext reproduces the bytes that the
- * digest covers. This also detects changes to the partial file. */
-void attachment_decrypt_skip(struct attachment_decryptor *dec,
-			     const uint8_t plaintext[ATTACHMENT_CHUNK])
-{
-	struct attachment_range range;
-
-	AZ(dec->buffered);
-	AZ(attachment_chunk_range(dec->len, dec->chunk, &range));
-	AN(range.plaintext_len == ATTACHMENT_CHUNK && !range.last);
-	attachment_encrypt_chunk(&dec->keys, dec->chunk++, false, dec->ciphertext, plaintext,
-				 ATTACHMENT_CHUNK);
-	prim_sha256_update(&dec->digest, dec->ciphertext, ATTACHMENT_ENCRYPTED_CHUNK);
-}
-
-int attachment_decrypt_final(struct attachment_decryptor *dec)
-{
-	uint8_t digest[SHA256_LEN];
-
-	prim_wipe(&dec->keys, sizeof dec->keys);
-	if (!dec->ended)
-		return ERR_AGAIN;
-	prim_sha256_final(&dec->digest, digest);
-	return prim_equal(digest, dec->expected_digest, sizeof digest) ? 0 : ERR_CHECKSUM;
 }

@@ -31,7 +31,8 @@ enum {
 
 /* An attachment pointer. Its CBOR encoding (notation in fields.h) is {1 object b16, 2 key b32,
  * 3 length u, 4 digest b32, 5 media type s, 6 name s, 7 width u, 8 height u, 9 duration in ms
- * u, 10 blurhash s, 11 thumbnail b}. Fields 6 to 11 are omitted when zero or empty. */
+ * u, 10 blurhash s, 11 thumbnail b}. Fields 6 to 11 are omitted when zero or empty, and
+ * further fields are skipped. */
 struct attachment {
 	uint8_t object[16]; /* random object ID, used in the URL */
 	uint8_t key[PRIM_KEY];
@@ -87,6 +88,12 @@ void attachment_encrypt_chunk(const struct attachment_keys *k, uint32_t chunk, b
 int attachment_decrypt_chunk(const struct attachment_keys *k, uint32_t chunk, bool last,
 			     uint8_t *out, const void *in, size_t n);
 
+/* Decrypts a chunk of an object in place, which leaves range->plaintext_len bytes of the file.
+ * Returns ERR_CHECKSUM if authentication fails, or ERR_FORMAT for nonzero padding. The file is
+ * authentic only if the object also has the digest of its pointer. */
+int attachment_open_chunk(const struct attachment_keys *k, uint32_t chunk,
+			  const struct attachment_range *range, uint8_t *data);
+
 /* Encrypts a file in constant memory. Call attachment_encrypt_init(), which generates the
  * object ID and key in `a`. Then pass the file to attachment_encrypt_update(), and call
  * attachment_encrypt_final() until it returns 0. a->len and a->digest are then set. */
@@ -112,33 +119,5 @@ size_t attachment_encrypt_update(struct attachment_encryptor *enc, const void *i
 /* Writes the next of the remaining chunks and returns its size, or 0 after the last. */
 size_t attachment_encrypt_final(struct attachment_encryptor *enc,
 				uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK]);
-
-/* Decrypts an object in constant memory. */
-struct attachment_decryptor {
-	struct attachment_keys keys;
-	struct prim_sha256 digest;
-	uint8_t expected_digest[SHA256_LEN];
-	uint64_t len;
-	uint32_t chunk;
-	bool ended;
-	size_t buffered;
-	uint8_t ciphertext[ATTACHMENT_ENCRYPTED_CHUNK];
-};
-void attachment_decrypt_init(struct attachment_decryptor *dec, const struct attachment *a);
-
-/* Consumes up to n bytes of the object and writes *out_len bytes of plaintext, possibly none.
- * The file is authentic only if attachment_decrypt_final() succeeds. Returns ERR_CHECKSUM if a
- * chunk fails authentication, or ERR_FORMAT for nonzero padding or trailing bytes. */
-int attachment_decrypt_update(struct attachment_decryptor *dec, const void *in, size_t n,
-			      size_t *consumed, uint8_t out[ATTACHMENT_CHUNK], size_t *out_len);
-
-/* Skips the next chunk when resuming a download, given its previously decrypted plaintext. The
- * chunk must be full and must not be the last. */
-void attachment_decrypt_skip(struct attachment_decryptor *dec,
-			     const uint8_t plaintext[ATTACHMENT_CHUNK]);
-
-/* Verifies the digest and wipes the keys. Returns ERR_AGAIN if the object is incomplete, or
- * ERR_CHECKSUM if its digest differs from that in the pointer. */
-int attachment_decrypt_final(struct attachment_decryptor *dec);
 
 #endif

@@ -4,28 +4,44 @@
 #include "base/codec/utf8.h"
 #include "base/proto/message_class.h"
 
-#define F(name) (1u << CONTENT_F_##name)
+#define F(name) (1ull << CONTENT_F_##name)
 #define ALWAYS_REQUIRED (F(KIND) | F(CONVERSATION) | F(MID) | F(SENT))
-#define ALWAYS_ALLOWED (F(RESEND) | F(HEAD))
+#define ALWAYS_ALLOWED F(HEAD)
+#define TRANSMISSION_ONLY (F(HEAD) | F(PROFILE))
+
+_Static_assert(CONTENT_KINDS <= 64 && CONTENT_FIELDS <= 64, "kinds and fields are bits of a mask");
 
 static const struct rule {
 	const char *name;
 	unsigned class;
-	uint32_t required, optional;
+	uint64_t required, optional;
 } rules[CONTENT_KINDS] = {
+	[CONTENT_UNKNOWN] = { "UNKNOWN", 0, 0, F(REF) | F(TIMER) | F(PROFILE) },
 #define X(num, NAME, class, required, optional) [num] = { #NAME, class, required, optional },
 #include "client/content/content.tbl"
 };
 
 unsigned content_class(enum content_kind kind)
 {
-	AN(kind > 0 && kind < CONTENT_KINDS);
+	AN(kind < CONTENT_KINDS);
 	return rules[kind].class;
+}
+
+bool content_fits_class(const struct content *c, unsigned cls)
+{
+	return c->kind == CONTENT_UNKNOWN || content_class(c->kind) == cls;
+}
+
+unsigned content_format_level(const struct content_format *format)
+{
+	return (unsigned)(CONTENT_REVISION + CONTENT_KINDS + CONTENT_FIELDS -
+			  __builtin_popcountll(format->missing_kinds) -
+			  __builtin_popcountll(format->missing_fields));
 }
 
 const char *content_kind_name(enum content_kind kind)
 {
-	AN(kind > 0 && kind < CONTENT_KINDS);
+	AN(kind < CONTENT_KINDS);
 	return rules[kind].name;
 }
 
@@ -38,17 +54,16 @@ bool content_matches_envelope(const struct content *c, uint64_t to,
 /* ---- validation -------------------------------------------------------------------------- */
 
 /* Returns the bit mask of the nonempty fields. */
-static uint32_t nonempty_fields(const struct content *c)
+static uint64_t nonempty_fields(const struct content *c)
 {
 	return (c->text.n ? F(TEXT) : 0) | (c->ref.sender ? F(REF) : 0) |
 	       (c->attachments_n ? F(ATTACHMENTS) : 0) | (c->timer_s ? F(TIMER) : 0) |
 	       (c->mentions.n ? F(MENTIONS) : 0) | (c->messages.n ? F(MESSAGES) : 0) |
 	       (c->data.n ? F(DATA) : 0) | (c->reason ? F(REASON) : 0) | (c->flags ? F(FLAGS) : 0) |
-	       (c->forwarded ? F(FORWARDED) : 0) | (c->resent ? F(RESEND) : 0) |
-	       (c->head_size ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
-	       (c->group ? F(GROUP) : 0) | (c->picture.n ? F(PICTURE) : 0) |
-	       (c->version ? F(VERSION) : 0) | (c->hash.n ? F(HASH) : 0) |
-	       (c->call.outcome ? F(CALL) : 0);
+	       (c->forwarded ? F(FORWARDED) : 0) | (c->head_size ? F(HEAD) : 0) |
+	       (c->profile_version ? F(PROFILE) : 0) | (c->group ? F(GROUP) : 0) |
+	       (c->picture.n ? F(PICTURE) : 0) | (c->version ? F(VERSION) : 0) |
+	       (c->hash.n ? F(HASH) : 0) | (c->call.outcome ? F(CALL) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -70,9 +85,9 @@ static uint32_t allowed_flags(enum content_kind kind)
 static const char *validation_error(const struct content *c)
 {
 	/* Required fields may be empty to remove a reaction or to disable the timer. */
-	static const uint32_t may_be_empty = F(TEXT) | F(TIMER);
+	static const uint64_t may_be_empty = F(TEXT) | F(TIMER);
 	const struct rule *r = &rules[c->kind];
-	uint32_t present = nonempty_fields(c);
+	uint64_t present = nonempty_fields(c);
 
 	if (present & ~(r->required | r->optional | ALWAYS_ALLOWED))
 		return "a field is not allowed in this kind of message";
@@ -111,7 +126,7 @@ static void encode_pair(struct buf *b, unsigned key, uint64_t v, const void *p, 
 	cbor_put_bytes(b, CBOR_BYTES, p, n);
 }
 
-static void encode_fields(struct buf *b, const struct content *c, uint32_t present)
+static void encode_fields(struct buf *b, const struct content *c, uint64_t present)
 {
 	unsigned i;
 
@@ -143,8 +158,13 @@ static void encode_fields(struct buf *b, const struct content *c, uint32_t prese
 		fields_put_uint(b, CONTENT_F_FLAGS, c->flags);
 	if (present & F(FORWARDED))
 		fields_put_uint(b, CONTENT_F_FORWARDED, c->forwarded);
-	if (present & F(RESEND))
-		fields_put_bytes(b, CONTENT_F_RESEND, c->resend, CONTENT_MID_LEN);
+	if (present & F(CALL)) {
+		cbor_put_head(b, CBOR_UINT, CONTENT_F_CALL);
+		cbor_put_head(b, CBOR_ARRAY, 3);
+		cbor_put_head(b, CBOR_UINT, c->call.outcome);
+		cbor_put_head(b, CBOR_UINT, c->call.device);
+		cbor_put_head(b, CBOR_UINT, c->call.duration_ms);
+	}
 	if (present & F(HEAD))
 		encode_pair(b, CONTENT_F_HEAD, c->head_size, c->head_root, SHA256_LEN);
 	if (present & F(PROFILE))
@@ -158,20 +178,13 @@ static void encode_fields(struct buf *b, const struct content *c, uint32_t prese
 		fields_put_uint(b, CONTENT_F_VERSION, c->version);
 	if (present & F(HASH))
 		fields_put_bytes(b, CONTENT_F_HASH, c->hash.p, c->hash.n);
-	if (present & F(CALL)) {
-		cbor_put_head(b, CBOR_UINT, CONTENT_F_CALL);
-		cbor_put_head(b, CBOR_ARRAY, 3);
-		cbor_put_head(b, CBOR_UINT, c->call.outcome);
-		cbor_put_head(b, CBOR_UINT, c->call.device);
-		cbor_put_head(b, CBOR_UINT, c->call.duration_ms);
-	}
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
 {
 	const char *error;
 	size_t start = out->len;
-	uint32_t present;
+	uint64_t present;
 	unsigned i;
 
 	AN(c->kind > 0 && c->kind < CONTENT_KINDS);
@@ -180,14 +193,11 @@ int content_encode(const struct content *c, struct buf *out, struct err *e)
 		error = "the text is not valid UTF-8";
 	if (error)
 		return err_set(e, ERR_INVALID, "cannot encode message: %s", error);
-	if (!utf8_valid(c->text.p, c->text.n))
-		return err_set(e, ERR_INVALID,
-			       "cannot encode message: the text is not valid UTF-8");
 	for (i = 0; i < c->attachments_n; i++)
 		if (attachment_check(&c->attachments[i], e))
 			return ERR_INVALID;
 	present = ALWAYS_REQUIRED | rules[c->kind].required | nonempty_fields(c);
-	cbor_put_head(out, CBOR_MAP, (uint64_t)__builtin_popcount(present));
+	cbor_put_head(out, CBOR_MAP, (uint64_t)__builtin_popcountll(present));
 	encode_fields(out, c, present);
 	if (out->len - start > CONTENT_MAX) {
 		prim_wipe(out->data + start, out->len - start);
@@ -222,13 +232,24 @@ static void decode_call(struct fields *f, struct content *c)
 	c->call.duration_ms = (uint32_t)fields_uint(f, UINT32_MAX);
 }
 
-/* Returns the bit mask of the fields that were present. */
-static uint32_t decode_fields(struct fields *f, struct content *c)
+/* Returns true if the field is next and is one of `known`. The caller then reads its value. */
+static bool take_known(struct fields *f, enum content_field field, uint64_t known)
 {
-	uint32_t present = F(KIND);
+	if (!fields_take(f, field))
+		return false;
+	if (known >> field & 1)
+		return true;
+	fields_skip_value(f);
+	return false;
+}
+
+/* Returns the bit mask of the `known` fields that were present. */
+static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t known)
+{
+	uint64_t present = F(KIND);
 	unsigned i;
 
-#define TAKE(name) (fields_take(f, CONTENT_F_##name) && (present |= F(name)))
+#define TAKE(name) (take_known(f, CONTENT_F_##name, known) && (present |= F(name)))
 	if (TAKE(CONVERSATION))
 		c->conversation = fields_uint(f, UINT64_MAX);
 	if (TAKE(MID))
@@ -240,9 +261,12 @@ static uint32_t decode_fields(struct fields *f, struct content *c)
 	if (TAKE(REF))
 		c->ref.sender = decode_pair(f, c->ref.mid, CONTENT_MID_LEN);
 	if (TAKE(ATTACHMENTS)) {
+		struct cursor whole = *f->c;
 		uint64_t n = cbor_expect(f->c, CBOR_ARRAY);
 
-		if (n > CONTENT_ATTACHMENTS_MAX)
+		/* Storing the content skips this value, with the unknown fields inside it. */
+		cbor_skip(&whole, CBOR_ANY, FIELDS_DEPTH_MAX);
+		if (whole.bad || n > CONTENT_ATTACHMENTS_MAX)
 			f->c->bad = true;
 		for (i = 0; i < n && !f->c->bad; i++)
 			attachment_decode(f->c, &c->attachments[i]);
@@ -262,10 +286,8 @@ static uint32_t decode_fields(struct fields *f, struct content *c)
 		c->flags = (uint32_t)fields_uint(f, UINT32_MAX);
 	if (TAKE(FORWARDED))
 		c->forwarded = (uint32_t)fields_uint(f, UINT32_MAX);
-	if (TAKE(RESEND)) {
-		fields_exact(f, c->resend, CONTENT_MID_LEN);
-		c->resent = true;
-	}
+	if (TAKE(CALL))
+		decode_call(f, c);
 	if (TAKE(HEAD))
 		c->head_size = decode_pair(f, c->head_root, SHA256_LEN);
 	if (TAKE(PROFILE))
@@ -278,51 +300,101 @@ static uint32_t decode_fields(struct fields *f, struct content *c)
 		c->version = fields_uint(f, UINT64_MAX);
 	if (TAKE(HASH))
 		c->hash = fields_bytes(f, SHA256_LEN);
-	if (TAKE(CALL))
-		decode_call(f, c);
 #undef TAKE
+	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;
 }
 
-int content_decode(struct content *c, const void *p, size_t n, struct err *e)
+static int decode_as(struct content *c, const struct content_format *format, struct span encoded,
+		     struct err *e)
 {
-	struct cursor cur = cursor_of(p, n);
-	struct fields f;
+	struct cursor cur = cursor_of(encoded.p, encoded.n);
+	uint64_t kind, required, present;
+	const struct rule *r;
 	const char *error;
-	uint64_t kind;
-	uint32_t present;
+	struct fields f;
 
 	memset(c, 0, sizeof *c);
-	if (n > CONTENT_MAX)
+	if (encoded.n > CONTENT_MAX)
 		return err_set(e, ERR_FORMAT,
-			       "cannot decode message: %zu bytes exceed the size limit", n);
+			       "cannot decode message: %zu bytes exceed the size limit", encoded.n);
 	f = fields_begin(&cur);
 	fields_require(&f, CONTENT_F_KIND);
 	kind = fields_uint(&f, UINT64_MAX);
 	if (cur.bad || kind == 0)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode message: invalid CBOR or missing kind");
-	if (kind >= CONTENT_KINDS) {
-		cur = cursor_of(p, n);
-		cbor_skip(&cur, CBOR_ANY, 8);
-		if (!cursor_done(&cur))
-			return err_set(e, ERR_FORMAT, "cannot decode message: invalid CBOR");
+	if (kind < CONTENT_KINDS && !(format->missing_kinds >> kind & 1))
+		c->kind = (enum content_kind)kind;
+	r = &rules[c->kind];
+	required = ALWAYS_REQUIRED | r->required;
+	present = decode_fields(
+		&f, c, required | ((r->optional | ALWAYS_ALLOWED) & ~format->missing_fields));
+	if (!cursor_done(&cur) || required & ~present)
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode %s message: a field is malformed or missing",
+			       r->name);
+	if (c->kind == CONTENT_UNKNOWN)
 		return err_set(e, ERR_VERSION, "cannot decode message: unknown kind %llu",
 			       (unsigned long long)kind);
-	}
-	c->kind = (enum content_kind)kind;
-	present = decode_fields(&f, c);
-	fields_end(&f);
-	if (!cursor_done(&cur))
-		return err_set(e, ERR_FORMAT,
-			       "cannot decode %s message: malformed or unknown field",
-			       rules[kind].name);
-	error = validation_error(c);
 	/* The canonical encoding omits empty optional fields. */
-	if (!error && present != (ALWAYS_REQUIRED | rules[kind].required | nonempty_fields(c)))
-		error = "a required field is missing or an optional field is empty";
-	if (error)
-		return err_set(e, ERR_FORMAT, "cannot decode %s message: %s", rules[kind].name,
-			       error);
+	error = present != (required | nonempty_fields(c)) ? "an optional field is empty" : NULL;
+	c->flags &= allowed_flags(c->kind);
+	if (error || (error = validation_error(c)))
+		return err_set(e, ERR_FORMAT, "cannot decode %s message: %s", r->name, error);
 	return 0;
+}
+
+int content_decode(struct content *c, const void *p, size_t n, struct err *e)
+{
+	return decode_as(c, &(struct content_format){ 0 }, span_of(p, n), e);
+}
+
+bool content_read(struct content *c, const struct content_format *format, struct span encoded)
+{
+	const struct content_format no_kinds = { UINT64_MAX, format->missing_fields };
+	int rv = decode_as(c, format, encoded, NULL);
+
+	if (rv == ERR_FORMAT)
+		rv = decode_as(c, &no_kinds, encoded, NULL);
+	return rv != ERR_FORMAT;
+}
+
+/* ---- storage ----------------------------------------------------------------------------- */
+
+/* Consumes the next field, and returns its encoding unless it is to be omitted or replaced. */
+static struct span next_copied_field(struct fields *f)
+{
+	const uint8_t *start = f->c->p;
+	uint64_t key = fields_next_key(f);
+	bool copied = key >= CONTENT_FIELDS || !((ALWAYS_REQUIRED | TRANSMISSION_ONLY) >> key & 1);
+
+	fields_skip_value(f);
+	return span_of(start, copied ? (size_t)(f->c->p - start) : 0);
+}
+
+void content_encode_for_storage(struct span encoded, uint64_t conversation,
+				const uint8_t mid[CONTENT_MID_LEN], struct buf *out)
+{
+	struct cursor cur = cursor_of(encoded.p, encoded.n);
+	struct fields f = fields_begin(&cur);
+	uint64_t n = (uint64_t)__builtin_popcountll(ALWAYS_REQUIRED);
+
+	while (f.left && !cur.bad)
+		n += next_copied_field(&f).n > 0;
+	/* Growing the buffer would leave copies of the plaintext in freed memory. */
+	buf_reserve(out, encoded.n + 4 * CBOR_HEAD_MAX);
+	cbor_put_head(out, CBOR_MAP, n);
+	cur = cursor_of(encoded.p, encoded.n);
+	f = fields_begin(&cur);
+	fields_require(&f, CONTENT_F_KIND);
+	fields_put_uint(out, CONTENT_F_KIND, fields_uint(&f, UINT64_MAX));
+	fields_put_uint(out, CONTENT_F_CONVERSATION, conversation);
+	fields_put_bytes(out, CONTENT_F_MID, mid, CONTENT_MID_LEN);
+	fields_put_uint(out, CONTENT_F_SENT, 0);
+	while (f.left && !cur.bad) {
+		struct span field = next_copied_field(&f);
+
+		buf_put(out, field.p, field.n);
+	}
 }

@@ -16,12 +16,13 @@
  *    9 mentions b      account IDs, 8 bytes each, big-endian; each appears in the text as
  *                      "@" and 16 hex digits
  *   10 messages b      message IDs, 16 bytes each
- *   11 data b          sender key (sender_key.h), state delta (crdt.h), history (archive.h)
- *                      or the key of a group title (title.h)
+ *   11 data b          sender key (sender_key.h), state delta (crdt.h), history (archive.h),
+ *                      the key of a group title (title.h) or the content of a resent message
  *   12 reason u        reason for a retry request
  *   13 flags u         1: view once; 2: video call; 4: call withdrawn for a simultaneous one
  *   14 forwarded u     number of times that the message was forwarded
- *   15 resend b16      any kind: ID of the undecryptable message that this one replaces
+ *   15 call            [outcome u, device u, duration u]: the state of a call. The device is the
+ *                      one selected to answer, or 0 if the call has ended. The duration is in ms.
  *   16 tree head       any kind: [size u, root b32] of the latest key transparency checkpoint
  *                      that the sender verified, which lets contacts detect a split view
  *   17 profile         [version u, key b16] of the sender's profile (profile.h)
@@ -29,8 +30,10 @@
  *   19 picture b       the group's picture
  *   20 version u       the sender's epoch of that group, or the Lamport timestamp of its timer
  *   21 hash b32        hash of the group change with that epoch
- *   22 call            [outcome u, device u, duration u]: the state of a call. The device is the
- *                      one selected to answer, or 0 if the call has ended. The duration is in ms.
+ *
+ * A reader skips the fields and flags that it does not know. In a kind that it does not know, it
+ * still reads fields 2 to 4, 6, 8, 16 and 17, which mean the same in all kinds. See "Formats that
+ * devices exchange" in docs/reference/message-format.md before changing anything.
  *
  * The recipient drops a message whose conversation or message ID differs from the envelope's. */
 #ifndef QUIPU_CLIENT_CONTENT_CONTENT_H
@@ -50,7 +53,10 @@ enum {
 	CONTENT_ATTACHMENTS_MAX = 10,
 	CONTENT_MENTIONS_MAX = 64,
 	CONTENT_MESSAGES_MAX = 256,
-	CONTENT_OUTCOME_MAX = 5 /* see enum quipu_call_outcome */
+	CONTENT_OUTCOME_MAX = 5, /* see enum quipu_call_outcome */
+	/* Raise this when the decoder accepts more without a new kind or field, for example after
+	 * a limit was raised. See content_format_level(). */
+	CONTENT_REVISION = 1
 };
 
 enum content_field {
@@ -68,18 +74,19 @@ enum content_field {
 	CONTENT_F_REASON,
 	CONTENT_F_FLAGS,
 	CONTENT_F_FORWARDED,
-	CONTENT_F_RESEND,
+	CONTENT_F_CALL,
 	CONTENT_F_HEAD,
 	CONTENT_F_PROFILE,
 	CONTENT_F_GROUP,
 	CONTENT_F_PICTURE,
 	CONTENT_F_VERSION,
 	CONTENT_F_HASH,
-	CONTENT_F_CALL
+	CONTENT_FIELDS
 };
 
 /* CONTENT_TEXT and the other kinds are generated from content.tbl. */
 enum content_kind {
+	CONTENT_UNKNOWN = 0, /* only from content_read() */
 #define X(num, NAME, class, needed, optional) CONTENT_##NAME = num,
 #include "client/content/content.tbl"
 	CONTENT_KINDS
@@ -87,14 +94,8 @@ enum content_kind {
 
 enum { CONTENT_VIEW_ONCE = 1, CONTENT_VIDEO = 2, CONTENT_WITHDRAWN = 4 };
 
-/* The decryption failure that caused a CONTENT_RETRY request. */
-enum content_reason {
-	CONTENT_NO_SESSION = 1,
-	CONTENT_BAD_MAC,
-	CONTENT_NO_PREKEY,
-	CONTENT_NO_SENDER_KEY,
-	CONTENT_CORRUPT
-};
+/* What a CONTENT_RETRY asks for. */
+enum content_reason { CONTENT_UNDECRYPTABLE = 1, CONTENT_NO_SENDER_KEY };
 
 /* Decoded content, with the fields listed at the top of this file. Absent fields are zero or
  * empty. The struct does not own its spans; after decoding they point into the input. */
@@ -115,8 +116,6 @@ struct content {
 	struct span messages; /* read with content_message() */
 	struct span data;
 	uint32_t reason, flags, forwarded;
-	bool resent; /* `resend` is set */
-	uint8_t resend[CONTENT_MID_LEN];
 	uint64_t head_size; /* 0 if there is no tree head */
 	uint8_t head_root[SHA256_LEN];
 	uint64_t profile_version; /* 0 if there is no profile */
@@ -133,9 +132,31 @@ struct content {
  * returns ERR_INVALID with a message suitable for users and leaves `out` unchanged. */
 int content_encode(const struct content *c, struct buf *out, struct err *e);
 
-/* Decodes content. Returns ERR_VERSION for a kind that requires a newer client, or ERR_FORMAT
- * for any other input that content_encode() would not produce. */
+/* The part of the format that a device knows. All zeros is the entire format. A device that lacks
+ * a kind or an optional field reads content like a version from before its introduction, so that
+ * tests can run several versions in one process. */
+struct content_format {
+	uint64_t missing_kinds;	 /* bit 1 << enum content_kind */
+	uint64_t missing_fields; /* bit 1 << enum content_field */
+};
+
+/* Returns a nonzero number that is higher in each version that can decode more. */
+unsigned content_format_level(const struct content_format *format);
+
+/* Decodes content, skipping unknown fields and flags. Returns ERR_VERSION for an unknown kind, or
+ * ERR_FORMAT for any other input that content_encode() would not produce. */
 int content_decode(struct content *c, const void *p, size_t n, struct err *e);
+
+/* Decodes content from another device. Content that content_decode() rejects may be valid in a
+ * later version, so it yields CONTENT_UNKNOWN with only the fields that all kinds share. Returns
+ * false if even those are malformed. */
+bool content_read(struct content *c, const struct content_format *format, struct span encoded);
+
+/* Appends the form in which a device stores content that content_read() has accepted. It has the
+ * given conversation and message ID, and lacks the fields that concern only the transmission.
+ * Everything else is copied, including unknown fields. */
+void content_encode_for_storage(struct span encoded, uint64_t conversation,
+				const uint8_t mid[CONTENT_MID_LEN], struct buf *out);
 
 /* Returns true if the envelope's destination and message ID match the authenticated content. */
 bool content_matches_envelope(const struct content *c, uint64_t to,
@@ -143,6 +164,8 @@ bool content_matches_envelope(const struct content *c, uint64_t to,
 
 /* Returns the record class of a valid kind, or 0 if it is sent as an ephemeral signal. */
 unsigned content_class(enum content_kind kind);
+/* Returns true if a record of this class may carry the content, as any may CONTENT_UNKNOWN. */
+bool content_fits_class(const struct content *c, unsigned cls);
 const char *content_kind_name(enum content_kind kind); /* for example "TEXT" */
 
 static inline size_t content_mention_count(const struct content *c)

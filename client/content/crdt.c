@@ -372,7 +372,7 @@ static void accept_entry(struct reader *r, const struct crdt_entry *entry)
 
 static void decode_register(struct reader *r, struct crdt_entry *entry)
 {
-	struct fields f = { &r->c, 0 };
+	struct fields f = { .c = &r->c };
 
 	if (cbor_expect(&r->c, CBOR_ARRAY) != 3)
 		r->c.bad = true;
@@ -391,7 +391,7 @@ static void decode_register(struct reader *r, struct crdt_entry *entry)
 static void decode_tags(struct reader *r, struct crdt_entry *entry)
 {
 	uint64_t n = cbor_expect(&r->c, CBOR_MAP), simple;
-	struct fields f = { &r->c, 0 };
+	struct fields f = { .c = &r->c };
 	uint8_t last[CRDT_TAG];
 	bool first = true, zero;
 
@@ -449,7 +449,7 @@ static void decode_value(struct reader *r, struct crdt_entry *entry)
 static void decode_table(struct reader *r, unsigned table)
 {
 	uint64_t n = cbor_expect(&r->c, CBOR_MAP);
-	struct fields f = { &r->c, 0 };
+	struct fields f = { .c = &r->c };
 	struct span last = { NULL, 0 };
 	bool first = true;
 

@@ -36,8 +36,8 @@ enum {
 	CRDT_TAG = 16,
 	CRDT_KEY_MAX = 128,
 	CRDT_VALUE_MAX = 32768, /* bytes; enough for a draft */
-	CRDT_TABLES_MAX = 24,
-	CRDT_MAX = BLOB_MAX /* size limit of an encoded document */
+	CRDT_TABLES_MAX = 64,	/* part of the format, like the other limits */
+	CRDT_MAX = BLOB_MAX	/* size limit of an encoded document */
 };
 
 enum crdt_type { CRDT_TYPE_MAX, CRDT_TYPE_LWW, CRDT_TYPE_ORSET, CRDT_TYPE_GSET };

@@ -8,12 +8,14 @@ enum { FIELD_VERSION = 1, FIELD_NAME, FIELD_PICTURE };
 
 void profile_encode(const struct user_profile *p, struct buf *out)
 {
-	cbor_put_head(out, CBOR_MAP, 1u + (p->name.n != 0) + (p->picture.n != 0));
+	cbor_put_head(out, CBOR_MAP, 1u + (p->name.n != 0) + (p->picture.n != 0) + p->n_unknown);
 	fields_put_uint(out, FIELD_VERSION, p->version);
 	if (p->name.n)
 		fields_put_text(out, FIELD_NAME, p->name);
 	if (p->picture.n)
 		fields_put_bytes(out, FIELD_PICTURE, p->picture.p, p->picture.n);
+	if (p->n_unknown)
+		buf_put(out, p->unknown.p, p->unknown.n);
 }
 
 int profile_decode(struct user_profile *p, struct span bytes)
@@ -32,7 +34,8 @@ int profile_decode(struct user_profile *p, struct span bytes)
 		p->picture = fields_bytes(&f, CONTENT_PICTURE_MAX);
 		c.bad |= p->picture.n == 0;
 	}
-	fields_end(&f);
+	p->n_unknown = f.left;
+	p->unknown = fields_skip_rest(&f, FIELD_PICTURE);
 	if (cursor_done(&c) && p->version)
 		return 0;
 	memset(p, 0, sizeof *p);

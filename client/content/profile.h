@@ -20,6 +20,10 @@ enum { PROFILE_KEY_LEN = CONTENT_PROFILE_KEY_LEN, PROFILE_NAME_LEN_MAX = 128 };
 struct user_profile {
 	uint64_t version; /* not 0 */
 	struct span name, picture;
+	/* The encoded fields of a later version. They are kept, so that changing the name on an
+	 * older device does not remove them. */
+	struct span unknown;
+	uint64_t n_unknown;
 };
 
 void profile_encode(const struct user_profile *p, struct buf *out);

@@ -146,6 +146,12 @@ static void on_engine_stopped(struct quipu *q, const char *reason)
 
 /* ---- Driving the engine ------------------------------------------------------------------ */
 
+static void discard_connections(struct quipu *q, bool unresponsive)
+{
+	if (q->host->ops->discard_connections)
+		q->host->ops->discard_connections(q->host, unresponsive);
+}
+
 void connection_on_engine(struct quipu *q, const struct client_event *ev)
 {
 	struct core *c = q->core;
@@ -162,10 +168,13 @@ void connection_on_engine(struct quipu *q, const struct client_event *ev)
 		core_fail(&c->offline, QUIPU_ERR_NETWORK, "network", "%s",
 			  *cause ? cause : ev->reason);
 		c->report_outage = true;
+		if (client_connection_is_dead(q->engine))
+			discard_connections(q, true);
 	} else if (ev->state == CLIENT_CATCHUP) {
 		memset(&c->offline, 0, sizeof c->offline);
 		c->key_error_reported = false;
 		credentials_token_accepted(q);
+		messenger_on_connected(q->messenger);
 		credentials_set_stop(q, "");
 	} else if (ev->state == CLIENT_LIVE) {
 		messenger_caught_up(q->messenger);
@@ -212,11 +221,6 @@ void connection_poll(struct quipu *q)
 		return;
 	presence_poll(q);
 	q->host->ops->pump(q->host);
-	if (client_rate_limited(q->engine) && !c->rate_limit_reported)
-		core_warn(
-			q, QUIPU_ERR_SERVER, "rate-limited",
-			"the server's rate limit delays the remaining messages; they stay queued");
-	c->rate_limit_reported = client_rate_limited(q->engine);
 }
 
 void quipu_connect(struct quipu *q)
@@ -233,6 +237,23 @@ void quipu_connect(struct quipu *q)
 	if (q->engine && client_state(q->engine) == CLIENT_IDLE)
 		client_resume(q->engine);
 	core_wake(q);
+}
+
+void quipu_check_connection(struct quipu *q)
+{
+	discard_connections(q, false);
+	if (!core_wants_connection(q))
+		return;
+	if (q->engine)
+		client_check_connection(q->engine);
+	quipu_connect(q);
+}
+
+void connection_on_late_response(struct quipu *q)
+{
+	discard_connections(q, true);
+	if (q->engine)
+		client_check_connection(q->engine);
 }
 
 /* ---- Operations -------------------------------------------------------------------------- */
@@ -290,7 +311,8 @@ static void poll_sync(struct core_op *op)
 	struct quipu *q = op->q;
 	const struct core_module **m;
 
-	if (!core_caught_up(q) || client_outbox_len(q->engine) || q->core->key_request)
+	if (!core_caught_up(q) || client_outbox_unblocked(q->engine) ||
+	    messenger_awaits_response(q->messenger))
 		return;
 	for (m = q->core->modules; *m; m++)
 		if ((*m)->busy && (*m)->busy(q))

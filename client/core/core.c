@@ -13,13 +13,15 @@
 #define SCRUB_DELAY_MS 2000 /* how long a deleted secret may stay in the write-ahead log */
 
 /* Names and groups come before the timeline, which consults them. Calls come after it, so
- * that their signals follow the messages that they refer to. */
+ * that their signals follow the messages that they refer to. Attachments come before it, because
+ * they delete files only when no transaction is open, and its event callbacks may open one. */
 static const struct core_module *const builtin_modules[] = {
-	&account_module,  &contacts_module,	 &profiles_module,	   &groups_module,
-	&timeline_module, &conversations_module, &history_transfer_module, &calls_module,
+	&account_module,       &contacts_module,	 &profiles_module,
+	&groups_module,	       &attachments_module,	 &timeline_module,
+	&conversations_module, &history_transfer_module, &calls_module,
 };
-_Static_assert(sizeof builtin_modules / sizeof builtin_modules[0] < CORE_MODULES_MAX,
-	       "the host's module needs a slot");
+_Static_assert(sizeof builtin_modules / sizeof builtin_modules[0] <= CORE_MODULES_MAX,
+	       "each module needs a slot");
 
 /* ---- Cached data ------------------------------------------------------------------------- */
 
@@ -96,20 +98,40 @@ void core_wake(struct quipu *q)
 	q->host->ops->wake(q->host);
 }
 
-int core_commit(struct quipu *q, bool durable, struct quipu_error *error)
+void core_flush_soon(struct quipu *q)
+{
+	q->core->sync_due = true;
+	core_wake(q);
+}
+
+static bool try_commit(struct quipu *q, bool durable, struct err *e)
 {
 	struct core *c = q->core;
 	bool wrote = db_in_transaction(q->db);
+
+	if (db_commit(q->db, durable || c->sync_due, e))
+		return false;
+	c->sync_due = false;
+	ops_committed(q);
+	if (wrote && !c->locked && q->host->ops->notify_holder)
+		q->host->ops->notify_holder(q->host);
+	return true;
+}
+
+void core_flush_now(struct quipu *q)
+{
+	db_include_external(q->db);
+	try_commit(q, true, NULL);
+}
+
+int core_commit(struct quipu *q, bool durable, struct quipu_error *error)
+{
+	struct core *c = q->core;
 	struct quipu_error failure;
 	struct err e;
 
-	if (db_commit(q->db, durable || c->sync_due, &e) == 0) {
-		c->sync_due = false;
-		ops_committed(q);
-		if (wrote && !c->locked && q->host->ops->notify_holder)
-			q->host->ops->notify_holder(q->host);
+	if (try_commit(q, durable, &e))
 		return QUIPU_OK;
-	}
 	c->sync_due = false;
 	core_fail_err(&failure, &e);
 	holder_on_storage_error(q, &failure);
@@ -230,7 +252,8 @@ void core_emit(struct quipu *q, const struct quipu_event *event)
 	struct queued_event *copy;
 
 	AN(!event->message);
-	if (!c->on_event || (c->n_events >= EVENTS_MAX && event->type != QUIPU_EVENT_SECURITY))
+	if (!c->on_event ||
+	    c->n_events >= (event->type == QUIPU_EVENT_SECURITY ? 2 * EVENTS_MAX : EVENTS_MAX))
 		return;
 	copy = xcalloc(1, sizeof *copy + name_len + 1);
 	copy->event = *event;
@@ -320,6 +343,7 @@ static void do_work(struct quipu *q)
 	core_notice_external(q);
 	c->depth++;
 	if (!db_error(q->db)) {
+		ops_check_requests(q);
 		holder_poll(q);
 		credentials_poll(q);
 		connection_poll(q);
@@ -368,6 +392,7 @@ uint64_t core_deadline_us(struct quipu *q)
 	const struct core_module **m;
 
 	deadline = min_u64(deadline, connection_deadline_us(q));
+	deadline = min_u64(deadline, ops_deadline_us(q));
 	for (m = q->core->modules; *m; m++)
 		if ((*m)->deadline_us)
 			deadline = min_u64(deadline, (*m)->deadline_us(q));
@@ -382,7 +407,6 @@ static struct core *new_core(const struct core_config *config)
 	struct core *c = xcalloc(1, sizeof *c);
 
 	memcpy(c->modules, builtin_modules, sizeof builtin_modules);
-	c->modules[sizeof builtin_modules / sizeof builtin_modules[0]] = config->module;
 	c->gateways = config->gateways;
 	c->n_gateways = config->n_gateways;
 	c->ca_file = config->ca_file;
@@ -420,10 +444,12 @@ int core_open(struct quipu **out, const struct core_config *config, struct quipu
 	*out = q; /* the host's callbacks may need it from here on */
 	q->core = new_core(config);
 	q->host = config->host;
+	q->files = config->attachments;
 	q->db = config->db;
 	q->vault = config->vault;
 	q->clock = config->clock;
 	q->rand = config->rand;
+	q->format = config->format;
 	q->consumer = q->core->consumer;
 	q->send_receipts = config->options->send_receipts;
 	q->core->external = db_external_version(q->db);
@@ -453,7 +479,7 @@ void core_close(struct quipu *q)
 	AN(!c->running);
 	c->on_event = NULL;
 	ops_free_all(q);
-	c->key_request = NULL; /* it was one of the operations */
+	memset(c->key_requests, 0, sizeof c->key_requests); /* they were among the operations */
 	core_commit(q, db_in_transaction(q->db), NULL);
 	holder_release(q);
 	CALL_MODULES(q, close);

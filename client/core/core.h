@@ -17,6 +17,7 @@
 
 struct quipu {
 	struct core_host *host;
+	const struct attachment_host_ops *files; /* NULL if the host has none */
 	struct db *db;
 	const struct vault *vault;
 	struct clock *clock;
@@ -25,6 +26,7 @@ struct quipu {
 	uint32_t device;
 	const char *consumer; /* see struct quipu_options */
 	bool send_receipts;
+	struct content_format format;
 	/* Both are NULL unless this process is the holder and has an account. */
 	struct messenger *messenger;
 	struct client *engine;
@@ -38,7 +40,7 @@ struct quipu {
 	struct profiles *profiles;
 	struct group_module *groups;
 	struct calls *calls;
-	struct transfers *transfers;
+	struct attachments *attachments;
 };
 
 /* ---- Modules ----------------------------------------------------------------------------- */
@@ -58,7 +60,8 @@ struct core_module {
 	/* The next three hooks run inside the engine or the messenger, in the transaction of the
 	 * change that they report. They may use the database, core_emit() and the getters of the
 	 * messenger, and must leave everything else to poll(). `content` is the decoded body of an
-	 * encrypted record, and is NULL for other events or if decoding failed. */
+	 * encrypted record, and is NULL for other events or if it is malformed. Its kind may be
+	 * CONTENT_UNKNOWN. */
 	void (*on_engine)(struct quipu *q, const struct client_event *ev,
 			  const struct content *content);
 	void (*on_messenger)(struct quipu *q, const struct messenger_event *ev);
@@ -116,6 +119,10 @@ int core_leave(struct quipu *q, int rv, struct quipu_error *error);
 
 /* Schedules core_run(). */
 void core_wake(struct quipu *q);
+/* Like core_wake(), and makes the next commit durable. */
+void core_flush_soon(struct quipu *q);
+/* Commits, and flushes the commits of all processes. A failure is left in db_error(). */
+void core_flush_now(struct quipu *q);
 
 /* Return the account state and a group's verified state (or NULL) in any process. The results are
  * valid until the next call of the same function, or into the messenger or the engine. */
@@ -125,6 +132,11 @@ const struct groupstate *core_group_state(struct quipu *q, uint64_t group);
 /* Runs the on_outgoing() hooks. Call it before messenger_send() of a message that the user has
  * caused, and never for an automatic response. */
 void core_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
+
+/* Applies a chat or control message that was not decrypted or understood when its record
+ * arrived, by passing it to the messenger and to the on_engine() hooks. r->body is the encoding of
+ * `c`. Only in the holder. */
+void core_replay(struct quipu *q, const struct client_record *r, const struct content *c);
 
 /* Returns true in the holder while the engine is live and no envelope awaits decryption. */
 bool core_caught_up(struct quipu *q);
@@ -217,6 +229,8 @@ struct core_request {
 	const char *idempotency_key; /* or NULL */
 	bool anonymous;		     /* send no access token */
 	bool sign;		     /* sign with the device's key; requires CORE_DEVICE */
+	/* It may be sent again if the response is late. Implied for a GET with an access token. */
+	bool repeatable;
 };
 /* Copies and sends the operation's one current request, after a durable commit. The access token
  * is renewed first if necessary, or if the server rejects it. `done` runs later, unless the

@@ -67,7 +67,7 @@ struct core {
 	uint64_t lock_retry_us;	  /* earliest time of the next attempt to take it */
 	unsigned storage_failures;
 	uint64_t storage_failed_us;
-	struct core_op *key_request; /* the messenger's request in flight */
+	struct core_op *key_requests[MESSENGER_REQUESTS_MAX]; /* the messenger's, while in flight */
 	bool key_error_reported;
 
 	/* connection.c */
@@ -76,7 +76,7 @@ struct core {
 	struct quipu_error stop;    /* set while the device is stopped */
 	struct quipu_error offline; /* cause of the current outage */
 	enum quipu_state reported_state;
-	bool report_outage, rate_limit_reported;
+	bool report_outage;
 	bool reconnected; /* since taking the lock, after being displaced by another session */
 	uint64_t watch[CLIENT_WATCH_MAX];
 	unsigned n_watch;
@@ -90,6 +90,7 @@ struct core {
 
 	/* operation.c */
 	struct list ops;
+	uint64_t response_us; /* how long the last HTTP response took */
 
 	/* credentials.c */
 	struct credentials credentials;
@@ -127,12 +128,17 @@ void holder_on_storage_error(struct quipu *q, const struct quipu_error *error);
 void holder_poll(struct quipu *q);
 /* Releases the lock if it is not needed, or if another process waits. Call it after a commit. */
 void holder_release_if_due(struct quipu *q);
+/* Returns the number that the messenger has given the request of `op`, or 0 for other
+ * operations. */
+unsigned holder_request_number(const struct quipu *q, const struct core_op *op);
 uint64_t holder_deadline_us(struct quipu *q);
 struct messenger_config holder_messenger_config(struct quipu *q);
 
 /* connection.c */
 void connection_on_engine(struct quipu *q, const struct client_event *ev);
 void connection_on_engine_started(struct quipu *q);
+/* Reports a request without a timely response, which casts doubt on all connections. */
+void connection_on_late_response(struct quipu *q);
 void connection_detach(struct quipu *q);
 void connection_poll(struct quipu *q);
 void connection_report_state(struct quipu *q);
@@ -166,6 +172,9 @@ struct op_counts {
 };
 struct op_counts ops_count(const struct quipu *q);
 void ops_start_requests(struct quipu *q);
+/* Handles the requests whose responses are late. It is due at ops_deadline_us(). */
+void ops_check_requests(struct quipu *q);
+uint64_t ops_deadline_us(const struct quipu *q);
 /* Frees the finished operations, and reports their outcome. */
 void ops_reap(struct quipu *q);
 void ops_free_all(struct quipu *q);

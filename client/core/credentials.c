@@ -308,6 +308,7 @@ static void request_renewal(struct core_op *op)
 		op,
 		&(struct core_request){
 			.method = "POST",
+			.repeatable = true,
 			.path = "/v1/tokens/refresh",
 			.anonymous = true,
 			.json = json_pack("{s:o,s:I,s:o,s:o,s:o}", "account", json_id(k->account),
@@ -427,9 +428,12 @@ static int replace_device(struct quipu *q, const struct core_new_device *d,
 		return QUIPU_ERR_INVALID;
 	if (q->account) {
 		holder_stop_engine(q);
-		db_store_reset(q->db, KEPT_TABLES);
 		timeline_on_new_device(q);
+		db_store_reset(q->db, KEPT_TABLES);
+		groups_on_gap(q);
 	}
+	if (d->grant)
+		history_transfer_expect(q);
 	snprintf(k.token, sizeof k.token, "%s", d->token ? d->token : "");
 	if (d->refresh)
 		memcpy(k.refresh, d->refresh, sizeof k.refresh);

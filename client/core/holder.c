@@ -32,7 +32,7 @@ static void on_engine_event(void *arg, const struct client_event *ev)
 	struct content content;
 
 	if (r && r->form == CLIENT_ENCRYPTED &&
-	    content_decode(&content, r->body, r->body_len, NULL) == 0)
+	    content_read(&content, &q->format, span_of(r->body, r->body_len)))
 		decoded = &content;
 	q->core->depth++;
 	connection_on_engine(q, ev);
@@ -45,6 +45,15 @@ static void on_engine_event(void *arg, const struct client_event *ev)
 		messenger_refresh(q->messenger);
 	ops_on_engine(q, ev);
 	q->core->depth--;
+	core_wake(q);
+}
+
+void core_replay(struct quipu *q, const struct client_record *r, const struct content *c)
+{
+	const struct client_event ev = { .type = CLIENT_EV_RECORD, .record = r };
+
+	messenger_replay(q->messenger, r, c);
+	CALL_MODULES(q, on_engine, &ev, c);
 	core_wake(q);
 }
 
@@ -61,6 +70,20 @@ static void report_security(struct quipu *q, const struct messenger_event *ev, c
 		core_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_SECURITY,
 						    .id = ev->account,
 						    .error = &error });
+}
+
+/* The timeline shows what a stranger has sent. It cannot raise security events too, or it could
+ * push those about contacts out of their queue. */
+static bool is_about_stranger(struct quipu *q, const struct messenger_event *ev)
+{
+	struct messenger_contact_info info;
+
+	if (!q->messenger)
+		return false;
+	if (ev->record)
+		return !messenger_may_respond(q->messenger, ev->record);
+	messenger_get_contact(q->messenger, ev->account, &info);
+	return info.stranger && !timeline_is_accepted(q, ev->account);
 }
 
 static void on_messenger_event(void *arg, const struct messenger_event *ev)
@@ -83,7 +106,8 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 	};
 	struct quipu *q = arg;
 
-	if (ev->type < sizeof notices / sizeof notices[0] && notices[ev->type][0])
+	if (ev->type < sizeof notices / sizeof notices[0] && notices[ev->type][0] &&
+	    !is_about_stranger(q, ev))
 		report_security(q, ev, notices[ev->type][0], notices[ev->type][1]);
 	if (ev->type == MESSENGER_EV_ROW_RESTORED)
 		core_warn(q, QUIPU_ERR_STORAGE, "repaired",
@@ -97,29 +121,40 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 	core_wake(q);
 }
 
-static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf *stored,
-		      uint8_t *cls)
+static enum messenger_consent consent(void *arg, uint64_t conversation)
 {
-	return timeline_find_sent(arg, mid, to, stored, cls);
-}
-
-static bool is_contact(void *arg, uint64_t account)
-{
-	return contacts_is_named(arg, account);
+	return timeline_is_accepted(arg, conversation) ? MESSENGER_ACCEPTED :
+	       contacts_is_blocked(arg, conversation)  ? MESSENGER_BLOCKED :
+							 MESSENGER_PENDING;
 }
 
 /* ---- The messenger's requests ------------------------------------------------------------ */
 
 static const struct core_op_type key_request_type = { .size = sizeof(struct core_op) };
 
+unsigned holder_request_number(const struct quipu *q, const struct core_op *op)
+{
+	for (unsigned i = 0; i < MESSENGER_REQUESTS_MAX; i++)
+		if (q->core->key_requests[i] == op)
+			return i + 1;
+	return 0;
+}
+
+static bool awaits_key_response(const struct quipu *q)
+{
+	return q->messenger && messenger_awaits_response(q->messenger);
+}
+
 static void on_key_response(struct core_op *op, const struct core_response *r)
 {
 	struct quipu *q = op->q;
 	struct core *c = q->core;
+	unsigned request = holder_request_number(q, op);
 
 	/* During an outage the state event has already given the cause. */
-	if (!r->ok && !messenger_failure_expected(q->messenger, r->status) && !c->offline.code &&
-	    !c->key_error_reported && (r->status || !c->want_connection || core_caught_up(q))) {
+	if (!r->ok && !messenger_failure_expected(q->messenger, request, r->status) &&
+	    !c->offline.code && !c->key_error_reported &&
+	    (r->status || !c->want_connection || core_caught_up(q))) {
 		c->key_error_reported = true;
 		if (r->status)
 			core_warn(q, QUIPU_ERR_SERVER, "key-directory",
@@ -128,13 +163,14 @@ static void on_key_response(struct core_op *op, const struct core_response *r)
 		else
 			core_warn(q, QUIPU_ERR_NETWORK, "key-directory", "%s", r->detail);
 	}
-	c->key_request = NULL;
+	c->key_requests[request - 1] = NULL;
 	core_op_succeed(op);
 	if (r->http)
-		messenger_on_response(q->messenger, r->status, client_response_body(r->http),
-				      (size_t)r->http->length, r->http->retry_s);
+		messenger_on_response(q->messenger, request, r->status,
+				      client_response_body(r->http), (size_t)r->http->length,
+				      r->http->retry_s);
 	else
-		messenger_on_response(q->messenger, 0, "", 0, 0);
+		messenger_on_response(q->messenger, request, 0, "", 0, 0);
 }
 
 static bool may_use_network(const struct quipu *q)
@@ -144,21 +180,24 @@ static bool may_use_network(const struct quipu *q)
 	return !is_stopped(q) && (q->core->want_connection || counts.holding || counts.resumable);
 }
 
-static void start_key_request(struct quipu *q)
+static void start_key_requests(struct quipu *q)
 {
 	struct client_request r;
+	unsigned request;
 
-	if (q->core->key_request || !may_use_network(q) ||
-	    !messenger_next_request(q->messenger, &r))
-		return;
-	q->core->key_request = core_op_start(q, &key_request_type, NULL);
-	core_op_request(q->core->key_request,
-			&(struct core_request){ .method = r.method,
-						.path = r.path,
-						.body = r.body,
-						.body_len = r.body_len,
-						.idempotency_key = r.idempotency_key },
-			on_key_response);
+	while (may_use_network(q) && (request = messenger_next_request(q->messenger, &r))) {
+		struct core_op *op = core_op_start(q, &key_request_type, NULL);
+
+		q->core->key_requests[request - 1] = op;
+		core_op_request(op,
+				&(struct core_request){ .method = r.method,
+							.path = r.path,
+							.body = r.body,
+							.body_len = r.body_len,
+							.idempotency_key = r.idempotency_key,
+							.repeatable = true },
+				on_key_response);
+	}
 }
 
 /* ---- Starting and stopping the engine ---------------------------------------------------- */
@@ -171,9 +210,9 @@ struct messenger_config holder_messenger_config(struct quipu *q)
 					  .store = db_store(q->db),
 					  .clock = q->clock,
 					  .rand = q->rand,
+					  .format = q->format,
 					  .event = on_messenger_event,
-					  .find_sent = find_sent,
-					  .is_contact = is_contact,
+					  .consent = consent,
 					  .arg = q };
 }
 
@@ -243,9 +282,11 @@ void holder_stop_engine(struct quipu *q)
 	ops_suspend(q);
 	CALL_MODULES(q, stopping);
 	c->depth--;
-	if (c->key_request)
-		core_op_succeed(c->key_request);
-	c->key_request = NULL;
+	for (unsigned i = 0; i < MESSENGER_REQUESTS_MAX; i++) {
+		if (c->key_requests[i])
+			core_op_succeed(c->key_requests[i]);
+		c->key_requests[i] = NULL;
+	}
 	connection_detach(q);
 	client_free(q->engine);
 	messenger_free(q->messenger);
@@ -322,7 +363,7 @@ void holder_release_if_due(struct quipu *q)
 	counts = ops_count(q);
 	if (needs_device(q, &counts) &&
 	    (!is_lock_wanted(q) || counts.holding || c->disconnect ||
-	     ((counts.resumable || c->key_request) && core_now(q) < slice_end_us(q))))
+	     ((counts.resumable || awaits_key_response(q)) && core_now(q) < slice_end_us(q))))
 		return;
 	holder_release(q);
 	core_wake(q); /* to report the state */
@@ -379,7 +420,7 @@ void holder_poll(struct quipu *q)
 		core_wake(q);
 	CALL_MODULES(q, poll);
 	if (q->engine)
-		start_key_request(q);
+		start_key_requests(q);
 }
 
 uint64_t holder_deadline_us(struct quipu *q)
@@ -392,9 +433,9 @@ uint64_t holder_deadline_us(struct quipu *q)
 		return max_u64(now + STANDBY_POLL_MS * US_PER_MS, c->lock_retry_us);
 	if (!c->locked)
 		return c->on_event ? now + IDLE_POLL_MS * US_PER_MS : UINT64_MAX;
-	if (q->messenger && !c->key_request && may_use_network(q))
+	if (q->messenger && may_use_network(q))
 		deadline = max_u64(messenger_deadline_us(q->messenger), now + US_PER_MS);
-	if (now < slice_end_us(q) && (counts.resumable || c->key_request))
+	if (now < slice_end_us(q) && (counts.resumable || awaits_key_response(q)))
 		deadline = min_u64(deadline, slice_end_us(q));
 	return deadline;
 }

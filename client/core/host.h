@@ -8,13 +8,15 @@
 #ifndef QUIPU_CLIENT_CORE_HOST_H
 #define QUIPU_CLIENT_CORE_HOST_H
 
+#include "client/content/content.h"
+#include "client/attachments/host.h"
 #include "client/engine/engine.h"
 #include "client/http/http.h"
 #include "client/quipu.h"
+#include "client/quipu_attachments.h"
 #include "client/store/db.h"
 
 struct core_host;
-struct core_module;
 
 struct core_host_ops {
 	/* Schedules core_run(). Must not call it directly. */
@@ -28,6 +30,9 @@ struct core_host_ops {
 				      const char *error),
 			 void *arg);
 	void (*cancel)(struct core_host *h, void *request);
+	/* Keeps later requests off the existing HTTP connections. `unresponsive` is true if a
+	 * request or a ping went unanswered, and false for a mere suspicion. May be NULL. */
+	void (*discard_connections)(struct core_host *h, bool unresponsive);
 
 	/* Start and stop providing the engine's connection and timer. detach() closes the
 	 * connection at once, and the host must not use the engine afterwards. */
@@ -75,7 +80,10 @@ struct core_config {
 	/* An operator-issued token and the user's name, from the host's own storage, or NULL. The
 	 * core passes them to quipu_login() if they differ from the stored ones. */
 	const char *token, *name;
-	const struct core_module *module; /* the host's own module, or NULL */
+	struct content_format format; /* all zeros, except to act as an older version */
+	/* Without these, attachments are neither downloaded nor uploaded, and the functions that
+	 * transfer them must not be called. */
+	const struct attachment_host_ops *attachments;
 };
 
 /* The host's quipu_open() and quipu_close() call these. */

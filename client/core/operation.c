@@ -1,6 +1,7 @@
 /* Operations, which complete asynchronously, and their requests to the REST API. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "client/core/core_impl.h"
 
 #include <stdio.h>
@@ -8,15 +9,19 @@
 #include <string.h>
 
 #define PROBLEM_PREFIX "/problems/"
+#define LATE_RESPONSE_MS 3000  /* on a fast link to a responsive server */
+#define SLOWEST_BYTES_PER_MS 8 /* a large body gets more time */
 
 /* An operation's current request. */
 struct core_call {
 	char *method, *path, *headers, *idempotency_key;
 	struct buf body;
-	bool has_body, anonymous, sign;
+	bool has_body, anonymous, sign, repeatable;
 	char *token;  /* as sent */
 	bool retried; /* with a renewed token */
 	void *handle; /* the host's, once the request has started */
+	uint64_t started_us;
+	bool late; /* it has been found late, which happens only once */
 	void (*done)(struct core_op *op, const struct core_response *response);
 };
 
@@ -345,6 +350,7 @@ void core_op_request(struct core_op *op, const struct core_request *r,
 	call->idempotency_key = copy_optional(r->idempotency_key);
 	call->anonymous = r->anonymous;
 	call->sign = r->sign;
+	call->repeatable = r->repeatable || (!r->anonymous && strcmp(r->method, "GET") == 0);
 	call->done = done;
 	call->has_body = r->json || r->body;
 	buf_reserve(&call->body, 1024); /* growing would leave copies of secrets behind */
@@ -419,6 +425,7 @@ static void on_response(void *arg, const struct client_response *http, const cha
 
 	op->call->handle = NULL;
 	if (http) {
+		op->q->core->response_us = core_now(op->q) - op->call->started_us;
 		r.status = http->status;
 		r.ok = r.status >= 200 && r.status < 300;
 		r.json = json = http->length ?
@@ -450,7 +457,48 @@ static void start_call(struct core_op *op)
 	free_token(call);
 	if (!call->anonymous)
 		r.token = call->token = xstrdup(core_token(q));
+	call->started_us = core_now(q);
 	call->handle = q->host->ops->request(q->host, &r, on_response, op);
+}
+
+/* The wait follows the last response time, so that a slow server does not get each request
+ * twice. */
+static uint64_t late_us(const struct core_op *op)
+{
+	const struct core_call *call = op->call;
+
+	if (!call || !call->handle || call->late)
+		return UINT64_MAX;
+	return call->started_us + 2 * op->q->core->response_us +
+	       (LATE_RESPONSE_MS + call->body.len / SLOWEST_BYTES_PER_MS) * US_PER_MS;
+}
+
+/* A late request may be on a pooled connection that is dead. If that is safe, it starts again on a
+ * new one, where it gets the host's full timeout. */
+void ops_check_requests(struct quipu *q)
+{
+	bool any = false;
+
+	FOR_EACH_OP(op, q) {
+		if (core_now(q) < late_us(op))
+			continue;
+		any = op->call->late = true;
+		if (op->call->repeatable) {
+			q->host->ops->cancel(q->host, op->call->handle);
+			op->call->handle = NULL;
+		}
+	}
+	if (any)
+		connection_on_late_response(q);
+}
+
+uint64_t ops_deadline_us(const struct quipu *q)
+{
+	uint64_t deadline = UINT64_MAX;
+
+	FOR_EACH_OP(op, q)
+		deadline = min_u64(deadline, late_us(op));
+	return deadline;
 }
 
 void ops_start_requests(struct quipu *q)
@@ -465,7 +513,7 @@ void ops_start_requests(struct quipu *q)
 		if (op->call->anonymous) {
 			start_call(op);
 		} else if (c->stop.code) {
-			if (op != c->key_request)
+			if (!holder_request_number(q, op))
 				finish(op, &c->stop);
 		} else if (credentials_renewing(q)) {
 			continue;

@@ -40,6 +40,23 @@ void security_open(struct quipu *q)
 	q->core->security_due = true;
 }
 
+/* Returns true if the same kind of event about the account has yet to reach a listener. */
+static bool is_waiting(struct quipu *q, uint64_t last, const struct buf *account_and_name)
+{
+	uint64_t seen = max_u64(get_counter(q, ID_REPORTED), q->core->security_delivered);
+	struct buf b = BUF_INIT;
+	bool found = false;
+
+	for (uint64_t n = last; !found && n > seen && last - n < RING_SIZE; n--) {
+		buf_clear(&b);
+		found = db_value_get(q->db, DB_VALUE_SECURITY, ID_RING + n % RING_SIZE, &b) == 0 &&
+			b.len >= account_and_name->len &&
+			memcmp(b.data, account_and_name->data, account_and_name->len) == 0;
+	}
+	buf_release(&b);
+	return found;
+}
+
 void security_store(struct quipu *q, uint64_t account, const struct quipu_error *error)
 {
 	struct buf b = BUF_INIT;
@@ -51,9 +68,12 @@ void security_store(struct quipu *q, uint64_t account, const struct quipu_error 
 			     max_u64(get_counter(q, ID_REPORTED), q->core->security_delivered));
 	buf_u64(&b, account);
 	buf_lv(&b, error->name, strlen(error->name));
-	buf_puts(&b, error->message);
-	db_value_put(q->db, DB_VALUE_SECURITY, ID_RING + number % RING_SIZE, b.data, b.len);
-	put_counter(q, ID_LAST, number);
+	/* Otherwise one account could fill the ring with repetitions. */
+	if (!is_waiting(q, number - 1, &b)) {
+		buf_puts(&b, error->message);
+		db_value_put(q->db, DB_VALUE_SECURITY, ID_RING + number % RING_SIZE, b.data, b.len);
+		put_counter(q, ID_LAST, number);
+	}
 	buf_release(&b);
 	q->core->security_due = true;
 	core_wake(q);

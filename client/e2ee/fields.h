@@ -1,4 +1,4 @@
-/* Helpers for CBOR maps (base/codec/cbor.h) whose keys are integers below 24. Keys are written
+/* Helpers for CBOR maps (base/codec/cbor.h) whose keys are unsigned integers. Keys are written
  * in ascending order, so a decoder reads them in a single pass:
  *
  *   struct fields f = fields_begin(&c);
@@ -7,7 +7,8 @@
  *   fields_end(&f);
  *
  * An unknown, duplicate or misordered key remains unread, which fields_end() treats as an
- * error. All errors set the cursor's `bad` flag.
+ * error. A format that devices exchange ends with fields_skip_rest() instead, so that a later
+ * version can add fields. All errors set the cursor's `bad` flag.
  *
  * Headers under client/ describe a map as {key name type, ...}. The types are u (unsigned
  * integer), s (text), b (bytes) and bN (exactly N bytes). */
@@ -33,24 +34,32 @@ static inline struct span span_text(const char *s)
 	return (struct span){ (const uint8_t *)s, strlen(s) };
 }
 
+enum { FIELDS_DEPTH_MAX = 8 }; /* nesting of arrays and maps in the value of an unknown field */
+
 struct fields {
 	struct cursor *c;
-	uint64_t left; /* fields not yet read */
+	uint64_t left;	  /* fields not yet read */
+	uint64_t min_key; /* the lowest key that may follow */
 };
 
 static inline struct fields fields_begin(struct cursor *c)
 {
-	struct fields f = { c, cbor_expect(c, CBOR_MAP) };
+	struct fields f = { .c = c, .left = cbor_expect(c, CBOR_MAP) };
 
 	return f;
 }
 /* Consumes the next key and returns true if it equals `key`. The caller then reads the value. */
 static inline bool fields_take(struct fields *f, unsigned key)
 {
-	if (f->c->bad || f->left == 0 || cursor_left(f->c) == 0 || *f->c->p != key)
+	struct cursor next = *f->c;
+	uint64_t found;
+
+	if (next.bad || f->left == 0 || cbor_head(&next, &found) != CBOR_UINT || next.bad ||
+	    found != key)
 		return false;
-	f->c->p++;
+	*f->c = next;
 	f->left--;
+	f->min_key = found + 1;
 	return true;
 }
 /* Like fields_take(), but a missing key is an error. */
@@ -63,6 +72,34 @@ static inline void fields_end(struct fields *f)
 {
 	if (f->left)
 		f->c->bad = true;
+}
+/* Consumes the next key, whatever it is, and returns it. There must be a field left. */
+static inline uint64_t fields_next_key(struct fields *f)
+{
+	uint64_t key = cbor_expect(f->c, CBOR_UINT);
+
+	if (key < f->min_key || key > UINT32_MAX)
+		f->c->bad = true;
+	f->left--;
+	f->min_key = key + 1;
+	return key;
+}
+static inline void fields_skip_value(struct fields *f)
+{
+	cbor_skip(f->c, CBOR_ANY, FIELDS_DEPTH_MAX);
+}
+/* Skips the fields that a later version has added after the last known key. Returns their
+ * encoding. */
+static inline struct span fields_skip_rest(struct fields *f, unsigned last_known)
+{
+	const uint8_t *start = f->c->p;
+
+	f->min_key = last_known + 1;
+	while (f->left && !f->c->bad) {
+		fields_next_key(f);
+		fields_skip_value(f);
+	}
+	return span_of(start, (size_t)(f->c->p - start));
 }
 /* These functions read a value: exactly n bytes, up to `max` bytes, up to `max` bytes of UTF-8,
  * or an integer up to `max`. */

@@ -56,7 +56,7 @@ int linking_request_decode(struct linking_request *request, const void *p, size_
 	fields_exact(&f, request->ik, sizeof request->ik);
 	fields_require(&f, 4);
 	fields_exact(&f, request->auth, sizeof request->auth);
-	fields_end(&f);
+	fields_skip_rest(&f, 4);
 	return cursor_done(&c) ?
 		       0 :
 		       err_set(e, ERR_FORMAT, "cannot link device: the link request is malformed");
@@ -168,7 +168,7 @@ static int decode_grant(struct linking_grant *g, const void *p, size_t n)
 		attachment_decode(&c, &g->archive);
 		g->has_archive = true;
 	}
-	fields_end(&f);
+	fields_skip_rest(&f, 5);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 

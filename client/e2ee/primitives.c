@@ -122,10 +122,14 @@ void prim_sha256_final(struct prim_sha256 *h, uint8_t out[SHA256_LEN])
 
 static EVP_CIPHER_CTX *cbc_start(const uint8_t *key, const uint8_t *iv, int encrypting)
 {
+	/* Finding the cipher takes longer than a message. Threads that race get the same object. */
+	static EVP_CIPHER *_Atomic cipher;
 	EVP_CIPHER_CTX *ctx = EVP_CIPHER_CTX_new();
 
 	AN(ctx != NULL);
-	AN(EVP_CipherInit_ex(ctx, EVP_aes_256_cbc(), NULL, key, iv, encrypting) == 1);
+	if (!cipher)
+		cipher = EVP_CIPHER_fetch(NULL, "AES-256-CBC", NULL);
+	AN(EVP_CipherInit_ex(ctx, cipher, NULL, key, iv, encrypting) == 1);
 	return ctx;
 }
 

@@ -230,7 +230,7 @@ int sender_key_decode_distribution(struct sender_key_distribution *distribution,
 	fields_exact(&f, distribution->chain, PRIM_KEY);
 	fields_require(&f, 5);
 	fields_exact(&f, distribution->sign_pk, PRIM_KEY);
-	fields_end(&f);
+	fields_skip_rest(&f, 5);
 	if (cursor_done(&c))
 		return 0;
 	prim_wipe(distribution, sizeof *distribution);
@@ -302,7 +302,7 @@ static int decode_header(struct header *h, const uint8_t *msg, size_t n)
 	h->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX);
 	fields_require(&f, 3);
 	h->gepoch = (uint32_t)fields_uint(&f, UINT32_MAX);
-	fields_end(&f);
+	fields_skip_rest(&f, 3);
 	h->len = (size_t)(c.p - msg);
 	if (c.bad || n > MESSAGE_MAX ||
 	    cursor_left(&c) < SENDER_KEY_PAD + PRIM_AES_BLOCK + TRAILER_LEN)
@@ -315,6 +315,13 @@ uint32_t sender_key_message_epoch(const void *msg, size_t n)
 	struct header h;
 
 	return decode_header(&h, msg, n) ? 0 : h.gepoch;
+}
+
+uint32_t sender_key_message_id(const void *msg, size_t n)
+{
+	struct header h;
+
+	return decode_header(&h, msg, n) ? 0 : h.id;
 }
 
 /* The seed of one message, and the chain state to adopt if that message is authentic. */

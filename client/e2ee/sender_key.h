@@ -121,6 +121,8 @@ int sender_key_decrypt(struct sender_key_record *record, const struct sender_key
 
 /* Returns the unauthenticated group epoch in a message's header, or 0 if it is malformed. */
 uint32_t sender_key_message_epoch(const void *msg, size_t n);
+/* Likewise for the ID of the message's key. */
+uint32_t sender_key_message_id(const void *msg, size_t n);
 
 /* The stored format is CBOR {1 version u = 1, 2 [{1 key ID u, 2 iteration u, 3 chain key b32, 4
  * public key b32, 5 skipped b}]}. */

@@ -30,8 +30,10 @@ struct client_in_envelope {
 };
 
 enum client_encrypt_result {
-	CLIENT_ENCRYPT_OK,	 /* *out is valid until the next call */
-	CLIENT_ENCRYPT_DEFERRED, /* the message waits for keys until client_keys_ready() */
+	CLIENT_ENCRYPT_OK, /* *out is valid until the next call */
+	/* The message waits for keys until client_keys_ready(). If the wait may be long, *problem
+	 * is set to the static name of its cause. */
+	CLIENT_ENCRYPT_DEFERRED,
 	CLIENT_ENCRYPT_REJECTED, /* *problem is set to a static problem name */
 };
 

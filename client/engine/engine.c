@@ -3,8 +3,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"
-#include "base/proto/group_change.h"
-#include "base/proto/message_class.h"
 #include "client/engine/engine_impl.h"
 
 #include <inttypes.h>
@@ -13,7 +11,6 @@
 #include <string.h>
 
 #define US_PER_MS 1000ull
-#define HEARTBEAT_S 60 /* default; the welcome frame may override it */
 
 const char *client_state_name(enum client_state st)
 {
@@ -87,7 +84,6 @@ bool client_sync(struct client *c)
 	}
 	c->dirty = false;
 	c->sync_gen++;
-	outbox_synced(c);
 	return true;
 }
 
@@ -111,32 +107,19 @@ static void load_entry(void *arg, const struct client_entry *e)
 	outbox_load(arg, e);
 }
 
-static bool entry_is_encodable(const struct client_entry *entry)
-{
-	const struct client_out_envelope *p = &entry->envelope;
-
-	if (p->body && !p->keys_len && !is_group_id(entry->to))
-		return false;
-	return entry->seq <= WIRE_U_MAX && entry->after <= WIRE_U_MAX &&
-	       entry->seen <= WIRE_U_MAX && entry->cls <= CLASS_STATE;
-}
-
 /* Stored values go into frames unchanged, and the encoder asserts their ranges. */
 static int check_loaded_state(const struct client *c, const struct client_meta *m, struct err *e)
 {
-	if (m->cursor > WIRE_U_MAX || m->lamport > WIRE_U_MAX)
+	if (m->cursor > WIRE_U_MAX || m->lamport > WIRE_U_MAX ||
+	    m->counter > SEND_COUNTER_MAX - c->outbox.n - 1)
 		return err_set(e, ERR_CORRUPT,
-			       "cannot load the device store: its inbox cursor "
+			       "cannot load the device store: its inbox cursor, send counter "
 			       "or Lamport clock is out of range");
-	LIST_FOREACH(l, &c->outbox.all) {
-		const struct client_entry *entry = &container_of(l, struct outbox_item, link)->e;
-
-		if (!entry_is_encodable(entry))
-			return err_set(e, ERR_CORRUPT,
-				       "cannot load the device store: outbox entry "
-				       "%" PRIu64 " has a field that is out of range",
-				       entry->seq);
-	}
+	if (c->outbox.invalid_id)
+		return err_set(e, ERR_CORRUPT,
+			       "cannot load the device store: outbox entry %" PRIu64
+			       " has a field that is out of range",
+			       c->outbox.invalid_id);
 	return 0;
 }
 
@@ -162,7 +145,7 @@ int client_open(struct client **out, const struct client_config *cfg, struct err
 	c = xcalloc(1, sizeof *c);
 	c->cfg = *cfg;
 	c->sync_gen = 1;
-	outbox_init(&c->outbox);
+	outbox_init(&c->outbox, cfg->account);
 	memset(&m, 0, sizeof m);
 	rv = cfg->store->ops->load(cfg->store, &m, load_entry, c, e);
 	if (!rv)
@@ -172,10 +155,11 @@ int client_open(struct client **out, const struct client_config *cfg, struct err
 		free(c);
 		return rv;
 	}
-	if (m.seq > c->outbox.seq)
-		c->outbox.seq = m.seq;
+	if (m.id > c->outbox.id)
+		c->outbox.id = m.id;
+	if (m.counter > c->outbox.counter)
+		c->outbox.counter = m.counter;
 	c->outbox.probe_due = m.probe_due;
-	outbox_synced(c);
 	c->lamport = m.lamport;
 	c->inbox.cursor = c->inbox.end = m.cursor;
 	c->inbox.epoch = m.epoch;
@@ -257,14 +241,14 @@ const char *client_reason(const struct client *c)
 {
 	return c->reason;
 }
-bool client_rate_limited(const struct client *c)
-{
-	return c->outbox.rate_limited;
-}
 
 size_t client_outbox_len(const struct client *c)
 {
 	return c->outbox.n;
+}
+size_t client_outbox_unblocked(const struct client *c)
+{
+	return c->outbox.n - c->outbox.n_blocked;
 }
 uint64_t client_cursor(const struct client *c)
 {
@@ -278,6 +262,10 @@ uint64_t client_server_time_ms(const struct client *c)
 uint64_t client_lamport(const struct client *c)
 {
 	return c->lamport;
+}
+uint64_t client_inbox_stamp(const struct client *c)
+{
+	return c->inbox.stamp;
 }
 uint64_t client_inbox_end(const struct client *c)
 {
@@ -298,11 +286,10 @@ const char *client_wants_dial(struct client *c)
 	c->connected = c->upgraded = c->want_close = c->close_sent = c->closing = false;
 	c->draining = c->hello_due = c->auth_due = false;
 	c->ping_due = c->pong_due = false;
-	c->ping_us = 0;
+	c->liveness.dead = false;
 	c->code = 0;
 	c->send_close_code = 1000;
 	c->first_id = c->id;
-	c->heartbeat_us = HEARTBEAT_S * 1000 * US_PER_MS;
 	client_set_state(c, CLIENT_DIAL, NULL);
 	return c->cfg.n_gateways ? c->gateways[c->gateway] : "";
 }
@@ -321,7 +308,7 @@ void client_upgraded(struct client *c)
 {
 	c->upgraded = true;
 	c->hello_due = true;
-	c->received_us = c->sent_us = client_now(c);
+	liveness_on_upgrade(c);
 	client_set_state(c, CLIENT_HELLO, NULL);
 }
 
@@ -410,8 +397,6 @@ static void on_welcome(struct client *c, const struct wire *w)
 		client_disconnect(c, 1002, "unexpected welcome frame");
 		return;
 	}
-	if (wire_u(w, W_HEARTBEAT))
-		c->heartbeat_us = w->u[W_HEARTBEAT] * 1000 * US_PER_MS;
 	c->welcome_ms = wire_u(w, W_TIME);
 	c->welcome_us = client_now(c);
 	inbox_on_welcome(c, w);
@@ -494,18 +479,19 @@ void client_handle_message(struct client *c, const void *p, size_t n)
 
 	if (!c->upgraded || c->want_close)
 		return;
-	c->received_us = client_now(c);
-	c->ping_us = 0;
+	liveness_on_input(c);
 	rv = wire_decode(&c->w, WIRE_CBOR, WIRE_SERVER, p, n, NULL, &e);
 	if (rv == ERR_NOT_FOUND)
 		return; /* ignore frame types of newer protocol versions */
 	/* While closing, process only acknowledgements. */
 	if (rv == 0 && c->state == CLIENT_STOPPED && c->w.u[W_T] != WIRE_ACK)
 		return;
-	if (rv)
+	if (rv) {
 		client_disconnect(c, 1002, "malformed frame");
-	else
-		dispatch_frame(c, &c->w);
+		return;
+	}
+	dispatch_frame(c, &c->w);
+	liveness_on_frame(c, &c->w);
 }
 
 void client_on_message(struct client *c, const void *p, size_t n)
@@ -561,7 +547,7 @@ static bool next_frame(struct client *c)
 		wire_puts(&c->w, W_TOKEN, c->token);
 		return true;
 	}
-	if (c->ping_due && !c->closing && !c->draining) {
+	if (c->ping_due && !c->closing) {
 		c->ping_due = false;
 		build_id_frame(c, WIRE_PING, ++c->id);
 		return true;
@@ -573,13 +559,15 @@ static bool next_frame(struct client *c)
 
 bool client_next_message(struct client *c, struct buf *out)
 {
+	size_t start = out->len;
+
 	if (!c->upgraded || c->want_close)
 		return false;
 	if (c->state == CLIENT_STOPPED && !c->closing)
 		return false;
 	if (next_frame(c)) {
 		wire_encode(&c->w, WIRE_CBOR, out);
-		c->sent_us = client_now(c);
+		liveness_on_sent(c, &c->w, out->len - start);
 		return true;
 	}
 	/* All pending frames have been sent. */
@@ -595,12 +583,6 @@ static uint64_t earliest(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
-/* A ping is due when either direction has been idle for the heartbeat interval. */
-static uint64_t next_ping_us(const struct client *c)
-{
-	return earliest(c->received_us, c->sent_us) + c->heartbeat_us;
-}
-
 uint64_t client_deadline_us(const struct client *c)
 {
 	uint64_t deadline;
@@ -613,7 +595,7 @@ uint64_t client_deadline_us(const struct client *c)
 		return UINT64_MAX;
 	if (c->state < CLIENT_CATCHUP)
 		return c->since_us + CLIENT_DIAL_MS * US_PER_MS;
-	deadline = c->ping_us ? c->ping_us + CLIENT_PONG_MS * US_PER_MS : next_ping_us(c);
+	deadline = liveness_deadline_us(c);
 	if (c->draining)
 		deadline = earliest(deadline, c->drain_us);
 	if (c->inbox.ack_due_us)
@@ -637,11 +619,6 @@ void client_tick(struct client *c)
 	}
 	if (c->draining && now >= c->drain_us)
 		client_disconnect(c, 1000, "goodbye");
-	if (c->ping_us && now >= c->ping_us + CLIENT_PONG_MS * US_PER_MS) {
-		client_disconnect(c, 1000, "ping timed out");
-	} else if (!c->ping_us && now >= next_ping_us(c)) {
-		c->ping_us = now;
-		c->ping_due = true;
-	}
+	liveness_tick(c);
 	outbox_tick(c);
 }

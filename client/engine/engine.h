@@ -23,9 +23,10 @@
  * - A message is stored with its sequence number and message ID before it is sent. It is
  *   retransmitted with the same pair until it is settled, that is, acknowledged or permanently
  *   rejected.
- * - The highest sequence number sent exceeds the lowest unsettled one by less than
- *   CLIENT_SEND_WINDOW.
- * - A message names its predecessor to the same destination in the `after` field.
+ * - Within a lane, the highest sequence number sent exceeds the lowest unsettled one by less than
+ *   SEND_WINDOW (base/proto/send_lane.h).
+ * - A message names its unsettled predecessor to the same destination in the `after` field.
+ * - A destination that does not accept messages delays no other by more than CLIENT_OVERDUE_MS.
  * - Inbox records are delivered to the application once and in order. They are acknowledged
  *   only after the store has synced them.
  * - The Lamport clock exceeds every timestamp received. It is sent in the `seen` field. */
@@ -36,6 +37,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/proto/message_class.h"
+#include "base/proto/send_lane.h"
 #include "base/rand.h"
 #include "client/engine/cipher.h"
 #include "client/store/store.h"
@@ -43,26 +45,29 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CLIENT_SEND_WINDOW 32		     /* range of sequence numbers that may be in flight */
+#define CLIENT_BACKLOG (4 * SEND_WINDOW)     /* messages that keep one destination busy */
 #define CLIENT_OUTBOX_MAX 65536		     /* unsettled messages */
 #define CLIENT_OUTBOX_BYTES_MAX (256u << 20) /* total size of their bodies */
 #define CLIENT_WINDOW 256		     /* default receive window, in records */
 #define CLIENT_GATEWAYS_MAX 8
-#define CLIENT_TOKEN_MAX 2048	      /* length of an access token, in bytes */
-#define CLIENT_FETCHES_MAX 4	      /* outstanding client_fetch() requests */
-#define CLIENT_RECV_DELAY_MS 200      /* delay for batching inbox acknowledgements */
-#define CLIENT_BACKOFF_MIN_MS 500     /* first reconnection backoff */
-#define CLIENT_BACKOFF_MAX_MS 60000   /* limit of that backoff */
-#define CLIENT_LIVE_RESET_MS 10000    /* time in LIVE that resets the backoff */
-#define CLIENT_DIAL_MS 10000	      /* timeout of each of connect, upgrade and welcome */
-#define CLIENT_PONG_MS 10000	      /* timeout of a ping */
-#define CLIENT_RESEND_MS 20000	      /* retransmission timeout of a message */
-#define CLIENT_RETRY_MIN_MS 200	      /* first backoff after a temporary rejection */
-#define CLIENT_RETRY_MAX_MS 15000     /* limit of that backoff, which doubles */
-#define CLIENT_REENCRYPTIONS_MAX 8    /* re-encryptions after a device mismatch */
-#define CLIENT_WATCH_MAX 200	      /* accounts per client_watch() call */
-#define CLIENT_DRAIN_MS 10000	      /* time allowed for draining after a goodbye frame */
-#define CLIENT_ERROR_BACKOFF_MS 30000 /* extra backoff after close code 1008 or 1011 */
+#define CLIENT_TOKEN_MAX 2048	       /* length of an access token, in bytes */
+#define CLIENT_FETCHES_MAX 4	       /* outstanding client_fetch() requests */
+#define CLIENT_RECV_DELAY_MS 200       /* delay for batching inbox acknowledgements */
+#define CLIENT_BACKOFF_MIN_MS 500      /* first reconnection backoff */
+#define CLIENT_BACKOFF_MAX_MS 60000    /* limit of that backoff */
+#define CLIENT_LIVE_RESET_MS 10000     /* time in LIVE that resets the backoff */
+#define CLIENT_DIAL_MS 10000	       /* timeout of each of connect, upgrade and welcome */
+#define CLIENT_PROBE_MS 2000	       /* silence after a request that causes a ping */
+#define CLIENT_PONG_MS 5000	       /* timeout of a ping on a fast link */
+#define CLIENT_RESEND_MS 20000	       /* retransmission timeout of a message */
+#define CLIENT_RETRY_MIN_MS 200	       /* first backoff after a temporary rejection */
+#define CLIENT_RETRY_MAX_MS 15000      /* limit of that backoff, which doubles */
+#define CLIENT_BLOCKED_RETRY_MS 300000 /* longest backoff of a destination that stays blocked */
+#define CLIENT_OVERDUE_MS 500	       /* how long other destinations wait for an acknowledgement */
+#define CLIENT_REENCRYPTIONS_MAX 8     /* re-encryptions after a device mismatch */
+#define CLIENT_WATCH_MAX 200	       /* accounts per client_watch() call */
+#define CLIENT_DRAIN_MS 10000	       /* time allowed for draining after a goodbye frame */
+#define CLIENT_ERROR_BACKOFF_MS 30000  /* extra backoff after close code 1008 or 1011 */
 
 enum client_state {
 	CLIENT_IDLE,
@@ -78,6 +83,7 @@ enum client_event_type {
 	CLIENT_EV_STATE,     /* the state changed; see `state` and `reason` */
 	CLIENT_EV_RECORD,    /* `record` is the next inbox record */
 	CLIENT_EV_SETTLED,   /* `settled` is the outcome of an outgoing message */
+	CLIENT_EV_WAITING,   /* client_waiting() of destination `to` is now `reason` */
 	CLIENT_EV_GAP,	     /* inbox records `from` to `to` are no longer available */
 	CLIENT_EV_PAGE,	     /* `records` is the response to client_fetch() */
 	CLIENT_EV_EPHEMERAL, /* `ephemeral` is a presence update or a signal */
@@ -99,6 +105,7 @@ struct client_event {
 	const struct client_record *record;
 	const struct client_settled *settled;
 	uint64_t from, to;
+	bool truncated; /* retention caused the gap, rather than the TTL or erasure of one record */
 	/* The next four fields are set for CLIENT_EV_PAGE. */
 	const struct client_record *records;
 	size_t n_records;
@@ -148,13 +155,37 @@ struct client_draft {
 	uint32_t ttl;	/* retention on the server in seconds; 0 selects the default */
 	uint32_t flags; /* record flags (docs/reference/protocol.md) */
 	bool encrypted; /* the cipher produced the body and will build its envelope */
+	/* No user has asked for this message. It expires in the outbox after its TTL, with the
+	 * problem "expired", and is refused unless client_has_room() is true. */
+	bool automatic;
 	const void *body;
 	size_t body_len;    /* at most CLIENT_BODY_MAX, or CLIENT_ENCRYPTED_MAX if encrypted */
 	const uint8_t *mid; /* message ID; NULL generates one */
 };
-/* Copies a message into the outbox and sets *seq to its sequence number. Returns 0, ERR_FULL,
- * ERR_TOO_LARGE, ERR_INVALID or a store error. */
-int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, struct err *e);
+/* Copies a message into the outbox and sets *id to the ID of its entry, which is unique on this
+ * device. Returns 0, ERR_FULL, ERR_TOO_LARGE, ERR_INVALID or a store error. */
+int client_send(struct client *c, const struct client_draft *d, uint64_t *id, struct err *e);
+
+/* Returns true if a further message to `to` leaves enough of the outbox for other destinations. A
+ * caller with a queue of its own should keep its messages there while this is false. */
+bool client_has_room(const struct client *c, uint64_t to, bool automatic);
+
+/* Stops sending entry `id`, if it is unsettled. It is settled as rejected with "cancelled": at once
+ * if it was never transmitted, and otherwise when the server has confirmed that it will not accept
+ * the message. If the server had accepted it already, it is settled as acknowledged. */
+void client_cancel(struct client *c, uint64_t to, uint64_t id);
+
+/* Does the same for all automatic messages to `to`. */
+void client_cancel_automatic(struct client *c, uint64_t to);
+
+/* Returns the number of unsettled messages to `to`. */
+size_t client_backlog(const struct client *c, uint64_t to);
+/* Returns true if one of them is not automatic. */
+bool client_has_user_message(const struct client *c, uint64_t to);
+/* Returns the static name of the reason for which they wait (client/core/problem.tbl), or "". */
+const char *client_waiting(const struct client *c, uint64_t to);
+/* Returns true if that reason is specific to the destination, and so may last indefinitely. */
+bool client_is_blocked(const struct client *c, uint64_t to);
 
 /* Resumes the messages to account `to` (0 for all accounts) that were waiting for keys. Call it
  * when the keys have arrived or are known not to exist. */
@@ -196,6 +227,10 @@ void client_advance_clock(struct client *c, uint64_t lamport);
 /* Leaves STOPPED, or skips the reconnection backoff, for example when the network returns. */
 void client_resume(struct client *c);
 
+/* Sends a ping, so that a dead connection is replaced without waiting for the next heartbeat. Does
+ * nothing outside CATCHUP and LIVE, or while an earlier ping is unanswered. */
+void client_check_connection(struct client *c);
+
 /* Closes the connection gracefully and enters STOPPED with reason "closed". The next
  * client_output() still includes the acknowledgements of stored records. */
 void client_close(struct client *c);
@@ -203,13 +238,15 @@ void client_close(struct client *c);
 enum client_state client_state(const struct client *c);
 const char *client_reason(const struct client *c); /* cause of the last stop or close */
 size_t client_outbox_len(const struct client *c);
-/* Returns true if the server has delayed a message with 429 since the outbox was last empty. */
-bool client_rate_limited(const struct client *c);
+/* Counts only the messages whose destination is not blocked. */
+size_t client_outbox_unblocked(const struct client *c);
 uint64_t client_cursor(const struct client *c); /* number of the last inbox record processed */
 uint64_t client_lamport(const struct client *c);
 /* Estimates the server's Unix time without the local wall clock. Returns 0 until connected. */
 uint64_t client_server_time_ms(const struct client *c);
 uint64_t client_inbox_end(const struct client *c); /* highest inbox number known to exist */
+/* Returns the `stamp` of the last record that this engine has received, or 0. */
+uint64_t client_inbox_stamp(const struct client *c);
 
 /* ---- transport ------------------------------------------------------------ */
 
@@ -220,6 +257,10 @@ const char *client_wants_dial(struct client *c);
 
 /* Returns true if the caller should close the connection and call client_on_closed(). */
 bool client_wants_close(const struct client *c);
+
+/* Returns true from a ping timeout until the next connection attempt. A graceful close would then
+ * only cause delay. */
+bool client_connection_is_dead(const struct client *c);
 
 /* Returns true from the start of a connection attempt until client_on_closed(). */
 bool client_has_connection(const struct client *c);

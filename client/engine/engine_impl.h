@@ -2,7 +2,8 @@
  *
  *   transport.c  HTTP upgrade and WebSocket framing
  *   engine.c     connection state, timers and frame dispatch
- *   outbox.c     outgoing messages and their acknowledgements
+ *   liveness.c   pings, and the detection of a dead connection
+ *   outbox.h     outgoing messages and their acknowledgements
  *   inbox.c      incoming records and paging
  *   ephemeral.c  presence and signals
  *
@@ -16,49 +17,12 @@
 #include "base/proto/wire.h"
 #include "base/codec/wsframe.h"
 #include "client/engine/engine.h"
+#include "client/engine/outbox.h"
 #include "client/engine/upgrade.h"
 
-#define CLIENT_IN_FLIGHT_BYTES (960u << 10) /* the gateway allows 1 MiB */
-#define CLIENT_MESSAGE_MAX (256u << 10)	    /* largest message accepted from the gateway */
+#define CLIENT_MESSAGE_MAX (256u << 10) /* largest message accepted from the gateway */
 
 _Static_assert(CLIENT_RETRY_MIN_MS < CLIENT_RETRY_MAX_MS, "invalid backoff range");
-_Static_assert(CLIENT_IN_FLIGHT_BYTES > 2 * CLIENT_BODY_MAX, "two messages must fit in flight");
-
-enum send_state {
-	SEND_QUEUED,	    /* ready to send */
-	SEND_IN_FLIGHT,	    /* sent on this connection; awaiting a response */
-	SEND_BACKOFF,	    /* temporarily rejected; awaiting a retry */
-	SEND_BLOCKED,	    /* the server lacks the previous message to this destination */
-	SEND_AWAITING_KEYS, /* awaiting encryption keys */
-};
-
-/* An outgoing message that is unsettled: neither acknowledged nor permanently rejected. */
-struct outbox_item {
-	struct list link;		 /* in outbox.all, ordered by seq */
-	struct outbox_item *prev, *next; /* unsettled messages to the same destination */
-	struct client_entry e;		 /* owns its body and envelope */
-	size_t in_flight_bytes;		 /* its share of outbox.in_flight_bytes */
-	enum send_state state;
-	uint64_t at_us;	   /* time of sending if in flight, or of the retry in backoff */
-	uint64_t id;	   /* request ID of the latest attempt */
-	uint64_t sync_gen; /* client.sync_gen when last written; durable once that is higher */
-	unsigned tries, void_tries; /* transmissions in total, and as a void (see outbox.c) */
-	unsigned reencryptions;
-	bool loaded;	  /* loaded from the store, so earlier attempts are unknown */
-	char problem[32]; /* for a void: the server's reason for rejecting the message */
-};
-
-struct client_outbox {
-	struct list all;
-	struct map by_seq, tails; /* by sequence number; newest item per destination */
-	size_t n, bytes;	  /* number of items and total size of their bodies */
-	size_t in_flight_bytes;
-	uint64_t seq;	      /* highest sequence number assigned */
-	bool probe_due;	      /* see detect_rollback in engine.h */
-	struct map accepting; /* set of destinations that have accepted a message since loading */
-	bool rate_limited;    /* see client_rate_limited() */
-	uint64_t low_synced;  /* lowest unsettled sequence number at the last sync */
-};
 
 /* A pending client_fetch() call, with its arguments. */
 struct inbox_fetch {
@@ -69,6 +33,7 @@ struct inbox_fetch {
 };
 
 struct client_inbox {
+	uint64_t stamp;	     /* see client_inbox_stamp() */
 	uint64_t cursor;     /* last record passed to the store and the application */
 	uint64_t acked;	     /* last cursor sent on this connection */
 	uint64_t end;	     /* highest inbox number known to exist */
@@ -92,6 +57,20 @@ struct ephemeral_state {
 	char kind[33];	/* name of that signal */
 	uint32_t ttl_s;
 	struct buf list; /* encoded account list of the current watch frame */
+};
+
+struct liveness {
+	uint64_t received_us, sent_us; /* times of the last input and the last frame sent */
+	uint64_t heartbeat_us;	       /* idle interval before a ping */
+	uint64_t waiting_us;	       /* since when responses are outstanding, or 0 */
+	uint64_t ping_us;	       /* time of a ping that no input has followed, or 0 */
+	uint64_t last_id;	       /* of the last request sent */
+	uint64_t largest_frame;	       /* bytes; 0 if the gateway is known to have all requests */
+	uint64_t timed_id, timed_us;   /* the last hello or ping, and when it was sent */
+	uint64_t round_trip_us;	       /* of the last one that got a response */
+	unsigned timeouts;	       /* doublings of the timeout; kept across connections */
+	bool extended;		       /* the current ping's timeout was restarted */
+	bool dead;		       /* see client_connection_is_dead() */
 };
 
 /* Times are monotonic. A flag named X_due means that a frame of type X must be sent. */
@@ -122,12 +101,10 @@ struct client {
 	uint64_t pong_id;      /* ID of the gateway's latest ping */
 	bool hello_due, auth_due, ping_due, pong_due;
 	bool draining;			 /* the gateway sent goodbye; await outstanding acks */
-	uint64_t received_us, sent_us;	 /* times of the last message in each direction */
-	uint64_t ping_us;		 /* time of the unanswered ping, or 0 */
-	uint64_t heartbeat_us;		 /* idle interval before a ping */
 	uint64_t welcome_ms, welcome_us; /* the server's Unix time at the last welcome, and ours */
 	uint64_t drain_us;		 /* deadline for draining */
 
+	struct liveness liveness;
 	struct client_outbox outbox;
 	struct client_inbox inbox;
 	struct ephemeral_state ephemeral;
@@ -170,23 +147,6 @@ void client_handle_message(struct client *c, const void *p, size_t n);
 void client_upgraded(struct client *c);
 void client_on_close_code(struct client *c, unsigned code);
 
-void outbox_init(struct client_outbox *o);
-void outbox_release(struct client_outbox *o);
-void outbox_load(struct client *c, const struct client_entry *e);
-/* Called after each store sync, to update low_synced. */
-void outbox_synced(struct client *c);
-
-/* Builds the next send frame in c->w. Returns false if no message can be sent now. */
-bool outbox_next(struct client *c);
-void outbox_on_ack(struct client *c, const struct wire *w);
-
-/* Returns true if the error frame refers to an outgoing message. */
-bool outbox_on_error(struct client *c, const struct wire *w);
-void outbox_disconnected(struct client *c);
-size_t outbox_in_flight(const struct client *c);
-uint64_t outbox_deadline(const struct client *c);
-void outbox_tick(struct client *c);
-
 /* Writes the counters to the store. On failure, stops the engine and returns false. */
 bool client_store_meta(struct client *c);
 
@@ -205,6 +165,15 @@ void ephemeral_on_frame(struct client *c, const struct wire *w);
 
 /* Builds a presence, watch or signal frame in c->w. Returns false if none is due. */
 bool ephemeral_next(struct client *c);
+
+/* liveness.c. The first four report a new connection, a frame of `size` bytes that was sent, any
+ * input, and a frame that has been dispatched. */
+void liveness_on_upgrade(struct client *c);
+void liveness_on_sent(struct client *c, const struct wire *w, size_t size);
+void liveness_on_input(struct client *c);
+void liveness_on_frame(struct client *c, const struct wire *w);
+uint64_t liveness_deadline_us(const struct client *c);
+void liveness_tick(struct client *c);
 
 /* transport.c */
 void client_transport_start(struct client *c);

@@ -57,7 +57,8 @@ bool client_store_meta(struct client *c)
 {
 	struct client_meta m = { .cursor = c->inbox.cursor,
 				 .lamport = c->lamport,
-				 .seq = c->outbox.seq,
+				 .id = c->outbox.id,
+				 .counter = c->outbox.counter,
 				 .epoch = c->inbox.epoch,
 				 .has_cursor = c->inbox.has_cursor,
 				 .probe_due = c->outbox.probe_due };
@@ -82,9 +83,11 @@ static void schedule_ack(struct client *c)
 		in->ack_due_us = now;
 }
 
-static void skip_gap(struct client *c, uint64_t from, uint64_t to)
+static void skip_gap(struct client *c, uint64_t from, uint64_t to, bool truncated)
 {
-	struct client_event ev = { .type = CLIENT_EV_GAP, .from = from, .to = to };
+	struct client_event ev = {
+		.type = CLIENT_EV_GAP, .from = from, .to = to, .truncated = truncated
+	};
 
 	c->inbox.cursor = to;
 	if (!client_store_meta(c))
@@ -129,7 +132,7 @@ void inbox_on_welcome(struct client *c, const struct wire *w)
 	}
 	in->acked = in->cursor;
 	if (oldest > in->cursor + 1 && !in->start_pending)
-		skip_gap(c, in->cursor + 1, oldest - 1);
+		skip_gap(c, in->cursor + 1, oldest - 1, true);
 }
 
 /* ---- encrypted records ------------------------------------------------------------------- */
@@ -228,13 +231,15 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 		return;
 	}
 	if (r.n > in->cursor + 1)
-		skip_gap(c, in->cursor + 1, r.n - 1);
+		skip_gap(c, in->cursor + 1, r.n - 1, true);
 	if (c->state == CLIENT_STOPPED)
 		return;
 	if (r.n > in->end)
 		in->end = r.n;
+	if (r.stamp > in->stamp)
+		in->stamp = r.stamp;
 	if (r.flags & CLIENT_RECORD_GONE) {
-		skip_gap(c, r.n, r.n);
+		skip_gap(c, r.n, r.n, false);
 		return;
 	}
 	c->dirty = true;

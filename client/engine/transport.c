@@ -121,6 +121,7 @@ void client_on_bytes(struct client *c, const void *p, size_t n)
 			read_upgrade_response(c, p, n);
 		return;
 	}
+	liveness_on_input(c); /* a large frame may take long to arrive completely */
 	read_frames(c, p, n);
 }
 

@@ -11,6 +11,7 @@ enum { CHUNK_SIZE = 256 << 10, CHUNKS_MAX = 4 }; /* a row holds 512 KiB */
 _Static_assert(CRDT_MAX <= CHUNK_SIZE * CHUNKS_MAX, "the largest document must fit in its rows");
 
 #define DAY_MS 86400000ull
+#define NOTICES_MAX 32 /* per run; the daily synchronization covers the rest */
 
 /* Pending deltas get provisional timestamps above all real ones. */
 #define PENDING_LAMPORT_BASE (1ull << 62)
@@ -191,19 +192,33 @@ static void report_read_markers(struct messenger *m, uint64_t time_ms)
 		m->cfg.event(m->cfg.arg, &ev);
 }
 
+static bool is_notice(struct span data)
+{
+	struct crdt delta;
+	bool empty;
+
+	crdt_init(&delta);
+	empty = crdt_decode(&delta, data.p, data.n, NULL) == 0 && !delta.n;
+	crdt_release(&delta);
+	return empty;
+}
+
 void account_state_on_received(struct messenger *m, const struct client_record *r,
 			       const struct content *c)
 {
+	if (is_notice(c->data)) {
+		account_state_request_snapshot(m);
+		return;
+	}
 	merge_delta(m, c->data, r->lamport, r->device, r->mid, NULL);
-	report_read_markers(
-		m, messenger_clamp_server_time(r->time_ms, c->sent_ms, messenger_now_ms(m)));
+	report_read_markers(m, messenger_local_time(m, r->time_ms, c->sent_ms));
 }
 
 void account_state_on_settled(struct messenger *m, const struct client_settled *d)
 {
 	struct buf b = BUF_INIT;
 
-	if (messenger_row_get(m, KEYSTORE_PENDING_DELTA, d->seq, 0, &b) == 0 && b.len > CRDT_TAG) {
+	if (messenger_row_get(m, KEYSTORE_PENDING_DELTA, d->id, 0, &b) == 0 && b.len > CRDT_TAG) {
 		const struct span delta = span_of(b.data + CRDT_TAG, b.len - CRDT_TAG);
 
 		if (d->outcome == CLIENT_ACKED)
@@ -211,7 +226,7 @@ void account_state_on_settled(struct messenger *m, const struct client_settled *
 		else if (d->to == m->cfg.account)
 			merge_local_delta(m, delta, b.data, NULL);
 		m->view_stale = true;
-		messenger_row_put(m, KEYSTORE_PENDING_DELTA, d->seq, 0, NULL, 0);
+		messenger_row_put(m, KEYSTORE_PENDING_DELTA, d->id, 0, NULL, 0);
 	}
 	prim_wipe_buf(&b);
 }
@@ -318,8 +333,7 @@ void account_state_on_timer(struct messenger *m, const struct client_record *r,
 	struct buf b = BUF_INIT;
 
 	/* A sender that has not been accepted may not set the timer of this account's messages. */
-	if (r->flags & CLIENT_RECORD_REQUEST &&
-	    !(m->cfg.is_contact && m->cfg.is_contact(m->cfg.arg, r->from)))
+	if (!messenger_may_respond(m, r))
 		return;
 	encode_timer_delta(&b, r->from == m->cfg.account ? c->conversation : r->from, c->timer_s);
 	merge_delta(m, span_of(b.data, b.len), r->lamport, r->device, r->mid, NULL);
@@ -430,10 +444,85 @@ bool account_state_snapshot_due(const struct messenger *m)
 	return !today && !is_only_device(m);
 }
 
+/* While the snapshot is due early, its row holds one of these in place of the day. */
+enum snapshot_cause { CAUSE_NONE, CAUSE_REQUESTED, CAUSE_NOTICE_DUE };
+
+static enum snapshot_cause snapshot_cause(const struct messenger *m)
+{
+	struct buf b = BUF_INIT;
+	bool early = messenger_row_get(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &b) == 0 && b.len == 1;
+	enum snapshot_cause cause = early ? b.data[0] : CAUSE_NONE;
+
+	buf_release(&b);
+	return cause;
+}
+
+static void request_snapshot(struct messenger *m, uint8_t cause)
+{
+	if (cause > snapshot_cause(m))
+		messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
+	m->snapshot_requested = true;
+}
+
+void account_state_request_snapshot(struct messenger *m)
+{
+	request_snapshot(m, CAUSE_REQUESTED);
+}
+
+void account_state_on_unreadable(struct messenger *m, uint32_t device)
+{
+	messenger_renew_session(m, m->cfg.account, device);
+	request_snapshot(m, CAUSE_NOTICE_DUE);
+}
+
+bool account_state_snapshot_overdue(const struct messenger *m)
+{
+	return snapshot_cause(m) != CAUSE_NONE && !is_only_device(m);
+}
+
+/* The limit ends an exchange between devices that cannot decrypt each other's notices. */
+static void send_notice(struct messenger *m)
+{
+	struct content c = { .kind = CONTENT_STATE };
+	struct buf b = BUF_INIT;
+	struct crdt empty;
+	uint64_t id;
+
+	if (m->snapshot_notices == NOTICES_MAX || is_only_device(m))
+		return;
+	m->snapshot_notices++;
+	crdt_init(&empty);
+	crdt_encode(&empty, &b);
+	c.data = span_of(b.data, b.len);
+	messenger_send(m, m->cfg.account, &c, 0, &id, NULL);
+	buf_release(&b);
+}
+
+bool account_state_take_snapshot_request(struct messenger *m)
+{
+	bool requested = m->snapshot_requested;
+
+	m->snapshot_requested = false;
+	return requested;
+}
+
+/* The upload may succeed although its response is lost. */
+void account_state_on_uploading(struct messenger *m)
+{
+	const uint8_t cause = CAUSE_NOTICE_DUE;
+
+	if (snapshot_cause(m) == CAUSE_REQUESTED)
+		messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
+}
+
 void account_state_snapshot_checked(struct messenger *m)
 {
 	uint8_t day[8];
 
+	if (snapshot_cause(m) == CAUSE_NOTICE_DUE)
+		send_notice(m);
+	if (m->snapshot_requested) /* again, and possibly after the fetch */
+		return;
 	put_u64(day, messenger_now_ms(m) / DAY_MS);
 	messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, day, sizeof day);
 }

@@ -6,7 +6,9 @@
  * Lamport timestamp. An account with one device merges it immediately. A remote update is
  * merged in the transaction that consumes its record, so a crash cannot lose it.
  *
- * A new device starts from an encrypted snapshot stored on the server. */
+ * A new device starts from an encrypted snapshot stored on the server. The snapshot also replaces a
+ * delta that a device cannot decrypt. That device sends an empty delta as a notice, which makes the
+ * others synchronize the snapshot. A device that has to upload it then sends a notice in turn. */
 #ifndef QUIPU_CLIENT_MESSENGER_ACCOUNT_STATE_H
 #define QUIPU_CLIENT_MESSENGER_ACCOUNT_STATE_H
 
@@ -40,6 +42,13 @@ int account_state_merge_snapshot(struct messenger *m, const void *encrypted, siz
 
 /* Returns true if the account has other devices and the snapshot has not been checked today. */
 bool account_state_snapshot_due(const struct messenger *m);
+/* Returns true if it is due because a device has missed a delta. */
+bool account_state_snapshot_overdue(const struct messenger *m);
+/* Makes the snapshot due, because a delta may not have reached every device. */
+void account_state_request_snapshot(struct messenger *m);
+/* Call it before uploading a snapshot. */
+void account_state_on_uploading(struct messenger *m);
+/* Records a completed synchronization, and sends a notice if one is needed. */
 void account_state_snapshot_checked(struct messenger *m);
 
 /* For read-only users of the store: collect the rows whose table account_state_uses_table()
@@ -47,5 +56,7 @@ void account_state_snapshot_checked(struct messenger *m);
 bool account_state_uses_table(uint8_t table);
 int account_state_read(struct crdt *d, const struct key_rows *rows, const struct vault *v,
 		       struct err *e);
+/* Returns true once after the snapshot has become due early, because a delta omitted a device. */
+bool account_state_take_snapshot_request(struct messenger *m);
 
 #endif

@@ -3,15 +3,19 @@
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "base/proto/wire.h"
 #include "client/content/archive.h"
-#include "client/store/store_op.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #define TARGETS_MAX (2 * DEVLIST_DEVICES_MAX)
+#define EARLY_CLAIMS_MAX 10
+/* How long account state waits for the prekeys of a device that is being linked. */
+#define STATE_PATIENCE_MS 10000
+#define STATE_PATIENCE_CLAIMS 4 /* their backoffs add up to less than that time */
 
 static struct messenger *as_messenger(struct client_cipher *c)
 {
@@ -20,17 +24,39 @@ static struct messenger *as_messenger(struct client_cipher *c)
 
 /* ---- encryption -------------------------------------------------------------------------- */
 
+/* The devices of one account for which an envelope has no key. */
+struct omitted {
+	unsigned n;
+	uint32_t devices[DEVLIST_DEVICES_MAX];
+};
+
 /* The devices that receive a message: the recipient's, then the sender's other devices. */
 struct targets {
 	unsigned n, n_recipient;
 	struct remote_device peer[TARGETS_MAX];
 	struct session_set sessions[TARGETS_MAX];
 	struct envelope_recipient to[TARGETS_MAX];
+	struct omitted omitted, own_omitted;
 };
 
-/* Adds the devices of an account. If a session is missing, requests prekeys and returns false. */
-static bool add_targets(struct messenger *m, struct targets *t, struct messenger_contact *contact)
+/* Returns the devices that a message of this Unix time may omit. A device that is being linked
+ * publishes its prekeys within moments, so at first only a claim after the message counts. */
+static unsigned omissible_devices(const struct messenger *m,
+				  const struct messenger_contact *contact, uint64_t composed_ms)
 {
+	if (clock_us(m->cfg.clock) >= contact->reclaim_us ||
+	    (composed_ms > contact->claimed_ms && contact->early_claims < EARLY_CLAIMS_MAX))
+		return 0;
+	return contact->no_prekeys_mask;
+}
+
+/* Adds the devices of an account that have a session, and requests prekeys for the others. Those
+ * that are known to have no prekeys are omitted, and will request a resend. Returns false if the
+ * message must wait for a claim. */
+static bool add_targets(struct messenger *m, struct targets *t, struct omitted *omitted,
+			struct messenger_contact *contact, uint64_t composed_ms)
+{
+	unsigned omissible = omissible_devices(m, contact, composed_ms);
 	bool complete = true;
 	unsigned i;
 
@@ -47,15 +73,28 @@ static bool add_targets(struct messenger *m, struct targets *t, struct messenger
 		/* Treat corrupt sessions as missing. The next handshake replaces them. */
 		if (contacts_load_sessions(m, contact->account, d->device, s))
 			session_set_init(s);
+		status = session_set_status(s, &m->self, peer, messenger_now_ms(m));
+		if (status != SESSIONS_READY && !(omissible >> i & 1))
+			contact->want_keys = true;
+		if (status == SESSIONS_NONE) {
+			session_set_release(s);
+			omitted->devices[omitted->n++] = d->device;
+			complete = complete && omissible >> i & 1;
+			continue;
+		}
 		t->to[t->n].peer = peer;
 		t->to[t->n].sessions = s;
 		t->n++;
-		status = session_set_status(s, &m->self, peer, messenger_now_ms(m));
-		if (status != SESSIONS_READY)
-			contact->want_keys = true;
-		complete = complete && status != SESSIONS_NONE;
 	}
 	return complete;
+}
+
+static void free_targets(struct targets *t)
+{
+	for (unsigned i = 0; i < t->n; i++)
+		session_set_release(&t->sessions[i]);
+	prim_wipe(t, sizeof *t);
+	free(t);
 }
 
 static bool is_copied_to_own_devices(uint8_t cls)
@@ -63,20 +102,24 @@ static bool is_copied_to_own_devices(uint8_t cls)
 	return cls == CLASS_MESSAGE || cls == CLASS_CONTROL;
 }
 
-/* An account may send itself retry requests, sender keys and account state. */
+/* An account may send itself heartbeats, retry requests, sender keys and account state. */
 static bool may_send_to_self(uint8_t cls)
 {
-	return cls == CLASS_CONTROL || cls == CLASS_GROUP_KEY || cls == CLASS_STATE;
+	return cls == CLASS_RECEIPT || cls == CLASS_CONTROL || cls == CLASS_GROUP_KEY ||
+	       cls == CLASS_STATE;
 }
 
-static void encode_keys(struct buf *b, const struct envelope_recipient *to, unsigned n)
+static void encode_keys(struct buf *b, const struct envelope_recipient *to, unsigned n,
+			const struct omitted *omitted)
 {
 	unsigned i;
 
 	buf_clear(b);
-	if (n == 0)
+	if (n + omitted->n == 0)
 		return;
-	wire_make_array(b, n);
+	wire_make_array(b, n + omitted->n);
+	for (i = 0; i < omitted->n; i++)
+		wire_make_key(b, &(struct wire_key){ .device = omitted->devices[i] });
 	for (i = 0; i < n; i++) {
 		const struct wire_key key = {
 			.device = to[i].peer->device,
@@ -102,13 +145,21 @@ static int encrypt_for_targets(struct messenger *m, struct targets *t, const str
 	prim_wipe_buf(&plain);
 	if (rv)
 		return rv;
-	encode_keys(&m->keys, t->to, t->n_recipient);
-	encode_keys(&m->own_keys, t->to + t->n_recipient, t->n - t->n_recipient);
+	encode_keys(&m->keys, t->to, t->n_recipient, &t->omitted);
+	encode_keys(&m->own_keys, t->to + t->n_recipient, t->n - t->n_recipient, &t->own_omitted);
 	for (i = 0; i < t->n; i++) {
 		contacts_store_sessions(m, t->peer[i].account, t->peer[i].device, &t->sessions[i]);
 		buf_release(&t->to[i].key);
 	}
 	return 0;
+}
+
+/* One failed request is not reported, because it is usually over by the next attempt. */
+static enum client_encrypt_result await_directory(const struct messenger_contact *contact,
+						  const char **problem)
+{
+	*problem = contact->tries > 1 ? "unavailable" : NULL;
+	return CLIENT_ENCRYPT_DEFERRED;
 }
 
 /* Determines whether a message to this contact can be encrypted, must wait or is rejected. */
@@ -122,8 +173,12 @@ static enum client_encrypt_result check_recipient(struct messenger *m,
 		*problem = "yourself";
 		return CLIENT_ENCRYPT_REJECTED;
 	}
+	if (cls == CLASS_RECEIPT && inbound_is_blocked(m, contact->account)) {
+		*problem = "cancelled";
+		return CLIENT_ENCRYPT_REJECTED;
+	}
 	if (contact->want_list)
-		return CLIENT_ENCRYPT_DEFERRED;
+		return await_directory(contact, problem);
 	if ((contact->flags & CONTACT_FLAG_UNPROVEN) && contact->recheck_proof) {
 		messenger_lookup(m, contact->account);
 		return CLIENT_ENCRYPT_DEFERRED;
@@ -133,7 +188,8 @@ static enum client_encrypt_result check_recipient(struct messenger *m,
 		*problem = "unproven";
 		return CLIENT_ENCRYPT_REJECTED;
 	}
-	if (!contact->has_list && contact->not_found) {
+	if (!contact->has_list && contact->not_found &&
+	    clock_us(m->cfg.clock) < contact->reclaim_us) {
 		*problem = "no-keys";
 		return CLIENT_ENCRYPT_REJECTED;
 	}
@@ -155,6 +211,18 @@ static enum client_encrypt_result check_recipient(struct messenger *m,
 	return CLIENT_ENCRYPT_OK;
 }
 
+/* A message must reach at least one device. A device cannot request the account state that it has
+ * missed, and has to wait for a snapshot, so state omits devices only after a while. */
+static bool must_await_prekeys(const struct messenger *m, const struct targets *t,
+			       const struct messenger_contact *contact,
+			       const struct client_entry *e)
+{
+	if (!t->omitted.n || !contact->no_prekeys_mask || contact->claim_refused)
+		return false;
+	return !t->n || (e->cls == CLASS_STATE && contact->empty_claims <= STATE_PATIENCE_CLAIMS &&
+			 messenger_now_ms(m) - e->composed_ms < STATE_PATIENCE_MS);
+}
+
 static enum client_encrypt_result on_encrypt(struct client_cipher *c, const struct client_entry *e,
 					     struct client_out_envelope *out, const char **problem)
 {
@@ -163,7 +231,6 @@ static enum client_encrypt_result on_encrypt(struct client_cipher *c, const stru
 	enum client_encrypt_result result;
 	struct targets *t;
 	bool complete;
-	unsigned i;
 
 	if (is_group_id(e->to))
 		return groups_encrypt(m, e, out, problem);
@@ -171,28 +238,39 @@ static enum client_encrypt_result on_encrypt(struct client_cipher *c, const stru
 	result = check_recipient(m, contact, e->cls, problem);
 	if (result != CLIENT_ENCRYPT_OK)
 		return result;
-	if (me->want_list || m->reregistering)
+	/* A message that is meant to repair a session must travel in the new one. */
+	if (e->automatic && messenger_renewal_pending(m, e->to))
 		return CLIENT_ENCRYPT_DEFERRED;
+	if (me->want_list || m->reregistering)
+		return await_directory(me, problem);
+	if (m->primary && m->published_epoch < min_u64(m->mismatched_epoch, me->list.epoch) &&
+	    (contact == me || is_copied_to_own_devices(e->cls))) {
+		*problem = m->own_tries > 1 ? "unavailable" : NULL;
+		return CLIENT_ENCRYPT_DEFERRED;
+	}
 	if (m->unlisted) {
 		*problem = "not-linked";
 		return CLIENT_ENCRYPT_REJECTED;
 	}
 	t = xcalloc(1, sizeof *t);
-	complete = add_targets(m, t, contact);
+	complete = add_targets(m, t, &t->omitted, contact, e->composed_ms);
 	t->n_recipient = t->n;
-	if (is_copied_to_own_devices(e->cls) && contact != me)
-		complete = add_targets(m, t, me) && complete;
-	if (!complete && contact->no_prekeys) {
-		/* Allow the next message to request prekeys again. */
-		contact->no_prekeys = false;
-		*problem = "no-prekeys";
+	if (complete && !t->n && contact->claim_refused) {
+		*problem = "unknown-recipient";
 		result = CLIENT_ENCRYPT_REJECTED;
-	} else if (!complete) {
+	} else if (must_await_prekeys(m, t, contact, e)) {
+		contact->awaits_prekeys = complete;
+		*problem = "no-prekeys";
 		result = CLIENT_ENCRYPT_DEFERRED;
+	} else if (!complete || (is_copied_to_own_devices(e->cls) && contact != me &&
+				 !add_targets(m, t, &t->own_omitted, me, e->composed_ms))) {
+		result = await_directory(complete ? me : contact, problem);
 	} else if (encrypt_for_targets(m, t, e)) {
 		*problem = "damaged";
 		result = CLIENT_ENCRYPT_REJECTED;
 	} else {
+		if (e->cls == CLASS_STATE && t->omitted.n)
+			account_state_request_snapshot(m);
 		memset(out, 0, sizeof *out);
 		out->list_epoch = contact->list.epoch;
 		out->own_list_epoch = me->list.epoch;
@@ -204,11 +282,28 @@ static enum client_encrypt_result on_encrypt(struct client_cipher *c, const stru
 		out->own_keys = m->own_keys.data;
 		out->own_keys_len = (uint32_t)m->own_keys.len;
 	}
-	for (i = 0; i < t->n; i++)
-		session_set_release(&t->sessions[i]);
-	prim_wipe(t, sizeof *t);
-	free(t);
+	free_targets(t);
 	return result;
+}
+
+bool messenger_reach_device(struct messenger *m, uint32_t device)
+{
+	struct messenger_contact *me = contacts_find_or_add(m, m->cfg.account);
+	struct targets *t = xcalloc(1, sizeof *t);
+	bool reachable = false;
+
+	me->awaits_prekeys |= add_targets(m, t, &t->omitted, me, 0) && t->omitted.n;
+	for (unsigned i = 0; i < t->n; i++)
+		reachable |= t->peer[i].device == device;
+	free_targets(t);
+	return reachable;
+}
+
+bool messenger_lacks_prekeys(const struct messenger *m, uint32_t device)
+{
+	const struct messenger_contact *me = contacts_find(m, m->cfg.account);
+
+	return me && me->no_prekeys_mask & contacts_device_bit(me, device);
 }
 
 static void on_mismatch(struct client_cipher *c, const struct client_entry *e,
@@ -224,80 +319,52 @@ static void on_mismatch(struct client_cipher *c, const struct client_entry *e,
 		return;
 	}
 	contact = contacts_find_or_add(m, mismatch->own ? m->cfg.account : e->to);
+	if (contact->account == m->cfg.account && m->primary)
+		m->mismatched_epoch = contact->list.epoch;
 	/* The envelope lacked a device, possibly one that was wrongly marked as removed. */
 	if (!mismatch->n_stale)
 		contact->removed_mask = 0;
 	for (i = 0; i < mismatch->n_stale; i++)
 		contact->removed_mask |= contacts_device_bit(contact, mismatch->stale[i]);
-	/* Refresh both device lists, because the server also validates the sender's copies. */
-	messenger_lookup(m, e->to);
-	messenger_lookup(m, m->cfg.account);
+	messenger_lookup(m, contact->account);
 }
 
 /* ---- decryption -------------------------------------------------------------------------- */
 
-/* The row holds kind u8, list epoch u32, offset u64, the length-prefixed key, and the record
- * encoded as a store operation. */
-void messenger_defer_envelope(struct messenger *m, const struct client_in_envelope *envelope)
+static enum client_decrypt_result report_unreadable(struct messenger *m,
+						    enum messenger_event_type type,
+						    const struct client_record *r,
+						    const char *reason)
 {
-	const struct client_record r = envelope->record;
-	struct buf b = BUF_INIT;
-
-	buf_u8(&b, envelope->kind);
-	buf_u32(&b, envelope->list_epoch);
-	buf_u64(&b, envelope->offset);
-	buf_lv(&b, envelope->key, envelope->key_len);
-	store_encode(&b, &(struct store_op){ STORE_RECORD, .record = r });
-	messenger_row_put(m, KEYSTORE_DEFERRED, r.n, 0, b.data, b.len);
-	m->n_deferred += r.group == 0;
-	if (r.n > m->last_deferred)
-		m->last_deferred = r.n;
-	buf_release(&b);
-}
-
-static uint32_t retry_reason(int rv)
-{
-	return rv == ERR_NO_SESSION ? CONTENT_NO_SESSION :
-	       rv == ERR_PREKEY	    ? CONTENT_NO_PREKEY :
-	       rv == ERR_CHECKSUM   ? CONTENT_BAD_MAC :
-				      CONTENT_CORRUPT;
-}
-
-static void renew_session(struct messenger_contact *contact, uint32_t device)
-{
-	contact->renew_mask |= contacts_device_bit(contact, device);
-	contact->want_keys = true;
-}
-
-/* Requests the retransmission of a message or sender key that failed to decrypt. Lost receipts
- * are not requested. */
-static enum client_decrypt_result handle_decrypt_failure(struct messenger *m,
-							 const struct client_in_envelope *envelope,
-							 struct messenger_contact *contact, int rv)
-{
-	struct messenger_task t = { .type = TASK_REQUEST_RESEND,
-				    .account = envelope->record.from,
-				    .reason = retry_reason(rv) };
+	const struct messenger_event ev = {
+		.type = type, .account = r->from, .reason = reason, .record = r
+	};
 
 	m->counts.unreadable++;
-	if (envelope->record.cls != CLASS_MESSAGE && envelope->record.cls != CLASS_CONTROL &&
-	    envelope->record.cls != CLASS_GROUP_KEY)
+	if (r->cls != CLASS_MESSAGE && r->cls != CLASS_CONTROL)
 		return CLIENT_DECRYPT_SILENT;
-	if (envelope->record.cls == CLASS_GROUP_KEY)
-		t.type = TASK_REQUEST_KEY; /* the sender resends all its sender keys */
-	else
-		memcpy(t.mid, envelope->record.mid, 16);
-	if (contact->has_list &&
-	    (envelope->record.from != m->cfg.account || envelope->record.cls == CLASS_GROUP_KEY) &&
-	    contacts_allow_reset(m, contact)) {
-		/* Start a new session, because the current one may have caused the failure. */
-		renew_session(contact, envelope->record.device);
-		messenger_queue_task(m, &t);
-	}
-	if (envelope->record.cls == CLASS_GROUP_KEY)
-		return CLIENT_DECRYPT_SILENT;
-	messenger_emit(m, MESSENGER_EV_UNREADABLE, envelope->record.from, err_text(rv));
+	if (m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
 	return CLIENT_DECRYPT_FAILED;
+}
+
+/* A record of the group key class may have been a sender key. The others of that class are repeated
+ * by their senders or on request, which needs a working session. Receipts are best effort. */
+enum client_decrypt_result messenger_on_unreadable(struct messenger *m,
+						   const struct client_record *r,
+						   const char *reason)
+{
+	if (r->cls == CLASS_STATE && r->from == m->cfg.account)
+		account_state_on_unreadable(m, r->device);
+	if (r->cls == CLASS_GROUP_KEY && !r->group &&
+	    (r->from == m->cfg.account || groups_share_accepted(m, r->from))) {
+		messenger_renew_session(m, r->from, r->device);
+		inbound_add_duty(m, contacts_find(m, r->from), DUTY_REQUEST_KEYS);
+	} else if (r->cls == CLASS_GROUP_KEY && !r->group && messenger_may_respond(m, r)) {
+		messenger_renew_session(m, r->from, r->device);
+		inbound_add_duty(m, contacts_find(m, r->from), DUTY_HEARTBEAT);
+	}
+	return report_unreadable(m, MESSENGER_EV_UNREADABLE, r, reason);
 }
 
 /* A history chunk reaches all devices of the account, but is addressed to only one. */
@@ -309,14 +376,17 @@ static bool history_is_for_this_device(const struct messenger *m, const struct c
 	return archive_open(&cursor, &h, c->data.p, c->data.n) == 0 && h.device == m->cfg.device;
 }
 
+void messenger_replay(struct messenger *m, const struct client_record *r, const struct content *c)
+{
+	if (c->kind == CONTENT_TIMER && !r->group)
+		account_state_on_timer(m, r, c);
+}
+
 /* Handles protocol-internal content. Returns true if the application should not see it. */
 static bool handle_control_message(struct messenger *m, struct messenger_contact *contact,
 				   const struct client_in_envelope *envelope,
 				   const struct content *c)
 {
-	struct messenger_task t = { .type = TASK_RESEND, .account = envelope->record.from };
-	bool own = envelope->record.from == m->cfg.account;
-
 	if (c->kind == CONTENT_HISTORY)
 		return !history_is_for_this_device(m, c);
 	if (c->kind == CONTENT_STATE) {
@@ -329,23 +399,10 @@ static bool handle_control_message(struct messenger *m, struct messenger_contact
 		groups_on_sender_key(m, envelope->record.from, envelope->record.device, &c->data);
 		return true;
 	}
-	if (c->kind != CONTENT_RETRY && c->kind != CONTENT_RESET)
+	if (c->kind != CONTENT_RETRY || c->reason != CONTENT_NO_SENDER_KEY)
 		return false;
-	/* Ignore copies of requests that this account's other devices sent to a contact. */
-	if ((own && c->conversation != m->cfg.account) || !contacts_allow_reset(m, contact))
-		return true;
-	m->counts.resets++;
-	if (c->kind == CONTENT_RETRY && c->reason == CONTENT_NO_SENDER_KEY) {
-		t.type = TASK_RESEND_KEYS;
-		messenger_queue_task(m, &t);
-		return true;
-	}
-	if (own)
-		return true;
-	renew_session(contact, envelope->record.device);
-	memcpy(t.mid, c->ref.mid, 16);
-	if (c->kind == CONTENT_RETRY && c->ref.sender == m->cfg.account)
-		messenger_queue_task(m, &t);
+	/* Only keys that the account has been sent before are resent, so this needs no consent. */
+	inbound_add_duty(m, contact, DUTY_RESEND_KEYS);
 	return true;
 }
 
@@ -374,16 +431,13 @@ static enum client_decrypt_result validate_content(struct messenger *m,
 						   struct buf *content)
 {
 	struct content c;
-	int rv = content_decode(&c, content->data, content->len, NULL);
 
-	/* Store an unknown kind, so that the application can report it as unsupported. */
-	if (rv == ERR_VERSION)
-		return CLIENT_DECRYPT_OK;
-	if (rv || !matches_envelope(m, envelope, &c) ||
-	    content_class(c.kind) != envelope->record.cls ||
+	if (!content_read(&c, &m->cfg.format, span_of(content->data, content->len)) ||
+	    !matches_envelope(m, envelope, &c) || !content_fits_class(&c, envelope->record.cls) ||
 	    (envelope->record.cls == CLASS_STATE && envelope->record.from != m->cfg.account))
 		return messenger_on_invalid_content(m, envelope, content);
-	transparency_on_gossip(m, contact, &c);
+	if (c.head_size && inbound_origin(m, &envelope->record) == ORIGIN_CONTACT)
+		transparency_on_gossip(m, contact, &c);
 	return handle_control_message(m, contact, envelope, &c) ? CLIENT_DECRYPT_SILENT :
 								  CLIENT_DECRYPT_OK;
 }
@@ -411,8 +465,10 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 			      &decrypted, &e);
 	if (rv) {
 		session_set_release(&s);
+		if (rv != ERR_REPEATED && r->cls == CLASS_STATE && r->from == m->cfg.account)
+			messenger_emit(m, MESSENGER_EV_STATE_UNREADABLE, r->from, NULL);
 		if (rv != ERR_REPEATED)
-			return handle_decrypt_failure(m, envelope, contact, rv);
+			return messenger_on_unreadable(m, r, err_text(rv));
 		m->counts.duplicates++;
 		return CLIENT_DECRYPT_SILENT;
 	}
@@ -420,12 +476,8 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 	session_set_release(&s);
 	if (decrypted.keyring_changed)
 		messenger_store_keyring(m);
-	if (decrypted.heartbeat) {
-		const struct messenger_task t = { .type = TASK_HEARTBEAT,
-						  .account = contact->account };
-
-		messenger_queue_task(m, &t);
-	}
+	if (decrypted.heartbeat && messenger_may_respond(m, r))
+		inbound_add_duty(m, contact, DUTY_HEARTBEAT);
 	m->counts.decrypted++;
 	if (decrypted.empty && r->cls != CLASS_MESSAGE)
 		return CLIENT_DECRYPT_SILENT;
@@ -437,150 +489,78 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 	return result;
 }
 
+/* The sender omits a listed device that has no prekeys. A device that was linked later is not meant
+ * to get the message. */
+static enum client_decrypt_result handle_missing_key(struct messenger *m,
+						     const struct client_in_envelope *envelope)
+{
+	uint32_t first_epoch = messenger_first_epoch(m);
+
+	if (first_epoch && envelope->list_epoch >= first_epoch)
+		return messenger_on_unreadable(m, &envelope->record,
+					       "it was not encrypted for this device");
+	if (envelope->record.cls == CLASS_STATE && envelope->record.from == m->cfg.account)
+		account_state_request_snapshot(m);
+	m->counts.unreadable++;
+	return envelope->record.cls == CLASS_MESSAGE ? CLIENT_DECRYPT_FAILED :
+						       CLIENT_DECRYPT_SILENT;
+}
+
+static enum client_decrypt_result handle_unknown_device(struct messenger *m,
+							const struct client_in_envelope *envelope)
+{
+	const struct client_record *r = &envelope->record;
+	const struct messenger_contact *contact = contacts_find(m, r->from);
+	enum client_decrypt_result result;
+
+	if (!m->deferred.retrying) {
+		result = deferred_keep(m, envelope, 0);
+		if (result == CLIENT_DECRYPT_DEFERRED)
+			inbound_lookup(m, r->from, inbound_origin(m, r));
+		return result;
+	}
+	/* The envelope arrived during the lookup, so its device may be newer than the list. */
+	if (contact->list_outdated && r->n > contact->looked_up_n)
+		return deferred_keep(m, envelope, 0);
+	/* Erasing an account deletes its device lists, without which nothing proves the sender. */
+	if (contact->not_found && !(contact->flags & CONTACT_FLAG_UNPROVEN))
+		return report_unreadable(m, MESSENGER_EV_SENDER_GONE, r, NULL);
+	return messenger_on_unreadable(m, r, "its device is not on the sender's device list");
+}
+
+static enum client_decrypt_result decrypt_pairwise(struct messenger *m,
+						   const struct client_in_envelope *envelope,
+						   struct buf *content)
+{
+	const struct client_record *r = &envelope->record;
+	struct messenger_contact *contact = contacts_find(m, r->from);
+	const struct devlist_device *d = contact && contact->has_list ?
+						 devlist_device(&contact->list, r->device) :
+						 NULL;
+
+	if (envelope->kind == 0)
+		return handle_missing_key(m, envelope);
+	if (!d)
+		return handle_unknown_device(m, envelope);
+	inbound_contact(m, r->from, inbound_origin(m, r));
+	return decrypt_from_device(m, contact, d, envelope, content);
+}
+
 static enum client_decrypt_result on_decrypt(struct client_cipher *c,
 					     const struct client_in_envelope *envelope,
 					     struct buf *content)
 {
 	struct messenger *m = as_messenger(c);
-	const struct devlist_device *d;
-	struct messenger_contact *contact;
+	enum client_decrypt_result result;
 
 	/* The inbox also contains the copies that this device sent to the other devices. */
 	if (envelope->record.from == m->cfg.account && envelope->record.device == m->cfg.device)
 		return CLIENT_DECRYPT_SILENT;
-	if (envelope->record.group) {
-		if (m->retrying_deferred)
-			messenger_row_put(m, KEYSTORE_DEFERRED, envelope->record.n, 0, NULL, 0);
-		return groups_decrypt(m, envelope, content);
-	}
-	contact = contacts_find_or_add(m, envelope->record.from);
-	d = contact->has_list ? devlist_device(&contact->list, envelope->record.device) : NULL;
-	if (envelope->kind == 0) {
-		/* The message was sent before this device was linked. */
-		m->counts.unreadable++;
-		return envelope->record.cls == CLASS_MESSAGE ? CLIENT_DECRYPT_FAILED :
-							       CLIENT_DECRYPT_SILENT;
-	}
-	if (!d && !m->retrying_deferred) {
-		messenger_defer_envelope(m, envelope);
-		messenger_lookup(m, envelope->record.from);
-		return CLIENT_DECRYPT_DEFERRED;
-	}
-	/* The envelope arrived during the lookup, so its device may be newer than the list. */
-	if (!d && contact->list_outdated && envelope->record.n > m->call_last_deferred) {
-		messenger_defer_envelope(m, envelope);
-		return CLIENT_DECRYPT_DEFERRED;
-	}
-	if (m->retrying_deferred)
-		messenger_row_put(m, KEYSTORE_DEFERRED, envelope->record.n, 0, NULL, 0);
-	if (!d)
-		return handle_decrypt_failure(m, envelope, contact, ERR_IDENTITY);
-	return decrypt_from_device(m, contact, d, envelope, content);
-}
-
-/* ---- deferred envelopes ------------------------------------------------------------------ */
-
-struct deferred_list {
-	uint64_t *n; /* inbox numbers */
-	size_t count, cap;
-};
-
-static void collect_deferred(void *arg, const struct client_row *r)
-{
-	struct deferred_list *deferred = arg;
-
-	if (r->table != KEYSTORE_DEFERRED)
-		return;
-	if (deferred->count == deferred->cap) {
-		deferred->cap = deferred->cap ? 2 * deferred->cap : 16;
-		deferred->n = xrealloc(deferred->n, deferred->cap * sizeof *deferred->n);
-	}
-	deferred->n[deferred->count++] = r->id;
-}
-
-static int compare_u64(const void *a, const void *b)
-{
-	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-	return x < y ? -1 : x > y;
-}
-
-static bool decode_deferred(const struct buf *b, struct client_in_envelope *envelope)
-{
-	struct cursor c = cursor_of(b->data, b->len);
-	struct store_op op;
-	size_t n;
-
-	memset(envelope, 0, sizeof *envelope);
-	envelope->kind = cursor_u8(&c);
-	envelope->list_epoch = cursor_u32(&c);
-	envelope->offset = cursor_u64(&c);
-	envelope->key = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &n);
-	envelope->key_len = (uint32_t)n;
-	if (c.bad || !store_decode(&op, c.p, cursor_left(&c)) || op.kind != STORE_RECORD)
-		return false;
-	envelope->record = op.record;
-	envelope->record.form = CLIENT_ENCRYPTED;
-	return envelope->record.n != 0;
-}
-
-static void retry_decryption(struct messenger *m, const struct client_in_envelope *envelope)
-{
-	m->retrying_deferred = true;
-	client_decrypt_deferred(m->client, envelope);
-	m->retrying_deferred = false;
-}
-
-void messenger_decrypt_fetched(struct messenger *m, uint64_t n, const struct buf *body)
-{
-	struct buf b = BUF_INIT;
-	struct client_in_envelope envelope;
-
-	if (messenger_row_get(m, KEYSTORE_DEFERRED, n, 0, &b) == 0 &&
-	    decode_deferred(&b, &envelope)) {
-		envelope.offset = 0;
-		envelope.record.body = body->data;
-		envelope.record.body_len = (uint32_t)body->len;
-		retry_decryption(m, &envelope);
-	}
-	buf_release(&b);
-}
-
-/* Group envelopes are excluded from n_deferred, because their keys may never arrive. */
-void messenger_retry_deferred(struct messenger *m, uint64_t source)
-{
-	struct deferred_list deferred = { 0 };
-	size_t i, before = m->n_deferred;
-
-	key_rows_each(&m->rows, collect_deferred, &deferred);
-	m->n_deferred = deferred.count;
-	if (deferred.count)
-		qsort(deferred.n, deferred.count, sizeof *deferred.n, compare_u64);
-	for (i = 0; i < deferred.count; i++) {
-		struct buf b = BUF_INIT;
-		struct client_in_envelope envelope;
-
-		if (messenger_row_get(m, KEYSTORE_DEFERRED, deferred.n[i], 0, &b) ||
-		    !decode_deferred(&b, &envelope)) {
-			messenger_row_put(m, KEYSTORE_DEFERRED, deferred.n[i], 0, NULL, 0);
-			m->n_deferred--;
-		} else if (envelope.record.group) {
-			m->n_deferred--;
-			if (source == 0)
-				groups_find_or_add(m, envelope.record.group)->want_decrypt = true;
-			else if (envelope.record.group == source && m->client)
-				retry_decryption(m, &envelope);
-		} else if (source == 0) {
-			messenger_lookup(m, envelope.record.from);
-		} else if (envelope.record.from == source && m->client) {
-			retry_decryption(m, &envelope);
-			m->n_deferred--;
-		}
-		buf_release(&b);
-	}
-	free(deferred.n);
-	if (before && !m->n_deferred)
-		messenger_emit(m, MESSENGER_EV_CAUGHT_UP, source, NULL);
+	result = envelope->record.group ? groups_decrypt(m, envelope, content) :
+					  decrypt_pairwise(m, envelope, content);
+	if (m->deferred.retrying && result != CLIENT_DECRYPT_DEFERRED)
+		deferred_consume(m);
+	return result;
 }
 
 static void on_settled(struct client_cipher *c, const struct client_settled *d)

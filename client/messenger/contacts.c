@@ -7,6 +7,8 @@
 #include <string.h>
 
 #define ROW_VERSION 1
+/* Enough for one session with 300 skipped messages. Larger ones of a stranger are discarded. */
+#define STRANGER_SESSIONS_MAX (16 << 10)
 #define DAY_MS 86400000ull
 
 struct messenger_contact *contacts_find(const struct messenger *m, uint64_t account)
@@ -70,14 +72,45 @@ int contacts_load_entry(struct messenger *m, uint64_t account)
 	return rv;
 }
 
+/* Deletes the sessions with the pinned devices that `kept`, which may be NULL, lacks. */
+static void delete_sessions(struct messenger *m, const struct messenger_contact *contact,
+			    const struct devlist *kept)
+{
+	for (unsigned i = 0; contact->has_list && i < contact->list.n; i++)
+		if (!kept || !devlist_device(kept, contact->list.devices[i].device))
+			messenger_row_put(m, KEYSTORE_SESSIONS, contact->account,
+					  contact->list.devices[i].device, NULL, 0);
+}
+
+void contacts_free(struct messenger_contact *contact)
+{
+	device_history_clear(contact);
+	free(contact->inbound.deferred.entries);
+	free(contact);
+}
+
+void contacts_forget(struct messenger *m, struct messenger_contact *contact)
+{
+	uint64_t account = contact->account;
+
+	delete_sessions(m, contact, NULL);
+	messenger_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, NULL, 0);
+	messenger_row_put(m, KEYSTORE_CONTACT, account, 0, NULL, 0);
+	contacts_free(map_del(&m->contacts, account));
+	messenger_emit(m, MESSENGER_EV_FORGOTTEN, account, NULL);
+}
+
 /* ---- device lists ------------------------------------------------------------------------ */
 
 static void pin_list(struct messenger *m, struct messenger_contact *contact,
 		     const struct devlist *l)
 {
+	delete_sessions(m, contact, l);
+	if (contact->account == m->cfg.account && !messenger_first_epoch(m))
+		messenger_set_first_epoch(m, l->epoch);
 	contact->list = *l;
 	contact->has_list = true;
-	contact->renew_mask = contact->removed_mask = 0;
+	contact->renew_mask = contact->removed_mask = contact->no_prekeys_mask = 0;
 	device_history_clear(contact);
 	contacts_store_entry(m, contact);
 }
@@ -115,6 +148,8 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 		return 0;
 	}
 	if (contact->account == m->cfg.account && !lists_this_device(m, &l)) {
+		if (messenger_list_is_provisional(m))
+			return 0; /* the response to its publication decides */
 		m->unlisted = true;
 		messenger_emit(m, MESSENGER_EV_UNLISTED, contact->account, NULL);
 		return ERR_NOT_FOUND;
@@ -156,6 +191,10 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 		if (step == DEVLIST_REPLACED)
 			MAP_FOREACH(slot, &m->groups)
 				groups_revoke_keys(m, slot->val, contact->account);
+		/* Keys and resent messages that are still waiting were meant for the old
+		 * identity. */
+		if (step == DEVLIST_REPLACED && m->client)
+			client_cancel_automatic(m->client, contact->account);
 		contact->flags |= CONTACT_FLAG_CHANGED;
 		pin_list(m, contact, &l);
 		messenger_emit(m, MESSENGER_EV_IDENTITY, contact->account,
@@ -224,27 +263,46 @@ int contacts_load_sessions(const struct messenger *m, uint64_t account, uint32_t
 void contacts_store_sessions(struct messenger *m, uint64_t account, uint32_t device,
 			     const struct session_set *s)
 {
+	struct messenger_contact *contact = contacts_find(m, account);
 	struct buf b = BUF_INIT;
+	bool discard;
 
+	/* The device has started a session itself, so no prekeys are needed. */
+	if (contact && contact->no_prekeys_mask & contacts_device_bit(contact, device)) {
+		contact->no_prekeys_mask &= ~contacts_device_bit(contact, device);
+		contact->reclaim_us = 0;
+	}
 	session_set_encode(s, &b);
-	messenger_row_put(m, KEYSTORE_SESSIONS, account, device, b.data, b.len);
+	discard = b.len > STRANGER_SESSIONS_MAX &&
+		  contacts_find(m, account)->flags & CONTACT_FLAG_STRANGER;
+	messenger_row_put(m, KEYSTORE_SESSIONS, account, device, b.data, discard ? 0 : b.len);
 	prim_wipe_buf(&b);
 }
 
-bool contacts_allow_reset(struct messenger *m, struct messenger_contact *contact)
+void messenger_renew_session(struct messenger *m, uint64_t account, uint32_t device)
 {
+	struct messenger_contact *contact = inbound_contact(m, account, ORIGIN_CONTACT);
+	unsigned bit = contacts_device_bit(contact, device);
 	uint32_t day = (uint32_t)(messenger_now_ms(m) / DAY_MS);
 
 	if (contact->reset_day != day) {
 		contact->reset_day = day;
 		contact->resets = 0;
 	}
-	if (contact->resets >= MESSENGER_RESETS_MAX)
-		return false;
+	if (!bit || (contact->renew_mask & bit && contact->want_keys) ||
+	    contact->resets >= MESSENGER_RESETS_MAX)
+		return;
 	contact->resets++;
-	if (contact->has_list)
-		contacts_store_entry(m, contact);
-	return true;
+	contacts_store_entry(m, contact);
+	contact->renew_mask |= bit;
+	contact->want_keys = true;
+}
+
+bool messenger_renewal_pending(const struct messenger *m, uint64_t account)
+{
+	const struct messenger_contact *contact = contacts_find(m, account);
+
+	return contact && contact->renew_mask && contact->want_keys && !contact->tries;
 }
 
 /* ---- application interface --------------------------------------------------------------- */
@@ -256,6 +314,7 @@ static void describe_contact(const struct messenger_contact *contact,
 
 	memset(out, 0, sizeof *out);
 	out->unproven = contact && contact->flags & CONTACT_FLAG_UNPROVEN;
+	out->stranger = contact && contact->flags & CONTACT_FLAG_STRANGER;
 	if (!contact || !contact->has_list)
 		return;
 	out->known = true;
@@ -309,14 +368,18 @@ int messenger_accept_identity(struct messenger *m, uint64_t account, bool verifi
 	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
+bool messenger_has_other_devices(const struct messenger *m)
+{
+	return contacts_has_other_devices(m, contacts_find(m, m->cfg.account));
+}
+
 void messenger_lookup(struct messenger *m, uint64_t account)
 {
-	struct messenger_contact *contact = contacts_find_or_add(m, account);
+	struct messenger_contact *contact = inbound_contact(m, account, ORIGIN_CONTACT);
 
 	contact->want_list = true;
 	contact->tries = 0;
-	if (m->call == CALL_GET_LIST && m->call_account == account)
-		m->call_outdated = true;
+	requests_outdate(m, CALL_GET_LIST, account);
 }
 
 bool messenger_lookup_pending(const struct messenger *m, uint64_t account)

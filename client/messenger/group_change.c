@@ -186,8 +186,8 @@ static bool sign_pending_change(struct messenger *m, struct messenger_group *g,
 		prim_wipe(&invite, sizeof invite);
 	}
 	groupchange_encode(&b, &c);
-	buf_clear(&m->body);
-	directory_encode_change(&m->body, &b, m->client ? client_lamport(m->client) : 0);
+	buf_clear(&m->request->body);
+	directory_encode_change(&m->request->body, &b, m->client ? client_lamport(m->client) : 0);
 	buf_release(&b);
 	return true;
 }
@@ -214,9 +214,10 @@ enum messenger_call groups_prepare_change_request(struct messenger *m, struct me
 		return CALL_NONE;
 	}
 	if (g->pending->change.action == GROUPCHANGE_CREATE)
-		snprintf(m->path, sizeof m->path, "/v1/groups");
+		snprintf(m->request->path, sizeof m->request->path, "/v1/groups");
 	else
-		snprintf(m->path, sizeof m->path, "/v1/groups/%016" PRIx64 "/changes", g->group);
+		snprintf(m->request->path, sizeof m->request->path,
+			 "/v1/groups/%016" PRIx64 "/changes", g->group);
 	return CALL_POST_GROUP_CHANGE;
 }
 

@@ -44,7 +44,7 @@ bool groups_prepare_body_request(struct messenger *m, const struct messenger_gro
 
 	if (p->next == p->n)
 		return false;
-	snprintf(m->path, sizeof m->path,
+	snprintf(m->request->path, sizeof m->request->path,
 		 "/v1/groups/%016" PRIx64 "/messages?offset=%" PRIu64 "&lamport=%" PRIu64, g->group,
 		 p->entries[p->next].offset, p->entries[p->next].lamport);
 	return true;
@@ -60,7 +60,7 @@ void groups_on_body_response(struct messenger *m, struct messenger_group *g, uns
 	/* If the body is no longer available, the message is reported as unreadable. */
 	if (status == 200)
 		directory_parse_body(json, n, &body);
-	messenger_decrypt_fetched(m, record_n, &body);
+	deferred_retry_fetched(m, &g->deferred, record_n, &body);
 	buf_release(&body);
 	if (p->next == p->n) {
 		group_pointers_release(p);

@@ -41,6 +41,19 @@ struct messenger_group *groups_find_or_add(struct messenger *m, uint64_t group)
 	return g;
 }
 
+bool groups_share_accepted(const struct messenger *m, uint64_t account)
+{
+	MAP_FOREACH(slot, &m->groups) {
+		const struct messenger_group *g = slot->val;
+
+		if (groupstate_role(&g->state, account) &&
+		    groupstate_role(&g->state, m->cfg.account) &&
+		    inbound_group_is_accepted(m, g->group))
+			return true;
+	}
+	return false;
+}
+
 /* The invite seed grants access to the group, so it is wiped. */
 static void free_pending_change(struct messenger_group *g)
 {
@@ -57,6 +70,7 @@ void groups_free(struct messenger_group *g)
 	buf_release(&g->notices);
 	key_dist_release(&g->sender_key);
 	group_pointers_release(&g->pointers);
+	free(g->deferred.entries);
 	free_pending_change(g);
 	prim_wipe(&g->invite, sizeof g->invite);
 	free(g);
@@ -158,8 +172,7 @@ void groups_schedule_recheck(struct messenger *m, struct messenger_group *g)
 
 static void outdate_fetch(struct messenger *m, const struct messenger_group *g)
 {
-	if (m->call == CALL_GET_GROUP_CHANGES && m->call_account == g->group)
-		m->call_outdated = true;
+	requests_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
 }
 
 void groups_on_hint(struct messenger *m, struct messenger_group *g)
@@ -200,6 +213,20 @@ static bool lookup_pending(const struct messenger_contact *contact)
 	return contact->want_list || contact->list_outdated;
 }
 
+enum origin groups_origin(const struct messenger *m, const struct messenger_group *g)
+{
+	return g->pending || inbound_group_is_accepted(m, g->group) ? ORIGIN_MEMBER :
+								      ORIGIN_STRANGER;
+}
+
+/* Other accounts cause this lookup, so it is rationed until a message waits for it. */
+static void look_up_actor(struct messenger *m, const struct messenger_group *g, uint64_t account)
+{
+	inbound_lookup(m, account, groups_origin(m, g));
+	if (g->want_distribution)
+		inbound_expedite_lookup(contacts_find(m, account));
+}
+
 /* Records the approved members of the current state, before the first unverified change. */
 static void record_confirmers(struct messenger_group *g)
 {
@@ -229,12 +256,14 @@ static bool confirms_changes(const struct messenger_group *g, const struct group
 static enum change_result verify_signature(struct messenger *m, struct messenger_group *g,
 					   const struct groupchange *c, bool *unverified)
 {
-	struct messenger_contact *contact = contacts_find_or_add(m, c->actor);
+	struct messenger_contact *contact = inbound_contact(m, c->actor, groups_origin(m, g));
 	const uint8_t *key = find_signing_key(g, contact, c->device);
 
 	/* Server statements need no signature, because they only revoke access. */
 	if (groupchange_is_server_issued(c))
 		return CHANGE_OK;
+	if (!key && c->actor == m->cfg.account && messenger_list_is_provisional(m))
+		return CHANGE_DEFERRED;
 	if (key && groupchange_verify(c, key, NULL))
 		return CHANGE_INVALID;
 	if (key) {
@@ -242,7 +271,7 @@ static enum change_result verify_signature(struct messenger *m, struct messenger
 		return CHANGE_OK;
 	}
 	if (g->lookup_account != c->actor) {
-		messenger_lookup(m, c->actor);
+		look_up_actor(m, g, c->actor);
 		g->lookup_account = c->actor;
 	} else if (lookup_pending(contact)) {
 		return CHANGE_DEFERRED;
@@ -278,9 +307,11 @@ static void record_list_epoch(struct messenger *m, struct messenger_group *g,
 	store_list_epochs(m, g);
 }
 
-static void emit_change(struct messenger *m, const struct groupchange *c, bool provisional)
+static void emit_change(struct messenger *m, const struct groupchange *c, bool member,
+			bool provisional)
 {
-	const struct messenger_event ev = { .type = MESSENGER_EV_GROUP_CHANGE,
+	const struct messenger_event ev = { .type = member ? MESSENGER_EV_GROUP_CHANGE :
+							     MESSENGER_EV_UNSEEN_CHANGE,
 					    .account = c->group,
 					    .change = c,
 					    .provisional = provisional };
@@ -327,6 +358,39 @@ static void check_admission(const struct messenger *m, struct messenger_group *g
 		record_confirmers(g);
 }
 
+/* The device list of a member that lacks the sender key is refreshed when a distribution starts. An
+ * account that returns to the group must count as such a member. */
+static void on_member_admitted(struct messenger *m, struct messenger_group *g, uint64_t account)
+{
+	struct messenger_contact *contact = contacts_find(m, account);
+
+	if (key_dist_find(&g->sender_key, account)) {
+		key_dist_remove_recipient(&g->sender_key, account);
+		groups_store_sender_key(m, g);
+	}
+	if (!g->want_distribution || !contact || !contact->has_list || account == m->cfg.account)
+		return;
+	/* A distribution that has started waits for this list too, within the members' budget. */
+	inbound_lookup(m, account, ORIGIN_MEMBER);
+	if (!inbound_lookup_us(m, contact)) {
+		inbound_charge(m, ORIGIN_MEMBER, contact);
+		inbound_expedite_lookup(contact);
+	}
+}
+
+static void update_sender_key(struct messenger *m, struct messenger_group *g,
+			      const struct groupchange *c)
+{
+	if (revokes_access(c) && g->sender_key.key.id) {
+		sender_key_retire(&g->sender_key.key);
+		groups_store_sender_key(m, g);
+	}
+	if (c->action == GROUPCHANGE_JOIN)
+		on_member_admitted(m, g, c->actor);
+	for (uint32_t i = 0; c->action == GROUPCHANGE_ADD && i < c->n; i++)
+		on_member_admitted(m, g, c->targets[i]);
+}
+
 /* Returns true if the change can be the next one. Its signer's keys are fetched only then. */
 static bool may_follow(const struct messenger_group *g, const struct groupchange *c)
 {
@@ -361,7 +425,7 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 	confirm_by_hash(m, g, &c);
 	check_admission(m, g);
 	if (groupchange_is_server_issued(&c) && c.actor != m->cfg.account)
-		messenger_lookup(m, c.actor);
+		look_up_actor(m, g, c.actor);
 	if (!g->unverified && !groupchange_is_server_issued(&c))
 		g->invalid_history = false;
 	if (!g->unverified)
@@ -376,18 +440,14 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 		mark_readable_from_now(m, g);
 	if (c.action == GROUPCHANGE_DEVICE || c.action == GROUPCHANGE_REREGISTERED)
 		record_list_epoch(m, g, &c);
-	if (revokes_access(&c) && g->sender_key.key.id) {
-		sender_key_retire(&g->sender_key.key);
-		groups_store_sender_key(m, g);
-	}
+	update_sender_key(m, g, &c);
 	if (c.action == GROUPCHANGE_INVITE && c.data_len)
 		groups_on_invite_created(m, g, &c);
 	if (!g->unverified)
 		groups_store(m, g);
 	if (!g->unverified && !g->want_changes)
 		g->established = true; /* a notice, or this device's own change */
-	if (member || groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE)
-		emit_change(m, &c, g->unverified);
+	emit_change(m, &c, member || groupstate_role(&g->state, m->cfg.account), g->unverified);
 	return CHANGE_OK;
 }
 
@@ -431,10 +491,12 @@ static void reject_history(struct messenger *m, struct messenger_group *g)
 
 enum messenger_call groups_next_request(struct messenger *m, struct messenger_group *g)
 {
-	const struct messenger_contact *contact = g->lookup_account ?
-							  contacts_find(m, g->lookup_account) :
-							  NULL;
+	struct messenger_contact *contact = contacts_find(m, g->lookup_account);
 
+	/* The signer's budget must not hold up the messages of other members. */
+	if (contact && (g->pending || (g->deferred.n && groups_origin(m, g) == ORIGIN_MEMBER) ||
+			(m->client && client_backlog(m->client, g->group))))
+		inbound_expedite_lookup(contact);
 	if (g->recheck_us && clock_us(m->cfg.clock) >= g->recheck_us) {
 		g->recheck_us = 0;
 		g->rechecks++;
@@ -444,15 +506,15 @@ enum messenger_call groups_next_request(struct messenger *m, struct messenger_gr
 	    (contact && (lookup_pending(contact) || contact->want_history)))
 		return CALL_NONE;
 	if (g->want_changes) {
-		snprintf(m->path, sizeof m->path, "/v1/groups/%016" PRIx64 "/changes?from=%u",
-			 g->group, g->state.epoch + 1);
+		snprintf(m->request->path, sizeof m->request->path,
+			 "/v1/groups/%016" PRIx64 "/changes?from=%u", g->group, g->state.epoch + 1);
 		return CALL_GET_GROUP_CHANGES;
 	}
 	if (groups_prepare_body_request(m, g))
 		return CALL_GET_GROUP_BODY;
 	/* The server verifies the change against the device list, which must be published
 	 * first. */
-	if (!g->pending || m->unlisted || !(m->primary ? m->published_epoch > 0 : m->ready))
+	if (!g->pending || m->unlisted || !(m->primary || m->ready))
 		return CALL_NONE;
 	return groups_prepare_change_request(m, g);
 }
@@ -476,7 +538,7 @@ static void on_change(void *arg, const void *p, size_t n)
 static void finish_fetch(struct messenger *m, struct messenger_group *g)
 {
 	g->want_changes = false;
-	g->checked_n = m->call_last_deferred;
+	g->checked_n = m->request->last_deferred;
 	buf_release(&g->notices);
 	if (!g->recheck_us)
 		set_behind(m, g, false);
@@ -504,7 +566,7 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	struct change_batch batch = { .messenger = m, .group = g, .result = CHANGE_OK };
 
 	/* After a notice, neither a 404 nor an empty page shows that the state is current. */
-	if (status == 404 && (m->call_outdated || !apply_notices(m, g)))
+	if (status == 404 && (m->request->outdated || !apply_notices(m, g)))
 		return;
 	if (status == 404 && g->unverified) {
 		reject_history(m, g);
@@ -513,6 +575,7 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	if (status == 404) {
 		finish_fetch(m, g);
 		g->not_found = true;
+		messenger_emit(m, MESSENGER_EV_GROUP_DENIED, g->group, NULL);
 		if (g->pending && g->pending->change.action != GROUPCHANGE_JOIN)
 			groups_finish_change(m, g, "not-member");
 		else
@@ -521,7 +584,7 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	}
 	if (directory_parse_changes(body, n, on_change, &batch))
 		batch.result = CHANGE_INVALID;
-	if (batch.result == CHANGE_OK && m->call_outdated)
+	if (batch.result == CHANGE_OK && m->request->outdated)
 		return;
 	if (batch.result == CHANGE_INVALID ||
 	    (batch.result == CHANGE_OK && batch.n == 0 && g->unverified)) {
@@ -539,7 +602,7 @@ void groups_on_change_committed(struct messenger *m, struct messenger_group *g)
 	struct change_batch batch = { .messenger = m, .group = g, .result = CHANGE_OK };
 
 	/* The request body still holds the signed change. */
-	directory_parse_change(m->body.data, m->body.len, on_change, &batch);
+	directory_parse_change(m->request->body.data, m->request->body.len, on_change, &batch);
 	if (batch.result == CHANGE_INVALID)
 		reject_history(m, g);
 	else if (batch.result == CHANGE_OK)
@@ -606,6 +669,20 @@ enum messenger_group_status messenger_group_status(const struct messenger *m, ui
 	return g && g->invalid_history ? MESSENGER_GROUP_REJECTED : MESSENGER_GROUP_CURRENT;
 }
 
+bool messenger_group_is_behind(const struct messenger *m, uint64_t group)
+{
+	const struct messenger_group *g = groups_find(m, group);
+
+	return g && (g->behind || messenger_group_status(m, group) != MESSENGER_GROUP_CURRENT);
+}
+
+bool messenger_group_denied(const struct messenger *m, uint64_t group)
+{
+	const struct messenger_group *g = groups_find(m, group);
+
+	return g && g->not_found;
+}
+
 void messenger_group_confirm(struct messenger *m, uint64_t group, uint64_t account, uint32_t epoch,
 			     const uint8_t hash[SHA256_LEN])
 {
@@ -622,6 +699,23 @@ void messenger_group_confirm(struct messenger *m, uint64_t group, uint64_t accou
 	g->confirmation.epoch = epoch;
 	memcpy(g->confirmation.hash, hash, SHA256_LEN);
 	groups_on_hint(m, g);
+}
+
+bool messenger_forget_group(struct messenger *m, uint64_t group)
+{
+	struct messenger_group *g = groups_find_or_add(m, group);
+
+	if (g->pending || requests_concern(m, group))
+		return false;
+	deferred_discard(m, &g->deferred);
+	groups_delete_remote_keys(m, g);
+	messenger_row_put(m, KEYSTORE_GROUP, group, 0, NULL, 0);
+	messenger_row_put(m, KEYSTORE_INVITATION, group, 0, NULL, 0);
+	for (uint32_t sub = 0; sub <= ROW_BEHIND; sub++)
+		messenger_row_put(m, KEYSTORE_GROUP_EPOCHS, group, sub, NULL, 0);
+	groups_free(map_del(&m->groups, group));
+	messenger_emit(m, MESSENGER_EV_GROUP_FORGOTTEN, group, NULL);
+	return true;
 }
 
 const struct groupstate *messenger_group_state(const struct messenger *m, uint64_t group)

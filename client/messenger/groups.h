@@ -72,17 +72,21 @@ struct messenger_group {
 	uint64_t recheck_us; /* time of the next delayed fetch, or 0 */
 	uint64_t checked_n;  /* a complete fetch began after this inbox number was deferred */
 	struct group_pointers pointers;
-	unsigned tries;		   /* failed HTTP requests */
-	uint64_t retry_us;	   /* end of the backoff after a failed request */
-	uint64_t key_request_us;   /* when to request missing sender keys, or 0 */
-	unsigned key_requests;	   /* rounds of such requests so far */
+	unsigned tries;	   /* failed HTTP requests */
+	uint64_t retry_us; /* end of the backoff after a failed request */
+	struct deferred_queue deferred;
+	uint64_t key_request_us;   /* when to check for missing sender keys, or 0 */
+	unsigned key_requests;	   /* rounds of requests for them so far */
 	uint64_t key_request_from; /* the sender whose message started those rounds */
-	bool requesting_keys;	   /* a round is in progress */
 };
 
 /* groups.c */
 struct messenger_group *groups_find(const struct messenger *m, uint64_t group);
 struct messenger_group *groups_find_or_add(struct messenger *m, uint64_t group);
+/* Returns true if the account and this one are both in a group that the user has accepted. */
+bool groups_share_accepted(const struct messenger *m, uint64_t account);
+/* Returns the origin to which the group's requests and lookups are charged. */
+enum origin groups_origin(const struct messenger *m, const struct messenger_group *g);
 int groups_load(struct messenger *m, uint64_t group);
 void groups_store(struct messenger *m, const struct messenger_group *g);
 void groups_free(struct messenger_group *g);
@@ -99,12 +103,13 @@ void groups_on_hint(struct messenger *m, struct messenger_group *g);
 #define GROUP_RECHECK_US 5000000ull
 void groups_schedule_recheck(struct messenger *m, struct messenger_group *g);
 
-/* Returns the request that is due for this group, after filling in m->path and m->body. */
+/* Returns the request that is due for this group, after filling in m->request->path and
+ * m->request->body. */
 enum messenger_call groups_next_request(struct messenger *m, struct messenger_group *g);
 void groups_on_response(struct messenger *m, enum messenger_call call, struct messenger_group *g,
 			unsigned status, const char *body, size_t n);
 
-/* Applies the change in m->body after the server has accepted it. */
+/* Applies the change in m->request->body after the server has accepted it. */
 void groups_on_change_committed(struct messenger *m, struct messenger_group *g);
 
 /* Completes the pending change and notifies the application. `problem` is NULL on success. */
@@ -144,6 +149,7 @@ enum client_decrypt_result groups_decrypt(struct messenger *m,
 					  const struct client_in_envelope *envelope,
 					  struct buf *content);
 
+void groups_delete_remote_keys(struct messenger *m, const struct messenger_group *g);
 /* Stores a sender key received from a member's device. */
 void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device,
 			  const struct span *data);

@@ -161,7 +161,7 @@ void transparency_lookup_path(const struct messenger *m, uint64_t account, char 
 {
 	const struct keylog_head *h = pinned_head(m, account);
 
-	if (!m->call_with_proof)
+	if (!m->request->with_proof)
 		snprintf(path, size, "/v1/keys/%016" PRIx64, account);
 	else
 		snprintf(path, size, "/v1/transparency/search?account=%016" PRIx64 "&from=%" PRIu64,

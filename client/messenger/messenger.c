@@ -1,11 +1,12 @@
 /* The messenger is the end-to-end encryption layer above the client's protocol engine. It holds one
  * device's keys, contacts and groups, and performs no I/O itself. This file handles startup,
- * sending, deferred tasks, and the encryption of the rows in which that state is stored.
+ * sending, and the encryption of the rows in which that state is stored.
  * messenger.h documents the interface. */
 #include "client/messenger/groups.h"
 #include "base/proto/message_class.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -67,7 +68,18 @@ int messenger_row_decrypt(const struct key_rows *rows, const struct vault *v,
 int messenger_row_get(const struct messenger *m, enum messenger_table t, uint64_t id, uint32_t sub,
 		      struct buf *out)
 {
-	return messenger_row_decrypt(&m->rows, m->cfg.vault, t, id, sub, out);
+	struct client_row row = { .table = (uint8_t)t, .id = id, .sub = sub };
+	struct buf stored = BUF_INIT;
+	int rv;
+
+	if (messenger_table_is_cached(row.table))
+		return messenger_row_decrypt(&m->rows, m->cfg.vault, t, id, sub, out);
+	m->cfg.store->ops->get_row(m->cfg.store, row.table, id, sub, &stored);
+	row.value = stored.data;
+	row.len = (uint32_t)stored.len;
+	rv = messenger_decrypt_row(m->cfg.vault, &row, t, out);
+	buf_release(&stored);
+	return rv;
 }
 
 int messenger_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s)
@@ -192,7 +204,7 @@ int messenger_open(struct messenger **out, const struct messenger_config *cfg, s
 		messenger_free(m);
 		return l.rv;
 	}
-	messenger_retry_deferred(m, 0);
+	deferred_resume(m);
 	*out = m;
 	return 0;
 }
@@ -206,8 +218,7 @@ void messenger_free(struct messenger *m)
 		return;
 	while ((contact = map_any(&m->contacts))) {
 		map_del(&m->contacts, contact->account);
-		device_history_clear(contact);
-		free(contact);
+		contacts_free(contact);
 	}
 	map_release(&m->contacts);
 	while ((g = map_any(&m->groups))) {
@@ -215,13 +226,15 @@ void messenger_free(struct messenger *m)
 		groups_free(g);
 	}
 	map_release(&m->groups);
+	deferred_free(&m->deferred);
 	transparency_free(m);
 	account_state_free(m);
 	key_rows_release(&m->rows);
 	keyring_release(&m->keyring);
 	identity_release(&m->self);
 	sign_key_wipe(&m->aik);
-	buf_release(&m->body);
+	for (unsigned i = 0; i < MESSENGER_REQUESTS_MAX; i++)
+		buf_release(&m->requests[i].body);
 	buf_release(&m->ciphertext);
 	buf_release(&m->keys);
 	buf_release(&m->own_keys);
@@ -244,22 +257,43 @@ const struct messenger_counts *messenger_counts(const struct messenger *m)
 	return &m->counts;
 }
 
+uint64_t messenger_local_time(const struct messenger *m, uint64_t server_ms, uint64_t sent_ms)
+{
+	uint64_t now_ms = messenger_now_ms(m), server_now_ms = client_server_time_ms(m->client);
+
+	if (!server_now_ms)
+		server_now_ms = now_ms;
+	return now_ms - min_u64(server_now_ms - min_u64(server_now_ms, server_ms),
+				now_ms - min_u64(now_ms, sent_ms));
+}
+
 /* ---- sending -------------------------------------------------------------- */
 
 static int put_in_outbox(struct messenger *m, uint64_t to, uint8_t cls, uint32_t ttl,
-			 const uint8_t mid[16], const void *p, size_t n, uint64_t *seq,
-			 struct err *e)
+			 uint32_t flags, const uint8_t mid[16], const void *p, size_t n,
+			 uint64_t *seq, struct err *e)
 {
-	struct client_draft d = { .to = to, .cls = cls, .ttl = ttl, .encrypted = true, .mid = mid };
+	struct client_draft d = {
+		.to = to, .cls = cls, .ttl = ttl, .flags = flags, .encrypted = true, .mid = mid
+	};
 	struct buf stored = BUF_INIT;
 	int rv;
 
+	d.automatic = cls == CLASS_RECEIPT || cls == CLASS_GROUP_KEY || cls == CLASS_CALL;
 	messenger_encrypt_stored(m, mid, p, n, &stored);
 	d.body = stored.data;
 	d.body_len = stored.len;
 	rv = client_send(m->client, &d, seq, e);
 	buf_release(&stored);
 	return rv;
+}
+
+/* Only these kinds are always the user's own action towards the conversation. */
+static uint32_t consent_flags(const struct content *c)
+{
+	return content_class(c->kind) == CLASS_MESSAGE || c->kind == CONTENT_REACTION ?
+		       CLIENT_RECORD_ACCEPT :
+		       0;
 }
 
 static uint32_t conversation_timer(struct messenger *m, uint64_t conversation)
@@ -284,6 +318,8 @@ int messenger_send_in_transaction(struct messenger *m, uint64_t to, struct conte
 		rand_fill(m->cfg.rand, c->mid, sizeof c->mid);
 	if (content_class(c->kind) == CLASS_MESSAGE && !c->timer_s)
 		c->timer_s = conversation_timer(m, to);
+	if (!is_group_id(to))
+		inbound_contact(m, to, ORIGIN_CONTACT);
 	transparency_attach_head(m, to, c);
 	rv = content_encode(c, &b, e);
 	if (!rv && b.len > CLIENT_BODY_MAX - 256)
@@ -291,8 +327,8 @@ int messenger_send_in_transaction(struct messenger *m, uint64_t to, struct conte
 			     "cannot send: the message is %zu bytes, the limit is %u", b.len,
 			     CLIENT_BODY_MAX - 256);
 	if (!rv)
-		rv = put_in_outbox(m, to, (uint8_t)content_class(c->kind), ttl, c->mid, b.data,
-				   b.len, seq, e);
+		rv = put_in_outbox(m, to, (uint8_t)content_class(c->kind), ttl, consent_flags(c),
+				   c->mid, b.data, b.len, seq, e);
 	prim_wipe_buf(&b);
 	return rv;
 }
@@ -309,119 +345,22 @@ int messenger_send(struct messenger *m, uint64_t to, struct content *c, uint32_t
 	return rv ? rv : commit_rv;
 }
 
-/* ---- deferred tasks ---------------------------------------------------------------------- */
-
-void messenger_queue_task(struct messenger *m, const struct messenger_task *t)
-{
-	unsigned i;
-
-	for (i = 0; i < m->n_tasks; i++)
-		if (m->tasks[i].type == t->type && m->tasks[i].account == t->account &&
-		    memcmp(m->tasks[i].mid, t->mid, 16) == 0)
-			return;
-	if (m->n_tasks < MESSENGER_TASKS_MAX)
-		m->tasks[m->n_tasks++] = *t;
-}
-
-/* Sends an OMEMO empty message, which makes the recipient advance its DH ratchet. */
-static void send_heartbeat(struct messenger *m, const struct messenger_task *t)
+int messenger_send_heartbeat(struct messenger *m, uint64_t account)
 {
 	uint8_t mid[16];
 	uint64_t seq;
 
 	rand_fill(m->cfg.rand, mid, sizeof mid);
-	put_in_outbox(m, t->account, CLASS_RECEIPT, HEARTBEAT_TTL_S, mid, "", 0, &seq, NULL);
-}
-
-static void send_retry_request(struct messenger *m, const struct messenger_task *t)
-{
-	struct content c = { .kind = CONTENT_RETRY, .reason = t->reason };
-	uint64_t seq;
-
-	/* For a sender key request, the account may be this device's own. */
-	c.ref.sender = t->account;
-	memcpy(c.ref.mid, t->mid, 16);
-	if (messenger_send(m, t->account, &c, 0, &seq, NULL) == 0)
-		m->counts.retries++;
-}
-
-/* Requests the sender key of a group message that could not be decrypted. */
-static void request_sender_key(struct messenger *m, const struct messenger_task *t)
-{
-	struct messenger_task retry = *t;
-
-	retry.reason = CONTENT_NO_SENDER_KEY;
-	if (contacts_allow_reset(m, contacts_find_or_add(m, t->account)))
-		send_retry_request(m, &retry);
-}
-
-static void report_resend(struct messenger *m, const struct content *c)
-{
-	const struct messenger_event ev = { .type = MESSENGER_EV_RESENT, .content = c };
-
-	m->counts.resent++;
-	if (m->cfg.event)
-		m->cfg.event(m->cfg.arg, &ev);
-}
-
-static void resend_message(struct messenger *m, const struct messenger_task *t)
-{
-	struct buf stored = BUF_INIT, plain = BUF_INIT;
-	struct content c;
-	uint64_t seq;
-	uint8_t cls;
-
-	if (m->cfg.find_sent && m->cfg.find_sent(m->cfg.arg, t->mid, t->account, &stored, &cls) &&
-	    messenger_decrypt_stored(m->cfg.vault, t->mid, stored.data, stored.len, &plain) == 0 &&
-	    content_decode(&c, plain.data, plain.len, NULL) == 0 && c.conversation == t->account) {
-		if (!c.resent)
-			memcpy(c.resend, c.mid, sizeof c.resend);
-		c.resent = true;
-		memset(c.mid, 0, sizeof c.mid);
-		if (messenger_send(m, t->account, &c, 0, &seq, NULL) == 0)
-			report_resend(m, &c);
-	}
-	buf_release(&stored);
-	prim_wipe_buf(&plain);
-}
-
-static void resend_sender_keys(struct messenger *m, const struct messenger_task *t)
-{
-	const struct messenger_contact *contact = contacts_find_or_add(m, t->account);
-
-	MAP_FOREACH(slot, &m->groups)
-		groups_resend_keys(m, slot->val, contact);
-}
-
-static bool poll_groups(struct messenger *m)
-{
-	bool progress = false;
-
-	MAP_FOREACH(slot, &m->groups)
-		progress = groups_poll(m, slot->val) || progress;
-	return progress;
+	return put_in_outbox(m, account, CLASS_RECEIPT, HEARTBEAT_TTL_S, 0, mid, "", 0, &seq, NULL);
 }
 
 bool messenger_poll(struct messenger *m)
 {
-	unsigned i, n = m->n_tasks;
+	bool progress = false;
 
-	for (i = 0; m->client && i < n; i++) {
-		const struct messenger_task *t = &m->tasks[i];
-
-		if (t->type == TASK_HEARTBEAT)
-			send_heartbeat(m, t);
-		else if (t->type == TASK_REQUEST_RESEND)
-			send_retry_request(m, t);
-		else if (t->type == TASK_REQUEST_KEY)
-			request_sender_key(m, t);
-		else if (t->type == TASK_RESEND_KEYS)
-			resend_sender_keys(m, t);
-		else
-			resend_message(m, t);
-	}
 	if (!m->client)
 		return false;
-	m->n_tasks = 0;
-	return poll_groups(m) || n > 0;
+	MAP_FOREACH(slot, &m->groups)
+		progress = groups_poll(m, slot->val) || progress;
+	return inbound_poll(m) || progress;
 }

@@ -7,7 +7,7 @@
  *   1. Call messenger_open(), which generates keys on first use.
  *   2. Pass messenger_cipher() to client_open(), then call messenger_attach().
  *   3. Send with messenger_send(). Decrypted content arrives in CLIENT_EV_RECORD events.
- *   4. In each loop iteration call messenger_poll(), and perform the HTTP request returned
+ *   4. In each loop iteration call messenger_poll(), and perform the HTTP requests returned
  *      by messenger_next_request().
  *
  * The messenger automatically:
@@ -16,7 +16,8 @@
  *   whose key has changed until messenger_accept_identity() is called;
  * - accepts only device lists that are correctly signed and newer than the stored one;
  * - re-encrypts a message after a device mismatch;
- * - requests the retransmission of undecryptable messages, and serves such requests. */
+ * - requests missing sender keys, and serves such requests;
+ * - limits what other accounts can make it store, fetch and send (inbound.h). */
 #ifndef QUIPU_CLIENT_MESSENGER_MESSENGER_H
 #define QUIPU_CLIENT_MESSENGER_MESSENGER_H
 
@@ -29,9 +30,10 @@
 #include "client/e2ee/vault.h"
 #include "client/engine/engine.h"
 
-#define MESSENGER_RESETS_MAX 10	     /* session resets that one account can cause per day */
+#define MESSENGER_RESETS_MAX 10	     /* session renewals that one account can cause per day */
 #define MESSENGER_RETRY_MIN_MS 500   /* first backoff after a failed request */
 #define MESSENGER_RETRY_MAX_MS 30000 /* limit of that backoff, which doubles */
+#define MESSENGER_REQUESTS_MAX 8     /* HTTP requests in flight */
 #define MESSENGER_TRIES_MAX 20	     /* rejected requests before waiting messages fail */
 
 struct messenger;
@@ -49,15 +51,25 @@ enum messenger_event_type {
 	MESSENGER_EV_UNLISTED,
 	/* A device list lookup completed, whether or not it found a list. */
 	MESSENGER_EV_LOOKED_UP,
-	MESSENGER_EV_CAUGHT_UP,	     /* deferred work completed; see messenger_pending_count() */
-	MESSENGER_EV_UNREADABLE,     /* a message could not be decrypted; see `reason` */
+	MESSENGER_EV_CAUGHT_UP, /* deferred work completed; see messenger_pending_count() */
+	/* The chat or control message in `record` could not be decrypted (see `reason`), but its
+	 * sender can send it again. A CLIENT_EV_RECORD follows, at once or when a key arrives. */
+	MESSENGER_EV_UNREADABLE,
+	MESSENGER_EV_SENDER_GONE, /* likewise, but the sender's account no longer exists */
+	/* A state message or history chunk that was encrypted for this device is undecryptable. */
+	MESSENGER_EV_STATE_UNREADABLE,
 	MESSENGER_EV_GROUP_DONE,     /* the requested change of group `account` succeeded */
 	MESSENGER_EV_GROUP_REJECTED, /* it failed; `reason` is the problem name */
 	/* `change`, made by any member, was verified and applied to group `account`. */
 	MESSENGER_EV_GROUP_CHANGE,
+	MESSENGER_EV_UNSEEN_CHANGE, /* likewise, but this account was no member at the time */
+	/* `record` belongs to an unknown group, and the server has marked it as an invitation. */
+	MESSENGER_EV_INVITATION,
+	MESSENGER_EV_GROUP_FORGOTTEN, /* see messenger_forget_group() */
+	MESSENGER_EV_GROUP_DENIED,    /* see messenger_group_denied() */
 	/* The account state was updated at `time_ms`, so read markers may have advanced. */
 	MESSENGER_EV_READ_MARKERS,
-	MESSENGER_EV_RESENT, /* `content` was queued in response to a retry request */
+	MESSENGER_EV_FORGOTTEN, /* a stranger's keys were discarded, to make room for others */
 	/* messenger_open() found a corrupt row, whose content `reason` describes. The row was
 	 * either restored from its spare copy or discarded (row_repair.c). */
 	MESSENGER_EV_ROW_RESTORED,
@@ -71,8 +83,11 @@ struct messenger_event {
 	/* The change has no verifiable signature. It counts only if a later one confirms it. */
 	bool provisional;
 	uint64_t time_ms;
-	const struct content *content;
+	const struct client_record *record;
 };
+
+/* The user's decision about the conversation with an account or a group. */
+enum messenger_consent { MESSENGER_PENDING, MESSENGER_ACCEPTED, MESSENGER_BLOCKED };
 
 struct messenger_config {
 	uint64_t account;
@@ -81,25 +96,18 @@ struct messenger_config {
 	struct client_store *store; /* the engine's store; open the messenger first */
 	struct clock *clock;
 	struct rand *rand;
+	struct content_format format;
 	/* The callback must not call into the messenger or the engine. */
 	void (*event)(void *arg, const struct messenger_event *ev);
-	/* Optional. Looks up a message that this device sent in the last 30 days, in order to
-	 * resend it. Returns true with its stored body and its class, or false if it is not
-	 * available. */
-	bool (*find_sent)(void *arg, const uint8_t mid[16], uint64_t to, struct buf *stored,
-			  uint8_t *cls);
-	/* Optional. Returns true if the account is in the user's address book. It is then
-	 * treated as a contact even if the server has no record of its acceptance. */
-	bool (*is_contact)(void *arg, uint64_t account);
+	/* Optional; without it everything is accepted. It must not call into the messenger, apart
+	 * from getters. */
+	enum messenger_consent (*consent)(void *arg, uint64_t conversation);
 	void *arg;
 };
 
 /* Message counters since messenger_open(). */
 struct messenger_counts {
 	uint64_t decrypted, unreadable, duplicates, invalid; /* received messages, by result */
-	uint64_t retries;				     /* retry requests sent */
-	uint64_t resets;      /* retry and session reset requests accepted from other devices */
-	uint64_t resent;      /* messages sent again after a retry request */
 	uint64_t reencrypted; /* messages encrypted again after a device mismatch */
 };
 
@@ -117,15 +125,27 @@ void messenger_attach(struct messenger *m, struct client *c);
 int messenger_send(struct messenger *m, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
 		   struct err *e);
 
-/* Clamps the server's timestamp between the sender's timestamp and now, so that the server
- * cannot make a message expire early or keep it indefinitely. */
-static inline uint64_t messenger_clamp_server_time(uint64_t server_ms, uint64_t sent_ms,
-						   uint64_t now_ms)
-{
-	uint64_t at = server_ms > sent_ms ? server_ms : sent_ms;
+/* Sends an OMEMO empty message, which makes the recipient advance its DH ratchet. */
+int messenger_send_heartbeat(struct messenger *m, uint64_t account);
 
-	return at < now_ms ? at : now_ms;
-}
+/* Returns true if a record may cause an automatic message: its sender is not blocked, and either
+ * the server or this device knows that the user has accepted its conversation. */
+bool messenger_may_respond(const struct messenger *m, const struct client_record *r);
+
+/* Starts a new session with a device, unless its account has caused MESSENGER_RESETS_MAX renewals
+ * today. This claims a prekey, which the account can notice. */
+void messenger_renew_session(struct messenger *m, uint64_t account, uint32_t device);
+/* Returns true until the first attempt at that has ended. */
+bool messenger_renewal_pending(const struct messenger *m, uint64_t account);
+
+/* Applies the messenger's share of the effects of a chat or control message that was not
+ * decrypted or understood when its record arrived. */
+void messenger_replay(struct messenger *m, const struct client_record *r, const struct content *c);
+
+/* Returns the Unix time, by this device's clock, at which the server stamped a message. Its age is
+ * the lower of two estimates: one by the server's clock, and one from the sender's `sent_ms`. Thus
+ * neither the server nor one wrong clock can make it expire early, or keep it indefinitely. */
+uint64_t messenger_local_time(const struct messenger *m, uint64_t server_ms, uint64_t sent_ms);
 
 /* The data that a newly linked device receives from the primary device. */
 struct messenger_grant {
@@ -158,24 +178,30 @@ int messenger_decrypt_stored(const struct vault *v, const uint8_t mid[16], const
 
 /* ---- event loop integration -------------------------------------------------------------- */
 
-/* Returns true if an HTTP request is due. The caller adds the access token, performs the
+/* If an HTTP request is due, fills *r and returns the request's number, from 1 to
+ * MESSENGER_REQUESTS_MAX. Otherwise returns 0. The caller adds the access token, performs the
  * request and calls messenger_on_response() exactly once. *r is valid until then. */
-bool messenger_next_request(struct messenger *m, struct client_request *r);
+unsigned messenger_next_request(struct messenger *m, struct client_request *r);
+/* Returns true if a request is in flight, other than the retry of one that has failed. */
+bool messenger_awaits_response(const struct messenger *m);
 
 /* Reports the response. `status` is 0 if none arrived, and retry_s is its Retry-After or 0. */
-void messenger_on_response(struct messenger *m, unsigned status, const char *body, size_t n,
-			   uint64_t retry_s);
+void messenger_on_response(struct messenger *m, unsigned request, unsigned status, const char *body,
+			   size_t n, uint64_t retry_s);
 
 /* Returns true if `status` is a normal response to the request in flight, although it is an error
  * status. Such a response should not be reported to the user. */
-bool messenger_failure_expected(const struct messenger *m, unsigned status);
+bool messenger_failure_expected(const struct messenger *m, unsigned request, unsigned status);
 
-/* Performs deferred work, such as resending messages and distributing keys. Call it once per
+/* Performs deferred work, such as distributing keys. Call it once per
  * loop iteration, outside engine callbacks. Returns true if the engine may have new output. */
 bool messenger_poll(struct messenger *m);
 
 /* Returns the monotonic time at which the messenger must be polled again. */
 uint64_t messenger_deadline_us(const struct messenger *m);
+
+/* Reports that the engine has connected, which ends the backoffs that an outage has caused. */
+void messenger_on_connected(struct messenger *m);
 
 /* Reports that the inbox has been read to its end, so that used one-time prekeys can be wiped. */
 void messenger_caught_up(struct messenger *m);
@@ -200,8 +226,16 @@ void messenger_set_registered_devices(struct messenger *m, const uint32_t *devic
 int messenger_remove_unregistered_devices(struct messenger *m, struct err *e);
 void messenger_encode_own_list(const struct messenger *m, struct buf *out);
 
+/* Returns true if there is a session with another device of this account, so that a message will
+ * not omit it. Otherwise claims its prekeys, with a backoff, for as long as the calls continue. */
+bool messenger_reach_device(struct messenger *m, uint32_t device);
+/* Returns true if the last such claim has found no prekeys. */
+bool messenger_lacks_prekeys(const struct messenger *m, uint32_t device);
+
 /* Returns true if this device holds the account identity key. */
 bool messenger_is_primary(const struct messenger *m);
+/* Returns true if this account has another device that is not known to be removed. */
+bool messenger_has_other_devices(const struct messenger *m);
 
 /* Returns true if the server has this device's prekeys and the latest device list. */
 bool messenger_published(const struct messenger *m);
@@ -257,6 +291,11 @@ enum messenger_group_status {
 	MESSENGER_GROUP_REJECTED, /* the server's history failed verification */
 };
 enum messenger_group_status messenger_group_status(const struct messenger *m, uint64_t group);
+/* Returns true if the group may have changes that are not verified yet. Other accounts can keep it
+ * so, and therefore nothing but that group may wait for this. */
+bool messenger_group_is_behind(const struct messenger *m, uint64_t group);
+/* Returns true if the server has refused the last fetch, as it does for non-members. */
+bool messenger_group_denied(const struct messenger *m, uint64_t group);
 
 /* Reports the epoch and hash of the history that a member has verified, as received from that
  * member in an encrypted message. If this device has rejected the history because it lacks the keys
@@ -264,6 +303,10 @@ enum messenger_group_status messenger_group_status(const struct messenger *m, ui
  * another history of the same length, it raises MESSENGER_EV_ALARM. */
 void messenger_group_confirm(struct messenger *m, uint64_t group, uint64_t account, uint32_t epoch,
 			     const uint8_t hash[SHA256_LEN]);
+
+/* Deletes the state, the keys and the deferred envelopes of a group in which this device has never
+ * sent. Returns false, and does nothing, while a request or a change is in progress for it. */
+bool messenger_forget_group(struct messenger *m, uint64_t group);
 
 /* Returns the group's state, which is valid until the group changes, or NULL if it is unknown. */
 const struct groupstate *messenger_group_state(const struct messenger *m, uint64_t group);
@@ -278,6 +321,7 @@ struct messenger_contact_info {
 	bool known;	  /* a device list is pinned */
 	bool verified;	  /* the user has compared safety numbers */
 	bool changed;	  /* the identity key changed and has not been accepted */
+	bool stranger;	  /* its keys are known only because it sent something unsolicited */
 	bool unproven;	  /* the latest key transparency check failed */
 	uint8_t aik[32];  /* public account identity key */
 	uint32_t epoch;	  /* version number of the device list */
@@ -320,7 +364,8 @@ bool messenger_lookup_pending(const struct messenger *m, uint64_t account);
 int messenger_has_keys(const struct messenger *m, uint64_t account);
 
 /* Returns the number of deferred envelopes and unfinished checks. It is 0 once the messenger
- * has caught up. */
+ * has caught up. Work that waits for a limit on other accounts, or for a shard that keeps
+ * failing, does not count. */
 size_t messenger_pending_count(const struct messenger *m);
 
 /* Refetches this account's device list and prekey count, after a server event about them. */

@@ -1,17 +1,17 @@
 /* Private state of the messenger (messenger.h), shared by these files:
  *
- *   messenger.c        key store rows, startup, sending and deferred tasks
+ *   messenger.c        key store rows, startup and sending
  *   row_repair.c       spare copies of rows, and recovery from corrupt ones
  *   cipher.c           the engine's encryption callbacks
  *   contacts.c         device lists and sessions of other accounts
  *   removed_devices.c  the history of an account's device lists
  *   own_keys.c         this device's keys and this account's device list
  *   key_log.c          key transparency
- *   requests.c         scheduling of HTTP requests and handling of responses
+ *   requests.c         scheduling of HTTP requests; responses.c handles their results
  *   account_state.c    state shared by the account's devices
  *   pending_uploads.c  messages whose attachments are being uploaded
  *
- * groups.h lists the files that implement groups. */
+ * groups.h lists the files that implement groups, and inbound.h those that limit other accounts. */
 #ifndef QUIPU_CLIENT_MESSENGER_MESSENGER_IMPL_H
 #define QUIPU_CLIENT_MESSENGER_MESSENGER_IMPL_H
 
@@ -23,6 +23,7 @@
 #include "client/e2ee/envelope.h"
 #include "client/store/key_rows.h"
 #include "client/messenger/account_state.h"
+#include "client/messenger/inbound.h"
 
 /* Tables of the key store. The comments give the row key as (id, sub), then the value. */
 enum messenger_table {
@@ -34,14 +35,16 @@ enum messenger_table {
 	KEYSTORE_CONTACT,
 	KEYSTORE_DEFERRED, /* (inbox number, 0): envelope awaiting decryption */
 	/* (0, 0): u32 epoch of the published device list. (1, 0): the unpublished lists that
-	 * precede the current one, oldest first, each with a varint length. */
+	 * precede the current one, oldest first, each with a varint length. (2, 0): u32 epoch of
+	 * the first list that has this device. */
 	KEYSTORE_PUBLISHED,
 	/* (0, 0): the state key, a 32-byte secret that the account's devices share. The key that
 	 * encrypts the account state snapshot (account_state.h) is derived from it. */
 	KEYSTORE_STATE_KEY,
-	KEYSTORE_GROUP,	      /* (group, 0): group state */
-	KEYSTORE_SENDER_KEY,  /* (group, 0): own sender key; sub 1 to 3: older ones */
-	KEYSTORE_SENDER_KEYS, /* (hash of group and account, device): sender keys */
+	KEYSTORE_GROUP,	     /* (group, 0): group state */
+	KEYSTORE_SENDER_KEY, /* (group, 0): own sender key; sub 1 to 3: older ones */
+	/* (hash of group and account, device): sender keys; (group, 0): the index of those rows */
+	KEYSTORE_SENDER_KEYS,
 	/* Two fields of struct messenger_group (groups.h). (group, 0) holds list_epochs, as pairs
 	 * of account ID (u64) and the latest device list epoch that the group recorded for it
 	 * (u32). (group, 1) holds readable_from, the first group epoch whose messages were
@@ -52,10 +55,11 @@ enum messenger_table {
 	KEYSTORE_INVITATION, /* (group, 0): invitation */
 	/* (0, 0 to 3): chunks of the account state; (1, 0): u64 day of the last snapshot check */
 	KEYSTORE_ACCOUNT_STATE,
-	KEYSTORE_PENDING_DELTA, /* (seq, 0): message ID (16) and account state delta */
+	KEYSTORE_PENDING_DELTA, /* (outbox ID, 0): message ID (16) and account state delta */
 	/* (account, 0): a gossiped tree head that is not yet checked: size u64, root (32),
 	 * consistency_failures u32, consistency_failed_ms u64 */
 	KEYSTORE_GOSSIP,
+	KEYSTORE_EARLY_KEYS, /* (account, 0): its sender keys for unconfirmed groups */
 	/* Not a table. The number is part of the context (struct vault_context) with which stored
 	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
 	KEYSTORE_CONTENT = 64,
@@ -67,6 +71,7 @@ enum {
 	CONTACT_FLAG_CHANGED = 2,
 	CONTACT_FLAG_UNPROVEN = 4,
 	CONTACT_FLAG_FORKED = 8, /* it sees another key log, so no proof clears UNPROVEN */
+	CONTACT_FLAG_STRANGER = 16,
 };
 
 struct messenger_contact {
@@ -75,15 +80,16 @@ struct messenger_contact {
 	struct devlist list;
 	uint8_t flags;	    /* CONTACT_FLAG_* */
 	uint32_t reset_day; /* Unix day to which `resets` applies */
-	uint8_t resets;	    /* session resets; see MESSENGER_RESETS_MAX */
+	uint8_t resets;	    /* session renewals; see MESSENGER_RESETS_MAX */
 	/* The remaining fields are not persisted. */
 	bool want_list, want_keys; /* a device list or prekeys must be fetched */
 	bool not_found;		   /* the account has no device list */
-	bool no_prekeys;	   /* a listed device has published no prekeys */
 	bool recheck_proof;	   /* the next send repeats a failed key transparency check */
-	/* Another lookup was requested while the last one was in flight. The list may be used for
-	 * sending, but until it is fetched again, a device that it lacks may still be valid. */
+	/* The list must be fetched in the background: a record came from a device that it lacks, or
+	 * another lookup was requested while the last one was in flight. It may still be used for
+	 * sending. */
 	bool list_outdated;
+	uint64_t looked_up_n; /* the last lookup began after this inbox number was deferred */
 	/* A tree head gossiped by this contact, to be checked for consistency with the pinned
 	 * one. */
 	bool want_consistency;
@@ -96,28 +102,23 @@ struct messenger_contact {
 	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
 	 * because the server can withhold messages from a device in any case. */
 	unsigned removed_mask;
-	uint64_t retry_us; /* end of the backoff after a failed request */
+	/* Bit i: the last claim gave no usable prekeys for list.devices[i]. Until reclaim_us,
+	 * messages omit such a device, and its prekeys are not claimed again. */
+	unsigned no_prekeys_mask;
+	uint64_t reclaim_us;
+	uint64_t claimed_ms;   /* Unix time at which the last claim was sent */
+	unsigned early_claims; /* empty ones before reclaim_us; see omissible_devices() */
+	unsigned empty_claims; /* in a row */
+	bool awaits_prekeys;   /* messages wait until reclaim_us, because they would omit all */
+	bool claim_refused;    /* the account is erased, or has blocked this one */
+	uint64_t retry_us;     /* end of the backoff after a failed request */
 	unsigned tries;
 	uint8_t claim_key[8];		/* idempotency key of the current prekey claim */
 	uint8_t claim_hash[SHA256_LEN]; /* hash of that claim's body; zero if there is none */
 	struct device_history *history; /* earlier device lists; NULL until requested */
 	bool want_history;
+	struct inbound_contact inbound;
 };
-
-/* A send that is deferred to messenger_poll(), because callbacks cannot re-enter the engine. */
-struct messenger_task {
-	enum {
-		TASK_HEARTBEAT,	     /* send an empty message to advance the ratchet */
-		TASK_REQUEST_RESEND, /* ask the account to resend message `mid` */
-		TASK_RESEND,	     /* resend message `mid` */
-		TASK_REQUEST_KEY,    /* ask the account for its sender keys */
-		TASK_RESEND_KEYS     /* resend this device's sender keys */
-	} type;
-	uint64_t account; /* the recipient */
-	uint8_t mid[16];  /* message ID */
-	uint32_t reason;  /* enum content_reason, for a request */
-};
-#define MESSENGER_TASKS_MAX 256 /* further tasks are dropped */
 
 /* The HTTP requests that the messenger makes. requests.c lists their paths. */
 enum messenger_call {
@@ -134,6 +135,21 @@ enum messenger_call {
 	CALL_GET_CONSISTENCY
 };
 
+struct messenger_request {
+	enum messenger_call call; /* CALL_NONE unless it is in flight */
+	uint64_t account;	  /* the account or group that it concerns */
+	uint32_t last;		  /* last prekey ID, or list epoch, being published */
+	unsigned devices;	  /* bit mask of the devices in a prekey claim */
+	bool with_proof;	  /* a device list lookup asked for a key log proof */
+	bool retry;		  /* the previous request for this account or group failed */
+	/* The same data was requested again after the request was sent. The response may predate
+	 * the event that caused the second request. */
+	bool outdated;
+	uint64_t last_deferred; /* deferred.last_n when the request was sent */
+	char path[96], key[40]; /* `key` is the idempotency key */
+	struct buf body;
+};
+
 struct pinned_key_logs {
 	uint32_t shards;	      /* number of shards; 0 until a log is pinned */
 	uint8_t key[SIGN_PUBLIC_LEN]; /* verifies all tree heads */
@@ -147,7 +163,7 @@ struct messenger {
 	struct client_cipher cipher; /* must be first */
 	struct messenger_config cfg;
 	struct client *client;
-	struct key_rows rows; /* encrypted copy of the key store */
+	struct key_rows rows; /* encrypted copy of the tables that row_repair.c caches */
 	struct device_identity self;
 	struct sign_key aik; /* account identity key; primary device only */
 	bool primary;
@@ -158,36 +174,29 @@ struct messenger {
 	struct crdt account_state; /* without pending deltas */
 	struct crdt account_view;  /* with pending deltas; rebuilt if view_stale */
 	bool view_stale;
-	uint32_t published_epoch; /* epoch of this account's list on the server */
-	bool prekeys_counted;	  /* server_prekeys has been fetched */
-	bool ready;		  /* this device's list and prekeys are published */
-	bool reregistering;	  /* the account has device lists from an earlier registration */
-	bool unlisted;		  /* this device is not on the account's list */
-	bool publish_due;	  /* some prekeys may be unpublished */
-	bool retrying_deferred;	  /* a deferred envelope is being decrypted */
-	uint64_t maintenance_us;  /* time of the next prekey maintenance */
+	bool snapshot_requested;   /* see account_state_take_snapshot_request() */
+	unsigned snapshot_notices; /* sent since loading */
+	uint32_t published_epoch;  /* epoch of this account's list on the server */
+	/* The server has refused an envelope for this epoch of that list. Encrypting it again is
+	 * useless until the list is published. */
+	uint32_t mismatched_epoch;
+	bool prekeys_counted;	 /* server_prekeys has been fetched */
+	bool ready;		 /* this device's list and prekeys are published */
+	bool reregistering;	 /* the account has device lists from an earlier registration */
+	bool unlisted;		 /* this device is not on the account's list */
+	bool publish_due;	 /* some prekeys may be unpublished */
+	uint64_t maintenance_us; /* time of the next prekey maintenance */
 	struct keyring_counts server_prekeys;
 
-	/* The HTTP request in flight. */
-	enum messenger_call call;
-	uint64_t call_account; /* the account or group that it concerns */
-	uint32_t call_last;    /* last prekey ID, or list epoch, being published */
-	unsigned call_devices; /* bit mask of the devices in a prekey claim */
-	bool call_with_proof;  /* a device list lookup asked for a key log proof */
-	/* The same data was requested again after the request was sent. The response may predate
-	 * the event that caused the second request. */
-	bool call_outdated;
-	uint64_t call_last_deferred; /* last_deferred when the request was sent */
-	char path[96], key[40];	     /* `key` is the idempotency key */
-	struct buf body;
+	struct messenger_request requests[MESSENGER_REQUESTS_MAX];
+	struct messenger_request *request; /* the one that is being built or handled */
+	bool network_failed;   /* a request got no response since the engine last connected */
 	uint64_t own_retry_us; /* backoff of the requests that publish this device's keys */
 	unsigned own_tries, own_status; /* their consecutive failures, and the last HTTP status */
 
 	struct buf ciphertext, keys, own_keys; /* storage for the last envelope built */
-	struct messenger_task tasks[MESSENGER_TASKS_MAX];
-	unsigned n_tasks;
-	size_t n_deferred;	/* deferred one-to-one envelopes */
-	uint64_t last_deferred; /* highest inbox number that has been deferred */
+	struct inbound inbound;
+	struct deferred deferred;
 	struct messenger_counts counts;
 };
 
@@ -220,19 +229,35 @@ void messenger_emit(struct messenger *m, enum messenger_event_type type, uint64_
 		    const char *reason);
 void messenger_encrypt_stored(struct messenger *m, const uint8_t mid[16], const void *p, size_t n,
 			      struct buf *out);
-void messenger_queue_task(struct messenger *m, const struct messenger_task *t);
 
 /* row_repair.c */
 
+/* Returns true if m->rows holds the table. The others are read from the store on demand. */
+bool messenger_table_is_cached(uint8_t table);
 /* Fills m->rows with the intact rows, and restores or discards the others. Returns ERR_CHECKSUM,
  * without changing the store, if the device's identity cannot be decrypted. */
 int messenger_load_rows(struct messenger *m, struct err *e);
 /* Writes an encrypted row to m->rows and to the store, with its spare copy if it has one. */
 int messenger_write_row(struct messenger *m, const struct client_row *row);
 
+/* requests.c */
+
+/* Makes the engine pass the messages that wait for this contact to the cipher again. */
+void requests_resume_messages(struct messenger *m, const struct messenger_contact *contact);
+/* Returns true if two accounts or groups are assumed to be in one shard. */
+bool requests_same_shard(const struct messenger *m, uint64_t a, uint64_t b);
+/* Returns true if a request that concerns this account or group is in flight. */
+bool requests_concern(const struct messenger *m, uint64_t account);
+/* Reports that the response to such a request, if one is in flight, may be outdated. */
+void requests_outdate(struct messenger *m, enum messenger_call call, uint64_t account);
+
 /* own_keys.c */
 int messenger_load_own_keys(struct messenger *m, struct err *e);
 void messenger_store_keyring(struct messenger *m);
+
+/* Record and return the epoch of the first list that has this device, which is 0 until then. */
+void messenger_set_first_epoch(struct messenger *m, uint32_t epoch);
+uint32_t messenger_first_epoch(const struct messenger *m);
 
 /* Creates and signs a list of only this device. `before` is its predecessor, or NULL. */
 void messenger_create_own_list(struct messenger *m, const struct devlist *before);
@@ -277,8 +302,9 @@ unsigned contacts_device_bit(const struct messenger_contact *contact, uint32_t d
 /* Returns true if the account has an active device other than this one. */
 bool contacts_has_other_devices(const struct messenger *m, const struct messenger_contact *contact);
 
-/* Counts a session reset. Returns false if the account has reached its daily limit. */
-bool contacts_allow_reset(struct messenger *m, struct messenger_contact *contact);
+/* Deletes everything about an account, and frees its entry. */
+void contacts_forget(struct messenger *m, struct messenger_contact *contact);
+void contacts_free(struct messenger_contact *contact);
 
 /* removed_devices.c. The history is fetched on request, and cleared when a new list is pinned. */
 void device_history_request(struct messenger_contact *contact);
@@ -328,6 +354,9 @@ bool transparency_on_consistency(struct messenger *m, struct messenger_contact *
 void account_state_load(struct messenger *m);
 void account_state_free(struct messenger *m);
 
+/* Recovers from a state message of this account's `device` that cannot be decrypted. */
+void account_state_on_unreadable(struct messenger *m, uint32_t device);
+
 /* Merges a received delta, in the transaction that consumes its record. */
 void account_state_on_received(struct messenger *m, const struct client_record *r,
 			       const struct content *c);
@@ -346,13 +375,17 @@ extern const struct client_cipher_ops messenger_cipher_ops;
 enum client_decrypt_result messenger_on_invalid_content(struct messenger *m,
 							const struct client_in_envelope *envelope,
 							struct buf *content);
-/* Retries the deferred envelopes from an account or group. At startup `source` is 0, which
- * schedules the lookups that all deferred envelopes need. */
-void messenger_retry_deferred(struct messenger *m, uint64_t source);
+/* Reports a record that could not be decrypted, so that its message or key is requested again. */
+enum client_decrypt_result messenger_on_unreadable(struct messenger *m,
+						   const struct client_record *r,
+						   const char *reason);
 
-/* Decrypts deferred record n with its fetched body, which is empty if it was unavailable. */
-void messenger_decrypt_fetched(struct messenger *m, uint64_t n, const struct buf *body);
-void messenger_defer_envelope(struct messenger *m, const struct client_in_envelope *envelope);
+/* Returns true until the server has accepted this primary device's first list. If the number was
+ * registered before, the list will be replaced by one that follows the account's earlier lists. */
+static inline bool messenger_list_is_provisional(const struct messenger *m)
+{
+	return m->primary && !m->published_epoch;
+}
 
 static inline uint64_t messenger_now_ms(const struct messenger *m)
 {

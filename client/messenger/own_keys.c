@@ -6,6 +6,7 @@
 
 #define DAY_MS 86400000ull
 #define BACKLOG_ROW 1 /* ID in KEYSTORE_PUBLISHED */
+#define FIRST_EPOCH_ROW 2
 #define BACKLOG_BYTES_MAX (64 * DEVLIST_BYTES_MAX)
 
 void messenger_store_keyring(struct messenger *m)
@@ -21,6 +22,24 @@ static void set_default_suites(struct devlist_device *d)
 {
 	d->suites[0] = SUITE_HYBRID;
 	d->suites[1] = SUITE_CLASSIC;
+}
+
+void messenger_set_first_epoch(struct messenger *m, uint32_t epoch)
+{
+	uint8_t row[4];
+
+	put_u32(row, epoch);
+	messenger_row_put(m, KEYSTORE_PUBLISHED, FIRST_EPOCH_ROW, 0, row, sizeof row);
+}
+
+uint32_t messenger_first_epoch(const struct messenger *m)
+{
+	struct buf b = BUF_INIT;
+	int rv = messenger_row_get(m, KEYSTORE_PUBLISHED, FIRST_EPOCH_ROW, 0, &b);
+	uint32_t epoch = rv == 0 && b.len == 4 ? get_u32(b.data) : 0;
+
+	buf_release(&b);
+	return epoch;
 }
 
 void messenger_create_own_list(struct messenger *m, const struct devlist *before)
@@ -49,6 +68,7 @@ void messenger_create_own_list(struct messenger *m, const struct devlist *before
 	devlist_sign(l, &m->aik);
 	contact->has_list = true;
 	contacts_store_entry(m, contact);
+	messenger_set_first_epoch(m, epoch);
 	if (before)
 		messenger_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
 }
@@ -59,6 +79,7 @@ void messenger_resign_primary(struct messenger *m)
 
 	messenger_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, NULL, 0);
 	messenger_row_put(m, KEYSTORE_CONTACT, m->cfg.account, 0, NULL, 0);
+	messenger_set_first_epoch(m, 0);
 	sign_key_wipe(&m->aik);
 	m->primary = own_account->has_list = false;
 	messenger_lookup(m, m->cfg.account);
@@ -188,7 +209,7 @@ static int store_lists(struct messenger *m, struct messenger_contact *own_accoun
 	int rv;
 
 	own_account->list = *l;
-	own_account->renew_mask = own_account->removed_mask = 0;
+	own_account->renew_mask = own_account->removed_mask = own_account->no_prekeys_mask = 0;
 	device_history_clear(own_account);
 	store->ops->begin(store);
 	messenger_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);

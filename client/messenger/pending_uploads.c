@@ -1,9 +1,9 @@
-/* Persists messages whose attachments are still being uploaded (client/transfer/upload.h).
+/* Persists messages whose attachments are still being uploaded (client/attachments/upload.h).
  *
  * These are the only key store rows that any process may write, so they bypass the messenger's
  * copy of the key store. */
 #include "client/messenger/messenger_impl.h"
-#include "client/transfer/upload.h"
+#include "client/attachments/upload.h"
 
 struct id_scan {
 	uint64_t after, next, count;

@@ -18,29 +18,38 @@
 static const struct {
 	const char *content;
 	bool has_spare;
+	bool on_demand; /* other accounts determine its size, so it is not kept in memory */
 } tables[SPARE_OFFSET] = {
-	[KEYSTORE_IDENTITY] = { "this device's identity", true },
-	[KEYSTORE_ACCOUNT_KEY] = { "the account's identity key", true },
-	[KEYSTORE_KEYRING] = { "this device's prekeys", true },
-	[KEYSTORE_SESSIONS] = { "a session", false },
-	[KEYSTORE_CONTACT] = { "a contact's pinned identity", true },
-	[KEYSTORE_DEFERRED] = { "a received message awaiting decryption", false },
-	[KEYSTORE_PUBLISHED] = { "the state of the published device list", true },
-	[KEYSTORE_STATE_KEY] = { "the account's state key", true },
-	[KEYSTORE_GROUP] = { "a group's verified state", true },
-	[KEYSTORE_SENDER_KEY] = { "this device's key for a group", false },
-	[KEYSTORE_SENDER_KEYS] = { "a group member's key", false },
-	[KEYSTORE_GROUP_EPOCHS] = { "a group's device list epochs", true },
-	[KEYSTORE_KEY_LOG] = { "the pinned key log", true },
-	[KEYSTORE_INVITATION] = { "a group's invitation", true },
-	[KEYSTORE_ACCOUNT_STATE] = { "the account's settings", true },
-	[KEYSTORE_PENDING_DELTA] = { "an unsent change of the account's settings", false },
-	[KEYSTORE_GOSSIP] = { "a contact's unchecked view of the key log", false },
+	[KEYSTORE_IDENTITY] = { .content = "this device's identity", .has_spare = true },
+	[KEYSTORE_ACCOUNT_KEY] = { .content = "the account's identity key", .has_spare = true },
+	[KEYSTORE_KEYRING] = { .content = "this device's prekeys", .has_spare = true },
+	[KEYSTORE_SESSIONS] = { .content = "a session", .on_demand = true },
+	[KEYSTORE_CONTACT] = { .content = "a contact's pinned identity", .has_spare = true },
+	[KEYSTORE_DEFERRED] = { .content = "a received message awaiting decryption",
+				.on_demand = true },
+	[KEYSTORE_PUBLISHED] = { .content = "the state of the published device list",
+				 .has_spare = true },
+	[KEYSTORE_STATE_KEY] = { .content = "the account's state key", .has_spare = true },
+	[KEYSTORE_GROUP] = { .content = "a group's verified state", .has_spare = true },
+	[KEYSTORE_SENDER_KEY] = { .content = "this device's key for a group" },
+	[KEYSTORE_SENDER_KEYS] = { .content = "a group member's key", .on_demand = true },
+	[KEYSTORE_GROUP_EPOCHS] = { .content = "a group's device list epochs", .has_spare = true },
+	[KEYSTORE_KEY_LOG] = { .content = "the pinned key log", .has_spare = true },
+	[KEYSTORE_INVITATION] = { .content = "a group's invitation", .has_spare = true },
+	[KEYSTORE_ACCOUNT_STATE] = { .content = "the account's settings", .has_spare = true },
+	[KEYSTORE_PENDING_DELTA] = { .content = "an unsent change of the account's settings" },
+	[KEYSTORE_GOSSIP] = { .content = "a contact's unchecked view of the key log" },
+	[KEYSTORE_EARLY_KEYS] = { .content = "a key for an unknown group", .on_demand = true },
 };
 
 static bool has_spare(uint8_t table)
 {
 	return table < SPARE_OFFSET && tables[table].has_spare;
+}
+
+bool messenger_table_is_cached(uint8_t table)
+{
+	return table >= SPARE_OFFSET || !tables[table].on_demand;
 }
 
 static bool is_spare(uint8_t table)
@@ -64,7 +73,8 @@ int messenger_write_row(struct messenger *m, const struct client_row *row)
 	rv = m->cfg.store->ops->row(m->cfg.store, row, NULL);
 	if (has_spare(row->table) && row->len)
 		write_spare(m, *row);
-	key_rows_put(&m->rows, row);
+	if (messenger_table_is_cached(row->table))
+		key_rows_put(&m->rows, row);
 	return rv;
 }
 
@@ -83,12 +93,14 @@ static void sort_row(void *arg, const struct client_row *stored)
 	struct buf plain = BUF_INIT;
 
 	if (row.table == KEYSTORE_UPLOAD)
-		return; /* client/transfer/ owns this table */
+		return; /* client/attachments/ owns this table */
 	if (is_spare(row.table))
 		row.table -= SPARE_OFFSET;
 	if (messenger_decrypt_row(r->m->cfg.vault, &row, row.table, &plain))
 		key_rows_put(&r->corrupt, stored);
-	else
+	else if (row.table == KEYSTORE_DEFERRED)
+		deferred_load(r->m, &plain);
+	else if (messenger_table_is_cached(row.table))
 		key_rows_put(is_spare(stored->table) ? &r->spares : &r->m->rows, &row);
 	prim_wipe_buf(&plain);
 }

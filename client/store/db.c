@@ -176,6 +176,15 @@ void db_done(sqlite3_stmt *s)
 	sqlite3_reset(s); /* accepts NULL */
 }
 
+/* SQLite's implicit transaction lasts while any statement is active. */
+sqlite3_stmt *db_snapshot(struct db *db)
+{
+	sqlite3_stmt *s = db->in_transaction ? NULL :
+					       db_query(db, "SELECT 1 FROM sqlite_master", "");
+
+	return db_step(db, s) ? s : NULL;
+}
+
 uint64_t db_exec(struct db *db, const char *sql, const char *types, ...)
 {
 	sqlite3_stmt *s;
@@ -267,6 +276,14 @@ int db_commit(struct db *db, bool durable, struct err *e)
 	if (durable && db->unsynced && !db->err.code)
 		db_sync_log(db);
 	return db_status(db, e);
+}
+
+void db_include_external(struct db *db)
+{
+	uint64_t version = db_external_version(db);
+
+	db->unsynced |= version != db->synced_version;
+	db->synced_version = version;
 }
 
 void db_rollback(struct db *db)

@@ -43,6 +43,8 @@ bool db_in_transaction(const struct db *db);
  * to disk; otherwise they survive a crash of the process but not a power failure. Returns 0 or the
  * sticky error: ERR_NOSPACE, ERR_LOCKED, ERR_CORRUPT or ERR_IO. */
 int db_commit(struct db *db, bool durable, struct err *e);
+/* Makes the next durable db_commit() flush the commits of other processes too. */
+void db_include_external(struct db *db);
 /* Discards the open transaction and clears the sticky error. */
 void db_rollback(struct db *db);
 /* Returns the sticky error, or NULL. */
@@ -75,6 +77,9 @@ sqlite3_stmt *db_query(struct db *db, const char *sql, const char *types, ...);
 bool db_step(struct db *db, sqlite3_stmt *s);
 /* Resets a statement that is abandoned before its last row. Harmless after the last row. */
 void db_done(sqlite3_stmt *s);
+/* Makes all queries share one snapshot, and one file lock, until db_done() of the result. The
+ * caller must not write meanwhile. */
+sqlite3_stmt *db_snapshot(struct db *db);
 /* Calls db_write() and runs a statement. Returns the number of rows changed, or 0 on error. */
 uint64_t db_exec(struct db *db, const char *sql, const char *types, ...);
 /* Returns the first column of the first row, or 0 if there is none. */
@@ -133,7 +138,8 @@ struct client_store *db_store(struct db *db);
 void db_store_rows(struct db *db, uint8_t table, uint64_t id,
 		   void (*row)(void *arg, const struct client_row *r), void *arg);
 
-/* Reads the counters and the outbox like the store's load(), but has no side effects. */
+/* Reads the counters and the outbox like the store's load(), but has no side effects. If `m` is
+ * NULL, the counters may be corrupt. */
 void db_store_outbox(struct db *db, struct client_meta *m,
 		     void (*entry)(void *arg, const struct client_entry *e), void *arg);
 

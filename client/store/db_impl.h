@@ -36,8 +36,9 @@ struct db {
 	bool in_transaction;
 	bool unsynced; /* the write-ahead log may hold commits that are not on disk */
 	bool scrub_due;
-	bool no_wait;	       /* fail instead of waiting for another process */
-	int64_t changes_begun; /* SQLite's count of changed rows when the transaction began */
+	bool no_wait;		 /* fail instead of waiting for another process */
+	uint64_t synced_version; /* db_external_version() at the last db_include_external() */
+	int64_t changes_begun;	 /* SQLite's count of changed rows when the transaction began */
 };
 
 /* Returns the code of the sticky error, or 0, and copies the error to *e unless e is NULL. */

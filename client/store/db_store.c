@@ -105,13 +105,13 @@ void db_store_flush(struct db *db)
 /* Decodes a row of the outbox. The engine rebuilds a corrupt envelope from the entry's body. */
 static struct client_entry decode_entry(sqlite3_stmt *s)
 {
-	struct client_entry entry = { .seq = db_u64(s, 0), .corrupt = true };
+	struct client_entry entry = { .id = db_u64(s, 0), .corrupt = true };
 	struct store_op op;
 
-	if (!decode_column(db_blob(s, 1), STORE_PUT, &op) || op.put.seq != entry.seq)
+	if (!decode_column(db_blob(s, 1), STORE_PUT, &op) || op.put.id != entry.id)
 		return entry;
 	entry = op.put;
-	if (decode_column(db_blob(s, 2), STORE_ENVELOPE, &op) && op.envelope.seq == entry.seq)
+	if (decode_column(db_blob(s, 2), STORE_ENVELOPE, &op) && op.envelope.id == entry.id)
 		entry.envelope = op.envelope.p;
 	return entry;
 }
@@ -122,11 +122,11 @@ void db_store_outbox(struct db *db, struct client_meta *m,
 	sqlite3_stmt *s;
 
 	db_store_flush(db);
-	read_meta(db, m);
+	if (m)
+		read_meta(db, m);
 	s = db_query(db,
-		     "SELECT seq, entry, envelope FROM outbox WHERE seq BETWEEN 1 AND ? "
-		     "ORDER BY seq",
-		     "i", m->seq);
+		     "SELECT id, entry, envelope FROM outbox WHERE id BETWEEN 1 AND ? ORDER BY id",
+		     "i", m ? m->id : (uint64_t)INT64_MAX);
 	while (db_step(db, s)) {
 		const struct client_entry decoded = decode_entry(s);
 
@@ -177,6 +177,30 @@ static void store_rows(struct client_store *s, void (*row)(void *arg, const stru
 	pass_rows(db, db_query(db, "SELECT tbl, id, sub, data FROM key_store", ""), row, arg);
 }
 
+static void append_value(void *arg, const struct client_row *r)
+{
+	buf_put(arg, r->value, r->len);
+}
+
+static bool store_get_row(struct client_store *s, uint8_t table, uint64_t id, uint32_t sub,
+			  struct buf *out)
+{
+	struct db *db = as_db(s);
+	const struct client_row *buffered = key_rows_get(&db->buffered.rows, table, id, sub);
+	size_t before = out->len;
+
+	if (buffered)
+		append_value(out, buffered);
+	else
+		pass_rows(db,
+			  db_query(db,
+				   "SELECT tbl, id, sub, data FROM key_store"
+				   " WHERE tbl = ? AND id = ? AND sub = ?",
+				   "uiu", table, id, sub),
+			  append_value, out);
+	return out->len > before;
+}
+
 void db_store_rows(struct db *db, uint8_t table, uint64_t id,
 		   void (*row)(void *arg, const struct client_row *r), void *arg)
 {
@@ -198,27 +222,21 @@ void db_store_rows(struct db *db, uint8_t table, uint64_t id,
 static int store_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
 	const struct store_op op = { STORE_PUT, .put = *entry };
-	struct buf b = encode_column(&op);
+	struct buf b = encode_column(&op), envelope = BUF_INIT;
 
-	db_exec(as_db(s), "REPLACE INTO outbox (seq, entry) VALUES (?, ?)", "ib", entry->seq,
-		b.data, b.len);
+	if (entry->envelope.body)
+		envelope = encode_column(&(struct store_op){
+			STORE_ENVELOPE, .envelope = { entry->id, entry->envelope } });
+	db_exec(as_db(s), "REPLACE INTO outbox VALUES (?, ?, ?)", "ibb", entry->id, b.data, b.len,
+		envelope.data, envelope.len);
 	buf_release(&b);
+	buf_release(&envelope);
 	return update_meta(as_db(s), &op, e);
-}
-
-static int store_envelope(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
-			  struct err *e)
-{
-	struct buf b = encode_column(&(struct store_op){ STORE_ENVELOPE, .envelope = { seq, *p } });
-
-	db_exec(as_db(s), "UPDATE outbox SET envelope = ? WHERE seq = ?", "bi", b.data, b.len, seq);
-	buf_release(&b);
-	return db_status(as_db(s), e);
 }
 
 static int store_settle(struct client_store *s, const struct client_settled *d, struct err *e)
 {
-	db_exec(as_db(s), "DELETE FROM outbox WHERE seq = ?", "i", d->seq);
+	db_exec(as_db(s), "DELETE FROM outbox WHERE id = ?", "i", d->id);
 	db_mark_scrub(as_db(s));
 	return update_meta(as_db(s), &(struct store_op){ STORE_SETTLE, .settle = *d }, e);
 }
@@ -267,8 +285,8 @@ const struct client_store_ops db_store_ops = {
 	.settle = store_settle,
 	.record = store_record,
 	.meta = store_meta,
-	.envelope = store_envelope,
 	.row = store_row,
+	.get_row = store_get_row,
 	.rows = store_rows,
 	.begin = store_begin,
 	.commit = store_commit,

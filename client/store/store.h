@@ -8,6 +8,7 @@
 #ifndef QUIPU_CLIENT_STORE_STORE_H
 #define QUIPU_CLIENT_STORE_STORE_H
 
+#include "base/buf.h"
 #include "base/err.h"
 #include "base/proto/message_class.h"
 #include "client/store/outgoing_envelope.h"
@@ -21,19 +22,22 @@
 
 /* An outgoing message that is not yet settled (acknowledged or permanently rejected). */
 struct client_entry {
-	uint64_t seq;	      /* this device's sequence number, counted across all destinations */
+	uint64_t id;	      /* local; increases in the order of queuing */
+	uint64_t seq;	      /* its sequence number; 0 until it is about to be transmitted */
 	uint64_t after;	      /* seq of the previous message to the same destination, or 0 */
 	uint64_t to;	      /* account or group */
 	uint64_t seen;	      /* the device's Lamport clock when the message was composed */
 	uint64_t composed_ms; /* Unix time, for display */
 	uint8_t mid[16];      /* message ID */
-	uint8_t cls;	      /* enum message_class; becomes CLASS_VOID after a rejection */
-	uint8_t original_cls; /* the class before that rejection */
+	uint8_t cls; /* enum message_class; becomes CLASS_VOID if the message is given up */
+	uint8_t original_cls; /* the class before that */
+	char problem[32];     /* the reason for that; otherwise empty */
+	bool automatic;	      /* see struct client_draft */
 	uint32_t ttl, flags;  /* retention on the server in seconds, and record flags */
 	/* If set, `body` is encrypted with the device's vault key. It serves as local history
 	 * and as the source of `envelope`, which is transmitted instead. */
 	bool encrypted;
-	bool corrupt; /* set by load() if the stored entry is unreadable; only `seq` is valid */
+	bool corrupt; /* set by load() if the stored entry is unreadable; only `id` is valid */
 	const uint8_t *body;
 	uint32_t body_len;
 	struct client_out_envelope envelope; /* its body is NULL until it is built */
@@ -46,7 +50,7 @@ enum client_outcome {
 
 /* The final outcome of an outgoing message. */
 struct client_settled {
-	uint64_t seq, to; /* these and `mid` are copied from the entry */
+	uint64_t id, seq, to; /* these and `mid` are copied from the entry */
 	uint8_t mid[16];
 	enum client_outcome outcome;
 	bool dup;		  /* the server had accepted an earlier transmission */
@@ -69,6 +73,7 @@ enum client_form {
 #define CLIENT_RECORD_REQUEST 2u  /* the sender or the group has not been accepted */
 #define CLIENT_RECORD_GONE 16u	  /* the server no longer has the content */
 #define CLIENT_RECORD_POINTER 32u /* a group message whose body must be fetched separately */
+#define CLIENT_RECORD_ACCEPT 64u  /* set by the sender, whose user consents to the conversation */
 
 /* A record of the inbox. */
 struct client_record {
@@ -83,6 +88,7 @@ struct client_record {
 	uint8_t mid[16];     /* message ID */
 	uint8_t cls;	     /* enum message_class */
 	enum client_form form;
+	bool replayed; /* its content arrived or was understood later; not stored */
 	const uint8_t *body;
 	uint32_t body_len;
 };
@@ -99,7 +105,8 @@ struct client_row {
 struct client_meta {
 	uint64_t cursor;  /* all records <= cursor are stored */
 	uint64_t lamport; /* the device's Lamport clock */
-	uint64_t seq;	  /* highest sequence number assigned */
+	uint64_t id;	  /* highest entry ID assigned */
+	uint64_t counter; /* highest send counter assigned (base/proto/send_lane.h) */
 	uint32_t epoch;	  /* the cluster epoch, within which the cursor is valid */
 	bool has_cursor;  /* false before the first session */
 	bool probe_due;	  /* the next sequence number is for a rollback probe (engine.h) */
@@ -108,12 +115,12 @@ struct client_meta {
 struct client_store;
 
 struct client_store_ops {
-	/* Fills *m and passes the unsettled entries to `entry` in sequence order. */
+	/* Fills *m and passes the unsettled entries to `entry` in the order of their IDs. */
 	int (*load)(struct client_store *s, struct client_meta *m,
 		    void (*entry)(void *arg, const struct client_entry *e), void *arg,
 		    struct err *e);
-	/* Inserts or replaces an entry, and raises the stored meta.seq to entry->seq. A new
-	 * sequence number clears meta.probe_due. */
+	/* Inserts or replaces an entry with its envelope, and raises the stored meta.id and
+	 * meta.counter. A new sequence number clears meta.probe_due. */
 	int (*put)(struct client_store *s, const struct client_entry *entry, struct err *e);
 	/* Records the outcome of an entry and removes it from the unsettled set. */
 	int (*settle)(struct client_store *s, const struct client_settled *d, struct err *e);
@@ -122,10 +129,10 @@ struct client_store_ops {
 	 * not sync in between. */
 	int (*record)(struct client_store *s, const struct client_record *r, struct err *e);
 	int (*meta)(struct client_store *s, const struct client_meta *m, struct err *e);
-	/* Sets or replaces the envelope of an encrypted entry. */
-	int (*envelope)(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
-			struct err *e);
 	int (*row)(struct client_store *s, const struct client_row *r, struct err *e);
+	/* Appends a row's latest value to `out`, synced or not. Returns false if there is none. */
+	bool (*get_row)(struct client_store *s, uint8_t table, uint64_t id, uint32_t sub,
+			struct buf *out);
 	/* Enumerates all rows. Call it once, before the first row(). */
 	void (*rows)(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
 		     void *arg);

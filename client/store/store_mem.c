@@ -24,7 +24,7 @@ static void entry_free(struct store_entry *n)
 	free(n);
 }
 
-/* A replacement keeps the position of the old entry, which preserves sequence order. */
+/* A replacement keeps the position of the old entry, which preserves the order of IDs. */
 static void apply_put(struct store_state *s, const struct client_entry *e)
 {
 	struct store_entry *n = xmalloc(sizeof *n + e->body_len), *old;
@@ -33,7 +33,7 @@ static void apply_put(struct store_state *s, const struct client_entry *e)
 	n->e.body = n->body;
 	if (e->body_len)
 		memcpy(n->body, e->body, e->body_len);
-	old = map_put(&s->entries, e->seq, n);
+	old = map_put(&s->entries, e->id, n);
 	list_append(old ? &old->link : &s->order, &n->link);
 	entry_free(old);
 }
@@ -46,10 +46,10 @@ static void apply_op(struct store_state *s, const struct store_op *op)
 	if (op->kind == STORE_PUT) {
 		apply_put(s, &op->put);
 	} else if (op->kind == STORE_SETTLE) {
-		entry_free(map_del(&s->entries, op->settle.seq));
+		entry_free(map_del(&s->entries, op->settle.id));
 	} else if (op->kind == STORE_ROW) {
 		key_rows_put(&s->rows, &op->row);
-	} else if (op->kind == STORE_ENVELOPE && (n = map_get(&s->entries, op->envelope.seq))) {
+	} else if (op->kind == STORE_ENVELOPE && (n = map_get(&s->entries, op->envelope.id))) {
 		client_out_envelope_release(&n->e.envelope);
 		client_out_envelope_copy(&n->e.envelope, &op->envelope.p);
 	}
@@ -141,7 +141,13 @@ static int mem_load(struct client_store *s, struct client_meta *m,
 
 static int mem_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
-	return append_op(s, &(struct store_op){ STORE_PUT, .put = *entry }, e);
+	int rv = append_op(s, &(struct store_op){ STORE_PUT, .put = *entry }, e);
+
+	if (rv || !entry->envelope.body)
+		return rv;
+	return append_op(
+		s, &(struct store_op){ STORE_ENVELOPE, .envelope = { entry->id, entry->envelope } },
+		e);
 }
 
 static int mem_settle(struct client_store *s, const struct client_settled *d, struct err *e)
@@ -159,15 +165,29 @@ static int mem_meta(struct client_store *s, const struct client_meta *m, struct 
 	return append_op(s, &(struct store_op){ STORE_META, .meta = *m }, e);
 }
 
-static int mem_envelope(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
-			struct err *e)
-{
-	return append_op(s, &(struct store_op){ STORE_ENVELOPE, .envelope = { seq, *p } }, e);
-}
-
 static int mem_row(struct client_store *s, const struct client_row *r, struct err *e)
 {
 	return append_op(s, &(struct store_op){ STORE_ROW, .row = *r }, e);
+}
+
+static bool mem_get_row(struct client_store *s, uint8_t table, uint64_t id, uint32_t sub,
+			struct buf *out)
+{
+	const struct store_mem *m = as_mem(s);
+	const struct client_row *synced = key_rows_get(&m->state.rows, table, id, sub);
+	struct client_row latest = synced ? *synced : (struct client_row){ 0 };
+	struct store_op op;
+
+	for (size_t at = 0, len; at < m->pending.len; at += 4 + len) {
+		len = get_u32(m->pending.data + at);
+		if (len && store_decode(&op, m->pending.data + at + 4, len) &&
+		    op.kind == STORE_ROW && op.row.table == table && op.row.id == id &&
+		    op.row.sub == sub)
+			latest = op.row;
+	}
+	if (latest.len)
+		buf_put(out, latest.value, latest.len);
+	return latest.len > 0;
 }
 
 static void mem_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
@@ -195,8 +215,8 @@ static const struct client_store_ops mem_ops = {
 	.record = mem_record,
 	.meta = mem_meta,
 	.sync = mem_sync,
-	.envelope = mem_envelope,
 	.row = mem_row,
+	.get_row = mem_get_row,
 	.rows = mem_rows,
 	.begin = mem_begin,
 	.commit = mem_commit,
@@ -221,6 +241,13 @@ void store_mem_release(struct store_mem *s)
 	map_release(&s->state.entries);
 	key_rows_release(&s->state.rows);
 	buf_release(&s->pending);
+}
+
+const struct client_entry *store_mem_entry(const struct store_mem *s, uint64_t id)
+{
+	const struct store_entry *n = map_get(&s->state.entries, id);
+
+	return n ? &n->e : NULL;
 }
 
 void store_mem_crash(struct store_mem *s, size_t survive)

@@ -33,6 +33,8 @@ struct store_mem {
 
 void store_mem_init(struct store_mem *s);
 void store_mem_release(struct store_mem *s);
+/* Returns a durable entry, or NULL. */
+const struct client_entry *store_mem_entry(const struct store_mem *s, uint64_t id);
 
 /* Simulates a power failure that only the first `survive` unsynced transactions survive. Free the
  * engine that used the store before loading it again. */

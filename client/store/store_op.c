@@ -1,6 +1,7 @@
 /* Encodes and decodes store operations. store_op.h describes the format. */
 #include "client/store/store_op.h"
 #include "base/cursor.h"
+#include "base/proto/send_lane.h"
 #include "base/proto/wire.h"
 
 #include <string.h>
@@ -9,6 +10,7 @@
 
 static void encode_put(struct buf *b, const struct client_entry *e)
 {
+	buf_varint(b, e->id);
 	buf_varint(b, e->seq);
 	buf_varint(b, e->after);
 	buf_varint(b, e->to);
@@ -17,6 +19,8 @@ static void encode_put(struct buf *b, const struct client_entry *e)
 	buf_put(b, e->mid, sizeof e->mid);
 	buf_u8(b, e->cls);
 	buf_u8(b, e->original_cls);
+	buf_lv(b, e->problem, strlen(e->problem));
+	buf_u8(b, e->automatic);
 	buf_varint(b, e->ttl);
 	buf_varint(b, e->flags);
 	buf_u8(b, e->encrypted);
@@ -27,7 +31,7 @@ static void encode_settle(struct buf *b, const struct client_settled *d)
 {
 	size_t n = d->problem ? strnlen(d->problem, STORE_PROBLEM_MAX - 1) : 0;
 
-	buf_varint(b, d->seq);
+	buf_varint(b, d->id);
 	buf_varint(b, d->to);
 	buf_put(b, d->mid, sizeof d->mid);
 	buf_u8(b, (uint8_t)d->outcome);
@@ -62,15 +66,16 @@ static void encode_meta(struct buf *b, const struct client_meta *m)
 {
 	buf_varint(b, m->cursor);
 	buf_varint(b, m->lamport);
-	buf_varint(b, m->seq);
+	buf_varint(b, m->id);
+	buf_varint(b, m->counter);
 	buf_varint(b, m->epoch);
 	buf_u8(b, m->has_cursor);
 	buf_u8(b, m->probe_due);
 }
 
-static void encode_envelope(struct buf *b, uint64_t seq, const struct client_out_envelope *p)
+static void encode_envelope(struct buf *b, uint64_t id, const struct client_out_envelope *p)
 {
-	buf_varint(b, seq);
+	buf_varint(b, id);
 	buf_varint(b, p->list_epoch);
 	buf_varint(b, p->own_list_epoch);
 	buf_lv(b, p->keys, p->keys_len);
@@ -103,7 +108,7 @@ void store_encode(struct buf *b, const struct store_op *op)
 		encode_meta(b, &op->meta);
 		break;
 	case STORE_ENVELOPE:
-		encode_envelope(b, op->envelope.seq, &op->envelope.p);
+		encode_envelope(b, op->envelope.id, &op->envelope.p);
 		break;
 	case STORE_ROW:
 		encode_row(b, &op->row);
@@ -147,6 +152,10 @@ static void read_bytes(struct cursor *c, size_t max, const uint8_t **p, uint32_t
 
 static void decode_put(struct cursor *c, struct client_entry *e)
 {
+	const uint8_t *problem;
+	size_t n;
+
+	e->id = cursor_varint(c);
 	e->seq = cursor_varint(c);
 	e->after = cursor_varint(c);
 	e->to = cursor_varint(c);
@@ -155,12 +164,17 @@ static void decode_put(struct cursor *c, struct client_entry *e)
 	read_mid(c, e->mid);
 	e->cls = cursor_u8(c);
 	e->original_cls = cursor_u8(c);
+	problem = cursor_lv(c, sizeof e->problem - 1, &n);
+	if (problem && n)
+		memcpy(e->problem, problem, n);
+	c->bad |= strlen(e->problem) != n;
+	e->automatic = read_bool(c);
 	e->ttl = read_varint32(c);
 	e->flags = read_varint32(c);
 	e->encrypted = read_bool(c);
 	read_bytes(c, e->encrypted ? CLIENT_ENCRYPTED_MAX : CLIENT_BODY_MAX, &e->body,
 		   &e->body_len);
-	c->bad |= e->seq == 0;
+	c->bad |= e->id == 0;
 }
 
 static void decode_settle(struct cursor *c, struct store_op *op)
@@ -169,7 +183,7 @@ static void decode_settle(struct cursor *c, struct store_op *op)
 	const uint8_t *p;
 	size_t n;
 
-	d->seq = cursor_varint(c);
+	d->id = cursor_varint(c);
 	d->to = cursor_varint(c);
 	read_mid(c, d->mid);
 	d->outcome = cursor_u8(c);
@@ -210,7 +224,8 @@ static void decode_meta(struct cursor *c, struct client_meta *m)
 {
 	m->cursor = cursor_varint(c);
 	m->lamport = cursor_varint(c);
-	m->seq = cursor_varint(c);
+	m->id = cursor_varint(c);
+	m->counter = cursor_varint(c);
 	m->epoch = read_varint32(c);
 	m->has_cursor = read_bool(c);
 	m->probe_due = read_bool(c);
@@ -220,7 +235,7 @@ static void decode_envelope(struct cursor *c, struct store_op *op)
 {
 	struct client_out_envelope *p = &op->envelope.p;
 
-	op->envelope.seq = cursor_varint(c);
+	op->envelope.id = cursor_varint(c);
 	p->list_epoch = read_varint32(c);
 	p->own_list_epoch = read_varint32(c);
 	read_bytes(c, CLIENT_KEYS_MAX, &p->keys, &p->keys_len);
@@ -282,9 +297,13 @@ void store_update_meta(struct client_meta *m, const struct store_op *op)
 {
 	if (op->kind == STORE_META) {
 		*m = op->meta;
-	} else if (op->kind == STORE_PUT && op->put.seq > m->seq) {
-		m->seq = op->put.seq;
-		m->probe_due = false;
+	} else if (op->kind == STORE_PUT) {
+		if (op->put.id > m->id)
+			m->id = op->put.id;
+		if (seq_counter(op->put.seq) > m->counter) {
+			m->counter = seq_counter(op->put.seq);
+			m->probe_due = false;
+		}
 	} else if (op->kind == STORE_SETTLE) {
 		advance_clock(m, op->settle.lamport, op->settle.stamp);
 	} else if (op->kind == STORE_RECORD) {

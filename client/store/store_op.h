@@ -5,14 +5,14 @@
  * An operation is a kind byte followed by its fields. Fields are LEB128 varints unless marked;
  * "lv" is a varint length followed by bytes. The structs in store.h explain the fields.
  *
- *   1 PUT       seq, after, to, seen, composed_ms, mid (16), cls u8, original_cls u8, ttl,
- *               flags, encrypted u8, body lv
- *   2 SETTLE    seq, to, mid (16), outcome u8, dup u8, lamport, stamp, offset, time_ms, shard,
+ *   1 PUT       id, seq, after, to, seen, composed_ms, mid (16), cls u8, original_cls u8,
+ *               problem lv, automatic u8, ttl, flags, encrypted u8, body lv
+ *   2 SETTLE    id, to, mid (16), outcome u8, dup u8, lamport, stamp, offset, time_ms, shard,
  *               problem lv
  *   3 RECORD    n, from, seq, lamport, stamp, time_ms, group, device, flags, ttl, mid (16),
  *               cls u8, form u8, body lv
- *   4 META      cursor, lamport, seq, epoch, has_cursor u8, probe_due u8
- *   5 ENVELOPE  seq, list_epoch, own_list_epoch, keys lv, own_keys lv, body lv
+ *   4 META      cursor, lamport, id, counter, epoch, has_cursor u8, probe_due u8
+ *   5 ENVELOPE  id, list_epoch, own_list_epoch, keys lv, own_keys lv, body lv
  *   6 ROW       table u8, id, sub, value lv (empty deletes the row) */
 #ifndef QUIPU_CLIENT_STORE_STORE_OP_H
 #define QUIPU_CLIENT_STORE_STORE_OP_H
@@ -39,7 +39,7 @@ struct store_op {
 		struct client_record record;
 		struct client_meta meta;
 		struct {
-			uint64_t seq;
+			uint64_t id;
 			struct client_out_envelope p;
 		} envelope;
 		struct client_row row;

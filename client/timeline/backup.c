@@ -68,7 +68,7 @@ static void add_all(struct quipu *q, struct saving *s)
 	crdt_encode(core_account_state(q), &b);
 	add_record(s, ARCHIVE_STATE, span_of(b.data, b.len));
 	contacts_export(q, add_contact, s);
-	while (!s->err.code && (type = timeline_export(q, &cursor, &b)) != TIMELINE_RECORD_NONE)
+	while (!s->err.code && (type = timeline_export(q, &cursor, 0, &b)) != TIMELINE_RECORD_NONE)
 		add_record(s, type == TIMELINE_RECORD_MESSAGE ? ARCHIVE_MESSAGE : ARCHIVE_TIMELINE,
 			   span_of(b.data, b.len));
 	prim_wipe_buf(&b);

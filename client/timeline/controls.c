@@ -82,6 +82,8 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 	}
 	if (!accepts_controls(&target))
 		return;
+	if (control->effect == EFFECT_DELETE && control->author == q->account)
+		resend_recheck_answers(q);
 	if (call_records_is_withdrawn(q, &target, control)) {
 		controls_erase(q, &target, false);
 		msgrow_make_tombstone(q, &target);
@@ -103,6 +105,25 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 		msgrow_update(q, &target);
 }
 
+static void adopt_orphans(struct quipu *q, const struct msgrow *target)
+{
+	sqlite3_stmt *s = db_query(q->db, "SELECT id" OF_TARGET " AND flags & ?", "iiu",
+				   target->conversation, target->key, ROW_ORPHAN);
+	struct buf ids = BUF_INIT;
+	struct msgrow control;
+
+	while (db_step(q->db, s))
+		buf_u64(&ids, db_u64(s, 0));
+	for (size_t at = 0; at < ids.len && msgrow_get(q, get_u64(ids.data + at), &control);
+	     at += 8) {
+		control.flags &= ~(unsigned)ROW_ORPHAN;
+		msgrow_update(q, &control);
+	}
+	buf_release(&ids);
+	if (msgrow_get(q, controls_latest(q, target, EFFECT_EDIT, target->author), &control))
+		pools_trim_controls(q, &control);
+}
+
 void controls_adopt(struct quipu *q, struct msgrow *target)
 {
 	uint64_t deleted_by;
@@ -115,8 +136,9 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 		" (SELECT id" OF_TARGET " AND effect = ? AND time_ms >= ?)",
 		"iiui", target->conversation, target->key, EFFECT_EDIT,
 		(uint64_t)(target->time_ms + EDIT_WINDOW_MS));
+	adopt_orphans(q, target);
 	/* The edits now share the lifetime of their target; see limit_orphaned_edit(). */
-	if (target->kind == QUIPU_MESSAGE_TEXT)
+	if (msgrow_has_known_timer(target))
 		db_exec(q->db,
 			"UPDATE messages SET expires_ms = 0 WHERE id IN"
 			" (SELECT id" OF_TARGET " AND lane = ? AND expires_ms <> 0)",

@@ -1,11 +1,13 @@
 /* Conversations: their list, their read markers, and the settings in the account state.
  *
- * The read marker in `conversations` determines the unread count and starts the timers of
- * disappearing messages. Any process can raise it. The holder copies it to the account state, at
- * most once per second, and copies back the markers of the other devices. */
+ * A received message has ROW_UNREAD until it is read, which also starts its timer. The read marker
+ * in `conversations` is a timestamp up to which everything has been read. Any process can raise it.
+ * The holder copies it to the account state, at most once per second, and applies the markers of
+ * the other devices. */
 #include "base/alloc.h"
 #include "base/codec/utf8.h"
 #include "base/map.h"
+#include "base/minmax.h"
 #include "client/messenger/account_state.h"
 #include "client/timeline/timeline_impl.h"
 
@@ -24,35 +26,48 @@ struct conversations {
 
 /* ---- Read markers ------------------------------------------------------------------------ */
 
-/* The received messages in a range of Lamport timestamps, as counted by rows.c. */
-#define UNREAD_IN_RANGE                                                           \
-	" FROM messages INDEXED BY messages_conversation"                         \
-	" WHERE conversation = ? AND lane = ? AND position > ? AND position <= ?" \
-	" AND author <> ? AND deleted_by = 0 AND kind IN (?, ?, ?, ?) AND flags & ? = 0"
+_Static_assert(ROW_UNREAD == 32768 && ROW_ATTENDED == 2048 && LANE_VISIBLE == 0,
+	       "these values appear in SQL text");
+#define UNREAD " conversation = ?1 AND flags & 32768"
+/* Of those rows, the ones that rows.c counts as unread. */
+#define COUNTED " lane = 0 AND deleted_by = 0 AND flags & 2048 = 0"
+#define TIMER_WAITS " timer_s > 0 AND expires_ms = 0"
+#define IN_RANGE                                                          \
+	UNREAD " AND position BETWEEN ?2 AND ?3 AND id BETWEEN ?4 AND ?5" \
+	       " AND NOT (?6 AND" COUNTED " AND" TIMER_WAITS ")"
+#define RANGE_VALUES(s, r) \
+	(s)->id, (r)->first, (r)->last, (r)->min_id, (r)->max_id, (unsigned)(r)->skipped
 
-static sqlite3_stmt *select_unread(struct quipu *q, const struct summary *s, uint64_t lamport)
+/* Messages that become read. All bounds are inclusive. */
+struct reading {
+	uint64_t first, last; /* positions */
+	uint64_t min_id, max_id;
+	bool skipped; /* the user has not seen them, so disappearing ones are left out */
+	bool local;   /* they were read on this device */
+	bool send_receipts;
+	uint64_t at_ms; /* when their timers start */
+};
+
+/* The index of unread rows omits the author, to save space, so another one breaks a tie. */
+static uint64_t first_unread(struct quipu *q, uint64_t conversation)
 {
-	return db_query(q->db, "SELECT id" UNREAD_IN_RANGE " ORDER BY position DESC", "iuiiiuuuuu",
-			s->id, LANE_VISIBLE, position_end(position_of(s->read)),
-			position_end(position_of(lamport)), q->account, QUIPU_MESSAGE_TEXT,
-			QUIPU_MESSAGE_UNDECRYPTABLE, QUIPU_MESSAGE_UNSUPPORTED, QUIPU_MESSAGE_CALL,
-			ROW_ATTENDED);
+	return db_scalar(q->db,
+			 "SELECT id FROM messages INDEXED BY messages_conversation WHERE" UNREAD
+			 " AND" COUNTED " AND position ="
+			 " (SELECT position FROM messages INDEXED BY messages_unread WHERE" UNREAD
+			 " AND" COUNTED " ORDER BY position) ORDER BY author",
+			 "i", conversation);
 }
 
-static uint64_t first_unread(struct quipu *q, const struct summary *s)
+/* Lowers s->n_unread, which the caller then stores. */
+static void read_range(struct quipu *q, struct summary *s, const struct reading *r)
 {
-	return db_scalar(q->db, "SELECT id" UNREAD_IN_RANGE " ORDER BY position, author",
-			 "iuiiiuuuuu", s->id, LANE_VISIBLE, position_end(position_of(s->read)),
-			 (uint64_t)POSITION_PENDING, q->account, QUIPU_MESSAGE_TEXT,
-			 QUIPU_MESSAGE_UNDECRYPTABLE, QUIPU_MESSAGE_UNSUPPORTED, QUIPU_MESSAGE_CALL,
-			 ROW_ATTENDED);
-}
-
-/* Raises s->read, which the caller then stores. Each message is visited once in its lifetime. */
-static void raise_marker(struct quipu *q, struct summary *s, uint64_t lamport, uint64_t at_ms,
-			 bool send_receipts)
-{
-	sqlite3_stmt *unread = select_unread(q, s, lamport);
+	sqlite3_stmt *unread =
+		db_query(q->db,
+			 "SELECT id FROM messages INDEXED BY messages_unread WHERE" IN_RANGE
+			 " AND" COUNTED " ORDER BY position DESC",
+			 "iiiiiu", RANGE_VALUES(s, r));
+	bool send_receipts = r->send_receipts;
 	struct msgrow row;
 
 	while (db_step(q->db, unread)) {
@@ -60,26 +75,79 @@ static void raise_marker(struct quipu *q, struct summary *s, uint64_t lamport, u
 		if (send_receipts && msgrow_get(q, db_u64(unread, 0), &row))
 			send_receipts = receipts_enqueue(q, &row, true);
 	}
-	expiry_on_read(q, s->id, s->read, lamport, at_ms);
-	s->read = lamport;
-	core_emit_change(q, QUIPU_EVENT_CONVERSATION, s->id);
+	if (r->local)
+		db_exec(q->db,
+			"INSERT INTO due_read_times SELECT NULL, author, mid, ?7 FROM messages"
+			" INDEXED BY messages_unread WHERE" IN_RANGE " AND" TIMER_WAITS,
+			"iiiiiui", RANGE_VALUES(s, r), r->at_ms);
+	db_exec(q->db,
+		"UPDATE messages INDEXED BY messages_unread SET flags = flags & ~32768,"
+		" expires_ms = CASE WHEN timer_s > 0 AND lane = 0"
+		" AND expires_ms NOT BETWEEN 1 AND ?7 + timer_s * 1000"
+		" THEN ?7 + timer_s * 1000 ELSE expires_ms END"
+		" WHERE" IN_RANGE,
+		"iiiiiui", RANGE_VALUES(s, r), r->at_ms);
 }
 
-int quipu_mark_read(struct quipu *q, uint64_t conversation, bool send_receipts,
-		    struct quipu_error *error)
+/* A message that was stored after all those seen was not skipped, even if it sorts before them. */
+static void read_seen(struct quipu *q, struct summary *s, const uint64_t *seen, size_t n,
+		      struct reading one)
 {
-	struct summary s;
-	uint64_t newest;
+	struct reading skipped = one;
+	struct msgrow row;
+
+	skipped.last = skipped.max_id = 0;
+	skipped.skipped = true;
+	for (size_t i = 0; i < n; i++) {
+		if (!msgrow_get(q, seen[i], &row) || row.conversation != s->id ||
+		    row.lane != LANE_VISIBLE)
+			continue;
+		one.first = one.last = row.position;
+		one.min_id = one.max_id = row.id;
+		if (row.flags & ROW_UNREAD)
+			read_range(q, s, &one);
+		skipped.last = max_u64(skipped.last, row.position);
+		skipped.max_id = max_u64(skipped.max_id, row.id);
+	}
+	read_range(q, s, &skipped);
+}
+
+/* The marker stays below the first unread message, which other devices must not count as read. */
+static void raise_marker(struct quipu *q, struct summary *s)
+{
+	uint64_t lamport = max_u64(s->accepted, s->requested);
+	struct msgrow row;
+
+	if (msgrow_get(q, first_unread(q, s->id), &row))
+		lamport = row.lamport - 1;
+	s->read = max_u64(s->read, lamport);
+}
+
+int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen, size_t n,
+		    bool send_receipts, struct quipu_error *error)
+{
+	const struct reading all = { .last = INT64_MAX,
+				     .max_id = INT64_MAX,
+				     .local = true,
+				     .send_receipts = send_receipts,
+				     .at_ms = clock_wall_ms(q->clock) };
+	struct summary s, before;
 	int rv = expiry_enter(q, CORE_ACCOUNT, error);
 
 	if (rv)
 		return rv;
 	db_write(q->db);
 	summary_get(q, conversation, &s);
-	newest = s.accepted > s.requested ? s.accepted : s.requested;
-	if (newest > s.read) {
-		raise_marker(q, &s, newest, clock_wall_ms(q->clock), send_receipts);
+	before = s;
+	if (seen)
+		read_seen(q, &s, seen, n, all);
+	else
+		read_range(q, &s, &all);
+	if (s.n_unread != before.n_unread || !s.n_unread)
+		raise_marker(q, &s);
+	if (s.n_unread != before.n_unread || s.read != before.read) {
 		summary_put(q, &s);
+		core_emit_change(q, QUIPU_EVENT_CONVERSATION, s.id);
 	}
 	return core_leave(q, QUIPU_OK, error);
 }
@@ -87,6 +155,7 @@ int quipu_mark_read(struct quipu *q, uint64_t conversation, bool send_receipts,
 static void adopt_markers(struct quipu *q, uint64_t at_ms)
 {
 	const struct crdt *state = core_account_state(q);
+	struct reading range = { .max_id = INT64_MAX, .at_ms = at_ms };
 	struct summary s;
 	size_t i;
 
@@ -102,10 +171,12 @@ static void adopt_markers(struct quipu *q, uint64_t at_ms)
 		if (lamport <= s.shared || !db_write(q->db))
 			continue;
 		summary_get(q, s.id, &s); /* another process may have written meanwhile */
-		if (lamport > s.read)
-			raise_marker(q, &s, lamport, at_ms, false);
-		s.shared = lamport;
+		range.last = position_end(position_of(lamport));
+		read_range(q, &s, &range);
+		s.read = max_u64(s.read, lamport);
+		s.shared = s.adopted = lamport;
 		summary_put(q, &s);
+		core_emit_change(q, QUIPU_EVENT_CONVERSATION, s.id);
 	}
 }
 
@@ -299,33 +370,14 @@ static const struct quipu_message *last_message(struct quipu *q, void *result, u
 	struct msgrow row;
 
 	scan_open(&scan, q, id, 1u << LANE_VISIBLE, NULL, false);
-	if (scan_next(&scan, &at) && msgrow_get(q, at.id, &row)) {
+	while (!m && scan_next(&scan, &at) && msgrow_get(q, at.id, &row)) {
+		if (row.flags & ROW_CANCELLED && row.flags & ROW_REJECTED)
+			continue;
 		m = result_alloc(result, sizeof *m);
 		message_fill(q, result, &row, m);
 	}
 	scan_close(&scan);
 	return m;
-}
-
-void timeline_close_invitation(struct quipu *q, uint64_t group)
-{
-	struct summary s;
-	struct crdt delta;
-	uint8_t key[8];
-
-	if (!db_write(q->db))
-		return;
-	summary_get(q, group, &s);
-	if (s.requested <= s.accepted)
-		return;
-	s.accepted = s.requested;
-	summary_put(q, &s);
-	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
-	crdt_init(&delta);
-	crdt_raise(&delta, CRDT_INVITATION, crdt_conversation_key(key, group), s.accepted);
-	/* After a failure, the group's next message closes the invitation on the other devices. */
-	account_state_update(q->messenger, &delta, NULL);
-	crdt_release(&delta);
 }
 
 static void fill_conversation(struct quipu *q, void *result, uint64_t id,
@@ -342,10 +394,11 @@ static void fill_conversation(struct quipu *q, void *result, uint64_t id,
 					  .n_sent = s.n_sent,
 					  .n_pending = s.n_pending,
 					  .n_unread = s.n_unread };
-	c->first_unread = s.n_unread ? first_unread(q, &s) : 0;
+	c->first_unread = s.n_unread ? first_unread(q, id) : 0;
 	request = message_is_request(q, &s, s.requested);
 	c->request = request && !is_group_id(id);
-	c->invitation = request && is_group_id(id);
+	c->invitation = is_group_id(id) && invitations_is_open(q, &s);
+	c->lapsed = request && is_group_id(id) && !c->invitation;
 	c->blocked = !is_group_id(id) && contacts_is_blocked(q, id);
 	c->timer_s = conversation_timer_s(q, id);
 	c->last = last_message(q, result, id);
@@ -463,8 +516,9 @@ static void on_close(struct quipu *q)
 
 static void report_settings(struct quipu *q)
 {
-	static const enum crdt_table tables[] = { CRDT_MUTE,  CRDT_PIN,	 CRDT_ARCHIVE,	 CRDT_LABEL,
-						  CRDT_TIMER, CRDT_NAME, CRDT_INVITATION };
+	static const enum crdt_table tables[] = { CRDT_MUTE,	   CRDT_PIN,	 CRDT_ARCHIVE,
+						  CRDT_LABEL,	   CRDT_TIMER,	 CRDT_NAME,
+						  CRDT_INVITATION, CRDT_DECLINED };
 	struct conversations *c = q->conversations;
 	uint64_t checksum = 0;
 

@@ -23,6 +23,13 @@ int quipu_delete_locally(struct quipu *q, uint64_t message, struct quipu_error *
 
 	if (rv)
 		return rv;
+	if (cancel_applies(q, message)) {
+		rv = quipu_cancel_message(q, message, error);
+		/* Another process may have settled the message meanwhile. */
+		if (rv != QUIPU_ERR_DENIED)
+			return core_leave(q, rv, error);
+		rv = QUIPU_OK;
+	}
 	db_write(q->db);
 	if (!msgrow_get(q, message, &row) || row.lane != LANE_VISIBLE) {
 		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",

@@ -2,9 +2,12 @@
  *
  * One counter numbers all changes. A row's ID is the number of its insertion, and the columns
  * `settled`, `updated` and `expired` hold the number of the latest change of that kind. A process
- * only remembers up to which number it has delivered events, and a durable consumer stores that
- * number. Several changes of one kind to one row may result in a single event. */
+ * only remembers up to which number it has delivered events, and a durable consumer stores the
+ * number that it has acknowledged. Several changes of one kind to one row may result in a single
+ * event. An imported row causes none, unless its record arrives too, which sets `announced`. */
 #include "client/timeline/timeline_impl.h"
+
+#include <inttypes.h>
 
 #define BATCH 256
 
@@ -21,24 +24,36 @@ static void store_position(struct quipu *q, uint64_t position)
 		"bi", q->consumer, strlen(q->consumer), position);
 }
 
+/* Returns the position plus one, or 0 for a new consumer. */
+static uint64_t find_consumer(struct quipu *q)
+{
+	return db_scalar(q->db, "SELECT position + 1 FROM consumers WHERE name = ?", "b",
+			 q->consumer, strlen(q->consumer));
+}
+
 void events_open(struct quipu *q)
 {
 	struct timeline *t = q->timeline;
 	uint64_t stored;
 
 	t->opened = t->delivered = counter_get(q, COUNTER_CHANGES);
-	if (!q->consumer)
+	if (!q->consumer || !core_has_listener(q))
 		return;
-	stored = db_scalar(q->db, "SELECT position + 1 FROM consumers WHERE name = ?", "b",
-			   q->consumer, strlen(q->consumer));
+	stored = find_consumer(q);
 	if (!stored)
 		store_position(q, t->delivered);
 	else if (stored <= t->opened)
 		t->delivered = stored - 1;
 }
 
+void events_announce_import(struct quipu *q, const struct msgrow *row)
+{
+	db_exec(q->db, "UPDATE messages SET announced = ? WHERE id = ? AND announced IS NULL", "ii",
+		counter_add(q, COUNTER_CHANGES, 1), row->id);
+}
+
 /* Reads the next changes up to number `end`. Of the changes before the device was opened, a
- * consumer gets the new messages, and the updates that made an undecryptable one readable. */
+ * consumer gets the new messages, and the updates that made one readable or extended a gap. */
 static size_t read_changes(struct quipu *q, uint64_t end, struct change changes[BATCH])
 {
 	static const enum quipu_event_type types[] = { QUIPU_EVENT_MESSAGE, QUIPU_EVENT_SETTLED,
@@ -48,6 +63,8 @@ static size_t read_changes(struct quipu *q, uint64_t end, struct change changes[
 		q->db,
 		"SELECT id, id, 0 FROM messages NOT INDEXED"
 		" WHERE id > ?1 AND id <= ?3 AND lane <> ?4 AND flags & ?5 = 0"
+		" UNION ALL SELECT announced, id, 0 FROM messages INDEXED BY messages_announced"
+		" WHERE announced <> 0 AND announced > ?1 AND announced <= ?3"
 		" UNION ALL SELECT settled, id, 1 FROM messages INDEXED BY messages_settled"
 		" WHERE settled <> 0 AND settled > ?2 AND settled <= ?3"
 		" UNION ALL SELECT updated, id, 2 FROM messages INDEXED BY messages_updated"
@@ -85,78 +102,107 @@ static bool is_wanted(struct quipu *q, const struct change *c, const struct msgr
 	/* This round has already delivered the extended gap or the resent text. */
 	if (row->id > start && (row->kind == QUIPU_MESSAGE_GAP || c->number <= t->opened))
 		return false;
-	return c->number > t->opened || row->flags & ROW_RESENT;
+	return c->number > t->opened || row->flags & (ROW_RESENT | ROW_UPGRADED) ||
+	       row->kind == QUIPU_MESSAGE_GAP;
 }
 
-/* Returns true if the change matters to a consumer. */
-static bool deliver(struct quipu *q, const struct change *c, uint64_t start)
+/* Returns NULL if the change causes no event. */
+static struct quipu_message *load_message(struct quipu *q, const struct change *c, uint64_t start,
+					  struct msgrow *row)
 {
-	struct quipu_event event = { .type = c->type };
+	sqlite3_stmt *snapshot = db_snapshot(q->db);
+	struct quipu_message *m = NULL;
+
+	if (msgrow_get(q, c->id, row) && is_wanted(q, c, row, start)) {
+		m = result_new(sizeof *m);
+		message_fill(q, m, row, m);
+	}
+	db_done(snapshot);
+	return m;
+}
+
+static void deliver(struct quipu *q, const struct change *c, uint64_t start)
+{
+	struct quipu_event event = { .type = c->type, .cursor = c->number };
 	struct quipu_message *m;
 	struct msgrow row;
 
 	if (c->type == QUIPU_EVENT_EXPIRED) {
 		event.id = c->id;
 		core_deliver(q, &event);
-		return false;
+		return;
 	}
-	if (!msgrow_get(q, c->id, &row))
-		return false;
-	if (is_wanted(q, c, &row, start)) {
-		event.message = m = result_new(sizeof *m);
-		message_fill(q, m, &row, m);
-		if (!db_error(q->db))
-			core_deliver(q, &event);
-		quipu_free(m);
-		/* The holder queues receipts as it stores, but only if it has the option itself. */
-		if (c->type == QUIPU_EVENT_MESSAGE && q->send_receipts && !q->engine)
-			receipts_enqueue(q, &row, false);
-	}
-	return c->type == QUIPU_EVENT_MESSAGE || row.flags & ROW_RESENT;
+	event.message = m = load_message(q, c, start, &row);
+	if (!m)
+		return;
+	if (!db_error(q->db))
+		core_deliver(q, &event);
+	quipu_free(m);
+	/* The holder queues receipts as it stores, but only if it has the option itself. */
+	if (c->type == QUIPU_EVENT_MESSAGE && q->send_receipts && !q->engine)
+		receipts_enqueue(q, &row, false);
 }
 
-/* Returns the consumer's new position, or 0 if it has not moved. */
-static uint64_t deliver_until(struct quipu *q, uint64_t end)
+static void deliver_until(struct quipu *q, uint64_t end)
 {
 	struct timeline *t = q->timeline;
-	uint64_t start = t->delivered, position = 0;
+	uint64_t start = t->delivered;
 	struct change changes[BATCH];
 	size_t i, n;
 
 	do {
 		n = read_changes(q, end, changes);
 		for (i = 0; i < n && !db_error(q->db); i++) {
-			bool consumed = deliver(q, &changes[i], start);
-
+			deliver(q, &changes[i], start);
 			/* The event is repeated, because the calls of its callback are lost. */
 			if (db_error(q->db))
 				break;
 			if (t->deferred)
-				return position;
-			if (consumed)
-				position = changes[i].number;
+				return;
 			t->delivered = changes[i].number;
 		}
 	} while (n == BATCH && !db_error(q->db));
 	if (!db_error(q->db))
 		t->delivered = end;
-	return position;
 }
 
 void events_deliver(struct quipu *q)
 {
-	uint64_t end, position;
+	uint64_t end;
 
 	if (!core_has_listener(q) || q->timeline->deferred)
 		return;
 	end = counter_get(q, COUNTER_CHANGES);
 	if (end <= q->timeline->delivered || core_enter(q, 0, NULL))
 		return;
-	position = deliver_until(q, end);
-	/* The position commits together with anything that the callbacks have queued. */
-	if (position && q->consumer)
-		store_position(q, position);
+	/* After a power failure, a cursor that was delivered must not name another event. */
+	if (q->consumer)
+		core_flush_now(q);
+	deliver_until(q, end);
 	core_leave(q, QUIPU_OK, NULL);
+}
+
+int quipu_acknowledge(struct quipu *q, uint64_t cursor, struct quipu_error *error)
+{
+	int rv = core_enter(q, 0, error);
+
+	if (rv)
+		return rv;
+	if (!q->consumer)
+		rv = core_fail(error, QUIPU_ERR_INVALID, "invalid",
+			       "cannot acknowledge the event: the device has no consumer name");
+	else if (cursor > counter_get(q, COUNTER_CHANGES))
+		rv = core_fail(error, QUIPU_ERR_INVALID, "invalid",
+			       "cannot acknowledge cursor %" PRIu64
+			       ": this device has no such event",
+			       cursor);
+	else if (!core_has_listener(q) && !find_consumer(q))
+		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			       "cannot acknowledge the event: no such consumer \"%s\"",
+			       q->consumer);
+	else
+		store_position(q, cursor);
+	return core_leave(q, rv, error);
 }
 
 void quipu_defer_messages(struct quipu *q)

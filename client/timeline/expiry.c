@@ -49,6 +49,7 @@ void expiry_erase_due(struct quipu *q)
 		}
 		controls_erase(q, &row, false);
 		msgrow_make_tombstone(q, &row);
+		pools_trim(q, row.pool, row.author);
 		if (row.conversation != announced)
 			expiry_announce(q, row.conversation);
 		announced = row.conversation;
@@ -59,19 +60,9 @@ int expiry_enter(struct quipu *q, unsigned needs, struct quipu_error *error)
 {
 	int rv = core_enter(q, needs, error);
 
-	if (!rv)
-		expiry_erase_due(q);
-	return rv;
-}
-
-void expiry_on_read(struct quipu *q, uint64_t conversation, uint64_t from, uint64_t to,
-		    uint64_t at_ms)
-{
-	db_exec(q->db,
-		"UPDATE messages INDEXED BY messages_conversation"
-		" SET expires_ms = ? + timer_s * 1000"
-		" WHERE conversation = ? AND lane = ? AND position > ? AND position <= ?"
-		" AND author <> ? AND kind IN (?, ?) AND timer_s > 0 AND expires_ms = 0",
-		"iiuiiiuu", at_ms, conversation, LANE_VISIBLE, position_end(position_of(from)),
-		position_end(position_of(to)), q->account, QUIPU_MESSAGE_TEXT, QUIPU_MESSAGE_CALL);
+	if (rv)
+		return rv;
+	expiry_erase_due(q);
+	unsupported_decode(q);
+	return QUIPU_OK;
 }

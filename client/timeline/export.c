@@ -4,10 +4,19 @@
  *   type u8, flags u8, conversation u64, author u64, message ID (16),
  *   device, seq, lamport, time_ms, deleted_by (varints),
  *   n varint, n x { account u64, read u8 }: the receipts of a group message,
- *   the body (rows.h), which is empty if the message was deleted */
+ *   the body (rows.h) with a varint length, which is empty if the message was deleted
+ *
+ * A reader ignores unknown types and flags, and anything after the body. */
 #include "client/timeline/timeline_impl.h"
 
-enum record_type { RECORD_CONTENT = 1, RECORD_PLAIN, RECORD_DELETED, RECORD_GROUP_CHANGE };
+enum record_type {
+	RECORD_CHAT = 1, /* content of CLASS_MESSAGE */
+	RECORD_PLAIN,
+	RECORD_DELETED,
+	RECORD_GROUP_CHANGE,
+	RECORD_CONTROL, /* content of CLASS_CONTROL */
+	RECORD_TYPES
+};
 
 #define RECORD_FLAGS (ROW_DELIVERED | ROW_READ | ROW_REQUEST)
 #define RECEIPTS_MAX 100
@@ -16,7 +25,8 @@ enum record_type { RECORD_CONTENT = 1, RECORD_PLAIN, RECORD_DELETED, RECORD_GROU
 
 static bool is_exported_message(const struct msgrow *row)
 {
-	return (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_CALL) &&
+	return (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_CALL ||
+		row->flags & ROW_KEPT) &&
 	       row->lane == LANE_VISIBLE && !row->timer_s && row->conversation &&
 	       !msgrow_is_pending(row) && !(row->flags & ROW_REJECTED);
 }
@@ -29,8 +39,11 @@ static bool is_exported(struct quipu *q, const struct msgrow *row)
 
 	if (row->flags & (ROW_REJECTED | ROW_UNPLACED))
 		return false;
+	if (row->lane == LANE_CONTROL && row->flags & ROW_KEPT && !row->target)
+		return true;
 	if (row->lane == LANE_CONTROL)
-		return row->effect != EFFECT_NONE && row->effect != EFFECT_DELETE &&
+		return (row->effect != EFFECT_NONE || row->flags & ROW_KEPT) &&
+		       row->effect != EFFECT_DELETE &&
 		       msgrow_find_key(q, row->conversation, row->target, &target) &&
 		       is_exported_message(&target);
 	return is_exported_message(row) || row->kind == QUIPU_MESSAGE_TIMER ||
@@ -56,12 +69,16 @@ static void encode_receipts(struct quipu *q, const struct msgrow *row, struct bu
 /* Returns false if the body is corrupt. */
 static bool encode_record(struct quipu *q, const struct msgrow *row, struct buf *out)
 {
+	struct buf body = BUF_INIT;
+	bool intact = row->deleted_by || msgrow_read_body(q, row, &body);
+
 	buf_clear(out);
 	buf_reserve(out, TIMELINE_RECORD_MAX + 256);
 	buf_u8(out, row->kind == QUIPU_MESSAGE_GROUP_CHANGE ? RECORD_GROUP_CHANGE :
 		    row->deleted_by			    ? RECORD_DELETED :
 		    row->flags & ROW_PLAIN		    ? RECORD_PLAIN :
-							      RECORD_CONTENT);
+		    msgrow_is_chat(row)			    ? RECORD_CHAT :
+							      RECORD_CONTROL);
 	buf_u8(out, row->flags & RECORD_FLAGS);
 	buf_u64(out, row->conversation);
 	buf_u64(out, row->author);
@@ -72,12 +89,13 @@ static bool encode_record(struct quipu *q, const struct msgrow *row, struct buf 
 	buf_varint(out, row->time_ms);
 	buf_varint(out, row->deleted_by);
 	encode_receipts(q, row, out);
-	return (row->deleted_by || msgrow_read_body(q, row, out)) &&
-	       out->len <= TIMELINE_RECORD_MAX;
+	buf_lv(out, body.data, body.len);
+	prim_wipe_buf(&body);
+	return intact && out->len <= TIMELINE_RECORD_MAX;
 }
 
 enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
-				     struct buf *record)
+				     uint64_t since_ms, struct buf *record)
 {
 	enum timeline_record result = TIMELINE_RECORD_NONE;
 	struct timeline_cursor from = *cursor;
@@ -88,7 +106,8 @@ enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cu
 		from = (struct timeline_cursor){ .position = POSITION_PENDING };
 	scan_open(&scan, q, 0, 1u << LANE_VISIBLE | 1u << LANE_CONTROL, &from, false);
 	while (!result && scan_next(&scan, cursor))
-		if (msgrow_get(q, cursor->id, &row) && is_exported(q, &row) &&
+		if (msgrow_get(q, cursor->id, &row) &&
+		    (row.time_ms >= since_ms || row.deleted_by) && is_exported(q, &row) &&
 		    encode_record(q, &row, record))
 			result = msgrow_is_chat(&row) ? TIMELINE_RECORD_MESSAGE :
 							TIMELINE_RECORD_OTHER;
@@ -115,7 +134,7 @@ static bool decode_record(struct span bytes, struct record *r)
 
 	memset(r, 0, sizeof *r);
 	r->type = cursor_u8(&c);
-	row->flags = cursor_u8(&c);
+	row->flags = cursor_u8(&c) & RECORD_FLAGS;
 	row->conversation = cursor_u64(&c);
 	row->author = cursor_u64(&c);
 	mid = cursor_bytes(&c, sizeof row->mid);
@@ -128,14 +147,14 @@ static bool decode_record(struct span bytes, struct record *r)
 	if (c.bad || n_receipts > RECEIPTS_MAX || bytes.n > TIMELINE_RECORD_MAX)
 		return false;
 	r->receipts = span_of(cursor_bytes(&c, 9 * (size_t)n_receipts), 9 * (size_t)n_receipts);
+	r->body.p = cursor_lv(&c, TIMELINE_RECORD_MAX, &r->body.n);
 	if (c.bad)
 		return false;
-	r->body = span_of(c.p, cursor_left(&c));
 	memcpy(row->mid, mid, sizeof row->mid);
 	row->device = (uint32_t)device;
 	row->position = position_of(row->lamport);
-	return !(row->flags & ~(unsigned)RECORD_FLAGS) && row->conversation && row->author &&
-	       !is_group_id(row->author) && row->deleted_by <= INT64_MAX && device <= UINT32_MAX &&
+	return row->conversation && row->author && !is_group_id(row->author) &&
+	       row->deleted_by <= INT64_MAX && device <= UINT32_MAX &&
 	       row->lamport <= LAMPORT_MAX && row->time_ms <= CLOCK_UNIX_MAX_MS &&
 	       (r->type == RECORD_DELETED) == (row->deleted_by != 0);
 }
@@ -164,10 +183,12 @@ static bool set_body(struct quipu *q, struct record *r, struct buf *encoded)
 		r->row.flags |= ROW_PLAIN;
 		return !is_group_id(r->row.conversation);
 	}
-	if (r->type != RECORD_CONTENT || content_decode(&c, r->body.p, r->body.n, NULL) ||
+	if (!r->type || !content_read(&c, &q->format, r->body) ||
 	    !content_matches_envelope(&c, r->row.conversation, r->row.mid) ||
-	    c.kind == CONTENT_DELETE || (c.timer_s && c.kind != CONTENT_TIMER) ||
-	    msgrow_set_content(q, &r->row, &c, encoded, NULL))
+	    c.kind == CONTENT_DELETE ||
+	    !msgrow_set_received(q, &r->row, &c, r->body,
+				 r->type == RECORD_CHAT ? CLASS_MESSAGE : CLASS_CONTROL, encoded) ||
+	    (r->row.timer_s && c.kind != CONTENT_TIMER))
 		return false;
 	r->body = span_of(encoded->data, encoded->len);
 	return true;
@@ -210,6 +231,8 @@ enum timeline_record timeline_import(struct quipu *q, struct span record)
 	struct buf encoded = BUF_INIT;
 	struct record r;
 
+	if (record.n && record.p[0] >= RECORD_TYPES)
+		return TIMELINE_RECORD_NONE;
 	if (!decode_record(record, &r))
 		return result;
 	/* A one-to-one conversation has only two authors. */

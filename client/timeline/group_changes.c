@@ -43,9 +43,12 @@ static void insert_change(struct quipu *q, const struct groupchange *c, struct m
 {
 	struct buf body = BUF_INIT;
 
+	if (!timeline_is_accepted(q, c->group))
+		row->flags |= ROW_REQUEST;
 	groupchange_encode(&body, c);
 	msgrow_insert(q, row, span_of(body.data, body.len));
 	buf_release(&body);
+	pools_trim(q, row->pool, row->author);
 }
 
 static void set_place(struct msgrow *row, uint64_t lamport, uint64_t time_ms, uint64_t inbox)
@@ -84,18 +87,19 @@ static bool adds_this_account(const struct quipu *q, const struct groupchange *c
 	return joins;
 }
 
-/* Receipts go to groups that this account created, or that a contact added it to. */
-static void record_inviter(struct quipu *q, const struct groupchange *c)
+/* Only the latest addition counts. An import brings the older ones last. */
+static void record_inviter(struct quipu *q, const struct groupchange *c, bool imported)
 {
 	struct summary s;
 
-	if (!adds_this_account(q, c))
+	if (!adds_this_account(q, c) || is_group_id(c->actor))
 		return;
 	summary_get(q, c->group, &s);
-	if (s.inviter == q->account || (s.inviter && contacts_is_named(q, s.inviter)))
+	if (s.inviter && imported)
 		return;
 	s.inviter = c->actor;
 	summary_put(q, &s);
+	q->timeline->invitations_checked = false;
 }
 
 /* Makes a verified change visible, and returns false if it already was. A hidden row is replaced
@@ -106,6 +110,7 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 	struct msgrow stored;
 	bool known = find_change(q, c->group, c->hash, &stored);
 
+	record_inviter(q, c, flags & ROW_IMPORTED);
 	if (known && stored.lane != LANE_HIDDEN) {
 		*row = stored;
 		return false;
@@ -123,7 +128,6 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 		row->lamport = row->position >> 8;
 	}
 	insert_change(q, c, row);
-	record_inviter(q, c);
 	return true;
 }
 
@@ -159,30 +163,22 @@ static void show_predecessors(struct quipu *q, const struct groupchange *verifie
 	free(c);
 }
 
-/* Marks the group as a pending invitation before its first message arrives. */
-static void record_invitation(struct quipu *q, uint64_t group, uint64_t lamport)
-{
-	struct summary s;
-
-	summary_get(q, group, &s);
-	if (lamport <= s.requested || lamport > LAMPORT_MAX)
-		return;
-	s.requested = lamport;
-	summary_put(q, &s);
-	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
-}
-
 void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 {
 	struct groupchange c;
 	struct msgrow row;
+	bool valid;
 
-	if (!is_group_id(r->group) || !r->body_len ||
-	    groupchange_decode(&c, r->body, r->body_len, NULL) || c.group != r->group ||
-	    c.action == GROUPCHANGE_DEVICE)
+	valid = is_group_id(r->group) && r->body_len &&
+		!groupchange_decode(&c, r->body, r->body_len, NULL) && c.group == r->group;
+	if (r->flags & CLIENT_RECORD_REQUEST && valid && adds_this_account(q, &c))
+		invitations_on_added(q, c.group, r->lamport, c.actor);
+	else if (r->flags & CLIENT_RECORD_REQUEST)
+		invitations_on_request(q, r);
+	else if (valid && adds_this_account(q, &c))
+		invitations_on_added_by_contact(q, c.group, r->lamport);
+	if (!valid || c.action == GROUPCHANGE_DEVICE)
 		return;
-	if (r->flags & CLIENT_RECORD_REQUEST && adds_this_account(q, &c))
-		record_invitation(q, c.group, r->lamport);
 	if (find_change(q, c.group, c.hash, &row)) {
 		move_change(q, &row, r->lamport, r->time_ms, r->n);
 		return;
@@ -211,7 +207,7 @@ static void update_admins(struct quipu *q, const struct groupstate *state, uint6
 {
 	sqlite3_stmt *s = db_query(q->db,
 				   "SELECT account FROM group_admins"
-				   " INDEXED BY group_admins_current"
+				   " INDEXED BY group_admins_revoked"
 				   " WHERE conversation = ? AND revoked = 0",
 				   "i", state->group);
 	struct map admins;
@@ -226,7 +222,7 @@ static void update_admins(struct quipu *q, const struct groupstate *state, uint6
 				state->group, state->members[i], id);
 	MAP_FOREACH(slot, &admins)
 		db_exec(q->db,
-			"UPDATE group_admins INDEXED BY group_admins_current SET revoked = ?"
+			"UPDATE group_admins INDEXED BY group_admins_revoked SET revoked = ?"
 			" WHERE conversation = ? AND account = ? AND revoked = 0",
 			"iii", id, state->group, slot->key);
 	map_release(&admins);
@@ -252,6 +248,15 @@ void group_changes_on_applied(struct quipu *q, const struct groupchange *c, bool
 		update_admins(q, state, row.id);
 }
 
+void group_changes_on_discarded(struct quipu *q, const struct msgrow *row)
+{
+	db_exec(q->db,
+		"DELETE FROM group_admins INDEXED BY group_admins_revoked"
+		" WHERE conversation = ? AND revoked = ?",
+		"ii", row->conversation, row->id);
+	resend_discard_floors(q, row->conversation, row->id);
+}
+
 enum verdict { VERDICT_DENIED, VERDICT_UNKNOWN, VERDICT_ALLOWED };
 
 /* The server could backdate the timestamp of a deletion, so one that arrived after the notice of
@@ -261,9 +266,8 @@ static enum verdict check_term(struct quipu *q, const struct msgrow *deletion, u
 {
 	struct msgrow change;
 
-	if (!msgrow_get(q, granted, &change))
-		return VERDICT_DENIED;
-	if (change.position > deletion->position)
+	/* A grant is missing if it was discarded before the user accepted the group. */
+	if (msgrow_get(q, granted, &change) && change.position > deletion->position)
 		return change.flags & ROW_UNPLACED ? VERDICT_UNKNOWN : VERDICT_DENIED;
 	if (!revoked)
 		return VERDICT_ALLOWED;

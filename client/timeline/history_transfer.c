@@ -6,16 +6,21 @@
  * rejected, the sender waits and then returns to the position before that chunk. Importing is
  * idempotent.
  *
- * The first chunk carries group titles and profiles. No messages are read until the server has
- * acknowledged it: by then the other device has published its keys, and the messages that were
+ * The first chunk carries group titles and profiles. No messages are read until it is back in this
+ * device's inbox: by then the other device has published its keys, and the messages that were
  * encrypted before it was linked have arrived here.
  *
  * The last chunk is empty, and is sent only after all others have been acknowledged. If the
- * receiver has missed one of them by then, that chunk is lost, and the user is warned.
+ * receiver has missed one of them by then, that chunk is lost, and the user is warned. The
+ * receiver then asks for the transfer again, as it does if a record that may be a chunk is
+ * undecryptable.
  *
  * A group message can wait here for its sender's key while the history is read, yet be too old to
  * be in the other device's inbox. When it is decrypted, a further transfer goes back as far as
- * that message. The sender's state is therefore kept until the other device is removed. */
+ * that message. The sender's state is therefore kept until the other device is removed.
+ *
+ * A device that was away for longer than the server retains messages finds a gap in its inbox. It
+ * then asks the other devices for a transfer of what has happened since its last record. */
 #include "base/alloc.h"
 #include "base/backoff.h"
 #include "base/minmax.h"
@@ -42,6 +47,14 @@ _Static_assert(TIMELINE_RECORD_MAX <= 2 * SPLIT_AT, "a record must fit in two ch
 /* The ID of a sender's DB_VALUE_HISTORY_TRANSFER is the other device's number. That of a receiver
  * has this bit too. */
 #define RECEIVER_ID (1ull << 32)
+/* No device has the number 0. This value holds the data of a query that has yet to be sent. */
+#define QUERY_ID RECEIVER_ID
+/* This one holds the same data from then on, until a transfer has arrived completely. */
+#define EXPECTED_ID (2 * RECEIVER_ID)
+#define REPEATS_MAX 4		 /* of that query, by one process */
+#define QUERY_MARGIN_MS 86400000 /* a message reaches different shards at different times */
+
+#define PREKEYS_PATIENCE_US 30000000 /* see `patience_us` */
 
 /* A place in the transfer, between two chunks. */
 struct position {
@@ -60,20 +73,26 @@ struct chunk_in_flight {
 struct sender {
 	uint32_t device;
 	uint64_t transfer;
-	uint64_t floor;	  /* the timeline position at which this transfer ends; 0 for all */
-	uint64_t horizon; /* the last inbox record consumed before the history was first read */
-	uint64_t late;	  /* if not 0, the floor of a further transfer that is needed */
+	uint64_t floor;	   /* the timeline position at which this transfer ends; 0 for all */
+	uint64_t since_ms; /* see timeline_export() */
+	uint64_t horizon;  /* the last inbox record consumed before the history was first read */
+	uint64_t newest;   /* COUNTER_CHANGES at that time */
+	uint64_t late;	   /* if not 0, the floor of a further transfer that is needed */
 	struct position next;
 	unsigned n;
 	struct chunk_in_flight in_flight[CHUNKS_IN_FLIGHT + 1]; /* a split record takes two */
 };
 
 struct history_transfer {
-	bool loaded; /* `senders` is a cache of the database */
+	bool loaded;	/* `senders` is a cache of the database */
+	bool query_due; /* QUERY_ID is stored */
+	unsigned repeats;
+	uint64_t first_stamp; /* of the latest first chunk that was stored during this connection */
 	unsigned n;
 	struct sender senders[SENDERS_MAX];
-	unsigned failures; /* since the last acknowledged chunk */
-	uint64_t retry_us; /* nonzero while waiting after a failure */
+	unsigned failures;    /* since the last acknowledged chunk */
+	uint64_t retry_us;    /* nonzero while waiting after a failure */
+	uint64_t patience_us; /* until then, quipu_sync() waits for a new device's prekeys */
 };
 
 /* ---- The senders' stored state ----------------------------------------------------------- */
@@ -111,7 +130,9 @@ static void store_sender(struct quipu *q, const struct sender *s)
 
 	buf_u64(&b, s->transfer);
 	buf_varint(&b, s->floor);
+	buf_varint(&b, s->since_ms);
 	buf_varint(&b, s->horizon);
+	buf_varint(&b, s->newest);
 	buf_varint(&b, s->late);
 	encode_position(&b, &s->next);
 	buf_varint(&b, s->n);
@@ -130,10 +151,13 @@ static void load_sender(void *arg, uint64_t id, struct span value)
 	struct sender s = { .device = (uint32_t)id, .transfer = cursor_u64(&c) };
 	unsigned i;
 
+	t->query_due |= id == QUERY_ID;
 	if (id >= RECEIVER_ID || t->n == SENDERS_MAX)
 		return;
 	s.floor = cursor_varint(&c);
+	s.since_ms = cursor_varint(&c);
 	s.horizon = cursor_varint(&c);
+	s.newest = cursor_varint(&c);
 	s.late = cursor_varint(&c);
 	decode_position(&c, &s.next);
 	s.n = (unsigned)cursor_varint_max(&c, CHUNKS_IN_FLIGHT + 1);
@@ -151,6 +175,7 @@ static struct history_transfer *load_senders(struct quipu *q)
 
 	if (!t->loaded) {
 		t->n = 0;
+		t->query_due = false;
 		db_value_each(q->db, DB_VALUE_HISTORY_TRANSFER, load_sender, t);
 		t->loaded = true;
 	}
@@ -259,8 +284,10 @@ static void send_messages(struct quipu *q, struct sender *s)
 
 	if (!s->horizon)
 		s->horizon = client_cursor(q->engine);
+	if (!s->newest)
+		s->newest = counter_get(q, COUNTER_CHANGES);
 	buf_reserve(&record, TIMELINE_RECORD_MAX);
-	while ((type = timeline_export(q, &cursor, &record)) != TIMELINE_RECORD_NONE &&
+	while ((type = timeline_export(q, &cursor, s->since_ms, &record)) != TIMELINE_RECORD_NONE &&
 	       cursor.position >= s->floor) {
 		enum archive_kind kind = type == TIMELINE_RECORD_MESSAGE ? ARCHIVE_MESSAGE :
 									   ARCHIVE_TIMELINE;
@@ -305,6 +332,7 @@ static void begin_further_transfer(struct quipu *q, struct sender *s)
 			      .transfer = rand_u64(q->rand),
 			      .floor = s->late,
 			      .horizon = s->horizon,
+			      .newest = s->newest,
 			      .next.contacts_done = true };
 }
 
@@ -354,13 +382,14 @@ static void poll_senders(struct quipu *q)
 		struct sender *s = &t->senders[i];
 
 		/* The outbox was reset, because this device was linked again. */
-		if (s->n && client_outbox_len(q->engine) == 0)
+		if (s->n && !client_backlog(q->engine, q->account))
 			rewind_to(s, 0);
 		if (is_finished(s) && s->late)
 			begin_further_transfer(q, s);
 		if (!is_other_device(q, s->device))
 			delete_sender(q, s);
-		else if (may_send(s))
+		else if (may_send(s) && client_inbox_stamp(q->engine) >= t->first_stamp &&
+			 messenger_reach_device(q->messenger, s->device))
 			send_next(q, s);
 	}
 }
@@ -381,41 +410,70 @@ static void on_settled(struct quipu *q, const struct client_settled *settled)
 	struct history_transfer *t = load_senders(q);
 	struct sender *s;
 	unsigned i;
+	bool first;
 
 	for (s = t->senders; s < t->senders + t->n; s++) {
-		for (i = 0; i < s->n && s->in_flight[i].seq != settled->seq; i++)
+		for (i = 0; i < s->n && s->in_flight[i].seq != settled->id; i++)
 			;
 		if (i == s->n)
 			continue;
-		if (settled->outcome == CLIENT_ACKED) {
+		/* The inbox must reach the first chunk. An earlier run may have consumed the record
+		 * of a duplicate, so such a chunk is sent again. */
+		first = !s->in_flight[i].resume.index;
+		if (settled->outcome == CLIENT_ACKED && !(first && settled->dup)) {
+			if (first)
+				t->first_stamp = settled->stamp;
 			on_chunk_acknowledged(q, s, i);
 			continue;
 		}
 		rewind_to(s, i);
 		store_sender(q, s);
-		if (is_other_device(q, s->device))
+		if (settled->outcome != CLIENT_ACKED && is_other_device(q, s->device))
 			retry_later(q, s, settled->problem, quipu_explain(settled->problem));
 	}
 }
 
-static void on_group_record(struct quipu *q, const struct client_record *r)
+/* Schedules a further transfer to each device whose history was read while this message could not
+ * be exported. It has an inbox number if it was received, and else a row ID. */
+static void add_late_message(struct quipu *q, uint64_t lamport, uint64_t inbox, uint64_t id)
 {
-	uint64_t position = max_u64(position_of(min_u64(r->lamport, LAMPORT_MAX)), 1);
+	uint64_t position = max_u64(position_of(min_u64(lamport, LAMPORT_MAX)), 1);
 	struct history_transfer *t = load_senders(q);
-	struct sender *s;
 
-	for (s = t->senders; s < t->senders + t->n; s++) {
-		if (r->n > s->horizon || (s->late && s->late <= position))
+	for (struct sender *s = t->senders; s < t->senders + t->n; s++) {
+		if (inbox > s->horizon || id > s->newest || (s->late && s->late <= position))
 			continue;
 		s->late = position;
 		store_sender(q, s);
 	}
 }
 
+/* A message can become readable long after its record: when its key arrives, or it is resent. */
+static void on_message(struct quipu *q, const struct client_record *r)
+{
+	struct msgrow row = { .inbox = r->n, .lamport = r->lamport };
+
+	if (!r->replayed || msgrow_find(q, r->from, r->mid, &row))
+		add_late_message(q, row.lamport, row.inbox, 0);
+}
+
+/* The server may have stored a pending message before the other device was linked. */
+static void on_sent(struct quipu *q, const struct client_settled *d)
+{
+	struct msgrow row;
+
+	if (load_senders(q)->n && d->outcome == CLIENT_ACKED &&
+	    msgrow_find(q, q->account, d->mid, &row))
+		add_late_message(q, d->lamport, 0, row.id);
+}
+
 void history_transfer_start(struct quipu *q, uint32_t device)
 {
 	store_sender(q, &(struct sender){ .device = device, .transfer = rand_u64(q->rand) });
-	*q->history_transfer = (struct history_transfer){ 0 };
+	*q->history_transfer = (struct history_transfer){
+		.first_stamp = q->history_transfer->first_stamp,
+		.patience_us = clock_us(q->clock) + PREKEYS_PATIENCE_US
+	};
 	core_wake(q);
 }
 
@@ -431,6 +489,84 @@ int quipu_send_history(struct quipu *q, uint32_t device, struct quipu_error *err
 		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
 			       "cannot send history: %u is not one of your other devices", device);
 	return core_leave(q, rv, error);
+}
+
+/* ---- Filling gaps ------------------------------------------------------------------------ */
+
+static void on_gap(struct quipu *q)
+{
+	uint64_t last_ms = db_scalar(q->db,
+				     "SELECT time_ms FROM messages WHERE inbox <> 0 AND lane <> ?"
+				     " ORDER BY id DESC",
+				     "u", LANE_GAP);
+	uint8_t since[8];
+
+	if (load_senders(q)->query_due)
+		return;
+	put_be64(since, last_ms - min_u64(last_ms, QUERY_MARGIN_MS));
+	db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, since, sizeof since);
+	q->history_transfer->query_due = true;
+}
+
+void history_transfer_expect(struct quipu *q)
+{
+	db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, (uint8_t[8]){ 0 }, 8);
+}
+
+static void repeat_query(struct quipu *q)
+{
+	struct history_transfer *t = load_senders(q);
+	struct buf since = BUF_INIT;
+
+	if (!t->query_due && t->repeats < REPEATS_MAX &&
+	    db_value_get(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, &since) == 0) {
+		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, since.data, since.len);
+		t->query_due = true;
+		t->repeats++;
+	}
+	buf_release(&since);
+}
+
+/* The messenger discards the query if the account has no other device. */
+static void send_query(struct quipu *q)
+{
+	struct content c = { .kind = CONTENT_HISTORY_QUERY };
+	struct buf since = BUF_INIT;
+	uint64_t id;
+
+	if (!load_senders(q)->query_due || !core_caught_up(q) ||
+	    messenger_renewal_pending(q->messenger, q->account) ||
+	    !client_has_room(q->engine, q->account, false))
+		return;
+	/* An unfinished transfer reaches further back than a later gap. */
+	if (db_value_get(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, &since) == 0 ||
+	    db_value_get(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, &since) == 0) {
+		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, since.data, since.len);
+		c.data = span_of(since.data, since.len);
+		messenger_send(q->messenger, q->account, &c, 0, &id, NULL);
+	}
+	db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, NULL, 0);
+	q->history_transfer->query_due = false;
+	buf_release(&since);
+}
+
+static void on_query(struct quipu *q, uint32_t device, struct span data)
+{
+	struct sender next = { .device = device, .transfer = rand_u64(q->rand) };
+	struct history_transfer *t = load_senders(q);
+
+	if (data.n < 8)
+		return;
+	next.since_ms = get_be64(data.p);
+	/* A transfer that is in progress continues, and a complete one follows it. */
+	for (const struct sender *s = t->senders; s < t->senders + t->n; s++) {
+		if (s->device == device && (!is_finished(s) || s->late)) {
+			next = *s;
+			next.late = 1;
+		}
+	}
+	store_sender(q, &next);
+	t->loaded = false;
 }
 
 /* ---- Receiving --------------------------------------------------------------------------- */
@@ -519,11 +655,15 @@ static void on_chunk(struct quipu *q, uint32_t device, struct span chunk)
 		prim_wipe_buf(&ignored.continued);
 	}
 	if (h.last && (r.index <= h.index || r.invalid))
-		core_warn(q, QUIPU_ERR_NOT_FOUND, "history-incomplete",
-			  "the history from device %u is incomplete: part of it %s; send it again "
-			  "from that device",
-			  device,
-			  r.invalid ? "is malformed" : "has expired or cannot be decrypted");
+		core_warn(
+			q, QUIPU_ERR_NOT_FOUND, "history-incomplete",
+			"the history from device %u is incomplete: part of it %s; if it stays so, "
+			"send it again from that device",
+			device, r.invalid ? "is malformed" : "has expired or cannot be decrypted");
+	if (h.last && r.index <= h.index)
+		repeat_query(q);
+	else if (h.last)
+		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, NULL, 0);
 	if (h.last)
 		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, RECEIVER_ID | device, NULL, 0);
 	else
@@ -538,12 +678,34 @@ static void on_chunk(struct quipu *q, uint32_t device, struct span chunk)
 static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *content)
 {
 	if (ev->type == CLIENT_EV_SETTLED)
+		on_sent(q, ev->settled);
+	if (ev->type == CLIENT_EV_SETTLED)
 		on_settled(q, ev->settled);
-	else if (ev->type == CLIENT_EV_RECORD && content && ev->record->group)
-		on_group_record(q, ev->record);
+	else if (ev->type == CLIENT_EV_RECORD && content &&
+		 (ev->record->cls == CLASS_MESSAGE || ev->record->cls == CLASS_CONTROL))
+		on_message(q, ev->record);
 	else if (ev->type == CLIENT_EV_RECORD && content && content->kind == CONTENT_HISTORY &&
 		 ev->record->from == q->account)
 		on_chunk(q, ev->record->device, content->data);
+	else if (ev->type == CLIENT_EV_RECORD && content &&
+		 content->kind == CONTENT_HISTORY_QUERY && ev->record->from == q->account)
+		on_query(q, ev->record->device, content->data);
+	else if (ev->type == CLIENT_EV_GAP && ev->truncated)
+		on_gap(q);
+	else if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_CATCHUP)
+		q->history_transfer->first_stamp = 0;
+}
+
+static void on_messenger(struct quipu *q, const struct messenger_event *ev)
+{
+	if (ev->type == MESSENGER_EV_STATE_UNREADABLE)
+		repeat_query(q);
+}
+
+static void on_poll(struct quipu *q)
+{
+	send_query(q);
+	poll_senders(q);
 }
 
 static void open_module(struct quipu *q)
@@ -573,9 +735,15 @@ static bool is_busy(struct quipu *q)
 	const struct history_transfer *t = load_senders(q);
 	unsigned i;
 
-	for (i = 0; i < t->n && !t->retry_us; i++)
-		if (!is_finished(&t->senders[i]) || t->senders[i].late)
+	for (i = 0; i < t->n && !t->retry_us; i++) {
+		const struct sender *s = &t->senders[i];
+		bool blocked = client_is_blocked(q->engine, q->account) ||
+			       messenger_lacks_prekeys(q->messenger, s->device);
+
+		if ((!is_finished(s) || s->late) &&
+		    (!blocked || clock_us(q->clock) < t->patience_us))
 			return true;
+	}
 	return false;
 }
 
@@ -585,7 +753,8 @@ const struct core_module history_transfer_module = {
 	.started = invalidate,
 	.invalidate = invalidate,
 	.on_engine = on_engine,
-	.poll = poll_senders,
+	.on_messenger = on_messenger,
+	.poll = on_poll,
 	.deadline_us = deadline_us,
 	.busy = is_busy,
 };

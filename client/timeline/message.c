@@ -1,4 +1,5 @@
 /* Builds the struct quipu_message of a row, with its edits, reactions and deletion applied. */
+#include "client/attachments/attachments.h"
 #include "client/content/text.h"
 #include "client/timeline/timeline_impl.h"
 
@@ -21,7 +22,7 @@ static bool has_content(const struct msgrow *row)
 static bool read_content(struct quipu *q, const struct msgrow *row, struct buf *body,
 			 struct content *c)
 {
-	return msgrow_read_body(q, row, body) && msgrow_decode_body(row, body, c);
+	return msgrow_read_body(q, row, body) && msgrow_decode_body(q, row, body, c);
 }
 
 /* If the edit is corrupt, the original text is shown. */
@@ -70,8 +71,8 @@ static const char *copy_text(void *result, struct span text)
 	return text.n ? result_copy(result, text.p, text.n) : "";
 }
 
-static void fill_attachments(void *result, const struct msgrow *row, const struct content *c,
-			     struct quipu_message *m)
+static void fill_attachments(struct quipu *q, void *result, const struct msgrow *row,
+			     const struct content *c, struct quipu_message *m)
 {
 	struct quipu_attachment *all = result_alloc(result, c->attachments_n * sizeof *all);
 	unsigned i;
@@ -80,7 +81,9 @@ static void fill_attachments(void *result, const struct msgrow *row, const struc
 		const struct attachment *a = &c->attachments[i];
 
 		all[i] = (struct quipu_attachment){
-			.id = row->attachment + i,
+			.id = row->id ? row->attachment + i : 0,
+			.state = row->id ? attachments_state(q, row->attachment + i) :
+					   QUIPU_ATTACHMENT_STORED,
 			.name = copy_text(result, a->name),
 			.media_type = copy_text(result, a->type),
 			.size = a->len,
@@ -219,22 +222,25 @@ static enum quipu_delivery delivery_of(struct quipu *q, const struct msgrow *row
 					    QUIPU_DELIVERY_SENT;
 }
 
-static uint64_t invitation_answered_until(struct quipu *q, uint64_t group)
-{
-	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(core_account_state(q), CRDT_INVITATION,
-						   crdt_conversation_key(key, group));
-
-	return entry ? entry->number : 0;
-}
-
 /* A request was accepted if this account has answered it or named its author, or if a later
  * message has no request flag. */
 bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lamport)
 {
-	return lamport > s->accepted && !s->answered &&
-	       (is_group_id(s->id) ? lamport > invitation_answered_until(q, s->id) :
-				     !contacts_is_named(q, s->id));
+	if (is_group_id(s->id))
+		return invitations_lacks_consent(q, s, lamport);
+	return lamport > s->accepted && !s->answered && !contacts_is_named(q, s->id);
+}
+
+bool timeline_is_accepted(struct quipu *q, uint64_t conversation)
+{
+	struct summary s;
+
+	summary_get(q, conversation, &s);
+	if (is_group_id(conversation))
+		return !message_is_request(q, &s, s.requested);
+	return !contacts_is_blocked(q, conversation) &&
+	       (conversation == q->account || s.answered || s.accepted > s.requested ||
+		contacts_is_named(q, conversation) || contacts_is_accepted(q, conversation));
 }
 
 void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct quipu_message *m)
@@ -249,6 +255,7 @@ void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct qui
 		.kind = row->kind,
 		.delivery = delivery_of(q, row),
 		.problem = "",
+		.waiting = "",
 		.lamport = msgrow_is_pending(row) ? 0 : row->lamport,
 		.position = row->position,
 		.time_ms = row->time_ms,
@@ -259,11 +266,12 @@ void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct qui
 		.control = row->lane == LANE_CONTROL,
 		.resent = row->flags & ROW_RESENT,
 		.request = row->flags & ROW_REQUEST && !is_group_id(row->conversation),
-		.invitation = row->flags & ROW_REQUEST && is_group_id(row->conversation),
+		.invitation = row->flags & ROW_REQUEST && is_group_id(row->conversation) &&
+			      row->kind != QUIPU_MESSAGE_GROUP_CHANGE,
 		.target.excerpt = "",
 		.inbox_number = row->inbox,
 		.gap_end = gap ? row->seq : 0,
-		.seq = gap ? 0 : row->seq,
+		.seq = gap || msgrow_is_pending(row) ? 0 : row->seq,
 		.offset = row->offset,
 		.shard = row->shard,
 	};
@@ -279,7 +287,7 @@ static void fill_content(struct quipu *q, void *result, const struct msgrow *row
 	if (c->kind == CONTENT_CALL)
 		call_records_fill(q, result, row, c, m);
 	if (c->attachments_n)
-		fill_attachments(result, row, c, m);
+		fill_attachments(q, result, row, c, m);
 	if (c->mentions.n)
 		fill_mentions(q, result, c, m);
 	if (c->ref.sender)
@@ -295,10 +303,17 @@ void message_fill(struct quipu *q, void *result, const struct msgrow *row, struc
 
 	message_fill_metadata(q, row, m);
 	m->problem = copy_text(result, span_text(row->problem));
+	if (msgrow_is_pending(row)) {
+		summary_get(q, row->conversation, &s);
+		m->waiting = copy_text(result, span_text(s.waiting));
+	}
 	if (m->request) {
 		summary_get(q, row->conversation, &s);
 		m->request = message_is_request(q, &s, row->lamport);
 	}
+	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && !*m->problem && row->flags & ROW_REQUEST &&
+	    !timeline_is_accepted(q, row->conversation))
+		m->problem = "not-accepted";
 	if (row->flags & ROW_DELIVERED && is_group_id(row->conversation))
 		fill_receipts(q, result, row, m);
 	if (row->kind == QUIPU_MESSAGE_GROUP_CHANGE)
@@ -313,6 +328,21 @@ void message_fill(struct quipu *q, void *result, const struct msgrow *row, struc
 	else if (current.deleted_by)
 		m->kind = QUIPU_MESSAGE_TEXT;
 	current_release(&current);
+}
+
+struct quipu_message *timeline_preview(struct quipu *q, void *result, const struct content *c)
+{
+	struct quipu_message *m = result_alloc(result, sizeof *m);
+	struct msgrow row = { .conversation = c->conversation,
+			      .author = q->account,
+			      .device = q->device,
+			      .kind = QUIPU_MESSAGE_TEXT,
+			      .task = TASK_QUEUED };
+
+	memcpy(row.mid, c->mid, sizeof row.mid);
+	message_fill_metadata(q, &row, m);
+	fill_content(q, result, &row, c, m);
+	return m;
 }
 
 /* ---- Single messages and attachments ----------------------------------------------------- */

@@ -139,7 +139,7 @@ static bool body_matches(struct scan *s, struct filter *f, const struct timeline
 	memcpy(row->mid, mid.p, sizeof row->mid);
 	buf_clear(&f->body);
 	return msgrow_decrypt_body(s->q, row, db_blob(st, COL_BODY), &f->body) &&
-	       msgrow_decode_body(row, &f->body, &c) && content_matches(f, &c);
+	       msgrow_decode_body(s->q, row, &f->body, &c) && content_matches(f, &c);
 }
 
 static bool row_matches(struct scan *s, struct filter *f, const struct timeline_cursor *at)

@@ -1,14 +1,12 @@
 /* Moves queued messages into the engine's outbox, and records their outcomes. Each step is one
- * transaction with the engine's own writes, so a crash neither loses nor repeats a message. */
+ * transaction with the engine's own writes, so a crash neither loses nor repeats a message.
+ *
+ * The outbox is kept in memory and loaded at each start, so a long backlog stays in the queue. Each
+ * conversation moves on its own. */
 #include "client/messenger/messenger_impl.h"
 #include "client/timeline/timeline_impl.h"
 
 #include <stdio.h>
-
-/* The outbox is kept in memory and loaded at each start, so the backlog stays in the queue. */
-#define OUTBOX_TARGET (8 * CLIENT_SEND_WINDOW)
-
-#define RESEND_WINDOW_MS (30 * 86400000ull)
 
 /* ---- Outcomes ---------------------------------------------------------------------------- */
 
@@ -26,14 +24,14 @@ static uint64_t first_unplaced(struct quipu *q, uint64_t conversation, enum row_
  * it was sent. The server gives the later messages higher timestamps than both. */
 static void place_rejected(struct quipu *q, const struct msgrow *settled)
 {
+	enum row_lane lane = settled->lane == LANE_HIDDEN ? LANE_VISIBLE : settled->lane;
 	struct summary s;
 	struct msgrow row;
 
 	summary_get(q, settled->conversation, &s);
 	if (settled->position < POSITION_PENDING && settled->position > s.sent_position)
 		s.sent_position = settled->position;
-	while (msgrow_get(q, first_unplaced(q, s.id, settled->lane), &row) &&
-	       !msgrow_is_pending(&row)) {
+	while (msgrow_get(q, first_unplaced(q, s.id, lane), &row) && !msgrow_is_pending(&row)) {
 		if (position_of(row.lamport) > s.sent_position)
 			s.sent_position = position_of(row.lamport);
 		row.position = position_end(s.sent_position) & (POSITION_PENDING - 1);
@@ -45,13 +43,37 @@ static void place_rejected(struct quipu *q, const struct msgrow *settled)
 	summary_put(q, &s);
 }
 
+static void queue_deletion(struct quipu *q, const struct msgrow *row)
+{
+	struct content deletion = { .kind = CONTENT_DELETE, .ref.sender = row->author };
+	uint64_t id;
+
+	memcpy(deletion.ref.mid, row->mid, sizeof row->mid);
+	if (row->kind == QUIPU_MESSAGE_TEXT && !(row->flags & ROW_PLAIN))
+		timeline_queue(q, row->conversation, &deletion, 0, &id, NULL);
+}
+
+/* The server had stored the message before it was cancelled, so it is an ordinary sent message with
+ * a pending deletion. If that is rejected, the user sees the message again. */
+static void delete_for_everyone(struct quipu *q, struct msgrow *row)
+{
+	row->flags &= ~(unsigned)ROW_CANCELLED;
+	row->lane = LANE_VISIBLE;
+	msgrow_update(q, row);
+	core_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
+	queue_deletion(q, row);
+}
+
 static void settle(struct quipu *q, struct msgrow *row, const struct client_settled *d)
 {
 	uint64_t start_ms = clock_wall_ms(q->clock);
 	bool accepted = d->outcome == CLIENT_ACKED;
+	bool cancelled_text = row->flags & ROW_CANCELLED && row->kind == QUIPU_MESSAGE_TEXT;
 
 	row->task = accepted && row->flags & ROW_AS_ADMIN ? TASK_CHECK_ADMIN : TASK_NONE;
 	row->settled = counter_add(q, COUNTER_CHANGES, 1);
+	receipts_on_settled(q, row);
+	row->seq = d->seq;
 	row->shard = d->shard;
 	row->offset = d->offset;
 	if (accepted || d->lamport) {
@@ -59,7 +81,7 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 		row->position = position_of(row->lamport);
 	}
 	if (accepted) {
-		start_ms = messenger_clamp_server_time(d->time_ms, d->composed_ms, start_ms);
+		start_ms = messenger_local_time(q->messenger, d->time_ms, d->composed_ms);
 		row->time_ms = d->time_ms < CLOCK_UNIX_MAX_MS ? d->time_ms : CLOCK_UNIX_MAX_MS;
 	} else {
 		row->flags |= ROW_REJECTED;
@@ -72,6 +94,33 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 	msgrow_update(q, row);
 	controls_apply(q, row, !accepted);
 	place_rejected(q, row);
+	if (cancelled_text && accepted)
+		delete_for_everyone(q, row);
+	else if (cancelled_text)
+		msgrow_make_tombstone(q, row);
+}
+
+void queue_reject(struct quipu *q, struct msgrow *row, const char *problem)
+{
+	settle(q, row, &(struct client_settled){ .outcome = CLIENT_REJECTED, .problem = problem });
+}
+
+void queue_on_waiting(struct quipu *q, uint64_t conversation, const char *reason)
+{
+	struct summary s;
+	struct msgrow row;
+
+	summary_get(q, conversation, &s);
+	if (!strcmp(s.waiting, reason) || !db_write(q->db))
+		return;
+	summary_get(q, conversation, &s); /* another process may have written it */
+	snprintf(s.waiting, sizeof s.waiting, "%s", reason);
+	summary_put(q, &s);
+	if (!msgrow_first_task(q, TASK_OUTBOX, conversation, &row))
+		return;
+	row.updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, &row);
+	core_emit_change(q, QUIPU_EVENT_TIMELINE, conversation);
 }
 
 void queue_on_settled(struct quipu *q, const struct client_settled *d)
@@ -79,7 +128,7 @@ void queue_on_settled(struct quipu *q, const struct client_settled *d)
 	struct msgrow row;
 	bool found;
 
-	/* Of an entry that was corrupt in the outbox, only the sequence number is known. */
+	/* Of an entry that was corrupt in the outbox, only the ID is known. */
 	if (d->to)
 		found = msgrow_find(q, q->account, d->mid, &row);
 	else
@@ -87,10 +136,14 @@ void queue_on_settled(struct quipu *q, const struct client_settled *d)
 				   db_scalar(q->db,
 					     "SELECT id FROM messages INDEXED BY messages_task"
 					     " WHERE task <> 0 AND task = ? AND seq = ?",
-					     "ui", TASK_OUTBOX, d->seq),
+					     "ui", TASK_OUTBOX, d->id),
 				   &row);
-	if (found && row.task == TASK_OUTBOX && row.seq == d->seq)
+	if (found && row.task == TASK_OUTBOX && row.seq == d->id)
 		settle(q, &row, d);
+	else
+		resend_on_settled(q, d);
+	/* The stored reason may be that of an earlier holder, which this engine does not know. */
+	queue_on_waiting(q, d->to, client_waiting(q->engine, d->to));
 }
 
 /* ---- Sending ----------------------------------------------------------------------------- */
@@ -99,6 +152,7 @@ static int put_in_outbox(struct quipu *q, struct msgrow *row, struct content *c)
 {
 	const struct client_draft plain = { .to = row->conversation,
 					    .cls = CLASS_MESSAGE,
+					    .flags = CLIENT_RECORD_ACCEPT,
 					    .body = c->text.p,
 					    .body_len = c->text.n,
 					    .mid = row->mid };
@@ -119,21 +173,21 @@ static int put_in_outbox(struct quipu *q, struct msgrow *row, struct content *c)
 
 static void send_row(struct quipu *q, struct msgrow *row)
 {
-	struct client_settled failure = { .outcome = CLIENT_REJECTED };
+	const char *problem = NULL;
 	struct buf body = BUF_INIT;
 	struct content c;
 	int rv;
 
 	row->device = q->device;
 	row->lamport = msgrow_last_position(q, 0) >> 8;
-	if (!msgrow_read_body(q, row, &body) || !msgrow_decode_body(row, &body, &c))
-		failure.problem = "damaged";
+	if (!msgrow_read_body(q, row, &body) || !msgrow_decode_body(q, row, &body, &c))
+		problem = "damaged";
 	else if ((rv = put_in_outbox(q, row, &c)) != 0)
-		failure.problem = rv == ERR_TOO_LARGE ? "too-large" : "refused";
+		problem = rv == ERR_TOO_LARGE ? "too-large" : "refused";
 	prim_wipe_buf(&body);
 	/* After a storage error nothing is written, so the message stays queued. */
-	if (failure.problem) {
-		settle(q, row, &failure);
+	if (problem) {
+		queue_reject(q, row, problem);
 	} else {
 		/* msgrow_update() would rewrite every index, and this is the hottest path. */
 		db_exec(q->db,
@@ -144,79 +198,102 @@ static void send_row(struct quipu *q, struct msgrow *row)
 	}
 }
 
+/* Finds the next conversation, from *id on, that has a queued message and room in the outbox. The
+ * database orders IDs as signed numbers. */
+static bool next_conversation(struct quipu *q, int64_t *id)
+{
+	/* No destination has the ID 0, so it has room unless the outbox is full. */
+	while (client_has_room(q->engine, 0, false)) {
+		*id = (int64_t)db_scalar(
+			q->db,
+			"SELECT conversation FROM messages INDEXED BY messages_task"
+			" WHERE task <> 0 AND task = ? AND conversation >= ?"
+			" ORDER BY conversation",
+			"ui", TASK_QUEUED, (uint64_t)*id);
+		if (*id && client_has_room(q->engine, (uint64_t)*id, false))
+			return true;
+		if (!*id || *id == INT64_MAX)
+			break;
+		++*id;
+	}
+	return false;
+}
+
 bool queue_can_drain(struct quipu *q)
 {
-	return client_outbox_len(q->engine) < OUTBOX_TARGET && msgrow_has_task(q, TASK_QUEUED);
+	int64_t id = INT64_MIN;
+
+	return next_conversation(q, &id);
 }
 
 void queue_drain(struct quipu *q)
 {
+	int64_t id = INT64_MIN;
 	struct msgrow row;
 
-	if (!queue_can_drain(q) || !db_write(q->db))
-		return;
-	while (client_outbox_len(q->engine) < OUTBOX_TARGET &&
-	       msgrow_next_task(q, TASK_QUEUED, &row))
-		send_row(q, &row);
+	while (next_conversation(q, &id) && db_write(q->db))
+		while (client_has_room(q->engine, (uint64_t)id, false) &&
+		       msgrow_first_task(q, TASK_QUEUED, (uint64_t)id, &row))
+			send_row(q, &row);
 }
 
+/* ---- A new link -------------------------------------------------------------------------- */
+
+static void requeue(struct quipu *q, struct msgrow *row)
+{
+	row->task = TASK_QUEUED;
+	row->seq = 0;
+	msgrow_update(q, row);
+}
+
+static void requeue_if_untransmitted(void *arg, const struct client_entry *entry)
+{
+	struct quipu *q = arg;
+	struct msgrow row;
+
+	if (!entry->corrupt && !entry->seq && msgrow_find(q, q->account, entry->mid, &row) &&
+	    row.task == TASK_OUTBOX && row.seq == entry->id)
+		requeue(q, &row);
+}
+
+/* The server deduplicates by device. If the new device repeated a message that the old one had
+ * transmitted, the message could get two timestamps, and devices would disagree on its place. Only
+ * the place of an author's deletion does not matter.
+ *
+ * No key of the timeline includes a sequence or inbox number, so the settled rows keep theirs. */
 void timeline_on_new_device(struct quipu *q)
 {
-	/* Recipients recognize the message ID of any that the old device did deliver. No key of
-	 * the timeline includes a sequence or inbox number, so the settled rows can keep theirs. */
-	db_exec(q->db,
-		"UPDATE messages INDEXED BY messages_task SET task = ?, seq = 0"
-		" WHERE task <> 0 AND task = ?",
-		"uu", TASK_QUEUED, TASK_OUTBOX);
-	db_exec(q->db, "UPDATE conversations SET shared = 0", "");
-}
-
-/* ---- Resending --------------------------------------------------------------------------- */
-
-/* A resent message has a new ID. An alias leads from that ID to the original, in case the
- * recipient cannot decrypt the new copy either. */
-void queue_on_resent(struct quipu *q, const struct content *c)
-{
-	struct msgrow alias = { .conversation = c->conversation,
-				.author = q->account,
-				.target = msgrow_key(q, q->account, c->resend) };
-
-	memcpy(alias.mid, c->mid, sizeof alias.mid);
-	msgrow_hide(q, &alias);
-	msgrow_insert(q, &alias, span_of(NULL, 0));
-}
-
-static bool find_resendable(struct quipu *q, const uint8_t mid[16], uint64_t to, struct msgrow *row)
-{
-	if (!msgrow_find_key(q, to, msgrow_key(q, q->account, mid), row) ||
-	    (row->lane == LANE_HIDDEN && !msgrow_find_key(q, to, row->target, row)))
-		return false;
-	return row->lane != LANE_HIDDEN && row->device == q->device && row->task != TASK_QUEUED &&
-	       !(row->flags & (ROW_PLAIN | ROW_REJECTED)) &&
-	       clock_wall_ms(q->clock) < row->time_ms + RESEND_WINDOW_MS &&
-	       (!row->expires_ms || clock_wall_ms(q->clock) < row->expires_ms);
-}
-
-bool timeline_find_sent(struct quipu *q, const uint8_t mid[16], uint64_t to, struct buf *stored,
-			uint8_t *cls)
-{
-	struct buf body = BUF_INIT, encoded = BUF_INIT;
-	struct content c;
 	struct msgrow row;
-	bool found = find_resendable(q, mid, to, &row) && msgrow_read_body(q, &row, &body) &&
-		     msgrow_decode_body(&row, &body, &c);
 
-	if (found) {
-		/* The conversation's timer was added after the body had been stored. */
-		c.timer_s = row.timer_s;
-		buf_reserve(&encoded, body.len + 16);
-		found = content_encode(&c, &encoded, NULL) == 0;
+	db_write(q->db);
+	db_store_outbox(q->db, NULL, requeue_if_untransmitted, q);
+	while (msgrow_next_task(q, TASK_OUTBOX, &row)) {
+		if (row.kind == QUIPU_MESSAGE_DELETE &&
+		    !(row.flags & (ROW_CANCELLED | ROW_AS_ADMIN)))
+			requeue(q, &row);
+		else
+			queue_reject(q, &row, PROBLEM_OUTCOME_UNKNOWN);
+		if (row.flags & ROW_CANCELLED)
+			queue_deletion(q, &row);
 	}
-	if (found) {
-		messenger_encrypt_stored(q->messenger, mid, encoded.data, encoded.len, stored);
-		*cls = (uint8_t)content_class(c.kind);
-	}
-	prim_wipe_buf(&body);
-	prim_wipe_buf(&encoded);
-	return found;
+	db_exec(q->db, "UPDATE conversations SET shared = 0, waiting = NULL", "");
+	resend_on_new_device(q);
+}
+
+void queue_on_copy(struct quipu *q, struct msgrow *row, const struct msgrow *copy)
+{
+	if (row->lane == LANE_HIDDEN || row->kind != copy->kind || copy->flags & ROW_PLAIN ||
+	    strcmp(row->problem, PROBLEM_OUTCOME_UNKNOWN))
+		return;
+	row->flags &= ~(unsigned)ROW_REJECTED;
+	row->problem[0] = 0;
+	row->effect = copy->effect;
+	row->position = copy->position;
+	row->lamport = copy->lamport;
+	row->time_ms = copy->time_ms;
+	row->seq = copy->seq;
+	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, row);
+	controls_apply(q, row, true);
+	core_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
 }

@@ -4,14 +4,23 @@
  * Receipts reveal when the user is active, so they are sent only to contacts, to accounts that the
  * user has written to, and to the members of trusted groups: those that this account created or
  * posted in, or that a contact added it to. */
+#include "base/minmax.h"
 #include "base/proto/message_class.h"
+#include "base/token_bucket.h"
 #include "client/content/plain.h"
 #include "client/timeline/timeline_impl.h"
 
+#include <stdio.h>
+
 #define QUEUE_MAX 4096 /* receipts are best effort; any excess is dropped */
+#define HOUR_MS 3600000ull
+#define RETENTION_HOURS (30 * 24) /* the longest time for which a server keeps a message */
+#define CHECK_BATCH 1024
 #define INTERVAL_US 1000000
+/* The server counts receipts against the user's messages to the same account. */
+#define BATCH_BURST 60
+#define BATCH_REFILL_US 5000000
 #define TTL_S (7 * 86400)
-#define OUTBOX_MAX 1024 /* receipts wait while the outbox is this long */
 /* Larger groups get no receipts, because each message would cause two from every member. */
 #define MEMBERS_MAX 64
 
@@ -25,6 +34,8 @@ bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool re
 	unsigned before = row->flags;
 
 	row->flags |= ROW_DELIVERED | (read ? ROW_READ : 0);
+	if (!strcmp(row->problem, "unconfirmed"))
+		row->problem[0] = 0;
 	if (!is_group_id(row->conversation))
 		return row->flags != before;
 	return db_exec(q->db,
@@ -68,6 +79,81 @@ void receipts_on_received(struct quipu *q, const struct client_record *r, const 
 	}
 }
 
+/* ---- Messages that no recipient confirms ------------------------------------------------- */
+
+static bool expects_receipt(struct quipu *q, const struct msgrow *row)
+{
+	const struct groupstate *state;
+
+	if (row->kind != QUIPU_MESSAGE_TEXT || row->lane != LANE_VISIBLE || row->deleted_by ||
+	    row->flags & ROW_DELIVERED || row->problem[0])
+		return false;
+	if (!is_group_id(row->conversation))
+		return true;
+	state = core_group_state(q, row->conversation);
+	return state && state->n > 1 && state->n <= MEMBERS_MAX;
+}
+
+/* The inbox may hold receipts, so the check waits until it has been read. */
+uint64_t receipts_check_us(struct quipu *q)
+{
+	return core_caught_up(q) ? q->timeline->check_us : UINT64_MAX;
+}
+
+/* `send_hours` dates the sent messages. Their own times come from the leaders of different shards,
+ * and one wrong clock among those would hold up the check of all later messages. */
+void receipts_on_settled(struct quipu *q, const struct msgrow *row)
+{
+	uint64_t hour = clock_wall_ms(q->clock) / HOUR_MS;
+
+	if (hour != q->timeline->send_hour)
+		db_exec(q->db, "INSERT OR IGNORE INTO send_hours VALUES(?, ?)", "ii", hour,
+			row->settled);
+	q->timeline->send_hour = hour;
+}
+
+/* The server does not report that it has discarded a message, and must not reveal that its sender
+ * is blocked. Each sent message is therefore checked once, in the order of settling, when no server
+ * can still have it. */
+void receipts_check_unconfirmed(struct quipu *q)
+{
+	uint64_t hour = clock_wall_ms(q->clock) / HOUR_MS, start, checked, recent;
+	uint64_t server_hour = client_server_time_ms(q->engine) / HOUR_MS;
+	struct msgrow row;
+	unsigned n = 0;
+
+	if (clock_us(q->clock) < q->timeline->check_us || !core_caught_up(q))
+		return;
+	q->timeline->check_us = clock_us(q->clock) + 1000 * HOUR_MS;
+	if (max_u64(hour, server_hour) - min_u64(hour, server_hour) > 24)
+		return; /* one of the two clocks is wrong */
+	checked = start = counter_get(q, COUNTER_CHECKED);
+	recent = db_scalar(q->db, "SELECT min(settled) FROM send_hours WHERE abs(hour - ?) <= ?",
+			   "iu", hour, RETENTION_HOURS);
+	for (; n < CHECK_BATCH; n++) {
+		uint64_t id = db_scalar(q->db,
+					"SELECT id FROM messages INDEXED BY messages_settled"
+					" WHERE settled <> 0 AND settled > ? AND settled < ?"
+					" ORDER BY settled",
+					"ii", checked, recent ? recent : (uint64_t)INT64_MAX);
+
+		if (!id || !db_write(q->db) || !msgrow_get(q, id, &row))
+			break;
+		checked = row.settled;
+		if (expects_receipt(q, &row)) {
+			snprintf(row.problem, sizeof row.problem, "unconfirmed");
+			row.updated = counter_add(q, COUNTER_CHANGES, 1);
+			msgrow_update(q, &row);
+		}
+	}
+	if (checked != start) {
+		counter_set(q, COUNTER_CHECKED, checked);
+		db_exec(q->db, "DELETE FROM send_hours WHERE settled <= ?", "i", checked);
+	}
+	if (n == CHECK_BATCH)
+		q->timeline->check_us = 0;
+}
+
 /* ---- Sending ----------------------------------------------------------------------------- */
 
 static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
@@ -75,14 +161,15 @@ static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
 	const struct groupstate *state;
 	struct summary s;
 
-	if (row->kind != QUIPU_MESSAGE_TEXT || row->lane != LANE_VISIBLE ||
-	    row->author == q->account)
+	if ((row->kind != QUIPU_MESSAGE_TEXT && !(row->flags & ROW_KEPT)) ||
+	    row->lane != LANE_VISIBLE || row->author == q->account ||
+	    contacts_is_blocked(q, row->author))
 		return false;
 	summary_get(q, row->conversation, &s);
 	if (!is_group_id(row->conversation))
 		return s.answered || contacts_is_named(q, row->author);
 	state = core_group_state(q, row->conversation);
-	if (!state || state->n > MEMBERS_MAX ||
+	if (!state || state->n > MEMBERS_MAX || message_is_request(q, &s, s.requested) ||
 	    groupstate_role(state, row->author) == GROUP_ROLE_NONE ||
 	    groupstate_role(state, q->account) == GROUP_ROLE_NONE)
 		return false;
@@ -117,9 +204,11 @@ uint64_t receipts_deadline_us(struct quipu *q)
 {
 	uint64_t length = queue_length(q);
 
-	if (!length || client_outbox_len(q->engine) >= OUTBOX_MAX)
-		return UINT64_MAX;
-	return length >= QUEUE_MAX / 2 ? 0 : q->timeline->receipts_us;
+	if (length >= QUEUE_MAX / 2)
+		return 0;
+	/* The rest of the inbox may show that another device has blocked an author. */
+	return length && client_state(q->engine) == CLIENT_LIVE ? q->timeline->receipts_us :
+								  UINT64_MAX;
 }
 
 /* Errors are ignored, because they only lose the receipts. */
@@ -127,10 +216,14 @@ static void send_batch(struct quipu *q, uint64_t to, unsigned type, struct span 
 {
 	struct content c = { .kind = type & TYPE_READ ? CONTENT_READ : CONTENT_DELIVERED,
 			     .messages = mids };
-	struct client_draft draft = { .to = to, .cls = CLASS_RECEIPT, .ttl = TTL_S };
+	struct client_draft draft = {
+		.to = to, .cls = CLASS_RECEIPT, .ttl = TTL_S, .automatic = true
+	};
 	struct buf body = BUF_INIT;
 	uint64_t seq;
 
+	if (contacts_is_blocked(q, to))
+		return;
 	if (!(type & TYPE_PLAIN)) {
 		messenger_send(q->messenger, to, &c, TTL_S, &seq, NULL);
 		return;
@@ -142,6 +235,17 @@ static void send_batch(struct quipu *q, uint64_t to, unsigned type, struct span 
 	buf_release(&body);
 }
 
+static void schedule_next_batch(struct quipu *q)
+{
+	struct timeline *t = q->timeline;
+	uint64_t now = clock_us(q->clock);
+
+	token_bucket_take(&t->batches_us, now, BATCH_BURST, BATCH_REFILL_US);
+	t->receipts_us =
+		now + max_u64(INTERVAL_US,
+			      token_bucket_wait(t->batches_us, now, BATCH_BURST, BATCH_REFILL_US));
+}
+
 void receipts_send(struct quipu *q)
 {
 	uint8_t mids[CONTENT_MESSAGES_MAX * CONTENT_MID_LEN];
@@ -151,7 +255,7 @@ void receipts_send(struct quipu *q)
 
 	if (clock_us(q->clock) < receipts_deadline_us(q) || !db_write(q->db))
 		return;
-	q->timeline->receipts_us = clock_us(q->clock) + INTERVAL_US;
+	schedule_next_batch(q);
 	/* A read receipt implies delivery. */
 	s = db_query(q->db,
 		     "SELECT account, max(type), mid FROM due_receipts WHERE length(mid) = 16"

@@ -1,11 +1,15 @@
 /* Stores the records of the inbox, in the transaction in which the engine consumes them. */
+#include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "client/content/plain.h"
 #include "client/timeline/timeline_impl.h"
 
-static bool is_readable(const struct msgrow *row)
+#include <stdio.h>
+
+static bool has_body(const struct msgrow *row)
 {
-	return row->kind != QUIPU_MESSAGE_UNDECRYPTABLE && row->kind != QUIPU_MESSAGE_UNSUPPORTED;
+	return row->kind != QUIPU_MESSAGE_UNDECRYPTABLE &&
+	       (row->kind != QUIPU_MESSAGE_UNSUPPORTED || row->flags & ROW_KEPT);
 }
 
 static bool is_corrupt(struct quipu *q, const struct msgrow *row)
@@ -22,7 +26,7 @@ static bool is_corrupt(struct quipu *q, const struct msgrow *row)
 static bool may_replace(struct quipu *q, const struct msgrow *stored, const struct msgrow *row)
 {
 	if (stored->lane == LANE_HIDDEN || stored->deleted_by || msgrow_is_pending(stored) ||
-	    !is_readable(row) || (row->flags & ~stored->flags & ROW_PLAIN))
+	    !has_body(row) || (row->flags & ~stored->flags & ROW_PLAIN))
 		return false;
 	return stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
 	       (stored->flags & ~row->flags & ROW_PLAIN && row->kind == QUIPU_MESSAGE_TEXT) ||
@@ -41,7 +45,7 @@ static bool inherits_position(const struct msgrow *row, const struct msgrow *sto
 /* A resent message takes the place of the copy that could not be decrypted. */
 static void take_place(struct quipu *q, struct msgrow *row, struct msgrow *stored)
 {
-	if (!(row->flags & ROW_IMPORTED)) {
+	if (!(row->flags & ROW_IMPORTED) || stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE) {
 		row->flags |= ROW_RESENT;
 		row->updated = counter_add(q, COUNTER_CHANGES, 1);
 	}
@@ -59,31 +63,88 @@ static void take_place(struct quipu *q, struct msgrow *row, struct msgrow *store
 	msgrow_delete(q, stored);
 }
 
-/* Another device may have read the message before it arrived here. */
-static void start_timer_if_read(struct quipu *q, struct msgrow *row)
+/* Another device may have read the message before it arrived here. This device's own marker proves
+ * nothing about a new message, even one that sorts before it, but it does cover old history. */
+static void set_read_state(struct quipu *q, struct msgrow *row, bool imported)
 {
-	struct summary s;
-
-	if (!msgrow_can_disappear(row) || !row->timer_s || row->expires_ms)
+	if (row->author == q->account || !msgrow_is_chat(row) || row->flags & ROW_UPGRADED)
 		return;
-	summary_get(q, row->conversation, &s);
-	if (row->lamport <= s.read)
-		row->expires_ms = clock_wall_ms(q->clock) + row->timer_s * 1000ull;
+	if (row->lamport > db_scalar(q->db,
+				     "SELECT iif(?, read, adopted) FROM conversations WHERE id = ?",
+				     "ui", (unsigned)imported, row->conversation))
+		row->flags |= ROW_UNREAD;
+	else
+		read_times_apply(row, clock_wall_ms(q->clock));
+	read_times_adopt(q, row);
 }
 
 /* An edit is erased with its target. If that is missing or unreadable, it may have been a
- * disappearing message, so the edit gets a timer of its own. */
+ * disappearing message, so the edit gets a timer of its own. An unknown control message may have
+ * text too. */
 static void limit_orphaned_edit(struct quipu *q, struct msgrow *row)
 {
 	struct msgrow target;
 	uint64_t lifetime_ms;
 
-	if (row->kind != QUIPU_MESSAGE_EDIT || row->flags & ROW_IMPORTED ||
+	if ((row->kind != QUIPU_MESSAGE_EDIT && !(row->flags & ROW_KEPT && row->target)) ||
+	    row->flags & ROW_IMPORTED || row->expires_ms ||
 	    (msgrow_find_key(q, row->conversation, row->target, &target) &&
-	     target.kind == QUIPU_MESSAGE_TEXT && !(target.flags & ROW_PLAIN)))
+	     msgrow_has_known_timer(&target)))
 		return;
 	lifetime_ms = conversation_timer_s(q, row->conversation) * 1000ull;
 	row->expires_ms = clock_wall_ms(q->clock) + (lifetime_ms ? lifetime_ms : HIDDEN_ROW_MS);
+}
+
+/* The conversation of an undecryptable copy from another device is unknown. Its deletion names it,
+ * and the message will not be resent any more. */
+static void locate_deleted_copy(struct quipu *q, const struct msgrow *deletion)
+{
+	struct msgrow copy;
+
+	if (deletion->effect != EFFECT_DELETE || deletion->author != q->account ||
+	    !msgrow_find_key(q, 0, deletion->target, &copy) ||
+	    copy.kind != QUIPU_MESSAGE_UNDECRYPTABLE)
+		return;
+	msgrow_delete(q, &copy);
+	copy.conversation = deletion->conversation;
+	msgrow_insert(q, &copy, span_of(NULL, 0));
+}
+
+/* Imports are exempt, because they bring the control messages before their targets. */
+static bool is_orphan(struct quipu *q, const struct msgrow *row)
+{
+	struct msgrow target;
+
+	return row->lane == LANE_CONTROL && !(row->flags & ROW_IMPORTED) &&
+	       (!row->target || !msgrow_find_key(q, row->conversation, row->target, &target) ||
+		!msgrow_is_chat(&target));
+}
+
+static void insert_and_apply(struct quipu *q, struct msgrow *row, struct span body, bool announce)
+{
+	set_read_state(q, row, !announce);
+	limit_orphaned_edit(q, row);
+	locate_deleted_copy(q, row);
+	if (row->flags & ROW_AS_ADMIN)
+		row->task = TASK_CHECK_ADMIN;
+	if (row->flags & ROW_KEPT)
+		unsupported_on_kept(q);
+	/* The messenger ignores this timer; see account_state_on_timer(). */
+	if (row->kind == QUIPU_MESSAGE_TIMER && row->flags & ROW_REQUEST &&
+	    !timeline_is_accepted(q, row->author))
+		row->lane = LANE_CONTROL;
+	row->flags = is_orphan(q, row) ? row->flags | ROW_ORPHAN :
+					 row->flags & ~(unsigned)ROW_ORPHAN;
+	msgrow_insert(q, row, body);
+	controls_adopt(q, row);
+	controls_apply(q, row, announce);
+	pools_trim_controls(q, row);
+	pools_trim(q, row->pool, row->author);
+}
+
+void receive_insert(struct quipu *q, struct msgrow *row, struct span body)
+{
+	insert_and_apply(q, row, body, true);
 }
 
 bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
@@ -93,18 +154,15 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
 
 	if (msgrow_find(q, row->author, row->mid, &stored)) {
 		if (!may_replace(q, &stored, row)) {
+			if (announce && stored.flags & ROW_IMPORTED && !(row->flags & ROW_PLAIN))
+				events_announce_import(q, &stored);
+			queue_on_copy(q, &stored, row);
 			*row = stored;
 			return false;
 		}
 		take_place(q, row, &stored);
 	}
-	start_timer_if_read(q, row);
-	limit_orphaned_edit(q, row);
-	if (row->flags & ROW_AS_ADMIN)
-		row->task = TASK_CHECK_ADMIN;
-	msgrow_insert(q, row, body);
-	controls_adopt(q, row);
-	controls_apply(q, row, announce);
+	insert_and_apply(q, row, body, announce);
 	return true;
 }
 
@@ -142,27 +200,48 @@ bool receive_describe(struct quipu *q, const struct client_record *r, struct msg
 	return true;
 }
 
+struct client_record receive_record_of(const struct msgrow *row)
+{
+	struct client_record r = { .n = row->inbox,
+				   .from = row->author,
+				   .seq = row->seq,
+				   .lamport = row->lamport,
+				   .time_ms = row->time_ms,
+				   .group = is_group_id(row->conversation) ? row->conversation : 0,
+				   .device = row->device,
+				   .flags = row->flags & ROW_REQUEST ? CLIENT_RECORD_REQUEST : 0,
+				   .cls = (uint8_t)msgrow_class(row),
+				   .form = CLIENT_ENCRYPTED,
+				   .replayed = true };
+
+	memcpy(r.mid, row->mid, sizeof r.mid);
+	return r;
+}
+
+/* If both the sender and the server are ahead of this device's clock, its correction must not erase
+ * an unread message. Reading the message brings its expiry forward again. */
+static uint64_t timer_start_ms(struct quipu *q, const struct client_record *r,
+			       const struct content *c)
+{
+	uint64_t agreed_ms = min_u64(min_u64(r->time_ms, c->sent_ms), CLOCK_UNIX_MAX_MS);
+
+	return max_u64(messenger_local_time(q->messenger, r->time_ms, c->sent_ms),
+		       r->from == q->account ? 0 : agreed_ms);
+}
+
 /* Completes a row from decrypted content. Returns false if the timeline does not store it. */
 static bool set_content(struct quipu *q, const struct client_record *r, const struct content *c,
 			struct msgrow *row, struct buf *body)
 {
 	if (!row->conversation)
 		row->conversation = c->conversation;
-	if (c->resent)
-		memcpy(row->mid, c->resend, sizeof row->mid);
-	if (msgrow_set_content(q, row, c, body, NULL))
+	if (!msgrow_set_received(q, row, c, span_of(r->body, r->body_len), r->cls, body))
 		return false;
-	/* The messenger has ignored this timer; see account_state_on_timer(). */
-	if (row->kind == QUIPU_MESSAGE_TIMER && row->flags & ROW_REQUEST &&
-	    !contacts_is_named(q, r->from))
-		row->lane = LANE_CONTROL;
 	/* The duration comes from the authenticated content, never from the server's TTL. No client
 	 * sends a call with a TTL, which would let it ring and then disappear unread. */
 	if (msgrow_can_disappear(row) && row->timer_s &&
 	    (r->from == q->account || (r->ttl && row->kind != QUIPU_MESSAGE_CALL)))
-		row->expires_ms = messenger_clamp_server_time(r->time_ms, c->sent_ms,
-							      clock_wall_ms(q->clock)) +
-				  row->timer_s * 1000ull;
+		row->expires_ms = timer_start_ms(q, r, c) + row->timer_s * 1000ull;
 	return true;
 }
 
@@ -188,12 +267,29 @@ static void receive_message(struct quipu *q, const struct client_record *r, cons
 	prim_wipe_buf(&encoded);
 }
 
+bool receive_placeholder(struct quipu *q, const struct client_record *r, const char *problem,
+			 struct msgrow *row)
+{
+	if (!receive_describe(q, r, row))
+		return false;
+	row->kind = QUIPU_MESSAGE_UNDECRYPTABLE;
+	snprintf(row->problem, sizeof row->problem, "%s", problem);
+	receive_row(q, row, span_of(NULL, 0));
+	return row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && row->lane != LANE_HIDDEN;
+}
+
 void receive_record(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	struct content receipt;
 
 	if (r->cls == CLASS_EVENT)
 		group_changes_on_notice(q, r);
+	else if (c && c->kind == CONTENT_RETRY)
+		resend_on_request(q, r, c);
+	else if (c && c->kind == CONTENT_RESEND)
+		resend_on_answer(q, r, c);
+	else if (c && c->kind == CONTENT_READ_TIMES)
+		read_times_on_received(q, r, c);
 	else if (r->cls != CLASS_RECEIPT)
 		receive_message(q, r, c);
 	else if (c)

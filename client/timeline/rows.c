@@ -1,9 +1,18 @@
 /* Reads and writes message rows, and keeps the counts of their conversations. See rows.h. */
+#include "base/minmax.h"
+#include "client/attachments/attachments.h"
 #include "client/timeline/timeline_impl.h"
 
 /* The vault table of message bodies. It differs from all tables of the key store and the
  * database's values. */
 #define VAULT_TABLE_MESSAGES 0x6d736773u
+#define CONTROL_BYTES_MAX (ROW_OVERHEAD_BYTES + 1024) /* see pool_of() */
+
+static void copy_blob(void *out, size_t size, struct span blob)
+{
+	if (blob.n && blob.n <= size)
+		memcpy(out, blob.p, blob.n);
+}
 
 /* ---- Counters and conversations ---------------------------------------------------------- */
 
@@ -12,13 +21,18 @@ uint64_t counter_get(struct quipu *q, enum timeline_counter counter)
 	return db_scalar(q->db, "SELECT value FROM timeline_counters WHERE id = ?", "u", counter);
 }
 
+void counter_set(struct quipu *q, enum timeline_counter counter, uint64_t value)
+{
+	db_exec(q->db, "REPLACE INTO timeline_counters VALUES(?, ?)", "ui", counter, value);
+}
+
 uint64_t counter_add(struct quipu *q, enum timeline_counter counter, int delta)
 {
 	uint64_t value;
 
 	db_write(q->db);
 	value = counter_get(q, counter) + (uint64_t)(int64_t)delta;
-	db_exec(q->db, "REPLACE INTO timeline_counters VALUES(?, ?)", "ui", counter, value);
+	counter_set(q, counter, value);
 	return value;
 }
 
@@ -43,21 +57,24 @@ void summary_get(struct quipu *q, uint64_t conversation, struct summary *s)
 	s->sent_position = db_u64(st, i++);
 	s->inviter = db_u64(st, i++);
 	s->timer_row = db_u64(st, i++);
-	s->expired = db_u64(st, i);
+	copy_blob(s->waiting, sizeof s->waiting - 1, db_blob(st, i++));
+	s->expired = db_u64(st, i++);
+	s->adopted = db_u64(st, i);
 	db_done(st);
 }
 
 void summary_put(struct quipu *q, const struct summary *s)
 {
-	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-		"iiiiiiiuiiiiii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
+	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		"iiiiiiiuiiiiibii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
 		s->requested, s->accepted, (unsigned)s->answered, s->read, s->shared,
-		s->sent_position, s->inviter, s->timer_row, s->expired);
+		s->sent_position, s->inviter, s->timer_row, s->waiting, strlen(s->waiting),
+		s->expired, s->adopted);
 }
 
 enum {
 	COUNT_RECEIVED = 1,
-	COUNT_READABLE = 2, /* unread if it is beyond the read marker */
+	COUNT_UNREAD = 2,
 	COUNT_SENT = 4,
 	COUNT_PENDING = 8,
 	COUNT_ANY_PENDING = 16, /* COUNTER_PENDING, which includes control messages */
@@ -66,12 +83,12 @@ enum {
 static unsigned counts_of(const struct quipu *q, const struct msgrow *r)
 {
 	unsigned counts = msgrow_is_pending(r) ? COUNT_ANY_PENDING : 0;
+	bool unread = (r->flags & (ROW_UNREAD | ROW_ATTENDED)) == ROW_UNREAD && !r->deleted_by;
 
 	if (!msgrow_is_chat(r) || r->flags & ROW_REJECTED)
 		return counts;
 	if (r->author != q->account)
-		return counts | COUNT_RECEIVED |
-		       (r->deleted_by || r->flags & ROW_ATTENDED ? 0 : COUNT_READABLE);
+		return counts | COUNT_RECEIVED | (unread ? COUNT_UNREAD : 0);
 	return counts | (counts ? COUNT_PENDING : COUNT_SENT);
 }
 
@@ -83,11 +100,70 @@ static void adjust(uint64_t *n, unsigned count, unsigned added, unsigned removed
 		--*n;
 }
 
+static enum row_pool pool_of(const struct quipu *q, const struct msgrow *r)
+{
+	bool request = (r->flags & (ROW_REQUEST | ROW_ACCEPTED | ROW_IMPORTED)) == ROW_REQUEST;
+
+	if (r->author == q->account)
+		return POOL_NONE;
+	if (r->kind == QUIPU_MESSAGE_GROUP_CHANGE)
+		return request ? POOL_REQUESTS : POOL_NONE;
+	if (r->lane == LANE_HIDDEN)
+		return POOL_TOMBSTONES;
+	if (request)
+		return POOL_REQUESTS;
+	/* Of the control messages, only an edit that has an effect needs to be large. */
+	if (r->lane == LANE_CONTROL && r->effect != EFFECT_EDIT && r->bytes > CONTROL_BYTES_MAX)
+		return POOL_ORPHANS;
+	return r->flags & ROW_ORPHAN ? POOL_ORPHANS : POOL_NONE;
+}
+
+/* Author 0 holds the total. */
+static void add_usage(struct quipu *q, enum row_pool pool, uint64_t author, int64_t bytes)
+{
+	if (!pool)
+		return;
+	db_exec(q->db,
+		"INSERT INTO pool_usage VALUES(?1, ?2, ?3), (?1, 0, ?3)"
+		" ON CONFLICT DO UPDATE SET bytes = bytes + ?3",
+		"uii", pool, author, (uint64_t)bytes);
+	if (bytes < 0)
+		db_exec(q->db, "DELETE FROM pool_usage WHERE pool = ? AND bytes <= 0", "u", pool);
+}
+
+static void set_pool(struct quipu *q, struct msgrow *r, enum row_pool pool)
+{
+	if (pool == r->pool && r->bytes == r->pooled)
+		return;
+	add_usage(q, r->pool, r->author, -(int64_t)r->pooled);
+	add_usage(q, pool, r->author, r->bytes);
+	r->pool = pool;
+	r->pooled = r->bytes;
+}
+
+static bool shows_consent(const struct summary *s)
+{
+	return is_group_id(s->id) ? s->accepted >= s->requested :
+				    s->answered || s->accepted > s->requested;
+}
+
+/* This runs for every message, and costs half as much as replacing the row. */
+static void store_counts(struct quipu *q, const struct summary *s)
+{
+	if (!db_exec(q->db,
+		     "UPDATE conversations SET n_received = ?, n_sent = ?, n_pending = ?,"
+		     " n_unread = ?, requested = ?, accepted = ?, answered = ? WHERE id = ?",
+		     "iiiiiiui", s->n_received, s->n_sent, s->n_pending, s->n_unread, s->requested,
+		     s->accepted, (unsigned)s->answered, s->id))
+		summary_put(q, s);
+}
+
 static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 {
 	unsigned added = counts & ~r->counted, removed = r->counted & ~counts;
 	struct summary s;
 	uint64_t *newest = r->flags & ROW_REQUEST ? &s.requested : &s.accepted;
+	bool was_accepted;
 
 	r->counted = counts;
 	if ((added | removed) & COUNT_ANY_PENDING)
@@ -95,16 +171,20 @@ static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 	if (!((added | removed) & ~(unsigned)COUNT_ANY_PENDING))
 		return;
 	summary_get(q, r->conversation, &s);
+	was_accepted = shows_consent(&s);
 	adjust(&s.n_received, COUNT_RECEIVED, added, removed);
 	adjust(&s.n_sent, COUNT_SENT, added, removed);
 	adjust(&s.n_pending, COUNT_PENDING, added, removed);
-	if (r->lamport > s.read)
-		adjust(&s.n_unread, COUNT_READABLE, added, removed);
+	adjust(&s.n_unread, COUNT_UNREAD, added, removed);
 	if (added & COUNT_RECEIVED && r->lamport > *newest)
 		*newest = r->lamport;
 	if (added & (COUNT_SENT | COUNT_PENDING))
 		s.answered = true;
-	summary_put(q, &s);
+	if (added & (COUNT_SENT | COUNT_PENDING) && is_group_id(s.id))
+		s.accepted = max_u64(s.accepted, added & COUNT_SENT ? r->lamport : s.requested);
+	store_counts(q, &s);
+	if (was_accepted != shows_consent(&s))
+		timeline_on_consent(q, s.id);
 }
 
 /* ---- Reading ----------------------------------------------------------------------------- */
@@ -112,13 +192,8 @@ static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 #define SELECT_ROW                                                                         \
 	"SELECT id, conversation, author, mid, key, kind, lane, flags, position, lamport," \
 	" time_ms, device, seq, inbox, shard, log_offset, task, timer_s, expires_ms,"      \
-	" deleted_by, attachment, target, effect, settled, updated, problem FROM messages "
-
-static void copy_blob(void *out, size_t size, struct span blob)
-{
-	if (blob.n && blob.n <= size)
-		memcpy(out, blob.p, blob.n);
-}
+	" deleted_by, attachment, target, effect, settled, updated, problem, pool,"        \
+	" length(body) FROM messages "
 
 /* Reads the first row of a SELECT_ROW statement. */
 static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
@@ -156,7 +231,9 @@ static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 	r->effect = (enum row_effect)db_u64(s, i++);
 	r->settled = db_u64(s, i++);
 	r->updated = db_u64(s, i++);
-	copy_blob(r->problem, sizeof r->problem - 1, db_blob(s, i));
+	copy_blob(r->problem, sizeof r->problem - 1, db_blob(s, i++));
+	r->pool = (enum row_pool)(db_u64(s, i++) % POOLS);
+	r->bytes = r->pooled = (uint32_t)db_u64(s, i) + ROW_OVERHEAD_BYTES;
 	r->counted = counts_of(q, r);
 	db_done(s);
 	return true;
@@ -199,9 +276,17 @@ bool msgrow_find_key(struct quipu *q, uint64_t conversation, uint64_t key, struc
 bool msgrow_next_task(struct quipu *q, enum row_task task, struct msgrow *r)
 {
 	static const char sql[] = SELECT_ROW
-		"INDEXED BY messages_task WHERE task <> 0 AND task = ? ORDER BY id";
+		"INDEXED BY messages_task WHERE task <> 0 AND task = ? ORDER BY conversation, id";
 
 	return read_row(q, db_query(q->db, sql, "u", task), r);
+}
+
+bool msgrow_first_task(struct quipu *q, enum row_task task, uint64_t conversation, struct msgrow *r)
+{
+	static const char sql[] = SELECT_ROW "INDEXED BY messages_task WHERE task <> 0 AND task = ?"
+					     " AND conversation = ? ORDER BY id";
+
+	return read_row(q, db_query(q->db, sql, "ui", task, conversation), r);
 }
 
 bool msgrow_has_task(struct quipu *q, enum row_task task)
@@ -272,10 +357,11 @@ static enum quipu_message_kind kind_of(enum content_kind kind)
 							       QUIPU_MESSAGE_UNSUPPORTED;
 }
 
-bool msgrow_decode_body(const struct msgrow *r, const struct buf *body, struct content *c)
+bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const struct buf *body,
+			struct content *c)
 {
 	if (!(r->flags & ROW_PLAIN))
-		return content_decode(c, body->data, body->len, NULL) == 0 &&
+		return content_read(c, &q->format, span_of(body->data, body->len)) &&
 		       kind_of(c->kind) == r->kind;
 	memset(c, 0, sizeof *c);
 	c->kind = CONTENT_TEXT;
@@ -283,16 +369,19 @@ bool msgrow_decode_body(const struct msgrow *r, const struct buf *body, struct c
 	return r->kind == QUIPU_MESSAGE_TEXT;
 }
 
-/* Only the author can edit a message. Whether an admin may delete one is decided later. */
+/* Only the author can edit a message. Whether an admin may delete one is decided later. An unknown
+ * kind has no effect, but is erased with its target. */
 static void set_target(const struct quipu *q, struct msgrow *r, const struct content *c)
 {
 	bool by_author = c->ref.sender == r->author;
 
 	r->lane = LANE_CONTROL;
 	/* A group ID as the sender would name a group change; see msgrow_key(). */
-	if (is_group_id(c->ref.sender))
+	if (!c->ref.sender || is_group_id(c->ref.sender))
 		return;
 	r->target = msgrow_key(q, c->ref.sender, c->ref.mid);
+	if (c->kind == CONTENT_UNKNOWN)
+		return;
 	if (c->kind == CONTENT_REACTION)
 		r->effect = EFFECT_REACTION;
 	else if (c->kind == CONTENT_CALL_STATUS)
@@ -301,6 +390,41 @@ static void set_target(const struct quipu *q, struct msgrow *r, const struct con
 		r->effect = c->kind == CONTENT_EDIT ? EFFECT_EDIT : EFFECT_DELETE;
 	else if (c->kind == CONTENT_DELETE && is_group_id(r->conversation))
 		r->flags |= ROW_AS_ADMIN;
+}
+
+/* Returns false if the timeline does not store the content. */
+static bool describe_content(const struct quipu *q, struct msgrow *r, const struct content *c,
+			     unsigned cls)
+{
+	bool one_to_one = c->kind == CONTENT_TIMER || c->kind == CONTENT_CALL ||
+			  c->kind == CONTENT_CALL_STATUS;
+	bool unknown = c->kind == CONTENT_UNKNOWN;
+
+	r->kind = kind_of(c->kind);
+	if ((r->kind == QUIPU_MESSAGE_UNSUPPORTED && !unknown) || !content_fits_class(c, cls) ||
+	    (one_to_one && is_group_id(r->conversation)))
+		return false;
+	r->flags = unknown ? r->flags | ROW_KEPT : r->flags & ~(unsigned)ROW_KEPT;
+	r->lane = LANE_VISIBLE;
+	r->timer_s = unknown && cls != CLASS_MESSAGE ? 0 : c->timer_s;
+	r->n_attachments = c->attachments_n;
+	if (cls == CLASS_CONTROL && c->kind != CONTENT_TIMER)
+		set_target(q, r, c);
+	return true;
+}
+
+unsigned msgrow_class(const struct msgrow *r)
+{
+	return msgrow_is_chat(r) ? CLASS_MESSAGE : CLASS_CONTROL;
+}
+
+bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct content *c,
+			 struct span encoded, unsigned cls, struct buf *body)
+{
+	if (!describe_content(q, r, c, cls))
+		return false;
+	content_encode_for_storage(encoded, r->conversation, r->mid, body);
+	return true;
 }
 
 int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct content *c,
@@ -317,18 +441,10 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 				  .flags = c->flags,
 				  .forwarded = c->forwarded,
 				  .call = c->call };
-	bool one_to_one = c->kind == CONTENT_TIMER || c->kind == CONTENT_CALL ||
-			  c->kind == CONTENT_CALL_STATUS;
 
-	r->kind = kind_of(c->kind);
-	if (r->kind == QUIPU_MESSAGE_UNSUPPORTED || (one_to_one && is_group_id(r->conversation)))
+	if (!describe_content(q, r, c, content_class(c->kind)))
 		return err_set(e, ERR_INVALID, "cannot store a %s message in this conversation",
 			       content_kind_name(c->kind));
-	r->lane = LANE_VISIBLE;
-	r->timer_s = c->timer_s;
-	r->n_attachments = c->attachments_n;
-	if (content_class(c->kind) == CLASS_CONTROL && c->kind != CONTENT_TIMER)
-		set_target(q, r, c);
 	memcpy(stored.mid, r->mid, sizeof stored.mid);
 	memcpy(stored.attachments, c->attachments, sizeof stored.attachments);
 	/* Growing the buffer would leave copies of the plaintext in freed memory. */
@@ -339,12 +455,12 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 /* ---- Writing ----------------------------------------------------------------------------- */
 
 /* The columns that msgrow_update() writes. */
-#define STATE_TYPES "uuuiiiuiiuiuuiiiiuiib"
+#define STATE_TYPES "uuuiiiuiiuiuuiiiiuiibu"
 #define STATE_VALUES(r)                                                                           \
 	(r)->kind, (r)->lane, (r)->flags, (r)->position, (r)->lamport, (r)->time_ms, (r)->device, \
 		(r)->seq, (r)->inbox, (r)->shard, (r)->offset, (r)->task, (r)->timer_s,           \
 		(r)->expires_ms, (r)->deleted_by, (r)->attachment, (r)->target, (r)->effect,      \
-		(r)->settled, (r)->updated, (r)->problem, strlen((r)->problem)
+		(r)->settled, (r)->updated, (r)->problem, strlen((r)->problem), (r)->pool
 
 void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
 {
@@ -363,40 +479,65 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
 				r->n_attachments;
 	if (body.p)
 		vault_encrypt(q->vault, &context, body.p, body.n, q->rand, &stored);
+	r->bytes = (uint32_t)stored.len + ROW_OVERHEAD_BYTES;
+	r->pool = POOL_NONE;
+	set_pool(q, r, pool_of(q, r));
 	db_exec(q->db,
 		"INSERT INTO messages(id, conversation, author, mid, key, kind, lane, flags,"
 		" position, lamport, time_ms, device, seq, inbox, shard, log_offset, task, timer_s,"
 		" expires_ms, deleted_by, attachment, target, effect, settled, updated, problem,"
-		" body) VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		" pool, body) VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
 		"iiibi" STATE_TYPES "b", r->id, r->conversation, r->author, r->mid, sizeof r->mid,
 		r->key, STATE_VALUES(r), stored.data, stored.len);
 	buf_release(&stored);
 	r->counted = 0;
 	set_counts(q, r, counts_of(q, r));
+	if (r->n_attachments)
+		attachments_add(q, r, body);
 }
 
 void msgrow_update(struct quipu *q, struct msgrow *r)
 {
+	set_pool(q, r, pool_of(q, r));
 	db_exec(q->db,
 		"UPDATE messages SET kind = ?, lane = ?, flags = ?, position = ?, lamport = ?,"
 		" time_ms = ?, device = ?, seq = ?, inbox = ?, shard = ?, log_offset = ?, task = ?,"
 		" timer_s = ?, expires_ms = ?, deleted_by = ?, attachment = ?, target = ?,"
-		" effect = ?, settled = ?, updated = ?, problem = ? WHERE id = ?",
+		" effect = ?, settled = ?, updated = ?, problem = ?, pool = ? WHERE id = ?",
 		STATE_TYPES "i", STATE_VALUES(r), r->id);
 	set_counts(q, r, counts_of(q, r));
+}
+
+/* Any account can cause a conversation, which must therefore not outlive its messages. */
+static void delete_unused_request(struct quipu *q, uint64_t account)
+{
+	db_exec(q->db,
+		"DELETE FROM conversations WHERE id = ?1 AND NOT (accepted OR answered OR read)"
+		" AND NOT EXISTS (SELECT 1 FROM messages INDEXED BY messages_conversation"
+		" WHERE conversation = ?1)",
+		"i", account);
 }
 
 void msgrow_delete(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db, "DELETE FROM messages WHERE id = ?", "i", r->id);
 	set_counts(q, r, 0);
+	if (r->flags & ROW_REQUEST && !is_group_id(r->conversation))
+		delete_unused_request(q, r->conversation);
+	attachments_remove(q, r);
+	set_pool(q, r, POOL_NONE);
+	resend_cancel(q, r);
 }
 
 void msgrow_erase_body(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db, "UPDATE messages SET body = NULL WHERE id = ?", "i", r->id);
 	db_mark_scrub(q->db);
+	attachments_remove(q, r);
 	r->attachment = 0;
+	r->flags &= ~(unsigned)ROW_KEPT;
+	r->bytes = ROW_OVERHEAD_BYTES;
+	resend_cancel(q, r);
 }
 
 void msgrow_hide(struct quipu *q, struct msgrow *r)

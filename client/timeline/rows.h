@@ -11,6 +11,8 @@
 
 #include "client/core/core.h"
 
+#include <string.h>
+
 /* The timeline is ordered by (position, author, id). A position is a Lamport timestamp followed by
  * 8 bits. Those bits leave room for the rows that the server has given no timestamp: rejected
  * messages, gaps, and group changes whose notice has not arrived. A pending message is at
@@ -39,7 +41,7 @@ enum row_lane {
 	LANE_VISIBLE = 0,
 	LANE_CONTROL = 1,
 	LANE_GAP = 2,
-	/* Tombstones of erased messages, aliases of resent ones, and unverified group changes.
+	/* Tombstones of erased messages, and unverified group changes.
 	 * They are deleted at expires_ms. */
 	LANE_HIDDEN = 3,
 };
@@ -47,10 +49,11 @@ enum row_lane {
 /* The work that the holder has yet to do for a row. */
 enum row_task {
 	TASK_NONE = 0,
-	TASK_QUEUED = 1,      /* move it to the outbox */
-	TASK_OUTBOX = 2,      /* await its outcome */
-	TASK_CHECK_ADMIN = 3, /* decide whether the author of this deletion was an admin */
-	TASK_AWAIT_NOTICE = 4 /* repeat that check when a group change gets its timestamp */
+	TASK_QUEUED = 1,       /* move it to the outbox */
+	TASK_OUTBOX = 2,       /* await its outcome */
+	TASK_CHECK_ADMIN = 3,  /* decide whether the author of this deletion was an admin */
+	TASK_AWAIT_NOTICE = 4, /* repeat that check when a group change gets its timestamp */
+	TASK_REPLAY = 5,       /* pass it to core_replay(), because an upgrade has decoded it */
 };
 
 /* What a control message does to its target. */
@@ -63,19 +66,29 @@ enum row_effect {
 };
 
 enum row_flag {
-	ROW_PLAIN = 1,	     /* sent without end-to-end encryption */
-	ROW_IMPORTED = 2,    /* from a history transfer or a backup */
-	ROW_RESENT = 4,	     /* it has replaced an undecryptable copy */
-	ROW_DELIVERED = 8,   /* a receipt has arrived */
-	ROW_READ = 16,	     /* a read receipt has arrived */
-	ROW_REJECTED = 32,   /* see `problem` */
-	ROW_REQUEST = 64,    /* the server marked it as a request or an invitation */
-	ROW_TARGETED = 128,  /* control messages refer to it */
-	ROW_TTL = 256,	     /* timer_s is also its TTL on the server */
-	ROW_AS_ADMIN = 512,  /* a deletion of another account's message */
-	ROW_UNPLACED = 1024, /* a group change whose position and time are estimates */
-	ROW_ATTENDED = 2048, /* a call that was answered or declined, and so is not unread */
+	ROW_PLAIN = 1,	       /* sent without end-to-end encryption */
+	ROW_IMPORTED = 2,      /* from a history transfer or a backup */
+	ROW_RESENT = 4,	       /* it has replaced an undecryptable copy */
+	ROW_DELIVERED = 8,     /* a receipt has arrived */
+	ROW_READ = 16,	       /* a read receipt has arrived */
+	ROW_REJECTED = 32,     /* see `problem` */
+	ROW_REQUEST = 64,      /* the server marked it as a request or an invitation */
+	ROW_TARGETED = 128,    /* control messages refer to it */
+	ROW_TTL = 256,	       /* timer_s is also its TTL on the server */
+	ROW_AS_ADMIN = 512,    /* a deletion of another account's message */
+	ROW_UNPLACED = 1024,   /* a group change whose position and time are estimates */
+	ROW_ATTENDED = 2048,   /* a call that was answered or declined, and so is not unread */
+	ROW_KEPT = 4096,       /* it is unsupported, and has its body for a later version */
+	ROW_UPGRADED = 8192,   /* it was unsupported, and has been decoded since */
+	ROW_CANCELLED = 16384, /* while it was pending; see cancel.c */
+	ROW_UNREAD = 32768,    /* no device of this account is known to have shown it */
+	ROW_ORPHAN = 65536,    /* a received control message that is superseded or has no target */
+	ROW_ACCEPTED = 131072, /* a request whose conversation is known to be accepted */
 };
+
+/* The rows that other accounts cause without the user's consent or knowledge (pools.c). */
+enum row_pool { POOL_NONE = 0, POOL_REQUESTS = 1, POOL_ORPHANS = 2, POOL_TOMBSTONES = 3, POOLS };
+#define ROW_OVERHEAD_BYTES 512 /* charged for a row in addition to its body */
 
 struct msgrow {
 	uint64_t id; /* from COUNTER_CHANGES */
@@ -89,19 +102,22 @@ struct msgrow {
 	uint64_t lamport; /* in the outbox, that of the newest message when it entered */
 	uint64_t time_ms;
 	uint32_t device, shard;
-	uint64_t seq; /* of a gap, its last inbox number */
+	uint64_t seq; /* in the outbox, the ID of its entry; of a gap, its last inbox number */
 	uint64_t inbox, offset;
 	enum row_task task;
 	uint32_t timer_s;
 	uint64_t expires_ms, deleted_by;
 	uint64_t attachment; /* ID of the first attachment, or 0; the others follow */
-	uint64_t target;     /* key of the target of a control message or an alias, or 0 */
+	uint64_t target;     /* key of the target of a control message, or 0 */
 	enum row_effect effect;
 	uint64_t settled, updated; /* COUNTER_CHANGES at the latest such event, or 0 */
 	char problem[40];
 	/* Not stored. */
 	unsigned n_attachments; /* set by msgrow_set_content() for msgrow_insert() */
 	unsigned counted;	/* the counts that include the stored row */
+	uint32_t bytes;		/* the size of the encrypted body, plus ROW_OVERHEAD_BYTES */
+	enum row_pool pool;	/* the pool that includes the stored row, with `pooled` bytes */
+	uint32_t pooled;
 };
 
 static inline bool msgrow_is_pending(const struct msgrow *r)
@@ -109,10 +125,27 @@ static inline bool msgrow_is_pending(const struct msgrow *r)
 	return r->task == TASK_QUEUED || r->task == TASK_OUTBOX;
 }
 
+/* The problem of a row that a removed device had transmitted without getting a response. */
+#define PROBLEM_OUTCOME_UNKNOWN "outcome-unknown"
+
+/* Returns true if the row is settled, and certainly on no other device. */
+static inline bool msgrow_never_left(const struct msgrow *r)
+{
+	return r->flags & ROW_REJECTED && strcmp(r->problem, PROBLEM_OUTCOME_UNKNOWN) != 0;
+}
+
 /* Returns true for the kinds that a timer makes disappear. */
 static inline bool msgrow_can_disappear(const struct msgrow *r)
 {
-	return r->kind == QUIPU_MESSAGE_TEXT || r->kind == QUIPU_MESSAGE_CALL;
+	return r->kind == QUIPU_MESSAGE_TEXT || r->kind == QUIPU_MESSAGE_CALL ||
+	       r->kind == QUIPU_MESSAGE_UNSUPPORTED;
+}
+
+/* Returns true for a chat message whose authenticated content says whether it disappears. */
+static inline bool msgrow_has_known_timer(const struct msgrow *r)
+{
+	return r->flags & ROW_KEPT ? r->lane == LANE_VISIBLE :
+				     r->kind == QUIPU_MESSAGE_TEXT && !(r->flags & ROW_PLAIN);
 }
 
 /* Returns true for the rows that users count as messages. */
@@ -135,8 +168,10 @@ uint64_t msgrow_key(const struct quipu *q, uint64_t author, const uint8_t mid[16
 bool msgrow_get(struct quipu *q, uint64_t id, struct msgrow *r);
 bool msgrow_find(struct quipu *q, uint64_t author, const uint8_t mid[16], struct msgrow *r);
 bool msgrow_find_key(struct quipu *q, uint64_t conversation, uint64_t key, struct msgrow *r);
-/* Finds the oldest row with a task other than TASK_NONE. */
+/* Find the oldest row with a task other than TASK_NONE: of some conversation, or of a given one. */
 bool msgrow_next_task(struct quipu *q, enum row_task task, struct msgrow *r);
+bool msgrow_first_task(struct quipu *q, enum row_task task, uint64_t conversation,
+		       struct msgrow *r);
 bool msgrow_has_task(struct quipu *q, enum row_task task);
 
 /* Returns the highest position of a visible row that is not pending, or 0. Conversation 0 means
@@ -148,6 +183,13 @@ uint64_t msgrow_last_position(struct quipu *q, uint64_t conversation);
  * invalid or of a kind that the timeline does not store. */
 int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct content *c,
 		       struct buf *body, struct err *e);
+
+/* Like msgrow_set_content(), for content from another device, whose encoding is kept. `cls` is its
+ * record class. Returns false if the timeline does not store such content. */
+bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct content *c,
+			 struct span encoded, unsigned cls, struct buf *body);
+/* Returns the record class of a row that has content. */
+unsigned msgrow_class(const struct msgrow *r);
 
 /* Inserts a row, assigning its ID and its key unless they are set. body.p may be NULL. */
 void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body);
@@ -168,7 +210,8 @@ bool msgrow_read_body(struct quipu *q, const struct msgrow *r, struct buf *out);
 bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct span stored,
 			 struct buf *out);
 /* Decodes a body other than a group change. An unencrypted message becomes a CONTENT_TEXT. */
-bool msgrow_decode_body(const struct msgrow *r, const struct buf *body, struct content *c);
+bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const struct buf *body,
+			struct content *c);
 
 /* ---- Counters ---------------------------------------------------------------------------- */
 
@@ -176,8 +219,12 @@ enum timeline_counter {
 	COUNTER_CHANGES = 1, /* numbers the rows and all changes that cause events */
 	COUNTER_ATTACHMENTS = 2,
 	COUNTER_PENDING = 3,
+	/* The lowest content_format_level() that has failed to decode a ROW_KEPT, or 0. */
+	COUNTER_FORMAT = 4,
+	COUNTER_CHECKED = 5, /* the last `settled` that receipts_check_unconfirmed() has passed */
 };
 uint64_t counter_get(struct quipu *q, enum timeline_counter counter);
+void counter_set(struct quipu *q, enum timeline_counter counter, uint64_t value);
 /* Returns the new value. */
 uint64_t counter_add(struct quipu *q, enum timeline_counter counter, int delta);
 
@@ -186,15 +233,17 @@ uint64_t counter_add(struct quipu *q, enum timeline_counter counter, int delta);
 struct summary {
 	uint64_t id;
 	uint64_t n_received, n_sent, n_pending, n_unread;
-	/* Highest Lamport timestamps of received messages with and without ROW_REQUEST. Answering
-	 * an invitation raises the second to the first. */
+	/* Highest Lamport timestamps of received messages with and without ROW_REQUEST. Accepting
+	 * an invitation, or writing to a group, raises the second too. */
 	uint64_t requested, accepted;
 	bool answered; /* this account has sent a message */
 	/* The read marker, and its value in the account state, which the holder updates. */
 	uint64_t read, shared;
+	uint64_t adopted;	/* the highest read marker that came from another device */
 	uint64_t sent_position; /* of the latest message that was settled on this device */
 	uint64_t inviter;	/* the account that created the group or added this account */
 	uint64_t timer_row;	/* the latest timer change that was queued on this device */
+	char waiting[32];	/* why its pending messages wait; see client_waiting() */
 	uint64_t expired;	/* COUNTER_CHANGES when messages last expired */
 };
 /* A conversation without a row is all zeros except for its ID. */

@@ -2,7 +2,7 @@
  * that a message is never reported as sent and then lost. */
 #include "base/codec/utf8.h"
 #include "client/timeline/timeline_impl.h"
-#include "client/transfer/upload.h"
+#include "client/attachments/upload.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -145,8 +145,8 @@ static int set_reply(struct quipu *q, uint64_t to, uint64_t id, struct content *
 }
 
 /* Derives the message ID from the idempotency key, if there is one, and looks for a duplicate. */
-static bool set_mid(struct quipu *q, uint64_t to, const char *key, struct content *c,
-		    struct quipu_sent *sent)
+static int set_mid(struct quipu *q, uint64_t to, const char *key, struct content *c,
+		   struct quipu_sent *sent, struct quipu_error *error)
 {
 	uint8_t accounts[16], hash[SHA256_LEN];
 	const struct hash_part parts[] = { { "quipu-send", 10 },
@@ -156,22 +156,38 @@ static bool set_mid(struct quipu *q, uint64_t to, const char *key, struct conten
 
 	if (!key) {
 		rand_fill(q->rand, c->mid, sizeof c->mid);
-		return false;
+		return QUIPU_OK;
 	}
 	put_be64(accounts, q->account);
 	put_be64(accounts + 8, to);
 	sha256_parts(parts, 3, hash);
 	memcpy(c->mid, hash, sizeof c->mid);
 	if (!msgrow_find(q, q->account, c->mid, &row))
-		return false;
+		return QUIPU_OK;
+	/* The message was cancelled, or deleted after its rejection. */
+	if ((row.lane == LANE_HIDDEN || row.flags & ROW_CANCELLED) && row.flags & ROW_REJECTED) {
+		if (!msgrow_never_left(&row))
+			return core_fail(error, QUIPU_ERR_EXISTS, PROBLEM_OUTCOME_UNKNOWN,
+					 "cannot send: the message with this idempotency key was "
+					 "deleted, but may have arrived; use another key");
+		msgrow_delete(q, &row);
+		return QUIPU_OK;
+	}
+	if (row.flags & ROW_CANCELLED && msgrow_is_pending(&row))
+		return core_fail(
+			error, QUIPU_ERR_BUSY, "pending",
+			"cannot send: the message with this idempotency key was cancelled, "
+			"but the server has not confirmed that");
 	*sent = (struct quipu_sent){ .id = row.id, .duplicate = true };
-	return true;
+	return QUIPU_OK;
 }
 
 int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *draft, bool has_files,
 		     struct content *c, struct buf *storage, struct quipu_sent *sent,
 		     struct quipu_error *error)
 {
+	int rv;
+
 	memset(c, 0, sizeof *c);
 	*sent = (struct quipu_sent){ 0 };
 	c->kind = CONTENT_TEXT;
@@ -179,8 +195,9 @@ int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *dra
 	if (check_options(to, draft, has_files, error) ||
 	    set_text(draft, has_files, c, storage, error))
 		return QUIPU_ERR_INVALID;
-	if (set_mid(q, to, draft->idempotency_key, c, sent) || !draft->reply_to)
-		return QUIPU_OK;
+	rv = set_mid(q, to, draft->idempotency_key, c, sent, error);
+	if (rv || sent->duplicate || !draft->reply_to)
+		return rv;
 	return set_reply(q, to, draft->reply_to, c, error);
 }
 
@@ -374,7 +391,7 @@ static int begin_control(struct action *a, enum content_kind kind, struct quipu_
 {
 	if (a->target.flags & ROW_PLAIN)
 		return deny(a, "it is not encrypted", error);
-	if (a->target.flags & ROW_REJECTED)
+	if (msgrow_never_left(&a->target))
 		return deny(a, "it was not sent", error);
 	if (!a->target.conversation || (kind != CONTENT_DELETE && !a->current.readable))
 		return deny(a, "it is unreadable", error);
@@ -440,7 +457,8 @@ int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draf
 	if (!rv)
 		rv = set_text(draft, a.target.attachment != 0, &a.content, &storage, error);
 	if (!rv)
-		set_mid(q, a.target.conversation, draft->idempotency_key, &a.content, &a.sent);
+		rv = set_mid(q, a.target.conversation, draft->idempotency_key, &a.content, &a.sent,
+			     error);
 	rv = end_action(q, &a, rv, a.target.conversation, sent, error);
 	buf_release(&storage);
 	return rv;
@@ -477,6 +495,12 @@ int quipu_delete(struct quipu *q, uint64_t message, struct quipu_sent *sent,
 
 	if (rv)
 		return rv;
+	/* Cancelling is denied if another process has settled the message meanwhile. */
+	if (cancel_applies(q, message) &&
+	    (rv = quipu_cancel_message(q, message, error)) != QUIPU_ERR_DENIED) {
+		current_release(&a.current);
+		return leave(q, rv, (struct quipu_sent){ .id = message }, sent, error);
+	}
 	if (a.target.author != q->account && !is_admin(q, a.target.conversation))
 		rv = deny(&a, "only its author or a group admin can", error);
 	else

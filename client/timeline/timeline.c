@@ -3,6 +3,7 @@
  * The module caches no rows. It finds its work through partial indexes that are empty when there
  * is none, so it needs no reloading after a handover or a rollback. */
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "client/timeline/timeline_impl.h"
 
 #include <stdlib.h>
@@ -20,6 +21,7 @@ static void on_open(struct quipu *q)
 
 static void on_close(struct quipu *q)
 {
+	buf_release(&q->timeline->awaited_groups);
 	prim_wipe(q->timeline, sizeof *q->timeline);
 	free(q->timeline);
 }
@@ -30,6 +32,8 @@ static void on_invalidate(struct quipu *q)
 	struct timeline *t = q->timeline;
 	uint64_t changes = counter_get(q, COUNTER_CHANGES);
 
+	t->format_checked = t->answers_checked = t->invitations_checked = false;
+	t->requests_ms = t->answers_us = t->send_hour = 0;
 	if (changes < t->delivered && !db_error(q->db))
 		t->delivered = changes;
 }
@@ -40,18 +44,30 @@ static void on_engine(struct quipu *q, const struct client_event *ev, const stru
 		receive_record(q, ev->record, content);
 	else if (ev->type == CLIENT_EV_SETTLED && db_write(q->db))
 		queue_on_settled(q, ev->settled);
+	else if (ev->type == CLIENT_EV_WAITING)
+		queue_on_waiting(q, ev->to, ev->reason);
 	else if (ev->type == CLIENT_EV_GAP && db_write(q->db))
 		receive_gap(q, ev->from, ev->to);
 }
 
 static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 {
-	if (ev->type == MESSENGER_EV_GROUP_CHANGE && db_write(q->db))
+	if (ev->type == MESSENGER_EV_GROUP_CHANGE && db_write(q->db)) {
+		resend_on_group_change(q, ev->change);
 		group_changes_on_applied(q, ev->change, ev->provisional);
-	else if (ev->type == MESSENGER_EV_RESENT && db_write(q->db))
-		queue_on_resent(q, ev->content);
-	else if (ev->type == MESSENGER_EV_IDENTITY && ev->account != q->account && db_write(q->db))
+	} else if (ev->type == MESSENGER_EV_UNSEEN_CHANGE && db_write(q->db)) {
+		resend_on_unseen_group_change(q, ev->change);
+	} else if (ev->type == MESSENGER_EV_INVITATION && db_write(q->db)) {
+		invitations_on_request(q, ev->record);
+	} else if (ev->type == MESSENGER_EV_UNREADABLE && db_write(q->db)) {
+		resend_on_unreadable(q, ev->record, "");
+	} else if (ev->type == MESSENGER_EV_SENDER_GONE && db_write(q->db)) {
+		resend_on_unreadable(q, ev->record, "sender-gone");
+	} else if (ev->type == MESSENGER_EV_IDENTITY && ev->account != q->account &&
+		   db_write(q->db)) {
+		resend_on_identity_change(q, ev->account);
 		receive_identity_change(q, ev->account);
+	}
 }
 
 /* Deletions by admins wait until the changes before them have been fetched and verified. */
@@ -62,8 +78,15 @@ static bool can_check_deletions(struct quipu *q)
 
 static void on_poll(struct quipu *q)
 {
+	unsupported_decode(q);
+	unsupported_replay(q);
 	queue_drain(q);
+	invitations_poll(q);
+	read_times_send(q);
 	receipts_send(q);
+	receipts_check_unconfirmed(q);
+	resend_send_requests(q);
+	resend_send_answers(q);
 	if (can_check_deletions(q))
 		group_changes_check_deletions(q);
 }
@@ -94,25 +117,26 @@ static void on_committed(struct quipu *q)
 
 static uint64_t deadline_us(struct quipu *q)
 {
-	uint64_t expiry = expiry_deadline_us(q), receipts;
+	uint64_t expiry = expiry_deadline_us(q);
 
 	if (!core_is_polling(q))
 		return expiry;
 	if (queue_can_drain(q) || can_check_deletions(q))
 		return 0;
-	receipts = receipts_deadline_us(q);
-	return receipts < expiry ? receipts : expiry;
+	return min_u64(min_u64(expiry, receipts_check_us(q)),
+		       min_u64(receipts_deadline_us(q), resend_deadline_us(q)));
 }
 
 static bool is_busy(struct quipu *q)
 {
-	return msgrow_has_task(q, TASK_QUEUED) || msgrow_has_task(q, TASK_CHECK_ADMIN) ||
-	       receipts_due(q);
+	return queue_can_drain(q) || msgrow_has_task(q, TASK_CHECK_ADMIN) || receipts_due(q) ||
+	       read_times_due(q);
 }
 
 const struct core_module timeline_module = {
 	.open = on_open,
 	.close = on_close,
+	.started = on_invalidate,
 	.invalidate = on_invalidate,
 	.on_engine = on_engine,
 	.on_messenger = on_messenger,

@@ -3,8 +3,8 @@
  *
  * A record holds one message with its delivery state, its attachment pointers and the fact of its
  * deletion; or one edit, reaction, timer change or verified group change. Records can be imported
- * in any order and any number of times. Pending, rejected, unreadable and disappearing messages
- * are not exported. export.c describes the encoding.
+ * in any order and any number of times. Pending, rejected, undecryptable and disappearing messages
+ * are not exported; unsupported ones are. export.c describes the encoding.
  *
  * Both functions work in any process, inside a local call or a hook of a module. */
 #ifndef QUIPU_CLIENT_TIMELINE_TIMELINE_H
@@ -28,10 +28,11 @@ enum timeline_record {
 };
 
 /* Replaces the content of `record`, which the caller wipes, with the newest record before the
- * cursor, and moves the cursor to it. After a storage error the result is TIMELINE_RECORD_NONE,
- * so check db_error(). */
+ * cursor, and moves the cursor to it. It skips records from before the Unix time since_ms, except
+ * deleted messages, whose deletion may be more recent. After a storage error the result is
+ * TIMELINE_RECORD_NONE, so check db_error(). */
 enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
-				     struct buf *record);
+				     uint64_t since_ms, struct buf *record);
 
 /* Validates a record and merges it in the open transaction, without causing message events. It
  * replaces an undecryptable or corrupt copy of the message, and never restores a deleted one. */

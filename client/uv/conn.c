@@ -8,7 +8,9 @@
 #include <sys/socket.h>
 
 #define CHUNK_SIZE 65536
-#define READS_MAX 64   /* per loop iteration, so that other connections get their turn */
+/* Longest time for handling input in one loop iteration. The application gets its events only
+ * afterwards, and one chunk of a history transfer can hold thousands of messages. */
+#define READ_SLICE_NS 100000000
 #define LINGER_MS 2000 /* time allowed for a graceful close */
 
 struct client_conn {
@@ -162,9 +164,9 @@ static void on_resume(uv_timer_t *t)
 static void read_input(struct client_conn *c)
 {
 	char chunk[CHUNK_SIZE];
-	unsigned i;
+	uint64_t end_ns = uv_hrtime() + READ_SLICE_NS;
 
-	for (i = 0; i < READS_MAX && !c->closing; i++) {
+	while (!c->closing && uv_hrtime() < end_ns) {
 		size_t n = 0;
 		CURLcode result = curl_easy_recv(c->transfer.easy, chunk, sizeof chunk, &n);
 

@@ -1,7 +1,6 @@
-/* Decrypts an attachment into a resumable partial file, then verifies and renames it. */
+/* Writes the content of an attachment to a partial file, and renames that to a safe name. */
 #include "client/uv/download_file.h"
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/os/file.h"
 
@@ -18,11 +17,7 @@ struct download_file {
 	int dir_fd, fd;
 	char *dir_path, part_name[64];
 	char name[DOWNLOAD_NAME_MAX + 1];
-	uint64_t len;		/* size of the decrypted file */
-	uint64_t object_offset; /* encrypted bytes consumed */
-	uint64_t file_offset;	/* plaintext bytes written */
-	struct attachment_decryptor decryptor;
-	uint8_t plaintext[ATTACHMENT_CHUNK];
+	bool partial; /* this process has locked the partial file, and has not renamed it */
 };
 
 /* ---- file names -------------------------------------------------------------------------- */
@@ -93,46 +88,13 @@ void download_sanitize_name(char out[DOWNLOAD_NAME_MAX + 1], struct span name)
 
 /* ---- the partial file -------------------------------------------------------------------- */
 
-static int append_plaintext(struct download_file *file, const uint8_t *p, size_t n, struct err *e)
+int download_file_write(struct download_file *file, const void *p, size_t n, struct err *e)
 {
-	int rv = file_pwrite_all(file->fd, p, n, &file->file_offset, file->part_name, e);
+	int rv = file_write_all(file->fd, p, n, file->part_name, e);
 
 	if (rv)
 		err_wrap(e, "%s", file->dir_path);
 	return rv;
-}
-
-static bool read_chunk(struct download_file *file)
-{
-	size_t n = 0;
-
-	while (n < sizeof file->plaintext) {
-		ssize_t r = pread(file->fd, file->plaintext + n, sizeof file->plaintext - n,
-				  (off_t)(file->file_offset + n));
-
-		if (r < 0 && errno == EINTR)
-			continue;
-		if (r <= 0)
-			return false;
-		n += (size_t)r;
-	}
-	return true;
-}
-
-/* Skips the complete chunks of an earlier attempt. If they are corrupt, the final digest check
- * fails and the caller starts over. */
-static void resume_partial_file(struct download_file *file)
-{
-	struct attachment_range range;
-	uint32_t chunk = 0;
-
-	while (attachment_chunk_range(file->len, chunk, &range) == 0 && !range.last &&
-	       range.plaintext_len == ATTACHMENT_CHUNK && read_chunk(file)) {
-		attachment_decrypt_skip(&file->decryptor, file->plaintext);
-		file->file_offset += ATTACHMENT_CHUNK;
-		file->object_offset += ATTACHMENT_ENCRYPTED_CHUNK;
-		chunk++;
-	}
 }
 
 static int open_part(struct download_file *file, const uint8_t object[16], struct err *e)
@@ -155,6 +117,10 @@ static int open_part(struct download_file *file, const uint8_t object[16], struc
 						      file->dir_path, file->part_name) :
 					      err_errno(e, errno, "cannot lock %s/%s",
 							file->dir_path, file->part_name);
+	file->partial = true;
+	if (ftruncate(file->fd, 0))
+		return err_errno(e, errno, "cannot truncate %s/%s", file->dir_path,
+				 file->part_name);
 	return 0;
 }
 
@@ -166,48 +132,13 @@ int download_file_open(struct download_file **out, const char *dir, const struct
 
 	file->dir_fd = file->fd = -1;
 	file->dir_path = xstrdup(dir);
-	file->len = a->len;
 	download_sanitize_name(file->name, a->name);
 	rv = open_part(file, a->object, e);
-	if (!rv) {
-		attachment_decrypt_init(&file->decryptor, a);
-		resume_partial_file(file);
-		if (ftruncate(file->fd, (off_t)file->file_offset))
-			rv = err_errno(e, errno, "cannot truncate %s/%s", file->dir_path,
-				       file->part_name);
-	}
 	if (rv) {
-		download_file_close(file, false);
+		download_file_close(file);
 		return rv;
 	}
 	*out = file;
-	return 0;
-}
-
-uint64_t download_file_offset(const struct download_file *file)
-{
-	return file->object_offset;
-}
-
-int download_file_feed(struct download_file *file, const void *p, size_t n, struct err *e)
-{
-	const uint8_t *q = p;
-	size_t consumed, len;
-	int rv;
-
-	while (n) {
-		rv = attachment_decrypt_update(&file->decryptor, q, n, &consumed, file->plaintext,
-					       &len);
-		if (rv)
-			return err_set(e, rv, "cannot download %s: the data failed authentication",
-				       file->name);
-		q += consumed;
-		n -= consumed;
-		file->object_offset += consumed;
-		rv = append_plaintext(file, file->plaintext, len, e);
-		if (rv)
-			return rv;
-	}
 	return 0;
 }
 
@@ -240,6 +171,7 @@ static int rename_to_free_name(struct download_file *file, char **path, struct e
 		snprintf(name, sizeof name, "%.*s (%u)%s", (int)(n - ext_len), file->name, i,
 			 file->name + n - ext_len);
 	}
+	file->partial = false;
 	if (fsync(file->dir_fd))
 		return err_errno(e, errno, "cannot sync directory %s", file->dir_path);
 	*path = strcmp(file->dir_path, ".") ? xasprintf("%s/%s", file->dir_path, name) :
@@ -249,30 +181,21 @@ static int rename_to_free_name(struct download_file *file, char **path, struct e
 
 int download_file_finish(struct download_file *file, char **path, struct err *e)
 {
-	int rv = attachment_decrypt_final(&file->decryptor);
-
-	if (rv)
-		return err_set(e, rv, "cannot download %s: %s", file->name,
-			       rv == ERR_AGAIN ? "the file is incomplete" :
-						 "the digest does not match the sender's");
-	AN(file->file_offset == file->len);
 	if (fsync(file->fd))
 		return err_errno(e, errno, "cannot sync %s/%s", file->dir_path, file->part_name);
 	return rename_to_free_name(file, path, e);
 }
 
-void download_file_close(struct download_file *file, bool discard)
+void download_file_close(struct download_file *file)
 {
 	if (!file)
 		return;
-	if (discard && file->fd >= 0)
+	if (file->partial)
 		unlinkat(file->dir_fd, file->part_name, 0);
 	if (file->fd >= 0)
 		close(file->fd);
 	if (file->dir_fd >= 0)
 		close(file->dir_fd);
-	prim_wipe(&file->decryptor, sizeof file->decryptor);
-	prim_wipe(file->plaintext, sizeof file->plaintext);
 	free(file->dir_path);
 	free(file);
 }

@@ -114,7 +114,9 @@ void client_uv_pump(struct client_uv *driver)
 
 	if (driver->conn) {
 		write_output(driver);
-		if (client_wants_close(driver->client))
+		if (client_connection_is_dead(driver->client))
+			client_conn_close(driver->conn);
+		else if (client_wants_close(driver->client))
 			client_conn_shutdown(driver->conn);
 	} else if ((url = client_wants_dial(driver->client))) {
 		driver->conn = client_conn_open(driver->timer.loop, url, driver->ca, &events,

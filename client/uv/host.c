@@ -4,11 +4,12 @@
  * the application run. A wake starts an idle handle instead, which costs nothing while stopped. */
 #include "client/uv/host.h"
 #include "base/alloc.h"
+#include "base/os/image_job.h"
 #include "client/core/core.h"
 #include "client/uv/directory.h"
 #include "client/uv/engine.h"
 #include "client/uv/lock.h"
-#include "client/uv/transfers.h"
+#include "client/uv/network_watch.h"
 
 #include <stdlib.h>
 
@@ -16,9 +17,12 @@ struct host {
 	struct core_host base;
 	struct quipu *q;
 	struct device_directory directory;
-	struct device_lock *lock; /* NULL if the device is in memory */
-	struct client_rest *rest; /* idle; each request uses a client that shares its state */
-	struct client_uv *driver; /* NULL unless an engine is attached */
+	struct file_directory files;
+	struct child_pool *children; /* NULL until needed */
+	struct device_lock *lock;    /* NULL if the device is in memory */
+	struct client_rest *rest;    /* idle; each request uses a client that shares its state */
+	struct client_uv *driver;    /* NULL unless an engine is attached */
+	struct network_watch *watch; /* likewise */
 	uv_loop_t *loop;
 	bool owns_loop;
 	unsigned handover_ms;
@@ -41,19 +45,28 @@ static struct host *host_of(struct core_host *base)
 	return container_of(base, struct host, base);
 }
 
-uv_loop_t *host_loop(const struct quipu *q)
+uv_loop_t *host_loop(struct core_host *base)
 {
-	return host_of(q->host)->loop;
+	return host_of(base)->loop;
 }
 
-const char *host_directory(const struct quipu *q)
+struct file_directory *host_files(struct core_host *base)
 {
-	return host_of(q->host)->directory.path;
+	return &host_of(base)->files;
 }
 
-struct client_rest *host_open_rest(const struct quipu *q)
+struct child_pool *host_children(struct core_host *base)
 {
-	return client_rest_share(host_of(q->host)->rest);
+	struct host *h = host_of(base);
+
+	if (!h->children)
+		h->children = child_pool_open(h->loop, IMAGE_CONCURRENCY);
+	return h->children;
+}
+
+struct client_rest *host_open_rest(struct core_host *base)
+{
+	return client_rest_share(host_of(base)->rest);
 }
 
 /* ---- Running the core -------------------------------------------------------------------- */
@@ -147,7 +160,18 @@ static void *start_request(struct core_host *base, const struct client_request *
 	return r;
 }
 
+static void discard_connections(struct core_host *base, bool unresponsive)
+{
+	(void)unresponsive;
+	client_rest_discard_connections(host_of(base)->rest);
+}
+
 /* ---- The engine's connection ------------------------------------------------------------- */
+
+static void on_network_changed(void *arg)
+{
+	quipu_check_connection(((struct host *)arg)->q);
+}
 
 static void attach(struct core_host *base, struct client *engine)
 {
@@ -155,6 +179,7 @@ static void attach(struct core_host *base, struct client *engine)
 
 	AZ(h->driver);
 	h->driver = client_uv_open(h->loop, engine, h->directory.ca, run_core, h);
+	h->watch = network_watch_open(h->loop, on_network_changed, h);
 	wake(base);
 }
 
@@ -164,7 +189,9 @@ static void detach(struct core_host *base)
 
 	if (h->driver)
 		client_uv_close(h->driver);
+	network_watch_close(h->watch);
 	h->driver = NULL;
+	h->watch = NULL;
 }
 
 static void pump(struct core_host *base)
@@ -216,6 +243,7 @@ static const struct core_host_ops host_ops = {
 	.wake = wake,
 	.request = start_request,
 	.cancel = cancel_request,
+	.discard_connections = discard_connections,
 	.attach = attach,
 	.detach = detach,
 	.pump = pump,
@@ -242,6 +270,8 @@ static void close_host(struct host *h)
 	uv_loop_t *own_loop = h->owns_loop ? h->loop : NULL;
 
 	detach(&h->base);
+	child_pool_close(h->children);
+	file_directory_release(&h->files);
 	device_directory_close(&h->directory);
 	device_lock_free(h->lock);
 	if (h->rest)
@@ -286,9 +316,10 @@ static int open_core(struct host *h, const struct quipu_options *options, struct
 		.ca_file = d->ca,
 		.token = d->profile.token,
 		.name = d->profile.name,
-		.module = &transfers_module,
+		.attachments = &native_attachment_ops,
 	};
 
+	file_directory_init(&h->files, d->path);
 	AZ(client_rest_open(&h->rest, h->loop, config.gateways, d->n_gateways, d->ca, NULL));
 	if (d->path)
 		h->lock = device_lock_new(h->loop, d->path, run_core, h);

@@ -11,9 +11,6 @@
 #include <sys/socket.h>
 
 #define IDLE_CONNECTIONS_MAX 64L
-/* A request that times out does not close its HTTP/2 connection. This limits how long such a
- * connection is reused after the network has changed. */
-#define CONNECTION_LIFETIME_S 120L
 #define CA_FILE_MAX (8u << 20)
 
 struct http_pool {
@@ -193,7 +190,7 @@ void http_transfer_prepare(struct http_transfer *t, const struct gateway_url *ur
 	curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, t->curl_error);
 	curl_easy_setopt(easy, CURLOPT_OPENSOCKETFUNCTION, open_socket);
 	curl_easy_setopt(easy, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
-	curl_easy_setopt(easy, CURLOPT_MAXLIFETIME_CONN, CONNECTION_LIFETIME_S);
+	curl_easy_setopt(easy, CURLOPT_MAXLIFETIME_CONN, HTTP_CONNECTION_LIFETIME_S);
 	curl_easy_setopt(easy, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
 	/* Leave the signal handlers alone. Since 7.87, libcurl sends even TLS records with
 	 * MSG_NOSIGNAL, so it raises no SIGPIPE. */

@@ -10,6 +10,7 @@
 #include "client/engine/upgrade.h"
 
 #define HTTP_ERROR_MAX 300
+#define HTTP_CONNECTION_LIFETIME_S 120L /* an older connection is not reused */
 
 struct http_pool;
 

@@ -1,6 +1,7 @@
 /* Implements quipu_make_picture(): runs quipu-image with smaller sizes until the result fits. */
-#include "client/uv/transfers_impl.h"
 #include "base/os/image_job.h"
+#include "client/core/core.h"
+#include "client/uv/host.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -22,7 +23,7 @@ static void encode(struct picture_op *op, uint32_t edge)
 {
 	op->job.edge = edge;
 	lseek(op->job.fd, 0, SEEK_SET);
-	if (image_job_start(transfers_children(op->op.q), &op->job))
+	if (image_job_start(host_children(op->op.q->host), &op->job))
 		core_op_fail(&op->op, QUIPU_ERR_BUSY, "busy",
 			     "cannot make a picture: too many files are being processed");
 }

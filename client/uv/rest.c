@@ -5,11 +5,14 @@
  * may nevertheless start and cancel requests, because both take effect in on_scheduled(). */
 #include "client/uv/rest.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/proto/signed_request.h"
 #include "client/uv/http_pool.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+#define UNRESPONSIVE_MS 2500 /* a request that is canceled after this long counts as a failure */
 
 /* The state that client_rest_share() shares. */
 struct server {
@@ -17,7 +20,8 @@ struct server {
 	struct http_pool *pool; /* NULL until the first request */
 	char **gateways, *ca;
 	unsigned n_gateways, preferred; /* `preferred` is the index to try first */
-	bool failed; /* the last attempt failed, so idle connections may be dead */
+	bool failed;	       /* the last attempt failed, so idle connections may be dead */
+	uint64_t discarded_ms; /* connections from before this time may be dead; 0 if none */
 	unsigned refs;
 };
 
@@ -39,6 +43,7 @@ struct call {
 	struct client_stream stream;
 	uint64_t body_remaining; /* bytes of the streamed request body still to send */
 	unsigned gateway, tried; /* the current index, and the number that have failed */
+	uint64_t started_ms;	 /* of the current attempt */
 	unsigned challenges;	 /* signed so far */
 	struct buf signature;	 /* storage for request.signature */
 	struct gateway_url url;	 /* of the gateway or of the redirect target */
@@ -206,6 +211,21 @@ static void set_method_and_body(struct call *c)
 		curl_easy_setopt(easy, CURLOPT_CUSTOMREQUEST, q->method);
 }
 
+/* libcurl cannot empty its pool, but it closes a connection instead of reusing it if its age in
+ * whole seconds exceeds a limit. A limit of 0 means none. */
+static void limit_connection_age(struct call *c)
+{
+	uint64_t discarded_ms = c->r->server->discarded_ms;
+	long age_s = (long)((c->started_ms - discarded_ms) / 1000);
+
+	if (!discarded_ms || age_s > HTTP_CONNECTION_LIFETIME_S)
+		return;
+	if (age_s < 2)
+		curl_easy_setopt(c->transfer.easy, CURLOPT_FRESH_CONNECT, 1L);
+	else
+		curl_easy_setopt(c->transfer.easy, CURLOPT_MAXLIFETIME_CONN, age_s - 1);
+}
+
 static void start_attempt(struct call *c)
 {
 	struct server *s = c->r->server;
@@ -227,7 +247,9 @@ static void start_attempt(struct call *c)
 	curl_easy_setopt(easy, CURLOPT_HEADERDATA, c);
 	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_body);
 	curl_easy_setopt(easy, CURLOPT_WRITEDATA, c);
+	c->started_ms = clock_ms(&clock_real);
 	curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, (long)s->failed);
+	limit_connection_age(c);
 	if (c->streaming) {
 		/* A separate connection keeps a large transfer from delaying other requests. */
 		curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
@@ -409,6 +431,11 @@ bool client_rest_busy(const struct client_rest *r)
 	return r->call;
 }
 
+void client_rest_discard_connections(struct client_rest *r)
+{
+	r->server->discarded_ms = clock_ms(&clock_real);
+}
+
 static struct client_rest *create_client(struct server *s)
 {
 	struct client_rest *r = xcalloc(1, sizeof *r);
@@ -444,11 +471,19 @@ struct client_rest *client_rest_share(const struct client_rest *r)
 	return create_client(r->server);
 }
 
+static bool is_unresponsive(const struct call *c)
+{
+	return c->started_ms && !c->streaming && !c->response.header_len &&
+	       clock_ms(&clock_real) >= c->started_ms + UNRESPONSIVE_MS;
+}
+
 void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *arg)
 {
 	r->closing = true;
 	r->closed = closed;
 	r->arg = arg;
+	if (r->call && is_unresponsive(r->call))
+		fail_over(r->call); /* for the next request */
 	if (r->call)
 		http_transfer_schedule(&r->call->transfer);
 	else

@@ -52,6 +52,10 @@ bool client_rest_stream(struct client_rest *r, const struct client_request *requ
 			void *arg);
 bool client_rest_busy(const struct client_rest *r);
 
+/* Keeps the later requests of this client, and of those that share its state, off the connections
+ * that exist now. */
+void client_rest_discard_connections(struct client_rest *r);
+
 /* Frees the client. A request in progress is canceled without calling its `done`. `closed`
  * runs after the memory is freed, possibly before this function returns. Run the loop afterwards
  * to let handles close. */

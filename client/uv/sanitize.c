@@ -11,7 +11,7 @@
 #include "base/alloc.h"
 #include "base/codec/sniff.h"
 #include "base/os/file.h"
-#include "client/transfer/media_type.h"
+#include "client/attachments/media_type.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -38,7 +38,7 @@ struct sanitizer {
 /* Starts sanitizing s->file. Returns SANITIZER_PENDING if done() will be called later, exactly
  * once. Otherwise there is no callback: an ERR_* code means that the file must not be sent, and 0
  * that it is not known to be an image or video. The content of a pipe is not examined here; see
- * staging_job.refuse_media. */
+ * sending_stage(). */
 int sanitizer_start(struct sanitizer *s, struct err *e);
 
 /* Cancels any pending work. done() is not called. */

@@ -19,31 +19,21 @@ struct header_scan {
 	const struct cidr_list *trusted;
 };
 
-static struct in6_addr connection_address(const struct http_req *r)
-{
-	const union MHD_ConnectionInfo *info =
-		MHD_get_connection_info(r->mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-
-	return info ? ipaddr_from_sockaddr(info->client_addr) : in6addr_any;
-}
-
-static enum MHD_Result scan_header(void *arg, enum MHD_ValueKind kind, const char *name,
-				   const char *value)
+static void scan_header(void *arg, const char *name, size_t name_len, const char *value,
+			size_t value_len)
 {
 	struct header_scan *scan = arg;
 
-	(void)kind;
-	if (strcasecmp(name, FORWARDED_FOR) == 0)
-		forwarded_chain_add(&scan->chain, scan->trusted, value, strlen(value));
-	return MHD_YES;
+	if (name_len == strlen(FORWARDED_FOR) && strncasecmp(name, FORWARDED_FOR, name_len) == 0)
+		forwarded_chain_add(&scan->chain, scan->trusted, value, value_len);
 }
 
 static struct forwarded_chain resolve_client(const struct http_req *r)
 {
-	struct header_scan scan = { { .client = connection_address(r) }, &r->env->admit->trusted };
+	struct header_scan scan = { { .client = r->conn->peer }, &r->env->admit->trusted };
 
 	if (r->env->conf->gateway.forwarded && cidr_list_contains(scan.trusted, &scan.chain.client))
-		MHD_get_connection_values(r->mc, MHD_HEADER_KIND, scan_header, &scan);
+		r->conn->transport->fields(r->conn, scan_header, &scan);
 	return scan.chain;
 }
 
@@ -57,7 +47,7 @@ bool http_address(const struct http_req *r, uint8_t out[8])
 
 bool http_client_is_private(struct http_req *r)
 {
-	struct in6_addr client = connection_address(r);
+	struct in6_addr client = r->conn->peer;
 
 	/* Even a trusted HTTP proxy reports a private address for a public client if NAT precedes
 	 * it, which is the default for the Service of a Kubernetes ingress controller. */
@@ -85,7 +75,7 @@ bool http_client_is_local(struct http_req *r)
 	};
 	const char *host = http_header(r, "Host"), *origin = http_header(r, "Origin");
 	const char *origin_host = origin ? strstr(origin, "://") : NULL;
-	struct in6_addr client = connection_address(r);
+	struct in6_addr client = r->conn->peer;
 	size_t i;
 
 	for (i = 0; i < sizeof proxy_headers / sizeof *proxy_headers; i++)
@@ -98,10 +88,10 @@ bool http_client_is_local(struct http_req *r)
 bool http_admit_proxied(struct http_req *r, const char *path)
 {
 	struct admit *admit = r->env->admit;
-	struct http_conn *conn = http_conn_of(r);
-	struct in6_addr a = connection_address(r);
+	struct http_conn *conn = r->conn;
+	struct in6_addr a = r->conn->peer;
 
-	if (!conn || !admit_is_shared_address(admit, &a))
+	if (!admit_is_shared_address(admit, &a))
 		return true; /* a direct connection, to which the listener has applied the limit */
 	/* A proxy reuses its connections, so only the first request on each is counted. An upgrade
 	 * is counted even on a reused connection, because the client then keeps it for itself. */

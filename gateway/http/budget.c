@@ -58,7 +58,7 @@ static void release_usage(struct http *h, struct http_usage **u)
 
 uint64_t http_client(const struct http_req *r)
 {
-	return http_conn_of(r)->sched.client->key;
+	return r->conn->sched.client->key;
 }
 
 size_t http_block_size(const struct http_req *r)
@@ -69,7 +69,7 @@ size_t http_block_size(const struct http_req *r)
 void http_report_buffers(struct http_req *r)
 {
 	sched_set_buffered(
-		&r->env->io->sched, &http_conn_of(r)->sched,
+		&r->env->io->sched, &r->conn->sched,
 		r->reserved + r->saved.cap + r->reply.cap + (r->delayed ? MHD_MEMORY : 0) +
 			(r->transfers || r->on_data || r->fill ? http_block_size(r) : 0));
 }
@@ -121,7 +121,7 @@ bool http_admit_device(struct http_req *r)
 		http_problem_status(r, ST_DEVICE_REMOVED);
 		return false;
 	}
-	sched_assign(&r->env->io->sched, &http_conn_of(r)->sched, r->claims.account);
+	sched_assign(&r->env->io->sched, &r->conn->sched, r->claims.account);
 	r->usage = acquire_usage(r->server, xxh3(device, sizeof device));
 	r->usage->body_bytes += r->reserved;
 	/* A stolen token must not be able to block the signed request that revokes it. */
@@ -138,7 +138,7 @@ bool http_reserve_body(struct http_req *r)
 		 * body of any permitted size fits. */
 		if (r->length > HTTP_BODY_SMALL &&
 		    (r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX ||
-		     !sched_may_buffer(&r->env->io->sched, &http_conn_of(r)->sched, r->length))) {
+		     !sched_may_buffer(&r->env->io->sched, &r->conn->sched, r->length))) {
 			http_rate_limited(r, "request-bodies", RETRY_MS);
 			return false;
 		}
@@ -219,7 +219,7 @@ void http_auth_failed(struct http_req *r, const char *title, const char *detail)
 {
 	const struct rate_limit failures = { "auth-failures",
 					     (uint32_t)r->env->conf->gateway.auth_failures, 1000 };
-	uint64_t wait_ms = rate_limit_take(r->env->limits, &failures, &http_conn_of(r)->address, 8,
+	uint64_t wait_ms = rate_limit_take(r->env->limits, &failures, &r->conn->address, 8,
 					   http_now_ms(r), NULL);
 
 	if (!wait_ms) {

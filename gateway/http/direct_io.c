@@ -25,12 +25,13 @@ void http_enable_direct_body(struct http_req *r, void (*transfer)(struct http_re
 
 bool http_direct_applies(struct http_req *r)
 {
-	return r->transfer && !r->status && r->length >= r->received + HTTP_DIRECT_MIN;
+	return r->transfer && r->conn->fd >= 0 && !r->status &&
+	       r->length >= r->received + HTTP_DIRECT_MIN;
 }
 
-enum MHD_Result http_direct_begin(struct http_req *r)
+bool http_direct_begin(struct http_req *r)
 {
-	enum MHD_Result rv = http_suspend(r);
+	bool rv = http_suspend(r);
 
 	r->direct = true;
 	r->remaining = r->length - r->received;
@@ -70,7 +71,7 @@ void http_reply_direct(struct http_req *r, unsigned status, const char *type, ui
 
 int http_socket(const struct http_req *r)
 {
-	return http_conn_of(r)->fd;
+	return r->conn->fd;
 }
 
 /* ---- waiting for the client -------------------------------------------------------------- */
@@ -90,7 +91,7 @@ void http_direct_free(struct http_req *r)
 static void on_ready(uv_poll_t *poll, int status, int events)
 {
 	struct http_req *r = poll->data;
-	struct http_conn *conn = http_conn_of(r);
+	struct http_conn *conn = r->conn;
 	uint64_t now_ms = http_now_ms(r);
 
 	(void)status; /* the next read or write reports the error */
@@ -105,7 +106,7 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 static void wait_for_socket(struct http_req *r)
 {
 	int low = r->remaining < READ_LOW_WATER ? (int)r->remaining : (int)READ_LOW_WATER;
-	struct http_conn *conn = http_conn_of(r);
+	struct http_conn *conn = r->conn;
 	uv_poll_t *poll = r->poll;
 
 	/* Best effort: the option has no effect on the TLS proxy's socket pair. */
@@ -141,7 +142,7 @@ void http_transferred(struct http_req *r, uint64_t n, bool disconnected)
 /* The socket buffer is empty at this point, so a single write suffices for the response. */
 void http_direct_end(struct http_req *r)
 {
-	struct http_conn *conn = http_conn_of(r);
+	struct http_conn *conn = r->conn;
 	struct buf b = BUF_INIT;
 
 	http_direct_free(r);

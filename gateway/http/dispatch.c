@@ -9,12 +9,10 @@
 #include <string.h>
 #include <strings.h>
 
-static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind, const char *name,
-				size_t name_len, const char *value, size_t value_len)
+static void on_field(void *arg, const char *name, size_t name_len, const char *value,
+		     size_t value_len)
 {
-	(void)kind;
-	header_check_field(cls, name, name_len, value, value_len);
-	return MHD_YES;
+	header_check_field(arg, name, name_len, value, value_len);
 }
 
 /* Matches `path` against a pattern in which "{}" stands for one non-empty segment. A segment
@@ -190,15 +188,6 @@ static bool check_body_headers(struct http_req *r)
 	return !r->status;
 }
 
-/* peek.c sees only the first read of a connection, so the size is checked again here. */
-static bool header_too_large(const struct http_req *r)
-{
-	const union MHD_ConnectionInfo *info =
-		MHD_get_connection_info(r->mc, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
-
-	return info && info->header_size > HTTP_HEADER_MAX;
-}
-
 /* A worker serves only its health checks until it knows which shard holds an account. */
 static bool reject_while_starting(struct http_req *r, const char *path)
 {
@@ -226,12 +215,14 @@ void http_process_header(struct http_req *r, const char *url, const char *method
 {
 	const char *reason;
 	struct header_check h;
+	size_t size;
 
 	header_check_begin(&h, method, version, r->target, r->target_len);
-	MHD_get_connection_values_n(r->mc, MHD_HEADER_KIND, on_field, &h);
+	size = r->conn->transport->fields(r->conn, on_field, &h);
 	reason = header_check_end(&h);
 	r->http_1_0 = h.http_1_0;
-	if (header_too_large(r)) {
+	/* peek.c sees only the first read of a connection, so the size is checked again here. */
+	if (size > HTTP_HEADER_MAX) {
 		r->close = true;
 		http_problem(r, 431, "bad-request", "Malformed request header",
 			     "the request header is too long");

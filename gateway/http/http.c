@@ -1,16 +1,7 @@
 /* The HTTP server. It runs libmicrohttpd (MHD) on the event loop, without threads, a listening
- * socket or TLS of its own.
- *
- * A request passes through these steps:
- *
- *   1. on_target() creates the request and saves the undecoded target.
- *   2. The first call of on_request() validates the header, finds the route and verifies the
- *      token (dispatch.c). A rejection closes the connection if a body would follow.
- *   3. Further calls collect the body, or stream it to the handler (stream.c, direct_io.c).
- *   4. The last call runs the handler. The connection is suspended until the handler responds.
- *
- * The scheduler may defer steps 2 and 4, in which case on_resume() runs them later. After a
- * WebSocket upgrade, the socket passes to the route's upgrade callback and MHD keeps no state.
+ * socket or TLS of its own, as the transport (transport.h) of the connections that have a socket.
+ * After a WebSocket upgrade, the socket passes to the route's upgrade callback and MHD keeps no
+ * state.
  *
  * MHD has only an idle timeout, which a client can evade by sending one byte at a time. Each
  * connection therefore also has an absolute deadline. */
@@ -29,84 +20,200 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 
 #if MHD_VERSION < 0x01000100
 #error "libmicrohttpd >= 1.0.1 is required: run tools/dev/deps to build it"
 #endif
 
 #define MHD_IDLE_S 60
-#define KEEPALIVE_MS 75000	  /* between requests */
-#define HEAP_BODY_MAX (32u << 10) /* see allocate_body() */
-#define EOF_CHECK_MS 500	  /* see http_stream_check_eof() */
-#define REQUEST_TIMER_MS 1	  /* resolution of http_set_timer() */
-#define RUN_MAX_US 500		  /* run_daemon() stops calling MHD_run() after this time */
-#define STEP_COST_US 20		  /* estimated time in the library per step of a request */
+#define REQUEST_TIMER_MS 1 /* resolution of http_set_timer() */
+#define RUN_MAX_US 500	   /* run_daemon() stops calling MHD_run() after this time */
 
-static void on_resume(struct sched_conn *sc);
+/* A connection that MHD owns. */
+struct socket_conn {
+	struct http_conn base;
+	struct MHD_Connection *mc;
+};
 
-/* The library notices the shutdown and frees the connection. */
-static void on_evict(struct sched_conn *sc)
+static struct MHD_Connection *mc_of(struct http_conn *conn)
 {
-	shutdown(container_of(sc, struct http_conn, sched)->fd, SHUT_RDWR);
+	return container_of(conn, struct socket_conn, base)->mc;
 }
-
-static const struct sched_ops http_sched_ops = { on_resume, on_evict };
 
 static struct http_conn *conn_of(struct MHD_Connection *mc)
 {
 	const union MHD_ConnectionInfo *i =
 		MHD_get_connection_info(mc, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
 
-	return i ? i->socket_context : NULL;
+	return i ? i->socket_context : NULL; /* the first member of a struct socket_conn */
 }
 
-struct http_conn *http_conn_of(const struct http_req *r)
+/* ---- responses --------------------------------------------------------------------------- */
+
+static void add_response_field(void *resp, const char *name, const char *value)
 {
-	return conn_of(r->mc);
+	AN(MHD_add_response_header(resp, name, value) == MHD_YES);
 }
 
-void http_set_deadline(struct http_conn *conn, uint64_t deadline_ms)
+static ssize_t on_fill(void *cls, uint64_t offset, char *out, size_t n)
 {
-	struct http *h = conn->server;
-	uint64_t check_ms = conn->req ? clock_ms(h->env->io->clock) + EOF_CHECK_MS : UINT64_MAX;
+	ssize_t filled = http_response_read(cls, offset, out, n);
 
-	conn->deadline_ms = deadline_ms;
-	if (deadline_ms == UINT64_MAX)
-		list_remove(&conn->timer.link);
+	return filled < 0 ? MHD_CONTENT_READER_END_WITH_ERROR : filled;
+}
+
+static struct MHD_Response *build_response(struct http_req *r)
+{
+	struct MHD_Response *resp;
+
+	if (r->fill)
+		resp = MHD_create_response_from_callback(r->fill_len, http_block_size(r), on_fill,
+							 r, NULL);
 	else
-		timer_wheel_arm(&h->conn_timers, &conn->timer, min_u64(deadline_ms, check_ms));
+		resp = MHD_create_response_from_buffer(
+			r->reply.len, r->reply.data ? (void *)r->reply.data : (void *)"",
+			MHD_RESPMEM_PERSISTENT); /* the request outlives its response */
+	AN(resp);
+	http_response_fields(r, add_response_field, resp);
+	return resp;
 }
+
+static enum MHD_Result put_header(void *cls, enum MHD_ValueKind kind, const char *name,
+				  const char *value)
+{
+	(void)kind;
+	buf_printf(cls, "%s: %s\r\n", name, value);
+	return MHD_YES;
+}
+
+/* The library normally adds Date (RFC 9110 section 6.6.1) and Content-Length while sending, so
+ * they are added explicitly here. */
+void http_serialize_response(struct http_req *r, struct buf *out)
+{
+	struct MHD_Response *resp;
+
+	r->close = true;
+	resp = build_response(r);
+	buf_printf(out, "HTTP/1.1 %u %s\r\n", r->status, MHD_get_reason_phrase_for(r->status));
+	http_put_date(out, http_wall_ms(r));
+	MHD_get_response_headers(resp, put_header, out);
+	MHD_destroy_response(resp);
+	if (r->status != 204) /* a 204 response must not have a Content-Length */
+		buf_printf(out, "Content-Length: %" PRIu64 "\r\n",
+			   r->fill_len ? r->fill_len : r->reply.len);
+	buf_puts(out, "\r\n");
+	buf_put(out, r->reply.data, r->reply.len);
+}
+
+/* ---- the transport ----------------------------------------------------------------------- */
+
+static const char *socket_header(struct http_conn *conn, const char *name)
+{
+	return MHD_lookup_connection_value(mc_of(conn), MHD_HEADER_KIND, name);
+}
+
+static const char *socket_query(struct http_conn *conn, const char *name)
+{
+	return MHD_lookup_connection_value(mc_of(conn), MHD_GET_ARGUMENT_KIND, name);
+}
+
+struct field_visitor {
+	http_field_cb *each;
+	void *arg;
+};
+
+static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind, const char *name,
+				size_t name_len, const char *value, size_t value_len)
+{
+	const struct field_visitor *visitor = cls;
+
+	(void)kind;
+	visitor->each(visitor->arg, name, name_len, value, value_len);
+	return MHD_YES;
+}
+
+static size_t socket_fields(struct http_conn *conn, http_field_cb *each, void *arg)
+{
+	struct field_visitor visitor = { each, arg };
+	const union MHD_ConnectionInfo *info;
+
+	MHD_get_connection_values_n(mc_of(conn), MHD_HEADER_KIND, on_field, &visitor);
+	info = MHD_get_connection_info(mc_of(conn), MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+	return info ? info->header_size : 0;
+}
+
+static void socket_suspend(struct http_conn *conn)
+{
+	MHD_suspend_connection(mc_of(conn));
+}
+
+static void socket_resume(struct http_conn *conn)
+{
+	MHD_resume_connection(mc_of(conn));
+	conn->server->run_again = true;
+}
+
+static bool socket_respond(struct http_conn *conn)
+{
+	struct http_req *r = conn->req;
+	struct MHD_Response *resp;
+	enum MHD_Result rv;
+
+	/* An oversized header can leave the library no buffer space for a response. */
+	if (r->status == 431) {
+		http_direct_end(r);
+		return false;
+	}
+	resp = build_response(r);
+	rv = MHD_queue_response(mc_of(conn), r->status, resp);
+	MHD_destroy_response(resp);
+	return rv == MHD_YES;
+}
+
+/* The library notices the shutdown and frees the connection. */
+static void socket_shutdown(struct http_conn *conn)
+{
+	shutdown(conn->fd, SHUT_RDWR);
+}
+
+static bool socket_disconnected(struct http_conn *conn)
+{
+	char byte;
+	ssize_t n = recv(conn->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
+
+	return n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
+}
+
+static const struct http_transport socket_transport = {
+	.header = socket_header,
+	.query = socket_query,
+	.fields = socket_fields,
+	.suspend = socket_suspend,
+	.resume = socket_resume,
+	.respond = socket_respond,
+	.shutdown = socket_shutdown,
+	.disconnected = socket_disconnected,
+};
+
+/* ---- callbacks of the library ------------------------------------------------------------ */
 
 static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 			  enum MHD_ConnectionNotificationCode event)
 {
 	struct http *h = cls;
-	struct http_conn *conn = *ctx;
+	struct socket_conn *conn = *ctx;
 
 	if (event == MHD_CONNECTION_NOTIFY_STARTED) {
+		int fd = MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 		const union MHD_ConnectionInfo *from =
 			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
 
-		conn = xcalloc(1, sizeof *conn);
-		conn->address = sched_sockaddr_key(&h->env->io->sched, from->client_addr);
-		sched_add(&h->env->io->sched, &conn->sched, &http_sched_ops, conn->address);
-		conn->server = h;
-		list_init(&conn->timer.link);
-		conn->fd =
-			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-		http_set_deadline(conn, clock_ms(h->env->io->clock) + IO_HEADER_TIMEOUT_MS);
-		list_append(&h->conns, &conn->link);
-		h->n_conns++;
-		io_socket_opened(h->env->io);
-		*ctx = conn;
+		*ctx = conn = xcalloc(1, sizeof *conn);
+		conn->mc = mc;
+		http_conn_init(&conn->base, h, &socket_transport, fd, from->client_addr);
 	} else if (conn) {
-		list_remove(&conn->link);
-		list_remove(&conn->timer.link);
-		sched_remove(&h->env->io->sched, &conn->sched);
-		h->n_conns--;
-		io_socket_closed(h->env->io);
-		tls_proxy_backend_closed(h->tls_proxy, conn->fd);
+		http_conn_release(&conn->base);
+		tls_proxy_backend_closed(h->tls_proxy, conn->base.fd);
 		free(conn);
 		*ctx = NULL;
 	}
@@ -114,94 +221,32 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 
 static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 {
-	struct http *h = cls;
-	struct http_req *r = xcalloc(1, sizeof *r);
-	struct http_conn *conn = conn_of(mc);
-
-	if (conn)
-		conn->req = r;
-	r->magic = HTTP_REQ_MAGIC;
-	r->server = h;
-	r->env = h->env;
-	r->mc = mc;
-	r->target = xstrdup(uri);
-	r->target_len = strlen(uri);
-	r->start_us = r->work_start_us = clock_us(h->env->io->clock);
-	snprintf(r->id, sizeof r->id, "%016" PRIx64, rand_u64(h->env->io->rand));
-	list_append(&h->reqs, &r->link);
-	list_init(&r->timer.link);
-	return r;
+	(void)cls;
+	return http_request_begin(conn_of(mc), uri);
 }
 
-/* Allocates exactly what the buffer budget counts. Large bodies get their own mapping, because
- * they would fragment the heap, and the process would outgrow the budget. */
-static bool allocate_body(struct http_req *r)
+static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const char *url,
+				  const char *method, const char *version, const char *data,
+				  size_t *size, void **con_cls)
 {
-	size_t size = r->reserved + 1;
-	void *p = size <= HEAP_BODY_MAX ? xmalloc(size) :
-					  mmap(NULL, size, PROT_READ | PROT_WRITE,
-					       MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	struct http_req *r = *con_cls;
 
-	if (p == MAP_FAILED)
-		return false;
-	r->body = (struct buf){ p, 0, size };
-	return true;
-}
-
-void http_release_body(struct http_req *r)
-{
-	if (r->body.cap <= HEAP_BODY_MAX)
-		free(r->body.data);
-	else
-		munmap(r->body.data, r->body.cap);
-	r->body = (struct buf)BUF_INIT;
-}
-
-/* A 4xx response is not an error of the server. The span has only the route, never the path. */
-static void end_span(struct http_req *r, bool completed)
-{
-	const char *error = r->status >= 500	    ? "server_error" :
-			    completed || r->upgrade ? NULL :
-						      "aborted";
-
-	TRACE_END(&r->span, SPAN_HTTP, .number = r->upgrade ? 101 : r->status,
-		  .text = { r->is_head ? "HEAD" : r->route->method, r->route->path },
-		  .error = error);
+	(void)cls;
+	(void)mc;
+	r->url = url;
+	r->method = method;
+	r->version = version;
+	return http_request_step(r, data, size) ? MHD_YES : MHD_NO;
 }
 
 static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 			 enum MHD_RequestTerminationCode reason)
 {
-	struct http *h = cls;
-	struct http_req *r = *con_cls;
 	struct http_conn *conn = conn_of(mc);
 
-	if (conn) {
-		conn->req = NULL;
-		sched_set_buffered(&h->env->io->sched, &conn->sched, 0);
-		http_set_deadline(conn, clock_ms(h->env->io->clock) + KEEPALIVE_MS);
-	}
-	if (!r)
-		return;
-	AN(r->magic == HTTP_REQ_MAGIC);
-	if (r->call)
-		router_cancel(r->env->router, r->call);
-	if (r->cleanup)
-		r->cleanup(r);
-	/* After direct I/O the connection is closed, which the library reports as an error. */
-	end_span(r, reason == MHD_REQUEST_TERMINATED_COMPLETED_OK ||
-			    (r->direct && r->status && !r->remaining));
-	http_direct_free(r);
-	http_release_budget(r);
-	list_remove(&r->link);
-	list_remove(&r->timer.link);
-	http_release_body(r);
-	buf_release(&r->reply);
-	buf_release(&r->saved);
-	buf_release(&r->headers);
-	free(r->target);
-	r->magic = 0;
-	free(r);
+	(void)cls;
+	if (conn && conn->req)
+		http_request_end(conn->req, reason == MHD_REQUEST_TERMINATED_COMPLETED_OK);
 	*con_cls = NULL;
 }
 
@@ -214,157 +259,6 @@ static void on_log(void *cls, const char *fmt, va_list ap)
 	line[strcspn(line, "\r\n")] = 0;
 	/* Most messages are harmless, such as TCP_NODELAY failing on a socket pair. */
 	log_event(LOG_DEBUG, "http", "text=%s", log_quote(line));
-}
-
-/* ---- suspension -------------------------------------------------------------------------- */
-
-enum MHD_Result http_suspend(struct http_req *r)
-{
-	struct http_conn *conn = http_conn_of(r);
-	uint64_t now_ms = http_now_ms(r);
-
-	/* The client's timeout is paused while the request is suspended. */
-	r->timeout_ms = IO_BODY_TIMEOUT_MS;
-	if (conn) {
-		if (r->stream && conn->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
-			r->timeout_ms = conn->deadline_ms > now_ms ? conn->deadline_ms - now_ms : 1;
-		http_set_deadline(conn, UINT64_MAX);
-	}
-	r->suspended = true;
-	MHD_suspend_connection(r->mc);
-	return MHD_YES;
-}
-
-void http_resume(struct http_req *r)
-{
-	struct http_conn *conn;
-
-	if (!r->suspended)
-		return;
-	r->suspended = false;
-	if (r->direct)
-		http_direct_end(r);
-	conn = http_conn_of(r);
-	if (conn)
-		http_set_deadline(conn, http_now_ms(r) + r->timeout_ms);
-	MHD_resume_connection(r->mc);
-	r->server->run_again = true;
-}
-
-/* ---- requests ---------------------------------------------------------------- */
-
-/* Until its token is verified, a request is charged to the same client as the previous one
- * on its connection, unless a proxy forwards it for a different address. */
-static void identify_address(struct http_req *r, struct http_conn *conn)
-{
-	uint8_t address[8] = { 0 };
-	uint64_t key;
-
-	http_address(r, address);
-	key = sched_address_key(&r->env->io->sched, address);
-	if (key != conn->address)
-		sched_assign(&r->env->io->sched, &conn->sched, key);
-	conn->address = key;
-}
-
-/* Runs the next step of the request: first the check of its header, then its handler. */
-static void run_step(struct http_req *r, struct http_conn *conn)
-{
-	sched_charge(&r->env->io->sched, STEP_COST_US);
-	if (r->checked) {
-		if (r->route->bearer == HTTP_SIGNED)
-			r->env->verify_signature(r);
-		else if (http_is_auditor_route(r->route))
-			r->env->admit_auditor(r);
-		else
-			r->route->handle(r);
-		return;
-	}
-	r->checked = true;
-	http_set_deadline(conn, http_now_ms(r) + IO_BODY_TIMEOUT_MS);
-	http_process_header(r, r->url, r->method, r->version);
-	if (!r->usage)
-		sched_assign(&r->env->io->sched, &conn->sched, conn->address);
-	if (!r->status && r->route->body == HTTP_STREAM)
-		http_stream_begin(r);
-	http_resume(r);
-}
-
-static void on_resume(struct sched_conn *sc)
-{
-	struct http_conn *conn = container_of(sc, struct http_conn, sched);
-
-	if (sc->evicted)
-		http_resume(conn->req);
-	else
-		run_step(conn->req, conn);
-}
-
-/* Returns false if the step was deferred; the caller then suspends the connection. */
-static bool schedule_step(struct http_req *r, struct http_conn *conn)
-{
-	if (!sched_begin(&r->env->io->sched, &conn->sched))
-		return false;
-	run_step(r, conn);
-	sched_end(&r->env->io->sched);
-	return true;
-}
-
-static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const char *url,
-				  const char *method, const char *version, const char *data,
-				  size_t *size, void **con_cls)
-{
-	struct http_req *r = *con_cls;
-	struct http_conn *conn = conn_of(mc);
-
-	(void)cls;
-	AN(conn && r && r->magic == HTTP_REQ_MAGIC);
-	if (conn->sched.evicted || (conn->server->closing && !r->status))
-		return MHD_NO;
-	if (r->queued) {
-		if (r->direct && !r->stream) /* http_reply_direct() has sent the response */
-			return MHD_NO;
-		if (r->direct) /* discard the body that follows an early response */
-			*size = 0;
-		return MHD_YES;
-	}
-	if (!r->checked && !r->status) {
-		r->url = url;
-		r->method = method;
-		r->version = version;
-		identify_address(r, conn);
-		if (!schedule_step(r, conn))
-			return http_suspend(r);
-	}
-	if (r->stream)
-		return http_stream_continue(r, data, size);
-	if (!r->body_started) {
-		if (r->status && r->close && http_delay_rejection(r))
-			return http_suspend(r);
-		r->body_started = true;
-		/* Responding before the body closes the connection, so wait unless that is
-		 * intended. */
-		return r->status && r->close ? http_queue_response(r) : MHD_YES;
-	}
-	if (*size) {
-		/* The library enforces Content-Length; this check is a safeguard. */
-		if (!r->route || r->body.len + *size > r->reserved)
-			return MHD_NO;
-		if (!r->body.data && !allocate_body(r))
-			return MHD_NO;
-		buf_put(&r->body, data, *size);
-		http_restart_latency(r);
-		*size = 0;
-		return MHD_YES;
-	}
-	/* An upgrade is cheap, and cannot be queued on a suspended connection. */
-	if (!r->status && r->upgraded)
-		r->route->handle(r);
-	else if (!r->status)
-		schedule_step(r, conn);
-	if (r->upgrade)
-		return MHD_YES;
-	return r->status ? http_queue_response(r) : http_suspend(r);
 }
 
 /* ---- WebSocket -------------------------------------------------------------- */
@@ -401,12 +295,12 @@ void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 	struct MHD_Response *resp = MHD_create_response_for_upgrade(on_upgraded, r->server);
 
 	AN(resp);
-	http_add_mhd_header(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
-	http_add_mhd_header(resp, "Sec-WebSocket-Accept", accept);
-	http_add_mhd_header(resp, "Sec-WebSocket-Protocol", protocol);
+	add_response_field(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
+	add_response_field(resp, "Sec-WebSocket-Accept", accept);
+	add_response_field(resp, "Sec-WebSocket-Protocol", protocol);
 	http_count_response(r, MHD_HTTP_SWITCHING_PROTOCOLS);
 	r->queued = r->upgrade = true;
-	AN(MHD_queue_response(r->mc, MHD_HTTP_SWITCHING_PROTOCOLS, resp) == MHD_YES);
+	AN(MHD_queue_response(mc_of(r->conn), MHD_HTTP_SWITCHING_PROTOCOLS, resp) == MHD_YES);
 	MHD_destroy_response(resp);
 }
 
@@ -528,18 +422,6 @@ void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct htt
 	timer_wheel_arm(&r->server->request_timers, &r->timer, http_now_ms(r) + ms);
 }
 
-bool http_client_disconnected(const struct http_req *r)
-{
-	const struct http_conn *conn = conn_of(r->mc);
-	char byte;
-	ssize_t n;
-
-	if (!conn)
-		return true;
-	n = recv(conn->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
-	return n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
-}
-
 /* A drain makes all timers expire at once. */
 static void run_request_timers(struct http *h, uint64_t now_ms)
 {
@@ -573,7 +455,7 @@ static void run_conn_timers(struct http *h, uint64_t now_ms)
 		struct http_conn *conn = container_of(l, struct http_conn, timer.link);
 
 		if (conn->deadline_ms <= now_ms) {
-			shutdown(conn->fd, SHUT_RDWR);
+			conn->transport->shutdown(conn);
 			continue;
 		}
 		if (conn->req)
@@ -588,7 +470,7 @@ static void close_idle_connections(struct http *h)
 		struct http_conn *conn = container_of(l, struct http_conn, link);
 
 		if (!conn->req)
-			shutdown(conn->fd, SHUT_RDWR);
+			conn->transport->shutdown(conn);
 	}
 }
 
@@ -622,7 +504,7 @@ void http_close(struct http *h)
 
 		if (!r->suspended)
 			continue;
-		sched_cancel(&http_conn_of(r)->sched);
+		sched_cancel(&r->conn->sched);
 		if (r->call)
 			router_cancel(h->env->router, r->call);
 		r->call = NULL;

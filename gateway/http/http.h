@@ -22,7 +22,7 @@
 #define HTTP_BLOCK (128u << 10)	   /* block size of a streamed response */
 #define HTTP_DIRECT_MIN (8u << 20) /* smallest transfer that uses direct I/O */
 
-struct MHD_Connection;
+struct http_conn;
 struct http_req;
 
 /* http_route.bearer: the request also needs a fresh signature by the device's auth key.
@@ -54,7 +54,7 @@ struct http_req {
 	const struct http_env *env;
 	void *state;		   /* registered with the route: see http_add_routes() */
 	http_upgrade_cb *upgraded; /* NULL unless the route upgrades the connection */
-	struct MHD_Connection *mc;
+	struct http_conn *conn;
 	const struct http_route *route;
 	char *target; /* before percent-decoding */
 	size_t target_len;
@@ -74,13 +74,13 @@ struct http_req {
 	bool delayed;	   /* http_delay_rejection() has held the response back */
 	bool body_started; /* the header phase has ended */
 	bool close;	   /* close the connection after the response */
-	bool suspended;	   /* libmicrohttpd ignores the connection until http_resume() */
+	bool suspended;	   /* the transport ignores the connection until http_resume() */
 	bool queued;	   /* the response has been handed over for sending */
 	bool upgrade;	   /* the response is 101 Switching Protocols */
 	bool failed;	   /* the response counts against the availability objective */
 	bool http_1_0;
 	bool is_head;			    /* the method is HEAD */
-	const char *url, *method, *version; /* borrowed from libmicrohttpd */
+	const char *url, *method, *version; /* borrowed from the transport */
 	/* Resource accounting (budget.c). */
 	struct http_usage *usage;     /* of the authenticated device, or NULL */
 	struct http_usage *transfers; /* of the client, if this is a media transfer */

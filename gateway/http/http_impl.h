@@ -2,7 +2,7 @@
 #ifndef QUIPU_GATEWAY_HTTP_HTTP_IMPL_H
 #define QUIPU_GATEWAY_HTTP_HTTP_IMPL_H
 
-#include "gateway/http/http.h"
+#include "gateway/http/transport.h"
 
 #include <microhttpd.h>
 #include <uv.h>
@@ -38,26 +38,11 @@ struct http {
 	bool closing;
 };
 
-/* A connection that MHD owns. */
-struct http_conn {
-	struct list link;
-	struct http *server;
-	int fd;
-	bool charged;	      /* http_admit_proxied() has counted it against a client's limit */
-	uint64_t deadline_ms; /* when the connection times out, or UINT64_MAX */
-	struct wheel_timer timer;
-	struct http_req *req; /* the open request, or NULL */
-	struct sched_conn sched;
-	uint64_t address; /* scheduler key of the latest request's client address */
-};
-
 /* Sets the monotonic time at which the connection times out, or UINT64_MAX for none. */
 void http_set_deadline(struct http_conn *conn, uint64_t deadline_ms);
 
-/* Returns the request's connection, or NULL if it has been closed. */
-struct http_conn *http_conn_of(const struct http_req *r);
-/* Suspends the connection, and pauses its timeout, until http_resume(). */
-enum MHD_Result http_suspend(struct http_req *r);
+/* Suspends the connection, and pauses its timeout, until http_resume(). Returns true. */
+bool http_suspend(struct http_req *r);
 void http_resume(struct http_req *r);
 
 /* Validates the header, sets r->route and verifies the token. Responds if any step fails. */
@@ -91,27 +76,24 @@ void http_count_unrouted(unsigned status);
 void http_restart_latency(struct http_req *r);
 void http_release_metrics(struct http *h);
 
-/* Passes the request's response to MHD. */
-enum MHD_Result http_queue_response(struct http_req *r);
+/* Passes the request's response to the transport. Returns false if the connection must close. */
+bool http_queue_response(struct http_req *r);
 
 /* Appends the response to `out`, with "Connection: close", for sending without MHD. */
 void http_serialize_response(struct http_req *r, struct buf *out);
 /* Appends a Date header line for the Unix time wall_ms. */
 void http_put_date(struct buf *out, uint64_t wall_ms);
-void http_add_mhd_header(struct MHD_Response *resp, const char *name, const char *value);
 
 /* Runs the handler of an HTTP_STREAM route once the header has been validated. */
 void http_stream_begin(struct http_req *r);
-/* Handles a call from MHD for an HTTP_STREAM route. */
-enum MHD_Result http_stream_continue(struct http_req *r, const char *data, size_t *size);
+/* Does the work of http_request_step() for an HTTP_STREAM route. */
+bool http_stream_continue(struct http_req *r, const char *data, size_t *size);
 
-/* Creates a response whose body comes from r->fill. */
-struct MHD_Response *http_stream_response(struct http_req *r);
 void http_stream_check_eof(struct http_req *r); /* call once per second */
 
 /* True if the rest of the request body should use direct I/O, which http_direct_begin() starts. */
 bool http_direct_applies(struct http_req *r);
-enum MHD_Result http_direct_begin(struct http_req *r);
+bool http_direct_begin(struct http_req *r);
 /* Sends any pending response and shuts the socket down. */
 void http_direct_end(struct http_req *r);
 void http_direct_free(struct http_req *r);

@@ -12,9 +12,15 @@
 #include <strings.h>
 #include <time.h>
 
-void http_add_mhd_header(struct MHD_Response *resp, const char *name, const char *value)
+/* The receiver of a response's header fields. */
+struct field_sink {
+	void (*add)(void *arg, const char *name, const char *value);
+	void *arg;
+};
+
+static void add_field(const struct field_sink *sink, const char *name, const char *value)
 {
-	AN(MHD_add_response_header(resp, name, value) == MHD_YES);
+	sink->add(sink->arg, name, value);
 }
 
 static unsigned ceil_seconds(uint64_t ms)
@@ -23,17 +29,17 @@ static unsigned ceil_seconds(uint64_t ms)
 }
 
 /* Adds the RateLimit headers of draft-ietf-httpapi-ratelimit-headers-10. */
-static void add_rate_limit_headers(struct MHD_Response *resp, const struct http_req *r)
+static void add_rate_limit_headers(const struct field_sink *sink, const struct http_req *r)
 {
 	const struct rate_limit *b = &r->rate_limit;
 	char text[96];
 
 	snprintf(text, sizeof text, "\"%s\";q=%u;w=%u", b->name, b->burst,
 		 ceil_seconds(b->burst * b->refill_ms));
-	http_add_mhd_header(resp, "RateLimit-Policy", text);
+	add_field(sink, "RateLimit-Policy", text);
 	snprintf(text, sizeof text, "\"%s\";r=%u;t=%u", b->name, r->rate_status.tokens,
 		 ceil_seconds(r->rate_status.full_ms));
-	http_add_mhd_header(resp, "RateLimit", text);
+	add_field(sink, "RateLimit", text);
 }
 
 /* r->headers holds alternating names and values, each terminated by NUL. */
@@ -69,7 +75,7 @@ void http_set_header_text(struct http_req *r, const char *name, const char *valu
 	buf_put(&r->headers, value, strlen(value) + 1);
 }
 
-static void add_handler_headers(struct MHD_Response *resp, const struct http_req *r)
+static void add_handler_headers(const struct field_sink *sink, const struct http_req *r)
 {
 	const char *p = (const char *)r->headers.data, *end = p + r->headers.len;
 
@@ -77,89 +83,62 @@ static void add_handler_headers(struct MHD_Response *resp, const struct http_req
 		const char *name = p;
 
 		p += strlen(p) + 1;
-		http_add_mhd_header(resp, name, p);
+		add_field(sink, name, p);
 		p += strlen(p) + 1;
 	}
 	if (!has_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL))
-		http_add_mhd_header(resp, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+		add_field(sink, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
 }
 
-static void add_common_headers(struct MHD_Response *resp, const struct http_req *r)
+static void add_common_headers(const struct field_sink *sink, const struct http_req *r)
 {
-	http_add_mhd_header(resp, "X-Content-Type-Options", "nosniff");
-	http_add_mhd_header(resp, "X-Request-Id", r->id);
+	add_field(sink, "X-Content-Type-Options", "nosniff");
+	add_field(sink, "X-Request-Id", r->id);
 	/* The API shares its origin with the web app, so its responses must never run as pages. */
 	if (!has_response_header(r, "Content-Security-Policy"))
-		http_add_mhd_header(resp, "Content-Security-Policy",
-				    "default-src 'none'; frame-ancestors 'none'; sandbox");
-	http_add_mhd_header(resp, "Referrer-Policy", "no-referrer");
-	http_add_mhd_header(resp, "Cross-Origin-Resource-Policy", "same-origin");
+		add_field(sink, "Content-Security-Policy",
+			  "default-src 'none'; frame-ancestors 'none'; sandbox");
+	add_field(sink, "Referrer-Policy", "no-referrer");
+	add_field(sink, "Cross-Origin-Resource-Policy", "same-origin");
 	if (r->server->tls)
-		http_add_mhd_header(resp, "Strict-Transport-Security", "max-age=31536000");
+		add_field(sink, "Strict-Transport-Security", "max-age=31536000");
 	if (r->close || r->env->io->draining)
-		http_add_mhd_header(resp, MHD_HTTP_HEADER_CONNECTION, "close");
+		add_field(sink, MHD_HTTP_HEADER_CONNECTION, "close");
 }
 
-static struct MHD_Response *build_response(struct http_req *r)
+void http_response_fields(struct http_req *r,
+			  void (*add)(void *arg, const char *name, const char *value), void *arg)
 {
-	struct MHD_Response *resp;
+	const struct field_sink *sink = &(struct field_sink){ add, arg };
 	char num[16];
 
-	if (r->fill)
-		resp = http_stream_response(r);
-	else
-		resp = MHD_create_response_from_buffer(
-			r->reply.len, r->reply.data ? (void *)r->reply.data : (void *)"",
-			MHD_RESPMEM_PERSISTENT); /* the request outlives its response */
-	AN(resp);
 	if (r->type)
-		http_add_mhd_header(resp, MHD_HTTP_HEADER_CONTENT_TYPE, r->type);
-	add_handler_headers(resp, r);
-	add_common_headers(resp, r);
+		add_field(sink, MHD_HTTP_HEADER_CONTENT_TYPE, r->type);
+	add_handler_headers(sink, r);
+	add_common_headers(sink, r);
 	if (r->status == 401)
-		http_add_mhd_header(resp, MHD_HTTP_HEADER_WWW_AUTHENTICATE,
-				    http_is_auditor_route(r->route) ? "Basic realm=\"audit\"" :
-								      "Bearer");
+		add_field(sink, MHD_HTTP_HEADER_WWW_AUTHENTICATE,
+			  http_is_auditor_route(r->route) ? "Basic realm=\"audit\"" : "Bearer");
 	if (r->status == 426) {
-		http_add_mhd_header(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
-		http_add_mhd_header(resp, "Sec-WebSocket-Version", "13");
+		add_field(sink, MHD_HTTP_HEADER_UPGRADE, "websocket");
+		add_field(sink, "Sec-WebSocket-Version", "13");
 	}
 	if (r->retry_s) {
 		snprintf(num, sizeof num, "%u", r->retry_s);
-		http_add_mhd_header(resp, MHD_HTTP_HEADER_RETRY_AFTER, num);
+		add_field(sink, MHD_HTTP_HEADER_RETRY_AFTER, num);
 	}
 	if (r->rate_limit.name)
-		add_rate_limit_headers(resp, r);
+		add_rate_limit_headers(sink, r);
 	if (r->etag[0])
-		http_add_mhd_header(resp, MHD_HTTP_HEADER_ETAG, r->etag);
+		add_field(sink, MHD_HTTP_HEADER_ETAG, r->etag);
 	http_count_response(r, r->status);
-	return resp;
 }
 
-enum MHD_Result http_queue_response(struct http_req *r)
+bool http_queue_response(struct http_req *r)
 {
-	struct MHD_Response *resp;
-	enum MHD_Result rv;
-
-	/* An oversized header can leave the library no buffer space for a response. */
-	if (r->status == 431) {
-		http_direct_end(r);
-		return MHD_NO;
-	}
-	resp = build_response(r);
-	r->queued = true;
 	http_report_buffers(r);
-	rv = MHD_queue_response(r->mc, r->status, resp);
-	MHD_destroy_response(resp);
-	return rv;
-}
-
-static enum MHD_Result put_header(void *cls, enum MHD_ValueKind kind, const char *name,
-				  const char *value)
-{
-	(void)kind;
-	buf_printf(cls, "%s: %s\r\n", name, value);
-	return MHD_YES;
+	r->queued = r->conn->transport->respond(r->conn);
+	return r->queued;
 }
 
 void http_put_date(struct buf *out, uint64_t wall_ms)
@@ -171,25 +150,6 @@ void http_put_date(struct buf *out, uint64_t wall_ms)
 	gmtime_r(&t, &tm);
 	strftime(text, sizeof text, "%a, %d %b %Y %H:%M:%S GMT", &tm);
 	buf_printf(out, "Date: %s\r\n", text);
-}
-
-/* The library normally adds Date (RFC 9110 section 6.6.1) and Content-Length while sending, so
- * they are added explicitly here. */
-void http_serialize_response(struct http_req *r, struct buf *out)
-{
-	struct MHD_Response *resp;
-
-	r->close = true;
-	resp = build_response(r);
-	buf_printf(out, "HTTP/1.1 %u %s\r\n", r->status, MHD_get_reason_phrase_for(r->status));
-	http_put_date(out, http_wall_ms(r));
-	MHD_get_response_headers(resp, put_header, out);
-	MHD_destroy_response(resp);
-	if (r->status != 204) /* a 204 response must not have a Content-Length */
-		buf_printf(out, "Content-Length: %" PRIu64 "\r\n",
-			   r->fill_len ? r->fill_len : r->reply.len);
-	buf_puts(out, "\r\n");
-	buf_put(out, r->reply.data, r->reply.len);
 }
 
 void http_reply(struct http_req *r, unsigned status, const char *type)
@@ -277,7 +237,7 @@ void http_problem_call(struct http_req *r, int err)
 
 const char *http_header(struct http_req *r, const char *name)
 {
-	return MHD_lookup_connection_value(r->mc, MHD_HEADER_KIND, name);
+	return r->conn->transport->header(r->conn, name);
 }
 
 bool http_etag_matches(const char *list, const char *etag)
@@ -296,7 +256,7 @@ bool http_etag_matches(const char *list, const char *etag)
 
 const char *http_query_param(struct http_req *r, const char *name)
 {
-	return MHD_lookup_connection_value(r->mc, MHD_GET_ARGUMENT_KIND, name);
+	return r->conn->transport->query(r->conn, name);
 }
 
 bool http_query_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *invalid)

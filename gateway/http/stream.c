@@ -18,13 +18,11 @@ enum { STREAM_HEADER = 1, STREAM_BODY, STREAM_COMPLETE };
 
 static void extend_deadline(struct http_req *r, size_t n)
 {
-	struct http_conn *conn = http_conn_of(r);
+	struct http_conn *conn = r->conn;
 	uint64_t max_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
 
-	if (conn)
-		http_set_deadline(
-			conn,
-			min_u64(conn->deadline_ms + (uint64_t)n * 1000 / HTTP_RATE_MIN, max_ms));
+	http_set_deadline(conn,
+			  min_u64(conn->deadline_ms + (uint64_t)n * 1000 / HTTP_RATE_MIN, max_ms));
 }
 
 /* ---- request bodies ---------------------------------------------------------------------- */
@@ -45,7 +43,7 @@ void http_stream_resume(struct http_req *r)
 	http_resume(r);
 }
 
-static enum MHD_Result await_handler(struct http_req *r)
+static bool await_handler(struct http_req *r)
 {
 	if (r->status && r->length) {
 		r->close = true;
@@ -55,24 +53,24 @@ static enum MHD_Result await_handler(struct http_req *r)
 	if (!r->status && !r->on_data)
 		return http_suspend(r);
 	r->stream = STREAM_BODY;
-	return MHD_YES;
+	return true;
 }
 
-static enum MHD_Result consume_body(struct http_req *r, const char *data, size_t *size)
+static bool consume_body(struct http_req *r, const char *data, size_t *size)
 {
 	size_t n = r->status ? 0 : r->on_data(r, data, *size);
 
 	if (r->status) { /* the library accepts no response until the body has ended */
 		r->close = true;
 		*size = 0;
-		return r->length > DISCARD_MAX ? MHD_NO : MHD_YES;
+		return r->length > DISCARD_MAX ? false : true;
 	}
 	extend_deadline(r, n);
 	r->received += n;
 	*size -= n;
 	if (!*size && http_direct_applies(r))
 		return http_direct_begin(r);
-	return *size ? http_suspend(r) : MHD_YES;
+	return *size ? http_suspend(r) : true;
 }
 
 void http_stream_begin(struct http_req *r)
@@ -81,7 +79,7 @@ void http_stream_begin(struct http_req *r)
 	r->route->handle(r);
 }
 
-enum MHD_Result http_stream_continue(struct http_req *r, const char *data, size_t *size)
+bool http_stream_continue(struct http_req *r, const char *data, size_t *size)
 {
 	if (r->stream == STREAM_HEADER)
 		return await_handler(r);
@@ -100,10 +98,8 @@ enum MHD_Result http_stream_continue(struct http_req *r, const char *data, size_
  * the disconnected one still held. */
 void http_stream_check_eof(struct http_req *r)
 {
-	struct http_conn *conn = http_conn_of(r);
-
-	if (r->stream == STREAM_BODY && !r->suspended && conn && http_client_disconnected(r))
-		shutdown(conn->fd, SHUT_RDWR);
+	if (r->stream == STREAM_BODY && !r->suspended && http_client_disconnected(r))
+		r->conn->transport->shutdown(r->conn);
 }
 
 /* ---- response bodies --------------------------------------------------------------------- */
@@ -116,22 +112,14 @@ void http_reply_stream(struct http_req *r, unsigned status, const char *type, ui
 	http_reply(r, status, type);
 }
 
-static ssize_t on_fill(void *cls, uint64_t offset, char *out, size_t n)
+ssize_t http_response_read(struct http_req *r, uint64_t offset, void *out, size_t n)
 {
-	struct http_req *r = cls;
 	ssize_t filled = r->aborted ? -1 : r->fill(r, offset, out, n);
 
 	r->stream = STREAM_COMPLETE;
-	if (filled < 0)
-		return MHD_CONTENT_READER_END_WITH_ERROR;
-	if (filled)
+	if (filled > 0)
 		extend_deadline(r, (size_t)filled);
-	else
+	else if (!filled)
 		http_suspend(r);
 	return filled;
-}
-
-struct MHD_Response *http_stream_response(struct http_req *r)
-{
-	return MHD_create_response_from_callback(r->fill_len, http_block_size(r), on_fill, r, NULL);
 }

@@ -695,15 +695,15 @@ static void free_api(void *state)
 	free(api);
 }
 
-void rest_add_media(struct http *h, struct media_service *media, uv_loop_t *loop,
+void rest_add_media(struct http *h, struct media_service *media, struct io_context *io,
 		    const struct conf *conf)
 {
 	struct media_api *api = xcalloc(1, sizeof *api);
 
 	api->service = media;
-	api->transcoders = child_pool_open(loop, IMAGE_CONCURRENCY);
+	api->transcoders = child_pool_open(io->loop, IMAGE_CONCURRENCY);
 	usage_rate_init(&api->uploads, conf->quota.upload_rate, conf->quota.upload_burst,
-			conf->gateway.max_connections, rand_u64(&rand_real));
+			conf->gateway.max_connections, rand_u64(io->rand));
 	http_add_routes(h, routes, api, free_api);
 	rest_add_images(h, api);
 }

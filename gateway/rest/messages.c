@@ -94,7 +94,7 @@ static void propose_send(struct http_req *r)
 	struct buf scratch = BUF_INIT;
 	struct router_call *c;
 	struct wire w;
-	uint8_t cls;
+	bool accepts;
 	int rv;
 
 	if (!decode_send(r, &w, &scratch))
@@ -112,9 +112,9 @@ static void propose_send(struct http_req *r)
 		r->retry_s = 1;
 		http_problem(r, 503, "busy", "The server is busy", NULL);
 	} else {
-		cls = c->cmd.send.cls;
+		accepts = send_accepts_recipient(&c->cmd.send);
 		c->priv[PRIV_GAPS] = 0;
-		if (rest_submit(r) && send_accepts_recipient(cls, r->account))
+		if (rest_submit(r) && accepts)
 			auto_accept_recipient(auto_accept, r->env->router, r->claims.account,
 					      r->claims.device, r->claims.epoch, r->account);
 	}

@@ -377,7 +377,7 @@ routes:
   PUT /v1/groups/{group}/messages:
     summary: Send a message to a group
     body: Send
-    example: {seq: 2, after: 0, mid: $mid, seen: 0, class: 1, gepoch: 2, body: aGVsbG8}
+    example: {seq: 3, after: 0, mid: $mid, seen: 0, class: 1, gepoch: 2, body: aGVsbG8}
     response: Ack
     errors: [clock, storage-quota, not-member, role, unknown-recipient, seq-conflict, settled, gap, group-epoch, rate, busy]
   GET /v1/groups/{group}/messages:

@@ -47,7 +47,7 @@ int transparency_load_key(struct sign_key *key, const struct conf *conf, struct 
 /* The program registers the following routes, because it owns the services behind them. */
 
 /* `media` is NULL if media is disabled; the routes then respond with an error. */
-void rest_add_media(struct http *h, struct media_service *media, uv_loop_t *loop,
+void rest_add_media(struct http *h, struct media_service *media, struct io_context *io,
 		    const struct conf *conf);
 void rest_add_push(struct http *h, struct push *push);
 

@@ -15,23 +15,24 @@
 #define QUIPU_GATEWAY_WS_SESSION_H
 
 #include "base/list.h"
+#include "base/proto/send_lane.h"
 #include "base/proto/wire.h"
 #include "consensus/shard_client.h"
 #include "gateway/router.h"
 #include "gateway/auth/token.h"
 #include "services/chat/ephemeral.h"
 
-#define SESSION_SENDS_MAX 32		  /* sends in flight */
-#define SESSION_SEND_BYTES_MAX (1u << 20) /* their total size */
-#define SESSION_STALL_MS 30000		  /* time without progress before closing with 1013 */
-#define SESSION_DRAIN_MS 10000		  /* longest time in the DRAINING state */
-#define SESSION_TOKEN_GRACE_S 30	  /* time after expiry before closing with 4401 */
-#define SESSION_TOKEN_NOTICE_S 60	  /* time before expiry at which the client is warned */
-#define SESSION_CURSOR_MS 1000		  /* longest delay before a cursor is persisted */
-#define SESSION_CURSOR_RECORDS 1000	  /* acknowledgments that persist it immediately */
-#define SESSION_INFO_MS 5000		  /* maximum age of the cached device count */
-#define SESSION_PAGES_MAX 4		  /* sync requests in flight */
-#define SESSION_MESSAGE_MAX (128u << 10)  /* bytes of an incoming message */
+#define SESSION_SENDS_MAX SEND_IN_FLIGHT_MAX /* sends in flight */
+#define SESSION_SEND_BYTES_MAX (1u << 20)    /* their total size */
+#define SESSION_STALL_MS 30000		     /* time without progress before closing with 1013 */
+#define SESSION_DRAIN_MS 10000		     /* longest time in the DRAINING state */
+#define SESSION_TOKEN_GRACE_S 30	     /* time after expiry before closing with 4401 */
+#define SESSION_TOKEN_NOTICE_S 60	     /* time before expiry at which the client is warned */
+#define SESSION_CURSOR_MS 1000		     /* longest delay before a cursor is persisted */
+#define SESSION_CURSOR_RECORDS 1000	     /* acknowledgments that persist it immediately */
+#define SESSION_INFO_MS 5000		     /* maximum age of the cached device count */
+#define SESSION_PAGES_MAX 4		     /* sync requests in flight */
+#define SESSION_MESSAGE_MAX (128u << 10)     /* bytes of an incoming message */
 
 enum session_state {
 	SESSION_OPEN,

@@ -278,8 +278,8 @@ static void on_part_done(struct router_call *c, int status, const struct result 
 static int start_send(struct ws_session *s, const struct wire *w)
 {
 	struct router_call *c = router_alloc(s->env->router);
-	uint64_t cls = w->u[W_CLASS];
 	struct pending_send *send;
+	bool accepts;
 	int rv;
 
 	if (!c)
@@ -298,13 +298,14 @@ static int start_send(struct ws_session *s, const struct wire *w)
 	c->payer = s->account;
 	send->bytes = (uint32_t)c->body.len;
 	send->needs_copy = send_needs_own_copy(&c->cmd.send);
+	accepts = send_accepts_recipient(&c->cmd.send);
 	c->cb = on_part_done;
 	c->arg = s;
 	list_append(&s->sends, &send->link);
 	s->n_sends++;
 	s->send_bytes += send->bytes;
 	AZ(router_propose(s->env->router, c));
-	if (s->env->auto_accept && send_accepts_recipient(cls, w->u[W_TO]))
+	if (s->env->auto_accept && accepts)
 		auto_accept_recipient(s->env->auto_accept, s->env->router, s->account, s->device,
 				      s->epoch, w->u[W_TO]);
 	if (send->needs_copy && info_is_stale(s, c))

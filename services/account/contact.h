@@ -1,6 +1,6 @@
 /* Commands and queries of the contact service, which stores four objects per account:
  *
- *   contacts   accepted and blocked accounts; sending a message accepts its recipient
+ *   contacts   accepted and blocked accounts; a send can also accept its recipient
  *   settings   the privacy settings that the server enforces
  *   profile    encrypted; other accounts fetch it by account ID
  *   state      an encrypted snapshot of the state that the account's devices share

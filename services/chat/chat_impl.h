@@ -8,9 +8,9 @@
 #include "services/account/account_fsm.h"
 #include "services/chat/chat_fsm.h"
 
-/* T_DEDUPE: a device's recent sends. Each has a send ID, seq << 1 | part. `seq` is the device's
- * send counter. `part` is 0 for the message to the recipient, and 1 for the copy in the sender's
- * own inbox. */
+/* T_DEDUPE: the recent sends in one lane of a device. Each has a send ID, seq << 1 | part. `seq` is
+ * the sequence number. `part` is 0 for the message to the recipient, and 1 for the copy in the
+ * sender's own inbox. */
 enum dedupe_row {
 	DEDUPE_FLOOR = 0,  /* u64, highest evicted seq; sends up to it can no longer be retried */
 	DEDUPE_COUNT = 8,  /* u32, slots in use */
@@ -49,6 +49,9 @@ enum fanout_row {
  * numbered up to *last_n and older than the returned Unix time, which is 0 if none exist. */
 uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *last_n);
 
+/* Builds the key of the T_DEDUPE row that covers `seq`, and returns its length. */
+#define DEDUPE_KEY 16
+unsigned dedupe_key(uint8_t key[DEDUPE_KEY], uint64_t account, uint32_t device, uint64_t seq);
 /* Looks up the send ID `id` (see enum dedupe_row) in a T_DEDUPE row. If it is present, returns true
  * and sets *offset to the offset of its record. */
 bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset);

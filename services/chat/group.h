@@ -48,6 +48,7 @@
 /* Message flags that the state machine sets on copies (gateway/deliver.h). */
 #define CHAT_FLAG_OWN 1u      /* the recipient is the sender */
 #define CHAT_FLAG_POINTER 32u /* the body was left out; fetch it with CHAT_RECORD */
+#define CHAT_FLAG_ACCEPT 64u  /* set by the sender, whose user consents to the conversation */
 /* Marks a record that is in no inbox, and that fan-out turns into CHAT_ACCOUNT_NOTICE commands.
  * Its `after` field holds the device list epoch. */
 #define CHAT_FLAG_NOTICE (1u << 16)

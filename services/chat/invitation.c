@@ -207,14 +207,14 @@ static bool adds_member(const struct group_delivery *delivery)
 	return false;
 }
 
-/* Returns true if the member itself wrote the record, which implies consent. Receipts do not
- * count, and neither do changes that the server writes in the member's name (device 0). */
+/* Returns true if the member consents, with a message that has the accept flag or with a signed
+ * change. Changes that the server writes in the member's name (device 0) do not count. */
 static bool is_own_action(const struct group_delivery *delivery)
 {
 	const struct chat_copy *copy = delivery->copy;
 
 	return copy->sender == delivery->account && copy->device &&
-	       (copy->cls == CLASS_EVENT || class_is_visible(copy->cls));
+	       (copy->cls == CLASS_EVENT || copy->flags & CHAT_FLAG_ACCEPT);
 }
 
 /* Implements invitation_filter() for an account that has a contact list. */

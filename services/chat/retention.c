@@ -52,14 +52,12 @@ void dedupe_result_delete(struct fsm *m, uint64_t account, uint32_t device, uint
 bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t send_id,
 		     uint64_t offset)
 {
-	uint8_t key[12];
-	uint64_t stored_offset, account_be = __builtin_bswap64(account);
-	uint32_t len, device_be = __builtin_bswap32(device);
-	const uint8_t *row;
+	uint8_t key[DEDUPE_KEY];
+	uint64_t stored_offset;
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_DEDUPE, key,
+				     dedupe_key(key, account, device, send_id >> 1), &len);
 
-	memcpy(key, &account_be, 8);
-	memcpy(key + 8, &device_be, 4);
-	row = row_get(m->store, T_DEDUPE, key, 12, &len);
 	return row && dedupe_row_find(row, send_id, &stored_offset) && stored_offset == offset;
 }
 

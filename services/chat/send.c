@@ -1,10 +1,10 @@
 /* Applies a send: deduplicates it, checks its order, timestamp and limits, and appends its
  * record. Clients depend on the order of the checks (docs/reference/protocol.md).
  *
- * Each sending device has a dedupe set, which maps its recent sequence numbers to record
- * offsets. A retry therefore receives the original acknowledgement.
+ * Each lane of a sending device (base/proto/send_lane.h) has a dedupe set, which maps its recent
+ * sequence numbers to record offsets. A retry therefore receives the original acknowledgement.
  *
- * The set is keyed by send ID, which is seq << 1 | part. `seq` is the device's send counter. `part`
+ * The set is keyed by send ID, which is seq << 1 | part. `seq` is the sequence number. `part`
  * is 0 for the message to the recipient, and 1 for the copy in the sender's own inbox, which its
  * other devices read. `after` is the seq of the send that must be stored first, or 0.
  *
@@ -17,6 +17,7 @@
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/message_class.h"
+#include "base/proto/send_lane.h"
 #include "services/account/contact.h"
 #include "services/chat/group.h"
 #include "consensus/cluster/feature.h"
@@ -109,6 +110,12 @@ static uint32_t dedupe_search(const uint8_t *set, uint32_t count, uint64_t id)
 	return i;
 }
 
+unsigned dedupe_key(uint8_t key[DEDUPE_KEY], uint64_t account, uint32_t device, uint64_t seq)
+{
+	put_be32(key + account_device_key(key, account, device), seq_lane(seq));
+	return DEDUPE_KEY;
+}
+
 bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset)
 {
 	uint32_t count = get_u32(row + DEDUPE_COUNT);
@@ -125,7 +132,7 @@ bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset)
  * evicted, and its seq becomes the dedupe floor. A send at or below that floor might be a forgotten
  * duplicate, so it is rejected with ST_SETTLED. */
 static void dedupe_insert(struct fsm *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
-			  const uint8_t key[12], uint64_t id, uint64_t offset)
+			  const uint8_t key[DEDUPE_KEY], uint64_t id, uint64_t offset)
 {
 	uint32_t count = get_u32(row + DEDUPE_COUNT), i;
 	uint64_t evicted_id = 0;
@@ -143,7 +150,7 @@ static void dedupe_insert(struct fsm *m, const struct cmd_send *s, uint8_t *row,
 			(count - 1) * DEDUPE_SLOT_SIZE);
 		count--;
 	} else if (DEDUPE_SLOTS + (count + 1) * DEDUPE_SLOT_SIZE > len) {
-		row = row_put(m->store, T_DEDUPE, key, 12,
+		row = row_put(m->store, T_DEDUPE, key, DEDUPE_KEY,
 			      DEDUPE_SLOTS + 2 * count * DEDUPE_SLOT_SIZE);
 	}
 	set = row + DEDUPE_SLOTS;
@@ -333,7 +340,7 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint3
 		*st = check_send_limit(m, s, treatment.limit, r);
 	if (*st || treatment.dropped)
 		return 0;
-	*flags = treatment.limit == SEND_LIMIT_REQUEST ? CONTACT_REQUEST : 0;
+	*flags = treatment.limit == SEND_LIMIT_CONTACT ? 0 : CONTACT_REQUEST;
 	*inbox_seq = mailbox_append(m, s->to, treatment.pool, s->headers_len + s->body_len);
 	return 0;
 }
@@ -344,7 +351,7 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 		    const uint8_t nonce[16], struct result *r, struct err *e, int *st)
 {
 	uint64_t id = s->seq << 1 | s->part, offset, stamp, n;
-	uint8_t key[12], *row;
+	uint8_t key[DEDUPE_KEY], *row;
 	struct record *rec;
 	uint32_t len = 0, flags;
 	bool recipient_exists = true;
@@ -355,8 +362,8 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 		row = account_get_row(m, s->to);
 		recipient_exists = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
 	}
-	account_device_key(key, s->from, s->device);
-	row = row_get(m->store, T_DEDUPE, key, 12, &len);
+	dedupe_key(key, s->from, s->device, s->seq);
+	row = row_get(m->store, T_DEDUPE, key, DEDUPE_KEY, &len);
 	if (row && dedupe_row_find(row, id, &offset))
 		return acknowledge_duplicate(m, s, offset, r, e, st);
 	/* This check precedes the one for gaps. Earlier sends to an unknown recipient were
@@ -396,13 +403,13 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 	storage_quota_charge(m, s->from, s->headers_len + s->body_len);
 	if (!row) {
 		len = DEDUPE_SLOTS + 2 * DEDUPE_SLOT_SIZE;
-		row = row_put(m->store, T_DEDUPE, key, 12, len);
+		row = row_put(m->store, T_DEDUPE, key, DEDUPE_KEY, len);
 	} else {
-		row = row_get(m->store, T_DEDUPE, key, 12, &len);
+		row = row_get(m->store, T_DEDUPE, key, DEDUPE_KEY, &len);
 	}
 	dedupe_insert(m, s, row, len, key, id, rec->offset);
 	if (fsm_key_state(m, s->to) == SLOT_COPYING)
-		fsm_resend_row(m, T_DEDUPE, key, 12);
+		fsm_resend_row(m, T_DEDUPE, key, DEDUPE_KEY);
 	if (group_epoch && n)
 		chat_schedule_fanout(m, rec->offset);
 	r->lamport = s->part ? s->origin_lamport : stamp;
@@ -416,11 +423,11 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 
 /* ---- Slot moves -------------------------------------------------------------------------- */
 
-/* A dedupe set covers a device's sends to all recipients in the shard, so it cannot be divided. The
+/* A dedupe set covers a lane's sends to all recipients in the shard, so it cannot be divided. The
  * source keeps the set and the acknowledgements. The target merges the send IDs into its own set,
  * and refers a retry to the shard that stored the send.
  *
- * A full set spans more than a client's window (SEND_SPAN_MAX). Evicted sends have therefore been
+ * A full set spans more than a client's window (SEND_WINDOW). Evicted sends have therefore been
  * acknowledged, and one shard's floor is valid in every shard. */
 
 int chat_apply_moved(struct fsm *m, const struct cmd *c, struct result *r, struct err *e)
@@ -428,14 +435,14 @@ int chat_apply_moved(struct fsm *m, const struct cmd *c, struct result *r, struc
 	struct cmd_send s = c->send;
 	uint32_t len, group_epoch;
 	const uint8_t *row;
-	uint8_t key[12];
+	uint8_t key[DEDUPE_KEY];
 	uint64_t offset;
 
 	r->status = ST_MOVED;
 	if (c->type != CMD_SEND && !(c->type == CMD_GROUP && chat_op(c) == CHAT_SEND &&
 				     chat_send_get(&s, &group_epoch, c)))
 		return 0;
-	row = row_get(m->store, T_DEDUPE, key, account_device_key(key, s.from, s.device), &len);
+	row = row_get(m->store, T_DEDUPE, key, dedupe_key(key, s.from, s.device, s.seq), &len);
 	if (row && dedupe_row_find(row, s.seq << 1 | s.part, &offset))
 		return acknowledge_duplicate(m, &s, offset, r, e, &r->status);
 	if (row && s.seq <= get_u64(row + DEDUPE_FLOOR))
@@ -475,13 +482,13 @@ static void merge_dedupe_set(struct fsm *m, const struct moved_row *moved)
 	uint64_t id = 0, offset;
 	uint8_t *row;
 
-	if (moved->key_len != 12 || !moved->value)
+	if (moved->key_len != DEDUPE_KEY || !moved->value)
 		return;
 	s.from = get_be64(moved->key);
 	s.device = get_be32(moved->key + 8);
-	row = row_get(m->store, T_DEDUPE, moved->key, 12, &len);
+	row = row_get(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, &len);
 	if (!row)
-		row = row_put(m->store, T_DEDUPE, moved->key, 12, len);
+		row = row_put(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, len);
 	raise_dedupe_floor(m, row, cursor_varint(&in));
 	while (!in.bad && cursor_left(&in)) {
 		uint64_t shard;
@@ -495,7 +502,7 @@ static void merge_dedupe_set(struct fsm *m, const struct moved_row *moved)
 			raise_dedupe_floor(m, row, id >> 1);
 		else
 			dedupe_insert(m, &s, row, len, moved->key, id, DEDUPE_ELSEWHERE | shard);
-		row = row_get(m->store, T_DEDUPE, moved->key, 12, &len);
+		row = row_get(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, &len);
 	}
 }
 

@@ -1,7 +1,7 @@
 /* Fuzzes the client engine with arbitrary gateway frames, disconnections and crashes. The input
  * is a script in which each step is an opcode byte followed by its arguments. After each step:
  *   - A sequence number belongs to one message ID and is durable before it is sent. The numbers
- *     in flight span less than CLIENT_SEND_WINDOW.
+ *     of a lane that are in flight span less than SEND_WINDOW.
  *   - A cursor is durable before it is sent in a `recv` or `hello` frame.
  *   - Between crashes, records are delivered in order and once, and each send settles once.
  *   - Calling client_tick() makes progress on any expired deadline. */
@@ -27,6 +27,12 @@ struct script {
 	bool has_send;
 };
 
+/* The ID of a void differs from that of its message in the first byte. */
+static bool same_message(const uint8_t a[16], const uint8_t b[16])
+{
+	return memcmp(a + 1, b + 1, 15) == 0;
+}
+
 static void check_events(struct script *p)
 {
 	struct engine_fixture *d = &p->d;
@@ -41,36 +47,38 @@ static void check_events(struct script *p)
 			p->last_n = ev->n;
 		} else if (ev->type == CLIENT_EV_GAP) {
 			AN(ev->from <= ev->to);
-		} else if (ev->type == CLIENT_EV_SETTLED && ev->seq < SEQS) {
-			AN(p->used[ev->seq] && !p->settled[ev->seq]);
-			AN(memcmp(p->mid[ev->seq], ev->mid, 16) == 0);
-			p->settled[ev->seq] = true;
+		} else if (ev->type == CLIENT_EV_SETTLED && ev->seq &&
+			   seq_counter(ev->seq) < SEQS) {
+			uint64_t counter = seq_counter(ev->seq);
+
+			AN(!p->settled[counter]);
+			AN(!p->used[counter] || same_message(p->mid[counter], ev->mid));
+			p->settled[counter] = true;
 		}
 	}
 	d->n_events = 0;
 }
 
-static bool in_store(const struct script *p, uint64_t seq)
-{
-	return map_get(&p->d.mem.state.entries, seq) != NULL;
-}
-
 static void check_send(struct script *p, const struct wire *w)
 {
-	uint64_t seq = w->u[W_SEQ], low = 1;
+	uint64_t seq = w->u[W_SEQ], counter = seq_counter(seq);
+	bool durable = false;
 
-	AN(seq > 0 && seq <= p->d.mem.state.meta.seq && in_store(p, seq));
-	AN(w->u[W_AFTER] < seq);
-	if (seq >= SEQS)
-		return;
-	AN(!p->settled[seq]);
-	AN(!p->used[seq] || memcmp(p->mid[seq], w->b[W_MID].p, 16) == 0);
-	p->used[seq] = true;
-	memcpy(p->mid[seq], w->b[W_MID].p, 16);
 	/* Resends after a crash must stay within the shard's deduplication window. */
-	while (low < seq && !in_store(p, low))
-		low++;
-	AN(seq - low < CLIENT_SEND_WINDOW);
+	MAP_FOREACH(slot, &p->d.mem.state.entries) {
+		uint64_t stored = store_mem_entry(&p->d.mem, slot->key)->seq;
+
+		durable |= stored == seq;
+		AN(!stored || seq_lane(stored) != seq_lane(seq) || seq < stored + SEND_WINDOW);
+	}
+	AN(durable && counter > 0 && counter <= p->d.mem.state.meta.counter);
+	AN(w->u[W_AFTER] < seq && (!w->u[W_AFTER] || seq_lane(w->u[W_AFTER]) == seq_lane(seq)));
+	if (counter >= SEQS)
+		return;
+	AN(!p->settled[counter]);
+	AN(!p->used[counter] || same_message(p->mid[counter], w->b[W_MID].p));
+	p->used[counter] = true;
+	memcpy(p->mid[counter], w->b[W_MID].p, 16);
 }
 
 static void drain(struct script *p)
@@ -81,7 +89,7 @@ static void drain(struct script *p)
 	while (device_next_frame(d)) {
 		uint64_t durable = d->mem.state.meta.cursor;
 
-		AN(n++ < 4 * CLIENT_SEND_WINDOW);
+		AN(n++ < 2 * SEND_IN_FLIGHT_MAX);
 		if (d->w.u[W_T] == WIRE_SEND) {
 			check_send(p, &d->w);
 			p->send = d->w;
@@ -181,8 +189,10 @@ static void step(struct script *p)
 
 	switch (op & 15) {
 	case 0:
-	case 1: /* send to one of three recipients */
-		if (client_outbox_len(c) < 100)
+	case 1: /* send to one of three recipients, or cancel */
+		if (op == 0xf1)
+			client_cancel(c, 1 + d->mem.state.meta.id % 3, cursor_u8(&p->in));
+		else if (client_outbox_len(c) < 100)
 			device_send(d, 1 + cursor_u8(&p->in) % 3, "text");
 		break;
 	case 2:

@@ -5,6 +5,7 @@
  * flagged as message requests. Inbox numbers must be consecutive and the contact list sorted. */
 #define FSM_FIXTURE_NO_CMOCKA
 #include "services/account/contact.h"
+#include "services/chat/chat_impl.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -90,9 +91,8 @@ static void apply_send(struct model *m, uint8_t peer, uint8_t cls)
 	m->seq[peer]++;
 	hidden = !cls || flags & CONTACT_BLOCKED || (cls == 2 && m->settings & SETTING_NO_RECEIPTS);
 	assert_int_equal(r.n, hidden ? 0 : ++m->n);
-	if (m->filtering && !hidden && !(flags & CONTACT_ACCEPTED) &&
-	    !(m->settings & SETTING_OPEN) && (cls == 1 || cls == 3 || cls == 5))
-		expected_flags = 2;
+	if (m->filtering && !hidden && !(flags & CONTACT_ACCEPTED) && !(m->settings & SETTING_OPEN))
+		expected_flags = CONTACT_REQUEST;
 	assert_int_equal(record_at(r.offset).msg_flags, expected_flags);
 }
 

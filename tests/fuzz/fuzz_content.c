@@ -1,23 +1,40 @@
 /* Fuzzes the decoder of decrypted message contents and their attachments, which a malicious
- * contact controls. Accepted input must re-encode to the same bytes. */
+ * contact controls. Re-encoding accepted input may only drop unknown fields and flags, and its
+ * stored form must be read as the same kind. */
 #include "base/assert.h"
 #include "client/content/content.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+static void check_reencoding(const struct content *c, size_t size)
+{
+	struct buf once = BUF_INIT, twice = BUF_INIT;
+	struct content d;
+
+	AZ(content_encode(c, &once, NULL));
+	AZ(content_decode(&d, once.data, once.len, NULL));
+	AZ(content_encode(&d, &twice, NULL));
+	AN(once.len <= size && once.len == twice.len && !memcmp(once.data, twice.data, once.len));
+	buf_release(&once);
+	buf_release(&twice);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct buf out = BUF_INIT;
-	struct content c;
-	struct err e;
-	int rv = content_decode(&c, data, size, &e);
+	static const struct content_format format;
+	struct buf stored = BUF_INIT;
+	struct content c, d;
+	int rv = content_decode(&c, data, size, NULL);
 
-	if (rv == 0) {
-		AZ(content_encode(&c, &out, &e));
-		AN(out.len == size && memcmp(out.data, data, size) == 0);
-	} else {
-		AN(rv == ERR_FORMAT || rv == ERR_VERSION);
-	}
-	buf_release(&out);
+	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_VERSION);
+	if (rv == 0)
+		check_reencoding(&c, size);
+	if (!content_read(&c, &format, span_of(data, size)))
+		return 0;
+	content_encode_for_storage(span_of(data, size), c.conversation, c.mid, &stored);
+	AN(content_read(&d, &format, span_of(stored.data, stored.len)));
+	AN(rv || (d.kind == c.kind && d.text.n == c.text.n));
+	AN(d.timer_s == c.timer_s || rv);
+	buf_release(&stored);
 	return 0;
 }

@@ -18,6 +18,7 @@
 #include <string.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+size_t fuzz_prefix_step = 7; /* each input starts a cluster; see replay.c */
 
 enum { CALLS_MAX = 16, SUBS_MAX = 4, STEPS_MAX = 64 };
 enum { MSG_FIRST = 16, MSG_LAST = 24, CHANGES_FIRST = 40, CHANGES_LAST = 47 };

@@ -32,7 +32,7 @@ static void check_history(struct quipu *q)
 	for (i = 0; i < page->n; i++)
 		AN(page->items[i].kind != QUIPU_MESSAGE_CORRUPT);
 	quipu_free(page);
-	while (timeline_export(q, &cursor, &record))
+	while (timeline_export(q, &cursor, 0, &record))
 		AN(timeline_import(q, span_of(record.data, record.len)) == TIMELINE_RECORD_NONE);
 	buf_release(&record);
 }

@@ -1,9 +1,9 @@
-/* Fuzzes the stored form of a pending upload (client/transfer/upload.h), which must re-encode to
+/* Fuzzes the stored form of a pending upload (client/attachments/upload.h), which must re-encode to
  * the same bytes if it is accepted. Attachment names must be sanitized into safe file names. */
 #include "base/assert.h"
 #include "base/codec/utf8.h"
 #include "client/uv/download_file.h"
-#include "client/transfer/upload.h"
+#include "client/attachments/upload.h"
 
 #include <stdlib.h>
 

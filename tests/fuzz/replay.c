@@ -1,6 +1,7 @@
 /* Runs a fuzz target on the files and directories named on the command line, so that
  * `make fuzz-smoke` can replay the corpora without libFuzzer. It also runs the first PREFIXES_MAX
- * prefixes of each file, because truncation is the most common kind of malformed input. */
+ * prefixes of each file, because truncation is the most common kind of malformed input. A target
+ * for which that is too slow defines fuzz_prefix_step, to run only every nth prefix. */
 #include <dirent.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -10,6 +11,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerInitialize(int *argc, char ***argv) __attribute__((weak));
+__attribute__((weak)) size_t fuzz_prefix_step = 1;
 
 enum { PREFIXES_MAX = 512, INPUT_MAX = 16 << 20 };
 
@@ -38,7 +40,7 @@ static int replay_file(const char *path, size_t size)
 
 	if (file && bytes && fread(bytes, 1, size, file) == size) {
 		rv = run(bytes, size);
-		for (size_t len = 0; rv == 0 && len < size; len++) {
+		for (size_t len = 0; rv == 0 && len < size; len += fuzz_prefix_step) {
 			if (len >= PREFIXES_MAX)
 				break;
 			rv = run(bytes, len);

@@ -13,6 +13,7 @@ from lib.nginx import nginx
 from lib.server import Node
 from lib.tus import Upload
 from lib.waiting import until
+from test_attachments import LARGE
 from test_quipu import Users
 from test_s3 import Bucket
 
@@ -66,26 +67,27 @@ def test_client_follows_redirect_and_falls_back_to_gateway(origin, tmp_path):
     node, _ = origin
     users = Users(node, tmp_path / "users")
     sent = tmp_path / "video.bin"
-    sent.write_bytes(os.urandom(2 << 20))
-    users.run("alice", "--file", sent, "send", "bob", "look")
-    (message,) = [m for m in users.json("bob", "--sync", "get") if m["files"]]
-    (number,) = [f["number"] for f in message["files"]]
+    sent.write_bytes(os.urandom(LARGE))
+    # A device downloads an attachment only once, so the file is sent twice.
+    for _ in range(2):
+        users.run("alice", "--file", sent, "send", "bob", "look")
+    numbers = [f["number"] for m in users.json("bob", "--sync", "get") for f in m["files"]]
 
     def counter(name):
         text = requests.get(f"http://{node.address}/metrics", timeout=WAIT_S).text
         return int(float(re.search(rf"^quipu_media_{name}_total (\S+)", text, re.M).group(1)))
 
     def fetch(directory):
-        users.run("bob", "--output", tmp_path / directory, "get", number)
+        users.run("bob", "--output", tmp_path / directory, "get", numbers.pop())
         assert (tmp_path / directory / sent.name).read_bytes() == sent.read_bytes()
 
-    until(lambda: node.admin("media")["origin"]["uploaded"] == 1, "the origin has the file")
+    until(lambda: node.admin("media")["origin"]["uploaded"] == 2, "the origin has the files")
     fetch("from-origin")
     assert counter("redirects") == 1 and counter("out_bytes") == 0
     # Remove the object from the origin without the node's knowledge.
     (tmp_path / "origin/objects").rename(tmp_path / "elsewhere")
     fetch("from-gateway")
-    assert counter("redirects") == 2 and counter("out_bytes") >= 2 << 20
+    assert counter("redirects") == 2 and counter("out_bytes") >= LARGE
 
 
 @pytest.mark.parametrize("store_in_bucket", [False, True])

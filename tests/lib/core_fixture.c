@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/proto/message_class.h"
+#include "tests/lib/engine_fixture.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -36,13 +37,56 @@ static void *request(struct core_host *h, const struct client_request *r,
 	(void)done;
 	(void)arg;
 	((struct core_process *)h)->fixture->in_flight++;
+	((struct core_process *)h)->fixture->requests++;
 	return h;
+}
+
+static void *start_transfer(struct core_host *h, const struct client_request *r,
+			    const struct attachment_stream *stream)
+{
+	struct core_fixture *f = ((struct core_process *)h)->fixture;
+	struct core_transfer *t = f->transfers;
+
+	while (*t->path)
+		AN(++t < f->transfers + sizeof f->transfers / sizeof *t);
+	snprintf(t->path, sizeof t->path, "%s", r->path);
+	t->stream = *stream;
+	return t;
+}
+
+static void cancel_transfer(struct core_host *h, void *transfer)
+{
+	(void)h;
+	*((struct core_transfer *)transfer)->path = 0;
+}
+
+void core_fixture_respond(struct core_transfer *t, unsigned status, struct span body)
+{
+	struct client_response response;
+	char header[80];
+	int rv;
+
+	snprintf(header, sizeof header, "HTTP/1.1 %u\r\nContent-Type: application/%s\r\n\r\n",
+		 status, status < 300 ? "octet-stream" : "problem+json");
+	client_response_init(&response);
+	response.on_body = t->stream.on_body;
+	response.arg = t->stream.arg;
+	rv = client_response_parse(&response, header, body.p, body.n, NULL);
+	*t->path = 0;
+	t->stream.done(t->stream.arg, rv ? NULL : &response, rv ? "aborted" : "");
+	client_response_release(&response);
 }
 
 static void cancel(struct core_host *h, void *handle)
 {
 	(void)handle;
 	((struct core_process *)h)->fixture->in_flight--;
+}
+
+static void discard_connections(struct core_host *h, bool unresponsive)
+{
+	(void)unresponsive;
+	((struct core_process *)h)->fixture->discards++;
 }
 
 static void attach(struct core_host *h, struct client *engine)
@@ -81,6 +125,7 @@ static const struct core_host_ops host_ops = {
 	.wake = wake,
 	.request = request,
 	.cancel = cancel,
+	.discard_connections = discard_connections,
 	.attach = attach,
 	.detach = ignore,
 	.pump = ignore,
@@ -131,7 +176,8 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 		p->on_event(q, event, p);
 	if (event->type == QUIPU_EVENT_EXPIRED)
 		buf_puts(&p->events, "expired\n");
-	if (event->type == QUIPU_EVENT_SECURITY)
+	if (event->type == QUIPU_EVENT_SECURITY ||
+	    (event->type == QUIPU_EVENT_WARNING && strcmp(event->error->name, "storage-low") == 0))
 		buf_printf(&p->events, "%s\n", event->error->name);
 	if (!event->message)
 		return;
@@ -139,6 +185,9 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 		quipu_defer_messages(q);
 		return;
 	}
+	p->cursor = event->cursor;
+	if (q->consumer && !p->withhold_acks)
+		quipu_acknowledge(q, event->cursor, NULL);
 	buf_puts(&p->events, event->type == QUIPU_EVENT_MESSAGE ? "message " :
 			     event->type == QUIPU_EVENT_SETTLED ? "settled " :
 								  "updated ");
@@ -151,18 +200,20 @@ void core_process_open(struct core_process *p, struct core_fixture *f, const cha
 	const struct quipu_options options = {
 		.consumer = consumer, .send_receipts = p == &f->main, .on_event = on_event, .arg = p
 	};
-	struct core_config config = { .host = &p->host,
+	struct core_config config = { .host = &p->host.base,
+				      .attachments = &f->attachment_ops,
 				      .options = &options,
 				      .db = f->db,
 				      .vault = f->vault,
 				      .clock = &f->clock,
 				      .rand = &f->rand,
 				      .message_mode = true,
+				      .format = f->format,
 				      .name = "test" };
 	struct buf token = BUF_INIT;
 	char claims[64];
 
-	*p = (struct core_process){ .host.ops = &host_ops, .fixture = f };
+	*p = (struct core_process){ .host = { { &host_ops }, &f->files }, .fixture = f };
 	snprintf(claims, sizeof claims, "{\"sub\":\"%016x\",\"did\":1}", CORE_FIXTURE_ACCOUNT);
 	buf_puts(&token, "e30.");
 	base64url_put(&token, claims, strlen(claims));
@@ -213,6 +264,9 @@ void core_fixture_init(struct core_fixture *f, uint64_t seed)
 	*f = (struct core_fixture){ .clock = { .mono_us = mono_us, .wall_ms = wall_ms },
 				    .now_ms = START_MS };
 	rand_seeded(&f->rand, seed);
+	f->attachment_ops = memory_files_ops();
+	f->attachment_ops.request = start_transfer;
+	f->attachment_ops.cancel = cancel_transfer;
 	f->vault = vault_new(&f->rand);
 	AZ(db_open(&f->db, NULL, f->vault, &f->rand, NULL));
 	open_main(f);
@@ -223,6 +277,7 @@ void core_fixture_release(struct core_fixture *f)
 	core_process_close(&f->main);
 	db_close(f->db);
 	vault_free(f->vault);
+	memory_files_release(&f->files);
 }
 
 void core_fixture_restart(struct core_fixture *f, uint64_t down_ms)
@@ -237,6 +292,16 @@ void core_fixture_advance(struct core_fixture *f, uint64_t ms)
 	f->now_ms += ms;
 	core_process_run(&f->main);
 	AZ(db_error(f->db));
+}
+
+void core_fixture_go_live(struct core_fixture *f)
+{
+	struct engine_fixture gateway = { .client = f->q->engine, .server_ms = f->now_ms };
+
+	AZ(core_enter(f->q, 0, NULL));
+	device_go_live(&gateway);
+	buf_release(&gateway.message);
+	AZ(core_leave(f->q, 0, NULL));
 }
 
 /* ---- Messages ---------------------------------------------------------------------------- */
@@ -264,20 +329,36 @@ static void check_database(struct core_fixture *f)
 	AZ(db_error(f->db));
 }
 
-void core_fixture_deliver(struct core_fixture *f, struct client_record r, struct content *c)
+void core_fixture_deliver_encoded(struct core_fixture *f, struct client_record r, struct span body)
 {
 	const struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
+	struct content decoded, *c = NULL;
 
-	if (c) {
-		r.cls = (uint8_t)content_class(c->kind);
-		memcpy(c->mid, r.mid, sizeof c->mid);
-	}
+	r.body = body.p;
+	r.body_len = (uint32_t)body.n;
+	if (r.form == CLIENT_ENCRYPTED && content_read(&decoded, &f->format, body))
+		c = &decoded;
 	client_advance_clock(f->q->engine, r.lamport);
 	AZ(core_enter(f->q, 0, NULL));
 	timeline_module.on_engine(f->q, &ev, c);
 	calls_module.on_engine(f->q, &ev, c);
+	attachments_module.on_engine(f->q, &ev, c);
 	check_database(f);
 	AZ(core_leave(f->q, 0, NULL));
+}
+
+void core_fixture_deliver(struct core_fixture *f, struct client_record r, struct content *c)
+{
+	struct buf body = BUF_INIT;
+
+	if (c) {
+		r.cls = (uint8_t)content_class(c->kind);
+		memcpy(c->mid, r.mid, sizeof c->mid);
+		AZ(content_encode(c, &body, NULL));
+	}
+	core_fixture_deliver_encoded(
+		f, r, c ? span_of(body.data, body.len) : span_of(r.body, r.body_len));
+	buf_release(&body);
 }
 
 void core_fixture_engine_event(struct core_fixture *f, const struct client_event *ev)
@@ -295,7 +376,7 @@ static void settle(struct core_fixture *f, uint64_t id, struct client_settled *d
 
 	core_fixture_advance(f, 0);
 	AZ(quipu_get_message(f->q, id, &m, NULL));
-	d->seq = m->seq;
+	d->id = d->seq = db_scalar(f->q->db, "SELECT seq FROM messages WHERE id = ?", "i", id);
 	d->to = m->conversation;
 	d->composed_ms = m->time_ms;
 	memcpy(d->mid, m->mid, sizeof d->mid);

@@ -137,7 +137,12 @@ bool device_next_frame(struct engine_fixture *d)
 	if (!client_next_message(d->client, &d->message))
 		return false;
 	AZ(wire_decode(&d->w, WIRE_CBOR, WIRE_CLIENT, d->message.data, d->message.len, NULL, &e));
-	return true;
+	if (d->w.u[W_T] == WIRE_SEND)
+		d->request_ids[seq_counter(d->w.u[W_SEQ]) % REQUEST_IDS] = d->w.u[W_ID];
+	if (d->w.u[W_T] != WIRE_PING || d->show_pings)
+		return true;
+	gateway_send_id_frame(d, WIRE_PONG, d->w.u[W_ID]);
+	return device_next_frame(d);
 }
 
 void device_expect(struct engine_fixture *d, enum wire_frame t)
@@ -194,7 +199,7 @@ void gateway_send_welcome(struct engine_fixture *d, bool resumed, const char *re
 	wire_set(&w, W_HEARTBEAT, 60);
 	wire_set(&w, W_WINDOW, 8);
 	wire_put(&w, W_LIMITS, limits.data, limits.len);
-	wire_set(&w, W_TIME, 1);
+	wire_set(&w, W_TIME, d->server_ms ? d->server_ms : 1);
 	if (!resumed) {
 		wire_puts(&w, W_REASON, reason);
 		wire_set(&w, W_CURSOR, n);
@@ -208,12 +213,12 @@ void gateway_send_ack(struct engine_fixture *d, uint64_t seq, uint64_t lamport, 
 	struct wire w;
 
 	wire_start(&w, WIRE_ACK);
-	wire_set(&w, W_ID, 1);
+	wire_set(&w, W_ID, d->request_ids[seq_counter(seq) % REQUEST_IDS]);
 	wire_set(&w, W_SEQ, seq);
 	wire_set(&w, W_LAMPORT, lamport);
 	wire_set(&w, W_STAMP, lamport);
 	wire_set(&w, W_SHARD, 3);
-	wire_set(&w, W_OFFSET, 100 + seq);
+	wire_set(&w, W_OFFSET, 100 + seq_counter(seq));
 	wire_set(&w, W_TIME, 5);
 	if (dup)
 		wire_set(&w, W_DUP, 1);

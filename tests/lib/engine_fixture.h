@@ -8,7 +8,7 @@
 #include "client/engine/engine.h"
 #include "client/store/store_mem.h"
 
-enum { DEVICE_ACCOUNT = 7 };
+enum { DEVICE_ACCOUNT = 7, REQUEST_IDS = 1024 };
 
 /* A copy of a client_event. */
 struct device_event {
@@ -26,13 +26,16 @@ struct device_event {
 struct engine_fixture {
 	struct clock clock; /* must be first: the clock callbacks cast it to the fixture */
 	uint64_t now_us;
+	uint64_t server_ms; /* the time in a welcome frame; 0 if it does not matter */
 	struct rand rand;
 	struct store_mem mem;
 	struct client *client;
 	bool byte_mode;	      /* exchange WebSocket bytes instead of complete frames */
 	bool detect_rollback; /* see struct client_config */
+	bool show_pings;      /* otherwise device_next_frame() responds to pings and skips them */
 	struct wire w;	      /* the last frame read from the device */
 	struct buf message;   /* the encoded bytes that `w` points into */
+	uint64_t request_ids[REQUEST_IDS]; /* of the latest transmissions, by send counter */
 	struct device_event *events;
 	size_t n_events, cap_events;
 };
@@ -56,6 +59,7 @@ bool device_next_frame(struct engine_fixture *d);
 /* Like device_next_frame(), but aborts unless there is a frame of type t. */
 void device_expect(struct engine_fixture *d, enum wire_frame t);
 void device_expect_nothing(struct engine_fixture *d);
+/* Returns the ID of the outbox entry. */
 uint64_t device_send(struct engine_fixture *d, uint64_t to, const char *text);
 
 /* These functions send a frame from the gateway to the device. */

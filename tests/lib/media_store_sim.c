@@ -6,8 +6,9 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
-enum op { PUT, HEAD, DEL, LIST };
+enum op { PUT, HEAD, DEL, LIST, GET };
 
 /* A request in flight. */
 struct request {
@@ -57,8 +58,10 @@ static void del(struct store_sim *s, const char *name)
 {
 	size_t i = lower_bound(s, name);
 
-	if (store_sim_find(s, name))
-		memmove(&s->all[i], &s->all[i + 1], (--s->n - i) * sizeof *s->all);
+	if (!store_sim_find(s, name))
+		return;
+	free(s->all[i].contents);
+	memmove(&s->all[i], &s->all[i + 1], (--s->n - i) * sizeof *s->all);
 }
 
 /* ---- request execution ------------------------------------------------------------------- */
@@ -84,10 +87,36 @@ static int head(const struct store_sim *s, const char *name, struct media_store_
 		return err_set(e, ERR_NOT_FOUND, "object %s: not found", name);
 	c->size = o->size;
 	memcpy(c->digest, o->digest, 32);
-	if (c->open) {
+	if (c->open && !s->keeps_contents) {
 		c->fd = open("/dev/null", O_RDONLY | O_CLOEXEC); /* contents are not stored */
 		AN(c->fd >= 0);
 	}
+	return 0;
+}
+
+static void put(struct store_sim *s, struct store_sim_object *o)
+{
+	bool exists = store_sim_find(s, o->name);
+
+	store_sim_put(s, o->name, o->size, o->digest);
+	if (exists)
+		return;
+	s->all[lower_bound(s, o->name)].contents = o->contents;
+	o->contents = NULL;
+}
+
+/* Delivers the whole range at once, without regard to pauses. */
+static int get(const struct store_sim *s, const char *name, struct media_store_call *c,
+	       struct err *e)
+{
+	const struct store_sim_object *o = store_sim_find(s, name);
+
+	AN(s->keeps_contents);
+	if (!o)
+		return err_set(e, ERR_NOT_FOUND, "object %s: not found", name);
+	c->size = o->size;
+	memcpy(c->digest, o->digest, 32);
+	c->part(c, o->contents + c->from, c->len);
 	return 0;
 }
 
@@ -96,7 +125,7 @@ static bool is_rejected_name(const struct store_sim *s, const char *name)
 	return strtoul((char[]){ name[16], 0 }, NULL, 16) < s->failing_sixteenths;
 }
 
-static int execute_request(struct store_sim *s, const struct request *req, struct err *e)
+static int execute_request(struct store_sim *s, struct request *req, struct err *e)
 {
 	if (req->op == PUT && is_rejected_name(s, req->object.name))
 		return err_set(e, ERR_IO, "cannot store object %s: injected failure",
@@ -104,13 +133,15 @@ static int execute_request(struct store_sim *s, const struct request *req, struc
 	if (s->down || rand_below(&s->rand, 1000) < s->fail_permille)
 		return err_set(e, ERR_UNAVAILABLE, "injected failure");
 	if (req->op == PUT)
-		store_sim_put(s, req->object.name, req->object.size, req->object.digest);
+		put(s, &req->object);
 	else if (req->op == DEL)
 		del(s, req->object.name);
 	else if (req->op == LIST && req->call)
 		list(s, req->object.name, req->call);
 	else if (req->op == HEAD && req->call)
 		return head(s, req->object.name, req->call, e);
+	else if (req->op == GET && req->call)
+		return get(s, req->object.name, req->call, e);
 	if (req->op <= DEL && req->op != HEAD && rand_below(&s->rand, 1000) < s->lost_permille)
 		return err_set(e, ERR_TIMEOUT, "injected loss of the response");
 	return 0;
@@ -124,9 +155,8 @@ static void on_arrival(void *arg)
 
 	free(arg);
 	/* Half of the cancelled requests still execute. */
-	if (!req.call && rand_below(&req.s->rand, 2))
-		return;
-	rv = execute_request(req.s, &req, &e);
+	rv = req.call || !rand_below(&req.s->rand, 2) ? execute_request(req.s, &req, &e) : 0;
+	free(req.object.contents);
 	if (!req.call)
 		return;
 	req.call->priv[0] = NULL;
@@ -146,6 +176,10 @@ static void start_request(struct media_store *store, struct media_store_call *c,
 	memcpy(req->object.name, c->name, MEDIA_NAME_SIZE);
 	req->object.size = c->len;
 	memcpy(req->object.digest, c->digest, 32);
+	if (op == PUT && d->sim->keeps_contents) {
+		req->object.contents = xmalloc(c->len);
+		AN(pread(c->fd, req->object.contents, c->len, 0) == (ssize_t)c->len);
+	}
 	c->priv[0] = req;
 	sim_after(d->sim->sim, (int)d->node, 1 + rand_below(&d->sim->rand, d->sim->delay_max_us),
 		  on_arrival, req);
@@ -181,13 +215,35 @@ static void on_cancel(struct media_store *s, struct media_store_call *c)
 	req->call = NULL;
 }
 
-/* Reading an object's contents is not supported. */
+static void on_get(struct media_store *s, struct media_store_call *c)
+{
+	start_request(s, c, GET);
+}
+
+static void on_resume(struct media_store *s, struct media_store_call *c)
+{
+	(void)s;
+	(void)c;
+}
+
+static bool on_url(struct media_store *s, const char *name, uint32_t seconds, struct buf *out)
+{
+	(void)s;
+	(void)name;
+	(void)seconds;
+	(void)out;
+	return false;
+}
+
 static const struct media_store_ops ops = {
 	.put = on_put,
+	.get = on_get,
 	.head = on_head,
 	.del = on_del,
 	.list = on_list,
+	.resume = on_resume,
 	.cancel = on_cancel,
+	.url = on_url,
 };
 
 void store_sim_init(struct store_sim *s, struct sim *sim, uint64_t seed)
@@ -202,6 +258,8 @@ void store_sim_init(struct store_sim *s, struct sim *sim, uint64_t seed)
 
 void store_sim_release(struct store_sim *s)
 {
+	for (size_t i = 0; i < s->n; i++)
+		free(s->all[i].contents);
 	free(s->all);
 }
 

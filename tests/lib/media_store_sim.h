@@ -1,6 +1,6 @@
 /* Simulated media store (media/store/store.h), shared by all nodes. It records the size and
- * digest of each object, but not the contents. A request may fail, be delayed, or take effect
- * and lose its response. A cancelled request may still take effect. */
+ * digest of each object, and with `keeps_contents` its bytes. A request may fail, be delayed, or
+ * take effect and lose its response. A cancelled request may still take effect. */
 #ifndef QUIPU_TESTS_LIB_MEDIA_STORE_SIM_H
 #define QUIPU_TESTS_LIB_MEDIA_STORE_SIM_H
 
@@ -21,6 +21,7 @@ struct store_sim_object {
 	char name[MEDIA_NAME_SIZE];
 	uint64_t size;
 	uint8_t digest[32];
+	uint8_t *contents; /* NULL unless the store keeps them */
 };
 
 struct store_sim {
@@ -29,6 +30,7 @@ struct store_sim {
 	struct store_sim_handle handles[STORE_SIM_NODES];
 	struct store_sim_object *all; /* sorted by name */
 	size_t n, cap;
+	bool keeps_contents; /* required for get() */
 	uint64_t delay_max_us;
 	unsigned fail_permille, lost_permille; /* failed requests and lost responses */
 	unsigned failing_sixteenths;   /* puts always fail for this many sixteenths of all names */

@@ -50,8 +50,6 @@ static void on_client_event(void *arg, const struct client_event *ev)
 	if (content_decode(&c, ev->record->body, ev->record->body_len, NULL))
 		buf_puts(&p->received, "!\n");
 	else if (c.kind == CONTENT_TEXT) {
-		if (c.resent)
-			buf_puts(&p->received, "again: ");
 		buf_put(&p->received, c.text.p, c.text.n);
 		buf_puts(&p->received, "\n");
 	}
@@ -69,6 +67,7 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 	p->rows_restored += ev->type == MESSENGER_EV_ROW_RESTORED;
 	p->rows_lost += ev->type == MESSENGER_EV_ROW_LOST;
 	p->unreadable += ev->type == MESSENGER_EV_UNREADABLE;
+	p->keys_missed += ev->type == MESSENGER_EV_UNREADABLE && strstr(ev->reason, "sender key");
 	p->group_changes_done += ev->type == MESSENGER_EV_GROUP_DONE;
 	if (ev->type == MESSENGER_EV_GROUP_REJECTED)
 		snprintf(p->group_reject_reason, sizeof p->group_reject_reason, "%s", ev->reason);
@@ -79,39 +78,6 @@ const char *received_text(struct test_device *p)
 	buf_u8(&p->received, 0);
 	p->received.len--;
 	return (const char *)p->received.data;
-}
-
-/* Keeps each sent message for find_sent(). A real client would read it from its database. */
-static void on_durable(void *arg, const struct store_op *op)
-{
-	struct test_device *p = arg;
-
-	if (op->kind != STORE_PUT || op->put.cls == 0)
-		return;
-	buf_put(&p->sent, op->put.mid, 16);
-	buf_u8(&p->sent, op->put.cls);
-	buf_lv(&p->sent, op->put.body, op->put.body_len);
-}
-
-static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf *ciphertext,
-		      uint8_t *cls)
-{
-	struct test_device *p = arg;
-	struct cursor c = cursor_of(p->sent.data, p->sent.len);
-
-	(void)to;
-	while (cursor_left(&c)) {
-		const uint8_t *m = cursor_bytes(&c, 16), *body;
-		size_t n;
-
-		*cls = cursor_u8(&c);
-		body = cursor_lv(&c, CLIENT_ENCRYPTED_MAX, &n);
-		if (memcmp(m, mid, 16) != 0)
-			continue;
-		buf_put(ciphertext, body, n);
-		return true;
-	}
-	return false;
 }
 
 /* ---- devices -------------------------------------------------------------- */
@@ -127,7 +93,6 @@ void fixture_open_device(struct messenger_fixture *f, unsigned i)
 		.clock = &p->clock,
 		.rand = &p->rand,
 		.event = on_messenger_event,
-		.find_sent = find_sent,
 		.arg = p,
 	};
 	struct client_config c = {
@@ -180,8 +145,6 @@ void messenger_fixture_init(struct messenger_fixture *f, unsigned n, uint64_t se
 		rand_seeded(&p->rand, seed * 100 + i);
 		p->vault = vault_new(&p->rand);
 		store_mem_init(&p->mem);
-		p->mem.durable = on_durable;
-		p->mem.arg = p;
 		fixture_open_device(f, i);
 	}
 }
@@ -198,7 +161,6 @@ void messenger_fixture_release(struct messenger_fixture *f)
 		vault_free(p->vault);
 		store_mem_release(&p->mem);
 		buf_release(&p->received);
-		buf_release(&p->sent);
 		buf_release(&p->response.body);
 		buf_release(&f->lists[i]);
 		buf_release(&f->list_history[i]);
@@ -232,8 +194,6 @@ void fixture_link_device(struct messenger_fixture *f, unsigned i, unsigned prima
 	messenger_free(b->messenger);
 	store_mem_release(&b->mem);
 	store_mem_init(&b->mem);
-	b->mem.durable = on_durable;
-	b->mem.arg = b;
 	b->account = a->account;
 	b->device = 0;
 	for (k = 0; k < f->n; k++)
@@ -300,7 +260,7 @@ static bool handle_next_request(struct messenger_fixture *f, struct test_device 
 	struct buf body = BUF_INIT;
 	struct client_request r;
 
-	if (p->offline || !messenger_next_request(p->messenger, &r))
+	if (p->offline || p->response.in_transit || !messenger_next_request(p->messenger, &r))
 		return false;
 	buf_put(&body, r.body, r.body_len);
 	buf_u8(&body, 0);
@@ -322,8 +282,8 @@ static bool handle_next_request(struct messenger_fixture *f, struct test_device 
 static void deliver_response(struct test_device *p)
 {
 	p->response.in_transit = false;
-	messenger_on_response(p->messenger, p->response.status, (const char *)p->response.body.data,
-			      p->response.body.len, 0);
+	messenger_on_response(p->messenger, 1, p->response.status,
+			      (const char *)p->response.body.data, p->response.body.len, 0);
 }
 
 void fixture_deliver_response(struct messenger_fixture *f, unsigned i)
@@ -604,7 +564,7 @@ static bool deliver_next(struct messenger_fixture *f, struct test_device *p)
 	if (f->records[i].ttl)
 		wire_set(&m, W_TTL, f->records[i].ttl);
 	wire_set(&m, W_CLASS, f->records[i].cls);
-	wire_set(&m, W_FLAGS, f->records[i].flags);
+	wire_set(&m, W_FLAGS, f->records[i].flags | f->record_flags);
 	if (f->records[i].group)
 		wire_set(&m, W_GROUP, f->records[i].group);
 	else

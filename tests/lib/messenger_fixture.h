@@ -31,6 +31,7 @@ struct test_device {
 	unsigned settled, rejected; /* sends that were settled, and those among them rejected */
 	unsigned identity_events, device_list_events, alarms, unreadable; /* messenger events */
 	unsigned rows_restored, rows_lost;				  /* likewise */
+	unsigned keys_missed;	      /* unreadable messages that still wait for their sender key */
 	char alarm[128];	      /* reason of the last alarm */
 	char problem[32];	      /* problem type of the last rejected send */
 	unsigned group_changes_done;  /* completed group changes that this device requested */
@@ -43,7 +44,6 @@ struct test_device {
 		unsigned status;
 		struct buf body;
 	} response;
-	struct buf sent; /* for each sent message: ID, class and length-prefixed ciphertext */
 };
 
 struct prekey_pool { /* the prekeys that the server holds for one device */
@@ -76,6 +76,7 @@ struct messenger_fixture {
 	struct groupstate group_state;
 	struct buf changes;		/* the group's changes, each with a length prefix */
 	uint64_t false_time_ms;		/* if not 0, the server stamps records with this time */
+	uint32_t record_flags;		/* added to the flags of each delivered record */
 	unsigned drop_acks;		/* number of acks to drop */
 	unsigned drop_change_responses; /* number of responses to group changes to drop */
 	uint64_t full_mailbox_account;	/* receives pointers instead of group messages */
@@ -110,7 +111,7 @@ void fixture_send_group_text(struct messenger_fixture *f, unsigned from, uint64_
 /* Removes device i on the server without updating its account's signed device list. */
 void fixture_remove_device(struct messenger_fixture *f, unsigned i);
 /* Returns the texts that the device has received, one per line. An undecryptable message appears
- * as "?", a malformed one as "!", and a resent one has the prefix "again: ". */
+ * as "?", and a malformed one as "!". */
 const char *received_text(struct test_device *p);
 
 #endif

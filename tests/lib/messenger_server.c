@@ -341,13 +341,13 @@ unsigned mock_server_handle_request(struct messenger_fixture *f, struct test_dev
 		return 404; /* the mock server has no key log */
 	AN(sscanf(r->path, "/v1/keys/%16" SCNx64, &account) == 1);
 	index = mock_server_list_index(f, account);
+	f->list_requests += !strstr(r->path, "/take");
 	if (index < 0)
 		return 404;
 	if (strstr(r->path, "/take")) {
 		claim_prekeys(f, account, body, out);
 		return 200;
 	}
-	f->list_requests++;
 	buf_puts(out, "{\"lists\":[");
 	if (sscanf(r->path, "/v1/keys/%*x?from=%u", &from) == 1) {
 		write_lists_from(f, index, from, out);

@@ -2,6 +2,8 @@
 #include "tests/lib/net_sim.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/bytes.h"
+#include "consensus/transport/message_type.h"
 #include "base/err.h"
 #include "log/entry.h"
 
@@ -55,6 +57,7 @@ struct net_sim {
 	struct pipe pipes[NET_SIM_NODES + 1][NET_SIM_NODES + 1];
 	struct pair pairs[NET_SIM_NODES + 1][NET_SIM_NODES + 1];
 	uint64_t messages;
+	uint32_t dropped_shard; /* plus 1, or 0 for none */
 	void (*tap)(void *arg, unsigned from, unsigned to, const uint8_t *p, size_t n);
 	void *tap_arg;
 };
@@ -327,6 +330,9 @@ static int ns_send(struct net *net, uint64_t id, const void *head, size_t len,
 		return ERR_CLOSED;
 	if (p->queued + total > NET_QUEUE_MAX - (n_entries ? NET_QUEUE_RESERVE : 0))
 		return ERR_FULL;
+	if (ns->dropped_shard && *(const uint8_t *)head == MSG_RAFT &&
+	    get_u32((const uint8_t *)head + 1) == ns->dropped_shard - 1)
+		return 0;
 	m = xmalloc(sizeof *m + total);
 	*m = (struct message){ ns, e->node, peer, pair_of(ns, e->node, peer)->epoch, total };
 	memcpy(m->data, head, len);
@@ -498,6 +504,11 @@ void net_sim_tap(struct net_sim *ns,
 {
 	ns->tap = tap;
 	ns->tap_arg = arg;
+}
+
+void net_sim_drop_shard(struct net_sim *ns, int shard)
+{
+	ns->dropped_shard = (uint32_t)(shard + 1);
 }
 
 uint64_t net_sim_messages(const struct net_sim *ns)

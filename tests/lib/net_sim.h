@@ -58,6 +58,8 @@ bool net_sim_is_up(const struct net_sim *ns, unsigned a, unsigned b);
 void net_sim_tap(struct net_sim *ns,
 		 void (*tap)(void *arg, unsigned from, unsigned to, const uint8_t *p, size_t n),
 		 void *arg);
+/* Loses the Raft messages of one shard, which leaves it without a leader. -1 ends that. */
+void net_sim_drop_shard(struct net_sim *ns, int shard);
 uint64_t net_sim_messages(const struct net_sim *ns);
 
 #endif

@@ -86,7 +86,7 @@ static void fake_flush(struct net *net)
 
 static bool fake_is_up(struct net *net, uint64_t peer)
 {
-	return !(fixture_of(net)->down >> peer & 1);
+	return peer >= 64 || !(fixture_of(net)->down >> peer & 1);
 }
 
 static size_t fake_queued(struct net *net, uint64_t peer)

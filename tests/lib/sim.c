@@ -87,6 +87,13 @@ bool sim_step(struct sim *s, int *owner)
 	return true;
 }
 
+void sim_skip(struct sim *s, uint64_t us)
+{
+	s->now_us += us;
+	for (size_t i = 0; i < s->n; i++)
+		s->heap[i].at_us += us;
+}
+
 static void owner_after(struct sim_sched *sched, uint64_t delay_us, void (*fn)(void *arg),
 			void *arg)
 {

@@ -53,6 +53,9 @@ void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *), 
  * empty. */
 bool sim_step(struct sim *s, int *owner);
 
+/* Advances time without running any event, as if every machine had been suspended. */
+void sim_skip(struct sim *s, uint64_t us);
+
 /* Adds a line to the trace hash, and prints it in verbose mode. */
 void sim_trace(struct sim *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 

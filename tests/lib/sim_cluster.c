@@ -146,6 +146,8 @@ static void on_timer(void *arg)
 		router_tick(&sn->route);
 	if (!sn->exited)
 		conns_tick(sn);
+	if (!sn->exited && sn->role && sn->role->deadline_us(sn->role) <= now)
+		sn->role->tick(sn->role);
 }
 
 static void node_arm(struct sim_node *sn)
@@ -158,6 +160,9 @@ static void node_arm(struct sim_node *sn)
 	if (x < at)
 		at = x;
 	x = conns_deadline_us(sn);
+	if (x < at)
+		at = x;
+	x = sn->role ? sn->role->deadline_us(sn->role) : UINT64_MAX;
 	if (x < at)
 		at = x;
 	if (at == UINT64_MAX)
@@ -341,6 +346,9 @@ void sim_cluster_crash(struct sim_cluster *cluster, unsigned node, enum sim_cras
 		net_sim_stop(cluster->net, node, reset);
 	if (sn->node) {
 		conns_node_down(sn, reset);
+		if (sn->role)
+			sn->role->close(sn->role);
+		sn->role = NULL;
 		if (sn->env.shards) {
 			router_release(&sn->route);
 			sim_loop_stop(sn);
@@ -459,6 +467,8 @@ static void poll_until_idle(struct sim_node *sn)
 		return;
 	while (!sn->exited && !sn->frozen) {
 		node_poll(sn->node);
+		if (sn->role && !sn->exited && !sn->frozen && sn->role->poll(sn->role))
+			continue;
 		if (!conns_sweep(sn))
 			break;
 	}

@@ -61,6 +61,16 @@ struct sim_bit_flip {
 	unsigned bit;
 };
 
+/* Code that runs in a node's process and on its event loop, such as a complete gateway. */
+struct sim_role {
+	/* Runs after each poll of the node. Returns true if the node must be polled again. */
+	bool (*poll)(struct sim_role *role);
+	uint64_t (*deadline_us)(struct sim_role *role); /* on the node's clock */
+	void (*tick)(struct sim_role *role);
+	void (*close)(struct sim_role *role); /* after the sessions, and before the node */
+	struct session_env *sessions;	      /* replaces sim_node.env for new connections */
+};
+
 struct sim_node {
 	struct clock clock; /* must be first */
 	int64_t wall_off_ms;
@@ -77,6 +87,7 @@ struct sim_node {
 	struct rand rand;
 	struct router route;
 	struct session_env env;
+	struct sim_role *role;		   /* NULL unless the `started` callback has set it */
 	struct relay_server *relay_server; /* NULL without a gateway loop */
 	struct relay_client *relay_client;
 	bool waking[2]; /* a wake-up of the relay's client or server is scheduled */
@@ -190,6 +201,9 @@ void sim_conn_close(struct sim_conn *c, bool silent);
 /* Simulates a network failure. Messages in flight are lost, and each side detects the failure
  * after its own random delay. */
 void sim_conn_break(struct sim_cluster *cluster, struct sim_conn *c);
+
+/* Makes the connection half-open: it loses all messages, and neither side is notified. */
+void sim_conn_silence(struct sim_conn *c);
 
 /* Simulates a slow client by delaying new messages to it until `us` from now. */
 void sim_conn_delay(struct sim_cluster *cluster, struct sim_conn *c, uint64_t us);

@@ -182,7 +182,7 @@ static void accept_connection(struct sim_conn *c)
 	c->gateway = true;
 	c->refs++;
 	list_append(&sn->conns, &c->node_link);
-	session_init(&c->session, &sn->env, WIRE_CBOR, &conn_io, c);
+	session_init(&c->session, sn->role ? sn->role->sessions : &sn->env, WIRE_CBOR, &conn_io, c);
 	packet_send(packet_new(c, OPENED, NULL, 0));
 }
 
@@ -304,6 +304,11 @@ void sim_conn_close(struct sim_conn *c, bool silent)
 	else
 		packet_send(packet_new(c, CLIENT_CLOSED, NULL, 0));
 	close_client_side(c);
+}
+
+void sim_conn_silence(struct sim_conn *c)
+{
+	c->broken = true;
 }
 
 void sim_conn_break(struct sim_cluster *cluster, struct sim_conn *c)

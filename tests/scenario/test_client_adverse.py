@@ -11,6 +11,7 @@ import pytest
 
 from lib.server import until
 from lib.testenv import BUILD, WAIT_S
+from test_devices import link
 from test_quipu import Program, Users, run
 
 
@@ -77,12 +78,37 @@ def test_history_can_be_read_and_backed_up_on_an_unwritable_disk(users, follower
 LIBFAKETIME = glob.glob("/usr/lib/*/faketime/libfaketime.so.1")
 
 
-@pytest.mark.skipif(BUILD.name != "release" or not LIBFAKETIME,
-                    reason="needs libfaketime, which conflicts with sanitizers")
+def history_with_clock(users, name, offset):
+    if BUILD.name != "release" or not LIBFAKETIME:
+        pytest.skip("needs libfaketime, which conflicts with sanitizers")
+    return subprocess.run(users.args(name, "--sync", "history"),
+                          env={**os.environ, "LD_PRELOAD": LIBFAKETIME[0], "FAKETIME": offset,
+                               "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
+                          text=True, capture_output=True, timeout=WAIT_S, check=True).stdout
+
+
 def test_first_message_to_a_device_with_old_prekeys_is_readable(users):
     users.run("alice", "send", "bob", "hello")
-    result = subprocess.run(users.args("bob", "--sync", "history"),
-                            env={**os.environ, "LD_PRELOAD": LIBFAKETIME[0], "FAKETIME": "+100d",
-                                 "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
-                            text=True, capture_output=True, timeout=WAIT_S, check=True)
-    assert "alice: hello" in result.stdout
+    assert "alice: hello" in history_with_clock(users, "bob", "+100d")
+
+
+@pytest.mark.parametrize("offset", ["+2h", "-2h"])
+def test_neither_a_wrong_clock_nor_its_correction_erases_an_unread_message(users, offset):
+    users.run("alice", "send", "--ttl", "1h", "bob", "door code")
+    assert "door code" in history_with_clock(users, "bob", offset)
+    assert "door code" in users.run("bob", "history").stdout
+
+
+@pytest.mark.parametrize("reader", ["bob", "laptop"])
+def test_receipt_that_was_queued_offline_does_not_leave_after_a_block(users, node, reader):
+    link(users, node, "bob", "laptop")
+    users.run("alice", "send", "bob", "threat")
+    users.run(reader, "--sync", "chats")
+    users.gateways(reader, ["ws://127.0.0.1:9"])
+    shown = subprocess.run(users.args(reader, "-T", 1, "chat", "alice"), input="", text=True,
+                           capture_output=True, timeout=WAIT_S, check=False)
+    assert "threat" in shown.stdout
+    users.gateways(reader, [f"ws://{node.address}"])
+    users.run("bob", "block", "alice")
+    users.run(reader, "--sync", "chats")
+    assert "✓✓" not in users.run("alice", "--sync", "history", "bob").stdout

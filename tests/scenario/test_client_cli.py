@@ -10,7 +10,7 @@ import pytest
 
 from lib.server import Node, until
 from lib.terminal import Terminal
-from lib.testenv import BUILD, WAIT_S
+from lib.testenv import BUILD, ROOT, WAIT_S
 from test_quipu import GroupUsers, Users, run
 
 
@@ -103,7 +103,7 @@ def test_rate_limit_is_reported_once_and_loses_nothing(work_dir):
             sender.stdin.close()
             notice = sender.stderr.readline()
             sender.terminate()
-            assert "rate limit" in notice and "rate limit" not in sender.stderr.read()
+            assert "recipient-rate" in notice and "are waiting" not in sender.stderr.read()
         assert len(users.json("alice", "history")) == 5
     finally:
         node.finish()
@@ -116,21 +116,71 @@ def test_text_in_any_script_is_displayed_and_found(users):
         assert len(users.json("bob", "search", word)) == 1
 
 
+def test_chat_reads_only_what_it_displays_while_it_has_the_focus(users):
+    def unread():
+        return sum(chat.get("unread", 0) for chat in users.json("bob", "chats"))
+
+    users.run("alice", "send", "bob", stdin="".join(f"line {i}.\n" for i in range(30)))
+    users.run("bob", "--sync", "chats")
+    chat = Terminal(users.args("bob", "chat", "alice"))
+    chat.expect("line 0.")
+    until(lambda: unread() == 0, "the backlog is read")
+    os.write(chat.fd, b"/status\n\x1b[O")
+    chat.expect("/status")
+    for text in ("while away", "still away"):
+        users.run("alice", "send", "bob", text)
+        chat.expect(text)
+    assert unread() == 2
+    os.write(chat.fd, b"\x1b[I")
+    until(lambda: unread() == 0, "the messages are read")
+    chat.type("/quit")
+    chat.end()
+    assert chat.output.count(b"\x1b[?1004h") == chat.output.count(b"\x1b[?1004l") == 1
+
+
 # ---- Following and paging ----------------------------------------------------------------
 
 def test_follow_consumes_only_the_messages_that_it_prints(users):
     users.run("bob", "--consumer", "other", "--sync", "follow")
     users.run("alice", "send", "bob", stdin="1\n2\n3\n4\n5\n")
     for expected in (["1"], ["2", "3"]):
-        got = messages(users, "bob", "--count", len(expected), "follow")
+        got = messages(users, "bob", "--count", len(expected), "--auto-ack", "follow")
         assert [m["text"] for m in got] == expected
     with open("/dev/full", "wb") as full:
         result = subprocess.run(users.args("bob", "follow"), stdout=full, stderr=subprocess.PIPE,
                                 timeout=WAIT_S)
     assert result.returncode == 1
     users.run("bob", "send", "alice", "not printed by follow")
-    assert [m["text"] for m in messages(users, "bob", "--sync", "follow")] == ["4", "5"]
+    rest = messages(users, "bob", "--sync", "--auto-ack", "follow")
+    assert [m["text"] for m in rest] == ["4", "5"]
     assert len(messages(users, "bob", "--consumer", "other", "--sync", "follow")) == 5
+
+
+def test_script_of_the_user_guide_gets_a_message_again_after_a_failure(users):
+    guide = (ROOT / "docs/user-guide.md").read_text()
+    loop = re.search(r"^quipu follow --json.*?^done$", guide, re.S | re.M)[0]
+
+    def handled_until_failure_at(text):
+        handler = f'handle() {{ printf %s "$1" | jq -r .text | awk "1; /{text}/ {{exit 1}}"; }}'
+        return run(["env", f"PATH={BUILD}:{os.environ['PATH']}", f"QUIPU_HOME={users.home}/bob",
+                    "sh", "-c", f"{handler}\n{loop}"], want=1).stdout.split()
+
+    users.run("bob", "--consumer", "hook", "--sync", "follow")
+    users.run("alice", "send", "bob", stdin="1\n2\n3\n4\n5\n")
+    assert handled_until_failure_at(1) == ["1"]
+    assert handled_until_failure_at(3) == ["1", "2", "3"]
+    assert handled_until_failure_at(5) == ["3", "4", "5"]
+    assert "no such event" in users.run("bob", "ack", 1 << 40, want=1).stderr
+
+
+def test_only_a_script_acknowledges_its_messages(users):
+    users.run("bob", "--sync", "follow")
+    users.run("alice", "send", "bob", "order")
+    [event] = messages(users, "bob", "--sync", "follow")
+    assert "order" in users.run("bob", "--sync", "follow").stdout
+    result = users.run("bob", "ack", "--consumer", "typo", event["cursor"], want=1)
+    assert "no such consumer" in result.stderr
+    assert messages(users, "bob", "--sync", "follow") == [event]
 
 
 def test_concurrent_followers_both_print_every_message(users):

@@ -129,7 +129,7 @@ class Chaos:
     def keep_following(self, name, rng):
         fuse = Fuse(rng)
         while self.running():
-            self.collect(name, self.run(fuse, "follow", name, "--sync", "follow")[1])
+            self.collect(name, self.run(fuse, "follow", name, "--sync", "--auto-ack", "follow")[1])
 
     def try_link(self, rng, fuse):
         """Links Bob's laptop, and kills one of the two commands at a random point or, without a
@@ -209,7 +209,7 @@ def run_round(node, home, rng, link_fuse):
 
     def converged():
         for name in devices * 2:    # the first pass drains the outboxes
-            chaos.collect(name, users.json(name, "--sync", "follow"))
+            chaos.collect(name, users.json(name, "--sync", "--auto-ack", "follow"))
         stored.update((name, by_stream(history(users, name))) for name in devices)
         return stored["laptop"] == stored["bob"]
     # If a group message was encrypted just before the laptop was linked, the laptop requests the
@@ -283,7 +283,7 @@ def test_send_on_a_full_disk_fails_clearly_and_can_be_repeated(node, work_dir, d
     # The disk fills while opening, while queueing, and while recording outcomes.
     for free_kib in (0, 16, 40, 100, 200, 300, 450, 700):
         lines = long_lines(free_kib, 400)
-        args = users.args("alice", "--json", "--timeout", 1, "--id", free_kib, "send", "bob")
+        args = users.args("alice", "--json", "--timeout", 3 * SLOW, "--id", free_kib, "send", "bob")
         users.leave_free(free_kib << 10)
         result = subprocess.run(args, input="\n".join(lines), text=True, capture_output=True,
                                 timeout=WAIT_S)
@@ -317,7 +317,12 @@ def test_sender_recovers_by_itself_from_a_full_disk(node, work_dir, disk):
     users = SmallDiskUsers(node, work_dir / "users", disk, "alice")
     sent = long_lines("alice", 500)
     users.gateways("alice", ["ws://127.0.0.1:1"])
-    users.run("alice", "--timeout", SLOW, "send", "bob", stdin="\n".join(sent), want=3)
+    sender = users.start("alice", "--json", "send", "bob")
+    sender.type("\n".join(sent))
+    until(lambda: sum(c["waiting"] for c in users.json("alice", "chats")) == len(sent),
+          "the queued messages")
+    sender.process.terminate()
+    sender.end(want=3)
     users.gateways("alice", [f"ws://{node.address}"])
     users.leave_free(100 << 10)
     alice = users.start("alice", "--json", "follow")

@@ -12,7 +12,7 @@ import pytest
 from lib.phones import Phone, code_reader
 from lib.server import Node, own_address
 from lib.testenv import BUILD, WAIT_S
-from test_files import files_of, make_file, same
+from test_files import files_of, make_file, same, stored_files
 from test_image import LOCATION, assert_upright, decode_image, encode_image, exif, frames
 from test_image import quadrant_image
 from test_quipu import Users
@@ -152,7 +152,7 @@ def test_an_upload_survives_a_handover(fresh_node, work_dir):
     (message,) = users.json("bob", "--sync", "get")
     users.run("bob", "--output", work_dir / "output", "get", message["files"][0]["number"])
     assert same(path, work_dir / "output" / path.name)
-    assert os.listdir(users.home / "alice" / "sending") == []
+    assert len(stored_files(users, "alice")) == 1
 
 
 def test_a_full_disk_fails_the_send_and_leaves_nothing_behind(users, work_dir):
@@ -165,7 +165,7 @@ def test_a_full_disk_fails_the_send_and_leaves_nothing_behind(users, work_dir):
     result = subprocess.run(users.args(*command), preexec_fn=limit_file_size, text=True,
                             stdin=subprocess.DEVNULL, capture_output=True, timeout=WAIT_S)
     assert result.returncode == 1 and "cannot attach a.bin" in result.stderr, result.stderr
-    assert os.listdir(users.home / "alice" / "sending") == []
+    assert stored_files(users, "alice") == []
     users.run(*command)
     users.run(*command)
     (message,) = users.json("bob", "--sync", "get")

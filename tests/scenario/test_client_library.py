@@ -78,6 +78,7 @@ def test_code_of_the_guide_works(prefix, node, work_dir):
 def test_library_finds_the_installed_image_helper(prefix, work_dir):
     program = build(prefix, "picture", """
         #include <quipu.h>
+        #include <quipu_attachments.h>
         int main(int argc, char **argv)
         {
             const char *url = "ws://gateway.invalid";
@@ -150,6 +151,7 @@ def test_download_without_a_directory_uses_the_current_one(prefix, node, work_di
     users.run("alice", "send", "--file", work_dir / "notes.txt", "bob")
     users.run("bob", "chats", "--sync")
     program = build(prefix, "download", """#include <quipu.h>
+        #include <quipu_attachments.h>
         int main(int argc, char **argv)
         {
             struct quipu_options options = { .directory = argv[argc - 1] };

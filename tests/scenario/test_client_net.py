@@ -9,7 +9,7 @@ import ssl
 import pytest
 
 from lib import certs
-from lib.network import CREDENTIALS, HttpProxy, ReverseProxy, Server, SocksProxy
+from lib.network import CREDENTIALS, DyingLink, HttpProxy, ReverseProxy, Server, SocksProxy
 from test_devices import link
 from test_quipu import Users
 
@@ -134,6 +134,22 @@ def test_private_ca_replaces_the_system_ones(users, node, work_dir, tls, monkeyp
         assert "name" in connection_error(users, f"wss://localhost:{front.port}/some/prefix")
         exchange_file(users, f"wss://{front.address}/some/prefix")
         assert not any("here=1" in path for _, path, _, _ in front.requests)
+
+
+@pytest.mark.parametrize("options", [[], ["--file", __file__]], ids=["text", "file"])
+def test_dead_stream_and_pooled_connections_are_replaced(node, work_dir, options):
+    users = Users(node, work_dir / "users", names=("alice", "bob", "carol"))
+    with Server(DyingLink, node.address) as network:
+        users.gateways("alice", [f"ws://{network.address}"])
+        chat = users.start("alice", "--json", "chat", "bob")
+        chat.type("before")
+        chat.wait_event(text="before")
+        network.requests.clear()
+        # The chat sends this too, and must first fetch Carol's keys. The next heartbeat, or
+        # the idle limit of a transfer, would come too late for the timeout.
+        users.run("alice", "--timeout", 29, "send", *options, "carol", "after")
+        chat.end()
+    assert users.json("carol", "--sync", "history", "alice")[-1]["text"] == "after"
 
 
 def test_ipv6_address(users, node):

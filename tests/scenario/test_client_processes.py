@@ -106,7 +106,7 @@ def test_a_script_can_answer_from_a_pipeline_that_is_full(users):
 def test_follow_ends_only_when_a_slow_reader_has_everything(users, option):
     backlog = [f"{n} {'x' * 30_000}" for n in range(20)]
     users.run("bob", "send", "alice", stdin="\n".join(backlog))
-    listener = users.start("alice", "--json", *option, "follow")
+    listener = users.start("alice", "--json", "--auto-ack", *option, "follow")
     until(lambda: len(users.json("alice", "history")) == 20, "the stored backlog")
     listener.end()
     assert texts(listener.events) == backlog

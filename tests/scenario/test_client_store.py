@@ -107,7 +107,7 @@ def test_corrupt_outbox_entry_fails_alone_and_is_found_by_dump(node, work_dir):
     dump = [BUILD / "quipu-dump", "--json", users.home / "alice"]
     assert json_lines(run(dump).stdout)[-1]["outbox"] == 3
 
-    sql(users, "alice", "UPDATE outbox SET entry = x'01' WHERE seq = 2")
+    sql(users, "alice", "UPDATE outbox SET entry = x'01' WHERE id = 2")
     assert "checksum does not match" in run(dump, want=1).stdout
     users.gateways("alice", [f"ws://{node.address}"])
     users.run("alice", "send", "bob", "four")

@@ -17,6 +17,7 @@ from lib.device import new_accounts
 from lib.waiting import until_async
 
 REQUEST = 2     # record flag: the message is a request from a non-contact
+ACCEPT = 64
 
 
 def run(coroutine):
@@ -72,7 +73,7 @@ def test_requests_and_blocks(cluster):
         await ann.send(bob.account, b"2")
         await bob.wait_inbox(2)
         assert [bob.inbox[n]["flags"] for n in (1, 2)] == [0, REQUEST]
-        await bob.send(ann.account, b"hello")
+        await bob.send(ann.account, b"hello", flags=ACCEPT)
 
         def contacts():
             return call(node, bob, "GET", "/v1/contacts")[2]["contacts"]

@@ -76,3 +76,14 @@ def test_invalid_ttl_is_a_usage_error(users):
     assert "encrypted" in users.run("alice", "--plain", "--ttl", "1d", "send", "bob", "x",
                                     want=2).stderr
     assert "1w" in users.run("alice", "timer", "bob", "soon", want=2).stderr
+
+
+def test_timer_starts_on_all_devices_although_an_earlier_message_is_unread(users, node):
+    link(users, node, "bob", "laptop")
+    users.run("alice", "timer", "bob", "1h")
+    users.run("alice", "send", "bob", stdin="skipped\nseen\n")
+    users.run("bob", "--sync", "chats")
+    users.run("bob", "-n", 1, "chat", "alice")
+    users.run("bob", "--sync", "chats")
+    messages = users.json("laptop", "--sync", "history")
+    assert [m["text"] for m in messages if "expires" in m] == ["seen"]

@@ -17,7 +17,6 @@ import pytest
 from lib import certs
 from lib.testenv import BUILD, SANITIZED, WAIT_S
 from lib.server import Node, own_address, until
-from lib.waiting import retry_if_file_vanishes
 from test_quipu import QUIPU, GroupUsers, Users, ctl, run
 
 CHUNK = 65536
@@ -57,6 +56,11 @@ def files_of(users, name):
     """Returns the attachments that `quipu get` lists, as {number: (name, size, type)}."""
     return {f["number"]: (f["name"], f["size"], f["type"])
             for m in users.json(name, "--sync", "get") for f in m["files"]}
+
+
+def stored_files(users, name):
+    """Returns the encrypted files, complete or partial, that a device keeps."""
+    return list((users.home / name / "attachments").glob("*"))
 
 
 def digest(path):
@@ -99,7 +103,7 @@ def test_files_of_all_sizes_arrive_unchanged(users, node, work_dir):
     assert same(sent[-1], out_dir / f"{SIZES[-1]} (2).bin")
     assert b"secret" in sent[-1].read_bytes()
     assert_no_plaintext(users.home, node.data)
-    assert not list((users.home / "alice" / "sending").iterdir())
+    assert len(stored_files(users, "alice")) == len(stored_files(users, "bob")) == len(SIZES)
 
 
 def test_a_group_gets_a_file(node, work_dir):
@@ -168,7 +172,7 @@ def test_image_that_cannot_be_sanitized_is_not_sent(users, work_dir):
     assert users.json("bob", "--sync", "get") == []
     users.run("alice", "--original", "--file", drawing, "send", "bob")
     assert len(users.json("bob", "--sync", "get")) == 1
-    assert os.listdir(users.home / "alice" / "sending") == []
+    assert len(stored_files(users, "alice")) == 1
 
 
 def test_photos_and_videos_are_not_sent_without_the_media_tools(users, work_dir):
@@ -217,11 +221,12 @@ def test_a_sender_killed_at_any_moment_sends_the_file_once(users, work_dir):
         alice.kill()
         if any(e["event"] == "settled" for e in alice.events):
             break
-        kept += bool(list((users.home / "alice" / "sending").glob("*-0")))
+        kept += bool(stored_files(users, "alice"))
     else:
         users.run("alice", *command)
     assert kept > 0
     users.run("alice", "flush")
+    assert len(stored_files(users, "alice")) == 1
     (number,) = files_of(users, "bob")
     users.run("bob", "--output", work_dir / "users", "get", number)
     assert same(path, work_dir / "users" / path.name)
@@ -239,16 +244,15 @@ def test_killed_download_resumes(users, work_dir):
         bob = users.start("bob", "--output", out_dir, "get", number)
         want = downloaded + rng.randrange(path.stat().st_size // 6)
 
-        @retry_if_file_vanishes
         def partial_size():
-            return sum(p.stat().st_size for p in out_dir.glob("quipu-*.part"))
+            return sum(p.stat().st_size for p in stored_files(users, "bob"))
         until(lambda w=want, b=bob: partial_size() > w or b.process.poll() is not None, "a part")
         bob.process.send_signal(signal.SIGKILL)
         bob.process.wait(WAIT_S)
         bob.close()
         if (out_dir / path.name).exists():
             break
-        assert partial_size() >= downloaded - CHUNK    # nothing is fetched twice
+        assert partial_size() >= downloaded    # nothing is fetched twice
         downloaded = partial_size()
     else:
         users.run("bob", "--output", out_dir, "get", number)
@@ -288,11 +292,8 @@ def test_a_large_file_survives_kills_of_client_and_server(fixed_node, work_dir):
         return users.start("bob", "--output", out_dir, "get", number)
 
     def partial_size():
-        try:
-            return 2 if (out_dir / path.name).exists() else \
-                sum(p.stat().st_size for p in out_dir.iterdir()) / path.stat().st_size
-        except FileNotFoundError:
-            return 2    # the partial file has just been renamed
+        return 2 if (out_dir / path.name).exists() else \
+            sum(p.stat().st_size for p in stored_files(users, "bob")) / path.stat().st_size
 
     alice = send()
     for i in range(KILLS // 2):
@@ -360,7 +361,7 @@ def test_attachment_is_queued_while_offline(users, node, work_dir):
     users.run("alice", "flush")
     assert [f[0] for f in files_of(users, "bob").values()] == ["later.bin"]
     assert json.loads((users.home / "alice" / "profile.json").read_text())
-    assert os.listdir(users.home / "alice" / "sending") == []
+    assert len(stored_files(users, "alice")) == 1
 
 
 def test_repeating_a_command_joins_its_pending_upload(users, node, work_dir):

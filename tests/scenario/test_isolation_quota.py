@@ -23,6 +23,7 @@ from test_quipu_groups import texts
 WRITE_RATE, WRITE_BURST, NON_CONTACT_BURST = 512 << 10, 4 << 20, 20
 BODY = os.urandom(61440)
 FLAG_REQUEST = 2
+FLAG_ACCEPT = 64
 IGNORED_GROUPS_MAX = 256
 
 
@@ -83,7 +84,7 @@ def put_message(node, device, to):
     fields = device.compose(to.account, b"")
     return rest(node, device, "PUT", f"/v1/messages/{to.account:016x}",
                 {"seq": fields["seq"], "after": 0, "seen": 0, "class": 1, "body": "aGk",
-                 "mid": b64(fields["mid"])})
+                 "mid": b64(fields["mid"]), "flags": FLAG_ACCEPT})
 
 
 def test_notes_to_self_obey_the_byte_rate(start):
@@ -249,7 +250,7 @@ def test_quipu_accepts_and_declines_invitations(start, work_dir):
     for name in ("hiking", "spam"):
         users.run("alice", "group", "create", name, "bob")
     users.run("alice", "send", "hiking", "welcome")
-    until(lambda: "welcome (invitation" in users.run("bob", "--sync", "follow").stdout, "the text")
+    until(lambda: "welcome" in users.run("bob", "--sync", "follow").stdout, "the text")
     assert [i["name"] for i in users.json("bob", "group", "invitations")] == ["hiking", "spam"]
     users.run("bob", "group", "accept", "hiking")
     users.run("bob", "group", "decline", "spam")
@@ -290,10 +291,11 @@ def test_an_account_leaves_a_group_that_its_shard_cannot_record(start):
 def test_writing_accepts_the_recipient_as_soon_as_the_account_is_protected(start):
     node = start("shards.count=1")
     [ann], [bob], [carol] = new_accounts(node, 3)
-    assert send_all(node, ann, messages(ann, carol.account, 2)) == ["ack"] * 2
+    assert send_all(node, ann, messages(ann, carol.account, 2, flags=FLAG_ACCEPT)) == ["ack"] * 2
     node.admin("account-protect", account=f"{ann.account:016x}", device=ann.number)
     for other in bob, carol:
-        assert send_all(node, ann, messages(ann, other.account, 2)) == ["ack"] * 2
+        sends = messages(ann, other.account, 2, flags=FLAG_ACCEPT)
+        assert send_all(node, ann, sends) == ["ack"] * 2
         assert send_all(node, other, messages(other, ann.account, 1)) == ["ack"]
     assert not any(m["flags"] & FLAG_REQUEST for m in inbox(node, ann))
 

@@ -19,7 +19,7 @@ import pytest
 from lib import certs
 from lib.phones import call, code_reader
 from lib.terminal import Terminal
-from lib.testenv import BUILD, SLOW, WAIT_S
+from lib.testenv import BUILD, WAIT_S
 from lib.server import Node, until
 
 # Inbox record 1 announces the account's device list, so the first message has number 2.
@@ -269,7 +269,8 @@ def test_send_follow_chats_and_history_commands(users):
     # A run can start by using up one sequence number, to detect a restored database.
     assert [s["seq"] for s in sent] in ([2, 3, 4], [3, 4, 5])
     users.json("alice", "--multiline", "send", "bob", stdin="several\nlines\n")
-    got = [e for e in users.json("bob", "--sync", "follow") if e["event"] == "message"]
+    got = [e for e in users.json("bob", "--sync", "--auto-ack", "follow")
+           if e["event"] == "message"]
     texts = ["one text", "two", "three", "last without newline", "several\nlines\n"]
     assert [m["text"] for m in got] == texts
     assert [m["n"] for m in got] == list(range(FIRST_MESSAGE, FIRST_MESSAGE + 5))
@@ -346,14 +347,14 @@ def test_killed_receiver_stores_every_message_once(users):
     users.json("alice", "send", "bob", stdin="\n".join(want[:2000]))
     printed = set()
     for _ in range(10):
-        bob = users.start("bob", "--json", "follow")
+        bob = users.start("bob", "--json", "--auto-ack", "follow")
         n = rng.randrange(400)
         bob.until(lambda events: len([e for e in events if e["event"] == "message"])
                   >= n or any(e.get("state") == "live" for e in events))
         bob.kill()
         printed |= {e["n"] for e in bob.events if e["event"] == "message"}
     users.json("alice", "send", "bob", stdin="\n".join(want[2000:]))
-    got = users.json("bob", "--sync", "follow")
+    got = users.json("bob", "--sync", "--auto-ack", "follow")
     printed |= {e["n"] for e in got if e["event"] == "message"}
     assert not [e for e in got if e["event"] == "hole"]
     # Each message is stored once and in order, and was printed at least once.
@@ -452,11 +453,20 @@ def test_invalid_token_is_reported_and_login_replaces_it(users, node):
     assert f"but this is device 1 of account {users.account('bob')}" in result.stderr
 
 
+def interrupt_after(args, text):
+    """Runs a command that cannot finish until it has printed `text`. Returns its output."""
+    terminal = Terminal([str(a) for a in args])
+    terminal.expect(text)
+    os.kill(terminal.pid, signal.SIGTERM)
+    terminal.end(want=3)
+    return terminal.text()
+
+
 def test_without_a_server_messages_wait_in_the_outbox(users, node):
     address = f"ws://{node.address}"
     users.gateways("alice", ["ws://127.0.0.1:9"])
-    result = users.run("alice", "--timeout", SLOW, "send", "bob", "later", want=3)
-    assert "not connected" in result.stderr and "kept in the outbox" in result.stderr
+    output = interrupt_after(users.args("alice", "send", "bob", "later"), "not connected")
+    assert "kept in the outbox" in output
     (conversation,) = users.json("alice", "chats")
     assert conversation["waiting"] == 1
     users.gateways("alice", ["ws://127.0.0.1:9", address])
@@ -550,8 +560,7 @@ def test_wss_with_a_private_ca(work_dir):
         assert len([e for e in got if e["event"] == "message"]) == 2000
         profile["ca"] = str(work_dir / "other.crt")
         (home / "alice" / "profile.json").write_text(json.dumps(profile))
-        result = run([*args, "--timeout", 0.5 * SLOW, "send", "bob", "x"], want=3)
-        assert "certificate" in result.stderr.lower()
+        interrupt_after([*args, "send", "bob", "x"], "certificate")
     finally:
         node.kill()
 

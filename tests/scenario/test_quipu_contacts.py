@@ -2,6 +2,7 @@
 client."""
 
 import json
+import sqlite3
 
 import pytest
 
@@ -9,7 +10,7 @@ from lib.testenv import BUILD
 from lib.phones import Phone, call, code_reader, b64
 from lib.server import Node, until
 from lib.terminal import Terminal
-from test_quipu import GroupUsers, Users, run
+from test_quipu import GroupUsers, Users, ctl, run
 
 
 def account(users, name):
@@ -49,6 +50,43 @@ def test_message_request_from_a_non_contact_can_be_accepted(contacts):
     outsiders.run("eve", "send", alice, "thanks")
     thanks, = [m for m in users.json("alice", "--sync", "history") if m["text"] == "thanks"]
     assert "request" not in thanks
+
+
+def forget_sessions(users, name):
+    database, = (users.home / name).glob("*.db")
+    connection = sqlite3.connect(database)
+    with connection:
+        connection.execute("DELETE FROM key_store WHERE tbl = 4")
+    connection.close()
+
+
+def test_undecryptable_request_is_answered_only_after_acceptance(node, contacts):
+    users, outsiders, alice, eve = contacts
+    outsiders.run("eve", "send", alice, "one")
+    users.run("alice", "--sync", "chats")
+    forget_sessions(users, "alice")
+    texts = [f"lost {i}" for i in range(12)]
+    outsiders.run("eve", "send", alice, stdin="\n".join(texts))
+    assert "if you accept" in users.run("alice", "--sync", "history").stdout
+    listed = call(node.address, "GET", "/v1/contacts", token=users.token("alice")).body
+    assert eve not in [c["account"] for c in listed["contacts"]]
+    inbox = call(node.address, "GET", "/v1/sync?cursor=0&limit=500", token=outsiders.token("eve"))
+    assert alice not in [record["from"] for record in inbox.body["items"]]
+
+    users.run("alice", "accept", eve, "evelyn")
+    users.run("alice", "--sync", "chats")
+    outsiders.run("eve", "--sync", "chats")
+    assert [m["text"] for m in users.json("alice", "--sync", "history")] == ["one", *texts]
+
+
+def test_first_message_of_an_erased_account_names_the_cause(node, contacts):
+    users, outsiders, alice, eve = contacts
+    outsiders.run("eve", "send", alice, "goodbye")
+    ctl(node, "account", "erase", eve, "--permanent")
+    until(lambda: not call(node.address, "GET", f"/v1/transparency/search?account={eve}",
+                           token=users.token("bob")).body.get("list"), "the erasure in the key log")
+    output = users.run("alice", "--sync", "history")
+    assert "account no longer exists" in output.stdout and not output.stderr.count("decrypt")
 
 
 def test_replying_accepts_a_message_request(contacts):
@@ -118,6 +156,7 @@ def test_group_of_a_non_contact_gets_no_read_receipts(contacts):
     chat.wait_event(event="message", text="anybody?")
     outsiders.run("eve", "send", "trip", "hello?")
     chat.wait_event(event="message", text="hello?")
+    until(lambda: not any(c["unread"] for c in users.json("alice", "chats")), "the read marks")
     chat.type("who is this?")
     chat.wait_event(event="message", text="who is this?", state="acked")
     chat.end()

@@ -342,7 +342,7 @@ def test_sent_video_has_a_poster_and_no_metadata(users, work_dir):
     assert_same_packets(packets(downloads / "trip.mp4"), packets(path))
     assert LOCATION not in (downloads / "trip.mp4").read_bytes()
     assert (downloads / "trip (2).mp4").read_bytes() == path.read_bytes()
-    assert os.listdir(users.home / "alice" / "sending") == []
+    assert len(os.listdir(users.home / "alice" / "attachments")) == 3    # no temporary copies
 
 
 def test_video_that_cannot_be_sanitized_is_not_sent(users, work_dir):

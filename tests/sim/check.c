@@ -75,10 +75,10 @@ struct sent_message *check_compose(struct check *c, struct device *d, uint64_t t
 	return s;
 }
 
-void check_composed(struct check *c, struct sent_message *s, uint64_t seq)
+void check_composed(struct check *c, struct sent_message *s, uint64_t id)
 {
-	s->seq = seq;
-	sim_trace(&c->run->cluster.sim, "send %" PRIu64 " seq %" PRIu64, s->number, seq);
+	s->id = id;
+	sim_trace(&c->run->cluster.sim, "send %" PRIu64 " entry %" PRIu64, s->number, id);
 }
 
 void check_settled(struct check *c, struct device *d, const struct client_settled *st)
@@ -93,7 +93,8 @@ void check_settled(struct check *c, struct device *d, const struct client_settle
 		  s->number, st->outcome == CLIENT_ACKED ? "acked" : "rejected", st->lamport,
 		  st->shard, st->offset, st->dup ? " dup" : "", st->problem ? st->problem : "");
 	c->resolved_dup += st->dup;
-	if (s->seq != st->seq || s->to != st->to || s->from != d->account || s->device != d->device)
+	if (s->id != st->id || s->seq != st->seq || s->to != st->to || s->from != d->account ||
+	    s->device != d->device)
 		run_fail(r, "the response to message %" PRIu64 " does not match it", s->number);
 	if (st->outcome == CLIENT_REJECTED) {
 		if (s->state == SEND_ACKED)
@@ -280,8 +281,12 @@ void check_durable(struct device *d, const struct store_op *op)
 	switch (op->kind) {
 	case STORE_PUT:
 		s = find_message(c, op->put.mid, "an outbox entry");
-		if (s)
-			s->durable = true;
+		if (!s)
+			break;
+		if (s->seq && s->seq != op->put.seq)
+			run_fail(d->run, "message %" PRIu64 " has two sequence numbers", s->number);
+		s->seq = op->put.seq;
+		s->durable = true;
 		break;
 	case STORE_SETTLE:
 		d->seen_durable = max_u64(d->seen_durable, op->settle.lamport);

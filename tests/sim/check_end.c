@@ -84,8 +84,8 @@ static struct sent_message *find_message(struct check *c, const struct record_in
 	return s && !memcmp(s->mid, k->mid, 16) ? s : NULL;
 }
 
-/* Returns a pointer to the last sequence number seen for the record's device and inbox. */
-static uint64_t *last_seq(struct map *m, const struct record_info *k)
+/* Returns a pointer to the last message number seen for the record's device and inbox. */
+static uint64_t *last_number(struct map *m, const struct record_info *k)
 {
 	uint64_t id[3] = { k->sender, k->device, k->key };
 	uint64_t key = xxh3(id, sizeof id), *v = map_get(m, key);
@@ -104,14 +104,14 @@ static void check_logged_message(struct check *c, const struct record_info *k, s
 
 	if (k->kind >= RECORD_ERASE || group_workload_owns(c->run, k))
 		return; /* internal records, and those that workload_groups.c checks */
+	if (!k->cls)	/* a void uses up a sequence number but carries no message */
+		return;
 	s = find_message(c, k);
 	if (!s) {
 		run_fail(r, "shard %u offset %" PRIu64 " holds a message that was never sent",
 			 k->shard, k->offset);
 		return;
 	}
-	if (!k->cls) /* a void uses up a sequence number but carries no message */
-		return;
 	if (s->state == SEND_ABANDONED || s->state == SEND_REJECTED || s->to_unknown || !s->durable)
 		run_fail(r, "message %" PRIu64 " is in the log although %s", s->number,
 			 s->durable ? "it was rejected" : "it never left its device");
@@ -139,12 +139,12 @@ static void check_logged_message(struct check *c, const struct record_info *k, s
 			 ", but its sender had seen %" PRIu64,
 			 s->number, k->lamport, s->seen_lamport);
 	}
-	if (s->seq <= *last_seq(fifo, k)) {
+	if (s->number <= *last_number(fifo, k)) {
 		c->reordered++;
-		run_fail(r, "message %" PRIu64 " was overtaken by seq %" PRIu64, s->number,
-			 *last_seq(fifo, k));
+		run_fail(r, "message %" PRIu64 " was overtaken by message %" PRIu64, s->number,
+			 *last_number(fifo, k));
 	}
-	*last_seq(fifo, k) = s->seq;
+	*last_number(fifo, k) = s->number;
 }
 
 static void check_devices(struct check *c, const struct record_info *k)

@@ -72,6 +72,7 @@ static void on_event(void *arg, const struct client_event *ev)
 	case CLIENT_EV_PAGE:
 		check_page(&r->check, d, ev);
 		break;
+	case CLIENT_EV_WAITING:
 	case CLIENT_EV_EPHEMERAL:
 		break;
 	}

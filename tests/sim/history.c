@@ -63,7 +63,7 @@ static uint64_t latest_wall_ms(struct run *r)
 	uint64_t drift_ms = r->cluster.sim.now_us / 1000 * r->cluster.cfg.drift_ppm / 1000000;
 
 	return clock_wall_ms(&r->cluster.sim.clock) + drift_ms + TIME_POLL_MS / 2 +
-	       (uint64_t)r->wall_off_max_ms;
+	       (uint64_t)r->faults.wall_off_max_ms;
 }
 
 static bool all_stored(const struct run *r, unsigned account, uint64_t n)

@@ -437,7 +437,10 @@ static void report(struct run *r, struct run_result *out)
 	out->delivered = r->check.delivered;
 	out->reads = r->check.reads_done;
 	out->pages = r->check.pages;
-	out->faults = r->faults;
+	for (i = 0; i < FAULTS; i++) {
+		r->coverage.faults[i] = r->faults.injected[i];
+		out->faults += r->faults.injected[i];
+	}
 	out->crashes = w->crashes + w->kills + w->fatal_exits;
 	out->gaps = r->check.gaps;
 	for (i = 0; i < RUN_SHARDS_MAX; i++) {
@@ -450,7 +453,9 @@ static void report(struct run *r, struct run_result *out)
 	r->coverage.seen[COVER_POWER] = w->crashes;
 	r->coverage.seen[COVER_KILL] = w->kills;
 	r->coverage.seen[COVER_DISK_EXIT] = w->fatal_exits;
-	r->coverage.seen[COVER_RESTART] = r->restarts;
+	r->coverage.seen[COVER_RESTART] = r->faults.restarts;
+	r->coverage.seen[COVER_WIPED] = r->faults.wipes;
+	r->coverage.seen[COVER_BIT_FLIP] = r->faults.bit_flips;
 	r->coverage.seen[COVER_UPGRADED] = r->upgraded;
 	r->coverage.seen[COVER_SUPERSEDED] = r->superseded;
 	r->coverage.seen[COVER_DUP_ACK] = r->check.resolved_dup;
@@ -488,13 +493,14 @@ void run_seed(uint64_t seed, bool verbose, struct run_result *out)
 	r->cluster.started = on_started;
 	r->cluster.down = on_down;
 	r->cluster.polled = on_polled;
+	chaos_init(r);
 	check_init(&r->check, r);
 	replicas_init(r);
 	auditor_init(r);
 	memset(r->applied, 0xff, sizeof r->applied);
 	run_phases(r);
 	report(r, out);
-	r->over = r->quiet = true;
+	r->over = r->quiet = r->faults.over = r->faults.healed = true;
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++)
 			if (r->devices[i][k] && r->devices[i][k]->client)

@@ -3,7 +3,7 @@
  *
  *	run.c                the phases: setup, faults, healing, convergence, final checks
  *	params.c             the configuration that a seed selects
- *	chaos.c              node, disk, network and client faults
+ *	chaos.c              client faults, besides the server faults of tests/lib/sim_faults.h
  *	membership.c         random Raft membership changes
  *	device.c             a client engine with in-memory storage and a simulated connection
  *	workload_messages.c  account setup, direct messages and account erasure
@@ -28,8 +28,7 @@
 #include "base/map.h"
 #include "client/engine/engine.h"
 #include "client/store/store_mem.h"
-#include "tests/lib/sim_cluster.h"
-#include "tests/sim/chaos.h"
+#include "tests/lib/sim_faults.h"
 
 #include <stdio.h>
 
@@ -147,7 +146,9 @@ enum send_state { SEND_PENDING, SEND_ACKED, SEND_REJECTED, SEND_ABANDONED };
 /* A direct message, as recorded on the sender's side. */
 struct sent_message {
 	uint64_t number; /* unique in the run, from 1; also the first 8 bytes of mid */
-	uint64_t from, to, seq, seen_lamport, body_hash;
+	uint64_t id;	 /* of its outbox entry */
+	uint64_t seq;	 /* 0 until a sequence number is durable on the device */
+	uint64_t from, to, seen_lamport, body_hash;
 	uint32_t device, body_len;
 	uint8_t mid[16], cls;
 	enum send_state state;
@@ -247,7 +248,8 @@ struct run {
 	unsigned n_registered[ACCOUNTS_MAX];
 	bool quiet; /* the fault phase has ended: no new messages or faults */
 	bool over;  /* the run is being torn down */
-	uint64_t faults, restarts, superseded;
+	struct sim_faults faults;
+	uint64_t superseded;
 	bool upgraded;
 	uint32_t shards; /* the highest shard count on any node */
 	/* The request for another shard on each node, and the node generation that started it. */
@@ -265,7 +267,6 @@ struct run {
 	uint64_t applied[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	struct history history[RUN_SHARDS_MAX];
 	uint64_t compacted[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
-	int64_t wall_off_max_ms; /* largest offset that FAULT_CLOCK has set */
 	/* The membership change in flight on each node. */
 	struct node_change_call change[SIM_NODES_MAX + 1];
 	bool changing[SIM_NODES_MAX + 1];
@@ -376,8 +377,9 @@ void device_pump(struct device *d);
 bool device_settled(const struct device *d);
 
 /* chaos.c and membership.c */
+void chaos_init(struct run *r);
 void chaos_start(struct run *r);
-void chaos_node_down(void *arg, unsigned node);
+void chaos_node_down(struct run *r, unsigned node);
 void chaos_heal(struct run *r);
 /* Requests membership changes until every node is a voter of every shard. */
 void members_restore(struct run *r);
@@ -392,7 +394,7 @@ void check_release(struct check *c);
 /* Records a new message and generates its ID and body. Call before client_send(). */
 struct sent_message *check_compose(struct check *c, struct device *d, uint64_t to, uint8_t cls,
 				   uint32_t len, struct buf *body);
-void check_composed(struct check *c, struct sent_message *s, uint64_t seq);
+void check_composed(struct check *c, struct sent_message *s, uint64_t id);
 void check_record(struct check *c, struct device *d, const struct client_record *rec);
 void check_page(struct check *c, struct device *d, const struct client_event *ev);
 void check_gap(struct check *c, struct device *d, uint64_t from, uint64_t to);

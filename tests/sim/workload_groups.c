@@ -304,6 +304,7 @@ static void send_request(struct group_workload *c, struct writer *w, struct sim_
 			      .from = w->id,
 			      .device = 1,
 			      .cls = w->cls,
+			      .flags = w->cls ? CHAT_FLAG_ACCEPT : 0,
 			      .seq = w->seq,
 			      .after = w->after[w->group] };
 	struct router_call *call = router_alloc(&sn->route);

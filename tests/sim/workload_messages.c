@@ -286,7 +286,7 @@ void message_workload_send(struct device *d)
 		struct buf body = BUF_INIT;
 		struct err e = { 0 };
 		struct sent_message *s;
-		uint64_t to = r->ids[rand_below(&r->rand, r->p.accounts)], seq;
+		uint64_t to = r->ids[rand_below(&r->rand, r->p.accounts)], id;
 		int rv;
 
 		if (to == d->account)
@@ -299,13 +299,13 @@ void message_workload_send(struct device *d)
 		dr.mid = s->mid;
 		dr.body = body.data;
 		dr.body_len = body.len;
-		rv = client_send(d->client, &dr, &seq, &e);
+		rv = client_send(d->client, &dr, &id, &e);
 		buf_release(&body);
 		if (rv) {
 			run_fail(r, "device %u.%u cannot send: %s", d->account_i, d->number, e.msg);
 			return;
 		}
-		check_composed(&r->check, s, seq);
+		check_composed(&r->check, s, id);
 	}
 	d->next_write_us = r->cluster.sim.now_us + mean / 2 + rand_below(&r->rand, mean);
 }

@@ -2,7 +2,7 @@
 import fs from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
-import { POLL, checkScreen, expect, introduce, test, type Device, type Server } from './lib';
+import { Link, POLL, checkScreen, expect, introduce, test, type Device, type Server } from './lib';
 
 const MEDIA = { permissions: ['camera', 'microphone'] };
 
@@ -110,6 +110,25 @@ async function link(primary: Device, device: Device) {
   await device.engine.connect();
   await device.waitUntilOnline();
 }
+
+test('a call rings after a wake-up on dead connections', async ({ newUser, server }) => {
+  const network = await new Link(server).open();
+  const [alice, bob] = await Promise.all([
+    newUser('Alice', MEDIA),
+    newUser('Bob', { ...MEDIA, path: network.url }),
+  ]);
+  await introduce(alice, bob);
+  await alice.openChat(bob);
+  network.killConnections();
+  // Bob sends nothing, and the call would end before his next heartbeat.
+  await bob.page.evaluate(() => dispatchEvent(new Event('focus')));
+  await dial(alice, 'Voice call');
+  await expect(screen(bob).getByRole('button', { name: 'Answer' })).toBeVisible({
+    timeout: 40_000,
+  });
+  await press(bob, 'Answer');
+  await expect(screen(bob).getByRole('timer')).toBeVisible({ timeout: 30_000 });
+});
 
 test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) => {
   const [alice, bob, carol, tablet, dave] = await Promise.all([

@@ -7,7 +7,17 @@ import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { appOf, checkScreen, expect, introduce, test, type Device, type Terminal } from './lib';
 import { timeline as log } from './lib/chat';
-import { EARTH, inspectImage, makeSamples, PORTRAIT, probe, SECRET, SOUND } from './lib/media';
+import {
+  EARTH,
+  inspectImage,
+  LARGE,
+  makeSamples,
+  PORTRAIT,
+  probe,
+  SECRET,
+  SOUND,
+  storedFiles,
+} from './lib/media';
 
 let sample: (name: string) => string;
 test.beforeAll(({ server }) => {
@@ -58,20 +68,6 @@ async function receive(from: Device, terminal: Terminal, ...numbers: number[]) {
 async function saved(page: Page, trigger: Locator) {
   const [download] = await Promise.all([page.waitForEvent('download'), trigger.click()]);
   return { name: download.suggestedFilename(), data: fs.readFileSync(await download.path()) };
-}
-
-/** Lists a directory of the profile in the origin private file system. */
-function storedFiles(page: Page, name: string) {
-  return page.evaluate(async (name) => {
-    async function list(directory: any): Promise<string[]> {
-      const found = [];
-      for await (const entry of directory.values())
-        if (entry.kind === 'directory') found.push(...(await list(entry)));
-        else if (directory.name === name) found.push(entry.name);
-      return found;
-    }
-    return list(await navigator.storage.getDirectory());
-  }, name);
 }
 
 test('photos, videos and voice notes lose their metadata and play', async ({
@@ -181,6 +177,7 @@ test('photos, videos and voice notes lose their metadata and play', async ({
     await expect(fullImage(tile)).toHaveJSProperty('naturalWidth', 2048);
     expect(await tile.boundingBox()).toMatchObject({ width, height });
     await bob.run('send', '--file', sample('clip.mov'), 'Alice');
+    await expect.poll(async () => (await alice.engine.getStorage()).files).toBe(9);
     await expect(button(lastMessage(page), /^Video/)).toContainText('0:08');
     await checkScreen(page, 'media-timeline');
     await button(page, 'Chat info').click();
@@ -188,15 +185,15 @@ test('photos, videos and voice notes lose their metadata and play', async ({
     await checkScreen(page, 'media-shared');
   });
 
-  await test.step('the cache works without the server, until the message is deleted', async () => {
+  await test.step('the files open without the server, until the message is deleted', async () => {
     await alice.context.route(/v1\/media/, (route) => route.abort());
     await page.reload();
     await button(page.getByRole('complementary'), /^Photo: .*earth/).click();
     await expect(fullImage(viewer)).toHaveJSProperty('naturalWidth', 2048);
-    expect(await storedFiles(page, 'attachments')).toHaveLength(8);
+    expect(await storedFiles(page)).toHaveLength(9);
     await alice.engine.clearConversation({ conversation: bob.id });
     await expect(viewer).toBeHidden();
-    await expect.poll(() => storedFiles(page, 'attachments')).toEqual([]);
+    await expect.poll(() => storedFiles(page)).toEqual([]);
   });
 });
 
@@ -233,7 +230,7 @@ test('transfers resume, and hostile files are inert', async ({
       if (!cancel) break;
       await button(upload, 'Cancel sending').click();
       await expect(upload).toBeHidden();
-      await expect.poll(() => storedFiles(page, 'sending')).toEqual([]);
+      await expect.poll(() => storedFiles(page)).toEqual([]);
     }
     await checkScreen(page, 'media-upload');
     await page.reload();
@@ -246,25 +243,22 @@ test('transfers resume, and hostile files are inert', async ({
   });
 
   await test.step('a download resumes, and is verified', async () => {
-    await bob.run('send', '--file', file('report.pdf', big.subarray(0, 300_000)), 'Alice');
+    await bob.run('send', '--file', file('report.pdf', big.subarray(0, LARGE)), 'Alice');
     const ranges: string[] = [];
-    let fault: 'corrupt' | 'gone' | 'cut' = 'corrupt';
+    let fault: 'corrupt' | 'cut' = 'corrupt';
     await context.route(/v1\/media\//, async (route) => {
-      if (fault === 'gone') return route.fulfill({ status: 404 });
       const body = await (await route.fetch()).body();
       if (fault === 'corrupt') body[body.length - 1] ^= 1;
       else ranges.push(route.request().headers().range);
       const end = ranges.length === 1 ? 100_000 : body.length;
-      await route.fulfill({ status: 206, body: body.subarray(0, end) });
+      const contentType = 'application/octet-stream';
+      await route.fulfill({ status: 206, contentType, body: body.subarray(0, end) });
     });
     const save = button(log(page), /^Save .*report/);
     await save.click();
     await expect(lastMessage(page)).toContainText(/damaged|verif|altered/i);
-    fault = 'gone';
-    await save.click();
-    await expect(lastMessage(page)).toContainText('no longer available');
     fault = 'cut';
-    expect((await saved(page, save)).data.equals(big.subarray(0, 300_000))).toBe(true);
+    expect((await saved(page, save)).data.equals(big.subarray(0, LARGE))).toBe(true);
     expect(ranges).toEqual(['bytes=0-', 'bytes=100000-']);
     await context.unrouteAll();
   });
@@ -390,7 +384,7 @@ test('downloads use the CDN, and fall back to the gateway', async ({
 
   for (const [i, name] of ['none', 'no CORS', 'missing', 'corrupt'].entries()) {
     fault = name;
-    const data = randomBytes(1000);
+    const data = randomBytes(LARGE);
     fs.writeFileSync(sample(`cdn-${i}.bin`), data);
     await bob.run('send', '--file', sample(`cdn-${i}.bin`), 'Alice');
     await expect

@@ -396,13 +396,15 @@ test('a long timeline keeps its position', async ({ startServer, newUser }) => {
   await sendAll(bob, alice, texts.slice(300));
   await expect.poll(() => unreadOf(alice, bob)).toBe(120);
 
-  await test.step('it opens at the unread marker, and is read only at the end', async () => {
+  await test.step('it opens at the unread marker, and only the visible part is read', async () => {
     await alice.openChat(bob);
     await expect(log(a).getByText('120 unread messages')).toBeInViewport();
     await expect(numbered(300)).toBeInViewport();
     await expect(toEnd).toBeVisible();
     await checkScreen(a, 'timeline-unread');
-    expect(await unreadOf(alice, bob)).toBe(120);
+    await expect.poll(() => unreadOf(alice, bob)).toBeLessThan(120);
+    const { firstUnread } = await alice.engine.getConversation({ conversation: bob.id });
+    await expect(log(a).locator(`[data-message="${firstUnread - 1}"]`)).toBeInViewport();
     await toEnd.click();
     await expect(numbered(419)).toBeInViewport();
     await expect.poll(() => unreadOf(alice, bob)).toBe(0);

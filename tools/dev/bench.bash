@@ -22,7 +22,7 @@ lock() {
 		"QUIPU_BENCH_PORT"
 	# Run copies of the programs, so that a concurrent build cannot affect node restarts.
 	mkdir -p "$DIR.bin"
-	cp "$B/quipud" "$B/quipuctl" "$B/quipu-bench" "$B/quipu-audit" "$DIR.bin/" ||
+	cp "$B"/quipu{,d,ctl,-bench,-audit} "$DIR.bin/" ||
 		die "cannot copy the programs from $B; run make first"
 	B=$DIR.bin
 }
@@ -32,7 +32,11 @@ UNLIMITED="sends.burst=0 sends.non_contact_burst=0 quota.write_rate=0 quota.stor
 
 # Starts a new cluster with rate limits and quotas disabled.
 cluster_new() {
-	export QUIPU_CLUSTER_SET="$UNLIMITED ${QUIPU_CLUSTER_SET:-}"
+	local pair
+	export QUIPU_CLUSTER_SET=${QUIPU_CLUSTER_SET:-}
+	for pair in $UNLIMITED; do # unless the benchmark sets that limit itself
+		[[ $QUIPU_CLUSTER_SET == *"${pair%=*}="* ]] || QUIPU_CLUSTER_SET+=" $pair"
+	done
 	cluster_with_limits
 }
 

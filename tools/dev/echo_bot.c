@@ -38,10 +38,12 @@ static void echo(struct quipu *q, const struct quipu_message *m)
 static void on_event(struct quipu *q, const struct quipu_event *event, void *arg)
 {
 	(void)arg;
-	if (event->type == QUIPU_EVENT_MESSAGE)
+	if (event->type == QUIPU_EVENT_MESSAGE) {
 		echo(q, event->message);
-	else if (event->error && event->error->code != QUIPU_OK)
+		quipu_acknowledge(q, event->cursor, NULL);
+	} else if (event->error && event->error->code != QUIPU_OK) {
 		fprintf(stderr, "echo_bot: %s\n", event->error->message);
+	}
 }
 
 int main(int argc, char **argv)

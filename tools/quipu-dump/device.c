@@ -30,6 +30,7 @@ static void print_entry(void *arg, const struct client_entry *entry)
 	if (entry->corrupt || d->quiet)
 		return;
 	out_begin(d, "outbox", w->path, 0);
+	out_uint(d, "id", entry->id);
 	out_uint(d, "seq", entry->seq);
 	out_uint(d, "after", entry->after);
 	out_id(d, "to", entry->to);
@@ -37,7 +38,7 @@ static void print_entry(void *arg, const struct client_entry *entry)
 	out_uint(d, "composed", entry->composed_ms);
 	out_hex(d, "mid", entry->mid, sizeof entry->mid);
 	out_uint(d, "class", entry->cls);
-	out_uint(d, "void_of", entry->original_cls);
+	out_uint(d, "automatic", entry->automatic);
 	out_uint(d, "ttl", entry->ttl);
 	out_uint(d, "flags", entry->flags);
 	out_uint(d, "encrypted", entry->encrypted);
@@ -84,7 +85,7 @@ static void print_totals(const struct walk *w, const struct client_meta *m)
 	out_uint(w->d, "outbox", w->outbox);
 	out_uint(w->d, "cursor", m->cursor);
 	out_uint(w->d, "lamport", m->lamport);
-	out_uint(w->d, "seq", m->seq);
+	out_uint(w->d, "seq", m->counter);
 	out_uint(w->d, "epoch", m->epoch);
 	out_end(w->d);
 }

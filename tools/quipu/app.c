@@ -1,5 +1,6 @@
 /* Opens the device, runs the event loop, and turns errors and events into notices. */
 #include "tools/quipu/app.h"
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu/view.h"
 
@@ -130,11 +131,71 @@ int app_report(struct app *a, const struct quipu_error *error)
 	return APP_FAILED;
 }
 
-void app_report_pending(struct app *a, uint64_t n)
+/* A rate limit comes and goes with each message, so a reason is displayed only once. */
+static void show_wait(struct app *a, uint64_t conversation, const char *reason)
 {
-	if (n)
-		app_notice(a, "%" PRIu64 " message(s) not acknowledged yet; kept in the outbox%s",
-			   n, a->stop_reported ? "" : " (retry with `quipu flush`)");
+	char *shown = map_get(&a->explained, conversation);
+	const char *name = quipu_name(a->q, conversation);
+
+	if (shown && strcmp(shown, reason) == 0)
+		return;
+	free(shown);
+	map_put(&a->explained, conversation, xstrdup(reason));
+	if (a->opt.json)
+		view_event("waiting", "{s:o,s:s,s:s,s:s}", "to", view_id(conversation), "name",
+			   name, "reason", reason, "detail", quipu_explain(reason));
+	app_notice(a, "messages to %s are waiting: %s", name, app_explain(reason));
+}
+
+/* Calls `each` for the conversations with pending messages, whose last message is one of them. */
+static void for_each_backlog(struct app *a, uint64_t conversation,
+			     void (*each)(struct app *a, const struct quipu_conversation *c))
+{
+	struct quipu_conversations *list = NULL;
+	struct quipu_conversation *one = NULL;
+
+	if (conversation)
+		quipu_get_conversation(a->q, conversation, &one, NULL);
+	else
+		quipu_get_conversations(a->q, &list, NULL);
+	for (size_t i = 0; i < (list ? list->n : one != NULL); i++) {
+		const struct quipu_conversation *c = list ? &list->items[i] : one;
+
+		if (c->last && c->last->delivery == QUIPU_DELIVERY_PENDING)
+			each(a, c);
+	}
+	quipu_free(list);
+	quipu_free(one);
+}
+
+static void explain_backlog(struct app *a, const struct quipu_conversation *c)
+{
+	if (*c->last->waiting)
+		show_wait(a, c->id, c->last->waiting);
+}
+
+void app_explain_wait(struct app *a, uint64_t conversation)
+{
+	for_each_backlog(a, conversation, explain_backlog);
+}
+
+static void report_backlog(struct app *a, const struct quipu_conversation *c)
+{
+	app_notice(a, "not sent to %s yet: %s", c->name,
+		   *c->last->waiting ? app_explain(c->last->waiting) :
+		   a->offline	     ? "the server is unreachable" :
+				       "the server has not responded");
+}
+
+void app_report_pending(struct app *a, uint64_t conversation, uint64_t n)
+{
+	if (!n)
+		return;
+	if (!a->stop_reported)
+		for_each_backlog(a, conversation, report_backlog);
+	app_notice(a, "%" PRIu64 " message(s) not acknowledged yet; kept in the outbox%s", n,
+		   a->stop_reported ? "" :
+				      " (see `quipu outbox`, `quipu flush` and `quipu cancel`)");
 }
 
 /* ---- Events ------------------------------------------------------------------------------ */
@@ -154,6 +215,8 @@ static void show_progress(struct app *a, const struct quipu_event *ev)
 	char label[sizeof a->bar_label];
 	uint64_t now = uv_now(&a->loop);
 
+	if (ev->phase == QUIPU_PHASE_DOWNLOAD && !ev->op)
+		return; /* automatic downloads are silent */
 	a->last_warning[0] = 0;
 	if (ev->done < ev->total && now < a->progress_ms + PROGRESS_INTERVAL_MS)
 		return;
@@ -217,7 +280,7 @@ static void show_warning(struct app *a, const struct quipu_error *e)
 		app_report(a, e);
 	} else if (strcmp(e->name, a->last_warning) != 0 &&
 		   !(a->offline && e->code == QUIPU_ERR_NETWORK)) {
-		bool explain = e->code == QUIPU_ERR_NETWORK && !strstr(e->message, "trying again");
+		bool explain = e->code == QUIPU_ERR_NETWORK && !strstr(e->message, " again");
 
 		app_notice(a, "%s%s", e->message, explain ? retry_hint(a) : "");
 		memcpy(a->last_warning, e->name, sizeof a->last_warning);
@@ -235,6 +298,8 @@ static void on_event(struct quipu *q, const struct quipu_event *ev, void *arg)
 		show_security_event(a, ev);
 	else if (ev->type == QUIPU_EVENT_WARNING)
 		show_warning(a, ev->error);
+	else if (ev->type == QUIPU_EVENT_UPDATED && *ev->message->waiting)
+		show_wait(a, ev->message->conversation, ev->message->waiting);
 	else if (ev->type == QUIPU_EVENT_PROGRESS)
 		show_progress(a, ev);
 	else if (ev->type == QUIPU_EVENT_STAGED && a->opt.json)
@@ -284,7 +349,11 @@ static void suspend_if_due(struct app *a)
 		return;
 	a->suspending = false;
 	uv_signal_stop(&a->sigtstp); /* restores the default action */
+	if (a->on_suspend)
+		a->on_suspend(a, true);
 	raise(SIGTSTP);
+	if (a->on_suspend)
+		a->on_suspend(a, false);
 }
 
 int app_step(struct app *a)
@@ -411,6 +480,7 @@ bool app_probe_stopped(struct app *a)
 
 void app_init(struct app *a)
 {
+	map_init(&a->explained);
 	AZ(uv_loop_init(&a->loop));
 	AZ(uv_timer_init(&a->loop, &a->deadline));
 	AZ(uv_signal_init(&a->loop, &a->sigint));
@@ -449,7 +519,8 @@ static int open_device(struct app *a, bool create)
 		.agent = "quipu-terminal/1",
 		.consumer = a->consumer,
 		.send_receipts = a->send_receipts,
-		.on_event = on_event,
+		/* Only a command that handles events may create a consumer. */
+		.on_event = a->consumer && !a->on_event ? NULL : on_event,
 		.arg = a,
 		.uv_loop = &a->loop,
 		.handover_ms = handover_ms(a),
@@ -535,5 +606,8 @@ int app_exit(struct app *a, int status)
 	while (uv_run(&a->loop, UV_RUN_DEFAULT))
 		;
 	uv_loop_close(&a->loop);
+	MAP_FOREACH(slot, &a->explained)
+		free(slot->val);
+	map_release(&a->explained);
 	return status;
 }

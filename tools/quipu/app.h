@@ -6,6 +6,7 @@
 #ifndef QUIPU_TOOLS_QUIPU_APP_H
 #define QUIPU_TOOLS_QUIPU_APP_H
 
+#include "base/map.h"
 #include "client/quipu.h"
 #include "tools/lib/cli.h"
 #include "tools/lib/progress.h"
@@ -33,7 +34,7 @@ struct options {
 	unsigned n_gateways;
 	/* Options of send and chat. */
 	const char *id; /* idempotency key */
-	bool multiline, plain, original;
+	bool multiline, plain, original, local;
 	uint32_t ttl_s;
 	const char *file[OPTIONS_FILES_MAX];
 	unsigned n_files;
@@ -44,7 +45,7 @@ struct options {
 	/* Options of the commands that display messages. */
 	const char *consumer;
 	uint64_t from, count;
-	bool has_from, all, sync, remote, receipts, no_receipts;
+	bool has_from, auto_ack, all, sync, remote, receipts, no_receipts;
 };
 
 struct app {
@@ -59,6 +60,8 @@ struct app {
 	void (*on_notice)(struct app *a, const char *text);
 	/* Displays the progress of a transfer. The default draws a bar on stderr. */
 	void (*on_progress)(struct app *a, const char *label, unsigned percent);
+	/* Runs before Ctrl-Z stops the process, and again when it continues. */
+	void (*on_suspend)(struct app *a, bool suspended);
 	void *arg; /* the command's state */
 
 	uv_loop_t loop;
@@ -72,6 +75,7 @@ struct app {
 	bool suspending; /* SIGTSTP has arrived, and the device is not released yet */
 	bool connected, deadline_set, stop_reported;
 	char last_warning[sizeof((struct quipu_error *)0)->name];
+	struct map explained; /* by conversation, the last reason for a wait displayed */
 	struct progress bar;
 	char bar_label[300];
 	uint64_t progress_ms;
@@ -137,9 +141,11 @@ int app_fail(struct app *a, const char *name, const char *fmt, ...)
 int app_report(struct app *a, const struct quipu_error *error);
 /* Displays a notice, unless --quiet was given. */
 void app_notice(struct app *a, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* Displays how many messages are still in the outbox, unless that is 0. */
-void app_report_pending(struct app *a, uint64_t n);
-/* Explains why a message was rejected. The result is valid until the next call. */
+/* Displays why the messages to a conversation (0 for all) wait, if the reason is known. */
+void app_explain_wait(struct app *a, uint64_t conversation);
+/* Displays that n messages are still in the outbox, and for whom and why, unless n is 0. */
+void app_report_pending(struct app *a, uint64_t conversation, uint64_t n);
+/* Explains why a message waits or was rejected. The result is valid until the next call. */
 const char *app_explain(const char *problem);
 /* Ends the line of the progress bar, if one was drawn. */
 void app_end_progress(struct app *a);

@@ -83,6 +83,7 @@ static const struct cli_option options[] = {
 	{ "file", 'F', "PATH", "Attach a file. May be repeated.", CLI_CUSTOM(add_file) },
 	{ "original", 0, NULL, "Send images and videos unchanged, including any location metadata.",
 	  FLAG(original) },
+	{ "local", 0, NULL, "Delete the message from this device only.", FLAG(local) },
 	{ "multiline", 0, NULL, "Send all of standard input as one message.", FLAG(multiline) },
 	{ "id", 'i', "KEY",
 	  "Idempotency key. Repeating the command with the same KEY sends no duplicates.",
@@ -109,8 +110,12 @@ static const struct cli_option options[] = {
 	  CLI_CUSTOM(parse_from) },
 	{ "consumer", 0, "NAME",
 	  "Remember the position under NAME, so that several scripts each get every message. "
-	  "Default: follow.",
+	  "Default: follow, or auto-ack if printing a message acknowledges it.",
 	  STRING(consumer) },
+	{ "auto-ack", 0, NULL,
+	  "With --json, count a message as handled once it is printed. The messages in the pipe "
+	  "are then lost if the reader fails.",
+	  FLAG(auto_ack) },
 	{ "sync", 's', NULL, "Fetch new messages from the server first.", FLAG(sync) },
 	{ "sync", 's', NULL, "Exit once all waiting messages have been received.", FLAG(sync),
 	  .id = "follow-sync" },
@@ -119,6 +124,8 @@ static const struct cli_option options[] = {
 	  FLAG(remote) },
 	{ "all", 'a', NULL, "Include control messages, such as edits and reactions.", FLAG(all) },
 	{ "all", 'a', NULL, "Include archived chats.", FLAG(all), .id = "all-chats" },
+	{ "all", 'a', NULL, "Cancel all waiting messages of the chat.", FLAG(all),
+	  .id = "all-waiting" },
 	{ "receipts", 0, NULL, "Send a delivery receipt for each message.", FLAG(receipts) },
 	{ "no-receipts", 0, NULL, "Do not send receipts, typing indicators or your online status.",
 	  FLAG(no_receipts) },
@@ -149,7 +156,8 @@ static const struct cli_option options[] = {
 static const struct cli_command commands[] = {
 	{ "chat", "CHAT", "Chat interactively", RUN(cmd_chat), .section = "Messages",
 	  .options = "count ttl plain original no-receipts",
-	  .description = "Shows the last 20 messages, then sends each line that you type. Type "
+	  .description = "Shows the last 20 messages, or all unread ones, then sends each line "
+			 "that you type. Type "
 			 "/help for commands and /quit to exit.\n" ABOUT_CHAT,
 	  .example = "quipu chat bob" },
 	{ "send", "CHAT [TEXT...]", "Send a message or files", RUN(cmd_send), .text_from = 2,
@@ -175,9 +183,12 @@ static const struct cli_command commands[] = {
 			 "--message to edit an earlier one.\n" ABOUT_CHAT,
 	  .example = "quipu edit bob 'See you at 9'" },
 	{ "delete", "CHAT", "Delete your last message for everyone", RUN(cmd_delete),
-	  .options = "message",
-	  .description = "Use --message to delete an earlier message that you sent. The admins "
-			 "of a group can delete any of its messages that way.\n" ABOUT_CHAT,
+	  .options = "message local",
+	  .description =
+		  "Use --message to delete an earlier message that you sent. The admins "
+		  "of a group can delete any of its messages that way. With --local, deletes a "
+		  "message of any sender, with its attachments, from this device "
+		  "only.\n" ABOUT_CHAT,
 	  .example = "quipu delete bob" },
 	{ "forward", "CHAT TO", "Forward the last message of a chat", RUN(cmd_forward),
 	  .options = "message",
@@ -196,11 +207,18 @@ static const struct cli_command commands[] = {
 			 "TEXT, ignoring case. Works offline.",
 	  .example = "quipu search dinner" },
 	{ "follow", "", "Print messages as they arrive", RUN(cmd_follow),
-	  .options = "follow-count from consumer follow-sync all receipts",
+	  .options = "follow-count from consumer auto-ack follow-sync all receipts",
 	  .description = "Prints the new messages of all chats until it is interrupted. The "
-			 "next run continues after the last message printed. After a crash, "
+			 "next run continues after the last message printed or, with --json, "
+			 "after the last one that was passed to \"quipu ack\". After a crash, "
 			 "a message may be printed again.",
 	  .example = "quipu follow --json" },
+	{ "ack", "CURSOR", "Confirm that a script has handled an event", RUN(cmd_ack),
+	  .options = "consumer",
+	  .description = "CURSOR is the \"cursor\" field of an event from \"quipu follow --json\". "
+			 "Later runs of \"quipu follow\" with the same --consumer omit that event "
+			 "and all earlier ones. Works offline.",
+	  .example = "quipu ack --consumer bot 42" },
 	{ "prove", "CHAT", "Print a proof that the server has logged your last message",
 	  RUN(cmd_prove), .options = "message",
 	  .description =
@@ -208,11 +226,14 @@ static const struct cli_command commands[] = {
 		  "shows who wrote to whom and when, but not the text. Use --message to "
 		  "select an earlier message that the server still stores.\n" ABOUT_CHAT,
 	  .example = "quipu prove bob >message.proof" },
-	{ "get", "[CHAT|NUMBER...]", "List or download attachments", RUN(cmd_get),
+	{ "get", "[CHAT|NUMBER...]", "List or save attachments", RUN(cmd_get),
 	  .options = "output sync",
-	  .description = "Lists all attachments, or those of CHAT. With numbers from that "
-			 "list, downloads the files. Repeat the command to resume an "
-			 "interrupted download.\n" ABOUT_CHAT,
+	  .description = "Lists all attachments, or those of CHAT, with their state: stored, "
+			 "downloading, remote, requested or unavailable. With numbers from "
+			 "that list, saves the files, and downloads them first if necessary. "
+			 "Repeat the command to resume an interrupted download. A file that "
+			 "the server has deleted is requested again from its sender and from "
+			 "your other devices.\n" ABOUT_CHAT,
 	  .example = "quipu get bob\n"
 		     "quipu get 3 --output ~/Downloads" },
 	{ "flush", "", "Send the messages that are waiting in the outbox", RUN(cmd_flush),
@@ -220,6 +241,16 @@ static const struct cli_command commands[] = {
 			 "server has not acknowledged yet, for example because you were "
 			 "offline.",
 	  .example = "quipu flush --timeout 30" },
+	{ "outbox", "[CHAT]", "List the messages that wait to be sent, and why", RUN(cmd_outbox),
+	  .description =
+		  "A chat that cannot take messages now, for example because the recipient's "
+		  "mailbox is full, delays no other chat. Works offline.\n" ABOUT_CHAT,
+	  .example = "quipu outbox" },
+	{ "cancel", "CHAT", "Cancel the last message that waits to be sent", RUN(cmd_cancel),
+	  .options = "message all-waiting",
+	  .description = "The recipients never get a cancelled message. If the server turns out to "
+			 "have stored it already, it is deleted for everyone instead.\n" ABOUT_CHAT,
+	  .example = "quipu cancel --all bob" },
 
 	{ "chats", "", "List your chats", RUN(cmd_chats), .section = "Chats",
 	  .options = "sync all-chats",

@@ -1,6 +1,9 @@
 /* Pages through the timeline. */
 #include "tools/quipu/messages.h"
+#include "base/codec/hex.h"
 #include "tools/quipu/view.h"
+
+#include <string.h>
 
 #define PAGE_MESSAGES 200
 
@@ -35,11 +38,53 @@ const struct quipu_message *messages_next(struct app *a, struct messages *it)
 	return &it->page->items[forward ? it->used - 1 : it->page->n - it->used];
 }
 
+/* The uploads of a chat end in order, so a message that was uploaded precedes those that wait. */
+static bool was_written_after(struct app *a, const struct quipu_message *m,
+			      const struct quipu_upload *u)
+{
+	if (!view_is_local(a, m))
+		return m->time_ms > u->message->time_ms;
+	return m->id > u->after && (!m->n_attachments || m->forwarded);
+}
+
+const struct quipu_message *messages_next_with_uploads(struct app *a, struct messages *it)
+{
+	const struct quipu_message *m;
+	const struct quipu_upload *u;
+	struct quipu_error e;
+
+	it->upload = 0;
+	if (!it->uploads && quipu_get_uploads(a->q, it->query.conversation, &it->uploads, &e)) {
+		it->status = app_report(a, &e);
+		return NULL;
+	}
+	m = messages_next(a, it);
+	if (!it->uploads->n || it->query.flags & QUIPU_QUERY_INCOMING)
+		return m;
+	u = &it->uploads->items[it->uploads->n - 1];
+	if (m && was_written_after(a, m, u))
+		return m;
+	it->used -= m != NULL;
+	it->uploads->n--;
+	it->upload = u->id;
+	return u->message;
+}
+
 int messages_end(struct messages *it)
 {
+	quipu_free(it->uploads);
+	it->uploads = NULL;
 	quipu_free(it->page);
 	it->page = NULL;
 	return it->status;
+}
+
+bool messages_id_matches(const struct quipu_message *m, const char *prefix)
+{
+	char mid[2 * sizeof m->mid + 1];
+
+	return !prefix ||
+	       strncmp(hex_encode(mid, m->mid, sizeof m->mid), prefix, strlen(prefix)) == 0;
 }
 
 /* Leaves `it` on the page that starts with the count-th newest message, or before the oldest
@@ -60,7 +105,7 @@ static void seek_back(struct app *a, struct messages *it, uint64_t count)
 	it->query.before = 0;
 }
 
-int messages_print(struct app *a, struct quipu_query query, uint64_t count)
+int messages_print(struct app *a, struct quipu_query query, uint64_t count, struct buf *printed)
 {
 	struct messages it = { .query = query };
 	const struct quipu_message *m;
@@ -73,6 +118,8 @@ int messages_print(struct app *a, struct quipu_query query, uint64_t count)
 		if (!m)
 			break;
 		view_message(a, "message", m);
+		if (printed)
+			buf_put(printed, &m->id, sizeof m->id);
 	}
 	return messages_end(&it);
 }

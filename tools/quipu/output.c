@@ -42,6 +42,9 @@ enum output_state output_flush(void)
 			return errno == EINTR || errno == EAGAIN ? OUTPUT_PENDING : OUTPUT_FAILED;
 		buf_consume(&pending, (size_t)n);
 	}
+	/* A pipe without a reader reports an error even if nothing is written. */
+	if (poll(&out, 1, 0) > 0 && out.revents & POLLERR)
+		return OUTPUT_FAILED;
 	return pending.len ? OUTPUT_PENDING : OUTPUT_WRITTEN;
 }
 

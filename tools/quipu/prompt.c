@@ -78,7 +78,8 @@ static void erase_word(struct prompt *p)
 		p->line.len--;
 }
 
-/* Returns true if `key` is part of an escape sequence, such as an arrow key. These are ignored. */
+/* Returns true if `key` is part of an escape sequence, such as an arrow key. These are ignored,
+ * except for the focus reports CSI I and CSI O. */
 static bool in_escape(struct prompt *p, uint8_t key)
 {
 	if (key == ESC) {
@@ -87,6 +88,8 @@ static bool in_escape(struct prompt *p, uint8_t key)
 	}
 	if (!p->escape)
 		return false;
+	if (p->escape == 2 && (key == 'I' || key == 'O'))
+		p->unfocused = key == 'O';
 	if (p->escape == 1 && (key == '[' || key == 'O'))
 		p->escape = 2;
 	else if (p->escape == 1 || (key >= '@' && key <= '~'))
@@ -98,6 +101,7 @@ enum prompt_result prompt_feed(struct prompt *p, uint8_t key)
 {
 	if (in_escape(p, key))
 		return PROMPT_EDITING;
+	p->unfocused = false;
 	if (key == '\n' || key == '\r') {
 		*buf_reserve(&p->line, 1) = 0;
 		prompt_hide(p);
@@ -120,6 +124,16 @@ enum prompt_result prompt_feed(struct prompt *p, uint8_t key)
 
 /* ---- Terminal setup ---------------------------------------------------------------------- */
 
+/* This is xterm's private mode 1004, which other terminals implement or ignore. */
+void prompt_report_focus(struct prompt *p, bool on)
+{
+	if (!p->open)
+		return;
+	fputs(on ? "\033[?1004h" : "\033[?1004l", stdout);
+	fflush(stdout);
+	p->unfocused &= !on;
+}
+
 void prompt_open(struct prompt *p)
 {
 	struct termios raw;
@@ -131,6 +145,7 @@ void prompt_open(struct prompt *p)
 	raw.c_cc[VMIN] = 1;
 	raw.c_cc[VTIME] = 0;
 	p->open = tcsetattr(STDIN_FILENO, TCSADRAIN, &raw) == 0;
+	prompt_report_focus(p, true);
 	prompt_show(p);
 }
 
@@ -139,7 +154,7 @@ void prompt_close(struct prompt *p)
 	if (!p->open)
 		return;
 	prompt_hide(p);
-	fflush(stdout);
+	prompt_report_focus(p, false);
 	tcsetattr(STDIN_FILENO, TCSADRAIN, &p->saved_termios);
 	p->open = false;
 	buf_release(&p->line);

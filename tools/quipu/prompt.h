@@ -16,6 +16,7 @@ struct prompt {
 	struct buf line; /* the input so far, in UTF-8 */
 	char status[400];
 	bool open, shown;
+	bool unfocused;	 /* the terminal has reported that its window has lost the focus */
 	unsigned escape; /* parser state within an escape sequence; 0 outside */
 };
 
@@ -34,6 +35,9 @@ void prompt_show(struct prompt *p);
 
 /* Replaces the status, which must be escaped, and redraws the prompt. */
 void prompt_set_status(struct prompt *p, const char *text);
+
+/* Switches the terminal's focus reports on or off. They are on while the prompt is open. */
+void prompt_report_focus(struct prompt *p, bool on);
 
 /* Returns the width of the terminal. */
 size_t prompt_columns(void);

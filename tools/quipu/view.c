@@ -264,12 +264,17 @@ static void put_attachments(struct buf *b, const struct quipu_message *m)
 	for (size_t i = 0; i < m->n_attachments; i++) {
 		const struct quipu_attachment *f = &m->attachments[i];
 
-		buf_printf(b, "%s[file %" PRIu64 ": %s, %s, %s", m->text_size || i ? " " : "",
-			   f->id, *f->name ? view_safe(f->name) : "file", view_size(f->size),
-			   view_safe(f->media_type));
+		buf_puts(b, m->text_size || i ? " [file" : "[file");
+		if (f->id)
+			buf_printf(b, " %" PRIu64, f->id);
+		buf_printf(b, ": %s, %s, %s", *f->name ? view_safe(f->name) : "file",
+			   view_size(f->size), view_safe(f->media_type));
 		if (f->duration_ms)
 			buf_printf(b, ", %u:%02u", f->duration_ms / 60000,
 				   f->duration_ms / 1000 % 60);
+		/* The other states change within moments, or are the usual ones. */
+		if (f->state >= QUIPU_ATTACHMENT_REQUESTED)
+			buf_printf(b, ", %s", quipu_attachment_state_name(f->state));
 		buf_u8(b, ']');
 	}
 }
@@ -297,7 +302,8 @@ static void put_content(struct app *a, struct buf *b, const struct quipu_message
 	} else if (m->kind == QUIPU_MESSAGE_TIMER) {
 		buf_printf(b, "[%s]", duration_describe_timer(m->timer_s));
 	} else if (m->kind == QUIPU_MESSAGE_UNDECRYPTABLE) {
-		buf_puts(b, "[could not be decrypted]");
+		buf_printf(b, "[could not be decrypted%s%s]", *m->problem ? ": " : "",
+			   quipu_explain(m->problem));
 	} else if (m->kind == QUIPU_MESSAGE_CORRUPT) {
 		buf_puts(b, "[the stored copy of this message is corrupt]");
 	} else if (m->kind == QUIPU_MESSAGE_EDIT) {
@@ -330,6 +336,13 @@ const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_messag
 	return as_string(b);
 }
 
+const char *view_outgoing(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	buf_printf(b, "%s to %s: ", view_time(m->time_ms), view_name(a, m->conversation));
+	put_content(a, b, m);
+	return as_string(b);
+}
+
 static void put_delivery(struct buf *b, const struct quipu_message *m)
 {
 	static const char *const mark[] = {
@@ -347,8 +360,14 @@ static void put_delivery(struct buf *b, const struct quipu_message *m)
 		buf_puts(b, mark[m->delivery]);
 	if (read)
 		buf_printf(b, ", read by %zu", read);
-	if (m->delivery == QUIPU_DELIVERY_REJECTED)
+	if (strcmp(m->problem, "cancelled") == 0)
+		buf_puts(b, " cancelled");
+	else if (m->delivery == QUIPU_DELIVERY_REJECTED && strcmp(m->problem, "outcome-unknown"))
 		buf_printf(b, " not sent: %s", view_safe(app_explain(m->problem)));
+	else if (*m->waiting)
+		buf_printf(b, " waiting: %s", view_safe(app_explain(m->waiting)));
+	else if (*m->problem && m->kind != QUIPU_MESSAGE_UNDECRYPTABLE)
+		buf_printf(b, " (%s)", view_safe(app_explain(m->problem)));
 }
 
 /* Appends the part before the colon in a line such as: bob, replying to "Who drives?": I do */

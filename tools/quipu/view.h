@@ -34,6 +34,9 @@ bool view_is_terminal(void);
 /* Appends a one-line preview of a message to `b`, and returns the content of `b` as a string. */
 const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_message *m);
 
+/* Appends an outgoing message as "14:03 to bob: hello", and returns the content of `b`. */
+const char *view_outgoing(struct app *a, struct buf *b, const struct quipu_message *m);
+
 /* Prints a message as "14:03 bob: hello", or with --json as an event of the given name. */
 void view_message(struct app *a, const char *event, const struct quipu_message *m);
 
@@ -63,6 +66,9 @@ json_t *view_hex(const uint8_t *bytes, size_t n);
  * takes ownership of `fields`. view_event() takes the arguments of json_pack(). */
 void view_print_event(const char *event, json_t *fields);
 #define view_event(event, ...) view_print_event(event, json_pack(__VA_ARGS__))
+
+/* Adds the field "cursor" to the events that are printed until it is set to 0 again. */
+void view_set_cursor(uint64_t cursor);
 
 void view_message_json(struct app *a, const char *event, const struct quipu_message *m);
 

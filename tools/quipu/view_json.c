@@ -28,11 +28,20 @@ json_t *view_hex(const uint8_t *bytes, size_t n)
 	return json_string(hex_encode(text, bytes, n));
 }
 
+static uint64_t event_cursor;
+
+void view_set_cursor(uint64_t cursor)
+{
+	event_cursor = cursor;
+}
+
 void view_print_event(const char *event, json_t *fields)
 {
 	json_t *o = json_pack("{s:s}", "event", event);
 
 	json_object_update_new(o, fields);
+	if (event_cursor)
+		json_object_set_new(o, "cursor", json_integer((json_int_t)event_cursor));
 	json_dumpf(o, stdout, JSON_COMPACT);
 	putchar('\n');
 	fflush(stdout);
@@ -98,6 +107,8 @@ static void set_attachments(json_t *o, const struct quipu_message *m)
 					 view_hex(f->object, sizeof f->object), "number",
 					 (json_int_t)f->id);
 
+		json_object_set_new(file, "state",
+				    json_string(quipu_attachment_state_name(f->state)));
 		if (f->width && f->height) {
 			set_number(file, "width", f->width);
 			set_number(file, "height", f->height);
@@ -140,6 +151,8 @@ static void set_delivery(json_t *o, const struct quipu_message *m)
 	json_object_set_new(o, "read", json_boolean(m->delivery == QUIPU_DELIVERY_READ));
 	if (*m->problem)
 		json_object_set_new(o, "problem", json_string(m->problem));
+	if (*m->waiting)
+		json_object_set_new(o, "waiting", json_string(m->waiting));
 	if (!quipu_is_group(m->conversation))
 		return;
 	delivered = json_array();

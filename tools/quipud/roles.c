@@ -238,8 +238,8 @@ static int open_admin(struct roles *r, struct err *e)
 
 static int open_gateway(struct roles *r, struct err *e)
 {
-	int rv = gateway_open(&r->gateway, r->env.loop, r->clock, node_client(r->env.node),
-			      r->env.conf, e);
+	int rv = gateway_open(&r->gateway, r->env.loop, r->clock, &rand_real,
+			      node_client(r->env.node), r->env.conf, e);
 
 	if (rv)
 		return rv;
@@ -262,7 +262,8 @@ static int open_media(struct roles *r, struct err *e)
 	if (serving && !r->media)
 		log_event(LOG_WARN, "media_disabled", "reason=\"media.path is not set\"");
 	if (conf_has_role(c, ROLE_GATEWAY | ROLE_MEDIA))
-		rest_add_media(gateway_http(r->gateway), serving ? r->media : NULL, r->env.loop, c);
+		rest_add_media(gateway_http(r->gateway), serving ? r->media : NULL,
+			       gateway_io(r->gateway), c);
 	return 0;
 }
 

@@ -25,5 +25,9 @@ void bridge_close(struct quipu *q);
 /* Provided by the host. `json` is {"id", "result"}, {"id", "problem"} or {"event"}, and is
  * borrowed. */
 void bridge_output(const char *json, size_t size);
+/* Also provided by the host, for the sources and sinks that the worker names by numbers. They are
+ * like quipu_file.read() and the `write` of quipu_read_attachment(). */
+long bridge_read_source(uint32_t source, void *data, size_t size);
+void bridge_write_sink(uint32_t sink, const void *data, size_t size);
 
 #endif

@@ -55,6 +55,7 @@ static void add_message(const struct quipu_message *m, bool is_new)
 		pending.messages[i].id = m->id;
 		pending.messages[i].is_new = is_new;
 	} else {
+		pending.messages[i].is_new |= is_new;
 		json_decref(pending.messages[i].json);
 	}
 	pending.messages[i].json = json_message(m, false);
@@ -85,11 +86,22 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 			add_message(stored, false);
 		quipu_free(stored);
 	} else if (event->type == QUIPU_EVENT_SETTLED && m->delivery == QUIPU_DELIVERY_REJECTED &&
-		   m->kind != QUIPU_MESSAGE_CALL_STATUS) {
+		   m->kind != QUIPU_MESSAGE_CALL_STATUS && strcmp(m->problem, "cancelled") != 0) {
 		core_fail(&error, QUIPU_ERR_SERVER, m->problem, "cannot change the message: %s",
 			  quipu_explain(m->problem));
 		bridge_emit("warning", json_pack("{s:o}", "problem", json_problem(&error)));
 	}
+}
+
+static void on_attachment(struct quipu *q, uint64_t message)
+{
+	struct quipu_message *m = NULL;
+
+	if (!message)
+		add_id(&pending.timelines, 0);
+	else if (quipu_get_message(q, message, &m, NULL) == QUIPU_OK)
+		add_message(m, false);
+	quipu_free(m);
 }
 
 static void on_event(struct quipu *q, const struct quipu_event *e)
@@ -103,6 +115,9 @@ static void on_event(struct quipu *q, const struct quipu_event *e)
 	case QUIPU_EVENT_SETTLED:
 	case QUIPU_EVENT_UPDATED:
 		on_message(q, e);
+		break;
+	case QUIPU_EVENT_ATTACHMENT:
+		on_attachment(q, e->id);
 		break;
 	case QUIPU_EVENT_EXPIRED:
 	case QUIPU_EVENT_TIMELINE:

@@ -52,6 +52,7 @@ static json_t *json_conversation(struct quipu *q, const struct quipu_conversatio
 	json_object_set_new(o, "last", c->last ? json_message(c->last, true) : json_null());
 	json_object_set_new(o, "request", json_boolean(c->request));
 	json_object_set_new(o, "invitation", json_boolean(c->invitation));
+	json_object_set_new(o, "lapsed", json_boolean(c->lapsed));
 	json_object_set_new(o, "pinned", json_boolean(c->pinned));
 	json_object_set_new(o, "archived", json_boolean(c->archived));
 	json_object_set_new(o, "mutedUntilMs", json_uint(c->muted_until_ms));
@@ -150,7 +151,10 @@ static int get_conversation(struct bridge_call *c)
 
 static int mark_read(struct bridge_call *c)
 {
-	return quipu_mark_read(c->q, param_id(c, "conversation"), true, &c->error);
+	size_t n;
+	const uint64_t *seen = param_uints(c, "seen", &n);
+
+	return quipu_mark_read(c->q, param_id(c, "conversation"), seen, n, true, &c->error);
 }
 
 static int set_muted(struct bridge_call *c)
@@ -217,7 +221,7 @@ static const struct bridge_method methods[] = {
 	{ "getMessage", "message:uint", get_message, message_result },
 	{ "getConversations", "", get_conversations, conversations_result },
 	{ "getConversation", "conversation:id", get_conversation, conversation_result },
-	{ "markRead", "conversation:id", mark_read, NULL },
+	{ "markRead", "conversation:id seen?uints", mark_read, NULL },
 	{ "setMuted", "conversation:id untilMs:uint", set_muted, NULL },
 	{ "setPinned", "conversation:id on:bool", set_pinned, NULL },
 	{ "setArchived", "conversation:id on:bool", set_archived, NULL },

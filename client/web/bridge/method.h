@@ -40,7 +40,8 @@ struct bridge_method {
 	const char *name;
 	/* The parameters, which are validated before run(): "name:type" if required and "name?type"
 	 * if it may be absent or null, separated by spaces. The types are id, string (without NUL),
-	 * bool, u32, uint (up to 2^53 - 1), bytes (standard base64), ids, strings and any. */
+	 * bool, u32, uint (up to 2^53 - 1), bytes (standard base64), any, and the arrays ids,
+	 * strings and uints. */
 	const char *params;
 	/* Returns QUIPU_OK, or an error that is described by c->error or by bridge_op(c). NULL if
 	 * result() does all the work. */
@@ -58,7 +59,7 @@ struct bridge_module {
 };
 
 extern const struct bridge_module bridge_account, bridge_contacts, bridge_messages, bridge_events;
-extern const struct bridge_module bridge_transfers, bridge_uploads, bridge_calls;
+extern const struct bridge_module bridge_attachments, bridge_calls;
 
 /* Returns the argument for the one operation that run() may start. The call ends with it. */
 struct quipu_op *bridge_op(struct bridge_call *c);
@@ -80,6 +81,7 @@ bool param_bool(struct bridge_call *c, const char *name);
 const char *param_string(struct bridge_call *c, const char *name);
 const struct quipu_picture *param_bytes(struct bridge_call *c, const char *name);
 const uint64_t *param_ids(struct bridge_call *c, const char *name, size_t *n);
+const uint64_t *param_uints(struct bridge_call *c, const char *name, size_t *n);
 const char *const *param_strings(struct bridge_call *c, const char *name, size_t *n);
 
 /* Returns QUIPU_OK if the parameters are as `declaration` requires; see struct bridge_method. */
@@ -105,6 +107,7 @@ json_t *json_enum(const char *const *names, size_t n, size_t index);
 json_t *json_problem(const struct quipu_error *error);
 /* With `preview`, omits thumbnails and shortens the text. */
 json_t *json_message(const struct quipu_message *m, bool preview);
+json_t *json_attachments(const struct quipu_message *m, bool preview);
 json_t *json_status(struct quipu *q);
 json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture);
 

@@ -69,7 +69,7 @@ static bool has_type(const json_t *v, const char *type, size_t n)
 		{ "string", is_string, false }, { "strings", is_string, true },
 		{ "bool", is_bool, false },	{ "uint", is_uint, false },
 		{ "u32", is_u32, false },	{ "bytes", is_bytes, false },
-		{ "any", is_any, false },
+		{ "any", is_any, false },	{ "uints", is_uint, true },
 	};
 
 	for (size_t i = 0; i < sizeof types / sizeof types[0]; i++)
@@ -146,6 +146,16 @@ const uint64_t *param_ids(struct bridge_call *c, const char *name, size_t *n)
 	for (*n = 0; *n < json_array_size(array); ++*n)
 		ids[*n] = to_id(json_array_get(array, *n));
 	return ids;
+}
+
+const uint64_t *param_uints(struct bridge_call *c, const char *name, size_t *n)
+{
+	const json_t *array = json_object_get(c->params, name);
+	uint64_t *values = result_alloc(c, json_array_size(array) * sizeof *values);
+
+	for (*n = 0; *n < json_array_size(array); ++*n)
+		values[*n] = (uint64_t)json_number_value(json_array_get(array, *n));
+	return json_is_array(array) ? values : NULL;
 }
 
 const char *const *param_strings(struct bridge_call *c, const char *name, size_t *n)

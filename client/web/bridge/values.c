@@ -142,7 +142,8 @@ json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture)
 	peer = json_pack("{s:o, s:b, s:o, s:o, s:b, s:b}", "id", json_id(id), "isGroup",
 			 quipu_is_group(id), "contactName", json_text(contact_name(q, id)),
 			 "profileName", json_text(shown.name), "blocked",
-			 contacts_is_blocked(q, id), "left", group && !group->role);
+			 contacts_is_blocked(q, id), "left",
+			 group ? !group->role : quipu_is_group(id) && groups_is_denied(q, id));
 	if (with_picture)
 		json_object_set_new(peer, "picture",
 				    json_base64(shown.picture.data, shown.picture.size));
@@ -153,7 +154,7 @@ json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture)
 
 /* ---- Messages ---------------------------------------------------------------------------- */
 
-static json_t *attachments_of(const struct quipu_message *m, bool preview)
+json_t *json_attachments(const struct quipu_message *m, bool preview)
 {
 	json_t *array = json_array();
 
@@ -162,6 +163,7 @@ static json_t *attachments_of(const struct quipu_message *m, bool preview)
 		json_t *o = json_object();
 
 		json_object_set_new(o, "id", json_uint(a->id));
+		json_object_set_new(o, "state", json_string(quipu_attachment_state_name(a->state)));
 		json_object_set_new(o, "name", json_text(a->name));
 		json_object_set_new(o, "mediaType", json_text(a->media_type));
 		json_object_set_new(o, "size", json_uint(a->size));
@@ -271,6 +273,7 @@ json_t *json_message(const struct quipu_message *m, bool preview)
 		{ "kind", JSON_ENUM(kinds, m->kind) },
 		{ "delivery", JSON_ENUM(deliveries, m->delivery) },
 		{ "problem", json_text(m->problem) },
+		{ "waiting", json_text(m->waiting) },
 		{ "order", json_sprintf("%016" PRIx64 "%016" PRIx64 "%016" PRIx64, m->position,
 					m->author, m->id) },
 		{ "timeMs", json_uint(m->time_ms) },
@@ -284,7 +287,7 @@ json_t *json_message(const struct quipu_message *m, bool preview)
 		{ "deletedBy", json_id_or_null(m->deleted_by) },
 		{ "target", target_of(m) },
 		{ "mentions", json_ids(m->mentions, m->n_mentions) },
-		{ "attachments", attachments_of(m, preview) },
+		{ "attachments", json_attachments(m, preview) },
 		{ "reactions", reactions_of(m) },
 		{ "receipts", receipts_of(m) },
 		{ "change", change_of(m) },

@@ -28,12 +28,12 @@ const typeOf = (value) => (value === true ? GSET : value instanceof Map ? ORSET
 
 export const [
   READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, SAVED, REACTION, EDIT, HIDDEN, ERASED, TIMER, NAME,
-  PROFILE, INVITATION,
-] = Array.from({ length: 15 }, (_, i) => i + 1);
+  PROFILE, INVITATION, DECLINED,
+] = Array.from({ length: 16 }, (_, i) => i + 1);
 const TYPES = {
   [READ]: MAX_INT, [MUTE]: LWW, [PIN]: LWW, [ARCHIVE]: LWW, [DRAFT]: LWW, [LABEL]: ORSET,
   [SAVED]: ORSET, [REACTION]: LWW, [EDIT]: LWW, [HIDDEN]: GSET, [ERASED]: GSET,
-  [TIMER]: LWW, [NAME]: LWW, [PROFILE]: MAX_INT, [INVITATION]: MAX_INT,
+  [TIMER]: LWW, [NAME]: LWW, [PROFILE]: MAX_INT, [INVITATION]: MAX_INT, [DECLINED]: MAX_INT,
 };
 const KEYED_BY_MESSAGE = [SAVED, REACTION, EDIT, HIDDEN, ERASED]; // others: by conversation
 const CASCADE = [SAVED, REACTION, EDIT]; // deleted when their message is hidden or erased
@@ -143,7 +143,7 @@ function decodeDocument(bytes, origin) {
   const document = {};
   for (const [name, entries] of Object.entries(tables)) {
     const table = Number(name);
-    if (!(table < 24) || !(entries instanceof Map) || entries.size === 0 ||
+    if (!(table < 64) || !(entries instanceof Map) || entries.size === 0 ||
         ![...entries].every(([key, value]) => isValidKey(table, key) &&
           (TYPES[table] ?? typeOf(value)) === typeOf(value) && isValidValue(value, origin))) {
       fail('malformed', `invalid entry in account state table ${name}`);

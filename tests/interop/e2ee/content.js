@@ -5,7 +5,7 @@
 //
 //   {kind: 'TEXT', conversation: BigInt, mid, sent, text, reference: {sender, mid},
 //    attachments: [pointer], timer, mentions: [BigInt], messages: [mid], data,
-//    reason, flags, forwarded, resend: mid, head: {size, root}, profile: {version, key},
+//    reason, flags, forwarded, head: {size, root}, profile: {version, key},
 //    group: BigInt, picture, version: BigInt, hash}
 
 import { bigEndian, concat, isBytes, same } from './bytes.js';
@@ -28,8 +28,8 @@ const KINDS = {
   PLAYED: [8, 2, ['messages'], []],
   TYPING: [9, 0, [], []],
   TIMER: [10, 3, ['timer'], []],
-  RETRY: [11, 3, ['reference', 'reason'], []],
-  RESET: [12, 3, [], []],
+  RETRY: [11, 4, ['reason'], ['messages', 'reference']],
+  RESEND: [12, 4, ['reference', 'data'], []],
   SENDER_KEY: [13, 4, ['data'], []],
   GROUP: [14, 3, ['text'], ['data', 'picture', 'profile']],
   STATE: [15, 6, ['data'], []],
@@ -39,7 +39,7 @@ const KINDS = {
   TIMER_QUERY: [19, 4, ['timer'], ['version']],
 };
 const ALWAYS_REQUIRED = ['kind', 'conversation', 'mid', 'sent'];
-const ALWAYS_ALLOWED = ['resend', 'head'];
+const ALWAYS_ALLOWED = ['head'];
 
 export const classOf = ({ kind }) => KINDS[kind][1];
 
@@ -81,13 +81,14 @@ const writeMap = (fields, value) => Object.fromEntries(
   Object.entries(fields).filter(([, [name]]) => value[name] !== undefined)
     .map(([key, [name, type]]) => [key, type.put(value[name])]));
 
-/** Returns null if a field is unknown, missing or invalid. */
+/** Returns null if a field is missing or invalid. Unknown fields are skipped. */
 function readMap(fields, required, value) {
   if (typeof value !== 'object' || value === null) return null;
   const out = {};
   for (const [key, member] of Object.entries(value)) {
     const [name, type] = fields[key] ?? [];
-    if (!name || !type.isValid(member)) return null;
+    if (!name) continue;
+    if (!type.isValid(member)) return null;
     out[name] = type.get(member);
   }
   return required.every((name) => name in out) ? out : null;
@@ -116,8 +117,8 @@ const FIELDS = {
   }],
   8: ['timer', number(0)], 9: ['mentions', packedList(8, 64, (v) => bigEndian(v, 8), toId)],
   10: ['messages', packedList(16, 256, (v) => v, (v) => v)], 11: ['data', bytes()],
-  12: ['reason', number(1)], 13: ['flags', number(1, 1)], 14: ['forwarded', number(1)],
-  15: ['resend', bytes(16)], 16: ['head', pair('size', 'root', 32)],
+  12: ['reason', number(1)], 13: ['flags', number(1)], 14: ['forwarded', number(1)],
+  16: ['head', pair('size', 'root', 32)],
   17: ['profile', pair('version', 'key', 16)], 18: ['group', positive],
   19: ['picture', plain((v) => isBytes(v) && v.length > 0 && v.length <= 12288)],
   20: ['version', positive], 21: ['hash', bytes(32)],
@@ -125,10 +126,12 @@ const FIELDS = {
 
 // ---- validation
 
+const fieldsOf = (kind) => [...ALWAYS_REQUIRED, ...KINDS[kind].slice(2).flat(), ...ALWAYS_ALLOWED];
+
 function validationError(content) {
   const { kind, text: body, attachments = [], data } = content;
-  const [, recordClass, required, optional] = KINDS[kind];
-  const known = [...ALWAYS_REQUIRED, ...required, ...optional, ...ALWAYS_ALLOWED];
+  const [, recordClass, required] = KINDS[kind];
+  const known = fieldsOf(kind);
   const max = { REACTION: 64, GROUP: 256, GROUP_ANSWER: 256 }[kind] ?? 32768;
   const stray = Object.keys(content).find((name) => !known.includes(name));
   if (stray) return `the field ${stray} is not allowed in this kind of message`;
@@ -136,6 +139,7 @@ function validationError(content) {
   if (missing) return `the field ${missing} is missing`;
   if (body === '' && !required.includes('text')) return 'the text is empty';
   if (content.timer === 0 && !required.includes('timer')) return 'the timer is zero';
+  if (content.flags > 1) return 'an unknown flag is set';
   if (data && data.length === 0) return 'the data is empty';
   if (recordClass === 1 && !body && attachments.length === 0) return 'no text or attachment';
   if (body && new TextEncoder().encode(body).length > max) return 'the text is too long';
@@ -160,9 +164,11 @@ export function decodeContent(encoded) {
   if (!Number.isInteger(code) || code < 1) fail('malformed', 'the message has no valid kind');
   const kind = Object.keys(KINDS).find((name) => KINDS[name][0] === code);
   if (!kind) fail('version', `unknown message kind ${code}`);
-  const read = readMap(FIELDS, ALWAYS_REQUIRED, value) ??
+  const known = Object.entries(FIELDS).filter(([, [name]]) => fieldsOf(kind).includes(name));
+  const read = readMap(Object.fromEntries(known), ALWAYS_REQUIRED, value) ??
     fail('malformed', `invalid field in ${kind} message`);
-  const content = { ...read, kind };
+  const { flags, ...content } = { ...read, kind };
+  if (flags & 1) content.flags = 1; // unknown flags are ignored
   const error = validationError(content);
   if (error) fail('malformed', `invalid ${kind} message: ${error}`);
   return content;

@@ -56,6 +56,25 @@ def splice(client, server):
                 peer[source].sendall(data)
 
 
+class DyingLink(socketserver.BaseRequestHandler):
+    """Forwards TCP. `requests` lists the connections. One that the test removes from the list
+    drops everything from then on, without closing."""
+
+    def handle(self):
+        self.server.requests.append(self)
+        with self.server.connect() as server:
+            peer = {self.request: server, server: self.request}
+            while self in self.server.requests:
+                for source in select.select(list(peer), [], [])[0]:
+                    if self not in self.server.requests:
+                        break
+                    if not (data := source.recv(65536)):
+                        return
+                    peer[source].sendall(data)
+            while self.request.recv(65536):
+                pass
+
+
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 

@@ -34,7 +34,7 @@ class Terminal:
 
     def text(self):
         """Returns all output so far, without escape sequences and carriage returns."""
-        return re.sub(r"\x1b\[[0-9;]*[A-Za-z]|\r", "", self.output.decode(errors="ignore"))
+        return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]|\r", "", self.output.decode(errors="ignore"))
 
     def expect(self, text, after=0):
         """Waits for `text` to appear at or after index `after` of text(). Returns its index."""

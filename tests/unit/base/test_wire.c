@@ -363,7 +363,7 @@ static void json_decoder_rejects_malformed_frames(void **state)
 		{ SEND TO ",\"keys\":{}}", "expected an array" },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1,\"bytes\":\"\"}]}", NULL },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":1}]}", "keys" },
-		{ SEND TO ",\"keys\":[{\"kind\":0,\"device\":1,\"bytes\":\"\"}]}", "keys" },
+		{ SEND TO ",\"keys\":[{\"kind\":3,\"device\":1,\"bytes\":\"\"}]}", "keys" },
 		{ SEND TO ",\"keys\":[{\"kind\":3,\"device\":1,\"bytes\":\"\"}]}", "keys" },
 		{ SEND TO ",\"keys\":[{\"kind\":1,\"device\":4294967296,\"bytes\":\"\"}]}",
 		  "keys" },

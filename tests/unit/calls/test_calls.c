@@ -101,7 +101,7 @@ static void test_missed_call_is_unread(void **state)
 	assert_state(ENDED);
 	assert_string_equal(describe(f.q), "missed 0s, 1 unread");
 	assert_int_equal(quipu_pending_count(f.q), 0);
-	assert_int_equal(quipu_mark_read(f.q, BOB, false, NULL), QUIPU_OK);
+	assert_int_equal(quipu_mark_read(f.q, BOB, NULL, 0, false, NULL), QUIPU_OK);
 	assert_string_equal(describe(f.q), "missed 0s, 0 unread");
 }
 
@@ -294,7 +294,7 @@ static void test_history_transfer_keeps_the_outcome(void **state)
 	connect_call();
 	core_fixture_init(&other, 2);
 	assert_int_equal(core_enter(other.q, 0, NULL), QUIPU_OK);
-	while (timeline_export(f.q, &cursor, &record))
+	while (timeline_export(f.q, &cursor, 0, &record))
 		assert_int_not_equal(timeline_import(other.q, span_of(record.data, record.len)),
 				     TIMELINE_RECORD_INVALID);
 	assert_int_equal(core_leave(other.q, QUIPU_OK, NULL), QUIPU_OK);
@@ -310,7 +310,7 @@ static void test_record_disappears_with_the_timer(void **state)
 
 	(void)state;
 	core_fixture_deliver(&f, core_fixture_record(&f, BOB, ME), &c);
-	assert_int_equal(quipu_mark_read(f.q, BOB, false, NULL), QUIPU_OK);
+	assert_int_equal(quipu_mark_read(f.q, BOB, NULL, 0, false, NULL), QUIPU_OK);
 	core_fixture_advance(&f, 60000);
 	assert_int_equal(quipu_get_conversation(f.q, BOB, &conversation, NULL), QUIPU_OK);
 	assert_null(conversation->last);
@@ -340,7 +340,7 @@ static void test_encoding_matches_expected_bytes(void **state)
 	assert_encoding((struct content){ .kind = CONTENT_CALL_STATUS,
 					  .ref = { 7 },
 					  .call = { 5, 2, 1000 } },
-			"a60115" HEADER "068207" ZERO_ID "168305021903e8");
+			"a60115" HEADER "068207" ZERO_ID "0f8305021903e8");
 	assert_encoding((struct content){ .kind = CONTENT_CALL_RING, .ref = { 7 } },
 			"a50116" HEADER "068207" ZERO_ID);
 	assert_encoding((struct content){ .kind = CONTENT_CALL_ANSWER, .ref = { 7 } },

@@ -1,7 +1,10 @@
 /* Randomized test of the client engine against a model of two shards that follow "Sending" in
- * docs/reference/protocol.md. Connections drop, acks are lost, sends are rejected, and the client
- * crashes and loses unsynced writes. Every accepted message must be appended once and in order,
- * and every inbox record stored once. `test_chaos SEED` runs one seed and prints statistics. */
+ * docs/reference/protocol.md. Connections drop, acks are lost, sends are rejected or cancelled,
+ * destinations are blocked for a while, and the client crashes and loses unsynced writes. Every
+ * accepted message must be appended once and in order, no other message at all, and every inbox
+ * record must be stored once.
+ *
+ * `test_chaos SEED` runs one seed and prints statistics. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tests/lib/engine_fixture.h"
@@ -18,8 +21,9 @@
 #include <cmocka.h>
 
 #define SHARDS 2
+#define DESTINATIONS 6 /* numbered from 10 */
 #define DEDUPE_WINDOW 64
-#define IN_FLIGHT_MAX (8 * CLIENT_SEND_WINDOW) /* allows for retransmissions */
+#define IN_FLIGHT_MAX (16 * SEND_IN_FLIGHT_MAX) /* allows for retransmissions */
 #define MESSAGES 400
 #define RECORDS 300
 #define STEPS_MAX 200000
@@ -31,11 +35,17 @@ struct dedupe_entry {
 	uint8_t mid[16];
 };
 
-/* One shard: its deduplication window for the device, and its log. */
-struct shard_model {
+struct dedupe_set {
 	struct dedupe_entry window[DEDUPE_WINDOW];
 	unsigned n;
-	uint64_t floor, clock; /* `floor` is the last seq evicted from the window */
+	uint64_t floor; /* the last seq evicted from the window */
+};
+
+/* One shard: its deduplication windows for the device, and its log. */
+struct shard_model {
+	/* A destination occupies one lane at most, and the device takes the lowest free one. */
+	struct dedupe_set lanes[DESTINATIONS];
+	uint64_t clock;
 	/* Message numbers. 0 is a void, the placeholder for a rejected send. */
 	uint32_t log[2 * MESSAGES];
 	unsigned n_log;
@@ -58,7 +68,10 @@ struct simulation {
 	uint64_t inbox_end, delivered_n;
 	bool fresh;
 	uint32_t last_durable_message; /* highest message number that is durable in the outbox */
-	uint32_t stored[2 * MESSAGES]; /* maps the seq of a durable send to its message number */
+	uint32_t stored[2 * MESSAGES]; /* maps the ID of a durable entry to its message number */
+	uint8_t destination[MESSAGES + 1]; /* index, by message number */
+	bool cancelled[MESSAGES + 1];
+	bool blocked[DESTINATIONS];    /* its mailbox is full */
 	uint8_t outcome[MESSAGES + 1]; /* stored outcome, by message number */
 	uint64_t records;	       /* number of durable inbox records */
 	unsigned crashes, disconnects, rejections, voids;
@@ -73,30 +86,37 @@ static bool inject_fault(struct simulation *sim, unsigned permille)
 
 /* ---- server model --------------------------------------------------------- */
 
+static struct dedupe_set *set_of(struct shard_model *m, uint64_t seq)
+{
+	AN(seq_lane(seq) < DESTINATIONS);
+	return &m->lanes[seq_lane(seq)];
+}
+
 static struct dedupe_entry *find_in_window(struct shard_model *m, uint64_t seq)
 {
-	unsigned i;
+	struct dedupe_set *set = set_of(m, seq);
 
-	for (i = 0; i < m->n; i++)
-		if (m->window[i].seq == seq)
-			return &m->window[i];
+	for (unsigned i = 0; i < set->n; i++)
+		if (set->window[i].seq == seq)
+			return &set->window[i];
 	return NULL;
 }
 
 static struct dedupe_entry *append(struct shard_model *m, const struct wire *w)
 {
+	struct dedupe_set *set = set_of(m, w->u[W_SEQ]);
 	struct dedupe_entry *k;
 	unsigned i, low = 0;
 	uint32_t number = 0;
 
-	if (m->n == DEDUPE_WINDOW) {
+	if (set->n == DEDUPE_WINDOW) {
 		for (i = 1; i < DEDUPE_WINDOW; i++)
-			if (m->window[i].seq < m->window[low].seq)
+			if (set->window[i].seq < set->window[low].seq)
 				low = i;
-		m->floor = m->window[low].seq;
-		m->window[low] = m->window[--m->n];
+		set->floor = set->window[low].seq;
+		set->window[low] = set->window[--set->n];
 	}
-	k = &m->window[m->n++];
+	k = &set->window[set->n++];
 	k->seq = w->u[W_SEQ];
 	memcpy(k->mid, w->b[W_MID].p, 16);
 	m->clock = (m->clock > w->u[W_SEEN] ? m->clock : w->u[W_SEEN]) + 1;
@@ -139,18 +159,24 @@ static void on_send(struct simulation *sim, const struct wire *w)
 		gateway_send_error(&sim->d, w, "seq-conflict", 409, 0);
 		return;
 	}
-	if (!k && w->u[W_SEQ] <= m->floor) {
+	if (!k && w->u[W_SEQ] <= set_of(m, w->u[W_SEQ])->floor) {
 		gateway_send_error(&sim->d, w, "settled", 409, 0);
 		return;
 	}
-	if (!k && w->u[W_AFTER] > m->floor && !find_in_window(m, w->u[W_AFTER])) {
+	if (!k && w->u[W_AFTER] > set_of(m, w->u[W_SEQ])->floor &&
+	    !find_in_window(m, w->u[W_AFTER])) {
 		gateway_send_error(&sim->d, w, "gap", 409, 0);
+		return;
+	}
+	if (!k && w->u[W_CLASS] && sim->blocked[w->u[W_TO] - 10] && !sim->faults_disabled) {
+		gateway_send_error(&sim->d, w, "mailbox-full", 503, 0);
 		return;
 	}
 	if (!k)
 		k = append(m, w);
 	if (inject_fault(sim, 60)) /* the message is appended, but the ack is lost */
 		return;
+	sim->d.request_ids[seq_counter(w->u[W_SEQ]) % REQUEST_IDS] = w->u[W_ID];
 	gateway_send_ack(&sim->d, w->u[W_SEQ], k->lamport, dup);
 }
 
@@ -200,8 +226,10 @@ static void on_disconnect(struct simulation *sim)
 		struct shard_model *m = &sim->shard[w->u[W_TO] % SHARDS];
 
 		if (!inject_fault(sim, 500) && !is_forbidden(w) &&
-		    !find_in_window(m, w->u[W_SEQ]) && w->u[W_SEQ] > m->floor &&
-		    (w->u[W_AFTER] <= m->floor || find_in_window(m, w->u[W_AFTER])))
+		    !find_in_window(m, w->u[W_SEQ]) &&
+		    w->u[W_SEQ] > set_of(m, w->u[W_SEQ])->floor &&
+		    (w->u[W_AFTER] <= set_of(m, w->u[W_SEQ])->floor ||
+		     find_in_window(m, w->u[W_AFTER])))
 			append(m, w);
 	}
 	sim->n_in_flight = 0;
@@ -260,25 +288,41 @@ static void on_durable(void *arg, const struct store_op *op)
 	} else if (op->kind == STORE_PUT && op->put.cls) {
 		uint32_t number;
 
-		AN(op->put.seq < 2 * MESSAGES);
+		AN(op->put.id < 2 * MESSAGES);
 		memcpy(&number, op->put.body, sizeof number);
-		sim->stored[op->put.seq] = number;
+		sim->stored[op->put.id] = number;
 		if (number > sim->last_durable_message)
 			sim->last_durable_message = number;
 	} else if (op->kind == STORE_SETTLE) {
-		sim->outcome[sim->stored[op->settle.seq]] = (uint8_t)op->settle.outcome;
+		sim->outcome[sim->stored[op->settle.id]] = (uint8_t)op->settle.outcome;
 	}
 }
 
 static void compose(struct simulation *sim, uint32_t *next, uint64_t to)
 {
 	struct client_draft d = { .to = to, .cls = 1, .body = next, .body_len = sizeof *next };
-	uint64_t seq;
+	uint64_t id;
 
 	if (*next > MESSAGES)
 		return;
-	AZ(client_send(sim->d.client, &d, &seq, NULL));
+	AZ(client_send(sim->d.client, &d, &id, NULL));
+	AN(id == *next);
+	sim->destination[*next] = (uint8_t)(to - 10);
 	++*next;
+}
+
+/* Cancels the oldest or any unsettled message of a random destination. */
+static void cancel_one(struct simulation *sim, uint32_t next)
+{
+	uint32_t number = inject_fault(sim, 500) ? 1 : 1 + (uint32_t)rand_below(&sim->rng, next);
+	uint64_t to = rand_below(&sim->rng, DESTINATIONS);
+
+	while (number < next && (sim->outcome[number] || sim->destination[number] != to))
+		number++;
+	if (number >= next)
+		return;
+	sim->cancelled[number] = true;
+	client_cancel(sim->d.client, 10 + to, number);
 }
 
 static void drain_output(struct simulation *sim)
@@ -313,7 +357,11 @@ static void step(struct simulation *sim, uint32_t *next)
 	drain_output(sim);
 	process_in_flight(sim);
 	if (*next <= MESSAGES && rand_permille(&sim->rng, 400))
-		compose(sim, next, 10 + rand_below(&sim->rng, SHARDS));
+		compose(sim, next, 10 + rand_below(&sim->rng, DESTINATIONS));
+	if (inject_fault(sim, 40))
+		sim->blocked[rand_below(&sim->rng, DESTINATIONS)] = inject_fault(sim, 300);
+	if (inject_fault(sim, 50))
+		cancel_one(sim, *next);
 	/* A burst to one recipient overflows its shard's deduplication window. */
 	for (burst = inject_fault(sim, 10) ? 200 : 0; burst; burst--)
 		compose(sim, next, 10);
@@ -354,33 +402,31 @@ static void step(struct simulation *sim, uint32_t *next)
 	sim->d.n_events = 0;
 }
 
-/* Checks that each message was appended once, in sending order within its shard. */
+/* Checks that each message was appended once, in sending order per destination. */
 static void check_final_state(const struct simulation *sim)
 {
 	bool seen[MESSAGES + 1] = { false };
-	unsigned i, k, n = 0, voids = 0;
+	unsigned i, k;
 
 	for (k = 0; k < SHARDS; k++) {
-		uint32_t last = 0;
+		uint32_t last[DESTINATIONS] = { 0 };
 
 		for (i = 0; i < sim->shard[k].n_log; i++) {
 			uint32_t number = sim->shard[k].log[i];
 
-			voids += number == 0;
 			if (number == 0)
 				continue;
 			AN(number <= MESSAGES && !seen[number]);
-			AN(number > last);
+			AN(number > last[sim->destination[number]]);
 			AN(sim->outcome[number] == CLIENT_ACKED);
 			seen[number] = true;
-			last = number;
-			n++;
+			last[sim->destination[number]] = number;
 		}
 	}
-	/* Each message was either appended, or replaced by a void and reported as rejected. */
+	/* Each message was either appended, or forbidden or cancelled and reported as rejected. */
 	for (i = 1; i <= MESSAGES; i++)
-		AN(seen[i] || sim->outcome[i] == CLIENT_REJECTED);
-	AN(n + voids == MESSAGES && voids == MESSAGES / 41 + 1);
+		AN(seen[i] ||
+		   (sim->outcome[i] == CLIENT_REJECTED && (i % 41 == 7 || sim->cancelled[i])));
 	AN(sim->records == RECORDS && sim->acked_cursor == RECORDS);
 }
 

@@ -1,6 +1,7 @@
 /* Tests the encoding of message content: required and optional fields of each kind, canonical
  * CBOR, and rejection of invalid content. */
 #include "base/assert.h"
+#include "client/content/archive.h"
 #include "client/content/content.h"
 #include "client/content/profile.h"
 #include "tests/lib/hex.h"
@@ -45,18 +46,31 @@ static struct content minimal_content(enum content_kind kind)
 		c.ref.sender = 7;
 		break;
 	case CONTENT_RETRY:
-		c.ref.sender = 7;
-		c.reason = CONTENT_BAD_MAC;
+		c.reason = CONTENT_NO_SENDER_KEY;
 		break;
 	case CONTENT_DELIVERED:
 	case CONTENT_READ:
 	case CONTENT_PLAYED:
 		c.messages = span_of(three_ids, sizeof three_ids);
 		break;
+	case CONTENT_RESEND:
+		c.ref.sender = 7;
+		/* fall through */
 	case CONTENT_SENDER_KEY:
 	case CONTENT_STATE:
 	case CONTENT_HISTORY:
+	case CONTENT_HISTORY_QUERY:
+	case CONTENT_READ_TIMES:
+	case CONTENT_CONTACT_STATUS:
 		c.data = span_of("\x01\x02", 2);
+		break;
+	case CONTENT_ATTACHMENT_MOVED:
+		c.data = span_of(three_ids, 16);
+		/* fall through */
+	case CONTENT_ATTACHMENT_QUERY:
+	case CONTENT_ATTACHMENT_ANSWER:
+		c.ref.sender = 7;
+		c.hash = span_of(three_ids, SHA256_LEN);
 		break;
 	case CONTENT_GROUP_ANSWER:
 		c.hash = span_of(three_ids, SHA256_LEN);
@@ -131,13 +145,12 @@ static void test_every_kind_round_trips(void **state)
 		struct content c = minimal_content((enum content_kind)kind);
 
 		assert_round_trip(&c);
-		c.resent = true;
 		c.head_size = 1000;
 		assert_round_trip(&c);
 	}
 	assert_int_equal(content_class(CONTENT_TEXT), 1);
 	assert_int_equal(content_class(CONTENT_READ), 2);
-	assert_int_equal(content_class(CONTENT_RETRY), 3);
+	assert_int_equal(content_class(CONTENT_RETRY), 4);
 	assert_int_equal(content_class(CONTENT_SENDER_KEY), 4);
 	assert_int_equal(content_class(CONTENT_STATE), 6);
 }
@@ -244,9 +257,9 @@ static void test_encoder_rejects_invalid_content(void **state)
 static void test_largest_profile_fits_the_server_and_needs_its_key(void **state)
 {
 	static uint8_t filler[CONTENT_PICTURE_MAX];
-	const struct user_profile in = { 1765000000,
-					 { filler, PROFILE_NAME_LEN_MAX },
-					 { filler, sizeof filler } };
+	const struct user_profile in = { .version = 1765000000,
+					 .name = { filler, PROFILE_NAME_LEN_MAX },
+					 .picture = { filler, sizeof filler } };
 	struct buf blob = BUF_INIT, storage = BUF_INIT;
 	uint8_t key[PROFILE_KEY_LEN] = { 1 };
 	struct user_profile out;
@@ -254,7 +267,10 @@ static void test_largest_profile_fits_the_server_and_needs_its_key(void **state)
 
 	(void)state;
 	prim_init();
-	profile_encode(&(struct user_profile){ 1, span_text("A"), span_text("p") }, &blob);
+	profile_encode(&(struct user_profile){ .version = 1,
+					       .name = span_text("A"),
+					       .picture = span_text("p") },
+		       &blob);
 	assert_true(hex_equals(blob.data, blob.len, "a30101026141034170"));
 	buf_clear(&blob);
 	profile_encrypt(key, 7, &in, &rand_real, &blob);
@@ -314,7 +330,7 @@ static void test_decoder_rejects_invalid_content(void **state)
 			 ERR_FORMAT); /* no text */
 	assert_int_equal(decode_hex("a6"
 				    "0101" COMMON_FIELDS "05614117ff"),
-			 ERR_FORMAT); /* unknown key 23 */
+			 ERR_FORMAT); /* an unknown field with a malformed value */
 	assert_int_equal(decode_hex("a6"
 				    "0101" COMMON_FIELDS "056141056141"),
 			 ERR_FORMAT); /* duplicate key */
@@ -331,6 +347,112 @@ static void test_decoder_rejects_invalid_content(void **state)
 	assert_int_equal(content_decode(&c, NULL, 0, &e), ERR_FORMAT);
 }
 
+static struct content read_hex(const char *hex, struct content_format format, struct buf *b)
+{
+	struct content c;
+
+	buf_clear(b);
+	hex_put(b, hex);
+	assert_true(content_read(&c, &format, span_of(b->data, b->len)));
+	return c;
+}
+
+static void test_unknown_fields_and_flags_are_skipped(void **state)
+{
+	const struct content_format all = { 0 };
+	struct buf b = BUF_INIT;
+	struct content c;
+
+	(void)state;
+	/* A field of other kinds (12), flags 1 and 64, and the keys 60 and 1000. */
+	c = read_hex("a90101" COMMON_FIELDS "0561410c010d1841183c82a10102401903e8f5", all, &b);
+	assert_int_equal(c.kind, CONTENT_TEXT);
+	assert_true(span_equals(c.text, span_text("A")));
+	assert_int_equal(c.flags, CONTENT_VIEW_ONCE);
+	assert_int_equal(c.reason, 0);
+	/* Unknown keys must ascend too, and cannot hide a known one. */
+	assert_int_equal(decode_hex("a70101" COMMON_FIELDS "056141183d00183c00"), ERR_FORMAT);
+	assert_int_equal(decode_hex("a70101" COMMON_FIELDS "056141183c000801"), ERR_FORMAT);
+	c = read_hex("a60101" COMMON_FIELDS "0561410e02",
+		     (struct content_format){ .missing_fields = 1 << CONTENT_F_FORWARDED }, &b);
+	assert_true(c.kind == CONTENT_TEXT && c.forwarded == 0);
+	buf_release(&b);
+}
+
+static void test_content_of_a_later_version_yields_the_common_fields(void **state)
+{
+	const struct content_format all = { 0 };
+	struct buf b = BUF_INIT;
+	struct content c;
+
+	(void)state;
+	c = read_hex("a6011863" COMMON_FIELDS "05f508183c", all, &b);
+	assert_true(c.kind == CONTENT_UNKNOWN && c.conversation == 1 && c.timer_s == 60);
+	/* A text whose only content is in a new field. */
+	c = read_hex("a60101" COMMON_FIELDS "08183c183c01", all, &b);
+	assert_true(c.kind == CONTENT_UNKNOWN && c.timer_s == 60);
+	buf_clear(&b);
+	hex_put(&b, "a20118630201");
+	assert_false(content_read(&c, &all, span_of(b.data, b.len)));
+	buf_release(&b);
+}
+
+static void test_stored_form_keeps_unknown_fields(void **state)
+{
+	struct buf b = BUF_INIT, stored = BUF_INIT;
+	struct content c = read_hex("a70101" COMMON_FIELDS "056141"
+				    "11820150000102030405060708090a0b0c0d0e0f"
+				    "183cf5",
+				    (struct content_format){ 0 }, &b);
+
+	(void)state;
+	content_encode_for_storage(span_of(b.data, b.len), 2, c.mid, &stored);
+	assert_true(hex_equals(stored.data, stored.len,
+			       "a6010102020350000000000000000000000000000000000400056141183cf5"));
+	buf_release(&b);
+	buf_release(&stored);
+}
+
+/* Adds the field {60: [true]} to a map that has fewer than 23 entries. */
+static void add_unknown_field(struct buf *map)
+{
+	map->data[0]++;
+	hex_put(map, "183c81f5");
+}
+
+static void test_nested_formats_skip_unknown_fields(void **state)
+{
+	struct attachment a = image_attachment();
+	struct buf b = BUF_INIT, again = BUF_INIT;
+	struct user_profile p = { .version = 1 };
+	struct archive_header h = { .index = 7 };
+	struct cursor c;
+
+	(void)state;
+	attachment_encode(&b, &a);
+	add_unknown_field(&b);
+	c = cursor_of(b.data, b.len);
+	attachment_decode(&c, &a);
+	assert_true(cursor_done(&c) && a.width == 640);
+
+	buf_clear(&b);
+	archive_encode_header(&h, &b);
+	add_unknown_field(&b);
+	assert_int_equal(archive_open(&c, &h, b.data, b.len), 0);
+	assert_true(cursor_done(&c) && h.index == 7);
+
+	/* An older device keeps the field when it changes the profile. */
+	buf_clear(&b);
+	profile_encode(&p, &b);
+	add_unknown_field(&b);
+	assert_int_equal(profile_decode(&p, span_of(b.data, b.len)), 0);
+	p.name = span_text("A");
+	profile_encode(&p, &again);
+	assert_true(hex_equals(again.data, again.len, "a30101026141183c81f5"));
+	buf_release(&b);
+	buf_release(&again);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -340,6 +462,10 @@ int main(void)
 		cmocka_unit_test(test_encoder_rejects_invalid_content),
 		cmocka_unit_test(test_largest_profile_fits_the_server_and_needs_its_key),
 		cmocka_unit_test(test_decoder_rejects_invalid_content),
+		cmocka_unit_test(test_unknown_fields_and_flags_are_skipped),
+		cmocka_unit_test(test_content_of_a_later_version_yields_the_common_fields),
+		cmocka_unit_test(test_stored_form_keeps_unknown_fields),
+		cmocka_unit_test(test_nested_formats_skip_unknown_fields),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

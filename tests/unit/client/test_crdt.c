@@ -60,7 +60,8 @@ static struct span key_of(uint8_t key_buf[24], unsigned table, unsigned key)
 
 static bool is_maximum(unsigned table)
 {
-	return table == CRDT_READ || table == CRDT_PROFILE || table == CRDT_INVITATION;
+	return table == CRDT_READ || table == CRDT_PROFILE || table == CRDT_INVITATION ||
+	       table == CRDT_DECLINED;
 }
 static bool is_or_set(unsigned table)
 {

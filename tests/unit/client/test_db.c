@@ -107,14 +107,16 @@ static void put_row(uint8_t table, uint64_t id, const void *p, size_t n)
 
 static void put_entry(uint64_t seq, const void *p, size_t n)
 {
-	struct client_entry e = { .seq = seq, .to = 7, .body = p, .body_len = (uint32_t)n };
+	struct client_entry e = {
+		.id = seq, .seq = seq, .to = 7, .body = p, .body_len = (uint32_t)n
+	};
 
 	t.store->ops->put(t.store, &e, NULL);
 }
 
 static void settle(uint64_t seq)
 {
-	t.store->ops->settle(t.store, &(struct client_settled){ .seq = seq }, NULL);
+	t.store->ops->settle(t.store, &(struct client_settled){ .id = seq }, NULL);
 }
 
 struct loaded {
@@ -189,7 +191,7 @@ static void wrong_keys_and_formats_are_rejected(void **state)
 	db_exec(t.db, "PRAGMA user_version = 99", "");
 	commit();
 	assert_int_equal(try_open(t.vault), ERR_VERSION);
-	db_exec(t.db, "PRAGMA user_version = 1", "");
+	db_exec(t.db, "PRAGMA user_version = 2", "");
 	db_exec(t.db, "PRAGMA application_id = 5", "");
 	commit();
 	assert_int_equal(try_open(t.vault), ERR_VERSION);
@@ -259,7 +261,7 @@ static void rollback_discards_buffered_rows_and_counters(void **state)
 	put_row(1, 2, NULL, 0);
 	commit();
 	assert_int_equal(db_scalar(t.db, "SELECT count(*) FROM key_store", ""), 0);
-	assert_int_equal(load().meta.seq, 0);
+	assert_int_equal(load().meta.counter, 0);
 }
 
 static void reset_keeps_only_the_named_tables(void **state)
@@ -272,7 +274,7 @@ static void reset_keeps_only_the_named_tables(void **state)
 	db_store_reset(t.db, 1u << 5);
 	commit();
 	assert_int_equal(db_scalar(t.db, "SELECT sum(tbl) FROM key_store", ""), 5);
-	assert_int_equal(load().meta.seq + load().entries, 0);
+	assert_int_equal(load().meta.counter + load().entries, 0);
 }
 
 static void corrupt_rows_do_not_prevent_loading(void **state)
@@ -282,18 +284,24 @@ static void corrupt_rows_do_not_prevent_loading(void **state)
 
 	(void)state;
 	for (uint64_t seq = 1; seq <= 3; seq++) {
-		put_entry(seq, "body", 4);
-		t.store->ops->envelope(t.store, seq, &envelope, NULL);
+		const struct client_entry e = { .id = seq,
+						.seq = seq,
+						.to = 7,
+						.body = (const uint8_t *)"body",
+						.body_len = 4,
+						.envelope = envelope };
+
+		t.store->ops->put(t.store, &e, NULL);
 	}
 	commit();
-	db_exec(t.db, "UPDATE outbox SET entry = replace(entry, 'body', 'bady') WHERE seq = 1", "");
-	db_exec(t.db, "UPDATE outbox SET envelope = 5 WHERE seq = 2", "");
+	db_exec(t.db, "UPDATE outbox SET entry = replace(entry, 'body', 'bady') WHERE id = 1", "");
+	db_exec(t.db, "UPDATE outbox SET envelope = 5 WHERE id = 2", "");
 	db_exec(t.db, "UPDATE counters SET data = NULL WHERE copy = 0", "");
 	db_exec(t.db, "UPDATE value SET data = x'00' WHERE kind = 0 AND id = 0", "");
 	commit();
 	reopen();
 	l = load();
-	assert_int_equal(l.meta.seq, 3);
+	assert_int_equal(l.meta.counter, 3);
 	assert_int_equal(l.entries, 3);
 	assert_int_equal(l.corrupt, 1);
 	assert_int_equal(l.envelopes, 1);
@@ -426,7 +434,7 @@ static void full_disk_fails_whole_transactions(void **state)
 	commit();
 	reopen();
 	assert_int_equal(load().entries, seq - 1);
-	assert_int_equal(load().meta.seq, seq - 1);
+	assert_int_equal(load().meta.counter, seq - 1);
 	assert_int_equal(get_number(t.db, 1), seq - 1);
 	assert_int_equal(get_number(t.db, 2), 0);
 	assert_int_equal(get_number(t.db, 3), 1);

@@ -197,7 +197,8 @@ static void message_that_claims_a_future_epoch_causes_few_fetches(void **state)
 	alice->delay_responses = true;
 	fixture_run(f);
 	for (i = 0; i < 100; i++) {
-		fetches += alice->messenger->call == CALL_GET_GROUP_CHANGES;
+		for (unsigned k = 0; k < MESSENGER_REQUESTS_MAX; k++)
+			fetches += alice->messenger->requests[k].call == CALL_GET_GROUP_CHANGES;
 		fixture_deliver_response(f, ALICE);
 		fixture_advance_ms(f, 1000);
 	}
@@ -234,14 +235,10 @@ static void prekeys_used_up_during_a_count_are_replaced(void **state)
 	assert_true(pool->keys.n_one_time > pool->next_one_time);
 }
 
-static void request_session_reset(struct messenger_fixture *f, unsigned from)
+static void request_session_reset(struct messenger_fixture *f, unsigned of)
 {
-	struct content c = { .kind = CONTENT_RESET };
-	uint64_t seq;
-
-	assert_int_equal(messenger_send(f->devices[from].messenger, f->devices[ALICE].account, &c,
-					0, &seq, NULL),
-			 0);
+	messenger_renew_session(f->devices[ALICE].messenger, f->devices[of].account,
+				f->devices[of].device);
 }
 
 static void session_reset_during_a_prekey_claim_is_performed(void **state)
@@ -399,11 +396,12 @@ static void run_random_step(struct schedule *s)
 static void check_device(const struct schedule *s, unsigned i, unsigned seed)
 {
 	struct test_device *p = &s->f->devices[i];
-	unsigned k;
+	/* A linked device is delivered earlier group messages, whose keys may be gone. */
+	unsigned unreadable = p->unreadable - (i >= ERIN ? p->keys_missed : 0), k;
 
-	if (p->alarms || p->unreadable || p->rejected || messenger_pending_count(p->messenger))
+	if (p->alarms || unreadable || p->rejected || messenger_pending_count(p->messenger))
 		fail_msg("seed %u, device %u: %u alarms, %u unreadable, %u rejected, %zu pending",
-			 seed, i, p->alarms, p->unreadable, p->rejected,
+			 seed, i, p->alarms, unreadable, p->rejected,
 			 messenger_pending_count(p->messenger));
 	for (k = 0; k < s->n_sent; k++) {
 		const char *found;

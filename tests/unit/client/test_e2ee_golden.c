@@ -180,8 +180,6 @@ static json_t *content_json(const struct content *c)
 		SET(o, "flags", json_integer(c->flags));
 	if (c->forwarded)
 		SET(o, "forwarded", json_integer(c->forwarded));
-	if (c->resent)
-		SET(o, "resend", hex(c->resend, 16));
 	if (c->head_size)
 		SET(o, "head", json_pack("[oo]", number(c->head_size), hex(c->head_root, 32)));
 	AZ(content_encode(c, &b, &e));
@@ -238,7 +236,11 @@ static void test_content_matches_golden(void **state)
 			c.ref.sender = 7;
 			break;
 		case CONTENT_RETRY:
-			c.reason = CONTENT_NO_SENDER_KEY;
+			c.reason = CONTENT_UNDECRYPTABLE;
+			c.messages = span_of(mids, sizeof mids);
+			break;
+		case CONTENT_RESEND:
+			c.data = span_text("data");
 			/* fall through */
 		case CONTENT_DELETE:
 			c.ref.sender = 7;
@@ -250,7 +252,6 @@ static void test_content_matches_golden(void **state)
 			break;
 		case CONTENT_GROUP:
 			c.text = span_text("Familie");
-			c.resent = true;
 			c.head_size = 1u << 20;
 			break;
 		case CONTENT_SENDER_KEY:

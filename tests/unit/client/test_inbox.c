@@ -460,6 +460,7 @@ static void idle_connection_is_pinged_and_closed_without_a_pong(void **state)
 {
 	struct engine_fixture *d = *state;
 
+	d->show_pings = true;
 	device_go_live(d);
 	device_advance_ms(d, 59999);
 	device_expect_nothing(d);

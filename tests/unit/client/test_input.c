@@ -14,14 +14,15 @@ static const struct stored_case {
 	struct client_meta meta;
 	struct client_entry entry;
 } cases[] = {
-	{ 0, { .cursor = WIRE_U_MAX, .lamport = WIRE_U_MAX }, { .seq = WIRE_U_MAX, .cls = 1 } },
-	{ ERR_CORRUPT, { .cursor = WIRE_U_MAX + 1 }, { .seq = 1 } },
-	{ ERR_CORRUPT, { .lamport = WIRE_U_MAX + 1 }, { .seq = 1 } },
-	{ ERR_CORRUPT, { 0 }, { .seq = WIRE_U_MAX + 1 } },
-	{ ERR_CORRUPT, { 0 }, { .seq = 1, .after = WIRE_U_MAX + 1 } },
-	{ ERR_CORRUPT, { 0 }, { .seq = 1, .seen = WIRE_U_MAX + 1 } },
-	{ ERR_CORRUPT, { 0 }, { .seq = 1, .cls = 8 } },
-	{ ERR_CORRUPT, { 0 }, { .seq = 1, .envelope.body = (const uint8_t *)"" } },
+	{ 0, { .cursor = WIRE_U_MAX, .lamport = WIRE_U_MAX }, { .id = 1, .seq = WIRE_U_MAX - 2 } },
+	{ ERR_CORRUPT, { .cursor = WIRE_U_MAX + 1 }, { .id = 1, .seq = 1 } },
+	{ ERR_CORRUPT, { .counter = SEND_COUNTER_MAX }, { .id = 1 } },
+	{ ERR_CORRUPT, { .lamport = WIRE_U_MAX + 1 }, { .id = 1, .seq = 1 } },
+	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = WIRE_U_MAX + 1 } },
+	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .after = WIRE_U_MAX + 1 } },
+	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .seen = WIRE_U_MAX + 1 } },
+	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .cls = 8 } },
+	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .envelope.body = (const uint8_t *)"" } },
 }, *current;
 
 static int load_case(struct client_store *store, struct client_meta *meta,

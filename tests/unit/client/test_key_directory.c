@@ -117,7 +117,7 @@ static void fail_claim(struct messenger_fixture *f, char key[40])
 
 	fixture_advance_ms(f, 60000);
 	snprintf(key, 40, "%s", expect_request(bob, "/take").idempotency_key);
-	messenger_on_response(bob->messenger, 0, "", 0, 0);
+	messenger_on_response(bob->messenger, 1, 0, "", 0, 0);
 }
 
 static void only_an_identical_claim_reuses_its_idempotency_key(void **state)
@@ -166,7 +166,7 @@ static void present_empty_log(struct test_device *d)
 	d->messenger->log.unsupported = false;
 	messenger_lookup(d->messenger, d->account);
 	expect_request(d, "/v1/transparency/search");
-	messenger_on_response(d->messenger, 200, body, strlen(body), 0);
+	messenger_on_response(d->messenger, 1, 200, body, strlen(body), 0);
 	free(body);
 	json_decref(o);
 	buf_release(&note);
@@ -197,7 +197,7 @@ static void fail_consistency_check(struct messenger_fixture *f, unsigned status)
 	struct client_request r;
 
 	expect_request(alice, "/v1/transparency/consistency");
-	messenger_on_response(alice->messenger, status, "", 0, 0);
+	messenger_on_response(alice->messenger, 1, status, "", 0, 0);
 	assert_false(messenger_next_request(alice->messenger, &r));
 	assert_int_equal(messenger_pending_count(alice->messenger), 0);
 	fixture_advance_ms(f, MESSENGER_RETRY_MAX_MS);
@@ -243,10 +243,10 @@ static void consistency_check_and_its_failures_survive_restarts(void **state)
 		/* A messenger makes other requests too when it starts. */
 		while (messenger_next_request(alice->messenger, &r) &&
 		       !strstr(r.path, "consistency"))
-			messenger_on_response(alice->messenger, 503, "", 0, 0);
-		assert_int_equal(alice->messenger->call, CALL_GET_CONSISTENCY);
+			messenger_on_response(alice->messenger, 1, 503, "", 0, 0);
+		assert_int_equal(alice->messenger->request->call, CALL_GET_CONSISTENCY);
 		alice->alarms = 0;
-		messenger_on_response(alice->messenger, 500, "", 0, 0);
+		messenger_on_response(alice->messenger, 1, 500, "", 0, 0);
 		assert_int_equal(alice->alarms, i == 7);
 		fixture_advance_ms(f, 10000);
 	}

@@ -143,9 +143,8 @@ static void identity_change_blocks_sends_to_a_verified_contact(void **state)
 	assert_string_equal(received_text(bob), "one\n?\nthree\n");
 }
 
-/* Bob loses his session. He requests a retry of the undecryptable message, and the sender resends
- * it, marked as resent. */
-static void undecryptable_message_is_resent(void **state)
+/* Bob loses his session. His next message, in a new session, repairs both directions. */
+static void renewal_replaces_a_lost_session(void **state)
 {
 	struct messenger_fixture *f = *state;
 	/* A row without a value deletes the stored session. */
@@ -163,11 +162,16 @@ static void undecryptable_message_is_resent(void **state)
 	fixture_advance_ms(f, 60000);
 	fixture_send_text(f, 0, 1, "three");
 	fixture_advance_ms(f, 60000);
-	assert_string_equal(received_text(bob), "one\ntwo\n?\nagain: three\n");
+	assert_int_equal(bob->unreadable, 1);
+	messenger_renew_session(bob->messenger, f->devices[0].account, 1);
+	assert_true(messenger_renewal_pending(bob->messenger, f->devices[0].account));
+	fixture_run(f);
+	assert_false(messenger_renewal_pending(bob->messenger, f->devices[0].account));
+	fixture_send_text(f, 1, 0, "pardon?");
+	fixture_run(f);
 	fixture_send_text(f, 0, 1, "four");
 	fixture_run(f);
-	assert_string_equal(received_text(bob), "one\ntwo\n?\nagain: three\nfour\n");
-	assert_int_equal(messenger_counts(f->devices[0].messenger)->resent, 1);
+	assert_string_equal(received_text(bob), "one\ntwo\n?\nfour\n");
 }
 
 /* Adds a device to the signed list of device 0's account without running a client for it. */
@@ -324,10 +328,10 @@ static void list_signed_during_an_upload_is_also_published(void **state)
 	assert_true(messenger_next_request(a->messenger, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
 	add_device_to_list(f, 3);
-	messenger_on_response(a->messenger, 200, "{}", 2, 0);
+	messenger_on_response(a->messenger, 1, 200, "{}", 2, 0);
 	assert_true(messenger_next_request(a->messenger, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
-	messenger_on_response(a->messenger, 200, "{}", 2, 0);
+	messenger_on_response(a->messenger, 1, 200, "{}", 2, 0);
 	messenger_get_contact(a->messenger, a->account, &own_account);
 	assert_int_equal(own_account.devices, 3);
 }
@@ -343,6 +347,42 @@ static void message_queued_during_registration_is_sent(void **state)
 	fixture_run(f);
 	assert_int_equal(client_outbox_len(bob->client), 0);
 	assert_string_equal(received_text(&f->devices[0]), "it is me\n");
+}
+
+static void waiting_automatic_message_is_not_sent_to_a_new_identity(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct content key = { .kind = CONTENT_SENDER_KEY, .data = span_text("key") };
+	struct test_device *alice = &f->devices[0];
+	uint64_t id;
+
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	register_again(f, 1);
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(
+		messenger_send(alice->messenger, f->devices[1].account, &key, 0, &id, NULL), 0);
+	messenger_lookup(alice->messenger, f->devices[1].account);
+	fixture_advance_ms(f, 1000);
+	assert_int_equal(alice->identity_events, 1);
+	assert_string_equal(alice->problem, "cancelled");
+}
+
+static void account_that_had_no_keys_is_looked_up_again(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	messenger_fixture_release(f);
+	messenger_fixture_init(f, 2, 1);
+	f->devices[1].offline = true;
+	fixture_send_text(f, 0, 1, "too early");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(f->devices[0].problem, "no-keys");
+	f->devices[1].offline = false;
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 0, 1, "hello");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "hello\n");
 }
 
 static void send_to_account_without_keys_is_rejected(void **state)
@@ -657,7 +697,7 @@ int main(void)
 		T(offline_recipient_receives_the_message_later),
 		T(crashes_lose_no_messages_and_reuse_no_keys),
 		T(identity_change_blocks_sends_to_a_verified_contact),
-		T(undecryptable_message_is_resent),
+		T(renewal_replaces_a_lost_session),
 		T(linked_devices_receive_the_same_messages),
 		T(removed_device_does_not_block_delivery),
 		T(account_without_devices_is_unreachable),
@@ -665,6 +705,8 @@ int main(void)
 		T(linked_device_waits_for_its_list_to_be_published),
 		T(list_signed_during_an_upload_is_also_published),
 		T(message_queued_during_registration_is_sent),
+		T(waiting_automatic_message_is_not_sent_to_a_new_identity),
+		T(account_that_had_no_keys_is_looked_up_again),
 		T(send_to_account_without_keys_is_rejected),
 		T(removed_member_cannot_read_or_send),
 		T(member_added_by_the_server_is_rejected),

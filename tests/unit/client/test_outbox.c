@@ -99,6 +99,22 @@ static void unacknowledged_send_is_retried_with_the_same_seq(void **state)
 	assert_int_equal(device_count(d, CLIENT_EV_SETTLED), 1);
 }
 
+static void backlog_on_a_slow_link_is_transmitted_once(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	for (unsigned i = 0; i < 8; i++) {
+		device_send(d, BOB, "large");
+		device_expect(d, WIRE_SEND);
+	}
+	for (uint64_t seq = 1; seq <= 8; seq++) {
+		device_advance_ms(d, CLIENT_RESEND_MS / 4);
+		device_expect_nothing(d);
+		gateway_send_ack(d, seq, 10 + seq, false);
+	}
+}
+
 static void after_field_is_the_previous_send_to_the_same_recipient(void **state)
 {
 	struct engine_fixture *d = *state;
@@ -122,8 +138,8 @@ static void send_window_starts_at_the_lowest_unsettled_seq(void **state)
 
 	device_go_live(d);
 	for (i = 0; i < 60; i++)
-		device_send(d, i % 2 ? BOB : EVE, "x");
-	for (i = 1; i <= CLIENT_SEND_WINDOW; i++) {
+		device_send(d, 100 + i, "x");
+	for (i = 1; i <= SEND_WINDOW; i++) {
 		device_expect(d, WIRE_SEND);
 		assert_int_equal(d->w.u[W_SEQ], i);
 	}
@@ -134,7 +150,7 @@ static void send_window_starts_at_the_lowest_unsettled_seq(void **state)
 	gateway_send_ack(d, 1, 11, false);
 	for (i = 1; i <= 20; i++) {
 		device_expect(d, WIRE_SEND);
-		assert_int_equal(d->w.u[W_SEQ], CLIENT_SEND_WINDOW + i);
+		assert_int_equal(d->w.u[W_SEQ], SEND_WINDOW + i);
 	}
 	device_expect_nothing(d);
 }
@@ -262,19 +278,20 @@ static void rejected_send_is_replaced_by_a_void(void **state)
 	assert_int_equal(d->w.u[W_SEQ], 1);
 	assert_int_equal(d->w.u[W_CLASS], 0);
 	assert_false(wire_has(&d->w, W_BODY));
-	assert_memory_equal(d->w.b[W_MID].p, mid, 16);
+	assert_memory_not_equal(d->w.b[W_MID].p, mid, 16);
 	/* The void was stored before it was sent, so a crash does not restore the message. */
 	device_crash(d, 0);
 	device_go_live(d);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_CLASS], 0);
-	/* `dup` may refer to the void sent before the crash, so the send counts as rejected. */
+	/* `dup` refers to the void sent before the crash. */
 	gateway_send_ack(d, 1, 10, true);
+	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "forbidden");
 	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REJECTED);
 }
 
-/* The ordinary rate limit leads to a retry. The limit for non-contacts can last an hour, so the
- * send is rejected instead of blocking messages to other recipients. */
+/* The ordinary rate limit leads to a retry. The limit for non-contacts lasts until the recipient
+ * accepts the sender, so the send is rejected. */
 static void non_contact_rate_limit_rejects_without_retry(void **state)
 {
 	const struct wire_problem send_limit = { .type = "rate", .status = 429, .bucket = "sends" },
@@ -295,20 +312,6 @@ static void non_contact_rate_limit_rejects_without_retry(void **state)
 	assert_int_equal(d->w.u[W_CLASS], 0);
 	gateway_send_ack(d, 1, 10, false);
 	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REJECTED);
-}
-
-static void duplicate_ack_for_a_void_means_the_message_was_accepted(void **state)
-{
-	struct engine_fixture *d = *state;
-
-	device_go_live(d);
-	device_send(d, BOB, "1");
-	device_expect(d, WIRE_SEND);
-	gateway_send_error(d, &d->w, "too-large", 413, 0);
-	device_expect(d, WIRE_SEND);
-	assert_int_equal(d->w.u[W_CLASS], 0);
-	gateway_send_ack(d, 1, 10, true);
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_ACKED);
 }
 
 static void seq_conflict_stops_the_client(void **state)
@@ -421,7 +424,7 @@ static unsigned count_frames(struct engine_fixture *d)
 
 static void trickling_acks_of_a_backlog_share_syncs(void **state)
 {
-	enum { BACKLOG = 10 * CLIENT_SEND_WINDOW };
+	enum { BACKLOG = 10 * SEND_WINDOW };
 	struct engine_fixture *d = *state;
 	unsigned sent = 0;
 
@@ -434,10 +437,8 @@ static void trickling_acks_of_a_backlog_share_syncs(void **state)
 		gateway_send_ack(d, seq, seq, false);
 	}
 	assert_int_equal(sent, BACKLOG);
-	assert_in_range(d->mem.syncs, 1, 2 * BACKLOG / CLIENT_SEND_WINDOW);
+	assert_in_range(d->mem.syncs, 1, 2 * BACKLOG / SEND_WINDOW);
 }
-
-/* ---- a store that was restored from an older copy ---------------------------------------- */
 
 static void restart_with_detection(struct engine_fixture *d)
 {
@@ -445,6 +446,208 @@ static void restart_with_detection(struct engine_fixture *d)
 	device_crash(d, SIZE_MAX);
 	device_go_live(d);
 }
+
+/* ---- independent destinations ------------------------------------------------------------ */
+
+/* Acknowledges the sends to BOB and rejects all others with `problem`, or leaves them unanswered if
+ * that is NULL. Returns the number of sends to BOB. */
+static unsigned serve_only_bob(struct engine_fixture *d, const char *problem)
+{
+	unsigned n = 0;
+
+	while (device_next_frame(d)) {
+		struct wire w = d->w;
+
+		if (w.u[W_T] == WIRE_PING)
+			gateway_send_id_frame(d, WIRE_PONG, w.u[W_ID]);
+		else if (w.u[W_TO] == BOB || w.u[W_CLASS] == CLASS_VOID)
+			gateway_send_ack(d, w.u[W_SEQ], 1, false);
+		else if (problem)
+			gateway_send_error(d, &w, problem, 503, 0);
+		n += w.u[W_T] == WIRE_SEND && w.u[W_TO] == BOB;
+	}
+	return n;
+}
+
+static void blocked_destinations_do_not_delay_another(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	restart_with_detection(d);
+	for (unsigned i = 0; i < 20 * 1000; i++)
+		device_send(d, 100 + i % 20, "x");
+	for (unsigned round = 0; round < 3; round++) {
+		for (unsigned i = 0; i < 500; i++)
+			device_send(d, BOB, "x");
+		/* The clock does not advance, so no timer can be needed. */
+		assert_int_equal(serve_only_bob(d, "mailbox-full"), 500);
+		assert_string_equal(client_waiting(d->client, 100), "mailbox-full");
+		assert_string_equal(client_waiting(d->client, BOB), "");
+		assert_int_equal(client_outbox_unblocked(d->client), 0);
+		restart_with_detection(d);
+	}
+}
+
+static void unanswered_sends_delay_another_destination_only_until_they_are_overdue(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	for (unsigned i = 0; i < 1000; i++)
+		device_send(d, 100 + i % 3, "x");
+	serve_only_bob(d, NULL);
+	for (unsigned i = 0; i < 100; i++)
+		device_send(d, BOB, "x");
+	assert_true(client_deadline_us(d->client) <= d->now_us + CLIENT_OVERDUE_MS * 1000);
+	device_advance_ms(d, CLIENT_OVERDUE_MS);
+	assert_int_equal(serve_only_bob(d, NULL), 100);
+}
+
+static void unanswered_automatic_messages_do_not_delay_the_user(void **state)
+{
+	struct engine_fixture *d = *state;
+	struct client_draft receipt = { .cls = CLASS_RECEIPT, .automatic = true };
+	uint64_t id;
+
+	restart_with_detection(d);
+	for (receipt.to = 100; receipt.to < 300; receipt.to++)
+		assert_int_equal(client_send(d->client, &receipt, &id, NULL), 0);
+	/* After the first round the probe is due too. */
+	for (unsigned round = 0; round < 2; round++) {
+		for (unsigned i = 0; i < 3; i++) {
+			serve_only_bob(d, NULL);
+			device_advance_ms(d, CLIENT_OVERDUE_MS);
+		}
+		receipt.to = BOB;
+		assert_int_equal(client_send(d->client, &receipt, &id, NULL), 0);
+		device_send(d, BOB, "x");
+		assert_int_equal(serve_only_bob(d, NULL), 2);
+		client_close(d->client);
+		restart_with_detection(d);
+	}
+}
+
+static void oldest_lane_is_given_up_when_none_is_free(void **state)
+{
+	struct engine_fixture *d = *state;
+	const struct device_event *rejected = NULL;
+
+	device_go_live(d);
+	for (unsigned lane = 0; lane < SEND_LANES; lane++) {
+		d->n_events = 0;
+		device_send(d, 10000 + lane, "x");
+		serve_only_bob(d, "mailbox-full");
+		for (unsigned i = 0; i < SEND_WINDOW; i++)
+			device_send(d, BOB, "x");
+		assert_int_equal(serve_only_bob(d, "mailbox-full"), SEND_WINDOW);
+	}
+	for (size_t i = 0; i < d->n_events; i++)
+		if (d->events[i].outcome == CLIENT_REJECTED)
+			rejected = &d->events[i];
+	assert_non_null(rejected);
+	assert_string_equal(rejected->reason, "too-many-waiting");
+	assert_int_equal(client_backlog(d->client, 10000), 0);
+	assert_int_equal(client_outbox_len(d->client), SEND_LANES - 1);
+}
+
+static void blocked_destination_is_retried_less_often_as_its_wait_grows(void **state)
+{
+	struct engine_fixture *d = *state;
+	uint64_t attempts = 0;
+
+	device_go_live(d);
+	device_send(d, EVE, "x");
+	for (unsigned second = 0; second < 7200; second++) {
+		uint64_t before = d->request_ids[1];
+
+		serve_only_bob(d, "mailbox-full");
+		attempts += second >= 3600 && d->request_ids[1] != before;
+		device_advance_ms(d, 1000);
+	}
+	assert_in_range(attempts, 3600000 / CLIENT_BLOCKED_RETRY_MS - 1,
+			2 * 3600000 / CLIENT_BLOCKED_RETRY_MS);
+	assert_int_equal(device_count(d, CLIENT_EV_WAITING), 1);
+}
+
+static void automatic_messages_expire_and_are_limited_per_destination(void **state)
+{
+	struct engine_fixture *d = *state;
+	struct client_draft receipt = {
+		.to = EVE, .cls = CLASS_RECEIPT, .ttl = 5, .automatic = true
+	};
+	unsigned n = 0;
+	uint64_t id;
+
+	device_go_live(d);
+	while (client_send(d->client, &receipt, &id, NULL) == 0)
+		n++;
+	assert_in_range(n, 100, 1000);
+	device_send(d, EVE, "from the user");
+	receipt.to = BOB;
+	assert_int_equal(client_send(d->client, &receipt, &id, NULL), 0);
+	assert_int_equal(serve_only_bob(d, "mailbox-full"), 1);
+	assert_int_equal(client_backlog(d->client, EVE), n + 1);
+	device_advance_ms(d, 6000);
+	serve_only_bob(d, "mailbox-full");
+	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "expired");
+	assert_int_equal(client_backlog(d->client, EVE), 1);
+}
+
+/* ---- cancelling -------------------------------------------------------------------------- */
+
+static void cancelled_message_that_was_never_transmitted_is_not_sent(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	client_cancel(d->client, BOB, device_send(d, BOB, "secret"));
+	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "cancelled");
+	device_go_live(d);
+	device_expect_nothing(d);
+}
+
+static void cancelled_message_that_was_transmitted_is_replaced_by_a_void(void **state)
+{
+	struct engine_fixture *d = *state;
+	uint64_t id;
+
+	device_go_live(d);
+	id = device_send(d, EVE, "secret");
+	serve_only_bob(d, "mailbox-full");
+	client_cancel(d->client, EVE, id);
+	assert_int_equal(device_count(d, CLIENT_EV_SETTLED), 0);
+	/* The void does not wait for the backoff. */
+	device_expect(d, WIRE_SEND);
+	assert_int_equal(d->w.u[W_CLASS], CLASS_VOID);
+	gateway_send_ack(d, 1, 10, false);
+	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "cancelled");
+	assert_string_equal(client_waiting(d->client, EVE), "");
+}
+
+static void cancelled_message_that_the_server_had_stored_is_acknowledged(void **state)
+{
+	struct engine_fixture *d = *state;
+	uint8_t mid[16];
+	uint64_t id;
+
+	device_go_live(d);
+	id = device_send(d, BOB, "1");
+	device_expect(d, WIRE_SEND);
+	memcpy(mid, d->w.b[W_MID].p, 16);
+	client_cancel(d->client, BOB, id);
+	device_expect(d, WIRE_SEND);
+	gateway_send_error(d, &d->w, "seq-conflict", 409, 0);
+	/* The message is repeated for its own copy. If that fails, a void obtains the ack. */
+	device_expect(d, WIRE_SEND);
+	assert_int_equal(d->w.u[W_CLASS], CLASS_MESSAGE);
+	gateway_send_error(d, &d->w, "storage-quota", 413, 0);
+	device_expect(d, WIRE_SEND);
+	assert_int_equal(d->w.u[W_CLASS], CLASS_VOID);
+	assert_memory_equal(d->w.b[W_MID].p, mid, 16);
+	gateway_send_ack(d, 1, 10, true);
+	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_ACKED);
+}
+
+/* ---- a store that was restored from an older copy ---------------------------------------- */
 
 static void pipelining_starts_after_a_destination_accepts_a_new_message(void **state)
 {
@@ -457,7 +660,7 @@ static void pipelining_starts_after_a_destination_accepts_a_new_message(void **s
 	/* A duplicate predates the copy, so it proves nothing about the next numbers. */
 	gateway_send_ack(d, 1, 1, true);
 	assert_int_equal(count_frames(d), 1);
-	gateway_send_ack(d, 2, 2, false);
+	gateway_send_ack(d, 3, 2, false);
 	assert_int_equal(count_frames(d), 3);
 }
 
@@ -468,8 +671,8 @@ static void messages_after_a_close_wait_for_a_probe(void **state)
 	restart_with_detection(d);
 	client_close(d->client);
 	restart_with_detection(d);
-	assert_int_equal(device_send(d, BOB, "x"), 2);
-	assert_int_equal(device_send(d, EVE, "x"), 3);
+	device_send(d, BOB, "x");
+	device_send(d, EVE, "x");
 	for (unsigned attempt = 0; attempt < 2; attempt++) {
 		restart_with_detection(d);
 		device_expect(d, WIRE_SEND);
@@ -485,7 +688,8 @@ static void messages_after_a_close_wait_for_a_probe(void **state)
 	assert_int_equal(count_frames(d), 2);
 	/* A crash causes no probe, because a copy of the running device would not expect one. */
 	restart_with_detection(d);
-	assert_int_equal(device_send(d, BOB, "x"), 4);
+	device_send(d, 99, "x");
+	assert_int_equal(count_frames(d), 3);
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -496,6 +700,7 @@ int main(void)
 		T(send_is_stored_before_transmission),
 		T(sequence_numbers_are_not_reused_after_a_crash),
 		T(unacknowledged_send_is_retried_with_the_same_seq),
+		T(backlog_on_a_slow_link_is_transmitted_once),
 		T(after_field_is_the_previous_send_to_the_same_recipient),
 		T(send_window_starts_at_the_lowest_unsettled_seq),
 		T(resends_after_a_crash_stay_in_the_dedupe_window),
@@ -505,7 +710,15 @@ int main(void)
 		T(gap_error_clears_after_if_the_predecessor_is_settled),
 		T(rejected_send_is_replaced_by_a_void),
 		T(non_contact_rate_limit_rejects_without_retry),
-		T(duplicate_ack_for_a_void_means_the_message_was_accepted),
+		T(blocked_destinations_do_not_delay_another),
+		T(unanswered_sends_delay_another_destination_only_until_they_are_overdue),
+		T(unanswered_automatic_messages_do_not_delay_the_user),
+		T(oldest_lane_is_given_up_when_none_is_free),
+		T(blocked_destination_is_retried_less_often_as_its_wait_grows),
+		T(automatic_messages_expire_and_are_limited_per_destination),
+		T(cancelled_message_that_was_never_transmitted_is_not_sent),
+		T(cancelled_message_that_was_transmitted_is_replaced_by_a_void),
+		T(cancelled_message_that_the_server_had_stored_is_acknowledged),
 		T(seq_conflict_stops_the_client),
 		T(pipelining_starts_after_a_destination_accepts_a_new_message),
 		T(messages_after_a_close_wait_for_a_probe),

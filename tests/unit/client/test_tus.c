@@ -1,7 +1,7 @@
 /* Tests the client for tus resumable uploads: the requests that it sends, its error handling, and
  * a randomized run against a mock server that loses requests and responses, expires uploads and
  * accepts partial writes. */
-#include "client/transfer/tus.h"
+#include "client/attachments/tus.h"
 #include "tests/lib/http_response.h"
 
 #include <setjmp.h>
@@ -12,6 +12,8 @@
 #include <string.h>
 /* cmocka needs the headers above. */
 #include <cmocka.h>
+
+#define PROBLEM "Content-Type: application/problem+json\r\n"
 
 static const uint8_t digest[SHA256_LEN] = { 1, 2, 3 };
 
@@ -63,19 +65,19 @@ static void requests_follow_the_tus_protocol(void **state)
 	assert_int_equal(t.state, TUS_DONE);
 }
 
-static void rejection_reports_the_problem_type(void **state)
+static void only_a_problem_of_the_gateway_is_final(void **state)
 {
 	static const struct {
 		const char *response_text, *problem;
 	} cases[] = {
-		{ "HTTP/1.1 413 Too large\r\nContent-Length: 27\r\n\r\n"
+		{ "HTTP/1.1 413 Too large\r\n" PROBLEM "Content-Length: 27\r\n\r\n"
 		  "{\"type\":\"/problems/quota\" }",
 		  "quota" },
 		{ "HTTP/1.1 403 No\r\nContent-Length: 0\r\n\r\n", "http-403" },
-		{ "HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n", "no-location" },
+		{ "HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n", "http-201" },
 		{ "HTTP/1.1 201 Created\r\nContent-Length: 0\r\n"
 		  "Location: /v1/media/../../../0001020304050607080\r\n\r\n",
-		  "no-location" },
+		  "http-201" },
 	};
 	struct rand r;
 	struct tus t;
@@ -86,7 +88,7 @@ static void rejection_reports_the_problem_type(void **state)
 	for (i = 0; i < sizeof cases / sizeof cases[0]; i++) {
 		tus_init(&t, 100, digest, NULL, &r);
 		feed_response(&t, cases[i].response_text);
-		assert_int_equal(t.state, TUS_REJECTED);
+		assert_int_equal(t.state, i == 0 ? TUS_REJECTED : TUS_CREATE);
 		assert_string_equal(t.problem, cases[i].problem);
 	}
 	/* A 429 is temporary, so the request is retried after the given delay. */
@@ -94,6 +96,24 @@ static void rejection_reports_the_problem_type(void **state)
 	feed_response(&t, "HTTP/1.1 429 Slowly\r\nContent-Length: 0\r\nRetry-After: 7\r\n\r\n");
 	assert_int_equal(t.state, TUS_CREATE);
 	assert_int_equal(t.wait_ms, 7000);
+}
+
+static void patch_shrinks_until_a_proxy_accepts_it(void **state)
+{
+	struct client_request request;
+	struct tus t;
+
+	(void)state;
+	tus_init(&t, 1 << 20, digest, digest, NULL);
+	for (size_t size = 1 << 20; size >= TUS_PATCH_MIN; size /= 2) {
+		assert_int_equal(t.state, TUS_QUERY);
+		feed_response(&t, "HTTP/1.1 204 No Content\r\nUpload-Offset: 0\r\n\r\n");
+		tus_next_request(&t, &request);
+		assert_int_equal(request.body_len, size);
+		feed_response(&t, "HTTP/1.1 413 Too large\r\nContent-Length: 0\r\n\r\n");
+	}
+	assert_int_equal(t.state, TUS_REJECTED);
+	assert_string_equal(t.problem, "too-large");
 }
 
 /* ---- mock server ---------------------------------------------------------- */
@@ -129,7 +149,7 @@ static void serve(struct server *s, const struct tus *t, const struct client_req
 		u->deleted = true;
 	}
 	if (u->deleted) {
-		snprintf(out, size, "HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n");
+		snprintf(out, size, "HTTP/1.1 404 No\r\n" PROBLEM "Content-Length: 0\r\n\r\n");
 		return;
 	}
 	if (strcmp(request->method, "PATCH") == 0) {
@@ -193,8 +213,9 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(requests_follow_the_tus_protocol),
-		cmocka_unit_test(rejection_reports_the_problem_type),
+		cmocka_unit_test(only_a_problem_of_the_gateway_is_final),
 		cmocka_unit_test(upload_completes_despite_losses_and_restarts),
+		cmocka_unit_test(patch_shrinks_until_a_proxy_accepts_it),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

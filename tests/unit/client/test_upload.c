@@ -1,6 +1,6 @@
 /* Tests pending uploads, which are messages that wait for their attachments to be uploaded. Covers
  * their stored format. tests/scenario/test_files.py covers the transfer. */
-#include "client/transfer/upload.h"
+#include "client/attachments/upload.h"
 #include "tests/lib/hex.h"
 
 #include <setjmp.h>

@@ -211,6 +211,7 @@ static void clients_share_a_connection_and_the_working_gateway(void **state)
 	struct fixture *f = *state;
 	const char *urls[] = { "ws://127.0.0.1:1", f->url };
 	struct client_rest *second;
+	int discarded;
 
 	assert_int_equal(client_rest_open(&f->rest, &f->loop, urls, 2, f->ca, NULL), 0);
 	second = client_rest_share(f->rest);
@@ -223,6 +224,13 @@ static void clients_share_a_connection_and_the_working_gateway(void **state)
 	respond(f, "GET /prefix/v1/x HTTP/1.1", "HTTP/1.1 404 x\r\nContent-Length: 0\r\n\r\n");
 	RUN_UNTIL(f, f->responses == 2);
 	assert_int_equal(f->status, 404);
+	/* The first connection stays open, but must not be used again. */
+	client_rest_discard_connections(second);
+	discarded = f->fd;
+	SSL_free(f->ssl);
+	assert_true(client_rest_call(second, &request, on_response, f));
+	accept_tls(f);
+	close(discarded);
 	client_rest_close(second, NULL, NULL);
 }
 

@@ -4,6 +4,7 @@
 #include "base/cursor.h"
 #include "services/account/contact.h"
 #include "gateway/auto_accept.h"
+#include "gateway/deliver.h"
 #include "tests/unit/gateway/session_client.h"
 
 enum { CAROL = 0xca201 };
@@ -257,28 +258,33 @@ static bool is_contact_command(struct session_fixture *d, unsigned i, enum conta
 	return x.op == op && x.other == other;
 }
 
-static void sending_a_message_accepts_the_recipient(void **state)
+static void send_accepting(struct session_fixture *d, uint64_t id, uint64_t seq, uint64_t after)
+{
+	struct wire w;
+
+	build_send(&w, id, seq, after);
+	wire_set(&w, W_FLAGS, DELIVER_ACCEPT);
+	send_to_session(d, &w);
+}
+
+static void only_a_send_with_the_accept_flag_accepts_the_recipient(void **state)
 {
 	struct session_fixture *d = *state;
-	struct wire w;
 
 	d->env.auto_accept = auto_accept_new(0, 0);
 	establish_session(d, 1);
-	send_one(d, 2, 7, 0);
+	send_accepting(d, 2, 7, 0);
 	assert_int_equal(d->n_calls, 2);
 	assert_true(is_contact_command(d, 1, CONTACT_AUTO_ACCEPT, BOB));
 	complete_send(d, 0, 50, 3);
 	expect(d, WIRE_ACK); /* the ack does not wait for the contact command */
 	complete_call_with_status(d, 0, ST_OK);
-	send_one(d, 3, 8, 7);
+	send_accepting(d, 3, 8, 7);
 	assert_int_equal(d->n_calls, 1);
 	complete_send(d, 0, 51, 4);
 	expect(d, WIRE_ACK);
-	/* Sending a receipt does not accept the recipient. */
 	auto_accept_invalidate(d->env.auto_accept, ALICE, BOB);
-	build_send(&w, 4, 9, 8);
-	wire_set(&w, W_CLASS, 2);
-	send_to_session(d, &w);
+	send_one(d, 4, 9, 8);
 	assert_int_equal(d->n_calls, 1);
 	complete_send(d, 0, 52, 5);
 	expect(d, WIRE_ACK);
@@ -289,7 +295,7 @@ static void sending_a_message_accepts_the_recipient(void **state)
 	assert_true(is_contact_command(d, 0, CONTACT_SEEN, 0));
 	complete_call_with_status(d, 0, ST_NOT_FOUND);
 	/* ST_NOT_FOUND means that the account has no contact rules, so no more commands follow. */
-	send_one(d, 5, 10, 9);
+	send_accepting(d, 5, 10, 9);
 	assert_int_equal(d->n_calls, 1);
 	complete_send(d, 0, 53, 6);
 	expect(d, WIRE_ACK);
@@ -310,7 +316,7 @@ int main(void)
 		J(presence_without_an_observer_is_polled),
 		T(observed_presence_is_requested_only_after_a_change),
 		T(unresponsive_account_is_reported_offline),
-		T(sending_a_message_accepts_the_recipient),
+		T(only_a_send_with_the_accept_flag_accepts_the_recipient),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

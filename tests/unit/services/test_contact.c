@@ -106,8 +106,8 @@ static void test_non_contact_messages_are_marked_as_requests(void **state)
 	add_users();
 	assert_int_equal(set_settings(0, 0).status, ST_OK);
 	assert_send(1, 1, 1, REQUEST);
-	assert_send(2, 2, 2, 0); /* receipts and group keys are never marked as requests */
-	assert_send(3, 4, 3, 0);
+	assert_send(2, 2, 2, REQUEST);
+	assert_send(3, 4, 3, REQUEST);
 	assert_send(4, 5, 4, REQUEST);
 	assert_int_equal(auto_accept(ALICE).status, ST_OK);
 	assert_true(auto_accept(ALICE).dup);

@@ -58,6 +58,8 @@ static void queue_copy(uint64_t group, uint64_t sender, uint8_t cls, const uint8
 	struct chat_copy k = { .offset = ++serial,
 			       .sender = sender,
 			       .device = 1,
+			       .flags = sender == BOB && cls == CLASS_MESSAGE ? CHAT_FLAG_ACCEPT :
+										0,
 			       .cls = cls,
 			       .kind = RECORD_MESSAGE,
 			       .members = member,
@@ -207,7 +209,7 @@ static void test_a_pending_group_uses_the_budget_of_its_inviter(void **state)
 	assert_true(group_send(GROUP(1), STRANGERS, 1));
 	assert_true(group_send(GROUP(2), STRANGERS + 1, 1));
 	assert_int_equal(recs[0].msg_flags, FLAG_REQUEST);
-	group_send(GROUP(1), BOB, 2); /* sending a receipt does not accept the invitation */
+	group_send(GROUP(1), BOB, CLASS_CONTROL); /* without the flag, it does not accept */
 	assert_false(group_send(GROUP(1), STRANGERS + 2, 1));
 	assert_true(group_send(GROUP(1), BOB, 1));
 	assert_true(group_send(GROUP(1), STRANGERS + 2, 1));

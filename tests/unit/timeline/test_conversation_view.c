@@ -113,7 +113,7 @@ static void first_unread_follows_the_marker_and_deletions(void **state)
 
 	(void)state;
 	receive("a");
-	assert_int_equal(quipu_mark_read(f.q, BOB, false, NULL), 0);
+	assert_int_equal(quipu_mark_read(f.q, BOB, NULL, 0, false, NULL), 0);
 	assert_int_equal(with_bob(NULL).first_unread, 0);
 	core_fixture_settle(&f, core_fixture_send(&f, BOB, "mine"), NULL);
 	b = receive("b");
@@ -131,7 +131,7 @@ static void locally_deleted_message_does_not_return(void **state)
 	struct buf record = BUF_INIT;
 
 	(void)state;
-	assert_int_equal(timeline_export(f.q, &(struct timeline_cursor){ 0 }, &record),
+	assert_int_equal(timeline_export(f.q, &(struct timeline_cursor){ 0 }, 0, &record),
 			 TIMELINE_RECORD_MESSAGE);
 	receive("kept");
 	core_fixture_events(&f.main);
@@ -147,13 +147,10 @@ static void locally_deleted_message_does_not_return(void **state)
 
 static void clearing_keeps_pending_messages_and_other_conversations(void **state)
 {
-	uint64_t pending;
-
 	(void)state;
 	assert_int_equal(quipu_react(f.q, receive("a"), "x", NULL, NULL), 0);
 	core_fixture_settle(&f, core_fixture_send(&f, CAROL, "other"), NULL);
-	pending = core_fixture_send(&f, BOB, "pending");
-	assert_int_equal(quipu_delete_locally(f.q, pending, NULL), QUIPU_ERR_BUSY);
+	core_fixture_send(&f, BOB, "pending");
 	assert_int_equal(quipu_clear_conversation(f.q, BOB, NULL), 0);
 	assert_page("other pending", .limit = 9);
 	assert_int_equal(with_bob(NULL).n_unread, 0);

@@ -106,7 +106,7 @@ static void received_message_timer_starts_when_read(void **state)
 	deliver_text(f, core_fixture_record(f, BOB, BOB), 60);
 	deliver_text(f, core_fixture_record(f, BOB, BOB), 0);
 	assert_erased_after(f, 100 * MINUTE, 0);
-	assert_int_equal(quipu_mark_read(f->q, BOB, false, NULL), 0);
+	assert_int_equal(quipu_mark_read(f->q, BOB, NULL, 0, false, NULL), 0);
 	deliver_text(f, core_fixture_record(f, BOB, BOB), 60);
 	core_fixture_events(&f->main);
 	assert_erased_after(f, MINUTE, 1);
@@ -134,7 +134,7 @@ static void message_expires_while_the_client_is_stopped(void **state)
 	struct core_fixture *f = *state;
 
 	deliver_text(f, core_fixture_record(f, BOB, BOB), 3600);
-	assert_int_equal(quipu_mark_read(f->q, BOB, false, NULL), 0);
+	assert_int_equal(quipu_mark_read(f->q, BOB, NULL, 0, false, NULL), 0);
 	core_fixture_restart(f, 59 * MINUTE);
 	assert_int_equal(stored(f), 1);
 	core_fixture_restart(f, MINUTE);
@@ -177,7 +177,7 @@ static void edits_and_late_copies_expire_with_the_message(void **state)
 	deliver_edit(f, &r);
 	deliver_text(f, r, 60);
 	deliver_edit(f, &r);
-	assert_int_equal(quipu_mark_read(f->q, BOB, false, NULL), 0);
+	assert_int_equal(quipu_mark_read(f->q, BOB, NULL, 0, false, NULL), 0);
 	assert_erased_after(f, MINUTE, 3);
 	deliver_edit(f, &r);
 	deliver_text(f, r, 60);
@@ -258,6 +258,27 @@ static void edit_of_a_missing_message_is_erased(void **state)
 	assert_int_equal(stored(f), 2);
 }
 
+static void read_time_applies_whether_it_arrives_before_or_after_its_message(void **state)
+{
+	struct core_fixture *f = *state;
+	struct client_record r[2] = { core_fixture_record(f, BOB, BOB),
+				      core_fixture_record(f, BOB, BOB) };
+	uint8_t entries[2][32];
+
+	for (unsigned i = 0; i < 2; i++) {
+		put_be64(entries[i], BOB);
+		memcpy(entries[i] + 8, r[i].mid, sizeof r[i].mid);
+		put_be64(entries[i] + 24, 7 * MINUTE);
+	}
+	deliver_text(f, r[0], 600);
+	deliver_read_marker(f, f->now_ms);
+	core_fixture_deliver(f, core_fixture_record(f, ME, ME),
+			     &(struct content){ .kind = CONTENT_READ_TIMES,
+						.data = span_of(entries, sizeof entries) });
+	deliver_text(f, r[1], 600);
+	assert_erased_after(f, 3 * MINUTE, 2);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -273,6 +294,7 @@ int main(void)
 		T(false_server_time_does_not_affect_expiry),
 		T(large_backlog_expires_after_one_read_marker),
 		T(edit_of_a_missing_message_is_erased),
+		T(read_time_applies_whether_it_arrives_before_or_after_its_message),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

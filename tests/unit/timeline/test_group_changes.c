@@ -223,8 +223,8 @@ static void device_that_fetched_ahead_reaches_the_same_result(void **state)
 static void former_admin_cannot_backdate_a_deletion_by_resending(void **state)
 {
 	struct core_fixture *f = *state;
-	struct content c = { .kind = CONTENT_DELETE, .ref.sender = MEMBER, .resent = true };
-	struct client_record planted;
+	struct content c = { .kind = CONTENT_DELETE, .ref.sender = MEMBER };
+	struct client_record planted, later;
 
 	apply(f, commit(f, GROUPCHANGE_CREATE, 0));
 	apply(f, commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_ADMIN));
@@ -233,8 +233,9 @@ static void former_admin_cannot_backdate_a_deletion_by_resending(void **state)
 	core_fixture_deliver(f, planted, NULL);
 	apply(f, commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_MEMBER));
 	memcpy(c.ref.mid, post(f, record(f, MEMBER), "a").mid, sizeof c.ref.mid);
-	memcpy(c.resend, planted.mid, sizeof c.resend);
-	core_fixture_deliver(f, record(f, ADMIN), &c);
+	later = record(f, ADMIN);
+	memcpy(later.mid, planted.mid, sizeof later.mid);
+	core_fixture_deliver(f, later, &c);
 	group_changes_check_deletions(f->q);
 	assert_string_equal(history(f), "change:1 change:2 change:3 a");
 }

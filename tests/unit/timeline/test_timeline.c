@@ -3,6 +3,7 @@
 #include "base/proto/message_class.h"
 #include "client/messenger/account_state.h"
 #include "client/timeline/timeline.h"
+#include "client/timeline/rows.h"
 #include "tests/lib/core_fixture.h"
 
 #include <setjmp.h>
@@ -79,9 +80,11 @@ static void deliver_undecryptable(struct core_fixture *f, struct input in)
 
 static struct input resend_of(struct core_fixture *f, struct input in)
 {
-	in.content.resent = true;
-	memcpy(in.content.resend, in.record.mid, 16);
-	in.record = core_fixture_record(f, in.record.from, in.content.conversation);
+	struct client_record later = core_fixture_record(f, in.record.from,
+							 in.content.conversation);
+
+	memcpy(later.mid, in.record.mid, 16);
+	in.record = later;
 	return in;
 }
 
@@ -363,46 +366,34 @@ static void idempotency_key_survives_a_restart(void **state)
 static void backlog_enters_the_outbox_in_order_and_in_part(void **state)
 {
 	struct core_fixture *f = *state;
-	struct quipu_page *page;
-	unsigned i;
+	uint64_t ids[1000];
+	struct msgrow row;
 
-	for (i = 0; i < 1000; i++)
-		core_fixture_send(f, BOB, "x");
+	for (unsigned i = 0; i < 1000; i++)
+		ids[i] = core_fixture_send(f, BOB, "x");
 	core_fixture_advance(f, 0);
-	assert_int_equal(client_outbox_len(f->q->engine), 256);
+	assert_int_equal(client_backlog(f->q->engine, BOB), CLIENT_BACKLOG);
 	assert_int_equal(conversation(f, BOB).n_pending, 1000);
-	assert_int_equal(
-		quipu_get_messages(f->q, &(struct quipu_query){ .limit = 1000 }, &page, NULL), 0);
-	for (i = 0; i < 1000; i++)
-		assert_int_equal(page->items[i].seq, i < 256 ? i + 1 : 0);
-	quipu_free(page);
+	for (unsigned i = 0; i < 1000; i++) {
+		assert_true(msgrow_get(f->q, ids[i], &row));
+		assert_int_equal(row.seq, i < CLIENT_BACKLOG ? i + 1 : 0);
+	}
+	/* Other conversations do not wait for that backlog. */
+	core_fixture_send(f, CAROL, "x");
+	core_fixture_send(f, GROUP, "x");
+	core_fixture_advance(f, 0);
+	assert_int_equal(client_outbox_len(f->q->engine), CLIENT_BACKLOG + 2);
 }
 
-static void resend_finds_only_live_messages_to_that_account(void **state)
+static void deletion_applies_to_an_undecryptable_own_copy(void **state)
 {
 	struct core_fixture *f = *state;
-	struct content copy = { .conversation = BOB, .mid = { 1 }, .resent = true }, c;
-	struct buf stored = BUF_INIT, plain = BUF_INIT;
-	uint64_t id = core_fixture_send(f, BOB, "again");
-	struct quipu_sent deletion;
-	uint8_t cls;
+	struct input lost = make(f, ME, BOB, CONTENT_TEXT, "lost", NULL);
 
-	core_fixture_settle(f, id, NULL);
-	memcpy(copy.resend, newest(f)->mid, 16);
-	assert_false(timeline_find_sent(f->q, copy.resend, CAROL, &stored, &cls));
-	timeline_module.on_messenger(
-		f->q, &(struct messenger_event){ .type = MESSENGER_EV_RESENT, .content = &copy });
-	assert_true(timeline_find_sent(f->q, copy.mid, BOB, &stored, &cls));
-	assert_int_equal(
-		messenger_decrypt_stored(f->vault, copy.mid, stored.data, stored.len, &plain), 0);
-	assert_int_equal(content_decode(&c, plain.data, plain.len, NULL), 0);
-	assert_memory_equal(c.mid, copy.resend, 16);
-	assert_int_equal(quipu_delete(f->q, id, &deletion, NULL), 0);
-	core_fixture_settle(f, deletion.id, NULL);
-	assert_false(timeline_find_sent(f->q, copy.resend, BOB, &stored, &cls));
-	assert_false(timeline_find_sent(f->q, copy.mid, BOB, &stored, &cls));
-	buf_release(&stored);
-	buf_release(&plain);
+	deliver_undecryptable(f, lost);
+	deliver(f, make(f, ME, BOB, CONTENT_DELETE, "", &lost));
+	assert_page(f, "-", .conversation = BOB);
+	assert_page(f, "-");
 }
 
 static struct input with_file(struct input in, const char *name)
@@ -677,10 +668,13 @@ static void receipts_are_batched_and_go_only_to_contacts(void **state)
 		receive(f, CAROL, "x");
 	}
 	core_fixture_advance(f, 0);
+	assert_int_equal(receipts_sent(f), 0);
+	core_fixture_go_live(f);
+	core_fixture_advance(f, 0);
 	assert_int_equal(receipts_sent(f), 2);
 	core_process_open(&other, f, NULL);
-	assert_int_equal(quipu_mark_read(other.q, BOB, true, NULL), 0);
-	assert_int_equal(quipu_mark_read(other.q, CAROL, true, NULL), 0);
+	assert_int_equal(quipu_mark_read(other.q, BOB, NULL, 0, true, NULL), 0);
+	assert_int_equal(quipu_mark_read(other.q, CAROL, NULL, 0, true, NULL), 0);
 	core_process_close(&other);
 	receive(f, CAROL, "new");
 	assert_int_equal(conversation(f, BOB).n_unread, 0);
@@ -723,7 +717,7 @@ static unsigned copy_history(struct core_fixture *from, struct core_fixture *to)
 	struct buf record = BUF_INIT;
 	unsigned n = 0;
 
-	while (timeline_export(from->q, &cursor, &record)) {
+	while (timeline_export(from->q, &cursor, 0, &record)) {
 		enum timeline_record result = timeline_import(to->q,
 							      span_of(record.data, record.len));
 
@@ -734,7 +728,7 @@ static unsigned copy_history(struct core_fixture *from, struct core_fixture *to)
 	return n;
 }
 
-static void import_restores_the_final_state_without_events(void **state)
+static void import_restores_the_final_state_without_new_message_events(void **state)
 {
 	struct core_fixture *f = *state, copy;
 	struct input a = receive(f, BOB, "a"), b = receive(f, BOB, "b"), c = receive(f, BOB, "c");
@@ -760,7 +754,8 @@ static void import_restores_the_final_state_without_events(void **state)
 	assert_int_equal(copy_history(f, &copy), 3);
 	assert_int_equal(copy_history(f, &copy), 0);
 	assert_page(&copy, "A*+x - - mine", 0);
-	assert_string_equal(core_fixture_events(&copy.main), "");
+	/* The application has been told that this one was undecryptable. */
+	assert_string_equal(core_fixture_events(&copy.main), "updated A*+x\n");
 	assert_int_equal(stored_bodies(&copy), 5);
 	assert_true(newest(&copy)->delivery == QUIPU_DELIVERY_READ &&
 		    newest(&copy)->n_receipts == 1);
@@ -831,6 +826,41 @@ static void cost_does_not_depend_on_the_size_of_the_history(void **state)
 	assert_in_range(measure(f, &target), 1, small + small / 10);
 }
 
+static void receipts_for_a_steady_stream_leave_most_of_the_rate_limit(void **state)
+{
+	struct core_fixture *f = *state;
+
+	assert_int_equal(quipu_set_contact(f->q, BOB, "bob", NULL), 0);
+	core_fixture_go_live(f);
+	for (unsigned seconds = 0; seconds < 500; seconds++) {
+		receive(f, BOB, "x");
+		core_fixture_advance(f, 1000);
+	}
+	assert_in_range(receipts_sent(f), 150, 160);
+}
+
+static void message_causes_its_event_although_the_history_overtakes_it(void **state)
+{
+	struct content c = { .kind = CONTENT_TEXT, .text = span_text("new") };
+	struct core_fixture *f = *state, primary;
+	struct client_record r = core_fixture_record(f, BOB, BOB);
+	struct timeline_cursor cursor = { 0 };
+	struct buf record = BUF_INIT;
+
+	core_fixture_init(&primary, 2);
+	core_fixture_deliver(&primary, r, &c);
+	assert_int_equal(timeline_export(primary.q, &cursor, 0, &record), TIMELINE_RECORD_MESSAGE);
+	assert_int_equal(timeline_import(f->q, span_of(record.data, record.len)),
+			 TIMELINE_RECORD_MESSAGE);
+	assert_string_equal(core_fixture_events(&f->main), "");
+	core_fixture_deliver(f, r, &c);
+	assert_string_equal(core_fixture_events(&f->main), "message new\n");
+	core_fixture_deliver(f, r, &c);
+	assert_string_equal(core_fixture_events(&f->main), "");
+	buf_release(&record);
+	core_fixture_release(&primary);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -847,7 +877,6 @@ int main(void)
 		T(sender_rejects_what_a_recipient_would_drop),
 		T(idempotency_key_survives_a_restart),
 		T(backlog_enters_the_outbox_in_order_and_in_part),
-		T(resend_finds_only_live_messages_to_that_account),
 		T(forwarding_copies_the_edited_text_and_the_files),
 		T(forwarding_a_rejected_message_to_its_conversation_retries_it),
 		T(resend_replaces_the_undecryptable_copy_once),
@@ -862,8 +891,11 @@ int main(void)
 		T(request_ends_with_an_answer_or_a_name),
 		T(receipts_are_batched_and_go_only_to_contacts),
 		T(only_the_recipient_can_confirm_a_message),
-		T(import_restores_the_final_state_without_events),
+		T(deletion_applies_to_an_undecryptable_own_copy),
+		T(import_restores_the_final_state_without_new_message_events),
 		T(cost_does_not_depend_on_the_size_of_the_history),
+		T(receipts_for_a_steady_stream_leave_most_of_the_rate_limit),
+		T(message_causes_its_event_although_the_history_overtakes_it),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

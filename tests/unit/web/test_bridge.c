@@ -1,6 +1,5 @@
 /* Tests the web app's bridge through its JSON interface, on a real core without a network. */
 #include "client/web/bridge/method.h"
-#include "client/web/bridge/transfers.h"
 #include "tests/lib/core_fixture.h"
 
 #include <setjmp.h>
@@ -234,68 +233,49 @@ static void local_changes_cause_events(void **state)
 }
 
 #define ONE_FILE(name) \
-	"{" WITH_BOB ",\"text\":\"\",\"files\":[{\"name\":\"" name "\",\"mediaType\":\"a/b\"}]}"
-#define CREATED "HTTP/1.1 201\r\nlocation: /v1/media/00112233445566778899aabbccddeeff\r\n\r\n"
+	"{" WITH_BOB ",\"text\":\"\",\"files\":[{\"name\":\"" name "\",\"source\":3}]}"
 
-/* Starts an upload if `head` is NULL, and otherwise passes it a response. */
-static json_t *step_upload(const char *upload, const char *head, const char *body)
+static size_t source_left;
+
+long bridge_read_source(uint32_t source, void *data, size_t size)
 {
-	json_t *params = json_pack("{ss si ss* ss*}", "upload", upload, "slot", 0, "head", head,
-				   "body", body);
-	char *text = json_dumps(params, 0);
-
-	call("uploadStep", text);
-	free(text);
-	json_decref(params);
-	return response;
+	assert_int_equal(source, 3);
+	size = size < source_left ? size : source_left;
+	source_left -= size;
+	memset(data, 'x', size);
+	return (long)size;
 }
 
-static json_t *decrypt_object(const uint8_t object[20])
+void bridge_write_sink(uint32_t sink, const void *data, size_t size)
 {
-	assert_json(call("decryptBegin", "{\"attachment\":1}"), "result", "null");
-	memcpy(transfer_buffers()->in, object, 20);
-	return call("decryptUpdate", "{\"size\":20}");
+	fail_msg("sink %u got %zu bytes at %p, but no attachment exists", sink, size, data);
 }
 
-static void staged_file_is_uploaded_and_then_decrypted(void **state)
+static void staged_file_waits_as_an_upload_until_it_is_canceled(void **state)
 {
-	uint8_t object[20];
-	char upload[17];
+	char params[64];
 
 	(void)state;
-	assert_json(call("stagingBegin", ONE_FILE("a/b")), "problem.code", "\"invalid\"");
-	assert_json(call("stagingEncrypt", "{\"size\":4}"), "problem.code", "\"invalid\"");
-	snprintf(upload, sizeof upload, "%s",
-		 json_string_value(at(call("stagingBegin", ONE_FILE("a")), "result")));
-	memcpy(transfer_buffers()->in, "data", 4);
-	assert_json(call("stagingEncrypt", "{\"size\":4}"), "result", "0");
-	assert_json(call("stagingStore", ""), "problem.code", "\"invalid\"");
-	assert_json(call("stagingEncrypt", "{\"size\":0}"), "result", "20");
-	memcpy(object, transfer_buffers()->out, sizeof object);
-	assert_json(call("stagingEncrypt", "{\"size\":4}"), "problem.code", "\"invalid\"");
-	assert_json(call("stagingEncrypt", "{\"size\":0}"), "result", "0");
-	assert_json(call("stagingStore", ""), "result", "null");
+	assert_null(call("sendData", ONE_FILE("a/b")));
+	flush();
+	assert_json(response, "problem.code", "\"invalid\"");
+	source_left = 100000;
+	assert_null(call("sendData", ONE_FILE("a")));
+	flush();
+	assert_json(response, "result", "null");
+	assert_json(event("uploads"), "uploads.0.files.0.size", "100000");
+	assert_json(call("getStorage", ""), "result.files", "1");
+	snprintf(params, sizeof params, "{\"upload\":\"%s\"}",
+		 json_string_value(at(call("getUploads", ""), "result.0.id")));
+	assert_json(call("cancelUpload", params), "result", "null");
+	flush();
+	assert_json(event("uploads"), "uploads", "[]");
+	assert_int_equal(f.files.files.len, 0);
 
-	/* A rejection keeps the row, and a restart after the creation asks for the offset. */
-	assert_json(step_upload(upload, NULL, NULL), "result.method", "\"POST\"");
-	assert_json(step_upload(upload, "nonsense\n", NULL), "result.method", "\"POST\"");
-	assert_json(step_upload(upload, "HTTP/1.1 413\r\n\r\n", "/problems/too-large"),
-		    "problem.name", "\"too-large\"");
-	assert_json(step_upload(upload, CREATED, NULL), "problem.code", "\"invalid\"");
-	step_upload(upload, NULL, NULL);
-	assert_json(step_upload(upload, CREATED, NULL), "result.method", "\"PATCH\"");
-	assert_json(step_upload(upload, NULL, NULL), "result.method", "\"HEAD\"");
-	assert_json(step_upload(upload, "HTTP/1.1 200\r\nupload-offset: 20\r\n\r\n", NULL),
-		    "result.message", "1");
-	assert_json(call("uploadNext", "{}"), "result", "null");
-	assert_json(call("missingAttachments", "{\"attachments\":[1,2]}"), "result", "[2]");
-
-	assert_json(decrypt_object(object), "result", "4");
-	assert_memory_equal(transfer_buffers()->out, "data", 4);
-	assert_json(call("decryptEnd", ""), "result", "null");
-	object[0] ^= 1;
-	assert_json(decrypt_object(object), "problem.name", "\"digest\"");
-	assert_json(call("decryptEnd", ""), "problem.name", "\"digest\"");
+	assert_json(call("missingAttachments", "{\"attachments\":[1]}"), "result", "[1]");
+	assert_null(call("readAttachment", "{\"attachment\":1,\"sink\":1}"));
+	flush();
+	assert_json(response, "problem.code", "\"not_found\"");
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -310,7 +290,7 @@ int main(void)
 		T(long_sync_becomes_a_timeline_event),
 		T(gap_becomes_a_security_event),
 		T(local_changes_cause_events),
-		T(staged_file_is_uploaded_and_then_decrypted),
+		T(staged_file_waits_as_an_upload_until_it_is_canceled),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,6 +9,7 @@ import { ExternalServer, Server, Terminal, type Settings } from './server';
 export { expect };
 export * from './chat';
 export * from './device';
+export * from './link';
 export * from './screen';
 export * from './server';
 

@@ -1,4 +1,5 @@
 // Sample files for the tests of attachments, made from the packages of the group "media-tests".
+import type { Page } from '@playwright/test';
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
@@ -8,6 +9,8 @@ export const PORTRAIT = '/usr/share/matplotlib/mpl-data/sample_data/grace_hopper
 export const SOUND = '/usr/share/sounds/freedesktop/stereo/alarm-clock-elapsed.oga';
 /** Appears in the metadata of each sample that has any. */
 export const SECRET = 'SecretCamera';
+/** Too large to be downloaded automatically, unless it is a photo or audio. */
+export const LARGE = 4_200_000;
 
 const python = (script: string, ...args: string[]) =>
   execFileSync(
@@ -53,4 +56,18 @@ export const inspectImage = (file: string): number[] =>
 export function probe(file: string) {
   const args = ['-v', 'error', '-of', 'json', '-show_format', '-show_streams', file];
   return JSON.parse(execFileSync('ffprobe', args, { encoding: 'utf8' }));
+}
+
+/** Lists the files of attachments in the origin private file system. */
+export function storedFiles(page: Page) {
+  return page.evaluate(async () => {
+    async function list(directory: any): Promise<string[]> {
+      const found = [];
+      for await (const entry of directory.values())
+        if (entry.kind === 'directory') found.push(...(await list(entry)));
+        else if (directory.name === 'attachments') found.push(entry.name);
+      return found;
+    }
+    return list(await navigator.storage.getDirectory());
+  });
 }

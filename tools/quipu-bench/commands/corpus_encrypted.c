@@ -105,6 +105,23 @@ static void on_event(void *arg, size_t device, const struct quipu_event *ev)
 
 /* ---- Running the benchmark --------------------------------------------------------------- */
 
+/* A device keeps only a few messages of a stranger while it fetches the keys, and the senders of
+ * the corpus write hundreds at once. */
+static int disable_requests(struct encrypted_run *run, struct err *e)
+{
+	const struct quipu_settings settings = { .receipts = true, .presence = true };
+	int rv = 0;
+
+	for (uint32_t i = 0; !rv && i < run->plan.n_accounts; i++) {
+		uint32_t device = run->plan.first_device[i];
+		struct quipu_op op = { 0 };
+
+		quipu_set_settings(run->pool.devices[device].q, &settings, &op);
+		rv = pool_wait_op(&run->pool, device, &op, e);
+	}
+	return rv;
+}
+
 static int create_groups(struct encrypted_run *run, struct err *e)
 {
 	const struct message_plan *plan = &run->plan;
@@ -318,7 +335,7 @@ static int prepare(struct encrypted_run *run, const struct traffic *t, struct er
 		return e->code;
 	run->registration_s = seconds_since(begin_us);
 	log_progress(run->o, "%zu devices connected", run->pool.online);
-	return create_groups(run, e);
+	return disable_requests(run, e) ? e->code : create_groups(run, e);
 }
 
 int bench_corpus_encrypted(const struct options *o, struct traffic *t)

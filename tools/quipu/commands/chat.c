@@ -6,6 +6,8 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/map.h"
+#include "base/minmax.h"
+#include "client/quipu_attachments.h"
 #include "tools/lib/display.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/compose.h"
@@ -18,8 +20,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BACKLOG 20	  /* messages shown at startup without --count */
+#define BACKLOG 20	  /* messages shown at startup without --count, unless more are unread */
 #define SLOW_SEND_MS 1500 /* wait for an ack before showing a notice */
+#define UNSEEN_MAX 65536  /* messages that are remembered until the terminal has the focus */
 #define JOBS_MAX 16	  /* slash commands in progress */
 #define PENDING_MAX 4096  /* input pauses at this many unacknowledged messages */
 
@@ -29,6 +32,7 @@ struct job {
 	struct quipu_op op;
 	struct quipu_sent sent;
 	char *path;
+	bool staged; /* the outbox has the upload */
 };
 
 struct chat {
@@ -36,7 +40,8 @@ struct chat {
 	uint64_t peer;
 	struct prompt prompt;
 	struct composition composition;
-	struct map pending; /* the set of IDs of messages from this chat without an outcome */
+	struct map pending;   /* the set of IDs of messages from this chat without an outcome */
+	struct buf displayed; /* IDs of the messages that are displayed but not marked as read */
 	struct job jobs[JOBS_MAX];
 	unsigned n_jobs;
 	uv_timer_t typing_timer; /* active while the peer is typing */
@@ -46,7 +51,7 @@ struct chat {
 	uint64_t typed_id;     /* the message whose typed line is directly above the prompt */
 	uint64_t shown_id;     /* the message that was displayed last */
 	enum quipu_delivery shown_delivery;
-	bool online, unread, request_explained, was_connected, lost_connection, failed, ended, quit;
+	bool online, request_explained, was_connected, lost_connection, failed, ended, quit;
 };
 
 /* ---- Output ------------------------------------------------------------------------------ */
@@ -94,6 +99,9 @@ static void show_message(struct chat *c, const char *event, const struct quipu_m
 	c->typed_id = 0;
 	c->shown_id = m->id;
 	c->shown_delivery = m->delivery;
+	if (m->conversation == c->peer && m->delivery == QUIPU_DELIVERY_INCOMING &&
+	    c->displayed.len < UNSEEN_MAX * sizeof m->id)
+		buf_put(&c->displayed, &m->id, sizeof m->id);
 	view_message(c->app, event, m);
 	fflush(stdout);
 	prompt_show(&c->prompt);
@@ -188,7 +196,6 @@ static void on_message(struct chat *c, const struct quipu_message *m)
 		announce_other_chat(c, m);
 	if (here && m->request)
 		explain_request(c);
-	c->unread |= here && m->delivery == QUIPU_DELIVERY_INCOMING;
 }
 
 static bool is_read_by_all(struct chat *c, const struct quipu_message *m)
@@ -214,8 +221,9 @@ static void on_updated(struct chat *c, const struct quipu_message *m)
 
 	if (c->app->opt.json)
 		show_message(c, has_receipt ? "ticks" : "updated", m);
-	else if (m->conversation != c->peer)
-		return;
+	else if (m->conversation != c->peer ||
+		 (m->delivery == QUIPU_DELIVERY_PENDING && !m->edited))
+		return; /* a notice explains a wait */
 	else if (!has_receipt || m->edited || m->deleted_by || m->n_reactions)
 		show_message(c, "updated", m);
 	else if (m->id > c->receipt_id && (!quipu_is_group(c->peer) || is_read_by_all(c, m)))
@@ -234,18 +242,43 @@ static void show_receipt(struct chat *c)
 	c->receipt_id = 0;
 }
 
+static void on_settled(struct chat *c, const struct quipu_message *m)
+{
+	bool cancelled = strcmp(m->problem, "cancelled") == 0;
+
+	if (map_del(&c->pending, m->id) && m->delivery == QUIPU_DELIVERY_REJECTED && !cancelled)
+		c->failed = true;
+	if (m->control || (m->conversation != c->peer && !c->app->opt.json))
+		return;
+	if (cancelled && !c->app->opt.json)
+		show_notice(c, "Message cancelled");
+	else
+		show_message(c, "message", m);
+}
+
+/* Returns the conversation, if its last message is pending. The caller frees it. */
+static struct quipu_conversation *get_backlog(struct chat *c)
+{
+	struct quipu_conversation *state = NULL;
+
+	if (!quipu_get_conversation(c->app->q, c->peer, &state, NULL) && state->last &&
+	    state->last->delivery == QUIPU_DELIVERY_PENDING)
+		return state;
+	quipu_free(state);
+	return NULL;
+}
+
 static void on_event(struct app *a, const struct quipu_event *ev)
 {
 	const struct quipu_message *m = ev->message;
 	struct chat *c = a->arg;
 
+	for (size_t i = 0; ev->type == QUIPU_EVENT_STAGED && i < JOBS_MAX; i++)
+		c->jobs[i].staged |= ev->op == &c->jobs[i].op;
 	if (ev->type == QUIPU_EVENT_MESSAGE) {
 		on_message(c, m);
 	} else if (ev->type == QUIPU_EVENT_SETTLED) {
-		if (map_del(&c->pending, m->id) && m->delivery == QUIPU_DELIVERY_REJECTED)
-			c->failed = true;
-		if (!m->control && (m->conversation == c->peer || a->opt.json))
-			show_message(c, "message", m);
+		on_settled(c, m);
 	} else if (ev->type == QUIPU_EVENT_UPDATED) {
 		on_updated(c, m);
 	} else if (ev->type == QUIPU_EVENT_PRESENCE || ev->type == QUIPU_EVENT_TYPING) {
@@ -264,11 +297,19 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 static void on_slow_send(uv_timer_t *timer)
 {
 	struct chat *c = timer->data;
+	struct quipu_conversation *state = get_backlog(c);
+	char *text;
 
-	if (c->pending.len)
-		show_notice(c, c->app->offline ?
-				       "not connected; messages will be sent after reconnecting" :
-				       "waiting for the server");
+	if (!state)
+		return;
+	text = xasprintf("%s; /cancel withdraws the message",
+			 c->app->offline ?
+				 "not connected; messages will be sent after reconnecting" :
+			 *state->last->waiting ? quipu_explain(state->last->waiting) :
+						 "waiting for the server");
+	show_notice(c, text);
+	free(text);
+	quipu_free(state);
 }
 
 /* ---- Slash commands ---------------------------------------------------------------------- */
@@ -281,7 +322,8 @@ static void on_job_done(struct quipu_op *op)
 	char *text;
 
 	if (op->error.code) {
-		app_report(c->app, &op->error);
+		if (strcmp(op->error.name, "cancelled") != 0)
+			app_report(c->app, &op->error);
 	} else if (job->kind == JOB_UPLOAD) {
 		if (!quipu_get_message(c->app->q, job->sent.id, &m, NULL) &&
 		    m->delivery == QUIPU_DELIVERY_PENDING)
@@ -382,12 +424,39 @@ static void accept_request(struct chat *c, const char *name)
 		set_blocked(c, false);
 }
 
+static bool is_staging(const struct chat *c)
+{
+	for (size_t i = 0; i < JOBS_MAX; i++)
+		if (c->jobs[i].kind == JOB_UPLOAD && !c->jobs[i].staged)
+			return true;
+	return false;
+}
+
+static void cancel_last_message(struct chat *c)
+{
+	struct messages it = { .query.conversation = c->peer };
+	const struct quipu_message *m = outbox_next_waiting(c->app, &it);
+	struct quipu_error e;
+
+	if (is_staging(c))
+		show_notice(c, "Nothing was cancelled: a file is still being encrypted; try again");
+	else if (!m)
+		show_notice(c, "No message is waiting");
+	else if (it.upload ? quipu_cancel_upload(c->app->q, it.upload, &e) :
+			     quipu_cancel_message(c->app->q, m->id, &e))
+		app_report(c->app, &e);
+	else if (it.upload)
+		show_notice(c, "Upload cancelled");
+	messages_end(&it);
+}
+
 static void show_help(struct chat *c, bool requested)
 {
 	if (!requested)
 		show_notice(c, "Unknown command; nothing was sent");
 	show_notice(c, "Commands: /file [--original] PATH sends a file, /get [NUMBER] "
-		       "downloads one, /accept NAME accepts a message request, /block and "
+		       "downloads one, /cancel withdraws the last message that is still waiting, "
+		       "/accept NAME accepts a message request, /block and "
 		       "/unblock apply to this contact, /status shows the connection state, "
 		       "/quit exits. Type // to start a message with a slash");
 }
@@ -400,6 +469,8 @@ static void run_slash_command(struct chat *c, const char *line)
 		c->quit = true;
 	else if (strcmp(line, "/status") == 0)
 		show_notice(c, quipu_state_name(quipu_state(c->app->q, NULL)));
+	else if (strcmp(line, "/cancel") == 0)
+		cancel_last_message(c);
 	else if ((args = skip_word(line, "/file")))
 		send_file(c, args);
 	else if ((args = skip_word(line, "/get")))
@@ -461,11 +532,14 @@ static void handle_input(struct chat *c)
 
 	while (!c->quit && !c->ended && c->n_jobs < JOBS_MAX && c->pending.len < PENDING_MAX &&
 	       input_next(c->app, unit, &item)) {
-		edited = c->prompt.open;
+		size_t before = c->prompt.line.len;
+
 		if (c->prompt.open)
 			handle_key(c, (uint8_t)item.text[0]);
 		else
 			handle_line(c, &item);
+		/* A focus report is not typing. */
+		edited |= c->prompt.open && (c->prompt.line.len != before || !c->prompt.shown);
 	}
 	c->ended |= input_ended();
 	if (!edited)
@@ -491,7 +565,7 @@ static int show_backlog(struct chat *c)
 		show_notice(c, duration_describe_timer(state->timer_s));
 	rv = messages_print(
 		a, (struct quipu_query){ .conversation = c->peer, .flags = QUIPU_QUERY_GAPS },
-		a->opt.count ? a->opt.count : BACKLOG);
+		a->opt.count ? a->opt.count : max_u64(BACKLOG, state->n_unread), &c->displayed);
 	if (state->request)
 		explain_request(c);
 	quipu_free(state);
@@ -503,10 +577,26 @@ static int show_backlog(struct chat *c)
 	return rv;
 }
 
+static void mark_displayed_as_read(struct chat *c)
+{
+	struct quipu_error e;
+
+	if (!c->displayed.len || c->prompt.unfocused || ferror(stdout))
+		return;
+	if (quipu_mark_read(c->app->q, c->peer, (const void *)c->displayed.data,
+			    c->displayed.len / sizeof(uint64_t), !c->app->opt.no_receipts, &e))
+		app_report(c->app, &e);
+	buf_release(&c->displayed);
+}
+
+static void on_suspend(struct app *a, bool suspended)
+{
+	prompt_report_focus(&((struct chat *)a->arg)->prompt, !suspended);
+}
+
 static void run_chat(struct chat *c)
 {
 	struct app *a = c->app;
-	struct quipu_error e;
 
 	if (!a->opt.json && isatty(STDIN_FILENO) && view_is_terminal())
 		prompt_open(&c->prompt);
@@ -515,11 +605,9 @@ static void run_chat(struct chat *c)
 		quipu_watch_presence(a->q, &c->peer, 1);
 	quipu_set_foreground(a->q, c->prompt.open && !a->opt.no_receipts);
 	while (!a->status) {
-		if (c->unread && quipu_mark_read(a->q, c->peer, !a->opt.no_receipts, &e))
-			app_report(a, &e);
-		c->unread = false;
 		show_receipt(c);
 		handle_input(c);
+		mark_displayed_as_read(c);
 		if (c->quit || (c->ended && !c->pending.len && !c->n_jobs))
 			break;
 		app_step(a);
@@ -532,7 +620,7 @@ int cmd_chat(struct app *a, char **argv)
 	static struct chat c; /* static because closing the timers completes in app_exit() */
 	int rv;
 
-	c = (struct chat){ .app = a, .unread = true };
+	c = (struct chat){ .app = a };
 	a->send_receipts = !a->opt.no_receipts;
 	rv = app_open_chat(a, argv[0], &c.peer);
 	if (!rv)
@@ -546,6 +634,7 @@ int cmd_chat(struct app *a, char **argv)
 	a->on_event = on_event;
 	a->on_notice = on_notice;
 	a->on_progress = on_progress;
+	a->on_suspend = on_suspend;
 	run_chat(&c);
 	for (size_t i = 0; i < JOBS_MAX; i++)
 		if (c.jobs[i].kind != JOB_FREE)
@@ -553,10 +642,11 @@ int cmd_chat(struct app *a, char **argv)
 	/* Send the receipts and the read position. /quit does not wait for a slow server. */
 	if (!a->status && !c.n_jobs && (!c.quit || quipu_state(a->q, NULL) == QUIPU_STATE_ONLINE))
 		app_try_sync(a);
-	app_report_pending(a, c.pending.len);
+	app_report_pending(a, c.peer, c.pending.len);
 	uv_close((uv_handle_t *)&c.typing_timer, NULL);
 	uv_close((uv_handle_t *)&c.slow_timer, NULL);
 	map_release(&c.pending);
+	buf_release(&c.displayed);
 	buf_release(&c.composition.text);
 	rv = a->interrupted ? APP_OK : a->status;
 	return rv ? rv : c.failed && !c.quit ? APP_FAILED : APP_OK;

@@ -9,9 +9,9 @@
 typedef int command_fn(struct app *a, char **argv);
 
 command_fn cmd_chat;
-command_fn cmd_send, cmd_flush;
+command_fn cmd_send, cmd_flush, cmd_outbox, cmd_cancel;
 command_fn cmd_reply, cmd_react, cmd_edit, cmd_delete, cmd_forward, cmd_prove;
-command_fn cmd_history, cmd_search, cmd_follow, cmd_get;
+command_fn cmd_history, cmd_search, cmd_follow, cmd_ack, cmd_get;
 command_fn cmd_chats, cmd_read, cmd_mute, cmd_pin, cmd_archive, cmd_label, cmd_timer;
 command_fn cmd_group_create, cmd_group_list, cmd_group_members, cmd_group_add, cmd_group_remove,
 	cmd_group_leave, cmd_group_rename, cmd_group_timer, cmd_group_promote, cmd_group_demote,
@@ -42,6 +42,13 @@ void contacts_show_status(struct app *a, uint64_t account, bool blocked);
 
 /* Opens the device and resolves the name of a group. */
 int group_open(struct app *a, const char *name, uint64_t *group);
+
+struct messages;
+/* Returns the next older waiting message that can be cancelled on its own, or NULL. */
+const struct quipu_message *outbox_next_waiting(struct app *a, struct messages *it);
+/* Cancels the last waiting message whose `mid` starts with `prefix`, which may be NULL, or all of
+ * them with --all. Reports the outcomes. */
+int outbox_cancel(struct app *a, uint64_t conversation, const char *prefix);
 
 /* Fetches the keys of an account. After --timeout it succeeds, so that stored keys are used. */
 int keys_refresh(struct app *a, uint64_t account);

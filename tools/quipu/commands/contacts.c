@@ -221,7 +221,7 @@ static int set_blocked(struct app *a, uint64_t account, bool blocked)
 	rv = app_wait(a, &op);
 	if (!rv)
 		contacts_show_status(a, account, blocked);
-	return rv;
+	return rv ? rv : app_try_sync(a); /* for the other devices */
 }
 
 int cmd_accept(struct app *a, char **argv)

@@ -69,6 +69,8 @@ static void add_chat_row(struct app *a, struct table *t, const struct quipu_conv
 	/* Text that the user has not agreed to receive is not previewed. */
 	if (c->blocked) {
 		preview = "[blocked]";
+	} else if (c->lapsed) {
+		preview = "[closed invitation]";
 	} else if (c->request || c->invitation) {
 		preview = c->request ? "[message request]" : "[invitation]";
 	} else if (c->last) {
@@ -197,7 +199,7 @@ int cmd_read(struct app *a, char **argv)
 
 	if (rv)
 		return rv;
-	if (quipu_mark_read(a->q, id, false, &e))
+	if (quipu_mark_read(a->q, id, NULL, 0, false, &e))
 		return app_report(a, &e);
 	return share_change(a, id, "marked as read");
 }

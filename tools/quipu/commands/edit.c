@@ -10,19 +10,17 @@
 
 static bool is_target(const struct quipu_message *m, const char *prefix)
 {
-	char mid[2 * sizeof m->mid + 1];
-
-	if (m->kind != QUIPU_MESSAGE_TEXT || m->deleted_by || !m->encrypted ||
-	    m->delivery == QUIPU_DELIVERY_REJECTED)
-		return false;
-	return !prefix ||
-	       strncmp(hex_encode(mid, m->mid, sizeof m->mid), prefix, strlen(prefix)) == 0;
+	return m->kind == QUIPU_MESSAGE_TEXT && !m->deleted_by && m->encrypted &&
+	       (m->delivery != QUIPU_DELIVERY_REJECTED || !strcmp(m->problem, "outcome-unknown")) &&
+	       messages_id_matches(m, prefix);
 }
 
 /* Opens the device and finds the message that --message selects, or else the newest one. The
- * search is limited by the query flags `always`, and without --message also by `by_default`. */
+ * search is limited by the query flags `always`, and without --message also by `by_default`.
+ * `waiting_mid` receives the `mid` of a waiting message in hex. If it is NULL, a message that waits
+ * for its upload is an error. */
 static int open_target(struct app *a, const char *chat, unsigned always, unsigned by_default,
-		       uint64_t *conversation, uint64_t *id)
+		       uint64_t *conversation, uint64_t *id, char *waiting_mid)
 {
 	struct messages it = { .query.flags = always | (a->opt.message ? 0 : by_default) };
 	const struct quipu_message *m;
@@ -35,12 +33,19 @@ static int open_target(struct app *a, const char *chat, unsigned always, unsigne
 	if (rv)
 		return rv;
 	it.query.conversation = *conversation;
-	while ((m = messages_next(a, &it)) && !is_target(m, a->opt.message))
+	while ((m = messages_next_with_uploads(a, &it)) && !is_target(m, a->opt.message))
 		;
 	*id = m ? m->id : 0;
+	if (m && waiting_mid && m->delivery == QUIPU_DELIVERY_PENDING)
+		hex_encode(waiting_mid, m->mid, sizeof m->mid);
 	rv = messages_end(&it);
-	if (rv || *id)
+	if (rv || *id || (it.upload && waiting_mid))
 		return rv;
+	if (it.upload)
+		return app_fail(
+			a, "uploading",
+			"the message is waiting for its upload; run `quipu flush` first, or "
+			"`quipu cancel`");
 	if (it.query.flags & QUIPU_QUERY_OUTGOING)
 		return app_fail(a, "not-found", "no such message among those you sent");
 	return app_fail(a, "not-found",
@@ -65,9 +70,10 @@ static int await_outcome(struct app *a, uint64_t conversation, uint64_t id)
 	a->arg = &id;
 	a->on_event = on_event;
 	app_connect(a);
+	app_explain_wait(a, conversation);
 	while (id && !app_step(a))
 		;
-	app_report_pending(a, id != 0);
+	app_report_pending(a, conversation, id != 0);
 	return a->status ? a->status : app_flush_group_keys(a, conversation);
 }
 
@@ -79,7 +85,7 @@ static int send_text(struct app *a, char **argv, bool is_edit)
 	struct quipu_error e;
 	char *text;
 	int rv = open_target(a, argv[0], is_edit ? QUIPU_QUERY_OUTGOING : 0,
-			     is_edit ? 0 : QUIPU_QUERY_INCOMING, &conversation, &target);
+			     is_edit ? 0 : QUIPU_QUERY_INCOMING, &conversation, &target, NULL);
 
 	if (rv)
 		return rv;
@@ -108,7 +114,7 @@ int cmd_react(struct app *a, char **argv)
 	uint64_t conversation, target;
 	struct quipu_sent sent;
 	struct quipu_error e;
-	int rv = open_target(a, argv[0], 0, QUIPU_QUERY_INCOMING, &conversation, &target);
+	int rv = open_target(a, argv[0], 0, QUIPU_QUERY_INCOMING, &conversation, &target, NULL);
 
 	if (rv)
 		return rv;
@@ -119,13 +125,19 @@ int cmd_react(struct app *a, char **argv)
 
 int cmd_delete(struct app *a, char **argv)
 {
+	char waiting_mid[33] = "";
 	uint64_t conversation, target;
 	struct quipu_sent sent;
 	struct quipu_error e;
-	int rv = open_target(a, argv[0], 0, QUIPU_QUERY_OUTGOING, &conversation, &target);
+	int rv = open_target(a, argv[0], 0, a->opt.local ? 0 : QUIPU_QUERY_OUTGOING, &conversation,
+			     &target, waiting_mid);
 
 	if (rv)
 		return rv;
+	if (*waiting_mid)
+		return outbox_cancel(a, conversation, waiting_mid);
+	if (a->opt.local)
+		return quipu_delete_locally(a->q, target, &e) ? app_report(a, &e) : APP_OK;
 	if (quipu_delete(a->q, target, &sent, &e))
 		return app_report(a, &e);
 	return await_outcome(a, conversation, sent.id);
@@ -136,7 +148,7 @@ int cmd_forward(struct app *a, char **argv)
 	uint64_t from, to, target;
 	struct quipu_sent sent;
 	struct quipu_error e;
-	int rv = open_target(a, argv[0], 0, 0, &from, &target);
+	int rv = open_target(a, argv[0], 0, 0, &from, &target, NULL);
 
 	if (!rv)
 		rv = app_resolve(a, argv[1], &to);
@@ -144,7 +156,10 @@ int cmd_forward(struct app *a, char **argv)
 		return rv;
 	if (quipu_forward(a->q, target, to, &sent, &e))
 		return app_report(a, &e);
-	return await_outcome(a, to, sent.id);
+	rv = await_outcome(a, to, sent.id);
+	/* The attachments may have to be uploaded again. Another process that holds the connection
+	 * does so itself. */
+	return rv || quipu_state(a->q, NULL) == QUIPU_STATE_STANDBY ? rv : app_try_sync(a);
 }
 
 int cmd_prove(struct app *a, char **argv)
@@ -152,7 +167,7 @@ int cmd_prove(struct app *a, char **argv)
 	uint64_t conversation, target;
 	struct quipu_op op;
 	char *proof = NULL;
-	int rv = open_target(a, argv[0], QUIPU_QUERY_OUTGOING, 0, &conversation, &target);
+	int rv = open_target(a, argv[0], QUIPU_QUERY_OUTGOING, 0, &conversation, &target, NULL);
 
 	if (rv)
 		return rv;

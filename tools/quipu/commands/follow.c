@@ -1,7 +1,7 @@
-/* `quipu follow`: prints messages as they arrive.
+/* `quipu follow`: prints messages as they arrive, and `quipu ack` advances its position.
  *
- * The library advances the consumer's position only after a message has been printed, so output
- * is at least once even if the process is killed. Scripts can detect duplicates by `n` or `mid`. */
+ * Text output is for people, so a message is acknowledged once it is printed. JSON output is for a
+ * script, which may fail with messages still in the pipe, and so acknowledges them itself. */
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/messages.h"
 #include "tools/quipu/output.h"
@@ -10,6 +10,10 @@
 #include <inttypes.h>
 
 #define OUTPUT_RETRY_MS 5
+#define READER_CHECK_MS 1000 /* a pipeline must end soon after its reader, to be restarted */
+/* The defaults differ, so that a person's `follow` does not acknowledge a script's messages. */
+#define SCRIPT_CONSUMER "follow"
+#define AUTO_ACK_CONSUMER "auto-ack"
 
 struct follower {
 	uint64_t printed;
@@ -17,6 +21,7 @@ struct follower {
 	uint64_t buffered_id; /* the message that waits in the output buffer, or 0 */
 	bool deferred;	      /* its output is pending, so message events are paused */
 	bool done;	      /* --count is reached, or stdout has failed */
+	bool script_acks; /* it has printed a cursor, so only the script can advance the position */
 	bool request_explained;
 };
 
@@ -44,17 +49,31 @@ static void count_message(struct app *a, const struct quipu_message *m)
 }
 
 /* Returns false unless the message has been written completely. Its event is then repeated. */
-static bool print_message(struct app *a, const struct quipu_message *m)
+static bool print_message(struct app *a, const struct quipu_event *ev)
 {
+	const struct quipu_message *m = ev->message;
 	struct follower *f = a->arg;
 
+	f->script_acks = a->consumer && a->opt.json && !a->opt.auto_ack;
+	view_set_cursor(f->script_acks ? ev->cursor : 0);
 	if (m->id != f->buffered_id)
 		view_message(a, "message", m);
+	view_set_cursor(0);
 	f->deferred = output_flush() != OUTPUT_WRITTEN;
 	f->buffered_id = f->deferred ? m->id : 0;
 	if (!f->deferred)
 		count_message(a, m);
 	return !f->deferred;
+}
+
+static void consume(struct app *a, const struct quipu_event *ev, bool print)
+{
+	struct follower *f = a->arg;
+
+	if (f->done || (print && !print_message(a, ev)))
+		quipu_defer_messages(a->q);
+	else if (a->consumer && !f->script_acks)
+		quipu_acknowledge(a->q, ev->cursor, NULL); /* a failure only repeats the event */
 }
 
 static void on_event(struct app *a, const struct quipu_event *ev)
@@ -69,13 +88,10 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 	const struct quipu_message *m = ev->message;
 
 	if (ev->type == QUIPU_EVENT_MESSAGE) {
-		if (f->done ||
-		    (m->id > f->replayed_id && should_print(a, m) && !print_message(a, m)))
-			quipu_defer_messages(a->q);
+		consume(a, ev, m->id > f->replayed_id && should_print(a, m));
 	} else if (ev->type == QUIPU_EVENT_UPDATED && (m->resent || m->kind == QUIPU_MESSAGE_GAP)) {
 		/* The text of an undecryptable message has arrived, or a gap has grown. */
-		if (f->done || !print_message(a, m))
-			quipu_defer_messages(a->q);
+		consume(a, ev, true);
 	} else if (ev->type == QUIPU_EVENT_UPDATED && a->opt.all && !f->done) {
 		view_message(a, "updated", m);
 		output_flush();
@@ -120,9 +136,9 @@ static void run_until_done(struct app *a, const struct quipu_op *sync)
 
 		if (output == OUTPUT_FAILED || (sync->finished && !f->deferred))
 			break;
-		if (output == OUTPUT_PENDING) {
-			uv_timer_start(&retry_timer, on_retry_timer, OUTPUT_RETRY_MS, 0);
-		} else if (f->deferred) {
+		uv_timer_start(&retry_timer, on_retry_timer,
+			       output == OUTPUT_PENDING ? OUTPUT_RETRY_MS : READER_CHECK_MS, 0);
+		if (output == OUTPUT_WRITTEN && f->deferred) {
 			f->deferred = false;
 			quipu_resume_messages(a->q);
 		}
@@ -140,7 +156,9 @@ int cmd_follow(struct app *a, char **argv)
 	if (a->opt.has_from && a->opt.consumer)
 		return cli_usage_error("cannot combine --from with --consumer");
 	/* With --from, the caller keeps the position. */
-	a->consumer = a->opt.has_from ? NULL : a->opt.consumer ? a->opt.consumer : "follow";
+	a->consumer = a->opt.consumer;
+	if (!a->consumer && !a->opt.has_from)
+		a->consumer = a->opt.json && !a->opt.auto_ack ? SCRIPT_CONSUMER : AUTO_ACK_CONSUMER;
 	a->send_receipts = a->opt.receipts;
 	a->on_event = on_event;
 	a->arg = &f;
@@ -163,5 +181,21 @@ int cmd_follow(struct app *a, char **argv)
 	f.done = true;
 	app_disconnect(a); /* while on_event() can still defer late messages */
 	output_end();
+	return rv;
+}
+
+int cmd_ack(struct app *a, char **argv)
+{
+	struct quipu_error e;
+	uint64_t cursor;
+	int rv;
+
+	if (cli_parse_number(argv[0], 1, INT64_MAX, &cursor, NULL))
+		return cli_usage_error("invalid cursor \"%s\": it must be a positive number",
+				       view_safe(argv[0]));
+	a->consumer = a->opt.consumer ? a->opt.consumer : SCRIPT_CONSUMER;
+	rv = app_open(a);
+	if (!rv && quipu_acknowledge(a->q, cursor, &e))
+		rv = app_report(a, &e);
 	return rv;
 }

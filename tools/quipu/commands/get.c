@@ -1,6 +1,7 @@
 /* `quipu get`: lists and downloads attachments. An attachment is selected by its number in the
  * list, or by the object ID that --json prints. Listing works offline. */
 #include "base/codec/hex.h"
+#include "client/quipu_attachments.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/messages.h"
@@ -10,7 +11,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#define HEADINGS "number when from name size type"
+#define HEADINGS "number when from name size type state"
 #define TABLE_CELLS_MAX 6000 /* a longer list is printed as several tables */
 
 static void add_rows(struct app *a, struct table *t, const struct quipu_message *m)
@@ -28,6 +29,7 @@ static void add_rows(struct app *a, struct table *t, const struct quipu_message 
 		table_cell(t, "%s", *f->name ? view_safe(f->name) : "file");
 		table_cell(t, "%s", view_size(f->size));
 		table_cell(t, "%s", view_safe(f->media_type));
+		table_cell(t, "%s", quipu_attachment_state_name(f->state));
 	}
 }
 
@@ -39,7 +41,7 @@ static int list_attachments(struct app *a, uint64_t conversation)
 	struct table t;
 
 	if (a->opt.json)
-		return messages_print(a, it.query, 0);
+		return messages_print(a, it.query, 0, NULL);
 	table_init(&t, HEADINGS);
 	while ((m = messages_next(a, &it)))
 		add_rows(a, &t, m);

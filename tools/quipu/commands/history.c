@@ -36,7 +36,7 @@ int cmd_history(struct app *a, char **argv)
 	if (a->opt.remote)
 		return print_remote(a, query);
 	query.flags |= QUIPU_QUERY_GAPS;
-	return messages_print(a, query, a->opt.count);
+	return messages_print(a, query, a->opt.count, NULL);
 }
 
 int cmd_search(struct app *a, char **argv)
@@ -45,7 +45,7 @@ int cmd_search(struct app *a, char **argv)
 	int rv = *text ? app_open(a) : cli_usage_error("the search text is empty");
 
 	if (!rv)
-		rv = messages_print(a, (struct quipu_query){ .search = text }, a->opt.count);
+		rv = messages_print(a, (struct quipu_query){ .search = text }, a->opt.count, NULL);
 	free(text);
 	return rv;
 }

@@ -1,4 +1,5 @@
 /* `quipu profile` and `quipu group picture`: the names and pictures that others see. */
+#include "client/quipu_attachments.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/compose.h"
 #include "tools/quipu/view.h"

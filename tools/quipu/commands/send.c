@@ -5,6 +5,7 @@
  * interrupted command can be repeated without sending duplicates. */
 #include "base/alloc.h"
 #include "base/map.h"
+#include "client/quipu_attachments.h"
 #include "tools/quipu/commands/commands.h"
 #include "tools/quipu/compose.h"
 #include "tools/quipu/view.h"
@@ -113,7 +114,7 @@ static int finish(struct app *a, int status, uint64_t pending)
 		if (s->causes[i].count > 1)
 			app_fail(a, NULL, "%" PRIu64 " messages were not sent for this reason: %s",
 				 s->causes[i].count, s->causes[i].name);
-	app_report_pending(a, pending);
+	app_report_pending(a, s->to, pending);
 	if (!a->opt.json && !a->opt.quiet && s->acked + s->duplicates) {
 		printf("%" PRIu64 " sent ✓", s->acked);
 		if (s->duplicates)
@@ -306,6 +307,7 @@ int cmd_send(struct app *a, char **argv)
 	rv = connect_to_send(a);
 	if (!rv)
 		rv = queue_messages(a, argv + 1);
+	app_explain_wait(a, s.to);
 	while (!rv && s.pending.len)
 		rv = app_step(a);
 	if (!rv)
@@ -328,5 +330,13 @@ int cmd_flush(struct app *a, char **argv)
 	a->arg = &s;
 	a->on_event = on_event;
 	rv = app_sync(a);
+	/* quipu_sync() does not wait for a conversation that cannot take messages now. */
+	if (!rv && quipu_pending_count(a->q)) {
+		app_explain_wait(a, 0);
+		while (!rv && quipu_pending_count(a->q))
+			rv = app_step(a);
+		if (!rv)
+			rv = app_sync(a);
+	}
 	return finish(a, rv, quipu_pending_count(a->q));
 }

@@ -29,6 +29,7 @@ import { logOut } from './logout';
 import { dismissNotice, useNotices, type Notice } from './notices';
 
 const CONNECTION_DELAY_MS = 1500; // shorter interruptions, as at startup, are not shown
+const STORAGE_POLL_MS = 2000;
 const NOTICES_SHOWN = 2;
 const RETRYABLE_STOPS = ['device-removed', 'device-unknown', 'token', 'ahead', 'elsewhere'];
 
@@ -66,7 +67,8 @@ function usePendingCount(): number {
   useEffect(() => {
     const read = () => void engine.pendingCount().then(setCount, () => {});
     read();
-    return onEvent('conversations', read);
+    const subscriptions = [onEvent('conversations', read), onEvent('uploads', read)];
+    return () => subscriptions.forEach((unsubscribe) => unsubscribe());
   }, []);
   return count;
 }
@@ -91,12 +93,12 @@ function Stopped({ reason }: { reason: Problem | null }) {
   );
 }
 
-const StorageFull = ({ onDismiss }: { onDismiss?: () => void }) => (
+const StorageBanner = ({ low, onDismiss }: { low?: boolean; onDismiss?: () => void }) => (
   <Banner
     icon={HardDrive}
-    tone="danger"
-    title={t('account.banner.storage')}
-    text={t('account.banner.storageText')}
+    tone={low ? 'warning' : 'danger'}
+    title={t(low ? 'account.banner.storageLow' : 'account.banner.storage')}
+    text={t(low ? 'account.banner.storageLowText' : 'account.banner.storageText')}
     onDismiss={onDismiss}
   >
     <Action
@@ -105,6 +107,20 @@ const StorageFull = ({ onDismiss }: { onDismiss?: () => void }) => (
     />
   </Banner>
 );
+
+/** No event reports that space was freed. */
+function StorageLow({ onDismiss }: { onDismiss: () => void }) {
+  useEffect(() => {
+    const check = () =>
+      engine.getStorage().then(
+        ({ low }) => low || onDismiss(),
+        () => {},
+      );
+    const timer = setInterval(check, STORAGE_POLL_MS);
+    return () => clearInterval(timer);
+  }, []);
+  return <StorageBanner low onDismiss={onDismiss} />;
+}
 
 /** Is mounted for as long as the device is not online. */
 function Disconnected() {
@@ -119,7 +135,7 @@ function Disconnected() {
     return () => clearTimeout(timer);
   }, []);
 
-  if (failure?.code === 'storage') return <StorageFull />;
+  if (failure?.code === 'storage') return <StorageBanner />;
   if (!overdue) return null;
   if (state === 'syncing') return <Banner icon={RefreshCw} title={t('account.banner.syncing')} />;
   return (
@@ -143,10 +159,7 @@ function NoticeBanner({
 }) {
   const name = isolate(useName(id));
   const own = id === useMe();
-  const online = useSession((s) => s.status?.state === 'online');
-  // Otherwise the connection banner reports the same failure.
-  if (!id && problem.code === 'storage' && problem.name !== 'repaired')
-    return online && <StorageFull onDismiss={onDismiss} />;
+  if (problem.name === 'storage-low') return <StorageLow onDismiss={onDismiss} />;
   const gap = problem.name === 'inbox-gap';
   if (!id || gap) {
     return (

@@ -47,8 +47,9 @@ onEvent('security', async ({ id, problem }) => {
 });
 
 onEvent('warning', ({ problem }) => {
-  // The connection banner covers network errors, after which the engine retries.
-  if (problem.code !== 'network') useNotices.setState({ [problem.code]: { problem } });
+  // The connection banner covers failures of the network and the database for as long as they last.
+  if (problem.code !== 'network' && !['disk-full', 'store'].includes(problem.name))
+    useNotices.setState({ [problem.code]: { problem } });
 });
 
 onSignIn(async () => {

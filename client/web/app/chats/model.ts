@@ -24,7 +24,7 @@ export function folderOf(c: Conversation): Folder | null {
   if (c.id === getMe()) return null;
   if (isRequest(c)) return c.last && !c.blocked ? 'requests' : null;
   if (!c.last && (c.isGroup ? c.left : !isContact(c))) return null;
-  return c.archived ? 'archive' : 'chats';
+  return c.archived || c.lapsed ? 'archive' : 'chats';
 }
 
 function nameOrder() {

@@ -2,7 +2,7 @@
 // documents the behaviour and the errors of each method; this file documents only the differences.
 //
 // Times are Unix times in milliseconds. Any string that came from another user is untrusted.
-import type { TransferEvent, Transfers } from './transfers-api';
+import type { TransferEvent, Transfers } from './attachments-api';
 
 /** An account or group ID as 16 hex digits. A conversation has the ID of its peer. */
 export type Id = string;
@@ -106,6 +106,7 @@ export interface GroupChange {
 
 export interface Attachment {
   id: number;
+  state: 'remote' | 'downloading' | 'stored' | 'requested' | 'unavailable';
   name: string;
   /** Claimed by the sender. */
   mediaType: string;
@@ -148,8 +149,10 @@ export interface Message {
   author: Id;
   kind: MessageKind;
   delivery: Delivery;
-  /** Error name if the message was rejected. */
+  /** Error name if the message was rejected, or if it was sent but may not have arrived. */
   problem: string;
+  /** Why a pending message is not being sent, or "". See quipu_message.waiting. */
+  waiting: string;
   /** Sorts the messages of a conversation into timeline order when compared as strings. */
   order: string;
   timeMs: number;
@@ -206,6 +209,8 @@ export interface Conversation extends Omit<Peer, 'picture'> {
   last: Message | null;
   request: boolean;
   invitation: boolean;
+  /** An invitation that was declined or withdrawn. */
+  lapsed: boolean;
   pinned: boolean;
   archived: boolean;
   /** 0 if not muted; at most FOREVER. */
@@ -302,6 +307,7 @@ export interface Engine extends Transfers {
   forward: Local<{ message: number; conversation: Id }, number>;
   edit: Local<{ message: number } & Draft>;
   react: Local<{ message: number; emoji: string }>;
+  /** This and the next cancel a message that is still pending. */
   deleteForEveryone: Local<{ message: number }>;
   deleteLocally: Local<{ message: number }>;
   /** Deletes the messages of a conversation from this device, except for queued ones. */
@@ -319,8 +325,8 @@ export interface Engine extends Transfers {
   getConversations: Local<void, Conversation[]>;
   /** Returns an empty conversation if there is none with this ID yet. */
   getConversation: Local<{ conversation: Id }, Conversation>;
-  /** Sends read receipts if the privacy settings allow it. */
-  markRead: Local<{ conversation: Id }>;
+  /** See quipu_mark_read(). Sends read receipts if the privacy settings allow it. */
+  markRead: Local<{ conversation: Id; seen?: number[] }>;
   setMuted: Local<{ conversation: Id; untilMs: number }>;
   setPinned: Local<{ conversation: Id; on: boolean }>;
   setArchived: Local<{ conversation: Id; on: boolean }>;

@@ -262,8 +262,22 @@ function suspend() {
   claim?.abort();
 }
 
+const checkConnection = () => post({ type: 'check-connection' });
+
+/** The event also reports each new estimate of the bandwidth, which needs no check. */
+function watchNetworkType() {
+  type Connection = EventTarget & { type?: string; effectiveType?: string };
+  const { connection } = navigator as { connection?: Connection };
+  const describe = () => `${connection?.type} ${connection?.effectiveType}`;
+  let last = describe();
+  connection?.addEventListener('change', () => {
+    if (describe() !== last) checkConnection();
+    last = describe();
+  });
+}
+
 function resume() {
-  if (!suspended) return;
+  if (!suspended) return checkConnection();
   suspended = false;
   start(false);
 }
@@ -284,9 +298,11 @@ document.addEventListener('freeze', () => (signedIn || !current) && suspend());
 document.addEventListener('resume', resume);
 addEventListener('pagehide', ({ persisted }) => persisted && suspend());
 addEventListener('pageshow', resume);
-addEventListener('online', () => post({ type: 'reconnect' }));
+addEventListener('online', checkConnection);
+addEventListener('focus', checkConnection);
 addEventListener('offline', () => post({ type: 'offline' }));
-document.addEventListener('visibilitychange', () => document.hidden || post({ type: 'reconnect' }));
+document.addEventListener('visibilitychange', () => document.hidden || checkConnection());
+watchNetworkType();
 
 if (!isSupported()) fail('unsupported', null);
 else if (isProfileValid) start(false);

@@ -1,5 +1,4 @@
 // The interface for worker code that complements the C code in client/web/wasm/host/.
-import type { EngineEvent } from './api';
 
 /* WebAssembly functions take and return numbers, or BigInt for 64-bit integers. */
 export type WasmFunctions = Record<string, (...args: any[]) => any>;
@@ -10,6 +9,8 @@ export interface Wasm {
    * be used from within an import. A trap ends the engine.
    */
   enter<T>(action: (exports: WasmFunctions) => T): T;
+  /** Schedules core_run(). May be used from within an import. */
+  readonly wake: () => void;
   /** Returns a view of the instance's memory, which is valid until the next call into it. */
   bytes(pointer: number, size: number): Uint8Array<ArrayBuffer>;
   /** Decodes UTF-8. Without `size`, the string ends at the first NUL. */
@@ -30,8 +31,6 @@ export interface Host {
   directory: FileSystemDirectoryHandle;
   /** Runs a method of the bridge. Rejects with an EngineError. */
   call<T>(method: string, params?: unknown, signal?: AbortSignal): Promise<T>;
-  /** Sends an event to the main thread. */
-  emit(event: EngineEvent): void;
 }
 
 export interface Extension {
@@ -40,8 +39,8 @@ export interface Extension {
    * structured clones, so they may contain a File or a Blob. They fail by throwing an EngineError.
    */
   methods?: Record<string, (params: any, signal: AbortSignal) => unknown>;
-  /** Observes the events of the bridge. */
-  onEvent?(event: EngineEvent): void;
+  /** Functions that are marked WASM_IMPORT. */
+  imports?: WasmFunctions;
 }
 
 /** The entries of EXTENSIONS in worker.ts. They run before the instance exists. */

@@ -42,7 +42,7 @@ export class Instance implements Wasm {
   }
 
   enter<T>(action: (exports: WasmFunctions) => T): T {
-    this.queueRun();
+    this.wake();
     return this.guard(action);
   }
 
@@ -79,17 +79,17 @@ export class Instance implements Wasm {
     }
   }
 
-  private queueRun(): void {
+  readonly wake = (): void => {
     if (!this.running || this.runQueued) return;
     this.runQueued = true;
     this.wakeup.port2.postMessage(null);
-  }
+  };
 
   private run(): void {
     if (!this.running) return;
     clearTimeout(this.timer);
     const delayMs = this.guard((exports) => exports.run());
     if (delayMs) this.timer = setTimeout(() => this.run(), delayMs);
-    else this.queueRun();
+    else this.wake();
   }
 }

@@ -8,6 +8,9 @@ const ABNORMAL_CLOSURE = 1006;
 const REQUEST_TIMEOUT_MS = 10_000;
 /** A slow link gets more time for a large body. */
 const SLOWEST_BYTES_PER_MS = 16;
+/** Browsers keep up to this many HTTP/1.1 connections to a host. */
+const POOL_SIZE = 6;
+const FLUSH_TIMEOUT_MS = 2000;
 
 export function createSocket({ wasm, baseUrl }: Host) {
   let socket: WebSocket | null = null;
@@ -45,11 +48,11 @@ export function createSocket({ wasm, baseUrl }: Host) {
   return { imports, drop: () => end(ABNORMAL_CLOSURE) };
 }
 
-function parseHeaders(lines: string): [string, string][] {
+export function parseHeaders(lines: string): [string, string][] {
   return [...lines.matchAll(/^([^:\r\n]+):(.*)$/gm)].map(([, name, value]) => [name, value]);
 }
 
-function formatHeader({ status, headers }: Response): string {
+export function formatHeader({ status, headers }: Response): string {
   const lines = [...headers].map(([name, value]) => `${name}: ${value}\r\n`);
   return `HTTP/1.1 ${status}\r\n${lines.join('')}\r\n`;
 }
@@ -105,7 +108,19 @@ async function exchange(
 
 export function fetchImports({ wasm, baseUrl }: Host): WasmFunctions {
   const active = new Map<number, AbortController>();
+  let flushing = false;
   return {
+    // A page cannot close pooled connections. It can occupy each with a request, and the browser
+    // closes those whose request is aborted. Over HTTP/2, the browser's own pings do this job.
+    fetch_flush() {
+      if (flushing) return;
+      flushing = true;
+      const signal = AbortSignal.timeout(FLUSH_TIMEOUT_MS);
+      const probe = () => fetch(`${baseUrl}readyz`, { signal, cache: 'no-store' });
+      void Promise.allSettled(Array.from({ length: POOL_SIZE }, probe)).then(
+        () => (flushing = false),
+      );
+    },
     fetch(handle, method, path, headerLines, signature, body, size, limit) {
       const controller = new AbortController();
       const headers = parseHeaders(wasm.text(headerLines));

@@ -14,8 +14,8 @@ export type Request =
   | ({ type: 'start' } & StartOptions)
   | { type: 'call'; id: number; method: string; params: unknown }
   | { type: 'cancel'; id: number }
-  /** Retries at once if the device is offline. */
-  | { type: 'reconnect' }
+  /** See quipu_check_connection(). */
+  | { type: 'check-connection' }
   /** The network is gone, so the connection is probably dead. */
   | { type: 'offline' }
   | { type: 'close' };

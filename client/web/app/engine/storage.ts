@@ -26,7 +26,7 @@ const completion = <T>(request: IDBRequest<T>) =>
   });
 
 /** Retries while a file is still open in the worker of a page that has just lost the Web Lock. */
-async function whenReleased<T>(action: () => Promise<T>): Promise<T> {
+export async function whenReleased<T>(action: () => Promise<T>): Promise<T> {
   for (let waited = 0; waited < RELEASE_TIMEOUT_MS; waited += RETRY_MS) {
     try {
       return await action();

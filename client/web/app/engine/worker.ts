@@ -1,17 +1,19 @@
 // The worker that runs libquipu. The main thread starts it while it holds the profile's Web Lock.
 import wasmUrl from '../../../../build/wasm/quipu.wasm?url';
 import type { EngineEvent, Problem } from './api';
+import { attachments } from './attachments';
 import type { Extension, ExtensionFactory, Host, WasmFunctions } from './extension';
 import { Instance } from './instance';
 import { createSocket, fetchImports } from './network';
 import { engineError, PendingCalls, toProblem } from './protocol';
 import type { EndPhase, Outcome, Report, Request, StartOptions } from './protocol';
 import { DeviceStorage } from './storage';
-import { transfers } from './transfers';
 import { wasiImports } from './wasi';
 
-const EXTENSIONS: ExtensionFactory[] = [transfers];
+const EXTENSIONS: ExtensionFactory[] = [attachments];
 
+const SLEEP_POLL_MS = 3000;
+const SLEEP_MIN_MS = 10_000;
 const KEY_FILE_MAX = 256;
 const ERR_VERSION = -7; // of enum quipu_status
 /** The main thread's calls have lower IDs. */
@@ -21,7 +23,6 @@ const instance = new Instance((error) => end('failed', crashProblem(error)));
 const ownCalls = new PendingCalls(FIRST_OWN_ID);
 const extensionCalls = new Map<number, AbortController>();
 const methods: NonNullable<Extension['methods']> = {};
-let extensions: Extension[] = [];
 let storage: DeviceStorage | undefined;
 let socket: ReturnType<typeof createSocket> | undefined;
 let state: 'starting' | 'ready' | 'ended' = 'starting';
@@ -43,11 +44,8 @@ function report(item: Report) {
 function onBridgeOutput(pointer: number, size: number) {
   const output: Outcome | { event: EngineEvent } = JSON.parse(instance.text(pointer, size));
   if ('event' in output || output.id < FIRST_OWN_ID) report(output);
-  // This runs within an import, and the code below may call into the instance.
-  queueMicrotask(() => {
-    if (!('event' in output)) ownCalls.settle(output);
-    else for (const extension of extensions) extension.onEvent?.(output.event);
-  });
+  // This runs within an import, and the caller may call into the instance.
+  else queueMicrotask(() => ownCalls.settle(output));
 }
 
 function crashProblem(error: unknown): Problem {
@@ -101,12 +99,13 @@ function createImports(baseUrl: string, { directory, files }: DeviceStorage) {
     directory,
     call: (method, params, signal) =>
       ownCalls.add((id) => callBridge(id, method, params), cancelBridge, signal),
-    emit: (event) => report({ event }),
   };
   socket = createSocket(host);
-  extensions = EXTENSIONS.map((create) => create(host));
   const own: WasmFunctions = { output: onBridgeOutput, ...socket.imports, ...fetchImports(host) };
-  for (const extension of extensions) Object.assign(methods, extension.methods);
+  for (const extension of EXTENSIONS.map((create) => create(host))) {
+    Object.assign(methods, extension.methods);
+    Object.assign(own, extension.imports);
+  }
   const log = (text: string) => (stderr = (stderr + text).slice(-400));
   return { host: own, wasi_snapshot_preview1: wasiImports(instance, files, log) };
 }
@@ -160,6 +159,19 @@ async function start({ profile, baseUrl, hadAccount, storageId }: StartOptions) 
   state = 'ready';
   report({ ready: true, storageId: storage.id });
   instance.start();
+  watchForSleep();
+}
+
+const checkConnection = () => instance.enter((exports) => exports.check_connection());
+
+/** No event reports that the system has slept, but the wall clock jumps between two timer calls. */
+function watchForSleep() {
+  let last = Date.now();
+  setInterval(() => {
+    const slept = Date.now() - last > SLEEP_MIN_MS;
+    last = Date.now();
+    if (slept && state === 'ready') checkConnection();
+  }, SLEEP_POLL_MS);
 }
 
 function handle(request: Request) {
@@ -171,8 +183,8 @@ function handle(request: Request) {
     case 'cancel':
       extensionCalls.get(request.id)?.abort();
       return cancelBridge(request.id);
-    case 'reconnect':
-      return instance.enter((exports) => exports.reconnect());
+    case 'check-connection':
+      return checkConnection();
     case 'offline':
       return socket?.drop();
     case 'close':

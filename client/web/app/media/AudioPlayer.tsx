@@ -13,7 +13,7 @@ import { showError } from '../ui/toast';
 import { isolate } from '../ui/text';
 import { kindOf, safeName } from './describe';
 import { FileName, Ring, useThumbnail } from './parts';
-import { load, retain, save, unload, useContent, useContents } from './store';
+import { describeObstacle, load, retain, save, unload, useContent, useContents } from './store';
 
 const SPEEDS = [1, 1.5, 2];
 
@@ -79,6 +79,7 @@ export function AudioPlayer({ file }: { file: Attachment }) {
   const isVoice = kindOf(file) === 'voice';
   const durationMs = player.durationMs || file.durationMs;
   const loading = !!player.id && content?.state === 'loading';
+  const obstacle = describeObstacle(file, content);
   const Icon = loading ? X : player.playing ? Pause : Play;
 
   function toggle() {
@@ -105,7 +106,7 @@ export function AudioPlayer({ file }: { file: Attachment }) {
         onClick={toggle}
       >
         <Icon size={18} fill="currentColor" aria-hidden />
-        {loading && <Ring transfer={`download/${file.id}`} />}
+        {(loading || file.state === 'downloading') && <Ring transfer={`download/${file.id}`} />}
       </button>
       <div className="media-card-text">
         {!isVoice && <FileName name={file.name} />}
@@ -126,9 +127,9 @@ export function AudioPlayer({ file }: { file: Attachment }) {
             onChange={(e) => seek(e.target.valueAsNumber)}
           />
         </span>
-        {content?.state === 'failed' ? (
-          <span className="error-text truncate" role="alert" title={content.error}>
-            {content.error}
+        {obstacle ? (
+          <span className="error-text" role="alert">
+            {obstacle}
           </span>
         ) : (
           <span className="muted">{shownMs ? formatClock(shownMs) : formatSize(file.size)}</span>

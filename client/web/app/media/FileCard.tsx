@@ -5,13 +5,14 @@ import { formatSize } from '../i18n/format';
 import { isolate } from '../ui/text';
 import { kindOf, safeName } from './describe';
 import { FileName, Ring } from './parts';
-import { save, unload, useContent } from './store';
+import { describeObstacle, save, unload, useContent } from './store';
 
 /** A file that can only be saved. One that is still being uploaded has the ID 0. */
 export function FileCard({ file }: { file: Attachment }) {
   const content = useContent(file, false);
   const loading = content?.state === 'loading';
-  const error = content?.state === 'failed' && content.error;
+  const error = describeObstacle(file, content);
+  const state = !!file.id && ['stored', 'downloading'].includes(file.state) && file.state;
   const Icon = loading ? X : error ? RotateCw : ArrowDownToLine;
   const body = (
     <>
@@ -20,8 +21,8 @@ export function FileCard({ file }: { file: Attachment }) {
       </span>
       <span className="media-card-text">
         {kindOf(file) === 'voice' ? t('media.kind.voice') : <FileName name={file.name} />}
-        <span className={`truncate ${error ? 'error-text' : 'muted'}`} title={error || undefined}>
-          {error || formatSize(file.size)}
+        <span className={error ? 'error-text' : 'truncate muted'}>
+          {error || formatSize(file.size) + (state ? ` · ${t(`media.state.${state}`)}` : '')}
         </span>
       </span>
     </>
@@ -38,7 +39,7 @@ export function FileCard({ file }: { file: Attachment }) {
         onClick={() => (loading ? unload(file.id) : void save(file))}
       >
         <Icon size={20} aria-hidden />
-        {loading && <Ring transfer={`download/${file.id}`} />}
+        {(loading || state === 'downloading') && <Ring transfer={`download/${file.id}`} />}
       </button>
     </div>
   );

@@ -5,9 +5,9 @@ import { formatClock, formatSize } from '../i18n/format';
 import { isolate } from '../ui/text';
 import { kindOf, safeName } from './describe';
 import { Preview, Ring } from './parts';
-import { useContent } from './store';
+import { describeObstacle, useContent } from './store';
 
-/** Larger photos, and all videos, are downloaded when they are opened. */
+/** Larger photos, and all videos, are decrypted when they are opened. */
 const AUTOMATIC_BYTES_MAX = 16 << 20;
 
 interface TileProps {
@@ -23,7 +23,9 @@ export function Tile({ file, small, onOpen }: TileProps) {
   const kind = kindOf(file);
   const isVideo = kind === 'video';
   const isLarge = file.size > AUTOMATIC_BYTES_MAX;
-  const content = useContent(file, !isVideo && !isLarge && !(small && file.thumbnail));
+  // The engine decides what is downloaded without being asked.
+  const isStored = file.state === 'stored';
+  const content = useContent(file, isStored && !isVideo && !isLarge && !(small && file.thumbnail));
   if (!onOpen)
     return (
       <span className="media-tile">
@@ -33,14 +35,14 @@ export function Tile({ file, small, onOpen }: TileProps) {
 
   const ready = content?.state === 'ready' ? content : undefined;
   const problem =
-    content?.state === 'failed' ? content.error : ready?.displayable === false && t('media.noView');
+    describeObstacle(file, content) ?? (ready?.displayable === false && t('media.noView'));
   const name = isolate(safeName(file.name));
   const label = t('media.open', { kind: t(`media.kind.${kind}`), name });
-  const Icon = problem ? ImageOff : isVideo ? Play : isLarge && !content && ArrowDownToLine;
+  const Icon = problem ? ImageOff : isVideo ? Play : !isStored && !content && ArrowDownToLine;
   const badge = [
     kind === 'gif' && t('media.kind.gif'),
     isVideo && file.durationMs > 0 && formatClock(file.durationMs),
-    (isVideo || isLarge) && !ready && !small && formatSize(file.size),
+    !isStored && !ready && !small && formatSize(file.size),
   ].filter(Boolean);
   return (
     <button type="button" className="media-tile" title={problem || undefined} onClick={onOpen}>
@@ -49,7 +51,7 @@ export function Tile({ file, small, onOpen }: TileProps) {
       {!isVideo && ready?.displayable && (
         <img className="cover" src={ready.url} alt="" decoding="async" draggable={false} />
       )}
-      {content?.state === 'loading' ? (
+      {!problem && (content?.state === 'loading' || file.state === 'downloading') ? (
         <span className="media-disc media-delayed">
           <Ring transfer={`download/${file.id}`} />
         </span>

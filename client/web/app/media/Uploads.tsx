@@ -1,7 +1,7 @@
 import { RotateCw, X } from 'lucide-react';
 import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
-import type { Upload } from '../engine/transfers-api';
+import type { Upload } from '../engine/attachments-api';
 import { locale, t } from '../i18n';
 import { describeProblem } from '../i18n/format';
 import { useNames } from '../state/peers';

@@ -4,7 +4,7 @@ import { useEffect, useRef, useState, type KeyboardEvent } from 'react';
 import { isSendKey } from '../composer/keys';
 import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
-import { FILES_PER_MESSAGE } from '../engine/transfers-api';
+import { FILES_PER_MESSAGE } from '../engine/attachments-api';
 import { t } from '../i18n';
 import { describeError, formatList, formatSize } from '../i18n/format';
 import { toEngineDraft, type ComposerState } from '../state/drafts';

@@ -3,7 +3,7 @@ import { useEffect } from 'react';
 import { create } from 'zustand';
 import { EngineError, type Attachment } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
-import type { Upload } from '../engine/transfers-api';
+import type { Upload } from '../engine/attachments-api';
 import { t } from '../i18n';
 import { describeError } from '../i18n/format';
 import { onSignIn } from '../state/session';
@@ -17,6 +17,11 @@ const IDLE_FILES_MAX = 60;
 /** A decoded pixel takes four bytes. */
 const PIXELS_MAX = 32e6;
 const SAVE_URL_MS = 60_000;
+const PROBLEMS = new Map([
+  ['gone', 'media.gone'],
+  ['not-accepted', 'media.notAccepted'],
+  ['requested', 'media.state.requested'],
+]);
 
 /** By the key of the "progress" event. */
 export const useProgress = create<Record<string, number | undefined>>(() => ({}));
@@ -73,8 +78,8 @@ async function fetchContent(file: Attachment, signal: AbortSignal): Promise<Cont
     const displayable = !isImage || !!(await measure(url, PIXELS_MAX).catch(() => null));
     return { state: 'ready', blob, url, displayable };
   } catch (error) {
-    const gone = error instanceof EngineError && error.problem.name === 'gone';
-    return { state: 'failed', error: gone ? t('media.gone') : describeError(error) };
+    const key = error instanceof EngineError && PROBLEMS.get(error.problem.name);
+    return { state: 'failed', error: key ? t(key) : describeError(error) };
   }
 }
 
@@ -120,7 +125,20 @@ export function useContent(file: Attachment, automatic: boolean): Content | unde
     if (automatic) void load(file, false);
     return release;
   }, [file.id, automatic]);
+  // A file that was requested again arrives without another attempt.
+  useEffect(() => {
+    if (file.state !== 'stored' || useContents.getState()[file.id]?.state !== 'failed') return;
+    unload(file.id);
+    if (automatic) void load(file, false);
+  }, [file.state]);
   return useContents((contents) => contents[file.id]);
+}
+
+/** Returns why an attachment cannot be opened now, if there is a reason. */
+export function describeObstacle(file: Attachment, content: Content | undefined) {
+  if (file.state === 'requested') return t('media.state.requested');
+  if (content?.state === 'failed') return content.error;
+  return file.state === 'unavailable' && !content ? t('media.gone') : undefined;
 }
 
 export async function save(file: Attachment) {
@@ -148,16 +166,14 @@ onRemoval(() => {
     () => {},
   );
 });
-onEvent('progress', ({ key, fraction }) => useProgress.setState({ [key]: fraction }));
+onEvent('progress', ({ key, done, total }) => {
+  // Most downloads are automatic, and nothing else clears their progress.
+  if (done === total && key.startsWith('download/')) clearProgress(key);
+  else useProgress.setState({ [key]: done / total });
+});
 onEvent('uploads', ({ uploads }) => {
   for (const { id } of useUploads.getState().uploads)
     if (!uploads.some((upload) => upload.id === id)) clearProgress(`upload/${id}`);
   useUploads.setState({ uploads });
-  // A damaged record belongs to no conversation in which it could be shown.
-  for (const { id, conversation, problem } of uploads) {
-    if (conversation || !problem) continue;
-    showError(new Error(t('media.damagedUpload')));
-    engine.cancelUpload({ upload: id }).catch(() => {});
-  }
 });
 onSignIn(() => engine.getUploads().then((uploads) => useUploads.setState({ uploads }), showError));

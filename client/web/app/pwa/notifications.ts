@@ -37,7 +37,7 @@ async function summarize(message: Message): Promise<string> {
 async function compose(message: Message, conversation: Conversation) {
   const preview = usePreferences.getState().notificationPreview;
   // A stranger must not be able to put text or a picture on the user's screen.
-  if (conversation.request || conversation.invitation)
+  if (conversation.request || conversation.invitation || conversation.lapsed)
     return { title: 'Quipu', body: t('notifications.request'), silent: true };
   const ringing = message.call?.outcome === 'ringing';
   let body = t(

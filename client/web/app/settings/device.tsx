@@ -1,6 +1,15 @@
 // The pages for the settings that apply only to this browser.
-import { BellOff, CircleCheck, Download, HardDrive, ShieldAlert, ShieldCheck } from 'lucide-react';
+import {
+  BellOff,
+  CircleCheck,
+  Download,
+  HardDrive,
+  Paperclip,
+  ShieldAlert,
+  ShieldCheck,
+} from 'lucide-react';
 import { Logo } from '../account/Frame';
+import { engine } from '../engine/client';
 import { LANGUAGES, t } from '../i18n';
 import { formatSize } from '../i18n/format';
 import { install, useInstall } from '../pwa/install';
@@ -112,9 +121,10 @@ export function Storage() {
   const { value, reload, fallback } = useLoaded(async () => ({
     ...(await navigator.storage.estimate()),
     persisted: await navigator.storage.persisted(),
+    attachments: await engine.getStorage(),
   }));
   if (!value) return fallback;
-  const { usage = 0, quota = 0, persisted } = value;
+  const { usage = 0, persisted, attachments } = value;
   const persist = async () =>
     (await navigator.storage.persist()) ? reload() : showToast(t('settings.storage.refused'));
   return (
@@ -122,13 +132,16 @@ export function Storage() {
       <Intro
         icon={HardDrive}
         title={t('settings.storage.used', { size: formatSize(usage) })}
-        text={t('settings.storage.available', { size: formatSize(Math.max(0, quota - usage)) })}
-      >
-        <span className="settings-meter" aria-hidden>
-          <span style={{ width: `${(100 * usage) / Math.max(quota, usage, 1)}%` }} />
-        </span>
-      </Intro>
+        text={t('settings.storage.hint')}
+      />
       <Section>
+        <Row
+          icon={Paperclip}
+          title={t('settings.storage.attachments', { size: formatSize(attachments.bytes) })}
+          detail={t(
+            attachments.low ? 'account.banner.storageLowText' : 'settings.storage.attachmentsText',
+          )}
+        />
         <Row
           icon={persisted ? ShieldCheck : ShieldAlert}
           title={t(persisted ? 'settings.storage.protected' : 'settings.storage.unprotected')}
@@ -141,9 +154,6 @@ export function Storage() {
             <Button onClick={persist}>{t('settings.storage.protect')}</Button>
           </div>
         )}
-      </Section>
-      <Section>
-        <Hint>{t('settings.storage.hint')}</Hint>
       </Section>
     </>
   );

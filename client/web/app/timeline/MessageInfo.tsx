@@ -5,7 +5,7 @@ import { formatDateTime } from '../i18n/format';
 import { Avatar } from '../ui/Avatar';
 import { Row, Section } from '../ui/controls';
 import { Dialog } from '../ui/dialog';
-import { useMessage } from './actions';
+import { describeDelay, useMessage } from './actions';
 import { Author } from './Bubble';
 import { Ticks, useSummary } from './preview';
 
@@ -45,6 +45,7 @@ export function MessageInfo({ initial, onClose }: { initial: Message; onClose: (
             <dt>{t('timeline.info.status')}</dt>
             <dd>
               {t(`timeline.delivery.${message.delivery}`)} <Ticks message={message} />
+              {describeDelay(message) && <p>{describeDelay(message)}</p>}
             </dd>
           </>
         )}

@@ -16,7 +16,16 @@ import { Dialog, showDialog } from '../ui/dialog';
 import { MenuItems, type MenuItem } from '../ui/Menu';
 import { withoutBidiControls } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
-import { canAnswer, canEdit, hasContent, nameOf, ownReaction, toggleReaction } from './actions';
+import {
+  canAnswer,
+  canCancel,
+  cancel,
+  canEdit,
+  hasContent,
+  nameOf,
+  ownReaction,
+  toggleReaction,
+} from './actions';
 import { MessageInfo } from './MessageInfo';
 import { mentionsOf } from './text';
 
@@ -46,7 +55,7 @@ async function forward({ id }: Message) {
   showToast(t('timeline.forwardDone'));
 }
 
-async function remove({ id }: Message, forEveryone: boolean, locally: boolean) {
+async function remove({ id }: Message, forEveryone: boolean) {
   const method = await showDialog<'deleteLocally' | 'deleteForEveryone'>((close) => (
     <Dialog
       title={t('timeline.delete.title')}
@@ -58,21 +67,19 @@ async function remove({ id }: Message, forEveryone: boolean, locally: boolean) {
               {t('timeline.delete.forEveryone')}
             </Button>
           )}
-          {locally && (
-            <Button
-              variant={forEveryone ? 'secondary' : 'danger'}
-              onClick={() => close('deleteLocally')}
-            >
-              {t('timeline.delete.forMe')}
-            </Button>
-          )}
+          <Button
+            variant={forEveryone ? 'secondary' : 'danger'}
+            onClick={() => close('deleteLocally')}
+          >
+            {t('timeline.delete.forMe')}
+          </Button>
           <Button variant="text" onClick={() => close()} data-autofocus>
             {t('common.cancel')}
           </Button>
         </div>
       }
     >
-      {locally && <p>{t(forEveryone ? 'timeline.delete.choice' : 'timeline.delete.text')}</p>}
+      <p>{t(forEveryone ? 'timeline.delete.choice' : 'timeline.delete.text')}</p>
     </Dialog>
   ));
   if (method) await engine[method]({ message: id });
@@ -94,7 +101,6 @@ export function MessageMenu(props: {
   const answerable = props.canSend && canAnswer(message);
   const forEveryone =
     answerable && (message.author === getMe() || role === 'admin' || role === 'owner');
-  const locally = message.delivery !== 'pending';
 
   // An action runs after the menu has closed, so that it can take the focus.
   const chosen = useRef<(message: Message) => unknown>(null);
@@ -127,8 +133,9 @@ export function MessageMenu(props: {
     item(Info, 'timeline.action.info', () =>
       showDialog((close) => <MessageInfo initial={message} onClose={close} />),
     ),
-    (locally || forEveryone) &&
-      item(Trash2, 'timeline.action.delete', () => remove(message, forEveryone, locally)),
+    canCancel(message) && item(Trash2, 'timeline.action.cancel', cancel),
+    message.delivery !== 'pending' &&
+      item(Trash2, 'timeline.action.delete', () => remove(message, forEveryone)),
   ];
 
   return (

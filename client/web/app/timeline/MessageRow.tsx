@@ -1,5 +1,13 @@
 // One row of the timeline: a message or a notice, and the separators above it.
-import { CircleAlert, Ellipsis, Reply, ShieldAlert, SmilePlus, Timer } from 'lucide-react';
+import {
+  CircleAlert,
+  Ellipsis,
+  Hourglass,
+  Reply,
+  ShieldAlert,
+  SmilePlus,
+  Timer,
+} from 'lucide-react';
 import { memo, useEffect, useRef, useState } from 'react';
 import { useClock } from '../chats/model';
 import { startReply } from '../composer/actions';
@@ -7,13 +15,13 @@ import { showSafetyNumber } from '../details/SafetyNumber';
 import type { Message } from '../engine/api';
 import { t } from '../i18n';
 import { describeProblem, formatDateTime, formatDay, startOfDay } from '../i18n/format';
-import { useMe } from '../state/session';
+import { useMe, useSession } from '../state/session';
 import { Avatar } from '../ui/Avatar';
 import { Boundary } from '../ui/Boundary';
 import { IconButton } from '../ui/controls';
 import { useLongPress } from '../ui/longPress';
 import { showError } from '../ui/toast';
-import { canAnswer, resend } from './actions';
+import { canAnswer, canCancel, cancel, describeDelay, resend } from './actions';
 import { Author, Bubble } from './Bubble';
 import type { MenuRequest } from './MessageMenu';
 import { useSummary } from './preview';
@@ -66,6 +74,26 @@ function Notice({ message }: { message: Message }) {
   );
 }
 
+function Wait({ message }: { message: Message }) {
+  const online = useSession((s) => ['online', 'syncing'].includes(s.status?.state ?? ''));
+  const waiting = online ? message.waiting : 'queued';
+  if (!waiting) return null;
+  return (
+    <p className="timeline-wait">
+      <Hourglass size={14} aria-hidden /> {describeDelay({ ...message, waiting })}{' '}
+      {canCancel(message) && (
+        <button
+          type="button"
+          className="timeline-more"
+          onClick={() => cancel(message).catch(showError)}
+        >
+          {t('timeline.action.cancel')}
+        </button>
+      )}
+    </p>
+  );
+}
+
 function Rejection({ message, canSend }: { message: Message; canSend: boolean }) {
   const [busy, setBusy] = useState(false);
   function retry() {
@@ -74,9 +102,10 @@ function Rejection({ message, canSend }: { message: Message; canSend: boolean })
   }
   const name = message.problem;
   const reason = describeProblem({ code: 'server', name, message: name });
+  const text = name === 'outcome-unknown' ? reason : t('timeline.notSent', { reason });
   return (
     <p className="timeline-rejection">
-      <CircleAlert size={14} aria-hidden /> {t('timeline.notSent', { reason })}{' '}
+      <CircleAlert size={14} aria-hidden /> {text}{' '}
       {canSend && message.kind === 'text' && !message.deletedBy && (
         <button type="button" className="timeline-more" disabled={busy} onClick={retry}>
           {t('common.retry')}
@@ -150,6 +179,10 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
         <Bubble message={message} showAuthor={labelled && first} />
         {message.reactions.length > 0 && !message.deletedBy && <Reactions message={message} />}
         {message.delivery === 'rejected' && <Rejection message={message} canSend={canSend} />}
+        {/* The pending messages of a chat wait for the same reason, so only the last shows it. */}
+        {message.delivery === 'pending' && next?.delivery !== 'pending' && (
+          <Wait message={message} />
+        )}
       </div>
       <div className="timeline-tools">
         {answerable && visited && (

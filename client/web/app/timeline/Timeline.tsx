@@ -1,21 +1,22 @@
 // The scrolling list of a conversation's messages.
 import { ChevronDown, CircleAlert, LockKeyhole } from 'lucide-react';
-import { useEffect, useRef, useState, type KeyboardEvent } from 'react';
+import { useEffect, useState, type KeyboardEvent } from 'react';
 import { Virtualizer } from 'virtua';
 import { focusComposer } from '../composer/actions';
 import type { Conversation, Id, Message } from '../engine/api';
-import { engine, onEvent } from '../engine/client';
+import { onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { describeError, formatDay, formatNumber } from '../i18n/format';
 import { Uploads } from '../media/Uploads';
 import { useName } from '../state/peers';
-import { useAttention, useTyping } from '../state/presence';
+import { useTyping } from '../state/presence';
 import { Boundary } from '../ui/Boundary';
 import { Button, EmptyState, IconButton, Spinner } from '../ui/controls';
 import { isolate } from '../ui/text';
 import { MessageMenu, type MenuRequest } from './MessageMenu';
 import { MessageRow } from './MessageRow';
 import { useSummary } from './preview';
+import { useReading } from './useReading';
 import { useScroller, type Row } from './useScroller';
 import { NEWEST } from './window';
 
@@ -81,25 +82,6 @@ function Start() {
   );
 }
 
-/** Marks the conversation as read while `reading`, and returns the position of the marker. */
-function useUnreadMarker({ id, unread, firstUnread, last }: Conversation, reading: boolean) {
-  const [marker, setMarker] = useState({ message: firstUnread, count: unread });
-  // The count drops only after a round trip, during which the user can stop reading.
-  const marked = useRef(0);
-  useEffect(() => {
-    if (!unread) return;
-    if (reading) marked.current = firstUnread;
-    // A failure leaves the messages unread, and the app reports storage failures elsewhere.
-    if (reading) engine.markRead({ conversation: id }).catch(() => {});
-    else if (firstUnread !== marked.current) setMarker({ message: firstUnread, count: unread });
-  }, [id, unread, firstUnread, reading]);
-  const answered = last?.delivery !== 'incoming' && !unread && last?.id;
-  useEffect(() => {
-    if (answered) setMarker({ message: 0, count: 0 });
-  }, [answered]);
-  return marker;
-}
-
 /** Returns the overscan. It starts at 0, so that the visible rows of a chat are painted first. */
 function useBufferSize(hasRows: boolean) {
   const [size, setSize] = useState(0);
@@ -114,8 +96,9 @@ function useBufferSize(hasRows: boolean) {
 export function Timeline(props: { conversation: Conversation; canSend: boolean }) {
   const { conversation, canSend } = props;
   const { id, isGroup, unread } = conversation;
-  const { rows, element, list, scroller, ...view } = useScroller(id, conversation.firstUnread);
-  const marker = useUnreadMarker(conversation, useAttention() && view.following && view.displayed);
+  const view = useScroller(id, conversation.firstUnread);
+  const { rows, element, list, scroller } = view;
+  const marker = useReading(conversation, view);
   const bufferSize = useBufferSize(!!rows);
   const [menu, setMenu] = useState<MenuRequest | null>(null);
   const [focused, setFocused] = useState(0);

@@ -2,8 +2,11 @@
 import { useEffect, useState } from 'react';
 import type { Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
+import { hasTranslation, t } from '../i18n';
+import { describeProblem } from '../i18n/format';
 import { displayName } from '../state/peers';
 import { getMe } from '../state/session';
+import { confirm } from '../ui/dialog';
 import { showError } from '../ui/toast';
 
 const EDIT_WINDOW_MS = 24 * 3_600_000;
@@ -12,7 +15,9 @@ export const hasContent = (message: Message) => message.kind === 'text' && !mess
 
 /** Whether replies, reactions and other messages can refer to it. */
 export const canAnswer = (message: Message) =>
-  hasContent(message) && message.encrypted && message.delivery !== 'rejected';
+  hasContent(message) &&
+  message.encrypted &&
+  (message.delivery !== 'rejected' || message.problem === 'outcome-unknown');
 
 export const canEdit = (message: Message) =>
   canAnswer(message) &&
@@ -35,6 +40,30 @@ export const nameOf = async (id: string) => displayName(await engine.getPeer({ i
 export async function resend({ id, conversation }: Message) {
   await engine.forward({ message: id, conversation });
   await engine.deleteLocally({ message: id });
+}
+
+export const canCancel = (message: Message) =>
+  hasContent(message) && message.delivery === 'pending';
+
+/** Cancels a pending message after a confirmation, or deletes it if it has been sent meanwhile. */
+export async function cancel({ id }: Message) {
+  const question = {
+    title: t('timeline.delete.title'),
+    text: t('timeline.delete.pending'),
+    action: t('timeline.action.delete'),
+    decline: t('timeline.delete.keep'),
+    danger: true,
+  };
+  if (await confirm(question)) await engine.deleteForEveryone({ message: id });
+}
+
+/** Explains why a message waits or may not have arrived, or returns "". */
+export function describeDelay({ delivery, waiting, problem }: Message): string {
+  const name = ['sent', 'delivered', 'read'].includes(delivery) ? problem : waiting;
+  if (!name) return '';
+  // The general texts of some names ask the user to try again, which a waiting message does itself.
+  const key = `timeline.waiting.${name}`;
+  return hasTranslation(key) ? t(key) : describeProblem({ code: 'server', name, message: name });
 }
 
 /** Returns the current form of a message: undefined while it loads, and null if it is gone. */

@@ -17,6 +17,7 @@ import { useNames } from '../state/peers';
 import { getMe } from '../state/session';
 import { Boundary } from '../ui/Boundary';
 import { isolate, plainName } from '../ui/text';
+import { describeDelay } from './actions';
 import './preview.css';
 import { MENTION, mentionsOf, withoutFormatting } from './text';
 
@@ -84,8 +85,11 @@ function summarize(message: Message, nameOf: NameOf): string {
     case 'identity_change':
       return t('timeline.identityChange', { name: isolate(nameOf(author)) });
     case 'undecryptable':
+      if (message.problem === 'sender-gone') return t('errors.name.sender-gone');
+      if (message.problem === 'not-accepted') return t('errors.name.not-accepted');
+      return t('timeline.undecryptable');
     case 'corrupt':
-      return t(`timeline.${message.kind}`);
+      return t('timeline.corrupt');
     default:
       if (message.change) return describeChange(message.change, message, nameOf);
       return t('timeline.unsupported');
@@ -127,12 +131,19 @@ const TICKS = {
 };
 
 /** The delivery state of an outgoing message. */
-export function Ticks({ message: { delivery, kind, deletedBy } }: { message: Message }) {
+export function Ticks({ message }: { message: Message }) {
+  const { delivery, kind, deletedBy } = message;
   if (delivery === 'incoming' || kind !== 'text' || deletedBy) return null;
   const Icon = TICKS[delivery];
   const label = t(`timeline.delivery.${delivery}`);
   return (
-    <span className="ticks" data-delivery={delivery} role="img" aria-label={label} title={label}>
+    <span
+      className="ticks"
+      data-delivery={delivery}
+      role="img"
+      aria-label={label}
+      title={describeDelay(message) || label}
+    >
       <Icon size={delivery === 'sent' || delivery === 'delivered' ? 16 : 14} aria-hidden />
     </span>
   );

@@ -85,6 +85,8 @@ export async function confirm(options: {
   title: string;
   text: string;
   action: string;
+  /** Replaces "Cancel". */
+  decline?: string;
   danger?: boolean;
 }) {
   const confirmed = await showDialog<boolean>((close) => (
@@ -94,7 +96,7 @@ export async function confirm(options: {
       actions={
         <>
           <Button onClick={() => close()} data-autofocus>
-            {t('common.cancel')}
+            {options.decline ?? t('common.cancel')}
           </Button>
           <Button variant={options.danger ? 'danger' : 'primary'} onClick={() => close(true)}>
             {options.action}

@@ -6,6 +6,7 @@
 #include "client/web/wasm/host/host.h"
 #include "base/minmax.h"
 #include "client/web/bridge/bridge.h"
+#include "client/web/wasm/host/files.h"
 #include "client/web/wasm/host/request.h"
 
 #include <string.h>
@@ -34,8 +35,7 @@ WASM_EXPORT(close) void web_close(void);
 WASM_EXPORT(run) unsigned web_run(void);
 WASM_EXPORT(call) void web_call(uint32_t id, const char *method, const char *params, size_t size);
 WASM_EXPORT(cancel) void web_cancel(uint32_t id);
-/* Skips the reconnection backoff. Unlike quipu_connect(), leaves a stopped device stopped. */
-WASM_EXPORT(reconnect) void web_reconnect(void);
+WASM_EXPORT(check_connection) void web_check_connection(void);
 WASM_EXPORT(socket_opened) void web_socket_opened(void);
 WASM_EXPORT(socket_message) void web_socket_message(const void *p, size_t n);
 WASM_EXPORT(socket_closed) void web_socket_closed(unsigned code);
@@ -109,10 +109,9 @@ void web_socket_closed(unsigned code)
 	client_on_closed(host.engine, code);
 }
 
-void web_reconnect(void)
+void web_check_connection(void)
 {
-	if (quipu_state(host.q, NULL) == QUIPU_STATE_OFFLINE)
-		quipu_connect(host.q);
+	quipu_check_connection(host.q);
 }
 
 /* ---- Running the core -------------------------------------------------------------------- */
@@ -121,8 +120,8 @@ unsigned web_run(void)
 {
 	uint64_t now = clock_us(&clock_real), deadline;
 
-	if (!core_wants_connection(host.q))
-		web_reconnect();
+	if (!core_wants_connection(host.q) && quipu_state(host.q, NULL) == QUIPU_STATE_OFFLINE)
+		quipu_connect(host.q);
 	if (host.engine && client_deadline_us(host.engine) <= now)
 		client_tick(host.engine);
 	host.woken = false;
@@ -160,6 +159,7 @@ static const struct core_host_ops host_ops = {
 	.wake = wake,
 	.request = web_request_start,
 	.cancel = web_request_cancel,
+	.discard_connections = web_discard_connections,
 	.attach = attach,
 	.detach = detach,
 	.pump = pump,
@@ -192,6 +192,7 @@ int web_open(const uint8_t *key, size_t size)
 				      .options = &options,
 				      .clock = &clock_real,
 				      .rand = &rand_real,
+				      .attachments = &web_attachment_ops,
 				      .message_mode = true };
 	struct err e;
 

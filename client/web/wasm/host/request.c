@@ -22,6 +22,7 @@ WASM_IMPORT(fetch)
 void js_fetch(struct request *r, const char *method, const char *path, const char *headers,
 	      const char *signature, const void *body, size_t body_size, size_t response_max);
 WASM_IMPORT(fetch_abort) void js_fetch_abort(struct request *r);
+WASM_IMPORT(fetch_flush) void js_fetch_flush(void);
 
 /* `header` is in the format of HTTP/1.1, from the status line to the empty line. */
 WASM_EXPORT(fetch_done)
@@ -45,7 +46,7 @@ static const char *append_terminated(struct buf *b, const void *p, size_t n)
 	return (const char *)b->data;
 }
 
-static void format_headers(struct buf *out, const struct client_request *q)
+void web_request_format_headers(struct buf *out, const struct client_request *q)
 {
 	buf_printf(out, "%s\r\n", q->headers ? q->headers : "Accept: application/json");
 	if (q->body && !q->headers)
@@ -78,7 +79,7 @@ void *web_request_start(struct core_host *h, const struct client_request *q,
 		.body_len = q->body_len,
 		.signer = q->signer,
 	};
-	format_headers(&r->headers, q);
+	web_request_format_headers(&r->headers, q);
 	r->done = done;
 	r->arg = arg;
 	start_attempt(r, q->signature);
@@ -90,6 +91,14 @@ void web_request_cancel(struct core_host *h, void *handle)
 	(void)h;
 	js_fetch_abort(handle);
 	free_request(handle);
+}
+
+/* Flushing the browser's pool takes requests, so a suspicion is not enough. */
+void web_discard_connections(struct core_host *h, bool unresponsive)
+{
+	(void)h;
+	if (unresponsive)
+		js_fetch_flush();
 }
 
 void web_fetch_done(struct request *r, const char *header, const void *body, size_t size)

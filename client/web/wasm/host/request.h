@@ -8,6 +8,10 @@ void *web_request_start(struct core_host *h, const struct client_request *reques
 			void (*done)(void *arg, const struct client_response *response,
 				     const char *error),
 			void *arg);
+void web_discard_connections(struct core_host *h, bool unresponsive);
 void web_request_cancel(struct core_host *h, void *handle);
+
+/* Appends the header lines of a request, except for its signature, and a NUL. */
+void web_request_format_headers(struct buf *out, const struct client_request *request);
 
 #endif

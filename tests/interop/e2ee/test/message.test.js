@@ -19,7 +19,6 @@ test('content of every kind matches the golden vectors', () => {
     ...fields.thumbnail && { thumbnail: fromHex(fields.thumbnail) } });
   const converters = {
     conversation: id, mid: fromHex, mentions: (v) => v.map(id), data: fromHex,
-    resend: fromHex,
     reference: ([sender, m]) => ({ sender: id(sender), mid: fromHex(m) }),
     messages: (v) => v.map(fromHex), attachments: (v) => v.map(pointer),
     head: ([size, root]) => ({ size, root: fromHex(root) }),

@@ -22,7 +22,8 @@ int EVP_DigestFinal_ex(EVP_MD_CTX *ctx, uint8_t *out, unsigned *unused);
  * update. */
 typedef struct evp_cipher_context EVP_CIPHER_CTX; /* style: typedef, as in OpenSSL */
 
-#define EVP_aes_256_cbc() NULL
+typedef void EVP_CIPHER;
+#define EVP_CIPHER_fetch(library, name, properties) NULL
 
 EVP_CIPHER_CTX *EVP_CIPHER_CTX_new(void);
 void EVP_CIPHER_CTX_free(EVP_CIPHER_CTX *ctx);

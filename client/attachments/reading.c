@@ -1,0 +1,260 @@
+/* Decrypts an attachment for the application, after downloading it if necessary.
+ *
+ * A stored file has matched the sender's digest, so only the tags of its chunks are checked. If one
+ * fails, the file is downloaded again, and reading continues at that chunk. */
+#include "base/alloc.h"
+#include "client/attachments/attachments_impl.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define ANSWER_WAIT_MS 20000 /* for another device to upload an expired file again */
+#define ATTEMPTS_MAX 16	     /* each must change the row, so this is reached only on a full disk */
+#define OTHER_PROCESS_POLL_MS 100
+
+struct reading {
+	struct core_op *op;
+	struct list link;
+	uint64_t attachment, file, len;
+	struct attachment_keys keys;
+	bool (*write)(void *arg, const void *data, size_t size);
+	void *arg;
+	struct local_file *source;
+	uint32_t chunk;	    /* the next one */
+	unsigned attempts;  /* downloads that this reading has started */
+	bool repaired;	    /* it has discarded a damaged file */
+	uint64_t answer_us; /* end of the wait for an answer, or 0 */
+};
+
+const struct quipu_op *reading_find_op(struct quipu *q, uint64_t file)
+{
+	LIST_FOREACH(it, &q->attachments->readings) {
+		const struct reading *r = container_of(it, struct reading, link);
+
+		if (r->file == file && !r->op->finished)
+			return r->op->user;
+	}
+	return NULL;
+}
+
+void reading_on_download_failed(struct quipu *q, uint64_t attachment,
+				const struct quipu_error *error)
+{
+	LIST_FOREACH(it, &q->attachments->readings) {
+		const struct reading *r = container_of(it, struct reading, link);
+
+		if (r->attachment == attachment)
+			core_op_fail(r->op, error->code, error->name, "%s", error->message);
+	}
+}
+
+static void fail_missing(struct reading *r)
+{
+	core_op_fail(r->op, QUIPU_ERR_NOT_FOUND, "not-found", "no such attachment %" PRIu64,
+		     r->attachment);
+}
+
+struct reading *reading_new(struct core_op *op, uint64_t attachment,
+			    bool (*write)(void *arg, const void *data, size_t size), void *arg)
+{
+	struct reading *r = xmalloc(sizeof *r);
+	struct buf storage = BUF_INIT;
+	struct attachment_row row;
+	struct attachment a;
+
+	*r = (struct reading){ .op = op, .attachment = attachment, .write = write, .arg = arg };
+	list_append(&op->q->attachments->readings, &r->link);
+	if (timeline_get_attachment(op->q, attachment, &a, &storage) &&
+	    catalog_get(op->q, attachment, &row)) {
+		r->file = row.file;
+		r->len = a.len;
+		attachment_derive_keys(&r->keys, a.key);
+	} else {
+		fail_missing(r);
+	}
+	prim_wipe(&a, sizeof a);
+	prim_wipe_buf(&storage);
+	return r;
+}
+
+void reading_free(struct reading *r)
+{
+	if (!r)
+		return;
+	local_file_close(&r->source);
+	list_remove(&r->link);
+	core_wake(r->op->q); /* its download may no longer be needed */
+	prim_wipe(r, sizeof *r);
+	free(r);
+}
+
+/* ---- Obtaining the file ------------------------------------------------------------------ */
+
+static void await_answer(struct reading *r, const struct attachment_row *row)
+{
+	struct quipu *q = r->op->q;
+
+	if (!limits_has_consent(q, row->conversation, row->author) &&
+	    (r->answer_us ? attachments_reached(q, r->answer_us) :
+			    !recovery_has_other_devices(q))) {
+		core_op_fail(r->op, QUIPU_ERR_DENIED, "not-accepted",
+			     "cannot download attachment: it is no longer on the server, and is "
+			     "requested from its sender once you accept or unblock the chat");
+		return;
+	}
+	if (!r->answer_us) {
+		r->answer_us = attachments_after_ms(q, ANSWER_WAIT_MS);
+		if (!core_wants_connection(q))
+			quipu_connect(q);
+		core_warn(q, QUIPU_ERR_NETWORK, "requested",
+			  "the file is no longer on the server; requesting it again");
+	}
+	if (attachments_reached(q, r->answer_us))
+		core_op_fail(
+			r->op, QUIPU_ERR_BUSY, "requested",
+			"cannot download attachment: it is no longer on the server, and has "
+			"been requested again; it arrives when a device that has it is online");
+	else if (!q->engine)
+		attachments_reached(q, attachments_after_ms(q, OTHER_PROCESS_POLL_MS));
+}
+
+/* The server is asked first whatever the row says, because the user may know better. */
+static void obtain(struct reading *r, const struct attachment_row *row)
+{
+	struct quipu *q = r->op->q;
+
+	local_file_close(&r->source);
+	if (downloads_is_active(q, row->file))
+		return;
+	if (r->attempts == ATTEMPTS_MAX) {
+		core_op_fail(
+			r->op, QUIPU_ERR_STORAGE, "store",
+			"cannot download attachment: the database does not record the outcome");
+	} else if (!r->attempts || row->step == FETCH_NONE || row->step == FETCH_QUEUED) {
+		if (!downloads_request(q, row, r->attempts++ == 0))
+			fail_missing(r);
+	} else if (row->step == FETCH_FAILED) {
+		core_op_fail(r->op, QUIPU_ERR_NOT_FOUND, "gone",
+			     "cannot download attachment: it is no longer on the server, and no "
+			     "other device has supplied it");
+	} else {
+		await_answer(r, row);
+	}
+}
+
+/* ---- Decrypting -------------------------------------------------------------------------- */
+
+/* Returns ERR_AGAIN if there is more to do, and ERR_CLOSED if the application refused the data. */
+static int decrypt_slice(struct reading *r, uint8_t chunk[ATTACHMENT_ENCRYPTED_CHUNK],
+			 struct err *e)
+{
+	struct attachment_range range;
+
+	for (unsigned i = 0; i < SLICE_BYTES / ATTACHMENT_CHUNK; i++) {
+		int rv;
+
+		AZ(attachment_chunk_range(r->len, r->chunk, &range));
+		rv = local_file_read(r->source, range.offset, chunk, range.n, e);
+		if (rv)
+			return rv;
+		if (attachment_open_chunk(&r->keys, r->chunk, &range, chunk))
+			return ERR_CORRUPT;
+		if (range.plaintext_len && !r->write(r->arg, chunk, range.plaintext_len))
+			return ERR_CLOSED;
+		if (range.last)
+			return 0;
+		r->chunk++;
+	}
+	core_wake(r->op->q);
+	return ERR_AGAIN;
+}
+
+static int decrypt(struct reading *r, struct err *e)
+{
+	uint8_t *chunk;
+	uint64_t size;
+	int rv;
+
+	if (!r->source)
+		r->source = local_file_open(r->op->q, r->file, false);
+	rv = local_file_ready(r->source, &size, e);
+	if (rv)
+		return rv;
+	chunk = xmalloc(ATTACHMENT_ENCRYPTED_CHUNK);
+	rv = decrypt_slice(r, chunk, e);
+	prim_wipe(chunk, ATTACHMENT_ENCRYPTED_CHUNK);
+	free(chunk);
+	return rv;
+}
+
+/* If a fresh copy fails too, the sender has encrypted it wrongly. */
+static void on_damaged(struct reading *r)
+{
+	local_file_close(&r->source);
+	if (r->repaired) {
+		core_op_fail(r->op, QUIPU_ERR_VERIFY, "digest",
+			     "cannot read attachment %" PRIu64 ": the data failed authentication",
+			     r->attachment);
+		return;
+	}
+	r->repaired = true;
+	r->attempts = 0;
+	catalog_set_stored(r->op->q, r->file, false);
+}
+
+bool reading_poll(struct reading *r)
+{
+	struct attachment_row row;
+	struct err e;
+	int rv;
+
+	if (!catalog_get(r->op->q, r->attachment, &row)) {
+		if (!db_error(r->op->q->db))
+			fail_missing(r);
+		return false;
+	}
+	if (!row.stored) {
+		obtain(r, &row);
+		return false;
+	}
+	rv = decrypt(r, &e);
+	if (rv == ERR_CORRUPT || rv == ERR_NOT_FOUND)
+		on_damaged(r);
+	else if (rv && rv != ERR_AGAIN)
+		core_op_fail(r->op, QUIPU_ERR_STORAGE, "file",
+			     "cannot read attachment %" PRIu64 ": %s", r->attachment,
+			     rv == ERR_CLOSED ? "the application did not accept the data" : e.msg);
+	return rv == 0;
+}
+
+struct read_op {
+	struct core_op op;
+	struct reading *reading;
+};
+
+static void poll_op(struct core_op *op)
+{
+	if (reading_poll(((struct read_op *)op)->reading))
+		core_op_succeed(op);
+}
+
+static void release_op(struct core_op *op)
+{
+	reading_free(((struct read_op *)op)->reading);
+}
+
+int quipu_read_attachment(struct quipu *q, uint64_t attachment,
+			  bool (*write)(void *arg, const void *data, size_t size), void *arg,
+			  struct quipu_op *user)
+{
+	static const struct core_op_type type = { .size = sizeof(struct read_op),
+						  .needs = CORE_ACCOUNT,
+						  .poll = poll_op,
+						  .release = release_op };
+	struct read_op *op = core_op_start(q, &type, user);
+
+	if (!op)
+		return user->error.code;
+	op->reading = reading_new(&op->op, attachment, write, arg);
+	return QUIPU_OK;
+}

@@ -1,0 +1,121 @@
+/* Limits the rows that other accounts can make this device store without the user's consent or
+ * knowledge. Each such row is charged to a pool (rows.c). A sender that exceeds its share loses its
+ * oldest row, and a full pool takes from the sender that has the most, so a flood displaces itself
+ * first. The chat messages of accepted conversations are in no pool. */
+#include "client/timeline/timeline_impl.h"
+
+/* Edits or reactions of one account to one message. Only the latest has an effect. */
+#define CONTROLS_MAX 32
+
+static const struct {
+	uint64_t per_sender, total; /* bytes */
+} limits[POOLS] = {
+	/* Twice what the server holds for an account, so that catching up discards nothing. */
+	[POOL_REQUESTS] = { 16 << 20, 128 << 20 },
+	[POOL_ORPHANS] = { 4 << 20, 32 << 20 },
+	[POOL_TOMBSTONES] = { 16 << 20, 128 << 20 },
+};
+
+static uint64_t usage(struct quipu *q, enum row_pool pool, uint64_t author)
+{
+	return db_scalar(q->db, "SELECT bytes FROM pool_usage WHERE pool = ? AND author = ?", "ui",
+			 pool, author);
+}
+
+/* Returns the account that must lose a row, or 0. */
+static uint64_t excess_author(struct quipu *q, enum row_pool pool, uint64_t author)
+{
+	if (usage(q, pool, author) > limits[pool].per_sender)
+		return author;
+	if (usage(q, pool, 0) <= limits[pool].total)
+		return 0;
+	return db_scalar(q->db,
+			 "SELECT author FROM pool_usage INDEXED BY pool_usage_bytes"
+			 " WHERE pool = ? AND author <> 0 ORDER BY bytes DESC",
+			 "u", pool);
+}
+
+/* The rows of an accepted conversation leave the pool only here, when they are about to go. */
+static void discard_request(struct quipu *q, struct msgrow *row)
+{
+	struct summary s;
+
+	summary_get(q, row->conversation, &s);
+	if (timeline_is_accepted(q, s.id) ||
+	    (!(row->flags & ROW_UNPLACED) && !message_is_request(q, &s, row->lamport))) {
+		row->flags |= ROW_ACCEPTED;
+		msgrow_update(q, row);
+		return;
+	}
+	msgrow_erase_body(q, row);
+	msgrow_delete(q, row);
+	if (row->kind == QUIPU_MESSAGE_GROUP_CHANGE)
+		group_changes_on_discarded(q, row);
+	core_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
+	if (!q->timeline->warned_of_requests)
+		core_warn(
+			q, QUIPU_ERR_DENIED, "requests-full",
+			"unanswered message requests have reached their storage limit; discarding "
+			"the oldest messages of the sender that has sent the most");
+	q->timeline->warned_of_requests = true;
+}
+
+void pools_trim(struct quipu *q, enum row_pool pool, uint64_t author)
+{
+	struct msgrow row;
+	uint64_t excess;
+
+	while (pool && (excess = excess_author(q, pool, author)) &&
+	       msgrow_get(q,
+			  db_scalar(q->db,
+				    "SELECT id FROM messages INDEXED BY messages_pool"
+				    " WHERE pool <> 0 AND pool = ? AND author = ? ORDER BY id",
+				    "ui", pool, excess),
+			  &row)) {
+		if (pool == POOL_REQUESTS)
+			discard_request(q, &row);
+		else
+			msgrow_delete(q, &row);
+	}
+}
+
+#define SIMILAR_CONTROLS                                                                   \
+	" FROM messages INDEXED BY messages_target WHERE conversation = ? AND target <> 0" \
+	" AND target = ? AND effect = ? AND author = ? ORDER BY position DESC, id DESC"
+
+/* Only the latest edit of a message is visible. */
+static void charge_superseded_edits(struct quipu *q, const struct msgrow *edit)
+{
+	struct msgrow row;
+
+	while (msgrow_get(q,
+			  db_scalar(q->db,
+				    "SELECT id FROM (SELECT id, flags" SIMILAR_CONTROLS
+				    " LIMIT -1 OFFSET 1)"
+				    " WHERE NOT flags & ?",
+				    "iiuiu", edit->conversation, edit->target, edit->effect,
+				    edit->author, ROW_ORPHAN),
+			  &row)) {
+		row.flags |= ROW_ORPHAN;
+		msgrow_update(q, &row);
+	}
+	pools_trim(q, POOL_ORPHANS, edit->author);
+}
+
+void pools_trim_controls(struct quipu *q, const struct msgrow *control)
+{
+	struct msgrow row;
+
+	if (!control->target || control->author == q->account)
+		return;
+	while (msgrow_get(q,
+			  db_scalar(q->db, "SELECT id" SIMILAR_CONTROLS " LIMIT 1 OFFSET ?",
+				    "iiuiu", control->conversation, control->target,
+				    control->effect, control->author, CONTROLS_MAX),
+			  &row)) {
+		msgrow_erase_body(q, &row);
+		msgrow_delete(q, &row);
+	}
+	if (control->effect == EFFECT_EDIT)
+		charge_superseded_edits(q, control);
+}

@@ -1,0 +1,316 @@
+/* Asks the authors of undecryptable messages to send them again. resend_answers.c is the other
+ * side.
+ *
+ * Such a message is stored as a placeholder, with a row in `resend_requests` that lives exactly as
+ * long. No request is therefore dropped or lost in a crash, and the limits on messages bound the
+ * table. A request is held (due_ms = 0) until the user has accepted the conversation. It travels in
+ * a new session, because the old one may have caused the failure, and is repeated with backoff. The
+ * repetitions also go to this account's other devices, since the author may never answer.
+ *
+ * Requests and answers are one-to-one messages of the group key class, also for a group message or
+ * a copy from this account's other device. An answer counts only if it was requested. */
+#include "base/minmax.h"
+#include "base/token_bucket.h"
+#include "client/timeline/timeline_impl.h"
+
+#define FIRST_REPEAT_MS 60000ull /* it quadruples, so the last request follows after two weeks */
+#define TRIES_MAX 9
+#define OUTBOX_RETRY_MS 60000 /* after the outbox has refused a request */
+/* Requests use up this account's quota on the server, so their rounds have token buckets. */
+#define AUTHOR_BURST 64
+#define AUTHOR_REFILL_MS 600000
+#define MEMBERS_BURST 1000
+#define MEMBERS_REFILL_MS 60000
+#define ALL_MEMBERS 0 /* in `resend_buckets`, for the authors that are not contacts */
+
+#define DUE " FROM resend_requests INDEXED BY resend_requests_due WHERE due_ms BETWEEN 1 AND ?"
+
+void resend_on_new_device(struct quipu *q)
+{
+	db_exec(q->db, "DELETE FROM resend_requests", "");
+	db_exec(q->db, "DELETE FROM resend_answers", "");
+}
+
+void resend_cancel(struct quipu *q, const struct msgrow *row)
+{
+	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE)
+		db_exec(q->db, "DELETE FROM resend_requests WHERE message = ?", "i", row->id);
+	else if (db_scalar(q->db,
+			   "SELECT 1 FROM resend_answers INDEXED BY resend_answers_queued"
+			   " WHERE entry <> 0 AND message = ?",
+			   "i", row->id))
+		resend_recheck_answers(q);
+}
+
+void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *problem)
+{
+	struct msgrow row;
+
+	if (!receive_placeholder(q, r, problem, &row) || !msgrow_get(q, row.id, &row))
+		return;
+	db_exec(q->db, "INSERT OR IGNORE INTO resend_requests VALUES(?, ?, ?, ?, ?, 0, 0)", "iiiuu",
+		row.id, row.conversation, row.author, r->ttl,
+		(unsigned)messenger_may_respond(q->messenger, r));
+	q->timeline->requests_ms = 0;
+}
+
+/* The requests are held again if consent is still missing. 0 means all conversations. */
+void timeline_on_consent(struct quipu *q, uint64_t conversation)
+{
+	if (db_scalar(q->db, "SELECT 1 FROM resend_requests WHERE due_ms = 0", ""))
+		db_exec(q->db,
+			"UPDATE resend_requests SET due_ms = 1"
+			" WHERE due_ms = 0 AND ?1 IN (0, conversation, account)",
+			"i", conversation);
+	q->timeline->requests_ms = 0;
+	q->timeline->invitations_checked = false;
+	resend_recheck_answers(q);
+}
+
+/* ---- Requesting -------------------------------------------------------------------------- */
+
+/* The server could forge a record of a non-member, which must not become a way into the group. A
+ * former member still has its row in `resend_floors`. */
+static bool is_participant(struct quipu *q, const struct msgrow *row)
+{
+	const struct groupstate *s;
+
+	if (!is_group_id(row->conversation) || row->author == q->account)
+		return true;
+	s = core_group_state(q, row->conversation);
+	return s && groupstate_role(s, q->account) &&
+	       (groupstate_role(s, row->author) ||
+		db_scalar(q->db,
+			  "SELECT 1 FROM resend_floors WHERE conversation = ? AND account = ?",
+			  "ii", row->conversation, row->author));
+}
+
+struct batch {
+	size_t n;
+	uint64_t ids[CONTENT_MESSAGES_MAX];
+	uint8_t mids[CONTENT_MESSAGES_MAX][CONTENT_MID_LEN];
+};
+
+/* After the last try the request stays, so that a late answer is still accepted. */
+static void count_try(struct quipu *q, uint64_t id)
+{
+	db_exec(q->db,
+		"UPDATE resend_requests SET renewed = 0, tries = tries + 1,"
+		" due_ms = iif(tries + 1 < ?, ? + (? << 2 * tries), NULL) WHERE message = ?",
+		"uiii", TRIES_MAX, clock_wall_ms(q->clock), (uint64_t)FIRST_REPEAT_MS, id);
+}
+
+/* A round has two steps. The first starts a new session with the author, and its batch goes to this
+ * account's other devices. The batch of the second goes to the author. */
+static void prepare_request(struct quipu *q, uint64_t id, bool renewed, struct batch *b)
+{
+	struct client_record r;
+	struct msgrow row;
+
+	if (!msgrow_get(q, id, &row)) {
+		db_exec(q->db, "DELETE FROM resend_requests WHERE message = ?", "i", id);
+		return;
+	}
+	r = receive_record_of(&row);
+	if (!messenger_may_respond(q->messenger, &r)) {
+		db_exec(q->db, "UPDATE resend_requests SET due_ms = 0 WHERE message = ?", "i", id);
+		return;
+	}
+	if (renewed ||
+	    db_scalar(q->db, "SELECT tries FROM resend_requests WHERE message = ?", "i", id)) {
+		b->ids[b->n] = id;
+		memcpy(b->mids[b->n++], row.mid, sizeof row.mid);
+	}
+	if (renewed)
+		return;
+	if (row.problem[0] || !is_participant(q, &row)) {
+		count_try(q, id); /* there is no author to ask */
+		return;
+	}
+	messenger_renew_session(q->messenger, row.author, row.device);
+	db_exec(q->db, "UPDATE resend_requests SET renewed = 1 WHERE message = ?", "i", id);
+}
+
+static struct content request_for(const struct batch *b)
+{
+	return (struct content){ .kind = CONTENT_RETRY,
+				 .reason = CONTENT_UNDECRYPTABLE,
+				 .messages = span_of(b->mids, b->n * CONTENT_MID_LEN) };
+}
+
+/* If the outbox refuses the request, the next round repeats it. */
+static void ask_own_devices(struct quipu *q, uint64_t author, const struct batch *b)
+{
+	struct content c = request_for(b);
+	uint64_t seq;
+
+	c.ref.sender = author;
+	memcpy(c.ref.mid, b->mids[0], sizeof c.ref.mid);
+	if (messenger_has_other_devices(q->messenger))
+		messenger_send(q->messenger, q->account, &c, 0, &seq, NULL);
+}
+
+static void ask_author(struct quipu *q, uint64_t account, const struct batch *b)
+{
+	struct content c = request_for(b);
+	uint64_t now_ms = clock_wall_ms(q->clock), seq;
+	bool sent = messenger_send(q->messenger, account, &c, 0, &seq, NULL) == 0;
+
+	for (size_t i = 0; i < b->n; i++) {
+		if (sent)
+			count_try(q, b->ids[i]);
+		else
+			db_exec(q->db, "UPDATE resend_requests SET due_ms = ? WHERE message = ?",
+				"ii", now_ms + OUTBOX_RETRY_MS, b->ids[i]);
+	}
+}
+
+/* Advances up to one batch of an account's due requests. Returns false if there was none. New
+ * sessions come first, so that all requests of a round share one. */
+static bool advance_requests(struct quipu *q, uint64_t account, uint64_t now_ms, bool renewed)
+{
+	sqlite3_stmt *s = db_query(q->db,
+				   "SELECT message" DUE " AND account = ? AND renewed = ?"
+				   " LIMIT ?",
+				   "iiuu", now_ms, account, (unsigned)renewed,
+				   CONTENT_MESSAGES_MAX);
+	uint64_t ids[CONTENT_MESSAGES_MAX];
+	struct batch b = { 0 };
+	size_t n = 0;
+
+	while (db_step(q->db, s))
+		ids[n++] = db_u64(s, 0);
+	for (size_t i = 0; i < n; i++)
+		prepare_request(q, ids[i], renewed, &b);
+	if (b.n && renewed)
+		ask_author(q, account, &b);
+	else if (b.n)
+		ask_own_devices(q, account, &b);
+	return n > 0 && !db_error(q->db);
+}
+
+/* Takes a token and returns 0, or returns the wait. A bucket that is full has no row. */
+static uint64_t take_token(struct quipu *q, uint64_t account, uint64_t now_ms, uint32_t burst,
+			   uint64_t refill_ms)
+{
+	uint64_t full_ms = min_u64(db_scalar(q->db,
+					     "SELECT full_ms FROM resend_buckets WHERE account = ?",
+					     "i", account),
+				   now_ms + burst * refill_ms); /* the clock may have gone back */
+	uint64_t wait_ms = token_bucket_take(&full_ms, now_ms, burst, refill_ms);
+
+	db_exec(q->db, "REPLACE INTO resend_buckets VALUES(?, ?)", "ii", account, full_ms);
+	return wait_ms;
+}
+
+/* Postpones a round that exceeds a limit. Only the authors that were asked recently share one. */
+static void pace_round(struct quipu *q, uint64_t account, uint64_t now_ms)
+{
+	bool shared = db_scalar(q->db, "SELECT 1 FROM resend_buckets WHERE account = ?", "i",
+				account) &&
+		      !timeline_is_accepted(q, account);
+	uint64_t wait_ms;
+
+	if (!db_scalar(q->db, "SELECT 1" DUE " AND account = ? AND NOT renewed", "ii", now_ms,
+		       account))
+		return;
+	wait_ms = take_token(q, account, now_ms, AUTHOR_BURST, AUTHOR_REFILL_MS);
+	if (!wait_ms && shared &&
+	    take_token(q, ALL_MEMBERS, now_ms, MEMBERS_BURST, MEMBERS_REFILL_MS))
+		wait_ms = AUTHOR_REFILL_MS;
+	if (wait_ms)
+		db_exec(q->db,
+			"UPDATE resend_requests SET due_ms = ? WHERE message IN"
+			" (SELECT message" DUE " AND account = ? AND NOT renewed)",
+			"iii", now_ms + wait_ms, now_ms, account);
+}
+
+static void send_due_requests(struct quipu *q, uint64_t now_ms)
+{
+	sqlite3_stmt *s = db_query(q->db, "SELECT DISTINCT account" DUE, "i", now_ms);
+	struct buf accounts = BUF_INIT;
+
+	while (db_step(q->db, s))
+		buf_u64(&accounts, db_u64(s, 0));
+	if (accounts.len)
+		db_exec(q->db, "DELETE FROM resend_buckets WHERE full_ms <= ?", "i", now_ms);
+	for (size_t at = 0; at < accounts.len && db_write(q->db); at += 8) {
+		uint64_t account = get_u64(accounts.data + at);
+
+		pace_round(q, account, now_ms);
+		while (advance_requests(q, account, now_ms, false))
+			;
+		while (!messenger_renewal_pending(q->messenger, account) &&
+		       advance_requests(q, account, now_ms, true))
+			;
+	}
+	buf_release(&accounts);
+}
+
+void resend_send_requests(struct quipu *q)
+{
+	uint64_t now_ms = clock_wall_ms(q->clock);
+	struct timeline *t = q->timeline;
+
+	if (now_ms < t->requests_ms)
+		return;
+	/* The rest of the inbox may hold the answers, or further failures of the same session. */
+	if (core_caught_up(q))
+		send_due_requests(q, now_ms);
+	t->requests_ms = db_scalar(q->db,
+				   "SELECT min(due_ms) FROM resend_requests WHERE due_ms > 0", "");
+	if (!t->requests_ms)
+		t->requests_ms = UINT64_MAX;
+}
+
+/* A request that is overdue waits for the network, whose events cause a poll. */
+uint64_t resend_deadline_us(struct quipu *q)
+{
+	const struct timeline *t = q->timeline;
+	uint64_t now_ms = clock_wall_ms(q->clock);
+
+	if (t->requests_ms == UINT64_MAX || t->requests_ms <= now_ms)
+		return t->answers_us ? t->answers_us : UINT64_MAX;
+	return min_u64(clock_us(q->clock) + (t->requests_ms - now_ms) * 1000,
+		       t->answers_us ? t->answers_us : UINT64_MAX);
+}
+
+/* ---- Receiving answers ------------------------------------------------------------------- */
+
+/* The content names the conversation as the answering account sees it. That of a copy from this
+ * account's other device is known only from its content. */
+static bool matches_placeholder(struct quipu *q, const struct msgrow *row, const struct content *c,
+				bool from_own_device)
+{
+	uint64_t to = from_own_device || is_group_id(row->conversation) ? row->conversation :
+									  q->account;
+
+	return content_fits_class(c, msgrow_class(row)) &&
+	       content_matches_envelope(c, row->conversation ? to : c->conversation, row->mid) &&
+	       is_group_id(c->conversation) == is_group_id(row->conversation);
+}
+
+/* The message gets the place of the answer, unless receive_row() gives it the placeholder's. */
+void resend_on_answer(struct quipu *q, const struct client_record *r, const struct content *c)
+{
+	bool own = r->from == q->account;
+	struct client_record original;
+	struct content resent;
+	struct msgrow row;
+	uint64_t ttl;
+
+	if (!msgrow_find(q, own ? c->ref.sender : r->from, c->ref.mid, &row) ||
+	    !(ttl = db_scalar(q->db, "SELECT ttl + 1 FROM resend_requests WHERE message = ?", "i",
+			      row.id)) ||
+	    !(own || is_participant(q, &row)) || !content_read(&resent, &q->format, c->data) ||
+	    !matches_placeholder(q, &row, &resent, own))
+		return;
+	resend_cancel(q, &row);
+	original = receive_record_of(&row);
+	original.ttl = (uint32_t)(ttl - 1);
+	original.n = r->n;
+	original.lamport = r->lamport;
+	original.body = c->data.p;
+	original.body_len = (uint32_t)c->data.n;
+	core_replay(q, &original, &resent);
+}

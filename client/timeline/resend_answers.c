@@ -1,0 +1,336 @@
+/* Sends messages again that a recipient could not decrypt. resend.c is the other side.
+ *
+ * An account gets only the messages that were meant for it. `resend_floors` holds the value of
+ * COUNTER_CHANGES at its admission to a group, or at the change of its identity key (conversation
+ * 0). A message that was settled after that may have been encrypted for the account.
+ * `resend_answers` is both the queue of answers and the account of what they have cost, so a
+ * request survives a crash, and an account cannot use up this one's quota on the server. */
+#include "base/minmax.h"
+#include "client/timeline/timeline_impl.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define WINDOW_MS (60 * 86400000ull)   /* the server's retention, and as long again to ask */
+#define ACCOUNT_BYTES_MAX (8 << 20)    /* resent to one account within the window */
+#define MEMBERS_BYTES_MAX (32 << 20)   /* resent to all group members that are not contacts */
+#define MEMBER_SHARE_BYTES (128 << 10) /* a member that needs more can use only half of that */
+#define OUTBOX_RETRY_US 5000000	       /* after the outbox has refused an answer */
+#define TTL_MAX_S (30 * 86400)
+
+/* ---- Who may ask ------------------------------------------------------------------------- */
+
+static void set_floor(struct quipu *q, uint64_t conversation, uint64_t account)
+{
+	db_exec(q->db, "REPLACE INTO resend_floors VALUES(?, ?, ?)", "iii", conversation, account,
+		counter_get(q, COUNTER_CHANGES));
+	resend_recheck_answers(q);
+}
+
+void resend_on_identity_change(struct quipu *q, uint64_t account)
+{
+	struct messenger_contact_info info;
+
+	messenger_get_contact(q->messenger, account, &info);
+	if (!info.stranger)
+		set_floor(q, 0, account);
+}
+
+/* A departure sets a floor too, by which resend.c recognizes a former member. */
+void resend_on_group_change(struct quipu *q, const struct groupchange *c)
+{
+	if (c->action == GROUPCHANGE_LEAVE || c->action == GROUPCHANGE_JOIN ||
+	    c->action == GROUPCHANGE_REREGISTERED)
+		set_floor(q, c->group, c->actor);
+	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_APPROVE ||
+	    c->action == GROUPCHANGE_REMOVE)
+		for (uint32_t i = 0; i < c->n; i++)
+			set_floor(q, c->group, c->targets[i]);
+}
+
+void resend_on_unseen_group_change(struct quipu *q, const struct groupchange *c)
+{
+	struct summary s;
+
+	summary_get(q, c->group, &s);
+	if (s.sent_position)
+		resend_on_group_change(q, c);
+}
+
+void resend_discard_floors(struct quipu *q, uint64_t group, uint64_t until)
+{
+	db_exec(q->db,
+		"DELETE FROM resend_floors INDEXED BY resend_floors_age"
+		" WHERE conversation = ?1 AND change <= ?2"
+		" AND NOT EXISTS (SELECT 1 FROM conversations WHERE id = ?1 AND sent_position)",
+		"ii", group, until);
+}
+
+static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t account)
+{
+	const struct groupstate *s = is_group_id(row->conversation) ?
+					     core_group_state(q, row->conversation) :
+					     NULL;
+
+	if (account == q->account)
+		return true;
+	if (s ? !groupstate_role(s, account) || groupstate_unapproved(s, account) :
+		row->conversation != account)
+		return false;
+	return !(row->flags & ROW_IMPORTED) && !contacts_is_blocked(q, account) &&
+	       max_u64(row->id, row->settled) >
+		       db_scalar(q->db,
+				 "SELECT max(change) FROM resend_floors"
+				 " WHERE conversation IN (0, ?) AND account = ?",
+				 "ii", row->conversation, account);
+}
+
+/* A first request concerns the device that sent the message, or else the primary device. */
+static bool is_responsible(struct quipu *q, const struct msgrow *row)
+{
+	struct messenger_contact_info me;
+
+	if (row->device == q->device)
+		return true;
+	messenger_get_contact(q->messenger, q->account, &me);
+	for (unsigned i = 0; i < me.devices; i++)
+		if (me.device[i].device == row->device)
+			return false;
+	return messenger_is_primary(q->messenger);
+}
+
+/* A deletion counts as soon as it is queued, also for the edits of its target. */
+static bool is_withdrawn(struct quipu *q, const struct msgrow *row)
+{
+	struct msgrow target = *row;
+
+	if (row->effect == EFFECT_EDIT)
+		target.key = row->target;
+	return row->lane == LANE_HIDDEN || row->bytes <= ROW_OVERHEAD_BYTES ||
+	       (row->expires_ms && clock_wall_ms(q->clock) >= row->expires_ms) ||
+	       controls_latest(q, &target, EFFECT_DELETE, q->account);
+}
+
+static bool is_owed(struct quipu *q, const struct msgrow *row, uint64_t account)
+{
+	return row->kind != QUIPU_MESSAGE_GROUP_CHANGE && !msgrow_is_pending(row) &&
+	       !(row->flags & (ROW_PLAIN | ROW_REJECTED)) && !is_withdrawn(q, row) &&
+	       was_meant_for(q, row, account);
+}
+
+/* ---- Receiving requests ------------------------------------------------------------------ */
+
+static uint64_t remaining(uint64_t limit, uint64_t used)
+{
+	return limit - min_u64(limit, used);
+}
+
+/* Returns how many more bytes may be resent at the expense of an account. */
+static uint64_t budget_of(struct quipu *q, uint64_t account, bool contact)
+{
+	uint64_t own, members;
+
+	db_exec(q->db, "DELETE FROM resend_answers WHERE time_ms < ?", "i",
+		(uint64_t)(clock_wall_ms(q->clock) - WINDOW_MS));
+	own = db_scalar(q->db, "SELECT sum(bytes) FROM resend_answers WHERE payer = ?", "i",
+			account);
+	members = contact ?
+			  0 :
+			  db_scalar(q->db,
+				    "SELECT sum(bytes) FROM resend_answers WHERE NOT contact", "");
+	return max_u64(
+		min_u64(remaining(ACCOUNT_BYTES_MAX, own),
+			remaining(MEMBERS_BYTES_MAX / 2, members)),
+		min_u64(remaining(MEMBER_SHARE_BYTES, own), remaining(MEMBERS_BYTES_MAX, members)));
+}
+
+/* Returns why a message that the account should have cannot be resent, or NULL. A removed device
+ * may have been stolen, so only the user can vouch for its messages to other accounts. */
+static const char *obstacle(struct quipu *q, const struct msgrow *row, uint64_t account,
+			    uint64_t budget)
+{
+	if (row->device != q->device && account != q->account)
+		return "the device that sent it has been removed";
+	return row->bytes > budget ? "too much has been resent already" : NULL;
+}
+
+/* Returns false if the message had the mark already. */
+static bool mark_not_resent(struct quipu *q, struct msgrow *row)
+{
+	if (!strcmp(row->problem, "not-resent"))
+		return false;
+	snprintf(row->problem, sizeof row->problem, "not-resent");
+	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, row);
+	return true;
+}
+
+/* A request that was already in the inbox when the answer was queued is a repetition. */
+static bool is_answered(struct quipu *q, const struct client_record *r, const struct msgrow *row)
+{
+	return db_scalar(q->db,
+			 "SELECT due OR horizon >= ? FROM resend_answers"
+			 " WHERE account = ? AND message = ?",
+			 "iii", r->n, r->from, row->id);
+}
+
+/* An author can make this account's devices ask each other, so it pays for those answers too. */
+void resend_on_request(struct quipu *q, const struct client_record *r, const struct content *c)
+{
+	bool relayed = r->from == q->account && c->ref.sender, has_budget = false;
+	uint64_t author = relayed ? c->ref.sender : q->account, payer = relayed ? author : r->from;
+	bool contact = relayed ? timeline_is_accepted(q, author) :
+				 messenger_may_respond(q->messenger, r);
+	uint64_t now_ms = clock_wall_ms(q->clock), budget = 0;
+	const char *refusal = NULL, *cause;
+	struct msgrow row;
+
+	for (size_t i = 0; i < content_message_count(c); i++) {
+		if (!msgrow_find(q, author, content_message(c, i), &row) ||
+		    !(relayed || is_responsible(q, &row)) || !is_owed(q, &row, r->from) ||
+		    is_answered(q, r, &row))
+			continue;
+		/* An older message without a receipt has long been reported as unconfirmed. */
+		if (now_ms >= row.time_ms + WINDOW_MS)
+			continue;
+		if (!has_budget)
+			budget = budget_of(q, payer, contact);
+		has_budget = true;
+		if ((cause = obstacle(q, &row, r->from, budget))) {
+			refusal = !relayed && mark_not_resent(q, &row) ? cause : refusal;
+			continue;
+		}
+		budget -= row.bytes;
+		db_exec(q->db,
+			"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0)"
+			" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1",
+			"iiiuui", r->from, row.id, payer, (unsigned)contact, row.bytes, now_ms);
+		q->timeline->answers_us = 0;
+	}
+	if (refusal)
+		core_warn(q, QUIPU_ERR_DENIED, "not-resent",
+			  "a device of %016" PRIx64 " could not decrypt a message, which cannot be "
+			  "resent: %s",
+			  r->from, refusal);
+}
+
+/* ---- Answering --------------------------------------------------------------------------- */
+
+/* The answer for a disappearing message must not outlive it, in the outbox or on the server. */
+static uint32_t answer_ttl_s(struct quipu *q, const struct msgrow *row)
+{
+	uint64_t now_ms = clock_wall_ms(q->clock);
+
+	if (!row->expires_ms)
+		return 0;
+	return (uint32_t)min_u64((row->expires_ms - min_u64(now_ms, row->expires_ms)) / 1000 + 1,
+				 TTL_MAX_S);
+}
+
+/* Sets *entry to the answer's ID in the outbox. Returns false if the outbox has refused it. */
+static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *row,
+			uint64_t *entry)
+{
+	struct content answer = { .kind = CONTENT_RESEND, .ref.sender = row->author }, c;
+	struct buf body = BUF_INIT, timed = BUF_INIT;
+	int rv = 0;
+
+	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
+	if (msgrow_read_body(q, row, &body) && msgrow_decode_body(q, row, &body, &c)) {
+		answer.data = span_of(body.data, body.len);
+		/* The conversation's timer was added after the body had been stored. */
+		if (c.timer_s != row->timer_s && c.kind != CONTENT_UNKNOWN) {
+			c.timer_s = row->timer_s;
+			buf_reserve(&timed, body.len + 16);
+			content_encode(&c, &timed, NULL);
+			answer.data = span_of(timed.data, timed.len);
+		}
+		rv = messenger_send(q->messenger, account, &answer, answer_ttl_s(q, row), entry,
+				    NULL);
+	}
+	prim_wipe_buf(&body);
+	prim_wipe_buf(&timed);
+	return rv != ERR_FULL;
+}
+
+#define DUE " FROM resend_answers INDEXED BY resend_answers_due WHERE due"
+#define QUEUED " resend_answers INDEXED BY resend_answers_queued "
+
+/* Returns false if some answers must wait. The request is checked again, because the message may
+ * have been deleted or the account removed since. */
+static bool answer_account(struct quipu *q, uint64_t account)
+{
+	struct msgrow row;
+	uint64_t id;
+
+	while ((id = db_scalar(q->db,
+			       "SELECT message" DUE
+			       " AND account = ? AND entry = 0 ORDER BY message",
+			       "i", account)) &&
+	       db_write(q->db)) {
+		uint64_t entry = 0;
+
+		if (!client_has_room(q->engine, account, true) ||
+		    (msgrow_get(q, id, &row) && is_owed(q, &row, account) &&
+		     !send_answer(q, account, &row, &entry)))
+			return false;
+		db_exec(q->db,
+			"UPDATE resend_answers SET due = 0, horizon = ?, entry = ?"
+			" WHERE account = ? AND message = ?",
+			"iiii", client_inbox_end(q->engine), entry, account, id);
+	}
+	return true;
+}
+
+/* The message may have been requested again meanwhile. */
+void resend_on_settled(struct quipu *q, const struct client_settled *d)
+{
+	if (db_exec(q->db, "UPDATE" QUEUED "SET entry = 0 WHERE entry <> 0 AND entry = ?", "i",
+		    d->id))
+		q->timeline->answers_us = 0;
+}
+
+void resend_recheck_answers(struct quipu *q)
+{
+	q->timeline->answers_checked = false;
+}
+
+/* An answer can wait in the outbox for weeks. Cancelling writes the table, so the list is read
+ * first. */
+static void cancel_obsolete_answers(struct quipu *q)
+{
+	sqlite3_stmt *s = db_query(
+		q->db, "SELECT account, message, entry FROM" QUEUED "WHERE entry <> 0", "");
+	struct buf obsolete = BUF_INIT;
+	struct msgrow row;
+
+	while (db_step(q->db, s)) {
+		if (msgrow_get(q, db_u64(s, 1), &row) && is_owed(q, &row, db_u64(s, 0)))
+			continue;
+		buf_u64(&obsolete, db_u64(s, 0));
+		buf_u64(&obsolete, db_u64(s, 2));
+	}
+	for (size_t at = 0; at < obsolete.len && db_write(q->db); at += 16)
+		client_cancel(q->engine, get_u64(obsolete.data + at),
+			      get_u64(obsolete.data + at + 8));
+	buf_release(&obsolete);
+}
+
+void resend_send_answers(struct quipu *q)
+{
+	uint64_t account = 0;
+	bool done = true;
+
+	if (!q->timeline->answers_checked)
+		cancel_obsolete_answers(q);
+	q->timeline->answers_checked = true;
+	if (q->timeline->answers_us == UINT64_MAX)
+		return;
+	q->timeline->answers_us = 0;
+	if (!core_caught_up(q))
+		return; /* the rest of the inbox may remove the account from a group */
+	while ((account = db_scalar(q->db, "SELECT account" DUE " AND account > ? ORDER BY account",
+				    "i", account)))
+		done = answer_account(q, account) && done;
+	q->timeline->answers_us = done ? UINT64_MAX : clock_us(q->clock) + OUTBOX_RETRY_US;
+}

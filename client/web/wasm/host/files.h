@@ -1,0 +1,10 @@
+/* The browser's implementation of client/attachments/host.h. Its JavaScript half is in
+ * app/engine/attachments/. */
+#ifndef QUIPU_CLIENT_WEB_WASM_HOST_FILES_H
+#define QUIPU_CLIENT_WEB_WASM_HOST_FILES_H
+
+#include "client/attachments/host.h"
+
+extern const struct attachment_host_ops web_attachment_ops;
+
+#endif

@@ -1,0 +1,46 @@
+/* The operator erases an account, to which the other users keep writing. */
+#include "tests/system/world.h"
+#include "services/command.h"
+
+#include <string.h>
+
+static void step(void)
+{
+	static bool done;
+	struct user *u = done ? NULL : account_pick_expendable();
+	struct cmd erase = { .type = CMD_RETAIN, .retain.op = RETAIN_ERASE };
+	int status;
+
+	if (!u)
+		return;
+	u->busy = false;
+	/* Members cannot verify a change of a group once its author's keys are erased, as
+	 * docs/internals/encryption.md describes. */
+	if (u->changed_group) {
+		count("not erased: the account has changed a group");
+		return;
+	}
+	done = u->erased = true;
+	count("accounts erased");
+	FOR_DEVICES(d)
+		if (d->user == u)
+			device_retire(d);
+	erase.account = u->id;
+	status = server_command(u->id, &erase);
+	if (status != ST_OK && status != ST_EXISTS)
+		violation("cannot erase the account of %s", u->primary->name);
+}
+
+static bool explains(const struct message *m)
+{
+	return m->to && m->to->erased &&
+	       (!strcmp(m->problem, "unknown-recipient") || !strcmp(m->problem, "no-keys"));
+}
+
+const struct workload erasure_workload = {
+	.name = "erasure",
+	.percent = 20,
+	.step = step,
+	.pause_us = 6 * SECONDS,
+	.explains = explains,
+};

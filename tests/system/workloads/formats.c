@@ -1,0 +1,112 @@
+/* Some devices run an older version, which knows neither replies (a kind of content) nor mentions
+ * (an optional field). They must show a mention as ordinary text, and a reply as unsupported. After
+ * their upgrade, the ledger expects both in full. */
+#include "tests/system/world.h"
+
+#include <string.h>
+
+static uint32_t old_devices; /* also those that do not exist yet */
+static bool is_reply[MESSAGES_MAX];
+static uint32_t placeholders[MESSAGES_MAX]; /* the devices that show a message as unsupported */
+
+static void configure(void)
+{
+	old_devices = ((uint32_t)random_below(UINT32_MAX) | 1) & ~2u;
+}
+
+static void on_open(struct device *d, struct core_config *config)
+{
+	if (old_devices & BIT(d) && !d->user->scripted)
+		config->format = (struct content_format){ 1ull << CONTENT_REPLY,
+							  1ull << CONTENT_F_MENTIONS };
+}
+
+/* Returns the ID on `d` of the latest message that `d` has sent to the user, or 0. */
+static uint64_t last_sent(const struct device *d, const struct user *to)
+{
+	uint64_t id = 0;
+
+	FOR_MESSAGES(m)
+		if (m->from == d && m->to == to && m->confirmed && !m->withdrawn)
+			id = m->on[d->index].id;
+	return id;
+}
+
+static void step(void)
+{
+	struct device *d = random_device(NULL);
+	struct user *to = d ? random_user(d->user) : NULL;
+	struct quipu_draft draft = { 0 };
+	struct quipu_sent sent;
+	struct message *m;
+
+	if (!to || old_devices & BIT(d))
+		return;
+	draft.reply_to = one_in(2) ? last_sent(d, to) : 0;
+	m = message_new(d, to);
+	if (!m)
+		return;
+	is_reply[m->number - 1] = draft.reply_to;
+	m->mentions = !draft.reply_to || one_in(2);
+	draft.text = message_text(m);
+	draft.mentions = &to->id;
+	draft.n_mentions = m->mentions;
+	count(draft.reply_to ? "messages of a newer kind" : "messages with a newer field");
+	message_queued(m, CALL(d, quipu_send, to->id, &draft, &sent), &sent);
+}
+
+static void note_placeholder(struct device *d, const struct quipu_message *row)
+{
+	FOR_MESSAGES(m)
+		if (row->kind == QUIPU_MESSAGE_UNSUPPORTED && row->author == m->from->user->id &&
+		    !memcmp(row->mid, m->mid, sizeof m->mid))
+			placeholders[m->number - 1] |= BIT(d);
+}
+
+static void check_old_devices(void)
+{
+	ledger_read_timelines();
+	FOR_DEVICES(d) {
+		if (!(old_devices & BIT(d)) || !device_is_active(d) || !device_is_up(d))
+			continue;
+		device_each_message(d, note_placeholder);
+		FOR_MESSAGES(m) {
+			if (!(m->must_reach & BIT(d)) || m->delivery < QUIPU_DELIVERY_SENT ||
+			    m->withdrawn)
+				continue;
+			if (is_reply[m->number - 1])
+				expect(placeholders[m->number - 1] & BIT(d),
+				       "the old %s does not show m%u as unsupported", d->name,
+				       m->number);
+			else if (m->mentions)
+				expect(m->on[d->index].rows,
+				       "the old %s does not skip the unknown field of m%u", d->name,
+				       m->number);
+		}
+	}
+}
+
+static void finish(void)
+{
+	uint32_t upgraded = old_devices;
+
+	eventually(check_old_devices);
+	old_devices = 0;
+	FOR_DEVICES(d) {
+		if (!(upgraded & BIT(d)) || !device_is_active(d))
+			continue;
+		count("devices upgraded");
+		device_switch_off(d);
+		device_start(d);
+	}
+}
+
+const struct workload formats_workload = {
+	.name = "formats",
+	.percent = 25,
+	.configure = configure,
+	.step = step,
+	.pause_us = SECONDS,
+	.finish = finish,
+	.on_open = on_open,
+};

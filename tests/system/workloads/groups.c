@@ -1,0 +1,356 @@
+/* Groups whose members come and go while messages are in flight. A message must reach the users
+ * who are members throughout its sending, and none who is a member at no time during it. */
+#include "tests/system/world.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define GROUPS_MAX 2
+
+static struct group {
+	uint64_t id;
+	struct user *owner;
+	const struct device *titled_by; /* the device that has set the title last */
+	uint64_t titled_us;
+	uint32_t members;  /* users who are certainly members, and have accepted any invitation */
+	uint32_t possible; /* users who may be members */
+	uint32_t doubtful; /* users for whom the outcome of a change is unknown */
+	uint32_t departed; /* users who have ever been about to leave */
+	bool changing;
+} groups[GROUPS_MAX];
+static unsigned n_groups;
+
+#define FOR_GROUPS(g) for (struct group *g = groups; g < groups + n_groups; g++)
+
+static struct group *group_of(const struct message *m)
+{
+	FOR_GROUPS(g)
+		if (g->id == m->conversation)
+			return g;
+	return NULL;
+}
+
+static bool knows_group(struct device *d, const struct group *g)
+{
+	struct quipu_group *info = NULL;
+	bool member = d && !quipu_get_group(d->q, g->id, &info, NULL) &&
+		      info->role != QUIPU_ROLE_NONE;
+
+	quipu_free(info);
+	return member;
+}
+
+/* ---- Membership -------------------------------------------------------------------------- */
+
+static void begin_joining(struct group *g, struct user *u)
+{
+	g->possible |= BIT(u);
+	FOR_USERS(other)
+		if (g->possible & BIT(other))
+			other->group_mates |= g->possible;
+	FOR_MESSAGES(m)
+		if (group_of(m) == g && m->delivery == QUIPU_DELIVERY_PENDING)
+			m->may_reach |= BIT(u);
+}
+
+static void begin_leaving(struct group *g, struct user *u)
+{
+	g->members &= ~BIT(u);
+	g->departed |= BIT(u);
+	/* A sender gives its key only to current members. */
+	FOR_MESSAGES(m)
+		FOR_DEVICES(d)
+			if (group_of(m) == g && d->user == u && d != m->from &&
+			    !m->on[d->index].event_us)
+				message_exempt(m, BIT(d), "the recipient left the group");
+}
+
+struct membership {
+	struct device *d;
+	const struct group *g;
+};
+
+static bool has_learned_of_group(void *arg)
+{
+	const struct membership *x = arg;
+
+	return !device_is_active(x->d) || (device_is_up(x->d) && knows_group(x->d, x->g));
+}
+
+static void decline(struct group *g, struct device *d)
+{
+	struct user *u = d->user;
+
+	begin_leaving(g, u);
+	u->changed_group = true;
+	if (AWAIT(d, quipu_answer_invitation, g->id, false))
+		g->doubtful |= BIT(u);
+	g->possible &= ~BIT(u) | g->doubtful;
+	count("invitations declined");
+}
+
+/* A user who was added by an account other than a contact must answer the invitation. */
+static void complete_joining(struct group *g, struct user *u, const struct user *inviter)
+{
+	struct membership x = { u->primary, g };
+	int rv = QUIPU_OK;
+
+	if (!(u->friends & BIT(inviter))) {
+		if (!task_until(has_learned_of_group, &x, MINUTES))
+			return;
+		if (one_in(4)) {
+			decline(g, x.d);
+			return;
+		}
+		rv = AWAIT(x.d, quipu_answer_invitation, g->id, true);
+		count("invitations accepted");
+	}
+	if (!rv || rv == QUIPU_ERR_NOT_FOUND)
+		g->members |= BIT(u) & ~g->doubtful;
+}
+
+static void add_member(struct group *g, struct device *d, struct user *u)
+{
+	begin_joining(g, u);
+	if (AWAIT(d, quipu_group_add, g->id, &u->id, 1)) {
+		g->doubtful |= BIT(u);
+		return;
+	}
+	count("members added");
+	complete_joining(g, u, g->owner);
+}
+
+static void join_by_code(struct group *g, struct device *d, struct user *u)
+{
+	struct device *joiner = random_device(u);
+	char *code = NULL;
+	uint64_t id;
+
+	if (!joiner || AWAIT(d, quipu_group_invite, g->id, true, &code) || u->erased)
+		return;
+	begin_joining(g, u);
+	u->changed_group = true;
+	if (AWAIT(joiner, quipu_group_join, code, &id)) {
+		g->doubtful |= BIT(u);
+	} else {
+		count("members joined by code");
+		g->members |= BIT(u) & ~g->doubtful;
+	}
+	quipu_free(code);
+}
+
+static void remove_member(struct group *g, struct device *d, struct user *u)
+{
+	struct device *leaver = one_in(2) ? random_device(u) : NULL;
+	int rv;
+
+	begin_leaving(g, u);
+	if (knows_group(leaver, g)) {
+		u->changed_group = true;
+		rv = AWAIT(leaver, quipu_group_leave, g->id);
+	} else {
+		rv = AWAIT(d, quipu_group_remove, g->id, &u->id, 1);
+	}
+	count("members removed or left");
+	g->doubtful |= rv ? BIT(u) : 0;
+	g->possible &= ~BIT(u) | g->doubtful;
+}
+
+static void set_title(struct group *g, struct device *d)
+{
+	char title[32];
+
+	snprintf(title, sizeof title, "title %" PRIu64, now_us());
+	g->titled_by = d;
+	g->titled_us = now_us();
+	AWAIT(d, quipu_group_set_info, g->id, title, NULL);
+}
+
+static void change_group(void *arg)
+{
+	struct group *g = arg;
+	struct device *d = random_device(g->owner);
+	struct user *u = random_user(g->owner);
+
+	if (knows_group(d, g) && !u->erased) {
+		trace("%s: changes group %016" PRIx64 " for %c", d->name, g->id, 'a' + u->index);
+		if (one_in(4))
+			set_title(g, d);
+		else if (g->possible & BIT(u))
+			remove_member(g, d, u);
+		else if (one_in(3))
+			join_by_code(g, d, u);
+		else
+			add_member(g, d, u);
+	}
+	g->changing = false;
+}
+
+static void create_group(void)
+{
+	struct group g = { .owner = random_user(NULL) }, *added;
+	struct device *d = random_device(g.owner);
+	uint64_t ids[USERS_MAX];
+	uint32_t invited = 0;
+	size_t n = 0;
+
+	if (!d)
+		return;
+	FOR_USERS(u)
+		if (u != g.owner && u->id && !u->scripted && !u->erased && !one_in(4)) {
+			ids[n++] = u->id;
+			invited |= BIT(u);
+		}
+	g.members = g.possible = BIT(g.owner);
+	FOR_USERS(u)
+		if (invited & BIT(u))
+			begin_joining(&g, u);
+	g.owner->changed_group = true;
+	g.titled_by = d;
+	g.titled_us = now_us();
+	if (AWAIT(d, quipu_group_create, "group", NULL, ids, n, &g.id))
+		return;
+	count("groups created");
+	g.changing = true;
+	added = memcpy(&groups[n_groups++], &g, sizeof g);
+	FOR_USERS(u)
+		if (invited & BIT(u))
+			complete_joining(added, u, g.owner);
+	added->changing = false;
+}
+
+/* ---- Messages ---------------------------------------------------------------------------- */
+
+static void step(void)
+{
+	struct group *g = n_groups ? &groups[random_below(n_groups)] : NULL;
+	struct device *d = random_device(NULL);
+
+	if (!g || (n_groups < GROUPS_MAX && one_in(30))) {
+		create_group();
+	} else if (!g->changing && one_in(4)) {
+		g->changing = true;
+		task_start(&world.cluster.sim, change_group, g);
+	} else if (d && g->members & BIT(d->user) && knows_group(d, g)) {
+		for (uint64_t n = 1 + random_below(3); n && device_is_up(d); n--) {
+			count("group messages");
+			message_send_to_group(d, g->id, g->members, g->possible);
+		}
+	}
+}
+
+static void setup(void)
+{
+	if (one_in(2))
+		create_group();
+}
+
+static bool changes_have_ended(void *arg)
+{
+	(void)arg;
+	FOR_GROUPS(g)
+		if (g->changing)
+			return false;
+	return true;
+}
+
+static void calm(void)
+{
+	AN(task_until(changes_have_ended, NULL, PATIENCE_US));
+}
+
+static bool explains(const struct message *m)
+{
+	const struct group *g = group_of(m);
+
+	return g && g->departed & BIT(m->from->user) && !strcmp(m->problem, "not-member");
+}
+
+/* ---- Convergence ------------------------------------------------------------------------- */
+
+static void check_view(const struct group *g, const struct device *d,
+		       const struct quipu_group *view)
+{
+	uint32_t listed = 0;
+
+	for (size_t i = 0; i < view->n_members; i++)
+		listed |= BIT(user_of(view->members[i].account));
+	FOR_USERS(u)
+		expect(u->erased ||
+			       (listed & BIT(u) ? g->possible & BIT(u) : !(g->members & BIT(u))),
+		       "%s is wrong about whether %c is in group %016" PRIx64, d->name,
+		       'a' + u->index, g->id);
+}
+
+/* The title travels in messages between the members, which a block stops. So does the removal of
+ * the one device that has it. */
+static bool title_may_be_lost(const struct group *g)
+{
+	FOR_USERS(u)
+		if (g->possible & BIT(u) && g->possible & u->blocked)
+			return true;
+	return !device_is_active(g->titled_by) || g->titled_by->joined_us > g->titled_us;
+}
+
+static bool shows_invitation(const struct device *d, const struct group *g)
+{
+	struct quipu_conversation *c = NULL;
+	bool open = !quipu_get_conversation(d->q, g->id, &c, NULL) && c->invitation;
+
+	quipu_free(c);
+	return open;
+}
+
+static void check_group(const struct group *g)
+{
+	const struct device *first = NULL;
+	struct quipu_group *agreed = NULL, *view;
+
+	FOR_DEVICES(d) {
+		if (!device_is_active(d) || !device_is_up(d))
+			continue;
+		if (!(g->possible & BIT(d->user)))
+			expect(!knows_group(d, g), "%s still lists group %016" PRIx64, d->name,
+			       g->id);
+		if ((g->members | ~g->possible) & BIT(d->user))
+			expect(!shows_invitation(d, g),
+			       "%s still shows the invitation to %016" PRIx64, d->name, g->id);
+		if (!(g->members & BIT(d->user)))
+			continue;
+		if (quipu_get_group(d->q, g->id, &view, NULL)) {
+			expect(false, "%s does not know its group %016" PRIx64, d->name, g->id);
+			continue;
+		}
+		check_view(g, d, view);
+		if (!first) {
+			first = d;
+			agreed = view;
+			continue;
+		}
+		expect(view->epoch == agreed->epoch &&
+			       (title_may_be_lost(g) || !strcmp(view->title, agreed->title)),
+		       "%s has epoch %u and \"%s\" in group %016" PRIx64
+		       ", but %s has %u and \"%s\"",
+		       d->name, view->epoch, view->title, g->id, first->name, agreed->epoch,
+		       agreed->title);
+		quipu_free(view);
+	}
+	quipu_free(agreed);
+}
+
+static void check(void)
+{
+	FOR_GROUPS(g)
+		check_group(g);
+}
+
+const struct workload groups_workload = {
+	.name = "groups",
+	.percent = 50,
+	.setup = setup,
+	.step = step,
+	.pause_us = 700 * MS,
+	.calm = calm,
+	.check = check,
+	.explains = explains,
+};
