@@ -3264,7 +3264,7 @@ paths:
             schema:
               $ref: '#/components/schemas/Send'
             example:
-              seq: 2
+              seq: 3
               after: 0
               mid: YHzq1mVBTK2c0y1vS1n3Xw
               seen: 0
