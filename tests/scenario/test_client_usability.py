@@ -30,7 +30,9 @@ def test_answered_invitation_is_no_longer_pending(node, work_dir, answer):
     for name in "bob", "laptop":
         users.run(name, "chats", "--sync")
         chats = users.run(name, "chats")
-        assert "invitation" not in chats.stdout + chats.stderr + users.run(name, "history").stdout
+        output = chats.stdout + chats.stderr + users.run(name, "history").stdout
+        assert ("[closed invitation]" in chats.stdout) == (answer == "decline")
+        assert "invitation" not in output.replace("[closed invitation]", "")
 
 
 def test_moving_a_name_to_another_account_is_reported(users):
