@@ -133,6 +133,8 @@ def test_search_finds_unencrypted_messages(cluster, tap, corpus_notice):
         assert run.result()["ok"]
     finally:
         run.end()
+    until(lambda: search("--paths", cluster.dir, *PLAIN)["found_unpacked"],
+          "the write-behind buffers to reach the segments")
     found = capture.result() | search_nodes(cluster, *PLAIN)
     for location in ("on_the_wire", "in_files", "unpacked", *([] if SANITIZED else ["in_memory"])):
         assert found[f"found_{location}"] > 0, (location, found)
