@@ -86,6 +86,8 @@ test('attachments stay on the device, and expired ones are requested again', asy
   await test.step('downloads leave space for messages if the estimate is useless', async () => {
     const session = await alice.context.newCDPSession(page);
     const origin = server.url;
+    // The space that the last download has reserved must not count as used.
+    await expect.poll(() => storedFiles(page, /\/reserve$/)).toEqual([]);
     const { usage } = await session.send('Storage.getUsageAndQuota', { origin });
     await session.send('Storage.overrideQuotaForOrigin', { origin, quotaSize: usage + 7e6 });
     await send('last.pdf', 9000);

@@ -58,16 +58,16 @@ export function probe(file: string) {
   return JSON.parse(execFileSync('ffprobe', args, { encoding: 'utf8' }));
 }
 
-/** Lists the files of attachments in the origin private file system. */
-export function storedFiles(page: Page) {
-  return page.evaluate(async () => {
+/** Lists files in the origin private file system, by default those of attachments. */
+export function storedFiles(page: Page, pattern = /\/attachments\//) {
+  return page.evaluate(async (pattern) => {
     async function list(directory: any): Promise<string[]> {
       const found = [];
       for await (const entry of directory.values())
         if (entry.kind === 'directory') found.push(...(await list(entry)));
-        else if (directory.name === 'attachments') found.push(entry.name);
+        else if (pattern.test(`/${directory.name}/${entry.name}`)) found.push(entry.name);
       return found;
     }
     return list(await navigator.storage.getDirectory());
-  });
+  }, pattern);
 }
