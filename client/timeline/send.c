@@ -191,7 +191,8 @@ int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *dra
 	memset(c, 0, sizeof *c);
 	*sent = (struct quipu_sent){ 0 };
 	c->kind = CONTENT_TEXT;
-	c->timer_s = draft->ttl_s;
+	/* The timer that the user saw applies, however long the message then waits. */
+	c->timer_s = draft->ttl_s ? draft->ttl_s : conversation_timer_s(q, to);
 	if (check_options(to, draft, has_files, error) ||
 	    set_text(draft, has_files, c, storage, error))
 		return QUIPU_ERR_INVALID;
@@ -353,6 +354,7 @@ struct action {
 	struct msgrow target;
 	struct current current;
 	struct content content;
+	uint32_t ttl_s;
 	struct quipu_sent sent;
 };
 
@@ -369,13 +371,12 @@ static int begin_action(struct quipu *q, struct action *a, const char *verb, uin
 	return rv ? core_leave(q, rv, error) : QUIPU_OK;
 }
 
-/* Queues the content unless `rv` is an error or the message is a duplicate. The content's timer, if
- * any, is its TTL. */
+/* Queues the content unless `rv` is an error or the message is a duplicate. */
 static int end_action(struct quipu *q, struct action *a, int rv, uint64_t to,
 		      struct quipu_sent *sent, struct quipu_error *error)
 {
 	if (!rv && !a->sent.duplicate)
-		rv = queue_content(q, to, &a->content, a->content.timer_s, &a->sent.id, error);
+		rv = queue_content(q, to, &a->content, a->ttl_s, &a->sent.id, error);
 	current_release(&a->current);
 	prim_wipe(&a->content, sizeof a->content);
 	return leave(q, rv, a->sent, sent, error);
@@ -425,7 +426,8 @@ int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, stru
 	a.content.forwarded = source->forwarded;
 	if (a.target.flags & ROW_REJECTED && a.target.conversation == conversation) {
 		a.content.mentions = source->mentions;
-		a.content.timer_s = a.target.flags & ROW_TTL ? a.target.timer_s : 0;
+		a.content.timer_s = a.target.timer_s;
+		a.ttl_s = a.target.flags & ROW_TTL ? a.target.timer_s : 0;
 		if (source->kind == CONTENT_REPLY) {
 			a.content.kind = CONTENT_REPLY;
 			a.content.ref = source->ref;
@@ -433,6 +435,8 @@ int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, stru
 	} else if (a.content.forwarded < UINT32_MAX) {
 		a.content.forwarded++;
 	}
+	if (!a.content.timer_s)
+		a.content.timer_s = conversation_timer_s(q, conversation);
 	return end_action(q, &a, rv, conversation, sent, error);
 }
 

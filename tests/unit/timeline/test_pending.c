@@ -253,6 +253,26 @@ static void wrong_server_time_does_not_delay_the_report_of_unconfirmed_messages(
 	assert_string_equal(core_fixture_events(&f.main), "updated a\nupdated b\n");
 }
 
+static void queued_messages_keep_the_timer_with_which_they_were_written(void **state)
+{
+	struct quipu_sent timer, forward;
+	struct msgrow row;
+	uint64_t text;
+
+	(void)state;
+	assert_int_equal(quipu_set_timer(f.q, BOB, 60, &timer, NULL), 0);
+	text = core_fixture_send(&f, BOB, "secret");
+	assert_int_equal(quipu_forward(f.q, text, BOB, &forward, NULL), 0);
+	assert_int_equal(quipu_cancel_message(f.q, timer.id, NULL), 0);
+	core_fixture_advance(&f, 0);
+	for (int i = 0; i < 2; i++) {
+		assert_true(msgrow_get(f.q, i ? forward.id : text, &row));
+		assert_int_equal(row.task, TASK_OUTBOX);
+		assert_int_equal(row.timer_s, 60);
+		assert_false(row.flags & ROW_TTL);
+	}
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -263,6 +283,7 @@ int main(void)
 		T(deleting_a_pending_text_cancels_it),
 		T(cancelled_text_that_the_server_had_stored_is_deleted_for_everyone),
 		T(cancelled_text_is_deleted_instead_of_sent_after_a_new_link),
+		T(queued_messages_keep_the_timer_with_which_they_were_written),
 		T(cancelling_frees_the_idempotency_key),
 		T(wrong_server_time_does_not_delay_the_report_of_unconfirmed_messages),
 		T(new_link_repeats_only_the_messages_that_were_not_transmitted),
