@@ -349,3 +349,10 @@ def test_prompt_edits_by_grapheme_and_never_wraps(users):
     terminal.expect("> 三四五六七八九十")
     terminal.type("\x15/quit")
     terminal.end()
+
+
+def test_chat_displays_an_unread_message_that_many_own_messages_follow(users):
+    users.run("alice", "send", "bob", "unseen")
+    users.run("bob", "--sync", "chats")
+    users.run("bob", "send", "alice", stdin="line\n" * 25)
+    assert "unseen" in users.run("bob", "chat", "alice", stdin="").stdout

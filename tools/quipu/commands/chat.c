@@ -552,8 +552,23 @@ static void handle_input(struct chat *c)
 
 /* ---- Main loop --------------------------------------------------------------------------- */
 
+/* Returns the number of messages that include all unread ones. Others can lie between those. */
+static uint64_t backlog_length(struct app *a, struct quipu_query query, uint64_t first_unread)
+{
+	struct messages it = { .query = query };
+	const struct quipu_message *m = NULL;
+	uint64_t n = 1;
+
+	while (first_unread && (m = messages_next(a, &it)) && m->id != first_unread)
+		n++;
+	n = m ? max_u64(n, BACKLOG) : BACKLOG;
+	messages_end(&it);
+	return n;
+}
+
 static int show_backlog(struct chat *c)
 {
+	const struct quipu_query query = { .conversation = c->peer, .flags = QUIPU_QUERY_GAPS };
 	struct app *a = c->app;
 	struct quipu_conversation *state;
 	struct quipu_error e;
@@ -563,9 +578,10 @@ static int show_backlog(struct chat *c)
 		return app_report(a, &e);
 	if (state->timer_s)
 		show_notice(c, duration_describe_timer(state->timer_s));
-	rv = messages_print(
-		a, (struct quipu_query){ .conversation = c->peer, .flags = QUIPU_QUERY_GAPS },
-		a->opt.count ? a->opt.count : max_u64(BACKLOG, state->n_unread), &c->displayed);
+	rv = messages_print(a, query,
+			    a->opt.count ? a->opt.count :
+					   backlog_length(a, query, state->first_unread),
+			    &c->displayed);
 	if (state->request)
 		explain_request(c);
 	quipu_free(state);
