@@ -6,6 +6,7 @@
  *   limits.c     what other accounts can make this device download, upload and store
  *   sending.c    encrypts the files of a new message, and waits for their upload
  *   uploads.c    uploads the files of pending messages, and queues those messages
+ *   abandoned.c  deletes the objects of canceled and failed uploads from the server
  *   put.c        uploads one file, with tus.c
  *   downloads.c  downloads files, automatically or for a reader
  *   reading.c    decrypts a file for the application
@@ -42,6 +43,9 @@ struct attachments {
 	uint64_t uploads_version;
 	bool uploads_due; /* an upload may be ready to start */
 
+	struct core_op *deletion;   /* of an abandoned object, or NULL */
+	uint64_t deletion_retry_us; /* no deletion starts before this time */
+
 	struct list downloads, readings;
 	bool downloads_due;	/* an automatic download may be ready to start */
 	bool queue_empty;	/* no attachment waits for an automatic download */
@@ -76,11 +80,19 @@ bool attachments_may_retry(struct quipu *q, const struct retry *retry);
 struct stream {
 	void *handle;		   /* the host's, or NULL if no request is in progress */
 	unsigned dead_connections; /* when it started */
+	uint64_t probe_us;	   /* without progress, the engine checks its connection then */
+	uint64_t timeout_us;	   /* see stream_on_received() */
 };
 void stream_start(struct quipu *q, struct stream *s, const struct client_request *request,
 		  const struct attachment_stream *callbacks);
 void stream_cancel(struct quipu *q, struct stream *s);
-/* Cancels the request, and returns true, if the engine's connection has died since its start. */
+/* Postpones the next check of the engine's connection. */
+void stream_on_progress(struct quipu *q, struct stream *s);
+/* The same for bytes that were stored. From then on the request has a short idle timeout, which is
+ * safe on any link because the next request resumes after those bytes. */
+void stream_on_received(struct quipu *q, struct stream *s);
+/* Call it from poll(). Cancels the request, and returns true, if it has timed out or the engine's
+ * connection has died since its start. */
 bool stream_cancel_if_dead(struct quipu *q, struct stream *s);
 
 /* Makes the module look for work of any kind. */
@@ -212,6 +224,13 @@ void uploads_poll(struct quipu *q);
 void uploads_stop(struct quipu *q);
 bool uploads_busy(struct quipu *q);
 void uploads_changed(struct quipu *q);
+
+/* ---- abandoned.c ------------------------------------------------------------------------- */
+
+/* Records the objects of an upload whose message will not be sent. */
+void abandoned_add(struct quipu *q, const struct pending_upload *upload);
+/* Starts attachments.deletion, unless there is nothing to delete or an attempt has just failed. */
+void abandoned_delete_next(struct quipu *q);
 
 /* ---- downloads.c and reading.c ----------------------------------------------------------- */
 

@@ -220,6 +220,7 @@ static bool on_body(void *arg, const struct client_response *response, const voi
 		return false;
 	digest_put(d->hash, p, n);
 	d->offset += n;
+	stream_on_received(d->op.q, &d->request);
 	d->tries = 0;
 	d->warned = false;
 	attachments_report(d->op.q, &d->meter, span_text(d->name),

@@ -35,14 +35,32 @@ bool attachments_may_retry(struct quipu *q, const struct retry *retry)
 	       attachments_reached(q, retry->due_us);
 }
 
+void stream_on_progress(struct quipu *q, struct stream *s)
+{
+	s->probe_us = attachments_after_ms(q, CLIENT_PROBE_MS);
+}
+
+void stream_on_received(struct quipu *q, struct stream *s)
+{
+	stream_on_progress(q, s);
+	s->timeout_us = attachments_after_ms(q, CLIENT_PROBE_MS + CLIENT_PONG_MS);
+}
+
+static void probe(struct quipu *q, struct stream *s)
+{
+	s->probe_us = attachments_after_ms(q, CLIENT_PROBE_MS);
+	if (q->engine)
+		client_check_connection(q->engine);
+	core_wake(q);
+}
+
 void stream_start(struct quipu *q, struct stream *s, const struct client_request *request,
 		  const struct attachment_stream *callbacks)
 {
 	s->dead_connections = q->attachments->dead_connections;
+	s->timeout_us = UINT64_MAX;
 	s->handle = q->files->request(q->host, request, callbacks);
-	if (q->engine)
-		client_check_connection(q->engine);
-	core_wake(q);
+	probe(q, s);
 }
 
 void stream_cancel(struct quipu *q, struct stream *s)
@@ -54,9 +72,16 @@ void stream_cancel(struct quipu *q, struct stream *s)
 
 bool stream_cancel_if_dead(struct quipu *q, struct stream *s)
 {
-	if (!s->handle || s->dead_connections == q->attachments->dead_connections)
+	if (!s->handle)
+		return false;
+	if (attachments_reached(q, s->probe_us))
+		probe(q, s);
+	if (s->dead_connections == q->attachments->dead_connections &&
+	    !attachments_reached(q, s->timeout_us))
 		return false;
 	stream_cancel(q, s);
+	if (q->host->ops->discard_connections)
+		q->host->ops->discard_connections(q->host, false);
 	return true;
 }
 

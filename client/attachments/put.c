@@ -23,6 +23,7 @@ static bool read_body(void *arg, void *out, size_t n)
 
 	p->unreadable = local_file_read(p->source, p->offset, out, n, NULL) != 0;
 	p->offset += n;
+	stream_on_progress(p->q, &p->request);
 	if (p->unreadable)
 		core_wake(p->q);
 	return !p->unreadable;

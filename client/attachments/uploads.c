@@ -58,6 +58,8 @@ void uploads_stop(struct quipu *q)
 {
 	LIST_FOREACH_SAFE(it, &q->attachments->uploads)
 		stop(&container_of(it, struct uploader, link)->op);
+	if (q->attachments->deletion)
+		core_op_succeed(q->attachments->deletion);
 }
 
 static void delete_upload(struct quipu *q, uint64_t upload)
@@ -74,19 +76,59 @@ static void delete_upload(struct quipu *q, uint64_t upload)
 	}
 }
 
+static void abandon(struct quipu *q, uint64_t id)
+{
+	struct pending_upload upload;
+	struct buf storage = BUF_INIT;
+
+	if (db_write(q->db) && pending_upload_load(q->db, q->vault, id, &upload, &storage) == 0)
+		abandoned_add(q, &upload);
+	prim_wipe(&upload, sizeof upload);
+	prim_wipe_buf(&storage);
+	delete_upload(q, id);
+}
+
 static void drop(struct quipu *q, uint64_t upload, const struct quipu_error *error)
 {
 	if (!sending_find_op(q, upload))
 		core_warn(q, error->code, "upload-failed", "not sent: %s", error->message);
 	sending_on_upload_failed(q, upload, error);
-	delete_upload(q, upload);
+	abandon(q, upload);
+}
+
+/* Returns false if another process has canceled the upload. */
+static bool begin_write(struct uploader *u)
+{
+	struct db *db = u->op.q->db;
+
+	if (db_write(db) && pending_upload_exists(db, u->upload.id))
+		return true;
+	stop(&u->op);
+	return false;
+}
+
+static int add_to_timeline(struct uploader *u, uint64_t *message, struct quipu_error *error)
+{
+	struct content c;
+	int rv;
+
+	pending_upload_content(&c, &u->upload);
+	rv = timeline_queue(u->op.q, u->upload.to, &c, u->upload.ttl_s, message, error);
+	prim_wipe(&c, sizeof c);
+	return rv;
 }
 
 static void fail(struct uploader *u, const struct quipu_error *error)
 {
 	struct quipu *q = u->op.q;
+	uint64_t message;
 
 	if (!u->upload.detached) {
+		if (!begin_write(u))
+			return;
+		/* If no caller receives the error, the user finds it in the timeline. */
+		if (!sending_find_op(q, u->upload.id) && !add_to_timeline(u, &message, NULL))
+			timeline_reject(q, message, error->name);
 		drop(q, u->upload.id, error);
 		return;
 	}
@@ -124,17 +166,6 @@ static void start_file(struct uploader *u)
 		  f->created ? f->attachment.object : NULL);
 }
 
-/* Returns false if another process has canceled the upload. */
-static bool begin_write(struct uploader *u)
-{
-	struct db *db = u->op.q->db;
-
-	if (db_write(db) && pending_upload_exists(db, u->upload.id))
-		return true;
-	stop(&u->op);
-	return false;
-}
-
 /* Stores a new object ID, so that the upload can resume. */
 static void adopt_object(struct uploader *u)
 {
@@ -155,17 +186,14 @@ static void queue_message(struct uploader *u)
 {
 	struct quipu *q = u->op.q;
 	struct quipu_error error;
-	struct content c;
 	uint64_t message;
 
 	if (!begin_write(u))
 		return;
-	pending_upload_content(&c, &u->upload);
-	if (timeline_queue(q, u->upload.to, &c, u->upload.ttl_s, &message, &error))
+	if (add_to_timeline(u, &message, &error))
 		fail(u, &error);
 	else
 		delete_upload(q, u->upload.id);
-	prim_wipe(&c, sizeof c);
 	core_flush_soon(q);
 }
 
@@ -236,6 +264,9 @@ void uploads_poll(struct quipu *q)
 		if (!pending_upload_exists(q->db, u->upload.id))
 			stop(&u->op); /* another process has canceled it */
 	}
+	abandoned_delete_next(q);
+	if (q->attachments->deletion)
+		return; /* the next upload may need the quota */
 	for (uint64_t id = 0; (id = pending_upload_next(q->db, id));) {
 		if (uploads_failure(q, id))
 			continue;
@@ -254,7 +285,8 @@ void uploads_poll(struct quipu *q)
 
 bool uploads_busy(struct quipu *q)
 {
-	return q->attachments->uploads_due || !list_empty(&q->attachments->uploads);
+	return q->attachments->uploads_due || q->attachments->deletion ||
+	       !list_empty(&q->attachments->uploads);
 }
 
 /* ---- Listing and canceling --------------------------------------------------------------- */
@@ -313,7 +345,7 @@ int quipu_cancel_upload(struct quipu *q, uint64_t upload, struct quipu_error *er
 	if (rv)
 		return rv;
 	if (db_write(q->db) && pending_upload_exists(q->db, upload))
-		delete_upload(q, upload);
+		abandon(q, upload);
 	else
 		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
 			       "cannot cancel the upload: it has already ended");

@@ -81,6 +81,7 @@ static const char attachment_tables[] =
 	"CREATE TABLE attachment_resends(id INTEGER PRIMARY KEY, account INT, author INT, mid BLOB,"
 	" fingerprint BLOB, expires_ms INT, due_ms INT,"
 	" UNIQUE(account, author, mid, fingerprint));"
+	"CREATE TABLE abandoned_objects(object BLOB PRIMARY KEY) WITHOUT ROWID;"
 	"CREATE TABLE attachment_budgets(day INT, budget INT, account INT, bytes INT,"
 	" PRIMARY KEY(day, budget, account)) WITHOUT ROWID;";
 

@@ -105,6 +105,16 @@ void queue_reject(struct quipu *q, struct msgrow *row, const char *problem)
 	settle(q, row, &(struct client_settled){ .outcome = CLIENT_REJECTED, .problem = problem });
 }
 
+void timeline_reject(struct quipu *q, uint64_t id, const char *problem)
+{
+	struct msgrow row;
+
+	if (!msgrow_get(q, id, &row) || row.task != TASK_QUEUED)
+		return;
+	row.lamport = msgrow_last_position(q, 0) >> 8;
+	queue_reject(q, &row, problem);
+}
+
 void queue_on_waiting(struct quipu *q, uint64_t conversation, const char *reason)
 {
 	struct summary s;

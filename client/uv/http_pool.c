@@ -239,6 +239,8 @@ void http_transfer_set_result(struct http_transfer *t, CURLcode result)
 	curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &sys);
 	if (result == CURLE_OPERATION_TIMEDOUT) {
 		text = "timed out";
+	} else if (result == CURLE_SEND_FAIL_REWIND) {
+		text = "the connection was lost";
 	} else if (result == CURLE_SSL_CONNECT_ERROR) {
 		snprintf(cause, sizeof cause, "TLS handshake or certificate check failed: %.200s",
 			 text);

@@ -8,7 +8,7 @@ import pytest
 
 from lib import network
 from lib.phones import call
-from lib.server import until
+from lib.server import Node, until
 from test_devices import link
 from test_files import assert_no_plaintext, make_file, same, stored_files
 from test_quipu import GroupUsers, Users
@@ -226,3 +226,50 @@ def test_stuck_uploads_do_not_delay_another_conversation(users, node, work_dir):
             alice.wait_event(event="kept")
             alice.kill()
         send(users, work_dir, 100, to="carol")
+
+
+def queue_offline(users, path, *args):
+    users.gateways("alice", ["ws://127.0.0.1:9"])
+    alice = users.start("alice", "--json", "send", "--file", path, "bob", *args)
+    alice.wait_event(event="kept")
+    alice.kill()
+    users.gateways("alice", [f"ws://{users.node.address}"])
+
+
+def test_a_waiting_upload_keeps_its_timer(users, work_dir):
+    users.run("alice", "timer", "bob", "1h")
+    queue_offline(users, make_file(work_dir / "a.bin", 9000), "secret")
+    users.run("alice", "timer", "bob", "off")
+    users.run("alice", "flush")
+    assert [m["text"] for m in users.json("alice", "history") if "expires" in m] == ["secret"]
+
+
+@pytest.fixture
+def limited_users(work_dir):
+    node = Node(work_dir / "data", ["media.quota=1MiB"]).start()
+    yield GroupUsers(node, work_dir / "users", names=("alice", "bob"))
+    node.finish()
+
+
+def test_an_upload_that_is_refused_later_stays_as_a_rejected_message(limited_users, work_dir):
+    users, path = limited_users, make_file(work_dir / "a.bin", 2 << 20)
+    queue_offline(users, path, "caption")
+    users.run("alice", "--sync", "chats")
+    (message,) = users.json("alice", "history")
+    assert (message["text"], message["problem"]) == ("caption", "media-quota")
+    assert saves(users, "alice", 1, path) and not files(users, "bob")
+
+
+def test_cancelling_an_upload_returns_its_quota(limited_users, work_dir):
+    users, path = limited_users, make_file(work_dir / "a.bin", 700000)
+    with network.Server(FaultyProxy, users.node.address) as proxy:
+        methods = []
+        proxy.fault = lambda r: methods.append(r.command) or (r.command != "POST" and 503)
+        users.gateways("alice", [f"ws://{proxy.address}"])
+        alice = users.start("alice", "--json", "send", "--file", path, "bob")
+        until(lambda: "HEAD" in methods, "an attempt to resume")
+        alice.kill()
+    users.run("alice", "cancel", "bob")
+    users.gateways("alice", [f"ws://{users.node.address}"])
+    send(users, work_dir, 700001)
+    assert states(users, "bob") == ["stored"]

@@ -11,6 +11,7 @@ import pytest
 from lib import certs
 from lib.network import CREDENTIALS, DyingLink, HttpProxy, ReverseProxy, Server, SocksProxy
 from test_devices import link
+from test_files import make_file, same
 from test_quipu import Users
 
 # Only the proxies can reach this name, so a request that bypasses them fails.
@@ -150,6 +151,28 @@ def test_dead_stream_and_pooled_connections_are_replaced(node, work_dir, options
         users.run("alice", "--timeout", 29, "send", *options, "carol", "after")
         chat.end()
     assert users.json("carol", "--sync", "history", "alice")[-1]["text"] == "after"
+
+
+class LinkThatDiesMidway(DyingLink):
+    """All open connections die once, when `server.remaining` bytes have passed."""
+
+    def on_forwarded(self, size):
+        self.server.remaining -= size
+        if self.server.remaining < 0:
+            self.server.remaining = float("inf")
+            self.server.requests.clear()
+
+
+def test_transfers_resume_if_the_network_dies_midway(users, node, work_dir):
+    path = make_file(work_dir / "large.bin", 20 << 20)
+    with Server(LinkThatDiesMidway, node.address) as network:
+        for name, *command in [("alice", "send", "--file", path, "bob"),
+                               ("bob", "--sync", "--output", work_dir / "output", "get", 1)]:
+            network.remaining = 15 << 20
+            users.gateways(name, [f"ws://{network.address}"])
+            users.run(name, "--timeout", 29, *command)  # less than the idle limit of a transfer
+            assert network.remaining == float("inf")
+    assert same(path, work_dir / "output" / path.name)
 
 
 def test_ipv6_address(users, node):

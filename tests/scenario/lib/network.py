@@ -60,6 +60,9 @@ class DyingLink(socketserver.BaseRequestHandler):
     """Forwards TCP. `requests` lists the connections. One that the test removes from the list
     drops everything from then on, without closing."""
 
+    def on_forwarded(self, size):
+        pass
+
     def handle(self):
         self.server.requests.append(self)
         with self.server.connect() as server:
@@ -71,6 +74,7 @@ class DyingLink(socketserver.BaseRequestHandler):
                     if not (data := source.recv(65536)):
                         return
                     peer[source].sendall(data)
+                    self.on_forwarded(len(data))
             while self.request.recv(65536):
                 pass
 

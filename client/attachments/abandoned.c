@@ -1,0 +1,74 @@
+/* Deletes the objects of canceled and failed uploads from the server, where they would count
+ * against the account's quota until they expire. The table `abandoned_objects` lists them. */
+#include "client/attachments/attachments_impl.h"
+
+#define RETRY_MS 60000
+
+struct deletion {
+	struct core_op op;
+	uint8_t object[16];
+};
+
+void abandoned_add(struct quipu *q, const struct pending_upload *upload)
+{
+	for (const struct pending_upload_file *f = upload->file; f < upload->file + upload->n; f++)
+		if (f->created)
+			db_exec(q->db, "INSERT OR IGNORE INTO abandoned_objects VALUES(?)", "b",
+				f->attachment.object, sizeof f->attachment.object);
+}
+
+static void release(struct core_op *op)
+{
+	op->q->attachments->deletion = NULL;
+	attachments_wake(op->q);
+}
+
+static void on_response(struct core_op *op, const struct core_response *r)
+{
+	struct deletion *d = (struct deletion *)op;
+	bool refused = tus_is_from_gateway(r->http) && r->status < 500 && r->status != 429;
+
+	if (r->status == 204 || refused)
+		db_exec(op->q->db, "DELETE FROM abandoned_objects WHERE object = ?", "b", d->object,
+			sizeof d->object);
+	else
+		op->q->attachments->deletion_retry_us = attachments_after_ms(op->q, RETRY_MS);
+	core_op_succeed(op);
+}
+
+static bool first_object(struct quipu *q, uint8_t object[16])
+{
+	sqlite3_stmt *s = db_query(q->db, "SELECT object FROM abandoned_objects", "");
+	bool found = db_step(q->db, s) && db_blob(s, 0).n == 16;
+
+	if (found)
+		memcpy(object, db_blob(s, 0).p, 16);
+	db_done(s);
+	return found;
+}
+
+void abandoned_delete_next(struct quipu *q)
+{
+	static const struct core_op_type type = { .size = sizeof(struct deletion),
+						  .needs = CORE_ACTIVE,
+						  .release = release };
+	struct attachments *a = q->attachments;
+	struct deletion *d;
+	uint8_t object[16];
+	char path[64];
+
+	if (a->deletion || clock_us(q->clock) < a->deletion_retry_us || !first_object(q, object))
+		return;
+	d = core_op_start(q, &type, NULL);
+	if (!d)
+		return;
+	a->deletion = &d->op;
+	memcpy(d->object, object, sizeof object);
+	tus_object_path(path, object);
+	core_op_request(&d->op,
+			&(struct core_request){ .method = "DELETE",
+						.path = path,
+						.headers = TUS_VERSION_HEADER,
+						.repeatable = true },
+			on_response);
+}
