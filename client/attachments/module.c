@@ -76,12 +76,11 @@ bool stream_cancel_if_dead(struct quipu *q, struct stream *s)
 		return false;
 	if (attachments_reached(q, s->probe_us))
 		probe(q, s);
-	if (s->dead_connections == q->attachments->dead_connections &&
-	    !attachments_reached(q, s->timeout_us))
+	if (attachments_reached(q, s->timeout_us))
+		core_on_late_response(q);
+	else if (s->dead_connections == q->attachments->dead_connections)
 		return false;
 	stream_cancel(q, s);
-	if (q->host->ops->discard_connections)
-		q->host->ops->discard_connections(q->host, false);
 	return true;
 }
 

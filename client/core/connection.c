@@ -249,7 +249,7 @@ void quipu_check_connection(struct quipu *q)
 	quipu_connect(q);
 }
 
-void connection_on_late_response(struct quipu *q)
+void core_on_late_response(struct quipu *q)
 {
 	discard_connections(q, true);
 	if (q->engine)

@@ -237,6 +237,8 @@ struct core_request {
  * operation has finished by then; it may call the messenger and the engine. */
 void core_op_request(struct core_op *op, const struct core_request *request,
 		     void (*done)(struct core_op *op, const struct core_response *response));
+/* Reports a request without a timely response, which casts doubt on all connections. */
+void core_on_late_response(struct quipu *q);
 
 /* Convert between bytes and base64url JSON strings. The getters return false if `value` is NULL,
  * is not such a string, or does not have exactly n bytes. */

@@ -137,8 +137,6 @@ struct messenger_config holder_messenger_config(struct quipu *q);
 /* connection.c */
 void connection_on_engine(struct quipu *q, const struct client_event *ev);
 void connection_on_engine_started(struct quipu *q);
-/* Reports a request without a timely response, which casts doubt on all connections. */
-void connection_on_late_response(struct quipu *q);
 void connection_detach(struct quipu *q);
 void connection_poll(struct quipu *q);
 void connection_report_state(struct quipu *q);

@@ -489,7 +489,7 @@ void ops_check_requests(struct quipu *q)
 		}
 	}
 	if (any)
-		connection_on_late_response(q);
+		core_on_late_response(q);
 }
 
 uint64_t ops_deadline_us(const struct quipu *q)
