@@ -479,7 +479,7 @@ static int load_env(struct conf *c, struct err *e)
 
 	for (v = environ; v && *v; v++) {
 		const char *name = *v, *rest, *eq = strchr(name, '=');
-		char var[64], key[32];
+		char var[64], key[32] = "";
 		int rv;
 
 		if (strncmp(name, "QUIPU_", 6) != 0 || !eq || is_service_link(name, eq))
@@ -502,7 +502,6 @@ static int load_env(struct conf *c, struct err *e)
 		var[eq - name] = 0;
 		for (k = 0; rest + k < eq; k++)
 			key[k] = (char)tolower((unsigned char)rest[k]);
-		key[k] = 0;
 		rv = set_from_variable(c, sections[i].name, key, eq + 1, e);
 		if (rv)
 			return err_wrap(e, "environment variable %s", var);

@@ -355,14 +355,17 @@ static bool load(struct resend *r, struct msgrow *message, struct attachment_row
 		 struct attachment *a)
 {
 	struct quipu *q = r->op.q;
+	bool loaded = false;
 
 	if (!may_ask(q, r->account, &r->reference))
 		forget(r);
 	else if (!resolve(q, &r->reference, message, row) || !load_pointer(q, row->id, a) ||
 		 (r->account == q->account && !row->stored))
 		refuse(r);
+	else
+		loaded = !r->op.finished;
 	prim_wipe(a->key, sizeof a->key);
-	return !r->op.finished;
+	return loaded;
 }
 
 /* The recipients of a forward need no notice if the pointer that they have is still good. */

@@ -607,7 +607,7 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 		/* The sequence number was used before, so the store was rolled back. */
 		outbox_requeue(&c->outbox, item);
 		client_stop(c, "rollback");
-	} else if (!strcmp(name, "gap") && !outbox_previous(item) && item->e.after) {
+	} else if (!strcmp(name, "gap") && item->e.after && !outbox_previous(item)) {
 		/* The named predecessor was rejected, and no earlier message is pending. */
 		item->e.after = 0;
 		outbox_requeue(&c->outbox, item);
