@@ -356,3 +356,11 @@ def test_chat_displays_an_unread_message_that_many_own_messages_follow(users):
     users.run("bob", "--sync", "chats")
     users.run("bob", "send", "alice", stdin="line\n" * 25)
     assert "unseen" in users.run("bob", "chat", "alice", stdin="").stdout
+
+
+def test_follow_confirms_a_message_that_another_command_has_fetched(users):
+    users.run("bob", "--sync", "follow")
+    users.run("alice", "send", "bob", "hello")
+    users.run("bob", "--sync", "chats")
+    assert "hello" in users.run("bob", "--sync", "follow", "--receipts").stdout
+    assert "✓✓" in users.run("alice", "--sync", "history").stdout
