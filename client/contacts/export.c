@@ -86,8 +86,8 @@ static void import_group(struct quipu *q, const struct exported_record *r)
 	const struct groupstate *s = core_group_state(q, r->id);
 	bool replace = s && !group_info_is_current(info, s) && group_details_match(&r->details, s);
 
-	if (!s && r->member)
-		info->flags |= GROUP_REFETCH;
+	if (!s)
+		info->flags |= r->member ? GROUP_REFETCH : GROUP_DENIED;
 	if (replace || !info->signed_len)
 		group_info_set(q, info, &r->details, r->suffix);
 	else

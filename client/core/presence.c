@@ -115,7 +115,8 @@ void quipu_typing(struct quipu *q, uint64_t id)
 		return;
 	if (quipu_get_conversation(q, id, &conversation, NULL))
 		conversation = NULL;
-	request = conversation && (conversation->request || conversation->invitation);
+	request = conversation &&
+		  (conversation->request || conversation->invitation || conversation->lapsed);
 	quipu_free(conversation);
 	/* The sender of a pending message request must not learn that it was seen. */
 	if (request)

@@ -63,7 +63,7 @@ enum messenger_event_type {
 	/* `change`, made by any member, was verified and applied to group `account`. */
 	MESSENGER_EV_GROUP_CHANGE,
 	MESSENGER_EV_UNSEEN_CHANGE, /* likewise, but this account was no member at the time */
-	/* `record` belongs to an unknown group, and the server has marked it as an invitation. */
+	/* `record` belongs to a group that the server has marked as an invitation. */
 	MESSENGER_EV_INVITATION,
 	MESSENGER_EV_GROUP_FORGOTTEN, /* see messenger_forget_group() */
 	MESSENGER_EV_GROUP_DENIED,    /* see messenger_group_denied() */

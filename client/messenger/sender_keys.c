@@ -682,7 +682,7 @@ enum client_decrypt_result groups_decrypt(struct messenger *m,
 	struct sender_key_record s;
 	int rv;
 
-	if (rec->flags & CLIENT_RECORD_REQUEST && !g->state.epoch && m->cfg.event)
+	if (rec->flags & CLIENT_RECORD_REQUEST && m->cfg.event)
 		m->cfg.event(m->cfg.arg, &(struct messenger_event){ .type = MESSENGER_EV_INVITATION,
 								    .account = rec->group,
 								    .record = rec });

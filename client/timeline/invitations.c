@@ -32,7 +32,8 @@ bool invitations_is_open(struct quipu *q, const struct summary *s)
 	const struct groupstate *state;
 
 	if (!invitations_lacks_consent(q, s, s->requested) ||
-	    s->requested <= answered_until(q, CRDT_DECLINED, s->id) || groups_is_denied(q, s->id))
+	    s->requested <= answered_until(q, CRDT_DECLINED, s->id) || groups_is_denied(q, s->id) ||
+	    (s->inviter && contacts_is_blocked(q, s->inviter)))
 		return false;
 	state = core_group_state(q, s->id);
 	/* A device that was linked after a decline never gets the state. */
@@ -69,14 +70,15 @@ void invitations_on_added_by_contact(struct quipu *q, uint64_t group, uint64_t l
 	timeline_on_consent(q, group);
 }
 
-/* The notice of the addition may have expired, or exceeded the inviter's budget. */
+/* Every flagged record counts, because the notice of a new addition may have expired, or exceeded
+ * the inviter's budget. */
 void invitations_on_request(struct quipu *q, const struct client_record *r)
 {
 	struct summary s;
 
 	summary_get(q, r->group, &s);
-	if (!s.requested && is_group_id(r->group))
-		invitations_on_added(q, r->group, r->lamport, 0);
+	if (is_group_id(r->group))
+		invitations_on_added(q, r->group, r->lamport, s.requested ? s.inviter : 0);
 }
 
 /* ---- Answers ----------------------------------------------------------------------------- */

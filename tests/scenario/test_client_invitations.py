@@ -52,3 +52,24 @@ def test_accepting_the_inviter_accepts_the_group_for_good(users):
     assert states(users, "alice") == ["stored"]
     users.run("alice", "block", "eve")
     assert not is_invited(users, "alice")
+
+
+def test_acceptance_reaches_a_device_that_was_linked_during_the_invitation(users, node):
+    link(users, node, "alice", "tablet")
+    until(lambda: is_invited(users, "tablet"), "the invitation")
+    users.run("alice", "group", "accept", users.group)
+    until(lambda: not is_invited(users, "tablet"), "the acceptance")
+
+
+def test_a_withdrawn_invitation_stays_closed_on_a_new_device(users, node):
+    users.run("eve", "group", "remove", "trip", users.account("alice"))
+    until(lambda: not is_invited(users, "alice"), "the withdrawal")
+    link(users, node, "alice", "tablet")
+    assert [chat["lapsed"] for chat in users.json("tablet", "--sync", "chats")] == [True]
+
+
+def test_an_invitation_is_closed_while_its_inviter_is_blocked(users):
+    users.run("alice", "block", users.account("eve"))
+    assert not is_invited(users, "alice")
+    users.run("alice", "unblock", users.account("eve"))
+    assert is_invited(users, "alice")

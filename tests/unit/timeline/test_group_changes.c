@@ -284,6 +284,20 @@ static void invitation_is_pending_before_its_first_message(void **state)
 	assert_false(is_invitation(f));
 }
 
+static void earlier_consent_does_not_cover_an_addition_whose_notice_was_lost(void **state)
+{
+	struct core_fixture *f = *state;
+	struct client_record control;
+
+	invitation_is_pending_before_its_first_message(state);
+	control = record(f, MEMBER);
+	control.flags |= CLIENT_RECORD_REQUEST;
+	timeline_module.on_messenger(
+		f->q,
+		&(struct messenger_event){ .type = MESSENGER_EV_INVITATION, .record = &control });
+	assert_true(is_invitation(f));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -297,6 +311,7 @@ int main(void)
 		T(former_admin_cannot_backdate_a_deletion_by_resending),
 		T(only_members_confirm_a_group_message),
 		T(invitation_is_pending_before_its_first_message),
+		T(earlier_consent_does_not_cover_an_addition_whose_notice_was_lost),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -53,11 +53,11 @@ static void print_chat_json(const struct quipu_conversation *c)
 	json_t *o = state_json(c);
 
 	json_object_update_new(
-		o, json_pack("{s:I,s:I,s:I,s:I,s:I,s:b,s:b,s:b}", "received",
+		o, json_pack("{s:I,s:I,s:I,s:I,s:I,s:b,s:b,s:b,s:b}", "received",
 			     (json_int_t)c->n_received, "sent", (json_int_t)c->n_sent, "waiting",
 			     (json_int_t)c->n_pending, "unread", (json_int_t)c->n_unread, "time",
 			     (json_int_t)(c->last ? c->last->time_ms : 0), "request", c->request,
-			     "invited", c->invitation, "blocked", c->blocked));
+			     "invited", c->invitation, "lapsed", c->lapsed, "blocked", c->blocked));
 	view_print_event("conversation", o);
 }
 
