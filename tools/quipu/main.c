@@ -89,7 +89,8 @@ static const struct cli_option options[] = {
 	  "Idempotency key. Repeating the command with the same KEY sends no duplicates.",
 	  STRING(id) },
 	{ "ttl", 0, "DURATION",
-	  "Make the messages disappear after DURATION, such as 5m or 8h (at most 30d).",
+	  "Make the messages disappear DURATION after sending, even if they are unread, such as "
+	  "5m or 8h (at most 30d).",
 	  CLI_CUSTOM(parse_ttl) },
 	{ "plain", 'p', NULL,
 	  "Send without end-to-end encryption. The server can read the messages.", FLAG(plain) },
@@ -112,6 +113,8 @@ static const struct cli_option options[] = {
 	  "Remember the position under NAME, so that several scripts each get every message. "
 	  "Default: follow, or auto-ack if printing a message acknowledges it.",
 	  STRING(consumer) },
+	{ "consumer", 0, "NAME", "The name that was passed to \"quipu follow\". Default: follow.",
+	  STRING(consumer), .id = "ack-consumer" },
 	{ "auto-ack", 0, NULL,
 	  "With --json, count a message as handled once it is printed. The messages in the pipe "
 	  "are then lost if the reader fails.",
@@ -214,7 +217,7 @@ static const struct cli_command commands[] = {
 			 "a message may be printed again.",
 	  .example = "quipu follow --json" },
 	{ "ack", "CURSOR", "Confirm that a script has handled an event", RUN(cmd_ack),
-	  .options = "consumer",
+	  .options = "ack-consumer",
 	  .description = "CURSOR is the \"cursor\" field of an event from \"quipu follow --json\". "
 			 "Later runs of \"quipu follow\" with the same --consumer omit that event "
 			 "and all earlier ones. Works offline.",
@@ -471,8 +474,9 @@ static const struct cli_command commands[] = {
 	{ "settings", "[NAME on|off]", "Show or change your privacy settings", RUN(cmd_settings),
 	  .description = "Without arguments, shows the settings, which apply to all your "
 			 "devices. NAME is \"receipts\" (read receipts), \"presence\" (online "
-			 "status and typing), \"requests\" (message requests from "
-			 "non-contacts) or \"discovery\" (being found by phone number).",
+			 "status and typing), \"requests\" (hold the messages of non-contacts as "
+			 "requests; if off, anyone is treated as accepted) or \"discovery\" "
+			 "(being found by phone number).",
 	  .example = "quipu settings presence off" },
 	{ "backup", "FILE", "Save your message history in an encrypted file", RUN(cmd_backup),
 	  .options = "passphrase-file",

@@ -171,8 +171,7 @@ static int open_contact(struct app *a, const char *name, uint64_t *account)
 
 	if (!rv && quipu_is_group(*account))
 		return cli_usage_error(
-			"%s is a group; use `quipu group leave` to stop receiving its messages",
-			name);
+			"%s is a group; use `quipu group accept`, `decline` or `leave`", name);
 	if (!rv && *account == quipu_account(a->q)->id)
 		return cli_usage_error("this command does not apply to your own account");
 	return rv;

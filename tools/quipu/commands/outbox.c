@@ -193,7 +193,9 @@ int outbox_cancel(struct app *a, uint64_t conversation, const char *prefix)
 	a->on_event = on_event;
 	if (!rv)
 		rv = n ? cancel_entries(a, (void *)entries.data, n) :
-			 app_fail(a, "not-found", "no such message is waiting; see `quipu outbox`");
+			 app_fail(a, "not-found",
+				  "no %smessage to %s is waiting; see `quipu outbox`",
+				  prefix ? "such " : "", quipu_name(a->q, conversation));
 	buf_release(&entries);
 	messages_end(&it);
 	/* Only the server knows whether it has stored a message that was transmitted. */
