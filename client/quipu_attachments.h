@@ -27,7 +27,8 @@ struct quipu_sent;
  * the message is queued. After QUIPU_EVENT_STAGED the upload survives a restart, and repeating
  * the call then joins it. `draft` and `sent` may be NULL. With QUIPU_SEND_DETACHED it
  * completes at that event, with the ID 0, and an upload that fails is tried again in the next run.
- * Otherwise, an upload that fails while no call waits for it becomes a rejected message.
+ * Otherwise, an upload that fails while no call waits for it becomes a rejected message, which
+ * cannot be forwarded.
  *
  * Location, time and camera metadata is removed from photos and videos first, by the programs
  * quipu-image and quipu-video. If that is impossible, the operation fails with QUIPU_ERR_DENIED,

@@ -25,14 +25,15 @@ static void release(struct core_op *op)
 
 static void on_response(struct core_op *op, const struct core_response *r)
 {
+	struct attachments *a = op->q->attachments;
 	struct deletion *d = (struct deletion *)op;
 	bool refused = tus_is_from_gateway(r->http) && r->status < 500 && r->status != 429;
 
-	if (r->status == 204 || refused)
+	a->deletion_failed = r->status != 204 && !refused;
+	a->deletion_retry = attachments_retry_after(op->q, RETRY_MS);
+	if (!a->deletion_failed)
 		db_exec(op->q->db, "DELETE FROM abandoned_objects WHERE object = ?", "b", d->object,
 			sizeof d->object);
-	else
-		op->q->attachments->deletion_retry_us = attachments_after_ms(op->q, RETRY_MS);
 	core_op_succeed(op);
 }
 
@@ -47,6 +48,13 @@ static bool first_object(struct quipu *q, uint8_t object[16])
 	return found;
 }
 
+bool abandoned_retry_is_due(struct quipu *q)
+{
+	struct attachments *a = q->attachments;
+
+	return a->deletion_failed && attachments_may_retry(q, &a->deletion_retry);
+}
+
 void abandoned_delete_next(struct quipu *q)
 {
 	static const struct core_op_type type = { .size = sizeof(struct deletion),
@@ -57,7 +65,9 @@ void abandoned_delete_next(struct quipu *q)
 	uint8_t object[16];
 	char path[64];
 
-	if (a->deletion || clock_us(q->clock) < a->deletion_retry_us || !first_object(q, object))
+	if (abandoned_retry_is_due(q))
+		a->deletion_failed = false;
+	if (a->deletion || a->deletion_failed || !first_object(q, object))
 		return;
 	d = core_op_start(q, &type, NULL);
 	if (!d)

@@ -29,6 +29,12 @@
  * at most a few milliseconds. */
 #define SLICE_BYTES MIB
 
+/* The wait before a request is repeated. It ends early when the device has reconnected. */
+struct retry {
+	uint64_t due_us;
+	unsigned connections;
+};
+
 struct attachments {
 	/* module.c: the earliest time that the current run, and the last one, have waited for. */
 	uint64_t waited_us, deadline_us;
@@ -43,8 +49,9 @@ struct attachments {
 	uint64_t uploads_version;
 	bool uploads_due; /* an upload may be ready to start */
 
-	struct core_op *deletion;   /* of an abandoned object, or NULL */
-	uint64_t deletion_retry_us; /* no deletion starts before this time */
+	struct core_op *deletion; /* of an abandoned object, or NULL */
+	bool deletion_failed;	  /* the next one waits for deletion_retry */
+	struct retry deletion_retry;
 
 	struct list downloads, readings;
 	bool downloads_due;	/* an automatic download may be ready to start */
@@ -67,11 +74,6 @@ struct attachments {
  * hook must repeat the call in each run for as long as it waits. */
 bool attachments_reached(struct quipu *q, uint64_t us);
 uint64_t attachments_after_ms(struct quipu *q, uint64_t ms);
-/* The wait before a request is repeated. It ends early when the device has reconnected. */
-struct retry {
-	uint64_t due_us;
-	unsigned connections;
-};
 struct retry attachments_retry_after(struct quipu *q, uint64_t ms);
 /* Like attachments_reached(). True for a zeroed struct. */
 bool attachments_may_retry(struct quipu *q, const struct retry *retry);
@@ -229,6 +231,8 @@ void uploads_changed(struct quipu *q);
 
 /* Records the objects of an upload whose message will not be sent. */
 void abandoned_add(struct quipu *q, const struct pending_upload *upload);
+/* Call it from poll(). Returns true if a deletion that has failed should be repeated now. */
+bool abandoned_retry_is_due(struct quipu *q);
 /* Starts attachments.deletion, unless there is nothing to delete or an attempt has just failed. */
 void abandoned_delete_next(struct quipu *q);
 

@@ -388,18 +388,22 @@ static void poll_resend(struct core_op *op)
 	struct quipu *q = op->q;
 	struct attachment_row row;
 	struct msgrow message;
+	struct quipu_error cause;
 	struct attachment a;
 	int rv;
 
 	if (!r->uploading || !load(r, &message, &row, &a))
 		return;
-	rv = put_poll(&r->put, NULL);
+	rv = put_poll(&r->put, &cause);
 	if (rv == QUIPU_OK && db_write(q->db) && catalog_get(q, row.id, &row)) {
 		memcpy(row.object, r->put.tus.object, sizeof row.object);
 		db_exec(q->db, "UPDATE attachments SET object = ? WHERE file = ?", "bi", row.object,
 			sizeof row.object, row.file);
 		supply(r, &message, &a, row.object);
 	} else if (rv != QUIPU_OK && rv != QUIPU_ERR_BUSY) {
+		if (r->account == FORWARD)
+			core_warn(q, rv, "upload-failed", "cannot upload a forwarded file: %s",
+				  cause.message);
 		refuse(r);
 	}
 }

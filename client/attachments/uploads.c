@@ -128,7 +128,7 @@ static void fail(struct uploader *u, const struct quipu_error *error)
 			return;
 		/* If no caller receives the error, the user finds it in the timeline. */
 		if (!sending_find_op(q, u->upload.id) && !add_to_timeline(u, &message, NULL))
-			timeline_reject(q, message, error->name);
+			timeline_reject_upload(q, message, error->name);
 		drop(q, u->upload.id, error);
 		return;
 	}
@@ -255,7 +255,7 @@ void uploads_poll(struct quipu *q)
 	struct buf storage = BUF_INIT;
 	struct quipu_error error;
 
-	if (!q->attachments->uploads_due)
+	if (!abandoned_retry_is_due(q) && !q->attachments->uploads_due)
 		return;
 	q->attachments->uploads_due = false;
 	LIST_FOREACH_SAFE(it, &q->attachments->uploads) {

@@ -57,8 +57,8 @@ int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *dra
 /* Queues composed content in the open transaction. Returns QUIPU_OK or QUIPU_ERR_INVALID. */
 int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
 		   struct quipu_error *error);
-/* Settles a message that the open transaction has queued as rejected, so that it never leaves. */
-void timeline_reject(struct quipu *q, uint64_t id, const char *problem);
+/* Rejects a message that the open transaction has queued, because its upload has failed. */
+void timeline_reject_upload(struct quipu *q, uint64_t id, const char *problem);
 
 /* Records on all devices that the invitation to a group, if there is one, was accepted or declined.
  * Only in the holder. Begins the write transaction if necessary. */

@@ -138,8 +138,8 @@ static void deliver(struct quipu *q, const struct change *c, uint64_t start)
 	if (!db_error(q->db))
 		core_deliver(q, &event);
 	quipu_free(m);
-	/* The holder queues receipts as it stores, but only if it has the option itself. That may be
-	 * another process, now or before this one started. */
+	/* The holder queues receipts as it stores, but only if it has the option itself. That may
+	 * be another process, now or before this one started. */
 	if (c->type == QUIPU_EVENT_MESSAGE && q->send_receipts &&
 	    (!q->engine || c->number <= q->timeline->opened))
 		receipts_enqueue(q, &row, false);

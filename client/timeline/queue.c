@@ -105,13 +105,14 @@ void queue_reject(struct quipu *q, struct msgrow *row, const char *problem)
 	settle(q, row, &(struct client_settled){ .outcome = CLIENT_REJECTED, .problem = problem });
 }
 
-void timeline_reject(struct quipu *q, uint64_t id, const char *problem)
+void timeline_reject_upload(struct quipu *q, uint64_t id, const char *problem)
 {
 	struct msgrow row;
 
 	if (!msgrow_get(q, id, &row) || row.task != TASK_QUEUED)
 		return;
 	row.lamport = msgrow_last_position(q, 0) >> 8;
+	row.flags |= ROW_NOT_UPLOADED;
 	queue_reject(q, &row, problem);
 }
 

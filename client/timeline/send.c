@@ -412,6 +412,8 @@ int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, stru
 		return rv;
 	if (!a.current.readable)
 		rv = deny(&a, "it is unreadable", error);
+	else if (a.target.flags & ROW_NOT_UPLOADED)
+		rv = deny(&a, "its upload has failed; attach the files again", error);
 	else if (source->flags & CONTENT_VIEW_ONCE)
 		rv = deny(&a, "it may be viewed only once", error);
 	else if (!conversation)

@@ -254,7 +254,7 @@ def limited_users(work_dir):
 def test_an_upload_that_is_refused_later_stays_as_a_rejected_message(limited_users, work_dir):
     users, path = limited_users, make_file(work_dir / "a.bin", 2 << 20)
     queue_offline(users, path, "caption")
-    users.run("alice", "--sync", "chats")
+    assert "cannot upload a.bin" in users.run("alice", "flush", want=1).stderr
     (message,) = users.json("alice", "history")
     assert (message["text"], message["problem"]) == ("caption", "media-quota")
     assert saves(users, "alice", 1, path) and not files(users, "bob")

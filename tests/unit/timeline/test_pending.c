@@ -273,6 +273,16 @@ static void queued_messages_keep_the_timer_with_which_they_were_written(void **s
 	}
 }
 
+static void message_whose_upload_has_failed_cannot_be_forwarded(void **state)
+{
+	uint64_t id = core_fixture_send(&f, BOB, "caption");
+
+	(void)state;
+	timeline_reject_upload(f.q, id, "media-quota");
+	assert_int_equal(quipu_forward(f.q, id, BOB, NULL, NULL), QUIPU_ERR_DENIED);
+	assert_int_equal(quipu_pending_count(f.q), 0);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -284,6 +294,7 @@ int main(void)
 		T(cancelled_text_that_the_server_had_stored_is_deleted_for_everyone),
 		T(cancelled_text_is_deleted_instead_of_sent_after_a_new_link),
 		T(queued_messages_keep_the_timer_with_which_they_were_written),
+		T(message_whose_upload_has_failed_cannot_be_forwarded),
 		T(cancelling_frees_the_idempotency_key),
 		T(wrong_server_time_does_not_delay_the_report_of_unconfirmed_messages),
 		T(new_link_repeats_only_the_messages_that_were_not_transmitted),
