@@ -42,7 +42,7 @@ def test_waiting_messages_are_explained_listed_and_cancelled(users):
     assert [text for text, _ in outbox(users)] == ["b", "c"]
     outcomes = [e for e in users.json("alice", "cancel", "--all", "bob") if "too_late" in e]
     assert [e["too_late"] for e in outcomes] == [False, False]
-    assert "no such message" in users.run("alice", "cancel", "bob", want=1).stderr
+    assert "no message to bob" in users.run("alice", "cancel", "bob", want=1).stderr
     users.run("alice", "flush")
     for name in ("alice", "bob"):
         assert [m["text"] for m in users.json(name, "--sync", "history")] == ["one", "two"]
