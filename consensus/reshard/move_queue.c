@@ -68,7 +68,7 @@ bool slot_move_decode(struct slot_move *move, struct cursor *in)
 	bits = cursor_bytes(in, sizeof move->slots.bits);
 	if (bits)
 		memcpy(move->slots.bits, bits, sizeof move->slots.bits);
-	return !in->bad;
+	return bits && !in->bad;
 }
 
 /* ---- Rows -------------------------------------------------------------------------------- */

@@ -643,7 +643,7 @@ void rows_close(struct store *s)
 {
 	MAP_FOREACH(slot, &s->rows)
 		while (slot->val)
-			row_free(slot->val);
+			row_free(slot->val); /* NOLINT(*.Malloc): it updates the slot */
 	map_release(&s->rows);
 	if (s->kv)
 		s->kv_ops->close(s->kv);

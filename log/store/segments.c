@@ -401,7 +401,7 @@ void frame_cache_evict(struct store *s, uint64_t base, uint64_t end)
 	/* A deletion may move a later entry into the same slot. */
 	MAP_FOREACH(slot, &s->frames)
 		while (slot->val && slot->key >= base && slot->key < end)
-			cache_drop(slot->val);
+			cache_drop(slot->val); /* NOLINT(*.Malloc): it updates the slot */
 }
 
 void frame_cache_put(struct store *s, const struct frame *f, const struct buf *raw)

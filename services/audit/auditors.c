@@ -65,7 +65,7 @@ static void get_credential(struct auditor_credential *c, struct cursor *in)
 
 	get_name(c, in);
 	hash = cursor_bytes(in, SHA256_LEN);
-	if (hash)
+	if (!in->bad)
 		memcpy(c->secret_hash, hash, SHA256_LEN);
 	c->granted_ms = cursor_varint_max(in, CLOCK_UNIX_MAX_MS);
 	c->expires_ms = cursor_varint_max(in, c->granted_ms + AUDITOR_LIFETIME_MAX_S * 1000ull);

@@ -350,13 +350,14 @@ static int on_events(struct consumer_task *task, uint32_t events, struct err *e)
 /* Frees the leading items that are fully delivered, and advances the delivered offset. */
 static void retire_items(struct fanout_task *source)
 {
-	LIST_FOREACH_SAFE(l, &source->items) {
-		struct fanout_item *item = container_of(l, struct fanout_item, link);
+	while (!list_empty(&source->items)) {
+		struct fanout_item *item = container_of(source->items.next, struct fanout_item,
+							link);
 
 		if (item->pending_jobs)
 			break;
 		source->delivered = item->copy.offset + 1;
-		list_remove(&item->link);
+		AN(list_pop(&source->items));
 		item_free(source, item);
 	}
 }

@@ -394,7 +394,7 @@ static int read_layout(struct backup_job *job, json_t **out)
  * `first` set. Returns the exit status. */
 static int check_no_resharding(struct backup_job *job, bool first)
 {
-	json_t *layout;
+	json_t *layout = NULL;
 	struct err e;
 	int status = read_layout(job, &layout);
 

@@ -388,7 +388,7 @@ static void test_log_accepts_only_the_next_epoch_and_only_from_nodes(void **stat
 	relay_entry(0);
 	relay_entry(3);
 	assert_int_equal(keylog_store_size(&fx->m), 2);
-	for (uint8_t op = KEYS_LOG_APPEND; op <= KEYS_LOG_DEQUEUE; op++)
+	for (uint8_t op = KEYS_LOG_APPEND; op <= (uint8_t)KEYS_LOG_DEQUEUE; op++)
 		assert_false(
 			keys_service.allows_worker(&(struct cmd){ .bytes = &op, .bytes_len = 1 }));
 }

@@ -180,7 +180,7 @@ static int measure(const struct options *o, struct report *r, struct servers *se
 		   struct client_process *children, unsigned *n_children, struct err *e)
 {
 	unsigned n = o->connections ? o->connections : 15000, per_child;
-	struct memory_sample sample[3];
+	struct memory_sample sample[3] = { 0 };
 	struct user *u;
 	struct client_counts counts;
 	struct rlimit rl;
