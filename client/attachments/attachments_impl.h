@@ -262,7 +262,7 @@ void recovery_on_wrong_data(struct quipu *q, struct attachment_row *row);
 /* Makes sure that the server has a forwarded attachment. */
 void recovery_on_forward(struct quipu *q, const struct msgrow *message, const struct attachment *a);
 /* Resumes the answers that wait for a download. */
-void recovery_on_stored(struct quipu *q);
+void recovery_on_fetch_ended(struct quipu *q);
 bool recovery_has_other_devices(struct quipu *q);
 /* Only in the holder. */
 void recovery_poll(struct quipu *q);

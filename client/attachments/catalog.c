@@ -50,6 +50,8 @@ void catalog_set_step(struct quipu *q, struct attachment_row *row, enum fetch_st
 		row->answers, due_ms, row->id);
 	core_emit_change(q, QUIPU_EVENT_ATTACHMENT, row->message);
 	attachments_wake(q);
+	if (step == FETCH_FAILED)
+		recovery_on_fetch_ended(q);
 }
 
 static void announce_file(struct quipu *q, uint64_t file)
@@ -69,7 +71,7 @@ void catalog_set_stored(struct quipu *q, uint64_t file, bool stored)
 		"UPDATE attachments SET step = 0, wanted = 0, answers = 0, due_ms = 0"
 		" WHERE file = ?",
 		"i", file);
-	recovery_on_stored(q);
+	recovery_on_fetch_ended(q);
 	announce_file(q, file);
 }
 

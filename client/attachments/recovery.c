@@ -279,7 +279,7 @@ void recovery_on_forward(struct quipu *q, const struct msgrow *message, const st
 	add_resend(q, FORWARD, &ref);
 }
 
-void recovery_on_stored(struct quipu *q)
+void recovery_on_fetch_ended(struct quipu *q)
 {
 	db_exec(q->db, "UPDATE attachment_resends SET due_ms = 0 WHERE due_ms <> 0 AND due_ms <= ?",
 		"i", (uint64_t)(now_ms(q) + 10 * RETRY_MS));
@@ -382,6 +382,14 @@ static void supply(struct resend *r, const struct msgrow *message, const struct 
 		forget(r);
 }
 
+static void fail_upload(struct resend *r, int code, const char *cause)
+{
+	if (r->account == FORWARD)
+		core_warn(r->op.q, code, "upload-failed", "cannot upload a forwarded file: %s",
+			  cause);
+	refuse(r);
+}
+
 static void poll_resend(struct core_op *op)
 {
 	struct resend *r = (struct resend *)op;
@@ -401,10 +409,7 @@ static void poll_resend(struct core_op *op)
 			sizeof row.object, row.file);
 		supply(r, &message, &a, row.object);
 	} else if (rv != QUIPU_OK && rv != QUIPU_ERR_BUSY) {
-		if (r->account == FORWARD)
-			core_warn(q, rv, "upload-failed", "cannot upload a forwarded file: %s",
-				  cause.message);
-		refuse(r);
+		fail_upload(r, rv, cause.message);
 	}
 }
 
@@ -436,9 +441,9 @@ static void on_object_checked(struct core_op *op, const struct core_response *re
 		put_start(&r->put, row.file, &a, NULL);
 		tus_replace(&r->put.tus, r->object);
 	} else if (is_being_obtained(q, row.file)) {
-		postpone(r, now_ms(q) + 10 * RETRY_MS); /* or until recovery_on_stored() */
+		postpone(r, now_ms(q) + 10 * RETRY_MS); /* or until recovery_on_fetch_ended() */
 	} else {
-		refuse(r);
+		fail_upload(r, QUIPU_ERR_NOT_FOUND, "it has expired, and this device has no copy");
 	}
 }
 

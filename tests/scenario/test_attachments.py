@@ -35,10 +35,10 @@ def send(users, work_dir, size, to="bob", sender="alice"):
     return path
 
 
-def expire(users, owner="alice"):
+def expire(users, owner="alice", only=None):
     """Deletes the objects that an account has sent from the server."""
     token = users.token(owner)
-    for file in files(users, owner):
+    for file in only or files(users, owner):
         path = f"/v1/media/{file['object']}"
         call(users.node.address, "DELETE", path, token=token, Tus_Resumable="1.0.0")
         until(lambda p=path: call(users.node.address, "HEAD", p, token=token).status == 404,
@@ -258,6 +258,28 @@ def test_an_upload_that_is_refused_later_stays_as_a_rejected_message(limited_use
     (message,) = users.json("alice", "history")
     assert (message["text"], message["problem"]) == ("caption", "media-quota")
     assert saves(users, "alice", 1, path) and not files(users, "bob")
+
+
+def test_forwarding_fails_if_the_file_cannot_be_uploaded_again(limited_users, work_dir):
+    users = limited_users
+    send(users, work_dir, 700000, to="alice", sender="bob")
+    send(users, work_dir, 700001)
+    received = files(users, "bob")[1]
+    assert received["state"] == "stored"
+    expire(users, only=[received])
+    result = users.run("bob", "forward", "alice", "alice", want=1)
+    assert "cannot upload a forwarded file" in result.stderr
+
+
+def test_forwarding_reports_a_file_that_no_device_has(users, work_dir):
+    send(users, work_dir, LARGE)
+    assert states(users, "bob") == ["remote"]
+    expire(users)
+    users.run("alice", "delete", "--local", "bob")
+    users.run("bob", "forward", "alice", "carol")
+    assert "requested" in states(users, "bob")
+    assert not files(users, "alice")
+    assert "has no copy" in users.run("bob", "flush", want=1).stderr
 
 
 def test_cancelling_an_upload_returns_its_quota(limited_users, work_dir):

@@ -65,9 +65,10 @@ struct app {
 	void *arg; /* the command's state */
 
 	uv_loop_t loop;
-	int status;	  /* not APP_OK once waiting must end; see app_step() */
-	bool interrupted; /* by SIGINT or SIGTERM */
-	bool offline;	  /* the last attempt to connect has failed */
+	int status;	    /* not APP_OK once waiting must end; see app_step() */
+	bool interrupted;   /* by SIGINT or SIGTERM */
+	bool offline;	    /* the last attempt to connect has failed */
+	bool upload_failed; /* in the background; the error has been displayed */
 
 	/* Private to app.c. */
 	uv_timer_t deadline;

@@ -159,7 +159,9 @@ int cmd_forward(struct app *a, char **argv)
 	rv = await_outcome(a, to, sent.id);
 	/* The attachments may have to be uploaded again. Another process that holds the connection
 	 * does so itself. */
-	return rv || quipu_state(a->q, NULL) == QUIPU_STATE_STANDBY ? rv : app_try_sync(a);
+	if (!rv && quipu_state(a->q, NULL) != QUIPU_STATE_STANDBY)
+		rv = app_try_sync(a);
+	return !rv && a->upload_failed ? APP_FAILED : rv;
 }
 
 int cmd_prove(struct app *a, char **argv)
