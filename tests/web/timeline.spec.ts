@@ -365,6 +365,8 @@ function scrollThrough(page: Page, step: number) {
           list.querySelector('.timeline-end');
     const result = { jump: 0, rendered: 0, clickable: true };
     while (!ended()) {
+      // A user pauses between turns of the wheel, which the list takes for the end of a scroll.
+      if (step > 0) await new Promise((resume) => setTimeout(resume, 170));
       const rows = [...list.querySelectorAll('article')];
       const visible = rows.filter((row) => top(row) > top(list) && top(row) < list.clientHeight);
       const tracked = visible.at(step < 0 ? 0 : -1)!;

@@ -12,6 +12,9 @@ const LOAD_WITHIN_PX = 1500;
 const END_WITHIN_PX = 32;
 const UNREAD_OFFSET_PX = 56; // of earlier messages, above the unread marker
 const SETTLE_MS = 120; // without a change of size, after which a seek has ended
+// After rows are removed from its start, the list anchors at its end until scrolling stops, so
+// scrolling down would jump. A pause between two turns of the wheel must therefore not trim it.
+const TRIM_AFTER_MS = 3000;
 
 export type Row =
   | { key: 'start' | 'end'; message?: undefined }
@@ -72,6 +75,7 @@ class Scroller {
   private observer: ResizeObserver;
   private lastTop = 0;
   private settleTimer?: ReturnType<typeof setTimeout>;
+  private trimTimer?: ReturnType<typeof setTimeout>;
   private highlighted = NEWEST;
 
   constructor(
@@ -96,10 +100,12 @@ class Scroller {
   close() {
     this.messages.close();
     this.observer.disconnect();
+    clearTimeout(this.trimTimer);
     clearTimeout(this.settleTimer);
   }
 
   seek(target: number, highlight = false) {
+    clearTimeout(this.trimTimer);
     this.highlighted = highlight ? target : NEWEST;
     this.messages.seek(target);
   }
@@ -111,6 +117,7 @@ class Scroller {
   }
 
   onScroll() {
+    clearTimeout(this.trimTimer);
     const top = this.element.scrollTop;
     const movedUp = top < this.lastTop - 1;
     if (movedUp || top > this.lastTop) this.lastTop = top;
@@ -126,7 +133,9 @@ class Scroller {
 
   onScrollEnd() {
     this.update({ day: 0 });
-    this.messages.trim();
+    clearTimeout(this.trimTimer);
+    if (this.state.following) this.messages.trim();
+    else this.trimTimer = setTimeout(() => this.messages.trim(), TRIM_AFTER_MS);
   }
 
   onResize() {
