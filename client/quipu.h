@@ -894,7 +894,7 @@ enum quipu_event_type {
 	 * event callback, they wait for the next one that does. */
 	QUIPU_EVENT_SECURITY,
 	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
-	QUIPU_EVENT_WARNING,
+	QUIPU_EVENT_WARNING, /* `id` is the message whose file could not be forwarded, or 0 */
 	/* `op`, or background work if that is NULL, has `done` of `total` bytes through `phase`,
 	 * and is at file `name`. In a download, `id` is the attachment. */
 	QUIPU_EVENT_PROGRESS,

@@ -261,8 +261,8 @@ void recovery_on_expired(struct quipu *q, struct attachment_row *row);
 void recovery_on_wrong_data(struct quipu *q, struct attachment_row *row);
 /* Makes sure that the server has a forwarded attachment. */
 void recovery_on_forward(struct quipu *q, const struct msgrow *message, const struct attachment *a);
-/* Resumes the answers that wait for a download. */
-void recovery_on_fetch_ended(struct quipu *q);
+/* Resumes the answers that wait for the download of a file. */
+void recovery_on_fetch_ended(struct quipu *q, uint64_t file);
 bool recovery_has_other_devices(struct quipu *q);
 /* Only in the holder. */
 void recovery_poll(struct quipu *q);

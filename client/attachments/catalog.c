@@ -51,7 +51,7 @@ void catalog_set_step(struct quipu *q, struct attachment_row *row, enum fetch_st
 	core_emit_change(q, QUIPU_EVENT_ATTACHMENT, row->message);
 	attachments_wake(q);
 	if (step == FETCH_FAILED)
-		recovery_on_fetch_ended(q);
+		recovery_on_fetch_ended(q, row->file);
 }
 
 static void announce_file(struct quipu *q, uint64_t file)
@@ -71,7 +71,7 @@ void catalog_set_stored(struct quipu *q, uint64_t file, bool stored)
 		"UPDATE attachments SET step = 0, wanted = 0, answers = 0, due_ms = 0"
 		" WHERE file = ?",
 		"i", file);
-	recovery_on_fetch_ended(q);
+	recovery_on_fetch_ended(q, file);
 	announce_file(q, file);
 }
 
@@ -131,6 +131,8 @@ void attachments_remove(struct quipu *q, const struct msgrow *row)
 	for (uint64_t id = row->attachment; id && catalog_get(q, id, &a) && a.message == row->id;
 	     id++) {
 		db_exec(q->db, "DELETE FROM attachments WHERE id = ?", "i", id);
+		if (a.step != FETCH_NONE)
+			recovery_on_fetch_ended(q, a.file);
 		files_release(q, a.file);
 	}
 }

@@ -42,7 +42,7 @@ struct reference {
 struct resend {
 	struct core_op op;
 	struct list link; /* in attachments.resends, until it has ended */
-	uint64_t id, account;
+	uint64_t id, account, expires_ms;
 	struct reference reference;
 	uint8_t object[16]; /* the one that is being checked */
 	bool uploading;
@@ -279,10 +279,12 @@ void recovery_on_forward(struct quipu *q, const struct msgrow *message, const st
 	add_resend(q, FORWARD, &ref);
 }
 
-void recovery_on_fetch_ended(struct quipu *q)
+void recovery_on_fetch_ended(struct quipu *q, uint64_t file)
 {
-	db_exec(q->db, "UPDATE attachment_resends SET due_ms = 0 WHERE due_ms <> 0 AND due_ms <= ?",
-		"i", (uint64_t)(now_ms(q) + 10 * RETRY_MS));
+	db_exec(q->db,
+		"UPDATE attachment_resends SET due_ms = 0 WHERE due_ms <> 0 AND due_ms <= ?"
+		" AND fingerprint = (SELECT fingerprint FROM files WHERE id = ?)",
+		"ii", (uint64_t)(now_ms(q) + 10 * RETRY_MS), file);
 }
 
 void recovery_on_record(struct quipu *q, const struct client_record *r, const struct content *c)
@@ -321,6 +323,11 @@ static uint64_t payer_of(const struct resend *r)
 	return r->account == r->op.q->account ? r->reference.author : r->account;
 }
 
+static bool has_expired(const struct resend *r)
+{
+	return now_ms(r->op.q) >= r->expires_ms;
+}
+
 static void postpone(struct resend *r, uint64_t until_ms)
 {
 	db_exec(r->op.q->db, "UPDATE attachment_resends SET due_ms = ? WHERE id = ?", "ii",
@@ -336,7 +343,7 @@ static void forget(struct resend *r)
 
 static void answer(struct resend *r, enum content_kind kind, uint64_t to, const uint8_t *object)
 {
-	if (send_about(r->op.q, kind, to, &r->reference, object))
+	if (send_about(r->op.q, kind, to, &r->reference, object) || has_expired(r))
 		forget(r);
 	else
 		postpone(r, now_ms(r->op.q) + RETRY_MS);
@@ -382,11 +389,18 @@ static void supply(struct resend *r, const struct msgrow *message, const struct 
 		forget(r);
 }
 
-static void fail_upload(struct resend *r, int code, const char *cause)
+static void fail_upload(struct resend *r, uint64_t message, int code, const char *cause)
 {
-	if (r->account == FORWARD)
-		core_warn(r->op.q, code, "upload-failed", "cannot upload a forwarded file: %s",
+	struct quipu_error error;
+	struct quipu_event warning = { .type = QUIPU_EVENT_WARNING,
+				       .id = message,
+				       .error = &error };
+
+	if (r->account == FORWARD) {
+		core_fail(&error, code, "upload-failed", "cannot upload a forwarded file: %s",
 			  cause);
+		core_emit(r->op.q, &warning);
+	}
 	refuse(r);
 }
 
@@ -409,13 +423,14 @@ static void poll_resend(struct core_op *op)
 			sizeof row.object, row.file);
 		supply(r, &message, &a, row.object);
 	} else if (rv != QUIPU_OK && rv != QUIPU_ERR_BUSY) {
-		fail_upload(r, rv, cause.message);
+		fail_upload(r, message.id, rv, cause.message);
 	}
 }
 
 static bool is_being_obtained(struct quipu *q, uint64_t file)
 {
-	return db_scalar(q->db, "SELECT 1 FROM attachments WHERE file = ? AND step IN (1, 2, 3)",
+	return downloads_is_active(q, file) ||
+	       db_scalar(q->db, "SELECT 1 FROM attachments WHERE file = ? AND step IN (1, 2, 3)",
 			 "i", file);
 }
 
@@ -431,7 +446,10 @@ static void on_object_checked(struct core_op *op, const struct core_response *re
 	if (!load(r, &message, &row, &a))
 		return;
 	if (!tus_is_from_gateway(response->http) || !(response->ok || gone)) {
-		postpone(r, now_ms(q) + RETRY_MS);
+		if (has_expired(r))
+			fail_upload(r, message.id, QUIPU_ERR_SERVER, "the server is unavailable");
+		else
+			postpone(r, now_ms(q) + RETRY_MS);
 	} else if (response->ok) {
 		supply(r, &message, &a, r->object);
 	} else if (row.stored) {
@@ -440,10 +458,11 @@ static void on_object_checked(struct core_op *op, const struct core_response *re
 		r->uploading = true;
 		put_start(&r->put, row.file, &a, NULL);
 		tus_replace(&r->put.tus, r->object);
-	} else if (is_being_obtained(q, row.file)) {
+	} else if (is_being_obtained(q, row.file) && !has_expired(r)) {
 		postpone(r, now_ms(q) + 10 * RETRY_MS); /* or until recovery_on_fetch_ended() */
 	} else {
-		fail_upload(r, QUIPU_ERR_NOT_FOUND, "it has expired, and this device has no copy");
+		fail_upload(r, message.id, QUIPU_ERR_NOT_FOUND,
+			    "it has expired, and this device has no copy");
 	}
 }
 
@@ -492,6 +511,7 @@ static void start(struct quipu *q, sqlite3_stmt *s)
 		r->id = db_u64(s, 0);
 		r->account = db_u64(s, 1);
 		r->reference.author = db_u64(s, 2);
+		r->expires_ms = db_u64(s, 5);
 		if (mid.n == CONTENT_MID_LEN && fingerprint.n == SHA256_LEN) {
 			memcpy(r->reference.mid, mid.p, mid.n);
 			memcpy(r->reference.fingerprint, fingerprint.p, fingerprint.n);
@@ -501,6 +521,9 @@ static void start(struct quipu *q, sqlite3_stmt *s)
 	if (r)
 		begin(r);
 }
+
+/* An expired forward gets a last attempt, so that its failure is reported. */
+#define OF_EXPIRED " FROM attachment_resends WHERE expires_ms <= ? AND account <> 0"
 
 /* One account gets one of the slots at most, so that its large files hold up no other's. */
 static void poll_resends(struct quipu *q)
@@ -512,15 +535,14 @@ static void poll_resends(struct quipu *q)
 	_Static_assert(RESENDS_ACTIVE_MAX == 2, "the query excludes one account");
 	if (!idle && active->next != active->prev)
 		return;
-	if (db_scalar(q->db, "SELECT 1 FROM attachment_resends WHERE expires_ms <= ?", "i",
-		      now_ms(q)))
-		db_exec(q->db, "DELETE FROM attachment_resends WHERE expires_ms <= ?", "i",
-			now_ms(q));
-	s = db_query(q->db,
-		     "SELECT id, account, author, mid, fingerprint FROM attachment_resends"
-		     " WHERE due_ms <= ? AND account <> ? ORDER BY id",
-		     "ii", now_ms(q),
-		     idle ? UINT64_MAX : container_of(active->next, struct resend, link)->account);
+	if (db_scalar(q->db, "SELECT 1" OF_EXPIRED, "i", now_ms(q)))
+		db_exec(q->db, "DELETE" OF_EXPIRED, "i", now_ms(q));
+	s = db_query(
+		q->db,
+		"SELECT id, account, author, mid, fingerprint, expires_ms FROM attachment_resends"
+		" WHERE due_ms <= ? AND account <> ? ORDER BY id",
+		"ii", now_ms(q),
+		idle ? UINT64_MAX : container_of(active->next, struct resend, link)->account);
 	if (db_step(q->db, s)) {
 		start(q, s);
 		attachments_wake(q);

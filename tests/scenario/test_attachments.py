@@ -271,14 +271,26 @@ def test_forwarding_fails_if_the_file_cannot_be_uploaded_again(limited_users, wo
     assert "cannot upload a forwarded file" in result.stderr
 
 
-def test_forwarding_reports_a_file_that_no_device_has(users, work_dir):
+@pytest.mark.parametrize("command, status", [(["flush"], 1), (["forward", "alice", "carol"], 0)])
+def test_a_forwarded_file_that_no_device_has_is_reported_later(users, work_dir, command, status):
     send(users, work_dir, LARGE)
     assert states(users, "bob") == ["remote"]
     expire(users)
     users.run("alice", "delete", "--local", "bob")
     users.run("bob", "forward", "alice", "carol")
     assert "requested" in states(users, "bob")
+    users.run("bob", "send", "alice", "a text, whose forward succeeds")
     assert not files(users, "alice")
+    assert "has no copy" in users.run("bob", *command, want=status).stderr
+
+
+def test_a_forwarded_file_is_reported_if_its_author_never_answers(users, work_dir):
+    send(users, work_dir, LARGE)
+    assert states(users, "bob") == ["remote"]
+    expire(users)
+    users.run("bob", "forward", "alice", "carol")
+    with contextlib.closing(sqlite3.connect(users.home / "bob" / "device.db")) as db, db:
+        db.execute("UPDATE attachment_resends SET expires_ms = 1, due_ms = 1")
     assert "has no copy" in users.run("bob", "flush", want=1).stderr
 
 

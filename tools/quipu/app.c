@@ -277,7 +277,6 @@ static void show_security_event(struct app *a, const struct quipu_event *ev)
 static void show_warning(struct app *a, const struct quipu_error *e)
 {
 	if (strcmp(e->name, "upload-failed") == 0) {
-		a->upload_failed = true;
 		app_report(a, e);
 	} else if (strcmp(e->name, a->last_warning) != 0 &&
 		   !(a->offline && e->code == QUIPU_ERR_NETWORK)) {

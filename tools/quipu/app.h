@@ -65,10 +65,9 @@ struct app {
 	void *arg; /* the command's state */
 
 	uv_loop_t loop;
-	int status;	    /* not APP_OK once waiting must end; see app_step() */
-	bool interrupted;   /* by SIGINT or SIGTERM */
-	bool offline;	    /* the last attempt to connect has failed */
-	bool upload_failed; /* in the background; the error has been displayed */
+	int status;	  /* not APP_OK once waiting must end; see app_step() */
+	bool interrupted; /* by SIGINT or SIGTERM */
+	bool offline;	  /* the last attempt to connect has failed */
 
 	/* Private to app.c. */
 	uv_timer_t deadline;

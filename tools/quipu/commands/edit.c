@@ -52,29 +52,44 @@ static int open_target(struct app *a, const char *chat, unsigned always, unsigne
 			"no such message on this device; `quipu history --sync` fetches new ones");
 }
 
+struct awaited {
+	uint64_t id;
+	bool settled, upload_failed;
+};
+
 static void on_event(struct app *a, const struct quipu_event *ev)
 {
-	uint64_t *awaited = a->arg;
+	struct awaited *awaited = a->arg;
 
-	if (ev->type != QUIPU_EVENT_SETTLED || ev->message->id != *awaited)
+	awaited->upload_failed |= ev->type == QUIPU_EVENT_WARNING && ev->id == awaited->id;
+	if (ev->type != QUIPU_EVENT_SETTLED || ev->message->id != awaited->id)
 		return;
-	*awaited = 0;
+	awaited->settled = true;
 	if (ev->message->delivery == QUIPU_DELIVERY_REJECTED)
 		a->status = app_fail(a, ev->message->problem, "cannot send: %s",
 				     app_explain(ev->message->problem));
 }
 
-/* Waits for the outcome of a message that has just been queued. */
-static int await_outcome(struct app *a, uint64_t conversation, uint64_t id)
+/* Waits for the outcome of a message that has just been queued. With `with_files`, it also waits
+ * for files that must be uploaded again, unless another process holds the connection. */
+static int await_outcome(struct app *a, uint64_t conversation, uint64_t id, bool with_files)
 {
-	a->arg = &id;
+	struct awaited awaited = { .id = id, .settled = !id };
+	int rv;
+
+	a->arg = &awaited;
 	a->on_event = on_event;
 	app_connect(a);
 	app_explain_wait(a, conversation);
-	while (id && !app_step(a))
+	while (!awaited.settled && !app_step(a))
 		;
-	app_report_pending(a, conversation, id != 0);
-	return a->status ? a->status : app_flush_group_keys(a, conversation);
+	app_report_pending(a, conversation, !awaited.settled);
+	rv = a->status ? a->status : app_flush_group_keys(a, conversation);
+	if (!rv && with_files && quipu_state(a->q, NULL) != QUIPU_STATE_STANDBY)
+		rv = app_try_sync(a);
+	a->on_event = NULL;
+	a->arg = NULL;
+	return !rv && with_files && awaited.upload_failed ? APP_FAILED : rv;
 }
 
 static int send_text(struct app *a, char **argv, bool is_edit)
@@ -96,7 +111,7 @@ static int send_text(struct app *a, char **argv, bool is_edit)
 		       quipu_send(a->q, conversation, &c.draft, &sent, &e);
 	buf_release(&c.text);
 	free(text);
-	return rv ? app_report(a, &e) : await_outcome(a, conversation, sent.id);
+	return rv ? app_report(a, &e) : await_outcome(a, conversation, sent.id, false);
 }
 
 int cmd_reply(struct app *a, char **argv)
@@ -120,7 +135,7 @@ int cmd_react(struct app *a, char **argv)
 		return rv;
 	if (quipu_react(a->q, target, argv[1], &sent, &e))
 		return app_report(a, &e);
-	return await_outcome(a, conversation, sent.id);
+	return await_outcome(a, conversation, sent.id, false);
 }
 
 int cmd_delete(struct app *a, char **argv)
@@ -140,7 +155,7 @@ int cmd_delete(struct app *a, char **argv)
 		return quipu_delete_locally(a->q, target, &e) ? app_report(a, &e) : APP_OK;
 	if (quipu_delete(a->q, target, &sent, &e))
 		return app_report(a, &e);
-	return await_outcome(a, conversation, sent.id);
+	return await_outcome(a, conversation, sent.id, false);
 }
 
 int cmd_forward(struct app *a, char **argv)
@@ -156,12 +171,7 @@ int cmd_forward(struct app *a, char **argv)
 		return rv;
 	if (quipu_forward(a->q, target, to, &sent, &e))
 		return app_report(a, &e);
-	rv = await_outcome(a, to, sent.id);
-	/* The attachments may have to be uploaded again. Another process that holds the connection
-	 * does so itself. */
-	if (!rv && quipu_state(a->q, NULL) != QUIPU_STATE_STANDBY)
-		rv = app_try_sync(a);
-	return !rv && a->upload_failed ? APP_FAILED : rv;
+	return await_outcome(a, to, sent.id, true);
 }
 
 int cmd_prove(struct app *a, char **argv)

@@ -33,6 +33,7 @@ struct sender {
 	uint64_t line;	    /* counts input lines and messages with attachments */
 	struct map pending; /* the set of message IDs whose outcome is awaited */
 	bool flushing;	    /* report all messages of this device */
+	bool upload_failed; /* in the background, while flushing */
 	uint64_t acked, duplicates;
 	struct {
 		char name[40];
@@ -83,6 +84,9 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 	if (ev->type == QUIPU_EVENT_SETTLED &&
 	    (map_del(&s->pending, ev->message->id) || s->flushing))
 		report_outcome(a, ev->message, false);
+	if (ev->type == QUIPU_EVENT_WARNING && s->flushing &&
+	    strcmp(ev->error->name, "upload-failed") == 0)
+		s->upload_failed = true;
 	for (size_t i = 0; ev->type == QUIPU_EVENT_STAGED && i < s->n_uploads; i++)
 		s->uploads[i].staged |= ev->op == &s->uploads[i].op;
 }
@@ -121,9 +125,7 @@ static int finish(struct app *a, int status, uint64_t pending)
 	map_release(&s->pending);
 	buf_release(&s->composition.text);
 	free(s->key);
-	if (status)
-		return status;
-	return s->causes[0].count || (s->flushing && a->upload_failed) ? APP_FAILED : APP_OK;
+	return status ? status : s->causes[0].count || s->upload_failed ? APP_FAILED : APP_OK;
 }
 
 /* ---- Queueing ---------------------------------------------------------------------------- */
