@@ -23,6 +23,10 @@ function poisonRendering() {
     if (text.includes('poison')) throw new Error('cannot render');
     return replace.call(this, text, by);
   };
+  // If its second attempt to render succeeds, React reports the error as the cause of another.
+  addEventListener('error', (event) => {
+    if (event.error?.cause?.message === 'cannot render') event.preventDefault();
+  });
 }
 
 test('a hostile contact cannot freeze, blank or mislead the app', async ({ newUser }) => {
