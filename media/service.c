@@ -41,13 +41,13 @@ static void poll_disk(struct disk_work *w)
 	struct disk *disk = media->workers->disk[0];
 	uint64_t free_bytes, total;
 
-	media->readonly = faccessat(media->workers->staging, ".", W_OK, 0) != 0;
-	media->directory_id = media->bucket ? 0 : directory_fingerprint(media->workers);
+	media->polled.readonly = faccessat(media->workers->staging, ".", W_OK, 0) != 0;
+	media->polled.directory_id = media->bucket ? 0 : directory_fingerprint(media->workers);
 	/* On failure, keep the previous values. Uploads will report the error. */
 	if (disk->ops->space(disk, &free_bytes, &total, NULL))
 		return;
-	media->free_bytes = free_bytes;
-	media->total_bytes = total;
+	media->polled.free_bytes = free_bytes;
+	media->polled.total_bytes = total;
 }
 
 static void on_disk_polled(struct disk_work *w)
@@ -60,18 +60,19 @@ static void on_disk_polled(struct disk_work *w)
 	enum disk_pressure previous = media->disk_pressure;
 
 	media->polling = false;
-	if (!media->total_bytes)
+	media->disk_status = media->polled;
+	if (!media->disk_status.total_bytes)
 		return;
-	media->disk_pressure = disk_pressure_compute(&c, previous, media->free_bytes,
-						     media->total_bytes);
-	metric_set(M_MEDIA_DISK_FREE, media->free_bytes);
+	media->disk_pressure = disk_pressure_compute(&c, previous, media->disk_status.free_bytes,
+						     media->disk_status.total_bytes);
+	metric_set(M_MEDIA_DISK_FREE, media->disk_status.free_bytes);
 	metric_set(M_MEDIA_DISK_PRESSURE, media->disk_pressure);
 	if (media->disk_pressure != previous)
 		log_event(media->disk_pressure >= PRESSURE_REFUSE ? LOG_ERROR : LOG_WARN,
 			  "media_disk_pressure",
 			  "pressure=%s previous=%s free=%" PRIu64 " total=%" PRIu64,
 			  disk_pressure_name(media->disk_pressure), disk_pressure_name(previous),
-			  media->free_bytes, media->total_bytes);
+			  media->disk_status.free_bytes, media->disk_status.total_bytes);
 }
 
 bool media_service_has_space(const struct media_service *media)

@@ -21,6 +21,14 @@ struct origin;
 struct origin_config;
 struct url_signer;
 
+struct media_disk_status {
+	uint64_t free_bytes, total_bytes;
+	bool readonly; /* the staging directory is not writable */
+	/* Equal on all nodes that share the directory. 0 if it is unknown or need not be
+	 * shared. */
+	uint64_t directory_id;
+};
+
 struct media_service {
 	struct io_workers *workers; /* NULL in the simulator, which has no staging directory */
 	struct media_store *store;
@@ -35,14 +43,11 @@ struct media_service {
 	struct clock *clock;
 	const struct conf *conf;
 	struct media_gc *gc;
-	enum disk_pressure disk_pressure; /* disk pressure of the media directory */
-	uint64_t free_bytes, total_bytes; /* at the last poll */
-	uint64_t next_poll_ms;		  /* time of the next poll */
+	enum disk_pressure disk_pressure;     /* disk pressure of the media directory */
+	struct media_disk_status disk_status; /* at the last poll */
+	uint64_t next_poll_ms;		      /* time of the next poll */
 	bool polling;
-	bool readonly; /* the staging directory is not writable */
-	/* Equal on all nodes that share the directory. 0 if it is unknown or need not be
-	 * shared. */
-	uint64_t directory_id;
+	struct media_disk_status polled; /* belongs to the I/O thread while `polling` is set */
 	struct disk_work disk_poll;
 };
 

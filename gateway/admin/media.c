@@ -57,11 +57,11 @@ static void on_check_done(struct media_check *c)
 	if (c->depth == CHECK_COUNT) {
 		json_object_set_new(o, "level",
 				    json_string(disk_pressure_name(media->disk_pressure)));
-		admin_set_uint(o, "free_bytes", media->free_bytes);
-		admin_set_uint(o, "size_bytes", media->total_bytes);
+		admin_set_uint(o, "free_bytes", media->disk_status.free_bytes);
+		admin_set_uint(o, "size_bytes", media->disk_status.total_bytes);
 		admin_set_uint(o, "open", gateway_info(r->env->gateway).media_transfers);
-		admin_set_uint(o, "directory_id", media->directory_id);
-		json_object_set_new(o, "readonly", json_boolean(media->readonly));
+		admin_set_uint(o, "directory_id", media->disk_status.directory_id);
+		json_object_set_new(o, "readonly", json_boolean(media->disk_status.readonly));
 		json_object_set_new(o, "gc", gc_json(media));
 		if (media->bucket)
 			json_object_set_new(o, "bucket", bucket_json(media));
