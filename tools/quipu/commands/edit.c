@@ -84,9 +84,12 @@ static int await_outcome(struct app *a, uint64_t conversation, uint64_t id, bool
 	while (!awaited.settled && !app_step(a))
 		;
 	app_report_pending(a, conversation, !awaited.settled);
-	rv = a->status ? a->status : app_flush_group_keys(a, conversation);
-	if (!rv && with_files && quipu_state(a->q, NULL) != QUIPU_STATE_STANDBY)
-		rv = app_try_sync(a);
+	if (a->status)
+		rv = a->status;
+	else if (with_files && quipu_state(a->q, NULL) != QUIPU_STATE_STANDBY)
+		rv = app_try_sync(a); /* this also sends the group's keys */
+	else
+		rv = app_flush_group_keys(a, conversation);
 	a->on_event = NULL;
 	a->arg = NULL;
 	return !rv && with_files && awaited.upload_failed ? APP_FAILED : rv;
