@@ -3,6 +3,9 @@
 
 import json
 
+import pytest
+
+from lib.server import BUILD
 from lib.tus import Upload, call
 from test_media import stored_files, new_account
 from test_image import quadrant_image, encode_image
@@ -37,6 +40,7 @@ def test_retried_upload_creation_returns_the_same_upload(fresh_node):
     assert u.create(Idempotency_Key="k" * 65).status == 400
 
 
+@pytest.mark.skipif(BUILD.name == "tsan", reason="quipu-image is not built with TSan")
 def test_retried_image_post_returns_the_same_image(fresh_node):
     token, data = new_account(fresh_node)[1], encode_image(quadrant_image(), "PNG")
 
