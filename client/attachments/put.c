@@ -45,6 +45,8 @@ static void on_response(void *arg, const struct client_response *response, const
 
 	p->request.handle = NULL;
 	tus_on_response(&p->tus, response);
+	if (response && core_stop_if_removed(p->q, response->status, p->tus.problem))
+		return;
 	p->retry = attachments_retry_after(p->q, p->tus.wait_ms);
 	if (response && response->status == 401) {
 		core_token_rejected(p->q, (const char *)p->token.data);

@@ -256,6 +256,9 @@ const char *core_token(struct quipu *q);
 /* Reports that the server rejected `token` in a request that bypassed core_op_request(). The core
  * renews it, unless it has already. */
 void core_token_rejected(struct quipu *q, const char *token);
+/* Stops the device, and returns true, if an HTTP response reports its removal. That ends the
+ * operations that need CORE_ACTIVE. Their stored work resumes if the device is linked again. */
+bool core_stop_if_removed(struct quipu *q, unsigned status, const char *problem);
 
 /* Returns QUIPU_ERR_EXISTS unless the device has no account or is stopped. */
 int core_check_replaceable(struct quipu *q, struct quipu_error *error);

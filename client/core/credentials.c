@@ -191,6 +191,14 @@ void core_token_rejected(struct quipu *q, const char *token)
 	core_wake(q);
 }
 
+bool core_stop_if_removed(struct quipu *q, unsigned status, const char *problem)
+{
+	if (status != 403 || strcmp(problem, "device-removed") != 0)
+		return false;
+	connection_stop(q, "device-removed");
+	return true;
+}
+
 void credentials_token_accepted(struct quipu *q)
 {
 	q->core->renewals = 0;

@@ -403,11 +403,9 @@ static bool handle_authentication(struct core_op *op, const struct core_response
 		return false;
 	if (r->ok)
 		credentials_token_accepted(q);
-	if (r->status == 403 && strcmp(r->problem, "device-removed") == 0)
-		connection_stop(q, "device-removed");
-	else if (r->status == 401 && strncmp(r->problem, "token-", 6) == 0 && !call->retried)
+	if (r->status == 401 && strncmp(r->problem, "token-", 6) == 0 && !call->retried)
 		core_token_rejected(q, call->token);
-	else
+	else if (!core_stop_if_removed(q, r->status, r->problem))
 		return false;
 	if (!op->finished) {
 		call->retried = true;

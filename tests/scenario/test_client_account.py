@@ -10,6 +10,7 @@ import time
 
 import pytest
 
+from lib import network
 from lib.phones import Phone, call, code_reader
 from lib.server import Node, until
 from lib.terminal import Terminal
@@ -270,6 +271,31 @@ def test_a_removed_device_is_linked_again(node, work_dir):
     check_stopped(people, "laptop", "device-removed", ["one"])
     people.link("laptop")
     check_recovered(people, "laptop", ["one"], ["one"])
+
+
+class MediaOnlyProxy(network.Handler):
+    def serve(self):
+        if self.path.startswith("/v1/media"):
+            return self.relay(*self.fetch(self.path))
+        self.close_connection = True
+        return self.reply(503)
+
+
+def test_an_upload_that_detects_the_removal_resumes_after_linking_again(node, work_dir):
+    people, path = People(node, work_dir / "users"), work_dir / "notes.txt"
+    path.write_text("notes")
+    people.link("laptop")
+    people.gateways("laptop", ["ws://127.0.0.1:9"])
+    laptop = people.start("laptop", "--json", "send", "--file", path, "bob", "caption")
+    laptop.wait_event(event="kept")
+    laptop.kill()
+    people.run("alice", "devices", "remove", people.profile("laptop")["device"])
+    with network.Server(MediaOnlyProxy, node.address) as proxy:
+        people.gateways("laptop", [f"ws://{proxy.address}"])
+        assert people.refusal("laptop", "flush") == "device-removed"
+    people.link("laptop")
+    people.run("laptop", "flush")
+    assert people.history("bob", "alice", "--sync") == ["caption"]
 
 
 def test_the_operator_replaces_the_device_of_a_remote_user(node, work_dir):
