@@ -58,7 +58,7 @@ static bool mailbox_is_full;
 
 static void configure(void)
 {
-	mailbox_is_full = one_in(5);
+	mailbox_is_full = one_in(4);
 	if (!mailbox_is_full)
 		return;
 	/* Filling it is the most expensive part of any seed. */
@@ -93,6 +93,14 @@ static void step(void)
 		message_send(d, stuck);
 }
 
+/* Every device then has a stuck message while the latency between friends is checked. */
+static void calm(void)
+{
+	FOR_DEVICES(d)
+		if (!d->user->scripted && device_is_active(d) && device_await_up(d))
+			message_send(d, stuck);
+}
+
 static void check_reasons(void)
 {
 	ledger_read_timelines();
@@ -123,5 +131,6 @@ const struct workload stuck_recipients_workload = {
 	.step = step,
 	.pause_us = 4 * SECONDS,
 	.steps_in_calm = true,
+	.calm = calm,
 	.finish = finish,
 };
