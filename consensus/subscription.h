@@ -20,7 +20,7 @@ struct subscriber {
 	/* Only the policy interprets the remaining fields. */
 	uint64_t session_ms; /* Unix time at which the reader's session began */
 	uint32_t reader;     /* distinguishes the readers of a key */
-	bool resumed;	     /* the same session has subscribed before */
+	bool yields;	     /* must not replace a session that began later */
 	uint8_t flags;	     /* set by shard_client_set_flags() */
 };
 
@@ -29,7 +29,7 @@ struct subscription_policy {
 	 * next_seq to at least 1, fills *start for the client's start() callback and returns 0. An
 	 * error is passed to the client's end() callback. `data` is an empty buffer for
 	 * start->data. If a read of the store returns ERR_AGAIN, return that without other effects.
-	 * The call is then repeated, with `resumed` set if the reader has subscribed again. */
+	 * The call is then repeated, with `yields` set if the reader has subscribed again. */
 	int (*admit)(struct node *node, struct fsm *fsm, struct subscriber *subscriber,
 		     struct fsm_result *start, struct buf *data);
 	/* Returns the sequence number of the key's newest record, or 0. */

@@ -6,9 +6,6 @@
 #include <string.h>
 
 #define DISCONNECT_MS 2000
-/* After a handover, the previous holder's last connection attempt can reach the server late and
- * displace this one. Within this time, that is not taken for a copy of the device. */
-#define HANDOVER_RACE_MS 1000
 
 /* ---- State ------------------------------------------------------------------------------- */
 
@@ -131,15 +128,10 @@ void connection_on_credentials_loaded(struct quipu *q)
 
 static void on_engine_stopped(struct quipu *q, const char *reason)
 {
-	struct core *c = q->core;
-
 	if (strcmp(reason, "closed") == 0 || strcmp(reason, "store") == 0)
 		return; /* the next commit reports a storage error */
 	if (strcmp(reason, "token") == 0)
 		core_token_rejected(q, core_token(q));
-	else if (strcmp(reason, "elsewhere") == 0 && !c->reconnected &&
-		 core_now(q) < c->lock_changed_us + HANDOVER_RACE_MS * US_PER_MS)
-		c->reconnected = true; /* connection_poll() resumes the engine */
 	else
 		connection_stop(q, reason);
 }
@@ -185,7 +177,6 @@ void connection_on_engine_started(struct quipu *q)
 {
 	struct core *c = q->core;
 
-	c->reconnected = false;
 	memset(&c->offline, 0, sizeof c->offline);
 	if (c->n_watch)
 		client_watch(q->engine, c->watch, c->n_watch);

@@ -77,7 +77,6 @@ struct core {
 	struct quipu_error offline; /* cause of the current outage */
 	enum quipu_state reported_state;
 	bool report_outage;
-	bool reconnected; /* since taking the lock, after being displaced by another session */
 	uint64_t watch[CLIENT_WATCH_MAX];
 	unsigned n_watch;
 	bool foreground;

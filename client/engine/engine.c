@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"
+#include "base/minmax.h"
 #include "client/engine/engine_impl.h"
 
 #include <inttypes.h>
@@ -161,6 +162,7 @@ int client_open(struct client **out, const struct client_config *cfg, struct err
 		c->outbox.counter = m.counter;
 	c->outbox.probe_due = m.probe_due;
 	c->lamport = m.lamport;
+	c->session_ms = m.session_ms;
 	c->inbox.cursor = c->inbox.end = m.cursor;
 	c->inbox.epoch = m.epoch;
 	c->inbox.has_cursor = m.has_cursor;
@@ -502,6 +504,15 @@ void client_on_message(struct client *c, const void *p, size_t n)
 
 /* ---- messages to the gateway ---------------------------------------------- */
 
+/* The server keeps the device's session with the latest time, so that time must increase even if
+ * the clock goes back. The sync also covers the cursor, which `hello` acknowledges. */
+static bool begin_session(struct client *c)
+{
+	c->session_ms = min_u64(max_u64(c->session_ms + 1, clock_wall_ms(c->cfg.clock)),
+				WIRE_U_MAX);
+	return client_store_meta(c) && client_sync(c);
+}
+
 static void build_hello(struct client *c)
 {
 	struct wire *w = &c->w;
@@ -510,6 +521,7 @@ static void build_hello(struct client *c)
 	wire_set(w, W_ID, ++c->id);
 	wire_puts(w, W_TOKEN, c->token);
 	wire_puts(w, W_AGENT, c->agent);
+	wire_set(w, W_TIME, c->session_ms);
 	wire_set(w, W_WINDOW, c->cfg.window ? c->cfg.window : CLIENT_WINDOW);
 	if (c->inbox.has_cursor) {
 		wire_set(w, W_EPOCH, c->inbox.epoch);
@@ -527,8 +539,7 @@ static void build_id_frame(struct client *c, enum wire_frame t, uint64_t id)
 static bool next_frame(struct client *c)
 {
 	if (c->hello_due) {
-		/* The gateway treats the cursor in hello as an acknowledgement, so sync first. */
-		if (c->state != CLIENT_HELLO || !client_sync(c))
+		if (c->state != CLIENT_HELLO || !begin_session(c))
 			return false;
 		c->hello_due = false;
 		build_hello(c);

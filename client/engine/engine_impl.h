@@ -109,8 +109,9 @@ struct client {
 	struct client_inbox inbox;
 	struct ephemeral_state ephemeral;
 	uint64_t lamport;
-	uint64_t sync_gen; /* number of store syncs plus 1 */
-	bool dirty;	   /* the store has unsynced writes */
+	uint64_t session_ms; /* `time` of the latest hello frame */
+	uint64_t sync_gen;   /* number of store syncs plus 1 */
+	bool dirty;	     /* the store has unsynced writes */
 
 	/* transport */
 	struct client_upgrade upgrade;

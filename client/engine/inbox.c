@@ -59,6 +59,7 @@ bool client_store_meta(struct client *c)
 				 .lamport = c->lamport,
 				 .id = c->outbox.id,
 				 .counter = c->outbox.counter,
+				 .session_ms = c->session_ms,
 				 .epoch = c->inbox.epoch,
 				 .has_cursor = c->inbox.has_cursor,
 				 .probe_due = c->outbox.probe_due };

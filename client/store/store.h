@@ -103,13 +103,14 @@ struct client_row {
 };
 
 struct client_meta {
-	uint64_t cursor;  /* all records <= cursor are stored */
-	uint64_t lamport; /* the device's Lamport clock */
-	uint64_t id;	  /* highest entry ID assigned */
-	uint64_t counter; /* highest send counter assigned (base/proto/send_lane.h) */
-	uint32_t epoch;	  /* the cluster epoch, within which the cursor is valid */
-	bool has_cursor;  /* false before the first session */
-	bool probe_due;	  /* the next sequence number is for a rollback probe (engine.h) */
+	uint64_t cursor;     /* all records <= cursor are stored */
+	uint64_t lamport;    /* the device's Lamport clock */
+	uint64_t id;	     /* highest entry ID assigned */
+	uint64_t counter;    /* highest send counter assigned (base/proto/send_lane.h) */
+	uint64_t session_ms; /* `time` of the latest hello frame */
+	uint32_t epoch;	     /* the cluster epoch, within which the cursor is valid */
+	bool has_cursor;     /* false before the first session */
+	bool probe_due;	     /* the next sequence number is for a rollback probe (engine.h) */
 };
 
 struct client_store;

@@ -68,6 +68,7 @@ static void encode_meta(struct buf *b, const struct client_meta *m)
 	buf_varint(b, m->lamport);
 	buf_varint(b, m->id);
 	buf_varint(b, m->counter);
+	buf_varint(b, m->session_ms);
 	buf_varint(b, m->epoch);
 	buf_u8(b, m->has_cursor);
 	buf_u8(b, m->probe_due);
@@ -226,6 +227,7 @@ static void decode_meta(struct cursor *c, struct client_meta *m)
 	m->lamport = cursor_varint(c);
 	m->id = cursor_varint(c);
 	m->counter = cursor_varint(c);
+	m->session_ms = cursor_varint(c);
 	m->epoch = read_varint32(c);
 	m->has_cursor = read_bool(c);
 	m->probe_due = read_bool(c);

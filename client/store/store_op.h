@@ -11,7 +11,7 @@
  *               problem lv
  *   3 RECORD    n, from, seq, lamport, stamp, time_ms, group, device, flags, ttl, mid (16),
  *               cls u8, form u8, body lv
- *   4 META      cursor, lamport, id, counter, epoch, has_cursor u8, probe_due u8
+ *   4 META      cursor, lamport, id, counter, session_ms, epoch, has_cursor u8, probe_due u8
  *   5 ENVELOPE  id, list_epoch, own_list_epoch, keys lv, own_keys lv, body lv
  *   6 ROW       table u8, id, sub, value lv (empty deletes the row) */
 #ifndef QUIPU_CLIENT_STORE_STORE_OP_H

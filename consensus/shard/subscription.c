@@ -231,7 +231,7 @@ static int stream_admit(struct stream *st)
 	if (!fsm_key_readable(shard_fsm(st->shard), st->subscriber.key))
 		return ERR_MOVED;
 	buf_clear(&server_of(n)->start_data);
-	st->subscriber.resumed |= st->cold.attempts && is_overtaken(st);
+	st->subscriber.yields |= st->cold.attempts && is_overtaken(st);
 	cold_read_begin(&st->cold, shard_store(st->shard));
 	if (is_observer(st))
 		rv = admit_observer(n);
@@ -304,7 +304,7 @@ struct stream *stream_open_local(struct shard *s, struct shard_subscription *sub
 						  .reader = sub->reader,
 						  .next_seq = sub->from,
 						  .session_ms = sub->session_ms,
-						  .resumed = sub->resumed },
+						  .yields = sub->yields },
 				  .window = sub->window,
 				  .local = sub };
 
@@ -558,7 +558,7 @@ static void on_subscribe(void *arg, uint64_t peer, struct cursor *body)
 	request.window = cursor_u32(body);
 	request.subscriber.next_seq = cursor_u64(body);
 	request.subscriber.session_ms = cursor_u64(body);
-	request.subscriber.resumed = cursor_u8(body);
+	request.subscriber.yields = cursor_u8(body);
 	if (!cursor_done(body) || shard >= node_shard_count(n) || map_get(&server->remote, key) ||
 	    server->remote.len >= SUBSCRIPTIONS_MAX) {
 		send_end(n, peer, request.id, ERR_UNAVAILABLE);

@@ -130,7 +130,7 @@ static int subscribe_remote(struct subscription_client *subs, struct shard_subsc
 	buf_u32(message, sub->window);
 	buf_u64(message, sub->from);
 	buf_u64(message, sub->session_ms);
-	buf_u8(message, sub->resumed);
+	buf_u8(message, sub->yields);
 	return node_message_send(n, state->peer) ? ERR_UNAVAILABLE : 0;
 }
 

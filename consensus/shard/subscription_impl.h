@@ -5,7 +5,7 @@
  *
  *   To the leader
  *     SUB           id u64, shard u32, key u64, reader u32, window u32, from u64,
- *                   session_ms u64, resumed u8
+ *                   session_ms u64, yields u8
  *     CREDIT        id u64, acked u64, window u32, enum stream_pause u8
  *     SUB_FLAGS     id u64, flags u8
  *     UNSUB         id u64

@@ -230,6 +230,10 @@ components:
             type: integer
             minimum: 0
             maximum: 9007199254740991
+          time:
+            type: integer
+            minimum: 0
+            maximum: 9007199254740991
           features:
             type: array
             items:

@@ -341,7 +341,10 @@ static void on_hello(struct ws_session *s, const struct wire *w)
 	if (!verify_token(s, w, &claims))
 		return;
 	s->hello_received = true;
-	s->sub.session_ms = clock_wall_ms(s->env->clock);
+	/* Only the client knows the order of its sessions. Without its time, the first subscription
+	 * has to count as the latest, because the clocks of two gateways can disagree. */
+	s->sub.yields = wire_has(w, W_TIME);
+	s->sub.session_ms = s->sub.yields ? w->u[W_TIME] : clock_wall_ms(s->env->clock);
 	s->account = claims.account;
 	s->device = claims.device;
 	s->epoch = claims.epoch;

@@ -117,7 +117,7 @@ struct ws_session {
 	uint8_t n_sends;
 	uint8_t n_parked; /* sends that wait for their predecessor */
 	uint8_t n_pages, subscribe_attempts;
-	bool hello_received, subscribed_once;
+	bool hello_received;
 	bool has_cursor, has_epoch; /* `hello` contained these fields */
 	/* `started` is set once the leader has accepted the subscription. */
 	bool subscribed, started;

@@ -39,8 +39,6 @@ static void subscribe(struct ws_session *s, uint64_t from, uint32_t window)
 	s->sub.reader = s->device;
 	s->sub.from = from;
 	s->sub.window = window;
-	s->sub.resumed = s->subscribed_once;
-	s->subscribed_once = true;
 	s->sub.start = on_start;
 	s->sub.record = on_record;
 	s->sub.flush = on_flush;
@@ -68,6 +66,7 @@ void session_subscribe(struct ws_session *s)
 
 void session_resubscribe(struct ws_session *s)
 {
+	s->sub.yields = true;
 	if (s->state == SESSION_OPEN) {
 		session_subscribe(s);
 		return;

@@ -30,16 +30,16 @@ bool inbox_device_connected(struct node *node, uint32_t shard, uint64_t account,
 	return find_device(node, shard, account, device) != NULL;
 }
 
-/* A device has at most one subscription, and a new session always takes it over. A session that
- * only resubscribes after a leader change must yield to a later session. Otherwise a dead
- * connection could displace a live one. */
+/* A device has at most one subscription, that of its latest session. The order of arrival does not
+ * show which one that is: the session of a dead connection subscribes again after a leader change,
+ * and a stalled gateway can read a `hello` long after the device has connected to another. */
 static int replace_previous_session(struct node *node, uint32_t shard, const struct subscriber *sub)
 {
 	struct subscriber *previous = find_device(node, shard, sub->key, sub->reader);
 
 	if (!previous)
 		return 0;
-	if (sub->resumed && previous->session_ms > sub->session_ms)
+	if (sub->yields && previous->session_ms > sub->session_ms)
 		return ERR_EXISTS;
 	subscriber_end(previous, ERR_EXISTS);
 	return 0;

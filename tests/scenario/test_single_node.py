@@ -265,6 +265,22 @@ def test_device_added_during_a_connection_gets_the_next_copy(node):
     run(scenario())
 
 
+def test_late_hello_of_an_earlier_session_does_not_close_the_current_one(node):
+    async def scenario():
+        (a,), = new_accounts(node, 1)
+        other = Device(a.account, a.number, a.token)
+        await a.connect(node.address, time_ms=2)
+        with pytest.raises(Closed) as refusal:
+            await other.connect(node.address, time_ms=1)
+        assert refusal.value.code == 4409
+        await a.request("ping")
+        await other.connect(node.address, time_ms=3)
+        await a.until(lambda: a.closed)
+        assert a.closed.code == 4409
+        await other.close()
+    run(scenario())
+
+
 def test_new_connection_of_a_device_closes_the_old_one(node):
     async def scenario():
         (a,), = new_accounts(node, 1)

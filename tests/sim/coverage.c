@@ -27,7 +27,6 @@ static const char *const names[COVER_END] = {
 	[COVER_SINGLE_VOTER] = "polls: single voter",
 	[COVER_QUIESCENT] = "polls: quiescent under faults",
 	[COVER_IDLE_PARTITION] = "partitions while quiescent",
-	[COVER_SUPERSEDED] = "connections superseded",
 	[COVER_DUP_ACK] = "duplicate acks",
 	[COVER_PAGE] = "history pages",
 	[COVER_REFUSED] = "sends rejected",

@@ -23,29 +23,11 @@ static struct sim *sim_of(struct device *d)
 
 /* ---- engine events ----------------------------------------------------------------- */
 
-static void on_resume(void *arg);
-
 static void on_stopped(struct device *d, const char *reason)
 {
-	struct device_timer *w;
-
-	if (!reason || !strcmp(reason, "closed"))
-		return;
-	if (strcmp(reason, "elsewhere")) {
+	if (reason && strcmp(reason, "closed"))
 		run_fail(d->run, "device %" PRIx64 "/%u stopped: %s", d->account, d->device,
 			 reason);
-		return;
-	}
-	/* The device's only other connections are its own dead ones. A gateway can take one of
-	 * those for the newer connection only if the nodes' clocks disagree. */
-	if (!d->run->p.weight[FAULT_CLOCK] && !d->run->p.weight[FAULT_CLOCK_LEAP])
-		run_fail(d->run, "device %u.%u was superseded by an older connection", d->account_i,
-			 d->number);
-	d->superseded++;
-	d->run->superseded++;
-	w = xmalloc(sizeof *w);
-	*w = (struct device_timer){ d, d->generation, 0 };
-	sim_after(sim_of(d), -1, 1000000, on_resume, w);
 }
 
 static void on_event(void *arg, const struct client_event *ev)
@@ -155,17 +137,6 @@ static void on_timer(void *arg)
 	if (!d->run->quiet && d->next_write_us <= sim_of(d)->now_us)
 		message_workload_send(d);
 	device_pump(d);
-}
-
-static void on_resume(void *arg)
-{
-	struct device_timer w = *(struct device_timer *)arg;
-
-	free(arg);
-	if (!w.d->client || w.d->generation != w.generation)
-		return;
-	client_resume(w.d->client);
-	device_pump(w.d);
 }
 
 void device_pump(struct device *d)

@@ -457,7 +457,6 @@ static void report(struct run *r, struct run_result *out)
 	r->coverage.seen[COVER_WIPED] = r->faults.wipes;
 	r->coverage.seen[COVER_BIT_FLIP] = r->faults.bit_flips;
 	r->coverage.seen[COVER_UPGRADED] = r->upgraded;
-	r->coverage.seen[COVER_SUPERSEDED] = r->superseded;
 	r->coverage.seen[COVER_DUP_ACK] = r->check.resolved_dup;
 	r->coverage.seen[COVER_PAGE] = r->check.pages;
 	r->coverage.seen[COVER_REFUSED] = r->check.refused;

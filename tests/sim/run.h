@@ -84,7 +84,6 @@ enum cover {
 	COVER_FAULTY,
 	COVER_INSTALLING,
 	COVER_INSTALLED,
-	COVER_SUPERSEDED,
 	COVER_UPGRADED,
 	COVER_WIPED,
 	COVER_REPAIRED,
@@ -223,7 +222,7 @@ struct device {
 	size_t inbox_cap;
 	uint64_t next_write_us;
 	uint64_t cursor_read; /* highest cursor that a read returned */
-	unsigned crashes, superseded;
+	unsigned crashes;
 };
 
 /* ---- run ------------------------------------------------------------------------- */
@@ -249,7 +248,6 @@ struct run {
 	bool quiet; /* the fault phase has ended: no new messages or faults */
 	bool over;  /* the run is being torn down */
 	struct sim_faults faults;
-	uint64_t superseded;
 	bool upgraded;
 	uint32_t shards; /* the highest shard count on any node */
 	/* The request for another shard on each node, and the node generation that started it. */

@@ -104,12 +104,14 @@ class Device:
         self.reader = None
 
     async def connect(self, address, protocol=wire.CBOR, window=256,
-                      recv=True, **options):
+                      recv=True, time_ms=None, **options):
         self.stream = await Stream.open(address, protocol, **options)
         hello = {"id": 1, "token": self.token, "agent": "scenario",
                  "window": window}
         if self.cursor is not None:
             hello |= {"cursor": self.cursor, "epoch": self.epoch}
+        if time_ms is not None:
+            hello["time"] = time_ms
         await self.stream.put("hello", **hello)
         name, welcome = await self.stream.get()
         if name in ("error", "goodbye"):

@@ -191,7 +191,7 @@ static void wrong_keys_and_formats_are_rejected(void **state)
 	db_exec(t.db, "PRAGMA user_version = 99", "");
 	commit();
 	assert_int_equal(try_open(t.vault), ERR_VERSION);
-	db_exec(t.db, "PRAGMA user_version = 2", "");
+	db_exec(t.db, "PRAGMA user_version = 3", "");
 	db_exec(t.db, "PRAGMA application_id = 5", "");
 	commit();
 	assert_int_equal(try_open(t.vault), ERR_VERSION);

@@ -245,6 +245,23 @@ static void store_write_failure_stops_the_client(void **state)
 	assert_int_equal(client_error(d->client)->code, ERR_NOSPACE);
 }
 
+static void session_time_increases_across_a_crash_that_resets_the_clock(void **state)
+{
+	struct engine_fixture *d = *state;
+	uint64_t boot_us = d->now_us, first;
+
+	device_advance_ms(d, 3600000);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	first = wire_u(&d->w, W_TIME);
+	assert_int_equal(first, clock_wall_ms(&d->clock));
+	d->now_us = boot_us;
+	device_crash(d, 0);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	assert_int_equal(wire_u(&d->w, W_TIME), first + 1);
+}
+
 static void fetched_page_does_not_move_the_cursor(void **state)
 {
 	struct engine_fixture *d = *state;
@@ -765,6 +782,7 @@ int main(void)
 		T(truncated_history_is_reported_as_a_gap),
 		T(store_sync_failure_stops_the_client),
 		T(store_write_failure_stops_the_client),
+		T(session_time_increases_across_a_crash_that_resets_the_clock),
 		T(fetched_page_does_not_move_the_cursor),
 		cmocka_unit_test(close_code_selects_reconnect_or_stop),
 		T(new_token_is_used_immediately),

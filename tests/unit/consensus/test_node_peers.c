@@ -170,7 +170,7 @@ static void subscribe(uint32_t window)
 	buf_u32(&b, window);
 	buf_u64(&b, 1);
 	buf_u64(&b, 0); /* session_ms */
-	buf_u8(&b, 0);	/* resumed */
+	buf_u8(&b, 0);	/* yields */
 	inject_from_peer(&b);
 	assert_int_equal(fx->starts, 1);
 }

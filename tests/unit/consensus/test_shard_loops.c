@@ -166,7 +166,7 @@ static int admit_on_third_attempt(struct node *node, struct fsm *fsm, struct sub
 {
 	(void)node, (void)fsm, (void)start, (void)data;
 	assert_false(loop_is_busy());
-	assert_false(subscriber->resumed);
+	assert_false(subscriber->yields);
 	return ++admissions < 3 ? ERR_AGAIN : ERR_PERM;
 }
 
