@@ -164,21 +164,28 @@ static enum client_encrypt_result await_directory(const struct messenger_contact
 
 /* Determines whether a message to this contact can be encrypted, must wait or is rejected. */
 static enum client_encrypt_result check_recipient(struct messenger *m,
-						  struct messenger_contact *contact, uint8_t cls,
+						  struct messenger_contact *contact,
+						  const struct client_entry *e,
 						  const char **problem)
 {
 	if (contact->account == m->cfg.account &&
-	    (!may_send_to_self(cls) ||
+	    (!may_send_to_self(e->cls) ||
 	     (contact->has_list && !contacts_has_other_devices(m, contact)))) {
 		*problem = "yourself";
 		return CLIENT_ENCRYPT_REJECTED;
 	}
-	if (cls == CLASS_RECEIPT && inbound_is_blocked(m, contact->account)) {
+	if (e->cls == CLASS_RECEIPT && inbound_is_blocked(m, contact->account)) {
 		*problem = "cancelled";
 		return CLIENT_ENCRYPT_REJECTED;
 	}
-	if (contact->want_list)
+	/* An account that had no devices when an earlier message was sent may have one by now. */
+	if (contact->has_list && !contacts_has_other_devices(m, contact) && !contact->want_list &&
+	    e->id > contact->lookup_entry)
+		messenger_lookup(m, contact->account);
+	if (contact->want_list) {
+		contact->lookup_entry = max_u64(contact->lookup_entry, e->id);
 		return await_directory(contact, problem);
+	}
 	if ((contact->flags & CONTACT_FLAG_UNPROVEN) && contact->recheck_proof) {
 		messenger_lookup(m, contact->account);
 		return CLIENT_ENCRYPT_DEFERRED;
@@ -235,7 +242,7 @@ static enum client_encrypt_result on_encrypt(struct client_cipher *c, const stru
 	if (is_group_id(e->to))
 		return groups_encrypt(m, e, out, problem);
 	contact = contacts_find_or_add(m, e->to);
-	result = check_recipient(m, contact, e->cls, problem);
+	result = check_recipient(m, contact, e, problem);
 	if (result != CLIENT_ENCRYPT_OK)
 		return result;
 	/* A message that is meant to repair a session must travel in the new one. */

@@ -102,6 +102,7 @@ struct messenger_contact {
 	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
 	 * because the server can withhold messages from a device in any case. */
 	unsigned removed_mask;
+	uint64_t lookup_entry; /* ID of the last outbox entry that has waited for the list */
 	/* Bit i: the last claim gave no usable prekeys for list.devices[i]. Until reclaim_us,
 	 * messages omit such a device, and its prekeys are not claimed again. */
 	unsigned no_prekeys_mask;

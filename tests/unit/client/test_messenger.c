@@ -400,6 +400,31 @@ static void send_to_account_without_keys_is_rejected(void **state)
 	assert_string_equal(received_text(&f->devices[1]), "goes on\n");
 }
 
+static void account_that_had_no_devices_for_a_cancelled_message_is_looked_up_again(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct content c = { .kind = CONTENT_TEXT, .text = span_text("two") };
+	struct test_device *alice = &f->devices[0], *bob = &f->devices[1];
+	uint64_t id;
+
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	fixture_remove_device(f, 1);
+	alice->delay_responses = true;
+	assert_int_equal(messenger_send(alice->messenger, bob->account, &c, 0, &id, NULL), 0);
+	fixture_advance_ms(f, 1000);
+	client_cancel(alice->client, bob->account, id);
+	alice->delay_responses = false;
+	fixture_deliver_response(f, 0);
+	assert_string_equal(alice->problem, "cancelled");
+	bob->removed = bob->offline = false;
+	register_again(f, 1);
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 0, 1, "three");
+	fixture_advance_ms(f, 60000);
+	assert_non_null(strstr(received_text(bob), "three\n"));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 /* All members decrypt the same ciphertext. A removed member does not get the rotated keys. */
@@ -719,6 +744,7 @@ int main(void)
 		T(removed_device_cannot_change_the_group),
 		T(group_created_by_a_deleted_account_can_be_joined),
 		T(forged_group_of_an_unknown_account_is_rejected),
+		T(account_that_had_no_devices_for_a_cancelled_message_is_looked_up_again),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
