@@ -240,6 +240,10 @@ void tus_on_response(struct tus *t, const struct client_response *response)
 	} else if (!tus_is_from_gateway(response) || is_transient(status) ||
 		   (t->state != TUS_CREATE && (status == 409 || status == 460))) {
 		retry_request(t, response);
+	} else if (status == 403 && t->state == TUS_QUERY) {
+		/* A response to HEAD cannot name its cause. The creation can, and is idempotent. */
+		t->state = TUS_CREATE;
+		retry_request(t, response);
 	} else if (status == 410 || ((status == 404 || status == 422) && t->state != TUS_CREATE)) {
 		restart_upload(t, response);
 	} else {
