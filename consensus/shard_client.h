@@ -98,7 +98,7 @@ struct shard_subscription {
 
 	/* Only the policy interprets these fields. */
 	uint32_t reader;     /* distinguishes the readers of a key */
-	uint64_t session_ms; /* Unix time at which the reader's session began */
+	uint64_t session_ms; /* orders the reader's sessions; the reader may choose it */
 	bool yields;	     /* must not replace a session that began later */
 
 	void (*start)(struct shard_subscription *sub, const struct fsm_result *result);

@@ -18,7 +18,7 @@ struct subscriber {
 	uint64_t key;
 	uint64_t next_seq; /* sequence number of the next record to send */
 	/* Only the policy interprets the remaining fields. */
-	uint64_t session_ms; /* Unix time at which the reader's session began */
+	uint64_t session_ms; /* orders the reader's sessions; the reader may choose it */
 	uint32_t reader;     /* distinguishes the readers of a key */
 	bool yields;	     /* must not replace a session that began later */
 	uint8_t flags;	     /* set by shard_client_set_flags() */

@@ -337,6 +337,8 @@ void client_on_close_code(struct client *c, unsigned code)
 		client_stop(c, "token");
 	else if (code == 4403)
 		client_stop(c, "device-removed");
+	else if (code == 4409 && c->state == CLIENT_HELLO && c->hello_has_time)
+		c->takes_over = true;
 	else if (code == 4409) /* the device opened another session */
 		client_stop(c, "elsewhere");
 	else if (code == 1008 || code == 1011) /* policy violation, internal error */
@@ -399,6 +401,7 @@ static void on_welcome(struct client *c, const struct wire *w)
 		client_disconnect(c, 1002, "unexpected welcome frame");
 		return;
 	}
+	c->takes_over = false;
 	c->welcome_ms = wire_u(w, W_TIME);
 	c->welcome_us = client_now(c);
 	inbox_on_welcome(c, w);
@@ -521,7 +524,9 @@ static void build_hello(struct client *c)
 	wire_set(w, W_ID, ++c->id);
 	wire_puts(w, W_TOKEN, c->token);
 	wire_puts(w, W_AGENT, c->agent);
-	wire_set(w, W_TIME, c->session_ms);
+	c->hello_has_time = !c->takes_over;
+	if (c->hello_has_time)
+		wire_set(w, W_TIME, c->session_ms);
 	wire_set(w, W_WINDOW, c->cfg.window ? c->cfg.window : CLIENT_WINDOW);
 	if (c->inbox.has_cursor) {
 		wire_set(w, W_EPOCH, c->inbox.epoch);

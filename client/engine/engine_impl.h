@@ -110,8 +110,11 @@ struct client {
 	struct ephemeral_state ephemeral;
 	uint64_t lamport;
 	uint64_t session_ms; /* `time` of the latest hello frame */
-	uint64_t sync_gen;   /* number of store syncs plus 1 */
-	bool dirty;	     /* the store has unsynced writes */
+	/* takes_over: a session that claims a later time has kept this device out. It can belong to
+	 * a copy or a thief, so the next hello omits the time, and replaces that session. */
+	bool takes_over, hello_has_time;
+	uint64_t sync_gen; /* number of store syncs plus 1 */
+	bool dirty;	   /* the store has unsynced writes */
 
 	/* transport */
 	struct client_upgrade upgrade;

@@ -1,6 +1,7 @@
 """Tests that a client recovers from rejected tokens by itself, and that a device which must stop
 stays stopped until the user sets it up again in the same directory."""
 
+import asyncio
 import itertools
 import json
 import os
@@ -11,6 +12,7 @@ import time
 import pytest
 
 from lib import network
+from lib.device import Device
 from lib.phones import Phone, call, code_reader
 from lib.server import Node, until
 from lib.terminal import Terminal
@@ -274,28 +276,46 @@ def test_a_removed_device_is_linked_again(node, work_dir):
 
 
 class MediaOnlyProxy(network.Handler):
+    """Lets a client create and query an upload, and nothing else."""
+
     def serve(self):
-        if self.path.startswith("/v1/media"):
+        self.server.requests.append(self.command)
+        if self.path.startswith("/v1/media") and self.command != "PATCH":
             return self.relay(*self.fetch(self.path))
         self.close_connection = True
         return self.reply(503)
 
 
-def test_an_upload_that_detects_the_removal_resumes_after_linking_again(node, work_dir):
+@pytest.mark.parametrize("begun", [False, True])
+def test_an_upload_that_detects_the_removal_resumes_after_linking_again(node, work_dir, begun):
     people, path = People(node, work_dir / "users"), work_dir / "notes.txt"
     path.write_text("notes")
     people.link("laptop")
-    people.gateways("laptop", ["ws://127.0.0.1:9"])
-    laptop = people.start("laptop", "--json", "send", "--file", path, "bob", "caption")
-    laptop.wait_event(event="kept")
-    laptop.kill()
-    people.run("alice", "devices", "remove", people.profile("laptop")["device"])
     with network.Server(MediaOnlyProxy, node.address) as proxy:
+        people.gateways("laptop", [f"ws://{proxy.address if begun else '127.0.0.1:9'}"])
+        laptop = people.start("laptop", "--json", "send", "--file", path, "bob", "caption")
+        laptop.wait_event(event="kept")
+        until(lambda: not begun or "HEAD" in proxy.requests, "an attempt to resume")
+        laptop.kill()
+        people.run("alice", "devices", "remove", people.profile("laptop")["device"])
         people.gateways("laptop", [f"ws://{proxy.address}"])
         assert people.refusal("laptop", "flush") == "device-removed"
     people.link("laptop")
     people.run("laptop", "flush")
     assert people.history("bob", "alice", "--sync") == ["caption"]
+
+
+def test_a_session_that_claims_a_later_time_cannot_lock_the_device_out(node, work_dir):
+    people = People(node, work_dir / "users", registered=False)
+    profile = people.profile("alice")
+
+    async def scenario():
+        thief = Device(profile["account"], profile["device"], profile["token"])
+        await thief.connect(node.address, time_ms=2**53 - 1, recv=False)
+        people.run("alice", "send", "bob", "one")
+        await thief.until(lambda: thief.closed)
+        assert thief.closed.code == 4409
+    asyncio.run(scenario())
 
 
 def test_the_operator_replaces_the_device_of_a_remote_user(node, work_dir):

@@ -274,7 +274,7 @@ def test_late_hello_of_an_earlier_session_does_not_close_the_current_one(node):
             await other.connect(node.address, time_ms=1)
         assert refusal.value.code == 4409
         await a.request("ping")
-        await other.connect(node.address, time_ms=3)
+        await other.connect(node.address, time_ms=2)
         await a.until(lambda: a.closed)
         assert a.closed.code == 4409
         await other.close()

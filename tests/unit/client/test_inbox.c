@@ -750,9 +750,9 @@ static void byte_mode_uses_websocket_framing(void **state)
 	assert_int_equal(d.w.u[W_T], WIRE_HELLO);
 	/* The client acts on the code of the gateway's close frame and echoes it. */
 	buf_clear(&out);
-	ws_close_frame(&out, 4409, "elsewhere", NULL);
+	ws_close_frame(&out, 4403, "removed", NULL);
 	client_on_bytes(d.client, out.data, out.len);
-	assert_string_equal(client_reason(d.client), "elsewhere");
+	assert_string_equal(client_reason(d.client), "device-removed");
 	assert_true(client_wants_close(d.client));
 	buf_clear(&out);
 	client_output(d.client, &out);
@@ -760,10 +760,24 @@ static void byte_mode_uses_websocket_framing(void **state)
 	n = out.len;
 	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &reason), 1);
 	assert_int_equal(m.op, WS_CLOSE);
-	assert_int_equal(m.code, 4409);
+	assert_int_equal(m.code, 4403);
 	ws_reader_release(&r);
 	buf_release(&out);
 	engine_fixture_release(&d);
+}
+
+static void refused_hello_is_repeated_once_without_its_time(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	for (unsigned i = 0; i < 2; i++) {
+		device_connect(d);
+		device_expect(d, WIRE_HELLO);
+		assert_int_equal(wire_has(&d->w, W_TIME), i == 0);
+		client_on_closed(d->client, 4409);
+	}
+	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+	assert_string_equal(client_reason(d->client), "elsewhere");
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -802,6 +816,7 @@ int main(void)
 		cmocka_unit_test(oversized_upgrade_header_is_rejected),
 		cmocka_unit_test(gateway_urls_are_parsed_and_validated),
 		cmocka_unit_test(byte_mode_uses_websocket_framing),
+		T(refused_hello_is_repeated_once_without_its_time),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
