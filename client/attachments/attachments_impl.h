@@ -65,7 +65,7 @@ struct attachments {
 	struct list resends;
 	bool recovery_due;    /* there may be queries to send or to answer */
 	bool queries_held;    /* some wait until the user accepts their conversation */
-	uint64_t recovery_ms; /* Unix time at which a query or an answer is next due */
+	uint64_t recovery_ms; /* steady time at which a query or an answer is next due */
 };
 
 /* ---- module.c ---------------------------------------------------------------------------- */
@@ -188,7 +188,7 @@ bool limits_may_download(struct quipu *q, const struct attachment_row *row);
 bool limits_has_space(struct quipu *q, uint64_t size);
 /* Warns once if automatic downloads have paused for lack of space. */
 void limits_report_space(struct quipu *q);
-/* Returns the Unix time from which the account has some of this budget left, or 0 if it has now. */
+/* Returns the steady time from which the account has some of this budget, or 0 if it has now. */
 uint64_t limits_exhausted_until(struct quipu *q, enum budget budget, uint64_t account);
 void limits_charge(struct quipu *q, enum budget budget, uint64_t account, uint64_t bytes);
 

@@ -91,7 +91,7 @@ static void add_one(struct quipu *q, const struct msgrow *row, uint64_t id,
 {
 	uint64_t file = files_find(q, a);
 	bool old = row->flags & ROW_IMPORTED &&
-		   row->time_ms + IMPORTED_AGE_MAX_MS < clock_wall_ms(q->clock);
+		   row->time_ms + IMPORTED_AGE_MAX_MS < core_server_time_ms(q);
 	bool stored;
 
 	if (!file)

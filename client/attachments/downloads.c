@@ -107,7 +107,7 @@ static void postpone(struct download *d)
 
 	if (begin_update(d, &row) && row.step == FETCH_QUEUED)
 		catalog_set_step(d->op.q, &row, FETCH_QUEUED,
-				 clock_wall_ms(d->op.q->clock) + POSTPONE_MS);
+				 core_steady_ms(d->op.q) + POSTPONE_MS);
 	stop(&d->op);
 }
 
@@ -537,7 +537,7 @@ static bool try_start(struct quipu *q, uint64_t id)
  * each needs to be tried: a wanted one, or else the newest. */
 static bool start_for_author(struct quipu *q, uint64_t author)
 {
-	uint64_t now_ms = clock_wall_ms(q->clock), conversation = (uint64_t)INT64_MIN;
+	uint64_t now_ms = core_steady_ms(q), conversation = (uint64_t)INT64_MIN;
 
 	while ((conversation = db_scalar(q->db,
 					 "SELECT conversation" OF_QUEUE
@@ -546,10 +546,8 @@ static bool start_for_author(struct quipu *q, uint64_t author)
 		if (try_start(q,
 			      db_scalar(q->db,
 					"SELECT id" OF_QUEUE " AND author = ? AND conversation = ?"
-					" AND (due_ms <= ? OR due_ms > ?)"
-					" ORDER BY wanted DESC, id DESC",
-					"iiii", author, conversation, now_ms,
-					now_ms + POSTPONE_MS)))
+					" AND due_ms <= ? ORDER BY wanted DESC, id DESC",
+					"iii", author, conversation, now_ms)))
 			return true;
 	return false;
 }

@@ -49,7 +49,7 @@ bool limits_has_consent(struct quipu *q, uint64_t conversation, uint64_t account
 
 static uint64_t today(struct quipu *q)
 {
-	return clock_wall_ms(q->clock) / DAY_MS;
+	return core_steady_ms(q) / DAY_MS;
 }
 
 static uint64_t total_of(struct quipu *q, uint64_t account)

@@ -49,11 +49,6 @@ struct resend {
 	struct put put;
 };
 
-static uint64_t now_ms(struct quipu *q)
-{
-	return clock_wall_ms(q->clock);
-}
-
 /* ---- References -------------------------------------------------------------------------- */
 
 static void reference_of(struct reference *ref, const struct msgrow *message,
@@ -123,7 +118,7 @@ void recovery_on_expired(struct quipu *q, struct attachment_row *row)
 			 (row->answers < ANSWERS_MAX && recovery_has_other_devices(q));
 
 	if (row->step == FETCH_QUERIED &&
-	    row->due_ms > now_ms(q) + QUERY_WAIT_MS - QUERY_INTERVAL_MS)
+	    row->due_ms > core_steady_ms(q) + QUERY_WAIT_MS - QUERY_INTERVAL_MS)
 		catalog_set_step(q, row, FETCH_QUERIED, row->due_ms);
 	else
 		catalog_set_step(q, row, may_query ? FETCH_EXPIRED : FETCH_FAILED, 0);
@@ -155,12 +150,13 @@ static void send_queries(struct quipu *q, struct attachment_row *row)
 	/* An author whose outbox is full must not keep this account's devices from being asked. */
 	sent = !to_self || send_about(q, CONTENT_ATTACHMENT_QUERY, q->account, &ref, NULL);
 	if (to_author && !limits_has_consent(q, row->conversation, row->author)) {
-		catalog_set_step(q, row, FETCH_EXPIRED, sent ? HELD : now_ms(q) + 10 * RETRY_MS);
+		catalog_set_step(q, row, FETCH_EXPIRED,
+				 sent ? HELD : core_steady_ms(q) + 10 * RETRY_MS);
 		return;
 	}
 	sent &= !to_author || send_about(q, CONTENT_ATTACHMENT_QUERY, row->author, &ref, NULL);
 	catalog_set_step(q, row, sent ? FETCH_QUERIED : FETCH_EXPIRED,
-			 now_ms(q) + (sent ? QUERY_WAIT_MS : 10 * RETRY_MS));
+			 core_steady_ms(q) + (sent ? QUERY_WAIT_MS : 10 * RETRY_MS));
 }
 
 #define OF_RECOVERY " FROM attachments INDEXED BY attachments_recovery WHERE step IN (2, 3)"
@@ -190,7 +186,7 @@ static void poll_queries(struct quipu *q)
 
 	for (unsigned i = 0; i < QUERIES_PER_RUN; i++) {
 		uint64_t id = db_scalar(q->db, "SELECT id" OF_RECOVERY " AND due_ms <= ?", "i",
-					now_ms(q));
+					core_steady_ms(q));
 
 		if (!id || !db_write(q->db) || !catalog_get(q, id, &row))
 			return;
@@ -223,7 +219,8 @@ static void on_answer(struct quipu *q, const struct client_record *r, const stru
 		   r->device == message.device) {
 		/* The author's other devices are less likely to have it. They can still answer. */
 		catalog_set_step(q, &row, FETCH_QUERIED,
-				 now_ms(q) + (recovery_has_other_devices(q) ? REFUSAL_WAIT_MS : 0));
+				 core_steady_ms(q) +
+					 (recovery_has_other_devices(q) ? REFUSAL_WAIT_MS : 0));
 	}
 }
 
@@ -267,7 +264,7 @@ static void add_resend(struct quipu *q, uint64_t account, const struct reference
 		return;
 	db_exec(q->db, "INSERT OR IGNORE INTO attachment_resends VALUES(NULL, ?, ?, ?, ?, ?, 0)",
 		"iibbi", account, ref->author, ref->mid, sizeof ref->mid, ref->fingerprint,
-		sizeof ref->fingerprint, (uint64_t)(now_ms(q) + QUERY_WAIT_MS));
+		sizeof ref->fingerprint, (uint64_t)(core_steady_ms(q) + QUERY_WAIT_MS));
 	attachments_wake(q);
 }
 
@@ -284,7 +281,7 @@ void recovery_on_fetch_ended(struct quipu *q, uint64_t file)
 	db_exec(q->db,
 		"UPDATE attachment_resends SET due_ms = 0 WHERE due_ms <> 0 AND due_ms <= ?"
 		" AND fingerprint = (SELECT fingerprint FROM files WHERE id = ?)",
-		"ii", (uint64_t)(now_ms(q) + 10 * RETRY_MS), file);
+		"ii", (uint64_t)(core_steady_ms(q) + 10 * RETRY_MS), file);
 }
 
 void recovery_on_record(struct quipu *q, const struct client_record *r, const struct content *c)
@@ -325,7 +322,7 @@ static uint64_t payer_of(const struct resend *r)
 
 static bool has_expired(const struct resend *r)
 {
-	return now_ms(r->op.q) >= r->expires_ms;
+	return core_steady_ms(r->op.q) >= r->expires_ms;
 }
 
 static void postpone(struct resend *r, uint64_t until_ms)
@@ -346,7 +343,7 @@ static void answer(struct resend *r, enum content_kind kind, uint64_t to, const 
 	if (send_about(r->op.q, kind, to, &r->reference, object) || has_expired(r))
 		forget(r);
 	else
-		postpone(r, now_ms(r->op.q) + RETRY_MS);
+		postpone(r, core_steady_ms(r->op.q) + RETRY_MS);
 }
 
 static void refuse(struct resend *r)
@@ -449,7 +446,7 @@ static void on_object_checked(struct core_op *op, const struct core_response *re
 		if (has_expired(r))
 			fail_upload(r, message.id, QUIPU_ERR_SERVER, "the server is unavailable");
 		else
-			postpone(r, now_ms(q) + RETRY_MS);
+			postpone(r, core_steady_ms(q) + RETRY_MS);
 	} else if (response->ok) {
 		supply(r, &message, &a, r->object);
 	} else if (row.stored) {
@@ -459,7 +456,8 @@ static void on_object_checked(struct core_op *op, const struct core_response *re
 		put_start(&r->put, row.file, &a, NULL);
 		tus_replace(&r->put.tus, r->object);
 	} else if (is_being_obtained(q, row.file) && !has_expired(r)) {
-		postpone(r, now_ms(q) + 10 * RETRY_MS); /* or until recovery_on_fetch_ended() */
+		postpone(r, core_steady_ms(q) +
+				    10 * RETRY_MS); /* or until recovery_on_fetch_ended() */
 	} else {
 		fail_upload(r, message.id, QUIPU_ERR_NOT_FOUND,
 			    "it has expired, and this device has no copy");
@@ -535,13 +533,13 @@ static void poll_resends(struct quipu *q)
 	_Static_assert(RESENDS_ACTIVE_MAX == 2, "the query excludes one account");
 	if (!idle && active->next != active->prev)
 		return;
-	if (db_scalar(q->db, "SELECT 1" OF_EXPIRED, "i", now_ms(q)))
-		db_exec(q->db, "DELETE" OF_EXPIRED, "i", now_ms(q));
+	if (db_scalar(q->db, "SELECT 1" OF_EXPIRED, "i", core_steady_ms(q)))
+		db_exec(q->db, "DELETE" OF_EXPIRED, "i", core_steady_ms(q));
 	s = db_query(
 		q->db,
 		"SELECT id, account, author, mid, fingerprint, expires_ms FROM attachment_resends"
 		" WHERE due_ms <= ? AND account <> ? ORDER BY id",
-		"ii", now_ms(q),
+		"ii", core_steady_ms(q),
 		idle ? UINT64_MAX : container_of(active->next, struct resend, link)->account);
 	if (db_step(q->db, s)) {
 		start(q, s);
@@ -559,7 +557,7 @@ static uint64_t or_never(uint64_t ms)
 void recovery_poll(struct quipu *q)
 {
 	struct attachments *a = q->attachments;
-	uint64_t now = now_ms(q);
+	uint64_t now = core_steady_ms(q);
 
 	/* The rest of the inbox may delete the message, remove the member or have the answer. */
 	if (!core_caught_up(q))

@@ -29,7 +29,7 @@ struct group_info {
 	uint8_t flags;	   /* enum group_info_flags */
 	uint8_t suffix;	   /* see names_pick_suffix() */
 	uint8_t queries;   /* rounds of queries for the current info so far */
-	uint64_t query_ms; /* Unix time of the next round, or 0 */
+	uint64_t query_ms; /* steady time of the next round, or 0 */
 	uint64_t source;   /* the member that is most likely to answer, or 0 */
 	uint64_t author;   /* the member that set the info or added this account; 0 if unknown */
 	uint8_t key[PRIM_KEY], picture_hash[SHA256_LEN];

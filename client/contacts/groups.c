@@ -170,7 +170,7 @@ bool groups_announcing(struct quipu *q, uint64_t group)
 /* Restarts the queries. The first round is skipped if the info is current by then. */
 static void schedule_query(struct quipu *q, struct group_info *info, uint64_t delay_ms)
 {
-	uint64_t at = clock_wall_ms(q->clock) + delay_ms;
+	uint64_t at = core_steady_ms(q) + delay_ms;
 
 	if (!info->query_ms || at < info->query_ms)
 		info->query_ms = at;
@@ -234,7 +234,7 @@ static void send_queries(struct quipu *q, struct group_info *info, const struct 
 	}
 	if (info->queries < UINT8_MAX)
 		info->queries++;
-	info->query_ms = clock_wall_ms(q->clock) +
+	info->query_ms = core_steady_ms(q) +
 			 (delay_ms < QUERY_BACKOFF_MAX_MS ? delay_ms : QUERY_BACKOFF_MAX_MS);
 	group_info_save(q, info);
 }
@@ -249,11 +249,11 @@ static void on_member_active(struct quipu *q, uint64_t group, uint64_t sender)
 		group_info_save(q, info);
 	}
 	if (!info || !info->query_ms || (info->queries && info->source == sender) ||
-	    (!info->queries && info->author != sender && info->query_ms > clock_wall_ms(q->clock)))
+	    (!info->queries && info->author != sender && info->query_ms > core_steady_ms(q)))
 		return;
 	info->source = sender;
 	if (info->queries < EAGER_QUERIES)
-		info->query_ms = clock_wall_ms(q->clock);
+		info->query_ms = core_steady_ms(q);
 	group_info_save(q, info);
 }
 
@@ -500,8 +500,8 @@ static bool check_group(struct quipu *q, struct group_info *info)
 		  (status == MESSENGER_GROUP_REJECTED ||
 		   (may_read(s, q->account) && s->title_len && !group_info_is_current(info, s)));
 	if (lacking && !timeline_is_accepted(q, info->id)) {
-		info->query_ms = clock_wall_ms(q->clock) + INVITATION_CHECK_MS;
-	} else if (lacking && info->query_ms <= clock_wall_ms(q->clock)) {
+		info->query_ms = core_steady_ms(q) + INVITATION_CHECK_MS;
+	} else if (lacking && info->query_ms <= core_steady_ms(q)) {
 		if (!core_caught_up(q))
 			return false;
 		send_queries(q, info, s);
@@ -590,7 +590,7 @@ static void on_poll(struct quipu *q)
 {
 	struct group_module *g = q->groups;
 	const struct group_table *t = group_table(q);
-	uint64_t now = clock_wall_ms(q->clock);
+	uint64_t now = core_steady_ms(q);
 	size_t i;
 
 	MAP_FOREACH(slot, &g->confirmations) {
@@ -623,7 +623,7 @@ static void on_poll(struct quipu *q)
 
 static uint64_t deadline_us(struct quipu *q)
 {
-	uint64_t now = clock_wall_ms(q->clock), at = q->groups->next_ms;
+	uint64_t now = core_steady_ms(q), at = q->groups->next_ms;
 
 	return at ? clock_us(q->clock) + (at > now ? at - now : 0) * 1000 : UINT64_MAX;
 }

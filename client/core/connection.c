@@ -136,6 +136,13 @@ static void on_engine_stopped(struct quipu *q, const char *reason)
 		connection_stop(q, reason);
 }
 
+uint64_t core_server_time_ms(struct quipu *q)
+{
+	uint64_t server_ms = q->engine ? client_server_time_ms(q->engine) : 0;
+
+	return server_ms ? server_ms : clock_wall_ms(q->clock);
+}
+
 /* ---- Driving the engine ------------------------------------------------------------------ */
 
 static void discard_connections(struct quipu *q, bool unresponsive)

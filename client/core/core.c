@@ -29,6 +29,7 @@ void core_invalidate(struct quipu *q)
 {
 	q->core->account_state_loaded = false;
 	q->core->security_due = true;
+	steady_time_load(q);
 	credentials_load(q);
 	CALL_MODULES(q, invalidate);
 }
@@ -345,6 +346,7 @@ static void do_work(struct quipu *q)
 	if (!db_error(q->db)) {
 		ops_check_requests(q);
 		holder_poll(q);
+		steady_time_poll(q);
 		credentials_poll(q);
 		connection_poll(q);
 		ops_poll(q);
@@ -453,6 +455,7 @@ int core_open(struct quipu **out, const struct core_config *config, struct quipu
 	q->consumer = q->core->consumer;
 	q->send_receipts = config->options->send_receipts;
 	q->core->external = db_external_version(q->db);
+	steady_time_load(q);
 	credentials_load(q);
 
 	q->core->depth++;

@@ -249,6 +249,15 @@ bool json_get_buf(const json_t *value, struct buf *out);
 json_t *json_id(uint64_t id);
 bool core_parse_id(const char *text, uint64_t *id);
 
+/* ---- Time -------------------------------------------------------------------------------- */
+
+/* Returns the device's steady time in ms, for deadlines that are stored. It advances with the wall
+ * clock, also across restarts, but does not go back with it. Never compare it with a Unix time. */
+uint64_t core_steady_ms(struct quipu *q);
+/* Returns the Unix time to compare the server's timestamps with: the server's own, or the local
+ * clock if this process has not connected. */
+uint64_t core_server_time_ms(struct quipu *q);
+
 /* ---- Credentials ------------------------------------------------------------------------- */
 
 /* Returns the current access token, which may have expired, or "". */

@@ -38,6 +38,11 @@ struct credentials {
 	char stop[32];	     /* why the device last stopped; empty once it connects again */
 };
 
+struct steady_time {
+	uint64_t offset_ms;  /* from Unix time */
+	uint64_t reading_ms; /* the latest one */
+};
+
 struct core {
 	const struct core_module *modules[CORE_MODULES_MAX + 1]; /* ends with NULL */
 	const char *const *gateways;
@@ -90,6 +95,9 @@ struct core {
 	/* operation.c */
 	struct list ops;
 	uint64_t response_us; /* how long the last HTTP response took */
+
+	/* steady_time.c */
+	struct steady_time steady, stored_steady;
 
 	/* credentials.c */
 	struct credentials credentials;
@@ -175,6 +183,10 @@ uint64_t ops_deadline_us(const struct quipu *q);
 /* Frees the finished operations, and reports their outcome. */
 void ops_reap(struct quipu *q);
 void ops_free_all(struct quipu *q);
+
+/* steady_time.c */
+void steady_time_load(struct quipu *q);
+void steady_time_poll(struct quipu *q);
 
 /* credentials.c */
 void credentials_load(struct quipu *q);

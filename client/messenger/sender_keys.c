@@ -550,9 +550,12 @@ void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device
 #define KEY_CHECK_US (3600 * 1000000ull) /* interval of the checks after the last request */
 #define KEY_WAIT_MS (30 * 86400000ull)	 /* the server's retention, after which no key arrives */
 
+/* A clock that has gone back ends the wait too, or it could last for years. */
 static bool has_waited(const struct messenger *m, const struct deferred_entry *entry, uint64_t ms)
 {
-	return entry && messenger_now_ms(m) >= entry->since_ms + ms;
+	uint64_t now_ms = messenger_now_ms(m);
+
+	return entry && (now_ms >= entry->since_ms + ms || now_ms + ms <= entry->since_ms);
 }
 
 /* The short delay applies once a request has gone unanswered, or cannot be made. The long one
@@ -584,7 +587,8 @@ static enum client_decrypt_result await_key(struct messenger *m, struct messenge
 		g->key_request_from = r->from;
 	/* The delay may have elapsed already, for example before a restart. */
 	if (m->deferred.retrying && !g->key_request_us &&
-	    messenger_now_ms(m) > r->time_ms + KEY_DELAY_US / 1000)
+	    (messenger_now_ms(m) > r->time_ms + KEY_DELAY_US / 1000 ||
+	     has_waited(m, m->deferred.retrying, KEY_DELAY_US / 1000)))
 		g->key_request_us = now;
 	else if (!g->key_request_us || (!g->key_requests && !m->deferred.retrying &&
 					g->key_request_us > now + KEY_DELAY_US))

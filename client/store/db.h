@@ -104,6 +104,7 @@ enum db_value_kind {
 	DB_VALUE_KEY_CHECK = 0,	  /* private to the database */
 	DB_VALUE_CREDENTIALS = 1, /* ID 0: see client/core/credentials.c */
 	DB_VALUE_SECURITY = 2,	  /* see client/core/security.c */
+	DB_VALUE_STEADY_TIME = 3, /* ID 0: see client/core/steady_time.c */
 	DB_VALUE_CONTACT = 10,
 	DB_VALUE_PROFILE = 11,
 	DB_VALUE_GROUP_INFO = 12,

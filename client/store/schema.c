@@ -47,7 +47,7 @@ static const char timeline_tables[] =
 	"CREATE TABLE due_receipts(id INTEGER PRIMARY KEY, account INT, type INT, mid BLOB);"
 	"CREATE TABLE due_read_times(id INTEGER PRIMARY KEY, author INT, mid BLOB, time_ms INT);"
 	"CREATE TABLE read_times(key INTEGER PRIMARY KEY, time_ms INT);"
-	"CREATE TABLE send_hours(hour INTEGER PRIMARY KEY, settled INT);"
+	"CREATE TABLE send_hours(hour INTEGER PRIMARY KEY, server_hour INT, settled INT);"
 	"CREATE TABLE resend_requests(message INTEGER PRIMARY KEY, conversation INT, account INT,"
 	" ttl INT, due_ms INT, renewed INT, tries INT);"
 	"CREATE INDEX resend_requests_due ON resend_requests(due_ms, account);"

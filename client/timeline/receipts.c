@@ -104,32 +104,32 @@ uint64_t receipts_check_us(struct quipu *q)
  * and one wrong clock among those would hold up the check of all later messages. */
 void receipts_on_settled(struct quipu *q, const struct msgrow *row)
 {
-	uint64_t hour = clock_wall_ms(q->clock) / HOUR_MS;
+	uint64_t hour = core_steady_ms(q) / HOUR_MS;
 
 	if (hour != q->timeline->send_hour)
-		db_exec(q->db, "INSERT OR IGNORE INTO send_hours VALUES(?, ?)", "ii", hour,
-			row->settled);
+		db_exec(q->db, "INSERT OR IGNORE INTO send_hours VALUES(?, ?, ?)", "iii", hour,
+			(uint64_t)(core_server_time_ms(q) / HOUR_MS), row->settled);
 	q->timeline->send_hour = hour;
 }
 
 /* The server does not report that it has discarded a message, and must not reveal that its sender
  * is blocked. Each sent message is therefore checked once, in the order of settling, when no server
- * can still have it. */
+ * can still have it. Either clock can jump, so this device's and the server's must agree. */
 void receipts_check_unconfirmed(struct quipu *q)
 {
-	uint64_t hour = clock_wall_ms(q->clock) / HOUR_MS, start, checked, recent;
-	uint64_t server_hour = client_server_time_ms(q->engine) / HOUR_MS;
+	uint64_t hour = core_steady_ms(q) / HOUR_MS, start, checked, recent;
+	uint64_t server_hour = core_server_time_ms(q) / HOUR_MS;
 	struct msgrow row;
 	unsigned n = 0;
 
 	if (clock_us(q->clock) < q->timeline->check_us || !core_caught_up(q))
 		return;
 	q->timeline->check_us = clock_us(q->clock) + 1000 * HOUR_MS;
-	if (max_u64(hour, server_hour) - min_u64(hour, server_hour) > 24)
-		return; /* one of the two clocks is wrong */
 	checked = start = counter_get(q, COUNTER_CHECKED);
-	recent = db_scalar(q->db, "SELECT min(settled) FROM send_hours WHERE abs(hour - ?) <= ?",
-			   "iu", hour, RETENTION_HOURS);
+	recent = db_scalar(q->db,
+			   "SELECT min(settled) FROM send_hours"
+			   " WHERE ?1 - hour <= ?3 OR abs(?2 - server_hour) <= ?3",
+			   "iiu", hour, server_hour, RETENTION_HOURS);
 	for (; n < CHECK_BATCH; n++) {
 		uint64_t id = db_scalar(q->db,
 					"SELECT id FROM messages INDEXED BY messages_settled"

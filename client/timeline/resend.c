@@ -97,7 +97,7 @@ static void count_try(struct quipu *q, uint64_t id)
 	db_exec(q->db,
 		"UPDATE resend_requests SET renewed = 0, tries = tries + 1,"
 		" due_ms = iif(tries + 1 < ?, ? + (? << 2 * tries), NULL) WHERE message = ?",
-		"uiii", TRIES_MAX, clock_wall_ms(q->clock), (uint64_t)FIRST_REPEAT_MS, id);
+		"uiii", TRIES_MAX, core_steady_ms(q), (uint64_t)FIRST_REPEAT_MS, id);
 }
 
 /* A round has two steps. The first starts a new session with the author, and its batch goes to this
@@ -153,7 +153,7 @@ static void ask_own_devices(struct quipu *q, uint64_t author, const struct batch
 static void ask_author(struct quipu *q, uint64_t account, const struct batch *b)
 {
 	struct content c = request_for(b);
-	uint64_t now_ms = clock_wall_ms(q->clock), seq;
+	uint64_t now_ms = core_steady_ms(q), seq;
 	bool sent = messenger_send(q->messenger, account, &c, 0, &seq, NULL) == 0;
 
 	for (size_t i = 0; i < b->n; i++) {
@@ -249,7 +249,7 @@ static void send_due_requests(struct quipu *q, uint64_t now_ms)
 
 void resend_send_requests(struct quipu *q)
 {
-	uint64_t now_ms = clock_wall_ms(q->clock);
+	uint64_t now_ms = core_steady_ms(q);
 	struct timeline *t = q->timeline;
 
 	if (now_ms < t->requests_ms)
@@ -267,7 +267,7 @@ void resend_send_requests(struct quipu *q)
 uint64_t resend_deadline_us(struct quipu *q)
 {
 	const struct timeline *t = q->timeline;
-	uint64_t now_ms = clock_wall_ms(q->clock);
+	uint64_t now_ms = core_steady_ms(q);
 
 	if (t->requests_ms == UINT64_MAX || t->requests_ms <= now_ms)
 		return t->answers_us ? t->answers_us : UINT64_MAX;

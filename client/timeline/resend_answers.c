@@ -131,7 +131,7 @@ static uint64_t budget_of(struct quipu *q, uint64_t account, bool contact)
 	uint64_t own, members;
 
 	db_exec(q->db, "DELETE FROM resend_answers WHERE time_ms < ?", "i",
-		(uint64_t)(clock_wall_ms(q->clock) - WINDOW_MS));
+		(uint64_t)(core_steady_ms(q) - WINDOW_MS));
 	own = db_scalar(q->db, "SELECT sum(bytes) FROM resend_answers WHERE payer = ?", "i",
 			account);
 	members = contact ?
@@ -181,7 +181,8 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 	uint64_t author = relayed ? c->ref.sender : q->account, payer = relayed ? author : r->from;
 	bool contact = relayed ? timeline_is_accepted(q, author) :
 				 messenger_may_respond(q->messenger, r);
-	uint64_t now_ms = clock_wall_ms(q->clock), budget = 0;
+	/* One clock that is ahead must not make a message too old. */
+	uint64_t now_ms = min_u64(clock_wall_ms(q->clock), core_server_time_ms(q)), budget = 0;
 	const char *refusal = NULL, *cause;
 	struct msgrow row;
 
@@ -204,7 +205,8 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 		db_exec(q->db,
 			"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0)"
 			" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1",
-			"iiiuui", r->from, row.id, payer, (unsigned)contact, row.bytes, now_ms);
+			"iiiuui", r->from, row.id, payer, (unsigned)contact, row.bytes,
+			core_steady_ms(q));
 		q->timeline->answers_us = 0;
 	}
 	if (refusal)

@@ -40,7 +40,7 @@ struct timeline {
 	bool format_checked;  /* see unsupported_decode() */
 	bool querying_server; /* quipu_get_server_messages() is in progress */
 	uint64_t expiry_us;   /* earliest time of the next background expiry */
-	/* The earliest time of a resend request, as Unix time, and of an answer. 0 means now or
+	/* The earliest time of a resend request, as steady time, and of an answer. 0 means now or
 	 * unknown, and UINT64_MAX that there is none. */
 	uint64_t requests_ms, answers_us;
 	bool answers_checked;	   /* see resend_recheck_answers() */

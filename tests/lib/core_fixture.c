@@ -17,7 +17,9 @@ static uint64_t mono_us(struct clock *c)
 
 static uint64_t wall_ms(struct clock *c)
 {
-	return ((struct core_fixture *)c)->now_ms;
+	const struct core_fixture *f = (struct core_fixture *)c;
+
+	return f->now_ms + (uint64_t)f->clock_error_ms;
 }
 
 /* ---- The host ---------------------------------------------------------------------------- */

@@ -32,6 +32,7 @@ struct core_transfer {
 struct core_fixture {
 	struct clock clock; /* must be first */
 	uint64_t now_ms;
+	int64_t clock_error_ms;	 /* of the device's wall clock */
 	uint64_t lamport, inbox; /* the last numbers that the fixture assigned */
 	struct rand rand;
 	struct content_format format; /* change it only before core_fixture_restart() */

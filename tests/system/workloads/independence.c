@@ -7,6 +7,17 @@
 
 static struct message *probes[WORLD_DEVICES_MAX];
 
+/* The devices of an account share its rate limit towards a recipient. */
+static void check_backlog(const struct message *probe)
+{
+	FOR_MESSAGES(m)
+		expect(m->to != probe->to || m->from->user != probe->from->user ||
+			       !device_is_active(m->from) || !m->confirmed || m->withdrawn ||
+			       m->delivery != QUIPU_DELIVERY_PENDING,
+		       "m%u stays pending on %s, although both accounts are healthy", m->number,
+		       m->from->name);
+}
+
 static void check_probes(void)
 {
 	FOR_DEVICES(from) {
@@ -16,6 +27,8 @@ static void check_probes(void)
 			expect(!m || !(m->must_reach & BIT(d)) || m->on[d->index].event_us,
 			       "m%u from %s does not reach %s, although both accounts are healthy",
 			       m ? m->number : 0, from->name, d->name);
+		if (m)
+			check_backlog(m);
 	}
 }
 

@@ -283,6 +283,21 @@ static void message_whose_upload_has_failed_cannot_be_forwarded(void **state)
 	assert_int_equal(quipu_pending_count(f.q), 0);
 }
 
+static void wrong_local_time_neither_hastens_nor_prevents_unconfirmed(void **state)
+{
+	const int64_t day_ms = 86400000;
+
+	(void)state;
+	core_fixture_go_live(&f);
+	core_fixture_settle(&f, core_fixture_send(&f, BOB, "a"), NULL);
+	core_fixture_events(&f.main);
+	f.clock_error_ms = 400 * day_ms;
+	core_fixture_advance(&f, 29 * day_ms);
+	assert_string_equal(core_fixture_events(&f.main), "");
+	core_fixture_advance(&f, 2 * day_ms);
+	assert_string_equal(core_fixture_events(&f.main), "updated a\n");
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -301,6 +316,7 @@ int main(void)
 		T(history_resolves_an_unknown_outcome),
 		T(deletion_of_a_message_with_an_unknown_outcome_survives_a_new_link),
 		T(key_of_a_deleted_message_with_an_unknown_outcome_is_refused),
+		T(wrong_local_time_neither_hastens_nor_prevents_unconfirmed),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 enum { ME = CORE_FIXTURE_ACCOUNT, BOB = 0x200, EVE = 0x1000, MIB = 1 << 20 };
+#define YEAR_MS (365 * 86400000ll)
 #define GROUP (1ull << 63 | 7)
 
 static struct core_fixture f;
@@ -192,6 +193,34 @@ static void trickle_of_undecryptable_records_causes_few_requests(void **state)
 	assert_false(db_scalar(f.db, "SELECT 1 FROM resend_requests WHERE NOT tries", ""));
 }
 
+static void device_with_a_fast_clock_resends_and_edits(void **state)
+{
+	uint64_t id;
+
+	(void)state;
+	f.clock_error_ms = YEAR_MS;
+	id = sent(BOB, "text");
+	assert_true(request(BOB, id));
+	assert_int_equal(quipu_edit(f.q, id, &(struct quipu_draft){ .text = "new" }, NULL, NULL),
+			 0);
+}
+
+static void request_is_repeated_although_the_clock_went_back_between_two_processes(void **state)
+{
+	struct client_record r = core_fixture_record(&f, BOB, BOB);
+
+	(void)state;
+	report((struct messenger_event){ .type = MESSENGER_EV_UNREADABLE, .record = &r });
+	f.clock_error_ms = -YEAR_MS;
+	for (unsigned i = 0; i < 3; i++) {
+		assert_int_equal(db_scalar(f.db, "SELECT tries FROM resend_requests", ""), 1);
+		core_fixture_restart(&f, 40000);
+		core_fixture_go_live(&f);
+		core_fixture_advance(&f, 0);
+	}
+	assert_int_equal(db_scalar(f.db, "SELECT tries FROM resend_requests", ""), 2);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -204,6 +233,8 @@ int main(void)
 		T(greedy_members_leave_a_share_of_the_budget_for_others),
 		T(request_for_the_message_of_a_removed_device_is_shown_to_the_user),
 		T(trickle_of_undecryptable_records_causes_few_requests),
+		T(device_with_a_fast_clock_resends_and_edits),
+		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
