@@ -111,10 +111,13 @@ static bool is_withdrawn(struct quipu *q, const struct msgrow *row)
 	       controls_latest(q, &target, EFFECT_DELETE, q->account);
 }
 
+/* A message of unknown outcome has arrived if another device of this account asks for it. */
 static bool is_owed(struct quipu *q, const struct msgrow *row, uint64_t account)
 {
+	bool rejected = account == q->account ? msgrow_never_left(row) : row->flags & ROW_REJECTED;
+
 	return row->kind != QUIPU_MESSAGE_GROUP_CHANGE && !msgrow_is_pending(row) &&
-	       !(row->flags & (ROW_PLAIN | ROW_REJECTED)) && !is_withdrawn(q, row) &&
+	       !(row->flags & ROW_PLAIN) && !rejected && !is_withdrawn(q, row) &&
 	       was_meant_for(q, row, account);
 }
 
@@ -154,10 +157,10 @@ static const char *obstacle(struct quipu *q, const struct msgrow *row, uint64_t 
 	return row->bytes > budget ? "too much has been resent already" : NULL;
 }
 
-/* Returns false if the message had the mark already. */
+/* Returns false if the message had the mark already, or is rejected. */
 static bool mark_not_resent(struct quipu *q, struct msgrow *row)
 {
-	if (!strcmp(row->problem, "not-resent"))
+	if (row->flags & ROW_REJECTED || !strcmp(row->problem, "not-resent"))
 		return false;
 	snprintf(row->problem, sizeof row->problem, "not-resent");
 	row->updated = counter_add(q, COUNTER_CHANGES, 1);

@@ -221,6 +221,19 @@ static void request_is_repeated_although_the_clock_went_back_between_two_process
 	assert_int_equal(db_scalar(f.db, "SELECT tries FROM resend_requests", ""), 2);
 }
 
+static void message_of_unknown_outcome_is_resent_only_to_own_devices(void **state)
+{
+	uint64_t unknown = core_fixture_send(&f, BOB, "a"),
+		 refused = core_fixture_send(&f, BOB, "b");
+
+	(void)state;
+	core_fixture_settle(&f, unknown, PROBLEM_OUTCOME_UNKNOWN);
+	core_fixture_settle(&f, refused, "no-keys");
+	assert_false(request(BOB, unknown));
+	assert_false(request(ME, refused));
+	assert_true(request(ME, unknown));
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -235,6 +248,7 @@ int main(void)
 		T(trickle_of_undecryptable_records_causes_few_requests),
 		T(device_with_a_fast_clock_resends_and_edits),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
+		T(message_of_unknown_outcome_is_resent_only_to_own_devices),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
