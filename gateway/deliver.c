@@ -1,5 +1,6 @@
 /* Converts log records to `deliver` frames, and encodes the per-device keys of a send. */
 #include "gateway/deliver.h"
+#include "base/bytes.h"
 #include "base/cursor.h"
 #include "base/logf.h"
 #include "base/proto/message_class.h"
@@ -64,6 +65,13 @@ static bool is_expired(const struct record *r, uint64_t expiry_ms)
 	return r->ttl && expiry_ms > r->time_ms + r->ttl * 1000ull;
 }
 
+static uint64_t original_time_ms(const struct record *r)
+{
+	if (!r->part || r->headers_len < sizeof(uint64_t))
+		return r->time_ms;
+	return get_u64(r->headers + r->headers_len - sizeof(uint64_t));
+}
+
 static void fill_fields(struct wire *w, const struct record *r, uint32_t device, uint64_t expiry_ms,
 			struct buf *keys)
 {
@@ -77,7 +85,7 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 	wire_put(w, W_MID, r->mid, 16);
 	wire_set(w, W_LAMPORT, r->flags & RECORD_HAS_SOURCE ? r->source_lamport : r->lamport);
 	wire_set(w, W_STAMP, r->lamport);
-	wire_set(w, W_TIME, r->time_ms);
+	wire_set(w, W_TIME, original_time_ms(r));
 	wire_set(w, W_CLASS, r->cls);
 	wire_set(w, W_FLAGS, r->msg_flags);
 	group = chat_headers_group(r->headers, r->headers_len);

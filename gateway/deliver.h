@@ -7,7 +7,10 @@
  *   per key: varint device, u8 kind, length-prefixed bytes
  *
  * Each device receives only its own key. The headers of a group message identify the group
- * instead (services/chat/group.h). */
+ * instead (services/chat/group.h).
+ *
+ * The headers of a copy, for the sender or a group member, end with the Unix time of the original
+ * in ms (u64). A copy can be made days later, and all devices must see the same time. */
 #ifndef QUIPU_GATEWAY_DELIVER_H
 #define QUIPU_GATEWAY_DELIVER_H
 

@@ -1,5 +1,6 @@
 /* Builds the shard commands and the response frames of the send and sync operations. */
 #include "gateway/message.h"
+#include "base/bytes.h"
 #include "base/cursor.h"
 #include "base/proto/message_class.h"
 #include "services/chat/group.h"
@@ -22,11 +23,12 @@ static int copy_direct_send(struct router_call *c, const struct wire *w)
 
 	if (!rv && (wire_has(w, W_KEYS) || wire_has(w, W_OWN))) {
 		struct buf h = BUF_INIT;
-		size_t own_len;
 
 		m->headers_len = (uint32_t)deliver_encode_headers(&h, w, W_KEYS, W_LIST);
-		own_len = deliver_encode_headers(&h, w, W_OWN, W_OWNLIST);
-		if (m->headers_len > RECORD_HEADERS_MAX || own_len > RECORD_HEADERS_MAX)
+		deliver_encode_headers(&h, w, W_OWN, W_OWNLIST);
+		buf_u64(&h, 0); /* for the time of the original */
+		if (m->headers_len > RECORD_HEADERS_MAX ||
+		    h.len - m->headers_len > RECORD_HEADERS_MAX)
 			rv = ERR_TOO_LARGE;
 		else
 			rv = router_append_body(c->router, c, h.data, h.len);
@@ -112,6 +114,8 @@ void send_build_own_copy(struct router_call *c, const struct send_position *posi
 	m->origin_lamport = position->lamport;
 	m->headers_len = (uint32_t)(c->body.len - own_offset);
 	m->headers = m->headers_len ? c->body.data + own_offset : NULL;
+	if (m->headers_len)
+		put_u64(c->body.data + c->body.len - sizeof(uint64_t), position->time_ms);
 }
 
 void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,

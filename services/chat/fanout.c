@@ -269,7 +269,7 @@ static void item_new(struct fanout_task *source, const struct record *rec, enum 
 						      source->task.shard, rec->offset));
 	item->is_notice = !chat_is_group(rec->key);
 	item->key = rec->key;
-	chat_headers(item->headers, rec->key);
+	chat_headers(item->headers, rec->key, rec->time_ms);
 	if (!(rec->flags & RECORD_REDACTED))
 		buf_put(&item->body, rec->payload, rec->payload_len);
 	*copy = (struct chat_copy){ .source = source->task.shard,

@@ -268,11 +268,12 @@ void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes)
 #define NO_KEYS 255 /* takes the place of the number of per-device keys */
 
 /* A direct message's headers list per-device keys. A copy has none, and names its group instead. */
-void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group)
+void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group, uint64_t time_ms)
 {
 	out[0] = 0;
 	out[1] = NO_KEYS;
 	put_u64(out + 2, group);
+	put_u64(out + 10, time_ms);
 }
 
 /* Returns the group ID, or 0 if these are not the headers of a copy. */

@@ -161,9 +161,9 @@ bool chat_fanout_offset_get(uint64_t *offset, const struct cmd *c);
 void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes);
 
 /* The headers of a copy carry the group ID instead of per-device keys (gateway/deliver.h):
- * marker (2 bytes, 0 and 255), group ID (u64). */
-#define CHAT_HEADERS 10
-void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group);
+ * marker (2 bytes, 0 and 255), group ID (u64), Unix time of the original in ms (u64). */
+#define CHAT_HEADERS 18
+void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group, uint64_t time_ms);
 /* Returns the group ID, or 0 if these are not the headers of a copy. */
 uint64_t chat_headers_group(const uint8_t *p, size_t n);
 

@@ -276,6 +276,8 @@ static bool read_addressed_devices(struct keys_mismatch *out, const struct cmd_s
 		cursor_u8(&c); /* kind */
 		cursor_lv(&c, RECORD_HEADERS_MAX, &len);
 	}
+	if (s->part)
+		cursor_u64(&c); /* the time of the original */
 	out->n_extra = n;
 	return cursor_done(&c);
 }

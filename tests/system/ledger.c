@@ -280,6 +280,7 @@ static void check_row(struct device *d, const struct quipu_message *row)
 		return;
 	}
 	m->on[d->index].rank = n_listed;
+	m->on[d->index].time_ms = row->time_ms;
 	m->on[d->index].has_text = !row->deleted_by;
 	m->on[d->index].state = hash_state(row);
 	if (row->delivery == QUIPU_DELIVERY_PENDING || row->delivery == QUIPU_DELIVERY_REJECTED)
@@ -309,6 +310,9 @@ static void expect_everywhere(const struct message *m)
 			continue;
 		expect(s->rows, "m%u from %s was sent, but %s does not show it", m->number,
 		       m->from->name, d->name);
+		/* The time decides whether an edit counts. */
+		expect(!device_is_active(m->from) || s->time_ms == m->on[m->from->index].time_ms,
+		       "%s and %s show different times for m%u", d->name, m->from->name, m->number);
 		expect(s->event_us || m->withdrawn, "%s got no event for m%u", d->name, m->number);
 	}
 }

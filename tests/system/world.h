@@ -81,6 +81,7 @@ struct device {
 /* What one device shows of a message. */
 struct sighting {
 	unsigned rows;	   /* in its timeline, at the latest check */
+	uint64_t time_ms;  /* in that timeline */
 	bool placeholder;  /* that timeline has it as undecryptable */
 	bool unaccepted;   /* and will request it only if the user accepts the conversation */
 	bool has_text;	   /* that row is not deleted */

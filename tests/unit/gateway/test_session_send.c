@@ -1,6 +1,7 @@
 /* Tests how a session handles send frames: acks, retries, sequence gaps and limits. A send has up
  * to two parts: part 0 goes to the recipient's inbox, and part 1 is a copy for the sender's other
  * devices. See "Sending" in docs/reference/protocol.md. The node is a fake (session_fixture.h). */
+#include "base/bytes.h"
 #include "tests/unit/gateway/session_client.h"
 
 static void send_is_acked_when_part_0_is_appended(void **state)
@@ -90,8 +91,9 @@ static void each_part_carries_its_own_device_keys(void **state)
 	assert_int_equal(d->calls[0].cmd.send.headers_len, 7);
 	assert_memory_equal(d->calls[0].headers, "\x03\x01\x04\x02\x02k4", 7);
 	complete_send(d, 0, 50, 3);
-	assert_int_equal(d->calls[0].cmd.send.headers_len, 7);
+	assert_int_equal(d->calls[0].cmd.send.headers_len, 15);
 	assert_memory_equal(d->calls[0].headers, "\x05\x01\x02\x02\x02k2", 7);
+	assert_int_equal(get_u64(d->calls[0].headers + 7), 123456); /* the time of part 0 */
 	buf_release(&keys);
 	buf_release(&own);
 }

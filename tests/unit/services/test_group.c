@@ -222,7 +222,7 @@ static struct cmd copy_cmd(uint64_t offset, struct chat_position prev, const uin
 	struct cmd c;
 	unsigned i;
 
-	chat_headers(headers, GROUP);
+	chat_headers(headers, GROUP, 0);
 	for (i = 0; i < n; i++)
 		put_u64(list + 8 * i, members[i]);
 	chat_copy_cmd(&c, GROUP, &k, &bytes);

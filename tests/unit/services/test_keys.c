@@ -693,8 +693,8 @@ static void test_own_copies_are_for_the_other_devices(void **state)
 	r = apply_one(c);
 	assert_int_equal(r.status, ST_DEVICE_MISMATCH);
 	assert_int_equal(mismatch(&r).missing[0], 2);
-	c.send.headers = (const uint8_t *)"\1\1\2\2\1k";
-	c.send.headers_len = 6;
+	c.send.headers = (const uint8_t *)"\1\1\2\2\1k\7\0\0\0\0\0\0\0";
+	c.send.headers_len = 14;
 	assert_int_equal(apply_one(c).status, ST_OK);
 	assert_int_equal(send_to(2, ALICE, first, 1).status, ST_DEVICE_MISMATCH);
 	assert_int_equal(send_to(2, ALICE, second, 1).status, ST_OK);
