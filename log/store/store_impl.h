@@ -11,7 +11,7 @@
 
 #include <errno.h>
 
-#define STATE_VERSION 4	  /* Versions 1 to 3 were never released. */
+#define STATE_VERSION 5	  /* Versions 1 to 4 were never released. */
 #define CACHE_OVERHEAD 48 /* Bytes per cached object in the allocator and in a hash table. */
 
 /* Determines the list that a row is in. */
