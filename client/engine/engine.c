@@ -401,7 +401,6 @@ static void on_welcome(struct client *c, const struct wire *w)
 		client_disconnect(c, 1002, "unexpected welcome frame");
 		return;
 	}
-	c->takes_over = false;
 	c->welcome_ms = wire_u(w, W_TIME);
 	c->welcome_us = client_now(c);
 	inbox_on_welcome(c, w);
@@ -525,6 +524,7 @@ static void build_hello(struct client *c)
 	wire_puts(w, W_TOKEN, c->token);
 	wire_puts(w, W_AGENT, c->agent);
 	c->hello_has_time = !c->takes_over;
+	c->takes_over = false;
 	if (c->hello_has_time)
 		wire_set(w, W_TIME, c->session_ms);
 	wire_set(w, W_WINDOW, c->cfg.window ? c->cfg.window : CLIENT_WINDOW);
