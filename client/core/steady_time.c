@@ -1,13 +1,16 @@
-/* Steady time (core.h) is Unix time plus the sum of the steps by which the clock has gone back.
+/* Steady time (core.h) is Unix time plus an offset, which grows when the wall clock goes back.
  *
- * DB_VALUE_STEADY_TIME holds that sum and a recent reading, as two u64, so that a step is also
- * detected if it happens while no process runs. */
+ * DB_VALUE_STEADY_TIME holds the offset and a recent reading, as two u64, so that a step back is
+ * also detected if it happens while no process runs. */
 #include "base/bytes.h"
 #include "base/minmax.h"
 #include "client/core/core_impl.h"
 
 /* A step between two processes can delay a deadline by this much. */
 #define STORE_INTERVAL_MS 600000
+/* A clock that catches up with a larger offset was probably reset, as in a device that boots in
+ * 1970, and has been corrected. With a smaller one, the device was more likely switched off. */
+#define RESET_MIN_MS (60 * 86400000ull)
 
 void steady_time_load(struct quipu *q)
 {
@@ -18,8 +21,8 @@ void steady_time_load(struct quipu *q)
 		stored = (struct steady_time){ get_u64(b.data), get_u64(b.data + 8) };
 	buf_release(&b);
 	q->core->stored_steady = stored;
-	now->offset_ms = max_u64(now->offset_ms, stored.offset_ms);
-	now->reading_ms = max_u64(now->reading_ms, stored.reading_ms);
+	if (stored.reading_ms >= now->reading_ms)
+		*now = stored;
 }
 
 uint64_t core_steady_ms(struct quipu *q)
@@ -27,6 +30,8 @@ uint64_t core_steady_ms(struct quipu *q)
 	struct steady_time *now = &q->core->steady;
 	uint64_t wall_ms = clock_wall_ms(q->clock);
 
+	if (now->offset_ms >= RESET_MIN_MS && wall_ms >= now->reading_ms)
+		now->offset_ms = 0;
 	now->reading_ms = max_u64(now->reading_ms, wall_ms + now->offset_ms);
 	now->offset_ms = now->reading_ms - wall_ms;
 	return now->reading_ms;

@@ -431,7 +431,7 @@ static bool give_up_consistency(struct messenger *m, struct messenger_contact *c
 	/* No response counts as an error only while the server is otherwise reachable. */
 	if (status == 0 && !(m->client && client_state(m->client) == CLIENT_LIVE))
 		return false;
-	if (contact->consistency_failures++ == 0)
+	if (contact->consistency_failures++ == 0 || now_ms < contact->consistency_failed_ms)
 		contact->consistency_failed_ms = now_ms;
 	contact->want_consistency = contact->consistency_failures < CONSISTENCY_FAILURES_MAX ||
 				    now_ms - contact->consistency_failed_ms <

@@ -8,6 +8,8 @@
  * from this device only conceals its target until the server has accepted it. */
 #include "client/timeline/timeline_impl.h"
 
+#include <stdio.h>
+
 #define OF_TARGET                                   \
 	" FROM messages INDEXED BY messages_target" \
 	" WHERE conversation = ? AND target <> 0 AND target = ?"
@@ -93,6 +95,11 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 	if (control->effect == EFFECT_EDIT && !msgrow_is_pending(control) &&
 	    control->time_ms >= target.time_ms + EDIT_WINDOW_MS) {
 		control->effect = EFFECT_NONE;
+		if (control->settled) { /* this device has sent it, and has been showing it */
+			control->flags |= ROW_REJECTED;
+			snprintf(control->problem, sizeof control->problem, "edit-too-late");
+			announce = true;
+		}
 		msgrow_update(q, control);
 	}
 	if (announce && !target.deleted_by && (control->effect || control->flags & ROW_REJECTED))

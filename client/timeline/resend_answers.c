@@ -104,7 +104,7 @@ static bool is_withdrawn(struct quipu *q, const struct msgrow *row)
 {
 	struct msgrow target = *row;
 
-	if (row->effect == EFFECT_EDIT)
+	if (row->kind == QUIPU_MESSAGE_EDIT)
 		target.key = row->target;
 	return row->lane == LANE_HIDDEN || row->bytes <= ROW_OVERHEAD_BYTES ||
 	       (row->expires_ms && clock_wall_ms(q->clock) >= row->expires_ms) ||
@@ -154,6 +154,9 @@ static const char *obstacle(struct quipu *q, const struct msgrow *row, uint64_t 
 {
 	if (row->device != q->device && account != q->account)
 		return "the device that sent it has been removed";
+	/* The server's time alone must not give another account access to old history. */
+	if (account != q->account && msgrow_is_older_than(q, row, WINDOW_MS))
+		return "it is too old by this device's clock";
 	return row->bytes > budget ? "too much has been resent already" : NULL;
 }
 
@@ -184,8 +187,7 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 	uint64_t author = relayed ? c->ref.sender : q->account, payer = relayed ? author : r->from;
 	bool contact = relayed ? timeline_is_accepted(q, author) :
 				 messenger_may_respond(q->messenger, r);
-	/* One clock that is ahead must not make a message too old. */
-	uint64_t now_ms = min_u64(clock_wall_ms(q->clock), core_server_time_ms(q)), budget = 0;
+	uint64_t budget = 0;
 	const char *refusal = NULL, *cause;
 	struct msgrow row;
 
@@ -195,7 +197,8 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 		    is_answered(q, r, &row))
 			continue;
 		/* An older message without a receipt has long been reported as unconfirmed. */
-		if (now_ms >= row.time_ms + WINDOW_MS)
+		if (core_server_time_ms(q) >= row.time_ms + WINDOW_MS &&
+		    msgrow_is_older_than(q, &row, WINDOW_MS))
 			continue;
 		if (!has_budget)
 			budget = budget_of(q, payer, contact);

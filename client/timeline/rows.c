@@ -369,6 +369,19 @@ bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const str
 	return r->kind == QUIPU_MESSAGE_TEXT;
 }
 
+bool msgrow_is_older_than(struct quipu *q, const struct msgrow *r, uint64_t age_ms)
+{
+	uint64_t now_ms = clock_wall_ms(q->clock);
+	bool older = now_ms >= r->time_ms + age_ms;
+	struct buf body = BUF_INIT;
+	struct content c;
+
+	if (older && msgrow_read_body(q, r, &body) && msgrow_decode_body(q, r, &body, &c))
+		older = now_ms - age_ms >= c.sent_ms;
+	prim_wipe_buf(&body);
+	return older;
+}
+
 /* Only the author can edit a message. Whether an admin may delete one is decided later. An unknown
  * kind has no effect, but is erased with its target. */
 static void set_target(const struct quipu *q, struct msgrow *r, const struct content *c)
@@ -433,6 +446,7 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 	/* The fields that concern only the transmission are not stored. */
 	struct content stored = { .kind = c->kind,
 				  .conversation = r->conversation,
+				  .sent_ms = c->sent_ms,
 				  .text = c->text,
 				  .ref = c->ref,
 				  .attachments_n = c->attachments_n,

@@ -318,6 +318,16 @@ def test_a_session_that_claims_a_later_time_cannot_lock_the_device_out(node, wor
     asyncio.run(scenario())
 
 
+@needs_shim
+def test_a_device_with_a_fast_clock_can_edit(node, work_dir):
+    people, clock = People(node, work_dir / "users"), Clock(work_dir / "client.shim")
+    people.wrap = clock.wrap
+    clock.set(3000)
+    people.run("alice", "send", "bob", "old")
+    people.run("alice", "edit", "bob", "new")
+    assert people.history("bob", "alice", "--sync") == ["new"]
+
+
 def test_the_operator_replaces_the_device_of_a_remote_user(node, work_dir):
     people = People(node, work_dir / "users", registered=False)
     people.run("alice", "group", "create", "friends", "bob")

@@ -234,6 +234,26 @@ static void message_of_unknown_outcome_is_resent_only_to_own_devices(void **stat
 	assert_true(request(ME, unknown));
 }
 
+static void time_of_the_server_does_not_make_an_old_message_available(void **state)
+{
+	uint64_t id = sent(BOB, "text");
+
+	(void)state;
+	f.clock_error_ms = YEAR_MS;
+	assert_false(request(BOB, id));
+	assert_string_equal(row_of(id).problem, "not-resent");
+}
+
+static void correction_of_a_slow_clock_does_not_count_as_elapsed_time(void **state)
+{
+	(void)state;
+	f.clock_error_ms = -YEAR_MS;
+	core_fixture_restart(&f, 1000);
+	core_fixture_advance(&f, 1000);
+	f.clock_error_ms = 0;
+	assert_int_equal(core_steady_ms(f.q), f.now_ms);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -249,6 +269,8 @@ int main(void)
 		T(device_with_a_fast_clock_resends_and_edits),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
 		T(message_of_unknown_outcome_is_resent_only_to_own_devices),
+		T(time_of_the_server_does_not_make_an_old_message_available),
+		T(correction_of_a_slow_clock_does_not_count_as_elapsed_time),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

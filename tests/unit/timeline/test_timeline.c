@@ -861,6 +861,22 @@ static void message_causes_its_event_although_the_history_overtakes_it(void **st
 	core_fixture_release(&primary);
 }
 
+static void edit_that_reaches_the_server_too_late_is_rejected(void **state)
+{
+	struct core_fixture *f = *state;
+	uint64_t id = core_fixture_send(f, BOB, "old");
+	struct quipu_sent edit;
+
+	core_fixture_settle(f, id, NULL);
+	assert_int_equal(quipu_edit(f->q, id, &(struct quipu_draft){ .text = "new" }, &edit, NULL),
+			 0);
+	core_fixture_advance(f, 24 * HOUR);
+	core_fixture_events(&f->main);
+	core_fixture_settle(f, edit.id, NULL);
+	assert_non_null(strstr(core_fixture_events(&f->main), "updated old"));
+	assert_page(f, "old new/edit-too-late", .flags = QUIPU_QUERY_CONTROL);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -896,6 +912,7 @@ int main(void)
 		T(cost_does_not_depend_on_the_size_of_the_history),
 		T(receipts_for_a_steady_stream_leave_most_of_the_rate_limit),
 		T(message_causes_its_event_although_the_history_overtakes_it),
+		T(edit_that_reaches_the_server_too_late_is_rejected),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
