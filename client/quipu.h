@@ -568,7 +568,7 @@ enum quipu_message_kind {
 enum quipu_delivery {
 	QUIPU_DELIVERY_INCOMING, /* sent by another account */
 	QUIPU_DELIVERY_PENDING,	 /* queued on this device */
-	QUIPU_DELIVERY_REJECTED, /* not delivered, unless `problem` is "outcome-unknown" */
+	QUIPU_DELIVERY_REJECTED, /* without effect, unless `problem` is "outcome-unknown" */
 	QUIPU_DELIVERY_SENT,	 /* stored durably by the server */
 	QUIPU_DELIVERY_DELIVERED,
 	QUIPU_DELIVERY_READ, /* in a group, by at least one member; see `receipts` */

@@ -214,7 +214,7 @@ bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct span st
 bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const struct buf *body,
 			struct content *c);
 /* Returns true if the wall clock is at least age_ms past the server's timestamp, and past the time
- * at which this device wrote the message, if it did. A constant error of the clock cancels out. */
+ * at which this device wrote the message, if it did. That allows for a clock that is fast. */
 bool msgrow_is_older_than(struct quipu *q, const struct msgrow *r, uint64_t age_ms);
 
 /* ---- Counters ---------------------------------------------------------------------------- */

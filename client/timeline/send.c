@@ -454,6 +454,7 @@ int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draf
 	if (a.target.author != q->account)
 		rv = deny(&a, "only its author can", error);
 	else if (!msgrow_is_pending(&a.target) &&
+		 core_server_time_ms(q) >= a.target.time_ms + EDIT_WINDOW_MS &&
 		 msgrow_is_older_than(q, &a.target, EDIT_WINDOW_MS))
 		rv = deny(&a, "the limit is 24 hours after sending", error);
 	else if (draft->flags & QUIPU_SEND_UNENCRYPTED)

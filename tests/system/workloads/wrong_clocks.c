@@ -10,8 +10,13 @@
 static struct device_clock {
 	struct clock clock;
 	int64_t offset_ms;
-	uint64_t leap_us; /* when it was last set beyond the resend window */
 } clocks[WORLD_DEVICES_MAX];
+
+static struct {
+	int64_t too_old_ms; /* the offset from which its sender takes it for too old to resend */
+	bool aged;	    /* that offset has been reached */
+	uint32_t undecryptable; /* devices of other accounts */
+} messages[MESSAGES_MAX + 1];
 
 static uint64_t mono_us(struct clock *clock)
 {
@@ -33,8 +38,9 @@ static void set_clock(const struct device *d)
 	if (d->user->scripted)
 		return;
 	clocks[d->index].offset_ms = one_in(2) ? error_ms : -error_ms;
-	if (clocks[d->index].offset_ms > RESEND_WINDOW_MS)
-		clocks[d->index].leap_us = now_us();
+	FOR_MESSAGES(m)
+		if (m->from == d && clocks[d->index].offset_ms >= messages[m->number].too_old_ms)
+			messages[m->number].aged = true;
 	trace("%s: its clock is off by %" PRId64 " s", d->name, clocks[d->index].offset_ms / 1000);
 	count("device fault: clock set");
 }
@@ -52,10 +58,16 @@ static void step(void)
 	set_clock(&world.devices[random_below(world.n_devices)]);
 }
 
+static void on_send(struct message *m)
+{
+	int64_t offset_ms = clocks[m->from->index].offset_ms;
+
+	messages[m->number].too_old_ms = (offset_ms > 0 ? offset_ms : 0) + RESEND_WINDOW_MS;
+}
+
 /* A sender cannot distinguish such a leap from a server that lies about the time (decision 65). */
 static void on_event(struct device *d, const struct quipu_event *event)
 {
-	static uint32_t undecryptable[MESSAGES_MAX + 1]; /* devices of other accounts */
 	const struct quipu_message *row = event->message;
 
 	if (!row || (row->kind != QUIPU_MESSAGE_UNDECRYPTABLE && !row->problem[0]))
@@ -64,10 +76,9 @@ static void on_event(struct device *d, const struct quipu_event *event)
 		if (memcmp(m->mid, row->mid, sizeof m->mid))
 			continue;
 		if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && d->user != m->from->user)
-			undecryptable[m->number] |= BIT(d);
-		if (m->queued_us < clocks[m->from->index].leap_us &&
-		    !strcmp(m->problem, "not-resent"))
-			message_exempt(m, undecryptable[m->number],
+			messages[m->number].undecryptable |= BIT(d);
+		if (messages[m->number].aged && !strcmp(m->problem, "not-resent"))
+			message_exempt(m, messages[m->number].undecryptable,
 				       "not resent after a leap of the clock");
 	}
 }
@@ -78,5 +89,6 @@ const struct workload wrong_clocks_workload = {
 	.step = step,
 	.pause_us = 5 * SECONDS,
 	.on_event = on_event,
+	.on_send = on_send,
 	.on_open = on_open,
 };

@@ -250,8 +250,18 @@ static void correction_of_a_slow_clock_does_not_count_as_elapsed_time(void **sta
 	f.clock_error_ms = -YEAR_MS;
 	core_fixture_restart(&f, 1000);
 	core_fixture_advance(&f, 1000);
-	f.clock_error_ms = 0;
-	assert_int_equal(core_steady_ms(f.q), f.now_ms);
+	f.clock_error_ms = -5000;
+	assert_int_equal(core_steady_ms(f.q), f.now_ms - 1000);
+}
+
+static void connected_device_edits_after_its_clock_has_jumped(void **state)
+{
+	uint64_t id = sent(BOB, "text");
+
+	(void)state;
+	f.clock_error_ms = YEAR_MS;
+	assert_int_equal(quipu_edit(f.q, id, &(struct quipu_draft){ .text = "new" }, NULL, NULL),
+			 0);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -271,6 +281,7 @@ int main(void)
 		T(message_of_unknown_outcome_is_resent_only_to_own_devices),
 		T(time_of_the_server_does_not_make_an_old_message_available),
 		T(correction_of_a_slow_clock_does_not_count_as_elapsed_time),
+		T(connected_device_edits_after_its_clock_has_jumped),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
