@@ -92,9 +92,8 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 		expiry_announce(q, target.conversation);
 		return;
 	}
-	/* A target of unknown outcome has no time from the server. */
 	if (control->effect == EFFECT_EDIT && !msgrow_is_pending(control) &&
-	    !(target.flags & ROW_REJECTED) && control->time_ms >= target.time_ms + EDIT_WINDOW_MS) {
+	    control->time_ms >= target.time_ms + EDIT_WINDOW_MS) {
 		control->effect = EFFECT_NONE;
 		if (control->settled) { /* this device has sent it, and has been showing it */
 			control->flags |= ROW_REJECTED;

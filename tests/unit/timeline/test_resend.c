@@ -264,6 +264,15 @@ static void connected_device_edits_after_its_clock_has_jumped(void **state)
 			 0);
 }
 
+static void downtime_counts_while_the_clock_is_behind(void **state)
+{
+	(void)state;
+	f.clock_error_ms = -YEAR_MS;
+	core_fixture_advance(&f, 0);
+	core_fixture_restart(&f, YEAR_MS / 4);
+	assert_int_equal(core_steady_ms(f.q), f.now_ms);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -282,6 +291,7 @@ int main(void)
 		T(time_of_the_server_does_not_make_an_old_message_available),
 		T(correction_of_a_slow_clock_does_not_count_as_elapsed_time),
 		T(connected_device_edits_after_its_clock_has_jumped),
+		T(downtime_counts_while_the_clock_is_behind),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
