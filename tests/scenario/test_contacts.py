@@ -14,6 +14,7 @@ import pytest
 
 from lib.testenv import BUILD, WAIT_S
 from lib.device import new_accounts
+from lib.server import Cluster
 from lib.waiting import until_async
 
 REQUEST = 2     # record flag: the message is a request from a non-contact
@@ -227,7 +228,15 @@ def test_signals_and_presence_cross_gateways(cluster):
     run(scenario())
 
 
-def test_presence_follows_privacy_changes_and_a_new_leader(cluster):
+@pytest.fixture
+def cluster_without_balancer():
+    with Cluster(settings=["placement.automatic=no"]) as cluster:
+        cluster.stop_balancer()
+        yield cluster
+
+
+def test_presence_follows_privacy_changes_and_a_new_leader(cluster_without_balancer):
+    cluster = cluster_without_balancer
     one, two = cluster.nodes[1], cluster.nodes[2]
 
     async def scenario():
@@ -246,9 +255,7 @@ def test_presence_follows_privacy_changes_and_a_new_leader(cluster):
                 assert call(one, device, "PUT", "/v1/settings", {"presence": shown})[0] == 204
                 await ann_sees(shown)
         shard = cluster.shard_of(f"{bob.account:016x}")
-        old = cluster.leader_of(shard)
-        cluster.nodes[old].admin("transfer", shard=shard, to=old % 3 + 1)
-        await until_async(lambda: cluster.leader_of(shard) != old, "the new leader")
+        cluster.transfer(shard, cluster.leader_of(shard) % 3 + 1)
         set_contact(one, bob, ann, blocked=True)
         await ann_sees(0)
         set_contact(one, bob, ann, accepted=True)

@@ -492,11 +492,8 @@ def test_unsafe_settings_are_rejected(work_dir, settings, message):
 def test_consumers_follow_leader_changes():
     with Cluster(shards=3, kafka=True, settings=["placement.automatic=no"]) as cluster, \
             Connection(cluster.kafka_address(1)) as silent:
-        cluster.wait_balanced()
+        cluster.stop_balancer()
         first, second, third = cluster.nodes.values()
-        # Cordoning a node stops the leader balancer, which would undo the transfer below.
-        first.admin("node-set", id=1, state="cordoned")
-        until(lambda: third.admin("node-list")["nodes"][0]["state"] == "cordoned", "the new state")
         credential = grant(first, "reader")
         writer = Writer(first, 3)
         for shard in range(3):
@@ -512,7 +509,7 @@ def test_consumers_follow_leader_changes():
             end = old.offset(1)
             start_long_poll(second, old, 1)
             started = time.monotonic()
-            second.admin("transfer", shard=1, to=3)
+            cluster.transfer(1, to=3)
             assert old.receive()["topics"][0]["partitions"][0]["error"] == NOT_LEADER
             assert time.monotonic() - started < 15
             until(lambda: new.offset(1) == end, "the new leader")

@@ -360,6 +360,31 @@ class Cluster:
                           for s in node.admin("shards")["shards"]), "balanced leaders")
         self.wait_ready()
 
+    def stop_balancer(self):
+        """Stops the leader balancer once the leaders are balanced, by cordoning node 1.
+
+        The cluster needs placement.automatic=no, or the controller balances them instead.
+        """
+        self.wait_balanced()
+        self.any().admin("node-set", id=1, state="cordoned")
+        until(lambda: all(node.admin("node-list")["nodes"][0]["state"] == "cordoned"
+                          for node in self.running()), "the new state on every node")
+
+    def transfer(self, shard, to):
+        """Makes node `to` the shard's leader. A transfer that times out is requested again.
+
+        Call stop_balancer() first: the balancer can undo a transfer between two polls.
+        """
+        def transferred():
+            leader = self.leader_of(shard)
+            if leader != to:
+                try:
+                    self.nodes[leader].admin("transfer", shard=shard, to=to)
+                except AdminError as e:
+                    assert e.error in ("busy", "no-leader")
+            return leader == to
+        until(transferred, f"node {to} to lead shard {shard}")
+
     def running(self):
         return [node for node in self.nodes.values() if node.up]
 
