@@ -8,10 +8,9 @@
 
 /* A step between two processes can delay a deadline by this much. */
 #define STORE_INTERVAL_MS 600000
-/* A clock that catches up with so large an offset, within the tolerance, was probably reset, as in
- * a device that boots in 1970. With a smaller one, the device was more likely switched off. */
+/* A clock that makes up most of so large an offset was probably reset, as in a device that boots in
+ * 1970. With a smaller one, the device was more likely switched off. */
 #define RESET_MIN_MS (60 * 86400000ull)
-#define RESET_TOLERANCE_MS (7 * 86400000ull)
 
 void steady_time_load(struct quipu *q)
 {
@@ -31,7 +30,8 @@ uint64_t core_steady_ms(struct quipu *q)
 	struct steady_time *now = &q->core->steady;
 	uint64_t wall_ms = clock_wall_ms(q->clock);
 
-	if (now->offset_ms >= RESET_MIN_MS && wall_ms + RESET_TOLERANCE_MS >= now->reading_ms)
+	/* An eighth may remain, because the offset includes earlier corrections of a fast clock. */
+	if (now->offset_ms >= RESET_MIN_MS && wall_ms + now->offset_ms / 8 >= now->reading_ms)
 		now->offset_ms = 0;
 	now->reading_ms = max_u64(now->reading_ms, wall_ms + now->offset_ms);
 	now->offset_ms = now->reading_ms - wall_ms;

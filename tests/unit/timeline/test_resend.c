@@ -273,6 +273,18 @@ static void downtime_counts_while_the_clock_is_behind(void **state)
 	assert_int_equal(core_steady_ms(f.q), f.now_ms);
 }
 
+static void reset_is_recognised_after_an_earlier_step_back(void **state)
+{
+	const int64_t errors_ms[] = { -YEAR_MS / 12, -20 * YEAR_MS, -YEAR_MS / 12 };
+
+	(void)state;
+	for (size_t i = 0; i < sizeof errors_ms / sizeof *errors_ms; i++) {
+		f.clock_error_ms = errors_ms[i];
+		core_fixture_advance(&f, 0);
+		assert_int_equal(core_steady_ms(f.q), f.now_ms);
+	}
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -292,6 +304,7 @@ int main(void)
 		T(correction_of_a_slow_clock_does_not_count_as_elapsed_time),
 		T(connected_device_edits_after_its_clock_has_jumped),
 		T(downtime_counts_while_the_clock_is_behind),
+		T(reset_is_recognised_after_an_earlier_step_back),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
