@@ -10,7 +10,7 @@
 #define QUIPU_CONSENSUS_CMD_H
 
 #include "base/buf.h"
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 #include "base/cursor.h"
 #include "base/err.h"
 #include "consensus/cluster/node_row.h"

@@ -1,6 +1,6 @@
 /* Resumes suspended readers in groups, each after one after_loads() barrier of the disk. */
+#include "base/server/metric.h"
 #include "consensus/cold_read.h"
-#include "base/metric.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
 

@@ -2,12 +2,12 @@
  * log, such as push notifications, and commits its progress to the same shard. A new leader resumes
  * from there, so work is done at least once. This file starts and stops the tasks, feeds them
  * records and retries their commits. */
-#include "consensus/consumer.h"
 #include "base/alloc.h"
 #include "base/backoff.h"
-#include "base/logf.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/consumer.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
 

@@ -2,10 +2,10 @@
  * resulting pressure level with the peers. The level (ok, warn, refuse or readonly) determines
  * which writes are still accepted. A shard uses the median level of its voters, so that one full
  * disk does not block writes while a majority has space. */
-#include "consensus/disk_monitor.h"
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "consensus/disk_monitor.h"
 #include "consensus/node_core.h"
 
 #include <inttypes.h>

@@ -1,8 +1,8 @@
 /* Caches and announces the leaders of shards. */
-#include "consensus/leader_cache.h"
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/slot.h"
+#include "base/cluster/slot.h"
+#include "base/server/logf.h"
+#include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* Graceful shutdown. The node first drains: it transfers its leaderships while it still serves
  * requests, so that clients do not have to wait for elections. It then stops: it writes
  * checkpoints and waits for outstanding disk I/O. */
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/leader_balancer.h"
 #include "consensus/node.h"
 #include "consensus/node_impl.h"

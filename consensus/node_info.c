@@ -1,5 +1,5 @@
 /* Collects the status of the node and its shards for operators. */
-#include "base/slot.h"
+#include "base/cluster/slot.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"

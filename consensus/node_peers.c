@@ -1,5 +1,5 @@
 /* Tracks peer connections, and dispatches connection events and messages to the subsystems. */
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/time_sync.h"

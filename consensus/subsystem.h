@@ -6,8 +6,8 @@
 #define QUIPU_CONSENSUS_SUBSYSTEM_H
 
 #include "base/buf.h"
+#include "base/cluster/node_set.h"
 #include "base/cursor.h"
-#include "base/node_set.h"
 #include "consensus/node.h"
 #include "consensus/transport/message_type.h"
 

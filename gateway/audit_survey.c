@@ -1,10 +1,10 @@
 /* A survey is a batch of queries to all shards. For a cut or a health check, a second batch
  * follows to the shards that are behind. A cut ends with a check that no shard has been added. */
-#include "gateway/audit_survey.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/conf.h"
 #include "base/minmax.h"
+#include "base/server/conf.h"
+#include "gateway/audit_survey.h"
 #include "services/audit/audit.h"
 #include "services/audit/witness.h"
 

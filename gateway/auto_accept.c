@@ -2,12 +2,12 @@
  * reply is not treated as a message request. The gateway proposes this update to the sender's shard
  * on a best-effort basis. A direct-mapped cache of recent (sender, recipient) pairs avoids one
  * update per message. */
-#include "gateway/auto_accept.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/metric.h"
+#include "gateway/auto_accept.h"
 #include "services/account/contact.h"
 
 struct auto_accept {

@@ -1,9 +1,9 @@
 /* Converts log records to `deliver` frames, and encodes the per-device keys of a send. */
-#include "gateway/deliver.h"
 #include "base/bytes.h"
 #include "base/cursor.h"
-#include "base/logf.h"
 #include "base/proto/message_class.h"
+#include "base/server/logf.h"
+#include "gateway/deliver.h"
 #include "services/chat/group.h"
 
 #include <inttypes.h>

@@ -3,11 +3,11 @@
  * Besides its relay, each loop has a control queue from the main loop, which carries new
  * connections and rare commands. gateway.max_connections bounds that queue, because a connection
  * counts against the limit while it is queued. */
-#include "gateway/loops.h"
 #include "base/alloc.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/metric.h"
 #include "consensus/relay/relay.h"
+#include "gateway/loops.h"
 
 #include <stdlib.h>
 #include <sys/prctl.h>

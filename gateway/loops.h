@@ -9,7 +9,7 @@
 #ifndef QUIPU_GATEWAY_LOOPS_H
 #define QUIPU_GATEWAY_LOOPS_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "gateway/ws/conn.h"
 
 struct gateway_loops;

@@ -1,10 +1,10 @@
 /* Implements fair scheduling of client input, and eviction when memory or connections run out. */
-#include "gateway/scheduler.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/ipaddr.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "gateway/net/admission.h"
+#include "gateway/scheduler.h"
 
 #include <stdlib.h>
 

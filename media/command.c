@@ -1,9 +1,9 @@
 /* Encodes and decodes the commands of the media service, and generates object IDs. */
-#include "media/command.h"
 #include "base/bytes.h"
+#include "base/cluster/slot.h"
 #include "base/codec/hex.h"
 #include "base/cursor.h"
-#include "base/slot.h"
+#include "media/command.h"
 
 void media_encode(struct buf *out, const struct media_cmd *cmd)
 {

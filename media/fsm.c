@@ -1,11 +1,11 @@
 /* The state machine of the media service (see command.h). Besides the object rows, it maintains
  * usage totals per account and per shard, for quotas, and indexes by owner and by expiry time,
  * for the garbage collector. When a slot moves, the target rebuilds these from the object rows. */
-#include "services/account/account_fsm.h"
-#include "media/command.h"
 #include "base/assert.h"
-#include "base/slot.h"
+#include "base/cluster/slot.h"
+#include "media/command.h"
 #include "media/fsm.h"
+#include "services/account/account_fsm.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/events.h"
 

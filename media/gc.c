@@ -1,17 +1,17 @@
 /* Media garbage collection (see gc.h). A pass has one request outstanding at a time, to a shard
  * or to a store. A failure skips the current shard or ends the scan, and the next pass starts
  * over. */
-#include "media/gc.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/logf.h"
-#include "base/metric.h"
-#include "consensus/subsystem.h"
-#include "media/command.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/time_sync.h"
-#include "media/service.h"
+#include "consensus/subsystem.h"
 #include "media/cdn/origin.h"
+#include "media/command.h"
+#include "media/gc.h"
+#include "media/service.h"
 #include "media/upload.h"
 #include "services/client.h"
 

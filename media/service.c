@@ -1,17 +1,17 @@
 /* Opens the media stores, starts the garbage collector and the CDN origin consumer, and
  * monitors the free space of the media directory. */
-#include "media/service.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/subsystem.h"
-#include "media/gc.h"
-#include "media/store/store_fs.h"
-#include "media/store/s3.h"
 #include "media/cdn/origin.h"
 #include "media/cdn/signed_url.h"
+#include "media/gc.h"
+#include "media/service.h"
+#include "media/store/s3.h"
+#include "media/store/store_fs.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -10,7 +10,7 @@
 #define QUIPU_MEDIA_SERVICE_H
 
 #include "base/clock.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "consensus/disk_pressure.h"
 #include "media/store/io_workers.h"
 #include "media/store/store.h"

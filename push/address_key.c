@@ -1,13 +1,13 @@
 /* Loads the push address key, and encrypts and decrypts endpoints. See address_key.h. */
-#include "push/address_key.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/aead.h"
 #include "base/crypto/hash.h"
-#include "base/crypto/key_files.h"
 #include "base/crypto/secret.h"
-#include "base/logf.h"
+#include "base/server/key_files.h"
+#include "base/server/logf.h"
+#include "push/address_key.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,12 +1,12 @@
 /* The log side of the push consumer (consumer.h). It creates a target for each device that may
  * need a notification, schedules the targets, and commits their outcomes together with the log
  * offset. delivery.c sends the notifications. */
-#include "push/consumer.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/trace.h"
+#include "push/consumer.h"
 #include "push/consumer_impl.h"
 #include "push/fsm.h"
 #include "services/audit/consumer_fsm.h"

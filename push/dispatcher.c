@@ -1,11 +1,11 @@
 /* Converts the push consumer's jobs to provider requests, and reports their outcomes. */
-#include "push/dispatcher.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "push/consumer.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "consensus/node.h"
 #include "consensus/subsystem.h"
+#include "push/consumer.h"
+#include "push/dispatcher.h"
 #include "push/push.h"
 #include "push/remote.h"
 

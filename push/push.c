@@ -1,13 +1,13 @@
 /* The provider-independent part of sending a notification: queueing, credentials, immediate
  * retries and circuit breakers. See push/provider/provider.h for the steps. */
-#include "push/push.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/codec/hex.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/crypto/secret.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "push/provider/provider.h"
+#include "push/push.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,11 +1,11 @@
 /* Both ends of the protocol in remote.h. */
-#include "push/remote.h"
 #include "base/alloc.h"
 #include "base/map.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "consensus/subsystem.h"
 #include "consensus/trace.h"
 #include "push/command.h"
+#include "push/remote.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,9 +1,9 @@
 /* Encodes and verifies the entries, signed tree heads and proofs of the key transparency log. */
-#include "base/proto/keylog.h"
+#include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/crypto/note.h"
-#include "base/slot.h"
+#include "base/proto/keylog.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -32,7 +32,7 @@ void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]
 }
 
 /* Clients enforce this mapping, which uses the initial assignment of hash slots to shards
- * (base/slot.h). Moving a slot to another shard would therefore require separating the key logs
+ * (base/cluster/slot.h). Moving a slot to another shard would therefore require separating the key logs
  * from the shards. */
 uint32_t keylog_shard(uint64_t account, uint32_t shards)
 {

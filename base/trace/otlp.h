@@ -7,7 +7,7 @@
 #ifndef QUIPU_BASE_TRACE_OTLP_H
 #define QUIPU_BASE_TRACE_OTLP_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 
 #define OTLP_FLUSH_MS 300 /* the time after which otlp_flush() gives up */
 

@@ -1,13 +1,13 @@
 /* Sampling, span IDs and the queue of finished spans. See trace.h. */
-#include "base/trace/trace.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/err.h"
-#include "base/metric.h"
 #include "base/rand.h"
+#include "base/server/metric.h"
 #include "base/token_bucket.h"
+#include "base/trace/trace.h"
 
 #include <pthread.h>
 #include <stdlib.h>

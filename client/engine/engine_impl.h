@@ -15,7 +15,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/proto/wire.h"
-#include "base/codec/wsframe.h"
+#include "base/proto/wsframe.h"
 #include "client/engine/engine.h"
 #include "client/engine/outbox.h"
 #include "client/engine/upgrade.h"

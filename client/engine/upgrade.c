@@ -2,7 +2,7 @@
  * headers (RFC 9112). */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
-#include "base/codec/wsframe.h"
+#include "base/proto/wsframe.h"
 #include "client/engine/upgrade.h"
 
 #include <arpa/inet.h>

@@ -2,12 +2,12 @@
  *
  * After input, the core runs at once, so that no transaction stays open while other callbacks or
  * the application run. A wake starts an idle handle instead, which costs nothing while stopped. */
-#include "client/uv/host.h"
 #include "base/alloc.h"
-#include "base/os/image_job.h"
+#include "base/media/image_job.h"
 #include "client/core/core.h"
 #include "client/uv/directory.h"
 #include "client/uv/engine.h"
+#include "client/uv/host.h"
 #include "client/uv/lock.h"
 #include "client/uv/network_watch.h"
 

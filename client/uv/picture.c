@@ -1,5 +1,5 @@
 /* Implements quipu_make_picture(): runs quipu-image with smaller sizes until the result fits. */
-#include "base/os/image_job.h"
+#include "base/media/image_job.h"
 #include "client/core/core.h"
 #include "client/uv/host.h"
 

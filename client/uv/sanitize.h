@@ -1,11 +1,11 @@
 /* Strips location, time and camera metadata from images and videos before they are encrypted,
- * and generates their thumbnails. Helper processes do the work (base/os/image_job.h,
- * base/os/video_job.h). A file that cannot be sanitized, for whatever reason, must not be sent. */
+ * and generates their thumbnails. Helper processes do the work (base/media/image_job.h,
+ * base/media/video_job.h). A file that cannot be sanitized, for whatever reason, must not be sent. */
 #ifndef QUIPU_CLIENT_UV_SANITIZE_H
 #define QUIPU_CLIENT_UV_SANITIZE_H
 
-#include "base/os/image_job.h"
-#include "base/os/video_job.h"
+#include "base/media/image_job.h"
+#include "base/media/video_job.h"
 #include "client/content/attachment.h"
 
 /* A file to be attached. */

@@ -4,7 +4,7 @@
 #ifndef QUIPU_CONSENSUS_CLUSTER_CONTROLLER_H
 #define QUIPU_CONSENSUS_CLUSTER_CONTROLLER_H
 
-#include "base/node_set.h"
+#include "base/cluster/node_set.h"
 #include "consensus/cluster/reconcile.h"
 
 struct node;

@@ -4,11 +4,11 @@
  *   upgrade, and never lowered.
  * - The cluster epoch grows when a restore or an unsafe recovery rewinds the log. Nodes with
  *   different epochs drop each other's messages. */
-#include "consensus/cluster/feature.h"
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/workers.h"

@@ -23,7 +23,7 @@
 #ifndef QUIPU_CONSENSUS_CLUSTER_FEATURE_H
 #define QUIPU_CONSENSUS_CLUSTER_FEATURE_H
 
-#include "base/node_set.h"
+#include "base/cluster/node_set.h"
 #include "consensus/cmd.h"
 #include "consensus/transport/net.h"
 

@@ -1,8 +1,8 @@
 /* Routes membership changes to the shard's leader, executes them there and returns the outcome. */
-#include "consensus/cluster/membership_change.h"
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/controller.h"
+#include "consensus/cluster/membership_change.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"

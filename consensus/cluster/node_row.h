@@ -4,10 +4,10 @@
 #define QUIPU_CONSENSUS_CLUSTER_NODE_ROW_H
 
 #include "base/buf.h"
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
+#include "base/cluster/node_set.h"
 #include "base/cursor.h"
 #include "base/err.h"
-#include "base/node_set.h"
 #include "consensus/cluster/placement.h"
 
 #define NODE_ADDRESS_MAX 300 /* length of host:port */

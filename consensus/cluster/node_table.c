@@ -2,11 +2,11 @@
  * addresses, states and disk IDs. The authoritative table is in the metadata shard (shard 0), and
  * its epoch grows with each change. The copy is saved to disk, so that the node can find and admit
  * its peers after a restart. */
-#include "consensus/cluster/node_table.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_core.h"

@@ -12,7 +12,7 @@
  *       56        rows (node_row_encode()), in ascending order of node ID
  *    end-8     8  XXH3-64 of all preceding bytes */
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/node_table.h"
 #include "log/checked_header.h"
 

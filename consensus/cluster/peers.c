@@ -1,9 +1,9 @@
 /* Decides which peers the transport dials and admits. A peer must be in the node table and present
  * its recorded disk ID, the random identifier of its data directory. A different ID means that the
  * peer may have lost its Raft votes and entries. */
-#include "consensus/cluster/peers.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/node_table.h"
+#include "consensus/cluster/peers.h"
 #include "consensus/node_admin.h"
 #include "consensus/subsystem.h"
 

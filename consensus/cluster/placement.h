@@ -25,7 +25,7 @@
 #ifndef QUIPU_CONSENSUS_CLUSTER_PLACEMENT_H
 #define QUIPU_CONSENSUS_CLUSTER_PLACEMENT_H
 
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -2,10 +2,10 @@
  * steps toward the desired placement, and executes them. This file also handles an operator's move
  * requests and dry runs. A replica moves by way of a standby (a Raft learner), which is promoted to
  * voter once it has caught up. */
-#include "consensus/cluster/reconcile.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "consensus/cluster/reconcile.h"
 
 #include <inttypes.h>
 #include <stdio.h>

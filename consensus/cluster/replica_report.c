@@ -1,10 +1,10 @@
 /* A replica report lists the shards that a node stores and, for those that it leads, the members
  * and their replication progress. This file builds the local report, polls the peers for theirs,
  * and merges them into the view of the cluster from which replica placement is planned. */
-#include "consensus/cluster/replica_report.h"
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/node_table.h"
+#include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/shard_table.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/replica.h"

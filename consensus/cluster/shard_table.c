@@ -1,10 +1,10 @@
 /* Chooses the voters of added shards, spreads the shard count, and starts the new replicas. */
-#include "consensus/cluster/shard_table.h"
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/reconcile.h"
+#include "consensus/cluster/shard_table.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/replica.h"

@@ -1,9 +1,9 @@
 /* Loads the slot table, which maps each of the 16,384 hash slots to a shard. A node reads it from
  * its replica of the metadata shard (shard 0), or fetches it from a peer if it has none. */
-#include "consensus/cluster/slot_table.h"
 #include "base/alloc.h"
-#include "base/slot.h"
+#include "base/cluster/slot.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/node_core.h"
 
 #include <inttypes.h>

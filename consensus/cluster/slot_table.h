@@ -1,4 +1,4 @@
-/* The slot table. Each key hashes to one of 16,384 slots (base/slot.h), and the table maps each
+/* The slot table. Each key hashes to one of 16,384 slots (base/cluster/slot.h), and the table maps each
  * slot to a shard.
  *
  * The metadata shard stores the table. A node without a replica of that shard fetches it from a

@@ -8,13 +8,13 @@
  *   legitimate timestamps stay below it.
  *
  * time_sync.h describes the peer messages. */
-#include "consensus/cluster/time_sync.h"
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/cluster_time.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
+#include "consensus/cluster/time_sync.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_core.h"
 #include "log/meta/clock_file.h"

@@ -1,8 +1,8 @@
 /* Records what each connected worker has reported about itself. */
-#include "consensus/cluster/workers.h"
 #include "base/alloc.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/cluster/workers.h"
 #include "consensus/node_core.h"
 
 #include <stdlib.h>

@@ -3,10 +3,10 @@
  *
  * If a step other than a submit or a transfer fails, memory and disk may disagree. The group
  * then stops until the node restarts. */
-#include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "consensus/raft/raft_impl.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -7,10 +7,10 @@
  *   new entry at the same index (B13).
  * - A full journal accepts only votes and truncations. Entries then wait here in order, and the
  *   group accepts no more of them. */
-#include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "consensus/raft/raft_impl.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

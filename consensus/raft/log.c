@@ -1,11 +1,11 @@
 /* Access to the Raft log. Recent entries are cached in a ring buffer, and older ones are read
  * from the journal. An entry is evicted only after it is both durable and applied. */
-#include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "consensus/raft/raft_impl.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -11,9 +11,9 @@
  *
  * Members are identified by node ID and replica ID, so a recreated replica is never mistaken
  * for its predecessor (docs/decisions/0010). */
-#include "consensus/raft/raft_impl.h"
 #include "base/assert.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "consensus/raft/raft_impl.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -16,10 +16,10 @@
  *   REMOVED        replica ID u64, the sender's applied index u64 and term u64
  *
  * Each RESULT ends with the sender's replica ID (u64), unless that is 0. */
-#include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "consensus/raft/raft_impl.h"
 #include "consensus/transport/message_type.h"
 
 #include <inttypes.h>

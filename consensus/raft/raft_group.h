@@ -8,7 +8,7 @@
 #define QUIPU_CONSENSUS_RAFT_RAFT_GROUP_H
 
 #include "base/clock.h"
-#include "base/node_set.h"
+#include "base/cluster/node_set.h"
 #include "base/rand.h"
 #include "consensus/transport/net.h"
 #include "log/entry.h"

@@ -4,11 +4,11 @@
  * subscription that it has accepted earlier. Updates of subscriptions must not be lost either, so
  * they are merged until the queue has room. */
 #include "base/alloc.h"
+#include "base/cluster/slot.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "base/metric.h"
 #include "base/minmax.h"
-#include "base/slot.h"
+#include "base/server/metric.h"
 #include "consensus/relay/relay_impl.h"
 
 #include <stdlib.h>

@@ -7,9 +7,9 @@
  * remote leader keep arriving during a hold. At a backlog of OVERFLOW_FACTOR times its limit,
  * their subscription ends, and the subscriber starts again from its next record. */
 #include "base/alloc.h"
+#include "base/cluster/slot.h"
 #include "base/map.h"
-#include "base/metric.h"
-#include "base/slot.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/relay/relay_impl.h"

@@ -2,14 +2,14 @@
  * an operator's request, the leader collects each replica's hashes at the same applied index. A
  * replica that differs from a majority of the voters is repaired. If no majority can agree, the
  * replicas stop until an operator chooses the authoritative one. */
-#include "consensus/replica/consistency.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
+#include "consensus/replica/consistency.h"
 #include "consensus/replica/replica.h"
 
 #include <inttypes.h>

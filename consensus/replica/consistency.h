@@ -31,7 +31,7 @@
  *   VERIFY_REQUEST   request ID u64, shard u32; asks the leader to run a check
  *   VERIFY_RESPONSE  request ID u64, status i32; index, same, differ and unresponsive
  *                    as u64; diverged u8; the extensions of the three sets, if any
- *                    needs one (base/node_set.h) */
+ *                    needs one (base/cluster/node_set.h) */
 enum consistency_verdict {
 	CONSISTENCY_DIFFERS = 1,  /* the replica differs from the majority */
 	CONSISTENCY_DIVERGED = 2, /* no majority agrees */

@@ -11,14 +11,14 @@
  *   QUARANTINE *  In a repair, move the corrupt files aside before reopening.
  *
  * In a repair (repair.h), the Raft group and the store are closed from the start. */
-#include "consensus/replica/install.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/disk_monitor.h"
+#include "consensus/replica/install.h"
 #include "consensus/replica/install_impl.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"

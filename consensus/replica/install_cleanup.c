@@ -2,7 +2,7 @@
  * creates a directory shards/SHARD-GENERATION with a higher generation number. This file clears the
  * directories of earlier generations, on the disk's helper thread. */
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/install_impl.h"

@@ -2,12 +2,12 @@
  * the permanent loss of their majority. The node reports the recovery until an operator
  * acknowledges it. The node that took over the metadata shard (shard 0) also marks the lost nodes
  * as gone in the node table, the cluster's list of nodes. */
-#include "consensus/replica/recovery_state.h"
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
+#include "consensus/replica/recovery_state.h"
 #include "consensus/rpc.h"
 
 #include <inttypes.h>

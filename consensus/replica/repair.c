@@ -2,14 +2,14 @@
  * replica closes, asks its peers in turn for a snapshot, and moves its corrupt files to
  * quarantine/. This file also handles such requests from peers. repair.h explains why this is safe
  * for Raft. */
-#include "consensus/replica/repair.h"
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/leader_balancer.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/install.h"
+#include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/snapshot_sender.h"

@@ -17,7 +17,7 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_REPAIR_H
 #define QUIPU_CONSENSUS_REPLICA_REPAIR_H
 
-#include "base/node_set.h"
+#include "base/cluster/node_set.h"
 #include "log/disk.h"
 
 #include <stdbool.h>

@@ -10,12 +10,12 @@
  *
  * A crash between any two steps is safe. A replica that replicas.meta lists as absent is never
  * opened, and the next start completes its removal. */
-#include "consensus/replica/replica.h"
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/install.h"
+#include "consensus/replica/replica.h"
 #include "log/meta/replica_meta.h"
 
 #include <inttypes.h>

@@ -1,16 +1,16 @@
 /* Schedules and runs scrubs, which re-read a replica's files in the background to find corruption
  * in rarely read data. One replica is verified at a time, at a limited rate. A corrupt replica is
  * repaired from a peer, unless it is the shard's only replica. */
-#include "consensus/replica/scrub.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
+#include "consensus/replica/scrub.h"
 #include "consensus/replica/scrub_node.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "log/store/scrub.h"

@@ -4,14 +4,14 @@
  * progress, so the event loop checks a suspect file again before it repairs the file. The journal
  * is read in slices. A corrupt journal file is recycled once all shards with entries in it have
  * written checkpoints. */
-#include "consensus/replica/scrub_node.h"
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/recovery_state.h"
 #include "consensus/replica/replica.h"
+#include "consensus/replica/scrub_node.h"
 #include "consensus/transport/peer_disks.h"
 #include "log/meta/replica_meta.h"
 #include "log/mirrored_file.h"

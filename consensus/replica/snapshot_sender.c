@@ -3,12 +3,11 @@
  *
  * An export is kept while it is in use. It is replaced once the journal no longer has the
  * entries that follow it, because a follower that installed it could not catch up. */
-#include "consensus/replica/snapshot_sender.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "base/token_bucket.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_admin.h"
@@ -16,6 +15,7 @@
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/scrub.h"
+#include "consensus/replica/snapshot_sender.h"
 #include "log/store/snapshot.h"
 
 #include <inttypes.h>

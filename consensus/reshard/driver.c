@@ -4,17 +4,17 @@
  *
  * The driver keeps nothing that must survive. It derives each step from the shard's replicated
  * phase, and a new leader repeats the steps of that phase from the first. */
-#include "consensus/reshard/driver.h"
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "base/token_bucket.h"
 #include "consensus/cold_read.h"
 #include "consensus/consumer.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
+#include "consensus/reshard/driver.h"
 #include "consensus/reshard/export.h"
 #include "consensus/reshard/former_owner.h"
 #include "consensus/reshard/move_queue.h"

@@ -6,8 +6,8 @@
 #define QUIPU_CONSENSUS_RESHARD_MOVE_QUEUE_H
 
 #include "base/buf.h"
+#include "base/cluster/slot.h"
 #include "base/cursor.h"
-#include "base/slot.h"
 
 #define MOVES_MAX 64 /* length of the queue, including finished moves */
 

@@ -1,10 +1,10 @@
 /* An unsafe recovery can rewind the source, the target and the metadata shard to different steps of
  * a move. The state of a shard proves that the other two had taken certain steps, so its leader
  * proposes those again. A shard that has not lost a step ignores the repetition. */
-#include "consensus/reshard/repair.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/reshard/export.h"
 #include "consensus/reshard/move_queue.h"
+#include "consensus/reshard/repair.h"
 
 #include <inttypes.h>
 

@@ -9,7 +9,7 @@
 #ifndef QUIPU_CONSENSUS_RESHARD_SLOT_FSM_H
 #define QUIPU_CONSENSUS_RESHARD_SLOT_FSM_H
 
-#include "base/slot.h"
+#include "base/cluster/slot.h"
 #include "consensus/shard/fsm.h"
 
 /* A shard's phase in a move. The numbers are stored on disk. */

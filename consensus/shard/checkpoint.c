@@ -2,8 +2,8 @@
  * Raft entries need not be replayed. Each completed checkpoint is recorded in the journal (the
  * write-ahead log that all shards of the node share), so that older journal files can be reused. */
 #include "base/crypto/hash.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
 #include "consensus/replica/install.h"

@@ -3,8 +3,8 @@
  * (retention.c), and every replica rewrites its own copy. A node compacts one segment at a time, in
  * slices that run on the disk's helper thread. */
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/install.h"

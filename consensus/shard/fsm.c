@@ -1,14 +1,14 @@
 /* Decodes batch entries, and dispatches commands and queries to the system handlers or to the
  * application. The records of one batch are appended to the store atomically. */
-#include "base/slot.h"
-#include "consensus/reshard/transfer.h"
-#include "consensus/shard/fsm_impl.h"
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/cluster/slot.h"
 #include "base/cursor.h"
 #include "base/minmax.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
+#include "consensus/reshard/transfer.h"
+#include "consensus/shard/fsm_impl.h"
 
 static void store_feature_level(struct fsm *m, uint32_t level)
 {

@@ -2,12 +2,11 @@
  * log file that receives no more records) at a time, and the state machine classifies each record
  * as live or dead. The leader then proposes to delete the oldest segment if it has no live records
  * (a trim), or to compact a segment that has few. See retention.h. */
-#include "consensus/shard/retention.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_admin.h"
@@ -15,6 +14,7 @@
 #include "consensus/node_loop.h"
 #include "consensus/reshard/transfer.h"
 #include "consensus/rpc.h"
+#include "consensus/shard/retention.h"
 #include "consensus/shard/retention_impl.h"
 
 #include <inttypes.h>

@@ -1,10 +1,9 @@
 /* The request path of a shard (batching, applying and queries), and the life cycle of its local
  * replica. See shard.h. */
-#include "consensus/shard/shard.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/membership_change.h"
 #include "consensus/cluster/slot_table.h"
@@ -21,6 +20,7 @@
 #include "consensus/rpc.h"
 #include "consensus/shard/quiescence.h"
 #include "consensus/shard/retention.h"
+#include "consensus/shard/shard.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,9 +1,9 @@
 /* Builds, runs and completes the jobs of shard loops. See shard_loop.h. */
-#include "consensus/shard/shard_loop.h"
 #include "base/alloc.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/consistency.h"
+#include "consensus/shard/shard_loop.h"
 
 #include <inttypes.h>
 #include <stdatomic.h>

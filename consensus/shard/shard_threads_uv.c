@@ -1,9 +1,9 @@
 /* Runs each shard loop on a thread of its own. */
-#include "consensus/shard/shard_threads.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/list.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
+#include "consensus/shard/shard_threads.h"
 
 #include <stdlib.h>
 #include <sys/prctl.h>

@@ -6,8 +6,8 @@
  * A stream can be closed while its ReadIndex is pending or from inside a client callback. It is
  * then only marked as closed, and the code that still refers to it frees it. */
 #include "base/alloc.h"
-#include "base/logf.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"

@@ -10,7 +10,7 @@
 #define QUIPU_CONSENSUS_TRANSPORT_NET_H
 
 #include "base/buf.h"
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 
 #include <stdbool.h>
 

@@ -7,13 +7,13 @@
  * A failure in any state leads to CLOSED, and the timer redials. A failure during send() or
  * flush() is only recorded, and the event loop closes the connection later, so that these calls
  * never run a callback. */
-#include "consensus/transport/peer.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/cert_name.h"
 #include "base/ipaddr.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "consensus/transport/peer.h"
 #include "consensus/transport/peer_uv.h"
 
 #include <errno.h>

@@ -1,11 +1,11 @@
 /* Records and checks the disk ID of each peer, the random identifier of its data directory. A peer
  * with a different ID may have lost its Raft votes and entries, so it is rejected until an operator
  * approves the replacement. See peer_disks.h. */
-#include "consensus/transport/peer_disks.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/logf.h"
-#include "base/node_set.h"
+#include "base/cluster/node_set.h"
+#include "base/server/logf.h"
+#include "consensus/transport/peer_disks.h"
 #include "log/checked_header.h"
 #include "log/mirrored_file.h"
 

@@ -2,8 +2,8 @@
 #ifndef QUIPU_GATEWAY_ADMIN_ACCESS_H
 #define QUIPU_GATEWAY_ADMIN_ACCESS_H
 
-#include "base/conf.h"
 #include "base/crypto/tls.h"
+#include "base/server/conf.h"
 
 /* The contents of the files in [tls] and of admin.deny_file at one time. */
 struct admin_access {

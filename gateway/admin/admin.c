@@ -1,12 +1,12 @@
 /* The transport of the admin server: accepts connections, splits their input into lines, and
  * writes the responses in request order. commands.c executes the requests, and handshake.c
  * supplies the TLS connections. */
-#include "gateway/admin/admin.h"
 #include "base/alloc.h"
-#include "base/os/unix_socket.h"
 #include "base/assert.h"
-#include "base/logf.h"
+#include "base/os/unix_socket.h"
+#include "base/server/logf.h"
 #include "gateway/admin/access.h"
+#include "gateway/admin/admin.h"
 #include "gateway/admin/admin_impl.h"
 #include "gateway/admin/handshake.h"
 

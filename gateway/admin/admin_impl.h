@@ -6,8 +6,8 @@
 #ifndef QUIPU_GATEWAY_ADMIN_ADMIN_IMPL_H
 #define QUIPU_GATEWAY_ADMIN_ADMIN_IMPL_H
 
+#include "base/server/conf.h"
 #include "consensus/cluster/reconcile.h"
-#include "base/conf.h"
 #include "consensus/node.h"
 #include "gateway/admin/admin.h"
 #include "gateway/auth/token.h"

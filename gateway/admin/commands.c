@@ -1,10 +1,10 @@
 /* The admin command table, and the handlers for node status, accounts, devices and tokens.
  * docs/reference/admin-api.md describes the requests and responses. */
-#include "base/version.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
+#include "base/version.h"
 #include "consensus/node_admin.h"
 #include "consensus/transport/peer.h"
 #include "gateway/admin/admin_impl.h"
@@ -363,7 +363,7 @@ static void handle_config(struct admin_req *r)
 #define VALUE_LEVEL(v) log_level_json(v)
 #define X(section, key, type, def, min, max, unit, doc) \
 	json_object_set_new(o, #section "." #key, VALUE_##type(c->section.key));
-#include "base/conf.tbl"
+#include "base/server/conf.tbl"
 #undef SECTION
 #undef END
 #undef X
@@ -374,7 +374,7 @@ static void handle_config(struct admin_req *r)
 	admin_ok(r, json_pack("{s:o}", "config", o));
 }
 
-/* handle_stats() selects one of these functions by pasting the kind from base/metric.tbl. */
+/* handle_stats() selects one of these functions by pasting the kind from base/server/metric.tbl. */
 static void stat_COUNTER(json_t *o, const char *name, enum metric m, const char *label)
 {
 	char key[128];
@@ -407,7 +407,7 @@ static void handle_stats(struct admin_req *r)
 
 	r->env->update_gauges(r->env->arg);
 #define X(kind, id, name, help, label) stat_##kind(o, name, id, label);
-#include "base/metric.tbl"
+#include "base/server/metric.tbl"
 #undef X
 	admin_set_uint(o, "route_retries", r->env->router->retries);
 	admin_set_uint(o, "route_timeouts", r->env->router->timeouts);

@@ -1,8 +1,8 @@
 /* The TLS handshakes of the admin port. handshake.h describes their limits. */
-#include "gateway/admin/handshake.h"
 #include "base/alloc.h"
 #include "base/list.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "gateway/admin/handshake.h"
 #include "gateway/net/listen.h"
 
 #include <errno.h>

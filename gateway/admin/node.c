@@ -4,14 +4,14 @@
 #include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
-#include "base/crypto/key_files.h"
 #include "base/crypto/secret.h"
-#include "base/metric.h"
 #include "base/os/addr.h"
+#include "base/server/key_files.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/node_table.h"
-#include "gateway/admin/admin_impl.h"
 #include "consensus/cluster/workers.h"
 #include "consensus/transport/peer.h"
+#include "gateway/admin/admin_impl.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -143,7 +143,7 @@ static json_t *buckets_json(const struct hist *h)
 	return list;
 }
 
-/* admin_histograms() selects one of these functions by pasting the kind from base/metric.tbl. */
+/* admin_histograms() selects one of these functions by pasting the kind from base/server/metric.tbl. */
 static void hist_COUNTER(json_t *o, const char *name, enum metric m)
 {
 	(void)o;
@@ -154,7 +154,7 @@ static void hist_COUNTER(json_t *o, const char *name, enum metric m)
 
 static void hist_HISTOGRAM(json_t *o, const char *name, enum metric m)
 {
-	/* Work on a copy, because another thread may be recording values (see base/hist.h). */
+	/* Work on a copy, because another thread may be recording values (see base/server/hist.h). */
 	struct hist *h = xcalloc(1, sizeof *h);
 
 	metric_hist(m, h);
@@ -172,7 +172,7 @@ void admin_histograms(struct admin_req *r)
 #define X(kind, id, name, help, label) \
 	if (!label[0])                 \
 		hist_##kind(o, name, id);
-#include "base/metric.tbl"
+#include "base/server/metric.tbl"
 #undef X
 	admin_ok(r, json_pack("{s:o}", "histograms", o));
 }

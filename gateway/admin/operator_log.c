@@ -6,7 +6,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
 #include "gateway/admin/admin_impl.h"

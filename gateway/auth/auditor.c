@@ -1,9 +1,9 @@
 /* Checks auditor credentials against a cached copy of shard 0's table, and limits read rates. */
-#include "gateway/auth/auditor.h"
 #include "base/alloc.h"
-#include "base/conf.h"
-#include "base/metric.h"
+#include "base/server/conf.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
+#include "gateway/auth/auditor.h"
 #include "gateway/router.h"
 
 #include <sodium.h>

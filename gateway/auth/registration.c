@@ -1,10 +1,10 @@
 /* Sets up registration by phone number. Opens the configured SMS provider and loads the
  * registration key, the cluster-wide secret that protects phone numbers and verification codes
  * (verification_token.h). */
-#include "gateway/auth/registration.h"
 #include "base/alloc.h"
-#include "base/conf.h"
-#include "base/crypto/key_files.h"
+#include "base/server/conf.h"
+#include "base/server/key_files.h"
+#include "gateway/auth/registration.h"
 #include "gateway/net/io.h"
 
 #include <stdlib.h>

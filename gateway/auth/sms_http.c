@@ -1,13 +1,13 @@
 /* The HTTP-based SMS providers: a generic JSON webhook, and Twilio
  * (https://www.twilio.com/docs/messaging/api/message-resource). */
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/metric.h"
-#include "base/os/fetch.h"
-#include "base/conf.h"
-#include "gateway/net/io.h"
 #include "base/crypto/secret.h"
+#include "base/os/fetch.h"
+#include "base/server/conf.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "gateway/auth/sms.h"
+#include "gateway/net/io.h"
 
 #include <ctype.h>
 #include <stdlib.h>

@@ -1,10 +1,10 @@
 /* An SMS provider for development, which writes verification codes to the log and to a file. */
-#include "base/os/addr.h"
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/conf.h"
-#include "gateway/net/io.h"
+#include "base/os/addr.h"
+#include "base/server/conf.h"
+#include "base/server/logf.h"
 #include "gateway/auth/sms.h"
+#include "gateway/net/io.h"
 
 #include <errno.h>
 #include <fcntl.h>

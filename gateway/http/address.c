@@ -3,9 +3,9 @@
  * The address of the connection is the TCP peer, or the source in the PROXY header. If
  * that address is a trusted proxy and gateway.forwarded is set, X-Forwarded-For overrides
  * it for each request. */
-#include "gateway/http/http_impl.h"
-#include "base/metric.h"
 #include "base/os/addr.h"
+#include "base/server/metric.h"
+#include "gateway/http/http_impl.h"
 #include "gateway/net/proxy_decode.h"
 
 #include <stdio.h>

@@ -5,10 +5,10 @@
  * until it expires, and must not be able to lock the remaining devices out. The account as
  * a whole is bounded by the scheduler (scheduler.h). Media transfers and rejected requests may
  * have no token, so they are counted per account if there is one, and otherwise per address. */
-#include "gateway/http/http_impl.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
+#include "gateway/http/http_impl.h"
 
 #include <stdlib.h>
 

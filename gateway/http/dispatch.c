@@ -1,8 +1,8 @@
 /* Validates the header of a request, finds its route and verifies its access token. All of this
  * happens before the body is read. */
-#include "gateway/http/http_impl.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "gateway/http/header_check.h"
+#include "gateway/http/http_impl.h"
 
 #include <stdio.h>
 #include <stdlib.h>

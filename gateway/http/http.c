@@ -5,12 +5,12 @@
  *
  * MHD has only an idle timeout, which a client can evade by sending one byte at a time. Each
  * connection therefore also has an absolute deadline. */
-#include "gateway/http/http_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "gateway/http/http_impl.h"
 #include "gateway/http/peek.h"
 #include "gateway/net/tls_proxy.h"
 

@@ -1,8 +1,8 @@
 /* Counts and times HTTP responses by route. The labels come from the route tables and never from
  * the request, so clients cannot create series. */
-#include "gateway/http/http_impl.h"
 #include "base/alloc.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
+#include "gateway/http/http_impl.h"
 
 #include <stdlib.h>
 #include <string.h>

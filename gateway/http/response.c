@@ -1,8 +1,8 @@
 /* Builds HTTP responses, including the common headers and problem details (RFC 9457), and
  * provides access to request headers and query parameters. */
-#include "gateway/http/http_impl.h"
 #include "base/assert.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
+#include "gateway/http/http_impl.h"
 #include "gateway/problem.h"
 
 #include <inttypes.h>

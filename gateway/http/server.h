@@ -3,8 +3,8 @@
 #ifndef QUIPU_GATEWAY_HTTP_SERVER_H
 #define QUIPU_GATEWAY_HTTP_SERVER_H
 
-#include "base/conf.h"
 #include "base/crypto/tls.h"
+#include "base/server/conf.h"
 #include "gateway/auth/token.h"
 #include "gateway/net/admission.h"
 #include "gateway/net/io.h"

@@ -8,9 +8,9 @@
  * compares one offset per watched shard, however many consumers wait. A fetch then considers
  * only the partitions that have changed. */
 #include "base/alloc.h"
-#include "base/conf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/conf.h"
+#include "base/server/metric.h"
 #include "consensus/subsystem.h"
 #include "gateway/kafka/handlers.h"
 #include "gateway/kafka/quota.h"

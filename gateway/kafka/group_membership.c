@@ -8,9 +8,9 @@
  * A static member (KIP-345) that restarts takes over its assignment without a rebalance. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "gateway/kafka/group_impl.h"
 
 #include <stdio.h>

@@ -2,15 +2,15 @@
  *
  * A connection is read only while its session needs input, so TCP holds back a client that
  * pipelines requests. Reading and starting a request go through the gateway's scheduler. */
-#include "gateway/kafka/port.h"
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
 #include "base/rand.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "gateway/gateway.h"
 #include "gateway/kafka/brokers.h"
 #include "gateway/kafka/handshake_limit.h"
+#include "gateway/kafka/port.h"
 #include "gateway/kafka/server.h"
 #include "gateway/net/listen.h"
 #include "gateway/net/tls_conn.h"

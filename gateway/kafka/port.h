@@ -5,7 +5,7 @@
 #ifndef QUIPU_GATEWAY_KAFKA_PORT_H
 #define QUIPU_GATEWAY_KAFKA_PORT_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 
 struct gateway;
 struct kafka_port;

@@ -1,12 +1,12 @@
 /* Admits and charges the work of Kafka requests; see quota.h. */
-#include "gateway/kafka/quota.h"
 #include "base/alloc.h"
-#include "base/conf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/conf.h"
+#include "base/server/metric.h"
 #include "base/token_bucket.h"
 #include "consensus/subsystem.h"
 #include "gateway/auth/auditor.h"
+#include "gateway/kafka/quota.h"
 
 #include <stdlib.h>
 #include <string.h>

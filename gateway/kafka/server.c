@@ -2,18 +2,18 @@
  *
  * The auditor's credential is checked again before each request, and once a second, so a
  * revocation also ends long polls and idle connections. */
-#include "gateway/kafka/server.h"
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
-#include "base/conf.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/conf.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/subsystem.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/kafka/group.h"
 #include "gateway/kafka/handlers.h"
 #include "gateway/kafka/quota.h"
+#include "gateway/kafka/server.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* Counts the file descriptors that clients occupy. */
-#include "gateway/net/io.h"
 #include "base/assert.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
+#include "gateway/net/io.h"
 
 void io_socket_opened(struct io_context *io)
 {

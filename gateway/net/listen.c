@@ -1,11 +1,11 @@
 /* Accepts client connections. SO_REUSEPORT is deliberately not set, so that startup fails if
  * another process is using the port. */
-#include "gateway/net/listen.h"
-#include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/os/addr.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "gateway/net/listen.h"
 #include "gateway/net/proxy.h"
 
 #include <errno.h>

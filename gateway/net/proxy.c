@@ -1,9 +1,9 @@
 /* Reads PROXY protocol headers from non-blocking sockets. proxy_decode.c parses them. */
-#include "gateway/net/proxy.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "gateway/net/proxy.h"
 #include "gateway/net/proxy_decode.h"
 
 #include <errno.h>

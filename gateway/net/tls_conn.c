@@ -1,8 +1,8 @@
 /* Encrypts and decrypts the traffic of an upgraded connection. */
-#include "gateway/net/tls_conn.h"
 #include "base/alloc.h"
 #include "base/err.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "gateway/net/tls_conn.h"
 
 #include <errno.h>
 #include <stdlib.h>

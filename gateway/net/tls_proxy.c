@@ -7,13 +7,13 @@
  *
  * Each direction stops reading while its queue holds QUEUE_MAX bytes. An idle connection holds
  * no buffer. */
-#include "gateway/net/tls_proxy.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "base/timer_wheel.h"
 #include "gateway/net/tls_conn.h"
+#include "gateway/net/tls_proxy.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -3,10 +3,10 @@
  *
  * Hashes and signatures reveal only the size of a log, so their routes are public. Records reveal
  * who wrote to whom, and need an auditor credential. audit_admission.c runs before each handler. */
-#include "gateway/rest/audit.h"
 #include "base/alloc.h"
 #include "base/codec/hex.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
+#include "gateway/rest/audit.h"
 #include "gateway/rest/routes.h"
 #include "log/segment/frame.h"
 #include "services/audit/consumer_offsets.h"

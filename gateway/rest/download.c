@@ -12,12 +12,12 @@
  * browsers are instructed to save rather than display them. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
-#include "base/metric.h"
-#include "media/command.h"
-#include "gateway/rest/rest.h"
+#include "base/server/metric.h"
 #include "gateway/rest/media.h"
-#include "media/sendfile.h"
+#include "gateway/rest/rest.h"
+#include "media/command.h"
 #include "media/range.h"
+#include "media/sendfile.h"
 
 #include <inttypes.h>
 #include <stdio.h>

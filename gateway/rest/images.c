@@ -3,14 +3,14 @@
  *   POST /v1/pictures        Uploads an image; returns {id, width, height, blurhash, thumbnail}.
  *   GET  /v1/pictures/{id}   Downloads it, without a token (download.c).
  *
- * The uploaded bytes are never stored. A sandboxed process transcodes them (base/os/image_job.h),
+ * The uploaded bytes are never stored. A sandboxed process transcodes them (base/media/image_job.h),
  * and the result is stored as a media object whose ID marks it as public. */
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/os/image_job.h"
-#include "media/command.h"
-#include "gateway/rest/rest.h"
+#include "base/media/image_job.h"
+#include "base/server/logf.h"
 #include "gateway/rest/media.h"
+#include "gateway/rest/rest.h"
+#include "media/command.h"
 
 #include <stdlib.h>
 #include <strings.h>

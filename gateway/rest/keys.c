@@ -11,12 +11,12 @@
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
-#include "base/metric.h"
 #include "base/minmax.h"
 #include "base/proto/prekey.h"
-#include "services/keys/keys.h"
+#include "base/server/metric.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
+#include "services/keys/keys.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -16,16 +16,16 @@
  * download.c serves the requests that are not tus requests. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
-#include "media/command.h"
-#include "gateway/rest/rest.h"
+#include "base/media/image_job.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "gateway/rest/media.h"
+#include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
+#include "media/command.h"
 #include "media/gc.h"
 #include "media/tus.h"
 #include "media/upload.h"
-#include "gateway/rest/routes.h"
-#include "base/os/image_job.h"
 
 #include <inttypes.h>
 #include <stdio.h>

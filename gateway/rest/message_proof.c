@@ -3,8 +3,8 @@
  *
  * The handler reads the record, waits briefly for a checkpoint that covers it, and then reads the
  * proof. The record of another account has the same response as an offset that does not exist. */
-#include "base/conf.h"
 #include "base/proto/msglog_proof.h"
+#include "base/server/conf.h"
 #include "gateway/rest/audit.h"
 #include "gateway/rest/routes.h"
 #include "log/segment/frame.h"

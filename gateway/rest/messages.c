@@ -9,14 +9,14 @@
  *
  * The shard deduplicates sends, so a client may retry over either transport. */
 #include "base/assert.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
+#include "gateway/auto_accept.h"
+#include "gateway/message.h"
+#include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
+#include "gateway/send_validation.h"
 #include "services/account/quota.h"
 #include "services/chat/group.h"
-#include "gateway/message.h"
-#include "gateway/auto_accept.h"
-#include "gateway/rest/rest.h"
-#include "gateway/send_validation.h"
-#include "gateway/rest/routes.h"
 
 #include <inttypes.h>
 #include <stdio.h>

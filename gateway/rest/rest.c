@@ -1,11 +1,11 @@
 /* Helpers for REST handlers: JSON parsing, shard calls and rate limits. */
-#include "gateway/rest/rest.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
-#include "base/crypto/hash.h"
-#include "base/logf.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
+#include "base/crypto/hash.h"
+#include "base/server/logf.h"
+#include "gateway/rest/rest.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* Routes for health checks, Prometheus metrics and the public token keys. */
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "gateway/http/http.h"
 #include "gateway/rest/routes.h"
 

@@ -14,12 +14,12 @@
  * The shard's leader supplies the root and the proofs, and the gateway signs the tree head.
  * Verifying the proofs is left to the client. */
 #include "base/alloc.h"
-#include "base/crypto/key_files.h"
 #include "base/proto/keylog.h"
-#include "services/keys/keys.h"
+#include "base/server/key_files.h"
 #include "gateway/key_lookup.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
+#include "services/keys/keys.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

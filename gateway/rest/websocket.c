@@ -1,9 +1,9 @@
 /* GET /v1/stream: the server side of the WebSocket opening handshake (RFC 6455 section 4.2).
  * Upgraded connections continue in gateway/ws/. */
-#include "base/codec/wsframe.h"
+#include "base/proto/wsframe.h"
 #include "gateway/http/http.h"
-#include "gateway/rest/routes.h"
 #include "gateway/loops.h"
+#include "gateway/rest/routes.h"
 
 #include <string.h>
 #include <strings.h>

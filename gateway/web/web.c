@@ -3,13 +3,13 @@
  * The thread pool polls the directory, so a new build needs no restart. The files under /assets/
  * have a content hash in their names. Browsers cache them forever, and those of the previous build
  * stay available for pages that are still open. Browsers revalidate all other files on each use. */
-#include "gateway/web/web.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
 #include "base/os/file.h"
+#include "base/server/logf.h"
 #include "gateway/http/http.h"
 #include "gateway/web/bundle.h"
+#include "gateway/web/web.h"
 #include "media/service.h"
 
 #include <inttypes.h>

@@ -9,13 +9,13 @@
  * neither from the log nor from the socket.
  *
  * A connection is never freed from inside one of its session's callbacks. */
-#include "gateway/ws/conn.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/metric.h"
-#include "base/codec/wsframe.h"
-#include "gateway/net/tls_conn.h"
+#include "base/proto/wsframe.h"
+#include "base/server/metric.h"
 #include "base/timer_wheel.h"
+#include "gateway/net/tls_conn.h"
+#include "gateway/ws/conn.h"
 
 #include <errno.h>
 #include <netinet/in.h>

@@ -1,7 +1,7 @@
 /* The session state machine: authentication, frame dispatch, errors and timeouts.
  * session_tick() enforces all timeouts. */
+#include "base/server/logf.h"
 #include "gateway/ws/session_impl.h"
-#include "base/logf.h"
 
 #include <inttypes.h>
 #include <string.h>

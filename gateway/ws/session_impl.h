@@ -11,7 +11,7 @@
 
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "gateway/deliver.h"
 #include "gateway/problem.h"
 #include "gateway/ws/session.h"

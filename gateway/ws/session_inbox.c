@@ -9,8 +9,8 @@
  * After a leader change, the session resubscribes from the next record. A new subscription
  * treats all earlier records as acknowledged, so it is given only the unused part of the
  * window. */
+#include "base/server/logf.h"
 #include "gateway/ws/session_impl.h"
-#include "base/logf.h"
 
 #include <inttypes.h>
 #include <string.h>

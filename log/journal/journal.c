@@ -6,8 +6,8 @@
  * of a batch and ring.c selects the file. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "log/journal/journal_impl.h"
 
 #include <inttypes.h>

@@ -22,7 +22,7 @@
 #define QUIPU_LOG_JOURNAL_JOURNAL_H
 
 #include "base/clock.h"
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 #include "log/disk.h"
 #include "log/entry.h"
 

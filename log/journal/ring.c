@@ -8,7 +8,7 @@
  * An oversized ring shrinks by removing its oldest file. No file is recycled until the removal
  * is durable: if the removed file reappeared after a crash, recovery would find a gap after it. */
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "log/journal/journal_impl.h"
 
 #include <inttypes.h>

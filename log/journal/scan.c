@@ -13,8 +13,8 @@
  * but it syncs the end of the log. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
 #include "log/journal/journal_impl.h"
 
 #include <inttypes.h>

@@ -8,7 +8,7 @@
 #ifndef QUIPU_LOG_META_RECOVERY_MARKER_H
 #define QUIPU_LOG_META_RECOVERY_MARKER_H
 
-#include "base/node_set.h"
+#include "base/cluster/node_set.h"
 #include "log/disk.h"
 #include "log/journal/journal.h"
 

@@ -8,8 +8,8 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/big_endian.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/metric.h"
 #include "log/store/store_impl.h"
 
 #include <inttypes.h>

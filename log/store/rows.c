@@ -7,7 +7,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "log/store/store_impl.h"
 
 #include <stdio.h>

@@ -3,9 +3,9 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/big_endian.h"
-#include "base/metric.h"
-#include "log/store/store_impl.h"
+#include "base/server/metric.h"
 #include "log/segment/frame_reader.h"
+#include "log/store/store_impl.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -3,17 +3,17 @@
  * Each shard has a durable queue of uploads and deletions (origin_fsm.c), which is read page by
  * page into jobs. A job is due, in flight or waiting for a retry until it has an outcome. Outcomes
  * are committed in batches, which removes the entries from the queue. */
-#include "media/cdn/origin.h"
 #include "base/alloc.h"
 #include "base/backoff.h"
 #include "base/bytes.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/consumer.h"
 #include "consensus/node.h"
 #include "consensus/trace.h"
 #include "media/cdn/object_copy.h"
+#include "media/cdn/origin.h"
 #include "media/command.h"
 #include "media/fsm.h"
 #include "services/audit/consumer_fsm.h"

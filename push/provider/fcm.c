@@ -2,10 +2,10 @@
  * token, which Google issues in exchange for a JWT signed with the service account's key (RFC
  * 7523, section 2.1). See firebase.google.com/docs/reference/fcm/rest/v1/projects.messages. */
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/crypto/secret.h"
-#include "push/provider/provider.h"
 #include "base/crypto/jws.h"
+#include "base/crypto/secret.h"
+#include "base/server/logf.h"
+#include "push/provider/provider.h"
 
 #include <inttypes.h>
 #include <jansson.h>

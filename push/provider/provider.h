@@ -10,13 +10,13 @@
 #define QUIPU_PUSH_PROVIDER_PROVIDER_H
 
 #include "base/clock.h"
-#include "base/conf.h"
-#include "base/os/fetch.h"
 #include "base/map.h"
+#include "base/os/fetch.h"
+#include "base/server/conf.h"
 #include "push/address_key.h"
 #include "push/circuit_breaker.h"
-#include "push/push.h"
 #include "push/provider/webpush_crypto.h"
+#include "push/push.h"
 
 #define PUSH_HOST_MAX 253
 #define PUSH_KINDS 4		    /* size of arrays indexed by enum push_kind */

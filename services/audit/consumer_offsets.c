@@ -6,8 +6,8 @@
  *   query     ID
  *   state     ID; offset + 1, lag, commit time, time of use, fence, sequence, time of renewal,
  *             time of locking, leader epoch, members, paused varints; metadata lv */
+#include "base/cluster/slot.h"
 #include "base/crypto/hash.h"
-#include "base/slot.h"
 #include "services/audit/consumer_fsm.h"
 
 #include <string.h>

@@ -1,14 +1,14 @@
 /* Collects and gives the cosignatures of checkpoints and signer sets. See signer.h. */
-#include "services/audit/signer.h"
 #include "base/alloc.h"
 #include "base/list.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/subsystem.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
 #include "services/audit/shard_pins.h"
+#include "services/audit/signer.h"
 #include "services/client.h"
 #include "services/events.h"
 

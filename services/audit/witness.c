@@ -8,20 +8,20 @@
  *
  * The task ends when a round finds nothing to submit. Each witness has its own queue and its own
  * backoff, so one that is down delays the others by at most one timeout per backoff period. */
-#include "services/audit/witness.h"
 #include "base/alloc.h"
 #include "base/backoff.h"
 #include "base/codec/base64.h"
-#include "base/conf.h"
-#include "base/crypto/key_files.h"
-#include "base/logf.h"
-#include "base/metric.h"
 #include "base/minmax.h"
 #include "base/os/fetch.h"
+#include "base/server/conf.h"
+#include "base/server/key_files.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/consumer.h"
 #include "consensus/node.h"
 #include "services/audit/audit.h"
+#include "services/audit/witness.h"
 #include "services/client.h"
 #include "services/events.h"
 

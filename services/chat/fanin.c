@@ -11,10 +11,10 @@
  *
  * T_FANIN_STREAM then takes over the detection of gaps. Its position means that all earlier copies
  * have been applied to the slots that one epoch of the slot table assigns to this shard. */
-#include "services/chat/fanin.h"
+#include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
-#include "base/slot.h"
 #include "services/chat/chat_impl.h"
+#include "services/chat/fanin.h"
 
 enum fanin_row {
 	FI_OFFSET = 0,	    /* u64, offset of the source record */

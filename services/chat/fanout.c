@@ -4,18 +4,18 @@
  *
  * Fan-out also carries notices in the opposite direction. A notice informs an account's groups that
  * its devices changed or that it was erased. The "members" of its jobs are then group IDs. */
-#include "services/chat/fanout.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/logf.h"
 #include "base/map.h"
-#include "base/metric.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/consumer.h"
 #include "consensus/node.h"
 #include "consensus/trace.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/chat_fsm.h"
+#include "services/chat/fanout.h"
 #include "services/chat/group.h"
 #include "services/client.h"
 #include "services/events.h"

@@ -6,16 +6,16 @@
  *
  * A `stamp` is the Lamport timestamp of a new record. */
 #include "base/assert.h"
+#include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"
 #include "base/proto/message_class.h"
-#include "base/slot.h"
-#include "services/audit/consumer_fsm.h"
-#include "services/events.h"
-#include "services/chat/fanin.h"
-#include "services/chat/group_members.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
+#include "services/audit/consumer_fsm.h"
+#include "services/chat/fanin.h"
+#include "services/chat/group_members.h"
+#include "services/events.h"
 
 static uint8_t *group_row(struct fsm *m, uint64_t group)
 {

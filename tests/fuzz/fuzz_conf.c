@@ -1,7 +1,7 @@
 /* Fuzzes the configuration file parser. Printing an accepted configuration and parsing the
  * output must give the same configuration. */
 #include "base/assert.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
  * results, also after a crash and the replay of the log. */
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/raft/raft_group.h"
 #include "tests/fuzz/replica.h"
 

@@ -4,7 +4,7 @@
  * may go to two different claims. */
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/raft/raft_group.h"
 #include "services/keys/keys.h"
 #include "tests/fuzz/replica.h"

@@ -1,7 +1,7 @@
 /* Fuzzes the parser of quipu-image's output, which is untrusted because a malicious image could
  * compromise that sandboxed process. */
 #include "base/assert.h"
-#include "base/os/image_job.h"
+#include "base/media/image_job.h"
 
 #include <stdint.h>
 #include <string.h>

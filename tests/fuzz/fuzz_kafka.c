@@ -7,7 +7,7 @@
  * credential must receive no record, and no router call may outlive the server. */
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "consensus/subsystem.h"
 #include "consensus/transport/message_type.h"
 #include "gateway/auth/auditor.h"

@@ -8,7 +8,7 @@
  * queued. If a peer contradicts a committed entry, the replica stops and is restarted. */
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "tests/lib/raft_fixture.h"
 
 #include <string.h>

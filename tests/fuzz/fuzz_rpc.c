@@ -6,7 +6,7 @@
  * subscription must receive no callback after it ends. */
 #include "base/assert.h"
 #include "base/cursor.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_impl.h"

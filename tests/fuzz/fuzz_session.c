@@ -3,9 +3,9 @@
  * step the session must be within its limits, have at most one subscription, and have delivered
  * records in order. At the end it must have released all its resources. */
 #define SESSION_FIXTURE_NO_CMOCKA
-#include "tests/unit/gateway/session_fixture.h"
 #include "base/cursor.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "tests/unit/gateway/session_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

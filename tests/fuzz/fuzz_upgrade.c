@@ -3,7 +3,7 @@
  * Sec-WebSocket-Accept value, so that the fuzzer can reach a successful upgrade. */
 #include "base/assert.h"
 #include "base/proto/wire.h"
-#include "base/codec/wsframe.h"
+#include "base/proto/wsframe.h"
 #include "client/engine/upgrade.h"
 
 #include <string.h>

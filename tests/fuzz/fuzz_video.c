@@ -1,7 +1,7 @@
 /* Fuzzes the parser of quipu-video's output, which is untrusted because a malicious video could
  * compromise that sandboxed process. */
 #include "base/assert.h"
-#include "base/os/video_job.h"
+#include "base/media/video_job.h"
 
 #include <stdint.h>
 #include <string.h>

@@ -4,8 +4,8 @@
  * Nothing that a worker sends may stop the node or change its feature level or epoch, and each
  * notification must complete exactly once. */
 #include "base/assert.h"
-#include "base/conf.h"
-#include "base/logf.h"
+#include "base/server/conf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_impl.h"
 #include "push/remote.h"

@@ -2,7 +2,7 @@
  * and a chunk size, and the rest is the stream. Reading it at once and in chunks must give the
  * same messages and close code, and the buffers must stay within the size limit. */
 #include "base/assert.h"
-#include "base/codec/wsframe.h"
+#include "base/proto/wsframe.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -9,10 +9,10 @@
  *	outcome  {"n": line number, "outcome": "sent", "retry_ms", "gone_ms", "reason"} */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/codec/base64.h"
 #include "base/clock.h"
-#include "base/conf.h"
+#include "base/codec/base64.h"
 #include "base/rand.h"
+#include "base/server/conf.h"
 #include "push/push.h"
 
 #include <jansson.h>

@@ -1,10 +1,10 @@
 /* Discrete-event scheduler. Events are kept in a binary min-heap, ordered by time and then by
  * insertion order. */
-#include "tests/lib/sim.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "tests/lib/sim.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

@@ -77,7 +77,7 @@ def test_boundary_arguments_do_not_abort(workdir, command):
 @pytest.mark.parametrize("bound", ["min", "max"])
 def test_a_node_starts_with_its_numeric_settings_at_their_bounds(work_dir, bound):
     rows = re.finditer(r'^X\((\w+), (\w+), U64, "[^"]*", (?P<min>\d+), (?P<max>\d+)',
-                       (ROOT / "base/conf.tbl").read_text(), re.M)
+                       (ROOT / "base/server/conf.tbl").read_text(), re.M)
     env = os.environ | {f"QUIPU_{row[1]}_{row[2]}".upper(): row[bound] for row in rows}
     del env["QUIPU_WITNESS_QUORUM"]  # limited by the number of witnesses
     del env["QUIPU_GATEWAY_DRAIN_DELAY_MS"]  # would delay the shutdown by ten minutes

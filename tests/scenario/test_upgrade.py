@@ -27,7 +27,7 @@ pytestmark = pytest.mark.skipif(not OLDER, reason="run with `make upgrade`")
 
 def supported_args(sources, args):
     """Adapts `args` to the source tree `sources`: renames settings, and drops unknown ones."""
-    table = (sources / "base/conf.tbl").read_text()
+    table = (sources / "base/server/conf.tbl").read_text()
     names = {".".join(m) for m in re.findall(r"^X\((\w+), (\w+)", table, re.M)}
     kept = []
     for arg in map(str, args):

@@ -1,5 +1,5 @@
 /* Counts the faults and rare states of all seeds, to reveal those that are never exercised. */
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>

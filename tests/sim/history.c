@@ -7,8 +7,8 @@
  * workload_consumers.c checks the further rules that protect the readers of the log. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/cluster/slot.h"
 #include "base/crypto/hash.h"
-#include "base/slot.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/node_core.h"
 #include "consensus/reshard/slot_fsm.h"

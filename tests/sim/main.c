@@ -6,7 +6,7 @@
  *
  * The seed determines the whole run, so the same seed gives the same trace hash. --seed prints
  * the trace. The exit status is 1 if a seed failed. */
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "tests/sim/run.h"
 
 #include <getopt.h>

@@ -3,7 +3,7 @@
  * Each seed runs in a process of its own, so a failed assertion ends only that seed. The exit
  * status is 1 if a seed failed. */
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "tests/system/world.h"
 
 #include <ftw.h>

@@ -13,7 +13,7 @@
 #ifndef QUIPU_TESTS_SYSTEM_WORLD_H
 #define QUIPU_TESTS_SYSTEM_WORLD_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "client/core/core.h"
 #include "tests/lib/media_store_sim.h"
 #include "tests/lib/memory_files.h"

@@ -90,7 +90,7 @@ print_log_errors() { # log
 # Unsets quipud's environment variables, which would override its configuration file.
 unset_settings() {
 	local section var
-	for section in $(sed -n 's/^SECTION(\([a-z]*\),.*/\1/p' base/conf.tbl); do
+	for section in $(sed -n 's/^SECTION(\([a-z]*\),.*/\1/p' base/server/conf.tbl); do
 		for var in $(compgen -v "QUIPU_${section^^}_"); do unset "$var"; done
 	done
 }

@@ -1,10 +1,10 @@
 /* A blocking client for the line-based JSON protocol of the admin API. */
-#include "tools/lib/admin_client.h"
 #include "base/alloc.h"
 #include "base/buf.h"
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 #include "base/os/addr.h"
 #include "base/os/unix_socket.h"
+#include "tools/lib/admin_client.h"
 
 #include <errno.h>
 #include <netdb.h>

@@ -3,7 +3,7 @@
 #ifndef QUIPU_TOOLS_LIB_ADMIN_CLUSTER_H
 #define QUIPU_TOOLS_LIB_ADMIN_CLUSTER_H
 
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 #include "tools/lib/admin_client.h"
 
 /* One node, and a connection to it that is opened on demand. */

@@ -5,7 +5,7 @@
 #define QUIPU_TOOLS_QUIPU_BENCH_BENCH_H
 
 #include "base/err.h"
-#include "base/hist.h"
+#include "base/server/hist.h"
 #include "tools/quipu-bench/fleet.h"
 
 #include <jansson.h>

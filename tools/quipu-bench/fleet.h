@@ -15,11 +15,11 @@
 #define QUIPU_TOOLS_QUIPU_BENCH_FLEET_H
 
 #include "base/crypto/tls.h"
-#include "base/hist.h"
 #include "base/list.h"
-#include "base/rand.h"
 #include "base/proto/wire.h"
-#include "base/codec/wsframe.h"
+#include "base/proto/wsframe.h"
+#include "base/rand.h"
+#include "base/server/hist.h"
 
 #include <netinet/in.h>
 #include <stdbool.h>

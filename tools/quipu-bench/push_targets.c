@@ -1,20 +1,20 @@
 /* Creates push targets, which are offline devices with a pending notification, through an
  * in-process node. Each target takes four commands, which add an account, a device, a push
  * endpoint and an undelivered message. */
-#include "tools/quipu-bench/push_targets.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/conf.h"
-#include "base/logf.h"
 #include "base/proto/message_class.h"
+#include "base/server/conf.h"
+#include "base/server/logf.h"
 #include "consensus/node.h"
 #include "consensus/node_admin.h"
-#include "push/command.h"
 #include "log/meta/node_meta.h"
+#include "push/command.h"
 #include "push/push.h"
 #include "services/client.h"
 #include "tools/lib/service_list.h"
 #include "tools/quipu-bench/fleet.h"
+#include "tools/quipu-bench/push_targets.h"
 
 #include <inttypes.h>
 #include <stdio.h>

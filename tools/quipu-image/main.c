@@ -1,10 +1,10 @@
 /* quipu-image: decodes and re-encodes one untrusted image inside a sandbox. */
 #include "base/buf.h"
+#include "base/media/helper_program.h"
 #include "base/os/file.h"
-#include "base/os/helper_program.h"
 #include "tools/lib/cli.h"
-#include "tools/quipu-image/transcode.h"
 #include "tools/quipu-image/sandbox.h"
+#include "tools/quipu-image/transcode.h"
 
 #include <errno.h>
 #include <malloc.h>

@@ -1,6 +1,6 @@
 /* Opens an untrusted video with a restricted set of FFmpeg demuxers and decoders. */
+#include "base/media/video_job.h"
 #include "tools/quipu-video/input.h"
-#include "base/os/video_job.h"
 
 #include <errno.h>
 #include <stdio.h>

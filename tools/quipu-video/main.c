@@ -1,9 +1,9 @@
 /* quipu-video: previews an untrusted video, or copies it without metadata, inside a sandbox. */
-#include "base/os/helper_program.h"
+#include "base/media/helper_program.h"
 #include "tools/lib/cli.h"
+#include "tools/quipu-image/sandbox.h"
 #include "tools/quipu-video/frame.h"
 #include "tools/quipu-video/remux.h"
-#include "tools/quipu-image/sandbox.h"
 
 #include <errno.h>
 #include <malloc.h>

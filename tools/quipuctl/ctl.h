@@ -2,7 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPUCTL_CTL_H
 #define QUIPU_TOOLS_QUIPUCTL_CTL_H
 
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 #include "base/err.h"
 #include "tools/lib/admin_cluster.h"
 #include "tools/lib/cli.h"

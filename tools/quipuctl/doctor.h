@@ -3,7 +3,7 @@
 #ifndef QUIPU_TOOLS_QUIPUCTL_DOCTOR_H
 #define QUIPU_TOOLS_QUIPUCTL_DOCTOR_H
 
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 
 #include <jansson.h>
 #include <stdbool.h>

@@ -1,9 +1,9 @@
 /* The cluster, shard and node checks of quipuctl doctor. An unreachable node is reported once
  * and skipped by all other checks. */
-#include "base/conf.h"
 #include "base/alloc.h"
-#include "base/crypto/key_files.h"
 #include "base/crypto/secret.h"
+#include "base/server/conf.h"
+#include "base/server/key_files.h"
 #include "consensus/node.h"
 #include "gateway/router.h"
 #include "tools/quipuctl/ctl.h"

@@ -1,7 +1,7 @@
 /* The commands "shard move" and "leaders balance". Both submit a request to the placement
  * controller and, with --wait, poll until it has been carried out. */
 #include "base/clock.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "tools/quipuctl/commands.h"
 
 #include <inttypes.h>

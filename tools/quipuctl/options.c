@@ -2,7 +2,7 @@
 #include "tools/quipuctl/commands.h"
 
 #include "base/alloc.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "tools/quipuctl/pki/pki.h"
 
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* quipuctl node and quipuctl shard: manage cluster membership and show replica placement. */
 #include "base/clock.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
 

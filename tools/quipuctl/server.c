@@ -1,7 +1,7 @@
 /* Commands that show a node's status, shards and configuration, transfer leadership, and shut
  * the node down. */
 #include "base/alloc.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
 

@@ -2,7 +2,7 @@
  * percentiles are the difference between two consecutive samples. Workers compute their own. */
 #include "base/alloc.h"
 #include "base/clock.h"
-#include "base/hist.h"
+#include "base/server/hist.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
 

@@ -11,10 +11,10 @@
  * during step 1 has changed no data. After that, repeating the command resumes the saved plan.
  * quipud does not start while a recovery is incomplete. */
 #include "base/alloc.h"
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "consensus/cluster/node_table.h"
-#include "consensus/replica/unsafe_recovery.h"
 #include "consensus/replica/restore.h"
+#include "consensus/replica/unsafe_recovery.h"
 #include "tools/quipuctl/commands.h"
 #include "tools/quipuctl/journal_sync.h"
 

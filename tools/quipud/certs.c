@@ -1,8 +1,8 @@
 /* Detects changes to certificate and key files by polling their metadata. */
-#include "tools/quipud/certs.h"
 #include "base/crypto/hash.h"
-#include "base/crypto/key_files.h"
+#include "base/server/key_files.h"
 #include "media/store/s3_config.h"
+#include "tools/quipud/certs.h"
 
 #include <limits.h>
 #include <sys/stat.h>

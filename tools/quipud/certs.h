@@ -2,7 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPUD_CERTS_H
 #define QUIPU_TOOLS_QUIPUD_CERTS_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 
 struct cert_watch {
 	uint64_t loaded, polled; /* fingerprints of the files at the last load and the last poll */

@@ -1,9 +1,8 @@
 /* Computes gauges when metrics are read. Only the leader of a shard reports the state of that
  * shard, so a sum over all nodes counts each shard once. */
-#include "tools/quipud/gauges.h"
-#include "base/metric.h"
 #include "base/minmax.h"
-#include "base/os/process_metrics.h"
+#include "base/server/metric.h"
+#include "base/server/process_metrics.h"
 #include "base/version.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/replica_report.h"
@@ -12,6 +11,7 @@
 #include "consensus/subsystem.h"
 #include "services/audit/consumer_fsm.h"
 #include "tools/lib/service_list.h"
+#include "tools/quipud/gauges.h"
 
 static const struct {
 	const char *builtin; /* NULL for the consumer groups of auditors */

@@ -3,7 +3,7 @@
 #ifndef QUIPU_TOOLS_QUIPUD_GAUGES_H
 #define QUIPU_TOOLS_QUIPUD_GAUGES_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 
 struct node;
 

@@ -1,6 +1,6 @@
 /* Computes a worker's load from the change in its metrics. */
+#include "base/server/metric.h"
 #include "tools/quipud/load.h"
-#include "base/metric.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPUD_LOAD_H
 #define QUIPU_TOOLS_QUIPUD_LOAD_H
 
-#include "base/hist.h"
+#include "base/server/hist.h"
 #include "consensus/cluster/workers.h"
 
 /* The metrics at the time of the last report. Initialize it with zeros. */

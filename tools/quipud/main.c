@@ -9,25 +9,25 @@
  *
  * A graceful shutdown waits for the load balancers, transfers leadership, drains the clients, and
  * then checkpoints the node. */
-#include "base/os/addr.h"
 #include "base/alloc.h"
-#include "base/conf.h"
-#include "base/logf.h"
+#include "base/os/addr.h"
 #include "base/os/process.h"
+#include "base/server/conf.h"
+#include "base/server/logf.h"
 #include "base/version.h"
+#include "consensus/cluster/peers.h"
 #include "consensus/cluster/workers.h"
+#include "consensus/node.h"
 #include "consensus/node_admin.h"
 #include "consensus/transport/peer.h"
-#include "consensus/node.h"
 #include "gateway/gateway.h"
 #include "gateway/net/io.h"
-#include "consensus/cluster/peers.h"
 #include "log/meta/node_meta.h"
-#include "tools/quipud/platform.h"
-#include "tools/quipud/roles.h"
 #include "services/account/quota.h"
 #include "tools/lib/service_list.h"
 #include "tools/quipud/options.h"
+#include "tools/quipud/platform.h"
+#include "tools/quipud/roles.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,13 +1,13 @@
 /* The systemd notification protocol, and the startup checks of resource limits and DNS. */
-#include "tools/quipud/platform.h"
-#include "base/logf.h"
 #include "base/minmax.h"
-#include "base/os/cpu_count.h"
-#include "base/os/process.h"
 #include "base/os/addr.h"
+#include "base/os/cpu_count.h"
 #include "base/os/fetch.h"
+#include "base/os/process.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/workers.h"
 #include "consensus/transport/peer.h"
+#include "tools/quipud/platform.h"
 
 #include <errno.h>
 #include <fcntl.h>

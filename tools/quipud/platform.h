@@ -2,7 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPUD_PLATFORM_H
 #define QUIPU_TOOLS_QUIPUD_PLATFORM_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 
 #include <uv.h>
 

@@ -1,11 +1,12 @@
 /* Opens the gateway, Kafka, media, push and admin subsystems and connects them to one another. */
-#include "tools/quipud/roles.h"
 #include "base/alloc.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "base/trace/otlp.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/node.h"
+#include "consensus/node_admin.h"
+#include "consensus/subsystem.h"
 #include "consensus/transport/peer.h"
 #include "gateway/admin/admin.h"
 #include "gateway/gateway.h"
@@ -19,9 +20,8 @@
 #include "tools/quipud/certs.h"
 #include "tools/quipud/gauges.h"
 #include "tools/quipud/load.h"
+#include "tools/quipud/roles.h"
 #include "tools/quipud/signing.h"
-#include "consensus/node_admin.h"
-#include "consensus/subsystem.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 #ifndef QUIPU_TOOLS_QUIPUD_ROLES_H
 #define QUIPU_TOOLS_QUIPUD_ROLES_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 
 #include <uv.h>
 

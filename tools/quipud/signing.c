@@ -1,9 +1,9 @@
 /* Reads and writes the files of the node's cosigning keys. */
-#include "tools/quipud/signing.h"
 #include "base/alloc.h"
-#include "base/crypto/key_files.h"
 #include "base/crypto/secret.h"
+#include "base/server/key_files.h"
 #include "gateway/rest/routes.h"
+#include "tools/quipud/signing.h"
 
 #include <errno.h>
 #include <stdlib.h>

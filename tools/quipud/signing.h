@@ -2,7 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPUD_SIGNING_H
 #define QUIPU_TOOLS_QUIPUD_SIGNING_H
 
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "services/audit/signer.h"
 
 /* Reads the key files, and generates audit.key if it does not exist. The previous key is in the

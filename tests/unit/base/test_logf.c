@@ -1,6 +1,6 @@
 /* The logfmt and JSON formats of log lines. */
 #include "base/assert.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 
 #include <jansson.h>
 #include <setjmp.h>

@@ -1,5 +1,5 @@
 /* Tests concurrent updates of metrics, and series with labels. */
-#include "base/metric.h"
+#include "base/server/metric.h"
 
 #include <pthread.h>
 #include <setjmp.h>

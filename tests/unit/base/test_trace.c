@@ -1,5 +1,5 @@
 /* Tests the traceparent parser, sampling and the queue of finished spans. */
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "base/trace/trace.h"
 
 #include <setjmp.h>

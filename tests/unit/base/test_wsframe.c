@@ -2,9 +2,9 @@
  * close codes for invalid frames. Also tests the base64url and UTF-8 codecs. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
-#include "base/rand.h"
 #include "base/codec/utf8.h"
-#include "base/codec/wsframe.h"
+#include "base/proto/wsframe.h"
+#include "base/rand.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -2,7 +2,7 @@
  * acks after syncing, close codes, reconnect backoff and the WebSocket upgrade. The test acts as
  * the gateway (tests/lib/engine_fixture.h). */
 #include "base/codec/base64.h"
-#include "base/codec/wsframe.h"
+#include "base/proto/wsframe.h"
 #include "client/engine/upgrade.h"
 #include "tests/lib/engine_fixture.h"
 

@@ -6,7 +6,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/transport/peer.h"
 #include "tests/lib/certs.h"
 

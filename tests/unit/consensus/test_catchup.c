@@ -2,8 +2,8 @@
  * journals no longer have the entries that it needs. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "base/metric.h"
 #include "base/rand.h"
+#include "base/server/metric.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/snapshot_sender.h"

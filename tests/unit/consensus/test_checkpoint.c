@@ -1,5 +1,5 @@
 /* Timing of periodic checkpoints on three simulated nodes. */
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "tests/unit/consensus/three_nodes.h"
 
 enum { SHARDS = 16, REPLICAS = 3 * SHARDS };

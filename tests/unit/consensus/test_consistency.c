@@ -1,7 +1,7 @@
 /* Tests consistency checks between replicas (consensus/replica/consistency.h): the evaluation of
  * hashes, the message encoding, and three simulated nodes whose replicas are made to differ. */
 #include "base/alloc.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 #include "consensus/replica/consistency.h"

@@ -2,8 +2,8 @@
  * snapshot, on three simulated nodes. An unreadable replica is repaired like a corrupt one. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "base/logf.h"
-#include "base/metric.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
 #include "log/store/store_impl.h"

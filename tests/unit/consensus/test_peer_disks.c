@@ -3,7 +3,7 @@
  * "known.2". */
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/transport/peer_disks.h"
 #include "tests/lib/disk_fixture.h"
 

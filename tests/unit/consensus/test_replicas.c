@@ -2,8 +2,8 @@
  * nodes under write load and power losses. The nodes run in a simulated cluster. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/cluster/slot.h"
 #include "base/crypto/hash.h"
-#include "base/slot.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"

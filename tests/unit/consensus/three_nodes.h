@@ -4,7 +4,7 @@
 #define QUIPU_TESTS_UNIT_CONSENSUS_THREE_NODES_H
 
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>

@@ -5,7 +5,7 @@
 #ifndef QUIPU_TESTS_UNIT_GATEWAY_SESSION_FIXTURE_H
 #define QUIPU_TESTS_UNIT_GATEWAY_SESSION_FIXTURE_H
 
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "gateway/ws/session.h"
 
 #include <setjmp.h>

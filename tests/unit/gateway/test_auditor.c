@@ -1,6 +1,6 @@
 /* Tests the auditor gate against a fake shard client and clock: the cache, the load on shard 0,
  * cancellation and the read rate limits. */
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "consensus/cluster/feature.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/router.h"

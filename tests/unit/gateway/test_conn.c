@@ -1,12 +1,12 @@
 /* Tests a WebSocket connection: framing, control frames, closing, slow readers and timers. The
  * socket pair and the event loop are real, and the node and the clock are fakes. Except for the
  * TLS-specific tests, each test runs both in plaintext and over TLS. */
-#include "tests/unit/gateway/session_fixture.h"
 #include "base/alloc.h"
-#include "base/codec/wsframe.h"
-#include "gateway/ws/conn.h"
+#include "base/proto/wsframe.h"
 #include "gateway/net/tls_conn.h"
+#include "gateway/ws/conn.h"
 #include "tests/lib/certs.h"
+#include "tests/unit/gateway/session_fixture.h"
 
 #include <sys/socket.h>
 #include <unistd.h>

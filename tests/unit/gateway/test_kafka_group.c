@@ -1,7 +1,7 @@
 /* Tests the Kafka group coordinator in simulated time: rebalances, timeouts, static members,
  * operators' actions, failures and the request rate. Clients connect to node 1 of three, which
  * leads both shards. */
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "consensus/cluster/shard_table.h"
 #include "consensus/rpc.h"
 #include "consensus/subsystem.h"

@@ -1,7 +1,7 @@
 /* Tests the journal when its ring of files is full: which requests take priority, which free space,
  * and when the ring grows. A shard "pins" a file, preventing its reuse, while the file holds
  * entries above the shard's checkpoint index. */
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "tests/unit/log/journal_fixture.h"
 
 static void count_completion(struct journal_req *r)

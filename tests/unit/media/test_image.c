@@ -9,10 +9,10 @@
 /* cmocka.h must follow the standard headers. */
 #include <cmocka.h>
 
-#include "base/os/image_job.h"
+#include "base/codec/sniff.h"
+#include "base/media/image_job.h"
 #include "media/command.h"
 #include "tools/lib/blurhash.h"
-#include "base/codec/sniff.h"
 
 #include <limits.h>
 #include <signal.h>

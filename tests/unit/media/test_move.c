@@ -1,6 +1,6 @@
 /* Tests that media objects follow their owner to another shard. The media service, with its garbage
  * collector and CDN uploads, runs on a simulated cluster of three nodes and two shards. */
-#include "base/conf.h"
+#include "base/server/conf.h"
 #include "consensus/cluster/feature.h"
 #include "media/cdn/origin.h"
 #include "media/fsm.h"

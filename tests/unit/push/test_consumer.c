@@ -2,7 +2,7 @@
  * simulated cluster of three nodes with a simulated provider (tests/lib/push_sim.h). The tests
  * cover delays, coalescing, retries and leader failures. Most of them send to BOB's only device. */
 #include "base/alloc.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_impl.h"

@@ -7,7 +7,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/cursor.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/shard/fsm.h"

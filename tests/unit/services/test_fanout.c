@@ -3,13 +3,13 @@
  * inboxes. */
 #include "base/cursor.h"
 #include "base/proto/group_rules.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
+#include "consensus/node_core.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/fanout.h"
 #include "services/chat/group.h"
-#include "consensus/node_core.h"
 #include "tests/unit/consensus/slot_moves.h"
 
 enum { MEMBERS = 40, MESSAGES = 60 };

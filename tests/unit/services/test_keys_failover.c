@@ -4,10 +4,10 @@
  *
  * The environment variable KEYS_CLAIMS sets the number of claims, and KEYS_SEED the seed. */
 #include "base/alloc.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
+#include "consensus/node_core.h"
 #include "services/client.h"
 #include "services/keys/keys.h"
-#include "consensus/node_core.h"
 #include "tests/lib/keychain.h"
 #include "tests/lib/sim_cluster.h"
 

@@ -5,8 +5,8 @@
  * "lock", and checks that the token is still there before it changes any object. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
-#include "base/logf.h"
 #include "base/rand.h"
+#include "base/server/logf.h"
 #include "media/store/s3_blocking.h"
 #include "tools/lib/backup/backend.h"
 #include "tools/lib/backup/catalog.h"

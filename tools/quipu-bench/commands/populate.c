@@ -2,9 +2,9 @@
  * `publish --recipients`. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/cluster/slot.h"
 #include "base/minmax.h"
 #include "base/rand.h"
-#include "base/slot.h"
 #include "tools/quipu-bench/bench.h"
 
 #include <errno.h>

@@ -11,13 +11,13 @@
  *
  * The files of consecutive rotation steps are compatible, so nodes can be updated one at a
  * time. */
-#include "tools/quipuctl/pki/ca.h"
 #include "base/alloc.h"
-#include "base/conf.h"
 #include "base/crypto/secret.h"
 #include "base/rand.h"
+#include "base/server/conf.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/commands.h"
+#include "tools/quipuctl/pki/ca.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -8,10 +8,10 @@
  * The command first builds and validates a plan, so that a mistake in its arguments leaves no
  * files behind. */
 #include "base/alloc.h"
-#include "base/conf.h"
 #include "base/crypto/secret.h"
 #include "base/os/addr.h"
 #include "base/os/file.h"
+#include "base/server/conf.h"
 #include "gateway/auth/token.h"
 #include "tools/quipuctl/commands.h"
 #include "tools/quipuctl/pki/ca.h"

@@ -1,9 +1,9 @@
 /* A set of node IDs. The zero value is the empty set, and sets are copied by assignment. */
-#ifndef QUIPU_BASE_NODE_SET_H
-#define QUIPU_BASE_NODE_SET_H
+#ifndef QUIPU_BASE_CLUSTER_NODE_SET_H
+#define QUIPU_BASE_CLUSTER_NODE_SET_H
 
 #include "base/assert.h"
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 
 #include <stdbool.h>
 #include <stddef.h>

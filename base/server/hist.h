@@ -3,8 +3,8 @@
  *
  * It occupies 15 KiB and never allocates. Only one thread may write. Other threads may read
  * concurrently, but do not get a consistent snapshot across buckets. */
-#ifndef QUIPU_BASE_HIST_H
-#define QUIPU_BASE_HIST_H
+#ifndef QUIPU_BASE_SERVER_HIST_H
+#define QUIPU_BASE_SERVER_HIST_H
 
 #include <stdint.h>
 

@@ -1,7 +1,7 @@
 /* Resolves the paths of the server's key files, and decides when a missing key is generated. */
-#include "base/crypto/key_files.h"
 #include "base/crypto/secret.h"
 #include "base/os/file.h"
+#include "base/server/key_files.h"
 
 #include <errno.h>
 #include <stddef.h>

@@ -1,6 +1,6 @@
 /* Sets of node IDs, stored as bitmaps. */
-#include "base/node_set.h"
 #include "base/bytes.h"
+#include "base/cluster/node_set.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,6 +1,6 @@
 /* Locates the helper programs and converts between their exit codes and error codes. */
-#include "base/os/helper_program.h"
 #include "base/alloc.h"
+#include "base/media/helper_program.h"
 #include "base/os/file.h"
 
 #include <dlfcn.h>

@@ -4,12 +4,12 @@
  *
  * Call conf_load(), then conf_set() for each override, then conf_check(). They return
  * ERR_CONFIG for invalid input. A struct conf owns no memory and may be copied. */
-#ifndef QUIPU_BASE_CONF_H
-#define QUIPU_BASE_CONF_H
+#ifndef QUIPU_BASE_SERVER_CONF_H
+#define QUIPU_BASE_SERVER_CONF_H
 
-#include "base/cluster_limits.h"
+#include "base/cluster/limits.h"
 #include "base/err.h"
-#include "base/logf.h"
+#include "base/server/logf.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -36,7 +36,7 @@ struct conf {
 #define END(name) \
 	}         \
 	name;
-#include "base/conf.tbl"
+#include "base/server/conf.tbl"
 #undef SECTION
 #undef X
 #undef END

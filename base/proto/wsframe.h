@@ -6,8 +6,8 @@
  *   1002  reserved bit or opcode, incorrect masking, invalid control frame, non-minimal length
  *   1007  text that is not UTF-8
  *   1009  message larger than message_max (detected before it is buffered) */
-#ifndef QUIPU_BASE_CODEC_WSFRAME_H
-#define QUIPU_BASE_CODEC_WSFRAME_H
+#ifndef QUIPU_BASE_PROTO_WSFRAME_H
+#define QUIPU_BASE_PROTO_WSFRAME_H
 
 #include "base/buf.h"
 #include "base/codec/utf8.h"

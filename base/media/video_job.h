@@ -1,8 +1,8 @@
 /* Extracts a preview frame from an untrusted video, or strips its metadata. The work runs
  * asynchronously in quipu-video, a sandboxed child process without file system or network
  * access. */
-#ifndef QUIPU_BASE_OS_VIDEO_JOB_H
-#define QUIPU_BASE_OS_VIDEO_JOB_H
+#ifndef QUIPU_BASE_MEDIA_VIDEO_JOB_H
+#define QUIPU_BASE_MEDIA_VIDEO_JOB_H
 
 #include "base/os/child.h"
 

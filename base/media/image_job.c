@@ -1,7 +1,7 @@
 /* Runs quipu-image as a child process and validates its output. */
-#include "base/os/image_job.h"
 #include "base/assert.h"
-#include "base/os/helper_program.h"
+#include "base/media/helper_program.h"
+#include "base/media/image_job.h"
 
 #include <jansson.h>
 #include <stdio.h>

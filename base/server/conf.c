@@ -1,8 +1,8 @@
 /* Parses, validates and prints the server configuration. The settings are declared in conf.tbl. */
-#include "base/conf.h"
-#include "base/os/addr.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/os/addr.h"
+#include "base/server/conf.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -37,7 +37,7 @@ static const struct setting settings[] = {
 		def,	  min,	max,	  offsetof(struct conf, section.key), \
 		doc                                                           \
 	},
-#include "base/conf.tbl"
+#include "base/server/conf.tbl"
 #undef SECTION
 #undef X
 #undef END
@@ -49,7 +49,7 @@ static const struct {
 #define SECTION(name, doc) { #name, doc },
 #define END(name)
 #define X(section, key, type, def, min, max, unit, doc)
-#include "base/conf.tbl"
+#include "base/server/conf.tbl"
 #undef SECTION
 #undef X
 #undef END
@@ -616,7 +616,7 @@ void conf_doc(FILE *f)
 	size_t s, i;
 
 	fprintf(f, "# Configuration reference\n\n"
-		   "Generated from base/conf.tbl by `make docs`; do not edit.\n\n"
+		   "Generated from base/server/conf.tbl by `make docs`; do not edit.\n\n"
 		   "quipud reads its settings from an INI file (`quipud --config FILE`), the "
 		   "environment\n"
 		   "(`QUIPU_SECTION_KEY`) and the command line (`--set section.key=value`). "

@@ -1,8 +1,8 @@
 /* Sanitizes untrusted images by re-encoding them in quipu-image (tools/quipu-image/main.c), a
  * sandboxed process without file or network access. The result is rotated upright, converted to
  * sRGB and stripped of metadata such as location, time and camera. */
-#ifndef QUIPU_BASE_OS_IMAGE_JOB_H
-#define QUIPU_BASE_OS_IMAGE_JOB_H
+#ifndef QUIPU_BASE_MEDIA_IMAGE_JOB_H
+#define QUIPU_BASE_MEDIA_IMAGE_JOB_H
 
 #include "base/os/child.h"
 

@@ -1,9 +1,9 @@
 /* Validates the roles of a process and other combinations of settings, and derives values from
  * them. */
-#include "base/conf.h"
 #include "base/crypto/hash.h"
 #include "base/ipaddr.h"
 #include "base/os/addr.h"
+#include "base/server/conf.h"
 
 #include <ctype.h>
 #include <string.h>

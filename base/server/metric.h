@@ -3,18 +3,18 @@
  * Each thread updates a private copy of the metrics, so an update takes no lock and causes no
  * contention between event loops. Readers add up the copies. Only series with variable labels are
  * shared, and updated atomically. Any thread may use these functions. */
-#ifndef QUIPU_BASE_METRIC_H
-#define QUIPU_BASE_METRIC_H
+#ifndef QUIPU_BASE_SERVER_METRIC_H
+#define QUIPU_BASE_SERVER_METRIC_H
 
 #include "base/buf.h"
-#include "base/hist.h"
+#include "base/server/hist.h"
 
 #include <stdbool.h>
 #include <stdio.h>
 
 enum metric {
 #define X(kind, id, name, help, label) id,
-#include "base/metric.tbl"
+#include "base/server/metric.tbl"
 #undef X
 	METRIC_END
 };

@@ -1,5 +1,5 @@
 /* A log-linear histogram. Relaxed atomic accesses let other threads read it without a lock. */
-#include "base/hist.h"
+#include "base/server/hist.h"
 
 #include <string.h>
 

@@ -2,8 +2,8 @@
  *
  * A key maps to a slot by its hash, and the cluster's slot table maps the slot to a shard. Stored
  * data and clients depend on these functions, so they must never change. */
-#ifndef QUIPU_BASE_SLOT_H
-#define QUIPU_BASE_SLOT_H
+#ifndef QUIPU_BASE_CLUSTER_SLOT_H
+#define QUIPU_BASE_CLUSTER_SLOT_H
 
 #include "base/crypto/hash.h"
 

@@ -2,11 +2,11 @@
  *
  * A key's own setting names its file. Without that setting, the file is in the directory node.keys,
  * which defaults to the data directory. */
-#ifndef QUIPU_BASE_CRYPTO_KEY_FILES_H
-#define QUIPU_BASE_CRYPTO_KEY_FILES_H
+#ifndef QUIPU_BASE_SERVER_KEY_FILES_H
+#define QUIPU_BASE_SERVER_KEY_FILES_H
 
-#include "base/conf.h"
 #include "base/rand.h"
+#include "base/server/conf.h"
 
 enum key_kind { KEY_TOKEN, KEY_LOG, KEY_NUMBER, KEY_COSIGN, KEY_PUSH_ADDRESS, KEY_KINDS };
 

@@ -3,8 +3,8 @@
  * or under the same prefix as libquipu.so.
  *
  * It exits with an enum helper_status and explains a failure in one line on standard error. */
-#ifndef QUIPU_BASE_OS_HELPER_PROGRAM_H
-#define QUIPU_BASE_OS_HELPER_PROGRAM_H
+#ifndef QUIPU_BASE_MEDIA_HELPER_PROGRAM_H
+#define QUIPU_BASE_MEDIA_HELPER_PROGRAM_H
 
 #include "base/os/child.h"
 

@@ -4,10 +4,10 @@
  * fields again. The field names are taken from the format string, so a value cannot add a field.
  * All JSON values are strings: log stores reject a field whose type varies between lines, and an
  * ID in hexadecimal sometimes looks like a number. */
-#include "base/logf.h"
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/codec/utf8.h"
+#include "base/server/logf.h"
 
 #include <ctype.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* Reads the resource usage of this process from getrusage(2) and proc(5). */
-#include "base/os/process_metrics.h"
-#include "base/metric.h"
+#include "base/server/metric.h"
+#include "base/server/process_metrics.h"
 
 #include <dirent.h>
 #include <stdlib.h>

@@ -3,11 +3,11 @@
  * The reader parses a header, waits for the complete frame, and unmasks it in place. A frame is
  * copied only if it spans several reads. Control frames and unfragmented messages are returned
  * directly; fragments are reassembled in a buffer. */
-#include "base/codec/wsframe.h"
 #include "base/assert.h"
-#include "base/codec/base64.h"
 #include "base/bytes.h"
+#include "base/codec/base64.h"
 #include "base/crypto/hash.h"
+#include "base/proto/wsframe.h"
 
 #define FIN 0x80
 #define RESERVED 0x70

@@ -1,6 +1,6 @@
 /* The process_* metrics that Prometheus client libraries export. */
-#ifndef QUIPU_BASE_OS_PROCESS_METRICS_H
-#define QUIPU_BASE_OS_PROCESS_METRICS_H
+#ifndef QUIPU_BASE_SERVER_PROCESS_METRICS_H
+#define QUIPU_BASE_SERVER_PROCESS_METRICS_H
 
 #include <stdint.h>
 

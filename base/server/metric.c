@@ -2,9 +2,9 @@
  *
  * A metric with variable labels is a list of series, which all threads share and update atomically.
  * Any other metric has a slot in a private array of each thread. */
-#include "base/metric.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/server/metric.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -32,7 +32,7 @@ static const struct {
 	const char *name, *help, *label;
 } rows[] = {
 #define X(kind, id, name, help, label) { kind, name, help, label },
-#include "base/metric.tbl"
+#include "base/server/metric.tbl"
 #undef X
 };
 
@@ -42,7 +42,7 @@ enum {
 #define X_GAUGE(id)
 #define X_HISTOGRAM(id) H_##id,
 #define X(kind, id, name, help, label) X_##kind(id)
-#include "base/metric.tbl"
+#include "base/server/metric.tbl"
 #undef X
 	HISTS
 };
@@ -95,7 +95,7 @@ static unsigned hist_index(enum metric m)
 	case id:        \
 		return H_##id;
 #define X(kind, id, name, help, label) X_##kind(id)
-#include "base/metric.tbl"
+#include "base/server/metric.tbl"
 #undef X
 	default:
 		WRONG("metric is not a histogram");
@@ -340,7 +340,7 @@ void metric_render(struct buf *out, bool openmetrics)
 
 void metric_doc(FILE *f)
 {
-	fprintf(f, "# Metrics\n\nGenerated from base/metric.tbl by `make docs`; do "
+	fprintf(f, "# Metrics\n\nGenerated from base/server/metric.tbl by `make docs`; do "
 		   "not edit. Every process serves these at /metrics.\n\n"
 		   "| metric | kind | labels | meaning |\n|---|---|---|---|\n");
 	for (enum metric m = 0; m < METRIC_END; m++)

@@ -1,6 +1,6 @@
 /* Runs quipu-video as a child process and validates its output. */
-#include "base/os/video_job.h"
-#include "base/os/helper_program.h"
+#include "base/media/helper_program.h"
+#include "base/media/video_job.h"
 
 #include <jansson.h>
 #include <stdlib.h>
