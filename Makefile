@@ -82,13 +82,13 @@ MEDIA_TOOLS := $(if $(NO_MEDIA_TOOLS)$(filter tsan,$(MODE)),,quipu-image quipu-v
 PROGRAMS := $(MEDIA_TOOLS) $(filter-out quipu-image quipu-video, \
 	$(patsubst tools/%/main.c,%,$(wildcard tools/*/main.c)))
 WEB     := $(if $(NO_WEB),,web)
-UNITS   := $(patsubst %.c,%,$(wildcard tests/unit/*/*.c))
+UNITS   := $(patsubst %.c,%,$(wildcard tests/unit/*/*.c tests/unit/*/*/*.c))
 SIM     := $(wildcard tests/sim/*.c)
 SYSTEM  := $(wildcard tests/system/*.c tests/system/*/*.c)
 PEERS   := $(patsubst %.c,%,$(wildcard tests/interop/*.c))
 FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
 
-sources = $(wildcard $(1)/*.c $(1)/*/*.c)
+sources = $(filter-out client/web/%,$(wildcard $(1)/*.c $(1)/*/*.c $(1)/*/*/*.c))
 objects = $(patsubst %.c,$(2)/obj/%.o,$(1))
 
 # ---- Flags -------------------------------------------------------------------------------

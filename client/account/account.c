@@ -1,8 +1,8 @@
 /* The hooks of the account module, and the helpers that its operations share. */
-#include "client/account/account.h"
 #include "base/alloc.h"
+#include "client/account/account.h"
 #include "client/content/text.h"
-#include "client/core/modules.h"
+#include "client/runtime/modules.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 #ifndef QUIPU_CLIENT_ACCOUNT_ACCOUNT_H
 #define QUIPU_CLIENT_ACCOUNT_ACCOUNT_H
 
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 struct account {
 	struct registration *registration; /* between quipu_register_start() and its completion */

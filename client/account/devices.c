@@ -3,9 +3,9 @@
  * The primary device changes its local device list, and the messenger publishes it. Every step is
  * idempotent, so a failed operation can be repeated. */
 #include "client/account/account.h"
-#include "client/messenger/account_state.h"
 #include "client/account/link_text.h"
-#include "client/core/modules.h"
+#include "client/runtime/modules.h"
+#include "client/sessions/account_state.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 #define QUIPU_CLIENT_ACCOUNT_LINK_TEXT_H
 
 #include "base/crypto/sign.h"
-#include "client/e2ee/linking.h"
+#include "client/e2ee/account/linking.h"
 
 #define LINK_PATH_SIZE 64
 
@@ -13,7 +13,7 @@ struct link_invitation {
 	uint8_t aik[PRIM_KEY];
 };
 
-/* From the new device: its QR code (client/e2ee/linking.h), "&p=", and in base64url the proof that
+/* From the new device: its QR code (client/e2ee/account/linking.h), "&p=", and in base64url the proof that
  * binds its keys to the invitation's account (devlist_prove()). */
 struct link_code {
 	struct linking_code qr;

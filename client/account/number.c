@@ -1,6 +1,6 @@
 /* Implements quipu_normalize_number() with the parser that the server uses. */
 #include "base/proto/phone_number.h"
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 _Static_assert(QUIPU_NUMBER_SIZE == PHONE_E164_SIZE, "both hold a number in E.164 format");
 

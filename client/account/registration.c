@@ -6,8 +6,8 @@
  * simply registers again. */
 #include "base/alloc.h"
 #include "client/account/account.h"
-#include "client/core/modules.h"
 #include "client/e2ee/key_wrap.h"
+#include "client/runtime/modules.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
-/* Safety numbers (client/e2ee/safety.h), with which two users verify each other's identity key. */
-#include "client/e2ee/safety.h"
+/* Safety numbers (client/e2ee/account/safety.h), with which two users verify each other's identity key. */
 #include "client/account/account.h"
+#include "client/e2ee/account/safety.h"
 
 #include <string.h>
 

@@ -5,7 +5,7 @@
 #define QUIPU_CLIENT_ATTACHMENTS_ATTACHMENTS_H
 
 #include "client/attachments/upload.h"
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 /* ---- For the timeline -------------------------------------------------------------------- */
 

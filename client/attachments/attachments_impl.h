@@ -21,7 +21,7 @@
 #include "base/map.h"
 #include "client/attachments/attachments.h"
 #include "client/attachments/tus.h"
-#include "client/core/modules.h"
+#include "client/runtime/modules.h"
 
 #define MIB (1ull << 20)
 #define DAY_MS 86400000ull

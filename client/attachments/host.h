@@ -1,4 +1,4 @@
-/* What a host provides for attachments, in addition to client/core/host.h: a directory of files
+/* What a host provides for attachments, in addition to client/runtime/host.h: a directory of files
  * that have numbers as their names, and HTTP requests whose bodies are streamed. The files hold
  * only ciphertext. client/uv/files.c is the native implementation.
  *

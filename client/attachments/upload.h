@@ -59,7 +59,7 @@ int pending_upload_check(const struct pending_upload *upload, struct err *e);
 /* Returns true if two uploads result from the same draft and the same, unchanged source files. */
 bool pending_upload_same(const struct pending_upload *a, const struct pending_upload *b);
 
-/* ---- Persistence (client/messenger/pending_uploads.c), in any process -------------------- */
+/* ---- Persistence (client/attachments/pending_uploads.c), in any process -------------------- */
 
 /* Returns the lowest ID above `after`, or 0. */
 uint64_t pending_upload_next(struct db *db, uint64_t after);

@@ -6,7 +6,7 @@
 #include "base/alloc.h"
 #include "base/codec/utf8.h"
 #include "client/calls/machine.h"
-#include "client/core/modules.h"
+#include "client/runtime/modules.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

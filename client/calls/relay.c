@@ -1,6 +1,6 @@
 /* Fetches the operator's STUN and TURN servers, with credentials for one call. */
-#include "client/core/core.h"
 #include "client/quipu_calls.h"
+#include "client/runtime/runtime.h"
 
 #define FIELD_MAX 512 /* bytes in a URL, user name or password */
 

@@ -2,7 +2,7 @@
 #ifndef QUIPU_CLIENT_CONTACTS_BACKOFF_H
 #define QUIPU_CLIENT_CONTACTS_BACKOFF_H
 
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 /* Zero the struct after a success. */
 struct backoff {

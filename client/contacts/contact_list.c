@@ -2,10 +2,10 @@
  *
  * DB_VALUE_CONTACT holds one byte of STATUS_* bits per account. ID 0 holds the identity key of the
  * device for which the copy was made. */
-#include "client/contacts/contact_list.h"
 #include "base/map.h"
+#include "client/contacts/contact_list.h"
 #include "client/contacts/if_match.h"
-#include "client/core/modules.h"
+#include "client/runtime/modules.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -3,10 +3,10 @@
 #include "base/alloc.h"
 #include "client/contacts/contact_list.h"
 #include "client/contacts/names.h"
-#include "client/contacts/timer_recovery.h"
 #include "client/content/text.h"
-#include "client/core/modules.h"
-#include "client/messenger/account_state.h"
+#include "client/runtime/modules.h"
+#include "client/sessions/account_state.h"
+#include "client/timeline/timer_recovery.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -2,11 +2,11 @@
  *
  * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
  * key (32), picture hash (32) and the title. DB_VALUE_GROUP_PICTURE holds the picture. */
-#include "client/contacts/group_info.h"
 #include "base/alloc.h"
+#include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
 #include "client/content/text.h"
-#include "client/e2ee/title.h"
+#include "client/e2ee/group/title.h"
 
 #include <stdlib.h>
 

@@ -1,12 +1,12 @@
 /* The titles and pictures of groups, together called their info, as stored in the database.
  *
- * The signed group state holds only a ciphertext that commits to the info (client/e2ee/title.h).
+ * The signed group state holds only a ciphertext that commits to the info (client/e2ee/group/title.h).
  * The info itself arrives in encrypted messages, and is accepted if it matches that ciphertext. A
  * device keeps the last info that it knew until it obtains the current one. */
 #ifndef QUIPU_CLIENT_CONTACTS_GROUP_INFO_H
 #define QUIPU_CLIENT_CONTACTS_GROUP_INFO_H
 
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 /* Info as it is sent. The spans are borrowed. */
 struct group_details {

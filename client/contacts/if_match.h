@@ -2,7 +2,7 @@
 #ifndef QUIPU_CLIENT_CONTACTS_IF_MATCH_H
 #define QUIPU_CLIENT_CONTACTS_IF_MATCH_H
 
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 #define IF_MATCH_SIZE 96
 #define IF_MATCH_CONFLICTS_MAX 4 /* 412 responses after which a write fails */

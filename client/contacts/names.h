@@ -10,7 +10,7 @@
 #ifndef QUIPU_CLIENT_CONTACTS_NAMES_H
 #define QUIPU_CLIENT_CONTACTS_NAMES_H
 
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 #define NAME_SIZE (QUIPU_NAME_MAX + sizeof "-group-255")
 

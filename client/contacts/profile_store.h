@@ -3,7 +3,7 @@
 #define QUIPU_CLIENT_CONTACTS_PROFILE_STORE_H
 
 #include "client/content/profile.h"
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 /* For another account, the newest key and version that it has announced. For this account, those
  * that the server is known to have. Stored as key (16), version u64, pending u8. */

@@ -8,15 +8,15 @@
  * This account's profile is synchronized in both directions: the device fetches it, keeps the
  * newer version, and publishes that if the server lacks it. This happens after registration,
  * which changes the key, and when CRDT_PROFILE shows that another device has made a change. */
-#include "client/contacts/profiles.h"
 #include "base/alloc.h"
 #include "base/map.h"
 #include "base/token_bucket.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/if_match.h"
+#include "client/contacts/profiles.h"
 #include "client/content/text.h"
-#include "client/core/modules.h"
-#include "client/messenger/account_state.h"
+#include "client/runtime/modules.h"
+#include "client/sessions/account_state.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,8 +1,8 @@
 /* Collects an HTTP response from the host's HTTP client, and signs requests. */
-#include "client/http/http.h"
 #include "base/codec/base64.h"
 #include "base/proto/signed_request.h"
-#include "client/e2ee/identity.h"
+#include "client/e2ee/pairwise/identity.h"
+#include "client/http/http.h"
 
 #include <string.h>
 #include <strings.h>

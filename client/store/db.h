@@ -102,9 +102,9 @@ static inline struct span db_blob(sqlite3_stmt *s, int column)
 /* Small records, keyed by kind and ID. The numbers are stored, so they must not change. */
 enum db_value_kind {
 	DB_VALUE_KEY_CHECK = 0,	  /* private to the database */
-	DB_VALUE_CREDENTIALS = 1, /* ID 0: see client/core/credentials.c */
-	DB_VALUE_SECURITY = 2,	  /* see client/core/security.c */
-	DB_VALUE_STEADY_TIME = 3, /* ID 0: see client/core/steady_time.c */
+	DB_VALUE_CREDENTIALS = 1, /* ID 0: see client/runtime/credentials.c */
+	DB_VALUE_SECURITY = 2,	  /* see client/runtime/security.c */
+	DB_VALUE_STEADY_TIME = 3, /* ID 0: see client/runtime/steady_time.c */
 	DB_VALUE_CONTACT = 10,
 	DB_VALUE_PROFILE = 11,
 	DB_VALUE_GROUP_INFO = 12,
@@ -114,7 +114,7 @@ enum db_value_kind {
 	DB_VALUE_SETTINGS = 20,
 	DB_VALUE_HISTORY_TRANSFER = 30,
 	DB_VALUE_CALL = 35,	   /* ID 0: see client/calls/calls.c */
-	DB_VALUE_APPLICATION = 50, /* see client/core/values.c */
+	DB_VALUE_APPLICATION = 50, /* see client/runtime/values.c */
 };
 /* Appends the plaintext to `out`, which the caller wipes. Returns 0, ERR_NOT_FOUND,
  * ERR_CHECKSUM for a corrupt row, or the sticky error. */

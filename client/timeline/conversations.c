@@ -8,7 +8,7 @@
 #include "base/codec/utf8.h"
 #include "base/map.h"
 #include "base/minmax.h"
-#include "client/messenger/account_state.h"
+#include "client/sessions/account_state.h"
 #include "client/timeline/timeline_impl.h"
 
 #include <stdlib.h>

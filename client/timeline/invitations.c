@@ -6,7 +6,7 @@
  * also accepts a group by writing to it, by changing it, or by accepting its inviter. */
 #include "base/map.h"
 #include "base/minmax.h"
-#include "client/messenger/account_state.h"
+#include "client/sessions/account_state.h"
 #include "client/timeline/timeline_impl.h"
 
 /* Twice the server's limit, which does not count the invitations that were withdrawn. */

@@ -1,5 +1,5 @@
 /* Fetches the server's proof that a sent message is in its log (docs/reference/audit-api.md). */
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -3,7 +3,7 @@
  *
  * The outbox is kept in memory and loaded at each start, so a long backlog stays in the queue. Each
  * conversation moves on its own. */
-#include "client/messenger/messenger_impl.h"
+#include "client/sessions/manager_impl.h"
 #include "client/timeline/timeline_impl.h"
 
 #include <stdio.h>

@@ -9,7 +9,7 @@
 #ifndef QUIPU_CLIENT_TIMELINE_ROWS_H
 #define QUIPU_CLIENT_TIMELINE_ROWS_H
 
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 #include <string.h>
 

@@ -1,5 +1,5 @@
 /* Export and import of the message history, for history transfer and backups. The rest of the
- * timeline's interface is in client/quipu.h and client/core/modules.h.
+ * timeline's interface is in client/quipu.h and client/runtime/modules.h.
  *
  * A record holds one message with its delivery state, its attachment pointers and the fact of its
  * deletion; or one edit, reaction, timer change or verified group change. Records can be imported
@@ -10,7 +10,7 @@
 #ifndef QUIPU_CLIENT_TIMELINE_TIMELINE_H
 #define QUIPU_CLIENT_TIMELINE_TIMELINE_H
 
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 #define TIMELINE_RECORD_MAX (CONTENT_MAX + 1024) /* bytes */
 

@@ -25,7 +25,7 @@
 #ifndef QUIPU_CLIENT_TIMELINE_TIMELINE_IMPL_H
 #define QUIPU_CLIENT_TIMELINE_TIMELINE_IMPL_H
 
-#include "client/core/modules.h"
+#include "client/runtime/modules.h"
 #include "client/timeline/rows.h"
 #include "client/timeline/timeline.h"
 

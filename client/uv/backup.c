@@ -1,8 +1,8 @@
-/* Implements quipu_backup() and quipu_restore() on files. client/timeline/backup.c produces and
+/* Implements quipu_backup() and quipu_restore() on files. client/history/backup.c produces and
  * consumes their content. */
 #include "base/alloc.h"
 #include "base/os/file.h"
-#include "client/timeline/backup.h"
+#include "client/history/backup.h"
 
 #include <errno.h>
 #include <fcntl.h>

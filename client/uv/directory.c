@@ -3,10 +3,10 @@
  * The files are created in the order profile.json, master.key, device.db, and each of them
  * atomically. A directory in which a crash interrupted that is completed by the next open, as is
  * one that holds only a profile from the server's operator. */
-#include "client/uv/directory.h"
 #include "base/alloc.h"
 #include "base/os/file.h"
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
+#include "client/uv/directory.h"
 #include "client/uv/http_pool.h"
 #include "client/uv/keyfile.h"
 #include "client/uv/lock.h"

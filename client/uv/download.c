@@ -1,7 +1,7 @@
 /* Implements quipu_download(): saves what the core reads (client/attachments/attachments.h). */
 #include "base/alloc.h"
 #include "client/attachments/attachments.h"
-#include "client/core/modules.h"
+#include "client/runtime/modules.h"
 #include "client/uv/download_file.h"
 #include "client/uv/host.h"
 

@@ -1,9 +1,9 @@
-/* Runs the client engine (client/engine/engine.h) on a libuv loop, providing its connection and
+/* Runs the client engine (client/delivery/engine.h) on a libuv loop, providing its connection and
  * its timer. The owner decides when output is written, so that it can process input first. */
 #ifndef QUIPU_CLIENT_UV_ENGINE_H
 #define QUIPU_CLIENT_UV_ENGINE_H
 
-#include "client/engine/engine.h"
+#include "client/delivery/engine.h"
 
 #include <uv.h>
 

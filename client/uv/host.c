@@ -1,10 +1,10 @@
-/* The native host of libquipu: runs the core (client/core/host.h) on a libuv loop.
+/* The native host of libquipu: runs the core (client/runtime/host.h) on a libuv loop.
  *
  * After input, the core runs at once, so that no transaction stays open while other callbacks or
  * the application run. A wake starts an idle handle instead, which costs nothing while stopped. */
 #include "base/alloc.h"
 #include "base/media/image_job.h"
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 #include "client/uv/directory.h"
 #include "client/uv/engine.h"
 #include "client/uv/host.h"

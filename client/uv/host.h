@@ -1,4 +1,4 @@
-/* The native host of libquipu (client/core/host.h), as seen by the other files in client/uv/.
+/* The native host of libquipu (client/runtime/host.h), as seen by the other files in client/uv/.
  *
  * Code that changes the database or finishes an operation from its own libuv callback must call
  * core_wake(). quipu_close() releases the operations, which must begin closing their handles;
@@ -7,7 +7,7 @@
 #define QUIPU_CLIENT_UV_HOST_H
 
 #include "base/os/child.h"
-#include "client/core/host.h"
+#include "client/runtime/host.h"
 #include "client/uv/files.h"
 #include "client/uv/rest.h"
 

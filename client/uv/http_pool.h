@@ -7,7 +7,7 @@
 
 #include "base/list.h"
 #include "base/os/curl_loop.h"
-#include "client/engine/upgrade.h"
+#include "client/delivery/upgrade.h"
 
 #define HTTP_ERROR_MAX 300
 #define HTTP_CONNECTION_LIFETIME_S 120L /* an older connection is not reused */

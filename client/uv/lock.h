@@ -1,4 +1,4 @@
-/* The lock that selects the one process that holds a device (client/core/host.h).
+/* The lock that selects the one process that holds a device (client/runtime/host.h).
  *
  *   device.lock  locked by the holder
  *   turn.lock    locked by the process that is waiting to become the next holder

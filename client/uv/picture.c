@@ -1,6 +1,6 @@
 /* Implements quipu_make_picture(): runs quipu-image with smaller sizes until the result fits. */
 #include "base/media/image_job.h"
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 #include "client/uv/host.h"
 
 #include <errno.h>

@@ -1,10 +1,10 @@
 /* Loads, validates and updates profile.json. */
-#include "client/uv/profile.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/file.h"
-#include "client/engine/engine.h"
-#include "client/engine/upgrade.h"
+#include "client/delivery/engine.h"
+#include "client/delivery/upgrade.h"
+#include "client/uv/profile.h"
 
 #include <inttypes.h>
 #include <limits.h>

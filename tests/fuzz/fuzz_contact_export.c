@@ -2,7 +2,7 @@
  * malicious contact controls, and of group info. An accepted profile must re-encode to the same
  * bytes. */
 #include "base/assert.h"
-#include "client/contacts/export.h"
+#include "client/history/contact_records.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,7 +2,7 @@
  * selects an identity, a keyring or a session set. Accepted state must re-encode to the same
  * bytes, and using it may return errors but must not crash. */
 #include "base/assert.h"
-#include "client/e2ee/envelope.h"
+#include "client/e2ee/pairwise/envelope.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,7 +1,7 @@
 /* Fuzzes the client's collection of HTTP responses, and the key directory's JSON parsers on the
  * body. The body must be the same whether it is buffered or streamed. The first byte is unused. */
 #include "base/assert.h"
-#include "client/messenger/directory.h"
+#include "client/sessions/directory.h"
 #include "tests/lib/http_response.h"
 
 #include <string.h>

@@ -2,8 +2,8 @@
  * Accepted input must re-encode to the same bytes. The input must never decrypt as a grant. */
 #include "base/assert.h"
 #include "client/account/link_text.h"
-#include "client/e2ee/invitation.h"
-#include "client/e2ee/linking.h"
+#include "client/e2ee/account/linking.h"
+#include "client/e2ee/group/invitation.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,6 +1,6 @@
 /* Fuzzes the parser of a client's profile.json, including the gateway URLs in it. */
 #include "base/assert.h"
-#include "client/engine/upgrade.h"
+#include "client/delivery/upgrade.h"
 #include "client/uv/profile.h"
 
 #include <string.h>

@@ -3,8 +3,8 @@
  * do, so that the fuzzer reaches the plaintext parsers. */
 #include "base/assert.h"
 #include "client/content/blob.h"
-#include "client/e2ee/recovery.h"
-#include "client/e2ee/safety.h"
+#include "client/e2ee/account/recovery.h"
+#include "client/e2ee/account/safety.h"
 
 #include <string.h>
 

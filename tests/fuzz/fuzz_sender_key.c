@@ -2,7 +2,7 @@
  * Otherwise it is a group message from a malicious member, which is signed here so that the
  * fuzzer reaches the code behind the signature check. */
 #include "base/assert.h"
-#include "client/e2ee/key_distribution.h"
+#include "client/e2ee/group/key_distribution.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

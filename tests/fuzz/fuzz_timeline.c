@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "client/content/plain.h"
 #include "client/timeline/timeline.h"
-#include "tests/lib/core_fixture.h"
+#include "tests/lib/runtime_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

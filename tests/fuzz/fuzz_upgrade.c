@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/proto/wire.h"
 #include "base/proto/wsframe.h"
-#include "client/engine/upgrade.h"
+#include "client/delivery/upgrade.h"
 
 #include <string.h>
 

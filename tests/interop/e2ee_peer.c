@@ -19,7 +19,7 @@
  * After each request, all state is serialized and reloaded, as if the client had restarted. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "client/e2ee/envelope.h"
+#include "client/e2ee/pairwise/envelope.h"
 
 #include <stdio.h>
 #include <stdlib.h>

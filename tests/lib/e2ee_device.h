@@ -4,7 +4,7 @@
 #ifndef QUIPU_TESTS_LIB_E2EE_DEVICE_H
 #define QUIPU_TESTS_LIB_E2EE_DEVICE_H
 
-#include "client/e2ee/envelope.h"
+#include "client/e2ee/pairwise/envelope.h"
 
 enum { E2EE_DEVICES_MAX = 4 };
 #define E2EE_START_MS 1800000000000ull /* a Unix time in 2027 */

@@ -5,8 +5,8 @@
 #define QUIPU_TESTS_LIB_ENGINE_FIXTURE_H
 
 #include "base/proto/wire.h"
-#include "client/engine/engine.h"
-#include "client/store/store_mem.h"
+#include "client/delivery/engine.h"
+#include "tests/lib/store_mem.h"
 
 enum { DEVICE_ACCOUNT = 7, REQUEST_IDS = 1024 };
 

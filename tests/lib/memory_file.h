@@ -3,7 +3,7 @@
 #define QUIPU_TESTS_LIB_MEMORY_FILE_H
 
 #include "base/minmax.h"
-#include "client/timeline/backup_stream.h"
+#include "client/history/backup_stream.h"
 
 static inline int memory_file_append(void *arg, const void *p, size_t n, struct err *e)
 {

@@ -3,7 +3,7 @@
 #define QUIPU_TESTS_LIB_MEMORY_FILES_H
 
 #include "base/map.h"
-#include "client/core/host.h"
+#include "client/runtime/host.h"
 
 struct memory_file {
 	struct buf data;

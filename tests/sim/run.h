@@ -26,9 +26,9 @@
 #define QUIPU_TESTS_SIM_RUN_H
 
 #include "base/map.h"
-#include "client/engine/engine.h"
-#include "client/store/store_mem.h"
+#include "client/delivery/engine.h"
 #include "tests/lib/sim_faults.h"
+#include "tests/lib/store_mem.h"
 
 #include <stdio.h>
 

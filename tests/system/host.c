@@ -1,10 +1,10 @@
-/* The simulated host of libquipu (client/core/host.h). The engine runs in message mode on a
+/* The simulated host of libquipu (client/runtime/host.h). The engine runs in message mode on a
  * simulated connection, and requests fail over and are signed as in client/uv/rest.c. */
-#include "tests/system/world.h"
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/proto/signed_request.h"
 #include "base/proto/wire.h"
+#include "tests/system/world.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,7 @@
  *	main.c      runs each seed in a process of its own, and prints the coverage
  *	world.c     selects the workloads of a seed and runs the phases
  *	server.c    the gateway and the media service of each node
- *	device.c    the application on a device; host.c is its client/core/host.h
+ *	device.c    the application on a device; host.c is its client/runtime/host.h
  *	account.c   registration and linking, as a user performs them
  *	ledger.c    the messages that users have sent, and the checks of their delivery
  *	workloads/  what users, attackers and the environment do, and the checks that go with it
@@ -14,7 +14,7 @@
 #define QUIPU_TESTS_SYSTEM_WORLD_H
 
 #include "base/server/conf.h"
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 #include "tests/lib/media_store_sim.h"
 #include "tests/lib/memory_files.h"
 #include "tests/lib/sim_faults.h"

@@ -1,7 +1,7 @@
 /* Tests libquipu under WebAssembly: the replacements for OpenSSL, the device database, and a core
  * without a network that queues messages. run.mjs calls it with "write", and then with "read". */
 #include "base/assert.h"
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 #include <stdio.h>
 #include <string.h>

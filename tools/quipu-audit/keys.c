@@ -2,7 +2,7 @@
  * result against the signed tree heads. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
-#include "client/engine/upgrade.h"
+#include "client/delivery/upgrade.h"
 #include "tools/lib/audit/state_file.h"
 #include "tools/lib/keylog_replay.h"
 #include "tools/lib/rest_sync.h"

@@ -2,7 +2,7 @@
  * command line. The commands are implemented in tools/quipu-bench/commands/. */
 #include "base/alloc.h"
 #include "base/os/process.h"
-#include "client/engine/upgrade.h"
+#include "client/delivery/upgrade.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-bench/bench.h"
 

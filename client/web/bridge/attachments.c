@@ -1,10 +1,10 @@
 /* The methods and events of app/engine/attachments-api.ts. The contents of files do not pass
  * through JSON: the worker names a source or a sink by a number, and the host moves the bytes. */
-#include "client/attachments/attachments.h"
 #include "base/codec/base64.h"
 #include "base/codec/sniff.h"
+#include "client/attachments/attachments.h"
 #include "client/attachments/media_type.h"
-#include "client/core/modules.h"
+#include "client/runtime/modules.h"
 #include "client/web/bridge/method.h"
 
 #include <inttypes.h>

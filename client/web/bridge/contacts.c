@@ -1,6 +1,6 @@
 /* The methods for contacts, safety numbers and groups. */
+#include "client/e2ee/group/invitation.h"
 #include "client/web/bridge/method.h"
-#include "client/e2ee/invitation.h"
 
 #include <string.h>
 

@@ -2,8 +2,8 @@
 #include "base/codec/base64.h"
 #include "base/codec/utf8.h"
 #include "base/minmax.h"
-#include "client/core/modules.h"
 #include "client/quipu_calls.h"
+#include "client/runtime/modules.h"
 #include "client/web/bridge/method.h"
 
 #include <inttypes.h>

@@ -23,7 +23,7 @@ wasm-test: $(WASM)/test_client.wasm
 
 ifneq ($(filter wasm-test $(WASM)/%,$(MAKECMDGOALS)),)
 
-WASM_CLIENT := $(filter-out client/uv/% client/web/%,$(call sources,client))
+WASM_CLIENT := $(filter-out client/uv/%,$(call sources,client))
 WASM_HOST := $(wildcard client/web/wasm/host/*.c client/web/bridge/*.c)
 WASM_OWN := $(WASM_CLIENT) $(wildcard client/web/wasm/*.c base/codec/*.c base/proto/*.c) \
 	$(patsubst %,base/%.c,alloc buf clock err map rand $(addprefix crypto/,hash note oprf sign tlog))

@@ -1,4 +1,4 @@
-// Group invite links and encrypted group titles. client/e2ee/invitation.h and title.h describe
+// Group invite links and encrypted group titles. client/e2ee/group/invitation.h and title.h describe
 // the design. A link is "quipu:group/1/" followed by these bytes in base64url:
 //
 //   group (8) | invite key seed (32) | hash of the change that created it (16) | title

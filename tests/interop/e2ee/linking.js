@@ -1,4 +1,4 @@
-// Links a new device to an account, as specified in client/e2ee/linking.h.
+// Links a new device to an account, as specified in client/e2ee/account/linking.h.
 //
 // The new device posts a link request with its public keys, and shows their hash in a QR code.
 // The primary device scans the code, verifies the request, and encrypts a grant with the

@@ -1,5 +1,5 @@
 // A device's private prekeys, which let other devices start a session while it is offline.
-// client/e2ee/keyring.h describes the rotation and expiry rules.
+// client/e2ee/pairwise/keyring.h describes the rotation and expiry rules.
 //
 // maintain() generates and expires keys, unpublished() returns the public keys to upload, and
 // markPublished() records the upload. markUsed() records a handshake, and deleteUsed() removes

@@ -1,5 +1,5 @@
 // Safety numbers, with which two users detect a man-in-the-middle attack by comparing 60 digits
-// or scanning a QR code. client/e2ee/safety.h specifies the algorithm.
+// or scanning a QR code. client/e2ee/account/safety.h specifies the algorithm.
 
 import { bigEndian, concat } from './bytes.js';
 import { fail } from './error.js';

@@ -1,4 +1,4 @@
-// Group encryption with sender keys, as specified in client/e2ee/sender_key.h. A sender key is
+// Group encryption with sender keys, as specified in client/e2ee/group/sender_key.h. A sender key is
 // a chain key and a signing key pair. Members that receive it can decrypt later messages, but
 // cannot forge any.
 //

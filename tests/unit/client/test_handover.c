@@ -1,6 +1,6 @@
 /* Tests operations and security events when several processes share a device. */
-#include "client/messenger/messenger_impl.h"
-#include "tests/lib/core_fixture.h"
+#include "client/sessions/manager_impl.h"
+#include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

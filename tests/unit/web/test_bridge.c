@@ -1,6 +1,6 @@
 /* Tests the web app's bridge through its JSON interface, on a real core without a network. */
 #include "client/web/bridge/method.h"
-#include "tests/lib/core_fixture.h"
+#include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

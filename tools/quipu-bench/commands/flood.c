@@ -6,7 +6,7 @@
  * connections are served in turn with blocking calls. */
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
-#include "client/engine/upgrade.h"
+#include "client/delivery/upgrade.h"
 #include "tools/quipu-bench/bench.h"
 
 #include <errno.h>

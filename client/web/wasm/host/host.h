@@ -1,11 +1,11 @@
-/* The browser host of libquipu (client/core/host.h). Its JavaScript half is in
+/* The browser host of libquipu (client/runtime/host.h). Its JavaScript half is in
  * client/web/app/engine/. One WebAssembly instance runs one device.
  *
  * An import must not call an export: it copies its arguments, and reports any outcome later. */
 #ifndef QUIPU_CLIENT_WEB_WASM_HOST_HOST_H
 #define QUIPU_CLIENT_WEB_WASM_HOST_HOST_H
 
-#include "client/core/core.h"
+#include "client/runtime/runtime.h"
 
 /* Both go before a prototype. Pointers reach JavaScript as offsets into the instance's memory, and
  * 64-bit integers as BigInt. */

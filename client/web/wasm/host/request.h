@@ -2,7 +2,7 @@
 #ifndef QUIPU_CLIENT_WEB_WASM_HOST_REQUEST_H
 #define QUIPU_CLIENT_WEB_WASM_HOST_REQUEST_H
 
-#include "client/core/host.h"
+#include "client/runtime/host.h"
 
 void *web_request_start(struct core_host *h, const struct client_request *request,
 			void (*done)(void *arg, const struct client_response *response,

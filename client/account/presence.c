@@ -1,0 +1,127 @@
+/* Presence and typing indicators. Both are best effort, and only the holder has them. */
+#include "client/runtime/runtime_impl.h"
+
+#include <string.h>
+
+#define TYPING_INTERVAL_S 5
+#define TYPING_GRACE_S 3 /* how long a signal outlasts the interval */
+
+/* A group takes one signal per member, and the server allows one per second. */
+static uint32_t typing_interval_s(struct quipu *q, uint64_t conversation)
+{
+	const struct groupstate *s = is_group_id(conversation) ? core_group_state(q, conversation) :
+								 NULL;
+
+	return s && s->n > TYPING_INTERVAL_S ? s->n : TYPING_INTERVAL_S;
+}
+
+static bool typing_is_recent(struct quipu *q, uint64_t conversation)
+{
+	return conversation == q->core->typing_to &&
+	       core_now(q) <
+		       q->core->typing_us + typing_interval_s(q, conversation) * 1000 * US_PER_MS;
+}
+
+static void signal_typing(struct quipu *q, uint64_t to)
+{
+	uint32_t ttl_s = typing_interval_s(q, to) + TYPING_GRACE_S;
+	const struct groupstate *s = is_group_id(to) ? core_group_state(q, to) : NULL;
+
+	if (!is_group_id(to))
+		client_signal(q->engine, to, "typing", ttl_s);
+	else if (s && s->n <= CLIENT_SIGNAL_MAX && groupstate_role(s, q->account))
+		client_signal_group(q->engine, to, s->members, s->n, "typing", ttl_s);
+}
+
+void presence_poll(struct quipu *q)
+{
+	struct core *c = q->core;
+
+	if (!c->typing_due || client_state(q->engine) != CLIENT_LIVE || !account_shares_presence(q))
+		return;
+	if (typing_is_recent(q, c->typing_due))
+		signal_typing(q, c->typing_due);
+	c->typing_due = 0;
+}
+
+static bool is_group_member(struct quipu *q, uint64_t group, uint64_t account)
+{
+	const struct groupstate *s = is_group_id(group) ? core_group_state(q, group) : NULL;
+
+	return s && groupstate_role(s, account) != GROUP_ROLE_NONE;
+}
+
+static void on_ephemeral(struct quipu *q, const struct client_ephemeral *signal)
+{
+	struct quipu_event event = { .type = QUIPU_EVENT_PRESENCE,
+				     .id = signal->account,
+				     .online = signal->online,
+				     .time_ms = signal->last_seen_ms };
+
+	if (strcmp(signal->kind, "typing") == 0) {
+		if (signal->group && !is_group_member(q, signal->group, signal->account))
+			return;
+		event.type = QUIPU_EVENT_TYPING;
+		event.conversation = signal->group ? signal->group : signal->account;
+		event.time_ms = clock_wall_ms(q->clock) + signal->ttl_s * 1000ull;
+	} else if (*signal->kind) {
+		return;
+	}
+	core_emit(q, &event);
+}
+
+void presence_on_engine(struct quipu *q, const struct client_event *ev)
+{
+	struct core *c = q->core;
+
+	if (ev->type == CLIENT_EV_EPHEMERAL)
+		on_ephemeral(q, ev->ephemeral);
+	/* A message ends the typing indicator, so the next keystroke must renew it. In a group that
+	 * would exhaust the server's rate limit. */
+	if (ev->type == CLIENT_EV_SETTLED && ev->settled->to == c->typing_to &&
+	    typing_interval_s(q, c->typing_to) == TYPING_INTERVAL_S)
+		c->typing_to = 0;
+}
+
+void quipu_watch_presence(struct quipu *q, const uint64_t *accounts, size_t n)
+{
+	struct core *c = q->core;
+	size_t i;
+
+	c->n_watch = 0;
+	for (i = 0; i < n && c->n_watch < CLIENT_WATCH_MAX; i++)
+		if (accounts[i] && !is_group_id(accounts[i]))
+			c->watch[c->n_watch++] = accounts[i];
+	if (q->engine)
+		client_watch(q->engine, c->watch, c->n_watch);
+	core_wake(q);
+}
+
+void quipu_set_foreground(struct quipu *q, bool foreground)
+{
+	q->core->foreground = foreground;
+	if (q->engine)
+		client_set_foreground(q->engine, foreground);
+	core_wake(q);
+}
+
+void quipu_typing(struct quipu *q, uint64_t id)
+{
+	struct quipu_conversation *conversation;
+	struct core *c = q->core;
+	bool request;
+
+	if (!id || !q->engine || typing_is_recent(q, id))
+		return;
+	if (quipu_get_conversation(q, id, &conversation, NULL))
+		conversation = NULL;
+	request = conversation &&
+		  (conversation->request || conversation->invitation || conversation->lapsed);
+	quipu_free(conversation);
+	/* The sender of a pending message request must not learn that it was seen. */
+	if (request)
+		return;
+	c->typing_to = c->typing_due = id;
+	c->typing_us = core_now(q);
+	core_wake(q);
+}

@@ -1,0 +1,108 @@
+/* Presence and ephemeral signals such as typing indicators. These bypass the log and are not
+ * stored by the server, so the client resends its watch list and its own presence in each
+ * session. */
+#include "base/assert.h"
+#include "client/delivery/engine_impl.h"
+
+#include <stdio.h>
+#include <string.h>
+
+void client_watch(struct client *c, const uint64_t *accounts, unsigned n)
+{
+	struct ephemeral_state *state = &c->ephemeral;
+
+	AN(n <= CLIENT_WATCH_MAX);
+	memcpy(state->watch, accounts, n * sizeof *accounts);
+	state->n_watch = n;
+	state->watch_due = true;
+}
+
+void client_set_foreground(struct client *c, bool foreground)
+{
+	c->ephemeral.presence_due |= c->ephemeral.foreground != foreground;
+	c->ephemeral.foreground = foreground;
+}
+
+void client_signal(struct client *c, uint64_t to, const char *kind, uint32_t ttl_s)
+{
+	client_signal_group(c, 0, &to, 1, kind, ttl_s);
+}
+
+void client_signal_group(struct client *c, uint64_t group, const uint64_t *members, unsigned n,
+			 const char *kind, uint32_t ttl_s)
+{
+	struct ephemeral_state *state = &c->ephemeral;
+
+	if (c->state != CLIENT_LIVE)
+		return;
+	AN(strlen(kind) < sizeof state->kind && n <= CLIENT_SIGNAL_MAX);
+	state->n_to = 0;
+	for (unsigned i = 0; i < n; i++)
+		if (members[i] != c->cfg.account)
+			state->to[state->n_to++] = members[i];
+	state->group = group;
+	state->ttl_s = ttl_s;
+	snprintf(state->kind, sizeof state->kind, "%s", kind);
+}
+
+void ephemeral_on_welcome(struct client *c)
+{
+	c->ephemeral.watch_due = c->ephemeral.n_watch > 0;
+	c->ephemeral.presence_due = c->ephemeral.foreground;
+	c->ephemeral.n_to = 0;
+}
+
+bool ephemeral_next(struct client *c)
+{
+	struct ephemeral_state *state = &c->ephemeral;
+	struct wire *w = &c->w;
+	unsigned i;
+
+	if (state->presence_due) {
+		state->presence_due = false;
+		wire_start(w, WIRE_PRESENCE);
+		wire_set(w, W_PRESENCE, state->foreground);
+		return true;
+	}
+	if (state->watch_due) {
+		state->watch_due = false;
+		buf_clear(&state->list);
+		wire_make_array(&state->list, state->n_watch);
+		for (i = 0; i < state->n_watch; i++)
+			wire_make_id(&state->list, state->watch[i]);
+		wire_start(w, WIRE_WATCH);
+		wire_set(w, W_ID, ++c->id);
+		wire_put(w, W_ACCOUNTS, state->list.data, state->list.len);
+		return true;
+	}
+	if (state->n_to) {
+		wire_start(w, WIRE_SIGNAL);
+		wire_set(w, W_TO, state->to[--state->n_to]);
+		if (state->group)
+			wire_set(w, W_GROUP, state->group);
+		wire_puts(w, W_KIND, state->kind);
+		wire_put(w, W_BODY, "", 0);
+		wire_set(w, W_TTL, state->ttl_s);
+		return true;
+	}
+	return false;
+}
+
+void ephemeral_on_frame(struct client *c, const struct wire *w)
+{
+	struct client_ephemeral update = { .account = wire_u(w, W_FROM),
+					   .group = wire_u(w, W_GROUP) };
+	struct client_event ev = { .type = CLIENT_EV_EPHEMERAL, .ephemeral = &update };
+
+	if (w->u[W_T] == WIRE_PRESENCE) {
+		update.online = w->u[W_PRESENCE];
+		update.last_seen_ms = wire_u(w, W_LAST) * 60000;
+	} else {
+		/* The server validated the characters. snprintf() bounds the length. */
+		snprintf(update.kind, sizeof update.kind, "%.*s", (int)w->b[W_KIND].n,
+			 (const char *)w->b[W_KIND].p);
+		update.ttl_s = (uint32_t)w->u[W_TTL];
+	}
+	if (c->cfg.event && update.account)
+		c->cfg.event(c->cfg.arg, &ev);
+}

@@ -1,0 +1,399 @@
+/* Receives inbox records and delivers them to the application once and in order.
+ *
+ * A record numbered cursor + 1 is stored and delivered. A lower number is a duplicate and is
+ * dropped. A higher number means that the records in between no longer exist, which is reported
+ * as a gap. After half a window of records or CLIENT_RECV_DELAY_MS, the store is synced and the
+ * cursor is acknowledged with a recv frame. */
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/proto/message_class.h"
+#include "client/delivery/engine_impl.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define PAGE_RECORDS_MAX 500
+
+static void emit_event(struct client *c, struct client_event *ev)
+{
+	if (c->cfg.event)
+		c->cfg.event(c->cfg.arg, ev);
+}
+
+static void decode_record(const struct client *c, const struct wire *w, struct client_record *r)
+{
+	memset(r, 0, sizeof *r);
+	r->n = wire_u(w, W_N);
+	r->from = wire_u(w, W_FROM);
+	r->seq = wire_u(w, W_SEQ);
+	r->lamport = wire_u(w, W_LAMPORT);
+	r->stamp = wire_u(w, W_STAMP);
+	r->time_ms = wire_u(w, W_TIME);
+	r->group = wire_u(w, W_GROUP);
+	r->device = (uint32_t)wire_u(w, W_DEV);
+	r->flags = (uint32_t)wire_u(w, W_FLAGS);
+	if (r->from != c->cfg.account)
+		r->flags &= ~CLIENT_RECORD_OWN;
+	r->ttl = (uint32_t)wire_u(w, W_TTL);
+	r->cls = (uint8_t)wire_u(w, W_CLASS);
+	if (wire_has(w, W_MID) && w->b[W_MID].n == sizeof r->mid)
+		memcpy(r->mid, w->b[W_MID].p, sizeof r->mid);
+	if (wire_has(w, W_BODY)) {
+		r->body = w->b[W_BODY].p;
+		r->body_len = w->b[W_BODY].n;
+	}
+}
+
+/* A record is encrypted if it has per-device keys or is a group message. Server events
+ * are not encrypted. */
+static bool is_encrypted(const struct wire *w)
+{
+	return wire_has(w, W_LIST) || (wire_has(w, W_GROUP) && wire_u(w, W_CLASS) != CLASS_EVENT);
+}
+
+/* ---- the inbox cursor -------------------------------------------------------------------- */
+
+bool client_store_meta(struct client *c)
+{
+	struct client_meta m = { .cursor = c->inbox.cursor,
+				 .lamport = c->lamport,
+				 .id = c->outbox.id,
+				 .counter = c->outbox.counter,
+				 .session_ms = c->session_ms,
+				 .epoch = c->inbox.epoch,
+				 .has_cursor = c->inbox.has_cursor,
+				 .probe_due = c->outbox.probe_due };
+	struct err e;
+
+	c->dirty = true;
+	if (c->cfg.store->ops->meta(c->cfg.store, &m, &e) == 0)
+		return true;
+	client_store_failed(c, &e);
+	return false;
+}
+
+static void schedule_ack(struct client *c)
+{
+	struct client_inbox *in = &c->inbox;
+	uint64_t now = client_now(c);
+
+	if (in->ack_due_us == 0)
+		in->ack_due_us = now + CLIENT_RECV_DELAY_MS * 1000ull;
+	/* Acknowledge at half the window, so that delivery does not stall. */
+	if (in->cursor - in->acked >= (in->window + 1) / 2)
+		in->ack_due_us = now;
+}
+
+static void skip_gap(struct client *c, uint64_t from, uint64_t to, bool truncated)
+{
+	struct client_event ev = {
+		.type = CLIENT_EV_GAP, .from = from, .to = to, .truncated = truncated
+	};
+
+	c->inbox.cursor = to;
+	if (!client_store_meta(c))
+		return;
+	emit_event(c, &ev);
+	schedule_ack(c);
+}
+
+void inbox_on_welcome(struct client *c, const struct wire *w)
+{
+	struct client_inbox *in = &c->inbox;
+	struct wire_bytes reason = w->b[W_REASON];
+	bool resumed = wire_u(w, W_RESUMED);
+	uint64_t oldest = wire_u(w, W_TRUNCATED);
+
+	in->end = wire_u(w, W_N);
+	if (wire_u(w, W_WINDOW))
+		in->window = (uint32_t)w->u[W_WINDOW];
+	if (!resumed && wire_has(w, W_REASON) && reason.n == 8 &&
+	    memcmp(reason.p, "rollback", 8) == 0) {
+		client_stop(c, "rollback");
+		return;
+	}
+	if (!resumed && wire_has(w, W_REASON) && reason.n == 5 &&
+	    memcmp(reason.p, "ahead", 5) == 0) {
+		client_stop(c, "ahead");
+		return;
+	}
+	if (!resumed) {
+		/* This is the first session, or the shard lost history, so start at the
+		 * server's cursor. Stored records remain, and unsettled messages keep their
+		 * sequence numbers. */
+		in->start_pending = !wire_has(w, W_CURSOR);
+		in->cursor = wire_u(w, W_CURSOR);
+	}
+	if (!resumed || in->epoch != wire_u(w, W_EPOCH) || !in->has_cursor) {
+		in->epoch = (uint32_t)wire_u(w, W_EPOCH);
+		/* If the server gave no cursor, there is none to store yet. */
+		in->has_cursor = !in->start_pending;
+		if (in->has_cursor && !client_store_meta(c))
+			return;
+	}
+	in->acked = in->cursor;
+	if (oldest > in->cursor + 1 && !in->start_pending)
+		skip_gap(c, in->cursor + 1, oldest - 1, true);
+}
+
+/* ---- encrypted records ------------------------------------------------------------------- */
+
+static void decode_envelope(const struct wire *w, const struct client_record *r,
+			    struct client_in_envelope *envelope)
+{
+	struct wire_iter it;
+	struct wire_key key;
+
+	memset(envelope, 0, sizeof *envelope);
+	envelope->record = *r;
+	envelope->record.form = CLIENT_ENCRYPTED;
+	envelope->list_epoch = (uint32_t)wire_u(w, W_LIST);
+	/* 0 would mean that the body is inline. Only a group that has moved can have a message at
+	 * offset 0, and the server then finds it by its Lamport timestamp. */
+	if (r->flags & CLIENT_RECORD_POINTER)
+		envelope->offset = wire_u(w, W_OFFSET) ? wire_u(w, W_OFFSET) : 1;
+	if (!wire_has(w, W_KEY))
+		return;
+	wire_iter_init(&it, w, W_KEY);
+	if (!wire_iter_key(&it, &key))
+		return;
+	envelope->kind = key.kind;
+	envelope->key = key.bytes.p;
+	envelope->key_len = key.bytes.n;
+}
+
+/* Decrypts a record, and stores the ratchet state and the cursor atomically. */
+static void decrypt_and_store(struct client *c, const struct client_in_envelope *envelope)
+{
+	struct client_store *store = c->cfg.store;
+	struct client_record r = envelope->record;
+	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
+	struct buf content = BUF_INIT;
+	enum client_decrypt_result result;
+	bool stored;
+	struct err e;
+	int rv = 0;
+
+	store->ops->begin(store);
+	result = c->cfg.cipher->ops->decrypt(c->cfg.cipher, envelope, &content);
+	if (result == CLIENT_DECRYPT_OK || result == CLIENT_DECRYPT_FAILED) {
+		r.form = result == CLIENT_DECRYPT_OK ? CLIENT_ENCRYPTED : CLIENT_UNREADABLE;
+		r.body = NULL; /* the plaintext must not reach the store */
+		r.body_len = 0;
+		rv = store->ops->record(store, &r, &e);
+		stored = rv == 0;
+	} else {
+		stored = client_store_meta(c);
+	}
+	c->dirty = true;
+	if (store->ops->commit(store, &e) || !stored) {
+		if (!c->err.code)
+			client_store_failed(c, &e);
+	} else if (result == CLIENT_DECRYPT_OK || result == CLIENT_DECRYPT_FAILED) {
+		r.body = content.data;
+		r.body_len = (uint32_t)content.len;
+		emit_event(c, &ev);
+	}
+	if (content.data)
+		explicit_bzero(content.data, content.cap);
+	buf_release(&content);
+}
+
+void client_decrypt_deferred(struct client *c, const struct client_in_envelope *envelope)
+{
+	if (!c->err.code)
+		decrypt_and_store(c, envelope);
+}
+
+/* ---- records -------------------------------------------------------------- */
+
+void inbox_on_deliver(struct client *c, const struct wire *w)
+{
+	struct client_inbox *in = &c->inbox;
+	struct client_record r;
+	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
+	struct client_in_envelope envelope;
+	struct err e;
+
+	decode_record(c, w, &r);
+	if (r.n == 0)
+		return;
+	if (in->start_pending) {
+		in->start_pending = false;
+		in->has_cursor = true;
+		in->cursor = in->acked = r.n - 1;
+		if (!client_store_meta(c))
+			return;
+	}
+	client_observe_timestamps(c, r.lamport, r.stamp);
+	if (r.n <= in->cursor) {
+		/* A duplicate shows that the gateway has not received the current cursor. */
+		schedule_ack(c);
+		return;
+	}
+	if (r.n > in->cursor + 1)
+		skip_gap(c, in->cursor + 1, r.n - 1, true);
+	if (c->state == CLIENT_STOPPED)
+		return;
+	if (r.n > in->end)
+		in->end = r.n;
+	if (r.stamp > in->stamp)
+		in->stamp = r.stamp;
+	if (r.flags & CLIENT_RECORD_GONE) {
+		skip_gap(c, r.n, r.n, false);
+		return;
+	}
+	c->dirty = true;
+	if (c->cfg.cipher && is_encrypted(w)) {
+		in->cursor = r.n;
+		decode_envelope(w, &r, &envelope);
+		decrypt_and_store(c, &envelope);
+		schedule_ack(c);
+		return;
+	}
+	if (c->cfg.store->ops->record(c->cfg.store, &r, &e)) {
+		client_store_failed(c, &e);
+		return;
+	}
+	in->cursor = r.n;
+	schedule_ack(c);
+	emit_event(c, &ev);
+}
+
+void inbox_disconnected(struct client *c)
+{
+	c->inbox.ack_due_us = 0;
+	c->inbox.n_fetch = 0;
+}
+
+/* ---- outgoing frames --------------------------------------------------------------------- */
+
+bool inbox_ack_due(const struct client *c, uint64_t now)
+{
+	const struct client_inbox *in = &c->inbox;
+
+	return in->ack_due_us && (now >= in->ack_due_us || c->closing || c->draining);
+}
+
+bool inbox_next(struct client *c)
+{
+	struct client_inbox *in = &c->inbox;
+	struct wire *w = &c->w;
+	unsigned i;
+
+	if (inbox_ack_due(c, client_now(c))) {
+		if (!client_sync(c))
+			return false;
+		in->ack_due_us = 0;
+		in->acked = in->cursor;
+		wire_start(w, WIRE_RECV);
+		wire_set(w, W_CURSOR, in->cursor);
+		return true;
+	}
+	for (i = 0; i < in->n_fetch && !c->closing && !c->draining; i++) {
+		struct inbox_fetch *f = &in->fetch[i];
+
+		if (f->sent)
+			continue;
+		f->sent = true;
+		f->id = ++c->id;
+		wire_start(w, WIRE_SYNC);
+		wire_set(w, W_ID, f->id);
+		wire_set(w, W_LIMIT, f->limit);
+		wire_set(w, f->before ? W_BEFORE : W_CURSOR, f->before ? f->before : f->cursor);
+		return true;
+	}
+	return false;
+}
+
+/* ---- pages ---------------------------------------------------------------- */
+
+int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t limit, struct err *e)
+{
+	struct client_inbox *in = &c->inbox;
+	struct inbox_fetch *f;
+
+	if (c->state != CLIENT_CATCHUP && c->state != CLIENT_LIVE)
+		return err_set(e, ERR_UNAVAILABLE, "cannot fetch inbox page: not connected");
+	if (limit < 1 || limit > PAGE_RECORDS_MAX || cursor > WIRE_U_MAX || before > WIRE_U_MAX)
+		return err_set(e, ERR_INVALID,
+			       "cannot fetch inbox page: the cursor or the limit (1 to 500) is out "
+			       "of range");
+	if (in->n_fetch == CLIENT_FETCHES_MAX)
+		return err_set(e, ERR_FULL,
+			       "cannot fetch inbox page: %u requests are already pending",
+			       CLIENT_FETCHES_MAX);
+	f = &in->fetch[in->n_fetch++];
+	memset(f, 0, sizeof *f);
+	f->cursor = cursor;
+	f->before = before;
+	f->limit = limit;
+	return 0;
+}
+
+static bool remove_fetch(struct client *c, uint64_t id)
+{
+	struct client_inbox *in = &c->inbox;
+	unsigned i;
+
+	for (i = 0; i < in->n_fetch; i++) {
+		if (!in->fetch[i].sent || in->fetch[i].id != id)
+			continue;
+		in->n_fetch--;
+		memmove(&in->fetch[i], &in->fetch[i + 1], (in->n_fetch - i) * sizeof in->fetch[0]);
+		return true;
+	}
+	return false;
+}
+
+void inbox_on_page(struct client *c, const struct wire *w)
+{
+	struct client_event ev = { .type = CLIENT_EV_PAGE };
+	struct client_record *recs;
+	struct wire_iter it;
+	struct wire *item;
+	uint64_t max_lamport = 0, max_stamp = 0;
+	size_t n = 0;
+
+	if (!remove_fetch(c, wire_u(w, W_ID)))
+		return;
+	recs = xmalloc(PAGE_RECORDS_MAX * sizeof *recs);
+	item = xmalloc(sizeof *item);
+	wire_iter_init(&it, w, W_ITEMS);
+	while (n < PAGE_RECORDS_MAX && wire_iter_item(&it, item)) {
+		decode_record(c, item, &recs[n]);
+		/* The message key was consumed on first delivery, so the record cannot be
+		 * decrypted again. */
+		if (c->cfg.cipher && is_encrypted(item)) {
+			recs[n].form = CLIENT_UNREADABLE;
+			recs[n].body_len = 0;
+		}
+		if (recs[n].lamport > max_lamport)
+			max_lamport = recs[n].lamport;
+		if (recs[n].stamp > max_stamp)
+			max_stamp = recs[n].stamp;
+		n++;
+	}
+	client_observe_timestamps(c, max_lamport, max_stamp);
+	ev.records = recs;
+	ev.n_records = n;
+	ev.next = wire_u(w, W_NEXT);
+	ev.complete = wire_u(w, W_COMPLETE);
+	emit_event(c, &ev);
+	free(item);
+	free(recs);
+}
+
+/* Reports a rejected page request as an empty, incomplete page. */
+bool inbox_on_error(struct client *c, const struct wire *w)
+{
+	struct client_event ev = { .type = CLIENT_EV_PAGE };
+	char name[32];
+
+	if (!wire_has(w, W_ID) || !remove_fetch(c, w->u[W_ID]))
+		return false;
+	wire_problem_name(w, name, sizeof name, NULL);
+	ev.reason = name;
+	emit_event(c, &ev);
+	return true;
+}

@@ -1,0 +1,630 @@
+/* The queue of each destination, and the server's responses. outbox.h describes the design.
+ *
+ * A response to a message in flight has one of these effects:
+ *
+ *   ack or 404       the message is settled
+ *   429 or 5xx       its destination backs off, and then sends one message at a time
+ *   `gap`            it is sent again after its predecessor, which its `after` field names
+ *   device mismatch  it is encrypted again, and keeps its number
+ *   other errors     it is replaced by a void */
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/backoff.h"
+#include "base/minmax.h"
+#include "base/proto/group_change.h"
+#include "base/proto/message_class.h"
+#include "client/delivery/engine_impl.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* A destination may have this many messages of each sort even when others fill the outbox. */
+#define BACKLOG_RESERVED 8
+#define AUTOMATIC_BACKLOG_MAX 512
+
+static void init_destination(struct outbox_destination *d, uint64_t to, unsigned window)
+{
+	*d = (struct outbox_destination){ .to = to, .window = window, .waiting = "" };
+	list_init(&d->items);
+	list_init(&d->link);
+}
+
+void outbox_init(struct client_outbox *o, uint64_t account)
+{
+	map_init(&o->destinations);
+	map_init(&o->by_seq);
+	init_destination(&o->probe, account, 1);
+	for (unsigned i = 0; i < READY_LISTS; i++)
+		list_init(&o->ready[i]);
+	list_init(&o->delayed);
+	list_init(&o->prepared);
+	list_init(&o->in_flight);
+	list_init(&o->window);
+	o->retry_us = UINT64_MAX;
+}
+
+static void free_item(struct outbox_item *item)
+{
+	client_out_envelope_release(&item->e.envelope);
+	free((void *)(uintptr_t)item->e.body);
+	free(item);
+}
+
+static void free_items(struct outbox_destination *d)
+{
+	struct list *l;
+
+	while ((l = list_pop(&d->items)))
+		free_item(container_of(l, struct outbox_item, link));
+}
+
+void outbox_release(struct client_outbox *o)
+{
+	MAP_FOREACH(slot, &o->destinations) {
+		free_items(slot->val);
+		free(slot->val);
+	}
+	free_items(&o->probe);
+	map_release(&o->destinations);
+	map_release(&o->by_seq);
+}
+
+/* A probe is a void that replaces no message. */
+static bool is_probe(const struct client_entry *e)
+{
+	return e->cls == CLASS_VOID && !e->problem[0] && !e->corrupt;
+}
+
+static struct outbox_destination *find_or_add_destination(struct client *c, uint64_t to)
+{
+	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+
+	if (d)
+		return d;
+	d = xmalloc(sizeof *d);
+	init_destination(d, to, c->cfg.detect_rollback ? 1 : SEND_WINDOW);
+	map_put(&c->outbox.destinations, to, d);
+	return d;
+}
+
+static struct outbox_item *add_item(struct client *c, const struct client_entry *e)
+{
+	struct client_outbox *o = &c->outbox;
+	struct outbox_destination *d = is_probe(e) ? &o->probe : find_or_add_destination(c, e->to);
+	struct outbox_item *item = xcalloc(1, sizeof *item);
+
+	item->e = *e;
+	item->e.body = e->body_len ? memcpy(xmalloc(e->body_len), e->body, e->body_len) : NULL;
+	client_out_envelope_copy(&item->e.envelope, &e->envelope);
+	item->destination = d;
+	list_append(&d->items, &item->link);
+	list_init(&item->state_link);
+	list_init(&item->window_link);
+	if (e->seq) {
+		map_put(&o->by_seq, e->seq, item);
+		o->lane_items[seq_lane(e->seq)]++;
+		o->counter = max_u64(o->counter, seq_counter(e->seq));
+	}
+	d->n++;
+	d->n_automatic += e->automatic;
+	o->n++;
+	o->n_blocked += d->blocked;
+	o->bytes += e->body_len;
+	o->id = max_u64(o->id, e->id);
+	/* A destination that is listed keeps its place, unless it now has priority. */
+	if (list_empty(&d->link) || (!e->automatic && d->n - d->n_automatic == 1))
+		outbox_schedule(o, d);
+	return item;
+}
+
+static void unlink_item(struct client_outbox *o, struct outbox_item *item)
+{
+	struct outbox_destination *d = item->destination;
+
+	list_remove(&item->link);
+	list_remove(&item->window_link);
+	if (item->e.seq) {
+		map_del(&o->by_seq, item->e.seq);
+		o->lane_items[seq_lane(item->e.seq)]--;
+	}
+	d->n--;
+	d->n_automatic -= item->e.automatic;
+	o->n--;
+	o->n_blocked -= d->blocked;
+	o->bytes -= item->e.body_len;
+	if (!d->n) {
+		d->awaits_keys = false;
+		d->failures = 0;
+		d->retry_us = 0;
+	}
+	outbox_requeue(o, item);
+}
+
+void outbox_store(struct client *c, struct outbox_item *item)
+{
+	struct err e;
+
+	item->sync_gen = c->sync_gen;
+	c->dirty = true;
+	if (c->cfg.store->ops->put(c->cfg.store, &item->e, &e))
+		client_store_failed(c, &e);
+}
+
+/* Stored values go into frames unchanged, and the encoder asserts their ranges. */
+static bool is_encodable(const struct client_outbox *o, const struct client_entry *e)
+{
+	if (e->envelope.body && !e->envelope.keys_len && !is_group_id(e->to))
+		return false;
+	return e->seq <= WIRE_U_MAX && e->after <= WIRE_U_MAX && e->seen <= WIRE_U_MAX &&
+	       e->cls <= CLASS_STATE && !map_get(&o->by_seq, e->seq);
+}
+
+void outbox_load(struct client *c, const struct client_entry *e)
+{
+	if (!is_encodable(&c->outbox, e)) {
+		c->outbox.invalid_id = e->id;
+		return;
+	}
+	/* The cipher may keep state for a corrupt entry, so it must learn the outcome. */
+	add_item(c, e)->e.encrypted |= e->corrupt && c->cfg.cipher;
+}
+
+/* ---- enqueueing -------------------------------------------------------------------------- */
+
+/* Returns true if the outbox is less than `quarters` / 4 full. */
+static bool is_below(const struct client_outbox *o, unsigned quarters)
+{
+	return o->n < CLIENT_OUTBOX_MAX / 4 * quarters &&
+	       o->bytes + CLIENT_ENCRYPTED_MAX <= CLIENT_OUTBOX_BYTES_MAX / 4 * quarters;
+}
+
+/* Long backlogs share the first quarter of the outbox. Automatic messages never use the last. */
+bool client_has_room(const struct client *c, uint64_t to, bool automatic)
+{
+	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	size_t n = !d ? 0 : automatic ? d->n_automatic : d->n - d->n_automatic;
+
+	if (n < BACKLOG_RESERVED)
+		return is_below(&c->outbox, automatic ? 3 : 4);
+	return n < (automatic ? AUTOMATIC_BACKLOG_MAX : CLIENT_BACKLOG) && is_below(&c->outbox, 1);
+}
+
+static int validate_draft(const struct client *c, const struct client_draft *draft, struct err *e)
+{
+	const struct client_outbox *o = &c->outbox;
+	size_t limit = draft->encrypted ? CLIENT_ENCRYPTED_MAX : CLIENT_BODY_MAX;
+
+	if (draft->to == 0 || draft->cls < CLASS_MESSAGE || draft->cls > CLASS_STATE)
+		return err_set(e, ERR_INVALID,
+			       "cannot send: a destination and a class from 1 to 6 are "
+			       "required");
+	if (draft->body_len > limit)
+		return err_set(e, ERR_TOO_LARGE,
+			       "cannot send: the message is %zu bytes, the limit is %zu",
+			       draft->body_len, limit);
+	AN(!draft->encrypted || (c->cfg.cipher && draft->mid));
+	if (!is_below(o, 4))
+		return err_set(e, ERR_FULL, "cannot send: the outbox is full with %zu messages",
+			       o->n);
+	if (draft->automatic && !client_has_room(c, draft->to, true))
+		return err_set(e, ERR_FULL,
+			       "cannot send: %zu messages are waiting for this destination",
+			       client_backlog(c, draft->to));
+	/* Each item, this message and a probe may still need a number. */
+	if (o->counter + o->n + 2 > SEND_COUNTER_MAX)
+		return err_set(e, ERR_FULL,
+			       "cannot send: this device has exhausted its sequence numbers");
+	return 0;
+}
+
+static void enqueue(struct client *c, const struct client_draft *draft)
+{
+	struct client_entry entry = { .id = c->outbox.id + 1,
+				      .to = draft->to,
+				      .seen = c->lamport,
+				      .composed_ms = clock_wall_ms(c->cfg.clock),
+				      .cls = draft->cls,
+				      .ttl = draft->ttl,
+				      .flags = draft->flags,
+				      .encrypted = draft->encrypted,
+				      .automatic = draft->automatic,
+				      .body = draft->body,
+				      .body_len = (uint32_t)draft->body_len };
+
+	if (draft->mid)
+		memcpy(entry.mid, draft->mid, sizeof entry.mid);
+	else
+		rand_fill(c->cfg.rand, entry.mid, sizeof entry.mid);
+	outbox_store(c, add_item(c, &entry));
+}
+
+int client_send(struct client *c, const struct client_draft *draft, uint64_t *id, struct err *e)
+{
+	int rv = validate_draft(c, draft, e);
+
+	if (rv)
+		return rv;
+	enqueue(c, draft);
+	*id = c->outbox.id;
+	if (c->err.code && e)
+		*e = c->err;
+	return c->err.code;
+}
+
+void outbox_add_probe(struct client *c)
+{
+	c->outbox.probe_due = false;
+	enqueue(c, &(struct client_draft){ .to = c->cfg.account, .cls = CLASS_VOID });
+}
+
+/* ---- waiting ----------------------------------------------------------------------------- */
+
+size_t client_backlog(const struct client *c, uint64_t to)
+{
+	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+
+	return d ? d->n : 0;
+}
+
+bool client_has_user_message(const struct client *c, uint64_t to)
+{
+	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+
+	return d && d->n > d->n_automatic;
+}
+
+const char *client_waiting(const struct client *c, uint64_t to)
+{
+	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+
+	return d ? d->waiting : "";
+}
+
+bool client_is_blocked(const struct client *c, uint64_t to)
+{
+	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+
+	return d && d->blocked;
+}
+
+void outbox_set_waiting(struct client *c, struct outbox_destination *d, const char *waiting,
+			bool blocked)
+{
+	const struct client_event ev = { .type = CLIENT_EV_WAITING,
+					 .to = d->to,
+					 .reason = waiting };
+	bool changed = strcmp(d->waiting, waiting) != 0;
+
+	c->outbox.n_blocked -= d->blocked ? d->n : 0;
+	c->outbox.n_blocked += blocked ? d->n : 0;
+	d->blocked = blocked;
+	d->waiting = waiting;
+	if (changed && c->cfg.event && d != &c->outbox.probe)
+		c->cfg.event(c->cfg.arg, &ev);
+}
+
+static void resume_destination(struct client_outbox *o, struct outbox_destination *d)
+{
+	if (!d || !d->awaits_keys)
+		return;
+	d->awaits_keys = false;
+	outbox_schedule(o, d);
+}
+
+void client_keys_ready(struct client *c, uint64_t to)
+{
+	if (to) {
+		resume_destination(&c->outbox, map_get(&c->outbox.destinations, to));
+		return;
+	}
+	MAP_FOREACH(slot, &c->outbox.destinations)
+		resume_destination(&c->outbox, slot->val);
+}
+
+/* ---- settling ---------------------------------------------------------------------------- */
+
+/* Stores the outcome and the cipher's resulting changes in one transaction. */
+static int store_outcome(struct client *c, const struct outbox_item *item,
+			 const struct client_settled *settled, struct err *e)
+{
+	const struct client_store_ops *store = c->cfg.store->ops;
+	struct client_cipher *cipher = c->cfg.cipher;
+	int rv, commit_rv;
+
+	if (!item->e.encrypted || !cipher->ops->on_settled)
+		return store->settle(c->cfg.store, settled, e);
+	store->begin(c->cfg.store);
+	rv = store->settle(c->cfg.store, settled, e);
+	cipher->ops->on_settled(cipher, settled);
+	commit_rv = store->commit(c->cfg.store, rv ? NULL : e);
+	return rv ? rv : commit_rv;
+}
+
+static void settle(struct client *c, struct outbox_item *item, struct client_settled *settled)
+{
+	struct client_event ev = { .type = CLIENT_EV_SETTLED, .settled = settled };
+	struct outbox_destination *d = item->destination;
+	struct err e;
+
+	settled->id = item->e.id;
+	settled->seq = item->e.seq;
+	settled->to = item->e.to;
+	settled->composed_ms = item->e.composed_ms;
+	memcpy(settled->mid, item->e.mid, sizeof settled->mid);
+	/* A message that left no record cannot be a predecessor. This correction is not stored:
+	 * after a restart the successor receives `gap` and clears its `after` field. */
+	if (item->e.seq && !settled->lamport && item->link.next != &d->items)
+		container_of(item->link.next, struct outbox_item, link)->e.after = item->e.after;
+	unlink_item(&c->outbox, item);
+	c->dirty = true;
+	if (store_outcome(c, item, settled, &e))
+		client_store_failed(c, &e);
+	if (!d->n || settled->outcome == CLIENT_ACKED)
+		outbox_set_waiting(c, d, "", false);
+	if (c->cfg.event && !is_probe(&item->e))
+		c->cfg.event(c->cfg.arg, &ev);
+	free_item(item);
+}
+
+/* A void keeps the reason for which it replaced its message. */
+static void settle_rejected(struct client *c, struct outbox_item *item, const char *problem)
+{
+	struct client_settled settled = { .outcome = CLIENT_REJECTED,
+					  .problem = item->e.problem[0] ? item->e.problem :
+									  problem };
+
+	settle(c, item, &settled);
+}
+
+void outbox_withdraw(struct client *c, struct outbox_item *item, const char *problem)
+{
+	struct outbox_destination *d = item->destination;
+
+	/* The wait of a destination concerns its first message, and a void need not share it. */
+	if (item == outbox_first(d)) {
+		d->awaits_keys = false;
+		d->retry_us = 0;
+	}
+	if (!item->e.seq) {
+		settle_rejected(c, item, problem);
+		return;
+	}
+	snprintf(item->e.problem, sizeof item->e.problem, "%s", *problem ? problem : "refused");
+	item->e.original_cls = item->e.cls;
+	item->e.cls = CLASS_VOID;
+	outbox_requeue(&c->outbox, item);
+	outbox_store(c, item);
+}
+
+void client_cancel(struct client *c, uint64_t to, uint64_t id)
+{
+	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+
+	if (!d)
+		return;
+	LIST_FOREACH(l, &d->items) {
+		struct outbox_item *item = container_of(l, struct outbox_item, link);
+
+		if (item->e.id == id && item->e.cls != CLASS_VOID) {
+			outbox_withdraw(c, item, "cancelled");
+			return;
+		}
+	}
+}
+
+void client_cancel_automatic(struct client *c, uint64_t to)
+{
+	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+
+	if (!d)
+		return;
+	LIST_FOREACH_SAFE(l, &d->items) {
+		struct outbox_item *item = container_of(l, struct outbox_item, link);
+
+		if (item->e.automatic && item->e.cls != CLASS_VOID)
+			outbox_withdraw(c, item, "cancelled");
+	}
+}
+
+/* ---- responses --------------------------------------------------------------------------- */
+
+/* After a rejection the window grows as in the slow start of TCP (RFC 5681). A duplicate proves
+ * nothing about a store that was rolled back, because it may predate the copy. */
+static void grow_window(struct outbox_destination *d, bool dup)
+{
+	if (dup && !d->accepted)
+		return;
+	if (!d->accepted && !d->failures)
+		d->window = SEND_WINDOW;
+	else if (d->window < SEND_WINDOW)
+		d->window++;
+	d->accepted = true;
+}
+
+void outbox_on_ack(struct client *c, const struct wire *w)
+{
+	struct outbox_item *item = map_get(&c->outbox.by_seq, wire_u(w, W_SEQ));
+	struct client_settled settled = { .outcome = CLIENT_ACKED,
+					  .dup = wire_u(w, W_DUP),
+					  .lamport = wire_u(w, W_LAMPORT),
+					  .stamp = wire_u(w, W_STAMP),
+					  .offset = wire_u(w, W_OFFSET),
+					  .shard = (uint32_t)wire_u(w, W_SHARD),
+					  .time_ms = wire_u(w, W_TIME) };
+
+	client_observe_timestamps(c, settled.lamport, settled.stamp);
+	/* Ignore duplicate acks, and acks of messages not sent on this connection. */
+	if (!item || item->request_id <= c->first_id)
+		return;
+	if (c->outbox.in_flight.next == &item->state_link)
+		c->outbox.progress_us = client_now(c);
+	if (item->e.cls == CLASS_VOID) {
+		/* An earlier request may have been the message or the void. */
+		if (item->state != SEND_IN_FLIGHT || wire_u(w, W_ID) != item->request_id)
+			return;
+		if (!item->conflicted || !settled.dup) {
+			settled.outcome = CLIENT_REJECTED;
+			settled.problem = item->e.problem;
+		}
+	} else {
+		grow_window(item->destination, settled.dup);
+		item->destination->failures = 0;
+	}
+	settle(c, item, &settled);
+}
+
+static bool bucket_is(const struct wire *w, const char *name)
+{
+	struct wire_bytes b = wire_problem_text(w, "bucket");
+
+	return b.n == strlen(name) && !memcmp(b.p, name, b.n);
+}
+
+/* Classifies a temporary rejection. One failure of the server is not reported, because it is
+ * usually over by the next attempt. */
+static void explain_wait(struct client *c, struct outbox_destination *d, const struct wire *w,
+			 const char *name, unsigned status)
+{
+	if (!strcmp(name, "mailbox-full") || bucket_is(w, "strangers-mailbox"))
+		outbox_set_waiting(c, d, "mailbox-full", true);
+	else if (bucket_is(w, "sends") || bucket_is(w, "strangers-quiet"))
+		outbox_set_waiting(c, d, "recipient-rate", true);
+	else if (status == 429)
+		outbox_set_waiting(c, d, "account-rate", false);
+	else if (d->failures > 1)
+		outbox_set_waiting(c, d, "unavailable",
+				   !strcmp(name, "unavailable") || !strcmp(name, "disk-full"));
+}
+
+/* Backs off exponentially, but for at least `server_ms`. A destination that stays blocked is then
+ * retried at intervals of an eighth of its wait so far. */
+static void back_off(struct client *c, struct outbox_destination *d, uint64_t server_ms)
+{
+	uint64_t now = client_now(c);
+	uint64_t ms = backoff_delay(CLIENT_RETRY_MIN_MS, CLIENT_RETRY_MAX_MS, d->failures - 1);
+
+	if (d->failures == 1)
+		d->failed_us = now;
+	if (d->blocked)
+		ms = max_u64(ms, min_u64((now - d->failed_us) / 8000, CLIENT_BLOCKED_RETRY_MS));
+	d->retry_us = now + max_u64(backoff_jitter_down(ms * 1000, c->cfg.rand),
+				    min_u64(server_ms, CLIENT_BACKOFF_MAX_MS) * 1000);
+	LIST_FOREACH(l, &d->items) {
+		struct outbox_item *item = container_of(l, struct outbox_item, link);
+
+		if (!item->e.seq)
+			break;
+		item->overdue_us = 0;
+	}
+}
+
+/* Only the first message of a destination determines its backoff. The others are retried when
+ * their turn comes. */
+static void retry_later(struct client *c, struct outbox_item *item, const struct wire *w,
+			const char *name, unsigned status)
+{
+	struct outbox_destination *d = item->destination;
+
+	d->window = 1;
+	if (item == outbox_first(d)) {
+		d->failures++;
+		explain_wait(c, d, w, name, status);
+		back_off(c, d, wire_u(w, W_RETRY_MS));
+	}
+	outbox_requeue(&c->outbox, item);
+}
+
+/* Requeues a message for encryption with updated device lists, under the same sequence number.
+ * Returns false if it is not encrypted or has reached the retry limit. */
+static bool requeue_for_encryption(struct client *c, struct outbox_item *item, const struct wire *w)
+{
+	struct client_device_mismatch m = { .own = wire_problem_flag(w, "own") };
+
+	if (!item->e.encrypted || item->e.cls == CLASS_VOID ||
+	    item->reencryptions == CLIENT_REENCRYPTIONS_MAX)
+		return false;
+	item->reencryptions++;
+	outbox_requeue(&c->outbox, item);
+	/* The envelopes of its successors are for the same devices. */
+	for (struct list *l = &item->link; l != &item->destination->items; l = l->next) {
+		struct outbox_item *stale = container_of(l, struct outbox_item, link);
+
+		client_out_envelope_release(&stale->e.envelope);
+		if (stale->state == SEND_PREPARED)
+			outbox_requeue(&c->outbox, stale);
+	}
+	m.n_stale = wire_problem_numbers(w, "stale", m.stale, DEVLIST_DEVICES_MAX);
+	c->cfg.cipher->ops->on_mismatch(c->cfg.cipher, &item->e, &m);
+	return true;
+}
+
+/* The recipient has the message that the void was to replace. The copy for this account's other
+ * devices may still be missing, and only a retry of the message itself adds it. */
+static void on_void_conflict(struct client *c, struct outbox_item *item)
+{
+	struct client_entry *e = &item->e;
+
+	item->conflicted = true;
+	if ((e->original_cls == CLASS_MESSAGE || e->original_cls == CLASS_CONTROL) &&
+	    !is_group_id(e->to)) {
+		e->cls = e->original_cls;
+		e->problem[0] = 0;
+	}
+	outbox_requeue(&c->outbox, item);
+}
+
+static struct outbox_item *find_item_for_error(struct client *c, const struct wire *w)
+{
+	if (wire_has(w, W_SEQ))
+		return map_get(&c->outbox.by_seq, w->u[W_SEQ]);
+	LIST_FOREACH(l, &c->outbox.in_flight) {
+		struct outbox_item *item = container_of(l, struct outbox_item, state_link);
+
+		if (item->request_id == wire_u(w, W_ID))
+			return item;
+	}
+	return NULL;
+}
+
+bool outbox_on_error(struct client *c, const struct wire *w)
+{
+	struct outbox_item *item = find_item_for_error(c, w);
+	char name[32];
+	unsigned status;
+
+	if (!item)
+		return wire_has(w, W_SEQ);
+	/* Ignore a response to an earlier attempt. */
+	if (item->state != SEND_IN_FLIGHT || (wire_has(w, W_ID) && w->u[W_ID] != item->request_id))
+		return true;
+	wire_problem_name(w, name, sizeof name, &status);
+	if (status == 404) {
+		settle_rejected(c, item, name);
+	} else if (!strcmp(name, "seq-conflict") && item->e.problem[0] && !item->conflicted) {
+		on_void_conflict(c, item);
+	} else if (!strcmp(name, "seq-conflict") || !strcmp(name, "settled")) {
+		/* The sequence number was used before, so the store was rolled back. */
+		outbox_requeue(&c->outbox, item);
+		client_stop(c, "rollback");
+	} else if (!strcmp(name, "gap") && item->e.after && !outbox_previous(item)) {
+		/* The named predecessor was rejected, and no earlier message is pending. */
+		item->e.after = 0;
+		outbox_requeue(&c->outbox, item);
+	} else if ((!strcmp(name, "device-mismatch") || !strcmp(name, "device-stale") ||
+		    !strcmp(name, "group-epoch")) &&
+		   requeue_for_encryption(c, item, w)) {
+		/* The message is encrypted again for the current devices or group epoch. */
+	} else if (status == 429 && bucket_is(w, "strangers")) {
+		/* The recipient has not accepted this account, and may never do so. */
+		outbox_withdraw(c, item, "unanswered");
+	} else if (!strcmp(name, "gap") || status >= 500 || status == 429 || status == 401 ||
+		   status == 0) {
+		retry_later(c, item, w, name, status);
+	} else if (item->e.cls == CLASS_VOID) {
+		settle_rejected(c, item, name);
+	} else {
+		outbox_withdraw(c, item, name);
+	}
+	return true;
+}

@@ -1,0 +1,25 @@
+/* The backup that restores an account after all its devices are lost. It holds the private
+ * account identity key (AIK) and the state key, encrypted under a passphrase (key_wrap.h). The
+ * server stores the backup and rate-limits its retrieval.
+ *
+ * The plaintext is CBOR {1 account u, 2 AIK seed b32, 3 state key b32} (notation in fields.h). */
+#ifndef QUIPU_CLIENT_E2EE_ACCOUNT_RECOVERY_H
+#define QUIPU_CLIENT_E2EE_ACCOUNT_RECOVERY_H
+
+#include "client/e2ee/key_wrap.h"
+
+struct recovery {
+	uint64_t account;
+	uint8_t aik_seed[PRIM_KEY], state_key[PRIM_KEY];
+};
+
+/* Appends the encrypted backup. Except in tests, `cost` is key_wrap_sensitive. Returns the
+ * errors of key_wrap_encrypt(). */
+int recovery_encrypt(const struct recovery *secrets, struct span passphrase,
+		     struct key_wrap_cost cost, struct rand *r, struct buf *out, struct err *e);
+
+/* Decrypts a backup. Returns the errors of key_wrap_decrypt(). */
+int recovery_decrypt(struct recovery *secrets, const void *p, size_t n, struct span passphrase,
+		     struct err *e);
+
+#endif

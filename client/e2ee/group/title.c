@@ -1,0 +1,47 @@
+/* Encrypts and verifies group titles. title.h describes the format. */
+#include "base/assert.h"
+#include "base/proto/group_change.h"
+#include "client/content/content.h"
+#include "client/e2ee/group/title.h"
+
+#define AD_LABEL "quipu/1 group-title"
+
+enum { PAD_BLOCK = 64, AD_LEN = sizeof AD_LABEL + 8 };
+
+_Static_assert(CONTENT_TITLE_MAX / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK + PRIM_AEAD_TAG <=
+		       GROUPCHANGE_DATA_MAX,
+	       "an encrypted title must fit in a group change");
+
+void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text,
+		   const uint8_t *picture_hash, struct buf *out)
+{
+	static const uint8_t nonce[PRIM_AEAD_NONCE];
+	size_t padded = text.n / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK;
+	uint8_t ad[AD_LEN + SHA256_LEN], *data = buf_extend(out, padded + PRIM_AEAD_TAG);
+
+	AN(text.n <= CONTENT_TITLE_MAX);
+	memset(data, 0, padded);
+	if (text.n)
+		memcpy(data, text.p, text.n);
+	data[text.n] = 0x80;
+	memcpy(ad, AD_LABEL, sizeof AD_LABEL);
+	put_be64(ad + sizeof AD_LABEL, group);
+	if (picture_hash)
+		memcpy(ad + AD_LEN, picture_hash, SHA256_LEN);
+	prim_aead_encrypt(data, key, nonce, ad, picture_hash ? sizeof ad : AD_LEN, data, padded);
+}
+
+/* Encryption is deterministic, so comparing ciphertexts is sufficient. */
+bool title_matches(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
+		   struct span text, const uint8_t *picture_hash)
+{
+	struct buf b = BUF_INIT;
+	bool same;
+
+	if (key->n != PRIM_KEY || text.n > CONTENT_TITLE_MAX)
+		return false;
+	title_encrypt(key->p, group, text, picture_hash, &b);
+	same = b.len == n && memcmp(b.data, ciphertext, n) == 0;
+	buf_release(&b);
+	return same;
+}

@@ -1,0 +1,26 @@
+/* Encrypts a group title for a signed group change (base/proto/group_change.h). The server can
+ * thus enforce the permission to set the title without reading it.
+ *
+ *   ciphertext  XChaCha20-Poly1305 with a zero nonce; each key encrypts only one title
+ *   plaintext   UTF-8 title | 0x80 | zeros up to a multiple of 64 bytes
+ *   AD          "quipu/1 group-title" | 0x00 | group (8, big-endian) | SHA-256 of the group's
+ *               picture, if it has one
+ *
+ * Members receive the title, the picture and the key in a CONTENT_GROUP or CONTENT_GROUP_ANSWER
+ * message, and accept them if they match the ciphertext. */
+#ifndef QUIPU_CLIENT_E2EE_GROUP_TITLE_H
+#define QUIPU_CLIENT_E2EE_GROUP_TITLE_H
+
+#include "client/e2ee/fields.h"
+#include "client/e2ee/primitives.h"
+
+/* Appends the ciphertext of a title of at most CONTENT_TITLE_MAX bytes. `picture_hash` is NULL
+ * if there is no picture. */
+void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text,
+		   const uint8_t *picture_hash, struct buf *out);
+
+/* Returns true if `ciphertext` is the encryption of `text` under `key`. */
+bool title_matches(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
+		   struct span text, const uint8_t *picture_hash);
+
+#endif

@@ -1,0 +1,576 @@
+/* The "Groups" section of client/quipu.h. The messenger signs and submits the changes, and groups.c
+ * distributes titles and pictures. */
+#include "client/content/text.h"
+#include "client/groups/info_sync.h"
+#include "client/runtime/modules.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define INVITATIONS_MAX 256 /* the server's limit */
+
+_Static_assert((int)QUIPU_ROLE_OWNER == GROUP_ROLE_OWNER &&
+		       (int)QUIPU_RULE_APPROVAL == GROUPRULES_APPROVAL,
+	       "the API uses the values of the group change format");
+
+/* ---- Reading ----------------------------------------------------------------------------- */
+
+/* `s` is NULL for a group whose changes have not been fetched yet. */
+static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
+			   const struct group_info *info, const struct groupstate *s)
+{
+	struct quipu_member *members;
+	struct buf picture = BUF_INIT;
+	struct group_details d = { 0 };
+	uint32_t i;
+
+	g->title = info ? result_copy(result, info->title, strlen(info->title)) : "";
+	if (info)
+		group_info_get(q, info, &d, &picture);
+	if (d.picture.n)
+		g->picture = (struct quipu_picture){ result_copy(result, d.picture.p, d.picture.n),
+						     d.picture.n };
+	prim_wipe_buf(&picture);
+	if (!s)
+		return;
+	g->epoch = s->epoch;
+	g->rules = s->rules;
+	g->timer_s = s->timer;
+	if (!info || !(info->flags & GROUP_DENIED))
+		g->role = (enum quipu_role)groupstate_role(s, q->account);
+	g->has_invitation = !prim_is_zero(s->invite_key, sizeof s->invite_key);
+	g->n_members = s->n;
+	g->members = members = result_alloc(result, (s->n + 1) * sizeof *members);
+	for (i = 0; i < s->n; i++)
+		members[i] = (struct quipu_member){ s->members[i], (enum quipu_role)s->roles[i],
+						    s->unapproved[i] };
+}
+
+int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu_error *error)
+{
+	int rv = core_enter(q, CORE_ACCOUNT, error);
+	const struct group_table *t;
+	struct quipu_groups *list;
+	struct quipu_group *items;
+	size_t i;
+
+	*groups = NULL;
+	if (rv)
+		return rv;
+	t = group_table(q);
+	list = result_new(sizeof *list);
+	list->items = items = result_alloc(list, (t->n + 1) * sizeof *items);
+	for (i = 0; i < t->n; i++) {
+		const struct group_info *info = t->items[i];
+		const struct groupstate *s = core_group_state(q, info->id);
+
+		if (info->flags & GROUP_DENIED ||
+		    (s ? !groupstate_role(s, q->account) : !(info->flags & GROUP_REFETCH)))
+			continue;
+		items[list->n].id = info->id;
+		describe_group(q, list, &items[list->n++], info, s);
+	}
+	rv = core_leave(q, QUIPU_OK, error);
+	if (rv)
+		quipu_free(list);
+	else
+		*groups = list;
+	return rv;
+}
+
+int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
+		    struct quipu_error *error)
+{
+	int rv = core_enter(q, CORE_ACCOUNT, error);
+	struct quipu_group *g = NULL;
+	const struct groupstate *s;
+
+	*group = NULL;
+	if (rv)
+		return rv;
+	s = is_group_id(id) ? core_group_state(q, id) : NULL;
+	if (s) {
+		g = result_new(sizeof *g);
+		g->id = id;
+		describe_group(q, g, g, group_info_find(q, id), s);
+	} else {
+		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			       "cannot show the group: its details have not been received yet");
+	}
+	rv = core_leave(q, rv, error);
+	if (rv)
+		quipu_free(g);
+	else
+		*group = g;
+	return rv;
+}
+
+/* ---- Submitting a change ----------------------------------------------------------------- */
+
+struct change_op {
+	struct core_op op;
+	uint64_t group;
+	bool submitted, applied, leaves;
+	char **code;			      /* receives the invitation, if not NULL */
+	char title[INVITATION_TITLE_MAX + 1]; /* of the invitation that is being joined */
+};
+
+static const struct problem {
+	const char *name;
+	int code;
+	const char *text;
+} problems[] = {
+	{ "not-member", QUIPU_ERR_DENIED, "you are not a member of this group" },
+	{ "role", QUIPU_ERR_DENIED, "your role in the group does not allow this" },
+	{ "no-target", QUIPU_ERR_INVALID, "that account is not a member of the group" },
+	{ "member", QUIPU_ERR_INVALID, "that account is already a member of the group" },
+	{ "group-full", QUIPU_ERR_INVALID, "the group has reached its member limit" },
+	{ "link", QUIPU_ERR_DENIED, "this invitation is no longer valid; ask for a new one" },
+	{ "exists", QUIPU_ERR_EXISTS, "another member has already created an invitation" },
+	{ "unknown-recipient", QUIPU_ERR_SERVER,
+	  "cannot add a member: the account does not exist or does not allow you to add it" },
+	{ "unverified", QUIPU_ERR_DENIED,
+	  "cannot approve the member: the account has a new identity" },
+	{ "group-history", QUIPU_ERR_VERIFY,
+	  "the server returned a group change that failed verification" },
+};
+
+static void on_change_event(struct core_op *op, const struct messenger_event *ev)
+{
+	struct change_op *c = (struct change_op *)op;
+	size_t i;
+
+	if (!c->submitted || c->applied || ev->account != c->group)
+		return;
+	c->applied = ev->type == MESSENGER_EV_GROUP_DONE;
+	if (ev->type != MESSENGER_EV_GROUP_REJECTED)
+		return;
+	for (i = 0; i < sizeof problems / sizeof *problems; i++)
+		if (strcmp(problems[i].name, ev->reason) == 0) {
+			core_op_fail(op, problems[i].code, ev->reason, "%s", problems[i].text);
+			return;
+		}
+	core_op_fail(op, QUIPU_ERR_SERVER, ev->reason,
+		     "cannot change the group: the change was rejected (%s)", ev->reason);
+}
+
+static void return_invitation(struct change_op *c, const struct group_info *info)
+{
+	struct buf text = BUF_INIT;
+	struct invitation invite;
+
+	if (messenger_group_invite(c->op.q->messenger, c->group, &invite)) {
+		snprintf(invite.title, sizeof invite.title, "%s", info ? info->title : "");
+		invitation_format_link(&invite, &text);
+		buf_u8(&text, 0);
+		*c->code = result_string((const char *)text.data);
+	} else {
+		core_op_fail(&c->op, QUIPU_ERR_DENIED, "link",
+			     "another member has already revoked the invitation");
+	}
+	prim_wipe_buf(&text);
+	prim_wipe(&invite, sizeof invite);
+}
+
+static void poll_change(struct core_op *op)
+{
+	struct change_op *c = (struct change_op *)op;
+	const struct groupstate *s;
+	struct group_info *info;
+
+	if (!c->applied || groups_announcing(op->q, c->group))
+		return;
+	info = group_info_find(op->q, c->group);
+	/* The title in an invitation is unverified, and serves until a member supplies one. */
+	if (*c->title && info && !*info->title)
+		group_info_set(op->q, info, &(struct group_details){ .title = span_text(c->title) },
+			       1);
+	if (c->code)
+		return_invitation(c, info);
+	/* The server takes any change by a member as its consent. An account that is a member after
+	 * leaving has been added again, and that invitation is open. */
+	s = core_group_state(op->q, c->group);
+	if (c->leaves != (s && groupstate_role(s, op->q->account)))
+		timeline_answer_invitation(op->q, c->group, !c->leaves);
+	core_op_succeed(op);
+}
+
+static const struct core_op_type change_op_type = { .size = sizeof(struct change_op),
+						    .needs = CORE_CONNECT,
+						    .on_messenger = on_change_event,
+						    .poll = poll_change };
+
+static bool check_group_id(uint64_t group, struct quipu_op *user)
+{
+	if (!is_group_id(group))
+		core_op_reject(user, QUIPU_ERR_INVALID, "group", "%016" PRIx64 " is not a group",
+			       group);
+	return is_group_id(group);
+}
+
+/* Returns NULL, having set user->error, if the operation cannot start. */
+static struct change_op *start_change(struct quipu *q, uint64_t group, const uint64_t *accounts,
+				      size_t n, struct quipu_op *user)
+{
+	struct change_op *c;
+	size_t i;
+
+	if (!check_group_id(group, user))
+		return NULL;
+	if (n > GROUPCHANGE_TARGETS_MAX) {
+		core_op_reject(user, QUIPU_ERR_INVALID, "group",
+			       "cannot change %zu members at once: the limit is %d", n,
+			       GROUPCHANGE_TARGETS_MAX);
+		return NULL;
+	}
+	for (i = 0; i < n; i++)
+		if (!accounts[i] || is_group_id(accounts[i])) {
+			core_op_reject(user, QUIPU_ERR_INVALID, "group",
+				       "cannot change the group: %016" PRIx64 " is not an account",
+				       accounts[i]);
+			return NULL;
+		}
+	c = core_op_start(q, &change_op_type, user);
+	if (c)
+		c->group = group;
+	return c;
+}
+
+static void submit(struct change_op *c, const struct messenger_group_request *request)
+{
+	struct err e;
+	int rv = messenger_group_change(c->op.q->messenger, c->group, request, &e);
+
+	c->submitted = rv == 0;
+	c->leaves = request->action == GROUPCHANGE_LEAVE;
+	if (rv)
+		core_op_fail(&c->op, rv == ERR_FULL ? QUIPU_ERR_BUSY : QUIPU_ERR_INVALID, "group",
+			     "%s", e.msg);
+	core_wake(c->op.q);
+}
+
+static int change(struct quipu *q, uint64_t group, const struct messenger_group_request *request,
+		  struct quipu_op *user)
+{
+	struct change_op *c = start_change(q, group, request->accounts, request->n, user);
+
+	if (!c)
+		return user->error.code;
+	submit(c, request);
+	return QUIPU_OK;
+}
+
+/* ---- Title and picture ------------------------------------------------------------------- */
+
+/* Validates the arguments, which may be NULL, and normalizes the title into `text`. */
+static int check_info(const char *title, const struct quipu_picture *picture, struct buf *text,
+		      struct quipu_op *user)
+{
+	struct err e;
+
+	if (title && text_normalize_name(text, span_text(title), QUIPU_NAME_MAX, &e))
+		return core_op_reject(user, QUIPU_ERR_INVALID, "name", "invalid group name: %s",
+				      e.msg);
+	if (picture && picture->size > QUIPU_PICTURE_MAX)
+		return core_op_reject(
+			user, QUIPU_ERR_INVALID, "picture",
+			"cannot change the group: the picture is %zu bytes, the limit is %d",
+			picture->size, QUIPU_PICTURE_MAX);
+	return QUIPU_OK;
+}
+
+/* Submits a change that commits to the title and picture of `d` under a new key. */
+static void submit_info(struct change_op *c, struct messenger_group_request request,
+			struct group_details d)
+{
+	struct buf ciphertext = BUF_INIT;
+	uint8_t key[PRIM_KEY];
+
+	rand_fill(c->op.q->rand, key, sizeof key);
+	d.key = span_of(key, sizeof key);
+	group_details_encrypt(&d, c->group, &ciphertext);
+	request.data = span_of(ciphertext.data, ciphertext.len);
+	submit(c, &request);
+	if (c->submitted)
+		groups_save_draft(c->op.q, c->group, &d);
+	prim_wipe(key, sizeof key);
+	buf_release(&ciphertext);
+}
+
+int quipu_group_create(struct quipu *q, const char *title, const struct quipu_picture *picture,
+		       const uint64_t *members, size_t n, uint64_t *group, struct quipu_op *user)
+{
+	const struct messenger_group_request request = { .action = GROUPCHANGE_CREATE,
+							 .accounts = members,
+							 .n = (unsigned)n };
+	struct change_op *c = NULL;
+	struct buf text = BUF_INIT;
+
+	if (check_info(title ? title : "", picture, &text, user) == QUIPU_OK)
+		c = start_change(q, rand_u64(q->rand) | 1ull << 63, members, n, user);
+	if (c) {
+		struct group_details d = { .title = { text.data, text.len } };
+
+		if (picture)
+			d.picture = span_of(picture->data, picture->size);
+		*group = c->group;
+		submit_info(c, request, d);
+	}
+	prim_wipe_buf(&text);
+	return c ? QUIPU_OK : user->error.code;
+}
+
+int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
+			 const struct quipu_picture *picture, struct quipu_op *user)
+{
+	struct buf text = BUF_INIT, old_picture = BUF_INIT;
+	const struct group_info *info;
+	struct group_details d = { 0 };
+	const struct groupstate *s;
+	struct change_op *c = NULL;
+
+	if (check_info(title, picture, &text, user) == QUIPU_OK)
+		c = start_change(q, group, NULL, 0, user);
+	if (!c) {
+		prim_wipe_buf(&text);
+		return user->error.code;
+	}
+	s = messenger_group_state(q->messenger, group);
+	info = group_info_find(q, group);
+	if (info)
+		group_info_get(q, info, &d, &old_picture);
+	if (title)
+		d.title = span_of(text.data, text.len);
+	if (picture)
+		d.picture = span_of(picture->data, picture->size);
+	if (!title && !(info && s && (!s->title_len || group_info_is_current(info, s))))
+		core_op_fail(
+			&c->op, QUIPU_ERR_BUSY, "group-info",
+			"cannot change the picture: the group's name has not been received yet");
+	else
+		submit_info(c, (struct messenger_group_request){ .action = GROUPCHANGE_TITLE }, d);
+	prim_wipe_buf(&text);
+	prim_wipe_buf(&old_picture);
+	return QUIPU_OK;
+}
+
+/* ---- Members and settings ---------------------------------------------------------------- */
+
+static int change_members(struct quipu *q, uint64_t group, enum groupchange_action action,
+			  const uint64_t *accounts, size_t n, struct quipu_op *user)
+{
+	struct change_op *c;
+
+	if (n == 0)
+		return core_op_reject(user, QUIPU_ERR_INVALID, "group",
+				      "cannot change the members: no account is given");
+	c = start_change(q, group, accounts, n, user);
+	if (!c)
+		return user->error.code;
+	submit(c, &(struct messenger_group_request){
+			  .action = action, .accounts = accounts, .n = (unsigned)n });
+	return QUIPU_OK;
+}
+
+int quipu_group_add(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,
+		    struct quipu_op *user)
+{
+	return change_members(q, group, GROUPCHANGE_ADD, accounts, n, user);
+}
+
+int quipu_group_remove(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,
+		       struct quipu_op *user)
+{
+	return change_members(q, group, GROUPCHANGE_REMOVE, accounts, n, user);
+}
+
+int quipu_group_approve(struct quipu *q, uint64_t group, uint64_t account, struct quipu_op *user)
+{
+	return change_members(q, group, GROUPCHANGE_APPROVE, &account, 1, user);
+}
+
+int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *user)
+{
+	const struct messenger_group_request request = { .action = GROUPCHANGE_LEAVE };
+
+	return change(q, group, &request, user);
+}
+
+int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum quipu_role role,
+			 struct quipu_op *user)
+{
+	const struct messenger_group_request request = { .action = GROUPCHANGE_ROLE,
+							 .accounts = &account,
+							 .n = 1,
+							 .role = (enum group_member_role)role };
+
+	if (role < QUIPU_ROLE_MEMBER || role > QUIPU_ROLE_OWNER)
+		return core_op_reject(user, QUIPU_ERR_INVALID, "group",
+				      "cannot change the group: %d is not a role", (int)role);
+	return change(q, group, &request, user);
+}
+
+int quipu_group_set_rule(struct quipu *q, uint64_t group, enum quipu_rule rule, bool admins_only,
+			 struct quipu_op *user)
+{
+	const uint32_t bits = rule;
+	const struct messenger_group_request request = { .action = GROUPCHANGE_RULES,
+							 .number = admins_only ? bits : 0,
+							 .preserve_rules = GROUPRULES_ALL & ~bits };
+
+	if (!bits || bits > GROUPRULES_ALL)
+		return core_op_reject(user, QUIPU_ERR_INVALID, "group",
+				      "cannot change the group: %" PRIu32 " is not a rule", bits);
+	return change(q, group, &request, user);
+}
+
+int quipu_group_set_timer(struct quipu *q, uint64_t group, uint32_t seconds, struct quipu_op *user)
+{
+	const struct messenger_group_request request = { .action = GROUPCHANGE_TIMER,
+							 .number = seconds };
+
+	return change(q, group, &request, user);
+}
+
+/* ---- Invitation codes -------------------------------------------------------------------- */
+
+int quipu_group_invite(struct quipu *q, uint64_t group, bool replace, char **code,
+		       struct quipu_op *user)
+{
+	struct change_op *c = start_change(q, group, NULL, 0, user);
+	struct invitation invite = { 0 };
+
+	*code = NULL;
+	if (!c)
+		return user->error.code;
+	c->code = code;
+	rand_fill(q->rand, invite.seed, sizeof invite.seed);
+	submit(c, &(struct messenger_group_request){ .action = GROUPCHANGE_INVITE,
+						     .invite = &invite,
+						     .only_if_absent = !replace });
+	prim_wipe(&invite, sizeof invite);
+	return QUIPU_OK;
+}
+
+int quipu_group_revoke_invite(struct quipu *q, uint64_t group, struct quipu_op *user)
+{
+	const struct messenger_group_request request = { .action = GROUPCHANGE_INVITE };
+
+	return change(q, group, &request, user);
+}
+
+int quipu_group_join(struct quipu *q, const char *code, uint64_t *group, struct quipu_op *user)
+{
+	struct change_op *c = NULL;
+	struct invitation invite;
+	int rv = invitation_parse_link(&invite, code, strlen(code));
+
+	if (rv == ERR_VERSION)
+		core_op_reject(user, QUIPU_ERR_VERSION, "invitation",
+			       "cannot join: the invitation requires a newer version of quipu");
+	else if (rv)
+		core_op_reject(user, QUIPU_ERR_INVALID, "invitation",
+			       "cannot join: invalid invitation");
+	else
+		c = start_change(q, invite.group, NULL, 0, user);
+	if (c) {
+		*group = invite.group;
+		memcpy(c->title, invite.title, sizeof c->title);
+		submit(c, &(struct messenger_group_request){ .action = GROUPCHANGE_JOIN,
+							     .invite = &invite });
+	}
+	prim_wipe(&invite, sizeof invite);
+	return c ? QUIPU_OK : user->error.code;
+}
+
+/* ---- Groups that non-contacts added this account to -------------------------------------- */
+
+struct list_op {
+	struct core_op op;
+	struct quipu_invitations **list;
+};
+
+static bool get_id(const json_t *object, const char *field, uint64_t *id)
+{
+	const char *text = json_string_value(json_object_get(object, field));
+
+	return text && core_parse_id(text, id);
+}
+
+static void on_invitations(struct core_op *op, const struct core_response *r)
+{
+	const json_t *array = json_object_get(r->json, "invitations"), *item;
+	struct quipu_invitations *list;
+	struct quipu_invitation *items;
+	size_t i;
+
+	if (!r->ok) {
+		core_op_fail_response(op, r, "cannot list invitations");
+		return;
+	}
+	list = result_new(sizeof *list);
+	list->items = items = result_alloc(list, INVITATIONS_MAX * sizeof *items);
+	json_array_foreach(array, i, item)
+		if (list->n < INVITATIONS_MAX && get_id(item, "group", &items[list->n].group) &&
+		    get_id(item, "inviter", &items[list->n].inviter))
+			list->n++;
+	*((struct list_op *)op)->list = list;
+	core_op_succeed(op);
+}
+
+int quipu_get_invitations(struct quipu *q, struct quipu_invitations **list, struct quipu_op *user)
+{
+	static const struct core_op_type type = { .size = sizeof(struct list_op),
+						  .needs = CORE_ACTIVE };
+	struct list_op *l = core_op_start(q, &type, user);
+
+	*list = NULL;
+	if (!l)
+		return user->error.code;
+	l->list = list;
+	core_op_request(&l->op,
+			&(struct core_request){ .method = "GET", .path = "/v1/invitations" },
+			on_invitations);
+	return QUIPU_OK;
+}
+
+static void on_accepted(struct core_op *op, const struct core_response *r)
+{
+	if (!r->ok) {
+		core_op_fail_response(op, r, "cannot accept the invitation");
+		return;
+	}
+	timeline_answer_invitation(op->q, ((struct change_op *)op)->group, true);
+	core_op_succeed(op);
+}
+
+/* An invitation that is gone counts as declined, so that a decline can be repeated. */
+static void on_declined(struct core_op *op, const struct core_response *r)
+{
+	struct change_op *c = (struct change_op *)op;
+
+	if (!r->ok && r->status != 404) {
+		core_op_fail_response(op, r, "cannot decline the invitation");
+		return;
+	}
+	timeline_answer_invitation(op->q, c->group, false);
+	submit(c, &(struct messenger_group_request){ .action = GROUPCHANGE_LEAVE });
+}
+
+int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *user)
+{
+	static const struct core_op_type accept_type = { .size = sizeof(struct change_op),
+							 .needs = CORE_ACTIVE | CORE_DEVICE };
+	char path[40];
+	const struct core_request request = { .method = accept ? "PUT" : "DELETE", .path = path };
+	struct change_op *c = NULL;
+
+	if (check_group_id(group, user))
+		c = core_op_start(q, accept ? &accept_type : &change_op_type, user);
+	if (!c)
+		return user->error.code;
+	c->group = group;
+	snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64, group);
+	core_op_request(&c->op, &request, accept ? on_accepted : on_declined);
+	return QUIPU_OK;
+}

@@ -1,0 +1,107 @@
+/* Exports and imports profiles and group info. export.h describes the records. */
+#include "client/contacts/profiles.h"
+#include "client/history/contact_records.h"
+#include "client/runtime/modules.h"
+
+static void collect_id(void *arg, uint64_t id, struct span value)
+{
+	(void)value;
+	buf_u64(arg, id);
+}
+
+static bool encode_profile(struct quipu *q, uint64_t account, struct buf *out)
+{
+	struct profile_key k;
+
+	profile_key_get(q, account, &k);
+	buf_u8(out, EXPORTED_PROFILE);
+	buf_u64(out, account);
+	buf_lv(out, k.key, k.version && account != q->account ? sizeof k.key : 0);
+	prim_wipe(&k, sizeof k);
+	return db_value_get(q->db, DB_VALUE_PROFILE, account, out) == 0;
+}
+
+static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
+{
+	const struct group_info *info = group_info_find(q, group);
+	const struct groupstate *s = core_group_state(q, group);
+	struct buf picture = BUF_INIT;
+	struct group_details d;
+
+	if (!info)
+		return false;
+	group_info_get(q, info, &d, &picture);
+	buf_u8(out, EXPORTED_GROUP);
+	buf_u64(out, group);
+	buf_u8(out, info->suffix);
+	buf_u8(out, s ? groupstate_role(s, q->account) != 0 : (info->flags & GROUP_REFETCH) != 0);
+	group_details_encode(&d, out);
+	prim_wipe_buf(&picture);
+	return true;
+}
+
+void contacts_export(struct quipu *q, void (*put)(void *arg, struct span record), void *arg)
+{
+	struct buf ids = BUF_INIT;
+	size_t at;
+
+	db_value_each(q->db, DB_VALUE_GROUP_INFO, collect_id, &ids);
+	db_value_each(q->db, DB_VALUE_PROFILE, collect_id, &ids);
+	for (at = 0; at < ids.len; at += 8) {
+		uint64_t id = get_u64(ids.data + at);
+		struct buf b = BUF_INIT;
+
+		if (is_group_id(id) ? encode_group(q, id, &b) : encode_profile(q, id, &b))
+			put(arg, span_of(b.data, b.len));
+		prim_wipe_buf(&b);
+	}
+	buf_release(&ids);
+}
+
+bool exported_record_decode(struct exported_record *r, struct span bytes)
+{
+	struct cursor c = cursor_of(bytes.p, bytes.n);
+	uint8_t type = cursor_u8(&c);
+
+	memset(r, 0, sizeof *r);
+	r->id = cursor_u64(&c);
+	if (type == EXPORTED_GROUP) {
+		r->type = EXPORTED_GROUP;
+		r->suffix = cursor_u8(&c);
+		r->member = cursor_u8(&c);
+		return !c.bad && is_group_id(r->id) &&
+		       group_details_decode(&r->details, span_of(c.p, cursor_left(&c)));
+	}
+	r->type = EXPORTED_PROFILE;
+	r->profile_key.p = cursor_lv(&c, PROFILE_KEY_LEN, &r->profile_key.n);
+	return !c.bad && type == EXPORTED_PROFILE && r->id && !is_group_id(r->id) &&
+	       (r->profile_key.n == 0 || r->profile_key.n == PROFILE_KEY_LEN) &&
+	       profile_decode(&r->profile, span_of(c.p, cursor_left(&c))) == 0;
+}
+
+/* The record's info may be outdated, so it replaces existing info only if it is current. */
+static void import_group(struct quipu *q, const struct exported_record *r)
+{
+	struct group_info *info = group_info_find_or_add(q, r->id);
+	const struct groupstate *s = core_group_state(q, r->id);
+	bool replace = s && !group_info_is_current(info, s) && group_details_match(&r->details, s);
+
+	if (!s)
+		info->flags |= r->member ? GROUP_REFETCH : GROUP_DENIED;
+	if (replace || !info->signed_len)
+		group_info_set(q, info, &r->details, r->suffix);
+	else
+		group_info_save(q, info);
+}
+
+void contacts_import(struct quipu *q, struct span record)
+{
+	struct exported_record r;
+
+	if (!exported_record_decode(&r, record))
+		return;
+	if (r.type == EXPORTED_GROUP)
+		import_group(q, &r);
+	else
+		profiles_import(q, r.id, &r.profile, r.profile_key.n ? r.profile_key.p : NULL);
+}

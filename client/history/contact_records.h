@@ -1,0 +1,26 @@
+/* The records in which contacts_export() passes profiles and group info to a backup or a linked
+ * device. Integers are little-endian.
+ *
+ *   profile  1 u8 | account u64 | length-prefixed profile key, or empty | profile (profile.h)
+ *   group    2 u8 | group u64 | suffix u8 | member u8 | details (group_info.h) */
+#ifndef QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
+#define QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
+
+#include "client/contacts/group_info.h"
+#include "client/content/profile.h"
+
+/* The spans point into the input. */
+struct exported_record {
+	enum { EXPORTED_PROFILE = 1, EXPORTED_GROUP } type;
+	uint64_t id;
+	struct span profile_key;
+	struct user_profile profile;
+	uint8_t suffix;
+	bool member; /* this account belonged to the group at the time */
+	struct group_details details;
+};
+
+/* Returns false if the record is malformed or has an unknown type. */
+bool exported_record_decode(struct exported_record *r, struct span bytes);
+
+#endif

@@ -1,0 +1,528 @@
+/* Stores, sends and merges the state that an account's devices share, such as read markers, labels
+ * and muted conversations. Updates travel as messages to the other devices, and a new device starts
+ * from an encrypted snapshot on the server. See account_state.h. */
+#include "base/alloc.h"
+#include "client/sessions/manager_impl.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { CHUNK_SIZE = 256 << 10, CHUNKS_MAX = 4 }; /* a row holds 512 KiB */
+_Static_assert(CRDT_MAX <= CHUNK_SIZE * CHUNKS_MAX, "the largest document must fit in its rows");
+
+#define DAY_MS 86400000ull
+#define NOTICES_MAX 32 /* per run; the daily synchronization covers the rest */
+
+/* Pending deltas get provisional timestamps above all real ones. */
+#define PENDING_LAMPORT_BASE (1ull << 62)
+
+/* ---- storage ----------------------------------------------------------------------------- */
+
+static void store_document(struct messenger *m, const struct buf *b)
+{
+	uint32_t i;
+	size_t offset = 0;
+
+	for (i = 0; i < CHUNKS_MAX; i++) {
+		size_t n = b->len - offset < CHUNK_SIZE ? b->len - offset : CHUNK_SIZE;
+
+		if (n || key_rows_get(&m->rows, KEYSTORE_ACCOUNT_STATE, 0, i))
+			messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 0, i, b->data + offset, n);
+		offset += n;
+	}
+}
+
+static int load_document(struct crdt *d, const struct key_rows *rows, const struct vault *v,
+			 struct err *e)
+{
+	const struct client_row *row;
+	struct buf b = BUF_INIT;
+	size_t size = 0;
+	uint32_t i, n;
+	int rv = 0;
+
+	for (n = 0; (row = key_rows_get(rows, KEYSTORE_ACCOUNT_STATE, 0, n)); n++)
+		size += row->len;
+	buf_reserve(&b, size);
+	for (i = 0; i < n && !rv; i++)
+		if (messenger_row_decrypt(rows, v, KEYSTORE_ACCOUNT_STATE, 0, i, &b))
+			rv = err_set(e, ERR_CHECKSUM,
+				     "cannot load account state: the stored data is corrupt");
+	if (!rv && n)
+		rv = crdt_decode(d, b.data, b.len, e);
+	prim_wipe_buf(&b);
+	return rv;
+}
+
+struct seqs {
+	uint64_t *seq;
+	size_t n;
+};
+
+static void collect_pending_seq(void *arg, const struct client_row *r)
+{
+	struct seqs *s = arg;
+
+	if (r->table != KEYSTORE_PENDING_DELTA)
+		return;
+	s->seq = xrealloc(s->seq, (s->n + 1) * sizeof *s->seq);
+	s->seq[s->n++] = r->id;
+}
+
+static int compare_u64(const void *a, const void *b)
+{
+	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+	return x < y ? -1 : x > y;
+}
+
+static void apply_pending_deltas(struct crdt *d, const struct key_rows *rows, const struct vault *v)
+{
+	struct seqs s = { 0 };
+	size_t i;
+
+	key_rows_each(rows, collect_pending_seq, &s);
+	if (s.n)
+		qsort(s.seq, s.n, sizeof *s.seq, compare_u64);
+	for (i = 0; i < s.n; i++) {
+		struct buf b = BUF_INIT;
+
+		if (messenger_row_decrypt(rows, v, KEYSTORE_PENDING_DELTA, s.seq[i], 0, &b) == 0 &&
+		    b.len > CRDT_TAG)
+			crdt_apply(d, b.data + CRDT_TAG, b.len - CRDT_TAG,
+				   PENDING_LAMPORT_BASE + s.seq[i], 0, b.data, NULL);
+		prim_wipe_buf(&b);
+	}
+	free(s.seq);
+}
+
+bool account_state_uses_table(uint8_t table)
+{
+	return table == KEYSTORE_ACCOUNT_STATE || table == KEYSTORE_PENDING_DELTA;
+}
+
+int account_state_read(struct crdt *d, const struct key_rows *rows, const struct vault *v,
+		       struct err *e)
+{
+	int rv = load_document(d, rows, v, e);
+
+	if (!rv)
+		apply_pending_deltas(d, rows, v);
+	return rv;
+}
+
+void account_state_load(struct messenger *m)
+{
+	m->view_stale = true;
+	if (load_document(&m->account_state, &m->rows, m->cfg.vault, NULL) == 0)
+		return;
+	/* One of several chunks was lost. The next snapshot check recovers the state. */
+	crdt_release(&m->account_state);
+	store_document(m, &(struct buf){ .data = (uint8_t[1]){ 0 } });
+}
+
+void account_state_free(struct messenger *m)
+{
+	crdt_release(&m->account_state);
+	crdt_release(&m->account_view);
+}
+
+const struct crdt *account_state_get(struct messenger *m)
+{
+	if (m->view_stale) {
+		crdt_release(&m->account_view);
+		crdt_merge(&m->account_view, &m->account_state);
+		apply_pending_deltas(&m->account_view, &m->rows, m->cfg.vault);
+		m->view_stale = false;
+	}
+	return &m->account_view;
+}
+
+/* ---- merging --------------------------------------------------------------------------- */
+
+/* Stores the merged document, or reverts the merge if the document has become too large. */
+static int store_or_revert(struct messenger *m, struct err *e)
+{
+	struct buf b = BUF_INIT;
+	int rv = 0;
+
+	buf_reserve(&b, 4096);
+	crdt_encode(&m->account_state, &b);
+	if (b.len > CRDT_MAX) {
+		crdt_release(&m->account_state);
+		load_document(&m->account_state, &m->rows, m->cfg.vault, NULL);
+		rv = err_set(e, ERR_FULL,
+			     "cannot update account state: the size limit for labels and "
+			     "conversation settings is reached");
+	} else {
+		store_document(m, &b);
+	}
+	m->view_stale = true;
+	prim_wipe_buf(&b);
+	return rv;
+}
+
+static int merge_delta(struct messenger *m, struct span delta, uint64_t lamport, uint32_t device,
+		       const uint8_t mid[CRDT_TAG], struct err *e)
+{
+	int rv;
+
+	lamport += lamport == 0; /* the decoder rejects a timestamp of 0 */
+	rv = crdt_apply(&m->account_state, delta.p, delta.n, lamport, device, mid, e);
+	return rv ? rv : store_or_revert(m, e);
+}
+
+/* Merges a delta that has no server timestamp, using the local Lamport clock. The caller must
+ * hold a store transaction, because the document can span several rows. */
+static int merge_local_delta(struct messenger *m, struct span delta, const uint8_t mid[CRDT_TAG],
+			     struct err *e)
+{
+	uint64_t now = client_lamport(m->client);
+
+	now += now == 0;
+	client_advance_clock(m->client, now);
+	return merge_delta(m, delta, now, m->cfg.device, mid, e);
+}
+
+static void report_read_markers(struct messenger *m, uint64_t time_ms)
+{
+	const struct messenger_event ev = { .type = MESSENGER_EV_READ_MARKERS, .time_ms = time_ms };
+
+	if (m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
+}
+
+static bool is_notice(struct span data)
+{
+	struct crdt delta;
+	bool empty;
+
+	crdt_init(&delta);
+	empty = crdt_decode(&delta, data.p, data.n, NULL) == 0 && !delta.n;
+	crdt_release(&delta);
+	return empty;
+}
+
+void account_state_on_received(struct messenger *m, const struct client_record *r,
+			       const struct content *c)
+{
+	if (is_notice(c->data)) {
+		account_state_request_snapshot(m);
+		return;
+	}
+	merge_delta(m, c->data, r->lamport, r->device, r->mid, NULL);
+	report_read_markers(m, messenger_local_time(m, r->time_ms, c->sent_ms));
+}
+
+void account_state_on_settled(struct messenger *m, const struct client_settled *d)
+{
+	struct buf b = BUF_INIT;
+
+	if (messenger_row_get(m, KEYSTORE_PENDING_DELTA, d->id, 0, &b) == 0 && b.len > CRDT_TAG) {
+		const struct span delta = span_of(b.data + CRDT_TAG, b.len - CRDT_TAG);
+
+		if (d->outcome == CLIENT_ACKED)
+			merge_delta(m, delta, d->lamport, m->cfg.device, b.data, NULL);
+		else if (d->to == m->cfg.account)
+			merge_local_delta(m, delta, b.data, NULL);
+		m->view_stale = true;
+		messenger_row_put(m, KEYSTORE_PENDING_DELTA, d->id, 0, NULL, 0);
+	}
+	prim_wipe_buf(&b);
+}
+
+/* ---- local updates ----------------------------------------------------------------------- */
+
+static bool is_only_device(const struct messenger *m)
+{
+	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
+
+	return own_account && own_account->has_list && !contacts_has_other_devices(m, own_account);
+}
+
+/* Sends a message and stores its pending delta in one transaction. */
+static int send_delta(struct messenger *m, uint64_t to, struct content *c, struct span delta,
+		      uint64_t *seq, struct err *e)
+{
+	struct client_store *store = m->cfg.store;
+	struct buf row = BUF_INIT;
+	int rv, commit_rv;
+
+	store->ops->begin(store);
+	rv = messenger_send_in_transaction(m, to, c, 0, seq, e);
+	if (!rv) {
+		buf_reserve(&row, CRDT_TAG + delta.n);
+		buf_put(&row, c->mid, CRDT_TAG);
+		buf_put(&row, delta.p, delta.n);
+		messenger_row_put(m, KEYSTORE_PENDING_DELTA, *seq, 0, row.data, row.len);
+		m->view_stale = true;
+	}
+	commit_rv = store->ops->commit(store, rv ? NULL : e);
+	prim_wipe_buf(&row);
+	return rv ? rv : commit_rv;
+}
+
+int account_state_update(struct messenger *m, const struct crdt *delta, struct err *e)
+{
+	struct client_store *store = m->cfg.store;
+	struct content c = { .kind = CONTENT_STATE };
+	struct buf b = BUF_INIT;
+	uint8_t mid[CRDT_TAG];
+	uint64_t seq;
+	int rv, commit_rv;
+
+	if (!delta->n)
+		return 0;
+	buf_reserve(&b, 4096);
+	crdt_encode(delta, &b);
+	if (is_only_device(m)) {
+		rand_fill(m->cfg.rand, mid, sizeof mid);
+		store->ops->begin(store);
+		rv = merge_local_delta(m, span_of(b.data, b.len), mid, e);
+		commit_rv = store->ops->commit(store, rv ? NULL : e);
+		rv = rv ? rv : commit_rv;
+	} else {
+		c.data = span_of(b.data, b.len);
+		rv = send_delta(m, m->cfg.account, &c, c.data, &seq, e);
+	}
+	if (!rv)
+		report_read_markers(m, messenger_now_ms(m));
+	prim_wipe_buf(&b);
+	return rv;
+}
+
+/* ---- conversation timers ----------------------------------------------------------------- */
+
+uint32_t account_state_timer(const struct crdt *state, uint64_t account)
+{
+	uint8_t key[8];
+	const struct crdt_entry *en = crdt_find(state, CRDT_TIMER,
+						crdt_conversation_key(key, account));
+
+	return en && en->value.n == 4 ? get_be32(en->value.p) : 0;
+}
+
+static void encode_timer_delta(struct buf *b, uint64_t conversation, uint32_t seconds)
+{
+	uint8_t key[8], value[4];
+	struct crdt delta;
+
+	crdt_init(&delta);
+	put_be32(value, seconds);
+	crdt_write(&delta, CRDT_TIMER, crdt_conversation_key(key, conversation),
+		   span_of(value, seconds ? sizeof value : 0));
+	crdt_encode(&delta, b);
+	crdt_release(&delta);
+}
+
+int account_state_send_timer(struct messenger *m, uint64_t account, struct content *c,
+			     uint64_t *seq, struct err *e)
+{
+	struct buf b = BUF_INIT;
+	int rv;
+
+	encode_timer_delta(&b, account, c->timer_s);
+	rv = send_delta(m, account, c, span_of(b.data, b.len), seq, e);
+	buf_release(&b);
+	return rv;
+}
+
+void account_state_on_timer(struct messenger *m, const struct client_record *r,
+			    const struct content *c)
+{
+	struct buf b = BUF_INIT;
+
+	/* A sender that has not been accepted may not set the timer of this account's messages. */
+	if (!messenger_may_respond(m, r))
+		return;
+	encode_timer_delta(&b, r->from == m->cfg.account ? c->conversation : r->from, c->timer_s);
+	merge_delta(m, span_of(b.data, b.len), r->lamport, r->device, r->mid, NULL);
+	buf_release(&b);
+}
+
+/* ---- the snapshot ---------------------------------------------------------------------- */
+
+/* The server rejects Lamport timestamps above a ceiling of about 2,048 per millisecond since
+ * 1970. Half that rate stays below the ceiling even if this device's clock is decades fast. */
+#define SNAPSHOT_LAMPORT_PER_MS 1024
+
+static void derive_snapshot_key(struct messenger *m, uint8_t key[PRIM_KEY])
+{
+	uint8_t state_key[PRIM_KEY];
+
+	messenger_state_key(m, state_key);
+	blob_derive_key(key, BLOB_STATE, state_key);
+	prim_wipe(state_key, sizeof state_key);
+}
+
+void account_state_export_snapshot(struct messenger *m, struct buf *out)
+{
+	struct buf b = BUF_INIT;
+	uint8_t key[PRIM_KEY];
+
+	derive_snapshot_key(m, key);
+	buf_reserve(&b, 4096);
+	crdt_encode(&m->account_state, &b);
+	blob_encrypt(key, m->cfg.account, b.data, b.len, m->cfg.rand, out);
+	prim_wipe(key, sizeof key);
+	prim_wipe_buf(&b);
+}
+
+/* The encoding is deterministic, so documents can be compared as bytes. */
+static bool equals_local_state(const struct messenger *m, const struct buf *document)
+{
+	struct buf b = BUF_INIT;
+	bool same;
+
+	buf_reserve(&b, 4096);
+	crdt_encode(&m->account_state, &b);
+	same = b.len == document->len && memcmp(b.data, document->data, b.len) == 0;
+	prim_wipe_buf(&b);
+	return same;
+}
+
+/* The timestamps in a snapshot come from another device, not from the server. Adopting one
+ * above the server's Lamport ceiling would make every later send fail. */
+static void clamp_timestamps(const struct messenger *m, struct crdt *snapshot)
+{
+	uint64_t limit = messenger_now_ms(m) * SNAPSHOT_LAMPORT_PER_MS + 1;
+	size_t i;
+
+	if (limit < client_lamport(m->client))
+		limit = client_lamport(m->client);
+	for (i = 0; i < snapshot->n; i++) {
+		struct crdt_entry *en = snapshot->entries[i];
+
+		if (en->type == CRDT_TYPE_LWW && en->number > limit)
+			en->number = limit;
+	}
+}
+
+int account_state_merge_snapshot(struct messenger *m, const void *encrypted, size_t n,
+				 bool *needs_upload, struct err *e)
+{
+	struct client_store *store = m->cfg.store;
+	struct buf b = BUF_INIT;
+	uint8_t key[PRIM_KEY];
+	struct crdt other;
+	int rv, commit_rv;
+
+	crdt_init(&other);
+	derive_snapshot_key(m, key);
+	buf_reserve(&b, n);
+	rv = blob_decrypt(key, m->cfg.account, encrypted, n, &b);
+	if (rv)
+		err_set(e, rv,
+			"cannot decrypt the account state snapshot from the server: "
+			"wrong key or corrupt data");
+	else
+		rv = crdt_decode(&other, b.data, b.len, e);
+	if (!rv) {
+		clamp_timestamps(m, &other);
+		crdt_merge(&m->account_state, &other);
+		client_advance_clock(m->client, crdt_max_lamport(&other));
+		store->ops->begin(store);
+		rv = store_or_revert(m, e);
+		commit_rv = store->ops->commit(store, rv ? NULL : e);
+		rv = rv ? rv : commit_rv;
+		report_read_markers(m, messenger_now_ms(m));
+		*needs_upload = !equals_local_state(m, &b);
+	}
+	crdt_release(&other);
+	prim_wipe(key, sizeof key);
+	prim_wipe_buf(&b);
+	return rv;
+}
+
+bool account_state_snapshot_due(const struct messenger *m)
+{
+	struct buf b = BUF_INIT;
+	bool today = messenger_row_get(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &b) == 0 && b.len == 8 &&
+		     get_u64(b.data) == messenger_now_ms(m) / DAY_MS;
+
+	buf_release(&b);
+	return !today && !is_only_device(m);
+}
+
+/* While the snapshot is due early, its row holds one of these in place of the day. */
+enum snapshot_cause { CAUSE_NONE, CAUSE_REQUESTED, CAUSE_NOTICE_DUE };
+
+static enum snapshot_cause snapshot_cause(const struct messenger *m)
+{
+	struct buf b = BUF_INIT;
+	bool early = messenger_row_get(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &b) == 0 && b.len == 1;
+	enum snapshot_cause cause = early ? b.data[0] : CAUSE_NONE;
+
+	buf_release(&b);
+	return cause;
+}
+
+static void request_snapshot(struct messenger *m, uint8_t cause)
+{
+	if (cause > snapshot_cause(m))
+		messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
+	m->snapshot_requested = true;
+}
+
+void account_state_request_snapshot(struct messenger *m)
+{
+	request_snapshot(m, CAUSE_REQUESTED);
+}
+
+void account_state_on_unreadable(struct messenger *m, uint32_t device)
+{
+	messenger_renew_session(m, m->cfg.account, device);
+	request_snapshot(m, CAUSE_NOTICE_DUE);
+}
+
+bool account_state_snapshot_overdue(const struct messenger *m)
+{
+	return snapshot_cause(m) != CAUSE_NONE && !is_only_device(m);
+}
+
+/* The limit ends an exchange between devices that cannot decrypt each other's notices. */
+static void send_notice(struct messenger *m)
+{
+	struct content c = { .kind = CONTENT_STATE };
+	struct buf b = BUF_INIT;
+	struct crdt empty;
+	uint64_t id;
+
+	if (m->snapshot_notices == NOTICES_MAX || is_only_device(m))
+		return;
+	m->snapshot_notices++;
+	crdt_init(&empty);
+	crdt_encode(&empty, &b);
+	c.data = span_of(b.data, b.len);
+	messenger_send(m, m->cfg.account, &c, 0, &id, NULL);
+	buf_release(&b);
+}
+
+bool account_state_take_snapshot_request(struct messenger *m)
+{
+	bool requested = m->snapshot_requested;
+
+	m->snapshot_requested = false;
+	return requested;
+}
+
+/* The upload may succeed although its response is lost. */
+void account_state_on_uploading(struct messenger *m)
+{
+	const uint8_t cause = CAUSE_NOTICE_DUE;
+
+	if (snapshot_cause(m) == CAUSE_REQUESTED)
+		messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
+}
+
+void account_state_snapshot_checked(struct messenger *m)
+{
+	uint8_t day[8];
+
+	if (snapshot_cause(m) == CAUSE_NOTICE_DUE)
+		send_notice(m);
+	if (m->snapshot_requested) /* again, and possibly after the fetch */
+		return;
+	put_u64(day, messenger_now_ms(m) / DAY_MS);
+	messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, day, sizeof day);
+}

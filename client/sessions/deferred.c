@@ -1,0 +1,264 @@
+/* Keeps the envelopes that wait for a device list, a group change, a sender key or their body. The
+ * envelopes are in the key store, and only an index is in memory. One that exceeds a limit is not
+ * lost: it is reported as undecryptable, and its message is requested again. See inbound.h.
+ *
+ * A row holds origin u8, since_ms u64, kind u8, list epoch u32, offset u64, the length-prefixed
+ * key, and the record encoded as a store operation. */
+#include "base/alloc.h"
+#include "base/minmax.h"
+#include "base/proto/wire.h"
+#include "client/sessions/groups.h"
+#include "client/store/store_op.h"
+
+#include <stdlib.h>
+
+#define OVERHEAD_BYTES 2048 /* charged for each envelope, which limits their number too */
+
+static const struct {
+	uint64_t per_sender, total;
+} limits[ORIGINS] = {
+	[ORIGIN_CONTACT] = { 32 << 20, 256 << 20 },
+	[ORIGIN_MEMBER] = { 32 << 20, 256 << 20 },
+	[ORIGIN_STRANGER] = { 1 << 20, 16 << 20 },
+};
+
+/* ---- Rows -------------------------------------------------------------------------------- */
+
+static void encode_row(struct buf *b, const struct deferred_entry *entry,
+		       const struct client_in_envelope *envelope)
+{
+	buf_u8(b, (uint8_t)entry->origin);
+	buf_u64(b, entry->since_ms);
+	buf_u8(b, envelope->kind);
+	buf_u32(b, envelope->list_epoch);
+	buf_u64(b, envelope->offset);
+	buf_lv(b, envelope->key, envelope->key_len);
+	store_encode(b, &(struct store_op){ STORE_RECORD, .record = envelope->record });
+}
+
+static bool decode_row(const struct buf *b, struct deferred_entry *entry,
+		       struct client_in_envelope *envelope)
+{
+	struct cursor c = cursor_of(b->data, b->len);
+	struct store_op op;
+	size_t n;
+
+	*entry = (struct deferred_entry){ .origin = cursor_u8(&c),
+					  .bytes = (uint32_t)b->len + OVERHEAD_BYTES };
+	entry->since_ms = cursor_u64(&c);
+	memset(envelope, 0, sizeof *envelope);
+	envelope->kind = cursor_u8(&c);
+	envelope->list_epoch = cursor_u32(&c);
+	envelope->offset = cursor_u64(&c);
+	envelope->key = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &n);
+	envelope->key_len = (uint32_t)n;
+	if (c.bad || !store_decode(&op, c.p, cursor_left(&c)) || op.kind != STORE_RECORD)
+		return false;
+	envelope->record = op.record;
+	envelope->record.form = CLIENT_ENCRYPTED;
+	entry->n = op.record.n;
+	entry->from = op.record.from;
+	entry->group = op.record.group;
+	return entry->n && entry->origin < ORIGINS;
+}
+
+/* ---- The index --------------------------------------------------------------------------- */
+
+static uint64_t sender_bytes(const struct deferred *d, const struct deferred_entry *entry)
+{
+	return (uintptr_t)map_get(&d->sender_bytes[entry->origin], entry->from);
+}
+
+static bool has_room(const struct deferred *d, const struct deferred_entry *entry, uint64_t bytes)
+{
+	return sender_bytes(d, entry) + bytes <= limits[entry->origin].per_sender &&
+	       d->bytes[entry->origin] + bytes <= limits[entry->origin].total;
+}
+
+static void set_bytes(struct deferred *d, struct deferred_entry *entry, uint32_t bytes)
+{
+	uint64_t of_sender = sender_bytes(d, entry) - entry->bytes + bytes;
+
+	d->bytes[entry->origin] = d->bytes[entry->origin] - entry->bytes + bytes;
+	if (of_sender)
+		map_put(&d->sender_bytes[entry->origin], entry->from, (void *)(uintptr_t)of_sender);
+	else
+		map_del(&d->sender_bytes[entry->origin], entry->from);
+	entry->bytes = bytes;
+}
+
+static struct deferred_entry *append(struct deferred_queue *queue,
+				     const struct deferred_entry *entry)
+{
+	if (queue->n == queue->cap) {
+		queue->cap = queue->cap ? 2 * queue->cap : 4;
+		queue->entries = xrealloc(queue->entries, queue->cap * sizeof *entry);
+	}
+	queue->entries[queue->n] = *entry;
+	return &queue->entries[queue->n++];
+}
+
+static void add_entry(struct messenger *m, struct deferred_entry entry, uint32_t bytes)
+{
+	struct deferred_queue *queue =
+		entry.group ? &groups_find_or_add(m, entry.group)->deferred :
+			      &inbound_contact(m, entry.from, entry.origin)->inbound.deferred;
+
+	entry.bytes = 0;
+	set_bytes(&m->deferred, append(queue, &entry), bytes);
+	m->deferred.last_n = max_u64(m->deferred.last_n, entry.n);
+}
+
+void deferred_load(struct messenger *m, const struct buf *row)
+{
+	struct client_in_envelope envelope;
+	struct deferred_entry entry;
+
+	if (decode_row(row, &entry, &envelope))
+		append(&m->deferred.loaded, &entry);
+}
+
+static int compare_entries(const void *a, const void *b)
+{
+	const struct deferred_entry *x = a, *y = b;
+
+	return x->n < y->n ? -1 : x->n > y->n;
+}
+
+void deferred_resume(struct messenger *m)
+{
+	struct deferred_queue *loaded = &m->deferred.loaded;
+
+	if (loaded->n)
+		qsort(loaded->entries, loaded->n, sizeof *loaded->entries, compare_entries);
+	for (size_t i = 0; i < loaded->n; i++) {
+		const struct deferred_entry *entry = &loaded->entries[i];
+
+		add_entry(m, *entry, entry->bytes);
+		if (entry->group)
+			groups_find(m, entry->group)->want_decrypt = true;
+		else
+			inbound_lookup(m, entry->from, entry->origin);
+	}
+	free(loaded->entries);
+	*loaded = (struct deferred_queue){ 0 };
+}
+
+void deferred_free(struct deferred *d)
+{
+	for (enum origin origin = 0; origin < ORIGINS; origin++)
+		map_release(&d->sender_bytes[origin]);
+	free(d->loaded.entries);
+}
+
+/* ---- Deferring and retrying -------------------------------------------------------------- */
+
+enum client_decrypt_result deferred_keep(struct messenger *m,
+					 const struct client_in_envelope *envelope, uint32_t key_id)
+{
+	const struct client_record *r = &envelope->record;
+	struct deferred *d = &m->deferred;
+	struct deferred_entry added = { .n = r->n, .from = r->from, .group = r->group };
+	struct deferred_entry *entry = d->retrying ? d->retrying : &added;
+	struct buf row = BUF_INIT;
+	uint32_t bytes;
+	bool kept;
+
+	entry->key_id = key_id;
+	if (d->retrying && !d->fetched)
+		return CLIENT_DECRYPT_DEFERRED;
+	if (!d->retrying) {
+		added.origin = inbound_origin(m, r);
+		added.since_ms = messenger_now_ms(m);
+	}
+	encode_row(&row, entry, envelope);
+	bytes = (uint32_t)row.len + OVERHEAD_BYTES;
+	kept = has_room(d, entry, bytes - entry->bytes);
+	if (kept)
+		messenger_row_put(m, KEYSTORE_DEFERRED, r->n, 0, row.data, row.len);
+	buf_release(&row);
+	if (!kept)
+		return messenger_on_unreadable(m, r, "too many messages are waiting for keys");
+	if (d->retrying)
+		set_bytes(d, entry, bytes);
+	else
+		add_entry(m, added, bytes);
+	return CLIENT_DECRYPT_DEFERRED;
+}
+
+/* The entry stays in its queue, with 0 bytes, until remove_consumed(). */
+static void consume(struct messenger *m, struct deferred_entry *entry)
+{
+	messenger_row_put(m, KEYSTORE_DEFERRED, entry->n, 0, NULL, 0);
+	set_bytes(&m->deferred, entry, 0);
+}
+
+void deferred_consume(struct messenger *m)
+{
+	consume(m, m->deferred.retrying);
+}
+
+static void remove_consumed(struct deferred_queue *queue)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < queue->n; i++)
+		if (queue->entries[i].bytes)
+			queue->entries[kept++] = queue->entries[i];
+	queue->n = kept;
+	if (kept)
+		return;
+	free(queue->entries);
+	*queue = (struct deferred_queue){ 0 };
+}
+
+void deferred_discard(struct messenger *m, struct deferred_queue *queue)
+{
+	for (size_t i = 0; i < queue->n; i++)
+		consume(m, &queue->entries[i]);
+	remove_consumed(queue);
+}
+
+static void retry_entry(struct messenger *m, struct deferred_entry *entry, const struct buf *body)
+{
+	struct client_in_envelope envelope;
+	struct deferred_entry stored;
+	struct buf row = BUF_INIT;
+
+	m->deferred.retrying = entry;
+	m->deferred.fetched = body != NULL;
+	if (messenger_row_get(m, KEYSTORE_DEFERRED, entry->n, 0, &row) ||
+	    !decode_row(&row, &stored, &envelope)) {
+		deferred_consume(m);
+	} else {
+		if (body) {
+			envelope.offset = 0;
+			envelope.record.body = body->data;
+			envelope.record.body_len = (uint32_t)body->len;
+		}
+		client_decrypt_deferred(m->client, &envelope);
+	}
+	m->deferred.retrying = NULL;
+	buf_release(&row);
+}
+
+void deferred_retry(struct messenger *m, struct deferred_queue *queue)
+{
+	for (size_t i = 0; m->client && i < queue->n; i++)
+		if (queue->entries[i].bytes && !queue->entries[i].key_id)
+			retry_entry(m, &queue->entries[i], NULL);
+	remove_consumed(queue);
+}
+
+/* The deferred_retry() that follows the last fetch removes the entries. */
+void deferred_retry_fetched(struct messenger *m, struct deferred_queue *queue, uint64_t n,
+			    const struct buf *body)
+{
+	const struct deferred_entry wanted = { .n = n };
+	struct deferred_entry *entry = queue->n ? bsearch(&wanted, queue->entries, queue->n,
+							  sizeof wanted, compare_entries) :
+						  NULL;
+
+	if (entry && entry->bytes)
+		retry_entry(m, entry, body);
+}

@@ -1,0 +1,245 @@
+/* JSON encoding and parsing for the key directory, key transparency and group endpoints. */
+#include "base/codec/base64.h"
+#include "client/sessions/directory.h"
+#include "client/store/store.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <string.h>
+
+static void encode_single_field(struct buf *body, const char *name, const struct buf *bytes)
+{
+	buf_printf(body, "{\"%s\":\"", name);
+	base64url_put(body, bytes->data, bytes->len);
+	buf_puts(body, "\"}");
+}
+
+void directory_encode_list(struct buf *body, const struct buf *list)
+{
+	encode_single_field(body, "list", list);
+}
+
+void directory_encode_keys(struct buf *body, const struct buf *prekeys)
+{
+	encode_single_field(body, "keys", prekeys);
+}
+
+void directory_encode_claim(struct buf *body, const uint32_t *devices, unsigned n)
+{
+	unsigned i;
+
+	buf_puts(body, "{\"devices\":[");
+	for (i = 0; i < n; i++)
+		buf_printf(body, "%s%u", i ? "," : "", devices[i]);
+	buf_puts(body, "]}");
+}
+
+void directory_encode_change(struct buf *body, const struct buf *change, uint64_t seen)
+{
+	buf_puts(body, "{\"change\":\"");
+	base64url_put(body, change->data, change->len);
+	buf_printf(body, "\",\"seen\":%" PRIu64 "}", seen);
+}
+
+int directory_parse_body(const void *json, size_t n, struct buf *body)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *v = json_object_get(o, "body");
+	bool valid = json_is_string(v) && json_string_length(v) * 3 / 4 <= CLIENT_BODY_MAX &&
+		     base64url_get(body, json_string_value(v), json_string_length(v));
+
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+int directory_parse_change(const void *json, size_t n,
+			   void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *v = json_object_get(o, "change");
+	struct buf b = BUF_INIT;
+	bool valid = json_is_string(v) &&
+		     base64url_get(&b, json_string_value(v), json_string_length(v));
+
+	if (valid)
+		item(arg, b.data, b.len);
+	buf_release(&b);
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+static int parse_base64_array(const char *json, size_t n, const char *name,
+			      void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *list, *v;
+	struct buf b = BUF_INIT;
+	int rv = 0;
+	size_t i;
+
+	list = json_object_get(o, name);
+	if (!json_is_array(list))
+		rv = ERR_FORMAT;
+	json_array_foreach(list, i, v) {
+		const char *s = json_string_value(v);
+
+		buf_clear(&b);
+		if (!s || !base64url_get(&b, s, json_string_length(v))) {
+			rv = ERR_FORMAT;
+			break;
+		}
+		item(arg, b.data, b.len);
+	}
+	buf_release(&b);
+	json_decref(o);
+	return rv;
+}
+
+int directory_parse_lists(const char *json, size_t n,
+			  void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	return parse_base64_array(json, n, "lists", item, arg);
+}
+
+static bool parse_base64(const json_t *v, struct buf *out)
+{
+	return json_is_string(v) && base64url_get(out, json_string_value(v), json_string_length(v));
+}
+
+int directory_parse_last_change(const char *json, size_t n, uint32_t *epoch,
+				uint8_t hash[SHA256_LEN])
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	json_int_t number = json_integer_value(json_object_get(o, "gepoch"));
+	struct buf b = BUF_INIT;
+	bool valid = number > 0 && number < UINT32_MAX &&
+		     parse_base64(json_object_get(o, "hash"), &b) && b.len == SHA256_LEN;
+
+	if (valid) {
+		*epoch = (uint32_t)number;
+		memcpy(hash, b.data, SHA256_LEN);
+	}
+	buf_release(&b);
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+int directory_parse_search(const char *json, size_t n, struct directory_search *s)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *head = json_object_get(o, "head"), *lists = json_object_get(o, "lists");
+	struct buf key = BUF_INIT;
+	bool valid = json_is_string(head) && json_is_array(lists) &&
+		     parse_base64(json_object_get(o, "key"), &key) && key.len == sizeof s->key &&
+		     parse_base64(json_object_get(o, "proof"), &s->proof) &&
+		     (json_array_size(lists) == 0 ||
+		      (json_array_size(lists) == 1 &&
+		       parse_base64(json_array_get(lists, 0), &s->list) && s->list.len));
+
+	if (valid) {
+		buf_put(&s->head, json_string_value(head), json_string_length(head));
+		memcpy(s->key, key.data, sizeof s->key);
+	}
+	buf_release(&key);
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+struct consistency_proof {
+	tlog_hash *hashes;
+	unsigned n;
+	bool bad;
+};
+
+static void on_hash(void *arg, const void *p, size_t n)
+{
+	struct consistency_proof *proof = arg;
+
+	if (n != sizeof *proof->hashes || proof->n == TLOG_PROOF_MAX)
+		proof->bad = true;
+	else
+		memcpy(proof->hashes[proof->n++], p, n);
+}
+
+int directory_parse_consistency(const char *json, size_t n, tlog_hash *hashes, unsigned *count)
+{
+	struct consistency_proof proof = { .hashes = hashes };
+	int rv = parse_base64_array(json, n, "hashes", on_hash, &proof);
+
+	*count = proof.n;
+	return rv ? rv : proof.bad ? ERR_FORMAT : 0;
+}
+
+void directory_search_release(struct directory_search *s)
+{
+	buf_release(&s->head);
+	buf_release(&s->proof);
+	buf_release(&s->list);
+}
+
+int directory_parse_changes(const char *json, size_t n,
+			    void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	return parse_base64_array(json, n, "changes", item, arg);
+}
+
+int directory_parse_bundles(const char *json, size_t n,
+			    void (*item)(void *arg, const void *p, size_t n), void *arg)
+{
+	return parse_base64_array(json, n, "bundles", item, arg);
+}
+
+static bool parse_positive_u32(const json_t *v, uint32_t *out)
+{
+	json_int_t i = json_integer_value(v);
+
+	*out = (uint32_t)i;
+	return i > 0 && i <= UINT32_MAX;
+}
+
+static bool parse_devices(const json_t *list, uint32_t *devices, unsigned *count)
+{
+	bool valid = json_is_array(list) && json_array_size(list) <= DEVLIST_DEVICES_MAX;
+	const json_t *v;
+	size_t i;
+
+	*count = 0;
+	json_array_foreach(list, i, v)
+		valid = valid && parse_positive_u32(v, &devices[(*count)++]);
+	return valid;
+}
+
+int directory_parse_empty_devices(const char *json, size_t n, uint32_t *epoch, uint32_t *devices,
+				  unsigned *count)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	bool valid = parse_devices(json_object_get(o, "empty"), devices, count) &&
+		     parse_positive_u32(json_object_get(o, "epoch"), epoch);
+
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+int directory_parse_extra_devices(const char *json, size_t n, uint32_t *devices, unsigned *count)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	bool valid = parse_devices(json_object_get(o, "extra"), devices, count) && *count;
+
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsigned *kem)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *a = json_object_get(o, "onetime"), *b = json_object_get(o, "kem");
+	bool valid = json_is_integer(a) && json_is_integer(b) && json_integer_value(a) >= 0 &&
+		     json_integer_value(a) < 100000 && json_integer_value(b) >= 0 &&
+		     json_integer_value(b) < 100000;
+
+	if (valid) {
+		*one_time = (unsigned)json_integer_value(a);
+		*kem = (unsigned)json_integer_value(b);
+	}
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}

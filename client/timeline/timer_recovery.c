@@ -1,0 +1,103 @@
+/* Compares one-to-one timers with those of the other party. See timer_recovery.h. */
+#include "base/alloc.h"
+#include "client/runtime/modules.h"
+#include "client/timeline/timer_recovery.h"
+
+#include <stdlib.h>
+
+#define PEERS_MAX 4096
+#define INTERVAL_US (3600 * 1000000ull) /* between two messages of one kind to an account */
+
+struct timer {
+	uint32_t seconds;
+	uint64_t lamport; /* 0 if the timer was never set */
+};
+
+struct peer {
+	bool pending;
+	bool queried;	    /* the peer has sent a query, so timer.lamport is known */
+	struct timer timer; /* the peer's */
+	uint64_t query_after_us, set_after_us;
+};
+
+static struct timer own_timer(struct quipu *q, uint64_t account)
+{
+	uint8_t key[8];
+	const struct crdt_entry *entry = crdt_find(core_account_state(q), CRDT_TIMER,
+						   crdt_conversation_key(key, account));
+
+	if (!entry)
+		return (struct timer){ 0 };
+	return (struct timer){ entry->value.n == 4 ? get_be32(entry->value.p) : 0, entry->number };
+}
+
+void timer_recovery_release(struct timer_recovery *t)
+{
+	MAP_FOREACH(slot, &t->peers)
+		free(slot->val);
+	map_release(&t->peers);
+	memset(t, 0, sizeof *t);
+}
+
+void timer_recovery_on_record(struct quipu *q, struct timer_recovery *t,
+			      const struct client_record *r, const struct content *c)
+{
+	bool query = c->kind == CONTENT_TIMER_QUERY;
+	struct timer own;
+	struct peer *peer;
+
+	/* A message with a TTL has a timer of its own. */
+	if (r->group || r->from == q->account ||
+	    (!query && (r->cls != CLASS_MESSAGE || r->ttl || r->replayed)))
+		return;
+	own = own_timer(q, r->from);
+	if (own.seconds == c->timer_s || (!query && own.lamport > r->lamport) ||
+	    !messenger_may_respond(q->messenger, r))
+		return;
+	peer = map_get(&t->peers, r->from);
+	if (!peer) {
+		if (t->peers.len == PEERS_MAX)
+			timer_recovery_release(t);
+		peer = xcalloc(1, sizeof *peer);
+		map_put(&t->peers, r->from, peer);
+	}
+	if (query || !peer->pending) {
+		peer->queried = query;
+		peer->timer = (struct timer){ c->timer_s, c->version };
+	}
+	t->pending = peer->pending = true;
+}
+
+static void reconcile(struct quipu *q, uint64_t account, struct peer *peer)
+{
+	const struct timer own = own_timer(q, account);
+	struct content c = { .kind = CONTENT_TIMER_QUERY,
+			     .timer_s = own.seconds,
+			     .version = own.lamport };
+	bool newer = peer->queried && own.lamport > peer->timer.lamport;
+	uint64_t *after_us = newer ? &peer->set_after_us : &peer->query_after_us, seq;
+
+	if (own.seconds == peer->timer.seconds || clock_us(q->clock) < *after_us ||
+	    (peer->queried && own.lamport == peer->timer.lamport))
+		return;
+	*after_us = clock_us(q->clock) + INTERVAL_US;
+	if (newer)
+		quipu_set_timer(q, account, own.seconds, NULL, NULL);
+	else
+		messenger_send(q->messenger, account, &c, 0, &seq, NULL);
+}
+
+void timer_recovery_poll(struct quipu *q, struct timer_recovery *t)
+{
+	/* The rest of the inbox may still change the timer. */
+	if (!t->pending || !core_caught_up(q))
+		return;
+	t->pending = false;
+	MAP_FOREACH(slot, &t->peers) {
+		struct peer *peer = slot->val;
+
+		if (peer->pending)
+			reconcile(q, slot->key, peer);
+		peer->pending = false;
+	}
+}

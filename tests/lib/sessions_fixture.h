@@ -1,0 +1,117 @@
+/* Fixture for the messenger: several complete clients (engine, encryption and a crashable
+ * in-memory store) connected to a mock server, without sockets. The server keeps device lists,
+ * prekeys, inboxes and one group, and can inject faults. It records the traffic so that tests can
+ * search it for leaked plaintext. */
+#ifndef QUIPU_TESTS_LIB_SESSIONS_FIXTURE_H
+#define QUIPU_TESTS_LIB_SESSIONS_FIXTURE_H
+
+#include "base/proto/devlist.h"
+#include "base/proto/group_rules.h"
+#include "base/proto/prekey.h"
+#include "client/sessions/manager.h"
+#include "tests/lib/store_mem.h"
+
+enum { FIXTURE_DEVICES_MAX = 6 };
+
+struct test_device {
+	struct clock clock; /* must be first: the clock callbacks cast it to the device */
+	struct messenger_fixture *fixture;
+	uint64_t account;
+	uint32_t device;
+	struct rand rand;
+	struct sign_key ik; /* identity key; set only by fixture_link_device() */
+	struct store_mem mem;
+	struct vault *vault;
+	struct messenger *messenger;
+	struct client *client;
+	bool offline, connected;
+	bool removed;	      /* removed on the server, but still in the account's device list */
+	uint64_t delivered_n; /* highest inbox number delivered on this connection */
+	struct buf received;  /* see received_text() */
+	unsigned settled, rejected; /* sends that were settled, and those among them rejected */
+	unsigned identity_events, device_list_events, alarms, unreadable; /* messenger events */
+	unsigned rows_restored, rows_lost;				  /* likewise */
+	unsigned keys_missed;	      /* unreadable messages that still wait for their sender key */
+	char alarm[128];	      /* reason of the last alarm */
+	char problem[32];	      /* problem type of the last rejected send */
+	unsigned group_changes_done;  /* completed group changes that this device requested */
+	char group_reject_reason[32]; /* reason why its last group change was rejected */
+	/* While delay_responses is set, the server handles this device's next REST request but
+	 * the response stays in transit. WebSocket traffic continues and can overtake it. */
+	bool delay_responses;
+	struct {
+		bool in_transit;
+		unsigned status;
+		struct buf body;
+	} response;
+};
+
+struct prekey_pool { /* the prekeys that the server holds for one device */
+	uint64_t account;
+	uint32_t device;
+	struct prekeys keys;
+	unsigned next_one_time, next_kem;
+};
+
+struct inbox_record {
+	uint64_t to, n, from, seq, lamport, group, time_ms;
+	uint32_t device, list, flags, ttl;
+	uint8_t cls, mid[16];
+	struct buf body, keys; /* `keys` is CBOR */
+	bool pointer;	       /* delivered without its body, which the client fetches by offset */
+};
+
+struct messenger_fixture {
+	uint64_t now_us, lamport;
+	unsigned n;
+	struct test_device devices[FIXTURE_DEVICES_MAX];
+	struct prekey_pool prekey_pools[FIXTURE_DEVICES_MAX];
+	/* Device lists are stored at the index of the account's first device. */
+	struct buf lists[FIXTURE_DEVICES_MAX];	      /* the newest list */
+	struct buf list_history[FIXTURE_DEVICES_MAX]; /* all lists, each with a length prefix */
+	struct inbox_record *records;
+	size_t n_records, cap_records;
+	unsigned prekey_claims, list_requests, rejected_sends;
+	uint64_t group; /* the server supports only one group */
+	struct groupstate group_state;
+	struct buf changes;		/* the group's changes, each with a length prefix */
+	uint64_t false_time_ms;		/* if not 0, the server stamps records with this time */
+	uint32_t record_flags;		/* added to the flags of each delivered record */
+	unsigned drop_acks;		/* number of acks to drop */
+	unsigned drop_change_responses; /* number of responses to group changes to drop */
+	uint64_t full_mailbox_account;	/* receives pointers instead of group messages */
+	unsigned drop_sender_keys;	/* number of sender key messages to ack but not deliver */
+	unsigned corrupt_sender_keys;	/* number of sender key messages to corrupt */
+	struct buf traffic; /* all frames in both directions, and all REST request bodies */
+};
+
+/* Creates n devices. The device at index i is device 1 of its own account, 0x100 + i. */
+void messenger_fixture_init(struct messenger_fixture *f, unsigned n, uint64_t seed);
+void messenger_fixture_release(struct messenger_fixture *f);
+/* Opens the messenger and the engine of device i on its existing store. */
+void fixture_open_device(struct messenger_fixture *f, unsigned i);
+/* Crashes and restarts device i. The first `survive` unsynced store operations are kept. */
+void fixture_crash_device(struct messenger_fixture *f, unsigned i, size_t survive);
+/* Runs the devices and the server until all are idle, without advancing the clock. */
+void fixture_run(struct messenger_fixture *f);
+/* Delivers the response that is in transit to device i, if any, then calls fixture_run(). */
+void fixture_deliver_response(struct messenger_fixture *f, unsigned i);
+/* Advances the clock, then calls fixture_run(). */
+void fixture_advance_ms(struct messenger_fixture *f, uint64_t ms);
+/* Queues a text from device `from` to the account of device `to`. */
+void fixture_send_text(struct messenger_fixture *f, unsigned from, unsigned to, const char *text);
+/* Requests a group change from device `from`. If bit i of `members` is set, the account of device
+ * i is a target of the change. */
+void fixture_change_group(struct messenger_fixture *f, unsigned from, uint64_t group,
+			  enum groupchange_action action, unsigned members);
+/* Resets device i and links it to the account of device `primary`. */
+void fixture_link_device(struct messenger_fixture *f, unsigned i, unsigned primary);
+void fixture_send_group_text(struct messenger_fixture *f, unsigned from, uint64_t group,
+			     const char *text);
+/* Removes device i on the server without updating its account's signed device list. */
+void fixture_remove_device(struct messenger_fixture *f, unsigned i);
+/* Returns the texts that the device has received, one per line. An undecryptable message appears
+ * as "?", and a malformed one as "!". */
+const char *received_text(struct test_device *p);
+
+#endif

@@ -1,0 +1,823 @@
+/* Tests the client engine's inbox and connection handling: ordered delivery without duplicates,
+ * acks after syncing, close codes, reconnect backoff and the WebSocket upgrade. The test acts as
+ * the gateway (tests/lib/engine_fixture.h). */
+#include "base/codec/base64.h"
+#include "base/proto/wsframe.h"
+#include "client/delivery/upgrade.h"
+#include "tests/lib/engine_fixture.h"
+
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+static int setup(void **state)
+{
+	struct engine_fixture *d = calloc(1, sizeof *d);
+
+	engine_fixture_init(d, 2);
+	device_open(d);
+	*state = d;
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	engine_fixture_release(*state);
+	free(*state);
+	return 0;
+}
+
+/* ---- records -------------------------------------------------------------- */
+
+static void records_are_delivered_once_and_in_order(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
+	gateway_send_deliver(d, 3, 7);
+	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 3);
+	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->n, 3);
+	assert_int_equal(client_cursor(d->client), 3);
+	assert_int_equal(client_lamport(d->client), 8);
+}
+
+/* The store must ignore the timestamp too, or the engine would adopt it after a restart. */
+static void maximum_lamport_timestamp_is_ignored(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, WIRE_U_MAX);
+	assert_int_equal(client_lamport(d->client), 6);
+	device_crash(d, SIZE_MAX);
+	assert_int_equal(client_cursor(d->client), 2);
+	assert_int_equal(client_lamport(d->client), 6);
+	device_send(d, 9, "goes out");
+	device_go_live(d);
+	device_expect(d, WIRE_SEND);
+}
+
+/* Flag 1 marks a copy of a message that this account sent. If it were accepted from another
+ * sender, the server could attribute that sender's messages to the user. */
+static void own_copy_flag_is_cleared_for_other_senders(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver_from(d, 1, 5, DEVICE_ACCOUNT, 3);
+	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->flags, 3);
+	gateway_send_deliver_from(d, 2, 6, DEVICE_ACCOUNT + 1, 3);
+	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->flags, 2);
+}
+
+static void missing_inbox_numbers_are_reported_as_a_gap(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 5, 6);
+	assert_int_equal(device_count(d, CLIENT_EV_GAP), 1);
+	assert_int_equal(device_last(d, CLIENT_EV_GAP)->from, 2);
+	assert_int_equal(device_last(d, CLIENT_EV_GAP)->to, 4);
+	assert_int_equal(client_cursor(d->client), 5);
+}
+
+static void ack_is_sent_after_the_store_syncs(void **state)
+{
+	struct engine_fixture *d = *state;
+	uint64_t syncs;
+
+	device_go_live(d);
+	device_expect_nothing(d);
+	syncs = d->mem.syncs;
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
+	device_expect_nothing(d);
+	assert_int_equal(d->mem.syncs, syncs);
+	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
+	device_expect(d, WIRE_RECV);
+	assert_int_equal(d->w.u[W_CURSOR], 2);
+	assert_int_equal(d->mem.syncs, syncs + 1);
+	/* Acknowledged records survive a crash that loses all unsynced writes. */
+	device_crash(d, 0);
+	assert_int_equal(client_cursor(d->client), 2);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	assert_int_equal(d->w.u[W_CURSOR], 2);
+	assert_int_equal(d->w.u[W_EPOCH], 1);
+}
+
+static void half_a_window_is_acknowledged_immediately(void **state)
+{
+	struct engine_fixture *d = *state;
+	uint64_t n;
+
+	device_go_live(d);
+	for (n = 1; n <= 3; n++)
+		gateway_send_deliver(d, n, n);
+	device_expect_nothing(d);
+	gateway_send_deliver(d, 4, 4); /* the welcome frame set a window of 8 */
+	device_expect(d, WIRE_RECV);
+	assert_int_equal(d->w.u[W_CURSOR], 4);
+}
+
+static void unsynced_records_are_redelivered_after_a_crash(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
+	/* Only two writes survive: the cursor from the welcome frame and the first record. */
+	device_crash(d, 2);
+	assert_int_equal(client_cursor(d->client), 1);
+	assert_int_equal(client_lamport(d->client), 6);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	assert_int_equal(d->w.u[W_CURSOR], 1);
+	gateway_send_welcome(d, true, NULL, 2);
+	gateway_send_deliver(d, 2, 6);
+	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 3);
+}
+
+static void crash_between_sync_and_ack_causes_no_loss_or_duplicate(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
+	device_expect(d, WIRE_RECV);
+	device_crash(d, 0); /* assume that the gateway never received the recv frame */
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	gateway_send_welcome(d, true, NULL, 1);
+	gateway_send_deliver(d, 1, 5);
+	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 1);
+	/* The duplicate is acknowledged again. */
+	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
+	device_expect(d, WIRE_RECV);
+	assert_int_equal(d->w.u[W_CURSOR], 1);
+}
+
+static void truncated_history_is_reported_as_a_gap(void **state)
+{
+	struct engine_fixture *d = *state;
+	struct wire w;
+	struct buf limits = BUF_INIT;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	device_disconnect(d);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	wire_make_limits(&limits, NULL, 0);
+	wire_start(&w, WIRE_WELCOME);
+	wire_set(&w, W_ID, d->w.u[W_ID]);
+	wire_put(&w, W_SESSION, "0123456789abcdef", 16);
+	wire_set(&w, W_EPOCH, 1);
+	wire_set(&w, W_N, 20);
+	wire_set(&w, W_RESUMED, 1);
+	wire_set(&w, W_HEARTBEAT, 60);
+	wire_set(&w, W_WINDOW, 8);
+	wire_put(&w, W_LIMITS, limits.data, limits.len);
+	wire_set(&w, W_TIME, 1);
+	wire_set(&w, W_TRUNCATED, 11);
+	gateway_send_frame(d, &w);
+	buf_release(&limits);
+	assert_int_equal(device_last(d, CLIENT_EV_GAP)->from, 2);
+	assert_int_equal(device_last(d, CLIENT_EV_GAP)->to, 10);
+	gateway_send_deliver(d, 11, 30);
+	assert_int_equal(client_cursor(d->client), 11);
+	assert_int_equal(device_count(d, CLIENT_EV_GAP), 1);
+}
+
+static void store_sync_failure_stops_the_client(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	d->mem.fail_sync = ERR_NOSPACE;
+	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
+	device_expect_nothing(d);
+	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+	assert_string_equal(client_reason(d->client), "store");
+	assert_int_equal(client_error(d->client)->code, ERR_NOSPACE);
+	assert_true(client_wants_close(d->client));
+	client_on_closed(d->client, 0);
+	client_resume(d->client);
+	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+}
+
+static int failing_put(struct client_store *s, const struct client_entry *entry, struct err *e)
+{
+	(void)s;
+	(void)entry;
+	return err_set(e, ERR_NOSPACE, "put: injected failure");
+}
+
+static void store_write_failure_stops_the_client(void **state)
+{
+	struct engine_fixture *d = *state;
+	struct client_store_ops ops = *d->mem.store.ops;
+	struct client_draft draft = { .to = 9, .cls = 2, .body = "x", .body_len = 1 };
+	uint64_t seq;
+
+	ops.put = failing_put;
+	device_go_live(d);
+	d->mem.store.ops = &ops;
+	assert_int_equal(client_send(d->client, &draft, &seq, NULL), ERR_NOSPACE);
+	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+	assert_int_equal(client_error(d->client)->code, ERR_NOSPACE);
+}
+
+static void session_time_increases_across_a_crash_that_resets_the_clock(void **state)
+{
+	struct engine_fixture *d = *state;
+	uint64_t boot_us = d->now_us, first;
+
+	device_advance_ms(d, 3600000);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	first = wire_u(&d->w, W_TIME);
+	assert_int_equal(first, clock_wall_ms(&d->clock));
+	d->now_us = boot_us;
+	device_crash(d, 0);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	assert_int_equal(wire_u(&d->w, W_TIME), first + 1);
+}
+
+static void fetched_page_does_not_move_the_cursor(void **state)
+{
+	struct engine_fixture *d = *state;
+	struct buf items = BUF_INIT;
+	uint8_t mid[16] = { 1 };
+	struct wire w, item;
+	unsigned i;
+
+	device_go_live(d);
+	assert_int_equal(client_fetch(d->client, 0, 9, 3, NULL), 0);
+	device_expect(d, WIRE_SYNC);
+	assert_int_equal(d->w.u[W_BEFORE], 9);
+	wire_make_array(&items, 3);
+	for (i = 0; i < 3; i++) {
+		wire_start(&item, WIRE_DELIVER);
+		wire_set(&item, W_N, 8 - i);
+		wire_set(&item, W_FROM, 9);
+		wire_set(&item, W_DEV, 1);
+		wire_set(&item, W_SEQ, 8 - i);
+		wire_put(&item, W_MID, mid, 16);
+		wire_set(&item, W_LAMPORT, 70 - i);
+		wire_set(&item, W_STAMP, 70 - i);
+		wire_set(&item, W_TIME, 5);
+		wire_set(&item, W_CLASS, 1);
+		wire_set(&item, W_FLAGS, i == 1 ? 16 : 0);
+		wire_make_item(&items, &item);
+	}
+	wire_start(&w, WIRE_PAGE);
+	wire_set(&w, W_ID, d->w.u[W_ID]);
+	wire_put(&w, W_ITEMS, items.data, items.len);
+	wire_set(&w, W_NEXT, 6);
+	wire_set(&w, W_COMPLETE, 0);
+	gateway_send_frame(d, &w);
+	gateway_send_frame(d, &w); /* an unsolicited page is ignored */
+	buf_release(&items);
+	assert_int_equal(device_count(d, CLIENT_EV_PAGE), 1);
+	assert_int_equal(device_last(d, CLIENT_EV_PAGE)->n_records, 3);
+	assert_int_equal(client_cursor(d->client), 0);
+	assert_int_equal(client_lamport(d->client), 71);
+	for (i = 0; i < CLIENT_FETCHES_MAX; i++)
+		assert_int_equal(client_fetch(d->client, 1, 0, 9, NULL), 0);
+	assert_int_equal(client_fetch(d->client, 1, 0, 9, NULL), ERR_FULL);
+	device_expect(d, WIRE_SYNC);
+	gateway_send_error(d, &d->w, "unavailable", 503, 0);
+	assert_string_equal(device_last(d, CLIENT_EV_PAGE)->reason, "unavailable");
+}
+
+/* ---- connection ----------------------------------------------------------- */
+
+static void close_code_selects_reconnect_or_stop(void **state)
+{
+	static const struct {
+		unsigned code;
+		const char *stopped;
+		uint64_t min_ms, max_ms;
+	} cases[] = {
+		{ 1000, NULL, 0, 500 },	      { 1001, NULL, 0, 500 },
+		{ 1012, NULL, 0, 500 },	      { 1013, NULL, 0, 500 },
+		{ 4400, NULL, 0, 500 },	      { 4408, NULL, 0, 500 },
+		{ 1008, NULL, 30000, 30500 }, { 1011, NULL, 30000, 30500 },
+		{ 4401, "token", 0, 0 },      { 4403, "device-removed", 0, 0 },
+		{ 4409, "elsewhere", 0, 0 },
+	};
+	size_t i;
+
+	(void)state;
+	for (i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		struct engine_fixture d;
+		uint64_t delay_ms;
+
+		engine_fixture_init(&d, i);
+		device_open(&d);
+		device_go_live(&d);
+		client_on_closed(d.client, cases[i].code);
+		if (cases[i].stopped) {
+			assert_int_equal(client_state(d.client), CLIENT_STOPPED);
+			assert_string_equal(client_reason(d.client), cases[i].stopped);
+			assert_true(client_deadline_us(d.client) == UINT64_MAX);
+			assert_null(client_wants_dial(d.client));
+			if (cases[i].code == 4401)
+				client_set_token(d.client, "fresh");
+			else
+				client_resume(d.client);
+			device_connect(&d);
+		} else {
+			assert_int_equal(client_state(d.client), CLIENT_IDLE);
+			delay_ms = (client_deadline_us(d.client) - d.now_us) / 1000;
+			assert_in_range(delay_ms, cases[i].min_ms, cases[i].max_ms);
+		}
+		engine_fixture_release(&d);
+	}
+}
+
+static void new_token_is_used_immediately(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	client_set_token(d->client, "fresh");
+	device_expect(d, WIRE_AUTH);
+	assert_memory_equal(d->w.b[W_TOKEN].p, "fresh", 5);
+	gateway_send_id_frame(d, WIRE_OK, d->w.u[W_ID]);
+	device_disconnect(d);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	assert_memory_equal(d->w.b[W_TOKEN].p, "fresh", 5);
+	/* The gateway rejects the token with an error frame, followed by the close code. */
+	gateway_send_error(d, NULL, "token-expired", 401, 4401);
+	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+	client_on_closed(d->client, 4401);
+	client_set_token(d->client, "fresher");
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	assert_memory_equal(d->w.b[W_TOKEN].p, "fresher", 7);
+}
+
+/* The user resumes while the old connection is still closing. */
+static void resume_waits_for_the_old_connection_to_close(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	client_close(d->client);
+	client_resume(d->client);
+	device_expect_nothing(d);
+	assert_true(client_wants_close(d->client));
+	assert_null(client_wants_dial(d->client));
+	client_on_closed(d->client, 0);
+	assert_int_equal(client_state(d->client), CLIENT_IDLE);
+	device_go_live(d);
+}
+
+/* The delay is random(0, min(60 s, 0.5 s * 2^k)). Checks its bound and its mean over 200 seeds. */
+static void reconnect_backoff_is_exponential_with_jitter(void **state)
+{
+	uint64_t cap = CLIENT_BACKOFF_MIN_MS, sum, delay_ms, seed;
+	unsigned k;
+
+	(void)state;
+	for (k = 0; k < 10; k++) {
+		sum = 0;
+		for (seed = 0; seed < 200; seed++) {
+			struct engine_fixture d;
+			unsigned i;
+
+			engine_fixture_init(&d, seed);
+			device_open(&d);
+			for (i = 0; i <= k; i++) {
+				device_connect(&d);
+				device_disconnect(&d);
+			}
+			delay_ms = (client_deadline_us(d.client) - d.now_us) / 1000;
+			assert_true(delay_ms <= cap);
+			sum += delay_ms;
+			engine_fixture_release(&d);
+		}
+		assert_in_range(sum / 200, cap * 4 / 10, cap * 6 / 10);
+		cap = cap * 2 < CLIENT_BACKOFF_MAX_MS ? cap * 2 : CLIENT_BACKOFF_MAX_MS;
+	}
+}
+
+static void stable_connection_resets_the_backoff(void **state)
+{
+	struct engine_fixture *d = *state;
+	unsigned i;
+
+	for (i = 0; i < 8; i++) {
+		device_connect(d);
+		device_disconnect(d);
+	}
+	device_go_live(d);
+	device_advance_ms(d, CLIENT_LIVE_RESET_MS);
+	device_disconnect(d);
+	assert_true(client_deadline_us(d->client) - d->now_us <= CLIENT_BACKOFF_MIN_MS * 1000);
+}
+
+static void goodbye_drains_sends_and_sets_the_reconnect_delay(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	device_send(d, 9, "1");
+	device_expect(d, WIRE_SEND);
+	gateway_send_goodbye(d, 1012, 7000);
+	device_send(d, 9, "2");
+	device_expect_nothing(d);
+	assert_false(client_wants_close(d->client));
+	gateway_send_deliver(d, 1, 4);
+	device_expect(d, WIRE_RECV);
+	gateway_send_ack(d, 1, 9, false);
+	device_expect_nothing(d);
+	assert_true(client_wants_close(d->client));
+	client_on_closed(d->client, 1012);
+	assert_int_equal(client_deadline_us(d->client), d->now_us + 7000000);
+	device_go_live(d);
+	device_expect(d, WIRE_SEND);
+	assert_int_equal(d->w.u[W_SEQ], 2);
+}
+
+static void draining_after_goodbye_times_out(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	device_send(d, 9, "1");
+	device_expect(d, WIRE_SEND);
+	gateway_send_goodbye(d, 1012, 1);
+	device_advance_ms(d, CLIENT_DRAIN_MS);
+	assert_true(client_wants_close(d->client));
+}
+
+static void idle_connection_is_pinged_and_closed_without_a_pong(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	d->show_pings = true;
+	device_go_live(d);
+	device_advance_ms(d, 59999);
+	device_expect_nothing(d);
+	device_advance_ms(d, 1);
+	device_expect(d, WIRE_PING);
+	gateway_send_id_frame(d, WIRE_PONG, d->w.u[W_ID]);
+	device_advance_ms(d, CLIENT_PONG_MS);
+	assert_false(client_wants_close(d->client));
+	device_advance_ms(d, 60000);
+	device_expect(d, WIRE_PING);
+	device_advance_ms(d, CLIENT_PONG_MS);
+	assert_true(client_wants_close(d->client));
+	gateway_send_id_frame(d, WIRE_PING, 77);
+	device_expect_nothing(d);
+}
+
+static void ping_gets_a_pong(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_id_frame(d, WIRE_PING, 77);
+	device_expect(d, WIRE_PONG);
+	assert_int_equal(d->w.u[W_ID], 77);
+}
+
+static void dial_and_hello_time_out(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	assert_non_null(client_wants_dial(d->client));
+	assert_null(client_wants_dial(d->client));
+	device_advance_ms(d, CLIENT_DIAL_MS);
+	assert_true(client_wants_close(d->client));
+	client_on_closed(d->client, 0);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	device_advance_ms(d, CLIENT_DIAL_MS - 1);
+	assert_false(client_wants_close(d->client));
+	device_advance_ms(d, 1);
+	assert_true(client_wants_close(d->client));
+}
+
+static void cursor_mismatch_stops_the_client(void **state)
+{
+	static const char *const reason[] = { "rollback", "ahead" };
+	unsigned i;
+
+	(void)state;
+	for (i = 0; i < 2; i++) {
+		struct engine_fixture d;
+
+		engine_fixture_init(&d, i);
+		device_open(&d);
+		device_go_live(&d);
+		gateway_send_deliver(&d, 1, 5);
+		device_disconnect(&d);
+		device_connect(&d);
+		device_expect(&d, WIRE_HELLO);
+		gateway_send_welcome(&d, false, reason[i], 0);
+		assert_int_equal(client_state(d.client), CLIENT_STOPPED);
+		assert_string_equal(client_reason(d.client), reason[i]);
+		assert_int_equal(client_cursor(d.client), 1);
+		engine_fixture_release(&d);
+	}
+}
+
+static void new_epoch_resets_the_cursor_and_resends(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
+	device_send(d, 9, "1");
+	device_expect(d, WIRE_SEND);
+	device_disconnect(d);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	gateway_send_welcome(d, false, "epoch", 0);
+	assert_int_equal(client_state(d->client), CLIENT_CATCHUP);
+	assert_int_equal(client_cursor(d->client), 0);
+	device_expect(d, WIRE_SEND);
+	assert_int_equal(d->w.u[W_SEQ], 1);
+}
+
+static void close_acknowledges_stored_records(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	client_close(d->client);
+	device_expect(d, WIRE_RECV);
+	assert_int_equal(d->w.u[W_CURSOR], 1);
+	device_expect_nothing(d);
+	assert_true(client_wants_close(d->client));
+	client_on_closed(d->client, 0);
+	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+}
+
+static void malformed_frame_causes_a_reconnect(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	device_go_live(d);
+	client_on_message(d->client, "\xff\x00", 2);
+	assert_true(client_wants_close(d->client));
+	client_on_closed(d->client, 0);
+	assert_int_equal(client_state(d->client), CLIENT_IDLE);
+	device_go_live(d);
+	client_on_message(d->client, "\xa1\x00\x18\xc8", 4); /* unknown frame type 200 is ignored */
+	assert_false(client_wants_close(d->client));
+}
+
+/* ---- WebSocket transport -------------------------------------------------- */
+
+#define UPGRADE_RESPONSE                                                  \
+	"HTTP/1.1 101 Switching Protocols\r\nupgrade: WebSocket\r\n"      \
+	"Connection: keep-alive, Upgrade\r\nSec-WebSocket-Accept: %s\r\n" \
+	"Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n"
+
+static const struct gateway_url test_url = { .authority = "h:1" };
+
+static void upgrade_response_is_validated(void **state)
+{
+	static const struct {
+		const char *response;
+		int rv;
+	} cases[] = {
+		{ UPGRADE_RESPONSE, 1 },
+		{ "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 x\r\nLink: a\r\n\r\n" UPGRADE_RESPONSE,
+		  1 },
+		{ "HTTP/1.1 503 Unavailable\r\nRetry-After: 7\r\n\r\n", ERR_UNAVAILABLE },
+		{ "SSH-2.0-x\r\n\r\n", ERR_PROTOCOL },
+		{ "HTTP/1.1 101 x\r\nConnection: upgrade\r\nSec-WebSocket-Accept: %s\r\n"
+		  "Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n",
+		  ERR_PROTOCOL },
+		{ "HTTP/1.1 101 x\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
+		  "Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"
+		  "Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n",
+		  ERR_PROTOCOL },
+		{ "HTTP/1.1 101 x\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
+		  "Sec-WebSocket-Accept: %s\r\nSec-WebSocket-Protocol: chat\r\n\r\n",
+		  ERR_PROTOCOL },
+		{ "HTTP/1.1 101 x\r\nno colon\r\n\r\n", ERR_PROTOCOL },
+		{ "HTTP/1.1 101 x\nUpgrade: websocket\n\r\n\r\n", ERR_PROTOCOL },
+	};
+	size_t i, cut;
+
+	(void)state;
+	for (i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		char text[512], accept[29];
+		size_t n, used;
+
+		for (cut = 1; cut < 200; cut += 7) {
+			struct buf out = BUF_INIT;
+			struct client_upgrade u;
+			struct err e;
+			int rv;
+
+			upgrade_init(&u);
+			upgrade_request(&u, &test_url, "quipu.v1.cbor", &rand_real, &out);
+			buf_release(&out);
+			ws_accept(u.key, 24, accept);
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wformat-nonliteral"
+			n = (size_t)snprintf(text, sizeof text, cases[i].response, accept);
+#pragma GCC diagnostic pop
+			memcpy(text + n, "rest", 4);
+			if (cut >= n)
+				break;
+			used = 0;
+			rv = upgrade_feed(&u, text, cut, &used, "quipu.v1.cbor", &e);
+			if (rv == 0) {
+				rv = upgrade_feed(&u, text + cut, n + 4 - cut, &used,
+						  "quipu.v1.cbor", &e);
+				if (rv == 1)
+					assert_int_equal(cut + used, n);
+			}
+			assert_int_equal(rv, cases[i].rv);
+			if (rv == ERR_UNAVAILABLE)
+				assert_int_equal(u.retry_s, 7);
+			upgrade_release(&u);
+		}
+	}
+}
+
+static void oversized_upgrade_header_is_rejected(void **state)
+{
+	struct buf out = BUF_INIT;
+	struct client_upgrade u;
+	size_t used, n = 0;
+	int rv = 0;
+
+	(void)state;
+	upgrade_init(&u);
+	upgrade_request(&u, &test_url, "p", &rand_real, &out);
+	buf_release(&out);
+	while (rv == 0 && n++ < UPGRADE_HEADER_MAX)
+		rv = upgrade_feed(&u, "x: y\r\n", 6, &used, "p", NULL);
+	assert_int_equal(rv, ERR_PROTOCOL);
+	assert_in_range(n, UPGRADE_HEADER_MAX / 6, UPGRADE_HEADER_MAX / 6 + 2);
+	upgrade_release(&u);
+}
+
+static void gateway_urls_are_parsed_and_validated(void **state)
+{
+	struct gateway_url u;
+
+	(void)state;
+	assert_int_equal(gateway_url_parse(&u, "ws://127.0.0.1:8080", NULL), 0);
+	assert_string_equal(u.host, "127.0.0.1");
+	assert_int_equal(u.port, 8080);
+	assert_false(u.tls);
+	assert_int_equal(gateway_url_parse(&u, "wss://[::1]:9/", NULL), 0);
+	assert_string_equal(u.host, "::1");
+	assert_string_equal(u.authority, "[::1]:9");
+	assert_true(u.tls);
+	assert_int_equal(gateway_url_parse(&u, "https://chat.example", NULL), 0);
+	assert_int_equal(u.port, 443);
+	assert_int_equal(gateway_url_parse(&u, "ftp://a:1", NULL), ERR_CONFIG);
+	assert_string_equal(u.prefix, "");
+	assert_int_equal(gateway_url_parse(&u, "ws://a:1/some/path/", NULL), 0);
+	assert_string_equal(u.prefix, "/some/path");
+	assert_int_equal(gateway_url_parse(&u, "ws://a:1/path?query", NULL), ERR_CONFIG);
+	assert_int_equal(gateway_url_parse(&u, "ws://a:1/a b", NULL), ERR_CONFIG);
+	assert_int_equal(gateway_url_parse(&u, "ws://a:0", NULL), ERR_CONFIG);
+	assert_int_equal(gateway_url_parse(&u, "ws://a:70000", NULL), ERR_CONFIG);
+	assert_int_equal(gateway_url_parse(&u, "ws://a\r\nb:1", NULL), ERR_CONFIG);
+	assert_int_equal(gateway_url_parse(&u, "ws://:1", NULL), ERR_CONFIG);
+	assert_int_equal(gateway_url_parse(&u, "ws://[::1", NULL), ERR_CONFIG);
+}
+
+/* In byte mode the engine sends the upgrade request, then the hello in a masked WebSocket frame. */
+static void byte_mode_uses_websocket_framing(void **state)
+{
+	struct engine_fixture d;
+	struct buf out = BUF_INIT;
+	struct ws_reader r;
+	struct ws_message m;
+	char response[512], accept[29];
+	const char *key;
+	uint8_t *p;
+	unsigned code;
+	const char *reason;
+	size_t n;
+
+	(void)state;
+	engine_fixture_init(&d, 3);
+	d.byte_mode = true;
+	device_open(&d);
+	assert_non_null(client_wants_dial(d.client));
+	client_on_connect(d.client);
+	client_output(d.client, &out);
+	key = memmem(out.data, out.len, "Sec-WebSocket-Key: ", 19);
+	assert_non_null(key);
+	ws_accept(key + 19, 24, accept);
+	snprintf(response, sizeof response, UPGRADE_RESPONSE, accept);
+	client_on_bytes(d.client, response, strlen(response));
+	assert_int_equal(client_state(d.client), CLIENT_HELLO);
+	buf_clear(&out);
+	client_output(d.client, &out);
+	ws_reader_init(&r, true, 1 << 17);
+	p = out.data;
+	n = out.len;
+	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &reason), 1);
+	assert_int_equal(m.op, WS_BINARY);
+	assert_int_equal(wire_decode(&d.w, WIRE_CBOR, WIRE_CLIENT, m.p, m.n, NULL, NULL), 0);
+	assert_int_equal(d.w.u[W_T], WIRE_HELLO);
+	/* The client acts on the code of the gateway's close frame and echoes it. */
+	buf_clear(&out);
+	ws_close_frame(&out, 4403, "removed", NULL);
+	client_on_bytes(d.client, out.data, out.len);
+	assert_string_equal(client_reason(d.client), "device-removed");
+	assert_true(client_wants_close(d.client));
+	buf_clear(&out);
+	client_output(d.client, &out);
+	p = out.data;
+	n = out.len;
+	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &reason), 1);
+	assert_int_equal(m.op, WS_CLOSE);
+	assert_int_equal(m.code, 4403);
+	ws_reader_release(&r);
+	buf_release(&out);
+	engine_fixture_release(&d);
+}
+
+static void refused_hello_is_repeated_once_without_its_time(void **state)
+{
+	struct engine_fixture *d = *state;
+
+	for (unsigned i = 0; i < 2; i++) {
+		device_connect(d);
+		device_expect(d, WIRE_HELLO);
+		assert_int_equal(wire_has(&d->w, W_TIME), i == 0);
+		client_on_closed(d->client, 4409);
+	}
+	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+	assert_string_equal(client_reason(d->client), "elsewhere");
+}
+
+#define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(records_are_delivered_once_and_in_order),
+		T(maximum_lamport_timestamp_is_ignored),
+		T(own_copy_flag_is_cleared_for_other_senders),
+		T(missing_inbox_numbers_are_reported_as_a_gap),
+		T(ack_is_sent_after_the_store_syncs),
+		T(half_a_window_is_acknowledged_immediately),
+		T(unsynced_records_are_redelivered_after_a_crash),
+		T(crash_between_sync_and_ack_causes_no_loss_or_duplicate),
+		T(truncated_history_is_reported_as_a_gap),
+		T(store_sync_failure_stops_the_client),
+		T(store_write_failure_stops_the_client),
+		T(session_time_increases_across_a_crash_that_resets_the_clock),
+		T(fetched_page_does_not_move_the_cursor),
+		cmocka_unit_test(close_code_selects_reconnect_or_stop),
+		T(new_token_is_used_immediately),
+		T(resume_waits_for_the_old_connection_to_close),
+		cmocka_unit_test(reconnect_backoff_is_exponential_with_jitter),
+		T(stable_connection_resets_the_backoff),
+		T(goodbye_drains_sends_and_sets_the_reconnect_delay),
+		T(draining_after_goodbye_times_out),
+		T(idle_connection_is_pinged_and_closed_without_a_pong),
+		T(ping_gets_a_pong),
+		T(dial_and_hello_time_out),
+		cmocka_unit_test(cursor_mismatch_stops_the_client),
+		T(new_epoch_resets_the_cursor_and_resends),
+		T(close_acknowledges_stored_records),
+		T(malformed_frame_causes_a_reconnect),
+		cmocka_unit_test(upgrade_response_is_validated),
+		cmocka_unit_test(oversized_upgrade_header_is_rejected),
+		cmocka_unit_test(gateway_urls_are_parsed_and_validated),
+		cmocka_unit_test(byte_mode_uses_websocket_framing),
+		T(refused_hello_is_repeated_once_without_its_time),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

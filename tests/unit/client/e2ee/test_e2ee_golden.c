@@ -1,0 +1,581 @@
+/* Known-answer tests for the end-to-end encryption formats. Each file in tests/golden/e2ee/ holds
+ * inputs, the random bytes consumed and outputs, so that other implementations such as
+ * tests/interop/e2ee/ can check themselves against it. Bytes are hex, and account and group IDs
+ * have 16 hex digits. QUIPU_GOLDEN=write regenerates the files; do that only for a new format
+ * version. */
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "client/content/blob.h"
+#include "client/content/content.h"
+#include "client/content/crdt.h"
+#include "client/e2ee/account/linking.h"
+#include "client/e2ee/account/recovery.h"
+#include "client/e2ee/account/safety.h"
+#include "client/e2ee/group/invitation.h"
+#include "client/e2ee/group/sender_key.h"
+#include "client/e2ee/group/title.h"
+#include "client/e2ee/vault.h"
+#include "tests/lib/hex.h"
+
+#include <jansson.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+/* ---- a random generator that records its output */
+
+struct recording_rng {
+	struct rand r;
+	struct rand from;
+	struct buf recorded;
+};
+
+static void recording_fill(struct rand *r, void *p, size_t n)
+{
+	struct recording_rng *t = (struct recording_rng *)r;
+
+	rand_fill(&t->from, p, n);
+	buf_put(&t->recorded, p, n);
+}
+
+static struct recording_rng recorder = { .r = { .fill = recording_fill } };
+
+static json_t *hex(const void *p, size_t n)
+{
+	char *s = hex_text(p, n);
+	json_t *j = json_string(s);
+
+	free(s);
+	return j;
+}
+static json_t *span(struct span s)
+{
+	return hex(s.p, s.n);
+}
+static json_t *text(struct span s)
+{
+	return json_stringn((const char *)s.p, s.n);
+}
+static json_t *id(uint64_t v)
+{
+	char s[17];
+
+	snprintf(s, sizeof s, "%016llx", (unsigned long long)v);
+	return json_string(s);
+}
+static json_t *number(uint64_t v)
+{
+	return json_integer((json_int_t)v);
+}
+/* Returns the random bytes consumed since the last call. */
+static json_t *take_recorded_bytes(void)
+{
+	json_t *j = hex(recorder.recorded.data, recorder.recorded.len);
+
+	buf_clear(&recorder.recorded);
+	return j;
+}
+static json_t *hex_and_release(struct buf *b)
+{
+	json_t *j = hex(b->data, b->len);
+
+	buf_release(b);
+	return j;
+}
+#define SET(o, name, value) AZ(json_object_set_new(o, name, value))
+
+static void check_golden(const char *name, json_t *doc)
+{
+	char path[128], *got = json_dumps(doc, JSON_INDENT(1)), *want;
+	size_t n = strlen(got);
+	FILE *f;
+
+	snprintf(path, sizeof path, "tests/golden/e2ee/%s.json", name);
+	if (getenv("QUIPU_GOLDEN")) {
+		f = fopen(path, "wb");
+		assert_non_null(f);
+		fprintf(f, "%s\n", got);
+		assert_int_equal(fclose(f), 0);
+	}
+	f = fopen(path, "rb");
+	if (!f)
+		fail_msg("cannot read %s: run the test from the repository root", path);
+	want = xcalloc(1, n + 3);
+	AN(fread(want, 1, n + 2, f) <= n + 2);
+	fclose(f);
+	if (strncmp(want, got, n) || strcmp(want + n, "\n"))
+		fail_msg("%s differs from the generated output", path);
+	free(want);
+	free(got);
+	json_decref(doc);
+}
+
+/* ---- one golden file per format */
+
+static json_t *attachment_json(const struct attachment *a)
+{
+	json_t *o = json_object();
+
+	SET(o, "object", hex(a->object, 16));
+	SET(o, "key", hex(a->key, 32));
+	SET(o, "length", number(a->len));
+	SET(o, "digest", hex(a->digest, 32));
+	SET(o, "type", text(a->type));
+	if (a->name.n)
+		SET(o, "name", text(a->name));
+	if (a->width)
+		SET(o, "width", json_integer(a->width));
+	if (a->height)
+		SET(o, "height", json_integer(a->height));
+	if (a->duration_ms)
+		SET(o, "duration", json_integer(a->duration_ms));
+	if (a->blurhash.n)
+		SET(o, "blurhash", text(a->blurhash));
+	if (a->thumb.n)
+		SET(o, "thumbnail", span(a->thumb));
+	return o;
+}
+
+static json_t *content_json(const struct content *c)
+{
+	json_t *o = json_object(), *list;
+	struct buf b = BUF_INIT;
+	struct err e;
+	size_t i;
+
+	SET(o, "kind", json_string(content_kind_name(c->kind)));
+	SET(o, "conversation", id(c->conversation));
+	SET(o, "mid", hex(c->mid, 16));
+	SET(o, "sent", number(c->sent_ms));
+	if (c->text.p)
+		SET(o, "text", text(c->text));
+	if (c->ref.sender)
+		SET(o, "reference", json_pack("[oo]", id(c->ref.sender), hex(c->ref.mid, 16)));
+	if (c->attachments_n) {
+		SET(o, "attachments", list = json_array());
+		for (i = 0; i < c->attachments_n; i++)
+			json_array_append_new(list, attachment_json(&c->attachments[i]));
+	}
+	if (c->timer_s || c->kind == CONTENT_TIMER)
+		SET(o, "timer", json_integer(c->timer_s));
+	if (c->mentions.n) {
+		SET(o, "mentions", list = json_array());
+		for (i = 0; i < content_mention_count(c); i++)
+			json_array_append_new(list, id(content_mention(c, i)));
+	}
+	if (c->messages.n) {
+		SET(o, "messages", list = json_array());
+		for (i = 0; i < content_message_count(c); i++)
+			json_array_append_new(list, hex(content_message(c, i), 16));
+	}
+	if (c->data.n)
+		SET(o, "data", span(c->data));
+	if (c->reason)
+		SET(o, "reason", json_integer(c->reason));
+	if (c->flags)
+		SET(o, "flags", json_integer(c->flags));
+	if (c->forwarded)
+		SET(o, "forwarded", json_integer(c->forwarded));
+	if (c->head_size)
+		SET(o, "head", json_pack("[oo]", number(c->head_size), hex(c->head_root, 32)));
+	AZ(content_encode(c, &b, &e));
+	SET(o, "cbor", hex_and_release(&b));
+	return o;
+}
+
+static void test_content_matches_golden(void **state)
+{
+	static const uint8_t mentions[] = { 0x4f, 0x0c, 0x9a, 0x1b, 0xe2, 0xd3, 0x77, 0x15 };
+	static const uint8_t mids[32] = { 1, 2, [16] = 3, 4 };
+	struct content base = { .conversation = 0x8000000000000001,
+				.mid = { 0x60, 0x7c, 0xea, 0xd6 },
+				.sent_ms = 1765000000000 };
+	json_t *all = json_array();
+	int kind;
+
+	(void)state;
+	for (kind = 1; kind <= CONTENT_HISTORY; kind++) {
+		struct content c = base;
+
+		c.kind = (enum content_kind)kind;
+		switch (kind) {
+		case CONTENT_TEXT:
+			c.text = span_text("Hallo @4f0c9a1be2d37715 \xe2\x98\x95");
+			c.mentions = span_of(mentions, sizeof mentions);
+			c.timer_s = 604800;
+			c.flags = CONTENT_VIEW_ONCE;
+			c.forwarded = 1;
+			break;
+		case CONTENT_REPLY:
+			c.ref.sender = UINT64_MAX;
+			c.attachments_n = 1;
+			c.attachments[0] = (struct attachment){
+				.object = { 1 },
+				.key = { 2 },
+				.digest = { 3 },
+				.len = 4000000000,
+				.type = span_text("video/mp4"),
+				.name = span_text("Ausflug.mp4"),
+				.width = 1280,
+				.height = 720,
+				.duration_ms = 61500,
+				.blurhash = span_text("LEHV6nWB2yk8pyo0adR*.7kCMdnj"),
+				.thumb = span_text("thumbnail")
+			};
+			break;
+		case CONTENT_EDIT:
+			c.text = span_text("Hallo!");
+			c.ref.sender = 7;
+			break;
+		case CONTENT_REACTION:
+			c.text = span_text(""); /* an empty reaction withdraws the previous one */
+			c.ref.sender = 7;
+			break;
+		case CONTENT_RETRY:
+			c.reason = CONTENT_UNDECRYPTABLE;
+			c.messages = span_of(mids, sizeof mids);
+			break;
+		case CONTENT_RESEND:
+			c.data = span_text("data");
+			/* fall through */
+		case CONTENT_DELETE:
+			c.ref.sender = 7;
+			break;
+		case CONTENT_DELIVERED:
+		case CONTENT_READ:
+		case CONTENT_PLAYED:
+			c.messages = span_of(mids, sizeof mids);
+			break;
+		case CONTENT_GROUP:
+			c.text = span_text("Familie");
+			c.head_size = 1u << 20;
+			break;
+		case CONTENT_SENDER_KEY:
+		case CONTENT_STATE:
+		case CONTENT_HISTORY:
+			c.data = span_text("data");
+			break;
+		default:
+			break;
+		}
+		json_array_append_new(all, content_json(&c));
+	}
+	check_golden("content", all);
+}
+
+static void test_attachment_matches_golden(void **state)
+{
+	static const size_t lens[] = { 0, 1, 1000, 65535, 65536, 65537, 140000 };
+	struct attachment_encryptor *s = xmalloc(sizeof *s);
+	uint8_t *file = xmalloc(140000);
+	json_t *all = json_array();
+	size_t i, at, n, consumed;
+
+	(void)state;
+	for (i = 0; i < 140000; i++)
+		file[i] = (uint8_t)(i * 7 % 251);
+	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
+		struct attachment a = { .type = span_text("application/octet-stream") };
+		json_t *o = json_object();
+		struct buf out = BUF_INIT;
+
+		attachment_encrypt_init(s, &a, &recorder.r);
+		for (at = 0; at < lens[i]; at += consumed)
+			out.len += attachment_encrypt_update(
+				s, file + at, lens[i] - at, &consumed,
+				buf_reserve(&out, ATTACHMENT_ENCRYPTED_CHUNK));
+		while ((n = attachment_encrypt_final(
+				s, buf_reserve(&out, ATTACHMENT_ENCRYPTED_CHUNK))))
+			out.len += n;
+		SET(o, "file", json_string("byte i is i * 7 mod 251"));
+		SET(o, "random", take_recorded_bytes());
+		SET(o, "pointer", attachment_json(&a));
+		SET(o, "padded", number(attachment_padded_len(a.len)));
+		SET(o, "sealedLength", number(out.len));
+		if (out.len <= 1100)
+			SET(o, "sealed", hex(out.data, out.len));
+		buf_release(&out);
+		json_array_append_new(all, o);
+	}
+	free(file);
+	free(s);
+	check_golden("attachment", all);
+}
+
+static void test_sender_key_matches_golden(void **state)
+{
+	static const char *texts[] = { "", "Hallo Gruppe", "Das hier ist die dritte Nachricht" };
+	struct sender_key_context from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
+	json_t *o = json_object(), *list = json_array(), *item;
+	struct buf b = BUF_INIT;
+	struct sender_key_record peer_record;
+	struct sender_key_distribution offer;
+	struct sender_key k;
+	struct err e;
+	unsigned i;
+
+	(void)state;
+	sender_key_generate(&k, 1765000000000, &recorder.r);
+	SET(o, "from",
+	    json_pack("{so si so si}", "group", id(from.group), "gepoch", from.gepoch, "account",
+		      id(from.account), "device", from.device));
+	SET(o, "random", take_recorded_bytes()); /* key ID, chain key, seed of the signing key */
+	SET(o, "id", json_integer(k.id));
+	sender_key_encode_distribution(&k, from.group, &b);
+	assert_int_equal(sender_key_decode_distribution(&offer, b.data, b.len, &e), 0);
+	sender_key_record_init(&peer_record);
+	assert_int_equal(sender_key_record_add(&peer_record, &offer), 0);
+	SET(o, "offer", hex_and_release(&b));
+	SET(o, "messages", list);
+	for (i = 0; i < 3; i++) {
+		struct buf decrypted = BUF_INIT;
+
+		assert_int_equal(sender_key_encrypt(&k, &from, texts[i], strlen(texts[i]),
+						    1765000000000, &b),
+				 0);
+		if (i != 1) /* skip the second message so that the row contains a skipped key */
+			assert_int_equal(
+				sender_key_decrypt(&peer_record, &from, b.data, b.len, &decrypted),
+				0);
+		buf_release(&decrypted);
+		item = json_object();
+		SET(item, "content", hex(texts[i], strlen(texts[i])));
+		SET(item, "message", hex_and_release(&b));
+		json_array_append_new(list, item);
+	}
+	sender_key_encode(&k, &b);
+	SET(o, "ownRow", hex_and_release(&b));
+	sender_key_record_encode(&peer_record, &b);
+	SET(o, "peerRow", hex_and_release(&b));
+	sender_key_record_release(&peer_record);
+	check_golden("senderkey", o);
+}
+
+static void test_safety_number_matches_golden(void **state)
+{
+	uint8_t aik[2][32] = { { 1 }, { 2 } }, side[2][32], qr[SAFETY_QR];
+	static const uint64_t account[2] = { 0x4f0c9a1be2d37715, 7 };
+	json_t *o = json_object(), *sides = json_array(), *item;
+	char digits[SAFETY_DIGITS + 1];
+	int i;
+
+	(void)state;
+	for (i = 0; i < 2; i++) {
+		safety_fingerprint(side[i], aik[i], account[i]);
+		item = json_object();
+		SET(item, "account", id(account[i]));
+		SET(item, "aik", hex(aik[i], 32));
+		SET(item, "hash", hex(side[i], 32));
+		json_array_append_new(sides, item);
+	}
+	safety_digits(digits, side[0], side[1]);
+	safety_qr(qr, side[0], side[1]);
+	SET(o, "sides", sides);
+	SET(o, "digits", json_string(digits));
+	SET(o, "codeOfTheFirst", hex(qr, sizeof qr));
+	check_golden("safety", o);
+}
+
+static void test_linking_matches_golden(void **state)
+{
+	struct linking_grant g = { .account = 0x4f0c9a1be2d37715,
+				   .aik = { 1 },
+				   .list = span_text("signed list"),
+				   .state_key = { 2 } };
+	char qr[LINKING_QR + 1], digits[LINKING_DIGITS + 1];
+	uint8_t link[LINKING_ID], seed[LINKING_KEM_SEED];
+	json_t *o = json_object();
+	struct linking_request offer;
+	struct linking_code code;
+	struct buf b = BUF_INIT;
+	struct err e;
+
+	(void)state;
+	rand_fill(&recorder.r, link, sizeof link); /* the server assigns the link ID */
+	linking_start(&offer, seed, &recorder.r);
+	memcpy(offer.id, link, sizeof link);
+	memset(offer.ik, 3, sizeof offer.ik);
+	memset(offer.auth, 4, sizeof offer.auth);
+	SET(o, "offerRandom", take_recorded_bytes()); /* link ID, seed of the KEM key */
+	linking_request_encode(&offer, &b);
+	SET(o, "offer", hex_and_release(&b));
+	linking_code_from_request(&code, &offer);
+	linking_qr_format(qr, &code);
+	SET(o, "code", json_string(qr));
+	SET(o, "grant",
+	    json_pack("{so so so so}", "account", id(g.account), "aik", hex(g.aik, 32), "list",
+		      span(g.list), "stateKey", hex(g.state_key, 32)));
+	assert_int_equal(linking_encrypt_grant(&offer, &code, &g, &recorder.r, &b, digits, &e), 0);
+	SET(o, "grantRandom", take_recorded_bytes()); /* consumed by the X-Wing encapsulation */
+	SET(o, "sealed", hex_and_release(&b));
+	SET(o, "digits", json_string(digits));
+	check_golden("linking", o);
+}
+
+static void test_invitation_matches_golden(void **state)
+{
+	const uint64_t group = 0x8f0c9a1be2d37715;
+	struct invitation i = {
+		.group = group, .seed = { 1 }, .change_hash = { 2 }, .title = "Caf\xc3\xa9"
+	};
+	struct span title = span_text(i.title);
+	json_t *o = json_object();
+	uint8_t key[32] = { 3 };
+	struct buf b = BUF_INIT;
+
+	(void)state;
+	SET(o, "group", id(group));
+	SET(o, "seed", hex(i.seed, sizeof i.seed));
+	SET(o, "made", hex(i.change_hash, sizeof i.change_hash));
+	SET(o, "title", text(title));
+	invitation_format_link(&i, &b);
+	SET(o, "invitation", text(span_of(b.data, b.len)));
+	buf_clear(&b);
+	SET(o, "titleKey", hex(key, sizeof key));
+	title_encrypt(key, group, title, NULL, &b);
+	SET(o, "sealedTitle", hex_and_release(&b));
+	check_golden("invitation", o);
+}
+
+static void test_vault_matches_golden(void **state)
+{
+	struct vault_context at = { 3, span_text("row"), 7 };
+	struct recovery r = { 0x4f0c9a1be2d37715, { 1 }, { 2 } };
+	static const struct key_wrap_cost min_cost = { 1, 8 };
+	struct span passphrase = span_text("korrekt Pferd Batterie \xc3\xbc");
+	struct vault *v = vault_new(&recorder.r);
+	json_t *o = json_object();
+	struct buf b = BUF_INIT;
+	struct err e;
+
+	(void)state;
+	SET(o, "masterKey", take_recorded_bytes());
+	vault_encrypt(v, &at, "data", 4, &recorder.r, &b);
+	SET(o, "row",
+	    json_pack("{si ss si ss so so}", "table", at.table, "row", "726f77", "version", 7,
+		      "data", "64617461", "random", take_recorded_bytes(), "sealed",
+		      hex_and_release(&b)));
+	assert_int_equal(vault_export_key(v, NULL, min_cost, &recorder.r, &b, &e), 0);
+	SET(o, "keyFile", hex_and_release(&b));
+	SET(o, "passphrase", text(passphrase));
+	assert_int_equal(vault_export_key(v, &passphrase, min_cost, &recorder.r, &b, &e), 0);
+	SET(o, "keyFileLocked", hex_and_release(&b));
+	assert_int_equal(recovery_encrypt(&r, passphrase, min_cost, &recorder.r, &b, &e), 0);
+	SET(o, "recovery",
+	    json_pack("{so so so so}", "account", id(r.account), "aikSeed", hex(r.aik_seed, 32),
+		      "stateKey", hex(r.state_key, 32), "box", hex_and_release(&b)));
+	vault_free(v);
+	check_golden("vault", o);
+}
+
+static void test_crdt_matches_golden(void **state)
+{
+	json_t *o = json_object(), *list = json_array(), *item;
+	uint8_t conversation_buf[8], message[24], mid[CRDT_TAG] = { 5 };
+	struct span conversation_key = crdt_conversation_key(conversation_buf, 0x4f0c9a1be2d37715);
+	struct span message_key = crdt_message_key(message, 7, mid);
+	struct span label = span_of("\x4f\x0c\x9a\x1b\xe2\xd3\x77\x15"
+				    "Familie",
+				    15);
+	struct buf b = BUF_INIT;
+	struct crdt doc, change;
+	struct err e;
+	unsigned i;
+
+	(void)state;
+	crdt_init(&doc);
+	for (i = 0; i < 6; i++) {
+		crdt_init(&change);
+		if (i == 0) {
+			crdt_raise(&change, CRDT_READ, conversation_key, 12345);
+			crdt_write(&change, CRDT_DRAFT, conversation_key, span_text("Ich wollte"));
+		} else if (i == 1) {
+			crdt_write(&change, CRDT_DRAFT, conversation_key, span_text(""));
+			crdt_add(&change, CRDT_SAVED, message_key);
+		} else if (i == 2) {
+			crdt_add(&change, CRDT_LABEL, label);
+			crdt_write(&change, CRDT_REACTION, message_key, span_text("+"));
+		} else if (i == 3) {
+			crdt_add(&change, CRDT_LABEL, label); /* a second tag */
+		} else if (i == 4) {
+			crdt_remove(&change, CRDT_LABEL, label, &doc);
+		} else {
+			crdt_add(&change, CRDT_HIDDEN, message_key);
+		}
+		mid[0] = (uint8_t)(0x10 + i);
+		crdt_encode(&change, &b);
+		assert_int_equal(crdt_apply(&doc, b.data, b.len, 100 + i, 1 + i % 2, mid, &e), 0);
+		item = json_object();
+		SET(item, "lamport", json_integer(100 + i));
+		SET(item, "device", json_integer(1 + i % 2));
+		SET(item, "mid", hex(mid, 16));
+		SET(item, "change", hex_and_release(&b));
+		json_array_append_new(list, item);
+		crdt_release(&change);
+	}
+	crdt_encode(&doc, &b);
+	SET(o, "changes", list);
+	SET(o, "document", hex_and_release(&b));
+	crdt_release(&doc);
+	check_golden("crdt", o);
+}
+
+static void test_blob_matches_golden(void **state)
+{
+	static const char *kinds[] = { "state", "profile" };
+	uint8_t state_key[32] = { 1 }, key[32];
+	uint64_t account = 0x4f0c9a1be2d37715;
+	json_t *all = json_array(), *o;
+	struct buf b = BUF_INIT;
+	int kind;
+
+	(void)state;
+	for (kind = BLOB_STATE; kind <= BLOB_PROFILE; kind++) {
+		blob_derive_key(key, (enum blob_kind)kind, state_key);
+		blob_encrypt(key, account, "Quipu", 5, &recorder.r, &b);
+		o = json_object();
+		SET(o, "kind", json_string(kinds[kind]));
+		SET(o, "stateKey", hex(state_key, 32));
+		SET(o, "key", hex(key, 32));
+		SET(o, "account", id(account));
+		SET(o, "data", hex("Quipu", 5));
+		SET(o, "random", take_recorded_bytes());
+		SET(o, "sealed", hex_and_release(&b));
+		json_array_append_new(all, o);
+	}
+	check_golden("blob", all);
+}
+
+/* Reseeds before each test, so that each golden file is independent of the others. */
+static int reset_rng(void **state)
+{
+	(void)state;
+	rand_seeded(&recorder.from, 2026);
+	buf_clear(&recorder.recorded);
+	return 0;
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup(test_content_matches_golden, reset_rng),
+		cmocka_unit_test_setup(test_attachment_matches_golden, reset_rng),
+		cmocka_unit_test_setup(test_sender_key_matches_golden, reset_rng),
+		cmocka_unit_test_setup(test_safety_number_matches_golden, reset_rng),
+		cmocka_unit_test_setup(test_linking_matches_golden, reset_rng),
+		cmocka_unit_test_setup(test_invitation_matches_golden, reset_rng),
+		cmocka_unit_test_setup(test_vault_matches_golden, reset_rng),
+		cmocka_unit_test_setup(test_crdt_matches_golden, reset_rng),
+		cmocka_unit_test_setup(test_blob_matches_golden, reset_rng),
+	};
+	int rv;
+
+	prim_init();
+	rv = cmocka_run_group_tests(tests, NULL, NULL);
+	buf_release(&recorder.recorded);
+	return rv;
+}

@@ -1,0 +1,379 @@
+/* Tests group changes made by clients: roles, rules, titles and invite links, including attempts
+ * by a malicious server to make a user join a different group. */
+#include "client/e2ee/group/invitation.h"
+#include "client/e2ee/group/title.h"
+#include "client/sessions/manager_impl.h"
+#include "tests/lib/sessions_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+static const uint64_t group = 1ull << 63 | 77;
+
+/* Device 0 creates a group with the accounts of devices 1 and 2. Device 3 is not a member. */
+static int setup(void **state)
+{
+	struct messenger_fixture *f = calloc(1, sizeof *f);
+
+	messenger_fixture_init(f, 4, 1);
+	fixture_advance_ms(f, 1000);
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	fixture_run(f);
+	*state = f;
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	messenger_fixture_release(*state);
+	free(*state);
+	return 0;
+}
+
+static const struct groupstate *group_state_on(struct messenger_fixture *f, unsigned i)
+{
+	return messenger_group_state(f->devices[i].messenger, group);
+}
+
+/* Requests a change and waits for the result. Returns "" on success, else the rejection reason. */
+static const char *request_change(struct messenger_fixture *f, unsigned actor,
+				  const struct messenger_group_request *request)
+{
+	struct test_device *p = &f->devices[actor];
+	unsigned before = p->group_changes_done, i;
+
+	p->group_reject_reason[0] = 0;
+	assert_int_equal(messenger_group_change(p->messenger, group, request, NULL), 0);
+	for (i = 0; i < 4 && p->group_changes_done == before && !p->group_reject_reason[0]; i++)
+		fixture_advance_ms(f, 3000);
+	assert_int_equal(p->group_changes_done - before, !p->group_reject_reason[0]);
+	return p->group_reject_reason;
+}
+
+static const char *set_role(struct messenger_fixture *f, unsigned actor, unsigned to,
+			    enum group_member_role role)
+{
+	const struct messenger_group_request request = { .action = GROUPCHANGE_ROLE,
+							 .n = 1,
+							 .role = role,
+							 .accounts = &f->devices[to].account };
+
+	return request_change(f, actor, &request);
+}
+
+static void role_changes_require_a_higher_role(void **state)
+{
+	struct messenger_fixture *f = *state;
+	const uint64_t *account[] = { &f->devices[0].account, &f->devices[1].account,
+				      &f->devices[2].account };
+	unsigned i;
+
+	assert_string_equal(set_role(f, 1, 2, GROUP_ROLE_ADMIN), "role");
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), ""); /* idempotent */
+	assert_string_equal(set_role(f, 1, 0, GROUP_ROLE_MEMBER), "role");
+	assert_string_equal(set_role(f, 0, 2, GROUP_ROLE_OWNER), "");
+	assert_string_equal(set_role(f, 0, 3, GROUP_ROLE_ADMIN), "no-target");
+	for (i = 0; i < 3; i++) {
+		assert_int_equal(groupstate_role(group_state_on(f, i), *account[0]),
+				 GROUP_ROLE_ADMIN);
+		assert_int_equal(groupstate_role(group_state_on(f, i), *account[1]),
+				 GROUP_ROLE_ADMIN);
+		assert_int_equal(groupstate_role(group_state_on(f, i), *account[2]),
+				 GROUP_ROLE_OWNER);
+	}
+}
+
+/* Two admins change different rules concurrently, and both changes take effect. */
+/* The removed member must first fetch the signer's keys, and can then no longer fetch changes. */
+static void removal_by_an_unknown_signer_is_applied(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	fixture_change_group(f, 1, group, GROUPCHANGE_REMOVE, 1 << 2);
+	fixture_run(f);
+	assert_int_equal(groupstate_role(group_state_on(f, 2), f->devices[2].account),
+			 GROUP_ROLE_NONE);
+}
+
+static void concurrent_rule_changes_both_apply(void **state)
+{
+	struct messenger_group_request request = { .action = GROUPCHANGE_RULES,
+						   .number = GROUPRULES_SEND,
+						   .preserve_rules = GROUPRULES_ALL &
+								     ~GROUPRULES_SEND };
+	struct messenger_fixture *f = *state;
+
+	assert_string_equal(request_change(f, 1, &request), "role");
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	assert_int_equal(messenger_group_change(f->devices[0].messenger, group, &request, NULL), 0);
+	request = (struct messenger_group_request){ .action = GROUPCHANGE_RULES,
+						    .number = GROUPRULES_ADD,
+						    .preserve_rules = GROUPRULES_ALL &
+								      ~GROUPRULES_ADD };
+	assert_string_equal(request_change(f, 1, &request), "");
+	assert_int_equal(group_state_on(f, 2)->rules, GROUPRULES_SEND | GROUPRULES_ADD);
+	fixture_send_group_text(f, 2, group, "may I?");
+	fixture_send_group_text(f, 1, group, "I may");
+	fixture_run(f);
+	assert_string_equal(f->devices[2].problem, "role");
+	assert_string_equal(received_text(&f->devices[0]), "I may\n");
+	fixture_change_group(f, 2, group, GROUPCHANGE_ADD, 8);
+	fixture_run(f);
+	assert_string_equal(f->devices[2].group_reject_reason, "role");
+}
+
+static void title_is_encrypted_and_verifiable(void **state)
+{
+	static const uint8_t key[PRIM_KEY] = { 1 };
+	const struct span k = span_of(key, sizeof key), text = span_text("the secret place");
+	struct messenger_fixture *f = *state;
+	const struct groupstate *s;
+	struct buf b = BUF_INIT;
+	struct messenger_group_request request = { .action = GROUPCHANGE_TITLE };
+
+	title_encrypt(key, group, text, NULL, &b);
+	request.data = span_of(b.data, b.len);
+	assert_string_equal(request_change(f, 1, &request), "");
+	buf_release(&b);
+	s = group_state_on(f, 2);
+	assert_true(title_matches(s->title, s->title_len, &k, group, text, NULL));
+	assert_false(title_matches(s->title, s->title_len, &k, group + 1, text, NULL));
+	assert_false(title_matches(s->title, s->title_len, &k, group, text, key));
+	assert_false(title_matches(s->title, s->title_len, &k, group, span_text("the secret plac"),
+				   NULL));
+	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
+	request = (struct messenger_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
+	assert_string_equal(request_change(f, 2, &request), "");
+	assert_int_equal(group_state_on(f, 1)->timer, 3600);
+}
+
+/* The client receives the notification of its own change, but not the HTTP response. */
+static void change_is_applied_once_when_the_response_is_lost(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct messenger_group_request request = { .action = GROUPCHANGE_ADD,
+						   .n = 1,
+						   .accounts = &f->devices[3].account };
+
+	f->drop_change_responses = 1;
+	assert_string_equal(request_change(f, 0, &request), "");
+	request.action = GROUPCHANGE_REMOVE;
+	f->drop_change_responses = 2;
+	assert_string_equal(request_change(f, 0, &request), "");
+	assert_int_equal(group_state_on(f, 1)->epoch, 3);
+	request = (struct messenger_group_request){ .action = GROUPCHANGE_LEAVE };
+	f->drop_change_responses = 1;
+	assert_string_equal(request_change(f, 2, &request), "");
+	assert_int_equal(group_state_on(f, 1)->n, 2);
+}
+
+/* Message history is accepted only from the account's own devices. Otherwise a group member could
+ * forge messages from any sender in any conversation. */
+static void history_from_a_group_member_is_rejected(void **state)
+{
+	struct content c = { .kind = CONTENT_HISTORY, .data = span_text("forged old history") };
+	struct messenger_fixture *f = *state;
+	uint64_t seq;
+
+	fixture_send_group_text(f, 1, group, "hello");
+	fixture_run(f);
+	assert_int_equal(messenger_send(f->devices[1].messenger, group, &c, 0, &seq, NULL), 0);
+	fixture_run(f);
+	assert_int_equal(client_outbox_len(f->devices[1].client), 0);
+	assert_int_equal(messenger_counts(f->devices[0].messenger)->invalid, 1);
+	assert_int_equal(messenger_counts(f->devices[2].messenger)->invalid, 1);
+}
+
+/* Sends a chat message whose content is not valid CBOR, as a faulty client would. */
+static void send_malformed(struct test_device *from, uint64_t to)
+{
+	struct client_draft d = { .to = to, .cls = CLASS_MESSAGE, .encrypted = true };
+	struct buf stored = BUF_INIT;
+	uint8_t mid[16];
+	uint64_t seq;
+
+	rand_fill(&from->rand, mid, sizeof mid);
+	messenger_encrypt_stored(from->messenger, mid, "caf\xe9", 4, &stored);
+	d.mid = mid;
+	d.body = stored.data;
+	d.body_len = stored.len;
+	assert_int_equal(client_send(from->client, &d, &seq, NULL), 0);
+	buf_release(&stored);
+}
+
+static void malformed_chat_message_is_delivered_as_such(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	send_malformed(&f->devices[1], group);
+	send_malformed(&f->devices[1], f->devices[0].account);
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "!\n!\n");
+	assert_string_equal(received_text(&f->devices[2]), "!\n");
+}
+
+/* ---- invitations ------------------------------------------------------------- */
+
+static const char *invite(struct messenger_fixture *f, unsigned actor, struct invitation *out)
+{
+	static uint8_t next;
+	struct invitation fresh = { .seed = { ++next } };
+	const struct messenger_group_request request = { .action = GROUPCHANGE_INVITE,
+							 .invite = &fresh,
+							 .only_if_absent = true };
+	const char *problem = request_change(f, actor, &request);
+
+	assert_int_equal(messenger_group_invite(f->devices[actor].messenger, group, out),
+			 !*problem);
+	return problem;
+}
+
+static const char *join(struct messenger_fixture *f, unsigned actor, const struct invitation *i)
+{
+	const struct messenger_group_request request = { .action = GROUPCHANGE_JOIN, .invite = i };
+
+	return request_change(f, actor, &request);
+}
+
+static void invite_link_works_until_revoked(void **state)
+{
+	const struct messenger_group_request revoke_link = { .action = GROUPCHANGE_INVITE };
+	struct messenger_fixture *f = *state;
+	struct invitation i, other;
+
+	assert_string_equal(invite(f, 1, &i), "role");
+	assert_string_equal(invite(f, 0, &i), "");
+	assert_int_equal(i.group, group);
+	assert_string_equal(invite(f, 0, &other), ""); /* returns the existing invitation */
+	assert_memory_equal(&other, &i, sizeof i);
+	fixture_crash_device(f, 0, SIZE_MAX); /* the invitation survives a restart */
+	assert_true(messenger_group_invite(f->devices[0].messenger, group, &other));
+	assert_memory_equal(&other, &i, sizeof i);
+	/* The invitation remains valid after other group changes. */
+	fixture_send_group_text(f, 1, group, "before");
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	assert_string_equal(invite(f, 1, &other), "exists");
+	assert_string_equal(join(f, 3, &i), "");
+	assert_string_equal(join(f, 3, &i), "");
+	assert_string_equal(invite(f, 3, &other), ""); /* the new member can share the link */
+	assert_int_equal(group_state_on(f, 3)->n, 4);
+	fixture_send_group_text(f, 0, group, "welcome");
+	fixture_run(f);
+	fixture_send_group_text(f, 3, group, "here I am");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[3]), "welcome\n");
+	assert_non_null(strstr(received_text(&f->devices[1]), "here I am\n"));
+	assert_string_equal(request_change(f, 1, &revoke_link), "");
+	assert_false(messenger_group_invite(f->devices[0].messenger, group, &other));
+	fixture_change_group(f, 3, group, GROUPCHANGE_LEAVE, 0);
+	fixture_run(f);
+	assert_string_equal(join(f, 3, &i), "link");
+	assert_int_equal(f->devices[3].alarms, 0);
+}
+
+/* Removing a member revokes the link, which that member may know. A new link allows rejoining. */
+static void removed_member_needs_a_new_invite_link(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct invitation i;
+
+	assert_string_equal(invite(f, 0, &i), "");
+	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
+	fixture_run(f);
+	assert_string_equal(join(f, 2, &i), "link");
+	assert_string_equal(invite(f, 0, &i), "");
+	assert_string_equal(join(f, 2, &i), "");
+	assert_int_equal(group_state_on(f, 2)->n, 3);
+	assert_int_equal(f->devices[2].alarms, 0);
+}
+
+/* The wrong hash simulates a server that substitutes its own group with the same ID and link. */
+static void join_fails_when_the_invitation_hash_differs(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct invitation i;
+
+	assert_string_equal(invite(f, 0, &i), "");
+	i.change_hash[0] ^= 1;
+	assert_string_equal(join(f, 3, &i), "group-history");
+	assert_int_equal(f->devices[3].alarms, 1);
+	fixture_send_group_text(f, 3, group, "secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "");
+}
+
+/* An attacker could create a group with the same ID and add the user to it, so an invitation must
+ * be verified even if the user is already a member. */
+static void invitation_is_verified_for_existing_members(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct invitation i = { .group = group, .seed = { 99 }, .change_hash = { 1 } };
+
+	assert_string_equal(join(f, 2, &i), "link");
+	assert_string_equal(invite(f, 0, &i), "");
+	fixture_run(f);
+	fixture_crash_device(f, 2, SIZE_MAX);
+	i.change_hash[0] ^= 1;
+	assert_string_equal(join(f, 2, &i), "group-history");
+	i.change_hash[0] ^= 1;
+	assert_string_equal(join(f, 2, &i), "");
+	assert_int_equal(group_state_on(f, 2)->n, 3);
+}
+
+static void invite_link_parser_accepts_only_the_canonical_form(void **state)
+{
+	struct invitation i = { .group = group,
+				.seed = { 1 },
+				.change_hash = { 2 },
+				.title = "caf\xc3\xa9" },
+			  parsed;
+	struct buf b = BUF_INIT;
+	char *text;
+	size_t n;
+
+	(void)state;
+	invitation_format_link(&i, &b);
+	text = (char *)b.data;
+	assert_memory_equal(text, "quipu:group/1/gAAAAAAAAE0B", 26);
+	assert_int_equal(invitation_parse_link(&parsed, text, b.len), 0);
+	assert_memory_equal(&parsed, &i, offsetof(struct invitation, title) + sizeof i.title);
+	for (n = 0; n < b.len - 7; n++) /* truncated before the title */
+		assert_int_equal(invitation_parse_link(&parsed, text, n), ERR_FORMAT);
+	text[12] = '2';
+	assert_int_equal(invitation_parse_link(&parsed, text, b.len), ERR_VERSION);
+	text[12] = '1';
+	text[14] = 'A'; /* turns the group ID into an account ID */
+	assert_int_equal(invitation_parse_link(&parsed, text, b.len), ERR_FORMAT);
+	assert_int_equal(invitation_parse_link(&parsed, "quipu:link?v=1", 14), ERR_FORMAT);
+	buf_release(&b);
+}
+
+#define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(role_changes_require_a_higher_role),
+		T(removal_by_an_unknown_signer_is_applied),
+		T(concurrent_rule_changes_both_apply),
+		T(title_is_encrypted_and_verifiable),
+		T(change_is_applied_once_when_the_response_is_lost),
+		T(invite_link_works_until_revoked),
+		T(removed_member_needs_a_new_invite_link),
+		T(history_from_a_group_member_is_rejected),
+		T(malformed_chat_message_is_delivered_as_such),
+		T(join_fails_when_the_invitation_hash_differs),
+		T(invitation_is_verified_for_existing_members),
+		cmocka_unit_test(invite_link_parser_accepts_only_the_canonical_form),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,751 @@
+/* Tests end-to-end encrypted messaging between complete clients through a mock server
+ * (tests/lib/sessions_fixture.h): first contact, crashes, changes of device lists and identities,
+ * recovery from decryption failures, and groups. */
+#include "tests/lib/sessions_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+static int setup(void **state)
+{
+	struct messenger_fixture *f = calloc(1, sizeof *f);
+
+	messenger_fixture_init(f, 4, 1);
+	fixture_advance_ms(f, 1000);
+	*state = f;
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	messenger_fixture_release(*state);
+	free(*state);
+	return 0;
+}
+
+static void first_messages_arrive_without_leaking_plaintext(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	assert_true(messenger_ready(f->devices[0].messenger) &&
+		    messenger_ready(f->devices[1].messenger));
+	fixture_send_text(f, 0, 1, "the first secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "the first secret\n");
+	fixture_send_text(f, 1, 0, "the second secret");
+	fixture_send_text(f, 1, 0, "the third secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "the second secret\nthe third secret\n");
+	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
+	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms, 0);
+	assert_int_equal(f->prekey_claims, 1);
+	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
+}
+
+/* The recipient's published prekeys are enough to start a session. */
+static void offline_recipient_receives_the_message_later(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	f->devices[1].offline = true;
+	fixture_run(f);
+	fixture_send_text(f, 0, 1, "good morning");
+	fixture_run(f);
+	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
+	f->devices[1].offline = false;
+	fixture_advance_ms(f, 120000);
+	assert_string_equal(received_text(&f->devices[1]), "good morning\n");
+}
+
+/* Despite random crashes and lost acks, every message arrives and no ratchet key is used twice.
+ * A reused key would show up as an undecryptable message at the recipient. */
+static void crashes_lose_no_messages_and_reuse_no_keys(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct rand rng;
+	char line[32];
+	unsigned i;
+
+	rand_seeded(&rng, 5);
+	for (i = 0; i < 60; i++) {
+		unsigned crashing_device = (unsigned)rand_below(&rng, 2);
+
+		snprintf(line, sizeof line, "line %u", i);
+		fixture_send_text(f, 0, 1, line);
+		/* An application syncs the store before it shows a message as queued. */
+		assert_int_equal(f->devices[0].mem.store.ops->sync(&f->devices[0].mem.store, NULL),
+				 0);
+		f->drop_acks = (unsigned)rand_below(&rng, 3);
+		if (rand_below(&rng, 2))
+			fixture_run(f);
+		fixture_crash_device(f, crashing_device, (size_t)rand_below(&rng, 6));
+		fixture_advance_ms(f, 1000);
+	}
+	f->drop_acks = 0;
+	fixture_advance_ms(f, 100000);
+	fixture_advance_ms(f, 100000);
+	/* A record that was lost in a crash is delivered again, so the text may have duplicates. */
+	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
+	for (i = 0; i < 60; i++) {
+		snprintf(line, sizeof line, "line %u\n", i);
+		assert_non_null(strstr(received_text(&f->devices[1]), line));
+	}
+	assert_null(strchr(received_text(&f->devices[1]), '?'));
+	assert_int_equal(f->devices[1].unreadable + f->devices[0].alarms + f->devices[1].alarms, 0);
+}
+
+/* Registers the account of device i again, with a new device and a new identity key. */
+static void register_again(struct messenger_fixture *f, unsigned i)
+{
+	struct test_device *p = &f->devices[i];
+
+	client_free(p->client);
+	messenger_free(p->messenger);
+	store_mem_release(&p->mem);
+	store_mem_init(&p->mem);
+	memset(&f->prekey_pools[i], 0, sizeof f->prekey_pools[i]);
+	p->device++; /* device numbers are never reused */
+	fixture_open_device(f, i);
+}
+
+/* A contact's new identity key raises an event. If the contact was verified, sends are rejected
+ * until the user accepts the new key. */
+static void identity_change_blocks_sends_to_a_verified_contact(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct test_device *bob = &f->devices[1];
+
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	assert_int_equal(
+		messenger_accept_identity(f->devices[0].messenger, bob->account, true, NULL), 0);
+	register_again(f, 1);
+	fixture_advance_ms(f, 1000);
+	messenger_lookup(f->devices[0].messenger, bob->account);
+	fixture_run(f);
+	assert_int_equal(f->devices[0].identity_events, 1);
+	fixture_send_text(f, 0, 1, "two");
+	fixture_run(f);
+	assert_int_equal(f->devices[0].rejected, 1);
+	assert_string_equal(f->devices[0].problem, "identity-changed");
+	assert_int_equal(
+		messenger_accept_identity(f->devices[0].messenger, bob->account, false, NULL), 0);
+	fixture_send_text(f, 0, 1, "three");
+	fixture_run(f);
+	/* The "?" is the first message, which was encrypted for the old device. */
+	assert_string_equal(received_text(bob), "one\n?\nthree\n");
+}
+
+/* Bob loses his session. His next message, in a new session, repairs both directions. */
+static void renewal_replaces_a_lost_session(void **state)
+{
+	struct messenger_fixture *f = *state;
+	/* A row without a value deletes the stored session. */
+	struct client_row deleted_session = { .table = 4, .id = f->devices[0].account, .sub = 1 };
+	struct test_device *bob = &f->devices[1];
+
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	fixture_send_text(f, 1, 0, "reply");
+	fixture_run(f);
+	fixture_send_text(f, 0, 1, "two");
+	fixture_run(f);
+	assert_int_equal(bob->mem.store.ops->row(&bob->mem.store, &deleted_session, NULL), 0);
+	fixture_crash_device(f, 1, SIZE_MAX);
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 0, 1, "three");
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(bob->unreadable, 1);
+	messenger_renew_session(bob->messenger, f->devices[0].account, 1);
+	assert_true(messenger_renewal_pending(bob->messenger, f->devices[0].account));
+	fixture_run(f);
+	assert_false(messenger_renewal_pending(bob->messenger, f->devices[0].account));
+	fixture_send_text(f, 1, 0, "pardon?");
+	fixture_run(f);
+	fixture_send_text(f, 0, 1, "four");
+	fixture_run(f);
+	assert_string_equal(received_text(bob), "one\ntwo\n?\nfour\n");
+}
+
+/* Adds a device to the signed list of device 0's account without running a client for it. */
+static void add_device_to_list(struct messenger_fixture *f, uint32_t device)
+{
+	struct test_device *a = &f->devices[0];
+	struct messenger_contact_info own_account;
+	struct device_identity id;
+	uint8_t proof[64];
+
+	identity_generate(&id, SUITES_ALL, &a->rand);
+	messenger_get_contact(a->messenger, a->account, &own_account);
+	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
+	assert_int_equal(messenger_add_device(a->messenger, device, id.ik.public, id.auth.public,
+					      proof, NULL),
+			 0);
+	identity_release(&id);
+}
+
+/* A sender with an outdated device list gets a 409, fetches the new list and retries. */
+static void linked_devices_receive_the_same_messages(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	fixture_send_text(f, 1, 0, "one");
+	fixture_run(f);
+	fixture_link_device(f, 2, 0);
+	buf_clear(&f->devices[2].received);
+	assert_true(messenger_ready(f->devices[2].messenger) &&
+		    !messenger_unlisted(f->devices[2].messenger));
+	fixture_send_text(f, 1, 0, "two");
+	fixture_run(f);
+	assert_int_equal(f->rejected_sends, 1);
+	assert_string_equal(received_text(&f->devices[0]), "one\ntwo\n");
+	assert_string_equal(received_text(&f->devices[2]), "two\n");
+	assert_int_equal(f->devices[1].device_list_events, 1);
+	/* Each device also receives the messages that the account's other device sends. */
+	fixture_send_text(f, 0, 1, "from the first");
+	fixture_run(f);
+	fixture_send_text(f, 2, 1, "from the second");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "from the first\nfrom the second\n");
+	assert_string_equal(received_text(&f->devices[0]), "one\ntwo\nfrom the second\n");
+	assert_string_equal(received_text(&f->devices[2]), "two\nfrom the first\n");
+	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms + f->devices[2].alarms, 0);
+}
+
+/* A device is removed on the server but remains in the signed list. The other devices still
+ * receive messages, both from a sender that had a session with it and from a new sender. */
+static void removed_device_does_not_block_delivery(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct messenger_contact_info own_account;
+
+	fixture_link_device(f, 2, 0);
+	fixture_send_text(f, 0, 1, "hello");
+	fixture_run(f);
+	fixture_send_text(f, 1, 0, "one");
+	fixture_run(f);
+	fixture_remove_device(f, 2);
+	fixture_send_text(f, 1, 0, "two");
+	fixture_send_text(f, 3, 0, "from a new sender");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[0]), "one\ntwo\nfrom a new sender\n");
+	assert_string_equal(received_text(&f->devices[2]), "hello\none\n");
+	assert_int_equal(f->rejected_sends, 1);
+	/* The sender remembers the removal, so its next send is not rejected. */
+	fixture_send_text(f, 1, 0, "three");
+	fixture_advance_ms(f, 1000);
+	assert_int_equal(f->rejected_sends, 1);
+	/* The primary device also learns of it from a rejected send, and signs a new list. */
+	fixture_send_text(f, 0, 1, "four");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[1]), "hello\nfour\n");
+	assert_int_equal(f->rejected_sends, 2);
+	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	assert_int_equal(own_account.devices, 1);
+	assert_int_equal(f->devices[0].rejected + f->devices[1].rejected + f->devices[3].rejected,
+			 0);
+	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms + f->devices[3].alarms, 0);
+}
+
+/* Otherwise the server would reject every later list, and no more devices could be linked. */
+static void next_device_list_omits_removed_devices(void **state)
+{
+	static const uint32_t registered[] = { 1, 4 };
+	struct messenger_fixture *f = *state;
+	struct messenger_contact_info own_account;
+
+	add_device_to_list(f, 2);
+	fixture_run(f);
+	add_device_to_list(f, 3);
+	fixture_run(f);
+	messenger_set_registered_devices(f->devices[0].messenger, registered, 2);
+	add_device_to_list(f, 4);
+	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	assert_int_equal(own_account.devices, 2);
+	assert_int_equal(own_account.device[0].device, 1);
+	assert_int_equal(own_account.device[1].device, 4);
+	/* The signing device stays in the list even if the server omits it. */
+	messenger_set_registered_devices(f->devices[0].messenger, registered + 1, 1);
+	fixture_run(f);
+	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	assert_int_equal(own_account.devices, 2);
+}
+
+/* Sends fail while the account has no devices, and succeed again once it registers a new one. */
+static void account_without_devices_is_unreachable(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	fixture_remove_device(f, 1);
+	fixture_send_text(f, 0, 1, "two");
+	fixture_advance_ms(f, 1000);
+	assert_int_equal(f->devices[0].rejected, 1);
+	assert_string_equal(f->devices[0].problem, "no-keys");
+	f->devices[1].removed = f->devices[1].offline = false;
+	register_again(f, 1);
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 0, 1, "three");
+	fixture_advance_ms(f, 60000);
+	assert_non_null(strstr(received_text(&f->devices[1]), "three\n"));
+}
+
+/* The list that contains a new device has not reached the server yet. The device must not
+ * conclude that it was removed, and must be able to send once the list is published. */
+static void linked_device_waits_for_its_list_to_be_published(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	f->devices[0].offline = true;
+	fixture_link_device(f, 2, 0);
+	assert_false(messenger_unlisted(f->devices[2].messenger));
+	f->devices[0].offline = false;
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 2, 1, "here I am");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(&f->devices[1]), "here I am\n");
+	assert_int_equal(f->devices[2].rejected, 0);
+}
+
+/* A list that is signed while the previous one is being uploaded is uploaded afterward. */
+static void list_signed_during_an_upload_is_also_published(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct test_device *a = &f->devices[0];
+	struct messenger_contact_info own_account;
+	struct client_request r;
+
+	a->offline = true;
+	fixture_link_device(f, 2, 0);
+	assert_true(messenger_next_request(a->messenger, &r));
+	assert_string_equal(r.path, "/v1/devices/list");
+	add_device_to_list(f, 3);
+	messenger_on_response(a->messenger, 1, 200, "{}", 2, 0);
+	assert_true(messenger_next_request(a->messenger, &r));
+	assert_string_equal(r.path, "/v1/devices/list");
+	messenger_on_response(a->messenger, 1, 200, "{}", 2, 0);
+	messenger_get_contact(a->messenger, a->account, &own_account);
+	assert_int_equal(own_account.devices, 3);
+}
+
+/* A message queued right after a new registration is sent once the new list is published. */
+static void message_queued_during_registration_is_sent(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct test_device *bob = &f->devices[1];
+
+	register_again(f, 1);
+	fixture_send_text(f, 1, 0, "it is me");
+	fixture_run(f);
+	assert_int_equal(client_outbox_len(bob->client), 0);
+	assert_string_equal(received_text(&f->devices[0]), "it is me\n");
+}
+
+static void waiting_automatic_message_is_not_sent_to_a_new_identity(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct content key = { .kind = CONTENT_SENDER_KEY, .data = span_text("key") };
+	struct test_device *alice = &f->devices[0];
+	uint64_t id;
+
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	register_again(f, 1);
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(
+		messenger_send(alice->messenger, f->devices[1].account, &key, 0, &id, NULL), 0);
+	messenger_lookup(alice->messenger, f->devices[1].account);
+	fixture_advance_ms(f, 1000);
+	assert_int_equal(alice->identity_events, 1);
+	assert_string_equal(alice->problem, "cancelled");
+}
+
+static void account_that_had_no_keys_is_looked_up_again(void **state)
+{
+	struct messenger_fixture *f = *state;
+
+	messenger_fixture_release(f);
+	messenger_fixture_init(f, 2, 1);
+	f->devices[1].offline = true;
+	fixture_send_text(f, 0, 1, "too early");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(f->devices[0].problem, "no-keys");
+	f->devices[1].offline = false;
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 0, 1, "hello");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "hello\n");
+}
+
+static void send_to_account_without_keys_is_rejected(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hello?") };
+	uint64_t seq;
+
+	assert_int_equal(messenger_send(f->devices[0].messenger, 0x999, &c, 0, &seq, NULL), 0);
+	fixture_run(f);
+	assert_string_equal(f->devices[0].problem, "no-keys");
+	assert_int_equal(messenger_has_keys(f->devices[0].messenger, 0x999), 0);
+	fixture_send_text(f, 0, 1, "goes on");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "goes on\n");
+}
+
+static void account_that_had_no_devices_for_a_cancelled_message_is_looked_up_again(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct content c = { .kind = CONTENT_TEXT, .text = span_text("two") };
+	struct test_device *alice = &f->devices[0], *bob = &f->devices[1];
+	uint64_t id;
+
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	fixture_remove_device(f, 1);
+	alice->delay_responses = true;
+	assert_int_equal(messenger_send(alice->messenger, bob->account, &c, 0, &id, NULL), 0);
+	fixture_advance_ms(f, 1000);
+	client_cancel(alice->client, bob->account, id);
+	alice->delay_responses = false;
+	fixture_deliver_response(f, 0);
+	assert_string_equal(alice->problem, "cancelled");
+	bob->removed = bob->offline = false;
+	register_again(f, 1);
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 0, 1, "three");
+	fixture_advance_ms(f, 60000);
+	assert_non_null(strstr(received_text(bob), "three\n"));
+}
+
+#define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+/* All members decrypt the same ciphertext. A removed member does not get the rotated keys. */
+static void removed_member_cannot_read_or_send(void **state)
+{
+	const uint64_t group = 1ull << 63 | 77;
+	struct messenger_fixture *f = *state;
+	unsigned rejected_sends;
+
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	fixture_send_group_text(f, 0, group, "the first secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "the first secret\n");
+	assert_string_equal(received_text(&f->devices[2]), "the first secret\n");
+	fixture_send_group_text(f, 2, group, "the second secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "the second secret\n");
+
+	/* An offline member misses the removal and queues a message in the old group epoch. */
+	f->devices[1].offline = true;
+	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
+	fixture_run(f);
+	rejected_sends = f->rejected_sends;
+	fixture_send_group_text(f, 1, group, "the third secret");
+	f->devices[1].offline = false;
+	fixture_advance_ms(f, 120000);
+	assert_true(f->rejected_sends <= rejected_sends + 1);
+	fixture_send_group_text(f, 0, group, "the fourth secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "the second secret\nthe third secret\n");
+	assert_non_null(strstr(received_text(&f->devices[1]), "the fourth secret\n"));
+	assert_string_equal(received_text(&f->devices[2]), "the first secret\n");
+	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
+	fixture_send_group_text(f, 2, group, "let me in");
+	fixture_run(f);
+	assert_int_equal(f->devices[2].rejected, 1);
+	assert_string_equal(f->devices[2].problem, "not-member");
+	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms + f->devices[2].alarms, 0);
+}
+
+/* Messages whose sender key was lost are decrypted after the key is requested again, even if the
+ * sender has rotated its key in the meantime. */
+static void lost_sender_key_is_requested_again(void **state)
+{
+	const uint64_t group = 1ull << 63 | 83;
+	struct messenger_fixture *f = *state;
+
+	f->drop_sender_keys = 2;
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	fixture_send_group_text(f, 0, group, "one");
+	fixture_run(f);
+	fixture_send_group_text(f, 0, group, "two");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(&f->devices[1]), "one\ntwo\n");
+	assert_string_equal(received_text(&f->devices[2]), "one\ntwo\n");
+
+	fixture_change_group(f, 0, group, GROUPCHANGE_ADD, 8);
+	fixture_run(f);
+	f->drop_sender_keys = 1;
+	fixture_send_group_text(f, 0, group, "three");
+	fixture_run(f);
+	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
+	fixture_send_group_text(f, 0, group, "four");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(&f->devices[1]), "one\ntwo\nthree\nfour\n");
+	assert_string_equal(received_text(&f->devices[2]), "one\ntwo\nthree\n");
+	assert_null(strstr(received_text(&f->devices[3]), "one"));
+	assert_non_null(strstr(received_text(&f->devices[3]), "three\n"));
+	assert_int_equal(f->devices[1].unreadable + f->devices[2].unreadable, 0);
+}
+
+/* The mock server replays the whole inbox to the new device, which then requests the keys. */
+static void a_new_identity_cannot_request_old_group_keys(void **state)
+{
+	const uint64_t group = 1ull << 63 | 95;
+	struct messenger_fixture *f = *state;
+
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	f->drop_sender_keys = 2;
+	fixture_send_group_text(f, 0, group, "old");
+	fixture_run(f);
+	register_again(f, 1);
+	fixture_advance_ms(f, 1000);
+	messenger_lookup(f->devices[0].messenger, f->devices[1].account);
+	fixture_run(f);
+	fixture_send_group_text(f, 0, group, "new");
+	fixture_run(f);
+	fixture_advance_ms(f, 60000);
+	assert_non_null(strstr(received_text(&f->devices[2]), "old\n"));
+	assert_non_null(strstr(received_text(&f->devices[1]), "new\n"));
+	assert_null(strstr(received_text(&f->devices[1]), "old\n"));
+}
+
+/* A full mailbox receives a pointer to the group message, and the client fetches the body. */
+static void group_message_is_fetched_when_the_mailbox_is_full(void **state)
+{
+	const uint64_t group = 1ull << 63 | 86;
+	struct messenger_fixture *f = *state;
+	struct test_device *bob = &f->devices[1];
+
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_send_group_text(f, 0, group, "one");
+	fixture_run(f);
+	bob->offline = true;
+	fixture_run(f);
+	f->full_mailbox_account = bob->account;
+	fixture_send_group_text(f, 0, group, "two");
+	fixture_send_group_text(f, 0, group, "three");
+	fixture_run(f);
+	f->full_mailbox_account = 0;
+	fixture_send_group_text(f, 0, group, "four");
+	fixture_run(f);
+	bob->offline = false;
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(bob), "one\ntwo\nthree\nfour\n");
+	assert_int_equal(bob->unreadable, 0);
+}
+
+static void corrupt_sender_key_is_requested_again_immediately(void **state)
+{
+	const uint64_t group = 1ull << 63 | 84;
+	struct messenger_fixture *f = *state;
+
+	f->corrupt_sender_keys = 1;
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_send_group_text(f, 0, group, "one");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[1]), "one\n");
+}
+
+/* Each device receives the messages of all others, including those of its own account. A device
+ * that is removed from its account's list cannot read later messages. */
+static void group_messages_reach_exactly_the_listed_devices(void **state)
+{
+	const uint64_t group = 1ull << 63 | 85;
+	static const char *const texts[] = { "a\n", "b\n", "c\n", "d\n" };
+	struct messenger_fixture *f = *state;
+	unsigned i, k;
+
+	fixture_link_device(f, 2, 0);
+	fixture_link_device(f, 3, 1);
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_run(f);
+	for (i = 0; i < 4; i++) {
+		fixture_send_group_text(f, i, group, (const char[]){ texts[i][0], 0 });
+		fixture_advance_ms(f, 1000);
+	}
+	for (i = 0; i < 4; i++)
+		for (k = 0; k < 4; k++)
+			assert_int_equal(!strstr(received_text(&f->devices[i]), texts[k]), i == k);
+	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	fixture_advance_ms(f, 1000);
+	fixture_send_group_text(f, 1, group, "secret");
+	fixture_send_group_text(f, 3, group, "secret");
+	fixture_send_group_text(f, 0, group, "secret");
+	fixture_advance_ms(f, 60000);
+	assert_non_null(strstr(received_text(&f->devices[0]), "secret\nsecret\n"));
+	assert_null(strstr(received_text(&f->devices[2]), "secret"));
+	for (i = 0; i < 4; i++)
+		assert_int_equal(f->devices[i].alarms + f->devices[i].rejected, 0);
+}
+
+/* The server adds a member with a change that it signs with its own key. */
+static void member_added_by_the_server_is_rejected(void **state)
+{
+	const uint64_t group = 1ull << 63 | 78;
+	struct messenger_fixture *f = *state;
+	struct sign_key server_key;
+	struct groupchange c;
+	struct buf b = BUF_INIT;
+
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_run(f);
+	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
+	sign_key_from_seed(&server_key, (const uint8_t[SIGN_SEED_LEN]){ 1 });
+	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_ADD, f->devices[0].account, 1);
+	c.n = 1;
+	c.targets[0] = f->devices[2].account;
+	groupchange_sign(&c, &server_key, NULL);
+	groupchange_encode(&b, &c);
+	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
+	buf_lv(&f->changes, b.data, b.len);
+	buf_release(&b);
+	fixture_send_group_text(f, 1, group, "for two");
+	fixture_advance_ms(f, 1000);
+	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
+	assert_int_equal(f->devices[1].rejected, 1);
+	assert_int_equal(f->devices[1].alarms, 1);
+	assert_string_equal(received_text(&f->devices[2]), "");
+}
+
+/* The device that created the group has been removed. A member that joins later can still verify
+ * the group's history. */
+static void new_member_accepts_old_changes_of_a_removed_device(void **state)
+{
+	const uint64_t group = 1ull << 63 | 79;
+	struct messenger_fixture *f = *state;
+
+	fixture_link_device(f, 2, 0);
+	fixture_change_group(f, 2, group, GROUPCHANGE_CREATE, 1u << 1);
+	fixture_run(f);
+	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
+	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	f->devices[2].offline = true;
+	fixture_advance_ms(f, 1000);
+	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(f->devices[3].alarms, 0);
+	assert_non_null(messenger_group_state(f->devices[3].messenger, group));
+	fixture_send_group_text(f, 3, group, "here I am");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[0]), "here I am\n");
+	assert_string_equal(received_text(&f->devices[1]), "here I am\n");
+	assert_string_equal(received_text(&f->devices[2]), "");
+}
+
+/* Once the group's log records a device's removal, later changes signed by it are invalid. */
+static void removed_device_cannot_change_the_group(void **state)
+{
+	const uint64_t group = 1ull << 63 | 80;
+	struct messenger_fixture *f = *state;
+	struct groupchange c;
+	struct buf b = BUF_INIT;
+
+	fixture_link_device(f, 2, 0);
+	fixture_change_group(f, 2, group, GROUPCHANGE_CREATE, 1u << 1);
+	fixture_run(f);
+	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	fixture_advance_ms(f, 1000);
+	/* The removed device colludes with the server to append a change. */
+	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_TIMER, f->devices[2].account, 2);
+	c.number = 60;
+	groupchange_sign(&c, &f->devices[2].ik, NULL);
+	groupchange_encode(&b, &c);
+	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
+	buf_lv(&f->changes, b.data, b.len);
+	buf_release(&b);
+	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(f->devices[1].alarms, 1);
+	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->timer, 0);
+}
+
+/* A deleted account has no device lists to verify its changes against. They are accepted because
+ * the inviting member signed a later change. */
+static void group_created_by_a_deleted_account_can_be_joined(void **state)
+{
+	const uint64_t group = 1ull << 63 | 81;
+	struct messenger_fixture *f = *state;
+
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 1u << 1);
+	fixture_run(f);
+	f->devices[0].offline = true;
+	buf_clear(&f->lists[0]);
+	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
+	fixture_advance_ms(f, 60000);
+	fixture_send_group_text(f, 3, group, "here I am");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(&f->devices[1]), "here I am\n");
+	assert_int_equal(f->devices[3].alarms, 0);
+}
+
+/* The server forges a group whose creator has no device list, like a deleted account. */
+static void forged_group_of_an_unknown_account_is_rejected(void **state)
+{
+	const uint64_t group = 1ull << 63 | 82;
+	struct messenger_fixture *f = *state;
+	struct sign_key server_key;
+	struct groupchange c;
+	struct buf b = BUF_INIT;
+
+	sign_key_from_seed(&server_key, (const uint8_t[SIGN_SEED_LEN]){ 1 });
+	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_CREATE, 0x999, 1);
+	c.group = group;
+	c.n = 1;
+	c.targets[0] = f->devices[1].account;
+	groupchange_sign(&c, &server_key, NULL);
+	groupchange_encode(&b, &c);
+	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
+	buf_lv(&f->changes, b.data, b.len);
+	buf_release(&b);
+	fixture_send_group_text(f, 1, group, "who is there?");
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(f->devices[1].rejected, 1);
+	assert_int_equal(f->devices[1].alarms, 1);
+	assert_null(messenger_group_state(f->devices[1].messenger, group));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(first_messages_arrive_without_leaking_plaintext),
+		T(offline_recipient_receives_the_message_later),
+		T(crashes_lose_no_messages_and_reuse_no_keys),
+		T(identity_change_blocks_sends_to_a_verified_contact),
+		T(renewal_replaces_a_lost_session),
+		T(linked_devices_receive_the_same_messages),
+		T(removed_device_does_not_block_delivery),
+		T(account_without_devices_is_unreachable),
+		T(next_device_list_omits_removed_devices),
+		T(linked_device_waits_for_its_list_to_be_published),
+		T(list_signed_during_an_upload_is_also_published),
+		T(message_queued_during_registration_is_sent),
+		T(waiting_automatic_message_is_not_sent_to_a_new_identity),
+		T(account_that_had_no_keys_is_looked_up_again),
+		T(send_to_account_without_keys_is_rejected),
+		T(removed_member_cannot_read_or_send),
+		T(member_added_by_the_server_is_rejected),
+		T(a_new_identity_cannot_request_old_group_keys),
+		T(lost_sender_key_is_requested_again),
+		T(group_message_is_fetched_when_the_mailbox_is_full),
+		T(corrupt_sender_key_is_requested_again_immediately),
+		T(group_messages_reach_exactly_the_listed_devices),
+		T(new_member_accepts_old_changes_of_a_removed_device),
+		T(removed_device_cannot_change_the_group),
+		T(group_created_by_a_deleted_account_can_be_joined),
+		T(forged_group_of_an_unknown_account_is_rejected),
+		T(account_that_had_no_devices_for_a_cancelled_message_is_looked_up_again),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,403 @@
+/* Tests the limits on automatic downloads, the sharing and deletion of files, and which requests
+ * for expired files are accepted. The simulator and the scenarios cover the transfers. */
+#include "client/attachments/attachments_impl.h"
+#include "tests/lib/runtime_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+enum { ME = CORE_FIXTURE_ACCOUNT, BOB = 0x200, CAROL = 0x300, MALLORY = 0x400, STRANGER = 0x500 };
+
+static struct core_fixture f;
+
+struct file {
+	struct attachment pointer;
+	uint8_t object[64];
+	uint8_t mid[16]; /* of the last message that carried it */
+};
+
+/* The fixture never gets online, so this starts the downloads as quipu_sync() does. */
+static void run(void)
+{
+	core_fixture_advance(&f, 0);
+	attachments_module.busy(f.q);
+	core_fixture_advance(&f, 0);
+}
+
+static int setup(void **state)
+{
+	(void)state;
+	core_fixture_init(&f, 1);
+	AZ(quipu_set_contact(f.q, BOB, "bob", NULL));
+	AZ(quipu_set_contact(f.q, CAROL, "carol", NULL));
+	AZ(quipu_set_contact(f.q, MALLORY, "mallory", NULL));
+	quipu_connect(f.q);
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	(void)state;
+	core_fixture_release(&f);
+	return 0;
+}
+
+/* The object has 32 bytes of content. With a larger `len`, it does not match its pointer. */
+static struct file new_file(uint64_t len)
+{
+	static const uint8_t content[32];
+	struct file file = { .pointer = { .type = span_text("image/png"), .len = len } };
+	struct attachment_keys keys;
+
+	rand_fill(&f.rand, file.pointer.object, sizeof file.pointer.object);
+	rand_fill(&f.rand, file.pointer.key, sizeof file.pointer.key);
+	attachment_derive_keys(&keys, file.pointer.key);
+	attachment_encrypt_chunk(&keys, 0, true, file.object, content, sizeof content);
+	sha256(file.object, attachment_encrypted_len(sizeof content), file.pointer.digest);
+	return file;
+}
+
+/* Returns the ID of the attachment. */
+static uint64_t receive(uint64_t from, struct file *file, uint32_t timer_s)
+{
+	struct client_record r = core_fixture_record(&f, from, from);
+	struct content c = { .kind = CONTENT_TEXT,
+			     .conversation = from == ME ? BOB : ME,
+			     .timer_s = timer_s,
+			     .attachments_n = 1,
+			     .attachments = { file->pointer } };
+
+	r.flags = from == STRANGER ? CLIENT_RECORD_REQUEST : 0;
+	memcpy(file->mid, r.mid, sizeof r.mid);
+	core_fixture_deliver(&f, r, &c);
+	return db_scalar(f.db, "SELECT max(id) FROM attachments", "");
+}
+
+static struct core_transfer *transfer_of(const struct file *file)
+{
+	char path[64];
+
+	tus_object_path(path, file->pointer.object);
+	for (size_t i = 0; i < sizeof f.transfers / sizeof *f.transfers; i++)
+		if (strncmp(f.transfers[i].path, path, strlen(path)) == 0)
+			return &f.transfers[i];
+	return NULL;
+}
+
+static void serve(const struct file *file, unsigned status)
+{
+	assert_non_null(transfer_of(file));
+	core_fixture_respond(transfer_of(file), status,
+			     span_of(file->object, attachment_encrypted_len(32)));
+	run();
+}
+
+static uint64_t store(uint64_t from, struct file *file, uint32_t timer_s)
+{
+	uint64_t id = receive(from, file, timer_s);
+
+	run();
+	serve(file, 200);
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_STORED);
+	return id;
+}
+
+static void delete_message_of(uint64_t attachment)
+{
+	struct quipu_message *m;
+
+	AZ(quipu_get_attachment_message(f.q, attachment, &m, NULL));
+	AZ(quipu_delete_locally(f.q, m->id, NULL));
+	quipu_free(m);
+	run();
+}
+
+static void deliver_about(uint64_t from, enum content_kind kind, uint64_t author,
+			  const struct file *file, const uint8_t *object)
+{
+	uint8_t fingerprint[SHA256_LEN];
+	struct content c = { .kind = kind,
+			     .ref.sender = author,
+			     .hash = span_of(fingerprint, sizeof fingerprint),
+			     .data = span_of(object, object ? 16 : 0) };
+
+	files_fingerprint(fingerprint, &file->pointer);
+	memcpy(c.ref.mid, file->mid, sizeof c.ref.mid);
+	core_fixture_deliver(&f, core_fixture_record(&f, from, from), &c);
+	run();
+}
+
+static void a_request_is_not_downloaded_until_it_is_accepted(void **state)
+{
+	struct file file = new_file(32);
+	uint64_t id = receive(STRANGER, &file, 0);
+
+	(void)state;
+	run();
+	assert_null(transfer_of(&file));
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_REMOTE);
+	AZ(quipu_set_contact(f.q, STRANGER, "known", NULL));
+	run();
+	assert_non_null(transfer_of(&file));
+}
+
+static void many_files_of_one_account_do_not_hold_up_those_of_others(void **state)
+{
+	struct file flood, from_bob = new_file(32), from_carol = new_file(32);
+
+	(void)state;
+	for (int i = 0; i < 50; i++) {
+		flood = new_file(32);
+		receive(MALLORY, &flood, 0);
+	}
+	run();
+	store(BOB, &from_bob, 0);
+	store(CAROL, &from_carol, 0);
+	assert_non_null(transfer_of(&flood));
+}
+
+static void one_account_has_a_daily_budget(void **state)
+{
+	struct file flood, from_bob = new_file(32);
+	unsigned started = 0;
+	uint64_t id;
+
+	(void)state;
+	for (bool allowed = true; allowed; started += allowed) {
+		flood = new_file(16 * MIB);
+		id = receive(MALLORY, &flood, 0);
+		run();
+		allowed = transfer_of(&flood);
+		if (allowed)
+			serve(&flood, 404);
+		assert_true(started <= 1024);
+	}
+	assert_int_equal(started, 1024); /* the minimum charge applies, not the claimed size */
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_REMOTE);
+	store(BOB, &from_bob, 0);
+	f.now_ms += DAY_MS;
+	run();
+	assert_non_null(transfer_of(&flood));
+}
+
+static void short_storage_pauses_downloads_with_a_warning_and_deletes_nothing(void **state)
+{
+	struct file early = new_file(32), late = new_file(32);
+	uint64_t id = store(BOB, &early, 0);
+	struct quipu_storage storage;
+
+	(void)state;
+	core_fixture_events(&f.main);
+	f.files.capacity = 10 * MIB;
+	receive(BOB, &late, 0);
+	run();
+	run();
+	assert_string_equal(core_fixture_events(&f.main), "message \nstorage-low\n");
+	assert_null(transfer_of(&late));
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_STORED);
+	AZ(quipu_get_storage(f.q, &storage, NULL));
+	assert_true(storage.low && storage.files == 1);
+	f.files.capacity = 0;
+	run();
+	assert_non_null(transfer_of(&late));
+}
+
+/* Another recipient has the key, so it can produce an object whose chunks are authentic. */
+static void an_object_with_another_digest_is_not_stored(void **state)
+{
+	struct file file = new_file(32);
+	uint64_t id;
+
+	(void)state;
+	file.pointer.digest[0] ^= 1;
+	id = receive(BOB, &file, 0);
+	run();
+	serve(&file, 200);
+	assert_non_null(strstr(transfer_of(&file)->path, "?here=1"));
+	serve(&file, 200);
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_UNAVAILABLE);
+	assert_int_equal(memory_files_used(&f.files), 0);
+}
+
+static void a_file_is_shared_only_by_pointers_with_its_key(void **state)
+{
+	struct file file = new_file(32), guess = file;
+	uint64_t first = store(BOB, &file, 0), copy = receive(CAROL, &file, 0);
+
+	(void)state;
+	guess.pointer.key[0] ^= 1;
+	assert_int_not_equal(attachments_state(f.q, receive(STRANGER, &guess, 0)),
+			     QUIPU_ATTACHMENT_STORED);
+	delete_message_of(first);
+	assert_int_equal(attachments_state(f.q, copy), QUIPU_ATTACHMENT_STORED);
+	assert_int_equal(f.files.files.len, 1);
+	delete_message_of(copy);
+	assert_int_equal(f.files.files.len, 0);
+}
+
+static void a_file_disappears_with_its_message(void **state)
+{
+	struct file file = new_file(32);
+
+	(void)state;
+	store(BOB, &file, 60);
+	AZ(quipu_mark_read(f.q, BOB, NULL, 0, false, NULL));
+	core_fixture_advance(&f, 59000);
+	assert_int_equal(f.files.files.len, 1);
+	core_fixture_advance(&f, 1000);
+	assert_int_equal(f.files.files.len, 0);
+}
+
+static bool fail_changes(void *arg)
+{
+	(void)arg;
+	return false;
+}
+
+static void a_deletion_that_was_interrupted_is_completed_by_the_next_run(void **state)
+{
+	struct file file = new_file(32);
+	uint64_t id = store(BOB, &file, 0);
+
+	(void)state;
+	f.files.on_change = fail_changes;
+	delete_message_of(id);
+	core_fixture_restart(&f, 0);
+	assert_int_equal(f.files.files.len, 1);
+	f.files.on_change = NULL;
+	core_fixture_restart(&f, 0);
+	assert_int_equal(f.files.files.len, 0);
+}
+
+static void only_the_author_and_this_account_can_name_another_object(void **state)
+{
+	struct file file = new_file(32), moved;
+	uint64_t id = receive(BOB, &file, 0);
+	unsigned accepted = 0;
+
+	(void)state;
+	run();
+	serve(&file, 404);
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_REQUESTED);
+	moved = file;
+	moved.pointer.object[0]++;
+	deliver_about(CAROL, CONTENT_ATTACHMENT_ANSWER, BOB, &file, moved.pointer.object);
+	assert_null(transfer_of(&moved));
+	/* An author who keeps naming missing objects causes only a few attempts. */
+	for (int i = 0; i < 10; i++, moved.pointer.object[0]++) {
+		deliver_about(BOB, CONTENT_ATTACHMENT_ANSWER, BOB, &file, moved.pointer.object);
+		if (transfer_of(&moved) && ++accepted)
+			serve(&moved, 404);
+	}
+	assert_int_equal(accepted, 4);
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_UNAVAILABLE);
+}
+
+static void an_author_cannot_keep_a_download_running_or_replace_a_stored_object(void **state)
+{
+	struct file file = new_file(32), kept = new_file(32), moved = file;
+	uint64_t id = receive(BOB, &file, 0);
+	struct attachment_row row;
+
+	(void)state;
+	for (int i = 0; i < 10; i++) {
+		moved.pointer.object[0]++;
+		deliver_about(BOB, CONTENT_ATTACHMENT_MOVED, BOB, &file, moved.pointer.object);
+	}
+	assert_true(catalog_get(f.q, id, &row));
+	assert_int_equal(row.object[0], (uint8_t)(file.pointer.object[0] + 4));
+	id = store(CAROL, &kept, 0);
+	deliver_about(CAROL, CONTENT_ATTACHMENT_MOVED, CAROL, &kept, moved.pointer.object);
+	assert_true(catalog_get(f.q, id, &row));
+	assert_memory_equal(row.object, kept.pointer.object, sizeof row.object);
+}
+
+static void members_of_groups_cannot_spend_the_budget_of_contacts(void **state)
+{
+	struct file file = new_file(32);
+
+	(void)state;
+	for (uint64_t member = 0x1000; member < 0x1008; member++)
+		limits_charge(f.q, BUDGET_DOWNLOAD, member, 256 * MIB);
+	assert_true(limits_exhausted_until(f.q, BUDGET_DOWNLOAD, 0x2000));
+	store(BOB, &file, 0);
+}
+
+static uint64_t count_resends(void)
+{
+	return db_scalar(f.db, "SELECT count(*) FROM attachment_resends", "");
+}
+
+static void queries_are_accepted_only_from_the_conversation_and_within_a_limit(void **state)
+{
+	struct file sent = new_file(32), received = new_file(32);
+
+	(void)state;
+	store(ME, &sent, 0);
+	store(BOB, &received, 0);
+	deliver_about(CAROL, CONTENT_ATTACHMENT_QUERY, ME, &sent, NULL);
+	deliver_about(CAROL, CONTENT_ATTACHMENT_QUERY, BOB, &received, NULL);
+	assert_int_equal(count_resends(), 0);
+	deliver_about(BOB, CONTENT_ATTACHMENT_QUERY, ME, &sent, NULL);
+	deliver_about(BOB, CONTENT_ATTACHMENT_QUERY, ME, &sent, NULL);
+	deliver_about(ME, CONTENT_ATTACHMENT_QUERY, BOB, &received, NULL);
+	assert_int_equal(count_resends(), 2);
+	for (int i = 0; i < 300; i++) {
+		rand_fill(&f.rand, sent.mid, sizeof sent.mid);
+		deliver_about(MALLORY, CONTENT_ATTACHMENT_QUERY, ME, &sent, NULL);
+	}
+	assert_int_equal(count_resends(), 2 + 256);
+}
+
+static void unknown_field_of_a_pointer_is_harmless_at_any_depth(void **state)
+{
+	(void)state;
+	for (unsigned depth = 0; depth <= FIELDS_DEPTH_MAX + 1; depth++) {
+		struct client_record r = core_fixture_record(&f, BOB, BOB);
+		struct content c = { .kind = CONTENT_TEXT,
+				     .text = span_text("x"),
+				     .attachments_n = 1,
+				     .attachments = { new_file(32).pointer } };
+		struct buf b = BUF_INIT, pointer = BUF_INIT;
+
+		AZ(content_encode(&c, &b, NULL));
+		attachment_encode(&pointer, &c.attachments[0]);
+		b.data[b.len - pointer.len]++; /* the size of its map */
+		cbor_put_head(&b, CBOR_UINT, 20);
+		for (unsigned i = 0; i < depth; i++)
+			cbor_put_head(&b, CBOR_ARRAY, 1);
+		cbor_put_head(&b, CBOR_UINT, 0);
+		core_fixture_deliver_encoded(&f, r, span_of(b.data, b.len));
+		buf_release(&b);
+		buf_release(&pointer);
+	}
+	assert_string_equal(core_fixture_page(f.q, (struct quipu_query){ 0 }),
+			    "x x x x x x x ! ! !");
+}
+
+#define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(a_request_is_not_downloaded_until_it_is_accepted),
+		T(many_files_of_one_account_do_not_hold_up_those_of_others),
+		T(one_account_has_a_daily_budget),
+		T(short_storage_pauses_downloads_with_a_warning_and_deletes_nothing),
+		T(an_object_with_another_digest_is_not_stored),
+		T(a_file_is_shared_only_by_pointers_with_its_key),
+		T(a_file_disappears_with_its_message),
+		T(a_deletion_that_was_interrupted_is_completed_by_the_next_run),
+		T(only_the_author_and_this_account_can_name_another_object),
+		T(an_author_cannot_keep_a_download_running_or_replace_a_stored_object),
+		T(members_of_groups_cannot_spend_the_budget_of_contacts),
+		T(queries_are_accepted_only_from_the_conversation_and_within_a_limit),
+		T(unknown_field_of_a_pointer_is_harmless_at_any_depth),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,311 @@
+/* Tests which requests to send a message again are answered. The system simulator covers the whole
+ * exchange. */
+#include "client/sessions/groups.h"
+#include "client/timeline/timeline_impl.h"
+#include "tests/lib/runtime_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+enum { ME = CORE_FIXTURE_ACCOUNT, BOB = 0x200, EVE = 0x1000, MIB = 1 << 20 };
+#define YEAR_MS (365 * 86400000ll)
+#define GROUP (1ull << 63 | 7)
+
+static struct core_fixture f;
+
+static void report(struct messenger_event ev)
+{
+	AZ(core_enter(f.q, 0, NULL));
+	timeline_module.on_messenger(f.q, &ev);
+	AZ(core_leave(f.q, 0, NULL));
+	core_fixture_advance(&f, 0);
+}
+
+static void report_change(enum messenger_event_type type, enum groupchange_action action,
+			  uint64_t target)
+{
+	struct groupstate *s = &groups_find_or_add(f.q->messenger, GROUP)->state;
+	struct groupchange c;
+
+	groupstate_init_change(s, &c, action, ME, 1);
+	c.group = GROUP;
+	c.targets[c.n++] = target;
+	groupchange_sign(&c, &messenger_identity(f.q->messenger)->ik, NULL);
+	assert_int_equal(groupstate_apply(s, &c), GROUP_ACCEPTED);
+	report((struct messenger_event){ .type = type, .account = GROUP, .change = &c });
+}
+
+static void change_group(enum groupchange_action action, uint64_t target)
+{
+	report_change(MESSENGER_EV_GROUP_CHANGE, action, target);
+}
+
+static int setup(void **state)
+{
+	(void)state;
+	core_fixture_init(&f, 1);
+	core_fixture_go_live(&f);
+	change_group(GROUPCHANGE_CREATE, EVE);
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	(void)state;
+	core_fixture_release(&f);
+	return 0;
+}
+
+static uint64_t sent(uint64_t to, const char *text)
+{
+	uint64_t id = core_fixture_send(&f, to, text);
+
+	core_fixture_settle(&f, id, NULL);
+	return id;
+}
+
+static struct msgrow row_of(uint64_t id)
+{
+	struct msgrow row;
+
+	assert_true(msgrow_get(f.q, id, &row));
+	return row;
+}
+
+/* Returns true if an answer has entered the outbox. */
+static bool request(uint64_t from, uint64_t id)
+{
+	struct client_record r = core_fixture_record(&f, from, from);
+	size_t backlog = client_backlog(f.q->engine, from);
+	const struct msgrow row = row_of(id);
+
+	r.flags = CLIENT_RECORD_REQUEST;
+	core_fixture_deliver(&f, r,
+			     &(struct content){ .kind = CONTENT_RETRY,
+						.reason = CONTENT_UNDECRYPTABLE,
+						.messages = span_of(row.mid, sizeof row.mid) });
+	core_fixture_advance(&f, 0);
+	return client_backlog(f.q->engine, from) > backlog;
+}
+
+static void new_identity_gets_only_the_messages_that_were_still_pending(void **state)
+{
+	uint64_t old = sent(BOB, "old"), pending = core_fixture_send(&f, BOB, "pending");
+
+	(void)state;
+	report((struct messenger_event){ .type = MESSENGER_EV_IDENTITY, .account = BOB });
+	core_fixture_settle(&f, pending, NULL);
+	assert_false(request(BOB, old));
+	assert_true(request(BOB, pending));
+	assert_false(request(EVE, pending));
+}
+
+static void new_member_gets_only_the_messages_that_were_still_pending(void **state)
+{
+	uint64_t old = sent(GROUP, "old"), pending = core_fixture_send(&f, GROUP, "pending");
+
+	(void)state;
+	change_group(GROUPCHANGE_ADD, BOB);
+	core_fixture_settle(&f, pending, NULL);
+	assert_false(request(BOB, old));
+	assert_true(request(BOB, pending));
+	assert_true(request(EVE, old));
+}
+
+static void member_that_joined_during_an_absence_gets_no_earlier_message(void **state)
+{
+	uint64_t old = sent(GROUP, "old");
+
+	(void)state;
+	report_change(MESSENGER_EV_UNSEEN_CHANGE, GROUPCHANGE_ADD, BOB);
+	assert_false(request(BOB, old));
+}
+
+static void waiting_answer_is_cancelled_by_a_deletion_or_a_removal(void **state)
+{
+	uint64_t a = sent(GROUP, "a"), b = sent(GROUP, "b"), c = sent(GROUP, "c");
+	struct quipu_sent deletion;
+
+	(void)state;
+	assert_true(request(EVE, a) && request(EVE, b) && request(EVE, c));
+	AZ(quipu_delete_locally(f.q, a, NULL));
+	core_fixture_advance(&f, 0);
+	assert_int_equal(client_backlog(f.q->engine, EVE), 2);
+	AZ(quipu_delete(f.q, b, &deletion, NULL));
+	core_fixture_advance(&f, 0);
+	assert_int_equal(client_backlog(f.q->engine, EVE), 1);
+	change_group(GROUPCHANGE_REMOVE, EVE);
+	assert_int_equal(client_backlog(f.q->engine, EVE), 0);
+}
+
+static void greedy_members_leave_a_share_of_the_budget_for_others(void **state)
+{
+	static char text[QUIPU_TEXT_MAX + 1];
+	uint64_t id, total = 0;
+
+	(void)state;
+	for (uint64_t i = 1; i < 10; i++)
+		change_group(GROUPCHANGE_ADD, EVE + i);
+	change_group(GROUPCHANGE_ADD, BOB);
+	id = sent(GROUP, memset(text, 'x', QUIPU_TEXT_MAX));
+	for (uint64_t i = 0; i < 10; i++) {
+		uint64_t bytes = 0;
+
+		for (; bytes <= 8 * MIB && request(EVE + i, id); bytes += QUIPU_TEXT_MAX)
+			client_cancel_automatic(f.q->engine, EVE + i);
+		assert_in_range(bytes, 1, 8 * MIB);
+		total += bytes;
+	}
+	assert_in_range(total, 15 * MIB, 18 * MIB);
+	assert_string_equal(row_of(id).problem, "not-resent");
+	assert_true(request(BOB, id));
+}
+
+static void request_for_the_message_of_a_removed_device_is_shown_to_the_user(void **state)
+{
+	struct content copy = { .kind = CONTENT_TEXT, .conversation = BOB, .text = span_text("x") };
+	struct msgrow row;
+
+	(void)state;
+	core_fixture_deliver(&f, core_fixture_record(&f, ME, ME), &copy);
+	assert_true(msgrow_find(f.q, ME, copy.mid, &row));
+	assert_false(request(EVE, row.id));
+	assert_string_equal(row_of(row.id).problem, "");
+	assert_false(request(BOB, row.id));
+	assert_string_equal(row_of(row.id).problem, "not-resent");
+}
+
+static void trickle_of_undecryptable_records_causes_few_requests(void **state)
+{
+	(void)state;
+	for (unsigned i = 0; i < 300; i++) {
+		struct client_record r = core_fixture_record(&f, BOB, BOB);
+
+		report((struct messenger_event){ .type = MESSENGER_EV_UNREADABLE, .record = &r });
+	}
+	assert_int_equal(client_backlog(f.q->engine, BOB), 64);
+	core_fixture_advance(&f, 600000);
+	assert_int_equal(client_backlog(f.q->engine, BOB), 64 + 2);
+	assert_false(db_scalar(f.db, "SELECT 1 FROM resend_requests WHERE NOT tries", ""));
+}
+
+static void device_with_a_fast_clock_resends_and_edits(void **state)
+{
+	uint64_t id;
+
+	(void)state;
+	f.clock_error_ms = YEAR_MS;
+	id = sent(BOB, "text");
+	assert_true(request(BOB, id));
+	assert_int_equal(quipu_edit(f.q, id, &(struct quipu_draft){ .text = "new" }, NULL, NULL),
+			 0);
+}
+
+static void request_is_repeated_although_the_clock_went_back_between_two_processes(void **state)
+{
+	struct client_record r = core_fixture_record(&f, BOB, BOB);
+
+	(void)state;
+	report((struct messenger_event){ .type = MESSENGER_EV_UNREADABLE, .record = &r });
+	f.clock_error_ms = -YEAR_MS;
+	for (unsigned i = 0; i < 3; i++) {
+		assert_int_equal(db_scalar(f.db, "SELECT tries FROM resend_requests", ""), 1);
+		core_fixture_restart(&f, 40000);
+		core_fixture_go_live(&f);
+		core_fixture_advance(&f, 0);
+	}
+	assert_int_equal(db_scalar(f.db, "SELECT tries FROM resend_requests", ""), 2);
+}
+
+static void message_of_unknown_outcome_is_resent_only_to_own_devices(void **state)
+{
+	uint64_t unknown = core_fixture_send(&f, BOB, "a"),
+		 refused = core_fixture_send(&f, BOB, "b");
+
+	(void)state;
+	core_fixture_settle(&f, unknown, PROBLEM_OUTCOME_UNKNOWN);
+	core_fixture_settle(&f, refused, "no-keys");
+	assert_false(request(BOB, unknown));
+	assert_false(request(ME, refused));
+	assert_true(request(ME, unknown));
+}
+
+static void time_of_the_server_does_not_make_an_old_message_available(void **state)
+{
+	uint64_t id = sent(BOB, "text");
+
+	(void)state;
+	f.clock_error_ms = YEAR_MS;
+	assert_false(request(BOB, id));
+	assert_string_equal(row_of(id).problem, "not-resent");
+}
+
+static void correction_of_a_slow_clock_does_not_count_as_elapsed_time(void **state)
+{
+	(void)state;
+	f.clock_error_ms = -YEAR_MS;
+	core_fixture_restart(&f, 1000);
+	core_fixture_advance(&f, 1000);
+	f.clock_error_ms = -5000;
+	assert_int_equal(core_steady_ms(f.q), f.now_ms - 1000);
+}
+
+static void connected_device_edits_after_its_clock_has_jumped(void **state)
+{
+	uint64_t id = sent(BOB, "text");
+
+	(void)state;
+	f.clock_error_ms = YEAR_MS;
+	assert_int_equal(quipu_edit(f.q, id, &(struct quipu_draft){ .text = "new" }, NULL, NULL),
+			 0);
+}
+
+static void downtime_counts_while_the_clock_is_behind(void **state)
+{
+	(void)state;
+	f.clock_error_ms = -YEAR_MS;
+	core_fixture_advance(&f, 0);
+	core_fixture_restart(&f, YEAR_MS / 4);
+	assert_int_equal(core_steady_ms(f.q), f.now_ms);
+}
+
+static void reset_is_recognised_after_an_earlier_step_back(void **state)
+{
+	const int64_t errors_ms[] = { -YEAR_MS / 12, -20 * YEAR_MS, -YEAR_MS / 12 };
+
+	(void)state;
+	for (size_t i = 0; i < sizeof errors_ms / sizeof *errors_ms; i++) {
+		f.clock_error_ms = errors_ms[i];
+		core_fixture_advance(&f, 0);
+		assert_int_equal(core_steady_ms(f.q), f.now_ms);
+	}
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(new_identity_gets_only_the_messages_that_were_still_pending),
+		T(new_member_gets_only_the_messages_that_were_still_pending),
+		T(member_that_joined_during_an_absence_gets_no_earlier_message),
+		T(waiting_answer_is_cancelled_by_a_deletion_or_a_removal),
+		T(greedy_members_leave_a_share_of_the_budget_for_others),
+		T(request_for_the_message_of_a_removed_device_is_shown_to_the_user),
+		T(trickle_of_undecryptable_records_causes_few_requests),
+		T(device_with_a_fast_clock_resends_and_edits),
+		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
+		T(message_of_unknown_outcome_is_resent_only_to_own_devices),
+		T(time_of_the_server_does_not_make_an_old_message_available),
+		T(correction_of_a_slow_clock_does_not_count_as_elapsed_time),
+		T(connected_device_edits_after_its_clock_has_jumped),
+		T(downtime_counts_while_the_clock_is_behind),
+		T(reset_is_recognised_after_an_earlier_step_back),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
