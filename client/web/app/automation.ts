@@ -4,4 +4,4 @@ import './trusted-types';
 
 export { engine, onEvent, useRuntime } from './engine/client';
 export { navigate, openConversation } from './state/navigation';
-export { usePreferences } from './state/preferences';
+export { usePreferences } from './preferences';

@@ -2,7 +2,7 @@
 import { ChevronDown, Globe, type LucideIcon } from 'lucide-react';
 import { useEffect, useRef, type CSSProperties, type ReactNode } from 'react';
 import { LANGUAGES, t } from '../i18n';
-import { usePreferences } from '../state/preferences';
+import { usePreferences } from '../preferences';
 import { BackButton, Form } from '../ui/controls';
 
 export const Logo = ({ size }: { size: number }) => (

@@ -2,9 +2,9 @@
 import { Camera, User } from 'lucide-react';
 import { useState, type ComponentProps } from 'react';
 import type { Base64 } from '../engine/api';
+import { pictureUrl } from '../files/images';
+import { choosePicture } from '../files/picture';
 import { t } from '../i18n';
-import { pictureUrl } from '../media/images';
-import { choosePicture } from '../media/picture';
 import { Button, ErrorText, Field, useAction } from '../ui/controls';
 import { setPin } from './pin';
 

@@ -15,11 +15,11 @@ import {
   type LucideIcon,
 } from 'lucide-react';
 import { useEffect, useLayoutEffect, useMemo, useReducer, useRef } from 'react';
+import { Avatar, hueOf } from '../avatar/Avatar';
 import { t } from '../i18n';
 import { formatClock } from '../i18n/format';
 import { useName } from '../state/peers';
 import { useSession } from '../state/session';
-import { Avatar, hueOf } from '../ui/Avatar';
 import { IconButton } from '../ui/controls';
 import { useModal } from '../ui/dialog';
 import { isolate } from '../ui/text';

@@ -5,7 +5,7 @@ import type { Call, Id } from '../engine/api';
 import { engine, onEvent, useRuntime } from '../engine/client';
 import { t } from '../i18n';
 import { describeError } from '../i18n/format';
-import { usePreferences } from '../state/preferences';
+import { usePreferences } from '../preferences';
 import { Connection, type PeerMedia } from './connection';
 import { CallProblem, listCameras, openCamera, openMicrophone } from './devices';
 

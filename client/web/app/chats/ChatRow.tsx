@@ -1,14 +1,14 @@
 import { Ban, BellOff, ChevronDown, Pin } from 'lucide-react';
 import { memo, useState } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import type { Conversation, Id } from '../engine/api';
 import { t } from '../i18n';
 import { formatNumber, formatRecent } from '../i18n/format';
+import { MessagePreview, Ticks } from '../messages/preview';
 import { useDraftText } from '../state/drafts';
 import { openConversation, useView } from '../state/navigation';
 import { displayName, useName, useNameOrYou } from '../state/peers';
 import { useTyping } from '../state/presence';
-import { MessagePreview, Ticks } from '../timeline/preview';
-import { Avatar } from '../ui/Avatar';
 import { IconButton } from '../ui/controls';
 import { useLongPress } from '../ui/longPress';
 import { Menu } from '../ui/Menu';

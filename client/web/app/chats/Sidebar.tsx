@@ -5,13 +5,13 @@ import {
   Archive, CheckCheck, EllipsisVertical, Inbox, Keyboard, Link, MessagesSquare, SquarePen, Users,
 } from 'lucide-react';
 import { useState, type KeyboardEvent } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import type { Conversation } from '../engine/api';
 import { t } from '../i18n';
 import { formatNumber } from '../i18n/format';
 import { useConversations } from '../state/conversations';
 import { navigate, openConversation, useView } from '../state/navigation';
 import { useMe } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 import { Button, EmptyState, IconButton, Page, Row, SearchField, Spinner } from '../ui/controls';
 import { Menu } from '../ui/Menu';
 import { ChatRow } from './ChatRow';

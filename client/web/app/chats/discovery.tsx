@@ -1,6 +1,7 @@
 // Finds accounts by phone number. Each line of the input has numbers, or one number and a name.
 import { CircleAlert } from 'lucide-react';
 import { useEffect, useId, useRef, useState } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
@@ -8,7 +9,6 @@ import { formatNumber } from '../i18n/format';
 import { showChat } from '../state/navigation';
 import { usePeer } from '../state/peers';
 import { getMe } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 import { Button, ErrorText, Row, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { plainName } from '../ui/text';

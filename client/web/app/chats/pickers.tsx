@@ -1,10 +1,10 @@
 // Choosing several contacts or chats from a searchable list.
 import { SearchX, X } from 'lucide-react';
 import { useState } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import type { Conversation, Id } from '../engine/api';
 import { t } from '../i18n';
 import { displayName } from '../state/peers';
-import { Avatar } from '../ui/Avatar';
 import { Button, EmptyState, SearchField } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { Highlight } from './Highlight';

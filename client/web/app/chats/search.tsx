@@ -1,12 +1,12 @@
 // Searches the names of chats and the text of messages.
 import { SearchX, TriangleAlert } from 'lucide-react';
 import { useEffect, useRef, useState } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import type { Conversation, Cursor, Id, Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { describeError, formatRecent } from '../i18n/format';
 import { useNameOrYou, useNames } from '../state/peers';
-import { Avatar } from '../ui/Avatar';
 import { EmptyState, Spinner } from '../ui/controls';
 import { AuthorPrefix, ChatRow } from './ChatRow';
 import { excerptAround, Highlight } from './Highlight';

@@ -6,11 +6,11 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatSize } from '../i18n/format';
 import { VoiceRecorder } from '../media/VoiceRecorder';
-import { startVoiceNote, useVoiceNotes } from '../media/voiceNotes';
+import { useMessage } from '../messages/actions';
+import { Author } from '../messages/Author';
+import { MessagePreview } from '../messages/preview';
 import { getDraft, setDraft, toEngineDraft, useDraft } from '../state/drafts';
-import { useMessage } from '../timeline/actions';
-import { Author } from '../timeline/Bubble';
-import { MessagePreview } from '../timeline/preview';
+import { startVoiceNote, useVoiceNotes } from '../state/voiceNotes';
 import { IconButton } from '../ui/controls';
 import { showError } from '../ui/toast';
 import {

@@ -1,12 +1,12 @@
 // Changes to the draft of a conversation, and sending it.
 import type { Id, Message } from '../engine/api';
 import { engine } from '../engine/client';
-import { sendFiles } from '../media/send';
+import { canEdit, nameOf } from '../messages/actions';
+import { NEWEST } from '../messages/window';
 import { EMPTY_DRAFT, getDraft, setDraft, toEngineDraft } from '../state/drafts';
 import { useJump } from '../state/navigation';
-import { canEdit, nameOf } from '../timeline/actions';
-import { NEWEST } from '../timeline/window';
 import { showError } from '../ui/toast';
+import { sendFiles } from './sendFiles';
 
 export const INPUT_ID = 'composer-input';
 export const focusComposer = () => document.getElementById(INPUT_ID)?.focus();

@@ -1,6 +1,6 @@
 // The keys of the fields in which a message is written.
 import type { KeyboardEvent } from 'react';
-import { usePreferences } from '../state/preferences';
+import { usePreferences } from '../preferences';
 
 export const isTouchDevice = () => matchMedia('(pointer: coarse)').matches;
 

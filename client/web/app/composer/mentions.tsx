@@ -1,11 +1,11 @@
 // Completion of "@name" in groups.
 import { useState, type KeyboardEvent } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import { fold } from '../chats/model';
 import type { Id } from '../engine/api';
 import { t } from '../i18n';
 import { useGroup, useNames } from '../state/peers';
 import { useMe } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 
 const SUGGESTIONS_MAX = 6;
 const LIST_ID = 'composer-mentions';

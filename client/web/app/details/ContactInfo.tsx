@@ -1,5 +1,6 @@
 import { Ban, Pencil, UserMinus, UserPlus } from 'lucide-react';
 import { useEffect, useState } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import { toggleBlock } from '../chats/actions';
 import { editContact } from '../chats/contacts';
 import { allConversations, sortChats } from '../chats/model';
@@ -9,7 +10,6 @@ import { t } from '../i18n';
 import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';
 import { useName } from '../state/peers';
-import { Avatar } from '../ui/Avatar';
 import { Row, Section } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { isolate, plainName } from '../ui/text';

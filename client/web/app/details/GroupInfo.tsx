@@ -1,15 +1,15 @@
 import { Camera, Image, Link, LogOut, Pencil, Trash2, UserPlus } from 'lucide-react';
 import { useState } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import { askText } from '../chats/forms';
 import { whenOnline } from '../chats/model';
 import { pickContacts } from '../chats/pickers';
 import type { Conversation, Group, Id, Rule } from '../engine/api';
 import { engine } from '../engine/client';
+import { choosePicture } from '../files/picture';
 import { t } from '../i18n';
-import { choosePicture } from '../media/picture';
 import { displayName, reloadGroup, useGroup, usePeer } from '../state/peers';
 import { getMe } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 import { ChoiceRow, IconButton, Row, Section } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { Menu } from '../ui/Menu';

@@ -4,6 +4,7 @@ import {
   ChevronDown, Crown, MessageCircle, Shield, ShieldMinus, ShieldPlus, UserCheck, UserMinus,
 } from 'lucide-react';
 import { useState } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import { whenOnline } from '../chats/model';
 import type { Group, Role } from '../engine/api';
 import { engine } from '../engine/client';
@@ -12,7 +13,6 @@ import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';
 import { useNameOrYou } from '../state/peers';
 import { getMe } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 import { Row } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { Menu, type MenuItem } from '../ui/Menu';

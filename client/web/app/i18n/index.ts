@@ -2,7 +2,7 @@
 // Plural forms have the suffixes of Intl.PluralRules, such as "_one" and "_other".
 import i18next from 'i18next';
 import { initReactI18next } from 'react-i18next';
-import { usePreferences } from '../state/preferences';
+import { usePreferences } from '../preferences';
 
 export const LANGUAGES: Record<string, string> = {
   en: 'English',

@@ -2,8 +2,8 @@
 // moves when the content arrives.
 import type { CSSProperties } from 'react';
 import type { Attachment, Message } from '../engine/api';
+import { isVisual, kindOf } from '../files/describe';
 import { AudioPlayer } from './AudioPlayer';
-import { isVisual, kindOf } from './describe';
 import { FileCard } from './FileCard';
 import { Tile } from './Tile';
 import { openViewer } from './Viewer';

@@ -4,14 +4,14 @@ import { ArrowDownToLine, Pause, Play, X } from 'lucide-react';
 import type { CSSProperties } from 'react';
 import { create } from 'zustand';
 import type { Attachment } from '../engine/api';
+import { kindOf, safeName } from '../files/describe';
 import { t } from '../i18n';
 import { formatClock, formatNumber, formatSize } from '../i18n/format';
 import { useView } from '../state/navigation';
 import { useSession } from '../state/session';
 import { IconButton } from '../ui/controls';
-import { showError } from '../ui/toast';
 import { isolate } from '../ui/text';
-import { kindOf, safeName } from './describe';
+import { showError } from '../ui/toast';
 import { FileName, Ring, useThumbnail } from './parts';
 import { describeObstacle, load, retain, save, unload, useContent, useContents } from './store';
 

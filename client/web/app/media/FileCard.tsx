@@ -1,9 +1,9 @@
 import { ArrowDownToLine, FileText, RotateCw, X } from 'lucide-react';
 import type { Attachment } from '../engine/api';
+import { kindOf, safeName } from '../files/describe';
 import { t } from '../i18n';
 import { formatSize } from '../i18n/format';
 import { isolate } from '../ui/text';
-import { kindOf, safeName } from './describe';
 import { FileName, Ring } from './parts';
 import { describeObstacle, save, unload, useContent } from './store';
 

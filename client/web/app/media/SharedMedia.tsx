@@ -1,11 +1,11 @@
 import { useEffect, useState } from 'react';
 import type { Id, Page } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
+import { isVisual, kindOf } from '../files/describe';
 import { t } from '../i18n';
 import { describeError } from '../i18n/format';
 import { Button, ErrorText, Spinner } from '../ui/controls';
 import { Card } from './Attachments';
-import { isVisual, kindOf } from './describe';
 import { onRemoval } from './store';
 import { Tile } from './Tile';
 import { openViewer } from './Viewer';

@@ -1,9 +1,9 @@
 import { ArrowDownToLine, ImageOff, Play } from 'lucide-react';
 import type { Attachment } from '../engine/api';
+import { kindOf, safeName } from '../files/describe';
 import { t } from '../i18n';
 import { formatClock, formatSize } from '../i18n/format';
 import { isolate } from '../ui/text';
-import { kindOf, safeName } from './describe';
 import { Preview, Ring } from './parts';
 import { describeObstacle, useContent } from './store';
 

@@ -1,17 +1,17 @@
 import { RotateCw, X } from 'lucide-react';
 import type { Id } from '../engine/api';
-import { engine } from '../engine/client';
 import type { Upload } from '../engine/attachments-api';
+import { engine } from '../engine/client';
+import { describeAttachments } from '../files/describe';
 import { locale, t } from '../i18n';
 import { describeProblem } from '../i18n/format';
+import { MENTION } from '../messages/text';
 import { useNames } from '../state/peers';
 import { useSession } from '../state/session';
-import { MENTION } from '../timeline/text';
 import { ErrorText, IconButton } from '../ui/controls';
 import { isolate, withoutBidiControls } from '../ui/text';
 import { showError } from '../ui/toast';
 import { Files } from './Attachments';
-import { describeAttachments } from './describe';
 import { useProgress, useUploads } from './store';
 
 function Bubble({ upload: { id, text, files, problem } }: { upload: Upload }) {

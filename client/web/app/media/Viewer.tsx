@@ -9,18 +9,18 @@ import {
   ZoomOut,
 } from 'lucide-react';
 import { useEffect, useLayoutEffect, useState, type KeyboardEvent } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import type { Attachment, Message } from '../engine/api';
 import { engine } from '../engine/client';
+import { isVisual, kindOf, safeName } from '../files/describe';
 import { t } from '../i18n';
 import { formatDateTime } from '../i18n/format';
+import { useSummary } from '../messages/preview';
 import { useNameOrYou } from '../state/peers';
 import { useSession } from '../state/session';
-import { useSummary } from '../timeline/preview';
-import { Avatar } from '../ui/Avatar';
 import { Button, EmptyState, IconButton } from '../ui/controls';
 import { showDialog, useModal } from '../ui/dialog';
 import { stopAudio } from './AudioPlayer';
-import { isVisual, kindOf, safeName } from './describe';
 import { Ring, useThumbnail } from './parts';
 import { load, onRemoval, save, useContent } from './store';
 import { useZoom } from './useZoom';

@@ -4,16 +4,16 @@ import { isInCall, useCall } from '../calls/state';
 import type { Id } from '../engine/api';
 import { t } from '../i18n';
 import { formatClock } from '../i18n/format';
-import { IconButton } from '../ui/controls';
-import { showError } from '../ui/toast';
-import { stopAudio } from './AudioPlayer';
 import {
   discardVoiceNote,
   hasSound,
   sendVoiceNote,
   stopVoiceNote,
   useVoiceNotes,
-} from './voiceNotes';
+} from '../state/voiceNotes';
+import { IconButton } from '../ui/controls';
+import { showError } from '../ui/toast';
+import { stopAudio } from './AudioPlayer';
 
 interface VoiceRecorderProps {
   conversation: Id;

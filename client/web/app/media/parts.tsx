@@ -2,8 +2,8 @@
 import { decode, isBlurhashValid } from 'blurhash';
 import { useCallback, useEffect, useState } from 'react';
 import type { Attachment, Base64 } from '../engine/api';
-import { safeName, splitName } from './describe';
-import { isSafePicture, pictureUrl } from './images';
+import { safeName, splitName } from '../files/describe';
+import { isSafePicture, pictureUrl } from '../files/images';
 import './media.css';
 import { useProgress } from './store';
 

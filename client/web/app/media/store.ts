@@ -2,14 +2,14 @@
 import { useEffect } from 'react';
 import { create } from 'zustand';
 import { EngineError, type Attachment } from '../engine/api';
-import { engine, onEvent } from '../engine/client';
 import type { Upload } from '../engine/attachments-api';
+import { engine, onEvent } from '../engine/client';
+import { kindOf, safeName } from '../files/describe';
+import { measure } from '../files/images';
 import { t } from '../i18n';
 import { describeError } from '../i18n/format';
 import { onSignIn } from '../state/session';
 import { showError } from '../ui/toast';
-import { kindOf, safeName } from './describe';
-import { measure } from './images';
 
 /** Limits of the attachments that are kept although they are not on the screen. */
 const IDLE_BYTES_MAX = 48 << 20;

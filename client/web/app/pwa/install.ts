@@ -1,7 +1,7 @@
 // Installation of the app on the home screen or the desktop.
 import { create } from 'zustand';
 import { profile } from '../engine/client';
-import { usePreferences } from '../state/preferences';
+import { usePreferences } from '../preferences';
 
 type InstallPrompt = Event & { prompt(): Promise<unknown> };
 

@@ -1,15 +1,15 @@
 // System notifications for the messages and calls that arrive while the app is open but not in use.
 import type { Conversation, Id, Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
+import { describeAttachments } from '../files/describe';
+import { pictureUrl } from '../files/images';
 import { t } from '../i18n';
-import { describeAttachments } from '../media/describe';
-import { pictureUrl } from '../media/images';
+import { summarizeText } from '../messages/preview';
+import { mentionsOf } from '../messages/text';
+import { usePreferences } from '../preferences';
 import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';
 import { displayName, readPeer } from '../state/peers';
-import { usePreferences } from '../state/preferences';
-import { summarizeText } from '../timeline/preview';
-import { mentionsOf } from '../timeline/text';
 import { isolate } from '../ui/text';
 import { notificationsEnabled } from './permission';
 import { findNotificationWorker } from './push';

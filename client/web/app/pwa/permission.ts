@@ -1,6 +1,6 @@
 // The browser's permission to show notifications. All profiles share it.
 import { create } from 'zustand';
-import { usePreferences } from '../state/preferences';
+import { usePreferences } from '../preferences';
 
 // Safari on iOS supports notifications only in an installed app.
 const read = () =>

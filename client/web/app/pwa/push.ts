@@ -7,7 +7,7 @@ import { create } from 'zustand';
 import { EngineError } from '../engine/api';
 import { profile } from '../engine/client';
 import { t } from '../i18n';
-import { usePreferences } from '../state/preferences';
+import { usePreferences } from '../preferences';
 import { getMe, useSession } from '../state/session';
 import { notificationsEnabled, useNotificationPermission } from './permission';
 import { request } from './rest';

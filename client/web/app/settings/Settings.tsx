@@ -14,11 +14,11 @@ import {
   User,
 } from 'lucide-react';
 import { logOut } from '../account/logout';
+import { Avatar } from '../avatar/Avatar';
 import { t } from '../i18n';
 import { navigate } from '../state/navigation';
 import { usePeer } from '../state/peers';
 import { useMe } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 import { Page, Row, Section } from '../ui/controls';
 import { plainName } from '../ui/text';
 import { Devices, Pin, Privacy, Profile } from './account';

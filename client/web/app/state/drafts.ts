@@ -3,8 +3,8 @@ import { create } from 'zustand';
 import { EngineError, type Draft, type Id } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
-import { useVoiceNotes } from '../media/voiceNotes';
 import { onSignIn } from './session';
+import { useVoiceNotes } from './voiceNotes';
 
 const PREFIX = 'draft/';
 

@@ -4,8 +4,8 @@ import { create } from 'zustand';
 import { useShallow } from 'zustand/react/shallow';
 import type { Group, Id, Peer } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
+import { isSafePicture } from '../files/images';
 import { t } from '../i18n';
-import { isSafePicture } from '../media/images';
 import { plainName } from '../ui/text';
 import { getMe, onSignIn } from './session';
 

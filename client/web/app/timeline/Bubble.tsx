@@ -1,24 +1,20 @@
 // The content of one message.
 import { Ban, CircleAlert, Forward, Hourglass, LockKeyholeOpen, Timer } from 'lucide-react';
+import { hueOf } from '../avatar/Avatar';
 import { CallEntry } from '../calls/entries';
 import type { Message } from '../engine/api';
+import { describeAttachments, isVisual } from '../files/describe';
 import { t } from '../i18n';
 import { formatDateTime, formatTime } from '../i18n/format';
 import { Attachments } from '../media/Attachments';
-import { describeAttachments, isVisual } from '../media/describe';
+import { useMessage } from '../messages/actions';
+import { Author } from '../messages/Author';
+import { summarizeText, Ticks, useSummary } from '../messages/preview';
+import { findMentions, isFewEmoji } from '../messages/text';
 import { useJump } from '../state/navigation';
-import { useNameOrYou, useNames } from '../state/peers';
-import { hueOf } from '../ui/Avatar';
+import { useNames } from '../state/peers';
 import { showToast } from '../ui/toast';
-import { useMessage } from './actions';
 import { MessageText } from './MessageText';
-import { summarizeText, Ticks, useSummary } from './preview';
-import { findMentions, isFewEmoji } from './text';
-
-/** The name of an author, or "You". */
-export function Author({ id }: { id: string }) {
-  return <bdi>{useNameOrYou(id) || '\u00a0'}</bdi>;
-}
 
 function Quote({ message }: { message: Message }) {
   const { id, author, excerpt } = message.target!;

@@ -1,4 +1,5 @@
 import { EllipsisVertical, Info, Search, Timer } from 'lucide-react';
+import { Avatar } from '../avatar/Avatar';
 import { CallButtons } from '../calls/entries';
 import { conversationMenu } from '../chats/actions';
 import { useClock } from '../chats/model';
@@ -9,7 +10,6 @@ import { navigate, useView } from '../state/navigation';
 import { displayName, useGroup, useName, useNames } from '../state/peers';
 import { usePresence, useTyping } from '../state/presence';
 import { useMe } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 import { BackButton, IconButton } from '../ui/controls';
 import { Menu } from '../ui/Menu';
 import { isolate } from '../ui/text';

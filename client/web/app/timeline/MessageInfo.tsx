@@ -1,13 +1,13 @@
 import { useEffect } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import type { Message } from '../engine/api';
 import { t } from '../i18n';
 import { formatDateTime } from '../i18n/format';
-import { Avatar } from '../ui/Avatar';
+import { describeDelay, useMessage } from '../messages/actions';
+import { Author } from '../messages/Author';
+import { Ticks, useSummary } from '../messages/preview';
 import { Row, Section } from '../ui/controls';
 import { Dialog } from '../ui/dialog';
-import { describeDelay, useMessage } from './actions';
-import { Author } from './Bubble';
-import { Ticks, useSummary } from './preview';
 
 function Receipts({ message, read }: { message: Message; read: boolean }) {
   const receipts = message.receipts.filter((receipt) => receipt.read === read);

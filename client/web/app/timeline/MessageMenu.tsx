@@ -8,14 +8,6 @@ import { pickEmoji } from '../composer/emoji';
 import type { Message } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
-import { useGroup } from '../state/peers';
-import { getMe } from '../state/session';
-import { copyText } from '../ui/clipboard';
-import { Button } from '../ui/controls';
-import { Dialog, showDialog } from '../ui/dialog';
-import { MenuItems, type MenuItem } from '../ui/Menu';
-import { withoutBidiControls } from '../ui/text';
-import { showError, showToast } from '../ui/toast';
 import {
   canAnswer,
   canCancel,
@@ -25,9 +17,17 @@ import {
   nameOf,
   ownReaction,
   toggleReaction,
-} from './actions';
+} from '../messages/actions';
+import { mentionsOf } from '../messages/text';
+import { useGroup } from '../state/peers';
+import { getMe } from '../state/session';
+import { copyText } from '../ui/clipboard';
+import { Button } from '../ui/controls';
+import { Dialog, showDialog } from '../ui/dialog';
+import { MenuItems, type MenuItem } from '../ui/Menu';
+import { withoutBidiControls } from '../ui/text';
+import { showError, showToast } from '../ui/toast';
 import { MessageInfo } from './MessageInfo';
-import { mentionsOf } from './text';
 
 const QUICK_REACTIONS = ['👍', '❤️', '😂', '😮', '😢', '🙏'];
 

@@ -9,24 +9,25 @@ import {
   Timer,
 } from 'lucide-react';
 import { memo, useEffect, useRef, useState } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import { useClock } from '../chats/model';
 import { startReply } from '../composer/actions';
 import { showSafetyNumber } from '../details/SafetyNumber';
 import type { Message } from '../engine/api';
 import { t } from '../i18n';
 import { describeProblem, formatDateTime, formatDay, startOfDay } from '../i18n/format';
+import { canAnswer, canCancel, cancel, describeDelay, resend } from '../messages/actions';
+import { Author } from '../messages/Author';
+import { useSummary } from '../messages/preview';
+import { isFewEmoji } from '../messages/text';
 import { useMe, useSession } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 import { Boundary } from '../ui/Boundary';
 import { IconButton } from '../ui/controls';
 import { useLongPress } from '../ui/longPress';
 import { showError } from '../ui/toast';
-import { canAnswer, canCancel, cancel, describeDelay, resend } from './actions';
-import { Author, Bubble } from './Bubble';
+import { Bubble } from './Bubble';
 import type { MenuRequest } from './MessageMenu';
-import { useSummary } from './preview';
 import { Reactions } from './Reactions';
-import { isFewEmoji } from './text';
 
 const GROUP_WITHIN_MS = 5 * 60_000;
 const FLASH_MS = 1600;

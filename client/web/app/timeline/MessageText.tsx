@@ -1,11 +1,11 @@
 import { Fragment, memo, useState, type ReactNode } from 'react';
 import type { Id, Message } from '../engine/api';
 import { t } from '../i18n';
+import { clip, mentionsOf, parse, type Span } from '../messages/text';
 import { openConversation } from '../state/navigation';
 import { useName } from '../state/peers';
 import { useMe } from '../state/session';
 import { withoutBidiControls, withoutMarkFloods } from '../ui/text';
-import { clip, mentionsOf, parse, type Span } from './text';
 
 // Each "Read more" multiplies both limits, which bounds the cost of layout until the user asks.
 const CHARS = 900;

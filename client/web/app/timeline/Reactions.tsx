@@ -1,14 +1,14 @@
 import { useEffect } from 'react';
+import { Avatar } from '../avatar/Avatar';
 import type { Message } from '../engine/api';
 import { t } from '../i18n';
 import { formatList, formatNumber } from '../i18n/format';
+import { ownReaction, toggleReaction, useMessage } from '../messages/actions';
+import { Author } from '../messages/Author';
+import { isFewEmoji } from '../messages/text';
 import { useMe } from '../state/session';
-import { Avatar } from '../ui/Avatar';
 import { Button, Row } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
-import { ownReaction, toggleReaction, useMessage } from './actions';
-import { Author } from './Bubble';
-import { isFewEmoji } from './text';
 
 const KINDS_MAX = 4; // different emoji below a bubble
 

@@ -4,9 +4,9 @@ import { flushSync } from 'react-dom';
 import type { VirtualizerHandle } from 'virtua';
 import type { Id, Message } from '../engine/api';
 import { startOfDay } from '../i18n/format';
+import { MessageWindow, NEWEST, prefetch, type Range } from '../messages/window';
 import { useConversations } from '../state/conversations';
 import { useJump, useView } from '../state/navigation';
-import { MessageWindow, NEWEST, prefetch, type Range } from './window';
 
 const LOAD_WITHIN_PX = 1500;
 const END_WITHIN_PX = 32;

@@ -10,9 +10,9 @@ import {
 } from 'lucide-react';
 import { describeCall } from '../calls/entries';
 import type { GroupChange, Id, Message } from '../engine/api';
+import { describeAttachments, isVisual } from '../files/describe';
 import { t } from '../i18n';
 import { formatList, formatNumber, formatPeriod } from '../i18n/format';
-import { describeAttachments, isVisual } from '../media/describe';
 import { useNames } from '../state/peers';
 import { getMe } from '../state/session';
 import { Boundary } from '../ui/Boundary';

@@ -3,8 +3,8 @@
 import { create } from 'zustand';
 import type { Id } from '../engine/api';
 import { engine, isLoggedOut } from '../engine/client';
+import { record, type Recording } from '../files/recording';
 import { t } from '../i18n';
-import { record, type Recording } from './recording';
 
 const LEVELS_MAX = 120;
 /** A shorter recording is an accidental double click. */

@@ -1,7 +1,7 @@
 import { User, Users } from 'lucide-react';
 import type { CSSProperties } from 'react';
 import type { Id } from '../engine/api';
-import { pictureUrl } from '../media/images';
+import { pictureUrl } from '../files/images';
 import { usePeer } from '../state/peers';
 
 /** Returns a style that sets --hue to a stable value for an account or a group. */

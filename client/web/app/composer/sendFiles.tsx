@@ -1,23 +1,23 @@
 // The dialog that previews files before they are sent.
 import { FileText, Plus, SendHorizontal, Trash2, TriangleAlert } from 'lucide-react';
 import { useEffect, useRef, useState, type KeyboardEvent } from 'react';
-import { isSendKey } from '../composer/keys';
 import type { Id } from '../engine/api';
-import { engine } from '../engine/client';
 import { FILES_PER_MESSAGE } from '../engine/attachments-api';
+import { engine } from '../engine/client';
+import { isVisual, kindOf, safeName } from '../files/describe';
+import { chooseFiles } from '../files/picture';
+import { prepare, type Prepared } from '../files/prepare';
 import { t } from '../i18n';
 import { describeError, formatList, formatSize } from '../i18n/format';
+import { FileName, Preview, useUnloadWarning } from '../media/parts';
 import { toEngineDraft, type ComposerState } from '../state/drafts';
 import { Button, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import { showError } from '../ui/toast';
-import { isVisual, kindOf, safeName } from './describe';
-import { FileName, Preview, useUnloadWarning } from './parts';
-import { chooseFiles } from './picture';
-import { prepare, type Prepared } from './prepare';
-import './send.css';
-import { clearProgress, useProgress } from './store';
+import { isSendKey } from './keys';
+import './sendFiles.css';
+import { clearProgress, useProgress } from '../media/store';
 
 const FILES_MAX = 100;
 const NAMED_FILES_MAX = 5;
