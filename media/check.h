@@ -5,8 +5,8 @@
 
 #include "base/buf.h"
 #include "base/crypto/hash.h"
-#include "media/command.h"
 #include "consensus/node.h"
+#include "media/metadata/command.h"
 #include "media/store/store.h"
 #include "services/client.h"
 

@@ -9,10 +9,10 @@
 #include "consensus/cluster/time_sync.h"
 #include "consensus/subsystem.h"
 #include "media/cdn/origin.h"
-#include "media/command.h"
 #include "media/gc.h"
+#include "media/metadata/command.h"
 #include "media/service.h"
-#include "media/upload.h"
+#include "media/transfer/upload.h"
 #include "services/client.h"
 
 #include <inttypes.h>

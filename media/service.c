@@ -9,8 +9,8 @@
 #include "media/cdn/origin.h"
 #include "media/cdn/signed_url.h"
 #include "media/gc.h"
+#include "media/s3/s3.h"
 #include "media/service.h"
-#include "media/store/s3.h"
 #include "media/store/store_fs.h"
 
 #include <inttypes.h>

@@ -8,7 +8,7 @@
 #include "consensus/trace.h"
 #include "push/consumer.h"
 #include "push/consumer_impl.h"
-#include "push/fsm.h"
+#include "push/state/fsm.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/inbox.h"
 #include "services/events.h"

@@ -15,7 +15,7 @@
 #define QUIPU_PUSH_CONSUMER_H
 
 #include "consensus/node_admin.h"
-#include "push/push.h"
+#include "push/provider/push.h"
 
 #include <stdbool.h>
 #include <stdint.h>

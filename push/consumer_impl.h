@@ -8,9 +8,9 @@
 #include "base/map.h"
 #include "base/minmax.h"
 #include "consensus/consumer.h"
-#include "push/command.h"
 #include "push/consumer.h"
-#include "push/moved_records.h"
+#include "push/state/command.h"
+#include "push/state/moved_records.h"
 
 struct push_consumer {
 	struct consumer consumer;

@@ -7,9 +7,9 @@
 #include "base/crypto/hash.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "push/address_key.h"
 #include "push/consumer_impl.h"
-#include "push/fsm.h"
+#include "push/provider/address_key.h"
+#include "push/state/fsm.h"
 #include "services/chat/inbox.h"
 
 #include <stdio.h>

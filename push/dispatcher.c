@@ -6,7 +6,7 @@
 #include "consensus/subsystem.h"
 #include "push/consumer.h"
 #include "push/dispatcher.h"
-#include "push/push.h"
+#include "push/provider/push.h"
 #include "push/remote.h"
 
 #include <stdlib.h>

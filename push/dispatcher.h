@@ -1,5 +1,5 @@
 /* Connects the push consumer, which decides when to notify a device (push/consumer.h), to the
- * providers that deliver notifications (push/push.h). */
+ * providers that deliver notifications (push/provider/push.h). */
 #ifndef QUIPU_PUSH_DISPATCHER_H
 #define QUIPU_PUSH_DISPATCHER_H
 

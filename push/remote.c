@@ -4,8 +4,8 @@
 #include "base/server/metric.h"
 #include "consensus/subsystem.h"
 #include "consensus/trace.h"
-#include "push/command.h"
 #include "push/remote.h"
+#include "push/state/command.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -32,8 +32,8 @@ void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]
 }
 
 /* Clients enforce this mapping, which uses the initial assignment of hash slots to shards
- * (base/cluster/slot.h). Moving a slot to another shard would therefore require separating the key logs
- * from the shards. */
+ * (base/cluster/slot.h). Moving a slot to another shard would therefore require separating the key
+ * logs from the shards. */
 uint32_t keylog_shard(uint64_t account, uint32_t shards)
 {
 	return slot_initial_shard(slot_of_key(account), shards);

@@ -1,5 +1,5 @@
-/* The slot table. Each key hashes to one of 16,384 slots (base/cluster/slot.h), and the table maps each
- * slot to a shard.
+/* The slot table. Each key hashes to one of 16,384 slots (base/cluster/slot.h), and the table maps
+ * each slot to a shard.
  *
  * The metadata shard stores the table. A node without a replica of that shard fetches it from a
  * peer. A slot move raises the table's epoch, and each node announces the new epoch to its peers

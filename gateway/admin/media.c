@@ -4,8 +4,8 @@
 #include "gateway/admin/admin_impl.h"
 #include "media/check.h"
 #include "media/gc.h"
+#include "media/s3/s3.h"
 #include "media/service.h"
-#include "media/store/s3.h"
 
 #include <stdlib.h>
 

@@ -143,7 +143,8 @@ static json_t *buckets_json(const struct hist *h)
 	return list;
 }
 
-/* admin_histograms() selects one of these functions by pasting the kind from base/server/metric.tbl. */
+/* admin_histograms() selects one of these functions by pasting the kind from
+ * base/server/metric.tbl. */
 static void hist_COUNTER(json_t *o, const char *name, enum metric m)
 {
 	(void)o;
@@ -154,7 +155,8 @@ static void hist_COUNTER(json_t *o, const char *name, enum metric m)
 
 static void hist_HISTOGRAM(json_t *o, const char *name, enum metric m)
 {
-	/* Work on a copy, because another thread may be recording values (see base/server/hist.h). */
+	/* Work on a copy, because another thread may be recording values (see
+	 * base/server/hist.h). */
 	struct hist *h = xcalloc(1, sizeof *h);
 
 	metric_hist(m, h);

@@ -5,9 +5,9 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "gateway/admin/admin_impl.h"
-#include "media/command.h"
-#include "media/service.h"
 #include "media/cdn/origin.h"
+#include "media/metadata/command.h"
+#include "media/service.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,23 +1,23 @@
 /* Admin commands for push notifications: report the backlog, list and retry abandoned
  * notifications, and send a test notification. A notification is abandoned when its attempts
- * have run out; push/command.h calls it a dead letter. Cluster-wide commands query every shard in
- * turn. */
+ * have run out; push/state/command.h calls it a dead letter. Cluster-wide commands query every
+ * shard in turn. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/cursor.h"
 #include "base/crypto/hash.h"
-#include "push/command.h"
+#include "base/cursor.h"
+#include "gateway/admin/admin_impl.h"
 #include "push/consumer.h"
 #include "push/dispatcher.h"
-#include "gateway/admin/admin_impl.h"
-#include "push/push.h"
+#include "push/provider/push.h"
+#include "push/state/command.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define RESULTS_MAX 1000    /* abandoned notifications per response */
-#define ABANDONED_HEADER 40 /* size of an entry's fixed fields; see push/command.h */
+#define ABANDONED_HEADER 40 /* size of an entry's fixed fields; see push/state/command.h */
 #define TEST_TTL_S 600
 
 /* The state of a request that visits every shard. */

@@ -15,9 +15,9 @@
 #include "base/server/metric.h"
 #include "gateway/rest/media.h"
 #include "gateway/rest/rest.h"
-#include "media/command.h"
-#include "media/range.h"
-#include "media/sendfile.h"
+#include "media/metadata/command.h"
+#include "media/transfer/range.h"
+#include "media/transfer/sendfile.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -79,7 +79,7 @@ void rest_store_unavailable(struct http_req *r)
 
 /* The response body comes from one of three sources. Data in the page cache is read on the
  * event loop with RWF_NOWAIT. Other data is read asynchronously by the store. Large local files
- * are sent with sendfile (media/sendfile.h). */
+ * are sent with sendfile (media/transfer/sendfile.h). */
 
 static bool on_part(struct media_store_call *c, const void *p, size_t n)
 {

@@ -3,14 +3,15 @@
  *   POST /v1/pictures        Uploads an image; returns {id, width, height, blurhash, thumbnail}.
  *   GET  /v1/pictures/{id}   Downloads it, without a token (download.c).
  *
- * The uploaded bytes are never stored. A sandboxed process transcodes them (base/media/image_job.h),
- * and the result is stored as a media object whose ID marks it as public. */
+ * The uploaded bytes are never stored. A sandboxed process transcodes them
+ * (base/media/image_job.h), and the result is stored as a media object whose ID marks it as
+ * public. */
 #include "base/alloc.h"
 #include "base/media/image_job.h"
 #include "base/server/logf.h"
 #include "gateway/rest/media.h"
 #include "gateway/rest/rest.h"
-#include "media/command.h"
+#include "media/metadata/command.h"
 
 #include <stdlib.h>
 #include <strings.h>

@@ -22,10 +22,10 @@
 #include "gateway/rest/media.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
-#include "media/command.h"
 #include "media/gc.h"
-#include "media/tus.h"
-#include "media/upload.h"
+#include "media/metadata/command.h"
+#include "media/transfer/tus.h"
+#include "media/transfer/upload.h"
 
 #include <inttypes.h>
 #include <stdio.h>

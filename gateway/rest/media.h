@@ -2,8 +2,8 @@
 #ifndef QUIPU_GATEWAY_REST_MEDIA_H
 #define QUIPU_GATEWAY_REST_MEDIA_H
 
-#include "media/command.h"
 #include "gateway/http/http.h"
+#include "media/metadata/command.h"
 #include "media/service.h"
 
 /* The state of the upload, download and image routes (r->state). */

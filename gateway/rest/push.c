@@ -6,16 +6,16 @@
  *   DELETE /v1/push       Removes the endpoint.
  *   GET    /v1/push/key   Returns the VAPID public key for Web Push subscriptions.
  *
- * The shard stores the endpoint encrypted (push/address_key.h). It is deleted with the
+ * The shard stores the endpoint encrypted (push/provider/address_key.h). It is deleted with the
  * device, or when the provider reports that it has expired. The API never returns a push token. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "consensus/cluster/feature.h"
-#include "push/address_key.h"
-#include "push/command.h"
 #include "gateway/rest/rest.h"
-#include "push/push.h"
 #include "gateway/rest/routes.h"
+#include "push/provider/address_key.h"
+#include "push/provider/push.h"
+#include "push/state/command.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,8 +1,8 @@
 /* Copies an object between two stores. If the source can provide a local file, that file is
  * passed to the destination's PUT. Otherwise the object is first downloaded into the staging
- * directory, in the same way as a client's upload (media/upload.h). */
+ * directory, in the same way as a client's upload (media/transfer/upload.h). */
 #include "media/cdn/object_copy.h"
-#include "media/upload.h"
+#include "media/transfer/upload.h"
 
 #include <string.h>
 #include <unistd.h>

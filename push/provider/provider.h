@@ -1,4 +1,4 @@
-/* Interface between push/push.c and the push providers (APNs, FCM and Web Push).
+/* Interface between push/provider/push.c and the push providers (APNs, FCM and Web Push).
  *
  * push_send() creates a request, which starts in the next event loop iteration. push.c selects
  * a server and checks its circuit breaker. It then obtains a credential, parking the request if
@@ -13,10 +13,10 @@
 #include "base/map.h"
 #include "base/os/fetch.h"
 #include "base/server/conf.h"
-#include "push/address_key.h"
-#include "push/circuit_breaker.h"
+#include "push/provider/address_key.h"
+#include "push/provider/circuit_breaker.h"
+#include "push/provider/push.h"
 #include "push/provider/webpush_crypto.h"
-#include "push/push.h"
 
 #define PUSH_HOST_MAX 253
 #define PUSH_KINDS 4		    /* size of arrays indexed by enum push_kind */
@@ -117,7 +117,8 @@ struct push_provider {
 };
 extern const struct push_provider push_apns, push_fcm, push_web;
 
-/* ---- Helpers for providers (push/push.c) ------------------------------------------------- */
+/* ---- Helpers for providers (push/provider/push.c)
+ * ------------------------------------------------- */
 
 /* Sets the URL of the request. */
 void push_request_set_url(struct push_request *req, const char *fmt, ...)

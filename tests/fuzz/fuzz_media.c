@@ -2,9 +2,9 @@
  * range must lie within the object, and checksums and commands must survive a round trip. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
-#include "media/command.h"
-#include "media/range.h"
-#include "media/tus.h"
+#include "media/metadata/command.h"
+#include "media/transfer/range.h"
+#include "media/transfer/tus.h"
 
 #include <stdlib.h>
 #include <string.h>

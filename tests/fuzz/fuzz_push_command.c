@@ -4,8 +4,8 @@
  * Each device's endpoint and last notified inbox number must match the model. The consumer offset
  * must not pass the end of the log, and the retry count must equal the number of retry rows. */
 #define FSM_FIXTURE_NO_CMOCKA
-#include "push/command.h"
-#include "push/fsm.h"
+#include "push/state/command.h"
+#include "push/state/fsm.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

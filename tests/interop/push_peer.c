@@ -1,4 +1,4 @@
-/* Drives the push providers (push/push.h) without a server, for test_push.py.
+/* Drives the push providers (push/provider/push.h) without a server, for test_push.py.
  *
  *	push_peer CONF < JOBS                sends each job and prints its outcome
  *	push_peer CONF SECONDS CONCURRENCY   repeats the first job and prints the throughput
@@ -13,7 +13,7 @@
 #include "base/codec/base64.h"
 #include "base/rand.h"
 #include "base/server/conf.h"
-#include "push/push.h"
+#include "push/provider/push.h"
 
 #include <jansson.h>
 #include <stdio.h>

@@ -16,7 +16,8 @@ from lib.server import QUIPUD, Cluster, Node, remove_dir, make_temp_dir  # noqa:
 
 
 # QUIPU_* variables inherited from the user's shell would override a test's settings.
-SECTIONS = re.findall(r"^SECTION\((\w+),", (testenv.ROOT / "base/server/conf.tbl").read_text(), re.M)
+SECTIONS = re.findall(r"^SECTION\((\w+),",
+                      (testenv.ROOT / "base/server/conf.tbl").read_text(), re.M)
 for variable in list(os.environ):
     if re.match(rf"QUIPU_({'|'.join(SECTIONS)})_", variable, re.I):
         del os.environ[variable]

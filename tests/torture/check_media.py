@@ -13,7 +13,7 @@ Violations:
 A row is the record of an object in its shard's replicated state.
 
 The offset may go back by less than a block because a partial last block is not durable
-(media/upload.c).
+(media/transfer/upload.c).
 """
 
 import collections

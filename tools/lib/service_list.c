@@ -1,7 +1,6 @@
 /* Defines the list of services that run on every shard. */
-#include "tools/lib/service_list.h"
-#include "media/fsm.h"
-#include "push/fsm.h"
+#include "media/metadata/fsm.h"
+#include "push/state/fsm.h"
 #include "services/audit/audit.h"
 #include "services/audit/auditors.h"
 #include "services/audit/consumer_inherit.h"
@@ -9,6 +8,7 @@
 #include "services/chat/fanout.h"
 #include "services/chat/inbox.h"
 #include "services/keys/keylog_relay.h"
+#include "tools/lib/service_list.h"
 
 /* Hooks run in this order, which must be the same on every replica. */
 const struct service_ops *const quipu_services[] = {

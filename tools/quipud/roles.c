@@ -15,7 +15,7 @@
 #include "gateway/web/web.h"
 #include "media/service.h"
 #include "push/dispatcher.h"
-#include "push/push.h"
+#include "push/provider/push.h"
 #include "services/audit/witness.h"
 #include "tools/quipud/certs.h"
 #include "tools/quipud/gauges.h"

@@ -1,7 +1,7 @@
 /* Tests the media service's state machine on a single shard: an object's life cycle, quotas,
  * expiry, retention holds, account erasure and the upload queue for the CDN origin. See
- * media/command.h for the commands and states. */
-#include "media/command.h"
+ * media/metadata/command.h for the commands and states. */
+#include "media/metadata/command.h"
 #include "tests/unit/services/fsm_fixture.h"
 
 #define DAY_MS 86400000ull

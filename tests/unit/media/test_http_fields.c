@@ -1,8 +1,8 @@
 /* Tests the parsing of HTTP headers for media transfers: Range for downloads, and the metadata and
  * checksum headers of the tus resumable upload protocol. */
 #include "base/codec/base64.h"
-#include "media/range.h"
-#include "media/tus.h"
+#include "media/transfer/range.h"
+#include "media/transfer/tus.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

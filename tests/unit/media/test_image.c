@@ -11,7 +11,7 @@
 
 #include "base/codec/sniff.h"
 #include "base/media/image_job.h"
-#include "media/command.h"
+#include "media/metadata/command.h"
 #include "tools/lib/blurhash.h"
 
 #include <limits.h>

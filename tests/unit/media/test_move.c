@@ -3,7 +3,7 @@
 #include "base/server/conf.h"
 #include "consensus/cluster/feature.h"
 #include "media/cdn/origin.h"
-#include "media/fsm.h"
+#include "media/metadata/fsm.h"
 #include "media/service.h"
 #include "services/client.h"
 #include "tests/lib/media_store_sim.h"

@@ -1,10 +1,10 @@
 /* Tests the S3 media store against a scripted HTTP server that injects faults: throttling,
  * timeouts, truncated responses and invalid responses. tests/interop/test_s3.py tests against a
  * real S3 server. */
-#include "media/store/s3.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/secret.h"
+#include "media/s3/s3.h"
 
 #include <fcntl.h>
 #include <netinet/in.h>

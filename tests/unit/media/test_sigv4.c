@@ -1,7 +1,7 @@
 /* Tests AWS Signature Version 4 against "Examples: Signature Calculations" in the S3 API
  * reference. */
-#include "media/store/sigv4.h"
 #include "base/crypto/hash.h"
+#include "media/s3/sigv4.h"
 #include "tests/lib/hex.h"
 
 #include <setjmp.h>

@@ -1,5 +1,5 @@
 /* Tests the encryption of stored push endpoints. */
-#include "push/address_key.h"
+#include "push/provider/address_key.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -2,8 +2,8 @@
  * reports, retries and dead letters. The fixture (fsm_fixture.h) is one shard without Raft, and the
  * tests apply the progress commands themselves. */
 #include "base/cursor.h"
-#include "push/command.h"
-#include "push/fsm.h"
+#include "push/state/command.h"
+#include "push/state/fsm.h"
 #include "services/events.h"
 #include "tests/unit/services/fsm_fixture.h"
 

@@ -1,8 +1,8 @@
 /* Tests the consumer service: offsets, fencing, limits, expiry and the retention hold. The fixture
  * (fsm_fixture.h) is one shard without Raft. */
-#include "tests/unit/services/fsm_fixture.h"
-#include "push/command.h"
+#include "push/state/command.h"
 #include "services/audit/consumer_fsm.h"
+#include "tests/unit/services/fsm_fixture.h"
 
 #include <stdio.h>
 

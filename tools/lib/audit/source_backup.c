@@ -11,7 +11,7 @@
 #include "log/segment/segment.h"
 #include "log/store/row_format.h"
 #include "log/store/tree.h"
-#include "media/store/s3_config.h"
+#include "media/s3/s3_config.h"
 #include "services/service.h"
 #include "tools/lib/audit/offline.h"
 #include "tools/lib/backup/store.h"

@@ -1,14 +1,14 @@
 /* Adds hashing, encryption and the update protocol (store.h) to a backend (backend.h). Files are
  * streamed in blocks; only the catalog and the manifests are held in memory. */
-#include "tools/lib/backup/store.h"
 #include "base/alloc.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/secret.h"
 #include "base/minmax.h"
-#include "media/store/s3_config.h"
+#include "media/s3/s3_config.h"
 #include "tools/lib/backup/backend.h"
 #include "tools/lib/backup/cipher.h"
+#include "tools/lib/backup/store.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

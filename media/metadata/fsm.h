@@ -1,0 +1,50 @@
+/* The replicated state of media objects and of the CDN origin's work queue. */
+#ifndef QUIPU_MEDIA_METADATA_FSM_H
+#define QUIPU_MEDIA_METADATA_FSM_H
+
+#include "media/metadata/command.h"
+#include "services/service.h"
+
+extern const struct service_ops media_service;
+
+/* Reads the counters of the shard's origin queue. */
+void origin_fsm_counts(struct fsm *m, struct origin_counts *out);
+
+/* Returns true if the origin queue still has the entry at `position`. */
+bool origin_fsm_is_queued(struct fsm *m, enum origin_action action, uint64_t position);
+
+/* Returns true if the shard owns the object's slot. Otherwise its rows may be outdated or missing,
+ * and nothing may be concluded from them. Accesses no row. */
+static inline bool media_is_local(struct fsm *m, const uint8_t *id)
+{
+	return fsm_key_readable(m, media_routing_key(id));
+}
+
+/* The remaining functions are shared by media/metadata/fsm.c and media/metadata/origin_fsm.c. */
+static inline uint8_t *media_get_row(struct fsm *m, const uint8_t *id)
+{
+	uint32_t len;
+
+	return row_get(m->store, T_MEDIA, id, MEDIA_ID, &len);
+}
+/* Queues an existing object for upload or deletion, according to its state. */
+void origin_fsm_enqueue(struct fsm *m, const uint8_t *id);
+
+/* Removes the object from the queue and from the stuck list, and sets its location. */
+void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location location);
+
+/* Deletes the queue entry of an existing object, if it has one, without changing its row. */
+void origin_fsm_delete_entry(struct fsm *m, const uint8_t *id);
+
+/* Implement table_rule.import_row and table_rule.purge_row for T_ORIGIN_FAILED_UPLOAD. */
+void origin_fsm_import_stuck(struct fsm *m, const struct moved_row *row);
+void origin_fsm_purge_stuck(struct fsm *m, const struct moved_row *row);
+
+/* Applies MEDIA_UPLOADED, MEDIA_STUCK or MEDIA_REQUEUE. */
+void origin_fsm_apply(struct fsm *m, const struct media_cmd *args, struct result *r);
+
+/* Executes a query about the origin. Returns 0 or a store error. */
+int origin_fsm_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+		     struct err *e);
+
+#endif

@@ -1,0 +1,754 @@
+/* The state machine of the push service. It stores endpoints, the consumer's offset, pending
+ * retries, and dead letters, which record permanently failed notifications (see command.h).
+ *
+ * Each account with an endpoint has one short row with the notification state of its devices.
+ * The endpoints have separate rows because they are long and are read only for sending. Records
+ * for accounts without an endpoint cause no work. */
+#include "base/assert.h"
+#include "base/codec/big_endian.h"
+#include "base/cursor.h"
+#include "base/minmax.h"
+#include "push/state/command.h"
+#include "push/state/fsm.h"
+#include "push/state/moved_records.h"
+#include "services/account/account_fsm.h"
+#include "services/audit/consumer_fsm.h"
+#include "services/events.h"
+
+/* The row of an account has one such entry per device. */
+enum device_entry {
+	ENTRY_DEVICE = 0,	  /* u32 */
+	ENTRY_UNREAD = 4,	  /* u32, badge of the last notification */
+	ENTRY_DEAD_LETTER = 8,	  /* u32, slot of its dead letter plus 1, or 0 */
+	ENTRY_REGISTERED_MS = 16, /* u64, ms */
+	ENTRY_NOTIFIED_SEQ = 24,  /* u64, last sequence number notified or abandoned */
+	ENTRY_NOTIFIED_MS = 32,	  /* u64, ms */
+	ENTRY_SALT = 40,	  /* 16 bytes that make notification IDs unlinkable */
+	DEVICE_ENTRY_SIZE = 56,
+};
+
+/* Each shard has one progress row, under the key "mark". */
+enum progress_row {
+	PROGRESS_COMMITTED = 0,	    /* u64, all earlier records have been handled */
+	PROGRESS_END = 8,	    /* u64, offset after the last record that needs work */
+	PROGRESS_RETRIES = 16,	    /* u64, number of retry rows */
+	PROGRESS_DEAD_LETTERS = 24, /* u64, dead letters ever written; selects the next slot */
+	PROGRESS_ROW = 32,
+};
+
+enum retry_row {
+	RETRY_SEQ = 0,	     /* u64, inbox sequence number that the failed attempt covered */
+	RETRY_SINCE = 8,     /* u64, Unix ms of the first failure */
+	RETRY_NEWEST = 16,   /* u64, sequence number of the newest pending record */
+	RETRY_ATTEMPTS = 24, /* u32 */
+	RETRY_UNREAD = 28,   /* u32, messages not yet announced */
+	RETRY_ROW = 32,
+};
+
+enum dead_letter_row {
+	DL_ACCOUNT = 0,	      /* u64 */
+	DL_SEQ = 8,	      /* u64, inbox sequence number */
+	DL_SINCE = 16,	      /* u64, Unix ms of the first failure */
+	DL_AT = 24,	      /* u64, Unix ms of abandonment */
+	DL_DEVICE = 32,	      /* u32 */
+	DL_ATTEMPTS = 36,     /* u32 */
+	DEAD_LETTER_ROW = 40, /* the reason follows */
+};
+
+/* ---- Consumer offset --------------------------------------------------------------------- */
+
+static uint8_t *get_progress_row(struct fsm *m, bool create)
+{
+	uint32_t len;
+	uint8_t *row = row_get(m->store, T_PUSH_PROGRESS, "mark", 4, &len);
+
+	return row || !create ? row : row_put(m->store, T_PUSH_PROGRESS, "mark", 4, PROGRESS_ROW);
+}
+
+static void on_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset)
+{
+	uint8_t *row;
+
+	if (!(account_flags & ACCOUNT_PUSH))
+		return;
+	row = get_progress_row(m, true);
+	/* If the consumer has caught up, skip the records in between: none of them needs work. */
+	if (get_u64(row + PROGRESS_COMMITTED) == get_u64(row + PROGRESS_END))
+		put_u64(row + PROGRESS_COMMITTED, offset);
+	put_u64(row + PROGRESS_END, offset + 1);
+	row_dirty(m->store, row);
+	m->events |= EVENT_PUSH_DUE;
+}
+
+bool push_fsm_backlog(struct fsm *m, uint64_t *committed, uint64_t *end, uint64_t *retries)
+{
+	const uint8_t *row = get_progress_row(m, false);
+
+	*committed = row ? get_u64(row + PROGRESS_COMMITTED) : 0;
+	*end = row ? get_u64(row + PROGRESS_END) : 0;
+	*retries = row ? get_u64(row + PROGRESS_RETRIES) : 0;
+	return *committed < *end || *retries || push_moved_count(m);
+}
+
+/* ---- Device state ------------------------------------------------------------------------ */
+
+static uint8_t *get_devices_row(struct fsm *m, uint64_t account, uint32_t *len)
+{
+	uint64_t key = __builtin_bswap64(account);
+
+	*len = 0;
+	return row_get(m->store, T_PUSH_DEVICE_STATE, &key, 8, len);
+}
+
+static uint8_t *find_device_entry(struct fsm *m, uint64_t account, uint32_t device)
+{
+	uint32_t len, i;
+	uint8_t *row = get_devices_row(m, account, &len);
+
+	for (i = 0; i < len; i += DEVICE_ENTRY_SIZE)
+		if (get_u32(row + i + ENTRY_DEVICE) == device)
+			return row + i;
+	return NULL;
+}
+
+static void mark_devices_dirty(struct fsm *m, uint64_t account)
+{
+	uint32_t len;
+
+	row_dirty(m->store, get_devices_row(m, account, &len));
+}
+
+static void set_push_flag(struct fsm *m, uint64_t account, bool on)
+{
+	uint8_t *row = account_get_row(m, account);
+	uint32_t flags = get_u32(row + A_FLAGS) & ~ACCOUNT_PUSH;
+
+	put_u32(row + A_FLAGS, on ? flags | ACCOUNT_PUSH : flags);
+	row_dirty(m->store, row);
+}
+
+unsigned push_fsm_devices(struct fsm *m, uint64_t account, struct push_device out[DEVICES_MAX])
+{
+	uint32_t len, i;
+	const uint8_t *row = fsm_key_readable(m, account) ? account_get_row(m, account) : NULL;
+	unsigned n = 0;
+
+	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_PUSH))
+		return 0;
+	row = get_devices_row(m, account, &len);
+	for (i = 0; i < len; i += DEVICE_ENTRY_SIZE)
+		out[n++] = (struct push_device){
+			.device = get_u32(row + i + ENTRY_DEVICE),
+			.unread = get_u32(row + i + ENTRY_UNREAD),
+			.registered_ms = get_u64(row + i + ENTRY_REGISTERED_MS),
+			.notified_seq = get_u64(row + i + ENTRY_NOTIFIED_SEQ),
+			.notified_ms = get_u64(row + i + ENTRY_NOTIFIED_MS),
+		};
+	for (i = 0; i < n; i++)
+		memcpy(out[i].salt, row + i * DEVICE_ENTRY_SIZE + ENTRY_SALT, 16);
+	for (i = 0; i < n; i++) {
+		struct result r = { 0 };
+
+		account_device_active(m, account, out[i].device, &r);
+		out[i].cursor = r.cursor;
+	}
+	return n;
+}
+
+const uint8_t *push_fsm_endpoint(struct fsm *m, uint64_t account, uint32_t device, uint32_t *len)
+{
+	uint8_t key[12];
+
+	return row_get(m->store, T_PUSH_ENDPOINT, key, account_device_key(key, account, device),
+		       len);
+}
+
+/* ---- Retries and dead letters ------------------------------------------------------------ */
+
+static void add_retry_count(struct fsm *m, int delta)
+{
+	uint8_t *row = get_progress_row(m, true);
+
+	put_u64(row + PROGRESS_RETRIES, get_u64(row + PROGRESS_RETRIES) + (uint64_t)delta);
+	row_dirty(m->store, row);
+}
+
+static void put_retry(struct fsm *m, const struct push_report *report)
+{
+	uint8_t key[12], *row;
+	uint32_t len;
+	bool existed;
+
+	account_device_key(key, report->account, report->device);
+	existed = row_get(m->store, T_PUSH_PROGRESS, key, 12, &len);
+	row = row_put(m->store, T_PUSH_PROGRESS, key, 12, RETRY_ROW);
+	put_u64(row + RETRY_SEQ, report->seq);
+	put_u64(row + RETRY_SINCE, report->since_ms);
+	put_u64(row + RETRY_NEWEST, report->newest);
+	put_u32(row + RETRY_ATTEMPTS, report->attempts);
+	put_u32(row + RETRY_UNREAD, report->unread);
+	if (!existed)
+		add_retry_count(m, 1);
+}
+
+static void delete_retry(struct fsm *m, uint64_t account, uint32_t device)
+{
+	uint8_t key[12];
+	uint32_t len;
+
+	account_device_key(key, account, device);
+	if (!row_get(m->store, T_PUSH_PROGRESS, key, 12, &len))
+		return;
+	row_del(m->store, T_PUSH_PROGRESS, key, 12);
+	add_retry_count(m, -1);
+}
+
+/* Deletes the retry row, or resets it if it covers records that are newer than the report. */
+static void resolve_retry(struct fsm *m, const struct push_report *report)
+{
+	uint8_t key[12], *row;
+	uint32_t len;
+
+	account_device_key(key, report->account, report->device);
+	row = row_get(m->store, T_PUSH_PROGRESS, key, 12, &len);
+	if (!row || get_u64(row + RETRY_NEWEST) <= report->seq) {
+		delete_retry(m, report->account, report->device);
+		return;
+	}
+	put_u64(row + RETRY_SEQ, get_u64(row + RETRY_NEWEST));
+	put_u64(row + RETRY_SINCE, m->time_ms);
+	put_u32(row + RETRY_ATTEMPTS, 0);
+	row_dirty(m->store, row);
+}
+
+static uint8_t *get_dead_letter(struct fsm *m, uint32_t slot, uint32_t *len)
+{
+	uint32_t key = __builtin_bswap32(slot);
+
+	return row_get(m->store, T_PUSH_DEAD_LETTER, &key, 4, len);
+}
+
+/* Like get_dead_letter(), but hides the dead letters of accounts that the shard does not own. */
+static const uint8_t *get_local_dead_letter(struct fsm *m, uint32_t slot, uint32_t *len)
+{
+	const uint8_t *row = get_dead_letter(m, slot, len);
+
+	return row && fsm_key_readable(m, get_u64(row + DL_ACCOUNT)) ? row : NULL;
+}
+
+/* Returns the device's dead letter, unless its slot has been reused. `dead` is the slot plus 1. */
+static const uint8_t *find_dead_letter(struct fsm *m, uint64_t account, uint32_t device,
+				       uint32_t dead, uint32_t *len)
+{
+	const uint8_t *row = dead ? get_dead_letter(m, dead - 1, len) : NULL;
+
+	if (row && get_u64(row + DL_ACCOUNT) == account && get_u32(row + DL_DEVICE) == device)
+		return row;
+	*len = 0;
+	return NULL;
+}
+
+static void delete_dead_letter(struct fsm *m, uint64_t account, uint32_t device, uint32_t dead)
+{
+	uint32_t len, key = __builtin_bswap32(dead - 1);
+
+	if (find_dead_letter(m, account, device, dead, &len))
+		row_del(m->store, T_PUSH_DEAD_LETTER, &key, 4);
+}
+
+/* Returns a row of `len` bytes in the next slot of the ring, and sets *slot. */
+static uint8_t *allocate_dead_letter(struct fsm *m, uint32_t len, uint32_t *slot)
+{
+	uint8_t *row = get_progress_row(m, true);
+	uint64_t n = get_u64(row + PROGRESS_DEAD_LETTERS);
+	uint32_t key;
+
+	put_u64(row + PROGRESS_DEAD_LETTERS, n + 1);
+	row_dirty(m->store, row);
+	*slot = (uint32_t)(n % PUSH_DEAD_LETTERS_MAX);
+	key = __builtin_bswap32(*slot);
+	return row_put(m->store, T_PUSH_DEAD_LETTER, &key, 4, len);
+}
+
+static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
+{
+	uint32_t slot;
+	uint8_t *row = allocate_dead_letter(m, DEAD_LETTER_ROW + report->reason_len, &slot);
+
+	put_u64(row + DL_ACCOUNT, report->account);
+	put_u64(row + DL_SEQ, report->seq);
+	put_u64(row + DL_SINCE, report->since_ms);
+	put_u64(row + DL_AT, m->time_ms);
+	put_u32(row + DL_DEVICE, report->device);
+	put_u32(row + DL_ATTEMPTS, report->attempts);
+	if (report->reason_len)
+		memcpy(row + DEAD_LETTER_ROW, report->reason, report->reason_len);
+	return slot + 1;
+}
+
+/* ---- Endpoints --------------------------------------------------------------------------- */
+
+static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint8_t device_key[12], *row = account_get_row(m, account), *entry;
+	uint32_t len;
+
+	if (!row) {
+		store_report_missing_row(m->store, T_ACCOUNT);
+		return;
+	}
+	entry = get_u32(row + A_FLAGS) & ACCOUNT_PUSH ? find_device_entry(m, account, device) :
+							NULL;
+	if (!entry)
+		return;
+	delete_retry(m, account, device);
+	entry = find_device_entry(m, account, device); /* changing a row invalidates row pointers */
+	delete_dead_letter(m, account, device, get_u32(entry + ENTRY_DEAD_LETTER));
+	row_del(m->store, T_PUSH_ENDPOINT, device_key,
+		account_device_key(device_key, account, device));
+	row = get_devices_row(m, account, &len);
+	entry = find_device_entry(m, account, device);
+	if (len == DEVICE_ENTRY_SIZE) {
+		row_del(m->store, T_PUSH_DEVICE_STATE, &key, 8);
+		set_push_flag(m, account, false);
+		return;
+	}
+	memmove(entry, entry + DEVICE_ENTRY_SIZE, (size_t)(row + len - entry) - DEVICE_ENTRY_SIZE);
+	row_put(m->store, T_PUSH_DEVICE_STATE, &key, 8, len - DEVICE_ENTRY_SIZE);
+}
+
+/* Registering the same endpoint again updates its timestamp, so that a GONE report about the
+ * earlier registration does not remove it. */
+static int apply_register(struct fsm *m, const struct cmd *c, const struct push_cmd *args,
+			  const uint8_t nonce[16], struct result *r)
+{
+	uint64_t key = __builtin_bswap64(c->account);
+	uint8_t device_key[12], *entry;
+	uint32_t len;
+
+	if (!account_get_row(m, c->account) ||
+	    !account_device_active(m, c->account, c->device, r) || r->epoch != args->epoch)
+		return ST_DEVICE_REMOVED;
+	if (!args->len) {
+		remove_endpoint(m, c->account, c->device);
+		return ST_OK;
+	}
+	entry = row_put(m->store, T_PUSH_ENDPOINT, device_key,
+			account_device_key(device_key, c->account, c->device), args->len);
+	memcpy(entry, args->bytes, args->len);
+	entry = find_device_entry(m, c->account, c->device);
+	if (!entry) {
+		get_devices_row(m, c->account, &len);
+		entry = row_put(m->store, T_PUSH_DEVICE_STATE, &key, 8, len + DEVICE_ENTRY_SIZE);
+		entry += len;
+		put_u32(entry + ENTRY_DEVICE, c->device);
+		memcpy(entry + ENTRY_SALT, nonce, 16);
+		set_push_flag(m, c->account, true);
+		entry = find_device_entry(m, c->account, c->device);
+	}
+	put_u64(entry + ENTRY_REGISTERED_MS, m->time_ms);
+	mark_devices_dirty(m, c->account);
+	r->n = account_inbox_end(m, c->account);
+	return ST_OK;
+}
+
+/* ---- Progress reports -------------------------------------------------------------------- */
+
+/* The sequence number only increases, so a delayed report from a former leader cannot rewind
+ * it. */
+static void record_outcome(struct fsm *m, const struct push_report *report, uint32_t dead)
+{
+	uint8_t *entry = find_device_entry(m, report->account, report->device);
+
+	if (report->seq > get_u64(entry + ENTRY_NOTIFIED_SEQ))
+		put_u64(entry + ENTRY_NOTIFIED_SEQ, report->seq);
+	if (report->outcome == PUSH_REPORT_SENT) {
+		put_u64(entry + ENTRY_NOTIFIED_MS, m->time_ms);
+		put_u32(entry + ENTRY_UNREAD, report->unread);
+	}
+	put_u32(entry + ENTRY_DEAD_LETTER, dead);
+	mark_devices_dirty(m, report->account);
+}
+
+static void apply_report(struct fsm *m, const struct push_report *report)
+{
+	const uint8_t *entry = find_device_entry(m, report->account, report->device);
+
+	if (!entry) /* the endpoint has been removed since */
+		return;
+	if (report->outcome == PUSH_REPORT_GONE) {
+		if (get_u64(entry + ENTRY_REGISTERED_MS) <= report->registered_ms)
+			remove_endpoint(m, report->account, report->device);
+		return;
+	}
+	if (report->outcome == PUSH_REPORT_RETRY) {
+		put_retry(m, report);
+		return;
+	}
+	if (report->outcome == PUSH_REPORT_CANCELLED) {
+		delete_retry(m, report->account, report->device);
+		return;
+	}
+	delete_dead_letter(m, report->account, report->device, get_u32(entry + ENTRY_DEAD_LETTER));
+	resolve_retry(m, report);
+	record_outcome(m, report,
+		       report->outcome == PUSH_REPORT_ABANDONED ? put_dead_letter(m, report) : 0);
+}
+
+static bool reports_frozen_account(struct fsm *m, struct cursor in)
+{
+	struct push_report report;
+
+	while (fsm_transfer(m) && cursor_left(&in) && push_report_decode(&report, &in))
+		if (fsm_key_state(m, report.account) == SLOT_FROZEN)
+			return true;
+	return false;
+}
+
+static int apply_progress(struct fsm *m, const struct push_cmd *args)
+{
+	struct cursor in = cursor_of(args->bytes, args->len);
+	struct push_report report;
+	uint8_t *row = get_progress_row(m, true);
+
+	if (args->offset > get_u64(row + PROGRESS_END))
+		return ST_BAD_REQUEST;
+	/* Each change of a frozen row would prolong the pause of the move. The consumer retries. */
+	if (reports_frozen_account(m, in))
+		return ST_MOVED;
+	if (args->offset > get_u64(row + PROGRESS_COMMITTED)) {
+		put_u64(row + PROGRESS_COMMITTED, args->offset);
+		row_dirty(m->store, row);
+	}
+	while (cursor_left(&in)) {
+		AN(push_report_decode(&report, &in));
+		if (!fsm_key_readable(m, report.account))
+			continue; /* the account's new shard repeats the work */
+		if (report.outcome == PUSH_REPORT_HANDLED)
+			push_moved_delete(m, report.account, report.seq);
+		else
+			apply_report(m, &report);
+	}
+	return ST_OK;
+}
+
+static void requeue_dead_letter(struct fsm *m, uint32_t slot, const uint8_t *row)
+{
+	struct push_report report = { .account = get_u64(row + DL_ACCOUNT),
+				      .device = get_u32(row + DL_DEVICE),
+				      .seq = get_u64(row + DL_SEQ),
+				      .newest = get_u64(row + DL_SEQ),
+				      .unread = 1, /* a lower bound */
+				      .since_ms = m->time_ms };
+	uint8_t *entry;
+
+	delete_dead_letter(m, report.account, report.device, slot + 1);
+	entry = find_device_entry(m, report.account, report.device);
+	if (!entry || get_u32(entry + ENTRY_DEAD_LETTER) != slot + 1)
+		return; /* superseded by a newer outcome */
+	put_u32(entry + ENTRY_DEAD_LETTER, 0);
+	/* Make the record eligible for a notification again. */
+	if (get_u64(entry + ENTRY_NOTIFIED_SEQ) == report.seq)
+		put_u64(entry + ENTRY_NOTIFIED_SEQ, report.seq - 1);
+	mark_devices_dirty(m, report.account);
+	put_retry(m, &report);
+}
+
+static int apply_requeue(struct fsm *m, uint64_t account, struct result *r)
+{
+	uint32_t slot, len;
+
+	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++) {
+		const uint8_t *row = get_local_dead_letter(m, slot, &len);
+
+		if (!row || (account != PUSH_ALL_ACCOUNTS && get_u64(row + DL_ACCOUNT) != account))
+			continue;
+		requeue_dead_letter(m, slot, row);
+		r->n++;
+	}
+	if (r->n)
+		m->events |= EVENT_PUSH_DUE | EVENT_PUSH_REQUEUED;
+	return ST_OK;
+}
+
+static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
+			 struct result *r, struct err *e)
+{
+	struct push_cmd args;
+
+	(void)e;
+	r->status = ST_BAD_REQUEST;
+	if (!push_cmd_decode(&args, c))
+		return 0;
+	switch (args.op) {
+	case PUSH_OP_REGISTER:
+		r->status = apply_register(m, c, &args, nonce, r);
+		break;
+	case PUSH_OP_PROGRESS:
+		r->status = apply_progress(m, &args);
+		break;
+	case PUSH_OP_REQUEUE:
+		r->status = apply_requeue(m, c->account, r);
+		break;
+	}
+	return 0;
+}
+
+/* ---- Listing retries --------------------------------------------------------------------- */
+
+struct retry_walk {
+	void (*cb)(void *arg, const struct push_retry *retry);
+	void *arg;
+};
+
+static bool on_retry_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+{
+	const struct retry_walk *w = arg;
+	const uint8_t *k = key, *v = val;
+	struct push_retry retry;
+	uint64_t account;
+	uint32_t device;
+
+	if (klen != 12 || len != RETRY_ROW)
+		return true;
+	memcpy(&account, k, 8);
+	memcpy(&device, k + 8, 4);
+	retry = (struct push_retry){ .account = __builtin_bswap64(account),
+				     .device = __builtin_bswap32(device),
+				     .seq = get_u64(v + RETRY_SEQ),
+				     .since_ms = get_u64(v + RETRY_SINCE),
+				     .newest = get_u64(v + RETRY_NEWEST),
+				     .attempts = get_u32(v + RETRY_ATTEMPTS),
+				     .unread = get_u32(v + RETRY_UNREAD) };
+	w->cb(w->arg, &retry);
+	return true;
+}
+
+int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push_retry *retry),
+			  void *arg, struct err *e)
+{
+	struct retry_walk w = { cb, arg };
+
+	return row_walk(m->store, T_PUSH_PROGRESS, on_retry_row, &w, e);
+}
+
+/* ---- Queries ----------------------------------------------------------------------------- */
+
+static int query_endpoint(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
+{
+	const uint8_t *entry, *p;
+	uint32_t len;
+
+	if (!account_get_row(m, q->account) || !account_device_active(m, q->account, q->device, r))
+		return ST_DEVICE_REMOVED;
+	entry = find_device_entry(m, q->account, q->device);
+	if (!entry)
+		return ST_NOT_FOUND;
+	buf_u64(out, get_u64(entry + ENTRY_REGISTERED_MS));
+	buf_u64(out, get_u64(entry + ENTRY_NOTIFIED_MS));
+	buf_u64(out, get_u64(entry + ENTRY_NOTIFIED_SEQ));
+	p = push_fsm_endpoint(m, q->account, q->device, &len);
+	if (p)
+		buf_put(out, p, len);
+	return ST_OK;
+}
+
+static void query_status(struct fsm *m, struct buf *out)
+{
+	uint64_t committed, end, retries, dead = 0;
+	uint32_t slot, len;
+
+	push_fsm_backlog(m, &committed, &end, &retries);
+	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++)
+		dead += get_local_dead_letter(m, slot, &len) != NULL;
+	buf_u64(out, committed);
+	buf_u64(out, end);
+	buf_u64(out, retries);
+	buf_u64(out, dead);
+}
+
+static void query_dead_letters(struct fsm *m, uint32_t slot, struct buf *out)
+{
+	uint32_t len;
+
+	buf_u32(out, 0);
+	for (; slot < PUSH_DEAD_LETTERS_MAX && out->len < QUERY_BYTES_MAX; slot++) {
+		const uint8_t *row = get_local_dead_letter(m, slot, &len);
+
+		if (!row)
+			continue;
+		buf_put(out, row, DEAD_LETTER_ROW);
+		buf_lv(out, row + DEAD_LETTER_ROW, len - DEAD_LETTER_ROW);
+	}
+	put_u32(out->data, slot < PUSH_DEAD_LETTERS_MAX ? slot : 0);
+}
+
+static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+			 struct err *e)
+{
+	uint8_t kind = q->key_len ? q->key[0] : 0;
+
+	(void)e;
+	if (kind == PUSH_QUERY_ENDPOINT && q->key_len == 1)
+		r->status = query_endpoint(m, q, r, out);
+	else if (kind == PUSH_QUERY_STATUS && q->key_len == 1)
+		query_status(m, out);
+	else if (kind == PUSH_QUERY_DEAD_LETTERS && q->key_len == 5)
+		query_dead_letters(m, __builtin_bswap32(get_u32(q->key + 1)), out);
+	else
+		r->status = ST_BAD_REQUEST;
+	r->n_records = out->len > 0;
+	return 0;
+}
+
+static void consumer_position(struct fsm *m, struct consumer_state *state)
+{
+	uint64_t committed, end, retries;
+
+	push_fsm_backlog(m, &committed, &end, &retries);
+	if (committed == end)
+		return;
+	state->offset = committed;
+	state->lag = end - committed;
+}
+
+static void skip_records(struct fsm *m, uint64_t offset)
+{
+	uint8_t *row = get_progress_row(m, false);
+
+	if (!row || offset <= get_u64(row + PROGRESS_COMMITTED))
+		return;
+	put_u64(row + PROGRESS_COMMITTED, min_u64(offset, get_u64(row + PROGRESS_END)));
+	row_dirty(m->store, row);
+}
+
+static const struct builtin_consumer push_consumer = {
+	.name = "push",
+	.event = EVENT_PUSH_DUE,
+	.position = consumer_position,
+	.skip = skip_records,
+	.seek_rule =
+		"it can only skip forward, because a device is never notified of a record twice",
+};
+
+static bool allows_worker(const struct cmd *c)
+{
+	return c->bytes[0] == PUSH_OP_REGISTER;
+}
+
+/* ---- Slot moves -------------------------------------------------------------------------- */
+
+static uint64_t command_key(const struct cmd *c)
+{
+	return c->account == PUSH_ALL_ACCOUNTS ? 0 : c->account;
+}
+
+static uint64_t query_key(const struct query *q)
+{
+	return q->key_len && q->key[0] == PUSH_QUERY_ENDPOINT ? q->account : 0;
+}
+
+static void purge_retry(struct fsm *m, const struct moved_row *row)
+{
+	uint32_t len;
+
+	if (row_get(m->store, T_PUSH_PROGRESS, row->key, row->key_len, &len))
+		add_retry_count(m, -1);
+}
+
+static void import_retry(struct fsm *m, const struct moved_row *row)
+{
+	purge_retry(m, row);
+	fsm_store_row(m, row);
+	if (row->value)
+		add_retry_count(m, 1);
+}
+
+/* Dead letters are keyed by their place in the shard's ring, so they travel with the device state:
+ * each entry is followed by its length-prefixed dead letter, which may be empty. */
+static void export_devices(struct fsm *m, const struct moved_row *row, struct buf *value)
+{
+	uint8_t entries[DEVICES_MAX * DEVICE_ENTRY_SIZE];
+	uint32_t size = (uint32_t)min_u64(row->len, sizeof entries), len;
+	uint64_t account = get_be64(row->key);
+
+	memcpy(entries, row->value, size);
+	for (const uint8_t *entry = entries; entry < entries + size; entry += DEVICE_ENTRY_SIZE) {
+		const uint8_t *letter = find_dead_letter(m, account, get_u32(entry + ENTRY_DEVICE),
+							 get_u32(entry + ENTRY_DEAD_LETTER), &len);
+
+		buf_put(value, entry, DEVICE_ENTRY_SIZE);
+		buf_lv(value, letter, len);
+	}
+}
+
+static void purge_devices(struct fsm *m, const struct moved_row *row)
+{
+	uint64_t account = get_be64(row->key);
+	const uint8_t *entries;
+	uint32_t at, len;
+
+	for (at = 0; (entries = get_devices_row(m, account, &len)) && at < len;
+	     at += DEVICE_ENTRY_SIZE)
+		delete_dead_letter(m, account, get_u32(entries + at + ENTRY_DEVICE),
+				   get_u32(entries + at + ENTRY_DEAD_LETTER));
+}
+
+static void import_devices(struct fsm *m, const struct moved_row *row)
+{
+	struct cursor in = cursor_of(row->value, row->len);
+	uint32_t size = 0;
+
+	purge_devices(m, row);
+	row_del(m->store, T_PUSH_DEVICE_STATE, row->key, 8);
+	while (cursor_left(&in) && size < DEVICES_MAX * DEVICE_ENTRY_SIZE) {
+		size_t len;
+		const uint8_t *entry = cursor_bytes(&in, DEVICE_ENTRY_SIZE);
+		const uint8_t *letter = cursor_lv(&in, DEAD_LETTER_ROW + PUSH_REASON_MAX, &len);
+		uint32_t slot = 0;
+		uint8_t *entries;
+
+		if (in.bad || (len && len < DEAD_LETTER_ROW))
+			return;
+		if (len)
+			memcpy(allocate_dead_letter(m, (uint32_t)len, &slot), letter, len);
+		entries = row_put(m->store, T_PUSH_DEVICE_STATE, row->key, 8,
+				  size + DEVICE_ENTRY_SIZE);
+		memcpy(entries + size, entry, DEVICE_ENTRY_SIZE);
+		put_u32(entries + size + ENTRY_DEAD_LETTER, len ? slot + 1 : 0);
+		size += DEVICE_ENTRY_SIZE;
+	}
+}
+
+static const struct table_rule tables[] = {
+	{ .table = T_PUSH_DEVICE_STATE,
+	  .slot = row_slot_by_id,
+	  .export_row = export_devices,
+	  .import_row = import_devices,
+	  .purge_row = purge_devices },
+	{ .table = T_PUSH_PROGRESS,
+	  .slot = row_slot_by_id,
+	  .import_row = import_retry,
+	  .purge_row = purge_retry },
+	{ .table = T_PUSH_MOVED,
+	  .slot = row_slot_by_id,
+	  .import_row = push_moved_import,
+	  .purge_row = push_moved_purge },
+	{ 0 },
+};
+
+const struct service_ops push_service = {
+	.type = CMD_PUSH,
+	.apply = apply_command,
+	.query = execute_query,
+	.allows_worker = allows_worker,
+	.consumer = &push_consumer,
+	.record_appended = on_record_appended,
+	.device_removed = remove_endpoint,
+	.command_key = command_key,
+	.query_key = query_key,
+	.tables = tables,
+	.record_pending = push_record_pending,
+	.record_imported = push_record_imported,
+};
