@@ -1,4 +1,4 @@
-/* Hash functions, implemented with xxHash and OpenSSL. */
+/* Hash functions, implemented with xxHash, OpenSSL and libsodium. */
 #include "base/crypto/hash.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -6,12 +6,11 @@
 #define OPENSSL_SUPPRESS_DEPRECATED /* see sha256_parts() */
 #include <openssl/evp.h>
 #include <openssl/sha.h>
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #define XXH_INLINE_ALL
 #include <xxhash.h>
-
-#define SHA256_BLOCK 64
 
 uint64_t xxh3(const void *p, size_t n)
 {
@@ -50,32 +49,16 @@ void sha256(const void *p, size_t n, uint8_t out[SHA256_LEN])
 	sha256_parts(&part, 1, out);
 }
 
-/* Uses OpenSSL's SHA-256, which is twice as fast as libsodium's portable HMAC. */
 void hmac_sha256(uint8_t out[SHA256_LEN], const void *key, size_t key_len,
 		 const struct hash_part *parts, size_t n)
 {
-	uint8_t pad[SHA256_BLOCK], inner[SHA256_LEN];
-	struct hash_part all[1 + HMAC_PARTS_MAX] = { { pad, sizeof pad } };
-	const uint8_t *k = key;
+	crypto_auth_hmacsha256_state state;
 	size_t i;
 
-	AN(n > 0 && n <= HMAC_PARTS_MAX);
-	if (key_len > SHA256_BLOCK) {
-		sha256(key, key_len, inner);
-		k = inner;
-		key_len = sizeof inner;
-	}
-	memset(pad, 0x36, sizeof pad);
-	for (i = 0; i < key_len; i++)
-		pad[i] ^= k[i];
-	memcpy(all + 1, parts, n * sizeof *parts);
-	sha256_parts(all, 1 + n, inner);
-	for (i = 0; i < sizeof pad; i++)
-		pad[i] ^= 0x36 ^ 0x5c;
-	all[1] = (struct hash_part){ inner, sizeof inner };
-	sha256_parts(all, 2, out);
-	explicit_bzero(inner, sizeof inner);
-	explicit_bzero(pad, sizeof pad);
+	crypto_auth_hmacsha256_init(&state, key_len ? key : "", key_len);
+	for (i = 0; i < n; i++)
+		crypto_auth_hmacsha256_update(&state, parts[i].p, parts[i].n);
+	crypto_auth_hmacsha256_final(&state, out); /* wipes the state */
 }
 
 void sha1_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA1_LEN])

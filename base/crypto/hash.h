@@ -21,9 +21,8 @@ uint64_t xxh3_parts(const struct hash_part *parts, size_t n);
 void sha256_parts(const struct hash_part *parts, size_t n, uint8_t out[SHA256_LEN]);
 void sha256(const void *p, size_t n, uint8_t out[SHA256_LEN]);
 
-/* Computes HMAC-SHA-256 (RFC 2104) over 1 to HMAC_PARTS_MAX pieces. The key may have any
- * length. */
-#define HMAC_PARTS_MAX 4
+/* Computes HMAC-SHA-256 (RFC 2104) over n pieces. The key may have any length, and `out` may
+ * overlap it. */
 void hmac_sha256(uint8_t out[SHA256_LEN], const void *key, size_t key_len,
 		 const struct hash_part *parts, size_t n);
 
