@@ -7,11 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define PUBLISH_FAILURES_MAX 6 /* the messenger's backoff spreads them over 8 to 16 seconds */
+#define PUBLISH_FAILURES_MAX 6 /* the session manager's backoff spreads them over 8 to 16 seconds */
 
-void account_op_fail(struct core_op *op, const struct quipu_error *error)
+void account_op_fail(struct runtime_op *op, const struct quipu_error *error)
 {
-	core_op_fail(op, error->code, error->name, "%s", error->message);
+	runtime_op_fail(op, error->code, error->name, "%s", error->message);
 }
 
 int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char *name,
@@ -23,8 +23,8 @@ int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char 
 				     QUIPU_NAME_MAX, &e);
 
 	if (rv)
-		rv = core_op_reject(user, QUIPU_ERR_INVALID, "name", "cannot set up the device: %s",
-				    e.msg);
+		rv = runtime_op_reject(user, QUIPU_ERR_INVALID, "name",
+				       "cannot set up the device: %s", e.msg);
 	else
 		memcpy(out, b.data, b.len + 1);
 	buf_release(&b);
@@ -33,63 +33,65 @@ int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char 
 
 struct key_search {
 	const struct vault *vault;
-	struct messenger_contact_info *info;
+	struct sessions_contact_info *info;
 };
 
 static void on_contact_row(void *arg, const struct client_row *row)
 {
 	const struct key_search *s = arg;
 
-	messenger_read_contact(s->vault, row, s->info);
+	sessions_read_contact(s->vault, row, s->info);
 }
 
-void account_read_keys(struct quipu *q, uint64_t account, struct messenger_contact_info *info)
+void account_read_keys(struct quipu *q, uint64_t account, struct sessions_contact_info *info)
 {
 	struct key_search s = { q->vault, info };
 
 	memset(info, 0, sizeof *info);
-	if (q->messenger)
-		messenger_get_contact(q->messenger, account, info);
+	if (q->sessions)
+		sessions_get_contact(q->sessions, account, info);
 	else if (account != DB_ANY_ID)
-		db_store_rows(q->db, messenger_contact_table(), account, on_contact_row, &s);
+		db_store_rows(q->db, sessions_contact_table(), account, on_contact_row, &s);
 }
 
-/* ---- Waiting for the messenger ----------------------------------------------------------- */
+/* ---- Waiting for the session manager
+ * ----------------------------------------------------------- */
 
 void account_await_publication(struct account_op *op, const char *error,
 			       void (*next)(struct account_op *op))
 {
 	op->publish_error = error;
 	op->next = next;
-	messenger_retry_publication(op->core.q->messenger);
-	core_wake(op->core.q);
+	sessions_retry_publication(op->common.q->sessions);
+	runtime_wake(op->common.q);
 }
 
-void account_op_poll(struct core_op *core)
+void account_op_poll(struct runtime_op *common)
 {
-	struct account_op *op = (struct account_op *)core;
-	struct messenger *m = core->q->messenger;
+	struct account_op *op = (struct account_op *)common;
+	struct session_manager *m = common->q->sessions;
 	const char *error = op->publish_error;
 	struct quipu_error reason;
 	unsigned status;
 
 	if (!error)
 		return;
-	if (quipu_state(core->q, &reason) == QUIPU_STATE_STOPPED) {
-		account_op_fail(core, &reason);
-	} else if (messenger_unlisted(m)) {
-		core_op_fail(core, QUIPU_ERR_DENIED, "not-linked",
-			     "%s: this device is not on the account's device list", error);
-	} else if (messenger_published(m)) {
+	if (quipu_state(common->q, &reason) == QUIPU_STATE_STOPPED) {
+		account_op_fail(common, &reason);
+	} else if (sessions_unlisted(m)) {
+		runtime_op_fail(common, QUIPU_ERR_DENIED, "not-linked",
+				"%s: this device is not on the account's device list", error);
+	} else if (sessions_published(m)) {
 		op->publish_error = NULL;
 		op->next(op);
-	} else if (messenger_publish_failures(m, &status) < PUBLISH_FAILURES_MAX) {
+	} else if (sessions_publish_failures(m, &status) < PUBLISH_FAILURES_MAX) {
 		return;
 	} else if (status) {
-		core_op_fail(core, QUIPU_ERR_SERVER, "publish",
-			     "%s: the key directory returned HTTP status %u", error, status);
+		runtime_op_fail(common, QUIPU_ERR_SERVER, "publish",
+				"%s: the key directory returned HTTP status %u", error, status);
 	} else {
-		core_op_fail(core, QUIPU_ERR_NETWORK, "network", "%s: no gateway responded", error);
+		runtime_op_fail(common, QUIPU_ERR_NETWORK, "network", "%s: no gateway responded",
+				error);
 	}
 }
 
@@ -109,7 +111,7 @@ static void close_module(struct quipu *q)
 
 static void poll_module(struct quipu *q)
 {
-	if (!core_wants_connection(q) || !core_caught_up(q))
+	if (!runtime_wants_connection(q) || !runtime_caught_up(q))
 		return;
 	snapshot_poll(q);
 	settings_poll(q);
@@ -118,15 +120,15 @@ static void poll_module(struct quipu *q)
 /* Other users cannot write to this device until its keys are published. */
 static bool is_busy(struct quipu *q)
 {
-	const struct messenger *m = q->messenger;
+	const struct session_manager *m = q->sessions;
 	unsigned status;
 
 	return q->account_module->snapshot.running ||
-	       (m && !messenger_published(m) && !messenger_unlisted(m) &&
-		!messenger_publish_failures(m, &status));
+	       (m && !sessions_published(m) && !sessions_unlisted(m) &&
+		!sessions_publish_failures(m, &status));
 }
 
-const struct core_module account_module = {
+const struct runtime_module account_module = {
 	.open = open_module,
 	.close = close_module,
 	.poll = poll_module,

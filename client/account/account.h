@@ -20,28 +20,28 @@ struct account {
 	} settings;
 };
 
-/* The first member of the operations that use the two steps below. They need CORE_DEVICE, and
+/* The first member of the operations that use the two steps below. They need RUNTIME_DEVICE, and
  * their poll hook is account_op_poll(). A step calls `next` when it is complete. */
 struct account_op {
-	struct core_op core;
+	struct runtime_op common;
 	void (*next)(struct account_op *op);
-	const char *publish_error; /* not NULL while waiting for the messenger */
+	const char *publish_error; /* not NULL while waiting for the session manager */
 	unsigned snapshot_attempts;
 };
 
 /* account.c */
 
-/* Waits until the messenger has published the device list and the prekeys. If several attempts
- * fail, the operation fails with a message that starts with `error`. */
+/* Waits until the session manager has published the device list and the prekeys. If several
+ * attempts fail, the operation fails with a message that starts with `error`. */
 void account_await_publication(struct account_op *op, const char *error,
 			       void (*next)(struct account_op *op));
-void account_op_poll(struct core_op *op);
+void account_op_poll(struct runtime_op *op);
 
-/* Like messenger_get_contact(), but works in any process. */
-void account_read_keys(struct quipu *q, uint64_t account, struct messenger_contact_info *info);
+/* Like sessions_get_contact(), but works in any process. */
+void account_read_keys(struct quipu *q, uint64_t account, struct sessions_contact_info *info);
 
 /* Fails an operation with a copy of `error`. */
-void account_op_fail(struct core_op *op, const struct quipu_error *error);
+void account_op_fail(struct runtime_op *op, const struct quipu_error *error);
 
 /* Copies the user's name for a new device. NULL keeps the name of a stopped device. If the name is
  * invalid, rejects the operation and returns its error code. */

@@ -10,7 +10,7 @@
 _Static_assert(QUIPU_FIND_MAX <= DISCOVERY_MAX, "one request must evaluate all numbers");
 
 struct find_op {
-	struct core_op core;
+	struct runtime_op common;
 	struct discovery lookup[QUIPU_FIND_MAX];
 	bool searched[QUIPU_FIND_MAX];
 	size_t n, current;
@@ -20,7 +20,8 @@ struct find_op {
 
 static void fail_malformed(struct find_op *op)
 {
-	core_op_fail(&op->core, QUIPU_ERR_SERVER, "find", ACTION ": malformed server response");
+	runtime_op_fail(&op->common, QUIPU_ERR_SERVER, "find",
+			ACTION ": malformed server response");
 }
 
 /* Searches the current number's bucket for all numbers that belong in it. */
@@ -45,9 +46,9 @@ static bool search_bucket(struct find_op *op, const struct buf *entries)
 
 static void fetch_next_bucket(struct find_op *op);
 
-static void on_bucket(struct core_op *core, const struct core_response *r)
+static void on_bucket(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct find_op *op = (struct find_op *)core;
+	struct find_op *op = (struct find_op *)common;
 	json_int_t bits = json_integer_value(json_object_get(r->json, "bits"));
 	const json_t *encoded = json_object_get(r->json, "entries");
 	struct buf entries = BUF_INIT;
@@ -56,7 +57,7 @@ static void on_bucket(struct core_op *core, const struct core_response *r)
 			       bits > op->bits && bits <= DISCOVERY_BITS_MAX;
 
 	if (!r->ok) {
-		core_op_fail_response(core, r, ACTION);
+		runtime_op_fail_response(common, r, ACTION);
 		return;
 	}
 	op->bits = (unsigned)bits;
@@ -74,24 +75,24 @@ static void fetch_next_bucket(struct find_op *op)
 	while (op->current < op->n && op->searched[op->current])
 		op->current++;
 	if (op->current == op->n) {
-		core_op_succeed(&op->core);
+		runtime_op_succeed(&op->common);
 		return;
 	}
 	discovery_prefix(&op->lookup[op->current], op->bits, prefix);
 	snprintf(path, sizeof path, "/v1/discovery/%s", prefix);
-	core_op_request(&op->core, &(struct core_request){ .method = "GET", .path = path },
-			on_bucket);
+	runtime_op_request(&op->common, &(struct runtime_request){ .method = "GET", .path = path },
+			   on_bucket);
 }
 
-static void on_evaluated(struct core_op *core, const struct core_response *r)
+static void on_evaluated(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct find_op *op = (struct find_op *)core;
+	struct find_op *op = (struct find_op *)common;
 	const json_t *elements = json_object_get(r->json, "elements");
 	uint8_t element[OPRF_ELEMENT];
 	size_t i;
 
 	if (!r->ok) {
-		core_op_fail_response(core, r, ACTION);
+		runtime_op_fail_response(common, r, ACTION);
 		return;
 	}
 	for (i = 0; i < op->n; i++) {
@@ -107,41 +108,41 @@ static void on_evaluated(struct core_op *core, const struct core_response *r)
 
 static void request_evaluation(struct find_op *op, char (*numbers)[QUIPU_NUMBER_SIZE])
 {
-	struct core_request request = { .method = "POST", .path = "/v1/discovery/evaluate" };
+	struct runtime_request request = { .method = "POST", .path = "/v1/discovery/evaluate" };
 	json_t *elements = json_array();
 	struct err e;
 	size_t i;
 
 	for (i = 0; i < op->n; i++) {
-		if (discovery_begin(&op->lookup[i], numbers[i], op->core.q->rand, &e)) {
+		if (discovery_begin(&op->lookup[i], numbers[i], op->common.q->rand, &e)) {
 			json_decref(elements);
-			core_op_fail_err(&op->core, &e);
+			runtime_op_fail_err(&op->common, &e);
 			return;
 		}
 		json_array_append_new(elements, json_bytes(op->lookup[i].element, OPRF_ELEMENT));
 	}
 	request.json = json_pack("{s:o}", "elements", elements);
-	core_op_request(&op->core, &request, on_evaluated);
+	runtime_op_request(&op->common, &request, on_evaluated);
 }
 
 int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *accounts,
 	       struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct find_op),
-						  .needs = CORE_ACTIVE };
+	static const struct runtime_op_type type = { .size = sizeof(struct find_op),
+						     .needs = RUNTIME_ACTIVE };
 	char e164[QUIPU_FIND_MAX][QUIPU_NUMBER_SIZE];
 	struct quipu_error error;
 	struct find_op *op;
 	size_t i;
 
 	if (n == 0 || n > QUIPU_FIND_MAX)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "find",
-				      ACTION ": expected 1 to %d numbers, not %zu", QUIPU_FIND_MAX,
-				      n);
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "find",
+					 ACTION ": expected 1 to %d numbers, not %zu",
+					 QUIPU_FIND_MAX, n);
 	for (i = 0; i < n; i++)
 		if (quipu_normalize_number(numbers[i], e164[i], &error))
-			return core_op_reject(user, error.code, error.name, "%s", error.message);
-	op = core_op_start(q, &type, user);
+			return runtime_op_reject(user, error.code, error.name, "%s", error.message);
+	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	memset(accounts, 0, n * sizeof *accounts);

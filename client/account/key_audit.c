@@ -12,10 +12,10 @@
 /* ---- Looking up a device list ------------------------------------------------------------ */
 
 struct lookup_op {
-	struct core_op core;
+	struct runtime_op common;
 	uint64_t account;
 	enum { LOOKUP_DUE, LOOKUP_RUNNING, LOOKUP_DONE } state;
-	void (*next)(struct lookup_op *op, const struct messenger_contact_info *info);
+	void (*next)(struct lookup_op *op, const struct sessions_contact_info *info);
 };
 
 /* A lookup of this account would not find a list that is still being published. If the server
@@ -24,76 +24,77 @@ static bool awaits_publication(const struct quipu *q)
 {
 	unsigned status;
 
-	if (messenger_published(q->messenger) || messenger_unlisted(q->messenger))
+	if (sessions_published(q->sessions) || sessions_unlisted(q->sessions))
 		return false;
-	return !messenger_publish_failures(q->messenger, &status) || status == 0 || status >= 500;
+	return !sessions_publish_failures(q->sessions, &status) || status == 0 || status >= 500;
 }
 
-static void poll_lookup(struct core_op *core)
+static void poll_lookup(struct runtime_op *common)
 {
-	struct lookup_op *op = (struct lookup_op *)core;
-	struct quipu *q = core->q;
-	struct messenger_contact_info info;
+	struct lookup_op *op = (struct lookup_op *)common;
+	struct quipu *q = common->q;
+	struct sessions_contact_info info;
 
 	if (op->state == LOOKUP_DUE && (op->account != q->account || !awaits_publication(q))) {
 		op->state = LOOKUP_RUNNING;
-		messenger_lookup(q->messenger, op->account);
-		core_wake(q);
+		sessions_lookup(q->sessions, op->account);
+		runtime_wake(q);
 	}
-	if (op->state != LOOKUP_RUNNING || messenger_lookup_pending(q->messenger, op->account))
+	if (op->state != LOOKUP_RUNNING || sessions_lookup_pending(q->sessions, op->account))
 		return;
 	op->state = LOOKUP_DONE;
-	messenger_get_contact(q->messenger, op->account, &info);
-	if (op->account == q->account && messenger_unlisted(q->messenger))
-		core_op_fail(core, QUIPU_ERR_DENIED, "not-linked",
-			     "this device is not linked to its account: the account's device list "
-			     "does not contain its keys");
+	sessions_get_contact(q->sessions, op->account, &info);
+	if (op->account == q->account && sessions_unlisted(q->sessions))
+		runtime_op_fail(
+			common, QUIPU_ERR_DENIED, "not-linked",
+			"this device is not linked to its account: the account's device list "
+			"does not contain its keys");
 	else if (info.known)
 		op->next(op, &info);
 	else if (info.unproven)
-		core_op_fail(core, QUIPU_ERR_VERIFY, "unproven",
-			     "the device list of %s failed key transparency verification",
-			     quipu_name(q, op->account));
+		runtime_op_fail(common, QUIPU_ERR_VERIFY, "unproven",
+				"the device list of %s failed key transparency verification",
+				quipu_name(q, op->account));
 	else
-		core_op_fail(core, QUIPU_ERR_NOT_FOUND, "no-keys",
-			     "%s has not published any encryption keys",
-			     quipu_name(q, op->account));
+		runtime_op_fail(common, QUIPU_ERR_NOT_FOUND, "no-keys",
+				"%s has not published any encryption keys",
+				quipu_name(q, op->account));
 }
 
-/* The messenger forgets its lookups when another process takes the device. */
-static void resume_lookup(struct core_op *core)
+/* The session manager forgets its lookups when another process takes the device. */
+static void resume_lookup(struct runtime_op *common)
 {
-	struct lookup_op *op = (struct lookup_op *)core;
+	struct lookup_op *op = (struct lookup_op *)common;
 
 	if (op->state == LOOKUP_RUNNING)
 		op->state = LOOKUP_DUE;
-	core_wake(core->q);
+	runtime_wake(common->q);
 }
 
-static void finish_refresh(struct lookup_op *op, const struct messenger_contact_info *info)
+static void finish_refresh(struct lookup_op *op, const struct sessions_contact_info *info)
 {
 	(void)info;
-	core_op_succeed(&op->core);
+	runtime_op_succeed(&op->common);
 }
 
 int quipu_refresh_keys(struct quipu *q, uint64_t account, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct lookup_op),
-						  .needs = CORE_ACTIVE | CORE_DEVICE,
-						  .resume = resume_lookup,
-						  .poll = poll_lookup };
+	static const struct runtime_op_type type = { .size = sizeof(struct lookup_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .resume = resume_lookup,
+						     .poll = poll_lookup };
 	struct lookup_op *op;
 
 	if (!account || quipu_is_group(account))
-		return core_op_reject(
+		return runtime_op_reject(
 			user, QUIPU_ERR_INVALID, "account",
 			"cannot fetch the keys of %016" PRIx64 ": it is not an account", account);
-	op = core_op_start(q, &type, user);
+	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	op->account = account;
 	op->next = finish_refresh;
-	core_wake(q);
+	runtime_wake(q);
 	return QUIPU_OK;
 }
 
@@ -168,20 +169,20 @@ static void finish_audit(struct audit_op *op)
 	log->n = op->entries.len / sizeof *log->items;
 	log->items = result_copy(log, op->entries.data, op->entries.len);
 	*op->out = log;
-	core_op_succeed(&op->lookup.core);
+	runtime_op_succeed(&op->lookup.common);
 }
 
 static void fetch_page(struct audit_op *op);
 
-static void on_page(struct core_op *core, const struct core_response *r)
+static void on_page(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct audit_op *op = (struct audit_op *)core;
+	struct audit_op *op = (struct audit_op *)common;
 	const json_t *entries = json_object_get(r->json, "entries"), *v;
 	const char *failure = NULL;
 	size_t i;
 
 	if (!r->ok) {
-		core_op_fail_response(core, r, "cannot fetch the key log entries");
+		runtime_op_fail_response(common, r, "cannot fetch the key log entries");
 		return;
 	}
 	if (json_array_size(entries) == 0)
@@ -192,10 +193,10 @@ static void on_page(struct core_op *core, const struct core_response *r)
 	if (!failure && !op->next && op->epoch)
 		failure = "the account's first entry is missing";
 	if (failure)
-		core_op_fail(core, QUIPU_ERR_VERIFY, "alarm",
-			     "key log verification failed: %s; the server is hiding entries, or "
-			     "its log is corrupt",
-			     failure);
+		runtime_op_fail(common, QUIPU_ERR_VERIFY, "alarm",
+				"key log verification failed: %s; the server is hiding entries, or "
+				"its log is corrupt",
+				failure);
 	else if (op->next)
 		fetch_page(op);
 	else
@@ -209,61 +210,61 @@ static void fetch_page(struct audit_op *op)
 	snprintf(path, sizeof path,
 		 "/v1/transparency/monitor?account=%016" PRIx64 "&size=%" PRIu64 "&from=%" PRIu64,
 		 op->lookup.account, op->head.size, op->next);
-	core_op_request(&op->lookup.core, &(struct core_request){ .method = "GET", .path = path },
-			on_page);
+	runtime_op_request(&op->lookup.common,
+			   &(struct runtime_request){ .method = "GET", .path = path }, on_page);
 }
 
-static void begin_audit(struct lookup_op *lookup, const struct messenger_contact_info *info)
+static void begin_audit(struct lookup_op *lookup, const struct sessions_contact_info *info)
 {
 	struct audit_op *op = (struct audit_op *)lookup;
-	struct messenger *m = lookup->core.q->messenger;
+	struct session_manager *m = lookup->common.q->sessions;
 	struct buf list = BUF_INIT;
 	const uint8_t *key;
-	const struct keylog_head *head = messenger_key_log_head(m, lookup->account, &key);
+	const struct keylog_head *head = sessions_key_log_head(m, lookup->account, &key);
 
 	if (info->unproven) {
-		core_op_fail(&lookup->core, QUIPU_ERR_VERIFY, "unproven",
-			     "this account's device list failed key transparency verification");
+		runtime_op_fail(&lookup->common, QUIPU_ERR_VERIFY, "unproven",
+				"this account's device list failed key transparency verification");
 		return;
 	}
 	if (!head) {
-		core_op_fail(&lookup->core, QUIPU_ERR_NOT_FOUND, "no-log",
-			     "this server has no key transparency log");
+		runtime_op_fail(&lookup->common, QUIPU_ERR_NOT_FOUND, "no-log",
+				"this server has no key transparency log");
 		return;
 	}
 	op->head = *head;
 	memcpy(op->key, key, sizeof op->key);
 	op->epoch = info->epoch;
 	keymap_path(lookup->account, op->path);
-	messenger_encode_own_list(m, &list);
+	sessions_encode_own_list(m, &list);
 	sha256(list.data, list.len, op->newest);
 	buf_release(&list);
 	fetch_page(op);
 }
 
-static void resume_audit(struct core_op *core)
+static void resume_audit(struct runtime_op *common)
 {
-	struct audit_op *op = (struct audit_op *)core;
+	struct audit_op *op = (struct audit_op *)common;
 
 	if (op->lookup.state == LOOKUP_DONE)
 		fetch_page(op);
 	else
-		resume_lookup(core);
+		resume_lookup(common);
 }
 
-static void release_audit(struct core_op *core)
+static void release_audit(struct runtime_op *common)
 {
-	buf_release(&((struct audit_op *)core)->entries);
+	buf_release(&((struct audit_op *)common)->entries);
 }
 
 int quipu_audit_keys(struct quipu *q, struct quipu_key_log **log, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct audit_op),
-						  .needs = CORE_ACTIVE | CORE_DEVICE,
-						  .resume = resume_audit,
-						  .poll = poll_lookup,
-						  .release = release_audit };
-	struct audit_op *op = core_op_start(q, &type, user);
+	static const struct runtime_op_type type = { .size = sizeof(struct audit_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .resume = resume_audit,
+						     .poll = poll_lookup,
+						     .release = release_audit };
+	struct audit_op *op = runtime_op_start(q, &type, user);
 
 	*log = NULL;
 	if (!op)
@@ -271,18 +272,18 @@ int quipu_audit_keys(struct quipu *q, struct quipu_key_log **log, struct quipu_o
 	op->out = log;
 	op->lookup.account = q->account;
 	op->lookup.next = begin_audit;
-	core_wake(q);
+	runtime_wake(q);
 	return QUIPU_OK;
 }
 
 int quipu_reset_key_log(struct quipu *q, struct quipu_error *error)
 {
 	struct err e;
-	int rv = core_enter(q, CORE_ACCOUNT | CORE_DEVICE, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error);
 
 	if (rv)
 		return rv;
-	if (messenger_key_log_reset(q->messenger, &e))
-		rv = core_fail_err(error, &e);
-	return core_leave(q, rv, error);
+	if (sessions_key_log_reset(q->sessions, &e))
+		rv = runtime_fail_err(error, &e);
+	return runtime_leave(q, rv, error);
 }

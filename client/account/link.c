@@ -59,33 +59,34 @@ static char *build_code(const struct pending_link *link)
 	return text;
 }
 
-static void on_request_posted(struct core_op *core, const struct core_response *r)
+static void on_request_posted(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct link_op *op = (struct link_op *)core;
-	struct account *a = core->q->account_module;
+	struct link_op *op = (struct link_op *)common;
+	struct account *a = common->q->account_module;
 
 	if (!r->ok) {
-		core_op_fail_response(core, r, "cannot link device");
+		runtime_op_fail_response(common, r, "cannot link device");
 		return;
 	}
 	if (!json_get_bytes(json_object_get(r->json, "id"), op->link.request.id, LINKING_ID)) {
-		core_op_fail(core, QUIPU_ERR_SERVER, "link",
-			     "cannot link device: response field \"id\" is missing or malformed");
+		runtime_op_fail(
+			common, QUIPU_ERR_SERVER, "link",
+			"cannot link device: response field \"id\" is missing or malformed");
 		return;
 	}
 	link_discard(a);
 	a->pending_link = xmalloc(sizeof *a->pending_link);
 	*a->pending_link = op->link;
 	*op->code = build_code(&op->link);
-	core_op_succeed(core);
+	runtime_op_succeed(common);
 }
 
 static void post_request(struct link_op *op)
 {
-	struct core_request request = { .method = "POST",
-					.path = "/v1/devices/link",
-					.anonymous = true };
-	struct rand *rand = op->base.core.q->rand;
+	struct runtime_request request = { .method = "POST",
+					   .path = "/v1/devices/link",
+					   .anonymous = true };
+	struct rand *rand = op->base.common.q->rand;
 	struct pending_link *link = &op->link;
 	uint8_t hash[SHA256_LEN];
 
@@ -99,31 +100,31 @@ static void post_request(struct link_op *op)
 		"{s:o,s:o,s:o,s:o}", "xwing", json_bytes(link->request.kem, LINKING_KEM_PK),
 		"identity", json_bytes(link->request.ik, PRIM_KEY), "auth_key",
 		json_bytes(link->request.auth, PRIM_KEY), "refresh", json_bytes(hash, sizeof hash));
-	core_op_request(&op->base.core, &request, on_request_posted);
+	runtime_op_request(&op->base.common, &request, on_request_posted);
 }
 
 int quipu_link_request(struct quipu *q, const char *invitation, const char *name, char **code,
 		       struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct link_op) };
+	static const struct runtime_op_type type = { .size = sizeof(struct link_op) };
 	char checked_name[QUIPU_NAME_MAX + 1];
 	struct link_invitation parsed;
 	struct quipu_error error;
 	struct link_op *op;
 
 	*code = NULL;
-	if (core_check_replaceable(q, &error))
-		return core_op_reject(user, error.code, error.name, "%s", error.message);
+	if (runtime_check_replaceable(q, &error))
+		return runtime_op_reject(user, error.code, error.name, "%s", error.message);
 	if (!link_invitation_parse(&parsed, invitation))
-		return core_op_reject(user, QUIPU_ERR_INVALID, "invitation",
-				      "cannot link device: invalid invitation");
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "invitation",
+					 "cannot link device: invalid invitation");
 	if (q->account && q->account != parsed.account)
-		return core_op_reject(user, QUIPU_ERR_EXISTS, "exists",
-				      "cannot link device: it holds the history of a different "
-				      "account than the invitation's");
+		return runtime_op_reject(user, QUIPU_ERR_EXISTS, "exists",
+					 "cannot link device: it holds the history of a different "
+					 "account than the invitation's");
 	if (account_copy_name(q, checked_name, name, user))
 		return user->error.code;
-	op = core_op_start(q, &type, user);
+	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	op->code = code;
@@ -139,8 +140,8 @@ int quipu_link_request(struct quipu *q, const char *invitation, const char *name
  * claim of prekeys. */
 static void finish_linking(struct account_op *op)
 {
-	messenger_send_heartbeat(op->core.q->messenger, op->core.q->account);
-	core_op_succeed(&op->core);
+	sessions_send_heartbeat(op->common.q->sessions, op->common.q->account);
+	runtime_op_succeed(&op->common);
 }
 
 static void publish_prekeys(struct account_op *op)
@@ -153,32 +154,32 @@ static void publish_prekeys(struct account_op *op)
  * performs them and reports the outcome. */
 static void install_device(struct link_op *op, const struct linking_grant *g)
 {
-	static const struct core_op_type type = { .size = sizeof(struct account_op),
-						  .needs = CORE_DEVICE,
-						  .poll = account_op_poll };
-	const struct messenger_grant grant = { g->list.p, g->list.n, g->state_key };
-	const struct core_new_device d = { .account = g->account,
-					   .device = op->out->device,
-					   .name = op->link.name,
-					   .refresh = op->link.refresh,
-					   .identity = &op->link.identity,
-					   .grant = &grant };
-	struct core_op *core = &op->base.core;
+	static const struct runtime_op_type type = { .size = sizeof(struct account_op),
+						     .needs = RUNTIME_DEVICE,
+						     .poll = account_op_poll };
+	const struct sessions_grant grant = { g->list.p, g->list.n, g->state_key };
+	const struct runtime_new_device d = { .account = g->account,
+					      .device = op->out->device,
+					      .name = op->link.name,
+					      .refresh = op->link.refresh,
+					      .identity = &op->link.identity,
+					      .grant = &grant };
+	struct runtime_op *common = &op->base.common;
 	struct quipu_op attempt = { 0 };
-	struct account_op *setup = core_op_start(core->q, &type, &attempt);
+	struct account_op *setup = runtime_op_start(common->q, &type, &attempt);
 
 	if (!setup) {
-		account_op_fail(core, &attempt.error);
+		account_op_fail(common, &attempt.error);
 		return;
 	}
-	setup->core.user = core->user;
-	core->user = NULL;
-	core_op_succeed(core);
-	if (core_install_device(core->q, &d, &attempt.error)) {
-		account_op_fail(&setup->core, &attempt.error);
+	setup->common.user = common->user;
+	common->user = NULL;
+	runtime_op_succeed(common);
+	if (runtime_install_device(common->q, &d, &attempt.error)) {
+		account_op_fail(&setup->common, &attempt.error);
 		return;
 	}
-	link_discard(core->q->account_module);
+	link_discard(common->q->account_module);
 	snapshot_sync(setup, publish_prekeys);
 }
 
@@ -187,23 +188,23 @@ static void accept_grant(struct link_op *op, const json_t *response)
 	json_int_t device = json_integer_value(json_object_get(response, "device"));
 	const struct link_invitation *invitation = &op->link.invitation;
 	struct buf ciphertext = BUF_INIT, plaintext = BUF_INIT;
-	struct core_op *core = &op->base.core;
+	struct runtime_op *common = &op->base.common;
 	struct linking_grant g;
 	struct err e;
 
 	op->out->device = (uint32_t)device;
 	if (device <= 0 || device > UINT32_MAX ||
 	    !json_get_buf(json_object_get(response, "sealed"), &ciphertext))
-		core_op_fail(core, QUIPU_ERR_SERVER, "link",
-			     "cannot link device: response field \"sealed\" or \"device\" is "
-			     "malformed");
+		runtime_op_fail(common, QUIPU_ERR_SERVER, "link",
+				"cannot link device: response field \"sealed\" or \"device\" is "
+				"malformed");
 	else if (linking_decrypt_grant(&op->link.request, op->link.seed, ciphertext.data,
 				       ciphertext.len, &plaintext, &g, op->out->digits, &e))
-		core_op_fail(core, QUIPU_ERR_VERIFY, "link", "%s", e.msg);
+		runtime_op_fail(common, QUIPU_ERR_VERIFY, "link", "%s", e.msg);
 	/* The invitation came from the user, not the server, so the grant must match it. */
 	else if (g.account != invitation->account || memcmp(g.aik, invitation->aik, PRIM_KEY) != 0)
-		core_op_fail(core, QUIPU_ERR_VERIFY, "link",
-			     "cannot link device: the approval is for a different account");
+		runtime_op_fail(common, QUIPU_ERR_VERIFY, "link",
+				"cannot link device: the approval is for a different account");
 	else
 		install_device(op, &g);
 	prim_wipe(&g, sizeof g);
@@ -213,41 +214,42 @@ static void accept_grant(struct link_op *op, const json_t *response)
 
 static void poll_for_grant(struct link_op *op);
 
-static void on_polled(struct core_op *core, const struct core_response *r)
+static void on_polled(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct link_op *op = (struct link_op *)core;
+	struct link_op *op = (struct link_op *)common;
 
 	if (r->ok && json_object_get(r->json, "sealed"))
 		accept_grant(op, r->json);
 	else if (r->ok && ++op->polls < POLLS_MAX)
 		poll_for_grant(op);
 	else if (r->ok || r->status == 404)
-		core_op_fail(core, QUIPU_ERR_TIMEOUT, "link",
-			     "cannot link device: timed out waiting for approval from the primary "
-			     "device");
+		runtime_op_fail(
+			common, QUIPU_ERR_TIMEOUT, "link",
+			"cannot link device: timed out waiting for approval from the primary "
+			"device");
 	else
-		core_op_fail_response(core, r, "cannot link device");
+		runtime_op_fail_response(common, r, "cannot link device");
 }
 
 static void poll_for_grant(struct link_op *op)
 {
 	char path[LINK_PATH_SIZE];
-	const struct core_request request = { .method = "GET", .path = path, .anonymous = true };
+	const struct runtime_request request = { .method = "GET", .path = path, .anonymous = true };
 
 	link_format_path(path, op->link.request.id, POLL_QUERY);
-	core_op_request(&op->base.core, &request, on_polled);
+	runtime_op_request(&op->base.common, &request, on_polled);
 }
 
 int quipu_link_await(struct quipu *q, struct quipu_link *link, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct link_op) };
+	static const struct runtime_op_type type = { .size = sizeof(struct link_op) };
 	const struct pending_link *pending = q->account_module->pending_link;
 	struct link_op *op;
 
 	if (!pending)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "link",
-				      "cannot link device: no link request is pending");
-	op = core_op_start(q, &type, user);
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "link",
+					 "cannot link device: no link request is pending");
+	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	op->link = *pending;

@@ -13,8 +13,8 @@ struct link_invitation {
 	uint8_t aik[PRIM_KEY];
 };
 
-/* From the new device: its QR code (client/e2ee/account/linking.h), "&p=", and in base64url the proof that
- * binds its keys to the invitation's account (devlist_prove()). */
+/* From the new device: its QR code (client/e2ee/account/linking.h), "&p=", and in base64url the
+ * proof that binds its keys to the invitation's account (devlist_prove()). */
 struct link_code {
 	struct linking_code qr;
 	uint8_t proof[SIGN_LEN];

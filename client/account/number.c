@@ -12,7 +12,7 @@ int quipu_normalize_number(const char *number, char e164[QUIPU_NUMBER_SIZE],
 
 	*e164 = 0;
 	if (cause)
-		return core_fail(error, QUIPU_ERR_INVALID, "number", "%s", cause);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "number", "%s", cause);
 	memcpy(e164, parsed.e164, strlen(parsed.e164) + 1);
 	return QUIPU_OK;
 }

@@ -9,35 +9,37 @@
 /* A group takes one signal per member, and the server allows one per second. */
 static uint32_t typing_interval_s(struct quipu *q, uint64_t conversation)
 {
-	const struct groupstate *s = is_group_id(conversation) ? core_group_state(q, conversation) :
-								 NULL;
+	const struct groupstate *s = is_group_id(conversation) ?
+					     runtime_group_state(q, conversation) :
+					     NULL;
 
 	return s && s->n > TYPING_INTERVAL_S ? s->n : TYPING_INTERVAL_S;
 }
 
 static bool typing_is_recent(struct quipu *q, uint64_t conversation)
 {
-	return conversation == q->core->typing_to &&
-	       core_now(q) <
-		       q->core->typing_us + typing_interval_s(q, conversation) * 1000 * US_PER_MS;
+	return conversation == q->runtime->typing_to &&
+	       runtime_now(q) < q->runtime->typing_us +
+					typing_interval_s(q, conversation) * 1000 * US_PER_MS;
 }
 
 static void signal_typing(struct quipu *q, uint64_t to)
 {
 	uint32_t ttl_s = typing_interval_s(q, to) + TYPING_GRACE_S;
-	const struct groupstate *s = is_group_id(to) ? core_group_state(q, to) : NULL;
+	const struct groupstate *s = is_group_id(to) ? runtime_group_state(q, to) : NULL;
 
 	if (!is_group_id(to))
-		client_signal(q->engine, to, "typing", ttl_s);
-	else if (s && s->n <= CLIENT_SIGNAL_MAX && groupstate_role(s, q->account))
-		client_signal_group(q->engine, to, s->members, s->n, "typing", ttl_s);
+		delivery_signal(q->engine, to, "typing", ttl_s);
+	else if (s && s->n <= DELIVERY_SIGNAL_MAX && groupstate_role(s, q->account))
+		delivery_signal_group(q->engine, to, s->members, s->n, "typing", ttl_s);
 }
 
 void presence_poll(struct quipu *q)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 
-	if (!c->typing_due || client_state(q->engine) != CLIENT_LIVE || !account_shares_presence(q))
+	if (!c->typing_due || delivery_state(q->engine) != DELIVERY_LIVE ||
+	    !account_shares_presence(q))
 		return;
 	if (typing_is_recent(q, c->typing_due))
 		signal_typing(q, c->typing_due);
@@ -46,12 +48,12 @@ void presence_poll(struct quipu *q)
 
 static bool is_group_member(struct quipu *q, uint64_t group, uint64_t account)
 {
-	const struct groupstate *s = is_group_id(group) ? core_group_state(q, group) : NULL;
+	const struct groupstate *s = is_group_id(group) ? runtime_group_state(q, group) : NULL;
 
 	return s && groupstate_role(s, account) != GROUP_ROLE_NONE;
 }
 
-static void on_ephemeral(struct quipu *q, const struct client_ephemeral *signal)
+static void on_ephemeral(struct quipu *q, const struct delivery_ephemeral *signal)
 {
 	struct quipu_event event = { .type = QUIPU_EVENT_PRESENCE,
 				     .id = signal->account,
@@ -67,48 +69,48 @@ static void on_ephemeral(struct quipu *q, const struct client_ephemeral *signal)
 	} else if (*signal->kind) {
 		return;
 	}
-	core_emit(q, &event);
+	runtime_emit(q, &event);
 }
 
-void presence_on_engine(struct quipu *q, const struct client_event *ev)
+void presence_on_delivery(struct quipu *q, const struct delivery_event *ev)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 
-	if (ev->type == CLIENT_EV_EPHEMERAL)
+	if (ev->type == DELIVERY_EV_EPHEMERAL)
 		on_ephemeral(q, ev->ephemeral);
 	/* A message ends the typing indicator, so the next keystroke must renew it. In a group that
 	 * would exhaust the server's rate limit. */
-	if (ev->type == CLIENT_EV_SETTLED && ev->settled->to == c->typing_to &&
+	if (ev->type == DELIVERY_EV_SETTLED && ev->settled->to == c->typing_to &&
 	    typing_interval_s(q, c->typing_to) == TYPING_INTERVAL_S)
 		c->typing_to = 0;
 }
 
 void quipu_watch_presence(struct quipu *q, const uint64_t *accounts, size_t n)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 	size_t i;
 
 	c->n_watch = 0;
-	for (i = 0; i < n && c->n_watch < CLIENT_WATCH_MAX; i++)
+	for (i = 0; i < n && c->n_watch < DELIVERY_WATCH_MAX; i++)
 		if (accounts[i] && !is_group_id(accounts[i]))
 			c->watch[c->n_watch++] = accounts[i];
 	if (q->engine)
-		client_watch(q->engine, c->watch, c->n_watch);
-	core_wake(q);
+		delivery_watch(q->engine, c->watch, c->n_watch);
+	runtime_wake(q);
 }
 
 void quipu_set_foreground(struct quipu *q, bool foreground)
 {
-	q->core->foreground = foreground;
+	q->runtime->foreground = foreground;
 	if (q->engine)
-		client_set_foreground(q->engine, foreground);
-	core_wake(q);
+		delivery_set_foreground(q->engine, foreground);
+	runtime_wake(q);
 }
 
 void quipu_typing(struct quipu *q, uint64_t id)
 {
 	struct quipu_conversation *conversation;
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 	bool request;
 
 	if (!id || !q->engine || typing_is_recent(q, id))
@@ -122,6 +124,6 @@ void quipu_typing(struct quipu *q, uint64_t id)
 	if (request)
 		return;
 	c->typing_to = c->typing_due = id;
-	c->typing_us = core_now(q);
-	core_wake(q);
+	c->typing_us = runtime_now(q);
+	runtime_wake(q);
 }

@@ -49,12 +49,12 @@ void registration_discard(struct account *a)
 	a->registration = NULL;
 }
 
-static struct registration *registration_of(const struct core_op *op)
+static struct registration *registration_of(const struct runtime_op *op)
 {
 	return op->q->account_module->registration;
 }
 
-static void release_op(struct core_op *op)
+static void release_op(struct runtime_op *op)
 {
 	if (registration_of(op))
 		registration_of(op)->running = false;
@@ -76,38 +76,38 @@ static int check_can_register(struct quipu *q, struct quipu_op *user)
 	const struct registration *reg = q->account_module->registration;
 	struct quipu_error error;
 
-	if (core_check_replaceable(q, &error))
-		return core_op_reject(user, error.code, error.name, "%s", error.message);
+	if (runtime_check_replaceable(q, &error))
+		return runtime_op_reject(user, error.code, error.name, "%s", error.message);
 	if (reg && reg->running)
-		return core_op_reject(user, QUIPU_ERR_BUSY, "busy",
-				      "cannot register: a registration is in progress");
+		return runtime_op_reject(user, QUIPU_ERR_BUSY, "busy",
+					 "cannot register: a registration is in progress");
 	return QUIPU_OK;
 }
 
 /* Requests the code (POST) or submits it (PUT). */
-static void send_code_request(struct core_op *op, const char *method, json_t *body,
-			      void (*done)(struct core_op *op, const struct core_response *r))
+static void send_code_request(struct runtime_op *op, const char *method, json_t *body,
+			      void (*done)(struct runtime_op *op, const struct runtime_response *r))
 {
 	char path[VERIFICATION_MAX + 32];
-	const struct core_request request = {
+	const struct runtime_request request = {
 		.method = method, .path = path, .json = body, .anonymous = true
 	};
 
 	snprintf(path, sizeof path, "/v1/verification/%s/code", registration_of(op)->verification);
-	core_op_request(op, &request, done);
+	runtime_op_request(op, &request, done);
 }
 
 /* ---- Requesting the code ----------------------------------------------------------------- */
 
-static void on_code_requested(struct core_op *op, const struct core_response *r)
+static void on_code_requested(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (r->ok)
-		core_op_succeed(op);
+		runtime_op_succeed(op);
 	else if (r->status == 428)
-		core_op_fail(op, QUIPU_ERR_CHALLENGE, "challenge-required",
-			     "challenge-required: %s", r->detail);
+		runtime_op_fail(op, QUIPU_ERR_CHALLENGE, "challenge-required",
+				"challenge-required: %s", r->detail);
 	else
-		core_op_fail_response(op, r, "cannot register");
+		runtime_op_fail_response(op, r, "cannot register");
 }
 
 static void request_code(struct register_op *op)
@@ -116,21 +116,21 @@ static void request_code(struct register_op *op)
 
 	if (*op->answer)
 		json_object_set_new(body, "answer", json_string(op->answer));
-	send_code_request(&op->base.core, "POST", body, on_code_requested);
+	send_code_request(&op->base.common, "POST", body, on_code_requested);
 }
 
-static void on_verification_created(struct core_op *op, const struct core_response *r)
+static void on_verification_created(struct runtime_op *op, const struct runtime_response *r)
 {
 	const char *id = json_string_value(json_object_get(r->json, "id"));
 
 	if (r->status == 400) {
-		core_op_fail(op, QUIPU_ERR_INVALID, "number", "cannot register %s: %s",
-			     registration_of(op)->number, r->detail);
+		runtime_op_fail(op, QUIPU_ERR_INVALID, "number", "cannot register %s: %s",
+				registration_of(op)->number, r->detail);
 	} else if (!r->ok) {
-		core_op_fail_response(op, r, "cannot register");
+		runtime_op_fail_response(op, r, "cannot register");
 	} else if (!id || !is_ascii_word(id, 1, VERIFICATION_MAX) || strpbrk(id, "/?#")) {
-		core_op_fail(op, QUIPU_ERR_SERVER, "register",
-			     "cannot register: response field \"id\" is missing or malformed");
+		runtime_op_fail(op, QUIPU_ERR_SERVER, "register",
+				"cannot register: response field \"id\" is missing or malformed");
 	} else {
 		memcpy(registration_of(op)->verification, id, strlen(id) + 1);
 		request_code((struct register_op *)op);
@@ -139,26 +139,26 @@ static void on_verification_created(struct core_op *op, const struct core_respon
 
 static void begin_registration(struct register_op *op, const char number[QUIPU_NUMBER_SIZE])
 {
-	struct quipu *q = op->base.core.q;
+	struct quipu *q = op->base.common.q;
 	struct registration *reg = xcalloc(1, sizeof *reg);
-	const struct core_request request = { .method = "POST",
-					      .path = "/v1/verification",
-					      .json = json_pack("{s:s}", "number", number),
-					      .anonymous = true };
+	const struct runtime_request request = { .method = "POST",
+						 .path = "/v1/verification",
+						 .json = json_pack("{s:s}", "number", number),
+						 .anonymous = true };
 
 	registration_discard(q->account_module);
 	q->account_module->registration = reg;
 	memcpy(reg->number, number, sizeof reg->number);
 	identity_generate(&reg->identity, SUITES_ALL, q->rand);
 	rand_fill(q->rand, reg->refresh, sizeof reg->refresh);
-	core_op_request(&op->base.core, &request, on_verification_created);
+	runtime_op_request(&op->base.common, &request, on_verification_created);
 }
 
 int quipu_register_start(struct quipu *q, const char *number, const char *answer,
 			 struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct register_op),
-						  .release = release_op };
+	static const struct runtime_op_type type = { .size = sizeof(struct register_op),
+						     .release = release_op };
 	const struct registration *reg = q->account_module->registration;
 	char e164[QUIPU_NUMBER_SIZE] = "";
 	struct quipu_error error;
@@ -167,14 +167,14 @@ int quipu_register_start(struct quipu *q, const char *number, const char *answer
 	if (check_can_register(q, user))
 		return user->error.code;
 	if (quipu_normalize_number(number, e164, &error))
-		return core_op_reject(user, error.code, error.name, "%s", error.message);
+		return runtime_op_reject(user, error.code, error.name, "%s", error.message);
 	if (answer && !is_ascii_word(answer, 0, ANSWER_MAX))
-		return core_op_reject(
+		return runtime_op_reject(
 			user, QUIPU_ERR_INVALID, "answer",
 			"cannot register: the answer to the challenge must be at most "
 			"%d ASCII characters, without spaces",
 			ANSWER_MAX);
-	op = core_op_start(q, &type, user);
+	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	snprintf(op->answer, sizeof op->answer, "%s", answer ? answer : "");
@@ -190,14 +190,14 @@ int quipu_register_start(struct quipu *q, const char *number, const char *answer
 /* ---- Creating the account ---------------------------------------------------------------- */
 
 /* Adds the hash of the PIN to `body`. Returns false after failing the operation. */
-static bool add_lock(struct core_op *op, json_t *body, const char *pin,
+static bool add_lock(struct runtime_op *op, json_t *body, const char *pin,
 		     const uint8_t salt[SALT_SIZE])
 {
 	uint8_t lock[PRIM_KEY];
 	struct err e;
 
 	if (key_wrap_hash_pin(lock, span_text(pin), salt, &e)) {
-		core_op_fail_err(op, &e);
+		runtime_op_fail_err(op, &e);
 		return false;
 	}
 	json_object_set_new(body, "lock", json_bytes(lock, sizeof lock));
@@ -207,35 +207,37 @@ static bool add_lock(struct core_op *op, json_t *body, const char *pin,
 
 static void finish_registration(struct account_op *op)
 {
-	core_op_succeed(&op->core);
+	runtime_op_succeed(&op->common);
 }
 
 static void install_account(struct register_op *op, const json_t *response)
 {
-	struct core_op *core = &op->base.core;
-	const struct registration *reg = registration_of(core);
+	struct runtime_op *common = &op->base.common;
+	const struct registration *reg = registration_of(common);
 	const char *account = json_string_value(json_object_get(response, "account"));
 	json_int_t device = json_integer_value(json_object_get(response, "device"));
-	struct core_new_device d = { .device = (uint32_t)device,
-				     .name = op->name,
-				     .token = json_string_value(json_object_get(response, "token")),
-				     .refresh = reg->refresh,
-				     .identity = &reg->identity };
+	struct runtime_new_device d = { .device = (uint32_t)device,
+					.name = op->name,
+					.token = json_string_value(
+						json_object_get(response, "token")),
+					.refresh = reg->refresh,
+					.identity = &reg->identity };
 	struct quipu_error error;
 
-	if (!account || !core_parse_id(account, &d.account) || quipu_is_group(d.account) ||
+	if (!account || !runtime_parse_id(account, &d.account) || quipu_is_group(d.account) ||
 	    device <= 0 || device > UINT32_MAX || !d.token ||
-	    !is_ascii_word(d.token, 1, CLIENT_TOKEN_MAX)) {
-		core_op_fail(core, QUIPU_ERR_SERVER, "register",
-			     "cannot register: the response has no valid account, device or token");
+	    !is_ascii_word(d.token, 1, DELIVERY_TOKEN_MAX)) {
+		runtime_op_fail(
+			common, QUIPU_ERR_SERVER, "register",
+			"cannot register: the response has no valid account, device or token");
 		return;
 	}
-	if (core_install_device(core->q, &d, &error)) {
-		account_op_fail(core, &error);
+	if (runtime_install_device(common->q, &d, &error)) {
+		account_op_fail(common, &error);
 		return;
 	}
-	registration_discard(core->q->account_module);
-	profiles_set_initial_name(core->q, op->name);
+	registration_discard(common->q->account_module);
+	profiles_set_initial_name(common->q, op->name);
 	account_await_publication(&op->base,
 				  "the account is registered, but its keys are not published yet",
 				  finish_registration);
@@ -245,44 +247,45 @@ static void create_account(struct register_op *op);
 
 static void on_locked(struct register_op *op, const json_t *problem)
 {
-	struct core_op *core = &op->base.core;
-	struct registration *reg = registration_of(core);
+	struct runtime_op *common = &op->base.common;
+	struct registration *reg = registration_of(common);
 	uint32_t wait_s = (uint32_t)json_integer_value(json_object_get(problem, "wait"));
 
 	reg->locked = json_get_bytes(json_object_get(problem, "salt"), reg->salt, sizeof reg->salt);
 	if (!reg->locked)
-		core_op_fail(core, QUIPU_ERR_SERVER, "register",
-			     "cannot register: response field \"salt\" is missing or malformed");
+		runtime_op_fail(common, QUIPU_ERR_SERVER, "register",
+				"cannot register: response field \"salt\" is missing or malformed");
 	else if (op->sent_pin)
-		core_op_fail(core, QUIPU_ERR_PIN, "registration-lock",
-			     "cannot register: incorrect PIN");
+		runtime_op_fail(common, QUIPU_ERR_PIN, "registration-lock",
+				"cannot register: incorrect PIN");
 	else if (*op->pin)
 		create_account(op);
 	else
-		core_op_fail(core, QUIPU_ERR_PIN, "registration-lock",
-			     "This number has a registration lock. Enter its PIN to continue. If "
-			     "you forgot it, the lock expires in %u days, provided the account "
-			     "stays inactive.",
-			     wait_s / 86400 + (wait_s % 86400 != 0));
+		runtime_op_fail(
+			common, QUIPU_ERR_PIN, "registration-lock",
+			"This number has a registration lock. Enter its PIN to continue. If "
+			"you forgot it, the lock expires in %u days, provided the account "
+			"stays inactive.",
+			wait_s / 86400 + (wait_s % 86400 != 0));
 }
 
-static void on_account_created(struct core_op *op, const struct core_response *r)
+static void on_account_created(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (r->ok)
 		install_account((struct register_op *)op, r->json);
 	else if (r->status == 423)
 		on_locked((struct register_op *)op, r->json);
 	else
-		core_op_fail_response(op, r, "cannot register");
+		runtime_op_fail_response(op, r, "cannot register");
 }
 
 static void create_account(struct register_op *op)
 {
-	struct core_op *core = &op->base.core;
-	const struct registration *reg = registration_of(core);
-	struct core_request request = { .method = "POST",
-					.path = "/v1/accounts",
-					.anonymous = true };
+	struct runtime_op *common = &op->base.common;
+	const struct registration *reg = registration_of(common);
+	struct runtime_request request = { .method = "POST",
+					   .path = "/v1/accounts",
+					   .anonymous = true };
 	uint8_t hash[SHA256_LEN];
 
 	sha256(reg->refresh, sizeof reg->refresh, hash);
@@ -291,32 +294,32 @@ static void create_account(struct register_op *op)
 				 json_bytes(reg->identity.auth.public, PRIM_KEY), "refresh",
 				 json_bytes(hash, sizeof hash));
 	op->sent_pin = reg->locked && *op->pin;
-	if (op->sent_pin && !add_lock(core, request.json, op->pin, reg->salt))
+	if (op->sent_pin && !add_lock(common, request.json, op->pin, reg->salt))
 		json_decref(request.json);
 	else
-		core_op_request(core, &request, on_account_created);
+		runtime_op_request(common, &request, on_account_created);
 }
 
-static void on_code_checked(struct core_op *op, const struct core_response *r)
+static void on_code_checked(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (r->ok) {
 		registration_of(op)->verified = true;
 		create_account((struct register_op *)op);
 	} else if (r->status == 422) {
-		core_op_fail(op, QUIPU_ERR_INVALID, "wrong-code",
-			     "cannot register: wrong-code: the verification code is incorrect");
+		runtime_op_fail(op, QUIPU_ERR_INVALID, "wrong-code",
+				"cannot register: wrong-code: the verification code is incorrect");
 	} else {
-		core_op_fail_response(op, r, "cannot register");
+		runtime_op_fail_response(op, r, "cannot register");
 	}
 }
 
 int quipu_register_finish(struct quipu *q, const char *code, const char *pin, const char *name,
 			  struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct register_op),
-						  .needs = CORE_DEVICE,
-						  .poll = account_op_poll,
-						  .release = release_op };
+	static const struct runtime_op_type type = { .size = sizeof(struct register_op),
+						     .needs = RUNTIME_DEVICE,
+						     .poll = account_op_poll,
+						     .release = release_op };
 	struct registration *reg = q->account_module->registration;
 	char checked_name[QUIPU_NAME_MAX + 1];
 	struct register_op *op;
@@ -324,16 +327,17 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
 	if (check_can_register(q, user))
 		return user->error.code;
 	if (!reg || !*reg->verification)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "code",
-				      "cannot register: no verification code has been requested");
+		return runtime_op_reject(
+			user, QUIPU_ERR_INVALID, "code",
+			"cannot register: no verification code has been requested");
 	if (strlen(code) != CODE_DIGITS || strspn(code, "0123456789") != CODE_DIGITS)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "code",
-				      "the verification code must have six digits");
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "code",
+					 "the verification code must have six digits");
 	if (pin && !is_ascii_word(pin, PIN_MIN, PIN_MAX))
-		return core_op_reject(user, QUIPU_ERR_PIN, "pin", PIN_RULE, PIN_MIN, PIN_MAX);
+		return runtime_op_reject(user, QUIPU_ERR_PIN, "pin", PIN_RULE, PIN_MIN, PIN_MAX);
 	if (account_copy_name(q, checked_name, name, user))
 		return user->error.code;
-	op = core_op_start(q, &type, user);
+	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	reg->running = true;
@@ -342,37 +346,38 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
 	if (reg->verified)
 		create_account(op);
 	else
-		send_code_request(&op->base.core, "PUT", json_pack("{s:s}", "code", code),
+		send_code_request(&op->base.common, "PUT", json_pack("{s:s}", "code", code),
 				  on_code_checked);
 	return QUIPU_OK;
 }
 
 /* ---- The registration lock --------------------------------------------------------------- */
 
-static void on_lock_changed(struct core_op *op, const struct core_response *r)
+static void on_lock_changed(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (r->ok)
-		core_op_succeed(op);
+		runtime_op_succeed(op);
 	else if (strcmp(r->problem, "forbidden") == 0)
-		core_op_fail(op, QUIPU_ERR_DENIED, "forbidden",
-			     "only the primary device can change the registration lock");
+		runtime_op_fail(op, QUIPU_ERR_DENIED, "forbidden",
+				"only the primary device can change the registration lock");
 	else
-		core_op_fail_response(op, r, "cannot change the registration lock");
+		runtime_op_fail_response(op, r, "cannot change the registration lock");
 }
 
 int quipu_set_registration_lock(struct quipu *q, const char *pin, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct core_op),
-						  .needs = CORE_ACTIVE | CORE_DEVICE };
-	struct core_request request = { .method = "PUT",
-					.path = "/v1/accounts/me/lock",
-					.sign = true };
+	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE };
+	struct runtime_request request = { .method = "PUT",
+					   .path = "/v1/accounts/me/lock",
+					   .sign = true };
 	uint8_t salt[SALT_SIZE];
-	struct core_op *op;
+	struct runtime_op *op;
 
 	if (pin && !is_ascii_word(pin, PIN_MIN, PIN_MAX))
-		return core_op_reject(user, QUIPU_ERR_INVALID, "pin", PIN_RULE, PIN_MIN, PIN_MAX);
-	op = core_op_start(q, &type, user);
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "pin", PIN_RULE, PIN_MIN,
+					 PIN_MAX);
+	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	request.json = json_object();
@@ -383,6 +388,6 @@ int quipu_set_registration_lock(struct quipu *q, const char *pin, struct quipu_o
 	if (pin && !add_lock(op, request.json, pin, salt))
 		json_decref(request.json);
 	else
-		core_op_request(op, &request, on_lock_changed);
+		runtime_op_request(op, &request, on_lock_changed);
 	return QUIPU_OK;
 }

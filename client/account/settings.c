@@ -12,14 +12,14 @@
 #define FETCH_INTERVAL_US (60ull * 1000000) /* between background requests */
 
 struct settings_op {
-	struct core_op core;
+	struct runtime_op common;
 	struct quipu_settings settings;
 	struct quipu_settings *out; /* may be NULL */
 };
 
-static const struct core_op_type settings_type = {
+static const struct runtime_op_type settings_type = {
 	.size = sizeof(struct settings_op),
-	.needs = CORE_ACTIVE,
+	.needs = RUNTIME_ACTIVE,
 };
 
 static bool read_cache(struct quipu *q, bool *presence, uint64_t *time_ms)
@@ -35,28 +35,28 @@ static bool read_cache(struct quipu *q, bool *presence, uint64_t *time_ms)
 
 static void finish_op(struct settings_op *op)
 {
-	struct quipu *q = op->core.q;
+	struct quipu *q = op->common.q;
 	uint8_t cache[CACHE_SIZE] = { op->settings.presence };
 
 	put_u64(cache + 1, clock_wall_ms(q->clock));
 	db_value_put(q->db, DB_VALUE_SETTINGS, 0, cache, sizeof cache);
 	if (op->out)
 		*op->out = op->settings;
-	core_op_succeed(&op->core);
+	runtime_op_succeed(&op->common);
 }
 
-static void on_fetched(struct core_op *core, const struct core_response *r)
+static void on_fetched(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct settings_op *op = (struct settings_op *)core;
+	struct settings_op *op = (struct settings_op *)common;
 	int receipts, presence, requests, discovery;
 
 	if (!r->ok) {
-		core_op_fail_response(core, r, "cannot fetch the settings");
+		runtime_op_fail_response(common, r, "cannot fetch the settings");
 	} else if (!r->json || json_unpack((json_t *)r->json, "{s:b,s:b,s:b,s:b}", "receipts",
 					   &receipts, "presence", &presence, "requests", &requests,
 					   "discovery", &discovery)) {
-		core_op_fail(core, QUIPU_ERR_SERVER, "settings",
-			     "cannot fetch the settings: malformed server response");
+		runtime_op_fail(common, QUIPU_ERR_SERVER, "settings",
+				"cannot fetch the settings: malformed server response");
 	} else {
 		op->settings = (struct quipu_settings){ receipts, presence, requests, discovery };
 		finish_op(op);
@@ -65,14 +65,14 @@ static void on_fetched(struct core_op *core, const struct core_response *r)
 
 static bool start_fetch(struct quipu *q, struct quipu_settings *settings, struct quipu_op *user)
 {
-	struct settings_op *op = core_op_start(q, &settings_type, user);
+	struct settings_op *op = runtime_op_start(q, &settings_type, user);
 
 	if (!op)
 		return false;
 	op->out = settings;
-	core_op_request(&op->core,
-			&(struct core_request){ .method = "GET", .path = "/v1/settings" },
-			on_fetched);
+	runtime_op_request(&op->common,
+			   &(struct runtime_request){ .method = "GET", .path = "/v1/settings" },
+			   on_fetched);
 	return true;
 }
 
@@ -81,25 +81,25 @@ int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct 
 	return start_fetch(q, settings, user) ? QUIPU_OK : user->error.code;
 }
 
-static void on_saved(struct core_op *core, const struct core_response *r)
+static void on_saved(struct runtime_op *common, const struct runtime_response *r)
 {
 	if (r->ok)
-		finish_op((struct settings_op *)core);
+		finish_op((struct settings_op *)common);
 	else
-		core_op_fail_response(core, r, "cannot save the settings");
+		runtime_op_fail_response(common, r, "cannot save the settings");
 }
 
 int quipu_set_settings(struct quipu *q, const struct quipu_settings *s, struct quipu_op *user)
 {
-	struct settings_op *op = core_op_start(q, &settings_type, user);
-	struct core_request request = { .method = "PUT", .path = "/v1/settings" };
+	struct settings_op *op = runtime_op_start(q, &settings_type, user);
+	struct runtime_request request = { .method = "PUT", .path = "/v1/settings" };
 
 	if (!op)
 		return user->error.code;
 	op->settings = *s;
 	request.json = json_pack("{s:b,s:b,s:b,s:b}", "receipts", s->receipts, "presence",
 				 s->presence, "requests", s->requests, "discovery", s->discovery);
-	core_op_request(&op->core, &request, on_saved);
+	runtime_op_request(&op->common, &request, on_saved);
 	return QUIPU_OK;
 }
 
@@ -113,7 +113,7 @@ bool account_shares_presence(struct quipu *q)
 	/* The difference wraps, and so counts as old, if the clock was set back. */
 	if (clock_wall_ms(q->clock) - time_ms > CACHE_LIFETIME_MS && !a->settings.wanted) {
 		a->settings.wanted = true;
-		core_wake(q);
+		runtime_wake(q);
 	}
 	return presence;
 }

@@ -17,7 +17,7 @@ static void fetch_snapshot(struct account_op *op);
 
 static void finish_sync(struct account_op *op)
 {
-	account_state_snapshot_checked(op->core.q->messenger);
+	account_state_snapshot_checked(op->common.q->sessions);
 	op->next(op);
 }
 
@@ -25,24 +25,24 @@ static void abandon_sync(struct account_op *op, int code, const char *cause)
 {
 	/* An outage is reported by the connection state. */
 	if (code != QUIPU_ERR_NETWORK)
-		core_warn(op->core.q, code, "account-state", "cannot sync the account state: %s",
-			  cause);
+		runtime_warn(op->common.q, code, "account-state",
+			     "cannot sync the account state: %s", cause);
 	op->next(op);
 }
 
-static void abandon_after_response(struct account_op *op, const struct core_response *r)
+static void abandon_after_response(struct account_op *op, const struct runtime_response *r)
 {
 	char cause[80];
 
-	if (!account_state_snapshot_overdue(op->core.q->messenger))
-		account_state_request_snapshot(op->core.q->messenger);
+	if (!account_state_snapshot_overdue(op->common.q->sessions))
+		account_state_request_snapshot(op->common.q->sessions);
 	snprintf(cause, sizeof cause, "HTTP status %u %.40s", r->status, r->problem);
 	abandon_sync(op, r->status ? QUIPU_ERR_SERVER : QUIPU_ERR_NETWORK, cause);
 }
 
-static void on_uploaded(struct core_op *core, const struct core_response *r)
+static void on_uploaded(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct account_op *op = (struct account_op *)core;
+	struct account_op *op = (struct account_op *)common;
 
 	if (r->ok)
 		finish_sync(op);
@@ -53,7 +53,7 @@ static void on_uploaded(struct core_op *core, const struct core_response *r)
 }
 
 /* Builds the request headers that replace exactly the snapshot in `fetched`. */
-static bool format_headers(char *out, size_t size, const struct core_response *fetched)
+static bool format_headers(char *out, size_t size, const struct runtime_response *fetched)
 {
 	static const char type[] = "Content-Type: application/json\r\n";
 	size_t i, n;
@@ -72,24 +72,26 @@ static bool format_headers(char *out, size_t size, const struct core_response *f
 	return true;
 }
 
-static void upload_snapshot(struct account_op *op, const struct core_response *fetched)
+static void upload_snapshot(struct account_op *op, const struct runtime_response *fetched)
 {
 	char headers[64 + ETAG_MAX];
-	struct core_request request = { .method = "PUT", .path = "/v1/state", .headers = headers };
+	struct runtime_request request = { .method = "PUT",
+					   .path = "/v1/state",
+					   .headers = headers };
 	struct buf encrypted = BUF_INIT;
 
 	if (!format_headers(headers, sizeof headers, fetched)) {
 		abandon_sync(op, QUIPU_ERR_SERVER, "the response has no valid ETag");
 		return;
 	}
-	account_state_on_uploading(op->core.q->messenger);
-	account_state_export_snapshot(op->core.q->messenger, &encrypted);
+	account_state_on_uploading(op->common.q->sessions);
+	account_state_export_snapshot(op->common.q->sessions, &encrypted);
 	request.json = json_pack("{s:o}", "state", json_bytes(encrypted.data, encrypted.len));
 	buf_release(&encrypted);
-	core_op_request(&op->core, &request, on_uploaded);
+	runtime_op_request(&op->common, &request, on_uploaded);
 }
 
-static int merge_snapshot(struct messenger *m, const json_t *response, bool *needs_upload,
+static int merge_snapshot(struct session_manager *m, const json_t *response, bool *needs_upload,
 			  struct err *e)
 {
 	struct buf b = BUF_INIT;
@@ -101,22 +103,22 @@ static int merge_snapshot(struct messenger *m, const json_t *response, bool *nee
 		rv = err_set(e, ERR_FORMAT, "response field \"state\" is missing or not base64url");
 	buf_release(&b);
 	/* A new registration has a new state key, so the earlier devices' snapshot is lost. */
-	if (rv == ERR_CHECKSUM && messenger_is_primary(m)) {
+	if (rv == ERR_CHECKSUM && sessions_is_primary(m)) {
 		*needs_upload = true;
 		return 0;
 	}
 	return rv;
 }
 
-static void on_fetched(struct core_op *core, const struct core_response *r)
+static void on_fetched(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct account_op *op = (struct account_op *)core;
+	struct account_op *op = (struct account_op *)common;
 	bool needs_upload = true;
 	struct err e;
 
 	if (!r->ok && r->status != 404)
 		abandon_after_response(op, r);
-	else if (r->ok && merge_snapshot(core->q->messenger, r->json, &needs_upload, &e))
+	else if (r->ok && merge_snapshot(common->q->sessions, r->json, &needs_upload, &e))
 		abandon_sync(op, QUIPU_ERR_VERIFY, e.msg);
 	else if (needs_upload)
 		upload_snapshot(op, r);
@@ -126,8 +128,9 @@ static void on_fetched(struct core_op *core, const struct core_response *r)
 
 static void fetch_snapshot(struct account_op *op)
 {
-	core_op_request(&op->core, &(struct core_request){ .method = "GET", .path = "/v1/state" },
-			on_fetched);
+	runtime_op_request(&op->common,
+			   &(struct runtime_request){ .method = "GET", .path = "/v1/state" },
+			   on_fetched);
 }
 
 void snapshot_sync(struct account_op *op, void (*next)(struct account_op *op))
@@ -141,22 +144,22 @@ void snapshot_sync(struct account_op *op, void (*next)(struct account_op *op))
 
 static void finish_daily(struct account_op *op)
 {
-	core_op_succeed(&op->core);
+	runtime_op_succeed(&op->common);
 }
 
-static void start_daily(struct core_op *op)
+static void start_daily(struct runtime_op *op)
 {
 	snapshot_sync((struct account_op *)op, finish_daily);
 }
 
-static void release_daily(struct core_op *op)
+static void release_daily(struct runtime_op *op)
 {
 	op->q->account_module->snapshot.running = false;
 }
 
-static const struct core_op_type daily_type = {
+static const struct runtime_op_type daily_type = {
 	.size = sizeof(struct account_op),
-	.needs = CORE_ACTIVE | CORE_DEVICE,
+	.needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
 	.resume = start_daily,
 	.release = release_daily,
 };
@@ -165,18 +168,18 @@ void snapshot_poll(struct quipu *q)
 {
 	struct account *a = q->account_module;
 	uint64_t now_us = clock_us(q->clock);
-	struct core_op *op;
+	struct runtime_op *op;
 
-	if (!a->snapshot.running && account_state_take_snapshot_request(q->messenger))
+	if (!a->snapshot.running && account_state_take_snapshot_request(q->sessions))
 		a->snapshot.check_us = now_us + REQUEST_DELAY_US;
 	if (now_us < a->snapshot.check_us)
 		return;
-	a->snapshot.check_us = now_us + (account_state_snapshot_overdue(q->messenger) ?
+	a->snapshot.check_us = now_us + (account_state_snapshot_overdue(q->sessions) ?
 						 OVERDUE_RETRY_US :
 						 CHECK_INTERVAL_US);
-	if (a->snapshot.running || !account_state_snapshot_due(q->messenger))
+	if (a->snapshot.running || !account_state_snapshot_due(q->sessions))
 		return;
-	op = core_op_start(q, &daily_type, NULL);
+	op = runtime_op_start(q, &daily_type, NULL);
 	if (!op)
 		return;
 	a->snapshot.running = true;
@@ -185,7 +188,7 @@ void snapshot_poll(struct quipu *q)
 
 uint64_t snapshot_deadline_us(struct quipu *q)
 {
-	return core_wants_connection(q) && core_caught_up(q) ?
+	return runtime_wants_connection(q) && runtime_caught_up(q) ?
 		       q->account_module->snapshot.check_us :
 		       UINT64_MAX;
 }

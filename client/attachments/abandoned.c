@@ -5,7 +5,7 @@
 #define RETRY_MS 60000
 
 struct deletion {
-	struct core_op op;
+	struct runtime_op op;
 	uint8_t object[16];
 };
 
@@ -17,13 +17,13 @@ void abandoned_add(struct quipu *q, const struct pending_upload *upload)
 				f->attachment.object, sizeof f->attachment.object);
 }
 
-static void release(struct core_op *op)
+static void release(struct runtime_op *op)
 {
 	op->q->attachments->deletion = NULL;
 	attachments_wake(op->q);
 }
 
-static void on_response(struct core_op *op, const struct core_response *r)
+static void on_response(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct attachments *a = op->q->attachments;
 	struct deletion *d = (struct deletion *)op;
@@ -34,7 +34,7 @@ static void on_response(struct core_op *op, const struct core_response *r)
 	if (!a->deletion_failed)
 		db_exec(op->q->db, "DELETE FROM abandoned_objects WHERE object = ?", "b", d->object,
 			sizeof d->object);
-	core_op_succeed(op);
+	runtime_op_succeed(op);
 }
 
 static bool first_object(struct quipu *q, uint8_t object[16])
@@ -57,9 +57,9 @@ bool abandoned_retry_is_due(struct quipu *q)
 
 void abandoned_delete_next(struct quipu *q)
 {
-	static const struct core_op_type type = { .size = sizeof(struct deletion),
-						  .needs = CORE_ACTIVE,
-						  .release = release };
+	static const struct runtime_op_type type = { .size = sizeof(struct deletion),
+						     .needs = RUNTIME_ACTIVE,
+						     .release = release };
 	struct attachments *a = q->attachments;
 	struct deletion *d;
 	uint8_t object[16];
@@ -69,16 +69,16 @@ void abandoned_delete_next(struct quipu *q)
 		a->deletion_failed = false;
 	if (a->deletion || a->deletion_failed || !first_object(q, object))
 		return;
-	d = core_op_start(q, &type, NULL);
+	d = runtime_op_start(q, &type, NULL);
 	if (!d)
 		return;
 	a->deletion = &d->op;
 	memcpy(d->object, object, sizeof object);
 	tus_object_path(path, object);
-	core_op_request(&d->op,
-			&(struct core_request){ .method = "DELETE",
-						.path = path,
-						.headers = TUS_VERSION_HEADER,
-						.repeatable = true },
-			on_response);
+	runtime_op_request(&d->op,
+			   &(struct runtime_request){ .method = "DELETE",
+						      .path = path,
+						      .headers = TUS_VERSION_HEADER,
+						      .repeatable = true },
+			   on_response);
 }

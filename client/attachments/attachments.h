@@ -26,10 +26,10 @@ struct sending;
 
 /* Validates the arguments of a call that sends n files, and starts an operation of this type.
  * Returns NULL, having set user->error, if it cannot. */
-void *sending_start_op(struct quipu *q, const struct core_op_type *type,
+void *sending_start_op(struct quipu *q, const struct runtime_op_type *type,
 		       const struct quipu_draft *draft, size_t n, struct quipu_op *user);
 /* Validates and copies the draft. `draft` and `sent` may be NULL. */
-struct sending *sending_new(struct core_op *op, uint64_t to, const struct quipu_draft *draft,
+struct sending *sending_new(struct runtime_op *op, uint64_t to, const struct quipu_draft *draft,
 			    struct quipu_sent *sent);
 /* Returns false if the operation has finished, or has joined an earlier upload of its message. */
 bool sending_needs_files(const struct sending *s);
@@ -54,7 +54,7 @@ uint64_t uploads_version(const struct quipu *q);
 /* The steps of quipu_read_attachment(), for an operation that has more to do afterwards. */
 struct reading;
 
-struct reading *reading_new(struct core_op *op, uint64_t attachment,
+struct reading *reading_new(struct runtime_op *op, uint64_t attachment,
 			    bool (*write)(void *arg, const void *data, size_t size), void *arg);
 /* Call it from the operation's poll(). Returns true once the whole file has been written. On
  * failure it finishes the operation. */

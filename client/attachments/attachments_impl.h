@@ -12,8 +12,8 @@
  *   reading.c    decrypts a file for the application
  *   recovery.c   asks other devices for the files that the server has deleted, and answers them
  *
- * Every transfer is an operation of the core whose progress is in the database and in its file, so
- * it can be abandoned at any time. The callbacks of a request only move bytes and record the
+ * Every transfer is an operation of the runtime whose progress is in the database and in its file,
+ * so it can be abandoned at any time. The callbacks of a request only move bytes and record the
  * outcome; everything else happens in poll(). */
 #ifndef QUIPU_CLIENT_ATTACHMENTS_ATTACHMENTS_IMPL_H
 #define QUIPU_CLIENT_ATTACHMENTS_ATTACHMENTS_IMPL_H
@@ -25,8 +25,8 @@
 
 #define MIB (1ull << 20)
 #define DAY_MS 86400000ull
-/* Bytes that one operation encrypts, decrypts or hashes per core_run(), so that messages wait for
- * at most a few milliseconds. */
+/* Bytes that one operation encrypts, decrypts or hashes per runtime_run(), so that messages wait
+ * for at most a few milliseconds. */
 #define SLICE_BYTES MIB
 
 /* The wait before a request is repeated. It ends early when the device has reconnected. */
@@ -49,8 +49,8 @@ struct attachments {
 	uint64_t uploads_version;
 	bool uploads_due; /* an upload may be ready to start */
 
-	struct core_op *deletion; /* of an abandoned object, or NULL */
-	bool deletion_failed;	  /* the next one waits for deletion_retry */
+	struct runtime_op *deletion; /* of an abandoned object, or NULL */
+	bool deletion_failed;	     /* the next one waits for deletion_retry */
 	struct retry deletion_retry;
 
 	struct list downloads, readings;
@@ -70,8 +70,8 @@ struct attachments {
 
 /* ---- module.c ---------------------------------------------------------------------------- */
 
-/* Returns true if the monotonic time has come. Otherwise, core_run() will be called then. A poll()
- * hook must repeat the call in each run for as long as it waits. */
+/* Returns true if the monotonic time has come. Otherwise, runtime_run() will be called then. A
+ * poll() hook must repeat the call in each run for as long as it waits. */
 bool attachments_reached(struct quipu *q, uint64_t us);
 uint64_t attachments_after_ms(struct quipu *q, uint64_t ms);
 struct retry attachments_retry_after(struct quipu *q, uint64_t ms);
@@ -163,7 +163,7 @@ struct local_file;
 
 struct local_file *local_file_open(struct quipu *q, uint64_t file, bool write);
 /* Call it from poll() until it returns 0, before any other access. Returns ERR_AGAIN, after which
- * core_run() follows, or another error of attachment_host_ops.open(). */
+ * runtime_run() follows, or another error of attachment_host_ops.open(). */
 int local_file_ready(struct local_file *f, uint64_t *size, struct err *e);
 int local_file_read(struct local_file *f, uint64_t at, void *p, size_t n, struct err *e);
 int local_file_write(struct local_file *f, uint64_t at, const void *p, size_t n, struct err *e);

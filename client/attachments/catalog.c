@@ -48,7 +48,7 @@ void catalog_set_step(struct quipu *q, struct attachment_row *row, enum fetch_st
 		" WHERE id = ?",
 		"buuuii", row->object, sizeof row->object, step, (unsigned)row->wanted,
 		row->answers, due_ms, row->id);
-	core_emit_change(q, QUIPU_EVENT_ATTACHMENT, row->message);
+	runtime_emit_change(q, QUIPU_EVENT_ATTACHMENT, row->message);
 	attachments_wake(q);
 	if (step == FETCH_FAILED)
 		recovery_on_fetch_ended(q, row->file);
@@ -60,7 +60,7 @@ static void announce_file(struct quipu *q, uint64_t file)
 				   file);
 
 	while (db_step(q->db, s))
-		core_emit_change(q, QUIPU_EVENT_ATTACHMENT, db_u64(s, 0));
+		runtime_emit_change(q, QUIPU_EVENT_ATTACHMENT, db_u64(s, 0));
 	attachments_wake(q);
 }
 
@@ -91,7 +91,7 @@ static void add_one(struct quipu *q, const struct msgrow *row, uint64_t id,
 {
 	uint64_t file = files_find(q, a);
 	bool old = row->flags & ROW_IMPORTED &&
-		   row->time_ms + IMPORTED_AGE_MAX_MS < core_server_time_ms(q);
+		   row->time_ms + IMPORTED_AGE_MAX_MS < runtime_server_time_ms(q);
 	bool stored;
 
 	if (!file)

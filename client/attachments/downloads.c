@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* Browsers open six HTTP/1.1 connections to a server, and uploads and the core need some. */
+/* Browsers open six HTTP/1.1 connections to a server, and uploads and the runtime need some. */
 #define REQUESTED_MAX 2
 #define AUTOMATIC_MAX 2
 #define LOCK_RETRY_MS 100
@@ -28,7 +28,7 @@ enum download_step {
 };
 
 struct download {
-	struct core_op op;
+	struct runtime_op op;
 	struct list link; /* in attachments.downloads, until it has ended */
 	struct attachment_row row;
 	bool automatic;	    /* it came from the queue, and continues without a reader */
@@ -46,7 +46,7 @@ struct download {
 	struct progress_meter meter;
 	/* The current request, and the outcome of the last. */
 	struct stream request;
-	bool renewing; /* it is the core's, and waits for a new token */
+	bool renewing; /* it is the runtime's, and waits for a new token */
 	struct buf token;
 	struct retry retry;
 	unsigned tries;
@@ -64,7 +64,7 @@ struct download {
 
 /* ---- Ending ------------------------------------------------------------------------------ */
 
-static void stop(struct core_op *op)
+static void stop(struct runtime_op *op)
 {
 	struct download *d = (struct download *)op;
 
@@ -77,8 +77,8 @@ static void stop(struct core_op *op)
 	prim_wipe_buf(&d->token);
 	if (op->error.code)
 		reading_on_download_failed(op->q, d->row.id, &op->error);
-	core_op_succeed(op);
-	core_emit_change(op->q, QUIPU_EVENT_ATTACHMENT, d->row.message);
+	runtime_op_succeed(op);
+	runtime_emit_change(op->q, QUIPU_EVENT_ATTACHMENT, d->row.message);
 	attachments_wake(op->q);
 }
 
@@ -107,7 +107,7 @@ static void postpone(struct download *d)
 
 	if (begin_update(d, &row) && row.step == FETCH_QUEUED)
 		catalog_set_step(d->op.q, &row, FETCH_QUEUED,
-				 core_steady_ms(d->op.q) + POSTPONE_MS);
+				 runtime_steady_ms(d->op.q) + POSTPONE_MS);
 	stop(&d->op);
 }
 
@@ -149,11 +149,11 @@ static void on_wrong_data(struct download *d)
 	if (!d->restarted) {
 		d->restarted = d->direct = true;
 		d->retry = (struct retry){ 0 };
-		core_wake(d->op.q);
+		runtime_wake(d->op.q);
 		return;
 	}
-	core_op_fail(&d->op, QUIPU_ERR_VERIFY, "digest",
-		     "cannot download %s: the data failed authentication", d->name);
+	runtime_op_fail(&d->op, QUIPU_ERR_VERIFY, "digest",
+			"cannot download %s: the data failed authentication", d->name);
 	give_up(d);
 }
 
@@ -162,8 +162,8 @@ static void on_file_error(struct download *d)
 	struct quipu *q = d->op.q;
 	bool full = d->error.code == ERR_NOSPACE;
 
-	core_op_fail(&d->op, QUIPU_ERR_STORAGE, full ? "storage-full" : "file",
-		     "cannot download %s: %s", d->name, d->error.msg);
+	runtime_op_fail(&d->op, QUIPU_ERR_STORAGE, full ? "storage-full" : "file",
+			"cannot download %s: %s", d->name, d->error.msg);
 	/* The database needs the space more than an incomplete file does. */
 	if (full && d->step >= DOWNLOAD_FETCHING)
 		rewind_file(d);
@@ -171,7 +171,7 @@ static void on_file_error(struct download *d)
 		q->attachments->full_until_us = attachments_after_ms(q, POSTPONE_MS);
 		limits_report_space(q);
 	} else if (d->automatic) {
-		core_warn(q, QUIPU_ERR_STORAGE, "file", "%s", d->op.error.message);
+		runtime_warn(q, QUIPU_ERR_STORAGE, "file", "%s", d->op.error.message);
 	}
 	postpone(d);
 }
@@ -240,8 +240,8 @@ static void schedule_retry(struct download *d, const char *reason, uint64_t retr
 	d->retry = attachments_retry_after(q, tus_retry_delay_ms(d->tries++, retry_s, q->rand));
 	if (reason && !d->warned && reading_find_op(q, d->row.file)) {
 		d->warned = true;
-		core_warn(q, QUIPU_ERR_NETWORK, "download-interrupted",
-			  "download interrupted (%s); trying again", reason);
+		runtime_warn(q, QUIPU_ERR_NETWORK, "download-interrupted",
+			     "download interrupted (%s); trying again", reason);
 	}
 }
 
@@ -251,7 +251,7 @@ static void on_response(void *arg, const struct client_response *response, const
 	unsigned status = response ? response->status : 0;
 
 	d->request.handle = NULL;
-	core_wake(d->op.q);
+	runtime_wake(d->op.q);
 	if (d->error.code || d->offset == d->row.size)
 		return;
 	if (response)
@@ -274,7 +274,7 @@ static void request_remainder(struct download *d)
 	struct client_request request = { .method = "GET", .path = path, .headers = range };
 
 	prim_wipe_buf(&d->token);
-	buf_printf(&d->token, "%s%c", core_token(q), 0);
+	buf_printf(&d->token, "%s%c", runtime_token(q), 0);
 	request.token = (const char *)d->token.data;
 	tus_object_path(object, d->row.object);
 	snprintf(path, sizeof path, "%s%s", object, d->direct ? "?here=1" : "");
@@ -283,28 +283,28 @@ static void request_remainder(struct download *d)
 	stream_start(q, &d->request, &request, &stream);
 }
 
-static void on_token_checked(struct core_op *op, const struct core_response *response)
+static void on_token_checked(struct runtime_op *op, const struct runtime_response *response)
 {
 	struct download *d = (struct download *)op;
 
 	d->renewing = false;
 	schedule_retry(d, NULL, 0);
 	if (response->status == 401) {
-		core_op_fail_response(op, response, "cannot download attachment");
+		runtime_op_fail_response(op, response, "cannot download attachment");
 		postpone(d);
 	}
 }
 
-/* A request through the core waits for the new token, and fails if there can be none. */
+/* A request through the runtime waits for the new token, and fails if there can be none. */
 static void renew_token(struct download *d)
 {
 	char path[64];
 
-	core_token_rejected(d->op.q, (const char *)d->token.data);
+	runtime_token_rejected(d->op.q, (const char *)d->token.data);
 	tus_object_path(path, d->row.object);
 	d->renewing = true;
-	core_op_request(&d->op, &(struct core_request){ .method = "HEAD", .path = path },
-			on_token_checked);
+	runtime_op_request(&d->op, &(struct runtime_request){ .method = "HEAD", .path = path },
+			   on_token_checked);
 }
 
 static void handle_refusal(struct download *d)
@@ -319,9 +319,9 @@ static void handle_refusal(struct download *d)
 	} else if (status == 416) { /* the object is shorter than its pointer claims */
 		on_wrong_data(d);
 	} else {
-		core_op_fail(&d->op, QUIPU_ERR_SERVER, d->problem,
-			     "cannot download %s: the server rejected the request (%s)", d->name,
-			     d->problem);
+		runtime_op_fail(&d->op, QUIPU_ERR_SERVER, d->problem,
+				"cannot download %s: the server rejected the request (%s)", d->name,
+				d->problem);
 		postpone(d);
 	}
 }
@@ -367,7 +367,7 @@ static void hash_slice(struct download *d)
 	if (d->offset == d->existing)
 		d->step = DOWNLOAD_FETCHING;
 	else
-		core_wake(d->op.q);
+		runtime_wake(d->op.q);
 }
 
 static unsigned count_requested(struct quipu *q)
@@ -432,7 +432,7 @@ static bool is_running(const struct download *d, enum download_step step)
 	return d->step == step && !d->op.finished && !d->error.code;
 }
 
-static void poll_download(struct core_op *op)
+static void poll_download(struct runtime_op *op)
 {
 	struct download *d = (struct download *)op;
 
@@ -473,14 +473,14 @@ bool downloads_is_active(struct quipu *q, uint64_t file)
 /* Returns NULL if the message has expired or is corrupt. */
 static struct download *start(struct quipu *q, const struct attachment_row *row, bool automatic)
 {
-	static const struct core_op_type type = { .size = sizeof(struct download),
-						  .needs = CORE_ACCOUNT,
-						  .poll = poll_download,
-						  .release = stop };
+	static const struct runtime_op_type type = { .size = sizeof(struct download),
+						     .needs = RUNTIME_ACCOUNT,
+						     .poll = poll_download,
+						     .release = stop };
 	struct buf storage = BUF_INIT;
 	struct attachment a;
 	struct download *d = timeline_get_attachment(q, row->id, &a, &storage) ?
-				     core_op_start(q, &type, NULL) :
+				     runtime_op_start(q, &type, NULL) :
 				     NULL;
 
 	if (d) {
@@ -491,7 +491,7 @@ static struct download *start(struct quipu *q, const struct attachment_row *row,
 		memcpy(d->digest, a.digest, sizeof d->digest);
 		a.name = a.name.n ? a.name : span_text("a file");
 		memcpy(d->name, a.name.p, a.name.n);
-		core_emit_change(q, QUIPU_EVENT_ATTACHMENT, row->message);
+		runtime_emit_change(q, QUIPU_EVENT_ATTACHMENT, row->message);
 	}
 	prim_wipe(&a, sizeof a);
 	prim_wipe_buf(&storage);
@@ -537,7 +537,7 @@ static bool try_start(struct quipu *q, uint64_t id)
  * each needs to be tried: a wanted one, or else the newest. */
 static bool start_for_author(struct quipu *q, uint64_t author)
 {
-	uint64_t now_ms = core_steady_ms(q), conversation = (uint64_t)INT64_MIN;
+	uint64_t now_ms = runtime_steady_ms(q), conversation = (uint64_t)INT64_MIN;
 
 	while ((conversation = db_scalar(q->db,
 					 "SELECT conversation" OF_QUEUE

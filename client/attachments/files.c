@@ -13,7 +13,7 @@
 
 #include <stdlib.h>
 
-#define COLLECT_BATCH 16 /* files deleted per core_run() */
+#define COLLECT_BATCH 16 /* files deleted per runtime_run() */
 
 struct local_file {
 	struct quipu *q;
@@ -120,7 +120,7 @@ struct local_file *local_file_open(struct quipu *q, uint64_t file, bool write)
 		*f = (struct local_file){ .q = q, .id = file, .write = write };
 		list_append(&q->attachments->files, &f->link);
 		if (write)
-			core_flush_soon(q);
+			runtime_flush_soon(q);
 	}
 	f->users++;
 	return f;
@@ -138,7 +138,7 @@ static int open_handle(struct local_file *f, struct err *e)
 	const struct local_file *other = find_open(q, f->id, !f->write);
 
 	if (f->write && !f->committed) {
-		core_wake(q);
+		runtime_wake(q);
 		return ERR_AGAIN;
 	}
 	/* A damaged file is downloaded again only when its last reader has noticed. */
@@ -190,7 +190,7 @@ void local_file_close(struct local_file **file)
 		f->q->files->close(f->q->host, f->handle);
 	list_remove(&f->link);
 	f->q->attachments->collect_due = true;
-	core_wake(f->q);
+	runtime_wake(f->q);
 	free(f);
 }
 
@@ -241,7 +241,7 @@ bool files_collect(struct quipu *q)
 		else if (rv == ERR_AGAIN)
 			break;
 		else if (rv != ERR_LOCKED)
-			core_warn(q, QUIPU_ERR_STORAGE, "file", "%s", e.msg);
+			runtime_warn(q, QUIPU_ERR_STORAGE, "file", "%s", e.msg);
 	}
 	a->collect_due |= n == COLLECT_BATCH;
 	return db_commit(q->db, false, NULL) == 0 && n == COLLECT_BATCH;

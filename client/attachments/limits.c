@@ -49,7 +49,7 @@ bool limits_has_consent(struct quipu *q, uint64_t conversation, uint64_t account
 
 static uint64_t today(struct quipu *q)
 {
-	return core_steady_ms(q) / DAY_MS;
+	return runtime_steady_ms(q) / DAY_MS;
 }
 
 static uint64_t total_of(struct quipu *q, uint64_t account)
@@ -137,9 +137,9 @@ void limits_report_space(struct quipu *q)
 	bool low = reports_low(q);
 
 	if (low && !q->attachments->low_reported)
-		core_warn(q, QUIPU_ERR_STORAGE, "storage-low",
-			  "storage is running short, so attachments are not downloaded "
-			  "automatically; nothing has been deleted");
+		runtime_warn(q, QUIPU_ERR_STORAGE, "storage-low",
+			     "storage is running short, so attachments are not downloaded "
+			     "automatically; nothing has been deleted");
 	q->attachments->low_reported = low;
 }
 
@@ -161,7 +161,7 @@ bool limits_may_download(struct quipu *q, const struct attachment_row *row)
 
 int quipu_get_storage(struct quipu *q, struct quipu_storage *storage, struct quipu_error *error)
 {
-	int rv = core_enter(q, 0, error);
+	int rv = runtime_enter(q, 0, error);
 
 	if (rv)
 		return rv;
@@ -173,5 +173,5 @@ int quipu_get_storage(struct quipu *q, struct quipu_storage *storage, struct qui
 		.available = spare(q, 0, 1),
 		.low = reports_low(q),
 	};
-	return core_leave(q, QUIPU_OK, error);
+	return runtime_leave(q, QUIPU_OK, error);
 }

@@ -37,21 +37,21 @@ bool attachments_may_retry(struct quipu *q, const struct retry *retry)
 
 void stream_on_progress(struct quipu *q, struct stream *s)
 {
-	s->probe_us = attachments_after_ms(q, CLIENT_PROBE_MS);
+	s->probe_us = attachments_after_ms(q, DELIVERY_PROBE_MS);
 }
 
 void stream_on_received(struct quipu *q, struct stream *s)
 {
 	stream_on_progress(q, s);
-	s->timeout_us = attachments_after_ms(q, CLIENT_PROBE_MS + CLIENT_PONG_MS);
+	s->timeout_us = attachments_after_ms(q, DELIVERY_PROBE_MS + DELIVERY_PONG_MS);
 }
 
 static void probe(struct quipu *q, struct stream *s)
 {
-	s->probe_us = attachments_after_ms(q, CLIENT_PROBE_MS);
+	s->probe_us = attachments_after_ms(q, DELIVERY_PROBE_MS);
 	if (q->engine)
-		client_check_connection(q->engine);
-	core_wake(q);
+		delivery_check_connection(q->engine);
+	runtime_wake(q);
 }
 
 void stream_start(struct quipu *q, struct stream *s, const struct client_request *request,
@@ -77,7 +77,7 @@ bool stream_cancel_if_dead(struct quipu *q, struct stream *s)
 	if (attachments_reached(q, s->probe_us))
 		probe(q, s);
 	if (attachments_reached(q, s->timeout_us))
-		core_on_late_response(q);
+		runtime_on_late_response(q);
 	else if (s->dead_connections == q->attachments->dead_connections)
 		return false;
 	stream_cancel(q, s);
@@ -99,7 +99,7 @@ void attachments_report(struct quipu *q, struct progress_meter *meter, struct sp
 	snprintf(text, sizeof text, "%.*s", (int)name.n, name.n ? (const char *)name.p : "");
 	event.type = QUIPU_EVENT_PROGRESS;
 	event.name = text;
-	core_emit(q, &event);
+	runtime_emit(q, &event);
 }
 
 static void forget_idleness(struct quipu *q)
@@ -112,7 +112,7 @@ static void forget_idleness(struct quipu *q)
 void attachments_wake(struct quipu *q)
 {
 	forget_idleness(q);
-	core_wake(q);
+	runtime_wake(q);
 }
 
 static void on_open(struct quipu *q)
@@ -160,14 +160,15 @@ static void on_invalidate(struct quipu *q)
 		attachments_reached(q, attachments_after_ms(q, STORAGE_RETRY_MS));
 }
 
-static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *content)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev,
+			const struct content *content)
 {
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
+	if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_LIVE)
 		q->attachments->connections++;
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE &&
-	    client_connection_is_dead(q->engine))
+	if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_IDLE &&
+	    delivery_connection_is_dead(q->engine))
 		q->attachments->dead_connections++;
-	if (ev->type == CLIENT_EV_RECORD && content)
+	if (ev->type == DELIVERY_EV_RECORD && content)
 		recovery_on_record(q, ev->record, content);
 }
 
@@ -175,7 +176,7 @@ static void on_poll(struct quipu *q)
 {
 	if (!q->files)
 		return;
-	if (!core_wants_connection(q)) {
+	if (!runtime_wants_connection(q)) {
 		on_stopping(q);
 		return;
 	}
@@ -192,7 +193,7 @@ static void on_committed(struct quipu *q)
 	a->waited_us = UINT64_MAX;
 	local_files_committed(q);
 	if (files_collect(q))
-		core_wake(q);
+		runtime_wake(q);
 }
 
 static uint64_t deadline_us(struct quipu *q)
@@ -205,13 +206,13 @@ static bool is_busy(struct quipu *q)
 	return q->files && (uploads_busy(q) || downloads_busy(q) || recovery_busy(q));
 }
 
-const struct core_module attachments_module = {
+const struct runtime_module attachments_module = {
 	.open = on_open,
 	.close = on_close,
 	.started = forget_idleness,
 	.stopping = on_stopping,
 	.invalidate = on_invalidate,
-	.on_engine = on_engine,
+	.on_delivery = on_delivery,
 	.poll = on_poll,
 	.committed = on_committed,
 	.deadline_us = deadline_us,

@@ -1,7 +1,7 @@
 /* Persists messages whose attachments are still being uploaded (client/attachments/upload.h).
  *
- * These are the only key store rows that any process may write, so they bypass the messenger's
- * copy of the key store. */
+ * These are the only key store rows that any process may write, so they bypass the session
+ * manager's copy of the key store. */
 #include "client/attachments/upload.h"
 #include "client/sessions/manager_impl.h"
 
@@ -50,7 +50,7 @@ int pending_upload_load(struct db *db, const struct vault *v, uint64_t id,
 			struct pending_upload *upload, struct buf *storage)
 {
 	uint8_t key[12];
-	struct vault_context context = messenger_row_context(key, KEYSTORE_UPLOAD, id, 0);
+	struct vault_context context = sessions_row_context(key, KEYSTORE_UPLOAD, id, 0);
 	struct buf stored = BUF_INIT;
 	int rv;
 
@@ -76,7 +76,7 @@ void pending_upload_store(struct db *db, const struct vault *v, struct rand *ran
 			  const struct pending_upload *upload)
 {
 	uint8_t key[12];
-	struct vault_context context = messenger_row_context(key, KEYSTORE_UPLOAD, upload->id, 0);
+	struct vault_context context = sessions_row_context(key, KEYSTORE_UPLOAD, upload->id, 0);
 	struct buf plain = BUF_INIT, stored = BUF_INIT;
 
 	buf_reserve(&plain, 2 * CONTENT_MAX); /* growing would leave unwiped copies */

@@ -25,7 +25,7 @@ static bool read_body(void *arg, void *out, size_t n)
 	p->offset += n;
 	stream_on_progress(p->q, &p->request);
 	if (p->unreadable)
-		core_wake(p->q);
+		runtime_wake(p->q);
 	return !p->unreadable;
 }
 
@@ -45,21 +45,21 @@ static void on_response(void *arg, const struct client_response *response, const
 
 	p->request.handle = NULL;
 	tus_on_response(&p->tus, response);
-	if (response && core_stop_if_removed(p->q, response->status, p->tus.problem))
+	if (response && runtime_stop_if_removed(p->q, response->status, p->tus.problem))
 		return;
 	p->retry = attachments_retry_after(p->q, p->tus.wait_ms);
 	if (response && response->status == 401) {
-		core_token_rejected(p->q, (const char *)p->token.data);
+		runtime_token_rejected(p->q, (const char *)p->token.data);
 	} else if (!p->tus.wait_ms) {
 		p->warned = false;
 		on_sent(p, 0);
 	} else if (!p->warned && !locked && !p->unreadable && p->tus.state != TUS_REJECTED) {
 		p->warned = true;
-		core_warn(p->q, QUIPU_ERR_NETWORK, "upload-interrupted",
-			  "upload interrupted (%s); trying again",
-			  response ? p->tus.problem : error);
+		runtime_warn(p->q, QUIPU_ERR_NETWORK, "upload-interrupted",
+			     "upload interrupted (%s); trying again",
+			     response ? p->tus.problem : error);
 	}
-	core_wake(p->q);
+	runtime_wake(p->q);
 }
 
 static void send_request(struct put *p)
@@ -68,7 +68,7 @@ static void send_request(struct put *p)
 	struct client_request request;
 
 	prim_wipe_buf(&p->token);
-	buf_printf(&p->token, "%s%c", core_token(p->q), 0);
+	buf_printf(&p->token, "%s%c", runtime_token(p->q), 0);
 	tus_next_request(&p->tus, &request);
 	request.token = (const char *)p->token.data;
 	if (p->tus.state == TUS_SEND) {
@@ -108,13 +108,13 @@ int put_poll(struct put *p, struct quipu_error *error)
 	if (p->tus.state == TUS_DONE)
 		return QUIPU_OK;
 	if (p->tus.state == TUS_REJECTED)
-		return core_fail(error, QUIPU_ERR_SERVER, p->tus.problem, "%s",
-				 quipu_explain(p->tus.problem));
+		return runtime_fail(error, QUIPU_ERR_SERVER, p->tus.problem, "%s",
+				    quipu_explain(p->tus.problem));
 	if (!p->unreadable && attachments_may_retry(p->q, &p->retry) &&
 	    (p->tus.state != TUS_SEND || open_source(p)))
 		send_request(p);
 	if (p->unreadable)
-		return core_fail(error, QUIPU_ERR_STORAGE, "damaged",
-				 "its encrypted copy cannot be read");
+		return runtime_fail(error, QUIPU_ERR_STORAGE, "damaged",
+				    "its encrypted copy cannot be read");
 	return QUIPU_ERR_BUSY;
 }

@@ -13,7 +13,7 @@
 #define OTHER_PROCESS_POLL_MS 100
 
 struct reading {
-	struct core_op *op;
+	struct runtime_op *op;
 	struct list link;
 	uint64_t attachment, file, len;
 	struct attachment_keys keys;
@@ -44,17 +44,17 @@ void reading_on_download_failed(struct quipu *q, uint64_t attachment,
 		const struct reading *r = container_of(it, struct reading, link);
 
 		if (r->attachment == attachment)
-			core_op_fail(r->op, error->code, error->name, "%s", error->message);
+			runtime_op_fail(r->op, error->code, error->name, "%s", error->message);
 	}
 }
 
 static void fail_missing(struct reading *r)
 {
-	core_op_fail(r->op, QUIPU_ERR_NOT_FOUND, "not-found", "no such attachment %" PRIu64,
-		     r->attachment);
+	runtime_op_fail(r->op, QUIPU_ERR_NOT_FOUND, "not-found", "no such attachment %" PRIu64,
+			r->attachment);
 }
 
-struct reading *reading_new(struct core_op *op, uint64_t attachment,
+struct reading *reading_new(struct runtime_op *op, uint64_t attachment,
 			    bool (*write)(void *arg, const void *data, size_t size), void *arg)
 {
 	struct reading *r = xmalloc(sizeof *r);
@@ -83,7 +83,7 @@ void reading_free(struct reading *r)
 		return;
 	local_file_close(&r->source);
 	list_remove(&r->link);
-	core_wake(r->op->q); /* its download may no longer be needed */
+	runtime_wake(r->op->q); /* its download may no longer be needed */
 	prim_wipe(r, sizeof *r);
 	free(r);
 }
@@ -97,20 +97,20 @@ static void await_answer(struct reading *r, const struct attachment_row *row)
 	if (!limits_has_consent(q, row->conversation, row->author) &&
 	    (r->answer_us ? attachments_reached(q, r->answer_us) :
 			    !recovery_has_other_devices(q))) {
-		core_op_fail(r->op, QUIPU_ERR_DENIED, "not-accepted",
-			     "cannot download attachment: it is no longer on the server, and is "
-			     "requested from its sender once you accept or unblock the chat");
+		runtime_op_fail(r->op, QUIPU_ERR_DENIED, "not-accepted",
+				"cannot download attachment: it is no longer on the server, and is "
+				"requested from its sender once you accept or unblock the chat");
 		return;
 	}
 	if (!r->answer_us) {
 		r->answer_us = attachments_after_ms(q, ANSWER_WAIT_MS);
-		if (!core_wants_connection(q))
+		if (!runtime_wants_connection(q))
 			quipu_connect(q);
-		core_warn(q, QUIPU_ERR_NETWORK, "requested",
-			  "the file is no longer on the server; requesting it again");
+		runtime_warn(q, QUIPU_ERR_NETWORK, "requested",
+			     "the file is no longer on the server; requesting it again");
 	}
 	if (attachments_reached(q, r->answer_us))
-		core_op_fail(
+		runtime_op_fail(
 			r->op, QUIPU_ERR_BUSY, "requested",
 			"cannot download attachment: it is no longer on the server, and has "
 			"been requested again; it arrives when a device that has it is online");
@@ -127,16 +127,16 @@ static void obtain(struct reading *r, const struct attachment_row *row)
 	if (downloads_is_active(q, row->file))
 		return;
 	if (r->attempts == ATTEMPTS_MAX) {
-		core_op_fail(
+		runtime_op_fail(
 			r->op, QUIPU_ERR_STORAGE, "store",
 			"cannot download attachment: the database does not record the outcome");
 	} else if (!r->attempts || row->step == FETCH_NONE || row->step == FETCH_QUEUED) {
 		if (!downloads_request(q, row, r->attempts++ == 0))
 			fail_missing(r);
 	} else if (row->step == FETCH_FAILED) {
-		core_op_fail(r->op, QUIPU_ERR_NOT_FOUND, "gone",
-			     "cannot download attachment: it is no longer on the server, and no "
-			     "other device has supplied it");
+		runtime_op_fail(r->op, QUIPU_ERR_NOT_FOUND, "gone",
+				"cannot download attachment: it is no longer on the server, and no "
+				"other device has supplied it");
 	} else {
 		await_answer(r, row);
 	}
@@ -165,7 +165,7 @@ static int decrypt_slice(struct reading *r, uint8_t chunk[ATTACHMENT_ENCRYPTED_C
 			return 0;
 		r->chunk++;
 	}
-	core_wake(r->op->q);
+	runtime_wake(r->op->q);
 	return ERR_AGAIN;
 }
 
@@ -192,9 +192,10 @@ static void on_damaged(struct reading *r)
 {
 	local_file_close(&r->source);
 	if (r->repaired) {
-		core_op_fail(r->op, QUIPU_ERR_VERIFY, "digest",
-			     "cannot read attachment %" PRIu64 ": the data failed authentication",
-			     r->attachment);
+		runtime_op_fail(r->op, QUIPU_ERR_VERIFY, "digest",
+				"cannot read attachment %" PRIu64
+				": the data failed authentication",
+				r->attachment);
 		return;
 	}
 	r->repaired = true;
@@ -221,24 +222,25 @@ bool reading_poll(struct reading *r)
 	if (rv == ERR_CORRUPT || rv == ERR_NOT_FOUND)
 		on_damaged(r);
 	else if (rv && rv != ERR_AGAIN)
-		core_op_fail(r->op, QUIPU_ERR_STORAGE, "file",
-			     "cannot read attachment %" PRIu64 ": %s", r->attachment,
-			     rv == ERR_CLOSED ? "the application did not accept the data" : e.msg);
+		runtime_op_fail(r->op, QUIPU_ERR_STORAGE, "file",
+				"cannot read attachment %" PRIu64 ": %s", r->attachment,
+				rv == ERR_CLOSED ? "the application did not accept the data" :
+						   e.msg);
 	return rv == 0;
 }
 
 struct read_op {
-	struct core_op op;
+	struct runtime_op op;
 	struct reading *reading;
 };
 
-static void poll_op(struct core_op *op)
+static void poll_op(struct runtime_op *op)
 {
 	if (reading_poll(((struct read_op *)op)->reading))
-		core_op_succeed(op);
+		runtime_op_succeed(op);
 }
 
-static void release_op(struct core_op *op)
+static void release_op(struct runtime_op *op)
 {
 	reading_free(((struct read_op *)op)->reading);
 }
@@ -247,11 +249,11 @@ int quipu_read_attachment(struct quipu *q, uint64_t attachment,
 			  bool (*write)(void *arg, const void *data, size_t size), void *arg,
 			  struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct read_op),
-						  .needs = CORE_ACCOUNT,
-						  .poll = poll_op,
-						  .release = release_op };
-	struct read_op *op = core_op_start(q, &type, user);
+	static const struct runtime_op_type type = { .size = sizeof(struct read_op),
+						     .needs = RUNTIME_ACCOUNT,
+						     .poll = poll_op,
+						     .release = release_op };
+	struct read_op *op = runtime_op_start(q, &type, user);
 
 	if (!op)
 		return user->error.code;

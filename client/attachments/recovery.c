@@ -40,7 +40,7 @@ struct reference {
 };
 
 struct resend {
-	struct core_op op;
+	struct runtime_op op;
 	struct list link; /* in attachments.resends, until it has ended */
 	uint64_t id, account, expires_ms;
 	struct reference reference;
@@ -93,7 +93,7 @@ static bool send_about(struct quipu *q, enum content_kind kind, uint64_t to,
 	uint64_t id;
 
 	memcpy(c.ref.mid, ref->mid, sizeof c.ref.mid);
-	return messenger_send(q->messenger, to, &c, TTL_S, &id, NULL) != ERR_FULL;
+	return sessions_send(q->sessions, to, &c, TTL_S, &id, NULL) != ERR_FULL;
 }
 
 bool recovery_has_other_devices(struct quipu *q)
@@ -118,7 +118,7 @@ void recovery_on_expired(struct quipu *q, struct attachment_row *row)
 			 (row->answers < ANSWERS_MAX && recovery_has_other_devices(q));
 
 	if (row->step == FETCH_QUERIED &&
-	    row->due_ms > core_steady_ms(q) + QUERY_WAIT_MS - QUERY_INTERVAL_MS)
+	    row->due_ms > runtime_steady_ms(q) + QUERY_WAIT_MS - QUERY_INTERVAL_MS)
 		catalog_set_step(q, row, FETCH_QUERIED, row->due_ms);
 	else
 		catalog_set_step(q, row, may_query ? FETCH_EXPIRED : FETCH_FAILED, 0);
@@ -151,12 +151,12 @@ static void send_queries(struct quipu *q, struct attachment_row *row)
 	sent = !to_self || send_about(q, CONTENT_ATTACHMENT_QUERY, q->account, &ref, NULL);
 	if (to_author && !limits_has_consent(q, row->conversation, row->author)) {
 		catalog_set_step(q, row, FETCH_EXPIRED,
-				 sent ? HELD : core_steady_ms(q) + 10 * RETRY_MS);
+				 sent ? HELD : runtime_steady_ms(q) + 10 * RETRY_MS);
 		return;
 	}
 	sent &= !to_author || send_about(q, CONTENT_ATTACHMENT_QUERY, row->author, &ref, NULL);
 	catalog_set_step(q, row, sent ? FETCH_QUERIED : FETCH_EXPIRED,
-			 core_steady_ms(q) + (sent ? QUERY_WAIT_MS : 10 * RETRY_MS));
+			 runtime_steady_ms(q) + (sent ? QUERY_WAIT_MS : 10 * RETRY_MS));
 }
 
 #define OF_RECOVERY " FROM attachments INDEXED BY attachments_recovery WHERE step IN (2, 3)"
@@ -186,7 +186,7 @@ static void poll_queries(struct quipu *q)
 
 	for (unsigned i = 0; i < QUERIES_PER_RUN; i++) {
 		uint64_t id = db_scalar(q->db, "SELECT id" OF_RECOVERY " AND due_ms <= ?", "i",
-					core_steady_ms(q));
+					runtime_steady_ms(q));
 
 		if (!id || !db_write(q->db) || !catalog_get(q, id, &row))
 			return;
@@ -219,7 +219,7 @@ static void on_answer(struct quipu *q, const struct client_record *r, const stru
 		   r->device == message.device) {
 		/* The author's other devices are less likely to have it. They can still answer. */
 		catalog_set_step(q, &row, FETCH_QUERIED,
-				 core_steady_ms(q) +
+				 runtime_steady_ms(q) +
 					 (recovery_has_other_devices(q) ? REFUSAL_WAIT_MS : 0));
 	}
 }
@@ -242,7 +242,7 @@ static bool may_ask(struct quipu *q, uint64_t account, const struct reference *r
 		return false;
 	if (!is_group_id(message.conversation))
 		return account == message.conversation;
-	group = core_group_state(q, message.conversation);
+	group = runtime_group_state(q, message.conversation);
 	return group && groupstate_role(group, account) != GROUP_ROLE_NONE;
 }
 
@@ -264,7 +264,7 @@ static void add_resend(struct quipu *q, uint64_t account, const struct reference
 		return;
 	db_exec(q->db, "INSERT OR IGNORE INTO attachment_resends VALUES(NULL, ?, ?, ?, ?, ?, 0)",
 		"iibbi", account, ref->author, ref->mid, sizeof ref->mid, ref->fingerprint,
-		sizeof ref->fingerprint, (uint64_t)(core_steady_ms(q) + QUERY_WAIT_MS));
+		sizeof ref->fingerprint, (uint64_t)(runtime_steady_ms(q) + QUERY_WAIT_MS));
 	attachments_wake(q);
 }
 
@@ -281,7 +281,7 @@ void recovery_on_fetch_ended(struct quipu *q, uint64_t file)
 	db_exec(q->db,
 		"UPDATE attachment_resends SET due_ms = 0 WHERE due_ms <> 0 AND due_ms <= ?"
 		" AND fingerprint = (SELECT fingerprint FROM files WHERE id = ?)",
-		"ii", (uint64_t)(core_steady_ms(q) + 10 * RETRY_MS), file);
+		"ii", (uint64_t)(runtime_steady_ms(q) + 10 * RETRY_MS), file);
 }
 
 void recovery_on_record(struct quipu *q, const struct client_record *r, const struct content *c)
@@ -302,7 +302,7 @@ void recovery_on_record(struct quipu *q, const struct client_record *r, const st
 
 /* ---- Answering --------------------------------------------------------------------------- */
 
-static void stop(struct core_op *op)
+static void stop(struct runtime_op *op)
 {
 	struct resend *r = (struct resend *)op;
 
@@ -310,7 +310,7 @@ static void stop(struct core_op *op)
 		return;
 	list_remove(&r->link);
 	put_stop(&r->put);
-	core_op_succeed(op);
+	runtime_op_succeed(op);
 	attachments_wake(op->q);
 }
 
@@ -322,7 +322,7 @@ static uint64_t payer_of(const struct resend *r)
 
 static bool has_expired(const struct resend *r)
 {
-	return core_steady_ms(r->op.q) >= r->expires_ms;
+	return runtime_steady_ms(r->op.q) >= r->expires_ms;
 }
 
 static void postpone(struct resend *r, uint64_t until_ms)
@@ -343,7 +343,7 @@ static void answer(struct resend *r, enum content_kind kind, uint64_t to, const 
 	if (send_about(r->op.q, kind, to, &r->reference, object) || has_expired(r))
 		forget(r);
 	else
-		postpone(r, core_steady_ms(r->op.q) + RETRY_MS);
+		postpone(r, runtime_steady_ms(r->op.q) + RETRY_MS);
 }
 
 static void refuse(struct resend *r)
@@ -394,14 +394,14 @@ static void fail_upload(struct resend *r, uint64_t message, int code, const char
 				       .error = &error };
 
 	if (r->account == FORWARD) {
-		core_fail(&error, code, "upload-failed", "cannot upload a forwarded file: %s",
-			  cause);
-		core_emit(r->op.q, &warning);
+		runtime_fail(&error, code, "upload-failed", "cannot upload a forwarded file: %s",
+			     cause);
+		runtime_emit(r->op.q, &warning);
 	}
 	refuse(r);
 }
 
-static void poll_resend(struct core_op *op)
+static void poll_resend(struct runtime_op *op)
 {
 	struct resend *r = (struct resend *)op;
 	struct quipu *q = op->q;
@@ -431,7 +431,7 @@ static bool is_being_obtained(struct quipu *q, uint64_t file)
 			 "i", file);
 }
 
-static void on_object_checked(struct core_op *op, const struct core_response *response)
+static void on_object_checked(struct runtime_op *op, const struct runtime_response *response)
 {
 	struct resend *r = (struct resend *)op;
 	bool gone = response->status == 404 || response->status == 410 || response->status == 412;
@@ -446,7 +446,7 @@ static void on_object_checked(struct core_op *op, const struct core_response *re
 		if (has_expired(r))
 			fail_upload(r, message.id, QUIPU_ERR_SERVER, "the server is unavailable");
 		else
-			postpone(r, core_steady_ms(q) + RETRY_MS);
+			postpone(r, runtime_steady_ms(q) + RETRY_MS);
 	} else if (response->ok) {
 		supply(r, &message, &a, r->object);
 	} else if (row.stored) {
@@ -456,7 +456,7 @@ static void on_object_checked(struct core_op *op, const struct core_response *re
 		put_start(&r->put, row.file, &a, NULL);
 		tus_replace(&r->put.tus, r->object);
 	} else if (is_being_obtained(q, row.file) && !has_expired(r)) {
-		postpone(r, core_steady_ms(q) +
+		postpone(r, runtime_steady_ms(q) +
 				    10 * RETRY_MS); /* or until recovery_on_fetch_ended() */
 	} else {
 		fail_upload(r, message.id, QUIPU_ERR_NOT_FOUND,
@@ -488,19 +488,19 @@ static void begin(struct resend *r)
 	/* The author may have named an object with other data. Its ETag is its digest. */
 	hex_encode(digest, a.digest, sizeof a.digest);
 	snprintf(headers, sizeof headers, "If-Match: \"%s\"\r\n", digest);
-	core_op_request(
+	runtime_op_request(
 		&r->op,
-		&(struct core_request){ .method = "HEAD", .path = path, .headers = headers },
+		&(struct runtime_request){ .method = "HEAD", .path = path, .headers = headers },
 		on_object_checked);
 }
 
 static void start(struct quipu *q, sqlite3_stmt *s)
 {
-	static const struct core_op_type type = { .size = sizeof(struct resend),
-						  .needs = CORE_ACTIVE,
-						  .poll = poll_resend,
-						  .release = stop };
-	struct resend *r = core_op_start(q, &type, NULL);
+	static const struct runtime_op_type type = { .size = sizeof(struct resend),
+						     .needs = RUNTIME_ACTIVE,
+						     .poll = poll_resend,
+						     .release = stop };
+	struct resend *r = runtime_op_start(q, &type, NULL);
 	struct span mid = db_blob(s, 3), fingerprint = db_blob(s, 4);
 
 	if (r) {
@@ -533,13 +533,13 @@ static void poll_resends(struct quipu *q)
 	_Static_assert(RESENDS_ACTIVE_MAX == 2, "the query excludes one account");
 	if (!idle && active->next != active->prev)
 		return;
-	if (db_scalar(q->db, "SELECT 1" OF_EXPIRED, "i", core_steady_ms(q)))
-		db_exec(q->db, "DELETE" OF_EXPIRED, "i", core_steady_ms(q));
+	if (db_scalar(q->db, "SELECT 1" OF_EXPIRED, "i", runtime_steady_ms(q)))
+		db_exec(q->db, "DELETE" OF_EXPIRED, "i", runtime_steady_ms(q));
 	s = db_query(
 		q->db,
 		"SELECT id, account, author, mid, fingerprint, expires_ms FROM attachment_resends"
 		" WHERE due_ms <= ? AND account <> ? ORDER BY id",
-		"ii", core_steady_ms(q),
+		"ii", runtime_steady_ms(q),
 		idle ? UINT64_MAX : container_of(active->next, struct resend, link)->account);
 	if (db_step(q->db, s)) {
 		start(q, s);
@@ -557,10 +557,10 @@ static uint64_t or_never(uint64_t ms)
 void recovery_poll(struct quipu *q)
 {
 	struct attachments *a = q->attachments;
-	uint64_t now = core_steady_ms(q);
+	uint64_t now = runtime_steady_ms(q);
 
 	/* The rest of the inbox may delete the message, remove the member or have the answer. */
-	if (!core_caught_up(q))
+	if (!runtime_caught_up(q))
 		return;
 	if (a->recovery_due || a->queries_held)
 		release_held_query(q);

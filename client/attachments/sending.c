@@ -29,7 +29,7 @@ struct encryption {
 };
 
 struct sending {
-	struct core_op *op;
+	struct runtime_op *op;
 	struct quipu_sent *sent;
 	struct list link;
 	enum sending_step step;
@@ -50,14 +50,14 @@ struct sending {
 
 static void fail(struct sending *s, const struct quipu_error *error)
 {
-	core_op_fail(s->op, error->code, error->name, "%s", error->message);
+	runtime_op_fail(s->op, error->code, error->name, "%s", error->message);
 }
 
 static void succeed(struct sending *s, uint64_t message, bool duplicate)
 {
 	if (s->sent)
 		*s->sent = (struct quipu_sent){ .id = message, .duplicate = duplicate };
-	core_op_succeed(s->op);
+	runtime_op_succeed(s->op);
 }
 
 /* Replaces what the upload borrows with copies. */
@@ -112,9 +112,9 @@ static void report_missing_upload(struct sending *s)
 	if (s->step == SENDING_COMMITTING && reason.code == QUIPU_ERR_STORAGE)
 		fail(s, &reason);
 	else
-		core_op_fail(s->op, QUIPU_ERR_SERVER, "upload-failed",
-			     "cannot upload the files: the upload was canceled, or failed in "
-			     "another process");
+		runtime_op_fail(s->op, QUIPU_ERR_SERVER, "upload-failed",
+				"cannot upload the files: the upload was canceled, or failed in "
+				"another process");
 }
 
 static void poll_upload(struct sending *s)
@@ -129,9 +129,9 @@ static void poll_upload(struct sending *s)
 		return;
 	}
 	if (s->step == SENDING_COMMITTING)
-		core_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_STAGED,
-						    .op = s->op->user,
-						    .total = s->upload.n });
+		runtime_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_STAGED,
+						       .op = s->op->user,
+						       .total = s->upload.n });
 	s->step = SENDING_WAITING;
 	if (message || s->upload.detached)
 		succeed(s, message, false);
@@ -167,8 +167,8 @@ static bool check_capacity(struct sending *s)
 {
 	if (pending_upload_count(s->op->q->db) < UPLOADS_MAX)
 		return true;
-	core_op_fail(s->op, QUIPU_ERR_BUSY, "uploads-full",
-		     "cannot send: %d messages are already waiting for uploads", UPLOADS_MAX);
+	runtime_op_fail(s->op, QUIPU_ERR_BUSY, "uploads-full",
+			"cannot send: %d messages are already waiting for uploads", UPLOADS_MAX);
 	return false;
 }
 
@@ -202,7 +202,7 @@ static void store_upload(struct sending *s)
 				     s->upload.id);
 		pending_upload_store(q->db, q->vault, q->rand, &s->upload);
 		s->step = SENDING_COMMITTING;
-		core_flush_soon(q);
+		runtime_flush_soon(q);
 		uploads_changed(q);
 		limits_report_space(q);
 	}
@@ -216,12 +216,12 @@ static void fail_file(struct sending *s, struct err *e)
 	struct span name = s->upload.file[s->file].attachment.name;
 
 	if (e->code == ERR_FORMAT) {
-		core_op_fail(s->op, QUIPU_ERR_DENIED, "metadata", "%.*s: %s", (int)name.n,
-			     (const char *)name.p, e->msg);
+		runtime_op_fail(s->op, QUIPU_ERR_DENIED, "metadata", "%.*s: %s", (int)name.n,
+				(const char *)name.p, e->msg);
 		return;
 	}
 	err_wrap(e, "cannot attach %.*s", (int)name.n, name.n ? (const char *)name.p : "");
-	core_op_fail_err(s->op, e);
+	runtime_op_fail_err(s->op, e);
 }
 
 /* Reads until the input is a full chunk, or the source has ended. */
@@ -333,7 +333,7 @@ static void poll_file(struct sending *s)
 		s->file++;
 		begin_file(s);
 	}
-	core_wake(q);
+	runtime_wake(q);
 }
 
 void sending_poll(struct sending *s)
@@ -346,26 +346,27 @@ void sending_poll(struct sending *s)
 
 /* ---- Starting ---------------------------------------------------------------------------- */
 
-void *sending_start_op(struct quipu *q, const struct core_op_type *type,
+void *sending_start_op(struct quipu *q, const struct runtime_op_type *type,
 		       const struct quipu_draft *draft, size_t n, struct quipu_op *user)
 {
 	struct quipu_error error;
 	void *op;
 
 	if (n == 0 || n > QUIPU_ATTACHMENTS_MAX) {
-		core_fail(&error, QUIPU_ERR_INVALID, "invalid",
-			  "cannot send: a message must have 1 to %d files", QUIPU_ATTACHMENTS_MAX);
+		runtime_fail(&error, QUIPU_ERR_INVALID, "invalid",
+			     "cannot send: a message must have 1 to %d files",
+			     QUIPU_ATTACHMENTS_MAX);
 	} else if (draft && draft->flags & QUIPU_SEND_UNENCRYPTED) {
-		core_fail(&error, QUIPU_ERR_INVALID, "invalid",
-			  "cannot send: attachments are always encrypted");
-	} else if (core_enter(q, CORE_CONNECT, &error) == QUIPU_OK) {
+		runtime_fail(&error, QUIPU_ERR_INVALID, "invalid",
+			     "cannot send: attachments are always encrypted");
+	} else if (runtime_enter(q, RUNTIME_CONNECT, &error) == QUIPU_OK) {
 		/* Only the holder sees the progress of an upload, so that has taken the device. */
-		op = core_op_start(q, type, user);
-		if (core_leave(q, QUIPU_OK, &error) && op)
-			core_op_fail(op, error.code, error.name, "%s", error.message);
+		op = runtime_op_start(q, type, user);
+		if (runtime_leave(q, QUIPU_OK, &error) && op)
+			runtime_op_fail(op, error.code, error.name, "%s", error.message);
 		return op;
 	}
-	core_op_reject(user, error.code, error.name, "%s", error.message);
+	runtime_op_reject(user, error.code, error.name, "%s", error.message);
 	return NULL;
 }
 
@@ -388,7 +389,7 @@ static void set_draft(struct sending *s, uint64_t to, const struct content *c,
 	s->upload.mentions = span_of(s->storage.data + c->text.n, c->mentions.n);
 }
 
-struct sending *sending_new(struct core_op *op, uint64_t to, const struct quipu_draft *draft,
+struct sending *sending_new(struct runtime_op *op, uint64_t to, const struct quipu_draft *draft,
 			    struct quipu_sent *sent)
 {
 	static const struct quipu_draft no_text;
@@ -453,11 +454,11 @@ void sending_stage(struct sending *s, const struct quipu_file *files, size_t n,
 	for (size_t i = 0; i < n; i++)
 		s->upload.file[i].attachment = describe(&files[i]);
 	if (pending_upload_check(&s->upload, &e))
-		core_op_fail(s->op, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
+		runtime_op_fail(s->op, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
 	if (s->op->finished || !check_capacity(s))
 		return;
 	copy_spans(s);
-	AZ(core_enter(q, 0, NULL));
+	AZ(runtime_enter(q, 0, NULL));
 	for (size_t i = 0; i < n; i++) {
 		s->files[i].read = files[i].read;
 		s->files[i].arg = files[i].arg;
@@ -467,7 +468,7 @@ void sending_stage(struct sending *s, const struct quipu_file *files, size_t n,
 	}
 	s->encryption = xmalloc(sizeof *s->encryption);
 	begin_file(s);
-	if (core_leave(q, QUIPU_OK, &error))
+	if (runtime_leave(q, QUIPU_OK, &error))
 		fail(s, &error);
 }
 
@@ -483,16 +484,16 @@ void sending_free(struct sending *s)
 }
 
 struct send_op {
-	struct core_op op;
+	struct runtime_op op;
 	struct sending *sending;
 };
 
-static void poll_op(struct core_op *op)
+static void poll_op(struct runtime_op *op)
 {
 	sending_poll(((struct send_op *)op)->sending);
 }
 
-static void release_op(struct core_op *op)
+static void release_op(struct runtime_op *op)
 {
 	sending_free(((struct send_op *)op)->sending);
 }
@@ -501,10 +502,10 @@ int quipu_send_data(struct quipu *q, uint64_t conversation, const struct quipu_d
 		    const struct quipu_file *files, size_t n, struct quipu_sent *sent,
 		    struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct send_op),
-						  .needs = CORE_ACTIVE,
-						  .poll = poll_op,
-						  .release = release_op };
+	static const struct runtime_op_type type = { .size = sizeof(struct send_op),
+						     .needs = RUNTIME_ACTIVE,
+						     .poll = poll_op,
+						     .release = release_op };
 	struct send_op *op = sending_start_op(q, &type, draft, n, user);
 
 	if (!op)

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 struct uploader {
-	struct core_op op;
+	struct runtime_op op;
 	struct list link; /* in attachments.uploads, until it has ended */
 	struct pending_upload upload;
 	struct buf storage; /* for the spans of `upload` */
@@ -41,7 +41,7 @@ void uploads_retry(struct quipu *q, uint64_t upload)
 	uploads_changed(q);
 }
 
-static void stop(struct core_op *op)
+static void stop(struct runtime_op *op)
 {
 	struct uploader *u = (struct uploader *)op;
 
@@ -50,7 +50,7 @@ static void stop(struct core_op *op)
 	list_remove(&u->link);
 	put_stop(&u->put);
 	prim_wipe_buf(&u->storage);
-	core_op_succeed(op);
+	runtime_op_succeed(op);
 	attachments_wake(op->q);
 }
 
@@ -59,7 +59,7 @@ void uploads_stop(struct quipu *q)
 	LIST_FOREACH_SAFE(it, &q->attachments->uploads)
 		stop(&container_of(it, struct uploader, link)->op);
 	if (q->attachments->deletion)
-		core_op_succeed(q->attachments->deletion);
+		runtime_op_succeed(q->attachments->deletion);
 }
 
 static void delete_upload(struct quipu *q, uint64_t upload)
@@ -91,7 +91,7 @@ static void abandon(struct quipu *q, uint64_t id)
 static void drop(struct quipu *q, uint64_t upload, const struct quipu_error *error)
 {
 	if (!sending_find_op(q, upload))
-		core_warn(q, error->code, "upload-failed", "not sent: %s", error->message);
+		runtime_warn(q, error->code, "upload-failed", "not sent: %s", error->message);
 	sending_on_upload_failed(q, upload, error);
 	abandon(q, upload);
 }
@@ -194,10 +194,10 @@ static void queue_message(struct uploader *u)
 		fail(u, &error);
 	else
 		delete_upload(q, u->upload.id);
-	core_flush_soon(q);
+	runtime_flush_soon(q);
 }
 
-static void poll_uploader(struct core_op *op)
+static void poll_uploader(struct runtime_op *op)
 {
 	struct uploader *u = (struct uploader *)op;
 	struct span name = u->upload.file[u->file].attachment.name;
@@ -211,11 +211,11 @@ static void poll_uploader(struct core_op *op)
 	} else if (rv == QUIPU_OK) {
 		u->file++;
 		start_file(u);
-		core_wake(op->q);
+		runtime_wake(op->q);
 	} else if (rv != QUIPU_ERR_BUSY && !db_error(op->q->db)) {
 		name = name.n ? name : span_text("a file");
-		core_fail(&error, rv, cause.name, "cannot upload %.*s: %s", (int)name.n,
-			  (const char *)name.p, cause.message);
+		runtime_fail(&error, rv, cause.name, "cannot upload %.*s: %s", (int)name.n,
+			     (const char *)name.p, cause.message);
 		fail(u, &error);
 	}
 }
@@ -233,11 +233,11 @@ static bool may_start(struct quipu *q, uint64_t conversation)
 /* Takes over `storage`. */
 static void start(struct quipu *q, const struct pending_upload *upload, struct buf *storage)
 {
-	static const struct core_op_type type = { .size = sizeof(struct uploader),
-						  .needs = CORE_ACTIVE,
-						  .poll = poll_uploader,
-						  .release = stop };
-	struct uploader *u = core_op_start(q, &type, NULL);
+	static const struct runtime_op_type type = { .size = sizeof(struct uploader),
+						     .needs = RUNTIME_ACTIVE,
+						     .poll = poll_uploader,
+						     .release = stop };
+	struct uploader *u = runtime_op_start(q, &type, NULL);
 
 	if (!u)
 		return;
@@ -274,8 +274,8 @@ void uploads_poll(struct quipu *q)
 			if (may_start(q, upload.to))
 				start(q, &upload, &storage);
 		} else if (!db_error(q->db)) {
-			core_fail(&error, QUIPU_ERR_STORAGE, "damaged",
-				  "cannot upload a file: its database record is damaged");
+			runtime_fail(&error, QUIPU_ERR_STORAGE, "damaged",
+				     "cannot upload a file: its database record is damaged");
 			drop(q, id, &error);
 		}
 	}
@@ -316,7 +316,7 @@ int quipu_get_uploads(struct quipu *q, uint64_t conversation, struct quipu_uploa
 	struct buf storage = BUF_INIT;
 	struct quipu_uploads *list;
 	struct quipu_upload *items;
-	int rv = core_enter(q, 0, error);
+	int rv = runtime_enter(q, 0, error);
 
 	*uploads = NULL;
 	if (rv)
@@ -329,7 +329,7 @@ int quipu_get_uploads(struct quipu *q, uint64_t conversation, struct quipu_uploa
 			items[list->n++] = describe(q, list, &upload);
 	prim_wipe(&upload, sizeof upload);
 	prim_wipe_buf(&storage);
-	rv = core_leave(q, QUIPU_OK, error);
+	rv = runtime_leave(q, QUIPU_OK, error);
 	if (rv)
 		quipu_free(list);
 	else
@@ -340,19 +340,19 @@ int quipu_get_uploads(struct quipu *q, uint64_t conversation, struct quipu_uploa
 int quipu_cancel_upload(struct quipu *q, uint64_t upload, struct quipu_error *error)
 {
 	struct quipu_error cause;
-	int rv = core_enter(q, 0, error);
+	int rv = runtime_enter(q, 0, error);
 
 	if (rv)
 		return rv;
 	if (db_write(q->db) && pending_upload_exists(q->db, upload))
 		abandon(q, upload);
 	else
-		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			       "cannot cancel the upload: it has already ended");
-	rv = core_leave(q, rv, error);
+		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				  "cannot cancel the upload: it has already ended");
+	rv = runtime_leave(q, rv, error);
 	if (rv)
 		return rv;
-	core_fail(&cause, QUIPU_ERR_DENIED, "cancelled", "%s", quipu_explain("cancelled"));
+	runtime_fail(&cause, QUIPU_ERR_DENIED, "cancelled", "%s", quipu_explain("cancelled"));
 	sending_on_upload_failed(q, upload, &cause);
 	return QUIPU_OK;
 }

@@ -75,10 +75,10 @@ static void on_state(struct call_machine *m)
 static void publish(struct calls *c)
 {
 	const struct quipu_call *call = &c->machine.call;
-	struct client *engine = c->q->engine;
+	struct delivery_engine *engine = c->q->engine;
 
-	if (!c->changed ||
-	    (call->state == QUIPU_CALL_RINGING && engine && client_state(engine) == CLIENT_CATCHUP))
+	if (!c->changed || (call->state == QUIPU_CALL_RINGING && engine &&
+			    delivery_state(engine) == DELIVERY_CATCHUP))
 		return;
 	c->changed = false;
 	/* A call that ended before the application saw it is of no interest. */
@@ -86,7 +86,7 @@ static void publish(struct calls *c)
 	    (c->published.state == QUIPU_CALL_NONE || c->published.state == QUIPU_CALL_ENDED))
 		return;
 	c->published = *call;
-	core_emit(c->q, &(struct quipu_event){ .type = QUIPU_EVENT_CALL, .id = call->id });
+	runtime_emit(c->q, &(struct quipu_event){ .type = QUIPU_EVENT_CALL, .id = call->id });
 }
 
 static void on_data(struct call_machine *m, struct span text)
@@ -95,8 +95,8 @@ static void on_data(struct call_machine *m, struct span text)
 	char *copy = memcpy(xcalloc(1, text.n + 1), text.p, text.n);
 
 	publish(c);
-	core_emit(c->q, &(struct quipu_event){
-				.type = QUIPU_EVENT_CALL_DATA, .id = m->call.id, .name = copy });
+	runtime_emit(c->q, &(struct quipu_event){
+				   .type = QUIPU_EVENT_CALL_DATA, .id = m->call.id, .name = copy });
 	free(copy);
 }
 
@@ -142,13 +142,13 @@ static void on_ring(struct quipu *q, const struct client_record *r, const struct
 		call_machine_on_ring(&q->calls->machine, &ring, clock_us(q->clock));
 }
 
-static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *c)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
 {
 	struct call_machine *m = &q->calls->machine;
 
-	if (ev->type == CLIENT_EV_SETTLED)
+	if (ev->type == DELIVERY_EV_SETTLED)
 		call_machine_on_settled(m, ev->settled->mid, ev->settled->outcome == CLIENT_ACKED);
-	if (ev->type != CLIENT_EV_RECORD || !c || ev->record->group)
+	if (ev->type != DELIVERY_EV_RECORD || !c || ev->record->group)
 		return;
 	if (c->kind == CONTENT_CALL_RING)
 		on_ring(q, ev->record, c);
@@ -163,7 +163,7 @@ static int send_signal(struct quipu *q, enum content_kind kind, const char *text
 	uint64_t seq;
 
 	c.text = span_text(text);
-	return messenger_send(q->messenger, q->calls->machine.call.peer, &c, SIGNAL_TTL_S, &seq, e);
+	return sessions_send(q->sessions, q->calls->machine.call.peer, &c, SIGNAL_TTL_S, &seq, e);
 }
 
 static void on_poll(struct quipu *q)
@@ -184,7 +184,7 @@ static void on_poll(struct quipu *q)
 /* A stopped device is not polled, so its call would never time out. */
 static void on_committed(struct quipu *q)
 {
-	if (!core_is_polling(q) && call_machine_in_call(&q->calls->machine))
+	if (!runtime_is_polling(q) && call_machine_in_call(&q->calls->machine))
 		on_stopping(q);
 }
 
@@ -192,17 +192,17 @@ static uint64_t deadline_us(struct quipu *q)
 {
 	const struct call_machine *m = &q->calls->machine;
 
-	if (!core_is_polling(q))
+	if (!runtime_is_polling(q))
 		return UINT64_MAX;
 	return m->signal_due ? 0 : call_machine_deadline_us(m);
 }
 
-const struct core_module calls_module = {
+const struct runtime_module calls_module = {
 	.open = on_open,
 	.close = on_close,
 	.started = on_started,
 	.stopping = on_stopping,
-	.on_engine = on_engine,
+	.on_delivery = on_delivery,
 	.poll = on_poll,
 	.committed = on_committed,
 	.deadline_us = deadline_us,
@@ -231,7 +231,7 @@ const struct quipu_call *quipu_get_call(struct quipu *q)
 static int leave(struct quipu *q, int rv, struct quipu_error *error)
 {
 	publish(q->calls);
-	return core_leave(q, rv, error);
+	return runtime_leave(q, rv, error);
 }
 
 static int start_call(struct quipu *q, uint64_t account, bool video, struct quipu_error *error)
@@ -241,15 +241,16 @@ static int start_call(struct quipu *q, uint64_t account, bool video, struct quip
 	int rv;
 
 	if (!account || is_group_id(account) || account == q->account)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot call %016" PRIx64 ": it is not another account", account);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot call %016" PRIx64 ": it is not another account",
+				    account);
 	if (contacts_is_blocked(q, account))
-		return core_fail(error, QUIPU_ERR_DENIED, "denied",
-				 "cannot call %016" PRIx64 ": the account is blocked", account);
+		return runtime_fail(error, QUIPU_ERR_DENIED, "denied",
+				    "cannot call %016" PRIx64 ": the account is blocked", account);
 	if (call_machine_in_call(&q->calls->machine))
-		return core_fail(error, QUIPU_ERR_BUSY, "busy",
-				 "cannot call %016" PRIx64 ": another call is in progress",
-				 account);
+		return runtime_fail(error, QUIPU_ERR_BUSY, "busy",
+				    "cannot call %016" PRIx64 ": another call is in progress",
+				    account);
 	rand_fill(q->rand, c.mid, sizeof c.mid);
 	rv = timeline_queue(q, account, &c, 0, &id, error);
 	if (!rv)
@@ -260,22 +261,22 @@ static int start_call(struct quipu *q, uint64_t account, bool video, struct quip
 
 int quipu_call_start(struct quipu *q, uint64_t account, bool video, struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_CONNECT, error);
+	int rv = runtime_enter(q, RUNTIME_CONNECT, error);
 
 	return rv ? rv : leave(q, start_call(q, account, video, error), error);
 }
 
 static int reject_state(const char *verb, uint64_t id, struct quipu_error *error)
 {
-	return core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			 "cannot %s call %" PRIu64 ": no such call is in a suitable state", verb,
-			 id);
+	return runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			    "cannot %s call %" PRIu64 ": no such call is in a suitable state", verb,
+			    id);
 }
 
 int quipu_call_answer(struct quipu *q, uint64_t id, struct quipu_error *error)
 {
 	struct call_machine *m = &q->calls->machine;
-	int rv = core_enter(q, CORE_ACTIVE, error);
+	int rv = runtime_enter(q, RUNTIME_ACTIVE, error);
 
 	if (rv)
 		return rv;
@@ -287,7 +288,7 @@ int quipu_call_answer(struct quipu *q, uint64_t id, struct quipu_error *error)
 int quipu_call_end(struct quipu *q, uint64_t id, bool failed, struct quipu_error *error)
 {
 	struct call_machine *m = &q->calls->machine;
-	int rv = core_enter(q, CORE_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 
 	if (rv)
 		return rv;
@@ -305,21 +306,21 @@ static int send_data(struct quipu *q, uint64_t id, const char *text, struct quip
 	if (id != call->id || call->state != QUIPU_CALL_ACTIVE)
 		return reject_state("send data in", id, error);
 	if (!size || size > QUIPU_CALL_DATA_MAX || !utf8_valid(text, size))
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot send call data: it must be 1 to %d bytes of UTF-8",
-				 QUIPU_CALL_DATA_MAX);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot send call data: it must be 1 to %d bytes of UTF-8",
+				    QUIPU_CALL_DATA_MAX);
 	/* While the outbox has room the timeline's queue is empty, so the data cannot overtake the
 	 * CALL_STATUS that selects its recipient. */
-	if (!client_has_room(q->engine, call->peer, false) ||
-	    client_backlog(q->engine, call->peer) >= CLIENT_BACKLOG)
-		return core_fail(error, QUIPU_ERR_BUSY, "busy",
-				 "cannot send call data: too many messages are waiting");
-	return send_signal(q, CONTENT_CALL_DATA, text, &e) ? core_fail_err(error, &e) : QUIPU_OK;
+	if (!delivery_has_room(q->engine, call->peer, false) ||
+	    delivery_backlog(q->engine, call->peer) >= DELIVERY_BACKLOG)
+		return runtime_fail(error, QUIPU_ERR_BUSY, "busy",
+				    "cannot send call data: too many messages are waiting");
+	return send_signal(q, CONTENT_CALL_DATA, text, &e) ? runtime_fail_err(error, &e) : QUIPU_OK;
 }
 
 int quipu_call_send(struct quipu *q, uint64_t id, const char *text, struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_ACTIVE, error);
+	int rv = runtime_enter(q, RUNTIME_ACTIVE, error);
 
-	return rv ? rv : core_leave(q, send_data(q, id, text, error), error);
+	return rv ? rv : runtime_leave(q, send_data(q, id, text, error), error);
 }

@@ -5,7 +5,7 @@
 #define FIELD_MAX 512 /* bytes in a URL, user name or password */
 
 struct relay_op {
-	struct core_op core;
+	struct runtime_op common;
 	struct quipu_relay **out;
 };
 
@@ -35,35 +35,35 @@ static bool decode_relay(const json_t *json, struct quipu_relay *relay)
 	return true;
 }
 
-static void on_response(struct core_op *core, const struct core_response *r)
+static void on_response(struct runtime_op *common, const struct runtime_response *r)
 {
 	struct quipu_relay *relay = result_new(sizeof *relay);
 
 	if (r->ok && decode_relay(r->json, relay)) {
-		*((struct relay_op *)core)->out = relay;
-		core_op_succeed(core);
+		*((struct relay_op *)common)->out = relay;
+		runtime_op_succeed(common);
 		return;
 	}
 	quipu_free(relay);
 	if (r->ok)
-		core_op_fail(core, QUIPU_ERR_SERVER, "relay",
-			     "cannot fetch the relay credentials: malformed server response");
+		runtime_op_fail(common, QUIPU_ERR_SERVER, "relay",
+				"cannot fetch the relay credentials: malformed server response");
 	else
-		core_op_fail_response(core, r, "cannot fetch the relay credentials");
+		runtime_op_fail_response(common, r, "cannot fetch the relay credentials");
 }
 
 int quipu_get_relay(struct quipu *q, struct quipu_relay **relay, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct relay_op),
-						  .needs = CORE_ACTIVE };
-	struct relay_op *op = core_op_start(q, &type, user);
+	static const struct runtime_op_type type = { .size = sizeof(struct relay_op),
+						     .needs = RUNTIME_ACTIVE };
+	struct relay_op *op = runtime_op_start(q, &type, user);
 
 	*relay = NULL;
 	if (!op)
 		return user->error.code;
 	op->out = relay;
-	core_op_request(&op->core,
-			&(struct core_request){ .method = "GET", .path = "/v1/calls/relay" },
-			on_response);
+	runtime_op_request(&op->common,
+			   &(struct runtime_request){ .method = "GET", .path = "/v1/calls/relay" },
+			   on_response);
 	return QUIPU_OK;
 }

@@ -31,7 +31,7 @@ static inline uint64_t backoff_deadline_us(const struct backoff *b, struct quipu
 }
 
 /* Returns true if repeating the request may succeed. */
-static inline bool response_is_transient(const struct core_response *r)
+static inline bool response_is_transient(const struct runtime_response *r)
 {
 	return r->status == 0 || r->status == 401 || r->status == 429 || r->status >= 500;
 }

@@ -39,7 +39,7 @@ static void set_status(struct quipu *q, uint64_t account, uint8_t status)
 	if (changed)
 		timeline_on_consent(q, account);
 	if (changed & STATUS_BLOCKED)
-		core_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
+		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
 	contacts_list(q)->checked = false;
 }
 
@@ -88,7 +88,7 @@ static bool store_list(struct quipu *q, const json_t *response)
 		const char *id = json_string_value(json_object_get(item, "account"));
 		uint64_t account;
 
-		if (!id || !core_parse_id(id, &account) || is_group_id(account))
+		if (!id || !runtime_parse_id(id, &account) || is_group_id(account))
 			continue;
 		map_put(&listed, account, q);
 		if (json_is_true(json_object_get(item, "blocked")))
@@ -123,7 +123,7 @@ void contact_list_recheck(struct quipu *q, uint64_t account)
 
 void contact_list_started(struct quipu *q)
 {
-	const uint8_t *key = messenger_identity(q->messenger)->ik.public;
+	const uint8_t *key = sessions_identity(q->sessions)->ik.public;
 	struct buf b = BUF_INIT;
 
 	if (db_value_get(q->db, DB_VALUE_CONTACT, 0, &b) || b.len != SIGN_PUBLIC_LEN ||
@@ -138,52 +138,52 @@ void contact_list_started(struct quipu *q)
 /* ---- Requests ---------------------------------------------------------------------------- */
 
 struct contact_op {
-	struct core_op op;
+	struct runtime_op op;
 	uint64_t account;
 	uint8_t status; /* to be set */
 	unsigned conflicts;
 	char headers[IF_MATCH_SIZE]; /* empty for an unconditional request */
 };
 
-typedef void response_cb(struct core_op *op, const struct core_response *r);
+typedef void response_cb(struct runtime_op *op, const struct runtime_response *r);
 
-static void request_list(struct core_op *op, response_cb *done)
+static void request_list(struct runtime_op *op, response_cb *done)
 {
-	core_op_request(op, &(struct core_request){ .method = "GET", .path = "/v1/contacts" },
-			done);
+	runtime_op_request(op, &(struct runtime_request){ .method = "GET", .path = "/v1/contacts" },
+			   done);
 }
 
 static void request_status(struct contact_op *c, response_cb *done)
 {
 	char path[40];
-	struct core_request r = { .method = c->status ? "PUT" : "DELETE",
-				  .path = path,
-				  .headers = *c->headers ? c->headers : NULL };
+	struct runtime_request r = { .method = c->status ? "PUT" : "DELETE",
+				     .path = path,
+				     .headers = *c->headers ? c->headers : NULL };
 
 	snprintf(path, sizeof path, "/v1/contacts/%016" PRIx64, c->account);
 	if (c->status)
 		r.json = json_pack("{s:b}", c->status == STATUS_BLOCKED ? "blocked" : "accepted",
 				   1);
-	core_op_request(&c->op, &r, done);
+	runtime_op_request(&c->op, &r, done);
 }
 
-static const struct core_op_type contact_op_type = { .size = sizeof(struct contact_op),
-						     .needs = CORE_ACTIVE };
+static const struct runtime_op_type contact_op_type = { .size = sizeof(struct contact_op),
+							.needs = RUNTIME_ACTIVE };
 
-static void on_refreshed(struct core_op *op, const struct core_response *r)
+static void on_refreshed(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (!r->ok)
-		core_op_fail_response(op, r, "cannot fetch the block list");
+		runtime_op_fail_response(op, r, "cannot fetch the block list");
 	else if (!store_list(op->q, r->json))
-		core_op_fail(op, QUIPU_ERR_SERVER, "contacts",
-			     "cannot fetch the block list: the response is malformed");
+		runtime_op_fail(op, QUIPU_ERR_SERVER, "contacts",
+				"cannot fetch the block list: the response is malformed");
 	else
-		core_op_succeed(op);
+		runtime_op_succeed(op);
 }
 
 int quipu_refresh_contacts(struct quipu *q, struct quipu_op *user)
 {
-	struct contact_op *c = core_op_start(q, &contact_op_type, user);
+	struct contact_op *c = runtime_op_start(q, &contact_op_type, user);
 
 	if (!c)
 		return user->error.code;
@@ -199,8 +199,8 @@ static void share_status(struct quipu *q, uint64_t account, uint8_t status)
 	uint64_t seq;
 
 	put_be64(data, account);
-	if (q->messenger && messenger_has_other_devices(q->messenger))
-		messenger_send(q->messenger, q->account, &c, 0, &seq, NULL);
+	if (q->sessions && sessions_has_other_devices(q->sessions))
+		sessions_send(q->sessions, q->account, &c, 0, &seq, NULL);
 }
 
 /* The message may be outdated, so it counts only until the list has been fetched. */
@@ -213,30 +213,30 @@ void contact_list_on_record(struct quipu *q, const struct client_record *r, cons
 	contacts_list(q)->outdated = true;
 }
 
-static void on_block_response(struct core_op *op, const struct core_response *r)
+static void on_block_response(struct runtime_op *op, const struct runtime_response *r)
 {
 	const struct contact_op *c = (struct contact_op *)op;
 
 	if (!r->ok) {
-		core_op_fail_response(op, r, "cannot update the contact");
+		runtime_op_fail_response(op, r, "cannot update the contact");
 		return;
 	}
 	set_status(op->q, c->account, c->status);
 	share_status(op->q, c->account, c->status);
-	core_op_succeed(op);
+	runtime_op_succeed(op);
 }
 
 int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct contact_op),
-						  .needs = CORE_ACTIVE | CORE_DEVICE };
+	static const struct runtime_op_type type = { .size = sizeof(struct contact_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE };
 	struct contact_op *c;
 
 	if (!account || is_group_id(account) || account == q->account)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "contacts",
-				      "cannot block or unblock %s",
-				      is_group_id(account) ? "a group" : "your own account");
-	c = core_op_start(q, &type, user);
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "contacts",
+					 "cannot block or unblock %s",
+					 is_group_id(account) ? "a group" : "your own account");
+	c = runtime_op_start(q, &type, user);
 	if (!c)
 		return user->error.code;
 	c->account = account;
@@ -250,7 +250,7 @@ int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op
 /* Returns the lowest named account above `after` that has no status, or 0. */
 static uint64_t next_to_accept(struct quipu *q, uint64_t after)
 {
-	const struct crdt *state = core_account_state(q);
+	const struct crdt *state = runtime_account_state(q);
 	size_t i;
 
 	for (i = crdt_first(state, CRDT_NAME); i < state->n; i++) {
@@ -267,23 +267,23 @@ static uint64_t next_to_accept(struct quipu *q, uint64_t after)
 	return 0;
 }
 
-static void retry_later(struct core_op *op, const struct core_response *r)
+static void retry_later(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct backoff *backoff = &contacts_list(op->q)->backoff;
 
 	if (r->status && !backoff->failures)
-		core_warn(op->q, QUIPU_ERR_SERVER, "contacts",
-			  "cannot add a contact on the server: HTTP status %u %s", r->status,
-			  r->problem);
+		runtime_warn(op->q, QUIPU_ERR_SERVER, "contacts",
+			     "cannot add a contact on the server: HTTP status %u %s", r->status,
+			     r->problem);
 	backoff_fail(backoff, op->q);
 	contacts_list(op->q)->outdated = true;
-	core_op_succeed(op);
+	runtime_op_succeed(op);
 }
 
-static void on_accepted(struct core_op *op, const struct core_response *r);
+static void on_accepted(struct runtime_op *op, const struct runtime_response *r);
 
 /* The write is conditional, so that it cannot undo a block that another device has just made. */
-static void accept_next(struct contact_op *c, const struct core_response *r)
+static void accept_next(struct contact_op *c, const struct runtime_response *r)
 {
 	c->account = next_to_accept(c->op.q, c->account);
 	c->status = STATUS_ACCEPTED;
@@ -293,11 +293,11 @@ static void accept_next(struct contact_op *c, const struct core_response *r)
 		request_status(c, on_accepted);
 	} else {
 		contacts_list(c->op.q)->backoff = (struct backoff){ 0 };
-		core_op_succeed(&c->op);
+		runtime_op_succeed(&c->op);
 	}
 }
 
-static void on_list_fetched(struct core_op *op, const struct core_response *r)
+static void on_list_fetched(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct contact_op *c = (struct contact_op *)op;
 
@@ -308,7 +308,7 @@ static void on_list_fetched(struct core_op *op, const struct core_response *r)
 		retry_later(op, r);
 }
 
-static void on_accepted(struct core_op *op, const struct core_response *r)
+static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct contact_op *c = (struct contact_op *)op;
 
@@ -321,37 +321,37 @@ static void on_accepted(struct core_op *op, const struct core_response *r)
 		return;
 	}
 	if (!r->ok)
-		core_warn(op->q, QUIPU_ERR_SERVER, "contacts",
-			  "cannot add contact %016" PRIx64 " on the server: %s", c->account,
-			  *r->detail ? r->detail : r->problem);
+		runtime_warn(op->q, QUIPU_ERR_SERVER, "contacts",
+			     "cannot add contact %016" PRIx64 " on the server: %s", c->account,
+			     *r->detail ? r->detail : r->problem);
 	c->conflicts = 0;
 	if (!contacts_is_blocked(op->q, c->account))
 		set_status(op->q, c->account, r->ok ? STATUS_ACCEPTED : STATUS_REFUSED);
 	accept_next(c, r);
 }
 
-static void release_accept(struct core_op *op)
+static void release_accept(struct runtime_op *op)
 {
 	struct contact_list *list = contacts_list(op->q);
 
 	if (list) {
 		list->running = list->checked = false;
-		core_wake(op->q);
+		runtime_wake(op->q);
 	}
 }
 
 void contact_list_poll(struct quipu *q)
 {
-	static const struct core_op_type type = { .size = sizeof(struct contact_op),
-						  .needs = CORE_ACTIVE,
-						  .release = release_accept };
+	static const struct runtime_op_type type = { .size = sizeof(struct contact_op),
+						     .needs = RUNTIME_ACTIVE,
+						     .release = release_accept };
 	struct contact_list *list = contacts_list(q);
-	struct core_op *op;
+	struct runtime_op *op;
 	uint64_t checksum;
 
-	if (list->running || !core_wants_connection(q))
+	if (list->running || !runtime_wants_connection(q))
 		return;
-	checksum = core_account_state(q)->checksums[CRDT_NAME];
+	checksum = runtime_account_state(q)->checksums[CRDT_NAME];
 	if (!list->checked || list->checksum != checksum) {
 		list->checked = true;
 		list->checksum = checksum;
@@ -359,7 +359,7 @@ void contact_list_poll(struct quipu *q)
 	}
 	if (!list->pending || !backoff_elapsed(&list->backoff, q))
 		return;
-	op = core_op_start(q, &type, NULL);
+	op = runtime_op_start(q, &type, NULL);
 	list->running = op != NULL;
 	list->outdated = false;
 	if (op)

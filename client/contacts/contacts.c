@@ -37,7 +37,7 @@ struct contact_list *contacts_list(struct quipu *q)
 bool contacts_is_named(struct quipu *q, uint64_t account)
 {
 	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(core_account_state(q), CRDT_NAME,
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_NAME,
 						   crdt_conversation_key(key, account));
 
 	return entry && entry->value.n;
@@ -47,7 +47,7 @@ const char *quipu_name(struct quipu *q, uint64_t id)
 {
 	struct contacts *c = q->contacts;
 	char *result = c->results[c->next_result++ % NAME_RESULTS];
-	bool entered = core_enter(q, CORE_ACCOUNT, NULL) == QUIPU_OK;
+	bool entered = runtime_enter(q, RUNTIME_ACCOUNT, NULL) == QUIPU_OK;
 	const char *name = !entered ? NULL : id == q->account ? "me" : names_get(q, c->names, id);
 
 	if (name)
@@ -55,21 +55,21 @@ const char *quipu_name(struct quipu *q, uint64_t id)
 	else
 		snprintf(result, NAME_SIZE, "%016" PRIx64, id);
 	if (entered)
-		core_leave(q, QUIPU_OK, NULL);
+		runtime_leave(q, QUIPU_OK, NULL);
 	return result;
 }
 
 int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 
 	if (rv)
 		return rv;
 	*id = names_resolve(q, q->contacts->names, name);
 	if (!*id)
-		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			       "%s has no contact named \"%s\"", quipu_account(q)->name, name);
-	return core_leave(q, rv, error);
+		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				  "%s has no contact named \"%s\"", quipu_account(q)->name, name);
+	return runtime_leave(q, rv, error);
 }
 
 /* `name` is normalized, or empty to remove the name. */
@@ -87,10 +87,10 @@ static int write_name(struct quipu *q, uint64_t account, const char *name,
 		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, previous), span_text(""));
 	if (*name || contacts_is_named(q, account))
 		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, account), span_text(name));
-	rv = account_state_update(q->messenger, &delta, &e);
+	rv = account_state_update(q->sessions, &delta, &e);
 	crdt_release(&delta);
 	if (rv)
-		return core_fail_err(error, &e);
+		return runtime_fail_err(error, &e);
 	names_keep_suffixes(q, q->contacts->names);
 	if (*name)
 		contact_list_recheck(q, account);
@@ -105,17 +105,19 @@ int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 	int rv;
 
 	if (!account || account == q->account)
-		rv = core_fail(error, QUIPU_ERR_INVALID, "name", "cannot name %s",
-			       account ? "your own account" : "the account ID 0");
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name", "cannot name %s",
+				  account ? "your own account" : "the account ID 0");
 	else if (name && text_normalize_name(&text, span_text(name), QUIPU_NAME_MAX, &e))
-		rv = core_fail(error, QUIPU_ERR_INVALID, "name", "invalid contact name: %s", e.msg);
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name", "invalid contact name: %s",
+				  e.msg);
 	else if (name && name_is_reserved((const char *)text.data))
-		rv = core_fail(error, QUIPU_ERR_INVALID, "name",
-			       "invalid contact name \"%s\": \"me\" and account IDs are reserved",
-			       (const char *)text.data);
-	else if ((rv = core_enter(q, CORE_ACCOUNT | CORE_DEVICE, error)) == QUIPU_OK)
-		rv = core_leave(q, write_name(q, account, name ? (char *)text.data : "", error),
-				error);
+		rv = runtime_fail(
+			error, QUIPU_ERR_INVALID, "name",
+			"invalid contact name \"%s\": \"me\" and account IDs are reserved",
+			(const char *)text.data);
+	else if ((rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error)) == QUIPU_OK)
+		rv = runtime_leave(q, write_name(q, account, name ? (char *)text.data : "", error),
+				   error);
 	prim_wipe_buf(&text);
 	return rv;
 }
@@ -124,7 +126,7 @@ int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 
 static void append_named(struct quipu *q, struct buf *ids)
 {
-	const struct crdt *state = core_account_state(q);
+	const struct crdt *state = runtime_account_state(q);
 	size_t i;
 
 	for (i = crdt_first(state, CRDT_NAME); i < state->n; i++) {
@@ -186,14 +188,14 @@ static struct quipu_contacts *list_contacts(struct quipu *q)
 
 int quipu_get_contacts(struct quipu *q, struct quipu_contacts **contacts, struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 	struct quipu_contacts *list;
 
 	*contacts = NULL;
 	if (rv)
 		return rv;
 	list = list_contacts(q);
-	rv = core_leave(q, QUIPU_OK, error);
+	rv = runtime_leave(q, QUIPU_OK, error);
 	if (rv)
 		quipu_free(list);
 	else
@@ -218,13 +220,13 @@ static void on_close(struct quipu *q)
 	q->contacts = NULL;
 }
 
-static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *c)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
 {
-	if (ev->type == CLIENT_EV_RECORD && c) {
+	if (ev->type == DELIVERY_EV_RECORD && c) {
 		timer_recovery_on_record(q, &q->contacts->timers, ev->record, c);
 		contact_list_on_record(q, ev->record, c);
 	}
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
+	if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_LIVE)
 		q->contacts->list.backoff = (struct backoff){ 0 };
 }
 
@@ -247,11 +249,11 @@ static bool is_busy(struct quipu *q)
 	       (!c->list.backoff.failures && (c->list.running || c->list.pending));
 }
 
-const struct core_module contacts_module = {
+const struct runtime_module contacts_module = {
 	.open = on_open,
 	.close = on_close,
 	.started = contact_list_started,
-	.on_engine = on_engine,
+	.on_delivery = on_delivery,
 	.poll = on_poll,
 	.deadline_us = deadline_us,
 	.busy = is_busy,

@@ -193,7 +193,7 @@ void group_info_set(struct quipu *q, struct group_info *info, const struct group
 		info->flags |= GROUP_HAS_PICTURE;
 	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, info->id, d->picture.p, d->picture.n);
 	group_info_save(q, info);
-	core_emit_change(q, QUIPU_EVENT_PROFILE, info->id);
+	runtime_emit_change(q, QUIPU_EVENT_PROFILE, info->id);
 }
 
 void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,

@@ -1,8 +1,9 @@
 /* The titles and pictures of groups, together called their info, as stored in the database.
  *
- * The signed group state holds only a ciphertext that commits to the info (client/e2ee/group/title.h).
- * The info itself arrives in encrypted messages, and is accepted if it matches that ciphertext. A
- * device keeps the last info that it knew until it obtains the current one. */
+ * The signed group state holds only a ciphertext that commits to the info
+ * (client/e2ee/group/title.h). The info itself arrives in encrypted messages, and is accepted if it
+ * matches that ciphertext. A device keeps the last info that it knew until it obtains the current
+ * one. */
 #ifndef QUIPU_CLIENT_CONTACTS_GROUP_INFO_H
 #define QUIPU_CLIENT_CONTACTS_GROUP_INFO_H
 
@@ -54,7 +55,7 @@ struct group_table *group_table(struct quipu *q);
 void group_table_load(struct quipu *q, struct group_table *t);
 void group_table_clear(struct group_table *t);
 
-/* The results are valid until the cache is dropped, which core_enter() may do. */
+/* The results are valid until the cache is dropped, which runtime_enter() may do. */
 struct group_info *group_info_find(struct quipu *q, uint64_t group);
 struct group_info *group_info_find_or_add(struct quipu *q, uint64_t group);
 /* Stores a record, and clears `checked`. */

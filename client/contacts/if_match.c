@@ -6,7 +6,7 @@
 #define ETAG_MAX 24
 #define CONTENT_TYPE "Content-Type: application/json\r\n"
 
-void if_match_headers(char headers[IF_MATCH_SIZE], const struct core_response *r)
+void if_match_headers(char headers[IF_MATCH_SIZE], const struct runtime_response *r)
 {
 	size_t n = 0, i;
 	const char *etag = r->ok ? client_response_header(r->http, "ETag", &n) : NULL;

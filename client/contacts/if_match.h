@@ -9,6 +9,6 @@
 
 /* Builds the headers of a JSON request that replaces the version in the response `r`. The request
  * is unconditional if `r` has no valid ETag. */
-void if_match_headers(char headers[IF_MATCH_SIZE], const struct core_response *r);
+void if_match_headers(char headers[IF_MATCH_SIZE], const struct runtime_response *r);
 
 #endif

@@ -102,7 +102,7 @@ static void add_chosen(struct name_table *t, const struct crdt_entry *entry, con
 
 static void update_chosen(struct quipu *q, struct names *names)
 {
-	const struct crdt *state = core_account_state(q);
+	const struct crdt *state = runtime_account_state(q);
 	struct buf text = BUF_INIT;
 	size_t i;
 
@@ -200,7 +200,7 @@ static uint64_t resolve_reserved(const struct quipu *q, const char *text)
 	uint64_t id;
 
 	text_fold(&folded, span_text(text));
-	if (!core_parse_id((const char *)folded.data, &id))
+	if (!runtime_parse_id((const char *)folded.data, &id))
 		id = strcmp((const char *)folded.data, "me") == 0 ? q->account : 0;
 	buf_release(&folded);
 	return id;

@@ -52,7 +52,7 @@ uint64_t profile_version(struct quipu *q, uint64_t account)
 
 static void emit_change(struct quipu *q, uint64_t account)
 {
-	core_emit_change(q, QUIPU_EVENT_PROFILE, account);
+	runtime_emit_change(q, QUIPU_EVENT_PROFILE, account);
 }
 
 void profile_put(struct quipu *q, uint64_t account, const struct user_profile *p)

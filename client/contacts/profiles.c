@@ -63,7 +63,7 @@ static void derive_own_key(struct quipu *q, uint8_t key[PROFILE_KEY_LEN])
 {
 	uint8_t state_key[PRIM_KEY];
 
-	messenger_state_key(q->messenger, state_key);
+	sessions_state_key(q->sessions, state_key);
 	profile_derive_key(key, state_key);
 	prim_wipe(state_key, sizeof state_key);
 }
@@ -111,7 +111,7 @@ void profiles_set_initial_name(struct quipu *q, const char *name)
 /* ---- Operations -------------------------------------------------------------------------- */
 
 struct profile_op {
-	struct core_op op;
+	struct runtime_op op;
 	uint64_t account;
 	uint8_t key[PROFILE_KEY_LEN];
 	uint64_t wanted; /* the version that was announced when the operation started */
@@ -122,7 +122,7 @@ struct profile_op {
 	unsigned conflicts;
 };
 
-static void release_op(struct core_op *op)
+static void release_op(struct runtime_op *op)
 {
 	struct profile_op *o = (struct profile_op *)op;
 
@@ -131,20 +131,21 @@ static void release_op(struct core_op *op)
 	prim_wipe_buf(&o->sent);
 	if (!op->user && op->q->profiles) {
 		op->q->profiles->running = false;
-		core_wake(op->q);
+		runtime_wake(op->q);
 	}
 }
 
-static void fail_request(struct core_op *op, const struct core_response *r, const char *action)
+static void fail_request(struct runtime_op *op, const struct runtime_response *r,
+			 const char *action)
 {
 	if (!op->user)
 		backoff_fail(&op->q->profiles->backoff, op->q);
-	core_op_fail_response(op, r, action);
+	runtime_op_fail_response(op, r, action);
 }
 
 /* Decrypts the response, and stores the profile if it is newer than the local one. Returns its
  * version, or 0 if the server has no profile that this key decrypts. */
-static uint64_t merge_response(const struct profile_op *o, const struct core_response *r)
+static uint64_t merge_response(const struct profile_op *o, const struct runtime_response *r)
 {
 	struct buf blob = BUF_INIT, storage = BUF_INIT;
 	struct user_profile remote = { 0 };
@@ -171,12 +172,12 @@ static void finish_own(struct profile_op *o, uint64_t published)
 	prim_wipe(&k, sizeof k);
 	q->profiles->own.loaded = false;
 	q->profiles->own.fetched = o->wanted;
-	core_op_succeed(&o->op);
+	runtime_op_succeed(&o->op);
 }
 
 static void fetch(struct profile_op *o);
 
-static void on_published(struct core_op *op, const struct core_response *r)
+static void on_published(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct profile_op *o = (struct profile_op *)op;
 	struct user_profile p;
@@ -193,13 +194,13 @@ static void on_published(struct core_op *op, const struct core_response *r)
 	}
 }
 
-static void publish(struct profile_op *o, struct user_profile *p, const struct core_response *r)
+static void publish(struct profile_op *o, struct user_profile *p, const struct runtime_response *r)
 {
 	struct buf blob = BUF_INIT;
 	char headers[IF_MATCH_SIZE];
-	struct core_request request = { .method = "PUT",
-					.path = "/v1/profile",
-					.headers = headers };
+	struct runtime_request request = { .method = "PUT",
+					   .path = "/v1/profile",
+					   .headers = headers };
 
 	p->version = next_version(o->op.q, p->version);
 	if (o->set_name)
@@ -211,11 +212,11 @@ static void publish(struct profile_op *o, struct user_profile *p, const struct c
 	profile_encrypt(o->key, o->account, p, o->op.q->rand, &blob);
 	if_match_headers(headers, r);
 	request.json = json_pack("{s:o}", "profile", json_bytes(blob.data, blob.len));
-	core_op_request(&o->op, &request, on_published);
+	runtime_op_request(&o->op, &request, on_published);
 	buf_release(&blob);
 }
 
-static void on_own_fetched(struct profile_op *o, const struct core_response *r)
+static void on_own_fetched(struct profile_op *o, const struct runtime_response *r)
 {
 	uint64_t remote = merge_response(o, r);
 	struct buf storage = BUF_INIT;
@@ -237,7 +238,7 @@ static void set_pending(struct profiles *p, struct peer *peer, bool pending)
 }
 
 /* A missing version is fetched a few more times, because a message can overtake its profile. */
-static void on_other_fetched(struct profile_op *o, const struct core_response *r)
+static void on_other_fetched(struct profile_op *o, const struct runtime_response *r)
 {
 	struct quipu *q = o->op.q;
 	struct peer *peer = map_get(&q->profiles->peers, o->account);
@@ -258,15 +259,15 @@ static void on_other_fetched(struct profile_op *o, const struct core_response *r
 	}
 	prim_wipe(&k, sizeof k);
 	if (version)
-		core_op_succeed(&o->op);
+		runtime_op_succeed(&o->op);
 	else
-		core_op_fail(&o->op, QUIPU_ERR_NOT_FOUND, "not-found",
-			     "cannot fetch the profile of %016" PRIx64
-			     ": the server has none that this device can decrypt",
-			     o->account);
+		runtime_op_fail(&o->op, QUIPU_ERR_NOT_FOUND, "not-found",
+				"cannot fetch the profile of %016" PRIx64
+				": the server has none that this device can decrypt",
+				o->account);
 }
 
-static void on_fetched(struct core_op *op, const struct core_response *r)
+static void on_fetched(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct profile_op *o = (struct profile_op *)op;
 
@@ -283,14 +284,14 @@ static void fetch(struct profile_op *o)
 	char path[40];
 
 	snprintf(path, sizeof path, "/v1/profile/%016" PRIx64, o->account);
-	core_op_request(&o->op, &(struct core_request){ .method = "GET", .path = path },
-			on_fetched);
+	runtime_op_request(&o->op, &(struct runtime_request){ .method = "GET", .path = path },
+			   on_fetched);
 }
 
 static uint64_t shared_version(struct quipu *q)
 {
 	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(core_account_state(q), CRDT_PROFILE,
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_PROFILE,
 						   crdt_conversation_key(key, q->account));
 
 	return entry ? entry->number : 0;
@@ -299,14 +300,14 @@ static uint64_t shared_version(struct quipu *q)
 /* Starts to fetch a profile. `user` is NULL for background work in the holder. */
 static struct profile_op *start_op(struct quipu *q, uint64_t account, struct quipu_op *user)
 {
-	static const struct core_op_type plain = { .size = sizeof(struct profile_op),
-						   .needs = CORE_ACTIVE,
-						   .release = release_op },
-					 with_keys = { .size = sizeof(struct profile_op),
-						       .needs = CORE_ACTIVE | CORE_DEVICE,
-						       .release = release_op };
+	static const struct runtime_op_type plain = { .size = sizeof(struct profile_op),
+						      .needs = RUNTIME_ACTIVE,
+						      .release = release_op },
+					    with_keys = { .size = sizeof(struct profile_op),
+							  .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+							  .release = release_op };
 	bool own = account == q->account;
-	struct profile_op *o = core_op_start(q, own && user ? &with_keys : &plain, user);
+	struct profile_op *o = runtime_op_start(q, own && user ? &with_keys : &plain, user);
 	struct profile_key k;
 
 	if (!o)
@@ -318,14 +319,14 @@ static struct profile_op *start_op(struct quipu *q, uint64_t account, struct qui
 	prim_wipe(&k, sizeof k);
 	if (own)
 		derive_own_key(q, o->key);
-	if (own && messenger_unlisted(q->messenger))
-		core_op_fail(&o->op, QUIPU_ERR_DENIED, "not-linked",
-			     "cannot access the profile: this device is not linked");
+	if (own && sessions_unlisted(q->sessions))
+		runtime_op_fail(&o->op, QUIPU_ERR_DENIED, "not-linked",
+				"cannot access the profile: this device is not linked");
 	else if (!own && !o->wanted && user)
-		core_op_fail(&o->op, QUIPU_ERR_NOT_FOUND, "not-found",
-			     "cannot fetch the profile of %016" PRIx64
-			     ": its key arrives with the account's next message",
-			     account);
+		runtime_op_fail(&o->op, QUIPU_ERR_NOT_FOUND, "not-found",
+				"cannot fetch the profile of %016" PRIx64
+				": its key arrives with the account's next message",
+				account);
 	else
 		fetch(o);
 	return o;
@@ -344,11 +345,13 @@ int quipu_set_profile(struct quipu *q, const char *name, const struct quipu_pict
 	struct err e;
 
 	if (name && text_normalize_name(&text, span_text(name), QUIPU_NAME_MAX, &e))
-		core_op_reject(user, QUIPU_ERR_INVALID, "name", "invalid profile name: %s", e.msg);
+		runtime_op_reject(user, QUIPU_ERR_INVALID, "name", "invalid profile name: %s",
+				  e.msg);
 	else if (picture && picture->size > QUIPU_PICTURE_MAX)
-		core_op_reject(user, QUIPU_ERR_INVALID, "picture",
-			       "cannot set the profile: the picture is %zu bytes, the limit is %d",
-			       picture->size, QUIPU_PICTURE_MAX);
+		runtime_op_reject(
+			user, QUIPU_ERR_INVALID, "picture",
+			"cannot set the profile: the picture is %zu bytes, the limit is %d",
+			picture->size, QUIPU_PICTURE_MAX);
 	else
 		o = start_op(q, q->account, user);
 	if (!o) {
@@ -367,7 +370,7 @@ int quipu_get_profile(struct quipu *q, uint64_t account, struct quipu_profile **
 		      struct quipu_error *error)
 {
 	struct buf storage = BUF_INIT, name = BUF_INIT;
-	int rv = core_enter(q, CORE_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 	struct quipu_profile *result;
 	struct user_profile p;
 
@@ -376,11 +379,11 @@ int quipu_get_profile(struct quipu *q, uint64_t account, struct quipu_profile **
 		return rv;
 	profile_get(q, account, &p, &storage);
 	if (!p.version)
-		rv = core_fail(
+		rv = runtime_fail(
 			error, QUIPU_ERR_NOT_FOUND, "not-found",
 			"no profile of %s is known: a profile arrives with its owner's messages",
 			quipu_name(q, account));
-	rv = core_leave(q, rv, error);
+	rv = runtime_leave(q, rv, error);
 	if (!rv) {
 		*profile = result = result_new(sizeof *result);
 		result->name = text_normalize_name(&name, p.name, QUIPU_NAME_MAX, NULL) ?
@@ -424,7 +427,7 @@ static bool may_fetch(struct quipu *q, struct peer *peer, const struct client_re
 	uint64_t now = clock_us(q->clock);
 
 	return !token_bucket_take(&peer->fetches_us, now, PEER_BURST, RECHECK_US) &&
-	       (messenger_may_respond(q->messenger, r) ||
+	       (sessions_may_respond(q->sessions, r) ||
 		!token_bucket_take(&q->profiles->strangers_us, now, STRANGER_BURST, STRANGER_US));
 }
 
@@ -505,25 +508,25 @@ static void on_invalidate(struct quipu *q)
 	q->profiles->own.loaded = false;
 }
 
-static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *c)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
 {
-	if (ev->type == CLIENT_EV_RECORD && c && c->profile_version &&
+	if (ev->type == DELIVERY_EV_RECORD && c && c->profile_version &&
 	    ev->record->from != q->account)
 		on_announcement(q, ev->record, c);
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
+	if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_LIVE)
 		q->profiles->backoff = (struct backoff){ 0 };
 }
 
 /* After an identity change, the account may belong to another person. */
-static void on_messenger(struct quipu *q, const struct messenger_event *ev)
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	struct peer *peer;
 
-	if ((ev->type != MESSENGER_EV_IDENTITY && ev->type != MESSENGER_EV_FORGOTTEN) ||
+	if ((ev->type != SESSIONS_EV_IDENTITY && ev->type != SESSIONS_EV_FORGOTTEN) ||
 	    ev->account == q->account)
 		return;
 	profile_forget(q, ev->account);
-	core_emit_change(q, QUIPU_EVENT_PROFILE, ev->account);
+	runtime_emit_change(q, QUIPU_EVENT_PROFILE, ev->account);
 	peer = map_del(&q->profiles->peers, ev->account);
 	if (peer)
 		set_pending(q->profiles, peer, false);
@@ -542,16 +545,16 @@ static void on_outgoing(struct quipu *q, uint64_t to, struct content *c)
 
 static void share_version(struct quipu *q, uint64_t version)
 {
-	struct messenger_contact_info self;
+	struct sessions_contact_info self;
 	struct crdt delta;
 	uint8_t key[8];
 
-	messenger_get_contact(q->messenger, q->account, &self);
+	sessions_get_contact(q->sessions, q->account, &self);
 	if (self.devices < 2)
 		return;
 	crdt_init(&delta);
 	crdt_raise(&delta, CRDT_PROFILE, crdt_conversation_key(key, q->account), version);
-	account_state_update(q->messenger, &delta, NULL);
+	account_state_update(q->sessions, &delta, NULL);
 	crdt_release(&delta);
 }
 
@@ -563,7 +566,7 @@ static void check_own(struct quipu *q)
 	load_own(q);
 	if (p->own.published > shared)
 		share_version(q, p->own.published);
-	p->own.due = !messenger_unlisted(q->messenger) &&
+	p->own.due = !sessions_unlisted(q->sessions) &&
 		     (p->own.version > p->own.published ||
 		      (shared > p->own.version && shared > p->own.fetched));
 }
@@ -599,7 +602,7 @@ static void on_poll(struct quipu *q)
 	uint64_t account;
 
 	check_own(q);
-	if (!core_wants_connection(q))
+	if (!runtime_wants_connection(q))
 		return;
 	if (!p->scanned)
 		db_value_each(q->db, DB_VALUE_PROFILE_KEY, scan_key, p);
@@ -633,13 +636,13 @@ static bool is_busy(struct quipu *q)
 	return !p->backoff.failures && (p->own.due || next_to_fetch(q, true));
 }
 
-const struct core_module profiles_module = {
+const struct runtime_module profiles_module = {
 	.open = on_open,
 	.close = on_close,
 	.started = on_started,
 	.invalidate = on_invalidate,
-	.on_engine = on_engine,
-	.on_messenger = on_messenger,
+	.on_delivery = on_delivery,
+	.on_sessions = on_sessions,
 	.on_outgoing = on_outgoing,
 	.poll = on_poll,
 	.deadline_us = deadline_us,

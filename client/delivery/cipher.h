@@ -17,10 +17,10 @@
 #include "base/proto/devlist.h"
 #include "client/store/store.h"
 
-struct client_cipher;
+struct delivery_cipher;
 
 /* An encrypted inbox record. The pointers are borrowed. */
-struct client_in_envelope {
+struct delivery_in_envelope {
 	struct client_record record; /* its body is the ciphertext */
 	uint64_t offset;	     /* log offset of a body that must be fetched; 0 if inline */
 	uint32_t list_epoch; /* epoch of this account's device list, as used by the sender */
@@ -29,45 +29,45 @@ struct client_in_envelope {
 	uint32_t key_len;
 };
 
-enum client_encrypt_result {
-	CLIENT_ENCRYPT_OK, /* *out is valid until the next call */
-	/* The message waits for keys until client_keys_ready(). If the wait may be long, *problem
+enum delivery_encrypt_result {
+	DELIVERY_ENCRYPT_OK, /* *out is valid until the next call */
+	/* The message waits for keys until delivery_keys_ready(). If the wait may be long, *problem
 	 * is set to the static name of its cause. */
-	CLIENT_ENCRYPT_DEFERRED,
-	CLIENT_ENCRYPT_REJECTED, /* *problem is set to a static problem name */
+	DELIVERY_ENCRYPT_DEFERRED,
+	DELIVERY_ENCRYPT_REJECTED, /* *problem is set to a static problem name */
 };
 
-enum client_decrypt_result {
-	CLIENT_DECRYPT_OK,	 /* `content` is filled */
-	CLIENT_DECRYPT_DEFERRED, /* saved for client_decrypt_deferred() */
-	CLIENT_DECRYPT_SILENT,	 /* internal, duplicate or invalid; not delivered */
-	CLIENT_DECRYPT_FAILED,	 /* reported to the application as unreadable */
+enum delivery_decrypt_result {
+	DELIVERY_DECRYPT_OK,	   /* `content` is filled */
+	DELIVERY_DECRYPT_DEFERRED, /* saved for delivery_decrypt_deferred() */
+	DELIVERY_DECRYPT_SILENT,   /* internal, duplicate or invalid; not delivered */
+	DELIVERY_DECRYPT_FAILED,   /* reported to the application as unreadable */
 };
 
 /* The server's report that an envelope does not cover the current devices (409 or 410). */
-struct client_device_mismatch {
+struct delivery_device_mismatch {
 	bool own;	  /* concerns the copy for the sender's other devices */
 	unsigned n_stale; /* removed devices for which the envelope has keys */
 	uint32_t stale[DEVLIST_DEVICES_MAX];
 };
 
-struct client_cipher_ops {
-	enum client_encrypt_result (*encrypt)(struct client_cipher *cipher,
-					      const struct client_entry *e,
-					      struct client_out_envelope *out,
-					      const char **problem);
-	void (*on_mismatch)(struct client_cipher *cipher, const struct client_entry *e,
-			    const struct client_device_mismatch *m);
+struct delivery_cipher_ops {
+	enum delivery_encrypt_result (*encrypt)(struct delivery_cipher *cipher,
+						const struct client_entry *e,
+						struct client_out_envelope *out,
+						const char **problem);
+	void (*on_mismatch)(struct delivery_cipher *cipher, const struct client_entry *e,
+			    const struct delivery_device_mismatch *m);
 	/* `content` receives the plaintext, which the engine wipes after delivery. */
-	enum client_decrypt_result (*decrypt)(struct client_cipher *cipher,
-					      const struct client_in_envelope *envelope,
-					      struct buf *content);
+	enum delivery_decrypt_result (*decrypt)(struct delivery_cipher *cipher,
+						const struct delivery_in_envelope *envelope,
+						struct buf *content);
 	/* Optional. Called in the transaction that stores an encrypted message's outcome. */
-	void (*on_settled)(struct client_cipher *cipher, const struct client_settled *d);
+	void (*on_settled)(struct delivery_cipher *cipher, const struct client_settled *d);
 };
 
-struct client_cipher {
-	const struct client_cipher_ops *ops;
+struct delivery_cipher {
+	const struct delivery_cipher_ops *ops;
 };
 
 #endif

@@ -13,7 +13,7 @@
 
 #define US_PER_MS 1000ull
 
-const char *client_state_name(enum client_state st)
+const char *delivery_state_name(enum delivery_state st)
 {
 	static const char *const name[] = { "idle", "dial", "hello", "catchup", "live", "stopped" };
 
@@ -22,24 +22,24 @@ const char *client_state_name(enum client_state st)
 
 /* ---- states --------------------------------------------------------------- */
 
-#define S(st) (1u << CLIENT_##st)
+#define S(st) (1u << DELIVERY_##st)
 static const uint8_t allowed_transitions[] = {
-	[CLIENT_IDLE] = S(DIAL) | S(STOPPED),
-	[CLIENT_DIAL] = S(HELLO) | S(IDLE) | S(STOPPED),
-	[CLIENT_HELLO] = S(CATCHUP) | S(IDLE) | S(STOPPED),
-	[CLIENT_CATCHUP] = S(LIVE) | S(IDLE) | S(STOPPED),
-	[CLIENT_LIVE] = S(IDLE) | S(STOPPED),
-	[CLIENT_STOPPED] = S(IDLE),
+	[DELIVERY_IDLE] = S(DIAL) | S(STOPPED),
+	[DELIVERY_DIAL] = S(HELLO) | S(IDLE) | S(STOPPED),
+	[DELIVERY_HELLO] = S(CATCHUP) | S(IDLE) | S(STOPPED),
+	[DELIVERY_CATCHUP] = S(LIVE) | S(IDLE) | S(STOPPED),
+	[DELIVERY_LIVE] = S(IDLE) | S(STOPPED),
+	[DELIVERY_STOPPED] = S(IDLE),
 };
 #undef S
 
-void client_set_state(struct client *c, enum client_state st, const char *reason)
+void delivery_set_state(struct delivery_engine *c, enum delivery_state st, const char *reason)
 {
-	struct client_event ev = { .type = CLIENT_EV_STATE, .state = st };
+	struct delivery_event ev = { .type = DELIVERY_EV_STATE, .state = st };
 
 	AN(allowed_transitions[c->state] >> st & 1);
 	c->state = st;
-	c->since_us = client_now(c);
+	c->since_us = delivery_now(c);
 	if (reason != c->reason)
 		snprintf(c->reason, sizeof c->reason, "%s", reason ? reason : "");
 	ev.reason = c->reason[0] ? c->reason : NULL;
@@ -47,22 +47,22 @@ void client_set_state(struct client *c, enum client_state st, const char *reason
 		c->cfg.event(c->cfg.arg, &ev);
 }
 
-void client_stop(struct client *c, const char *reason)
+void delivery_stop(struct delivery_engine *c, const char *reason)
 {
-	if (c->state == CLIENT_STOPPED)
+	if (c->state == DELIVERY_STOPPED)
 		return;
 	c->want_close = c->has_connection;
-	client_set_state(c, CLIENT_STOPPED, reason);
+	delivery_set_state(c, DELIVERY_STOPPED, reason);
 }
 
-void client_store_failed(struct client *c, const struct err *e)
+void delivery_store_failed(struct delivery_engine *c, const struct err *e)
 {
 	if (c->err.code == 0)
 		c->err = *e;
-	client_stop(c, "store");
+	delivery_stop(c, "store");
 }
 
-void client_disconnect(struct client *c, unsigned code, const char *reason)
+void delivery_disconnect(struct delivery_engine *c, unsigned code, const char *reason)
 {
 	if (c->want_close)
 		return;
@@ -71,7 +71,7 @@ void client_disconnect(struct client *c, unsigned code, const char *reason)
 	snprintf(c->reason, sizeof c->reason, "%s", reason);
 }
 
-bool client_sync(struct client *c)
+bool delivery_sync(struct delivery_engine *c)
 {
 	struct err e;
 
@@ -80,7 +80,7 @@ bool client_sync(struct client *c)
 	if (!c->dirty)
 		return true;
 	if (c->cfg.store->ops->sync(c->cfg.store, &e)) {
-		client_store_failed(c, &e);
+		delivery_store_failed(c, &e);
 		return false;
 	}
 	c->dirty = false;
@@ -88,7 +88,7 @@ bool client_sync(struct client *c)
 	return true;
 }
 
-void client_observe_timestamps(struct client *c, uint64_t lamport, uint64_t stamp)
+void delivery_observe_timestamps(struct delivery_engine *c, uint64_t lamport, uint64_t stamp)
 {
 	uint64_t observed = lamport > stamp ? lamport : stamp;
 
@@ -96,9 +96,9 @@ void client_observe_timestamps(struct client *c, uint64_t lamport, uint64_t stam
 		c->lamport = observed + 1;
 }
 
-void client_advance_clock(struct client *c, uint64_t lamport)
+void delivery_advance_clock(struct delivery_engine *c, uint64_t lamport)
 {
-	client_observe_timestamps(c, lamport, 0);
+	delivery_observe_timestamps(c, lamport, 0);
 }
 
 /* ---- opening and closing -------------------------------------------------- */
@@ -109,7 +109,8 @@ static void load_entry(void *arg, const struct client_entry *e)
 }
 
 /* Stored values go into frames unchanged, and the encoder asserts their ranges. */
-static int check_loaded_state(const struct client *c, const struct client_meta *m, struct err *e)
+static int check_loaded_state(const struct delivery_engine *c, const struct client_meta *m,
+			      struct err *e)
 {
 	if (m->cursor > WIRE_U_MAX || m->lamport > WIRE_U_MAX ||
 	    m->counter > SEND_COUNTER_MAX - c->outbox.n - 1)
@@ -124,22 +125,22 @@ static int check_loaded_state(const struct client *c, const struct client_meta *
 	return 0;
 }
 
-int client_open(struct client **out, const struct client_config *cfg, struct err *e)
+int delivery_open(struct delivery_engine **out, const struct delivery_config *cfg, struct err *e)
 {
 	struct client_meta m;
-	struct client *c;
+	struct delivery_engine *c;
 	unsigned i;
 	int rv;
 
 	if (!cfg->token || !cfg->agent || strlen(cfg->agent) > 64 ||
-	    strlen(cfg->token) > CLIENT_TOKEN_MAX)
+	    strlen(cfg->token) > DELIVERY_TOKEN_MAX)
 		return err_set(e, ERR_INVALID,
 			       "cannot start client: it requires a token of at most 2048 "
 			       "bytes and an agent name of at most 64 bytes");
-	if (cfg->n_gateways > CLIENT_GATEWAYS_MAX || (cfg->n_gateways == 0 && !cfg->message_mode))
+	if (cfg->n_gateways > DELIVERY_GATEWAYS_MAX || (cfg->n_gateways == 0 && !cfg->message_mode))
 		return err_set(e, ERR_INVALID,
 			       "cannot start client: between 1 and %u gateway URLs are required",
-			       CLIENT_GATEWAYS_MAX);
+			       DELIVERY_GATEWAYS_MAX);
 	rv = gateway_urls_check(cfg->gateways, cfg->n_gateways, e);
 	if (rv)
 		return rv;
@@ -166,26 +167,26 @@ int client_open(struct client **out, const struct client_config *cfg, struct err
 	c->inbox.cursor = c->inbox.end = m.cursor;
 	c->inbox.epoch = m.epoch;
 	c->inbox.has_cursor = m.has_cursor;
-	c->inbox.window = cfg->window ? cfg->window : CLIENT_WINDOW;
+	c->inbox.window = cfg->window ? cfg->window : DELIVERY_WINDOW;
 	c->token = xstrdup(cfg->token);
 	c->agent = xstrdup(cfg->agent);
 	for (i = 0; i < cfg->n_gateways; i++)
 		c->gateways[i] = xstrdup(cfg->gateways[i]);
 	if (cfg->n_gateways)
 		c->gateway = (unsigned)rand_below(cfg->rand, cfg->n_gateways);
-	c->dial_us = client_now(c);
+	c->dial_us = delivery_now(c);
 	*out = c;
 	return 0;
 }
 
-void client_free(struct client *c)
+void delivery_free(struct delivery_engine *c)
 {
 	unsigned i;
 
 	if (!c)
 		return;
 	outbox_release(&c->outbox);
-	client_transport_release(c);
+	delivery_transport_release(c);
 	buf_release(&c->ephemeral.list);
 	for (i = 0; i < c->cfg.n_gateways; i++)
 		free(c->gateways[i]);
@@ -194,95 +195,95 @@ void client_free(struct client *c)
 	free(c);
 }
 
-void client_close(struct client *c)
+void delivery_close(struct delivery_engine *c)
 {
-	if (c->state == CLIENT_STOPPED)
+	if (c->state == DELIVERY_STOPPED)
 		return;
 	if (c->cfg.detect_rollback && !c->outbox.probe_due) {
 		c->outbox.probe_due = true;
-		if (!client_store_meta(c))
+		if (!delivery_store_meta(c))
 			return;
 	}
 	if (c->has_connection && !c->upgraded)
 		c->want_close = true;
 	c->closing = c->upgraded;
-	client_set_state(c, CLIENT_STOPPED, "closed");
+	delivery_set_state(c, DELIVERY_STOPPED, "closed");
 }
 
-void client_resume(struct client *c)
+void delivery_resume(struct delivery_engine *c)
 {
 	if (c->err.code)
 		return; /* a store failure is permanent */
 	c->attempt = 0;
 	c->error_backoff = c->has_retry = false;
-	c->dial_us = client_now(c);
-	/* If the old connection is still open, client_on_closed() completes the resume. */
-	c->resuming = c->state == CLIENT_STOPPED && c->has_connection;
-	if (c->state == CLIENT_STOPPED && !c->has_connection)
-		client_set_state(c, CLIENT_IDLE, NULL);
+	c->dial_us = delivery_now(c);
+	/* If the old connection is still open, delivery_on_closed() completes the resume. */
+	c->resuming = c->state == DELIVERY_STOPPED && c->has_connection;
+	if (c->state == DELIVERY_STOPPED && !c->has_connection)
+		delivery_set_state(c, DELIVERY_IDLE, NULL);
 }
 
-void client_set_token(struct client *c, const char *token)
+void delivery_set_token(struct delivery_engine *c, const char *token)
 {
-	AN(strlen(token) <= CLIENT_TOKEN_MAX);
+	AN(strlen(token) <= DELIVERY_TOKEN_MAX);
 	free(c->token);
 	c->token = xstrdup(token);
-	if (c->state == CLIENT_CATCHUP || c->state == CLIENT_LIVE)
+	if (c->state == DELIVERY_CATCHUP || c->state == DELIVERY_LIVE)
 		c->auth_due = true;
-	else if (c->state == CLIENT_STOPPED && strcmp(c->reason, "token") == 0)
-		client_resume(c);
+	else if (c->state == DELIVERY_STOPPED && strcmp(c->reason, "token") == 0)
+		delivery_resume(c);
 }
 
 /* ---- accessors --------------------------------------------------------------------------- */
 
-enum client_state client_state(const struct client *c)
+enum delivery_state delivery_state(const struct delivery_engine *c)
 {
 	return c->state;
 }
-const char *client_reason(const struct client *c)
+const char *delivery_reason(const struct delivery_engine *c)
 {
 	return c->reason;
 }
 
-size_t client_outbox_len(const struct client *c)
+size_t delivery_outbox_len(const struct delivery_engine *c)
 {
 	return c->outbox.n;
 }
-size_t client_outbox_unblocked(const struct client *c)
+size_t delivery_outbox_unblocked(const struct delivery_engine *c)
 {
 	return c->outbox.n - c->outbox.n_blocked;
 }
-uint64_t client_cursor(const struct client *c)
+uint64_t delivery_cursor(const struct delivery_engine *c)
 {
 	return c->inbox.cursor;
 }
-uint64_t client_server_time_ms(const struct client *c)
+uint64_t delivery_server_time_ms(const struct delivery_engine *c)
 {
-	return c->welcome_ms ? c->welcome_ms + (client_now(c) - c->welcome_us) / US_PER_MS : 0;
+	return c->welcome_ms ? c->welcome_ms + (delivery_now(c) - c->welcome_us) / US_PER_MS : 0;
 }
 
-uint64_t client_lamport(const struct client *c)
+uint64_t delivery_lamport(const struct delivery_engine *c)
 {
 	return c->lamport;
 }
-uint64_t client_inbox_stamp(const struct client *c)
+uint64_t delivery_inbox_stamp(const struct delivery_engine *c)
 {
 	return c->inbox.stamp;
 }
-uint64_t client_inbox_end(const struct client *c)
+uint64_t delivery_inbox_end(const struct delivery_engine *c)
 {
 	return c->inbox.end;
 }
-const struct err *client_error(const struct client *c)
+const struct err *delivery_error(const struct delivery_engine *c)
 {
 	return &c->err;
 }
 
 /* ---- connecting -------------------------------------------------------------------------- */
 
-const char *client_wants_dial(struct client *c)
+const char *delivery_wants_dial(struct delivery_engine *c)
 {
-	if (c->state != CLIENT_IDLE || c->has_connection || client_now(c) < c->dial_us)
+	if (c->state != DELIVERY_IDLE || c->has_connection || delivery_now(c) < c->dial_us)
 		return NULL;
 	c->has_connection = true;
 	c->connected = c->upgraded = c->want_close = c->close_sent = c->closing = false;
@@ -292,92 +293,93 @@ const char *client_wants_dial(struct client *c)
 	c->code = 0;
 	c->send_close_code = 1000;
 	c->first_id = c->id;
-	client_set_state(c, CLIENT_DIAL, NULL);
+	delivery_set_state(c, DELIVERY_DIAL, NULL);
 	return c->cfg.n_gateways ? c->gateways[c->gateway] : "";
 }
 
-bool client_wants_close(const struct client *c)
+bool delivery_wants_close(const struct delivery_engine *c)
 {
 	return c->has_connection && c->want_close;
 }
 
-bool client_has_connection(const struct client *c)
+bool delivery_has_connection(const struct delivery_engine *c)
 {
 	return c->has_connection;
 }
 
-void client_upgraded(struct client *c)
+void delivery_upgraded(struct delivery_engine *c)
 {
 	c->upgraded = true;
 	c->hello_due = true;
 	liveness_on_upgrade(c);
-	client_set_state(c, CLIENT_HELLO, NULL);
+	delivery_set_state(c, DELIVERY_HELLO, NULL);
 }
 
-void client_on_connect(struct client *c)
+void delivery_on_connect(struct delivery_engine *c)
 {
 	AN(c->has_connection && !c->connected);
 	c->connected = true;
-	if (c->state != CLIENT_DIAL)
-		return; /* the application called client_close() meanwhile */
-	c->since_us = client_now(c);
+	if (c->state != DELIVERY_DIAL)
+		return; /* the application called delivery_close() meanwhile */
+	c->since_us = delivery_now(c);
 	if (c->cfg.message_mode)
-		client_upgraded(c);
+		delivery_upgraded(c);
 	else
-		client_transport_start(c);
+		delivery_transport_start(c);
 }
 
 /* Reacts to a WebSocket close code as specified in docs/reference/protocol.md. */
-void client_on_close_code(struct client *c, unsigned code)
+void delivery_on_close_code(struct delivery_engine *c, unsigned code)
 {
 	c->code = code;
-	if (c->state == CLIENT_STOPPED)
+	if (c->state == DELIVERY_STOPPED)
 		return;
 	if (code == 4401) /* the access token was rejected */
-		client_stop(c, "token");
+		delivery_stop(c, "token");
 	else if (code == 4403)
-		client_stop(c, "device-removed");
-	else if (code == 4409 && c->state == CLIENT_HELLO && c->hello_has_time)
+		delivery_stop(c, "device-removed");
+	else if (code == 4409 && c->state == DELIVERY_HELLO && c->hello_has_time)
 		c->takes_over = true;
 	else if (code == 4409) /* the device opened another session */
-		client_stop(c, "elsewhere");
+		delivery_stop(c, "elsewhere");
 	else if (code == 1008 || code == 1011) /* policy violation, internal error */
 		c->error_backoff = true;
 }
 
 /* Exponential backoff with full jitter. A delay requested by the gateway takes precedence. */
-static uint64_t backoff_ms(struct client *c)
+static uint64_t backoff_ms(struct delivery_engine *c)
 {
-	uint64_t cap = backoff_delay(CLIENT_BACKOFF_MIN_MS, CLIENT_BACKOFF_MAX_MS, c->attempt);
+	uint64_t cap = backoff_delay(DELIVERY_BACKOFF_MIN_MS, DELIVERY_BACKOFF_MAX_MS, c->attempt);
 	uint64_t wait;
 
 	c->attempt++;
 	wait = rand_below(c->cfg.rand, cap + 1);
 	if (c->error_backoff)
-		wait += CLIENT_ERROR_BACKOFF_MS;
+		wait += DELIVERY_ERROR_BACKOFF_MS;
 	if (c->has_retry)
-		wait = c->retry_ms < CLIENT_BACKOFF_MAX_MS ? c->retry_ms : CLIENT_BACKOFF_MAX_MS;
+		wait = c->retry_ms < DELIVERY_BACKOFF_MAX_MS ? c->retry_ms :
+							       DELIVERY_BACKOFF_MAX_MS;
 	c->has_retry = c->error_backoff = false;
 	return wait;
 }
 
-void client_on_closed(struct client *c, unsigned code)
+void delivery_on_closed(struct delivery_engine *c, unsigned code)
 {
-	uint64_t now = client_now(c);
+	uint64_t now = delivery_now(c);
 	char reason[sizeof c->reason];
 
 	AN(c->has_connection);
-	if (c->state == CLIENT_LIVE && now - c->since_us >= CLIENT_LIVE_RESET_MS * US_PER_MS)
+	if (c->state == DELIVERY_LIVE && now - c->since_us >= DELIVERY_LIVE_RESET_MS * US_PER_MS)
 		c->attempt = 0;
 	if (code && !c->code)
-		client_on_close_code(c, code);
+		delivery_on_close_code(c, code);
 	c->has_connection = c->connected = c->upgraded = c->want_close = c->closing = false;
 	outbox_disconnected(c);
 	inbox_disconnected(c);
-	client_transport_release(c);
-	if (c->state == CLIENT_STOPPED) {
+	delivery_transport_release(c);
+	if (c->state == DELIVERY_STOPPED) {
 		if (c->resuming && !c->err.code)
-			client_set_state(c, CLIENT_IDLE, NULL);
+			delivery_set_state(c, DELIVERY_IDLE, NULL);
 		c->resuming = false;
 		return;
 	}
@@ -390,36 +392,36 @@ void client_on_closed(struct client *c, unsigned code)
 	c->dial_us = now + backoff_ms(c) * US_PER_MS;
 	if (c->cfg.n_gateways)
 		c->gateway = (c->gateway + 1) % c->cfg.n_gateways;
-	client_set_state(c, CLIENT_IDLE, reason);
+	delivery_set_state(c, DELIVERY_IDLE, reason);
 }
 
 /* ---- messages from the gateway -------------------------------------------- */
 
-static void on_welcome(struct client *c, const struct wire *w)
+static void on_welcome(struct delivery_engine *c, const struct wire *w)
 {
-	if (c->state != CLIENT_HELLO || c->hello_due) {
-		client_disconnect(c, 1002, "unexpected welcome frame");
+	if (c->state != DELIVERY_HELLO || c->hello_due) {
+		delivery_disconnect(c, 1002, "unexpected welcome frame");
 		return;
 	}
 	c->welcome_ms = wire_u(w, W_TIME);
-	c->welcome_us = client_now(c);
+	c->welcome_us = delivery_now(c);
 	inbox_on_welcome(c, w);
 	ephemeral_on_welcome(c);
-	if (c->state == CLIENT_HELLO)
-		client_set_state(c, CLIENT_CATCHUP, NULL);
+	if (c->state == DELIVERY_HELLO)
+		delivery_set_state(c, DELIVERY_CATCHUP, NULL);
 }
 
-static void on_goodbye(struct client *c, const struct wire *w)
+static void on_goodbye(struct delivery_engine *c, const struct wire *w)
 {
 	c->draining = true;
-	c->drain_us = client_now(c) + CLIENT_DRAIN_MS * US_PER_MS;
+	c->drain_us = delivery_now(c) + DELIVERY_DRAIN_MS * US_PER_MS;
 	c->has_retry = wire_has(w, W_RETRY_MS);
 	c->retry_ms = wire_u(w, W_RETRY_MS);
 	snprintf(c->reason, sizeof c->reason, "goodbye %u", (unsigned)wire_u(w, W_CODE));
 }
 
 /* An error that matches no pending request applies to the entire session. */
-static void on_error(struct client *c, const struct wire *w)
+static void on_error(struct delivery_engine *c, const struct wire *w)
 {
 	char name[32];
 
@@ -428,13 +430,13 @@ static void on_error(struct client *c, const struct wire *w)
 	if (!wire_has(w, W_CODE))
 		return;
 	wire_problem_name(w, name, sizeof name, NULL);
-	client_on_close_code(c, (unsigned)w->u[W_CODE]);
-	client_disconnect(c, 1000, name);
+	delivery_on_close_code(c, (unsigned)w->u[W_CODE]);
+	delivery_disconnect(c, 1000, name);
 }
 
-static void dispatch_frame(struct client *c, const struct wire *w)
+static void dispatch_frame(struct delivery_engine *c, const struct wire *w)
 {
-	bool in_session = c->state == CLIENT_CATCHUP || c->state == CLIENT_LIVE;
+	bool in_session = c->state == DELIVERY_CATCHUP || c->state == DELIVERY_LIVE;
 
 	switch (w->u[W_T]) {
 	case WIRE_WELCOME:
@@ -455,8 +457,8 @@ static void dispatch_frame(struct client *c, const struct wire *w)
 			inbox_on_page(c, w);
 		break;
 	case WIRE_CAUGHT_UP:
-		if (c->state == CLIENT_CATCHUP)
-			client_set_state(c, CLIENT_LIVE, NULL);
+		if (c->state == DELIVERY_CATCHUP)
+			delivery_set_state(c, DELIVERY_LIVE, NULL);
 		break;
 	case WIRE_PING:
 		c->pong_due = true;
@@ -476,7 +478,7 @@ static void dispatch_frame(struct client *c, const struct wire *w)
 	}
 }
 
-void client_handle_message(struct client *c, const void *p, size_t n)
+void delivery_handle_message(struct delivery_engine *c, const void *p, size_t n)
 {
 	struct err e;
 	int rv;
@@ -488,34 +490,34 @@ void client_handle_message(struct client *c, const void *p, size_t n)
 	if (rv == ERR_NOT_FOUND)
 		return; /* ignore frame types of newer protocol versions */
 	/* While closing, process only acknowledgements. */
-	if (rv == 0 && c->state == CLIENT_STOPPED && c->w.u[W_T] != WIRE_ACK)
+	if (rv == 0 && c->state == DELIVERY_STOPPED && c->w.u[W_T] != WIRE_ACK)
 		return;
 	if (rv) {
-		client_disconnect(c, 1002, "malformed frame");
+		delivery_disconnect(c, 1002, "malformed frame");
 		return;
 	}
 	dispatch_frame(c, &c->w);
 	liveness_on_frame(c, &c->w);
 }
 
-void client_on_message(struct client *c, const void *p, size_t n)
+void delivery_on_message(struct delivery_engine *c, const void *p, size_t n)
 {
 	AN(c->cfg.message_mode);
-	client_handle_message(c, p, n);
+	delivery_handle_message(c, p, n);
 }
 
 /* ---- messages to the gateway ---------------------------------------------- */
 
 /* The server keeps the device's session with the latest time, so that time must increase even if
  * the clock goes back. The sync also covers the cursor, which `hello` acknowledges. */
-static bool begin_session(struct client *c)
+static bool begin_session(struct delivery_engine *c)
 {
 	c->session_ms = min_u64(max_u64(c->session_ms + 1, clock_wall_ms(c->cfg.clock)),
 				WIRE_U_MAX);
-	return client_store_meta(c) && client_sync(c);
+	return delivery_store_meta(c) && delivery_sync(c);
 }
 
-static void build_hello(struct client *c)
+static void build_hello(struct delivery_engine *c)
 {
 	struct wire *w = &c->w;
 
@@ -527,30 +529,30 @@ static void build_hello(struct client *c)
 	c->takes_over = false;
 	if (c->hello_has_time)
 		wire_set(w, W_TIME, c->session_ms);
-	wire_set(w, W_WINDOW, c->cfg.window ? c->cfg.window : CLIENT_WINDOW);
+	wire_set(w, W_WINDOW, c->cfg.window ? c->cfg.window : DELIVERY_WINDOW);
 	if (c->inbox.has_cursor) {
 		wire_set(w, W_EPOCH, c->inbox.epoch);
 		wire_set(w, W_CURSOR, c->inbox.cursor);
 	}
 }
 
-static void build_id_frame(struct client *c, enum wire_frame t, uint64_t id)
+static void build_id_frame(struct delivery_engine *c, enum wire_frame t, uint64_t id)
 {
 	wire_start(&c->w, t);
 	wire_set(&c->w, W_ID, id);
 }
 
 /* Builds the pending frame of highest priority in c->w. Returns false if there is none. */
-static bool next_frame(struct client *c)
+static bool next_frame(struct delivery_engine *c)
 {
 	if (c->hello_due) {
-		if (c->state != CLIENT_HELLO || !begin_session(c))
+		if (c->state != DELIVERY_HELLO || !begin_session(c))
 			return false;
 		c->hello_due = false;
 		build_hello(c);
 		return true;
 	}
-	if (c->state == CLIENT_HELLO)
+	if (c->state == DELIVERY_HELLO)
 		return false;
 	if (c->pong_due && !c->closing) {
 		c->pong_due = false;
@@ -573,13 +575,13 @@ static bool next_frame(struct client *c)
 	return !c->closing && !c->draining && (outbox_next(c) || ephemeral_next(c));
 }
 
-bool client_next_message(struct client *c, struct buf *out)
+bool delivery_next_message(struct delivery_engine *c, struct buf *out)
 {
 	size_t start = out->len;
 
 	if (!c->upgraded || c->want_close)
 		return false;
-	if (c->state == CLIENT_STOPPED && !c->closing)
+	if (c->state == DELIVERY_STOPPED && !c->closing)
 		return false;
 	if (next_frame(c)) {
 		wire_encode(&c->w, WIRE_CBOR, out);
@@ -599,18 +601,18 @@ static uint64_t earliest(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
-uint64_t client_deadline_us(const struct client *c)
+uint64_t delivery_deadline_us(const struct delivery_engine *c)
 {
 	uint64_t deadline;
 
-	if (c->state == CLIENT_STOPPED)
+	if (c->state == DELIVERY_STOPPED)
 		return UINT64_MAX;
-	if (c->state == CLIENT_IDLE)
+	if (c->state == DELIVERY_IDLE)
 		return c->dial_us;
 	if (c->want_close)
 		return UINT64_MAX;
-	if (c->state < CLIENT_CATCHUP)
-		return c->since_us + CLIENT_DIAL_MS * US_PER_MS;
+	if (c->state < DELIVERY_CATCHUP)
+		return c->since_us + DELIVERY_DIAL_MS * US_PER_MS;
 	deadline = liveness_deadline_us(c);
 	if (c->draining)
 		deadline = earliest(deadline, c->drain_us);
@@ -619,22 +621,22 @@ uint64_t client_deadline_us(const struct client *c)
 	return earliest(deadline, outbox_deadline(c));
 }
 
-void client_tick(struct client *c)
+void delivery_tick(struct delivery_engine *c)
 {
-	uint64_t now = client_now(c);
+	uint64_t now = delivery_now(c);
 
-	if (c->state == CLIENT_STOPPED || c->state == CLIENT_IDLE || c->want_close)
+	if (c->state == DELIVERY_STOPPED || c->state == DELIVERY_IDLE || c->want_close)
 		return;
-	if (c->state < CLIENT_CATCHUP) {
-		if (now >= c->since_us + CLIENT_DIAL_MS * US_PER_MS)
-			client_disconnect(c, 1000,
-					  c->state == CLIENT_HELLO ? "welcome timed out" :
-					  c->connected		   ? "upgrade timed out" :
-								     "connect timed out");
+	if (c->state < DELIVERY_CATCHUP) {
+		if (now >= c->since_us + DELIVERY_DIAL_MS * US_PER_MS)
+			delivery_disconnect(c, 1000,
+					    c->state == DELIVERY_HELLO ? "welcome timed out" :
+					    c->connected	       ? "upgrade timed out" :
+									 "connect timed out");
 		return;
 	}
 	if (c->draining && now >= c->drain_us)
-		client_disconnect(c, 1000, "goodbye");
+		delivery_disconnect(c, 1000, "goodbye");
 	liveness_tick(c);
 	outbox_tick(c);
 }

@@ -7,7 +7,7 @@
  *   inbox.c      incoming records and paging
  *   ephemeral.c  presence and signals
  *
- * There is no output queue. client_next_message() polls each part in priority order and builds
+ * There is no output queue. delivery_next_message() polls each part in priority order and builds
  * one frame at a time from its state. */
 #ifndef QUIPU_CLIENT_DELIVERY_ENGINE_IMPL_H
 #define QUIPU_CLIENT_DELIVERY_ENGINE_IMPL_H
@@ -20,11 +20,11 @@
 #include "client/delivery/outbox.h"
 #include "client/delivery/upgrade.h"
 
-#define CLIENT_MESSAGE_MAX (256u << 10) /* largest message accepted from the gateway */
+#define DELIVERY_MESSAGE_MAX (256u << 10) /* largest message accepted from the gateway */
 
-_Static_assert(CLIENT_RETRY_MIN_MS < CLIENT_RETRY_MAX_MS, "invalid backoff range");
+_Static_assert(DELIVERY_RETRY_MIN_MS < DELIVERY_RETRY_MAX_MS, "invalid backoff range");
 
-/* A pending client_fetch() call, with its arguments. */
+/* A pending delivery_fetch() call, with its arguments. */
 struct inbox_fetch {
 	uint64_t id; /* request ID, once sent */
 	uint64_t cursor, before;
@@ -32,8 +32,8 @@ struct inbox_fetch {
 	bool sent;
 };
 
-struct client_inbox {
-	uint64_t stamp;	     /* see client_inbox_stamp() */
+struct delivery_inbox {
+	uint64_t stamp;	     /* see delivery_inbox_stamp() */
 	uint64_t cursor;     /* last record passed to the store and the application */
 	uint64_t acked;	     /* last cursor sent on this connection */
 	uint64_t end;	     /* highest inbox number known to exist */
@@ -43,15 +43,15 @@ struct client_inbox {
 	/* has_cursor is false until the inbox position is known. If start_pending is set, the
 	 * first record delivered determines that position. */
 	bool has_cursor, start_pending;
-	struct inbox_fetch fetch[CLIENT_FETCHES_MAX];
+	struct inbox_fetch fetch[DELIVERY_FETCHES_MAX];
 	unsigned n_fetch;
 };
 
 struct ephemeral_state {
-	uint64_t watch[CLIENT_WATCH_MAX]; /* accounts whose presence is subscribed to */
+	uint64_t watch[DELIVERY_WATCH_MAX]; /* accounts whose presence is subscribed to */
 	unsigned n_watch;
 	bool watch_due, foreground, presence_due;
-	uint64_t to[CLIENT_SIGNAL_MAX]; /* recipients of the pending signal */
+	uint64_t to[DELIVERY_SIGNAL_MAX]; /* recipients of the pending signal */
 	unsigned n_to;
 	uint64_t group; /* that it concerns, or 0 */
 	char kind[33];	/* name of that signal */
@@ -70,23 +70,23 @@ struct liveness {
 	uint64_t round_trip_us;	       /* of the last one that got a response */
 	unsigned timeouts;	       /* doublings of the timeout; kept across connections */
 	bool extended;		       /* the current ping's timeout was restarted */
-	bool dead;		       /* see client_connection_is_dead() */
+	bool dead;		       /* see delivery_connection_is_dead() */
 };
 
 /* Times are monotonic. A flag named X_due means that a frame of type X must be sent. */
-struct client {
-	struct client_config cfg;
-	char *token, *agent, *gateways[CLIENT_GATEWAYS_MAX];
-	enum client_state state;
-	char reason[64]; /* see client_reason() */
+struct delivery_engine {
+	struct delivery_config cfg;
+	char *token, *agent, *gateways[DELIVERY_GATEWAYS_MAX];
+	enum delivery_state state;
+	char reason[64]; /* see delivery_reason() */
 	struct err err;	 /* the store error that stopped the engine */
 
 	/* connection */
-	bool has_connection;	   /* from client_wants_dial() to client_on_closed() */
+	bool has_connection;	   /* from delivery_wants_dial() to delivery_on_closed() */
 	bool connected, upgraded;  /* the socket is open; the WebSocket is open */
 	bool want_close;	   /* the application should close the socket */
 	bool close_sent;	   /* the WebSocket close frame is queued */
-	bool closing;		   /* client_close() was called; send the last acknowledgement */
+	bool closing;		   /* delivery_close() was called; send the last acknowledgement */
 	bool resuming;		   /* leave STOPPED once the old connection has closed */
 	unsigned gateway, attempt; /* index in gateways[]; exponent of the backoff */
 	unsigned code, send_close_code; /* close codes received and to be sent */
@@ -94,7 +94,7 @@ struct client {
 	uint64_t since_us;		/* time of the last state change */
 	uint64_t retry_ms;		/* delay requested by the gateway; overrides the backoff */
 	bool has_retry;			/* retry_ms is set */
-	bool error_backoff;		/* add CLIENT_ERROR_BACKOFF_MS to the next backoff */
+	bool error_backoff;		/* add DELIVERY_ERROR_BACKOFF_MS to the next backoff */
 
 	/* session */
 	uint64_t id, first_id; /* latest request ID, and its value when connecting */
@@ -105,8 +105,8 @@ struct client {
 	uint64_t drain_us;		 /* deadline for draining */
 
 	struct liveness liveness;
-	struct client_outbox outbox;
-	struct client_inbox inbox;
+	struct delivery_outbox outbox;
+	struct delivery_inbox inbox;
 	struct ephemeral_state ephemeral;
 	uint64_t lamport;
 	uint64_t session_ms; /* `time` of the latest hello frame */
@@ -117,70 +117,70 @@ struct client {
 	bool dirty;	   /* the store has unsynced writes */
 
 	/* transport */
-	struct client_upgrade upgrade;
+	struct delivery_upgrade upgrade;
 	struct ws_reader ws;
 	struct buf out, msg; /* bytes for the socket; the message being framed */
 	struct wire w;	     /* the frame being decoded or built */
 };
 
-static inline uint64_t client_now(const struct client *c)
+static inline uint64_t delivery_now(const struct delivery_engine *c)
 {
 	return clock_us(c->cfg.clock);
 }
-/* Changes c->state and emits CLIENT_EV_STATE. No other function may write the state. */
-void client_set_state(struct client *c, enum client_state st, const char *reason);
+/* Changes c->state and emits DELIVERY_EV_STATE. No other function may write the state. */
+void delivery_set_state(struct delivery_engine *c, enum delivery_state st, const char *reason);
 
 /* Enters STOPPED and requests that the connection be closed. */
-void client_stop(struct client *c, const char *reason);
+void delivery_stop(struct delivery_engine *c, const char *reason);
 
 /* Records a store error and stops the engine permanently. */
-void client_store_failed(struct client *c, const struct err *e);
+void delivery_store_failed(struct delivery_engine *c, const struct err *e);
 
 /* Closes the connection with `code` (RFC 6455, 7.4). The engine reconnects after a backoff. */
-void client_disconnect(struct client *c, unsigned code, const char *reason);
+void delivery_disconnect(struct delivery_engine *c, unsigned code, const char *reason);
 
 /* Makes all store writes durable. On failure, stops the engine and returns false. */
-bool client_sync(struct client *c);
+bool delivery_sync(struct delivery_engine *c);
 /* Advances the Lamport clock past both timestamps of a record or an ack. */
-void client_observe_timestamps(struct client *c, uint64_t lamport, uint64_t stamp);
+void delivery_observe_timestamps(struct delivery_engine *c, uint64_t lamport, uint64_t stamp);
 
 /* Decodes and dispatches one message from the gateway. */
-void client_handle_message(struct client *c, const void *p, size_t n);
+void delivery_handle_message(struct delivery_engine *c, const void *p, size_t n);
 
 /* Called when the WebSocket handshake has completed. */
-void client_upgraded(struct client *c);
-void client_on_close_code(struct client *c, unsigned code);
+void delivery_upgraded(struct delivery_engine *c);
+void delivery_on_close_code(struct delivery_engine *c, unsigned code);
 
 /* Writes the counters to the store. On failure, stops the engine and returns false. */
-bool client_store_meta(struct client *c);
+bool delivery_store_meta(struct delivery_engine *c);
 
-void inbox_on_welcome(struct client *c, const struct wire *w);
-void inbox_on_deliver(struct client *c, const struct wire *w);
-void inbox_on_page(struct client *c, const struct wire *w);
-bool inbox_on_error(struct client *c, const struct wire *w);
-void inbox_disconnected(struct client *c);
-bool inbox_ack_due(const struct client *c, uint64_t now);
+void inbox_on_welcome(struct delivery_engine *c, const struct wire *w);
+void inbox_on_deliver(struct delivery_engine *c, const struct wire *w);
+void inbox_on_page(struct delivery_engine *c, const struct wire *w);
+bool inbox_on_error(struct delivery_engine *c, const struct wire *w);
+void inbox_disconnected(struct delivery_engine *c);
+bool inbox_ack_due(const struct delivery_engine *c, uint64_t now);
 
 /* Builds a recv or sync frame in c->w. Returns false if none is due. */
-bool inbox_next(struct client *c);
+bool inbox_next(struct delivery_engine *c);
 
-void ephemeral_on_welcome(struct client *c);
-void ephemeral_on_frame(struct client *c, const struct wire *w);
+void ephemeral_on_welcome(struct delivery_engine *c);
+void ephemeral_on_frame(struct delivery_engine *c, const struct wire *w);
 
 /* Builds a presence, watch or signal frame in c->w. Returns false if none is due. */
-bool ephemeral_next(struct client *c);
+bool ephemeral_next(struct delivery_engine *c);
 
 /* liveness.c. The first four report a new connection, a frame of `size` bytes that was sent, any
  * input, and a frame that has been dispatched. */
-void liveness_on_upgrade(struct client *c);
-void liveness_on_sent(struct client *c, const struct wire *w, size_t size);
-void liveness_on_input(struct client *c);
-void liveness_on_frame(struct client *c, const struct wire *w);
-uint64_t liveness_deadline_us(const struct client *c);
-void liveness_tick(struct client *c);
+void liveness_on_upgrade(struct delivery_engine *c);
+void liveness_on_sent(struct delivery_engine *c, const struct wire *w, size_t size);
+void liveness_on_input(struct delivery_engine *c);
+void liveness_on_frame(struct delivery_engine *c, const struct wire *w);
+uint64_t liveness_deadline_us(const struct delivery_engine *c);
+void liveness_tick(struct delivery_engine *c);
 
 /* transport.c */
-void client_transport_start(struct client *c);
-void client_transport_release(struct client *c);
+void delivery_transport_start(struct delivery_engine *c);
+void delivery_transport_release(struct delivery_engine *c);
 
 #endif

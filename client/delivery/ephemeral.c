@@ -7,35 +7,35 @@
 #include <stdio.h>
 #include <string.h>
 
-void client_watch(struct client *c, const uint64_t *accounts, unsigned n)
+void delivery_watch(struct delivery_engine *c, const uint64_t *accounts, unsigned n)
 {
 	struct ephemeral_state *state = &c->ephemeral;
 
-	AN(n <= CLIENT_WATCH_MAX);
+	AN(n <= DELIVERY_WATCH_MAX);
 	memcpy(state->watch, accounts, n * sizeof *accounts);
 	state->n_watch = n;
 	state->watch_due = true;
 }
 
-void client_set_foreground(struct client *c, bool foreground)
+void delivery_set_foreground(struct delivery_engine *c, bool foreground)
 {
 	c->ephemeral.presence_due |= c->ephemeral.foreground != foreground;
 	c->ephemeral.foreground = foreground;
 }
 
-void client_signal(struct client *c, uint64_t to, const char *kind, uint32_t ttl_s)
+void delivery_signal(struct delivery_engine *c, uint64_t to, const char *kind, uint32_t ttl_s)
 {
-	client_signal_group(c, 0, &to, 1, kind, ttl_s);
+	delivery_signal_group(c, 0, &to, 1, kind, ttl_s);
 }
 
-void client_signal_group(struct client *c, uint64_t group, const uint64_t *members, unsigned n,
-			 const char *kind, uint32_t ttl_s)
+void delivery_signal_group(struct delivery_engine *c, uint64_t group, const uint64_t *members,
+			   unsigned n, const char *kind, uint32_t ttl_s)
 {
 	struct ephemeral_state *state = &c->ephemeral;
 
-	if (c->state != CLIENT_LIVE)
+	if (c->state != DELIVERY_LIVE)
 		return;
-	AN(strlen(kind) < sizeof state->kind && n <= CLIENT_SIGNAL_MAX);
+	AN(strlen(kind) < sizeof state->kind && n <= DELIVERY_SIGNAL_MAX);
 	state->n_to = 0;
 	for (unsigned i = 0; i < n; i++)
 		if (members[i] != c->cfg.account)
@@ -45,14 +45,14 @@ void client_signal_group(struct client *c, uint64_t group, const uint64_t *membe
 	snprintf(state->kind, sizeof state->kind, "%s", kind);
 }
 
-void ephemeral_on_welcome(struct client *c)
+void ephemeral_on_welcome(struct delivery_engine *c)
 {
 	c->ephemeral.watch_due = c->ephemeral.n_watch > 0;
 	c->ephemeral.presence_due = c->ephemeral.foreground;
 	c->ephemeral.n_to = 0;
 }
 
-bool ephemeral_next(struct client *c)
+bool ephemeral_next(struct delivery_engine *c)
 {
 	struct ephemeral_state *state = &c->ephemeral;
 	struct wire *w = &c->w;
@@ -88,11 +88,11 @@ bool ephemeral_next(struct client *c)
 	return false;
 }
 
-void ephemeral_on_frame(struct client *c, const struct wire *w)
+void ephemeral_on_frame(struct delivery_engine *c, const struct wire *w)
 {
-	struct client_ephemeral update = { .account = wire_u(w, W_FROM),
-					   .group = wire_u(w, W_GROUP) };
-	struct client_event ev = { .type = CLIENT_EV_EPHEMERAL, .ephemeral = &update };
+	struct delivery_ephemeral update = { .account = wire_u(w, W_FROM),
+					     .group = wire_u(w, W_GROUP) };
+	struct delivery_event ev = { .type = DELIVERY_EV_EPHEMERAL, .ephemeral = &update };
 
 	if (w->u[W_T] == WIRE_PRESENCE) {
 		update.online = w->u[W_PRESENCE];

@@ -2,7 +2,7 @@
  *
  * A record numbered cursor + 1 is stored and delivered. A lower number is a duplicate and is
  * dropped. A higher number means that the records in between no longer exist, which is reported
- * as a gap. After half a window of records or CLIENT_RECV_DELAY_MS, the store is synced and the
+ * as a gap. After half a window of records or DELIVERY_RECV_DELAY_MS, the store is synced and the
  * cursor is acknowledged with a recv frame. */
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -14,13 +14,14 @@
 
 #define PAGE_RECORDS_MAX 500
 
-static void emit_event(struct client *c, struct client_event *ev)
+static void emit_event(struct delivery_engine *c, struct delivery_event *ev)
 {
 	if (c->cfg.event)
 		c->cfg.event(c->cfg.arg, ev);
 }
 
-static void decode_record(const struct client *c, const struct wire *w, struct client_record *r)
+static void decode_record(const struct delivery_engine *c, const struct wire *w,
+			  struct client_record *r)
 {
 	memset(r, 0, sizeof *r);
 	r->n = wire_u(w, W_N);
@@ -53,7 +54,7 @@ static bool is_encrypted(const struct wire *w)
 
 /* ---- the inbox cursor -------------------------------------------------------------------- */
 
-bool client_store_meta(struct client *c)
+bool delivery_store_meta(struct delivery_engine *c)
 {
 	struct client_meta m = { .cursor = c->inbox.cursor,
 				 .lamport = c->lamport,
@@ -68,38 +69,38 @@ bool client_store_meta(struct client *c)
 	c->dirty = true;
 	if (c->cfg.store->ops->meta(c->cfg.store, &m, &e) == 0)
 		return true;
-	client_store_failed(c, &e);
+	delivery_store_failed(c, &e);
 	return false;
 }
 
-static void schedule_ack(struct client *c)
+static void schedule_ack(struct delivery_engine *c)
 {
-	struct client_inbox *in = &c->inbox;
-	uint64_t now = client_now(c);
+	struct delivery_inbox *in = &c->inbox;
+	uint64_t now = delivery_now(c);
 
 	if (in->ack_due_us == 0)
-		in->ack_due_us = now + CLIENT_RECV_DELAY_MS * 1000ull;
+		in->ack_due_us = now + DELIVERY_RECV_DELAY_MS * 1000ull;
 	/* Acknowledge at half the window, so that delivery does not stall. */
 	if (in->cursor - in->acked >= (in->window + 1) / 2)
 		in->ack_due_us = now;
 }
 
-static void skip_gap(struct client *c, uint64_t from, uint64_t to, bool truncated)
+static void skip_gap(struct delivery_engine *c, uint64_t from, uint64_t to, bool truncated)
 {
-	struct client_event ev = {
-		.type = CLIENT_EV_GAP, .from = from, .to = to, .truncated = truncated
+	struct delivery_event ev = {
+		.type = DELIVERY_EV_GAP, .from = from, .to = to, .truncated = truncated
 	};
 
 	c->inbox.cursor = to;
-	if (!client_store_meta(c))
+	if (!delivery_store_meta(c))
 		return;
 	emit_event(c, &ev);
 	schedule_ack(c);
 }
 
-void inbox_on_welcome(struct client *c, const struct wire *w)
+void inbox_on_welcome(struct delivery_engine *c, const struct wire *w)
 {
-	struct client_inbox *in = &c->inbox;
+	struct delivery_inbox *in = &c->inbox;
 	struct wire_bytes reason = w->b[W_REASON];
 	bool resumed = wire_u(w, W_RESUMED);
 	uint64_t oldest = wire_u(w, W_TRUNCATED);
@@ -109,12 +110,12 @@ void inbox_on_welcome(struct client *c, const struct wire *w)
 		in->window = (uint32_t)w->u[W_WINDOW];
 	if (!resumed && wire_has(w, W_REASON) && reason.n == 8 &&
 	    memcmp(reason.p, "rollback", 8) == 0) {
-		client_stop(c, "rollback");
+		delivery_stop(c, "rollback");
 		return;
 	}
 	if (!resumed && wire_has(w, W_REASON) && reason.n == 5 &&
 	    memcmp(reason.p, "ahead", 5) == 0) {
-		client_stop(c, "ahead");
+		delivery_stop(c, "ahead");
 		return;
 	}
 	if (!resumed) {
@@ -128,7 +129,7 @@ void inbox_on_welcome(struct client *c, const struct wire *w)
 		in->epoch = (uint32_t)wire_u(w, W_EPOCH);
 		/* If the server gave no cursor, there is none to store yet. */
 		in->has_cursor = !in->start_pending;
-		if (in->has_cursor && !client_store_meta(c))
+		if (in->has_cursor && !delivery_store_meta(c))
 			return;
 	}
 	in->acked = in->cursor;
@@ -139,7 +140,7 @@ void inbox_on_welcome(struct client *c, const struct wire *w)
 /* ---- encrypted records ------------------------------------------------------------------- */
 
 static void decode_envelope(const struct wire *w, const struct client_record *r,
-			    struct client_in_envelope *envelope)
+			    struct delivery_in_envelope *envelope)
 {
 	struct wire_iter it;
 	struct wire_key key;
@@ -163,33 +164,34 @@ static void decode_envelope(const struct wire *w, const struct client_record *r,
 }
 
 /* Decrypts a record, and stores the ratchet state and the cursor atomically. */
-static void decrypt_and_store(struct client *c, const struct client_in_envelope *envelope)
+static void decrypt_and_store(struct delivery_engine *c,
+			      const struct delivery_in_envelope *envelope)
 {
 	struct client_store *store = c->cfg.store;
 	struct client_record r = envelope->record;
-	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
+	struct delivery_event ev = { .type = DELIVERY_EV_RECORD, .record = &r };
 	struct buf content = BUF_INIT;
-	enum client_decrypt_result result;
+	enum delivery_decrypt_result result;
 	bool stored;
 	struct err e;
 	int rv = 0;
 
 	store->ops->begin(store);
 	result = c->cfg.cipher->ops->decrypt(c->cfg.cipher, envelope, &content);
-	if (result == CLIENT_DECRYPT_OK || result == CLIENT_DECRYPT_FAILED) {
-		r.form = result == CLIENT_DECRYPT_OK ? CLIENT_ENCRYPTED : CLIENT_UNREADABLE;
+	if (result == DELIVERY_DECRYPT_OK || result == DELIVERY_DECRYPT_FAILED) {
+		r.form = result == DELIVERY_DECRYPT_OK ? CLIENT_ENCRYPTED : CLIENT_UNREADABLE;
 		r.body = NULL; /* the plaintext must not reach the store */
 		r.body_len = 0;
 		rv = store->ops->record(store, &r, &e);
 		stored = rv == 0;
 	} else {
-		stored = client_store_meta(c);
+		stored = delivery_store_meta(c);
 	}
 	c->dirty = true;
 	if (store->ops->commit(store, &e) || !stored) {
 		if (!c->err.code)
-			client_store_failed(c, &e);
-	} else if (result == CLIENT_DECRYPT_OK || result == CLIENT_DECRYPT_FAILED) {
+			delivery_store_failed(c, &e);
+	} else if (result == DELIVERY_DECRYPT_OK || result == DELIVERY_DECRYPT_FAILED) {
 		r.body = content.data;
 		r.body_len = (uint32_t)content.len;
 		emit_event(c, &ev);
@@ -199,7 +201,8 @@ static void decrypt_and_store(struct client *c, const struct client_in_envelope 
 	buf_release(&content);
 }
 
-void client_decrypt_deferred(struct client *c, const struct client_in_envelope *envelope)
+void delivery_decrypt_deferred(struct delivery_engine *c,
+			       const struct delivery_in_envelope *envelope)
 {
 	if (!c->err.code)
 		decrypt_and_store(c, envelope);
@@ -207,12 +210,12 @@ void client_decrypt_deferred(struct client *c, const struct client_in_envelope *
 
 /* ---- records -------------------------------------------------------------- */
 
-void inbox_on_deliver(struct client *c, const struct wire *w)
+void inbox_on_deliver(struct delivery_engine *c, const struct wire *w)
 {
-	struct client_inbox *in = &c->inbox;
+	struct delivery_inbox *in = &c->inbox;
 	struct client_record r;
-	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
-	struct client_in_envelope envelope;
+	struct delivery_event ev = { .type = DELIVERY_EV_RECORD, .record = &r };
+	struct delivery_in_envelope envelope;
 	struct err e;
 
 	decode_record(c, w, &r);
@@ -222,10 +225,10 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 		in->start_pending = false;
 		in->has_cursor = true;
 		in->cursor = in->acked = r.n - 1;
-		if (!client_store_meta(c))
+		if (!delivery_store_meta(c))
 			return;
 	}
-	client_observe_timestamps(c, r.lamport, r.stamp);
+	delivery_observe_timestamps(c, r.lamport, r.stamp);
 	if (r.n <= in->cursor) {
 		/* A duplicate shows that the gateway has not received the current cursor. */
 		schedule_ack(c);
@@ -233,7 +236,7 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 	}
 	if (r.n > in->cursor + 1)
 		skip_gap(c, in->cursor + 1, r.n - 1, true);
-	if (c->state == CLIENT_STOPPED)
+	if (c->state == DELIVERY_STOPPED)
 		return;
 	if (r.n > in->end)
 		in->end = r.n;
@@ -252,7 +255,7 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 		return;
 	}
 	if (c->cfg.store->ops->record(c->cfg.store, &r, &e)) {
-		client_store_failed(c, &e);
+		delivery_store_failed(c, &e);
 		return;
 	}
 	in->cursor = r.n;
@@ -260,7 +263,7 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 	emit_event(c, &ev);
 }
 
-void inbox_disconnected(struct client *c)
+void inbox_disconnected(struct delivery_engine *c)
 {
 	c->inbox.ack_due_us = 0;
 	c->inbox.n_fetch = 0;
@@ -268,21 +271,21 @@ void inbox_disconnected(struct client *c)
 
 /* ---- outgoing frames --------------------------------------------------------------------- */
 
-bool inbox_ack_due(const struct client *c, uint64_t now)
+bool inbox_ack_due(const struct delivery_engine *c, uint64_t now)
 {
-	const struct client_inbox *in = &c->inbox;
+	const struct delivery_inbox *in = &c->inbox;
 
 	return in->ack_due_us && (now >= in->ack_due_us || c->closing || c->draining);
 }
 
-bool inbox_next(struct client *c)
+bool inbox_next(struct delivery_engine *c)
 {
-	struct client_inbox *in = &c->inbox;
+	struct delivery_inbox *in = &c->inbox;
 	struct wire *w = &c->w;
 	unsigned i;
 
-	if (inbox_ack_due(c, client_now(c))) {
-		if (!client_sync(c))
+	if (inbox_ack_due(c, delivery_now(c))) {
+		if (!delivery_sync(c))
 			return false;
 		in->ack_due_us = 0;
 		in->acked = in->cursor;
@@ -308,21 +311,22 @@ bool inbox_next(struct client *c)
 
 /* ---- pages ---------------------------------------------------------------- */
 
-int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t limit, struct err *e)
+int delivery_fetch(struct delivery_engine *c, uint64_t cursor, uint64_t before, uint32_t limit,
+		   struct err *e)
 {
-	struct client_inbox *in = &c->inbox;
+	struct delivery_inbox *in = &c->inbox;
 	struct inbox_fetch *f;
 
-	if (c->state != CLIENT_CATCHUP && c->state != CLIENT_LIVE)
+	if (c->state != DELIVERY_CATCHUP && c->state != DELIVERY_LIVE)
 		return err_set(e, ERR_UNAVAILABLE, "cannot fetch inbox page: not connected");
 	if (limit < 1 || limit > PAGE_RECORDS_MAX || cursor > WIRE_U_MAX || before > WIRE_U_MAX)
 		return err_set(e, ERR_INVALID,
 			       "cannot fetch inbox page: the cursor or the limit (1 to 500) is out "
 			       "of range");
-	if (in->n_fetch == CLIENT_FETCHES_MAX)
+	if (in->n_fetch == DELIVERY_FETCHES_MAX)
 		return err_set(e, ERR_FULL,
 			       "cannot fetch inbox page: %u requests are already pending",
-			       CLIENT_FETCHES_MAX);
+			       DELIVERY_FETCHES_MAX);
 	f = &in->fetch[in->n_fetch++];
 	memset(f, 0, sizeof *f);
 	f->cursor = cursor;
@@ -331,9 +335,9 @@ int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t li
 	return 0;
 }
 
-static bool remove_fetch(struct client *c, uint64_t id)
+static bool remove_fetch(struct delivery_engine *c, uint64_t id)
 {
-	struct client_inbox *in = &c->inbox;
+	struct delivery_inbox *in = &c->inbox;
 	unsigned i;
 
 	for (i = 0; i < in->n_fetch; i++) {
@@ -346,9 +350,9 @@ static bool remove_fetch(struct client *c, uint64_t id)
 	return false;
 }
 
-void inbox_on_page(struct client *c, const struct wire *w)
+void inbox_on_page(struct delivery_engine *c, const struct wire *w)
 {
-	struct client_event ev = { .type = CLIENT_EV_PAGE };
+	struct delivery_event ev = { .type = DELIVERY_EV_PAGE };
 	struct client_record *recs;
 	struct wire_iter it;
 	struct wire *item;
@@ -374,7 +378,7 @@ void inbox_on_page(struct client *c, const struct wire *w)
 			max_stamp = recs[n].stamp;
 		n++;
 	}
-	client_observe_timestamps(c, max_lamport, max_stamp);
+	delivery_observe_timestamps(c, max_lamport, max_stamp);
 	ev.records = recs;
 	ev.n_records = n;
 	ev.next = wire_u(w, W_NEXT);
@@ -385,9 +389,9 @@ void inbox_on_page(struct client *c, const struct wire *w)
 }
 
 /* Reports a rejected page request as an empty, incomplete page. */
-bool inbox_on_error(struct client *c, const struct wire *w)
+bool inbox_on_error(struct delivery_engine *c, const struct wire *w)
 {
-	struct client_event ev = { .type = CLIENT_EV_PAGE };
+	struct delivery_event ev = { .type = DELIVERY_EV_PAGE };
 	char name[32];
 
 	if (!wire_has(w, W_ID) || !remove_fetch(c, w->u[W_ID]))

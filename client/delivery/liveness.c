@@ -1,7 +1,7 @@
 /* Detects a connection that is dead although neither side has closed it.
  *
  * The engine is waiting from the time it sends a request until the gateway has responded to all
- * requests. After CLIENT_PROBE_MS without input while waiting, it pings. The gateway does not
+ * requests. After DELIVERY_PROBE_MS without input while waiting, it pings. The gateway does not
  * involve a shard in its response, so a slow commit is not mistaken for a dead connection. Any
  * input shows that the connection works. If there is none before the ping times out, the engine
  * abandons the connection. An engine that is not waiting pings only once per heartbeat interval.
@@ -18,20 +18,20 @@
 #define DOUBLINGS_MAX 4
 #define LATE_TICK_MS 1000
 
-void liveness_on_upgrade(struct client *c)
+void liveness_on_upgrade(struct delivery_engine *c)
 {
-	c->liveness = (struct liveness){ .received_us = client_now(c),
-					 .sent_us = client_now(c),
+	c->liveness = (struct liveness){ .received_us = delivery_now(c),
+					 .sent_us = delivery_now(c),
 					 .heartbeat_us = HEARTBEAT_S * 1000 * US_PER_MS,
 					 .timeouts = c->liveness.timeouts };
 }
 
-static bool is_established(const struct client *c, uint64_t now)
+static bool is_established(const struct delivery_engine *c, uint64_t now)
 {
-	return c->state == CLIENT_LIVE && now - c->since_us >= CLIENT_LIVE_RESET_MS * US_PER_MS;
+	return c->state == DELIVERY_LIVE && now - c->since_us >= DELIVERY_LIVE_RESET_MS * US_PER_MS;
 }
 
-static void start_waiting(struct client *c, uint64_t now)
+static void start_waiting(struct delivery_engine *c, uint64_t now)
 {
 	if (c->liveness.waiting_us)
 		return;
@@ -40,18 +40,18 @@ static void start_waiting(struct client *c, uint64_t now)
 		c->liveness.timeouts = 0;
 }
 
-static void start_ping(struct client *c, uint64_t now)
+static void start_ping(struct delivery_engine *c, uint64_t now)
 {
 	start_waiting(c, now);
 	c->liveness.ping_us = now;
 	c->ping_due = true;
 }
 
-void liveness_on_sent(struct client *c, const struct wire *w, size_t size)
+void liveness_on_sent(struct delivery_engine *c, const struct wire *w, size_t size)
 {
 	struct liveness *l = &c->liveness;
 
-	l->sent_us = client_now(c);
+	l->sent_us = delivery_now(c);
 	if (!wire_has(w, W_ID) || w->u[W_T] == WIRE_PONG)
 		return;
 	start_waiting(c, l->sent_us);
@@ -63,14 +63,14 @@ void liveness_on_sent(struct client *c, const struct wire *w, size_t size)
 	}
 }
 
-void liveness_on_input(struct client *c)
+void liveness_on_input(struct delivery_engine *c)
 {
-	c->liveness.received_us = client_now(c);
+	c->liveness.received_us = delivery_now(c);
 	c->liveness.ping_us = 0;
 	c->liveness.extended = false;
 }
 
-void liveness_on_frame(struct client *c, const struct wire *w)
+void liveness_on_frame(struct delivery_engine *c, const struct wire *w)
 {
 	struct liveness *l = &c->liveness;
 	uint64_t id = w->u[W_T] == WIRE_PING ? 0 : wire_u(w, W_ID);
@@ -79,23 +79,23 @@ void liveness_on_frame(struct client *c, const struct wire *w)
 		l->heartbeat_us = w->u[W_HEARTBEAT] * 1000 * US_PER_MS;
 	if (id && id == l->timed_id)
 		l->round_trip_us = min_u64(l->received_us - l->timed_us,
-					   CLIENT_DIAL_MS * US_PER_MS);
+					   DELIVERY_DIAL_MS * US_PER_MS);
 	/* Frames arrive in order, so the gateway has also received all earlier requests. */
 	if (id == l->last_id)
 		l->largest_frame = 0;
-	if (!l->largest_frame && c->state == CLIENT_LIVE && !c->inbox.n_fetch &&
+	if (!l->largest_frame && c->state == DELIVERY_LIVE && !c->inbox.n_fetch &&
 	    !outbox_in_flight(c))
 		l->waiting_us = 0;
 }
 
 static uint64_t timeout_us(const struct liveness *l)
 {
-	uint64_t ms = CLIENT_PONG_MS + l->largest_frame / SLOWEST_BYTES_PER_MS;
+	uint64_t ms = DELIVERY_PONG_MS + l->largest_frame / SLOWEST_BYTES_PER_MS;
 
 	return (ms * US_PER_MS + 2 * l->round_trip_us) << l->timeouts;
 }
 
-uint64_t liveness_deadline_us(const struct client *c)
+uint64_t liveness_deadline_us(const struct delivery_engine *c)
 {
 	const struct liveness *l = &c->liveness;
 	uint64_t heartbeat_us = min_u64(l->received_us, l->sent_us) + l->heartbeat_us;
@@ -105,13 +105,13 @@ uint64_t liveness_deadline_us(const struct client *c)
 	if (!l->waiting_us)
 		return heartbeat_us;
 	return min_u64(heartbeat_us,
-		       max_u64(l->waiting_us, l->received_us) + CLIENT_PROBE_MS * US_PER_MS);
+		       max_u64(l->waiting_us, l->received_us) + DELIVERY_PROBE_MS * US_PER_MS);
 }
 
-void liveness_tick(struct client *c)
+void liveness_tick(struct delivery_engine *c)
 {
 	struct liveness *l = &c->liveness;
-	uint64_t now = client_now(c), deadline = liveness_deadline_us(c);
+	uint64_t now = delivery_now(c), deadline = liveness_deadline_us(c);
 
 	if (now < deadline)
 		return;
@@ -124,19 +124,19 @@ void liveness_tick(struct client *c)
 	} else {
 		l->timeouts += l->timeouts < DOUBLINGS_MAX;
 		l->dead = true;
-		client_disconnect(c, 1000, "ping timed out");
+		delivery_disconnect(c, 1000, "ping timed out");
 	}
 }
 
-void client_check_connection(struct client *c)
+void delivery_check_connection(struct delivery_engine *c)
 {
-	bool in_session = c->state == CLIENT_CATCHUP || c->state == CLIENT_LIVE;
+	bool in_session = c->state == DELIVERY_CATCHUP || c->state == DELIVERY_LIVE;
 
 	if (in_session && !c->liveness.ping_us)
-		start_ping(c, client_now(c));
+		start_ping(c, delivery_now(c));
 }
 
-bool client_connection_is_dead(const struct client *c)
+bool delivery_connection_is_dead(const struct delivery_engine *c)
 {
 	return c->liveness.dead;
 }

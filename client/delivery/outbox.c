@@ -30,7 +30,7 @@ static void init_destination(struct outbox_destination *d, uint64_t to, unsigned
 	list_init(&d->link);
 }
 
-void outbox_init(struct client_outbox *o, uint64_t account)
+void outbox_init(struct delivery_outbox *o, uint64_t account)
 {
 	map_init(&o->destinations);
 	map_init(&o->by_seq);
@@ -59,7 +59,7 @@ static void free_items(struct outbox_destination *d)
 		free_item(container_of(l, struct outbox_item, link));
 }
 
-void outbox_release(struct client_outbox *o)
+void outbox_release(struct delivery_outbox *o)
 {
 	MAP_FOREACH(slot, &o->destinations) {
 		free_items(slot->val);
@@ -76,7 +76,7 @@ static bool is_probe(const struct client_entry *e)
 	return e->cls == CLASS_VOID && !e->problem[0] && !e->corrupt;
 }
 
-static struct outbox_destination *find_or_add_destination(struct client *c, uint64_t to)
+static struct outbox_destination *find_or_add_destination(struct delivery_engine *c, uint64_t to)
 {
 	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
 
@@ -88,9 +88,9 @@ static struct outbox_destination *find_or_add_destination(struct client *c, uint
 	return d;
 }
 
-static struct outbox_item *add_item(struct client *c, const struct client_entry *e)
+static struct outbox_item *add_item(struct delivery_engine *c, const struct client_entry *e)
 {
-	struct client_outbox *o = &c->outbox;
+	struct delivery_outbox *o = &c->outbox;
 	struct outbox_destination *d = is_probe(e) ? &o->probe : find_or_add_destination(c, e->to);
 	struct outbox_item *item = xcalloc(1, sizeof *item);
 
@@ -118,7 +118,7 @@ static struct outbox_item *add_item(struct client *c, const struct client_entry 
 	return item;
 }
 
-static void unlink_item(struct client_outbox *o, struct outbox_item *item)
+static void unlink_item(struct delivery_outbox *o, struct outbox_item *item)
 {
 	struct outbox_destination *d = item->destination;
 
@@ -141,18 +141,18 @@ static void unlink_item(struct client_outbox *o, struct outbox_item *item)
 	outbox_requeue(o, item);
 }
 
-void outbox_store(struct client *c, struct outbox_item *item)
+void outbox_store(struct delivery_engine *c, struct outbox_item *item)
 {
 	struct err e;
 
 	item->sync_gen = c->sync_gen;
 	c->dirty = true;
 	if (c->cfg.store->ops->put(c->cfg.store, &item->e, &e))
-		client_store_failed(c, &e);
+		delivery_store_failed(c, &e);
 }
 
 /* Stored values go into frames unchanged, and the encoder asserts their ranges. */
-static bool is_encodable(const struct client_outbox *o, const struct client_entry *e)
+static bool is_encodable(const struct delivery_outbox *o, const struct client_entry *e)
 {
 	if (e->envelope.body && !e->envelope.keys_len && !is_group_id(e->to))
 		return false;
@@ -160,7 +160,7 @@ static bool is_encodable(const struct client_outbox *o, const struct client_entr
 	       e->cls <= CLASS_STATE && !map_get(&o->by_seq, e->seq);
 }
 
-void outbox_load(struct client *c, const struct client_entry *e)
+void outbox_load(struct delivery_engine *c, const struct client_entry *e)
 {
 	if (!is_encodable(&c->outbox, e)) {
 		c->outbox.invalid_id = e->id;
@@ -173,26 +173,28 @@ void outbox_load(struct client *c, const struct client_entry *e)
 /* ---- enqueueing -------------------------------------------------------------------------- */
 
 /* Returns true if the outbox is less than `quarters` / 4 full. */
-static bool is_below(const struct client_outbox *o, unsigned quarters)
+static bool is_below(const struct delivery_outbox *o, unsigned quarters)
 {
-	return o->n < CLIENT_OUTBOX_MAX / 4 * quarters &&
-	       o->bytes + CLIENT_ENCRYPTED_MAX <= CLIENT_OUTBOX_BYTES_MAX / 4 * quarters;
+	return o->n < DELIVERY_OUTBOX_MAX / 4 * quarters &&
+	       o->bytes + CLIENT_ENCRYPTED_MAX <= DELIVERY_OUTBOX_BYTES_MAX / 4 * quarters;
 }
 
 /* Long backlogs share the first quarter of the outbox. Automatic messages never use the last. */
-bool client_has_room(const struct client *c, uint64_t to, bool automatic)
+bool delivery_has_room(const struct delivery_engine *c, uint64_t to, bool automatic)
 {
 	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
 	size_t n = !d ? 0 : automatic ? d->n_automatic : d->n - d->n_automatic;
 
 	if (n < BACKLOG_RESERVED)
 		return is_below(&c->outbox, automatic ? 3 : 4);
-	return n < (automatic ? AUTOMATIC_BACKLOG_MAX : CLIENT_BACKLOG) && is_below(&c->outbox, 1);
+	return n < (automatic ? AUTOMATIC_BACKLOG_MAX : DELIVERY_BACKLOG) &&
+	       is_below(&c->outbox, 1);
 }
 
-static int validate_draft(const struct client *c, const struct client_draft *draft, struct err *e)
+static int validate_draft(const struct delivery_engine *c, const struct delivery_draft *draft,
+			  struct err *e)
 {
-	const struct client_outbox *o = &c->outbox;
+	const struct delivery_outbox *o = &c->outbox;
 	size_t limit = draft->encrypted ? CLIENT_ENCRYPTED_MAX : CLIENT_BODY_MAX;
 
 	if (draft->to == 0 || draft->cls < CLASS_MESSAGE || draft->cls > CLASS_STATE)
@@ -207,10 +209,10 @@ static int validate_draft(const struct client *c, const struct client_draft *dra
 	if (!is_below(o, 4))
 		return err_set(e, ERR_FULL, "cannot send: the outbox is full with %zu messages",
 			       o->n);
-	if (draft->automatic && !client_has_room(c, draft->to, true))
+	if (draft->automatic && !delivery_has_room(c, draft->to, true))
 		return err_set(e, ERR_FULL,
 			       "cannot send: %zu messages are waiting for this destination",
-			       client_backlog(c, draft->to));
+			       delivery_backlog(c, draft->to));
 	/* Each item, this message and a probe may still need a number. */
 	if (o->counter + o->n + 2 > SEND_COUNTER_MAX)
 		return err_set(e, ERR_FULL,
@@ -218,7 +220,7 @@ static int validate_draft(const struct client *c, const struct client_draft *dra
 	return 0;
 }
 
-static void enqueue(struct client *c, const struct client_draft *draft)
+static void enqueue(struct delivery_engine *c, const struct delivery_draft *draft)
 {
 	struct client_entry entry = { .id = c->outbox.id + 1,
 				      .to = draft->to,
@@ -239,7 +241,8 @@ static void enqueue(struct client *c, const struct client_draft *draft)
 	outbox_store(c, add_item(c, &entry));
 }
 
-int client_send(struct client *c, const struct client_draft *draft, uint64_t *id, struct err *e)
+int delivery_send(struct delivery_engine *c, const struct delivery_draft *draft, uint64_t *id,
+		  struct err *e)
 {
 	int rv = validate_draft(c, draft, e);
 
@@ -252,48 +255,48 @@ int client_send(struct client *c, const struct client_draft *draft, uint64_t *id
 	return c->err.code;
 }
 
-void outbox_add_probe(struct client *c)
+void outbox_add_probe(struct delivery_engine *c)
 {
 	c->outbox.probe_due = false;
-	enqueue(c, &(struct client_draft){ .to = c->cfg.account, .cls = CLASS_VOID });
+	enqueue(c, &(struct delivery_draft){ .to = c->cfg.account, .cls = CLASS_VOID });
 }
 
 /* ---- waiting ----------------------------------------------------------------------------- */
 
-size_t client_backlog(const struct client *c, uint64_t to)
+size_t delivery_backlog(const struct delivery_engine *c, uint64_t to)
 {
 	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
 
 	return d ? d->n : 0;
 }
 
-bool client_has_user_message(const struct client *c, uint64_t to)
+bool delivery_has_user_message(const struct delivery_engine *c, uint64_t to)
 {
 	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
 
 	return d && d->n > d->n_automatic;
 }
 
-const char *client_waiting(const struct client *c, uint64_t to)
+const char *delivery_waiting(const struct delivery_engine *c, uint64_t to)
 {
 	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
 
 	return d ? d->waiting : "";
 }
 
-bool client_is_blocked(const struct client *c, uint64_t to)
+bool delivery_is_blocked(const struct delivery_engine *c, uint64_t to)
 {
 	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
 
 	return d && d->blocked;
 }
 
-void outbox_set_waiting(struct client *c, struct outbox_destination *d, const char *waiting,
-			bool blocked)
+void outbox_set_waiting(struct delivery_engine *c, struct outbox_destination *d,
+			const char *waiting, bool blocked)
 {
-	const struct client_event ev = { .type = CLIENT_EV_WAITING,
-					 .to = d->to,
-					 .reason = waiting };
+	const struct delivery_event ev = { .type = DELIVERY_EV_WAITING,
+					   .to = d->to,
+					   .reason = waiting };
 	bool changed = strcmp(d->waiting, waiting) != 0;
 
 	c->outbox.n_blocked -= d->blocked ? d->n : 0;
@@ -304,7 +307,7 @@ void outbox_set_waiting(struct client *c, struct outbox_destination *d, const ch
 		c->cfg.event(c->cfg.arg, &ev);
 }
 
-static void resume_destination(struct client_outbox *o, struct outbox_destination *d)
+static void resume_destination(struct delivery_outbox *o, struct outbox_destination *d)
 {
 	if (!d || !d->awaits_keys)
 		return;
@@ -312,7 +315,7 @@ static void resume_destination(struct client_outbox *o, struct outbox_destinatio
 	outbox_schedule(o, d);
 }
 
-void client_keys_ready(struct client *c, uint64_t to)
+void delivery_keys_ready(struct delivery_engine *c, uint64_t to)
 {
 	if (to) {
 		resume_destination(&c->outbox, map_get(&c->outbox.destinations, to));
@@ -325,11 +328,11 @@ void client_keys_ready(struct client *c, uint64_t to)
 /* ---- settling ---------------------------------------------------------------------------- */
 
 /* Stores the outcome and the cipher's resulting changes in one transaction. */
-static int store_outcome(struct client *c, const struct outbox_item *item,
+static int store_outcome(struct delivery_engine *c, const struct outbox_item *item,
 			 const struct client_settled *settled, struct err *e)
 {
 	const struct client_store_ops *store = c->cfg.store->ops;
-	struct client_cipher *cipher = c->cfg.cipher;
+	struct delivery_cipher *cipher = c->cfg.cipher;
 	int rv, commit_rv;
 
 	if (!item->e.encrypted || !cipher->ops->on_settled)
@@ -341,9 +344,10 @@ static int store_outcome(struct client *c, const struct outbox_item *item,
 	return rv ? rv : commit_rv;
 }
 
-static void settle(struct client *c, struct outbox_item *item, struct client_settled *settled)
+static void settle(struct delivery_engine *c, struct outbox_item *item,
+		   struct client_settled *settled)
 {
-	struct client_event ev = { .type = CLIENT_EV_SETTLED, .settled = settled };
+	struct delivery_event ev = { .type = DELIVERY_EV_SETTLED, .settled = settled };
 	struct outbox_destination *d = item->destination;
 	struct err e;
 
@@ -359,7 +363,7 @@ static void settle(struct client *c, struct outbox_item *item, struct client_set
 	unlink_item(&c->outbox, item);
 	c->dirty = true;
 	if (store_outcome(c, item, settled, &e))
-		client_store_failed(c, &e);
+		delivery_store_failed(c, &e);
 	if (!d->n || settled->outcome == CLIENT_ACKED)
 		outbox_set_waiting(c, d, "", false);
 	if (c->cfg.event && !is_probe(&item->e))
@@ -368,7 +372,8 @@ static void settle(struct client *c, struct outbox_item *item, struct client_set
 }
 
 /* A void keeps the reason for which it replaced its message. */
-static void settle_rejected(struct client *c, struct outbox_item *item, const char *problem)
+static void settle_rejected(struct delivery_engine *c, struct outbox_item *item,
+			    const char *problem)
 {
 	struct client_settled settled = { .outcome = CLIENT_REJECTED,
 					  .problem = item->e.problem[0] ? item->e.problem :
@@ -377,7 +382,7 @@ static void settle_rejected(struct client *c, struct outbox_item *item, const ch
 	settle(c, item, &settled);
 }
 
-void outbox_withdraw(struct client *c, struct outbox_item *item, const char *problem)
+void outbox_withdraw(struct delivery_engine *c, struct outbox_item *item, const char *problem)
 {
 	struct outbox_destination *d = item->destination;
 
@@ -397,7 +402,7 @@ void outbox_withdraw(struct client *c, struct outbox_item *item, const char *pro
 	outbox_store(c, item);
 }
 
-void client_cancel(struct client *c, uint64_t to, uint64_t id)
+void delivery_cancel(struct delivery_engine *c, uint64_t to, uint64_t id)
 {
 	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
 
@@ -413,7 +418,7 @@ void client_cancel(struct client *c, uint64_t to, uint64_t id)
 	}
 }
 
-void client_cancel_automatic(struct client *c, uint64_t to)
+void delivery_cancel_automatic(struct delivery_engine *c, uint64_t to)
 {
 	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
 
@@ -442,7 +447,7 @@ static void grow_window(struct outbox_destination *d, bool dup)
 	d->accepted = true;
 }
 
-void outbox_on_ack(struct client *c, const struct wire *w)
+void outbox_on_ack(struct delivery_engine *c, const struct wire *w)
 {
 	struct outbox_item *item = map_get(&c->outbox.by_seq, wire_u(w, W_SEQ));
 	struct client_settled settled = { .outcome = CLIENT_ACKED,
@@ -453,12 +458,12 @@ void outbox_on_ack(struct client *c, const struct wire *w)
 					  .shard = (uint32_t)wire_u(w, W_SHARD),
 					  .time_ms = wire_u(w, W_TIME) };
 
-	client_observe_timestamps(c, settled.lamport, settled.stamp);
+	delivery_observe_timestamps(c, settled.lamport, settled.stamp);
 	/* Ignore duplicate acks, and acks of messages not sent on this connection. */
 	if (!item || item->request_id <= c->first_id)
 		return;
 	if (c->outbox.in_flight.next == &item->state_link)
-		c->outbox.progress_us = client_now(c);
+		c->outbox.progress_us = delivery_now(c);
 	if (item->e.cls == CLASS_VOID) {
 		/* An earlier request may have been the message or the void. */
 		if (item->state != SEND_IN_FLIGHT || wire_u(w, W_ID) != item->request_id)
@@ -483,8 +488,8 @@ static bool bucket_is(const struct wire *w, const char *name)
 
 /* Classifies a temporary rejection. One failure of the server is not reported, because it is
  * usually over by the next attempt. */
-static void explain_wait(struct client *c, struct outbox_destination *d, const struct wire *w,
-			 const char *name, unsigned status)
+static void explain_wait(struct delivery_engine *c, struct outbox_destination *d,
+			 const struct wire *w, const char *name, unsigned status)
 {
 	if (!strcmp(name, "mailbox-full") || bucket_is(w, "strangers-mailbox"))
 		outbox_set_waiting(c, d, "mailbox-full", true);
@@ -499,17 +504,17 @@ static void explain_wait(struct client *c, struct outbox_destination *d, const s
 
 /* Backs off exponentially, but for at least `server_ms`. A destination that stays blocked is then
  * retried at intervals of an eighth of its wait so far. */
-static void back_off(struct client *c, struct outbox_destination *d, uint64_t server_ms)
+static void back_off(struct delivery_engine *c, struct outbox_destination *d, uint64_t server_ms)
 {
-	uint64_t now = client_now(c);
-	uint64_t ms = backoff_delay(CLIENT_RETRY_MIN_MS, CLIENT_RETRY_MAX_MS, d->failures - 1);
+	uint64_t now = delivery_now(c);
+	uint64_t ms = backoff_delay(DELIVERY_RETRY_MIN_MS, DELIVERY_RETRY_MAX_MS, d->failures - 1);
 
 	if (d->failures == 1)
 		d->failed_us = now;
 	if (d->blocked)
-		ms = max_u64(ms, min_u64((now - d->failed_us) / 8000, CLIENT_BLOCKED_RETRY_MS));
+		ms = max_u64(ms, min_u64((now - d->failed_us) / 8000, DELIVERY_BLOCKED_RETRY_MS));
 	d->retry_us = now + max_u64(backoff_jitter_down(ms * 1000, c->cfg.rand),
-				    min_u64(server_ms, CLIENT_BACKOFF_MAX_MS) * 1000);
+				    min_u64(server_ms, DELIVERY_BACKOFF_MAX_MS) * 1000);
 	LIST_FOREACH(l, &d->items) {
 		struct outbox_item *item = container_of(l, struct outbox_item, link);
 
@@ -521,7 +526,7 @@ static void back_off(struct client *c, struct outbox_destination *d, uint64_t se
 
 /* Only the first message of a destination determines its backoff. The others are retried when
  * their turn comes. */
-static void retry_later(struct client *c, struct outbox_item *item, const struct wire *w,
+static void retry_later(struct delivery_engine *c, struct outbox_item *item, const struct wire *w,
 			const char *name, unsigned status)
 {
 	struct outbox_destination *d = item->destination;
@@ -537,12 +542,13 @@ static void retry_later(struct client *c, struct outbox_item *item, const struct
 
 /* Requeues a message for encryption with updated device lists, under the same sequence number.
  * Returns false if it is not encrypted or has reached the retry limit. */
-static bool requeue_for_encryption(struct client *c, struct outbox_item *item, const struct wire *w)
+static bool requeue_for_encryption(struct delivery_engine *c, struct outbox_item *item,
+				   const struct wire *w)
 {
-	struct client_device_mismatch m = { .own = wire_problem_flag(w, "own") };
+	struct delivery_device_mismatch m = { .own = wire_problem_flag(w, "own") };
 
 	if (!item->e.encrypted || item->e.cls == CLASS_VOID ||
-	    item->reencryptions == CLIENT_REENCRYPTIONS_MAX)
+	    item->reencryptions == DELIVERY_REENCRYPTIONS_MAX)
 		return false;
 	item->reencryptions++;
 	outbox_requeue(&c->outbox, item);
@@ -561,7 +567,7 @@ static bool requeue_for_encryption(struct client *c, struct outbox_item *item, c
 
 /* The recipient has the message that the void was to replace. The copy for this account's other
  * devices may still be missing, and only a retry of the message itself adds it. */
-static void on_void_conflict(struct client *c, struct outbox_item *item)
+static void on_void_conflict(struct delivery_engine *c, struct outbox_item *item)
 {
 	struct client_entry *e = &item->e;
 
@@ -574,7 +580,7 @@ static void on_void_conflict(struct client *c, struct outbox_item *item)
 	outbox_requeue(&c->outbox, item);
 }
 
-static struct outbox_item *find_item_for_error(struct client *c, const struct wire *w)
+static struct outbox_item *find_item_for_error(struct delivery_engine *c, const struct wire *w)
 {
 	if (wire_has(w, W_SEQ))
 		return map_get(&c->outbox.by_seq, w->u[W_SEQ]);
@@ -587,7 +593,7 @@ static struct outbox_item *find_item_for_error(struct client *c, const struct wi
 	return NULL;
 }
 
-bool outbox_on_error(struct client *c, const struct wire *w)
+bool outbox_on_error(struct delivery_engine *c, const struct wire *w)
 {
 	struct outbox_item *item = find_item_for_error(c, w);
 	char name[32];
@@ -606,7 +612,7 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 	} else if (!strcmp(name, "seq-conflict") || !strcmp(name, "settled")) {
 		/* The sequence number was used before, so the store was rolled back. */
 		outbox_requeue(&c->outbox, item);
-		client_stop(c, "rollback");
+		delivery_stop(c, "rollback");
 	} else if (!strcmp(name, "gap") && item->e.after && !outbox_previous(item)) {
 		/* The named predecessor was rejected, and no earlier message is pending. */
 		item->e.after = 0;

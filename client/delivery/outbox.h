@@ -1,6 +1,6 @@
-/* The engine's outgoing messages, from client_send() until they are settled, that is, acknowledged
- * or permanently rejected. docs/decisions/0058-independent-destinations.md gives the reasons for
- * the design.
+/* The engine's outgoing messages, from delivery_send() until they are settled, that is,
+ * acknowledged or permanently rejected. docs/decisions/0058-independent-destinations.md gives the
+ * reasons for the design.
  *
  *   outbox.c           the queue of each destination, and the server's responses
  *   outbox_transmit.c  selects, numbers, encrypts and transmits the next message
@@ -53,11 +53,11 @@ struct outbox_destination {
 	size_t n, n_automatic;
 	unsigned window;     /* only this many of the first items may be transmitted */
 	bool accepted;	     /* it has accepted a message since loading; see detect_rollback */
-	bool awaits_keys;    /* until client_keys_ready() */
+	bool awaits_keys;    /* until delivery_keys_ready() */
 	unsigned failures;   /* temporary rejections since the last acknowledgement */
 	uint64_t failed_us;  /* time of the first of them */
 	uint64_t retry_us;   /* end of the backoff, or 0 */
-	const char *waiting; /* see client_waiting() */
+	const char *waiting; /* see delivery_waiting() */
 	bool blocked;	     /* the cause of that wait is specific to this destination */
 };
 
@@ -65,7 +65,7 @@ struct outbox_destination {
  * turns, so that no kind waits for the backlog of another. */
 enum outbox_ready { READY_NEW, READY_AUTOMATIC, READY_RETRY, READY_PROBE, READY_LISTS };
 
-struct client_outbox {
+struct delivery_outbox {
 	struct map destinations;	 /* by ID; they remain when they are empty */
 	struct outbox_destination probe; /* holds only the rollback probe (engine.h) */
 	struct list ready[READY_LISTS], delayed;
@@ -106,35 +106,35 @@ static inline struct outbox_item *outbox_previous(const struct outbox_item *item
 
 /* ---- For the rest of the engine ---------------------------------------------------------- */
 
-void outbox_init(struct client_outbox *o, uint64_t account);
-void outbox_release(struct client_outbox *o);
-void outbox_load(struct client *c, const struct client_entry *e);
+void outbox_init(struct delivery_outbox *o, uint64_t account);
+void outbox_release(struct delivery_outbox *o);
+void outbox_load(struct delivery_engine *c, const struct client_entry *e);
 
 /* Builds the next send frame in c->w. Returns false if no message can be sent now. */
-bool outbox_next(struct client *c);
-void outbox_on_ack(struct client *c, const struct wire *w);
+bool outbox_next(struct delivery_engine *c);
+void outbox_on_ack(struct delivery_engine *c, const struct wire *w);
 /* Returns true if the error frame refers to an outgoing message. */
-bool outbox_on_error(struct client *c, const struct wire *w);
-void outbox_disconnected(struct client *c);
-size_t outbox_in_flight(const struct client *c);
-uint64_t outbox_deadline(const struct client *c);
-void outbox_tick(struct client *c);
+bool outbox_on_error(struct delivery_engine *c, const struct wire *w);
+void outbox_disconnected(struct delivery_engine *c);
+size_t outbox_in_flight(const struct delivery_engine *c);
+uint64_t outbox_deadline(const struct delivery_engine *c);
+void outbox_tick(struct delivery_engine *c);
 
 /* ---- Between the two files --------------------------------------------------------------- */
 
 /* Queues the rollback probe. */
-void outbox_add_probe(struct client *c);
+void outbox_add_probe(struct delivery_engine *c);
 /* Writes an item to the store. On failure, stops the engine. */
-void outbox_store(struct client *c, struct outbox_item *item);
+void outbox_store(struct delivery_engine *c, struct outbox_item *item);
 /* Gives up a message because of `problem`. Frees the item unless it has a number. */
-void outbox_withdraw(struct client *c, struct outbox_item *item, const char *problem);
+void outbox_withdraw(struct delivery_engine *c, struct outbox_item *item, const char *problem);
 /* Sets the cause of a destination's wait, a static string, and reports it if it has changed. */
-void outbox_set_waiting(struct client *c, struct outbox_destination *d, const char *waiting,
-			bool blocked);
+void outbox_set_waiting(struct delivery_engine *c, struct outbox_destination *d,
+			const char *waiting, bool blocked);
 
 /* Puts a destination into the list that its state requires. Call it after every change. */
-void outbox_schedule(struct client_outbox *o, struct outbox_destination *d);
+void outbox_schedule(struct delivery_outbox *o, struct outbox_destination *d);
 /* Returns an active item to SEND_QUEUED, and schedules its destination. */
-void outbox_requeue(struct client_outbox *o, struct outbox_item *item);
+void outbox_requeue(struct delivery_outbox *o, struct outbox_item *item);
 
 #endif

@@ -48,7 +48,7 @@ static bool needs_encryption(const struct outbox_item *item)
 	return item->e.encrypted && item->e.cls != CLASS_VOID && !item->e.envelope.body;
 }
 
-void outbox_schedule(struct client_outbox *o, struct outbox_destination *d)
+void outbox_schedule(struct delivery_outbox *o, struct outbox_destination *d)
 {
 	const struct outbox_item *item = next_item(d);
 
@@ -65,7 +65,7 @@ void outbox_schedule(struct client_outbox *o, struct outbox_destination *d)
 	}
 }
 
-void outbox_requeue(struct client_outbox *o, struct outbox_item *item)
+void outbox_requeue(struct delivery_outbox *o, struct outbox_item *item)
 {
 	if (item->state != SEND_QUEUED) {
 		list_remove(&item->state_link);
@@ -76,7 +76,7 @@ void outbox_requeue(struct client_outbox *o, struct outbox_item *item)
 	outbox_schedule(o, item->destination);
 }
 
-static bool connection_has_room(const struct client_outbox *o, unsigned quarters)
+static bool connection_has_room(const struct delivery_outbox *o, unsigned quarters)
 {
 	size_t limit = SEND_IN_FLIGHT_MAX / 4 * quarters;
 
@@ -85,14 +85,14 @@ static bool connection_has_room(const struct client_outbox *o, unsigned quarters
 
 /* ---- lanes ------------------------------------------------------------------------------- */
 
-static const struct outbox_item *oldest_in_window(const struct client_outbox *o)
+static const struct outbox_item *oldest_in_window(const struct delivery_outbox *o)
 {
 	return list_empty(&o->window) ?
 		       NULL :
 		       container_of(o->window.next, struct outbox_item, window_link);
 }
 
-static bool window_is_full(const struct client_outbox *o)
+static bool window_is_full(const struct delivery_outbox *o)
 {
 	const struct outbox_item *oldest = oldest_in_window(o);
 
@@ -101,7 +101,7 @@ static bool window_is_full(const struct client_outbox *o)
 
 /* Returns the lowest free lane, or SEND_LANES. Low ones are preferred, because each lane that a
  * device has used occupies the server. */
-static unsigned free_lane(const struct client_outbox *o)
+static unsigned free_lane(const struct delivery_outbox *o)
 {
 	unsigned lane = 0;
 
@@ -112,14 +112,14 @@ static unsigned free_lane(const struct client_outbox *o)
 
 /* Gives up the messages of the lane that has been occupied the longest. Its voids get some time
  * before the next lane follows. Returns true if it gave up any. */
-static bool vacate_lane(struct client *c)
+static bool vacate_lane(struct delivery_engine *c)
 {
 	const struct outbox_item *oldest = NULL;
 	unsigned lane;
 
-	if (client_now(c) < c->outbox.evict_us)
+	if (delivery_now(c) < c->outbox.evict_us)
 		return false;
-	c->outbox.evict_us = client_now(c) + CLIENT_OVERDUE_MS * 1000ull;
+	c->outbox.evict_us = delivery_now(c) + DELIVERY_OVERDUE_MS * 1000ull;
 	MAP_FOREACH(slot, &c->outbox.by_seq) {
 		const struct outbox_item *item = slot->val;
 
@@ -140,15 +140,15 @@ static bool vacate_lane(struct client *c)
 }
 
 /* Returns true if the current lane cannot take a number, and is not worth waiting for. */
-static bool needs_new_lane(const struct client *c)
+static bool needs_new_lane(const struct delivery_engine *c)
 {
 	const struct outbox_item *oldest = oldest_in_window(&c->outbox);
 
-	return !oldest || (window_is_full(&c->outbox) && client_now(c) >= oldest->overdue_us);
+	return !oldest || (window_is_full(&c->outbox) && delivery_now(c) >= oldest->overdue_us);
 }
 
 /* Returns false if no lane is free. */
-static bool change_lane(struct client_outbox *o)
+static bool change_lane(struct delivery_outbox *o)
 {
 	unsigned lane = free_lane(o);
 
@@ -160,14 +160,14 @@ static bool change_lane(struct client_outbox *o)
 	return true;
 }
 
-static void assign_number(struct client *c, struct outbox_item *item)
+static void assign_number(struct delivery_engine *c, struct outbox_item *item)
 {
 	const struct outbox_item *previous = outbox_previous(item);
-	struct client_outbox *o = &c->outbox;
+	struct delivery_outbox *o = &c->outbox;
 
 	item->e.seq = seq_of(o->lane, ++o->counter);
 	item->e.after = previous ? previous->e.seq : 0;
-	item->overdue_us = client_now(c) + CLIENT_OVERDUE_MS * 1000ull;
+	item->overdue_us = delivery_now(c) + DELIVERY_OVERDUE_MS * 1000ull;
 	list_append(&o->window, &item->window_link);
 	o->lane_items[o->lane]++;
 	map_put(&o->by_seq, item->e.seq, item);
@@ -176,7 +176,7 @@ static void assign_number(struct client *c, struct outbox_item *item)
 /* ---- preparing --------------------------------------------------------------------------- */
 
 /* An automatic message is of no use once the server would have discarded it. */
-static bool has_expired(const struct client *c, const struct client_entry *e)
+static bool has_expired(const struct delivery_engine *c, const struct client_entry *e)
 {
 	return e->automatic && e->cls != CLASS_VOID &&
 	       clock_wall_ms(c->cfg.clock) >
@@ -184,10 +184,10 @@ static bool has_expired(const struct client *c, const struct client_entry *e)
 }
 
 /* Gives a message its envelope and its number, and stores them with the cipher's new state. */
-static enum client_encrypt_result complete_entry(struct client *c, struct outbox_item *item,
-						 const char **problem)
+static enum delivery_encrypt_result complete_entry(struct delivery_engine *c,
+						   struct outbox_item *item, const char **problem)
 {
-	enum client_encrypt_result result = CLIENT_ENCRYPT_OK;
+	enum delivery_encrypt_result result = DELIVERY_ENCRYPT_OK;
 	struct client_store *store = c->cfg.store;
 	struct client_out_envelope envelope;
 	struct err e;
@@ -195,10 +195,10 @@ static enum client_encrypt_result complete_entry(struct client *c, struct outbox
 	store->ops->begin(store);
 	if (needs_encryption(item)) {
 		result = c->cfg.cipher->ops->encrypt(c->cfg.cipher, &item->e, &envelope, problem);
-		if (result == CLIENT_ENCRYPT_OK)
+		if (result == DELIVERY_ENCRYPT_OK)
 			client_out_envelope_copy(&item->e.envelope, &envelope);
 	}
-	if (result == CLIENT_ENCRYPT_OK) {
+	if (result == DELIVERY_ENCRYPT_OK) {
 		if (!item->e.seq)
 			assign_number(c, item);
 		outbox_store(c, item);
@@ -206,24 +206,24 @@ static enum client_encrypt_result complete_entry(struct client *c, struct outbox
 	/* The cipher may have written rows even if it produced no envelope. */
 	c->dirty = true;
 	if (store->ops->commit(store, &e))
-		client_store_failed(c, &e);
+		delivery_store_failed(c, &e);
 	return result;
 }
 
-static void prepare(struct client *c, struct outbox_item *item)
+static void prepare(struct delivery_engine *c, struct outbox_item *item)
 {
-	enum client_encrypt_result result = CLIENT_ENCRYPT_OK;
+	enum delivery_encrypt_result result = DELIVERY_ENCRYPT_OK;
 	struct outbox_destination *d = item->destination;
-	struct client_outbox *o = &c->outbox;
+	struct delivery_outbox *o = &c->outbox;
 	const char *problem = NULL;
 
 	if (!item->e.seq || needs_encryption(item))
 		result = complete_entry(c, item, &problem);
-	if (result == CLIENT_ENCRYPT_REJECTED) {
+	if (result == DELIVERY_ENCRYPT_REJECTED) {
 		outbox_withdraw(c, item, problem);
 		return;
 	}
-	if (result == CLIENT_ENCRYPT_DEFERRED) {
+	if (result == DELIVERY_ENCRYPT_DEFERRED) {
 		d->awaits_keys = true;
 		if (problem)
 			outbox_set_waiting(c, d, problem, true);
@@ -245,7 +245,7 @@ static void prepare(struct client *c, struct outbox_item *item)
 }
 
 /* A successor must have a number in the lane of its predecessor, so that `after` can name it. */
-static bool may_pipeline(const struct client_outbox *o, const struct outbox_item *item,
+static bool may_pipeline(const struct delivery_outbox *o, const struct outbox_item *item,
 			 const struct outbox_item *previous)
 {
 	return connection_has_room(o, 2) &&
@@ -253,9 +253,9 @@ static bool may_pipeline(const struct client_outbox *o, const struct outbox_item
 }
 
 /* Serves the first destination of a ready list. Returns false if the list must wait. */
-static bool serve(struct client *c, enum outbox_ready kind)
+static bool serve(struct delivery_engine *c, enum outbox_ready kind)
 {
-	struct client_outbox *o = &c->outbox;
+	struct delivery_outbox *o = &c->outbox;
 	struct outbox_destination *d;
 	struct outbox_item *item, *previous;
 
@@ -274,7 +274,7 @@ static bool serve(struct client *c, enum outbox_ready kind)
 	} else if (!item->e.seq && o->probe.n && d != &o->probe) {
 		return false;
 	} else if (!item->e.seq && needs_new_lane(c) && !change_lane(o)) {
-		o->ready_us = max_u64(o->evict_us, client_now(c) + 1);
+		o->ready_us = max_u64(o->evict_us, delivery_now(c) + 1);
 		return vacate_lane(c);
 	} else if (!item->e.seq && window_is_full(o)) {
 		o->ready_us = oldest_in_window(o)->overdue_us;
@@ -288,7 +288,7 @@ static bool serve(struct client *c, enum outbox_ready kind)
 /* With a backlog, each ack admits one more message, and would cost one sync. Waiting until half of
  * the window is free shares that sync, while the other half keeps the server busy. Returns the time
  * until which that holds without further acks, or 0. */
-static uint64_t batch_due_us(const struct client *c)
+static uint64_t batch_due_us(const struct delivery_engine *c)
 {
 	unsigned n = 0;
 
@@ -297,16 +297,16 @@ static uint64_t batch_due_us(const struct client *c)
 	for (struct list *l = c->outbox.window.prev; l != &c->outbox.window; l = l->prev) {
 		const struct outbox_item *item = container_of(l, struct outbox_item, window_link);
 
-		if (item->state == SEND_IN_FLIGHT && client_now(c) < item->overdue_us &&
+		if (item->state == SEND_IN_FLIGHT && delivery_now(c) < item->overdue_us &&
 		    ++n > SEND_WINDOW / 2)
 			return item->overdue_us;
 	}
 	return 0;
 }
 
-static void prepare_batch(struct client *c)
+static void prepare_batch(struct delivery_engine *c)
 {
-	struct client_outbox *o = &c->outbox;
+	struct delivery_outbox *o = &c->outbox;
 
 	o->ready_us = batch_due_us(c);
 	if (o->ready_us)
@@ -335,7 +335,7 @@ static void put_envelope_fields(struct wire *w, const struct client_out_envelope
 	wire_set(w, W_OWNLIST, p->own_list_epoch);
 }
 
-static void build_send_frame(struct client *c, const struct outbox_item *item)
+static void build_send_frame(struct delivery_engine *c, const struct outbox_item *item)
 {
 	uint8_t *mid = c->outbox.frame_mid;
 	struct wire *w = &c->w;
@@ -369,20 +369,20 @@ static struct outbox_item *first_in(const struct list *l)
 	return list_empty(l) ? NULL : container_of(l->next, struct outbox_item, state_link);
 }
 
-bool outbox_next(struct client *c)
+bool outbox_next(struct delivery_engine *c)
 {
-	struct client_outbox *o = &c->outbox;
+	struct delivery_outbox *o = &c->outbox;
 	struct outbox_item *item;
 
 	if (list_empty(&o->prepared))
 		prepare_batch(c);
 	item = first_in(&o->prepared);
-	if (!item || c->err.code || (item->sync_gen >= c->sync_gen && !client_sync(c)))
+	if (!item || c->err.code || (item->sync_gen >= c->sync_gen && !delivery_sync(c)))
 		return false;
 	list_remove(&item->state_link);
 	list_append(&o->in_flight, &item->state_link);
 	item->state = SEND_IN_FLIGHT;
-	item->sent_us = client_now(c);
+	item->sent_us = delivery_now(c);
 	item->request_id = ++c->id;
 	build_send_frame(c, item);
 	return true;
@@ -390,7 +390,7 @@ bool outbox_next(struct client *c)
 
 /* ---- timers and disconnection ------------------------------------------------------------ */
 
-void outbox_disconnected(struct client *c)
+void outbox_disconnected(struct delivery_engine *c)
 {
 	struct outbox_item *item;
 
@@ -399,7 +399,7 @@ void outbox_disconnected(struct client *c)
 	AZ(c->outbox.active_bytes);
 }
 
-size_t outbox_in_flight(const struct client *c)
+size_t outbox_in_flight(const struct delivery_engine *c)
 {
 	size_t n = 0;
 
@@ -410,12 +410,12 @@ size_t outbox_in_flight(const struct client *c)
 
 /* On a slow link, a message may still be behind the earlier ones in the transport. Their
  * acknowledgements therefore restart its timer (RFC 6298, 5.3). */
-static uint64_t resend_due_us(const struct client_outbox *o, const struct outbox_item *item)
+static uint64_t resend_due_us(const struct delivery_outbox *o, const struct outbox_item *item)
 {
-	return max_u64(item->sent_us, o->progress_us) + CLIENT_RESEND_MS * 1000ull;
+	return max_u64(item->sent_us, o->progress_us) + DELIVERY_RESEND_MS * 1000ull;
 }
 
-uint64_t outbox_deadline(const struct client *c)
+uint64_t outbox_deadline(const struct delivery_engine *c)
 {
 	const struct outbox_item *item = first_in(&c->outbox.in_flight);
 	uint64_t deadline = min_u64(c->outbox.retry_us,
@@ -424,10 +424,10 @@ uint64_t outbox_deadline(const struct client *c)
 	return item ? min_u64(deadline, resend_due_us(&c->outbox, item)) : deadline;
 }
 
-void outbox_tick(struct client *c)
+void outbox_tick(struct delivery_engine *c)
 {
-	struct client_outbox *o = &c->outbox;
-	uint64_t now = client_now(c);
+	struct delivery_outbox *o = &c->outbox;
+	uint64_t now = delivery_now(c);
 	struct outbox_item *item;
 
 	while ((item = first_in(&o->in_flight)) && now >= resend_due_us(&c->outbox, item))

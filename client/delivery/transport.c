@@ -7,18 +7,18 @@
 #include <stdio.h>
 #include <string.h>
 
-void client_transport_start(struct client *c)
+void delivery_transport_start(struct delivery_engine *c)
 {
 	struct gateway_url u;
 
 	AZ(gateway_url_parse(&u, c->gateways[c->gateway], NULL));
 	upgrade_init(&c->upgrade);
-	ws_reader_init(&c->ws, false, CLIENT_MESSAGE_MAX);
+	ws_reader_init(&c->ws, false, DELIVERY_MESSAGE_MAX);
 	upgrade_request(&c->upgrade, &u, WIRE_SUBPROTOCOL_CBOR, c->cfg.rand, &c->out);
 }
 
 /* Safe to call even if the transport was never started. */
-void client_transport_release(struct client *c)
+void delivery_transport_release(struct delivery_engine *c)
 {
 	upgrade_release(&c->upgrade);
 	ws_reader_release(&c->ws);
@@ -26,12 +26,12 @@ void client_transport_release(struct client *c)
 	buf_release(&c->msg);
 }
 
-static void generate_mask(struct client *c, uint8_t m[4])
+static void generate_mask(struct delivery_engine *c, uint8_t m[4])
 {
 	rand_fill(c->cfg.rand, m, 4);
 }
 
-static void queue_close_frame(struct client *c, unsigned code)
+static void queue_close_frame(struct delivery_engine *c, unsigned code)
 {
 	uint8_t m[4];
 
@@ -44,26 +44,26 @@ static void queue_close_frame(struct client *c, unsigned code)
 
 /* ---- input ------------------------------------------------------------------------------- */
 
-static void on_ws_message(struct client *c, const struct ws_message *m)
+static void on_ws_message(struct delivery_engine *c, const struct ws_message *m)
 {
 	uint8_t k[4];
 
 	switch (m->op) {
 	case WS_BINARY:
-		client_handle_message(c, m->p, m->n);
+		delivery_handle_message(c, m->p, m->n);
 		break;
 	case WS_TEXT:
-		client_disconnect(c, 1003, "unexpected text frame");
+		delivery_disconnect(c, 1003, "unexpected text frame");
 		break;
 	case WS_PING:
 		/* Limit the buffered pongs, so that a ping flood cannot exhaust memory. */
-		if (c->out.len < CLIENT_MESSAGE_MAX) {
+		if (c->out.len < DELIVERY_MESSAGE_MAX) {
 			generate_mask(c, k);
 			ws_frame(&c->out, WS_PONG, m->p, m->n, k);
 		}
 		break;
 	case WS_CLOSE:
-		client_on_close_code(c, m->code);
+		delivery_on_close_code(c, m->code);
 		/* Echo the code. 1005 stands for "no code" and must not be sent. */
 		queue_close_frame(c, m->code == 1005 ? 1000 : m->code);
 		c->want_close = true;
@@ -74,7 +74,7 @@ static void on_ws_message(struct client *c, const struct ws_message *m)
 }
 
 /* Server frames are not masked, so ws_read() does not modify the input. */
-static void read_frames(struct client *c, const void *bytes, size_t n)
+static void read_frames(struct delivery_engine *c, const void *bytes, size_t n)
 {
 	uint8_t *p = (uint8_t *)(uintptr_t)bytes;
 	struct ws_message m;
@@ -84,14 +84,14 @@ static void read_frames(struct client *c, const void *bytes, size_t n)
 
 	while (!c->want_close && (rv = ws_read(&c->ws, &p, &n, &m, &code, &reason)) != 0) {
 		if (rv < 0) {
-			client_disconnect(c, code, reason);
+			delivery_disconnect(c, code, reason);
 			return;
 		}
 		on_ws_message(c, &m);
 	}
 }
 
-static void read_upgrade_response(struct client *c, const uint8_t *p, size_t n)
+static void read_upgrade_response(struct delivery_engine *c, const uint8_t *p, size_t n)
 {
 	struct err e;
 	size_t used = 0;
@@ -104,20 +104,20 @@ static void read_upgrade_response(struct client *c, const uint8_t *p, size_t n)
 			c->has_retry = true;
 			c->retry_ms = c->upgrade.retry_s * 1000;
 		}
-		client_disconnect(c, 1000, e.msg);
+		delivery_disconnect(c, 1000, e.msg);
 		return;
 	}
-	client_upgraded(c);
+	delivery_upgraded(c);
 	read_frames(c, p + used, n - used);
 }
 
-void client_on_bytes(struct client *c, const void *p, size_t n)
+void delivery_on_bytes(struct delivery_engine *c, const void *p, size_t n)
 {
 	AN(!c->cfg.message_mode && c->connected);
 	if (c->want_close)
 		return;
 	if (!c->upgraded) {
-		if (c->state == CLIENT_DIAL)
+		if (c->state == DELIVERY_DIAL)
 			read_upgrade_response(c, p, n);
 		return;
 	}
@@ -127,14 +127,14 @@ void client_on_bytes(struct client *c, const void *p, size_t n)
 
 /* ---- output ------------------------------------------------------------------------------ */
 
-void client_output(struct client *c, struct buf *out)
+void delivery_output(struct delivery_engine *c, struct buf *out)
 {
 	uint8_t m[4];
 
 	AN(!c->cfg.message_mode);
 	if (!c->connected)
 		return;
-	while (buf_clear(&c->msg), client_next_message(c, &c->msg)) {
+	while (buf_clear(&c->msg), delivery_next_message(c, &c->msg)) {
 		generate_mask(c, m);
 		ws_frame(&c->out, WS_BINARY, c->msg.data, c->msg.len, m);
 	}

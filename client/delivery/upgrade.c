@@ -10,18 +10,18 @@
 #include <string.h>
 #include <strings.h>
 
-void upgrade_init(struct client_upgrade *u)
+void upgrade_init(struct delivery_upgrade *u)
 {
 	memset(u, 0, sizeof *u);
 }
 
-void upgrade_release(struct client_upgrade *u)
+void upgrade_release(struct delivery_upgrade *u)
 {
 	buf_release(&u->header);
 }
 
-void upgrade_request(struct client_upgrade *u, const struct gateway_url *url, const char *protocol,
-		     struct rand *rand, struct buf *out)
+void upgrade_request(struct delivery_upgrade *u, const struct gateway_url *url,
+		     const char *protocol, struct rand *rand, struct buf *out)
 {
 	struct buf key = BUF_INIT;
 	uint8_t nonce[16];
@@ -110,7 +110,7 @@ static bool parse_number(struct line l, uint64_t max, uint64_t *v)
 }
 
 /* Parses a line such as "HTTP/1.1 101 Switching Protocols". */
-static bool parse_status_line(struct client_upgrade *u, struct line l)
+static bool parse_status_line(struct delivery_upgrade *u, struct line l)
 {
 	uint64_t status;
 
@@ -122,7 +122,8 @@ static bool parse_status_line(struct client_upgrade *u, struct line l)
 }
 
 /* Returns like upgrade_feed(), with 0 for an interim response (RFC 9110, 15.2). */
-static int parse_header(struct client_upgrade *u, size_t size, const char *protocol, struct err *e)
+static int parse_header(struct delivery_upgrade *u, size_t size, const char *protocol,
+			struct err *e)
 {
 	const char *p = (const char *)u->header.data + u->start;
 	const char *end = (const char *)u->header.data + size;
@@ -170,7 +171,7 @@ static int parse_header(struct client_upgrade *u, size_t size, const char *proto
 	return 1;
 }
 
-int upgrade_feed(struct client_upgrade *u, const void *p, size_t n, size_t *used,
+int upgrade_feed(struct delivery_upgrade *u, const void *p, size_t n, size_t *used,
 		 const char *protocol, struct err *e)
 {
 	size_t buffered = u->header.len, room = UPGRADE_HEADER_MAX - buffered;

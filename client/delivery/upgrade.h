@@ -21,7 +21,7 @@ struct gateway_url {
 	bool tls;
 };
 
-struct client_upgrade {
+struct delivery_upgrade {
 	char key[25];	   /* base64 of 16 random bytes */
 	struct buf header; /* response header received so far */
 	size_t start;	   /* offset in `header` that follows the interim responses */
@@ -29,17 +29,17 @@ struct client_upgrade {
 	uint64_t retry_s;  /* Retry-After in seconds, or 0 */
 };
 
-void upgrade_init(struct client_upgrade *u);
-void upgrade_release(struct client_upgrade *u);
+void upgrade_init(struct delivery_upgrade *u);
+void upgrade_release(struct delivery_upgrade *u);
 
 /* Appends the upgrade request. */
-void upgrade_request(struct client_upgrade *u, const struct gateway_url *url, const char *protocol,
-		     struct rand *rand, struct buf *out);
+void upgrade_request(struct delivery_upgrade *u, const struct gateway_url *url,
+		     const char *protocol, struct rand *rand, struct buf *out);
 
 /* Consumes response bytes. Returns 0 if more are needed, or 1 when the upgrade is complete,
  * with *used set to the number of these bytes that belonged to the response. Returns
  * ERR_PROTOCOL for an invalid response, or ERR_UNAVAILABLE if u->status is not 101. */
-int upgrade_feed(struct client_upgrade *u, const void *p, size_t n, size_t *used,
+int upgrade_feed(struct delivery_upgrade *u, const void *p, size_t n, size_t *used,
 		 const char *protocol, struct err *e);
 
 /* Parses "ws://host:port/prefix" or "wss://host:port/prefix"; http and https are accepted as

@@ -1,5 +1,5 @@
-/* The "Groups" section of client/quipu.h. The messenger signs and submits the changes, and groups.c
- * distributes titles and pictures. */
+/* The "Groups" section of client/quipu.h. The session manager signs and submits the changes, and
+ * groups.c distributes titles and pictures. */
 #include "client/content/text.h"
 #include "client/groups/info_sync.h"
 #include "client/runtime/modules.h"
@@ -48,7 +48,7 @@ static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 
 int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 	const struct group_table *t;
 	struct quipu_groups *list;
 	struct quipu_group *items;
@@ -62,7 +62,7 @@ int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu
 	list->items = items = result_alloc(list, (t->n + 1) * sizeof *items);
 	for (i = 0; i < t->n; i++) {
 		const struct group_info *info = t->items[i];
-		const struct groupstate *s = core_group_state(q, info->id);
+		const struct groupstate *s = runtime_group_state(q, info->id);
 
 		if (info->flags & GROUP_DENIED ||
 		    (s ? !groupstate_role(s, q->account) : !(info->flags & GROUP_REFETCH)))
@@ -70,7 +70,7 @@ int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu
 		items[list->n].id = info->id;
 		describe_group(q, list, &items[list->n++], info, s);
 	}
-	rv = core_leave(q, QUIPU_OK, error);
+	rv = runtime_leave(q, QUIPU_OK, error);
 	if (rv)
 		quipu_free(list);
 	else
@@ -81,23 +81,23 @@ int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu
 int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
 		    struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 	struct quipu_group *g = NULL;
 	const struct groupstate *s;
 
 	*group = NULL;
 	if (rv)
 		return rv;
-	s = is_group_id(id) ? core_group_state(q, id) : NULL;
+	s = is_group_id(id) ? runtime_group_state(q, id) : NULL;
 	if (s) {
 		g = result_new(sizeof *g);
 		g->id = id;
 		describe_group(q, g, g, group_info_find(q, id), s);
 	} else {
-		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			       "cannot show the group: its details have not been received yet");
+		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				  "cannot show the group: its details have not been received yet");
 	}
-	rv = core_leave(q, rv, error);
+	rv = runtime_leave(q, rv, error);
 	if (rv)
 		quipu_free(g);
 	else
@@ -108,7 +108,7 @@ int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
 /* ---- Submitting a change ----------------------------------------------------------------- */
 
 struct change_op {
-	struct core_op op;
+	struct runtime_op op;
 	uint64_t group;
 	bool submitted, applied, leaves;
 	char **code;			      /* receives the invitation, if not NULL */
@@ -135,23 +135,23 @@ static const struct problem {
 	  "the server returned a group change that failed verification" },
 };
 
-static void on_change_event(struct core_op *op, const struct messenger_event *ev)
+static void on_change_event(struct runtime_op *op, const struct sessions_event *ev)
 {
 	struct change_op *c = (struct change_op *)op;
 	size_t i;
 
 	if (!c->submitted || c->applied || ev->account != c->group)
 		return;
-	c->applied = ev->type == MESSENGER_EV_GROUP_DONE;
-	if (ev->type != MESSENGER_EV_GROUP_REJECTED)
+	c->applied = ev->type == SESSIONS_EV_GROUP_DONE;
+	if (ev->type != SESSIONS_EV_GROUP_REJECTED)
 		return;
 	for (i = 0; i < sizeof problems / sizeof *problems; i++)
 		if (strcmp(problems[i].name, ev->reason) == 0) {
-			core_op_fail(op, problems[i].code, ev->reason, "%s", problems[i].text);
+			runtime_op_fail(op, problems[i].code, ev->reason, "%s", problems[i].text);
 			return;
 		}
-	core_op_fail(op, QUIPU_ERR_SERVER, ev->reason,
-		     "cannot change the group: the change was rejected (%s)", ev->reason);
+	runtime_op_fail(op, QUIPU_ERR_SERVER, ev->reason,
+			"cannot change the group: the change was rejected (%s)", ev->reason);
 }
 
 static void return_invitation(struct change_op *c, const struct group_info *info)
@@ -159,20 +159,20 @@ static void return_invitation(struct change_op *c, const struct group_info *info
 	struct buf text = BUF_INIT;
 	struct invitation invite;
 
-	if (messenger_group_invite(c->op.q->messenger, c->group, &invite)) {
+	if (sessions_group_invite(c->op.q->sessions, c->group, &invite)) {
 		snprintf(invite.title, sizeof invite.title, "%s", info ? info->title : "");
 		invitation_format_link(&invite, &text);
 		buf_u8(&text, 0);
 		*c->code = result_string((const char *)text.data);
 	} else {
-		core_op_fail(&c->op, QUIPU_ERR_DENIED, "link",
-			     "another member has already revoked the invitation");
+		runtime_op_fail(&c->op, QUIPU_ERR_DENIED, "link",
+				"another member has already revoked the invitation");
 	}
 	prim_wipe_buf(&text);
 	prim_wipe(&invite, sizeof invite);
 }
 
-static void poll_change(struct core_op *op)
+static void poll_change(struct runtime_op *op)
 {
 	struct change_op *c = (struct change_op *)op;
 	const struct groupstate *s;
@@ -189,22 +189,22 @@ static void poll_change(struct core_op *op)
 		return_invitation(c, info);
 	/* The server takes any change by a member as its consent. An account that is a member after
 	 * leaving has been added again, and that invitation is open. */
-	s = core_group_state(op->q, c->group);
+	s = runtime_group_state(op->q, c->group);
 	if (c->leaves != (s && groupstate_role(s, op->q->account)))
 		timeline_answer_invitation(op->q, c->group, !c->leaves);
-	core_op_succeed(op);
+	runtime_op_succeed(op);
 }
 
-static const struct core_op_type change_op_type = { .size = sizeof(struct change_op),
-						    .needs = CORE_CONNECT,
-						    .on_messenger = on_change_event,
-						    .poll = poll_change };
+static const struct runtime_op_type change_op_type = { .size = sizeof(struct change_op),
+						       .needs = RUNTIME_CONNECT,
+						       .on_sessions = on_change_event,
+						       .poll = poll_change };
 
 static bool check_group_id(uint64_t group, struct quipu_op *user)
 {
 	if (!is_group_id(group))
-		core_op_reject(user, QUIPU_ERR_INVALID, "group", "%016" PRIx64 " is not a group",
-			       group);
+		runtime_op_reject(user, QUIPU_ERR_INVALID, "group", "%016" PRIx64 " is not a group",
+				  group);
 	return is_group_id(group);
 }
 
@@ -218,38 +218,39 @@ static struct change_op *start_change(struct quipu *q, uint64_t group, const uin
 	if (!check_group_id(group, user))
 		return NULL;
 	if (n > GROUPCHANGE_TARGETS_MAX) {
-		core_op_reject(user, QUIPU_ERR_INVALID, "group",
-			       "cannot change %zu members at once: the limit is %d", n,
-			       GROUPCHANGE_TARGETS_MAX);
+		runtime_op_reject(user, QUIPU_ERR_INVALID, "group",
+				  "cannot change %zu members at once: the limit is %d", n,
+				  GROUPCHANGE_TARGETS_MAX);
 		return NULL;
 	}
 	for (i = 0; i < n; i++)
 		if (!accounts[i] || is_group_id(accounts[i])) {
-			core_op_reject(user, QUIPU_ERR_INVALID, "group",
-				       "cannot change the group: %016" PRIx64 " is not an account",
-				       accounts[i]);
+			runtime_op_reject(user, QUIPU_ERR_INVALID, "group",
+					  "cannot change the group: %016" PRIx64
+					  " is not an account",
+					  accounts[i]);
 			return NULL;
 		}
-	c = core_op_start(q, &change_op_type, user);
+	c = runtime_op_start(q, &change_op_type, user);
 	if (c)
 		c->group = group;
 	return c;
 }
 
-static void submit(struct change_op *c, const struct messenger_group_request *request)
+static void submit(struct change_op *c, const struct sessions_group_request *request)
 {
 	struct err e;
-	int rv = messenger_group_change(c->op.q->messenger, c->group, request, &e);
+	int rv = sessions_group_change(c->op.q->sessions, c->group, request, &e);
 
 	c->submitted = rv == 0;
 	c->leaves = request->action == GROUPCHANGE_LEAVE;
 	if (rv)
-		core_op_fail(&c->op, rv == ERR_FULL ? QUIPU_ERR_BUSY : QUIPU_ERR_INVALID, "group",
-			     "%s", e.msg);
-	core_wake(c->op.q);
+		runtime_op_fail(&c->op, rv == ERR_FULL ? QUIPU_ERR_BUSY : QUIPU_ERR_INVALID,
+				"group", "%s", e.msg);
+	runtime_wake(c->op.q);
 }
 
-static int change(struct quipu *q, uint64_t group, const struct messenger_group_request *request,
+static int change(struct quipu *q, uint64_t group, const struct sessions_group_request *request,
 		  struct quipu_op *user)
 {
 	struct change_op *c = start_change(q, group, request->accounts, request->n, user);
@@ -269,10 +270,10 @@ static int check_info(const char *title, const struct quipu_picture *picture, st
 	struct err e;
 
 	if (title && text_normalize_name(text, span_text(title), QUIPU_NAME_MAX, &e))
-		return core_op_reject(user, QUIPU_ERR_INVALID, "name", "invalid group name: %s",
-				      e.msg);
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "name", "invalid group name: %s",
+					 e.msg);
 	if (picture && picture->size > QUIPU_PICTURE_MAX)
-		return core_op_reject(
+		return runtime_op_reject(
 			user, QUIPU_ERR_INVALID, "picture",
 			"cannot change the group: the picture is %zu bytes, the limit is %d",
 			picture->size, QUIPU_PICTURE_MAX);
@@ -280,7 +281,7 @@ static int check_info(const char *title, const struct quipu_picture *picture, st
 }
 
 /* Submits a change that commits to the title and picture of `d` under a new key. */
-static void submit_info(struct change_op *c, struct messenger_group_request request,
+static void submit_info(struct change_op *c, struct sessions_group_request request,
 			struct group_details d)
 {
 	struct buf ciphertext = BUF_INIT;
@@ -300,9 +301,9 @@ static void submit_info(struct change_op *c, struct messenger_group_request requ
 int quipu_group_create(struct quipu *q, const char *title, const struct quipu_picture *picture,
 		       const uint64_t *members, size_t n, uint64_t *group, struct quipu_op *user)
 {
-	const struct messenger_group_request request = { .action = GROUPCHANGE_CREATE,
-							 .accounts = members,
-							 .n = (unsigned)n };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_CREATE,
+							.accounts = members,
+							.n = (unsigned)n };
 	struct change_op *c = NULL;
 	struct buf text = BUF_INIT;
 
@@ -335,7 +336,7 @@ int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
 		prim_wipe_buf(&text);
 		return user->error.code;
 	}
-	s = messenger_group_state(q->messenger, group);
+	s = sessions_group_state(q->sessions, group);
 	info = group_info_find(q, group);
 	if (info)
 		group_info_get(q, info, &d, &old_picture);
@@ -344,11 +345,11 @@ int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
 	if (picture)
 		d.picture = span_of(picture->data, picture->size);
 	if (!title && !(info && s && (!s->title_len || group_info_is_current(info, s))))
-		core_op_fail(
+		runtime_op_fail(
 			&c->op, QUIPU_ERR_BUSY, "group-info",
 			"cannot change the picture: the group's name has not been received yet");
 	else
-		submit_info(c, (struct messenger_group_request){ .action = GROUPCHANGE_TITLE }, d);
+		submit_info(c, (struct sessions_group_request){ .action = GROUPCHANGE_TITLE }, d);
 	prim_wipe_buf(&text);
 	prim_wipe_buf(&old_picture);
 	return QUIPU_OK;
@@ -362,12 +363,12 @@ static int change_members(struct quipu *q, uint64_t group, enum groupchange_acti
 	struct change_op *c;
 
 	if (n == 0)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "group",
-				      "cannot change the members: no account is given");
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "group",
+					 "cannot change the members: no account is given");
 	c = start_change(q, group, accounts, n, user);
 	if (!c)
 		return user->error.code;
-	submit(c, &(struct messenger_group_request){
+	submit(c, &(struct sessions_group_request){
 			  .action = action, .accounts = accounts, .n = (unsigned)n });
 	return QUIPU_OK;
 }
@@ -391,7 +392,7 @@ int quipu_group_approve(struct quipu *q, uint64_t group, uint64_t account, struc
 
 int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *user)
 {
-	const struct messenger_group_request request = { .action = GROUPCHANGE_LEAVE };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_LEAVE };
 
 	return change(q, group, &request, user);
 }
@@ -399,14 +400,14 @@ int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *user)
 int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum quipu_role role,
 			 struct quipu_op *user)
 {
-	const struct messenger_group_request request = { .action = GROUPCHANGE_ROLE,
-							 .accounts = &account,
-							 .n = 1,
-							 .role = (enum group_member_role)role };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_ROLE,
+							.accounts = &account,
+							.n = 1,
+							.role = (enum group_member_role)role };
 
 	if (role < QUIPU_ROLE_MEMBER || role > QUIPU_ROLE_OWNER)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "group",
-				      "cannot change the group: %d is not a role", (int)role);
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "group",
+					 "cannot change the group: %d is not a role", (int)role);
 	return change(q, group, &request, user);
 }
 
@@ -414,20 +415,21 @@ int quipu_group_set_rule(struct quipu *q, uint64_t group, enum quipu_rule rule, 
 			 struct quipu_op *user)
 {
 	const uint32_t bits = rule;
-	const struct messenger_group_request request = { .action = GROUPCHANGE_RULES,
-							 .number = admins_only ? bits : 0,
-							 .preserve_rules = GROUPRULES_ALL & ~bits };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_RULES,
+							.number = admins_only ? bits : 0,
+							.preserve_rules = GROUPRULES_ALL & ~bits };
 
 	if (!bits || bits > GROUPRULES_ALL)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "group",
-				      "cannot change the group: %" PRIu32 " is not a rule", bits);
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "group",
+					 "cannot change the group: %" PRIu32 " is not a rule",
+					 bits);
 	return change(q, group, &request, user);
 }
 
 int quipu_group_set_timer(struct quipu *q, uint64_t group, uint32_t seconds, struct quipu_op *user)
 {
-	const struct messenger_group_request request = { .action = GROUPCHANGE_TIMER,
-							 .number = seconds };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_TIMER,
+							.number = seconds };
 
 	return change(q, group, &request, user);
 }
@@ -445,16 +447,16 @@ int quipu_group_invite(struct quipu *q, uint64_t group, bool replace, char **cod
 		return user->error.code;
 	c->code = code;
 	rand_fill(q->rand, invite.seed, sizeof invite.seed);
-	submit(c, &(struct messenger_group_request){ .action = GROUPCHANGE_INVITE,
-						     .invite = &invite,
-						     .only_if_absent = !replace });
+	submit(c, &(struct sessions_group_request){ .action = GROUPCHANGE_INVITE,
+						    .invite = &invite,
+						    .only_if_absent = !replace });
 	prim_wipe(&invite, sizeof invite);
 	return QUIPU_OK;
 }
 
 int quipu_group_revoke_invite(struct quipu *q, uint64_t group, struct quipu_op *user)
 {
-	const struct messenger_group_request request = { .action = GROUPCHANGE_INVITE };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_INVITE };
 
 	return change(q, group, &request, user);
 }
@@ -466,18 +468,18 @@ int quipu_group_join(struct quipu *q, const char *code, uint64_t *group, struct 
 	int rv = invitation_parse_link(&invite, code, strlen(code));
 
 	if (rv == ERR_VERSION)
-		core_op_reject(user, QUIPU_ERR_VERSION, "invitation",
-			       "cannot join: the invitation requires a newer version of quipu");
+		runtime_op_reject(user, QUIPU_ERR_VERSION, "invitation",
+				  "cannot join: the invitation requires a newer version of quipu");
 	else if (rv)
-		core_op_reject(user, QUIPU_ERR_INVALID, "invitation",
-			       "cannot join: invalid invitation");
+		runtime_op_reject(user, QUIPU_ERR_INVALID, "invitation",
+				  "cannot join: invalid invitation");
 	else
 		c = start_change(q, invite.group, NULL, 0, user);
 	if (c) {
 		*group = invite.group;
 		memcpy(c->title, invite.title, sizeof c->title);
-		submit(c, &(struct messenger_group_request){ .action = GROUPCHANGE_JOIN,
-							     .invite = &invite });
+		submit(c, &(struct sessions_group_request){ .action = GROUPCHANGE_JOIN,
+							    .invite = &invite });
 	}
 	prim_wipe(&invite, sizeof invite);
 	return c ? QUIPU_OK : user->error.code;
@@ -486,7 +488,7 @@ int quipu_group_join(struct quipu *q, const char *code, uint64_t *group, struct 
 /* ---- Groups that non-contacts added this account to -------------------------------------- */
 
 struct list_op {
-	struct core_op op;
+	struct runtime_op op;
 	struct quipu_invitations **list;
 };
 
@@ -494,10 +496,10 @@ static bool get_id(const json_t *object, const char *field, uint64_t *id)
 {
 	const char *text = json_string_value(json_object_get(object, field));
 
-	return text && core_parse_id(text, id);
+	return text && runtime_parse_id(text, id);
 }
 
-static void on_invitations(struct core_op *op, const struct core_response *r)
+static void on_invitations(struct runtime_op *op, const struct runtime_response *r)
 {
 	const json_t *array = json_object_get(r->json, "invitations"), *item;
 	struct quipu_invitations *list;
@@ -505,7 +507,7 @@ static void on_invitations(struct core_op *op, const struct core_response *r)
 	size_t i;
 
 	if (!r->ok) {
-		core_op_fail_response(op, r, "cannot list invitations");
+		runtime_op_fail_response(op, r, "cannot list invitations");
 		return;
 	}
 	list = result_new(sizeof *list);
@@ -515,62 +517,64 @@ static void on_invitations(struct core_op *op, const struct core_response *r)
 		    get_id(item, "inviter", &items[list->n].inviter))
 			list->n++;
 	*((struct list_op *)op)->list = list;
-	core_op_succeed(op);
+	runtime_op_succeed(op);
 }
 
 int quipu_get_invitations(struct quipu *q, struct quipu_invitations **list, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct list_op),
-						  .needs = CORE_ACTIVE };
-	struct list_op *l = core_op_start(q, &type, user);
+	static const struct runtime_op_type type = { .size = sizeof(struct list_op),
+						     .needs = RUNTIME_ACTIVE };
+	struct list_op *l = runtime_op_start(q, &type, user);
 
 	*list = NULL;
 	if (!l)
 		return user->error.code;
 	l->list = list;
-	core_op_request(&l->op,
-			&(struct core_request){ .method = "GET", .path = "/v1/invitations" },
-			on_invitations);
+	runtime_op_request(&l->op,
+			   &(struct runtime_request){ .method = "GET", .path = "/v1/invitations" },
+			   on_invitations);
 	return QUIPU_OK;
 }
 
-static void on_accepted(struct core_op *op, const struct core_response *r)
+static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (!r->ok) {
-		core_op_fail_response(op, r, "cannot accept the invitation");
+		runtime_op_fail_response(op, r, "cannot accept the invitation");
 		return;
 	}
 	timeline_answer_invitation(op->q, ((struct change_op *)op)->group, true);
-	core_op_succeed(op);
+	runtime_op_succeed(op);
 }
 
 /* An invitation that is gone counts as declined, so that a decline can be repeated. */
-static void on_declined(struct core_op *op, const struct core_response *r)
+static void on_declined(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct change_op *c = (struct change_op *)op;
 
 	if (!r->ok && r->status != 404) {
-		core_op_fail_response(op, r, "cannot decline the invitation");
+		runtime_op_fail_response(op, r, "cannot decline the invitation");
 		return;
 	}
 	timeline_answer_invitation(op->q, c->group, false);
-	submit(c, &(struct messenger_group_request){ .action = GROUPCHANGE_LEAVE });
+	submit(c, &(struct sessions_group_request){ .action = GROUPCHANGE_LEAVE });
 }
 
 int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *user)
 {
-	static const struct core_op_type accept_type = { .size = sizeof(struct change_op),
-							 .needs = CORE_ACTIVE | CORE_DEVICE };
+	static const struct runtime_op_type accept_type = {
+		.size = sizeof(struct change_op), .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE
+	};
 	char path[40];
-	const struct core_request request = { .method = accept ? "PUT" : "DELETE", .path = path };
+	const struct runtime_request request = { .method = accept ? "PUT" : "DELETE",
+						 .path = path };
 	struct change_op *c = NULL;
 
 	if (check_group_id(group, user))
-		c = core_op_start(q, accept ? &accept_type : &change_op_type, user);
+		c = runtime_op_start(q, accept ? &accept_type : &change_op_type, user);
 	if (!c)
 		return user->error.code;
 	c->group = group;
 	snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64, group);
-	core_op_request(&c->op, &request, accept ? on_accepted : on_declined);
+	runtime_op_request(&c->op, &request, accept ? on_accepted : on_declined);
 	return QUIPU_OK;
 }

@@ -4,7 +4,7 @@
  * that still lacks the current info sends a CONTENT_GROUP_QUERY to a few members, which respond
  * with CONTENT_GROUP_ANSWER. Both travel one-to-one, so their number does not grow with the group.
  * A device whose group history failed verification also queries, because an answer carries the
- * hash of the member's history (messenger_group_confirm()).
+ * hash of the member's history (sessions_group_confirm()).
  *
  * Nothing is sent about a pending invitation. A device that is new to the group queries at once.
  * After another member's change it first waits for the announcement, for a random time that grows
@@ -129,9 +129,9 @@ static void announce(struct quipu *q, struct group_info *info, const struct grou
 	struct announcement *a;
 	uint64_t seq;
 
-	core_prepare_outgoing(q, info->id, &c);
+	runtime_prepare_outgoing(q, info->id, &c);
 	if (may_read(s, q->account) && attach_info(q, s, &c, &picture) &&
-	    messenger_send(q->messenger, info->id, &c, 0, &seq, NULL) == 0) {
+	    sessions_send(q->sessions, info->id, &c, 0, &seq, NULL) == 0) {
 		a = xcalloc(1, sizeof *a);
 		a->seq = seq;
 		free(map_put(&q->groups->announcements, info->id, a));
@@ -147,7 +147,7 @@ static void on_settled(struct quipu *q, const struct client_settled *settled)
 		struct announcement *a = slot->val;
 
 		if (a->seq == settled->id)
-			a->remaining = client_outbox_unblocked(q->engine) + 1;
+			a->remaining = delivery_outbox_unblocked(q->engine) + 1;
 		else if (a->remaining > 1)
 			a->remaining--;
 	}
@@ -158,7 +158,7 @@ bool groups_announcing(struct quipu *q, uint64_t group)
 	const struct announcement *a = map_get(&q->groups->announcements, group);
 	const struct group_info *info = group_info_find(q, group);
 
-	if (a && (a->remaining == 1 || client_outbox_unblocked(q->engine) == 0)) {
+	if (a && (a->remaining == 1 || delivery_outbox_unblocked(q->engine) == 0)) {
 		free(map_del(&q->groups->announcements, group));
 		a = NULL;
 	}
@@ -170,7 +170,7 @@ bool groups_announcing(struct quipu *q, uint64_t group)
 /* Restarts the queries. The first round is skipped if the info is current by then. */
 static void schedule_query(struct quipu *q, struct group_info *info, uint64_t delay_ms)
 {
-	uint64_t at = core_steady_ms(q) + delay_ms;
+	uint64_t at = runtime_steady_ms(q) + delay_ms;
 
 	if (!info->query_ms || at < info->query_ms)
 		info->query_ms = at;
@@ -199,7 +199,7 @@ static size_t choose_targets(struct quipu *q, const struct group_info *info,
 	size_t n = 0,
 	       max = info->queries < QUERY_TARGETS_MAX ? info->queries + 1u : QUERY_TARGETS_MAX;
 	uint32_t start = s->n ? (uint32_t)rand_below(q->rand, s->n) : 0, i, pass;
-	bool include_self = messenger_has_other_devices(q->messenger);
+	bool include_self = sessions_has_other_devices(q->sessions);
 
 	if (info->source == q->account ?
 		    include_self :
@@ -230,11 +230,11 @@ static void send_queries(struct quipu *q, struct group_info *info, const struct 
 				     .group = info->id,
 				     .version = s->epoch };
 
-		messenger_send(q->messenger, targets[n], &c, QUERY_TTL_S, &seq, NULL);
+		sessions_send(q->sessions, targets[n], &c, QUERY_TTL_S, &seq, NULL);
 	}
 	if (info->queries < UINT8_MAX)
 		info->queries++;
-	info->query_ms = core_steady_ms(q) +
+	info->query_ms = runtime_steady_ms(q) +
 			 (delay_ms < QUERY_BACKOFF_MAX_MS ? delay_ms : QUERY_BACKOFF_MAX_MS);
 	group_info_save(q, info);
 }
@@ -249,11 +249,11 @@ static void on_member_active(struct quipu *q, uint64_t group, uint64_t sender)
 		group_info_save(q, info);
 	}
 	if (!info || !info->query_ms || (info->queries && info->source == sender) ||
-	    (!info->queries && info->author != sender && info->query_ms > core_steady_ms(q)))
+	    (!info->queries && info->author != sender && info->query_ms > runtime_steady_ms(q)))
 		return;
 	info->source = sender;
 	if (info->queries < EAGER_QUERIES)
-		info->query_ms = core_steady_ms(q);
+		info->query_ms = runtime_steady_ms(q);
 	group_info_save(q, info);
 }
 
@@ -261,7 +261,7 @@ static void on_member_active(struct quipu *q, uint64_t group, uint64_t sender)
 static void on_info(struct quipu *q, uint64_t group, const struct content *c)
 {
 	const struct group_details d = { c->data, c->text, c->picture };
-	const struct groupstate *s = messenger_group_state(q->messenger, group);
+	const struct groupstate *s = sessions_group_state(q->sessions, group);
 	struct group_info *info = group_info_find(q, group);
 
 	if (!s || !info || group_info_is_current(info, s) || !group_details_match(&d, s))
@@ -277,7 +277,7 @@ static void on_answer(struct quipu *q, uint64_t from, const struct content *c)
 
 	on_info(q, c->group, c);
 	if (!info || !info->queries || c->version > UINT32_MAX ||
-	    (from != q->account && !may_read(messenger_group_state(q->messenger, c->group), from)))
+	    (from != q->account && !may_read(sessions_group_state(q->sessions, c->group), from)))
 		return;
 	confirmation = xmalloc(sizeof *confirmation);
 	confirmation->account = from;
@@ -291,7 +291,7 @@ static void on_answer(struct quipu *q, uint64_t from, const struct content *c)
 static void on_query(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	struct group_module *g = q->groups;
-	bool member = may_read(messenger_group_state(q->messenger, c->group), r->from);
+	bool member = may_read(sessions_group_state(q->sessions, c->group), r->from);
 	size_t i, of_sender = 0;
 
 	if (!group_info_find(q, c->group) || !timeline_is_accepted(q, c->group))
@@ -338,26 +338,26 @@ static void send_answer(struct quipu *q, const struct query *query, const struct
 
 	if ((attach_info(q, s, &c, &picture) || s->epoch > query->epoch) &&
 	    (query->account == q->account || take_answer_token(q)))
-		messenger_send(q->messenger, query->account, &c, 0, &seq, NULL);
+		sessions_send(q->sessions, query->account, &c, 0, &seq, NULL);
 	prim_wipe_buf(&picture);
 }
 
 /* Returns false if the query must wait. It may have overtaken the change that added its sender. */
 static bool handle_query(struct quipu *q, struct query *query)
 {
-	const struct groupstate *s = messenger_group_state(q->messenger, query->group);
-	enum messenger_group_status status;
+	const struct groupstate *s = sessions_group_state(q->sessions, query->group);
+	enum sessions_group_status status;
 
 	if (s && s->epoch < query->epoch && !query->fetching) {
 		query->fetching = true;
-		messenger_on_group_notice(q->messenger, query->group, NULL, 0);
+		sessions_on_group_notice(q->sessions, query->group, NULL, 0);
 	}
-	status = messenger_group_status(q->messenger, query->group);
-	if (status == MESSENGER_GROUP_CURRENT && s && s->epoch >= query->epoch &&
+	status = sessions_group_status(q->sessions, query->group);
+	if (status == SESSIONS_GROUP_CURRENT && s && s->epoch >= query->epoch &&
 	    may_read(s, q->account) && may_read(s, query->account) &&
 	    !contacts_is_blocked(q, query->account))
 		send_answer(q, query, s);
-	return status != MESSENGER_GROUP_FETCHING;
+	return status != SESSIONS_GROUP_FETCHING;
 }
 
 /* ---- Group changes ----------------------------------------------------------------------- */
@@ -370,16 +370,16 @@ static void report_unapproved(struct quipu *q, const struct groupchange *c)
 	char id[17];
 
 	snprintf(id, sizeof id, "%016" PRIx64, c->actor);
-	core_fail(&error, QUIPU_ERR_DENIED, "approval",
-		  "%s re-registered, and reading new messages requires an admin's approval",
-		  name ? name : id);
-	core_emit(q, &(struct quipu_event){
-			     .type = QUIPU_EVENT_SECURITY, .id = c->group, .error = &error });
+	runtime_fail(&error, QUIPU_ERR_DENIED, "approval",
+		     "%s re-registered, and reading new messages requires an admin's approval",
+		     name ? name : id);
+	runtime_emit(q, &(struct quipu_event){
+				.type = QUIPU_EVENT_SECURITY, .id = c->group, .error = &error });
 }
 
 static void on_change(struct quipu *q, const struct groupchange *c)
 {
-	const struct groupstate *s = messenger_group_state(q->messenger, c->group);
+	const struct groupstate *s = sessions_group_state(q->sessions, c->group);
 	struct group_info *info = group_info_find_or_add(q, c->group);
 	bool own = c->actor == q->account, targeted = contains(c->targets, c->n, q->account);
 
@@ -418,7 +418,7 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 		break;
 	}
 	group_info_save(q, info);
-	core_emit_change(q, QUIPU_EVENT_PROFILE, c->group);
+	runtime_emit_change(q, QUIPU_EVENT_PROFILE, c->group);
 }
 
 /* The lost records may have included changes and announcements of any group. */
@@ -429,7 +429,7 @@ void groups_on_gap(struct quipu *q)
 
 	for (i = 0; i < t->n; i++) {
 		struct group_info *info = t->items[i];
-		const struct groupstate *s = core_group_state(q, info->id);
+		const struct groupstate *s = runtime_group_state(q, info->id);
 
 		info->refetching = false;
 		if (!s || !groupstate_role(s, q->account) || info->flags & GROUP_REFETCH)
@@ -451,8 +451,8 @@ static void on_denied(struct quipu *q, uint64_t group)
 		return;
 	info->flags |= GROUP_DENIED;
 	group_info_save(q, info);
-	core_emit_change(q, QUIPU_EVENT_PROFILE, group);
-	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
+	runtime_emit_change(q, QUIPU_EVENT_PROFILE, group);
+	runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
 }
 
 bool groups_is_denied(struct quipu *q, uint64_t group)
@@ -465,44 +465,44 @@ bool groups_is_denied(struct quipu *q, uint64_t group)
 /* Returns false until the fetch that GROUP_REFETCH asks for has ended. */
 static bool refetch(struct quipu *q, struct group_info *info)
 {
-	if (!core_caught_up(q))
+	if (!runtime_caught_up(q))
 		return false;
 	if (!info->refetching)
-		messenger_on_group_notice(q->messenger, info->id, NULL, 0);
+		sessions_on_group_notice(q->sessions, info->id, NULL, 0);
 	info->refetching = true;
-	if (messenger_group_status(q->messenger, info->id) == MESSENGER_GROUP_FETCHING)
+	if (sessions_group_status(q->sessions, info->id) == SESSIONS_GROUP_FETCHING)
 		return false;
 	info->refetching = false;
 	info->flags &= (uint8_t)~(GROUP_REFETCH | GROUP_DENIED);
-	if (messenger_group_denied(q->messenger, info->id))
+	if (sessions_group_denied(q->sessions, info->id))
 		info->flags |= GROUP_DENIED;
 	group_info_save(q, info);
-	core_emit_change(q, QUIPU_EVENT_PROFILE, info->id);
+	runtime_emit_change(q, QUIPU_EVENT_PROFILE, info->id);
 	return true;
 }
 
 /* Does the work that is due for a group. Returns false if some of it must wait. */
 static bool check_group(struct quipu *q, struct group_info *info)
 {
-	enum messenger_group_status status;
+	enum sessions_group_status status;
 	const struct groupstate *s;
 	bool lacking;
 
 	if (info->flags & GROUP_REFETCH && !refetch(q, info))
 		return false;
-	status = messenger_group_status(q->messenger, info->id);
-	if (status == MESSENGER_GROUP_FETCHING)
+	status = sessions_group_status(q->sessions, info->id);
+	if (status == SESSIONS_GROUP_FETCHING)
 		return false;
-	s = messenger_group_state(q->messenger, info->id);
+	s = sessions_group_state(q->sessions, info->id);
 	if (info->flags & GROUP_ANNOUNCE)
 		announce(q, info, s);
 	lacking = s &&
-		  (status == MESSENGER_GROUP_REJECTED ||
+		  (status == SESSIONS_GROUP_REJECTED ||
 		   (may_read(s, q->account) && s->title_len && !group_info_is_current(info, s)));
 	if (lacking && !timeline_is_accepted(q, info->id)) {
-		info->query_ms = core_steady_ms(q) + INVITATION_CHECK_MS;
-	} else if (lacking && info->query_ms <= core_steady_ms(q)) {
-		if (!core_caught_up(q))
+		info->query_ms = runtime_steady_ms(q) + INVITATION_CHECK_MS;
+	} else if (lacking && info->query_ms <= runtime_steady_ms(q)) {
+		if (!runtime_caught_up(q))
 			return false;
 		send_queries(q, info, s);
 	} else if (!lacking && info->query_ms) {
@@ -550,15 +550,15 @@ static void on_close(struct quipu *q)
 	q->groups = NULL;
 }
 
-static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *c)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
 {
 	const struct client_record *r = ev->record;
 
-	if (ev->type == CLIENT_EV_GAP)
+	if (ev->type == DELIVERY_EV_GAP)
 		groups_on_gap(q);
-	if (ev->type == CLIENT_EV_SETTLED)
+	if (ev->type == DELIVERY_EV_SETTLED)
 		on_settled(q, ev->settled);
-	if (ev->type != CLIENT_EV_RECORD || !c)
+	if (ev->type != DELIVERY_EV_RECORD || !c)
 		return;
 	if (r->group && c->kind == CONTENT_GROUP)
 		on_info(q, r->group, c);
@@ -570,19 +570,19 @@ static void on_engine(struct quipu *q, const struct client_event *ev, const stru
 		on_answer(q, r->from, c);
 }
 
-static void on_messenger(struct quipu *q, const struct messenger_event *ev)
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	struct group_info *info;
 
-	if (ev->type == MESSENGER_EV_GROUP_CHANGE)
+	if (ev->type == SESSIONS_EV_GROUP_CHANGE)
 		on_change(q, ev->change);
-	if (ev->type == MESSENGER_EV_GROUP_FORGOTTEN)
+	if (ev->type == SESSIONS_EV_GROUP_FORGOTTEN)
 		group_info_delete(q, ev->account);
-	if (ev->type == MESSENGER_EV_GROUP_DENIED)
+	if (ev->type == SESSIONS_EV_GROUP_DENIED)
 		on_denied(q, ev->account);
-	if (ev->type == MESSENGER_EV_GROUP_REJECTED)
+	if (ev->type == SESSIONS_EV_GROUP_REJECTED)
 		db_value_put(q->db, DB_VALUE_GROUP_DRAFT, ev->account, NULL, 0);
-	if (ev->type == MESSENGER_EV_ALARM && (info = group_info_find(q, ev->account)))
+	if (ev->type == SESSIONS_EV_ALARM && (info = group_info_find(q, ev->account)))
 		info->checked = false;
 }
 
@@ -590,13 +590,13 @@ static void on_poll(struct quipu *q)
 {
 	struct group_module *g = q->groups;
 	const struct group_table *t = group_table(q);
-	uint64_t now = core_steady_ms(q);
+	uint64_t now = runtime_steady_ms(q);
 	size_t i;
 
 	MAP_FOREACH(slot, &g->confirmations) {
 		const struct confirmation *c = slot->val;
 
-		messenger_group_confirm(q->messenger, slot->key, c->account, c->epoch, c->hash);
+		sessions_group_confirm(q->sessions, slot->key, c->account, c->epoch, c->hash);
 	}
 	clear_map(&g->confirmations);
 	g->waiting = false;
@@ -615,7 +615,7 @@ static void on_poll(struct quipu *q)
 	for (i = 0; i < g->n_queries; i++) {
 		struct query *query = &g->queries[i];
 
-		if (!query->handled_us && core_caught_up(q) && handle_query(q, query))
+		if (!query->handled_us && runtime_caught_up(q) && handle_query(q, query))
 			query->handled_us = clock_us(q->clock) | 1;
 		g->waiting |= !query->handled_us;
 	}
@@ -623,7 +623,7 @@ static void on_poll(struct quipu *q)
 
 static uint64_t deadline_us(struct quipu *q)
 {
-	uint64_t now = core_steady_ms(q), at = q->groups->next_ms;
+	uint64_t now = runtime_steady_ms(q), at = q->groups->next_ms;
 
 	return at ? clock_us(q->clock) + (at > now ? at - now : 0) * 1000 : UINT64_MAX;
 }
@@ -633,14 +633,14 @@ static bool is_busy(struct quipu *q)
 	return q->groups->waiting;
 }
 
-const struct core_module groups_module = {
+const struct runtime_module groups_module = {
 	.open = on_open,
 	.close = on_close,
 	.started = on_invalidate,
 	.stopping = on_stopping,
 	.invalidate = on_invalidate,
-	.on_engine = on_engine,
-	.on_messenger = on_messenger,
+	.on_delivery = on_delivery,
+	.on_sessions = on_sessions,
 	.poll = on_poll,
 	.deadline_us = deadline_us,
 	.busy = is_busy,

@@ -16,10 +16,10 @@ static int fail(struct quipu_error *error, const char *action, const char *name,
 {
 	err_wrap(e, "cannot %s %s", action, name);
 	if (e->code == ERR_PERM)
-		return core_fail(error, QUIPU_ERR_PASSPHRASE, "passphrase", "%s", e->msg);
+		return runtime_fail(error, QUIPU_ERR_PASSPHRASE, "passphrase", "%s", e->msg);
 	if (e->code == ERR_CORRUPT)
-		return core_fail(error, QUIPU_ERR_VERIFY, "backup-damaged", "%s", e->msg);
-	return core_fail_err(error, e);
+		return runtime_fail(error, QUIPU_ERR_VERIFY, "backup-damaged", "%s", e->msg);
+	return runtime_fail_err(error, e);
 }
 
 /* The same passphrase must give the same bytes on a different phone's keyboard. */
@@ -33,9 +33,9 @@ static int normalize_passphrase(struct buf *out, const char *passphrase, struct 
 
 static int check_account(struct quipu *q, struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 
-	return rv ? rv : core_leave(q, QUIPU_OK, error);
+	return rv ? rv : runtime_leave(q, QUIPU_OK, error);
 }
 
 /* ---- Saving ------------------------------------------------------------------------------ */
@@ -65,7 +65,7 @@ static void add_all(struct quipu *q, struct saving *s)
 	enum timeline_record type;
 
 	buf_reserve(&b, ARCHIVE_RAW_MAX);
-	crdt_encode(core_account_state(q), &b);
+	crdt_encode(runtime_account_state(q), &b);
 	add_record(s, ARCHIVE_STATE, span_of(b.data, b.len));
 	contacts_export(q, add_contact, s);
 	while (!s->err.code && (type = timeline_export(q, &cursor, 0, &b)) != TIMELINE_RECORD_NONE)
@@ -81,11 +81,11 @@ static int add_snapshot(struct quipu *q, struct saving *s, struct quipu_error *e
 	int rv;
 
 	db_step(q->db, snapshot);
-	rv = core_enter(q, CORE_ACCOUNT, error);
+	rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 	if (!rv)
 		add_all(q, s);
 	db_done(snapshot);
-	return rv ? rv : core_leave(q, QUIPU_OK, error);
+	return rv ? rv : runtime_leave(q, QUIPU_OK, error);
 }
 
 int history_backup(struct quipu *q, const struct backup_file *file, const char *name,
@@ -156,14 +156,14 @@ static bool add_if_missing(struct crdt *delta, const struct crdt *state,
 /* The settings are written as new updates, so that they reach the account's other devices. */
 static int restore_state(struct quipu *q, const struct crdt *saved, struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_ACCOUNT | CORE_DEVICE, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error);
 	struct err e;
 	size_t i = 0;
 
 	if (rv)
 		return rv;
-	while (!rv && q->messenger && i < saved->n) {
-		const struct crdt *state = account_state_get(q->messenger);
+	while (!rv && q->sessions && i < saved->n) {
+		const struct crdt *state = account_state_get(q->sessions);
 		struct crdt delta;
 		size_t size = 0;
 
@@ -171,11 +171,11 @@ static int restore_state(struct quipu *q, const struct crdt *saved, struct quipu
 		for (; i < saved->n && size < DELTA_MAX; i++)
 			if (add_if_missing(&delta, state, saved->entries[i]))
 				size += 32 + saved->entries[i]->key.n + saved->entries[i]->value.n;
-		if (account_state_update(q->messenger, &delta, &e))
-			rv = core_fail_err(error, &e);
+		if (account_state_update(q->sessions, &delta, &e))
+			rv = runtime_fail_err(error, &e);
 		crdt_release(&delta);
 	}
-	return core_leave(q, rv, error);
+	return runtime_leave(q, rv, error);
 }
 
 /* ---- Restoring --------------------------------------------------------------------------- */
@@ -208,7 +208,7 @@ static int merge_block(struct quipu *q, struct restoring *r, struct quipu_error 
 {
 	struct cursor c = cursor_of(r->records.data, r->records.len);
 	struct archive_record record;
-	int rv = core_enter(q, CORE_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 
 	if (rv)
 		return rv;
@@ -222,7 +222,7 @@ static int merge_block(struct quipu *q, struct restoring *r, struct quipu_error 
 		r->messages += result == TIMELINE_RECORD_MESSAGE;
 		r->invalid += result == TIMELINE_RECORD_INVALID;
 	}
-	return core_leave(q, QUIPU_OK, error);
+	return runtime_leave(q, QUIPU_OK, error);
 }
 
 static int restore_file(struct quipu *q, struct restoring *r, const char *name,
@@ -233,10 +233,10 @@ static int restore_file(struct quipu *q, struct restoring *r, const char *name,
 	int rv;
 
 	if (r->stream.account != q->account)
-		return core_fail(error, QUIPU_ERR_DENIED, "other-account",
-				 "cannot restore %s: it is a backup of account %016" PRIx64
-				 ", but this is account %016" PRIx64,
-				 name, r->stream.account, q->account);
+		return runtime_fail(error, QUIPU_ERR_DENIED, "other-account",
+				    "cannot restore %s: it is a backup of account %016" PRIx64
+				    ", but this is account %016" PRIx64,
+				    name, r->stream.account, q->account);
 	if (verify_file(r, &e))
 		return fail(error, "restore", name, &e);
 	rv = restore_state(q, &r->state, error);
@@ -245,10 +245,10 @@ static int restore_file(struct quipu *q, struct restoring *r, const char *name,
 			     fail(error, "restore", name, &e) :
 			     merge_block(q, r, error);
 	if (!rv && r->invalid)
-		rv = core_fail(error, QUIPU_ERR_VERIFY, "backup-damaged",
-			       "cannot restore all of %s: %" PRIu64
-			       " of its records are malformed; the others were restored",
-			       name, r->invalid);
+		rv = runtime_fail(error, QUIPU_ERR_VERIFY, "backup-damaged",
+				  "cannot restore all of %s: %" PRIu64
+				  " of its records are malformed; the others were restored",
+				  name, r->invalid);
 	return rv;
 }
 

@@ -24,7 +24,7 @@ static bool encode_profile(struct quipu *q, uint64_t account, struct buf *out)
 static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 {
 	const struct group_info *info = group_info_find(q, group);
-	const struct groupstate *s = core_group_state(q, group);
+	const struct groupstate *s = runtime_group_state(q, group);
 	struct buf picture = BUF_INIT;
 	struct group_details d;
 
@@ -83,7 +83,7 @@ bool exported_record_decode(struct exported_record *r, struct span bytes)
 static void import_group(struct quipu *q, const struct exported_record *r)
 {
 	struct group_info *info = group_info_find_or_add(q, r->id);
-	const struct groupstate *s = core_group_state(q, r->id);
+	const struct groupstate *s = runtime_group_state(q, r->id);
 	bool replace = s && !group_info_is_current(info, s) && group_details_match(&r->details, s);
 
 	if (!s)

@@ -190,10 +190,10 @@ static void delete_sender(struct quipu *q, const struct sender *s)
 
 static void emit_progress(struct quipu *q, uint32_t device, uint64_t messages, bool complete)
 {
-	core_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_HISTORY,
-					    .id = device,
-					    .done = messages,
-					    .complete = complete });
+	runtime_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_HISTORY,
+					       .id = device,
+					       .done = messages,
+					       .complete = complete });
 }
 
 /* ---- Sending ----------------------------------------------------------------------------- */
@@ -214,10 +214,10 @@ static void retry_later(struct quipu *q, const struct sender *s, const char *nam
 
 	t->retry_us = clock_us(q->clock) +
 		      1000 * backoff_delay(RETRY_MIN_MS, RETRY_MAX_MS, t->failures++);
-	core_warn(q, QUIPU_ERR_SERVER, name,
-		  "cannot transfer the history to device %u after %" PRIu64
-		  " messages: %s; the transfer will continue later",
-		  s->device, s->next.messages, cause);
+	runtime_warn(q, QUIPU_ERR_SERVER, name,
+		     "cannot transfer the history to device %u after %" PRIu64
+		     " messages: %s; the transfer will continue later",
+		     s->device, s->next.messages, cause);
 }
 
 /* Finishes the block and puts it into the outbox. Returns false, having rewound, if that fails. */
@@ -238,7 +238,7 @@ static bool send_chunk(struct quipu *q, struct sender *s, struct archive_writer 
 	archive_encode_header(&h, &b);
 	archive_finish(w, &b);
 	c.data = span_of(b.data, b.len);
-	rv = messenger_send(q->messenger, q->account, &c, CHUNK_TTL_S, &chunk->seq, &e);
+	rv = sessions_send(q->sessions, q->account, &c, CHUNK_TTL_S, &chunk->seq, &e);
 	prim_wipe_buf(&b);
 	if (rv) {
 		rewind_to(s, s->n - 1);
@@ -283,7 +283,7 @@ static void send_messages(struct quipu *q, struct sender *s)
 	bool empty = true;
 
 	if (!s->horizon)
-		s->horizon = client_cursor(q->engine);
+		s->horizon = delivery_cursor(q->engine);
 	if (!s->newest)
 		s->newest = counter_get(q, COUNTER_CHANGES);
 	buf_reserve(&record, TIMELINE_RECORD_MAX);
@@ -356,15 +356,15 @@ static void send_next(struct quipu *q, struct sender *s)
 	else
 		send_last(q, s);
 	store_sender(q, s);
-	core_wake(q);
+	runtime_wake(q);
 }
 
 static bool is_other_device(struct quipu *q, uint32_t device)
 {
-	struct messenger_contact_info me;
+	struct sessions_contact_info me;
 	unsigned i;
 
-	messenger_get_contact(q->messenger, q->account, &me);
+	sessions_get_contact(q->sessions, q->account, &me);
 	for (i = 0; i < me.devices; i++)
 		if (me.device[i].device == device)
 			return device != q->device;
@@ -378,18 +378,18 @@ static void poll_senders(struct quipu *q)
 
 	if (t->retry_us && clock_us(q->clock) >= t->retry_us)
 		t->retry_us = 0;
-	for (i = 0; i < t->n && !t->retry_us && core_caught_up(q); i++) {
+	for (i = 0; i < t->n && !t->retry_us && runtime_caught_up(q); i++) {
 		struct sender *s = &t->senders[i];
 
 		/* The outbox was reset, because this device was linked again. */
-		if (s->n && !client_backlog(q->engine, q->account))
+		if (s->n && !delivery_backlog(q->engine, q->account))
 			rewind_to(s, 0);
 		if (is_finished(s) && s->late)
 			begin_further_transfer(q, s);
 		if (!is_other_device(q, s->device))
 			delete_sender(q, s);
-		else if (may_send(s) && client_inbox_stamp(q->engine) >= t->first_stamp &&
-			 messenger_reach_device(q->messenger, s->device))
+		else if (may_send(s) && delivery_inbox_stamp(q->engine) >= t->first_stamp &&
+			 sessions_reach_device(q->sessions, s->device))
 			send_next(q, s);
 	}
 }
@@ -474,21 +474,22 @@ void history_transfer_start(struct quipu *q, uint32_t device)
 		.first_stamp = q->history_transfer->first_stamp,
 		.patience_us = clock_us(q->clock) + PREKEYS_PATIENCE_US
 	};
-	core_wake(q);
+	runtime_wake(q);
 }
 
 int quipu_send_history(struct quipu *q, uint32_t device, struct quipu_error *error)
 {
-	int rv = core_enter(q, CORE_ACTIVE | CORE_DEVICE, error);
+	int rv = runtime_enter(q, RUNTIME_ACTIVE | RUNTIME_DEVICE, error);
 
 	if (rv)
 		return rv;
 	if (is_other_device(q, device))
 		history_transfer_start(q, device);
 	else
-		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			       "cannot send history: %u is not one of your other devices", device);
-	return core_leave(q, rv, error);
+		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				  "cannot send history: %u is not one of your other devices",
+				  device);
+	return runtime_leave(q, rv, error);
 }
 
 /* ---- Filling gaps ------------------------------------------------------------------------ */
@@ -527,23 +528,23 @@ static void repeat_query(struct quipu *q)
 	buf_release(&since);
 }
 
-/* The messenger discards the query if the account has no other device. */
+/* The session manager discards the query if the account has no other device. */
 static void send_query(struct quipu *q)
 {
 	struct content c = { .kind = CONTENT_HISTORY_QUERY };
 	struct buf since = BUF_INIT;
 	uint64_t id;
 
-	if (!load_senders(q)->query_due || !core_caught_up(q) ||
-	    messenger_renewal_pending(q->messenger, q->account) ||
-	    !client_has_room(q->engine, q->account, false))
+	if (!load_senders(q)->query_due || !runtime_caught_up(q) ||
+	    sessions_renewal_pending(q->sessions, q->account) ||
+	    !delivery_has_room(q->engine, q->account, false))
 		return;
 	/* An unfinished transfer reaches further back than a later gap. */
 	if (db_value_get(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, &since) == 0 ||
 	    db_value_get(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, &since) == 0) {
 		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, since.data, since.len);
 		c.data = span_of(since.data, since.len);
-		messenger_send(q->messenger, q->account, &c, 0, &id, NULL);
+		sessions_send(q->sessions, q->account, &c, 0, &id, NULL);
 	}
 	db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, NULL, 0);
 	q->history_transfer->query_due = false;
@@ -655,7 +656,7 @@ static void on_chunk(struct quipu *q, uint32_t device, struct span chunk)
 		prim_wipe_buf(&ignored.continued);
 	}
 	if (h.last && (r.index <= h.index || r.invalid))
-		core_warn(
+		runtime_warn(
 			q, QUIPU_ERR_NOT_FOUND, "history-incomplete",
 			"the history from device %u is incomplete: part of it %s; if it stays so, "
 			"send it again from that device",
@@ -675,30 +676,31 @@ static void on_chunk(struct quipu *q, uint32_t device, struct span chunk)
 
 /* ---- Module hooks ------------------------------------------------------------------------ */
 
-static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *content)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev,
+			const struct content *content)
 {
-	if (ev->type == CLIENT_EV_SETTLED)
+	if (ev->type == DELIVERY_EV_SETTLED)
 		on_sent(q, ev->settled);
-	if (ev->type == CLIENT_EV_SETTLED)
+	if (ev->type == DELIVERY_EV_SETTLED)
 		on_settled(q, ev->settled);
-	else if (ev->type == CLIENT_EV_RECORD && content &&
+	else if (ev->type == DELIVERY_EV_RECORD && content &&
 		 (ev->record->cls == CLASS_MESSAGE || ev->record->cls == CLASS_CONTROL))
 		on_message(q, ev->record);
-	else if (ev->type == CLIENT_EV_RECORD && content && content->kind == CONTENT_HISTORY &&
+	else if (ev->type == DELIVERY_EV_RECORD && content && content->kind == CONTENT_HISTORY &&
 		 ev->record->from == q->account)
 		on_chunk(q, ev->record->device, content->data);
-	else if (ev->type == CLIENT_EV_RECORD && content &&
+	else if (ev->type == DELIVERY_EV_RECORD && content &&
 		 content->kind == CONTENT_HISTORY_QUERY && ev->record->from == q->account)
 		on_query(q, ev->record->device, content->data);
-	else if (ev->type == CLIENT_EV_GAP && ev->truncated)
+	else if (ev->type == DELIVERY_EV_GAP && ev->truncated)
 		on_gap(q);
-	else if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_CATCHUP)
+	else if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_CATCHUP)
 		q->history_transfer->first_stamp = 0;
 }
 
-static void on_messenger(struct quipu *q, const struct messenger_event *ev)
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
-	if (ev->type == MESSENGER_EV_STATE_UNREADABLE)
+	if (ev->type == SESSIONS_EV_STATE_UNREADABLE)
 		repeat_query(q);
 }
 
@@ -727,7 +729,7 @@ static uint64_t deadline_us(struct quipu *q)
 {
 	uint64_t retry_us = q->history_transfer->retry_us;
 
-	return retry_us && core_is_polling(q) ? retry_us : UINT64_MAX;
+	return retry_us && runtime_is_polling(q) ? retry_us : UINT64_MAX;
 }
 
 static bool is_busy(struct quipu *q)
@@ -737,8 +739,8 @@ static bool is_busy(struct quipu *q)
 
 	for (i = 0; i < t->n && !t->retry_us; i++) {
 		const struct sender *s = &t->senders[i];
-		bool blocked = client_is_blocked(q->engine, q->account) ||
-			       messenger_lacks_prekeys(q->messenger, s->device);
+		bool blocked = delivery_is_blocked(q->engine, q->account) ||
+			       sessions_lacks_prekeys(q->sessions, s->device);
 
 		if ((!is_finished(s) || s->late) &&
 		    (!blocked || clock_us(q->clock) < t->patience_us))
@@ -747,13 +749,13 @@ static bool is_busy(struct quipu *q)
 	return false;
 }
 
-const struct core_module history_transfer_module = {
+const struct runtime_module history_transfer_module = {
 	.open = open_module,
 	.close = close_module,
 	.started = invalidate,
 	.invalidate = invalidate,
-	.on_engine = on_engine,
-	.on_messenger = on_messenger,
+	.on_delivery = on_delivery,
+	.on_sessions = on_sessions,
 	.poll = on_poll,
 	.deadline_us = deadline_us,
 	.busy = is_busy,

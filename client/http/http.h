@@ -1,4 +1,4 @@
-/* HTTP requests and responses as the client's core sees them, and the signing of requests. The
+/* HTTP requests and responses as the client's runtime sees them, and the signing of requests. The
  * host performs the transfer: client/uv/rest.c with libcurl, or a browser with fetch(). */
 #ifndef QUIPU_CLIENT_HTTP_HTTP_H
 #define QUIPU_CLIENT_HTTP_HTTP_H

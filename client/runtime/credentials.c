@@ -37,7 +37,7 @@
 
 static void store(struct quipu *q)
 {
-	const struct credentials *k = &q->core->credentials;
+	const struct credentials *k = &q->runtime->credentials;
 	struct buf b = BUF_INIT;
 	unsigned i;
 
@@ -55,7 +55,7 @@ static void store(struct quipu *q)
 	for (i = 0; i < COPIES; i++)
 		db_value_put(q->db, DB_VALUE_CREDENTIALS, i, b.data, b.len);
 	prim_wipe_buf(&b);
-	q->core->sync_due = true;
+	q->runtime->sync_due = true;
 }
 
 static void read_bytes(struct cursor *c, void *out, size_t n)
@@ -97,10 +97,10 @@ static bool read_copy(struct quipu *q, unsigned copy, struct credentials *k)
 	return !c.bad;
 }
 
-/* Brings the rest of the core up to date after the token or the device has changed. */
+/* Brings the rest of the runtime up to date after the token or the device has changed. */
 static void on_new_token(struct quipu *q)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 	const struct credentials *k = &c->credentials;
 	uint64_t useful_ms = (k->lifetime_s - min_u64(RENEW_MARGIN_S, k->lifetime_s / 2)) * 1000;
 	/* If the clock has gone back, this wraps around, and the token counts as old. */
@@ -110,16 +110,16 @@ static void on_new_token(struct quipu *q)
 	q->device = k->device;
 	c->token_rejected = k->renewable && !*k->token;
 	c->renewal_wanted = false;
-	c->renew_us = core_now(q) + (useful_ms - min_u64(age_ms, useful_ms)) * US_PER_MS;
+	c->renew_us = runtime_now(q) + (useful_ms - min_u64(age_ms, useful_ms)) * US_PER_MS;
 	if (!connection_stop_is_permanent(k->stop))
 		memset(&c->stop, 0, sizeof c->stop);
 	if (q->engine && *k->token)
-		client_set_token(q->engine, k->token);
+		delivery_set_token(q->engine, k->token);
 }
 
 void credentials_load(struct quipu *q)
 {
-	struct credentials loaded, *k = &q->core->credentials;
+	struct credentials loaded, *k = &q->runtime->credentials;
 	unsigned i = 0;
 	bool changed;
 
@@ -147,7 +147,7 @@ static void begin_update(struct quipu *q)
 
 void credentials_set_stop(struct quipu *q, const char *name)
 {
-	struct credentials *k = &q->core->credentials;
+	struct credentials *k = &q->runtime->credentials;
 
 	if (strcmp(k->stop, name) == 0)
 		return;
@@ -160,7 +160,7 @@ void credentials_set_stop(struct quipu *q, const char *name)
 
 const struct quipu_account *quipu_account(struct quipu *q)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 
 	c->account = (struct quipu_account){ .id = q->account,
 					     .device = q->device,
@@ -175,23 +175,23 @@ const struct quipu_account *quipu_account(struct quipu *q)
 
 /* ---- Renewal ----------------------------------------------------------------------------- */
 
-const char *core_token(struct quipu *q)
+const char *runtime_token(struct quipu *q)
 {
-	return q->core->credentials.token;
+	return q->runtime->credentials.token;
 }
 
-void core_token_rejected(struct quipu *q, const char *token)
+void runtime_token_rejected(struct quipu *q, const char *token)
 {
-	if (strcmp(token, core_token(q)) != 0)
+	if (strcmp(token, runtime_token(q)) != 0)
 		return;
-	if (q->core->credentials.renewable)
-		q->core->token_rejected = q->core->renewal_wanted = true;
+	if (q->runtime->credentials.renewable)
+		q->runtime->token_rejected = q->runtime->renewal_wanted = true;
 	else
 		connection_stop(q, "token");
-	core_wake(q);
+	runtime_wake(q);
 }
 
-bool core_stop_if_removed(struct quipu *q, unsigned status, const char *problem)
+bool runtime_stop_if_removed(struct quipu *q, unsigned status, const char *problem)
 {
 	if (status != 403 || strcmp(problem, "device-removed") != 0)
 		return false;
@@ -201,13 +201,13 @@ bool core_stop_if_removed(struct quipu *q, unsigned status, const char *problem)
 
 void credentials_token_accepted(struct quipu *q)
 {
-	q->core->renewals = 0;
-	q->core->renew_retry_us = 0;
+	q->runtime->renewals = 0;
+	q->runtime->renew_retry_us = 0;
 }
 
 uint64_t credentials_deadline_us(struct quipu *q)
 {
-	const struct core *c = q->core;
+	const struct runtime *c = q->runtime;
 
 	if (!c->credentials.renewable || c->stop.code || c->renewal)
 		return UINT64_MAX;
@@ -219,16 +219,16 @@ uint64_t credentials_deadline_us(struct quipu *q)
 
 bool credentials_renewing(struct quipu *q)
 {
-	const struct core *c = q->core;
+	const struct runtime *c = q->runtime;
 
 	/* After a failed attempt, requests try the old token or fail, rather than wait. */
-	return c->renewal || credentials_deadline_us(q) <= core_now(q) ||
+	return c->renewal || credentials_deadline_us(q) <= runtime_now(q) ||
 	       (c->token_rejected && !c->renew_error.code);
 }
 
 static void accept_renewal(struct quipu *q, const char *token, json_int_t lifetime_s)
 {
-	struct credentials *k = &q->core->credentials;
+	struct credentials *k = &q->runtime->credentials;
 
 	begin_update(q);
 	snprintf(k->token, sizeof k->token, "%s", token);
@@ -247,10 +247,10 @@ static bool is_valid_token(const char *token)
 
 	while (token && token[n] > ' ' && token[n] < 0x7f)
 		n++;
-	return n && n <= CLIENT_TOKEN_MAX && !token[n];
+	return n && n <= DELIVERY_TOKEN_MAX && !token[n];
 }
 
-static void on_renewal_response(struct core_op *op, const struct core_response *r)
+static void on_renewal_response(struct runtime_op *op, const struct runtime_response *r)
 {
 	const char *token = json_string_value(json_object_get(r->json, "token"));
 	struct quipu *q = op->q;
@@ -258,13 +258,13 @@ static void on_renewal_response(struct core_op *op, const struct core_response *
 	if (r->ok && is_valid_token(token)) {
 		accept_renewal(q, token,
 			       json_integer_value(json_object_get(r->json, "expires_in")));
-		core_op_succeed(op);
+		runtime_op_succeed(op);
 	} else if (r->ok) {
-		core_op_fail(
+		runtime_op_fail(
 			op, QUIPU_ERR_SERVER, "token",
 			"cannot renew the access token: the new token is missing, malformed or "
 			"longer than %d bytes",
-			CLIENT_TOKEN_MAX);
+			DELIVERY_TOKEN_MAX);
 	} else if (r->status == 403 && strcmp(r->problem, "device-removed") == 0) {
 		connection_stop(q, "device-removed");
 	} else if (r->status == 401 && strcmp(r->problem, "token-invalid") == 0) {
@@ -272,36 +272,36 @@ static void on_renewal_response(struct core_op *op, const struct core_response *
 		 * cluster gives the same response. */
 		connection_stop(q, "device-unknown");
 	} else {
-		core_op_fail_response(op, r, "cannot renew the access token");
+		runtime_op_fail_response(op, r, "cannot renew the access token");
 	}
 }
 
 static void end_renewal(struct quipu *q, const struct quipu_error *error)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 	/* Back off even after a success, in case the server keeps rejecting its new tokens. */
 	uint64_t delay_ms = backoff_delay(RENEW_RETRY_MIN_MS, RENEW_RETRY_MAX_MS, c->renewals++);
 
 	c->renewal = NULL;
 	c->renewal_wanted = false;
 	c->renew_error = *error;
-	c->renew_retry_us = core_now(q) + backoff_jitter_down(delay_ms, q->rand) * US_PER_MS;
+	c->renew_retry_us = runtime_now(q) + backoff_jitter_down(delay_ms, q->rand) * US_PER_MS;
 	if (error->code && c->token_rejected) {
 		c->offline = *error;
 		c->report_outage = true;
 	}
-	core_wake(q);
+	runtime_wake(q);
 }
 
-static void release_renewal(struct core_op *op)
+static void release_renewal(struct runtime_op *op)
 {
 	end_renewal(op->q, &op->error);
 }
 
-static void request_renewal(struct core_op *op)
+static void request_renewal(struct runtime_op *op)
 {
 	struct quipu *q = op->q;
-	struct credentials *k = &q->core->credentials;
+	struct credentials *k = &q->runtime->credentials;
 	uint8_t hash[SHA256_LEN], signature[SIGN_LEN];
 
 	if (!k->has_next) {
@@ -311,10 +311,10 @@ static void request_renewal(struct core_op *op)
 		store(q);
 	}
 	sha256(k->next, sizeof k->next, hash);
-	messenger_sign_refresh(q->messenger, k->refresh, hash, signature);
-	core_op_request(
+	sessions_sign_refresh(q->sessions, k->refresh, hash, signature);
+	runtime_op_request(
 		op,
-		&(struct core_request){
+		&(struct runtime_request){
 			.method = "POST",
 			.repeatable = true,
 			.path = "/v1/tokens/refresh",
@@ -329,63 +329,64 @@ static void request_renewal(struct core_op *op)
 
 void credentials_poll(struct quipu *q)
 {
-	static const struct core_op_type type = { .size = sizeof(struct core_op),
-						  .needs = CORE_ACTIVE | CORE_DEVICE,
-						  .release = release_renewal };
+	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .release = release_renewal };
 	struct quipu_error error;
 
-	if (credentials_deadline_us(q) > core_now(q))
+	if (credentials_deadline_us(q) > runtime_now(q))
 		return;
 	if (holder_acquire(q, &error)) {
 		end_renewal(q, &error);
 		return;
 	}
 	/* The previous holder may have renewed the token meanwhile. */
-	if (credentials_deadline_us(q) > core_now(q))
+	if (credentials_deadline_us(q) > runtime_now(q))
 		return;
-	q->core->renewal = core_op_start(q, &type, NULL);
-	if (q->core->renewal)
-		request_renewal(q->core->renewal);
+	q->runtime->renewal = runtime_op_start(q, &type, NULL);
+	if (q->runtime->renewal)
+		request_renewal(q->runtime->renewal);
 }
 
 struct token_op {
-	struct core_op op;
+	struct runtime_op op;
 	char **token;
 };
 
-static void on_token_checked(struct core_op *op, const struct core_response *r)
+static void on_token_checked(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (!r->ok) {
-		core_op_fail_response(op, r, "cannot obtain an access token");
+		runtime_op_fail_response(op, r, "cannot obtain an access token");
 		return;
 	}
-	*((struct token_op *)op)->token = result_string(core_token(op->q));
-	core_op_succeed(op);
+	*((struct token_op *)op)->token = result_string(runtime_token(op->q));
+	runtime_op_succeed(op);
 }
 
 int quipu_access_token(struct quipu *q, char **token, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct token_op),
-						  .needs = CORE_ACTIVE };
-	struct token_op *t = core_op_start(q, &type, user);
+	static const struct runtime_op_type type = { .size = sizeof(struct token_op),
+						     .needs = RUNTIME_ACTIVE };
+	struct token_op *t = runtime_op_start(q, &type, user);
 
 	if (!t)
 		return user->error.code;
 	t->token = token;
 	/* Any authenticated request shows whether the token is valid, and renews it if not. */
-	core_op_request(&t->op, &(struct core_request){ .method = "GET", .path = "/v1/settings" },
-			on_token_checked);
+	runtime_op_request(&t->op,
+			   &(struct runtime_request){ .method = "GET", .path = "/v1/settings" },
+			   on_token_checked);
 	return QUIPU_OK;
 }
 
 /* ---- Setting up a device ----------------------------------------------------------------- */
 
-int core_check_replaceable(struct quipu *q, struct quipu_error *error)
+int runtime_check_replaceable(struct quipu *q, struct quipu_error *error)
 {
-	if (!q->account || *q->core->credentials.stop)
+	if (!q->account || *q->runtime->credentials.stop)
 		return QUIPU_OK;
-	return core_fail(error, QUIPU_ERR_EXISTS, "exists",
-			 "this device already belongs to account %016" PRIx64, q->account);
+	return runtime_fail(error, QUIPU_ERR_EXISTS, "exists",
+			    "this device already belongs to account %016" PRIx64, q->account);
 }
 
 static int set_name(struct credentials *k, const char *name, struct quipu_error *error)
@@ -397,22 +398,22 @@ static int set_name(struct credentials *k, const char *name, struct quipu_error 
 	if (!rv)
 		memcpy(k->name, b.data, b.len + 1);
 	buf_release(&b);
-	return rv ? core_fail_err(error, &e) : QUIPU_OK;
+	return rv ? runtime_fail_err(error, &e) : QUIPU_OK;
 }
 
 static int save_account(struct quipu *q, struct quipu_error *error)
 {
-	const char *token = q->core->credentials.renewable ? NULL : core_token(q);
+	const char *token = q->runtime->credentials.renewable ? NULL : runtime_token(q);
 	struct err e;
 
 	if (q->host->ops->save_account &&
 	    q->host->ops->save_account(q->host, quipu_account(q), token, &e))
-		return core_fail_err(error, &e);
+		return runtime_fail_err(error, &e);
 	return QUIPU_OK;
 }
 
 /* Replaces the credentials with those of `d`, and discards what belonged to an earlier device. */
-static int replace_device(struct quipu *q, const struct core_new_device *d,
+static int replace_device(struct quipu *q, const struct runtime_new_device *d,
 			  struct quipu_error *error)
 {
 	struct credentials k = { .account = d->account,
@@ -420,18 +421,18 @@ static int replace_device(struct quipu *q, const struct core_new_device *d,
 				 .renewable = d->refresh,
 				 .issued_ms = clock_wall_ms(q->clock),
 				 .lifetime_s = DEFAULT_LIFETIME_S };
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 
 	if (!d->account || is_group_id(d->account) || !d->device ||
 	    (d->token && !is_valid_token(d->token)))
-		return core_fail(
+		return runtime_fail(
 			error, QUIPU_ERR_SERVER, "protocol",
 			"cannot set up the device: its account, number or token is invalid");
 	if (q->account && q->account != d->account)
-		return core_fail(error, QUIPU_ERR_EXISTS, "exists",
-				 "cannot set up the device for account %016" PRIx64
-				 ": its directory holds the history of account %016" PRIx64,
-				 d->account, q->account);
+		return runtime_fail(error, QUIPU_ERR_EXISTS, "exists",
+				    "cannot set up the device for account %016" PRIx64
+				    ": its directory holds the history of account %016" PRIx64,
+				    d->account, q->account);
 	if (set_name(&k, d->name ? d->name : c->credentials.name, error))
 		return QUIPU_ERR_INVALID;
 	if (q->account) {
@@ -453,31 +454,32 @@ static int replace_device(struct quipu *q, const struct core_new_device *d,
 	return QUIPU_OK;
 }
 
-int core_install_device(struct quipu *q, const struct core_new_device *d, struct quipu_error *error)
+int runtime_install_device(struct quipu *q, const struct runtime_new_device *d,
+			   struct quipu_error *error)
 {
-	struct messenger_config config;
+	struct sessions_config config;
 	struct err e;
-	int rv = core_commit(q, false, error);
+	int rv = runtime_commit(q, false, error);
 
 	if (!rv)
 		rv = replace_device(q, d, error);
 	if (rv)
 		return rv;
-	config = holder_messenger_config(q);
+	config = holder_sessions_config(q);
 	/* This ends with the commit that makes the new device durable. */
-	if (messenger_import_identity(&config, d->identity, d->grant, &e)) {
+	if (sessions_import_identity(&config, d->identity, d->grant, &e)) {
 		if (db_error(q->db))
-			return core_commit(q, false, error);
+			return runtime_commit(q, false, error);
 		db_rollback(q->db);
-		core_invalidate(q);
-		return core_fail_err(error, &e);
+		runtime_invalidate(q);
+		return runtime_fail_err(error, &e);
 	}
 	rv = save_account(q, error);
 	return rv ? rv : holder_start_engine(q, error);
 }
 
 /* Reads the account and device from a JWT (RFC 7519) without verifying it. */
-static bool parse_claims(const char *token, struct core_new_device *d)
+static bool parse_claims(const char *token, struct runtime_new_device *d)
 {
 	const char *start = strchr(token, '.'), *end = start ? strchr(start + 1, '.') : NULL;
 	struct buf b = BUF_INIT;
@@ -488,7 +490,7 @@ static bool parse_claims(const char *token, struct core_new_device *d)
 	if (end && base64url_get(&b, start + 1, (size_t)(end - start - 1)) && b.len)
 		claims = json_loadb((const char *)b.data, b.len, JSON_REJECT_DUPLICATES, NULL);
 	device = json_integer_value(json_object_get(claims, "did"));
-	ok = core_parse_id(json_string_value(json_object_get(claims, "sub")), &d->account) &&
+	ok = runtime_parse_id(json_string_value(json_object_get(claims, "sub")), &d->account) &&
 	     device > 0 && device <= UINT32_MAX && is_valid_token(token);
 	d->device = (uint32_t)device;
 	json_decref(claims);
@@ -499,15 +501,15 @@ static bool parse_claims(const char *token, struct core_new_device *d)
 int credentials_adopt_token(struct quipu *q, const char *token, const char *name,
 			    struct quipu_error *error)
 {
-	struct core_new_device d = { .token = token, .name = name };
-	struct credentials *k = &q->core->credentials;
+	struct runtime_new_device d = { .token = token, .name = name };
+	struct credentials *k = &q->runtime->credentials;
 	int rv;
 
 	if (strcmp(token, k->token) == 0)
 		return QUIPU_OK;
 	if (!parse_claims(token, &d))
-		return core_fail(error, QUIPU_ERR_INVALID, "token",
-				 "cannot log in: not a valid Quipu access token");
+		return runtime_fail(error, QUIPU_ERR_INVALID, "token",
+				    "cannot log in: not a valid Quipu access token");
 	/* Replacing a stopped device discards keys, which only the holder may do. */
 	if (d.account == k->account && d.device != k->device && *k->stop) {
 		rv = holder_acquire(q, error);
@@ -515,12 +517,13 @@ int credentials_adopt_token(struct quipu *q, const char *token, const char *name
 	}
 	begin_update(q);
 	if (!k->account)
-		return replace_device(q, &d, error); /* the messenger generates the keys */
+		return replace_device(q, &d, error); /* the session manager generates the keys */
 	if (d.account != k->account || d.device != k->device)
-		return core_fail(error, QUIPU_ERR_EXISTS, "token",
-				 "cannot log in: the token is for device %u of account %016" PRIx64
-				 ", but this is device %u of account %016" PRIx64,
-				 d.device, d.account, k->device, k->account);
+		return runtime_fail(
+			error, QUIPU_ERR_EXISTS, "token",
+			"cannot log in: the token is for device %u of account %016" PRIx64
+			", but this is device %u of account %016" PRIx64,
+			d.device, d.account, k->device, k->account);
 	snprintf(k->token, sizeof k->token, "%s", token);
 	store(q);
 	on_new_token(q);
@@ -529,10 +532,10 @@ int credentials_adopt_token(struct quipu *q, const char *token, const char *name
 
 int quipu_login(struct quipu *q, const char *token, const char *name, struct quipu_error *error)
 {
-	int rv = core_enter(q, 0, error);
+	int rv = runtime_enter(q, 0, error);
 
 	if (rv)
 		return rv;
-	rv = core_leave(q, credentials_adopt_token(q, token, name, error), error);
+	rv = runtime_leave(q, credentials_adopt_token(q, token, name, error), error);
 	return rv ? rv : save_account(q, error);
 }

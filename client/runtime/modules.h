@@ -1,11 +1,11 @@
-/* The modules of libquipu, and the functions that they provide to the core and to each other.
+/* The modules of libquipu, and the functions that they provide to the runtime and to each other.
  * Unless noted, these work in any process and need no device lock. */
 #ifndef QUIPU_CLIENT_RUNTIME_MODULES_H
 #define QUIPU_CLIENT_RUNTIME_MODULES_H
 
 #include "client/runtime/runtime.h"
 
-extern const struct core_module account_module, contacts_module, profiles_module, groups_module,
+extern const struct runtime_module account_module, contacts_module, profiles_module, groups_module,
 	timeline_module, conversations_module, history_transfer_module, calls_module,
 	attachments_module;
 
@@ -17,7 +17,7 @@ bool account_shares_presence(struct quipu *q);
 
 /* ---- client/contacts/ -------------------------------------------------------------------- */
 
-/* Returns true if the user has named this account. Safe to call from inside the messenger. */
+/* Returns true if the user has named this account. Safe to call from inside the session manager. */
 bool contacts_is_named(struct quipu *q, uint64_t account);
 /* These consult this device's copy of the server's list. */
 bool contacts_is_accepted(struct quipu *q, uint64_t account);
@@ -38,7 +38,7 @@ void contacts_import(struct quipu *q, struct span record);
 
 /* Returns true if the user has consented to the conversation with an account or a group. Otherwise
  * it is a message request, an invitation or blocked, and must cause no automatic message. Safe to
- * call from inside the messenger. */
+ * call from inside the session manager. */
 bool timeline_is_accepted(struct quipu *q, uint64_t conversation);
 
 /* Resumes or cancels automatic messages after the consent to a conversation has changed. */

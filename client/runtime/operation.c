@@ -13,7 +13,7 @@
 #define SLOWEST_BYTES_PER_MS 8 /* a large body gets more time */
 
 /* An operation's current request. */
-struct core_call {
+struct runtime_call {
 	char *method, *path, *headers, *idempotency_key;
 	struct buf body;
 	bool has_body, anonymous, sign, repeatable;
@@ -22,60 +22,62 @@ struct core_call {
 	void *handle; /* the host's, once the request has started */
 	uint64_t started_us;
 	bool late; /* it has been found late, which happens only once */
-	void (*done)(struct core_op *op, const struct core_response *response);
+	void (*done)(struct runtime_op *op, const struct runtime_response *response);
 };
 
-#define FOR_EACH_OP(op, q)                                                                 \
-	for (struct core_op *op = container_of((q)->core->ops.next, struct core_op, link); \
-	     &op->link != &(q)->core->ops; op = container_of(op->link.next, struct core_op, link))
+#define FOR_EACH_OP(op, q)                                                          \
+	for (struct runtime_op *op =                                                \
+		     container_of((q)->runtime->ops.next, struct runtime_op, link); \
+	     &op->link != &(q)->runtime->ops;                                       \
+	     op = container_of(op->link.next, struct runtime_op, link))
 
-static bool is_active(const struct core_op *op)
+static bool is_active(const struct runtime_op *op)
 {
 	return !op->finished && !op->suspended;
 }
 
-static bool needs_device(const struct core_op *op)
+static bool needs_device(const struct runtime_op *op)
 {
-	return op->type->needs & (CORE_DEVICE | CORE_CONNECT);
+	return op->type->needs & (RUNTIME_DEVICE | RUNTIME_CONNECT);
 }
 
 /* ---- Starting and finishing -------------------------------------------------------------- */
 
-void *core_op_start(struct quipu *q, const struct core_op_type *type, struct quipu_op *user)
+void *runtime_op_start(struct quipu *q, const struct runtime_op_type *type, struct quipu_op *user)
 {
-	struct core_op *op;
+	struct runtime_op *op;
 
 	if (user) {
 		user->finished = false;
 		memset(&user->error, 0, sizeof user->error);
 	}
-	if (core_enter(q, type->needs, user ? &user->error : NULL)) {
+	if (runtime_enter(q, type->needs, user ? &user->error : NULL)) {
 		if (user)
 			user->finished = true;
 		return NULL;
 	}
-	q->core->depth--; /* core_run() commits what the operation writes */
+	q->runtime->depth--; /* runtime_run() commits what the operation writes */
 	op = xcalloc(1, type->size);
 	op->q = q;
 	op->user = user;
 	op->type = type;
-	list_append(&q->core->ops, &op->link);
-	core_wake(q);
+	list_append(&q->runtime->ops, &op->link);
+	runtime_wake(q);
 	return op;
 }
 
-int core_op_reject(struct quipu_op *user, int code, const char *name, const char *fmt, ...)
+int runtime_op_reject(struct quipu_op *user, int code, const char *name, const char *fmt, ...)
 {
 	va_list ap;
 
 	va_start(ap, fmt);
-	core_vfail(&user->error, code, name, fmt, ap);
+	runtime_vfail(&user->error, code, name, fmt, ap);
 	va_end(ap);
 	user->finished = true;
 	return code;
 }
 
-static void free_token(struct core_call *call)
+static void free_token(struct runtime_call *call)
 {
 	if (call->token)
 		prim_wipe(call->token, strlen(call->token));
@@ -83,9 +85,9 @@ static void free_token(struct core_call *call)
 	call->token = NULL;
 }
 
-static void drop_call(struct core_op *op)
+static void drop_call(struct runtime_op *op)
 {
-	struct core_call *call = op->call;
+	struct runtime_call *call = op->call;
 
 	if (!call)
 		return;
@@ -101,7 +103,7 @@ static void drop_call(struct core_op *op)
 	op->call = NULL;
 }
 
-static void finish(struct core_op *op, const struct quipu_error *error)
+static void finish(struct runtime_op *op, const struct quipu_error *error)
 {
 	if (op->finished)
 		return;
@@ -109,49 +111,50 @@ static void finish(struct core_op *op, const struct quipu_error *error)
 	if (error)
 		op->error = *error;
 	drop_call(op);
-	core_wake(op->q);
+	runtime_wake(op->q);
 }
 
-void core_op_succeed(struct core_op *op)
+void runtime_op_succeed(struct runtime_op *op)
 {
 	finish(op, NULL);
 }
 
-void core_op_fail(struct core_op *op, int code, const char *name, const char *fmt, ...)
+void runtime_op_fail(struct runtime_op *op, int code, const char *name, const char *fmt, ...)
 {
 	struct quipu_error error;
 	va_list ap;
 
 	va_start(ap, fmt);
-	core_vfail(&error, code, name, fmt, ap);
+	runtime_vfail(&error, code, name, fmt, ap);
 	va_end(ap);
 	finish(op, &error);
 }
 
-void core_op_fail_err(struct core_op *op, const struct err *e)
+void runtime_op_fail_err(struct runtime_op *op, const struct err *e)
 {
 	struct quipu_error error;
 
-	core_fail_err(&error, e);
+	runtime_fail_err(&error, e);
 	finish(op, &error);
 }
 
-void core_op_fail_response(struct core_op *op, const struct core_response *r, const char *action)
+void runtime_op_fail_response(struct runtime_op *op, const struct runtime_response *r,
+			      const char *action)
 {
 	int code = r->status == 403 ? QUIPU_ERR_DENIED :
 		   r->status == 404 ? QUIPU_ERR_NOT_FOUND :
 				      QUIPU_ERR_SERVER;
 
 	if (!r->status)
-		core_op_fail(op, QUIPU_ERR_NETWORK, "network", "%s: %s", action, r->detail);
+		runtime_op_fail(op, QUIPU_ERR_NETWORK, "network", "%s: %s", action, r->detail);
 	else if (*r->problem)
-		core_op_fail(op, code, r->problem, "%s: %s%s%s", action, r->problem,
-			     *r->detail ? ": " : "", r->detail);
+		runtime_op_fail(op, code, r->problem, "%s: %s%s%s", action, r->problem,
+				*r->detail ? ": " : "", r->detail);
 	else if (r->ok)
-		core_op_fail(op, code, "protocol", "%s: the server's response is malformed",
-			     action);
+		runtime_op_fail(op, code, "protocol", "%s: the server's response is malformed",
+				action);
 	else
-		core_op_fail(op, code, "http", "%s: HTTP status %u", action, r->status);
+		runtime_op_fail(op, code, "http", "%s: HTTP status %u", action, r->status);
 }
 
 void ops_fail(struct quipu *q, unsigned needs, const struct quipu_error *error)
@@ -166,7 +169,7 @@ void ops_fail_uncommitted(struct quipu *q, const struct quipu_error *error)
 	FOR_EACH_OP(op, q)
 		if (op->finished && !op->committed && !op->error.code)
 			op->error = *error;
-	ops_fail(q, CORE_DEVICE | CORE_CONNECT, error);
+	ops_fail(q, RUNTIME_DEVICE | RUNTIME_CONNECT, error);
 	ops_committed(q);
 }
 
@@ -176,16 +179,16 @@ void ops_committed(struct quipu *q)
 		op->committed = op->finished;
 }
 
-static void free_op(struct core_op *op)
+static void free_op(struct runtime_op *op)
 {
 	size_t size = op->type->size;
 
 	finish(op, NULL);
 	list_remove(&op->link);
-	op->q->core->depth++;
+	op->q->runtime->depth++;
 	if (op->type->release)
 		op->type->release(op);
-	op->q->core->depth--;
+	op->q->runtime->depth--;
 	prim_wipe(op, size);
 	free(op);
 }
@@ -193,7 +196,7 @@ static void free_op(struct core_op *op)
 /* The static analyzer cannot tell that list_remove() updates the head of the list.
  * NOLINTBEGIN(clang-analyzer-unix.Malloc) */
 
-static struct core_op *next_to_reap(struct quipu *q)
+static struct runtime_op *next_to_reap(struct quipu *q)
 {
 	FOR_EACH_OP(op, q)
 		if (op->committed)
@@ -203,7 +206,7 @@ static struct core_op *next_to_reap(struct quipu *q)
 
 void ops_reap(struct quipu *q)
 {
-	struct core_op *op;
+	struct runtime_op *op;
 
 	/* A callback may start and cancel operations, so search from the start each time. */
 	while ((op = next_to_reap(q))) {
@@ -220,11 +223,11 @@ void ops_reap(struct quipu *q)
 	}
 }
 
-static void cancel(struct core_op *op)
+static void cancel(struct runtime_op *op)
 {
 	struct quipu_op *user = op->user;
 
-	core_fail(&op->error, QUIPU_ERR_TIMEOUT, "canceled", "the operation was canceled");
+	runtime_fail(&op->error, QUIPU_ERR_TIMEOUT, "canceled", "the operation was canceled");
 	if (user) {
 		user->error = op->error;
 		user->finished = true;
@@ -232,7 +235,7 @@ static void cancel(struct core_op *op)
 	free_op(op);
 }
 
-static struct core_op *find_by_user(struct quipu *q, const struct quipu_op *user)
+static struct runtime_op *find_by_user(struct quipu *q, const struct quipu_op *user)
 {
 	FOR_EACH_OP(op, q)
 		if (op->user == user)
@@ -242,37 +245,37 @@ static struct core_op *find_by_user(struct quipu *q, const struct quipu_op *user
 
 void quipu_cancel(struct quipu *q, struct quipu_op *user)
 {
-	struct core_op *op;
+	struct runtime_op *op;
 
 	/* An application that has started `user` twice must still be able to free it afterwards. */
 	while (user && (op = find_by_user(q, user)))
 		cancel(op);
-	if (!q->core->running && !q->core->batch)
+	if (!q->runtime->running && !q->runtime->batch)
 		holder_release_if_due(q);
 }
 
 void ops_free_all(struct quipu *q)
 {
-	while (!list_empty(&q->core->ops))
-		cancel(container_of(q->core->ops.next, struct core_op, link));
+	while (!list_empty(&q->runtime->ops))
+		cancel(container_of(q->runtime->ops.next, struct runtime_op, link));
 }
 
 /* NOLINTEND(clang-analyzer-unix.Malloc) */
 
 /* ---- Hooks ------------------------------------------------------------------------------- */
 
-void ops_on_engine(struct quipu *q, const struct client_event *ev)
+void ops_on_delivery(struct quipu *q, const struct delivery_event *ev)
 {
 	FOR_EACH_OP(op, q)
-		if (is_active(op) && op->type->on_engine)
-			op->type->on_engine(op, ev);
+		if (is_active(op) && op->type->on_delivery)
+			op->type->on_delivery(op, ev);
 }
 
-void ops_on_messenger(struct quipu *q, const struct messenger_event *ev)
+void ops_on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	FOR_EACH_OP(op, q)
-		if (is_active(op) && op->type->on_messenger)
-			op->type->on_messenger(op, ev);
+		if (is_active(op) && op->type->on_sessions)
+			op->type->on_sessions(op, ev);
 }
 
 void ops_poll(struct quipu *q)
@@ -286,7 +289,7 @@ void ops_suspend(struct quipu *q)
 {
 	FOR_EACH_OP(op, q) {
 		op->suspended = needs_device(op) && op->type->resume;
-		/* The callback of the response may use the messenger. */
+		/* The callback of the response may use the session manager. */
 		if (op->suspended)
 			drop_call(op);
 	}
@@ -333,10 +336,11 @@ static int append_json(const char *p, size_t n, void *arg)
 	return 0;
 }
 
-void core_op_request(struct core_op *op, const struct core_request *r,
-		     void (*done)(struct core_op *op, const struct core_response *response))
+void runtime_op_request(struct runtime_op *op, const struct runtime_request *r,
+			void (*done)(struct runtime_op *op,
+				     const struct runtime_response *response))
 {
-	struct core_call *call;
+	struct runtime_call *call;
 
 	if (op->finished) {
 		json_decref(r->json);
@@ -359,19 +363,19 @@ void core_op_request(struct core_op *op, const struct core_request *r,
 	else if (r->body)
 		buf_put(&call->body, r->body, r->body_len);
 	json_decref(r->json);
-	core_wake(op->q);
+	runtime_wake(op->q);
 }
 
-static void complete_call(struct core_op *op, const struct core_response *response)
+static void complete_call(struct runtime_op *op, const struct runtime_response *response)
 {
-	void (*done)(struct core_op *, const struct core_response *) = op->call->done;
+	void (*done)(struct runtime_op *, const struct runtime_response *) = op->call->done;
 	struct quipu *q = op->q;
 
 	drop_call(op);
-	q->core->depth++;
+	q->runtime->depth++;
 	done(op, response);
-	q->core->depth--;
-	core_wake(q);
+	q->runtime->depth--;
+	runtime_wake(q);
 }
 
 static const char *string_field(const json_t *object, const char *name)
@@ -382,7 +386,7 @@ static const char *string_field(const json_t *object, const char *name)
 }
 
 /* Reads an RFC 9457 problem. `detail` receives its title and detail. */
-static void parse_problem(struct core_response *r, char *detail, size_t size)
+static void parse_problem(struct runtime_response *r, char *detail, size_t size)
 {
 	const char *type = strstr(string_field(r->json, "type"), PROBLEM_PREFIX);
 	const char *title = string_field(r->json, "title"), *more = string_field(r->json, "detail");
@@ -394,9 +398,9 @@ static void parse_problem(struct core_response *r, char *detail, size_t size)
 
 /* Reacts to what the response implies about the credentials. Returns true if the request will be
  * repeated, or the operation has ended. */
-static bool handle_authentication(struct core_op *op, const struct core_response *r)
+static bool handle_authentication(struct runtime_op *op, const struct runtime_response *r)
 {
-	struct core_call *call = op->call;
+	struct runtime_call *call = op->call;
 	struct quipu *q = op->q;
 
 	if (call->anonymous)
@@ -404,26 +408,26 @@ static bool handle_authentication(struct core_op *op, const struct core_response
 	if (r->ok)
 		credentials_token_accepted(q);
 	if (r->status == 401 && strncmp(r->problem, "token-", 6) == 0 && !call->retried)
-		core_token_rejected(q, call->token);
-	else if (!core_stop_if_removed(q, r->status, r->problem))
+		runtime_token_rejected(q, call->token);
+	else if (!runtime_stop_if_removed(q, r->status, r->problem))
 		return false;
 	if (!op->finished) {
 		call->retried = true;
-		core_wake(q);
+		runtime_wake(q);
 	}
 	return true;
 }
 
 static void on_response(void *arg, const struct client_response *http, const char *error)
 {
-	struct core_response r = { .problem = "", .detail = error ? error : "", .http = http };
-	struct core_op *op = arg;
+	struct runtime_response r = { .problem = "", .detail = error ? error : "", .http = http };
+	struct runtime_op *op = arg;
 	json_t *json = NULL;
 	char detail[300];
 
 	op->call->handle = NULL;
 	if (http) {
-		op->q->core->response_us = core_now(op->q) - op->call->started_us;
+		op->q->runtime->response_us = runtime_now(op->q) - op->call->started_us;
 		r.status = http->status;
 		r.ok = r.status >= 200 && r.status < 300;
 		r.json = json = http->length ?
@@ -439,9 +443,9 @@ static void on_response(void *arg, const struct client_response *http, const cha
 	json_decref(json);
 }
 
-static void start_call(struct core_op *op)
+static void start_call(struct runtime_op *op)
 {
-	struct core_call *call = op->call;
+	struct runtime_call *call = op->call;
 	struct quipu *q = op->q;
 	struct client_request r = { .method = call->method,
 				    .path = call->path,
@@ -450,24 +454,24 @@ static void start_call(struct core_op *op)
 				    .body = call->has_body ? call->body.data : NULL,
 				    .body_len = call->body.len };
 
-	AN(!call->sign || q->messenger);
-	r.signer = call->sign ? messenger_identity(q->messenger) : NULL;
+	AN(!call->sign || q->sessions);
+	r.signer = call->sign ? sessions_identity(q->sessions) : NULL;
 	free_token(call);
 	if (!call->anonymous)
-		r.token = call->token = xstrdup(core_token(q));
-	call->started_us = core_now(q);
+		r.token = call->token = xstrdup(runtime_token(q));
+	call->started_us = runtime_now(q);
 	call->handle = q->host->ops->request(q->host, &r, on_response, op);
 }
 
 /* The wait follows the last response time, so that a slow server does not get each request
  * twice. */
-static uint64_t late_us(const struct core_op *op)
+static uint64_t late_us(const struct runtime_op *op)
 {
-	const struct core_call *call = op->call;
+	const struct runtime_call *call = op->call;
 
 	if (!call || !call->handle || call->late)
 		return UINT64_MAX;
-	return call->started_us + 2 * op->q->core->response_us +
+	return call->started_us + 2 * op->q->runtime->response_us +
 	       (LATE_RESPONSE_MS + call->body.len / SLOWEST_BYTES_PER_MS) * US_PER_MS;
 }
 
@@ -478,7 +482,7 @@ void ops_check_requests(struct quipu *q)
 	bool any = false;
 
 	FOR_EACH_OP(op, q) {
-		if (core_now(q) < late_us(op))
+		if (runtime_now(q) < late_us(op))
 			continue;
 		any = op->call->late = true;
 		if (op->call->repeatable) {
@@ -487,7 +491,7 @@ void ops_check_requests(struct quipu *q)
 		}
 	}
 	if (any)
-		core_on_late_response(q);
+		runtime_on_late_response(q);
 }
 
 uint64_t ops_deadline_us(const struct quipu *q)
@@ -501,7 +505,7 @@ uint64_t ops_deadline_us(const struct quipu *q)
 
 void ops_start_requests(struct quipu *q)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 	/* A failure callback may add a request, which must wait for the next commit. */
 	bool committed = true;
 
@@ -516,9 +520,9 @@ void ops_start_requests(struct quipu *q)
 		} else if (credentials_renewing(q)) {
 			continue;
 		} else if (c->token_rejected) {
-			complete_call(op,
-				      &(struct core_response){ .problem = "",
-							       .detail = c->renew_error.message });
+			complete_call(
+				op, &(struct runtime_response){ .problem = "",
+								.detail = c->renew_error.message });
 			committed = false;
 		} else {
 			start_call(op);

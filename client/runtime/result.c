@@ -54,7 +54,8 @@ static void make_printable(char *text)
 	}
 }
 
-int core_vfail(struct quipu_error *error, int code, const char *name, const char *fmt, va_list ap)
+int runtime_vfail(struct quipu_error *error, int code, const char *name, const char *fmt,
+		  va_list ap)
 {
 	struct quipu_error copy = { .code = code }; /* the arguments may point into *error */
 
@@ -68,17 +69,17 @@ int core_vfail(struct quipu_error *error, int code, const char *name, const char
 	return code;
 }
 
-int core_fail(struct quipu_error *error, int code, const char *name, const char *fmt, ...)
+int runtime_fail(struct quipu_error *error, int code, const char *name, const char *fmt, ...)
 {
 	va_list ap;
 
 	va_start(ap, fmt);
-	core_vfail(error, code, name, fmt, ap);
+	runtime_vfail(error, code, name, fmt, ap);
 	va_end(ap);
 	return code;
 }
 
-int core_fail_err(struct quipu_error *error, const struct err *e)
+int runtime_fail_err(struct quipu_error *error, const struct err *e)
 {
 	static const struct {
 		int internal, code;
@@ -108,8 +109,8 @@ int core_fail_err(struct quipu_error *error, const struct err *e)
 
 	for (i = 0; i < sizeof table / sizeof table[0]; i++)
 		if (table[i].internal == e->code)
-			return core_fail(error, table[i].code, table[i].name, "%s", e->msg);
-	return core_fail(error, QUIPU_ERR_STORAGE, "store", "%s", e->msg);
+			return runtime_fail(error, table[i].code, table[i].name, "%s", e->msg);
+	return runtime_fail(error, QUIPU_ERR_STORAGE, "store", "%s", e->msg);
 }
 
 /* ---- Results ----------------------------------------------------------------------------- */
@@ -197,7 +198,7 @@ json_t *json_id(uint64_t id)
 	return json_sprintf("%016" PRIx64, id);
 }
 
-bool core_parse_id(const char *text, uint64_t *id)
+bool runtime_parse_id(const char *text, uint64_t *id)
 {
 	if (!text || strlen(text) != 16 || strspn(text, "0123456789abcdefABCDEF") != 16)
 		return false;

@@ -1,10 +1,10 @@
-/* The services that the core of libquipu provides to the modules that implement client/quipu.h.
+/* The services that the runtime of libquipu provides to the modules that implement client/quipu.h.
  *
  * Any process can read the database and queue messages in it. The process that holds the device
- * lock, the holder, also runs the messenger and the engine, and is the only one that changes keys
- * and account state. The holder can lose the device between any two calls of core_run(): to
- * another process, or after a storage error, when it rolls back and reloads. Modules must
- * therefore keep durable state in the database, and treat memory as a cache. */
+ * lock, the holder, also runs the session manager and the engine, and is the only one that changes
+ * keys and account state. The holder can lose the device between any two calls of runtime_run(): to
+ * another process, or after a storage error, when it rolls back and reloads. Modules must therefore
+ * keep durable state in the database, and treat memory as a cache. */
 #ifndef QUIPU_CLIENT_RUNTIME_RUNTIME_H
 #define QUIPU_CLIENT_RUNTIME_RUNTIME_H
 
@@ -16,7 +16,7 @@
 #include <jansson.h>
 
 struct quipu {
-	struct core_host *host;
+	struct runtime_host *host;
 	const struct attachment_host_ops *files; /* NULL if the host has none */
 	struct db *db;
 	const struct vault *vault;
@@ -28,10 +28,10 @@ struct quipu {
 	bool send_receipts;
 	struct content_format format;
 	/* Both are NULL unless this process is the holder and has an account. */
-	struct messenger *messenger;
-	struct client *engine;
-	/* The private state of the core and of each module. */
-	struct core *core;
+	struct session_manager *sessions;
+	struct delivery_engine *engine;
+	/* The private state of the runtime and of each module. */
+	struct runtime *runtime;
 	struct timeline *timeline;
 	struct conversations *conversations;
 	struct history_transfer *history_transfer;
@@ -45,35 +45,36 @@ struct quipu {
 
 /* ---- Modules ----------------------------------------------------------------------------- */
 
-/* The hooks of a module, all optional. Modules are called in the order of core.c. */
-struct core_module {
+/* The hooks of a module, all optional. Modules are called in the order of runtime.c. */
+struct runtime_module {
 	/* open() must take constant time and must not write, unless an option requires it. */
 	void (*open)(struct quipu *q);
 	void (*close)(struct quipu *q);
-	/* The messenger and the engine have been loaded, or are about to be freed. stopping() must
-	 * not write. */
+	/* The session manager and the engine have been loaded, or are about to be freed. stopping()
+	 * must not write. */
 	void (*started)(struct quipu *q);
 	void (*stopping)(struct quipu *q);
 	/* Another process has committed, or a transaction was rolled back: drop cached data. */
 	void (*invalidate)(struct quipu *q);
 
-	/* The next three hooks run inside the engine or the messenger, in the transaction of the
-	 * change that they report. They may use the database, core_emit() and the getters of the
-	 * messenger, and must leave everything else to poll(). `content` is the decoded body of an
-	 * encrypted record, and is NULL for other events or if it is malformed. Its kind may be
-	 * CONTENT_UNKNOWN. */
-	void (*on_engine)(struct quipu *q, const struct client_event *ev,
-			  const struct content *content);
-	void (*on_messenger)(struct quipu *q, const struct messenger_event *ev);
+	/* The next three hooks run inside the engine or the session manager, in the transaction of
+	 * the change that they report. They may use the database, runtime_emit() and the getters of
+	 * the session manager, and must leave everything else to poll(). `content` is the decoded
+	 * body of an encrypted record, and is NULL for other events or if it is malformed. Its kind
+	 * may be CONTENT_UNKNOWN. */
+	void (*on_delivery)(struct quipu *q, const struct delivery_event *ev,
+			    const struct content *content);
+	void (*on_sessions)(struct quipu *q, const struct sessions_event *ev);
 	/* A chat message is about to enter the outbox. The hook may add fields. */
 	void (*on_outgoing)(struct quipu *q, uint64_t to, struct content *c);
 
-	/* Called in each core_run() of the holder, so it must be cheap when there is no work. It
+	/* Called in each runtime_run() of the holder, so it must be cheap when there is no work. It
 	 * may send messages and start operations. */
 	void (*poll)(struct quipu *q);
-	/* Called after the commit in each core_run() of any process. May call core_deliver(). */
+	/* Called after the commit in each runtime_run() of any process. May call
+	 * runtime_deliver(). */
 	void (*committed)(struct quipu *q);
-	/* Returns the monotonic time at which core_run() is needed, or UINT64_MAX. */
+	/* Returns the monotonic time at which runtime_run() is needed, or UINT64_MAX. */
 	uint64_t (*deadline_us)(struct quipu *q);
 	/* Called in the holder. Returns true while quipu_sync() must wait for this module. Work
 	 * that has failed, or that depends on another user, must not count. */
@@ -83,10 +84,10 @@ struct core_module {
 /* ---- Errors and results ------------------------------------------------------------------ */
 
 /* Fills *error, which may be NULL, and returns `code`, an enum quipu_status. */
-int core_fail(struct quipu_error *error, int code, const char *name, const char *fmt, ...)
+int runtime_fail(struct quipu_error *error, int code, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
-/* Like core_fail(), but derives the code, name and message from an internal error. */
-int core_fail_err(struct quipu_error *error, const struct err *e);
+/* Like runtime_fail(), but derives the code, name and message from an internal error. */
+int runtime_fail_err(struct quipu_error *error, const struct err *e);
 
 /* Allocates a zeroed result, which the application passes to quipu_free(). */
 void *result_new(size_t size);
@@ -99,88 +100,88 @@ char *result_string(const char *s);
 /* ---- Local calls ------------------------------------------------------------------------- */
 
 /* What a call or an operation needs. */
-enum core_needs {
-	CORE_ACCOUNT = 1, /* an account */
-	CORE_ACTIVE = 2,  /* an account, and a device that is not stopped */
-	CORE_DEVICE =
-		4, /* the device lock, and so q->messenger and q->engine if there is an account */
-	CORE_CONNECT = 8, /* the above three and a connection, as by quipu_connect() */
+enum runtime_needs {
+	RUNTIME_ACCOUNT = 1, /* an account */
+	RUNTIME_ACTIVE = 2,  /* an account, and a device that is not stopped */
+	RUNTIME_DEVICE =
+		4, /* the device lock, and so q->sessions and q->engine if there is an account */
+	RUNTIME_CONNECT = 8, /* the above three and a connection, as by quipu_connect() */
 };
 
-/* A local call is core_enter(), its work, and `return core_leave(q, rv, error)`. If core_enter()
- * fails, return its result instead.
+/* A local call is runtime_enter(), its work, and `return runtime_leave(q, rv, error)`. If
+ * runtime_enter() fails, return its result instead.
  *
- * core_enter() checks and obtains `needs`, and notices the commits of other processes.
- * core_leave() commits durably unless a batch is open, and schedules core_run(). It returns `rv`,
- * or the storage error if there was one. It does not roll back when rv is an error, so validate
- * before writing. Calls may nest. */
-int core_enter(struct quipu *q, unsigned needs, struct quipu_error *error);
-int core_leave(struct quipu *q, int rv, struct quipu_error *error);
+ * runtime_enter() checks and obtains `needs`, and notices the commits of other processes.
+ * runtime_leave() commits durably unless a batch is open, and schedules runtime_run(). It returns
+ * `rv`, or the storage error if there was one. It does not roll back when rv is an error, so
+ * validate before writing. Calls may nest. */
+int runtime_enter(struct quipu *q, unsigned needs, struct quipu_error *error);
+int runtime_leave(struct quipu *q, int rv, struct quipu_error *error);
 
-/* Schedules core_run(). */
-void core_wake(struct quipu *q);
-/* Like core_wake(), and makes the next commit durable. */
-void core_flush_soon(struct quipu *q);
+/* Schedules runtime_run(). */
+void runtime_wake(struct quipu *q);
+/* Like runtime_wake(), and makes the next commit durable. */
+void runtime_flush_soon(struct quipu *q);
 /* Commits, and flushes the commits of all processes. A failure is left in db_error(). */
-void core_flush_now(struct quipu *q);
+void runtime_flush_now(struct quipu *q);
 
 /* Return the account state and a group's verified state (or NULL) in any process. The results are
- * valid until the next call of the same function, or into the messenger or the engine. */
-const struct crdt *core_account_state(struct quipu *q);
-const struct groupstate *core_group_state(struct quipu *q, uint64_t group);
+ * valid until the next call of the same function, or into the session manager or the engine. */
+const struct crdt *runtime_account_state(struct quipu *q);
+const struct groupstate *runtime_group_state(struct quipu *q, uint64_t group);
 
-/* Runs the on_outgoing() hooks. Call it before messenger_send() of a message that the user has
+/* Runs the on_outgoing() hooks. Call it before sessions_send() of a message that the user has
  * caused, and never for an automatic response. */
-void core_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
+void runtime_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
 
 /* Applies a chat or control message that was not decrypted or understood when its record
- * arrived, by passing it to the messenger and to the on_engine() hooks. r->body is the encoding of
- * `c`. Only in the holder. */
-void core_replay(struct quipu *q, const struct client_record *r, const struct content *c);
+ * arrived, by passing it to the session manager and to the on_delivery() hooks. r->body is the
+ * encoding of `c`. Only in the holder. */
+void runtime_replay(struct quipu *q, const struct client_record *r, const struct content *c);
 
 /* Returns true in the holder while the engine is live and no envelope awaits decryption. */
-bool core_caught_up(struct quipu *q);
+bool runtime_caught_up(struct quipu *q);
 /* Returns true if the poll() hooks run: in the holder, unless the device is stopped. */
-bool core_is_polling(const struct quipu *q);
+bool runtime_is_polling(const struct quipu *q);
 /* Returns true if the application wants a connection. Background requests wait for this. */
-bool core_wants_connection(const struct quipu *q);
+bool runtime_wants_connection(const struct quipu *q);
 
 /* ---- Events ------------------------------------------------------------------------------ */
 
 /* Queues a copy of an event that has no `message`. It is delivered after the next commit. */
-void core_emit(struct quipu *q, const struct quipu_event *event);
+void runtime_emit(struct quipu *q, const struct quipu_event *event);
 /* Queues an event that has only an ID, unless the same one is queued. */
-void core_emit_change(struct quipu *q, enum quipu_event_type type, uint64_t id);
+void runtime_emit_change(struct quipu *q, enum quipu_event_type type, uint64_t id);
 /* Queues a QUIPU_EVENT_WARNING. */
-void core_warn(struct quipu *q, int code, const char *name, const char *fmt, ...)
+void runtime_warn(struct quipu *q, int code, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
 /* Passes an event to the application at once. Call it only from committed(), with no statement
  * in progress, because the application may call back into the library. */
-void core_deliver(struct quipu *q, const struct quipu_event *event);
+void runtime_deliver(struct quipu *q, const struct quipu_event *event);
 /* Returns true if the application has an event callback. */
-bool core_has_listener(const struct quipu *q);
+bool runtime_has_listener(const struct quipu *q);
 
 /* ---- Operations -------------------------------------------------------------------------- */
 
-struct core_op;
+struct runtime_op;
 
-struct core_op_type {
-	size_t size;	/* of a struct whose first member is a struct core_op */
-	unsigned needs; /* enum core_needs; with CORE_DEVICE it delays any handover */
+struct runtime_op_type {
+	size_t size;	/* of a struct whose first member is a struct runtime_op */
+	unsigned needs; /* enum runtime_needs; with RUNTIME_DEVICE it delays any handover */
 	/* If set, the operation does not delay a handover, and resumes when the device returns:
 	 * its request is canceled, the hooks below are not called meanwhile, and resume() is called
 	 * afterwards. */
-	void (*resume)(struct core_op *op);
-	/* Optional. The first three are called like the hooks of struct core_module, after those.
-	 * Any of them may finish the operation. */
-	void (*on_engine)(struct core_op *op, const struct client_event *ev);
-	void (*on_messenger)(struct core_op *op, const struct messenger_event *ev);
-	void (*poll)(struct core_op *op);
+	void (*resume)(struct runtime_op *op);
+	/* Optional. The first three are called like the hooks of struct runtime_module, after
+	 * those. Any of them may finish the operation. */
+	void (*on_delivery)(struct runtime_op *op, const struct delivery_event *ev);
+	void (*on_sessions)(struct runtime_op *op, const struct sessions_event *ev);
+	void (*poll)(struct runtime_op *op);
 	/* Frees what the operation owns, however it ended. The struct is wiped afterwards. */
-	void (*release)(struct core_op *op);
+	void (*release)(struct runtime_op *op);
 };
 
-struct core_response {
+struct runtime_response {
 	unsigned status;		    /* 0 if no gateway responded */
 	bool ok;			    /* the status is 2xx */
 	const json_t *json;		    /* the parsed body, or NULL */
@@ -189,56 +190,59 @@ struct core_response {
 	const struct client_response *http; /* NULL if the status is 0 */
 };
 
-struct core_op {
+struct runtime_op {
 	struct quipu *q;
 	struct quipu_op *user; /* NULL for background work */
-	/* Private to the core. */
-	const struct core_op_type *type;
+	/* Private to the runtime. */
+	const struct runtime_op_type *type;
 	struct list link;
-	struct core_call *call;
+	struct runtime_call *call;
 	bool finished, suspended, committed;
 	struct quipu_error error;
 };
 
 /* Starts an operation and returns its zeroed state. Returns NULL, having set user->error, if its
  * needs are not met; the API function then returns user->error.code. An operation that needs
- * CORE_ACTIVE fails if the device stops, and one with CORE_DEVICE if a transaction is rolled back.
+ * RUNTIME_ACTIVE fails if the device stops, and one with RUNTIME_DEVICE if a transaction is rolled
+ * back.
  *
  * The operation may be finished at any time from now on. Its memory stays valid until the end of
- * the current or next core_run(), which commits durably before it reports the outcome. */
-void *core_op_start(struct quipu *q, const struct core_op_type *type, struct quipu_op *user);
+ * the current or next runtime_run(), which commits durably before it reports the outcome. */
+void *runtime_op_start(struct quipu *q, const struct runtime_op_type *type, struct quipu_op *user);
 /* Fails an operation that was not started, as for a bad argument. Returns `code`. */
-int core_op_reject(struct quipu_op *user, int code, const char *name, const char *fmt, ...)
+int runtime_op_reject(struct quipu_op *user, int code, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
 
 /* Finish an operation and cancel its request. Only the first call has an effect. */
-void core_op_succeed(struct core_op *op);
-void core_op_fail(struct core_op *op, int code, const char *name, const char *fmt, ...)
+void runtime_op_succeed(struct runtime_op *op);
+void runtime_op_fail(struct runtime_op *op, int code, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
-void core_op_fail_err(struct core_op *op, const struct err *e);
+void runtime_op_fail_err(struct runtime_op *op, const struct err *e);
 /* `action` starts the message, as in "cannot fetch the settings". The code is QUIPU_ERR_NETWORK,
  * QUIPU_ERR_DENIED for 403, QUIPU_ERR_NOT_FOUND for 404, or else QUIPU_ERR_SERVER. */
-void core_op_fail_response(struct core_op *op, const struct core_response *r, const char *action);
+void runtime_op_fail_response(struct runtime_op *op, const struct runtime_response *r,
+			      const char *action);
 
-struct core_request {
+struct runtime_request {
 	const char *method, *path;
-	json_t *json;	  /* the body, which the core takes over; or NULL */
+	json_t *json;	  /* the body, which the runtime takes over; or NULL */
 	const void *body; /* alternatively, JSON text */
 	size_t body_len;
 	const char *headers; /* "Name: value\r\n" lines, including any Content-Type; or NULL */
 	const char *idempotency_key; /* or NULL */
 	bool anonymous;		     /* send no access token */
-	bool sign;		     /* sign with the device's key; requires CORE_DEVICE */
+	bool sign;		     /* sign with the device's key; requires RUNTIME_DEVICE */
 	/* It may be sent again if the response is late. Implied for a GET with an access token. */
 	bool repeatable;
 };
 /* Copies and sends the operation's one current request, after a durable commit. The access token
  * is renewed first if necessary, or if the server rejects it. `done` runs later, unless the
- * operation has finished by then; it may call the messenger and the engine. */
-void core_op_request(struct core_op *op, const struct core_request *request,
-		     void (*done)(struct core_op *op, const struct core_response *response));
+ * operation has finished by then; it may call the session manager and the engine. */
+void runtime_op_request(struct runtime_op *op, const struct runtime_request *request,
+			void (*done)(struct runtime_op *op,
+				     const struct runtime_response *response));
 /* Reports a request without a timely response, which casts doubt on all connections. */
-void core_on_late_response(struct quipu *q);
+void runtime_on_late_response(struct quipu *q);
 
 /* Convert between bytes and base64url JSON strings. The getters return false if `value` is NULL,
  * is not such a string, or does not have exactly n bytes. */
@@ -247,44 +251,45 @@ bool json_get_bytes(const json_t *value, void *out, size_t n);
 bool json_get_buf(const json_t *value, struct buf *out);
 /* Convert between nonzero IDs and strings of 16 lowercase hex digits. */
 json_t *json_id(uint64_t id);
-bool core_parse_id(const char *text, uint64_t *id);
+bool runtime_parse_id(const char *text, uint64_t *id);
 
 /* ---- Time -------------------------------------------------------------------------------- */
 
 /* Returns the device's steady time in ms, for deadlines that are stored. It advances with the wall
  * clock, also across restarts, but does not go back with it. Never compare it with a Unix time. */
-uint64_t core_steady_ms(struct quipu *q);
+uint64_t runtime_steady_ms(struct quipu *q);
 /* Returns the Unix time to compare the server's timestamps with: the server's own, or the local
  * clock if this process has not connected. */
-uint64_t core_server_time_ms(struct quipu *q);
+uint64_t runtime_server_time_ms(struct quipu *q);
 
 /* ---- Credentials ------------------------------------------------------------------------- */
 
 /* Returns the current access token, which may have expired, or "". */
-const char *core_token(struct quipu *q);
-/* Reports that the server rejected `token` in a request that bypassed core_op_request(). The core
- * renews it, unless it has already. */
-void core_token_rejected(struct quipu *q, const char *token);
+const char *runtime_token(struct quipu *q);
+/* Reports that the server rejected `token` in a request that bypassed runtime_op_request(). The
+ * runtime renews it, unless it has already. */
+void runtime_token_rejected(struct quipu *q, const char *token);
 /* Stops the device, and returns true, if an HTTP response reports its removal. That ends the
- * operations that need CORE_ACTIVE. Their stored work resumes if the device is linked again. */
-bool core_stop_if_removed(struct quipu *q, unsigned status, const char *problem);
+ * operations that need RUNTIME_ACTIVE. Their stored work resumes if the device is linked again. */
+bool runtime_stop_if_removed(struct quipu *q, unsigned status, const char *problem);
 
 /* Returns QUIPU_ERR_EXISTS unless the device has no account or is stopped. */
-int core_check_replaceable(struct quipu *q, struct quipu_error *error);
+int runtime_check_replaceable(struct quipu *q, struct quipu_error *error);
 
-struct core_new_device {
+struct runtime_new_device {
 	uint64_t account;
 	uint32_t device;
 	const char *name;
 	const char *token;	/* may be NULL */
 	const uint8_t *refresh; /* 32 bytes */
 	const struct device_identity *identity;
-	const struct messenger_grant *grant; /* NULL after registration */
+	const struct sessions_grant *grant; /* NULL after registration */
 };
 /* Makes this database that of a newly registered or linked device, atomically and durably, and
- * starts the messenger. The caller holds CORE_DEVICE. A stopped device keeps its history, contacts
- * and queued messages; that fails with QUIPU_ERR_EXISTS if the account is a different one. */
-int core_install_device(struct quipu *q, const struct core_new_device *d,
-			struct quipu_error *error);
+ * starts the session manager. The caller holds RUNTIME_DEVICE. A stopped device keeps its history,
+ * contacts and queued messages; that fails with QUIPU_ERR_EXISTS if the account is a different
+ * one. */
+int runtime_install_device(struct quipu *q, const struct runtime_new_device *d,
+			   struct quipu_error *error);
 
 #endif

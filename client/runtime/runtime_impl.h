@@ -1,7 +1,7 @@
-/* Private state of the core, shared by these files:
+/* Private state of the runtime, shared by these files:
  *
- *   core.c         opening, local calls, events, and core_run()
- *   holder.c       the device lock, and the messenger and engine that run under it
+ *   runtime.c         opening, local calls, events, and runtime_run()
+ *   holder.c       the device lock, and the session manager and engine that run under it
  *   connection.c   the connection state, quipu_sync() and quipu_logout()
  *   presence.c     presence and typing indicators
  *   operation.c    operations and their HTTP requests
@@ -15,13 +15,13 @@
 
 #include "client/runtime/modules.h"
 
-#define CORE_MODULES_MAX 9
+#define RUNTIME_MODULES_MAX 9
 #define US_PER_MS 1000ull
 
 /* Runs a hook in each module that has it. */
-#define CALL_MODULES(q, hook, ...)                                          \
-	for (const struct core_module **m_ = (q)->core->modules; *m_; m_++) \
-		if ((*m_)->hook)                                            \
+#define CALL_MODULES(q, hook, ...)                                                \
+	for (const struct runtime_module **m_ = (q)->runtime->modules; *m_; m_++) \
+		if ((*m_)->hook)                                                  \
 	(*m_)->hook(q, ##__VA_ARGS__)
 
 /* The stored identity of this device. */
@@ -29,7 +29,7 @@ struct credentials {
 	uint64_t account;
 	uint32_t device;
 	char name[QUIPU_NAME_MAX + 1];
-	char token[CLIENT_TOKEN_MAX + 1];
+	char token[DELIVERY_TOKEN_MAX + 1];
 	bool renewable; /* `refresh` is set; otherwise the operator issued the token */
 	bool has_next;	/* a renewal has begun, and must be repeated with the same `next` */
 	uint8_t refresh[32], next[32];
@@ -43,8 +43,8 @@ struct steady_time {
 	uint64_t reading_ms; /* the latest one */
 };
 
-struct core {
-	const struct core_module *modules[CORE_MODULES_MAX + 1]; /* ends with NULL */
+struct runtime {
+	const struct runtime_module *modules[RUNTIME_MODULES_MAX + 1]; /* ends with NULL */
 	const char *const *gateways;
 	unsigned n_gateways;
 	const char *ca_file;
@@ -53,10 +53,10 @@ struct core {
 	void (*on_event)(struct quipu *q, const struct quipu_event *event, void *arg);
 	void *arg;
 
-	/* core.c */
+	/* runtime.c */
 	unsigned depth;	   /* nesting of local calls and hooks; only the outermost commits */
 	unsigned batch;	   /* nesting of batches */
-	bool running;	   /* inside core_run() */
+	bool running;	   /* inside runtime_run() */
 	bool sync_due;	   /* the next commit must be durable */
 	uint64_t external; /* db_external_version() as last seen */
 	uint64_t scrub_us; /* when to scrub the database, or 0 */
@@ -72,17 +72,18 @@ struct core {
 	uint64_t lock_retry_us;	  /* earliest time of the next attempt to take it */
 	unsigned storage_failures;
 	uint64_t storage_failed_us;
-	struct core_op *key_requests[MESSENGER_REQUESTS_MAX]; /* the messenger's, while in flight */
+	struct runtime_op
+		*key_requests[SESSIONS_REQUESTS_MAX]; /* the session manager's, while in flight */
 	bool key_error_reported;
 
 	/* connection.c */
 	bool want_connection, attached;
-	struct core_op *disconnect;
+	struct runtime_op *disconnect;
 	struct quipu_error stop;    /* set while the device is stopped */
 	struct quipu_error offline; /* cause of the current outage */
 	enum quipu_state reported_state;
 	bool report_outage;
-	uint64_t watch[CLIENT_WATCH_MAX];
+	uint64_t watch[DELIVERY_WATCH_MAX];
 	unsigned n_watch;
 	bool foreground;
 	uint64_t typing_to, typing_us; /* the last typing signal sent */
@@ -102,27 +103,27 @@ struct core {
 	/* credentials.c */
 	struct credentials credentials;
 	struct quipu_account account;
-	struct core_op *renewal;
+	struct runtime_op *renewal;
 	bool token_rejected;	 /* the server rejected the current token */
-	bool renewal_wanted;	 /* a caller of core_token_rejected() awaits the next attempt */
+	bool renewal_wanted;	 /* a caller of runtime_token_rejected() awaits the next attempt */
 	uint64_t renew_us;	 /* when the token should be renewed */
 	uint64_t renew_retry_us; /* end of the backoff between renewals */
 	unsigned renewals;	 /* attempts since the server last accepted a token */
 	struct quipu_error renew_error; /* of the last attempt */
 };
 
-static inline uint64_t core_now(const struct quipu *q)
+static inline uint64_t runtime_now(const struct quipu *q)
 {
 	return clock_us(q->clock);
 }
 
-/* core.c */
+/* runtime.c */
 /* Reloads cached data if another process has committed. */
-void core_notice_external(struct quipu *q);
-void core_invalidate(struct quipu *q);
+void runtime_notice_external(struct quipu *q);
+void runtime_invalidate(struct quipu *q);
 /* Commits. On failure, rolls back and calls holder_on_storage_error(). */
-int core_commit(struct quipu *q, bool durable, struct quipu_error *error);
-int core_check_needs(struct quipu *q, unsigned needs, struct quipu_error *error);
+int runtime_commit(struct quipu *q, bool durable, struct quipu_error *error);
+int runtime_check_needs(struct quipu *q, unsigned needs, struct quipu_error *error);
 
 /* holder.c */
 /* Takes the device lock, waiting if necessary, and starts the engine if there is an account. */
@@ -131,18 +132,18 @@ int holder_start_engine(struct quipu *q, struct quipu_error *error);
 void holder_stop_engine(struct quipu *q);
 void holder_release(struct quipu *q);
 void holder_on_storage_error(struct quipu *q, const struct quipu_error *error);
-/* Takes the lock if it is needed, and runs the messenger and the modules. */
+/* Takes the lock if it is needed, and runs the session manager and the modules. */
 void holder_poll(struct quipu *q);
 /* Releases the lock if it is not needed, or if another process waits. Call it after a commit. */
 void holder_release_if_due(struct quipu *q);
-/* Returns the number that the messenger has given the request of `op`, or 0 for other
+/* Returns the number that the session manager has given the request of `op`, or 0 for other
  * operations. */
-unsigned holder_request_number(const struct quipu *q, const struct core_op *op);
+unsigned holder_request_number(const struct quipu *q, const struct runtime_op *op);
 uint64_t holder_deadline_us(struct quipu *q);
-struct messenger_config holder_messenger_config(struct quipu *q);
+struct sessions_config holder_sessions_config(struct quipu *q);
 
 /* connection.c */
-void connection_on_engine(struct quipu *q, const struct client_event *ev);
+void connection_on_delivery(struct quipu *q, const struct delivery_event *ev);
 void connection_on_engine_started(struct quipu *q);
 void connection_detach(struct quipu *q);
 void connection_poll(struct quipu *q);
@@ -155,13 +156,13 @@ bool connection_stop_is_permanent(const char *name);
 void connection_on_credentials_loaded(struct quipu *q);
 
 /* presence.c */
-void presence_on_engine(struct quipu *q, const struct client_event *ev);
+void presence_on_delivery(struct quipu *q, const struct delivery_event *ev);
 /* Passes a waiting typing signal to the engine. */
 void presence_poll(struct quipu *q);
 
 /* operation.c */
-void ops_on_engine(struct quipu *q, const struct client_event *ev);
-void ops_on_messenger(struct quipu *q, const struct messenger_event *ev);
+void ops_on_delivery(struct quipu *q, const struct delivery_event *ev);
+void ops_on_sessions(struct quipu *q, const struct sessions_event *ev);
 void ops_poll(struct quipu *q);
 /* Fails the unfinished operations that have any of `needs`. */
 void ops_fail(struct quipu *q, unsigned needs, const struct quipu_error *error);
@@ -209,7 +210,7 @@ void security_store(struct quipu *q, uint64_t account, const struct quipu_error 
 void security_deliver(struct quipu *q);
 
 /* result.c */
-int core_vfail(struct quipu_error *error, int code, const char *name, const char *fmt, va_list ap)
-	__attribute__((format(printf, 4, 0)));
+int runtime_vfail(struct quipu_error *error, int code, const char *name, const char *fmt,
+		  va_list ap) __attribute__((format(printf, 4, 0)));
 
 #endif

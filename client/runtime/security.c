@@ -36,14 +36,14 @@ static void put_counter(struct quipu *q, uint64_t id, uint64_t value)
 
 void security_open(struct quipu *q)
 {
-	q->core->security_delivered = get_counter(q, ID_REPORTED);
-	q->core->security_due = true;
+	q->runtime->security_delivered = get_counter(q, ID_REPORTED);
+	q->runtime->security_due = true;
 }
 
 /* Returns true if the same kind of event about the account has yet to reach a listener. */
 static bool is_waiting(struct quipu *q, uint64_t last, const struct buf *account_and_name)
 {
-	uint64_t seen = max_u64(get_counter(q, ID_REPORTED), q->core->security_delivered);
+	uint64_t seen = max_u64(get_counter(q, ID_REPORTED), q->runtime->security_delivered);
 	struct buf b = BUF_INIT;
 	bool found = false;
 
@@ -65,7 +65,7 @@ void security_store(struct quipu *q, uint64_t account, const struct quipu_error 
 	db_write(q->db);
 	/* The other two numbers are higher only if the first counter is corrupt. */
 	number = 1 + max_u64(get_counter(q, ID_LAST),
-			     max_u64(get_counter(q, ID_REPORTED), q->core->security_delivered));
+			     max_u64(get_counter(q, ID_REPORTED), q->runtime->security_delivered));
 	buf_u64(&b, account);
 	buf_lv(&b, error->name, strlen(error->name));
 	/* Otherwise one account could fill the ring with repetitions. */
@@ -75,8 +75,8 @@ void security_store(struct quipu *q, uint64_t account, const struct quipu_error 
 		put_counter(q, ID_LAST, number);
 	}
 	buf_release(&b);
-	q->core->security_due = true;
-	core_wake(q);
+	q->runtime->security_due = true;
+	runtime_wake(q);
 }
 
 static void deliver(struct quipu *q, uint64_t number)
@@ -95,17 +95,17 @@ static void deliver(struct quipu *q, uint64_t number)
 	if (!c.bad && cursor_left(&c) < sizeof error.message) {
 		memcpy(error.name, name, n);
 		memcpy(error.message, c.p, cursor_left(&c));
-		core_deliver(q, &event);
+		runtime_deliver(q, &event);
 	}
 	buf_release(&b);
 }
 
 void security_deliver(struct quipu *q)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 	uint64_t last;
 
-	if (!c->security_due || !core_has_listener(q))
+	if (!c->security_due || !runtime_has_listener(q))
 		return;
 	c->security_due = false;
 	last = get_counter(q, ID_LAST);

@@ -1,4 +1,4 @@
-/* Steady time (core.h) is Unix time plus an offset, which grows when the wall clock goes back.
+/* Steady time (runtime.h) is Unix time plus an offset, which grows when the wall clock goes back.
  *
  * DB_VALUE_STEADY_TIME holds the offset and a recent reading, as two u64, so that a step back is
  * also detected if it happens while no process runs. */
@@ -14,20 +14,20 @@
 
 void steady_time_load(struct quipu *q)
 {
-	struct steady_time *now = &q->core->steady, stored = { 0 };
+	struct steady_time *now = &q->runtime->steady, stored = { 0 };
 	struct buf b = BUF_INIT;
 
 	if (db_value_get(q->db, DB_VALUE_STEADY_TIME, 0, &b) == 0 && b.len == 16)
 		stored = (struct steady_time){ get_u64(b.data), get_u64(b.data + 8) };
 	buf_release(&b);
-	q->core->stored_steady = stored;
+	q->runtime->stored_steady = stored;
 	if (stored.reading_ms >= now->reading_ms)
 		*now = stored;
 }
 
-uint64_t core_steady_ms(struct quipu *q)
+uint64_t runtime_steady_ms(struct quipu *q)
 {
-	struct steady_time *now = &q->core->steady;
+	struct steady_time *now = &q->runtime->steady;
 	uint64_t wall_ms = clock_wall_ms(q->clock);
 
 	/* An eighth may remain, because the offset includes earlier corrections of a fast clock. */
@@ -40,10 +40,10 @@ uint64_t core_steady_ms(struct quipu *q)
 
 void steady_time_poll(struct quipu *q)
 {
-	struct core *c = q->core;
+	struct runtime *c = q->runtime;
 	uint8_t value[16];
 
-	if (!q->engine || (core_steady_ms(q) < c->stored_steady.reading_ms + STORE_INTERVAL_MS &&
+	if (!q->engine || (runtime_steady_ms(q) < c->stored_steady.reading_ms + STORE_INTERVAL_MS &&
 			   c->steady.offset_ms == c->stored_steady.offset_ms))
 		return;
 	put_u64(value, c->steady.offset_ms);

@@ -27,14 +27,15 @@ int quipu_set_value(struct quipu *q, const char *key, const void *data, size_t s
 	int rv;
 
 	if (!n || n > QUIPU_KEY_MAX || !utf8_valid(key, n))
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot store the value: its key must be 1 to %d bytes of UTF-8",
-				 QUIPU_KEY_MAX);
+		return runtime_fail(
+			error, QUIPU_ERR_INVALID, "invalid",
+			"cannot store the value: its key must be 1 to %d bytes of UTF-8",
+			QUIPU_KEY_MAX);
 	if (size > QUIPU_VALUE_MAX)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot store the value: it is %zu bytes, the limit is %d", size,
-				 QUIPU_VALUE_MAX);
-	rv = core_enter(q, 0, error);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot store the value: it is %zu bytes, the limit is %d",
+				    size, QUIPU_VALUE_MAX);
+	rv = runtime_enter(q, 0, error);
 	if (rv)
 		return rv;
 	if (size) {
@@ -44,7 +45,7 @@ int quipu_set_value(struct quipu *q, const char *key, const void *data, size_t s
 	}
 	db_value_put(q->db, DB_VALUE_APPLICATION, value_id(q, key), plain.data, plain.len);
 	prim_wipe_buf(&plain);
-	return core_leave(q, QUIPU_OK, error);
+	return runtime_leave(q, QUIPU_OK, error);
 }
 
 struct selection {
@@ -73,7 +74,7 @@ int quipu_get_values(struct quipu *q, const char *prefix, struct quipu_values **
 		     struct quipu_error *error)
 {
 	struct selection s = { .prefix = prefix ? prefix : "" };
-	int rv = core_enter(q, 0, error);
+	int rv = runtime_enter(q, 0, error);
 
 	*values = NULL;
 	if (rv)
@@ -82,7 +83,7 @@ int quipu_get_values(struct quipu *q, const char *prefix, struct quipu_values **
 	db_value_each(q->db, DB_VALUE_APPLICATION, select_value, &s);
 	s.result->items = result_copy(s.result, s.items.data, s.items.len);
 	buf_release(&s.items);
-	rv = core_leave(q, QUIPU_OK, error);
+	rv = runtime_leave(q, QUIPU_OK, error);
 	if (rv)
 		quipu_free(s.result);
 	else

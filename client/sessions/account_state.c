@@ -18,7 +18,7 @@ _Static_assert(CRDT_MAX <= CHUNK_SIZE * CHUNKS_MAX, "the largest document must f
 
 /* ---- storage ----------------------------------------------------------------------------- */
 
-static void store_document(struct messenger *m, const struct buf *b)
+static void store_document(struct session_manager *m, const struct buf *b)
 {
 	uint32_t i;
 	size_t offset = 0;
@@ -27,7 +27,7 @@ static void store_document(struct messenger *m, const struct buf *b)
 		size_t n = b->len - offset < CHUNK_SIZE ? b->len - offset : CHUNK_SIZE;
 
 		if (n || key_rows_get(&m->rows, KEYSTORE_ACCOUNT_STATE, 0, i))
-			messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 0, i, b->data + offset, n);
+			sessions_row_put(m, KEYSTORE_ACCOUNT_STATE, 0, i, b->data + offset, n);
 		offset += n;
 	}
 }
@@ -45,7 +45,7 @@ static int load_document(struct crdt *d, const struct key_rows *rows, const stru
 		size += row->len;
 	buf_reserve(&b, size);
 	for (i = 0; i < n && !rv; i++)
-		if (messenger_row_decrypt(rows, v, KEYSTORE_ACCOUNT_STATE, 0, i, &b))
+		if (sessions_row_decrypt(rows, v, KEYSTORE_ACCOUNT_STATE, 0, i, &b))
 			rv = err_set(e, ERR_CHECKSUM,
 				     "cannot load account state: the stored data is corrupt");
 	if (!rv && n)
@@ -87,7 +87,7 @@ static void apply_pending_deltas(struct crdt *d, const struct key_rows *rows, co
 	for (i = 0; i < s.n; i++) {
 		struct buf b = BUF_INIT;
 
-		if (messenger_row_decrypt(rows, v, KEYSTORE_PENDING_DELTA, s.seq[i], 0, &b) == 0 &&
+		if (sessions_row_decrypt(rows, v, KEYSTORE_PENDING_DELTA, s.seq[i], 0, &b) == 0 &&
 		    b.len > CRDT_TAG)
 			crdt_apply(d, b.data + CRDT_TAG, b.len - CRDT_TAG,
 				   PENDING_LAMPORT_BASE + s.seq[i], 0, b.data, NULL);
@@ -111,7 +111,7 @@ int account_state_read(struct crdt *d, const struct key_rows *rows, const struct
 	return rv;
 }
 
-void account_state_load(struct messenger *m)
+void account_state_load(struct session_manager *m)
 {
 	m->view_stale = true;
 	if (load_document(&m->account_state, &m->rows, m->cfg.vault, NULL) == 0)
@@ -121,13 +121,13 @@ void account_state_load(struct messenger *m)
 	store_document(m, &(struct buf){ .data = (uint8_t[1]){ 0 } });
 }
 
-void account_state_free(struct messenger *m)
+void account_state_free(struct session_manager *m)
 {
 	crdt_release(&m->account_state);
 	crdt_release(&m->account_view);
 }
 
-const struct crdt *account_state_get(struct messenger *m)
+const struct crdt *account_state_get(struct session_manager *m)
 {
 	if (m->view_stale) {
 		crdt_release(&m->account_view);
@@ -141,7 +141,7 @@ const struct crdt *account_state_get(struct messenger *m)
 /* ---- merging --------------------------------------------------------------------------- */
 
 /* Stores the merged document, or reverts the merge if the document has become too large. */
-static int store_or_revert(struct messenger *m, struct err *e)
+static int store_or_revert(struct session_manager *m, struct err *e)
 {
 	struct buf b = BUF_INIT;
 	int rv = 0;
@@ -162,8 +162,8 @@ static int store_or_revert(struct messenger *m, struct err *e)
 	return rv;
 }
 
-static int merge_delta(struct messenger *m, struct span delta, uint64_t lamport, uint32_t device,
-		       const uint8_t mid[CRDT_TAG], struct err *e)
+static int merge_delta(struct session_manager *m, struct span delta, uint64_t lamport,
+		       uint32_t device, const uint8_t mid[CRDT_TAG], struct err *e)
 {
 	int rv;
 
@@ -174,19 +174,19 @@ static int merge_delta(struct messenger *m, struct span delta, uint64_t lamport,
 
 /* Merges a delta that has no server timestamp, using the local Lamport clock. The caller must
  * hold a store transaction, because the document can span several rows. */
-static int merge_local_delta(struct messenger *m, struct span delta, const uint8_t mid[CRDT_TAG],
-			     struct err *e)
+static int merge_local_delta(struct session_manager *m, struct span delta,
+			     const uint8_t mid[CRDT_TAG], struct err *e)
 {
-	uint64_t now = client_lamport(m->client);
+	uint64_t now = delivery_lamport(m->client);
 
 	now += now == 0;
-	client_advance_clock(m->client, now);
+	delivery_advance_clock(m->client, now);
 	return merge_delta(m, delta, now, m->cfg.device, mid, e);
 }
 
-static void report_read_markers(struct messenger *m, uint64_t time_ms)
+static void report_read_markers(struct session_manager *m, uint64_t time_ms)
 {
-	const struct messenger_event ev = { .type = MESSENGER_EV_READ_MARKERS, .time_ms = time_ms };
+	const struct sessions_event ev = { .type = SESSIONS_EV_READ_MARKERS, .time_ms = time_ms };
 
 	if (m->cfg.event)
 		m->cfg.event(m->cfg.arg, &ev);
@@ -203,7 +203,7 @@ static bool is_notice(struct span data)
 	return empty;
 }
 
-void account_state_on_received(struct messenger *m, const struct client_record *r,
+void account_state_on_received(struct session_manager *m, const struct client_record *r,
 			       const struct content *c)
 {
 	if (is_notice(c->data)) {
@@ -211,14 +211,14 @@ void account_state_on_received(struct messenger *m, const struct client_record *
 		return;
 	}
 	merge_delta(m, c->data, r->lamport, r->device, r->mid, NULL);
-	report_read_markers(m, messenger_local_time(m, r->time_ms, c->sent_ms));
+	report_read_markers(m, sessions_local_time(m, r->time_ms, c->sent_ms));
 }
 
-void account_state_on_settled(struct messenger *m, const struct client_settled *d)
+void account_state_on_settled(struct session_manager *m, const struct client_settled *d)
 {
 	struct buf b = BUF_INIT;
 
-	if (messenger_row_get(m, KEYSTORE_PENDING_DELTA, d->id, 0, &b) == 0 && b.len > CRDT_TAG) {
+	if (sessions_row_get(m, KEYSTORE_PENDING_DELTA, d->id, 0, &b) == 0 && b.len > CRDT_TAG) {
 		const struct span delta = span_of(b.data + CRDT_TAG, b.len - CRDT_TAG);
 
 		if (d->outcome == CLIENT_ACKED)
@@ -226,22 +226,22 @@ void account_state_on_settled(struct messenger *m, const struct client_settled *
 		else if (d->to == m->cfg.account)
 			merge_local_delta(m, delta, b.data, NULL);
 		m->view_stale = true;
-		messenger_row_put(m, KEYSTORE_PENDING_DELTA, d->id, 0, NULL, 0);
+		sessions_row_put(m, KEYSTORE_PENDING_DELTA, d->id, 0, NULL, 0);
 	}
 	prim_wipe_buf(&b);
 }
 
 /* ---- local updates ----------------------------------------------------------------------- */
 
-static bool is_only_device(const struct messenger *m)
+static bool is_only_device(const struct session_manager *m)
 {
-	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
 
 	return own_account && own_account->has_list && !contacts_has_other_devices(m, own_account);
 }
 
 /* Sends a message and stores its pending delta in one transaction. */
-static int send_delta(struct messenger *m, uint64_t to, struct content *c, struct span delta,
+static int send_delta(struct session_manager *m, uint64_t to, struct content *c, struct span delta,
 		      uint64_t *seq, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
@@ -249,12 +249,12 @@ static int send_delta(struct messenger *m, uint64_t to, struct content *c, struc
 	int rv, commit_rv;
 
 	store->ops->begin(store);
-	rv = messenger_send_in_transaction(m, to, c, 0, seq, e);
+	rv = sessions_send_in_transaction(m, to, c, 0, seq, e);
 	if (!rv) {
 		buf_reserve(&row, CRDT_TAG + delta.n);
 		buf_put(&row, c->mid, CRDT_TAG);
 		buf_put(&row, delta.p, delta.n);
-		messenger_row_put(m, KEYSTORE_PENDING_DELTA, *seq, 0, row.data, row.len);
+		sessions_row_put(m, KEYSTORE_PENDING_DELTA, *seq, 0, row.data, row.len);
 		m->view_stale = true;
 	}
 	commit_rv = store->ops->commit(store, rv ? NULL : e);
@@ -262,7 +262,7 @@ static int send_delta(struct messenger *m, uint64_t to, struct content *c, struc
 	return rv ? rv : commit_rv;
 }
 
-int account_state_update(struct messenger *m, const struct crdt *delta, struct err *e)
+int account_state_update(struct session_manager *m, const struct crdt *delta, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
 	struct content c = { .kind = CONTENT_STATE };
@@ -286,7 +286,7 @@ int account_state_update(struct messenger *m, const struct crdt *delta, struct e
 		rv = send_delta(m, m->cfg.account, &c, c.data, &seq, e);
 	}
 	if (!rv)
-		report_read_markers(m, messenger_now_ms(m));
+		report_read_markers(m, sessions_now_ms(m));
 	prim_wipe_buf(&b);
 	return rv;
 }
@@ -315,7 +315,7 @@ static void encode_timer_delta(struct buf *b, uint64_t conversation, uint32_t se
 	crdt_release(&delta);
 }
 
-int account_state_send_timer(struct messenger *m, uint64_t account, struct content *c,
+int account_state_send_timer(struct session_manager *m, uint64_t account, struct content *c,
 			     uint64_t *seq, struct err *e)
 {
 	struct buf b = BUF_INIT;
@@ -327,13 +327,13 @@ int account_state_send_timer(struct messenger *m, uint64_t account, struct conte
 	return rv;
 }
 
-void account_state_on_timer(struct messenger *m, const struct client_record *r,
+void account_state_on_timer(struct session_manager *m, const struct client_record *r,
 			    const struct content *c)
 {
 	struct buf b = BUF_INIT;
 
 	/* A sender that has not been accepted may not set the timer of this account's messages. */
-	if (!messenger_may_respond(m, r))
+	if (!sessions_may_respond(m, r))
 		return;
 	encode_timer_delta(&b, r->from == m->cfg.account ? c->conversation : r->from, c->timer_s);
 	merge_delta(m, span_of(b.data, b.len), r->lamport, r->device, r->mid, NULL);
@@ -346,16 +346,16 @@ void account_state_on_timer(struct messenger *m, const struct client_record *r,
  * 1970. Half that rate stays below the ceiling even if this device's clock is decades fast. */
 #define SNAPSHOT_LAMPORT_PER_MS 1024
 
-static void derive_snapshot_key(struct messenger *m, uint8_t key[PRIM_KEY])
+static void derive_snapshot_key(struct session_manager *m, uint8_t key[PRIM_KEY])
 {
 	uint8_t state_key[PRIM_KEY];
 
-	messenger_state_key(m, state_key);
+	sessions_state_key(m, state_key);
 	blob_derive_key(key, BLOB_STATE, state_key);
 	prim_wipe(state_key, sizeof state_key);
 }
 
-void account_state_export_snapshot(struct messenger *m, struct buf *out)
+void account_state_export_snapshot(struct session_manager *m, struct buf *out)
 {
 	struct buf b = BUF_INIT;
 	uint8_t key[PRIM_KEY];
@@ -369,7 +369,7 @@ void account_state_export_snapshot(struct messenger *m, struct buf *out)
 }
 
 /* The encoding is deterministic, so documents can be compared as bytes. */
-static bool equals_local_state(const struct messenger *m, const struct buf *document)
+static bool equals_local_state(const struct session_manager *m, const struct buf *document)
 {
 	struct buf b = BUF_INIT;
 	bool same;
@@ -383,13 +383,13 @@ static bool equals_local_state(const struct messenger *m, const struct buf *docu
 
 /* The timestamps in a snapshot come from another device, not from the server. Adopting one
  * above the server's Lamport ceiling would make every later send fail. */
-static void clamp_timestamps(const struct messenger *m, struct crdt *snapshot)
+static void clamp_timestamps(const struct session_manager *m, struct crdt *snapshot)
 {
-	uint64_t limit = messenger_now_ms(m) * SNAPSHOT_LAMPORT_PER_MS + 1;
+	uint64_t limit = sessions_now_ms(m) * SNAPSHOT_LAMPORT_PER_MS + 1;
 	size_t i;
 
-	if (limit < client_lamport(m->client))
-		limit = client_lamport(m->client);
+	if (limit < delivery_lamport(m->client))
+		limit = delivery_lamport(m->client);
 	for (i = 0; i < snapshot->n; i++) {
 		struct crdt_entry *en = snapshot->entries[i];
 
@@ -398,7 +398,7 @@ static void clamp_timestamps(const struct messenger *m, struct crdt *snapshot)
 	}
 }
 
-int account_state_merge_snapshot(struct messenger *m, const void *encrypted, size_t n,
+int account_state_merge_snapshot(struct session_manager *m, const void *encrypted, size_t n,
 				 bool *needs_upload, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
@@ -420,12 +420,12 @@ int account_state_merge_snapshot(struct messenger *m, const void *encrypted, siz
 	if (!rv) {
 		clamp_timestamps(m, &other);
 		crdt_merge(&m->account_state, &other);
-		client_advance_clock(m->client, crdt_max_lamport(&other));
+		delivery_advance_clock(m->client, crdt_max_lamport(&other));
 		store->ops->begin(store);
 		rv = store_or_revert(m, e);
 		commit_rv = store->ops->commit(store, rv ? NULL : e);
 		rv = rv ? rv : commit_rv;
-		report_read_markers(m, messenger_now_ms(m));
+		report_read_markers(m, sessions_now_ms(m));
 		*needs_upload = !equals_local_state(m, &b);
 	}
 	crdt_release(&other);
@@ -434,11 +434,11 @@ int account_state_merge_snapshot(struct messenger *m, const void *encrypted, siz
 	return rv;
 }
 
-bool account_state_snapshot_due(const struct messenger *m)
+bool account_state_snapshot_due(const struct session_manager *m)
 {
 	struct buf b = BUF_INIT;
-	bool today = messenger_row_get(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &b) == 0 && b.len == 8 &&
-		     get_u64(b.data) == messenger_now_ms(m) / DAY_MS;
+	bool today = sessions_row_get(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &b) == 0 && b.len == 8 &&
+		     get_u64(b.data) == sessions_now_ms(m) / DAY_MS;
 
 	buf_release(&b);
 	return !today && !is_only_device(m);
@@ -447,41 +447,41 @@ bool account_state_snapshot_due(const struct messenger *m)
 /* While the snapshot is due early, its row holds one of these in place of the day. */
 enum snapshot_cause { CAUSE_NONE, CAUSE_REQUESTED, CAUSE_NOTICE_DUE };
 
-static enum snapshot_cause snapshot_cause(const struct messenger *m)
+static enum snapshot_cause snapshot_cause(const struct session_manager *m)
 {
 	struct buf b = BUF_INIT;
-	bool early = messenger_row_get(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &b) == 0 && b.len == 1;
+	bool early = sessions_row_get(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &b) == 0 && b.len == 1;
 	enum snapshot_cause cause = early ? b.data[0] : CAUSE_NONE;
 
 	buf_release(&b);
 	return cause;
 }
 
-static void request_snapshot(struct messenger *m, uint8_t cause)
+static void request_snapshot(struct session_manager *m, uint8_t cause)
 {
 	if (cause > snapshot_cause(m))
-		messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
+		sessions_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
 	m->snapshot_requested = true;
 }
 
-void account_state_request_snapshot(struct messenger *m)
+void account_state_request_snapshot(struct session_manager *m)
 {
 	request_snapshot(m, CAUSE_REQUESTED);
 }
 
-void account_state_on_unreadable(struct messenger *m, uint32_t device)
+void account_state_on_unreadable(struct session_manager *m, uint32_t device)
 {
-	messenger_renew_session(m, m->cfg.account, device);
+	sessions_renew_session(m, m->cfg.account, device);
 	request_snapshot(m, CAUSE_NOTICE_DUE);
 }
 
-bool account_state_snapshot_overdue(const struct messenger *m)
+bool account_state_snapshot_overdue(const struct session_manager *m)
 {
 	return snapshot_cause(m) != CAUSE_NONE && !is_only_device(m);
 }
 
 /* The limit ends an exchange between devices that cannot decrypt each other's notices. */
-static void send_notice(struct messenger *m)
+static void send_notice(struct session_manager *m)
 {
 	struct content c = { .kind = CONTENT_STATE };
 	struct buf b = BUF_INIT;
@@ -494,11 +494,11 @@ static void send_notice(struct messenger *m)
 	crdt_init(&empty);
 	crdt_encode(&empty, &b);
 	c.data = span_of(b.data, b.len);
-	messenger_send(m, m->cfg.account, &c, 0, &id, NULL);
+	sessions_send(m, m->cfg.account, &c, 0, &id, NULL);
 	buf_release(&b);
 }
 
-bool account_state_take_snapshot_request(struct messenger *m)
+bool account_state_take_snapshot_request(struct session_manager *m)
 {
 	bool requested = m->snapshot_requested;
 
@@ -507,15 +507,15 @@ bool account_state_take_snapshot_request(struct messenger *m)
 }
 
 /* The upload may succeed although its response is lost. */
-void account_state_on_uploading(struct messenger *m)
+void account_state_on_uploading(struct session_manager *m)
 {
 	const uint8_t cause = CAUSE_NOTICE_DUE;
 
 	if (snapshot_cause(m) == CAUSE_REQUESTED)
-		messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
+		sessions_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
 }
 
-void account_state_snapshot_checked(struct messenger *m)
+void account_state_snapshot_checked(struct session_manager *m)
 {
 	uint8_t day[8];
 
@@ -523,6 +523,6 @@ void account_state_snapshot_checked(struct messenger *m)
 		send_notice(m);
 	if (m->snapshot_requested) /* again, and possibly after the fetch */
 		return;
-	put_u64(day, messenger_now_ms(m) / DAY_MS);
-	messenger_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, day, sizeof day);
+	put_u64(day, sessions_now_ms(m) / DAY_MS);
+	sessions_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, day, sizeof day);
 }

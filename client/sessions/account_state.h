@@ -17,39 +17,39 @@
 #include "client/store/key_rows.h"
 
 /* Applies a delta and sends it to the other devices. Returns ERR_FULL if the state would exceed
- * its size limit, or an error of messenger_send(). */
-int account_state_update(struct messenger *m, const struct crdt *delta, struct err *e);
+ * its size limit, or an error of sessions_send(). */
+int account_state_update(struct session_manager *m, const struct crdt *delta, struct err *e);
 
 /* Returns the state including pending deltas. It is valid until the next call into the engine
- * or the messenger. */
-const struct crdt *account_state_get(struct messenger *m);
+ * or the session manager. */
+const struct crdt *account_state_get(struct session_manager *m);
 
 /* Returns the disappearing-message timer of the conversation with `account`, in seconds. The
  * latest CONTENT_TIMER of either party applies, unless its sender is not an accepted contact. */
 uint32_t account_state_timer(const struct crdt *state, uint64_t account);
 
-/* Sends a CONTENT_TIMER like messenger_send(), and applies it. A group uses GROUPCHANGE_TIMER. */
-int account_state_send_timer(struct messenger *m, uint64_t account, struct content *c,
+/* Sends a CONTENT_TIMER like sessions_send(), and applies it. A group uses GROUPCHANGE_TIMER. */
+int account_state_send_timer(struct session_manager *m, uint64_t account, struct content *c,
 			     uint64_t *seq, struct err *e);
 
 /* Appends the encrypted snapshot for PUT /v1/state. */
-void account_state_export_snapshot(struct messenger *m, struct buf *out);
+void account_state_export_snapshot(struct session_manager *m, struct buf *out);
 
 /* Merges a snapshot from the server, and sets *needs_upload if it lacks local changes. Returns
  * 0, ERR_CHECKSUM, ERR_FORMAT, ERR_VERSION or ERR_FULL. */
-int account_state_merge_snapshot(struct messenger *m, const void *encrypted, size_t n,
+int account_state_merge_snapshot(struct session_manager *m, const void *encrypted, size_t n,
 				 bool *needs_upload, struct err *e);
 
 /* Returns true if the account has other devices and the snapshot has not been checked today. */
-bool account_state_snapshot_due(const struct messenger *m);
+bool account_state_snapshot_due(const struct session_manager *m);
 /* Returns true if it is due because a device has missed a delta. */
-bool account_state_snapshot_overdue(const struct messenger *m);
+bool account_state_snapshot_overdue(const struct session_manager *m);
 /* Makes the snapshot due, because a delta may not have reached every device. */
-void account_state_request_snapshot(struct messenger *m);
+void account_state_request_snapshot(struct session_manager *m);
 /* Call it before uploading a snapshot. */
-void account_state_on_uploading(struct messenger *m);
+void account_state_on_uploading(struct session_manager *m);
 /* Records a completed synchronization, and sends a notice if one is needed. */
-void account_state_snapshot_checked(struct messenger *m);
+void account_state_snapshot_checked(struct session_manager *m);
 
 /* For read-only users of the store: collect the rows whose table account_state_uses_table()
  * accepts, then call account_state_read() to rebuild the state in an empty document. */
@@ -57,6 +57,6 @@ bool account_state_uses_table(uint8_t table);
 int account_state_read(struct crdt *d, const struct key_rows *rows, const struct vault *v,
 		       struct err *e);
 /* Returns true once after the snapshot has become due early, because a delta omitted a device. */
-bool account_state_take_snapshot_request(struct messenger *m);
+bool account_state_take_snapshot_request(struct session_manager *m);
 
 #endif

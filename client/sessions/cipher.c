@@ -17,9 +17,9 @@
 #define STATE_PATIENCE_MS 10000
 #define STATE_PATIENCE_CLAIMS 4 /* their backoffs add up to less than that time */
 
-static struct messenger *as_messenger(struct client_cipher *c)
+static struct session_manager *as_sessions(struct delivery_cipher *c)
 {
-	return (struct messenger *)c;
+	return (struct session_manager *)c;
 }
 
 /* ---- encryption -------------------------------------------------------------------------- */
@@ -41,8 +41,8 @@ struct targets {
 
 /* Returns the devices that a message of this Unix time may omit. A device that is being linked
  * publishes its prekeys within moments, so at first only a claim after the message counts. */
-static unsigned omissible_devices(const struct messenger *m,
-				  const struct messenger_contact *contact, uint64_t composed_ms)
+static unsigned omissible_devices(const struct session_manager *m,
+				  const struct sessions_contact *contact, uint64_t composed_ms)
 {
 	if (clock_us(m->cfg.clock) >= contact->reclaim_us ||
 	    (composed_ms > contact->claimed_ms && contact->early_claims < EARLY_CLAIMS_MAX))
@@ -53,8 +53,8 @@ static unsigned omissible_devices(const struct messenger *m,
 /* Adds the devices of an account that have a session, and requests prekeys for the others. Those
  * that are known to have no prekeys are omitted, and will request a resend. Returns false if the
  * message must wait for a claim. */
-static bool add_targets(struct messenger *m, struct targets *t, struct omitted *omitted,
-			struct messenger_contact *contact, uint64_t composed_ms)
+static bool add_targets(struct session_manager *m, struct targets *t, struct omitted *omitted,
+			struct sessions_contact *contact, uint64_t composed_ms)
 {
 	unsigned omissible = omissible_devices(m, contact, composed_ms);
 	bool complete = true;
@@ -73,10 +73,10 @@ static bool add_targets(struct messenger *m, struct targets *t, struct omitted *
 		/* Treat corrupt sessions as missing. The next handshake replaces them. */
 		if (contacts_load_sessions(m, contact->account, d->device, s))
 			session_set_init(s);
-		status = session_set_status(s, &m->self, peer, messenger_now_ms(m));
-		if (status != SESSIONS_READY && !(omissible >> i & 1))
+		status = session_set_status(s, &m->self, peer, sessions_now_ms(m));
+		if (status != SESSION_READY && !(omissible >> i & 1))
 			contact->want_keys = true;
-		if (status == SESSIONS_NONE) {
+		if (status == SESSION_NONE) {
 			session_set_release(s);
 			omitted->devices[omitted->n++] = d->device;
 			complete = complete && omissible >> i & 1;
@@ -131,16 +131,17 @@ static void encode_keys(struct buf *b, const struct envelope_recipient *to, unsi
 	}
 }
 
-static int encrypt_for_targets(struct messenger *m, struct targets *t, const struct client_entry *e)
+static int encrypt_for_targets(struct session_manager *m, struct targets *t,
+			       const struct client_entry *e)
 {
 	struct buf plain = BUF_INIT;
 	unsigned i, failed;
-	int rv = messenger_decrypt_stored(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
+	int rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
 
 	buf_clear(&m->ciphertext);
 	if (!rv)
 		rv = envelope_encrypt(&m->self, t->to, t->n, plain.len ? plain.data : NULL,
-				      plain.len, messenger_now_ms(m), m->cfg.rand, &m->ciphertext,
+				      plain.len, sessions_now_ms(m), m->cfg.rand, &m->ciphertext,
 				      &failed, NULL);
 	prim_wipe_buf(&plain);
 	if (rv)
@@ -155,87 +156,88 @@ static int encrypt_for_targets(struct messenger *m, struct targets *t, const str
 }
 
 /* One failed request is not reported, because it is usually over by the next attempt. */
-static enum client_encrypt_result await_directory(const struct messenger_contact *contact,
-						  const char **problem)
+static enum delivery_encrypt_result await_directory(const struct sessions_contact *contact,
+						    const char **problem)
 {
 	*problem = contact->tries > 1 ? "unavailable" : NULL;
-	return CLIENT_ENCRYPT_DEFERRED;
+	return DELIVERY_ENCRYPT_DEFERRED;
 }
 
 /* Determines whether a message to this contact can be encrypted, must wait or is rejected. */
-static enum client_encrypt_result check_recipient(struct messenger *m,
-						  struct messenger_contact *contact,
-						  const struct client_entry *e,
-						  const char **problem)
+static enum delivery_encrypt_result check_recipient(struct session_manager *m,
+						    struct sessions_contact *contact,
+						    const struct client_entry *e,
+						    const char **problem)
 {
 	if (contact->account == m->cfg.account &&
 	    (!may_send_to_self(e->cls) ||
 	     (contact->has_list && !contacts_has_other_devices(m, contact)))) {
 		*problem = "yourself";
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	}
 	if (e->cls == CLASS_RECEIPT && inbound_is_blocked(m, contact->account)) {
 		*problem = "cancelled";
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	}
 	/* An account that had no devices when an earlier message was sent may have one by now. */
 	if (contact->has_list && !contacts_has_other_devices(m, contact) && !contact->want_list &&
 	    e->id > contact->lookup_entry)
-		messenger_lookup(m, contact->account);
+		sessions_lookup(m, contact->account);
 	if (contact->want_list) {
 		contact->lookup_entry = max_u64(contact->lookup_entry, e->id);
 		return await_directory(contact, problem);
 	}
 	if ((contact->flags & CONTACT_FLAG_UNPROVEN) && contact->recheck_proof) {
-		messenger_lookup(m, contact->account);
-		return CLIENT_ENCRYPT_DEFERRED;
+		sessions_lookup(m, contact->account);
+		return DELIVERY_ENCRYPT_DEFERRED;
 	}
 	if (contact->flags & CONTACT_FLAG_UNPROVEN) {
 		contact->recheck_proof = true;
 		*problem = "unproven";
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	}
 	if (!contact->has_list && contact->not_found &&
 	    clock_us(m->cfg.clock) < contact->reclaim_us) {
 		*problem = "no-keys";
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	}
 	if (!contact->has_list) {
-		messenger_lookup(m, contact->account);
-		return CLIENT_ENCRYPT_DEFERRED;
+		sessions_lookup(m, contact->account);
+		return DELIVERY_ENCRYPT_DEFERRED;
 	}
 	if (!contacts_has_other_devices(m, contact)) {
 		/* All listed devices were removed. Clear the mask so that the next message
 		 * checks again. */
 		contact->removed_mask = 0;
 		*problem = "no-keys";
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	}
 	if ((contact->flags & CONTACT_FLAG_VERIFIED) && (contact->flags & CONTACT_FLAG_CHANGED)) {
 		*problem = "identity-changed";
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	}
-	return CLIENT_ENCRYPT_OK;
+	return DELIVERY_ENCRYPT_OK;
 }
 
 /* A message must reach at least one device. A device cannot request the account state that it has
  * missed, and has to wait for a snapshot, so state omits devices only after a while. */
-static bool must_await_prekeys(const struct messenger *m, const struct targets *t,
-			       const struct messenger_contact *contact,
-			       const struct client_entry *e)
+static bool must_await_prekeys(const struct session_manager *m, const struct targets *t,
+			       const struct sessions_contact *contact, const struct client_entry *e)
 {
 	if (!t->omitted.n || !contact->no_prekeys_mask || contact->claim_refused)
 		return false;
 	return !t->n || (e->cls == CLASS_STATE && contact->empty_claims <= STATE_PATIENCE_CLAIMS &&
-			 messenger_now_ms(m) - e->composed_ms < STATE_PATIENCE_MS);
+			 sessions_now_ms(m) - e->composed_ms < STATE_PATIENCE_MS);
 }
 
-static enum client_encrypt_result on_encrypt(struct client_cipher *c, const struct client_entry *e,
-					     struct client_out_envelope *out, const char **problem)
+static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
+					       const struct client_entry *e,
+					       struct client_out_envelope *out,
+					       const char **problem)
 {
-	struct messenger *m = as_messenger(c);
-	struct messenger_contact *contact, *me = contacts_find_or_add(m, m->cfg.account);
-	enum client_encrypt_result result;
+	struct session_manager *m = as_sessions(c);
+	struct sessions_contact *contact, *me = contacts_find_or_add(m, m->cfg.account);
+	enum delivery_encrypt_result result;
 	struct targets *t;
 	bool complete;
 
@@ -243,38 +245,38 @@ static enum client_encrypt_result on_encrypt(struct client_cipher *c, const stru
 		return groups_encrypt(m, e, out, problem);
 	contact = contacts_find_or_add(m, e->to);
 	result = check_recipient(m, contact, e, problem);
-	if (result != CLIENT_ENCRYPT_OK)
+	if (result != DELIVERY_ENCRYPT_OK)
 		return result;
 	/* A message that is meant to repair a session must travel in the new one. */
-	if (e->automatic && messenger_renewal_pending(m, e->to))
-		return CLIENT_ENCRYPT_DEFERRED;
+	if (e->automatic && sessions_renewal_pending(m, e->to))
+		return DELIVERY_ENCRYPT_DEFERRED;
 	if (me->want_list || m->reregistering)
 		return await_directory(me, problem);
 	if (m->primary && m->published_epoch < min_u64(m->mismatched_epoch, me->list.epoch) &&
 	    (contact == me || is_copied_to_own_devices(e->cls))) {
 		*problem = m->own_tries > 1 ? "unavailable" : NULL;
-		return CLIENT_ENCRYPT_DEFERRED;
+		return DELIVERY_ENCRYPT_DEFERRED;
 	}
 	if (m->unlisted) {
 		*problem = "not-linked";
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	}
 	t = xcalloc(1, sizeof *t);
 	complete = add_targets(m, t, &t->omitted, contact, e->composed_ms);
 	t->n_recipient = t->n;
 	if (complete && !t->n && contact->claim_refused) {
 		*problem = "unknown-recipient";
-		result = CLIENT_ENCRYPT_REJECTED;
+		result = DELIVERY_ENCRYPT_REJECTED;
 	} else if (must_await_prekeys(m, t, contact, e)) {
 		contact->awaits_prekeys = complete;
 		*problem = "no-prekeys";
-		result = CLIENT_ENCRYPT_DEFERRED;
+		result = DELIVERY_ENCRYPT_DEFERRED;
 	} else if (!complete || (is_copied_to_own_devices(e->cls) && contact != me &&
 				 !add_targets(m, t, &t->own_omitted, me, e->composed_ms))) {
 		result = await_directory(complete ? me : contact, problem);
 	} else if (encrypt_for_targets(m, t, e)) {
 		*problem = "damaged";
-		result = CLIENT_ENCRYPT_REJECTED;
+		result = DELIVERY_ENCRYPT_REJECTED;
 	} else {
 		if (e->cls == CLASS_STATE && t->omitted.n)
 			account_state_request_snapshot(m);
@@ -293,9 +295,9 @@ static enum client_encrypt_result on_encrypt(struct client_cipher *c, const stru
 	return result;
 }
 
-bool messenger_reach_device(struct messenger *m, uint32_t device)
+bool sessions_reach_device(struct session_manager *m, uint32_t device)
 {
-	struct messenger_contact *me = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *me = contacts_find_or_add(m, m->cfg.account);
 	struct targets *t = xcalloc(1, sizeof *t);
 	bool reachable = false;
 
@@ -306,18 +308,18 @@ bool messenger_reach_device(struct messenger *m, uint32_t device)
 	return reachable;
 }
 
-bool messenger_lacks_prekeys(const struct messenger *m, uint32_t device)
+bool sessions_lacks_prekeys(const struct session_manager *m, uint32_t device)
 {
-	const struct messenger_contact *me = contacts_find(m, m->cfg.account);
+	const struct sessions_contact *me = contacts_find(m, m->cfg.account);
 
 	return me && me->no_prekeys_mask & contacts_device_bit(me, device);
 }
 
-static void on_mismatch(struct client_cipher *c, const struct client_entry *e,
-			const struct client_device_mismatch *mismatch)
+static void on_mismatch(struct delivery_cipher *c, const struct client_entry *e,
+			const struct delivery_device_mismatch *mismatch)
 {
-	struct messenger *m = as_messenger(c);
-	struct messenger_contact *contact;
+	struct session_manager *m = as_sessions(c);
+	struct sessions_contact *contact;
 	unsigned i;
 
 	m->counts.reencrypted++;
@@ -333,49 +335,49 @@ static void on_mismatch(struct client_cipher *c, const struct client_entry *e,
 		contact->removed_mask = 0;
 	for (i = 0; i < mismatch->n_stale; i++)
 		contact->removed_mask |= contacts_device_bit(contact, mismatch->stale[i]);
-	messenger_lookup(m, contact->account);
+	sessions_lookup(m, contact->account);
 }
 
 /* ---- decryption -------------------------------------------------------------------------- */
 
-static enum client_decrypt_result report_unreadable(struct messenger *m,
-						    enum messenger_event_type type,
-						    const struct client_record *r,
-						    const char *reason)
+static enum delivery_decrypt_result report_unreadable(struct session_manager *m,
+						      enum sessions_event_type type,
+						      const struct client_record *r,
+						      const char *reason)
 {
-	const struct messenger_event ev = {
+	const struct sessions_event ev = {
 		.type = type, .account = r->from, .reason = reason, .record = r
 	};
 
 	m->counts.unreadable++;
 	if (r->cls != CLASS_MESSAGE && r->cls != CLASS_CONTROL)
-		return CLIENT_DECRYPT_SILENT;
+		return DELIVERY_DECRYPT_SILENT;
 	if (m->cfg.event)
 		m->cfg.event(m->cfg.arg, &ev);
-	return CLIENT_DECRYPT_FAILED;
+	return DELIVERY_DECRYPT_FAILED;
 }
 
 /* A record of the group key class may have been a sender key. The others of that class are repeated
  * by their senders or on request, which needs a working session. Receipts are best effort. */
-enum client_decrypt_result messenger_on_unreadable(struct messenger *m,
-						   const struct client_record *r,
-						   const char *reason)
+enum delivery_decrypt_result sessions_on_unreadable(struct session_manager *m,
+						    const struct client_record *r,
+						    const char *reason)
 {
 	if (r->cls == CLASS_STATE && r->from == m->cfg.account)
 		account_state_on_unreadable(m, r->device);
 	if (r->cls == CLASS_GROUP_KEY && !r->group &&
 	    (r->from == m->cfg.account || groups_share_accepted(m, r->from))) {
-		messenger_renew_session(m, r->from, r->device);
+		sessions_renew_session(m, r->from, r->device);
 		inbound_add_duty(m, contacts_find(m, r->from), DUTY_REQUEST_KEYS);
-	} else if (r->cls == CLASS_GROUP_KEY && !r->group && messenger_may_respond(m, r)) {
-		messenger_renew_session(m, r->from, r->device);
+	} else if (r->cls == CLASS_GROUP_KEY && !r->group && sessions_may_respond(m, r)) {
+		sessions_renew_session(m, r->from, r->device);
 		inbound_add_duty(m, contacts_find(m, r->from), DUTY_HEARTBEAT);
 	}
-	return report_unreadable(m, MESSENGER_EV_UNREADABLE, r, reason);
+	return report_unreadable(m, SESSIONS_EV_UNREADABLE, r, reason);
 }
 
 /* A history chunk reaches all devices of the account, but is addressed to only one. */
-static bool history_is_for_this_device(const struct messenger *m, const struct content *c)
+static bool history_is_for_this_device(const struct session_manager *m, const struct content *c)
 {
 	struct archive_header h;
 	struct cursor cursor;
@@ -383,15 +385,16 @@ static bool history_is_for_this_device(const struct messenger *m, const struct c
 	return archive_open(&cursor, &h, c->data.p, c->data.n) == 0 && h.device == m->cfg.device;
 }
 
-void messenger_replay(struct messenger *m, const struct client_record *r, const struct content *c)
+void sessions_replay(struct session_manager *m, const struct client_record *r,
+		     const struct content *c)
 {
 	if (c->kind == CONTENT_TIMER && !r->group)
 		account_state_on_timer(m, r, c);
 }
 
 /* Handles protocol-internal content. Returns true if the application should not see it. */
-static bool handle_control_message(struct messenger *m, struct messenger_contact *contact,
-				   const struct client_in_envelope *envelope,
+static bool handle_control_message(struct session_manager *m, struct sessions_contact *contact,
+				   const struct delivery_in_envelope *envelope,
 				   const struct content *c)
 {
 	if (c->kind == CONTENT_HISTORY)
@@ -415,49 +418,49 @@ static bool handle_control_message(struct messenger *m, struct messenger_contact
 
 /* Compares the content with the envelope. A copy from this account's other device names the
  * original recipient, so only its message ID can be compared. */
-static bool matches_envelope(const struct messenger *m, const struct client_in_envelope *envelope,
-			     const struct content *c)
+static bool matches_envelope(const struct session_manager *m,
+			     const struct delivery_in_envelope *envelope, const struct content *c)
 {
 	if (envelope->record.from == m->cfg.account)
 		return memcmp(c->mid, envelope->record.mid, 16) == 0;
 	return content_matches_envelope(c, m->cfg.account, envelope->record.mid);
 }
 
-enum client_decrypt_result messenger_on_invalid_content(struct messenger *m,
-							const struct client_in_envelope *envelope,
-							struct buf *content)
+enum delivery_decrypt_result sessions_on_invalid_content(
+	struct session_manager *m, const struct delivery_in_envelope *envelope, struct buf *content)
 {
 	m->counts.invalid++;
 	prim_wipe_buf(content);
-	return envelope->record.cls == CLASS_MESSAGE ? CLIENT_DECRYPT_OK : CLIENT_DECRYPT_SILENT;
+	return envelope->record.cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_OK :
+						       DELIVERY_DECRYPT_SILENT;
 }
 
-static enum client_decrypt_result validate_content(struct messenger *m,
-						   struct messenger_contact *contact,
-						   const struct client_in_envelope *envelope,
-						   struct buf *content)
+static enum delivery_decrypt_result validate_content(struct session_manager *m,
+						     struct sessions_contact *contact,
+						     const struct delivery_in_envelope *envelope,
+						     struct buf *content)
 {
 	struct content c;
 
 	if (!content_read(&c, &m->cfg.format, span_of(content->data, content->len)) ||
 	    !matches_envelope(m, envelope, &c) || !content_fits_class(&c, envelope->record.cls) ||
 	    (envelope->record.cls == CLASS_STATE && envelope->record.from != m->cfg.account))
-		return messenger_on_invalid_content(m, envelope, content);
+		return sessions_on_invalid_content(m, envelope, content);
 	if (c.head_size && inbound_origin(m, &envelope->record) == ORIGIN_CONTACT)
 		transparency_on_gossip(m, contact, &c);
-	return handle_control_message(m, contact, envelope, &c) ? CLIENT_DECRYPT_SILENT :
-								  CLIENT_DECRYPT_OK;
+	return handle_control_message(m, contact, envelope, &c) ? DELIVERY_DECRYPT_SILENT :
+								  DELIVERY_DECRYPT_OK;
 }
 
-static enum client_decrypt_result decrypt_from_device(struct messenger *m,
-						      struct messenger_contact *contact,
-						      const struct devlist_device *d,
-						      const struct client_in_envelope *envelope,
-						      struct buf *content)
+static enum delivery_decrypt_result decrypt_from_device(struct session_manager *m,
+							struct sessions_contact *contact,
+							const struct devlist_device *d,
+							const struct delivery_in_envelope *envelope,
+							struct buf *content)
 {
 	const struct client_record *r = &envelope->record;
 	struct envelope_plaintext decrypted;
-	enum client_decrypt_result result;
+	enum delivery_decrypt_result result;
 	struct session_set s;
 	struct remote_device peer;
 	struct err e;
@@ -468,28 +471,28 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 		session_set_init(&s);
 	rv = envelope_decrypt(&m->self, &m->keyring, &peer, &s,
 			      (enum e2ee_message_kind)envelope->kind, envelope->key,
-			      envelope->key_len, r->body, r->body_len, messenger_now_ms(m),
+			      envelope->key_len, r->body, r->body_len, sessions_now_ms(m),
 			      &decrypted, &e);
 	if (rv) {
 		session_set_release(&s);
 		if (rv != ERR_REPEATED && r->cls == CLASS_STATE && r->from == m->cfg.account)
-			messenger_emit(m, MESSENGER_EV_STATE_UNREADABLE, r->from, NULL);
+			sessions_emit(m, SESSIONS_EV_STATE_UNREADABLE, r->from, NULL);
 		if (rv != ERR_REPEATED)
-			return messenger_on_unreadable(m, r, err_text(rv));
+			return sessions_on_unreadable(m, r, err_text(rv));
 		m->counts.duplicates++;
-		return CLIENT_DECRYPT_SILENT;
+		return DELIVERY_DECRYPT_SILENT;
 	}
 	contacts_store_sessions(m, contact->account, d->device, &s);
 	session_set_release(&s);
 	if (decrypted.keyring_changed)
-		messenger_store_keyring(m);
-	if (decrypted.heartbeat && messenger_may_respond(m, r))
+		sessions_store_keyring(m);
+	if (decrypted.heartbeat && sessions_may_respond(m, r))
 		inbound_add_duty(m, contact, DUTY_HEARTBEAT);
 	m->counts.decrypted++;
 	if (decrypted.empty && r->cls != CLASS_MESSAGE)
-		return CLIENT_DECRYPT_SILENT;
+		return DELIVERY_DECRYPT_SILENT;
 	result = validate_content(m, contact, envelope, &decrypted.content);
-	if (result == CLIENT_DECRYPT_OK)
+	if (result == DELIVERY_DECRYPT_OK)
 		*content = decrypted.content;
 	else
 		prim_wipe_buf(&decrypted.content);
@@ -498,31 +501,31 @@ static enum client_decrypt_result decrypt_from_device(struct messenger *m,
 
 /* The sender omits a listed device that has no prekeys. A device that was linked later is not meant
  * to get the message. */
-static enum client_decrypt_result handle_missing_key(struct messenger *m,
-						     const struct client_in_envelope *envelope)
+static enum delivery_decrypt_result handle_missing_key(struct session_manager *m,
+						       const struct delivery_in_envelope *envelope)
 {
-	uint32_t first_epoch = messenger_first_epoch(m);
+	uint32_t first_epoch = sessions_first_epoch(m);
 
 	if (first_epoch && envelope->list_epoch >= first_epoch)
-		return messenger_on_unreadable(m, &envelope->record,
-					       "it was not encrypted for this device");
+		return sessions_on_unreadable(m, &envelope->record,
+					      "it was not encrypted for this device");
 	if (envelope->record.cls == CLASS_STATE && envelope->record.from == m->cfg.account)
 		account_state_request_snapshot(m);
 	m->counts.unreadable++;
-	return envelope->record.cls == CLASS_MESSAGE ? CLIENT_DECRYPT_FAILED :
-						       CLIENT_DECRYPT_SILENT;
+	return envelope->record.cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_FAILED :
+						       DELIVERY_DECRYPT_SILENT;
 }
 
-static enum client_decrypt_result handle_unknown_device(struct messenger *m,
-							const struct client_in_envelope *envelope)
+static enum delivery_decrypt_result handle_unknown_device(
+	struct session_manager *m, const struct delivery_in_envelope *envelope)
 {
 	const struct client_record *r = &envelope->record;
-	const struct messenger_contact *contact = contacts_find(m, r->from);
-	enum client_decrypt_result result;
+	const struct sessions_contact *contact = contacts_find(m, r->from);
+	enum delivery_decrypt_result result;
 
 	if (!m->deferred.retrying) {
 		result = deferred_keep(m, envelope, 0);
-		if (result == CLIENT_DECRYPT_DEFERRED)
+		if (result == DELIVERY_DECRYPT_DEFERRED)
 			inbound_lookup(m, r->from, inbound_origin(m, r));
 		return result;
 	}
@@ -531,16 +534,16 @@ static enum client_decrypt_result handle_unknown_device(struct messenger *m,
 		return deferred_keep(m, envelope, 0);
 	/* Erasing an account deletes its device lists, without which nothing proves the sender. */
 	if (contact->not_found && !(contact->flags & CONTACT_FLAG_UNPROVEN))
-		return report_unreadable(m, MESSENGER_EV_SENDER_GONE, r, NULL);
-	return messenger_on_unreadable(m, r, "its device is not on the sender's device list");
+		return report_unreadable(m, SESSIONS_EV_SENDER_GONE, r, NULL);
+	return sessions_on_unreadable(m, r, "its device is not on the sender's device list");
 }
 
-static enum client_decrypt_result decrypt_pairwise(struct messenger *m,
-						   const struct client_in_envelope *envelope,
-						   struct buf *content)
+static enum delivery_decrypt_result decrypt_pairwise(struct session_manager *m,
+						     const struct delivery_in_envelope *envelope,
+						     struct buf *content)
 {
 	const struct client_record *r = &envelope->record;
-	struct messenger_contact *contact = contacts_find(m, r->from);
+	struct sessions_contact *contact = contacts_find(m, r->from);
 	const struct devlist_device *d = contact && contact->has_list ?
 						 devlist_device(&contact->list, r->device) :
 						 NULL;
@@ -553,29 +556,29 @@ static enum client_decrypt_result decrypt_pairwise(struct messenger *m,
 	return decrypt_from_device(m, contact, d, envelope, content);
 }
 
-static enum client_decrypt_result on_decrypt(struct client_cipher *c,
-					     const struct client_in_envelope *envelope,
-					     struct buf *content)
+static enum delivery_decrypt_result on_decrypt(struct delivery_cipher *c,
+					       const struct delivery_in_envelope *envelope,
+					       struct buf *content)
 {
-	struct messenger *m = as_messenger(c);
-	enum client_decrypt_result result;
+	struct session_manager *m = as_sessions(c);
+	enum delivery_decrypt_result result;
 
 	/* The inbox also contains the copies that this device sent to the other devices. */
 	if (envelope->record.from == m->cfg.account && envelope->record.device == m->cfg.device)
-		return CLIENT_DECRYPT_SILENT;
+		return DELIVERY_DECRYPT_SILENT;
 	result = envelope->record.group ? groups_decrypt(m, envelope, content) :
 					  decrypt_pairwise(m, envelope, content);
-	if (m->deferred.retrying && result != CLIENT_DECRYPT_DEFERRED)
+	if (m->deferred.retrying && result != DELIVERY_DECRYPT_DEFERRED)
 		deferred_consume(m);
 	return result;
 }
 
-static void on_settled(struct client_cipher *c, const struct client_settled *d)
+static void on_settled(struct delivery_cipher *c, const struct client_settled *d)
 {
-	account_state_on_settled(as_messenger(c), d);
+	account_state_on_settled(as_sessions(c), d);
 }
 
-const struct client_cipher_ops messenger_cipher_ops = {
+const struct delivery_cipher_ops sessions_cipher_ops = {
 	.encrypt = on_encrypt,
 	.on_mismatch = on_mismatch,
 	.decrypt = on_decrypt,

@@ -25,7 +25,7 @@ static const struct {
 /* ---- Rows -------------------------------------------------------------------------------- */
 
 static void encode_row(struct buf *b, const struct deferred_entry *entry,
-		       const struct client_in_envelope *envelope)
+		       const struct delivery_in_envelope *envelope)
 {
 	buf_u8(b, (uint8_t)entry->origin);
 	buf_u64(b, entry->since_ms);
@@ -37,7 +37,7 @@ static void encode_row(struct buf *b, const struct deferred_entry *entry,
 }
 
 static bool decode_row(const struct buf *b, struct deferred_entry *entry,
-		       struct client_in_envelope *envelope)
+		       struct delivery_in_envelope *envelope)
 {
 	struct cursor c = cursor_of(b->data, b->len);
 	struct store_op op;
@@ -98,7 +98,7 @@ static struct deferred_entry *append(struct deferred_queue *queue,
 	return &queue->entries[queue->n++];
 }
 
-static void add_entry(struct messenger *m, struct deferred_entry entry, uint32_t bytes)
+static void add_entry(struct session_manager *m, struct deferred_entry entry, uint32_t bytes)
 {
 	struct deferred_queue *queue =
 		entry.group ? &groups_find_or_add(m, entry.group)->deferred :
@@ -109,9 +109,9 @@ static void add_entry(struct messenger *m, struct deferred_entry entry, uint32_t
 	m->deferred.last_n = max_u64(m->deferred.last_n, entry.n);
 }
 
-void deferred_load(struct messenger *m, const struct buf *row)
+void deferred_load(struct session_manager *m, const struct buf *row)
 {
-	struct client_in_envelope envelope;
+	struct delivery_in_envelope envelope;
 	struct deferred_entry entry;
 
 	if (decode_row(row, &entry, &envelope))
@@ -125,7 +125,7 @@ static int compare_entries(const void *a, const void *b)
 	return x->n < y->n ? -1 : x->n > y->n;
 }
 
-void deferred_resume(struct messenger *m)
+void deferred_resume(struct session_manager *m)
 {
 	struct deferred_queue *loaded = &m->deferred.loaded;
 
@@ -153,8 +153,9 @@ void deferred_free(struct deferred *d)
 
 /* ---- Deferring and retrying -------------------------------------------------------------- */
 
-enum client_decrypt_result deferred_keep(struct messenger *m,
-					 const struct client_in_envelope *envelope, uint32_t key_id)
+enum delivery_decrypt_result deferred_keep(struct session_manager *m,
+					   const struct delivery_in_envelope *envelope,
+					   uint32_t key_id)
 {
 	const struct client_record *r = &envelope->record;
 	struct deferred *d = &m->deferred;
@@ -166,34 +167,34 @@ enum client_decrypt_result deferred_keep(struct messenger *m,
 
 	entry->key_id = key_id;
 	if (d->retrying && !d->fetched)
-		return CLIENT_DECRYPT_DEFERRED;
+		return DELIVERY_DECRYPT_DEFERRED;
 	if (!d->retrying) {
 		added.origin = inbound_origin(m, r);
-		added.since_ms = messenger_now_ms(m);
+		added.since_ms = sessions_now_ms(m);
 	}
 	encode_row(&row, entry, envelope);
 	bytes = (uint32_t)row.len + OVERHEAD_BYTES;
 	kept = has_room(d, entry, bytes - entry->bytes);
 	if (kept)
-		messenger_row_put(m, KEYSTORE_DEFERRED, r->n, 0, row.data, row.len);
+		sessions_row_put(m, KEYSTORE_DEFERRED, r->n, 0, row.data, row.len);
 	buf_release(&row);
 	if (!kept)
-		return messenger_on_unreadable(m, r, "too many messages are waiting for keys");
+		return sessions_on_unreadable(m, r, "too many messages are waiting for keys");
 	if (d->retrying)
 		set_bytes(d, entry, bytes);
 	else
 		add_entry(m, added, bytes);
-	return CLIENT_DECRYPT_DEFERRED;
+	return DELIVERY_DECRYPT_DEFERRED;
 }
 
 /* The entry stays in its queue, with 0 bytes, until remove_consumed(). */
-static void consume(struct messenger *m, struct deferred_entry *entry)
+static void consume(struct session_manager *m, struct deferred_entry *entry)
 {
-	messenger_row_put(m, KEYSTORE_DEFERRED, entry->n, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_DEFERRED, entry->n, 0, NULL, 0);
 	set_bytes(&m->deferred, entry, 0);
 }
 
-void deferred_consume(struct messenger *m)
+void deferred_consume(struct session_manager *m)
 {
 	consume(m, m->deferred.retrying);
 }
@@ -212,22 +213,23 @@ static void remove_consumed(struct deferred_queue *queue)
 	*queue = (struct deferred_queue){ 0 };
 }
 
-void deferred_discard(struct messenger *m, struct deferred_queue *queue)
+void deferred_discard(struct session_manager *m, struct deferred_queue *queue)
 {
 	for (size_t i = 0; i < queue->n; i++)
 		consume(m, &queue->entries[i]);
 	remove_consumed(queue);
 }
 
-static void retry_entry(struct messenger *m, struct deferred_entry *entry, const struct buf *body)
+static void retry_entry(struct session_manager *m, struct deferred_entry *entry,
+			const struct buf *body)
 {
-	struct client_in_envelope envelope;
+	struct delivery_in_envelope envelope;
 	struct deferred_entry stored;
 	struct buf row = BUF_INIT;
 
 	m->deferred.retrying = entry;
 	m->deferred.fetched = body != NULL;
-	if (messenger_row_get(m, KEYSTORE_DEFERRED, entry->n, 0, &row) ||
+	if (sessions_row_get(m, KEYSTORE_DEFERRED, entry->n, 0, &row) ||
 	    !decode_row(&row, &stored, &envelope)) {
 		deferred_consume(m);
 	} else {
@@ -236,13 +238,13 @@ static void retry_entry(struct messenger *m, struct deferred_entry *entry, const
 			envelope.record.body = body->data;
 			envelope.record.body_len = (uint32_t)body->len;
 		}
-		client_decrypt_deferred(m->client, &envelope);
+		delivery_decrypt_deferred(m->client, &envelope);
 	}
 	m->deferred.retrying = NULL;
 	buf_release(&row);
 }
 
-void deferred_retry(struct messenger *m, struct deferred_queue *queue)
+void deferred_retry(struct session_manager *m, struct deferred_queue *queue)
 {
 	for (size_t i = 0; m->client && i < queue->n; i++)
 		if (queue->entries[i].bytes && !queue->entries[i].key_id)
@@ -251,7 +253,7 @@ void deferred_retry(struct messenger *m, struct deferred_queue *queue)
 }
 
 /* The deferred_retry() that follows the last fetch removes the entries. */
-void deferred_retry_fetched(struct messenger *m, struct deferred_queue *queue, uint64_t n,
+void deferred_retry_fetched(struct session_manager *m, struct deferred_queue *queue, uint64_t n,
 			    const struct buf *body)
 {
 	const struct deferred_entry wanted = { .n = n };

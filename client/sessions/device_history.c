@@ -24,14 +24,14 @@ struct device_history {
 	} devices[HISTORY_DEVICES_MAX];
 };
 
-void device_history_clear(struct messenger_contact *contact)
+void device_history_clear(struct sessions_contact *contact)
 {
 	free(contact->history);
 	contact->history = NULL;
 	contact->want_history = false;
 }
 
-void device_history_request(struct messenger_contact *contact)
+void device_history_request(struct sessions_contact *contact)
 {
 	device_history_clear(contact);
 	contact->history = xcalloc(1, sizeof *contact->history);
@@ -40,17 +40,17 @@ void device_history_request(struct messenger_contact *contact)
 	contact->tries = 0;
 }
 
-bool device_history_fetched(const struct messenger_contact *contact)
+bool device_history_fetched(const struct sessions_contact *contact)
 {
 	return contact->history && !contact->want_history;
 }
 
-uint32_t device_history_next_epoch(const struct messenger_contact *contact)
+uint32_t device_history_next_epoch(const struct sessions_contact *contact)
 {
 	return contact->history->next;
 }
 
-const uint8_t *device_history_find_key(const struct messenger_contact *contact, uint32_t device,
+const uint8_t *device_history_find_key(const struct sessions_contact *contact, uint32_t device,
 				       uint32_t from)
 {
 	const struct device_history *history = contact->history;
@@ -83,7 +83,7 @@ static void record_devices(struct device_history *history, const struct devlist 
 	}
 }
 
-bool device_history_add_list(struct messenger_contact *contact, const void *bytes, size_t n)
+bool device_history_add_list(struct sessions_contact *contact, const void *bytes, size_t n)
 {
 	struct device_history *history = contact->history;
 	struct devlist l;

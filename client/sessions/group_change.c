@@ -14,16 +14,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-void groups_load_invite(const struct messenger *m, struct messenger_group *g)
+void groups_load_invite(const struct session_manager *m, struct sessions_group *g)
 {
 	struct buf b = BUF_INIT;
 
-	if (messenger_row_get(m, KEYSTORE_INVITATION, g->group, 0, &b) == 0)
+	if (sessions_row_get(m, KEYSTORE_INVITATION, g->group, 0, &b) == 0)
 		invitation_decode(&g->invite, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-static void store_invite(struct messenger *m, struct messenger_group *g, const struct invitation *i)
+static void store_invite(struct session_manager *m, struct sessions_group *g,
+			 const struct invitation *i)
 {
 	struct buf b = BUF_INIT;
 
@@ -32,7 +33,7 @@ static void store_invite(struct messenger *m, struct messenger_group *g, const s
 	/* The title may change, so it is not stored. */
 	memset(g->invite.title, 0, sizeof g->invite.title);
 	invitation_encode(&g->invite, &b);
-	messenger_row_put(m, KEYSTORE_INVITATION, g->group, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_INVITATION, g->group, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
@@ -45,7 +46,7 @@ static void invite_public_key(uint8_t public[SIGN_PUBLIC_LEN], const struct invi
 	sign_key_wipe(&k);
 }
 
-bool groups_invite_hash_mismatch(const struct messenger_group *g, const struct groupchange *c)
+bool groups_invite_hash_mismatch(const struct sessions_group *g, const struct groupchange *c)
 {
 	uint8_t public[SIGN_PUBLIC_LEN];
 
@@ -56,7 +57,7 @@ bool groups_invite_hash_mismatch(const struct messenger_group *g, const struct g
 	       memcmp(c->hash, g->invite.change_hash, sizeof g->invite.change_hash) != 0;
 }
 
-void groups_on_invite_created(struct messenger *m, struct messenger_group *g,
+void groups_on_invite_created(struct session_manager *m, struct sessions_group *g,
 			      const struct groupchange *c)
 {
 	struct invitation invite = { .group = g->group };
@@ -72,7 +73,7 @@ void groups_on_invite_created(struct messenger *m, struct messenger_group *g,
 
 /* Returns true if the invitation has the group's current invite key but a different change
  * hash. */
-static bool invite_conflicts(const struct messenger_group *g, const struct invitation *i)
+static bool invite_conflicts(const struct sessions_group *g, const struct invitation *i)
 {
 	uint8_t offered[SIGN_PUBLIC_LEN], known[SIGN_PUBLIC_LEN];
 
@@ -84,9 +85,9 @@ static bool invite_conflicts(const struct messenger_group *g, const struct invit
 	       memcmp(g->invite.change_hash, i->change_hash, sizeof i->change_hash) != 0;
 }
 
-bool messenger_group_invite(const struct messenger *m, uint64_t group, struct invitation *out)
+bool sessions_group_invite(const struct session_manager *m, uint64_t group, struct invitation *out)
 {
-	const struct messenger_group *g = groups_find(m, group);
+	const struct sessions_group *g = groups_find(m, group);
 	uint8_t public[SIGN_PUBLIC_LEN];
 
 	if (!g || !g->invite.group)
@@ -100,7 +101,7 @@ bool messenger_group_invite(const struct messenger *m, uint64_t group, struct in
 
 /* Returns true if the change was committed or its effect is already present. This happens when
  * a response is lost or another member makes the same change. */
-static bool change_already_applied(const struct messenger *m, const struct messenger_group *g)
+static bool change_already_applied(const struct session_manager *m, const struct sessions_group *g)
 {
 	const struct groupchange *c = &g->pending->change;
 	const struct groupstate *s = &g->state;
@@ -111,7 +112,7 @@ static bool change_already_applied(const struct messenger *m, const struct messe
 	switch (c->action) {
 	case GROUPCHANGE_JOIN: /* require the invite key too, to rule out a substituted group */
 		return groupstate_role(s, m->cfg.account) != GROUP_ROLE_NONE &&
-		       messenger_group_invite(m, g->group, &known);
+		       sessions_group_invite(m, g->group, &known);
 	case GROUPCHANGE_ROLE:
 		return groupstate_role(s, c->targets[0]) == c->role;
 	case GROUPCHANGE_APPROVE:
@@ -125,7 +126,7 @@ static bool change_already_applied(const struct messenger *m, const struct messe
 		return c->number == (s->rules & ~g->pending->preserve_rules);
 	case GROUPCHANGE_INVITE:
 		return memcmp(c->data, s->invite_key, sizeof s->invite_key) == 0 ||
-		       (g->pending->only_if_absent && messenger_group_invite(m, g->group, &known));
+		       (g->pending->only_if_absent && sessions_group_invite(m, g->group, &known));
 	default:
 		return false;
 	}
@@ -134,19 +135,19 @@ static bool change_already_applied(const struct messenger *m, const struct messe
 /* Returns true if the user has verified the identity of a re-registered account's new holder.
  * The verified device list must be at least as new as the one that the server announced to the
  * group. An older list may belong to the previous holder. */
-static bool holder_is_verified(const struct messenger *m, const struct messenger_group *g,
+static bool holder_is_verified(const struct session_manager *m, const struct sessions_group *g,
 			       uint64_t account)
 {
-	struct messenger_contact_info info;
+	struct sessions_contact_info info;
 
-	messenger_get_contact(m, account, &info);
+	sessions_get_contact(m, account, &info);
 	return info.verified && !info.changed &&
 	       info.epoch >= (uintptr_t)map_get(&g->list_epochs, account);
 }
 
 /* Signs the pending change as the successor of the latest one and builds the request body.
  * Returns false, with *problem set, if the change is not allowed. */
-static bool sign_pending_change(struct messenger *m, struct messenger_group *g,
+static bool sign_pending_change(struct session_manager *m, struct sessions_group *g,
 				const char **problem)
 {
 	struct groupstate *after = xmalloc(sizeof *after);
@@ -187,12 +188,13 @@ static bool sign_pending_change(struct messenger *m, struct messenger_group *g,
 	}
 	groupchange_encode(&b, &c);
 	buf_clear(&m->request->body);
-	directory_encode_change(&m->request->body, &b, m->client ? client_lamport(m->client) : 0);
+	directory_encode_change(&m->request->body, &b, m->client ? delivery_lamport(m->client) : 0);
 	buf_release(&b);
 	return true;
 }
 
-enum messenger_call groups_prepare_change_request(struct messenger *m, struct messenger_group *g)
+enum sessions_call groups_prepare_change_request(struct session_manager *m,
+						 struct sessions_group *g)
 {
 	const char *problem = NULL;
 	bool applied = !g->pending->invite_mismatch && change_already_applied(m, g);
@@ -244,8 +246,7 @@ static const char *parse_problem(const char *body, size_t n)
 }
 
 /* Prepares a retry after a conflict. Returns false if the response does not allow one. */
-static bool prepare_retry(struct messenger_group *g, const char *problem, const char *body,
-			  size_t n)
+static bool prepare_retry(struct sessions_group *g, const char *problem, const char *body, size_t n)
 {
 	struct pending_group_change *pending = g->pending;
 
@@ -258,7 +259,7 @@ static bool prepare_retry(struct messenger_group *g, const char *problem, const 
 	return true;
 }
 
-void groups_on_change_response(struct messenger *m, struct messenger_group *g, unsigned status,
+void groups_on_change_response(struct session_manager *m, struct sessions_group *g, unsigned status,
 			       const char *body, size_t n)
 {
 	const char *problem = parse_problem(body, n);
@@ -269,7 +270,7 @@ void groups_on_change_response(struct messenger *m, struct messenger_group *g, u
 	} else if (status == 200 || status == 201) {
 		g->pending->committed = true;
 		groups_on_change_committed(m, g);
-	} else if (status != 409 || g->tries++ >= MESSENGER_TRIES_MAX ||
+	} else if (status != 409 || g->tries++ >= SESSIONS_TRIES_MAX ||
 		   !prepare_retry(g, problem, body, n)) {
 		/* The server returns 404 to a non-member whose invite is invalid. */
 		groups_finish_change(m, g,
@@ -296,10 +297,10 @@ static void add_targets(struct groupchange *c, const uint64_t *accounts, unsigne
 	}
 }
 
-int messenger_group_change(struct messenger *m, uint64_t group,
-			   const struct messenger_group_request *request, struct err *e)
+int sessions_group_change(struct session_manager *m, uint64_t group,
+			  const struct sessions_group_request *request, struct err *e)
 {
-	struct messenger_group *g = groups_find_or_add(m, group);
+	struct sessions_group *g = groups_find_or_add(m, group);
 	struct groupchange *c;
 
 	if (!is_group_id(group) || request->n > GROUPCHANGE_TARGETS_MAX ||

@@ -19,12 +19,12 @@ void group_pointers_release(struct group_pointers *p)
 }
 
 bool group_pointers_must_wait(const struct group_pointers *p,
-			      const struct client_in_envelope *envelope)
+			      const struct delivery_in_envelope *envelope)
 {
 	return p->next < p->n && envelope->record.n > p->entries[p->next].n;
 }
 
-void group_pointers_add(struct group_pointers *p, const struct client_in_envelope *envelope)
+void group_pointers_add(struct group_pointers *p, const struct delivery_in_envelope *envelope)
 {
 	/* Deferred envelopes are retried repeatedly, so ignore those already queued. */
 	if (p->n && envelope->record.n <= p->entries[p->n - 1].n)
@@ -38,7 +38,7 @@ void group_pointers_add(struct group_pointers *p, const struct client_in_envelop
 	p->entries[p->n++].offset = envelope->offset;
 }
 
-bool groups_prepare_body_request(struct messenger *m, const struct messenger_group *g)
+bool groups_prepare_body_request(struct session_manager *m, const struct sessions_group *g)
 {
 	const struct group_pointers *p = &g->pointers;
 
@@ -50,7 +50,7 @@ bool groups_prepare_body_request(struct messenger *m, const struct messenger_gro
 	return true;
 }
 
-void groups_on_body_response(struct messenger *m, struct messenger_group *g, unsigned status,
+void groups_on_body_response(struct session_manager *m, struct sessions_group *g, unsigned status,
 			     const char *json, size_t n)
 {
 	struct group_pointers *p = &g->pointers;

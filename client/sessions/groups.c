@@ -11,7 +11,7 @@
  * are therefore provisional ("unverified") until a later change, signed by an earlier member,
  * confirms them through the hash chain. Until then the state is not stored, nothing is encrypted
  * for it, and the fetch continues. If the fetch ends first, the changes are rejected, until such a
- * member confirms them in a message (messenger_group_confirm()). */
+ * member confirms them in a message (sessions_group_confirm()). */
 #include "base/alloc.h"
 #include "client/sessions/directory.h"
 #include "client/sessions/groups.h"
@@ -21,14 +21,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct messenger_group *groups_find(const struct messenger *m, uint64_t group)
+struct sessions_group *groups_find(const struct session_manager *m, uint64_t group)
 {
 	return map_get(&m->groups, group);
 }
 
-struct messenger_group *groups_find_or_add(struct messenger *m, uint64_t group)
+struct sessions_group *groups_find_or_add(struct session_manager *m, uint64_t group)
 {
-	struct messenger_group *g = groups_find(m, group);
+	struct sessions_group *g = groups_find(m, group);
 
 	if (g)
 		return g;
@@ -41,10 +41,10 @@ struct messenger_group *groups_find_or_add(struct messenger *m, uint64_t group)
 	return g;
 }
 
-bool groups_share_accepted(const struct messenger *m, uint64_t account)
+bool groups_share_accepted(const struct session_manager *m, uint64_t account)
 {
 	MAP_FOREACH(slot, &m->groups) {
-		const struct messenger_group *g = slot->val;
+		const struct sessions_group *g = slot->val;
 
 		if (groupstate_role(&g->state, account) &&
 		    groupstate_role(&g->state, m->cfg.account) &&
@@ -55,7 +55,7 @@ bool groups_share_accepted(const struct messenger *m, uint64_t account)
 }
 
 /* The invite seed grants access to the group, so it is wiped. */
-static void free_pending_change(struct messenger_group *g)
+static void free_pending_change(struct sessions_group *g)
 {
 	if (g->pending)
 		prim_wipe(&g->pending->invite, sizeof g->pending->invite);
@@ -63,7 +63,7 @@ static void free_pending_change(struct messenger_group *g)
 	g->pending = NULL;
 }
 
-void groups_free(struct messenger_group *g)
+void groups_free(struct sessions_group *g)
 {
 	map_release(&g->list_epochs);
 	map_release(&g->confirmers);
@@ -77,7 +77,7 @@ void groups_free(struct messenger_group *g)
 }
 
 /* The row is a sequence of (account u64, epoch u32). */
-static void store_list_epochs(struct messenger *m, const struct messenger_group *g)
+static void store_list_epochs(struct session_manager *m, const struct sessions_group *g)
 {
 	struct buf b = BUF_INIT;
 
@@ -85,38 +85,38 @@ static void store_list_epochs(struct messenger *m, const struct messenger_group 
 		buf_u64(&b, slot->key);
 		buf_u32(&b, (uint32_t)(uintptr_t)slot->val);
 	}
-	messenger_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-static void load_list_epochs(struct messenger *m, struct messenger_group *g)
+static void load_list_epochs(struct session_manager *m, struct sessions_group *g)
 {
 	struct buf b = BUF_INIT;
 	size_t offset;
 
-	messenger_row_get(m, KEYSTORE_GROUP_EPOCHS, g->group, 0, &b);
+	sessions_row_get(m, KEYSTORE_GROUP_EPOCHS, g->group, 0, &b);
 	for (offset = 0; offset + 12 <= b.len; offset += 12)
 		map_put(&g->list_epochs, get_u64(b.data + offset),
 			(void *)(uintptr_t)get_u32(b.data + offset + 8));
 	buf_clear(&b);
-	if (!messenger_row_get(m, KEYSTORE_GROUP_EPOCHS, g->group, 1, &b) && b.len == 4)
+	if (!sessions_row_get(m, KEYSTORE_GROUP_EPOCHS, g->group, 1, &b) && b.len == 4)
 		g->readable_from = get_u32(b.data);
 	buf_release(&b);
 }
 
-void groups_store(struct messenger *m, const struct messenger_group *g)
+void groups_store(struct session_manager *m, const struct sessions_group *g)
 {
 	struct buf b = BUF_INIT;
 
 	groupstate_encode(&b, &g->state);
-	messenger_row_put(m, KEYSTORE_GROUP, g->group, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_GROUP, g->group, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-static int load_state(struct messenger *m, struct messenger_group *g)
+static int load_state(struct session_manager *m, struct sessions_group *g)
 {
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_GROUP, g->group, 0, &b);
+	int rv = sessions_row_get(m, KEYSTORE_GROUP, g->group, 0, &b);
 
 	if (!rv)
 		rv = groupstate_decode(&g->state, b.data, b.len, NULL);
@@ -124,9 +124,9 @@ static int load_state(struct messenger *m, struct messenger_group *g)
 	return rv;
 }
 
-int groups_load(struct messenger *m, uint64_t group)
+int groups_load(struct session_manager *m, uint64_t group)
 {
-	struct messenger_group *g = groups_find_or_add(m, group);
+	struct sessions_group *g = groups_find_or_add(m, group);
 	int rv = load_state(m, g);
 
 	if (!rv) {
@@ -137,7 +137,7 @@ int groups_load(struct messenger *m, uint64_t group)
 	return rv;
 }
 
-void groups_request_changes(struct messenger_group *g)
+void groups_request_changes(struct sessions_group *g)
 {
 	g->want_changes = true;
 	g->not_found = false;
@@ -146,16 +146,16 @@ void groups_request_changes(struct messenger_group *g)
 
 enum { ROW_BEHIND = 2, NOTICES_BYTES_MAX = 32 << 10 };
 
-static void set_behind(struct messenger *m, struct messenger_group *g, bool behind)
+static void set_behind(struct session_manager *m, struct sessions_group *g, bool behind)
 {
 	if (g->behind != behind)
-		messenger_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, ROW_BEHIND, "\1", behind);
+		sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, ROW_BEHIND, "\1", behind);
 	g->behind = behind;
 }
 
-void groups_load_behind(struct messenger *m, const struct client_row *row)
+void groups_load_behind(struct session_manager *m, const struct client_row *row)
 {
-	struct messenger_group *g;
+	struct sessions_group *g;
 
 	if (row->sub != ROW_BEHIND)
 		return;
@@ -164,18 +164,18 @@ void groups_load_behind(struct messenger *m, const struct client_row *row)
 	groups_request_changes(g);
 }
 
-void groups_schedule_recheck(struct messenger *m, struct messenger_group *g)
+void groups_schedule_recheck(struct session_manager *m, struct sessions_group *g)
 {
 	if (!g->recheck_us)
 		g->recheck_us = clock_us(m->cfg.clock) + GROUP_RECHECK_US;
 }
 
-static void outdate_fetch(struct messenger *m, const struct messenger_group *g)
+static void outdate_fetch(struct session_manager *m, const struct sessions_group *g)
 {
 	requests_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
 }
 
-void groups_on_hint(struct messenger *m, struct messenger_group *g)
+void groups_on_hint(struct session_manager *m, struct sessions_group *g)
 {
 	if (g->hints >= GROUP_HINTS_MAX) {
 		groups_schedule_recheck(m, g);
@@ -197,8 +197,8 @@ static bool revokes_access(const struct groupchange *c)
 }
 
 /* Returns the device's identity key, or NULL if no acceptable device list contains it. */
-static const uint8_t *find_signing_key(const struct messenger_group *g,
-				       const struct messenger_contact *contact, uint32_t device)
+static const uint8_t *find_signing_key(const struct sessions_group *g,
+				       const struct sessions_contact *contact, uint32_t device)
 {
 	uint32_t from = (uint32_t)(uintptr_t)map_get(&g->list_epochs, contact->account);
 	const struct devlist_device *d = contact->has_list ?
@@ -208,19 +208,20 @@ static const uint8_t *find_signing_key(const struct messenger_group *g,
 	return d ? d->identity : device_history_find_key(contact, device, from);
 }
 
-static bool lookup_pending(const struct messenger_contact *contact)
+static bool lookup_pending(const struct sessions_contact *contact)
 {
 	return contact->want_list || contact->list_outdated;
 }
 
-enum origin groups_origin(const struct messenger *m, const struct messenger_group *g)
+enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g)
 {
 	return g->pending || inbound_group_is_accepted(m, g->group) ? ORIGIN_MEMBER :
 								      ORIGIN_STRANGER;
 }
 
 /* Other accounts cause this lookup, so it is rationed until a message waits for it. */
-static void look_up_actor(struct messenger *m, const struct messenger_group *g, uint64_t account)
+static void look_up_actor(struct session_manager *m, const struct sessions_group *g,
+			  uint64_t account)
 {
 	inbound_lookup(m, account, groups_origin(m, g));
 	if (g->want_distribution)
@@ -228,7 +229,7 @@ static void look_up_actor(struct messenger *m, const struct messenger_group *g, 
 }
 
 /* Records the approved members of the current state, before the first unverified change. */
-static void record_confirmers(struct messenger_group *g)
+static void record_confirmers(struct sessions_group *g)
 {
 	uint32_t i;
 
@@ -244,7 +245,7 @@ static void record_confirmers(struct messenger_group *g)
  * its own. A join confirms nothing, because it is signed over a hash that the server supplies. Up
  * to this account's admission any signer is accepted, because the earlier members of an old group
  * may all have left, and the member that admitted this account signed that part of the history. */
-static bool confirms_changes(const struct messenger_group *g, const struct groupchange *c)
+static bool confirms_changes(const struct sessions_group *g, const struct groupchange *c)
 {
 	return !(g->established || g->admitted) ||
 	       (c->action != GROUPCHANGE_JOIN && map_get(&g->confirmers, c->actor));
@@ -253,16 +254,16 @@ static bool confirms_changes(const struct messenger_group *g, const struct group
 /* Verifies the signature of a change. Returns CHANGE_DEFERRED while the actor's current device
  * list, and then its earlier lists, are being fetched. Updates *unverified to the value that
  * g->unverified must take if the change is applied. */
-static enum change_result verify_signature(struct messenger *m, struct messenger_group *g,
+static enum change_result verify_signature(struct session_manager *m, struct sessions_group *g,
 					   const struct groupchange *c, bool *unverified)
 {
-	struct messenger_contact *contact = inbound_contact(m, c->actor, groups_origin(m, g));
+	struct sessions_contact *contact = inbound_contact(m, c->actor, groups_origin(m, g));
 	const uint8_t *key = find_signing_key(g, contact, c->device);
 
 	/* Server statements need no signature, because they only revoke access. */
 	if (groupchange_is_server_issued(c))
 		return CHANGE_OK;
-	if (!key && c->actor == m->cfg.account && messenger_list_is_provisional(m))
+	if (!key && c->actor == m->cfg.account && sessions_list_is_provisional(m))
 		return CHANGE_DEFERRED;
 	if (key && groupchange_verify(c, key, NULL))
 		return CHANGE_INVALID;
@@ -287,7 +288,7 @@ static enum change_result verify_signature(struct messenger *m, struct messenger
 }
 
 /* Records the server's statement that the actor has a newer device list. */
-static void record_list_epoch(struct messenger *m, struct messenger_group *g,
+static void record_list_epoch(struct session_manager *m, struct sessions_group *g,
 			      const struct groupchange *c)
 {
 	uint32_t known = (uint32_t)(uintptr_t)map_get(&g->list_epochs, c->actor);
@@ -307,31 +308,31 @@ static void record_list_epoch(struct messenger *m, struct messenger_group *g,
 	store_list_epochs(m, g);
 }
 
-static void emit_change(struct messenger *m, const struct groupchange *c, bool member,
+static void emit_change(struct session_manager *m, const struct groupchange *c, bool member,
 			bool provisional)
 {
-	const struct messenger_event ev = { .type = member ? MESSENGER_EV_GROUP_CHANGE :
-							     MESSENGER_EV_UNSEEN_CHANGE,
-					    .account = c->group,
-					    .change = c,
-					    .provisional = provisional };
+	const struct sessions_event ev = { .type = member ? SESSIONS_EV_GROUP_CHANGE :
+							    SESSIONS_EV_UNSEEN_CHANGE,
+					   .account = c->group,
+					   .change = c,
+					   .provisional = provisional };
 
 	if (m->cfg.event)
 		m->cfg.event(m->cfg.arg, &ev);
 }
 
-static void mark_readable_from_now(struct messenger *m, struct messenger_group *g)
+static void mark_readable_from_now(struct session_manager *m, struct sessions_group *g)
 {
 	uint8_t row[4];
 
 	g->readable_from = g->state.epoch;
 	put_u32(row, g->readable_from);
-	messenger_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, 1, row, sizeof row);
+	sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, 1, row, sizeof row);
 }
 
 /* Confirms the history up to the applied change `c` if its hash is known from a source other than
  * the server: the invitation that this device holds, or a message from an earlier member. */
-static void confirm_by_hash(const struct messenger *m, struct messenger_group *g,
+static void confirm_by_hash(const struct session_manager *m, struct sessions_group *g,
 			    const struct groupchange *c)
 {
 	uint64_t member = g->confirmation.account;
@@ -349,7 +350,7 @@ static void confirm_by_hash(const struct messenger *m, struct messenger_group *g
 }
 
 /* From this account's admission on, only the members of that time can confirm changes. */
-static void check_admission(const struct messenger *m, struct messenger_group *g)
+static void check_admission(const struct session_manager *m, struct sessions_group *g)
 {
 	if (g->established || g->admitted || !groupstate_role(&g->state, m->cfg.account))
 		return;
@@ -360,9 +361,10 @@ static void check_admission(const struct messenger *m, struct messenger_group *g
 
 /* The device list of a member that lacks the sender key is refreshed when a distribution starts. An
  * account that returns to the group must count as such a member. */
-static void on_member_admitted(struct messenger *m, struct messenger_group *g, uint64_t account)
+static void on_member_admitted(struct session_manager *m, struct sessions_group *g,
+			       uint64_t account)
 {
-	struct messenger_contact *contact = contacts_find(m, account);
+	struct sessions_contact *contact = contacts_find(m, account);
 
 	if (key_dist_find(&g->sender_key, account)) {
 		key_dist_remove_recipient(&g->sender_key, account);
@@ -378,7 +380,7 @@ static void on_member_admitted(struct messenger *m, struct messenger_group *g, u
 	}
 }
 
-static void update_sender_key(struct messenger *m, struct messenger_group *g,
+static void update_sender_key(struct session_manager *m, struct sessions_group *g,
 			      const struct groupchange *c)
 {
 	if (revokes_access(c) && g->sender_key.key.id) {
@@ -392,13 +394,13 @@ static void update_sender_key(struct messenger *m, struct messenger_group *g,
 }
 
 /* Returns true if the change can be the next one. Its signer's keys are fetched only then. */
-static bool may_follow(const struct messenger_group *g, const struct groupchange *c)
+static bool may_follow(const struct sessions_group *g, const struct groupchange *c)
 {
 	return c->epoch == g->state.epoch + 1 &&
 	       memcmp(c->previous, g->state.hash, sizeof c->previous) == 0;
 }
 
-static enum change_result apply_change(struct messenger *m, struct messenger_group *g,
+static enum change_result apply_change(struct session_manager *m, struct sessions_group *g,
 				       const void *bytes, size_t n)
 {
 	bool member = groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE;
@@ -452,23 +454,23 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 }
 
 /* Resumes the outgoing and incoming messages that were waiting for the group. */
-static void resume_messages(struct messenger *m, struct messenger_group *g)
+static void resume_messages(struct session_manager *m, struct sessions_group *g)
 {
 	g->tries = 0;
 	g->want_decrypt = true;
 	if (m->client)
-		client_keys_ready(m->client, g->group);
+		delivery_keys_ready(m->client, g->group);
 }
 
-void groups_finish_change(struct messenger *m, struct messenger_group *g, const char *problem)
+void groups_finish_change(struct session_manager *m, struct sessions_group *g, const char *problem)
 {
 	free_pending_change(g);
-	messenger_emit(m, problem ? MESSENGER_EV_GROUP_REJECTED : MESSENGER_EV_GROUP_DONE, g->group,
-		       problem);
+	sessions_emit(m, problem ? SESSIONS_EV_GROUP_REJECTED : SESSIONS_EV_GROUP_DONE, g->group,
+		      problem);
 	resume_messages(m, g);
 }
 
-static void reject_history(struct messenger *m, struct messenger_group *g)
+static void reject_history(struct session_manager *m, struct sessions_group *g)
 {
 	g->want_changes = false;
 	g->invalid_history = true;
@@ -479,8 +481,8 @@ static void reject_history(struct messenger *m, struct messenger_group *g)
 		g->unverified = false;
 		g->admitted = groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE;
 	}
-	messenger_emit(m, MESSENGER_EV_ALARM, g->group,
-		       "the server returned a group change that failed verification");
+	sessions_emit(m, SESSIONS_EV_ALARM, g->group,
+		      "the server returned a group change that failed verification");
 	if (g->pending)
 		groups_finish_change(m, g, "group-history");
 	else
@@ -489,13 +491,13 @@ static void reject_history(struct messenger *m, struct messenger_group *g)
 
 /* ---- requests ---------------------------------------------------------------------------- */
 
-enum messenger_call groups_next_request(struct messenger *m, struct messenger_group *g)
+enum sessions_call groups_next_request(struct session_manager *m, struct sessions_group *g)
 {
-	struct messenger_contact *contact = contacts_find(m, g->lookup_account);
+	struct sessions_contact *contact = contacts_find(m, g->lookup_account);
 
 	/* The signer's budget must not hold up the messages of other members. */
 	if (contact && (g->pending || (g->deferred.n && groups_origin(m, g) == ORIGIN_MEMBER) ||
-			(m->client && client_backlog(m->client, g->group))))
+			(m->client && delivery_backlog(m->client, g->group))))
 		inbound_expedite_lookup(contact);
 	if (g->recheck_us && clock_us(m->cfg.clock) >= g->recheck_us) {
 		g->recheck_us = 0;
@@ -520,8 +522,8 @@ enum messenger_call groups_next_request(struct messenger *m, struct messenger_gr
 }
 
 struct change_batch {
-	struct messenger *messenger;
-	struct messenger_group *group;
+	struct session_manager *sessions;
+	struct sessions_group *group;
 	enum change_result result;
 	unsigned n;
 };
@@ -532,10 +534,10 @@ static void on_change(void *arg, const void *p, size_t n)
 
 	batch->n++;
 	if (batch->result == CHANGE_OK)
-		batch->result = apply_change(batch->messenger, batch->group, p, n);
+		batch->result = apply_change(batch->sessions, batch->group, p, n);
 }
 
-static void finish_fetch(struct messenger *m, struct messenger_group *g)
+static void finish_fetch(struct session_manager *m, struct sessions_group *g)
 {
 	g->want_changes = false;
 	g->checked_n = m->request->last_deferred;
@@ -546,7 +548,7 @@ static void finish_fetch(struct messenger *m, struct messenger_group *g)
 
 /* A removed member cannot fetch changes, so it applies the notices that had to wait for a device
  * list. Returns false if one must wait again. */
-static bool apply_notices(struct messenger *m, struct messenger_group *g)
+static bool apply_notices(struct session_manager *m, struct sessions_group *g)
 {
 	struct cursor c = cursor_of(g->notices.data, g->notices.len);
 
@@ -560,10 +562,10 @@ static bool apply_notices(struct messenger *m, struct messenger_group *g)
 	return true;
 }
 
-static void on_changes_response(struct messenger *m, struct messenger_group *g, unsigned status,
-				const char *body, size_t n)
+static void on_changes_response(struct session_manager *m, struct sessions_group *g,
+				unsigned status, const char *body, size_t n)
 {
-	struct change_batch batch = { .messenger = m, .group = g, .result = CHANGE_OK };
+	struct change_batch batch = { .sessions = m, .group = g, .result = CHANGE_OK };
 
 	/* After a notice, neither a 404 nor an empty page shows that the state is current. */
 	if (status == 404 && (m->request->outdated || !apply_notices(m, g)))
@@ -575,7 +577,7 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	if (status == 404) {
 		finish_fetch(m, g);
 		g->not_found = true;
-		messenger_emit(m, MESSENGER_EV_GROUP_DENIED, g->group, NULL);
+		sessions_emit(m, SESSIONS_EV_GROUP_DENIED, g->group, NULL);
 		if (g->pending && g->pending->change.action != GROUPCHANGE_JOIN)
 			groups_finish_change(m, g, "not-member");
 		else
@@ -597,9 +599,9 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	}
 }
 
-void groups_on_change_committed(struct messenger *m, struct messenger_group *g)
+void groups_on_change_committed(struct session_manager *m, struct sessions_group *g)
 {
-	struct change_batch batch = { .messenger = m, .group = g, .result = CHANGE_OK };
+	struct change_batch batch = { .sessions = m, .group = g, .result = CHANGE_OK };
 
 	/* The request body still holds the signed change. */
 	directory_parse_change(m->request->body.data, m->request->body.len, on_change, &batch);
@@ -611,8 +613,8 @@ void groups_on_change_committed(struct messenger *m, struct messenger_group *g)
 		groups_request_changes(g);
 }
 
-void groups_on_response(struct messenger *m, enum messenger_call call, struct messenger_group *g,
-			unsigned status, const char *body, size_t n)
+void groups_on_response(struct session_manager *m, enum sessions_call call,
+			struct sessions_group *g, unsigned status, const char *body, size_t n)
 {
 	g->retry_us = 0;
 	if (call == CALL_GET_GROUP_BODY) {
@@ -627,10 +629,10 @@ void groups_on_response(struct messenger *m, enum messenger_call call, struct me
 /* ---- application interface --------------------------------------------------------------- */
 
 /* Returns true if applying the change would start a device list lookup. */
-static bool needs_lookup(struct messenger *m, const struct messenger_group *g, const void *change,
-			 size_t n)
+static bool needs_lookup(struct session_manager *m, const struct sessions_group *g,
+			 const void *change, size_t n)
 {
-	const struct messenger_contact *contact;
+	const struct sessions_contact *contact;
 	struct groupchange c;
 
 	if (groupchange_decode(&c, change, n, NULL) || groupchange_is_server_issued(&c))
@@ -639,9 +641,10 @@ static bool needs_lookup(struct messenger *m, const struct messenger_group *g, c
 	return !contact || !find_signing_key(g, contact, c.device);
 }
 
-void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *change, size_t n)
+void sessions_on_group_notice(struct session_manager *m, uint64_t group, const void *change,
+			      size_t n)
 {
-	struct messenger_group *g = groups_find_or_add(m, group);
+	struct sessions_group *g = groups_find_or_add(m, group);
 	uint32_t epoch = g->state.epoch;
 
 	/* Use the change in the notice if possible, because a removed member cannot fetch it. */
@@ -660,39 +663,39 @@ void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *
 		groups_request_changes(g);
 }
 
-enum messenger_group_status messenger_group_status(const struct messenger *m, uint64_t group)
+enum sessions_group_status sessions_group_status(const struct session_manager *m, uint64_t group)
 {
-	const struct messenger_group *g = groups_find(m, group);
+	const struct sessions_group *g = groups_find(m, group);
 
 	if (g && (g->want_changes || g->unverified))
-		return MESSENGER_GROUP_FETCHING;
-	return g && g->invalid_history ? MESSENGER_GROUP_REJECTED : MESSENGER_GROUP_CURRENT;
+		return SESSIONS_GROUP_FETCHING;
+	return g && g->invalid_history ? SESSIONS_GROUP_REJECTED : SESSIONS_GROUP_CURRENT;
 }
 
-bool messenger_group_is_behind(const struct messenger *m, uint64_t group)
+bool sessions_group_is_behind(const struct session_manager *m, uint64_t group)
 {
-	const struct messenger_group *g = groups_find(m, group);
+	const struct sessions_group *g = groups_find(m, group);
 
-	return g && (g->behind || messenger_group_status(m, group) != MESSENGER_GROUP_CURRENT);
+	return g && (g->behind || sessions_group_status(m, group) != SESSIONS_GROUP_CURRENT);
 }
 
-bool messenger_group_denied(const struct messenger *m, uint64_t group)
+bool sessions_group_denied(const struct session_manager *m, uint64_t group)
 {
-	const struct messenger_group *g = groups_find(m, group);
+	const struct sessions_group *g = groups_find(m, group);
 
 	return g && g->not_found;
 }
 
-void messenger_group_confirm(struct messenger *m, uint64_t group, uint64_t account, uint32_t epoch,
-			     const uint8_t hash[SHA256_LEN])
+void sessions_group_confirm(struct session_manager *m, uint64_t group, uint64_t account,
+			    uint32_t epoch, const uint8_t hash[SHA256_LEN])
 {
-	struct messenger_group *g = groups_find(m, group);
+	struct sessions_group *g = groups_find(m, group);
 
 	if (!g)
 		return;
 	if (epoch == g->state.epoch && memcmp(hash, g->state.hash, SHA256_LEN) != 0)
-		messenger_emit(m, MESSENGER_EV_ALARM, group,
-			       "another member reports a different history of this group");
+		sessions_emit(m, SESSIONS_EV_ALARM, group,
+			      "another member reports a different history of this group");
 	if (epoch <= g->state.epoch || !g->invalid_history)
 		return;
 	g->confirmation.account = account;
@@ -701,26 +704,26 @@ void messenger_group_confirm(struct messenger *m, uint64_t group, uint64_t accou
 	groups_on_hint(m, g);
 }
 
-bool messenger_forget_group(struct messenger *m, uint64_t group)
+bool sessions_forget_group(struct session_manager *m, uint64_t group)
 {
-	struct messenger_group *g = groups_find_or_add(m, group);
+	struct sessions_group *g = groups_find_or_add(m, group);
 
 	if (g->pending || requests_concern(m, group))
 		return false;
 	deferred_discard(m, &g->deferred);
 	groups_delete_remote_keys(m, g);
-	messenger_row_put(m, KEYSTORE_GROUP, group, 0, NULL, 0);
-	messenger_row_put(m, KEYSTORE_INVITATION, group, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_GROUP, group, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_INVITATION, group, 0, NULL, 0);
 	for (uint32_t sub = 0; sub <= ROW_BEHIND; sub++)
-		messenger_row_put(m, KEYSTORE_GROUP_EPOCHS, group, sub, NULL, 0);
+		sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, group, sub, NULL, 0);
 	groups_free(map_del(&m->groups, group));
-	messenger_emit(m, MESSENGER_EV_GROUP_FORGOTTEN, group, NULL);
+	sessions_emit(m, SESSIONS_EV_GROUP_FORGOTTEN, group, NULL);
 	return true;
 }
 
-const struct groupstate *messenger_group_state(const struct messenger *m, uint64_t group)
+const struct groupstate *sessions_group_state(const struct session_manager *m, uint64_t group)
 {
-	const struct messenger_group *g = groups_find(m, group);
+	const struct sessions_group *g = groups_find(m, group);
 
 	return g && g->state.epoch ? &g->state : NULL;
 }

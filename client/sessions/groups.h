@@ -1,5 +1,5 @@
-/* The messenger's private state for each group: the membership derived from signed changes, and
- * this device's sender key. See docs/internals/encryption.md.
+/* The session manager's private state for each group: the membership derived from signed changes,
+ * and this device's sender key. See docs/internals/encryption.md.
  *
  *   groups.c          fetches and verifies group changes
  *   group_change.c    submits changes and manages invites
@@ -35,7 +35,7 @@ struct pending_group_change {
 	bool invite_mismatch; /* for a join: the invitation has the wrong change hash */
 };
 
-struct messenger_group {
+struct sessions_group {
 	uint64_t group;
 	struct groupstate state;    /* its epoch is 0 until a change is verified */
 	struct key_dist sender_key; /* key.id is 0 until the first key is generated */
@@ -64,7 +64,7 @@ struct messenger_group {
 		uint64_t account; /* 0 if there is none */
 		uint32_t epoch;
 		uint8_t hash[SHA256_LEN];
-	} confirmation; /* see messenger_group_confirm() */
+	} confirmation; /* see sessions_group_confirm() */
 	/* The length-prefixed changes of the notices that could not be applied yet. */
 	struct buf notices;
 	unsigned hints;	     /* calls of groups_on_hint() since the last applied change */
@@ -81,89 +81,90 @@ struct messenger_group {
 };
 
 /* groups.c */
-struct messenger_group *groups_find(const struct messenger *m, uint64_t group);
-struct messenger_group *groups_find_or_add(struct messenger *m, uint64_t group);
+struct sessions_group *groups_find(const struct session_manager *m, uint64_t group);
+struct sessions_group *groups_find_or_add(struct session_manager *m, uint64_t group);
 /* Returns true if the account and this one are both in a group that the user has accepted. */
-bool groups_share_accepted(const struct messenger *m, uint64_t account);
+bool groups_share_accepted(const struct session_manager *m, uint64_t account);
 /* Returns the origin to which the group's requests and lookups are charged. */
-enum origin groups_origin(const struct messenger *m, const struct messenger_group *g);
-int groups_load(struct messenger *m, uint64_t group);
-void groups_store(struct messenger *m, const struct messenger_group *g);
-void groups_free(struct messenger_group *g);
-void groups_request_changes(struct messenger_group *g);
+enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g);
+int groups_load(struct session_manager *m, uint64_t group);
+void groups_store(struct session_manager *m, const struct sessions_group *g);
+void groups_free(struct sessions_group *g);
+void groups_request_changes(struct sessions_group *g);
 /* Resumes the fetch that a KEYSTORE_GROUP_EPOCHS row shows to be unfinished. */
-void groups_load_behind(struct messenger *m, const struct client_row *row);
+void groups_load_behind(struct session_manager *m, const struct client_row *row);
 
 /* Fetches the changes after an unverified hint, such as a notice or a message, that there are new
  * ones. Sends wait for a fetch, so after GROUP_HINTS_MAX hints that led to no change, further ones
  * only call groups_schedule_recheck(). */
 #define GROUP_HINTS_MAX 8
-void groups_on_hint(struct messenger *m, struct messenger_group *g);
+void groups_on_hint(struct session_manager *m, struct sessions_group *g);
 /* Fetches the changes after GROUP_RECHECK_US, unless that is already scheduled. */
 #define GROUP_RECHECK_US 5000000ull
-void groups_schedule_recheck(struct messenger *m, struct messenger_group *g);
+void groups_schedule_recheck(struct session_manager *m, struct sessions_group *g);
 
 /* Returns the request that is due for this group, after filling in m->request->path and
  * m->request->body. */
-enum messenger_call groups_next_request(struct messenger *m, struct messenger_group *g);
-void groups_on_response(struct messenger *m, enum messenger_call call, struct messenger_group *g,
-			unsigned status, const char *body, size_t n);
+enum sessions_call groups_next_request(struct session_manager *m, struct sessions_group *g);
+void groups_on_response(struct session_manager *m, enum sessions_call call,
+			struct sessions_group *g, unsigned status, const char *body, size_t n);
 
 /* Applies the change in m->request->body after the server has accepted it. */
-void groups_on_change_committed(struct messenger *m, struct messenger_group *g);
+void groups_on_change_committed(struct session_manager *m, struct sessions_group *g);
 
 /* Completes the pending change and notifies the application. `problem` is NULL on success. */
-void groups_finish_change(struct messenger *m, struct messenger_group *g, const char *problem);
+void groups_finish_change(struct session_manager *m, struct sessions_group *g, const char *problem);
 
 /* group_change.c */
-void groups_load_invite(const struct messenger *m, struct messenger_group *g);
+void groups_load_invite(const struct session_manager *m, struct sessions_group *g);
 
 /* Returns true if `c` creates this device's invite key but does not have the hash given in the
  * invitation, which means that the server substituted the group. */
-bool groups_invite_hash_mismatch(const struct messenger_group *g, const struct groupchange *c);
+bool groups_invite_hash_mismatch(const struct sessions_group *g, const struct groupchange *c);
 
 /* Records the hash of a change that created an invite, to validate later invitations. */
-void groups_on_invite_created(struct messenger *m, struct messenger_group *g,
+void groups_on_invite_created(struct session_manager *m, struct sessions_group *g,
 			      const struct groupchange *c);
-enum messenger_call groups_prepare_change_request(struct messenger *m, struct messenger_group *g);
-void groups_on_change_response(struct messenger *m, struct messenger_group *g, unsigned status,
+enum sessions_call groups_prepare_change_request(struct session_manager *m,
+						 struct sessions_group *g);
+void groups_on_change_response(struct session_manager *m, struct sessions_group *g, unsigned status,
 			       const char *body, size_t n);
 
 /* group_pointers.c */
 void group_pointers_release(struct group_pointers *p);
-void group_pointers_add(struct group_pointers *p, const struct client_in_envelope *envelope);
+void group_pointers_add(struct group_pointers *p, const struct delivery_in_envelope *envelope);
 
 /* Returns true if the envelope must wait for the body of an earlier record. */
 bool group_pointers_must_wait(const struct group_pointers *p,
-			      const struct client_in_envelope *envelope);
-bool groups_prepare_body_request(struct messenger *m, const struct messenger_group *g);
-void groups_on_body_response(struct messenger *m, struct messenger_group *g, unsigned status,
+			      const struct delivery_in_envelope *envelope);
+bool groups_prepare_body_request(struct session_manager *m, const struct sessions_group *g);
+void groups_on_body_response(struct session_manager *m, struct sessions_group *g, unsigned status,
 			     const char *json, size_t n);
 
 /* sender_keys.c */
-void groups_store_sender_key(struct messenger *m, struct messenger_group *g);
-void groups_load_sender_key(struct messenger *m, struct messenger_group *g);
-enum client_encrypt_result groups_encrypt(struct messenger *m, const struct client_entry *e,
-					  struct client_out_envelope *out, const char **problem);
-enum client_decrypt_result groups_decrypt(struct messenger *m,
-					  const struct client_in_envelope *envelope,
-					  struct buf *content);
+void groups_store_sender_key(struct session_manager *m, struct sessions_group *g);
+void groups_load_sender_key(struct session_manager *m, struct sessions_group *g);
+enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const struct client_entry *e,
+					    struct client_out_envelope *out, const char **problem);
+enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
+					    const struct delivery_in_envelope *envelope,
+					    struct buf *content);
 
-void groups_delete_remote_keys(struct messenger *m, const struct messenger_group *g);
+void groups_delete_remote_keys(struct session_manager *m, const struct sessions_group *g);
 /* Stores a sender key received from a member's device. */
-void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device,
+void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t device,
 			  const struct span *data);
 
 /* Resends the current and recent sender keys to a member that requested them. */
-void groups_resend_keys(struct messenger *m, struct messenger_group *g,
-			const struct messenger_contact *contact);
+void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
+			const struct sessions_contact *contact);
 /* Removes an account from the recipients of all sender keys, and rotates the current key if the
  * account has it. Called when the account's identity key was replaced, because the new owner
  * must not be able to request the keys that the previous owner received. */
-void groups_revoke_keys(struct messenger *m, struct messenger_group *g, uint64_t account);
+void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account);
 
 /* Retries deferred messages and distributes keys. Returns true if it made progress. Must not be
  * called from an engine callback. */
-bool groups_poll(struct messenger *m, struct messenger_group *g);
+bool groups_poll(struct session_manager *m, struct sessions_group *g);
 
 #endif

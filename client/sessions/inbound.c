@@ -1,5 +1,5 @@
-/* Decides whom the messenger answers, and paces the work that other accounts cause. A limit only
- * delays work of the account or origin that has reached it. See inbound.h. */
+/* Decides whom the session manager answers, and paces the work that other accounts cause. A limit
+ * only delays work of the account or origin that has reached it. See inbound.h. */
 #include "base/minmax.h"
 #include "base/token_bucket.h"
 #include "client/sessions/groups.h"
@@ -28,7 +28,7 @@ static const struct rate duty_rates[DUTIES] = {
 };
 
 /* Returns the time from which the bucket has a token, or 0 if it has one. */
-static uint64_t available_us(const struct messenger *m, uint64_t bucket, struct rate rate)
+static uint64_t available_us(const struct session_manager *m, uint64_t bucket, struct rate rate)
 {
 	uint64_t now = clock_us(m->cfg.clock);
 	uint64_t wait = token_bucket_wait(bucket, now, rate.burst, rate.interval_us);
@@ -38,37 +38,37 @@ static uint64_t available_us(const struct messenger *m, uint64_t bucket, struct 
 
 /* ---- Consent ----------------------------------------------------------------------------- */
 
-static enum messenger_consent consent(const struct messenger *m, uint64_t conversation)
+static enum sessions_consent consent(const struct session_manager *m, uint64_t conversation)
 {
-	return m->cfg.consent ? m->cfg.consent(m->cfg.arg, conversation) : MESSENGER_ACCEPTED;
+	return m->cfg.consent ? m->cfg.consent(m->cfg.arg, conversation) : SESSIONS_ACCEPTED;
 }
 
 /* The server sets the request flag by the account's state, which all its devices share. This device
  * may know of an acceptance that the server had not recorded yet. */
-static bool is_solicited(const struct messenger *m, const struct client_record *r)
+static bool is_solicited(const struct session_manager *m, const struct client_record *r)
 {
 	return !(r->flags & CLIENT_RECORD_REQUEST) || r->from == m->cfg.account ||
-	       consent(m, r->group ? r->group : r->from) == MESSENGER_ACCEPTED;
+	       consent(m, r->group ? r->group : r->from) == SESSIONS_ACCEPTED;
 }
 
-bool inbound_is_blocked(const struct messenger *m, uint64_t account)
+bool inbound_is_blocked(const struct session_manager *m, uint64_t account)
 {
-	return consent(m, account) == MESSENGER_BLOCKED;
+	return consent(m, account) == SESSIONS_BLOCKED;
 }
 
-bool messenger_may_respond(const struct messenger *m, const struct client_record *r)
+bool sessions_may_respond(const struct session_manager *m, const struct client_record *r)
 {
 	return is_solicited(m, r) && !inbound_is_blocked(m, r->from);
 }
 
-bool inbound_group_is_accepted(const struct messenger *m, uint64_t group)
+bool inbound_group_is_accepted(const struct session_manager *m, uint64_t group)
 {
-	return consent(m, group) == MESSENGER_ACCEPTED;
+	return consent(m, group) == SESSIONS_ACCEPTED;
 }
 
-enum origin inbound_origin(const struct messenger *m, const struct client_record *r)
+enum origin inbound_origin(const struct session_manager *m, const struct client_record *r)
 {
-	const struct messenger_contact *contact = contacts_find(m, r->from);
+	const struct sessions_contact *contact = contacts_find(m, r->from);
 
 	if (is_solicited(m, r))
 		return r->group ? ORIGIN_MEMBER : ORIGIN_CONTACT;
@@ -76,9 +76,10 @@ enum origin inbound_origin(const struct messenger *m, const struct client_record
 										   ORIGIN_STRANGER;
 }
 
-struct messenger_contact *inbound_contact(struct messenger *m, uint64_t account, enum origin origin)
+struct sessions_contact *inbound_contact(struct session_manager *m, uint64_t account,
+					 enum origin origin)
 {
-	struct messenger_contact *contact = contacts_find(m, account);
+	struct sessions_contact *contact = contacts_find(m, account);
 
 	if (!contact) {
 		contact = contacts_find_or_add(m, account);
@@ -96,9 +97,9 @@ struct messenger_contact *inbound_contact(struct messenger *m, uint64_t account,
 
 /* ---- Background requests ----------------------------------------------------------------- */
 
-void inbound_lookup(struct messenger *m, uint64_t account, enum origin origin)
+void inbound_lookup(struct session_manager *m, uint64_t account, enum origin origin)
 {
-	struct messenger_contact *contact = inbound_contact(m, account, origin);
+	struct sessions_contact *contact = inbound_contact(m, account, origin);
 
 	if (!contact->list_outdated || origin < contact->inbound.origin)
 		contact->inbound.origin = origin;
@@ -106,23 +107,23 @@ void inbound_lookup(struct messenger *m, uint64_t account, enum origin origin)
 	requests_outdate(m, CALL_GET_LIST, account);
 }
 
-void inbound_expedite_lookup(struct messenger_contact *contact)
+void inbound_expedite_lookup(struct sessions_contact *contact)
 {
 	contact->want_list |= contact->list_outdated;
 }
 
-uint64_t inbound_budget_us(const struct messenger *m, enum origin origin)
+uint64_t inbound_budget_us(const struct session_manager *m, enum origin origin)
 {
 	return available_us(m, m->inbound.requests_us[origin], origin_rates[origin]);
 }
 
-uint64_t inbound_lookup_us(const struct messenger *m, const struct messenger_contact *contact)
+uint64_t inbound_lookup_us(const struct session_manager *m, const struct sessions_contact *contact)
 {
 	return max_u64(inbound_budget_us(m, contact->inbound.origin),
 		       available_us(m, contact->inbound.lookups_us, account_rate));
 }
 
-void inbound_charge(struct messenger *m, enum origin origin, struct messenger_contact *contact)
+void inbound_charge(struct session_manager *m, enum origin origin, struct sessions_contact *contact)
 {
 	uint64_t now = clock_us(m->cfg.clock);
 
@@ -133,19 +134,19 @@ void inbound_charge(struct messenger *m, enum origin origin, struct messenger_co
 
 /* ---- Automatic messages ------------------------------------------------------------------ */
 
-static void schedule_duties(struct messenger *m, uint64_t at_us)
+static void schedule_duties(struct session_manager *m, uint64_t at_us)
 {
 	if (!m->inbound.duties_us || at_us < m->inbound.duties_us)
 		m->inbound.duties_us = max_u64(at_us, 1);
 }
 
-void inbound_add_duty(struct messenger *m, struct messenger_contact *contact, enum duty duty)
+void inbound_add_duty(struct session_manager *m, struct sessions_contact *contact, enum duty duty)
 {
 	contact->inbound.due |= 1u << duty;
 	schedule_duties(m, available_us(m, contact->inbound.duties_us[duty], duty_rates[duty]));
 }
 
-static int perform_duty(struct messenger *m, const struct messenger_contact *contact,
+static int perform_duty(struct session_manager *m, const struct sessions_contact *contact,
 			enum duty duty)
 {
 	struct content request = { .kind = CONTENT_RETRY, .reason = CONTENT_NO_SENDER_KEY };
@@ -154,15 +155,15 @@ static int perform_duty(struct messenger *m, const struct messenger_contact *con
 	if (inbound_is_blocked(m, contact->account))
 		return 0;
 	if (duty == DUTY_HEARTBEAT)
-		return messenger_send_heartbeat(m, contact->account);
+		return sessions_send_heartbeat(m, contact->account);
 	if (duty == DUTY_REQUEST_KEYS)
-		return messenger_send(m, contact->account, &request, 0, &seq, NULL);
+		return sessions_send(m, contact->account, &request, 0, &seq, NULL);
 	MAP_FOREACH(slot, &m->groups)
 		groups_resend_keys(m, slot->val, contact);
 	return 0;
 }
 
-static void perform_duties(struct messenger *m, struct messenger_contact *contact)
+static void perform_duties(struct session_manager *m, struct sessions_contact *contact)
 {
 	struct inbound_contact *in = &contact->inbound;
 	uint64_t now = clock_us(m->cfg.clock);
@@ -187,7 +188,8 @@ static void perform_duties(struct messenger *m, struct messenger_contact *contac
 /* ---- Strangers --------------------------------------------------------------------------- */
 
 /* Those with pending work are bounded by the limits of that work. */
-static bool is_idle_stranger(const struct messenger *m, const struct messenger_contact *contact)
+static bool is_idle_stranger(const struct session_manager *m,
+			     const struct sessions_contact *contact)
 {
 	return contact->flags & CONTACT_FLAG_STRANGER && !contact->inbound.deferred.n &&
 	       !contact->list_outdated && !contact->want_history &&
@@ -195,13 +197,13 @@ static bool is_idle_stranger(const struct messenger *m, const struct messenger_c
 }
 
 /* Returns the least recently active stranger if there are too many, or else NULL. */
-static struct messenger_contact *excess_stranger(const struct messenger *m)
+static struct sessions_contact *excess_stranger(const struct session_manager *m)
 {
-	struct messenger_contact *oldest = NULL;
+	struct sessions_contact *oldest = NULL;
 	size_t n = 0;
 
 	MAP_FOREACH(slot, &m->contacts) {
-		struct messenger_contact *contact = slot->val;
+		struct sessions_contact *contact = slot->val;
 
 		if (!is_idle_stranger(m, contact))
 			continue;
@@ -213,19 +215,19 @@ static struct messenger_contact *excess_stranger(const struct messenger *m)
 }
 
 /* Their messages stay. Later ones in the lost sessions are requested again on acceptance. */
-static void forget_excess_strangers(struct messenger *m)
+static void forget_excess_strangers(struct session_manager *m)
 {
-	struct messenger_contact *contact;
+	struct sessions_contact *contact;
 
 	while ((contact = excess_stranger(m))) {
-		if (m->cfg.consent && consent(m, contact->account) == MESSENGER_ACCEPTED)
+		if (m->cfg.consent && consent(m, contact->account) == SESSIONS_ACCEPTED)
 			inbound_contact(m, contact->account, ORIGIN_CONTACT);
 		else
 			contacts_forget(m, contact);
 	}
 }
 
-bool inbound_poll(struct messenger *m)
+bool inbound_poll(struct session_manager *m)
 {
 	struct buf accounts = BUF_INIT;
 
@@ -237,7 +239,7 @@ bool inbound_poll(struct messenger *m)
 	m->inbound.duties_us = 0;
 	/* Sending may add entries to the map. */
 	MAP_FOREACH(slot, &m->contacts)
-		if (((const struct messenger_contact *)slot->val)->inbound.due)
+		if (((const struct sessions_contact *)slot->val)->inbound.due)
 			buf_u64(&accounts, slot->key);
 	for (size_t at = 0; at < accounts.len; at += 8)
 		perform_duties(m, contacts_find(m, get_u64(accounts.data + at)));

@@ -1,4 +1,4 @@
-/* Limits on what other accounts can make the messenger store, fetch and send. The table in
+/* Limits on what other accounts can make the session manager store, fetch and send. The table in
  * docs/internals/client-limits.md has the numbers.
  *
  *   inbound.c   consent, the budgets of lookups, automatic messages, and the keys of strangers
@@ -14,8 +14,8 @@
 
 #define INBOUND_STRANGERS_MAX 2000 /* strangers whose keys are kept */
 
-struct messenger_contact;
-struct messenger_group;
+struct sessions_contact;
+struct sessions_group;
 
 /* In order of priority. */
 enum origin {
@@ -25,8 +25,8 @@ enum origin {
 	ORIGINS
 };
 
-/* The messages that the messenger sends by itself. Each is idempotent, so a flag replaces a queue.
- * They are not stored, because the peer or the missing key causes them again. */
+/* The messages that the session manager sends by itself. Each is idempotent, so a flag replaces a
+ * queue. They are not stored, because the peer or the missing key causes them again. */
 enum duty { DUTY_HEARTBEAT, DUTY_REQUEST_KEYS, DUTY_RESEND_KEYS, DUTIES };
 
 /* ---- Deferred envelopes ------------------------------------------------------------------ */
@@ -57,24 +57,24 @@ struct deferred {
 };
 
 /* Indexes a decrypted KEYSTORE_DEFERRED row. deferred_resume() then schedules the work for all. */
-void deferred_load(struct messenger *m, const struct buf *row);
-void deferred_resume(struct messenger *m);
+void deferred_load(struct session_manager *m, const struct buf *row);
+void deferred_resume(struct session_manager *m);
 void deferred_free(struct deferred *d);
 
 /* Keeps an envelope, which waits for the sender key `key_id` unless that is 0. If its sender or its
- * origin has reached the limit, returns the result of messenger_on_unreadable() instead. */
-enum client_decrypt_result deferred_keep(struct messenger *m,
-					 const struct client_in_envelope *envelope,
-					 uint32_t key_id);
+ * origin has reached the limit, returns the result of sessions_on_unreadable() instead. */
+enum delivery_decrypt_result deferred_keep(struct session_manager *m,
+					   const struct delivery_in_envelope *envelope,
+					   uint32_t key_id);
 /* Deletes the envelope that is being retried, in the transaction that consumes it. */
-void deferred_consume(struct messenger *m);
+void deferred_consume(struct session_manager *m);
 /* Deletes the envelopes without reporting them. */
-void deferred_discard(struct messenger *m, struct deferred_queue *queue);
+void deferred_discard(struct session_manager *m, struct deferred_queue *queue);
 
 /* Decrypts the envelopes again, except those that wait for a sender key. */
-void deferred_retry(struct messenger *m, struct deferred_queue *queue);
+void deferred_retry(struct session_manager *m, struct deferred_queue *queue);
 /* Decrypts record n with its fetched body, which is empty if it was unavailable. */
-void deferred_retry_fetched(struct messenger *m, struct deferred_queue *queue, uint64_t n,
+void deferred_retry_fetched(struct session_manager *m, struct deferred_queue *queue, uint64_t n,
 			    const struct buf *body);
 
 /* ---- Consent and budgets ----------------------------------------------------------------- */
@@ -94,29 +94,30 @@ struct inbound {
 	bool count_strangers;	       /* there may be too many */
 };
 
-enum origin inbound_origin(const struct messenger *m, const struct client_record *r);
-bool inbound_is_blocked(const struct messenger *m, uint64_t account);
+enum origin inbound_origin(const struct session_manager *m, const struct client_record *r);
+bool inbound_is_blocked(const struct session_manager *m, uint64_t account);
 /* Returns false for a pending invitation. */
-bool inbound_group_is_accepted(const struct messenger *m, uint64_t group);
+bool inbound_group_is_accepted(const struct session_manager *m, uint64_t group);
 
 /* Returns the entry of an account that has caused work. A new one of ORIGIN_STRANGER is marked as
  * a stranger, and any other origin removes that mark. */
-struct messenger_contact *inbound_contact(struct messenger *m, uint64_t account,
-					  enum origin origin);
+struct sessions_contact *inbound_contact(struct session_manager *m, uint64_t account,
+					 enum origin origin);
 /* Schedules a lookup of the account's device list that no send has to wait for. */
-void inbound_lookup(struct messenger *m, uint64_t account, enum origin origin);
+void inbound_lookup(struct session_manager *m, uint64_t account, enum origin origin);
 /* Exempts such a lookup, if one is scheduled, from the budgets, and makes sends wait for it. */
-void inbound_expedite_lookup(struct messenger_contact *contact);
+void inbound_expedite_lookup(struct sessions_contact *contact);
 
 /* Return the time from which the origin's budget, or that and the account's, allow a request. */
-uint64_t inbound_budget_us(const struct messenger *m, enum origin origin);
-uint64_t inbound_lookup_us(const struct messenger *m, const struct messenger_contact *contact);
+uint64_t inbound_budget_us(const struct session_manager *m, enum origin origin);
+uint64_t inbound_lookup_us(const struct session_manager *m, const struct sessions_contact *contact);
 /* Charges a request to an origin, and to `contact` unless that is NULL. */
-void inbound_charge(struct messenger *m, enum origin origin, struct messenger_contact *contact);
+void inbound_charge(struct session_manager *m, enum origin origin,
+		    struct sessions_contact *contact);
 
 /* Schedules a duty. The caller has checked that the account may get automatic messages. */
-void inbound_add_duty(struct messenger *m, struct messenger_contact *contact, enum duty duty);
+void inbound_add_duty(struct session_manager *m, struct sessions_contact *contact, enum duty duty);
 /* Performs the duties that are due, and forgets excess strangers. Returns true if it has sent. */
-bool inbound_poll(struct messenger *m);
+bool inbound_poll(struct session_manager *m);
 
 #endif

@@ -1,19 +1,19 @@
 /* The end-to-end encryption state of one device: keys, contacts and groups.
  *
- * The messenger is the engine's cipher (client/delivery/cipher.h). It keeps its state in the key
- * store, and verifies everything that it receives from the server's key directory. Like the
+ * The session manager is the engine's cipher (client/delivery/cipher.h). It keeps its state in the
+ * key store, and verifies everything that it receives from the server's key directory. Like the
  * engine, it performs no I/O and is not thread-safe. To use it:
  *
- *   1. Call messenger_open(), which generates keys on first use.
- *   2. Pass messenger_cipher() to client_open(), then call messenger_attach().
- *   3. Send with messenger_send(). Decrypted content arrives in CLIENT_EV_RECORD events.
- *   4. In each loop iteration call messenger_poll(), and perform the HTTP requests returned
- *      by messenger_next_request().
+ *   1. Call sessions_open(), which generates keys on first use.
+ *   2. Pass sessions_cipher() to delivery_open(), then call sessions_attach().
+ *   3. Send with sessions_send(). Decrypted content arrives in DELIVERY_EV_RECORD events.
+ *   4. In each loop iteration call sessions_poll(), and perform the HTTP requests returned
+ *      by sessions_next_request().
  *
- * The messenger automatically:
+ * The session manager automatically:
  * - publishes the device list, and rotates and refills prekeys;
  * - pins each account's identity key on first use, and blocks sending to a verified contact
- *   whose key has changed until messenger_accept_identity() is called;
+ *   whose key has changed until sessions_accept_identity() is called;
  * - accepts only device lists that are correctly signed and newer than the stored one;
  * - re-encrypts a message after a device mismatch;
  * - requests missing sender keys, and serves such requests;
@@ -30,53 +30,53 @@
 #include "client/e2ee/vault.h"
 #include "client/http/http.h"
 
-#define MESSENGER_RESETS_MAX 10	     /* session renewals that one account can cause per day */
-#define MESSENGER_RETRY_MIN_MS 500   /* first backoff after a failed request */
-#define MESSENGER_RETRY_MAX_MS 30000 /* limit of that backoff, which doubles */
-#define MESSENGER_REQUESTS_MAX 8     /* HTTP requests in flight */
-#define MESSENGER_TRIES_MAX 20	     /* rejected requests before waiting messages fail */
+#define SESSIONS_RESETS_MAX 10	    /* session renewals that one account can cause per day */
+#define SESSIONS_RETRY_MIN_MS 500   /* first backoff after a failed request */
+#define SESSIONS_RETRY_MAX_MS 30000 /* limit of that backoff, which doubles */
+#define SESSIONS_REQUESTS_MAX 8	    /* HTTP requests in flight */
+#define SESSIONS_TRIES_MAX 20	    /* rejected requests before waiting messages fail */
 
-struct messenger;
+struct session_manager;
 
-enum messenger_event_type {
-	MESSENGER_EV_NEW_CONTACT, /* an account's identity key was pinned */
-	MESSENGER_EV_DEVICES,	  /* an account's device list changed */
+enum sessions_event_type {
+	SESSIONS_EV_NEW_CONTACT, /* an account's identity key was pinned */
+	SESSIONS_EV_DEVICES,	 /* an account's device list changed */
 	/* An account's identity key changed, through re-registration or an attack. The user
 	 * should compare safety numbers. */
-	MESSENGER_EV_IDENTITY,
-	MESSENGER_EV_ALARM, /* data from the server failed verification; see `reason` */
-	MESSENGER_EV_READY, /* this device's list and prekeys are published */
+	SESSIONS_EV_IDENTITY,
+	SESSIONS_EV_ALARM, /* data from the server failed verification; see `reason` */
+	SESSIONS_EV_READY, /* this device's list and prekeys are published */
 	/* This device is not on the account's device list. The user must now link it from the
 	 * primary device. */
-	MESSENGER_EV_UNLISTED,
+	SESSIONS_EV_UNLISTED,
 	/* A device list lookup completed, whether or not it found a list. */
-	MESSENGER_EV_LOOKED_UP,
-	MESSENGER_EV_CAUGHT_UP, /* deferred work completed; see messenger_pending_count() */
+	SESSIONS_EV_LOOKED_UP,
+	SESSIONS_EV_CAUGHT_UP, /* deferred work completed; see sessions_pending_count() */
 	/* The chat or control message in `record` could not be decrypted (see `reason`), but its
-	 * sender can send it again. A CLIENT_EV_RECORD follows, at once or when a key arrives. */
-	MESSENGER_EV_UNREADABLE,
-	MESSENGER_EV_SENDER_GONE, /* likewise, but the sender's account no longer exists */
+	 * sender can send it again. A DELIVERY_EV_RECORD follows, at once or when a key arrives. */
+	SESSIONS_EV_UNREADABLE,
+	SESSIONS_EV_SENDER_GONE, /* likewise, but the sender's account no longer exists */
 	/* A state message or history chunk that was encrypted for this device is undecryptable. */
-	MESSENGER_EV_STATE_UNREADABLE,
-	MESSENGER_EV_GROUP_DONE,     /* the requested change of group `account` succeeded */
-	MESSENGER_EV_GROUP_REJECTED, /* it failed; `reason` is the problem name */
+	SESSIONS_EV_STATE_UNREADABLE,
+	SESSIONS_EV_GROUP_DONE,	    /* the requested change of group `account` succeeded */
+	SESSIONS_EV_GROUP_REJECTED, /* it failed; `reason` is the problem name */
 	/* `change`, made by any member, was verified and applied to group `account`. */
-	MESSENGER_EV_GROUP_CHANGE,
-	MESSENGER_EV_UNSEEN_CHANGE, /* likewise, but this account was no member at the time */
+	SESSIONS_EV_GROUP_CHANGE,
+	SESSIONS_EV_UNSEEN_CHANGE, /* likewise, but this account was no member at the time */
 	/* `record` belongs to a group that the server has marked as an invitation. */
-	MESSENGER_EV_INVITATION,
-	MESSENGER_EV_GROUP_FORGOTTEN, /* see messenger_forget_group() */
-	MESSENGER_EV_GROUP_DENIED,    /* see messenger_group_denied() */
+	SESSIONS_EV_INVITATION,
+	SESSIONS_EV_GROUP_FORGOTTEN, /* see sessions_forget_group() */
+	SESSIONS_EV_GROUP_DENIED,    /* see sessions_group_denied() */
 	/* The account state was updated at `time_ms`, so read markers may have advanced. */
-	MESSENGER_EV_READ_MARKERS,
-	MESSENGER_EV_FORGOTTEN, /* a stranger's keys were discarded, to make room for others */
-	/* messenger_open() found a corrupt row, whose content `reason` describes. The row was
+	SESSIONS_EV_READ_MARKERS,
+	SESSIONS_EV_FORGOTTEN, /* a stranger's keys were discarded, to make room for others */
+	/* sessions_open() found a corrupt row, whose content `reason` describes. The row was
 	 * either restored from its spare copy or discarded (row_repair.c). */
-	MESSENGER_EV_ROW_RESTORED,
-	MESSENGER_EV_ROW_LOST,
+	SESSIONS_EV_ROW_RESTORED,
+	SESSIONS_EV_ROW_LOST,
 };
-struct messenger_event {
-	enum messenger_event_type type;
+struct sessions_event {
+	enum sessions_event_type type;
 	uint64_t account;
 	const char *reason;
 	const struct groupchange *change;
@@ -87,173 +87,175 @@ struct messenger_event {
 };
 
 /* The user's decision about the conversation with an account or a group. */
-enum messenger_consent { MESSENGER_PENDING, MESSENGER_ACCEPTED, MESSENGER_BLOCKED };
+enum sessions_consent { SESSIONS_PENDING, SESSIONS_ACCEPTED, SESSIONS_BLOCKED };
 
-struct messenger_config {
+struct sessions_config {
 	uint64_t account;
 	uint32_t device;
 	const struct vault *vault;
-	struct client_store *store; /* the engine's store; open the messenger first */
+	struct client_store *store; /* the engine's store; open the session manager first */
 	struct clock *clock;
 	struct rand *rand;
 	struct content_format format;
-	/* The callback must not call into the messenger or the engine. */
-	void (*event)(void *arg, const struct messenger_event *ev);
-	/* Optional; without it everything is accepted. It must not call into the messenger, apart
-	 * from getters. */
-	enum messenger_consent (*consent)(void *arg, uint64_t conversation);
+	/* The callback must not call into the session manager or the engine. */
+	void (*event)(void *arg, const struct sessions_event *ev);
+	/* Optional; without it everything is accepted. It must not call into the session manager,
+	 * apart from getters. */
+	enum sessions_consent (*consent)(void *arg, uint64_t conversation);
 	void *arg;
 };
 
-/* Message counters since messenger_open(). */
-struct messenger_counts {
+/* Message counters since sessions_open(). */
+struct sessions_counts {
 	uint64_t decrypted, unreadable, duplicates, invalid; /* received messages, by result */
 	uint64_t reencrypted; /* messages encrypted again after a device mismatch */
 };
 
-/* Loads the messenger from the store. The vault, store, clock and generator must outlive it.
+/* Loads the session manager from the store. The vault, store, clock and generator must outlive it.
  * Returns ERR_CHECKSUM if the vault's key does not match the store, or a decoding or store
  * error. */
-int messenger_open(struct messenger **out, const struct messenger_config *cfg, struct err *e);
-void messenger_free(struct messenger *m);
-struct client_cipher *messenger_cipher(struct messenger *m);
-void messenger_attach(struct messenger *m, struct client *c);
+int sessions_open(struct session_manager **out, const struct sessions_config *cfg, struct err *e);
+void sessions_free(struct session_manager *m);
+struct delivery_cipher *sessions_cipher(struct session_manager *m);
+void sessions_attach(struct session_manager *m, struct delivery_engine *c);
 
 /* Sets the content's conversation and time, and its message ID if that is zero, and adds it to
  * the outbox. `to` is an account or a group. `ttl` is in seconds; 0 selects the server's
- * default. Returns the errors of content_encode() and client_send(). */
-int messenger_send(struct messenger *m, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
-		   struct err *e);
+ * default. Returns the errors of content_encode() and delivery_send(). */
+int sessions_send(struct session_manager *m, uint64_t to, struct content *c, uint32_t ttl,
+		  uint64_t *seq, struct err *e);
 
 /* Sends an OMEMO empty message, which makes the recipient advance its DH ratchet. */
-int messenger_send_heartbeat(struct messenger *m, uint64_t account);
+int sessions_send_heartbeat(struct session_manager *m, uint64_t account);
 
 /* Returns true if a record may cause an automatic message: its sender is not blocked, and either
  * the server or this device knows that the user has accepted its conversation. */
-bool messenger_may_respond(const struct messenger *m, const struct client_record *r);
+bool sessions_may_respond(const struct session_manager *m, const struct client_record *r);
 
-/* Starts a new session with a device, unless its account has caused MESSENGER_RESETS_MAX renewals
+/* Starts a new session with a device, unless its account has caused SESSIONS_RESETS_MAX renewals
  * today. This claims a prekey, which the account can notice. */
-void messenger_renew_session(struct messenger *m, uint64_t account, uint32_t device);
+void sessions_renew_session(struct session_manager *m, uint64_t account, uint32_t device);
 /* Returns true until the first attempt at that has ended. */
-bool messenger_renewal_pending(const struct messenger *m, uint64_t account);
+bool sessions_renewal_pending(const struct session_manager *m, uint64_t account);
 
-/* Applies the messenger's share of the effects of a chat or control message that was not
+/* Applies the session manager's share of the effects of a chat or control message that was not
  * decrypted or understood when its record arrived. */
-void messenger_replay(struct messenger *m, const struct client_record *r, const struct content *c);
+void sessions_replay(struct session_manager *m, const struct client_record *r,
+		     const struct content *c);
 
 /* Returns the Unix time, by this device's clock, at which the server stamped a message. Its age is
  * the lower of two estimates: one by the server's clock, and one from the sender's `sent_ms`. Thus
  * neither the server nor one wrong clock can make it expire early, or keep it indefinitely. */
-uint64_t messenger_local_time(const struct messenger *m, uint64_t server_ms, uint64_t sent_ms);
+uint64_t sessions_local_time(const struct session_manager *m, uint64_t server_ms, uint64_t sent_ms);
 
 /* The data that a newly linked device receives from the primary device. */
-struct messenger_grant {
+struct sessions_grant {
 	const void *list; /* signed device list that includes this device */
 	size_t list_len;
-	/* 32 bytes; see messenger_state_key() */
+	/* 32 bytes; see sessions_state_key() */
 	const uint8_t *state_key;
 };
 /* Initializes an empty store with the keys used for registration (g is NULL) or linking. Call
- * it before messenger_open(). Returns ERR_SIGNATURE if the granted list is not correctly signed
+ * it before sessions_open(). Returns ERR_SIGNATURE if the granted list is not correctly signed
  * or lacks this device. */
-int messenger_import_identity(const struct messenger_config *cfg, const struct device_identity *id,
-			      const struct messenger_grant *g, struct err *e);
+int sessions_import_identity(const struct sessions_config *cfg, const struct device_identity *id,
+			     const struct sessions_grant *g, struct err *e);
 
 /* Signs a POST /v1/tokens/refresh request with the device's auth key. `current` is the current
  * refresh secret, and `next` the SHA-256 of its successor. */
-void messenger_sign_refresh(const struct messenger *m, const uint8_t current[32],
-			    const uint8_t next[32], uint8_t signature[64]);
-/* Returns this device's keys, for client_request.signer. Valid until messenger_free(). */
-const struct device_identity *messenger_identity(const struct messenger *m);
+void sessions_sign_refresh(const struct session_manager *m, const uint8_t current[32],
+			   const uint8_t next[32], uint8_t signature[64]);
+/* Returns this device's keys, for client_request.signer. Valid until sessions_free(). */
+const struct device_identity *sessions_identity(const struct session_manager *m);
 /* Decodes the same keys from a row of a store that is only being read. The caller wipes *id.
  * Returns 0, ERR_NOT_FOUND if the row holds something else, or a decryption or format error. */
-int messenger_read_identity(const struct vault *v, const struct client_row *row,
-			    struct device_identity *id);
+int sessions_read_identity(const struct vault *v, const struct client_row *row,
+			   struct device_identity *id);
 
 /* Decrypts a message body from the local store and appends it to `content`, which the caller
  * must wipe. Returns 0 or ERR_CHECKSUM. */
-int messenger_decrypt_stored(const struct vault *v, const uint8_t mid[16], const void *stored,
-			     size_t n, struct buf *content);
+int sessions_decrypt_stored(const struct vault *v, const uint8_t mid[16], const void *stored,
+			    size_t n, struct buf *content);
 
 /* ---- event loop integration -------------------------------------------------------------- */
 
 /* If an HTTP request is due, fills *r and returns the request's number, from 1 to
- * MESSENGER_REQUESTS_MAX. Otherwise returns 0. The caller adds the access token, performs the
- * request and calls messenger_on_response() exactly once. *r is valid until then. */
-unsigned messenger_next_request(struct messenger *m, struct client_request *r);
+ * SESSIONS_REQUESTS_MAX. Otherwise returns 0. The caller adds the access token, performs the
+ * request and calls sessions_on_response() exactly once. *r is valid until then. */
+unsigned sessions_next_request(struct session_manager *m, struct client_request *r);
 /* Returns true if a request is in flight, other than the retry of one that has failed. */
-bool messenger_awaits_response(const struct messenger *m);
+bool sessions_awaits_response(const struct session_manager *m);
 
 /* Reports the response. `status` is 0 if none arrived, and retry_s is its Retry-After or 0. */
-void messenger_on_response(struct messenger *m, unsigned request, unsigned status, const char *body,
-			   size_t n, uint64_t retry_s);
+void sessions_on_response(struct session_manager *m, unsigned request, unsigned status,
+			  const char *body, size_t n, uint64_t retry_s);
 
 /* Returns true if `status` is a normal response to the request in flight, although it is an error
  * status. Such a response should not be reported to the user. */
-bool messenger_failure_expected(const struct messenger *m, unsigned request, unsigned status);
+bool sessions_failure_expected(const struct session_manager *m, unsigned request, unsigned status);
 
 /* Performs deferred work, such as distributing keys. Call it once per
  * loop iteration, outside engine callbacks. Returns true if the engine may have new output. */
-bool messenger_poll(struct messenger *m);
+bool sessions_poll(struct session_manager *m);
 
-/* Returns the monotonic time at which the messenger must be polled again. */
-uint64_t messenger_deadline_us(const struct messenger *m);
+/* Returns the monotonic time at which the session manager must be polled again. */
+uint64_t sessions_deadline_us(const struct session_manager *m);
 
 /* Reports that the engine has connected, which ends the backoffs that an outage has caused. */
-void messenger_on_connected(struct messenger *m);
+void sessions_on_connected(struct session_manager *m);
 
 /* Reports that the inbox has been read to its end, so that used one-time prekeys can be wiped. */
-void messenger_caught_up(struct messenger *m);
+void sessions_caught_up(struct session_manager *m);
 
 /* ---- this account's devices -------------------------------------------------------------- */
 
 /* Adds a device to the device list, unless it is present, and schedules the list's publication.
  * `proof` comes from devlist_prove() on the new device. Returns ERR_PERM if this is not the
  * primary device, ERR_FULL if the list is full, or ERR_SIGNATURE for an invalid proof. */
-int messenger_add_device(struct messenger *m, uint32_t device, const uint8_t ik[32],
-			 const uint8_t auth[32], const uint8_t proof[64], struct err *e);
+int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_t ik[32],
+			const uint8_t auth[32], const uint8_t proof[64], struct err *e);
 
 /* Removes a device from the list. Senders that see the new list stop encrypting for the device
  * and rotate their sender keys. Returns ERR_PERM if this is not the primary device, or is the
  * device to be removed. */
-int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e);
+int sessions_remove_device(struct session_manager *m, uint32_t device, struct err *e);
 
 /* Reports which devices are registered on the server. The others are omitted from the next
  * device list, which the server would otherwise reject. */
-void messenger_set_registered_devices(struct messenger *m, const uint32_t *devices, unsigned n);
+void sessions_set_registered_devices(struct session_manager *m, const uint32_t *devices,
+				     unsigned n);
 /* On the primary device, schedules that list now if it would omit any device. */
-int messenger_remove_unregistered_devices(struct messenger *m, struct err *e);
-void messenger_encode_own_list(const struct messenger *m, struct buf *out);
+int sessions_remove_unregistered_devices(struct session_manager *m, struct err *e);
+void sessions_encode_own_list(const struct session_manager *m, struct buf *out);
 
 /* Returns true if there is a session with another device of this account, so that a message will
  * not omit it. Otherwise claims its prekeys, with a backoff, for as long as the calls continue. */
-bool messenger_reach_device(struct messenger *m, uint32_t device);
+bool sessions_reach_device(struct session_manager *m, uint32_t device);
 /* Returns true if the last such claim has found no prekeys. */
-bool messenger_lacks_prekeys(const struct messenger *m, uint32_t device);
+bool sessions_lacks_prekeys(const struct session_manager *m, uint32_t device);
 
 /* Returns true if this device holds the account identity key. */
-bool messenger_is_primary(const struct messenger *m);
+bool sessions_is_primary(const struct session_manager *m);
 /* Returns true if this account has another device that is not known to be removed. */
-bool messenger_has_other_devices(const struct messenger *m);
+bool sessions_has_other_devices(const struct session_manager *m);
 
 /* Returns true if the server has this device's prekeys and the latest device list. */
-bool messenger_published(const struct messenger *m);
+bool sessions_published(const struct session_manager *m);
 
 /* Returns how many attempts to publish them have failed in a row, and sets *status to the HTTP
- * status of the last one, or 0. messenger_retry_publication() resets the count and the backoff. */
-unsigned messenger_publish_failures(const struct messenger *m, unsigned *status);
-void messenger_retry_publication(struct messenger *m);
+ * status of the last one, or 0. sessions_retry_publication() resets the count and the backoff. */
+unsigned sessions_publish_failures(const struct session_manager *m, unsigned *status);
+void sessions_retry_publication(struct session_manager *m);
 
 /* Returns the state key, generating it if necessary. The account's devices share this secret, and
  * derive from it the key that encrypts the account state snapshot (account_state.h). */
-void messenger_state_key(struct messenger *m, uint8_t key[32]);
+void sessions_state_key(struct session_manager *m, uint8_t key[32]);
 
 /* ---- groups --------------------------------------------------------------- */
 
 /* A requested group change. Set only the fields that the action uses
  * (base/proto/group_change.h). */
-struct messenger_group_request {
+struct sessions_group_request {
 	enum groupchange_action action;
 	const uint64_t *accounts; /* in any order */
 	unsigned n;
@@ -269,55 +271,56 @@ struct messenger_group_request {
 	bool only_if_absent;
 };
 /* Starts a group change. To create a group, pass a new random group ID. The result is reported
- * by MESSENGER_EV_GROUP_DONE or MESSENGER_EV_GROUP_REJECTED, and messages to the group wait
+ * by SESSIONS_EV_GROUP_DONE or SESSIONS_EV_GROUP_REJECTED, and messages to the group wait
  * until then. Returns ERR_INVALID, or ERR_FULL if another change is pending.
  *
  * The approval of a re-registered member is rejected with "unverified" unless the user has
  * verified that member's new identity. */
-int messenger_group_change(struct messenger *m, uint64_t group,
-			   const struct messenger_group_request *request, struct err *e);
+int sessions_group_change(struct session_manager *m, uint64_t group,
+			  const struct sessions_group_request *request, struct err *e);
 
 /* Fills *out with the group's current invitation, without a title. Returns false if there is
  * none or if this device does not know its seed. */
-bool messenger_group_invite(const struct messenger *m, uint64_t group, struct invitation *out);
+bool sessions_group_invite(const struct session_manager *m, uint64_t group, struct invitation *out);
 
 /* Handles the server's "group-changed" event, or any other sign that the group has newer changes.
  * n is 0 if the change is not included. */
-void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *change, size_t n);
+void sessions_on_group_notice(struct session_manager *m, uint64_t group, const void *change,
+			      size_t n);
 
-enum messenger_group_status {
-	MESSENGER_GROUP_CURRENT,  /* no newer change is known to exist */
-	MESSENGER_GROUP_FETCHING, /* changes are being fetched or verified */
-	MESSENGER_GROUP_REJECTED, /* the server's history failed verification */
+enum sessions_group_status {
+	SESSIONS_GROUP_CURRENT,	 /* no newer change is known to exist */
+	SESSIONS_GROUP_FETCHING, /* changes are being fetched or verified */
+	SESSIONS_GROUP_REJECTED, /* the server's history failed verification */
 };
-enum messenger_group_status messenger_group_status(const struct messenger *m, uint64_t group);
+enum sessions_group_status sessions_group_status(const struct session_manager *m, uint64_t group);
 /* Returns true if the group may have changes that are not verified yet. Other accounts can keep it
  * so, and therefore nothing but that group may wait for this. */
-bool messenger_group_is_behind(const struct messenger *m, uint64_t group);
+bool sessions_group_is_behind(const struct session_manager *m, uint64_t group);
 /* Returns true if the server has refused the last fetch, as it does for non-members. */
-bool messenger_group_denied(const struct messenger *m, uint64_t group);
+bool sessions_group_denied(const struct session_manager *m, uint64_t group);
 
 /* Reports the epoch and hash of the history that a member has verified, as received from that
  * member in an encrypted message. If this device has rejected the history because it lacks the keys
  * of an erased account, this has the effect of a change signed by that member. If this device has
- * another history of the same length, it raises MESSENGER_EV_ALARM. */
-void messenger_group_confirm(struct messenger *m, uint64_t group, uint64_t account, uint32_t epoch,
-			     const uint8_t hash[SHA256_LEN]);
+ * another history of the same length, it raises SESSIONS_EV_ALARM. */
+void sessions_group_confirm(struct session_manager *m, uint64_t group, uint64_t account,
+			    uint32_t epoch, const uint8_t hash[SHA256_LEN]);
 
 /* Deletes the state, the keys and the deferred envelopes of a group in which this device has never
  * sent. Returns false, and does nothing, while a request or a change is in progress for it. */
-bool messenger_forget_group(struct messenger *m, uint64_t group);
+bool sessions_forget_group(struct session_manager *m, uint64_t group);
 
 /* Returns the group's state, which is valid until the group changes, or NULL if it is unknown. */
-const struct groupstate *messenger_group_state(const struct messenger *m, uint64_t group);
+const struct groupstate *sessions_group_state(const struct session_manager *m, uint64_t group);
 
 /* Decodes a group's state from a row, for read-only users of the store. Returns ERR_NOT_FOUND
  * if the row belongs to another table. */
-int messenger_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s);
+int sessions_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s);
 
 /* ---- contacts ---------------------------------------------------------------------------- */
 
-struct messenger_contact_info {
+struct sessions_contact_info {
 	bool known;	  /* a device list is pinned */
 	bool verified;	  /* the user has compared safety numbers */
 	bool changed;	  /* the identity key changed and has not been accepted */
@@ -333,45 +336,46 @@ struct messenger_contact_info {
 	} device[6];
 };
 /* Describes an account, which may be the device's own. */
-void messenger_get_contact(const struct messenger *m, uint64_t account,
-			   struct messenger_contact_info *out);
+void sessions_get_contact(const struct session_manager *m, uint64_t account,
+			  struct sessions_contact_info *out);
 
-/* Decodes the same description from a row of messenger_contact_table(), for read-only users of the
+/* Decodes the same description from a row of sessions_contact_table(), for read-only users of the
  * store. Leaves *out unchanged if the row is not valid. */
-void messenger_read_contact(const struct vault *v, const struct client_row *row,
-			    struct messenger_contact_info *out);
-uint8_t messenger_contact_table(void);
+void sessions_read_contact(const struct vault *v, const struct client_row *row,
+			   struct sessions_contact_info *out);
+uint8_t sessions_contact_table(void);
 
 /* Returns the latest verified tree head of the account's key log, or NULL, and sets *key to the
- * log's public key. Both are valid until the next call into the messenger. */
-const struct keylog_head *messenger_key_log_head(const struct messenger *m, uint64_t account,
-						 const uint8_t **key);
+ * log's public key. Both are valid until the next call into the session manager. */
+const struct keylog_head *sessions_key_log_head(const struct session_manager *m, uint64_t account,
+						const uint8_t **key);
 
 /* Discards the pinned key logs, so that the next ones are trusted on first use. Call it only
  * when the user has reliably learned that the cluster was restored from a backup. */
-int messenger_key_log_reset(struct messenger *m, struct err *e);
+int sessions_key_log_reset(struct session_manager *m, struct err *e);
 
 /* Accepts an account's current identity key. `verified` records whether the user compared
  * safety numbers. Returns ERR_NOT_FOUND if no key is known, or a store error. */
-int messenger_accept_identity(struct messenger *m, uint64_t account, bool verified, struct err *e);
+int sessions_accept_identity(struct session_manager *m, uint64_t account, bool verified,
+			     struct err *e);
 
 /* Schedules a lookup of the account's latest device list. */
-void messenger_lookup(struct messenger *m, uint64_t account);
+void sessions_lookup(struct session_manager *m, uint64_t account);
 /* Returns true until that lookup has completed or was given up. */
-bool messenger_lookup_pending(const struct messenger *m, uint64_t account);
+bool sessions_lookup_pending(const struct session_manager *m, uint64_t account);
 
 /* Returns 1 if the account has published keys, 0 if it has not, or -1 if that is not yet known. */
-int messenger_has_keys(const struct messenger *m, uint64_t account);
+int sessions_has_keys(const struct session_manager *m, uint64_t account);
 
-/* Returns the number of deferred envelopes and unfinished checks. It is 0 once the messenger
+/* Returns the number of deferred envelopes and unfinished checks. It is 0 once the session manager
  * has caught up. Work that waits for a limit on other accounts, or for a shard that keeps
  * failing, does not count. */
-size_t messenger_pending_count(const struct messenger *m);
+size_t sessions_pending_count(const struct session_manager *m);
 
 /* Refetches this account's device list and prekey count, after a server event about them. */
-void messenger_refresh(struct messenger *m);
-bool messenger_ready(const struct messenger *m);    /* this device's keys are published */
-bool messenger_unlisted(const struct messenger *m); /* see MESSENGER_EV_UNLISTED */
-const struct messenger_counts *messenger_counts(const struct messenger *m);
+void sessions_refresh(struct session_manager *m);
+bool sessions_ready(const struct session_manager *m);	 /* this device's keys are published */
+bool sessions_unlisted(const struct session_manager *m); /* see SESSIONS_EV_UNLISTED */
+const struct sessions_counts *sessions_counts(const struct session_manager *m);
 
 #endif

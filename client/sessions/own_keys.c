@@ -9,12 +9,12 @@
 #define FIRST_EPOCH_ROW 2
 #define BACKLOG_BYTES_MAX (64 * DEVLIST_BYTES_MAX)
 
-void messenger_store_keyring(struct messenger *m)
+void sessions_store_keyring(struct session_manager *m)
 {
 	struct buf b = BUF_INIT;
 
 	keyring_encode(&m->keyring, &b);
-	messenger_row_put(m, KEYSTORE_KEYRING, 0, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_KEYRING, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
@@ -24,27 +24,27 @@ static void set_default_suites(struct devlist_device *d)
 	d->suites[1] = SUITE_CLASSIC;
 }
 
-void messenger_set_first_epoch(struct messenger *m, uint32_t epoch)
+void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch)
 {
 	uint8_t row[4];
 
 	put_u32(row, epoch);
-	messenger_row_put(m, KEYSTORE_PUBLISHED, FIRST_EPOCH_ROW, 0, row, sizeof row);
+	sessions_row_put(m, KEYSTORE_PUBLISHED, FIRST_EPOCH_ROW, 0, row, sizeof row);
 }
 
-uint32_t messenger_first_epoch(const struct messenger *m)
+uint32_t sessions_first_epoch(const struct session_manager *m)
 {
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_PUBLISHED, FIRST_EPOCH_ROW, 0, &b);
+	int rv = sessions_row_get(m, KEYSTORE_PUBLISHED, FIRST_EPOCH_ROW, 0, &b);
 	uint32_t epoch = rv == 0 && b.len == 4 ? get_u32(b.data) : 0;
 
 	buf_release(&b);
 	return epoch;
 }
 
-void messenger_create_own_list(struct messenger *m, const struct devlist *before)
+void sessions_create_own_list(struct session_manager *m, const struct devlist *before)
 {
-	struct messenger_contact *contact = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *contact = contacts_find_or_add(m, m->cfg.account);
 	struct devlist *l = &contact->list;
 	struct devlist_device *d = &l->devices[0];
 	uint8_t previous[SHA256_LEN] = { 0 };
@@ -56,7 +56,7 @@ void messenger_create_own_list(struct messenger *m, const struct devlist *before
 	l->account = m->cfg.account;
 	l->epoch = epoch;
 	memcpy(l->previous, previous, sizeof l->previous);
-	l->day = (uint32_t)(messenger_now_ms(m) / DAY_MS);
+	l->day = (uint32_t)(sessions_now_ms(m) / DAY_MS);
 	memcpy(l->aik, m->aik.public, sizeof l->aik);
 	l->n = 1;
 	d->device = m->cfg.device;
@@ -68,50 +68,50 @@ void messenger_create_own_list(struct messenger *m, const struct devlist *before
 	devlist_sign(l, &m->aik);
 	contact->has_list = true;
 	contacts_store_entry(m, contact);
-	messenger_set_first_epoch(m, epoch);
+	sessions_set_first_epoch(m, epoch);
 	if (before)
-		messenger_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
+		sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
 }
 
-void messenger_resign_primary(struct messenger *m)
+void sessions_resign_primary(struct session_manager *m)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 
-	messenger_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, NULL, 0);
-	messenger_row_put(m, KEYSTORE_CONTACT, m->cfg.account, 0, NULL, 0);
-	messenger_set_first_epoch(m, 0);
+	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_CONTACT, m->cfg.account, 0, NULL, 0);
+	sessions_set_first_epoch(m, 0);
 	sign_key_wipe(&m->aik);
 	m->primary = own_account->has_list = false;
-	messenger_lookup(m, m->cfg.account);
+	sessions_lookup(m, m->cfg.account);
 }
 
-static void store_identity(struct messenger *m)
+static void store_identity(struct session_manager *m)
 {
 	struct buf b = BUF_INIT;
 
 	m->self.account = m->cfg.account;
 	m->self.device = m->cfg.device;
 	identity_encode(&m->self, &b);
-	messenger_row_put(m, KEYSTORE_IDENTITY, 0, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_IDENTITY, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
 /* Generates the account identity key, assuming that this is the account's first device. */
-static void create_account(struct messenger *m)
+static void create_account(struct session_manager *m)
 {
 	sign_key_generate(&m->aik, m->cfg.rand);
 	m->primary = true;
-	messenger_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, m->aik.secret, SIGN_SEED_LEN);
-	messenger_create_own_list(m, NULL);
+	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, m->aik.secret, SIGN_SEED_LEN);
+	sessions_create_own_list(m, NULL);
 }
 
 /* Stores the state key and pins the device list that the primary device granted. */
-static int join_account(struct messenger *m, const struct messenger_grant *g, struct err *e)
+static int join_account(struct session_manager *m, const struct sessions_grant *g, struct err *e)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	int rv;
 
-	messenger_row_put(m, KEYSTORE_STATE_KEY, 0, 0, g->state_key, 32);
+	sessions_row_put(m, KEYSTORE_STATE_KEY, 0, 0, g->state_key, 32);
 	rv = contacts_accept_list(m, own_account, g->list, g->list_len);
 	return rv ? err_set(e, ERR_SIGNATURE,
 			    "cannot link device: the granted device list "
@@ -119,10 +119,10 @@ static int join_account(struct messenger *m, const struct messenger_grant *g, st
 		    0;
 }
 
-int messenger_import_identity(const struct messenger_config *cfg, const struct device_identity *id,
-			      const struct messenger_grant *g, struct err *e)
+int sessions_import_identity(const struct sessions_config *cfg, const struct device_identity *id,
+			     const struct sessions_grant *g, struct err *e)
 {
-	struct messenger *m = xcalloc(1, sizeof *m);
+	struct session_manager *m = xcalloc(1, sizeof *m);
 	int rv = 0;
 
 	prim_init();
@@ -138,12 +138,12 @@ int messenger_import_identity(const struct messenger_config *cfg, const struct d
 		create_account(m);
 	if (!rv)
 		rv = cfg->store->ops->sync(cfg->store, e);
-	messenger_free(m);
+	sessions_free(m);
 	return rv;
 }
 
-void messenger_sign_refresh(const struct messenger *m, const uint8_t current[32],
-			    const uint8_t next[32], uint8_t signature[64])
+void sessions_sign_refresh(const struct session_manager *m, const uint8_t current[32],
+			   const uint8_t next[32], uint8_t signature[64])
 {
 	struct buf b = BUF_INIT;
 
@@ -155,15 +155,15 @@ void messenger_sign_refresh(const struct messenger *m, const uint8_t current[32]
 	prim_wipe_buf(&b);
 }
 
-const struct device_identity *messenger_identity(const struct messenger *m)
+const struct device_identity *sessions_identity(const struct session_manager *m)
 {
 	return &m->self;
 }
 
-int messenger_load_own_keys(struct messenger *m, struct err *e)
+int sessions_load_own_keys(struct session_manager *m, struct err *e)
 {
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_IDENTITY, 0, 0, &b);
+	int rv = sessions_row_get(m, KEYSTORE_IDENTITY, 0, 0, &b);
 
 	if (rv == ERR_NOT_FOUND) {
 		identity_generate(&m->self, SUITES_ALL, m->cfg.rand);
@@ -176,16 +176,16 @@ int messenger_load_own_keys(struct messenger *m, struct err *e)
 	else
 		err_set(e, rv, "cannot decrypt the key store: the key file does not match it");
 	prim_wipe_buf(&b);
-	if (!rv && messenger_row_get(m, KEYSTORE_ACCOUNT_KEY, 0, 0, &b) == 0 &&
+	if (!rv && sessions_row_get(m, KEYSTORE_ACCOUNT_KEY, 0, 0, &b) == 0 &&
 	    b.len == SIGN_SEED_LEN) {
 		sign_key_from_seed(&m->aik, b.data);
 		m->primary = true;
 	}
 	prim_wipe_buf(&b);
-	if (!rv && messenger_row_get(m, KEYSTORE_KEYRING, 0, 0, &b) == 0)
+	if (!rv && sessions_row_get(m, KEYSTORE_KEYRING, 0, 0, &b) == 0)
 		rv = keyring_decode(&m->keyring, b.data, b.len, e);
 	prim_wipe_buf(&b);
-	if (!rv && messenger_row_get(m, KEYSTORE_PUBLISHED, 0, 0, &b) == 0 && b.len == 4)
+	if (!rv && sessions_row_get(m, KEYSTORE_PUBLISHED, 0, 0, &b) == 0 && b.len == 4)
 		m->published_epoch = get_u32(b.data);
 	buf_release(&b);
 	return rv;
@@ -193,16 +193,16 @@ int messenger_load_own_keys(struct messenger *m, struct err *e)
 
 /* ---- adding and removing devices --------------------------------------------------------- */
 
-static int sign_list(struct messenger *m, struct devlist *l, struct err *e)
+static int sign_list(struct session_manager *m, struct devlist *l, struct err *e)
 {
 	l->has_succession = false;
-	l->day = (uint32_t)(messenger_now_ms(m) / DAY_MS);
+	l->day = (uint32_t)(sessions_now_ms(m) / DAY_MS);
 	devlist_sign(l, &m->aik);
 	return devlist_verify(l, e);
 }
 
 /* Stores the current list together with its unpublished predecessors. */
-static int store_lists(struct messenger *m, struct messenger_contact *own_account,
+static int store_lists(struct session_manager *m, struct sessions_contact *own_account,
 		       const struct devlist *l, const struct buf *backlog, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
@@ -212,7 +212,7 @@ static int store_lists(struct messenger *m, struct messenger_contact *own_accoun
 	own_account->renew_mask = own_account->removed_mask = own_account->no_prekeys_mask = 0;
 	device_history_clear(own_account);
 	store->ops->begin(store);
-	messenger_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);
+	sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);
 	contacts_store_entry(m, own_account);
 	rv = store->ops->commit(store, e);
 	return rv ? rv : store->ops->sync(store, e);
@@ -220,7 +220,7 @@ static int store_lists(struct messenger *m, struct messenger_contact *own_accoun
 
 /* Signs and stores `l` as the successor of the current device list. An unpublished list is kept,
  * because the server may have it already and otherwise needs it first. */
-static int sign_next_list(struct messenger *m, struct messenger_contact *own_account,
+static int sign_next_list(struct session_manager *m, struct sessions_contact *own_account,
 			  struct devlist *l, struct err *e)
 {
 	struct buf backlog = BUF_INIT, current = BUF_INIT;
@@ -229,7 +229,7 @@ static int sign_next_list(struct messenger *m, struct messenger_contact *own_acc
 	l->epoch++;
 	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
 	if (m->published_epoch < own_account->list.epoch) {
-		messenger_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
+		sessions_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
 		devlist_encode(&current, &own_account->list);
 		buf_lv(&backlog, current.data, current.len);
 	}
@@ -245,7 +245,7 @@ static int sign_next_list(struct messenger *m, struct messenger_contact *own_acc
 	return rv;
 }
 
-void messenger_next_own_list(struct messenger *m, struct devlist *l)
+void sessions_next_own_list(struct session_manager *m, struct devlist *l)
 {
 	struct buf backlog = BUF_INIT;
 	bool found = false;
@@ -253,7 +253,7 @@ void messenger_next_own_list(struct messenger *m, struct devlist *l)
 	struct cursor c;
 	size_t n;
 
-	messenger_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
+	sessions_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
 	c = cursor_of(backlog.data, backlog.len);
 	while (!found && cursor_left(&c) && (p = cursor_lv(&c, DEVLIST_BYTES_MAX, &n)))
 		found = devlist_decode(l, p, n, NULL) == 0 && l->epoch > m->published_epoch;
@@ -262,19 +262,19 @@ void messenger_next_own_list(struct messenger *m, struct devlist *l)
 	buf_release(&backlog);
 }
 
-void messenger_on_list_published(struct messenger *m, uint32_t epoch)
+void sessions_on_list_published(struct session_manager *m, uint32_t epoch)
 {
 	uint8_t value[4];
 
 	m->published_epoch = epoch;
 	put_u32(value, epoch);
-	messenger_row_put(m, KEYSTORE_PUBLISHED, 0, 0, value, sizeof value);
+	sessions_row_put(m, KEYSTORE_PUBLISHED, 0, 0, value, sizeof value);
 	if (epoch + 1 >= contacts_find_or_add(m, m->cfg.account)->list.epoch)
-		messenger_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
+		sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
 }
 
 /* Removes the devices in the bit mask, except this device. */
-static void remove_devices(const struct messenger *m, struct devlist *l, unsigned mask)
+static void remove_devices(const struct session_manager *m, struct devlist *l, unsigned mask)
 {
 	unsigned i, n = 0;
 
@@ -285,26 +285,26 @@ static void remove_devices(const struct messenger *m, struct devlist *l, unsigne
 	l->n = n;
 }
 
-void messenger_prune_own_list(struct messenger *m)
+void sessions_prune_own_list(struct session_manager *m)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 
 	remove_devices(m, &l, own_account->removed_mask);
 	if (l.n == own_account->list.n)
 		own_account->removed_mask = 0;
 	else if (sign_next_list(m, own_account, &l, NULL) == 0)
-		messenger_emit(m, MESSENGER_EV_DEVICES, own_account->account, NULL);
+		sessions_emit(m, SESSIONS_EV_DEVICES, own_account->account, NULL);
 }
 
-bool messenger_replace_unpublished(struct messenger *m, const uint32_t *removed, unsigned n)
+bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *removed, unsigned n)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list, rejected;
 	unsigned i, mask = own_account->removed_mask;
 	const struct buf no_backlog = BUF_INIT;
 
-	messenger_next_own_list(m, &rejected);
+	sessions_next_own_list(m, &rejected);
 	for (i = 0; i < n; i++)
 		mask |= contacts_device_bit(own_account, removed[i]);
 	remove_devices(m, &l, mask);
@@ -315,14 +315,14 @@ bool messenger_replace_unpublished(struct messenger *m, const uint32_t *removed,
 	return !sign_list(m, &l, NULL) && !store_lists(m, own_account, &l, &no_backlog, NULL);
 }
 
-bool messenger_is_primary(const struct messenger *m)
+bool sessions_is_primary(const struct session_manager *m)
 {
 	return m->primary;
 }
 
-void messenger_set_registered_devices(struct messenger *m, const uint32_t *devices, unsigned n)
+void sessions_set_registered_devices(struct session_manager *m, const uint32_t *devices, unsigned n)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	unsigned i, registered = 0;
 
 	for (i = 0; i < n; i++)
@@ -332,10 +332,10 @@ void messenger_set_registered_devices(struct messenger *m, const uint32_t *devic
 					    0;
 }
 
-int messenger_add_device(struct messenger *m, uint32_t device, const uint8_t ik[32],
-			 const uint8_t auth[32], const uint8_t proof[64], struct err *e)
+int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_t ik[32],
+			const uint8_t auth[32], const uint8_t proof[64], struct err *e)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 	struct devlist_device *d;
 
@@ -360,9 +360,9 @@ int messenger_add_device(struct messenger *m, uint32_t device, const uint8_t ik[
 	return sign_next_list(m, own_account, &l, e);
 }
 
-int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e)
+int sessions_remove_device(struct session_manager *m, uint32_t device, struct err *e)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 
 	if (!m->primary || !own_account->has_list || device == m->cfg.device)
@@ -375,9 +375,9 @@ int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e)
 	return sign_next_list(m, own_account, &l, e);
 }
 
-int messenger_remove_unregistered_devices(struct messenger *m, struct err *e)
+int sessions_remove_unregistered_devices(struct session_manager *m, struct err *e)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	unsigned mask = own_account->removed_mask &
 			~contacts_device_bit(own_account, m->cfg.device);
 	struct devlist l = own_account->list;
@@ -388,21 +388,21 @@ int messenger_remove_unregistered_devices(struct messenger *m, struct err *e)
 	return sign_next_list(m, own_account, &l, e);
 }
 
-void messenger_encode_own_list(const struct messenger *m, struct buf *out)
+void sessions_encode_own_list(const struct session_manager *m, struct buf *out)
 {
-	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
 
 	if (own_account && own_account->has_list)
 		devlist_encode(out, &own_account->list);
 }
 
-void messenger_state_key(struct messenger *m, uint8_t key[32])
+void sessions_state_key(struct session_manager *m, uint8_t key[32])
 {
 	struct buf b = BUF_INIT;
 
-	if (messenger_row_get(m, KEYSTORE_STATE_KEY, 0, 0, &b) || b.len != 32) {
+	if (sessions_row_get(m, KEYSTORE_STATE_KEY, 0, 0, &b) || b.len != 32) {
 		rand_fill(m->cfg.rand, key, 32);
-		messenger_row_put(m, KEYSTORE_STATE_KEY, 0, 0, key, 32);
+		sessions_row_put(m, KEYSTORE_STATE_KEY, 0, 0, key, 32);
 		m->cfg.store->ops->sync(m->cfg.store, NULL);
 	} else {
 		memcpy(key, b.data, 32);

@@ -11,14 +11,14 @@
 #define STRANGER_SESSIONS_MAX (16 << 10)
 #define DAY_MS 86400000ull
 
-struct messenger_contact *contacts_find(const struct messenger *m, uint64_t account)
+struct sessions_contact *contacts_find(const struct session_manager *m, uint64_t account)
 {
 	return map_get(&m->contacts, account);
 }
 
-struct messenger_contact *contacts_find_or_add(struct messenger *m, uint64_t account)
+struct sessions_contact *contacts_find_or_add(struct session_manager *m, uint64_t account)
 {
-	struct messenger_contact *contact = contacts_find(m, account);
+	struct sessions_contact *contact = contacts_find(m, account);
 
 	if (contact)
 		return contact;
@@ -28,7 +28,7 @@ struct messenger_contact *contacts_find_or_add(struct messenger *m, uint64_t acc
 	return contact;
 }
 
-void contacts_store_entry(struct messenger *m, const struct messenger_contact *contact)
+void contacts_store_entry(struct session_manager *m, const struct sessions_contact *contact)
 {
 	struct buf b = BUF_INIT;
 
@@ -38,11 +38,11 @@ void contacts_store_entry(struct messenger *m, const struct messenger_contact *c
 	buf_u8(&b, contact->resets);
 	if (contact->has_list)
 		devlist_encode(&b, &contact->list);
-	messenger_row_put(m, KEYSTORE_CONTACT, contact->account, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_CONTACT, contact->account, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-static int decode_entry(struct messenger_contact *contact, const struct buf *b)
+static int decode_entry(struct sessions_contact *contact, const struct buf *b)
 {
 	int rv;
 
@@ -58,11 +58,11 @@ static int decode_entry(struct messenger_contact *contact, const struct buf *b)
 	return rv;
 }
 
-int contacts_load_entry(struct messenger *m, uint64_t account)
+int contacts_load_entry(struct session_manager *m, uint64_t account)
 {
-	struct messenger_contact *contact = contacts_find_or_add(m, account);
+	struct sessions_contact *contact = contacts_find_or_add(m, account);
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_CONTACT, account, 0, &b);
+	int rv = sessions_row_get(m, KEYSTORE_CONTACT, account, 0, &b);
 
 	if (!rv)
 		rv = decode_entry(contact, &b);
@@ -73,41 +73,41 @@ int contacts_load_entry(struct messenger *m, uint64_t account)
 }
 
 /* Deletes the sessions with the pinned devices that `kept`, which may be NULL, lacks. */
-static void delete_sessions(struct messenger *m, const struct messenger_contact *contact,
+static void delete_sessions(struct session_manager *m, const struct sessions_contact *contact,
 			    const struct devlist *kept)
 {
 	for (unsigned i = 0; contact->has_list && i < contact->list.n; i++)
 		if (!kept || !devlist_device(kept, contact->list.devices[i].device))
-			messenger_row_put(m, KEYSTORE_SESSIONS, contact->account,
-					  contact->list.devices[i].device, NULL, 0);
+			sessions_row_put(m, KEYSTORE_SESSIONS, contact->account,
+					 contact->list.devices[i].device, NULL, 0);
 }
 
-void contacts_free(struct messenger_contact *contact)
+void contacts_free(struct sessions_contact *contact)
 {
 	device_history_clear(contact);
 	free(contact->inbound.deferred.entries);
 	free(contact);
 }
 
-void contacts_forget(struct messenger *m, struct messenger_contact *contact)
+void contacts_forget(struct session_manager *m, struct sessions_contact *contact)
 {
 	uint64_t account = contact->account;
 
 	delete_sessions(m, contact, NULL);
-	messenger_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, NULL, 0);
-	messenger_row_put(m, KEYSTORE_CONTACT, account, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_CONTACT, account, 0, NULL, 0);
 	contacts_free(map_del(&m->contacts, account));
-	messenger_emit(m, MESSENGER_EV_FORGOTTEN, account, NULL);
+	sessions_emit(m, SESSIONS_EV_FORGOTTEN, account, NULL);
 }
 
 /* ---- device lists ------------------------------------------------------------------------ */
 
-static void pin_list(struct messenger *m, struct messenger_contact *contact,
+static void pin_list(struct session_manager *m, struct sessions_contact *contact,
 		     const struct devlist *l)
 {
 	delete_sessions(m, contact, l);
-	if (contact->account == m->cfg.account && !messenger_first_epoch(m))
-		messenger_set_first_epoch(m, l->epoch);
+	if (contact->account == m->cfg.account && !sessions_first_epoch(m))
+		sessions_set_first_epoch(m, l->epoch);
 	contact->list = *l;
 	contact->has_list = true;
 	contact->renew_mask = contact->removed_mask = contact->no_prekeys_mask = 0;
@@ -115,15 +115,15 @@ static void pin_list(struct messenger *m, struct messenger_contact *contact,
 	contacts_store_entry(m, contact);
 }
 
-static bool lists_this_device(const struct messenger *m, const struct devlist *l)
+static bool lists_this_device(const struct session_manager *m, const struct devlist *l)
 {
 	const struct devlist_device *d = devlist_device(l, m->cfg.device);
 
 	return d && memcmp(d->identity, m->self.ik.public, sizeof d->identity) == 0;
 }
 
-int contacts_accept_list(struct messenger *m, struct messenger_contact *contact, const void *bytes,
-			 size_t n)
+int contacts_accept_list(struct session_manager *m, struct sessions_contact *contact,
+			 const void *bytes, size_t n)
 {
 	struct devlist l;
 	struct err e;
@@ -131,9 +131,9 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 
 	if (devlist_decode(&l, bytes, n, &e) || devlist_verify(&l, &e) ||
 	    l.account != contact->account) {
-		messenger_emit(m, MESSENGER_EV_ALARM, contact->account,
-			       "the server returned a device list that the account did not "
-			       "sign");
+		sessions_emit(m, SESSIONS_EV_ALARM, contact->account,
+			      "the server returned a device list that the account did not "
+			      "sign");
 		return ERR_SIGNATURE;
 	}
 	/* Ignore an older list of this account, which a lagging replica may return. */
@@ -144,14 +144,14 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 	 * forged. If the entry is missing after re-registration, publish a successor to the
 	 * list. */
 	if (contact->account == m->cfg.account && !lists_this_device(m, &l) && m->reregistering) {
-		messenger_create_own_list(m, &l);
+		sessions_create_own_list(m, &l);
 		return 0;
 	}
 	if (contact->account == m->cfg.account && !lists_this_device(m, &l)) {
-		if (messenger_list_is_provisional(m))
+		if (sessions_list_is_provisional(m))
 			return 0; /* the response to its publication decides */
 		m->unlisted = true;
-		messenger_emit(m, MESSENGER_EV_UNLISTED, contact->account, NULL);
+		sessions_emit(m, SESSIONS_EV_UNLISTED, contact->account, NULL);
 		return ERR_NOT_FOUND;
 	}
 	if (!contact->has_list) {
@@ -159,10 +159,10 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 		if (contact->account == m->cfg.account)
 			m->unlisted = false;
 		else if (contact->flags & CONTACT_FLAG_CHANGED)
-			messenger_emit(m, MESSENGER_EV_IDENTITY, contact->account,
-				       "this device's copy of the previous key was corrupt");
+			sessions_emit(m, SESSIONS_EV_IDENTITY, contact->account,
+				      "this device's copy of the previous key was corrupt");
 		else
-			messenger_emit(m, MESSENGER_EV_NEW_CONTACT, contact->account, NULL);
+			sessions_emit(m, SESSIONS_EV_NEW_CONTACT, contact->account, NULL);
 		return 0;
 	}
 	step = devlist_compare(&contact->list, &l);
@@ -178,11 +178,11 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 	case DEVLIST_NEXT:
 		pin_list(m, contact, &l);
 		if (contact->account == m->cfg.account && m->primary)
-			messenger_emit(m, MESSENGER_EV_ALARM, contact->account,
-				       "your account has a device list that this device did not "
-				       "create; the account's identity key may be compromised");
+			sessions_emit(m, SESSIONS_EV_ALARM, contact->account,
+				      "your account has a device list that this device did not "
+				      "create; the account's identity key may be compromised");
 		else
-			messenger_emit(m, MESSENGER_EV_DEVICES, contact->account, NULL);
+			sessions_emit(m, SESSIONS_EV_DEVICES, contact->account, NULL);
 		return 0;
 	case DEVLIST_ROTATED:
 	case DEVLIST_REPLACED:
@@ -194,12 +194,12 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 		/* Keys and resent messages that are still waiting were meant for the old
 		 * identity. */
 		if (step == DEVLIST_REPLACED && m->client)
-			client_cancel_automatic(m->client, contact->account);
+			delivery_cancel_automatic(m->client, contact->account);
 		contact->flags |= CONTACT_FLAG_CHANGED;
 		pin_list(m, contact, &l);
-		messenger_emit(m, MESSENGER_EV_IDENTITY, contact->account,
-			       step == DEVLIST_ROTATED ? "signed by the previous identity key" :
-							 NULL);
+		sessions_emit(m, SESSIONS_EV_IDENTITY, contact->account,
+			      step == DEVLIST_ROTATED ? "signed by the previous identity key" :
+							NULL);
 		return 0;
 	case DEVLIST_OLDER:
 		/* Keep the newer list. The response may come from a lagging replica. */
@@ -207,11 +207,11 @@ int contacts_accept_list(struct messenger *m, struct messenger_contact *contact,
 	default:
 		break;
 	}
-	messenger_emit(m, MESSENGER_EV_ALARM, contact->account, devlist_step_name(step));
+	sessions_emit(m, SESSIONS_EV_ALARM, contact->account, devlist_step_name(step));
 	return ERR_SIGNATURE;
 }
 
-unsigned contacts_device_bit(const struct messenger_contact *contact, uint32_t device)
+unsigned contacts_device_bit(const struct sessions_contact *contact, uint32_t device)
 {
 	const struct devlist_device *d = contact->has_list ?
 						 devlist_device(&contact->list, device) :
@@ -220,7 +220,8 @@ unsigned contacts_device_bit(const struct messenger_contact *contact, uint32_t d
 	return d ? 1u << (d - contact->list.devices) : 0;
 }
 
-bool contacts_has_other_devices(const struct messenger *m, const struct messenger_contact *contact)
+bool contacts_has_other_devices(const struct session_manager *m,
+				const struct sessions_contact *contact)
 {
 	unsigned all = contact->has_list ? (1u << contact->list.n) - 1 : 0;
 
@@ -245,11 +246,11 @@ void contacts_describe_device(struct remote_device *out, uint64_t account,
 
 /* ---- sessions ------------------------------------------------------------- */
 
-int contacts_load_sessions(const struct messenger *m, uint64_t account, uint32_t device,
+int contacts_load_sessions(const struct session_manager *m, uint64_t account, uint32_t device,
 			   struct session_set *s)
 {
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_SESSIONS, account, device, &b);
+	int rv = sessions_row_get(m, KEYSTORE_SESSIONS, account, device, &b);
 
 	session_set_init(s);
 	if (rv == 0)
@@ -260,10 +261,10 @@ int contacts_load_sessions(const struct messenger *m, uint64_t account, uint32_t
 	return rv;
 }
 
-void contacts_store_sessions(struct messenger *m, uint64_t account, uint32_t device,
+void contacts_store_sessions(struct session_manager *m, uint64_t account, uint32_t device,
 			     const struct session_set *s)
 {
-	struct messenger_contact *contact = contacts_find(m, account);
+	struct sessions_contact *contact = contacts_find(m, account);
 	struct buf b = BUF_INIT;
 	bool discard;
 
@@ -275,22 +276,22 @@ void contacts_store_sessions(struct messenger *m, uint64_t account, uint32_t dev
 	session_set_encode(s, &b);
 	discard = b.len > STRANGER_SESSIONS_MAX &&
 		  contacts_find(m, account)->flags & CONTACT_FLAG_STRANGER;
-	messenger_row_put(m, KEYSTORE_SESSIONS, account, device, b.data, discard ? 0 : b.len);
+	sessions_row_put(m, KEYSTORE_SESSIONS, account, device, b.data, discard ? 0 : b.len);
 	prim_wipe_buf(&b);
 }
 
-void messenger_renew_session(struct messenger *m, uint64_t account, uint32_t device)
+void sessions_renew_session(struct session_manager *m, uint64_t account, uint32_t device)
 {
-	struct messenger_contact *contact = inbound_contact(m, account, ORIGIN_CONTACT);
+	struct sessions_contact *contact = inbound_contact(m, account, ORIGIN_CONTACT);
 	unsigned bit = contacts_device_bit(contact, device);
-	uint32_t day = (uint32_t)(messenger_now_ms(m) / DAY_MS);
+	uint32_t day = (uint32_t)(sessions_now_ms(m) / DAY_MS);
 
 	if (contact->reset_day != day) {
 		contact->reset_day = day;
 		contact->resets = 0;
 	}
 	if (!bit || (contact->renew_mask & bit && contact->want_keys) ||
-	    contact->resets >= MESSENGER_RESETS_MAX)
+	    contact->resets >= SESSIONS_RESETS_MAX)
 		return;
 	contact->resets++;
 	contacts_store_entry(m, contact);
@@ -298,17 +299,17 @@ void messenger_renew_session(struct messenger *m, uint64_t account, uint32_t dev
 	contact->want_keys = true;
 }
 
-bool messenger_renewal_pending(const struct messenger *m, uint64_t account)
+bool sessions_renewal_pending(const struct session_manager *m, uint64_t account)
 {
-	const struct messenger_contact *contact = contacts_find(m, account);
+	const struct sessions_contact *contact = contacts_find(m, account);
 
 	return contact && contact->renew_mask && contact->want_keys && !contact->tries;
 }
 
 /* ---- application interface --------------------------------------------------------------- */
 
-static void describe_contact(const struct messenger_contact *contact,
-			     struct messenger_contact_info *out)
+static void describe_contact(const struct sessions_contact *contact,
+			     struct sessions_contact_info *out)
 {
 	unsigned i;
 
@@ -330,32 +331,33 @@ static void describe_contact(const struct messenger_contact *contact,
 	}
 }
 
-void messenger_get_contact(const struct messenger *m, uint64_t account,
-			   struct messenger_contact_info *out)
+void sessions_get_contact(const struct session_manager *m, uint64_t account,
+			  struct sessions_contact_info *out)
 {
 	describe_contact(contacts_find(m, account), out);
 }
 
-uint8_t messenger_contact_table(void)
+uint8_t sessions_contact_table(void)
 {
 	return KEYSTORE_CONTACT;
 }
 
-void messenger_read_contact(const struct vault *v, const struct client_row *row,
-			    struct messenger_contact_info *out)
+void sessions_read_contact(const struct vault *v, const struct client_row *row,
+			   struct sessions_contact_info *out)
 {
-	struct messenger_contact contact = { 0 };
+	struct sessions_contact contact = { 0 };
 	struct buf b = BUF_INIT;
 
-	if (messenger_decrypt_row(v, row, KEYSTORE_CONTACT, &b) == 0 &&
+	if (sessions_decrypt_row(v, row, KEYSTORE_CONTACT, &b) == 0 &&
 	    decode_entry(&contact, &b) == 0)
 		describe_contact(&contact, out);
 	buf_release(&b);
 }
 
-int messenger_accept_identity(struct messenger *m, uint64_t account, bool verified, struct err *e)
+int sessions_accept_identity(struct session_manager *m, uint64_t account, bool verified,
+			     struct err *e)
 {
-	struct messenger_contact *contact = contacts_find(m, account);
+	struct sessions_contact *contact = contacts_find(m, account);
 
 	if (!contact || !contact->has_list)
 		return err_set(e, ERR_NOT_FOUND,
@@ -368,35 +370,35 @@ int messenger_accept_identity(struct messenger *m, uint64_t account, bool verifi
 	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
-bool messenger_has_other_devices(const struct messenger *m)
+bool sessions_has_other_devices(const struct session_manager *m)
 {
 	return contacts_has_other_devices(m, contacts_find(m, m->cfg.account));
 }
 
-void messenger_lookup(struct messenger *m, uint64_t account)
+void sessions_lookup(struct session_manager *m, uint64_t account)
 {
-	struct messenger_contact *contact = inbound_contact(m, account, ORIGIN_CONTACT);
+	struct sessions_contact *contact = inbound_contact(m, account, ORIGIN_CONTACT);
 
 	contact->want_list = true;
 	contact->tries = 0;
 	requests_outdate(m, CALL_GET_LIST, account);
 }
 
-bool messenger_lookup_pending(const struct messenger *m, uint64_t account)
+bool sessions_lookup_pending(const struct session_manager *m, uint64_t account)
 {
-	const struct messenger_contact *contact = contacts_find(m, account);
+	const struct sessions_contact *contact = contacts_find(m, account);
 
 	return contact && (contact->want_list || contact->list_outdated);
 }
 
-bool messenger_unlisted(const struct messenger *m)
+bool sessions_unlisted(const struct session_manager *m)
 {
 	return m->unlisted;
 }
 
-int messenger_has_keys(const struct messenger *m, uint64_t account)
+int sessions_has_keys(const struct session_manager *m, uint64_t account)
 {
-	const struct messenger_contact *contact = contacts_find(m, account);
+	const struct sessions_contact *contact = contacts_find(m, account);
 
 	return !contact ? -1 : contact->has_list ? 1 : contact->not_found ? 0 : -1;
 }

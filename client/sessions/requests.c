@@ -1,4 +1,4 @@
-/* Schedules the messenger's HTTP requests, in this order of priority:
+/* Schedules the session manager's HTTP requests, in this order of priority:
  *
  *   PUT  /v1/devices/list             publish this account's device list
  *   GET  /v1/keys/count               count this device's remaining prekeys
@@ -28,39 +28,39 @@
 #define MAINTENANCE_INTERVAL_US (86400ull * 1000000)
 #define OUTAGE_TRIES 4 /* failures in a row, after which other work stops waiting for a request */
 
-static uint64_t now_us(const struct messenger *m)
+static uint64_t now_us(const struct session_manager *m)
 {
 	return clock_us(m->cfg.clock);
 }
 
-void requests_resume_messages(struct messenger *m, const struct messenger_contact *contact)
+void requests_resume_messages(struct session_manager *m, const struct sessions_contact *contact)
 {
 	/* Every envelope depends on this account's own device list. */
 	if (m->client)
-		client_keys_ready(m->client,
-				  contact->account == m->cfg.account ? 0 : contact->account);
+		delivery_keys_ready(m->client,
+				    contact->account == m->cfg.account ? 0 : contact->account);
 }
 
 /* ---- requests in flight ------------------------------------------------------------------ */
 
-#define FOR_EACH_IN_FLIGHT(r, m)                                \
-	for (const struct messenger_request *r = (m)->requests; \
-	     r < (m)->requests + MESSENGER_REQUESTS_MAX; r++)   \
+#define FOR_EACH_IN_FLIGHT(r, m)                               \
+	for (const struct sessions_request *r = (m)->requests; \
+	     r < (m)->requests + SESSIONS_REQUESTS_MAX; r++)   \
 		if (r->call != CALL_NONE)
 
 /* The key log's mapping predates any slot move, but is the only one that a client knows. Until the
  * first log is pinned, everything counts as one shard. */
-bool requests_same_shard(const struct messenger *m, uint64_t a, uint64_t b)
+bool requests_same_shard(const struct session_manager *m, uint64_t a, uint64_t b)
 {
 	return !m->log.shards || keylog_shard(a, m->log.shards) == keylog_shard(b, m->log.shards);
 }
 
 /* Returns true if a request for this account or group may start. Retries leave room for others. */
-static bool may_start(const struct messenger *m, uint64_t account, bool retry)
+static bool may_start(const struct session_manager *m, uint64_t account, bool retry)
 {
 	unsigned n = 0;
 
-	if (is_group_id(account) && messenger_list_is_provisional(m))
+	if (is_group_id(account) && sessions_list_is_provisional(m))
 		return false; /* its changes may be signed by this account's earlier devices */
 	FOR_EACH_IN_FLIGHT(r, m)
 	{
@@ -70,10 +70,10 @@ static bool may_start(const struct messenger *m, uint64_t account, bool retry)
 			return false;
 		n++;
 	}
-	return n < (retry ? MESSENGER_REQUESTS_MAX / 2 : MESSENGER_REQUESTS_MAX);
+	return n < (retry ? SESSIONS_REQUESTS_MAX / 2 : SESSIONS_REQUESTS_MAX);
 }
 
-bool requests_concern(const struct messenger *m, uint64_t account)
+bool requests_concern(const struct session_manager *m, uint64_t account)
 {
 	FOR_EACH_IN_FLIGHT(r, m)
 	if (r->account == account)
@@ -81,14 +81,14 @@ bool requests_concern(const struct messenger *m, uint64_t account)
 	return false;
 }
 
-void requests_outdate(struct messenger *m, enum messenger_call call, uint64_t account)
+void requests_outdate(struct session_manager *m, enum sessions_call call, uint64_t account)
 {
-	for (unsigned i = 0; i < MESSENGER_REQUESTS_MAX; i++)
+	for (unsigned i = 0; i < SESSIONS_REQUESTS_MAX; i++)
 		m->requests[i].outdated |= m->requests[i].call == call &&
 					   m->requests[i].account == account;
 }
 
-bool messenger_awaits_response(const struct messenger *m)
+bool sessions_awaits_response(const struct session_manager *m)
 {
 	FOR_EACH_IN_FLIGHT(r, m)
 	if (!r->retry)
@@ -99,7 +99,7 @@ bool messenger_awaits_response(const struct messenger *m)
 /* ---- choosing the next request ----------------------------------------------------------- */
 
 /* Lists the devices whose session is missing or due for renewal, and returns their number. */
-static unsigned devices_needing_session(struct messenger *m, struct messenger_contact *contact,
+static unsigned devices_needing_session(struct session_manager *m, struct sessions_contact *contact,
 					uint32_t *devices)
 {
 	unsigned i, n = 0;
@@ -116,14 +116,15 @@ static unsigned devices_needing_session(struct messenger *m, struct messenger_co
 		if (contacts_load_sessions(m, contact->account, d->device, &s))
 			session_set_init(&s);
 		if (contact->renew_mask >> i & 1 ||
-		    session_set_status(&s, &m->self, &peer, messenger_now_ms(m)) != SESSIONS_READY)
+		    session_set_status(&s, &m->self, &peer, sessions_now_ms(m)) != SESSION_READY)
 			devices[n++] = d->device;
 		session_set_release(&s);
 	}
 	return n;
 }
 
-static enum messenger_call next_contact_call(struct messenger *m, struct messenger_contact *contact)
+static enum sessions_call next_contact_call(struct session_manager *m,
+					    struct sessions_contact *contact)
 {
 	uint32_t devices[DEVLIST_DEVICES_MAX];
 	unsigned n, i;
@@ -157,24 +158,24 @@ static enum messenger_call next_contact_call(struct messenger *m, struct messeng
 	m->request->devices = 0;
 	for (i = 0; i < n; i++)
 		m->request->devices |= contacts_device_bit(contact, devices[i]);
-	contact->claimed_ms = messenger_now_ms(m);
+	contact->claimed_ms = sessions_now_ms(m);
 	return CALL_CLAIM_PREKEYS;
 }
 
 /* Builds the request body and returns true if the primary device has a list to publish. */
-static bool prepare_list_upload(struct messenger *m)
+static bool prepare_list_upload(struct session_manager *m)
 {
-	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
 	struct buf list = BUF_INIT;
 	struct devlist next;
 
 	if (!m->primary || !own_account || !own_account->has_list)
 		return false;
 	if (own_account->removed_mask && m->published_epoch == own_account->list.epoch)
-		messenger_prune_own_list(m);
+		sessions_prune_own_list(m);
 	if (m->published_epoch >= own_account->list.epoch)
 		return false;
-	messenger_next_own_list(m, &next);
+	sessions_next_own_list(m, &next);
 	devlist_encode(&list, &next);
 	buf_clear(&m->request->body);
 	directory_encode_list(&m->request->body, &list);
@@ -183,7 +184,7 @@ static bool prepare_list_upload(struct messenger *m)
 	return true;
 }
 
-static bool prepare_prekey_upload(struct messenger *m)
+static bool prepare_prekey_upload(struct session_manager *m)
 {
 	struct prekeys *k;
 	struct buf b = BUF_INIT;
@@ -193,8 +194,8 @@ static bool prepare_prekey_upload(struct messenger *m)
 		m->publish_due = true;
 		transparency_monitor_self(m);
 		if (keyring_maintain(&m->keyring, m->self.suites, &m->server_prekeys,
-				     messenger_now_ms(m), m->cfg.rand))
-			messenger_store_keyring(m);
+				     sessions_now_ms(m), m->cfg.rand))
+			sessions_store_keyring(m);
 	}
 	if (!m->publish_due)
 		return false;
@@ -208,14 +209,14 @@ static bool prepare_prekey_upload(struct messenger *m)
 	} else {
 		m->publish_due = false;
 		if (!m->ready)
-			messenger_emit(m, MESSENGER_EV_READY, m->cfg.account, NULL);
+			sessions_emit(m, SESSIONS_EV_READY, m->cfg.account, NULL);
 		m->ready = true;
 	}
 	free(k);
 	return m->request->last != 0;
 }
 
-static enum messenger_call next_own_call(struct messenger *m)
+static enum sessions_call next_own_call(struct session_manager *m)
 {
 	if (now_us(m) < m->own_retry_us || !may_start(m, m->cfg.account, false))
 		return CALL_NONE;
@@ -229,7 +230,7 @@ static enum messenger_call next_own_call(struct messenger *m)
 	return prepare_prekey_upload(m) ? CALL_PUT_KEYS : CALL_NONE;
 }
 
-static bool is_stranger(const struct messenger_contact *contact)
+static bool is_stranger(const struct sessions_contact *contact)
 {
 	return contact->flags & CONTACT_FLAG_STRANGER;
 }
@@ -237,23 +238,24 @@ static bool is_stranger(const struct messenger_contact *contact)
 enum priority { PRIORITY_URGENT, PRIORITY_NORMAL, PRIORITY_STRANGER };
 
 /* A group message can need a thousand lookups and claims, which must not delay other chats. */
-static enum priority priority_of(const struct messenger *m, const struct messenger_contact *contact)
+static enum priority priority_of(const struct session_manager *m,
+				 const struct sessions_contact *contact)
 {
 	if (is_stranger(contact))
 		return PRIORITY_STRANGER;
 	if ((contact->want_list || contact->want_keys) && m->client &&
-	    client_has_user_message(m->client, contact->account))
+	    delivery_has_user_message(m->client, contact->account))
 		return PRIORITY_URGENT;
 	return contact->account == m->cfg.account ? PRIORITY_URGENT : PRIORITY_NORMAL;
 }
 
-static enum messenger_call next_call_of_contacts(struct messenger *m, enum priority priority)
+static enum sessions_call next_call_of_contacts(struct session_manager *m, enum priority priority)
 {
 	MAP_FOREACH(slot, &m->contacts) {
-		struct messenger_contact *contact = slot->val;
-		enum messenger_call call = priority_of(m, contact) == priority ?
-						   next_contact_call(m, contact) :
-						   CALL_NONE;
+		struct sessions_contact *contact = slot->val;
+		enum sessions_call call = priority_of(m, contact) == priority ?
+						  next_contact_call(m, contact) :
+						  CALL_NONE;
 
 		m->request->account = contact->account;
 		if (call != CALL_NONE)
@@ -262,16 +264,16 @@ static enum messenger_call next_call_of_contacts(struct messenger *m, enum prior
 	return CALL_NONE;
 }
 
-static bool group_has_requests(const struct messenger_group *g)
+static bool group_has_requests(const struct sessions_group *g)
 {
 	return g->want_changes || g->pending || g->pointers.n;
 }
 
-static enum messenger_call next_call_of_groups(struct messenger *m, enum origin origin)
+static enum sessions_call next_call_of_groups(struct session_manager *m, enum origin origin)
 {
 	MAP_FOREACH(slot, &m->groups) {
-		struct messenger_group *g = slot->val;
-		enum messenger_call call = CALL_NONE;
+		struct sessions_group *g = slot->val;
+		enum sessions_call call = CALL_NONE;
 
 		if ((group_has_requests(g) || g->recheck_us) && groups_origin(m, g) == origin &&
 		    may_start(m, g->group, g->tries))
@@ -285,12 +287,12 @@ static enum messenger_call next_call_of_groups(struct messenger *m, enum origin 
 }
 
 /* The account that has caused the fewest lookups lately goes first. */
-static enum messenger_call next_background_lookup(struct messenger *m, enum origin origin)
+static enum sessions_call next_background_lookup(struct session_manager *m, enum origin origin)
 {
-	struct messenger_contact *next = NULL;
+	struct sessions_contact *next = NULL;
 
 	MAP_FOREACH(slot, &m->contacts) {
-		struct messenger_contact *contact = slot->val;
+		struct sessions_contact *contact = slot->val;
 
 		if (contact->list_outdated && contact->inbound.origin == origin &&
 		    now_us(m) >= max_u64(contact->retry_us, inbound_lookup_us(m, contact)) &&
@@ -306,9 +308,9 @@ static enum messenger_call next_background_lookup(struct messenger *m, enum orig
 	return CALL_GET_LIST;
 }
 
-static enum messenger_call next_stranger_call(struct messenger *m)
+static enum sessions_call next_stranger_call(struct session_manager *m)
 {
-	enum messenger_call call = next_background_lookup(m, ORIGIN_STRANGER);
+	enum sessions_call call = next_background_lookup(m, ORIGIN_STRANGER);
 
 	if (call != CALL_NONE || inbound_budget_us(m, ORIGIN_STRANGER))
 		return call;
@@ -321,9 +323,9 @@ static enum messenger_call next_stranger_call(struct messenger *m)
 }
 
 /* Also sets m->request->account. */
-static enum messenger_call next_call(struct messenger *m)
+static enum sessions_call next_call(struct session_manager *m)
 {
-	enum messenger_call call;
+	enum sessions_call call;
 
 	m->request->account = m->cfg.account;
 	call = next_own_call(m);
@@ -342,7 +344,7 @@ static enum messenger_call next_call(struct messenger *m)
 
 /* The server replays its response for a known idempotency key, so only an identical claim may
  * reuse the key. */
-static void choose_claim_key(struct messenger *m, struct messenger_contact *contact)
+static void choose_claim_key(struct session_manager *m, struct sessions_contact *contact)
 {
 	uint8_t hash[SHA256_LEN];
 
@@ -355,17 +357,17 @@ static void choose_claim_key(struct messenger *m, struct messenger_contact *cont
 		 get_be64(contact->claim_key));
 }
 
-unsigned messenger_next_request(struct messenger *m, struct client_request *r)
+unsigned sessions_next_request(struct session_manager *m, struct client_request *r)
 {
-	/* Indexed by enum messenger_call. */
+	/* Indexed by enum sessions_call. */
 	static const char *const method[] = { "",    "GET",  "POST", "PUT", "PUT", "GET",
 					      "GET", "POST", "GET",  "GET", "GET" };
 	unsigned slot = 0;
-	enum messenger_call call;
+	enum sessions_call call;
 
-	while (slot < MESSENGER_REQUESTS_MAX && m->requests[slot].call != CALL_NONE)
+	while (slot < SESSIONS_REQUESTS_MAX && m->requests[slot].call != CALL_NONE)
 		slot++;
-	if (slot == MESSENGER_REQUESTS_MAX)
+	if (slot == SESSIONS_REQUESTS_MAX)
 		return 0;
 	m->request = &m->requests[slot];
 	call = next_call(m);
@@ -423,9 +425,9 @@ unsigned messenger_next_request(struct messenger *m, struct client_request *r)
 /* ---- timers and status ------------------------------------------------------------------- */
 
 /* Returns the time until which a limit delays the group's requests, or 0. */
-static uint64_t group_budget_us(const struct messenger *m, const struct messenger_group *g)
+static uint64_t group_budget_us(const struct session_manager *m, const struct sessions_group *g)
 {
-	const struct messenger_contact *actor = contacts_find(m, g->lookup_account);
+	const struct sessions_contact *actor = contacts_find(m, g->lookup_account);
 	uint64_t at_us = inbound_budget_us(m, ORIGIN_STRANGER);
 
 	if (actor && actor->list_outdated && !actor->want_list)
@@ -436,7 +438,7 @@ static uint64_t group_budget_us(const struct messenger *m, const struct messenge
 		       0;
 }
 
-uint64_t messenger_deadline_us(const struct messenger *m)
+uint64_t sessions_deadline_us(const struct session_manager *m)
 {
 	uint64_t deadline = m->own_retry_us > now_us(m) ? m->own_retry_us : m->maintenance_us;
 	uint64_t strangers_us = inbound_budget_us(m, ORIGIN_STRANGER);
@@ -446,7 +448,7 @@ uint64_t messenger_deadline_us(const struct messenger *m)
 	if (m->inbound.duties_us)
 		deadline = min_u64(deadline, m->inbound.duties_us);
 	MAP_FOREACH(slot, &m->contacts) {
-		const struct messenger_contact *contact = slot->val;
+		const struct sessions_contact *contact = slot->val;
 		uint64_t check_us = contact->consistency_retry_us > contact->retry_us ?
 					    contact->consistency_retry_us :
 					    contact->retry_us;
@@ -471,9 +473,9 @@ uint64_t messenger_deadline_us(const struct messenger *m)
 			deadline = check_us;
 	}
 	MAP_FOREACH(slot, &m->groups) {
-		const struct messenger_group *g = slot->val;
+		const struct sessions_group *g = slot->val;
 		uint64_t budget_us = group_budget_us(m, g);
-		const struct messenger_contact *actor = contacts_find(m, g->lookup_account);
+		const struct sessions_contact *actor = contacts_find(m, g->lookup_account);
 
 		if ((group_has_requests(g) || g->recheck_us) &&
 		    (!may_start(m, g->group, g->tries) ||
@@ -491,38 +493,38 @@ uint64_t messenger_deadline_us(const struct messenger *m)
 	return deadline;
 }
 
-void messenger_on_connected(struct messenger *m)
+void sessions_on_connected(struct session_manager *m)
 {
 	if (!m->network_failed)
 		return;
 	m->network_failed = false;
 	m->own_retry_us = 0;
 	MAP_FOREACH(slot, &m->contacts)
-		((struct messenger_contact *)slot->val)->retry_us = 0;
+		((struct sessions_contact *)slot->val)->retry_us = 0;
 	MAP_FOREACH(slot, &m->groups)
-		((struct messenger_group *)slot->val)->retry_us = 0;
+		((struct sessions_group *)slot->val)->retry_us = 0;
 }
 
-void messenger_caught_up(struct messenger *m)
+void sessions_caught_up(struct session_manager *m)
 {
 	if (keyring_delete_used(&m->keyring))
-		messenger_store_keyring(m);
+		sessions_store_keyring(m);
 }
 
-void messenger_refresh(struct messenger *m)
+void sessions_refresh(struct session_manager *m)
 {
-	messenger_lookup(m, m->cfg.account);
+	sessions_lookup(m, m->cfg.account);
 	m->prekeys_counted = false;
 	requests_outdate(m, CALL_COUNT_PREKEYS, m->cfg.account);
 	m->maintenance_us = 0;
 }
 
-size_t messenger_pending_count(const struct messenger *m)
+size_t sessions_pending_count(const struct session_manager *m)
 {
 	size_t n = 0;
 
 	MAP_FOREACH(slot, &m->contacts) {
-		const struct messenger_contact *contact = slot->val;
+		const struct sessions_contact *contact = slot->val;
 
 		if (contact->inbound.deferred.n && contact->tries < OUTAGE_TRIES &&
 		    !inbound_lookup_us(m, contact))
@@ -530,8 +532,8 @@ size_t messenger_pending_count(const struct messenger *m)
 		n += contact->want_consistency && !contact->consistency_retry_us;
 	}
 	MAP_FOREACH(slot, &m->groups) {
-		const struct messenger_group *g = slot->val;
-		const struct messenger_contact *actor = contacts_find(m, g->lookup_account);
+		const struct sessions_group *g = slot->val;
+		const struct sessions_contact *actor = contacts_find(m, g->lookup_account);
 
 		n += (g->want_changes || g->want_decrypt || g->pointers.n) &&
 		     g->tries < OUTAGE_TRIES && !(actor && actor->tries >= OUTAGE_TRIES) &&
@@ -540,26 +542,26 @@ size_t messenger_pending_count(const struct messenger *m)
 	return n;
 }
 
-bool messenger_ready(const struct messenger *m)
+bool sessions_ready(const struct session_manager *m)
 {
 	return m->ready;
 }
 
-bool messenger_published(const struct messenger *m)
+bool sessions_published(const struct session_manager *m)
 {
-	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
 
 	return m->ready && own_account && own_account->has_list &&
 	       (!m->primary || m->published_epoch >= own_account->list.epoch);
 }
 
-unsigned messenger_publish_failures(const struct messenger *m, unsigned *status)
+unsigned sessions_publish_failures(const struct session_manager *m, unsigned *status)
 {
 	*status = m->own_status;
 	return m->own_tries;
 }
 
-void messenger_retry_publication(struct messenger *m)
+void sessions_retry_publication(struct session_manager *m)
 {
 	m->own_tries = 0;
 	m->own_retry_us = 0;

@@ -4,7 +4,7 @@
  * carries an idempotency key.
  *
  * Messages and notices keep arriving while a request is in flight. A response must therefore be
- * interpreted by what was requested (struct messenger_request), not by the messenger's current
+ * interpreted by what was requested (struct sessions_request), not by the session manager's current
  * state. */
 #include "base/alloc.h"
 #include "base/backoff.h"
@@ -18,12 +18,12 @@
  * is asked again, because the account may have unblocked this one or published its keys. */
 #define REFUSAL_MS 2000
 
-static uint64_t backoff_deadline(struct messenger *m, unsigned tries, uint64_t retry_s)
+static uint64_t backoff_deadline(struct session_manager *m, unsigned tries, uint64_t retry_s)
 {
-	uint64_t ms = (uint64_t)MESSENGER_RETRY_MIN_MS << (tries < 8 ? tries : 8);
+	uint64_t ms = (uint64_t)SESSIONS_RETRY_MIN_MS << (tries < 8 ? tries : 8);
 
-	if (ms > MESSENGER_RETRY_MAX_MS)
-		ms = MESSENGER_RETRY_MAX_MS;
+	if (ms > SESSIONS_RETRY_MAX_MS)
+		ms = SESSIONS_RETRY_MAX_MS;
 	ms = ms / 2 + rand_below(m->cfg.rand, ms / 2 + 1);
 	if (retry_s && retry_s < 3600 && ms < retry_s * 1000)
 		ms = retry_s * 1000;
@@ -31,8 +31,8 @@ static uint64_t backoff_deadline(struct messenger *m, unsigned tries, uint64_t r
 }
 
 struct response_context {
-	struct messenger *messenger;
-	struct messenger_contact *contact;
+	struct session_manager *sessions;
+	struct sessions_contact *contact;
 	int rv;
 	unsigned n;
 	unsigned present_mask; /* bit mask of the devices named in the response */
@@ -45,13 +45,13 @@ static void on_list(void *arg, const void *p, size_t n)
 
 	ctx->n++;
 	if (ctx->rv == 0)
-		ctx->rv = contacts_accept_list(ctx->messenger, ctx->contact, p, n);
+		ctx->rv = contacts_accept_list(ctx->sessions, ctx->contact, p, n);
 }
 
 static void on_bundle(void *arg, const void *bytes, size_t n)
 {
 	struct response_context *ctx = arg;
-	struct messenger *m = ctx->messenger;
+	struct session_manager *m = ctx->sessions;
 	const struct devlist_device *d;
 	struct prekey_bundle *b = xmalloc(sizeof *b);
 	struct session_set s;
@@ -64,13 +64,13 @@ static void on_bundle(void *arg, const void *bytes, size_t n)
 		contacts_describe_device(&peer, ctx->contact->account, d);
 		if (contacts_load_sessions(m, ctx->contact->account, d->device, &s))
 			session_set_init(&s);
-		if (session_set_initiate(&s, &m->self, &peer, b, messenger_now_ms(m), m->cfg.rand,
+		if (session_set_initiate(&s, &m->self, &peer, b, sessions_now_ms(m), m->cfg.rand,
 					 &e) == 0) {
 			contacts_store_sessions(m, ctx->contact->account, d->device, &s);
 			ctx->contact->renew_mask &= ~contacts_device_bit(ctx->contact, b->device);
 			ctx->session_mask |= contacts_device_bit(ctx->contact, b->device);
 		} else {
-			messenger_emit(m, MESSENGER_EV_ALARM, ctx->contact->account, e.msg);
+			sessions_emit(m, SESSIONS_EV_ALARM, ctx->contact->account, e.msg);
 		}
 		session_set_release(&s);
 	}
@@ -78,7 +78,7 @@ static void on_bundle(void *arg, const void *bytes, size_t n)
 }
 
 /* Ends the backoff after a successful request. */
-static void on_contact_updated(struct messenger *m, struct messenger_contact *contact)
+static void on_contact_updated(struct session_manager *m, struct sessions_contact *contact)
 {
 	contact->tries = 0;
 	contact->retry_us = 0;
@@ -88,7 +88,7 @@ static void on_contact_updated(struct messenger *m, struct messenger_contact *co
 }
 
 /* Records that no usable prekeys are available for the devices in `mask`. */
-static void on_prekeys_missing(struct messenger *m, struct messenger_contact *contact,
+static void on_prekeys_missing(struct session_manager *m, struct sessions_contact *contact,
 			       unsigned mask, bool refused)
 {
 	contact->no_prekeys_mask |= mask;
@@ -97,28 +97,28 @@ static void on_prekeys_missing(struct messenger *m, struct messenger_contact *co
 		contact->early_claims++;
 	else if (!refused)
 		contact->reclaim_us = clock_us(m->cfg.clock) +
-				      1000 * backoff_delay(MESSENGER_RETRY_MIN_MS,
-							   CLIENT_BLOCKED_RETRY_MS,
+				      1000 * backoff_delay(SESSIONS_RETRY_MIN_MS,
+							   DELIVERY_BLOCKED_RETRY_MS,
 							   contact->empty_claims++);
 	if (refused)
 		contact->reclaim_us = clock_us(m->cfg.clock) + REFUSAL_MS * 1000;
 }
 
-/* Transient failures are retried indefinitely. After MESSENGER_TRIES_MAX other failures, the
+/* Transient failures are retried indefinitely. After SESSIONS_TRIES_MAX other failures, the
  * waiting messages are rejected. */
-static void retry_or_fail(struct messenger *m, struct messenger_contact *contact, unsigned status,
-			  uint64_t retry_s)
+static void retry_or_fail(struct session_manager *m, struct sessions_contact *contact,
+			  unsigned status, uint64_t retry_s)
 {
 	bool transient = status == 0 || status >= 500 || status == 429 || status == 401;
 
 	contact->retry_us = backoff_deadline(m, contact->tries, retry_s);
 	if (!transient || contact->tries < 8) /* 8 tries reach the maximum backoff */
 		contact->tries++;
-	if (transient || contact->tries < MESSENGER_TRIES_MAX) {
+	if (transient || contact->tries < SESSIONS_TRIES_MAX) {
 		/* The messages to this account, and to groups that need its keys, report the
 		 * cause. */
 		if (m->client)
-			client_keys_ready(m->client, 0);
+			delivery_keys_ready(m->client, 0);
 		return;
 	}
 	contact->not_found = !contact->has_list;
@@ -130,10 +130,10 @@ static void retry_or_fail(struct messenger *m, struct messenger_contact *contact
 	on_contact_updated(m, contact);
 }
 
-static void on_list_response(struct messenger *m, struct messenger_contact *contact,
+static void on_list_response(struct session_manager *m, struct sessions_contact *contact,
 			     unsigned status, const char *body, size_t n)
 {
-	struct response_context ctx = { .messenger = m, .contact = contact };
+	struct response_context ctx = { .sessions = m, .contact = contact };
 
 	/* Both early returns leave the lookup pending, so that it is repeated. */
 	if (!m->request->with_proof && !m->log.unsupported)
@@ -153,7 +153,7 @@ static void on_list_response(struct messenger *m, struct messenger_contact *cont
 		/* The server does not distinguish an account without keys from an unknown one. */
 		contact->not_found = !contact->has_list;
 	}
-	messenger_emit(m, MESSENGER_EV_LOOKED_UP, contact->account, NULL);
+	sessions_emit(m, SESSIONS_EV_LOOKED_UP, contact->account, NULL);
 	deferred_retry(m, &contact->inbound.deferred);
 	m->inbound.count_strangers |= (contact->flags & CONTACT_FLAG_STRANGER) != 0;
 	on_contact_updated(m, contact);
@@ -166,17 +166,17 @@ static void on_earlier_list(void *arg, const void *bytes, size_t n)
 	ctx->n++;
 	if (ctx->rv == 0 && !device_history_add_list(ctx->contact, bytes, n)) {
 		ctx->rv = ERR_SIGNATURE;
-		messenger_emit(ctx->messenger, MESSENGER_EV_ALARM, ctx->contact->account,
-			       "the server returned earlier device lists that do not lead "
-			       "to the account's current list");
+		sessions_emit(ctx->sessions, SESSIONS_EV_ALARM, ctx->contact->account,
+			      "the server returned earlier device lists that do not lead "
+			      "to the account's current list");
 	}
 }
 
 /* Handles one page of earlier device lists. */
-static void on_history_response(struct messenger *m, struct messenger_contact *contact,
+static void on_history_response(struct session_manager *m, struct sessions_contact *contact,
 				const char *body, size_t n)
 {
-	struct response_context ctx = { .messenger = m, .contact = contact };
+	struct response_context ctx = { .sessions = m, .contact = contact };
 	uint32_t before;
 
 	if (!contact->want_history)
@@ -200,14 +200,14 @@ static void mark_removed_devices(struct response_context *ctx, const char *body,
 		return;
 	for (i = 0; i < n_empty; i++)
 		ctx->present_mask |= contacts_device_bit(ctx->contact, empty[i]);
-	ctx->contact->removed_mask |= ctx->messenger->request->devices & ~ctx->present_mask;
+	ctx->contact->removed_mask |= ctx->sessions->request->devices & ~ctx->present_mask;
 }
 
 /* Status 409 means that no requested device has prekeys, and 404 that the claim is refused. */
-static void on_claim_response(struct messenger *m, struct messenger_contact *contact,
+static void on_claim_response(struct session_manager *m, struct sessions_contact *contact,
 			      unsigned status, const char *body, size_t n)
 {
-	struct response_context ctx = { .messenger = m, .contact = contact };
+	struct response_context ctx = { .sessions = m, .contact = contact };
 	unsigned missing;
 
 	memset(contact->claim_hash, 0, sizeof contact->claim_hash);
@@ -228,10 +228,10 @@ static void on_claim_response(struct messenger *m, struct messenger_contact *con
 	on_contact_updated(m, contact);
 }
 
-static void on_own_response(struct messenger *m, enum messenger_call call, unsigned status,
+static void on_own_response(struct session_manager *m, enum sessions_call call, unsigned status,
 			    const char *body, size_t n, uint64_t retry_s)
 {
-	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	uint32_t removed[DEVLIST_DEVICES_MAX];
 	unsigned n_removed;
 
@@ -241,17 +241,17 @@ static void on_own_response(struct messenger *m, enum messenger_call call, unsig
 	if (call == CALL_PUT_LIST && (status == 409 || status == 403) && !m->published_epoch) {
 		if (m->reregistering) {
 			m->reregistering = false;
-			messenger_resign_primary(m);
+			sessions_resign_primary(m);
 		} else {
 			m->reregistering = true;
 			own_account->has_list = false;
-			messenger_lookup(m, m->cfg.account);
+			sessions_lookup(m, m->cfg.account);
 		}
 		return;
 	}
 	if (call == CALL_PUT_LIST && status == 409 &&
 	    directory_parse_extra_devices(body, n, removed, &n_removed) == 0 &&
-	    messenger_replace_unpublished(m, removed, n_removed))
+	    sessions_replace_unpublished(m, removed, n_removed))
 		return;
 	if (status < 200 || status > 299) {
 		m->own_retry_us = backoff_deadline(m, m->own_tries++, retry_s);
@@ -262,7 +262,7 @@ static void on_own_response(struct messenger *m, enum messenger_call call, unsig
 	if (call == CALL_PUT_LIST) {
 		m->reregistering = false;
 		/* Use the epoch that was sent, because the local list may have changed since. */
-		messenger_on_list_published(m, m->request->last);
+		sessions_on_list_published(m, m->request->last);
 		on_contact_updated(m, own_account);
 	} else if (call == CALL_COUNT_PREKEYS) {
 		if (m->request->outdated)
@@ -272,44 +272,44 @@ static void on_own_response(struct messenger *m, enum messenger_call call, unsig
 		if (!m->prekeys_counted)
 			m->own_retry_us = backoff_deadline(m, m->own_tries++, 0);
 	} else {
-		keyring_mark_published(&m->keyring, m->request->last, messenger_now_ms(m));
-		messenger_store_keyring(m);
+		keyring_mark_published(&m->keyring, m->request->last, sessions_now_ms(m));
+		sessions_store_keyring(m);
 	}
 }
 
-static void on_group_response(struct messenger *m, enum messenger_call call, unsigned status,
+static void on_group_response(struct session_manager *m, enum sessions_call call, unsigned status,
 			      const char *body, size_t n, uint64_t retry_s)
 {
-	struct messenger_group *g = groups_find(m, m->request->account);
+	struct sessions_group *g = groups_find(m, m->request->account);
 
 	if (status == 0 || status >= 500 || status == 429 || status == 401) {
 		g->retry_us = backoff_deadline(m, g->tries, retry_s);
 		g->tries += g->tries < 8;
 		if (m->client)
-			client_keys_ready(m->client,
-					  g->group); /* to report the cause of the wait */
+			delivery_keys_ready(m->client,
+					    g->group); /* to report the cause of the wait */
 	} else {
 		groups_on_response(m, call, g, status, body, n);
 	}
 }
 
 /* This check has its own backoff, so that its failure does not delay messages to the contact. */
-static void on_consistency_response(struct messenger *m, struct messenger_contact *contact,
+static void on_consistency_response(struct session_manager *m, struct sessions_contact *contact,
 				    unsigned status, const char *body, size_t n, uint64_t retry_s)
 {
 	if (transparency_on_consistency(m, contact, status, body, n))
 		return;
 	contact->consistency_retry_us =
 		backoff_deadline(m, status ? contact->consistency_failures : 8, retry_s);
-	/* The check no longer counts towards messenger_pending_count(). */
-	messenger_emit(m, MESSENGER_EV_CAUGHT_UP, contact->account, NULL);
+	/* The check no longer counts towards sessions_pending_count(). */
+	sessions_emit(m, SESSIONS_EV_CAUGHT_UP, contact->account, NULL);
 }
 
 /* The other lookups in that shard would each take as long to fail, and groups wait for them. */
-static void on_shard_unavailable(struct messenger *m, uint64_t account)
+static void on_shard_unavailable(struct session_manager *m, uint64_t account)
 {
 	MAP_FOREACH(slot, &m->contacts) {
-		struct messenger_contact *contact = slot->val;
+		struct sessions_contact *contact = slot->val;
 
 		if (contact->want_list && !contact->tries && contact->account != account &&
 		    requests_same_shard(m, contact->account, account))
@@ -317,7 +317,7 @@ static void on_shard_unavailable(struct messenger *m, uint64_t account)
 	}
 }
 
-bool messenger_failure_expected(const struct messenger *m, unsigned request, unsigned status)
+bool sessions_failure_expected(const struct session_manager *m, unsigned request, unsigned status)
 {
 	switch (m->requests[request - 1].call) {
 	case CALL_PUT_LIST: /* the number was registered before; see on_own_response() */
@@ -333,12 +333,12 @@ bool messenger_failure_expected(const struct messenger *m, unsigned request, uns
 	}
 }
 
-void messenger_on_response(struct messenger *m, unsigned request, unsigned status, const char *body,
-			   size_t n, uint64_t retry_s)
+void sessions_on_response(struct session_manager *m, unsigned request, unsigned status,
+			  const char *body, size_t n, uint64_t retry_s)
 {
-	struct messenger_request *r = &m->requests[request - 1];
-	struct messenger_contact *contact = contacts_find(m, r->account);
-	enum messenger_call call = r->call;
+	struct sessions_request *r = &m->requests[request - 1];
+	struct sessions_contact *contact = contacts_find(m, r->account);
+	enum sessions_call call = r->call;
 
 	m->request = r;
 	r->call = CALL_NONE;

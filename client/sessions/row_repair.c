@@ -47,7 +47,7 @@ static bool has_spare(uint8_t table)
 	return table < SPARE_OFFSET && tables[table].has_spare;
 }
 
-bool messenger_table_is_cached(uint8_t table)
+bool sessions_table_is_cached(uint8_t table)
 {
 	return table >= SPARE_OFFSET || !tables[table].on_demand;
 }
@@ -57,13 +57,13 @@ static bool is_spare(uint8_t table)
 	return table >= SPARE_OFFSET && has_spare((uint8_t)(table - SPARE_OFFSET));
 }
 
-static void write_spare(struct messenger *m, struct client_row row)
+static void write_spare(struct session_manager *m, struct client_row row)
 {
 	row.table += SPARE_OFFSET;
 	m->cfg.store->ops->row(m->cfg.store, &row, NULL);
 }
 
-int messenger_write_row(struct messenger *m, const struct client_row *row)
+int sessions_write_row(struct session_manager *m, const struct client_row *row)
 {
 	int rv;
 
@@ -73,7 +73,7 @@ int messenger_write_row(struct messenger *m, const struct client_row *row)
 	rv = m->cfg.store->ops->row(m->cfg.store, row, NULL);
 	if (has_spare(row->table) && row->len)
 		write_spare(m, *row);
-	if (messenger_table_is_cached(row->table))
+	if (sessions_table_is_cached(row->table))
 		key_rows_put(&m->rows, row);
 	return rv;
 }
@@ -81,7 +81,7 @@ int messenger_write_row(struct messenger *m, const struct client_row *row)
 /* ---- verification on opening ------------------------------------------------------------- */
 
 struct repair {
-	struct messenger *m;
+	struct session_manager *m;
 	/* Intact rows go to m->rows. Spares are filed under the table of their original. */
 	struct key_rows spares, corrupt;
 };
@@ -96,11 +96,11 @@ static void sort_row(void *arg, const struct client_row *stored)
 		return; /* client/attachments/ owns this table */
 	if (is_spare(row.table))
 		row.table -= SPARE_OFFSET;
-	if (messenger_decrypt_row(r->m->cfg.vault, &row, row.table, &plain))
+	if (sessions_decrypt_row(r->m->cfg.vault, &row, row.table, &plain))
 		key_rows_put(&r->corrupt, stored);
 	else if (row.table == KEYSTORE_DEFERRED)
 		deferred_load(r->m, &plain);
-	else if (messenger_table_is_cached(row.table))
+	else if (sessions_table_is_cached(row.table))
 		key_rows_put(is_spare(stored->table) ? &r->spares : &r->m->rows, &row);
 	prim_wipe_buf(&plain);
 }
@@ -110,15 +110,15 @@ static bool same_value(const struct client_row *a, const struct client_row *b)
 	return a && b && a->len == b->len && memcmp(a->value, b->value, a->len) == 0;
 }
 
-static void report(struct messenger *m, enum messenger_event_type type,
+static void report(struct session_manager *m, enum sessions_event_type type,
 		   const struct client_row *row)
 {
 	bool names_account = row->table == KEYSTORE_CONTACT || row->table == KEYSTORE_SESSIONS ||
 			     row->table == KEYSTORE_GROUP || row->table == KEYSTORE_SENDER_KEY;
 	const char *content = row->table < SPARE_OFFSET ? tables[row->table].content : NULL;
 
-	messenger_emit(m, type, names_account ? row->id : m->cfg.account,
-		       content ? content : "an unknown record");
+	sessions_emit(m, type, names_account ? row->id : m->cfg.account,
+		      content ? content : "an unknown record");
 }
 
 static void restore_from_spare(void *arg, const struct client_row *spare)
@@ -127,8 +127,8 @@ static void restore_from_spare(void *arg, const struct client_row *spare)
 
 	if (key_rows_get(&r->m->rows, spare->table, spare->id, spare->sub))
 		return;
-	messenger_write_row(r->m, spare);
-	report(r->m, MESSENGER_EV_ROW_RESTORED, spare);
+	sessions_write_row(r->m, spare);
+	report(r->m, SESSIONS_EV_ROW_RESTORED, spare);
 }
 
 static void renew_spare(void *arg, const struct client_row *row)
@@ -140,7 +140,7 @@ static void renew_spare(void *arg, const struct client_row *row)
 		return;
 	write_spare(r->m, *row);
 	if (key_rows_get(&r->corrupt, row->table + SPARE_OFFSET, row->id, row->sub))
-		report(r->m, MESSENGER_EV_ROW_RESTORED, row);
+		report(r->m, SESSIONS_EV_ROW_RESTORED, row);
 }
 
 struct value_search {
@@ -156,7 +156,7 @@ static void compare_value(void *arg, const struct client_row *row)
 }
 
 /* Returns true if the value is that of an intact row, so that only the row key was corrupt. */
-static bool is_misplaced(const struct messenger *m, const struct client_row *row)
+static bool is_misplaced(const struct session_manager *m, const struct client_row *row)
 {
 	struct value_search search = { row, false };
 
@@ -164,15 +164,15 @@ static bool is_misplaced(const struct messenger *m, const struct client_row *row
 	return search.found;
 }
 
-static void compensate_loss(struct messenger *m, const struct client_row *row)
+static void compensate_loss(struct session_manager *m, const struct client_row *row)
 {
 	if (row->table == KEYSTORE_CONTACT && row->id != m->cfg.account) {
 		/* The user may have verified the lost key, so treat the next one as changed. This
 		 * account's own list needs no pin: it must contain this device's signed proof. */
 		contacts_store_entry(m,
-				     &(struct messenger_contact){ .account = row->id,
-								  .flags = CONTACT_FLAG_VERIFIED |
-									   CONTACT_FLAG_CHANGED });
+				     &(struct sessions_contact){ .account = row->id,
+								 .flags = CONTACT_FLAG_VERIFIED |
+									  CONTACT_FLAG_CHANGED });
 	} else if (row->table == KEYSTORE_KEY_LOG) {
 		transparency_on_row_lost(m, row->id);
 	} else if (row->table == KEYSTORE_GROUP) {
@@ -183,7 +183,7 @@ static void compensate_loss(struct messenger *m, const struct client_row *row)
 static void discard_corrupt(void *arg, const struct client_row *stored)
 {
 	struct repair *r = arg;
-	struct messenger *m = r->m;
+	struct session_manager *m = r->m;
 	struct client_row row = { stored->table, stored->id, stored->sub, NULL, 0 };
 
 	if (is_spare(row.table))
@@ -192,11 +192,11 @@ static void discard_corrupt(void *arg, const struct client_row *stored)
 	if (key_rows_get(&m->rows, row.table, row.id, row.sub) ||
 	    (row.table != stored->table && key_rows_get(&r->corrupt, row.table, row.id, row.sub)))
 		return;
-	messenger_write_row(m, &row);
+	sessions_write_row(m, &row);
 	if (is_misplaced(m, stored))
 		return;
 	compensate_loss(m, &row);
-	report(m, MESSENGER_EV_ROW_LOST, &row);
+	report(m, SESSIONS_EV_ROW_LOST, &row);
 }
 
 static bool identity_is_lost(const struct repair *r)
@@ -207,7 +207,7 @@ static bool identity_is_lost(const struct repair *r)
 		key_rows_get(&r->corrupt, KEYSTORE_IDENTITY + SPARE_OFFSET, 0, 0));
 }
 
-int messenger_load_rows(struct messenger *m, struct err *e)
+int sessions_load_rows(struct session_manager *m, struct err *e)
 {
 	struct repair r = { .m = m };
 	int rv = 0;

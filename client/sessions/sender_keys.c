@@ -14,22 +14,22 @@
 /* ---- storage ----------------------------------------------------------------------------- */
 
 /* Slot 0 holds the current key, and slots 1 to OLD_KEYS the previous ones, newest first. */
-static void store_own_key(struct messenger *m, uint64_t group, uint32_t slot,
+static void store_own_key(struct session_manager *m, uint64_t group, uint32_t slot,
 			  const struct key_dist *dist)
 {
 	struct buf b = BUF_INIT;
 
 	key_dist_encode(dist, &b);
-	messenger_row_put(m, KEYSTORE_SENDER_KEY, group, slot, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_SENDER_KEY, group, slot, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
 /* A corrupt key is treated as missing, which causes a new one to be generated. */
-static bool load_own_key(const struct messenger *m, uint64_t group, uint32_t slot,
+static bool load_own_key(const struct session_manager *m, uint64_t group, uint32_t slot,
 			 struct key_dist *dist)
 {
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_SENDER_KEY, group, slot, &b);
+	int rv = sessions_row_get(m, KEYSTORE_SENDER_KEY, group, slot, &b);
 
 	if (!rv)
 		rv = key_dist_decode(dist, b.data, b.len);
@@ -37,18 +37,18 @@ static bool load_own_key(const struct messenger *m, uint64_t group, uint32_t slo
 	return rv == 0;
 }
 
-void groups_store_sender_key(struct messenger *m, struct messenger_group *g)
+void groups_store_sender_key(struct session_manager *m, struct sessions_group *g)
 {
 	store_own_key(m, g->group, 0, &g->sender_key);
 }
 
-void groups_load_sender_key(struct messenger *m, struct messenger_group *g)
+void groups_load_sender_key(struct session_manager *m, struct sessions_group *g)
 {
 	load_own_key(m, g->group, 0, &g->sender_key);
 }
 
 /* Generates a new key, and retains the previous ones for members that missed them. */
-static void rotate_key(struct messenger *m, struct messenger_group *g)
+static void rotate_key(struct session_manager *m, struct sessions_group *g)
 {
 	struct key_dist old = { 0 };
 	uint32_t slot;
@@ -59,7 +59,7 @@ static void rotate_key(struct messenger *m, struct messenger_group *g)
 		key_dist_release(&old);
 	}
 	key_dist_release(&g->sender_key);
-	key_dist_generate(&g->sender_key, messenger_now_ms(m), m->cfg.rand);
+	key_dist_generate(&g->sender_key, sessions_now_ms(m), m->cfg.rand);
 	groups_store_sender_key(m, g);
 }
 
@@ -74,26 +74,26 @@ static uint64_t remote_row_id(uint64_t group, uint64_t account)
 	return get_be64(hash);
 }
 
-static void load_remote_keys(const struct messenger *m, uint64_t group, uint64_t account,
+static void load_remote_keys(const struct session_manager *m, uint64_t group, uint64_t account,
 			     uint32_t device, struct sender_key_record *s)
 {
 	struct buf b = BUF_INIT;
 
 	sender_key_record_init(s);
-	if (messenger_row_get(m, KEYSTORE_SENDER_KEYS, remote_row_id(group, account), device, &b) ==
+	if (sessions_row_get(m, KEYSTORE_SENDER_KEYS, remote_row_id(group, account), device, &b) ==
 	    0)
 		sender_key_record_decode(s, b.data, b.len, NULL);
 	prim_wipe_buf(&b);
 }
 
-static void store_remote_keys(struct messenger *m, uint64_t group, uint64_t account,
+static void store_remote_keys(struct session_manager *m, uint64_t group, uint64_t account,
 			      uint32_t device, const struct sender_key_record *s)
 {
 	struct buf b = BUF_INIT;
 
 	sender_key_record_encode(s, &b);
-	messenger_row_put(m, KEYSTORE_SENDER_KEYS, remote_row_id(group, account), device, b.data,
-			  b.len);
+	sessions_row_put(m, KEYSTORE_SENDER_KEYS, remote_row_id(group, account), device, b.data,
+			 b.len);
 	prim_wipe_buf(&b);
 }
 
@@ -103,23 +103,23 @@ static void store_remote_keys(struct messenger *m, uint64_t group, uint64_t acco
 enum { SENDER_FORMER = 12, SENDER_SIZE = 13 };
 enum { FORMER_SENDERS_MAX = 256, PENDING_FORMER_SENDERS_MAX = 16 };
 
-static void delete_sender(struct messenger *m, const struct messenger_group *g,
+static void delete_sender(struct session_manager *m, const struct sessions_group *g,
 			  const uint8_t *sender)
 {
-	messenger_row_put(m, KEYSTORE_SENDER_KEYS, remote_row_id(g->group, get_u64(sender)),
-			  get_u32(sender + 8), NULL, 0);
+	sessions_row_put(m, KEYSTORE_SENDER_KEYS, remote_row_id(g->group, get_u64(sender)),
+			 get_u32(sender + 8), NULL, 0);
 }
 
-static bool is_former_sender(const struct messenger *m, const struct messenger_group *g,
+static bool is_former_sender(const struct session_manager *m, const struct sessions_group *g,
 			     const uint8_t *sender)
 {
-	const struct messenger_contact *contact = contacts_find(m, get_u64(sender));
+	const struct sessions_contact *contact = contacts_find(m, get_u64(sender));
 
 	return !groupstate_role(&g->state, get_u64(sender)) || !contact ||
 	       !contacts_device_bit(contact, get_u32(sender + 8));
 }
 
-static void record_departures(const struct messenger *m, const struct messenger_group *g,
+static void record_departures(const struct session_manager *m, const struct sessions_group *g,
 			      struct buf *index)
 {
 	struct buf kept = BUF_INIT, departed = BUF_INIT;
@@ -138,7 +138,8 @@ static void record_departures(const struct messenger *m, const struct messenger_
 	*index = kept;
 }
 
-static void trim_senders(struct messenger *m, const struct messenger_group *g, struct buf *index)
+static void trim_senders(struct session_manager *m, const struct sessions_group *g,
+			 struct buf *index)
 {
 	unsigned former = 0, limit = groups_origin(m, g) == ORIGIN_MEMBER ?
 					     FORMER_SENDERS_MAX :
@@ -156,14 +157,14 @@ static void trim_senders(struct messenger *m, const struct messenger_group *g, s
 }
 
 /* Stores a record to which a key was added, and which may therefore be new. */
-static void store_new_key(struct messenger *m, const struct messenger_group *g, uint64_t account,
-			  uint32_t device, const struct sender_key_record *s)
+static void store_new_key(struct session_manager *m, const struct sessions_group *g,
+			  uint64_t account, uint32_t device, const struct sender_key_record *s)
 {
 	struct buf index = BUF_INIT;
 	bool listed = false;
 
 	store_remote_keys(m, g->group, account, device, s);
-	messenger_row_get(m, KEYSTORE_SENDER_KEYS, g->group, 0, &index);
+	sessions_row_get(m, KEYSTORE_SENDER_KEYS, g->group, 0, &index);
 	for (size_t at = 0; at + SENDER_SIZE <= index.len; at += SENDER_SIZE)
 		listed |= get_u64(index.data + at) == account &&
 			  get_u32(index.data + at + 8) == device;
@@ -173,19 +174,19 @@ static void store_new_key(struct messenger *m, const struct messenger_group *g, 
 		buf_u8(&index, 0);
 		record_departures(m, g, &index);
 		trim_senders(m, g, &index);
-		messenger_row_put(m, KEYSTORE_SENDER_KEYS, g->group, 0, index.data, index.len);
+		sessions_row_put(m, KEYSTORE_SENDER_KEYS, g->group, 0, index.data, index.len);
 	}
 	buf_release(&index);
 }
 
-void groups_delete_remote_keys(struct messenger *m, const struct messenger_group *g)
+void groups_delete_remote_keys(struct session_manager *m, const struct sessions_group *g)
 {
 	struct buf index = BUF_INIT;
 
-	messenger_row_get(m, KEYSTORE_SENDER_KEYS, g->group, 0, &index);
+	sessions_row_get(m, KEYSTORE_SENDER_KEYS, g->group, 0, &index);
 	for (size_t at = 0; at + SENDER_SIZE <= index.len; at += SENDER_SIZE)
 		delete_sender(m, g, index.data + at);
-	messenger_row_put(m, KEYSTORE_SENDER_KEYS, g->group, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_SENDER_KEYS, g->group, 0, NULL, 0);
 	buf_release(&index);
 }
 
@@ -193,13 +194,13 @@ void groups_delete_remote_keys(struct messenger *m, const struct messenger_group
 
 /* A re-registered member that awaits an admin's approval receives no keys. This account's other
  * devices always do. */
-static bool keys_withheld(const struct messenger *m, const struct messenger_group *g,
+static bool keys_withheld(const struct session_manager *m, const struct sessions_group *g,
 			  uint64_t account)
 {
 	return account != m->cfg.account && groupstate_unapproved(&g->state, account);
 }
 
-void groups_revoke_keys(struct messenger *m, struct messenger_group *g, uint64_t account)
+void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account)
 {
 	struct key_dist old = { 0 };
 	uint32_t slot;
@@ -220,21 +221,21 @@ void groups_revoke_keys(struct messenger *m, struct messenger_group *g, uint64_t
 
 /* A group waits for the device lists of its members, unless a lookup fails. That member's key then
  * waits in the member's own queue in the outbox. */
-static bool awaits_lookup(const struct messenger_contact *contact)
+static bool awaits_lookup(const struct sessions_contact *contact)
 {
 	return contact->want_list && !contact->tries;
 }
 
 /* Returns the epoch of a member's device list, or 0 while a lookup keeps failing. Both the failure
  * and its end thus rotate the key, so that no device that was removed meanwhile can read on. */
-static uint32_t current_list_epoch(const struct messenger_contact *contact)
+static uint32_t current_list_epoch(const struct sessions_contact *contact)
 {
 	return contact->has_list && !(contact->want_list && contact->tries) ? contact->list.epoch :
 									      0;
 }
 
-static bool needs_key(const struct messenger *m, const struct messenger_group *g,
-		      const struct messenger_contact *contact)
+static bool needs_key(const struct session_manager *m, const struct sessions_group *g,
+		      const struct sessions_contact *contact)
 {
 	return (contact->has_list || contact->want_list) &&
 	       !key_dist_find(&g->sender_key, contact->account) &&
@@ -242,28 +243,28 @@ static bool needs_key(const struct messenger *m, const struct messenger_group *g
 }
 
 /* Returns true if a recipient's device list has changed, or the key is retired or expired. */
-static bool needs_rotation(const struct messenger *m, const struct messenger_group *g)
+static bool needs_rotation(const struct session_manager *m, const struct sessions_group *g)
 {
 	size_t i;
 
 	for (i = 0; i < g->sender_key.n; i++) {
 		const struct key_dist_recipient *recipient = &g->sender_key.recipients[i];
-		const struct messenger_contact *contact = contacts_find(m, recipient->account);
+		const struct sessions_contact *contact = contacts_find(m, recipient->account);
 
 		if (contact && contact->has_list &&
 		    current_list_epoch(contact) != recipient->list_epoch)
 			return true;
 	}
-	return key_dist_needs_rotation(&g->sender_key, messenger_now_ms(m));
+	return key_dist_needs_rotation(&g->sender_key, sessions_now_ms(m));
 }
 
 /* Returns true if the key was sent to every approved member that has a device list. */
-static bool is_fully_distributed(const struct messenger *m, const struct messenger_group *g)
+static bool is_fully_distributed(const struct session_manager *m, const struct sessions_group *g)
 {
 	uint32_t i;
 
 	for (i = 0; i < g->state.n; i++) {
-		const struct messenger_contact *contact = contacts_find(m, g->state.members[i]);
+		const struct sessions_contact *contact = contacts_find(m, g->state.members[i]);
 
 		if (keys_withheld(m, g, g->state.members[i]))
 			continue;
@@ -274,25 +275,25 @@ static bool is_fully_distributed(const struct messenger *m, const struct messeng
 	return true;
 }
 
-static bool ensure_device_lists(struct messenger *m, const struct messenger_group *g)
+static bool ensure_device_lists(struct session_manager *m, const struct sessions_group *g)
 {
 	bool complete = true;
 	uint32_t i;
 
 	for (i = 0; i < g->state.n; i++) {
-		struct messenger_contact *contact = inbound_contact(m, g->state.members[i],
-								    ORIGIN_MEMBER);
+		struct sessions_contact *contact = inbound_contact(m, g->state.members[i],
+								   ORIGIN_MEMBER);
 
 		if (!contact->has_list && !contact->not_found && !contact->want_list)
-			messenger_lookup(m, contact->account);
+			sessions_lookup(m, contact->account);
 		complete = complete && !awaits_lookup(contact);
 	}
 	return complete;
 }
 
 /* Queues a sender key distribution message for the account's devices, excluding this one. */
-static bool send_key_to(struct messenger *m, uint64_t group, struct key_dist *dist,
-			const struct messenger_contact *contact)
+static bool send_key_to(struct session_manager *m, uint64_t group, struct key_dist *dist,
+			const struct sessions_contact *contact)
 {
 	struct content c = { .kind = CONTENT_SENDER_KEY };
 	struct buf message = BUF_INIT;
@@ -306,7 +307,7 @@ static bool send_key_to(struct messenger *m, uint64_t group, struct key_dist *di
 	}
 	c.data = span_of(message.data, message.len);
 	if (contact->account != m->cfg.account || contacts_has_other_devices(m, contact))
-		rv = messenger_send(m, contact->account, &c, 0, &seq, NULL);
+		rv = sessions_send(m, contact->account, &c, 0, &seq, NULL);
 	prim_wipe_buf(&message);
 	/* A member with too long a backlog must not delay the group, and can request the key. */
 	if (rv && rv != ERR_FULL)
@@ -315,7 +316,7 @@ static bool send_key_to(struct messenger *m, uint64_t group, struct key_dist *di
 }
 
 /* Sends the key to the members that lack it. Returns true when distribution is complete. */
-static bool distribute_key(struct messenger *m, struct messenger_group *g)
+static bool distribute_key(struct session_manager *m, struct sessions_group *g)
 {
 	uint32_t i;
 
@@ -324,24 +325,24 @@ static bool distribute_key(struct messenger *m, struct messenger_group *g)
 	if (needs_rotation(m, g))
 		rotate_key(m, g);
 	for (i = 0; i < g->state.n; i++) {
-		const struct messenger_contact *contact = contacts_find(m, g->state.members[i]);
+		const struct sessions_contact *contact = contacts_find(m, g->state.members[i]);
 
 		if (needs_key(m, g, contact) && !send_key_to(m, g->group, &g->sender_key, contact))
 			return false; /* the store has failed, or the key needs rotation */
 	}
 	g->want_distribution = false;
 	groups_store_sender_key(m, g);
-	client_keys_ready(m->client, g->group);
+	delivery_keys_ready(m->client, g->group);
 	return true;
 }
 
 /* The key must go to the members' current devices. The group reports changes of a device list only
  * from the member's admission on, so a list that was pinned earlier may be outdated. */
-static void start_distribution(struct messenger *m, struct messenger_group *g)
+static void start_distribution(struct session_manager *m, struct sessions_group *g)
 {
 	for (uint32_t i = 0; i < g->state.n; i++) {
-		struct messenger_contact *member = inbound_contact(m, g->state.members[i],
-								   ORIGIN_MEMBER);
+		struct sessions_contact *member = inbound_contact(m, g->state.members[i],
+								  ORIGIN_MEMBER);
 
 		if (!g->want_distribution && member->account != m->cfg.account &&
 		    needs_key(m, g, member))
@@ -352,8 +353,8 @@ static void start_distribution(struct messenger *m, struct messenger_group *g)
 }
 
 /* Keys are resent oldest first, each from the iteration that the account first received. */
-void groups_resend_keys(struct messenger *m, struct messenger_group *g,
-			const struct messenger_contact *contact)
+void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
+			const struct sessions_contact *contact)
 {
 	struct key_dist old = { 0 };
 	uint32_t slot;
@@ -364,7 +365,7 @@ void groups_resend_keys(struct messenger *m, struct messenger_group *g,
 	for (slot = OLD_KEYS; slot; slot--) {
 		if (load_own_key(m, g->group, slot, &old) &&
 		    key_dist_find(&old, contact->account) &&
-		    messenger_now_ms(m) < old.key.created_ms + OLD_KEYS_MS)
+		    sessions_now_ms(m) < old.key.created_ms + OLD_KEYS_MS)
 			send_key_to(m, g->group, &old, contact);
 		key_dist_release(&old);
 	}
@@ -375,15 +376,16 @@ void groups_resend_keys(struct messenger *m, struct messenger_group *g,
 
 /* ---- encryption -------------------------------------------------------------------------- */
 
-static enum client_encrypt_result check_may_send(struct messenger *m, struct messenger_group *g,
-						 uint8_t cls, const char **problem)
+static enum delivery_encrypt_result check_may_send(struct session_manager *m,
+						   struct sessions_group *g, uint8_t cls,
+						   const char **problem)
 {
 	*problem = NULL;
 	if (g->want_changes || g->unverified || g->pending) {
-		const struct messenger_contact *actor = contacts_find(m, g->lookup_account);
+		const struct sessions_contact *actor = contacts_find(m, g->lookup_account);
 
 		*problem = g->tries > 1 || (actor && actor->tries > 1) ? "unavailable" : NULL;
-		return CLIENT_ENCRYPT_DEFERRED;
+		return DELIVERY_ENCRYPT_DEFERRED;
 	}
 	if (g->invalid_history)
 		*problem = "group-history";
@@ -394,47 +396,47 @@ static enum client_encrypt_result check_may_send(struct messenger *m, struct mes
 		 !groupstate_may_send(&g->state, m->cfg.account))
 		*problem = "role";
 	if (*problem)
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	if (g->state.epoch)
-		return CLIENT_ENCRYPT_OK;
+		return DELIVERY_ENCRYPT_OK;
 	groups_request_changes(g);
-	return CLIENT_ENCRYPT_DEFERRED;
+	return DELIVERY_ENCRYPT_DEFERRED;
 }
 
-enum client_encrypt_result groups_encrypt(struct messenger *m, const struct client_entry *e,
-					  struct client_out_envelope *out, const char **problem)
+enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const struct client_entry *e,
+					    struct client_out_envelope *out, const char **problem)
 {
-	struct messenger_group *g = groups_find_or_add(m, e->to);
+	struct sessions_group *g = groups_find_or_add(m, e->to);
 	struct sender_key_context from = { .group = e->to,
 					   .gepoch = g->state.epoch,
 					   .account = m->cfg.account,
 					   .device = m->cfg.device };
-	enum client_encrypt_result result = check_may_send(m, g, e->cls, problem);
+	enum delivery_encrypt_result result = check_may_send(m, g, e->cls, problem);
 	struct buf plain = BUF_INIT;
 	int rv;
 
-	if (result != CLIENT_ENCRYPT_OK)
+	if (result != DELIVERY_ENCRYPT_OK)
 		return result;
 	if (needs_rotation(m, g) || !is_fully_distributed(m, g)) {
 		start_distribution(m, g);
-		return CLIENT_ENCRYPT_DEFERRED;
+		return DELIVERY_ENCRYPT_DEFERRED;
 	}
-	rv = messenger_decrypt_stored(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
+	rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
 	buf_clear(&m->ciphertext);
 	if (!rv)
 		rv = sender_key_encrypt(&g->sender_key.key, &from, plain.data, plain.len,
-					messenger_now_ms(m), &m->ciphertext);
+					sessions_now_ms(m), &m->ciphertext);
 	prim_wipe_buf(&plain);
 	if (rv) {
 		*problem = "damaged";
-		return CLIENT_ENCRYPT_REJECTED;
+		return DELIVERY_ENCRYPT_REJECTED;
 	}
 	groups_store_sender_key(m, g);
 	memset(out, 0, sizeof *out);
 	out->list_epoch = g->state.epoch;
 	out->body = m->ciphertext.data;
 	out->body_len = (uint32_t)m->ciphertext.len;
-	return CLIENT_ENCRYPT_OK;
+	return DELIVERY_ENCRYPT_OK;
 }
 
 /* ---- received keys ----------------------------------------------------------------------- */
@@ -444,27 +446,28 @@ enum client_encrypt_result groups_encrypt(struct messenger *m, const struct clie
  * entry is the device (u32) and the length-prefixed distribution message. */
 #define EARLY_KEYS_BYTES_MAX (16 << 10)
 
-static void keep_early_key(struct messenger *m, uint64_t account, uint32_t device, struct span data)
+static void keep_early_key(struct session_manager *m, uint64_t account, uint32_t device,
+			   struct span data)
 {
 	struct buf b = BUF_INIT;
 	struct cursor c;
 	size_t n;
 
 	buf_reserve(&b, EARLY_KEYS_BYTES_MAX + data.n + 256);
-	messenger_row_get(m, KEYSTORE_EARLY_KEYS, account, 0, &b);
+	sessions_row_get(m, KEYSTORE_EARLY_KEYS, account, 0, &b);
 	buf_u32(&b, device);
 	buf_lv(&b, data.p, data.n);
 	for (c = cursor_of(b.data, b.len); !c.bad && cursor_left(&c) > EARLY_KEYS_BYTES_MAX;) {
 		cursor_u32(&c);
 		cursor_lv(&c, CONTENT_MAX, &n);
 	}
-	messenger_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, c.p, cursor_left(&c));
+	sessions_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, c.p, cursor_left(&c));
 	prim_wipe_buf(&b);
 }
 
 /* Moves the early key that a message needs into `s`, and stores both. Returns false if there is no
  * such key. */
-static bool adopt_early_key(struct messenger *m, const struct client_record *r,
+static bool adopt_early_key(struct session_manager *m, const struct client_record *r,
 			    struct sender_key_record *s)
 {
 	uint32_t id = sender_key_message_id(r->body, r->body_len);
@@ -474,7 +477,7 @@ static bool adopt_early_key(struct messenger *m, const struct client_record *r,
 	struct cursor c;
 	size_t start = 0, n;
 
-	messenger_row_get(m, KEYSTORE_EARLY_KEYS, r->from, 0, &b);
+	sessions_row_get(m, KEYSTORE_EARLY_KEYS, r->from, 0, &b);
 	for (c = cursor_of(b.data, b.len); !found && !c.bad && cursor_left(&c);) {
 		uint32_t device;
 		const uint8_t *data;
@@ -489,8 +492,8 @@ static bool adopt_early_key(struct messenger *m, const struct client_record *r,
 	}
 	if (found) {
 		memmove(b.data + start, c.p, cursor_left(&c));
-		messenger_row_put(m, KEYSTORE_EARLY_KEYS, r->from, 0, b.data,
-				  start + cursor_left(&c));
+		sessions_row_put(m, KEYSTORE_EARLY_KEYS, r->from, 0, b.data,
+				 start + cursor_left(&c));
 		store_new_key(m, groups_find(m, r->group), r->from, r->device, s);
 	}
 	prim_wipe(&key, sizeof key);
@@ -498,7 +501,7 @@ static bool adopt_early_key(struct messenger *m, const struct client_record *r,
 	return found;
 }
 
-static void wake_messages(struct messenger_group *g, uint64_t account, uint32_t key_id)
+static void wake_messages(struct sessions_group *g, uint64_t account, uint32_t key_id)
 {
 	for (size_t i = 0; i < g->deferred.n; i++) {
 		struct deferred_entry *entry = &g->deferred.entries[i];
@@ -510,12 +513,12 @@ static void wake_messages(struct messenger_group *g, uint64_t account, uint32_t 
 	}
 }
 
-void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device,
+void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t device,
 			  const struct span *data)
 {
 	struct sender_key_distribution received;
 	struct sender_key_record s;
-	struct messenger_group *g;
+	struct sessions_group *g;
 
 	if (sender_key_decode_distribution(&received, data->p, data->n, NULL) ||
 	    !is_group_id(received.group)) {
@@ -551,22 +554,23 @@ void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device
 #define KEY_WAIT_MS (30 * 86400000ull)	 /* the server's retention, after which no key arrives */
 
 /* A clock that has gone back ends the wait too, or it could last for years. */
-static bool has_waited(const struct messenger *m, const struct deferred_entry *entry, uint64_t ms)
+static bool has_waited(const struct session_manager *m, const struct deferred_entry *entry,
+		       uint64_t ms)
 {
-	uint64_t now_ms = messenger_now_ms(m);
+	uint64_t now_ms = sessions_now_ms(m);
 
 	return entry && (now_ms >= entry->since_ms + ms || now_ms + ms <= entry->since_ms);
 }
 
 /* The short delay applies once a request has gone unanswered, or cannot be made. The long one
  * covers pending invitations, and processes that do not run for long enough to ask twice. */
-static uint64_t report_delay_ms(const struct messenger *m, const struct messenger_group *g)
+static uint64_t report_delay_ms(const struct session_manager *m, const struct sessions_group *g)
 {
 	return g->key_requests > 1 || !groupstate_role(&g->state, m->cfg.account) ? 60000 : 3600000;
 }
 
-static enum client_decrypt_result await_key(struct messenger *m, struct messenger_group *g,
-					    const struct client_in_envelope *envelope)
+static enum delivery_decrypt_result await_key(struct session_manager *m, struct sessions_group *g,
+					      const struct delivery_in_envelope *envelope)
 {
 	const struct client_record *r = &envelope->record;
 	uint64_t now = clock_us(m->cfg.clock);
@@ -574,7 +578,7 @@ static enum client_decrypt_result await_key(struct messenger *m, struct messenge
 	if (has_waited(m, m->deferred.retrying, report_delay_ms(m, g)) &&
 	    !m->deferred.retrying->reported) {
 		m->deferred.retrying->reported = true;
-		messenger_on_unreadable(m, r, "its sender key is missing");
+		sessions_on_unreadable(m, r, "its sender key is missing");
 	}
 	/* The key may be waiting for its sender's device list, which is now a member's. */
 	if (contacts_find(m, r->from))
@@ -587,7 +591,7 @@ static enum client_decrypt_result await_key(struct messenger *m, struct messenge
 		g->key_request_from = r->from;
 	/* The delay may have elapsed already, for example before a restart. */
 	if (m->deferred.retrying && !g->key_request_us &&
-	    (messenger_now_ms(m) > r->time_ms + KEY_DELAY_US / 1000 ||
+	    (sessions_now_ms(m) > r->time_ms + KEY_DELAY_US / 1000 ||
 	     has_waited(m, m->deferred.retrying, KEY_DELAY_US / 1000)))
 		g->key_request_us = now;
 	else if (!g->key_request_us || (!g->key_requests && !m->deferred.retrying &&
@@ -598,7 +602,7 @@ static enum client_decrypt_result await_key(struct messenger *m, struct messenge
 
 /* A pending invitation gets no requests, and is checked often only until its messages have been
  * reported. Their own requests wait for the acceptance. */
-static void check_missing_keys(struct messenger *m, struct messenger_group *g)
+static void check_missing_keys(struct session_manager *m, struct sessions_group *g)
 {
 	bool request = g->key_requests < KEY_REQUESTS_MAX &&
 		       inbound_group_is_accepted(m, g->group) &&
@@ -640,9 +644,9 @@ static bool is_pairwise_only(uint8_t cls)
 	return cls == CLASS_GROUP_KEY || cls == CLASS_STATE;
 }
 
-static enum client_decrypt_result validate_content(struct messenger *m,
-						   const struct client_in_envelope *envelope,
-						   struct buf *content)
+static enum delivery_decrypt_result validate_content(struct session_manager *m,
+						     const struct delivery_in_envelope *envelope,
+						     struct buf *content)
 {
 	struct content c;
 
@@ -650,16 +654,16 @@ static enum client_decrypt_result validate_content(struct messenger *m,
 	    !content_read(&c, &m->cfg.format, span_of(content->data, content->len)) ||
 	    !content_matches_envelope(&c, envelope->record.group, envelope->record.mid) ||
 	    !content_fits_class(&c, envelope->record.cls))
-		return messenger_on_invalid_content(m, envelope, content);
+		return sessions_on_invalid_content(m, envelope, content);
 	m->counts.decrypted++;
-	return CLIENT_DECRYPT_OK;
+	return DELIVERY_DECRYPT_OK;
 }
 
 #define RECHECKS_MAX 3 /* delayed fetches for a message's epoch, in case a replica is lagging */
 
 /* Fetches the group changes that inbox record n depends on. Returns false if they do not exist:
  * the sender chooses the epoch that its message claims. */
-static bool await_changes(struct messenger *m, struct messenger_group *g, uint64_t n)
+static bool await_changes(struct session_manager *m, struct sessions_group *g, uint64_t n)
 {
 	bool checked = m->deferred.retrying && n <= g->checked_n;
 
@@ -673,42 +677,42 @@ static bool await_changes(struct messenger *m, struct messenger_group *g, uint64
 	return true;
 }
 
-enum client_decrypt_result groups_decrypt(struct messenger *m,
-					  const struct client_in_envelope *envelope,
-					  struct buf *content)
+enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
+					    const struct delivery_in_envelope *envelope,
+					    struct buf *content)
 {
 	const struct client_record *rec = &envelope->record;
-	struct messenger_group *g = groups_find_or_add(m, rec->group);
+	struct sessions_group *g = groups_find_or_add(m, rec->group);
 	struct sender_key_context from = { .group = rec->group,
 					   .account = rec->from,
 					   .device = rec->device };
-	enum client_decrypt_result result;
+	enum delivery_decrypt_result result;
 	struct sender_key_record s;
 	int rv;
 
 	if (rec->flags & CLIENT_RECORD_REQUEST && m->cfg.event)
-		m->cfg.event(m->cfg.arg, &(struct messenger_event){ .type = MESSENGER_EV_INVITATION,
-								    .account = rec->group,
-								    .record = rec });
+		m->cfg.event(m->cfg.arg, &(struct sessions_event){ .type = SESSIONS_EV_INVITATION,
+								   .account = rec->group,
+								   .record = rec });
 	if (envelope->offset || group_pointers_must_wait(&g->pointers, envelope)) {
 		result = deferred_keep(m, envelope, 0);
-		if (envelope->offset && result == CLIENT_DECRYPT_DEFERRED)
+		if (envelope->offset && result == DELIVERY_DECRYPT_DEFERRED)
 			group_pointers_add(&g->pointers, envelope);
 		return result;
 	}
 	from.gepoch = sender_key_message_epoch(rec->body, rec->body_len);
 	if (from.gepoch == 0)
-		return messenger_on_unreadable(m, rec, err_text(ERR_FORMAT));
+		return sessions_on_unreadable(m, rec, err_text(ERR_FORMAT));
 	if (from.gepoch > g->state.epoch)
 		return await_changes(m, g, rec->n) ?
 			       deferred_keep(m, envelope, 0) :
-			       messenger_on_unreadable(m, rec, "its group epoch does not exist");
+			       sessions_on_unreadable(m, rec, "its group epoch does not exist");
 	/* Check membership only for the current epoch, because a former member may have sent an
 	 * older message before leaving. */
 	if (from.gepoch == g->state.epoch &&
 	    groupstate_role(&g->state, rec->from) == GROUP_ROLE_NONE) {
 		m->counts.invalid++;
-		return CLIENT_DECRYPT_SILENT;
+		return DELIVERY_DECRYPT_SILENT;
 	}
 	load_remote_keys(m, rec->group, rec->from, rec->device, &s);
 	rv = sender_key_decrypt(&s, &from, rec->body, rec->body_len, content);
@@ -722,27 +726,28 @@ enum client_decrypt_result groups_decrypt(struct messenger *m,
 	/* The key was withheld on purpose, so do not wait for it or request it. */
 	if (rec->from != m->cfg.account &&
 	    (from.gepoch < g->readable_from || groupstate_unapproved(&g->state, m->cfg.account)))
-		return rec->cls == CLASS_MESSAGE ? CLIENT_DECRYPT_FAILED : CLIENT_DECRYPT_SILENT;
+		return rec->cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_FAILED :
+						   DELIVERY_DECRYPT_SILENT;
 	if (rv == ERR_NO_SESSION && !has_waited(m, m->deferred.retrying, KEY_WAIT_MS))
 		return await_key(m, g, envelope);
 	if (rv == ERR_NO_SESSION || (rv == ERR_REPEATED && m->deferred.retrying) ||
 	    rv == ERR_TOO_LARGE)
-		return messenger_on_unreadable(m, rec, err_text(rv));
+		return sessions_on_unreadable(m, rec, err_text(rv));
 	m->counts.invalid++;
-	return CLIENT_DECRYPT_SILENT;
+	return DELIVERY_DECRYPT_SILENT;
 }
 
-static bool retry_deferred(struct messenger *m, struct messenger_group *g)
+static bool retry_deferred(struct session_manager *m, struct sessions_group *g)
 {
 	if (!g->want_decrypt || g->want_changes)
 		return false;
 	g->want_decrypt = false;
 	deferred_retry(m, &g->deferred);
-	messenger_emit(m, MESSENGER_EV_CAUGHT_UP, g->group, NULL);
+	sessions_emit(m, SESSIONS_EV_CAUGHT_UP, g->group, NULL);
 	return true;
 }
 
-bool groups_poll(struct messenger *m, struct messenger_group *g)
+bool groups_poll(struct session_manager *m, struct sessions_group *g)
 {
 	bool retried = retry_deferred(m, g);
 

@@ -29,7 +29,7 @@
 #define ROW_VERSION 1
 #define ROW_LEN (1 + SIGN_PUBLIC_LEN + 16 + 4 + 8 + SHA256_LEN + 8)
 
-static struct keylog_head *pinned_head(const struct messenger *m, uint64_t account)
+static struct keylog_head *pinned_head(const struct session_manager *m, uint64_t account)
 {
 	return m->log.shards ? map_get(&m->log.heads, 1 + keylog_shard(account, m->log.shards)) :
 			       NULL;
@@ -40,8 +40,8 @@ static struct keylog_head *pinned_head(const struct messenger *m, uint64_t accou
 /* ID of the row whose presence sets pin_lost. */
 #define PIN_LOST_ROW (MONITOR_ROW + 1)
 
-const struct keylog_head *messenger_key_log_head(const struct messenger *m, uint64_t account,
-						 const uint8_t **key)
+const struct keylog_head *sessions_key_log_head(const struct session_manager *m, uint64_t account,
+						const uint8_t **key)
 {
 	*key = m->log.key;
 	return pinned_head(m, account);
@@ -49,7 +49,7 @@ const struct keylog_head *messenger_key_log_head(const struct messenger *m, uint
 
 /* ---- storage ----------------------------------------------------------------------------- */
 
-static void pin_head(struct messenger *m, const struct keylog_head *head)
+static void pin_head(struct session_manager *m, const struct keylog_head *head)
 {
 	struct keylog_head *h = map_get(&m->log.heads, 1 + head->shard);
 	struct buf b = BUF_INIT;
@@ -67,30 +67,30 @@ static void pin_head(struct messenger *m, const struct keylog_head *head)
 	buf_u64(&b, h->size);
 	buf_put(&b, h->root, sizeof h->root);
 	buf_u64(&b, h->time_s);
-	messenger_row_put(m, KEYSTORE_KEY_LOG, h->shard, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_KEY_LOG, h->shard, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-static void record_monitor_day(struct messenger *m)
+static void record_monitor_day(struct session_manager *m)
 {
 	uint8_t day[8];
 
-	m->log.monitored_day = messenger_now_ms(m) / DAY_MS;
+	m->log.monitored_day = sessions_now_ms(m) / DAY_MS;
 	put_u64(day, m->log.monitored_day);
-	messenger_row_put(m, KEYSTORE_KEY_LOG, MONITOR_ROW, 0, day, sizeof day);
+	sessions_row_put(m, KEYSTORE_KEY_LOG, MONITOR_ROW, 0, day, sizeof day);
 }
 
-void transparency_on_row_lost(struct messenger *m, uint64_t id)
+void transparency_on_row_lost(struct session_manager *m, uint64_t id)
 {
 	if (id != MONITOR_ROW)
-		messenger_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, "", 1);
+		sessions_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, "", 1);
 }
 
-int transparency_load(struct messenger *m, uint64_t shard)
+int transparency_load(struct session_manager *m, uint64_t shard)
 {
 	struct keylog_head *h = xcalloc(1, sizeof *h);
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_KEY_LOG, shard, 0, &b);
+	int rv = sessions_row_get(m, KEYSTORE_KEY_LOG, shard, 0, &b);
 	struct cursor c;
 
 	if (!rv && shard >= MONITOR_ROW) {
@@ -121,7 +121,7 @@ int transparency_load(struct messenger *m, uint64_t shard)
 	return 0;
 }
 
-void transparency_free(struct messenger *m)
+void transparency_free(struct session_manager *m)
 {
 	struct keylog_head *h;
 
@@ -132,17 +132,17 @@ void transparency_free(struct messenger *m)
 	map_release(&m->log.heads);
 }
 
-int messenger_key_log_reset(struct messenger *m, struct err *e)
+int sessions_key_log_reset(struct session_manager *m, struct err *e)
 {
 	MAP_FOREACH(slot, &m->log.heads)
-		messenger_row_put(m, KEYSTORE_KEY_LOG, slot->key - 1, 0, NULL, 0);
-	messenger_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, NULL, 0);
+		sessions_row_put(m, KEYSTORE_KEY_LOG, slot->key - 1, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, NULL, 0);
 	m->log.pin_lost = false;
 	transparency_free(m);
 	map_init(&m->log.heads);
 	m->log.shards = 0;
 	MAP_FOREACH(slot, &m->contacts) {
-		struct messenger_contact *contact = slot->val;
+		struct sessions_contact *contact = slot->val;
 
 		contact->recheck_proof = true;
 		contact->gossip_day = 0;
@@ -157,7 +157,8 @@ int messenger_key_log_reset(struct messenger *m, struct err *e)
 
 /* ---- device list lookups ----------------------------------------------------------------- */
 
-void transparency_lookup_path(const struct messenger *m, uint64_t account, char *path, size_t size)
+void transparency_lookup_path(const struct session_manager *m, uint64_t account, char *path,
+			      size_t size)
 {
 	const struct keylog_head *h = pinned_head(m, account);
 
@@ -169,7 +170,7 @@ void transparency_lookup_path(const struct messenger *m, uint64_t account, char 
 }
 
 /* Verifies a tree head against the key and cluster pinned from any shard. */
-static int verify_head(const struct messenger *m, const struct directory_search *s,
+static int verify_head(const struct session_manager *m, const struct directory_search *s,
 		       struct keylog_head *head, struct err *e)
 {
 	const struct keylog_head *any = NULL;
@@ -186,8 +187,8 @@ static int verify_head(const struct messenger *m, const struct directory_search 
 	return rv;
 }
 
-static int verify_search(struct messenger *m, uint64_t account, const struct directory_search *s,
-			 struct err *e)
+static int verify_search(struct session_manager *m, uint64_t account,
+			 const struct directory_search *s, struct err *e)
 {
 	static const uint8_t erased[SHA256_LEN];
 	struct keylog_proof proof;
@@ -213,7 +214,7 @@ static int verify_search(struct messenger *m, uint64_t account, const struct dir
 	return 0;
 }
 
-static void mark_unproven(struct messenger *m, struct messenger_contact *contact,
+static void mark_unproven(struct session_manager *m, struct sessions_contact *contact,
 			  const char *reason)
 {
 	contact->flags |= CONTACT_FLAG_UNPROVEN;
@@ -221,13 +222,13 @@ static void mark_unproven(struct messenger *m, struct messenger_contact *contact
 	contact->not_found = !contact->has_list; /* do not block group messages on this member */
 	if (contact->has_list)
 		contacts_store_entry(m, contact);
-	messenger_emit(m, MESSENGER_EV_ALARM, contact->account, reason);
+	sessions_emit(m, SESSIONS_EV_ALARM, contact->account, reason);
 }
 
 /* Returns true if the proven list is at least as new as one that the server has accepted. Lookups
  * are linearizable, so a lagging replica cannot explain an older one. */
-static bool log_has_own_list(const struct messenger *m, const struct messenger_contact *own_account,
-			     const struct buf *proven)
+static bool log_has_own_list(const struct session_manager *m,
+			     const struct sessions_contact *own_account, const struct buf *proven)
 {
 	uint32_t accepted = m->primary		  ? m->published_epoch :
 			    own_account->has_list ? own_account->list.epoch :
@@ -239,18 +240,18 @@ static bool log_has_own_list(const struct messenger *m, const struct messenger_c
 }
 
 /* Sending is not blocked: the contacts' proofs are valid, and only the operator can repair this. */
-static void check_own_entry(struct messenger *m, const struct messenger_contact *own_account,
+static void check_own_entry(struct session_manager *m, const struct sessions_contact *own_account,
 			    const struct buf *proven)
 {
 	if (log_has_own_list(m, own_account, proven))
 		record_monitor_day(m);
 	else
-		messenger_emit(m, MESSENGER_EV_ALARM, own_account->account,
-			       "this account's latest device list is missing from the key log");
+		sessions_emit(m, SESSIONS_EV_ALARM, own_account->account,
+			      "this account's latest device list is missing from the key log");
 }
 
-bool transparency_on_lookup(struct messenger *m, struct messenger_contact *contact, unsigned status,
-			    const char *body, size_t n)
+bool transparency_on_lookup(struct session_manager *m, struct sessions_contact *contact,
+			    unsigned status, const char *body, size_t n)
 {
 	struct directory_search s = { 0 };
 	struct err e = { 0 };
@@ -290,16 +291,16 @@ bool transparency_on_lookup(struct messenger *m, struct messenger_contact *conta
 }
 
 /* An account takeover appears in the log as a device list that this account did not create. */
-void transparency_monitor_self(struct messenger *m)
+void transparency_monitor_self(struct session_manager *m)
 {
 	if ((m->published_epoch || !m->primary) &&
-	    m->log.monitored_day != messenger_now_ms(m) / DAY_MS)
-		messenger_lookup(m, m->cfg.account);
+	    m->log.monitored_day != sessions_now_ms(m) / DAY_MS)
+		sessions_lookup(m, m->cfg.account);
 }
 
 /* ---- tree head gossip -------------------------------------------------------------------- */
 
-void transparency_attach_head(const struct messenger *m, uint64_t to, struct content *c)
+void transparency_attach_head(const struct session_manager *m, uint64_t to, struct content *c)
 {
 	const struct keylog_head *h = is_group_id(to) ? NULL : pinned_head(m, to);
 
@@ -311,7 +312,7 @@ void transparency_attach_head(const struct messenger *m, uint64_t to, struct con
 
 /* Stores a pending check, or deletes a finished one. Otherwise the server could evade the check by
  * failing it until the process exits or hands the device over. */
-static void store_gossip(struct messenger *m, const struct messenger_contact *contact)
+static void store_gossip(struct session_manager *m, const struct sessions_contact *contact)
 {
 	struct buf b = BUF_INIT;
 
@@ -321,16 +322,16 @@ static void store_gossip(struct messenger *m, const struct messenger_contact *co
 		buf_u32(&b, contact->consistency_failures);
 		buf_u64(&b, contact->consistency_failed_ms);
 	}
-	messenger_row_put(m, KEYSTORE_GOSSIP, contact->account, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_GOSSIP, contact->account, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-void transparency_load_gossip(struct messenger *m, uint64_t account)
+void transparency_load_gossip(struct session_manager *m, uint64_t account)
 {
 	struct buf b = BUF_INIT;
 
-	if (messenger_row_get(m, KEYSTORE_GOSSIP, account, 0, &b) == 0 && b.len == GOSSIP_ROW_LEN) {
-		struct messenger_contact *contact = contacts_find_or_add(m, account);
+	if (sessions_row_get(m, KEYSTORE_GOSSIP, account, 0, &b) == 0 && b.len == GOSSIP_ROW_LEN) {
+		struct sessions_contact *contact = contacts_find_or_add(m, account);
 		struct cursor c = cursor_of(b.data, b.len);
 
 		contact->want_consistency = true;
@@ -342,17 +343,17 @@ void transparency_load_gossip(struct messenger *m, uint64_t account)
 	buf_release(&b);
 }
 
-void transparency_resume_gossip(struct messenger *m)
+void transparency_resume_gossip(struct session_manager *m)
 {
 	bool pending = false;
 
 	MAP_FOREACH(slot, &m->contacts)
-		pending |= ((const struct messenger_contact *)slot->val)->want_consistency;
+		pending |= ((const struct sessions_contact *)slot->val)->want_consistency;
 	if (pending && !pinned_head(m, m->cfg.account))
-		messenger_lookup(m, m->cfg.account);
+		sessions_lookup(m, m->cfg.account);
 }
 
-static void finish_comparison(struct messenger *m, struct messenger_contact *contact,
+static void finish_comparison(struct session_manager *m, struct sessions_contact *contact,
 			      bool consistent)
 {
 	contact->want_consistency = false;
@@ -365,22 +366,22 @@ static void finish_comparison(struct messenger *m, struct messenger_contact *con
 				      "this device that it has none" :
 				      FORK_REASON);
 	}
-	/* The comparison counts towards messenger_pending_count(), so report its completion. */
-	messenger_emit(m, MESSENGER_EV_CAUGHT_UP, contact->account, NULL);
+	/* The comparison counts towards sessions_pending_count(), so report its completion. */
+	sessions_emit(m, SESSIONS_EV_CAUGHT_UP, contact->account, NULL);
 }
 
 /* One check per contact and day is enough, because forked logs never become consistent again. */
-void transparency_on_gossip(struct messenger *m, struct messenger_contact *contact,
+void transparency_on_gossip(struct session_manager *m, struct sessions_contact *contact,
 			    const struct content *c)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
-	uint64_t day = messenger_now_ms(m) / DAY_MS;
+	uint64_t day = sessions_now_ms(m) / DAY_MS;
 
 	if (!c->head_size || c->head_size > TLOG_SIZE_MAX || contact->account == m->cfg.account ||
 	    contact->want_consistency || contact->gossip_day == day)
 		return;
 	if (!h)
-		messenger_lookup(m, m->cfg.account);
+		sessions_lookup(m, m->cfg.account);
 	m->log.unsupported = false; /* the server may have enabled the log since */
 	contact->gossip_day = day;
 	contact->gossip_size = c->head_size;
@@ -391,10 +392,10 @@ void transparency_on_gossip(struct messenger *m, struct messenger_contact *conta
 	store_gossip(m, contact);
 }
 
-bool transparency_consistency_due(struct messenger *m, struct messenger_contact *contact)
+bool transparency_consistency_due(struct session_manager *m, struct sessions_contact *contact)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
-	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
 
 	if (!contact->want_consistency || clock_us(m->cfg.clock) < contact->consistency_retry_us)
 		return false;
@@ -410,8 +411,8 @@ bool transparency_consistency_due(struct messenger *m, struct messenger_contact 
 	return false;
 }
 
-void transparency_consistency_path(const struct messenger *m,
-				   const struct messenger_contact *contact, char *path, size_t size)
+void transparency_consistency_path(const struct session_manager *m,
+				   const struct sessions_contact *contact, char *path, size_t size)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
 	bool newer = contact->gossip_size > h->size;
@@ -423,13 +424,13 @@ void transparency_consistency_path(const struct messenger *m,
 
 /* An error proves nothing, so the check is repeated. A server that keeps failing it could be hiding
  * a fork. Returns false if another attempt is due. */
-static bool give_up_consistency(struct messenger *m, struct messenger_contact *contact,
+static bool give_up_consistency(struct session_manager *m, struct sessions_contact *contact,
 				unsigned status)
 {
-	uint64_t now_ms = messenger_now_ms(m);
+	uint64_t now_ms = sessions_now_ms(m);
 
 	/* No response counts as an error only while the server is otherwise reachable. */
-	if (status == 0 && !(m->client && client_state(m->client) == CLIENT_LIVE))
+	if (status == 0 && !(m->client && delivery_state(m->client) == DELIVERY_LIVE))
 		return false;
 	if (contact->consistency_failures++ == 0 || now_ms < contact->consistency_failed_ms)
 		contact->consistency_failed_ms = now_ms;
@@ -447,7 +448,7 @@ static bool give_up_consistency(struct messenger *m, struct messenger_contact *c
 	return true;
 }
 
-bool transparency_on_consistency(struct messenger *m, struct messenger_contact *contact,
+bool transparency_on_consistency(struct session_manager *m, struct sessions_contact *contact,
 				 unsigned status, const char *body, size_t n)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);

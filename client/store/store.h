@@ -32,7 +32,7 @@ struct client_entry {
 	uint8_t cls; /* enum message_class; becomes CLASS_VOID if the message is given up */
 	uint8_t original_cls; /* the class before that */
 	char problem[32];     /* the reason for that; otherwise empty */
-	bool automatic;	      /* see struct client_draft */
+	bool automatic;	      /* see struct delivery_draft */
 	uint32_t ttl, flags;  /* retention on the server in seconds, and record flags */
 	/* If set, `body` is encrypted with the device's vault key. It serves as local history
 	 * and as the source of `envelope`, which is transmitted instead. */

@@ -1,6 +1,6 @@
 /* The encoding of the arguments of store operations (store.h). The device database uses it for
- * outbox entries and counters, the messenger for deferred envelopes, and the in-memory store for
- * its unsynced writes.
+ * outbox entries and counters, the session manager for deferred envelopes, and the in-memory store
+ * for its unsynced writes.
  *
  * An operation is a kind byte followed by its fields. Fields are LEB128 varints unless marked;
  * "lv" is a varint length followed by bytes. The structs in store.h explain the fields.

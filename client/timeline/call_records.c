@@ -34,7 +34,8 @@ static struct quipu_call_record reported_outcome(struct quipu *q, const struct m
 /* The local clock may be wrong by more than a call rings, so it is only the fallback. */
 static uint64_t age_ms(struct quipu *q, const struct msgrow *row)
 {
-	uint64_t now_ms = msgrow_is_pending(row) ? clock_wall_ms(q->clock) : core_server_time_ms(q);
+	uint64_t now_ms = msgrow_is_pending(row) ? clock_wall_ms(q->clock) :
+						   runtime_server_time_ms(q);
 
 	return now_ms > row->time_ms ? now_ms - row->time_ms : 0;
 }

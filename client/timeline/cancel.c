@@ -14,7 +14,7 @@ static void withdraw(struct quipu *q, struct msgrow *row)
 	if (row->task == TASK_QUEUED)
 		queue_reject(q, row, "cancelled");
 	else
-		client_cancel(q->engine, row->conversation, row->seq);
+		delivery_cancel(q->engine, row->conversation, row->seq);
 }
 
 /* Edits contain the text, so the control messages of a cancelled message must not leave either. */
@@ -57,12 +57,12 @@ static int cancel(struct quipu *q, uint64_t message, struct quipu_error *error)
 
 	db_write(q->db);
 	if (!msgrow_get(q, message, &row) || row.lane == LANE_HIDDEN)
-		return core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-				 "cannot cancel message %" PRIu64 ": no such message", message);
+		return runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				    "cannot cancel message %" PRIu64 ": no such message", message);
 	if (!msgrow_is_pending(&row))
-		return core_fail(error, QUIPU_ERR_DENIED, "not-pending",
-				 "cannot cancel message %" PRIu64 ": it is not waiting to be sent",
-				 message);
+		return runtime_fail(
+			error, QUIPU_ERR_DENIED, "not-pending",
+			"cannot cancel message %" PRIu64 ": it is not waiting to be sent", message);
 	if (row.kind == QUIPU_MESSAGE_TEXT)
 		hide_text(q, &row);
 	withdraw(q, &row);
@@ -71,7 +71,7 @@ static int cancel(struct quipu *q, uint64_t message, struct quipu_error *error)
 
 int quipu_cancel_message(struct quipu *q, uint64_t message, struct quipu_error *error)
 {
-	int rv = expiry_enter(q, CORE_ACCOUNT | CORE_DEVICE, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error);
 
-	return rv ? rv : core_leave(q, cancel(q, message, error), error);
+	return rv ? rv : runtime_leave(q, cancel(q, message, error), error);
 }

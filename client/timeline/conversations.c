@@ -132,7 +132,7 @@ int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen
 				     .send_receipts = send_receipts,
 				     .at_ms = clock_wall_ms(q->clock) };
 	struct summary s, before;
-	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 
 	if (rv)
 		return rv;
@@ -147,14 +147,14 @@ int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen
 		raise_marker(q, &s);
 	if (s.n_unread != before.n_unread || s.read != before.read) {
 		summary_put(q, &s);
-		core_emit_change(q, QUIPU_EVENT_CONVERSATION, s.id);
+		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, s.id);
 	}
-	return core_leave(q, QUIPU_OK, error);
+	return runtime_leave(q, QUIPU_OK, error);
 }
 
 static void adopt_markers(struct quipu *q, uint64_t at_ms)
 {
-	const struct crdt *state = core_account_state(q);
+	const struct crdt *state = runtime_account_state(q);
 	struct reading range = { .max_id = INT64_MAX, .at_ms = at_ms };
 	struct summary s;
 	size_t i;
@@ -176,7 +176,7 @@ static void adopt_markers(struct quipu *q, uint64_t at_ms)
 		s.read = max_u64(s.read, lamport);
 		s.shared = s.adopted = lamport;
 		summary_put(q, &s);
-		core_emit_change(q, QUIPU_EVENT_CONVERSATION, s.id);
+		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, s.id);
 	}
 }
 
@@ -208,7 +208,7 @@ static void share_markers(struct quipu *q)
 		" WHERE id IN (SELECT id" UNSHARED " ORDER BY id LIMIT ?)",
 		"u", SHARE_MARKERS_MAX);
 	/* After a failure, the conversation's next marker covers this position too. */
-	account_state_update(q->messenger, &delta, NULL);
+	account_state_update(q->sessions, &delta, NULL);
 	crdt_release(&delta);
 }
 
@@ -217,20 +217,20 @@ static void share_markers(struct quipu *q)
 static int enter_settings(struct quipu *q, uint64_t conversation, struct quipu_error *error)
 {
 	if (!conversation)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot change the conversation: its ID is 0");
-	return core_enter(q, CORE_ACCOUNT | CORE_ACTIVE | CORE_DEVICE, error);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot change the conversation: its ID is 0");
+	return runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_ACTIVE | RUNTIME_DEVICE, error);
 }
 
 /* Applies and releases the delta, and ends the call. */
 static int leave_settings(struct quipu *q, struct crdt *delta, struct quipu_error *error)
 {
 	struct err e;
-	int rv = account_state_update(q->messenger, delta, &e) ? core_fail_err(error, &e) :
-								 QUIPU_OK;
+	int rv = account_state_update(q->sessions, delta, &e) ? runtime_fail_err(error, &e) :
+								QUIPU_OK;
 
 	crdt_release(delta);
-	return core_leave(q, rv, error);
+	return runtime_leave(q, rv, error);
 }
 
 static int write_setting(struct quipu *q, uint64_t conversation, enum crdt_table table,
@@ -276,12 +276,12 @@ int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, b
 	int rv;
 
 	if (!n || n > QUIPU_LABEL_MAX)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot set the label: a label must be 1 to %d bytes long",
-				 QUIPU_LABEL_MAX);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot set the label: a label must be 1 to %d bytes long",
+				    QUIPU_LABEL_MAX);
 	if (!utf8_valid(label, n))
-		return core_fail(error, QUIPU_ERR_INVALID, "not-utf8",
-				 "cannot set the label: it is not valid UTF-8");
+		return runtime_fail(error, QUIPU_ERR_INVALID, "not-utf8",
+				    "cannot set the label: it is not valid UTF-8");
 	rv = enter_settings(q, conversation, error);
 	if (rv)
 		return rv;
@@ -289,8 +289,8 @@ int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, b
 	memcpy(bytes + 8, label, n);
 	crdt_init(&delta);
 	if (!on)
-		crdt_remove(&delta, CRDT_LABEL, key, core_account_state(q));
-	else if (!crdt_has(core_account_state(q), CRDT_LABEL, key))
+		crdt_remove(&delta, CRDT_LABEL, key, runtime_account_state(q));
+	else if (!crdt_has(runtime_account_state(q), CRDT_LABEL, key))
 		crdt_add(&delta, CRDT_LABEL, key);
 	return leave_settings(q, &delta, error);
 }
@@ -335,7 +335,7 @@ static struct span read_setting(const struct crdt *state, enum crdt_table table,
 
 static void fill_settings(struct quipu *q, void *result, struct quipu_conversation *c)
 {
-	const struct crdt *state = core_account_state(q);
+	const struct crdt *state = runtime_account_state(q);
 	struct span mute = read_setting(state, CRDT_MUTE, c->id);
 
 	c->pinned = read_setting(state, CRDT_PIN, c->id).n;
@@ -353,13 +353,13 @@ uint32_t conversation_timer_s(struct quipu *q, uint64_t id)
 	struct msgrow row;
 
 	if (is_group_id(id)) {
-		group = core_group_state(q, id);
+		group = runtime_group_state(q, id);
 		return group ? group->timer : 0;
 	}
 	summary_get(q, id, &s);
 	if (msgrow_get(q, s.timer_row, &row) && row.task == TASK_QUEUED)
 		return row.timer_s;
-	return account_state_timer(core_account_state(q), id);
+	return account_state_timer(runtime_account_state(q), id);
 }
 
 static const struct quipu_message *last_message(struct quipu *q, void *result, uint64_t id)
@@ -413,14 +413,14 @@ int quipu_get_conversation(struct quipu *q, uint64_t id, struct quipu_conversati
 
 	*conversation = NULL;
 	if (!id)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot read the conversation: its ID is 0");
-	rv = expiry_enter(q, CORE_ACCOUNT, error);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot read the conversation: its ID is 0");
+	rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 	if (rv)
 		return rv;
 	c = result_new(sizeof *c);
 	fill_conversation(q, c, id, c);
-	rv = core_leave(q, QUIPU_OK, error);
+	rv = runtime_leave(q, QUIPU_OK, error);
 	if (rv)
 		quipu_free(c);
 	else
@@ -483,7 +483,7 @@ int quipu_get_conversations(struct quipu *q, struct quipu_conversations **list,
 			    struct quipu_error *error)
 {
 	struct map ids;
-	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 
 	*list = NULL;
 	if (rv)
@@ -494,7 +494,7 @@ int quipu_get_conversations(struct quipu *q, struct quipu_conversations **list,
 	if (!rv && ids.len)
 		fill_list(q, &ids, *list);
 	map_release(&ids);
-	rv = core_leave(q, rv, error);
+	rv = runtime_leave(q, rv, error);
 	if (rv) {
 		quipu_free(*list);
 		*list = NULL;
@@ -522,12 +522,12 @@ static void report_settings(struct quipu *q)
 	struct conversations *c = q->conversations;
 	uint64_t checksum = 0;
 
-	if (!q->messenger)
+	if (!q->sessions)
 		return;
 	for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
-		checksum = checksum * 31 + core_account_state(q)->checksums[tables[i]];
+		checksum = checksum * 31 + runtime_account_state(q)->checksums[tables[i]];
 	if (c->has_checksum && checksum != c->checksum)
-		core_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
+		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
 	c->has_checksum = true;
 	c->checksum = checksum;
 }
@@ -538,24 +538,24 @@ static void on_started(struct quipu *q)
 	adopt_markers(q, clock_wall_ms(q->clock));
 }
 
-static void on_messenger(struct quipu *q, const struct messenger_event *ev)
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
-	if (ev->type == MESSENGER_EV_READ_MARKERS)
+	if (ev->type == SESSIONS_EV_READ_MARKERS)
 		adopt_markers(q, ev->time_ms);
 }
 
 static uint64_t deadline_us(struct quipu *q)
 {
-	if (!core_is_polling(q) || !has_unshared_markers(q))
+	if (!runtime_is_polling(q) || !has_unshared_markers(q))
 		return UINT64_MAX;
 	return q->conversations->share_us;
 }
 
-const struct core_module conversations_module = {
+const struct runtime_module conversations_module = {
 	.open = on_open,
 	.close = on_close,
 	.started = on_started,
-	.on_messenger = on_messenger,
+	.on_sessions = on_sessions,
 	.poll = share_markers,
 	.committed = report_settings,
 	.deadline_us = deadline_us,

@@ -19,7 +19,7 @@ static void erase_row(struct quipu *q, struct msgrow *row)
 int quipu_delete_locally(struct quipu *q, uint64_t message, struct quipu_error *error)
 {
 	struct msgrow row;
-	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 
 	if (rv)
 		return rv;
@@ -27,22 +27,22 @@ int quipu_delete_locally(struct quipu *q, uint64_t message, struct quipu_error *
 		rv = quipu_cancel_message(q, message, error);
 		/* Another process may have settled the message meanwhile. */
 		if (rv != QUIPU_ERR_DENIED)
-			return core_leave(q, rv, error);
+			return runtime_leave(q, rv, error);
 		rv = QUIPU_OK;
 	}
 	db_write(q->db);
 	if (!msgrow_get(q, message, &row) || row.lane != LANE_VISIBLE) {
-		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			       "cannot delete message %" PRIu64 ": no such message", message);
+		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				  "cannot delete message %" PRIu64 ": no such message", message);
 	} else if (msgrow_is_pending(&row)) {
-		rv = core_fail(error, QUIPU_ERR_BUSY, "pending",
-			       "cannot delete message %" PRIu64 ": it is still being sent",
-			       message);
+		rv = runtime_fail(error, QUIPU_ERR_BUSY, "pending",
+				  "cannot delete message %" PRIu64 ": it is still being sent",
+				  message);
 	} else {
 		erase_row(q, &row);
 		expiry_announce(q, row.conversation);
 	}
-	return core_leave(q, rv, error);
+	return runtime_leave(q, rv, error);
 }
 
 int quipu_clear_conversation(struct quipu *q, uint64_t conversation, struct quipu_error *error)
@@ -50,7 +50,7 @@ int quipu_clear_conversation(struct quipu *q, uint64_t conversation, struct quip
 	struct buf ids = BUF_INIT;
 	struct msgrow row;
 	sqlite3_stmt *s;
-	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 
 	if (rv)
 		return rv;
@@ -67,5 +67,5 @@ int quipu_clear_conversation(struct quipu *q, uint64_t conversation, struct quip
 	if (ids.len)
 		expiry_announce(q, conversation);
 	buf_release(&ids);
-	return core_leave(q, QUIPU_OK, error);
+	return runtime_leave(q, QUIPU_OK, error);
 }

@@ -37,7 +37,7 @@ void events_open(struct quipu *q)
 	uint64_t stored;
 
 	t->opened = t->delivered = counter_get(q, COUNTER_CHANGES);
-	if (!q->consumer || !core_has_listener(q))
+	if (!q->consumer || !runtime_has_listener(q))
 		return;
 	stored = find_consumer(q);
 	if (!stored)
@@ -129,14 +129,14 @@ static void deliver(struct quipu *q, const struct change *c, uint64_t start)
 
 	if (c->type == QUIPU_EVENT_EXPIRED) {
 		event.id = c->id;
-		core_deliver(q, &event);
+		runtime_deliver(q, &event);
 		return;
 	}
 	event.message = m = load_message(q, c, start, &row);
 	if (!m)
 		return;
 	if (!db_error(q->db))
-		core_deliver(q, &event);
+		runtime_deliver(q, &event);
 	quipu_free(m);
 	/* The holder queues receipts as it stores, but only if it has the option itself. That may
 	 * be another process, now or before this one started. */
@@ -172,39 +172,39 @@ void events_deliver(struct quipu *q)
 {
 	uint64_t end;
 
-	if (!core_has_listener(q) || q->timeline->deferred)
+	if (!runtime_has_listener(q) || q->timeline->deferred)
 		return;
 	end = counter_get(q, COUNTER_CHANGES);
-	if (end <= q->timeline->delivered || core_enter(q, 0, NULL))
+	if (end <= q->timeline->delivered || runtime_enter(q, 0, NULL))
 		return;
 	/* After a power failure, a cursor that was delivered must not name another event. */
 	if (q->consumer)
-		core_flush_now(q);
+		runtime_flush_now(q);
 	deliver_until(q, end);
-	core_leave(q, QUIPU_OK, NULL);
+	runtime_leave(q, QUIPU_OK, NULL);
 }
 
 int quipu_acknowledge(struct quipu *q, uint64_t cursor, struct quipu_error *error)
 {
-	int rv = core_enter(q, 0, error);
+	int rv = runtime_enter(q, 0, error);
 
 	if (rv)
 		return rv;
 	if (!q->consumer)
-		rv = core_fail(error, QUIPU_ERR_INVALID, "invalid",
-			       "cannot acknowledge the event: the device has no consumer name");
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				  "cannot acknowledge the event: the device has no consumer name");
 	else if (cursor > counter_get(q, COUNTER_CHANGES))
-		rv = core_fail(error, QUIPU_ERR_INVALID, "invalid",
-			       "cannot acknowledge cursor %" PRIu64
-			       ": this device has no such event",
-			       cursor);
-	else if (!core_has_listener(q) && !find_consumer(q))
-		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			       "cannot acknowledge the event: no such consumer \"%s\"",
-			       q->consumer);
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				  "cannot acknowledge cursor %" PRIu64
+				  ": this device has no such event",
+				  cursor);
+	else if (!runtime_has_listener(q) && !find_consumer(q))
+		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				  "cannot acknowledge the event: no such consumer \"%s\"",
+				  q->consumer);
 	else
 		store_position(q, cursor);
-	return core_leave(q, rv, error);
+	return runtime_leave(q, rv, error);
 }
 
 void quipu_defer_messages(struct quipu *q)
@@ -215,5 +215,5 @@ void quipu_defer_messages(struct quipu *q)
 void quipu_resume_messages(struct quipu *q)
 {
 	q->timeline->deferred = false;
-	core_wake(q);
+	runtime_wake(q);
 }

@@ -1,7 +1,7 @@
 /* Disappearing messages. Each device erases a message, with its edits and reactions, when the
  * message's timer expires.
  *
- * The timer is part of the content, and messenger_send() sets it from the conversation. The timer
+ * The timer is part of the content, and sessions_send() sets it from the conversation. The timer
  * of a sent message starts when the server accepts it. That of a received message starts when any
  * device of the account reads it, or at the server's timestamp if the message also has a
  * server-side TTL. Every process erases the expired messages before it reads any.
@@ -58,7 +58,7 @@ void expiry_erase_due(struct quipu *q)
 
 int expiry_enter(struct quipu *q, unsigned needs, struct quipu_error *error)
 {
-	int rv = core_enter(q, needs, error);
+	int rv = runtime_enter(q, needs, error);
 
 	if (rv)
 		return rv;

@@ -245,7 +245,7 @@ enum timeline_record timeline_import(struct quipu *q, struct span record)
 	else if (set_body(q, &r, &encoded))
 		result = import_message(q, &r);
 	if (result == TIMELINE_RECORD_MESSAGE || result == TIMELINE_RECORD_OTHER)
-		core_emit_change(q, QUIPU_EVENT_TIMELINE, 0);
+		runtime_emit_change(q, QUIPU_EVENT_TIMELINE, 0);
 	prim_wipe_buf(&encoded);
 	return result;
 }

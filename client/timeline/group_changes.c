@@ -1,9 +1,9 @@
 /* Group changes in the timeline, and the check of deletions by admins.
  *
- * Two sources report a change, in either order. The messenger reports that it is authentic, and
- * the server's notice in the inbox gives its timestamp. A change that has only a notice, or only a
- * provisional signature, is a hidden row. A verified change without a notice is shown after the
- * group's last message until the notice arrives, so the server cannot conceal it.
+ * Two sources report a change, in either order. The session manager reports that it is authentic,
+ * and the server's notice in the inbox gives its timestamp. A change that has only a notice, or
+ * only a provisional signature, is a hidden row. A verified change without a notice is shown after
+ * the group's last message until the notice arrives, so the server cannot conceal it.
  *
  * The group's shard orders its changes and messages together. A deletion of another account's
  * message is valid if its author was an admin at that point of the order. A device that catches up
@@ -68,7 +68,7 @@ static void move_change(struct quipu *q, struct msgrow *row, uint64_t lamport, u
 	set_place(row, lamport, time_ms, inbox);
 	msgrow_update(q, row);
 	if (row->lane == LANE_VISIBLE)
-		core_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
+		runtime_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
 	db_exec(q->db,
 		"UPDATE messages INDEXED BY messages_task SET task = ?"
 		" WHERE task <> 0 AND task = ? AND conversation = ?",
@@ -243,7 +243,7 @@ void group_changes_on_applied(struct quipu *q, const struct groupchange *c, bool
 	}
 	show_predecessors(q, c);
 	show_change(q, c, 0, &row);
-	state = core_group_state(q, c->group);
+	state = runtime_group_state(q, c->group);
 	if (state && row.id)
 		update_admins(q, state, row.id);
 }

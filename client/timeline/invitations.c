@@ -15,7 +15,7 @@
 static uint64_t answered_until(struct quipu *q, enum crdt_table table, uint64_t group)
 {
 	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(core_account_state(q), table,
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), table,
 						   crdt_conversation_key(key, group));
 
 	return entry ? entry->number : 0;
@@ -35,7 +35,7 @@ bool invitations_is_open(struct quipu *q, const struct summary *s)
 	    s->requested <= answered_until(q, CRDT_DECLINED, s->id) || groups_is_denied(q, s->id) ||
 	    (s->inviter && contacts_is_blocked(q, s->inviter)))
 		return false;
-	state = core_group_state(q, s->id);
+	state = runtime_group_state(q, s->id);
 	/* A device that was linked after a decline never gets the state. */
 	return state ? groupstate_role(state, q->account) :
 		       !answered_until(q, CRDT_DECLINED, s->id);
@@ -54,7 +54,7 @@ void invitations_on_added(struct quipu *q, uint64_t group, uint64_t lamport, uin
 	if (s.inviter != inviter)
 		s.inviter = 0; /* until the addition is verified */
 	summary_put(q, &s);
-	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
+	runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
 	q->timeline->invitations_checked = false;
 }
 
@@ -89,7 +89,7 @@ static void apply_acceptance(struct quipu *q, struct summary *s)
 	s->accepted = max_u64(s->accepted, s->requested);
 	summary_put(q, s);
 	timeline_on_consent(q, s->id);
-	messenger_on_group_notice(q->messenger, s->id, NULL, 0);
+	sessions_on_group_notice(q->sessions, s->id, NULL, 0);
 }
 
 void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept)
@@ -106,11 +106,11 @@ void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept)
 		return;
 	if (accept)
 		apply_acceptance(q, &s);
-	core_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
+	runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
 	crdt_init(&delta);
 	crdt_raise(&delta, table, crdt_conversation_key(key, group), s.requested);
 	/* After a failure, the group's next record closes the invitation on the other devices. */
-	account_state_update(q->messenger, &delta, NULL);
+	account_state_update(q->sessions, &delta, NULL);
 	crdt_release(&delta);
 }
 
@@ -131,9 +131,9 @@ static void record_implicit_acceptance(struct quipu *q, struct summary *s)
 		timeline_answer_invitation(q, s->id, true);
 	} else if (has_accepted_inviter(q, s)) {
 		/* A change that is not verified yet may name another inviter. */
-		if (messenger_group_is_behind(q->messenger, s->id))
+		if (sessions_group_is_behind(q->sessions, s->id))
 			buf_u64(&q->timeline->awaited_groups, s->id);
-		else if (core_group_state(q, s->id))
+		else if (runtime_group_state(q, s->id))
 			timeline_answer_invitation(q, s->id, true);
 	}
 }
@@ -204,7 +204,7 @@ static void discard_invitation(struct quipu *q, uint64_t group)
 	resend_discard_floors(q, group, INT64_MAX);
 	db_exec(q->db, "DELETE FROM group_admins WHERE conversation = ?", "i", group);
 	db_exec(q->db, "DELETE FROM conversations WHERE id = ?", "i", group);
-	core_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
+	runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
 }
 
 /* An invitation that is still pending on the server returns with the group's next record. Returns
@@ -214,7 +214,7 @@ static bool trim(struct quipu *q)
 	uint64_t group;
 
 	while ((group = excess_invitation(q)) && db_write(q->db)) {
-		if (!messenger_forget_group(q->messenger, group))
+		if (!sessions_forget_group(q->sessions, group))
 			return false;
 		discard_invitation(q, group);
 	}
@@ -223,7 +223,7 @@ static bool trim(struct quipu *q)
 
 void invitations_poll(struct quipu *q)
 {
-	const struct crdt *state = core_account_state(q);
+	const struct crdt *state = runtime_account_state(q);
 	uint64_t checksum = state->checksums[CRDT_INVITATION] * 31 + state->checksums[CRDT_NAME];
 	struct timeline *t = q->timeline;
 
@@ -231,7 +231,7 @@ void invitations_poll(struct quipu *q)
 		timeline_on_consent(q, 0); /* another device may have given it */
 	t->consent_checksum = checksum;
 	for (size_t at = 0; at < t->awaited_groups.len; at += 8)
-		if (!messenger_group_is_behind(q->messenger, get_u64(t->awaited_groups.data + at)))
+		if (!sessions_group_is_behind(q->sessions, get_u64(t->awaited_groups.data + at)))
 			t->invitations_checked = false;
 	if (t->invitations_checked)
 		return;

@@ -354,7 +354,7 @@ static int return_message(struct quipu *q, const struct msgrow *row, struct quip
 	int rv;
 
 	message_fill(q, m, row, m);
-	rv = core_leave(q, QUIPU_OK, error);
+	rv = runtime_leave(q, QUIPU_OK, error);
 	if (rv)
 		quipu_free(m);
 	else
@@ -366,16 +366,16 @@ int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **messa
 		      struct quipu_error *error)
 {
 	struct msgrow row;
-	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 
 	*message = NULL;
 	if (rv)
 		return rv;
 	if (msgrow_get(q, id, &row) && row.lane != LANE_HIDDEN)
 		return return_message(q, &row, message, error);
-	rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-		       "cannot read message %" PRIu64 ": no such message", id);
-	return core_leave(q, rv, error);
+	rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			  "cannot read message %" PRIu64 ": no such message", id);
+	return runtime_leave(q, rv, error);
 }
 
 /* On success the caller releases *current. */
@@ -403,7 +403,7 @@ int quipu_get_attachment_message(struct quipu *q, uint64_t attachment,
 {
 	struct current current;
 	struct msgrow row;
-	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 
 	*message = NULL;
 	if (rv)
@@ -412,9 +412,9 @@ int quipu_get_attachment_message(struct quipu *q, uint64_t attachment,
 		current_release(&current);
 		return return_message(q, &row, message, error);
 	}
-	rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-		       "cannot find file %" PRIu64 ": no such file", attachment);
-	return core_leave(q, rv, error);
+	rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			  "cannot find file %" PRIu64 ": no such file", attachment);
+	return runtime_leave(q, rv, error);
 }
 
 bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,

@@ -51,9 +51,9 @@ static void discard_request(struct quipu *q, struct msgrow *row)
 	msgrow_delete(q, row);
 	if (row->kind == QUIPU_MESSAGE_GROUP_CHANGE)
 		group_changes_on_discarded(q, row);
-	core_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
+	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
 	if (!q->timeline->warned_of_requests)
-		core_warn(
+		runtime_warn(
 			q, QUIPU_ERR_DENIED, "requests-full",
 			"unanswered message requests have reached their storage limit; discarding "
 			"the oldest messages of the sender that has sent the most");

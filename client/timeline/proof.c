@@ -6,28 +6,28 @@
 #include <string.h>
 
 struct proof_op {
-	struct core_op core;
+	struct runtime_op common;
 	char **out;
 };
 
-static void on_proof(struct core_op *core, const struct core_response *r)
+static void on_proof(struct runtime_op *common, const struct runtime_response *r)
 {
 	size_t len;
 
 	if (!r->ok) {
-		core_op_fail_response(core, r, "cannot fetch the proof of the message");
+		runtime_op_fail_response(common, r, "cannot fetch the proof of the message");
 		return;
 	}
 	len = r->http->in.len - r->http->header_len;
-	*((struct proof_op *)core)->out = memcpy(result_new(len + 1), client_response_body(r->http),
-						 len);
-	core_op_succeed(core);
+	*((struct proof_op *)common)->out = memcpy(result_new(len + 1),
+						   client_response_body(r->http), len);
+	runtime_op_succeed(common);
 }
 
 int quipu_get_proof(struct quipu *q, uint64_t message, char **proof, struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct proof_op),
-						  .needs = CORE_ACTIVE };
+	static const struct runtime_op_type type = { .size = sizeof(struct proof_op),
+						     .needs = RUNTIME_ACTIVE };
 	struct quipu_message *m;
 	struct quipu_error e;
 	struct proof_op *op;
@@ -35,21 +35,22 @@ int quipu_get_proof(struct quipu *q, uint64_t message, char **proof, struct quip
 	bool has_position;
 
 	if (quipu_get_message(q, message, &m, &e))
-		return core_op_reject(user, e.code, e.name, "%s", e.message);
+		return runtime_op_reject(user, e.code, e.name, "%s", e.message);
 	has_position = m->author == q->account && m->device == q->device &&
 		       m->delivery >= QUIPU_DELIVERY_SENT;
 	snprintf(path, sizeof path, "/v1/messages/proof?shard=%u&offset=%" PRIu64, m->shard,
 		 m->offset);
 	quipu_free(m);
 	if (!has_position)
-		return core_op_reject(user, QUIPU_ERR_DENIED, "not-sent",
-				      "cannot prove the message: it was not sent from this device, "
-				      "or the server has not acknowledged it");
-	op = core_op_start(q, &type, user);
+		return runtime_op_reject(
+			user, QUIPU_ERR_DENIED, "not-sent",
+			"cannot prove the message: it was not sent from this device, "
+			"or the server has not acknowledged it");
+	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	op->out = proof;
-	core_op_request(&op->core, &(struct core_request){ .method = "GET", .path = path },
-			on_proof);
+	runtime_op_request(&op->common, &(struct runtime_request){ .method = "GET", .path = path },
+			   on_proof);
 	return QUIPU_OK;
 }

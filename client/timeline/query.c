@@ -257,17 +257,18 @@ static int run_query(struct quipu *q, const struct quipu_query *query, struct qu
 	struct msgrow row;
 
 	if (query->limit > QUIPU_PAGE_MAX)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot read %u messages: the limit of a page is %d", query->limit,
-				 QUIPU_PAGE_MAX);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot read %u messages: the limit of a page is %d",
+				    query->limit, QUIPU_PAGE_MAX);
 	if (!!query->before + !!query->after + !!query->around > 1)
-		return core_fail(
+		return runtime_fail(
 			error, QUIPU_ERR_INVALID, "invalid",
 			"cannot read messages: `before`, `after` and `around` exclude each "
 			"other");
 	if (cursor && !msgrow_get(q, cursor, &row))
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot read messages: the cursor %" PRIu64 " is unknown", cursor);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot read messages: the cursor %" PRIu64 " is unknown",
+				    cursor);
 	read_page(q, query, cursor ? &row : NULL, page);
 	return QUIPU_OK;
 }
@@ -275,13 +276,13 @@ static int run_query(struct quipu *q, const struct quipu_query *query, struct qu
 int quipu_get_messages(struct quipu *q, const struct quipu_query *query, struct quipu_page **page,
 		       struct quipu_error *error)
 {
-	int rv = expiry_enter(q, CORE_ACCOUNT, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 
 	*page = NULL;
 	if (rv)
 		return rv;
 	*page = result_new(sizeof **page);
-	rv = core_leave(q, run_query(q, query, *page, error), error);
+	rv = runtime_leave(q, run_query(q, query, *page, error), error);
 	if (rv) {
 		quipu_free(*page);
 		*page = NULL;

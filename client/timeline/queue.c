@@ -38,7 +38,7 @@ static void place_rejected(struct quipu *q, const struct msgrow *settled)
 		row.lamport = row.position >> 8;
 		msgrow_update(q, &row);
 		if (row.id != settled->id)
-			core_emit_change(q, QUIPU_EVENT_TIMELINE, s.id);
+			runtime_emit_change(q, QUIPU_EVENT_TIMELINE, s.id);
 	}
 	summary_put(q, &s);
 }
@@ -60,7 +60,7 @@ static void delete_for_everyone(struct quipu *q, struct msgrow *row)
 	row->flags &= ~(unsigned)ROW_CANCELLED;
 	row->lane = LANE_VISIBLE;
 	msgrow_update(q, row);
-	core_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
+	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
 	queue_deletion(q, row);
 }
 
@@ -81,7 +81,7 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 		row->position = position_of(row->lamport);
 	}
 	if (accepted) {
-		start_ms = messenger_local_time(q->messenger, d->time_ms, d->composed_ms);
+		start_ms = sessions_local_time(q->sessions, d->time_ms, d->composed_ms);
 		row->time_ms = d->time_ms < CLOCK_UNIX_MAX_MS ? d->time_ms : CLOCK_UNIX_MAX_MS;
 	} else {
 		row->flags |= ROW_REJECTED;
@@ -131,7 +131,7 @@ void queue_on_waiting(struct quipu *q, uint64_t conversation, const char *reason
 		return;
 	row.updated = counter_add(q, COUNTER_CHANGES, 1);
 	msgrow_update(q, &row);
-	core_emit_change(q, QUIPU_EVENT_TIMELINE, conversation);
+	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, conversation);
 }
 
 void queue_on_settled(struct quipu *q, const struct client_settled *d)
@@ -154,30 +154,29 @@ void queue_on_settled(struct quipu *q, const struct client_settled *d)
 	else
 		resend_on_settled(q, d);
 	/* The stored reason may be that of an earlier holder, which this engine does not know. */
-	queue_on_waiting(q, d->to, client_waiting(q->engine, d->to));
+	queue_on_waiting(q, d->to, delivery_waiting(q->engine, d->to));
 }
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
 static int put_in_outbox(struct quipu *q, struct msgrow *row, struct content *c)
 {
-	const struct client_draft plain = { .to = row->conversation,
-					    .cls = CLASS_MESSAGE,
-					    .flags = CLIENT_RECORD_ACCEPT,
-					    .body = c->text.p,
-					    .body_len = c->text.n,
-					    .mid = row->mid };
+	const struct delivery_draft plain = { .to = row->conversation,
+					      .cls = CLASS_MESSAGE,
+					      .flags = CLIENT_RECORD_ACCEPT,
+					      .body = c->text.p,
+					      .body_len = c->text.n,
+					      .mid = row->mid };
 	int rv;
 
 	if (row->flags & ROW_PLAIN)
-		return client_send(q->engine, &plain, &row->seq, NULL);
+		return delivery_send(q->engine, &plain, &row->seq, NULL);
 	if (row->kind == QUIPU_MESSAGE_TIMER)
-		return account_state_send_timer(q->messenger, row->conversation, c, &row->seq,
-						NULL);
+		return account_state_send_timer(q->sessions, row->conversation, c, &row->seq, NULL);
 	if (msgrow_is_chat(row))
-		core_prepare_outgoing(q, row->conversation, c);
-	rv = messenger_send(q->messenger, row->conversation, c,
-			    row->flags & ROW_TTL ? row->timer_s : 0, &row->seq, NULL);
+		runtime_prepare_outgoing(q, row->conversation, c);
+	rv = sessions_send(q->sessions, row->conversation, c,
+			   row->flags & ROW_TTL ? row->timer_s : 0, &row->seq, NULL);
 	row->timer_s = c->timer_s;
 	return rv;
 }
@@ -214,14 +213,14 @@ static void send_row(struct quipu *q, struct msgrow *row)
 static bool next_conversation(struct quipu *q, int64_t *id)
 {
 	/* No destination has the ID 0, so it has room unless the outbox is full. */
-	while (client_has_room(q->engine, 0, false)) {
+	while (delivery_has_room(q->engine, 0, false)) {
 		*id = (int64_t)db_scalar(
 			q->db,
 			"SELECT conversation FROM messages INDEXED BY messages_task"
 			" WHERE task <> 0 AND task = ? AND conversation >= ?"
 			" ORDER BY conversation",
 			"ui", TASK_QUEUED, (uint64_t)*id);
-		if (*id && client_has_room(q->engine, (uint64_t)*id, false))
+		if (*id && delivery_has_room(q->engine, (uint64_t)*id, false))
 			return true;
 		if (!*id || *id == INT64_MAX)
 			break;
@@ -243,7 +242,7 @@ void queue_drain(struct quipu *q)
 	struct msgrow row;
 
 	while (next_conversation(q, &id) && db_write(q->db))
-		while (client_has_room(q->engine, (uint64_t)id, false) &&
+		while (delivery_has_room(q->engine, (uint64_t)id, false) &&
 		       msgrow_first_task(q, TASK_QUEUED, (uint64_t)id, &row))
 			send_row(q, &row);
 }
@@ -306,5 +305,5 @@ void queue_on_copy(struct quipu *q, struct msgrow *row, const struct msgrow *cop
 	row->updated = counter_add(q, COUNTER_CHANGES, 1);
 	msgrow_update(q, row);
 	controls_apply(q, row, true);
-	core_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
+	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
 }

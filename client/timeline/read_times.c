@@ -43,13 +43,13 @@ static void receive_entry(struct quipu *q, uint64_t author, const uint8_t *mid, 
 	} else if (row.lane == LANE_VISIBLE) {
 		read_times_apply(&row, read_ms);
 		msgrow_update(q, &row);
-		core_emit_change(q, QUIPU_EVENT_CONVERSATION, row.conversation);
+		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, row.conversation);
 	}
 }
 
 void read_times_on_received(struct quipu *q, const struct client_record *r, const struct content *c)
 {
-	uint64_t sent_ms = messenger_local_time(q->messenger, r->time_ms, c->sent_ms);
+	uint64_t sent_ms = sessions_local_time(q->sessions, r->time_ms, c->sent_ms);
 
 	if (r->from != q->account)
 		return;
@@ -66,8 +66,8 @@ void read_times_on_received(struct quipu *q, const struct client_record *r, cons
 /* The ages are right only if the message leaves soon, so it waits for a connection. */
 bool read_times_due(struct quipu *q)
 {
-	return q->engine && client_state(q->engine) == CLIENT_LIVE &&
-	       client_has_room(q->engine, q->account, false) &&
+	return q->engine && delivery_state(q->engine) == DELIVERY_LIVE &&
+	       delivery_has_room(q->engine, q->account, false) &&
 	       db_scalar(q->db, "SELECT 1 FROM due_read_times", "");
 }
 
@@ -93,8 +93,8 @@ static void send_batch(struct quipu *q)
 	}
 	c.data = span_of(data.data, data.len);
 	/* If this fails, the read marker still starts the timers. */
-	if (messenger_has_other_devices(q->messenger))
-		messenger_send(q->messenger, q->account, &c, 0, &seq, NULL);
+	if (sessions_has_other_devices(q->sessions))
+		sessions_send(q->sessions, q->account, &c, 0, &seq, NULL);
 	db_exec(q->db, "DELETE FROM due_read_times WHERE id <= ?", "i", last);
 	buf_release(&data);
 }

@@ -51,7 +51,7 @@ static bool is_recipient(struct quipu *q, uint64_t conversation, uint64_t accoun
 
 	if (!is_group_id(conversation))
 		return account == conversation;
-	state = core_group_state(q, conversation);
+	state = runtime_group_state(q, conversation);
 	return !state || groupstate_role(state, account) != GROUP_ROLE_NONE;
 }
 
@@ -90,25 +90,25 @@ static bool expects_receipt(struct quipu *q, const struct msgrow *row)
 		return false;
 	if (!is_group_id(row->conversation))
 		return true;
-	state = core_group_state(q, row->conversation);
+	state = runtime_group_state(q, row->conversation);
 	return state && state->n > 1 && state->n <= MEMBERS_MAX;
 }
 
 /* The inbox may hold receipts, so the check waits until it has been read. */
 uint64_t receipts_check_us(struct quipu *q)
 {
-	return core_caught_up(q) ? q->timeline->check_us : UINT64_MAX;
+	return runtime_caught_up(q) ? q->timeline->check_us : UINT64_MAX;
 }
 
 /* `send_hours` dates the sent messages. Their own times come from the leaders of different shards,
  * and one wrong clock among those would hold up the check of all later messages. */
 void receipts_on_settled(struct quipu *q, const struct msgrow *row)
 {
-	uint64_t hour = core_steady_ms(q) / HOUR_MS;
+	uint64_t hour = runtime_steady_ms(q) / HOUR_MS;
 
 	if (hour != q->timeline->send_hour)
 		db_exec(q->db, "INSERT OR IGNORE INTO send_hours VALUES(?, ?, ?)", "iii", hour,
-			(uint64_t)(core_server_time_ms(q) / HOUR_MS), row->settled);
+			(uint64_t)(runtime_server_time_ms(q) / HOUR_MS), row->settled);
 	q->timeline->send_hour = hour;
 }
 
@@ -117,12 +117,12 @@ void receipts_on_settled(struct quipu *q, const struct msgrow *row)
  * can still have it. Either clock can jump, so this device's and the server's must agree. */
 void receipts_check_unconfirmed(struct quipu *q)
 {
-	uint64_t hour = core_steady_ms(q) / HOUR_MS, start, checked, recent;
-	uint64_t server_hour = core_server_time_ms(q) / HOUR_MS;
+	uint64_t hour = runtime_steady_ms(q) / HOUR_MS, start, checked, recent;
+	uint64_t server_hour = runtime_server_time_ms(q) / HOUR_MS;
 	struct msgrow row;
 	unsigned n = 0;
 
-	if (clock_us(q->clock) < q->timeline->check_us || !core_caught_up(q))
+	if (clock_us(q->clock) < q->timeline->check_us || !runtime_caught_up(q))
 		return;
 	q->timeline->check_us = clock_us(q->clock) + 1000 * HOUR_MS;
 	checked = start = counter_get(q, COUNTER_CHECKED);
@@ -168,7 +168,7 @@ static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
 	summary_get(q, row->conversation, &s);
 	if (!is_group_id(row->conversation))
 		return s.answered || contacts_is_named(q, row->author);
-	state = core_group_state(q, row->conversation);
+	state = runtime_group_state(q, row->conversation);
 	if (!state || state->n > MEMBERS_MAX || message_is_request(q, &s, s.requested) ||
 	    groupstate_role(state, row->author) == GROUP_ROLE_NONE ||
 	    groupstate_role(state, q->account) == GROUP_ROLE_NONE)
@@ -207,8 +207,8 @@ uint64_t receipts_deadline_us(struct quipu *q)
 	if (length >= QUEUE_MAX / 2)
 		return 0;
 	/* The rest of the inbox may show that another device has blocked an author. */
-	return length && client_state(q->engine) == CLIENT_LIVE ? q->timeline->receipts_us :
-								  UINT64_MAX;
+	return length && delivery_state(q->engine) == DELIVERY_LIVE ? q->timeline->receipts_us :
+								      UINT64_MAX;
 }
 
 /* Errors are ignored, because they only lose the receipts. */
@@ -216,7 +216,7 @@ static void send_batch(struct quipu *q, uint64_t to, unsigned type, struct span 
 {
 	struct content c = { .kind = type & TYPE_READ ? CONTENT_READ : CONTENT_DELIVERED,
 			     .messages = mids };
-	struct client_draft draft = {
+	struct delivery_draft draft = {
 		.to = to, .cls = CLASS_RECEIPT, .ttl = TTL_S, .automatic = true
 	};
 	struct buf body = BUF_INIT;
@@ -225,13 +225,13 @@ static void send_batch(struct quipu *q, uint64_t to, unsigned type, struct span 
 	if (contacts_is_blocked(q, to))
 		return;
 	if (!(type & TYPE_PLAIN)) {
-		messenger_send(q->messenger, to, &c, TTL_S, &seq, NULL);
+		sessions_send(q->sessions, to, &c, TTL_S, &seq, NULL);
 		return;
 	}
 	plain_encode_receipt(&c, &body);
 	draft.body = body.data;
 	draft.body_len = body.len;
-	client_send(q->engine, &draft, &seq, NULL);
+	delivery_send(q->engine, &draft, &seq, NULL);
 	buf_release(&body);
 }
 

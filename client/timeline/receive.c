@@ -129,7 +129,7 @@ static void insert_and_apply(struct quipu *q, struct msgrow *row, struct span bo
 		row->task = TASK_CHECK_ADMIN;
 	if (row->flags & ROW_KEPT)
 		unsupported_on_kept(q);
-	/* The messenger ignores this timer; see account_state_on_timer(). */
+	/* The session manager ignores this timer; see account_state_on_timer(). */
 	if (row->kind == QUIPU_MESSAGE_TIMER && row->flags & ROW_REQUEST &&
 	    !timeline_is_accepted(q, row->author))
 		row->lane = LANE_CONTROL;
@@ -225,7 +225,7 @@ static uint64_t timer_start_ms(struct quipu *q, const struct client_record *r,
 {
 	uint64_t agreed_ms = min_u64(min_u64(r->time_ms, c->sent_ms), CLOCK_UNIX_MAX_MS);
 
-	return max_u64(messenger_local_time(q->messenger, r->time_ms, c->sent_ms),
+	return max_u64(sessions_local_time(q->sessions, r->time_ms, c->sent_ms),
 		       r->from == q->account ? 0 : agreed_ms);
 }
 

@@ -50,7 +50,7 @@ void resend_on_unreadable(struct quipu *q, const struct client_record *r, const 
 		return;
 	db_exec(q->db, "INSERT OR IGNORE INTO resend_requests VALUES(?, ?, ?, ?, ?, 0, 0)", "iiiuu",
 		row.id, row.conversation, row.author, r->ttl,
-		(unsigned)messenger_may_respond(q->messenger, r));
+		(unsigned)sessions_may_respond(q->sessions, r));
 	q->timeline->requests_ms = 0;
 }
 
@@ -77,7 +77,7 @@ static bool is_participant(struct quipu *q, const struct msgrow *row)
 
 	if (!is_group_id(row->conversation) || row->author == q->account)
 		return true;
-	s = core_group_state(q, row->conversation);
+	s = runtime_group_state(q, row->conversation);
 	return s && groupstate_role(s, q->account) &&
 	       (groupstate_role(s, row->author) ||
 		db_scalar(q->db,
@@ -97,7 +97,7 @@ static void count_try(struct quipu *q, uint64_t id)
 	db_exec(q->db,
 		"UPDATE resend_requests SET renewed = 0, tries = tries + 1,"
 		" due_ms = iif(tries + 1 < ?, ? + (? << 2 * tries), NULL) WHERE message = ?",
-		"uiii", TRIES_MAX, core_steady_ms(q), (uint64_t)FIRST_REPEAT_MS, id);
+		"uiii", TRIES_MAX, runtime_steady_ms(q), (uint64_t)FIRST_REPEAT_MS, id);
 }
 
 /* A round has two steps. The first starts a new session with the author, and its batch goes to this
@@ -112,7 +112,7 @@ static void prepare_request(struct quipu *q, uint64_t id, bool renewed, struct b
 		return;
 	}
 	r = receive_record_of(&row);
-	if (!messenger_may_respond(q->messenger, &r)) {
+	if (!sessions_may_respond(q->sessions, &r)) {
 		db_exec(q->db, "UPDATE resend_requests SET due_ms = 0 WHERE message = ?", "i", id);
 		return;
 	}
@@ -127,7 +127,7 @@ static void prepare_request(struct quipu *q, uint64_t id, bool renewed, struct b
 		count_try(q, id); /* there is no author to ask */
 		return;
 	}
-	messenger_renew_session(q->messenger, row.author, row.device);
+	sessions_renew_session(q->sessions, row.author, row.device);
 	db_exec(q->db, "UPDATE resend_requests SET renewed = 1 WHERE message = ?", "i", id);
 }
 
@@ -146,15 +146,15 @@ static void ask_own_devices(struct quipu *q, uint64_t author, const struct batch
 
 	c.ref.sender = author;
 	memcpy(c.ref.mid, b->mids[0], sizeof c.ref.mid);
-	if (messenger_has_other_devices(q->messenger))
-		messenger_send(q->messenger, q->account, &c, 0, &seq, NULL);
+	if (sessions_has_other_devices(q->sessions))
+		sessions_send(q->sessions, q->account, &c, 0, &seq, NULL);
 }
 
 static void ask_author(struct quipu *q, uint64_t account, const struct batch *b)
 {
 	struct content c = request_for(b);
-	uint64_t now_ms = core_steady_ms(q), seq;
-	bool sent = messenger_send(q->messenger, account, &c, 0, &seq, NULL) == 0;
+	uint64_t now_ms = runtime_steady_ms(q), seq;
+	bool sent = sessions_send(q->sessions, account, &c, 0, &seq, NULL) == 0;
 
 	for (size_t i = 0; i < b->n; i++) {
 		if (sent)
@@ -240,7 +240,7 @@ static void send_due_requests(struct quipu *q, uint64_t now_ms)
 		pace_round(q, account, now_ms);
 		while (advance_requests(q, account, now_ms, false))
 			;
-		while (!messenger_renewal_pending(q->messenger, account) &&
+		while (!sessions_renewal_pending(q->sessions, account) &&
 		       advance_requests(q, account, now_ms, true))
 			;
 	}
@@ -249,13 +249,13 @@ static void send_due_requests(struct quipu *q, uint64_t now_ms)
 
 void resend_send_requests(struct quipu *q)
 {
-	uint64_t now_ms = core_steady_ms(q);
+	uint64_t now_ms = runtime_steady_ms(q);
 	struct timeline *t = q->timeline;
 
 	if (now_ms < t->requests_ms)
 		return;
 	/* The rest of the inbox may hold the answers, or further failures of the same session. */
-	if (core_caught_up(q))
+	if (runtime_caught_up(q))
 		send_due_requests(q, now_ms);
 	t->requests_ms = db_scalar(q->db,
 				   "SELECT min(due_ms) FROM resend_requests WHERE due_ms > 0", "");
@@ -267,7 +267,7 @@ void resend_send_requests(struct quipu *q)
 uint64_t resend_deadline_us(struct quipu *q)
 {
 	const struct timeline *t = q->timeline;
-	uint64_t now_ms = core_steady_ms(q);
+	uint64_t now_ms = runtime_steady_ms(q);
 
 	if (t->requests_ms == UINT64_MAX || t->requests_ms <= now_ms)
 		return t->answers_us ? t->answers_us : UINT64_MAX;
@@ -312,5 +312,5 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	original.lamport = r->lamport;
 	original.body = c->data.p;
 	original.body_len = (uint32_t)c->data.n;
-	core_replay(q, &original, &resent);
+	runtime_replay(q, &original, &resent);
 }

@@ -29,9 +29,9 @@ static void set_floor(struct quipu *q, uint64_t conversation, uint64_t account)
 
 void resend_on_identity_change(struct quipu *q, uint64_t account)
 {
-	struct messenger_contact_info info;
+	struct sessions_contact_info info;
 
-	messenger_get_contact(q->messenger, account, &info);
+	sessions_get_contact(q->sessions, account, &info);
 	if (!info.stranger)
 		set_floor(q, 0, account);
 }
@@ -69,7 +69,7 @@ void resend_discard_floors(struct quipu *q, uint64_t group, uint64_t until)
 static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t account)
 {
 	const struct groupstate *s = is_group_id(row->conversation) ?
-					     core_group_state(q, row->conversation) :
+					     runtime_group_state(q, row->conversation) :
 					     NULL;
 
 	if (account == q->account)
@@ -88,15 +88,15 @@ static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t ac
 /* A first request concerns the device that sent the message, or else the primary device. */
 static bool is_responsible(struct quipu *q, const struct msgrow *row)
 {
-	struct messenger_contact_info me;
+	struct sessions_contact_info me;
 
 	if (row->device == q->device)
 		return true;
-	messenger_get_contact(q->messenger, q->account, &me);
+	sessions_get_contact(q->sessions, q->account, &me);
 	for (unsigned i = 0; i < me.devices; i++)
 		if (me.device[i].device == row->device)
 			return false;
-	return messenger_is_primary(q->messenger);
+	return sessions_is_primary(q->sessions);
 }
 
 /* A deletion counts as soon as it is queued, also for the edits of its target. */
@@ -134,7 +134,7 @@ static uint64_t budget_of(struct quipu *q, uint64_t account, bool contact)
 	uint64_t own, members;
 
 	db_exec(q->db, "DELETE FROM resend_answers WHERE time_ms < ?", "i",
-		(uint64_t)(core_steady_ms(q) - WINDOW_MS));
+		(uint64_t)(runtime_steady_ms(q) - WINDOW_MS));
 	own = db_scalar(q->db, "SELECT sum(bytes) FROM resend_answers WHERE payer = ?", "i",
 			account);
 	members = contact ?
@@ -186,7 +186,7 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 	bool relayed = r->from == q->account && c->ref.sender, has_budget = false;
 	uint64_t author = relayed ? c->ref.sender : q->account, payer = relayed ? author : r->from;
 	bool contact = relayed ? timeline_is_accepted(q, author) :
-				 messenger_may_respond(q->messenger, r);
+				 sessions_may_respond(q->sessions, r);
 	uint64_t budget = 0;
 	const char *refusal = NULL, *cause;
 	struct msgrow row;
@@ -197,7 +197,7 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 		    is_answered(q, r, &row))
 			continue;
 		/* An older message without a receipt has long been reported as unconfirmed. */
-		if (core_server_time_ms(q) >= row.time_ms + WINDOW_MS &&
+		if (runtime_server_time_ms(q) >= row.time_ms + WINDOW_MS &&
 		    msgrow_is_older_than(q, &row, WINDOW_MS))
 			continue;
 		if (!has_budget)
@@ -212,14 +212,15 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 			"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0)"
 			" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1",
 			"iiiuui", r->from, row.id, payer, (unsigned)contact, row.bytes,
-			core_steady_ms(q));
+			runtime_steady_ms(q));
 		q->timeline->answers_us = 0;
 	}
 	if (refusal)
-		core_warn(q, QUIPU_ERR_DENIED, "not-resent",
-			  "a device of %016" PRIx64 " could not decrypt a message, which cannot be "
-			  "resent: %s",
-			  r->from, refusal);
+		runtime_warn(q, QUIPU_ERR_DENIED, "not-resent",
+			     "a device of %016" PRIx64
+			     " could not decrypt a message, which cannot be "
+			     "resent: %s",
+			     r->from, refusal);
 }
 
 /* ---- Answering --------------------------------------------------------------------------- */
@@ -253,8 +254,8 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 			content_encode(&c, &timed, NULL);
 			answer.data = span_of(timed.data, timed.len);
 		}
-		rv = messenger_send(q->messenger, account, &answer, answer_ttl_s(q, row), entry,
-				    NULL);
+		rv = sessions_send(q->sessions, account, &answer, answer_ttl_s(q, row), entry,
+				   NULL);
 	}
 	prim_wipe_buf(&body);
 	prim_wipe_buf(&timed);
@@ -278,14 +279,14 @@ static bool answer_account(struct quipu *q, uint64_t account)
 	       db_write(q->db)) {
 		uint64_t entry = 0;
 
-		if (!client_has_room(q->engine, account, true) ||
+		if (!delivery_has_room(q->engine, account, true) ||
 		    (msgrow_get(q, id, &row) && is_owed(q, &row, account) &&
 		     !send_answer(q, account, &row, &entry)))
 			return false;
 		db_exec(q->db,
 			"UPDATE resend_answers SET due = 0, horizon = ?, entry = ?"
 			" WHERE account = ? AND message = ?",
-			"iiii", client_inbox_end(q->engine), entry, account, id);
+			"iiii", delivery_inbox_end(q->engine), entry, account, id);
 	}
 	return true;
 }
@@ -319,8 +320,8 @@ static void cancel_obsolete_answers(struct quipu *q)
 		buf_u64(&obsolete, db_u64(s, 2));
 	}
 	for (size_t at = 0; at < obsolete.len && db_write(q->db); at += 16)
-		client_cancel(q->engine, get_u64(obsolete.data + at),
-			      get_u64(obsolete.data + at + 8));
+		delivery_cancel(q->engine, get_u64(obsolete.data + at),
+				get_u64(obsolete.data + at + 8));
 	buf_release(&obsolete);
 }
 
@@ -335,7 +336,7 @@ void resend_send_answers(struct quipu *q)
 	if (q->timeline->answers_us == UINT64_MAX)
 		return;
 	q->timeline->answers_us = 0;
-	if (!core_caught_up(q))
+	if (!runtime_caught_up(q))
 		return; /* the rest of the inbox may remove the account from a group */
 	while ((account = db_scalar(q->db, "SELECT account" DUE " AND account > ? ORDER BY account",
 				    "i", account)))

@@ -53,7 +53,7 @@ enum row_task {
 	TASK_OUTBOX = 2,       /* await its outcome */
 	TASK_CHECK_ADMIN = 3,  /* decide whether the author of this deletion was an admin */
 	TASK_AWAIT_NOTICE = 4, /* repeat that check when a group change gets its timestamp */
-	TASK_REPLAY = 5,       /* pass it to core_replay(), because an upgrade has decoded it */
+	TASK_REPLAY = 5,       /* pass it to runtime_replay(), because an upgrade has decoded it */
 };
 
 /* What a control message does to its target. */
@@ -247,7 +247,7 @@ struct summary {
 	uint64_t sent_position; /* of the latest message that was settled on this device */
 	uint64_t inviter;	/* the account that created the group or added this account */
 	uint64_t timer_row;	/* the latest timer change that was queued on this device */
-	char waiting[32];	/* why its pending messages wait; see client_waiting() */
+	char waiting[32];	/* why its pending messages wait; see delivery_waiting() */
 	uint64_t expired;	/* COUNTER_CHANGES when messages last expired */
 };
 /* A conversation without a row is all zeros except for its ID. */

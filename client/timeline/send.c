@@ -24,8 +24,8 @@ static int check_size(const char *what, size_t size, size_t max, struct quipu_er
 {
 	if (size <= max)
 		return QUIPU_OK;
-	return core_fail(error, QUIPU_ERR_INVALID, "too-long",
-			 "cannot send: the %s is %zu bytes, the limit is %zu", what, size, max);
+	return runtime_fail(error, QUIPU_ERR_INVALID, "too-long",
+			    "cannot send: the %s is %zu bytes, the limit is %zu", what, size, max);
 }
 
 static int check_text(const char *what, struct span text, size_t max, struct quipu_error *error)
@@ -33,14 +33,14 @@ static int check_text(const char *what, struct span text, size_t max, struct qui
 	if (check_size(what, text.n, max, error))
 		return QUIPU_ERR_INVALID;
 	if (!utf8_valid(text.p, text.n))
-		return core_fail(error, QUIPU_ERR_INVALID, "not-utf8",
-				 "cannot send: the %s is not valid UTF-8", what);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "not-utf8",
+				    "cannot send: the %s is not valid UTF-8", what);
 	return QUIPU_OK;
 }
 
 static int reject(struct quipu_error *error, const char *cause)
 {
-	return core_fail(error, QUIPU_ERR_INVALID, "invalid", "cannot send: %s", cause);
+	return runtime_fail(error, QUIPU_ERR_INVALID, "invalid", "cannot send: %s", cause);
 }
 
 static int set_mentions(const struct quipu_draft *draft, struct content *c, struct buf *storage,
@@ -53,9 +53,9 @@ static int set_mentions(const struct quipu_draft *draft, struct content *c, stru
 	if (!draft->n_mentions)
 		return QUIPU_OK;
 	if (draft->n_mentions > QUIPU_MENTIONS_MAX)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot send: the message has %zu mentions, the limit is %d",
-				 draft->n_mentions, QUIPU_MENTIONS_MAX);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot send: the message has %zu mentions, the limit is %d",
+				    draft->n_mentions, QUIPU_MENTIONS_MAX);
 	p = buf_extend(storage, 8 * draft->n_mentions);
 	c->mentions = span_of(p, 8 * draft->n_mentions);
 	for (i = 0; i < draft->n_mentions; i++) {
@@ -63,9 +63,9 @@ static int set_mentions(const struct quipu_draft *draft, struct content *c, stru
 		if (!draft->mentions[i] || is_group_id(draft->mentions[i]))
 			return reject(error, "only accounts can be mentioned");
 		if (!memmem(c->text.p, c->text.n, token, sizeof token - 1))
-			return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-					 "cannot send: the text does not contain the mention %s",
-					 token);
+			return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+					    "cannot send: the text does not contain the mention %s",
+					    token);
 		put_be64(p + 8 * i, draft->mentions[i]);
 	}
 	return QUIPU_OK;
@@ -78,8 +78,8 @@ static int set_text(const struct quipu_draft *draft, bool has_files, struct cont
 
 	c->text = span_of(text, draft->text && draft->text_size ? draft->text_size : strlen(text));
 	if (!c->text.n && !has_files)
-		return core_fail(error, QUIPU_ERR_INVALID, "empty",
-				 "cannot send: the message is empty");
+		return runtime_fail(error, QUIPU_ERR_INVALID, "empty",
+				    "cannot send: the message is empty");
 	if (draft->flags & QUIPU_SEND_UNENCRYPTED)
 		return check_size("message", c->text.n, CLIENT_BODY_MAX, error);
 	if (check_text("message", c->text, QUIPU_TEXT_MAX, error))
@@ -93,9 +93,9 @@ static int check_options(uint64_t to, const struct quipu_draft *draft, bool has_
 	if (!to)
 		return reject(error, "the conversation ID is 0");
 	if (draft->ttl_s > TTL_MAX_S)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot send: the TTL is %u seconds, the limit is %d (30 days)",
-				 draft->ttl_s, TTL_MAX_S);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot send: the TTL is %u seconds, the limit is %d (30 days)",
+				    draft->ttl_s, TTL_MAX_S);
 	if (!(draft->flags & QUIPU_SEND_UNENCRYPTED))
 		return QUIPU_OK;
 	if (is_group_id(to))
@@ -115,8 +115,8 @@ static int load_target(struct quipu *q, const char *action, uint64_t id, struct 
 			return QUIPU_OK;
 		current_release(current);
 	}
-	return core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			 "cannot %s message %" PRIu64 ": no such message", action, id);
+	return runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			    "cannot %s message %" PRIu64 ": no such message", action, id);
 }
 
 static void set_reference(struct content *c, const struct msgrow *target)
@@ -135,10 +135,10 @@ static int set_reply(struct quipu *q, uint64_t to, uint64_t id, struct content *
 		return QUIPU_ERR_NOT_FOUND;
 	current_release(&current);
 	if (target.conversation != to)
-		return core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-				 "cannot reply to message %" PRIu64
-				 ": no such message in this conversation",
-				 id);
+		return runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				    "cannot reply to message %" PRIu64
+				    ": no such message in this conversation",
+				    id);
 	c->kind = CONTENT_REPLY;
 	set_reference(c, &target);
 	return QUIPU_OK;
@@ -167,14 +167,15 @@ static int set_mid(struct quipu *q, uint64_t to, const char *key, struct content
 	/* The message was cancelled, or deleted after its rejection. */
 	if ((row.lane == LANE_HIDDEN || row.flags & ROW_CANCELLED) && row.flags & ROW_REJECTED) {
 		if (!msgrow_never_left(&row))
-			return core_fail(error, QUIPU_ERR_EXISTS, PROBLEM_OUTCOME_UNKNOWN,
-					 "cannot send: the message with this idempotency key was "
-					 "deleted, but may have arrived; use another key");
+			return runtime_fail(
+				error, QUIPU_ERR_EXISTS, PROBLEM_OUTCOME_UNKNOWN,
+				"cannot send: the message with this idempotency key was "
+				"deleted, but may have arrived; use another key");
 		msgrow_delete(q, &row);
 		return QUIPU_OK;
 	}
 	if (row.flags & ROW_CANCELLED && msgrow_is_pending(&row))
-		return core_fail(
+		return runtime_fail(
 			error, QUIPU_ERR_BUSY, "pending",
 			"cannot send: the message with this idempotency key was cancelled, "
 			"but the server has not confirmed that");
@@ -231,7 +232,7 @@ static int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32
 		row.flags |= ROW_TTL;
 	}
 	if (msgrow_set_content(q, &row, c, &body, &e))
-		rv = core_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
 	else
 		rv = check_size("message with its thumbnails", body.len, BODY_MAX, error);
 	if (!rv) {
@@ -269,7 +270,7 @@ static uint64_t queue_unencrypted(struct quipu *q, uint64_t to, struct content *
 
 static int enter(struct quipu *q, struct quipu_error *error)
 {
-	int rv = expiry_enter(q, CORE_ACCOUNT | CORE_ACTIVE, error);
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT | RUNTIME_ACTIVE, error);
 
 	if (!rv)
 		db_write(q->db);
@@ -279,7 +280,7 @@ static int enter(struct quipu *q, struct quipu_error *error)
 static int leave(struct quipu *q, int rv, struct quipu_sent result, struct quipu_sent *sent,
 		 struct quipu_error *error)
 {
-	rv = core_leave(q, rv, error);
+	rv = runtime_leave(q, rv, error);
 	if (!rv && sent)
 		*sent = result;
 	return rv;
@@ -315,8 +316,9 @@ int quipu_set_timer(struct quipu *q, uint64_t account, uint32_t seconds, struct 
 	int rv;
 
 	if (!account || is_group_id(account))
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot set the timer: %016" PRIx64 " is not an account", account);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot set the timer: %016" PRIx64 " is not an account",
+				    account);
 	rv = enter(q, error);
 	if (rv)
 		return rv;
@@ -339,10 +341,10 @@ uint64_t quipu_pending_count(struct quipu *q)
 {
 	uint64_t n;
 
-	if (core_enter(q, CORE_ACCOUNT, NULL))
+	if (runtime_enter(q, RUNTIME_ACCOUNT, NULL))
 		return 0;
 	n = counter_get(q, COUNTER_PENDING) + pending_upload_count(q->db);
-	core_leave(q, QUIPU_OK, NULL);
+	runtime_leave(q, QUIPU_OK, NULL);
 	return n;
 }
 
@@ -368,7 +370,7 @@ static int begin_action(struct quipu *q, struct action *a, const char *verb, uin
 	memset(a, 0, sizeof *a);
 	a->verb = verb;
 	rv = load_target(q, verb, message, &a->target, &a->current, error);
-	return rv ? core_leave(q, rv, error) : QUIPU_OK;
+	return rv ? runtime_leave(q, rv, error) : QUIPU_OK;
 }
 
 /* Queues the content unless `rv` is an error or the message is a duplicate. */
@@ -384,8 +386,8 @@ static int end_action(struct quipu *q, struct action *a, int rv, uint64_t to,
 
 static int deny(const struct action *a, const char *cause, struct quipu_error *error)
 {
-	return core_fail(error, QUIPU_ERR_DENIED, "denied", "cannot %s the message: %s", a->verb,
-			 cause);
+	return runtime_fail(error, QUIPU_ERR_DENIED, "denied", "cannot %s the message: %s", a->verb,
+			    cause);
 }
 
 static int begin_control(struct action *a, enum content_kind kind, struct quipu_error *error)
@@ -454,7 +456,7 @@ int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draf
 	if (a.target.author != q->account)
 		rv = deny(&a, "only its author can", error);
 	else if (!msgrow_is_pending(&a.target) &&
-		 core_server_time_ms(q) >= a.target.time_ms + EDIT_WINDOW_MS &&
+		 runtime_server_time_ms(q) >= a.target.time_ms + EDIT_WINDOW_MS &&
 		 msgrow_is_older_than(q, &a.target, EDIT_WINDOW_MS))
 		rv = deny(&a, "the limit is 24 hours after sending", error);
 	else if (draft->flags & QUIPU_SEND_UNENCRYPTED)
@@ -488,8 +490,9 @@ int quipu_react(struct quipu *q, uint64_t message, const char *emoji, struct qui
 
 static bool is_admin(struct quipu *q, uint64_t conversation)
 {
-	const struct groupstate *s = is_group_id(conversation) ? core_group_state(q, conversation) :
-								 NULL;
+	const struct groupstate *s = is_group_id(conversation) ?
+					     runtime_group_state(q, conversation) :
+					     NULL;
 
 	return s && groupstate_role(s, q->account) >= GROUP_ROLE_ADMIN;
 }

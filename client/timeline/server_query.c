@@ -9,7 +9,7 @@
 #define FETCH_RECORDS 200
 
 struct server_query {
-	struct core_op op;
+	struct runtime_op op;
 	struct quipu_query query;
 	struct quipu_page **out, *page;
 	struct buf items; /* struct quipu_message */
@@ -43,14 +43,14 @@ static void add_record(struct server_query *s, const struct client_record *r)
 	s->page->n++;
 }
 
-static void on_page(struct server_query *s, const struct client_event *ev)
+static void on_page(struct server_query *s, const struct delivery_event *ev)
 {
 	uint64_t before = s->before;
 	size_t i;
 
 	if (ev->reason) {
-		core_op_fail(&s->op, QUIPU_ERR_SERVER, ev->reason,
-			     "cannot fetch history from the server: %s", ev->reason);
+		runtime_op_fail(&s->op, QUIPU_ERR_SERVER, ev->reason,
+				"cannot fetch history from the server: %s", ev->reason);
 		return;
 	}
 	for (i = 0; i < ev->n_records && s->page->n < s->query.limit; i++) {
@@ -66,16 +66,16 @@ static void on_page(struct server_query *s, const struct client_event *ev)
 	s->fetching = false;
 	s->complete = ev->complete || s->page->n == s->query.limit || s->before <= 1 ||
 		      s->before == before;
-	core_wake(s->op.q);
+	runtime_wake(s->op.q);
 }
 
-static void on_engine(struct core_op *op, const struct client_event *ev)
+static void on_delivery(struct runtime_op *op, const struct delivery_event *ev)
 {
 	struct server_query *s = (struct server_query *)op;
 
-	if (ev->type == CLIENT_EV_PAGE && s->fetching)
+	if (ev->type == DELIVERY_EV_PAGE && s->fetching)
 		on_page(s, ev);
-	else if (ev->type == CLIENT_EV_STATE && ev->state != CLIENT_LIVE)
+	else if (ev->type == DELIVERY_EV_STATE && ev->state != DELIVERY_LIVE)
 		s->fetching = false; /* a disconnect loses the response */
 }
 
@@ -99,28 +99,28 @@ static void finish(struct server_query *s)
 	}
 	*s->out = s->page;
 	s->page = NULL;
-	core_op_succeed(&s->op);
+	runtime_op_succeed(&s->op);
 }
 
-static void poll_query(struct core_op *op)
+static void poll_query(struct runtime_op *op)
 {
 	struct server_query *s = (struct server_query *)op;
 	struct err e;
 
-	if (!s->complete && (s->fetching || !core_caught_up(op->q)))
+	if (!s->complete && (s->fetching || !runtime_caught_up(op->q)))
 		return;
 	if (!s->complete && !s->before)
-		s->before = client_inbox_end(op->q->engine) + 1;
+		s->before = delivery_inbox_end(op->q->engine) + 1;
 	if (s->complete || s->before == 1)
 		finish(s);
-	else if (client_fetch(op->q->engine, 0, s->before, FETCH_RECORDS, &e))
-		core_op_fail_err(op, &e);
+	else if (delivery_fetch(op->q->engine, 0, s->before, FETCH_RECORDS, &e))
+		runtime_op_fail_err(op, &e);
 	else
 		s->fetching = true;
-	core_wake(op->q); /* the engine's output has already been written in this round */
+	runtime_wake(op->q); /* the engine's output has already been written in this round */
 }
 
-static void release(struct core_op *op)
+static void release(struct runtime_op *op)
 {
 	struct server_query *s = (struct server_query *)op;
 
@@ -132,24 +132,26 @@ static void release(struct core_op *op)
 int quipu_get_server_messages(struct quipu *q, const struct quipu_query *query,
 			      struct quipu_page **page, struct quipu_op *op)
 {
-	static const struct core_op_type type = { .size = sizeof(struct server_query),
-						  .needs = CORE_CONNECT,
-						  .on_engine = on_engine,
-						  .poll = poll_query,
-						  .release = release };
+	static const struct runtime_op_type type = { .size = sizeof(struct server_query),
+						     .needs = RUNTIME_CONNECT,
+						     .on_delivery = on_delivery,
+						     .poll = poll_query,
+						     .release = release };
 	struct server_query *s;
 
 	*page = NULL;
 	if (query->limit > LIMIT_MAX)
-		return core_op_reject(op, QUIPU_ERR_INVALID, "invalid",
-				      "cannot fetch %u messages from the server: the limit is %d",
-				      query->limit, LIMIT_MAX);
+		return runtime_op_reject(
+			op, QUIPU_ERR_INVALID, "invalid",
+			"cannot fetch %u messages from the server: the limit is %d", query->limit,
+			LIMIT_MAX);
 	/* The engine does not say which request a page answers. */
 	if (q->timeline->querying_server)
-		return core_op_reject(op, QUIPU_ERR_BUSY, "busy",
-				      "cannot fetch history from the server: another such request "
-				      "is in progress");
-	s = core_op_start(q, &type, op);
+		return runtime_op_reject(
+			op, QUIPU_ERR_BUSY, "busy",
+			"cannot fetch history from the server: another such request "
+			"is in progress");
+	s = runtime_op_start(q, &type, op);
 	if (!s)
 		return op->error.code;
 	q->timeline->querying_server = true;

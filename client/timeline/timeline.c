@@ -38,32 +38,33 @@ static void on_invalidate(struct quipu *q)
 		t->delivered = changes;
 }
 
-static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *content)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev,
+			const struct content *content)
 {
-	if (ev->type == CLIENT_EV_RECORD && db_write(q->db))
+	if (ev->type == DELIVERY_EV_RECORD && db_write(q->db))
 		receive_record(q, ev->record, content);
-	else if (ev->type == CLIENT_EV_SETTLED && db_write(q->db))
+	else if (ev->type == DELIVERY_EV_SETTLED && db_write(q->db))
 		queue_on_settled(q, ev->settled);
-	else if (ev->type == CLIENT_EV_WAITING)
+	else if (ev->type == DELIVERY_EV_WAITING)
 		queue_on_waiting(q, ev->to, ev->reason);
-	else if (ev->type == CLIENT_EV_GAP && db_write(q->db))
+	else if (ev->type == DELIVERY_EV_GAP && db_write(q->db))
 		receive_gap(q, ev->from, ev->to);
 }
 
-static void on_messenger(struct quipu *q, const struct messenger_event *ev)
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
-	if (ev->type == MESSENGER_EV_GROUP_CHANGE && db_write(q->db)) {
+	if (ev->type == SESSIONS_EV_GROUP_CHANGE && db_write(q->db)) {
 		resend_on_group_change(q, ev->change);
 		group_changes_on_applied(q, ev->change, ev->provisional);
-	} else if (ev->type == MESSENGER_EV_UNSEEN_CHANGE && db_write(q->db)) {
+	} else if (ev->type == SESSIONS_EV_UNSEEN_CHANGE && db_write(q->db)) {
 		resend_on_unseen_group_change(q, ev->change);
-	} else if (ev->type == MESSENGER_EV_INVITATION && db_write(q->db)) {
+	} else if (ev->type == SESSIONS_EV_INVITATION && db_write(q->db)) {
 		invitations_on_request(q, ev->record);
-	} else if (ev->type == MESSENGER_EV_UNREADABLE && db_write(q->db)) {
+	} else if (ev->type == SESSIONS_EV_UNREADABLE && db_write(q->db)) {
 		resend_on_unreadable(q, ev->record, "");
-	} else if (ev->type == MESSENGER_EV_SENDER_GONE && db_write(q->db)) {
+	} else if (ev->type == SESSIONS_EV_SENDER_GONE && db_write(q->db)) {
 		resend_on_unreadable(q, ev->record, "sender-gone");
-	} else if (ev->type == MESSENGER_EV_IDENTITY && ev->account != q->account &&
+	} else if (ev->type == SESSIONS_EV_IDENTITY && ev->account != q->account &&
 		   db_write(q->db)) {
 		resend_on_identity_change(q, ev->account);
 		receive_identity_change(q, ev->account);
@@ -73,7 +74,7 @@ static void on_messenger(struct quipu *q, const struct messenger_event *ev)
 /* Deletions by admins wait until the changes before them have been fetched and verified. */
 static bool can_check_deletions(struct quipu *q)
 {
-	return msgrow_has_task(q, TASK_CHECK_ADMIN) && core_caught_up(q);
+	return msgrow_has_task(q, TASK_CHECK_ADMIN) && runtime_caught_up(q);
 }
 
 static void on_poll(struct quipu *q)
@@ -110,7 +111,7 @@ static void on_committed(struct quipu *q)
 	if (due_us <= clock_us(q->clock)) {
 		q->timeline->expiry_us = clock_us(q->clock) + EXPIRY_INTERVAL_US;
 		if (expiry_enter(q, 0, NULL) == QUIPU_OK)
-			core_leave(q, QUIPU_OK, NULL);
+			runtime_leave(q, QUIPU_OK, NULL);
 	}
 	events_deliver(q);
 }
@@ -119,7 +120,7 @@ static uint64_t deadline_us(struct quipu *q)
 {
 	uint64_t expiry = expiry_deadline_us(q);
 
-	if (!core_is_polling(q))
+	if (!runtime_is_polling(q))
 		return expiry;
 	if (queue_can_drain(q) || can_check_deletions(q))
 		return 0;
@@ -133,13 +134,13 @@ static bool is_busy(struct quipu *q)
 	       read_times_due(q);
 }
 
-const struct core_module timeline_module = {
+const struct runtime_module timeline_module = {
 	.open = on_open,
 	.close = on_close,
 	.started = on_invalidate,
 	.invalidate = on_invalidate,
-	.on_engine = on_engine,
-	.on_messenger = on_messenger,
+	.on_delivery = on_delivery,
+	.on_sessions = on_sessions,
 	.poll = on_poll,
 	.committed = on_committed,
 	.deadline_us = deadline_us,

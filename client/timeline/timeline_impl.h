@@ -181,7 +181,7 @@ uint64_t expiry_next_ms(struct quipu *q);
 void expiry_erase_due(struct quipu *q);
 /* Causes QUIPU_EVENT_EXPIRED in every process. */
 void expiry_announce(struct quipu *q, uint64_t conversation);
-/* Like core_enter(), and then erases the expired messages, so that the call cannot see them.
+/* Like runtime_enter(), and then erases the expired messages, so that the call cannot see them.
  * It also calls unsupported_decode(). */
 int expiry_enter(struct quipu *q, unsigned needs, struct quipu_error *error);
 

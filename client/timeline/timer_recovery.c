@@ -23,7 +23,7 @@ struct peer {
 static struct timer own_timer(struct quipu *q, uint64_t account)
 {
 	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(core_account_state(q), CRDT_TIMER,
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_TIMER,
 						   crdt_conversation_key(key, account));
 
 	if (!entry)
@@ -52,7 +52,7 @@ void timer_recovery_on_record(struct quipu *q, struct timer_recovery *t,
 		return;
 	own = own_timer(q, r->from);
 	if (own.seconds == c->timer_s || (!query && own.lamport > r->lamport) ||
-	    !messenger_may_respond(q->messenger, r))
+	    !sessions_may_respond(q->sessions, r))
 		return;
 	peer = map_get(&t->peers, r->from);
 	if (!peer) {
@@ -84,13 +84,13 @@ static void reconcile(struct quipu *q, uint64_t account, struct peer *peer)
 	if (newer)
 		quipu_set_timer(q, account, own.seconds, NULL, NULL);
 	else
-		messenger_send(q->messenger, account, &c, 0, &seq, NULL);
+		sessions_send(q->sessions, account, &c, 0, &seq, NULL);
 }
 
 void timer_recovery_poll(struct quipu *q, struct timer_recovery *t)
 {
 	/* The rest of the inbox may still change the timer. */
-	if (!t->pending || !core_caught_up(q))
+	if (!t->pending || !runtime_caught_up(q))
 		return;
 	t->pending = false;
 	MAP_FOREACH(slot, &t->peers) {

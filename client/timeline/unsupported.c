@@ -95,7 +95,7 @@ void unsupported_replay(struct quipu *q)
 		else
 			msgrow_update(q, &row);
 		if (known)
-			core_replay(q, &r, &c);
+			runtime_replay(q, &r, &c);
 		prim_wipe_buf(&body);
 	}
 }

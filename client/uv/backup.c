@@ -35,8 +35,8 @@ static int read_from_file(void *arg, uint64_t offset, void *p, size_t n, size_t 
 
 static int fail_exists(const char *path, struct quipu_error *error)
 {
-	return core_fail(error, QUIPU_ERR_EXISTS, "exists",
-			 "cannot write the backup %s: the file already exists", path);
+	return runtime_fail(error, QUIPU_ERR_EXISTS, "exists",
+			    "cannot write the backup %s: the file already exists", path);
 }
 
 int quipu_backup(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
@@ -53,15 +53,15 @@ int quipu_backup(struct quipu *q, const char *path, const char *passphrase, uint
 	temp = xasprintf("%s.XXXXXX", path);
 	fd = mkostemp(temp, O_CLOEXEC); /* with mode 0600 */
 	if (fd < 0) {
-		rv = core_fail(error, QUIPU_ERR_STORAGE, "file", "cannot write the backup %s: %s",
-			       path, strerror(errno));
+		rv = runtime_fail(error, QUIPU_ERR_STORAGE, "file",
+				  "cannot write the backup %s: %s", path, strerror(errno));
 	} else if ((rv = history_backup(q, &file, path, passphrase, messages, error))) {
 		close(fd);
 		unlink(temp);
 	} else if (file_install(fd, temp, path, FILE_NO_REPLACE, &e)) {
 		rv = e.code == ERR_EXISTS ?
 			     fail_exists(path, error) :
-			     core_fail(error, QUIPU_ERR_STORAGE, "file", "%s", e.msg);
+			     runtime_fail(error, QUIPU_ERR_STORAGE, "file", "%s", e.msg);
 	}
 	free(temp);
 	return rv;
@@ -75,8 +75,9 @@ int quipu_restore(struct quipu *q, const char *path, const char *passphrase, uin
 	const struct backup_file file = { .read = read_from_file, .arg = &fd };
 
 	if (fd < 0)
-		return core_fail(error, errno == ENOENT ? QUIPU_ERR_NOT_FOUND : QUIPU_ERR_STORAGE,
-				 "file", "cannot restore %s: %s", path, strerror(errno));
+		return runtime_fail(error,
+				    errno == ENOENT ? QUIPU_ERR_NOT_FOUND : QUIPU_ERR_STORAGE,
+				    "file", "cannot restore %s: %s", path, strerror(errno));
 	rv = history_restore(q, &file, path, passphrase, messages, error);
 	close(fd);
 	return rv;

@@ -64,13 +64,13 @@ static int storage_error(struct quipu_error *error, const struct err *e)
 {
 	switch (e->code) {
 	case ERR_TOKEN:
-		return core_fail(error, QUIPU_ERR_PASSPHRASE, "passphrase", "%s", e->msg);
+		return runtime_fail(error, QUIPU_ERR_PASSPHRASE, "passphrase", "%s", e->msg);
 	case ERR_VERSION:
-		return core_fail(error, QUIPU_ERR_VERSION, "version", "%s", e->msg);
+		return runtime_fail(error, QUIPU_ERR_VERSION, "version", "%s", e->msg);
 	case ERR_LOCKED:
-		return core_fail_err(error, e);
+		return runtime_fail_err(error, e);
 	default:
-		return core_fail(error, QUIPU_ERR_STORAGE, "store", "%s", e->msg);
+		return runtime_fail(error, QUIPU_ERR_STORAGE, "store", "%s", e->msg);
 	}
 }
 
@@ -86,14 +86,14 @@ static int apply_options(struct device_directory *d, const struct quipu_options 
 	struct err e;
 
 	if (o->directory && !*o->directory)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot open the device: the name of the directory is empty");
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot open the device: the name of the directory is empty");
 	if (o->n_gateways > QUIPU_GATEWAYS_MAX)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot use %u gateways: the limit is %d", o->n_gateways,
-				 QUIPU_GATEWAYS_MAX);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot use %u gateways: the limit is %d", o->n_gateways,
+				    QUIPU_GATEWAYS_MAX);
 	if (gateway_urls_check(o->gateways, o->n_gateways, &e) || http_check_ca(o->ca_file, &e))
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
 	set_gateways(d, o->gateways, o->n_gateways);
 	d->ca = o->ca_file ? absolute_path(o->ca_file) : NULL;
 	d->path = o->directory ? absolute_path(o->directory) : NULL;
@@ -107,7 +107,7 @@ static int load_profile(struct device_directory *d, struct quipu_error *error)
 	int rv = device_profile_load(&d->profile, d->path, &e);
 
 	if (rv == ERR_FORMAT || rv == ERR_TOO_LARGE)
-		return core_fail(error, QUIPU_ERR_INVALID, "profile", "%s", e.msg);
+		return runtime_fail(error, QUIPU_ERR_INVALID, "profile", "%s", e.msg);
 	if (rv)
 		return storage_error(error, &e);
 	if (!d->n_gateways)
@@ -173,19 +173,20 @@ int device_directory_open(struct device_directory *d, const struct quipu_options
 	if (rv)
 		return rv;
 	if (d->path && has_file(d->path, "device.log"))
-		return core_fail(error, QUIPU_ERR_VERSION, "version",
-				 "cannot open %s: device.log is in an old format that is no longer "
-				 "supported; move the directory away, then register or link this "
-				 "device again",
-				 d->path);
+		return runtime_fail(
+			error, QUIPU_ERR_VERSION, "version",
+			"cannot open %s: device.log is in an old format that is no longer "
+			"supported; move the directory away, then register or link this "
+			"device again",
+			d->path);
 	if (d->path && has_file(d->path, "profile.json"))
 		return open_files(d, o, error);
 	if (d->path && !o->create)
-		return core_fail(error, QUIPU_ERR_NO_ACCOUNT, "no-account",
-				 "no profile at %s/profile.json", d->path);
+		return runtime_fail(error, QUIPU_ERR_NO_ACCOUNT, "no-account",
+				    "no profile at %s/profile.json", d->path);
 	if (!d->n_gateways)
-		return core_fail(error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot create a device: no gateway URL is given");
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot create a device: no gateway URL is given");
 	if (d->path)
 		return open_files(d, o, error);
 	d->vault = vault_new(&rand_real);

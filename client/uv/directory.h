@@ -21,7 +21,7 @@ int device_directory_open(struct device_directory *d, const struct quipu_options
 			  struct quipu_error *error);
 void device_directory_close(struct device_directory *d);
 
-/* Implements core_host_ops.save_account. */
+/* Implements runtime_host_ops.save_account. */
 int device_directory_save_account(const struct device_directory *d,
 				  const struct quipu_account *account, const char *token,
 				  struct err *e);

@@ -1,4 +1,4 @@
-/* Implements quipu_download(): saves what the core reads (client/attachments/attachments.h). */
+/* Implements quipu_download(): saves what the runtime reads (client/attachments/attachments.h). */
 #include "base/alloc.h"
 #include "client/attachments/attachments.h"
 #include "client/runtime/modules.h"
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 struct download_op {
-	struct core_op op;
+	struct runtime_op op;
 	char **path;
 	struct reading *reading;
 	struct output *output;
@@ -24,10 +24,10 @@ struct output {
 	struct err error;
 };
 
-static void fail(struct core_op *op, const struct err *e)
+static void fail(struct runtime_op *op, const struct err *e)
 {
-	core_op_fail(op, e->code == ERR_LOCKED ? QUIPU_ERR_BUSY : QUIPU_ERR_STORAGE, "file", "%s",
-		     e->msg);
+	runtime_op_fail(op, e->code == ERR_LOCKED ? QUIPU_ERR_BUSY : QUIPU_ERR_STORAGE, "file",
+			"%s", e->msg);
 }
 
 static void free_output(struct output *o)
@@ -66,11 +66,11 @@ static void on_finished(uv_work_t *work, int status)
 	} else if (!o->op->op.finished) {
 		if (o->op->path)
 			*o->op->path = result_string(o->path);
-		core_op_succeed(&o->op->op);
+		runtime_op_succeed(&o->op->op);
 	}
 }
 
-static void poll_op(struct core_op *base)
+static void poll_op(struct runtime_op *base)
 {
 	struct download_op *op = (struct download_op *)base;
 	struct output *o = op->output;
@@ -82,7 +82,7 @@ static void poll_op(struct core_op *base)
 	AZ(uv_queue_work(host_loop(base->q->host), &o->work, finish_in_thread, on_finished));
 }
 
-static void release_op(struct core_op *base)
+static void release_op(struct runtime_op *base)
 {
 	struct download_op *op = (struct download_op *)base;
 
@@ -95,11 +95,11 @@ static void release_op(struct core_op *base)
 int quipu_download(struct quipu *q, uint64_t attachment, const char *directory, char **path,
 		   struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct download_op),
-						  .needs = CORE_ACCOUNT,
-						  .poll = poll_op,
-						  .release = release_op };
-	struct download_op *op = core_op_start(q, &type, user);
+	static const struct runtime_op_type type = { .size = sizeof(struct download_op),
+						     .needs = RUNTIME_ACCOUNT,
+						     .poll = poll_op,
+						     .release = release_op };
+	struct download_op *op = runtime_op_start(q, &type, user);
 	struct buf storage = BUF_INIT;
 	struct attachment a;
 	struct output *o;

@@ -10,7 +10,7 @@
 #define FULL_WAIT_MS 50 /* shortest timer delay while the write buffer is full */
 
 struct client_uv {
-	struct client *client; /* NULL once closed */
+	struct delivery_engine *client; /* NULL once closed */
 	const char *ca;
 	uv_timer_t timer;
 	bool timer_closed;
@@ -31,14 +31,14 @@ static void on_connected(void *arg)
 	struct client_uv *driver = arg;
 
 	driver->error[0] = 0;
-	client_on_connect(driver->client);
+	delivery_on_connect(driver->client);
 }
 
 static void on_received(void *arg, const void *p, size_t n)
 {
 	struct client_uv *driver = arg;
 
-	client_on_bytes(driver->client, p, n);
+	delivery_on_bytes(driver->client, p, n);
 }
 
 static void on_idle(void *arg)
@@ -60,7 +60,7 @@ static void on_conn_closed(void *arg, const char *error)
 	}
 	if (*error)
 		snprintf(driver->error, sizeof driver->error, "%s", error);
-	client_on_closed(driver->client, 0);
+	delivery_on_closed(driver->client, 0);
 	driver->changed(driver->arg);
 }
 
@@ -75,7 +75,7 @@ static void write_output(struct client_uv *driver)
 
 	if (!client_conn_is_up(driver->conn) || is_full(driver))
 		return;
-	client_output(driver->client, &b);
+	delivery_output(driver->client, &b);
 	if (b.len)
 		client_conn_write(driver->conn, b.data, b.len);
 	buf_release(&b);
@@ -85,13 +85,13 @@ static void on_timer(uv_timer_t *t)
 {
 	struct client_uv *driver = t->data;
 
-	client_tick(driver->client);
+	delivery_tick(driver->client);
 	driver->changed(driver->arg);
 }
 
 static void arm_timer(struct client_uv *driver)
 {
-	uint64_t deadline = client_deadline_us(driver->client), now = clock_us(&clock_real), wait;
+	uint64_t deadline = delivery_deadline_us(driver->client), now = clock_us(&clock_real), wait;
 
 	if (deadline == UINT64_MAX) {
 		uv_timer_stop(&driver->timer);
@@ -114,18 +114,18 @@ void client_uv_pump(struct client_uv *driver)
 
 	if (driver->conn) {
 		write_output(driver);
-		if (client_connection_is_dead(driver->client))
+		if (delivery_connection_is_dead(driver->client))
 			client_conn_close(driver->conn);
-		else if (client_wants_close(driver->client))
+		else if (delivery_wants_close(driver->client))
 			client_conn_shutdown(driver->conn);
-	} else if ((url = client_wants_dial(driver->client))) {
+	} else if ((url = delivery_wants_dial(driver->client))) {
 		driver->conn = client_conn_open(driver->timer.loop, url, driver->ca, &events,
 						driver);
 	}
 	arm_timer(driver);
 }
 
-struct client_uv *client_uv_open(uv_loop_t *loop, struct client *c, const char *ca,
+struct client_uv *client_uv_open(uv_loop_t *loop, struct delivery_engine *c, const char *ca,
 				 void (*changed)(void *arg), void *arg)
 {
 	struct client_uv *driver = xcalloc(1, sizeof *driver);

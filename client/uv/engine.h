@@ -16,7 +16,7 @@ struct client_uv;
  *
  * `changed` is called from the loop after the engine has received input or a tick, or when there
  * is room for more output. It should lead to client_uv_pump(), and may close the driver. */
-struct client_uv *client_uv_open(uv_loop_t *loop, struct client *c, const char *ca,
+struct client_uv *client_uv_open(uv_loop_t *loop, struct delivery_engine *c, const char *ca,
 				 void (*changed)(void *arg), void *arg);
 
 /* Writes the engine's pending output, connects or disconnects as needed, and resets the timer.
@@ -24,7 +24,7 @@ struct client_uv *client_uv_open(uv_loop_t *loop, struct client *c, const char *
 void client_uv_pump(struct client_uv *driver);
 
 /* Closes the connection immediately, without calling the engine. The driver is freed in a
- * later loop iteration. For a graceful close, call client_close() first. */
+ * later loop iteration. For a graceful close, call delivery_close() first. */
 void client_uv_close(struct client_uv *driver);
 
 /* Returns the error message of the last failed connection, or "". */

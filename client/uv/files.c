@@ -16,7 +16,7 @@
 
 /* Outlives close() while the thread pool syncs it. */
 struct file {
-	struct core_host *host; /* NULL once closed */
+	struct runtime_host *host; /* NULL once closed */
 	char *path;
 	int fd;
 	uv_work_t work;
@@ -69,12 +69,12 @@ void file_directory_release(struct file_directory *d)
 	free(d->path);
 }
 
-static char *path_of(struct core_host *h, uint64_t name)
+static char *path_of(struct runtime_host *h, uint64_t name)
 {
 	return xasprintf("%s/%016" PRIx64, host_files(h)->path, name);
 }
 
-static void get_space(struct core_host *h, uint64_t *capacity, uint64_t *available)
+static void get_space(struct runtime_host *h, uint64_t *capacity, uint64_t *available)
 {
 	char *parent = file_parent_dir(host_files(h)->path);
 	struct statvfs st;
@@ -103,7 +103,7 @@ static int open_path(const char *path, int flags, bool lock, struct err *e)
 	return rv;
 }
 
-static int open_file(struct core_host *h, uint64_t name, bool write, void **out, struct err *e)
+static int open_file(struct runtime_host *h, uint64_t name, bool write, void **out, struct err *e)
 {
 	struct file *f;
 	char *path;
@@ -122,7 +122,7 @@ static int open_file(struct core_host *h, uint64_t name, bool write, void **out,
 	return 0;
 }
 
-static void close_file(struct core_host *h, void *file)
+static void close_file(struct runtime_host *h, void *file)
 {
 	struct file *f = file;
 
@@ -137,7 +137,7 @@ static void close_file(struct core_host *h, void *file)
 	free(f);
 }
 
-static int get_size(struct core_host *h, void *file, uint64_t *size, struct err *e)
+static int get_size(struct runtime_host *h, void *file, uint64_t *size, struct err *e)
 {
 	const struct file *f = file;
 	struct stat st;
@@ -149,7 +149,8 @@ static int get_size(struct core_host *h, void *file, uint64_t *size, struct err 
 	return 0;
 }
 
-static int read_file(struct core_host *h, void *file, uint64_t at, void *p, size_t n, struct err *e)
+static int read_file(struct runtime_host *h, void *file, uint64_t at, void *p, size_t n,
+		     struct err *e)
 {
 	const struct file *f = file;
 
@@ -167,7 +168,7 @@ static int read_file(struct core_host *h, void *file, uint64_t at, void *p, size
 	return 0;
 }
 
-static int write_file(struct core_host *h, void *file, uint64_t at, const void *p, size_t n,
+static int write_file(struct runtime_host *h, void *file, uint64_t at, const void *p, size_t n,
 		      struct err *e)
 {
 	struct file *f = file;
@@ -177,7 +178,7 @@ static int write_file(struct core_host *h, void *file, uint64_t at, const void *
 	return file_pwrite_all(f->fd, p, n, &at, f->path, e);
 }
 
-static int clear_file(struct core_host *h, void *file, struct err *e)
+static int clear_file(struct runtime_host *h, void *file, struct err *e)
 {
 	const struct file *f = file;
 
@@ -208,7 +209,7 @@ static void on_synced(uv_work_t *work, int status)
 		close_file(NULL, f);
 }
 
-static int sync_file(struct core_host *h, void *file, struct err *e)
+static int sync_file(struct runtime_host *h, void *file, struct err *e)
 {
 	struct file *f = file;
 
@@ -224,7 +225,7 @@ static int sync_file(struct core_host *h, void *file, struct err *e)
 	return ERR_AGAIN;
 }
 
-static int remove_file(struct core_host *h, uint64_t name, struct err *e)
+static int remove_file(struct runtime_host *h, uint64_t name, struct err *e)
 {
 	char *path = path_of(h, name);
 	int fd = open_path(path, O_RDWR, true, e), rv = fd == ERR_NOT_FOUND ? 0 : fd;
@@ -246,7 +247,7 @@ struct request {
 	uint64_t sent;
 };
 
-static void cancel_request(struct core_host *h, void *request)
+static void cancel_request(struct runtime_host *h, void *request)
 {
 	struct request *r = request;
 
@@ -279,7 +280,7 @@ static void on_response(void *arg, const struct client_response *response, const
 	cancel_request(NULL, r);
 }
 
-static void *start_request(struct core_host *h, const struct client_request *request,
+static void *start_request(struct runtime_host *h, const struct client_request *request,
 			   const struct attachment_stream *stream)
 {
 	struct request *r = xmalloc(sizeof *r);

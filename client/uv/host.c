@@ -1,6 +1,6 @@
-/* The native host of libquipu: runs the core (client/runtime/host.h) on a libuv loop.
+/* The native host of libquipu: runs the runtime (client/runtime/host.h) on a libuv loop.
  *
- * After input, the core runs at once, so that no transaction stays open while other callbacks or
+ * After input, the runtime runs at once, so that no transaction stays open while other callbacks or
  * the application run. A wake starts an idle handle instead, which costs nothing while stopped. */
 #include "base/alloc.h"
 #include "base/media/image_job.h"
@@ -14,7 +14,7 @@
 #include <stdlib.h>
 
 struct host {
-	struct core_host base;
+	struct runtime_host base;
 	struct quipu *q;
 	struct device_directory directory;
 	struct file_directory files;
@@ -29,7 +29,7 @@ struct host {
 	uv_idle_t idle;
 	uv_timer_t deadline, poll_timeout;
 	unsigned handles; /* of those three, the ones not yet closed */
-	bool woken;	  /* core_run() is due */
+	bool woken;	  /* runtime_run() is due */
 	bool stay_awake;  /* the loop must not block in this iteration */
 };
 
@@ -40,22 +40,22 @@ struct request {
 	void *arg;
 };
 
-static struct host *host_of(struct core_host *base)
+static struct host *host_of(struct runtime_host *base)
 {
 	return container_of(base, struct host, base);
 }
 
-uv_loop_t *host_loop(struct core_host *base)
+uv_loop_t *host_loop(struct runtime_host *base)
 {
 	return host_of(base)->loop;
 }
 
-struct file_directory *host_files(struct core_host *base)
+struct file_directory *host_files(struct runtime_host *base)
 {
 	return &host_of(base)->files;
 }
 
-struct child_pool *host_children(struct core_host *base)
+struct child_pool *host_children(struct runtime_host *base)
 {
 	struct host *h = host_of(base);
 
@@ -64,12 +64,12 @@ struct child_pool *host_children(struct core_host *base)
 	return h->children;
 }
 
-struct client_rest *host_open_rest(struct core_host *base)
+struct client_rest *host_open_rest(struct runtime_host *base)
 {
 	return client_rest_share(host_of(base)->rest);
 }
 
-/* ---- Running the core -------------------------------------------------------------------- */
+/* ---- Running the runtime -------------------------------------------------------------------- */
 
 static void on_idle(uv_idle_t *idle);
 
@@ -81,7 +81,7 @@ static void stay_awake(struct host *h)
 	uv_idle_start(&h->idle, on_idle);
 }
 
-static void wake(struct core_host *base)
+static void wake(struct runtime_host *base)
 {
 	struct host *h = host_of(base);
 
@@ -102,9 +102,9 @@ static void run_core(void *arg)
 	uint64_t deadline, now;
 
 	h->woken = false;
-	core_run(h->q);
+	runtime_run(h->q);
 	stay_awake(h);
-	deadline = core_deadline_us(h->q);
+	deadline = runtime_deadline_us(h->q);
 	if (deadline == UINT64_MAX) {
 		uv_timer_stop(&h->deadline);
 		return;
@@ -128,7 +128,7 @@ static void on_idle(uv_idle_t *idle)
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-static void cancel_request(struct core_host *base, void *handle)
+static void cancel_request(struct runtime_host *base, void *handle)
 {
 	struct request *r = handle;
 
@@ -147,7 +147,7 @@ static void on_response(void *arg, const struct client_response *response, const
 	run_core(h);
 }
 
-static void *start_request(struct core_host *base, const struct client_request *request,
+static void *start_request(struct runtime_host *base, const struct client_request *request,
 			   void (*done)(void *arg, const struct client_response *response,
 					const char *error),
 			   void *arg)
@@ -160,7 +160,7 @@ static void *start_request(struct core_host *base, const struct client_request *
 	return r;
 }
 
-static void discard_connections(struct core_host *base, bool unresponsive)
+static void discard_connections(struct runtime_host *base, bool unresponsive)
 {
 	(void)unresponsive;
 	client_rest_discard_connections(host_of(base)->rest);
@@ -173,7 +173,7 @@ static void on_network_changed(void *arg)
 	quipu_check_connection(((struct host *)arg)->q);
 }
 
-static void attach(struct core_host *base, struct client *engine)
+static void attach(struct runtime_host *base, struct delivery_engine *engine)
 {
 	struct host *h = host_of(base);
 
@@ -183,7 +183,7 @@ static void attach(struct core_host *base, struct client *engine)
 	wake(base);
 }
 
-static void detach(struct core_host *base)
+static void detach(struct runtime_host *base)
 {
 	struct host *h = host_of(base);
 
@@ -194,20 +194,20 @@ static void detach(struct core_host *base)
 	h->watch = NULL;
 }
 
-static void pump(struct core_host *base)
+static void pump(struct runtime_host *base)
 {
 	if (host_of(base)->driver)
 		client_uv_pump(host_of(base)->driver);
 }
 
-static const char *connection_error(struct core_host *base)
+static const char *connection_error(struct runtime_host *base)
 {
 	return host_of(base)->driver ? client_uv_error(host_of(base)->driver) : "";
 }
 
 /* ---- The directory ----------------------------------------------------------------------- */
 
-static int lock(struct core_host *base, bool wait, struct err *e)
+static int lock(struct runtime_host *base, bool wait, struct err *e)
 {
 	struct host *h = host_of(base);
 	int rv = h->lock ? device_lock_acquire(h->lock, wait ? h->handover_ms : 0, e) : 0;
@@ -216,30 +216,30 @@ static int lock(struct core_host *base, bool wait, struct err *e)
 	return rv;
 }
 
-static void unlock(struct core_host *base)
+static void unlock(struct runtime_host *base)
 {
 	if (host_of(base)->lock)
 		device_lock_release(host_of(base)->lock);
 }
 
-static bool lock_wanted(struct core_host *base)
+static bool lock_wanted(struct runtime_host *base)
 {
 	return host_of(base)->lock && device_lock_wanted(host_of(base)->lock);
 }
 
-static void notify_holder(struct core_host *base)
+static void notify_holder(struct runtime_host *base)
 {
 	if (host_of(base)->lock)
 		device_lock_notify(host_of(base)->lock);
 }
 
-static int save_account(struct core_host *base, const struct quipu_account *account,
+static int save_account(struct runtime_host *base, const struct quipu_account *account,
 			const char *token, struct err *e)
 {
 	return device_directory_save_account(&host_of(base)->directory, account, token, e);
 }
 
-static const struct core_host_ops host_ops = {
+static const struct runtime_host_ops host_ops = {
 	.wake = wake,
 	.request = start_request,
 	.cancel = cancel_request,
@@ -304,7 +304,7 @@ static struct host *create_host(uv_loop_t *loop, bool owns_loop)
 static int open_core(struct host *h, const struct quipu_options *options, struct quipu_error *error)
 {
 	const struct device_directory *d = &h->directory;
-	const struct core_config config = {
+	const struct runtime_config config = {
 		.host = &h->base,
 		.options = options,
 		.db = d->db,
@@ -323,7 +323,7 @@ static int open_core(struct host *h, const struct quipu_options *options, struct
 	AZ(client_rest_open(&h->rest, h->loop, config.gateways, d->n_gateways, d->ca, NULL));
 	if (d->path)
 		h->lock = device_lock_new(h->loop, d->path, run_core, h);
-	return core_open(&h->q, &config, error);
+	return runtime_open(&h->q, &config, error);
 }
 
 int quipu_open(struct quipu **out, const struct quipu_options *options, struct quipu_error *error)
@@ -335,8 +335,8 @@ int quipu_open(struct quipu **out, const struct quipu_options *options, struct q
 	*out = NULL;
 	if (rv) {
 		free(loop);
-		return core_fail(error, QUIPU_ERR_STORAGE, "store",
-				 "cannot create an event loop: %s", uv_strerror(rv));
+		return runtime_fail(error, QUIPU_ERR_STORAGE, "store",
+				    "cannot create an event loop: %s", uv_strerror(rv));
 	}
 	h = create_host(loop, !options->uv_loop);
 	h->handover_ms = options->handover_ms ? options->handover_ms : QUIPU_BUSY_MS;
@@ -358,7 +358,7 @@ void quipu_close(struct quipu *q)
 
 	if (!h)
 		return;
-	core_close(q);
+	runtime_close(q);
 	close_host(h);
 }
 
@@ -403,6 +403,6 @@ int quipu_wait(struct quipu *q, struct quipu_op *op, int timeout_ms)
 	quipu_state(q, &cause);
 	quipu_cancel(q, op);
 	op->finished = true;
-	return core_fail(&op->error, QUIPU_ERR_TIMEOUT, "timeout", "timed out after %d ms%s%s",
-			 timeout_ms, cause.code ? ": " : "", cause.code ? cause.message : "");
+	return runtime_fail(&op->error, QUIPU_ERR_TIMEOUT, "timeout", "timed out after %d ms%s%s",
+			    timeout_ms, cause.code ? ": " : "", cause.code ? cause.message : "");
 }

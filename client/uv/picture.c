@@ -14,7 +14,7 @@
 #define EDGE_MIN 32
 
 struct picture_op {
-	struct core_op op;
+	struct runtime_op op;
 	struct quipu_picture **result;
 	struct image_job job;
 };
@@ -24,8 +24,8 @@ static void encode(struct picture_op *op, uint32_t edge)
 	op->job.edge = edge;
 	lseek(op->job.fd, 0, SEEK_SET);
 	if (image_job_start(host_children(op->op.q->host), &op->job))
-		core_op_fail(&op->op, QUIPU_ERR_BUSY, "busy",
-			     "cannot make a picture: too many files are being processed");
+		runtime_op_fail(&op->op, QUIPU_ERR_BUSY, "busy",
+				"cannot make a picture: too many files are being processed");
 }
 
 static void on_encoded(struct image_job *job, int status, const struct err *e)
@@ -35,24 +35,24 @@ static void on_encoded(struct image_job *job, int status, const struct err *e)
 	if (op->op.finished)
 		return;
 	if (status) {
-		core_op_fail(&op->op, QUIPU_ERR_INVALID, "picture", "cannot make a picture: %s",
-			     e->msg);
+		runtime_op_fail(&op->op, QUIPU_ERR_INVALID, "picture", "cannot make a picture: %s",
+				e->msg);
 	} else if (job->len <= QUIPU_PICTURE_MAX) {
 		struct quipu_picture *picture = *op->result = result_new(sizeof *picture);
 
 		picture->data = result_copy(picture, job->bytes, job->len);
 		picture->size = job->len;
-		core_op_succeed(&op->op);
+		runtime_op_succeed(&op->op);
 	} else if (job->edge > EDGE_MIN) {
 		encode(op, job->edge * 3 / 4);
 	} else {
-		core_op_fail(&op->op, QUIPU_ERR_INVALID, "picture",
-			     "cannot make a picture: the image does not fit in %d bytes",
-			     QUIPU_PICTURE_MAX);
+		runtime_op_fail(&op->op, QUIPU_ERR_INVALID, "picture",
+				"cannot make a picture: the image does not fit in %d bytes",
+				QUIPU_PICTURE_MAX);
 	}
 }
 
-static void release_op(struct core_op *base)
+static void release_op(struct runtime_op *base)
 {
 	struct picture_op *op = (struct picture_op *)base;
 
@@ -63,26 +63,26 @@ static void release_op(struct core_op *base)
 int quipu_make_picture(struct quipu *q, const char *path, struct quipu_picture **picture,
 		       struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct picture_op),
-						  .release = release_op };
+	static const struct runtime_op_type type = { .size = sizeof(struct picture_op),
+						     .release = release_op };
 	struct picture_op *op;
 	struct stat st;
 	int fd;
 
 	*picture = NULL;
 	if (!image_helper_installed())
-		return core_op_reject(user, QUIPU_ERR_DENIED, "picture",
-				      "cannot make a picture: quipu-image is not installed");
+		return runtime_op_reject(user, QUIPU_ERR_DENIED, "picture",
+					 "cannot make a picture: quipu-image is not installed");
 	fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
 	if (fd < 0)
-		return core_op_reject(user, QUIPU_ERR_INVALID, "file", "cannot open %s: %s", path,
-				      strerror(errno));
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "file", "cannot open %s: %s",
+					 path, strerror(errno));
 	if (fstat(fd, &st) || !S_ISREG(st.st_mode)) {
 		close(fd);
-		return core_op_reject(user, QUIPU_ERR_INVALID, "file",
-				      "cannot make a picture from %s: not a regular file", path);
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "file",
+					 "cannot make a picture from %s: not a regular file", path);
 	}
-	op = core_op_start(q, &type, user);
+	op = runtime_op_start(q, &type, user);
 	if (!op) {
 		close(fd);
 		return user->error.code;

@@ -62,7 +62,7 @@ int device_profile_parse(struct device_profile *p, const void *text, size_t n, s
 		return err_set(e, ERR_VERSION, "\"version\" must be 1, the only supported version");
 	rv = parse_string(p, "name", QUIPU_NAME_MAX, &p->name, e);
 	if (!rv)
-		rv = parse_string(p, "token", CLIENT_TOKEN_MAX, &p->token, e);
+		rv = parse_string(p, "token", DELIVERY_TOKEN_MAX, &p->token, e);
 	if (!rv)
 		rv = parse_string(p, "ca", PATH_MAX, &p->ca, e);
 	return rv ? rv : parse_gateways(p, e);

@@ -1,5 +1,5 @@
 /* Implements quipu_send_files(): opens the files, has child processes sanitize them one at a time,
- * and then lets the core read them (client/attachments/attachments.h). */
+ * and then lets the runtime read them (client/attachments/attachments.h). */
 #include "base/alloc.h"
 #include "client/attachments/attachments.h"
 #include "client/attachments/media_type.h"
@@ -15,13 +15,13 @@
 #include <unistd.h>
 
 struct source {
-	struct core_op *op;
+	struct runtime_op *op;
 	struct source_file file;
 	char *path; /* the real path of a regular file, or NULL */
 };
 
 struct send_op {
-	struct core_op op;
+	struct runtime_op op;
 	struct sending *sending;
 	struct source sources[QUIPU_ATTACHMENTS_MAX];
 	unsigned n, n_sanitized;
@@ -45,8 +45,8 @@ static long read_source(void *arg, void *data, size_t size)
 		return n;
 	if (errno == EINTR || errno == EAGAIN)
 		return QUIPU_ERR_BUSY;
-	core_op_fail(source->op, QUIPU_ERR_STORAGE, "file", "cannot attach %s: %s",
-		     source->file.name, strerror(errno));
+	runtime_op_fail(source->op, QUIPU_ERR_STORAGE, "file", "cannot attach %s: %s",
+			source->file.name, strerror(errno));
 	return QUIPU_ERR_STORAGE;
 }
 
@@ -95,8 +95,8 @@ static void stage(struct send_op *op)
 /* QUIPU_SEND_ORIGINAL would avoid this error. */
 static void fail_sanitizing(struct send_op *op, const struct err *e)
 {
-	core_op_fail(&op->op, QUIPU_ERR_DENIED, "metadata", "%s: %s",
-		     op->sources[op->n_sanitized].file.name, e->msg);
+	runtime_op_fail(&op->op, QUIPU_ERR_DENIED, "metadata", "%s: %s",
+			op->sources[op->n_sanitized].file.name, e->msg);
 }
 
 static void on_sanitized(struct sanitizer *s, int status, const struct err *e)
@@ -108,16 +108,16 @@ static void on_sanitized(struct sanitizer *s, int status, const struct err *e)
 	if (op->op.finished)
 		return;
 	if (s->no_thumbnail[0])
-		core_warn(op->op.q, QUIPU_ERR_INVALID, "no-thumbnail",
-			  "%s will be sent without a thumbnail (%s)", s->file->name,
-			  s->no_thumbnail);
+		runtime_warn(op->op.q, QUIPU_ERR_INVALID, "no-thumbnail",
+			     "%s will be sent without a thumbnail (%s)", s->file->name,
+			     s->no_thumbnail);
 	op->n_sanitized++;
 	sanitize_next(op);
 }
 
 static void sanitize_next(struct send_op *op)
 {
-	struct core_host *h = op->op.q->host;
+	struct runtime_host *h = op->op.q->host;
 
 	for (; !op->original && op->n_sanitized < op->n; op->n_sanitized++) {
 		struct err e;
@@ -163,13 +163,13 @@ static void add_source(struct send_op *op, const char *path, struct pending_uplo
 	/* Without O_NONBLOCK, opening a FIFO would block the loop until a writer appears. */
 	source->file.fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
 	if (source->file.fd < 0 || fstat(source->file.fd, &st)) {
-		core_op_fail(&op->op, errno == ENOENT ? QUIPU_ERR_NOT_FOUND : QUIPU_ERR_STORAGE,
-			     "file", "cannot attach %s: %s", path, strerror(errno));
+		runtime_op_fail(&op->op, errno == ENOENT ? QUIPU_ERR_NOT_FOUND : QUIPU_ERR_STORAGE,
+				"file", "cannot attach %s: %s", path, strerror(errno));
 		return;
 	}
 	if (!S_ISREG(st.st_mode) && !S_ISFIFO(st.st_mode)) {
-		core_op_fail(&op->op, QUIPU_ERR_INVALID, "file",
-			     "cannot attach %s: not a regular file", path);
+		runtime_op_fail(&op->op, QUIPU_ERR_INVALID, "file",
+				"cannot attach %s: not a regular file", path);
 		return;
 	}
 	set_name(&source->file, path);
@@ -181,12 +181,12 @@ static void add_source(struct send_op *op, const char *path, struct pending_uplo
 			     (uint64_t)st.st_mtim.tv_nsec;
 }
 
-static void poll_op(struct core_op *op)
+static void poll_op(struct runtime_op *op)
 {
 	sending_poll(((struct send_op *)op)->sending);
 }
 
-static void release_op(struct core_op *base)
+static void release_op(struct runtime_op *base)
 {
 	struct send_op *op = (struct send_op *)base;
 
@@ -203,10 +203,10 @@ int quipu_send_files(struct quipu *q, uint64_t conversation, const struct quipu_
 		     const char *const *paths, size_t n, struct quipu_sent *sent,
 		     struct quipu_op *user)
 {
-	static const struct core_op_type type = { .size = sizeof(struct send_op),
-						  .needs = CORE_ACTIVE,
-						  .poll = poll_op,
-						  .release = release_op };
+	static const struct runtime_op_type type = { .size = sizeof(struct send_op),
+						     .needs = RUNTIME_ACTIVE,
+						     .poll = poll_op,
+						     .release = release_op };
 	struct pending_upload_file identities[QUIPU_ATTACHMENTS_MAX] = { 0 };
 	struct send_op *op = sending_start_op(q, &type, draft, n, user);
 	struct err e;
@@ -220,7 +220,7 @@ int quipu_send_files(struct quipu *q, uint64_t conversation, const struct quipu_
 	if (sending_needs_files(op->sending))
 		sending_set_sources(op->sending, identities, n);
 	if (sending_needs_files(op->sending) && file_directory_create(host_files(q->host), &e))
-		core_op_fail_err(&op->op, &e);
+		runtime_op_fail_err(&op->op, &e);
 	if (sending_needs_files(op->sending))
 		sanitize_next(op);
 	return QUIPU_OK;

@@ -4,7 +4,7 @@
  *     of a lane that are in flight span less than SEND_WINDOW.
  *   - A cursor is durable before it is sent in a `recv` or `hello` frame.
  *   - Between crashes, records are delivered in order and once, and each send settles once.
- *   - Calling client_tick() makes progress on any expired deadline. */
+ *   - Calling delivery_tick() makes progress on any expired deadline. */
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "tests/lib/engine_fixture.h"
@@ -41,13 +41,13 @@ static void check_events(struct script *p)
 	for (i = 0; i < d->n_events; i++) {
 		const struct device_event *ev = &d->events[i];
 
-		if (ev->type == CLIENT_EV_RECORD) {
+		if (ev->type == DELIVERY_EV_RECORD) {
 			AN(ev->n > p->last_n || p->cursor_reset);
 			p->cursor_reset = false;
 			p->last_n = ev->n;
-		} else if (ev->type == CLIENT_EV_GAP) {
+		} else if (ev->type == DELIVERY_EV_GAP) {
 			AN(ev->from <= ev->to);
-		} else if (ev->type == CLIENT_EV_SETTLED && ev->seq &&
+		} else if (ev->type == DELIVERY_EV_SETTLED && ev->seq &&
 			   seq_counter(ev->seq) < SEQS) {
 			uint64_t counter = seq_counter(ev->seq);
 
@@ -106,43 +106,43 @@ static void drain(struct script *p)
 /* Performs the I/O that the engine requests, as an application's event loop would. */
 static void service_engine(struct script *p)
 {
-	struct client *c = p->d.client;
+	struct delivery_engine *c = p->d.client;
 
-	if (client_state(c) >= CLIENT_HELLO)
+	if (delivery_state(c) >= DELIVERY_HELLO)
 		drain(p);
-	if (client_wants_close(c)) {
-		client_on_closed(c, 0);
-		AN(!client_has_connection(c) && !client_wants_close(c));
+	if (delivery_wants_close(c)) {
+		delivery_on_closed(c, 0);
+		AN(!delivery_has_connection(c) && !delivery_wants_close(c));
 	}
-	if (client_wants_dial(c))
-		client_on_connect(c);
-	if (client_state(c) >= CLIENT_HELLO)
+	if (delivery_wants_dial(c))
+		delivery_on_connect(c);
+	if (delivery_state(c) >= DELIVERY_HELLO)
 		drain(p);
 	check_events(p);
 }
 
 static void advance_ms(struct script *p, uint64_t ms)
 {
-	struct client *c = p->d.client;
+	struct delivery_engine *c = p->d.client;
 	unsigned i;
 
 	p->d.now_us += ms * 1000;
-	for (i = 0; client_deadline_us(c) <= p->d.now_us; i++) {
+	for (i = 0; delivery_deadline_us(c) <= p->d.now_us; i++) {
 		AN(i < 16);
-		client_tick(c);
+		delivery_tick(c);
 		service_engine(p);
 	}
 }
 
 static void crash(struct script *p, size_t surviving_ops)
 {
-	client_free(p->d.client);
+	delivery_free(p->d.client);
 	store_mem_crash(&p->d.mem, surviving_ops);
 	memset(p->settled, 0, sizeof p->settled);
 	p->d.n_events = 0;
 	device_open(&p->d);
 	/* A sequence number that was not durable was never sent, so it may be reused. */
-	p->last_n = client_cursor(p->d.client);
+	p->last_n = delivery_cursor(p->d.client);
 	p->has_send = false;
 }
 
@@ -150,7 +150,7 @@ static void send_welcome(struct script *p)
 {
 	static const char *const reason[] = { "new", "epoch", "rollback", "ahead" };
 	uint8_t bits = cursor_u8(&p->in);
-	bool hello = client_state(p->d.client) == CLIENT_HELLO;
+	bool hello = delivery_state(p->d.client) == DELIVERY_HELLO;
 
 	p->d.w.u[W_ID] = 1;
 	if (hello && !(bits & 1))
@@ -165,7 +165,7 @@ static void send_raw_bytes(struct script *p)
 
 	/* The bytes may form a welcome frame with any cursor. */
 	p->cursor_reset = true;
-	client_on_message(p->d.client, b, n < left ? n : left);
+	delivery_on_message(p->d.client, b, n < left ? n : left);
 }
 
 static void send_error(struct script *p)
@@ -184,15 +184,15 @@ static void send_error(struct script *p)
 static void step(struct script *p)
 {
 	struct engine_fixture *d = &p->d;
-	struct client *c = d->client;
+	struct delivery_engine *c = d->client;
 	uint8_t op = cursor_u8(&p->in);
 
 	switch (op & 15) {
 	case 0:
 	case 1: /* send to one of three recipients, or cancel */
 		if (op == 0xf1)
-			client_cancel(c, 1 + d->mem.state.meta.id % 3, cursor_u8(&p->in));
-		else if (client_outbox_len(c) < 100)
+			delivery_cancel(c, 1 + d->mem.state.meta.id % 3, cursor_u8(&p->in));
+		else if (delivery_outbox_len(c) < 100)
 			device_send(d, 1 + cursor_u8(&p->in) % 3, "text");
 		break;
 	case 2:
@@ -206,7 +206,7 @@ static void step(struct script *p)
 		gateway_send_deliver(d, cursor_u8(&p->in), cursor_u8(&p->in));
 		break;
 	case 5:
-		gateway_send_deliver(d, client_cursor(c) + 1, op);
+		gateway_send_deliver(d, delivery_cursor(c) + 1, op);
 		break;
 	case 6:
 		send_welcome(p);
@@ -224,25 +224,25 @@ static void step(struct script *p)
 		crash(p, cursor_u8(&p->in));
 		break;
 	case 11:
-		if (client_has_connection(c))
-			client_on_closed(c, cursor_u16(&p->in));
+		if (delivery_has_connection(c))
+			delivery_on_closed(c, cursor_u16(&p->in));
 		break;
 	case 12:
 		gateway_send_goodbye(d, 1012, cursor_u16(&p->in));
 		break;
 	case 13:
-		client_resume(c);
+		delivery_resume(c);
 		break;
 	case 14:
 		send_raw_bytes(p);
 		break;
 	case 15:
 		if (op & 16)
-			client_close(c);
+			delivery_close(c);
 		else if (op & 32)
-			client_set_token(c, "another");
+			delivery_set_token(c, "another");
 		else if (op & 64)
-			client_fetch(c, cursor_u8(&p->in), cursor_u8(&p->in), 5, NULL);
+			delivery_fetch(c, cursor_u8(&p->in), cursor_u8(&p->in), 5, NULL);
 		else
 			gateway_send_id_frame(d, op & 128 ? WIRE_PING : WIRE_PONG, 5);
 		break;

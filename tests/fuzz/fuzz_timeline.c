@@ -39,13 +39,13 @@ static void check_history(struct quipu *q)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static struct core_fixture f;
+	static struct runtime_fixture f;
 	struct cursor c = cursor_of(data, size);
 	struct span record;
 
 	if (!f.q)
-		core_fixture_init(&f, 1);
-	AZ(core_enter(f.q, CORE_ACCOUNT, NULL));
+		runtime_fixture_init(&f, 1);
+	AZ(runtime_enter(f.q, RUNTIME_ACCOUNT, NULL));
 	while (cursor_left(&c) && (record.p = cursor_lv(&c, size, &record.n))) {
 		check_receipt(record);
 		if (timeline_import(f.q, record) != TIMELINE_RECORD_INVALID)
@@ -54,6 +54,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	check_history(f.q);
 	AZ(db_error(f.db));
 	db_rollback(f.db);
-	AZ(core_leave(f.q, QUIPU_OK, NULL));
+	AZ(runtime_leave(f.q, QUIPU_OK, NULL));
 	return 0;
 }

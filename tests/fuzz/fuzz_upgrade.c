@@ -10,7 +10,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void start(struct client_upgrade *u)
+static void start(struct delivery_upgrade *u)
 {
 	struct buf request = BUF_INIT;
 	struct gateway_url url;
@@ -26,7 +26,7 @@ static void start(struct client_upgrade *u)
 
 static int feed(const struct buf *in, size_t chunk_size, unsigned *status, size_t *consumed)
 {
-	struct client_upgrade u;
+	struct delivery_upgrade u;
 	struct err e;
 	size_t at = 0, n, used;
 	int rv = 0;
@@ -50,7 +50,7 @@ static int feed(const struct buf *in, size_t chunk_size, unsigned *status, size_
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf in = BUF_INIT;
-	struct client_upgrade u;
+	struct delivery_upgrade u;
 	char accept[29];
 	unsigned status[2];
 	size_t consumed[2], i;

@@ -17,7 +17,7 @@ static uint64_t fixture_wall_ms(struct clock *c)
 	return 1700000000000ull + ((struct engine_fixture *)c)->now_us / 1000;
 }
 
-static void on_event(void *arg, const struct client_event *ev)
+static void on_event(void *arg, const struct delivery_event *ev)
 {
 	struct engine_fixture *d = arg;
 	struct device_event *o;
@@ -62,7 +62,7 @@ void engine_fixture_init(struct engine_fixture *d, uint64_t seed)
 
 void engine_fixture_release(struct engine_fixture *d)
 {
-	client_free(d->client);
+	delivery_free(d->client);
 	store_mem_release(&d->mem);
 	buf_release(&d->message);
 	free(d->events);
@@ -71,7 +71,7 @@ void engine_fixture_release(struct engine_fixture *d)
 void device_open(struct engine_fixture *d)
 {
 	static const char *const gateways[] = { "ws://a.example:1", "ws://b.example:2" };
-	struct client_config cfg = {
+	struct delivery_config cfg = {
 		.account = DEVICE_ACCOUNT,
 		.device = 1,
 		.token = "token",
@@ -87,12 +87,12 @@ void device_open(struct engine_fixture *d)
 		.n_gateways = d->byte_mode ? 2 : 0,
 	};
 
-	AZ(client_open(&d->client, &cfg, NULL));
+	AZ(delivery_open(&d->client, &cfg, NULL));
 }
 
 void device_crash(struct engine_fixture *d, size_t survive)
 {
-	client_free(d->client);
+	delivery_free(d->client);
 	store_mem_crash(&d->mem, survive);
 	device_open(d);
 }
@@ -100,15 +100,15 @@ void device_crash(struct engine_fixture *d, size_t survive)
 void device_advance_ms(struct engine_fixture *d, uint64_t ms)
 {
 	d->now_us += ms * 1000;
-	client_tick(d->client);
+	delivery_tick(d->client);
 }
 
 void device_connect(struct engine_fixture *d)
 {
-	if (client_deadline_us(d->client) > d->now_us)
-		d->now_us = client_deadline_us(d->client);
-	AN(client_wants_dial(d->client));
-	client_on_connect(d->client);
+	if (delivery_deadline_us(d->client) > d->now_us)
+		d->now_us = delivery_deadline_us(d->client);
+	AN(delivery_wants_dial(d->client));
+	delivery_on_connect(d->client);
 }
 
 void device_go_live(struct engine_fixture *d)
@@ -117,16 +117,16 @@ void device_go_live(struct engine_fixture *d)
 
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
-	gateway_send_welcome(d, wire_has(&d->w, W_CURSOR), "new", client_cursor(d->client));
+	gateway_send_welcome(d, wire_has(&d->w, W_CURSOR), "new", delivery_cursor(d->client));
 	wire_start(&w, WIRE_CAUGHT_UP);
-	wire_set(&w, W_N, client_cursor(d->client));
+	wire_set(&w, W_N, delivery_cursor(d->client));
 	gateway_send_frame(d, &w);
-	AN(client_state(d->client) == CLIENT_LIVE);
+	AN(delivery_state(d->client) == DELIVERY_LIVE);
 }
 
 void device_disconnect(struct engine_fixture *d)
 {
-	client_on_closed(d->client, 0);
+	delivery_on_closed(d->client, 0);
 }
 
 bool device_next_frame(struct engine_fixture *d)
@@ -134,7 +134,7 @@ bool device_next_frame(struct engine_fixture *d)
 	struct err e;
 
 	buf_clear(&d->message);
-	if (!client_next_message(d->client, &d->message))
+	if (!delivery_next_message(d->client, &d->message))
 		return false;
 	AZ(wire_decode(&d->w, WIRE_CBOR, WIRE_CLIENT, d->message.data, d->message.len, NULL, &e));
 	if (d->w.u[W_T] == WIRE_SEND)
@@ -166,10 +166,12 @@ void device_expect_nothing(struct engine_fixture *d)
 
 uint64_t device_send(struct engine_fixture *d, uint64_t to, const char *text)
 {
-	struct client_draft draft = { .to = to, .cls = 1, .body = text, .body_len = strlen(text) };
+	struct delivery_draft draft = {
+		.to = to, .cls = 1, .body = text, .body_len = strlen(text)
+	};
 	uint64_t seq = 0;
 
-	AZ(client_send(d->client, &draft, &seq, NULL));
+	AZ(delivery_send(d->client, &draft, &seq, NULL));
 	return seq;
 }
 
@@ -180,7 +182,7 @@ void gateway_send_frame(struct engine_fixture *d, struct wire *w)
 	struct buf b = BUF_INIT;
 
 	wire_encode(w, WIRE_CBOR, &b);
-	client_on_message(d->client, b.data, b.len);
+	delivery_on_message(d->client, b.data, b.len);
 	buf_release(&b);
 }
 
@@ -309,7 +311,8 @@ void gateway_send_id_frame(struct engine_fixture *d, enum wire_frame t, uint64_t
 
 /* ---- recorded events ------------------------------------------------------ */
 
-const struct device_event *device_last(const struct engine_fixture *d, enum client_event_type type)
+const struct device_event *device_last(const struct engine_fixture *d,
+				       enum delivery_event_type type)
 {
 	size_t i;
 
@@ -319,7 +322,7 @@ const struct device_event *device_last(const struct engine_fixture *d, enum clie
 	return NULL;
 }
 
-size_t device_count(const struct engine_fixture *d, enum client_event_type type)
+size_t device_count(const struct engine_fixture *d, enum delivery_event_type type)
 {
 	size_t i, n = 0;
 

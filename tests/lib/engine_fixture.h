@@ -10,10 +10,10 @@
 
 enum { DEVICE_ACCOUNT = 7, REQUEST_IDS = 1024 };
 
-/* A copy of a client_event. */
+/* A copy of a delivery_event. */
 struct device_event {
-	enum client_event_type type;
-	enum client_state state;
+	enum delivery_event_type type;
+	enum delivery_state state;
 	char reason[64];
 	uint64_t n, seq, from, to;
 	enum client_outcome outcome;
@@ -29,9 +29,9 @@ struct engine_fixture {
 	uint64_t server_ms; /* the time in a welcome frame; 0 if it does not matter */
 	struct rand rand;
 	struct store_mem mem;
-	struct client *client;
+	struct delivery_engine *client;
 	bool byte_mode;	      /* exchange WebSocket bytes instead of complete frames */
-	bool detect_rollback; /* see struct client_config */
+	bool detect_rollback; /* see struct delivery_config */
 	bool show_pings;      /* otherwise device_next_frame() responds to pings and skips them */
 	struct wire w;	      /* the last frame read from the device */
 	struct buf message;   /* the encoded bytes that `w` points into */
@@ -80,7 +80,8 @@ void gateway_send_goodbye(struct engine_fixture *d, unsigned code, uint64_t retr
 void gateway_send_id_frame(struct engine_fixture *d, enum wire_frame t, uint64_t id);
 
 /* Returns the last recorded event of the given type, or NULL. */
-const struct device_event *device_last(const struct engine_fixture *d, enum client_event_type type);
-size_t device_count(const struct engine_fixture *d, enum client_event_type type);
+const struct device_event *device_last(const struct engine_fixture *d,
+				       enum delivery_event_type type);
+size_t device_count(const struct engine_fixture *d, enum delivery_event_type type);
 
 #endif

@@ -7,12 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-static struct memory_files *files_of(struct core_host *h)
+static struct memory_files *files_of(struct runtime_host *h)
 {
 	return ((struct memory_host *)h)->files;
 }
 
-static int begin_change(struct core_host *h, struct err *e)
+static int begin_change(struct runtime_host *h, struct err *e)
 {
 	struct memory_files *m = files_of(h);
 
@@ -29,13 +29,13 @@ uint64_t memory_files_used(const struct memory_files *m)
 	return used;
 }
 
-static void get_space(struct core_host *h, uint64_t *capacity, uint64_t *available)
+static void get_space(struct runtime_host *h, uint64_t *capacity, uint64_t *available)
 {
 	*capacity = files_of(h)->capacity ? files_of(h)->capacity : 64ull << 30;
 	*available = *capacity - min_u64(*capacity, memory_files_used(files_of(h)));
 }
 
-static int open_file(struct core_host *h, uint64_t name, bool write, void **file, struct err *e)
+static int open_file(struct runtime_host *h, uint64_t name, bool write, void **file, struct err *e)
 {
 	*file = map_get(&files_of(h)->files, name);
 	if (*file)
@@ -49,7 +49,7 @@ static int open_file(struct core_host *h, uint64_t name, bool write, void **file
 	return 0;
 }
 
-static int get_size(struct core_host *h, void *file, uint64_t *size, struct err *e)
+static int get_size(struct runtime_host *h, void *file, uint64_t *size, struct err *e)
 {
 	(void)h;
 	(void)e;
@@ -57,7 +57,8 @@ static int get_size(struct core_host *h, void *file, uint64_t *size, struct err 
 	return 0;
 }
 
-static int read_file(struct core_host *h, void *file, uint64_t at, void *p, size_t n, struct err *e)
+static int read_file(struct runtime_host *h, void *file, uint64_t at, void *p, size_t n,
+		     struct err *e)
 {
 	const struct memory_file *f = file;
 
@@ -69,7 +70,7 @@ static int read_file(struct core_host *h, void *file, uint64_t at, void *p, size
 }
 
 /* The library only appends. */
-static int write_file(struct core_host *h, void *file, uint64_t at, const void *p, size_t n,
+static int write_file(struct runtime_host *h, void *file, uint64_t at, const void *p, size_t n,
 		      struct err *e)
 {
 	struct memory_file *f = file;
@@ -85,7 +86,7 @@ static int write_file(struct core_host *h, void *file, uint64_t at, const void *
 	return 0;
 }
 
-static int clear_file(struct core_host *h, void *file, struct err *e)
+static int clear_file(struct runtime_host *h, void *file, struct err *e)
 {
 	struct memory_file *f = file;
 
@@ -95,7 +96,7 @@ static int clear_file(struct core_host *h, void *file, struct err *e)
 	return 0;
 }
 
-static int sync_file(struct core_host *h, void *file, struct err *e)
+static int sync_file(struct runtime_host *h, void *file, struct err *e)
 {
 	struct memory_file *f = file;
 
@@ -105,7 +106,7 @@ static int sync_file(struct core_host *h, void *file, struct err *e)
 	return 0;
 }
 
-static void close_file(struct core_host *h, void *file)
+static void close_file(struct runtime_host *h, void *file)
 {
 	(void)h;
 	(void)file;
@@ -118,7 +119,7 @@ static void free_file(struct memory_file *f)
 	free(f);
 }
 
-static int remove_file(struct core_host *h, uint64_t name, struct err *e)
+static int remove_file(struct runtime_host *h, uint64_t name, struct err *e)
 {
 	if (begin_change(h, e))
 		return ERR_IO;

@@ -21,7 +21,7 @@ struct memory_files {
 
 /* The start of a host that uses these files. */
 struct memory_host {
-	struct core_host base;
+	struct runtime_host base;
 	struct memory_files *files;
 };
 

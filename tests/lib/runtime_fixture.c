@@ -1,4 +1,4 @@
-/* A libquipu device without a network. See core_fixture.h. */
+/* A libquipu device without a network. See runtime_fixture.h. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/proto/message_class.h"
@@ -12,25 +12,25 @@
 
 static uint64_t mono_us(struct clock *c)
 {
-	return (((struct core_fixture *)c)->now_ms - START_MS + 1) * 1000;
+	return (((struct runtime_fixture *)c)->now_ms - START_MS + 1) * 1000;
 }
 
 static uint64_t wall_ms(struct clock *c)
 {
-	const struct core_fixture *f = (struct core_fixture *)c;
+	const struct runtime_fixture *f = (struct runtime_fixture *)c;
 
 	return f->now_ms + (uint64_t)f->clock_error_ms;
 }
 
 /* ---- The host ---------------------------------------------------------------------------- */
 
-static void wake(struct core_host *h)
+static void wake(struct runtime_host *h)
 {
-	((struct core_process *)h)->woken = true;
+	((struct runtime_process *)h)->woken = true;
 }
 
 /* No request is ever answered. */
-static void *request(struct core_host *h, const struct client_request *r,
+static void *request(struct runtime_host *h, const struct client_request *r,
 		     void (*done)(void *arg, const struct client_response *response,
 				  const char *error),
 		     void *arg)
@@ -38,16 +38,16 @@ static void *request(struct core_host *h, const struct client_request *r,
 	(void)r;
 	(void)done;
 	(void)arg;
-	((struct core_process *)h)->fixture->in_flight++;
-	((struct core_process *)h)->fixture->requests++;
+	((struct runtime_process *)h)->fixture->in_flight++;
+	((struct runtime_process *)h)->fixture->requests++;
 	return h;
 }
 
-static void *start_transfer(struct core_host *h, const struct client_request *r,
+static void *start_transfer(struct runtime_host *h, const struct client_request *r,
 			    const struct attachment_stream *stream)
 {
-	struct core_fixture *f = ((struct core_process *)h)->fixture;
-	struct core_transfer *t = f->transfers;
+	struct runtime_fixture *f = ((struct runtime_process *)h)->fixture;
+	struct runtime_transfer *t = f->transfers;
 
 	while (*t->path)
 		AN(++t < f->transfers + sizeof f->transfers / sizeof *t);
@@ -56,13 +56,13 @@ static void *start_transfer(struct core_host *h, const struct client_request *r,
 	return t;
 }
 
-static void cancel_transfer(struct core_host *h, void *transfer)
+static void cancel_transfer(struct runtime_host *h, void *transfer)
 {
 	(void)h;
-	*((struct core_transfer *)transfer)->path = 0;
+	*((struct runtime_transfer *)transfer)->path = 0;
 }
 
-void core_fixture_respond(struct core_transfer *t, unsigned status, struct span body)
+void runtime_fixture_respond(struct runtime_transfer *t, unsigned status, struct span body)
 {
 	struct client_response response;
 	char header[80];
@@ -79,32 +79,32 @@ void core_fixture_respond(struct core_transfer *t, unsigned status, struct span 
 	client_response_release(&response);
 }
 
-static void cancel(struct core_host *h, void *handle)
+static void cancel(struct runtime_host *h, void *handle)
 {
 	(void)handle;
-	((struct core_process *)h)->fixture->in_flight--;
+	((struct runtime_process *)h)->fixture->in_flight--;
 }
 
-static void discard_connections(struct core_host *h, bool unresponsive)
+static void discard_connections(struct runtime_host *h, bool unresponsive)
 {
 	(void)unresponsive;
-	((struct core_process *)h)->fixture->discards++;
+	((struct runtime_process *)h)->fixture->discards++;
 }
 
-static void attach(struct core_host *h, struct client *engine)
+static void attach(struct runtime_host *h, struct delivery_engine *engine)
 {
 	(void)h;
 	(void)engine;
 }
 
-static void ignore(struct core_host *h)
+static void ignore(struct runtime_host *h)
 {
 	(void)h;
 }
 
-static int lock(struct core_host *h, bool wait, struct err *e)
+static int lock(struct runtime_host *h, bool wait, struct err *e)
 {
-	struct core_process *p = (struct core_process *)h;
+	struct runtime_process *p = (struct runtime_process *)h;
 
 	(void)wait;
 	if (p->fixture->lock_holder)
@@ -113,17 +113,17 @@ static int lock(struct core_host *h, bool wait, struct err *e)
 	return 0;
 }
 
-static void unlock(struct core_host *h)
+static void unlock(struct runtime_host *h)
 {
-	((struct core_process *)h)->fixture->lock_holder = NULL;
+	((struct runtime_process *)h)->fixture->lock_holder = NULL;
 }
 
-static bool lock_wanted(struct core_host *h)
+static bool lock_wanted(struct runtime_host *h)
 {
-	return ((struct core_process *)h)->fixture->lock_wanted;
+	return ((struct runtime_process *)h)->fixture->lock_wanted;
 }
 
-static const struct core_host_ops host_ops = {
+static const struct runtime_host_ops host_ops = {
 	.wake = wake,
 	.request = request,
 	.cancel = cancel,
@@ -172,7 +172,7 @@ static void describe(struct buf *b, const struct quipu_message *m)
 
 static void on_event(struct quipu *q, const struct quipu_event *event, void *arg)
 {
-	struct core_process *p = arg;
+	struct runtime_process *p = arg;
 
 	if (p->on_event)
 		p->on_event(q, event, p);
@@ -197,74 +197,75 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 	buf_puts(&p->events, "\n");
 }
 
-void core_process_open(struct core_process *p, struct core_fixture *f, const char *consumer)
+void runtime_process_open(struct runtime_process *p, struct runtime_fixture *f,
+			  const char *consumer)
 {
 	const struct quipu_options options = {
 		.consumer = consumer, .send_receipts = p == &f->main, .on_event = on_event, .arg = p
 	};
-	struct core_config config = { .host = &p->host.base,
-				      .attachments = &f->attachment_ops,
-				      .options = &options,
-				      .db = f->db,
-				      .vault = f->vault,
-				      .clock = &f->clock,
-				      .rand = &f->rand,
-				      .message_mode = true,
-				      .format = f->format,
-				      .name = "test" };
+	struct runtime_config config = { .host = &p->host.base,
+					 .attachments = &f->attachment_ops,
+					 .options = &options,
+					 .db = f->db,
+					 .vault = f->vault,
+					 .clock = &f->clock,
+					 .rand = &f->rand,
+					 .message_mode = true,
+					 .format = f->format,
+					 .name = "test" };
 	struct buf token = BUF_INIT;
 	char claims[64];
 
-	*p = (struct core_process){ .host = { { &host_ops }, &f->files }, .fixture = f };
-	snprintf(claims, sizeof claims, "{\"sub\":\"%016x\",\"did\":1}", CORE_FIXTURE_ACCOUNT);
+	*p = (struct runtime_process){ .host = { { &host_ops }, &f->files }, .fixture = f };
+	snprintf(claims, sizeof claims, "{\"sub\":\"%016x\",\"did\":1}", RUNTIME_FIXTURE_ACCOUNT);
 	buf_puts(&token, "e30.");
 	base64url_put(&token, claims, strlen(claims));
 	buf_puts(&token, ".c2ln");
 	config.token = terminate(&token);
-	AZ(core_open(&p->q, &config, NULL));
+	AZ(runtime_open(&p->q, &config, NULL));
 	buf_release(&token);
 }
 
-void core_process_run(struct core_process *p)
+void runtime_process_run(struct runtime_process *p)
 {
 	unsigned rounds = 0;
 
 	do {
 		AN(rounds++ < 100);
 		p->woken = false;
-		core_run(p->q);
-	} while (p->woken || core_deadline_us(p->q) <= clock_us(&p->fixture->clock));
+		runtime_run(p->q);
+	} while (p->woken || runtime_deadline_us(p->q) <= clock_us(&p->fixture->clock));
 }
 
-void core_process_close(struct core_process *p)
+void runtime_process_close(struct runtime_process *p)
 {
-	core_close(p->q);
+	runtime_close(p->q);
 	buf_release(&p->events);
 }
 
-const char *core_fixture_events(struct core_process *p)
+const char *runtime_fixture_events(struct runtime_process *p)
 {
-	core_process_run(p);
+	runtime_process_run(p);
 	terminate(&p->events);
 	buf_clear(&p->events);
 	return (const char *)p->events.data;
 }
 
-static void open_main(struct core_fixture *f)
+static void open_main(struct runtime_fixture *f)
 {
-	static const struct core_op_type hold = { .size = sizeof(struct core_op),
-						  .needs = CORE_ACCOUNT | CORE_DEVICE };
+	static const struct runtime_op_type hold = { .size = sizeof(struct runtime_op),
+						     .needs = RUNTIME_ACCOUNT | RUNTIME_DEVICE };
 
-	core_process_open(&f->main, f, NULL);
+	runtime_process_open(&f->main, f, NULL);
 	f->q = f->main.q;
-	AN(core_op_start(f->q, &hold, NULL));
-	core_process_run(&f->main);
+	AN(runtime_op_start(f->q, &hold, NULL));
+	runtime_process_run(&f->main);
 }
 
-void core_fixture_init(struct core_fixture *f, uint64_t seed)
+void runtime_fixture_init(struct runtime_fixture *f, uint64_t seed)
 {
-	*f = (struct core_fixture){ .clock = { .mono_us = mono_us, .wall_ms = wall_ms },
-				    .now_ms = START_MS };
+	*f = (struct runtime_fixture){ .clock = { .mono_us = mono_us, .wall_ms = wall_ms },
+				       .now_ms = START_MS };
 	rand_seeded(&f->rand, seed);
 	f->attachment_ops = memory_files_ops();
 	f->attachment_ops.request = start_transfer;
@@ -274,42 +275,42 @@ void core_fixture_init(struct core_fixture *f, uint64_t seed)
 	open_main(f);
 }
 
-void core_fixture_release(struct core_fixture *f)
+void runtime_fixture_release(struct runtime_fixture *f)
 {
-	core_process_close(&f->main);
+	runtime_process_close(&f->main);
 	db_close(f->db);
 	vault_free(f->vault);
 	memory_files_release(&f->files);
 }
 
-void core_fixture_restart(struct core_fixture *f, uint64_t down_ms)
+void runtime_fixture_restart(struct runtime_fixture *f, uint64_t down_ms)
 {
-	core_process_close(&f->main);
+	runtime_process_close(&f->main);
 	f->now_ms += down_ms;
 	open_main(f);
 }
 
-void core_fixture_advance(struct core_fixture *f, uint64_t ms)
+void runtime_fixture_advance(struct runtime_fixture *f, uint64_t ms)
 {
 	f->now_ms += ms;
-	core_process_run(&f->main);
+	runtime_process_run(&f->main);
 	AZ(db_error(f->db));
 }
 
-void core_fixture_go_live(struct core_fixture *f)
+void runtime_fixture_go_live(struct runtime_fixture *f)
 {
 	struct engine_fixture gateway = { .client = f->q->engine, .server_ms = f->now_ms };
 
-	AZ(core_enter(f->q, 0, NULL));
+	AZ(runtime_enter(f->q, 0, NULL));
 	device_go_live(&gateway);
 	buf_release(&gateway.message);
-	AZ(core_leave(f->q, 0, NULL));
+	AZ(runtime_leave(f->q, 0, NULL));
 }
 
 /* ---- Messages ---------------------------------------------------------------------------- */
 
-struct client_record core_fixture_record(struct core_fixture *f, uint64_t from,
-					 uint64_t conversation)
+struct client_record runtime_fixture_record(struct runtime_fixture *f, uint64_t from,
+					    uint64_t conversation)
 {
 	struct client_record r = { .n = ++f->inbox,
 				   .from = from,
@@ -324,32 +325,33 @@ struct client_record core_fixture_record(struct core_fixture *f, uint64_t from,
 	return r;
 }
 
-static void check_database(struct core_fixture *f)
+static void check_database(struct runtime_fixture *f)
 {
 	if (db_error(f->db))
 		fprintf(stderr, "%s\n", db_error(f->db)->msg);
 	AZ(db_error(f->db));
 }
 
-void core_fixture_deliver_encoded(struct core_fixture *f, struct client_record r, struct span body)
+void runtime_fixture_deliver_encoded(struct runtime_fixture *f, struct client_record r,
+				     struct span body)
 {
-	const struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
+	const struct delivery_event ev = { .type = DELIVERY_EV_RECORD, .record = &r };
 	struct content decoded, *c = NULL;
 
 	r.body = body.p;
 	r.body_len = (uint32_t)body.n;
 	if (r.form == CLIENT_ENCRYPTED && content_read(&decoded, &f->format, body))
 		c = &decoded;
-	client_advance_clock(f->q->engine, r.lamport);
-	AZ(core_enter(f->q, 0, NULL));
-	timeline_module.on_engine(f->q, &ev, c);
-	calls_module.on_engine(f->q, &ev, c);
-	attachments_module.on_engine(f->q, &ev, c);
+	delivery_advance_clock(f->q->engine, r.lamport);
+	AZ(runtime_enter(f->q, 0, NULL));
+	timeline_module.on_delivery(f->q, &ev, c);
+	calls_module.on_delivery(f->q, &ev, c);
+	attachments_module.on_delivery(f->q, &ev, c);
 	check_database(f);
-	AZ(core_leave(f->q, 0, NULL));
+	AZ(runtime_leave(f->q, 0, NULL));
 }
 
-void core_fixture_deliver(struct core_fixture *f, struct client_record r, struct content *c)
+void runtime_fixture_deliver(struct runtime_fixture *f, struct client_record r, struct content *c)
 {
 	struct buf body = BUF_INIT;
 
@@ -358,57 +360,57 @@ void core_fixture_deliver(struct core_fixture *f, struct client_record r, struct
 		memcpy(c->mid, r.mid, sizeof c->mid);
 		AZ(content_encode(c, &body, NULL));
 	}
-	core_fixture_deliver_encoded(
+	runtime_fixture_deliver_encoded(
 		f, r, c ? span_of(body.data, body.len) : span_of(r.body, r.body_len));
 	buf_release(&body);
 }
 
-void core_fixture_engine_event(struct core_fixture *f, const struct client_event *ev)
+void runtime_fixture_engine_event(struct runtime_fixture *f, const struct delivery_event *ev)
 {
-	AZ(core_enter(f->q, 0, NULL));
-	timeline_module.on_engine(f->q, ev, NULL);
-	calls_module.on_engine(f->q, ev, NULL);
+	AZ(runtime_enter(f->q, 0, NULL));
+	timeline_module.on_delivery(f->q, ev, NULL);
+	calls_module.on_delivery(f->q, ev, NULL);
 	check_database(f);
-	AZ(core_leave(f->q, 0, NULL));
+	AZ(runtime_leave(f->q, 0, NULL));
 }
 
-static void settle(struct core_fixture *f, uint64_t id, struct client_settled *d)
+static void settle(struct runtime_fixture *f, uint64_t id, struct client_settled *d)
 {
 	struct quipu_message *m;
 
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 	AZ(quipu_get_message(f->q, id, &m, NULL));
 	d->id = d->seq = db_scalar(f->q->db, "SELECT seq FROM messages WHERE id = ?", "i", id);
 	d->to = m->conversation;
 	d->composed_ms = m->time_ms;
 	memcpy(d->mid, m->mid, sizeof d->mid);
 	quipu_free(m);
-	core_fixture_engine_event(
-		f, &(struct client_event){ .type = CLIENT_EV_SETTLED, .settled = d });
+	runtime_fixture_engine_event(
+		f, &(struct delivery_event){ .type = DELIVERY_EV_SETTLED, .settled = d });
 }
 
-void core_fixture_accept_at(struct core_fixture *f, uint64_t id, uint64_t server_ms)
+void runtime_fixture_accept_at(struct runtime_fixture *f, uint64_t id, uint64_t server_ms)
 {
 	struct client_settled d = { .outcome = CLIENT_ACKED, .time_ms = server_ms };
 
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 	/* The server's timestamp exceeds the clock that the device sent. */
-	if (f->lamport < client_lamport(f->q->engine))
-		f->lamport = client_lamport(f->q->engine);
+	if (f->lamport < delivery_lamport(f->q->engine))
+		f->lamport = delivery_lamport(f->q->engine);
 	d.lamport = ++f->lamport;
 	settle(f, id, &d);
 }
 
-void core_fixture_settle(struct core_fixture *f, uint64_t id, const char *problem)
+void runtime_fixture_settle(struct runtime_fixture *f, uint64_t id, const char *problem)
 {
 	if (problem)
 		settle(f, id,
 		       &(struct client_settled){ .outcome = CLIENT_REJECTED, .problem = problem });
 	else
-		core_fixture_accept_at(f, id, f->now_ms);
+		runtime_fixture_accept_at(f, id, f->now_ms);
 }
 
-uint64_t core_fixture_send(struct core_fixture *f, uint64_t to, const char *text)
+uint64_t runtime_fixture_send(struct runtime_fixture *f, uint64_t to, const char *text)
 {
 	struct quipu_sent sent;
 
@@ -416,7 +418,7 @@ uint64_t core_fixture_send(struct core_fixture *f, uint64_t to, const char *text
 	return sent.id;
 }
 
-const char *core_fixture_page(struct quipu *q, struct quipu_query query)
+const char *runtime_fixture_page(struct quipu *q, struct quipu_query query)
 {
 	static char text[4096];
 	struct buf b = BUF_INIT;

@@ -1,5 +1,5 @@
-/* The devices and the mock gateway of the messenger fixture (see messenger_fixture.h). The REST
- * endpoints are in messenger_server.c. */
+/* The devices and the mock gateway of the session manager fixture (see sessions_fixture.h). The
+ * REST endpoints are in sessions_server.c. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/proto/wire.h"
@@ -21,25 +21,25 @@ static uint64_t fixture_wall_ms(struct clock *c)
 
 /* ---- application callbacks ------------------------------------------------ */
 
-static void on_client_event(void *arg, const struct client_event *ev)
+static void on_client_event(void *arg, const struct delivery_event *ev)
 {
 	struct test_device *p = arg;
 	struct content c;
 
-	if (ev->type == CLIENT_EV_SETTLED) {
+	if (ev->type == DELIVERY_EV_SETTLED) {
 		p->settled++;
 		if (ev->settled->outcome == CLIENT_REJECTED) {
 			p->rejected++;
 			snprintf(p->problem, sizeof p->problem, "%s", ev->settled->problem);
 		}
 	}
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
-		messenger_caught_up(p->messenger);
-	if (ev->type != CLIENT_EV_RECORD)
+	if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_LIVE)
+		sessions_caught_up(p->sessions);
+	if (ev->type != DELIVERY_EV_RECORD)
 		return;
 	if (ev->record->cls == 7) { /* server event */
-		messenger_on_group_notice(p->messenger, ev->record->group, ev->record->body,
-					  ev->record->body_len);
+		sessions_on_group_notice(p->sessions, ev->record->group, ev->record->body,
+					 ev->record->body_len);
 		return;
 	}
 	if (ev->record->form == CLIENT_UNREADABLE) {
@@ -55,21 +55,21 @@ static void on_client_event(void *arg, const struct client_event *ev)
 	}
 }
 
-static void on_messenger_event(void *arg, const struct messenger_event *ev)
+static void on_sessions_event(void *arg, const struct sessions_event *ev)
 {
 	struct test_device *p = arg;
 
-	p->identity_events += ev->type == MESSENGER_EV_IDENTITY;
-	p->device_list_events += ev->type == MESSENGER_EV_DEVICES;
-	p->alarms += ev->type == MESSENGER_EV_ALARM;
-	if (ev->type == MESSENGER_EV_ALARM)
+	p->identity_events += ev->type == SESSIONS_EV_IDENTITY;
+	p->device_list_events += ev->type == SESSIONS_EV_DEVICES;
+	p->alarms += ev->type == SESSIONS_EV_ALARM;
+	if (ev->type == SESSIONS_EV_ALARM)
 		snprintf(p->alarm, sizeof p->alarm, "%s", ev->reason);
-	p->rows_restored += ev->type == MESSENGER_EV_ROW_RESTORED;
-	p->rows_lost += ev->type == MESSENGER_EV_ROW_LOST;
-	p->unreadable += ev->type == MESSENGER_EV_UNREADABLE;
-	p->keys_missed += ev->type == MESSENGER_EV_UNREADABLE && strstr(ev->reason, "sender key");
-	p->group_changes_done += ev->type == MESSENGER_EV_GROUP_DONE;
-	if (ev->type == MESSENGER_EV_GROUP_REJECTED)
+	p->rows_restored += ev->type == SESSIONS_EV_ROW_RESTORED;
+	p->rows_lost += ev->type == SESSIONS_EV_ROW_LOST;
+	p->unreadable += ev->type == SESSIONS_EV_UNREADABLE;
+	p->keys_missed += ev->type == SESSIONS_EV_UNREADABLE && strstr(ev->reason, "sender key");
+	p->group_changes_done += ev->type == SESSIONS_EV_GROUP_DONE;
+	if (ev->type == SESSIONS_EV_GROUP_REJECTED)
 		snprintf(p->group_reject_reason, sizeof p->group_reject_reason, "%s", ev->reason);
 }
 
@@ -82,20 +82,20 @@ const char *received_text(struct test_device *p)
 
 /* ---- devices -------------------------------------------------------------- */
 
-void fixture_open_device(struct messenger_fixture *f, unsigned i)
+void fixture_open_device(struct sessions_fixture *f, unsigned i)
 {
 	struct test_device *p = &f->devices[i];
-	struct messenger_config x = {
+	struct sessions_config x = {
 		.account = p->account,
 		.device = p->device,
 		.vault = p->vault,
 		.store = &p->mem.store,
 		.clock = &p->clock,
 		.rand = &p->rand,
-		.event = on_messenger_event,
+		.event = on_sessions_event,
 		.arg = p,
 	};
-	struct client_config c = {
+	struct delivery_config c = {
 		.account = p->account,
 		.device = p->device,
 		.token = "token",
@@ -109,25 +109,25 @@ void fixture_open_device(struct messenger_fixture *f, unsigned i)
 	};
 	struct err e;
 
-	if (messenger_open(&p->messenger, &x, &e))
+	if (sessions_open(&p->sessions, &x, &e))
 		fprintf(stderr, "%s\n", e.msg);
-	c.cipher = messenger_cipher(p->messenger);
-	AZ(client_open(&p->client, &c, &e));
-	messenger_attach(p->messenger, p->client);
+	c.cipher = sessions_cipher(p->sessions);
+	AZ(delivery_open(&p->client, &c, &e));
+	sessions_attach(p->sessions, p->client);
 	p->connected = p->response.in_transit = false;
 }
 
-void fixture_crash_device(struct messenger_fixture *f, unsigned i, size_t survive)
+void fixture_crash_device(struct sessions_fixture *f, unsigned i, size_t survive)
 {
 	struct test_device *p = &f->devices[i];
 
-	client_free(p->client);
-	messenger_free(p->messenger);
+	delivery_free(p->client);
+	sessions_free(p->sessions);
 	store_mem_crash(&p->mem, survive);
 	fixture_open_device(f, i);
 }
 
-void messenger_fixture_init(struct messenger_fixture *f, unsigned n, uint64_t seed)
+void sessions_fixture_init(struct sessions_fixture *f, unsigned n, uint64_t seed)
 {
 	unsigned i;
 
@@ -149,15 +149,15 @@ void messenger_fixture_init(struct messenger_fixture *f, unsigned n, uint64_t se
 	}
 }
 
-void messenger_fixture_release(struct messenger_fixture *f)
+void sessions_fixture_release(struct sessions_fixture *f)
 {
 	unsigned i;
 
 	for (i = 0; i < f->n; i++) {
 		struct test_device *p = &f->devices[i];
 
-		client_free(p->client);
-		messenger_free(p->messenger);
+		delivery_free(p->client);
+		sessions_free(p->sessions);
 		vault_free(p->vault);
 		store_mem_release(&p->mem);
 		buf_release(&p->received);
@@ -174,24 +174,24 @@ void messenger_fixture_release(struct messenger_fixture *f)
 	buf_release(&f->changes);
 }
 
-void fixture_link_device(struct messenger_fixture *f, unsigned i, unsigned primary)
+void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primary)
 {
 	struct test_device *a = &f->devices[primary], *b = &f->devices[i];
-	struct messenger_config cfg = { .account = a->account,
-					.vault = b->vault,
-					.store = &b->mem.store,
-					.clock = &b->clock,
-					.rand = &b->rand };
+	struct sessions_config cfg = { .account = a->account,
+				       .vault = b->vault,
+				       .store = &b->mem.store,
+				       .clock = &b->clock,
+				       .rand = &b->rand };
 	uint8_t proof[64], key[32];
-	struct messenger_contact_info own_account;
+	struct sessions_contact_info own_account;
 	struct buf list = BUF_INIT;
-	struct messenger_grant g = { .state_key = key };
+	struct sessions_grant g = { .state_key = key };
 	struct device_identity id;
 	unsigned k;
 
 	AN(i > primary); /* device lists are stored at the index of the account's first device */
-	client_free(b->client);
-	messenger_free(b->messenger);
+	delivery_free(b->client);
+	sessions_free(b->sessions);
 	store_mem_release(&b->mem);
 	store_mem_init(&b->mem);
 	b->account = a->account;
@@ -202,15 +202,14 @@ void fixture_link_device(struct messenger_fixture *f, unsigned i, unsigned prima
 	b->device = ++cfg.device;
 	memset(&f->prekey_pools[i], 0, sizeof f->prekey_pools[i]);
 	identity_generate(&id, SUITES_ALL, &b->rand);
-	messenger_get_contact(a->messenger, a->account, &own_account);
+	sessions_get_contact(a->sessions, a->account, &own_account);
 	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
-	AZ(messenger_add_device(a->messenger, b->device, id.ik.public, id.auth.public, proof,
-				NULL));
-	messenger_encode_own_list(a->messenger, &list);
-	messenger_state_key(a->messenger, key);
+	AZ(sessions_add_device(a->sessions, b->device, id.ik.public, id.auth.public, proof, NULL));
+	sessions_encode_own_list(a->sessions, &list);
+	sessions_state_key(a->sessions, key);
 	g.list = list.data;
 	g.list_len = list.len;
-	AZ(messenger_import_identity(&cfg, &id, &g, NULL));
+	AZ(sessions_import_identity(&cfg, &id, &g, NULL));
 	b->ik = id.ik;
 	identity_release(&id);
 	buf_release(&list);
@@ -218,49 +217,49 @@ void fixture_link_device(struct messenger_fixture *f, unsigned i, unsigned prima
 	fixture_advance_ms(f, 1000);
 }
 
-void fixture_remove_device(struct messenger_fixture *f, unsigned i)
+void fixture_remove_device(struct sessions_fixture *f, unsigned i)
 {
 	f->devices[i].removed = f->devices[i].offline = true;
 }
 
-void fixture_send_text(struct messenger_fixture *f, unsigned from, unsigned to, const char *text)
+void fixture_send_text(struct sessions_fixture *f, unsigned from, unsigned to, const char *text)
 {
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text) };
 	uint64_t seq;
 
-	AZ(messenger_send(f->devices[from].messenger, f->devices[to].account, &c, 0, &seq, NULL));
+	AZ(sessions_send(f->devices[from].sessions, f->devices[to].account, &c, 0, &seq, NULL));
 }
 
-void fixture_change_group(struct messenger_fixture *f, unsigned from, uint64_t group,
+void fixture_change_group(struct sessions_fixture *f, unsigned from, uint64_t group,
 			  enum groupchange_action action, unsigned members)
 {
 	uint64_t accounts[FIXTURE_DEVICES_MAX];
-	struct messenger_group_request request = { .action = action, .accounts = accounts };
+	struct sessions_group_request request = { .action = action, .accounts = accounts };
 	unsigned i;
 
 	for (i = 0; i < f->n; i++)
 		if (members >> i & 1)
 			accounts[request.n++] = f->devices[i].account;
-	AZ(messenger_group_change(f->devices[from].messenger, group, &request, NULL));
+	AZ(sessions_group_change(f->devices[from].sessions, group, &request, NULL));
 }
 
-void fixture_send_group_text(struct messenger_fixture *f, unsigned from, uint64_t group,
+void fixture_send_group_text(struct sessions_fixture *f, unsigned from, uint64_t group,
 			     const char *text)
 {
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text) };
 	uint64_t seq;
 
-	AZ(messenger_send(f->devices[from].messenger, group, &c, 0, &seq, NULL));
+	AZ(sessions_send(f->devices[from].sessions, group, &c, 0, &seq, NULL));
 }
 
 /* ---- REST requests -------------------------------------------------------- */
 
-static bool handle_next_request(struct messenger_fixture *f, struct test_device *p)
+static bool handle_next_request(struct sessions_fixture *f, struct test_device *p)
 {
 	struct buf body = BUF_INIT;
 	struct client_request r;
 
-	if (p->offline || p->response.in_transit || !messenger_next_request(p->messenger, &r))
+	if (p->offline || p->response.in_transit || !sessions_next_request(p->sessions, &r))
 		return false;
 	buf_put(&body, r.body, r.body_len);
 	buf_u8(&body, 0);
@@ -282,18 +281,18 @@ static bool handle_next_request(struct messenger_fixture *f, struct test_device 
 static void deliver_response(struct test_device *p)
 {
 	p->response.in_transit = false;
-	messenger_on_response(p->messenger, 1, p->response.status,
-			      (const char *)p->response.body.data, p->response.body.len, 0);
+	sessions_on_response(p->sessions, 1, p->response.status,
+			     (const char *)p->response.body.data, p->response.body.len, 0);
 }
 
-void fixture_deliver_response(struct messenger_fixture *f, unsigned i)
+void fixture_deliver_response(struct sessions_fixture *f, unsigned i)
 {
 	if (f->devices[i].response.in_transit)
 		deliver_response(&f->devices[i]);
 	fixture_run(f);
 }
 
-static bool serve_rest_request(struct messenger_fixture *f, struct test_device *p)
+static bool serve_rest_request(struct sessions_fixture *f, struct test_device *p)
 {
 	bool handled = handle_next_request(f, p);
 
@@ -305,17 +304,17 @@ static bool serve_rest_request(struct messenger_fixture *f, struct test_device *
 
 /* ---- mock gateway --------------------------------------------------------- */
 
-static void send_frame(struct messenger_fixture *f, struct test_device *p, const struct wire *m)
+static void send_frame(struct sessions_fixture *f, struct test_device *p, const struct wire *m)
 {
 	struct buf b = BUF_INIT;
 
 	wire_encode(m, WIRE_CBOR, &b);
 	buf_put(&f->traffic, b.data, b.len);
-	client_on_message(p->client, b.data, b.len);
+	delivery_on_message(p->client, b.data, b.len);
 	buf_release(&b);
 }
 
-static uint64_t inbox_end(const struct messenger_fixture *f, uint64_t account)
+static uint64_t inbox_end(const struct sessions_fixture *f, uint64_t account)
 {
 	uint64_t n = 0;
 	size_t i;
@@ -326,7 +325,7 @@ static uint64_t inbox_end(const struct messenger_fixture *f, uint64_t account)
 	return n;
 }
 
-static void on_hello(struct messenger_fixture *f, struct test_device *p, const struct wire *h)
+static void on_hello(struct sessions_fixture *f, struct test_device *p, const struct wire *h)
 {
 	struct buf limits = BUF_INIT;
 	struct wire m;
@@ -354,7 +353,7 @@ static void on_hello(struct messenger_fixture *f, struct test_device *p, const s
 	buf_release(&limits);
 }
 
-static void reject_send(struct messenger_fixture *f, struct test_device *p, const struct wire *s,
+static void reject_send(struct sessions_fixture *f, struct test_device *p, const struct wire *s,
 			const struct wire_problem *problem)
 {
 	struct buf b = BUF_INIT;
@@ -372,7 +371,7 @@ static void reject_send(struct messenger_fixture *f, struct test_device *p, cons
 
 /* Returns true if the send has keys for exactly the account's listed devices, apart from removed
  * devices and the sending device. Otherwise rejects the send as the real server would. */
-static bool check_recipient_keys(struct messenger_fixture *f, const struct wire *s,
+static bool check_recipient_keys(struct sessions_fixture *f, const struct wire *s,
 				 enum wire_field keys, uint64_t account, struct test_device *sender)
 {
 	struct wire_problem problem = {
@@ -409,7 +408,7 @@ static bool check_recipient_keys(struct messenger_fixture *f, const struct wire 
 	return false;
 }
 
-struct inbox_record *mock_server_append_record(struct messenger_fixture *f, uint64_t to)
+struct inbox_record *mock_server_append_record(struct sessions_fixture *f, uint64_t to)
 {
 	struct inbox_record *r;
 
@@ -429,7 +428,7 @@ struct inbox_record *mock_server_append_record(struct messenger_fixture *f, uint
 
 /* Returns the first inbox record of a send, or NULL. All other copies and the ack use the
  * timestamps of that record. */
-static const struct inbox_record *first_copy(const struct messenger_fixture *f,
+static const struct inbox_record *first_copy(const struct sessions_fixture *f,
 					     const struct test_device *p, uint64_t seq)
 {
 	size_t i;
@@ -441,7 +440,7 @@ static const struct inbox_record *first_copy(const struct messenger_fixture *f,
 	return NULL;
 }
 
-static void append_send(struct messenger_fixture *f, struct test_device *p, const struct wire *s,
+static void append_send(struct sessions_fixture *f, struct test_device *p, const struct wire *s,
 			uint64_t to, enum wire_field keys, uint32_t list, uint32_t flags)
 {
 	const struct inbox_record *first;
@@ -471,7 +470,7 @@ static void append_send(struct messenger_fixture *f, struct test_device *p, cons
 		buf_put(&r->keys, s->b[keys].p, s->b[keys].n);
 }
 
-static void on_send(struct messenger_fixture *f, struct test_device *p, const struct wire *s)
+static void on_send(struct sessions_fixture *f, struct test_device *p, const struct wire *s)
 {
 	const struct inbox_record *first = first_copy(f, p, s->u[W_SEQ]);
 	bool dup = first;
@@ -528,7 +527,7 @@ static void on_send(struct messenger_fixture *f, struct test_device *p, const st
 	send_frame(f, p, &m);
 }
 
-static void send_pong(struct messenger_fixture *f, struct test_device *p, uint64_t id)
+static void send_pong(struct sessions_fixture *f, struct test_device *p, uint64_t id)
 {
 	struct wire m;
 
@@ -538,7 +537,7 @@ static void send_pong(struct messenger_fixture *f, struct test_device *p, uint64
 }
 
 /* Delivers the device's next inbox record. Returns false if there is none. */
-static bool deliver_next(struct messenger_fixture *f, struct test_device *p)
+static bool deliver_next(struct sessions_fixture *f, struct test_device *p)
 {
 	struct buf key = BUF_INIT;
 	struct wire m, s;
@@ -587,22 +586,22 @@ static bool deliver_next(struct messenger_fixture *f, struct test_device *p)
 	return true;
 }
 
-static bool serve_connection(struct messenger_fixture *f, struct test_device *p)
+static bool serve_connection(struct sessions_fixture *f, struct test_device *p)
 {
 	struct buf b = BUF_INIT;
 	struct wire m;
 	bool busy = false;
 
-	if (client_has_connection(p->client) && (p->offline || client_wants_close(p->client))) {
-		client_on_closed(p->client, 0);
+	if (delivery_has_connection(p->client) && (p->offline || delivery_wants_close(p->client))) {
+		delivery_on_closed(p->client, 0);
 		p->connected = false;
 	}
-	if (!p->offline && client_wants_dial(p->client)) {
-		client_on_connect(p->client);
+	if (!p->offline && delivery_wants_dial(p->client)) {
+		delivery_on_connect(p->client);
 		p->connected = true;
 		busy = true;
 	}
-	while (p->connected && (buf_clear(&b), client_next_message(p->client, &b))) {
+	while (p->connected && (buf_clear(&b), delivery_next_message(p->client, &b))) {
 		busy = true;
 		buf_put(&f->traffic, b.data, b.len);
 		AZ(wire_decode(&m, WIRE_CBOR, WIRE_CLIENT, b.data, b.len, NULL, NULL));
@@ -614,13 +613,13 @@ static bool serve_connection(struct messenger_fixture *f, struct test_device *p)
 			send_pong(f, p, m.u[W_ID]);
 	}
 	buf_release(&b);
-	if (p->connected && client_state(p->client) == CLIENT_LIVE)
+	if (p->connected && delivery_state(p->client) == DELIVERY_LIVE)
 		while (deliver_next(f, p))
 			busy = true;
 	return busy;
 }
 
-void fixture_run(struct messenger_fixture *f)
+void fixture_run(struct sessions_fixture *f)
 {
 	unsigned i, rounds = 0, idle_rounds = 0;
 
@@ -634,7 +633,7 @@ void fixture_run(struct messenger_fixture *f)
 
 			if (!p->client)
 				continue;
-			messenger_poll(p->messenger);
+			sessions_poll(p->sessions);
 			busy |= serve_rest_request(f, p);
 			busy |= serve_connection(f, p);
 		}
@@ -642,13 +641,13 @@ void fixture_run(struct messenger_fixture *f)
 	}
 }
 
-void fixture_advance_ms(struct messenger_fixture *f, uint64_t ms)
+void fixture_advance_ms(struct sessions_fixture *f, uint64_t ms)
 {
 	unsigned i;
 
 	f->now_us += ms * 1000;
 	for (i = 0; i < f->n; i++)
 		if (f->devices[i].client)
-			client_tick(f->devices[i].client);
+			delivery_tick(f->devices[i].client);
 	fixture_run(f);
 }

@@ -1,4 +1,4 @@
-/* Fixture for the messenger: several complete clients (engine, encryption and a crashable
+/* Fixture for the session manager: several complete clients (engine, encryption and a crashable
  * in-memory store) connected to a mock server, without sockets. The server keeps device lists,
  * prekeys, inboxes and one group, and can inject faults. It records the traffic so that tests can
  * search it for leaked plaintext. */
@@ -15,22 +15,23 @@ enum { FIXTURE_DEVICES_MAX = 6 };
 
 struct test_device {
 	struct clock clock; /* must be first: the clock callbacks cast it to the device */
-	struct messenger_fixture *fixture;
+	struct sessions_fixture *fixture;
 	uint64_t account;
 	uint32_t device;
 	struct rand rand;
 	struct sign_key ik; /* identity key; set only by fixture_link_device() */
 	struct store_mem mem;
 	struct vault *vault;
-	struct messenger *messenger;
-	struct client *client;
+	struct session_manager *sessions;
+	struct delivery_engine *client;
 	bool offline, connected;
 	bool removed;	      /* removed on the server, but still in the account's device list */
 	uint64_t delivered_n; /* highest inbox number delivered on this connection */
 	struct buf received;  /* see received_text() */
 	unsigned settled, rejected; /* sends that were settled, and those among them rejected */
-	unsigned identity_events, device_list_events, alarms, unreadable; /* messenger events */
-	unsigned rows_restored, rows_lost;				  /* likewise */
+	unsigned identity_events, device_list_events, alarms,
+		unreadable;		   /* session manager events */
+	unsigned rows_restored, rows_lost; /* likewise */
 	unsigned keys_missed;	      /* unreadable messages that still wait for their sender key */
 	char alarm[128];	      /* reason of the last alarm */
 	char problem[32];	      /* problem type of the last rejected send */
@@ -61,7 +62,7 @@ struct inbox_record {
 	bool pointer;	       /* delivered without its body, which the client fetches by offset */
 };
 
-struct messenger_fixture {
+struct sessions_fixture {
 	uint64_t now_us, lamport;
 	unsigned n;
 	struct test_device devices[FIXTURE_DEVICES_MAX];
@@ -86,30 +87,30 @@ struct messenger_fixture {
 };
 
 /* Creates n devices. The device at index i is device 1 of its own account, 0x100 + i. */
-void messenger_fixture_init(struct messenger_fixture *f, unsigned n, uint64_t seed);
-void messenger_fixture_release(struct messenger_fixture *f);
-/* Opens the messenger and the engine of device i on its existing store. */
-void fixture_open_device(struct messenger_fixture *f, unsigned i);
+void sessions_fixture_init(struct sessions_fixture *f, unsigned n, uint64_t seed);
+void sessions_fixture_release(struct sessions_fixture *f);
+/* Opens the session manager and the engine of device i on its existing store. */
+void fixture_open_device(struct sessions_fixture *f, unsigned i);
 /* Crashes and restarts device i. The first `survive` unsynced store operations are kept. */
-void fixture_crash_device(struct messenger_fixture *f, unsigned i, size_t survive);
+void fixture_crash_device(struct sessions_fixture *f, unsigned i, size_t survive);
 /* Runs the devices and the server until all are idle, without advancing the clock. */
-void fixture_run(struct messenger_fixture *f);
+void fixture_run(struct sessions_fixture *f);
 /* Delivers the response that is in transit to device i, if any, then calls fixture_run(). */
-void fixture_deliver_response(struct messenger_fixture *f, unsigned i);
+void fixture_deliver_response(struct sessions_fixture *f, unsigned i);
 /* Advances the clock, then calls fixture_run(). */
-void fixture_advance_ms(struct messenger_fixture *f, uint64_t ms);
+void fixture_advance_ms(struct sessions_fixture *f, uint64_t ms);
 /* Queues a text from device `from` to the account of device `to`. */
-void fixture_send_text(struct messenger_fixture *f, unsigned from, unsigned to, const char *text);
+void fixture_send_text(struct sessions_fixture *f, unsigned from, unsigned to, const char *text);
 /* Requests a group change from device `from`. If bit i of `members` is set, the account of device
  * i is a target of the change. */
-void fixture_change_group(struct messenger_fixture *f, unsigned from, uint64_t group,
+void fixture_change_group(struct sessions_fixture *f, unsigned from, uint64_t group,
 			  enum groupchange_action action, unsigned members);
 /* Resets device i and links it to the account of device `primary`. */
-void fixture_link_device(struct messenger_fixture *f, unsigned i, unsigned primary);
-void fixture_send_group_text(struct messenger_fixture *f, unsigned from, uint64_t group,
+void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primary);
+void fixture_send_group_text(struct sessions_fixture *f, unsigned from, uint64_t group,
 			     const char *text);
 /* Removes device i on the server without updating its account's signed device list. */
-void fixture_remove_device(struct messenger_fixture *f, unsigned i);
+void fixture_remove_device(struct sessions_fixture *f, unsigned i);
 /* Returns the texts that the device has received, one per line. An undecryptable message appears
  * as "?", and a malformed one as "!". */
 const char *received_text(struct test_device *p);

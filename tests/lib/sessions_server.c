@@ -1,5 +1,5 @@
-/* The REST endpoints of the messenger fixture's mock server: device lists, prekeys, and one group
- * with its change log. */
+/* The REST endpoints of the session manager fixture's mock server: device lists, prekeys, and one
+ * group with its change log. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
@@ -14,7 +14,7 @@
 
 /* ---- key directory -------------------------------------------------------- */
 
-int mock_server_list_index(const struct messenger_fixture *f, uint64_t account)
+int mock_server_list_index(const struct sessions_fixture *f, uint64_t account)
 {
 	unsigned i;
 
@@ -35,7 +35,7 @@ static void decode_base64_field(const char *body, const char *name, struct buf *
 
 /* Appends a change to the group's log and notifies each account that is a member before or after
  * the change. */
-static void publish_group_change(struct messenger_fixture *f, const struct groupchange *c,
+static void publish_group_change(struct sessions_fixture *f, const struct groupchange *c,
 				 const void *p, size_t n, const struct groupstate *before)
 {
 	unsigned i, k;
@@ -58,7 +58,7 @@ static void publish_group_change(struct messenger_fixture *f, const struct group
 }
 
 /* If the account is a group member, records its new device list epoch as a group change. */
-static void record_device_list_change(struct messenger_fixture *f, uint64_t account, uint32_t list)
+static void record_device_list_change(struct sessions_fixture *f, uint64_t account, uint32_t list)
 {
 	struct groupstate before = f->group_state;
 	struct buf b = BUF_INIT;
@@ -76,7 +76,7 @@ static void record_device_list_change(struct messenger_fixture *f, uint64_t acco
 }
 
 /* Writes a device-mismatch problem and returns true if the list names a removed device. */
-static bool names_removed_device(const struct messenger_fixture *f, const struct devlist *l,
+static bool names_removed_device(const struct sessions_fixture *f, const struct devlist *l,
 				 struct buf *out)
 {
 	unsigned i;
@@ -91,7 +91,7 @@ static bool names_removed_device(const struct messenger_fixture *f, const struct
 }
 
 /* Stores a device list. Returns 409 unless it is a valid successor of the newest stored list. */
-static unsigned put_list(struct messenger_fixture *f, const char *body, struct buf *out)
+static unsigned put_list(struct sessions_fixture *f, const char *body, struct buf *out)
 {
 	struct buf b = BUF_INIT;
 	struct devlist l, old;
@@ -120,7 +120,7 @@ static unsigned put_list(struct messenger_fixture *f, const char *body, struct b
 }
 
 /* Writes the lists from epoch `from` onward, at most two per response to exercise paging. */
-static void write_lists_from(const struct messenger_fixture *f, int index, unsigned from,
+static void write_lists_from(const struct sessions_fixture *f, int index, unsigned from,
 			     struct buf *out)
 {
 	struct cursor c = cursor_of(f->list_history[index].data, f->list_history[index].len);
@@ -138,7 +138,7 @@ static void write_lists_from(const struct messenger_fixture *f, int index, unsig
 	}
 }
 
-static struct prekey_pool *find_prekey_pool(struct messenger_fixture *f, uint64_t account,
+static struct prekey_pool *find_prekey_pool(struct sessions_fixture *f, uint64_t account,
 					    uint32_t device)
 {
 	unsigned i;
@@ -149,7 +149,7 @@ static struct prekey_pool *find_prekey_pool(struct messenger_fixture *f, uint64_
 	return NULL;
 }
 
-static void put_keys(struct messenger_fixture *f, const struct test_device *p, const char *body)
+static void put_keys(struct sessions_fixture *f, const struct test_device *p, const char *body)
 {
 	struct prekey_pool *s = find_prekey_pool(f, p->account, p->device);
 	struct prekeys *k = xmalloc(sizeof *k);
@@ -198,8 +198,7 @@ static void write_bundle(struct buf *out, struct prekey_pool *s, const struct de
 	free(b);
 }
 
-bool mock_server_device_removed(const struct messenger_fixture *f, uint64_t account,
-				uint32_t device)
+bool mock_server_device_removed(const struct sessions_fixture *f, uint64_t account, uint32_t device)
 {
 	unsigned i;
 
@@ -209,7 +208,7 @@ bool mock_server_device_removed(const struct messenger_fixture *f, uint64_t acco
 	return false;
 }
 
-static void claim_prekeys(struct messenger_fixture *f, uint64_t account, const char *body,
+static void claim_prekeys(struct sessions_fixture *f, uint64_t account, const char *body,
 			  struct buf *out)
 {
 	json_t *o = json_loads(body, 0, NULL), *v;
@@ -246,7 +245,7 @@ static void claim_prekeys(struct messenger_fixture *f, uint64_t account, const c
 
 /* Applies a change as the real server does, except that signatures are left for the clients to
  * verify. */
-static unsigned post_change(struct messenger_fixture *f, const char *body, struct buf *out)
+static unsigned post_change(struct sessions_fixture *f, const char *body, struct buf *out)
 {
 	struct groupstate before = f->group_state;
 	struct buf b = BUF_INIT;
@@ -276,7 +275,7 @@ static unsigned post_change(struct messenger_fixture *f, const char *body, struc
 	return status;
 }
 
-static unsigned get_changes(const struct messenger_fixture *f, const struct test_device *p,
+static unsigned get_changes(const struct sessions_fixture *f, const struct test_device *p,
 			    unsigned from, struct buf *out)
 {
 	struct cursor c = cursor_of(f->changes.data, f->changes.len);
@@ -301,7 +300,7 @@ static unsigned get_changes(const struct messenger_fixture *f, const struct test
 	return 200;
 }
 
-unsigned mock_server_handle_request(struct messenger_fixture *f, struct test_device *p,
+unsigned mock_server_handle_request(struct sessions_fixture *f, struct test_device *p,
 				    const struct client_request *r, const char *body,
 				    struct buf *out)
 {

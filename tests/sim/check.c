@@ -171,7 +171,7 @@ static void check_inbox_number(struct check *c, unsigned account_i, uint64_t n,
 	*v = s->number;
 }
 
-void check_page(struct check *c, struct device *d, const struct client_event *ev)
+void check_page(struct check *c, struct device *d, const struct delivery_event *ev)
 {
 	size_t i;
 

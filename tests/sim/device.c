@@ -30,32 +30,32 @@ static void on_stopped(struct device *d, const char *reason)
 			 reason);
 }
 
-static void on_event(void *arg, const struct client_event *ev)
+static void on_event(void *arg, const struct delivery_event *ev)
 {
 	struct device *d = arg;
 	struct run *r = d->run;
 
 	switch (ev->type) {
-	case CLIENT_EV_STATE:
+	case DELIVERY_EV_STATE:
 		sim_trace(&r->cluster.sim, "device %u.%u %s %s", d->account_i, d->number,
-			  client_state_name(ev->state), ev->reason ? ev->reason : "");
-		if (ev->state == CLIENT_STOPPED)
+			  delivery_state_name(ev->state), ev->reason ? ev->reason : "");
+		if (ev->state == DELIVERY_STOPPED)
 			on_stopped(d, ev->reason);
 		break;
-	case CLIENT_EV_RECORD:
+	case DELIVERY_EV_RECORD:
 		check_record(&r->check, d, ev->record);
 		break;
-	case CLIENT_EV_SETTLED:
+	case DELIVERY_EV_SETTLED:
 		check_settled(&r->check, d, ev->settled);
 		break;
-	case CLIENT_EV_GAP:
+	case DELIVERY_EV_GAP:
 		check_gap(&r->check, d, ev->from, ev->to);
 		break;
-	case CLIENT_EV_PAGE:
+	case DELIVERY_EV_PAGE:
 		check_page(&r->check, d, ev);
 		break;
-	case CLIENT_EV_WAITING:
-	case CLIENT_EV_EPHEMERAL:
+	case DELIVERY_EV_WAITING:
+	case DELIVERY_EV_EPHEMERAL:
 		break;
 	}
 }
@@ -73,7 +73,7 @@ static void conn_opened(void *arg, struct sim_conn *c)
 
 	AN(d->conn == c);
 	d->open = true;
-	client_on_connect(d->client);
+	delivery_on_connect(d->client);
 	device_pump(d);
 }
 
@@ -82,7 +82,7 @@ static void conn_message(void *arg, struct sim_conn *c, const uint8_t *p, size_t
 	struct device *d = arg;
 
 	AN(d->conn == c);
-	client_on_message(d->client, p, n);
+	delivery_on_message(d->client, p, n);
 	device_pump(d);
 }
 
@@ -93,7 +93,7 @@ static void conn_closed(void *arg, struct sim_conn *c, unsigned code)
 	AN(d->conn == c);
 	d->conn = NULL;
 	d->open = false;
-	client_on_closed(d->client, code);
+	delivery_on_closed(d->client, code);
 	device_pump(d);
 }
 
@@ -105,7 +105,7 @@ static void on_timer(void *arg);
 
 static void device_arm(struct device *d)
 {
-	uint64_t now = sim_of(d)->now_us, at = client_deadline_us(d->client);
+	uint64_t now = sim_of(d)->now_us, at = delivery_deadline_us(d->client);
 	struct device_timer *w;
 
 	if (!d->run->quiet && d->next_write_us < at)
@@ -132,8 +132,8 @@ static void on_timer(void *arg)
 		return;
 	if (d->armed_us == w.at_us)
 		d->armed_us = UINT64_MAX;
-	if (client_deadline_us(d->client) <= sim_of(d)->now_us)
-		client_tick(d->client);
+	if (delivery_deadline_us(d->client) <= sim_of(d)->now_us)
+		delivery_tick(d->client);
 	if (!d->run->quiet && d->next_write_us <= sim_of(d)->now_us)
 		message_workload_send(d);
 	device_pump(d);
@@ -145,26 +145,26 @@ void device_pump(struct device *d)
 	struct buf out = BUF_INIT;
 
 	while (d->client) {
-		if (client_wants_close(d->client)) {
+		if (delivery_wants_close(d->client)) {
 			if (d->conn)
 				sim_conn_close(d->conn, false);
 			d->conn = NULL;
 			d->open = false;
-			client_on_closed(d->client, 0);
+			delivery_on_closed(d->client, 0);
 			continue;
 		}
-		if (client_wants_dial(d->client)) {
+		if (delivery_wants_dial(d->client)) {
 			AN(!d->conn);
 			d->conn = sim_conn_open(w, 1 + (unsigned)rand_below(&d->rand, w->cfg.nodes),
 						&conn_ops, d);
 			continue;
 		}
 		buf_clear(&out);
-		if (d->open && client_next_message(d->client, &out)) {
+		if (d->open && delivery_next_message(d->client, &out)) {
 			sim_conn_send(d->conn, out.data, out.len);
 			continue;
 		}
-		if (!client_wants_close(d->client))
+		if (!delivery_wants_close(d->client))
 			break;
 	}
 	buf_release(&out);
@@ -191,7 +191,7 @@ struct device *device_new(struct run *r, unsigned account_i, unsigned number)
 
 void device_start(struct device *d)
 {
-	struct client_config cfg = {
+	struct delivery_config cfg = {
 		.account = d->account,
 		.device = d->device,
 		.agent = "quipu-sim",
@@ -213,7 +213,7 @@ void device_start(struct device *d)
 	d->armed_us = UINT64_MAX;
 	d->seen_lamport = d->seen_durable;
 	d->last_n = d->store.state.meta.cursor;
-	if (client_open(&d->client, &cfg, &e)) {
+	if (delivery_open(&d->client, &cfg, &e)) {
 		run_fail(d->run, "cannot open device %u.%u: %s", d->account_i, d->number, e.msg);
 		return;
 	}
@@ -241,7 +241,7 @@ void device_crash(struct device *d)
 		sim_conn_close(d->conn, rand_below(&d->run->rand, 2));
 	d->conn = NULL;
 	d->open = false;
-	client_free(d->client);
+	delivery_free(d->client);
 	d->client = NULL;
 	d->generation++;
 	d->crashes++;
@@ -254,7 +254,7 @@ void device_crash(struct device *d)
 void device_free(struct device *d)
 {
 	if (d->client)
-		client_free(d->client);
+		delivery_free(d->client);
 	store_mem_release(&d->store);
 	free(d->inbox);
 	free(d);
@@ -262,5 +262,6 @@ void device_free(struct device *d)
 
 bool device_settled(const struct device *d)
 {
-	return d->client && client_state(d->client) == CLIENT_LIVE && !client_outbox_len(d->client);
+	return d->client && delivery_state(d->client) == DELIVERY_LIVE &&
+	       !delivery_outbox_len(d->client);
 }

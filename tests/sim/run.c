@@ -221,11 +221,12 @@ static void report_hang(struct run *r)
 				 "device %u.%u does not settle: %s (%s), %zu "
 				 "in the outbox, cursor %" PRIu64 " of %" PRIu64,
 				 i, k + 1,
-				 d->client ? client_state_name(client_state(d->client)) : "crashed",
-				 d->client ? client_reason(d->client) : "",
-				 d->client ? client_outbox_len(d->client) : 0,
+				 d->client ? delivery_state_name(delivery_state(d->client)) :
+					     "crashed",
+				 d->client ? delivery_reason(d->client) : "",
+				 d->client ? delivery_outbox_len(d->client) : 0,
 				 d->store.state.meta.cursor,
-				 d->client ? client_inbox_end(d->client) : 0);
+				 d->client ? delivery_inbox_end(d->client) : 0);
 			return;
 		}
 	if (!bit_flips_repaired(r))
@@ -355,7 +356,7 @@ static void heal(struct run *r)
 
 			if (!d->client)
 				continue;
-			client_resume(d->client);
+			delivery_resume(d->client);
 			device_pump(d);
 		}
 }

@@ -209,7 +209,7 @@ struct device {
 	uint64_t account;
 	uint32_t device, epoch;
 	struct store_mem store;
-	struct client *client; /* NULL while the device is down */
+	struct delivery_engine *client; /* NULL while the device is down */
 	struct sim_conn *conn;
 	bool open; /* conn is established */
 	struct rand rand;
@@ -389,12 +389,12 @@ void chaos_two_leaders(struct run *r, uint32_t shard);
 /* check.c and check_end.c */
 void check_init(struct check *c, struct run *r);
 void check_release(struct check *c);
-/* Records a new message and generates its ID and body. Call before client_send(). */
+/* Records a new message and generates its ID and body. Call before delivery_send(). */
 struct sent_message *check_compose(struct check *c, struct device *d, uint64_t to, uint8_t cls,
 				   uint32_t len, struct buf *body);
 void check_composed(struct check *c, struct sent_message *s, uint64_t id);
 void check_record(struct check *c, struct device *d, const struct client_record *rec);
-void check_page(struct check *c, struct device *d, const struct client_event *ev);
+void check_page(struct check *c, struct device *d, const struct delivery_event *ev);
 void check_gap(struct check *c, struct device *d, uint64_t from, uint64_t to);
 void check_settled(struct check *c, struct device *d, const struct client_settled *st);
 /* Called when an operation on the device's store becomes durable. */

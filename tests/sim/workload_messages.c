@@ -266,8 +266,8 @@ static void read_page(struct device *d)
 	uint64_t at = rand_below(&r->rand, d->last_n + 2);
 	bool back = at && rand_below(&r->rand, 2);
 	struct err e = { 0 };
-	int rv = client_fetch(d->client, back ? 0 : at, back ? at : 0,
-			      1 + (uint32_t)rand_below(&r->rand, 100), &e);
+	int rv = delivery_fetch(d->client, back ? 0 : at, back ? at : 0,
+				1 + (uint32_t)rand_below(&r->rand, 100), &e);
 
 	if (rv && rv != ERR_UNAVAILABLE && rv != ERR_FULL)
 		run_fail(r, "device %u.%u cannot fetch a page: %s", d->account_i, d->number, e.msg);
@@ -282,7 +282,7 @@ void message_workload_send(struct device *d)
 	if (!rand_below(&r->rand, 4))
 		read_page(d);
 	while (burst--) {
-		struct client_draft dr = { 0 };
+		struct delivery_draft dr = { 0 };
 		struct buf body = BUF_INIT;
 		struct err e = { 0 };
 		struct sent_message *s;
@@ -299,7 +299,7 @@ void message_workload_send(struct device *d)
 		dr.mid = s->mid;
 		dr.body = body.data;
 		dr.body_len = body.len;
-		rv = client_send(d->client, &dr, &id, &e);
+		rv = delivery_send(d->client, &dr, &id, &e);
 		buf_release(&body);
 		if (rv) {
 			run_fail(r, "device %u.%u cannot send: %s", d->account_i, d->number, e.msg);

@@ -126,13 +126,13 @@ void device_start(struct device *d)
 	const struct quipu_options options = {
 		.consumer = "simulator", .send_receipts = true, .on_event = on_event, .arg = d
 	};
-	struct core_config config = { .host = host_open(d),
-				      .options = &options,
-				      .vault = d->vault,
-				      .clock = &world.cluster.sim.clock,
-				      .rand = &d->rand,
-				      .attachments = host_attachment_ops(),
-				      .message_mode = true };
+	struct runtime_config config = { .host = host_open(d),
+					 .options = &options,
+					 .vault = d->vault,
+					 .clock = &world.cluster.sim.clock,
+					 .rand = &d->rand,
+					 .attachments = host_attachment_ops(),
+					 .message_mode = true };
 	struct quipu_error error;
 	struct err e;
 	char *path;
@@ -148,7 +148,7 @@ void device_start(struct device *d)
 		violation("%s cannot open its database: %s", d->name, e.msg);
 	free(path);
 	config.db = d->db;
-	if (d->db && core_open(&d->q, &config, &error))
+	if (d->db && runtime_open(&d->q, &config, &error))
 		violation("%s cannot start: %s", d->name, error.message);
 	if (d->q)
 		quipu_connect(d->q);
@@ -159,7 +159,7 @@ static void close_application(struct device *d)
 	if (!d->q)
 		return;
 	d->generation++;
-	core_close(d->q);
+	runtime_close(d->q);
 	d->q = NULL;
 	db_close(d->db);
 	sqlite_sim_restart(d->disk);
@@ -312,11 +312,11 @@ void device_send_content(struct device *d, uint64_t to, struct content *c)
 	struct err e = { 0 };
 	uint64_t id;
 
-	if (core_enter(d->q, CORE_ACTIVE | CORE_DEVICE, NULL))
+	if (runtime_enter(d->q, RUNTIME_ACTIVE | RUNTIME_DEVICE, NULL))
 		return;
-	messenger_send(d->q->messenger, to, c, 0, &id, &e);
+	sessions_send(d->q->sessions, to, c, 0, &id, &e);
 	trace("%s: sends %s to %016" PRIx64 " %s", d->name, content_kind_name(c->kind), to, e.msg);
-	core_leave(d->q, QUIPU_OK, NULL);
+	runtime_leave(d->q, QUIPU_OK, NULL);
 }
 
 struct own_request {
@@ -342,7 +342,7 @@ unsigned device_request(struct device *d, const char *method, const char *path, 
 	struct client_request request = {
 		.method = method, .path = path, .body = json, .body_len = json ? strlen(json) : 0
 	};
-	struct core_host *host = host_open(d);
+	struct runtime_host *host = host_open(d);
 	struct own_request r = { .body = response };
 	struct wait w = { .d = d, .finished = &r.finished };
 	char *token = NULL;

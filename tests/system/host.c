@@ -16,7 +16,7 @@
 struct host {
 	struct memory_host memory; /* must be first */
 	struct device *d;
-	struct client *engine; /* NULL unless attached */
+	struct delivery_engine *engine; /* NULL unless attached */
 	struct list requests;
 	unsigned gateway; /* the node that requests try first, from 0 */
 	uint64_t due_us;  /* of the next run, or UINT64_MAX */
@@ -38,12 +38,12 @@ struct request {
 	bool (*on_body)(void *arg, const struct client_response *response, const void *p, size_t n);
 };
 
-static struct host *host_of(struct core_host *base)
+static struct host *host_of(struct runtime_host *base)
 {
 	return (struct host *)base;
 }
 
-/* ---- Running the core -------------------------------------------------------------------- */
+/* ---- Running the runtime -------------------------------------------------------------------- */
 
 static void on_due(void *arg);
 static void expire_requests(struct host *h);
@@ -56,17 +56,17 @@ static void run_at(struct host *h, uint64_t at_us)
 	sim_after(&world.cluster.sim, -1, at_us - now_us(), on_due, h);
 }
 
-static void wake(struct core_host *base)
+static void wake(struct runtime_host *base)
 {
 	run_at(host_of(base), now_us() + WAKE_US);
 }
 
 static uint64_t next_deadline_us(struct host *h)
 {
-	uint64_t at_us = core_deadline_us(h->d->q);
+	uint64_t at_us = runtime_deadline_us(h->d->q);
 
 	if (h->engine)
-		at_us = min_u64(at_us, client_deadline_us(h->engine));
+		at_us = min_u64(at_us, delivery_deadline_us(h->engine));
 	LIST_FOREACH(it, &h->requests)
 		at_us = min_u64(at_us, container_of(it, struct request, link)->timeout_us);
 	return max_u64(at_us, now_us() + MS);
@@ -86,12 +86,12 @@ static void on_due(void *arg)
 	if (h->runs > RUNS_PER_MINUTE_MAX)
 		violation("%s is in a busy loop", h->d->name);
 	if (h->dial_failed)
-		client_on_closed(h->engine, 0);
+		delivery_on_closed(h->engine, 0);
 	h->dial_failed = false;
 	expire_requests(h);
-	if (h->engine && client_deadline_us(h->engine) <= now_us())
-		client_tick(h->engine);
-	core_run(h->d->q);
+	if (h->engine && delivery_deadline_us(h->engine) <= now_us())
+		delivery_tick(h->engine);
+	runtime_run(h->d->q);
 	run_at(h, next_deadline_us(h));
 }
 
@@ -151,7 +151,7 @@ static void abandon_attempt(struct request *r)
 	r->exchange = NULL;
 }
 
-static void cancel_request(struct core_host *base, void *handle)
+static void cancel_request(struct runtime_host *base, void *handle)
 {
 	struct request *r = handle;
 	const void *owned[] = { r->r.method,	      r->r.path, r->r.token, r->r.headers,
@@ -242,7 +242,7 @@ static const char *copy_string(const char *s)
 	return s ? xstrdup(s) : NULL;
 }
 
-static void *start_request(struct core_host *base, const struct client_request *q,
+static void *start_request(struct runtime_host *base, const struct client_request *q,
 			   void (*done)(void *arg, const struct client_response *response,
 					const char *error),
 			   void *arg)
@@ -266,7 +266,7 @@ static void *start_request(struct core_host *base, const struct client_request *
 }
 
 /* An upload is sent in parts of random size, as a browser may do. */
-static void *start_stream(struct core_host *base, const struct client_request *q,
+static void *start_stream(struct runtime_host *base, const struct client_request *q,
 			  const struct attachment_stream *stream)
 {
 	struct client_request copy = *q;
@@ -302,7 +302,7 @@ static void on_opened(void *arg, struct sim_conn *c)
 	struct host *h = arg;
 
 	(void)c;
-	client_on_connect(h->engine);
+	delivery_on_connect(h->engine);
 	wake(&h->memory.base);
 }
 
@@ -311,7 +311,7 @@ static void on_message(void *arg, struct sim_conn *c, const uint8_t *p, size_t n
 	struct host *h = arg;
 
 	(void)c;
-	client_on_message(h->engine, p, n);
+	delivery_on_message(h->engine, p, n);
 	wake(&h->memory.base);
 }
 
@@ -321,7 +321,7 @@ static void on_closed(void *arg, struct sim_conn *c, unsigned code)
 
 	(void)c;
 	h->d->conn = NULL;
-	client_on_closed(h->engine, code);
+	delivery_on_closed(h->engine, code);
 	wake(&h->memory.base);
 }
 
@@ -358,36 +358,36 @@ static void transmit(struct device *d, const struct buf *frame)
 	sim_conn_send(d->conn, frame->data, frame->len);
 }
 
-static void pump(struct core_host *base)
+static void pump(struct runtime_host *base)
 {
 	struct host *h = host_of(base);
 	struct device *d = h->d;
 	struct buf message = BUF_INIT;
 
 	/* Producing a message can write to the disk, and so crash the device. */
-	for (; client_next_message(h->engine, &message) && d->conn && !d->crashed;
+	for (; delivery_next_message(h->engine, &message) && d->conn && !d->crashed;
 	     buf_clear(&message))
 		transmit(d, &message);
 	buf_release(&message);
 	if (d->crashed)
 		return;
-	if (client_wants_close(h->engine)) {
+	if (delivery_wants_close(h->engine)) {
 		close_connection(d, false);
 		h->dial_failed = false;
-		client_on_closed(h->engine, 0);
+		delivery_on_closed(h->engine, 0);
 		wake(base);
-	} else if (client_wants_dial(h->engine)) {
+	} else if (delivery_wants_dial(h->engine)) {
 		dial(h);
 	}
 }
 
-static void attach(struct core_host *base, struct client *engine)
+static void attach(struct runtime_host *base, struct delivery_engine *engine)
 {
 	host_of(base)->engine = engine;
 	wake(base);
 }
 
-static void detach(struct core_host *base)
+static void detach(struct runtime_host *base)
 {
 	struct host *h = host_of(base);
 
@@ -403,9 +403,9 @@ void host_disconnect(struct device *d, bool silently)
 		abandon_attempt(container_of(it, struct request, link));
 }
 
-struct core_host *host_open(struct device *d)
+struct runtime_host *host_open(struct device *d)
 {
-	static const struct core_host_ops ops = {
+	static const struct runtime_host_ops ops = {
 		.wake = wake,
 		.request = start_request,
 		.cancel = cancel_request,

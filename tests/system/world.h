@@ -140,7 +140,7 @@ struct workload {
 	/* Reports with expect() what is not yet true. It is repeated until everything is. */
 	void (*check)(void);
 	/* May change the configuration with which the application on `d` is about to start. */
-	void (*on_open)(struct device *d, struct core_config *config);
+	void (*on_open)(struct device *d, struct runtime_config *config);
 	void (*on_event)(struct device *d, const struct quipu_event *event);
 	/* Observes each message that a device transmits, including automatic ones. */
 	void (*on_transmit)(struct device *d, uint64_t to, unsigned message_class);
@@ -301,7 +301,7 @@ unsigned device_request(struct device *d, const char *method, const char *path, 
 void device_send_content(struct device *d, uint64_t to, struct content *c);
 
 /* host.c */
-struct core_host *host_open(struct device *d);
+struct runtime_host *host_open(struct device *d);
 const struct attachment_host_ops *host_attachment_ops(void);
 /* Ends all network activity, without notifying the server if `silently` is set. */
 void host_disconnect(struct device *d, bool silently);

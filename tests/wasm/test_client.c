@@ -46,12 +46,12 @@ static void check_primitives(void)
 
 /* ---- A host with one instance and no network --------------------------------------------- */
 
-static void do_nothing(struct core_host *h)
+static void do_nothing(struct runtime_host *h)
 {
 	(void)h;
 }
 
-static const struct core_host_ops host_ops = { .wake = do_nothing };
+static const struct runtime_host_ops host_ops = { .wake = do_nothing };
 
 /* ---- The two phases ---------------------------------------------------------------------- */
 
@@ -67,7 +67,7 @@ static void check(int rv)
 static void queue_messages(struct quipu *q)
 {
 	struct device_identity identity;
-	const struct core_new_device device = {
+	const struct runtime_new_device device = {
 		.account = ALICE, .device = 1, .name = "alice", .token = "t", .identity = &identity
 	};
 	struct quipu_sent sent;
@@ -75,13 +75,13 @@ static void queue_messages(struct quipu *q)
 	char text[32];
 
 	identity_generate(&identity, SUITES_ALL, q->rand);
-	check(core_enter(q, CORE_DEVICE, &error));
-	check(core_leave(q, core_install_device(q, &device, &error), &error));
+	check(runtime_enter(q, RUNTIME_DEVICE, &error));
+	check(runtime_leave(q, runtime_install_device(q, &device, &error), &error));
 	for (unsigned i = 1; i <= MESSAGES; i++) {
 		snprintf(text, sizeof text, "Grüße %u", i);
 		check(quipu_send(q, BOB, &(struct quipu_draft){ .text = text }, &sent, &error));
 	}
-	core_run(q);
+	runtime_run(q);
 	AN(stat("/data/device.db-wal", &log) == 0 && log.st_size > 0);
 }
 
@@ -96,23 +96,23 @@ static void read_messages(struct quipu *q)
 	AN(page->n == 1 && strcmp(page->items[0].text, "Grüße 137") == 0);
 	quipu_free(page);
 	/* Taking the device loads the keys that the first phase stored. */
-	check(core_enter(q, CORE_DEVICE | CORE_ACTIVE, &error));
-	AN(messenger_identity(q->messenger)->account == ALICE);
-	check(core_leave(q, QUIPU_OK, &error));
+	check(runtime_enter(q, RUNTIME_DEVICE | RUNTIME_ACTIVE, &error));
+	AN(sessions_identity(q->sessions)->account == ALICE);
+	check(runtime_leave(q, QUIPU_OK, &error));
 	db_scrub(q->db);
 	AN(stat("/data/device.db-wal", &log) == 0 && log.st_size == 0);
-	core_close(q);
+	runtime_close(q);
 }
 
 int main(int argc, char **argv)
 {
 	static const struct quipu_options options;
-	static struct core_host host = { &host_ops };
-	struct core_config config = { .host = &host,
-				      .options = &options,
-				      .clock = &clock_real,
-				      .rand = &rand_real,
-				      .message_mode = true };
+	static struct runtime_host host = { &host_ops };
+	struct runtime_config config = { .host = &host,
+					 .options = &options,
+					 .clock = &clock_real,
+					 .rand = &rand_real,
+					 .message_mode = true };
 	struct rand seeded;
 	struct quipu *q;
 
@@ -121,7 +121,7 @@ int main(int argc, char **argv)
 	rand_seeded(&seeded, 1); /* both phases need the same master key */
 	config.vault = vault_new(&seeded);
 	AZ(db_open(&config.db, "/data/device.db", config.vault, &rand_real, NULL));
-	check(core_open(&q, &config, &error));
+	check(runtime_open(&q, &config, &error));
 	if (strcmp(argv[1], "write") == 0) {
 		queue_messages(q);
 	} else {

@@ -13,7 +13,7 @@ static int prepare_sessions(const struct device_identity *self, struct envelope_
 {
 	for (*index = 0; *index < n; ++*index)
 		if (session_set_status(to[*index].sessions, self, to[*index].peer, now_ms) ==
-		    SESSIONS_NONE)
+		    SESSION_NONE)
 			return ERR_NO_SESSION;
 	for (*index = 0; *index < n; ++*index)
 		if (ratchet_prepare_send(&to[*index].sessions->list[0]->ratchet, rand))

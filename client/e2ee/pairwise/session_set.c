@@ -21,7 +21,7 @@ void session_set_release(struct session_set *s)
 
 static void add_active(struct session_set *s, struct e2ee_session *session)
 {
-	if (s->n == 1 + SESSIONS_ARCHIVED)
+	if (s->n == 1 + SESSION_ARCHIVED)
 		e2ee_session_free(s->list[--s->n]);
 	memmove(s->list + 1, s->list, s->n * sizeof *s->list);
 	s->list[0] = session;
@@ -51,12 +51,12 @@ enum session_set_status session_set_status(const struct session_set *s,
 
 	if (s->n == 0 || !e2ee_session_matches_peer(a, peer) ||
 	    a->suite < suite_negotiate(self->suites, peer->suites) ||
-	    (!a->confirmed && is_older_than(a->created_ms, now_ms, SESSIONS_UNCONFIRMED_DAYS)))
-		return SESSIONS_NONE;
-	if (is_older_than(a->created_ms, now_ms, SESSIONS_RENEW_DAYS) ||
-	    a->sent >= SESSIONS_RENEW_MESSAGES)
-		return SESSIONS_STALE;
-	return SESSIONS_READY;
+	    (!a->confirmed && is_older_than(a->created_ms, now_ms, SESSION_UNCONFIRMED_DAYS)))
+		return SESSION_NONE;
+	if (is_older_than(a->created_ms, now_ms, SESSION_RENEW_DAYS) ||
+	    a->sent >= SESSION_RENEW_MESSAGES)
+		return SESSION_STALE;
+	return SESSION_READY;
 }
 
 static int check_bundle(const struct device_identity *self, const struct remote_device *peer,
@@ -200,8 +200,8 @@ static const char *decrypt_error_text(int rv)
 /* Returns true for the first message of a chain that reaches the heartbeat threshold. */
 static bool needs_heartbeat(const struct ratchet *r, const struct ratchet_update *update)
 {
-	return update->skipped < 0 && update->n >= SESSIONS_HEARTBEAT &&
-	       (update->chain < 0 || r->chains[update->chain].n <= SESSIONS_HEARTBEAT);
+	return update->skipped < 0 && update->n >= SESSION_HEARTBEAT &&
+	       (update->chain < 0 || r->chains[update->chain].n <= SESSION_HEARTBEAT);
 }
 
 int session_set_try_decrypt(const struct session_set *s, const struct device_identity *self,
@@ -295,7 +295,7 @@ int session_set_decode(struct session_set *s, const void *in, size_t len, struct
 	if (!c.bad && version != VERSION)
 		return err_set(e, ERR_VERSION,
 			       "cannot load encryption sessions: unsupported version %u", version);
-	if (n > 1 + SESSIONS_ARCHIVED)
+	if (n > 1 + SESSION_ARCHIVED)
 		c.bad = true;
 	for (; n > 0 && !c.bad; n--) {
 		struct e2ee_session *session = e2ee_session_decode(&c);

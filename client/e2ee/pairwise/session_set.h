@@ -24,16 +24,16 @@
 #include "client/e2ee/pairwise/session.h"
 
 enum {
-	SESSIONS_ARCHIVED = 8,
-	SESSIONS_RENEW_DAYS = 30, /* a new handshake also refreshes the KEM secret */
-	SESSIONS_RENEW_MESSAGES = 10000,
-	SESSIONS_UNCONFIRMED_DAYS = 30, /* how long an unconfirmed session may send */
-	SESSIONS_HEARTBEAT = 53		/* messages without a reply before a heartbeat (OMEMO 2) */
+	SESSION_ARCHIVED = 8,
+	SESSION_RENEW_DAYS = 30, /* a new handshake also refreshes the KEM secret */
+	SESSION_RENEW_MESSAGES = 10000,
+	SESSION_UNCONFIRMED_DAYS = 30, /* how long an unconfirmed session may send */
+	SESSION_HEARTBEAT = 53	       /* messages without a reply before a heartbeat (OMEMO 2) */
 };
 
 struct session_set {
 	unsigned n;
-	struct e2ee_session *list[1 + SESSIONS_ARCHIVED]; /* the active one first */
+	struct e2ee_session *list[1 + SESSION_ARCHIVED]; /* the active one first */
 };
 
 void session_set_init(struct session_set *s);
@@ -42,9 +42,9 @@ void session_set_encode(const struct session_set *s, struct buf *out);
 int session_set_decode(struct session_set *s, const void *in, size_t len, struct err *e);
 
 enum session_set_status {
-	SESSIONS_READY, /* the active session can encrypt */
-	SESSIONS_STALE, /* it can encrypt, but should be replaced soon */
-	SESSIONS_NONE	/* call session_set_initiate() before encrypting */
+	SESSION_READY, /* the active session can encrypt */
+	SESSION_STALE, /* it can encrypt, but should be replaced soon */
+	SESSION_NONE   /* call session_set_initiate() before encrypting */
 };
 enum session_set_status session_set_status(const struct session_set *s,
 					   const struct device_identity *self,

@@ -18,7 +18,7 @@ static json_t *state_result(struct bridge_call *c)
 
 static int leave_with_state(struct bridge_call *c)
 {
-	int rv = core_leave(c->q, QUIPU_OK, &c->error);
+	int rv = runtime_leave(c->q, QUIPU_OK, &c->error);
 
 	if (rv)
 		json_decref(c->state);
@@ -157,7 +157,7 @@ static int find_missing(struct bridge_call *c)
 	struct attachment *a = result_alloc(c, sizeof *a);
 	struct buf storage = BUF_INIT;
 
-	if (core_enter(c->q, 0, &c->error))
+	if (runtime_enter(c->q, 0, &c->error))
 		return c->error.code;
 	c->state = json_array();
 	for (size_t i = 0; i < json_array_size(ids); i++) {

@@ -99,11 +99,11 @@ static int start(struct bridge_call *c, const char *method)
 {
 	c->method = find_method(method);
 	if (!c->method)
-		return core_fail(&c->error, QUIPU_ERR_INVALID, "invalid",
-				 "cannot call %s: no such method", method);
+		return runtime_fail(&c->error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot call %s: no such method", method);
 	if (n_calls > CALLS_MAX)
-		return core_fail(&c->error, QUIPU_ERR_BUSY, "busy",
-				 "cannot call %s: %d calls are in progress", method, CALLS_MAX);
+		return runtime_fail(&c->error, QUIPU_ERR_BUSY, "busy",
+				    "cannot call %s: %d calls are in progress", method, CALLS_MAX);
 	if (params_validate(c, c->method->params))
 		return c->error.code;
 	return c->method->run ? c->method->run(c) : QUIPU_OK;
@@ -127,7 +127,7 @@ void bridge_call(struct quipu *q, uint32_t id, const char *method, const char *p
 	else if (c->op.error.code)
 		c->error = c->op.error;
 	else if (!c->error.code)
-		core_fail(&c->error, rv, "failed", "%s failed", method);
+		runtime_fail(&c->error, rv, "failed", "%s failed", method);
 	finish(c, &c->error);
 }
 
@@ -138,8 +138,8 @@ void bridge_cancel(struct quipu *q, uint32_t id)
 
 		if (c->id == id) {
 			quipu_cancel(q, &c->op);
-			core_fail(&c->error, QUIPU_ERR_TIMEOUT, "canceled",
-				  "the operation was canceled");
+			runtime_fail(&c->error, QUIPU_ERR_TIMEOUT, "canceled",
+				     "the operation was canceled");
 			finish(c, &c->error);
 			return;
 		}

@@ -16,10 +16,10 @@ void bridge_call(struct quipu *q, uint32_t id, const char *method, const char *p
 void bridge_cancel(struct quipu *q, uint32_t id);
 /* The `on_event` callback of struct quipu_options. */
 void bridge_on_event(struct quipu *q, const struct quipu_event *event, void *arg);
-/* Outputs the events that were coalesced. The host calls it after each core_run(). */
+/* Outputs the events that were coalesced. The host calls it after each runtime_run(). */
 void bridge_flush(struct quipu *q);
 /* Drops the calls in progress and the coalesced events. A host that opens another device
- * afterwards calls it before core_close(). */
+ * afterwards calls it before runtime_close(). */
 void bridge_close(struct quipu *q);
 
 /* Provided by the host. `json` is {"id", "result"}, {"id", "problem"} or {"event"}, and is

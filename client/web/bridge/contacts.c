@@ -13,8 +13,8 @@ static int parse_enum(struct bridge_call *c, const char *param, const char *cons
 	for (c->value = 0; names[c->value]; c->value++)
 		if (strcmp(names[c->value], param_string(c, param)) == 0)
 			return QUIPU_OK;
-	return core_fail(&c->error, QUIPU_ERR_INVALID, "invalid",
-			 "cannot change the group: unknown %s", param);
+	return runtime_fail(&c->error, QUIPU_ERR_INVALID, "invalid",
+			    "cannot change the group: unknown %s", param);
 }
 
 /* ---- Results ----------------------------------------------------------------------------- */
@@ -234,11 +234,11 @@ static int group_parse_invite(struct bridge_call *c)
 	c->out = result_new(sizeof(struct invitation));
 	rv = invitation_parse_link(c->out, code, strlen(code));
 	if (rv == ERR_VERSION)
-		return core_fail(&c->error, QUIPU_ERR_VERSION, "version",
-				 "cannot read the invitation: it requires a newer version");
+		return runtime_fail(&c->error, QUIPU_ERR_VERSION, "version",
+				    "cannot read the invitation: it requires a newer version");
 	if (rv)
-		return core_fail(&c->error, QUIPU_ERR_INVALID, "invitation",
-				 "cannot read the invitation: invalid format");
+		return runtime_fail(&c->error, QUIPU_ERR_INVALID, "invitation",
+				    "cannot read the invitation: invalid format");
 	return QUIPU_OK;
 }
 

@@ -75,8 +75,8 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 
 	if (m->kind == QUIPU_MESSAGE_GAP) {
 		/* A gap belongs to no conversation, so the app reports it once for all of them. */
-		core_fail(&error, QUIPU_ERR_SERVER, "inbox-gap",
-			  "messages expired on the server before this device received them");
+		runtime_fail(&error, QUIPU_ERR_SERVER, "inbox-gap",
+			     "messages expired on the server before this device received them");
 		emit_security(0, &error);
 	} else if (!m->control && event->type != QUIPU_EVENT_SETTLED) {
 		add_message(m, event->type == QUIPU_EVENT_MESSAGE);
@@ -87,8 +87,8 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 		quipu_free(stored);
 	} else if (event->type == QUIPU_EVENT_SETTLED && m->delivery == QUIPU_DELIVERY_REJECTED &&
 		   m->kind != QUIPU_MESSAGE_CALL_STATUS && strcmp(m->problem, "cancelled") != 0) {
-		core_fail(&error, QUIPU_ERR_SERVER, m->problem, "cannot change the message: %s",
-			  quipu_explain(m->problem));
+		runtime_fail(&error, QUIPU_ERR_SERVER, m->problem, "cannot change the message: %s",
+			     quipu_explain(m->problem));
 		bridge_emit("warning", json_pack("{s:o}", "problem", json_problem(&error)));
 	}
 }

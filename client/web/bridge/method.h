@@ -13,7 +13,7 @@
 #ifndef QUIPU_CLIENT_WEB_BRIDGE_METHOD_H
 #define QUIPU_CLIENT_WEB_BRIDGE_METHOD_H
 
-#include "client/runtime/runtime.h" /* core_fail(), json_id(), result_alloc() */
+#include "client/runtime/runtime.h" /* runtime_fail(), json_id(), result_alloc() */
 #include "client/web/bridge/bridge.h"
 
 #define SAFE_INTEGER_MAX ((1ull << 53) - 1) /* the largest exact integer of JavaScript */

@@ -13,7 +13,7 @@ static uint64_t to_id(const json_t *v)
 {
 	uint64_t id;
 
-	return is_string(v) && core_parse_id(json_string_value(v), &id) ? id : 0;
+	return is_string(v) && runtime_parse_id(json_string_value(v), &id) ? id : 0;
 }
 
 static bool is_id(const json_t *v)
@@ -89,9 +89,10 @@ int params_validate(struct bridge_call *c, const char *declaration)
 		bool omitted = name[name_len] == '?' && (!v || json_is_null(v));
 
 		if (!omitted && !has_type(v, type, type_len))
-			return core_fail(&c->error, QUIPU_ERR_INVALID, "invalid",
-					 "cannot call %s: the parameter %.*s must be of type %.*s",
-					 c->method->name, (int)name_len, name, (int)type_len, type);
+			return runtime_fail(
+				&c->error, QUIPU_ERR_INVALID, "invalid",
+				"cannot call %s: the parameter %.*s must be of type %.*s",
+				c->method->name, (int)name_len, name, (int)type_len, type);
 		name = type + type_len + (type[type_len] == ' ');
 	}
 	return QUIPU_OK;

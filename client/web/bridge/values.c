@@ -126,7 +126,7 @@ static const char *contact_name(struct quipu *q, uint64_t id)
 {
 	const char *name = q->account && contacts_is_named(q, id) ? quipu_name(q, id) : "";
 
-	return core_parse_id(name, &id) ? "" : name;
+	return runtime_parse_id(name, &id) ? "" : name;
 }
 
 json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture)

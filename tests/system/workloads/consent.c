@@ -30,7 +30,7 @@ static void check_contacts_on_server(struct device *d)
 	}
 	json = json_loadb((const char *)body.data, body.len, 0, NULL);
 	json_array_foreach(json_object_get(json, "contacts"), i, entry) {
-		AN(core_parse_id(json_string_value(json_object_get(entry, "account")), &id));
+		AN(runtime_parse_id(json_string_value(json_object_get(entry, "account")), &id));
 		count("contacts checked for consent");
 		if (json_is_true(json_object_get(entry, "accepted")) && user_of(id) &&
 		    !(d->user->accepted & BIT(user_of(id))))

@@ -14,7 +14,7 @@ static void configure(void)
 	old_devices = ((uint32_t)random_below(UINT32_MAX) | 1) & ~2u;
 }
 
-static void on_open(struct device *d, struct core_config *config)
+static void on_open(struct device *d, struct runtime_config *config)
 {
 	if (old_devices & BIT(d) && !d->user->scripted)
 		config->format = (struct content_format){ 1ull << CONTENT_REPLY,

@@ -45,7 +45,7 @@ static void finish(void)
 	changes = state_changes[d->index];
 	generation = d->generation;
 	quipu_check_connection(d->q); /* measures the round-trip time again */
-	task_sleep(CLIENT_LIVE_RESET_MS * MS);
+	task_sleep(DELIVERY_LIVE_RESET_MS * MS);
 	if (changes != state_changes[d->index] || generation != d->generation || !d->conn)
 		return;
 	count("half-open connection timed after a %s", wake_up ? "wake-up" : "request");

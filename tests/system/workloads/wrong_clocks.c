@@ -45,7 +45,7 @@ static void set_clock(const struct device *d)
 	count("device fault: clock set");
 }
 
-static void on_open(struct device *d, struct core_config *config)
+static void on_open(struct device *d, struct runtime_config *config)
 {
 	config->clock = &clocks[d->index].clock;
 	if (!config->clock->wall_ms)

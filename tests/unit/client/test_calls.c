@@ -13,17 +13,17 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-#define ME CORE_FIXTURE_ACCOUNT
+#define ME RUNTIME_FIXTURE_ACCOUNT
 #define BOB 0x200
 #define HOUR_MS 3600000
 
-static struct core_fixture f;
+static struct runtime_fixture f;
 static struct content last_call; /* the record that Bob sent last */
 
 static int reset(void **state)
 {
 	(void)state;
-	core_fixture_init(&f, 1);
+	runtime_fixture_init(&f, 1);
 	quipu_enable_calls(f.q);
 	return 0;
 }
@@ -31,18 +31,18 @@ static int reset(void **state)
 static int release(void **state)
 {
 	(void)state;
-	core_fixture_release(&f);
+	runtime_fixture_release(&f);
 	return 0;
 }
 
 static void deliver_record(uint64_t server_ms, uint32_t flags)
 {
-	struct client_record r = core_fixture_record(&f, BOB, ME);
+	struct client_record r = runtime_fixture_record(&f, BOB, ME);
 
 	r.time_ms = server_ms;
 	r.flags = flags;
 	last_call = (struct content){ .kind = CONTENT_CALL, .flags = CONTENT_VIDEO };
-	core_fixture_deliver(&f, r, &last_call);
+	runtime_fixture_deliver(&f, r, &last_call);
 }
 
 static void deliver(uint64_t from, enum content_kind kind, uint32_t outcome, uint32_t device)
@@ -53,8 +53,8 @@ static void deliver(uint64_t from, enum content_kind kind, uint32_t outcome, uin
 			     .call = { outcome, device } };
 
 	memcpy(c.ref.mid, last_call.mid, sizeof c.ref.mid);
-	core_fixture_deliver(&f, core_fixture_record(&f, from, ME), &c);
-	core_fixture_advance(&f, 0);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, from, ME), &c);
+	runtime_fixture_advance(&f, 0);
 }
 
 static void ring(uint64_t server_ms, uint32_t flags)
@@ -95,9 +95,9 @@ static void test_missed_call_is_unread(void **state)
 	assert_state(RINGING);
 	assert_true(quipu_get_call(f.q)->video);
 	assert_string_equal(describe(f.q), "ringing 0s, 1 unread");
-	core_fixture_events(&f.main);
+	runtime_fixture_events(&f.main);
 	f.now_ms += 50000;
-	assert_string_equal(core_fixture_events(&f.main), "updated \n");
+	assert_string_equal(runtime_fixture_events(&f.main), "updated \n");
 	assert_state(ENDED);
 	assert_string_equal(describe(f.q), "missed 0s, 1 unread");
 	assert_int_equal(quipu_pending_count(f.q), 0);
@@ -110,7 +110,7 @@ static void test_answered_call_has_a_duration_and_is_read(void **state)
 	(void)state;
 	connect_call();
 	assert_state(ACTIVE);
-	core_fixture_advance(&f, 65000);
+	runtime_fixture_advance(&f, 65000);
 	assert_int_equal(quipu_call_end(f.q, quipu_get_call(f.q)->id, false, NULL), QUIPU_OK);
 	assert_string_equal(describe(f.q), "answered 65s, 0 unread");
 }
@@ -138,7 +138,7 @@ static uint64_t count_received_after_withdrawal(uint64_t delay_ms)
 	ring(f.now_ms, 0);
 	f.now_ms += delay_ms;
 	memcpy(c.ref.mid, last_call.mid, sizeof c.ref.mid);
-	core_fixture_deliver(&f, core_fixture_record(&f, BOB, ME), &c);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, BOB, ME), &c);
 	assert_int_equal(quipu_get_conversation(f.q, BOB, &conversation, NULL), QUIPU_OK);
 	n = conversation->n_received;
 	quipu_free(conversation);
@@ -150,7 +150,7 @@ static void test_withdrawn_call_is_erased_only_beside_a_simultaneous_one(void **
 	(void)state;
 	assert_int_equal(count_received_after_withdrawal(0), 1);
 	assert_int_equal(quipu_call_start(f.q, BOB, false, NULL), QUIPU_OK);
-	core_fixture_settle(&f, quipu_get_call(f.q)->id, NULL);
+	runtime_fixture_settle(&f, quipu_get_call(f.q)->id, NULL);
 	assert_int_equal(count_received_after_withdrawal(0), 1);
 	assert_state(OUTGOING);
 	assert_string_equal(describe(f.q), "ringing 0s, 0 unread");
@@ -160,11 +160,11 @@ static void test_withdrawn_call_is_erased_only_beside_a_simultaneous_one(void **
 
 static void test_caller_cannot_make_an_unread_call_expire(void **state)
 {
-	struct client_record r = core_fixture_record(&f, BOB, ME);
+	struct client_record r = runtime_fixture_record(&f, BOB, ME);
 
 	(void)state;
 	r.ttl = 1;
-	core_fixture_deliver(&f, r, &(struct content){ .kind = CONTENT_CALL, .timer_s = 1 });
+	runtime_fixture_deliver(&f, r, &(struct content){ .kind = CONTENT_CALL, .timer_s = 1 });
 	f.now_ms += HOUR_MS;
 	assert_string_equal(describe(f.q), "missed 0s, 1 unread");
 }
@@ -195,14 +195,14 @@ static void test_fresh_call_rings_if_the_local_clock_is_fast(void **state)
 static void test_call_that_ended_in_the_backlog_does_not_ring(void **state)
 {
 	(void)state;
-	f.q->engine->state = CLIENT_CATCHUP;
+	f.q->engine->state = DELIVERY_CATCHUP;
 	ring(f.now_ms, 0);
 	assert_state(NONE);
 	deliver(BOB, CONTENT_CALL_STATUS, QUIPU_OUTCOME_MISSED, 0);
 	ring(f.now_ms, 0);
 	assert_state(NONE);
-	f.q->engine->state = CLIENT_IDLE;
-	core_fixture_advance(&f, 0);
+	f.q->engine->state = DELIVERY_IDLE;
+	runtime_fixture_advance(&f, 0);
 	assert_state(RINGING);
 }
 
@@ -234,7 +234,7 @@ static void test_ring_needs_a_record_and_an_enabled_process(void **state)
 	(void)state;
 	deliver(BOB, CONTENT_CALL_RING, 0, 0);
 	assert_state(NONE);
-	core_fixture_restart(&f, 0);
+	runtime_fixture_restart(&f, 0);
 	ring(f.now_ms, 0);
 	assert_state(NONE);
 }
@@ -255,7 +255,7 @@ static void test_data_is_sent_only_in_an_active_call(void **state)
 	assert_int_equal(quipu_call_send(f.q, id, "\xff", NULL), QUIPU_ERR_INVALID);
 	assert_int_equal(quipu_call_send(f.q, id, "x", NULL), QUIPU_OK);
 	while ((rv = quipu_call_send(f.q, id, "x", NULL)) == QUIPU_OK)
-		assert_true(client_outbox_len(f.q->engine) < 1000);
+		assert_true(delivery_outbox_len(f.q->engine) < 1000);
 	assert_int_equal(rv, QUIPU_ERR_BUSY);
 }
 
@@ -266,8 +266,8 @@ static void test_only_another_account_can_be_called(void **state)
 	assert_int_equal(quipu_call_start(f.q, 1ull << 63 | 5, false, NULL), QUIPU_ERR_INVALID);
 	assert_int_equal(quipu_call_start(f.q, BOB, false, NULL), QUIPU_OK);
 	assert_int_equal(quipu_call_start(f.q, BOB, false, NULL), QUIPU_ERR_BUSY);
-	core_fixture_settle(&f, quipu_get_call(f.q)->id, "unknown-recipient");
-	core_fixture_advance(&f, 0);
+	runtime_fixture_settle(&f, quipu_get_call(f.q)->id, "unknown-recipient");
+	runtime_fixture_advance(&f, 0);
 	assert_state(ENDED);
 	assert_string_equal(describe(f.q), "failed 0s, 0 unread");
 }
@@ -277,10 +277,10 @@ static void test_restart_ends_the_lost_call_once(void **state)
 	(void)state;
 	connect_call();
 	assert_int_equal(quipu_pending_count(f.q), 0);
-	core_fixture_restart(&f, 1000);
+	runtime_fixture_restart(&f, 1000);
 	assert_state(NONE);
 	assert_int_equal(quipu_pending_count(f.q), 1);
-	core_fixture_restart(&f, 1000);
+	runtime_fixture_restart(&f, 1000);
 	assert_int_equal(quipu_pending_count(f.q), 1);
 }
 
@@ -288,18 +288,18 @@ static void test_history_transfer_keeps_the_outcome(void **state)
 {
 	struct timeline_cursor cursor = { 0 };
 	struct buf record = BUF_INIT;
-	struct core_fixture other;
+	struct runtime_fixture other;
 
 	(void)state;
 	connect_call();
-	core_fixture_init(&other, 2);
-	assert_int_equal(core_enter(other.q, 0, NULL), QUIPU_OK);
+	runtime_fixture_init(&other, 2);
+	assert_int_equal(runtime_enter(other.q, 0, NULL), QUIPU_OK);
 	while (timeline_export(f.q, &cursor, 0, &record))
 		assert_int_not_equal(timeline_import(other.q, span_of(record.data, record.len)),
 				     TIMELINE_RECORD_INVALID);
-	assert_int_equal(core_leave(other.q, QUIPU_OK, NULL), QUIPU_OK);
+	assert_int_equal(runtime_leave(other.q, QUIPU_OK, NULL), QUIPU_OK);
 	assert_string_equal(describe(other.q), "answered 0s, 0 unread");
-	core_fixture_release(&other);
+	runtime_fixture_release(&other);
 	buf_release(&record);
 }
 
@@ -309,9 +309,9 @@ static void test_record_disappears_with_the_timer(void **state)
 	struct quipu_conversation *conversation;
 
 	(void)state;
-	core_fixture_deliver(&f, core_fixture_record(&f, BOB, ME), &c);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, BOB, ME), &c);
 	assert_int_equal(quipu_mark_read(f.q, BOB, NULL, 0, false, NULL), QUIPU_OK);
-	core_fixture_advance(&f, 60000);
+	runtime_fixture_advance(&f, 60000);
 	assert_int_equal(quipu_get_conversation(f.q, BOB, &conversation, NULL), QUIPU_OK);
 	assert_null(conversation->last);
 	quipu_free(conversation);

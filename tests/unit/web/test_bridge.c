@@ -15,7 +15,7 @@ enum { BOB = 0x200 };
 #define BOB_ID "\"0000000000000200\""
 #define WITH_BOB "\"conversation\":" BOB_ID
 
-static struct core_fixture f;
+static struct runtime_fixture f;
 static json_t *response, *events;
 
 void bridge_output(const char *json, size_t size)
@@ -32,18 +32,18 @@ void bridge_output(const char *json, size_t size)
 	}
 }
 
-/* Runs the core, and replaces `events` with the new ones. */
+/* Runs the runtime, and replaces `events` with the new ones. */
 static void flush(void)
 {
 	json_array_clear(events);
-	core_fixture_advance(&f, 0);
+	runtime_fixture_advance(&f, 0);
 	bridge_flush(f.q);
 }
 
 static int setup(void **state)
 {
 	(void)state;
-	core_fixture_init(&f, 1);
+	runtime_fixture_init(&f, 1);
 	f.main.on_event = bridge_on_event;
 	events = json_array();
 	flush();
@@ -54,7 +54,7 @@ static int teardown(void **state)
 {
 	(void)state;
 	bridge_close(f.q);
-	core_fixture_release(&f);
+	runtime_fixture_release(&f);
 	json_decref(events);
 	json_decref(response);
 	response = NULL;
@@ -109,8 +109,8 @@ static json_t *event(const char *type)
 
 static void receive(const char *text)
 {
-	core_fixture_deliver(&f, core_fixture_record(&f, BOB, BOB),
-			     &(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, BOB, BOB),
+				&(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
 }
 
 static void malformed_calls_fail_as_invalid(void **state)
@@ -149,13 +149,13 @@ static void canceled_operation_responds_once(void **state)
 
 static void any_bytes_in_a_message_become_valid_json(void **state)
 {
-	struct client_record r = core_fixture_record(&f, BOB, BOB);
+	struct client_record r = runtime_fixture_record(&f, BOB, BOB);
 
 	(void)state;
 	r.form = CLIENT_PLAIN;
 	r.body = (const uint8_t *)"a\0\xff\xc3\xa9\xe2";
 	r.body_len = 6;
-	core_fixture_deliver(&f, r, NULL);
+	runtime_fixture_deliver(&f, r, NULL);
 	flush();
 	assert_json(event("messages"), "added.0.text", "\"a\\u0000\\uFFFD\\u00E9\\uFFFD\"");
 }
@@ -169,7 +169,7 @@ static void sent_message_is_added_and_then_updated(void **state)
 	flush();
 	assert_json(event("messages"), "added.0.delivery", "\"pending\"");
 	assert_json(event("conversations"), "ids", "[" BOB_ID "]");
-	core_fixture_settle(&f, id, NULL);
+	runtime_fixture_settle(&f, id, NULL);
 	assert_int_equal(quipu_react(f.q, id, "y", NULL, NULL), 0);
 	flush();
 	assert_json(event("messages"), "added", "[]");
@@ -197,8 +197,8 @@ static void long_sync_becomes_a_timeline_event(void **state)
 static void gap_becomes_a_security_event(void **state)
 {
 	(void)state;
-	core_fixture_engine_event(
-		&f, &(struct client_event){ .type = CLIENT_EV_GAP, .from = 2, .to = 3 });
+	runtime_fixture_engine_event(
+		&f, &(struct delivery_event){ .type = DELIVERY_EV_GAP, .from = 2, .to = 3 });
 	flush();
 	assert_json(event("security"), "problem.name", "\"inbox-gap\"");
 	assert_null(event("messages"));

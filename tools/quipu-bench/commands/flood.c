@@ -122,7 +122,7 @@ static int open_stream(struct flood *f, struct connection *c, unsigned gateway)
 	const struct sockaddr_in *address = &f->fleet.gateways[gateway];
 	const struct timeval timeout = { .tv_sec = TIMEOUT_S };
 	struct gateway_url url = { 0 };
-	struct client_upgrade upgrade;
+	struct delivery_upgrade upgrade;
 	size_t len, used;
 	int rv, one = 1;
 

@@ -5,11 +5,11 @@ export type WasmFunctions = Record<string, (...args: any[]) => any>;
 
 export interface Wasm {
   /**
-   * Calls the functions that are marked WASM_EXPORT, and schedules core_run() afterwards. Must not
+   * Calls the functions that are marked WASM_EXPORT, and schedules runtime_run() afterwards. Must not
    * be used from within an import. A trap ends the engine.
    */
   enter<T>(action: (exports: WasmFunctions) => T): T;
-  /** Schedules core_run(). May be used from within an import. */
+  /** Schedules runtime_run(). May be used from within an import. */
   readonly wake: () => void;
   /** Returns a view of the instance's memory, which is valid until the next call into it. */
   bytes(pointer: number, size: number): Uint8Array<ArrayBuffer>;

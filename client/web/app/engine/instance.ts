@@ -1,4 +1,4 @@
-// The WebAssembly instance of libquipu: access to its memory, and the scheduling of core_run().
+// The WebAssembly instance of libquipu: access to its memory, and the scheduling of runtime_run().
 import type { Wasm, WasmFunctions } from './extension';
 import { engineError } from './protocol';
 
@@ -29,7 +29,7 @@ export class Instance implements Wasm {
     this.exports._initialize();
   }
 
-  /** Starts calling core_run(). The device must be open. */
+  /** Starts calling runtime_run(). The device must be open. */
   start(): void {
     this.running = true;
     this.run();

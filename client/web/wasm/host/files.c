@@ -62,7 +62,7 @@ static int convert(int result, const char *action, struct err *e)
 	return err_set(e, code, "cannot %s the file of an attachment: %s", action, err_text(code));
 }
 
-static int open_file(struct core_host *h, uint64_t name, bool write, void **file, struct err *e)
+static int open_file(struct runtime_host *h, uint64_t name, bool write, void **file, struct err *e)
 {
 	(void)h;
 	(void)e;
@@ -70,7 +70,7 @@ static int open_file(struct core_host *h, uint64_t name, bool write, void **file
 	return 0;
 }
 
-static int get_size(struct core_host *h, void *file, uint64_t *size, struct err *e)
+static int get_size(struct runtime_host *h, void *file, uint64_t *size, struct err *e)
 {
 	double result = js_file_size(file);
 
@@ -81,38 +81,39 @@ static int get_size(struct core_host *h, void *file, uint64_t *size, struct err 
 	return 0;
 }
 
-static int read_file(struct core_host *h, void *file, uint64_t at, void *p, size_t n, struct err *e)
+static int read_file(struct runtime_host *h, void *file, uint64_t at, void *p, size_t n,
+		     struct err *e)
 {
 	(void)h;
 	return convert(js_file_read(file, (double)at, p, n), "read", e);
 }
 
-static int write_file(struct core_host *h, void *file, uint64_t at, const void *p, size_t n,
+static int write_file(struct runtime_host *h, void *file, uint64_t at, const void *p, size_t n,
 		      struct err *e)
 {
 	(void)h;
 	return convert(js_file_write(file, (double)at, p, n), "write", e);
 }
 
-static int clear_file(struct core_host *h, void *file, struct err *e)
+static int clear_file(struct runtime_host *h, void *file, struct err *e)
 {
 	(void)h;
 	return convert(js_file_clear(file), "truncate", e);
 }
 
-static int sync_file(struct core_host *h, void *file, struct err *e)
+static int sync_file(struct runtime_host *h, void *file, struct err *e)
 {
 	(void)h;
 	return convert(js_file_sync(file), "flush", e);
 }
 
-static void close_file(struct core_host *h, void *file)
+static void close_file(struct runtime_host *h, void *file)
 {
 	(void)h;
 	js_file_close(file);
 }
 
-static int remove_file(struct core_host *h, uint64_t name, struct err *e)
+static int remove_file(struct runtime_host *h, uint64_t name, struct err *e)
 {
 	int result = js_file_remove(name);
 
@@ -120,7 +121,7 @@ static int remove_file(struct core_host *h, uint64_t name, struct err *e)
 	return convert(result == JS_NOT_FOUND ? JS_OK : result, "delete", e);
 }
 
-static void get_space(struct core_host *h, uint64_t *capacity, uint64_t *available)
+static void get_space(struct runtime_host *h, uint64_t *capacity, uint64_t *available)
 {
 	(void)h;
 	*capacity = (uint64_t)js_storage_quota();
@@ -141,7 +142,7 @@ void bridge_write_sink(uint32_t sink, const void *data, size_t size)
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-static void *start_stream(struct core_host *h, const struct client_request *r,
+static void *start_stream(struct runtime_host *h, const struct client_request *r,
 			  const struct attachment_stream *callbacks)
 {
 	size_t size = callbacks->read_body ? (size_t)min_u64(r->body_len, BODY_MAX) : 0;
@@ -162,7 +163,7 @@ static void *start_stream(struct core_host *h, const struct client_request *r,
 	return s;
 }
 
-static void cancel_stream(struct core_host *h, void *request)
+static void cancel_stream(struct runtime_host *h, void *request)
 {
 	struct stream *s = request;
 

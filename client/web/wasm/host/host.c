@@ -1,4 +1,4 @@
-/* Runs the core in a worker: opens the device, forwards calls to the bridge, and drives the
+/* Runs the runtime in a worker: opens the device, forwards calls to the bridge, and drives the
  * connection. The worker calls web_run() soon after any other export, and when its timer is due.
  *
  * The main thread holds a Web Lock for as long as the worker exists, so the host needs no device
@@ -41,16 +41,16 @@ WASM_EXPORT(socket_message) void web_socket_message(const void *p, size_t n);
 WASM_EXPORT(socket_closed) void web_socket_closed(unsigned code);
 
 static struct {
-	struct core_host base;
+	struct runtime_host base;
 	struct quipu *q;
 	struct vault *vault;
 	struct db *db;
-	struct client *engine; /* NULL unless attached */
+	struct delivery_engine *engine; /* NULL unless attached */
 	struct quipu_error open_error;
-	bool woken; /* core_run() is due */
+	bool woken; /* runtime_run() is due */
 } host;
 
-static void wake(struct core_host *h)
+static void wake(struct runtime_host *h)
 {
 	(void)h;
 	host.woken = true;
@@ -58,13 +58,13 @@ static void wake(struct core_host *h)
 
 /* ---- The engine's connection ------------------------------------------------------------- */
 
-static void attach(struct core_host *h, struct client *engine)
+static void attach(struct runtime_host *h, struct delivery_engine *engine)
 {
 	host.engine = engine;
 	wake(h);
 }
 
-static void detach(struct core_host *h)
+static void detach(struct runtime_host *h)
 {
 	(void)h;
 	host.engine = NULL;
@@ -76,37 +76,37 @@ static bool is_output_paused(void)
 	return js_socket_unsent() > UNSENT_MAX;
 }
 
-static void pump(struct core_host *h)
+static void pump(struct runtime_host *h)
 {
 	struct buf message = BUF_INIT;
 
-	while (!is_output_paused() && client_next_message(host.engine, &message)) {
+	while (!is_output_paused() && delivery_next_message(host.engine, &message)) {
 		js_socket_send(message.data, message.len);
 		buf_clear(&message);
 	}
 	buf_release(&message);
-	if (client_wants_close(host.engine)) {
+	if (delivery_wants_close(host.engine)) {
 		js_socket_close();
-		client_on_closed(host.engine, 0);
+		delivery_on_closed(host.engine, 0);
 		wake(h);
-	} else if (client_wants_dial(host.engine)) {
+	} else if (delivery_wants_dial(host.engine)) {
 		js_socket_open();
 	}
 }
 
 void web_socket_opened(void)
 {
-	client_on_connect(host.engine);
+	delivery_on_connect(host.engine);
 }
 
 void web_socket_message(const void *p, size_t n)
 {
-	client_on_message(host.engine, p, n);
+	delivery_on_message(host.engine, p, n);
 }
 
 void web_socket_closed(unsigned code)
 {
-	client_on_closed(host.engine, code);
+	delivery_on_closed(host.engine, code);
 }
 
 void web_check_connection(void)
@@ -114,26 +114,26 @@ void web_check_connection(void)
 	quipu_check_connection(host.q);
 }
 
-/* ---- Running the core -------------------------------------------------------------------- */
+/* ---- Running the runtime -------------------------------------------------------------------- */
 
 unsigned web_run(void)
 {
 	uint64_t now = clock_us(&clock_real), deadline;
 
-	if (!core_wants_connection(host.q) && quipu_state(host.q, NULL) == QUIPU_STATE_OFFLINE)
+	if (!runtime_wants_connection(host.q) && quipu_state(host.q, NULL) == QUIPU_STATE_OFFLINE)
 		quipu_connect(host.q);
-	if (host.engine && client_deadline_us(host.engine) <= now)
-		client_tick(host.engine);
+	if (host.engine && delivery_deadline_us(host.engine) <= now)
+		delivery_tick(host.engine);
 	host.woken = false;
-	core_run(host.q);
+	runtime_run(host.q);
 	bridge_flush(host.q);
 	if (host.woken)
 		return 0;
 	now = clock_us(&clock_real);
-	deadline = min_u64(core_deadline_us(host.q), now + WAIT_MAX_MS * US_PER_MS);
+	deadline = min_u64(runtime_deadline_us(host.q), now + WAIT_MAX_MS * US_PER_MS);
 	if (host.engine)
 		deadline = min_u64(
-			deadline, max_u64(client_deadline_us(host.engine),
+			deadline, max_u64(delivery_deadline_us(host.engine),
 					  is_output_paused() ? now + FULL_WAIT_MS * US_PER_MS : 0));
 	return (unsigned)(deadline > now ? (deadline - now) / US_PER_MS : 0) + 1;
 }
@@ -155,7 +155,7 @@ void bridge_output(const char *json, size_t size)
 
 /* ---- Opening and closing ----------------------------------------------------------------- */
 
-static const struct core_host_ops host_ops = {
+static const struct runtime_host_ops host_ops = {
 	.wake = wake,
 	.request = web_request_start,
 	.cancel = web_request_cancel,
@@ -188,24 +188,24 @@ int web_open(const uint8_t *key, size_t size)
 	const struct quipu_options options = { .agent = "quipu-web",
 					       .send_receipts = true,
 					       .on_event = bridge_on_event };
-	struct core_config config = { .host = &host.base,
-				      .options = &options,
-				      .clock = &clock_real,
-				      .rand = &rand_real,
-				      .attachments = &web_attachment_ops,
-				      .message_mode = true };
+	struct runtime_config config = { .host = &host.base,
+					 .options = &options,
+					 .clock = &clock_real,
+					 .rand = &rand_real,
+					 .attachments = &web_attachment_ops,
+					 .message_mode = true };
 	struct err e;
 
 	prim_init();
 	if (vault_import_key(&host.vault, key, size, NULL, &e) ||
 	    db_open(&host.db, DATABASE_PATH, host.vault, &rand_real, &e))
-		return core_fail(&host.open_error,
-				 e.code == ERR_VERSION ? QUIPU_ERR_VERSION : QUIPU_ERR_STORAGE,
-				 "store", "%s", e.msg);
+		return runtime_fail(&host.open_error,
+				    e.code == ERR_VERSION ? QUIPU_ERR_VERSION : QUIPU_ERR_STORAGE,
+				    "store", "%s", e.msg);
 	host.base.ops = &host_ops;
 	config.db = host.db;
 	config.vault = host.vault;
-	return core_open(&host.q, &config, &host.open_error);
+	return runtime_open(&host.q, &config, &host.open_error);
 }
 
 const char *web_open_error(void)
@@ -215,7 +215,7 @@ const char *web_open_error(void)
 
 void web_close(void)
 {
-	core_close(host.q);
+	runtime_close(host.q);
 	db_close(host.db);
 	vault_free(host.vault);
 	host.q = NULL;

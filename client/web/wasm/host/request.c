@@ -1,4 +1,4 @@
-/* Performs the core's REST requests with fetch(), and signs them when the gateway sends a
+/* Performs the runtime's REST requests with fetch(), and signs them when the gateway sends a
  * challenge. There is one gateway, the origin of the app, so there is no failover. */
 #include "client/web/wasm/host/request.h"
 #include "base/alloc.h"
@@ -64,7 +64,7 @@ static void start_attempt(struct request *r, const char *signature)
 		 r->copy.body, r->copy.body_len, CLIENT_RESPONSE_BODY_MAX);
 }
 
-void *web_request_start(struct core_host *h, const struct client_request *q,
+void *web_request_start(struct runtime_host *h, const struct client_request *q,
 			void (*done)(void *arg, const struct client_response *response,
 				     const char *error),
 			void *arg)
@@ -86,7 +86,7 @@ void *web_request_start(struct core_host *h, const struct client_request *q,
 	return r;
 }
 
-void web_request_cancel(struct core_host *h, void *handle)
+void web_request_cancel(struct runtime_host *h, void *handle)
 {
 	(void)h;
 	js_fetch_abort(handle);
@@ -94,7 +94,7 @@ void web_request_cancel(struct core_host *h, void *handle)
 }
 
 /* Flushing the browser's pool takes requests, so a suspicion is not enough. */
-void web_discard_connections(struct core_host *h, bool unresponsive)
+void web_discard_connections(struct runtime_host *h, bool unresponsive)
 {
 	(void)h;
 	if (unresponsive)

@@ -300,12 +300,12 @@ static void on_durable(void *arg, const struct store_op *op)
 
 static void compose(struct simulation *sim, uint32_t *next, uint64_t to)
 {
-	struct client_draft d = { .to = to, .cls = 1, .body = next, .body_len = sizeof *next };
+	struct delivery_draft d = { .to = to, .cls = 1, .body = next, .body_len = sizeof *next };
 	uint64_t id;
 
 	if (*next > MESSAGES)
 		return;
-	AZ(client_send(sim->d.client, &d, &id, NULL));
+	AZ(delivery_send(sim->d.client, &d, &id, NULL));
 	AN(id == *next);
 	sim->destination[*next] = (uint8_t)(to - 10);
 	++*next;
@@ -322,26 +322,26 @@ static void cancel_one(struct simulation *sim, uint32_t next)
 	if (number >= next)
 		return;
 	sim->cancelled[number] = true;
-	client_cancel(sim->d.client, 10 + to, number);
+	delivery_cancel(sim->d.client, 10 + to, number);
 }
 
 static void drain_output(struct simulation *sim)
 {
-	while (client_state(sim->d.client) >= CLIENT_HELLO && device_next_frame(&sim->d)) {
+	while (delivery_state(sim->d.client) >= DELIVERY_HELLO && device_next_frame(&sim->d)) {
 		struct wire w = sim->d.w;
 
 		if (inject_fault(
 			    sim,
 			    8)) { /* the connection drops, losing this frame and all later ones */
 			sim->disconnects++;
-			client_on_closed(sim->d.client, 0);
+			delivery_on_closed(sim->d.client, 0);
 			on_disconnect(sim);
 			return;
 		}
 		on_frame(sim, &w);
 	}
-	if (client_wants_close(sim->d.client)) {
-		client_on_closed(sim->d.client, 0);
+	if (delivery_wants_close(sim->d.client)) {
+		delivery_on_closed(sim->d.client, 0);
 		on_disconnect(sim);
 	}
 }
@@ -349,11 +349,11 @@ static void drain_output(struct simulation *sim)
 /* Runs one random step of the simulation. */
 static void step(struct simulation *sim, uint32_t *next)
 {
-	struct client *c = sim->d.client;
+	struct delivery_engine *c = sim->d.client;
 	unsigned burst;
 
-	if (client_wants_dial(c))
-		client_on_connect(c);
+	if (delivery_wants_dial(c))
+		delivery_on_connect(c);
 	drain_output(sim);
 	process_in_flight(sim);
 	if (*next <= MESSAGES && rand_permille(&sim->rng, 400))
@@ -370,7 +370,7 @@ static void step(struct simulation *sim, uint32_t *next)
 	if (sim->inbox_end < RECORDS && rand_permille(&sim->rng, 300) &&
 	    (!sim->delay_inbox || *next > MESSAGES))
 		sim->inbox_end++;
-	while (client_state(c) == CLIENT_LIVE && sim->delivered_n < sim->inbox_end &&
+	while (delivery_state(c) == DELIVERY_LIVE && sim->delivered_n < sim->inbox_end &&
 	       sim->delivered_n < sim->acked_cursor + 8) {
 		sim->delivered_n++;
 		gateway_send_deliver(&sim->d, sim->delivered_n, 3 * sim->delivered_n);
@@ -383,21 +383,21 @@ static void step(struct simulation *sim, uint32_t *next)
 		/* Compose the messages that were lost in the crash again. */
 		*next = sim->last_durable_message + 1;
 		c = sim->d.client;
-	} else if (inject_fault(sim, 6) && client_has_connection(c)) {
+	} else if (inject_fault(sim, 6) && delivery_has_connection(c)) {
 		sim->disconnects++;
-		client_on_closed(c, inject_fault(sim, 500) ? 1001 : 0);
+		delivery_on_closed(c, inject_fault(sim, 500) ? 1001 : 0);
 		on_disconnect(sim);
 	}
-	AN(client_state(c) != CLIENT_STOPPED);
+	AN(delivery_state(c) != DELIVERY_STOPPED);
 	if (rand_permille(&sim->rng, 300) || sim->faults_disabled) {
-		uint64_t at = client_deadline_us(c);
+		uint64_t at = delivery_deadline_us(c);
 
 		/* While sends are in flight, usually advance too little for them to time out. */
 		if (sim->n_in_flight && at > sim->d.now_us + 1000000 && !inject_fault(sim, 5))
 			at = sim->d.now_us + 1000000;
 		if (at != UINT64_MAX && at > sim->d.now_us)
 			sim->d.now_us = at;
-		client_tick(c);
+		delivery_tick(c);
 	}
 	sim->d.n_events = 0;
 }
@@ -443,14 +443,15 @@ static void run_seed(uint64_t seed, bool verbose)
 	sim->d.mem.arg = sim;
 	device_open(&sim->d);
 	sim->delay_inbox = seed & 1;
-	while (next <= MESSAGES || client_outbox_len(sim->d.client) ||
+	while (next <= MESSAGES || delivery_outbox_len(sim->d.client) ||
 	       sim->acked_cursor < RECORDS) {
 		if (steps++ > STEPS_MAX) {
 			fprintf(stderr,
 				"seed %" PRIu64 " does not finish: %s, next %u, unsettled "
 				"%zu, acknowledged %" PRIu64 ", stored %" PRIu64 "\n",
-				seed, client_state_name(client_state(sim->d.client)), next,
-				client_outbox_len(sim->d.client), sim->acked_cursor, sim->records);
+				seed, delivery_state_name(delivery_state(sim->d.client)), next,
+				delivery_outbox_len(sim->d.client), sim->acked_cursor,
+				sim->records);
 			WRONG("step limit exceeded");
 		}
 		sim->faults_disabled = steps > 3000;

@@ -46,10 +46,10 @@ static void records_are_delivered_once_and_in_order(void **state)
 	gateway_send_deliver(d, 1, 5);
 	gateway_send_deliver(d, 2, 6);
 	gateway_send_deliver(d, 3, 7);
-	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 3);
-	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->n, 3);
-	assert_int_equal(client_cursor(d->client), 3);
-	assert_int_equal(client_lamport(d->client), 8);
+	assert_int_equal(device_count(d, DELIVERY_EV_RECORD), 3);
+	assert_int_equal(device_last(d, DELIVERY_EV_RECORD)->n, 3);
+	assert_int_equal(delivery_cursor(d->client), 3);
+	assert_int_equal(delivery_lamport(d->client), 8);
 }
 
 /* The store must ignore the timestamp too, or the engine would adopt it after a restart. */
@@ -60,10 +60,10 @@ static void maximum_lamport_timestamp_is_ignored(void **state)
 	device_go_live(d);
 	gateway_send_deliver(d, 1, 5);
 	gateway_send_deliver(d, 2, WIRE_U_MAX);
-	assert_int_equal(client_lamport(d->client), 6);
+	assert_int_equal(delivery_lamport(d->client), 6);
 	device_crash(d, SIZE_MAX);
-	assert_int_equal(client_cursor(d->client), 2);
-	assert_int_equal(client_lamport(d->client), 6);
+	assert_int_equal(delivery_cursor(d->client), 2);
+	assert_int_equal(delivery_lamport(d->client), 6);
 	device_send(d, 9, "goes out");
 	device_go_live(d);
 	device_expect(d, WIRE_SEND);
@@ -77,9 +77,9 @@ static void own_copy_flag_is_cleared_for_other_senders(void **state)
 
 	device_go_live(d);
 	gateway_send_deliver_from(d, 1, 5, DEVICE_ACCOUNT, 3);
-	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->flags, 3);
+	assert_int_equal(device_last(d, DELIVERY_EV_RECORD)->flags, 3);
 	gateway_send_deliver_from(d, 2, 6, DEVICE_ACCOUNT + 1, 3);
-	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->flags, 2);
+	assert_int_equal(device_last(d, DELIVERY_EV_RECORD)->flags, 2);
 }
 
 static void missing_inbox_numbers_are_reported_as_a_gap(void **state)
@@ -89,10 +89,10 @@ static void missing_inbox_numbers_are_reported_as_a_gap(void **state)
 	device_go_live(d);
 	gateway_send_deliver(d, 1, 5);
 	gateway_send_deliver(d, 5, 6);
-	assert_int_equal(device_count(d, CLIENT_EV_GAP), 1);
-	assert_int_equal(device_last(d, CLIENT_EV_GAP)->from, 2);
-	assert_int_equal(device_last(d, CLIENT_EV_GAP)->to, 4);
-	assert_int_equal(client_cursor(d->client), 5);
+	assert_int_equal(device_count(d, DELIVERY_EV_GAP), 1);
+	assert_int_equal(device_last(d, DELIVERY_EV_GAP)->from, 2);
+	assert_int_equal(device_last(d, DELIVERY_EV_GAP)->to, 4);
+	assert_int_equal(delivery_cursor(d->client), 5);
 }
 
 static void ack_is_sent_after_the_store_syncs(void **state)
@@ -107,13 +107,13 @@ static void ack_is_sent_after_the_store_syncs(void **state)
 	gateway_send_deliver(d, 2, 6);
 	device_expect_nothing(d);
 	assert_int_equal(d->mem.syncs, syncs);
-	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
+	device_advance_ms(d, DELIVERY_RECV_DELAY_MS);
 	device_expect(d, WIRE_RECV);
 	assert_int_equal(d->w.u[W_CURSOR], 2);
 	assert_int_equal(d->mem.syncs, syncs + 1);
 	/* Acknowledged records survive a crash that loses all unsynced writes. */
 	device_crash(d, 0);
-	assert_int_equal(client_cursor(d->client), 2);
+	assert_int_equal(delivery_cursor(d->client), 2);
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
 	assert_int_equal(d->w.u[W_CURSOR], 2);
@@ -143,14 +143,14 @@ static void unsynced_records_are_redelivered_after_a_crash(void **state)
 	gateway_send_deliver(d, 2, 6);
 	/* Only two writes survive: the cursor from the welcome frame and the first record. */
 	device_crash(d, 2);
-	assert_int_equal(client_cursor(d->client), 1);
-	assert_int_equal(client_lamport(d->client), 6);
+	assert_int_equal(delivery_cursor(d->client), 1);
+	assert_int_equal(delivery_lamport(d->client), 6);
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
 	assert_int_equal(d->w.u[W_CURSOR], 1);
 	gateway_send_welcome(d, true, NULL, 2);
 	gateway_send_deliver(d, 2, 6);
-	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 3);
+	assert_int_equal(device_count(d, DELIVERY_EV_RECORD), 3);
 }
 
 static void crash_between_sync_and_ack_causes_no_loss_or_duplicate(void **state)
@@ -159,16 +159,16 @@ static void crash_between_sync_and_ack_causes_no_loss_or_duplicate(void **state)
 
 	device_go_live(d);
 	gateway_send_deliver(d, 1, 5);
-	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
+	device_advance_ms(d, DELIVERY_RECV_DELAY_MS);
 	device_expect(d, WIRE_RECV);
 	device_crash(d, 0); /* assume that the gateway never received the recv frame */
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
 	gateway_send_welcome(d, true, NULL, 1);
 	gateway_send_deliver(d, 1, 5);
-	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 1);
+	assert_int_equal(device_count(d, DELIVERY_EV_RECORD), 1);
 	/* The duplicate is acknowledged again. */
-	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
+	device_advance_ms(d, DELIVERY_RECV_DELAY_MS);
 	device_expect(d, WIRE_RECV);
 	assert_int_equal(d->w.u[W_CURSOR], 1);
 }
@@ -198,11 +198,11 @@ static void truncated_history_is_reported_as_a_gap(void **state)
 	wire_set(&w, W_TRUNCATED, 11);
 	gateway_send_frame(d, &w);
 	buf_release(&limits);
-	assert_int_equal(device_last(d, CLIENT_EV_GAP)->from, 2);
-	assert_int_equal(device_last(d, CLIENT_EV_GAP)->to, 10);
+	assert_int_equal(device_last(d, DELIVERY_EV_GAP)->from, 2);
+	assert_int_equal(device_last(d, DELIVERY_EV_GAP)->to, 10);
 	gateway_send_deliver(d, 11, 30);
-	assert_int_equal(client_cursor(d->client), 11);
-	assert_int_equal(device_count(d, CLIENT_EV_GAP), 1);
+	assert_int_equal(delivery_cursor(d->client), 11);
+	assert_int_equal(device_count(d, DELIVERY_EV_GAP), 1);
 }
 
 static void store_sync_failure_stops_the_client(void **state)
@@ -212,15 +212,15 @@ static void store_sync_failure_stops_the_client(void **state)
 	device_go_live(d);
 	gateway_send_deliver(d, 1, 5);
 	d->mem.fail_sync = ERR_NOSPACE;
-	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
+	device_advance_ms(d, DELIVERY_RECV_DELAY_MS);
 	device_expect_nothing(d);
-	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
-	assert_string_equal(client_reason(d->client), "store");
-	assert_int_equal(client_error(d->client)->code, ERR_NOSPACE);
-	assert_true(client_wants_close(d->client));
-	client_on_closed(d->client, 0);
-	client_resume(d->client);
-	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+	assert_int_equal(delivery_state(d->client), DELIVERY_STOPPED);
+	assert_string_equal(delivery_reason(d->client), "store");
+	assert_int_equal(delivery_error(d->client)->code, ERR_NOSPACE);
+	assert_true(delivery_wants_close(d->client));
+	delivery_on_closed(d->client, 0);
+	delivery_resume(d->client);
+	assert_int_equal(delivery_state(d->client), DELIVERY_STOPPED);
 }
 
 static int failing_put(struct client_store *s, const struct client_entry *entry, struct err *e)
@@ -234,15 +234,15 @@ static void store_write_failure_stops_the_client(void **state)
 {
 	struct engine_fixture *d = *state;
 	struct client_store_ops ops = *d->mem.store.ops;
-	struct client_draft draft = { .to = 9, .cls = 2, .body = "x", .body_len = 1 };
+	struct delivery_draft draft = { .to = 9, .cls = 2, .body = "x", .body_len = 1 };
 	uint64_t seq;
 
 	ops.put = failing_put;
 	device_go_live(d);
 	d->mem.store.ops = &ops;
-	assert_int_equal(client_send(d->client, &draft, &seq, NULL), ERR_NOSPACE);
-	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
-	assert_int_equal(client_error(d->client)->code, ERR_NOSPACE);
+	assert_int_equal(delivery_send(d->client, &draft, &seq, NULL), ERR_NOSPACE);
+	assert_int_equal(delivery_state(d->client), DELIVERY_STOPPED);
+	assert_int_equal(delivery_error(d->client)->code, ERR_NOSPACE);
 }
 
 static void session_time_increases_across_a_crash_that_resets_the_clock(void **state)
@@ -271,7 +271,7 @@ static void fetched_page_does_not_move_the_cursor(void **state)
 	unsigned i;
 
 	device_go_live(d);
-	assert_int_equal(client_fetch(d->client, 0, 9, 3, NULL), 0);
+	assert_int_equal(delivery_fetch(d->client, 0, 9, 3, NULL), 0);
 	device_expect(d, WIRE_SYNC);
 	assert_int_equal(d->w.u[W_BEFORE], 9);
 	wire_make_array(&items, 3);
@@ -297,16 +297,16 @@ static void fetched_page_does_not_move_the_cursor(void **state)
 	gateway_send_frame(d, &w);
 	gateway_send_frame(d, &w); /* an unsolicited page is ignored */
 	buf_release(&items);
-	assert_int_equal(device_count(d, CLIENT_EV_PAGE), 1);
-	assert_int_equal(device_last(d, CLIENT_EV_PAGE)->n_records, 3);
-	assert_int_equal(client_cursor(d->client), 0);
-	assert_int_equal(client_lamport(d->client), 71);
-	for (i = 0; i < CLIENT_FETCHES_MAX; i++)
-		assert_int_equal(client_fetch(d->client, 1, 0, 9, NULL), 0);
-	assert_int_equal(client_fetch(d->client, 1, 0, 9, NULL), ERR_FULL);
+	assert_int_equal(device_count(d, DELIVERY_EV_PAGE), 1);
+	assert_int_equal(device_last(d, DELIVERY_EV_PAGE)->n_records, 3);
+	assert_int_equal(delivery_cursor(d->client), 0);
+	assert_int_equal(delivery_lamport(d->client), 71);
+	for (i = 0; i < DELIVERY_FETCHES_MAX; i++)
+		assert_int_equal(delivery_fetch(d->client, 1, 0, 9, NULL), 0);
+	assert_int_equal(delivery_fetch(d->client, 1, 0, 9, NULL), ERR_FULL);
 	device_expect(d, WIRE_SYNC);
 	gateway_send_error(d, &d->w, "unavailable", 503, 0);
-	assert_string_equal(device_last(d, CLIENT_EV_PAGE)->reason, "unavailable");
+	assert_string_equal(device_last(d, DELIVERY_EV_PAGE)->reason, "unavailable");
 }
 
 /* ---- connection ----------------------------------------------------------- */
@@ -335,20 +335,20 @@ static void close_code_selects_reconnect_or_stop(void **state)
 		engine_fixture_init(&d, i);
 		device_open(&d);
 		device_go_live(&d);
-		client_on_closed(d.client, cases[i].code);
+		delivery_on_closed(d.client, cases[i].code);
 		if (cases[i].stopped) {
-			assert_int_equal(client_state(d.client), CLIENT_STOPPED);
-			assert_string_equal(client_reason(d.client), cases[i].stopped);
-			assert_true(client_deadline_us(d.client) == UINT64_MAX);
-			assert_null(client_wants_dial(d.client));
+			assert_int_equal(delivery_state(d.client), DELIVERY_STOPPED);
+			assert_string_equal(delivery_reason(d.client), cases[i].stopped);
+			assert_true(delivery_deadline_us(d.client) == UINT64_MAX);
+			assert_null(delivery_wants_dial(d.client));
 			if (cases[i].code == 4401)
-				client_set_token(d.client, "fresh");
+				delivery_set_token(d.client, "fresh");
 			else
-				client_resume(d.client);
+				delivery_resume(d.client);
 			device_connect(&d);
 		} else {
-			assert_int_equal(client_state(d.client), CLIENT_IDLE);
-			delay_ms = (client_deadline_us(d.client) - d.now_us) / 1000;
+			assert_int_equal(delivery_state(d.client), DELIVERY_IDLE);
+			delay_ms = (delivery_deadline_us(d.client) - d.now_us) / 1000;
 			assert_in_range(delay_ms, cases[i].min_ms, cases[i].max_ms);
 		}
 		engine_fixture_release(&d);
@@ -360,7 +360,7 @@ static void new_token_is_used_immediately(void **state)
 	struct engine_fixture *d = *state;
 
 	device_go_live(d);
-	client_set_token(d->client, "fresh");
+	delivery_set_token(d->client, "fresh");
 	device_expect(d, WIRE_AUTH);
 	assert_memory_equal(d->w.b[W_TOKEN].p, "fresh", 5);
 	gateway_send_id_frame(d, WIRE_OK, d->w.u[W_ID]);
@@ -370,9 +370,9 @@ static void new_token_is_used_immediately(void **state)
 	assert_memory_equal(d->w.b[W_TOKEN].p, "fresh", 5);
 	/* The gateway rejects the token with an error frame, followed by the close code. */
 	gateway_send_error(d, NULL, "token-expired", 401, 4401);
-	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
-	client_on_closed(d->client, 4401);
-	client_set_token(d->client, "fresher");
+	assert_int_equal(delivery_state(d->client), DELIVERY_STOPPED);
+	delivery_on_closed(d->client, 4401);
+	delivery_set_token(d->client, "fresher");
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
 	assert_memory_equal(d->w.b[W_TOKEN].p, "fresher", 7);
@@ -384,20 +384,20 @@ static void resume_waits_for_the_old_connection_to_close(void **state)
 	struct engine_fixture *d = *state;
 
 	device_go_live(d);
-	client_close(d->client);
-	client_resume(d->client);
+	delivery_close(d->client);
+	delivery_resume(d->client);
 	device_expect_nothing(d);
-	assert_true(client_wants_close(d->client));
-	assert_null(client_wants_dial(d->client));
-	client_on_closed(d->client, 0);
-	assert_int_equal(client_state(d->client), CLIENT_IDLE);
+	assert_true(delivery_wants_close(d->client));
+	assert_null(delivery_wants_dial(d->client));
+	delivery_on_closed(d->client, 0);
+	assert_int_equal(delivery_state(d->client), DELIVERY_IDLE);
 	device_go_live(d);
 }
 
 /* The delay is random(0, min(60 s, 0.5 s * 2^k)). Checks its bound and its mean over 200 seeds. */
 static void reconnect_backoff_is_exponential_with_jitter(void **state)
 {
-	uint64_t cap = CLIENT_BACKOFF_MIN_MS, sum, delay_ms, seed;
+	uint64_t cap = DELIVERY_BACKOFF_MIN_MS, sum, delay_ms, seed;
 	unsigned k;
 
 	(void)state;
@@ -413,13 +413,13 @@ static void reconnect_backoff_is_exponential_with_jitter(void **state)
 				device_connect(&d);
 				device_disconnect(&d);
 			}
-			delay_ms = (client_deadline_us(d.client) - d.now_us) / 1000;
+			delay_ms = (delivery_deadline_us(d.client) - d.now_us) / 1000;
 			assert_true(delay_ms <= cap);
 			sum += delay_ms;
 			engine_fixture_release(&d);
 		}
 		assert_in_range(sum / 200, cap * 4 / 10, cap * 6 / 10);
-		cap = cap * 2 < CLIENT_BACKOFF_MAX_MS ? cap * 2 : CLIENT_BACKOFF_MAX_MS;
+		cap = cap * 2 < DELIVERY_BACKOFF_MAX_MS ? cap * 2 : DELIVERY_BACKOFF_MAX_MS;
 	}
 }
 
@@ -433,9 +433,9 @@ static void stable_connection_resets_the_backoff(void **state)
 		device_disconnect(d);
 	}
 	device_go_live(d);
-	device_advance_ms(d, CLIENT_LIVE_RESET_MS);
+	device_advance_ms(d, DELIVERY_LIVE_RESET_MS);
 	device_disconnect(d);
-	assert_true(client_deadline_us(d->client) - d->now_us <= CLIENT_BACKOFF_MIN_MS * 1000);
+	assert_true(delivery_deadline_us(d->client) - d->now_us <= DELIVERY_BACKOFF_MIN_MS * 1000);
 }
 
 static void goodbye_drains_sends_and_sets_the_reconnect_delay(void **state)
@@ -448,14 +448,14 @@ static void goodbye_drains_sends_and_sets_the_reconnect_delay(void **state)
 	gateway_send_goodbye(d, 1012, 7000);
 	device_send(d, 9, "2");
 	device_expect_nothing(d);
-	assert_false(client_wants_close(d->client));
+	assert_false(delivery_wants_close(d->client));
 	gateway_send_deliver(d, 1, 4);
 	device_expect(d, WIRE_RECV);
 	gateway_send_ack(d, 1, 9, false);
 	device_expect_nothing(d);
-	assert_true(client_wants_close(d->client));
-	client_on_closed(d->client, 1012);
-	assert_int_equal(client_deadline_us(d->client), d->now_us + 7000000);
+	assert_true(delivery_wants_close(d->client));
+	delivery_on_closed(d->client, 1012);
+	assert_int_equal(delivery_deadline_us(d->client), d->now_us + 7000000);
 	device_go_live(d);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 2);
@@ -469,8 +469,8 @@ static void draining_after_goodbye_times_out(void **state)
 	device_send(d, 9, "1");
 	device_expect(d, WIRE_SEND);
 	gateway_send_goodbye(d, 1012, 1);
-	device_advance_ms(d, CLIENT_DRAIN_MS);
-	assert_true(client_wants_close(d->client));
+	device_advance_ms(d, DELIVERY_DRAIN_MS);
+	assert_true(delivery_wants_close(d->client));
 }
 
 static void idle_connection_is_pinged_and_closed_without_a_pong(void **state)
@@ -484,12 +484,12 @@ static void idle_connection_is_pinged_and_closed_without_a_pong(void **state)
 	device_advance_ms(d, 1);
 	device_expect(d, WIRE_PING);
 	gateway_send_id_frame(d, WIRE_PONG, d->w.u[W_ID]);
-	device_advance_ms(d, CLIENT_PONG_MS);
-	assert_false(client_wants_close(d->client));
+	device_advance_ms(d, DELIVERY_PONG_MS);
+	assert_false(delivery_wants_close(d->client));
 	device_advance_ms(d, 60000);
 	device_expect(d, WIRE_PING);
-	device_advance_ms(d, CLIENT_PONG_MS);
-	assert_true(client_wants_close(d->client));
+	device_advance_ms(d, DELIVERY_PONG_MS);
+	assert_true(delivery_wants_close(d->client));
 	gateway_send_id_frame(d, WIRE_PING, 77);
 	device_expect_nothing(d);
 }
@@ -508,17 +508,17 @@ static void dial_and_hello_time_out(void **state)
 {
 	struct engine_fixture *d = *state;
 
-	assert_non_null(client_wants_dial(d->client));
-	assert_null(client_wants_dial(d->client));
-	device_advance_ms(d, CLIENT_DIAL_MS);
-	assert_true(client_wants_close(d->client));
-	client_on_closed(d->client, 0);
+	assert_non_null(delivery_wants_dial(d->client));
+	assert_null(delivery_wants_dial(d->client));
+	device_advance_ms(d, DELIVERY_DIAL_MS);
+	assert_true(delivery_wants_close(d->client));
+	delivery_on_closed(d->client, 0);
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
-	device_advance_ms(d, CLIENT_DIAL_MS - 1);
-	assert_false(client_wants_close(d->client));
+	device_advance_ms(d, DELIVERY_DIAL_MS - 1);
+	assert_false(delivery_wants_close(d->client));
 	device_advance_ms(d, 1);
-	assert_true(client_wants_close(d->client));
+	assert_true(delivery_wants_close(d->client));
 }
 
 static void cursor_mismatch_stops_the_client(void **state)
@@ -538,9 +538,9 @@ static void cursor_mismatch_stops_the_client(void **state)
 		device_connect(&d);
 		device_expect(&d, WIRE_HELLO);
 		gateway_send_welcome(&d, false, reason[i], 0);
-		assert_int_equal(client_state(d.client), CLIENT_STOPPED);
-		assert_string_equal(client_reason(d.client), reason[i]);
-		assert_int_equal(client_cursor(d.client), 1);
+		assert_int_equal(delivery_state(d.client), DELIVERY_STOPPED);
+		assert_string_equal(delivery_reason(d.client), reason[i]);
+		assert_int_equal(delivery_cursor(d.client), 1);
 		engine_fixture_release(&d);
 	}
 }
@@ -558,8 +558,8 @@ static void new_epoch_resets_the_cursor_and_resends(void **state)
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
 	gateway_send_welcome(d, false, "epoch", 0);
-	assert_int_equal(client_state(d->client), CLIENT_CATCHUP);
-	assert_int_equal(client_cursor(d->client), 0);
+	assert_int_equal(delivery_state(d->client), DELIVERY_CATCHUP);
+	assert_int_equal(delivery_cursor(d->client), 0);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 1);
 }
@@ -570,13 +570,13 @@ static void close_acknowledges_stored_records(void **state)
 
 	device_go_live(d);
 	gateway_send_deliver(d, 1, 5);
-	client_close(d->client);
+	delivery_close(d->client);
 	device_expect(d, WIRE_RECV);
 	assert_int_equal(d->w.u[W_CURSOR], 1);
 	device_expect_nothing(d);
-	assert_true(client_wants_close(d->client));
-	client_on_closed(d->client, 0);
-	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
+	assert_true(delivery_wants_close(d->client));
+	delivery_on_closed(d->client, 0);
+	assert_int_equal(delivery_state(d->client), DELIVERY_STOPPED);
 }
 
 static void malformed_frame_causes_a_reconnect(void **state)
@@ -584,13 +584,14 @@ static void malformed_frame_causes_a_reconnect(void **state)
 	struct engine_fixture *d = *state;
 
 	device_go_live(d);
-	client_on_message(d->client, "\xff\x00", 2);
-	assert_true(client_wants_close(d->client));
-	client_on_closed(d->client, 0);
-	assert_int_equal(client_state(d->client), CLIENT_IDLE);
+	delivery_on_message(d->client, "\xff\x00", 2);
+	assert_true(delivery_wants_close(d->client));
+	delivery_on_closed(d->client, 0);
+	assert_int_equal(delivery_state(d->client), DELIVERY_IDLE);
 	device_go_live(d);
-	client_on_message(d->client, "\xa1\x00\x18\xc8", 4); /* unknown frame type 200 is ignored */
-	assert_false(client_wants_close(d->client));
+	delivery_on_message(d->client, "\xa1\x00\x18\xc8",
+			    4); /* unknown frame type 200 is ignored */
+	assert_false(delivery_wants_close(d->client));
 }
 
 /* ---- WebSocket transport -------------------------------------------------- */
@@ -635,7 +636,7 @@ static void upgrade_response_is_validated(void **state)
 
 		for (cut = 1; cut < 200; cut += 7) {
 			struct buf out = BUF_INIT;
-			struct client_upgrade u;
+			struct delivery_upgrade u;
 			struct err e;
 			int rv;
 
@@ -669,7 +670,7 @@ static void upgrade_response_is_validated(void **state)
 static void oversized_upgrade_header_is_rejected(void **state)
 {
 	struct buf out = BUF_INIT;
-	struct client_upgrade u;
+	struct delivery_upgrade u;
 	size_t used, n = 0;
 	int rv = 0;
 
@@ -730,17 +731,17 @@ static void byte_mode_uses_websocket_framing(void **state)
 	engine_fixture_init(&d, 3);
 	d.byte_mode = true;
 	device_open(&d);
-	assert_non_null(client_wants_dial(d.client));
-	client_on_connect(d.client);
-	client_output(d.client, &out);
+	assert_non_null(delivery_wants_dial(d.client));
+	delivery_on_connect(d.client);
+	delivery_output(d.client, &out);
 	key = memmem(out.data, out.len, "Sec-WebSocket-Key: ", 19);
 	assert_non_null(key);
 	ws_accept(key + 19, 24, accept);
 	snprintf(response, sizeof response, UPGRADE_RESPONSE, accept);
-	client_on_bytes(d.client, response, strlen(response));
-	assert_int_equal(client_state(d.client), CLIENT_HELLO);
+	delivery_on_bytes(d.client, response, strlen(response));
+	assert_int_equal(delivery_state(d.client), DELIVERY_HELLO);
 	buf_clear(&out);
-	client_output(d.client, &out);
+	delivery_output(d.client, &out);
 	ws_reader_init(&r, true, 1 << 17);
 	p = out.data;
 	n = out.len;
@@ -751,11 +752,11 @@ static void byte_mode_uses_websocket_framing(void **state)
 	/* The client acts on the code of the gateway's close frame and echoes it. */
 	buf_clear(&out);
 	ws_close_frame(&out, 4403, "removed", NULL);
-	client_on_bytes(d.client, out.data, out.len);
-	assert_string_equal(client_reason(d.client), "device-removed");
-	assert_true(client_wants_close(d.client));
+	delivery_on_bytes(d.client, out.data, out.len);
+	assert_string_equal(delivery_reason(d.client), "device-removed");
+	assert_true(delivery_wants_close(d.client));
 	buf_clear(&out);
-	client_output(d.client, &out);
+	delivery_output(d.client, &out);
 	p = out.data;
 	n = out.len;
 	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &reason), 1);
@@ -774,10 +775,10 @@ static void refused_hello_is_repeated_once_without_its_time(void **state)
 		device_connect(d);
 		device_expect(d, WIRE_HELLO);
 		assert_int_equal(wire_has(&d->w, W_TIME), i == 0);
-		client_on_closed(d->client, 4409);
+		delivery_on_closed(d->client, 4409);
 	}
-	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
-	assert_string_equal(client_reason(d->client), "elsewhere");
+	assert_int_equal(delivery_state(d->client), DELIVERY_STOPPED);
+	assert_string_equal(delivery_reason(d->client), "elsewhere");
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)

@@ -40,18 +40,18 @@ static void stored_values_that_no_frame_can_carry_are_rejected(void **state)
 {
 	static const struct client_store_ops ops = { .load = load_case };
 	struct client_store store = { .ops = &ops };
-	const struct client_config config = { .token = "t",
-					      .agent = "test",
-					      .store = &store,
-					      .message_mode = true,
-					      .clock = &clock_real };
+	const struct delivery_config config = { .token = "t",
+						.agent = "test",
+						.store = &store,
+						.message_mode = true,
+						.clock = &clock_real };
 
 	(void)state;
 	for (current = cases; current < cases + sizeof cases / sizeof cases[0]; current++) {
-		struct client *client = NULL;
+		struct delivery_engine *client = NULL;
 
-		assert_int_equal(client_open(&client, &config, NULL), current->want);
-		client_free(client);
+		assert_int_equal(delivery_open(&client, &config, NULL), current->want);
+		delivery_free(client);
 	}
 }
 

@@ -80,13 +80,13 @@ static void run_for(uint64_t ms)
 		uint64_t now_ms = l.d.now_us / 1000;
 		unsigned kept = 0;
 
-		if (client_wants_close(l.d.client))
+		if (delivery_wants_close(l.d.client))
 			device_disconnect(&l.d);
-		if (client_wants_dial(l.d.client)) {
+		if (delivery_wants_dial(l.d.client)) {
 			l.connections++;
 			l.uplink_free_ms = l.n_responses = 0;
 			l.dead = false;
-			client_on_connect(l.d.client);
+			delivery_on_connect(l.d.client);
 		}
 		transmit(now_ms);
 		for (unsigned i = 0; i < l.n_responses; i++)
@@ -96,8 +96,8 @@ static void run_for(uint64_t ms)
 				respond(&l.responses[i]);
 		l.n_responses = kept;
 		l.d.now_us += STEP_MS * 1000;
-		if (client_deadline_us(l.d.client) <= l.d.now_us)
-			client_tick(l.d.client);
+		if (delivery_deadline_us(l.d.client) <= l.d.now_us)
+			delivery_tick(l.d.client);
 	}
 }
 
@@ -129,7 +129,7 @@ static void send_large_message(void)
 
 static void expect_delivered(unsigned connections)
 {
-	assert_int_equal(client_outbox_len(l.d.client), 0);
+	assert_int_equal(delivery_outbox_len(l.d.client), 0);
 	assert_int_equal(l.connections, connections);
 }
 
@@ -149,12 +149,12 @@ static void unanswered_fetch_or_watch_replaces_the_connection(void **state)
 {
 	(void)state;
 	l.dead = true;
-	assert_int_equal(client_fetch(l.d.client, 0, 0, 1, NULL), 0);
+	assert_int_equal(delivery_fetch(l.d.client, 0, 0, 1, NULL), 0);
 	run_for(8500);
 	assert_int_equal(l.connections, 2);
 	run_for(15000);
 	l.dead = true;
-	client_watch(l.d.client, &(uint64_t){ BOB }, 1);
+	delivery_watch(l.d.client, &(uint64_t){ BOB }, 1);
 	run_for(8500);
 	assert_int_equal(l.connections, 3);
 }
@@ -163,7 +163,7 @@ static void unrelated_input_does_not_answer_a_request(void **state)
 {
 	(void)state;
 	l.dead = true;
-	client_check_connection(l.d.client);
+	delivery_check_connection(l.d.client);
 	run_for(100);
 	gateway_send_deliver(&l.d, 1, 1);
 	run_for(8500);
@@ -184,13 +184,13 @@ static void connection_that_dies_during_a_commit_is_replaced(void **state)
 static void wake_up_sends_one_ping_and_replaces_only_a_dead_connection(void **state)
 {
 	(void)state;
-	client_check_connection(l.d.client);
+	delivery_check_connection(l.d.client);
 	run_for(20000);
 	assert_int_equal(l.pings, 1);
 	assert_int_equal(l.connections, 1);
 	l.dead = true;
 	for (unsigned i = 0; i < 5; i++) {
-		client_check_connection(l.d.client);
+		delivery_check_connection(l.d.client);
 		run_for(1000);
 	}
 	run_for(1500);
@@ -252,41 +252,41 @@ static void long_round_trip_costs_at_most_one_connection(void **state)
 static void stalled_process_reads_its_input_before_giving_up(void **state)
 {
 	(void)state;
-	client_check_connection(l.d.client);
+	delivery_check_connection(l.d.client);
 	device_expect(&l.d, WIRE_PING);
 	device_advance_ms(&l.d, 30000);
-	assert_false(client_wants_close(l.d.client));
+	assert_false(delivery_wants_close(l.d.client));
 	device_advance_ms(&l.d, 30000);
-	assert_true(client_connection_is_dead(l.d.client));
+	assert_true(delivery_connection_is_dead(l.d.client));
 }
 
 static void late_request_is_repeated_once_if_that_is_safe(void **state)
 {
 	struct quipu_settings settings = { 0 };
 	struct quipu_op get = { 0 }, put = { 0 };
-	struct core_fixture f;
+	struct runtime_fixture f;
 	unsigned before;
 
 	(void)state;
-	core_fixture_init(&f, 1);
-	core_fixture_advance(&f, 10000); /* the messenger's request */
+	runtime_fixture_init(&f, 1);
+	runtime_fixture_advance(&f, 10000); /* the session manager's request */
 	assert_int_equal(f.requests, 2);
 	assert_int_equal(f.in_flight, 1);
 	before = f.discards;
 	assert_int_equal(quipu_get_settings(f.q, &settings, &get), QUIPU_OK);
-	core_fixture_advance(&f, 0);
-	core_fixture_advance(&f, 2900);
+	runtime_fixture_advance(&f, 0);
+	runtime_fixture_advance(&f, 2900);
 	assert_int_equal(f.requests, 3);
-	core_fixture_advance(&f, 200);
-	core_fixture_advance(&f, 6000);
+	runtime_fixture_advance(&f, 200);
+	runtime_fixture_advance(&f, 6000);
 	assert_int_equal(f.requests, 4);
 	assert_int_equal(f.discards, before + 1);
 	assert_int_equal(quipu_set_settings(f.q, &settings, &put), QUIPU_OK);
-	core_fixture_advance(&f, 0);
-	core_fixture_advance(&f, 6000);
+	runtime_fixture_advance(&f, 0);
+	runtime_fixture_advance(&f, 6000);
 	assert_int_equal(f.requests, 5);
 	assert_int_equal(f.discards, before + 2);
-	core_fixture_release(&f);
+	runtime_fixture_release(&f);
 }
 
 static void count_change(void *arg)

@@ -47,15 +47,15 @@ static void send_is_stored_before_transmission(void **state)
 	memcpy(mid, d->w.b[W_MID].p, 16);
 	/* Crash right after the transmission, losing all unsynced writes. */
 	device_crash(d, 0);
-	assert_int_equal(client_outbox_len(d->client), 1);
+	assert_int_equal(delivery_outbox_len(d->client), 1);
 	device_go_live(d);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 1);
 	assert_memory_equal(d->w.b[W_MID].p, mid, 16);
 	assert_memory_equal(d->w.b[W_BODY].p, "one", 3);
 	gateway_send_ack(d, 1, 10, true);
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_ACKED);
-	assert_int_equal(client_outbox_len(d->client), 0);
+	assert_int_equal(device_last(d, DELIVERY_EV_SETTLED)->outcome, CLIENT_ACKED);
+	assert_int_equal(delivery_outbox_len(d->client), 0);
 }
 
 static void sequence_numbers_are_not_reused_after_a_crash(void **state)
@@ -88,7 +88,7 @@ static void unacknowledged_send_is_retried_with_the_same_seq(void **state)
 	assert_int_equal(d->w.u[W_SEQ], 1);
 	assert_true(d->w.u[W_ID] != first_id);
 	/* On a connection that stays open, the send is repeated after a timeout. */
-	device_advance_ms(d, CLIENT_RESEND_MS - 1);
+	device_advance_ms(d, DELIVERY_RESEND_MS - 1);
 	device_expect_nothing(d);
 	device_advance_ms(d, 1);
 	device_expect(d, WIRE_SEND);
@@ -96,7 +96,7 @@ static void unacknowledged_send_is_retried_with_the_same_seq(void **state)
 	/* Both attempts are acknowledged, but the send is settled only once. */
 	gateway_send_ack(d, 1, 10, false);
 	gateway_send_ack(d, 1, 10, true);
-	assert_int_equal(device_count(d, CLIENT_EV_SETTLED), 1);
+	assert_int_equal(device_count(d, DELIVERY_EV_SETTLED), 1);
 }
 
 static void backlog_on_a_slow_link_is_transmitted_once(void **state)
@@ -109,7 +109,7 @@ static void backlog_on_a_slow_link_is_transmitted_once(void **state)
 		device_expect(d, WIRE_SEND);
 	}
 	for (uint64_t seq = 1; seq <= 8; seq++) {
-		device_advance_ms(d, CLIENT_RESEND_MS / 4);
+		device_advance_ms(d, DELIVERY_RESEND_MS / 4);
 		device_expect_nothing(d);
 		gateway_send_ack(d, seq, 10 + seq, false);
 	}
@@ -198,7 +198,7 @@ static void gap_error_delays_a_send_until_its_predecessor_settles(void **state)
 	gateway_send_error(d, &two, "gap", 409, 0);
 	gateway_send_error(d, &one, "unavailable", 503, 0);
 	device_expect_nothing(d);
-	device_advance_ms(d, CLIENT_RETRY_MIN_MS);
+	device_advance_ms(d, DELIVERY_RETRY_MIN_MS);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 1);
 	gateway_send_ack(d, 1, 10, false);
@@ -235,8 +235,8 @@ static void unknown_recipient_rejects_the_send_and_clears_after(void **state)
 	device_send(d, BOB, "2");
 	device_expect(d, WIRE_SEND);
 	gateway_send_error(d, &d->w, "unknown-recipient", 404, 0);
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REJECTED);
-	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "unknown-recipient");
+	assert_int_equal(device_last(d, DELIVERY_EV_SETTLED)->outcome, CLIENT_REJECTED);
+	assert_string_equal(device_last(d, DELIVERY_EV_SETTLED)->reason, "unknown-recipient");
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 2);
 	assert_int_equal(d->w.u[W_AFTER], 0);
@@ -273,7 +273,7 @@ static void rejected_send_is_replaced_by_a_void(void **state)
 	device_expect(d, WIRE_SEND);
 	memcpy(mid, d->w.b[W_MID].p, 16);
 	gateway_send_error(d, &d->w, "forbidden", 403, 0);
-	assert_int_equal(device_count(d, CLIENT_EV_SETTLED), 0);
+	assert_int_equal(device_count(d, DELIVERY_EV_SETTLED), 0);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 1);
 	assert_int_equal(d->w.u[W_CLASS], 0);
@@ -286,8 +286,8 @@ static void rejected_send_is_replaced_by_a_void(void **state)
 	assert_int_equal(d->w.u[W_CLASS], 0);
 	/* `dup` refers to the void sent before the crash. */
 	gateway_send_ack(d, 1, 10, true);
-	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "forbidden");
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REJECTED);
+	assert_string_equal(device_last(d, DELIVERY_EV_SETTLED)->reason, "forbidden");
+	assert_int_equal(device_last(d, DELIVERY_EV_SETTLED)->outcome, CLIENT_REJECTED);
 }
 
 /* The ordinary rate limit leads to a retry. The limit for non-contacts lasts until the recipient
@@ -311,7 +311,7 @@ static void non_contact_rate_limit_rejects_without_retry(void **state)
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_CLASS], 0);
 	gateway_send_ack(d, 1, 10, false);
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REJECTED);
+	assert_int_equal(device_last(d, DELIVERY_EV_SETTLED)->outcome, CLIENT_REJECTED);
 }
 
 static void seq_conflict_stops_the_client(void **state)
@@ -322,16 +322,16 @@ static void seq_conflict_stops_the_client(void **state)
 	device_send(d, BOB, "1");
 	device_expect(d, WIRE_SEND);
 	gateway_send_error(d, &d->w, "seq-conflict", 409, 0);
-	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
-	assert_string_equal(client_reason(d->client), "rollback");
-	assert_int_equal(client_outbox_len(d->client), 1);
-	assert_true(client_wants_close(d->client));
+	assert_int_equal(delivery_state(d->client), DELIVERY_STOPPED);
+	assert_string_equal(delivery_reason(d->client), "rollback");
+	assert_int_equal(delivery_outbox_len(d->client), 1);
+	assert_true(delivery_wants_close(d->client));
 }
 
 static void overload_errors_cause_exponential_backoff(void **state)
 {
 	struct engine_fixture *d = *state;
-	uint64_t max = CLIENT_RETRY_MIN_MS, start, delay_ms;
+	uint64_t max = DELIVERY_RETRY_MIN_MS, start, delay_ms;
 	unsigned i;
 
 	device_go_live(d);
@@ -341,35 +341,35 @@ static void overload_errors_cause_exponential_backoff(void **state)
 		gateway_send_error(d, &d->w, i % 2 ? "busy" : "rate", i % 2 ? 503 : 429, 0);
 		start = d->now_us;
 		while (!device_next_frame(d)) {
-			assert_true(client_deadline_us(d->client) > d->now_us);
-			d->now_us = client_deadline_us(d->client);
-			client_tick(d->client);
+			assert_true(delivery_deadline_us(d->client) > d->now_us);
+			d->now_us = delivery_deadline_us(d->client);
+			delivery_tick(d->client);
 		}
 		assert_int_equal(d->w.u[W_T], WIRE_SEND);
 		delay_ms = (d->now_us - start) / 1000;
 		assert_in_range(delay_ms, max / 2, max);
-		max = max * 2 < CLIENT_RETRY_MAX_MS ? max * 2 : CLIENT_RETRY_MAX_MS;
+		max = max * 2 < DELIVERY_RETRY_MAX_MS ? max * 2 : DELIVERY_RETRY_MAX_MS;
 	}
-	assert_int_equal(device_count(d, CLIENT_EV_SETTLED), 0);
+	assert_int_equal(device_count(d, DELIVERY_EV_SETTLED), 0);
 }
 
 static void full_outbox_and_invalid_drafts_return_errors(void **state)
 {
 	struct engine_fixture *d = *state;
 	static uint8_t big[CLIENT_BODY_MAX + 1];
-	struct client_draft draft = { .to = BOB, .cls = 1 };
+	struct delivery_draft draft = { .to = BOB, .cls = 1 };
 	uint64_t seq;
 	unsigned i;
 
-	for (i = 0; i < CLIENT_OUTBOX_MAX; i++)
-		assert_int_equal(client_send(d->client, &draft, &seq, NULL), 0);
-	assert_int_equal(client_send(d->client, &draft, &seq, NULL), ERR_FULL);
+	for (i = 0; i < DELIVERY_OUTBOX_MAX; i++)
+		assert_int_equal(delivery_send(d->client, &draft, &seq, NULL), 0);
+	assert_int_equal(delivery_send(d->client, &draft, &seq, NULL), ERR_FULL);
 	draft.body = big;
 	draft.body_len = sizeof big;
-	assert_int_equal(client_send(d->client, &draft, &seq, NULL), ERR_TOO_LARGE);
+	assert_int_equal(delivery_send(d->client, &draft, &seq, NULL), ERR_TOO_LARGE);
 	draft.body_len = 1;
 	draft.to = 0;
-	assert_int_equal(client_send(d->client, &draft, &seq, NULL), ERR_INVALID);
+	assert_int_equal(delivery_send(d->client, &draft, &seq, NULL), ERR_INVALID);
 }
 
 static void presence_and_watch_list_are_sent_in_each_session(void **state)
@@ -381,9 +381,9 @@ static void presence_and_watch_list_are_sent_in_each_session(void **state)
 	struct wire w;
 	int i;
 
-	client_watch(d->client, both, 2);
-	client_set_foreground(d->client, true);
-	client_signal(d->client, BOB, "typing", 8); /* dropped, because the client is offline */
+	delivery_watch(d->client, both, 2);
+	delivery_set_foreground(d->client, true);
+	delivery_signal(d->client, BOB, "typing", 8); /* dropped, because the client is offline */
 	for (i = 0; i < 2; i++) {
 		device_go_live(d);
 		device_expect(d, WIRE_PRESENCE);
@@ -396,11 +396,11 @@ static void presence_and_watch_list_are_sent_in_each_session(void **state)
 		device_expect_nothing(d);
 		device_disconnect(d);
 	}
-	client_set_foreground(d->client, false);
+	delivery_set_foreground(d->client, false);
 	device_go_live(d);
 	device_expect(d, WIRE_WATCH);
-	client_signal(d->client, EVE, "typing", 8);
-	client_signal(d->client, BOB, "typing", 8);
+	delivery_signal(d->client, EVE, "typing", 8);
+	delivery_signal(d->client, BOB, "typing", 8);
 	device_expect(d, WIRE_SIGNAL);
 	assert_int_equal(d->w.u[W_TO], BOB);
 	assert_int_equal(d->w.u[W_TTL], 8);
@@ -410,7 +410,7 @@ static void presence_and_watch_list_are_sent_in_each_session(void **state)
 	wire_set(&w, W_PRESENCE, 1);
 	wire_set(&w, W_FROM, BOB);
 	gateway_send_frame(d, &w);
-	assert_int_equal(device_count(d, CLIENT_EV_EPHEMERAL), 1);
+	assert_int_equal(device_count(d, DELIVERY_EV_EPHEMERAL), 1);
 }
 
 static unsigned count_frames(struct engine_fixture *d)
@@ -481,9 +481,9 @@ static void blocked_destinations_do_not_delay_another(void **state)
 			device_send(d, BOB, "x");
 		/* The clock does not advance, so no timer can be needed. */
 		assert_int_equal(serve_only_bob(d, "mailbox-full"), 500);
-		assert_string_equal(client_waiting(d->client, 100), "mailbox-full");
-		assert_string_equal(client_waiting(d->client, BOB), "");
-		assert_int_equal(client_outbox_unblocked(d->client), 0);
+		assert_string_equal(delivery_waiting(d->client, 100), "mailbox-full");
+		assert_string_equal(delivery_waiting(d->client, BOB), "");
+		assert_int_equal(delivery_outbox_unblocked(d->client), 0);
 		restart_with_detection(d);
 	}
 }
@@ -498,31 +498,31 @@ static void unanswered_sends_delay_another_destination_only_until_they_are_overd
 	serve_only_bob(d, NULL);
 	for (unsigned i = 0; i < 100; i++)
 		device_send(d, BOB, "x");
-	assert_true(client_deadline_us(d->client) <= d->now_us + CLIENT_OVERDUE_MS * 1000);
-	device_advance_ms(d, CLIENT_OVERDUE_MS);
+	assert_true(delivery_deadline_us(d->client) <= d->now_us + DELIVERY_OVERDUE_MS * 1000);
+	device_advance_ms(d, DELIVERY_OVERDUE_MS);
 	assert_int_equal(serve_only_bob(d, NULL), 100);
 }
 
 static void unanswered_automatic_messages_do_not_delay_the_user(void **state)
 {
 	struct engine_fixture *d = *state;
-	struct client_draft receipt = { .cls = CLASS_RECEIPT, .automatic = true };
+	struct delivery_draft receipt = { .cls = CLASS_RECEIPT, .automatic = true };
 	uint64_t id;
 
 	restart_with_detection(d);
 	for (receipt.to = 100; receipt.to < 300; receipt.to++)
-		assert_int_equal(client_send(d->client, &receipt, &id, NULL), 0);
+		assert_int_equal(delivery_send(d->client, &receipt, &id, NULL), 0);
 	/* After the first round the probe is due too. */
 	for (unsigned round = 0; round < 2; round++) {
 		for (unsigned i = 0; i < 3; i++) {
 			serve_only_bob(d, NULL);
-			device_advance_ms(d, CLIENT_OVERDUE_MS);
+			device_advance_ms(d, DELIVERY_OVERDUE_MS);
 		}
 		receipt.to = BOB;
-		assert_int_equal(client_send(d->client, &receipt, &id, NULL), 0);
+		assert_int_equal(delivery_send(d->client, &receipt, &id, NULL), 0);
 		device_send(d, BOB, "x");
 		assert_int_equal(serve_only_bob(d, NULL), 2);
-		client_close(d->client);
+		delivery_close(d->client);
 		restart_with_detection(d);
 	}
 }
@@ -546,8 +546,8 @@ static void oldest_lane_is_given_up_when_none_is_free(void **state)
 			rejected = &d->events[i];
 	assert_non_null(rejected);
 	assert_string_equal(rejected->reason, "too-many-waiting");
-	assert_int_equal(client_backlog(d->client, 10000), 0);
-	assert_int_equal(client_outbox_len(d->client), SEND_LANES - 1);
+	assert_int_equal(delivery_backlog(d->client, 10000), 0);
+	assert_int_equal(delivery_outbox_len(d->client), SEND_LANES - 1);
 }
 
 static void blocked_destination_is_retried_less_often_as_its_wait_grows(void **state)
@@ -564,33 +564,33 @@ static void blocked_destination_is_retried_less_often_as_its_wait_grows(void **s
 		attempts += second >= 3600 && d->request_ids[1] != before;
 		device_advance_ms(d, 1000);
 	}
-	assert_in_range(attempts, 3600000 / CLIENT_BLOCKED_RETRY_MS - 1,
-			2 * 3600000 / CLIENT_BLOCKED_RETRY_MS);
-	assert_int_equal(device_count(d, CLIENT_EV_WAITING), 1);
+	assert_in_range(attempts, 3600000 / DELIVERY_BLOCKED_RETRY_MS - 1,
+			2 * 3600000 / DELIVERY_BLOCKED_RETRY_MS);
+	assert_int_equal(device_count(d, DELIVERY_EV_WAITING), 1);
 }
 
 static void automatic_messages_expire_and_are_limited_per_destination(void **state)
 {
 	struct engine_fixture *d = *state;
-	struct client_draft receipt = {
+	struct delivery_draft receipt = {
 		.to = EVE, .cls = CLASS_RECEIPT, .ttl = 5, .automatic = true
 	};
 	unsigned n = 0;
 	uint64_t id;
 
 	device_go_live(d);
-	while (client_send(d->client, &receipt, &id, NULL) == 0)
+	while (delivery_send(d->client, &receipt, &id, NULL) == 0)
 		n++;
 	assert_in_range(n, 100, 1000);
 	device_send(d, EVE, "from the user");
 	receipt.to = BOB;
-	assert_int_equal(client_send(d->client, &receipt, &id, NULL), 0);
+	assert_int_equal(delivery_send(d->client, &receipt, &id, NULL), 0);
 	assert_int_equal(serve_only_bob(d, "mailbox-full"), 1);
-	assert_int_equal(client_backlog(d->client, EVE), n + 1);
+	assert_int_equal(delivery_backlog(d->client, EVE), n + 1);
 	device_advance_ms(d, 6000);
 	serve_only_bob(d, "mailbox-full");
-	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "expired");
-	assert_int_equal(client_backlog(d->client, EVE), 1);
+	assert_string_equal(device_last(d, DELIVERY_EV_SETTLED)->reason, "expired");
+	assert_int_equal(delivery_backlog(d->client, EVE), 1);
 }
 
 /* ---- cancelling -------------------------------------------------------------------------- */
@@ -599,8 +599,8 @@ static void cancelled_message_that_was_never_transmitted_is_not_sent(void **stat
 {
 	struct engine_fixture *d = *state;
 
-	client_cancel(d->client, BOB, device_send(d, BOB, "secret"));
-	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "cancelled");
+	delivery_cancel(d->client, BOB, device_send(d, BOB, "secret"));
+	assert_string_equal(device_last(d, DELIVERY_EV_SETTLED)->reason, "cancelled");
 	device_go_live(d);
 	device_expect_nothing(d);
 }
@@ -613,14 +613,14 @@ static void cancelled_message_that_was_transmitted_is_replaced_by_a_void(void **
 	device_go_live(d);
 	id = device_send(d, EVE, "secret");
 	serve_only_bob(d, "mailbox-full");
-	client_cancel(d->client, EVE, id);
-	assert_int_equal(device_count(d, CLIENT_EV_SETTLED), 0);
+	delivery_cancel(d->client, EVE, id);
+	assert_int_equal(device_count(d, DELIVERY_EV_SETTLED), 0);
 	/* The void does not wait for the backoff. */
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_CLASS], CLASS_VOID);
 	gateway_send_ack(d, 1, 10, false);
-	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "cancelled");
-	assert_string_equal(client_waiting(d->client, EVE), "");
+	assert_string_equal(device_last(d, DELIVERY_EV_SETTLED)->reason, "cancelled");
+	assert_string_equal(delivery_waiting(d->client, EVE), "");
 }
 
 static void cancelled_message_that_the_server_had_stored_is_acknowledged(void **state)
@@ -633,7 +633,7 @@ static void cancelled_message_that_the_server_had_stored_is_acknowledged(void **
 	id = device_send(d, BOB, "1");
 	device_expect(d, WIRE_SEND);
 	memcpy(mid, d->w.b[W_MID].p, 16);
-	client_cancel(d->client, BOB, id);
+	delivery_cancel(d->client, BOB, id);
 	device_expect(d, WIRE_SEND);
 	gateway_send_error(d, &d->w, "seq-conflict", 409, 0);
 	/* The message is repeated for its own copy. If that fails, a void obtains the ack. */
@@ -644,7 +644,7 @@ static void cancelled_message_that_the_server_had_stored_is_acknowledged(void **
 	assert_int_equal(d->w.u[W_CLASS], CLASS_VOID);
 	assert_memory_equal(d->w.b[W_MID].p, mid, 16);
 	gateway_send_ack(d, 1, 10, true);
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_ACKED);
+	assert_int_equal(device_last(d, DELIVERY_EV_SETTLED)->outcome, CLIENT_ACKED);
 }
 
 /* ---- a store that was restored from an older copy ---------------------------------------- */
@@ -669,7 +669,7 @@ static void messages_after_a_close_wait_for_a_probe(void **state)
 	struct engine_fixture *d = *state;
 
 	restart_with_detection(d);
-	client_close(d->client);
+	delivery_close(d->client);
 	restart_with_detection(d);
 	device_send(d, BOB, "x");
 	device_send(d, EVE, "x");
@@ -679,12 +679,12 @@ static void messages_after_a_close_wait_for_a_probe(void **state)
 		assert_int_equal(d->w.u[W_TO], DEVICE_ACCOUNT);
 		assert_int_equal(d->w.u[W_CLASS], CLASS_VOID);
 		gateway_send_error(d, &d->w, attempt ? "settled" : "seq-conflict", 409, 0);
-		assert_string_equal(client_reason(d->client), "rollback");
+		assert_string_equal(delivery_reason(d->client), "rollback");
 	}
 	restart_with_detection(d);
 	assert_int_equal(count_frames(d), 1);
 	gateway_send_ack(d, 1, 1, false);
-	assert_int_equal(device_count(d, CLIENT_EV_SETTLED), 0);
+	assert_int_equal(device_count(d, DELIVERY_EV_SETTLED), 0);
 	assert_int_equal(count_frames(d), 2);
 	/* A crash causes no probe, because a copy of the running device would not expect one. */
 	restart_with_detection(d);

@@ -63,10 +63,10 @@ static void messages_round_trip(void **state)
 
 	init_devices(suites, suites);
 	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, E2EE_START_MS),
-			 SESSIONS_NONE);
+			 SESSION_NONE);
 	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
 	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, E2EE_START_MS),
-			 SESSIONS_READY);
+			 SESSION_READY);
 	m[0] = encrypt_to(&ann, &bob, "one");
 	m[1] = encrypt_to(&ann, &bob, "two");
 	assert_int_equal(m[0].kind, E2EE_KEY_EXCHANGE);
@@ -291,7 +291,7 @@ static void suite_downgrade_is_rejected(void **state)
 	/* A suite 1 session is not used for sending once the peer lists suite 2. */
 	bob.peer.suites = SUITES_ALL;
 	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, E2EE_START_MS),
-			 SESSIONS_NONE);
+			 SESSION_NONE);
 	release_devices();
 	init_devices(1u << SUITE_CLASSIC, 1u << SUITE_CLASSIC);
 	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
@@ -369,7 +369,7 @@ static void identity_must_match_the_device_list(void **state)
 	/* A session is no longer used for sending once the peer's identity key changes. */
 	ann.peer.ik[0] ^= 1;
 	assert_int_equal(session_set_status(&bob.sessions[0], &bob.self, &ann.peer, E2EE_START_MS),
-			 SESSIONS_NONE);
+			 SESSION_NONE);
 	release_devices();
 }
 
@@ -384,18 +384,18 @@ static void sessions_expire_by_age_and_message_count(void **state)
 #define STATUS_AT(now) session_set_status(s, &ann.self, &bob.peer, now)
 	init_devices(SUITES_ALL, SUITES_ALL);
 	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
-	assert_int_equal(STATUS_AT(E2EE_START_MS + month), SESSIONS_READY);
+	assert_int_equal(STATUS_AT(E2EE_START_MS + month), SESSION_READY);
 	assert_int_equal(STATUS_AT(E2EE_START_MS + month + 1),
-			 SESSIONS_NONE); /* Bob never replied */
+			 SESSION_NONE); /* Bob never replied */
 	m = encrypt_to(&ann, &bob, "x");
 	assert_decrypts(&bob, &ann, &m, "x");
 	m = encrypt_to(&bob, &ann, "y");
 	assert_decrypts(&ann, &bob, &m, "y");
-	assert_int_equal(STATUS_AT(E2EE_START_MS + month), SESSIONS_READY);
-	assert_int_equal(STATUS_AT(E2EE_START_MS + month + 1), SESSIONS_STALE);
-	assert_int_equal(STATUS_AT(E2EE_START_MS - month), SESSIONS_READY); /* a clock set back */
-	s->list[0]->sent = SESSIONS_RENEW_MESSAGES;
-	assert_int_equal(STATUS_AT(E2EE_START_MS), SESSIONS_STALE);
+	assert_int_equal(STATUS_AT(E2EE_START_MS + month), SESSION_READY);
+	assert_int_equal(STATUS_AT(E2EE_START_MS + month + 1), SESSION_STALE);
+	assert_int_equal(STATUS_AT(E2EE_START_MS - month), SESSION_READY); /* a clock set back */
+	s->list[0]->sent = SESSION_RENEW_MESSAGES;
+	assert_int_equal(STATUS_AT(E2EE_START_MS), SESSION_STALE);
 #undef STATUS_AT
 	release_devices();
 }
@@ -409,17 +409,17 @@ static void archived_sessions_are_limited(void **state)
 	(void)state;
 	establish_session();
 	old = encrypt_to(&bob, &ann, "first session");
-	for (i = 0; i < SESSIONS_ARCHIVED; i++) {
+	for (i = 0; i < SESSION_ARCHIVED; i++) {
 		assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
 		m = encrypt_to(&ann, &bob, "new session");
 		assert_decrypts(&bob, &ann, &m, "new session");
 	}
-	assert_int_equal(ann.sessions[1].n, 1 + SESSIONS_ARCHIVED);
+	assert_int_equal(ann.sessions[1].n, 1 + SESSION_ARCHIVED);
 	assert_decrypts(&ann, &bob, &old, "first session");
 	m = encrypt_to(&bob, &ann, "last session"); /* makes the last session active again */
 	assert_decrypts(&ann, &bob, &m, "last session");
 	old = encrypt_to(&bob, &ann, "too late");
-	for (i = 0; i < 1 + SESSIONS_ARCHIVED; i++)
+	for (i = 0; i < 1 + SESSION_ARCHIVED; i++)
 		assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
 	assert_rejected(&ann, &bob, &old, ERR_CHECKSUM);
 	sent_envelope_release(&old);
@@ -434,10 +434,10 @@ static void one_way_traffic_triggers_a_heartbeat(void **state)
 
 	(void)state;
 	establish_session();
-	for (i = 0; i < 3 * SESSIONS_HEARTBEAT; i++) {
+	for (i = 0; i < 3 * SESSION_HEARTBEAT; i++) {
 		m = encrypt_to(&ann, &bob, "one-way");
 		o = assert_decrypts(&bob, &ann, &m, "one-way");
-		assert_int_equal(o.heartbeat, i == SESSIONS_HEARTBEAT);
+		assert_int_equal(o.heartbeat, i == SESSION_HEARTBEAT);
 		heartbeats += o.heartbeat;
 	}
 	assert_int_equal(heartbeats, 1);

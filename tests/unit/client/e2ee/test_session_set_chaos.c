@@ -60,7 +60,7 @@ static void send_message(unsigned from, const char *text)
 		enum session_set_status status = session_set_status(s, &p->self, &to[i]->peer,
 								    p->now_ms);
 
-		if (status != SESSIONS_READY || rand_below(&rng, 100) == 0) {
+		if (status != SESSION_READY || rand_below(&rng, 100) == 0) {
 			if (e2ee_device_prekeys_low(to[i])) /* the server would send prekeys-low */
 				e2ee_device_refill_prekeys(to[i]);
 			assert_int_equal(e2ee_device_start_session(p, to[i], &e), 0);

@@ -18,9 +18,9 @@ enum { BOB = 0x103 }; /* account of device 3; the tests modify the conversation 
 
 static int setup(void **state)
 {
-	struct messenger_fixture *f = calloc(1, sizeof *f);
+	struct sessions_fixture *f = calloc(1, sizeof *f);
 
-	messenger_fixture_init(f, 4, 3);
+	sessions_fixture_init(f, 4, 3);
 	fixture_advance_ms(f, 1000);
 	fixture_link_device(f, 1, 0);
 	fixture_advance_ms(f, 10000);
@@ -30,7 +30,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-	messenger_fixture_release(*state);
+	sessions_fixture_release(*state);
 	free(*state);
 	return 0;
 }
@@ -40,16 +40,16 @@ static struct span bob_conversation_key(uint8_t key[8])
 	return crdt_conversation_key(key, BOB);
 }
 
-static void apply_change(struct messenger_fixture *f, unsigned i, struct crdt *change)
+static void apply_change(struct sessions_fixture *f, unsigned i, struct crdt *change)
 {
 	struct err e;
 
-	if (account_state_update(f->devices[i].messenger, change, &e))
+	if (account_state_update(f->devices[i].sessions, change, &e))
 		fail_msg("%s", e.msg);
 	crdt_release(change);
 }
 
-static void set_value(struct messenger_fixture *f, unsigned i, enum crdt_table table,
+static void set_value(struct sessions_fixture *f, unsigned i, enum crdt_table table,
 		      const char *value)
 {
 	struct crdt c;
@@ -60,7 +60,7 @@ static void set_value(struct messenger_fixture *f, unsigned i, enum crdt_table t
 	apply_change(f, i, &c);
 }
 
-static void set_label(struct messenger_fixture *f, unsigned i, const char *text, bool on)
+static void set_label(struct sessions_fixture *f, unsigned i, const char *text, bool on)
 {
 	struct span key = span_text(text);
 	struct crdt c;
@@ -69,29 +69,29 @@ static void set_label(struct messenger_fixture *f, unsigned i, const char *text,
 	if (on)
 		crdt_add(&c, CRDT_LABEL, key);
 	else
-		crdt_remove(&c, CRDT_LABEL, key, account_state_get(f->devices[i].messenger));
+		crdt_remove(&c, CRDT_LABEL, key, account_state_get(f->devices[i].sessions));
 	apply_change(f, i, &c);
 }
 
 /* Returns the value on device i, or "-" if there is none. */
-static const char *get_value(struct messenger_fixture *f, unsigned i, enum crdt_table table)
+static const char *get_value(struct sessions_fixture *f, unsigned i, enum crdt_table table)
 {
 	static char text[32];
 	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(account_state_get(f->devices[i].messenger),
-						   table, bob_conversation_key(key));
+	const struct crdt_entry *entry = crdt_find(account_state_get(f->devices[i].sessions), table,
+						   bob_conversation_key(key));
 
 	snprintf(text, sizeof text, "%.*s", entry ? (int)entry->value.n : 1,
 		 entry ? (const char *)entry->value.p : "-");
 	return text;
 }
 
-static void assert_same_state(struct messenger_fixture *f, unsigned a, unsigned b)
+static void assert_same_state(struct sessions_fixture *f, unsigned a, unsigned b)
 {
 	struct buf x = BUF_INIT, y = BUF_INIT;
 
-	crdt_encode(account_state_get(f->devices[a].messenger), &x);
-	crdt_encode(account_state_get(f->devices[b].messenger), &y);
+	crdt_encode(account_state_get(f->devices[a].sessions), &x);
+	crdt_encode(account_state_get(f->devices[b].sessions), &y);
 	assert_int_equal(x.len, y.len);
 	assert_memory_equal(x.data, y.data, x.len);
 	buf_release(&x);
@@ -100,7 +100,7 @@ static void assert_same_state(struct messenger_fixture *f, unsigned a, unsigned 
 
 static void offline_changes_converge(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	f->devices[0].offline = f->devices[1].offline = true;
 	fixture_run(f);
@@ -120,12 +120,12 @@ static void offline_changes_converge(void **state)
 	/* The write that reached the server last wins. */
 	assert_string_equal(get_value(f, 0, CRDT_MUTE), "second");
 	assert_string_equal(get_value(f, 1, CRDT_PIN), "1");
-	assert_true(crdt_has(account_state_get(f->devices[0].messenger), CRDT_LABEL,
-			     span_text("work")));
+	assert_true(
+		crdt_has(account_state_get(f->devices[0].sessions), CRDT_LABEL, span_text("work")));
 	set_label(f, 0, "work", false);
 	fixture_run(f);
-	assert_false(crdt_has(account_state_get(f->devices[1].messenger), CRDT_LABEL,
-			      span_text("work")));
+	assert_false(
+		crdt_has(account_state_get(f->devices[1].sessions), CRDT_LABEL, span_text("work")));
 	assert_null(memmem(f->traffic.data, f->traffic.len, "second", 6));
 	assert_int_equal(f->devices[0].rejected + f->devices[1].rejected, 0);
 }
@@ -134,7 +134,7 @@ static void offline_changes_converge(void **state)
  * device that is linked later imports that write from a snapshot and can overwrite it. */
 static void single_device_state_is_local_until_a_device_is_linked(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct buf snapshot = BUF_INIT;
 	bool more = true;
 
@@ -142,7 +142,7 @@ static void single_device_state_is_local_until_a_device_is_linked(void **state)
 	set_value(f, 2, CRDT_MUTE, "z");
 	set_value(f, 2, CRDT_MUTE, "a");
 	assert_string_equal(get_value(f, 2, CRDT_MUTE), "a");
-	assert_int_equal(client_outbox_len(f->devices[2].client), 0);
+	assert_int_equal(delivery_outbox_len(f->devices[2].client), 0);
 	assert_int_equal(f->devices[2].mem.store.ops->sync(&f->devices[2].mem.store, NULL), 0);
 	fixture_crash_device(f, 2, 0);
 	assert_string_equal(get_value(f, 2, CRDT_MUTE), "a");
@@ -150,17 +150,17 @@ static void single_device_state_is_local_until_a_device_is_linked(void **state)
 	fixture_advance_ms(f, 120000);
 	fixture_link_device(f, 3, 2);
 	fixture_advance_ms(f, 10000);
-	account_state_export_snapshot(f->devices[2].messenger, &snapshot);
-	assert_int_equal(account_state_merge_snapshot(f->devices[0].messenger, snapshot.data,
+	account_state_export_snapshot(f->devices[2].sessions, &snapshot);
+	assert_int_equal(account_state_merge_snapshot(f->devices[0].sessions, snapshot.data,
 						      snapshot.len, &more, NULL),
 			 ERR_CHECKSUM);
-	assert_true(account_state_snapshot_due(f->devices[3].messenger));
-	assert_int_equal(account_state_merge_snapshot(f->devices[3].messenger, snapshot.data,
+	assert_true(account_state_snapshot_due(f->devices[3].sessions));
+	assert_int_equal(account_state_merge_snapshot(f->devices[3].sessions, snapshot.data,
 						      snapshot.len, &more, NULL),
 			 0);
 	assert_false(more);
-	account_state_snapshot_checked(f->devices[3].messenger);
-	assert_false(account_state_snapshot_due(f->devices[3].messenger));
+	account_state_snapshot_checked(f->devices[3].sessions);
+	assert_false(account_state_snapshot_due(f->devices[3].sessions));
 	buf_release(&snapshot);
 	assert_string_equal(get_value(f, 3, CRDT_MUTE), "a");
 	set_value(f, 3, CRDT_MUTE, "b");
@@ -173,7 +173,7 @@ static void single_device_state_is_local_until_a_device_is_linked(void **state)
  * the store could not be opened after a crash. */
 static void large_document_is_written_atomically(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct client_store *store = &f->devices[2].mem.store;
 	char text[CRDT_KEY_MAX + 1];
 	struct crdt c;
@@ -192,12 +192,12 @@ static void large_document_is_written_atomically(void **state)
 		text[0] = (char)('a' + survive);
 		set_value(f, 2, CRDT_MUTE, text);
 		fixture_crash_device(f, 2, survive);
-		assert_int_equal(account_state_get(f->devices[2].messenger)->n,
+		assert_int_equal(account_state_get(f->devices[2].sessions)->n,
 				 2500 + (survive > 0));
 	}
 }
 
-static void random_change(struct messenger_fixture *f, unsigned i, struct rand *rng)
+static void random_change(struct sessions_fixture *f, unsigned i, struct rand *rng)
 {
 	char text[2] = { (char)('a' + rand_below(rng, 3)), 0 };
 	uint8_t key[8];
@@ -220,7 +220,7 @@ static void random_change(struct messenger_fixture *f, unsigned i, struct rand *
 
 static void state_converges_despite_crashes_and_lost_acks(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct rand rng;
 	unsigned i, round;
 
@@ -239,49 +239,49 @@ static void state_converges_despite_crashes_and_lost_acks(void **state)
 	f->drop_acks = 0;
 	f->devices[0].offline = f->devices[1].offline = false;
 	fixture_advance_ms(f, 300000);
-	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
-	assert_int_equal(client_outbox_len(f->devices[1].client), 0);
+	assert_int_equal(delivery_outbox_len(f->devices[0].client), 0);
+	assert_int_equal(delivery_outbox_len(f->devices[1].client), 0);
 	assert_same_state(f, 0, 1);
-	assert_int_not_equal(account_state_get(f->devices[0].messenger)->n, 0);
+	assert_int_not_equal(account_state_get(f->devices[0].sessions)->n, 0);
 }
 
 static void a_snapshot_cannot_exhaust_the_clock(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct buf snapshot = BUF_INIT;
 	bool more;
 
-	client_advance_clock(f->devices[2].client, (1ull << 53) - 1000);
+	delivery_advance_clock(f->devices[2].client, (1ull << 53) - 1000);
 	set_value(f, 2, CRDT_MUTE, "forged");
-	account_state_export_snapshot(f->devices[2].messenger, &snapshot);
+	account_state_export_snapshot(f->devices[2].sessions, &snapshot);
 	fixture_link_device(f, 3, 2);
-	assert_int_equal(account_state_merge_snapshot(f->devices[3].messenger, snapshot.data,
+	assert_int_equal(account_state_merge_snapshot(f->devices[3].sessions, snapshot.data,
 						      snapshot.len, &more, NULL),
 			 0);
 	assert_string_equal(get_value(f, 3, CRDT_MUTE), "forged");
-	assert_true(client_lamport(f->devices[3].client) < 1ull << 52);
+	assert_true(delivery_lamport(f->devices[3].client) < 1ull << 52);
 	buf_release(&snapshot);
 }
 
-static void set_timer(struct messenger_fixture *f, unsigned from, unsigned to, uint32_t seconds)
+static void set_timer(struct sessions_fixture *f, unsigned from, unsigned to, uint32_t seconds)
 {
 	struct content c = { .kind = CONTENT_TIMER, .timer_s = seconds };
 	uint64_t seq;
 
-	assert_int_equal(account_state_send_timer(f->devices[from].messenger,
-						  f->devices[to].account, &c, &seq, NULL),
+	assert_int_equal(account_state_send_timer(f->devices[from].sessions, f->devices[to].account,
+						  &c, &seq, NULL),
 			 0);
 }
 
-static uint32_t get_timer(struct messenger_fixture *f, unsigned i, unsigned peer)
+static uint32_t get_timer(struct sessions_fixture *f, unsigned i, unsigned peer)
 {
-	return account_state_timer(account_state_get(f->devices[i].messenger),
+	return account_state_timer(account_state_get(f->devices[i].sessions),
 				   f->devices[peer].account);
 }
 
 static void all_devices_agree_on_the_timer(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	set_timer(f, 0, 3, 60);
 	assert_int_equal(get_timer(f, 0, 3), 60);
@@ -301,7 +301,7 @@ static void all_devices_agree_on_the_timer(void **state)
  * cannot parse again, or its store could not be opened after a restart. */
 static void zero_lamport_timestamp_leaves_the_store_readable(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	unsigned i;
 
 	f->lamport = UINT64_MAX;

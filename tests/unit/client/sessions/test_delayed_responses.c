@@ -1,6 +1,6 @@
-/* Tests the messenger when WebSocket traffic overtakes an HTTP response. The response then
- * describes an earlier state of the server, and answers a request that the messenger chose in an
- * earlier state of its own. */
+/* Tests the session manager when WebSocket traffic overtakes an HTTP response. The response then
+ * describes an earlier state of the server, and answers a request that the session manager chose in
+ * an earlier state of its own. */
 #include "client/sessions/groups.h"
 #include "tests/lib/sessions_fixture.h"
 
@@ -19,9 +19,9 @@ enum { ALICE, BOB, CAROL, DAVE, ERIN, FRANK };
 
 static int setup(void **state)
 {
-	struct messenger_fixture *f = calloc(1, sizeof *f);
+	struct sessions_fixture *f = calloc(1, sizeof *f);
 
-	messenger_fixture_init(f, FIXTURE_DEVICES_MAX, 1);
+	sessions_fixture_init(f, FIXTURE_DEVICES_MAX, 1);
 	fixture_advance_ms(f, 1000);
 	*state = f;
 	return 0;
@@ -29,20 +29,20 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-	messenger_fixture_release(*state);
+	sessions_fixture_release(*state);
 	free(*state);
 	return 0;
 }
 
 /* Lets the server handle the device's next request, and keeps the response in transit. */
-static void delay_response(struct messenger_fixture *f, unsigned device)
+static void delay_response(struct sessions_fixture *f, unsigned device)
 {
 	f->devices[device].delay_responses = true;
 	fixture_run(f);
 	assert_true(f->devices[device].response.in_transit);
 }
 
-static void end_delay(struct messenger_fixture *f, unsigned device)
+static void end_delay(struct sessions_fixture *f, unsigned device)
 {
 	f->devices[device].delay_responses = false;
 	fixture_run(f);
@@ -50,26 +50,26 @@ static void end_delay(struct messenger_fixture *f, unsigned device)
 
 /* The mock server has no key log, so Alice fetches device lists without proofs. Bob's tree head
  * makes her ask for proofs again, but the response in transit is still one without a proof. */
-static void check_gossip_during_lookup(struct messenger_fixture *f, unsigned looked_up)
+static void check_gossip_during_lookup(struct sessions_fixture *f, unsigned looked_up)
 {
 	struct test_device *alice = &f->devices[ALICE];
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hi"), .head_size = 1 };
-	struct messenger_contact_info info;
+	struct sessions_contact_info info;
 	uint64_t seq;
 
 	fixture_send_text(f, ALICE, BOB, "hello");
 	fixture_run(f);
-	messenger_lookup(alice->messenger, f->devices[looked_up].account);
+	sessions_lookup(alice->sessions, f->devices[looked_up].account);
 	delay_response(f, ALICE);
-	assert_int_equal(
-		messenger_send(f->devices[BOB].messenger, alice->account, &c, 0, &seq, NULL), 0);
+	assert_int_equal(sessions_send(f->devices[BOB].sessions, alice->account, &c, 0, &seq, NULL),
+			 0);
 	fixture_run(f);
 	end_delay(f, ALICE);
 	assert_int_equal(alice->alarms, 1);
 	assert_non_null(strstr(alice->alarm, "this contact sees a key log"));
-	messenger_get_contact(alice->messenger, f->devices[looked_up].account, &info);
+	sessions_get_contact(alice->sessions, f->devices[looked_up].account, &info);
 	assert_true(info.known && !info.unproven);
-	messenger_get_contact(alice->messenger, f->devices[BOB].account, &info);
+	sessions_get_contact(alice->sessions, f->devices[BOB].account, &info);
 	assert_true(info.unproven);
 }
 
@@ -85,9 +85,9 @@ static void gossip_during_other_lookup_does_not_blame_that_account(void **state)
 
 static void device_linked_during_a_lookup_is_readable(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
-	messenger_lookup(f->devices[ALICE].messenger, f->devices[BOB].account);
+	sessions_lookup(f->devices[ALICE].sessions, f->devices[BOB].account);
 	delay_response(f, ALICE);
 	fixture_link_device(f, CAROL, BOB);
 	fixture_send_text(f, CAROL, ALICE, "from the new device");
@@ -98,28 +98,28 @@ static void device_linked_during_a_lookup_is_readable(void **state)
 
 static void group_change_by_a_device_linked_during_a_lookup_is_valid(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
 
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
 	fixture_run(f);
-	messenger_lookup(alice->messenger, f->devices[BOB].account);
+	sessions_lookup(alice->sessions, f->devices[BOB].account);
 	delay_response(f, ALICE);
 	fixture_link_device(f, CAROL, BOB);
 	fixture_change_group(f, CAROL, GROUP, GROUPCHANGE_ADD, 1 << DAVE);
 	fixture_run(f);
 	end_delay(f, ALICE);
 	assert_int_equal(alice->alarms, 0);
-	assert_int_equal(messenger_group_state(alice->messenger, GROUP)->n, 3);
+	assert_int_equal(sessions_group_state(alice->sessions, GROUP)->n, 3);
 }
 
 /* Bob's message makes the first lookup outdated, and his new device the second. */
 static void device_linked_during_a_repeated_lookup_is_valid(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
 
-	messenger_lookup(alice->messenger, f->devices[BOB].account);
+	sessions_lookup(alice->sessions, f->devices[BOB].account);
 	delay_response(f, ALICE);
 	fixture_send_text(f, BOB, ALICE, "one");
 	fixture_run(f);
@@ -131,13 +131,13 @@ static void device_linked_during_a_repeated_lookup_is_valid(void **state)
 	end_delay(f, ALICE);
 	assert_string_equal(received_text(alice), "one\ntwo\n");
 	assert_int_equal(alice->alarms, 0);
-	assert_non_null(messenger_group_state(alice->messenger, GROUP));
+	assert_non_null(sessions_group_state(alice->sessions, GROUP));
 }
 
 /* A sender can trigger lookups continuously, with messages from an unlisted device. */
 static void continuous_lookups_do_not_block_sending(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
 	unsigned i;
 
@@ -145,7 +145,7 @@ static void continuous_lookups_do_not_block_sending(void **state)
 	fixture_send_text(f, ALICE, CAROL, "to Carol");
 	delay_response(f, ALICE);
 	for (i = 0; i < 20; i++) {
-		messenger_lookup(alice->messenger, f->devices[BOB].account);
+		sessions_lookup(alice->sessions, f->devices[BOB].account);
 		fixture_deliver_response(f, ALICE);
 	}
 	assert_string_equal(received_text(&f->devices[BOB]), "to Bob\n");
@@ -155,15 +155,15 @@ static void continuous_lookups_do_not_block_sending(void **state)
 /* Each response is overtaken by a notice that is empty, or names a signer with unknown keys. */
 static void continuous_group_notices_do_not_block_sending(void **state)
 {
-	struct messenger_fixture *f = *state;
-	struct messenger *alice = f->devices[ALICE].messenger;
+	struct sessions_fixture *f = *state;
+	struct session_manager *alice = f->devices[ALICE].sessions;
 	struct buf notice = BUF_INIT;
 	struct groupchange c;
 	unsigned i;
 
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
 	fixture_run(f);
-	messenger_on_group_notice(alice, GROUP, NULL, 0);
+	sessions_on_group_notice(alice, GROUP, NULL, 0);
 	fixture_send_group_text(f, ALICE, GROUP, "hello");
 	delay_response(f, ALICE);
 	for (i = 0; i < 4 * GROUP_HINTS_MAX; i++) {
@@ -171,7 +171,7 @@ static void continuous_group_notices_do_not_block_sending(void **state)
 		groupchange_sign(&c, &alice->self.ik, NULL);
 		buf_clear(&notice);
 		groupchange_encode(&notice, &c);
-		messenger_on_group_notice(alice, GROUP, notice.data, i % 2 ? notice.len : 0);
+		sessions_on_group_notice(alice, GROUP, notice.data, i % 2 ? notice.len : 0);
 		fixture_deliver_response(f, ALICE);
 	}
 	buf_release(&notice);
@@ -185,65 +185,65 @@ static void continuous_group_notices_do_not_block_sending(void **state)
 
 static void message_that_claims_a_future_epoch_causes_few_fetches(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
 	unsigned fetches = 0, i;
 
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
 	fixture_run(f);
 	/* The server accepts Bob's message for an epoch that has no change. */
-	f->group_state.epoch = groups_find(f->devices[BOB].messenger, GROUP)->state.epoch = 9;
+	f->group_state.epoch = groups_find(f->devices[BOB].sessions, GROUP)->state.epoch = 9;
 	fixture_send_group_text(f, BOB, GROUP, "from the future");
 	alice->delay_responses = true;
 	fixture_run(f);
 	for (i = 0; i < 100; i++) {
-		for (unsigned k = 0; k < MESSENGER_REQUESTS_MAX; k++)
-			fetches += alice->messenger->requests[k].call == CALL_GET_GROUP_CHANGES;
+		for (unsigned k = 0; k < SESSIONS_REQUESTS_MAX; k++)
+			fetches += alice->sessions->requests[k].call == CALL_GET_GROUP_CHANGES;
 		fixture_deliver_response(f, ALICE);
 		fixture_advance_ms(f, 1000);
 	}
 	assert_in_range(fetches, 1, 5);
 	assert_string_equal(received_text(alice), "?\n");
-	assert_int_equal(messenger_pending_count(alice->messenger), 0);
+	assert_int_equal(sessions_pending_count(alice->sessions), 0);
 }
 
 static void group_notice_survives_a_crash_before_the_fetch(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	f->devices[ALICE].delay_responses = true;
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
 	fixture_advance_ms(f, 1000);
 	fixture_advance_ms(f, 1000);
-	assert_null(messenger_group_state(f->devices[ALICE].messenger, GROUP));
+	assert_null(sessions_group_state(f->devices[ALICE].sessions, GROUP));
 	f->devices[ALICE].response.in_transit = f->devices[ALICE].delay_responses = false;
 	fixture_crash_device(f, ALICE, SIZE_MAX);
 	fixture_advance_ms(f, 1000);
-	assert_non_null(messenger_group_state(f->devices[ALICE].messenger, GROUP));
+	assert_non_null(sessions_group_state(f->devices[ALICE].sessions, GROUP));
 }
 
 static void prekeys_used_up_during_a_count_are_replaced(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct prekey_pool *pool = &f->prekey_pools[ALICE];
 
-	messenger_refresh(f->devices[ALICE].messenger);
+	sessions_refresh(f->devices[ALICE].sessions);
 	delay_response(f, ALICE);
 	pool->next_one_time = pool->keys.n_one_time;
-	messenger_refresh(f->devices[ALICE].messenger);
+	sessions_refresh(f->devices[ALICE].sessions);
 	end_delay(f, ALICE);
 	assert_true(pool->keys.n_one_time > pool->next_one_time);
 }
 
-static void request_session_reset(struct messenger_fixture *f, unsigned of)
+static void request_session_reset(struct sessions_fixture *f, unsigned of)
 {
-	messenger_renew_session(f->devices[ALICE].messenger, f->devices[of].account,
-				f->devices[of].device);
+	sessions_renew_session(f->devices[ALICE].sessions, f->devices[of].account,
+			       f->devices[of].device);
 }
 
 static void session_reset_during_a_prekey_claim_is_performed(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	unsigned claims;
 
 	fixture_link_device(f, CAROL, BOB);
@@ -257,16 +257,16 @@ static void session_reset_during_a_prekey_claim_is_performed(void **state)
 	end_delay(f, ALICE);
 	assert_true(f->prekey_claims >= claims + 2);
 	assert_int_equal(
-		contacts_find(f->devices[ALICE].messenger, f->devices[BOB].account)->renew_mask, 0);
+		contacts_find(f->devices[ALICE].sessions, f->devices[BOB].account)->renew_mask, 0);
 }
 
-static void check_readded_member_can_send(struct messenger_fixture *f, bool delay)
+static void check_readded_member_can_send(struct sessions_fixture *f, bool delay)
 {
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << CAROL);
 	fixture_run(f);
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_REMOVE, 1 << ALICE);
 	fixture_run(f);
-	messenger_on_group_notice(f->devices[ALICE].messenger, GROUP, NULL, 0);
+	sessions_on_group_notice(f->devices[ALICE].sessions, GROUP, NULL, 0);
 	f->devices[ALICE].delay_responses = delay;
 	fixture_run(f);
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_ADD, 1 << ALICE);
@@ -290,7 +290,7 @@ static void member_added_again_after_a_404_can_send(void **state)
 /* The response in transit is a 404, because Alice was not a member yet. */
 static void member_added_during_a_fetch_loads_the_group(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << CAROL);
 	fixture_run(f);
@@ -299,7 +299,7 @@ static void member_added_during_a_fetch_loads_the_group(void **state)
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_ADD, 1 << ALICE);
 	fixture_run(f);
 	end_delay(f, ALICE);
-	assert_non_null(messenger_group_state(f->devices[ALICE].messenger, GROUP));
+	assert_non_null(sessions_group_state(f->devices[ALICE].sessions, GROUP));
 	assert_string_equal(received_text(&f->devices[BOB]), "hello\n");
 }
 
@@ -307,18 +307,18 @@ static void member_added_during_a_fetch_loads_the_group(void **state)
  * she does not have the device list of its author. */
 static void change_announced_during_a_fetch_is_fetched(void **state)
 {
-	struct messenger_fixture *f = *state;
-	struct messenger *alice = f->devices[ALICE].messenger;
+	struct sessions_fixture *f = *state;
+	struct session_manager *alice = f->devices[ALICE].sessions;
 
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << CAROL);
 	fixture_run(f);
-	messenger_on_group_notice(alice, GROUP, NULL, 0);
+	sessions_on_group_notice(alice, GROUP, NULL, 0);
 	delay_response(f, ALICE);
 	fixture_change_group(f, CAROL, GROUP, GROUPCHANGE_LEAVE, 0);
 	fixture_run(f);
 	assert_int_equal(f->group_state.n, 2);
 	end_delay(f, ALICE);
-	assert_int_equal(messenger_group_state(alice, GROUP)->n, 2);
+	assert_int_equal(sessions_group_state(alice, GROUP)->n, 2);
 }
 
 /* ---- random schedules -------------------------------------------------------------------- */
@@ -329,7 +329,7 @@ static void change_announced_during_a_fetch_is_fetched(void **state)
 /* Alice, Bob and Carol are in a group, which Dave enters and leaves. The last two devices are
  * linked to Alice's or Bob's account at some point. */
 struct schedule {
-	struct messenger_fixture *f;
+	struct sessions_fixture *f;
 	struct rand rand;
 	unsigned next_link;
 	unsigned n_sent;
@@ -352,7 +352,7 @@ static void send_next_text(struct schedule *s, unsigned from, unsigned to, bool 
 
 static void link_next_device(struct schedule *s, unsigned primary)
 {
-	struct messenger_fixture *f = s->f;
+	struct sessions_fixture *f = s->f;
 	unsigned i;
 
 	end_delay(f, primary);
@@ -360,12 +360,12 @@ static void link_next_device(struct schedule *s, unsigned primary)
 	/* The real server announces the new device list to the account's devices. */
 	for (i = 0; i < s->next_link; i++)
 		if (f->devices[i].account == f->devices[primary].account)
-			messenger_refresh(f->devices[i].messenger);
+			sessions_refresh(f->devices[i].sessions);
 }
 
 static void run_random_step(struct schedule *s)
 {
-	struct messenger_fixture *f = s->f;
+	struct sessions_fixture *f = s->f;
 	unsigned action = (unsigned)rand_below(&s->rand, 12);
 	unsigned other = (unsigned)rand_below(&s->rand, 3);
 	unsigned i = (unsigned)rand_below(&s->rand, s->next_link - 1);
@@ -382,14 +382,14 @@ static void run_random_step(struct schedule *s)
 	else if (action == 9 && s->next_link < f->n)
 		link_next_device(s, other & 1);
 	else if (action == 10 && p->account == f->devices[ALICE].account &&
-		 !groups_find_or_add(p->messenger, GROUP)->pending)
+		 !groups_find_or_add(p->sessions, GROUP)->pending)
 		fixture_change_group(f, i, GROUP,
 				     groupstate_role(&f->group_state, f->devices[DAVE].account) ?
 					     GROUPCHANGE_REMOVE :
 					     GROUPCHANGE_ADD,
 				     1 << DAVE);
 	else
-		messenger_lookup(p->messenger, f->devices[other].account);
+		sessions_lookup(p->sessions, f->devices[other].account);
 	fixture_advance_ms(f, 20);
 }
 
@@ -399,10 +399,10 @@ static void check_device(const struct schedule *s, unsigned i, unsigned seed)
 	/* A linked device is delivered earlier group messages, whose keys may be gone. */
 	unsigned unreadable = p->unreadable - (i >= ERIN ? p->keys_missed : 0), k;
 
-	if (p->alarms || unreadable || p->rejected || messenger_pending_count(p->messenger))
+	if (p->alarms || unreadable || p->rejected || sessions_pending_count(p->sessions))
 		fail_msg("seed %u, device %u: %u alarms, %u unreadable, %u rejected, %zu pending",
 			 seed, i, p->alarms, unreadable, p->rejected,
-			 messenger_pending_count(p->messenger));
+			 sessions_pending_count(p->sessions));
 	for (k = 0; k < s->n_sent; k++) {
 		const char *found;
 		char text[16];
@@ -417,14 +417,14 @@ static void check_device(const struct schedule *s, unsigned i, unsigned seed)
 
 static void random_delays_cause_no_loss_and_no_alarms(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	unsigned seed, i;
 
 	for (seed = 1; seed <= SEEDS; seed++) {
 		struct schedule s = { .f = f, .next_link = ERIN };
 
-		messenger_fixture_release(f);
-		messenger_fixture_init(f, FIXTURE_DEVICES_MAX, seed);
+		sessions_fixture_release(f);
+		sessions_fixture_init(f, FIXTURE_DEVICES_MAX, seed);
 		rand_seeded(&s.rand, seed);
 		fixture_advance_ms(f, 1000);
 		fixture_change_group(f, ALICE, GROUP, GROUPCHANGE_CREATE, 1 << BOB | 1 << CAROL);

@@ -17,7 +17,7 @@ enum { ALICE, OWNER, ADMIN, INTRUDER, MEMBER, NEWCOMER };
 #define GROUP (1ull << 63 | 77)
 
 struct attack {
-	struct messenger_fixture f;
+	struct sessions_fixture f;
 	struct buf last;    /* the change that was appended last */
 	struct buf genuine; /* an earlier change, signed by the owner */
 };
@@ -51,7 +51,7 @@ static void append_change(struct attack *a, enum groupchange_action action, unsi
 
 static const struct sign_key *key_of(const struct attack *a, unsigned device)
 {
-	return &a->f.devices[device].messenger->self.ik;
+	return &a->f.devices[device].sessions->self.ik;
 }
 
 static void forge_addition(struct attack *a, unsigned targets)
@@ -61,29 +61,29 @@ static void forge_addition(struct attack *a, unsigned targets)
 
 static void notify_alice(struct attack *a, const struct buf *change)
 {
-	messenger_on_group_notice(a->f.devices[ALICE].messenger, GROUP, change->data, change->len);
+	sessions_on_group_notice(a->f.devices[ALICE].sessions, GROUP, change->data, change->len);
 }
 
-static const struct messenger_group *alices_group(const struct attack *a)
+static const struct sessions_group *alices_group(const struct attack *a)
 {
-	return groups_find(a->f.devices[ALICE].messenger, GROUP);
+	return groups_find(a->f.devices[ALICE].sessions, GROUP);
 }
 
 static int setup(void **state)
 {
 	struct attack *a = calloc(1, sizeof *a);
-	struct messenger_fixture *f = &a->f;
-	struct messenger_group_request promotion = { .action = GROUPCHANGE_ROLE,
-						     .accounts = &f->devices[ADMIN].account,
-						     .n = 1,
-						     .role = GROUP_ROLE_ADMIN };
+	struct sessions_fixture *f = &a->f;
+	struct sessions_group_request promotion = { .action = GROUPCHANGE_ROLE,
+						    .accounts = &f->devices[ADMIN].account,
+						    .n = 1,
+						    .role = GROUP_ROLE_ADMIN };
 
-	messenger_fixture_init(f, FIXTURE_DEVICES_MAX, 1);
+	sessions_fixture_init(f, FIXTURE_DEVICES_MAX, 1);
 	fixture_advance_ms(f, 1000);
 	fixture_change_group(f, OWNER, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << ADMIN);
 	fixture_run(f);
-	assert_int_equal(
-		messenger_group_change(f->devices[OWNER].messenger, GROUP, &promotion, NULL), 0);
+	assert_int_equal(sessions_group_change(f->devices[OWNER].sessions, GROUP, &promotion, NULL),
+			 0);
 	fixture_run(f);
 	f->devices[OWNER].offline = f->devices[ADMIN].offline = true;
 	f->devices[INTRUDER].offline = true;
@@ -96,7 +96,7 @@ static int teardown(void **state)
 {
 	struct attack *a = *state;
 
-	messenger_fixture_release(&a->f);
+	sessions_fixture_release(&a->f);
 	buf_release(&a->last);
 	buf_release(&a->genuine);
 	free(a);
@@ -265,10 +265,10 @@ static void new_member_accepts_a_history_continued_by_later_members(void **state
 
 	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, ADMIN), 1 << MEMBER);
 	append_change(a, GROUPCHANGE_ADD, MEMBER, key_of(a, MEMBER), 1 << NEWCOMER);
-	messenger_on_group_notice(newcomer->messenger, GROUP, a->last.data, a->last.len);
+	sessions_on_group_notice(newcomer->sessions, GROUP, a->last.data, a->last.len);
 	fixture_run(&a->f);
 	assert_int_equal(newcomer->alarms, 0);
-	assert_int_equal(messenger_group_state(newcomer->messenger, GROUP)->epoch,
+	assert_int_equal(sessions_group_state(newcomer->sessions, GROUP)->epoch,
 			 a->f.group_state.epoch);
 }
 
@@ -279,7 +279,7 @@ static void check_first_read_rejects_forgery(struct attack *a)
 
 	forge_addition(a, 1 << INTRUDER);
 	append_change(a, GROUPCHANGE_TIMER, INTRUDER, key_of(a, INTRUDER), 0);
-	messenger_on_group_notice(newcomer->messenger, GROUP, a->last.data, a->last.len);
+	sessions_on_group_notice(newcomer->sessions, GROUP, a->last.data, a->last.len);
 	fixture_run(&a->f);
 	fixture_send_group_text(&a->f, NEWCOMER, GROUP, "secret");
 	fixture_advance_ms(&a->f, 60000);
@@ -299,14 +299,14 @@ static void claiming_that_the_adder_was_erased_does_not_help(void **state)
 	check_first_read_rejects_forgery(*state);
 }
 
-static enum messenger_group_status confirm_to_alice(struct attack *a, unsigned member)
+static enum sessions_group_status confirm_to_alice(struct attack *a, unsigned member)
 {
-	struct messenger *m = a->f.devices[ALICE].messenger;
+	struct session_manager *m = a->f.devices[ALICE].sessions;
 
-	messenger_group_confirm(m, GROUP, a->f.devices[member].account, a->f.group_state.epoch,
-				a->f.group_state.hash);
+	sessions_group_confirm(m, GROUP, a->f.devices[member].account, a->f.group_state.epoch,
+			       a->f.group_state.hash);
 	fixture_run(&a->f);
-	return messenger_group_status(m, GROUP);
+	return sessions_group_status(m, GROUP);
 }
 
 static void only_an_earlier_member_confirms_by_message(void **state)
@@ -316,11 +316,11 @@ static void only_an_earlier_member_confirms_by_message(void **state)
 	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, ADMIN), 1 << MEMBER);
 	notify_alice(a, &a->last);
 	fixture_run(&a->f);
-	assert_int_equal(confirm_to_alice(a, MEMBER), MESSENGER_GROUP_REJECTED);
+	assert_int_equal(confirm_to_alice(a, MEMBER), SESSIONS_GROUP_REJECTED);
 	a->f.group_state.hash[0] ^= 1;
-	assert_int_equal(confirm_to_alice(a, OWNER), MESSENGER_GROUP_REJECTED);
+	assert_int_equal(confirm_to_alice(a, OWNER), SESSIONS_GROUP_REJECTED);
 	a->f.group_state.hash[0] ^= 1;
-	assert_int_equal(confirm_to_alice(a, OWNER), MESSENGER_GROUP_CURRENT);
+	assert_int_equal(confirm_to_alice(a, OWNER), SESSIONS_GROUP_CURRENT);
 	alice_sends(a);
 	assert_non_null(key_dist_find(&alices_group(a)->sender_key, a->f.devices[MEMBER].account));
 }

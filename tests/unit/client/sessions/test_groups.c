@@ -19,9 +19,9 @@ static const uint64_t group = 1ull << 63 | 77;
 /* Device 0 creates a group with the accounts of devices 1 and 2. Device 3 is not a member. */
 static int setup(void **state)
 {
-	struct messenger_fixture *f = calloc(1, sizeof *f);
+	struct sessions_fixture *f = calloc(1, sizeof *f);
 
-	messenger_fixture_init(f, 4, 1);
+	sessions_fixture_init(f, 4, 1);
 	fixture_advance_ms(f, 1000);
 	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
 	fixture_run(f);
@@ -31,45 +31,45 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-	messenger_fixture_release(*state);
+	sessions_fixture_release(*state);
 	free(*state);
 	return 0;
 }
 
-static const struct groupstate *group_state_on(struct messenger_fixture *f, unsigned i)
+static const struct groupstate *group_state_on(struct sessions_fixture *f, unsigned i)
 {
-	return messenger_group_state(f->devices[i].messenger, group);
+	return sessions_group_state(f->devices[i].sessions, group);
 }
 
 /* Requests a change and waits for the result. Returns "" on success, else the rejection reason. */
-static const char *request_change(struct messenger_fixture *f, unsigned actor,
-				  const struct messenger_group_request *request)
+static const char *request_change(struct sessions_fixture *f, unsigned actor,
+				  const struct sessions_group_request *request)
 {
 	struct test_device *p = &f->devices[actor];
 	unsigned before = p->group_changes_done, i;
 
 	p->group_reject_reason[0] = 0;
-	assert_int_equal(messenger_group_change(p->messenger, group, request, NULL), 0);
+	assert_int_equal(sessions_group_change(p->sessions, group, request, NULL), 0);
 	for (i = 0; i < 4 && p->group_changes_done == before && !p->group_reject_reason[0]; i++)
 		fixture_advance_ms(f, 3000);
 	assert_int_equal(p->group_changes_done - before, !p->group_reject_reason[0]);
 	return p->group_reject_reason;
 }
 
-static const char *set_role(struct messenger_fixture *f, unsigned actor, unsigned to,
+static const char *set_role(struct sessions_fixture *f, unsigned actor, unsigned to,
 			    enum group_member_role role)
 {
-	const struct messenger_group_request request = { .action = GROUPCHANGE_ROLE,
-							 .n = 1,
-							 .role = role,
-							 .accounts = &f->devices[to].account };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_ROLE,
+							.n = 1,
+							.role = role,
+							.accounts = &f->devices[to].account };
 
 	return request_change(f, actor, &request);
 }
 
 static void role_changes_require_a_higher_role(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	const uint64_t *account[] = { &f->devices[0].account, &f->devices[1].account,
 				      &f->devices[2].account };
 	unsigned i;
@@ -94,7 +94,7 @@ static void role_changes_require_a_higher_role(void **state)
 /* The removed member must first fetch the signer's keys, and can then no longer fetch changes. */
 static void removal_by_an_unknown_signer_is_applied(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
 	fixture_change_group(f, 1, group, GROUPCHANGE_REMOVE, 1 << 2);
@@ -105,19 +105,19 @@ static void removal_by_an_unknown_signer_is_applied(void **state)
 
 static void concurrent_rule_changes_both_apply(void **state)
 {
-	struct messenger_group_request request = { .action = GROUPCHANGE_RULES,
-						   .number = GROUPRULES_SEND,
-						   .preserve_rules = GROUPRULES_ALL &
-								     ~GROUPRULES_SEND };
-	struct messenger_fixture *f = *state;
+	struct sessions_group_request request = { .action = GROUPCHANGE_RULES,
+						  .number = GROUPRULES_SEND,
+						  .preserve_rules = GROUPRULES_ALL &
+								    ~GROUPRULES_SEND };
+	struct sessions_fixture *f = *state;
 
 	assert_string_equal(request_change(f, 1, &request), "role");
 	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
-	assert_int_equal(messenger_group_change(f->devices[0].messenger, group, &request, NULL), 0);
-	request = (struct messenger_group_request){ .action = GROUPCHANGE_RULES,
-						    .number = GROUPRULES_ADD,
-						    .preserve_rules = GROUPRULES_ALL &
-								      ~GROUPRULES_ADD };
+	assert_int_equal(sessions_group_change(f->devices[0].sessions, group, &request, NULL), 0);
+	request = (struct sessions_group_request){ .action = GROUPCHANGE_RULES,
+						   .number = GROUPRULES_ADD,
+						   .preserve_rules = GROUPRULES_ALL &
+								     ~GROUPRULES_ADD };
 	assert_string_equal(request_change(f, 1, &request), "");
 	assert_int_equal(group_state_on(f, 2)->rules, GROUPRULES_SEND | GROUPRULES_ADD);
 	fixture_send_group_text(f, 2, group, "may I?");
@@ -134,10 +134,10 @@ static void title_is_encrypted_and_verifiable(void **state)
 {
 	static const uint8_t key[PRIM_KEY] = { 1 };
 	const struct span k = span_of(key, sizeof key), text = span_text("the secret place");
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	const struct groupstate *s;
 	struct buf b = BUF_INIT;
-	struct messenger_group_request request = { .action = GROUPCHANGE_TITLE };
+	struct sessions_group_request request = { .action = GROUPCHANGE_TITLE };
 
 	title_encrypt(key, group, text, NULL, &b);
 	request.data = span_of(b.data, b.len);
@@ -150,7 +150,7 @@ static void title_is_encrypted_and_verifiable(void **state)
 	assert_false(title_matches(s->title, s->title_len, &k, group, span_text("the secret plac"),
 				   NULL));
 	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
-	request = (struct messenger_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
+	request = (struct sessions_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
 	assert_string_equal(request_change(f, 2, &request), "");
 	assert_int_equal(group_state_on(f, 1)->timer, 3600);
 }
@@ -158,10 +158,10 @@ static void title_is_encrypted_and_verifiable(void **state)
 /* The client receives the notification of its own change, but not the HTTP response. */
 static void change_is_applied_once_when_the_response_is_lost(void **state)
 {
-	struct messenger_fixture *f = *state;
-	struct messenger_group_request request = { .action = GROUPCHANGE_ADD,
-						   .n = 1,
-						   .accounts = &f->devices[3].account };
+	struct sessions_fixture *f = *state;
+	struct sessions_group_request request = { .action = GROUPCHANGE_ADD,
+						  .n = 1,
+						  .accounts = &f->devices[3].account };
 
 	f->drop_change_responses = 1;
 	assert_string_equal(request_change(f, 0, &request), "");
@@ -169,7 +169,7 @@ static void change_is_applied_once_when_the_response_is_lost(void **state)
 	f->drop_change_responses = 2;
 	assert_string_equal(request_change(f, 0, &request), "");
 	assert_int_equal(group_state_on(f, 1)->epoch, 3);
-	request = (struct messenger_group_request){ .action = GROUPCHANGE_LEAVE };
+	request = (struct sessions_group_request){ .action = GROUPCHANGE_LEAVE };
 	f->drop_change_responses = 1;
 	assert_string_equal(request_change(f, 2, &request), "");
 	assert_int_equal(group_state_on(f, 1)->n, 2);
@@ -180,38 +180,38 @@ static void change_is_applied_once_when_the_response_is_lost(void **state)
 static void history_from_a_group_member_is_rejected(void **state)
 {
 	struct content c = { .kind = CONTENT_HISTORY, .data = span_text("forged old history") };
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	uint64_t seq;
 
 	fixture_send_group_text(f, 1, group, "hello");
 	fixture_run(f);
-	assert_int_equal(messenger_send(f->devices[1].messenger, group, &c, 0, &seq, NULL), 0);
+	assert_int_equal(sessions_send(f->devices[1].sessions, group, &c, 0, &seq, NULL), 0);
 	fixture_run(f);
-	assert_int_equal(client_outbox_len(f->devices[1].client), 0);
-	assert_int_equal(messenger_counts(f->devices[0].messenger)->invalid, 1);
-	assert_int_equal(messenger_counts(f->devices[2].messenger)->invalid, 1);
+	assert_int_equal(delivery_outbox_len(f->devices[1].client), 0);
+	assert_int_equal(sessions_counts(f->devices[0].sessions)->invalid, 1);
+	assert_int_equal(sessions_counts(f->devices[2].sessions)->invalid, 1);
 }
 
 /* Sends a chat message whose content is not valid CBOR, as a faulty client would. */
 static void send_malformed(struct test_device *from, uint64_t to)
 {
-	struct client_draft d = { .to = to, .cls = CLASS_MESSAGE, .encrypted = true };
+	struct delivery_draft d = { .to = to, .cls = CLASS_MESSAGE, .encrypted = true };
 	struct buf stored = BUF_INIT;
 	uint8_t mid[16];
 	uint64_t seq;
 
 	rand_fill(&from->rand, mid, sizeof mid);
-	messenger_encrypt_stored(from->messenger, mid, "caf\xe9", 4, &stored);
+	sessions_encrypt_stored(from->sessions, mid, "caf\xe9", 4, &stored);
 	d.mid = mid;
 	d.body = stored.data;
 	d.body_len = stored.len;
-	assert_int_equal(client_send(from->client, &d, &seq, NULL), 0);
+	assert_int_equal(delivery_send(from->client, &d, &seq, NULL), 0);
 	buf_release(&stored);
 }
 
 static void malformed_chat_message_is_delivered_as_such(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	send_malformed(&f->devices[1], group);
 	send_malformed(&f->devices[1], f->devices[0].account);
@@ -222,31 +222,30 @@ static void malformed_chat_message_is_delivered_as_such(void **state)
 
 /* ---- invitations ------------------------------------------------------------- */
 
-static const char *invite(struct messenger_fixture *f, unsigned actor, struct invitation *out)
+static const char *invite(struct sessions_fixture *f, unsigned actor, struct invitation *out)
 {
 	static uint8_t next;
 	struct invitation fresh = { .seed = { ++next } };
-	const struct messenger_group_request request = { .action = GROUPCHANGE_INVITE,
-							 .invite = &fresh,
-							 .only_if_absent = true };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_INVITE,
+							.invite = &fresh,
+							.only_if_absent = true };
 	const char *problem = request_change(f, actor, &request);
 
-	assert_int_equal(messenger_group_invite(f->devices[actor].messenger, group, out),
-			 !*problem);
+	assert_int_equal(sessions_group_invite(f->devices[actor].sessions, group, out), !*problem);
 	return problem;
 }
 
-static const char *join(struct messenger_fixture *f, unsigned actor, const struct invitation *i)
+static const char *join(struct sessions_fixture *f, unsigned actor, const struct invitation *i)
 {
-	const struct messenger_group_request request = { .action = GROUPCHANGE_JOIN, .invite = i };
+	const struct sessions_group_request request = { .action = GROUPCHANGE_JOIN, .invite = i };
 
 	return request_change(f, actor, &request);
 }
 
 static void invite_link_works_until_revoked(void **state)
 {
-	const struct messenger_group_request revoke_link = { .action = GROUPCHANGE_INVITE };
-	struct messenger_fixture *f = *state;
+	const struct sessions_group_request revoke_link = { .action = GROUPCHANGE_INVITE };
+	struct sessions_fixture *f = *state;
 	struct invitation i, other;
 
 	assert_string_equal(invite(f, 1, &i), "role");
@@ -255,7 +254,7 @@ static void invite_link_works_until_revoked(void **state)
 	assert_string_equal(invite(f, 0, &other), ""); /* returns the existing invitation */
 	assert_memory_equal(&other, &i, sizeof i);
 	fixture_crash_device(f, 0, SIZE_MAX); /* the invitation survives a restart */
-	assert_true(messenger_group_invite(f->devices[0].messenger, group, &other));
+	assert_true(sessions_group_invite(f->devices[0].sessions, group, &other));
 	assert_memory_equal(&other, &i, sizeof i);
 	/* The invitation remains valid after other group changes. */
 	fixture_send_group_text(f, 1, group, "before");
@@ -272,7 +271,7 @@ static void invite_link_works_until_revoked(void **state)
 	assert_string_equal(received_text(&f->devices[3]), "welcome\n");
 	assert_non_null(strstr(received_text(&f->devices[1]), "here I am\n"));
 	assert_string_equal(request_change(f, 1, &revoke_link), "");
-	assert_false(messenger_group_invite(f->devices[0].messenger, group, &other));
+	assert_false(sessions_group_invite(f->devices[0].sessions, group, &other));
 	fixture_change_group(f, 3, group, GROUPCHANGE_LEAVE, 0);
 	fixture_run(f);
 	assert_string_equal(join(f, 3, &i), "link");
@@ -282,7 +281,7 @@ static void invite_link_works_until_revoked(void **state)
 /* Removing a member revokes the link, which that member may know. A new link allows rejoining. */
 static void removed_member_needs_a_new_invite_link(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct invitation i;
 
 	assert_string_equal(invite(f, 0, &i), "");
@@ -298,7 +297,7 @@ static void removed_member_needs_a_new_invite_link(void **state)
 /* The wrong hash simulates a server that substitutes its own group with the same ID and link. */
 static void join_fails_when_the_invitation_hash_differs(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct invitation i;
 
 	assert_string_equal(invite(f, 0, &i), "");
@@ -314,7 +313,7 @@ static void join_fails_when_the_invitation_hash_differs(void **state)
  * be verified even if the user is already a member. */
 static void invitation_is_verified_for_existing_members(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct invitation i = { .group = group, .seed = { 99 }, .change_hash = { 1 } };
 
 	assert_string_equal(join(f, 2, &i), "link");

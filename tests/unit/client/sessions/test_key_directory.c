@@ -1,5 +1,5 @@
-/* Tests how the messenger uses the key directory when requests fail: the publication of device
- * lists, prekey claims, and the checks of the key transparency log. */
+/* Tests how the session manager uses the key directory when requests fail: the publication of
+ * device lists, prekey claims, and the checks of the key transparency log. */
 #include "base/codec/base64.h"
 #include "client/sessions/manager_impl.h"
 #include "tests/lib/sessions_fixture.h"
@@ -19,9 +19,9 @@ enum { ALICE, BOB, LAPTOP, TABLET };
 
 static int setup(void **state)
 {
-	struct messenger_fixture *f = calloc(1, sizeof *f);
+	struct sessions_fixture *f = calloc(1, sizeof *f);
 
-	messenger_fixture_init(f, 4, 1);
+	sessions_fixture_init(f, 4, 1);
 	fixture_advance_ms(f, 1000);
 	*state = f;
 	return 0;
@@ -29,7 +29,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-	messenger_fixture_release(*state);
+	sessions_fixture_release(*state);
 	free(*state);
 	return 0;
 }
@@ -39,21 +39,21 @@ static struct client_request expect_request(struct test_device *d, const char *p
 {
 	struct client_request r;
 
-	assert_true(messenger_next_request(d->messenger, &r));
+	assert_true(sessions_next_request(d->sessions, &r));
 	assert_non_null(strstr(r.path, path));
 	return r;
 }
 
 /* ---- Device lists ------------------------------------------------------------------------ */
 
-static void expect_published(struct messenger_fixture *f, uint32_t epoch, unsigned devices)
+static void expect_published(struct sessions_fixture *f, uint32_t epoch, unsigned devices)
 {
 	struct test_device *alice = &f->devices[ALICE];
 	struct devlist l;
 
 	alice->offline = false;
 	fixture_advance_ms(f, 60000);
-	assert_true(messenger_published(alice->messenger));
+	assert_true(sessions_published(alice->sessions));
 	assert_int_equal(devlist_decode(&l, f->lists[ALICE].data, f->lists[ALICE].len, NULL), 0);
 	assert_int_equal(l.epoch, epoch);
 	assert_int_equal(l.n, devices);
@@ -65,19 +65,19 @@ static void expect_published(struct messenger_fixture *f, uint32_t epoch, unsign
 
 static void unpublished_lists_are_published_in_order_after_a_restart(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	f->devices[ALICE].offline = true;
 	fixture_link_device(f, LAPTOP, ALICE);
 	fixture_link_device(f, TABLET, ALICE);
-	assert_false(messenger_published(f->devices[ALICE].messenger));
+	assert_false(sessions_published(f->devices[ALICE].sessions));
 	fixture_crash_device(f, ALICE, 0);
 	expect_published(f, 3, 3);
 }
 
 static void list_whose_response_was_lost_is_extended(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
 
 	alice->delay_responses = true;
@@ -93,7 +93,7 @@ static void list_whose_response_was_lost_is_extended(void **state)
 /* The server never accepts a list that names a removed device. */
 static void unpublished_list_with_a_removed_device_is_replaced(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	f->devices[ALICE].offline = true;
 	fixture_link_device(f, LAPTOP, ALICE);
@@ -102,32 +102,32 @@ static void unpublished_list_with_a_removed_device_is_replaced(void **state)
 	f->devices[TABLET].offline = true;
 	f->devices[ALICE].offline = false;
 	fixture_advance_ms(f, 60000);
-	assert_true(messenger_published(f->devices[ALICE].messenger));
-	assert_int_equal(messenger_remove_device(f->devices[ALICE].messenger,
-						 f->devices[TABLET].device, NULL),
-			 0);
+	assert_true(sessions_published(f->devices[ALICE].sessions));
+	assert_int_equal(
+		sessions_remove_device(f->devices[ALICE].sessions, f->devices[TABLET].device, NULL),
+		0);
 	expect_published(f, 3, 1);
 }
 
 /* ---- Prekey claims ----------------------------------------------------------------------- */
 
-static void fail_claim(struct messenger_fixture *f, char key[40])
+static void fail_claim(struct sessions_fixture *f, char key[40])
 {
 	struct test_device *bob = &f->devices[BOB];
 
 	fixture_advance_ms(f, 60000);
 	snprintf(key, 40, "%s", expect_request(bob, "/take").idempotency_key);
-	messenger_on_response(bob->messenger, 1, 0, "", 0, 0);
+	sessions_on_response(bob->sessions, 1, 0, "", 0, 0);
 }
 
 static void only_an_identical_claim_reuses_its_idempotency_key(void **state)
 {
-	struct messenger_fixture *f = *state;
-	struct messenger *bob = f->devices[BOB].messenger;
-	struct messenger_contact *alice = contacts_find_or_add(bob, f->devices[ALICE].account);
+	struct sessions_fixture *f = *state;
+	struct session_manager *bob = f->devices[BOB].sessions;
+	struct sessions_contact *alice = contacts_find_or_add(bob, f->devices[ALICE].account);
 	char first[40], repeated[40], changed[40];
 
-	messenger_lookup(bob, alice->account);
+	sessions_lookup(bob, alice->account);
 	fixture_run(f);
 	f->devices[BOB].offline = true;
 	alice->want_keys = true;
@@ -163,10 +163,10 @@ static void present_empty_log(struct test_device *d)
 		      public.len, "proof", encoded.data, encoded.len, "lists");
 	body = json_dumps(o, 0);
 	d->offline = true;
-	d->messenger->log.unsupported = false;
-	messenger_lookup(d->messenger, d->account);
+	d->sessions->log.unsupported = false;
+	sessions_lookup(d->sessions, d->account);
 	expect_request(d, "/v1/transparency/search");
-	messenger_on_response(d->messenger, 1, 200, body, strlen(body), 0);
+	sessions_on_response(d->sessions, 1, 200, body, strlen(body), 0);
 	free(body);
 	json_decref(o);
 	buf_release(&note);
@@ -178,7 +178,7 @@ static void present_empty_log(struct test_device *d)
 static void own_list_missing_from_the_log_raises_an_alarm(void **state)
 {
 	static const unsigned devices[] = { ALICE, LAPTOP };
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	unsigned i;
 
 	fixture_link_device(f, LAPTOP, ALICE);
@@ -191,30 +191,30 @@ static void own_list_missing_from_the_log_raises_an_alarm(void **state)
 	}
 }
 
-static void fail_consistency_check(struct messenger_fixture *f, unsigned status)
+static void fail_consistency_check(struct sessions_fixture *f, unsigned status)
 {
 	struct test_device *alice = &f->devices[ALICE];
 	struct client_request r;
 
 	expect_request(alice, "/v1/transparency/consistency");
-	messenger_on_response(alice->messenger, 1, status, "", 0, 0);
-	assert_false(messenger_next_request(alice->messenger, &r));
-	assert_int_equal(messenger_pending_count(alice->messenger), 0);
-	fixture_advance_ms(f, MESSENGER_RETRY_MAX_MS);
+	sessions_on_response(alice->sessions, 1, status, "", 0, 0);
+	assert_false(sessions_next_request(alice->sessions, &r));
+	assert_int_equal(sessions_pending_count(alice->sessions), 0);
+	fixture_advance_ms(f, SESSIONS_RETRY_MAX_MS);
 }
 
 static void failing_consistency_check_is_repeated_and_then_raises_an_alarm(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
-	struct messenger_contact_info bob;
+	struct sessions_contact_info bob;
 	unsigned i;
 
 	present_empty_log(alice);
 	fixture_advance_ms(f, 1); /* closes the connection */
 	alice->alarms = 0;
-	transparency_on_gossip(alice->messenger,
-			       contacts_find_or_add(alice->messenger, f->devices[BOB].account),
+	transparency_on_gossip(alice->sessions,
+			       contacts_find_or_add(alice->sessions, f->devices[BOB].account),
 			       &(struct content){ .head_size = 5 });
 	for (i = 0; i < 20; i++)
 		fail_consistency_check(f, 0); /* an outage is no evidence against the server */
@@ -223,47 +223,46 @@ static void failing_consistency_check_is_repeated_and_then_raises_an_alarm(void 
 		fail_consistency_check(f, 500);
 	}
 	assert_int_equal(alice->alarms, 1);
-	messenger_get_contact(alice->messenger, f->devices[BOB].account, &bob);
+	sessions_get_contact(alice->sessions, f->devices[BOB].account, &bob);
 	assert_true(bob.unproven);
 }
 
 static void consistency_check_and_its_failures_survive_restarts(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
 	struct client_request r;
 	unsigned i;
 
 	present_empty_log(alice);
-	transparency_on_gossip(alice->messenger,
-			       contacts_find_or_add(alice->messenger, f->devices[BOB].account),
+	transparency_on_gossip(alice->sessions,
+			       contacts_find_or_add(alice->sessions, f->devices[BOB].account),
 			       &(struct content){ .head_size = 5 });
 	for (i = 0; i < 8; i++) {
 		fixture_crash_device(f, ALICE, 1000);
-		/* A messenger makes other requests too when it starts. */
-		while (messenger_next_request(alice->messenger, &r) &&
-		       !strstr(r.path, "consistency"))
-			messenger_on_response(alice->messenger, 1, 503, "", 0, 0);
-		assert_int_equal(alice->messenger->request->call, CALL_GET_CONSISTENCY);
+		/* A session manager makes other requests too when it starts. */
+		while (sessions_next_request(alice->sessions, &r) && !strstr(r.path, "consistency"))
+			sessions_on_response(alice->sessions, 1, 503, "", 0, 0);
+		assert_int_equal(alice->sessions->request->call, CALL_GET_CONSISTENCY);
 		alice->alarms = 0;
-		messenger_on_response(alice->messenger, 1, 500, "", 0, 0);
+		sessions_on_response(alice->sessions, 1, 500, "", 0, 0);
 		assert_int_equal(alice->alarms, i == 7);
 		fixture_advance_ms(f, 10000);
 	}
 	fixture_crash_device(f, ALICE, 1000);
 	assert_false(
-		contacts_find_or_add(alice->messenger, f->devices[BOB].account)->want_consistency);
+		contacts_find_or_add(alice->sessions, f->devices[BOB].account)->want_consistency);
 }
 
 static void unanswered_consistency_check_counts_while_the_stream_is_up(void **state)
 {
-	struct messenger_fixture *f = *state;
-	struct messenger *m = f->devices[ALICE].messenger;
-	struct messenger_contact *bob = contacts_find_or_add(m, f->devices[BOB].account);
+	struct sessions_fixture *f = *state;
+	struct session_manager *m = f->devices[ALICE].sessions;
+	struct sessions_contact *bob = contacts_find_or_add(m, f->devices[BOB].account);
 
 	present_empty_log(&f->devices[ALICE]);
 	transparency_on_gossip(m, bob, &(struct content){ .head_size = 5 });
-	assert_int_equal(client_state(m->client), CLIENT_LIVE);
+	assert_int_equal(delivery_state(m->client), DELIVERY_LIVE);
 	assert_false(transparency_on_consistency(m, bob, 0, "", 0));
 	assert_int_equal(bob->consistency_failures, 1);
 }

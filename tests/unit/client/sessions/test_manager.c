@@ -15,9 +15,9 @@
 
 static int setup(void **state)
 {
-	struct messenger_fixture *f = calloc(1, sizeof *f);
+	struct sessions_fixture *f = calloc(1, sizeof *f);
 
-	messenger_fixture_init(f, 4, 1);
+	sessions_fixture_init(f, 4, 1);
 	fixture_advance_ms(f, 1000);
 	*state = f;
 	return 0;
@@ -25,17 +25,17 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-	messenger_fixture_release(*state);
+	sessions_fixture_release(*state);
 	free(*state);
 	return 0;
 }
 
 static void first_messages_arrive_without_leaking_plaintext(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
-	assert_true(messenger_ready(f->devices[0].messenger) &&
-		    messenger_ready(f->devices[1].messenger));
+	assert_true(sessions_ready(f->devices[0].sessions) &&
+		    sessions_ready(f->devices[1].sessions));
 	fixture_send_text(f, 0, 1, "the first secret");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[1]), "the first secret\n");
@@ -46,19 +46,19 @@ static void first_messages_arrive_without_leaking_plaintext(void **state)
 	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
 	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms, 0);
 	assert_int_equal(f->prekey_claims, 1);
-	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
+	assert_int_equal(delivery_outbox_len(f->devices[0].client), 0);
 }
 
 /* The recipient's published prekeys are enough to start a session. */
 static void offline_recipient_receives_the_message_later(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	f->devices[1].offline = true;
 	fixture_run(f);
 	fixture_send_text(f, 0, 1, "good morning");
 	fixture_run(f);
-	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
+	assert_int_equal(delivery_outbox_len(f->devices[0].client), 0);
 	f->devices[1].offline = false;
 	fixture_advance_ms(f, 120000);
 	assert_string_equal(received_text(&f->devices[1]), "good morning\n");
@@ -68,7 +68,7 @@ static void offline_recipient_receives_the_message_later(void **state)
  * A reused key would show up as an undecryptable message at the recipient. */
 static void crashes_lose_no_messages_and_reuse_no_keys(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct rand rng;
 	char line[32];
 	unsigned i;
@@ -92,7 +92,7 @@ static void crashes_lose_no_messages_and_reuse_no_keys(void **state)
 	fixture_advance_ms(f, 100000);
 	fixture_advance_ms(f, 100000);
 	/* A record that was lost in a crash is delivered again, so the text may have duplicates. */
-	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
+	assert_int_equal(delivery_outbox_len(f->devices[0].client), 0);
 	for (i = 0; i < 60; i++) {
 		snprintf(line, sizeof line, "line %u\n", i);
 		assert_non_null(strstr(received_text(&f->devices[1]), line));
@@ -102,12 +102,12 @@ static void crashes_lose_no_messages_and_reuse_no_keys(void **state)
 }
 
 /* Registers the account of device i again, with a new device and a new identity key. */
-static void register_again(struct messenger_fixture *f, unsigned i)
+static void register_again(struct sessions_fixture *f, unsigned i)
 {
 	struct test_device *p = &f->devices[i];
 
-	client_free(p->client);
-	messenger_free(p->messenger);
+	delivery_free(p->client);
+	sessions_free(p->sessions);
 	store_mem_release(&p->mem);
 	store_mem_init(&p->mem);
 	memset(&f->prekey_pools[i], 0, sizeof f->prekey_pools[i]);
@@ -119,16 +119,16 @@ static void register_again(struct messenger_fixture *f, unsigned i)
  * until the user accepts the new key. */
 static void identity_change_blocks_sends_to_a_verified_contact(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *bob = &f->devices[1];
 
 	fixture_send_text(f, 0, 1, "one");
 	fixture_run(f);
-	assert_int_equal(
-		messenger_accept_identity(f->devices[0].messenger, bob->account, true, NULL), 0);
+	assert_int_equal(sessions_accept_identity(f->devices[0].sessions, bob->account, true, NULL),
+			 0);
 	register_again(f, 1);
 	fixture_advance_ms(f, 1000);
-	messenger_lookup(f->devices[0].messenger, bob->account);
+	sessions_lookup(f->devices[0].sessions, bob->account);
 	fixture_run(f);
 	assert_int_equal(f->devices[0].identity_events, 1);
 	fixture_send_text(f, 0, 1, "two");
@@ -136,7 +136,7 @@ static void identity_change_blocks_sends_to_a_verified_contact(void **state)
 	assert_int_equal(f->devices[0].rejected, 1);
 	assert_string_equal(f->devices[0].problem, "identity-changed");
 	assert_int_equal(
-		messenger_accept_identity(f->devices[0].messenger, bob->account, false, NULL), 0);
+		sessions_accept_identity(f->devices[0].sessions, bob->account, false, NULL), 0);
 	fixture_send_text(f, 0, 1, "three");
 	fixture_run(f);
 	/* The "?" is the first message, which was encrypted for the old device. */
@@ -146,7 +146,7 @@ static void identity_change_blocks_sends_to_a_verified_contact(void **state)
 /* Bob loses his session. His next message, in a new session, repairs both directions. */
 static void renewal_replaces_a_lost_session(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	/* A row without a value deletes the stored session. */
 	struct client_row deleted_session = { .table = 4, .id = f->devices[0].account, .sub = 1 };
 	struct test_device *bob = &f->devices[1];
@@ -163,10 +163,10 @@ static void renewal_replaces_a_lost_session(void **state)
 	fixture_send_text(f, 0, 1, "three");
 	fixture_advance_ms(f, 60000);
 	assert_int_equal(bob->unreadable, 1);
-	messenger_renew_session(bob->messenger, f->devices[0].account, 1);
-	assert_true(messenger_renewal_pending(bob->messenger, f->devices[0].account));
+	sessions_renew_session(bob->sessions, f->devices[0].account, 1);
+	assert_true(sessions_renewal_pending(bob->sessions, f->devices[0].account));
 	fixture_run(f);
-	assert_false(messenger_renewal_pending(bob->messenger, f->devices[0].account));
+	assert_false(sessions_renewal_pending(bob->sessions, f->devices[0].account));
 	fixture_send_text(f, 1, 0, "pardon?");
 	fixture_run(f);
 	fixture_send_text(f, 0, 1, "four");
@@ -175,33 +175,33 @@ static void renewal_replaces_a_lost_session(void **state)
 }
 
 /* Adds a device to the signed list of device 0's account without running a client for it. */
-static void add_device_to_list(struct messenger_fixture *f, uint32_t device)
+static void add_device_to_list(struct sessions_fixture *f, uint32_t device)
 {
 	struct test_device *a = &f->devices[0];
-	struct messenger_contact_info own_account;
+	struct sessions_contact_info own_account;
 	struct device_identity id;
 	uint8_t proof[64];
 
 	identity_generate(&id, SUITES_ALL, &a->rand);
-	messenger_get_contact(a->messenger, a->account, &own_account);
+	sessions_get_contact(a->sessions, a->account, &own_account);
 	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
-	assert_int_equal(messenger_add_device(a->messenger, device, id.ik.public, id.auth.public,
-					      proof, NULL),
-			 0);
+	assert_int_equal(
+		sessions_add_device(a->sessions, device, id.ik.public, id.auth.public, proof, NULL),
+		0);
 	identity_release(&id);
 }
 
 /* A sender with an outdated device list gets a 409, fetches the new list and retries. */
 static void linked_devices_receive_the_same_messages(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	fixture_send_text(f, 1, 0, "one");
 	fixture_run(f);
 	fixture_link_device(f, 2, 0);
 	buf_clear(&f->devices[2].received);
-	assert_true(messenger_ready(f->devices[2].messenger) &&
-		    !messenger_unlisted(f->devices[2].messenger));
+	assert_true(sessions_ready(f->devices[2].sessions) &&
+		    !sessions_unlisted(f->devices[2].sessions));
 	fixture_send_text(f, 1, 0, "two");
 	fixture_run(f);
 	assert_int_equal(f->rejected_sends, 1);
@@ -223,8 +223,8 @@ static void linked_devices_receive_the_same_messages(void **state)
  * receive messages, both from a sender that had a session with it and from a new sender. */
 static void removed_device_does_not_block_delivery(void **state)
 {
-	struct messenger_fixture *f = *state;
-	struct messenger_contact_info own_account;
+	struct sessions_fixture *f = *state;
+	struct sessions_contact_info own_account;
 
 	fixture_link_device(f, 2, 0);
 	fixture_send_text(f, 0, 1, "hello");
@@ -247,7 +247,7 @@ static void removed_device_does_not_block_delivery(void **state)
 	fixture_advance_ms(f, 1000);
 	assert_string_equal(received_text(&f->devices[1]), "hello\nfour\n");
 	assert_int_equal(f->rejected_sends, 2);
-	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	sessions_get_contact(f->devices[0].sessions, f->devices[0].account, &own_account);
 	assert_int_equal(own_account.devices, 1);
 	assert_int_equal(f->devices[0].rejected + f->devices[1].rejected + f->devices[3].rejected,
 			 0);
@@ -258,30 +258,30 @@ static void removed_device_does_not_block_delivery(void **state)
 static void next_device_list_omits_removed_devices(void **state)
 {
 	static const uint32_t registered[] = { 1, 4 };
-	struct messenger_fixture *f = *state;
-	struct messenger_contact_info own_account;
+	struct sessions_fixture *f = *state;
+	struct sessions_contact_info own_account;
 
 	add_device_to_list(f, 2);
 	fixture_run(f);
 	add_device_to_list(f, 3);
 	fixture_run(f);
-	messenger_set_registered_devices(f->devices[0].messenger, registered, 2);
+	sessions_set_registered_devices(f->devices[0].sessions, registered, 2);
 	add_device_to_list(f, 4);
-	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	sessions_get_contact(f->devices[0].sessions, f->devices[0].account, &own_account);
 	assert_int_equal(own_account.devices, 2);
 	assert_int_equal(own_account.device[0].device, 1);
 	assert_int_equal(own_account.device[1].device, 4);
 	/* The signing device stays in the list even if the server omits it. */
-	messenger_set_registered_devices(f->devices[0].messenger, registered + 1, 1);
+	sessions_set_registered_devices(f->devices[0].sessions, registered + 1, 1);
 	fixture_run(f);
-	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	sessions_get_contact(f->devices[0].sessions, f->devices[0].account, &own_account);
 	assert_int_equal(own_account.devices, 2);
 }
 
 /* Sends fail while the account has no devices, and succeed again once it registers a new one. */
 static void account_without_devices_is_unreachable(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	fixture_send_text(f, 0, 1, "one");
 	fixture_run(f);
@@ -302,11 +302,11 @@ static void account_without_devices_is_unreachable(void **state)
  * conclude that it was removed, and must be able to send once the list is published. */
 static void linked_device_waits_for_its_list_to_be_published(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	f->devices[0].offline = true;
 	fixture_link_device(f, 2, 0);
-	assert_false(messenger_unlisted(f->devices[2].messenger));
+	assert_false(sessions_unlisted(f->devices[2].sessions));
 	f->devices[0].offline = false;
 	fixture_advance_ms(f, 60000);
 	fixture_send_text(f, 2, 1, "here I am");
@@ -318,40 +318,40 @@ static void linked_device_waits_for_its_list_to_be_published(void **state)
 /* A list that is signed while the previous one is being uploaded is uploaded afterward. */
 static void list_signed_during_an_upload_is_also_published(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *a = &f->devices[0];
-	struct messenger_contact_info own_account;
+	struct sessions_contact_info own_account;
 	struct client_request r;
 
 	a->offline = true;
 	fixture_link_device(f, 2, 0);
-	assert_true(messenger_next_request(a->messenger, &r));
+	assert_true(sessions_next_request(a->sessions, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
 	add_device_to_list(f, 3);
-	messenger_on_response(a->messenger, 1, 200, "{}", 2, 0);
-	assert_true(messenger_next_request(a->messenger, &r));
+	sessions_on_response(a->sessions, 1, 200, "{}", 2, 0);
+	assert_true(sessions_next_request(a->sessions, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
-	messenger_on_response(a->messenger, 1, 200, "{}", 2, 0);
-	messenger_get_contact(a->messenger, a->account, &own_account);
+	sessions_on_response(a->sessions, 1, 200, "{}", 2, 0);
+	sessions_get_contact(a->sessions, a->account, &own_account);
 	assert_int_equal(own_account.devices, 3);
 }
 
 /* A message queued right after a new registration is sent once the new list is published. */
 static void message_queued_during_registration_is_sent(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *bob = &f->devices[1];
 
 	register_again(f, 1);
 	fixture_send_text(f, 1, 0, "it is me");
 	fixture_run(f);
-	assert_int_equal(client_outbox_len(bob->client), 0);
+	assert_int_equal(delivery_outbox_len(bob->client), 0);
 	assert_string_equal(received_text(&f->devices[0]), "it is me\n");
 }
 
 static void waiting_automatic_message_is_not_sent_to_a_new_identity(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct content key = { .kind = CONTENT_SENDER_KEY, .data = span_text("key") };
 	struct test_device *alice = &f->devices[0];
 	uint64_t id;
@@ -360,9 +360,9 @@ static void waiting_automatic_message_is_not_sent_to_a_new_identity(void **state
 	fixture_run(f);
 	register_again(f, 1);
 	fixture_advance_ms(f, 60000);
-	assert_int_equal(
-		messenger_send(alice->messenger, f->devices[1].account, &key, 0, &id, NULL), 0);
-	messenger_lookup(alice->messenger, f->devices[1].account);
+	assert_int_equal(sessions_send(alice->sessions, f->devices[1].account, &key, 0, &id, NULL),
+			 0);
+	sessions_lookup(alice->sessions, f->devices[1].account);
 	fixture_advance_ms(f, 1000);
 	assert_int_equal(alice->identity_events, 1);
 	assert_string_equal(alice->problem, "cancelled");
@@ -370,10 +370,10 @@ static void waiting_automatic_message_is_not_sent_to_a_new_identity(void **state
 
 static void account_that_had_no_keys_is_looked_up_again(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
-	messenger_fixture_release(f);
-	messenger_fixture_init(f, 2, 1);
+	sessions_fixture_release(f);
+	sessions_fixture_init(f, 2, 1);
 	f->devices[1].offline = true;
 	fixture_send_text(f, 0, 1, "too early");
 	fixture_advance_ms(f, 1000);
@@ -387,14 +387,14 @@ static void account_that_had_no_keys_is_looked_up_again(void **state)
 
 static void send_to_account_without_keys_is_rejected(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hello?") };
 	uint64_t seq;
 
-	assert_int_equal(messenger_send(f->devices[0].messenger, 0x999, &c, 0, &seq, NULL), 0);
+	assert_int_equal(sessions_send(f->devices[0].sessions, 0x999, &c, 0, &seq, NULL), 0);
 	fixture_run(f);
 	assert_string_equal(f->devices[0].problem, "no-keys");
-	assert_int_equal(messenger_has_keys(f->devices[0].messenger, 0x999), 0);
+	assert_int_equal(sessions_has_keys(f->devices[0].sessions, 0x999), 0);
 	fixture_send_text(f, 0, 1, "goes on");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[1]), "goes on\n");
@@ -402,7 +402,7 @@ static void send_to_account_without_keys_is_rejected(void **state)
 
 static void account_that_had_no_devices_for_a_cancelled_message_is_looked_up_again(void **state)
 {
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("two") };
 	struct test_device *alice = &f->devices[0], *bob = &f->devices[1];
 	uint64_t id;
@@ -411,9 +411,9 @@ static void account_that_had_no_devices_for_a_cancelled_message_is_looked_up_aga
 	fixture_run(f);
 	fixture_remove_device(f, 1);
 	alice->delay_responses = true;
-	assert_int_equal(messenger_send(alice->messenger, bob->account, &c, 0, &id, NULL), 0);
+	assert_int_equal(sessions_send(alice->sessions, bob->account, &c, 0, &id, NULL), 0);
 	fixture_advance_ms(f, 1000);
-	client_cancel(alice->client, bob->account, id);
+	delivery_cancel(alice->client, bob->account, id);
 	alice->delay_responses = false;
 	fixture_deliver_response(f, 0);
 	assert_string_equal(alice->problem, "cancelled");
@@ -431,7 +431,7 @@ static void account_that_had_no_devices_for_a_cancelled_message_is_looked_up_aga
 static void removed_member_cannot_read_or_send(void **state)
 {
 	const uint64_t group = 1ull << 63 | 77;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	unsigned rejected_sends;
 
 	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
@@ -470,7 +470,7 @@ static void removed_member_cannot_read_or_send(void **state)
 static void lost_sender_key_is_requested_again(void **state)
 {
 	const uint64_t group = 1ull << 63 | 83;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	f->drop_sender_keys = 2;
 	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
@@ -502,7 +502,7 @@ static void lost_sender_key_is_requested_again(void **state)
 static void a_new_identity_cannot_request_old_group_keys(void **state)
 {
 	const uint64_t group = 1ull << 63 | 95;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
 	f->drop_sender_keys = 2;
@@ -510,7 +510,7 @@ static void a_new_identity_cannot_request_old_group_keys(void **state)
 	fixture_run(f);
 	register_again(f, 1);
 	fixture_advance_ms(f, 1000);
-	messenger_lookup(f->devices[0].messenger, f->devices[1].account);
+	sessions_lookup(f->devices[0].sessions, f->devices[1].account);
 	fixture_run(f);
 	fixture_send_group_text(f, 0, group, "new");
 	fixture_run(f);
@@ -524,7 +524,7 @@ static void a_new_identity_cannot_request_old_group_keys(void **state)
 static void group_message_is_fetched_when_the_mailbox_is_full(void **state)
 {
 	const uint64_t group = 1ull << 63 | 86;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct test_device *bob = &f->devices[1];
 
 	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
@@ -548,7 +548,7 @@ static void group_message_is_fetched_when_the_mailbox_is_full(void **state)
 static void corrupt_sender_key_is_requested_again_immediately(void **state)
 {
 	const uint64_t group = 1ull << 63 | 84;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	f->corrupt_sender_keys = 1;
 	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
@@ -563,7 +563,7 @@ static void group_messages_reach_exactly_the_listed_devices(void **state)
 {
 	const uint64_t group = 1ull << 63 | 85;
 	static const char *const texts[] = { "a\n", "b\n", "c\n", "d\n" };
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	unsigned i, k;
 
 	fixture_link_device(f, 2, 0);
@@ -577,7 +577,7 @@ static void group_messages_reach_exactly_the_listed_devices(void **state)
 	for (i = 0; i < 4; i++)
 		for (k = 0; k < 4; k++)
 			assert_int_equal(!strstr(received_text(&f->devices[i]), texts[k]), i == k);
-	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	assert_int_equal(sessions_remove_device(f->devices[0].sessions, 2, NULL), 0);
 	fixture_advance_ms(f, 1000);
 	fixture_send_group_text(f, 1, group, "secret");
 	fixture_send_group_text(f, 3, group, "secret");
@@ -593,14 +593,14 @@ static void group_messages_reach_exactly_the_listed_devices(void **state)
 static void member_added_by_the_server_is_rejected(void **state)
 {
 	const uint64_t group = 1ull << 63 | 78;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct sign_key server_key;
 	struct groupchange c;
 	struct buf b = BUF_INIT;
 
 	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
 	fixture_run(f);
-	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
+	assert_int_equal(sessions_group_state(f->devices[1].sessions, group)->n, 2);
 	sign_key_from_seed(&server_key, (const uint8_t[SIGN_SEED_LEN]){ 1 });
 	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_ADD, f->devices[0].account, 1);
 	c.n = 1;
@@ -612,7 +612,7 @@ static void member_added_by_the_server_is_rejected(void **state)
 	buf_release(&b);
 	fixture_send_group_text(f, 1, group, "for two");
 	fixture_advance_ms(f, 1000);
-	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
+	assert_int_equal(sessions_group_state(f->devices[1].sessions, group)->n, 2);
 	assert_int_equal(f->devices[1].rejected, 1);
 	assert_int_equal(f->devices[1].alarms, 1);
 	assert_string_equal(received_text(&f->devices[2]), "");
@@ -623,19 +623,19 @@ static void member_added_by_the_server_is_rejected(void **state)
 static void new_member_accepts_old_changes_of_a_removed_device(void **state)
 {
 	const uint64_t group = 1ull << 63 | 79;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	fixture_link_device(f, 2, 0);
 	fixture_change_group(f, 2, group, GROUPCHANGE_CREATE, 1u << 1);
 	fixture_run(f);
-	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
-	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	assert_int_equal(sessions_group_state(f->devices[1].sessions, group)->n, 2);
+	assert_int_equal(sessions_remove_device(f->devices[0].sessions, 2, NULL), 0);
 	f->devices[2].offline = true;
 	fixture_advance_ms(f, 1000);
 	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
 	fixture_advance_ms(f, 60000);
 	assert_int_equal(f->devices[3].alarms, 0);
-	assert_non_null(messenger_group_state(f->devices[3].messenger, group));
+	assert_non_null(sessions_group_state(f->devices[3].sessions, group));
 	fixture_send_group_text(f, 3, group, "here I am");
 	fixture_advance_ms(f, 1000);
 	assert_string_equal(received_text(&f->devices[0]), "here I am\n");
@@ -647,14 +647,14 @@ static void new_member_accepts_old_changes_of_a_removed_device(void **state)
 static void removed_device_cannot_change_the_group(void **state)
 {
 	const uint64_t group = 1ull << 63 | 80;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct groupchange c;
 	struct buf b = BUF_INIT;
 
 	fixture_link_device(f, 2, 0);
 	fixture_change_group(f, 2, group, GROUPCHANGE_CREATE, 1u << 1);
 	fixture_run(f);
-	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	assert_int_equal(sessions_remove_device(f->devices[0].sessions, 2, NULL), 0);
 	fixture_advance_ms(f, 1000);
 	/* The removed device colludes with the server to append a change. */
 	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_TIMER, f->devices[2].account, 2);
@@ -667,7 +667,7 @@ static void removed_device_cannot_change_the_group(void **state)
 	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
 	fixture_advance_ms(f, 60000);
 	assert_int_equal(f->devices[1].alarms, 1);
-	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->timer, 0);
+	assert_int_equal(sessions_group_state(f->devices[1].sessions, group)->timer, 0);
 }
 
 /* A deleted account has no device lists to verify its changes against. They are accepted because
@@ -675,7 +675,7 @@ static void removed_device_cannot_change_the_group(void **state)
 static void group_created_by_a_deleted_account_can_be_joined(void **state)
 {
 	const uint64_t group = 1ull << 63 | 81;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 
 	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 1u << 1);
 	fixture_run(f);
@@ -693,7 +693,7 @@ static void group_created_by_a_deleted_account_can_be_joined(void **state)
 static void forged_group_of_an_unknown_account_is_rejected(void **state)
 {
 	const uint64_t group = 1ull << 63 | 82;
-	struct messenger_fixture *f = *state;
+	struct sessions_fixture *f = *state;
 	struct sign_key server_key;
 	struct groupchange c;
 	struct buf b = BUF_INIT;
@@ -712,7 +712,7 @@ static void forged_group_of_an_unknown_account_is_rejected(void **state)
 	fixture_advance_ms(f, 60000);
 	assert_int_equal(f->devices[1].rejected, 1);
 	assert_int_equal(f->devices[1].alarms, 1);
-	assert_null(messenger_group_state(f->devices[1].messenger, group));
+	assert_null(sessions_group_state(f->devices[1].sessions, group));
 }
 
 int main(void)

@@ -1,4 +1,4 @@
-/* Tests that the messenger survives corrupt rows of its key store (row_repair.c). */
+/* Tests that the session manager survives corrupt rows of its key store (row_repair.c). */
 #include "client/sessions/manager_impl.h"
 #include "tests/lib/sessions_fixture.h"
 
@@ -13,7 +13,7 @@ enum { ALICE, BOB, SPARE = 32, ROWS_MAX = 64 };
 enum damage { FLIP_BIT, CHANGE_KEY, DELETE_ROW, DAMAGES };
 
 static const uint64_t group = 1ull << 63 | 77;
-static struct messenger_fixture f;
+static struct sessions_fixture f;
 static struct test_device *const alice = &f.devices[ALICE], *const bob = &f.devices[BOB];
 
 static void exchange_messages(const char *text, const char *group_text)
@@ -30,13 +30,13 @@ static void start(void)
 {
 	uint8_t key[32];
 
-	messenger_fixture_init(&f, 2, 1);
+	sessions_fixture_init(&f, 2, 1);
 	fixture_advance_ms(&f, 1000);
 	fixture_change_group(&f, ALICE, group, GROUPCHANGE_CREATE, 1 << BOB);
 	fixture_run(&f);
 	exchange_messages("early", "early");
-	messenger_state_key(alice->messenger, key);
-	messenger_accept_identity(alice->messenger, bob->account, true, NULL);
+	sessions_state_key(alice->sessions, key);
+	sessions_accept_identity(alice->sessions, bob->account, true, NULL);
 }
 
 static void damage_row(enum damage damage, uint8_t table, uint64_t id, uint32_t sub)
@@ -75,7 +75,7 @@ static void list_row(void *arg, const struct client_row *row)
 
 static void check_recovery(enum damage damage, const struct client_row *row)
 {
-	struct messenger_contact_info contact;
+	struct sessions_contact_info contact;
 	unsigned reports;
 
 	start();
@@ -96,9 +96,9 @@ static void check_recovery(enum damage damage, const struct client_row *row)
 				 received);
 		assert_int_equal(f.devices[i].alarms + f.devices[i].identity_events, 0);
 	}
-	messenger_get_contact(alice->messenger, bob->account, &contact);
-	assert_true(contact.verified && !contact.changed && alice->messenger->primary);
-	messenger_fixture_release(&f);
+	sessions_get_contact(alice->sessions, bob->account, &contact);
+	assert_true(contact.verified && !contact.changed && alice->sessions->primary);
+	sessions_fixture_release(&f);
 }
 
 static void device_works_after_any_single_row_is_damaged(void **state)
@@ -108,7 +108,7 @@ static void device_works_after_any_single_row_is_damaged(void **state)
 	(void)state;
 	start();
 	key_rows_each(&alice->mem.state.rows, list_row, &list);
-	messenger_fixture_release(&f);
+	sessions_fixture_release(&f);
 	assert_true(list.n >= 19);
 	for (unsigned i = 0; i < list.n; i++)
 		for (enum damage damage = 0; damage < DAMAGES; damage++)
@@ -127,33 +127,33 @@ static void lost_contact_pin_blocks_sending_until_accepted(void **state)
 	fixture_advance_ms(&f, 1000);
 	assert_int_equal(alice->identity_events, 1);
 	assert_string_equal(alice->problem, "identity-changed");
-	messenger_accept_identity(alice->messenger, bob->account, false, NULL);
+	sessions_accept_identity(alice->sessions, bob->account, false, NULL);
 	fixture_send_text(&f, ALICE, BOB, "accepted");
 	fixture_advance_ms(&f, 1000);
 	assert_string_equal(received_text(bob), "early\nearly\naccepted\n");
-	messenger_fixture_release(&f);
+	sessions_fixture_release(&f);
 }
 
 static void lost_key_log_pin_fails_lookups_until_reset(void **state)
 {
 	(void)state;
 	start();
-	messenger_row_put(alice->messenger, KEYSTORE_KEY_LOG, 0, 0, "head", 4);
+	sessions_row_put(alice->sessions, KEYSTORE_KEY_LOG, 0, 0, "head", 4);
 	store_mem_crash(&alice->mem, SIZE_MAX);
 	damage_both_copies(KEYSTORE_KEY_LOG, 0);
 	fixture_crash_device(&f, ALICE, 0);
 	fixture_crash_device(&f, ALICE, 0);
 	assert_int_equal(alice->rows_lost, 1);
 	/* This server claims to have no log, which is acceptable only without a pin. */
-	messenger_lookup(alice->messenger, bob->account);
+	sessions_lookup(alice->sessions, bob->account);
 	fixture_send_text(&f, ALICE, BOB, "blocked");
 	fixture_advance_ms(&f, 1000);
 	assert_non_null(strstr(alice->alarm, "must be reset"));
 	assert_string_equal(alice->problem, "unproven");
-	messenger_key_log_reset(alice->messenger, NULL);
+	sessions_key_log_reset(alice->sessions, NULL);
 	fixture_crash_device(&f, ALICE, 0);
-	assert_false(alice->messenger->log.pin_lost);
-	messenger_fixture_release(&f);
+	assert_false(alice->sessions->log.pin_lost);
+	sessions_fixture_release(&f);
 }
 
 static void lost_group_state_and_own_list_are_fetched_again(void **state)
@@ -166,20 +166,20 @@ static void lost_group_state_and_own_list_are_fetched_again(void **state)
 	assert_int_equal(alice->rows_lost, 2);
 	exchange_messages("direct", "group");
 	assert_string_equal(received_text(bob), "early\nearly\ndirect\ngroup\n");
-	messenger_fixture_release(&f);
+	sessions_fixture_release(&f);
 }
 
 static void lost_identity_is_not_replaced(void **state)
 {
-	struct messenger *m;
+	struct session_manager *m;
 
 	(void)state;
 	start();
 	damage_row(DELETE_ROW, KEYSTORE_IDENTITY, 0, 0);
 	damage_row(FLIP_BIT, KEYSTORE_IDENTITY + SPARE, 0, 0);
-	assert_int_equal(messenger_open(&m, &alice->messenger->cfg, NULL), ERR_CHECKSUM);
+	assert_int_equal(sessions_open(&m, &alice->sessions->cfg, NULL), ERR_CHECKSUM);
 	assert_int_equal(alice->mem.n_pending, 0);
-	messenger_fixture_release(&f);
+	sessions_fixture_release(&f);
 }
 
 int main(void)

@@ -10,9 +10,15 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ME = CORE_FIXTURE_ACCOUNT, BOB = 0x200, CAROL = 0x300, MALLORY = 0x400, STRANGER = 0x500 };
+enum {
+	ME = RUNTIME_FIXTURE_ACCOUNT,
+	BOB = 0x200,
+	CAROL = 0x300,
+	MALLORY = 0x400,
+	STRANGER = 0x500
+};
 
-static struct core_fixture f;
+static struct runtime_fixture f;
 
 struct file {
 	struct attachment pointer;
@@ -23,15 +29,15 @@ struct file {
 /* The fixture never gets online, so this starts the downloads as quipu_sync() does. */
 static void run(void)
 {
-	core_fixture_advance(&f, 0);
+	runtime_fixture_advance(&f, 0);
 	attachments_module.busy(f.q);
-	core_fixture_advance(&f, 0);
+	runtime_fixture_advance(&f, 0);
 }
 
 static int setup(void **state)
 {
 	(void)state;
-	core_fixture_init(&f, 1);
+	runtime_fixture_init(&f, 1);
 	AZ(quipu_set_contact(f.q, BOB, "bob", NULL));
 	AZ(quipu_set_contact(f.q, CAROL, "carol", NULL));
 	AZ(quipu_set_contact(f.q, MALLORY, "mallory", NULL));
@@ -42,7 +48,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
 	(void)state;
-	core_fixture_release(&f);
+	runtime_fixture_release(&f);
 	return 0;
 }
 
@@ -64,7 +70,7 @@ static struct file new_file(uint64_t len)
 /* Returns the ID of the attachment. */
 static uint64_t receive(uint64_t from, struct file *file, uint32_t timer_s)
 {
-	struct client_record r = core_fixture_record(&f, from, from);
+	struct client_record r = runtime_fixture_record(&f, from, from);
 	struct content c = { .kind = CONTENT_TEXT,
 			     .conversation = from == ME ? BOB : ME,
 			     .timer_s = timer_s,
@@ -73,11 +79,11 @@ static uint64_t receive(uint64_t from, struct file *file, uint32_t timer_s)
 
 	r.flags = from == STRANGER ? CLIENT_RECORD_REQUEST : 0;
 	memcpy(file->mid, r.mid, sizeof r.mid);
-	core_fixture_deliver(&f, r, &c);
+	runtime_fixture_deliver(&f, r, &c);
 	return db_scalar(f.db, "SELECT max(id) FROM attachments", "");
 }
 
-static struct core_transfer *transfer_of(const struct file *file)
+static struct runtime_transfer *transfer_of(const struct file *file)
 {
 	char path[64];
 
@@ -91,8 +97,8 @@ static struct core_transfer *transfer_of(const struct file *file)
 static void serve(const struct file *file, unsigned status)
 {
 	assert_non_null(transfer_of(file));
-	core_fixture_respond(transfer_of(file), status,
-			     span_of(file->object, attachment_encrypted_len(32)));
+	runtime_fixture_respond(transfer_of(file), status,
+				span_of(file->object, attachment_encrypted_len(32)));
 	run();
 }
 
@@ -127,7 +133,7 @@ static void deliver_about(uint64_t from, enum content_kind kind, uint64_t author
 
 	files_fingerprint(fingerprint, &file->pointer);
 	memcpy(c.ref.mid, file->mid, sizeof c.ref.mid);
-	core_fixture_deliver(&f, core_fixture_record(&f, from, from), &c);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, from, from), &c);
 	run();
 }
 
@@ -191,12 +197,12 @@ static void short_storage_pauses_downloads_with_a_warning_and_deletes_nothing(vo
 	struct quipu_storage storage;
 
 	(void)state;
-	core_fixture_events(&f.main);
+	runtime_fixture_events(&f.main);
 	f.files.capacity = 10 * MIB;
 	receive(BOB, &late, 0);
 	run();
 	run();
-	assert_string_equal(core_fixture_events(&f.main), "message \nstorage-low\n");
+	assert_string_equal(runtime_fixture_events(&f.main), "message \nstorage-low\n");
 	assert_null(transfer_of(&late));
 	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_STORED);
 	AZ(quipu_get_storage(f.q, &storage, NULL));
@@ -246,9 +252,9 @@ static void a_file_disappears_with_its_message(void **state)
 	(void)state;
 	store(BOB, &file, 60);
 	AZ(quipu_mark_read(f.q, BOB, NULL, 0, false, NULL));
-	core_fixture_advance(&f, 59000);
+	runtime_fixture_advance(&f, 59000);
 	assert_int_equal(f.files.files.len, 1);
-	core_fixture_advance(&f, 1000);
+	runtime_fixture_advance(&f, 1000);
 	assert_int_equal(f.files.files.len, 0);
 }
 
@@ -266,10 +272,10 @@ static void a_deletion_that_was_interrupted_is_completed_by_the_next_run(void **
 	(void)state;
 	f.files.on_change = fail_changes;
 	delete_message_of(id);
-	core_fixture_restart(&f, 0);
+	runtime_fixture_restart(&f, 0);
 	assert_int_equal(f.files.files.len, 1);
 	f.files.on_change = NULL;
-	core_fixture_restart(&f, 0);
+	runtime_fixture_restart(&f, 0);
 	assert_int_equal(f.files.files.len, 0);
 }
 
@@ -357,7 +363,7 @@ static void unknown_field_of_a_pointer_is_harmless_at_any_depth(void **state)
 {
 	(void)state;
 	for (unsigned depth = 0; depth <= FIELDS_DEPTH_MAX + 1; depth++) {
-		struct client_record r = core_fixture_record(&f, BOB, BOB);
+		struct client_record r = runtime_fixture_record(&f, BOB, BOB);
 		struct content c = { .kind = CONTENT_TEXT,
 				     .text = span_text("x"),
 				     .attachments_n = 1,
@@ -371,11 +377,11 @@ static void unknown_field_of_a_pointer_is_harmless_at_any_depth(void **state)
 		for (unsigned i = 0; i < depth; i++)
 			cbor_put_head(&b, CBOR_ARRAY, 1);
 		cbor_put_head(&b, CBOR_UINT, 0);
-		core_fixture_deliver_encoded(&f, r, span_of(b.data, b.len));
+		runtime_fixture_deliver_encoded(&f, r, span_of(b.data, b.len));
 		buf_release(&b);
 		buf_release(&pointer);
 	}
-	assert_string_equal(core_fixture_page(f.q, (struct quipu_query){ 0 }),
+	assert_string_equal(runtime_fixture_page(f.q, (struct quipu_query){ 0 }),
 			    "x x x x x x x ! ! !");
 }
 

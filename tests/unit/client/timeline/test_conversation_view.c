@@ -15,7 +15,7 @@
 enum { BOB = 0x200, CAROL = 0x300 };
 #define GROUP (1ull << 63 | 7)
 
-static struct core_fixture f;
+static struct runtime_fixture f;
 static struct quipu_event typing;
 
 static void on_event(struct quipu *q, const struct quipu_event *event, void *arg)
@@ -28,7 +28,7 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 static int setup(void **state)
 {
 	(void)state;
-	core_fixture_init(&f, 1);
+	runtime_fixture_init(&f, 1);
 	f.main.on_event = on_event;
 	return 0;
 }
@@ -36,7 +36,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
 	(void)state;
-	core_fixture_release(&f);
+	runtime_fixture_release(&f);
 	return 0;
 }
 
@@ -56,15 +56,15 @@ static uint64_t receive_record_as(struct client_record r, const char *text)
 {
 	uint64_t id;
 
-	core_fixture_deliver(&f, r,
-			     &(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
+	runtime_fixture_deliver(&f, r,
+				&(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
 	with_bob(&id);
 	return id;
 }
 
 static uint64_t receive(const char *text)
 {
-	return receive_record_as(core_fixture_record(&f, BOB, BOB), text);
+	return receive_record_as(runtime_fixture_record(&f, BOB, BOB), text);
 }
 
 /* "<" and ">" stand for more messages in that direction. */
@@ -75,7 +75,7 @@ static void check_page(const char *expected, struct quipu_query query)
 	struct quipu_page *page;
 
 	assert_int_equal(quipu_get_messages(f.q, &query, &page, NULL), 0);
-	buf_printf(&text, "%s%s%s", page->has_older ? "<" : "", core_fixture_page(f.q, query),
+	buf_printf(&text, "%s%s%s", page->has_older ? "<" : "", runtime_fixture_page(f.q, query),
 		   page->has_newer ? ">" : "");
 	buf_u8(&text, 0);
 	assert_string_equal((const char *)text.data, expected);
@@ -115,7 +115,7 @@ static void first_unread_follows_the_marker_and_deletions(void **state)
 	receive("a");
 	assert_int_equal(quipu_mark_read(f.q, BOB, NULL, 0, false, NULL), 0);
 	assert_int_equal(with_bob(NULL).first_unread, 0);
-	core_fixture_settle(&f, core_fixture_send(&f, BOB, "mine"), NULL);
+	runtime_fixture_settle(&f, runtime_fixture_send(&f, BOB, "mine"), NULL);
 	b = receive("b");
 	c = receive("c");
 	assert_int_equal(with_bob(NULL).first_unread, b);
@@ -126,7 +126,7 @@ static void first_unread_follows_the_marker_and_deletions(void **state)
 
 static void locally_deleted_message_does_not_return(void **state)
 {
-	struct client_record r = core_fixture_record(&f, BOB, BOB);
+	struct client_record r = runtime_fixture_record(&f, BOB, BOB);
 	uint64_t id = receive_record_as(r, "secret");
 	struct buf record = BUF_INIT;
 
@@ -134,10 +134,10 @@ static void locally_deleted_message_does_not_return(void **state)
 	assert_int_equal(timeline_export(f.q, &(struct timeline_cursor){ 0 }, 0, &record),
 			 TIMELINE_RECORD_MESSAGE);
 	receive("kept");
-	core_fixture_events(&f.main);
+	runtime_fixture_events(&f.main);
 	assert_int_equal(quipu_delete_locally(f.q, id, NULL), 0);
 	assert_int_equal(quipu_delete_locally(f.q, id, NULL), QUIPU_ERR_NOT_FOUND);
-	assert_string_equal(core_fixture_events(&f.main), "expired\n");
+	assert_string_equal(runtime_fixture_events(&f.main), "expired\n");
 	receive_record_as(r, "secret");
 	assert_int_equal(timeline_import(f.q, span_of(record.data, record.len)),
 			 TIMELINE_RECORD_NONE);
@@ -149,8 +149,8 @@ static void clearing_keeps_pending_messages_and_other_conversations(void **state
 {
 	(void)state;
 	assert_int_equal(quipu_react(f.q, receive("a"), "x", NULL, NULL), 0);
-	core_fixture_settle(&f, core_fixture_send(&f, CAROL, "other"), NULL);
-	core_fixture_send(&f, BOB, "pending");
+	runtime_fixture_settle(&f, runtime_fixture_send(&f, CAROL, "other"), NULL);
+	runtime_fixture_send(&f, BOB, "pending");
 	assert_int_equal(quipu_clear_conversation(f.q, BOB, NULL), 0);
 	assert_page("other pending", .limit = 9);
 	assert_int_equal(with_bob(NULL).n_unread, 0);
@@ -159,8 +159,8 @@ static void clearing_keeps_pending_messages_and_other_conversations(void **state
 
 static void change_identity(uint64_t account)
 {
-	timeline_module.on_messenger(f.q, &(struct messenger_event){ .type = MESSENGER_EV_IDENTITY,
-								     .account = account });
+	timeline_module.on_sessions(
+		f.q, &(struct sessions_event){ .type = SESSIONS_EV_IDENTITY, .account = account });
 }
 
 static void identity_change_is_a_durable_notice_in_existing_conversations(void **state)
@@ -170,7 +170,7 @@ static void identity_change_is_a_durable_notice_in_existing_conversations(void *
 	change_identity(BOB);
 	change_identity(CAROL);
 	receive("after");
-	core_fixture_restart(&f, 0);
+	runtime_fixture_restart(&f, 0);
 	assert_page("before identity after", .limit = 9);
 	assert_int_equal(with_bob(NULL).n_unread, 2);
 }
@@ -180,19 +180,21 @@ static void answering_a_stranger_enables_receipts(void **state)
 	(void)state;
 	receive("request");
 	assert_int_equal(db_scalar(f.db, "SELECT count(*) FROM due_receipts", ""), 0);
-	core_fixture_settle(&f, core_fixture_send(&f, BOB, "answer"), NULL);
+	runtime_fixture_settle(&f, runtime_fixture_send(&f, BOB, "answer"), NULL);
 	receive("thanks");
 	assert_int_equal(db_scalar(f.db, "SELECT count(*) FROM due_receipts", ""), 1);
 }
 
 static uint64_t typing_conversation(uint64_t group)
 {
-	const struct client_ephemeral signal = { .account = BOB, .group = group, .kind = "typing" };
+	const struct delivery_ephemeral signal = { .account = BOB,
+						   .group = group,
+						   .kind = "typing" };
 
 	typing.conversation = 0;
-	presence_on_engine(
-		f.q, &(struct client_event){ .type = CLIENT_EV_EPHEMERAL, .ephemeral = &signal });
-	core_fixture_advance(&f, 0);
+	presence_on_delivery(f.q, &(struct delivery_event){ .type = DELIVERY_EV_EPHEMERAL,
+							    .ephemeral = &signal });
+	runtime_fixture_advance(&f, 0);
 	return typing.conversation;
 }
 
@@ -217,7 +219,7 @@ static void values_are_durable_and_selected_by_prefix(void **state)
 	assert_int_equal(quipu_set_value(f.q, "draft/2", "gone", 4, NULL), 0);
 	assert_int_equal(quipu_set_value(f.q, "draft/2", NULL, 0, NULL), 0);
 	assert_int_equal(quipu_set_value(f.q, "draft", "/3", 2, NULL), 0);
-	core_fixture_restart(&f, 0);
+	runtime_fixture_restart(&f, 0);
 	assert_int_equal(quipu_get_values(f.q, "draft/", &values, NULL), 0);
 	assert_int_equal(values->n, 1);
 	assert_string_equal(values->items[0].key, "draft/1");

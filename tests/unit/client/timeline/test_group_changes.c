@@ -1,5 +1,5 @@
 /* Tests group changes in the timeline and deletions by admins, for each order in which a device
- * can learn of a change from the messenger and from the server's notice. */
+ * can learn of a change from the session manager and from the server's notice. */
 #include "base/proto/message_class.h"
 #include "client/sessions/groups.h"
 #include "client/timeline/timeline_impl.h"
@@ -15,19 +15,19 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ME = CORE_FIXTURE_ACCOUNT, OWNER = 0x200, ADMIN = 0x300, MEMBER = 0x400 };
+enum { ME = RUNTIME_FIXTURE_ACCOUNT, OWNER = 0x200, ADMIN = 0x300, MEMBER = 0x400 };
 #define GROUP (1ull << 63 | 7)
 
 static int setup(void **state)
 {
-	*state = calloc(1, sizeof(struct core_fixture));
-	core_fixture_init(*state, 1);
+	*state = calloc(1, sizeof(struct runtime_fixture));
+	runtime_fixture_init(*state, 1);
 	return 0;
 }
 
 static int teardown(void **state)
 {
-	core_fixture_release(*state);
+	runtime_fixture_release(*state);
 	free(*state);
 	return 0;
 }
@@ -40,10 +40,10 @@ struct change {
 };
 
 /* The owner makes a change on the server. `role` is for ADMIN. */
-static struct change commit(struct core_fixture *f, enum groupchange_action action,
+static struct change commit(struct runtime_fixture *f, enum groupchange_action action,
 			    enum group_member_role role)
 {
-	struct change c = { .notice = core_fixture_record(f, OWNER, GROUP) };
+	struct change c = { .notice = runtime_fixture_record(f, OWNER, GROUP) };
 	struct device_identity signer;
 
 	if (action == GROUPCHANGE_CREATE)
@@ -63,7 +63,7 @@ static struct change commit(struct core_fixture *f, enum groupchange_action acti
 	return c;
 }
 
-static void notify(struct core_fixture *f, struct change c)
+static void notify(struct runtime_fixture *f, struct change c)
 {
 	struct buf b = BUF_INIT;
 
@@ -72,69 +72,71 @@ static void notify(struct core_fixture *f, struct change c)
 	c.notice.form = CLIENT_PLAIN;
 	c.notice.body = b.data;
 	c.notice.body_len = (uint32_t)b.len;
-	core_fixture_deliver(f, c.notice, NULL);
+	runtime_fixture_deliver(f, c.notice, NULL);
 	buf_release(&b);
 }
 
-static void verify(struct core_fixture *f, struct change c, bool provisional)
+static void verify(struct runtime_fixture *f, struct change c, bool provisional)
 {
-	struct messenger_group *g = groups_find_or_add(f->q->messenger, GROUP);
+	struct sessions_group *g = groups_find_or_add(f->q->sessions, GROUP);
 
 	assert_int_equal(groupstate_apply(&g->state, &c.change), GROUP_ACCEPTED);
-	timeline_module.on_messenger(f->q,
-				     &(struct messenger_event){ .type = MESSENGER_EV_GROUP_CHANGE,
-								.account = GROUP,
-								.change = &c.change,
-								.provisional = provisional });
+	timeline_module.on_sessions(f->q,
+				    &(struct sessions_event){ .type = SESSIONS_EV_GROUP_CHANGE,
+							      .account = GROUP,
+							      .change = &c.change,
+							      .provisional = provisional });
 }
 
-static void apply(struct core_fixture *f, struct change c)
+static void apply(struct runtime_fixture *f, struct change c)
 {
 	notify(f, c);
 	verify(f, c, false);
 }
 
-static struct client_record post(struct core_fixture *f, struct client_record r, const char *text)
+static struct client_record post(struct runtime_fixture *f, struct client_record r,
+				 const char *text)
 {
-	core_fixture_deliver(f, r,
-			     &(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
+	runtime_fixture_deliver(f, r,
+				&(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
 	return r;
 }
 
-static struct client_record record(struct core_fixture *f, uint64_t from)
+static struct client_record record(struct runtime_fixture *f, uint64_t from)
 {
-	return core_fixture_record(f, from, GROUP);
+	return runtime_fixture_record(f, from, GROUP);
 }
 
 /* Delivers a deletion, and decides it as the holder does once it has caught up. */
-static void delete_message(struct core_fixture *f, struct client_record r,
+static void delete_message(struct runtime_fixture *f, struct client_record r,
 			   struct client_record target)
 {
 	struct content c = { .kind = CONTENT_DELETE, .ref.sender = target.from };
 
 	memcpy(c.ref.mid, target.mid, sizeof c.ref.mid);
-	core_fixture_deliver(f, r, &c);
+	runtime_fixture_deliver(f, r, &c);
 	group_changes_check_deletions(f->q);
 }
 
-static const char *history(struct core_fixture *f)
+static const char *history(struct runtime_fixture *f)
 {
-	return core_fixture_page(f->q, (struct quipu_query){ .conversation = GROUP });
+	return runtime_fixture_page(f->q, (struct quipu_query){ .conversation = GROUP });
 }
 
 static void change_is_shown_once_verified_and_placed_by_its_notice(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct change create = commit(f, GROUPCHANGE_CREATE, 0);
 	struct client_record a = record(f, MEMBER);
 	struct change promote = commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_ADMIN);
 
 	notify(f, create);
 	assert_string_equal(history(f), "");
-	assert_string_equal(core_fixture_events(&f->main), "");
+	assert_string_equal(runtime_fixture_events(&f->main), "");
 	verify(f, create, false);
 	verify(f, promote, false); /* fetched ahead of the inbox */
-	assert_string_equal(core_fixture_events(&f->main), "message change:1\nmessage change:2\n");
+	assert_string_equal(runtime_fixture_events(&f->main),
+			    "message change:1\nmessage change:2\n");
 	post(f, a, "a");
 	notify(f, promote);
 	post(f, record(f, MEMBER), "b");
@@ -143,7 +145,7 @@ static void change_is_shown_once_verified_and_placed_by_its_notice(void **state)
 
 static void provisional_change_is_shown_only_if_confirmed(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct change promote;
 
 	apply(f, commit(f, GROUPCHANGE_CREATE, 0));
@@ -159,7 +161,7 @@ static void provisional_change_is_shown_only_if_confirmed(void **state)
 /* Otherwise a member could hide its own change behind a message with the same ID. */
 static void message_cannot_take_the_identity_of_a_change(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct client_record r = record(f, OWNER);
 	struct change create = commit(f, GROUPCHANGE_CREATE, 0);
 
@@ -174,7 +176,7 @@ static void message_cannot_take_the_identity_of_a_change(void **state)
 
 static void only_a_current_admin_deletes_for_everyone(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct client_record a, b, c;
 
 	apply(f, commit(f, GROUPCHANGE_CREATE, 0));
@@ -196,7 +198,7 @@ static void only_a_current_admin_deletes_for_everyone(void **state)
 
 static void device_that_fetched_ahead_reaches_the_same_result(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct client_record a, b, in_office, too_late;
 	struct change demote;
 
@@ -222,7 +224,7 @@ static void device_that_fetched_ahead_reaches_the_same_result(void **state)
 /* A resent message normally takes the place of its undecryptable copy in the order. */
 static void former_admin_cannot_backdate_a_deletion_by_resending(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct content c = { .kind = CONTENT_DELETE, .ref.sender = MEMBER };
 	struct client_record planted, later;
 
@@ -230,12 +232,12 @@ static void former_admin_cannot_backdate_a_deletion_by_resending(void **state)
 	apply(f, commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_ADMIN));
 	planted = record(f, ADMIN);
 	planted.form = CLIENT_UNREADABLE;
-	core_fixture_deliver(f, planted, NULL);
+	runtime_fixture_deliver(f, planted, NULL);
 	apply(f, commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_MEMBER));
 	memcpy(c.ref.mid, post(f, record(f, MEMBER), "a").mid, sizeof c.ref.mid);
 	later = record(f, ADMIN);
 	memcpy(later.mid, planted.mid, sizeof later.mid);
-	core_fixture_deliver(f, later, &c);
+	runtime_fixture_deliver(f, later, &c);
 	group_changes_check_deletions(f->q);
 	assert_string_equal(history(f), "change:1 change:2 change:3 a");
 }
@@ -243,25 +245,25 @@ static void former_admin_cannot_backdate_a_deletion_by_resending(void **state)
 /* The server knows the IDs of all messages, and can create accounts. */
 static void only_members_confirm_a_group_message(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct content c = { .kind = CONTENT_READ };
 	struct quipu_message *m;
 	uint64_t id;
 
 	apply(f, commit(f, GROUPCHANGE_CREATE, 0));
-	id = core_fixture_send(f, GROUP, "a");
-	core_fixture_settle(f, id, NULL);
+	id = runtime_fixture_send(f, GROUP, "a");
+	runtime_fixture_settle(f, id, NULL);
 	assert_int_equal(quipu_get_message(f->q, id, &m, NULL), 0);
 	c.messages = span_of(m->mid, sizeof m->mid);
-	core_fixture_deliver(f, core_fixture_record(f, 0x999, ME), &c);
-	core_fixture_deliver(f, core_fixture_record(f, MEMBER, ME), &c);
+	runtime_fixture_deliver(f, runtime_fixture_record(f, 0x999, ME), &c);
+	runtime_fixture_deliver(f, runtime_fixture_record(f, MEMBER, ME), &c);
 	quipu_free(m);
 	assert_int_equal(quipu_get_message(f->q, id, &m, NULL), 0);
 	assert_true(m->n_receipts == 1 && m->receipts[0].account == MEMBER);
 	quipu_free(m);
 }
 
-static bool is_invitation(struct core_fixture *f)
+static bool is_invitation(struct runtime_fixture *f)
 {
 	struct quipu_conversation *c;
 	bool invitation;
@@ -274,7 +276,7 @@ static bool is_invitation(struct core_fixture *f)
 
 static void invitation_is_pending_before_its_first_message(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct change create = commit(f, GROUPCHANGE_CREATE, GROUP_ROLE_NONE);
 
 	create.notice.flags |= CLIENT_RECORD_REQUEST;
@@ -286,15 +288,14 @@ static void invitation_is_pending_before_its_first_message(void **state)
 
 static void earlier_consent_does_not_cover_an_addition_whose_notice_was_lost(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct client_record control;
 
 	invitation_is_pending_before_its_first_message(state);
 	control = record(f, MEMBER);
 	control.flags |= CLIENT_RECORD_REQUEST;
-	timeline_module.on_messenger(
-		f->q,
-		&(struct messenger_event){ .type = MESSENGER_EV_INVITATION, .record = &control });
+	timeline_module.on_sessions(f->q, &(struct sessions_event){ .type = SESSIONS_EV_INVITATION,
+								    .record = &control });
 	assert_true(is_invitation(f));
 }
 

@@ -15,20 +15,20 @@
 enum { BOB = 0x200, CAROL = 0x300, EVE = 0x1000, MIB = 1 << 20 };
 #define GROUP (1ull << 63 | 7)
 
-#define assert_page(f, expected, ...)                                                       \
-	assert_string_equal(core_fixture_page((f)->q, (struct quipu_query){ __VA_ARGS__ }), \
+#define assert_page(f, expected, ...)                                                          \
+	assert_string_equal(runtime_fixture_page((f)->q, (struct quipu_query){ __VA_ARGS__ }), \
 			    expected)
 
 static int setup(void **state)
 {
-	*state = malloc(sizeof(struct core_fixture));
-	core_fixture_init(*state, 1);
+	*state = malloc(sizeof(struct runtime_fixture));
+	runtime_fixture_init(*state, 1);
 	return 0;
 }
 
 static int teardown(void **state)
 {
-	core_fixture_release(*state);
+	runtime_fixture_release(*state);
 	free(*state);
 	return 0;
 }
@@ -40,15 +40,15 @@ static struct span long_text(void)
 	return span_of(memset(text, 'x', sizeof text), sizeof text);
 }
 
-static void receive(struct core_fixture *f, uint64_t from, uint32_t flags, struct content *c)
+static void receive(struct runtime_fixture *f, uint64_t from, uint32_t flags, struct content *c)
 {
-	struct client_record r = core_fixture_record(f, from, from);
+	struct client_record r = runtime_fixture_record(f, from, from);
 
 	r.flags = flags;
-	core_fixture_deliver(f, r, c);
+	runtime_fixture_deliver(f, r, c);
 }
 
-static void flood(struct core_fixture *f, uint64_t from, uint32_t flags, struct content c,
+static void flood(struct runtime_fixture *f, uint64_t from, uint32_t flags, struct content c,
 		  size_t bytes)
 {
 	c.text = long_text();
@@ -59,7 +59,7 @@ static void flood(struct core_fixture *f, uint64_t from, uint32_t flags, struct 
 	}
 }
 
-static uint64_t stored_bytes(struct core_fixture *f, uint64_t first, uint64_t last)
+static uint64_t stored_bytes(struct runtime_fixture *f, uint64_t first, uint64_t last)
 {
 	return db_scalar(f->db,
 			 "SELECT sum(length(body)) FROM messages WHERE author BETWEEN ? AND ?",
@@ -69,7 +69,7 @@ static uint64_t stored_bytes(struct core_fixture *f, uint64_t first, uint64_t la
 static void flood_of_requests_spares_other_requests(void **state)
 {
 	const struct content text = { .kind = CONTENT_TEXT };
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	receive(f, CAROL, CLIENT_RECORD_REQUEST,
 		&(struct content){ .kind = CONTENT_TEXT, .text = span_text("hello") });
@@ -84,10 +84,10 @@ static void flood_of_requests_spares_other_requests(void **state)
 static void accepted_request_is_never_discarded(void **state)
 {
 	const struct content text = { .kind = CONTENT_TEXT };
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	flood(f, BOB, CLIENT_RECORD_REQUEST, text, 10 * MIB);
-	core_fixture_send(f, BOB, "go on");
+	runtime_fixture_send(f, BOB, "go on");
 	flood(f, BOB, CLIENT_RECORD_REQUEST, text, 10 * MIB);
 	assert_true(stored_bytes(f, BOB, BOB) >= 20 * MIB);
 }
@@ -96,8 +96,8 @@ static void edits_without_a_target_are_limited_per_sender(void **state)
 {
 	struct content early = { .kind = CONTENT_REACTION, .text = span_text("y") };
 	struct content text = { .kind = CONTENT_TEXT, .text = span_text("late") };
-	struct core_fixture *f = *state;
-	struct client_record late = core_fixture_record(f, BOB, BOB);
+	struct runtime_fixture *f = *state;
+	struct client_record late = runtime_fixture_record(f, BOB, BOB);
 
 	early.ref.sender = BOB;
 	memcpy(early.ref.mid, late.mid, sizeof late.mid);
@@ -107,7 +107,7 @@ static void edits_without_a_target_are_limited_per_sender(void **state)
 		      (struct content){ .kind = CONTENT_EDIT, .ref.sender = EVE + i }, 5 * MIB);
 	assert_in_range(stored_bytes(f, EVE + 8, EVE + 8), 3 * MIB, 4 * MIB);
 	assert_in_range(stored_bytes(f, EVE, EVE + 8), 30 * MIB, 32 * MIB);
-	core_fixture_deliver(f, late, &text);
+	runtime_fixture_deliver(f, late, &text);
 	/* With its target, the reaction no longer competes with its author's other orphans. */
 	flood(f, BOB, 0, (struct content){ .kind = CONTENT_EDIT, .ref.sender = BOB }, 5 * MIB);
 	assert_page(f, "late+y", .conversation = BOB);
@@ -117,7 +117,7 @@ static void only_the_latest_edits_of_a_message_are_kept(void **state)
 {
 	struct content text = { .kind = CONTENT_TEXT, .text = span_text("first") };
 	struct content edit = { .kind = CONTENT_EDIT, .ref.sender = BOB, .text = long_text() };
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	receive(f, BOB, 0, &text);
 	memcpy(edit.ref.mid, text.mid, sizeof text.mid);
@@ -131,7 +131,7 @@ static void only_the_latest_edits_of_a_message_are_kept(void **state)
 
 static void reactions_that_are_padded_with_unknown_fields_are_limited(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	for (int i = 0; i < 200; i++) {
 		struct content text = { .kind = CONTENT_TEXT, .text = span_text("x") };
@@ -143,7 +143,7 @@ static void reactions_that_are_padded_with_unknown_fields_are_limited(void **sta
 		struct buf b = BUF_INIT;
 
 		receive(f, BOB, 0, &text);
-		r = core_fixture_record(f, BOB, BOB);
+		r = runtime_fixture_record(f, BOB, BOB);
 		r.cls = CLASS_CONTROL;
 		memcpy(reaction.mid, r.mid, sizeof r.mid);
 		memcpy(reaction.ref.mid, text.mid, sizeof text.mid);
@@ -151,7 +151,7 @@ static void reactions_that_are_padded_with_unknown_fields_are_limited(void **sta
 		b.data[0]++; /* the size of the map */
 		cbor_put_head(&b, CBOR_UINT, 60);
 		cbor_put_bytes(&b, CBOR_BYTES, long_text().p, long_text().n);
-		core_fixture_deliver_encoded(f, r, span_of(b.data, b.len));
+		runtime_fixture_deliver_encoded(f, r, span_of(b.data, b.len));
 		buf_release(&b);
 	}
 	assert_page(f, "x+y", .conversation = BOB, .limit = 1);
@@ -162,7 +162,7 @@ static void reactions_to_an_erased_message_leave_limited_tombstones(void **state
 {
 	struct content text = { .kind = CONTENT_TEXT, .text = span_text("gone") };
 	struct content reaction = { .kind = CONTENT_REACTION, .ref.sender = BOB };
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	receive(f, BOB, 0, &text);
 	memcpy(reaction.ref.mid, text.mid, sizeof text.mid);
@@ -178,24 +178,24 @@ static void reactions_to_an_erased_message_leave_limited_tombstones(void **state
 static void request_whose_messages_are_gone_leaves_nothing(void **state)
 {
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hello"), .timer_s = 60 };
-	struct core_fixture *f = *state;
-	struct client_record r = core_fixture_record(f, EVE, EVE);
+	struct runtime_fixture *f = *state;
+	struct client_record r = runtime_fixture_record(f, EVE, EVE);
 
 	r.flags = CLIENT_RECORD_REQUEST;
 	r.ttl = c.timer_s;
-	core_fixture_deliver(f, r, &c);
+	runtime_fixture_deliver(f, r, &c);
 	assert_int_equal(db_scalar(f->db, "SELECT count(*) FROM conversations", ""), 1);
 	for (int i = 0; i < 2; i++) /* the message expires, and then its tombstone */
-		core_fixture_advance(f, 32 * 86400000ull);
+		runtime_fixture_advance(f, 32 * 86400000ull);
 	assert_int_equal(db_scalar(f->db, "SELECT count(*) FROM conversations", ""), 0);
 }
 
 /* Delivers and applies a change that names the accounts from `first` on. Only Bob is a contact. */
-static void change_group(struct core_fixture *f, uint64_t actor, uint64_t group,
+static void change_group(struct runtime_fixture *f, uint64_t actor, uint64_t group,
 			 enum groupchange_action action, uint64_t first, uint32_t n)
 {
-	struct messenger_group *g = groups_find_or_add(f->q->messenger, group);
-	struct client_record notice = core_fixture_record(f, actor, group);
+	struct sessions_group *g = groups_find_or_add(f->q->sessions, group);
+	struct client_record notice = runtime_fixture_record(f, actor, group);
 	struct buf b = BUF_INIT;
 	struct groupchange c;
 
@@ -204,26 +204,26 @@ static void change_group(struct core_fixture *f, uint64_t actor, uint64_t group,
 	c.role = action == GROUPCHANGE_ROLE ? GROUP_ROLE_ADMIN : 0;
 	for (; c.n < n; c.n++)
 		c.targets[c.n] = first + c.n;
-	groupchange_sign(&c, &messenger_identity(f->q->messenger)->ik, NULL);
+	groupchange_sign(&c, &sessions_identity(f->q->sessions)->ik, NULL);
 	groupchange_encode(&b, &c);
 	notice.cls = CLASS_EVENT;
 	notice.form = CLIENT_PLAIN;
 	notice.flags = actor == BOB ? 0 : CLIENT_RECORD_REQUEST;
-	core_fixture_deliver_encoded(f, notice, span_of(b.data, b.len));
+	runtime_fixture_deliver_encoded(f, notice, span_of(b.data, b.len));
 	buf_release(&b);
 	assert_int_equal(groupstate_apply(&g->state, &c), GROUP_ACCEPTED);
-	groups_store(f->q->messenger, g);
+	groups_store(f->q->sessions, g);
 	g->want_changes = g->behind = false;
-	timeline_module.on_messenger(
-		f->q, &(struct messenger_event){
-			      .type = MESSENGER_EV_GROUP_CHANGE, .account = group, .change = &c });
+	timeline_module.on_sessions(
+		f->q, &(struct sessions_event){
+			      .type = SESSIONS_EV_GROUP_CHANGE, .account = group, .change = &c });
 }
 
 static void changes_of_a_pending_invitation_are_limited(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
-	change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, CORE_FIXTURE_ACCOUNT, 1);
+	change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
 	for (uint64_t i = 1; i <= 10; i++) {
 		change_group(f, EVE, GROUP, GROUPCHANGE_ADD, EVE + 10 * i, 10);
 		change_group(f, EVE, GROUP, GROUPCHANGE_REMOVE, EVE + 10 * i, 10);
@@ -235,17 +235,17 @@ static void changes_of_a_pending_invitation_are_limited(void **state)
 
 static void flood_of_invitations_spares_other_inviters_and_accepted_groups(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
-	change_group(f, CAROL, GROUP, GROUPCHANGE_CREATE, CORE_FIXTURE_ACCOUNT, 1);
+	change_group(f, CAROL, GROUP, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
 	for (uint64_t i = 1; i <= 600; i++) {
-		change_group(f, EVE, GROUP + i, GROUPCHANGE_CREATE, CORE_FIXTURE_ACCOUNT, 1);
+		change_group(f, EVE, GROUP + i, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
 		if (i == 1)
-			core_fixture_send(f, GROUP + i, "hello");
+			runtime_fixture_send(f, GROUP + i, "hello");
 	}
-	core_fixture_advance(f, 0);
-	core_fixture_restart(f, 0);
-	assert_int_equal(f->q->messenger->groups.len, 513);
+	runtime_fixture_advance(f, 0);
+	runtime_fixture_restart(f, 0);
+	assert_int_equal(f->q->sessions->groups.len, 513);
 	assert_int_equal(db_scalar(f->db, "SELECT count(*) FROM conversations", ""), 513);
 	assert_page(f, "change:1", .conversation = GROUP);
 	assert_page(f, "change:1 hello", .conversation = GROUP + 1);
@@ -254,81 +254,81 @@ static void flood_of_invitations_spares_other_inviters_and_accepted_groups(void 
 
 static void group_whose_first_notice_was_not_delivered_is_an_invitation(void **state)
 {
-	struct core_fixture *f = *state;
-	struct client_in_envelope envelope = { .record = core_fixture_record(f, EVE, GROUP),
-					       .offset = 1 };
+	struct runtime_fixture *f = *state;
+	struct delivery_in_envelope envelope = { .record = runtime_fixture_record(f, EVE, GROUP),
+						 .offset = 1 };
 	struct buf content = BUF_INIT;
 
 	envelope.record.flags = CLIENT_RECORD_REQUEST;
-	assert_int_equal(groups_decrypt(f->q->messenger, &envelope, &content),
-			 CLIENT_DECRYPT_DEFERRED);
-	assert_false(messenger_may_respond(f->q->messenger, &envelope.record));
+	assert_int_equal(groups_decrypt(f->q->sessions, &envelope, &content),
+			 DELIVERY_DECRYPT_DEFERRED);
+	assert_false(sessions_may_respond(f->q->sessions, &envelope.record));
 }
 
 static void accepting_an_account_accepts_only_its_own_invitations(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
-	change_group(f, CAROL, GROUP, GROUPCHANGE_CREATE, CORE_FIXTURE_ACCOUNT, 1);
-	change_group(f, EVE, GROUP + 1, GROUPCHANGE_CREATE, CORE_FIXTURE_ACCOUNT, 1);
+	change_group(f, CAROL, GROUP, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
+	change_group(f, EVE, GROUP + 1, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
 	assert_false(timeline_is_accepted(f->q, GROUP));
 	assert_int_equal(quipu_set_contact(f->q, CAROL, "carol", NULL), 0);
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 	assert_true(timeline_is_accepted(f->q, GROUP));
 	assert_false(timeline_is_accepted(f->q, GROUP + 1));
 }
 
 static void inviter_counts_only_once_the_group_is_current(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
-	change_group(f, CAROL, GROUP, GROUPCHANGE_CREATE, CORE_FIXTURE_ACCOUNT, 1);
-	messenger_on_group_notice(f->q->messenger, GROUP, NULL, 0);
+	change_group(f, CAROL, GROUP, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
+	sessions_on_group_notice(f->q->sessions, GROUP, NULL, 0);
 	assert_int_equal(quipu_set_contact(f->q, CAROL, "carol", NULL), 0);
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 	assert_false(timeline_is_accepted(f->q, GROUP));
 	change_group(f, CAROL, GROUP, GROUPCHANGE_ADD, EVE, 1);
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 	assert_true(timeline_is_accepted(f->q, GROUP));
 }
 
 static void accepting_a_group_fetches_the_changes_that_the_server_may_have_dropped(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
-	change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, CORE_FIXTURE_ACCOUNT, 1);
+	change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
 	timeline_answer_invitation(f->q, GROUP, true);
-	assert_int_equal(messenger_group_status(f->q->messenger, GROUP), MESSENGER_GROUP_FETCHING);
+	assert_int_equal(sessions_group_status(f->q->sessions, GROUP), SESSIONS_GROUP_FETCHING);
 }
 
 static void declined_group_is_accepted_if_a_contact_adds_the_account_again(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, EVE, 1);
 	change_group(f, BOB, GROUP, GROUPCHANGE_ROLE, EVE, 1);
-	change_group(f, EVE, GROUP, GROUPCHANGE_ADD, CORE_FIXTURE_ACCOUNT, 1);
-	change_group(f, EVE, GROUP, GROUPCHANGE_REMOVE, CORE_FIXTURE_ACCOUNT, 1);
+	change_group(f, EVE, GROUP, GROUPCHANGE_ADD, RUNTIME_FIXTURE_ACCOUNT, 1);
+	change_group(f, EVE, GROUP, GROUPCHANGE_REMOVE, RUNTIME_FIXTURE_ACCOUNT, 1);
 	timeline_answer_invitation(f->q, GROUP, false);
 	assert_false(timeline_is_accepted(f->q, GROUP));
-	change_group(f, BOB, GROUP, GROUPCHANGE_ADD, CORE_FIXTURE_ACCOUNT, 1);
+	change_group(f, BOB, GROUP, GROUPCHANGE_ADD, RUNTIME_FIXTURE_ACCOUNT, 1);
 	assert_true(timeline_is_accepted(f->q, GROUP));
 }
 
 static void invitation_closes_when_the_server_refuses_the_changes_of_its_group(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct quipu_conversation *c;
 
-	change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, CORE_FIXTURE_ACCOUNT, 1);
+	change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
 	for (int denied = 0; denied < 2; denied++) {
 		assert_int_equal(quipu_get_conversation(f->q, GROUP, &c, NULL), 0);
 		assert_int_equal(c->invitation, !denied);
 		assert_int_equal(c->lapsed, denied);
 		quipu_free(c);
-		messenger_emit(f->q->messenger, MESSENGER_EV_GROUP_DENIED, GROUP, NULL);
-		core_fixture_advance(f, 0);
-		core_fixture_restart(f, 0);
+		sessions_emit(f->q->sessions, SESSIONS_EV_GROUP_DENIED, GROUP, NULL);
+		runtime_fixture_advance(f, 0);
+		runtime_fixture_restart(f, 0);
 	}
 }
 
@@ -336,20 +336,20 @@ static void edits_that_are_never_shown_are_limited(void **state)
 {
 	struct content edit = { .kind = CONTENT_EDIT, .ref.sender = BOB };
 	struct content text = { .kind = CONTENT_TEXT, .text = span_text("first") };
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	for (int i = 0; i < 20; i++) {
-		struct client_record target = core_fixture_record(f, BOB, GROUP);
+		struct client_record target = runtime_fixture_record(f, BOB, GROUP);
 
 		memcpy(edit.ref.mid, target.mid, sizeof target.mid);
 		if (i % 2)
-			core_fixture_deliver(f, target, &text);
+			runtime_fixture_deliver(f, target, &text);
 		for (int j = 0; j <= 40; j++) {
 			edit.text = j < 40 ? long_text() : span_text("last");
-			core_fixture_deliver(f, core_fixture_record(f, j % 2 ? EVE : BOB, GROUP),
-					     &edit);
+			runtime_fixture_deliver(
+				f, runtime_fixture_record(f, j % 2 ? EVE : BOB, GROUP), &edit);
 		}
-		core_fixture_deliver(f, target, &text);
+		runtime_fixture_deliver(f, target, &text);
 	}
 	assert_page(f, "last* last*", .conversation = GROUP, .limit = 2,
 		    .flags = QUIPU_QUERY_OLDEST);

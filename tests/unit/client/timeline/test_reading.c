@@ -12,25 +12,25 @@
 
 enum { BOB = 0x200, CAROL = 0x300 };
 
-static struct core_fixture f;
+static struct runtime_fixture f;
 
 static int setup(void **state)
 {
 	(void)state;
-	core_fixture_init(&f, 1);
+	runtime_fixture_init(&f, 1);
 	return 0;
 }
 
 static int teardown(void **state)
 {
 	(void)state;
-	core_fixture_release(&f);
+	runtime_fixture_release(&f);
 	return 0;
 }
 
 static struct client_record from_bob(void)
 {
-	return core_fixture_record(&f, BOB, BOB);
+	return runtime_fixture_record(&f, BOB, BOB);
 }
 
 /* Returns the ID of the newest row. */
@@ -38,7 +38,7 @@ static uint64_t receive(struct client_record r, const char *text, uint32_t timer
 {
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text), .timer_s = timer_s };
 
-	core_fixture_deliver(&f, r, r.form == CLIENT_UNREADABLE ? NULL : &c);
+	runtime_fixture_deliver(&f, r, r.form == CLIENT_UNREADABLE ? NULL : &c);
 	return db_scalar(f.db, "SELECT max(id) FROM messages", "");
 }
 
@@ -73,8 +73,8 @@ static uint64_t shared_marker(void)
 	const struct crdt_entry *entry;
 	uint8_t key[8];
 
-	core_fixture_advance(&f, 1000);
-	entry = crdt_find(account_state_get(f.q->messenger), CRDT_READ,
+	runtime_fixture_advance(&f, 1000);
+	entry = crdt_find(account_state_get(f.q->sessions), CRDT_READ,
 			  crdt_conversation_key(key, BOB));
 	return entry ? entry->number : 0;
 }
@@ -88,7 +88,7 @@ static void reading_skips_neither_later_nor_disappearing_messages(void **state)
 	receive(from_bob(), "skipped", 0);
 	seen = receive(from_bob(), "seen", 60);
 	later = receive(from_bob(), "later", 0);
-	mark_seen(receive(core_fixture_record(&f, CAROL, CAROL), "elsewhere", 0));
+	mark_seen(receive(runtime_fixture_record(&f, CAROL, CAROL), "elsewhere", 0));
 	assert_unread(5, first);
 	mark_seen(seen);
 	assert_true(timer_runs(seen) && !timer_runs(secret));
@@ -138,18 +138,18 @@ static void reading_a_placeholder_does_not_read_its_text(void **state)
 /* Runs the consumer once without acknowledging anything, and returns the last cursor. */
 static uint64_t expect_unacknowledged(const char *events)
 {
-	struct core_process bot;
+	struct runtime_process bot;
 
-	core_process_open(&bot, &f, "bot");
+	runtime_process_open(&bot, &f, "bot");
 	bot.withhold_acks = true;
-	assert_string_equal(core_fixture_events(&bot), events);
-	core_process_close(&bot);
+	assert_string_equal(runtime_fixture_events(&bot), events);
+	runtime_process_close(&bot);
 	return bot.cursor;
 }
 
 static void only_an_acknowledgement_advances_a_consumer(void **state)
 {
-	struct core_process other;
+	struct runtime_process other;
 	uint64_t a, b;
 
 	(void)state;
@@ -158,7 +158,7 @@ static void only_an_acknowledgement_advances_a_consumer(void **state)
 	a = expect_unacknowledged("message a\n");
 	receive(from_bob(), "b", 0);
 	b = expect_unacknowledged("message a\nmessage b\n");
-	core_process_open(&other, &f, "bot");
+	runtime_process_open(&other, &f, "bot");
 	assert_int_equal(quipu_acknowledge(f.q, a, NULL), QUIPU_ERR_INVALID);
 	assert_int_equal(quipu_acknowledge(other.q, b + 1, NULL), QUIPU_ERR_INVALID);
 	assert_int_equal(quipu_acknowledge(other.q, a, NULL), 0);
@@ -166,7 +166,7 @@ static void only_an_acknowledgement_advances_a_consumer(void **state)
 	assert_int_equal(quipu_acknowledge(other.q, b, NULL), 0);
 	assert_int_equal(quipu_acknowledge(other.q, a, NULL), 0);
 	expect_unacknowledged("");
-	core_process_close(&other);
+	runtime_process_close(&other);
 }
 
 #define T(test) cmocka_unit_test_setup_teardown(test, setup, teardown)

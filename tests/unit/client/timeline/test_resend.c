@@ -11,44 +11,44 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ME = CORE_FIXTURE_ACCOUNT, BOB = 0x200, EVE = 0x1000, MIB = 1 << 20 };
+enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200, EVE = 0x1000, MIB = 1 << 20 };
 #define YEAR_MS (365 * 86400000ll)
 #define GROUP (1ull << 63 | 7)
 
-static struct core_fixture f;
+static struct runtime_fixture f;
 
-static void report(struct messenger_event ev)
+static void report(struct sessions_event ev)
 {
-	AZ(core_enter(f.q, 0, NULL));
-	timeline_module.on_messenger(f.q, &ev);
-	AZ(core_leave(f.q, 0, NULL));
-	core_fixture_advance(&f, 0);
+	AZ(runtime_enter(f.q, 0, NULL));
+	timeline_module.on_sessions(f.q, &ev);
+	AZ(runtime_leave(f.q, 0, NULL));
+	runtime_fixture_advance(&f, 0);
 }
 
-static void report_change(enum messenger_event_type type, enum groupchange_action action,
+static void report_change(enum sessions_event_type type, enum groupchange_action action,
 			  uint64_t target)
 {
-	struct groupstate *s = &groups_find_or_add(f.q->messenger, GROUP)->state;
+	struct groupstate *s = &groups_find_or_add(f.q->sessions, GROUP)->state;
 	struct groupchange c;
 
 	groupstate_init_change(s, &c, action, ME, 1);
 	c.group = GROUP;
 	c.targets[c.n++] = target;
-	groupchange_sign(&c, &messenger_identity(f.q->messenger)->ik, NULL);
+	groupchange_sign(&c, &sessions_identity(f.q->sessions)->ik, NULL);
 	assert_int_equal(groupstate_apply(s, &c), GROUP_ACCEPTED);
-	report((struct messenger_event){ .type = type, .account = GROUP, .change = &c });
+	report((struct sessions_event){ .type = type, .account = GROUP, .change = &c });
 }
 
 static void change_group(enum groupchange_action action, uint64_t target)
 {
-	report_change(MESSENGER_EV_GROUP_CHANGE, action, target);
+	report_change(SESSIONS_EV_GROUP_CHANGE, action, target);
 }
 
 static int setup(void **state)
 {
 	(void)state;
-	core_fixture_init(&f, 1);
-	core_fixture_go_live(&f);
+	runtime_fixture_init(&f, 1);
+	runtime_fixture_go_live(&f);
 	change_group(GROUPCHANGE_CREATE, EVE);
 	return 0;
 }
@@ -56,15 +56,15 @@ static int setup(void **state)
 static int teardown(void **state)
 {
 	(void)state;
-	core_fixture_release(&f);
+	runtime_fixture_release(&f);
 	return 0;
 }
 
 static uint64_t sent(uint64_t to, const char *text)
 {
-	uint64_t id = core_fixture_send(&f, to, text);
+	uint64_t id = runtime_fixture_send(&f, to, text);
 
-	core_fixture_settle(&f, id, NULL);
+	runtime_fixture_settle(&f, id, NULL);
 	return id;
 }
 
@@ -79,26 +79,26 @@ static struct msgrow row_of(uint64_t id)
 /* Returns true if an answer has entered the outbox. */
 static bool request(uint64_t from, uint64_t id)
 {
-	struct client_record r = core_fixture_record(&f, from, from);
-	size_t backlog = client_backlog(f.q->engine, from);
+	struct client_record r = runtime_fixture_record(&f, from, from);
+	size_t backlog = delivery_backlog(f.q->engine, from);
 	const struct msgrow row = row_of(id);
 
 	r.flags = CLIENT_RECORD_REQUEST;
-	core_fixture_deliver(&f, r,
-			     &(struct content){ .kind = CONTENT_RETRY,
-						.reason = CONTENT_UNDECRYPTABLE,
-						.messages = span_of(row.mid, sizeof row.mid) });
-	core_fixture_advance(&f, 0);
-	return client_backlog(f.q->engine, from) > backlog;
+	runtime_fixture_deliver(&f, r,
+				&(struct content){ .kind = CONTENT_RETRY,
+						   .reason = CONTENT_UNDECRYPTABLE,
+						   .messages = span_of(row.mid, sizeof row.mid) });
+	runtime_fixture_advance(&f, 0);
+	return delivery_backlog(f.q->engine, from) > backlog;
 }
 
 static void new_identity_gets_only_the_messages_that_were_still_pending(void **state)
 {
-	uint64_t old = sent(BOB, "old"), pending = core_fixture_send(&f, BOB, "pending");
+	uint64_t old = sent(BOB, "old"), pending = runtime_fixture_send(&f, BOB, "pending");
 
 	(void)state;
-	report((struct messenger_event){ .type = MESSENGER_EV_IDENTITY, .account = BOB });
-	core_fixture_settle(&f, pending, NULL);
+	report((struct sessions_event){ .type = SESSIONS_EV_IDENTITY, .account = BOB });
+	runtime_fixture_settle(&f, pending, NULL);
 	assert_false(request(BOB, old));
 	assert_true(request(BOB, pending));
 	assert_false(request(EVE, pending));
@@ -106,11 +106,11 @@ static void new_identity_gets_only_the_messages_that_were_still_pending(void **s
 
 static void new_member_gets_only_the_messages_that_were_still_pending(void **state)
 {
-	uint64_t old = sent(GROUP, "old"), pending = core_fixture_send(&f, GROUP, "pending");
+	uint64_t old = sent(GROUP, "old"), pending = runtime_fixture_send(&f, GROUP, "pending");
 
 	(void)state;
 	change_group(GROUPCHANGE_ADD, BOB);
-	core_fixture_settle(&f, pending, NULL);
+	runtime_fixture_settle(&f, pending, NULL);
 	assert_false(request(BOB, old));
 	assert_true(request(BOB, pending));
 	assert_true(request(EVE, old));
@@ -121,7 +121,7 @@ static void member_that_joined_during_an_absence_gets_no_earlier_message(void **
 	uint64_t old = sent(GROUP, "old");
 
 	(void)state;
-	report_change(MESSENGER_EV_UNSEEN_CHANGE, GROUPCHANGE_ADD, BOB);
+	report_change(SESSIONS_EV_UNSEEN_CHANGE, GROUPCHANGE_ADD, BOB);
 	assert_false(request(BOB, old));
 }
 
@@ -133,13 +133,13 @@ static void waiting_answer_is_cancelled_by_a_deletion_or_a_removal(void **state)
 	(void)state;
 	assert_true(request(EVE, a) && request(EVE, b) && request(EVE, c));
 	AZ(quipu_delete_locally(f.q, a, NULL));
-	core_fixture_advance(&f, 0);
-	assert_int_equal(client_backlog(f.q->engine, EVE), 2);
+	runtime_fixture_advance(&f, 0);
+	assert_int_equal(delivery_backlog(f.q->engine, EVE), 2);
 	AZ(quipu_delete(f.q, b, &deletion, NULL));
-	core_fixture_advance(&f, 0);
-	assert_int_equal(client_backlog(f.q->engine, EVE), 1);
+	runtime_fixture_advance(&f, 0);
+	assert_int_equal(delivery_backlog(f.q->engine, EVE), 1);
 	change_group(GROUPCHANGE_REMOVE, EVE);
-	assert_int_equal(client_backlog(f.q->engine, EVE), 0);
+	assert_int_equal(delivery_backlog(f.q->engine, EVE), 0);
 }
 
 static void greedy_members_leave_a_share_of_the_budget_for_others(void **state)
@@ -156,7 +156,7 @@ static void greedy_members_leave_a_share_of_the_budget_for_others(void **state)
 		uint64_t bytes = 0;
 
 		for (; bytes <= 8 * MIB && request(EVE + i, id); bytes += QUIPU_TEXT_MAX)
-			client_cancel_automatic(f.q->engine, EVE + i);
+			delivery_cancel_automatic(f.q->engine, EVE + i);
 		assert_in_range(bytes, 1, 8 * MIB);
 		total += bytes;
 	}
@@ -171,7 +171,7 @@ static void request_for_the_message_of_a_removed_device_is_shown_to_the_user(voi
 	struct msgrow row;
 
 	(void)state;
-	core_fixture_deliver(&f, core_fixture_record(&f, ME, ME), &copy);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, ME, ME), &copy);
 	assert_true(msgrow_find(f.q, ME, copy.mid, &row));
 	assert_false(request(EVE, row.id));
 	assert_string_equal(row_of(row.id).problem, "");
@@ -183,13 +183,13 @@ static void trickle_of_undecryptable_records_causes_few_requests(void **state)
 {
 	(void)state;
 	for (unsigned i = 0; i < 300; i++) {
-		struct client_record r = core_fixture_record(&f, BOB, BOB);
+		struct client_record r = runtime_fixture_record(&f, BOB, BOB);
 
-		report((struct messenger_event){ .type = MESSENGER_EV_UNREADABLE, .record = &r });
+		report((struct sessions_event){ .type = SESSIONS_EV_UNREADABLE, .record = &r });
 	}
-	assert_int_equal(client_backlog(f.q->engine, BOB), 64);
-	core_fixture_advance(&f, 600000);
-	assert_int_equal(client_backlog(f.q->engine, BOB), 64 + 2);
+	assert_int_equal(delivery_backlog(f.q->engine, BOB), 64);
+	runtime_fixture_advance(&f, 600000);
+	assert_int_equal(delivery_backlog(f.q->engine, BOB), 64 + 2);
 	assert_false(db_scalar(f.db, "SELECT 1 FROM resend_requests WHERE NOT tries", ""));
 }
 
@@ -207,28 +207,28 @@ static void device_with_a_fast_clock_resends_and_edits(void **state)
 
 static void request_is_repeated_although_the_clock_went_back_between_two_processes(void **state)
 {
-	struct client_record r = core_fixture_record(&f, BOB, BOB);
+	struct client_record r = runtime_fixture_record(&f, BOB, BOB);
 
 	(void)state;
-	report((struct messenger_event){ .type = MESSENGER_EV_UNREADABLE, .record = &r });
+	report((struct sessions_event){ .type = SESSIONS_EV_UNREADABLE, .record = &r });
 	f.clock_error_ms = -YEAR_MS;
 	for (unsigned i = 0; i < 3; i++) {
 		assert_int_equal(db_scalar(f.db, "SELECT tries FROM resend_requests", ""), 1);
-		core_fixture_restart(&f, 40000);
-		core_fixture_go_live(&f);
-		core_fixture_advance(&f, 0);
+		runtime_fixture_restart(&f, 40000);
+		runtime_fixture_go_live(&f);
+		runtime_fixture_advance(&f, 0);
 	}
 	assert_int_equal(db_scalar(f.db, "SELECT tries FROM resend_requests", ""), 2);
 }
 
 static void message_of_unknown_outcome_is_resent_only_to_own_devices(void **state)
 {
-	uint64_t unknown = core_fixture_send(&f, BOB, "a"),
-		 refused = core_fixture_send(&f, BOB, "b");
+	uint64_t unknown = runtime_fixture_send(&f, BOB, "a"),
+		 refused = runtime_fixture_send(&f, BOB, "b");
 
 	(void)state;
-	core_fixture_settle(&f, unknown, PROBLEM_OUTCOME_UNKNOWN);
-	core_fixture_settle(&f, refused, "no-keys");
+	runtime_fixture_settle(&f, unknown, PROBLEM_OUTCOME_UNKNOWN);
+	runtime_fixture_settle(&f, refused, "no-keys");
 	assert_false(request(BOB, unknown));
 	assert_false(request(ME, refused));
 	assert_true(request(ME, unknown));
@@ -248,10 +248,10 @@ static void correction_of_a_slow_clock_does_not_count_as_elapsed_time(void **sta
 {
 	(void)state;
 	f.clock_error_ms = -YEAR_MS;
-	core_fixture_restart(&f, 1000);
-	core_fixture_advance(&f, 1000);
+	runtime_fixture_restart(&f, 1000);
+	runtime_fixture_advance(&f, 1000);
 	f.clock_error_ms = -5000;
-	assert_int_equal(core_steady_ms(f.q), f.now_ms - 1000);
+	assert_int_equal(runtime_steady_ms(f.q), f.now_ms - 1000);
 }
 
 static void connected_device_edits_after_its_clock_has_jumped(void **state)
@@ -268,9 +268,9 @@ static void downtime_counts_while_the_clock_is_behind(void **state)
 {
 	(void)state;
 	f.clock_error_ms = -YEAR_MS;
-	core_fixture_advance(&f, 0);
-	core_fixture_restart(&f, YEAR_MS / 4);
-	assert_int_equal(core_steady_ms(f.q), f.now_ms);
+	runtime_fixture_advance(&f, 0);
+	runtime_fixture_restart(&f, YEAR_MS / 4);
+	assert_int_equal(runtime_steady_ms(f.q), f.now_ms);
 }
 
 static void reset_is_recognised_after_an_earlier_step_back(void **state)
@@ -280,8 +280,8 @@ static void reset_is_recognised_after_an_earlier_step_back(void **state)
 	(void)state;
 	for (size_t i = 0; i < sizeof errors_ms / sizeof *errors_ms; i++) {
 		f.clock_error_ms = errors_ms[i];
-		core_fixture_advance(&f, 0);
-		assert_int_equal(core_steady_ms(f.q), f.now_ms);
+		runtime_fixture_advance(&f, 0);
+		assert_int_equal(runtime_steady_ms(f.q), f.now_ms);
 	}
 }
 

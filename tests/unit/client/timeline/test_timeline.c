@@ -16,26 +16,26 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ME = CORE_FIXTURE_ACCOUNT, BOB = 0x200, CAROL = 0x80, HOUR = 3600000 };
+enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200, CAROL = 0x80, HOUR = 3600000 };
 #define GROUP (1ull << 63 | 7)
 
-#define assert_page(f, expected, ...)                                                       \
-	assert_string_equal(core_fixture_page((f)->q, (struct quipu_query){ __VA_ARGS__ }), \
+#define assert_page(f, expected, ...)                                                          \
+	assert_string_equal(runtime_fixture_page((f)->q, (struct quipu_query){ __VA_ARGS__ }), \
 			    expected)
 
-static const struct quipu_message *newest(struct core_fixture *f);
+static const struct quipu_message *newest(struct runtime_fixture *f);
 
 static int setup(void **state)
 {
-	*state = calloc(1, sizeof(struct core_fixture));
-	core_fixture_init(*state, 1);
+	*state = calloc(1, sizeof(struct runtime_fixture));
+	runtime_fixture_init(*state, 1);
 	return 0;
 }
 
 static int teardown(void **state)
 {
 	newest(NULL);
-	core_fixture_release(*state);
+	runtime_fixture_release(*state);
 	free(*state);
 	return 0;
 }
@@ -46,11 +46,11 @@ struct input {
 };
 
 /* Prepares a message, which refers to `target` unless that is NULL. */
-static struct input make(struct core_fixture *f, uint64_t from, uint64_t conversation,
+static struct input make(struct runtime_fixture *f, uint64_t from, uint64_t conversation,
 			 enum content_kind kind, const char *text, const struct input *target)
 {
 	struct input in = {
-		core_fixture_record(f, from, conversation),
+		runtime_fixture_record(f, from, conversation),
 		{ .kind = kind, .conversation = conversation, .text = span_text(text) }
 	};
 
@@ -61,27 +61,27 @@ static struct input make(struct core_fixture *f, uint64_t from, uint64_t convers
 	return in;
 }
 
-static struct input deliver(struct core_fixture *f, struct input in)
+static struct input deliver(struct runtime_fixture *f, struct input in)
 {
-	core_fixture_deliver(f, in.record, &in.content);
+	runtime_fixture_deliver(f, in.record, &in.content);
 	return in;
 }
 
-static struct input receive(struct core_fixture *f, uint64_t from, const char *text)
+static struct input receive(struct runtime_fixture *f, uint64_t from, const char *text)
 {
 	return deliver(f, make(f, from, from, CONTENT_TEXT, text, NULL));
 }
 
-static void deliver_undecryptable(struct core_fixture *f, struct input in)
+static void deliver_undecryptable(struct runtime_fixture *f, struct input in)
 {
 	in.record.form = CLIENT_UNREADABLE;
-	core_fixture_deliver(f, in.record, NULL);
+	runtime_fixture_deliver(f, in.record, NULL);
 }
 
-static struct input resend_of(struct core_fixture *f, struct input in)
+static struct input resend_of(struct runtime_fixture *f, struct input in)
 {
-	struct client_record later = core_fixture_record(f, in.record.from,
-							 in.content.conversation);
+	struct client_record later = runtime_fixture_record(f, in.record.from,
+							    in.content.conversation);
 
 	memcpy(later.mid, in.record.mid, 16);
 	in.record = later;
@@ -89,7 +89,7 @@ static struct input resend_of(struct core_fixture *f, struct input in)
 }
 
 /* Returns the newest message, which is valid until the next call. NULL frees it. */
-static const struct quipu_message *newest(struct core_fixture *f)
+static const struct quipu_message *newest(struct runtime_fixture *f)
 {
 	static struct quipu_page *page;
 
@@ -104,7 +104,7 @@ static const struct quipu_message *newest(struct core_fixture *f)
 }
 
 /* Returns the scalar fields of a conversation. */
-static struct quipu_conversation conversation(struct core_fixture *f, uint64_t id)
+static struct quipu_conversation conversation(struct runtime_fixture *f, uint64_t id)
 {
 	struct quipu_conversation *c, copy;
 
@@ -114,7 +114,7 @@ static struct quipu_conversation conversation(struct core_fixture *f, uint64_t i
 	return copy;
 }
 
-static uint64_t stored_bodies(struct core_fixture *f)
+static uint64_t stored_bodies(struct runtime_fixture *f)
 {
 	return db_scalar(f->db, "SELECT count(body) FROM messages", "");
 }
@@ -123,18 +123,18 @@ static uint64_t stored_bodies(struct core_fixture *f)
 
 static void order_is_by_timestamp_and_author_with_pending_last(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input a = make(f, BOB, BOB, CONTENT_TEXT, "a", NULL);
 	struct input b = make(f, CAROL, CAROL, CONTENT_TEXT, "b", NULL);
 	struct input c = make(f, BOB, BOB, CONTENT_TEXT, "c", NULL);
-	uint64_t mine = core_fixture_send(f, BOB, "mine");
+	uint64_t mine = runtime_fixture_send(f, BOB, "mine");
 
 	c.record.lamport = b.record.lamport;
 	deliver(f, c);
 	deliver(f, b);
 	deliver(f, a);
 	assert_page(f, "a b c mine", 0);
-	core_fixture_settle(f, mine, NULL);
+	runtime_fixture_settle(f, mine, NULL);
 	receive(f, BOB, "d");
 	assert_page(f, "a c mine d", .conversation = BOB);
 	assert_page(f, "mine", .flags = QUIPU_QUERY_OUTGOING);
@@ -143,7 +143,7 @@ static void order_is_by_timestamp_and_author_with_pending_last(void **state)
 
 static void pages_cover_every_message_once_in_both_directions(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input in = receive(f, BOB, "0");
 	struct quipu_query query = { .limit = 7, .flags = QUIPU_QUERY_CONTROL };
 	struct quipu_page *page;
@@ -182,19 +182,19 @@ static void pages_cover_every_message_once_in_both_directions(void **state)
 
 static void rejected_message_keeps_its_place(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	uint64_t a, b, c;
 
 	receive(f, CAROL, "old");
-	a = core_fixture_send(f, BOB, "a");
-	b = core_fixture_send(f, BOB, "b");
-	c = core_fixture_send(f, BOB, "c");
-	core_fixture_settle(f, b, "no-prekeys");
+	a = runtime_fixture_send(f, BOB, "a");
+	b = runtime_fixture_send(f, BOB, "b");
+	c = runtime_fixture_send(f, BOB, "c");
+	runtime_fixture_settle(f, b, "no-prekeys");
 	assert_page(f, "old a b/no-prekeys c", 0);
-	core_fixture_settle(f, a, NULL);
-	core_fixture_settle(f, c, NULL);
+	runtime_fixture_settle(f, a, NULL);
+	runtime_fixture_settle(f, c, NULL);
 	receive(f, BOB, "d");
-	core_fixture_settle(f, core_fixture_send(f, CAROL, "e"), "role");
+	runtime_fixture_settle(f, runtime_fixture_send(f, CAROL, "e"), "role");
 	receive(f, CAROL, "f");
 	assert_page(f, "old a b/no-prekeys c d e/role f", 0);
 	assert_int_equal(conversation(f, BOB).n_sent, 2);
@@ -203,7 +203,7 @@ static void rejected_message_keeps_its_place(void **state)
 
 static void page_ends_at_its_text_budget(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	receive(f, BOB, "aa");
 	receive(f, BOB, "bb");
@@ -216,16 +216,16 @@ static void page_ends_at_its_text_budget(void **state)
 static void adjacent_gaps_are_merged(void **state)
 {
 	static const uint64_t gaps[][2] = { { 2, 3 }, { 4, 4 }, { 7, 9 } };
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	unsigned i;
 
 	receive(f, BOB, "a");
 	for (i = 0; i < 3; i++)
-		core_fixture_engine_event(f, &(struct client_event){ .type = CLIENT_EV_GAP,
-								     .from = gaps[i][0],
-								     .to = gaps[i][1] });
+		runtime_fixture_engine_event(f, &(struct delivery_event){ .type = DELIVERY_EV_GAP,
+									  .from = gaps[i][0],
+									  .to = gaps[i][1] });
 	receive(f, BOB, "b");
-	assert_string_equal(core_fixture_events(&f->main),
+	assert_string_equal(runtime_fixture_events(&f->main),
 			    "message a\nmessage gap:2-4\nmessage gap:7-9\nmessage b\n");
 	assert_page(f, "a gap:2-4 gap:7-9 b", 0);
 	assert_page(f, "a b", .conversation = BOB);
@@ -235,7 +235,7 @@ static void adjacent_gaps_are_merged(void **state)
 /* ---- Edits, reactions and deletions ------------------------------------------------------ */
 
 /* Delivers the inputs in a random order, each twice. */
-static void deliver_shuffled(struct core_fixture *f, const struct input *inputs, unsigned n)
+static void deliver_shuffled(struct runtime_fixture *f, const struct input *inputs, unsigned n)
 {
 	unsigned order[32], i;
 
@@ -252,7 +252,7 @@ static void deliver_shuffled(struct core_fixture *f, const struct input *inputs,
 
 static void control_messages_converge_in_any_order(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input in[14];
 	uint64_t group;
 
@@ -284,22 +284,22 @@ static void control_messages_converge_in_any_order(void **state)
 
 static void own_changes_show_at_once_and_vanish_if_rejected(void **state)
 {
-	struct core_fixture *f = *state;
-	uint64_t id = core_fixture_send(f, BOB, "text");
+	struct runtime_fixture *f = *state;
+	uint64_t id = runtime_fixture_send(f, BOB, "text");
 	struct quipu_sent edit, deletion;
 
-	core_fixture_settle(f, id, NULL);
+	runtime_fixture_settle(f, id, NULL);
 	assert_int_equal(quipu_edit(f->q, id, &(struct quipu_draft){ .text = "new" }, &edit, NULL),
 			 0);
 	assert_page(f, "new*", 0);
 	assert_int_equal(quipu_delete(f->q, id, &deletion, NULL), 0);
 	assert_page(f, "-", 0);
 	assert_int_equal(quipu_react(f->q, id, "x", NULL, NULL), QUIPU_ERR_NOT_FOUND);
-	core_fixture_settle(f, edit.id, "no-keys");
-	core_fixture_settle(f, deletion.id, "no-keys");
+	runtime_fixture_settle(f, edit.id, "no-keys");
+	runtime_fixture_settle(f, deletion.id, "no-keys");
 	assert_page(f, "text", 0);
 	assert_int_equal(quipu_delete(f->q, id, &deletion, NULL), 0);
-	core_fixture_settle(f, deletion.id, NULL);
+	runtime_fixture_settle(f, deletion.id, NULL);
 	assert_page(f, "- delete/no-keys delete", .flags = QUIPU_QUERY_CONTROL);
 	assert_int_equal(stored_bodies(f), 2);
 }
@@ -307,11 +307,11 @@ static void own_changes_show_at_once_and_vanish_if_rejected(void **state)
 static void only_the_author_edits_within_a_day(void **state)
 {
 	const struct quipu_draft draft = { .text = "new" };
-	struct core_fixture *f = *state;
-	uint64_t id = core_fixture_send(f, BOB, "mine");
+	struct runtime_fixture *f = *state;
+	uint64_t id = runtime_fixture_send(f, BOB, "mine");
 
-	core_fixture_settle(f, id, NULL);
-	core_fixture_advance(f, 24 * HOUR);
+	runtime_fixture_settle(f, id, NULL);
+	runtime_fixture_advance(f, 24 * HOUR);
 	assert_int_equal(quipu_edit(f->q, id, &draft, NULL, NULL), QUIPU_ERR_DENIED);
 	receive(f, BOB, "his");
 	assert_int_equal(quipu_edit(f->q, newest(f)->id, &draft, NULL, NULL), QUIPU_ERR_DENIED);
@@ -330,8 +330,8 @@ static void sender_rejects_what_a_recipient_would_drop(void **state)
 		{ .text = "no token", .mentions = &(uint64_t){ BOB }, .n_mentions = 1 },
 		{ .text = memset(big, 'x', sizeof big - 1) },
 	};
-	struct core_fixture *f = *state;
-	uint64_t id = core_fixture_send(f, BOB, "fine");
+	struct runtime_fixture *f = *state;
+	uint64_t id = runtime_fixture_send(f, BOB, "fine");
 	struct quipu_error error;
 	unsigned i;
 
@@ -350,44 +350,44 @@ static void sender_rejects_what_a_recipient_would_drop(void **state)
 static void idempotency_key_survives_a_restart(void **state)
 {
 	const struct quipu_draft draft = { .text = "once", .idempotency_key = "k" };
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct quipu_sent first, again;
 
 	assert_int_equal(quipu_send(f->q, BOB, &draft, &first, NULL), 0);
-	core_fixture_restart(f, 0);
+	runtime_fixture_restart(f, 0);
 	assert_int_equal(quipu_send(f->q, BOB, &draft, &again, NULL), 0);
 	assert_true(!first.duplicate && again.duplicate && again.id == first.id);
 	assert_int_equal(quipu_send(f->q, CAROL, &draft, &again, NULL), 0);
 	assert_false(again.duplicate);
-	core_fixture_advance(f, 0);
-	assert_int_equal(client_outbox_len(f->q->engine), 2);
+	runtime_fixture_advance(f, 0);
+	assert_int_equal(delivery_outbox_len(f->q->engine), 2);
 }
 
 static void backlog_enters_the_outbox_in_order_and_in_part(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	uint64_t ids[1000];
 	struct msgrow row;
 
 	for (unsigned i = 0; i < 1000; i++)
-		ids[i] = core_fixture_send(f, BOB, "x");
-	core_fixture_advance(f, 0);
-	assert_int_equal(client_backlog(f->q->engine, BOB), CLIENT_BACKLOG);
+		ids[i] = runtime_fixture_send(f, BOB, "x");
+	runtime_fixture_advance(f, 0);
+	assert_int_equal(delivery_backlog(f->q->engine, BOB), DELIVERY_BACKLOG);
 	assert_int_equal(conversation(f, BOB).n_pending, 1000);
 	for (unsigned i = 0; i < 1000; i++) {
 		assert_true(msgrow_get(f->q, ids[i], &row));
-		assert_int_equal(row.seq, i < CLIENT_BACKLOG ? i + 1 : 0);
+		assert_int_equal(row.seq, i < DELIVERY_BACKLOG ? i + 1 : 0);
 	}
 	/* Other conversations do not wait for that backlog. */
-	core_fixture_send(f, CAROL, "x");
-	core_fixture_send(f, GROUP, "x");
-	core_fixture_advance(f, 0);
-	assert_int_equal(client_outbox_len(f->q->engine), CLIENT_BACKLOG + 2);
+	runtime_fixture_send(f, CAROL, "x");
+	runtime_fixture_send(f, GROUP, "x");
+	runtime_fixture_advance(f, 0);
+	assert_int_equal(delivery_outbox_len(f->q->engine), DELIVERY_BACKLOG + 2);
 }
 
 static void deletion_applies_to_an_undecryptable_own_copy(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input lost = make(f, ME, BOB, CONTENT_TEXT, "lost", NULL);
 
 	deliver_undecryptable(f, lost);
@@ -406,7 +406,7 @@ static struct input with_file(struct input in, const char *name)
 
 static void forwarding_copies_the_edited_text_and_the_files(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input in = with_file(make(f, BOB, BOB, CONTENT_TEXT, "old", NULL), "a.txt");
 	struct input edit = make(f, BOB, BOB, CONTENT_EDIT, "@0000000000000100", &in);
 	struct buf storage = BUF_INIT;
@@ -432,7 +432,7 @@ static void forwarding_copies_the_edited_text_and_the_files(void **state)
 
 static void forwarding_a_rejected_message_to_its_conversation_retries_it(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	const uint64_t mention = 0x100;
 	struct quipu_draft draft = {
 		.text = "@0000000000000100", .mentions = &mention, .n_mentions = 1, .ttl_s = 60
@@ -442,11 +442,11 @@ static void forwarding_a_rejected_message_to_its_conversation_retries_it(void **
 	receive(f, BOB, "a");
 	draft.reply_to = newest(f)->id;
 	assert_int_equal(quipu_send(f->q, BOB, &draft, &sent, NULL), 0);
-	core_fixture_settle(f, sent.id, "no-prekeys");
+	runtime_fixture_settle(f, sent.id, "no-prekeys");
 	assert_int_equal(quipu_forward(f->q, sent.id, BOB, NULL, NULL), 0);
 	assert_true(newest(f)->id != sent.id && !newest(f)->forwarded);
 	assert_true(newest(f)->n_mentions == 1 && newest(f)->target.id == draft.reply_to);
-	core_fixture_settle(f, newest(f)->id, NULL);
+	runtime_fixture_settle(f, newest(f)->id, NULL);
 	assert_int_not_equal(newest(f)->expires_ms, 0);
 	assert_int_equal(quipu_forward(f->q, sent.id, CAROL, NULL, NULL), 0);
 	assert_true(newest(f)->forwarded);
@@ -456,31 +456,31 @@ static void forwarding_a_rejected_message_to_its_conversation_retries_it(void **
 
 static void resend_replaces_the_undecryptable_copy_once(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input a = make(f, BOB, BOB, CONTENT_TEXT, "a", NULL);
 	struct input b = make(f, BOB, BOB, CONTENT_TEXT, "b", NULL);
 	struct client_record forged = a.record;
 
 	deliver_undecryptable(f, a);
 	deliver_undecryptable(f, b);
-	core_fixture_deliver(f, core_fixture_record(f, BOB, BOB), NULL);
+	runtime_fixture_deliver(f, runtime_fixture_record(f, BOB, BOB), NULL);
 	deliver(f, make(f, BOB, BOB, CONTENT_REACTION, "x", &a));
 	deliver(f, make(f, BOB, BOB, CONTENT_DELETE, "", &b));
 	forged.form = CLIENT_PLAIN;
-	core_fixture_deliver(f, forged, NULL);
+	runtime_fixture_deliver(f, forged, NULL);
 	assert_page(f, "? - !", 0);
-	core_fixture_events(&f->main);
+	runtime_fixture_events(&f->main);
 	deliver(f, resend_of(f, a));
 	deliver(f, resend_of(f, a));
 	deliver(f, resend_of(f, b));
 	assert_page(f, "a+x - !", 0);
-	assert_string_equal(core_fixture_events(&f->main), "updated a+x\n");
+	assert_string_equal(runtime_fixture_events(&f->main), "updated a+x\n");
 	assert_int_equal(conversation(f, BOB).n_unread, 2);
 }
 
 static void resend_cannot_backdate_a_message_in_another_conversation(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input planted = make(f, BOB, BOB, CONTENT_TEXT, "late", NULL);
 
 	deliver_undecryptable(f, planted);
@@ -492,7 +492,7 @@ static void resend_cannot_backdate_a_message_in_another_conversation(void **stat
 
 static void forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input a = make(f, BOB, BOB, CONTENT_TEXT, "real", NULL);
 	struct client_record forged = a.record;
 
@@ -500,7 +500,7 @@ static void forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original
 	forged.body = (const uint8_t *)"forged";
 	forged.body_len = 6;
 	deliver(f, make(f, BOB, BOB, CONTENT_REACTION, "x", &a));
-	core_fixture_deliver(f, forged, NULL);
+	runtime_fixture_deliver(f, forged, NULL);
 	deliver(f, make(f, ME, BOB, CONTENT_REACTION, "y", &a));
 	assert_page(f, "forged", 0);
 	deliver(f, a);
@@ -511,14 +511,14 @@ static void forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original
 
 static void reply_does_not_quote_a_forged_unencrypted_copy(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input a = make(f, BOB, BOB, CONTENT_TEXT, "real", NULL);
 	struct client_record forged = a.record;
 
 	forged.form = CLIENT_PLAIN;
 	forged.body = (const uint8_t *)"forged";
 	forged.body_len = 6;
-	core_fixture_deliver(f, forged, NULL);
+	runtime_fixture_deliver(f, forged, NULL);
 	deliver(f, make(f, BOB, BOB, CONTENT_REPLY, "yes", &a));
 	assert_string_equal(newest(f)->target.excerpt, "");
 	deliver(f, a);
@@ -529,17 +529,17 @@ static void reply_does_not_quote_a_forged_unencrypted_copy(void **state)
 static void message_keys_differ_between_devices(void **state)
 {
 	static const char sql[] = "SELECT key FROM messages";
-	struct core_fixture *f = *state, other;
+	struct runtime_fixture *f = *state, other;
 
-	core_fixture_init(&other, 2);
+	runtime_fixture_init(&other, 2);
 	deliver(&other, receive(f, BOB, "a"));
 	assert_int_not_equal(db_scalar(f->db, sql, ""), db_scalar(other.db, sql, ""));
-	core_fixture_release(&other);
+	runtime_fixture_release(&other);
 }
 
 static void damaged_or_swapped_body_is_shown_as_corrupt(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	uint64_t id;
 
 	receive(f, BOB, "a");
@@ -550,17 +550,17 @@ static void damaged_or_swapped_body_is_shown_as_corrupt(void **state)
 		"");
 	db_exec(f->db, "UPDATE messages SET kind = 99, mid = 'x' WHERE inbox = 3", "");
 	db_exec(f->db, "UPDATE messages SET author = 5 WHERE inbox = 4", "");
-	id = core_fixture_send(f, BOB, "queued");
-	core_fixture_send(f, BOB, "next");
+	id = runtime_fixture_send(f, BOB, "queued");
+	runtime_fixture_send(f, BOB, "next");
 	db_exec(f->db, "UPDATE messages SET body = x'00' WHERE id = ?", "i", id);
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 	assert_page(f, "a # # # #/damaged next", 0);
 	assert_page(f, "a", .search = "a");
 }
 
 static void search_ignores_case_and_sees_only_current_text(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input edited = receive(f, BOB, "Привет"), deleted = receive(f, BOB, "привет");
 
 	receive(f, CAROL, "ПРИВЕТ");
@@ -576,53 +576,53 @@ static void search_ignores_case_and_sees_only_current_text(void **state)
 
 static void every_process_gets_the_events(void **state)
 {
-	struct core_fixture *f = *state;
-	struct core_process other;
+	struct runtime_fixture *f = *state;
+	struct runtime_process other;
 	struct quipu_sent sent;
 	struct input in;
 
 	receive(f, BOB, "before");
-	core_process_open(&other, f, NULL);
+	runtime_process_open(&other, f, NULL);
 	assert_int_equal(
 		quipu_send(other.q, BOB, &(struct quipu_draft){ .text = "a" }, &sent, NULL), 0);
-	core_fixture_settle(f, sent.id, NULL);
+	runtime_fixture_settle(f, sent.id, NULL);
 	in = receive(f, BOB, "b");
-	assert_string_equal(core_fixture_events(&other), "message a\nsettled a\nmessage b\n");
+	assert_string_equal(runtime_fixture_events(&other), "message a\nsettled a\nmessage b\n");
 	deliver(f, make(f, BOB, BOB, CONTENT_EDIT, "c", &in));
-	assert_string_equal(core_fixture_events(&other), "message c\nupdated c*\n");
-	assert_string_equal(core_fixture_events(&other), "");
-	core_process_close(&other);
+	assert_string_equal(runtime_fixture_events(&other), "message c\nupdated c*\n");
+	assert_string_equal(runtime_fixture_events(&other), "");
+	runtime_process_close(&other);
 }
 
 static void consumer_resumes_after_the_last_message_that_it_took(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input lost = make(f, BOB, BOB, CONTENT_TEXT, "resent", NULL);
-	struct core_process bot;
+	struct runtime_process bot;
 
 	receive(f, BOB, "before");
-	core_process_open(&bot, f, "bot");
+	runtime_process_open(&bot, f, "bot");
 	deliver_undecryptable(f, lost);
-	assert_string_equal(core_fixture_events(&bot), "message ?\n");
-	core_process_close(&bot);
+	assert_string_equal(runtime_fixture_events(&bot), "message ?\n");
+	runtime_process_close(&bot);
 	deliver(f, resend_of(f, lost));
 	receive(f, BOB, "a");
 	receive(f, BOB, "b");
 	receive(f, BOB, "c");
-	core_process_open(&bot, f, "bot");
+	runtime_process_open(&bot, f, "bot");
 	bot.defer_at = "b";
-	assert_string_equal(core_fixture_events(&bot), "updated resent\nmessage a\n");
-	core_process_close(&bot);
-	core_process_open(&bot, f, "bot");
-	assert_string_equal(core_fixture_events(&bot), "message b\nmessage c\n");
-	core_process_close(&bot);
+	assert_string_equal(runtime_fixture_events(&bot), "updated resent\nmessage a\n");
+	runtime_process_close(&bot);
+	runtime_process_open(&bot, f, "bot");
+	assert_string_equal(runtime_fixture_events(&bot), "message b\nmessage c\n");
+	runtime_process_close(&bot);
 }
 
 /* ---- Conversations ----------------------------------------------------------------------- */
 
 static void request_ends_with_an_answer_or_a_name(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	uint64_t from;
 
 	for (from = BOB; from < BOB + 3; from++) {
@@ -632,7 +632,7 @@ static void request_ends_with_an_answer_or_a_name(void **state)
 		deliver(f, in);
 		assert_true(newest(f)->request && conversation(f, from).request);
 	}
-	core_fixture_send(f, BOB, "answer");
+	runtime_fixture_send(f, BOB, "answer");
 	receive(f, BOB + 1, "accepted on another device");
 	assert_int_equal(quipu_set_contact(f->q, BOB + 2, "named", NULL), 0);
 	for (from = BOB; from < BOB + 3; from++)
@@ -647,7 +647,7 @@ static void count_receipt(void *arg, const struct client_entry *e)
 	*n += e->cls == CLASS_RECEIPT;
 }
 
-static unsigned receipts_sent(struct core_fixture *f)
+static unsigned receipts_sent(struct runtime_fixture *f)
 {
 	struct client_meta meta;
 	unsigned n = 0;
@@ -658,8 +658,8 @@ static unsigned receipts_sent(struct core_fixture *f)
 
 static void receipts_are_batched_and_go_only_to_contacts(void **state)
 {
-	struct core_fixture *f = *state;
-	struct core_process other;
+	struct runtime_fixture *f = *state;
+	struct runtime_process other;
 	unsigned i;
 
 	assert_int_equal(quipu_set_contact(f->q, BOB, "bob", NULL), 0);
@@ -667,51 +667,51 @@ static void receipts_are_batched_and_go_only_to_contacts(void **state)
 		receive(f, BOB, "x");
 		receive(f, CAROL, "x");
 	}
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 	assert_int_equal(receipts_sent(f), 0);
-	core_fixture_go_live(f);
-	core_fixture_advance(f, 0);
+	runtime_fixture_go_live(f);
+	runtime_fixture_advance(f, 0);
 	assert_int_equal(receipts_sent(f), 2);
-	core_process_open(&other, f, NULL);
+	runtime_process_open(&other, f, NULL);
 	assert_int_equal(quipu_mark_read(other.q, BOB, NULL, 0, true, NULL), 0);
 	assert_int_equal(quipu_mark_read(other.q, CAROL, NULL, 0, true, NULL), 0);
-	core_process_close(&other);
+	runtime_process_close(&other);
 	receive(f, CAROL, "new");
 	assert_int_equal(conversation(f, BOB).n_unread, 0);
 	assert_int_equal(conversation(f, CAROL).n_unread, 1);
-	core_fixture_advance(f, 999);
+	runtime_fixture_advance(f, 999);
 	assert_int_equal(receipts_sent(f), 2);
-	core_fixture_advance(f, 1);
+	runtime_fixture_advance(f, 1);
 	assert_int_equal(receipts_sent(f), 4);
-	assert_int_equal(account_state_get(f->q->messenger)->entries[0]->table, CRDT_READ);
+	assert_int_equal(account_state_get(f->q->sessions)->entries[0]->table, CRDT_READ);
 }
 
 static void only_the_recipient_can_confirm_a_message(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	uint8_t plain[17] = { 2 };
 	struct content c = { .kind = CONTENT_READ, .messages = span_of(plain + 1, 16) };
-	struct client_record forged = core_fixture_record(f, BOB, BOB);
+	struct client_record forged = runtime_fixture_record(f, BOB, BOB);
 
-	core_fixture_settle(f, core_fixture_send(f, BOB, "x"), NULL);
+	runtime_fixture_settle(f, runtime_fixture_send(f, BOB, "x"), NULL);
 	memcpy(plain + 1, newest(f)->mid, 16);
-	core_fixture_deliver(f, core_fixture_record(f, CAROL, CAROL), &c);
+	runtime_fixture_deliver(f, runtime_fixture_record(f, CAROL, CAROL), &c);
 	forged.cls = CLASS_RECEIPT;
 	forged.form = CLIENT_PLAIN;
 	forged.body = plain;
 	forged.body_len = sizeof plain;
-	core_fixture_deliver(f, forged, NULL);
+	runtime_fixture_deliver(f, forged, NULL);
 	assert_int_equal(newest(f)->delivery, QUIPU_DELIVERY_SENT);
-	core_fixture_deliver(f, core_fixture_record(f, BOB, BOB), &c);
+	runtime_fixture_deliver(f, runtime_fixture_record(f, BOB, BOB), &c);
 	c.kind = CONTENT_DELIVERED;
-	core_fixture_deliver(f, core_fixture_record(f, BOB, BOB), &c);
+	runtime_fixture_deliver(f, runtime_fixture_record(f, BOB, BOB), &c);
 	assert_int_equal(newest(f)->delivery, QUIPU_DELIVERY_READ);
 }
 
 /* ---- Export and import ------------------------------------------------------------------- */
 
 /* Returns the number of messages that were new. */
-static unsigned copy_history(struct core_fixture *from, struct core_fixture *to)
+static unsigned copy_history(struct runtime_fixture *from, struct runtime_fixture *to)
 {
 	struct timeline_cursor cursor = { 0 };
 	struct buf record = BUF_INIT;
@@ -730,7 +730,7 @@ static unsigned copy_history(struct core_fixture *from, struct core_fixture *to)
 
 static void import_restores_the_final_state_without_new_message_events(void **state)
 {
-	struct core_fixture *f = *state, copy;
+	struct runtime_fixture *f = *state, copy;
 	struct input a = receive(f, BOB, "a"), b = receive(f, BOB, "b"), c = receive(f, BOB, "c");
 	struct input timed = make(f, BOB, BOB, CONTENT_TEXT, "timed", NULL);
 	struct content receipt = { .kind = CONTENT_READ };
@@ -741,21 +741,21 @@ static void import_restores_the_final_state_without_new_message_events(void **st
 	deliver(f, make(f, BOB, BOB, CONTENT_EDIT, "A", &a));
 	deliver(f, make(f, ME, BOB, CONTENT_REACTION, "x", &a));
 	deliver(f, make(f, BOB, BOB, CONTENT_DELETE, "", &b));
-	core_fixture_settle(f, core_fixture_send(f, GROUP, "mine"), NULL);
+	runtime_fixture_settle(f, runtime_fixture_send(f, GROUP, "mine"), NULL);
 	receipt.messages = span_of(newest(f)->mid, 16);
-	core_fixture_deliver(f, core_fixture_record(f, CAROL, CAROL), &receipt);
-	core_fixture_send(f, BOB, "pending");
+	runtime_fixture_deliver(f, runtime_fixture_record(f, CAROL, CAROL), &receipt);
+	runtime_fixture_send(f, BOB, "pending");
 
-	core_fixture_init(&copy, 2);
+	runtime_fixture_init(&copy, 2);
 	deliver_undecryptable(&copy, a);
 	deliver(&copy, b);
 	deliver(&copy, make(f, BOB, BOB, CONTENT_DELETE, "", &c));
-	core_fixture_events(&copy.main);
+	runtime_fixture_events(&copy.main);
 	assert_int_equal(copy_history(f, &copy), 3);
 	assert_int_equal(copy_history(f, &copy), 0);
 	assert_page(&copy, "A*+x - - mine", 0);
 	/* The application has been told that this one was undecryptable. */
-	assert_string_equal(core_fixture_events(&copy.main), "updated A*+x\n");
+	assert_string_equal(runtime_fixture_events(&copy.main), "updated A*+x\n");
 	assert_int_equal(stored_bodies(&copy), 5);
 	assert_true(newest(&copy)->delivery == QUIPU_DELIVERY_READ &&
 		    newest(&copy)->n_receipts == 1);
@@ -763,7 +763,7 @@ static void import_restores_the_final_state_without_new_message_events(void **st
 	assert_int_equal(copy_history(f, &copy), 1);
 	assert_page(&copy, "A*+x - - mine", 0);
 	assert_int_equal(conversation(&copy, GROUP).n_sent, 1);
-	core_fixture_release(&copy);
+	runtime_fixture_release(&copy);
 }
 
 /* ---- Cost -------------------------------------------------------------------------------- */
@@ -775,7 +775,7 @@ static int count_step(void *arg)
 }
 
 /* Adds n messages, and n control messages of each kind that refer to one message. */
-static void flood(struct core_fixture *f, const struct input *target, unsigned n)
+static void flood(struct runtime_fixture *f, const struct input *target, unsigned n)
 {
 	quipu_batch_begin(f->q);
 	while (n--) {
@@ -787,26 +787,26 @@ static void flood(struct core_fixture *f, const struct input *target, unsigned n
 		deliver(f, make(f, BOB, BOB, CONTENT_REACTION, "x", target));
 	}
 	assert_int_equal(quipu_batch_end(f->q, NULL), 0);
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 }
 
 /* Returns the number of SQLite instructions that a round of ordinary work takes. */
-static uint64_t measure(struct core_fixture *f, const struct input *target)
+static uint64_t measure(struct runtime_fixture *f, const struct input *target)
 {
 	sqlite3_stmt *s = db_query(f->db, "SELECT 1", "");
 	struct quipu_conversations *list;
 	uint64_t steps = 0;
 
 	sqlite3_progress_handler(sqlite3_db_handle(s), 1, count_step, &steps);
-	core_fixture_restart(f, 0);
+	runtime_fixture_restart(f, 0);
 	flood(f, target, 1);
-	core_fixture_settle(f, core_fixture_send(f, CAROL, "x"), NULL);
-	core_fixture_page(f->q, (struct quipu_query){ 0 });
-	core_fixture_page(f->q, (struct quipu_query){ .conversation = BOB });
-	core_fixture_page(f->q, (struct quipu_query){ .conversation = CAROL });
+	runtime_fixture_settle(f, runtime_fixture_send(f, CAROL, "x"), NULL);
+	runtime_fixture_page(f->q, (struct quipu_query){ 0 });
+	runtime_fixture_page(f->q, (struct quipu_query){ .conversation = BOB });
+	runtime_fixture_page(f->q, (struct quipu_query){ .conversation = CAROL });
 	assert_int_equal(quipu_get_conversations(f->q, &list, NULL), 0);
 	quipu_free(list);
-	core_fixture_advance(f, 0);
+	runtime_fixture_advance(f, 0);
 	sqlite3_progress_handler(sqlite3_db_handle(s), 0, NULL, NULL);
 	db_done(s);
 	return steps;
@@ -814,7 +814,7 @@ static uint64_t measure(struct core_fixture *f, const struct input *target)
 
 static void cost_does_not_depend_on_the_size_of_the_history(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct input target;
 	uint64_t small;
 
@@ -828,13 +828,13 @@ static void cost_does_not_depend_on_the_size_of_the_history(void **state)
 
 static void receipts_for_a_steady_stream_leave_most_of_the_rate_limit(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	assert_int_equal(quipu_set_contact(f->q, BOB, "bob", NULL), 0);
-	core_fixture_go_live(f);
+	runtime_fixture_go_live(f);
 	for (unsigned seconds = 0; seconds < 500; seconds++) {
 		receive(f, BOB, "x");
-		core_fixture_advance(f, 1000);
+		runtime_fixture_advance(f, 1000);
 	}
 	assert_in_range(receipts_sent(f), 150, 160);
 }
@@ -842,38 +842,38 @@ static void receipts_for_a_steady_stream_leave_most_of_the_rate_limit(void **sta
 static void message_causes_its_event_although_the_history_overtakes_it(void **state)
 {
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("new") };
-	struct core_fixture *f = *state, primary;
-	struct client_record r = core_fixture_record(f, BOB, BOB);
+	struct runtime_fixture *f = *state, primary;
+	struct client_record r = runtime_fixture_record(f, BOB, BOB);
 	struct timeline_cursor cursor = { 0 };
 	struct buf record = BUF_INIT;
 
-	core_fixture_init(&primary, 2);
-	core_fixture_deliver(&primary, r, &c);
+	runtime_fixture_init(&primary, 2);
+	runtime_fixture_deliver(&primary, r, &c);
 	assert_int_equal(timeline_export(primary.q, &cursor, 0, &record), TIMELINE_RECORD_MESSAGE);
 	assert_int_equal(timeline_import(f->q, span_of(record.data, record.len)),
 			 TIMELINE_RECORD_MESSAGE);
-	assert_string_equal(core_fixture_events(&f->main), "");
-	core_fixture_deliver(f, r, &c);
-	assert_string_equal(core_fixture_events(&f->main), "message new\n");
-	core_fixture_deliver(f, r, &c);
-	assert_string_equal(core_fixture_events(&f->main), "");
+	assert_string_equal(runtime_fixture_events(&f->main), "");
+	runtime_fixture_deliver(f, r, &c);
+	assert_string_equal(runtime_fixture_events(&f->main), "message new\n");
+	runtime_fixture_deliver(f, r, &c);
+	assert_string_equal(runtime_fixture_events(&f->main), "");
 	buf_release(&record);
-	core_fixture_release(&primary);
+	runtime_fixture_release(&primary);
 }
 
 static void edit_that_reaches_the_server_too_late_is_rejected(void **state)
 {
-	struct core_fixture *f = *state;
-	uint64_t id = core_fixture_send(f, BOB, "old");
+	struct runtime_fixture *f = *state;
+	uint64_t id = runtime_fixture_send(f, BOB, "old");
 	struct quipu_sent edit;
 
-	core_fixture_settle(f, id, NULL);
+	runtime_fixture_settle(f, id, NULL);
 	assert_int_equal(quipu_edit(f->q, id, &(struct quipu_draft){ .text = "new" }, &edit, NULL),
 			 0);
-	core_fixture_advance(f, 24 * HOUR);
-	core_fixture_events(&f->main);
-	core_fixture_settle(f, edit.id, NULL);
-	assert_non_null(strstr(core_fixture_events(&f->main), "updated old"));
+	runtime_fixture_advance(f, 24 * HOUR);
+	runtime_fixture_events(&f->main);
+	runtime_fixture_settle(f, edit.id, NULL);
+	assert_non_null(strstr(runtime_fixture_events(&f->main), "updated old"));
 	assert_page(f, "old new/edit-too-late", .flags = QUIPU_QUERY_CONTROL);
 }
 

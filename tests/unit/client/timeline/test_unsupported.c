@@ -11,45 +11,46 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ME = CORE_FIXTURE_ACCOUNT, BOB = 0x200 };
+enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200 };
 #define GROUP (1ull << 63 | 7)
 
-#define assert_page(f, expected, ...)                                                       \
-	assert_string_equal(core_fixture_page((f)->q, (struct quipu_query){ __VA_ARGS__ }), \
+#define assert_page(f, expected, ...)                                                          \
+	assert_string_equal(runtime_fixture_page((f)->q, (struct quipu_query){ __VA_ARGS__ }), \
 			    expected)
 
-static void open_old(struct core_fixture *f)
+static void open_old(struct runtime_fixture *f)
 {
-	core_fixture_init(f, 1);
+	runtime_fixture_init(f, 1);
 	f->format.missing_kinds = 1 << CONTENT_REPLY | 1 << CONTENT_REACTION | 1 << CONTENT_EDIT |
 				  1 << CONTENT_TIMER;
 	f->format.missing_fields = 1 << CONTENT_F_FORWARDED;
-	core_fixture_restart(f, 0);
+	runtime_fixture_restart(f, 0);
 }
 
-static void upgrade(struct core_fixture *f)
+static void upgrade(struct runtime_fixture *f)
 {
 	f->format = (struct content_format){ 0 };
-	core_fixture_restart(f, 0);
+	runtime_fixture_restart(f, 0);
 }
 
 static int setup(void **state)
 {
-	*state = malloc(sizeof(struct core_fixture));
+	*state = malloc(sizeof(struct runtime_fixture));
 	open_old(*state);
 	return 0;
 }
 
 static int teardown(void **state)
 {
-	core_fixture_release(*state);
+	runtime_fixture_release(*state);
 	free(*state);
 	return 0;
 }
 
 /* Delivers a message from Bob, which refers to `target` unless that is NULL. */
-static struct content receive(struct core_fixture *f, uint64_t conversation, enum content_kind kind,
-			      const char *text, const struct content *target, uint32_t timer_s)
+static struct content receive(struct runtime_fixture *f, uint64_t conversation,
+			      enum content_kind kind, const char *text,
+			      const struct content *target, uint32_t timer_s)
 {
 	struct content c = { .kind = kind, .text = span_text(text), .timer_s = timer_s };
 
@@ -57,11 +58,11 @@ static struct content receive(struct core_fixture *f, uint64_t conversation, enu
 		c.ref.sender = BOB;
 		memcpy(c.ref.mid, target->mid, sizeof c.ref.mid);
 	}
-	core_fixture_deliver(f, core_fixture_record(f, BOB, conversation), &c);
+	runtime_fixture_deliver(f, runtime_fixture_record(f, BOB, conversation), &c);
 	return c;
 }
 
-static void receive_thread(struct core_fixture *f, uint64_t conversation)
+static void receive_thread(struct runtime_fixture *f, uint64_t conversation)
 {
 	struct content question = receive(f, conversation, CONTENT_TEXT, "question", NULL, 0);
 	struct content answer = receive(f, conversation, CONTENT_REPLY, "answer", &question, 0);
@@ -71,7 +72,7 @@ static void receive_thread(struct core_fixture *f, uint64_t conversation)
 	receive(f, conversation, CONTENT_TEXT, "end", NULL, 0);
 }
 
-static struct quipu_conversation conversation(struct core_fixture *f, uint64_t id)
+static struct quipu_conversation conversation(struct runtime_fixture *f, uint64_t id)
 {
 	struct quipu_conversation *c, copy;
 
@@ -83,14 +84,14 @@ static struct quipu_conversation conversation(struct core_fixture *f, uint64_t i
 
 static void upgrade_decodes_messages_in_place_with_their_effects(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	receive_thread(f, BOB);
 	receive_thread(f, GROUP);
 	assert_page(f, "question ! end", .conversation = BOB);
 	assert_page(f, "question ! end", .conversation = GROUP);
 	assert_int_equal(quipu_mark_read(f->q, GROUP, NULL, 0, false, NULL), 0);
-	core_fixture_restart(f, 400 * 86400000ull);
+	runtime_fixture_restart(f, 400 * 86400000ull);
 	upgrade(f);
 	assert_page(f, "question+y better* end", .conversation = BOB);
 	assert_page(f, "question+y better* end", .conversation = GROUP);
@@ -100,26 +101,26 @@ static void upgrade_decodes_messages_in_place_with_their_effects(void **state)
 
 static void process_without_the_device_decodes_and_tells_its_consumer(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct content question = receive(f, BOB, CONTENT_TEXT, "question", NULL, 0);
-	struct core_process p;
+	struct runtime_process p;
 
 	receive(f, BOB, CONTENT_REPLY, "answer", &question, 0);
-	core_process_open(&p, f, "bot");
-	core_process_run(&p);
-	core_process_close(&p);
+	runtime_process_open(&p, f, "bot");
+	runtime_process_run(&p);
+	runtime_process_close(&p);
 	f->format = (struct content_format){ 0 };
-	core_process_open(&p, f, NULL);
+	runtime_process_open(&p, f, NULL);
 	assert_page(&p, "question answer");
-	core_process_close(&p);
-	core_process_open(&p, f, "bot");
-	assert_string_equal(core_fixture_events(&p), "updated answer\n");
-	core_process_close(&p);
+	runtime_process_close(&p);
+	runtime_process_open(&p, f, "bot");
+	assert_string_equal(runtime_fixture_events(&p), "updated answer\n");
+	runtime_process_close(&p);
 }
 
 static void upgrade_applies_effects_outside_the_timeline(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 
 	receive(f, BOB, CONTENT_TIMER, "", NULL, 60);
 	assert_page(f, "");
@@ -132,10 +133,10 @@ static void upgrade_applies_effects_outside_the_timeline(void **state)
 static void upgrade_shows_a_field_that_was_skipped(void **state)
 {
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("news"), .forwarded = 1 };
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct quipu_conversation *bob;
 
-	core_fixture_deliver(f, core_fixture_record(f, BOB, BOB), &c);
+	runtime_fixture_deliver(f, runtime_fixture_record(f, BOB, BOB), &c);
 	for (int upgraded = 0; upgraded <= 1; upgraded++) {
 		assert_int_equal(quipu_get_conversation(f->q, BOB, &bob, NULL), 0);
 		assert_string_equal(bob->last->text, "news");
@@ -147,7 +148,7 @@ static void upgrade_shows_a_field_that_was_skipped(void **state)
 
 static void unsupported_messages_disappear_and_can_be_deleted(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct content question = receive(f, BOB, CONTENT_TEXT, "question", NULL, 0);
 	struct content secret = receive(f, BOB, CONTENT_REPLY, "secret", &question, 60);
 	struct content mistake = receive(f, BOB, CONTENT_REPLY, "mistake", &question, 0);
@@ -155,52 +156,52 @@ static void unsupported_messages_disappear_and_can_be_deleted(void **state)
 	receive(f, BOB, CONTENT_EDIT, "more secret", &secret, 0);
 	receive(f, BOB, CONTENT_DELETE, "", &mistake, 0);
 	assert_int_equal(quipu_mark_read(f->q, BOB, NULL, 0, false, NULL), 0);
-	core_fixture_advance(f, 60000);
+	runtime_fixture_advance(f, 60000);
 	assert_page(f, "question -");
 	upgrade(f);
 	assert_page(f, "question - delete", .flags = QUIPU_QUERY_CONTROL);
 }
 
-static void transfer(struct core_fixture *from, struct core_fixture *to)
+static void transfer(struct runtime_fixture *from, struct runtime_fixture *to)
 {
 	struct timeline_cursor cursor = { 0 };
 	struct buf record = BUF_INIT;
 
-	assert_int_equal(core_enter(to->q, 0, NULL), 0);
+	assert_int_equal(runtime_enter(to->q, 0, NULL), 0);
 	while (timeline_export(from->q, &cursor, 0, &record)) {
 		record.data[1] |= 0x80; /* a later version's flag, and its appended field */
 		buf_u32(&record, 1);
 		assert_int_not_equal(timeline_import(to->q, span_of(record.data, record.len)),
 				     TIMELINE_RECORD_INVALID);
 	}
-	assert_int_equal(core_leave(to->q, 0, NULL), 0);
+	assert_int_equal(runtime_leave(to->q, 0, NULL), 0);
 	buf_release(&record);
 }
 
 static void history_passes_through_older_devices_unchanged(void **state)
 {
-	struct core_fixture *f = *state, *second = malloc(sizeof *f), *third = malloc(sizeof *f);
+	struct runtime_fixture *f = *state, *second = malloc(sizeof *f), *third = malloc(sizeof *f);
 	struct content question = receive(f, GROUP, CONTENT_TEXT, "gone", NULL, 60);
 
 	receive(f, GROUP, CONTENT_REPLY, "gone too", &question, 60);
 	receive_thread(f, BOB);
 	open_old(second);
-	core_fixture_init(third, 3);
+	runtime_fixture_init(third, 3);
 	transfer(f, second);
 	assert_page(second, "question ! end");
 	transfer(second, third);
 	assert_page(third, "question+y better* end");
 	upgrade(second);
 	assert_page(second, "question+y better* end");
-	core_fixture_release(second);
-	core_fixture_release(third);
+	runtime_fixture_release(second);
+	runtime_fixture_release(third);
 	free(second);
 	free(third);
 }
 
 static void unsupported_message_cannot_be_forwarded(void **state)
 {
-	struct core_fixture *f = *state;
+	struct runtime_fixture *f = *state;
 	struct content question = receive(f, BOB, CONTENT_TEXT, "question", NULL, 0);
 	struct quipu_conversation *bob;
 

@@ -27,7 +27,7 @@ function toResult(error: unknown): number {
 
 const fileName = (name: bigint) => name.toString(16).padStart(16, '0');
 
-/** The browser reports its estimate asynchronously, so the core gets the previous one. */
+/** The browser reports its estimate asynchronously, so the runtime gets the previous one. */
 function createEstimate() {
   const estimate = { quota: Number.MAX_SAFE_INTEGER, usage: 0 };
   let readAt = -Infinity;

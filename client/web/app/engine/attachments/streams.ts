@@ -13,7 +13,7 @@ interface Stream {
   body: Blob | null;
   signal: AbortSignal;
   onSent(size: number): void;
-  /** These two throw if the core does not accept the response. */
+  /** These two throw if the runtime does not accept the response. */
   onHeader(header: string): void;
   onBody(part: Uint8Array): void;
 }
