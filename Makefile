@@ -138,7 +138,7 @@ SONAME := libquipu.so.0
 
 .PHONY: all programs tests setup deps
 all: setup deps $(MODULE_LIBS) programs $(WEB)
-programs: $(PROGRAMS:%=$(B)/%) $(B)/$(SONAME)
+programs: $(PROGRAMS:%=$(B)/%) $(B)/$(SONAME) $(B)/quipu-harness
 tests: $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) $(B)/quipu-system-sim
 
 define library # name, source directory, build directory
@@ -192,6 +192,11 @@ $(call objects,$(call sources,tools/quipu-image) $(call sources,tools/quipu-vide
 # C programs that the interoperability tests drive.
 $(B)/tests/interop/%: $(B)/obj/tests/interop/%.o $(B)/libclient.a $(B)/libpush.a $(B)/libbase.a \
 		$(DEPS_LIBS)
+	@echo "  LINK    $@"
+	$(LINK)
+
+HARNESS := $(call sources,tests/harness) $(call sources,tools/quipu-bench/generator)
+$(B)/quipu-harness: $(call objects,$(HARNESS),$(B)) $(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
 	@echo "  LINK    $@"
 	$(LINK)
 

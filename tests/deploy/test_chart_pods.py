@@ -182,7 +182,7 @@ def test_corpus_passes_while_gateways_scale_and_every_pod_restarts(deployment):
     sending, log = deployment.dir / "sending", deployment.dir / "corpus.log"
     with open(log, "w") as progress:
         bench = subprocess.Popen(
-            [BUILD / "quipu-bench", "corpus", *[CORPUS] * CORPUS.exists(), "--json",
+            [BUILD / "quipu-harness", "corpus", *[CORPUS] * CORPUS.exists(), "--json",
              "--gateway", deployment.address, "--rate", str(CORPUS_RATE), "--ready-file", sending,
              "--admin", ",".join(f"{deployment.data(n)}/admin.sock" for n in (1, 2, 3)),
              "--token-key", deployment.secrets[name_of("keys")] / "token.key"],

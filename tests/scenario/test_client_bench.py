@@ -19,7 +19,7 @@ def node(tmp_path_factory):
 
 
 def bench(node, command, *args):
-    return json.loads(run([BUILD / "quipu-bench", "--json", "--quiet", command,
+    return json.loads(run([BUILD / "quipu-harness", "--json", "--quiet", command,
                            "--gateway", node.address, "--admin", node.data / "admin.sock",
                            "--data", node.data, *args], timeout=4 * WAIT_S).stdout)
 

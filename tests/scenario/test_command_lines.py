@@ -15,8 +15,9 @@ import pytest
 from lib.testenv import BUILD, ROOT, WAIT_S
 
 PROGRAMS = sorted(source.parent.name for source in ROOT.glob("tools/*/main.c"))
+PROGRAMS.append("quipu-harness")
 OPTIONAL_PROGRAMS = ("quipu-image", "quipu-video")
-PROGRAMS_WITH_COMMANDS = ("quipu", "quipu-bench", "quipuctl")
+PROGRAMS_WITH_COMMANDS = ("quipu", "quipu-bench", "quipu-harness", "quipuctl")
 OVERVIEW_LINES_MAX = 70
 
 

@@ -1,6 +1,6 @@
-"""Sends the SMS corpus through a three-node cluster with quipu-bench.
+"""Sends the SMS corpus through a three-node cluster with quipu-harness.
 
-quipu-bench verifies that every message arrives exactly once, unchanged and in order. The
+quipu-harness verifies that every message arrives exactly once, unchanged and in order. The
 tests run it without faults, while leaders are killed, and while all nodes are killed.
 """
 
@@ -15,7 +15,7 @@ from lib.testenv import BUILD, ROOT, SANITIZED, SLOW, WAIT_S
 from lib.corpus import CORPUS
 from lib.server import Cluster, until
 
-BENCH = BUILD / "quipu-bench"
+BENCH = BUILD / "quipu-harness"
 # The full corpus takes seconds, but minutes with a sanitizer.
 MESSAGES = 3000 if SANITIZED else 55835
 # The rate limit stretches a run to several seconds, during which nodes are killed. Sanitizer
@@ -27,7 +27,7 @@ RATE_LIMITED_MESSAGES = RATE * (30 if SANITIZED else 10)
 @pytest.fixture(scope="module")
 def cluster():
     with Cluster(kafka=True) as instance:
-        # Keep each node's port across restarts, because quipu-bench has fixed addresses.
+        # Keep each node's port across restarts, because quipu-harness has fixed addresses.
         for node in instance.nodes.values():
             node.args[node.args.index("127.0.0.1:0")] = node.address
         yield instance
@@ -41,7 +41,7 @@ def corpus_notice(capsys):
 
 
 class BenchRun:
-    """A `quipu-bench corpus` process."""
+    """A `quipu-harness corpus` process."""
 
     def __init__(self, cluster, *options):
         nodes = cluster.nodes.values()
@@ -157,7 +157,7 @@ def test_corpus_is_delivered_when_all_nodes_are_killed(cluster, bench, corpus_no
 
 
 def test_failed_run_is_reported(cluster, bench):
-    """With an unreachable server, quipu-bench reports the failure and exits with 1."""
+    """With an unreachable server, quipu-harness reports the failure and exits with 1."""
     run = subprocess.run(
         [BENCH, "corpus", "--json", "--quiet", "-m", "10", "--gateway", "127.0.0.1:1",
          "--admin", f"{cluster.nodes[1].data}/none.sock", "--token-key",

@@ -1,6 +1,6 @@
 """Checks that end-to-end encrypted messages never appear as plaintext on the servers.
 
-quipu-bench sends the corpus between registered accounts with one to three devices, and in
+quipu-harness sends the corpus between registered accounts with one to three devices, and in
 groups, while a leader is killed. It then searches the servers' files, logs and memory and the
 captured traffic for the plaintext. A control test shows that unencrypted messages are found.
 """

@@ -1,6 +1,6 @@
 """One client cannot use up a gateway's time, memory or connections.
 
-These tests check the mechanisms. `quipu-bench abuse` measures their effect on latency."""
+These tests check the mechanisms. `quipu-harness abuse` measures their effect on latency."""
 
 import asyncio
 import contextlib
@@ -331,7 +331,7 @@ def test_discarded_upload_parts_count_against_the_upload_rate(start):
 
 def test_bystanders_can_send_during_every_attack_of_the_benchmark(fresh_node):
     process = subprocess.run(
-        [BUILD / "quipu-bench", "abuse", "--json", "--seconds", "1",
+        [BUILD / "quipu-harness", "abuse", "--json", "--seconds", "1",
          "--gateway", fresh_node.address, "--admin", fresh_node.data / "admin.sock",
          "--token-key", fresh_node.data / "token.key", "--data", fresh_node.data],
         capture_output=True, text=True, timeout=6 * WAIT_S)

@@ -1,4 +1,4 @@
-"""Runs a short `quipu-bench soak`. Its CSV table and SVG plot must be well-formed, and disk usage
+"""Runs a short `quipu-harness soak`. Its CSV table and SVG plot must be well-formed, and disk usage
 must stay below the bound in docs/operations/retention.md ("Plan disk space")."""
 
 import csv
@@ -34,7 +34,7 @@ def test_disk_usage_levels_off_under_constant_load(work_dir):
     with Cluster(NODES, SETTINGS, SHARDS) as cluster:
         nodes = cluster.nodes.values()
         process = subprocess.run(
-            [BUILD / "quipu-bench", "soak", "--json", "--quiet", "-t", str(SECONDS),
+            [BUILD / "quipu-harness", "soak", "--json", "--quiet", "-t", str(SECONDS),
              "--ttl", str(TTL), "--rate", str(RATE), "--bytes", str(BODY),
              "--connections", "8", "--csv", table, "--plot", plot,
              "--gateway", ",".join(n.address for n in nodes),

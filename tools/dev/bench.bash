@@ -1,5 +1,5 @@
 # Shared by tools/dev/bench and tools/dev/corpus: creates an empty cluster and runs quipu-bench
-# against it. The caller sets NAME, the prefix of its messages.
+# or quipu-harness against it. The caller sets NAME, the prefix of its messages.
 
 B=${B:-build/release}
 DIR=${QUIPU_BENCH_DIR:-build/bench}
@@ -22,7 +22,7 @@ lock() {
 		"QUIPU_BENCH_PORT"
 	# Run copies of the programs, so that a concurrent build cannot affect node restarts.
 	mkdir -p "$DIR.bin"
-	cp "$B"/quipu{,d,ctl,-bench,-audit} "$DIR.bin/" ||
+	cp "$B"/quipu{,d,ctl,-bench,-harness,-audit} "$DIR.bin/" ||
 		die "cannot copy the programs from $B; run make first"
 	B=$DIR.bin
 }
@@ -65,12 +65,13 @@ list_of() { # template; prints it once per node with NODE replaced, comma-separa
 }
 
 bench() { # command, options
-	local gateways= n command=$1
+	local gateways= n command=$1 program=quipu-bench
 	shift
+	"$B/$program" help "$command" >/dev/null 2>&1 || program=quipu-harness
 	for n in $(seq "$SIZE"); do
 		gateways=$gateways${gateways:+,}127.0.0.1:$((BASE + n))
 	done
-	"$B/quipu-bench" "$command" --gateway "$gateways" \
+	"$B/$program" "$command" --gateway "$gateways" \
 		--admin "$(list_of "$DIR/NODE/data/admin.sock")" \
 		--token-key "$DIR/token.key" --data "$DIR/1/data" "$@"
 }

@@ -68,7 +68,7 @@ const composer = (page: Page) => page.getByRole('textbox', { name: 'Message', ex
 async function createHistory(server: Server): Promise<string> {
   const { data, url } = server.nodes[0];
   const output = await server
-    .spawn('quipu-bench', [
+    .spawn('quipu-harness', [
       ...['--json', 'history', '--gateway', new URL(url).host, '--data', data],
       ...['--admin', `${data}/admin.sock`, '--token-key', `${data}/token.key`],
       ...['--messages', `${MESSAGES}`, '--connections', `${CHATS}`],

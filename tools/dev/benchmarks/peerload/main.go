@@ -2,7 +2,7 @@
 // through their client libraries. Their own load tools cannot follow a fixed schedule, or
 // do not count latency from the scheduled time.
 //
-// The schedule and the names in the result are those of tools/quipu-bench/commands/load.c.
+// The schedule and the names in the result are those of tools/quipu-bench/load.c.
 package main
 
 import (

@@ -1,0 +1,121 @@
+/* Prepares contacts, identities and groups through the REST API. */
+#include "base/alloc.h"
+#include "base/codec/base64.h"
+#include "base/proto/devlist.h"
+#include "tools/quipu-bench/generator/http_client.h"
+#include "tools/quipu-bench/generator/setup.h"
+#include "tools/quipu-bench/generator/users.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static int send_json(const char *gateway, const struct user *u, const char *method,
+		     const char *path, const void *body, size_t len, struct err *e)
+{
+	char *headers = xasprintf("Authorization: Bearer %s\r\nContent-Type: application/json\r\n",
+				  u->token);
+	struct http_client http;
+	int rv;
+
+	http_client_open(&http, gateway);
+	rv = http_client_request(&http, method, path, headers, body, len, e);
+	http_client_close(&http);
+	free(headers);
+	return rv;
+}
+
+/* Sends an object whose only field holds `bytes` in base64url. */
+static int send_bytes(const char *gateway, const struct user *u, const char *method,
+		      const char *path, const char *field, const struct buf *bytes, struct err *e)
+{
+	struct buf body = BUF_INIT;
+	int rv;
+
+	buf_printf(&body, "{\"%s\":\"", field);
+	base64url_put(&body, bytes->data, bytes->len);
+	buf_puts(&body, "\"}");
+	rv = send_json(gateway, u, method, path, body.data, body.len, e);
+	buf_release(&body);
+	return rv;
+}
+
+int setup_contact(const char *gateway, const struct user *owner, uint64_t other, bool blocked,
+		  struct err *e)
+{
+	const char *body = blocked ? "{\"blocked\":true}" : "{\"accepted\":true}";
+	char path[64];
+
+	snprintf(path, sizeof path, "/v1/contacts/%016" PRIx64, other);
+	return send_json(gateway, owner, "PUT", path, body, strlen(body), e);
+}
+
+int setup_identity(const char *gateway, const struct user *owner, struct sign_key *identity,
+		   struct err *e)
+{
+	struct devlist *d = xcalloc(1, sizeof *d);
+	struct sign_key aik, auth;
+	struct buf b = BUF_INIT;
+	int rv;
+
+	sign_key_generate(&aik, &rand_real);
+	sign_key_generate(&auth, &rand_real);
+	sign_key_generate(identity, &rand_real);
+	d->account = owner->account;
+	d->epoch = d->n = 1;
+	d->day = 20000;
+	memcpy(d->aik, aik.public, SIGN_PUBLIC_LEN);
+	d->devices[0].device = owner->device;
+	d->devices[0].flags = DEVLIST_PRIMARY;
+	d->devices[0].suites[0] = 2;
+	memcpy(d->devices[0].identity, identity->public, SIGN_PUBLIC_LEN);
+	memcpy(d->devices[0].auth, auth.public, SIGN_PUBLIC_LEN);
+	devlist_prove(d->devices[0].proof, d->account, d->aik, auth.public, identity);
+	devlist_sign(d, &aik);
+	devlist_encode(&b, d);
+	rv = send_bytes(gateway, owner, "PUT", "/v1/devices/list", "list", &b, e);
+	buf_release(&b);
+	free(d);
+	return rv;
+}
+
+static int compare_accounts(const void *a, const void *b)
+{
+	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+	return (x > y) - (x < y);
+}
+
+/* Adds the members in several changes, each limited to GROUPCHANGE_TARGETS_MAX. */
+int setup_group(const char *gateway, const struct user *owner, const struct sign_key *identity,
+		const struct user *members, unsigned n, struct groupstate *state, struct err *e)
+{
+	uint64_t id = rand_u64(&rand_real) | 1ull << 63;
+	struct groupchange *c = xcalloc(1, sizeof *c);
+	struct buf b = BUF_INIT;
+	char path[64];
+	unsigned at, i;
+	int rv = 0;
+
+	memset(state, 0, sizeof *state);
+	for (at = 0; at < n && !rv; at += c->n) {
+		groupstate_init_change(state, c, at == 0 ? GROUPCHANGE_CREATE : GROUPCHANGE_ADD,
+				       owner->account, owner->device);
+		c->group = id;
+		for (i = at; i < n && c->n < GROUPCHANGE_TARGETS_MAX; i++)
+			c->targets[c->n++] = members[i].account;
+		qsort(c->targets, c->n, sizeof c->targets[0], compare_accounts);
+		groupchange_sign(c, identity, NULL);
+		buf_clear(&b);
+		groupchange_encode(&b, c);
+		snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/changes", id);
+		rv = send_bytes(gateway, owner, "POST", at == 0 ? "/v1/groups" : path, "change", &b,
+				e);
+		if (!rv && groupstate_apply(state, c))
+			rv = err_set(e, ERR_INVALID, "cannot apply the group change locally");
+	}
+	buf_release(&b);
+	free(c);
+	return rv;
+}

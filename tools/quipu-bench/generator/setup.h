@@ -1,0 +1,20 @@
+/* Blocking REST calls that prepare accounts for a benchmark.
+ *
+ * `gateway` is host:port. Each function returns 0, or an error code with `e` set. */
+#ifndef QUIPU_TOOLS_QUIPU_BENCH_GENERATOR_SETUP_H
+#define QUIPU_TOOLS_QUIPU_BENCH_GENERATOR_SETUP_H
+
+#include "base/proto/group_rules.h"
+#include "tools/quipu-bench/generator/users.h"
+
+/* Makes `owner` accept `other` as a contact, or block it. */
+int setup_contact(const char *gateway, const struct user *owner, uint64_t other, bool blocked,
+		  struct err *e);
+/* Generates an identity key and publishes the account's first device list with it. */
+int setup_identity(const char *gateway, const struct user *owner, struct sign_key *identity,
+		   struct err *e);
+/* Creates a group of `owner` and n > 0 other members. Its state is written to `state`. */
+int setup_group(const char *gateway, const struct user *owner, const struct sign_key *identity,
+		const struct user *members, unsigned n, struct groupstate *state, struct err *e);
+
+#endif
