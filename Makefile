@@ -93,7 +93,8 @@ objects = $(patsubst %.c,$(2)/obj/%.o,$(1))
 
 # ---- Flags -------------------------------------------------------------------------------
 
-WARN := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
+# A switch without a default is how the code requires a case for every value of an enum.
+WARN := -Werror=switch -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wpointer-arith -Wvla -Wformat=2 -Wconversion -Wno-sign-conversion \
 	$(if $(WERROR),-Werror)
 HARD := -fstack-protector-strong -fstack-clash-protection \

@@ -17,7 +17,8 @@ static const struct rule {
 	uint64_t required, optional;
 } rules[CONTENT_KINDS] = {
 	[CONTENT_UNKNOWN] = { "UNKNOWN", 0, 0, F(REF) | F(TIMER) | F(PROFILE) },
-#define X(num, NAME, class, required, optional) [num] = { #NAME, class, required, optional },
+#define X(num, NAME, class, timeline, required, optional) \
+	[num] = { #NAME, class, required, optional },
 #include "client/content/content.tbl"
 };
 

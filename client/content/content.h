@@ -87,7 +87,7 @@ enum content_field {
 /* CONTENT_TEXT and the other kinds are generated from content.tbl. */
 enum content_kind {
 	CONTENT_UNKNOWN = 0, /* only from content_read() */
-#define X(num, NAME, class, needed, optional) CONTENT_##NAME = num,
+#define X(num, NAME, class, timeline, needed, optional) CONTENT_##NAME = num,
 #include "client/content/content.tbl"
 	CONTENT_KINDS
 };

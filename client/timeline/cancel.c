@@ -47,7 +47,7 @@ bool cancel_applies(struct quipu *q, uint64_t message)
 {
 	struct msgrow row;
 
-	return msgrow_get(q, message, &row) && row.kind == QUIPU_MESSAGE_TEXT &&
+	return msgrow_get(q, message, &row) && message_kind(row.kind).composed &&
 	       row.lane == LANE_VISIBLE && msgrow_is_pending(&row);
 }
 
@@ -63,7 +63,7 @@ static int cancel(struct quipu *q, uint64_t message, struct quipu_error *error)
 		return runtime_fail(
 			error, QUIPU_ERR_DENIED, "not-pending",
 			"cannot cancel message %" PRIu64 ": it is not waiting to be sent", message);
-	if (row.kind == QUIPU_MESSAGE_TEXT)
+	if (message_kind(row.kind).composed)
 		hide_text(q, &row);
 	withdraw(q, &row);
 	return QUIPU_OK;

@@ -23,11 +23,14 @@ enum record_type {
 
 /* ---- Export ------------------------------------------------------------------------------ */
 
+static bool is_exported_kind(const struct msgrow *row)
+{
+	return message_kind(row->kind).exported || row->flags & ROW_KEPT;
+}
+
 static bool is_exported_message(const struct msgrow *row)
 {
-	return (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_CALL ||
-		row->flags & ROW_KEPT) &&
-	       row->lane == LANE_VISIBLE && !row->timer_s && row->conversation &&
+	return is_exported_kind(row) && msgrow_is_chat(row) && !row->timer_s && row->conversation &&
 	       !msgrow_is_pending(row) && !(row->flags & ROW_REJECTED);
 }
 
@@ -37,17 +40,16 @@ static bool is_exported(struct quipu *q, const struct msgrow *row)
 {
 	struct msgrow target;
 
-	if (row->flags & (ROW_REJECTED | ROW_UNPLACED))
+	if (!is_exported_kind(row) || row->flags & (ROW_REJECTED | ROW_UNPLACED))
 		return false;
 	if (row->lane == LANE_CONTROL && row->flags & ROW_KEPT && !row->target)
 		return true;
 	if (row->lane == LANE_CONTROL)
 		return (row->effect != EFFECT_NONE || row->flags & ROW_KEPT) &&
-		       row->effect != EFFECT_DELETE &&
+
 		       msgrow_find_key(q, row->conversation, row->target, &target) &&
 		       is_exported_message(&target);
-	return is_exported_message(row) || row->kind == QUIPU_MESSAGE_TIMER ||
-	       row->kind == QUIPU_MESSAGE_GROUP_CHANGE;
+	return is_exported_message(row) || message_kind(row->kind).notice;
 }
 
 static void encode_receipts(struct quipu *q, const struct msgrow *row, struct buf *out)
@@ -185,10 +187,10 @@ static bool set_body(struct quipu *q, struct record *r, struct buf *encoded)
 	}
 	if (!r->type || !content_read(&c, &q->format, r->body) ||
 	    !content_matches_envelope(&c, r->row.conversation, r->row.mid) ||
-	    c.kind == CONTENT_DELETE ||
+
 	    !msgrow_set_received(q, &r->row, &c, r->body,
 				 r->type == RECORD_CHAT ? CLASS_MESSAGE : CLASS_CONTROL, encoded) ||
-	    (r->row.timer_s && c.kind != CONTENT_TIMER))
+	    !is_exported_kind(&r->row) || (r->row.timer_s && c.kind != CONTENT_TIMER))
 		return false;
 	r->body = span_of(encoded->data, encoded->len);
 	return true;

@@ -11,14 +11,6 @@
 
 /* ---- Current content --------------------------------------------------------------------- */
 
-static bool has_content(const struct msgrow *row)
-{
-	return row->lane != LANE_HIDDEN &&
-	       (row->kind == QUIPU_MESSAGE_TEXT || row->kind == QUIPU_MESSAGE_TIMER ||
-		row->kind == QUIPU_MESSAGE_CALL || row->kind == QUIPU_MESSAGE_CALL_STATUS ||
-		(row->kind >= QUIPU_MESSAGE_EDIT && row->kind <= QUIPU_MESSAGE_DELETE));
-}
-
 static bool read_content(struct quipu *q, const struct msgrow *row, struct buf *body,
 			 struct content *c)
 {
@@ -46,7 +38,7 @@ void current_load(struct quipu *q, const struct msgrow *row, struct current *c)
 	    controls_latest(q, row, EFFECT_DELETE, q->account))
 		c->deleted_by = q->account;
 	c->corrupt = row->kind == QUIPU_MESSAGE_CORRUPT;
-	if (c->deleted_by || !has_content(row))
+	if (c->deleted_by || row->lane == LANE_HIDDEN || !message_kind(row->kind).has_content)
 		return;
 	c->readable = read_content(q, row, &c->body, &c->content);
 	c->corrupt = !c->readable;
@@ -264,6 +256,7 @@ void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct qui
 		.text = "",
 		.encrypted = !(row->flags & ROW_PLAIN),
 		.control = row->lane == LANE_CONTROL,
+		.notice = message_kind(row->kind).notice,
 		.resent = row->flags & ROW_RESENT,
 		.request = row->flags & ROW_REQUEST && !is_group_id(row->conversation),
 		.invitation = row->flags & ROW_REQUEST && is_group_id(row->conversation) &&
@@ -327,6 +320,7 @@ void message_fill(struct quipu *q, void *result, const struct msgrow *row, struc
 		m->kind = QUIPU_MESSAGE_CORRUPT;
 	else if (current.deleted_by)
 		m->kind = QUIPU_MESSAGE_TEXT;
+	m->notice = message_kind(m->kind).notice;
 	current_release(&current);
 }
 

@@ -9,9 +9,9 @@
 
 /* ---- Scans ------------------------------------------------------------------------------- */
 
-enum { COL_POSITION, COL_AUTHOR, COL_ID, COL_CONVERSATION, COL_MID, COL_FLAGS, COL_BODY };
+enum { COL_POSITION, COL_AUTHOR, COL_ID, COL_CONVERSATION, COL_MID, COL_KIND, COL_FLAGS, COL_BODY };
 
-#define SELECT "SELECT position, author, id, conversation, mid, flags, body FROM messages "
+#define SELECT "SELECT position, author, id, conversation, mid, kind, flags, body FROM messages "
 #define IN_ALL SELECT "INDEXED BY messages_order WHERE ?1 = 0"
 #define IN_ONE SELECT "INDEXED BY messages_conversation WHERE conversation = ?1"
 #define OLDER                                                      \
@@ -131,6 +131,9 @@ static bool body_matches(struct scan *s, struct filter *f, const struct timeline
 	struct content c;
 	struct msgrow *row = &f->row;
 
+	row->kind = (enum quipu_message_kind)db_u64(st, COL_KIND);
+	if (!message_kind(row->kind).searchable)
+		return false;
 	row->conversation = db_u64(st, COL_CONVERSATION);
 	row->author = at->author;
 	row->flags = (unsigned)db_u64(st, COL_FLAGS);
@@ -236,7 +239,6 @@ static void read_page(struct quipu *q, const struct quipu_query *query, const st
 
 	page->items = r.items = result_alloc(page, (limit + 1) * sizeof *r.items);
 	f->flags = query->flags;
-	f->row.kind = QUIPU_MESSAGE_TEXT;
 	if (query->search)
 		text_fold(&f->needle, span_text(query->search));
 	if (query->search || query->flags & QUIPU_QUERY_ATTACHMENTS)

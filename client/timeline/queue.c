@@ -49,7 +49,7 @@ static void queue_deletion(struct quipu *q, const struct msgrow *row)
 	uint64_t id;
 
 	memcpy(deletion.ref.mid, row->mid, sizeof row->mid);
-	if (row->kind == QUIPU_MESSAGE_TEXT && !(row->flags & ROW_PLAIN))
+	if (message_kind(row->kind).composed && !(row->flags & ROW_PLAIN))
 		timeline_queue(q, row->conversation, &deletion, 0, &id, NULL);
 }
 
@@ -68,7 +68,7 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 {
 	uint64_t start_ms = clock_wall_ms(q->clock);
 	bool accepted = d->outcome == CLIENT_ACKED;
-	bool cancelled_text = row->flags & ROW_CANCELLED && row->kind == QUIPU_MESSAGE_TEXT;
+	bool cancelled_text = row->flags & ROW_CANCELLED && message_kind(row->kind).composed;
 
 	row->task = accepted && row->flags & ROW_AS_ADMIN ? TASK_CHECK_ADMIN : TASK_NONE;
 	row->settled = counter_add(q, COUNTER_CHANGES, 1);
@@ -89,7 +89,7 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 		snprintf(row->problem, sizeof row->problem, "%s",
 			 d->problem && *d->problem ? d->problem : "refused");
 	}
-	if (msgrow_can_disappear(row) && row->timer_s)
+	if (message_kind(row->kind).expires && row->timer_s)
 		row->expires_ms = start_ms + row->timer_s * 1000ull;
 	msgrow_update(q, row);
 	controls_apply(q, row, !accepted);

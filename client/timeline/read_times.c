@@ -16,7 +16,7 @@ void read_times_apply(struct msgrow *row, uint64_t read_ms)
 	uint64_t end_ms = read_ms + row->timer_s * 1000ull;
 
 	row->flags &= ~(unsigned)ROW_UNREAD;
-	if (msgrow_can_disappear(row) && row->timer_s &&
+	if (message_kind(row->kind).expires && row->timer_s &&
 	    (!row->expires_ms || end_ms < row->expires_ms))
 		row->expires_ms = end_ms;
 }

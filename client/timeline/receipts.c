@@ -85,7 +85,7 @@ static bool expects_receipt(struct quipu *q, const struct msgrow *row)
 {
 	const struct groupstate *state;
 
-	if (row->kind != QUIPU_MESSAGE_TEXT || row->lane != LANE_VISIBLE || row->deleted_by ||
+	if (!message_kind(row->kind).composed || row->lane != LANE_VISIBLE || row->deleted_by ||
 	    row->flags & ROW_DELIVERED || row->problem[0])
 		return false;
 	if (!is_group_id(row->conversation))
@@ -161,7 +161,7 @@ static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
 	const struct groupstate *state;
 	struct summary s;
 
-	if ((row->kind != QUIPU_MESSAGE_TEXT && !(row->flags & ROW_KEPT)) ||
+	if ((!message_kind(row->kind).composed && !(row->flags & ROW_KEPT)) ||
 	    row->lane != LANE_VISIBLE || row->author == q->account ||
 	    contacts_is_blocked(q, row->author))
 		return false;

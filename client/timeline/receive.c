@@ -239,7 +239,7 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 		return false;
 	/* The duration comes from the authenticated content, never from the server's TTL. No client
 	 * sends a call with a TTL, which would let it ring and then disappear unread. */
-	if (msgrow_can_disappear(row) && row->timer_s &&
+	if (message_kind(row->kind).expires && row->timer_s &&
 	    (r->from == q->account || (r->ttl && row->kind != QUIPU_MESSAGE_CALL)))
 		row->expires_ms = timer_start_ms(q, r, c) + row->timer_s * 1000ull;
 	return true;

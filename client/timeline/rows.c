@@ -210,8 +210,9 @@ static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 	copy_blob(r->mid, sizeof r->mid, db_blob(s, i++));
 	r->key = db_u64(s, i++);
 	kind = db_u64(s, i++);
-	r->kind = kind <= QUIPU_MESSAGE_CALL_STATUS ? (enum quipu_message_kind)kind :
-						      QUIPU_MESSAGE_CORRUPT;
+	r->kind = (enum quipu_message_kind)kind;
+	if (r->kind != kind || !message_kind(r->kind).name)
+		r->kind = QUIPU_MESSAGE_CORRUPT;
 	r->lane = (enum row_lane)db_u64(s, i++);
 	r->flags = (unsigned)db_u64(s, i++);
 	r->position = db_u64(s, i++);
@@ -344,25 +345,14 @@ bool msgrow_read_body(struct quipu *q, const struct msgrow *r, struct buf *out)
 	return valid;
 }
 
-/* Returns QUIPU_MESSAGE_UNSUPPORTED for content that the timeline does not store. */
-static enum quipu_message_kind kind_of(enum content_kind kind)
-{
-	return kind == CONTENT_TEXT || kind == CONTENT_REPLY ? QUIPU_MESSAGE_TEXT :
-	       kind == CONTENT_EDIT			     ? QUIPU_MESSAGE_EDIT :
-	       kind == CONTENT_REACTION			     ? QUIPU_MESSAGE_REACTION :
-	       kind == CONTENT_DELETE			     ? QUIPU_MESSAGE_DELETE :
-	       kind == CONTENT_TIMER			     ? QUIPU_MESSAGE_TIMER :
-	       kind == CONTENT_CALL			     ? QUIPU_MESSAGE_CALL :
-	       kind == CONTENT_CALL_STATUS		     ? QUIPU_MESSAGE_CALL_STATUS :
-							       QUIPU_MESSAGE_UNSUPPORTED;
-}
-
 bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const struct buf *body,
 			struct content *c)
 {
+	enum quipu_message_kind kind;
+
 	if (!(r->flags & ROW_PLAIN))
 		return content_read(c, &q->format, span_of(body->data, body->len)) &&
-		       kind_of(c->kind) == r->kind;
+		       message_kind_of_content(c->kind, &kind) && kind == r->kind;
 	memset(c, 0, sizeof *c);
 	c->kind = CONTENT_TEXT;
 	c->text = span_of(body->data, body->len);
@@ -386,22 +376,16 @@ bool msgrow_is_older_than(struct quipu *q, const struct msgrow *r, uint64_t age_
  * kind has no effect, but is erased with its target. */
 static void set_target(const struct quipu *q, struct msgrow *r, const struct content *c)
 {
-	bool by_author = c->ref.sender == r->author;
+	enum row_effect effect = message_kind(r->kind).effect;
 
 	r->lane = LANE_CONTROL;
 	/* A group ID as the sender would name a group change; see msgrow_key(). */
 	if (!c->ref.sender || is_group_id(c->ref.sender))
 		return;
 	r->target = msgrow_key(q, c->ref.sender, c->ref.mid);
-	if (c->kind == CONTENT_UNKNOWN)
-		return;
-	if (c->kind == CONTENT_REACTION)
-		r->effect = EFFECT_REACTION;
-	else if (c->kind == CONTENT_CALL_STATUS)
-		r->effect = EFFECT_CALL_STATUS;
-	else if (by_author)
-		r->effect = c->kind == CONTENT_EDIT ? EFFECT_EDIT : EFFECT_DELETE;
-	else if (c->kind == CONTENT_DELETE && is_group_id(r->conversation))
+	if (c->ref.sender == r->author || (effect != EFFECT_EDIT && effect != EFFECT_DELETE))
+		r->effect = effect;
+	else if (effect == EFFECT_DELETE && is_group_id(r->conversation))
 		r->flags |= ROW_AS_ADMIN;
 }
 
@@ -409,19 +393,16 @@ static void set_target(const struct quipu *q, struct msgrow *r, const struct con
 static bool describe_content(const struct quipu *q, struct msgrow *r, const struct content *c,
 			     unsigned cls)
 {
-	bool one_to_one = c->kind == CONTENT_TIMER || c->kind == CONTENT_CALL ||
-			  c->kind == CONTENT_CALL_STATUS;
 	bool unknown = c->kind == CONTENT_UNKNOWN;
 
-	r->kind = kind_of(c->kind);
-	if ((r->kind == QUIPU_MESSAGE_UNSUPPORTED && !unknown) || !content_fits_class(c, cls) ||
-	    (one_to_one && is_group_id(r->conversation)))
+	if (!message_kind_of_content(c->kind, &r->kind) || !content_fits_class(c, cls) ||
+	    (!message_kind(r->kind).in_groups && is_group_id(r->conversation)))
 		return false;
 	r->flags = unknown ? r->flags | ROW_KEPT : r->flags & ~(unsigned)ROW_KEPT;
 	r->lane = LANE_VISIBLE;
 	r->timer_s = unknown && cls != CLASS_MESSAGE ? 0 : c->timer_s;
 	r->n_attachments = c->attachments_n;
-	if (cls == CLASS_CONTROL && c->kind != CONTENT_TIMER)
+	if (cls == CLASS_CONTROL && !message_kind(r->kind).notice)
 		set_target(q, r, c);
 	return true;
 }
@@ -443,24 +424,15 @@ bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct c
 int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct content *c,
 		       struct buf *body, struct err *e)
 {
-	/* The fields that concern only the transmission are not stored. */
-	struct content stored = { .kind = c->kind,
-				  .conversation = r->conversation,
-				  .sent_ms = c->sent_ms,
-				  .text = c->text,
-				  .ref = c->ref,
-				  .attachments_n = c->attachments_n,
-				  .timer_s = c->timer_s,
-				  .mentions = c->mentions,
-				  .flags = c->flags,
-				  .forwarded = c->forwarded,
-				  .call = c->call };
+	struct content stored = *c;
 
 	if (!describe_content(q, r, c, content_class(c->kind)))
 		return err_set(e, ERR_INVALID, "cannot store a %s message in this conversation",
 			       content_kind_name(c->kind));
 	memcpy(stored.mid, r->mid, sizeof stored.mid);
-	memcpy(stored.attachments, c->attachments, sizeof stored.attachments);
+	stored.conversation = r->conversation;
+	/* The fields that concern only the transmission are not stored. */
+	stored.head_size = stored.profile_version = 0;
 	/* Growing the buffer would leave copies of the plaintext in freed memory. */
 	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX : c->text.n + c->mentions.n + 256);
 	return content_encode(&stored, body, e);

@@ -10,6 +10,7 @@
 #define QUIPU_CLIENT_TIMELINE_ROWS_H
 
 #include "client/runtime/runtime.h"
+#include "client/timeline/kinds.h"
 
 #include <string.h>
 
@@ -54,15 +55,6 @@ enum row_task {
 	TASK_CHECK_ADMIN = 3,  /* decide whether the author of this deletion was an admin */
 	TASK_AWAIT_NOTICE = 4, /* repeat that check when a group change gets its timestamp */
 	TASK_REPLAY = 5,       /* pass it to runtime_replay(), because an upgrade has decoded it */
-};
-
-/* What a control message does to its target. */
-enum row_effect {
-	EFFECT_NONE = 0,
-	EFFECT_EDIT = 1,
-	EFFECT_REACTION = 2,
-	EFFECT_DELETE = 3,
-	EFFECT_CALL_STATUS = 4,
 };
 
 enum row_flag {
@@ -135,26 +127,17 @@ static inline bool msgrow_never_left(const struct msgrow *r)
 	return r->flags & ROW_REJECTED && strcmp(r->problem, PROBLEM_OUTCOME_UNKNOWN) != 0;
 }
 
-/* Returns true for the kinds that a timer makes disappear. */
-static inline bool msgrow_can_disappear(const struct msgrow *r)
-{
-	return r->kind == QUIPU_MESSAGE_TEXT || r->kind == QUIPU_MESSAGE_CALL ||
-	       r->kind == QUIPU_MESSAGE_UNSUPPORTED;
-}
-
 /* Returns true for a chat message whose authenticated content says whether it disappears. */
 static inline bool msgrow_has_known_timer(const struct msgrow *r)
 {
 	return r->flags & ROW_KEPT ? r->lane == LANE_VISIBLE :
-				     r->kind == QUIPU_MESSAGE_TEXT && !(r->flags & ROW_PLAIN);
+				     message_kind(r->kind).composed && !(r->flags & ROW_PLAIN);
 }
 
 /* Returns true for the rows that users count as messages. */
 static inline bool msgrow_is_chat(const struct msgrow *r)
 {
-	return r->lane == LANE_VISIBLE &&
-	       (r->kind == QUIPU_MESSAGE_TEXT || r->kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
-		r->kind == QUIPU_MESSAGE_UNSUPPORTED || r->kind == QUIPU_MESSAGE_CALL);
+	return r->lane == LANE_VISIBLE && message_kind(r->kind).unread;
 }
 
 /* Returns a nonzero hash of a message's identity. Its index is a third of the size of one on the

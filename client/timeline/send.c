@@ -105,11 +105,13 @@ static int check_options(uint64_t to, const struct quipu_draft *draft, bool has_
 	return QUIPU_OK;
 }
 
-/* Loads the message that a call refers to. On success the caller releases *current. */
+/* Loads the message that a call refers to, which a user has composed or which is unreadable. On
+ * success the caller releases *current. */
 static int load_target(struct quipu *q, const char *action, uint64_t id, struct msgrow *row,
 		       struct current *current, struct quipu_error *error)
 {
-	if (msgrow_get(q, id, row) && msgrow_is_chat(row) && row->kind != QUIPU_MESSAGE_CALL) {
+	if (msgrow_get(q, id, row) && msgrow_is_chat(row) &&
+	    (message_kind(row->kind).composed || !message_kind(row->kind).has_content)) {
 		current_load(q, row, current);
 		if (!current->deleted_by)
 			return QUIPU_OK;

@@ -292,41 +292,66 @@ static void put_call(struct buf *b, const struct quipu_call_record *call)
 
 static void put_content(struct app *a, struct buf *b, const struct quipu_message *m)
 {
-	if (m->deleted_by == m->author && m->deleted_by) {
-		buf_puts(b, "[deleted]");
-	} else if (m->deleted_by) {
-		buf_printf(b, "[deleted by %s]", name_or_you(a, m->deleted_by));
-	} else if (m->kind == QUIPU_MESSAGE_TEXT) {
+	if (m->deleted_by) {
+		if (m->deleted_by == m->author)
+			buf_puts(b, "[deleted]");
+		else
+			buf_printf(b, "[deleted by %s]", name_or_you(a, m->deleted_by));
+		return;
+	}
+	switch (m->kind) {
+	case QUIPU_MESSAGE_TEXT:
 		put_text(a, b, m->text, m->text_size, m);
 		put_attachments(b, m);
-	} else if (m->kind == QUIPU_MESSAGE_TIMER) {
+		break;
+	case QUIPU_MESSAGE_TIMER:
 		buf_printf(b, "[%s]", duration_describe_timer(m->timer_s));
-	} else if (m->kind == QUIPU_MESSAGE_UNDECRYPTABLE) {
+		break;
+	case QUIPU_MESSAGE_UNDECRYPTABLE:
 		buf_printf(b, "[could not be decrypted%s%s]", *m->problem ? ": " : "",
 			   quipu_explain(m->problem));
-	} else if (m->kind == QUIPU_MESSAGE_CORRUPT) {
+		break;
+	case QUIPU_MESSAGE_CORRUPT:
 		buf_puts(b, "[the stored copy of this message is corrupt]");
-	} else if (m->kind == QUIPU_MESSAGE_EDIT) {
+		break;
+	case QUIPU_MESSAGE_EDIT:
 		buf_printf(b, "[edit: %s]", view_safe(m->text));
-	} else if (m->kind == QUIPU_MESSAGE_REACTION) {
+		break;
+	case QUIPU_MESSAGE_REACTION:
 		buf_printf(b, "[reaction: %s]", m->text_size ? view_safe(m->text) : "none");
-	} else if (m->kind == QUIPU_MESSAGE_DELETE) {
+		break;
+	case QUIPU_MESSAGE_DELETE:
 		buf_puts(b, "[deletion]");
-	} else if (m->call) {
-		put_call(b, m->call);
-	} else if (m->kind == QUIPU_MESSAGE_CALL_STATUS) {
+		break;
+	case QUIPU_MESSAGE_CALL:
+		if (m->call)
+			put_call(b, m->call);
+		break;
+	case QUIPU_MESSAGE_CALL_STATUS:
 		buf_puts(b, "[call status]");
-	} else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
+		break;
+	case QUIPU_MESSAGE_IDENTITY_CHANGE:
 		buf_puts(b, "[safety number changed]");
-	} else {
+		break;
+	case QUIPU_MESSAGE_UNSUPPORTED:
 		buf_puts(b, "[cannot be displayed: malformed, or sent by a newer client]");
+		break;
+	case QUIPU_MESSAGE_GROUP_CHANGE:
+		if (m->change)
+			view_change(a, b, m);
+		break;
+	case QUIPU_MESSAGE_GAP:
+		/* The range also counts receipts and notices, so it is only an upper bound. */
+		buf_printf(b,
+			   "[up to %" PRIu64 " message(s) from any chat are missing here: they "
+			   "expired on the server before this device fetched them]",
+			   m->gap_end - m->inbox_number + 1);
+		break;
 	}
 }
 
 const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_message *m)
 {
-	if (m->change)
-		return view_change(a, b, m);
 	if (m->kind != QUIPU_MESSAGE_TEXT || m->deleted_by)
 		put_content(a, b, m);
 	else if (m->text_size || !m->n_attachments)
@@ -424,11 +449,7 @@ void view_message(struct app *a, const char *event, const struct quipu_message *
 	}
 	buf_printf(&b, "%s ", view_time(m->time_ms));
 	if (m->kind == QUIPU_MESSAGE_GAP) {
-		/* The range also counts receipts and notices, so it is only an upper bound. */
-		buf_printf(&b,
-			   "[up to %" PRIu64 " message(s) from any chat are missing here: they "
-			   "expired on the server before this device fetched them]",
-			   m->gap_end - m->inbox_number + 1);
+		put_content(a, &b, m);
 	} else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
 		buf_printf(&b, "[your safety number with %s changed]", view_name(a, m->author));
 	} else if (m->change) {

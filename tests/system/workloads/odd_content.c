@@ -53,7 +53,7 @@ static void step(void)
 		enum content_kind kind;
 		uint64_t needed, optional;
 	} kinds[] = {
-#define X(num, NAME, class, needed, optional) { CONTENT_##NAME, needed, optional },
+#define X(num, NAME, class, timeline, needed, optional) { CONTENT_##NAME, needed, optional },
 #include "client/content/content.tbl"
 	};
 	const struct message *m = &world.messages[random_below(world.n_messages + 1)];

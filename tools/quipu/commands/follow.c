@@ -28,8 +28,7 @@ struct follower {
 /* The messages that this device has sent are omitted, or a bot would answer its own. */
 static bool should_print(struct app *a, const struct quipu_message *m)
 {
-	bool is_control = m->kind == QUIPU_MESSAGE_GROUP_CHANGE || m->kind == QUIPU_MESSAGE_TIMER ||
-			  m->kind >= QUIPU_MESSAGE_EDIT;
+	bool is_control = m->control || m->call || (m->notice && m->kind != QUIPU_MESSAGE_GAP);
 
 	return !view_is_local(a, m) && (a->opt.all || !is_control);
 }

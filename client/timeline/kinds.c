@@ -1,0 +1,34 @@
+/* Looks up the properties of message kinds. See kinds.h. */
+#include "client/timeline/kinds.h"
+
+/* Unlike an array, a switch fails to compile if a kind has no row. */
+struct message_kind message_kind(enum quipu_message_kind kind)
+{
+	switch (kind) {
+#define X(NAME, name, has_content, unread, notice, composed, expires, exported, searchable,    \
+	  in_groups, effect)                                                                   \
+	case QUIPU_MESSAGE_##NAME:                                                             \
+		return (struct message_kind){ name,	 has_content,	 unread,   notice,     \
+					      composed,	 expires,	 exported, searchable, \
+					      in_groups, EFFECT_##effect };
+#include "client/timeline/kinds.tbl"
+	}
+	return (struct message_kind){ 0 };
+}
+
+bool message_kind_of_content(enum content_kind content, enum quipu_message_kind *kind)
+{
+	static const struct {
+		bool stored;
+		enum quipu_message_kind kind;
+	} storage[CONTENT_KINDS] = {
+#define STORED(NAME) { true, QUIPU_MESSAGE_##NAME }
+#define NOT_STORED { false, QUIPU_MESSAGE_UNSUPPORTED }
+		[CONTENT_UNKNOWN] = STORED(UNSUPPORTED),
+#define X(num, NAME, class, timeline, required, optional) [num] = timeline,
+#include "client/content/content.tbl"
+	};
+
+	*kind = storage[content].kind;
+	return storage[content].stored;
+}
