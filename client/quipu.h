@@ -650,8 +650,7 @@ struct quipu_message {
 	/* Each mention appears in the text as "@" and the account ID in 16 hex digits. */
 	const char *text;
 	size_t text_size; /* an unencrypted message can hold any bytes, even NUL */
-	bool encrypted, edited;
-	bool forwarded;
+	bool encrypted, edited, forwarded;
 	bool control;	  /* only QUIPU_QUERY_CONTROL lists it, whatever its kind */
 	bool notice;	  /* it reports an event, such as a group change, and is never unread */
 	bool resent;	  /* it was undecryptable, until its author sent it again */

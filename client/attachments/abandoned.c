@@ -1,6 +1,10 @@
 /* Deletes the objects of canceled and failed uploads from the server, where they would count
  * against the account's quota until they expire. The table `abandoned_objects` lists them. */
-#include "client/attachments/attachments_impl.h"
+#include "base/alloc.h"
+#include "client/attachments/abandoned.h"
+#include "client/attachments/module.h"
+#include "client/attachments/transfers.h"
+#include "client/attachments/tus.h"
 
 #define RETRY_MS 60000
 
@@ -8,6 +12,28 @@ struct deletion {
 	struct runtime_op op;
 	uint8_t object[16];
 };
+
+struct abandoned {
+	struct runtime_op *deletion; /* of an abandoned object, or NULL */
+	bool deletion_failed;	     /* the next one waits for deletion_retry */
+	struct retry deletion_retry;
+};
+
+struct abandoned *abandoned_new(void)
+{
+	return xcalloc(1, sizeof(struct abandoned));
+}
+
+bool abandoned_is_deleting(struct quipu *q)
+{
+	return q->attachments->abandoned->deletion != NULL;
+}
+
+void abandoned_stop(struct quipu *q)
+{
+	if (abandoned_is_deleting(q))
+		runtime_op_succeed(q->attachments->abandoned->deletion);
+}
 
 void abandoned_add(struct quipu *q, const struct pending_upload *upload)
 {
@@ -19,13 +45,13 @@ void abandoned_add(struct quipu *q, const struct pending_upload *upload)
 
 static void release(struct runtime_op *op)
 {
-	op->q->attachments->deletion = NULL;
+	op->q->attachments->abandoned->deletion = NULL;
 	attachments_wake(op->q);
 }
 
 static void on_response(struct runtime_op *op, const struct runtime_response *r)
 {
-	struct attachments *a = op->q->attachments;
+	struct abandoned *a = op->q->attachments->abandoned;
 	struct deletion *d = (struct deletion *)op;
 	bool refused = tus_is_from_gateway(r->http) && r->status < 500 && r->status != 429;
 
@@ -50,7 +76,7 @@ static bool first_object(struct quipu *q, uint8_t object[16])
 
 bool abandoned_retry_is_due(struct quipu *q)
 {
-	struct attachments *a = q->attachments;
+	struct abandoned *a = q->attachments->abandoned;
 
 	return a->deletion_failed && attachments_may_retry(q, &a->deletion_retry);
 }
@@ -60,7 +86,7 @@ void abandoned_delete_next(struct quipu *q)
 	static const struct runtime_op_type type = { .size = sizeof(struct deletion),
 						     .needs = RUNTIME_ACTIVE,
 						     .release = release };
-	struct attachments *a = q->attachments;
+	struct abandoned *a = q->attachments->abandoned;
 	struct deletion *d;
 	uint8_t object[16];
 	char path[64];

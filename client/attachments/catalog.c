@@ -1,7 +1,12 @@
 /* The `attachments` table has a row for each attachment of each message that has its content. The
  * row names the file, which forwarded copies share, and records how that is being obtained. The
  * key and the description stay in the encrypted body of the message. */
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/catalog.h"
+#include "client/attachments/downloads.h"
+#include "client/attachments/files.h"
+#include "client/attachments/limits.h"
+#include "client/attachments/module.h"
+#include "client/attachments/recovery.h"
 #include "client/timeline/rows.h"
 
 /* Older history is not downloaded automatically. The server has probably deleted its files, and
@@ -119,7 +124,7 @@ void attachments_add(struct quipu *q, const struct msgrow *row, struct span body
 	for (unsigned i = 0; i < c.attachments_n; i++)
 		add_one(q, row, row->attachment + i, &c.attachments[i]);
 	prim_wipe(&c, sizeof c);
-	q->attachments->queue_empty = false;
+	downloads_on_queued(q);
 	if (limits_has_consent(q, row->conversation, row->author))
 		attachments_wake(q);
 }

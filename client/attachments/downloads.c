@@ -6,7 +6,15 @@
  * can therefore hold up the downloads from another. */
 #include "base/alloc.h"
 #include "base/minmax.h"
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/catalog.h"
+#include "client/attachments/downloads.h"
+#include "client/attachments/files.h"
+#include "client/attachments/limits.h"
+#include "client/attachments/module.h"
+#include "client/attachments/reading.h"
+#include "client/attachments/recovery.h"
+#include "client/attachments/transfers.h"
+#include "client/attachments/tus.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -56,11 +64,32 @@ struct download {
 	struct err error; /* likewise */
 };
 
-#define FOR_EACH_DOWNLOAD(d, q)                                                             \
-	for (struct download *d =                                                           \
-		     container_of((q)->attachments->downloads.next, struct download, link); \
-	     &d->link != &(q)->attachments->downloads;                                      \
+#define FOR_EACH_DOWNLOAD(d, q)                                                          \
+	for (struct download *d = container_of((q)->attachments->downloads->active.next, \
+					       struct download, link);                   \
+	     &d->link != &(q)->attachments->downloads->active;                           \
 	     d = container_of(d->link.next, struct download, link))
+
+struct downloads {
+	struct list active;   /* struct download */
+	bool queue_empty;     /* no attachment waits for an automatic download */
+	bool recheck_due;     /* the consent or the limits may have changed since the last scan */
+	uint64_t recheck_us;  /* earliest time of the next scan for that reason */
+	uint64_t last_author; /* of the last automatic download; the others take turns */
+};
+
+struct downloads *downloads_new(void)
+{
+	struct downloads *all = xcalloc(1, sizeof *all);
+
+	list_init(&all->active);
+	return all;
+}
+
+void downloads_on_queued(struct quipu *q)
+{
+	q->attachments->downloads->queue_empty = false;
+}
 
 /* ---- Ending ------------------------------------------------------------------------------ */
 
@@ -168,7 +197,7 @@ static void on_file_error(struct download *d)
 	if (full && d->step >= DOWNLOAD_FETCHING)
 		rewind_file(d);
 	if (full && d->automatic) {
-		q->attachments->full_until_us = attachments_after_ms(q, POSTPONE_MS);
+		limits_pause_downloads(q, POSTPONE_MS);
 		limits_report_space(q);
 	} else if (d->automatic) {
 		runtime_warn(q, QUIPU_ERR_STORAGE, "file", "%s", d->op.error.message);
@@ -484,7 +513,7 @@ static struct download *start(struct quipu *q, const struct attachment_row *row,
 				     NULL;
 
 	if (d) {
-		list_append(&q->attachments->downloads, &d->link);
+		list_append(&q->attachments->downloads->active, &d->link);
 		d->row = *row;
 		d->automatic = automatic;
 		d->file = local_file_open(q, row->file, true);
@@ -560,18 +589,18 @@ static void start_for_authors(struct quipu *q, uint64_t after, uint64_t last)
 				  " AND author > ? AND author <= ? ORDER BY 1",
 				  "ii", after, last)))
 		if (!count_automatic(q, after) && start_for_author(q, after))
-			q->attachments->last_author = after;
+			q->attachments->downloads->last_author = after;
 }
 
 static void scan_queue(struct quipu *q)
 {
-	struct attachments *a = q->attachments;
-	uint64_t turn = a->last_author;
+	struct downloads *all = q->attachments->downloads;
+	uint64_t turn = all->last_author;
 
-	a->downloads_due = a->recheck_due = false;
-	a->recheck_us = attachments_after_ms(q, RECHECK_MS);
-	a->queue_empty = !db_scalar(q->db, "SELECT 1" OF_QUEUE, "");
-	if (a->queue_empty)
+	q->attachments->downloads_due = all->recheck_due = false;
+	all->recheck_us = attachments_after_ms(q, RECHECK_MS);
+	all->queue_empty = !db_scalar(q->db, "SELECT 1" OF_QUEUE, "");
+	if (all->queue_empty)
 		return;
 	limits_report_space(q);
 	start_for_authors(q, turn, INT64_MAX);
@@ -583,17 +612,18 @@ static void scan_queue(struct quipu *q)
  * heartbeats of the connection provide that activity on an idle device. */
 void downloads_poll(struct quipu *q)
 {
-	struct attachments *a = q->attachments;
+	struct downloads *all = q->attachments->downloads;
 
-	a->recheck_due = !a->queue_empty;
+	all->recheck_due = !all->queue_empty;
 	if (quipu_state(q, NULL) == QUIPU_STATE_ONLINE &&
-	    (a->downloads_due || (a->recheck_due && attachments_reached(q, a->recheck_us))))
+	    (q->attachments->downloads_due ||
+	     (all->recheck_due && attachments_reached(q, all->recheck_us))))
 		scan_queue(q);
 }
 
 void downloads_stop(struct quipu *q)
 {
-	LIST_FOREACH_SAFE(it, &q->attachments->downloads) {
+	LIST_FOREACH_SAFE(it, &q->attachments->downloads->active) {
 		struct download *d = container_of(it, struct download, link);
 
 		d->automatic = false;
@@ -604,7 +634,7 @@ void downloads_stop(struct quipu *q)
 
 bool downloads_busy(struct quipu *q)
 {
-	if (q->attachments->downloads_due || q->attachments->recheck_due)
+	if (q->attachments->downloads_due || q->attachments->downloads->recheck_due)
 		scan_queue(q);
 	FOR_EACH_DOWNLOAD(d, q)
 		if (d->automatic && !d->tries)

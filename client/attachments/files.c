@@ -9,7 +9,8 @@
  * Messages share a file if their pointers have the same fingerprint. It covers the key as well as
  * the digest, so an account that knows only the digest cannot claim or spoil another's file. */
 #include "base/alloc.h"
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/files.h"
+#include "client/attachments/module.h"
 
 #include <stdlib.h>
 

@@ -4,8 +4,11 @@
  * A budget is a number of bytes per day for each account, with one total for contacts and another
  * for the other members of groups. A transfer may start while some of both is left, so even a file
  * larger than the budget gets through. */
+#include "base/alloc.h"
 #include "base/minmax.h"
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/limits.h"
+#include "client/attachments/module.h"
+#include "client/attachments/transfers.h"
 
 #define MEDIA_BYTES_MAX (16 * MIB) /* photos and audio that are downloaded automatically */
 #define OTHER_BYTES_MAX (4 * MIB)
@@ -27,6 +30,21 @@ static const struct {
 	[BUDGET_DOWNLOAD] = { 256 * MIB, 2048 * MIB, MIB / 4 },
 	[BUDGET_RESEND] = { 512 * MIB, 2048 * MIB, MIB },
 };
+
+struct limits {
+	uint64_t full_until_us; /* a write has failed, so automatic downloads pause */
+	bool low_reported;	/* the user knows of the current shortage of storage */
+};
+
+struct limits *limits_new(void)
+{
+	return xcalloc(1, sizeof(struct limits));
+}
+
+void limits_pause_downloads(struct quipu *q, uint64_t ms)
+{
+	q->attachments->limits->full_until_us = attachments_after_ms(q, ms);
+}
 
 static bool has_type(const struct attachment *a, const char *prefix)
 {
@@ -114,7 +132,7 @@ bool limits_has_space(struct quipu *q, uint64_t size)
 
 static uint64_t automatic_space(struct quipu *q)
 {
-	if (clock_us(q->clock) < q->attachments->full_until_us)
+	if (clock_us(q->clock) < q->attachments->limits->full_until_us)
 		return 0;
 	return spare(q, USER_RESERVE, USER_RESERVE_FRACTION);
 }
@@ -127,7 +145,7 @@ static bool is_low(struct quipu *q)
 /* A full disk is reported until the next attempt has had time to fail too. */
 static bool reports_low(struct quipu *q)
 {
-	uint64_t until_us = q->attachments->full_until_us;
+	uint64_t until_us = q->attachments->limits->full_until_us;
 
 	return is_low(q) || (until_us && clock_us(q->clock) < until_us + ATTEMPT_US);
 }
@@ -136,11 +154,11 @@ void limits_report_space(struct quipu *q)
 {
 	bool low = reports_low(q);
 
-	if (low && !q->attachments->low_reported)
+	if (low && !q->attachments->limits->low_reported)
 		runtime_warn(q, QUIPU_ERR_STORAGE, "storage-low",
 			     "storage is running short, so attachments are not downloaded "
 			     "automatically; nothing has been deleted");
-	q->attachments->low_reported = low;
+	q->attachments->limits->low_reported = low;
 }
 
 static uint64_t stored_bytes(struct quipu *q, uint64_t author)

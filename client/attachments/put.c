@@ -1,5 +1,9 @@
 /* Uploads one file: performs the requests that tus.c asks for, one at a time. */
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/files.h"
+#include "client/attachments/module.h"
+#include "client/attachments/put.h"
+#include "client/attachments/transfers.h"
+#include "client/attachments/tus.h"
 
 #define OPEN_RETRY_MS 2000
 

@@ -3,7 +3,14 @@
  * A stored file has matched the sender's digest, so only the tags of its chunks are checked. If one
  * fails, the file is downloaded again, and reading continues at that chunk. */
 #include "base/alloc.h"
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/catalog.h"
+#include "client/attachments/downloads.h"
+#include "client/attachments/files.h"
+#include "client/attachments/limits.h"
+#include "client/attachments/module.h"
+#include "client/attachments/reading.h"
+#include "client/attachments/recovery.h"
+#include "client/attachments/transfers.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

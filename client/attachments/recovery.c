@@ -9,9 +9,18 @@
  *
  * All three name the message and the file's fingerprint, which only a holder of the pointer can
  * compute. `attachment_resends` has the queries that this device has yet to answer. */
+#include "base/alloc.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/catalog.h"
+#include "client/attachments/downloads.h"
+#include "client/attachments/files.h"
+#include "client/attachments/limits.h"
+#include "client/attachments/module.h"
+#include "client/attachments/put.h"
+#include "client/attachments/recovery.h"
+#include "client/attachments/transfers.h"
+#include "client/attachments/tus.h"
 #include "client/timeline/rows.h"
 
 #include <stdio.h>
@@ -48,6 +57,20 @@ struct resend {
 	bool uploading;
 	struct put put;
 };
+
+struct recovery {
+	struct list active; /* struct resend */
+	bool queries_held;  /* some wait until the user accepts their conversation */
+	uint64_t due_ms;    /* steady time at which a query or an answer is next due */
+};
+
+struct recovery *recovery_new(void)
+{
+	struct recovery *all = xcalloc(1, sizeof *all);
+
+	list_init(&all->active);
+	return all;
+}
 
 /* ---- References -------------------------------------------------------------------------- */
 
@@ -170,9 +193,9 @@ static void release_held_query(struct quipu *q)
 	struct attachment_row row;
 	uint64_t id = 0;
 
-	q->attachments->queries_held = false;
+	q->attachments->recovery->queries_held = false;
 	while (db_step(q->db, s)) {
-		q->attachments->queries_held = true;
+		q->attachments->recovery->queries_held = true;
 		if (!id && limits_has_consent(q, db_u64(s, 1), db_u64(s, 2)))
 			id = db_u64(s, 0);
 	}
@@ -504,7 +527,7 @@ static void start(struct quipu *q, sqlite3_stmt *s)
 	struct span mid = db_blob(s, 3), fingerprint = db_blob(s, 4);
 
 	if (r) {
-		list_append(&q->attachments->resends, &r->link);
+		list_append(&q->attachments->recovery->active, &r->link);
 		r->put.q = q;
 		r->id = db_u64(s, 0);
 		r->account = db_u64(s, 1);
@@ -526,7 +549,7 @@ static void start(struct quipu *q, sqlite3_stmt *s)
 /* One account gets one of the slots at most, so that its large files hold up no other's. */
 static void poll_resends(struct quipu *q)
 {
-	struct list *active = &q->attachments->resends;
+	struct list *active = &q->attachments->recovery->active;
 	bool idle = list_empty(active);
 	sqlite3_stmt *s;
 
@@ -556,19 +579,19 @@ static uint64_t or_never(uint64_t ms)
 
 void recovery_poll(struct quipu *q)
 {
-	struct attachments *a = q->attachments;
+	struct recovery *all = q->attachments->recovery;
 	uint64_t now = runtime_steady_ms(q);
 
 	/* The rest of the inbox may delete the message, remove the member or have the answer. */
 	if (!runtime_caught_up(q))
 		return;
-	if (a->recovery_due || a->queries_held)
+	if (q->attachments->recovery_due || all->queries_held)
 		release_held_query(q);
-	if (a->recovery_due || now >= a->recovery_ms) {
-		a->recovery_due = false;
+	if (q->attachments->recovery_due || now >= all->due_ms) {
+		q->attachments->recovery_due = false;
 		poll_queries(q);
 		poll_resends(q);
-		a->recovery_ms = min_u64(
+		all->due_ms = min_u64(
 			or_never(db_scalar(q->db,
 					   "SELECT min(due_ms)" OF_RECOVERY " AND due_ms > ?", "i",
 					   now)),
@@ -578,19 +601,19 @@ void recovery_poll(struct quipu *q)
 				now)));
 	}
 	/* The heartbeats of the connection cover longer waits. */
-	if (a->recovery_ms - now <= RETRY_MS)
-		attachments_reached(q, attachments_after_ms(q, a->recovery_ms - now));
+	if (all->due_ms - now <= RETRY_MS)
+		attachments_reached(q, attachments_after_ms(q, all->due_ms - now));
 }
 
 void recovery_stop(struct quipu *q)
 {
-	LIST_FOREACH_SAFE(it, &q->attachments->resends)
+	LIST_FOREACH_SAFE(it, &q->attachments->recovery->active)
 		stop(&container_of(it, struct resend, link)->op);
 }
 
 bool recovery_busy(struct quipu *q)
 {
-	LIST_FOREACH(it, &q->attachments->resends)
+	LIST_FOREACH(it, &q->attachments->recovery->active)
 		if (!container_of(it, struct resend, link)->put.tus.tries)
 			return true;
 	return q->attachments->recovery_due;

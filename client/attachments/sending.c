@@ -3,8 +3,13 @@
  * only waits, so it neither delays a handover nor depends on getting the device back. */
 #include "base/alloc.h"
 #include "base/minmax.h"
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/files.h"
+#include "client/attachments/limits.h"
 #include "client/attachments/media_type.h"
+#include "client/attachments/module.h"
+#include "client/attachments/sending.h"
+#include "client/attachments/transfers.h"
+#include "client/attachments/uploads.h"
 #include "client/timeline/rows.h"
 
 #include <stdlib.h>

@@ -5,7 +5,14 @@
  * The database row is the only durable state. After a handover or a failed write, the next holder
  * asks the server how much of each file has arrived. */
 #include "base/alloc.h"
-#include "client/attachments/attachments_impl.h"
+#include "base/map.h"
+#include "client/attachments/abandoned.h"
+#include "client/attachments/files.h"
+#include "client/attachments/module.h"
+#include "client/attachments/put.h"
+#include "client/attachments/sending.h"
+#include "client/attachments/transfers.h"
+#include "client/attachments/uploads.h"
 
 #include <stdlib.h>
 
@@ -19,25 +26,52 @@ struct uploader {
 	struct progress_meter meter;
 };
 
+struct uploads {
+	struct list active;
+	struct map failures; /* struct quipu_error, by the ID of the upload */
+	uint64_t version;
+};
+
+struct uploads *uploads_new(void)
+{
+	struct uploads *all = xcalloc(1, sizeof *all);
+
+	list_init(&all->active);
+	return all;
+}
+
+void uploads_free(struct uploads *all)
+{
+	MAP_FOREACH(slot, &all->failures)
+		free(slot->val);
+	map_release(&all->failures);
+	free(all);
+}
+
+void uploads_invalidate(struct quipu *q)
+{
+	q->attachments->uploads->version++;
+}
+
 void uploads_changed(struct quipu *q)
 {
-	q->attachments->uploads_version++;
+	uploads_invalidate(q);
 	attachments_wake(q);
 }
 
 uint64_t uploads_version(const struct quipu *q)
 {
-	return q->attachments->uploads_version;
+	return q->attachments->uploads->version;
 }
 
 static const struct quipu_error *uploads_failure(struct quipu *q, uint64_t upload)
 {
-	return map_get(&q->attachments->upload_failures, upload);
+	return map_get(&q->attachments->uploads->failures, upload);
 }
 
 void uploads_retry(struct quipu *q, uint64_t upload)
 {
-	free(map_del(&q->attachments->upload_failures, upload));
+	free(map_del(&q->attachments->uploads->failures, upload));
 	uploads_changed(q);
 }
 
@@ -56,10 +90,9 @@ static void stop(struct runtime_op *op)
 
 void uploads_stop(struct quipu *q)
 {
-	LIST_FOREACH_SAFE(it, &q->attachments->uploads)
+	LIST_FOREACH_SAFE(it, &q->attachments->uploads->active)
 		stop(&container_of(it, struct uploader, link)->op);
-	if (q->attachments->deletion)
-		runtime_op_succeed(q->attachments->deletion);
+	abandoned_stop(q);
 }
 
 static void delete_upload(struct quipu *q, uint64_t upload)
@@ -68,7 +101,7 @@ static void delete_upload(struct quipu *q, uint64_t upload)
 	pending_upload_delete(q->db, upload);
 	files_release_upload(q, upload);
 	uploads_retry(q, upload);
-	LIST_FOREACH_SAFE(it, &q->attachments->uploads) {
+	LIST_FOREACH_SAFE(it, &q->attachments->uploads->active) {
 		struct uploader *u = container_of(it, struct uploader, link);
 
 		if (u->upload.id == upload)
@@ -132,7 +165,7 @@ static void fail(struct uploader *u, const struct quipu_error *error)
 		drop(q, u->upload.id, error);
 		return;
 	}
-	map_put(&q->attachments->upload_failures, u->upload.id,
+	map_put(&q->attachments->uploads->failures, u->upload.id,
 		memcpy(xmalloc(sizeof *error), error, sizeof *error));
 	sending_on_upload_failed(q, u->upload.id, error);
 	uploads_changed(q);
@@ -224,7 +257,7 @@ static void poll_uploader(struct runtime_op *op)
 
 static bool may_start(struct quipu *q, uint64_t conversation)
 {
-	LIST_FOREACH(it, &q->attachments->uploads)
+	LIST_FOREACH(it, &q->attachments->uploads->active)
 		if (container_of(it, struct uploader, link)->upload.to == conversation)
 			return false;
 	return true;
@@ -241,7 +274,7 @@ static void start(struct quipu *q, const struct pending_upload *upload, struct b
 
 	if (!u)
 		return;
-	list_append(&q->attachments->uploads, &u->link);
+	list_append(&q->attachments->uploads->active, &u->link);
 	u->upload = *upload;
 	u->storage = *storage;
 	buf_init(storage);
@@ -258,14 +291,14 @@ void uploads_poll(struct quipu *q)
 	if (!abandoned_retry_is_due(q) && !q->attachments->uploads_due)
 		return;
 	q->attachments->uploads_due = false;
-	LIST_FOREACH_SAFE(it, &q->attachments->uploads) {
+	LIST_FOREACH_SAFE(it, &q->attachments->uploads->active) {
 		struct uploader *u = container_of(it, struct uploader, link);
 
 		if (!pending_upload_exists(q->db, u->upload.id))
 			stop(&u->op); /* another process has canceled it */
 	}
 	abandoned_delete_next(q);
-	if (q->attachments->deletion)
+	if (abandoned_is_deleting(q))
 		return; /* the next upload may need the quota */
 	for (uint64_t id = 0; (id = pending_upload_next(q->db, id));) {
 		if (uploads_failure(q, id))
@@ -285,8 +318,8 @@ void uploads_poll(struct quipu *q)
 
 bool uploads_busy(struct quipu *q)
 {
-	return q->attachments->uploads_due || q->attachments->deletion ||
-	       !list_empty(&q->attachments->uploads);
+	return q->attachments->uploads_due || abandoned_is_deleting(q) ||
+	       !list_empty(&q->attachments->uploads->active);
 }
 
 /* ---- Listing and canceling --------------------------------------------------------------- */

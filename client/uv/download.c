@@ -1,6 +1,6 @@
 /* Implements quipu_download(): saves what the runtime reads (client/attachments/attachments.h). */
 #include "base/alloc.h"
-#include "client/attachments/attachments.h"
+#include "client/attachments/reading.h"
 #include "client/runtime/modules.h"
 #include "client/uv/download_file.h"
 #include "client/uv/host.h"

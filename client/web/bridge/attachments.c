@@ -2,8 +2,8 @@
  * through JSON: the worker names a source or a sink by a number, and the host moves the bytes. */
 #include "base/codec/base64.h"
 #include "base/codec/sniff.h"
-#include "client/attachments/attachments.h"
 #include "client/attachments/media_type.h"
+#include "client/attachments/uploads.h"
 #include "client/runtime/modules.h"
 #include "client/web/bridge/method.h"
 

@@ -1,6 +1,10 @@
 /* Tests the limits on automatic downloads, the sharing and deletion of files, and which requests
  * for expired files are accepted. The simulator and the scenarios cover the transfers. */
-#include "client/attachments/attachments_impl.h"
+#include "client/attachments/catalog.h"
+#include "client/attachments/files.h"
+#include "client/attachments/limits.h"
+#include "client/attachments/module.h"
+#include "client/attachments/tus.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>

@@ -1,0 +1,25 @@
+/* Asks other devices for the attachments that the server has deleted, and answers them. */
+#ifndef QUIPU_CLIENT_ATTACHMENTS_RECOVERY_H
+#define QUIPU_CLIENT_ATTACHMENTS_RECOVERY_H
+
+#include "client/attachments/attachments.h"
+#include "client/attachments/catalog.h"
+
+struct recovery *recovery_new(void);
+
+void recovery_on_record(struct quipu *q, const struct client_record *r, const struct content *c);
+/* Writes the row of an attachment whose object the server does not have. */
+void recovery_on_expired(struct quipu *q, struct attachment_row *row);
+/* The same for an object that does not have the digest of its pointer. */
+void recovery_on_wrong_data(struct quipu *q, struct attachment_row *row);
+/* Makes sure that the server has a forwarded attachment. */
+void recovery_on_forward(struct quipu *q, const struct msgrow *message, const struct attachment *a);
+/* Resumes the answers that wait for the download of a file. */
+void recovery_on_fetch_ended(struct quipu *q, uint64_t file);
+bool recovery_has_other_devices(struct quipu *q);
+/* Only in the holder. */
+void recovery_poll(struct quipu *q);
+void recovery_stop(struct quipu *q);
+bool recovery_busy(struct quipu *q);
+
+#endif
