@@ -338,7 +338,7 @@ fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
 	$(Q)ONLY='$(ONLY)' FUZZ_SECONDS=$(FUZZ_SECONDS) tools/dev/fuzz
 fuzz-api: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(MEDIA_TOOLS:%=build/asan/%)
-	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan $(PYTHON) tests/apifuzz/run.py \
+	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan PYTHONPATH=tests $(PYTHON) -m apifuzz.run \
 		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 mutants: $(B)/quipu-sim $(B)/quipu-system-sim
 	$(Q)B=$(B) tools/dev/mutants
@@ -357,7 +357,7 @@ KILLS ?= 500
 .PHONY: client-crash
 client-crash: programs
 	$(Q)QUIPU_BUILD=$(CURDIR)/$(B) QUIPU_KILLS=$(KILLS) QUIPU_SEED=$(SEED) \
-		$(PYTHON) -m pytest -q tests/scenario/test_client_crash.py
+		$(PYTHON) -m pytest -q tests/scenario/client/test_client_crash.py
 
 include client/web/wasm/build.mk
 include client/web/build.mk

@@ -12,7 +12,7 @@
 #   raw       the content type of a request body that is not JSON
 #   alt_auth  a credential that is accepted instead of an access token
 #
-# tests/scenario/test_contracts.py sends the examples to a server in this order. $name refers to
+# tests/scenario/gateway/test_contracts.py sends the examples to a server in this order. $name refers to
 # `samples`, which the test replaces with live values.
 
 samples:

@@ -5,7 +5,7 @@
  * bytes. File systems write a new block before they extend the file, but give no such ordering
  * for an append within an existing block. Therefore only whole blocks are written while more
  * data is expected, and an upload that resumes inside a block completes it with a synchronous
- * write. tests/scenario/test_media_power.py checks this.
+ * write. tests/scenario/media/test_media_power.py checks this.
  *
  * The digest is computed as the data arrives. A resumed upload rereads the file once, at the
  * end.

@@ -7,9 +7,10 @@ so a new frame, route or field is fuzzed without a change here.
 import re
 from dataclasses import dataclass
 
-import apidoc
 import yaml
-from lib.testenv import ROOT
+
+import apidoc
+from support.testenv import ROOT
 
 # Administrative commands that do not, by design, take the service away from a bystander.
 ADMIN_COMMANDS = {

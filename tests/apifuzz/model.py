@@ -16,12 +16,12 @@ from urllib.parse import parse_qsl, urlsplit
 
 import cbor2
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from lib import group as groups
-from lib import tus, wire
-from lib.keyring import Keyring, unb64, pubkey, sign, b64
-from lib.phones import Phone
-from lib.push_service import Browser
-from values import INTEGERS
+
+from apifuzz.values import INTEGERS
+from support.api import group as groups, tus, wire
+from support.api.keyring import Keyring, b64, pubkey, sign, unb64
+from support.api.phones import Phone
+from support.mocks.push_service import Browser
 
 ACTIVE_ACCOUNTS = 6
 SIGNATURE_BYTES = 64

@@ -18,20 +18,18 @@ import sys
 import time
 from collections import Counter, deque
 from contextlib import ExitStack, closing
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path += [str(ROOT / "tests/scenario"), str(ROOT / "tools/dev")]
-
-import transport  # noqa: E402
-from api import load_operations  # noqa: E402
-from lib import testenv, push_service, wire  # noqa: E402
-from lib.device import Closed, RequestError, new_accounts  # noqa: E402
-from lib.keyring import rest  # noqa: E402
-from lib.phones import SmsProvider  # noqa: E402
-from lib.server import QUIPUD, Cluster, remove_dir, make_temp_dir  # noqa: E402
-from model import Model  # noqa: E402
-from values import Values, fields  # noqa: E402
+from apifuzz import transport
+from apifuzz.api import load_operations
+from apifuzz.model import Model
+from apifuzz.values import Values, fields
+from support import testenv
+from support.api import wire
+from support.api.device import Closed, RequestError, new_accounts
+from support.api.keyring import rest
+from support.api.phones import SmsProvider
+from support.mocks import push_service
+from support.server import QUIPUD, Cluster, make_temp_dir, remove_dir
 
 SETTINGS = [
     # Rate limits stay enabled, but high enough for requests to reach the shards.

@@ -9,12 +9,13 @@ from dataclasses import dataclass, field
 from urllib.parse import quote, urlencode
 
 import cbor2
-from lib import wire
-from lib.audit_api import authorization
-from lib.testenv import WAIT_S
-from lib.device import Closed, Stream
-from lib.server import Admin, AdminError
 from websockets import ConnectionClosed
+
+from support.api import wire
+from support.api.device import Closed, Stream
+from support.audit.audit_api import authorization
+from support.server import Admin, AdminError
+from support.testenv import WAIT_S
 
 BARRIER_ID = 123456789      # of the ping that follows a frame without a response
 

@@ -4,7 +4,7 @@ import re
 from collections import defaultdict, deque
 
 import apidoc
-from lib.wire import b64
+from support.api.wire import b64
 
 # Around the powers of two at which integer types and encodings end, and round decimal limits.
 INTEGERS = sorted({base + step for step in (-1, 0, 1) for base in (

@@ -7,12 +7,12 @@ import subprocess
 import threading
 from types import SimpleNamespace
 
-from lib import certs
-from lib.keyring import b64
-from lib.nginx import edited, free_port, is_listening
-from lib.testenv import ROOT, WAIT_S
-from lib.tus import call
-from lib.waiting import until
+from support import certs
+from support.api.keyring import b64
+from support.api.tus import call
+from support.host.nginx import edited, free_port, is_listening
+from support.testenv import ROOT, WAIT_S
+from support.waiting import until
 
 HAPROXY_CONFIG = ROOT / "tools/deploy/haproxy/haproxy.cfg"
 

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 import yaml
 
-from lib.testenv import ROOT, WAIT_S
+from support.testenv import ROOT, WAIT_S
 
 CHART = ROOT / "tools/deploy/helm/quipu"
 RELEASE, NAMESPACE = "prod", "chat"

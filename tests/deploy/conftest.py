@@ -1,23 +1,15 @@
-"""Shared fixtures for `make test-deploy`, which checks tools/deploy/ with the real tools.
-
-The helpers of the scenario tests are available as the package `lib`.
-"""
+"""Shared fixtures for `make test-deploy`, which checks tools/deploy/ with the real tools."""
 
 import fcntl
 import os
 import re
 import shutil
 import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "scenario"))
-
-from debian_host import build_host_image  # noqa: E402
-from lib.server import make_temp_dir, remove_dir  # noqa: E402
-from lib.testenv import BUILD, ROOT  # noqa: E402
+from debian_host import build_host_image
+from support.testenv import BUILD, ROOT
 
 CONDA_DIR = ROOT / "build/conda"
 DEPLOY_DIR = ROOT / "build/deploy"
@@ -26,14 +18,6 @@ INSTALL_TIMEOUT_S = 900
 # These take precedence over the contexts that the tests save, and could name a real cluster.
 for variable in ("QUIPU_CONTEXT", "QUIPU_NODE_DATA"):
     os.environ.pop(variable, None)
-
-
-@pytest.fixture
-def work_dir():
-    """A temporary directory that is removed after the test."""
-    path = make_temp_dir()
-    yield path
-    remove_dir(path)
 
 
 @pytest.fixture(scope="session")

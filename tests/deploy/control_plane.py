@@ -8,9 +8,9 @@ import json
 import secrets
 import subprocess
 
-from lib.nginx import free_port
-from lib.testenv import WAIT_S
-from lib.waiting import until
+from support.host.nginx import free_port
+from support.testenv import WAIT_S
+from support.waiting import until
 
 SERVER_PACKAGE, CLIENT_PACKAGE = "kubernetes-server=1.34", "kubernetes-client=1.34"
 START_S = 120

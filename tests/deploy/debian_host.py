@@ -8,8 +8,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from lib.testenv import ROOT, WAIT_S
-from lib.waiting import until
+from support.testenv import ROOT, WAIT_S
+from support.waiting import until
 
 # crun does not support the hybrid cgroup layout, and a build machine may lack systemd.
 PODMAN = ["podman", "--runtime", "runc", "--cgroup-manager", "cgroupfs", "--events-backend", "file"]

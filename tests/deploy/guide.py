@@ -2,7 +2,7 @@
 
 import re
 
-from lib.testenv import ROOT
+from support.testenv import ROOT
 
 GUIDE = ROOT / "docs/operations/installation.md"
 

@@ -17,10 +17,10 @@ import subprocess
 import time
 
 from chart import NAMESPACE
-from lib.server import Process
-from lib.testenv import WAIT_S
-from lib.tus import call
-from lib.waiting import until
+from support.api.tus import call
+from support.server import Process
+from support.testenv import WAIT_S
+from support.waiting import until
 
 HOST = "10.244.0.1"     # the test and the DNS server, as seen from the pods
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"

@@ -12,9 +12,9 @@ import yaml
 
 from chart import CHART, NAMESPACE, RELEASE, helm, name_of, workload  # noqa: F401
 from control_plane import ControlPlane
-from lib.server import QUIPUD
-from lib.testenv import ROOT
-from lib.waiting import until
+from support.server import QUIPUD
+from support.testenv import ROOT
+from support.waiting import until
 
 ISTIO_CRDS = Path(os.environ.get("QUIPU_ISTIO_CRDS", ROOT.parent / "shared/data/istio-crds.yaml"))
 ROLES = "log", "gateway", "push", "media"

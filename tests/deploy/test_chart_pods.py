@@ -18,16 +18,16 @@ from PIL import Image
 from balancers import (haproxy, issue_certificate, no_failed_requests, send_message, servers_up,
                        tls_tunnel)
 from chart import RELEASE, helm, name_of, workload  # noqa: F401
-from lib import certs, corpus
-from lib.device import new_accounts
-from lib.keyring import b64, rest
-from lib.network import Handler, Server
-from lib.push_service import Browser, Service, vapid_key
-from lib.server import Node
-from lib.testenv import BUILD, ROOT, WAIT_S
-from lib.tus import Upload, call
-from lib.waiting import until
 from pods import DOMAIN, HOST, START_S, Kubelet
+from support import certs, corpus
+from support.api.device import new_accounts
+from support.api.keyring import b64, rest
+from support.api.tus import Upload, call
+from support.mocks.network import Handler, Server
+from support.mocks.push_service import Browser, Service, vapid_key
+from support.server import Node
+from support.testenv import BUILD, ROOT, WAIT_S
+from support.waiting import until
 
 CORPUS = Path(os.environ.get("QUIPU_CORPUS", corpus.CORPUS))
 # At this rate, in messages per second, the corpus outlasts the restarts.

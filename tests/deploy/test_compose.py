@@ -4,7 +4,7 @@ import os
 
 from debian_host import PODMAN, build_image, run
 from guide import commands_of
-from lib.testenv import BUILD, ROOT, WAIT_S
+from support.testenv import BUILD, ROOT, WAIT_S
 
 COMPOSE_FILE = ROOT / "tools/deploy/compose/compose.yaml"
 

@@ -3,8 +3,8 @@
 import json
 
 from debian_host import LIMITS, PODMAN, run
-from lib.testenv import ROOT
-from lib.waiting import until
+from support.testenv import ROOT
+from support.waiting import until
 
 CONFINED = [*LIMITS, "--network=none", "--read-only", "--read-only-tmpfs=false", "--cap-drop=all",
             "--security-opt=no-new-privileges"]

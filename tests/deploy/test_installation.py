@@ -8,8 +8,8 @@ import pytest
 
 from debian_host import Host, connect
 from guide import commands_of
-from lib.testenv import ROOT
-from lib.waiting import until
+from support.testenv import ROOT
+from support.waiting import until
 
 COMMANDS_MAX = 10
 NODES = [f"node{n}.example.org" for n in (1, 2, 3)]

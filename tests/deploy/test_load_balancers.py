@@ -14,14 +14,14 @@ import yaml
 
 from balancers import (haproxy, issue_certificate, no_failed_requests, send_message, servers_up,
                        tls_tunnel)
-from lib.device import new_accounts
-from lib.nginx import nginx
-from lib.server import Cluster
-from lib.testenv import ROOT, WAIT_S
-from lib.tus import Upload, call
-from lib.waiting import until
-from test_client_net import exchange_file
-from test_quipu import Users
+from support.api.device import new_accounts
+from support.api.tus import Upload, call
+from support.client.files import exchange_file
+from support.client.users import Users
+from support.host.nginx import nginx
+from support.server import Cluster
+from support.testenv import ROOT, WAIT_S
+from support.waiting import until
 
 UNLIMITED = ["sends.burst=0", "sends.non_contact_burst=0"]
 BEHIND_PROXY = ["gateway.forwarded=yes", "gateway.trusted_proxies=127.0.0.1"]

@@ -17,13 +17,14 @@ from contextlib import ExitStack, closing
 import pytest
 import yaml
 
-from lib import push_service, tus
-from lib.audit_api import fetch, request
-from lib.device import RequestError, new_accounts
-from lib.keyring import rest
-from lib.server import Cluster, make_temp_dir, own_address, remove_dir
-from lib.testenv import ROOT, WAIT_S
-from lib.waiting import until
+from support.api import tus
+from support.api.device import RequestError, new_accounts
+from support.api.keyring import rest
+from support.audit.audit_api import fetch, request
+from support.mocks import push_service
+from support.server import Cluster, make_temp_dir, own_address, remove_dir
+from support.testenv import ROOT, WAIT_S
+from support.waiting import until
 
 RULES_DIR = ROOT / "tools/deploy/prometheus"
 GRAFANA_DIR = ROOT / "tools/deploy/grafana"

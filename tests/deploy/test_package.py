@@ -8,8 +8,8 @@ import pytest
 from PIL import Image
 
 from debian_host import Host, run
-from lib.testenv import BUILD, ROOT
-from lib.waiting import until
+from support.testenv import BUILD, ROOT
+from support.waiting import until
 
 UNIT = ROOT / "tools/deploy/systemd/quipud.service"
 CTL = "quipuctl --data /var/lib/quipu"

@@ -14,9 +14,9 @@ import pytest
 from chart import CHART, NAMESPACE, RELEASE, helm, name_of  # noqa: F401
 from control_plane import ControlPlane
 from debian_host import run
-from lib.server import Node
-from lib.testenv import BUILD, ROOT
-from lib.waiting import until
+from support.server import Node
+from support.testenv import BUILD, ROOT
+from support.waiting import until
 
 VALUES = {"image": {"tag": "1.0"}, "log": {"minReadySeconds": 0}, "push": {"replicas": 1},
           "gateway": {"replicas": 1, "autoscaling": {"enabled": False}},

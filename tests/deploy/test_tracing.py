@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from lib import tus
-from lib.collector import Collector
-from lib.device import new_accounts
-from lib.keyring import b64, rest
-from lib.server import Node
-from lib.testenv import ROOT
+from support.api import tus
+from support.api.device import new_accounts
+from support.api.keyring import b64, rest
+from support.mocks.collector import Collector
+from support.server import Node
+from support.testenv import ROOT
 
 TRACE, PARENT = "0123456789abcdef0011223344556677", "8899aabbccddeeff"
 

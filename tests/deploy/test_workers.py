@@ -2,8 +2,9 @@
 
 import asyncio
 
-from lib.device import new_accounts
-from lib.server import Cluster, until
+from support.api.device import new_accounts
+from support.server import Cluster
+from support.waiting import until
 
 GATEWAYS = 100
 

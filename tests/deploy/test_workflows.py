@@ -6,7 +6,7 @@ import re
 import yaml
 
 from debian_host import run
-from lib.testenv import ROOT
+from support.testenv import ROOT
 
 PATHS = sorted((ROOT / ".github/workflows").glob("*.yml"))
 # BaseLoader keeps the key "on" a string.

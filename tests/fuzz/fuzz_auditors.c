@@ -4,7 +4,7 @@
  * The stored table must always decode, and its names must be valid and unique. */
 #define FSM_FIXTURE_NO_CMOCKA
 #include "services/audit/auditors.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -6,7 +6,7 @@
 #define FSM_FIXTURE_NO_CMOCKA
 #include "push/state/command.h"
 #include "push/state/fsm.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

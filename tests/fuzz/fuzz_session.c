@@ -5,7 +5,7 @@
 #define SESSION_FIXTURE_NO_CMOCKA
 #include "base/cursor.h"
 #include "base/server/logf.h"
-#include "tests/unit/gateway/session_fixture.h"
+#include "tests/lib/session_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

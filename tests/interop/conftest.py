@@ -3,62 +3,24 @@
 Most tests share one quipud on an ephemeral port. Accounts, devices and tokens are created
 through its admin socket (gateway/admin/admin.h), so no Quipu client code is involved.
 """
-import http.server
 import json
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
-import sys
-import threading
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
-BUILD = Path(os.environ.get("QUIPU_BUILD", ROOT / "build/release"))
-HERE = Path(__file__).resolve().parent
-WAIT_S = 30
+from javascript import HERE, PageServer, install_packages, needs_node_20
+from seaweed import WEED, Seaweed
+from support.testenv import BUILD, ROOT, WAIT_S
+from support.unix_socket import connect_unix
+from support.waiting import until
+from swift import Swift
+
 # Keep any QUIPU_* settings in the caller's environment away from the server.
 ENV = {k: v for k, v in os.environ.items() if not re.match(r"QUIPU_[A-Z]+_", k)}
-
-sys.path.append(str(ROOT / "tests/scenario"))
-from lib.unix_socket import connect_unix  # noqa: E402
-from lib.waiting import until  # noqa: E402
-from seaweed import WEED, Seaweed  # noqa: E402
-from swift import Swift  # noqa: E402
-
-
-class PageServer:
-    """An HTTP server for test pages. A page reports its outcome with POST /result."""
-
-    def __init__(self, directory=HERE):
-        pages = self
-        self.results = {}
-
-        class Handler(http.server.SimpleHTTPRequestHandler):
-            def __init__(self, *args):
-                super().__init__(*args, directory=str(directory))
-
-            def do_POST(self):
-                body = self.rfile.read(int(self.headers["Content-Length"]))
-                result = json.loads(body)
-                pages.results[result["test"]] = result
-                self.send_response(204)
-                self.end_headers()
-
-            def log_message(self, *args):
-                pass
-
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.origin = f"http://127.0.0.1:{self.server.server_address[1]}"
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
-
-    def close(self):
-        self.server.shutdown()
-        self.server.server_close()
 
 
 class Quipud:
@@ -150,35 +112,10 @@ def service(request, tmp_path_factory):
         s.stop()
 
 
-def install_packages(source, directory):
-    """Copies `source` to `directory` and installs the npm packages of its lock file there,
-    which keeps node_modules out of the source tree."""
-    marker = directory / "node_modules/.package-lock-of"
-    lock = (source / "package-lock.json").read_text()
-    outdated = not marker.exists() or marker.read_text() != lock
-    for old in directory.glob("*"):
-        if old.name != "node_modules" or outdated:
-            shutil.rmtree(old) if old.is_dir() else old.unlink()
-    shutil.copytree(source, directory, dirs_exist_ok=True,
-                    ignore=shutil.ignore_patterns("node_modules"))
-    if outdated:
-        subprocess.run(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"],
-                       cwd=directory, check=True, stdout=subprocess.DEVNULL, timeout=300)
-        marker.write_text(lock)
-    return directory
-
-
 @pytest.fixture(scope="session")
 def node_dir():
     """A copy of tests/interop/node with its packages installed."""
     return install_packages(HERE / "node", BUILD / "interop-node")
-
-
-def needs_node_20(package):
-    version = subprocess.run(["node", "--version"], capture_output=True, text=True,
-                             check=True).stdout
-    if int(re.match(r"v(\d+)", version).group(1)) < 20:
-        pytest.skip(f"{package} needs Node.js 20, found {version.strip()}")
 
 
 @pytest.fixture(scope="session")

@@ -15,8 +15,8 @@ import hmac
 import json
 import os
 import sys
-from ctypes import (CDLL, CFUNCTYPE, POINTER, Structure, byref, c_char_p, c_int, c_int32,
-                    c_size_t, c_uint32, c_uint64, c_void_p, memmove, string_at)
+from ctypes import (CDLL, CFUNCTYPE, POINTER, Structure, byref, c_char_p, c_int, c_int32, c_size_t,
+                    c_uint32, c_uint64, c_void_p, memmove, string_at)
 
 from cryptography.hazmat.primitives import padding
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import requests
 
-from lib.waiting import until
+from support.waiting import until
 from swift import free_ports
 
 WAIT_S = 60

@@ -7,7 +7,7 @@ import signal
 import socket
 import subprocess
 
-from lib.waiting import until
+from support.waiting import until
 
 WAIT_S = 60
 SERVERS = ("account", "container", "object")

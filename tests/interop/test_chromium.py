@@ -7,7 +7,8 @@ from urllib.parse import quote
 
 import pytest
 
-from conftest import HERE, PageServer, until
+from javascript import HERE, PageServer
+from support.waiting import until
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 pytestmark = pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine")

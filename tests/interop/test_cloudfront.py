@@ -10,10 +10,10 @@ import xml.etree.ElementTree as xml
 
 import pytest
 
-from conftest import ROOT, WAIT_S
-from lib.server import Node
-from lib.tus import Upload
-from lib.waiting import until
+from support.api.tus import Upload
+from support.server import Node
+from support.testenv import ROOT, WAIT_S
+from support.waiting import until
 
 KEY_ID = "K2JCJMDEHXQW5F"
 POLICY = ROOT / "docs/operations/cloudfront-cache-policy.json"

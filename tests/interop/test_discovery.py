@@ -1,13 +1,9 @@
 """Tests contact discovery with @cloudflare/voprf-ts, an independent implementation of RFC 9497."""
 import os
 import subprocess
-import sys
 
-from conftest import HERE, ROOT
-
-sys.path.insert(0, str(ROOT / "tests/scenario"))
-
-from lib.phones import Phone, code_reader  # noqa: E402
+from javascript import HERE
+from support.api.phones import Phone, code_reader
 
 
 def test_only_registered_number_is_found(server, two_users, node_dir):

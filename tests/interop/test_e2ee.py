@@ -5,7 +5,8 @@ import os
 import subprocess
 import time
 
-from conftest import BUILD, HERE, ROOT
+from javascript import HERE
+from support.testenv import BUILD, ROOT
 
 
 def test_javascript_unit_tests_pass(e2ee_dir):

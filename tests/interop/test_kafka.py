@@ -13,11 +13,11 @@ from collections import defaultdict
 
 import pytest
 
-from conftest import HERE
-from lib.device import new_accounts
-from lib.kafka import Connection
-from lib.server import Cluster
-from lib.waiting import until, until_async
+from javascript import HERE
+from support.api.device import new_accounts
+from support.api.kafka import Connection
+from support.server import Cluster
+from support.waiting import until, until_async
 
 SHARDS = 6
 SETTLE_S = 90   # clients back off for a long time while all nodes are down

@@ -5,7 +5,8 @@ import subprocess
 
 import pytest
 
-from conftest import BUILD, HERE, ROOT, install_packages
+from javascript import HERE, install_packages
+from support.testenv import BUILD, ROOT
 
 # Accepted findings of Redocly's strictest rule set, with the reason for each.
 ACCEPTED_FINDINGS = {

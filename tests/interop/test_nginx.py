@@ -6,10 +6,10 @@ import re
 import pytest
 import requests
 
-from conftest import WAIT_S
-from lib.nginx import nginx
-from lib.tus import Upload
-from lib.waiting import until
+from support.api.tus import Upload
+from support.host.nginx import nginx
+from support.testenv import WAIT_S
+from support.waiting import until
 
 SIZE = 9 << 20      # spans three of nginx's cache slices
 

@@ -2,11 +2,11 @@
 compression."""
 import pytest
 
-from lib import certs
-from lib.nginx import nginx
-from lib.server import Node
-from test_client_net import exchange_file, remove_a_device
-from test_quipu import Users
+from support import certs
+from support.client.files import exchange_file
+from support.client.users import Users, remove_a_device
+from support.host.nginx import nginx
+from support.server import Node
 
 
 @pytest.fixture

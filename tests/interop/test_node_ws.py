@@ -3,7 +3,7 @@ import json
 import os
 import subprocess
 
-from conftest import HERE
+from javascript import HERE
 
 
 def test_messages_are_acked_and_delivered(server, two_users, node_dir):

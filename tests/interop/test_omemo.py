@@ -11,7 +11,8 @@ from cryptography.hazmat.primitives import hashes, hmac, padding
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from conftest import BUILD, HERE
+from javascript import HERE
+from support.testenv import BUILD
 
 PACKAGES = ["libomemo-c0", "libprotobuf-c1"]
 CLASSIC = 1

@@ -8,14 +8,14 @@ import subprocess
 import pytest
 import requests
 
-from conftest import WAIT_S
-from lib.nginx import nginx
-from lib.server import Node
-from lib.tus import Upload
-from lib.waiting import until
-from test_attachments import LARGE
-from test_quipu import Users
-from test_s3 import Bucket
+from bucket import Bucket
+from support.api.tus import Upload
+from support.client.files import LARGE
+from support.client.users import Users
+from support.host.nginx import nginx
+from support.server import Node
+from support.testenv import WAIT_S
+from support.waiting import until
 
 SECRET = "a-secret-of-some-length"
 

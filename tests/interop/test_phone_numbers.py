@@ -3,7 +3,8 @@ import json
 import os
 import subprocess
 
-from conftest import BUILD, HERE
+from javascript import HERE
+from support.testenv import BUILD
 
 E164_MAX = 16
 

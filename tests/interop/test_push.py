@@ -11,7 +11,9 @@ import urllib.request
 
 import pytest
 
-from conftest import BUILD, needs_node_20, until
+from javascript import needs_node_20
+from support.testenv import BUILD
+from support.waiting import until
 
 TOPIC, KID, TEAM = "org.example.quipu", "ABCDE12345", "TEAM123456"
 EMAIL, PROJECT = "push@quipu-test.example", "quipu-test"

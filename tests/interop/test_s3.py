@@ -9,32 +9,14 @@ import time
 import pytest
 import requests
 
-from conftest import BUILD, WAIT_S
-from lib.server import Cluster, Node
-from lib.tus import Upload, call
-from lib.waiting import until
+from bucket import Bucket
+from support.api.tus import Upload, call
+from support.server import Cluster, Node
+from support.testenv import BUILD, WAIT_S
+from support.waiting import until
 
 PART = 5 << 20
 SETTINGS = ["media.gc_interval_s=1", "media.orphan_scan_interval_s=1h"]
-
-
-class Bucket:
-    count = 0
-
-    def __init__(self, service, directory):
-        Bucket.count += 1
-        self.service = service
-        self.bucket = f"bucket-{os.getpid()}-{Bucket.count}"
-        self.key = directory / "key"
-        self.write_key(service.secret)
-        service.create_bucket(self.bucket)
-        self.setting = (f"media.store=s3://{self.bucket}/q?key={self.key}&allow_private=yes"
-                        f"&server=http://{service.address}&part_mib=5&timeout_s=1")
-
-    def write_key(self, secret):
-        self.key.touch(0o600)
-        self.key.write_text(f"[default]\naws_access_key_id = {self.service.key_id}\n"
-                            f"aws_secret_access_key = {secret}\n")
 
 
 class BucketNode(Bucket):

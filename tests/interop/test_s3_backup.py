@@ -7,12 +7,13 @@ import subprocess
 
 import pytest
 
-from conftest import BUILD, WAIT_S
-from lib.device import new_accounts
-from lib.server import Node
-from lib.waiting import until
-from test_backup import quipuctl, read_all
-from test_s3 import Bucket
+from bucket import Bucket
+from support.api.device import new_accounts
+from support.api.traffic import read_all
+from support.programs import quipuctl
+from support.server import Node
+from support.testenv import BUILD, WAIT_S
+from support.waiting import until
 
 
 def succeed(*args):

@@ -14,11 +14,13 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import serialization
 
-from conftest import HERE, WAIT_S, until
-from lib import audit_api as api
-from lib.device import new_accounts
-from lib.msglog import Key
-from lib.server import Cluster, Node
+from javascript import HERE
+from support.api.device import new_accounts
+from support.audit import audit_api as api
+from support.audit.msglog import Key
+from support.server import Cluster, Node
+from support.testenv import WAIT_S
+from support.waiting import until
 
 GOPATH = Path("/usr/share/gocode")
 SETTINGS = ["audit.checkpoint_ms=50ms", "sends.burst=0", "sends.non_contact_burst=0",

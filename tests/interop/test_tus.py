@@ -7,7 +7,6 @@ import subprocess
 
 import pytest
 import requests
-
 from tusclient.client import TusClient
 
 

@@ -6,9 +6,9 @@ import os
 import re
 import subprocess
 
-from lib import certs
-from lib.server import Node
-from lib.testenv import BUILD, ROOT, WAIT_S
+from support import certs
+from support.server import Node
+from support.testenv import BUILD, ROOT, WAIT_S
 
 
 def start_load(node, *args):

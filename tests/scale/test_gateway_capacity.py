@@ -3,7 +3,7 @@
 import os
 import subprocess
 
-from lib.testenv import BUILD
+from support.testenv import BUILD
 
 
 def test_the_structures_of_a_gateway_hold_two_million_clients():

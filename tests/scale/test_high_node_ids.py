@@ -4,7 +4,9 @@ import subprocess
 
 import pytest
 
-from lib.server import BUILD, AdminError, Cluster, until
+from support.server import AdminError, Cluster
+from support.testenv import BUILD
+from support.waiting import until
 
 SHARDS = 2
 

@@ -4,7 +4,8 @@ import os
 import signal
 import time
 
-from lib.server import Cluster, until
+from support.server import Cluster
+from support.waiting import until
 
 SHARDS = 1024
 

@@ -4,17 +4,19 @@ import asyncio
 import os
 import random
 
-import test_retention
-from lib.device import new_accounts
-from lib.server import Node, until
-from test_backup import restore, verify
-from test_cluster import read_inbox
-from test_reshard import ctl
-from test_retention import SIZE, on_disk
+from support.api.device import new_accounts
+from support.api.traffic import read_inbox
+from support.ctl.backup import restore, verify
+from support.node_state import on_disk
+from support.presets import FAST_RETENTION
+from support.programs import ctl_json
+from support.server import Node
+from support.waiting import until
 
 ROUNDS = 8
+SIZE = 3000
 # Retention scans only ten segments per second, so they must not be too small.
-SETTINGS = [*test_retention.SETTINGS, "store.segment_size=1MiB"]
+SETTINGS = [*FAST_RETENTION, "store.segment_size=1MiB"]
 
 
 def hex_id(device):
@@ -30,7 +32,7 @@ async def send_across_moves(node, sender, online, recipients):
     for _ in range(ROUNDS):
         slots = rng.choice(["0-16383", "0-9999", "6000-16383"])
         moving = asyncio.create_task(asyncio.to_thread(
-            ctl, node, "slots", "move", slots, str(rng.randrange(3)), "--all", "--wait"))
+            ctl_json, node, "slots", "move", slots, str(rng.randrange(3)), "--all", "--wait"))
         acks = []
         for recipient in 6 * recipients:
             sent[recipient].append(os.urandom(SIZE))
@@ -51,7 +53,7 @@ async def send_across_moves(node, sender, online, recipients):
 def test_holds_erasure_and_expiry_apply_after_repeated_moves(work_dir):
     node = Node(work_dir / "data", SETTINGS).start()
     try:
-        ctl(node, "shard", "split", "--count", "3", "--wait")
+        ctl_json(node, "shard", "split", "--count", "3", "--wait")
         (sender, _), = new_accounts(node, 1, devices=2)
         recipients = online, held, offline, erased = [d for (d,) in new_accounts(node, 4)]
         node.admin("account-hold", account=hex_id(held), on=True)
@@ -70,9 +72,9 @@ def test_holds_erasure_and_expiry_apply_after_repeated_moves(work_dir):
         node.start()
         until(lambda: is_deleted(erased), "the erasure in all former shards")
         assert_inbox_is_complete()
-        ctl(node, "scrub", "all", "--wait")
+        ctl_json(node, "scrub", "all", "--wait")
 
-        ctl(node, "backup", "--to", work_dir / "backup")
+        ctl_json(node, "backup", "--to", work_dir / "backup")
         verify(work_dir / "backup")
         restore(work_dir / "backup", "--data", work_dir / "restored")
         node.finish()
@@ -80,7 +82,7 @@ def test_holds_erasure_and_expiry_apply_after_repeated_moves(work_dir):
             index.unlink()
         node = Node(work_dir / "restored", [*SETTINGS, f"node.keys={node.data}"]).start()
         assert_inbox_is_complete()
-        ctl(node, "slots", "move", "0-16383", "1", "--all", "--wait")
+        ctl_json(node, "slots", "move", "0-16383", "1", "--all", "--wait")
         assert_inbox_is_complete()
 
         # These were acknowledged, so the compactions would have deleted them but for the hold.

@@ -2,9 +2,10 @@
 
 import subprocess
 
-from lib.server import Cluster, until
-from lib.testenv import BUILD, WAIT_S
-from test_reshard import ctl
+from support.programs import ctl_json
+from support.server import Cluster
+from support.testenv import BUILD, WAIT_S
+from support.waiting import until
 
 RECORDS_BEFORE_MOVE = 10000
 
@@ -24,7 +25,7 @@ def test_split_completes_while_the_source_is_saturated():
 
         try:
             until(lambda: records(0) > RECORDS_BEFORE_MOVE, "a backlog to copy")
-            ctl(node, "shard", "split", "0", "--wait")
+            ctl_json(node, "shard", "split", "0", "--wait")
             [move] = node.admin("slots")["moves"]
             print(move)     # includes the pause
             assert move["phase"] == "done" and move["records"] > RECORDS_BEFORE_MOVE / 4

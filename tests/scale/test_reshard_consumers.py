@@ -6,16 +6,17 @@ import os
 
 import pytest
 
-from lib.device import new_accounts
-from lib.group import CREATE, REMOVE, Group, publish_devices
-from lib.keyring import b64, rest
-from lib.push_service import Browser, Service, settings
-from lib.server import Cluster, until
-from lib.testenv import WAIT_S
-from lib.tus import Upload
-from test_groups import group_records, wait_records
-from test_push import RestSender, push_is_idle, subscribe
-from test_reshard import ctl
+from support.api.device import new_accounts
+from support.api.group import CREATE, REMOVE, Group, group_records, publish_devices, wait_records
+from support.api.keyring import b64, rest
+from support.api.push import push_is_idle, subscribe
+from support.api.traffic import RestSender
+from support.api.tus import Upload
+from support.mocks.push_service import Browser, Service, settings
+from support.programs import ctl_json
+from support.server import Cluster
+from support.testenv import WAIT_S
+from support.waiting import until
 
 
 @pytest.fixture
@@ -30,11 +31,11 @@ def cluster(tmp_path):
 def reshard(cluster):
     """Moves every slot at least once. Node 1 keeps running."""
     node, victim = cluster.nodes[1], cluster.nodes[2]
-    ctl(node, "shard", "split", "0")
+    ctl_json(node, "shard", "split", "0")
     victim.kill()
     victim.start()
-    ctl(node, "shard", "split", "--count", "4", "--wait")
-    ctl(node, "slots", "move", "0-16383", "3", "--all", "--wait")
+    ctl_json(node, "shard", "split", "--count", "4", "--wait")
+    ctl_json(node, "slots", "move", "0-16383", "3", "--all", "--wait")
 
 
 def test_members_receive_each_group_record_once_and_in_order(cluster):
@@ -93,10 +94,10 @@ def test_only_the_pending_notification_is_sent_after_the_moves(cluster, request)
     RestSender(node, alice, bob).send()
     assert service.received.get(timeout=WAIT_S)[0] == "/bob"
     until(lambda: push_is_idle(node), "the outcome to be committed")
-    ctl(node, "consumers", "pause", "push")
+    ctl_json(node, "consumers", "pause", "push")
     RestSender(node, bob, carol).send()
     reshard(cluster)
-    ctl(node, "consumers", "resume", "push")
+    ctl_json(node, "consumers", "resume", "push")
     until(lambda: "woken" in rest(node, carol, "GET", "/v1/push")[1], "the notification")
     # A notification that was in flight during a move or the crash is repeated with the same ID.
     received = list(service.received.queue)

@@ -9,16 +9,18 @@ from contextlib import closing, suppress
 
 import pytest
 
-from lib import audit_api as api, kafka
-from lib.device import new_accounts
-from lib.keyring import Keyring, b64, rest
-from lib.proxy import Proxy
-from lib.server import AdminError, Cluster, until
-from lib.testenv import WAIT_S
-from test_audit_replay import INTERRUPTED, UNAVAILABLE, Auditor, Follower, bodies, run, send
-from test_keys import bundles, claim, publish_keys
-from test_quipu import Users
-from test_transparency import security_alerts
+from support.api import kafka
+from support.api.device import new_accounts
+from support.api.keyring import Keyring, b64, bundles, claim, publish_keys, rest
+from support.api.traffic import send
+from support.audit import audit_api as api
+from support.audit.replay import INTERRUPTED, UNAVAILABLE, Auditor, Follower, bodies
+from support.client.users import Users, security_alerts
+from support.mocks.proxy import Proxy
+from support.programs import run_program
+from support.server import AdminError, Cluster
+from support.testenv import WAIT_S
+from support.waiting import until
 
 INITIAL_SHARDS = 2
 SETTINGS = ["audit.checkpoint_ms=50ms"]
@@ -31,7 +33,7 @@ def cluster():
 
 
 def ctl(node, *args):
-    return run("quipuctl", "--data", node.data, *args)
+    return run_program("quipuctl", "--data", node.data, *args)
 
 
 def shard_of(node, account):
@@ -86,8 +88,8 @@ def test_key_log_has_each_list_and_prekeys_are_claimed_once(cluster, work_dir):
     bob_id = f"{bob.account:016x}"
 
     def audit():
-        return run("quipu-audit", "keys", "--state", work_dir / "state",
-                   f"ws://{node.address}").stdout
+        return run_program("quipu-audit", "keys", "--state", work_dir / "state",
+                           f"ws://{node.address}").stdout
 
     def search():
         status, response = rest(node, alice, "GET", f"/v1/transparency/search?account={bob_id}")
@@ -124,7 +126,8 @@ def test_old_trust_file_replays_and_verifies_each_message_once(cluster, work_dir
     home, sent, acks = shard_of(node, bob.account), [], []
 
     def audit(command, *args, status=0):
-        return run("quipu-audit", command, "--trust", auditor.trust, *args, status=status).stdout
+        return run_program("quipu-audit", command, "--trust", auditor.trust, *args,
+                           status=status).stdout
 
     def send_next():
         sent.append(b"message %d" % len(sent))

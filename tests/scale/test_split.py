@@ -3,28 +3,28 @@
 import asyncio
 import subprocess
 
-from lib.device import new_accounts
-from lib.server import Cluster, Node, until
-from lib.testenv import BUILD, WAIT_S
-from test_backup import read_all
-from test_cluster import Sender, assert_complete
-from test_reshard import ctl, shares
-from test_unsafe_recover import recover, send_all, wait_voters
+from support.api.device import new_accounts
+from support.api.traffic import Sender, assert_complete, read_all, send_all
+from support.ctl.shards import recover, shares, wait_voters
+from support.programs import ctl_json
+from support.server import Cluster, Node
+from support.testenv import BUILD, WAIT_S
+from support.waiting import until
 
 
 def split_with_crashes(cluster):
     one, two, three = cluster.nodes.values()
-    ctl(one, "shard", "split", "--count", "8", "--dry-run")
+    ctl_json(one, "shard", "split", "--count", "8", "--dry-run")
     three.kill()        # misses the creation of the shards
     operator = subprocess.Popen([BUILD / "quipuctl", "-d", one.data, "shard", "split", "--count=8"])
     try:
-        until(lambda: ctl(one, "slots", "status")["last_move"], "the first move")
+        until(lambda: ctl_json(one, "slots", "status")["last_move"], "the first move")
     finally:
         operator.kill()
         operator.wait()
     one.kill()
     one.start(wait=False)
-    ctl(two, "shard", "split", "--count", "8", "--wait")
+    ctl_json(two, "shard", "split", "--count", "8", "--wait")
     three.start()
     wait_voters(three, [1, 2, 3], count=8)
     assert shares(three) == [2048] * 8
@@ -52,13 +52,13 @@ def test_interrupted_split_resumes_and_loses_no_message():
 
 def test_joined_node_learns_added_shards_and_hosts_new_ones():
     with Cluster(shards=1, settings=["placement.automatic=no"]) as cluster:
-        ctl(cluster.any(), "shard", "split", "0", "--wait")
+        ctl_json(cluster.any(), "shard", "split", "0", "--wait")
         cluster.any().admin("node-set", id=4, create=True, state="active",
                             address=cluster.peer_address(4))
         joined = cluster.joining_node(4).start()
         assert shares(joined) == [8192] * 2
         cluster.any().admin("node-set", id=2, state="cordoned")
-        ctl(joined, "shard", "split", "1", "--wait")
+        ctl_json(joined, "shard", "split", "1", "--wait")
         added, = joined.admin("placement", shard=2)["shards"]
         assert {member["id"] for member in added["members"]} == {1, 3, 4}
 
@@ -68,9 +68,9 @@ def test_unsafe_recovery_includes_added_shards():
         survivor = cluster.nodes[1]
         (a,), (b,) = new_accounts(survivor, 2)
         asyncio.run(send_all(survivor, a, b, [b"kept"]))
-        ctl(survivor, "shard", "split", "0", "--wait")
+        ctl_json(survivor, "shard", "split", "0", "--wait")
         cluster.nodes[3].kill()     # From here on, every commit needs the survivor.
-        ctl(survivor, "slots", "move", "0-16383", "1", "--all", "--wait")
+        ctl_json(survivor, "slots", "move", "0-16383", "1", "--all", "--wait")
         cluster.nodes[2].kill()
         survivor.kill()
         assert "2 of 2 shards have no quorum" in recover(survivor, dead="2,3")
@@ -82,9 +82,9 @@ def test_growth_beyond_256_shards_survives_a_crash(work_dir):
     node = Node(work_dir / "data", ["shards.count=256", "journal.file_size=1MiB"]).start()
     try:
         (a,), (b,) = new_accounts(node, 2)
-        ctl(node, "shard", "split", "255", "--wait")
-        slot = ctl(node, "slots", "find", f"{b.account:016x}")["slot"]
-        ctl(node, "slots", "move", slot, "256", "--wait")
+        ctl_json(node, "shard", "split", "255", "--wait")
+        slot = ctl_json(node, "slots", "find", f"{b.account:016x}")["slot"]
+        ctl_json(node, "slots", "move", slot, "256", "--wait")
         bodies = [b"%d" % i for i in range(300)]    # more than one journal file
         asyncio.run(send_all(node, a, b, bodies))
         node.kill()

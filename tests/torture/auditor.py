@@ -9,7 +9,7 @@ import signal
 import subprocess
 import time
 
-from node import AdminError, NoResponse
+from torture.node import AdminError, NoResponse
 
 VERIFIED, UNCHECKED, INTERRUPTED = 0, 3, 130    # exit statuses of quipu-audit
 

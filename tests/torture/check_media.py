@@ -20,7 +20,7 @@ import collections
 import struct
 import time
 
-from node import AdminError, NoResponse
+from torture.node import AdminError, NoResponse
 
 VIOLATION_NAMES = ("lost", "changed", "failed", "offset_rewound", "orphan", "not_deleted",
                    "dangling")

@@ -14,7 +14,7 @@ An alert is a notification with a new ID. One that repeats an ID is a retry of t
 import bisect
 import collections
 
-from summary import distribution
+from torture.summary import distribution
 
 VIOLATION_NAMES = ("missed", "redundant", "shared_id", "badge")
 # Allowed delay between a node creating a notification and its arrival, since the node may be

@@ -4,7 +4,7 @@ which lead shards, and which have lagging or faulty replicas."""
 import threading
 import time
 
-from node import AdminError, NoResponse
+from torture.node import AdminError, NoResponse
 
 
 class ClusterMonitor(threading.Thread):

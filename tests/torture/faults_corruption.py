@@ -9,10 +9,10 @@ import os
 import struct
 import time
 
-from faults import Fault
-from testbed import address
-from lib import certs
-from node import AdminError, NoResponse
+from support import certs
+from torture.faults import Fault
+from torture.node import AdminError, NoResponse
+from torture.testbed import address
 
 PAGE = 4096
 JOURNAL_HEADER = 20480

@@ -3,8 +3,8 @@
 import os
 import time
 
-from faults import Fault, sample_nodes
-from node import AdminError, NoResponse
+from torture.faults import Fault, sample_nodes
+from torture.node import AdminError, NoResponse
 
 
 class DiskFull(Fault):

@@ -3,9 +3,9 @@
 import shutil
 import time
 
-from faults import Fault
-from testbed import address
-from node import PEER, AdminError, NoResponse
+from torture.faults import Fault
+from torture.node import PEER, AdminError, NoResponse
+from torture.testbed import address
 
 
 def admin_via_peer(run, node, command, **params):

@@ -3,8 +3,8 @@ network namespace of a node."""
 
 import shutil
 
-from faults import Fault, busiest_leader, sample_nodes
-from testbed import CLIENT_RANGE
+from torture.faults import Fault, busiest_leader, sample_nodes
+from torture.testbed import CLIENT_RANGE
 
 
 class NetFault(Fault):

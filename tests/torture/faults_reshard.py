@@ -3,8 +3,8 @@
 import subprocess
 import time
 
-from faults import Fault
-from node import AdminError, NoResponse
+from torture.faults import Fault
+from torture.node import AdminError, NoResponse
 
 SLOTS = 16384
 

@@ -3,7 +3,7 @@
 import errno
 import os
 
-from faults import Fault
+from torture.faults import Fault
 
 
 class StoreFull(Fault):

@@ -10,8 +10,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from lib.unix_socket import connect_unix
-from testbed import Disk, NetNamespace
+from support.unix_socket import connect_unix
+from torture.testbed import Disk, NetNamespace
 
 GATEWAY, PEER, KAFKA = 8443, 9081, 9092      # TCP ports
 

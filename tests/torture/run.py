@@ -40,30 +40,18 @@ import threading
 import time
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-sys.path.insert(0, str(HERE))
-sys.path.insert(0, str(ROOT / "tests" / "scenario"))
+from support import certs
+from support.mocks import push_service
+from support.testenv import ROOT
+from torture import (auditor, check_media, check_push, checker, faults, faults_corruption,
+                     faults_disk, faults_member, faults_net, faults_reshard, faults_store, history,
+                     linearizability, summary, testbed)
+from torture.cluster_monitor import ClusterMonitor
+from torture.node import GATEWAY, KAFKA, PEER, AdminError, Node
+from torture.schedule import Schedule
 
-import auditor  # noqa: E402
-import checker  # noqa: E402
-import faults  # noqa: E402
-import faults_disk  # noqa: E402
-import faults_member  # noqa: E402
-import faults_net  # noqa: E402
-import faults_corruption  # noqa: E402
-import faults_reshard  # noqa: E402
-import faults_store  # noqa: E402
-import summary  # noqa: E402
-import check_media  # noqa: E402
-import testbed  # noqa: E402
-import history  # noqa: E402
-import linearizability  # noqa: E402
-import check_push  # noqa: E402
-from lib import certs, push_service  # noqa: E402
-from node import GATEWAY, KAFKA, PEER, AdminError, Node  # noqa: E402
-from schedule import Schedule  # noqa: E402
-from cluster_monitor import ClusterMonitor  # noqa: E402
+HERE = Path(__file__).resolve().parent
+
 
 KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_corruption.ALL,
          *faults_member.ALL, *faults_reshard.ALL, *faults_store.ALL]

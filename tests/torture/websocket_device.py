@@ -8,16 +8,12 @@ each event in the history before acting on it.
 import asyncio
 import os
 import ssl
-import sys
 import time
-from pathlib import Path
 
 import websockets
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "scenario"))
-
-from lib import wire  # noqa: E402
-from history import crc  # noqa: E402
+from support.api import wire
+from torture.history import crc
 
 MAX_PENDING = 12        # sends without a response
 MAX_SEQ_SPAN = 31       # between pending sends (docs/reference/protocol.md)

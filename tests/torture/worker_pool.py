@@ -15,8 +15,8 @@ import sys
 import threading
 import time
 
-from http_client import TIMEOUT_S, HttpClient
-from history import History
+from torture.history import History
+from torture.http_client import TIMEOUT_S, HttpClient
 
 
 class WorkerPool:

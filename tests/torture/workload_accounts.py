@@ -22,13 +22,10 @@ import os
 import socket
 import sys
 import time
-from pathlib import Path
 
-from http_client import TIMEOUT_S, NoEffect, OutcomeUnknown
-from worker_pool import WorkerPool, Worker
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "scenario"))
-from lib.unix_socket import connect_unix  # noqa: E402
+from support.unix_socket import connect_unix
+from torture.http_client import TIMEOUT_S, NoEffect, OutcomeUnknown
+from torture.worker_pool import Worker, WorkerPool
 
 WORKERS_PER_ACCOUNT = 3
 CALLS_PER_ACCOUNT = (100, 220)

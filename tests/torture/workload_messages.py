@@ -19,8 +19,8 @@ import json
 import random
 import sys
 
-from history import History
-from websocket_device import WebSocketDevice, client_context
+from torture.history import History
+from torture.websocket_device import WebSocketDevice, client_context
 
 
 class MessageWorkload:

@@ -19,14 +19,11 @@ import os
 import random
 import sys
 import time
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "scenario"))
-
-from lib.push_service import Browser  # noqa: E402
-from mock_push import MockPushService, server_context  # noqa: E402
-from http_client import NoEffect, OutcomeUnknown  # noqa: E402
-from worker_pool import WorkerPool, Worker  # noqa: E402
+from support.mocks.push_service import Browser
+from torture.http_client import NoEffect, OutcomeUnknown
+from torture.mock_push import MockPushService, server_context
+from torture.worker_pool import Worker, WorkerPool
 
 
 def base64url(data):

@@ -17,8 +17,8 @@ import random
 import sys
 import time
 
-from http_client import NoEffect, OutcomeUnknown
-from worker_pool import WorkerPool, Worker
+from torture.http_client import NoEffect, OutcomeUnknown
+from torture.worker_pool import Worker, WorkerPool
 
 OCTETS = "application/offset+octet-stream"
 MAX_FILES = 40          # per worker

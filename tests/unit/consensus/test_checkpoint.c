@@ -1,6 +1,6 @@
 /* Timing of periodic checkpoints on three simulated nodes. */
 #include "base/server/metric.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 16, REPLICAS = 3 * SHARDS };
 

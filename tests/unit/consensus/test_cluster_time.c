@@ -1,7 +1,7 @@
 /* Cluster time and the Lamport ceiling, on a single clock and on three simulated nodes. */
 #include "consensus/cluster/cluster_time.h"
 #include "consensus/cluster/time_sync.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 #define HOUR_MS 3600000ll
 #define YEAR_MS (365 * 24 * HOUR_MS)

@@ -1,6 +1,6 @@
 /* Tests the node table commands of the metadata shard's state machine: state transitions, version
  * checks, disk IDs and encoding. Commands are applied directly, without Raft. */
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 static int setup_meta(void **state)
 {

@@ -1,7 +1,7 @@
 /* Tests each node's local copy of the node table: the file format and, on three simulated nodes,
  * registration of bootstrap nodes, persistence and peer admission. */
 #include "consensus/cluster/node_table.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /* Tests that idle Raft groups stop their heartbeats, and that they still detect failures within the
  * usual timeouts. Three nodes run in simulated time. */
 #include "consensus/node_core.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 6, SHARD = 1, LEADER = 2, ELECTION_US = 300000, HEARTBEAT_US = 60000 };
 /* The longest election timeout and one split vote. The transport's timeout is longer. */

@@ -2,7 +2,7 @@
  * (consensus/cluster/replica_report.h), on three simulated nodes. */
 #include "consensus/cluster/replica_report.h"
 #include "consensus/node_impl.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 6 };
 

@@ -3,7 +3,7 @@
 #include "consensus/node_core.h"
 #include "consensus/rpc.h"
 #include "consensus/subscription.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 6, SHARD = 1, LEADER = 2 };
 

@@ -2,7 +2,7 @@
 #include "consensus/cluster/shard_table.h"
 #include "consensus/node_core.h"
 #include "consensus/rpc.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 enum { INITIAL = 2, MINIMUM_MS = 77000 };
 

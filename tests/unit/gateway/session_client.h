@@ -2,7 +2,7 @@
 #ifndef QUIPU_TESTS_UNIT_GATEWAY_SESSION_CLIENT_H
 #define QUIPU_TESTS_UNIT_GATEWAY_SESSION_CLIENT_H
 
-#include "tests/unit/gateway/session_fixture.h"
+#include "tests/lib/session_fixture.h"
 
 static inline int setup_as(void **state, enum wire_format format)
 {

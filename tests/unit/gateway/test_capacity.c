@@ -4,7 +4,7 @@
 #include "consensus/subsystem.h"
 #include "gateway/rate_limit.h"
 #include "gateway/scheduler.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 #define SUBSCRIBE_BATCH 10000
 

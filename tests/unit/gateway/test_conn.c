@@ -6,7 +6,7 @@
 #include "gateway/net/tls_conn.h"
 #include "gateway/ws/conn.h"
 #include "tests/lib/certs.h"
-#include "tests/unit/gateway/session_fixture.h"
+#include "tests/lib/session_fixture.h"
 
 #include <sys/socket.h>
 #include <unistd.h>

@@ -10,7 +10,7 @@
 #include "gateway/kafka/group_impl.h"
 #include "gateway/kafka/server.h"
 #include "services/audit/auditors.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 #include <stdio.h>
 

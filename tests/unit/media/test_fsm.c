@@ -2,7 +2,7 @@
  * expiry, retention holds, account erasure and the upload queue for the CDN origin. See
  * media/metadata/command.h for the commands and states. */
 #include "media/metadata/command.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 #define DAY_MS 86400000ull
 

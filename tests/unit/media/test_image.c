@@ -1,5 +1,5 @@
 /* Tests the support code for images: BlurHash, content type sniffing, object IDs, and running
- * quipu-image as a child process. tests/scenario/test_image.py tests the conversion itself. */
+ * quipu-image as a child process. tests/scenario/media/test_image.py tests the conversion. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

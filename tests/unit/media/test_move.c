@@ -7,7 +7,7 @@
 #include "media/service.h"
 #include "services/client.h"
 #include "tests/lib/media_store_sim.h"
-#include "tests/unit/consensus/slot_moves.h"
+#include "tests/lib/slot_moves.h"
 
 enum { OWNER = 22, SIZE = 400, QUOTA = 1000 };
 

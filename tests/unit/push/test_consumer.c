@@ -11,7 +11,7 @@
 #include "push/state/moved_records.h"
 #include "services/audit/consumer_offsets.h"
 #include "tests/lib/push_sim.h"
-#include "tests/unit/consensus/slot_moves.h"
+#include "tests/lib/slot_moves.h"
 
 enum {
 	ALICE = 11,

@@ -5,7 +5,7 @@
 #include "push/state/command.h"
 #include "push/state/fsm.h"
 #include "services/events.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 static struct buf out;
 

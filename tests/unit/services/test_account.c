@@ -1,10 +1,10 @@
 /* Tests accounts, devices and cursors in the state machine, the rejection of malformed batches, and
  * deterministic replay. The fixture (fsm_fixture.h) is one shard without Raft. Sends are tested in
  * test_send.c. */
-#include "tests/unit/services/fsm_fixture.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/chat_impl.h"
 #include "services/events.h"
+#include "tests/lib/fsm_fixture.h"
 
 /* ---- Accounts, devices and cursors ---------------------------------------------------------- */
 

@@ -1,9 +1,9 @@
 /* Tests the audit service on one shard without Raft: pages and proofs, how they outlive retention,
  * and the rules by which a verifier accepts checkpoints and signer sets. */
-#include "tests/unit/services/fsm_fixture.h"
 #include "log/segment/frame.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
+#include "tests/lib/fsm_fixture.h"
 
 #define RECORDS 700
 

@@ -1,6 +1,6 @@
 /* Tests the auditor service: granting and revoking credentials, and operators' records. */
 #include "services/audit/auditors.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 #include <stdio.h>
 

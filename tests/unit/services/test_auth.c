@@ -4,7 +4,7 @@
  * each command. */
 #include "services/account/auth.h"
 #include "services/events.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 static uint8_t reply_bytes[8192];
 

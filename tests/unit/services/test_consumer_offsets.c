@@ -2,7 +2,7 @@
  * (fsm_fixture.h) is one shard without Raft. */
 #include "push/state/command.h"
 #include "services/audit/consumer_fsm.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 #include <stdio.h>
 

@@ -3,7 +3,7 @@
  * ALICE sends to him. An `expect` argument is the expected version plus 1, or 0 for any version. */
 #include "services/account/contact.h"
 #include "services/chat/chat_fsm.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 enum { CAROL = 33, REQUEST = 2 /* record flag: a message request from a non-contact */ };
 

@@ -2,7 +2,7 @@
  * masked account ID, and clients fetch it in buckets selected by a tag prefix. The tests identify
  * each phone number by an index, from which its tag, mask and account ID are derived. */
 #include "services/account/auth.h"
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 enum { NUMBERS = 3000 };
 

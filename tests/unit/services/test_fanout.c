@@ -10,7 +10,7 @@
 #include "services/chat/chat_fsm.h"
 #include "services/chat/fanout.h"
 #include "services/chat/group.h"
-#include "tests/unit/consensus/slot_moves.h"
+#include "tests/lib/slot_moves.h"
 
 enum { MEMBERS = 40, MESSAGES = 60 };
 static const uint64_t GROUP = CHAT_GROUP_BIT | 77, FIRST_ACCOUNT = 1000;

@@ -6,8 +6,8 @@
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
 #include "services/keys/keys.h"
+#include "tests/lib/fsm_fixture.h"
 #include "tests/lib/keychain.h"
-#include "tests/unit/services/fsm_fixture.h"
 
 enum { CAROL = 33, DAVE = 44, GROUP_N = 5 };
 static const uint64_t GROUP = CHAT_GROUP_BIT | GROUP_N;

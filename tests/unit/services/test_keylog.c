@@ -4,8 +4,8 @@
 #include "base/proto/keylog.h"
 #include "services/keys/keylog_impl.h"
 #include "services/keys/keys.h"
+#include "tests/lib/fsm_fixture.h"
 #include "tests/lib/keychain.h"
-#include "tests/unit/services/fsm_fixture.h"
 #include "tools/lib/keylog_replay.h"
 
 #define ENTRIES 700

@@ -6,7 +6,7 @@
 #include "services/account/account_fsm.h"
 #include "services/account/auth.h"
 #include "services/audit/consumer_offsets.h"
-#include "tests/unit/consensus/three_nodes.h"
+#include "tests/lib/three_nodes.h"
 
 #define SENDER 7
 #define TIMEOUT_US (60 * S)

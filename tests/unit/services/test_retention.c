@@ -1,8 +1,8 @@
 /* Tests retention in the state machine: which records may be deleted, audit holds, account erasure,
  * and how retries and queries behave after a trim. The fixture (fsm_fixture.h) is one shard without
  * Raft. */
-#include "tests/unit/services/fsm_fixture.h"
 #include "services/chat/chat_impl.h"
+#include "tests/lib/fsm_fixture.h"
 
 static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 {

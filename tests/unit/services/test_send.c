@@ -3,7 +3,7 @@
  * DEDUPE_SET_MAX sequence numbers of each device; this is its deduplication window. Numbers below
  * the window are "settled" and can no longer be used. A "void" is a send of class 0, which uses up
  * a sequence number without delivering anything. */
-#include "tests/unit/services/fsm_fixture.h"
+#include "tests/lib/fsm_fixture.h"
 
 /* ---- Deduplication, ordering and limits ----------------------------------------------------- */
 

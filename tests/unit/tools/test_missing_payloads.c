@@ -1,5 +1,5 @@
 /* Tests the matching of redacted records with their authorizations, at sizes that exceed each of
- * its buffers. tests/scenario/test_audit_tamper.py covers `quipu-audit verify` as a whole. */
+ * its buffers. tests/scenario/audit/test_audit_tamper.py covers `quipu-audit verify` as a whole. */
 #include "consensus/cmd.h"
 #include "log/store/store.h"
 #include "tools/lib/audit/missing_payloads.h"

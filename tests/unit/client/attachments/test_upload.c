@@ -1,5 +1,5 @@
 /* Tests pending uploads, which are messages that wait for their attachments to be uploaded. Covers
- * their stored format. tests/scenario/test_files.py covers the transfer. */
+ * their stored format. tests/scenario/messenger/test_files.py covers the transfer. */
 #include "client/attachments/upload.h"
 #include "tests/lib/hex.h"
 

@@ -1,0 +1,145 @@
+"""Tests `quipuctl node` and `quipuctl shard` on a three-node cluster: the node table, state
+transitions, and dry runs. The tests share one cluster."""
+
+import json
+import subprocess
+
+import pytest
+
+from support.programs import ctl_output
+from support.server import Admin, AdminError
+from support.testenv import BUILD
+from support.waiting import until
+
+
+@pytest.fixture(scope="module")
+def three_nodes(cluster):
+    cluster.wait_ready()
+    return cluster
+
+
+def nodes(node):
+    return {n["id"]: n for n in json.loads(ctl_output(node, "--json", "node", "list"))["nodes"]}
+
+
+def wait_node_table(cluster):
+    """Waits until every node lists all three with their disk IDs, and leaders are balanced."""
+    def is_complete():
+        return all(sorted(nodes(n)) == [1, 2, 3] and
+                   all(len(m["disk"]) == 32 for m in nodes(n).values())
+                   for n in cluster.nodes.values())
+    until(is_complete, "a complete node table on all nodes")
+    until(lambda: all(n["leads"] in (2, 3) for n in nodes(cluster.nodes[1]).values()),
+          "balanced leaderships")
+
+
+def test_bootstrap_nodes_are_in_the_node_table(three_nodes):
+    wait_node_table(three_nodes)
+    rows = nodes(three_nodes.nodes[2])
+    assert all(n["state"] == "active" and n["up"] for n in rows.values())
+    assert [n["self"] for n in rows.values()] == [False, True, False]
+    assert sum(n["replicas"] for n in rows.values()) == 3 * 8
+    assert sum(n["leads"] for n in rows.values()) == 8
+    assert "active" in ctl_output(three_nodes.nodes[1], "node", "list")
+
+
+def test_cordon_drain_and_undrain_change_the_node_state(three_nodes):
+    wait_node_table(three_nodes)
+    one, other = three_nodes.nodes[1], three_nodes.nodes[3]
+    ctl_output(one, "node", "cordon", "2")
+    until(lambda: nodes(other)[2]["state"] == "cordoned", "the state on another node")
+    ctl_output(other, "node", "drain", "2")
+    until(lambda: nodes(one)[2]["state"] == "draining", "draining")
+    ctl_output(one, "node", "undrain", "2")
+    until(lambda: nodes(other)[2]["state"] == "active", "active again")
+
+
+def test_invalid_node_commands_are_rejected(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
+    assert "no node 9" in ctl_output(node, "node", "cordon", "9", status=1)
+    assert "already" in ctl_output(node, "node", "add", "2", "--addr", "h:1", status=1)
+    assert "no node 9" in ctl_output(node, "node", "drain", "9", "--dry-run", status=1)
+    assert "already" in ctl_output(node, "node", "add", "2", "--dry-run", status=1)
+    assert "--addr" in ctl_output(node, "node", "add", "4", status=2)
+    assert "in-use" in ctl_output(node, "node", "forget", "2", status=1)
+    assert "new disk" in ctl_output(node, "node", "replace", "2", status=1)
+    assert "rack" in ctl_output(node, "node", "add", "5", "--addr", "h:1", "--rack", "a b",
+                                status=1)
+    assert "node" in ctl_output(node, "node", "explode", "2", status=2)
+    # An update with a stale version fails.
+    with Admin(node.data) as admin:
+        version = nodes(node)[3]["version"]
+        assert admin("node-set", id=3, state="cordoned", version=version)["version"]
+        with pytest.raises(AdminError) as e:
+            admin("node-set", id=3, state="active", version=version)
+        assert e.value.error == "version-conflict"
+        admin("node-set", id=3, state="active")
+
+
+def test_dry_run_shows_the_plan_and_changes_nothing(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
+    assert "0 steps" in ctl_output(node, "node", "cordon", "2", "--dry-run")
+    plan = json.loads(ctl_output(node, "--json", "node", "decommission", "3", "--dry-run"))
+    # Every shard loses its replica on node 3, after a leadership transfer where necessary.
+    ops = [s["op"] for s in plan["steps"]]
+    assert ops.count("remove") == 8 and plan["total"] == len(ops)
+    assert all(s["node"] == 3 for s in plan["steps"] if s["op"] == "remove")
+    plan = json.loads(ctl_output(node, "--json", "node", "add", "4", "--dry-run"))
+    ops = [s["op"] for s in plan["steps"]]
+    assert ops.count("add") == ops.count("promote") == ops.count("remove") >= 4
+    text = ctl_output(node, "node", "add", "4", "--dry-run")
+    assert "replicas, but node 4" in text and f"{plan['total']} steps" in text
+    assert sorted(nodes(node)) == [1, 2, 3]
+    assert all(n["state"] == "active" for n in nodes(node).values())
+
+
+def test_health_checks_cover_exactly_the_nodes_in_the_table(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
+
+    def up():
+        return {n["id"]: n["up"] for n in node.admin("nodes")["nodes"]}
+    ctl_output(node, "node", "add", "4", "--addr", "127.0.0.1:1")
+    until(lambda: up() == {1: True, 2: True, 3: True, 4: False}, "a node that is down")
+    assert "node 4: no node has a connection to it" in ctl_output(node, "doctor", status=5)
+    ctl_output(node, "node", "decommission", "4")
+    ctl_output(node, "node", "forget", "4")
+    until(lambda: sorted(up()) == [1, 2, 3], "node 4 to be dropped from the list")
+
+
+def test_shard_list_and_shard_replicas(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
+    table = ctl_output(node, "shard", "list")
+    assert "1,2,3" in table
+    replicas = ctl_output(node, "shard", "replicas", "3")
+    assert "leader" in replicas and "voter" in replicas
+    ctl_output(node, "shard", "replicas", "8", status=1)
+
+
+def test_node_table_survives_a_restart(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[2]
+    until((node.data / "members").exists, "the members file")
+    node.stop()
+    out = subprocess.run([BUILD / "quipu-dump", node.data / "members"], text=True,
+                         capture_output=True, timeout=30, check=True).stdout
+    assert out.count("state=active") == 3
+    node.start()
+    assert sorted(nodes(node)) == [1, 2, 3]
+
+
+def test_drained_node_leads_no_shards(three_nodes):
+    wait_node_table(three_nodes)
+    one, two = three_nodes.nodes[1], three_nodes.nodes[2]
+    # The dry run plans only leadership transfers.
+    until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead a shard")
+    plan = json.loads(ctl_output(one, "--json", "node", "drain", "2", "--dry-run"))
+    assert {s["op"] for s in plan["steps"]} == {"transfer"}
+    assert "moves are complete" in ctl_output(one, "node", "drain", "2", "--wait")
+    until(lambda: nodes(one)[2]["leads"] == 0, "node 2 to lead no shards")
+    assert sum(n["leads"] for n in nodes(two).values()) == 8
+    ctl_output(two, "node", "undrain", "2", "--wait")
+    until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead again")

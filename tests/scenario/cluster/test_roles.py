@@ -1,0 +1,365 @@
+"""Tests clusters whose gateway, push and media roles run in workers (docs/operations/roles.md)."""
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import select
+import signal
+import socket
+import ssl
+import struct
+import subprocess
+
+import pytest
+
+from support import certs
+from support.api import tus
+from support.api.device import new_accounts
+from support.api.keyring import rest
+from support.api.phones import Phone
+from support.api.traffic import chat
+from support.mocks import push_service
+from support.presets import log_nodes
+from support.server import QUIPUD, Process, remove_dir
+from support.testenv import BUILD, WAIT_S
+from support.waiting import until
+
+MSG_RAFT, MSG_PROPOSE, MSG_RESULT, MSG_FEATURES = 1, 16, 18, 60
+SYSTEM_CMD_FEATURE, ERR_FORMAT = 7, -1997
+
+
+@pytest.fixture(scope="module")
+def shared_cluster():
+    with log_nodes() as instance:
+        instance.wait_balanced()
+        yield instance
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    yield shared_cluster
+    while shared_cluster.workers:
+        shared_cluster.workers.pop().finish()
+    assert not (shared_cluster.dir / "absent").exists()
+
+
+def status_of(process, path):
+    return tus.call(process.address, "GET", path).status
+
+
+def workers_of(node):
+    return node.admin("workers")["workers"]
+
+
+def test_gateways_find_all_nodes_through_one_seed_and_leave_no_trace(cluster):
+    table = cluster.any().admin("nodes")["nodes"]
+    first, second = cluster.worker("gateway").start(), cluster.worker("gateway").start()
+    chat(first, second)
+    for node in cluster.running():
+        until(lambda: [w["roles"] for w in workers_of(node)] == ["gateway"] * 2, "two workers")
+    first.stop()
+    second.kill()
+    for node in cluster.running():
+        until(lambda: not workers_of(node), "the workers to be gone")
+    assert cluster.any().admin("nodes")["nodes"] == table
+
+
+def test_top_shows_the_traffic_of_workers(cluster):
+    gateway = cluster.worker("gateway").start()
+    (alice,), (bob,) = new_accounts(gateway, 2)
+
+    async def run():
+        await alice.connect(gateway.address)
+        top = await asyncio.create_subprocess_exec(
+            BUILD / "quipuctl", "--data", cluster.any().data, "top", stdout=subprocess.PIPE)
+        output = asyncio.ensure_future(top.stdout.readuntil(b"in total"))
+        try:
+            while not output.done():
+                await alice.send(bob.account, b"hello")
+        finally:
+            top.kill()
+            await top.wait()
+        await alice.close()
+        return output.result().decode()
+
+    *_, row, total = asyncio.run(asyncio.wait_for(run(), WAIT_S)).splitlines()
+    _, roles, acks, _, _, p99, connections, _ = row.split()
+    assert (roles, connections) == ("gateway", "1") and int(acks) > 0 and float(p99) > 0
+    assert total == f"{acks} acks/s in total"
+
+
+def test_each_role_serves_only_its_own_routes(cluster):
+    gateway, media, push = (cluster.worker(r).start() for r in ("gateway", "media", "push"))
+    (alice,), = new_accounts(gateway, 1)
+    for process in (cluster.any(), gateway, media, push):
+        until(lambda: status_of(process, "/readyz") == 200, "readiness")  # leaders may be moving
+        assert [status_of(process, p) for p in ("/livez", "/metrics")] == [200] * 2
+        assert status_of(process, "/v1/server") == (200 if process is gateway else 404)
+        upload = tus.Upload(process.address, alice.token, b"x" * 100)
+        assert upload.create().status == (201 if process is media else 404)
+
+
+def test_a_gateway_logs_verification_codes_without_a_data_directory(cluster):
+    gateway = cluster.worker("gateway", ["registration.provider=log"]).start()
+    phone = Phone("+12025550123", lambda _: gateway.process.wait_line(r"event=sms .*code=(\d+)")[1])
+    phone.register(gateway.address)
+
+
+def test_an_upload_resumes_on_another_media_worker(cluster):
+    first, second = cluster.worker("media").start(), cluster.worker("media").start()
+    (alice,), = new_accounts(first, 1)
+    upload = tus.Upload(first.address, alice.token, os.urandom(200_000))
+    assert upload.create().status == 201 and upload.patch(0, 70_000).status == 204
+    first.stop()
+    upload.address = second.address
+    assert upload.patch(upload.offset()).status == 204
+    assert upload.get().content == upload.data
+
+
+def test_a_media_worker_with_a_bucket_deletes_its_abandoned_uploads(cluster, tmp_path):
+    key = tmp_path / "credentials"
+    key.touch(0o600)
+    key.write_text("aws_access_key_id=a\naws_secret_access_key=b\n")
+    cluster.worker("media", [
+        f"media.path={tmp_path}/private", "media.orphan_scan_interval_s=1",
+        f"media.store=s3://bucket/q?key={key}&allow_private=yes&server=http://127.0.0.1:1"]).start()
+    recent, abandoned = (tmp_path / "private/staging" / (digit * 32) for digit in "12")
+    recent.touch()
+    abandoned.touch()
+    os.utime(abandoned, (0, 0))
+    until(lambda: not abandoned.exists(), "the abandoned upload to be deleted")
+    assert recent.exists()
+
+
+def test_notifications_wait_in_the_log_until_a_push_worker_sends_them(cluster, tmp_path):
+    service = push_service.Service()
+    settings = ["push.allow_private_hosts=yes", *push_service.settings(tmp_path),
+                f"push.address_key={cluster.dir}/push-address.key"]
+    gateway = cluster.worker("gateway").start()
+    (alice,), (bob,) = new_accounts(gateway, 2)
+    browser = push_service.Browser(service, "bob")
+
+    async def send():
+        await alice.connect(gateway.address)
+        await alice.send(bob.account, b"hello")
+        await alice.close()
+
+    try:
+        push = cluster.worker("push", settings).start()
+        until(lambda: status_of(gateway, "/v1/push/key") == 200, "the VAPID key")
+        assert rest(gateway, bob, "PUT", "/v1/push", browser.subscription())[0] == 204
+        push.stop()
+        asyncio.run(send())
+        until(lambda: any(n.admin("push-status")["lag_ms"] for n in cluster.running()),
+              "the notification to be overdue")
+        assert service.received.empty()
+        push.start()
+        path, _, body = service.received.get(timeout=WAIT_S)
+        assert path == "/bob" and browser.open(body)["badge"] == 1
+        until(lambda: rest(gateway, bob, "GET", "/v1/push")[1].get("woken"), "the outcome")
+        assert service.received.empty()
+        test = cluster.any().admin("push-test", account=f"{bob.account:016x}", device=bob.number)
+        assert test["outcome"] == "sent"
+    finally:
+        service.close()
+
+
+def test_a_stopping_worker_fails_readiness_before_it_refuses_clients(cluster):
+    gateway = cluster.worker("gateway", ["gateway.drain_delay_ms=10min"]).start()
+    gateway.process.process.send_signal(signal.SIGTERM)
+    until(lambda: status_of(gateway, "/readyz") == 503, "readiness to fail")
+    chat(gateway, gateway)
+    gateway.kill()
+
+
+def test_sessions_survive_the_loss_of_each_node_including_the_seed():
+    async def run(cluster, gateway):
+        # In the first second of a cluster, the node table may list only the seed.
+        until(lambda: all(map(workers_of, cluster.running())), "the worker to find all nodes")
+        (alice,), (bob,) = new_accounts(gateway, 2)
+        await alice.connect(gateway.address)
+        await bob.connect(gateway.address)
+        for i, node in cluster.nodes.items():
+            node.kill()
+            await alice.send(bob.account, b"%d" % i)
+            await bob.wait_inbox(i)
+            node.start()
+            await asyncio.to_thread(until, lambda: workers_of(node), "the worker to reconnect")
+        assert bob.bodies() == [b"1", b"2", b"3"] and not bob.duplicates
+        await alice.close()
+        await bob.close()
+
+    with log_nodes() as cluster:
+        asyncio.run(run(cluster, cluster.worker("gateway").start()))
+
+
+def test_a_worker_waits_for_its_cluster_and_follows_one_that_is_created_again():
+    with log_nodes(1) as cluster:
+        node = cluster.nodes[1]
+        node.stop()
+        gateway = cluster.worker("gateway").start(wait=False)
+        assert [status_of(gateway, p) for p in ("/livez", "/readyz", "/v1/server")] == \
+            [200, 503, 503]
+        node.start()
+        gateway.wait_ready()
+        chat(gateway, gateway)
+        node.stop()
+        until(lambda: status_of(gateway, "/readyz") == 503, "readiness to fail")
+        remove_dir(node.data)
+        node.start()
+        until(lambda: status_of(gateway, "/readyz") == 200, "readiness")
+        chat(gateway, gateway)
+
+
+def test_a_worker_keeps_dialing_its_seeds_after_reaching_a_node_that_has_not_joined():
+    with log_nodes(1) as cluster:
+        cluster.nodes[1].stop()
+        joining = Process(cluster.joining_node(2).args)
+        try:
+            seeds = f"peers.seeds={cluster.peer_address(2)},{cluster.peer_address(1)}"
+            gateway = cluster.worker("gateway", [seeds]).start(wait=False)
+            gateway.process.wait_line("event=peer_up peer=2")
+            cluster.nodes[1].start()
+            gateway.wait_ready()
+        finally:
+            joining.kill()
+
+
+def test_the_feature_level_waits_for_old_workers():
+    with log_nodes(1, ["feature.max=5", "feature.auto_raise=no"]) as cluster:
+        node = cluster.nodes[1]
+        old = cluster.worker("gateway", ["feature.max=5"]).start()
+        node.stop()
+        node.args += ["--set", "feature.max=0"]
+        node.start()
+        until(lambda: workers_of(node), "the worker to reconnect")
+        assert node.admin("feature")["supported"] == 5
+        old.stop()
+        until(lambda: node.admin("feature")["supported"] > 5, "a higher possible level")
+
+
+class PeerConnection:
+    """A TLS connection to the peer port of node 3 that has sent a hello."""
+
+    def __init__(self, cluster, certificate, sender=0):
+        context = ssl.create_default_context(cafile=cluster.dir / "ca.crt")
+        context.load_cert_chain(*(cluster.dir / f"{certificate}.{x}" for x in ("crt", "key")))
+        host, port = cluster.peer_address(3).split(":")
+        self.socket = context.wrap_socket(socket.create_connection((host, port), WAIT_S),
+                                          server_hostname="node-3.quipu.quipu")
+        self.file = self.socket.makefile("rb")
+        cluster_id = hashlib.sha256(b"quipu cluster\0quipu").digest()[:16]
+        self.send(b"QPLK" + struct.pack("<HH16sQQQ16sQII", 2, 0 if sender else 2, cluster_id,
+                                        sender, 3, 1, b"", 0, 0, 0))
+        self.response = self.receive()
+
+    def send(self, message):
+        self.socket.sendall(struct.pack("<I", len(message)) + message)
+
+    def receive(self):
+        return self.file.read(struct.unpack("<I", self.file.read(4))[0])
+
+    def propose(self, command):
+        """Proposes a command to shard 0, and returns the error code of the result."""
+        self.send(struct.pack("<BQI", MSG_PROPOSE, 4711, 0) + command)
+        while (message := self.receive())[:9] != struct.pack("<BQ", MSG_RESULT, 4711):
+            pass
+        return struct.unpack_from("<i", message, 9)[0]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *exc):
+        self.file.close()
+        self.socket.close()
+
+
+@pytest.mark.parametrize("name, sender", [
+    ("worker-a.quipu.quipu", 1), ("node-1.quipu.quipu", 0), ("admin-a.quipu.quipu", 0),
+    ("worker-a.other.quipu", 0), ("worker-a.b.quipu.quipu", 0), ("worker-.quipu.quipu", 0),
+    ("chat.example.org", 0)])
+def test_a_certificate_is_accepted_only_for_its_own_kind_of_peer(cluster, name, sender):
+    certs.leaf(cluster.dir, "other", name)
+    with PeerConnection(cluster, "other", sender) as peer:
+        assert peer.response.startswith(b"QPNO") and name.encode() in peer.response
+
+
+def test_idle_connections_to_the_peer_port_displace_only_each_other(cluster):
+    cluster.worker("gateway")
+    address = tuple(cluster.peer_address(3).split(":"))
+    with contextlib.ExitStack() as stack:
+        slow, *idle = (stack.enter_context(socket.create_connection(address, WAIT_S, (source, 0)))
+                       for source in ["127.0.0.2"] + ["127.0.0.1"] * 200)
+        with PeerConnection(cluster, "worker") as peer:
+            assert peer.response.startswith(b"QPLK")
+        assert select.select([slow, idle[0]], [], [], 0)[0] == [idle[0]]
+
+
+def test_a_worker_cannot_send_raft_messages_or_system_commands(cluster):
+    cluster.worker("gateway")
+    node = cluster.nodes[3]
+    before = node.admin("feature")
+    with PeerConnection(cluster, "worker") as peer:
+        assert peer.response.startswith(b"QPLK")
+        peer.send(bytes([MSG_RAFT]) + bytes(64))
+        peer.send(struct.pack("<BIIII", MSG_FEATURES, 1, 99, 99, 9))
+        for kind in range(256):
+            for body in (b"", bytes(64), b"\xff" * 64):
+                peer.send(bytes([kind]) + body)
+        assert peer.propose(bytes([SYSTEM_CMD_FEATURE, before["level"]])) == ERR_FORMAT
+    assert f'type={MSG_RAFT} reason="not allowed from a worker"' in node.process.log
+    after = node.admin("feature")
+    assert (after["level"], after["epoch"]) == (before["level"], before["epoch"])
+
+
+def test_a_worker_can_propose_only_what_clients_can_request(cluster):
+    cluster.worker("gateway")
+    account = struct.pack("<Q", 1)
+    with PeerConnection(cluster, "worker") as peer:
+        def allowed(command):
+            return peer.propose(command) != ERR_FORMAT
+
+        def allowed_ops(service, arguments=b""):
+            header = bytes([service]) + account + bytes([0, 1 + len(arguments)])
+            return [op for op in range(12) if allowed(header + bytes([op]) + arguments)]
+
+        # The numbers are from services/command.h and services/service.tbl.
+        assert not allowed(b"\x01" + account)                   # add an account
+        assert not allowed(b"\x02" + account)                   # add a device
+        assert not allowed(b"\x14\x07" + account + b"\0")       # release an audit hold
+        assert allowed(b"\x14\x08" + account)                   # delete an account
+        assert allowed_ops(34) == [1, 2]                        # groups: send, change
+        assert allowed_ops(36) == [1]                           # push: register
+        assert allowed_ops(37) == [1, 2, 3]                     # media: create, finish, drop
+        assert allowed_ops(38) == [3]                           # audit: raise the Lamport clock
+        assert allowed_ops(39) == []                            # auditors and the operator log
+        assert allowed_ops(40, b"\1a\1g" + bytes(6)) == [1]     # an auditor's consumer: commit
+        assert allowed_ops(40, b"\0\4push" + bytes(6)) == []    # a built-in consumer
+
+
+@pytest.mark.parametrize("args, message", [
+    (["--roles", "gateway,db"], 'unknown role "db"'),
+    (["--roles", ","], "names no role"),
+    (["--roles", "gateway"], "requires peers.seeds"),
+    (["--roles", "push", "--set", "peers.seeds=log.example.org:9081"], "requires tls.ca"),
+    (["--roles", "media", "--set", "peers.seeds=127.0.0.1:1"], "requires media.path"),
+    (["--roles", "gateway", "--set", "peers.seeds=127.0.0.1:1"], "token.key does not exist")])
+def test_an_incomplete_worker_configuration_is_explained(tmp_path, args, message):
+    result = subprocess.run([QUIPUD, *args], cwd=tmp_path, capture_output=True, text=True,
+                            timeout=WAIT_S)
+    assert result.returncode == 1 and message in result.stderr
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("roles", ["gateway", "media", "push"])
+def test_a_worker_reloads_its_certificate(cluster, roles):
+    worker = cluster.worker(roles).start()
+    certs.leaf(cluster.dir, "worker", "worker-renewed.quipu.quipu", days=20)
+    worker.process.process.send_signal(signal.SIGHUP)
+    worker.process.wait_line("event=certs_reloaded")
+    certs.leaf(cluster.dir, "worker", "node-1.quipu.quipu")
+    worker.process.process.send_signal(signal.SIGHUP)
+    worker.process.wait_line("event=certs_reload_failed .*a worker needs worker-NAME")
+    certs.leaf(cluster.dir, "worker", "worker-test.quipu.quipu")
+    assert status_of(worker, "/readyz") == 200

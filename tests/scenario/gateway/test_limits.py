@@ -1,0 +1,237 @@
+"""Tests the gateway's limits on connections, file descriptors, request time and memory, and its
+handling of persistent HTTP connections."""
+
+import asyncio
+import json
+import socket
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from support.api.device import Stream, new_accounts
+from support.server import Node
+from support.testenv import BUILD, SANITIZED, WAIT_S
+from support.waiting import run, until
+
+
+def connect(node):
+    return socket.create_connection((node.host, node.port), 30)
+
+
+def get(s, path=b"/livez"):
+    s.sendall(b"GET " + path + b" HTTP/1.1\r\nHost: a\r\n\r\n")
+    return s.recv(65536)
+
+
+def seconds_until_closed(s, timeout):
+    """Waits until the server closes the socket, and returns the elapsed seconds."""
+    s.settimeout(timeout)
+    start = time.monotonic()
+    try:
+        while s.recv(65536):
+            pass
+    except ConnectionResetError:
+        pass
+    return time.monotonic() - start
+
+
+def test_connection_count_is_limited(work_dir):
+    node = Node(work_dir / "data", ["gateway.max_connections=5"]).start()
+    try:
+        sockets = [connect(node) for _ in range(5)]
+        for s in sockets:
+            assert get(s).startswith(b"HTTP/1.1 200")
+        with connect(node) as excess:
+            excess.settimeout(20)
+            try:
+                assert get(excess) == b""
+            except (ConnectionResetError, BrokenPipeError):
+                pass
+        sockets.pop().close()
+
+        def is_served():
+            with connect(node) as s:
+                try:
+                    return get(s).startswith(b"HTTP/1.1 200")
+                except (ConnectionResetError, BrokenPipeError):
+                    return False
+        until(is_served, "a free connection slot")
+
+        async def stream():
+            sockets.pop().close()
+            s = await Stream.open(node.address)
+            await s.close()
+        until(lambda: node.admin("status")["http"] == 4, "the connection to be released")
+        run(stream())
+        for s in sockets:
+            s.close()
+        node.stop()
+    finally:
+        node.kill()
+
+
+def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
+    # A checkpoint that cannot open a file is fatal, so descriptors are reserved for storage.
+    node = Node(work_dir / "data", ["shards.count=1", "checkpoint.age_s=1",
+                                    "store.segment_size=64KiB"],
+                wrap=["sh", "-c", 'ulimit -n 300; exec "$@"', "sh"]).start()
+    sockets = []
+
+    def checkpoints():
+        return node.admin("stats")["stats"]["checkpoints"]
+
+    try:
+        (a,), (b,) = new_accounts(node, 2)
+        files = Path(f"/proc/{node.process.process.pid}/fd")
+
+        async def scenario():
+            await a.connect(node.address)
+            for _ in range(320):
+                sockets.append(socket.create_connection((node.host, node.port), 30))
+            before = checkpoints()
+            for _ in range(100):
+                await a.send(b.account, bytes(3000))
+            return before
+
+        before = run(scenario())
+        until(lambda: checkpoints() > before, "a checkpoint")
+        assert len(list(files.iterdir())) < 300
+        assert len(list((work_dir / "data/shards/0000-1/seg").glob("*.seg"))) > 3
+        # The oldest silent connections are evicted, and the newest were refused.
+        assert get(sockets[64]).startswith(b"HTTP/1.1 200")
+    finally:
+        for s in sockets:
+            s.close()
+        node.kill()
+
+
+def test_request_header_deadline_is_absolute(node):
+    """A client has 10 s for a request header. Sending it byte by byte does not extend that."""
+    (a,), = new_accounts(node, 1)
+    slow, silent, idle = connect(node), connect(node), connect(node)
+    with slow, silent, idle:
+        assert get(idle).startswith(b"HTTP/1.1 200")
+        start = time.monotonic()
+        text = b"GET /livez HTTP/1.1\r\nHost: a\r\nX: " + b"a" * 1000
+        closed_after = None
+        slow.settimeout(0.5)
+        for byte in text:
+            try:
+                slow.sendall(bytes([byte]))
+                if slow.recv(1) == b"":
+                    closed_after = time.monotonic() - start
+            except TimeoutError:
+                pass
+            except (ConnectionResetError, BrokenPipeError):
+                closed_after = time.monotonic() - start
+            if closed_after or time.monotonic() - start > 30:
+                break
+        assert closed_after and 9 < closed_after < 15
+        assert seconds_until_closed(silent, 10) < 5
+        # The idle timeout between requests is longer.
+        assert get(idle).startswith(b"HTTP/1.1 200")
+
+
+def test_stalled_reader_uses_bounded_memory_and_does_not_block_others(work_dir):
+    node = Node(work_dir / "data").start()
+
+    async def scenario():
+        (a,), (b,), (c,) = new_accounts(node, 3)
+        await a.connect(node.address)
+        body = bytes(50000)
+        stalled = await Stream.open(node.address)
+        await stalled.put("hello", id=1, token=b.token, agent="x", window=1024)
+        stalled.socket.transport.pause_reading()
+        for _ in range(40):
+            await asyncio.gather(*[a.send(b.account, body) for _ in range(15)])
+        await c.connect(node.address)
+        await a.send(c.account, b"meanwhile")
+        await c.wait_inbox(1)
+        # b has a backlog of 30 MB, which must stay on disk.
+        with open(f"/proc/{node.process.process.pid}/status") as f:
+            rss = next(int(line.split()[1]) for line in f
+                       if line.startswith("VmRSS"))
+        # Sanitizer builds retain freed memory.
+        assert rss < 150 * 1024 or SANITIZED, f"{rss} KiB"
+        stalled.socket.transport.resume_reading()
+        names = set()
+        while "deliver" not in names:
+            names.add((await stalled.get())[0])
+        stalled.socket.transport.abort()
+        await b.connect(node.address)
+        await b.wait_inbox(600)
+        assert all(x == body for x in b.bodies())
+        for device in (a, b, c):
+            await device.close()
+    try:
+        run(scenario())
+    finally:
+        node.kill()
+
+
+@pytest.mark.skipif(SANITIZED, reason="sanitizers need more address space")
+def test_startup_error_names_the_address_space_limit(work_dir):
+    result = subprocess.run(
+        ["sh", "-c", 'ulimit -v 1048576 && exec "$@"', "sh", BUILD / "quipud",
+         "--data", work_dir / "data", "--set", "gateway.listen=127.0.0.1:0",
+         "--set", "shards.count=256", "--set", "journal.file_size=4MiB"],
+        capture_output=True, text=True, timeout=WAIT_S)
+    assert result.returncode and "ulimit -v" in result.stderr
+
+
+def test_a_connection_serves_many_requests(node):
+    with connect(node) as s:
+        for _ in range(300):
+            assert get(s, b"/readyz").startswith(b"HTTP/1.1 200")
+
+
+def test_pipelined_requests_are_answered_in_order(node):
+    paths = [b"/livez", b"/nothing", b"/readyz", b"/.well-known/jwks.json"] * 5
+    with connect(node) as s:
+        s.sendall(b"".join(b"GET " + p + b" HTTP/1.1\r\nHost: a\r\n\r\n"
+                           for p in paths[:-1]) +
+                  b"GET " + paths[-1] +
+                  b" HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+        received = b""
+        while True:
+            part = s.recv(65536)
+            if not part:
+                break
+            received += part
+    want = {b"/livez": b"live", b"/nothing": b"No such resource",
+            b"/readyz": b"ready", b"/.well-known/jwks.json": b"Ed25519"}
+    at = 0
+    for path in paths:
+        at = received.index(want[path], at) + 1
+    assert received.count(b"HTTP/1.1 ") == len(paths)
+
+
+@pytest.mark.parametrize("method", ["HEAD", "GET"])
+def test_head_is_get_without_a_body(node, method):
+    with connect(node) as s:
+        s.sendall(method.encode() + b" /livez HTTP/1.1\r\nHost: a\r\n"
+                  b"Connection: close\r\n\r\n")
+        received = b""
+        while True:
+            part = s.recv(65536)
+            if not part:
+                break
+            received += part
+        assert b"Content-Length: 5" in received
+        assert received.endswith(b"live\n") == (method == "GET")
+
+
+def test_long_poll_is_released_when_its_client_disconnects(node):
+    (a,), = new_accounts(node, 1)
+    before = node.admin("status")["http"]
+    for _ in range(20):
+        with connect(node) as s:
+            s.sendall(b"GET /v1/sync?cursor=0&wait=25 HTTP/1.1\r\nHost: a\r\n"
+                      b"Authorization: Bearer " + a.token.encode() +
+                      b"\r\n\r\n")
+    # The timeout is much shorter than the polls' 25 s.
+    until(lambda: node.admin("status")["http"] <= before, "the polls to be released", 10)
+    assert json.loads(get(connect(node), b"/.well-known/jwks.json")
+                      .split(b"\r\n\r\n")[1])

@@ -1,0 +1,240 @@
+"""Tests contact names, profiles and group info in libquipu, through the terminal client, and that
+a device recovers the state that it has missed."""
+
+import itertools
+import shutil
+
+import pytest
+
+from support.api.phones import call
+from support.client.groups import assert_refused, group_command
+from support.client.users import GroupUsers, link
+from support.server import Node
+from support.testenv import BUILD
+from support.waiting import until
+
+NUMBERS = (f"+4670557{i:04}" for i in itertools.count())
+TITLE = "旅行 в горы"
+needs_images = pytest.mark.skipif(not (BUILD / "quipu-image").exists(), reason="needs libvips")
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    node = Node(tmp_path_factory.mktemp("groups") / "data",
+                ["registration.provider=log", "shards.count=1"]).start()
+    yield node
+    node.finish()
+
+
+class People(GroupUsers):
+    def receive(self, *names):
+        for name in names:
+            self.run(name, "-q", "--sync", "follow")
+
+    def groups(self, name):
+        return {g["name"]: g["group"] for g in self.json(name, "group", "list")}
+
+    def contacts(self, name):
+        return self.json(name, "contacts")[0]["contacts"]
+
+    def profile(self, name, *args):
+        return self.json(name, "profile", *args)[-1]
+
+    def timer(self, name, other):
+        return self.json(name, "timer", other)[0]["timer"]
+
+    def rest(self, name, method, path, body=None):
+        return call(self.node.address, method, path, body, self.token(name))
+
+    def statuses(self, name):
+        return {c["account"]: "blocked" if c["blocked"] else "accepted"
+                for c in self.rest(name, "GET", "/v1/contacts").body["contacts"]}
+
+    def register_again(self, name, number, friend):
+        shutil.rmtree(self.home / name, ignore_errors=True)
+        self.register(name, number)
+        self.run(name, "contacts", "add", friend, self.account(friend))
+
+
+@pytest.fixture
+def users(node, work_dir):
+    return People(node, work_dir / "users")
+
+
+@pytest.fixture
+def picture(work_dir):
+    from PIL import Image
+    Image.radial_gradient("L").save(work_dir / "picture.png")
+    return work_dir / "picture.png"
+
+
+# ---- Names -------------------------------------------------------------------------------
+
+def test_contact_names_reach_linked_devices(users, node):
+    link(users, node, "alice", "tablet")
+    bob = users.account("bob")
+    assert users.contacts("tablet") == {"bob": bob}
+    users.run("tablet", "contacts", "add", " Борис Ä ", bob)
+    users.receive("alice")
+    assert users.contacts("alice") == {"Борис Ä": bob}
+    users.run("alice", "send", "борис a\u0308", "found in another case and normalization")
+    users.run("alice", "contacts", "add", "БОРИС Ä", "00000000000000aa")
+    users.receive("tablet")
+    assert users.contacts("tablet") == {"БОРИС Ä": "00000000000000aa"}
+    for name in "ME", "ｍｅ", "00000000000000AB", "a\u202eb":
+        error = users.json("alice", "contacts", "add", name, bob, want=1)[-1]
+        assert "invalid contact name" in error["detail"]
+
+
+def test_naming_accepts_an_account_unless_it_is_blocked(users):
+    friend, pest = "00000000000000aa", "00000000000000bb"
+    assert users.rest("alice", "PUT", f"/v1/contacts/{pest}", {"blocked": True}).status == 204
+    users.run("alice", "contacts", "add", "pest", pest)
+    # The acceptance waits for a server that can be reached.
+    users.gateways("alice", ["ws://127.0.0.1:1"])
+    users.run("alice", "contacts", "add", "friend", friend)
+    users.gateways("alice", [f"ws://{users.node.address}"])
+    assert friend not in users.statuses("alice")
+    users.receive("alice")
+    assert users.statuses("alice") == {
+        users.account("bob"): "accepted", friend: "accepted", pest: "blocked"}
+
+
+def test_group_title_cannot_imitate_another_name(users):
+    users.run("alice", "contacts", "add", "Zoë", "00000000000000aa")
+    users.run("bob", "contacts", "add", "x", users.account("alice"))
+    titles = ["BOB", "ｂ\u200dｏｂ", "zoe\u0308"]
+    for i, title in enumerate(titles):
+        group = group_command(users, "bob", "create", f"group{i}", "x")["group"]
+        users.run("bob", "group", "rename", group, title)
+        users.receive("alice")
+        users.run("bob", "contacts", "add", f"alias{i}", group)
+    assert set(users.groups("alice")) == {"BOB-group", "ｂ\u200dｏｂ-group-2", "zoë-group"}
+    # An invitation can carry any title.
+    code = users.json("bob", "group", "invite", "alias0")[-1]["invitation"]
+    People(users.node, users.home, names=("carol",))
+    users.run("carol", "group", "join", code)
+    assert set(users.groups("carol")) == {"BOB-group"}
+
+
+# ---- Profiles ----------------------------------------------------------------------------
+
+def test_profile_follows_messages_and_is_not_a_contact_name(users):
+    users.run("alice", "profile", "name", "Алиса Л.")
+    users.run("bob", "profile", "alice", want=1)
+    users.run("alice", "send", "bob", "one")
+    users.receive("bob")
+    assert users.profile("bob", "alice")["profile_name"] == "Алиса Л."
+    assert users.profile("bob", "alice")["name"] == "alice"
+    users.run("bob", "send", "Алиса Л.", "to a profile name", want=1)
+    old = users.rest("alice", "GET", "/v1/profile").body
+    users.run("alice", "profile", "name", "Alice")
+    users.run("alice", "send", "bob", "two")
+    users.receive("bob")
+    assert users.profile("bob", "alice")["profile_name"] == "Alice"
+
+    # The server returns the old profile again. Its owner repairs that.
+    assert users.rest("alice", "PUT", "/v1/profile", old).status == 204
+    assert users.profile("bob", "--sync", "alice")["profile_name"] == "Alice"
+    assert users.profile("alice", "--sync")["profile_name"] == "Alice"
+    assert users.rest("alice", "GET", "/v1/profile").body != old
+
+
+@needs_images
+def test_linked_devices_share_profiles(users, node, picture):
+    users.run("alice", "profile", "picture", picture)
+    users.run("bob", "profile", "name", "Robert")
+    users.run("bob", "send", "alice", "hello")
+    users.receive("alice")
+    link(users, node, "alice", "tablet")
+    users.receive("tablet")
+    size = users.profile("alice")["picture_size"]
+    assert users.profile("tablet")["picture_size"] == size > 0
+    assert users.profile("tablet", "bob")["profile_name"] == "Robert"
+    users.run("tablet", "profile", "name", "Ally")
+    users.run("tablet", "send", "bob", "hello")
+    users.receive("alice", "bob")
+    for profile in users.profile("alice"), users.profile("bob", "alice"):
+        assert (profile["profile_name"], profile["picture_size"]) == ("Ally", size)
+
+
+# ---- Missed state ------------------------------------------------------------------------
+
+def test_new_registration_recovers_groups_timers_and_profiles(users):
+    number = next(NUMBERS)
+    users.register_again("carol", number, "bob")
+    users.run("bob", "contacts", "add", "carol", users.account("carol"))
+    group = group_command(users, "carol", "create", TITLE, "bob")["group"]
+    users.run("carol", "profile", "name", "First holder")
+    users.run("carol", "timer", "bob", "1h")
+    users.run("carol", "send", "bob", "hello")
+    users.receive("bob")
+    assert users.profile("bob", "carol")["profile_name"] == "First holder"
+
+    # The group comes back although no member writes to it.
+    users.register_again("carol", number, "bob")
+    users.receive("carol", "bob", "carol")
+    assert users.groups("carol") == {TITLE: group}
+    users.run("bob", "profile", "carol", want=1)
+
+    users.run("carol", "send", "bob", "without a timer")
+    users.receive("bob", "carol", "bob", "carol")
+    assert users.timer("carol", "bob") == users.timer("bob", "carol") == 3600
+    assert users.profile("bob", "carol")["profile_name"] == "carol"
+
+
+@needs_images
+def test_picture_is_authorized_and_reaches_later_devices(users, node, picture):
+    People(node, users.home, names=("carol",))
+    group = group_command(users, "alice", "create", TITLE, "bob")["group"]
+    users.run("alice", "group", "rules", TITLE, "name", "admins")
+    code = users.json("alice", "group", "invite", TITLE)[-1]["invitation"]
+    size = users.json("alice", "group", "picture", TITLE, picture)[-1]["picture_size"]
+    users.run("alice", "group", "rename", TITLE, "renamed")
+    users.receive("bob")
+    assert_refused(users, "bob", "role", "picture", "renamed", "off")
+    link(users, node, "bob", "laptop")
+    users.run("carol", "group", "join", code)
+    users.receive("carol", "alice", "carol", "laptop")
+    for name in "bob", "laptop", "carol":
+        info = users.json(name, "group", "picture", group)[-1]
+        assert (info["profile_name"], info["picture_size"]) == ("renamed", size), name
+    # Asking did not make the members each other's contacts.
+    assert users.account("carol") not in users.statuses("alice")
+    assert users.account("alice") not in users.statuses("carol")
+
+
+def test_removed_member_gets_no_answer(users, node):
+    People(node, users.home, names=("carol",))
+    users.run("alice", "group", "create", "open", "bob")
+    code = users.json("alice", "group", "invite", "open")[-1]["invitation"]
+    users.run("alice", "group", "rename", "open", "secret")
+    users.run("alice", "group", "promote", "secret", "bob")
+    group = group_command(users, "carol", "join", code)["group"]
+    users.receive("carol", "bob")    # Carol queries the owner, who is offline
+    users.run("bob", "group", "remove", "secret", users.account("carol"))
+    users.receive("alice", "carol")
+    assert users.json("carol", "group", "picture", group)[-1]["profile_name"] == "open"
+    assert users.groups("carol") == {}
+
+
+def test_changes_lost_in_an_inbox_gap_are_fetched(work_dir):
+    node = Node(work_dir / "data", ["shards.count=1", "store.segment_size=64KiB",
+                                    "checkpoint.age_s=1", "journal.file_size=1MiB",
+                                    "retain.period_s=1", "retain.roll_s=1"]).start()
+    try:
+        users = People(node, work_dir / "users")
+        group = group_command(users, "alice", "create", "before", "bob")["group"]
+        users.receive("bob")
+        users.run("alice", "group", "rename", "before", "after")
+        users.run("alice", "group", "promote", "after", "bob")
+        node.admin("retention-ttl", seconds=1)
+        last = users.json("alice", "send", "bob", stdin=("x" * 3000 + "\n") * 60)[40]["offset"]
+        until(lambda: node.admin("retention")["shards"][0]["oldest"] > last, "the trimming")
+        node.admin("retention-ttl", seconds=3600)
+        users.receive("bob", "alice", "bob")
+        assert users.groups("bob") == {"after": group}
+        members = group_command(users, "bob", "members", "after")["members"]
+        assert {m["name"]: m["role"] for m in members} == {"alice": "owner", "me": "admin"}
+    finally:
+        node.finish()

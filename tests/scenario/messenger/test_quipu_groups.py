@@ -1,0 +1,173 @@
+"""Tests groups through the terminal client: encrypted messages, roles, rules, renaming and
+invitations, and which members may change them."""
+
+import pytest
+
+from support.client.groups import assert_refused, group_command, roles, texts
+from support.client.users import GroupUsers
+
+
+@pytest.fixture
+def three_users(node, work_dir):
+    return GroupUsers(node, work_dir / "users", names=("alice", "bob", "carol"))
+
+
+@pytest.fixture
+def users(node, work_dir):
+    """Alice owns the group "friends" with Bob and Carol. Dave is not a member or a contact."""
+    users = GroupUsers(node, work_dir / "users", names=("alice", "bob", "carol"))
+    GroupUsers(node, work_dir / "users", names=("dave",))
+    users.json("alice", "group", "create", "friends", "bob", "carol")
+    for name in ("bob", "carol"):
+        users.run(name, "-q", "follow", "--sync")
+    return users
+
+
+def test_only_members_can_read_group_messages(three_users, node):
+    (created,) = [e for e in three_users.json("alice", "group", "create", "friends", "bob", "carol")
+                  if e["event"] == "group"]
+    assert [m["role"] for m in created["members"]].count("owner") == 1
+    assert {m["name"] for m in created["members"]} == {"me", "bob", "carol"}
+    three_users.run("alice", "send", "friends", "the first secret")
+    for name in ("bob", "carol"):
+        three_users.run(name, "-q", "follow", "--sync")
+        assert texts(three_users, name) == [("alice", "the first secret")]
+    three_users.run("bob", "send", "friends", "the second secret")
+    assert texts(three_users, "carol") == [("alice", "the first secret"),
+                                           ("bob", "the second secret")]
+    assert texts(three_users, "alice") == [("me", "the first secret"),
+                                           ("bob", "the second secret")]
+    (after,) = [e for e in three_users.json("alice", "group", "remove", "friends", "carol")
+                if e["event"] == "group"]
+    assert {m["name"] for m in after["members"]} == {"me", "bob"}
+    # Bob's member list is stale. The server rejects his first attempt, and his client retries.
+    three_users.run("bob", "send", "friends", "the third secret")
+    three_users.run("alice", "send", "friends", "the fourth secret")
+    assert texts(three_users, "alice")[2:] == [("bob", "the third secret"),
+                                               ("me", "the fourth secret")]
+    assert texts(three_users, "bob")[2:] == [("me", "the third secret"),
+                                             ("alice", "the fourth secret")]
+    assert len(texts(three_users, "carol")) == 2
+    result = three_users.run("carol", "send", "friends", "let me in", want=1)
+    assert "not-member" in result.stderr
+    found = [path for path in node.data.rglob("*") if path.is_file() and
+             (b"secret" in path.read_bytes() or b"friends" in path.read_bytes())]
+    assert not found
+
+
+def test_promotion_demotion_and_ownership_transfer(users):
+    assert_refused(users, "bob", "role", "promote", "friends", "carol")
+    assert roles(group_command(users, "alice", "promote", "friends", "bob"))["bob"] == "admin"
+    assert_refused(users, "bob", "role", "demote", "friends", "alice")
+    assert roles(group_command(users, "bob", "promote", "friends", "carol"))["carol"] == "admin"
+    assert_refused(users, "bob", "role", "remove", "friends", "carol")
+    assert roles(group_command(users, "alice", "demote", "friends", "carol"))["carol"] == "member"
+    assert roles(group_command(users, "alice", "owner", "friends", "bob")) == {
+        "me": "admin", "bob": "owner", "carol": "member"}
+    assert_refused(users, "alice", "no-target", "promote", "friends", "00000000000000aa")
+
+
+@pytest.mark.parametrize("command", ["create many", "add friends", "remove friends"])
+def test_more_than_256_members_in_one_command_are_rejected(users, command):
+    accounts = [f"{n:016x}" for n in range(1, 258)]
+    result = users.run("alice", "group", *command.split(), *accounts, want=2)
+    assert "257 members in one command: the limit is 256" in result.stderr
+
+
+def test_rules_restrict_members_who_are_not_admins(users):
+    assert_refused(users, "bob", "role", "rules", "friends", "write", "admins")
+    assert group_command(users, "alice", "rules", "friends", "write", "admins")["rules"] == {
+        "write": "admins", "add": "everyone", "name": "everyone"}
+    assert "only admins can send" in users.run("bob", "send", "friends", "may I?", want=1).stderr
+    users.run("alice", "send", "friends", "no")
+    assert texts(users, "carol") == [("alice", "no")]
+    users.run("alice", "group", "rules", "friends", "add", "admins")
+    state = group_command(users, "alice", "rules", "friends", "name", "admins")
+    assert set(state["rules"].values()) == {"admins"}
+    assert_refused(users, "bob", "role", "add", "friends", "00000000000000aa")
+    assert_refused(users, "bob", "role", "rename", "friends", "bobs")
+    assert_refused(users, "bob", "role", "timer", "friends", "1d")
+    assert group_command(users, "alice", "rules", "friends", "write", "everyone")["rules"][
+        "write"] == "everyone"
+    users.run("bob", "send", "friends", "now I may")
+
+
+def test_rename_reaches_all_members_but_is_hidden_from_the_server(users, node):
+    assert group_command(users, "bob", "rename", "friends", "enemies")["name"] == "enemies"
+    users.run("alice", "-q", "follow", "--sync")
+    users.run("alice", "send", "enemies", "hello")
+    users.run("carol", "-q", "follow", "--sync")
+    assert [m["text"] for m in users.json("carol", "history", "enemies")
+            if m["event"] == "message"] == ["hello"]
+    assert "no contact named" in users.run("carol", "history", "friends", want=1).stderr
+    assert not [path for path in node.data.rglob("*") if path.is_file() and
+                b"enemies" in path.read_bytes()]
+
+
+def test_joining_with_an_invitation(users):
+    assert_refused(users, "bob", "role", "invite", "friends")
+    (output,) = users.json("alice", "group", "invite", "friends")
+    invitation = output["invitation"]
+    assert f"quipu group join {invitation}" in users.run("alice", "group", "invite",
+                                                         "friends").stdout
+    joined = users.run("dave", "group", "join", invitation)
+    assert not joined.stderr and "owner" in joined.stdout
+    # A group of non-contacts gets a suffix, so that its name cannot impersonate a user.
+    assert "The group is saved as friends-group" in joined.stdout
+    assert len(group_command(users, "dave", "join", invitation)["members"]) == 4
+    users.run("dave", "send", "friends-group", "here I am")
+    assert [text for _, text in texts(users, "carol")] == ["here I am"]
+    users.run("carol", "send", "friends", "welcome")
+    assert texts(users, "dave", "friends-group")[1][1] == "welcome"
+    # Dave can pass the invitation on. An admin who does not have it cannot replace it without
+    # the argument "new".
+    (forwarded,) = users.json("dave", "group", "invite", "friends-group")
+    assert forwarded["invitation"][:80] == invitation[:80]    # the name is at the end
+    users.run("alice", "group", "promote", "friends", "bob")
+    assert_refused(users, "bob", "exists", "invite", "friends")
+    (other,) = users.json("bob", "group", "invite", "friends", "new")
+    users.run("dave", "group", "leave", "friends-group")
+    assert_refused(users, "dave", "link", "join", invitation)
+    assert not group_command(users, "bob", "invite", "friends", "off")["invitation"]
+    assert_refused(users, "dave", "link", "join", other["invitation"])
+    assert "invalid invitation" in users.run("dave", "group", "join", invitation[:-5] + "*",
+                                             want=1).stderr
+
+
+def test_conversation_shows_group_changes_and_their_authors(users):
+    chat = users.start("carol", "--json", "chat", "friends")
+    users.run("alice", "group", "promote", "friends", "bob")
+    users.run("bob", "group", "rules", "friends", "write", "admins")
+    chat.wait_event(event="change", action="rules")
+    created, *changes = [e["text"] for e in chat.events if e["event"] == "change"]
+    assert set(created.split()) == set("alice created the group with bob and you".split())
+    assert changes == ["alice made bob an admin",
+                       "bob changed the rules: only admins can send messages"]
+    chat.end()
+    users.run("alice", "send", "friends", "hello")
+    users.run("alice", "group", "timer", "friends", "1w")
+    users.run("alice", "group", "remove", "friends", "bob")
+    output = users.run("bob", "--sync", "history", "friends").stdout
+    assert [line.partition("in friends: ")[2] for line in output.splitlines()][1:] == [
+        "alice made you an admin", "you changed the rules: only admins can send messages", "hello",
+        "alice changed the timer: messages disappear 1 week after they are read",
+        "alice removed you"]
+
+
+def test_message_shows_delivery_and_read_counts(users):
+    chat = users.start("alice", "--json", "chat", "friends")
+    chat.type("who comes?")
+    chat.wait_event(event="message", text="who comes?", state="acked")
+    receiver = users.start("carol", "--json", "--receipts", "follow")
+    chat.wait_event(event="ticks", delivered=True, read=False)
+    receiver.process.terminate()
+    receiver.end()
+    reader = users.start("bob", "--json", "chat", "friends")
+    chat.wait_event(event="ticks", read=True)
+    reader.end()
+    chat.end()
+    output = users.run("alice", "history", "friends").stdout
+    assert output.splitlines()[-1].endswith("who comes?  ✓✓ delivered to 2, read by 1")
+    (message,) = [m for m in users.json("alice", "history", "friends") if m["event"] == "message"]
+    ids = {name: users.json(name, "whoami")[0]["account"] for name in ("bob", "carol")}
+    assert (set(message["delivered_to"]), message["read_by"]) == (set(ids.values()), [ids["bob"]])

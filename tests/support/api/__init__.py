@@ -1,0 +1,1 @@
+"""Clients of the server's protocols, independent of libquipu."""

@@ -1,0 +1,1 @@
+"""Auditors, witnesses and forgers of the message log."""

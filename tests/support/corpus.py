@@ -1,0 +1,38 @@
+"""Message texts from an SMS corpus that is stored outside the repository.
+
+If the corpus is absent, synthetic texts with the same length distribution are generated.
+"""
+
+import gzip
+import random
+import re
+
+from support.testenv import ROOT
+
+CORPUS = ROOT.parent / "shared" / "data" / "sms-en.tsv.gz"
+# Length distribution of the corpus as (quantile, bytes) pairs.
+LENGTH_QUANTILES = ((0.0, 1), (0.5, 36), (0.99, 255), (1.0, 910))
+ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "\\": "\\"}
+
+
+def _synthetic(n):
+    rng = random.Random(1)
+    for _ in range(n):
+        quantile = rng.random()
+        (a, low), (b, high) = next(
+            pair for pair in zip(LENGTH_QUANTILES, LENGTH_QUANTILES[1:]) if quantile <= pair[1][0])
+        size = int(low + (high - low) * (quantile - a) / (b - a))
+        yield bytes(rng.choices(b"abcdefghij klmno pqrst uvwxyz.", k=size))
+
+
+def _from_corpus(n):
+    with gzip.open(CORPUS, "rt", encoding="utf-8", newline="\n") as rows:
+        next(rows)
+        for _, row in zip(range(n), rows):
+            text = row.rstrip("\n").split("\t")[4]
+            text = re.sub(r"\\(.)", lambda m: ESCAPES[m.group(1)], text)
+            yield text.encode()
+
+
+def texts(n=20000):
+    return list(_from_corpus(n) if CORPUS.exists() else _synthetic(n))

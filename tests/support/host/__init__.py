@@ -1,0 +1,1 @@
+"""Facilities of the operating system: namespaces, file systems, terminals and nginx."""

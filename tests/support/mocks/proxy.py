@@ -1,0 +1,94 @@
+"""A man-in-the-middle proxy between a client and its gateway, for key transparency tests.
+
+A GET /v1/transparency/... request is intercepted, so that a test can reroute it or forge the
+response. All other requests are forwarded. Each connection carries only one request.
+"""
+
+import http.client
+import json
+import socket
+import threading
+
+from support.testenv import WAIT_S
+
+
+def _forward(a, b):
+    try:
+        while data := a.recv(65536):
+            b.sendall(data)
+    except OSError:
+        pass
+    for s in (a, b):
+        try:
+            s.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass
+
+
+class Proxy:
+    """Forwards to `to` (HOST:PORT). Tests replace three hooks:
+
+    on_request(path)       runs before any request is handled
+    route(path)            may return another address for an intercepted request
+    forge(path, response)  returns the JSON object to send to the client, or None for a 404
+    """
+
+    def __init__(self, to):
+        self.to = to
+        self.on_request = lambda path: None
+        self.route = lambda path: None
+        self.forge = lambda path, response: response
+        self.paths = []
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def _accept(self):
+        while True:
+            try:
+                client, _ = self.listener.accept()
+            except OSError:
+                return
+            threading.Thread(target=self._serve, args=(client,), daemon=True).start()
+
+    def _serve(self, client):
+        client.settimeout(WAIT_S)
+        header = b""
+        while b"\r\n\r\n" not in header:
+            data = client.recv(65536)
+            if not data:
+                client.close()
+                return
+            header += data
+        method, path, _ = header.split(b"\r\n", 1)[0].decode().split(" ")
+        self.paths.append(path)
+        self.on_request(path)
+        if method == "GET" and path.startswith("/v1/transparency/"):
+            self._intercept(client, path, header)
+            return
+        host, port = self.to.rsplit(":", 1)
+        server = socket.create_connection((host, int(port)))
+        if b"\r\nupgrade:" not in header.lower():
+            header = header.replace(b"\r\n", b"\r\nConnection: close\r\n", 1)
+        server.sendall(header)
+        client.settimeout(None)
+        threading.Thread(target=_forward, args=(server, client), daemon=True).start()
+        _forward(client, server)
+
+    def _intercept(self, client, path, header):
+        fields = dict(line.split(": ", 1) for line in
+                      header.decode().split("\r\n\r\n")[0].split("\r\n")[1:])
+        c = http.client.HTTPConnection(self.route(path) or self.to, timeout=WAIT_S)
+        c.request("GET", path, headers={"Authorization": fields["Authorization"]})
+        upstream = c.getresponse()
+        body = self.forge(path, json.loads(upstream.read()))
+        c.close()
+        content = json.dumps(body).encode()
+        status = 404 if body is None else upstream.status
+        client.sendall(f"HTTP/1.1 {status} x\r\nContent-Type: application/json\r\n"
+                       f"Content-Length: {len(content)}\r\nConnection: close\r\n\r\n"
+                       .encode() + content)
+        client.close()
+
+    def close(self):
+        self.listener.close()
