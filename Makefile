@@ -91,6 +91,10 @@ FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
 sources = $(filter-out client/web/%,$(wildcard $(1)/*.c $(1)/*/*.c $(1)/*/*/*.c))
 objects = $(patsubst %.c,$(2)/obj/%.o,$(1))
 
+# libtools.a has the code that programs share, and the parts of programs that tests link.
+TOOLS := $(foreach d,lib backup quipu-audit/reader,$(call sources,tools/$(d))) \
+	tools/quipu-image/blurhash.c tools/quipu-video/xiph.c
+
 # ---- Flags -------------------------------------------------------------------------------
 
 # A switch without a default is how the code requires a case for every value of an enum.
@@ -142,13 +146,13 @@ all: setup deps $(MODULE_LIBS) programs $(WEB)
 programs: $(PROGRAMS:%=$(B)/%) $(B)/$(SONAME) $(B)/quipu-harness
 tests: $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) $(B)/quipu-system-sim
 
-define library # name, source directory, build directory
-$(3)/lib$(1).a: $(call objects,$(call sources,$(2)),$(3))
+define library # name, sources, build directory
+$(3)/lib$(1).a: $(call objects,$(2),$(3))
 	$$(Q)rm -f $$@ && ar rcs $$@ $$^
 endef
-$(foreach m,$(MODULES),$(eval $(call library,$(m),$(m),$(B))))
-$(eval $(call library,tools,tools/lib,$(B)))
-$(eval $(call library,test,tests/lib,$(B)))
+$(foreach m,$(MODULES),$(eval $(call library,$(m),$(call sources,$(m)),$(B))))
+$(eval $(call library,tools,$(TOOLS),$(B)))
+$(eval $(call library,test,$(call sources,tests/lib),$(B)))
 
 LINK = $(Q)mkdir -p $(@D) && $(CC) $(ALL_CFLAGS) -pie $(ALL_LDFLAGS) -o $@ \
 	$(filter %.o,$^) -Wl,--start-group $(filter-out build/deps/%,$(filter %.a,$^)) \
@@ -187,7 +191,7 @@ $(B)/obj/tools/quipu-image/transcode.o: ALL_CFLAGS += \
 LIBS_quipu-video = $(shell pkg-config --libs libavformat libavcodec libswscale libavutil libseccomp)
 $(B)/quipu-video: $(B)/obj/tools/quipu-image/sandbox.o
 
-$(call objects,$(call sources,tools/quipu-image) $(call sources,tools/quipu-video),$(B)): \
+$(call objects,$(filter-out $(TOOLS),$(wildcard tools/quipu-image/*.c tools/quipu-video/*.c)),$(B)): \
 	| build/.setup-media
 
 # C programs that the interoperability tests drive.
@@ -217,7 +221,7 @@ $(B)/replay/%: $(B)/obj/tests/fuzz/fuzz_%.o $(B)/obj/tests/fuzz/replay.o \
 	@echo "  LINK    $@"
 	$(LINK)
 
-FUZZ_OBJS := $(call objects,$(foreach m,$(MODULES) tools/lib tests/lib,$(call sources,$(m))),build/fuzz)
+FUZZ_OBJS := $(call objects,$(TOOLS) $(foreach m,$(MODULES) tests/lib,$(call sources,$(m))),build/fuzz)
 build/fuzz/libproduct.a: $(FUZZ_OBJS)
 	$(Q)rm -f $@ && ar rcs $@ $^
 build/fuzz/fuzz_%: build/fuzz/obj/tests/fuzz/fuzz_%.o build/fuzz/libproduct.a $(DEPS_LIBS)

@@ -1,6 +1,6 @@
 /* Fuzzes the state file of `quipu-audit verify`. Accepted input must survive a round trip. */
 #include "base/assert.h"
-#include "tools/lib/audit/history.h"
+#include "tools/quipu-audit/reader/history.h"
 
 #include <string.h>
 

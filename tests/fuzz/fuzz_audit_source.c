@@ -6,8 +6,8 @@
 #include "base/assert.h"
 #include "base/os/file.h"
 #include "log/segment/frame.h"
-#include "tools/lib/audit/reader.h"
-#include "tools/lib/backup/catalog.h"
+#include "tools/backup/catalog.h"
+#include "tools/quipu-audit/reader/reader.h"
 
 #include <fcntl.h>
 #include <stdio.h>

@@ -1,8 +1,8 @@
 /* Fuzzes the decoder of quipu-audit's state file. An accepted file must re-encode to the same
  * bytes. The decoder receives the input whether or not it has a valid checksum line. */
 #include "base/assert.h"
-#include "tools/lib/audit/state.h"
-#include "tools/lib/audit/state_file.h"
+#include "tools/quipu-audit/reader/state.h"
+#include "tools/quipu-audit/reader/state_file.h"
 
 #include <string.h>
 

@@ -2,8 +2,8 @@
  *
  * The fuzzer cannot forge ciphertext, so an encrypted file that is accepted must be the seed. */
 #include "base/assert.h"
-#include "tools/lib/backup/catalog.h"
-#include "tools/lib/backup/cipher.h"
+#include "tools/backup/catalog.h"
+#include "tools/backup/cipher.h"
 
 #include <string.h>
 

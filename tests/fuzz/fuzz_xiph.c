@@ -2,7 +2,7 @@
  * Rejected input must be left unmodified. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "tools/lib/xiph.h"
+#include "tools/quipu-video/xiph.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* quipu-audit export: copies verified records, hashes and signed notes into a bundle. */
 #include "base/minmax.h"
-#include "tools/lib/audit/bundle.h"
 #include "tools/lib/progress.h"
+#include "tools/quipu-audit/reader/bundle.h"
 #include "tools/quipu-audit/tool.h"
 
 #include <inttypes.h>

@@ -3,9 +3,9 @@
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "client/delivery/upgrade.h"
-#include "tools/lib/audit/state_file.h"
-#include "tools/lib/keylog_replay.h"
 #include "tools/lib/rest_sync.h"
+#include "tools/quipu-audit/reader/keylog_replay.h"
+#include "tools/quipu-audit/reader/state_file.h"
 #include "tools/quipu-audit/tool.h"
 
 #include <inttypes.h>

@@ -1,5 +1,5 @@
 /* quipu-audit: replays and verifies a cluster's logs without trusting its operator. This file has
- * the command line. The verification itself is in tools/lib/audit. */
+ * the command line. The verification itself is in reader/ and verify/. */
 #include "base/os/process.h"
 #include "tools/quipu-audit/tool.h"
 

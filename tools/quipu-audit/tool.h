@@ -2,10 +2,10 @@
 #ifndef QUIPU_TOOLS_QUIPU_AUDIT_TOOL_H
 #define QUIPU_TOOLS_QUIPU_AUDIT_TOOL_H
 
-#include "tools/lib/audit/reader.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-audit/filter.h"
 #include "tools/quipu-audit/format.h"
+#include "tools/quipu-audit/reader/reader.h"
 
 #define ALL_SHARDS UINT32_MAX
 

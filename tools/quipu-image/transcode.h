@@ -4,7 +4,7 @@
 #define QUIPU_TOOLS_QUIPU_IMAGE_TRANSCODE_H
 
 #include "base/err.h"
-#include "tools/lib/blurhash.h"
+#include "tools/quipu-image/blurhash.h"
 
 #include <stdbool.h>
 

@@ -1,7 +1,7 @@
 /* Copies a video's packets into a new container, leaving out metadata. See remux.h. */
-#include "tools/quipu-video/remux.h"
 #include "base/os/file.h"
-#include "tools/lib/xiph.h"
+#include "tools/quipu-video/remux.h"
+#include "tools/quipu-video/xiph.h"
 
 #include <errno.h>
 #include <string.h>

@@ -2,9 +2,9 @@
  * line. The commands are implemented in tools/quipu/commands/. */
 #include "base/alloc.h"
 #include "base/os/process.h"
-#include "tools/quipu/commands/commands.h"
 #include "tools/lib/duration.h"
-#include "tools/quipu/input.h"
+#include "tools/quipu/app/input.h"
+#include "tools/quipu/commands/commands.h"
 
 #include <signal.h>
 #include <stdio.h>

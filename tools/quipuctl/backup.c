@@ -19,7 +19,7 @@
 #include "base/minmax.h"
 #include "consensus/cluster/feature.h"
 #include "gateway/admin/admin.h"
-#include "tools/lib/backup/store.h"
+#include "tools/backup/store.h"
 #include "tools/lib/timestamp.h"
 #include "tools/quipuctl/commands.h"
 

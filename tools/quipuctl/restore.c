@@ -11,7 +11,7 @@
 #include "consensus/transport/peer_disks.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/replica_meta.h"
-#include "tools/lib/backup/store.h"
+#include "tools/backup/store.h"
 #include "tools/quipuctl/commands.h"
 #include "tools/quipuctl/journal_sync.h"
 

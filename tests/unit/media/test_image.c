@@ -12,7 +12,7 @@
 #include "base/codec/sniff.h"
 #include "base/media/image_job.h"
 #include "media/metadata/command.h"
-#include "tools/lib/blurhash.h"
+#include "tools/quipu-image/blurhash.h"
 
 #include <limits.h>
 #include <signal.h>

@@ -6,7 +6,7 @@
 #include "services/keys/keys.h"
 #include "tests/lib/fsm_fixture.h"
 #include "tests/lib/keychain.h"
-#include "tools/lib/keylog_replay.h"
+#include "tools/quipu-audit/reader/keylog_replay.h"
 
 #define ENTRIES 700
 #define ACCOUNTS 300 /* the last 20 never publish a device list */

@@ -4,8 +4,8 @@
 #include "base/buf.h"
 #include "base/crypto/secret.h"
 #include "base/os/file.h"
-#include "tools/lib/backup/cipher.h"
-#include "tools/lib/backup/store.h"
+#include "tools/backup/cipher.h"
+#include "tools/backup/store.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -2,7 +2,7 @@
  * its buffers. tests/scenario/audit/test_audit_tamper.py covers `quipu-audit verify` as a whole. */
 #include "consensus/cmd.h"
 #include "log/store/store.h"
-#include "tools/lib/audit/missing_payloads.h"
+#include "tools/quipu-audit/reader/missing_payloads.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

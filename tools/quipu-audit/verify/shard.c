@@ -1,14 +1,14 @@
-/* Verifies one shard. The reader (tools/lib/audit/reader.h) checks signatures, consistency and
- * records. This file adds the comparison with earlier runs, and the rule that every deletion must
- * be authorized by a record in the log.
+/* Verifies one shard. The reader (tools/quipu-audit/reader/reader.h) checks signatures, consistency
+ * and records. This file adds the comparison with earlier runs, and the rule that every deletion
+ * must be authorized by a record in the log.
  *
  * Retention appends that record before it deletes anything, but the record may be newer than the
  * checkpoint that is being verified. A deletion is therefore a failure only after reading up to an
  * end of the log that the source reported after the deletion was observed. */
-#include "tools/quipu-audit/verify/shard.h"
 #include "base/assert.h"
 #include "base/minmax.h"
-#include "tools/lib/audit/missing_payloads.h"
+#include "tools/quipu-audit/reader/missing_payloads.h"
+#include "tools/quipu-audit/verify/shard.h"
 #include "tools/quipu-audit/verify/trees.h"
 
 #include <inttypes.h>

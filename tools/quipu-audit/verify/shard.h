@@ -2,8 +2,8 @@
 #ifndef QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_SHARD_H
 #define QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_SHARD_H
 
-#include "tools/lib/audit/history.h"
 #include "tools/lib/progress.h"
+#include "tools/quipu-audit/reader/history.h"
 #include "tools/quipu-audit/verify/result.h"
 
 /* What one pass over a shard leaves for the next. All zeros before the first. */

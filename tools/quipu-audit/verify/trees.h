@@ -2,8 +2,8 @@
 #ifndef QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_TREES_H
 #define QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_TREES_H
 
-#include "tools/lib/audit/history.h"
-#include "tools/lib/audit/source.h"
+#include "tools/quipu-audit/reader/history.h"
+#include "tools/quipu-audit/reader/source.h"
 
 /* Asks the source to prove that `tree` is a prefix of the tree of a verified checkpoint, and sets
  * *is_prefix. Returns 0 or an error of the source. */

@@ -2,9 +2,9 @@
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "tools/lib/table.h"
+#include "tools/quipu/app/input.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/input.h"
-#include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

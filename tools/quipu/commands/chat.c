@@ -9,12 +9,12 @@
 #include "base/minmax.h"
 #include "client/quipu_attachments.h"
 #include "tools/lib/display.h"
-#include "tools/quipu/commands/commands.h"
-#include "tools/quipu/compose.h"
 #include "tools/lib/duration.h"
-#include "tools/quipu/messages.h"
-#include "tools/quipu/prompt.h"
-#include "tools/quipu/view.h"
+#include "tools/quipu/app/compose.h"
+#include "tools/quipu/app/messages.h"
+#include "tools/quipu/app/prompt.h"
+#include "tools/quipu/app/view.h"
+#include "tools/quipu/commands/commands.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,7 @@
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_COMMANDS_H
 #define QUIPU_TOOLS_QUIPU_COMMANDS_COMMANDS_H
 
-#include "tools/quipu/app.h"
+#include "tools/quipu/app/app.h"
 
 typedef int command_fn(struct app *a, char **argv);
 

@@ -1,8 +1,8 @@
 /* `quipu contacts`, `find`, `accept`, `block` and `unblock`. */
 #include "base/codec/hex.h"
 #include "tools/lib/table.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

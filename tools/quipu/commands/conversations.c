@@ -1,10 +1,10 @@
 /* `quipu chats`, and the commands that change the state of a chat: `read`, `mute`, `pin`,
  * `archive`, `label` and `timer`. A change takes effect on this device even while it is offline. */
 #include "base/clock.h"
-#include "tools/lib/table.h"
-#include "tools/quipu/commands/commands.h"
 #include "tools/lib/duration.h"
-#include "tools/quipu/view.h"
+#include "tools/lib/table.h"
+#include "tools/quipu/app/view.h"
+#include "tools/quipu/commands/commands.h"
 
 #include <inttypes.h>
 #include <string.h>

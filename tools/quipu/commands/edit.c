@@ -1,9 +1,9 @@
 /* `quipu reply`, `react`, `edit`, `delete`, `forward` and `prove`, which refer to a message. */
 #include "base/codec/hex.h"
+#include "tools/quipu/app/compose.h"
+#include "tools/quipu/app/messages.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/compose.h"
-#include "tools/quipu/messages.h"
-#include "tools/quipu/view.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,10 +2,10 @@
  *
  * Text output is for people, so a message is acknowledged once it is printed. JSON output is for a
  * script, which may fail with messages still in the pipe, and so acknowledges them itself. */
+#include "tools/quipu/app/messages.h"
+#include "tools/quipu/app/output.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/messages.h"
-#include "tools/quipu/output.h"
-#include "tools/quipu/view.h"
 
 #include <inttypes.h>
 

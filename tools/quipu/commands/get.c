@@ -3,9 +3,9 @@
 #include "base/codec/hex.h"
 #include "client/quipu_attachments.h"
 #include "tools/lib/table.h"
+#include "tools/quipu/app/messages.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/messages.h"
-#include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -1,10 +1,10 @@
 /* `quipu group`: creates groups and changes their members, roles and rules. */
-#include "tools/lib/table.h"
-#include "tools/quipu/commands/commands.h"
-#include "tools/quipu/compose.h"
 #include "tools/lib/duration.h"
-#include "tools/quipu/qr.h"
-#include "tools/quipu/view.h"
+#include "tools/lib/table.h"
+#include "tools/quipu/app/compose.h"
+#include "tools/quipu/app/qr.h"
+#include "tools/quipu/app/view.h"
+#include "tools/quipu/commands/commands.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -1,8 +1,8 @@
 /* `quipu history` and `quipu search`. They connect only with --sync or --remote. */
+#include "tools/quipu/app/compose.h"
+#include "tools/quipu/app/messages.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/compose.h"
-#include "tools/quipu/messages.h"
-#include "tools/quipu/view.h"
 
 #include <stdlib.h>
 #include <sys/param.h>

@@ -1,9 +1,9 @@
 /* `quipu safety` and `quipu monitor`: let users verify the keys that messages are encrypted for. */
 #include "base/codec/hex.h"
 #include "tools/lib/table.h"
+#include "tools/quipu/app/qr.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/qr.h"
-#include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <string.h>

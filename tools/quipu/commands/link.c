@@ -2,10 +2,10 @@
  * primary device to the new one, and a code back (see client/quipu.h). */
 #include "base/codec/hex.h"
 #include "tools/lib/table.h"
+#include "tools/quipu/app/input.h"
+#include "tools/quipu/app/qr.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/input.h"
-#include "tools/quipu/qr.h"
-#include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

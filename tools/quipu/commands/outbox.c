@@ -1,8 +1,8 @@
 /* `quipu outbox` and `quipu cancel`: list and cancel the messages that wait to be sent. */
 #include "base/map.h"
+#include "tools/quipu/app/messages.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/messages.h"
-#include "tools/quipu/view.h"
 
 #include <inttypes.h>
 

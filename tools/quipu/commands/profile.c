@@ -1,8 +1,8 @@
 /* `quipu profile` and `quipu group picture`: the names and pictures that others see. */
 #include "client/quipu_attachments.h"
+#include "tools/quipu/app/compose.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/compose.h"
-#include "tools/quipu/view.h"
 
 #include <stdlib.h>
 #include <string.h>

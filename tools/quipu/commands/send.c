@@ -6,9 +6,9 @@
 #include "base/alloc.h"
 #include "base/map.h"
 #include "client/quipu_attachments.h"
+#include "tools/quipu/app/compose.h"
+#include "tools/quipu/app/view.h"
 #include "tools/quipu/commands/commands.h"
-#include "tools/quipu/compose.h"
-#include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

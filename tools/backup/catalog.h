@@ -1,0 +1,47 @@
+/* The catalog and the file names of a backup (docs/reference/disk-format.md). The catalog,
+ * backup.json, lists every file of the backup with the size and SHA-256 hash of its plaintext. */
+#ifndef QUIPU_TOOLS_BACKUP_CATALOG_H
+#define QUIPU_TOOLS_BACKUP_CATALOG_H
+
+#include "base/err.h"
+#include "log/store/snapshot.h"
+
+#include <jansson.h>
+
+#define BACKUP_FORMAT 1
+#define BACKUP_JSON "backup.json"
+#define BACKUP_LOCK "lock"
+#define BACKUP_JSON_MAX (256u << 20) /* bytes */
+#define BACKUP_PATH_MAX 128	     /* buffer size for a path relative to the backup */
+#define BACKUP_SHA 65		     /* buffer size for a SHA-256 hash in hexadecimal */
+
+/* Builds the relative path for file number `file` of a snapshot (log/store/snapshot.h). The path
+ * identifies the contents: an unchanged file has the same path in every backup, which makes
+ * backups incremental, and a changed file never replaces one that an earlier catalog lists. */
+void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_PATH_MAX]);
+void backup_manifest_name(const struct snap_manifest *m, char out[BACKUP_PATH_MAX]);
+
+/* Returns true if `path` has the form of a snapshot file in a backup, or of its temporary file. */
+bool backup_is_snapshot_file(const char *path);
+
+/* Parses a catalog and validates its shard and file lists. The caller owns *out. Returns 0,
+ * ERR_FORMAT, ERR_VERSION, or ERR_PERM if the catalog is encrypted. */
+int backup_parse(const void *p, size_t n, json_t **out, struct err *e);
+
+/* Set and check the field "checksum", which covers all other fields of a catalog. */
+void backup_set_checksum(json_t *catalog);
+bool backup_checksum_matches(json_t *catalog);
+
+/* Returns the entry for file number `file` (borrowed), or NULL. `shard` is an element of the
+ * catalog's "shard" array. */
+const json_t *backup_file(const json_t *shard, uint32_t file);
+
+/* These return a field of a file entry of a validated catalog. */
+const char *backup_entry_path(const json_t *entry);
+const char *backup_entry_sha(const json_t *entry);
+uint64_t backup_entry_bytes(const json_t *entry);
+
+/* Returns the number of shards with which the cluster of a catalog was created. */
+uint32_t backup_initial_shards(const json_t *catalog);
+
+#endif

@@ -1,0 +1,26 @@
+/* Turns the user's text and options into a draft for the library. */
+#ifndef QUIPU_TOOLS_QUIPU_APP_COMPOSE_H
+#define QUIPU_TOOLS_QUIPU_APP_COMPOSE_H
+
+#include "base/buf.h"
+#include "tools/quipu/app/input.h"
+
+struct composition {
+	struct quipu_draft draft; /* points into the other fields */
+	struct buf text;
+	uint64_t mentions[QUIPU_MENTIONS_MAX];
+};
+
+/* Builds c->draft from n bytes of text and from --ttl, --plain and --original. In a group, "@"
+ * followed by a member's name becomes a mention. `c` is zeroed or was used before; the caller
+ * releases c->text. */
+void compose_draft(struct app *a, struct composition *c, uint64_t conversation, const char *text,
+		   size_t n);
+
+/* Returns 0, or QUIPU_ERR_INVALID if only a part of the item could be read. */
+int compose_check_input(const struct input_item *item, struct quipu_error *error);
+
+/* Joins a NULL-terminated array of arguments with spaces. The caller frees the result. */
+char *compose_join(char **words);
+
+#endif

@@ -1,0 +1,463 @@
+/* Text output of messages, attachments and group changes. */
+#include "base/clock.h"
+#include "client/quipu_calls.h"
+#include "tools/lib/display.h"
+#include "tools/lib/duration.h"
+#include "tools/quipu/app/view.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#define EXCERPT_MAX 40 /* bytes */
+#define MENTION_LEN 17 /* "@" and an account ID in hex */
+
+static const char *as_string(struct buf *b)
+{
+	*buf_reserve(b, 1) = 0;
+	return (const char *)b->data;
+}
+
+/* Returns an empty buffer for a short-lived result. */
+static struct buf *next_scratch(void)
+{
+	static struct buf ring[8];
+	static unsigned next;
+	struct buf *b = &ring[next++ % 8];
+
+	buf_clear(b);
+	return b;
+}
+
+/* ---- Escaping ---------------------------------------------------------------------------- */
+
+const char *view_escape(struct buf *b, const char *text, size_t n, bool multiline)
+{
+	plain_printable(b, text, n, multiline);
+	return (const char *)b->data;
+}
+
+const char *view_safe(const char *text)
+{
+	return view_escape(next_scratch(), text, strlen(text), false);
+}
+
+const char *view_name(struct app *a, uint64_t id)
+{
+	return view_safe(quipu_name(a->q, id));
+}
+
+const char *view_quote(const char *word)
+{
+	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+				    "+,-./:=@_";
+	struct buf *b;
+
+	if (*word && !word[strspn(word, plain)])
+		return word;
+	b = next_scratch();
+	buf_u8(b, '\'');
+	for (; *word; word++)
+		buf_put(b, *word == '\'' ? "'\\''" : word, *word == '\'' ? 4 : 1);
+	buf_u8(b, '\'');
+	return as_string(b);
+}
+
+/* ---- Values ------------------------------------------------------------------------------ */
+
+const char *view_time(uint64_t ms)
+{
+	time_t t = (time_t)(ms / 1000), now = (time_t)(clock_wall_ms(&clock_real) / 1000);
+	char *out = (char *)buf_reserve(next_scratch(), 32);
+	struct tm at, today;
+
+	if (!localtime_r(&t, &at) || !localtime_r(&now, &today))
+		return "?";
+	if (at.tm_year == today.tm_year && at.tm_yday == today.tm_yday)
+		strftime(out, 32, "%H:%M", &at);
+	else if (t < now && now - t < 6 * 86400)
+		strftime(out, 32, "%a %H:%M", &at);
+	else
+		strftime(out, 32, "%Y-%m-%d %H:%M", &at);
+	return out;
+}
+
+const char *view_size(uint64_t bytes)
+{
+	static const char *const unit[] = { "bytes", "KiB", "MiB", "GiB", "TiB" };
+	struct buf *b = next_scratch();
+	double v = (double)bytes;
+	unsigned i = 0;
+
+	for (; v >= 1024 && i < 4; i++)
+		v /= 1024;
+	buf_printf(b, i && v < 100 ? "%.1f %s" : "%.0f %s", v, unit[i]);
+	return as_string(b);
+}
+
+bool view_is_terminal(void)
+{
+	const char *term = getenv("TERM");
+
+	return term && strcmp(term, "dumb") != 0 && isatty(STDOUT_FILENO);
+}
+
+/* ---- Group changes ----------------------------------------------------------------------- */
+
+const struct view_rule view_rules[VIEW_RULES] = {
+	{ QUIPU_RULE_SEND, "write", "only admins can send messages" },
+	{ QUIPU_RULE_ADD, "add", "only admins can add members" },
+	{ QUIPU_RULE_INFO, "name", "only admins can change the name and timer" },
+	{ QUIPU_RULE_APPROVAL, NULL, "re-registered members need an admin's approval" },
+};
+
+static const char *name_or_you(struct app *a, uint64_t account)
+{
+	return account == quipu_account(a->q)->id ? "you" : view_name(a, account);
+}
+
+/* Appends `verb` and the affected members, as in "added bob, carol and dave". */
+static void put_targets(struct app *a, struct buf *b, const char *verb,
+			const struct quipu_group_change *c)
+{
+	buf_puts(b, verb);
+	for (size_t i = 0; i < c->n_targets; i++) {
+		buf_puts(b, i == 0 ? " " : i + 1 < c->n_targets ? ", " : " and ");
+		buf_puts(b, name_or_you(a, c->targets[i]));
+	}
+}
+
+static void put_rules(struct buf *b, uint32_t bits)
+{
+	const char *separator = "";
+
+	buf_puts(b, "changed the rules: ");
+	for (size_t i = 0; i < VIEW_RULES; i++) {
+		if (bits & view_rules[i].bit) {
+			buf_printf(b, "%s%s", separator, view_rules[i].text);
+			separator = ", ";
+		}
+	}
+	if (!bits)
+		buf_puts(b, "all members can send messages, add members, and change the name and "
+			    "timer");
+}
+
+const char *view_change(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	static const char *const role[] = { "", "a regular member", "an admin", "the owner" };
+	const struct quipu_group_change *c = m->change;
+
+	buf_printf(b, "%s ", name_or_you(a, m->author));
+	switch (c->action) {
+	case QUIPU_GROUP_CREATE:
+		put_targets(a, b, c->n_targets ? "created the group with" : "created the group", c);
+		break;
+	case QUIPU_GROUP_ADD:
+		put_targets(a, b, "added", c);
+		break;
+	case QUIPU_GROUP_REMOVE:
+		put_targets(a, b, "removed", c);
+		break;
+	case QUIPU_GROUP_APPROVE:
+		put_targets(a, b, "approved", c);
+		break;
+	case QUIPU_GROUP_ROLE:
+		put_targets(a, b, "made", c);
+		buf_printf(b, " %s", role[c->value & 3]);
+		break;
+	case QUIPU_GROUP_INFO:
+		buf_puts(b, "changed the group's name or picture");
+		break;
+	case QUIPU_GROUP_TIMER:
+		buf_printf(b, "changed the timer: %s", duration_describe_timer(c->value));
+		break;
+	case QUIPU_GROUP_RULES:
+		put_rules(b, c->value);
+		break;
+	case QUIPU_GROUP_INVITE:
+		buf_puts(b, c->value ? "created an invitation" : "revoked the invitation");
+		break;
+	case QUIPU_GROUP_JOIN:
+		buf_puts(b, "joined by invitation");
+		break;
+	case QUIPU_GROUP_LEAVE:
+		buf_puts(b, "left");
+		break;
+	case QUIPU_GROUP_ERASED:
+		buf_puts(b, "left (account deleted)");
+		break;
+	case QUIPU_GROUP_REREGISTERED:
+		buf_puts(b, "re-registered without a PIN and lost any admin role");
+		break;
+	default:
+		buf_puts(b, "changed the group");
+		break;
+	}
+	return as_string(b);
+}
+
+/* ---- Messages ---------------------------------------------------------------------------- */
+
+bool view_is_local(struct app *a, const struct quipu_message *m)
+{
+	const struct quipu_account *me = quipu_account(a->q);
+
+	return m->kind != QUIPU_MESSAGE_GROUP_CHANGE && m->author == me->id &&
+	       m->device == me->device;
+}
+
+/* Returns the account that the mention at `text` refers to, or 0. If `m` is not NULL, the
+ * account must be among its mentions. */
+static uint64_t parse_mention(const char *text, const struct quipu_message *m)
+{
+	char hex[MENTION_LEN] = "";
+	uint64_t id;
+
+	if (text[0] != '@' || strspn(text + 1, "0123456789abcdef") < MENTION_LEN - 1)
+		return 0;
+	memcpy(hex, text + 1, MENTION_LEN - 1);
+	id = strtoull(hex, NULL, 16);
+	for (size_t i = 0; m && i < m->n_mentions; i++)
+		if (m->mentions[i] == id)
+			return id;
+	return m ? 0 : id;
+}
+
+/* Appends escaped text with its mentions replaced by names. `m` is NULL for an excerpt. */
+static void put_text(struct app *a, struct buf *b, const char *text, size_t n,
+		     const struct quipu_message *m)
+{
+	size_t start = 0;
+
+	for (size_t i = 0; i + MENTION_LEN <= n; i++) {
+		uint64_t id = parse_mention(text + i, m);
+		bool is_me = id && id == quipu_account(a->q)->id;
+		bool highlight = is_me && m && view_is_terminal();
+
+		if (!id)
+			continue;
+		view_escape(b, text + start, i - start, m);
+		buf_printf(b, highlight ? "\033[1;7m@%s\033[0m" : "@%s",
+			   is_me ? view_safe(quipu_account(a->q)->name) : view_name(a, id));
+		start = i + MENTION_LEN;
+	}
+	view_escape(b, text + start, n - start, m);
+}
+
+static void put_excerpt(struct app *a, struct buf *b, const char *text, size_t size)
+{
+	size_t n = size < EXCERPT_MAX ? size : EXCERPT_MAX;
+
+	while (n < size && n && (text[n] & 0xc0) == 0x80)
+		n--;
+	put_text(a, b, text, n, NULL);
+	if (n < size)
+		buf_puts(b, "…");
+}
+
+/* Appends each attachment as "[file 3: trip.jpg, 2.3 MiB, image/jpeg]". */
+static void put_attachments(struct buf *b, const struct quipu_message *m)
+{
+	for (size_t i = 0; i < m->n_attachments; i++) {
+		const struct quipu_attachment *f = &m->attachments[i];
+
+		buf_puts(b, m->text_size || i ? " [file" : "[file");
+		if (f->id)
+			buf_printf(b, " %" PRIu64, f->id);
+		buf_printf(b, ": %s, %s, %s", *f->name ? view_safe(f->name) : "file",
+			   view_size(f->size), view_safe(f->media_type));
+		if (f->duration_ms)
+			buf_printf(b, ", %u:%02u", f->duration_ms / 60000,
+				   f->duration_ms / 1000 % 60);
+		/* The other states change within moments, or are the usual ones. */
+		if (f->state >= QUIPU_ATTACHMENT_REQUESTED)
+			buf_printf(b, ", %s", quipu_attachment_state_name(f->state));
+		buf_u8(b, ']');
+	}
+}
+
+/* Appends "[video call: answered, 2:05]". */
+static void put_call(struct buf *b, const struct quipu_call_record *call)
+{
+	buf_printf(b, "[%s call: %s", call->video ? "video" : "voice",
+		   quipu_call_outcome_name(call->outcome));
+	if (call->duration_ms)
+		buf_printf(b, ", %u:%02u", call->duration_ms / 60000,
+			   call->duration_ms / 1000 % 60);
+	buf_u8(b, ']');
+}
+
+static void put_content(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	if (m->deleted_by) {
+		if (m->deleted_by == m->author)
+			buf_puts(b, "[deleted]");
+		else
+			buf_printf(b, "[deleted by %s]", name_or_you(a, m->deleted_by));
+		return;
+	}
+	switch (m->kind) {
+	case QUIPU_MESSAGE_TEXT:
+		put_text(a, b, m->text, m->text_size, m);
+		put_attachments(b, m);
+		break;
+	case QUIPU_MESSAGE_TIMER:
+		buf_printf(b, "[%s]", duration_describe_timer(m->timer_s));
+		break;
+	case QUIPU_MESSAGE_UNDECRYPTABLE:
+		buf_printf(b, "[could not be decrypted%s%s]", *m->problem ? ": " : "",
+			   quipu_explain(m->problem));
+		break;
+	case QUIPU_MESSAGE_CORRUPT:
+		buf_puts(b, "[the stored copy of this message is corrupt]");
+		break;
+	case QUIPU_MESSAGE_EDIT:
+		buf_printf(b, "[edit: %s]", view_safe(m->text));
+		break;
+	case QUIPU_MESSAGE_REACTION:
+		buf_printf(b, "[reaction: %s]", m->text_size ? view_safe(m->text) : "none");
+		break;
+	case QUIPU_MESSAGE_DELETE:
+		buf_puts(b, "[deletion]");
+		break;
+	case QUIPU_MESSAGE_CALL:
+		if (m->call)
+			put_call(b, m->call);
+		break;
+	case QUIPU_MESSAGE_CALL_STATUS:
+		buf_puts(b, "[call status]");
+		break;
+	case QUIPU_MESSAGE_IDENTITY_CHANGE:
+		buf_puts(b, "[safety number changed]");
+		break;
+	case QUIPU_MESSAGE_UNSUPPORTED:
+		buf_puts(b, "[cannot be displayed: malformed, or sent by a newer client]");
+		break;
+	case QUIPU_MESSAGE_GROUP_CHANGE:
+		if (m->change)
+			view_change(a, b, m);
+		break;
+	case QUIPU_MESSAGE_GAP:
+		/* The range also counts receipts and notices, so it is only an upper bound. */
+		buf_printf(b,
+			   "[up to %" PRIu64 " message(s) from any chat are missing here: they "
+			   "expired on the server before this device fetched them]",
+			   m->gap_end - m->inbox_number + 1);
+		break;
+	}
+}
+
+const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	if (m->kind != QUIPU_MESSAGE_TEXT || m->deleted_by)
+		put_content(a, b, m);
+	else if (m->text_size || !m->n_attachments)
+		put_excerpt(a, b, m->text, m->text_size);
+	else
+		buf_puts(b, *m->attachments[0].name ? view_safe(m->attachments[0].name) : "file");
+	return as_string(b);
+}
+
+const char *view_outgoing(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	buf_printf(b, "%s to %s: ", view_time(m->time_ms), view_name(a, m->conversation));
+	put_content(a, b, m);
+	return as_string(b);
+}
+
+static void put_delivery(struct buf *b, const struct quipu_message *m)
+{
+	static const char *const mark[] = {
+		[QUIPU_DELIVERY_INCOMING] = "",	     [QUIPU_DELIVERY_PENDING] = "  …",
+		[QUIPU_DELIVERY_REJECTED] = "  ✗",   [QUIPU_DELIVERY_SENT] = "  ✓",
+		[QUIPU_DELIVERY_DELIVERED] = "  ✓✓", [QUIPU_DELIVERY_READ] = "  ✓✓ read",
+	};
+	size_t read = 0;
+
+	for (size_t i = 0; i < m->n_receipts; i++)
+		read += m->receipts[i].read;
+	if (m->n_receipts)
+		buf_printf(b, "  ✓✓ delivered to %zu", m->n_receipts);
+	else
+		buf_puts(b, mark[m->delivery]);
+	if (read)
+		buf_printf(b, ", read by %zu", read);
+	if (strcmp(m->problem, "cancelled") == 0)
+		buf_puts(b, " cancelled");
+	else if (m->delivery == QUIPU_DELIVERY_REJECTED && strcmp(m->problem, "outcome-unknown"))
+		buf_printf(b, " not sent: %s", view_safe(app_explain(m->problem)));
+	else if (*m->waiting)
+		buf_printf(b, " waiting: %s", view_safe(app_explain(m->waiting)));
+	else if (*m->problem && m->kind != QUIPU_MESSAGE_UNDECRYPTABLE)
+		buf_printf(b, " (%s)", view_safe(app_explain(m->problem)));
+}
+
+/* Appends the part before the colon in a line such as: bob, replying to "Who drives?": I do */
+static void put_heading(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	bool is_reply = m->kind == QUIPU_MESSAGE_TEXT && m->target.author && !m->deleted_by;
+
+	buf_puts(b, view_name(a, m->author));
+	if (quipu_is_group(m->conversation))
+		buf_printf(b, " in %s", view_name(a, m->conversation));
+	if (is_reply && *m->target.excerpt) {
+		buf_puts(b, ", replying to \"");
+		put_excerpt(a, b, m->target.excerpt, strlen(m->target.excerpt));
+		buf_u8(b, '"');
+	} else if (is_reply) {
+		buf_puts(b, ", replying to an earlier message");
+	}
+	buf_puts(b, m->forwarded ? " (forwarded)" : "");
+	buf_puts(b, m->mentions_me ? " (mentions you)" : "");
+	buf_puts(b, m->request ? " (message request): " : ": ");
+}
+
+static bool is_pending_invitation(struct app *a, uint64_t group)
+{
+	struct quipu_conversation *c;
+	bool pending = !quipu_get_conversation(a->q, group, &c, NULL) && c->invitation;
+
+	quipu_free(c);
+	return pending;
+}
+
+static void put_message(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	put_heading(a, b, m);
+	put_content(a, b, m);
+	if (m->edited && !m->deleted_by)
+		buf_puts(b, " (edited)");
+	if (m->invitation && is_pending_invitation(a, m->conversation))
+		buf_puts(b, " (invitation; see `quipu group invitations`)");
+	for (size_t i = 0; i < m->n_reactions; i++)
+		buf_printf(b, " [%s]", view_safe(m->reactions[i].emoji));
+	if (!m->encrypted && m->kind == QUIPU_MESSAGE_TEXT)
+		buf_puts(b, "  [not encrypted]");
+	put_delivery(b, m);
+}
+
+void view_message(struct app *a, const char *event, const struct quipu_message *m)
+{
+	struct buf b = BUF_INIT;
+
+	if (a->opt.json) {
+		view_message_json(a, event, m);
+		return;
+	}
+	buf_printf(&b, "%s ", view_time(m->time_ms));
+	if (m->kind == QUIPU_MESSAGE_GAP) {
+		put_content(a, &b, m);
+	} else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
+		buf_printf(&b, "[your safety number with %s changed]", view_name(a, m->author));
+	} else if (m->change) {
+		buf_printf(&b, "in %s: ", view_name(a, m->conversation));
+		view_change(a, &b, m);
+	} else {
+		put_message(a, &b, m);
+	}
+	puts(as_string(&b));
+	buf_release(&b);
+}
