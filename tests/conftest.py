@@ -1,10 +1,24 @@
 """The pytest fixtures that all suites share."""
 
+import os
+
 import pytest
 
 from support import testenv
 from support.mocks.push_service import Service
 from support.server import QUIPUD, Cluster, Node, make_temp_dir, remove_dir
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_protocol(item):
+    """Appends each test's elapsed and CPU seconds to results/timings.tsv in the build directory.
+    A process counts towards the test during which it exits."""
+    before = os.times()
+    yield
+    *cpu, elapsed = (b - a for a, b in zip(before, os.times()))
+    (testenv.BUILD / "results").mkdir(parents=True, exist_ok=True)
+    with open(testenv.BUILD / "results/timings.tsv", "a") as timings:
+        print(f"{elapsed:.2f}\t{sum(cpu):.2f}\t{item.nodeid[:200]}", file=timings)
 
 
 @pytest.fixture(scope="session", autouse=True)
