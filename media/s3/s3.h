@@ -10,7 +10,7 @@
 
 #include "base/clock.h"
 #include "base/rand.h"
-#include "media/s3/s3_config.h"
+#include "media/s3/config.h"
 #include "media/store/io_workers.h"
 #include "media/store/store.h"
 
@@ -22,7 +22,7 @@
 #define S3_PARTS_MAX 10000    /* imposed by S3; larger objects get larger parts */
 #define S3_COMPLETE_MS 300000 /* CompleteMultipartUpload can take minutes */
 
-/* Opens the store at `url` (see s3_config.h) without contacting the server. `loop` is a
+/* Opens the store at `url` (see config.h) without contacting the server. `loop` is a
  * uv_loop_t. `workers`, which read the files to upload, `clock` and `rand` must outlive the
  * store. Returns 0, ERR_CONFIG, or an error from reading the key file. */
 int s3_open(struct media_store **out, const char *url, void *loop, struct io_workers *workers,

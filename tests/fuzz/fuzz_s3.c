@@ -1,8 +1,8 @@
 /* Fuzzes the parsers of S3 responses, bucket URLs and credentials. Parsed strings must be
  * NUL-terminated and within their limits, and an accepted URL must give a usable configuration. */
 #include "base/assert.h"
-#include "media/s3/s3_config.h"
-#include "media/s3/s3_xml.h"
+#include "media/s3/config.h"
+#include "media/s3/xml.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -46,7 +46,7 @@ struct backup_backend {
 /* The directory is created by lock(), if necessary. */
 struct backup_backend *backup_backend_dir(const char *path);
 
-/* `url` is described in media/s3/s3_config.h. Fails like s3_open(). */
+/* `url` is described in media/s3/config.h. Fails like s3_open(). */
 int backup_backend_s3(struct backup_backend **out, const char *url, struct err *e);
 
 #endif

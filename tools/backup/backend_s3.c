@@ -7,7 +7,7 @@
 #include "base/codec/hex.h"
 #include "base/rand.h"
 #include "base/server/logf.h"
-#include "media/s3/s3_blocking.h"
+#include "media/s3/blocking.h"
 #include "tools/backup/backend.h"
 #include "tools/backup/catalog.h"
 

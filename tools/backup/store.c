@@ -5,7 +5,7 @@
 #include "base/crypto/hash.h"
 #include "base/crypto/secret.h"
 #include "base/minmax.h"
-#include "media/s3/s3_config.h"
+#include "media/s3/config.h"
 #include "tools/backup/backend.h"
 #include "tools/backup/cipher.h"
 #include "tools/backup/store.h"

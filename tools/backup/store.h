@@ -19,7 +19,7 @@
 struct backup_store;
 
 struct backup_options {
-	const char *location; /* a directory, or an s3:// URL (media/s3/s3_config.h) */
+	const char *location; /* a directory, or an s3:// URL (media/s3/config.h) */
 	const char *key_file; /* the encryption key (secret_load_key()), or NULL for plaintext */
 	/* Counts the bytes that are verified, reused or written, and limits the rate of writing.
 	 * May be NULL. */

@@ -1,6 +1,6 @@
 /* The backup commands that need no running node: backup verify, download and keygen. */
 #include "base/crypto/secret.h"
-#include "media/s3/s3_config.h"
+#include "media/s3/config.h"
 #include "tools/backup/store.h"
 #include "tools/lib/timestamp.h"
 #include "tools/quipuctl/commands.h"

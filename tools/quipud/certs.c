@@ -1,7 +1,7 @@
 /* Detects changes to certificate and key files by polling their metadata. */
 #include "base/crypto/hash.h"
 #include "base/server/key_files.h"
-#include "media/s3/s3_config.h"
+#include "media/s3/config.h"
 #include "tools/quipud/certs.h"
 
 #include <limits.h>

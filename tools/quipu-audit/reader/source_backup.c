@@ -11,7 +11,7 @@
 #include "log/segment/segment.h"
 #include "log/store/row_format.h"
 #include "log/store/tree.h"
-#include "media/s3/s3_config.h"
+#include "media/s3/config.h"
 #include "services/service.h"
 #include "tools/backup/store.h"
 #include "tools/quipu-audit/reader/offline.h"

@@ -4,8 +4,8 @@
  * has no ownership marker. Requests are signed and retried in the same way. Names are relative to
  * the prefix. Functions that return int return 0, ERR_UNAVAILABLE if the service failed or
  * rejected the request, or a listed error. */
-#ifndef QUIPU_MEDIA_S3_S3_BLOCKING_H
-#define QUIPU_MEDIA_S3_S3_BLOCKING_H
+#ifndef QUIPU_MEDIA_S3_BLOCKING_H
+#define QUIPU_MEDIA_S3_BLOCKING_H
 
 #include "base/buf.h"
 #include "base/err.h"

@@ -1,7 +1,7 @@
 /* Parsers for s3:// URLs and AWS credentials files. s3_config.h describes both formats. */
 #include "base/assert.h"
 #include "base/crypto/secret.h"
-#include "media/s3/s3_config.h"
+#include "media/s3/config.h"
 
 #include <stdio.h>
 #include <stdlib.h>

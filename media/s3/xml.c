@@ -1,6 +1,6 @@
 /* Extracts errors, listings and upload IDs from S3 responses, using Expat. */
 #include "base/assert.h"
-#include "media/s3/s3_xml.h"
+#include "media/s3/xml.h"
 
 #include <expat.h>
 #include <limits.h>

@@ -1,4 +1,4 @@
-/* Runs the requests of s3_request.c one at a time on a private event loop.
+/* Runs the requests of job.h one at a time on a private event loop.
  *
  * Bodies are in memory, but go through the streaming callbacks, because only then does the
  * timeout measure inactivity. A slow link would otherwise never finish a large part. */
@@ -6,8 +6,8 @@
 #include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
-#include "media/s3/s3_blocking.h"
-#include "media/s3/s3_impl.h"
+#include "media/s3/blocking.h"
+#include "media/s3/multipart.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -28,15 +28,19 @@ struct s3_client {
 	bool done;
 	int status;
 
+	struct s3_page page; /* of LIST */
+
 	/* GET. */
 	struct buf *out;
 	size_t out_start, out_max;
-	uint64_t object_size;
+	uint64_t offset, object_size;
 
-	/* The upload. Its ID and ETags are in `job`. */
+	/* The upload. */
 	char *upload_name;
 	uint64_t part_size;
 	struct buf part;
+	size_t sent; /* bytes of `part` */
+	struct s3_multipart multipart;
 };
 
 static struct s3_client *client_of(struct s3_job *job)
@@ -90,7 +94,7 @@ static void on_list(struct s3_job *job, unsigned status, const struct buf *body)
 {
 	if (status != 200)
 		finish_request(job, s3_set_response_error(job, status, body, "request rejected"));
-	else if (s3_parse_page(body->data, body->len, &job->page, &job->err))
+	else if (s3_parse_page(body->data, body->len, &client_of(job)->page, &job->err))
 		finish_request(job, ERR_UNAVAILABLE);
 	else
 		finish_request(job, 0);
@@ -102,26 +106,27 @@ int s3_client_list(struct s3_client *c, int (*cb)(void *arg, const char *name, s
 	struct s3_job *job = &c->job;
 	const char *prefix = job->s3->config.prefix;
 	size_t n = strlen(prefix);
+	char after[S3_TEXT_MAX] = "";
 
-	for (job->after[0] = 0;;) {
+	for (;;) {
 		const char *key = "";
 		int rv;
 
-		s3_begin_list(job, on_list);
+		s3_begin_list(job, after, on_list);
 		rv = send_request(c, "list", e);
-		for (size_t at = 0; !rv && at < job->page.keys.len; at += strlen(key) + 1) {
-			key = (char *)job->page.keys.data + at;
+		for (size_t at = 0; !rv && at < c->page.keys.len; at += strlen(key) + 1) {
+			key = (char *)c->page.keys.data + at;
 			/* Some tools represent a directory as a key that ends with a slash. */
 			if (!strncmp(key, prefix, n) && key[n] && key[strlen(key) - 1] != '/')
 				rv = cb(arg, key + n, e);
 		}
-		if (rv || !job->page.more)
+		if (rv || !c->page.more)
 			return rv;
-		if (strcmp(key, job->after) <= 0)
+		if (strcmp(key, after) <= 0)
 			return err_set(e, ERR_UNAVAILABLE,
 				       "cannot list the bucket: the server's pagination does not "
 				       "advance");
-		snprintf(job->after, sizeof job->after, "%s", key);
+		snprintf(after, sizeof after, "%s", key);
 	}
 }
 
@@ -164,17 +169,17 @@ static void on_get(struct s3_job *job, unsigned status, const struct buf *body)
 	uint64_t first, last;
 
 	s3_parse_error(body->data, body->len, &error);
-	c->object_size = job->offset + c->out->len - c->out_start;
+	c->object_size = c->offset + c->out->len - c->out_start;
 	if (status == 404 && !strcmp(error.code, "NoSuchKey"))
 		finish_request(job, err_set(&job->err, ERR_NOT_FOUND, "the object does not exist"));
-	else if (status == 416 || (status == 200 && !job->offset)) /* the object ends here */
+	else if (status == 416 || (status == 200 && !c->offset)) /* the object ends here */
 		finish_request(job, 0);
 	else if (status / 100 != 2)
 		on_response(job, status, body);
 	else if (range &&
 		 sscanf(range, "bytes %" SCNu64 "-%" SCNu64 "/%" SCNu64, &first, &last,
 			&c->object_size) == 3 &&
-		 first == job->offset)
+		 first == c->offset)
 		finish_request(job, 0);
 	else
 		finish_request(job, err_set(&job->err, ERR_UNAVAILABLE,
@@ -186,15 +191,15 @@ int s3_client_get(struct s3_client *c, const char *name, uint64_t offset, size_t
 {
 	struct s3_job *job = &c->job;
 	struct s3_request *request = s3_begin_request(job, "GET", name, on_get);
+	char range[64];
 	int rv;
 
 	c->out = out;
 	c->out_start = out->len;
 	c->out_max = max;
-	job->offset = offset;
-	snprintf(job->range, sizeof job->range, "bytes=%" PRIu64 "-%" PRIu64, offset,
-		 offset + max - 1);
-	request->headers[request->n_headers++] = (struct sigv4_pair){ "range", job->range };
+	c->offset = offset;
+	snprintf(range, sizeof range, "bytes=%" PRIu64 "-%" PRIu64, offset, offset + max - 1);
+	request->headers[request->n_headers++] = (struct sigv4_pair){ "range", range };
 	request->part = on_data;
 	request->before_attempt = rewind_download;
 	rv = send_request(c, "read", e);
@@ -206,16 +211,16 @@ int s3_client_get(struct s3_client *c, const char *name, uint64_t offset, size_t
 
 static void rewind_upload(struct s3_job *job)
 {
-	job->sent = 0;
+	client_of(job)->sent = 0;
 }
 
 static size_t read_body(struct fetch_req *r, void *to, size_t n)
 {
 	struct s3_client *c = client_of(r->arg);
 
-	n = min_u64(n, c->part.len - c->job.sent);
-	memcpy(to, c->part.data + c->job.sent, n);
-	c->job.sent += n;
+	n = min_u64(n, c->part.len - c->sent);
+	memcpy(to, c->part.data + c->sent, n);
+	c->sent += n;
 	return n;
 }
 
@@ -224,15 +229,16 @@ static int send_part(struct s3_client *c, struct err *e)
 {
 	struct s3_request *request = &c->job.request;
 	uint8_t digest[SHA256_LEN];
+	char hex[S3_HEX];
 	int rv;
 
 	sha256(c->part.data, c->part.len, digest);
-	request->payload_hash = hex_encode(c->job.part_hex, digest, sizeof digest);
+	request->payload_hash = hex_encode(hex, digest, sizeof digest);
 	request->len = c->part.len;
 	request->read_body = read_body;
 	request->before_attempt = rewind_upload;
 	rv = send_request(c, "write", e);
-	if (!rv && c->job.sent != c->part.len)
+	if (!rv && c->sent != c->part.len)
 		rv = err_set(
 			e, ERR_UNAVAILABLE,
 			"cannot write %s: the server reported success before the body was sent",
@@ -249,9 +255,11 @@ static void set_content_type(struct s3_request *request)
 
 static void on_multipart_created(struct s3_job *job, unsigned status, const struct buf *body)
 {
+	struct s3_client *c = client_of(job);
+
 	if (status / 100 == 2)
-		s3_parse_upload_id(body->data, body->len, &job->upload_id);
-	if (status / 100 == 2 && job->upload_id.len <= 1)
+		s3_parse_upload_id(body->data, body->len, &c->multipart.upload_id);
+	if (status / 100 == 2 && c->multipart.upload_id.len <= 1)
 		finish_request(
 			job, err_set(&job->err, ERR_UNAVAILABLE, "the response has no upload ID"));
 	else
@@ -260,7 +268,7 @@ static void on_multipart_created(struct s3_job *job, unsigned status, const stru
 
 static void on_part_sent(struct s3_job *job, unsigned status, const struct buf *body)
 {
-	if (status / 100 == 2 && !s3_record_etag(job))
+	if (status / 100 == 2 && !s3_record_etag(job, &client_of(job)->multipart))
 		finish_request(job, err_set(&job->err, ERR_UNAVAILABLE,
 					    "the response for a part has no valid ETag"));
 	else
@@ -271,7 +279,7 @@ static int upload_part(struct s3_client *c, struct err *e)
 {
 	struct s3_job *job = &c->job;
 
-	if (!job->part) {
+	if (!c->multipart.part) {
 		int rv;
 
 		set_content_type(
@@ -282,10 +290,7 @@ static int upload_part(struct s3_client *c, struct err *e)
 		if (rv)
 			return rv;
 	}
-	snprintf(job->number, sizeof job->number, "%u", ++job->part);
-	set_content_type(s3_begin_request(job, "PUT", c->upload_name, on_part_sent));
-	s3_add_query(job, "partNumber", job->number);
-	s3_add_query(job, "uploadId", (char *)job->upload_id.data);
+	set_content_type(s3_begin_part(job, &c->multipart, c->upload_name, on_part_sent));
 	return send_part(c, e);
 }
 
@@ -315,17 +320,17 @@ int s3_upload_finish(struct s3_client *c, struct err *e)
 	int rv;
 
 	AN(c->part.len);
-	if (!job->part) {
+	if (!c->multipart.part) {
 		set_content_type(s3_begin_request(job, "PUT", c->upload_name, on_response));
 		return send_part(c, e);
 	}
 	rv = upload_part(c, e);
 	if (rv)
 		return rv;
-	s3_begin_complete(job, c->upload_name, on_response);
+	s3_begin_complete(job, &c->multipart, c->upload_name, on_response);
 	rv = send_request(c, "write", e);
 	if (!rv)
-		buf_clear(&job->upload_id);
+		buf_clear(&c->multipart.upload_id);
 	return rv;
 }
 
@@ -333,17 +338,16 @@ void s3_upload_discard(struct s3_client *c)
 {
 	struct s3_job *job = &c->job;
 
-	if (job->upload_id.len > 1) { /* The parts are billed until the upload is aborted. */
+	if (c->multipart.upload_id.len >
+	    1) { /* The parts are billed until the upload is aborted. */
 		s3_begin_request(job, "DELETE", c->upload_name, on_response);
-		s3_add_query(job, "uploadId", (char *)job->upload_id.data);
+		s3_add_query(job, "uploadId", (char *)c->multipart.upload_id.data);
 		send_request(c, "abort the upload of", NULL);
 	}
 	free(c->upload_name);
 	c->upload_name = NULL;
-	job->part = 0;
 	buf_clear(&c->part);
-	buf_clear(&job->upload_id);
-	buf_clear(&job->etags);
+	s3_multipart_reset(&c->multipart);
 }
 
 /* ---- Opening ----------------------------------------------------------------------------- */
@@ -384,6 +388,8 @@ void s3_client_close(struct s3_client *c)
 	uv_run(&c->loop, UV_RUN_DEFAULT);
 	AZ(uv_loop_close(&c->loop));
 	s3_job_release(&c->job);
+	s3_page_release(&c->page);
+	s3_multipart_reset(&c->multipart);
 	buf_release(&c->part);
 	free(c);
 }

@@ -1,4 +1,4 @@
-/* Signs and sends one S3 request, and retries it after transient failures.
+/* Signs and sends the requests of an S3 job, and retries them after transient failures.
  *
  * Retries use exponential backoff with full jitter. A Retry-After header is added to the delay.
  * The request fails if its next attempt would start after the retry deadline. */
@@ -7,7 +7,7 @@
 #include "base/backoff.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "media/s3/s3_impl.h"
+#include "media/s3/job.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,6 +17,72 @@
 
 static void on_done(struct fetch_req *r, unsigned status, const struct buf *body,
 		    const char *reason);
+
+/* ---- Jobs and their requests ------------------------------------------------------------- */
+
+void s3_job_release(struct s3_job *job)
+{
+	buf_release(&job->url);
+	if (job->headers.data) /* the headers contain a signature that could be replayed */
+		explicit_bzero(job->headers.data, job->headers.cap);
+	buf_release(&job->headers);
+}
+
+static void job_free(struct s3_job *job)
+{
+	list_remove(&job->link);
+	job->s3->n_jobs--;
+	if (job->operation->release)
+		job->operation->release(job);
+	s3_job_release(job);
+	free(job->state);
+	free(job);
+}
+
+void s3_finish(struct s3_job *job, int status)
+{
+	struct media_store_call *c = job->call;
+	struct err e = job->err;
+
+	if (c) {
+		c->priv[0] = NULL;
+		job->call = NULL;
+	}
+	s3_cancel_request(job);
+	job->finished = true;
+	if (!job->in_use)
+		job_free(job);
+	if (c)
+		c->done(c, status, status ? &e : NULL);
+}
+
+struct s3_request *s3_begin_request(struct s3_job *job, const char *method, const char *name,
+				    s3_response_cb done)
+{
+	job->request = (struct s3_request){ .method = method, .name = name, .done = done };
+	return &job->request;
+}
+
+void s3_add_query(struct s3_job *job, const char *name, const char *value)
+{
+	AN(job->request.n_query < sizeof job->request.query / sizeof job->request.query[0]);
+	job->request.query[job->request.n_query++] = (struct sigv4_pair){ name, value };
+}
+
+void s3_begin_list(struct s3_job *job, const char *after, s3_response_cb done)
+{
+	struct s3_request *request = s3_begin_request(job, "GET", NULL, done);
+
+	request->response_max = S3_LIST_BYTES;
+	s3_add_query(job, "list-type", "2");
+	_Static_assert(MEDIA_LIST_MAX == 1000, "max-keys must match");
+	s3_add_query(job, "max-keys", "1000");
+	s3_add_query(job, "encoding-type", "url");
+	if (*job->s3->config.prefix)
+		s3_add_query(job, "prefix", job->s3->config.prefix);
+	if (*after)
+		s3_add_query(job, "start-after", after);
+}
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
@@ -291,6 +357,18 @@ int s3_set_response_error(struct s3_job *job, unsigned status, const struct buf 
 		*error.message ? ": " : "", error.message);
 	snprintf(job->s3->last_error, sizeof job->s3->last_error, "%s", job->err.msg);
 	return ERR_UNAVAILABLE;
+}
+
+int s3_set_lookup_error(struct s3_job *job, unsigned status, const struct buf *body)
+{
+	struct s3_error error;
+
+	s3_parse_error(body->data, body->len, &error);
+	/* A response to HEAD has no body and therefore no error code. */
+	if (status == 404 && (!*error.code || !strcmp(error.code, "NoSuchKey")))
+		return err_set(&job->err, ERR_NOT_FOUND, "object %s is not in the bucket",
+			       job->name);
+	return s3_set_response_error(job, status, body, job->name);
 }
 
 static void on_done(struct fetch_req *r, unsigned status, const struct buf *body,

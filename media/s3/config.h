@@ -12,8 +12,8 @@
  *   direct         "yes" lets clients download from the bucket with presigned URLs.
  *   part_mib       Part size and threshold for multipart uploads. Default: 16.
  *   timeout_s      Inactivity timeout of a request. Default: 10. */
-#ifndef QUIPU_MEDIA_S3_S3_CONFIG_H
-#define QUIPU_MEDIA_S3_S3_CONFIG_H
+#ifndef QUIPU_MEDIA_S3_CONFIG_H
+#define QUIPU_MEDIA_S3_CONFIG_H
 
 #include "base/err.h"
 

@@ -1,7 +1,7 @@
 /* Parses the XML responses of S3. The server is untrusted: memory use is bounded by the size of
  * the response, and documents with excessive nesting, overlong text or a DOCTYPE are rejected. */
-#ifndef QUIPU_MEDIA_S3_S3_XML_H
-#define QUIPU_MEDIA_S3_S3_XML_H
+#ifndef QUIPU_MEDIA_S3_XML_H
+#define QUIPU_MEDIA_S3_XML_H
 
 #include "base/buf.h"
 #include "base/err.h"
