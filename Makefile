@@ -194,6 +194,13 @@ $(B)/quipu-video: $(B)/obj/tools/quipu-image/sandbox.o
 $(call objects,$(filter-out $(TOOLS),$(wildcard tools/quipu-image/*.c tools/quipu-video/*.c)),$(B)): \
 	| build/.setup-media
 
+# quipud with one more feature level, for the tests of rolling upgrades.
+programs: $(B)/quipud-next
+$(B)/quipud-next: $(call objects,$(call sources,tools/quipud) tests/upgrade/quipud_next.c \
+		tests/lib/next_version.c,$(B)) $(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
+	@echo "  LINK    $@"
+	$(LINK) -Wl,--wrap=node_open
+
 # C programs that the interoperability tests drive.
 $(B)/tests/interop/%: $(B)/obj/tests/interop/%.o $(B)/libclient.a $(B)/libpush.a $(B)/libbase.a \
 		$(DEPS_LIBS)

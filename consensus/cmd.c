@@ -3,7 +3,7 @@
  * A system command is a type byte followed by these fields ("lv" is a varint length and that
  * many bytes):
  *
- *   META_INIT     shards varint, [level varint, if 2 or higher]
+ *   META_INIT     shards, level varints
  *   FEATURE       level varint
  *   NODE_SET      op u8, id varint, state u8, successor and version varints,
  *                 disk ID 16, address lv, rack lv
@@ -119,8 +119,7 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 	switch (c->type) {
 	case SYSTEM_CMD_META_INIT:
 		buf_varint(out, c->shards);
-		if (c->level > 1) /* level 1 predates this field */
-			buf_varint(out, c->level);
+		buf_varint(out, c->level);
 		break;
 	case SYSTEM_CMD_FEATURE:
 		buf_varint(out, c->level);
@@ -244,16 +243,12 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 	switch (c->type) {
 	case SYSTEM_CMD_META_INIT:
 		c->shards = (uint32_t)cursor_varint_max(&in, SHARDS_MAX);
-		if (!c->shards)
-			in.bad = true;
-		if (cursor_left(&in)) {
-			c->level = (uint32_t)cursor_varint_max(&in, FEATURE_LEVEL_MAX);
-			in.bad |= c->level < 2;
-		}
+		c->level = (uint32_t)cursor_varint_max(&in, FEATURE_LEVEL_MAX);
+		in.bad |= !c->shards || !c->level;
 		break;
 	case SYSTEM_CMD_FEATURE:
 		c->level = (uint32_t)cursor_varint_max(&in, FEATURE_LEVEL_MAX);
-		in.bad |= c->level < 2;
+		in.bad |= !c->level;
 		break;
 	case SYSTEM_CMD_NODE_SET:
 		node_decode(&c->node, &in);

@@ -84,13 +84,12 @@ enum system_cmd_type {
 /* Operators propose the three policies. The leader's segment scan proposes the others
  * (consensus/shard/retention.h). Numbers 7 to 15 belong to the application. */
 enum retain_op {
-	RETAIN_TRIM = 1,      /* deletes the records before `end` */
-	RETAIN_DEAD = 2,      /* stores one block of a segment's bitmap of dead records */
-	RETAIN_COMPACT = 3,   /* requests compaction of a segment with that bitmap */
-	RETAIN_ROLL = 4,      /* seals the open segment */
-	RETAIN_SUMMARIES = 5, /* saves summaries of records that are about to be trimmed */
-	RETAIN_POLICY = 6,    /* sets the shard's TTL */
-	/* From FEATURE_AUDIT: */
+	RETAIN_TRIM = 1,	   /* deletes the records before `end` */
+	RETAIN_DEAD = 2,	   /* stores one block of a segment's bitmap of dead records */
+	RETAIN_COMPACT = 3,	   /* requests compaction of a segment with that bitmap */
+	RETAIN_ROLL = 4,	   /* seals the open segment */
+	RETAIN_SUMMARIES = 5,	   /* saves summaries of records that are about to be trimmed */
+	RETAIN_POLICY = 6,	   /* sets the shard's TTL */
 	RETAIN_MINIMUM = 16,	   /* sets the policy of fsm_minimum_retention_ms() */
 	RETAIN_CONSUMER_HOLD = 17, /* sets the policy of fsm_consumer_hold_ms() */
 	RETAIN_EXPIRE = 18,	   /* hides the records before `end` from inboxes, but keeps them */
@@ -143,7 +142,7 @@ struct cmd_policies {
 struct system_cmd {
 	enum system_cmd_type type;
 	uint32_t shards; /* META_INIT: the number of shards */
-	uint32_t level;	 /* FEATURE, META_INIT: the feature level; META_INIT decodes 1 as 0 */
+	uint32_t level;	 /* FEATURE, META_INIT: the feature level */
 	struct cmd_retain retain;
 	struct cmd_node node;
 	const uint8_t *bytes; /* MOVE: the whole command, including its type byte */

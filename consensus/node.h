@@ -68,7 +68,7 @@ struct node_config {
 	struct nodemeta meta;
 	struct recovery_marker recovered; /* marker of an unsafe recovery, or zeros */
 	bool feature_auto;		  /* raise the feature level automatically */
-	uint32_t feature_max; /* caps the supported feature level; 0 selects FEATURE_MAX */
+	uint32_t feature_max;		  /* caps the supported feature level, unless it is 0 */
 };
 
 struct node_env {

@@ -248,7 +248,7 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	buf_u32(msg, s->id);
 	buf_put(msg, request, len);
 	if (type == MSG_PROPOSE && trace_is_active(&call_priv(c)->span))
-		node_trace_wrap(n, msg, &call_priv(c)->span.context);
+		node_trace_wrap(msg, &call_priv(c)->span.context);
 	rv = node_message_send(n, peer);
 	if (!rv)
 		return 0;

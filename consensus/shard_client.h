@@ -18,8 +18,8 @@
 /* A subscription with this `reader` is an observer. It bypasses the policy and receives no records.
  * Instead, it receives an empty datagram after the flags of the key's subscribers have changed, or
  * a command has raised an event for the key (fsm_raise()). These datagrams may be merged, but none
- * is lost while the subscription lasts. It ends with ERR_PERM or ERR_NOT_FOUND below FEATURE_SCALE,
- * and with ERR_FULL if the leader serves half of SUBSCRIPTIONS_MAX. */
+ * is lost while the subscription lasts. It ends with ERR_FULL if the leader serves half of
+ * SUBSCRIPTIONS_MAX. */
 #define SUBSCRIPTION_OBSERVER UINT32_MAX
 
 struct shard_client;

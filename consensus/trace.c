@@ -1,18 +1,17 @@
 /* The envelope that carries a trace context around a peer message. See trace.h. */
 #include "consensus/trace.h"
 #include "base/bytes.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_impl.h"
 
 #include <string.h>
 
 #define ENVELOPE_LEN 25
 
-void node_trace_wrap(const struct node *n, struct buf *message, const struct trace_context *context)
+void node_trace_wrap(struct buf *message, const struct trace_context *context)
 {
 	size_t len = message->len;
 
-	if (!context->span_id || feature_level(n) < FEATURE_TRACING)
+	if (!context->span_id)
 		return;
 	buf_extend(message, ENVELOPE_LEN);
 	memmove(message->data + ENVELOPE_LEN, message->data, len);

@@ -20,9 +20,8 @@
 struct node;
 
 /* Wraps the complete peer message in `message` in an envelope with `context`. Does nothing if the
- * context is not sampled, or if the cluster's feature level is too low. */
-void node_trace_wrap(const struct node *n, struct buf *message,
-		     const struct trace_context *context);
+ * context is not sampled. */
+void node_trace_wrap(struct buf *message, const struct trace_context *context);
 
 /* Returns the context of the peer message that is being handled, which may be unsampled. */
 const struct trace_context *node_trace_received(const struct node *n);

@@ -49,7 +49,7 @@ struct audit_survey {
 	struct shard_batch batch; /* private */
 };
 
-/* Starts a survey, which the caller must later release. The cluster must be at FEATURE_AUDIT. */
+/* Starts a survey, which the caller must later release. */
 void audit_survey_start(struct audit_survey *survey);
 
 /* Cancels the survey if it is running, and frees its results. Accepts a zeroed survey. */

@@ -91,7 +91,7 @@ static int send_to_worker(struct push_sender *sender, struct push_notification *
 	buf_u32(msg, n->badge);
 	buf_u32(msg, n->ttl_s);
 	buf_put(msg, n->endpoint, n->endpoint_len);
-	node_trace_wrap(r->node, msg, &n->trace);
+	node_trace_wrap(msg, &n->trace);
 	if (node_message_send(r->node, peer))
 		return ERR_FULL;
 	n->priv = req = xmalloc(sizeof *req);

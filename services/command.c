@@ -16,7 +16,6 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/proto/message_class.h"
-#include "consensus/cluster/feature.h"
 #include "services/service.h"
 
 /* The registries of this directory repeat the numbers that the consensus layer reserves. */
@@ -67,8 +66,6 @@ int status_http(int st)
 uint32_t cmd_feature_level(unsigned type)
 {
 	switch (type) {
-	case CMD_RETAIN:
-		return FEATURE_RETENTION;
 #define X(NAME, number, level) \
 	case CMD_##NAME:       \
 		return level;

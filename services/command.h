@@ -17,9 +17,6 @@
 #define MAILBOX_RECORDS_MAX 100000 /* unacknowledged records of an account */
 #define DEDUPE_SET_MAX 64	   /* recent sends remembered per lane of a device */
 #define DISK_FULL_RETRY_MS 2000	   /* retry delay for clients after ST_DISK_FULL */
-/* How far a send may advance the shard's Lamport clock while the cluster's feature level is
- * lower than FEATURE_ISOLATION. */
-#define CLOCK_SKEW_MAX (1ull << 32)
 
 enum status {
 #define X(name, num, http, problem, title) name = num,

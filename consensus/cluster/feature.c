@@ -111,9 +111,9 @@ int feature_open(struct node *n, struct err *e)
 	struct feature_gate *f = state_of(n);
 	const struct nodemeta *m = &node_config(n)->meta;
 
-	f->max = node_config(n)->feature_max && node_config(n)->feature_max < FEATURE_MAX ?
-			 node_config(n)->feature_max :
-			 FEATURE_MAX;
+	f->max = FEATURE_MAX + node_env(n)->fsm->extra_levels;
+	if (node_config(n)->feature_max && node_config(n)->feature_max < f->max)
+		f->max = node_config(n)->feature_max;
 	f->level = m->node_id && m->feature_level > 1 ? m->feature_level : 1;
 	f->epoch = m->cluster_epoch ? (uint32_t)m->cluster_epoch : !m->joined;
 	if (f->level > f->max) {

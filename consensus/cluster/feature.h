@@ -1,15 +1,9 @@
 /* The feature level, which makes rolling upgrades safe by limiting the formats and commands
  * that the cluster may use. It only rises, and is stored in the metadata shard and in each
  * node.meta.
- *
- *   1  the original commands
- *   2  retention and the node table
- *   3  the messenger services of services/service.tbl
- *   4  the push and media services
- *   5  isolation between accounts; each batch records the level of its leader
- *   6  the audit log: provable records, signed checkpoints, auditors and consumer groups
- *   7  encrypted push endpoints
- *   8  resharding, quiescent shards and large clusters
+ * Level 1 is the only one so far. A release that changes a format or the effect of a command
+ * increases FEATURE_MAX, and keeps the earlier behaviour for batches of a lower level (fsm.level).
+ * tests/lib/next_version.c is an example, with which the tests perform rolling upgrades.
  *
  * A new cluster starts at the highest level that its nodes support. Later, the leader of the
  * metadata shard raises the level once every node is connected and supports it. A node saves a
@@ -28,16 +22,7 @@
 #include "consensus/transport/net.h"
 
 #define FEATURE_MIN 1u /* the lowest level that this program supports */
-#define FEATURE_NODE_TABLE 2u
-#define FEATURE_RETENTION 2u
-#define FEATURE_ISOLATION 5u
-#define FEATURE_AUDIT 6u
-#define FEATURE_TRACING 7u
-#define FEATURE_PUSH_ENCRYPTION 7u
-#define FEATURE_SCALE 8u
-/* The highest level that this program supports. It is not in any release yet, so its
- * formats may still change between builds. */
-#define FEATURE_MAX 8u
+#define FEATURE_MAX 1u /* the highest one */
 
 struct node;
 struct cursor;

@@ -5,7 +5,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/server/logf.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/disk_monitor.h"
@@ -262,8 +261,7 @@ static void refresh_if_due(struct node_table_cache *cache, uint64_t now_ms)
 {
 	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_NODES };
 
-	if (cache->querying || now_ms < cache->due_ms ||
-	    feature_level(cache->n) < FEATURE_NODE_TABLE)
+	if (cache->querying || now_ms < cache->due_ms)
 		return;
 	cache->querying = true;
 	cache->query = (struct shard_call){ .cb = on_query_done, .arg = cache };
@@ -300,7 +298,7 @@ static void register_bootstrap_nodes(struct node_table_cache *cache)
 	unsigned i;
 
 	if (cache->registering || !s->store || s->faulty || s->role != RAFT_GROUP_LEADER ||
-	    !cache->address[0] || !slot_table_epoch(n) || feature_level(n) < FEATURE_NODE_TABLE)
+	    !cache->address[0] || !slot_table_epoch(n))
 		return;
 	fsm_node_table_epoch(shard_fsm(s), &registered);
 	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)

@@ -1,7 +1,6 @@
 /* Chooses the voters of added shards, spreads the shard count, and starts the new replicas. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/reconcile.h"
 #include "consensus/cluster/shard_table.h"
@@ -266,7 +265,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct shard_table *t = state_of(n);
 
 	(void)now_ms;
-	if (node_is_worker(n) || node_is_stopping(n) || feature_level(n) < FEATURE_SCALE)
+	if (node_is_worker(n) || node_is_stopping(n))
 		return;
 	if (!node_is_halted(n) && node_local_fsm(n, 0))
 		node_extend_shards(n, fsm_shard_count(node_local_fsm(n, 0)));

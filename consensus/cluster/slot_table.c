@@ -35,7 +35,7 @@ uint32_t slot_table_epoch(const struct node *n)
 	return state_of(n)->epoch;
 }
 
-/* Epoch 1 is not announced, because peers may predate FEATURE_SCALE until the first move. */
+/* Epoch 1 is not announced, because a peer without a table requests one by itself. */
 static void announce_epoch(struct node *n, uint64_t peer)
 {
 	if (state_of(n)->epoch < 2 || node_is_worker(n) || !node_peer(n, peer)->connected_ms)

@@ -107,8 +107,7 @@ static void update_membership(struct node *n)
 
 	s->members = unknown ? *node_connected_nodes(n) : feature_other_nodes(n);
 	s->peers = unknown ? NODE_ID_MAX : node_set_count(s->members);
-	/* At a lower feature level, some members may not support TIME_REQUEST. */
-	s->time.needs_majority = s->peers && feature_level(n) >= FEATURE_ISOLATION;
+	s->time.needs_majority = s->peers > 0;
 	if (!s->peers)
 		s->time.confirmed = s->time.has_majority = false;
 }
@@ -136,7 +135,7 @@ static void start_round(struct node *n)
 	s->round.count = !node_is_worker(n); /* a worker's own clock has no vote */
 	s->round.pending = (struct node_set){ 0 };
 	FOREACH_NODE(peer, &s->members) {
-		if (feature_peer_supported(n, peer) < FEATURE_ISOLATION)
+		if (!feature_peer_supported(n, peer)) /* it may have another cluster epoch */
 			continue;
 		msg = node_message_begin(n, MSG_TIME_REQUEST);
 		buf_u64(msg, s->round.started_ms);

@@ -16,7 +16,6 @@
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/install_impl.h"

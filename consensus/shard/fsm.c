@@ -51,8 +51,7 @@ static int apply_meta_init(struct fsm *m, const struct system_cmd *c)
 	put_u32(row + 4, c->shards);
 	for (i = 0; i < SLOT_COUNT; i++)
 		put_u16(row + 8 + 2 * i, (uint16_t)slot_initial_shard(i, c->shards));
-	if (c->level)
-		store_feature_level(m, c->level);
+	store_feature_level(m, c->level);
 	return FSM_OK;
 }
 
@@ -69,20 +68,9 @@ static int decode_system_cmd(const struct fsm_ops *ops, struct system_cmd *c, co
 
 uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t len)
 {
-	if (!cmd_is_system(cmd, len))
-		return len && ops->command_level ? ops->command_level(cmd[0]) : 1;
-	if (cmd[0] == SYSTEM_CMD_SHARD_ADD || cmd[0] == SYSTEM_CMD_INHERIT)
-		return FEATURE_SCALE;
-	/* The node and its successor are varints, whose first byte reveals a high ID. */
-	if (cmd[0] == SYSTEM_CMD_NODE_SET)
-		return len > 4 && (cmd[2] > NODE_ID_BASE_MAX || cmd[4] > NODE_ID_BASE_MAX) ?
-			       FEATURE_SCALE :
-			       FEATURE_NODE_TABLE;
-	if (cmd[0] == SYSTEM_CMD_MOVE)
-		return FEATURE_SCALE;
-	if (cmd[0] != SYSTEM_CMD_RETAIN)
+	if (!len || !ops->command_level || cmd_is_system(cmd, len))
 		return 1;
-	return len > 1 && cmd[1] >= RETAIN_MINIMUM ? FEATURE_AUDIT : FEATURE_RETENTION;
+	return ops->command_level(cmd[0]);
 }
 
 bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_max,
@@ -232,45 +220,31 @@ void batch_header_encode(struct buf *out, const struct batch_header *h)
 	unsigned i;
 
 	buf_u8(out, RAFT_GROUP_COMMAND);
-	if (h->level >= FEATURE_ISOLATION) {
-		buf_u64(out, time_ms | (uint64_t)h->level << BATCH_TIME_BITS);
-		buf_varint(out, time_ms > h->expiry_ms ? time_ms - h->expiry_ms : 0);
-		buf_varint(out, h->lamport_ceiling);
-	} else {
-		buf_u64(out, time_ms);
-	}
+	buf_varint(out, h->level);
+	buf_varint(out, time_ms);
+	buf_varint(out, time_ms > h->expiry_ms ? time_ms - h->expiry_ms : 0);
+	buf_varint(out, h->lamport_ceiling);
 	buf_varint(out, h->count);
-	for (i = 0; h->level >= FEATURE_ISOLATION && i < FSM_SETTINGS; i++)
+	for (i = 0; i < FSM_SETTINGS; i++)
 		buf_varint(out, h->settings.value[i]);
 }
 
 void batch_header_decode(struct batch_header *h, struct cursor *in)
 {
-	uint64_t word, count, lag_ms = 0;
-	unsigned i;
-
 	cursor_u8(in); /* the type byte */
-	word = cursor_u64(in);
-	*h = (struct batch_header){ .time_ms = word & BATCH_TIME_MAX,
-				    .level = (uint32_t)(word >> BATCH_TIME_BITS) };
-	if (h->level >= FEATURE_ISOLATION) {
-		lag_ms = cursor_varint(in);
-		h->lamport_ceiling = cursor_varint(in);
-	}
-	count = cursor_varint(in);
-	for (i = 0; h->level >= FEATURE_ISOLATION && i < FSM_SETTINGS; i++)
+	h->level = (uint32_t)cursor_varint_max(in, FEATURE_LEVEL_MAX);
+	h->time_ms = cursor_varint_max(in, BATCH_TIME_MAX);
+	h->expiry_ms = h->time_ms - cursor_varint_max(in, h->time_ms);
+	h->lamport_ceiling = cursor_varint_max(in, LAMPORT_CEILING_MAX);
+	h->count = (unsigned)cursor_varint_max(in, BATCH_COMMANDS_MAX);
+	for (unsigned i = 0; i < FSM_SETTINGS; i++)
 		h->settings.value[i] = cursor_varint(in);
-	in->bad |= count > BATCH_COMMANDS_MAX || lag_ms > h->time_ms ||
-		   h->lamport_ceiling > LAMPORT_CEILING_MAX;
-	h->expiry_ms = h->time_ms - lag_ms;
-	h->count = (unsigned)count;
+	in->bad |= !h->level;
 }
 
 uint64_t fsm_checked_deadline(const struct fsm *m, uint64_t stored_ms, uint64_t horizon_ms)
 {
-	bool too_far = stored_ms > m->time_ms + horizon_ms + CLOCK_STEP_MS;
-
-	return too_far && m->level >= FEATURE_ISOLATION ? 0 : stored_ms;
+	return stored_ms > m->time_ms + horizon_ms + CLOCK_STEP_MS ? 0 : stored_ms;
 }
 
 /* Small differences between leaders do not move a shard's time backward. The correction of
@@ -283,7 +257,7 @@ static void set_batch_time(struct fsm *m, const struct batch_header *h)
 	last_ms = fsm_checked_deadline(m, store_meta(m->store)->last_time_ms, 0);
 	if (m->time_ms < last_ms)
 		m->time_ms = last_ms;
-	m->expiry_ms = m->level >= FEATURE_ISOLATION ? h->expiry_ms : m->time_ms;
+	m->expiry_ms = h->expiry_ms;
 }
 
 int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
@@ -311,8 +285,7 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 	if (in.bad || (m->ops->validate_settings && !m->ops->validate_settings(&h.settings)))
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: invalid header",
 			       (unsigned long long)e->index);
-	if (m->level >= FEATURE_AUDIT)
-		store_make_provable(m->store);
+	store_make_provable(m->store);
 	for (i = 0; i < h.count; i++) {
 		const uint8_t *nonce = cursor_bytes(&in, 16), *p;
 		size_t len;

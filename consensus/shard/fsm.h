@@ -9,10 +9,9 @@
  * random numbers, local configuration or hash table order. The leader therefore puts the time,
  * its settings and random bytes into each entry. An entry holds a batch of commands:
  *
- *   entry type u8, time u56 (Unix ms), feature level u8
- *   from feature level 5: time minus expiry time varint, Lamport ceiling varint
- *   number of commands varint
- *   from feature level 5: FSM_SETTINGS varints
+ *   entry type u8
+ *   varints: feature level, time (Unix ms), time minus expiry time, Lamport ceiling,
+ *            number of commands, FSM_SETTINGS settings
  *   per command: nonce 16, length varint, command
  *
  * The level selects the rules by which the batch is applied. Replaying an old journal, or
@@ -28,8 +27,7 @@
 #include "log/segment/scan.h"
 #include "log/store/store.h"
 
-#define BATCH_TIME_BITS 56
-#define BATCH_TIME_MAX ((1ull << BATCH_TIME_BITS) - 1)
+#define BATCH_TIME_MAX ((1ull << 56) - 1)
 #define BATCH_COMMANDS_MAX 1024 /* commands in a batch */
 #define COMMAND_RECORDS_MAX 8	/* default of command_cost.records */
 #define FSM_RECORDS_MAX (COMMAND_RECORDS_MAX * BATCH_COMMANDS_MAX) /* records per batch */
@@ -177,6 +175,8 @@ struct fsm_ops {
 	const struct fsm_retention_ops *retention;
 	/* If NULL, slots cannot be moved (consensus/reshard/slot_fsm.h). */
 	const struct fsm_move_ops *move;
+	/* The number of feature levels above FEATURE_MAX that the application defines. */
+	uint32_t extra_levels;
 };
 
 /* Functions for the application's callbacks. */
@@ -208,16 +208,16 @@ uint64_t fsm_trim_count(struct fsm *m);
 /* Functions for the code that drives the state machine. */
 
 struct batch_header {
-	uint64_t time_ms;	      /* the leader's clock_wall_ms() */
-	uint64_t expiry_ms;	      /* its clock_expiry_ms(), for irreversible decisions */
-	uint64_t lamport_ceiling;     /* highest Lamport timestamp that a client may claim */
-	struct fsm_settings settings; /* zeros if the batch predates FEATURE_ISOLATION */
-	uint32_t level;		      /* feature level; 0 if it predates FEATURE_ISOLATION */
-	unsigned count;		      /* number of commands */
+	uint64_t time_ms;	  /* the leader's clock_wall_ms() */
+	uint64_t expiry_ms;	  /* its clock_expiry_ms(), for irreversible decisions */
+	uint64_t lamport_ceiling; /* highest Lamport timestamp that a client may claim */
+	struct fsm_settings settings;
+	uint32_t level; /* feature level, at least 1 */
+	unsigned count; /* number of commands */
 };
 
-/* Appends a batch header to `out`, in the format of feature level h->level. time_ms is
- * clamped to BATCH_TIME_MAX, and expiry_ms to time_ms. */
+/* Appends a batch header to `out`. time_ms is clamped to BATCH_TIME_MAX, and
+ * expiry_ms to time_ms. */
 void batch_header_encode(struct buf *out, const struct batch_header *h);
 /* Reads a batch header, including its type byte. Sets in->bad if it is malformed. */
 void batch_header_decode(struct batch_header *h, struct cursor *in);

@@ -3,7 +3,6 @@
 #include "consensus/shard/quiescence.h"
 #include "base/alloc.h"
 #include "base/minmax.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_core.h"
 
 #include <stdlib.h>
@@ -53,8 +52,7 @@ void quiescence_try(struct shard *s)
 	bool failed = false;
 	struct buf *msg;
 
-	if (feature_level(s->node) < FEATURE_SCALE || s->open_batch.n ||
-	    !raft_group_quiesce_leader(s->group))
+	if (s->open_batch.n || !raft_group_quiesce_leader(s->group))
 		return;
 	raft_group_info(s->group, &info);
 	msg = node_message_begin(s->node, MSG_QUIESCE);

@@ -7,7 +7,6 @@
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/disk_monitor.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
@@ -655,8 +654,7 @@ static void scan_next_shard(struct node *n, uint64_t now_ms)
 	struct retention *rn = retention_of(n);
 	uint32_t k;
 
-	if (!rn->cfg.enabled || !node_env(n)->fsm->retention ||
-	    feature_level(n) < FEATURE_RETENTION || node_is_stopping(n) ||
+	if (!rn->cfg.enabled || !node_env(n)->fsm->retention || node_is_stopping(n) ||
 	    disk_monitor_level(n) >= PRESSURE_READONLY)
 		return;
 	for (k = 0; k < node_shard_count(n) && k < NODE_SHARDS_PER_TICK; k++) {

@@ -14,7 +14,7 @@ enum policy_row {
 	POLICY_ROW = 32,
 };
 
-/* The policies of FEATURE_AUDIT each have their own row, which holds a u64 in milliseconds. */
+/* These policies each have their own row, which holds a u64 in milliseconds. */
 #define MINIMUM_ROW "minimum"
 #define CONSUMER_HOLD_ROW "consumer-hold"
 #define CONSUMER_HOLD_DEFAULT_MS (7 * 86400 * 1000ull)

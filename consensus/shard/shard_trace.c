@@ -97,9 +97,8 @@ static void announce_entry(struct shard *s, const struct unsynced_entry *entry)
 	buf_u32(message, s->id);
 	buf_u64(message, entry->term);
 	buf_u64(message, entry->index);
-	node_trace_wrap(s->node, message, &entry->commit);
-	/* Without an envelope, the feature level is too low for this message as well. */
-	for (unsigned i = 0; i < conf->n && message->data[0] == MSG_TRACED; i++)
+	node_trace_wrap(message, &entry->commit);
+	for (unsigned i = 0; i < conf->n; i++)
 		if (node_can_send(s->node, conf->members[i].id))
 			node_message_send(s->node, conf->members[i].id);
 }

@@ -8,7 +8,6 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/server/logf.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 #include "consensus/node_loop.h"
@@ -203,8 +202,6 @@ static void stream_end(struct stream *st, int status)
 
 static int admit_observer(struct node *n)
 {
-	if (feature_level(n) < FEATURE_SCALE)
-		return ERR_PERM;
 	return server_of(n)->remote.len < SUBSCRIPTIONS_MAX / 2 ? 0 : ERR_FULL;
 }
 
@@ -348,7 +345,7 @@ static bool on_record(void *arg, const struct record *record)
 	record_put_wire(page, record);
 	if (!trace->span_id)
 		return true;
-	node_trace_wrap(n, page, trace);
+	node_trace_wrap(page, trace);
 	return false;
 }
 

@@ -13,8 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define DATAGRAM_FEATURE_LEVEL 3 /* older nodes reject datagrams and flags */
-
 struct subscription_client {
 	struct node *node;
 	struct map by_id;     /* ID -> struct shard_subscription that a peer serves */
@@ -219,7 +217,7 @@ void shard_client_set_flags(struct shard_client *client, struct shard_subscripti
 		relay_set_flags(shard_client_relay(client), sub, flags);
 	} else if (state->stream) {
 		stream_set_flags(state->stream, flags);
-	} else if (state->peer && shard_client_feature_level(client) >= DATAGRAM_FEATURE_LEVEL) {
+	} else if (state->peer) {
 		buf_u8(begin_message(shard_client_node(client), MSG_SUB_FLAGS, state), flags);
 		node_message_send(shard_client_node(client), state->peer);
 	}
@@ -242,8 +240,7 @@ void shard_client_send_datagram(struct shard_client *client, uint32_t shard, con
 		return;
 	}
 	peer = leader_cache_route(n, node_shard(n, shard));
-	if (!peer || shard_client_feature_level(client) < DATAGRAM_FEATURE_LEVEL ||
-	    subscription_peer_congested(n, peer))
+	if (!peer || subscription_peer_congested(n, peer))
 		return;
 	message = node_message_begin(n, MSG_DATAGRAM);
 	buf_u32(message, shard);

@@ -109,8 +109,6 @@ const struct buf *admin_denied_names(const struct admin_req *r);
 
 /* Records the request as r->command->kind requires, and then runs its handler. */
 void operator_log_run(struct admin_req *r);
-/* Records a request that began at a feature level without records, and has raised that level. */
-void operator_log_afterwards(struct admin_req *r);
 /* Records that a recorded request has failed with the given error name. */
 void operator_log_failure(struct admin_req *r, const char *error);
 void operator_log_release(struct admin_req *r);
@@ -158,8 +156,6 @@ void admin_consumer_delete(struct admin_req *r);
 /* feature.c */
 void admin_feature(struct admin_req *r);
 void admin_feature_raise(struct admin_req *r);
-/* Requires the cluster's feature level to be at least `level`. `what` names the feature. */
-bool admin_require_level(struct admin_req *r, uint32_t level, const char *what);
 
 /* reshard.c */
 void admin_slots(struct admin_req *r);

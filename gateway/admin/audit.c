@@ -1,6 +1,5 @@
 /* Admin commands for the signed message log: its state, its public keys, and key rotation. */
 #include "base/alloc.h"
-#include "consensus/cluster/feature.h"
 #include "gateway/admin/admin_impl.h"
 #include "gateway/audit_survey.h"
 
@@ -17,8 +16,6 @@ static void start_survey(struct admin_req *r, enum audit_survey_kind kind,
 {
 	struct audit_survey *s;
 
-	if (!admin_require_level(r, FEATURE_AUDIT, "the signed message log"))
-		return;
 	s = r->state = xmalloc(sizeof *s);
 	r->cleanup = free_survey;
 	*s = (struct audit_survey){ .router = r->env->router,

@@ -1,7 +1,6 @@
 /* Admin commands that grant, revoke and list auditor credentials (services/audit/auditors.h). */
 #include "base/assert.h"
 #include "base/codec/hex.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 #include "services/audit/auditors.h"
@@ -14,8 +13,6 @@ static bool require_name(struct admin_req *r, struct auditor_credential *credent
 {
 	const json_t *name = json_object_get(r->in, "name");
 
-	if (!admin_require_level(r, FEATURE_AUDIT, "auditing"))
-		return false;
 	if (!auditor_name_valid(json_string_value(name), json_string_length(name))) {
 		admin_fail(r, "bad-request",
 			   "\"name\" must be 1 to %d letters, digits or characters of \"-_.@\"",
@@ -160,8 +157,6 @@ void admin_auditor_list(struct admin_req *r)
 {
 	struct router_call *c;
 
-	if (!admin_require_level(r, FEATURE_AUDIT, "auditing"))
-		return;
 	c = admin_new_call(r, on_listed);
 	if (!c)
 		return;

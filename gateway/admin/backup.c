@@ -84,19 +84,11 @@ static void on_read_index(struct router_call *c, int err, const struct result *r
 
 void admin_backup_index(struct admin_req *r)
 {
-	struct node_feature_info fi;
 	struct router_call *c;
 	uint32_t shard;
 
-	node_feature_info(r->env->node, &fi);
 	if (!require_shard(r, &shard))
 		return;
-	if (fi.level < 2) {
-		admin_fail(r, "feature-level",
-			   "cannot back up: the cluster needs feature level 2 (see "
-			   "quipuctl feature status)");
-		return;
-	}
 	c = admin_new_call(r, on_read_index);
 	if (!c)
 		return;

@@ -1,7 +1,6 @@
 /* Admin commands that list, seek, pause, resume and delete the consumers of the log. A group is
  * named AUDITOR/GROUP, and a built-in consumer has a name without a slash. */
 #include "base/alloc.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/subsystem.h"
 #include "gateway/admin/admin_impl.h"
 #include "gateway/consumer_change.h"
@@ -74,8 +73,6 @@ static struct job *new_job(struct admin_req *r, bool needs_name)
 	const json_t *name = json_object_get(r->in, "consumer");
 	struct job *job;
 
-	if (!admin_require_level(r, FEATURE_AUDIT, "managing consumers"))
-		return NULL;
 	job = xcalloc(1, sizeof *job + SHARDS_MAX * sizeof *job->offsets);
 	job->r = r;
 	job->name = json_string_value(name);

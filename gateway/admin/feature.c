@@ -1,24 +1,11 @@
 /* Admin commands that show and raise the feature level: the cluster-wide version that enables
  * new formats once all nodes support them (consensus/cluster/feature.h). */
 #include "base/assert.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 
 #include <inttypes.h>
 #include <string.h>
-
-bool admin_require_level(struct admin_req *r, uint32_t level, const char *what)
-{
-	uint32_t active = feature_level(r->env->node);
-
-	if (active < level)
-		admin_fail(r, "feature-level",
-			   "the cluster is at feature level %u, but %s needs level %u (see "
-			   "quipuctl feature status)",
-			   active, what, level);
-	return active >= level;
-}
 
 void admin_feature(struct admin_req *r)
 {
@@ -61,8 +48,6 @@ static void on_level_raised(struct router_call *c, int err, const struct result 
 		admin_fail_status(r, res->status);
 		return;
 	}
-	if (level >= FEATURE_AUDIT)
-		operator_log_afterwards(r);
 	admin_ok(r, json_pack("{s:I}", "level", (json_int_t)level));
 }
 

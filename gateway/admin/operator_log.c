@@ -7,8 +7,6 @@
 #include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/server/logf.h"
-#include "consensus/cluster/feature.h"
-#include "consensus/cluster/slot_table.h"
 #include "gateway/admin/admin_impl.h"
 #include "services/audit/auditors.h"
 
@@ -61,13 +59,6 @@ static json_t *action_payload(const struct admin_req *r)
 }
 
 /* ---- Appending --------------------------------------------------------------------------- */
-
-/* A node that has not learned the feature level yet must not skip the record. */
-static bool cluster_has_operator_log(const struct admin_env *env)
-{
-	return feature_level(env->node) >= FEATURE_AUDIT ||
-	       (!slot_table_epoch(env->node) && feature_supported(env->node) >= FEATURE_AUDIT);
-}
 
 static void log_missing_record(const char *action, const char *reason)
 {
@@ -189,7 +180,7 @@ void operator_log_run(struct admin_req *r)
 	const struct admin_command *command = r->command;
 	int rv;
 
-	if (command->kind == ADMIN_READ || !cluster_has_operator_log(r->env) ||
+	if (command->kind == ADMIN_READ ||
 	    (command->read_flag && json_is_true(json_object_get(r->in, command->read_flag)))) {
 		command->run(r);
 		return;
@@ -209,14 +200,6 @@ void operator_log_run(struct admin_req *r)
 		if (command->kind == ADMIN_REPAIR)
 			uv_timer_start(&r->action->timer, on_repair_overdue, REPAIR_WAIT_MS, 0);
 	}
-}
-
-void operator_log_afterwards(struct admin_req *r)
-{
-	if (r->action)
-		return;
-	begin_action(r);
-	append_in_background(r->env, r->command->name, action_payload(r));
 }
 
 void operator_log_failure(struct admin_req *r, const char *error)
@@ -247,7 +230,7 @@ void admin_record_token_keys(const struct admin_env *env, const struct token_key
 	json_t *before = key_ids_json(gateway_token_keys(env->gateway)),
 	       *after = key_ids_json(keys);
 
-	if (!json_equal(before, after) && cluster_has_operator_log(env)) {
+	if (!json_equal(before, after)) {
 		json_t *o = new_payload(env, "token-keys", "quipud");
 
 		json_object_set_new(o, "arguments",

@@ -5,7 +5,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
 #include "consensus/cluster/leader_balancer.h"
@@ -94,14 +93,6 @@ void admin_poll_replicas(struct admin_req *r, void (*then)(struct admin_req *r))
 	r->state = pending;
 	r->cleanup = cancel_poll;
 	replica_poll_start(r->env->node, &pending->poll);
-}
-
-/* Reads a node ID that the cluster's feature level supports, or fails the request. */
-static bool require_node_id(struct admin_req *r, const char *field, uint64_t min, uint64_t *id)
-{
-	return admin_require_uint(r, field, min, NODE_ID_MAX, id) &&
-	       (*id <= NODE_ID_BASE_MAX ||
-		admin_require_level(r, FEATURE_SCALE, "a node ID above 63"));
 }
 
 /* ---- node-list --------------------------------------------------------------------------- */
@@ -281,7 +272,8 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum
 		return false;
 	}
 	n = row->successor;
-	if (json_object_get(r->in, "successor") && !require_node_id(r, "successor", 0, &n))
+	if (json_object_get(r->in, "successor") &&
+	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &n))
 		return false;
 	row->successor = row->state == NODE_STATE_LEAVING || row->state == NODE_STATE_GONE ?
 				 (uint16_t)n :
@@ -402,7 +394,7 @@ void admin_node_set(struct admin_req *r)
 	const char *state = json_string_value(json_object_get(r->in, "state"));
 	uint64_t id;
 
-	if (!require_node_id(r, "id", 1, &id))
+	if (!admin_require_uint(r, "id", 1, NODE_ID_MAX, &id))
 		return;
 	if (state && strcmp(state, "none") == 0)
 		admin_poll_replicas(r, remove_node_if_empty);
@@ -506,7 +498,7 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 
 	if (!json_object_get(r->in, "id"))
 		return true;
-	if (!require_node_id(r, "id", 1, &id))
+	if (!admin_require_uint(r, "id", 1, NODE_ID_MAX, &id))
 		return false;
 	row = &t->rows[id];
 	row->id = (uint16_t)id;
@@ -518,7 +510,8 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 		admin_fail(r, "bad-request", "\"state\" must be a node state, such as \"active\"");
 		return false;
 	}
-	if (json_object_get(r->in, "successor") && !require_node_id(r, "successor", 0, &successor))
+	if (json_object_get(r->in, "successor") &&
+	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &successor))
 		return false;
 	if (successor && (successor == id || t->rows[successor].state != NODE_STATE_ACTIVE)) {
 		admin_fail(r, "bad-request",

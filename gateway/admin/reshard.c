@@ -7,7 +7,6 @@
  *
  * Each of them can be repeated safely after an unknown outcome. */
 #include "base/assert.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/shard_table.h"
 #include "consensus/cluster/slot_table.h"
@@ -35,10 +34,10 @@ static bool is_dry_run(const struct admin_req *r)
 	return json_is_true(json_object_get(r->in, "dry_run"));
 }
 
-static bool require_resharding(struct admin_req *r)
+static bool require_slot_table(struct admin_req *r)
 {
 	if (slot_table_epoch(r->env->node))
-		return admin_require_level(r, FEATURE_SCALE, "resharding");
+		return true;
 	admin_fail(r, "unavailable", "this node has not loaded the slot table yet");
 	return false;
 }
@@ -150,7 +149,7 @@ static void on_listing(struct router_call *c, int err, const struct result *res)
 
 void admin_slots(struct admin_req *r)
 {
-	if (require_resharding(r))
+	if (require_slot_table(r))
 		query_shard(r, 0, QUERY_MOVES, on_listing);
 }
 
@@ -217,7 +216,7 @@ static void on_count_known(struct router_call *c, int err, const struct result *
 
 void admin_shard_add(struct admin_req *r)
 {
-	if (require_resharding(r))
+	if (require_slot_table(r))
 		query_shard(r, 0, QUERY_MOVES, on_count_known);
 }
 
@@ -334,7 +333,7 @@ void admin_slots_move(struct admin_req *r)
 {
 	uint64_t first, unused;
 
-	if (require_resharding(r) && admin_require_uint(r, "source", 0, SHARDS_MAX - 1, &unused) &&
+	if (require_slot_table(r) && admin_require_uint(r, "source", 0, SHARDS_MAX - 1, &unused) &&
 	    admin_require_uint(r, "target", 0, SHARDS_MAX - 1, &unused) &&
 	    admin_require_uint(r, "first", 0, SLOT_COUNT - 1, &first) &&
 	    admin_require_uint(r, "last", first, SLOT_COUNT - 1, &unused) &&
@@ -347,7 +346,7 @@ void admin_slots_cancel(struct admin_req *r)
 	struct buf cmd = BUF_INIT;
 	uint64_t id;
 
-	if (!require_resharding(r) || !admin_require_uint(r, "id", 1, U53_MAX, &id))
+	if (!require_slot_table(r) || !admin_require_uint(r, "id", 1, U53_MAX, &id))
 		return;
 	move_encode_cancel(&cmd, id);
 	propose(r, &cmd, on_queue_changed);

@@ -1,15 +1,13 @@
 /* Admin commands for retention: status, policies, audit holds and account erasure.
  * An audit hold suspends the deletion of an account's records. */
 #include "base/assert.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "gateway/admin/admin_impl.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-/* Fails the request if retention is disabled, because the change would have no effect, or if
- * the feature level is too low, because older nodes could not apply the command. */
+/* Fails the request if retention is disabled, because the change would have no effect. */
 static bool require_retention(struct admin_req *r)
 {
 	struct node_retention_info ri;
@@ -18,7 +16,7 @@ static bool require_retention(struct admin_req *r)
 	if (!ri.enabled)
 		admin_fail(r, "not-enabled",
 			   "retention is disabled: set retain.enabled on all nodes first");
-	return ri.enabled && admin_require_level(r, FEATURE_RETENTION, "retention");
+	return ri.enabled;
 }
 
 void admin_retention(struct admin_req *r)
@@ -146,8 +144,7 @@ static void set_audit_policy(struct admin_req *r, unsigned op)
 {
 	uint64_t seconds;
 
-	if (admin_require_level(r, FEATURE_AUDIT, "this retention policy") &&
-	    admin_require_uint(r, "seconds", 0, RETAIN_KEEP_MAX_S, &seconds))
+	if (admin_require_uint(r, "seconds", 0, RETAIN_KEEP_MAX_S, &seconds))
 		set_next_shard_policy(r, op);
 }
 

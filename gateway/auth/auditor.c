@@ -2,7 +2,6 @@
 #include "base/alloc.h"
 #include "base/server/conf.h"
 #include "base/server/metric.h"
-#include "consensus/cluster/feature.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/router.h"
 
@@ -126,9 +125,7 @@ void auditor_gate_tick(struct auditor_gate *gate)
 	gate->prefetch = false;
 	while ((link = list_pop(&gate->queued)))
 		list_append(&gate->covered, link);
-	/* At a lower level, a leader with older software could not decode the query. */
-	if (shard_client_feature_level(gate->router->shards) >= FEATURE_AUDIT)
-		gate->query = router_alloc(gate->router);
+	gate->query = router_alloc(gate->router);
 	if (!gate->query) {
 		complete_checks(gate, false);
 		return;

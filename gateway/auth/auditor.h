@@ -46,8 +46,7 @@ enum auditor_verdict {
 	AUDITOR_ALLOWED = 0,
 	/* The credential is unknown, wrong, revoked or expired, or predates a restore. */
 	AUDITOR_DENIED = 2,
-	/* Shard 0 did not respond within the router's timeout, or the feature level is below
-	 * FEATURE_AUDIT. The client should retry. */
+	/* Shard 0 did not respond within the router's timeout. The client should retry. */
 	AUDITOR_UNAVAILABLE = 3,
 };
 

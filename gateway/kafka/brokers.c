@@ -1,7 +1,6 @@
 /* Maps nodes to Kafka brokers, and shards to the leaders of partitions. */
 #include "gateway/kafka/brokers.h"
 #include "base/alloc.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/leader_cache.h"
 #include "consensus/subsystem.h"
 #include "consensus/transport/message_type.h"
@@ -42,7 +41,6 @@ static void on_response(void *arg, uint64_t peer, struct cursor *body)
 	memcpy(b->nodes[peer].host, host, len);
 }
 
-/* Older versions would log the request as invalid, so it waits for the peer's feature level. */
 static void request_addresses(void *arg, uint64_t now_ms)
 {
 	struct kafka_brokers *b = arg;
@@ -51,7 +49,7 @@ static void request_addresses(void *arg, uint64_t now_ms)
 	if (!b->nodes[node_id(b->node)].port)
 		return;
 	for (uint64_t peer = 1; peer < NODE_ID_LIMIT; peer++) {
-		if (b->nodes[peer].id || feature_peer_supported(b->node, peer) < FEATURE_AUDIT)
+		if (b->nodes[peer].id || !node_can_send(b->node, peer))
 			continue;
 		node_message_begin(b->node, MSG_KAFKA_ADDRESS_REQUEST);
 		node_message_send(b->node, peer);

@@ -7,7 +7,6 @@
  * A loaded group is renewed in the home shard, which tells operators the number of members, and
  * less often in all shards, so that the offsets of idle partitions do not expire. */
 #include "base/alloc.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/subsystem.h"
 #include "gateway/kafka/group_impl.h"
 
@@ -140,8 +139,7 @@ static enum kafka_error resolve_name(const struct kafka_request *r, struct kafka
 		return KAFKA_GROUP_AUTHORIZATION_FAILED;
 	if (!consumer_id_set(id, r->principal, name.p, name.len))
 		return KAFKA_INVALID_GROUP_ID;
-	return feature_level(r->env->node) < FEATURE_AUDIT ? KAFKA_COORDINATOR_NOT_AVAILABLE :
-							     KAFKA_NONE;
+	return KAFKA_NONE;
 }
 
 enum kafka_error group_find(struct kafka_request *r, struct kafka_str name, struct consumer_id *id,

@@ -2,7 +2,6 @@
  * both send a request to every shard that they name. They read their list of partitions twice:
  * first to decode it, and later to respond in the same order. */
 #include "base/alloc.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node.h"
 #include "gateway/kafka/group_impl.h"
 
@@ -391,7 +390,6 @@ void kafka_offset_fetch(struct kafka_request *r)
 {
 	static const struct shard_batch_ops count_ops = { prepare_count, on_count_result,
 							  on_count_done };
-	bool can_grow = feature_level(r->env->node) >= FEATURE_SCALE;
 	struct kafka_str name = kafka_get_string(&r->in);
 	struct offsets_request *o = decode_topics(r);
 	struct kafka_group *group;
@@ -399,5 +397,5 @@ void kafka_offset_fetch(struct kafka_request *r)
 	if (!o)
 		return;
 	o->error = group_find(r, name, &o->id, &group);
-	start_request(o, o->unknown_shard && can_grow ? &count_ops : &fetch_ops);
+	start_request(o, o->unknown_shard ? &count_ops : &fetch_ops);
 }

@@ -9,7 +9,6 @@
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
-#include "consensus/cluster/feature.h"
 #include "gateway/rest/audit.h"
 #include "gateway/rest/routes.h"
 
@@ -44,16 +43,6 @@ bool rest_audit_limit_survey(struct http_req *r)
 						shards * SURVEY_MS_PER_SHARD };
 
 	return reader->queue || limit_anonymous(r, &per_address, &per_gateway);
-}
-
-bool rest_audit_is_available(struct http_req *r)
-{
-	if (shard_client_feature_level(r->env->router->shards) >= FEATURE_AUDIT)
-		return true;
-	r->retry_s = 1;
-	http_problem(r, 503, "unavailable", "The shard or a required service is unavailable",
-		     "the signed message log requires feature level 6");
-	return false;
 }
 
 void rest_audit_query(struct http_req *r, uint32_t shard, const struct audit_request *request,
@@ -238,8 +227,6 @@ void rest_admit_auditor(struct http_req *r)
 			     "the request needs an auditor credential, with Basic authentication");
 		return;
 	}
-	if (!rest_audit_is_available(r))
-		return;
 	r->data = xcalloc(1, sizeof(struct audit_reader));
 	r->cleanup = free_reader;
 	if (has_credential)

@@ -21,7 +21,6 @@
 #include "services/chat/group.h"
 #include "services/account/contact.h"
 #include "services/keys/keys.h"
-#include "consensus/cluster/feature.h"
 #include "gateway/deliver.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
@@ -215,7 +214,7 @@ static void on_read_authorized(struct router_call *c, int err, const struct resu
 	chat_query(&c->query, q->kind, r->account, r->claims.account);
 	c->query.from = r->from;
 	c->query.limit = r->limit;
-	if (r->to && shard_client_feature_level(r->env->router->shards) >= FEATURE_SCALE)
+	if (r->to)
 		chat_query_set_lamport(&c->query, r->to);
 	router_query(r->env->router, c);
 }

@@ -552,7 +552,7 @@ static void on_upload_loaded(struct router_call *c, int err, const struct result
 		res = &removed;
 	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->records_len != MEDIA_ROW) { /* the shard's leader runs an older version */
+	if (res->records_len != MEDIA_ROW) {
 		http_problem_call(r, ERR_UNAVAILABLE);
 		return;
 	}

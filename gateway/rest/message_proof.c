@@ -144,7 +144,7 @@ static void get_proof(struct http_req *r)
 		return;
 	}
 	r->index = (uint32_t)shard;
-	if (rest_audit_is_available(r) && rest_limit(r, &limit, device, sizeof device))
+	if (rest_limit(r, &limit, device, sizeof device))
 		rest_check_device(r, on_device_checked);
 }
 

@@ -10,7 +10,6 @@
  * device, or when the provider reports that it has expired. The API never returns a push token. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
-#include "consensus/cluster/feature.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 #include "push/provider/address_key.h"
@@ -59,16 +58,12 @@ static void register_endpoint(struct http_req *r, const struct push_endpoint *p)
 	const struct push_address_keys *keys = push_address_keys(r->state);
 	struct buf b = BUF_INIT;
 
-	if (shard_client_feature_level(r->env->router->shards) < FEATURE_PUSH_ENCRYPTION) {
-		push_endpoint_encode(&b, p); /* older nodes cannot decrypt */
-	} else if (keys->n) {
-		push_endpoint_encrypt(&b, keys, p, r->claims.account, r->claims.device,
-				      r->env->io->rand);
-	} else {
+	if (!keys->n) {
 		http_problem(r, 409, "no-carrier", "Push notifications are not available",
 			     "cannot encrypt the endpoint: the server has no push.address_key");
 		return;
 	}
+	push_endpoint_encrypt(&b, keys, p, r->claims.account, r->claims.device, r->env->io->rand);
 	AN(b.len && b.len <= PUSH_CMD_ENDPOINT_MAX);
 	store_endpoint(r, b.data, b.len);
 	buf_release(&b);

@@ -14,7 +14,6 @@
 #include "base/bytes.h"
 #include "base/proto/signed_request.h"
 #include "services/account/auth.h"
-#include "consensus/cluster/feature.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 
@@ -74,12 +73,6 @@ static void advance_counter(struct http_req *r, uint64_t counter)
 		return;
 	/* Skip the write rate limit, because a stolen token can exhaust it. */
 	r->write_admitted = true;
-	/* Older replicas cannot apply AUTH_SIGNED. Until the upgrade is complete, only the
-	 * expiry of the challenge limits replay. */
-	if (shard_client_feature_level(r->env->router->shards) < FEATURE_ISOLATION) {
-		r->route->handle(r);
-		return;
-	}
 	auth_encode(&b, &a);
 	rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b, on_counter_advanced);
 	buf_release(&b);

@@ -70,7 +70,7 @@ enum auth_op {
 	/* Makes the number `tag` of account n discoverable if m is 1, or hides it if m is 0. */
 	AUTH_SET_DISCOVERABLE = 14,
 	/* Increments the device's signed-request counter if it equals n. m is a random nonzero
-	 * ID that retries repeat. Requires FEATURE_ISOLATION. */
+	 * ID that retries repeat. */
 	AUTH_SIGNED = 15,
 	AUTH_OPS = 16,
 };

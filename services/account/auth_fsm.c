@@ -14,7 +14,6 @@
 #include "services/account/auth_impl.h"
 #include "base/assert.h"
 #include "services/chat/group.h"
-#include "consensus/cluster/feature.h"
 #include "services/keys/keys_impl.h"
 
 #define DAY_MS 86400000ull
@@ -71,31 +70,16 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 
 	row_del(m->store, T_REGISTRATION, &key, 8);
 	row_del(m->store, T_DISCOVERY_LIMIT, &key, 8);
-	if (m->level >= FEATURE_ISOLATION)
-		row_del(m->store, T_INBOX_START, &key, 8);
+	row_del(m->store, T_INBOX_START, &key, 8);
 }
 
-/* Identifies the inbox records that precede the latest registration, and so may belong to a
- * previous owner of the phone number. They are numbered up to *last_n and are older than the
- * returned Unix time in ms. */
-uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *last_n)
+uint64_t auth_previous_owner_end(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
 	const uint8_t *row = row_get(m->store, T_INBOX_START, &key, 8, &len);
 
-	if (row) {
-		*last_n = get_u64(row);
-		return UINT64_MAX;
-	}
-	/* Older registrations recorded only a time, which may be wrong. It must never hide
-	 * an unacknowledged record, so stop at A_FLOOR, up to which all records are acknowledged
-	 * or deleted. */
-	row = account_get_row(m, account);
-	*last_n = row ? get_u64(row + A_FLOOR) : 0;
-	row = auth_row(m, account);
-	row = row ? account_get_device_row(m, account, get_u32(row + AR_DEVICE)) : NULL;
-	return row ? get_u64(row + D_CREATED) : 0;
+	return row ? get_u64(row) : 0;
 }
 
 /* Returns the device's epoch, or 0 if the device is unknown or removed. */
@@ -111,8 +95,6 @@ static uint64_t account_idle_ms(struct fsm *m, uint8_t *row)
 {
 	uint64_t seen_ms = get_u64(row + AR_SEEN);
 
-	if (m->level < FEATURE_ISOLATION)
-		return m->time_ms - seen_ms;
 	if (fsm_checked_deadline(m, seen_ms, 0) != seen_ms) {
 		/* The last use has a wrong date, so the idle period starts now. */
 		put_u64(row + AR_SEEN, m->time_ms);
@@ -253,8 +235,7 @@ static int apply_register(struct fsm *m, uint64_t account, const struct auth_cmd
 	remove_all_devices(m, account);
 	AZ(account_add_device(m, account, r));
 	inbox_end = account_inbox_end(m, account);
-	if (m->level >= FEATURE_ISOLATION)
-		put_u64(row_put(m->store, T_INBOX_START, &key, 8, 8), inbox_end);
+	put_u64(row_put(m->store, T_INBOX_START, &key, 8, 8), inbox_end);
 	d = account_get_device_row(m, account, r->device);
 	put_u64(d + D_CURSOR, inbox_end);
 	row_dirty(m->store, d);
@@ -269,7 +250,7 @@ static int apply_register(struct fsm *m, uint64_t account, const struct auth_cmd
 	if (lock_expired)
 		memset(row + AR_LOCK, 0, 32);
 	row_dirty(m->store, row);
-	if (without_pin && m->level >= FEATURE_ISOLATION)
+	if (without_pin)
 		demote_in_groups(m, account);
 	contact_reset_account(m, account);
 	return ST_OK;

@@ -9,7 +9,6 @@
 #include "services/account/contact_impl.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
-#include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 #include "services/events.h"
 
@@ -292,9 +291,8 @@ static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce
 			ensure_contacts_row(m, c->account, &len);
 		break;
 	case CONTACT_INVITATION:
-		if (m->level >= FEATURE_ISOLATION)
-			st = invitation_resolve(m, c->account, request.other,
-						request.flags & CONTACT_ACCEPTED);
+		st = invitation_resolve(m, c->account, request.other,
+					request.flags & CONTACT_ACCEPTED);
 		break;
 	case CONTACT_OPS:
 		break;

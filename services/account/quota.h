@@ -1,4 +1,4 @@
-/* Limits that a shard enforces while it applies writes, from feature level 5 on
+/* Limits that a shard enforces while it applies writes
  * (docs/decisions/0031-quotas-and-invitations.md).
  *
  * The state machine must compute the same state on every replica, so it cannot read the node's

@@ -2,8 +2,7 @@
  * (quota_fsm.c), the limits on a recipient's unacknowledged records (services/chat/mailbox.c),
  * and group invitations (services/chat/invitation.c).
  *
- * These functions run while a command is applied, and may invalidate row pointers. They store
- * no quota, pool or invitation rows until the cluster's feature level reaches FEATURE_ISOLATION.
+ * These functions run while a command is applied, and may invalidate row pointers.
  * `bytes` is the size of a record's headers and body. A function that takes a struct err returns
  * 0 or an error of the store. */
 #ifndef QUIPU_SERVICES_ACCOUNT_QUOTA_FSM_H

@@ -4,6 +4,7 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/subsystem.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
@@ -641,8 +642,7 @@ static void lead(struct leadership *l, uint64_t now_ms)
 
 static bool is_enabled(const struct audit_signer *s)
 {
-	return feature_level(s->node) >= FEATURE_AUDIT && feature_epoch(s->node) &&
-	       !node_is_stopping(s->node);
+	return slot_table_epoch(s->node) && feature_epoch(s->node) && !node_is_stopping(s->node);
 }
 
 static void on_tick(void *arg, uint64_t now_ms)

@@ -534,7 +534,8 @@ static bool has_work(struct consumer *consumer, struct fsm *fsm, struct consumer
 {
 	(void)fsm;
 	(void)backlog;
-	return shard_client_feature_level(node_client(consumer->node)) >= FEATURE_AUDIT;
+	(void)consumer;
+	return true;
 }
 
 static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)

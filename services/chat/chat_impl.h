@@ -45,9 +45,9 @@ enum fanout_row {
 	FANOUT_ROW = 16,
 };
 
-/* Identifies the inbox records of a previous owner of the account's phone number: they are
- * numbered up to *last_n and older than the returned Unix time, which is 0 if none exist. */
-uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *last_n);
+/* Returns the number of the last inbox record before the latest registration, or 0. Records up to
+ * that number may belong to a previous owner of the account's phone number. */
+uint64_t auth_previous_owner_end(struct fsm *m, uint64_t account);
 
 /* Builds the key of the T_DEDUPE row that covers `seq`, and returns its length. */
 #define DEDUPE_KEY 16

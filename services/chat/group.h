@@ -143,7 +143,7 @@ enum chat_query_kind {
 /* Initializes a query about `group` on behalf of `account`. */
 void chat_query(struct query *q, enum chat_query_kind kind, uint64_t group, uint64_t account);
 /* Adds the record's Lamport timestamp to a CHAT_RECORD query, which then also finds a record that
- * was appended before the group moved. Requires FEATURE_SCALE. */
+ * was appended before the group moved. */
 void chat_query_set_lamport(struct query *q, uint64_t lamport);
 
 /* Returns the operation of a CMD_GROUP command without validating it, or 0 if it is empty. */

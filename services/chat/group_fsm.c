@@ -10,7 +10,6 @@
 #include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"
 #include "base/proto/message_class.h"
-#include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/fanin.h"
@@ -195,14 +194,6 @@ static bool change_already_applied(struct fsm *m, const struct groupstate *s,
 	return stored && len == request->len && !memcmp(stored, request->bytes, len);
 }
 
-/* Returns true for changes that involve join approval, which requires the cluster's feature level
- * to be at least FEATURE_ISOLATION. */
-static bool needs_isolation_level(const struct groupchange *c)
-{
-	return c->action == GROUPCHANGE_APPROVE ||
-	       (c->action == GROUPCHANGE_RULES && c->number & GROUPRULES_APPROVAL);
-}
-
 static int apply_change(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			struct result *r, struct err *e)
 {
@@ -217,8 +208,6 @@ static int apply_change(struct fsm *m, const struct cmd *c, const uint8_t nonce[
 	if (!chat_change_get(&request, c) ||
 	    groupchange_decode(&change, request.bytes, request.len, &ignored) ||
 	    change.group != c->account || change.device != c->device)
-		return 0;
-	if (m->level < FEATURE_ISOLATION && needs_isolation_level(&change))
 		return 0;
 	r->status = ST_SIGNATURE;
 	if (groupchange_verify(&change, request.key, &ignored))

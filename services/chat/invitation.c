@@ -16,7 +16,6 @@
 #include "base/proto/message_class.h"
 #include "services/chat/group.h"
 #include "services/account/contact.h"
-#include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 
 enum trust { TRUST_BLOCKED, TRUST_NONE, TRUST_CONTACT };
@@ -253,8 +252,7 @@ static bool filter_by_consent(struct fsm *m, const struct group_delivery *delive
 
 /* Updates the member's groups and invitations for one group record, and returns true if the record
  * is to be delivered. *inviter is then the inviting account if the group is pending, or else 0. An
- * account without a contact list accepts every group, as do all accounts until the cluster's
- * feature level reaches FEATURE_ISOLATION. */
+ * account without a contact list accepts every group. */
 bool invitation_filter(struct fsm *m, const struct group_delivery *delivery, uint64_t *inviter)
 {
 	const uint8_t *row = account_get_row(m, delivery->account);
@@ -263,8 +261,7 @@ bool invitation_filter(struct fsm *m, const struct group_delivery *delivery, uin
 	size_t n_recs_before = m->n_recs;
 
 	*inviter = 0;
-	if (deliver && get_u32(row + A_FLAGS) & ACCOUNT_HAS_CONTACTS &&
-	    m->level >= FEATURE_ISOLATION)
+	if (deliver && get_u32(row + A_FLAGS) & ACCOUNT_HAS_CONTACTS)
 		deliver = filter_by_consent(m, delivery, inviter);
 	else if (is_event && !delivery->leaves)
 		accept_group(m, delivery->account, delivery->group);

@@ -12,9 +12,7 @@
  * does no extra work and the estimate errs in favor of contacts.
  *
  * Records are pooled by origin: POOL_CONTACTS, POOL_GROUPS (accepted groups), POOL_REQUESTS (what
- * non-contacts send for the user to see) and POOL_QUIET (their receipts, keys and group events).
- * Until the cluster's feature level reaches FEATURE_ISOLATION, all share one limit. */
-#include "consensus/cluster/feature.h"
+ * non-contacts send for the user to see) and POOL_QUIET (their receipts, keys and group events). */
 #include "services/account/quota_fsm.h"
 
 #define RUNS_PER_LIMIT 16 /* a run ends at this fraction of a limit */
@@ -78,7 +76,7 @@ static bool pool_is_full(struct fsm *m, uint64_t account, enum mailbox_pool pool
 	uint64_t limit = MAILBOX_RECORDS_MAX;
 	unsigned other;
 
-	if (pool != POOL_CONTACTS && m->level >= FEATURE_ISOLATION)
+	if (pool != POOL_CONTACTS)
 		return reaches_limit(pool_usage(m, account, pool, floor), pool);
 	/* Records in the other pools do not count against contacts, so they raise the limit. */
 	for (other = POOL_REQUESTS; other < MAILBOX_POOLS && total >= limit; other++)
@@ -149,7 +147,7 @@ uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool,
 	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
 
 	set_last_number(m, row, n);
-	if (pool != POOL_CONTACTS && m->level >= FEATURE_ISOLATION)
+	if (pool != POOL_CONTACTS)
 		extend_run(current_run(m, account, pool, floor), n, bytes);
 	return n;
 }
@@ -160,7 +158,7 @@ uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes
 	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
 	uint32_t len;
 
-	if (m->level < FEATURE_ISOLATION || n - floor > MAILBOX_RECORDS_MAX)
+	if (n - floor > MAILBOX_RECORDS_MAX)
 		return 0;
 	row_dirty(m->store, row); /* keeps the pointer valid, because dirty rows are not evicted */
 	runs = pool_row(m, account, POOL_GROUPS, &len);

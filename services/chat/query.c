@@ -55,16 +55,14 @@ static void query_account(struct fsm *m, const struct query *q, struct result *r
 struct page {
 	struct result *r;
 	struct buf *out;
-	/* A record belongs to a previous owner of the account's phone number if it is older than
-	 * since_ms and its number is at most last_hidden. */
-	uint64_t since_ms, last_hidden;
+	uint64_t last_hidden; /* see auth_previous_owner_end() */
 };
 
 static bool add_to_page(void *arg, const struct record *rec)
 {
 	struct page *page = arg;
 	const struct record redacted = { .flags = RECORD_REDACTED, .n = rec->n };
-	bool hidden = rec->n <= page->last_hidden && rec->time_ms < page->since_ms;
+	bool hidden = rec->n <= page->last_hidden;
 
 	/* The new owner of a phone number must not learn the previous owner's senders. */
 	record_put_wire(page->out, hidden ? &redacted : rec);
@@ -101,7 +99,7 @@ int inbox_query(struct fsm *m, const struct query *q, struct result *r, struct b
 	if (rv || q->type == QUERY_ACCOUNT || r->status)
 		return rv;
 	if (q->device) /* operators query without a device and see all records */
-		page.since_ms = auth_previous_owner_records(m, q->account, &page.last_hidden);
+		page.last_hidden = auth_previous_owner_end(m, q->account);
 	if (!q->back) {
 		uint64_t from = q->from ? q->from : 1;
 

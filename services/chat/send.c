@@ -10,17 +10,13 @@
  *
  * An acknowledgement has two Lamport timestamps. `stamp` is the one that this shard gave the
  * record. `lamport` is that of part 0, so it is the same for both parts. `time_ms` is Unix time,
- * and `n` is the record's sequence number in its inbox or group.
- *
- * FEATURE_ISOLATION is the cluster feature level (m->level) that enables quotas, mailbox pools and
- * the Lamport ceiling. */
+ * and `n` is the record's sequence number in its inbox or group. */
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/message_class.h"
 #include "base/proto/send_lane.h"
 #include "services/account/contact.h"
 #include "services/chat/group.h"
-#include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 #include "services/move.h"
 
@@ -206,19 +202,6 @@ static struct record *append_message(struct fsm *m, const struct cmd_send *s,
 	return rec;
 }
 
-/* Returns the highest Lamport clock that a client may claim while the cluster's feature level is
- * lower than FEATURE_ISOLATION. */
-static uint64_t legacy_lamport_limit(const struct fsm *m, uint64_t clock)
-{
-	uint64_t by_time = m->time_ms < LAMPORT_MAX / LAMPORT_PER_MS ? m->time_ms * LAMPORT_PER_MS :
-								       LAMPORT_MAX;
-	uint64_t limit = max_u64(by_time, CLOCK_SKEW_MAX);
-
-	if (limit > clock + CLOCK_SKEW_MAX)
-		limit = clock + CLOCK_SKEW_MAX;
-	return max_u64(limit, clock);
-}
-
 /* Sets *stamp to the Lamport timestamp of the next record. It exceeds the shard's clock, the
  * client's clock `seen`, and `origin`, the timestamp that another shard gave the message (or 0).
  *
@@ -228,13 +211,11 @@ static uint64_t legacy_lamport_limit(const struct fsm *m, uint64_t clock)
 int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
 			struct result *r)
 {
-	uint64_t clock = fsm_lamport(m), issued = max_u64(clock, origin);
+	uint64_t issued = max_u64(fsm_lamport(m), origin);
 
 	*stamp = max_u64(issued, seen) + 1;
 	if (*stamp > LAMPORT_MAX)
 		return ST_CLOCK;
-	if (m->level < FEATURE_ISOLATION)
-		return *stamp - 1 > legacy_lamport_limit(m, clock) ? ST_CLOCK : ST_OK;
 	/* A client sends the highest timestamp that it has received, plus one. */
 	if (seen <= max_u64(m->lamport_ceiling, issued + 1))
 		return ST_OK;
@@ -332,7 +313,7 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint3
 	rv = s->part ? 0 : mailbox_check(m, s->to, treatment.pool, &full, e);
 	if (rv)
 		return rv;
-	if (full && (treatment.pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION))
+	if (full && treatment.pool == POOL_CONTACTS)
 		*st = ST_MAILBOX_FULL;
 	else if (full)
 		*st = reject_rate_limited(r, SEND_LIMIT_POOL, RETRY_AFTER_MAX_MS);
@@ -397,7 +378,7 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 	rec = append_message(m, s, nonce, n, stamp);
 	if (n)
 		rec->msg_flags |= flags;
-	else if (m->level >= FEATURE_ISOLATION) /* only the acknowledgement is needed later */
+	else /* only the acknowledgement is needed later */
 		rec->headers_len = rec->payload_len = 0;
 	/* A dropped message costs its full size, or the quota would reveal a block. */
 	storage_quota_charge(m, s->from, s->headers_len + s->body_len);

@@ -5,7 +5,6 @@
  * of its predecessor. A new list may name only active devices. A removed device stays on the
  * latest list until the account signs another; a send that still includes it fails with
  * ST_DEVICE_STALE. */
-#include "consensus/cluster/feature.h"
 #include "base/codec/big_endian.h"
 #include "services/keys/keylog_impl.h"
 #include "services/chat/group.h"
@@ -79,7 +78,7 @@ static bool all_devices_removed(struct fsm *m, const struct devlist *l)
  * registration and the first list could publish the thief's keys for the account. */
 static int check_new_identity(struct fsm *m, const struct devlist *l)
 {
-	return m->level < FEATURE_ISOLATION || auth_endorses_list(m, l) ? ST_OK : ST_IDENTITY;
+	return auth_endorses_list(m, l) ? ST_OK : ST_IDENTITY;
 }
 
 static int check_list_succession(struct fsm *m, const struct devlist *l)
@@ -487,7 +486,7 @@ static int apply_enqueue(struct fsm *m, uint64_t account, struct result *r)
 
 static int apply_log_command(struct fsm *m, const struct cmd *c, struct result *r)
 {
-	switch (m->level >= FEATURE_SCALE ? c->bytes[0] : 0) {
+	switch (c->bytes[0]) {
 	case KEYS_LOG_ENQUEUE:
 		return apply_enqueue(m, c->account, r);
 	case KEYS_LOG_APPEND:

@@ -29,7 +29,7 @@ enum keys_op {
 	KEYS_PUBLISH = 2, /* stores prekeys of cmd.device */
 	KEYS_CLAIM = 3,	  /* claims prekey bundles of cmd.account */
 
-	/* The remaining operations serve keylog_relay.h, and need FEATURE_SCALE. */
+	/* The remaining operations serve keylog_relay.h. */
 
 	/* Queues cmd.account for the relay. r->epoch is the epoch that the log will reach, or 0 if
 	 * the account has nothing to log. */

@@ -91,9 +91,7 @@ static void apply(struct replica *r, const struct cmd *c, uint64_t index, uint64
 	struct err e;
 	unsigned n;
 
-	buf_u8(&b, RAFT_GROUP_COMMAND);
-	buf_u64(&b, ms);
-	buf_varint(&b, 1);
+	fsm_driver_begin_batch(&b, ms, 1);
 	memset(buf_extend(&b, 16), 1, 16);
 	cmd_encode(&encoded, c);
 	buf_lv(&b, encoded.data, encoded.len);

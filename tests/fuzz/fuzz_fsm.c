@@ -5,6 +5,7 @@
  * Every result must match the model. Both replicas must have the same Merkle root and query
  * results, also after a crash and the replay of the log. */
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "consensus/raft/raft_group.h"
@@ -42,7 +43,7 @@ struct model_account {
 struct model {
 	struct model_account account[ACCOUNTS + 1];
 	struct model_sender sender[ACCOUNTS + 1][4];
-	uint64_t clock, offset;
+	uint64_t clock, ceiling, offset;
 	uint64_t time_ms, last_ms; /* times of the current batch and of the last record */
 };
 
@@ -75,15 +76,6 @@ static struct model_dedupe_entry *dedupe_add(struct model_sender *s, uint64_t id
 	return x;
 }
 
-/* Returns true if a Lamport timestamp is implausibly far ahead: by more than 2^32 of the shard's
- * clock, or beyond the bound derived from the shard's time. */
-static bool is_ahead(const struct model *m, uint64_t lamport)
-{
-	return lamport > m->clock && (lamport - m->clock > 1ull << 32 ||
-				      (lamport > 1ull << 32 && lamport / 2048 >= m->time_ms &&
-				       lamport > m->time_ms * 2048));
-}
-
 static int model_send(struct model *m, const struct cmd_send *c, struct result *r)
 {
 	struct model_sender *s = &m->sender[c->from][c->device];
@@ -106,8 +98,11 @@ static int model_send(struct model *m, const struct cmd_send *c, struct result *
 		return ST_SETTLED;
 	if (!c->part && c->after > s->floor && !dedupe_find(s, 2 * c->after))
 		return ST_GAP;
-	if (is_ahead(m, c->seen) || (c->part && is_ahead(m, c->origin_lamport)))
+	if (c->seen > m->ceiling && c->seen > m->clock + 1 &&
+	    !(c->part && c->seen <= c->origin_lamport + 1)) {
+		r->n = (c->seen - m->ceiling) / LAMPORT_PER_MS + 1;
 		return ST_CLOCK;
+	}
 	if (c->seen > m->clock)
 		m->clock = c->seen;
 	if (c->part && c->origin_lamport > m->clock)
@@ -263,10 +258,11 @@ static void apply_batch(struct script *s)
 
 	if (!s->n || s->last == ENTRIES_MAX)
 		goto out;
-	buf_u8(&b, RAFT_GROUP_COMMAND);
-	buf_u64(&b, s->time_ms);
-	buf_varint(&b, s->n);
-	s->model.time_ms = s->time_ms > s->model.last_ms ? s->time_ms : s->model.last_ms;
+	fsm_driver_begin_batch(&b, s->time_ms, s->n);
+	s->model.ceiling = s->time_ms * LAMPORT_PER_MS;
+	s->model.time_ms = s->time_ms;
+	if (s->model.last_ms > s->time_ms && s->model.last_ms <= s->time_ms + CLOCK_STEP_MS)
+		s->model.time_ms = s->model.last_ms;
 	for (i = 0; i < s->n; i++) {
 		memset(buf_extend(&b, 16), ++s->nonce, 16);
 		buf_clear(&item);
@@ -317,7 +313,7 @@ static void add_send(struct script *s, uint64_t seq, uint8_t ids, uint8_t bits)
 	c->cls = bits & 7;
 	c->seq = seq;
 	c->after = bits & 8 ? 0 : bits & 16 ? seq / 2 : seq - 1;
-	c->seen = bits & 32 ? clock : ids & 64 ? clock + CLOCK_SKEW_MAX + ids / 128 : 0;
+	c->seen = bits & 32 ? clock : ids & 64 ? s->time_ms * LAMPORT_PER_MS + ids / 128 : 0;
 	memset(c->mid, (int)(seq + (bits >> 6 & 1)), 16);
 	if (c->part) {
 		c->origin_shard = 3;

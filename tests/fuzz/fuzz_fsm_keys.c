@@ -91,9 +91,7 @@ static void apply_batch(void)
 
 	if (!s->n || s->last == ENTRIES_MAX)
 		goto out;
-	buf_u8(&b, RAFT_GROUP_COMMAND);
-	buf_u64(&b, s->time_ms);
-	buf_varint(&b, s->n);
+	fsm_driver_begin_batch(&b, s->time_ms, s->n);
 	buf_put(&b, s->batch.data, s->batch.len);
 	x = entry_new(7, (uint32_t)b.len);
 	memcpy(entry_payload(x), b.data, b.len);

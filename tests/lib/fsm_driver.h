@@ -4,6 +4,7 @@
 #define QUIPU_TESTS_LIB_FSM_DRIVER_H
 
 #include "base/assert.h"
+#include "consensus/cluster/feature.h"
 #include "tools/lib/service_list.h"
 
 /* Installs the services. The caller must set m->store, m->recs and m->result_data. */
@@ -41,6 +42,17 @@ static inline int fsm_driver_query(struct fsm *m, const struct query *q, struct 
 	AN(result_unpack(r, &packed) || rv);
 	buf_release(&request);
 	return rv;
+}
+
+/* Appends the header of a batch of `count` commands, which are subject to no quota. */
+static inline void fsm_driver_begin_batch(struct buf *out, uint64_t time_ms, unsigned count)
+{
+	batch_header_encode(out,
+			    &(struct batch_header){ .level = FEATURE_MAX,
+						    .time_ms = time_ms,
+						    .expiry_ms = time_ms,
+						    .lamport_ceiling = time_ms * LAMPORT_PER_MS,
+						    .count = count });
 }
 
 #endif

@@ -46,7 +46,6 @@ static struct fsm_fixture {
 	struct entry *entry[ENTRIES_MAX]; /* indexed by log index, which starts at 1 */
 	uint64_t last, time_ms;
 	uint64_t expiry_lag_ms; /* time_ms minus the expiry time of the next batch */
-	uint32_t level;		/* feature level of the next batch */
 	struct quota_config quota;
 	struct buf batch; /* the encoded commands of the next batch */
 	unsigned n_batch;
@@ -101,7 +100,6 @@ static inline struct fsm_fixture *fsm_fixture_new(uint32_t shard)
 					 .cache.rows = 256 };
 	fx->kv = kv_mem;
 	fx->time_ms = 1000;
-	fx->level = FEATURE_MAX;
 	open_shard();
 	return fx;
 }
@@ -211,7 +209,7 @@ static inline void apply_batch(void)
 						    .expiry_ms = fx->time_ms - fx->expiry_lag_ms,
 						    .lamport_ceiling = fx->time_ms * LAMPORT_PER_MS,
 						    .settings = quota_to_settings(fx->quota),
-						    .level = fx->level,
+						    .level = FEATURE_MAX,
 						    .count = fx->n_batch });
 	buf_put(&b, fx->batch.data, fx->batch.len);
 	if (apply_bytes(&b, &n, &e))

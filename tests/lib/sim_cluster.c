@@ -1,11 +1,12 @@
 /* Node lifecycle, clocks and disk faults of the simulated cluster. See sim_cluster.h. */
-#include "tests/lib/sim_cluster.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/node_admin.h"
 #include "tests/lib/kv_mem.h"
+#include "tests/lib/next_version.h"
+#include "tests/lib/sim_cluster.h"
 #include "tools/lib/service_list.h"
 
 #include <inttypes.h>
@@ -274,7 +275,8 @@ bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 	memset(cfg.disk_id, (int)node, 16);
 	cfg.journal.node_id = cfg.id;
 	cfg.joined = node > cluster->cfg.bootstrap_nodes;
-	env.fsm = &services_fsm;
+	env.fsm = cluster->cfg.next_version && !sn->old_version ? next_version_fsm() :
+								  &services_fsm;
 	env.fsm_arg = quipu_services;
 	env.disk = sn->disk;
 	env.kv = &kv_mem;
@@ -287,7 +289,6 @@ bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 	env.peer_disks = cluster->cfg.verify_peer_disks ? &sn->peer_disks : NULL;
 	cluster->starts++;
 	sim_trace(&cluster->sim, "start %u", node);
-	cfg.feature_max = sn->feature_max;
 	cfg.meta.node_id = cfg.id;
 	memcpy(cfg.meta.cluster_id, cfg.cluster_id, 16);
 	for (i = 0; i < cfg.n_bootstrap_nodes; i++)

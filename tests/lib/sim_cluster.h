@@ -46,6 +46,7 @@ struct sim_cluster_config {
 	uint64_t conn_min_us, conn_max_us; /* latency of client connections */
 	unsigned conn_refused_permille;
 	uint32_t heartbeat_s, window_max;
+	bool next_version;	/* run the state machine of next_version.h */
 	bool verify_peer_disks; /* see consensus/transport/peer_disks.h */
 	uint32_t drift_ppm;	/* maximum clock drift in either direction */
 };
@@ -106,7 +107,7 @@ struct sim_node {
 	bool corrupt_meta;	  /* it affects a file outside the journal and shards */
 	bool bad_journal_headers; /* startup failed on corrupt journal file headers */
 	bool stopping, stopped;
-	unsigned feature_max; /* feature level supported from the next start; 0: the latest */
+	bool old_version; /* overrides cfg.next_version, from the next start */
 };
 
 enum sim_crash_kind { SIM_CRASH_POWER, SIM_CRASH_KILL };

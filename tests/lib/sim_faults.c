@@ -61,7 +61,7 @@ static void on_restart(void *arg)
 		return;
 	j.faults->restarts++;
 	if (random_below(j.faults, 2))
-		j.faults->cluster->nodes[j.node].feature_max = 0; /* upgrade the node */
+		j.faults->cluster->nodes[j.node].old_version = false; /* upgrade the node */
 	sim_cluster_start(j.faults->cluster, j.node);
 	/* Sometimes cut the power again during recovery. */
 	if (!j.faults->healed && sim_cluster_is_up(j.faults->cluster, j.node) &&
@@ -362,9 +362,9 @@ void sim_faults_heal(struct sim_faults *faults)
 		disk_sim_crash_at(sn->disk_sim, 0, NULL, NULL);
 		/* An error that was already returned may still make the node exit. */
 		disk_sim_fail_at(sn->disk_sim, 0, 0);
-		if (!sn->feature_max)
+		if (!sn->old_version)
 			continue;
-		sn->feature_max = 0; /* takes effect at the restart */
+		sn->old_version = false; /* takes effect at the restart */
 		if (sn->node)
 			sim_cluster_crash(faults->cluster, i, SIM_CRASH_KILL);
 	}

@@ -1,10 +1,8 @@
-"""Replaces the nodes of a real cluster with nodes whose IDs need feature level 8."""
+"""Replaces the nodes of a real cluster with nodes whose IDs exceed those of bootstrap nodes."""
 
 import subprocess
 
-import pytest
-
-from support.server import AdminError, Cluster
+from support.server import Cluster
 from support.testenv import BUILD
 from support.waiting import until
 
@@ -55,9 +53,3 @@ def test_nodes_with_high_ids_vote_sign_restart_and_recover():
         survivor.start()
         until(lambda: rows(survivor)[257]["state"] == "gone", "node 257 to be marked as lost")
         assert survivor.admin("account", account=account)
-
-
-def test_high_ids_are_refused_below_feature_level_8():
-    with Cluster(n=1, shards=1, settings=["feature.max=7"]) as cluster:
-        with pytest.raises(AdminError, match="needs level 8"):
-            cluster.any().admin("node-set", id=64, address="127.0.0.1:1")

@@ -3,7 +3,6 @@
  * replica serves. At the end, every record must be under a checkpoint, and shard 0 must have
  * pinned a signer set of every added shard. */
 #include "base/alloc.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_core.h"
 #include "log/segment/frame.h"
 #include "services/audit/audit.h"
@@ -229,7 +228,7 @@ bool auditor_converged(struct run *r)
 	for (unsigned node = 1; node <= r->cluster.cfg.nodes; node++) {
 		struct node *n = r->cluster.nodes[node].node;
 
-		if (!n || feature_level(n) < FEATURE_AUDIT)
+		if (!n)
 			continue;
 		for (uint32_t shard = 0; shard < node_shard_count(n); shard++) {
 			struct fsm *m = node_local_fsm(n, shard);

@@ -100,8 +100,7 @@ static bool check_redaction(void *arg, const struct record *rec)
 
 	if (rec->flags & RECORD_REDACTED && !k->redacted && !k->redacted_later) {
 		k->redacted_later = true;
-		/* Below FEATURE_AUDIT, redactions are not logged. */
-		if (!k->redaction_logged && !scan->run->p.old_nodes)
+		if (!k->redaction_logged)
 			run_fail(scan->run,
 				 "shard %u: the redaction of record %" PRIu64 " is not logged",
 				 k->shard, k->offset);

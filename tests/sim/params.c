@@ -170,6 +170,7 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.node.journal.max_bytes = 256u << 20;
 		p->old_nodes = 0;
 	}
+	p->cluster.next_version = p->old_nodes != 0;
 	/* Membership changes cannot complete with a corrupt replica or a wiped node. */
 	if (p->cluster.nodes > 2 && !p->weight[FAULT_CORRUPT] && !p->weight[FAULT_WIPE] &&
 	    rand_below(&r, 3))
@@ -182,8 +183,7 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.node.store.dirty_max_bytes = 6 << 10;
 	if (!rand_below(&r, 3))
 		p->weight[FAULT_BIT_FLIP] = 1 + (unsigned)rand_below(&r, 8);
-	/* Feature level 1 does not support groups. */
-	p->groups = !p->old_nodes && rand_below(&r, 2);
+	p->groups = rand_below(&r, 2);
 	p->push = p->groups && rand_below(&r, 2);
 	p->push_delay_max_us = PICK(&r, 10000, 200000, 3000000);
 	if (rand_below(&r, 2))
@@ -192,7 +192,7 @@ void params_draw(struct params *p, uint64_t seed)
 	 * a tight send limit would not refill before the run has to settle. */
 	if (p->weight[FAULT_CLOCK] || p->weight[FAULT_CLOCK_LEAP] || p->weight[FAULT_STEP])
 		p->cluster.node.settings.value[QUOTA_SEND_BURST] = QUOTA_BURST_MAX;
-	p->consumers = !p->old_nodes && rand_below(&r, 2);
+	p->consumers = rand_below(&r, 2);
 	p->rewind_permille = (uint32_t)PICK(&r, 0, 50, 300);
 	p->minimum_ms = PICK(&r, 0, 0, 0, 3000, 8000);
 	p->consumer_hold_ms = PICK(&r, 2000, 86400000, 86400000);
@@ -209,7 +209,7 @@ void params_draw(struct params *p, uint64_t seed)
 	}
 	p->move_mean_us = PICK(&r, 0, 300000, 1000000, 3000000);
 	p->added_shards = (p->cluster.node.shards == 1) + (unsigned)PICK(&r, 0, 0, 1, 2);
-	/* The last node joins with an ID that needs feature level 8. */
+	/* The last node joins with a high ID. An older version could not join a newer cluster. */
 	if (p->weight[FAULT_MEMBER] && !p->old_nodes && !p->cluster.verify_peer_disks) {
 		p->cluster.bootstrap_nodes = p->cluster.nodes - 1;
 		p->cluster.net.last_node_id = (unsigned)PICK(&r, 64, 257, NODE_ID_MAX);

@@ -106,17 +106,15 @@ static bool features_converged(struct run *r)
 		if (r->cluster.nodes[i].corrupt)
 			return true;
 	for (i = 1; i <= r->cluster.cfg.nodes; i++)
-		if (feature_level(r->cluster.nodes[i].node) != FEATURE_MAX)
+		if (feature_level(r->cluster.nodes[i].node) !=
+		    FEATURE_MAX + r->cluster.cfg.next_version)
 			return false;
 	return true;
 }
 
-/* Returns true if the erasure is still expected. It requires a feature level that cannot be
- * reached while a node is unable to start because of corrupt journal headers. */
 static bool erasure_pending(const struct run *r)
 {
-	return r->p.erase_us && !r->erasure_acked &&
-	       !(r->p.old_nodes && r->cluster.nodes[r->cluster.cfg.nodes].bad_journal_headers);
+	return r->p.erase_us && !r->erasure_acked;
 }
 
 static bool bit_flips_repaired(struct run *r)
@@ -378,7 +376,7 @@ static void run_phases(struct run *r)
 
 	for (i = 1; i <= r->cluster.cfg.nodes; i++) {
 		if (r->p.old_nodes >> i & 1)
-			r->cluster.nodes[i].feature_max = 1;
+			r->cluster.nodes[i].old_version = true;
 		sim_cluster_start(&r->cluster, i);
 	}
 	if (r->p.cluster.net.last_node_id)

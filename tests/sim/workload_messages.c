@@ -148,9 +148,7 @@ bool message_workload_setup(struct run *r)
 	if (r->p.consumers && (!set_policy(r, RETAIN_MINIMUM, r->p.minimum_ms) ||
 			       !set_policy(r, RETAIN_CONSUMER_HOLD, r->p.consumer_hold_ms)))
 		return false;
-	/* Feature level 1 does not support retention policies. */
-	return !r->p.cluster.node.retention.enabled || r->p.old_nodes ||
-	       set_policy(r, RETAIN_POLICY, r->p.ttl_ms);
+	return !r->p.cluster.node.retention.enabled || set_policy(r, RETAIN_POLICY, r->p.ttl_ms);
 }
 
 int account_index(const struct run *r, uint64_t id)

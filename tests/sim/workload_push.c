@@ -8,7 +8,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_core.h"
 #include "push/state/command.h"
 #include "push/state/fsm.h"
@@ -238,8 +237,7 @@ static void on_tick(void *arg)
 		if (a->op == OP_NONE && !r->quiet)
 			begin_op(a);
 		sn = &r->cluster.nodes[1 + rand_below(&r->rand, r->cluster.cfg.nodes)];
-		if (a->op != OP_NONE && sn->node && !sn->stopping &&
-		    feature_level(sn->node) >= FEATURE_MAX)
+		if (a->op != OP_NONE && sn->node && !sn->stopping)
 			send_request(a, sn);
 	}
 	sim_after(&r->cluster.sim, -1, TICK_US, on_tick, r);

@@ -1,16 +1,12 @@
 """Inspects a node's files, feature level and operator records."""
 
 import json
-import re
 import subprocess
 from contextlib import closing
 
 from support.server import Admin
-from support.testenv import BUILD, ROOT, WAIT_S
+from support.testenv import BUILD, WAIT_S
 from support.waiting import retry_if_file_vanishes, until
-
-NEWEST = int(re.search(r"define FEATURE_MAX (\d+)u",
-                       (ROOT / "consensus/cluster/feature.h").read_text()).group(1))
 
 
 def level(node):

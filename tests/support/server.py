@@ -22,6 +22,7 @@ from support.unix_socket import connect_unix
 from support.waiting import until
 
 QUIPUD = BUILD / "quipud"
+QUIPUD_NEXT = BUILD / "quipud-next"  # has one more feature level (tests/lib/next_version.h)
 KAFKA = "kafka.listen=127.0.0.1:0"
 
 

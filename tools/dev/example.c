@@ -2,7 +2,7 @@
  * program and inserts its output into docs/reference/message-format.md. */
 #include "base/buf.h"
 #include "services/command.h"
-#include "consensus/raft/raft_group.h"
+#include "consensus/shard/fsm.h"
 #include "log/segment/frame.h"
 
 #include <stdio.h>
@@ -49,9 +49,11 @@ int main(void)
 	cmd_encode(&cmd, &c);
 	print_hex("command", cmd.data, cmd.len);
 
-	buf_u8(&batch, RAFT_GROUP_COMMAND);
-	buf_u64(&batch, 1767225600000);
-	buf_varint(&batch, 1);
+	batch_header_encode(&batch, &(struct batch_header){ .level = 1,
+							    .time_ms = 1767225600000,
+							    .expiry_ms = 1767225600000,
+							    .lamport_ceiling = 100000,
+							    .count = 1 });
 	buf_put(&batch, nonce, 16);
 	buf_lv(&batch, cmd.data, cmd.len);
 	printf("\n");

@@ -45,7 +45,7 @@ wait_exit() { # pid, seconds
 }
 
 # Creates the credential of the auditor "demo" unless it is valid, and the trust file. Fails if
-# the cluster is not ready for auditors after AUDIT_READY_S, as when its feature level is too low.
+# the cluster is not ready for auditors after AUDIT_READY_S.
 AUDIT_READY_S=15
 create_auditor() { # data directory of a node, directory for the files
 	local ctl=("$B/quipuctl" --data "$1") end=$((SECONDS + AUDIT_READY_S))

@@ -303,11 +303,9 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at, const uint
 	batch_header_decode(&h, &c);
 	out_begin(d, "batch", file, at);
 	out_uint(d, "time_ms", h.time_ms);
-	if (h.level) {
-		out_uint(d, "level", h.level);
-		out_uint(d, "expiry_ms", h.expiry_ms);
-		out_uint(d, "lamport_ceiling", h.lamport_ceiling);
-	}
+	out_uint(d, "level", h.level);
+	out_uint(d, "expiry_ms", h.expiry_ms);
+	out_uint(d, "lamport_ceiling", h.lamport_ceiling);
 	out_uint(d, "commands", h.count);
 	out_end(d);
 	for (i = 0; i < h.count && !c.bad; i++) {

@@ -30,8 +30,7 @@ static int show_when_signed(struct ctl *c, const char *command, void (*show)(con
 	int rv;
 
 	while ((rv = ctl_try_call(c, ctl_request(command), &o, name, &e)))
-		if ((strcmp(name, "not-signed") != 0 && strcmp(name, "feature-level") != 0) ||
-		    !poll_again(deadline_ms))
+		if (strcmp(name, "not-signed") != 0 || !poll_again(deadline_ms))
 			return ctl_fail(c, rv, name, &e);
 	if (c->json)
 		return ctl_print_json(o);

@@ -17,7 +17,6 @@
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
-#include "consensus/cluster/feature.h"
 #include "gateway/admin/admin.h"
 #include "tools/backup/store.h"
 #include "tools/lib/timestamp.h"
@@ -345,7 +344,7 @@ static int back_up_shard(struct backup_job *job, uint32_t shard)
 			return CTL_OK;
 		job->progress.done = done;
 		err_wrap(&s.failure.err, "cannot back up shard %u", shard);
-		if (!s.node_failed || !strcmp(s.failure.name, "feature-level"))
+		if (!s.node_failed)
 			return ctl_fail(job->c, ERR_INVALID, s.failure.name, &s.failure.err);
 		/* That a node has no replica is the least useful explanation. */
 		if (!reported.err.code || strcmp(s.failure.name, "not-found"))
@@ -368,8 +367,8 @@ static int find_node(struct backup_job *job)
 			    ctl_fail_node(job->c, &job->nodes[0]);
 }
 
-/* Sends the command "slots", a linearizable read of the shard count and the moves. *out is NULL if
- * the cluster cannot reshard yet. Returns the exit status. */
+/* Sends the command "slots", a linearizable read of the shard count and the moves.
+ * Returns the exit status. */
 static int read_layout(struct backup_job *job, json_t **out)
 {
 	struct failure f = { 0 };
@@ -377,10 +376,6 @@ static int read_layout(struct backup_job *job, json_t **out)
 	for (unsigned i = 1; i <= ROUNDS_MAX * job->n_nodes; i++) {
 		*out = NULL;
 		if (!call_node(job, ctl_request("slots"), out, &f))
-			return CTL_OK;
-		/* An older node does not know the command. */
-		if (ctl_uint(job->cluster, "level") < FEATURE_SCALE &&
-		    (!strcmp(f.name, "feature-level") || !strcmp(f.name, "bad-request")))
 			return CTL_OK;
 		job->node = (job->node + 1) % job->n_nodes;
 		if (i % job->n_nodes == 0)
@@ -398,7 +393,7 @@ static int check_no_resharding(struct backup_job *job, bool first)
 	struct err e;
 	int status = read_layout(job, &layout);
 
-	if (status || !layout)
+	if (status)
 		return status;
 	if (first) {
 		job->last_move = ctl_uint(layout, "last_move");

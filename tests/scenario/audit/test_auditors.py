@@ -149,21 +149,6 @@ def test_request_whose_record_would_be_too_large_is_refused(node):
     assert "cannot record the action" in response["detail"]
 
 
-def test_raise_to_the_audit_level_is_recorded(work_dir):
-    node = Node(work_dir / "data", ["shards.count=1", "feature.max=5"]).start()
-    try:
-        node.account()
-        with pytest.raises(AdminError, match="feature-level"):
-            node.auditor()
-        node.stop()
-        node = Node(node.data, ["shards.count=1", "feature.auto_raise=no"]).start()
-        node.admin("feature-raise", level=6)
-        assert [a["action"] for a in until(lambda: actions(node), "the record")] == [
-            "feature-raise"]
-    finally:
-        node.finish()
-
-
 def test_revocation_reaches_all_nodes_and_only_repairs_work_without_shard_0():
     with Cluster(shards=1, settings=["gateway.send_timeout_ms=2s"]) as cluster:
         node = cluster.nodes[1]

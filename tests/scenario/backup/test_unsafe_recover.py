@@ -124,9 +124,8 @@ def test_one_survivor_of_three_recovers_and_the_cluster_grows_again(cluster):
     run(assert_inbox(cluster.nodes[4], b, sent + more + [b"three again"]))
 
 
-def test_cluster_epoch_keeps_lost_nodes_out():
-    """At feature level 1 there is no node table that could mark the lost nodes as gone."""
-    with Cluster(shards=SHARDS, settings=["feature.max=1"]) as cluster:
+def test_returning_lost_nodes_do_not_disturb_the_survivor():
+    with Cluster(shards=SHARDS) as cluster:
         one, two, three = cluster.nodes.values()
         (a,), (b,) = new_accounts(one, 2)
         run(send_all(one, a, b, [b"before"]))
@@ -139,9 +138,9 @@ def test_cluster_epoch_keeps_lost_nodes_out():
         # Together, the two lost nodes are a majority of their old configuration.
         for node in (two, three):
             node.start(wait=False)
-        for peer in (2, 3):
-            one.process.wait_line(f"event=peer_epoch_mismatch peer={peer}")
-        two.process.wait_line("event=peer_epoch_mismatch peer=1")
+        until(lambda: any(s["role"] == "leader" for node in (two, three)
+                          for s in node.admin("shards")["shards"]), "an election among them")
+        assert one.admin("feature")["epoch"] > two.admin("feature")["epoch"]
         until(lambda: leads_all(one), "the survivor to lead every shard")
         assert terms == [s["term"] for s in one.admin("shards")["shards"]]
         run(assert_inbox(one, b, [b"before", b"after"]))

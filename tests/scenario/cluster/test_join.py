@@ -1,6 +1,7 @@
 """Tests a node that is started with --join. It must wait until a peer accepts it, and must not
 bootstrap a cluster of its own in the meantime."""
 
+import re
 import subprocess
 
 import pytest
@@ -16,8 +17,7 @@ PORT = 28100
 def pair(work_dir):
     """A running single-node cluster, an unstarted joining node, and both [peers] settings."""
     peers = [f"peers.{n}={own_address()}:{PORT + n}" for n in (1, 2)]
-    # Below feature level 2 there is no node table, so [peers] alone defines the membership.
-    existing = Node(work_dir / "data-1", ["node.id=1", "feature.max=1", peers[0]]).start()
+    existing = Node(work_dir / "data-1", ["node.id=1", peers[0]]).start()
     joiner = Node(work_dir / "data-2", ["node.id=2", *peers], ["--join"])
     yield existing, joiner, peers
     existing.finish()
@@ -56,9 +56,10 @@ def test_joining_node_learns_the_shard_count_from_a_peer(pair):
     existing.stop()
     existing.args += ["--set", peers[1]]
     existing.start()
+    existing.admin("node-set", id=2, create=True, address=peers[1].partition("=")[2])
     process.wait_line("event=join_accepted peer=1 shards=16")
-    until(lambda: "joined=1 level=0 epoch=0 bootstrap_nodes=0 shards=16" in
-          dump(joiner.data / "node.meta"), "node.meta")
+    until(lambda: re.search("joined=1 .* bootstrap_nodes=0 shards=16",
+                            dump(joiner.data / "node.meta")), "node.meta")
     existing.process.wait_line("event=peer_disk_recorded peer=2 joined=yes")
     assert "node=1" in dump(joiner.data / "known")
 

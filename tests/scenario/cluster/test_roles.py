@@ -21,7 +21,7 @@ from support.api.phones import Phone
 from support.api.traffic import chat
 from support.mocks import push_service
 from support.presets import log_nodes
-from support.server import QUIPUD, Process, remove_dir
+from support.server import QUIPUD, QUIPUD_NEXT, Process, remove_dir
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
@@ -227,16 +227,16 @@ def test_a_worker_keeps_dialing_its_seeds_after_reaching_a_node_that_has_not_joi
 
 
 def test_the_feature_level_waits_for_old_workers():
-    with log_nodes(1, ["feature.max=5", "feature.auto_raise=no"]) as cluster:
+    with log_nodes(1, ["feature.auto_raise=no"]) as cluster:
         node = cluster.nodes[1]
-        old = cluster.worker("gateway", ["feature.max=5"]).start()
+        old = cluster.worker("gateway").start()
         node.stop()
-        node.args += ["--set", "feature.max=0"]
+        node.program = QUIPUD_NEXT
         node.start()
         until(lambda: workers_of(node), "the worker to reconnect")
-        assert node.admin("feature")["supported"] == 5
+        assert node.admin("feature")["supported"] == 1
         old.stop()
-        until(lambda: node.admin("feature")["supported"] > 5, "a higher possible level")
+        until(lambda: node.admin("feature")["supported"] == 2, "a higher possible level")
 
 
 class PeerConnection:

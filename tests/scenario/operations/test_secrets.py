@@ -115,20 +115,14 @@ def stored_secrets(data, browser):
     return {name for name, part in parts.items() if any(part in content for content in files)}
 
 
-def test_new_endpoints_are_encrypted_and_old_ones_still_work(work_dir, service):
-    data, old, new = work_dir / "data", Browser(service, "old"), Browser(service, "new")
-    push = push_settings(work_dir)
-    with running(data, [*push, "feature.max=6"]) as node:
-        (bob,), (carol,) = new_accounts(node, 2)
-        subscribe(node, bob, old.subscription())
-    with running(data, push) as node:
-        until(lambda: node.admin("feature")["level"] >= 7, "the new feature level")
-        subscribe(node, carol, new.subscription())
-        for device, browser in ((bob, old), (carol, new)):
-            assert push_ctl(node, "test", f"{device.account:016x}", 1)["outcome"] == "sent"
-            assert "quipu" in browser.open(service.received.get(timeout=WAIT_S)[2])
-    assert stored_secrets(data, old) == {"url", "auth", "p256dh"}
-    assert stored_secrets(data, new) == set()
+def test_endpoints_are_stored_encrypted(work_dir, service):
+    data, browser = work_dir / "data", Browser(service, "bob")
+    with running(data, push_settings(work_dir)) as node:
+        ((bob,),) = new_accounts(node, 1)
+        subscribe(node, bob, browser.subscription())
+        assert push_ctl(node, "test", f"{bob.account:016x}", 1)["outcome"] == "sent"
+        assert "quipu" in browser.open(service.received.get(timeout=WAIT_S)[2])
+    assert stored_secrets(data, browser) == set()
 
 
 def test_wrong_address_key_never_deletes_the_endpoint(work_dir, service):

@@ -2,7 +2,6 @@
  * record, so records are deleted only when their TTL expires. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_core.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
@@ -114,8 +113,7 @@ static void start_cluster(uint64_t ttl_ms)
 	fx = xcalloc(1, sizeof *fx);
 	sim_cluster_init(&fx->cluster, &cfg);
 	assert_true(sim_cluster_start(&fx->cluster, 1));
-	while (node_shard(node(), SHARD)->role != RAFT_GROUP_LEADER ||
-	       feature_level(node()) < FEATURE_MAX)
+	while (node_shard(node(), SHARD)->role != RAFT_GROUP_LEADER || !node_ready(node()))
 		run_for(SECOND / 10);
 	set_retention(ttl_ms);
 	add_account(ALICE);

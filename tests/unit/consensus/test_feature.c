@@ -1,10 +1,9 @@
-/* Tests the cluster's feature level (consensus/cluster/feature.h) on three simulated nodes. A node
- * imitates an older release by supporting only level 1. */
+/* Tests the cluster's feature level (consensus/cluster/feature.h) on three simulated nodes. The
+ * newer release is that of tests/lib/next_version.h. */
 #include "base/alloc.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
-#include "services/client.h"
+#include "tests/lib/next_version.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -84,7 +83,7 @@ static void wait_ready(void)
 /* old_nodes is a bit mask of the nodes that run the older release. */
 static void start_cluster(unsigned old_nodes, bool automatic)
 {
-	struct sim_cluster_config cfg = { .seed = 3, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = 3, .nodes = NODES, .next_version = true };
 	unsigned i;
 
 	sim_cluster_config_small(&cfg);
@@ -97,7 +96,7 @@ static void start_cluster(unsigned old_nodes, bool automatic)
 	sim_cluster_init(cluster, &cfg);
 	target_us = 0;
 	for (i = 1; i <= NODES; i++) {
-		cluster->nodes[i].feature_max = old_nodes >> i & 1 ? 1 : 0;
+		cluster->nodes[i].old_version = old_nodes >> i & 1;
 		assert_true(sim_cluster_start(cluster, i));
 	}
 	wait_ready();
@@ -111,10 +110,10 @@ static int teardown(void **state)
 	return 0;
 }
 
-static void restart(unsigned i, unsigned feature_max)
+static void upgrade(unsigned i)
 {
 	sim_cluster_crash(cluster, i, SIM_CRASH_KILL);
-	cluster->nodes[i].feature_max = feature_max;
+	cluster->nodes[i].old_version = false;
 	run_for(500000);
 	assert_true(sim_cluster_start(cluster, i));
 	wait_ready();
@@ -126,7 +125,7 @@ struct outcome {
 	int result;
 };
 
-static void on_result(struct service_call *c, int status, const struct result *r)
+static void on_result(struct shard_call *c, int status, const struct fsm_result *r)
 {
 	struct outcome *a = c->arg;
 
@@ -135,13 +134,13 @@ static void on_result(struct service_call *c, int status, const struct result *r
 	a->result = r ? r->status : -1;
 }
 
-static struct outcome propose(unsigned i, const struct cmd *cmd)
+static struct outcome propose(unsigned i, const uint8_t *cmd, size_t len)
 {
 	struct outcome a = { 0 };
-	struct service_call c = { .cb = on_result, .arg = &a };
+	struct shard_call c = { .cb = on_result, .arg = &a };
 	unsigned tries;
 
-	service_propose(node_client(node(i)), 0, cmd, &c);
+	shard_client_propose(node_client(node(i)), 0, cmd, len, &c);
 	sim_cluster_poll(cluster, i);
 	for (tries = 0; tries < 100 && !a.done; tries++)
 		run_for(20000);
@@ -149,13 +148,14 @@ static struct outcome propose(unsigned i, const struct cmd *cmd)
 	return a;
 }
 
-static struct outcome set_ttl(unsigned i)
+static struct outcome propose_new_command(unsigned i)
 {
-	struct cmd cmd = { .type = CMD_RETAIN };
+	return propose(i, (const uint8_t[]){ NEXT_VERSION_COMMAND }, 1);
+}
 
-	cmd.retain.op = RETAIN_POLICY;
-	cmd.retain.ttl_ms = 5000;
-	return propose(i, &cmd);
+static struct outcome raise_level(unsigned i)
+{
+	return propose(i, (const uint8_t[]){ SYSTEM_CMD_FEATURE, FEATURE_NEXT }, 2);
 }
 
 /* ---- Tests ---- */
@@ -167,11 +167,11 @@ static void test_new_cluster_starts_at_latest_level(void **state)
 	(void)state;
 	start_cluster(0, false);
 	for (i = 1; i <= NODES; i++) {
-		assert_int_equal(level(i), FEATURE_MAX);
-		assert_int_equal(read_meta(i).feature_level, FEATURE_MAX);
+		assert_int_equal(level(i), FEATURE_NEXT);
+		assert_int_equal(read_meta(i).feature_level, FEATURE_NEXT);
 		assert_int_equal(node_epoch(node(i)), 1);
 	}
-	assert_int_equal(set_ttl(1).result, ST_OK);
+	assert_int_equal(propose_new_command(1).result, FSM_OK);
 }
 
 static void test_oldest_release_limits_level(void **state)
@@ -183,20 +183,25 @@ static void test_oldest_release_limits_level(void **state)
 	start_cluster(1u << 2, true);
 	for (i = 1; i <= NODES; i++) {
 		assert_int_equal(level(i), 1);
-		assert_int_equal(set_ttl(i).status, ERR_BUSY);
-		assert_int_equal(read_meta(i).feature_level, 0); /* the older release's format */
+		assert_in_range(read_meta(i).feature_level, 0, 1);
 	}
+	assert_int_equal(propose_new_command(1).status, ERR_BUSY);
+	assert_int_equal(propose_new_command(3).status, ERR_BUSY);
+	assert_int_equal(next_version_count(node_local_fsm(node(1), 0)), 0);
 	node_feature_info(node(1), &fi);
 	assert_int_equal(fi.possible, 1);
 	assert_int_equal(node_set_mask(fi.lacking), 1u << 2);
-	restart(2, 0);
+	upgrade(2);
 	for (i = 1; i <= NODES; i++) {
-		assert_int_equal(level(i), FEATURE_MAX);
-		assert_int_equal(read_meta(i).feature_level, FEATURE_MAX);
-		assert_int_equal(set_ttl(i).result, ST_OK);
+		assert_int_equal(level(i), FEATURE_NEXT);
+		assert_int_equal(read_meta(i).feature_level, FEATURE_NEXT);
+		assert_int_equal(propose_new_command(i).result, FSM_OK);
 	}
 	node_feature_info(node(1), &fi);
 	assert_int_equal(node_set_mask(fi.lacking), 0);
+	run_for(500000);
+	for (i = 1; i <= NODES; i++)
+		assert_true(next_version_count(node_local_fsm(node(i), 0)) >= NODES);
 }
 
 /* The level does not rise while a node is down, because it might restart with any release. */
@@ -206,7 +211,7 @@ static void test_level_does_not_rise_while_node_is_down(void **state)
 	start_cluster(1u << 2, true);
 	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
 	sim_cluster_crash(cluster, 2, SIM_CRASH_KILL);
-	cluster->nodes[2].feature_max = 0;
+	cluster->nodes[2].old_version = false;
 	assert_true(sim_cluster_start(cluster, 2));
 	run_for(5000000);
 	assert_int_equal(level(1), 1);
@@ -214,26 +219,25 @@ static void test_level_does_not_rise_while_node_is_down(void **state)
 	assert_true(sim_cluster_start(cluster, 3));
 	wait_ready();
 	run_for(1000000);
-	assert_int_equal(level(1), FEATURE_MAX);
-	assert_int_equal(level(3), FEATURE_MAX);
+	assert_int_equal(level(1), FEATURE_NEXT);
+	assert_int_equal(level(3), FEATURE_NEXT);
 }
 
 static void test_manual_mode_raises_level_only_on_command(void **state)
 {
-	struct cmd cmd = { .type = CMD_FEATURE, .level = 2 };
 	unsigned i;
 
 	(void)state;
 	start_cluster(1u << 1, false);
-	restart(1, 0);
+	upgrade(1);
 	run_for(3000000);
 	for (i = 1; i <= NODES; i++)
 		assert_int_equal(level(i), 1);
-	assert_int_equal(propose(3, &cmd).result, ST_OK);
+	assert_int_equal(raise_level(3).result, FSM_OK);
 	run_for(1000000);
 	for (i = 1; i <= NODES; i++)
 		assert_int_equal(level(i), 2);
-	assert_int_equal(propose(2, &cmd).result, ST_EXISTS);
+	assert_int_equal(raise_level(2).result, FSM_EXISTS);
 	/* The level survives a power loss of all nodes. */
 	for (i = 1; i <= NODES; i++)
 		sim_cluster_crash(cluster, i, SIM_CRASH_POWER);
@@ -248,12 +252,12 @@ static void test_old_release_rejects_newer_data_directory(void **state)
 	(void)state;
 	start_cluster(0, true);
 	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
-	cluster->nodes[3].feature_max = 1;
+	cluster->nodes[3].old_version = true;
 	assert_false(sim_cluster_start(cluster, 3));
 	assert_non_null(strstr(cluster->failure, ", but this program supports only 1"));
 	assert_non_null(strstr(cluster->failure, "nothing was changed"));
 	cluster->failure[0] = 0;
-	cluster->nodes[3].feature_max = 0;
+	cluster->nodes[3].old_version = false;
 	assert_true(sim_cluster_start(cluster, 3));
 	wait_ready();
 }
@@ -262,16 +266,35 @@ static void test_old_release_rejects_newer_data_directory(void **state)
  * it learns the new level. */
 static void test_old_release_exits_on_learning_newer_level(void **state)
 {
-	struct cmd cmd = { .type = CMD_FEATURE, .level = 2 };
 
 	(void)state;
 	start_cluster(1u << 3, false);
 	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
-	assert_int_equal(propose(1, &cmd).result, ST_OK);
+	assert_int_equal(raise_level(1).result, FSM_OK);
 	assert_true(sim_cluster_start(cluster, 3));
 	run_for(3000000);
 	assert_null(node(3));
 	assert_non_null(strstr(cluster->failure, "a newer version is needed"));
+}
+
+static void test_nodes_of_another_cluster_epoch_are_fenced(void **state)
+{
+	struct nodemeta meta;
+	struct err e;
+
+	(void)state;
+	start_cluster(0, true);
+	meta = read_meta(3);
+	meta.cluster_epoch = 2;
+	assert_int_equal(nodemeta_save(cluster->nodes[3].disk, &meta, &e), 0);
+	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
+	assert_true(sim_cluster_start(cluster, 3));
+	run_for(3000000);
+	assert_true(feature_peer_fenced(node(1), 3) && feature_peer_fenced(node(3), 1));
+	assert_int_equal(propose_new_command(1).result, FSM_OK);
+	run_for(1000000);
+	assert_true(next_version_count(node_local_fsm(node(3), 0)) <
+		    next_version_count(node_local_fsm(node(1), 0)));
 }
 
 static void test_invalid_feature_messages_are_ignored(void **state)
@@ -309,6 +332,7 @@ int main(void)
 		T(test_manual_mode_raises_level_only_on_command),
 		T(test_old_release_rejects_newer_data_directory),
 		T(test_old_release_exits_on_learning_newer_level),
+		T(test_nodes_of_another_cluster_epoch_are_fenced),
 		T(test_invalid_feature_messages_are_ignored),
 	};
 

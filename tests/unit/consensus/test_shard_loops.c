@@ -32,7 +32,7 @@ static void on_result(struct shard_call *call, int status, const struct fsm_resu
 }
 
 /* Any command that enters the log will do. This one changes nothing. */
-static const struct system_cmd command = { .type = SYSTEM_CMD_FEATURE, .level = 2 };
+static const struct system_cmd command = { .type = SYSTEM_CMD_FEATURE, .level = 1 };
 
 static void propose(struct request *r)
 {

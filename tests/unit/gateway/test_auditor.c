@@ -1,7 +1,6 @@
 /* Tests the auditor gate against a fake shard client and clock: the cache, the load on shard 0,
  * cancellation and the read rate limits. */
 #include "base/server/conf.h"
-#include "consensus/cluster/feature.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/router.h"
 
@@ -71,12 +70,6 @@ uint32_t shard_client_epoch(const struct shard_client *client)
 {
 	(void)client;
 	return fx.epoch;
-}
-
-uint32_t shard_client_feature_level(const struct shard_client *client)
-{
-	(void)client;
-	return FEATURE_AUDIT;
 }
 
 /* ---- Helpers ----------------------------------------------------------------------------- */

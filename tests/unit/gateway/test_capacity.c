@@ -1,6 +1,5 @@
 /* Fills the structures that grow with a gateway's connections. CAPACITY_CLIENTS sets their number;
  * tests/scale/test_gateway_capacity.py uses two million. */
-#include "consensus/cluster/feature.h"
 #include "consensus/subsystem.h"
 #include "gateway/rate_limit.h"
 #include "gateway/scheduler.h"
@@ -82,8 +81,7 @@ static void on_end(struct shard_subscription *sub, int status)
 static bool is_ready(void)
 {
 	for (unsigned i = 1; i <= 3; i++)
-		if (!node_ready(cluster->nodes[i].node) ||
-		    feature_level(cluster->nodes[i].node) < FEATURE_SCALE)
+		if (!node_ready(cluster->nodes[i].node))
 			return false;
 	return node_leads(cluster->nodes[1].node, 0);
 }

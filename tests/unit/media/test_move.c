@@ -1,7 +1,6 @@
 /* Tests that media objects follow their owner to another shard. The media service, with its garbage
  * collector and CDN uploads, runs on a simulated cluster of three nodes and two shards. */
 #include "base/server/conf.h"
-#include "consensus/cluster/feature.h"
 #include "media/cdn/origin.h"
 #include "media/metadata/fsm.h"
 #include "media/service.h"
@@ -120,8 +119,7 @@ static void assert_no_media_rows(uint32_t shard)
 static bool ready(void)
 {
 	for (unsigned i = 1; i <= 3; i++)
-		if (!node_ready(cluster->nodes[i].node) ||
-		    feature_level(cluster->nodes[i].node) < FEATURE_SCALE)
+		if (!node_ready(cluster->nodes[i].node))
 			return false;
 	return true;
 }

@@ -3,7 +3,6 @@
  * cover delays, coalescing, retries and leader failures. Most of them send to BOB's only device. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
-#include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
 #include "push/state/command.h"
@@ -155,8 +154,7 @@ static bool ready(void)
 	unsigned i;
 
 	for (i = 1; i <= 3; i++)
-		if (!cluster->nodes[i].node || !node_ready(cluster->nodes[i].node) ||
-		    feature_level(cluster->nodes[i].node) < FEATURE_MAX)
+		if (!cluster->nodes[i].node || !node_ready(cluster->nodes[i].node))
 			return false;
 	return true;
 }

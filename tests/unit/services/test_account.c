@@ -209,8 +209,8 @@ static uint32_t feature_row(void)
 
 static void test_feature_level_is_stored_in_metadata_shard(void **state)
 {
-	struct cmd c = { .type = CMD_FEATURE, .level = 2 },
-		   init = { .type = CMD_META_INIT, .shards = 4, .level = 2 };
+	struct cmd c = { .type = CMD_FEATURE, .level = 1 },
+		   init = { .type = CMD_META_INIT, .shards = 4, .level = 1 };
 	struct fsm_fixture *other = fx;
 
 	(void)state;
@@ -221,11 +221,11 @@ static void test_feature_level_is_stored_in_metadata_shard(void **state)
 	assert_int_equal(apply_one(c).status, ST_EXISTS);
 	checkpoint();
 	restart(true);
-	assert_int_equal(feature_row(), 2);
+	assert_int_equal(feature_row(), 1);
 	fsm_fixture_free(fx);
 	fsm_fixture_new(0);
 	assert_int_equal(apply_one(init).status, ST_OK);
-	assert_int_equal(feature_row(), 2);
+	assert_int_equal(feature_row(), 1);
 	assert_int_equal(apply_one(c).status, ST_EXISTS);
 	fsm_fixture_free(fx);
 	fx = other;
@@ -233,7 +233,7 @@ static void test_feature_level_is_stored_in_metadata_shard(void **state)
 
 static void test_meta_init_creates_the_slot_table_once(void **state)
 {
-	struct cmd c = { .type = CMD_META_INIT, .shards = 48 };
+	struct cmd c = { .type = CMD_META_INIT, .shards = 48, .level = 1 };
 	struct fsm_fixture *other = fx;
 	uint32_t len, i;
 	uint8_t *row;
@@ -326,9 +326,7 @@ static void assert_batch_rejected(const struct buf *b, const char *message)
 static void begin_batch(struct buf *b, unsigned count)
 {
 	buf_clear(b);
-	buf_u8(b, RAFT_GROUP_COMMAND);
-	buf_u64(b, 1000);
-	buf_varint(b, count);
+	fsm_driver_begin_batch(b, 1000, count);
 }
 
 static void batch_of_bytes(struct buf *b, const void *p, size_t n)
@@ -342,10 +340,12 @@ static void test_malformed_batches_are_rejected(void **state)
 {
 	struct cmd good = account_add(UNKNOWN_ACCOUNT), c;
 	struct buf b = BUF_INIT, one_cmd = BUF_INIT;
-	size_t full_len, n;
+	size_t header_len, full_len, n;
 
 	(void)state;
 	add_users();
+	begin_batch(&b, 1);
+	header_len = b.len;
 	cmd_encode(&one_cmd, &good);
 	batch_of_bytes(&b, one_cmd.data, one_cmd.len);
 	full_len = b.len;
@@ -353,7 +353,7 @@ static void test_malformed_batches_are_rejected(void **state)
 	assert_batch_rejected(&b, "trailing bytes");
 	for (n = 1; n < full_len; n++) { /* truncated at every length */
 		b.len = n;
-		assert_batch_rejected(&b, n < 10 ? "invalid header" : "truncated");
+		assert_batch_rejected(&b, n < header_len ? "invalid header" : "truncated");
 	}
 	begin_batch(&b, BATCH_COMMANDS_MAX + 1);
 	assert_batch_rejected(&b, "invalid header");

@@ -112,26 +112,6 @@ static void every_page_and_prefix_is_proven_after_a_restart(void **state)
 	}
 }
 
-static void an_upgraded_log_is_provable_from_the_upgrade(void **state)
-{
-	(void)state;
-	fx->level = FEATURE_ISOLATION;
-	add_users();
-	grow_to(277);
-	assert_int_equal(ask((struct audit_request){ .op = AUDIT_Q_BOUNDS }).inbox_oldest, 277);
-	fx->level = FEATURE_AUDIT;
-	grow_to(300);
-	fx->level = FEATURE_ISOLATION; /* a new leader that has yet to learn the level */
-	grow_to(RECORDS);
-	for (uint64_t i = 277; i < RECORDS; i++) {
-		check_page(i, 40);
-		assert_true(!is_known_root(i) || extends(i, RECORDS));
-	}
-	assert_int_equal(ask((struct audit_request){ .op = AUDIT_Q_RECORDS, .from = 276 }).status,
-			 ST_TRUNCATED);
-	assert_false(extends(3, RECORDS));
-}
-
 static void retain(unsigned op, uint64_t end)
 {
 	struct cmd c = { .type = CMD_RETAIN, .retain = { .op = op, .end = end } };
@@ -361,7 +341,6 @@ int main(void)
 #define SHARD_TEST(f) cmocka_unit_test_setup_teardown(f, setup_users, teardown_users)
 	const struct CMUnitTest tests[] = {
 		SHARD_TEST(every_page_and_prefix_is_proven_after_a_restart),
-		SHARD_TEST(an_upgraded_log_is_provable_from_the_upgrade),
 		SHARD_TEST(proofs_outlive_records_until_their_hashes_expire),
 		SHARD_TEST(a_time_is_mapped_to_its_first_record),
 		SHARD_TEST(closing_raises_the_clock_inside_a_batch),

@@ -3,7 +3,6 @@
  * recipient's devices are subscribed. The tests run on a simulated cluster of three nodes. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "consensus/cluster/feature.h"
 #include "services/account/contact.h"
 #include "consensus/node_core.h"
 #include "services/chat/ephemeral.h"
@@ -75,7 +74,7 @@ static void wait_until_ready(void)
 
 	for (tries = 0; tries < 1000; tries++) {
 		for (i = 1; i <= NODES; i++)
-			if (!node_ready(node_at(i)) || feature_level(node_at(i)) < 3)
+			if (!node_ready(node_at(i)))
 				break;
 		if (i > NODES)
 			return;

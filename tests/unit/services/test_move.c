@@ -1,5 +1,4 @@
 /* Tests slot moves on a simulated cluster of three nodes and three shards. */
-#include "consensus/cluster/feature.h"
 #include "consensus/reshard/move_queue.h"
 #include "consensus/reshard/transfer.h"
 #include "consensus/subsystem.h"
@@ -200,7 +199,7 @@ static int setup(void **state)
 {
 	(void)state;
 	start_three_nodes(1, 3, false);
-	AWAIT(feature_level(cluster->nodes[1].node) >= FEATURE_SCALE);
+	AWAIT(node_ready(cluster->nodes[1].node));
 	for (account = 100; owner() != 1;)
 		account++;
 	assert_int_equal(COMMAND(.type = CMD_ACCOUNT_ADD), ST_OK);

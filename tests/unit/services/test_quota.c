@@ -267,19 +267,6 @@ static void test_account_leaves_group_when_ignore_list_is_full(void **state)
 		assert_int_equal(groups[i], GROUP(i + 1));
 }
 
-static void test_limits_do_not_apply_below_their_feature_level(void **state)
-{
-	fx->level = FEATURE_ISOLATION - 1;
-	setup_recipient(state);
-	assert_true(group_add(GROUP(1), EVE));
-	set_contact(EVE, CONTACT_BLOCKED);
-	assert_true(group_send(GROUP(1), EVE, 1));
-	assert_int_equal(record_at(apply_one(message(EVE, 1, 4)).offset).payload_len, 4);
-	fx->level = FEATURE_ISOLATION;
-	assert_true(group_send(GROUP(1), STRANGERS, 1));
-	assert_int_equal(recs[0].msg_flags, 0);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -292,7 +279,6 @@ int main(void)
 		T(a_blocked_account_delivers_nothing_through_groups),
 		T(invitations_cannot_fill_the_list_of_groups),
 		T(account_leaves_group_when_ignore_list_is_full),
-		T(limits_do_not_apply_below_their_feature_level),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

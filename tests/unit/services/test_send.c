@@ -92,7 +92,7 @@ static void test_deduplication_precedes_the_clock_check(void **state)
 	(void)state;
 	add_users();
 	first = apply_one(c);
-	c.send.seen = CLOCK_SKEW_MAX * 8;
+	c.send.seen = (1ull << 32) * 8;
 	c.send.after = 0;
 	r = apply_one(c);
 	assert_same_ack(&r, &first);
@@ -302,7 +302,7 @@ static void test_rejected_send_has_no_effect(void **state)
 	clock = shard_clock();
 	c[0].send.to = UNKNOWN_ACCOUNT;
 	c[2].send.mid[0] ^= 1;
-	c[3].send.seen = clock + CLOCK_SKEW_MAX + 1;
+	c[3].send.seen = clock + (1ull << 32) + 1;
 	for (i = 0; i < 4; i++)
 		batch_add(&c[i]);
 	apply_batch();
@@ -415,72 +415,6 @@ static void test_stamps_increase_within_a_batch(void **state)
 	assert_int_equal(apply_one(send_seq(4)).stamp, 103);
 }
 
-static void test_clock_jumps_are_limited_at_older_feature_level(void **state)
-{
-	struct cmd c = send_seq(1), own = own_copy(2, 0);
-	struct result r;
-
-	(void)state;
-	add_users();
-	fx->level = FEATURE_ISOLATION - 1;
-	c.send.seen = CLOCK_SKEW_MAX + 1;
-	assert_int_equal(apply_one(c).status, ST_CLOCK);
-	assert_int_equal(shard_clock(), 0);
-	own.send.origin_lamport = CLOCK_SKEW_MAX + 1;
-	assert_int_equal(apply_one(own).status, ST_CLOCK);
-	assert_int_equal(n_records(), 0);
-	c.send.seen = CLOCK_SKEW_MAX;
-	r = apply_one(c);
-	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.stamp, CLOCK_SKEW_MAX + 1);
-	/* The shard's time is still in 1970, which allows no larger timestamp. */
-	own.send.origin_lamport = CLOCK_SKEW_MAX + 2;
-	assert_int_equal(apply_one(own).status, ST_CLOCK);
-	fx->time_ms = 2 * CLOCK_SKEW_MAX / LAMPORT_PER_MS;
-	own.send.origin_lamport = 2 * CLOCK_SKEW_MAX + 1;
-	assert_int_equal(apply_one(own).status, ST_CLOCK);
-	own.send.origin_lamport = 2 * CLOCK_SKEW_MAX;
-	assert_int_equal(apply_one(own).status, ST_OK);
-}
-
-static void test_clock_cannot_reach_its_maximum_at_older_feature_level(void **state)
-{
-	uint64_t seq, limit;
-	struct cmd c;
-
-	(void)state;
-	add_users();
-	fx->level = FEATURE_ISOLATION - 1;
-	fx->time_ms = 1800000000000; /* 2027 */
-	limit = fx->time_ms * LAMPORT_PER_MS;
-	/* The sender advances the clock by the largest allowed step each time. */
-	for (seq = 1; shard_clock() < limit; seq++) {
-		c = send_seq(seq);
-		c.send.seen = shard_clock() + CLOCK_SKEW_MAX;
-		if (c.send.seen > limit)
-			c.send.seen = limit;
-		if (seq % 1000 == 1 || c.send.seen == limit) {
-			batch_add(&c);
-			apply_batch();
-			assert_int_equal(results[0].status, ST_OK);
-			continue;
-		}
-		/* Advance the clock directly, to avoid appending a record for every step. */
-		store_raise_clock(fx->m.store, c.send.seen);
-		seq--;
-	}
-	assert_true(shard_clock() < LAMPORT_MAX / 2);
-	c = send_seq(seq);
-	c.send.seen = limit + 2;
-	assert_int_equal(apply_one(c).status, ST_CLOCK);
-	/* Sends still succeed, and each advances the clock by one. */
-	c.send.seen = limit;
-	assert_int_equal(apply_one(c).stamp, limit + 2);
-	c = send_seq(seq + 1);
-	c.send.seen = limit + 2; /* above the limit, but equal to the shard's clock */
-	assert_int_equal(apply_one(c).stamp, limit + 3);
-}
-
 static void test_own_copy_keeps_its_source_position(void **state)
 {
 	struct cmd own = own_copy(1, 700);
@@ -575,8 +509,6 @@ int main(void)
 		T(void_after_the_message_gets_the_original_ack),
 		T(stamp_exceeds_shard_clock_and_seen),
 		T(stamps_increase_within_a_batch),
-		T(clock_jumps_are_limited_at_older_feature_level),
-		T(clock_cannot_reach_its_maximum_at_older_feature_level),
 		T(own_copy_keeps_its_source_position),
 		T(record_time_never_decreases),
 		T(seen_is_bounded_by_the_ceiling),
