@@ -649,8 +649,8 @@ struct quipu_message {
 	uint32_t timer_s;
 	/* Each mention appears in the text as "@" and the account ID in 16 hex digits. */
 	const char *text;
-	size_t text_size; /* an unencrypted message can hold any bytes, even NUL */
-	bool encrypted, edited, forwarded;
+	size_t text_size; /* in bytes; the text may contain NUL */
+	bool edited, forwarded;
 	bool control;	  /* only QUIPU_QUERY_CONTROL lists it, whatever its kind */
 	bool notice;	  /* it reports an event, such as a group change, and is never unread */
 	bool resent;	  /* it was undecryptable, until its author sent it again */
@@ -679,9 +679,8 @@ struct quipu_message {
 };
 
 enum quipu_send_flags {
-	QUIPU_SEND_UNENCRYPTED = 1, /* for testing; text only, and not to groups */
-	QUIPU_SEND_ORIGINAL = 2,    /* see quipu_send_files() */
-	QUIPU_SEND_DETACHED = 4,    /* likewise */
+	QUIPU_SEND_ORIGINAL = 1, /* see quipu_send_files() */
+	QUIPU_SEND_DETACHED = 2, /* likewise */
 };
 
 struct quipu_draft {

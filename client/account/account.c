@@ -54,8 +54,7 @@ void account_read_keys(struct quipu *q, uint64_t account, struct sessions_contac
 		db_store_rows(q->db, sessions_contact_table(), account, on_contact_row, &s);
 }
 
-/* ---- Waiting for the session manager
- * ----------------------------------------------------------- */
+/* ---- Waiting for the session manager ------------------------------------------------------ */
 
 void account_await_publication(struct account_op *op, const char *error,
 			       void (*next)(struct account_op *op))

@@ -351,8 +351,8 @@ void sending_poll(struct sending *s)
 
 /* ---- Starting ---------------------------------------------------------------------------- */
 
-void *sending_start_op(struct quipu *q, const struct runtime_op_type *type,
-		       const struct quipu_draft *draft, size_t n, struct quipu_op *user)
+void *sending_start_op(struct quipu *q, const struct runtime_op_type *type, size_t n,
+		       struct quipu_op *user)
 {
 	struct quipu_error error;
 	void *op;
@@ -361,9 +361,6 @@ void *sending_start_op(struct quipu *q, const struct runtime_op_type *type,
 		runtime_fail(&error, QUIPU_ERR_INVALID, "invalid",
 			     "cannot send: a message must have 1 to %d files",
 			     QUIPU_ATTACHMENTS_MAX);
-	} else if (draft && draft->flags & QUIPU_SEND_UNENCRYPTED) {
-		runtime_fail(&error, QUIPU_ERR_INVALID, "invalid",
-			     "cannot send: attachments are always encrypted");
 	} else if (runtime_enter(q, RUNTIME_CONNECT, &error) == QUIPU_OK) {
 		/* Only the holder sees the progress of an upload, so that has taken the device. */
 		op = runtime_op_start(q, type, user);
@@ -511,7 +508,7 @@ int quipu_send_data(struct quipu *q, uint64_t conversation, const struct quipu_d
 						     .needs = RUNTIME_ACTIVE,
 						     .poll = poll_op,
 						     .release = release_op };
-	struct send_op *op = sending_start_op(q, &type, draft, n, user);
+	struct send_op *op = sending_start_op(q, &type, n, user);
 
 	if (!op)
 		return user->error.code;

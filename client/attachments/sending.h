@@ -11,8 +11,8 @@ struct sending;
 
 /* Validates the arguments of a call that sends n files, and starts an operation of this type.
  * Returns NULL, having set user->error, if it cannot. */
-void *sending_start_op(struct quipu *q, const struct runtime_op_type *type,
-		       const struct quipu_draft *draft, size_t n, struct quipu_op *user);
+void *sending_start_op(struct quipu *q, const struct runtime_op_type *type, size_t n,
+		       struct quipu_op *user);
 /* Validates and copies the draft. `draft` and `sent` may be NULL. */
 struct sending *sending_new(struct runtime_op *op, uint64_t to, const struct quipu_draft *draft,
 			    struct quipu_sent *sent);

@@ -22,8 +22,7 @@ static bool is_stopped(const struct quipu *q)
 	return q->runtime->stop.code;
 }
 
-/* ---- Events of the engine and the session manager
- * ---------------------------------------------- */
+/* ---- Events of the engine and the session manager ----------------------------------------- */
 
 static void on_delivery_event(void *arg, const struct delivery_event *ev)
 {
@@ -129,8 +128,7 @@ static enum sessions_consent consent(void *arg, uint64_t conversation)
 							 SESSIONS_PENDING;
 }
 
-/* ---- The session manager's requests
- * ------------------------------------------------------------ */
+/* ---- The session manager's requests ------------------------------------------------------- */
 
 static const struct runtime_op_type key_request_type = { .size = sizeof(struct runtime_op) };
 

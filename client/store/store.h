@@ -63,7 +63,7 @@ struct client_settled {
 
 /* The encryption status of a received record. */
 enum client_form {
-	CLIENT_PLAIN,	   /* sent without end-to-end encryption */
+	CLIENT_PLAIN,	   /* not encrypted; libquipu uses only the server's events */
 	CLIENT_ENCRYPTED,  /* end-to-end encrypted; the body is the plaintext */
 	CLIENT_UNREADABLE, /* decryption failed; the body is empty */
 };

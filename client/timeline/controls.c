@@ -62,13 +62,6 @@ void controls_delete(struct quipu *q, struct msgrow *target, uint64_t deleted_by
 	msgrow_update(q, target);
 }
 
-/* No client edits or reacts to an unencrypted message. If the target is one, the server has forged
- * it with the ID of the real target. */
-static bool accepts_controls(const struct msgrow *target)
-{
-	return msgrow_is_chat(target) && !(target->flags & ROW_PLAIN);
-}
-
 void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 {
 	struct msgrow target;
@@ -82,7 +75,7 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 			msgrow_make_tombstone(q, control);
 		return;
 	}
-	if (!accepts_controls(&target))
+	if (!msgrow_is_chat(&target))
 		return;
 	if (control->effect == EFFECT_DELETE && control->author == q->account)
 		resend_recheck_answers(q);
@@ -135,7 +128,7 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 {
 	uint64_t deleted_by;
 
-	if (!accepts_controls(target) ||
+	if (!msgrow_is_chat(target) ||
 	    !db_scalar(q->db, "SELECT 1" OF_TARGET, "ii", target->conversation, target->key))
 		return;
 	db_exec(q->db,

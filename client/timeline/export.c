@@ -11,7 +11,6 @@
 
 enum record_type {
 	RECORD_CHAT = 1, /* content of CLASS_MESSAGE */
-	RECORD_PLAIN,
 	RECORD_DELETED,
 	RECORD_GROUP_CHANGE,
 	RECORD_CONTROL, /* content of CLASS_CONTROL */
@@ -78,7 +77,6 @@ static bool encode_record(struct quipu *q, const struct msgrow *row, struct buf 
 	buf_reserve(out, TIMELINE_RECORD_MAX + 256);
 	buf_u8(out, row->kind == QUIPU_MESSAGE_GROUP_CHANGE ? RECORD_GROUP_CHANGE :
 		    row->deleted_by			    ? RECORD_DELETED :
-		    row->flags & ROW_PLAIN		    ? RECORD_PLAIN :
 		    msgrow_is_chat(row)			    ? RECORD_CHAT :
 							      RECORD_CONTROL);
 	buf_u8(out, row->flags & RECORD_FLAGS);
@@ -180,10 +178,6 @@ static bool set_body(struct quipu *q, struct record *r, struct buf *encoded)
 	if (r->type == RECORD_DELETED) {
 		r->body.p = NULL;
 		return r->body.n == 0;
-	}
-	if (r->type == RECORD_PLAIN) {
-		r->row.flags |= ROW_PLAIN;
-		return !is_group_id(r->row.conversation);
 	}
 	if (!r->type || !content_read(&c, &q->format, r->body) ||
 	    !content_matches_envelope(&c, r->row.conversation, r->row.mid) ||

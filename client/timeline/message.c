@@ -114,9 +114,8 @@ static void fill_target(struct quipu *q, void *result, const struct content *c,
 
 	m->target.author = c->ref.sender;
 	memcpy(m->target.mid, c->ref.mid, sizeof m->target.mid);
-	/* The server can forge an unencrypted message, so it must not appear as a quotation. */
 	if (!msgrow_find(q, c->ref.sender, c->ref.mid, &target) || !msgrow_is_chat(&target) ||
-	    target.conversation != m->conversation || target.flags & ROW_PLAIN)
+	    target.conversation != m->conversation)
 		return;
 	m->target.id = target.id;
 	current_load(q, &target, &current);
@@ -254,7 +253,6 @@ void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct qui
 		.expires_ms = row->lane == LANE_HIDDEN ? 0 : row->expires_ms,
 		.timer_s = row->timer_s,
 		.text = "",
-		.encrypted = !(row->flags & ROW_PLAIN),
 		.control = row->lane == LANE_CONTROL,
 		.notice = message_kind(row->kind).notice,
 		.resent = row->flags & ROW_RESENT,

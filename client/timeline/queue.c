@@ -49,7 +49,7 @@ static void queue_deletion(struct quipu *q, const struct msgrow *row)
 	uint64_t id;
 
 	memcpy(deletion.ref.mid, row->mid, sizeof row->mid);
-	if (message_kind(row->kind).composed && !(row->flags & ROW_PLAIN))
+	if (message_kind(row->kind).composed)
 		timeline_queue(q, row->conversation, &deletion, 0, &id, NULL);
 }
 
@@ -161,16 +161,8 @@ void queue_on_settled(struct quipu *q, const struct client_settled *d)
 
 static int put_in_outbox(struct quipu *q, struct msgrow *row, struct content *c)
 {
-	const struct delivery_draft plain = { .to = row->conversation,
-					      .cls = CLASS_MESSAGE,
-					      .flags = CLIENT_RECORD_ACCEPT,
-					      .body = c->text.p,
-					      .body_len = c->text.n,
-					      .mid = row->mid };
 	int rv;
 
-	if (row->flags & ROW_PLAIN)
-		return delivery_send(q->engine, &plain, &row->seq, NULL);
 	if (row->kind == QUIPU_MESSAGE_TIMER)
 		return account_state_send_timer(q->sessions, row->conversation, c, &row->seq, NULL);
 	if (msgrow_is_chat(row))
@@ -292,7 +284,7 @@ void timeline_on_new_device(struct quipu *q)
 
 void queue_on_copy(struct quipu *q, struct msgrow *row, const struct msgrow *copy)
 {
-	if (row->lane == LANE_HIDDEN || row->kind != copy->kind || copy->flags & ROW_PLAIN ||
+	if (row->lane == LANE_HIDDEN || row->kind != copy->kind ||
 	    strcmp(row->problem, PROBLEM_OUTCOME_UNKNOWN))
 		return;
 	row->flags &= ~(unsigned)ROW_REJECTED;

@@ -5,9 +5,7 @@
  * user has written to, and to the members of trusted groups: those that this account created or
  * posted in, or that a contact added it to. */
 #include "base/minmax.h"
-#include "base/proto/message_class.h"
 #include "base/token_bucket.h"
-#include "client/content/plain.h"
 #include "client/timeline/timeline_impl.h"
 
 #include <stdio.h>
@@ -23,9 +21,6 @@
 #define TTL_S (7 * 86400)
 /* Larger groups get no receipts, because each message would cause two from every member. */
 #define MEMBERS_MAX 64
-
-/* Bits of due_receipts.type. The receipt for an unencrypted message is unencrypted too. */
-enum { TYPE_READ = 1, TYPE_PLAIN = 2 };
 
 /* ---- Receiving --------------------------------------------------------------------------- */
 
@@ -55,13 +50,11 @@ static bool is_recipient(struct quipu *q, uint64_t conversation, uint64_t accoun
 	return !state || groupstate_role(state, account) != GROUP_ROLE_NONE;
 }
 
-/* Only a recipient can confirm a message. The server could forge an unencrypted receipt, so that
- * counts only for an unencrypted message. */
+/* Only a recipient can confirm a message. */
 static bool may_confirm(struct quipu *q, const struct client_record *r, const struct msgrow *row)
 {
 	return msgrow_is_chat(row) && !(row->flags & ROW_REJECTED) && r->from != row->author &&
-	       is_recipient(q, row->conversation, r->from) &&
-	       (r->form != CLIENT_PLAIN || row->flags & ROW_PLAIN);
+	       is_recipient(q, row->conversation, r->from);
 }
 
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c)
@@ -190,8 +183,7 @@ bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read)
 	if (queue_length(q) >= QUEUE_MAX)
 		return false;
 	db_exec(q->db, "INSERT INTO due_receipts VALUES(NULL, ?, ?, ?)", "iub", row->author,
-		(read ? TYPE_READ : 0u) | (row->flags & ROW_PLAIN ? TYPE_PLAIN : 0u), row->mid,
-		sizeof row->mid);
+		(unsigned)read, row->mid, sizeof row->mid);
 	return true;
 }
 
@@ -212,27 +204,13 @@ uint64_t receipts_deadline_us(struct quipu *q)
 }
 
 /* Errors are ignored, because they only lose the receipts. */
-static void send_batch(struct quipu *q, uint64_t to, unsigned type, struct span mids)
+static void send_batch(struct quipu *q, uint64_t to, bool read, struct span mids)
 {
-	struct content c = { .kind = type & TYPE_READ ? CONTENT_READ : CONTENT_DELIVERED,
-			     .messages = mids };
-	struct delivery_draft draft = {
-		.to = to, .cls = CLASS_RECEIPT, .ttl = TTL_S, .automatic = true
-	};
-	struct buf body = BUF_INIT;
+	struct content c = { .kind = read ? CONTENT_READ : CONTENT_DELIVERED, .messages = mids };
 	uint64_t seq;
 
-	if (contacts_is_blocked(q, to))
-		return;
-	if (!(type & TYPE_PLAIN)) {
+	if (!contacts_is_blocked(q, to))
 		sessions_send(q->sessions, to, &c, TTL_S, &seq, NULL);
-		return;
-	}
-	plain_encode_receipt(&c, &body);
-	draft.body = body.data;
-	draft.body_len = body.len;
-	delivery_send(q->engine, &draft, &seq, NULL);
-	buf_release(&body);
 }
 
 static void schedule_next_batch(struct quipu *q)
@@ -249,7 +227,7 @@ static void schedule_next_batch(struct quipu *q)
 void receipts_send(struct quipu *q)
 {
 	uint8_t mids[CONTENT_MESSAGES_MAX * CONTENT_MID_LEN];
-	uint64_t to = 0, type = 0;
+	uint64_t to = 0, read = 0;
 	sqlite3_stmt *s;
 	size_t n = 0;
 
@@ -258,20 +236,20 @@ void receipts_send(struct quipu *q)
 	schedule_next_batch(q);
 	/* A read receipt implies delivery. */
 	s = db_query(q->db,
-		     "SELECT account, max(type), mid FROM due_receipts WHERE length(mid) = 16"
+		     "SELECT account, max(read), mid FROM due_receipts WHERE length(mid) = 16"
 		     " GROUP BY account, mid ORDER BY 1, 2, min(id)",
 		     "");
 	while (db_step(q->db, s)) {
-		if (n && (n == sizeof mids || to != db_u64(s, 0) || type != db_u64(s, 1))) {
-			send_batch(q, to, (unsigned)type, span_of(mids, n));
+		if (n && (n == sizeof mids || to != db_u64(s, 0) || read != db_u64(s, 1))) {
+			send_batch(q, to, read, span_of(mids, n));
 			n = 0;
 		}
 		to = db_u64(s, 0);
-		type = db_u64(s, 1);
+		read = db_u64(s, 1);
 		memcpy(mids + n, db_blob(s, 2).p, CONTENT_MID_LEN);
 		n += CONTENT_MID_LEN;
 	}
 	if (n)
-		send_batch(q, to, (unsigned)type, span_of(mids, n));
+		send_batch(q, to, read, span_of(mids, n));
 	db_exec(q->db, "DELETE FROM due_receipts", "");
 }

@@ -1,7 +1,6 @@
 /* Stores the records of the inbox, in the transaction in which the engine consumes them. */
 #include "base/minmax.h"
 #include "base/proto/message_class.h"
-#include "client/content/plain.h"
 #include "client/timeline/timeline_impl.h"
 
 #include <stdio.h>
@@ -21,15 +20,12 @@ static bool is_corrupt(struct quipu *q, const struct msgrow *row)
 	return c.corrupt;
 }
 
-/* The server can forge an unencrypted message, so that yields to an encrypted one with its ID, and
- * never replaces one. */
 static bool may_replace(struct quipu *q, const struct msgrow *stored, const struct msgrow *row)
 {
 	if (stored->lane == LANE_HIDDEN || stored->deleted_by || msgrow_is_pending(stored) ||
-	    !has_body(row) || (row->flags & ~stored->flags & ROW_PLAIN))
+	    !has_body(row))
 		return false;
 	return stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
-	       (stored->flags & ~row->flags & ROW_PLAIN && row->kind == QUIPU_MESSAGE_TEXT) ||
 	       (row->flags & ROW_IMPORTED && is_corrupt(q, stored));
 }
 
@@ -38,7 +34,7 @@ static bool may_replace(struct quipu *q, const struct msgrow *stored, const stru
  * was an admin. The conversation of an unreadable copy from another device is unknown. */
 static bool inherits_position(const struct msgrow *row, const struct msgrow *stored)
 {
-	return !(stored->flags & ROW_PLAIN) && !(row->flags & ROW_AS_ADMIN) &&
+	return !(row->flags & ROW_AS_ADMIN) &&
 	       (!stored->conversation || stored->conversation == row->conversation);
 }
 
@@ -154,7 +150,7 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
 
 	if (msgrow_find(q, row->author, row->mid, &stored)) {
 		if (!may_replace(q, &stored, row)) {
-			if (announce && stored.flags & ROW_IMPORTED && !(row->flags & ROW_PLAIN))
+			if (announce && stored.flags & ROW_IMPORTED)
 				events_announce_import(q, &stored);
 			queue_on_copy(q, &stored, row);
 			*row = stored;
@@ -168,17 +164,16 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
 
 bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row)
 {
-	bool own_copy = r->from == q->account &&
-			(r->form != CLIENT_PLAIN || r->flags & CLIENT_RECORD_OWN);
-
-	if (!r->from || is_group_id(r->from) || (r->group && !is_group_id(r->group)) ||
+	/* The server can forge a record that is not encrypted. */
+	if (r->form == CLIENT_PLAIN || !r->from || is_group_id(r->from) ||
+	    (r->group && !is_group_id(r->group)) ||
 	    (r->cls != CLASS_MESSAGE && r->cls != CLASS_CONTROL))
 		return false;
 	*row = (struct msgrow){
 		/* Only the content names the recipient of a copy from another device. */
-		.conversation = r->group ? r->group :
-				own_copy ? 0 :
-					   r->from,
+		.conversation = r->group	      ? r->group :
+				r->from == q->account ? 0 :
+							r->from,
 		.author = r->from,
 		.kind = r->form == CLIENT_UNREADABLE ? QUIPU_MESSAGE_UNDECRYPTABLE :
 						       QUIPU_MESSAGE_UNSUPPORTED,
@@ -193,10 +188,6 @@ bool receive_describe(struct quipu *q, const struct client_record *r, struct msg
 	memcpy(row->mid, r->mid, sizeof row->mid);
 	if (r->flags & CLIENT_RECORD_REQUEST && r->from != q->account)
 		row->flags |= ROW_REQUEST;
-	if (r->form == CLIENT_PLAIN)
-		row->flags |= ROW_PLAIN;
-	if (r->form == CLIENT_PLAIN && r->cls == CLASS_MESSAGE)
-		row->kind = QUIPU_MESSAGE_TEXT;
 	return true;
 }
 
@@ -253,9 +244,7 @@ static void receive_message(struct quipu *q, const struct client_record *r, cons
 
 	if (!receive_describe(q, r, &row))
 		return;
-	if (row.kind == QUIPU_MESSAGE_TEXT) {
-		body = r->body_len ? span_of(r->body, r->body_len) : span_text("");
-	} else if (c) {
+	if (c) {
 		if (!set_content(q, r, c, &row, &encoded)) {
 			prim_wipe_buf(&encoded);
 			return;
@@ -280,8 +269,6 @@ bool receive_placeholder(struct quipu *q, const struct client_record *r, const c
 
 void receive_record(struct quipu *q, const struct client_record *r, const struct content *c)
 {
-	struct content receipt;
-
 	if (r->cls == CLASS_EVENT)
 		group_changes_on_notice(q, r);
 	else if (c && c->kind == CONTENT_RETRY)
@@ -294,9 +281,6 @@ void receive_record(struct quipu *q, const struct client_record *r, const struct
 		receive_message(q, r, c);
 	else if (c)
 		receipts_on_received(q, r, c);
-	else if (r->form == CLIENT_PLAIN &&
-		 plain_decode_receipt(&receipt, span_of(r->body, r->body_len)))
-		receipts_on_received(q, r, &receipt);
 }
 
 void receive_gap(struct quipu *q, uint64_t from, uint64_t to)

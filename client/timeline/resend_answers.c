@@ -116,9 +116,8 @@ static bool is_owed(struct quipu *q, const struct msgrow *row, uint64_t account)
 {
 	bool rejected = account == q->account ? msgrow_never_left(row) : row->flags & ROW_REJECTED;
 
-	return row->kind != QUIPU_MESSAGE_GROUP_CHANGE && !msgrow_is_pending(row) &&
-	       !(row->flags & ROW_PLAIN) && !rejected && !is_withdrawn(q, row) &&
-	       was_meant_for(q, row, account);
+	return row->kind != QUIPU_MESSAGE_GROUP_CHANGE && !msgrow_is_pending(row) && !rejected &&
+	       !is_withdrawn(q, row) && was_meant_for(q, row, account);
 }
 
 /* ---- Receiving requests ------------------------------------------------------------------ */

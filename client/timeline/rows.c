@@ -319,8 +319,7 @@ static struct vault_context body_context(uint8_t identity[32], const struct msgr
 	put_be64(identity + 8, r->author);
 	memcpy(identity + 16, r->mid, 16);
 	return (struct vault_context){ .table = VAULT_TABLE_MESSAGES,
-				       .row = span_of(identity, 32),
-				       .version = r->flags & ROW_PLAIN };
+				       .row = span_of(identity, 32) };
 }
 
 bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct span stored,
@@ -350,13 +349,8 @@ bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const str
 {
 	enum quipu_message_kind kind;
 
-	if (!(r->flags & ROW_PLAIN))
-		return content_read(c, &q->format, span_of(body->data, body->len)) &&
-		       message_kind_of_content(c->kind, &kind) && kind == r->kind;
-	memset(c, 0, sizeof *c);
-	c->kind = CONTENT_TEXT;
-	c->text = span_of(body->data, body->len);
-	return r->kind == QUIPU_MESSAGE_TEXT;
+	return content_read(c, &q->format, span_of(body->data, body->len)) &&
+	       message_kind_of_content(c->kind, &kind) && kind == r->kind;
 }
 
 bool msgrow_is_older_than(struct quipu *q, const struct msgrow *r, uint64_t age_ms)

@@ -1,8 +1,8 @@
 /* The rows of the `messages` and `conversations` tables (client/store/schema.c).
  *
  * A message row holds its metadata in columns and its content in an encrypted body, which is bound
- * to the conversation, the author and the message ID. The body is an encoding of content.h, the
- * text of an unencrypted message, or a signed group change.
+ * to the conversation, the author and the message ID. The body is an encoding of content.h or a
+ * signed group change.
  *
  * The functions that write a message row also maintain the counts of its conversation, so that no
  * query has to count messages. */
@@ -58,7 +58,7 @@ enum row_task {
 };
 
 enum row_flag {
-	ROW_PLAIN = 1,	       /* sent without end-to-end encryption */
+	ROW_NOT_UPLOADED = 1,  /* it was rejected because its upload failed */
 	ROW_IMPORTED = 2,      /* from a history transfer or a backup */
 	ROW_RESENT = 4,	       /* it has replaced an undecryptable copy */
 	ROW_DELIVERED = 8,     /* a receipt has arrived */
@@ -76,7 +76,6 @@ enum row_flag {
 	ROW_UNREAD = 32768,    /* no device of this account is known to have shown it */
 	ROW_ORPHAN = 65536,    /* a received control message that is superseded or has no target */
 	ROW_ACCEPTED = 131072, /* a request whose conversation is known to be accepted */
-	ROW_NOT_UPLOADED = 262144, /* it was rejected because its upload failed */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */
@@ -130,8 +129,7 @@ static inline bool msgrow_never_left(const struct msgrow *r)
 /* Returns true for a chat message whose authenticated content says whether it disappears. */
 static inline bool msgrow_has_known_timer(const struct msgrow *r)
 {
-	return r->flags & ROW_KEPT ? r->lane == LANE_VISIBLE :
-				     message_kind(r->kind).composed && !(r->flags & ROW_PLAIN);
+	return r->flags & ROW_KEPT ? r->lane == LANE_VISIBLE : message_kind(r->kind).composed;
 }
 
 /* Returns true for the rows that users count as messages. */
@@ -193,7 +191,7 @@ void msgrow_make_tombstone(struct quipu *q, struct msgrow *r);
 bool msgrow_read_body(struct quipu *q, const struct msgrow *r, struct buf *out);
 bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct span stored,
 			 struct buf *out);
-/* Decodes a body other than a group change. An unencrypted message becomes a CONTENT_TEXT. */
+/* Decodes a body other than a group change. */
 bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const struct buf *body,
 			struct content *c);
 /* Returns true if the wall clock is at least age_ms past the server's timestamp, and past the time

@@ -80,15 +80,12 @@ static int set_text(const struct quipu_draft *draft, bool has_files, struct cont
 	if (!c->text.n && !has_files)
 		return runtime_fail(error, QUIPU_ERR_INVALID, "empty",
 				    "cannot send: the message is empty");
-	if (draft->flags & QUIPU_SEND_UNENCRYPTED)
-		return check_size("message", c->text.n, CLIENT_BODY_MAX, error);
 	if (check_text("message", c->text, QUIPU_TEXT_MAX, error))
 		return QUIPU_ERR_INVALID;
 	return set_mentions(draft, c, storage, error);
 }
 
-static int check_options(uint64_t to, const struct quipu_draft *draft, bool has_files,
-			 struct quipu_error *error)
+static int check_options(uint64_t to, const struct quipu_draft *draft, struct quipu_error *error)
 {
 	if (!to)
 		return reject(error, "the conversation ID is 0");
@@ -96,12 +93,6 @@ static int check_options(uint64_t to, const struct quipu_draft *draft, bool has_
 		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
 				    "cannot send: the TTL is %u seconds, the limit is %d (30 days)",
 				    draft->ttl_s, TTL_MAX_S);
-	if (!(draft->flags & QUIPU_SEND_UNENCRYPTED))
-		return QUIPU_OK;
-	if (is_group_id(to))
-		return reject(error, "group messages are always encrypted");
-	if (has_files || draft->reply_to || draft->n_mentions || draft->ttl_s)
-		return reject(error, "an unencrypted message can have only text");
 	return QUIPU_OK;
 }
 
@@ -196,8 +187,7 @@ int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *dra
 	c->kind = CONTENT_TEXT;
 	/* The timer that the user saw applies, however long the message then waits. */
 	c->timer_s = draft->ttl_s ? draft->ttl_s : conversation_timer_s(q, to);
-	if (check_options(to, draft, has_files, error) ||
-	    set_text(draft, has_files, c, storage, error))
+	if (check_options(to, draft, error) || set_text(draft, has_files, c, storage, error))
 		return QUIPU_ERR_INVALID;
 	rv = set_mid(q, to, draft->idempotency_key, c, sent, error);
 	if (rv || sent->duplicate || !draft->reply_to)
@@ -260,16 +250,6 @@ int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl
 	return QUIPU_OK;
 }
 
-static uint64_t queue_unencrypted(struct quipu *q, uint64_t to, struct content *c)
-{
-	struct msgrow row;
-
-	init_queued(q, to, c, &row);
-	row.flags = ROW_PLAIN;
-	msgrow_insert(q, &row, c->text);
-	return row.id;
-}
-
 static int enter(struct quipu *q, struct quipu_error *error)
 {
 	int rv = expiry_enter(q, RUNTIME_ACCOUNT | RUNTIME_ACTIVE, error);
@@ -299,12 +279,8 @@ int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft 
 	if (rv)
 		return rv;
 	rv = timeline_compose(q, conversation, draft, false, &c, &storage, &result, error);
-	if (!rv && !result.duplicate) {
-		if (draft->flags & QUIPU_SEND_UNENCRYPTED)
-			result.id = queue_unencrypted(q, conversation, &c);
-		else
-			rv = queue_content(q, conversation, &c, draft->ttl_s, &result.id, error);
-	}
+	if (!rv && !result.duplicate)
+		rv = queue_content(q, conversation, &c, draft->ttl_s, &result.id, error);
 	buf_release(&storage);
 	return leave(q, rv, result, sent, error);
 }
@@ -394,8 +370,6 @@ static int deny(const struct action *a, const char *cause, struct quipu_error *e
 
 static int begin_control(struct action *a, enum content_kind kind, struct quipu_error *error)
 {
-	if (a->target.flags & ROW_PLAIN)
-		return deny(a, "it is not encrypted", error);
 	if (msgrow_never_left(&a->target))
 		return deny(a, "it was not sent", error);
 	if (!a->target.conversation || (kind != CONTENT_DELETE && !a->current.readable))
@@ -461,8 +435,6 @@ int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draf
 		 runtime_server_time_ms(q) >= a.target.time_ms + EDIT_WINDOW_MS &&
 		 msgrow_is_older_than(q, &a.target, EDIT_WINDOW_MS))
 		rv = deny(&a, "the limit is 24 hours after sending", error);
-	else if (draft->flags & QUIPU_SEND_UNENCRYPTED)
-		rv = reject(error, "edits are always encrypted");
 	else
 		rv = begin_control(&a, CONTENT_EDIT, error);
 	if (!rv)

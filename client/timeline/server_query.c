@@ -1,5 +1,5 @@
 /* quipu_get_server_messages(): pages backwards through the server's inbox. A ciphertext can be
- * decrypted only once, so the content of an encrypted record comes from the local history. */
+ * decrypted only once, so the content of a record comes from the local history. */
 #include "client/timeline/timeline_impl.h"
 
 #include <stdlib.h>
@@ -34,10 +34,6 @@ static void add_record(struct server_query *s, const struct client_record *r)
 		m.inbox_number = r->n;
 	} else {
 		message_fill_metadata(q, &row, &m);
-		if (row.kind == QUIPU_MESSAGE_TEXT && r->body_len) {
-			m.text = result_copy(s->page, r->body, r->body_len);
-			m.text_size = r->body_len;
-		}
 	}
 	buf_put(&s->items, &m, sizeof m);
 	s->page->n++;

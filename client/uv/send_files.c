@@ -208,7 +208,7 @@ int quipu_send_files(struct quipu *q, uint64_t conversation, const struct quipu_
 						     .poll = poll_op,
 						     .release = release_op };
 	struct pending_upload_file identities[QUIPU_ATTACHMENTS_MAX] = { 0 };
-	struct send_op *op = sending_start_op(q, &type, draft, n, user);
+	struct send_op *op = sending_start_op(q, &type, n, user);
 	struct err e;
 
 	if (!op)

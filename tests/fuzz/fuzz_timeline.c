@@ -1,24 +1,11 @@
-/* Fuzzes the import of history records, and unencrypted receipts. The input is a sequence of
+/* Fuzzes the import of history records. The input is a sequence of
  * length-prefixed records. Importing one twice must add nothing, every stored message must be
  * readable, and whatever is exported again must be valid. */
 #include "base/assert.h"
-#include "client/content/plain.h"
 #include "client/timeline/timeline.h"
 #include "tests/lib/runtime_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
-
-static void check_receipt(struct span bytes)
-{
-	struct buf again = BUF_INIT;
-	struct content c;
-
-	if (!plain_decode_receipt(&c, bytes))
-		return;
-	plain_encode_receipt(&c, &again);
-	AN(again.len == bytes.n && memcmp(again.data, bytes.p, bytes.n) == 0);
-	buf_release(&again);
-}
 
 static void check_history(struct quipu *q)
 {
@@ -47,7 +34,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		runtime_fixture_init(&f, 1);
 	AZ(runtime_enter(f.q, RUNTIME_ACCOUNT, NULL));
 	while (cursor_left(&c) && (record.p = cursor_lv(&c, size, &record.n))) {
-		check_receipt(record);
 		if (timeline_import(f.q, record) != TIMELINE_RECORD_INVALID)
 			AN(timeline_import(f.q, record) == TIMELINE_RECORD_NONE);
 	}

@@ -126,7 +126,7 @@ async function readBrowser(user: Device, peer: User, author: User): Promise<Rece
 async function readTerminal(user: Terminal, peer: User, author: User): Promise<Received> {
   const received: Received = { texts: [], photos: [] };
   for (const line of await user.json('history', '--sync', peer.id)) {
-    if (!line.encrypted || line.unreadable || line.corrupt || line.unsupported)
+    if (line.unreadable || line.corrupt || line.unsupported)
       received.texts.push(JSON.stringify(line));
     else if ((line.to ? user : peer) !== author) continue;
     else if (!line.files) received.texts.push(line.text);

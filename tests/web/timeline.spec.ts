@@ -289,23 +289,6 @@ test('groups, hostile text and warnings', async ({ newUser, newDevice, newTermin
     expect((await message(a, 'letters').boundingBox())!.y).toBeCloseTo(y, -0.5);
   });
 
-  await test.step('an unencrypted message has a warning', async () => {
-    // The server accepts one only for an account without keys, so it has to arrive as history.
-    const node = alice.server.nodes[0];
-    const machine: string = (await node.ctl('account', 'add')).id;
-    await carol.run('send', '--plain', machine, 'In the clear');
-    const linked = await newDevice();
-    const link = carol.spawn('--json', 'link');
-    await expect.poll(() => link.stdout).toContain('\n');
-    const { invitation } = JSON.parse(link.stdout);
-    link.writeLine(await linked.engine.linkRequest({ invitation, name: 'Web' }));
-    await Promise.all([linked.engine.linkAwait(), link.finish()]);
-    await linked.openChat(machine);
-    await expect(message(linked.page, 'In the clear')).toContainText('Not encrypted');
-    await checkScreen(linked.page, 'timeline-unencrypted');
-    await linked.context.close();
-  });
-
   await test.step('a rejected message shows the reason and can be sent again', async () => {
     await alice.openChat('0123456789abcdef');
     await expect(header(a)).toContainText('Unknown contact');

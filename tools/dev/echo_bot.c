@@ -25,7 +25,7 @@ static void echo(struct quipu *q, const struct quipu_message *m)
 	/* Ignoring its own messages and all replies prevents loops, even between two bots. */
 	if (m->delivery != QUIPU_DELIVERY_INCOMING || m->target.author)
 		return;
-	if (m->kind != QUIPU_MESSAGE_TEXT || !m->encrypted || !m->text_size)
+	if (m->kind != QUIPU_MESSAGE_TEXT || !m->text_size)
 		return;
 	/* After a crash, an event may be repeated. The key then prevents a second answer. */
 	snprintf(key, 17, "%016" PRIx64, m->author);

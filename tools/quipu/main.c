@@ -92,8 +92,6 @@ static const struct cli_option options[] = {
 	  "Make the messages disappear DURATION after sending, even if they are unread, such as "
 	  "5m or 8h (at most 30d).",
 	  CLI_CUSTOM(parse_ttl) },
-	{ "plain", 'p', NULL,
-	  "Send without end-to-end encryption. The server can read the messages.", FLAG(plain) },
 	{ "message", 'm', "ID",
 	  "Select the message by its ID or a prefix of it. The ID is the \"mid\" field in "
 	  "the output of \"quipu history --json\".",
@@ -158,13 +156,13 @@ static const struct cli_option options[] = {
 
 static const struct cli_command commands[] = {
 	{ "chat", "CHAT", "Chat interactively", RUN(cmd_chat), .section = "Messages",
-	  .options = "count ttl plain original no-receipts",
+	  .options = "count ttl original no-receipts",
 	  .description = "Shows the last 20 messages, or all unread ones, then sends each line "
 			 "that you type. Type "
 			 "/help for commands and /quit to exit.\n" ABOUT_CHAT,
 	  .example = "quipu chat bob" },
 	{ "send", "CHAT [TEXT...]", "Send a message or files", RUN(cmd_send), .text_from = 2,
-	  .options = "file original multiline id ttl plain",
+	  .options = "file original multiline id ttl",
 	  .description = "Without TEXT or --file, sends each line of standard input as a "
 			 "message. Exits when the server has acknowledged all messages. In a "
 			 "group, @NAME mentions a member.\n" ABOUT_CHAT,

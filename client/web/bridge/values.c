@@ -280,7 +280,6 @@ json_t *json_message(const struct quipu_message *m, bool preview)
 		{ "expiresMs", json_uint(m->expires_ms) },
 		{ "timerS", json_uint(m->timer_s) },
 		{ "text", json_text_n(m->text, preview ? preview_size(m) : m->text_size) },
-		{ "encrypted", json_boolean(m->encrypted) },
 		{ "edited", json_boolean(m->edited) },
 		{ "forwarded", json_boolean(m->forwarded) },
 		{ "mentionsMe", json_boolean(m->mentions_me) },

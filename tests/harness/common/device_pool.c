@@ -41,8 +41,6 @@ static void count_message(struct pool_device *dev, const struct quipu_message *m
 		count_fault(pool, "a message is undecryptable", "");
 	else if (m->kind != QUIPU_MESSAGE_TEXT)
 		count_fault(pool, "a message is missing, corrupt or of an unexpected kind", "");
-	else if (!m->encrypted)
-		count_fault(pool, "a message is not encrypted", "");
 	else if (m->author != dev->account || m->device != dev->number)
 		pool->received++;
 }

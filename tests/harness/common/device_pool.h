@@ -37,7 +37,7 @@ struct device_pool {
 	size_t online;	   /* devices in QUIPU_STATE_ONLINE */
 	uint64_t received; /* decrypted texts from other devices */
 	uint64_t sent;	   /* texts that the server has acknowledged */
-	/* Messages that were rejected, undecryptable, unsupported, unencrypted or lost in a gap. */
+	/* Messages that were rejected, undecryptable, unsupported or lost in a gap. */
 	uint64_t faults;
 	uint64_t reconnects;
 	char last_error[400];

@@ -319,8 +319,7 @@ static void report_results(struct encrypted_run *run, uint64_t cpu_us)
 	if (reordered)
 		report_fail(&run->report, "%" PRIu64 " envelopes are out of order", reordered);
 	if (run->pool.faults)
-		report_fail(&run->report,
-			    "%" PRIu64 " messages were undecryptable, invalid or not encrypted: %s",
+		report_fail(&run->report, "%" PRIu64 " messages were undecryptable or invalid: %s",
 			    run->pool.faults, run->pool.last_error);
 	verify_timelines(run);
 }

@@ -65,7 +65,7 @@ def test_text_is_never_parsed_as_options(users):
     users.run("alice", "send", "--", "bob", "--", "-p")
     got = messages(users, "bob", "--sync", "history")
     assert [m["text"] for m in got] == [*cases, "-- -p"]
-    assert all(m["encrypted"] and "files" not in m for m in got)
+    assert all("files" not in m for m in got)
     users.run("bob", "react", "alice", "-_-")
     users.run("alice", "edit", "bob", "--", "--json")
     assert [m["text"] for m in users.json("alice", "search", "--", "--json")] == ["--json"]

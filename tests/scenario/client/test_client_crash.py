@@ -42,7 +42,7 @@ def history(users, name):
     events = [e for e in users.json(name, "--sync", "-n", 10000000, "history")
               if e["event"] != "change"]
     assert [e for e in events if e["event"] != "message" or "text" not in e or
-            e.get("state", "acked") != "acked" or not e["encrypted"]] == [], name
+            e.get("state", "acked") != "acked"] == [], name
     return [e["text"] for e in events]
 
 

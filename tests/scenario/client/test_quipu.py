@@ -112,7 +112,6 @@ def test_send_follow_chats_and_history_commands(users):
     texts = ["one text", "two", "three", "last without newline", "several\nlines\n"]
     assert [m["text"] for m in got] == texts
     assert [m["n"] for m in got] == list(range(FIRST_MESSAGE, FIRST_MESSAGE + 5))
-    assert all(m["encrypted"] for m in got)
     lamports = [m["lamport"] for m in got]
     assert lamports == sorted(set(lamports))
     # A second follow prints nothing new, but --from replays stored messages.
@@ -254,8 +253,6 @@ def test_errors_have_a_message_and_an_exit_status(users, work_dir):
     assert "no contact named \"unknown\"" in result.stderr
     (event,) = users.json("alice", "send", "0123456789abcdef", "x", want=1)
     assert (event["outcome"], event["problem"]) == ("refused", "no-keys")
-    (event,) = users.json("alice", "--plain", "send", "0123456789abcdef", "x", want=1)
-    assert (event["outcome"], event["problem"]) == ("refused", "unknown-recipient")
     # A rejected message does not block later ones.
     assert users.json("alice", "send", "bob", "y")[0]["outcome"] == "acked"
     result = run([QUIPU, "--home", work_dir / "none", "chats"], want=1)

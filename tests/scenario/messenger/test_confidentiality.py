@@ -108,16 +108,13 @@ def test_both_see_the_same_safety_number(node, work_dir):
     assert device["primary"] and device["current"]
 
 
-def test_sending_to_an_account_without_keys_requires_plain(node, work_dir):
+def test_sending_to_an_account_without_keys_is_refused(node, work_dir):
     users = Users(node, work_dir / "users", names=("alice",))
     account = json.loads(ctl(node, "--json", "account", "add").stdout)["id"]
     ctl(node, "device", "add", account)
     users.run("alice", "contacts", "add", "machine", account)
     result = users.run("alice", "send", "machine", SECRET, want=1)
-    assert "no encryption keys" in result.stderr and "--plain" in result.stderr
-    (sent,) = users.json("alice", "--plain", "send", "machine", "hello, machine")
-    assert sent["outcome"] == "acked"
-    assert "not encrypted" in users.run("alice", "history", "machine").stdout
+    assert "no encryption keys" in result.stderr
 
 
 def test_unlinked_device_cannot_send(node, work_dir):

@@ -72,8 +72,6 @@ def test_a_group_has_a_timer(users):
 
 def test_invalid_ttl_is_a_usage_error(users):
     assert "30d" in users.run("alice", "--ttl", "31d", "send", "bob", "x", want=2).stderr
-    assert "encrypted" in users.run("alice", "--plain", "--ttl", "1d", "send", "bob", "x",
-                                    want=2).stderr
     assert "1w" in users.run("alice", "timer", "bob", "soon", want=2).stderr
 
 

@@ -304,9 +304,6 @@ def test_errors_name_their_cause(users, work_dir):
     assert "No such file" in result.stderr or "no such file" in result.stderr
     result = users.run("alice", "--file", work_dir, "send", "bob", want=1)
     assert "not a regular file" in result.stderr
-    result = users.run("alice", "--plain", "--file", make_file(work_dir / "x", 1),
-                       "send", "bob", want=2)
-    assert "always encrypted" in result.stderr
     result = users.run("bob", "get", 99, want=1)
     assert "no such attachment 99" in result.stderr
     assert users.json("bob", "get") == []

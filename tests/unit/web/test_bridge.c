@@ -147,17 +147,15 @@ static void canceled_operation_responds_once(void **state)
 	assert_json(response, "problem.code", "\"canceled\"");
 }
 
-static void any_bytes_in_a_message_become_valid_json(void **state)
+static void nul_in_a_message_becomes_valid_json(void **state)
 {
 	struct client_record r = runtime_fixture_record(&f, BOB, BOB);
+	struct content c = { .kind = CONTENT_TEXT, .text = span_of("a\0\xc3\xa9", 4) };
 
 	(void)state;
-	r.form = CLIENT_PLAIN;
-	r.body = (const uint8_t *)"a\0\xff\xc3\xa9\xe2";
-	r.body_len = 6;
-	runtime_fixture_deliver(&f, r, NULL);
+	runtime_fixture_deliver(&f, r, &c);
 	flush();
-	assert_json(event("messages"), "added.0.text", "\"a\\u0000\\uFFFD\\u00E9\\uFFFD\"");
+	assert_json(event("messages"), "added.0.text", "\"a\\u0000\\u00E9\"");
 }
 
 static void sent_message_is_added_and_then_updated(void **state)
@@ -285,7 +283,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(malformed_calls_fail_as_invalid),
 		T(canceled_operation_responds_once),
-		T(any_bytes_in_a_message_become_valid_json),
+		T(nul_in_a_message_becomes_valid_json),
 		T(sent_message_is_added_and_then_updated),
 		T(long_sync_becomes_a_timeline_event),
 		T(gap_becomes_a_security_event),

@@ -25,7 +25,6 @@ static const char *find_hint(const char *name)
 		{ "identity-changed", "; verify it with `quipu safety`" },
 		{ "metadata", "; use --original to send it unchanged, including any location and "
 			      "time metadata" },
-		{ "no-keys", "; --plain sends without encryption" },
 		{ "role", "; `quipu group members` lists the admins" },
 		{ "unverified", "; compare `quipu safety CONTACT` with the member, then confirm it "
 				"with `quipu safety CONTACT verified`" },

@@ -34,7 +34,7 @@ struct options {
 	unsigned n_gateways;
 	/* Options of send and chat. */
 	const char *id; /* idempotency key */
-	bool multiline, plain, original, local;
+	bool multiline, original, local;
 	uint32_t ttl_s;
 	const char *file[OPTIONS_FILES_MAX];
 	unsigned n_files;

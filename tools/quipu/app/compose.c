@@ -52,8 +52,7 @@ void compose_draft(struct app *a, struct composition *c, uint64_t conversation, 
 
 	c->draft = (struct quipu_draft){ .mentions = c->mentions,
 					 .ttl_s = a->opt.ttl_s,
-					 .flags = (a->opt.plain ? QUIPU_SEND_UNENCRYPTED : 0) |
-						  (a->opt.original ? QUIPU_SEND_ORIGINAL : 0) };
+					 .flags = a->opt.original ? QUIPU_SEND_ORIGINAL : 0 };
 	buf_clear(&c->text);
 	if (quipu_is_group(conversation) && n <= QUIPU_TEXT_MAX && memchr(text, '@', n))
 		quipu_get_group(a->q, conversation, &group, NULL);

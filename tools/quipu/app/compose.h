@@ -11,7 +11,7 @@ struct composition {
 	uint64_t mentions[QUIPU_MENTIONS_MAX];
 };
 
-/* Builds c->draft from n bytes of text and from --ttl, --plain and --original. In a group, "@"
+/* Builds c->draft from n bytes of text and from --ttl and --original. In a group, "@"
  * followed by a member's name becomes a mention. `c` is zeroed or was used before; the caller
  * releases c->text. */
 void compose_draft(struct app *a, struct composition *c, uint64_t conversation, const char *text,

@@ -434,8 +434,6 @@ static void put_message(struct app *a, struct buf *b, const struct quipu_message
 		buf_puts(b, " (invitation; see `quipu group invitations`)");
 	for (size_t i = 0; i < m->n_reactions; i++)
 		buf_printf(b, " [%s]", view_safe(m->reactions[i].emoji));
-	if (!m->encrypted && m->kind == QUIPU_MESSAGE_TEXT)
-		buf_puts(b, "  [not encrypted]");
 	put_delivery(b, m);
 }
 

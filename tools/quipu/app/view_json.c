@@ -175,7 +175,6 @@ static void set_content(json_t *o, const struct quipu_message *m)
 	bool is_control = (size_t)m->kind < sizeof control / sizeof control[0] && control[m->kind];
 
 	set_number(o, "class", is_control ? JSON_CLASS_CONTROL : JSON_CLASS_MESSAGE);
-	json_object_set_new(o, "encrypted", json_boolean(m->encrypted));
 	if (is_control)
 		json_object_set_new(o, "control", json_string(control[m->kind]));
 	if (m->target.author)
@@ -203,9 +202,7 @@ static void set_content(json_t *o, const struct quipu_message *m)
 		set_number(o, "expires", m->expires_ms);
 	if (m->n_attachments && !m->deleted_by)
 		set_attachments(o, m);
-	/* An unencrypted message need not be UTF-8. */
-	if (json_object_set_new(o, "text", json_stringn(m->text, m->text_size)))
-		set_base64(o, "body64", m->text, m->text_size);
+	json_object_set_new(o, "text", json_stringn(m->text, m->text_size));
 }
 
 void view_message_json(struct app *a, const char *event, const struct quipu_message *m)

@@ -293,12 +293,6 @@ int cmd_send(struct app *a, char **argv)
 	uint64_t pending;
 	int rv;
 
-	if (a->opt.plain && a->opt.n_files)
-		return cli_usage_error(
-			"cannot combine --file with --plain: files are always encrypted");
-	if (a->opt.plain && a->opt.ttl_s)
-		return cli_usage_error(
-			"cannot combine --ttl with --plain: only encrypted messages can disappear");
 	rv = app_open_chat(a, argv[0], &s.to);
 	if (rv)
 		return rv;

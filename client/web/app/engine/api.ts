@@ -160,7 +160,6 @@ export interface Message {
   timerS: number;
   /** Each mention appears as "@" and an account ID. */
   text: string;
-  encrypted: boolean;
   edited: boolean;
   forwarded: boolean;
   mentionsMe: boolean;

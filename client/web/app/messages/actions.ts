@@ -15,9 +15,7 @@ export const hasContent = (message: Message) => message.kind === 'text' && !mess
 
 /** Whether replies, reactions and other messages can refer to it. */
 export const canAnswer = (message: Message) =>
-  hasContent(message) &&
-  message.encrypted &&
-  (message.delivery !== 'rejected' || message.problem === 'outcome-unknown');
+  hasContent(message) && (message.delivery !== 'rejected' || message.problem === 'outcome-unknown');
 
 export const canEdit = (message: Message) =>
   canAnswer(message) &&

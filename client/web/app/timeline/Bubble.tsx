@@ -1,5 +1,5 @@
 // The content of one message.
-import { Ban, CircleAlert, Forward, Hourglass, LockKeyholeOpen, Timer } from 'lucide-react';
+import { Ban, CircleAlert, Forward, Hourglass, Timer } from 'lucide-react';
 import { hueOf } from '../avatar/Avatar';
 import { CallEntry } from '../calls/entries';
 import type { Message } from '../engine/api';
@@ -67,7 +67,7 @@ export function Bubble({ message, showAuthor }: { message: Message; showAuthor: 
   const { text, target, forwarded } = message;
   const readable = message.kind === 'text' && !message.deletedBy;
   const hasMedia = readable && message.attachments.length > 0;
-  const bare = readable && message.encrypted && !target && !forwarded && !hasMedia;
+  const bare = readable && !target && !forwarded && !hasMedia;
   return (
     <div
       className="timeline-bubble"
@@ -80,12 +80,6 @@ export function Bubble({ message, showAuthor }: { message: Message; showAuthor: 
         <div className="timeline-author tinted truncate" style={hueOf(message.author)}>
           <Author id={message.author} />
         </div>
-      )}
-      {readable && !message.encrypted && (
-        <p className="timeline-unencrypted">
-          <LockKeyholeOpen size={14} aria-hidden />
-          {t('timeline.unencrypted')}
-        </p>
       )}
       {readable && forwarded && (
         <p className="timeline-forwarded">

@@ -490,7 +490,7 @@ static void resend_cannot_backdate_a_message_in_another_conversation(void **stat
 	assert_page(f, "early late", .conversation = GROUP);
 }
 
-static void forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original(void **state)
+static void unencrypted_record_is_dropped_and_does_not_displace_the_original(void **state)
 {
 	struct runtime_fixture *f = *state;
 	struct input a = make(f, BOB, BOB, CONTENT_TEXT, "real", NULL);
@@ -502,10 +502,9 @@ static void forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original
 	deliver(f, make(f, BOB, BOB, CONTENT_REACTION, "x", &a));
 	runtime_fixture_deliver(f, forged, NULL);
 	deliver(f, make(f, ME, BOB, CONTENT_REACTION, "y", &a));
-	assert_page(f, "forged", 0);
+	assert_page(f, "", 0);
 	deliver(f, a);
 	assert_page(f, "real+y+x", 0);
-	assert_true(newest(f)->encrypted);
 	assert_int_equal(conversation(f, BOB).n_unread, 1);
 }
 
@@ -897,7 +896,7 @@ int main(void)
 		T(forwarding_a_rejected_message_to_its_conversation_retries_it),
 		T(resend_replaces_the_undecryptable_copy_once),
 		T(resend_cannot_backdate_a_message_in_another_conversation),
-		T(forged_unencrypted_copy_gets_no_reactions_and_yields_to_the_original),
+		T(unencrypted_record_is_dropped_and_does_not_displace_the_original),
 		T(reply_does_not_quote_a_forged_unencrypted_copy),
 		T(message_keys_differ_between_devices),
 		T(damaged_or_swapped_body_is_shown_as_corrupt),
