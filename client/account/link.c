@@ -90,7 +90,7 @@ static void post_request(struct link_op *op)
 	struct pending_link *link = &op->link;
 	uint8_t hash[SHA256_LEN];
 
-	identity_generate(&link->identity, SUITES_ALL, rand);
+	identity_generate(&link->identity, SUITES_OFFERED, rand);
 	linking_start(&link->request, link->seed, rand);
 	memcpy(link->request.ik, link->identity.ik.public, PRIM_KEY);
 	memcpy(link->request.auth, link->identity.auth.public, PRIM_KEY);

@@ -149,7 +149,7 @@ static void begin_registration(struct register_op *op, const char number[QUIPU_N
 	registration_discard(q->account_module);
 	q->account_module->registration = reg;
 	memcpy(reg->number, number, sizeof reg->number);
-	identity_generate(&reg->identity, SUITES_ALL, q->rand);
+	identity_generate(&reg->identity, SUITES_OFFERED, q->rand);
 	rand_fill(q->rand, reg->refresh, sizeof reg->refresh);
 	runtime_op_request(&op->base.common, &request, on_verification_created);
 }

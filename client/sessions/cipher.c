@@ -69,7 +69,7 @@ static bool add_targets(struct session_manager *m, struct targets *t, struct omi
 		if ((contact->account == m->cfg.account && d->device == m->cfg.device) ||
 		    contact->removed_mask >> i & 1)
 			continue;
-		contacts_describe_device(peer, contact->account, d);
+		remote_device_from_list(peer, contact->account, d);
 		/* Treat corrupt sessions as missing. The next handshake replaces them. */
 		if (contacts_load_sessions(m, contact->account, d->device, s))
 			session_set_init(s);
@@ -466,7 +466,7 @@ static enum delivery_decrypt_result decrypt_from_device(struct session_manager *
 	struct err e;
 	int rv;
 
-	contacts_describe_device(&peer, contact->account, d);
+	remote_device_from_list(&peer, contact->account, d);
 	if (contacts_load_sessions(m, contact->account, d->device, &s))
 		session_set_init(&s);
 	rv = envelope_decrypt(&m->self, &m->keyring, &peer, &s,

@@ -290,8 +290,6 @@ void contacts_store_entry(struct session_manager *m, const struct sessions_conta
  * or ERR_NOT_FOUND if this account's list lacks this device. */
 int contacts_accept_list(struct session_manager *m, struct sessions_contact *contact,
 			 const void *bytes, size_t n);
-void contacts_describe_device(struct remote_device *out, uint64_t account,
-			      const struct devlist_device *d);
 int contacts_load_sessions(const struct session_manager *m, uint64_t account, uint32_t device,
 			   struct session_set *s);
 void contacts_store_sessions(struct session_manager *m, uint64_t account, uint32_t device,

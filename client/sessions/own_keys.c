@@ -18,12 +18,6 @@ void sessions_store_keyring(struct session_manager *m)
 	prim_wipe_buf(&b);
 }
 
-static void set_default_suites(struct devlist_device *d)
-{
-	d->suites[0] = SUITE_HYBRID;
-	d->suites[1] = SUITE_CLASSIC;
-}
-
 void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch)
 {
 	uint8_t row[4];
@@ -63,7 +57,7 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
 	d->flags = DEVLIST_PRIMARY;
 	memcpy(d->identity, m->self.ik.public, sizeof d->identity);
 	memcpy(d->auth, m->self.auth.public, sizeof d->auth);
-	set_default_suites(d);
+	d->suites[0] = SUITE_HYBRID;
 	devlist_prove(d->proof, l->account, l->aik, d->auth, &m->self.ik);
 	devlist_sign(l, &m->aik);
 	contact->has_list = true;
@@ -166,7 +160,7 @@ int sessions_load_own_keys(struct session_manager *m, struct err *e)
 	int rv = sessions_row_get(m, KEYSTORE_IDENTITY, 0, 0, &b);
 
 	if (rv == ERR_NOT_FOUND) {
-		identity_generate(&m->self, SUITES_ALL, m->cfg.rand);
+		identity_generate(&m->self, SUITES_OFFERED, m->cfg.rand);
 		store_identity(m);
 		create_account(m);
 		return 0;
@@ -355,7 +349,7 @@ int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_
 	memcpy(d->identity, ik, sizeof d->identity);
 	memcpy(d->auth, auth, sizeof d->auth);
 	memcpy(d->proof, proof, sizeof d->proof);
-	set_default_suites(d);
+	d->suites[0] = SUITE_HYBRID;
 	l.n++;
 	return sign_next_list(m, own_account, &l, e);
 }

@@ -230,20 +230,6 @@ bool contacts_has_other_devices(const struct session_manager *m,
 	return all & ~contact->removed_mask;
 }
 
-void contacts_describe_device(struct remote_device *out, uint64_t account,
-			      const struct devlist_device *d)
-{
-	unsigned i;
-
-	out->account = account;
-	out->device = d->device;
-	out->suites = 0;
-	for (i = 0; i < DEVLIST_SUITES_MAX && d->suites[i]; i++)
-		if (d->suites[i] < 32)
-			out->suites |= 1u << d->suites[i];
-	memcpy(out->ik, d->identity, sizeof out->ik);
-}
-
 /* ---- sessions ------------------------------------------------------------- */
 
 int contacts_load_sessions(const struct session_manager *m, uint64_t account, uint32_t device,

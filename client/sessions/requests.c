@@ -112,7 +112,7 @@ static unsigned devices_needing_session(struct session_manager *m, struct sessio
 		if ((contact->account == m->cfg.account && d->device == m->cfg.device) ||
 		    contact->removed_mask >> i & 1)
 			continue;
-		contacts_describe_device(&peer, contact->account, d);
+		remote_device_from_list(&peer, contact->account, d);
 		if (contacts_load_sessions(m, contact->account, d->device, &s))
 			session_set_init(&s);
 		if (contact->renew_mask >> i & 1 ||

@@ -61,7 +61,7 @@ static void on_bundle(void *arg, const void *bytes, size_t n)
 	if (prekey_bundle_decode(b, bytes, n, &e) == 0 &&
 	    (d = devlist_device(&ctx->contact->list, b->device))) {
 		ctx->present_mask |= contacts_device_bit(ctx->contact, b->device);
-		contacts_describe_device(&peer, ctx->contact->account, d);
+		remote_device_from_list(&peer, ctx->contact->account, d);
 		if (contacts_load_sessions(m, ctx->contact->account, d->device, &s))
 			session_set_init(&s);
 		if (session_set_initiate(&s, &m->self, &peer, b, sessions_now_ms(m), m->cfg.rand,

@@ -74,7 +74,7 @@ static void queue_messages(struct quipu *q)
 	struct stat log;
 	char text[32];
 
-	identity_generate(&identity, SUITES_ALL, q->rand);
+	identity_generate(&identity, SUITES_OFFERED, q->rand);
 	check(runtime_enter(q, RUNTIME_DEVICE, &error));
 	check(runtime_leave(q, runtime_install_device(q, &device, &error), &error));
 	for (unsigned i = 1; i <= MESSAGES; i++) {

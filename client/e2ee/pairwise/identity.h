@@ -16,10 +16,12 @@
 #include "client/e2ee/primitives.h"
 
 enum suite {
-	SUITE_CLASSIC = 1, /* X3DH as in OMEMO 2 */
-	SUITE_HYBRID = 2   /* with ML-KEM-768; the default */
+	SUITE_CLASSIC =
+		1,	 /* X3DH as in OMEMO 2; only for checking the ratchet against libomemo-c */
+	SUITE_HYBRID = 2 /* with ML-KEM-768 */
 };
 #define SUITES_ALL (1u << SUITE_CLASSIC | 1u << SUITE_HYBRID)
+#define SUITES_OFFERED (1u << SUITE_HYBRID) /* all that libquipu offers and accepts */
 
 struct device_identity {
 	uint64_t account;

@@ -49,6 +49,20 @@ static void first_messages_arrive_without_leaking_plaintext(void **state)
 	assert_int_equal(delivery_outbox_len(f->devices[0].client), 0);
 }
 
+static void device_offers_and_accepts_only_the_hybrid_suite(void **state)
+{
+	struct sessions_fixture *f = *state;
+	struct buf encoded = BUF_INIT;
+	struct devlist list;
+
+	sessions_encode_own_list(f->devices[0].sessions, &encoded);
+	assert_int_equal(devlist_decode(&list, encoded.data, encoded.len, NULL), 0);
+	assert_int_equal(list.devices[0].suites[0], SUITE_HYBRID);
+	assert_int_equal(list.devices[0].suites[1], 0);
+	assert_int_equal(sessions_identity(f->devices[0].sessions)->suites, 1u << SUITE_HYBRID);
+	buf_release(&encoded);
+}
+
 /* The recipient's published prekeys are enough to start a session. */
 static void offline_recipient_receives_the_message_later(void **state)
 {
@@ -719,6 +733,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(first_messages_arrive_without_leaking_plaintext),
+		T(device_offers_and_accepts_only_the_hybrid_suite),
 		T(offline_recipient_receives_the_message_later),
 		T(crashes_lose_no_messages_and_reuse_no_keys),
 		T(identity_change_blocks_sends_to_a_verified_contact),
