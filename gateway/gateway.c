@@ -161,8 +161,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 		.limits = &g->limits,
 		.auditors = g->auditors,
 		.keys = g->credentials.keys,
-		.verify_signature = rest_verify_signature,
-		.admit_auditor = rest_admit_auditor,
+		.authorize = rest_authorize,
 	};
 	rv = http_open(&g->http, &g->http_env, e);
 	if (rv || !conf_has_role(g->conf, ROLE_GATEWAY))

@@ -12,6 +12,7 @@
 #define QUIPU_BASE_PROTO_WIRE_H
 
 #include "base/buf.h"
+#include "base/codec/json_writer.h"
 #include "base/err.h"
 
 #include <stdbool.h>
@@ -161,8 +162,9 @@ struct wire_problem {
 };
 void wire_make_problem(struct buf *b, const struct wire_problem *p);
 
-/* Appends a problem as JSON, for a REST response. */
-void wire_problem_json(struct buf *out, const struct wire_problem *p);
+/* Writes the fields of a problem into an open JSON object, for a REST response. Its strings must
+ * be valid UTF-8. */
+void wire_problem_json(struct json_writer *out, const struct wire_problem *p);
 
 /* Copies the problem type, without its prefix, into `name` as a possibly truncated C string. A
  * missing or invalid type becomes "internal". `status` may be NULL. */

@@ -1,77 +1,31 @@
 /* Encodes a frame as quipu.v1.json: one object, with its fields in numeric order. Unknown
  * fields in keys and items are omitted. */
 #include "base/assert.h"
-#include "base/codec/base64.h"
 #include "base/proto/wire_impl.h"
 
-static void number_put(struct buf *out, uint64_t v)
+/* Converts a JSON-compatible CBOR value, such as a problem, to JSON. On failure, it sets c->bad
+ * and leaves the writer in an unspecified state. */
+static void cbor_to_json(struct json_writer *out, struct cursor *c, unsigned depth);
+
+static void cbor_members_to_json(struct json_writer *out, struct cursor *c, uint64_t count,
+				 unsigned depth)
 {
-	char digits[20];
-	unsigned n = 0;
+	for (; count && !c->bad; count--) {
+		size_t n;
+		const uint8_t *name = cbor_string(c, CBOR_TEXT, SIZE_MAX, &n);
 
-	do {
-		digits[sizeof digits - ++n] = (char)('0' + v % 10);
-		v /= 10;
-	} while (v);
-	buf_put(out, digits + sizeof digits - n, n);
-}
-
-static void id_put(struct buf *out, uint64_t v)
-{
-	static const char hex[] = "0123456789abcdef";
-	uint8_t *p = buf_extend(out, 18);
-	unsigned i;
-
-	*p++ = '"';
-	for (i = 0; i < 16; i++)
-		*p++ = (uint8_t)hex[v >> (60 - 4 * i) & 15];
-	*p = '"';
-}
-
-static void text_put(struct buf *out, const uint8_t *p, size_t n)
-{
-	static const char from_set[] = "\"\\\b\f\n\r\t", to_set[] = "\"\\bfnrt";
-	size_t i, from = 0;
-	const char *at;
-
-	buf_u8(out, '"');
-	for (i = 0; i < n; i++) {
-		if (p[i] >= 0x20 && p[i] != '"' && p[i] != '\\')
-			continue;
-		buf_put(out, p + from, i - from);
-		from = i + 1;
-		at = p[i] ? strchr(from_set, p[i]) : NULL;
-		if (at)
-			buf_printf(out, "\\%c", to_set[at - from_set]);
-		else
-			buf_printf(out, "\\u%04x", p[i]);
+		if (c->bad)
+			return;
+		json_put_name(out, name, n);
+		cbor_to_json(out, c, depth);
 	}
-	buf_put(out, p + from, n - from);
-	buf_u8(out, '"');
 }
 
-static void bytes_put(struct buf *out, const uint8_t *p, size_t n)
+static void cbor_to_json(struct json_writer *out, struct cursor *c, unsigned depth)
 {
-	buf_u8(out, '"');
-	base64url_put(out, p, n);
-	buf_u8(out, '"');
-}
-
-static void name_put(struct buf *out, const char *name, bool first)
-{
-	if (!first)
-		buf_u8(out, ',');
-	text_put(out, (const uint8_t *)name, strlen(name));
-	buf_u8(out, ':');
-}
-
-/* Converts a JSON-compatible CBOR value, such as a problem, to JSON. Sets c->bad on failure. */
-static void cbor_to_json(struct buf *out, struct cursor *c, unsigned depth)
-{
-	static const char *const simple[] = { "false", "true", "null" };
 	const uint8_t *start = c->p;
 	enum cbor_major major;
-	uint64_t v, i;
+	uint64_t v;
 	size_t n;
 
 	major = cbor_head(c, &v);
@@ -80,65 +34,61 @@ static void cbor_to_json(struct buf *out, struct cursor *c, unsigned depth)
 		return;
 	switch (major) {
 	case CBOR_UINT:
-		number_put(out, v);
-		break;
+		json_put_u64(out, NULL, v);
+		return;
 	case CBOR_TEXT:
 		c->p = start;
 		start = cbor_string(c, CBOR_TEXT, SIZE_MAX, &n);
 		if (!c->bad)
-			text_put(out, start, n);
-		break;
+			json_put_text(out, NULL, start, n);
+		return;
 	case CBOR_SIMPLE:
-		buf_puts(out, simple[v - CBOR_FALSE]);
-		break;
+		if (v == CBOR_TRUE || v == CBOR_FALSE)
+			json_put_bool(out, NULL, v == CBOR_TRUE);
+		else
+			json_put_null(out, NULL);
+		return;
 	case CBOR_ARRAY:
-	case CBOR_MAP:
-		buf_u8(out, major == CBOR_MAP ? '{' : '[');
-		for (i = 0; i < v && !c->bad; i++) {
-			if (i)
-				buf_u8(out, ',');
-			if (major == CBOR_MAP) {
-				cbor_to_json(out, c, depth - 1);
-				buf_u8(out, ':');
-			}
+		json_begin_array(out, NULL);
+		for (; v && !c->bad; v--)
 			cbor_to_json(out, c, depth - 1);
-		}
-		buf_u8(out, major == CBOR_MAP ? '}' : ']');
+		break;
+	case CBOR_MAP:
+		json_begin_object(out, NULL);
+		cbor_members_to_json(out, c, v, depth - 1);
 		break;
 	default:
 		c->bad = true;
-		break;
 	}
+	if (!c->bad)
+		json_end(out);
 }
 
-void wire_problem_json(struct buf *out, const struct wire_problem *p)
+void wire_problem_json(struct json_writer *out, const struct wire_problem *p)
 {
 	struct buf b = BUF_INIT;
 	struct cursor c;
 
 	wire_make_problem(&b, p);
 	c = cursor_of(b.data, b.len);
-	cbor_to_json(out, &c, WIRE_DEPTH_MAX);
-	AZ(c.bad); /* The strings in a REST problem are literals, so they are valid UTF-8. */
+	cbor_members_to_json(out, &c, cbor_expect(&c, CBOR_MAP), WIRE_DEPTH_MAX);
+	AZ(c.bad);
 	buf_release(&b);
 }
 
-static void key_put(struct buf *out, const struct wire_key *key)
+static void key_put(struct json_writer *out, const struct wire_key *key)
 {
-	buf_u8(out, '{');
-	name_put(out, "device", true);
-	number_put(out, key->device);
-	name_put(out, "kind", false);
-	number_put(out, key->kind);
-	name_put(out, "bytes", false);
-	bytes_put(out, key->bytes.p, key->bytes.n);
-	buf_u8(out, '}');
+	json_begin_object(out, NULL);
+	json_put_u64(out, "device", key->device);
+	json_put_u64(out, "kind", key->kind);
+	json_put_base64url(out, "bytes", key->bytes.p, key->bytes.n);
+	json_end(out);
 }
 
-static bool fields_put(const struct wire *w, struct buf *out, uint64_t has);
+static bool fields_put(const struct wire *w, struct json_writer *out, uint64_t has);
 
 /* Appends the next element of a list. Returns false if the element is malformed. */
-static bool element_put(struct buf *out, enum wire_type type, struct wire_iter *it)
+static bool element_put(struct json_writer *out, enum wire_type type, struct wire_iter *it)
 {
 	struct wire_bytes text;
 	struct wire_key key;
@@ -148,9 +98,9 @@ static bool element_put(struct buf *out, enum wire_type type, struct wire_iter *
 	if (type == WT_ITEMS)
 		return wire_iter_item(it, &item) && fields_put(&item, out, item.has);
 	if (type == WT_IDS && wire_iter_id(it, &id))
-		id_put(out, id);
+		json_put_id(out, NULL, id);
 	else if (type == WT_WORDS && wire_iter_word(it, &text))
-		text_put(out, text.p, text.n);
+		json_put_text(out, NULL, text.p, text.n);
 	else if ((type == WT_KEY || type == WT_KEYS) && wire_iter_key(it, &key))
 		key_put(out, &key);
 	else
@@ -158,7 +108,7 @@ static bool element_put(struct buf *out, enum wire_type type, struct wire_iter *
 	return true;
 }
 
-static bool field_put(const struct wire *w, struct buf *out, unsigned k)
+static bool field_put(const struct wire *w, struct json_writer *out, unsigned k)
 {
 	const struct wire_field_def *f = &wire_fields[k];
 	const struct wire_bytes *b = &w->b[k];
@@ -167,20 +117,20 @@ static bool field_put(const struct wire *w, struct buf *out, unsigned k)
 
 	switch (f->type) {
 	case WT_U:
-		number_put(out, w->u[k]);
+		json_put_u64(out, NULL, w->u[k]);
 		return true;
 	case WT_T:
-		buf_puts(out, w->u[k] ? "true" : "false");
+		json_put_bool(out, NULL, w->u[k]);
 		return true;
 	case WT_ID:
-		id_put(out, w->u[k]);
+		json_put_id(out, NULL, w->u[k]);
 		return true;
 	case WT_S:
-		text_put(out, b->p, b->n);
+		json_put_text(out, NULL, b->p, b->n);
 		return true;
 	case WT_B16:
 	case WT_B:
-		bytes_put(out, b->p, b->n);
+		json_put_base64url(out, NULL, b->p, b->n);
 		return true;
 	case WT_PROBLEM:
 	case WT_LIMITS:
@@ -195,14 +145,11 @@ static bool field_put(const struct wire *w, struct buf *out, unsigned k)
 	case WT_ITEMS:
 	case WT_WORDS:
 		wire_iter_init(&it, w, (enum wire_field)k);
-		buf_u8(out, '[');
-		while (it.left) {
+		json_begin_array(out, NULL);
+		while (it.left)
 			if (!element_put(out, f->type, &it))
 				return false;
-			if (it.left)
-				buf_u8(out, ',');
-		}
-		buf_u8(out, ']');
+		json_end(out);
 		return true;
 	case WT_NONE:
 		break;
@@ -210,28 +157,26 @@ static bool field_put(const struct wire *w, struct buf *out, unsigned k)
 	WRONG("no such field");
 }
 
-static bool fields_put(const struct wire *w, struct buf *out, uint64_t has)
+static bool fields_put(const struct wire *w, struct json_writer *out, uint64_t has)
 {
-	bool first = true;
-
-	buf_u8(out, '{');
+	json_begin_object(out, NULL);
 	for (; has; has &= has - 1) {
 		unsigned k = (unsigned)__builtin_ctzll(has);
 
-		name_put(out, wire_fields[k].name, first);
+		json_put_name(out, wire_fields[k].name, strlen(wire_fields[k].name));
 		if (!field_put(w, out, k))
 			return false;
-		first = false;
 	}
-	buf_u8(out, '}');
+	json_end(out);
 	return true;
 }
 
 int wire_json_put(const struct wire *w, struct buf *out)
 {
+	struct json_writer json = { .out = out };
 	size_t start = out->len;
 
-	if (fields_put(w, out, w->has))
+	if (fields_put(w, &json, w->has))
 		return 0;
 	out->len = start;
 	return ERR_FORMAT;

@@ -9,6 +9,7 @@
 #include "base/crypto/hash.h"
 #include "base/server/metric.h"
 #include "gateway/http/http_impl.h"
+#include "gateway/http/state.h"
 
 #include <stdlib.h>
 
@@ -70,7 +71,7 @@ void http_report_buffers(struct http_req *r)
 {
 	sched_set_buffered(
 		&r->env->io->sched, &r->conn->sched,
-		r->reserved + r->saved.cap + r->reply.cap + (r->delayed ? MHD_MEMORY : 0) +
+		r->reserved + http_state_bytes(r) + r->reply.cap + (r->delayed ? MHD_MEMORY : 0) +
 			(r->transfers || r->on_data || r->fill ? http_block_size(r) : 0));
 }
 
@@ -125,7 +126,7 @@ bool http_admit_device(struct http_req *r)
 	r->usage = acquire_usage(r->server, xxh3(device, sizeof device));
 	r->usage->body_bytes += r->reserved;
 	/* A stolen token must not be able to block the signed request that revokes it. */
-	if (r->usage->requests <= DEVICE_REQUESTS_MAX || r->route->bearer == HTTP_SIGNED)
+	if (r->usage->requests <= DEVICE_REQUESTS_MAX || r->route->auth == HTTP_AUTH_SIGNED)
 		return true;
 	http_rate_limited(r, "open-requests", RETRY_MS);
 	return false;
@@ -200,9 +201,8 @@ bool http_delay_rejection(struct http_req *r)
 			     NULL))
 		return false;
 	r->delayed = true;
-	if (r->cleanup) /* a rejected upload must not keep its files and its lock while it waits */
-		r->cleanup(r);
-	r->cleanup = NULL;
+	/* A rejected upload must not keep its files and its lock while it waits. */
+	http_state_release(r);
 	http_release_budget(r);
 	http_report_buffers(r);
 	metric_add(M_REJECTIONS_DELAYED, 1);

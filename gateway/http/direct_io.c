@@ -18,7 +18,8 @@
 
 #define READ_LOW_WATER (16u << 10) /* bytes that must be readable before the poll fires */
 
-void http_enable_direct_body(struct http_req *r, void (*transfer)(struct http_req *r))
+void http_enable_direct_body(struct http_req *r,
+			     void (*transfer)(struct http_req *r, uint64_t remaining))
 {
 	r->transfer = transfer;
 }
@@ -35,7 +36,7 @@ bool http_direct_begin(struct http_req *r)
 
 	r->direct = true;
 	r->remaining = r->length - r->received;
-	r->transfer(r);
+	r->transfer(r, r->remaining);
 	return rv;
 }
 
@@ -55,7 +56,7 @@ static bool send_header(struct http_req *r)
 }
 
 void http_reply_direct(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		       void (*transfer)(struct http_req *r))
+		       void (*transfer)(struct http_req *r, uint64_t remaining))
 {
 	AN(r->suspended && !r->status && !r->stream && len);
 	r->status = status;
@@ -64,7 +65,7 @@ void http_reply_direct(struct http_req *r, unsigned status, const char *type, ui
 	r->transfer = transfer;
 	r->direct = r->queued = true;
 	if (send_header(r))
-		transfer(r);
+		transfer(r, r->remaining);
 	else
 		http_resume(r);
 }
@@ -99,7 +100,7 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 	uv_poll_stop(poll);
 	r->timeout_ms = conn->deadline_ms > now_ms ? conn->deadline_ms - now_ms : 1;
 	http_set_deadline(conn, UINT64_MAX);
-	r->transfer(r);
+	r->transfer(r, r->remaining);
 }
 
 /* Polls the socket. The client's timeout runs only during this wait. */

@@ -40,33 +40,36 @@ static bool path_matches(const char *path, const char *pattern, char *param)
 
 static void add_table(struct http *h, struct route_table table)
 {
+	for (const struct http_route *route = table.routes; route->method; route++)
+		AN(route->auth &&
+		   (route->body_max != HTTP_BODY_STREAM || route->auth <= HTTP_AUTH_TOKEN));
 	AN(h->n_tables < ROUTE_TABLES_MAX);
 	h->tables[h->n_tables++] = table;
 }
 
-void http_add_routes(struct http *h, const struct http_route *routes, void *state,
-		     void (*release)(void *state))
+void http_add_routes(struct http *h, const struct http_route *routes, void *context,
+		     void (*release)(void *context))
 {
-	add_table(h, (struct route_table){ routes, state, release, NULL, NULL });
+	add_table(h, (struct route_table){ routes, context, release, NULL, NULL });
 }
 
-void http_add_dynamic_routes(struct http *h, const struct http_route *routes, void *state,
-			     void (*release)(void *state),
-			     bool (*has_path)(const void *state, const char *path))
+void http_add_dynamic_routes(struct http *h, const struct http_route *routes, void *context,
+			     void (*release)(void *context),
+			     bool (*has_path)(const void *context, const char *path))
 {
-	add_table(h, (struct route_table){ routes, state, release, NULL, has_path });
+	add_table(h, (struct route_table){ routes, context, release, NULL, has_path });
 }
 
-void http_add_upgrade_routes(struct http *h, const struct http_route *routes, void *state,
+void http_add_upgrade_routes(struct http *h, const struct http_route *routes, void *context,
 			     http_upgrade_cb *upgraded)
 {
-	add_table(h, (struct route_table){ routes, state, NULL, upgraded, NULL });
+	add_table(h, (struct route_table){ routes, context, NULL, upgraded, NULL });
 }
 
 static bool route_has_path(struct http_req *r, const struct route_table *table,
 			   const struct http_route *route, const char *path)
 {
-	return table->has_path ? table->has_path(table->state, path) :
+	return table->has_path ? table->has_path(table->context, path) :
 				 path_matches(path, route->path, r->param);
 }
 
@@ -81,7 +84,7 @@ static const struct http_route *match_route(struct http_req *r, const char *meth
 		for (t = r->server->tables[i].routes; t->method; t++)
 			if (strcmp(method, t->method) == 0 &&
 			    route_has_path(r, &r->server->tables[i], t, path)) {
-				r->state = r->server->tables[i].state;
+				r->context = r->server->tables[i].context;
 				r->upgraded = r->server->tables[i].upgraded;
 				return t;
 			}
@@ -152,20 +155,12 @@ bool http_authenticate(struct http_req *r)
 	return false;
 }
 
-size_t http_body_max(const struct http_route *t)
-{
-	if (t->body == HTTP_STREAM)
-		return SIZE_MAX; /* the handler enforces its own limit */
-	/* The values false and true stand for 0 and HTTP_BODY_SMALL bytes. */
-	return t->body > 1 ? t->body : t->body * HTTP_BODY_SMALL;
-}
-
 static void reject_large_body(struct http_req *r)
 {
 	char detail[128];
 
-	snprintf(detail, sizeof detail, "the body is %llu bytes, the limit of this route is %zu",
-		 (unsigned long long)r->length, http_body_max(r->route));
+	snprintf(detail, sizeof detail, "the body is %llu bytes, the limit of this route is %u",
+		 (unsigned long long)r->length, r->route->body_max);
 	http_problem(r, 413, "too-large", "The body is too large", detail);
 }
 
@@ -174,15 +169,15 @@ static void reject_large_body(struct http_req *r)
 static bool check_body_headers(struct http_req *r)
 {
 	const char *length = http_header(r, MHD_HTTP_HEADER_CONTENT_LENGTH);
-	bool stream = r->route->body == HTTP_STREAM;
+	bool stream = r->route->body_max == HTTP_BODY_STREAM;
 
 	r->length = length ? strtoull(length, NULL, 10) : 0;
-	if (http_header(r, "Transfer-Encoding") || (r->route->body && !stream && !length))
+	if (http_header(r, "Transfer-Encoding") || (r->route->body_max && !stream && !length))
 		http_problem(r, 411, "length-required",
 			     "The request requires a Content-Length header", NULL);
-	else if (r->length > http_body_max(r->route))
+	else if (!stream && r->length > r->route->body_max)
 		reject_large_body(r);
-	else if (r->route->body && !stream && !is_json(http_header(r, "Content-Type")))
+	else if (r->route->body_max && !stream && !is_json(http_header(r, "Content-Type")))
 		http_problem(r, 415, "media-type", "The Content-Type must be application/json",
 			     NULL);
 	return !r->status;
@@ -245,9 +240,9 @@ void http_process_header(struct http_req *r, const char *url, const char *method
 	sample_request(r);
 	if (reject_while_starting(r, url) || !check_body_headers(r))
 		r->close = true;
-	else if (r->route->bearer && !http_is_auditor_route(r->route) && !http_authenticate(r))
+	else if (http_is_token_route(r->route) && !http_authenticate(r))
 		/* Do not read the body of an unauthenticated request. */
 		r->close |= r->length > 0;
-	else if (r->route->body != HTTP_STREAM && !http_reserve_body(r))
+	else if (r->route->body_max != HTTP_BODY_STREAM && !http_reserve_body(r))
 		r->close = true;
 }

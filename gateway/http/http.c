@@ -524,6 +524,6 @@ void http_close(struct http *h)
 	tls_proxy_free(h->tls_proxy);
 	for (i = 0; i < h->n_tables; i++)
 		if (h->tables[i].release)
-			h->tables[i].release(h->tables[i].state);
+			h->tables[i].release(h->tables[i].context);
 	uv_close((uv_handle_t *)&h->poll, on_closed);
 }

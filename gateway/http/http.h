@@ -10,27 +10,35 @@
 
 #include <sys/types.h>
 
-/* Body size limits for http_route.body, in bytes. */
-#define HTTP_BODY_SMALL (8u << 10)     /* the default */
+/* Values for http_route.body_max, in bytes. */
+#define HTTP_BODY_NONE 0
+#define HTTP_BODY_SMALL (8u << 10)
 #define HTTP_BODY_KEYS (96u << 10)     /* batches of keys, and small encrypted objects */
 #define HTTP_BODY_MESSAGE (192u << 10) /* a message and its keys in base64url */
+#define HTTP_BODY_STREAM UINT32_MAX    /* any type and size: see http_stream_body() */
 
 #define HTTP_PARAM_MAX 64	   /* buffer size for a path parameter */
 #define HTTP_RATE_MIN 2048	   /* bytes per second that a streamed body must sustain */
 #define HTTP_HEADER_VALUE_MAX 512  /* bytes of a formatted response header value */
-#define HTTP_STREAM UINT32_MAX	   /* for http_route.body: see http_stream_body() */
 #define HTTP_BLOCK (128u << 10)	   /* block size of a streamed response */
 #define HTTP_DIRECT_MIN (8u << 20) /* smallest transfer that uses direct I/O */
 
 struct http_conn;
 struct http_req;
 
-/* http_route.bearer: the request also needs a fresh signature by the device's auth key.
- * Cannot be combined with HTTP_STREAM, because the signature covers the body. */
-#define HTTP_SIGNED 2
-/* http_route.bearer: the request needs, or may have, an auditor credential instead of a token. */
-#define HTTP_AUDITOR 3
-#define HTTP_AUDITOR_OPTIONAL 4
+/* The credentials that the server verifies before it calls a route's handler. */
+enum http_auth {
+	HTTP_AUTH_NONE = 1,
+	/* An access token. It stays valid after its device is removed, so this suits handlers whose
+	 * own command or query makes the account's shard check the device. */
+	HTTP_AUTH_TOKEN,
+	/* An access token whose device, according to the account's shard, is still active. */
+	HTTP_AUTH_DEVICE,
+	/* In addition, a fresh signature of the request by the device's auth key. */
+	HTTP_AUTH_SIGNED,
+	HTTP_AUTH_AUDITOR,	    /* an auditor credential */
+	HTTP_AUTH_AUDITOR_OPTIONAL, /* without one, the limits on anonymous reads apply */
+};
 
 struct http_route {
 	const char *method;
@@ -39,10 +47,8 @@ struct http_route {
 	const char *path;
 	/* Responds with http_reply() or http_problem(), possibly after returning. */
 	void (*handle)(struct http_req *r);
-	uint8_t bearer; /* true or HTTP_SIGNED if an access token is required, or HTTP_AUDITOR* */
-	/* Maximum size of the required JSON body. `false` means no body, `true` means
-	 * HTTP_BODY_SMALL, and HTTP_STREAM means a streamed body of any type. */
-	uint32_t body;
+	enum http_auth auth; /* HTTP_AUTH_NONE or HTTP_AUTH_TOKEN if the body is streamed */
+	uint32_t body_max;   /* limit of the required JSON body, or HTTP_BODY_NONE or _STREAM */
 };
 
 #define HTTP_REQ_MAGIC 0x68747270u
@@ -52,20 +58,21 @@ struct http_req {
 	struct list link; /* in the server's list of requests */
 	struct http *server;
 	const struct http_env *env;
-	void *state;		   /* registered with the route: see http_add_routes() */
+	void *context;		   /* registered with the route: see http_add_routes() */
 	http_upgrade_cb *upgraded; /* NULL unless the route upgrades the connection */
 	struct http_conn *conn;
 	const struct http_route *route;
 	char *target; /* before percent-decoding */
 	size_t target_len;
-	struct buf body, reply; /* the bodies of the request and the response */
-	struct buf saved;	/* data that the handler keeps between callbacks */
-	struct buf headers;	/* response headers from http_set_header() */
-	uint64_t length;	/* Content-Length of the request */
-	unsigned status;	/* 0 until the handler responds */
-	const char *type;	/* Content-Type of the response */
-	unsigned retry_s;	/* Retry-After, or 0 */
-	char etag[24];		/* ETag, or empty */
+	struct buf body, reply;	 /* the bodies of the request and the response */
+	struct json_writer json; /* writes `reply`: see http_begin_json() */
+	struct http_attachment *attachments;
+	struct buf headers; /* response headers from http_set_header() */
+	uint64_t length;    /* Content-Length of the request */
+	unsigned status;    /* 0 until the handler responds */
+	const char *type;   /* Content-Type of the response */
+	unsigned retry_s;   /* Retry-After, or 0 */
+	char etag[24];	    /* ETag, or empty */
 	/* The limit reported in the RateLimit headers. Its name is NULL if no limit was
 	 * checked. */
 	struct rate_limit rate_limit;
@@ -95,7 +102,7 @@ struct http_req {
 	ssize_t (*fill)(struct http_req *r, uint64_t offset, void *to, size_t n);
 	uint64_t fill_len; /* length of a streamed or direct response body */
 	/* Direct I/O (direct_io.c). */
-	void (*transfer)(struct http_req *r);
+	void (*transfer)(struct http_req *r, uint64_t remaining);
 	uint64_t remaining; /* bytes still to be transferred */
 	void *poll;	    /* uv_poll_t */
 	bool direct;	    /* direct I/O has begun */
@@ -108,24 +115,34 @@ struct http_req {
 	struct trace_span span; /* active if the request is sampled */
 	/* The shard call in flight. It is canceled if the request ends. */
 	struct router_call *call;
-	bool write_admitted; /* rest_submit() need not check the write rate again */
-	void *data;	     /* the handler's own data; cleanup() frees it when the request ends */
-	void (*cleanup)(struct http_req *r);
-	/* Variables that handlers may use freely between callbacks. */
-	struct result ack;
-	uint64_t account, from, to;
-	uint32_t device, n_devices, limit, index, settings, prefix_bits;
-	enum wire_format format;
-	bool wants_proof;
-	uint64_t poll_deadline_ms; /* deadline of a long poll */
-	struct wheel_timer timer;  /* runs on_timer() */
+	bool write_admitted;	  /* rest_submit() need not check the write rate again */
+	struct wheel_timer timer; /* runs on_timer() */
 	void (*on_timer)(struct http_req *r);
 };
 
 static inline bool http_is_auditor_route(const struct http_route *route)
 {
-	return route->bearer == HTTP_AUDITOR || route->bearer == HTTP_AUDITOR_OPTIONAL;
+	return route->auth == HTTP_AUTH_AUDITOR || route->auth == HTTP_AUTH_AUDITOR_OPTIONAL;
 }
+
+/* True if the route requires an access token. */
+static inline bool http_is_token_route(const struct http_route *route)
+{
+	return route->auth != HTTP_AUTH_NONE && !http_is_auditor_route(route);
+}
+
+/* Returns the request's instance of `struct tag`, in which a handler keeps its state between
+ * callbacks. The first use creates it, zeroed. It is wiped and freed when the request ends. */
+#define HTTP_STATE(r, tag) ((struct tag *)http_state(r, #tag, sizeof(struct tag)))
+void *http_state(struct http_req *r, const char *tag, size_t size);
+
+/* Returns a new, empty buffer that counts against the client's memory budget, and that is freed
+ * when the request ends. */
+struct buf *http_buffer(struct http_req *r);
+
+/* Calls cleanup() when the request ends, whether or not it has been answered, and before its state
+ * is freed. The function that was added last runs first. */
+void http_add_cleanup(struct http_req *r, void (*cleanup)(struct http_req *r));
 
 /* Returns the monotonic time. */
 static inline uint64_t http_now_ms(const struct http_req *r)
@@ -142,6 +159,11 @@ static inline uint64_t http_wall_ms(const struct http_req *r)
 /* Responds with r->reply as the body. `type` is the Content-Type or NULL, and is borrowed. */
 void http_reply(struct http_req *r, unsigned status, const char *type);
 
+/* Replaces r->reply with an open JSON object, and returns its writer, which is &r->json. */
+struct json_writer *http_begin_json(struct http_req *r);
+/* Closes that object, including any arrays and objects that are open in it, and responds. */
+void http_reply_json(struct http_req *r, unsigned status);
+
 /* Adds a response header. The value must be shorter than HTTP_HEADER_VALUE_MAX and must not
  * contain unvalidated client input. */
 void http_set_header(struct http_req *r, const char *name, const char *fmt, ...)
@@ -150,8 +172,7 @@ void http_set_header(struct http_req *r, const char *name, const char *fmt, ...)
 /* Like http_set_header(), for a value of any length. */
 void http_set_header_text(struct http_req *r, const char *name, const char *value);
 
-/* Responds with problem details (RFC 9457) of type /problems/NAME. Only `detail`, which may be
- * NULL, is escaped. */
+/* Responds with problem details (RFC 9457) of type /problems/NAME. `detail` may be NULL. */
 void http_problem(struct http_req *r, unsigned status, const char *name, const char *title,
 		  const char *detail);
 
@@ -162,10 +183,11 @@ void http_problem_status(struct http_req *r, int status);
  * devices. */
 void http_problem_result(struct http_req *r, const struct result *res);
 
-/* Like http_problem_status(), with extension fields. `fields` is a format that yields JSON
- * without the enclosing braces. */
-void http_problem_extended(struct http_req *r, int status, const char *fields, ...)
-	__attribute__((format(printf, 3, 4)));
+/* Like http_problem_status(), for a problem whose extension fields the caller has written since
+ * http_begin_json(). */
+void http_problem_extended(struct http_req *r, int status);
+/* The same for a problem that has no shard status code. Only its `detail` may be client input. */
+void http_reply_problem(struct http_req *r, struct wire_problem problem);
 
 /* Responds with 429 for the named limit. `ms` is the time until a retry can succeed. */
 void http_rate_limited(struct http_req *r, const char *bucket, uint64_t ms);
@@ -199,8 +221,8 @@ void http_auth_failed(struct http_req *r, const char *title, const char *detail)
 uint64_t http_client(const struct http_req *r);
 
 /* Reserves r->length bytes for a body that is kept in memory. Call at most once, and only for
- * HTTP_STREAM routes; the server reserves all other bodies. Returns false after responding with
- * 429. */
+ * HTTP_BODY_STREAM routes; the server reserves all other bodies. Returns false after responding
+ * with 429. */
 bool http_reserve_body(struct http_req *r);
 /* Takes one of the gateway's slots for media uploads and downloads until the request ends.
  * Returns false after responding with 429. Call at most once per request. */
@@ -211,7 +233,7 @@ void http_report_buffers(struct http_req *r);
 /* Frees r->body before the request ends. Handlers must not resize or free it themselves. */
 void http_release_body(struct http_req *r);
 
-/* Accepts the body of an HTTP_STREAM route, whose handler runs as soon as the header arrives.
+/* Accepts the body of an HTTP_BODY_STREAM route, whose handler runs as soon as the header arrives.
  * If the handler responds instead, a connection with a pending body is closed.
  *
  * on_data() returns how many of the n bytes it consumed. If that is fewer than n, delivery
@@ -220,16 +242,17 @@ void http_release_body(struct http_req *r);
  * causes the connection to close without the response.
  *
  * A client that stalls for IO_BODY_TIMEOUT_MS or stays below HTTP_RATE_MIN is disconnected, and
- * r->cleanup runs. */
+ * the cleanup functions run. */
 void http_stream_body(struct http_req *r,
 		      size_t (*on_data)(struct http_req *r, const void *p, size_t n),
 		      void (*on_end)(struct http_req *r));
 
 /* Enables direct I/O for a streamed body. If at least HTTP_DIRECT_MIN bytes remain after an
- * on_data() call, transfer() takes over. It reads up to r->remaining bytes from http_socket(),
+ * on_data() call, transfer() takes over. It reads up to `remaining` bytes from http_socket(),
  * on any thread, and then calls http_transferred() on the event loop. This repeats until
  * on_end() runs or the client disconnects. The connection closes after the response. */
-void http_enable_direct_body(struct http_req *r, void (*transfer)(struct http_req *r));
+void http_enable_direct_body(struct http_req *r,
+			     void (*transfer)(struct http_req *r, uint64_t remaining));
 
 /* Returns the request's socket. A thread that may outlive the request must use a duplicate. */
 int http_socket(const struct http_req *r);
@@ -247,10 +270,10 @@ void http_reply_stream(struct http_req *r, unsigned status, const char *type, ui
 void http_stream_resume(struct http_req *r);
 
 /* Responds to a suspended request with `len` bytes through direct I/O. transfer() writes up to
- * r->remaining bytes to http_socket() and calls http_transferred(). The connection closes
+ * `remaining` bytes to http_socket() and calls http_transferred(). The connection closes
  * afterwards. */
 void http_reply_direct(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		       void (*transfer)(struct http_req *r));
+		       void (*transfer)(struct http_req *r, uint64_t remaining));
 
 /* Writes the key under which per-address limits count the client, resolved through any
  * trusted proxies. Clients that a proxy fails to identify share a key. Returns false if
@@ -268,6 +291,13 @@ bool http_client_is_local(struct http_req *r);
 /* Calls on_timer() after `ms`, or as soon as the gateway starts draining. A request has one
  * timer. */
 void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *r));
+
+/* Returns true if a handler may keep polling: the monotonic time deadline_ms has not been reached,
+ * and the gateway is not draining. */
+static inline bool http_may_wait(const struct http_req *r, uint64_t deadline_ms)
+{
+	return http_now_ms(r) < deadline_ms && !r->env->io->draining;
+}
 
 /* True if the client has closed its side. libmicrohttpd does not detect this for a
  * suspended request. */

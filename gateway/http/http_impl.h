@@ -13,10 +13,10 @@
 
 struct route_table {
 	const struct http_route *routes;
-	void *state;
-	void (*release)(void *state);
+	void *context;
+	void (*release)(void *context);
 	http_upgrade_cb *upgraded;
-	bool (*has_path)(const void *state, const char *path); /* NULL if the routes have paths */
+	bool (*has_path)(const void *context, const char *path); /* NULL if the routes have paths */
 };
 
 struct http {
@@ -48,9 +48,6 @@ void http_resume(struct http_req *r);
 /* Validates the header, sets r->route and verifies the token. Responds if any step fails. */
 void http_process_header(struct http_req *r, const char *url, const char *method,
 			 const char *version);
-
-/* Returns the route's body size limit in bytes. */
-size_t http_body_max(const struct http_route *t);
 
 /* Applies the per-address connection limit (gateway.connect_burst) to a client behind a proxy,
  * whose address is unknown until its request arrives. Returns false after responding with 429. */
@@ -84,9 +81,9 @@ void http_serialize_response(struct http_req *r, struct buf *out);
 /* Appends a Date header line for the Unix time wall_ms. */
 void http_put_date(struct buf *out, uint64_t wall_ms);
 
-/* Runs the handler of an HTTP_STREAM route once the header has been validated. */
+/* Runs the handler of an HTTP_BODY_STREAM route once the header has been validated. */
 void http_stream_begin(struct http_req *r);
-/* Does the work of http_request_step() for an HTTP_STREAM route. */
+/* Does the work of http_request_step() for an HTTP_BODY_STREAM route. */
 bool http_stream_continue(struct http_req *r, const char *data, size_t *size);
 
 void http_stream_check_eof(struct http_req *r); /* call once per second */

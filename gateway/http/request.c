@@ -9,10 +9,11 @@
  *   4. The last call runs the handler. The connection is suspended until the handler responds.
  *
  * The scheduler may defer steps 2 and 4, in which case on_resume() runs them later. */
-#include "gateway/http/http_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
+#include "gateway/http/http_impl.h"
+#include "gateway/http/state.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -150,8 +151,7 @@ void http_request_end(struct http_req *r, bool completed)
 	http_set_deadline(r->conn, http_now_ms(r) + KEEPALIVE_MS);
 	if (r->call)
 		router_cancel(r->env->router, r->call);
-	if (r->cleanup)
-		r->cleanup(r);
+	http_state_release(r);
 	/* After direct I/O the connection is closed, which the library reports as an error. */
 	end_span(r, completed || (r->direct && r->status && !r->remaining));
 	http_direct_free(r);
@@ -160,7 +160,6 @@ void http_request_end(struct http_req *r, bool completed)
 	list_remove(&r->timer.link);
 	http_release_body(r);
 	buf_release(&r->reply);
-	buf_release(&r->saved);
 	buf_release(&r->headers);
 	free(r->target);
 	r->magic = 0;
@@ -216,12 +215,7 @@ static void run_step(struct http_req *r, struct http_conn *conn)
 {
 	sched_charge(&r->env->io->sched, STEP_COST_US);
 	if (r->checked) {
-		if (r->route->bearer == HTTP_SIGNED)
-			r->env->verify_signature(r);
-		else if (http_is_auditor_route(r->route))
-			r->env->admit_auditor(r);
-		else
-			r->route->handle(r);
+		r->env->authorize(r);
 		return;
 	}
 	r->checked = true;
@@ -229,7 +223,7 @@ static void run_step(struct http_req *r, struct http_conn *conn)
 	http_process_header(r, r->url, r->method, r->version);
 	if (!r->usage)
 		sched_assign(&r->env->io->sched, &conn->sched, conn->address);
-	if (!r->status && r->route->body == HTTP_STREAM)
+	if (!r->status && r->route->body_max == HTTP_BODY_STREAM)
 		http_stream_begin(r);
 	http_resume(r);
 }

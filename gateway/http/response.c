@@ -5,7 +5,6 @@
 #include "gateway/http/http_impl.h"
 #include "gateway/problem.h"
 
-#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -160,55 +159,63 @@ void http_reply(struct http_req *r, unsigned status, const char *type)
 	http_resume(r);
 }
 
-/* Appends a JSON string. Details may quote client input, so unprintable bytes are replaced. */
-static void put_quoted(struct buf *b, const char *s)
+struct json_writer *http_begin_json(struct http_req *r)
 {
-	buf_u8(b, '"');
-	for (; *s; s++) {
-		unsigned char c = (unsigned char)*s;
+	buf_clear(&r->reply);
+	r->json = json_writer_open(&r->reply);
+	return &r->json;
+}
 
-		if (c < 0x20 || c >= 0x7f)
-			buf_u8(b, '?');
-		else if (c == '"' || c == '\\')
-			buf_printf(b, "\\%c", c);
-		else
-			buf_u8(b, c);
-	}
-	buf_u8(b, '"');
+void http_reply_json(struct http_req *r, unsigned status)
+{
+	json_writer_close(&r->json);
+	http_reply(r, status, "application/json");
+}
+
+void http_reply_problem(struct http_req *r, struct wire_problem problem)
+{
+	const char *detail = problem.detail; /* may be invalid UTF-8, which frames do not allow */
+
+	problem.detail = NULL;
+	problem.instance = r->id;
+	wire_problem_json(&r->json, &problem);
+	if (detail)
+		json_put_string(&r->json, "detail", detail);
+	json_writer_close(&r->json);
+	r->failed = problem_is_failure(problem.status, problem.type);
+	http_reply(r, problem.status, "application/problem+json");
 }
 
 void http_problem(struct http_req *r, unsigned status, const char *name, const char *title,
 		  const char *detail)
 {
-	buf_clear(&r->reply);
-	buf_printf(&r->reply,
-		   "{\"type\":\"/problems/%s\",\"title\":\"%s\","
-		   "\"status\":%u,",
-		   name, title, status);
-	if (detail) {
-		buf_puts(&r->reply, "\"detail\":");
-		put_quoted(&r->reply, detail);
-		buf_u8(&r->reply, ',');
-	}
-	buf_printf(&r->reply, "\"instance\":\"%s\"}", r->id);
-	r->failed = problem_is_failure(status, name);
-	http_reply(r, status, "application/problem+json");
+	const struct wire_problem problem = { name, title, detail, .status = status };
+
+	http_begin_json(r);
+	http_reply_problem(r, problem);
 }
 
-void http_problem_result(struct http_req *r, const struct result *res)
+static void reply_shard_problem(struct http_req *r, const struct result *res)
 {
 	struct shard_problem f;
 
 	shard_problem_init(&f, res);
-	f.problem.instance = r->id;
-	buf_clear(&r->reply);
-	wire_problem_json(&r->reply, &f.problem);
 	if (res->status == ST_DISK_FULL)
 		r->retry_s = DISK_FULL_RETRY_MS / 1000;
 	else if (f.problem.status == 503)
 		r->retry_s = 1;
-	r->failed = problem_is_failure(f.problem.status, f.problem.type);
-	http_reply(r, f.problem.status, "application/problem+json");
+	http_reply_problem(r, f.problem);
+}
+
+void http_problem_extended(struct http_req *r, int status)
+{
+	reply_shard_problem(r, &(struct result){ .status = status });
+}
+
+void http_problem_result(struct http_req *r, const struct result *res)
+{
+	http_begin_json(r);
+	reply_shard_problem(r, res);
 }
 
 void http_problem_status(struct http_req *r, int status)
@@ -218,21 +225,20 @@ void http_problem_status(struct http_req *r, int status)
 
 void http_problem_call(struct http_req *r, int err)
 {
-	bool unknown = err == ERR_UNKNOWN_OUTCOME;
+	const struct wire_problem unavailable = {
+		.type = "unavailable",
+		.title = "The shard leader is unavailable",
+		.status = 503,
+		.outcome = err == ERR_UNKNOWN_OUTCOME ? "unknown" : "none",
+	};
 
 	if (err == ERR_FORMAT) {
 		http_problem(r, 500, "internal", "Internal error", NULL);
 		return;
 	}
-	buf_clear(&r->reply);
-	buf_printf(&r->reply,
-		   "{\"type\":\"/problems/unavailable\",\"title\":"
-		   "\"The shard leader is unavailable\",\"status\":503,"
-		   "\"outcome\":\"%s\",\"instance\":\"%s\"}",
-		   unknown ? "unknown" : "none", r->id);
 	r->retry_s = 1;
-	r->failed = true;
-	http_reply(r, 503, "application/problem+json");
+	http_begin_json(r);
+	http_reply_problem(r, unavailable);
 }
 
 const char *http_header(struct http_req *r, const char *name)
@@ -282,24 +288,10 @@ bool http_query_u64(struct http_req *r, const char *name, uint64_t max, uint64_t
 	return true;
 }
 
-void http_problem_extended(struct http_req *r, int status, const char *fields, ...)
-{
-	va_list ap;
-	char text[256];
-
-	va_start(ap, fields);
-	vsnprintf(text, sizeof text, fields, ap);
-	va_end(ap);
-	http_problem_status(r, status);
-	/* The body can still be extended, because it is not sent until the handler returns. */
-	AN(r->reply.len && r->reply.data[r->reply.len - 1] == '}');
-	r->reply.len--;
-	buf_printf(&r->reply, ",%s}", text);
-}
-
 void http_rate_limited(struct http_req *r, const char *bucket, uint64_t ms)
 {
 	r->retry_s = ms / 1000 < 86400 ? (unsigned)((ms + 999) / 1000) : 86400;
 	metric_add_label(M_RATE_LIMITED, bucket, 1);
-	http_problem_extended(r, ST_RATE, "\"bucket\":\"%s\"", bucket);
+	json_put_string(http_begin_json(r), "bucket", bucket);
+	http_problem_extended(r, ST_RATE);
 }

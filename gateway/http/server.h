@@ -26,11 +26,9 @@ struct http_env {
 	struct auditor_gate *auditors;	/* gateway/auth/auditor.h */
 	const struct token_keys *keys;	/* the owner may replace them between callbacks */
 	const struct sign_key *log_key; /* transparency.key, or NULL if the cluster has none */
-	/* Runs in place of the handler of an HTTP_SIGNED route. Calls that handler if the
-	 * signature is valid, and responds otherwise. */
-	void (*verify_signature)(struct http_req *r);
-	/* The same for the credential and the rate limits of an HTTP_AUDITOR* route. */
-	void (*admit_auditor)(struct http_req *r);
+	/* Runs in place of a route's handler, once the body has arrived. Makes the checks of
+	 * http_route.auth that need a shard, and then either calls the handler or responds. */
+	void (*authorize)(struct http_req *r);
 };
 
 /* Creates a server that borrows `env`. Returns ERR_IO if libmicrohttpd fails to start. */
@@ -39,22 +37,22 @@ int http_open(struct http **out, const struct http_env *env, struct err *e);
 void http_close(struct http *h);
 
 /* Registers a static table of routes that ends with a NULL method. The first match wins.
- * Handlers find `state` in r->state. http_close() calls release(state), unless `release` is
+ * Handlers find `context` in r->context. http_close() calls release(context), unless `release` is
  * NULL, after the last request has ended. */
-void http_add_routes(struct http *h, const struct http_route *routes, void *state,
-		     void (*release)(void *state));
+void http_add_routes(struct http *h, const struct http_route *routes, void *context,
+		     void (*release)(void *context));
 /* Like http_add_routes(), for paths that are known only at run time. The routes have no path of
  * their own, and match each decoded path for which has_path() returns true. */
-void http_add_dynamic_routes(struct http *h, const struct http_route *routes, void *state,
-			     void (*release)(void *state),
-			     bool (*has_path)(const void *state, const char *path));
+void http_add_dynamic_routes(struct http *h, const struct http_route *routes, void *context,
+			     void (*release)(void *context),
+			     bool (*has_path)(const void *context, const char *path));
 
 /* Receives ownership of a connection after its 101 response. `tls` is NULL for plaintext.
  * `client` is the scheduler's key for the address, and `in` holds the bytes after the request. */
 typedef void http_upgrade_cb(struct http_req *r, int fd, struct tls_conn *tls, uint64_t client,
 			     const struct buf *in);
 /* Registers routes whose handlers either respond or call http_upgrade() before they return. */
-void http_add_upgrade_routes(struct http *h, const struct http_route *routes, void *state,
+void http_add_upgrade_routes(struct http *h, const struct http_route *routes, void *context,
 			     http_upgrade_cb *upgraded);
 
 /* Takes ownership of an accepted socket. `tls` is NULL unless gateway.tls_cert is set. */

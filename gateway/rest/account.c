@@ -17,47 +17,27 @@
 #include "gateway/rest/routes.h"
 #include "gateway/auth/registration.h"
 
-#include <inttypes.h>
 #include <string.h>
-
-/* A token stays valid after its device is removed, so the shard's state decides. */
-static bool check_device_active(struct http_req *r, const struct result *res)
-{
-	if (!res->status && res->epoch == r->claims.epoch)
-		return true;
-	if (res->status && res->status != ST_DEVICE_REMOVED && res->status != ST_NOT_FOUND)
-		http_problem_status(r, res->status);
-	else
-		http_problem_status(r, ST_DEVICE_REMOVED);
-	return false;
-}
 
 static void on_account_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const char *comma = "";
-	unsigned i;
+	struct json_writer *w;
 
-	router_free(r->env->router, c);
-	r->call = NULL;
-	if (err) {
-		http_problem_call(r, err);
+	if (!rest_device_is_active(r, err, res))
 		return;
-	}
-	if (!check_device_active(r, res))
-		return;
-	buf_printf(&r->reply,
-		   "{\"account\":\"%016" PRIx64 "\",\"device\":%u,"
-		   "\"epoch\":%u,\"shard\":%u,\"n\":%" PRIu64 ",\"oldest\":%" PRIu64
-		   ",\"cursor\":%" PRIu64 ",\"devices\":[",
-		   r->claims.account, r->claims.device, res->epoch, res->shard, res->inbox_end,
-		   res->inbox_oldest, res->cursor);
-	for (i = 0; i < DEVICES_MAX && res->devices[i]; i++) {
-		buf_printf(&r->reply, "%s%u", comma, res->devices[i]);
-		comma = ",";
-	}
-	buf_puts(&r->reply, "]}");
-	http_reply(r, 200, "application/json");
+	w = http_begin_json(r);
+	json_put_id(w, "account", r->claims.account);
+	json_put_u64(w, "device", r->claims.device);
+	json_put_u64(w, "epoch", res->epoch);
+	json_put_u64(w, "shard", res->shard);
+	json_put_u64(w, "n", res->inbox_end);
+	json_put_u64(w, "oldest", res->inbox_oldest);
+	json_put_u64(w, "cursor", res->cursor);
+	json_begin_array(w, "devices");
+	for (unsigned i = 0; i < DEVICES_MAX && res->devices[i]; i++)
+		json_put_u64(w, NULL, res->devices[i]);
+	http_reply_json(r, 200);
 }
 
 static void get_account(struct http_req *r)
@@ -96,11 +76,7 @@ static void on_applied(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_end_call(r, err))
-		return;
-	if (res->status)
-		http_problem_status(r, res->status);
-	else
+	if (rest_call_succeeded(r, err, res))
 		http_reply(r, 204, NULL);
 }
 
@@ -134,20 +110,19 @@ static void propose_auth(struct http_req *r, uint64_t account, const struct auth
 	buf_release(&b);
 }
 
-/* Stored in r->saved. */
 struct number_change {
 	uint8_t old_tag[16]; /* see verification_token.tag; zeros if the account had no number */
 	struct verification_token token;
 };
 
-/* Releases the number whose tag is at the start of r->saved. If this step is lost, the next
- * registration of that number notices the stale claim and releases it. */
-static void release_old_number(struct http_req *r)
+/* If this step is lost, the next registration of the number notices the stale claim and releases
+ * it. */
+static void release_old_number(struct http_req *r, const uint8_t tag[16])
 {
 	static const uint8_t none[16];
 	struct auth_cmd a = { .op = AUTH_RELEASE, .n = r->claims.account };
 
-	memcpy(a.tag, r->saved.data, 16);
+	memcpy(a.tag, tag, 16);
 	if (memcmp(a.tag, none, 16) == 0)
 		http_reply(r, 204, NULL);
 	else
@@ -157,7 +132,7 @@ static void release_old_number(struct http_req *r)
 static void on_number_changed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *change = (const struct number_change *)(void *)r->saved.data;
+	const struct number_change *change = HTTP_STATE(r, number_change);
 
 	if (!rest_end_call(r, err))
 		return;
@@ -166,13 +141,13 @@ static void on_number_changed(struct router_call *c, int err, const struct resul
 	else if (memcmp(change->old_tag, change->token.tag, 16) == 0)
 		http_reply(r, 204, NULL);
 	else
-		release_old_number(r);
+		release_old_number(r, change->old_tag);
 }
 
 static void on_number_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *change = (const struct number_change *)(void *)r->saved.data;
+	const struct number_change *change = HTTP_STATE(r, number_change);
 	struct auth_cmd a = { .op = AUTH_CHANGE_NUMBER, .n = r->claims.epoch };
 
 	if (!rest_end_call(r, err))
@@ -191,7 +166,7 @@ static void on_number_claimed(struct router_call *c, int err, const struct resul
 static void on_settings_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *change = (const struct number_change *)(void *)r->saved.data;
+	const struct number_change *change = HTTP_STATE(r, number_change);
 	struct auth_cmd a = { .op = AUTH_CLAIM, .n = r->claims.account };
 
 	if (!rest_call_succeeded(r, err, res))
@@ -208,7 +183,7 @@ static void on_account_for_number_change(struct router_call *c, int err, const s
 {
 	static const uint8_t query = CONTACT_QUERY_SETTINGS;
 	struct http_req *r = c->arg;
-	struct number_change *change = (struct number_change *)(void *)r->saved.data;
+	struct number_change *change = HTTP_STATE(r, number_change);
 
 	if (!rest_end_call(r, err) || !require_primary_device(r, res))
 		return;
@@ -219,15 +194,12 @@ static void on_account_for_number_change(struct router_call *c, int err, const s
 
 static void put_number(struct http_req *r)
 {
-	const struct registration *reg = r->state;
-	struct number_change *change;
+	const struct registration *reg = r->context;
+	struct number_change *change = HTTP_STATE(r, number_change);
 	const char *text;
 	json_t *o = rest_parse_body(r);
 
 	text = o ? rest_get_string(r, o, "verification", VERIFICATION_TOKEN_LEN, true) : NULL;
-	buf_clear(&r->saved);
-	change = (struct number_change *)(void *)buf_extend(&r->saved, sizeof *change);
-	memset(change, 0, sizeof *change);
 	if (text && reg->key &&
 	    verification_token_decrypt(reg->key, text, http_wall_ms(r) / 1000, &change->token))
 		query_account(r, on_account_for_number_change);
@@ -238,6 +210,10 @@ static void put_number(struct http_req *r)
 
 /* ---- erasing the account ----------------------------------------------------------------- */
 
+struct erasure {
+	uint8_t number_tag[16];
+};
+
 static void on_erased(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
@@ -247,7 +223,7 @@ static void on_erased(struct router_call *c, int err, const struct result *res)
 	if (res->status && res->status != ST_EXISTS)
 		http_problem_status(r, res->status);
 	else
-		release_old_number(r);
+		release_old_number(r, HTTP_STATE(r, erasure)->number_tag);
 }
 
 static void on_account_for_erase(struct router_call *c, int err, const struct result *res)
@@ -256,7 +232,7 @@ static void on_account_for_erase(struct router_call *c, int err, const struct re
 
 	if (!rest_end_call(r, err) || !require_primary_device(r, res))
 		return;
-	buf_put(&r->saved, res->records + AA_TAG, 16);
+	memcpy(HTTP_STATE(r, erasure)->number_tag, res->records + AA_TAG, 16);
 	c = rest_begin_call(r, r->claims.account, on_erased);
 	if (!c)
 		return;
@@ -272,11 +248,11 @@ static void delete_account(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "PUT", "/v1/accounts/me/lock", put_lock, HTTP_SIGNED, true },
-	{ "PUT", "/v1/accounts/me/number", put_number, HTTP_SIGNED, true },
-	{ "DELETE", "/v1/accounts/me", delete_account, HTTP_SIGNED, false },
-	{ "GET", "/v1/account", get_account, true, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "PUT", "/v1/accounts/me/lock", put_lock, HTTP_AUTH_SIGNED, HTTP_BODY_SMALL },
+	{ "PUT", "/v1/accounts/me/number", put_number, HTTP_AUTH_SIGNED, HTTP_BODY_SMALL },
+	{ "DELETE", "/v1/accounts/me", delete_account, HTTP_AUTH_SIGNED, HTTP_BODY_NONE },
+	{ "GET", "/v1/account", get_account, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_account(struct http *h, struct registration *registration)

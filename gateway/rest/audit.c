@@ -4,8 +4,8 @@
  * Hashes and signatures reveal only the size of a log, so their routes are public. Records reveal
  * who wrote to whom, and need an auditor credential. audit_admission.c runs before each handler. */
 #include "base/alloc.h"
-#include "base/codec/hex.h"
 #include "base/server/conf.h"
+#include "gateway/audit_survey.h"
 #include "gateway/rest/audit.h"
 #include "gateway/rest/routes.h"
 #include "log/segment/frame.h"
@@ -25,6 +25,13 @@
 #define TILE_MAX_AGE_S 60
 #define SURVEY_BYTES_PER_SHARD 1024 /* charged to the auditor */
 
+struct shard_reader {
+	uint32_t shard;
+	struct audit_request request;
+	uint64_t covered; /* the response requires a signed checkpoint of at least this size */
+	bool is_tile;
+};
+
 /* ---- Paths and parameters ---------------------------------------------------------------- */
 
 static void reply_not_found(struct http_req *r, const char *detail)
@@ -35,7 +42,7 @@ static void reply_not_found(struct http_req *r, const char *detail)
 /* Reads the shard from /v1/audit/SHARD/. Sets *rest, unless it is NULL, to the rest of the path. */
 static bool parse_shard(struct http_req *r, struct cursor *rest)
 {
-	struct audit_reader *reader = r->data;
+	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 	struct cursor in = cursor_of(r->url, strlen(r->url));
 	uint32_t shards = shard_client_shard_count(r->env->router->shards);
 
@@ -84,7 +91,7 @@ static uint64_t get_three_digits(struct cursor *in)
  * range of hashes in reader->request, and reader->covered. */
 static bool parse_tile(struct http_req *r, struct cursor in, unsigned tile_level)
 {
-	struct audit_reader *reader = r->data;
+	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 	uint64_t index = 0, width = AUDIT_TILE_WIDTH, end;
 	unsigned level = tile_level * AUDIT_TILE_HEIGHT;
 
@@ -111,7 +118,7 @@ static bool parse_tile(struct http_req *r, struct cursor in, unsigned tile_level
 
 static void query_shard(struct http_req *r, enum audit_query_op op, router_cb *cb)
 {
-	struct audit_reader *reader = r->data;
+	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 
 	reader->request.op = op;
 	rest_audit_query(r, reader->shard, &reader->request, cb);
@@ -121,17 +128,19 @@ static void query_shard(struct http_req *r, enum audit_query_op op, router_cb *c
  * checkpoint covers as much as the route requires. */
 static bool query_succeeded(struct http_req *r, int err, const struct result *res)
 {
-	const struct audit_reader *reader = r->data;
+	const struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 
 	rest_audit_charge(r, err ? 0 : res->records_len);
 	if (!rest_end_call(r, err))
 		return false;
-	if (reader->covered > res->n)
+	if (reader->covered > res->n) {
 		reply_not_found(r, "no signed checkpoint covers the requested range yet");
-	else if (res->status == ST_TRUNCATED && reader->queue)
-		http_problem_extended(r, ST_TRUNCATED, "\"start\":%" PRIu64, res->inbox_oldest);
-	else if (res->status)
+	} else if (res->status == ST_TRUNCATED && rest_auditor_name(r)) {
+		json_put_u64(http_begin_json(r), "start", res->inbox_oldest);
+		http_problem_extended(r, ST_TRUNCATED);
+	} else if (res->status) {
 		http_problem_status(r, res->status);
+	}
 	return !r->status;
 }
 
@@ -139,7 +148,7 @@ static bool query_succeeded(struct http_req *r, int err, const struct result *re
 static void on_data(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct audit_reader *reader = r->data;
+	const struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 
 	if (!query_succeeded(r, err, res))
 		return;
@@ -178,7 +187,7 @@ static void get_head(struct http_req *r)
 
 static void get_signers(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 	struct cursor version = cursor_of(r->param, strlen(r->param));
 
 	if (!parse_shard(r, NULL))
@@ -192,7 +201,7 @@ static void get_signers(struct http_req *r)
 
 static void get_tile(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 	struct cursor path;
 	unsigned level;
 
@@ -208,7 +217,7 @@ static void get_tile(struct http_req *r)
 
 static void get_consistency(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 	struct audit_request *q = &reader->request;
 
 	if (!parse_shard(r, NULL) || !parse_param(r, "size", 1, NUMBER_MAX, &q->size) ||
@@ -221,7 +230,7 @@ static void get_consistency(struct http_req *r)
 
 static void get_inclusion(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 	struct audit_request *q = &reader->request;
 
 	if (!parse_shard(r, NULL) || !parse_param(r, "size", 1, NUMBER_MAX, &q->size) ||
@@ -233,7 +242,7 @@ static void get_inclusion(struct http_req *r)
 
 static void get_records(struct http_req *r)
 {
-	struct audit_request *q = &((struct audit_reader *)r->data)->request;
+	struct audit_request *q = &HTTP_STATE(r, shard_reader)->request;
 	uint64_t count;
 
 	if (!parse_shard(r, NULL) || !parse_param(r, "from", 0, NUMBER_MAX, &q->from) ||
@@ -246,7 +255,7 @@ static void get_records(struct http_req *r)
 
 static void get_hashes(struct http_req *r)
 {
-	struct audit_request *q = &((struct audit_reader *)r->data)->request;
+	struct audit_request *q = &HTTP_STATE(r, shard_reader)->request;
 	uint64_t level, count;
 
 	if (!parse_shard(r, NULL) || !parse_param(r, "level", 0, HASH_LEVEL_MAX, &level) ||
@@ -264,13 +273,13 @@ static void on_offset(struct router_call *c, int err, const struct result *res)
 
 	if (!query_succeeded(r, err, res))
 		return;
-	buf_printf(&r->reply, "{\"offset\":%" PRIu64 "}", res->next);
-	http_reply(r, 200, "application/json");
+	json_put_u64(http_begin_json(r), "offset", res->next);
+	http_reply_json(r, 200);
 }
 
 static void get_offset(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 
 	if (parse_shard(r, NULL) && parse_param(r, "time", 0, NUMBER_MAX, &reader->request.from))
 		query_shard(r, AUDIT_Q_FIND_TIME, on_offset);
@@ -302,7 +311,7 @@ static bool put_entries(struct buf *out, struct audit_page *page)
 static void on_entries(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct audit_request *q = &((struct audit_reader *)r->data)->request;
+	struct audit_request *q = &HTTP_STATE(r, shard_reader)->request;
 	struct audit_page page;
 
 	if (!query_succeeded(r, err, res))
@@ -360,7 +369,7 @@ static bool parse_offset(struct http_req *r, uint64_t *offset)
 
 static void put_consumer(struct http_req *r)
 {
-	const struct audit_reader *reader = r->data;
+	const struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 	const char *group = strrchr(r->url, '/') + 1; /* may be longer than r->param */
 	struct consumer_cmd commit = { .op = CONSUMER_COMMIT };
 	struct router_call *c;
@@ -368,7 +377,7 @@ static void put_consumer(struct http_req *r)
 
 	if (!parse_offset(r, &commit.offset) || !parse_shard(r, NULL))
 		return;
-	if (!consumer_id_set(&commit.id, reader->check.auditor.name, group, strlen(group))) {
+	if (!consumer_id_set(&commit.id, rest_auditor_name(r), group, strlen(group))) {
 		rest_bad_request(r, "the group name must be 1 to 200 printable ASCII characters");
 		return;
 	}
@@ -377,7 +386,7 @@ static void put_consumer(struct http_req *r)
 	if (!c)
 		return;
 	c->shard = reader->shard;
-	consumer_cmd_encode(&cmd, &r->saved, &commit);
+	consumer_cmd_encode(&cmd, http_buffer(r), &commit);
 	c->cmd = cmd;
 	rest_submit(r);
 }
@@ -387,26 +396,25 @@ static void put_consumer(struct http_req *r)
 static void reply_with_bounds(struct audit_survey *s)
 {
 	struct http_req *r = s->arg;
+	struct json_writer *w = http_begin_json(r);
 	uint8_t cluster[16];
 
 	conf_cluster_id(r->env->conf, cluster);
-	buf_puts(&r->reply, "{\"cluster\":\"");
-	hex_append(&r->reply, cluster, sizeof cluster);
-	buf_printf(&r->reply, "\",\"epoch\":%u,", shard_client_epoch(s->router->shards));
+	json_put_hex(w, "cluster", cluster, sizeof cluster);
+	json_put_u64(w, "epoch", shard_client_epoch(s->router->shards));
 	if (s->kind == AUDIT_SURVEY_CUT)
-		buf_printf(&r->reply, "\"lamport\":%" PRIu64 ",", s->lamport);
-	buf_puts(&r->reply, "\"shards\":[");
+		json_put_u64(w, "lamport", s->lamport);
+	json_begin_array(w, "shards");
 	for (uint32_t i = 0; i < s->n_shards; i++) {
-		const struct audit_shard_state *state = &s->shards[i];
-
-		buf_printf(&r->reply,
-			   "%s{\"shard\":%u,\"start\":%" PRIu64 ",\"end\":%" PRIu64
-			   ",\"signed\":%" PRIu64 ",\"lamport\":%" PRIu64 "}",
-			   i ? "," : "", i, state->start, state->end, state->signed_size,
-			   state->lamport);
+		json_begin_object(w, NULL);
+		json_put_u64(w, "shard", i);
+		json_put_u64(w, "start", s->shards[i].start);
+		json_put_u64(w, "end", s->shards[i].end);
+		json_put_u64(w, "signed", s->shards[i].signed_size);
+		json_put_u64(w, "lamport", s->shards[i].lamport);
+		json_end(w);
 	}
-	buf_puts(&r->reply, "]}");
-	http_reply(r, 200, "application/json");
+	http_reply_json(r, 200);
 }
 
 static void reply_with_trust(struct audit_survey *s)
@@ -437,9 +445,14 @@ static void on_survey_done(struct audit_survey *s)
 	audit_survey_release(s);
 }
 
+static void release_survey(struct http_req *r)
+{
+	audit_survey_release(HTTP_STATE(r, audit_survey));
+}
+
 static void start_survey(struct http_req *r, enum audit_survey_kind kind)
 {
-	struct audit_survey *s = &((struct audit_reader *)r->data)->survey;
+	struct audit_survey *s = HTTP_STATE(r, audit_survey);
 	size_t shards = shard_client_shard_count(r->env->router->shards);
 
 	/* A cut can write to every shard, so each costs as much as the commit of an offset. */
@@ -448,6 +461,7 @@ static void start_survey(struct http_req *r, enum audit_survey_kind kind)
 	*s = (struct audit_survey){
 		.router = r->env->router, .kind = kind, .done = on_survey_done, .arg = r
 	};
+	http_add_cleanup(r, release_survey);
 	audit_survey_start(s);
 }
 
@@ -468,21 +482,25 @@ static void get_trust(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/v1/audit/{}/records", get_records, HTTP_AUDITOR, false },
-	{ "GET", "/v1/audit/{}/hashes", get_hashes, HTTP_AUDITOR, false },
-	{ "GET", "/v1/audit/{}/offset", get_offset, HTTP_AUDITOR, false },
-	{ "GET", "/v1/audit/{}/tile/entries/{*}", get_entries, HTTP_AUDITOR, false },
-	{ "PUT", "/v1/audit/{}/consumers/{}", put_consumer, HTTP_AUDITOR, true },
-	{ "GET", "/v1/audit/status", get_status, HTTP_AUDITOR, false },
-	{ "POST", "/v1/audit/cut", post_cut, HTTP_AUDITOR, false },
-	{ "GET", "/v1/audit/{}/checkpoint", get_checkpoint, HTTP_AUDITOR_OPTIONAL, false },
-	{ "GET", "/v1/audit/{}/tile/{}/{*}", get_tile, HTTP_AUDITOR_OPTIONAL, false },
-	{ "GET", "/v1/audit/{}/head", get_head, HTTP_AUDITOR_OPTIONAL, false },
-	{ "GET", "/v1/audit/{}/signers/{}", get_signers, HTTP_AUDITOR_OPTIONAL, false },
-	{ "GET", "/v1/audit/{}/consistency", get_consistency, HTTP_AUDITOR_OPTIONAL, false },
-	{ "GET", "/v1/audit/{}/inclusion", get_inclusion, HTTP_AUDITOR_OPTIONAL, false },
-	{ "GET", "/v1/audit/trust", get_trust, HTTP_AUDITOR_OPTIONAL, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/v1/audit/{}/records", get_records, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/hashes", get_hashes, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/offset", get_offset, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/tile/entries/{*}", get_entries, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "PUT", "/v1/audit/{}/consumers/{}", put_consumer, HTTP_AUTH_AUDITOR, HTTP_BODY_SMALL },
+	{ "GET", "/v1/audit/status", get_status, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "POST", "/v1/audit/cut", post_cut, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/checkpoint", get_checkpoint, HTTP_AUTH_AUDITOR_OPTIONAL,
+	  HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/tile/{}/{*}", get_tile, HTTP_AUTH_AUDITOR_OPTIONAL, HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/head", get_head, HTTP_AUTH_AUDITOR_OPTIONAL, HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/signers/{}", get_signers, HTTP_AUTH_AUDITOR_OPTIONAL,
+	  HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/consistency", get_consistency, HTTP_AUTH_AUDITOR_OPTIONAL,
+	  HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/inclusion", get_inclusion, HTTP_AUTH_AUDITOR_OPTIONAL,
+	  HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/trust", get_trust, HTTP_AUTH_AUDITOR_OPTIONAL, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 static void free_open_requests(void *map)

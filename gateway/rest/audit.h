@@ -3,29 +3,18 @@
 #ifndef QUIPU_GATEWAY_REST_AUDIT_H
 #define QUIPU_GATEWAY_REST_AUDIT_H
 
-#include "gateway/audit_survey.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/rest/rest.h"
 #include "services/audit/audit.h"
 
 #define REST_TYPE_TEXT "text/plain; charset=utf-8"
 
-/* The r->data of a request to an HTTP_AUDITOR* route. Its r->state is a struct map, which has
- * the queue of each auditor. */
-struct audit_reader {
-	struct auditor_check check;
-	struct audit_queue *queue; /* NULL unless the request has a valid credential */
-	struct list link;
-	bool has_turn;
-	uint64_t paced_since_ms;
-	void (*resume)(struct http_req *r); /* runs when the rate limit allows it */
-	/* For the handlers. */
-	uint32_t shard;
-	struct audit_request request;
-	uint64_t covered; /* the response requires a signed checkpoint of at least this size */
-	bool is_tile;
-	struct audit_survey survey;
-};
+/* Verifies the credential of a request to an HTTP_AUTH_AUDITOR* route, applies the rate limits, and
+ * calls the handler. r->context must be a struct map, in which it keeps each auditor's queue. */
+void rest_admit_auditor(struct http_req *r);
+
+/* Returns the name of the authenticated auditor, or NULL if the request is anonymous. */
+const char *rest_auditor_name(struct http_req *r);
 
 /* Calls next() as soon as the auditor's rate limit allows another read, or responds with 429 if
  * that takes more than a few seconds. Call rest_audit_charge() before pacing again. */

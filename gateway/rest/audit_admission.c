@@ -25,6 +25,22 @@
 #define TITLE_REJECTED "The auditor credential was rejected"
 #define SURVEY_MS_PER_SHARD 2 /* anonymous surveys cause at most 500 queries per second */
 
+struct audit_reader {
+	struct auditor_check check;
+	struct audit_queue *queue; /* NULL unless the request has a valid credential */
+	struct list link;
+	bool has_turn;
+	uint64_t paced_since_ms;
+	void (*resume)(struct http_req *r); /* runs when the rate limit allows it */
+};
+
+const char *rest_auditor_name(struct http_req *r)
+{
+	const struct audit_reader *reader = HTTP_STATE(r, audit_reader);
+
+	return reader->queue ? reader->check.auditor.name : NULL;
+}
+
 static bool limit_anonymous(struct http_req *r, const struct rate_limit *per_address,
 			    const struct rate_limit *per_gateway)
 {
@@ -37,7 +53,7 @@ static bool limit_anonymous(struct http_req *r, const struct rate_limit *per_add
 bool rest_audit_limit_survey(struct http_req *r)
 {
 	static const struct rate_limit per_address = { "audit-trust", 10, 6000 };
-	const struct audit_reader *reader = r->data;
+	const struct audit_reader *reader = HTTP_STATE(r, audit_reader);
 	uint64_t shards = shard_client_shard_count(r->env->router->shards);
 	const struct rate_limit per_gateway = { "audit-trust-total", 20,
 						shards * SURVEY_MS_PER_SHARD };
@@ -87,7 +103,7 @@ static void end_turn(struct audit_reader *reader)
 
 void rest_audit_charge(struct http_req *r, size_t bytes)
 {
-	struct audit_reader *reader = r->data;
+	struct audit_reader *reader = HTTP_STATE(r, audit_reader);
 
 	if (!reader->queue)
 		return;
@@ -98,7 +114,7 @@ void rest_audit_charge(struct http_req *r, size_t bytes)
 /* Also runs when the request has waited too long for its turn. */
 static void resume_when_allowed(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct audit_reader *reader = HTTP_STATE(r, audit_reader);
 	uint64_t wait_ms = auditor_read_wait_ms(r->env->auditors, &reader->check.auditor);
 
 	if (reader->has_turn && !wait_ms) {
@@ -114,7 +130,7 @@ static void resume_when_allowed(struct http_req *r)
 
 void rest_audit_pace(struct http_req *r, void (*next)(struct http_req *r))
 {
-	struct audit_reader *reader = r->data;
+	struct audit_reader *reader = HTTP_STATE(r, audit_reader);
 
 	reader->resume = next;
 	reader->paced_since_ms = http_now_ms(r);
@@ -138,13 +154,13 @@ static uint64_t queue_key(const struct audit_reader *reader)
 /* Returns the number of the auditor's open requests, including this one. */
 static unsigned join_queue(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct audit_reader *reader = HTTP_STATE(r, audit_reader);
 
-	reader->queue = map_get(r->state, queue_key(reader));
+	reader->queue = map_get(r->context, queue_key(reader));
 	if (!reader->queue) {
 		reader->queue = xcalloc(1, sizeof *reader->queue);
 		list_init(&reader->queue->waiting);
-		map_put(r->state, queue_key(reader), reader->queue);
+		map_put(r->context, queue_key(reader), reader->queue);
 	}
 	list_init(&reader->link);
 	return ++reader->queue->open;
@@ -152,11 +168,11 @@ static unsigned join_queue(struct http_req *r)
 
 static void leave_queue(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct audit_reader *reader = HTTP_STATE(r, audit_reader);
 
 	end_turn(reader);
 	if (!--reader->queue->open)
-		free(map_del(r->state, queue_key(reader)));
+		free(map_del(r->context, queue_key(reader)));
 }
 
 /* ---- Admission --------------------------------------------------------------------------- */
@@ -181,7 +197,7 @@ static void on_checked(struct auditor_check *check, enum auditor_verdict verdict
 /* `encoded` is the base64 of NAME:SECRET (RFC 7617). */
 static void authenticate(struct http_req *r, const char *encoded)
 {
-	struct auditor_check *check = &((struct audit_reader *)r->data)->check;
+	struct auditor_check *check = &HTTP_STATE(r, audit_reader)->check;
 	struct buf text = BUF_INIT;
 	const uint8_t *colon = NULL;
 
@@ -204,15 +220,13 @@ static void authenticate(struct http_req *r, const char *encoded)
 	buf_release(&text);
 }
 
-static void free_reader(struct http_req *r)
+static void release_reader(struct http_req *r)
 {
-	struct audit_reader *reader = r->data;
+	struct audit_reader *reader = HTTP_STATE(r, audit_reader);
 
 	if (reader->queue)
 		leave_queue(r);
 	auditor_check_cancel(&reader->check);
-	audit_survey_release(&reader->survey);
-	free(reader);
 }
 
 void rest_admit_auditor(struct http_req *r)
@@ -222,13 +236,12 @@ void rest_admit_auditor(struct http_req *r)
 	const char *authorization = http_header(r, "Authorization");
 	bool has_credential = authorization && strncasecmp(authorization, "Basic ", 6) == 0;
 
-	if (!has_credential && r->route->bearer == HTTP_AUDITOR) {
+	if (!has_credential && r->route->auth == HTTP_AUTH_AUDITOR) {
 		http_problem(r, 401, "token-missing", "The auditor credential is missing",
 			     "the request needs an auditor credential, with Basic authentication");
 		return;
 	}
-	r->data = xcalloc(1, sizeof(struct audit_reader));
-	r->cleanup = free_reader;
+	http_add_cleanup(r, release_reader);
 	if (has_credential)
 		authenticate(r, authorization + 6);
 	else if (limit_anonymous(r, &per_address, &per_gateway))

@@ -15,10 +15,7 @@
  *
  * The state can exceed the size limit of a command. It is therefore written in parts, committed
  * atomically, and read back in parts. */
-#include "base/assert.h"
-#include "base/codec/base64.h"
 #include "services/account/contact.h"
-#include "gateway/deliver.h"
 #include "gateway/auto_accept.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
@@ -72,14 +69,14 @@ bad:
 	return false;
 }
 
-/* Responds with 304 and returns true if the client has the current version. */
-static bool reply_if_unchanged(struct http_req *r)
+/* Sets the ETag. Responds with 304 and returns true if the client has this version. */
+static bool reply_if_unchanged(struct http_req *r, uint64_t version)
 {
 	const char *none = http_header(r, "If-None-Match");
 
+	set_etag(r, version);
 	if (!none || strcmp(none, r->etag) != 0)
 		return false;
-	buf_clear(&r->reply);
 	http_reply(r, 304, NULL);
 	return true;
 }
@@ -129,11 +126,6 @@ static bool check_result(struct http_req *r, int err, const struct result *res, 
 	return false;
 }
 
-static const char *bool_text(bool value)
-{
-	return value ? "true" : "false";
-}
-
 /* Parses an optional boolean field. Leaves *value unchanged if the field is absent. */
 static bool parse_flag(struct http_req *r, json_t *o, const char *name, bool *value)
 {
@@ -160,21 +152,19 @@ static void on_contacts_loaded(struct router_call *c, int err, const struct resu
 
 	if (!check_result(r, err, res, 8))
 		return;
-	set_etag(r, get_u64(res->records));
-	if (reply_if_unchanged(r))
+	if (reply_if_unchanged(r, get_u64(res->records)))
 		return;
-	buf_puts(&r->reply, "{\"contacts\":[");
+	json_begin_array(http_begin_json(r), "contacts");
 	for (offset = 8; offset + CONTACT_SIZE <= res->records_len; offset += CONTACT_SIZE) {
 		uint32_t flags = get_u32(res->records + offset + 8);
 
-		buf_printf(&r->reply,
-			   "%s{\"account\":\"%016" PRIx64 "\",\"accepted\":%s,"
-			   "\"blocked\":%s}",
-			   offset > 8 ? "," : "", get_u64(res->records + offset),
-			   bool_text(flags & CONTACT_ACCEPTED), bool_text(flags & CONTACT_BLOCKED));
+		json_begin_object(&r->json, NULL);
+		json_put_id(&r->json, "account", get_u64(res->records + offset));
+		json_put_bool(&r->json, "accepted", flags & CONTACT_ACCEPTED);
+		json_put_bool(&r->json, "blocked", flags & CONTACT_BLOCKED);
+		json_end(&r->json);
 	}
-	buf_puts(&r->reply, "]}");
-	http_reply(r, 200, "application/json");
+	http_reply_json(r, 200);
 }
 
 static void get_contacts(struct http_req *r)
@@ -184,7 +174,7 @@ static void get_contacts(struct http_req *r)
 
 static void set_contact(struct http_req *r, uint32_t flags)
 {
-	struct auto_accept *auto_accept = r->state;
+	struct auto_accept *auto_accept = r->context;
 	struct contact_cmd cmd = { .op = CONTACT_SET, .flags = flags };
 
 	if (!rest_parse_id(r->param, &cmd.other) || cmd.other == r->claims.account) {
@@ -231,14 +221,14 @@ static void on_invitations(struct router_call *c, int err, const struct result *
 
 	if (!check_result(r, err, res, 0))
 		return;
-	buf_puts(&r->reply, "{\"invitations\":[");
-	for (offset = 0; offset + INVITATION_SIZE <= res->records_len; offset += INVITATION_SIZE)
-		buf_printf(&r->reply,
-			   "%s{\"group\":\"%016" PRIx64 "\",\"inviter\":\"%016" PRIx64 "\"}",
-			   offset ? "," : "", get_u64(res->records + offset),
-			   get_u64(res->records + offset + 8));
-	buf_puts(&r->reply, "]}");
-	http_reply(r, 200, "application/json");
+	json_begin_array(http_begin_json(r), "invitations");
+	for (offset = 0; offset + INVITATION_SIZE <= res->records_len; offset += INVITATION_SIZE) {
+		json_begin_object(&r->json, NULL);
+		json_put_id(&r->json, "group", get_u64(res->records + offset));
+		json_put_id(&r->json, "inviter", get_u64(res->records + offset + 8));
+		json_end(&r->json);
+	}
+	http_reply_json(r, 200);
 }
 
 static void get_invitations(struct http_req *r)
@@ -284,23 +274,25 @@ static void on_settings_loaded(struct router_call *c, int err, const struct resu
 
 	if (!check_result(r, err, res, 12))
 		return;
-	set_etag(r, get_u64(res->records));
-	if (reply_if_unchanged(r))
+	if (reply_if_unchanged(r, get_u64(res->records)))
 		return;
 	flags = get_u32(res->records + 8);
-	buf_printf(&r->reply,
-		   "{\"receipts\":%s,\"presence\":%s,\"requests\":%s,"
-		   "\"discovery\":%s}",
-		   bool_text(!(flags & SETTING_NO_RECEIPTS)),
-		   bool_text(!(flags & SETTING_HIDE_PRESENCE)), bool_text(!(flags & SETTING_OPEN)),
-		   bool_text(!(flags & SETTING_UNDISCOVERABLE)));
-	http_reply(r, 200, "application/json");
+	http_begin_json(r);
+	json_put_bool(&r->json, "receipts", !(flags & SETTING_NO_RECEIPTS));
+	json_put_bool(&r->json, "presence", !(flags & SETTING_HIDE_PRESENCE));
+	json_put_bool(&r->json, "requests", !(flags & SETTING_OPEN));
+	json_put_bool(&r->json, "discovery", !(flags & SETTING_UNDISCOVERABLE));
+	http_reply_json(r, 200);
 }
 
 static void get_settings(struct http_req *r)
 {
 	query_contact(r, CONTACT_QUERY_SETTINGS, on_settings_loaded);
 }
+
+struct settings_change {
+	bool discoverable;
+};
 
 /* The discovery setting must also reach the shard that owns the phone number. */
 static void on_settings_changed(struct router_call *c, int err, const struct result *res)
@@ -314,12 +306,12 @@ static void on_settings_changed(struct router_call *c, int err, const struct res
 	if (res->status)
 		http_problem_status(r, res->status);
 	else
-		rest_update_discovery(r, r->settings);
+		rest_update_discovery(r, HTTP_STATE(r, settings_change)->discoverable);
 }
 
 static void put_settings(struct http_req *r)
 {
-	struct auto_accept *auto_accept = r->state;
+	struct auto_accept *auto_accept = r->context;
 	struct contact_cmd cmd = { .op = CONTACT_SETTINGS };
 	bool receipts = true, presence = true, requests = true, discovery = true;
 	json_t *o = rest_parse_body(r);
@@ -334,7 +326,7 @@ static void put_settings(struct http_req *r)
 			    (requests ? 0u : SETTING_OPEN) |
 			    (discovery ? 0u : SETTING_UNDISCOVERABLE);
 		auto_accept_invalidate(auto_accept, r->claims.account, 0);
-		r->settings = cmd.flags;
+		HTTP_STATE(r, settings_change)->discoverable = discovery;
 		propose_contact(r, &cmd, on_settings_changed);
 	}
 	json_decref(o);
@@ -352,30 +344,19 @@ static void on_profile_loaded(struct router_call *c, int err, const struct resul
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
-	set_etag(r, get_u64(res->records));
-	if (reply_if_unchanged(r))
+	if (reply_if_unchanged(r, get_u64(res->records)))
 		return;
-	buf_puts(&r->reply, "{\"profile\":\"");
-	base64url_put(&r->reply, res->records + 8, res->records_len - 8);
-	buf_puts(&r->reply, "\"}");
-	http_reply(r, 200, "application/json");
-}
-
-static void on_profile_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-	uint8_t key[9] = { CONTACT_QUERY_PROFILE };
-
-	put_be64(key + 1, r->claims.account);
-	if (rest_device_is_active(r, err, res))
-		rest_query(r, QUERY_CONTACT, r->account, 0, key, sizeof key, on_profile_loaded);
+	json_put_base64url(http_begin_json(r), "profile", res->records + 8, res->records_len - 8);
+	http_reply_json(r, 200);
 }
 
 static void load_profile(struct http_req *r, uint64_t account)
 {
-	r->account = account;
-	if (rest_limit(r, &profile_read_limit, &r->claims.account, 8))
-		rest_check_device(r, on_profile_authorized);
+	uint8_t key[9] = { CONTACT_QUERY_PROFILE };
+
+	put_be64(key + 1, r->claims.account);
+	if (rest_limit_account(r, &profile_read_limit))
+		rest_query(r, QUERY_CONTACT, account, 0, key, sizeof key, on_profile_loaded);
 }
 
 static void get_profile(struct http_req *r)
@@ -387,70 +368,55 @@ static void get_other_profile(struct http_req *r)
 {
 	uint64_t account;
 
-	if (rest_parse_id(r->param, &account))
+	if (rest_parse_account(r, &account))
 		load_profile(r, account);
-	else
-		rest_bad_request(r, "the account ID must be 16 hex digits");
 }
 
-/* Decodes a field of the body and appends it to r->saved. Returns false after responding with
- * an error. */
-static bool parse_ciphertext(struct http_req *r, const char *name, size_t max)
+/* Like rest_parse_bytes(), for at most `max` bytes. */
+static const struct buf *parse_ciphertext(struct http_req *r, const char *name, size_t max)
 {
-	json_t *o = rest_parse_body(r), *v = json_object_get(o, name);
-	size_t before = r->saved.len;
-	bool valid = false;
+	const struct buf *bytes = rest_parse_bytes(r, name);
 
-	if (!o)
-		return false;
-	if (!json_is_string(v) ||
-	    !base64url_get(&r->saved, json_string_value(v), json_string_length(v)))
-		rest_bad_request(r, "the encrypted data must be a base64url string");
-	else if (r->saved.len - before > max)
-		http_problem_extended(r, ST_TOO_LARGE, "\"limit\":%zu", max);
-	else
-		valid = true;
-	json_decref(o);
-	return valid;
+	if (!bytes || bytes->len <= max)
+		return bytes;
+	json_put_u64(http_begin_json(r), "limit", max);
+	http_problem_extended(r, ST_TOO_LARGE);
+	return NULL;
 }
 
 static void put_profile(struct http_req *r)
 {
 	struct contact_cmd cmd = { .op = CONTACT_PROFILE };
+	const struct buf *profile = parse_ciphertext(r, "profile", CONTACT_PROFILE_MAX);
 
-	buf_clear(&r->saved);
-	if (!parse_ciphertext(r, "profile", CONTACT_PROFILE_MAX) ||
-	    !parse_precondition(r, &cmd.expect))
+	if (!profile || !parse_precondition(r, &cmd.expect))
 		return;
-	cmd.bytes = r->saved.data;
-	cmd.bytes_len = (uint32_t)r->saved.len;
+	cmd.bytes = profile->data;
+	cmd.bytes_len = (uint32_t)profile->len;
 	propose_contact(r, &cmd, on_changed);
 }
 
 /* ---- state -------------------------------------------------------------------------------- */
 
-/* Stored at the start of r->saved. During an upload, the ciphertext follows it. */
-struct state_transfer {
-	uint64_t upload;  /* random ID that ties the parts of a write together */
-	uint64_t expect;  /* see parse_precondition() */
-	uint64_t version; /* of the state being read */
-	uint64_t offset;  /* bytes transferred so far */
-	uint64_t size;	  /* total size of the state being read */
-	unsigned reads;	  /* attempts that a concurrent write has invalidated */
+struct state_write {
+	const struct buf *ciphertext;
+	uint64_t upload; /* random ID that ties the parts together */
+	uint64_t expect; /* see parse_precondition() */
+	uint64_t offset; /* bytes written so far */
 };
 
-static struct state_transfer *transfer_of(struct http_req *r)
-{
-	return (struct state_transfer *)(void *)r->saved.data;
-}
+struct state_read {
+	struct buf *ciphertext; /* the parts read so far */
+	uint64_t version;	/* of those parts */
+	unsigned restarts;	/* attempts that a concurrent write has invalidated */
+};
 
 static void on_part_written(struct router_call *c, int err, const struct result *res);
 
 static void write_next_part(struct http_req *r)
 {
-	struct state_transfer *s = transfer_of(r);
-	const uint8_t *bytes = r->saved.data + sizeof *s;
-	size_t n = r->saved.len - sizeof *s;
+	struct state_write *s = HTTP_STATE(r, state_write);
+	size_t n = s->ciphertext->len;
 	struct contact_cmd cmd = {
 		.op = CONTACT_STATE, .upload = s->upload, .n = n, .expect = s->expect
 	};
@@ -461,7 +427,7 @@ static void write_next_part(struct http_req *r)
 	}
 	cmd.op = CONTACT_PART;
 	cmd.n = s->offset / CONTACT_PART_MAX;
-	cmd.bytes = bytes + s->offset;
+	cmd.bytes = s->ciphertext->data + s->offset;
 	cmd.bytes_len = n - s->offset < CONTACT_PART_MAX ? (uint32_t)(n - s->offset) :
 							   CONTACT_PART_MAX;
 	s->offset += cmd.bytes_len;
@@ -472,27 +438,20 @@ static void on_part_written(struct router_call *c, int err, const struct result 
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_end_call(r, err))
-		return;
-	if (res->status)
-		http_problem_status(r, res->status);
-	else
+	if (rest_call_succeeded(r, err, res))
 		write_next_part(r);
 }
 
 static void put_state(struct http_req *r)
 {
-	struct state_transfer *s;
+	struct state_write *s = HTTP_STATE(r, state_write);
 
-	buf_clear(&r->saved);
-	memset(buf_extend(&r->saved, sizeof *s), 0, sizeof *s);
-	if (!parse_ciphertext(r, "state", CONTACT_STATE_MAX))
+	s->ciphertext = parse_ciphertext(r, "state", CONTACT_STATE_MAX);
+	if (!s->ciphertext)
 		return;
 	http_release_body(r);
-	s = transfer_of(r);
 	s->upload = rand_u64(r->env->io->rand) | 1;
-	if (parse_precondition(r, &s->expect) &&
-	    rest_limit(r, &state_write_limit, &r->claims.account, 8))
+	if (parse_precondition(r, &s->expect) && rest_limit_account(r, &state_write_limit))
 		write_next_part(r);
 }
 
@@ -502,15 +461,15 @@ static void read_next_part(struct http_req *r);
 static void on_part_read(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct state_transfer *s = transfer_of(r);
-	bool replaced = !err && s->offset &&
+	struct state_read *s = HTTP_STATE(r, state_read);
+	bool replaced = !err && s->ciphertext->len &&
 			(res->status ? res->status == ST_NOT_FOUND :
 				       res->records_len < 8 || get_u64(res->records) != s->version);
 
 	if (replaced) { /* the state changed between two parts, so start again */
 		rest_end_call(r, 0);
-		s->offset = 0;
-		if (++s->reads < READS_MAX)
+		buf_clear(s->ciphertext);
+		if (++s->restarts < READS_MAX)
 			read_next_part(r);
 		else
 			http_problem_status(r, ST_CHANGED);
@@ -519,57 +478,48 @@ static void on_part_read(struct router_call *c, int err, const struct result *re
 	if (!check_result(r, err, res, 12 + 1))
 		return;
 	s->version = get_u64(res->records);
-	s->size = get_u32(res->records + 8);
-	if (!s->offset) {
-		set_etag(r, s->version);
-		if (reply_if_unchanged(r))
-			return;
-		buf_clear(&r->reply);
-		buf_puts(&r->reply, "{\"state\":\"");
-	}
-	/* The part size is a multiple of 3, so the base64url encodings can be concatenated. */
-	base64url_put(&r->reply, res->records + 12, res->records_len - 12);
-	s->offset += res->records_len - 12;
-	if (s->offset < s->size) {
+	if (reply_if_unchanged(r, s->version))
+		return;
+	buf_put(s->ciphertext, res->records + 12, res->records_len - 12);
+	if (s->ciphertext->len < get_u32(res->records + 8)) {
 		read_next_part(r);
 		return;
 	}
-	buf_puts(&r->reply, "\"}");
-	http_reply(r, 200, "application/json");
+	json_put_base64url(http_begin_json(r), "state", s->ciphertext->data, s->ciphertext->len);
+	buf_release(s->ciphertext);
+	http_reply_json(r, 200);
 }
-_Static_assert(CONTACT_PART_MAX % 3 == 0, "encoded parts must concatenate without padding");
 
 static void read_next_part(struct http_req *r)
 {
 	uint8_t key[2] = { CONTACT_QUERY_STATE,
-			   (uint8_t)(transfer_of(r)->offset / CONTACT_PART_MAX) };
+			   (uint8_t)(HTTP_STATE(r, state_read)->ciphertext->len /
+				     CONTACT_PART_MAX) };
 
 	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, key, 2, on_part_read);
 }
 
 static void get_state(struct http_req *r)
 {
-	buf_clear(&r->saved);
-	memset(buf_extend(&r->saved, sizeof(struct state_transfer)), 0,
-	       sizeof(struct state_transfer));
+	HTTP_STATE(r, state_read)->ciphertext = http_buffer(r);
 	read_next_part(r);
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/v1/contacts", get_contacts, true, false },
-	{ "PUT", "/v1/contacts/{}", put_contact, true, true },
-	{ "DELETE", "/v1/contacts/{}", delete_contact, true, false },
-	{ "GET", "/v1/invitations", get_invitations, true, false },
-	{ "PUT", "/v1/invitations/{}", accept_invitation, true, false },
-	{ "DELETE", "/v1/invitations/{}", decline_invitation, true, false },
-	{ "GET", "/v1/settings", get_settings, true, false },
-	{ "PUT", "/v1/settings", put_settings, true, true },
-	{ "GET", "/v1/profile", get_profile, true, false },
-	{ "PUT", "/v1/profile", put_profile, true, HTTP_BODY_KEYS },
-	{ "GET", "/v1/profile/{}", get_other_profile, true, false },
-	{ "GET", "/v1/state", get_state, true, false },
-	{ "PUT", "/v1/state", put_state, true, STATE_BODY_MAX },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/v1/contacts", get_contacts, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "PUT", "/v1/contacts/{}", put_contact, HTTP_AUTH_TOKEN, HTTP_BODY_SMALL },
+	{ "DELETE", "/v1/contacts/{}", delete_contact, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "GET", "/v1/invitations", get_invitations, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "PUT", "/v1/invitations/{}", accept_invitation, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "DELETE", "/v1/invitations/{}", decline_invitation, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "GET", "/v1/settings", get_settings, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "PUT", "/v1/settings", put_settings, HTTP_AUTH_TOKEN, HTTP_BODY_SMALL },
+	{ "GET", "/v1/profile", get_profile, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "PUT", "/v1/profile", put_profile, HTTP_AUTH_TOKEN, HTTP_BODY_KEYS },
+	{ "GET", "/v1/profile/{}", get_other_profile, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "GET", "/v1/state", get_state, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "PUT", "/v1/state", put_state, HTTP_AUTH_TOKEN, STATE_BODY_MAX },
+	{ 0 },
 };
 
 void rest_add_contacts(struct http *h, struct auto_accept *auto_accept)

@@ -8,7 +8,6 @@
  *
  * The gateway validates a list early to give precise errors. The shard enforces its own
  * invariants again. */
-#include "base/assert.h"
 #include "base/proto/devlist.h"
 #include "services/account/auth.h"
 #include "services/keys/keys.h"
@@ -16,10 +15,8 @@
 #include "gateway/rest/routes.h"
 #include "base/alloc.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 /* A new device list appends a record, called a statement, to each group of the account, and each
  * member receives a copy. These constants limit the rate of statements per account. */
@@ -40,71 +37,55 @@ static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint3
 	rest_query(r, QUERY_KEYS, account, r->claims.device, key, sizeof key, cb);
 }
 
-static void put_time(struct buf *out, uint64_t ms)
-{
-	time_t t = (time_t)(ms / 1000);
-	struct tm tm;
-	char text[32];
-
-	gmtime_r(&t, &tm);
-	strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &tm);
-	buf_printf(out, "\"%s\"", text);
-}
-
 static void on_devices_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct keys_device d;
 	struct cursor c;
 	const uint8_t *list;
-	const char *comma = "";
+	struct json_writer *w;
 	size_t n;
 
 	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
 	list = cursor_lv(&c, DEVLIST_BYTES_MAX, &n);
-	buf_printf(&r->reply, "{\"epoch\":%u,", res->epoch);
-	if (n) {
-		buf_puts(&r->reply, "\"list\":");
-		rest_put_bytes(r, list, n);
-		buf_u8(&r->reply, ',');
-	}
-	buf_puts(&r->reply, "\"devices\":[");
+	w = http_begin_json(r);
+	json_put_u64(w, "epoch", res->epoch);
+	if (n)
+		json_put_base64url(w, "list", list, n);
+	json_begin_array(w, "devices");
 	while (cursor_left(&c) && keys_device_get(&d, &c)) {
-		buf_printf(&r->reply,
-			   "%s{\"device\":%u,\"listed\":%s,\"cursor\":%" PRIu64 ",\"created\":",
-			   comma, d.device, d.listed ? "true" : "false", d.cursor);
-		put_time(&r->reply, d.created_ms);
-		buf_u8(&r->reply, '}');
-		comma = ",";
+		json_begin_object(w, NULL);
+		json_put_u64(w, "device", d.device);
+		json_put_bool(w, "listed", d.listed);
+		json_put_u64(w, "cursor", d.cursor);
+		rest_put_time(w, "created", d.created_ms);
+		json_end(w);
 	}
-	buf_puts(&r->reply, "]}");
-	http_reply(r, 200, "application/json");
-}
-
-static void on_get_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res))
-		query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_loaded);
+	http_reply_json(r, 200);
 }
 
 static void get_devices(struct http_req *r)
 {
-	rest_check_device(r, on_get_authorized);
+	query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_loaded);
 }
+
+struct list_update {
+	const struct buf *encoded;
+	struct devlist list;
+	uint64_t deadline_ms; /* of the retries */
+};
 
 static void propose_list(struct http_req *r);
 
 static void on_list_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct usage_rate *statements = r->state;
+	struct usage_rate *statements = r->context;
 
-	if (!err && res->status == ST_GROUP_BUSY && http_now_ms(r) < r->poll_deadline_ms &&
-	    !r->env->io->draining) {
+	if (!err && res->status == ST_GROUP_BUSY &&
+	    http_may_wait(r, HTTP_STATE(r, list_update)->deadline_ms)) {
 		rest_end_call(r, 0);
 		http_set_timer(r, LIST_RETRY_MS, propose_list);
 		return;
@@ -112,13 +93,19 @@ static void on_list_stored(struct router_call *c, int err, const struct result *
 	if (!rest_call_succeeded(r, err, res))
 		return;
 	usage_rate_charge(statements, r->claims.account, (uint32_t)res->next, http_now_ms(r));
-	buf_printf(&r->reply, "{\"epoch\":%u}", res->epoch);
-	http_reply(r, 200, "application/json");
+	json_put_u64(http_begin_json(r), "epoch", res->epoch);
+	http_reply_json(r, 200);
 }
 
 static void propose_list(struct http_req *r)
 {
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->saved, on_list_stored);
+	const struct buf *list = HTTP_STATE(r, list_update)->encoded;
+	struct buf cmd = BUF_INIT;
+
+	buf_u8(&cmd, KEYS_LIST);
+	buf_put(&cmd, list->data, list->len);
+	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &cmd, on_list_stored);
+	buf_release(&cmd);
 }
 
 static void on_publisher_loaded(struct router_call *c, int err, const struct result *res)
@@ -139,7 +126,7 @@ static void on_current_list_loaded(struct router_call *c, int err, const struct 
 {
 	static const uint8_t kind = AUTH_QUERY_ACCOUNT;
 	struct http_req *r = c->arg;
-	struct devlist old, l;
+	struct devlist old;
 	struct cursor in;
 	const uint8_t *p;
 	struct err e;
@@ -149,58 +136,45 @@ static void on_current_list_loaded(struct router_call *c, int err, const struct 
 		return;
 	in = cursor_of(res->records, res->records_len);
 	p = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
-	AZ(devlist_decode(&l, r->saved.data + 1, r->saved.len - 1, &e));
 	if (!res->status && p && !devlist_decode(&old, p, n, &e) &&
-	    devlist_compare(&old, &l) == DEVLIST_REPLACED)
+	    devlist_compare(&old, &HTTP_STATE(r, list_update)->list) == DEVLIST_REPLACED)
 		rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &kind, 1,
 			   on_publisher_loaded);
 	else
 		propose_list(r);
 }
 
-static void on_put_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res))
-		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_current_list_loaded);
-}
-
 static void put_list(struct http_req *r)
 {
-	struct usage_rate *statements = r->state;
+	struct usage_rate *statements = r->context;
 
 	/* Per device, so that a stolen one cannot block the list that revokes it. */
-	const uint64_t device[] = { r->claims.account, r->claims.device };
 	static const struct rate_limit limit = { "device-lists", 20, 600000 };
 	uint64_t wait_ms = usage_rate_wait_ms(statements, r->claims.account, http_now_ms(r));
-	json_t *o = rest_parse_body(r);
-	struct devlist l;
+	struct list_update *update = HTTP_STATE(r, list_update);
 	struct err e = { 0 };
-	bool valid;
 
-	if (!o)
+	update->deadline_ms = http_now_ms(r) + LIST_WAIT_MS;
+	update->encoded = rest_parse_bytes(r, "list");
+	if (!update->encoded)
 		return;
-	r->poll_deadline_ms = http_now_ms(r) + LIST_WAIT_MS;
-	buf_u8(&r->saved, KEYS_LIST);
-	valid = rest_get_bytes(r, o, "list");
-	json_decref(o);
-	if (!valid)
-		return;
-	/* r->saved now holds the command: the operation byte, followed by the list. */
-	if (devlist_decode(&l, r->saved.data + 1, r->saved.len - 1, &e))
+	if (devlist_decode(&update->list, update->encoded->data, update->encoded->len, &e))
 		rest_bad_request(r, e.msg);
-	else if (l.account != r->claims.account)
+	else if (update->list.account != r->claims.account)
 		rest_bad_request(r, "the device list belongs to another account");
 	else if (wait_ms)
 		http_rate_limited(r, "group-statements", wait_ms);
-	else if (!rest_limit(r, &limit, device, sizeof device))
+	else if (!rest_limit_device(r, &limit))
 		return;
-	else if (devlist_verify(&l, &e))
+	else if (devlist_verify(&update->list, &e))
 		http_problem(r, 422, "signature", status_title(ST_SIGNATURE), e.msg);
 	else
-		rest_check_device(r, on_put_authorized);
+		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_current_list_loaded);
 }
+
+struct device_removal {
+	uint32_t device;
+};
 
 /* ST_NOT_FOUND counts as success, because a retried command may find the device already
  * removed. */
@@ -232,6 +206,7 @@ static bool is_primary(const struct http_req *r, const uint8_t *list, size_t n)
 static void on_devices_for_removal(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
+	uint32_t device = HTTP_STATE(r, device_removal)->device;
 	struct keys_device d = { 0 };
 	struct router_call *c;
 	struct cursor in;
@@ -242,28 +217,20 @@ static void on_devices_for_removal(struct router_call *rc, int err, const struct
 		return;
 	in = cursor_of(res->records, res->records_len);
 	list = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
-	while (cursor_left(&in) && d.device != r->device)
+	while (cursor_left(&in) && d.device != device)
 		if (!keys_device_get(&d, &in))
 			break;
-	if (d.device != r->device) {
+	if (d.device != device) {
 		http_problem_status(r, ST_NOT_FOUND);
-	} else if (r->device != r->claims.device && !is_primary(r, list, n)) {
+	} else if (device != r->claims.device && !is_primary(r, list, n)) {
 		http_problem(r, 403, "forbidden", status_title(ST_FORBIDDEN),
 			     "only a primary device may remove another device");
 	} else if ((c = rest_begin_call(r, r->claims.account, on_device_removed)) != NULL) {
 		c->cmd.type = CMD_DEVICE_REMOVE;
 		c->cmd.account = r->claims.account;
-		c->cmd.device = r->device;
+		c->cmd.device = device;
 		rest_submit(r);
 	}
-}
-
-static void on_delete_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res))
-		query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_for_removal);
 }
 
 static void delete_device(struct http_req *r)
@@ -275,15 +242,15 @@ static void delete_device(struct http_req *r)
 		rest_bad_request(r, "the device ID must be a positive integer");
 		return;
 	}
-	r->device = (uint32_t)number;
-	rest_check_device(r, on_delete_authorized);
+	HTTP_STATE(r, device_removal)->device = (uint32_t)number;
+	query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_for_removal);
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/v1/devices", get_devices, true, false },
-	{ "PUT", "/v1/devices/list", put_list, true, true },
-	{ "DELETE", "/v1/devices/{}", delete_device, HTTP_SIGNED, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/v1/devices", get_devices, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "PUT", "/v1/devices/list", put_list, HTTP_AUTH_DEVICE, HTTP_BODY_SMALL },
+	{ "DELETE", "/v1/devices/{}", delete_device, HTTP_AUTH_SIGNED, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 static void free_rate(void *state)

@@ -16,7 +16,6 @@
 #include "base/codec/base64.h"
 #include "base/crypto/oprf.h"
 #include "services/account/auth.h"
-#include "services/account/contact.h"
 #include "gateway/rest/rest.h"
 #include "gateway/auth/verification_token.h"
 #include "gateway/rest/routes.h"
@@ -31,7 +30,7 @@ static const struct rate_limit download_limit = { "discovery-buckets", 1000, 500
 
 static bool require_registration(struct http_req *r)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 
 	if (reg->key)
 		return true;
@@ -53,6 +52,11 @@ struct evaluation {
 	uint8_t element[ELEMENTS_MAX][OPRF_ELEMENT];
 };
 
+struct evaluation_request {
+	struct buf *elements;
+	struct evaluation *running; /* or NULL */
+};
+
 static void evaluate_elements(uv_work_t *work)
 {
 	struct evaluation *eval = work->data;
@@ -70,21 +74,16 @@ static void on_evaluated(uv_work_t *work, int status)
 	unsigned i;
 
 	AZ(status); /* the work is never canceled */
-	if (r) {
-		r->data = NULL;
-		r->cleanup = NULL;
-	}
+	if (r)
+		HTTP_STATE(r, evaluation_request)->running = NULL;
 	if (r && !eval->valid) {
 		rest_bad_request(
 			r, "each element must be a ristretto255 point other than the identity");
 	} else if (r) {
-		buf_puts(&r->reply, "{\"elements\":[");
-		for (i = 0; i < eval->n; i++) {
-			buf_puts(&r->reply, i ? "," : "");
-			rest_put_bytes(r, eval->element[i], OPRF_ELEMENT);
-		}
-		buf_puts(&r->reply, "]}");
-		http_reply(r, 200, "application/json");
+		json_begin_array(http_begin_json(r), "elements");
+		for (i = 0; i < eval->n; i++)
+			json_put_base64url(&r->json, NULL, eval->element[i], OPRF_ELEMENT);
+		http_reply_json(r, 200);
 	}
 	explicit_bzero(eval->key, sizeof eval->key);
 	free(eval);
@@ -92,13 +91,17 @@ static void on_evaluated(uv_work_t *work, int status)
 
 static void detach_evaluation(struct http_req *r)
 {
-	((struct evaluation *)r->data)->r = NULL;
+	struct evaluation *eval = HTTP_STATE(r, evaluation_request)->running;
+
+	if (eval)
+		eval->r = NULL;
 }
 
 static void on_quota_charged(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
+	struct evaluation_request *request = HTTP_STATE(r, evaluation_request);
 	struct evaluation *eval;
 
 	if (!rest_end_call(r, err))
@@ -111,14 +114,13 @@ static void on_quota_charged(struct router_call *c, int err, const struct result
 		http_problem_status(r, res->status);
 		return;
 	}
-	eval = xcalloc(1, sizeof *eval);
+	request->running = eval = xcalloc(1, sizeof *eval);
 	eval->work.data = eval;
 	eval->r = r;
-	eval->n = (unsigned)(r->saved.len / OPRF_ELEMENT);
-	memcpy(eval->element, r->saved.data, r->saved.len);
+	eval->n = (unsigned)(request->elements->len / OPRF_ELEMENT);
+	memcpy(eval->element, request->elements->data, request->elements->len);
 	verification_oprf_key(reg->key, eval->key);
-	r->data = eval;
-	r->cleanup = detach_evaluation;
+	http_add_cleanup(r, detach_evaluation);
 	AZ(uv_queue_work(r->env->io->loop, &eval->work, evaluate_elements, on_evaluated));
 }
 
@@ -126,6 +128,7 @@ static void post_evaluate(struct http_req *r)
 {
 	struct auth_cmd a = { .op = AUTH_CHARGE_LOOKUPS, .n = r->claims.epoch };
 	json_t *o = require_registration(r) ? rest_parse_body(r) : NULL, *list, *v;
+	struct evaluation_request *request = HTTP_STATE(r, evaluation_request);
 	struct buf b = BUF_INIT;
 	size_t i, n;
 
@@ -133,11 +136,12 @@ static void post_evaluate(struct http_req *r)
 		return;
 	list = json_object_get(o, "elements");
 	n = json_array_size(list);
-	buf_clear(&r->saved);
+	request->elements = http_buffer(r);
 	json_array_foreach(list, i, v)
 		if (n > ELEMENTS_MAX || !json_is_string(v) ||
-		    !base64url_get(&r->saved, json_string_value(v), json_string_length(v)) ||
-		    r->saved.len != (i + 1) * OPRF_ELEMENT)
+		    !base64url_get(request->elements, json_string_value(v),
+				   json_string_length(v)) ||
+		    request->elements->len != (i + 1) * OPRF_ELEMENT)
 			break;
 	if (!n || i < n) {
 		rest_bad_request(r,
@@ -167,27 +171,11 @@ static void on_bucket_loaded(struct router_call *c, int err, const struct result
 		return;
 	}
 	bits = get_u32(res->records);
-	buf_printf(&r->reply, "{\"bits\":%u", bits);
+	json_put_u64(http_begin_json(r), "bits", bits);
 	/* Without entries, the response asks the client to retry with a prefix of `bits` bits. */
-	if (bits <= r->prefix_bits) {
-		buf_puts(&r->reply, ",\"entries\":");
-		rest_put_bytes(r, res->records + 4, res->records_len - 4);
-	}
-	buf_u8(&r->reply, '}');
-	http_reply(r, 200, "application/json");
-}
-
-/* r->saved holds the query key. */
-static void on_bucket_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-	uint8_t key[6];
-
-	if (!rest_device_is_active(r, err, res))
-		return;
-	memcpy(key, r->saved.data, sizeof key);
-	rest_query(r, QUERY_AUTH, auth_number_shard_key(key + 2), 0, key, sizeof key,
-		   on_bucket_loaded);
+	if (bits <= strlen(r->param))
+		json_put_base64url(&r->json, "entries", res->records + 4, res->records_len - 4);
+	http_reply_json(r, 200);
 }
 
 static void get_bucket(struct http_req *r)
@@ -201,17 +189,20 @@ static void get_bucket(struct http_req *r)
 		rest_bad_request(r, "the bucket prefix must be 4 to 32 binary digits");
 		return;
 	}
-	if (!rest_limit(r, &download_limit, &r->claims.account, sizeof r->claims.account))
+	if (!rest_limit_account(r, &download_limit))
 		return;
-	r->prefix_bits = key[1] = (uint8_t)n;
+	key[1] = (uint8_t)n;
 	for (i = 0; i < n; i++)
 		key[2 + i / 8] |= (uint8_t)((r->param[i] == '1') << (7 - i % 8));
-	buf_clear(&r->saved);
-	buf_put(&r->saved, key, sizeof key);
-	rest_check_device(r, on_bucket_authorized);
+	rest_query(r, QUERY_AUTH, auth_number_shard_key(key + 2), 0, key, sizeof key,
+		   on_bucket_loaded);
 }
 
 /* ---- the discovery setting --------------------------------------------------------------- */
+
+struct visibility_change {
+	bool discoverable;
+};
 
 static void on_visibility_set(struct router_call *c, int err, const struct result *res)
 {
@@ -228,7 +219,7 @@ static void on_number_loaded(struct router_call *c, int err, const struct result
 	struct http_req *r = c->arg;
 	struct auth_cmd a = { .op = AUTH_SET_DISCOVERABLE,
 			      .n = r->claims.account,
-			      .m = !(r->settings & SETTING_UNDISCOVERABLE) };
+			      .m = HTTP_STATE(r, visibility_change)->discoverable };
 	struct buf b = BUF_INIT;
 
 	if (!rest_call_succeeded(r, err, res))
@@ -247,18 +238,18 @@ static void on_number_loaded(struct router_call *c, int err, const struct result
 	buf_release(&b);
 }
 
-void rest_update_discovery(struct http_req *r, uint32_t settings)
+void rest_update_discovery(struct http_req *r, bool discoverable)
 {
 	static const uint8_t query = AUTH_QUERY_ACCOUNT;
 
-	r->settings = settings;
+	HTTP_STATE(r, visibility_change)->discoverable = discoverable;
 	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, on_number_loaded);
 }
 
 static const struct http_route routes[] = {
-	{ "POST", "/v1/discovery/evaluate", post_evaluate, true, HTTP_BODY_KEYS },
-	{ "GET", "/v1/discovery/{}", get_bucket, true, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "POST", "/v1/discovery/evaluate", post_evaluate, HTTP_AUTH_TOKEN, HTTP_BODY_KEYS },
+	{ "GET", "/v1/discovery/{}", get_bucket, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_discovery(struct http *h, struct registration *registration)

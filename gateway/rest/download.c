@@ -10,7 +10,6 @@
  *
  * Objects are immutable, so caches may keep them indefinitely. Attachments are ciphertext, and
  * browsers are instructed to save rather than display them. */
-#include "base/alloc.h"
 #include "base/codec/hex.h"
 #include "base/server/metric.h"
 #include "gateway/rest/media.h"
@@ -34,9 +33,9 @@ static const struct rate_limit image_view_limit = { "views", 600, 50 };
 struct download {
 	struct media_store_call call;
 	char etag[2 * SHA256_LEN + 3];
-	int fd; /* the object's file, or -1 if it is not local */
-	uint64_t from;
-	struct buf part; /* data from the store; unsent from offset `sent` on */
+	int fd;		    /* the object's file, or -1 if it is not local */
+	uint64_t from, len; /* the range that the response carries */
+	struct buf part;    /* data from the store; unsent from offset `sent` on */
 	size_t sent;
 	struct sendfile_job *sendfile; /* for large responses from `fd` */
 	bool in_flight, failed;
@@ -45,12 +44,12 @@ struct download {
 
 static struct download *download_of(struct http_req *r)
 {
-	return r->data;
+	return HTTP_STATE(r, download);
 }
 
-static void free_download(struct http_req *r)
+static void release_download(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	struct download *d = download_of(r);
 	struct media_store *s = api->service->store;
 
@@ -60,7 +59,6 @@ static void free_download(struct http_req *r)
 		close(d->fd);
 	sendfile_job_free(d->sendfile);
 	buf_release(&d->part);
-	free(d);
 }
 
 void rest_media_disabled(struct http_req *r)
@@ -102,7 +100,7 @@ static void on_read_done(struct media_store_call *c, int status, const struct er
 
 static size_t copy_buffered(struct http_req *r, void *out, size_t n)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	struct media_store *s = api->service->store;
 	struct download *d = download_of(r);
 
@@ -129,10 +127,10 @@ static size_t read_cached(const struct download *d, uint64_t offset, void *out, 
 
 static ssize_t fill_response(struct http_req *r, uint64_t offset, void *out, size_t n)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	struct media_store *s = api->service->store;
 	struct download *d = download_of(r);
-	uint64_t remaining = r->fill_len - offset;
+	uint64_t remaining = d->len - offset;
 	size_t copied = 0;
 
 	if (d->part.len)
@@ -164,15 +162,15 @@ static void on_file_sent(void *arg)
 	http_transferred(r, n, disconnected);
 }
 
-static void send_file(struct http_req *r)
+static void send_file(struct http_req *r, uint64_t remaining)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	struct download *d = download_of(r);
 
 	if (!d->sendfile)
 		d->sendfile = sendfile_job_new(api->service->workers, d->fd, http_socket(r),
 					       on_file_sent, r);
-	sendfile_job_step(d->sendfile, d->from + r->fill_len - r->remaining, r->remaining);
+	sendfile_job_step(d->sendfile, d->from + d->len - remaining, remaining);
 }
 
 /* ---- conditional and range requests ------------------------------------------------------ */
@@ -191,7 +189,7 @@ static enum range parse_range(struct http_req *r, const struct download *d, uint
  * for GET. */
 static bool redirect_to_store(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	struct media_store *s = api->service->store;
 	struct buf url = BUF_INIT;
 	bool redirected = !download_of(r)->is_public && !r->is_head &&
@@ -246,6 +244,7 @@ static void send_object(struct http_req *r)
 	if (!d->is_public)
 		http_set_header(r, "Content-Disposition", "attachment");
 	d->from = from;
+	d->len = len;
 	if (d->fd >= 0 && len >= HTTP_DIRECT_MIN && !r->is_head)
 		http_reply_direct(r, status, type, len, send_file);
 	else
@@ -273,18 +272,15 @@ static void on_head(struct media_store_call *c, int status, const struct err *e)
 	send_object(r);
 }
 
-static void open_object(struct http_req *r, bool is_public)
+static void open_object(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	struct media_store *s = api->service->store;
-	struct download *d;
+	struct download *d = download_of(r);
 
 	if (!http_admit_transfer(r))
 		return;
-	d = xcalloc(1, sizeof *d);
-	d->is_public = is_public;
-	r->data = d;
-	r->cleanup = free_download;
+	http_add_cleanup(r, release_download);
 	memcpy(d->call.name, r->param, MEDIA_NAME_SIZE);
 	d->fd = -1;
 	d->call.open = true;
@@ -296,28 +292,27 @@ static void open_object(struct http_req *r, bool is_public)
 
 /* ---- redirects to the CDN ---------------------------------------------------------------- */
 
-/* Ends the location query. If the object is at the CDN origin, stores its URL in r->saved and
- * returns true. After a failed query, the gateway serves the object itself. */
-static bool resolve_cdn_url(struct http_req *r, int err, const struct result *res)
+/* Ends the location query. If the object is at the CDN origin, returns its URL, which the request
+ * owns. Otherwise, and after a failed query, returns NULL: the gateway then serves the object. */
+static const char *resolve_cdn_url(struct http_req *r, int err, const struct result *res)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	uint32_t url_s = (uint32_t)r->env->conf->media.url_ttl_s;
+	struct buf *url = http_buffer(r);
 
-	router_free(r->env->router, r->call);
-	r->call = NULL;
-	buf_clear(&r->saved);
+	rest_end_call(r, 0);
 	if (err || res->status || res->records_len != 1 || res->records[0] != LOCATION_ORIGIN ||
-	    !media_service_url(api->service, r->param, url_s, &r->saved))
-		return false;
-	buf_u8(&r->saved, 0);
-	return true;
+	    !media_service_url(api->service, r->param, url_s, url))
+		return NULL;
+	buf_u8(url, 0);
+	return (char *)url->data;
 }
 
 /* Queries whether the object is at the CDN origin. Returns false without a query if no CDN URL
  * could be issued. */
 static bool query_location(struct http_req *r, router_cb *cb)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_LOCATIONS };
 
 	if (!media_service_has_url(api->service, r->param))
@@ -327,40 +322,30 @@ static bool query_location(struct http_req *r, router_cb *cb)
 	return true;
 }
 
-static void redirect_to_cdn(struct http_req *r)
+static void redirect_to_cdn(struct http_req *r, const char *url)
 {
-	http_set_header_text(r, "Location", (char *)r->saved.data);
+	http_set_header_text(r, "Location", url);
 	http_set_header(r, "Cache-Control", "private, max-age=%" PRIu64,
 			r->env->conf->media.url_ttl_s / 2);
 	metric_add(M_MEDIA_REDIRECTS, 1);
 	http_reply(r, 302, NULL);
 }
 
-static void on_attachment_located(struct router_call *c, int err, const struct result *res)
+static void on_object_located(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
+	const char *url = resolve_cdn_url(r, err, res);
 
-	if (resolve_cdn_url(r, err, res))
-		redirect_to_cdn(r);
+	if (url)
+		redirect_to_cdn(r, url);
 	else
-		open_object(r, false);
+		open_object(r);
 }
 
-static void on_image_located(struct router_call *c, int err, const struct result *res)
+static void serve_object(struct http_req *r)
 {
-	struct http_req *r = c->arg;
-
-	if (resolve_cdn_url(r, err, res))
-		redirect_to_cdn(r);
-	else
-		open_object(r, true);
-}
-
-static void serve_object(struct http_req *r, bool is_public)
-{
-	if (r->is_head || http_query_param(r, "here") ||
-	    !query_location(r, is_public ? on_image_located : on_attachment_located))
-		open_object(r, is_public);
+	if (r->is_head || http_query_param(r, "here") || !query_location(r, on_object_located))
+		open_object(r);
 }
 
 /* ---- authorization ----------------------------------------------------------------------- */
@@ -402,7 +387,7 @@ bool rest_verify_url(struct http_req *r, const char *purpose)
 
 static bool check_media_id(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	uint8_t id[MEDIA_ID];
 
 	if (!api->service)
@@ -417,16 +402,16 @@ static void on_download_authorized(struct router_call *c, int err, const struct 
 	struct http_req *r = c->arg;
 
 	if (rest_device_is_active(r, err, res))
-		serve_object(r, false);
+		serve_object(r);
 }
 
 void rest_get_object(struct http_req *r)
 {
 	if (http_query_param(r, "sig")) {
 		if (check_media_id(r) && rest_verify_url(r, "url"))
-			serve_object(r, false);
+			serve_object(r);
 	} else if (http_authenticate(r) && check_media_id(r) &&
-		   rest_limit(r, &download_limit, &r->claims.account, 8)) {
+		   rest_limit_account(r, &download_limit)) {
 		rest_check_device(r, on_download_authorized);
 	}
 }
@@ -438,27 +423,30 @@ void rest_get_image(struct http_req *r)
 
 	if (!check_media_id(r))
 		return;
+	download_of(r)->is_public = true;
 	if (!media_id_parse(id, r->param) || !media_id_is_public(id))
 		http_problem_status(r, ST_NOT_FOUND);
 	else if (rest_limit_address(r, &image_view_limit))
-		serve_object(r, true);
+		serve_object(r);
 }
 
-static void reply_with_url(struct http_req *r, bool at_cdn)
+static void reply_with_url(struct http_req *r, const char *cdn_url)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	uint64_t ttl_s = r->env->conf->media.url_ttl_s, expires_s = http_wall_ms(r) / 1000 + ttl_s;
 	struct media_store *s = api->service->store;
+	struct json_writer *w = http_begin_json(r);
+	struct buf *url = http_buffer(r);
 
-	buf_puts(&r->reply, "{\"url\":\"");
-	if (at_cdn) {
-		buf_puts(&r->reply, (char *)r->saved.data);
-	} else if (!s->ops->url(s, r->param, (uint32_t)ttl_s, &r->reply)) {
-		buf_printf(&r->reply, "/v1/media/%s?", r->param);
-		rest_sign_url(r, "url", r->param, expires_s, &r->reply);
+	if (cdn_url) {
+		buf_puts(url, cdn_url);
+	} else if (!s->ops->url(s, r->param, (uint32_t)ttl_s, url)) {
+		buf_printf(url, "/v1/media/%s?", r->param);
+		rest_sign_url(r, "url", r->param, expires_s, url);
 	}
-	buf_printf(&r->reply, "\",\"expires_in\":%" PRIu64 "}", ttl_s);
-	http_reply(r, 200, "application/json");
+	json_put_text(w, "url", url->data, url->len);
+	json_put_u64(w, "expires_in", ttl_s);
+	http_reply_json(r, 200);
 }
 
 static void on_url_located(struct router_call *c, int err, const struct result *res)
@@ -468,16 +456,9 @@ static void on_url_located(struct router_call *c, int err, const struct result *
 	reply_with_url(r, resolve_cdn_url(r, err, res));
 }
 
-static void on_url_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res) && !query_location(r, on_url_located))
-		reply_with_url(r, false);
-}
-
 void rest_post_object_url(struct http_req *r)
 {
-	if (check_media_id(r) && rest_limit(r, &download_limit, &r->claims.account, 8))
-		rest_check_device(r, on_url_authorized);
+	if (check_media_id(r) && rest_limit_account(r, &download_limit) &&
+	    !query_location(r, on_url_located))
+		reply_with_url(r, NULL);
 }

@@ -13,7 +13,6 @@
  * keys of members, so the gateway looks up the device's key in the account's device list and
  * adds it to the command. Clients verify signatures independently. To non-members, a group
  * appears not to exist. */
-#include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/cursor.h"
 #include "base/proto/devlist.h"
@@ -26,17 +25,9 @@
 #include "gateway/rest/routes.h"
 #include "base/codec/big_endian.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 static const struct rate_limit change_limit = { "group-changes", 60, 1000 };
-
-static void put_bytes_field(struct buf *out, const char *name, const uint8_t *p, size_t n)
-{
-	buf_printf(out, "\"%s\":\"", name);
-	base64url_put(out, p, n);
-	buf_u8(out, '"');
-}
 
 /* Parses the group ID in the path. Returns false after responding with 404. */
 static bool parse_group_id(struct http_req *r, uint64_t *group)
@@ -49,6 +40,13 @@ static bool parse_group_id(struct http_req *r, uint64_t *group)
 
 /* ---- submitting changes ------------------------------------------------------------------ */
 
+struct change_request {
+	struct buf *encoded;
+	struct groupchange change;
+	uint64_t seen;	  /* the client's highest Lamport timestamp */
+	unsigned checked; /* targets that are known not to have blocked the caller */
+};
+
 static void on_change_applied(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
@@ -56,18 +54,17 @@ static void on_change_applied(struct router_call *c, int err, const struct resul
 	if (!rest_end_call(r, err))
 		return;
 	if (res->status && res->records_len == SHA256_LEN) {
-		struct buf hash = BUF_INIT;
-
-		base64url_put(&hash, res->records, res->records_len);
-		http_problem_extended(r, res->status, "\"gepoch\":%u,\"hash\":\"%.*s\"", res->epoch,
-				      (int)hash.len, (const char *)hash.data);
-		buf_release(&hash);
+		http_begin_json(r);
+		json_put_u64(&r->json, "gepoch", res->epoch);
+		json_put_base64url(&r->json, "hash", res->records, res->records_len);
+		http_problem_extended(r, res->status);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
-		buf_printf(&r->reply, "{\"group\":\"%016" PRIx64 "\",\"gepoch\":%u}", r->account,
-			   res->epoch);
-		http_reply(r, res->epoch == 1 ? 201 : 200, "application/json");
+		http_begin_json(r);
+		json_put_id(&r->json, "group", HTTP_STATE(r, change_request)->change.group);
+		json_put_u64(&r->json, "gepoch", res->epoch);
+		http_reply_json(r, res->epoch == 1 ? 201 : 200);
 	}
 }
 
@@ -75,7 +72,10 @@ static void on_change_applied(struct router_call *c, int err, const struct resul
 static void on_device_list_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct chat_change ch = { .seen = r->from, .bytes = r->saved.data, .len = r->saved.len };
+	const struct change_request *request = HTTP_STATE(r, change_request);
+	struct chat_change ch = { .seen = request->seen,
+				  .bytes = request->encoded->data,
+				  .len = request->encoded->len };
 	const struct devlist_device *d = NULL;
 	struct buf b = BUF_INIT;
 	struct devlist l;
@@ -97,26 +97,26 @@ static void on_device_list_loaded(struct router_call *c, int err, const struct r
 		return;
 	}
 	ch.key = d->identity;
-	chat_change_cmd(&cmd, r->account, r->claims.device, &ch, &b);
-	rest_propose(r, CMD_GROUP, r->account, r->claims.device, &b, on_change_applied);
+	chat_change_cmd(&cmd, request->change.group, r->claims.device, &ch, &b);
+	rest_propose(r, CMD_GROUP, request->change.group, r->claims.device, &b, on_change_applied);
 	buf_release(&b);
 }
 
 static void on_target_checked(struct router_call *c, int err, const struct result *res);
 
-/* An account cannot be added to a group by an account that it has blocked. Checks the target at
- * r->index and, after the last target, loads the caller's device list. */
+/* An account cannot be added to a group by an account that it has blocked. Checks the next
+ * target and, after the last one, loads the caller's device list. */
 static void check_next_target(struct http_req *r)
 {
 	uint8_t list[KEYS_QUERY_LEN], key[9] = { CONTACT_QUERY_ADD };
-	struct groupchange gc;
-	struct err e;
+	const struct change_request *request = HTTP_STATE(r, change_request);
+	const struct groupchange *gc = &request->change;
 
-	AZ(groupchange_decode(&gc, r->saved.data, r->saved.len, &e));
-	if ((gc.action == GROUPCHANGE_CREATE || gc.action == GROUPCHANGE_ADD) && r->index < gc.n) {
+	if ((gc->action == GROUPCHANGE_CREATE || gc->action == GROUPCHANGE_ADD) &&
+	    request->checked < gc->n) {
 		put_be64(key + 1, r->claims.account);
-		r->to = gc.targets[r->index++];
-		rest_query(r, QUERY_CONTACT, r->to, 0, key, sizeof key, on_target_checked);
+		rest_query(r, QUERY_CONTACT, gc->targets[request->checked], 0, key, sizeof key,
+			   on_target_checked);
 		return;
 	}
 	keys_query(list, KEYS_Q_LISTS, 0);
@@ -128,53 +128,51 @@ static void check_next_target(struct http_req *r)
 static void on_target_checked(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
+	struct change_request *request = HTTP_STATE(r, change_request);
 
 	if (!rest_end_call(r, err))
 		return;
-	if (res->status)
-		http_problem_extended(r, ST_UNKNOWN_RECIPIENT, "\"account\":\"%016" PRIx64 "\"",
-				      r->to);
-	else
-		check_next_target(r);
-}
-
-/* The device is checked separately, because the list may still contain a removed device. */
-static void on_change_authorized(struct router_call *c, int err, const struct result *res)
-{
-	if (rest_device_is_active(c->arg, err, res))
-		check_next_target(c->arg);
+	if (res->status) {
+		json_put_id(http_begin_json(r), "account",
+			    request->change.targets[request->checked]);
+		http_problem_extended(r, ST_UNKNOWN_RECIPIENT);
+		return;
+	}
+	request->checked++;
+	check_next_target(r);
 }
 
 /* `group` is 0 when creating a group, whose ID is then taken from the change. */
 static void submit_change(struct http_req *r, uint64_t group)
 {
-	struct groupchange gc;
+	struct change_request *request = HTTP_STATE(r, change_request);
+	struct groupchange *gc = &request->change;
 	const char *text;
 	struct err e;
 	json_t *in;
 
-	if (!rest_limit(r, &change_limit, &r->claims.account, 8))
+	if (!rest_limit_account(r, &change_limit))
 		return;
 	in = rest_parse_body(r);
 	if (!in)
 		return;
 	text = rest_get_string(r, in, "change", 2 * GROUPCHANGE_BYTES_MAX, true);
-	r->from = (uint64_t)json_integer_value(json_object_get(in, "seen"));
+	request->encoded = http_buffer(r);
+	request->seen = (uint64_t)json_integer_value(json_object_get(in, "seen"));
 	if (!text) {
 		/* The error response has been sent. */
-	} else if (!base64url_get(&r->saved, text, strlen(text)) ||
-		   groupchange_decode(&gc, r->saved.data, r->saved.len, &e) ||
-		   r->from > WIRE_U_MAX) {
+	} else if (!base64url_get(request->encoded, text, strlen(text)) ||
+		   groupchange_decode(gc, request->encoded->data, request->encoded->len, &e) ||
+		   request->seen > WIRE_U_MAX) {
 		rest_bad_request(r, "change must be a signed group change in base64url, and seen "
 				    "must be a non-negative integer");
-	} else if (gc.actor != r->claims.account || gc.device != r->claims.device) {
+	} else if (gc->actor != r->claims.account || gc->device != r->claims.device) {
 		http_problem_status(r, ST_FORBIDDEN);
-	} else if (group ? gc.group != group : gc.action != GROUPCHANGE_CREATE) {
+	} else if (group ? gc->group != group : gc->action != GROUPCHANGE_CREATE) {
 		rest_bad_request(
 			r, "the change does not match the group or action of the request path");
 	} else {
-		r->account = gc.group;
-		rest_check_device(r, on_change_authorized);
+		check_next_target(r);
 	}
 	json_decref(in);
 }
@@ -194,45 +192,27 @@ static void post_change(struct http_req *r)
 
 /* ---- group state ------------------------------------------------------------------------- */
 
-struct read_op {
-	enum chat_query_kind kind;
-	router_cb *cb;
+struct group_read {
+	uint64_t group;
 };
 
-/* The group's shard does not track devices, so the account's shard has checked the device
- * first. */
-static void on_read_authorized(struct router_call *c, int err, const struct result *res)
+/* Prepares a query of the group in the path, which the caller completes and starts. Returns NULL
+ * after responding with an error. */
+static struct router_call *begin_read(struct http_req *r, enum chat_query_kind kind, router_cb *cb)
 {
-	struct http_req *r = c->arg;
-	const struct read_op *q = r->data;
+	uint64_t *group = &HTTP_STATE(r, group_read)->group;
+	struct router_call *c = parse_group_id(r, group) ? rest_begin_call(r, *group, cb) : NULL;
 
-	if (!rest_device_is_active(r, err, res))
-		return;
-	c = rest_begin_call(r, r->account, q->cb);
-	if (!c)
-		return;
-	chat_query(&c->query, q->kind, r->account, r->claims.account);
-	c->query.from = r->from;
-	c->query.limit = r->limit;
-	if (r->to)
-		chat_query_set_lamport(&c->query, r->to);
-	router_query(r->env->router, c);
-}
-
-static void read_group(struct http_req *r, const struct read_op *q, uint64_t from, uint32_t limit)
-{
-	if (!parse_group_id(r, &r->account))
-		return;
-	r->data = (void *)(uintptr_t)q; /* static, so it needs no cleanup */
-	r->from = from;
-	r->limit = limit;
-	rest_check_device(r, on_read_authorized);
+	if (c)
+		chat_query(&c->query, kind, *group, r->claims.account);
+	return c;
 }
 
 static void on_state_loaded(struct router_call *c, int err, const struct result *res)
 {
 	static const char *const roles[] = { "", "member", "admin", "owner" };
 	struct http_req *r = c->arg;
+	struct json_writer *w;
 	struct groupstate gs;
 	struct err e;
 	uint32_t i;
@@ -243,27 +223,29 @@ static void on_state_loaded(struct router_call *c, int err, const struct result 
 		http_problem_status(r, res->status ? res->status : -1);
 		return;
 	}
-	buf_printf(&r->reply,
-		   "{\"group\":\"%016" PRIx64 "\",\"gepoch\":%u,\"rules\":%u,"
-		   "\"timer\":%u,",
-		   gs.group, gs.epoch, gs.rules, gs.timer);
-	put_bytes_field(&r->reply, "hash", gs.hash, sizeof gs.hash);
-	buf_u8(&r->reply, ',');
-	put_bytes_field(&r->reply, "title", gs.title, gs.title_len);
-	buf_puts(&r->reply, ",\"members\":[");
-	for (i = 0; i < gs.n; i++)
-		buf_printf(&r->reply, "%s{\"account\":\"%016" PRIx64 "\",\"role\":\"%s\"%s}",
-			   i ? "," : "", gs.members[i], roles[gs.roles[i]],
-			   gs.unapproved[i] ? ",\"unapproved\":true" : "");
-	buf_puts(&r->reply, "]}");
-	http_reply(r, 200, "application/json");
+	w = http_begin_json(r);
+	json_put_id(w, "group", gs.group);
+	json_put_u64(w, "gepoch", gs.epoch);
+	json_put_u64(w, "rules", gs.rules);
+	json_put_u64(w, "timer", gs.timer);
+	json_put_base64url(w, "hash", gs.hash, sizeof gs.hash);
+	json_put_base64url(w, "title", gs.title, gs.title_len);
+	json_begin_array(w, "members");
+	for (i = 0; i < gs.n; i++) {
+		json_begin_object(w, NULL);
+		json_put_id(w, "account", gs.members[i]);
+		json_put_string(w, "role", roles[gs.roles[i]]);
+		if (gs.unapproved[i])
+			json_put_bool(w, "unapproved", true);
+		json_end(w);
+	}
+	http_reply_json(r, 200);
 }
 
 static void get_group(struct http_req *r)
 {
-	static const struct read_op q = { CHAT_STATE, on_state_loaded };
-
-	read_group(r, &q, 0, 0);
+	if (begin_read(r, CHAT_STATE, on_state_loaded))
+		router_query(r->env->router, r->call);
 }
 
 /* ---- change history ---------------------------------------------------------------------- */
@@ -272,43 +254,39 @@ static void on_changes_loaded(struct router_call *c, int err, const struct resul
 {
 	struct http_req *r = c->arg;
 	struct cursor in;
-	const char *comma = "";
+	struct json_writer *w;
 
-	if (!rest_end_call(r, err))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->status) {
-		http_problem_status(r, res->status);
-		return;
-	}
 	in = cursor_of(res->records, res->records_len);
-	buf_puts(&r->reply, "{\"changes\":[");
+	w = http_begin_json(r);
+	json_put_u64(w, "next", res->next);
+	json_put_bool(w, "complete", res->complete);
+	json_begin_array(w, "changes");
 	while (cursor_left(&in) && !in.bad) {
 		size_t n;
 		const uint8_t *p = cursor_lv(&in, GROUPCHANGE_BYTES_MAX, &n);
 
-		buf_printf(&r->reply, "%s\"", comma);
-		base64url_put(&r->reply, p, n);
-		buf_u8(&r->reply, '"');
-		comma = ",";
+		json_put_base64url(w, NULL, p, n);
 	}
-	buf_printf(&r->reply, "],\"next\":%" PRIu64 ",\"complete\":%s}", res->next,
-		   res->complete ? "true" : "false");
-	http_reply(r, 200, "application/json");
+	http_reply_json(r, 200);
 }
 
 static void get_changes(struct http_req *r)
 {
-	static const struct read_op q = { CHAT_CHANGES, on_changes_loaded };
 	uint64_t from = 1, limit = 100;
 	bool invalid = false;
 
 	http_query_u64(r, "from", UINT32_MAX, &from, &invalid);
 	http_query_u64(r, "limit", QUERY_LIMIT_MAX, &limit, &invalid);
-	if (invalid || !from || !limit)
+	if (invalid || !from || !limit) {
 		rest_bad_request(r,
 				 "from must be a positive group epoch, and limit must be 1 to 500");
-	else
-		read_group(r, &q, from, (uint32_t)limit);
+	} else if (begin_read(r, CHAT_CHANGES, on_changes_loaded)) {
+		r->call->query.from = from;
+		r->call->query.limit = (uint32_t)limit;
+		router_query(r->env->router, r->call);
+	}
 }
 
 /* ---- messages by offset ------------------------------------------------------------------ */
@@ -329,31 +307,34 @@ static void on_record_loaded(struct router_call *c, int err, const struct result
 		return;
 	}
 	deliver_build_frame(&w, &rec, r->claims.device, clock_expiry_ms(r->env->io->clock), &keys);
-	wire_set(&w, W_GROUP, r->account);
+	wire_set(&w, W_GROUP, HTTP_STATE(r, group_read)->group);
 	rest_reply_frame(r, &w);
 	buf_release(&keys);
 }
 
 static void get_record(struct http_req *r)
 {
-	static const struct read_op q = { CHAT_RECORD, on_record_loaded };
-	uint64_t offset = 0;
+	uint64_t offset = 0, lamport = 0;
 	bool invalid = false;
 
-	http_query_u64(r, "lamport", WIRE_U_MAX, &r->to, &invalid);
-	if (!http_query_u64(r, "offset", WIRE_U_MAX, &offset, &invalid) || invalid)
+	http_query_u64(r, "lamport", WIRE_U_MAX, &lamport, &invalid);
+	if (!http_query_u64(r, "offset", WIRE_U_MAX, &offset, &invalid) || invalid) {
 		rest_bad_request(r, "offset and lamport must be the values from a pointer record");
-	else
-		read_group(r, &q, offset, 0);
+	} else if (begin_read(r, CHAT_RECORD, on_record_loaded)) {
+		r->call->query.from = offset;
+		if (lamport)
+			chat_query_set_lamport(&r->call->query, lamport);
+		router_query(r->env->router, r->call);
+	}
 }
 
 static const struct http_route routes[] = {
-	{ "POST", "/v1/groups", post_group, true, true },
-	{ "GET", "/v1/groups/{}", get_group, true, false },
-	{ "GET", "/v1/groups/{}/changes", get_changes, true, false },
-	{ "POST", "/v1/groups/{}/changes", post_change, true, true },
-	{ "GET", "/v1/groups/{}/messages", get_record, true, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "POST", "/v1/groups", post_group, HTTP_AUTH_DEVICE, HTTP_BODY_SMALL },
+	{ "GET", "/v1/groups/{}", get_group, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "GET", "/v1/groups/{}/changes", get_changes, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "POST", "/v1/groups/{}/changes", post_change, HTTP_AUTH_DEVICE, HTTP_BODY_SMALL },
+	{ "GET", "/v1/groups/{}/messages", get_record, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_groups(struct http *h)

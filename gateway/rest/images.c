@@ -6,14 +6,12 @@
  * The uploaded bytes are never stored. A sandboxed process transcodes them
  * (base/media/image_job.h), and the result is stored as a media object whose ID marks it as
  * public. */
-#include "base/alloc.h"
 #include "base/media/image_job.h"
 #include "base/server/logf.h"
 #include "gateway/rest/media.h"
 #include "gateway/rest/rest.h"
 #include "media/metadata/command.h"
 
-#include <stdlib.h>
 #include <strings.h>
 
 #define IMAGE_BODY_MAX (16u << 20)
@@ -26,13 +24,12 @@ struct image_upload {
 	struct buf in;
 };
 
-static void free_upload(struct http_req *r)
+static void release_upload(struct http_req *r)
 {
-	struct image_upload *upload = r->data;
+	struct image_upload *upload = HTTP_STATE(r, image_upload);
 
 	image_job_cancel(&upload->job);
 	buf_release(&upload->in);
-	free(upload);
 }
 
 static void reject_image(struct http_req *r, int status, const struct err *e)
@@ -60,6 +57,7 @@ static void on_transcoded(struct image_job *p, int status, const struct err *e)
 	const char *key = http_header(r, "Idempotency-Key");
 	uint8_t id[MEDIA_ID], digest[SHA256_LEN];
 	char name[MEDIA_NAME_SIZE];
+	struct json_writer *w;
 
 	if (status) {
 		reject_image(r, status, e);
@@ -78,19 +76,20 @@ static void on_transcoded(struct image_job *p, int status, const struct err *e)
 	}
 	media_id_set_public(id);
 	media_id_format(name, id);
-	buf_printf(&r->reply,
-		   "{\"id\":\"%s\",\"width\":%u,\"height\":%u,\"blurhash\":\"%s\","
-		   "\"thumbnail\":",
-		   name, p->width, p->height, p->blurhash);
-	rest_put_bytes(r, p->thumbnail, p->thumbnail_len);
-	buf_u8(&r->reply, '}');
+	buf_release(&HTTP_STATE(r, image_upload)->in);
+	w = http_begin_json(r);
+	json_put_string(w, "id", name);
+	json_put_u64(w, "width", p->width);
+	json_put_u64(w, "height", p->height);
+	json_put_string(w, "blurhash", p->blurhash);
+	json_put_base64url(w, "thumbnail", p->thumbnail, p->thumbnail_len);
 	http_set_header(r, "Location", "/v1/pictures/%s", name);
 	rest_store_object(r, id, p->bytes, p->len);
 }
 
 static size_t on_body_data(struct http_req *r, const void *bytes, size_t n)
 {
-	struct image_upload *upload = r->data;
+	struct image_upload *upload = HTTP_STATE(r, image_upload);
 
 	buf_put(&upload->in, bytes, n); /* bounded by Content-Length */
 	return n;
@@ -98,8 +97,8 @@ static size_t on_body_data(struct http_req *r, const void *bytes, size_t n)
 
 static void on_body_end(struct http_req *r)
 {
-	struct media_api *api = r->state;
-	struct image_upload *upload = r->data;
+	struct media_api *api = r->context;
+	struct image_upload *upload = HTTP_STATE(r, image_upload);
 
 	upload->job.in = upload->in.data;
 	upload->job.in_len = upload->in.len;
@@ -109,9 +108,9 @@ static void on_body_end(struct http_req *r)
 
 static void post_image(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	const char *type = http_header(r, "Content-Type"), *key;
-	struct image_upload *upload;
+	struct image_upload *upload = HTTP_STATE(r, image_upload);
 
 	if (!rest_idempotency_key(r, &key))
 		return;
@@ -127,10 +126,8 @@ static void post_image(struct http_req *r)
 			     NULL);
 	else if (!media_service_has_space(api->service))
 		http_problem_status(r, ST_DISK_FULL);
-	if (r->status || !http_reserve_body(r) ||
-	    !rest_limit(r, &upload_limit, &r->claims.account, 8))
+	if (r->status || !http_reserve_body(r) || !rest_limit_account(r, &upload_limit))
 		return;
-	upload = xcalloc(1, sizeof *upload);
 	upload->job = (struct image_job){ .fd = -1,
 					  .type = type,
 					  .format = "webp",
@@ -141,15 +138,14 @@ static void post_image(struct http_req *r)
 					  .owner = r->claims.account,
 					  .done = on_transcoded,
 					  .arg = r };
-	r->data = upload;
-	r->cleanup = free_upload;
+	http_add_cleanup(r, release_upload);
 	http_stream_body(r, on_body_data, on_body_end);
 }
 
 static const struct http_route routes[] = {
-	{ "POST", "/v1/pictures", post_image, true, HTTP_STREAM },
-	{ "GET", "/v1/pictures/{}", rest_get_image, false, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "POST", "/v1/pictures", post_image, HTTP_AUTH_TOKEN, HTTP_BODY_STREAM },
+	{ "GET", "/v1/pictures/{}", rest_get_image, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_images(struct http *h, struct media_api *api)

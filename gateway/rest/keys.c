@@ -18,7 +18,6 @@
 #include "gateway/rest/routes.h"
 #include "services/keys/keys.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -34,26 +33,30 @@ static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint3
 	rest_query(r, QUERY_KEYS, account, r->claims.device, key, sizeof key, cb);
 }
 
-static void reply_json(struct http_req *r)
-{
-	http_reply(r, 200, "application/json");
-}
-
 /* ---- publishing prekeys ------------------------------------------------------------------ */
+
+struct prekey_upload {
+	const struct buf *encoded;
+};
 
 static void reply_with_counts(struct http_req *r, const struct result *res)
 {
+	struct json_writer *w = http_begin_json(r);
 	struct keys_counts k;
 
 	if (keys_counts_get(&k, res->records, res->records_len)) {
-		http_problem(r, 500, "internal", "Internal error", NULL);
+		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
-	buf_printf(&r->reply,
-		   "{\"onetime\":%u,\"kem\":%u,\"onetime_id\":%u,\"kem_id\":%u,"
-		   "\"signed\":{\"1\":%u,\"2\":%u},\"last_resort\":%u}",
-		   k.one_time, k.kem, k.one_time_id, k.kem_id, k.classic, k.hybrid, k.last_resort);
-	reply_json(r);
+	json_put_u64(w, "onetime", k.one_time);
+	json_put_u64(w, "kem", k.kem);
+	json_put_u64(w, "onetime_id", k.one_time_id);
+	json_put_u64(w, "kem_id", k.kem_id);
+	json_put_u64(w, "last_resort", k.last_resort);
+	json_begin_object(w, "signed");
+	json_put_u64(w, "1", k.classic);
+	json_put_u64(w, "2", k.hybrid);
+	http_reply_json(r, 200);
 }
 
 static void on_counts_loaded(struct router_call *c, int err, const struct result *res)
@@ -69,6 +72,7 @@ static void on_counts_loaded(struct router_call *c, int err, const struct result
 static void on_identity_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
+	const struct buf *encoded = HTTP_STATE(r, prekey_upload)->encoded;
 	const struct devlist_device *d = NULL;
 	struct keys_publish p = { 0 };
 	struct buf out = BUF_INIT;
@@ -93,68 +97,52 @@ static void on_identity_loaded(struct router_call *rc, int err, const struct res
 		http_problem_status(r, ST_NOT_LISTED);
 		return;
 	}
-	AZ(prekeys_decode(&k, r->saved.data, r->saved.len, &e));
+	AZ(prekeys_decode(&k, encoded->data, encoded->len, &e));
 	if (prekeys_verify(&k, d->identity, &e)) {
 		http_problem(r, 422, "signature", status_title(ST_SIGNATURE), e.msg);
 		return;
 	}
 	p.identity = d->identity;
-	p.prekeys = r->saved.data;
-	p.prekeys_len = (uint32_t)r->saved.len;
+	p.prekeys = encoded->data;
+	p.prekeys_len = (uint32_t)encoded->len;
 	keys_publish_put(&out, &p);
-	buf_release(&r->saved);
-	r->saved = out;
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->saved, on_counts_loaded);
-}
-
-static void on_publish_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res))
-		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_identity_loaded);
+	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &out, on_counts_loaded);
+	buf_release(&out);
 }
 
 static void put_keys(struct http_req *r)
 {
 	static const struct rate_limit limit = { "prekeys", 20, 60000 };
-	uint64_t device_key[] = { r->claims.account, r->claims.device };
-	json_t *o = rest_parse_body(r);
+	const struct buf *encoded = rest_parse_bytes(r, "keys");
 	struct prekeys k;
 	struct err e = { 0 };
-	bool valid;
 
-	if (!o)
+	if (!encoded)
 		return;
-	valid = rest_get_bytes(r, o, "keys");
-	json_decref(o);
-	if (!valid)
-		return;
-	if (prekeys_decode(&k, r->saved.data, r->saved.len, &e))
+	HTTP_STATE(r, prekey_upload)->encoded = encoded;
+	if (prekeys_decode(&k, encoded->data, encoded->len, &e))
 		rest_bad_request(r, e.msg);
-	else if (rest_limit(r, &limit, device_key, sizeof device_key))
-		rest_check_device(r, on_publish_authorized);
-}
-
-static void on_count_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res))
-		query_keys(r, r->claims.account, KEYS_Q_COUNT, 0, on_counts_loaded);
+	else if (rest_limit_device(r, &limit))
+		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_identity_loaded);
 }
 
 static void get_count(struct http_req *r)
 {
-	rest_check_device(r, on_count_authorized);
+	query_keys(r, r->claims.account, KEYS_Q_COUNT, 0, on_counts_loaded);
 }
 
 /* ---- checking for changed device lists --------------------------------------------------- */
 
-/* r->saved holds an array of these, sorted by shard so that queries can be batched. */
 struct list_check {
 	uint32_t shard;
 	uint8_t known[KEYS_KNOWN_LEN]; /* account ID, then a prefix of the client's list hash */
+};
+
+struct check_progress {
+	/* The contacts that are still unchecked, sorted by shard so that queries can be batched. */
+	struct list_check *next;
+	size_t remaining;
+	size_t batch; /* how many of them the query in flight covers */
 };
 
 static int compare_shards(const void *a, const void *b)
@@ -169,74 +157,66 @@ static void check_next_batch(struct http_req *r);
 static void on_batch_checked(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
+	struct check_progress *progress = HTTP_STATE(r, check_progress);
+	size_t checked;
 	struct cursor c;
 
 	if (!rest_call_succeeded(r, err, res)) /* an error replaces the partial response */
 		return;
 	/* If the query followed its first account to another shard, the batch is formed again. */
-	if (res->shard != ((const struct list_check *)r->saved.data)[r->from].shard) {
+	if (res->shard != progress->next->shard) {
 		check_next_batch(r);
 		return;
 	}
-	r->from += r->limit - min_u64(res->next, r->limit - 1);
+	checked = progress->batch - min_u64(res->next, progress->batch - 1);
+	progress->next += checked;
+	progress->remaining -= checked;
 	c = cursor_of(res->records, res->records_len);
 	while (cursor_left(&c) >= KEYS_CHANGED_LEN) {
 		const uint8_t *p = cursor_bytes(&c, KEYS_CHANGED_LEN);
 
-		buf_printf(&r->reply, "%s{\"account\":\"%016" PRIx64 "\",\"epoch\":%u",
-			   r->index ? "," : "", get_u64(p), get_u32(p + 8));
-		if (get_u32(p + 8)) {
-			buf_puts(&r->reply, ",\"hash\":");
-			rest_put_bytes(r, p + 12, SHA256_LEN);
-		}
-		buf_u8(&r->reply, '}');
-		r->index++;
+		json_begin_object(&r->json, NULL);
+		json_put_id(&r->json, "account", get_u64(p));
+		json_put_u64(&r->json, "epoch", get_u32(p + 8));
+		if (get_u32(p + 8))
+			json_put_base64url(&r->json, "hash", p + 12, SHA256_LEN);
+		json_end(&r->json);
 	}
 	check_next_batch(r);
 }
 
-/* Queries the next batch of contacts, which are the r->limit from index r->from. A slot may have
- * moved since they were sorted. */
+/* Queries the next batch of contacts. A slot may have moved since they were sorted. */
 static void check_next_batch(struct http_req *r)
 {
 	const struct shard_client *shards = r->env->router->shards;
-	struct list_check *all = (void *)r->saved.data, *first = all + r->from;
+	struct check_progress *progress = HTTP_STATE(r, check_progress);
+	struct list_check *first = progress->next;
 	uint8_t key[1 + KEYS_CHECK_MAX * KEYS_KNOWN_LEN];
-	size_t n = r->saved.len / sizeof *all, len = 1;
+	size_t n, len = 1;
 
-	if (r->from == n) {
-		buf_puts(&r->reply, "]}");
-		reply_json(r);
+	if (!progress->remaining) {
+		http_reply_json(r, 200);
 		return;
 	}
 	key[0] = KEYS_Q_CHECK;
 	first->shard = shard_client_shard_of(shards, get_u64(first->known));
-	for (r->limit = 0; r->from + r->limit < n && len < sizeof key; r->limit++) {
-		const uint8_t *known = first[r->limit].known;
+	for (n = 0; n < progress->remaining && len < sizeof key; n++) {
+		const uint8_t *known = first[n].known;
 
 		if (shard_client_shard_of(shards, get_u64(known)) != first->shard)
 			break;
 		memcpy(key + len, known, KEYS_KNOWN_LEN);
 		len += KEYS_KNOWN_LEN;
 	}
+	progress->batch = n;
 	rest_query(r, QUERY_KEYS, get_u64(first->known), 0, key, len, on_batch_checked);
 }
 
-static void on_check_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (!rest_device_is_active(r, err, res))
-		return;
-	buf_puts(&r->reply, "{\"changed\":[");
-	check_next_batch(r);
-}
-
-/* Parses an object that maps account IDs to list hashes into r->saved. Returns NULL, or an
- * error message. */
+/* Parses an object that maps account IDs to list hashes. Returns NULL, or an error message. */
 static const char *parse_contacts(struct http_req *r, json_t *all)
 {
-	struct buf hash = BUF_INIT;
+	struct check_progress *progress = HTTP_STATE(r, check_progress);
+	struct buf *hash = http_buffer(r), *contacts = http_buffer(r);
 	const char *name;
 	json_t *v;
 
@@ -245,28 +225,22 @@ static const char *parse_contacts(struct http_req *r, json_t *all)
 	json_object_foreach(all, name, v) {
 		struct list_check c = { 0 };
 		uint64_t id;
-		bool valid;
 
-		buf_clear(&hash);
-		valid = rest_parse_id(name, &id) && json_is_string(v) &&
-			base64url_get(&hash, json_string_value(v), json_string_length(v)) &&
-			hash.len == SHA256_LEN;
-		if (valid) {
-			c.shard = shard_client_shard_of(r->env->router->shards, id);
-			put_u64(c.known, id);
-			memcpy(c.known + 8, hash.data, KEYS_KNOWN_LEN - 8);
-			buf_put(&r->saved, &c, sizeof c);
-		}
-		if (!valid) {
-			buf_release(&hash);
+		buf_clear(hash);
+		if (!rest_parse_id(name, &id) || !json_is_string(v) ||
+		    !base64url_get(hash, json_string_value(v), json_string_length(v)) ||
+		    hash->len != SHA256_LEN)
 			return "contacts must map account IDs of 16 hex digits to 32-byte "
 			       "hashes in base64url";
-		}
+		c.shard = shard_client_shard_of(r->env->router->shards, id);
+		put_u64(c.known, id);
+		memcpy(c.known + 8, hash->data, KEYS_KNOWN_LEN - 8);
+		buf_put(contacts, &c, sizeof c);
 	}
-	buf_release(&hash);
-	if (r->saved.len)
-		qsort(r->saved.data, r->saved.len / sizeof(struct list_check),
-		      sizeof(struct list_check), compare_shards);
+	progress->next = (void *)contacts->data;
+	progress->remaining = json_object_size(all);
+	if (progress->remaining)
+		qsort(progress->next, progress->remaining, sizeof *progress->next, compare_shards);
 	return NULL;
 }
 
@@ -279,10 +253,12 @@ static void post_check(struct http_req *r)
 		return;
 	error = parse_contacts(r, json_object_get(o, "contacts"));
 	json_decref(o);
-	if (error)
+	if (error) {
 		rest_bad_request(r, error);
-	else
-		rest_check_device(r, on_check_authorized);
+		return;
+	}
+	json_begin_array(http_begin_json(r), "changed");
+	check_next_batch(r);
 }
 
 /* ---- fetching the keys of other accounts ------------------------------------------------- */
@@ -292,32 +268,28 @@ static void post_check(struct http_req *r)
 static void reply_with_bundles(struct http_req *r, const struct result *res)
 {
 	struct keys_bundles b;
-	const char *comma = "";
 	uint32_t i;
 
 	if (keys_bundles_get(&b, res->records, res->records_len)) {
-		buf_clear(&r->reply);
-		http_problem(r, 500, "internal", "Internal error", NULL);
+		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
-	buf_printf(&r->reply, "\"epoch\":%u,\"bundles\":[", b.epoch);
-	for (i = 0; i < b.n; i++) {
-		if (!b.devices[i].len)
-			continue;
-		buf_puts(&r->reply, comma);
-		rest_put_bytes(r, b.devices[i].bytes, b.devices[i].len);
-		comma = ",";
-	}
-	buf_puts(&r->reply, "],\"empty\":[");
-	for (i = 0, comma = ""; i < b.n; i++) {
+	json_put_u64(&r->json, "epoch", b.epoch);
+	json_begin_array(&r->json, "bundles");
+	for (i = 0; i < b.n; i++)
 		if (b.devices[i].len)
-			continue;
-		buf_printf(&r->reply, "%s%u", comma, b.devices[i].device);
-		comma = ",";
-	}
-	buf_puts(&r->reply, "]}");
-	reply_json(r);
+			json_put_base64url(&r->json, NULL, b.devices[i].bytes, b.devices[i].len);
+	json_end(&r->json);
+	json_begin_array(&r->json, "empty");
+	for (i = 0; i < b.n; i++)
+		if (!b.devices[i].len)
+			json_put_u64(&r->json, NULL, b.devices[i].device);
+	http_reply_json(r, 200);
 }
+
+struct key_fetch {
+	uint64_t account;
+};
 
 static void on_bundles_loaded(struct router_call *c, int err, const struct result *res)
 {
@@ -330,48 +302,37 @@ static void on_bundles_loaded(struct router_call *c, int err, const struct resul
 static void on_lists_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
-	const char *comma = "";
 	struct cursor c;
 	size_t n;
 
 	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
-	buf_puts(&r->reply, "{\"lists\":[");
+	json_begin_array(http_begin_json(r), "lists");
 	while (cursor_left(&c)) {
 		const uint8_t *p = cursor_lv(&c, DEVLIST_BYTES_MAX, &n);
 
 		if (!p)
 			break;
-		buf_puts(&r->reply, comma);
-		rest_put_bytes(r, p, n);
-		comma = ",";
+		json_put_base64url(&r->json, NULL, p, n);
 	}
-	buf_puts(&r->reply, "],");
+	json_end(&r->json);
 	if (res->next <= res->epoch)
-		buf_printf(&r->reply, "\"next\":%" PRIu64 ",", res->next);
-	query_keys(r, r->account, KEYS_Q_BUNDLES, SUITES, on_bundles_loaded);
-}
-
-static void on_lists_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res))
-		query_keys(r, r->account, KEYS_Q_LISTS, (uint32_t)r->from, on_lists_loaded);
+		json_put_u64(&r->json, "next", res->next);
+	query_keys(r, HTTP_STATE(r, key_fetch)->account, KEYS_Q_BUNDLES, SUITES, on_bundles_loaded);
 }
 
 static void get_keys(struct http_req *r)
 {
+	struct key_fetch *fetch = HTTP_STATE(r, key_fetch);
+	uint64_t from = 0;
 	bool invalid = false;
 
-	http_query_u64(r, "from", UINT32_MAX, &r->from, &invalid);
-	if (!rest_parse_id(r->param, &r->account))
-		rest_bad_request(r, "the account ID must be 16 hex digits and nonzero");
-	else if (invalid)
+	http_query_u64(r, "from", UINT32_MAX, &from, &invalid);
+	if (invalid)
 		rest_bad_request(r, "from must be a device list epoch");
-	else
-		rest_check_device(r, on_lists_authorized);
+	else if (rest_parse_account(r, &fetch->account))
+		query_keys(r, fetch->account, KEYS_Q_LISTS, (uint32_t)from, on_lists_loaded);
 }
 
 static void count_claimed(const struct result *res)
@@ -399,16 +360,8 @@ static void on_claimed(struct router_call *c, int err, const struct result *res)
 	if (!rest_call_succeeded(r, err, res))
 		return;
 	count_claimed(res);
-	buf_u8(&r->reply, '{');
+	http_begin_json(r);
 	reply_with_bundles(r, res);
-}
-
-static void on_claim_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res))
-		rest_propose(r, CMD_KEYS, r->account, r->claims.device, &r->saved, on_claimed);
 }
 
 /* Parses {"devices": [1, 3], "suites": [2]}, where a missing field means all. Returns NULL, or
@@ -468,13 +421,11 @@ static void post_claim(struct http_req *r)
 		.total = { (uint32_t)conf->prekeys.total_burst,
 			   (uint32_t)conf->prekeys.total_refill_ms },
 	};
+	struct buf *cmd = http_buffer(r);
+	uint64_t account;
 	json_t *o;
 
-	if (!rest_parse_id(r->param, &r->account)) {
-		rest_bad_request(r, "the account ID must be 16 hex digits and nonzero");
-		return;
-	}
-	if (!rest_idempotency_key(r, &key))
+	if (!rest_parse_account(r, &account) || !rest_idempotency_key(r, &key))
 		return;
 	o = rest_parse_body(r);
 	if (!o)
@@ -486,17 +437,17 @@ static void post_claim(struct http_req *r)
 		return;
 	}
 	set_claim_token(r, &claim, key);
-	keys_claim_put(&r->saved, &claim);
-	rest_check_device(r, on_claim_authorized);
+	keys_claim_put(cmd, &claim);
+	rest_propose(r, CMD_KEYS, account, r->claims.device, cmd, on_claimed);
 }
 
 static const struct http_route routes[] = {
-	{ "PUT", "/v1/keys", put_keys, true, HTTP_BODY_KEYS },
-	{ "GET", "/v1/keys/count", get_count, true, false },
-	{ "POST", "/v1/keys/check", post_check, true, HTTP_BODY_KEYS },
-	{ "GET", "/v1/keys/{}", get_keys, true, false },
-	{ "POST", "/v1/keys/{}/take", post_claim, true, true },
-	{ NULL, NULL, NULL, false, false },
+	{ "PUT", "/v1/keys", put_keys, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
+	{ "GET", "/v1/keys/count", get_count, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "POST", "/v1/keys/check", post_check, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
+	{ "GET", "/v1/keys/{}", get_keys, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "POST", "/v1/keys/{}/take", post_claim, HTTP_AUTH_DEVICE, HTTP_BODY_SMALL },
+	{ 0 },
 };
 
 void rest_add_keys(struct http *h)

@@ -13,7 +13,6 @@
  *
  * A PUT without `sealed` only allocates the device ID, so that a second PUT can include the ID
  * in the encrypted data. */
-#include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/bytes.h"
 #include "base/crypto/sign.h"
@@ -21,8 +20,6 @@
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 
-#include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #define XWING_LEN 1216 /* bytes of an X-Wing public key */
@@ -42,13 +39,6 @@ enum {
 	REQ_LEN = REQ_REFRESH + 32
 };
 _Static_assert(REQ_LEN <= AUTH_LINK_REQUEST_MAX, "the shard must be able to store a link request");
-
-static void put_bytes_field(struct buf *out, const char *name, const uint8_t *p, size_t n)
-{
-	buf_printf(out, "\"%s\":\"", name);
-	base64url_put(out, p, n);
-	buf_u8(out, '"');
-}
 
 static void propose_auth(struct http_req *r, uint64_t account, const struct auth_cmd *a,
 			 router_cb *cb)
@@ -75,20 +65,20 @@ static bool parse_link_id(struct http_req *r, uint8_t id[16])
 
 /* ---- the new device --------------------------------------------------------- */
 
+struct new_link {
+	uint8_t id[16];
+};
+
 static void on_request_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_end_call(r, err))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->status) {
-		http_problem_status(r, res->status);
-		return;
-	}
-	buf_u8(&r->reply, '{');
-	put_bytes_field(&r->reply, "id", r->saved.data, 16);
-	buf_printf(&r->reply, ",\"expires_in\":%u}", AUTH_LINK_MS / 1000);
-	http_reply(r, 201, "application/json");
+	http_begin_json(r);
+	json_put_base64url(&r->json, "id", HTTP_STATE(r, new_link)->id, 16);
+	json_put_u64(&r->json, "expires_in", AUTH_LINK_MS / 1000);
+	http_reply_json(r, 201);
 }
 
 static void post_link(struct http_req *r)
@@ -107,7 +97,7 @@ static void post_link(struct http_req *r)
 		if (sign_public_key_valid(keys + REQ_IDENTITY) &&
 		    sign_public_key_valid(keys + REQ_AUTH)) {
 			rand_fill(r->env->io->rand, a.id, 16);
-			buf_put(&r->saved, a.id, 16);
+			memcpy(HTTP_STATE(r, new_link)->id, a.id, 16);
 			a.bytes = keys;
 			propose_auth(r, auth_link_shard_key(a.id), &a, on_request_stored);
 		} else {
@@ -117,6 +107,10 @@ static void post_link(struct http_req *r)
 	}
 	json_decref(in);
 }
+
+struct link_poll {
+	uint64_t deadline_ms;
+};
 
 static void poll_request(struct http_req *r);
 
@@ -137,26 +131,22 @@ static void on_request_loaded(struct router_call *c, int err, const struct resul
 	header = res->records;
 	keys = header + AUTH_LINK_HEADER_SIZE;
 	sealed_len = res->records_len - AUTH_LINK_HEADER_SIZE - REQ_LEN;
-	if (!sealed_len && http_now_ms(r) < r->poll_deadline_ms && !r->env->io->draining &&
+	if (!sealed_len && http_may_wait(r, HTTP_STATE(r, link_poll)->deadline_ms) &&
 	    !http_client_disconnected(r)) {
 		http_set_timer(r, POLL_INTERVAL_MS, poll_request);
 		return;
 	}
-	buf_u8(&r->reply, '{');
-	put_bytes_field(&r->reply, "xwing", keys + REQ_XWING, XWING_LEN);
-	buf_u8(&r->reply, ',');
-	put_bytes_field(&r->reply, "identity", keys + REQ_IDENTITY, 32);
-	buf_u8(&r->reply, ',');
-	put_bytes_field(&r->reply, "auth_key", keys + REQ_AUTH, 32);
-	buf_printf(&r->reply, ",\"expires_in\":%" PRIu64,
-		   (get_u64(header + AL_EXPIRES) - wall_ms) / 1000);
+	http_begin_json(r);
+	json_put_base64url(&r->json, "xwing", keys + REQ_XWING, XWING_LEN);
+	json_put_base64url(&r->json, "identity", keys + REQ_IDENTITY, 32);
+	json_put_base64url(&r->json, "auth_key", keys + REQ_AUTH, 32);
+	json_put_u64(&r->json, "expires_in", (get_u64(header + AL_EXPIRES) - wall_ms) / 1000);
 	if (sealed_len) {
-		buf_printf(&r->reply, ",\"account\":\"%016" PRIx64 "\",\"device\":%u,",
-			   get_u64(header + AL_ACCOUNT), get_u32(header + AL_DEVICE));
-		put_bytes_field(&r->reply, "sealed", keys + REQ_LEN, sealed_len);
+		json_put_id(&r->json, "account", get_u64(header + AL_ACCOUNT));
+		json_put_u64(&r->json, "device", get_u32(header + AL_DEVICE));
+		json_put_base64url(&r->json, "sealed", keys + REQ_LEN, sealed_len);
 	}
-	buf_u8(&r->reply, '}');
-	http_reply(r, 200, "application/json");
+	http_reply_json(r, 200);
 }
 
 static void poll_request(struct http_req *r)
@@ -180,7 +170,7 @@ static void get_link(struct http_req *r)
 		rest_bad_request(r, "wait must be 0 to 25 seconds");
 		return;
 	}
-	r->poll_deadline_ms = http_now_ms(r) + wait_s * 1000;
+	HTTP_STATE(r, link_poll)->deadline_ms = http_now_ms(r) + wait_s * 1000;
 	poll_request(r);
 }
 
@@ -189,56 +179,40 @@ static void get_link(struct http_req *r)
 struct approval {
 	uint8_t id[16];	 /* of the link request */
 	uint32_t device; /* the new device */
-	struct buf sealed;
+	struct buf *sealed;
 };
-
-static void free_approval(struct http_req *r)
-{
-	struct approval *approval = r->data;
-
-	buf_release(&approval->sealed);
-	free(approval);
-}
 
 static void on_approval_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct approval *approval = r->data;
+	const struct approval *approval = HTTP_STATE(r, approval);
 
-	if (!rest_end_call(r, err))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->status) {
-		http_problem_status(r, res->status);
-		return;
-	}
-	buf_printf(&r->reply, "{\"device\":%u}", approval->device);
-	http_reply(r, 200, "application/json");
+	json_put_u64(http_begin_json(r), "device", approval->device);
+	http_reply_json(r, 200);
 }
 
 static void on_device_added(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct approval *approval = r->data;
+	struct approval *approval = HTTP_STATE(r, approval);
 	struct auth_cmd a = { .op = AUTH_LINK_RESPOND, .n = r->claims.account };
 
-	if (!rest_end_call(r, err))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->status) {
-		http_problem_status(r, res->status);
-		return;
-	}
 	approval->device = res->device;
 	memcpy(a.id, approval->id, 16);
 	a.m = approval->device;
-	a.bytes = approval->sealed.data;
-	a.bytes_len = (uint32_t)approval->sealed.len;
+	a.bytes = approval->sealed->data;
+	a.bytes_len = (uint32_t)approval->sealed->len;
 	propose_auth(r, auth_link_shard_key(approval->id), &a, on_approval_stored);
 }
 
 static void on_request_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct approval *approval = r->data;
+	const struct approval *approval = HTTP_STATE(r, approval);
 	struct auth_cmd a = { .op = AUTH_LINK, .n = r->claims.epoch };
 
 	if (!rest_end_call(r, err))
@@ -256,18 +230,16 @@ static void on_request_claimed(struct router_call *c, int err, const struct resu
 static void put_link(struct http_req *r)
 {
 	struct auth_cmd a = { .op = AUTH_LINK_CLAIM, .n = r->claims.account };
-	struct approval *approval = xcalloc(1, sizeof *approval);
+	struct approval *approval = HTTP_STATE(r, approval);
 	const char *text;
 	json_t *o;
 
-	r->data = approval;
-	r->cleanup = free_approval;
-	if (!parse_link_id(r, approval->id) ||
-	    !rest_limit(r, &approval_limit, &r->claims.account, 8))
+	approval->sealed = http_buffer(r);
+	if (!parse_link_id(r, approval->id) || !rest_limit_account(r, &approval_limit))
 		return;
 	o = rest_parse_body(r);
 	text = o ? rest_get_string(r, o, "sealed", AUTH_LINK_RESPONSE_MAX / 3 * 4, false) : NULL;
-	if (text && (!*text || !base64url_get(&approval->sealed, text, strlen(text))))
+	if (text && (!*text || !base64url_get(approval->sealed, text, strlen(text))))
 		rest_bad_request(r, "sealed must be a non-empty base64url string");
 	json_decref(o);
 	if (r->status)
@@ -277,10 +249,10 @@ static void put_link(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "POST", "/v1/devices/link", post_link, false, true },
-	{ "GET", "/v1/devices/link/{}", get_link, false, false },
-	{ "PUT", "/v1/devices/link/{}", put_link, HTTP_SIGNED, HTTP_BODY_KEYS },
-	{ NULL, NULL, NULL, false, false },
+	{ "POST", "/v1/devices/link", post_link, HTTP_AUTH_NONE, HTTP_BODY_SMALL },
+	{ "GET", "/v1/devices/link/{}", get_link, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "PUT", "/v1/devices/link/{}", put_link, HTTP_AUTH_SIGNED, HTTP_BODY_KEYS },
+	{ 0 },
 };
 
 void rest_add_link(struct http *h)

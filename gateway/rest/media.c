@@ -58,7 +58,7 @@ struct tus_request {
 
 static struct tus_request *tus_of(struct http_req *r)
 {
-	return r->data;
+	return HTTP_STATE(r, tus_request);
 }
 
 static void begin_step(struct http_req *r, enum tus_step step)
@@ -77,7 +77,7 @@ static void end_step(struct tus_request *tus, const char *error)
 		  .error = error);
 }
 
-static void free_tus_request(struct http_req *r)
+static void release_tus_request(struct http_req *r)
 {
 	struct tus_request *tus = tus_of(r);
 
@@ -85,7 +85,6 @@ static void free_tus_request(struct http_req *r)
 	if (tus->file)
 		upload_end(tus->file, false);
 	buf_release(&tus->content);
-	free(tus);
 }
 
 /* ---- responses --------------------------------------------------------------------------- */
@@ -120,7 +119,7 @@ static void reply_success(struct http_req *r, uint64_t offset)
 	struct tus_request *tus = tus_of(r);
 
 	if (tus->content.len) {
-		http_reply(r, tus->success_status, "application/json");
+		http_reply_json(r, tus->success_status);
 		return;
 	}
 	set_offset_headers(r, offset);
@@ -199,7 +198,7 @@ static void unlock_upload(struct http_req *r)
 /* Counts bytes that were written, even if a wrong checksum discards them later. */
 static void charge_upload(struct http_req *r, uint64_t n)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 
 	metric_add(M_MEDIA_IN, n);
 	usage_rate_charge(&api->uploads, r->claims.account, (uint32_t)n, http_now_ms(r));
@@ -219,10 +218,10 @@ static size_t on_body_data(struct http_req *r, const void *p, size_t n)
 	return n;
 }
 
-static void receive_direct(struct http_req *r)
+static void receive_direct(struct http_req *r, uint64_t remaining)
 {
 	begin_step(r, RECEIVING);
-	upload_pull(tus_of(r)->file, http_socket(r), r->remaining);
+	upload_pull(tus_of(r)->file, http_socket(r), remaining);
 }
 
 static void on_received(struct http_req *r)
@@ -342,7 +341,7 @@ static void on_writable(void *arg)
 
 static void open_file(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	struct tus_request *tus = tus_of(r);
 	const struct upload_callbacks callbacks = { .done = on_step_done,
 						    .writable = on_writable,
@@ -358,11 +357,11 @@ static void open_file(struct http_req *r)
 
 /* ---- request headers --------------------------------------------------------------------- */
 
-/* Checks that media is enabled and that the tus version matches, and allocates the request's
- * state. Returns false after responding with an error. */
+/* Checks that media is enabled and that the tus version matches. Returns false after responding
+ * with an error. */
 static bool begin_tus_request(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	const char *v = http_header(r, "Tus-Resumable");
 
 	if (!api->service) {
@@ -371,8 +370,7 @@ static bool begin_tus_request(struct http_req *r)
 		http_set_header(r, "Tus-Version", TUS_VERSION);
 		reject_upload(r, 412, "tus-version", "Tus-Resumable: " TUS_VERSION " is required");
 	} else {
-		r->data = xcalloc(1, sizeof(struct tus_request));
-		r->cleanup = free_tus_request;
+		http_add_cleanup(r, release_tus_request);
 	}
 	return !r->status;
 }
@@ -381,7 +379,7 @@ static bool begin_tus_request(struct http_req *r)
  * false after responding with an error. */
 static bool check_body_headers(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	const char *type = http_header(r, "Content-Type"), *sum = http_header(r, "Upload-Checksum");
 	uint64_t wait_ms = usage_rate_wait_ms(&api->uploads, r->claims.account, http_now_ms(r));
 	struct tus_request *tus = tus_of(r);
@@ -491,13 +489,11 @@ static void create_upload(struct http_req *r)
 
 void rest_store_object(struct http_req *r, const uint8_t id[MEDIA_ID], const void *p, size_t n)
 {
-	struct tus_request *tus = xcalloc(1, sizeof *tus);
+	struct tus_request *tus = tus_of(r);
 
 	AN(n);
 	buf_put(&tus->content, p, n);
-	r->cleanup(r);
-	r->data = tus;
-	r->cleanup = free_tus_request;
+	http_add_cleanup(r, release_tus_request);
 	memcpy(tus->id, id, MEDIA_ID);
 	tus->size = n;
 	tus->success_status = 201;
@@ -507,7 +503,7 @@ void rest_store_object(struct http_req *r, const uint8_t id[MEDIA_ID], const voi
 
 static void post_media(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	const char *length = http_header(r, "Upload-Length"),
 		   *metadata = http_header(r, "Upload-Metadata");
 	struct tus_request *tus;
@@ -532,7 +528,7 @@ static void post_media(struct http_req *r)
 	else if (!media_service_has_space(api->service))
 		http_problem_status(r, ST_DISK_FULL);
 	if (r->status || (r->length && !check_body_headers(r)) ||
-	    !rest_limit(r, &create_limit, &r->claims.account, 8))
+	    !rest_limit_account(r, &create_limit))
 		return;
 	if (key)
 		media_id_derive(tus->id, r->claims.account, key, tus->digest);
@@ -604,11 +600,8 @@ static void patch_media(struct http_req *r)
 {
 	const char *offset = http_header(r, "Upload-Offset");
 
-	if (!authenticate_uploader(r)) {
-		r->close = r->length > 0;
-		return;
-	}
-	if (!begin_tus_request(r) || !parse_upload_id(r) || !check_body_headers(r))
+	if (!authenticate_uploader(r) || !begin_tus_request(r) || !parse_upload_id(r) ||
+	    !check_body_headers(r))
 		return;
 	tus_of(r)->success_status = 204;
 	if (offset && tus_parse_number(offset, UINT64_MAX, &tus_of(r)->offset))
@@ -633,7 +626,7 @@ static void head_media(struct http_req *r)
 static void on_deleted(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 
 	if (!rest_call_succeeded(r, err, res))
 		return;
@@ -644,7 +637,7 @@ static void on_deleted(struct router_call *c, int err, const struct result *res)
 
 static void delete_media(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 	uint8_t id[MEDIA_ID];
 
 	if (!api->service)
@@ -661,7 +654,7 @@ static void delete_media(struct http_req *r)
 
 static void options_media(struct http_req *r)
 {
-	struct media_api *api = r->state;
+	struct media_api *api = r->context;
 
 	if (!api->service) {
 		rest_media_disabled(r);
@@ -676,14 +669,14 @@ static void options_media(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "OPTIONS", "/v1/media", options_media, false, false },
-	{ "POST", "/v1/media", post_media, true, HTTP_STREAM },
-	{ "PATCH", "/v1/media/{}", patch_media, false, HTTP_STREAM },
-	{ "HEAD", "/v1/media/{}", head_media, false, false },
-	{ "DELETE", "/v1/media/{}", delete_media, true, false },
-	{ "GET", "/v1/media/{}", rest_get_object, false, false },
-	{ "POST", "/v1/media/{}/url", rest_post_object_url, true, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "OPTIONS", "/v1/media", options_media, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "POST", "/v1/media", post_media, HTTP_AUTH_TOKEN, HTTP_BODY_STREAM },
+	{ "PATCH", "/v1/media/{}", patch_media, HTTP_AUTH_NONE, HTTP_BODY_STREAM },
+	{ "HEAD", "/v1/media/{}", head_media, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "DELETE", "/v1/media/{}", delete_media, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "GET", "/v1/media/{}", rest_get_object, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "POST", "/v1/media/{}/url", rest_post_object_url, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 static void free_api(void *state)

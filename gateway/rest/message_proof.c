@@ -15,16 +15,21 @@
 #define CHECKPOINT_WAIT_MS 3000
 #define CHECKPOINT_POLL_MS 250
 
-/* r->index is the shard and r->from the offset. r->saved holds the entry, which has r->limit bytes,
- * and then the checkpoint. */
+struct proof_request {
+	uint32_t shard;
+	uint64_t offset;
+	struct buf *entry, *checkpoint;
+	uint64_t deadline_ms; /* of the wait for a checkpoint */
+};
 
 static void on_hashes_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
+	struct proof_request *p = HTTP_STATE(r, proof_request);
 	struct msglog_proof proof = {
-		.entry = cursor_of(r->saved.data, r->limit),
-		.index = r->from,
-		.checkpoint = cursor_of(r->saved.data + r->limit, r->saved.len - r->limit),
+		.entry = cursor_of(p->entry->data, p->entry->len),
+		.index = p->offset,
+		.checkpoint = cursor_of(p->checkpoint->data, p->checkpoint->len),
 	};
 
 	if (!rest_call_succeeded(r, err, res))
@@ -44,6 +49,7 @@ static void on_hashes_loaded(struct router_call *c, int err, const struct result
  * trust file requires witnesses, only a witnessed checkpoint is of use to the sender. */
 static uint64_t save_checkpoint(struct http_req *r, const struct result *res)
 {
+	struct proof_request *p = HTTP_STATE(r, proof_request);
 	struct audit_head head;
 	struct cursor text;
 	struct note note;
@@ -51,9 +57,10 @@ static uint64_t save_checkpoint(struct http_req *r, const struct result *res)
 	if (res->status || audit_head_get(&head, res->records, res->records_len, NULL))
 		return 0;
 	text = r->env->conf->witness.quorum ? head.witnessed : head.checkpoint;
-	if (note_parse(&note, text.p, cursor_left(&text), NULL) || note.size <= r->from)
+	if (note_parse(&note, text.p, cursor_left(&text), NULL) || note.size <= p->offset)
 		return 0;
-	buf_put(&r->saved, text.p, cursor_left(&text));
+	p->checkpoint = http_buffer(r);
+	buf_put(p->checkpoint, text.p, cursor_left(&text));
 	return note.size;
 }
 
@@ -62,14 +69,15 @@ static void load_head(struct http_req *r);
 static void on_head_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct audit_request request = { .op = AUDIT_Q_INCLUSION, .from = r->from };
+	struct proof_request *p = HTTP_STATE(r, proof_request);
+	struct audit_request request = { .op = AUDIT_Q_INCLUSION, .from = p->offset };
 
 	if (!rest_end_call(r, err))
 		return;
 	request.size = save_checkpoint(r, res);
 	if (request.size) {
-		rest_audit_query(r, r->index, &request, on_hashes_loaded);
-	} else if (http_now_ms(r) < r->poll_deadline_ms && !r->env->io->draining) {
+		rest_audit_query(r, p->shard, &request, on_hashes_loaded);
+	} else if (http_may_wait(r, p->deadline_ms)) {
 		http_set_timer(r, CHECKPOINT_POLL_MS, load_head);
 	} else {
 		const struct conf *conf = r->env->conf;
@@ -87,8 +95,8 @@ static void on_head_loaded(struct router_call *c, int err, const struct result *
 
 static void load_head(struct http_req *r)
 {
-	rest_audit_query(r, r->index, &(struct audit_request){ .op = AUDIT_Q_HEAD },
-			 on_head_loaded);
+	rest_audit_query(r, HTTP_STATE(r, proof_request)->shard,
+			 &(struct audit_request){ .op = AUDIT_Q_HEAD }, on_head_loaded);
 }
 
 /* The copies of a message also name its sender, but they describe other accounts' inboxes. */
@@ -101,6 +109,7 @@ static bool is_sent_by(const struct record *record, uint64_t account)
 static void on_record_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
+	struct proof_request *p = HTTP_STATE(r, proof_request);
 	struct audit_page page;
 	struct record record;
 
@@ -114,43 +123,37 @@ static void on_record_loaded(struct router_call *c, int err, const struct result
 		http_problem(r, 404, "not-found", "Not found",
 			     "this account has sent no message with that shard and offset");
 	} else {
-		record_put_entry(&r->saved, &record);
-		r->limit = (uint32_t)r->saved.len;
-		r->poll_deadline_ms = http_now_ms(r) + CHECKPOINT_WAIT_MS;
+		p->entry = http_buffer(r);
+		record_put_entry(p->entry, &record);
+		p->deadline_ms = http_now_ms(r) + CHECKPOINT_WAIT_MS;
 		load_head(r);
 	}
-}
-
-static void on_device_checked(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-	const struct audit_request request = { .op = AUDIT_Q_RECORDS, .from = r->from, .count = 1 };
-
-	if (rest_device_is_active(r, err, res))
-		rest_audit_query(r, r->index, &request, on_record_loaded);
 }
 
 static void get_proof(struct http_req *r)
 {
 	static const struct rate_limit limit = { "message-proofs", 100, 200 };
-	const uint64_t device[] = { r->claims.account, r->claims.device };
+	struct proof_request *p = HTTP_STATE(r, proof_request);
 	uint64_t shard, last_shard = shard_client_shard_count(r->env->router->shards) - 1;
 	bool invalid = false;
 
 	if (!http_query_u64(r, "shard", last_shard, &shard, &invalid) ||
-	    !http_query_u64(r, "offset", OFFSET_MAX, &r->from, &invalid)) {
+	    !http_query_u64(r, "offset", OFFSET_MAX, &p->offset, &invalid)) {
 		rest_bad_request(r,
 				 "shard and offset must be those of a message's acknowledgement");
 		return;
 	}
-	r->index = (uint32_t)shard;
-	if (rest_limit(r, &limit, device, sizeof device))
-		rest_check_device(r, on_device_checked);
+	p->shard = (uint32_t)shard;
+	if (rest_limit_device(r, &limit))
+		rest_audit_query(r, p->shard,
+				 &(struct audit_request){
+					 .op = AUDIT_Q_RECORDS, .from = p->offset, .count = 1 },
+				 on_record_loaded);
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/v1/messages/proof", get_proof, true, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/v1/messages/proof", get_proof, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_message_proof(struct http *h)

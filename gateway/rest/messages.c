@@ -18,34 +18,30 @@
 #include "services/account/quota.h"
 #include "services/chat/group.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #define SYNC_WAIT_MAX_S 25
 #define SYNC_POLL_MS 250 /* interval between the queries of a long poll */
 #define SYNC_LIMIT 100	 /* default number of records per page */
-#define PRIV_GAPS 0	 /* index in router_call.priv of the number of ST_GAP results so far */
 
 /* ---- helpers ----------------------------------------------------------------------------- */
 
-static bool check_device_active(struct http_req *r, const struct result *res)
+/* Begins a frame with the fields that the path implies, and leaves its object open. */
+static void put_implied_fields(struct buf *out, unsigned type, uint64_t to)
 {
-	if (!res->status && res->epoch == r->claims.epoch)
-		return true;
-	http_problem_status(r, ST_DEVICE_REMOVED);
-	return false;
+	struct json_writer w = json_writer_open(out);
+
+	json_put_u64(&w, "t", type);
+	if (type == WIRE_SEND) {
+		json_put_u64(&w, "id", 0);
+		json_put_id(&w, "to", to);
+	}
 }
 
-static void release_call(struct http_req *r)
-{
-	router_free(r->env->router, r->call);
-	r->call = NULL;
-}
-
-/* Decodes the body as a frame. `prefix` supplies the fields that the path implies, so a body
- * that repeats one of them is rejected for its duplicate key. */
-static bool decode_body(struct http_req *r, const char *prefix, struct wire *w, struct buf *scratch)
+/* Decodes the body as a frame. `to` is the recipient of a WIRE_SEND. A body that repeats an implied
+ * field is rejected for its duplicate key. */
+static bool decode_body(struct http_req *r, unsigned type, uint64_t to, struct wire *w,
+			struct buf *scratch)
 {
 	const char *p = (const char *)r->body.data;
 	size_t n = r->body.len, i = 0;
@@ -57,7 +53,7 @@ static bool decode_body(struct http_req *r, const char *prefix, struct wire *w, 
 		i++;
 	if (i < n && p[i] == '{') {
 		i++;
-		buf_puts(&text, prefix);
+		put_implied_fields(&text, type, to);
 		while (i < n && strchr(" \t\r\n", p[i]) && p[i])
 			i++;
 		if (i < n && p[i] != '}')
@@ -69,54 +65,51 @@ static bool decode_body(struct http_req *r, const char *prefix, struct wire *w, 
 	}
 	buf_release(&text);
 	if (rv)
-		http_problem(r, 400, "bad-request", "Malformed request", e.msg);
+		rest_bad_request(r, e.msg);
 	return !rv;
 }
 
 /* ---- send ------------------------------------------------------------------- */
 
-/* Runs twice, before and after the query for the sender's account, so that no decoded copy of
- * the body is held during that query. */
-static bool decode_send(struct http_req *r, struct wire *w, struct buf *scratch)
-{
-	char prefix[64];
-
-	snprintf(prefix, sizeof prefix, "{\"t\":%d,\"id\":0,\"to\":\"%016" PRIx64 "\"", WIRE_SEND,
-		 r->account);
-	return decode_body(r, prefix, w, scratch);
-}
+struct send_request {
+	uint64_t to;
+	bool has_other_devices;	       /* of the sender */
+	unsigned gaps;		       /* ST_GAP results so far */
+	struct send_position position; /* of the recipient's record, once it exists */
+};
 
 static void on_send_applied(struct router_call *c, int err, const struct result *res);
 
+/* Decodes the body again, so that no decoded copy is held during the query for the sender. */
 static void propose_send(struct http_req *r)
 {
-	struct auto_accept *auto_accept = r->state;
+	struct send_request *send = HTTP_STATE(r, send_request);
+	struct auto_accept *auto_accept = r->context;
 	struct buf scratch = BUF_INIT;
 	struct router_call *c;
 	struct wire w;
 	bool accepts;
 	int rv;
 
-	if (!decode_send(r, &w, &scratch))
+	if (!decode_body(r, WIRE_SEND, send->to, &w, &scratch))
 		goto out;
-	c = rest_begin_call(r, r->account, on_send_applied);
+	c = rest_begin_call(r, send->to, on_send_applied);
 	if (!c)
 		goto out;
 	rv = send_build_command(c, &w, r->claims.account, r->claims.device);
 	if (rv == ERR_TOO_LARGE) {
-		release_call(r);
+		rest_end_call(r, 0);
 		http_problem(r, 413, "too-large", "Too large",
 			     "the per-device keys exceed the size limit");
 	} else if (rv) {
-		release_call(r);
+		rest_end_call(r, 0);
 		r->retry_s = 1;
 		http_problem(r, 503, "busy", "The server is busy", NULL);
 	} else {
 		accepts = send_accepts_recipient(&c->cmd.send);
-		c->priv[PRIV_GAPS] = 0;
 		if (rest_submit(r) && accepts)
 			auto_accept_recipient(auto_accept, r->env->router, r->claims.account,
-					      r->claims.device, r->claims.epoch, r->account);
+					      r->claims.device, r->claims.epoch, send->to);
 	}
 out:
 	buf_release(&scratch);
@@ -124,7 +117,7 @@ out:
 
 static void reply_with_ack(struct http_req *r, uint64_t seq, uint64_t own_n)
 {
-	const struct send_position position = send_position_of(&r->ack);
+	const struct send_position position = HTTP_STATE(r, send_request)->position;
 	struct wire w;
 
 	metric_add(M_ACKS, 1);
@@ -139,8 +132,9 @@ static void on_send_applied(struct router_call *c, int err, const struct result 
 {
 	struct http_req *r = c->arg;
 	const struct cmd_send *s = &c->cmd.send;
+	struct send_request *send = HTTP_STATE(r, send_request);
 
-	if (!err && res->status == ST_GAP && c->priv[PRIV_GAPS]++ < SEND_GAP_RETRIES &&
+	if (!err && res->status == ST_GAP && send->gaps++ < SEND_GAP_RETRIES &&
 	    router_retry(r->env->router, c))
 		return;
 	if (err) {
@@ -154,47 +148,30 @@ static void on_send_applied(struct router_call *c, int err, const struct result 
 	} else if (s->part) {
 		reply_with_ack(r, s->seq, res->n);
 	} else {
-		const struct send_position position = send_position_of(res);
-
-		r->ack = *res;
-		if (r->n_devices > 1 && send_needs_own_copy(s)) {
-			send_build_own_copy(c, &position);
+		send->position = send_position_of(res);
+		if (send->has_other_devices && send_needs_own_copy(s)) {
+			send_build_own_copy(c, &send->position);
 			AZ(router_propose(r->env->router, c));
 			return;
 		}
 		reply_with_ack(r, s->seq, s->to == s->from ? res->n : 0);
 	}
-	release_call(r);
+	rest_end_call(r, 0);
 }
 
 static void on_sender_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	release_call(r);
-	if (err) {
-		http_problem_call(r, err);
-	} else if (check_device_active(r, res)) {
-		r->n_devices = res->n_devices;
+	if (rest_device_is_active(r, err, res)) {
+		HTTP_STATE(r, send_request)->has_other_devices = res->n_devices > 1;
 		propose_send(r);
 	}
 }
 
-static void load_sender(struct http_req *r)
-{
-	struct router_call *c = rest_begin_call(r, r->claims.account, on_sender_loaded);
-
-	if (!c)
-		return;
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_ACCOUNT;
-	c->query.account = r->claims.account;
-	c->query.device = r->claims.device;
-	router_query(r->env->router, c);
-}
-
 static void handle_send(struct http_req *r, bool to_group)
 {
+	struct send_request *send = HTTP_STATE(r, send_request);
 	struct buf scratch = BUF_INIT;
 	const char *error;
 	struct wire w;
@@ -203,18 +180,17 @@ static void handle_send(struct http_req *r, bool to_group)
 	if (r->env->io->draining) {
 		r->retry_s = 1;
 		http_problem(r, 503, "draining", "The server is shutting down", NULL);
-	} else if (!rest_parse_id(r->param, &r->account)) {
-		http_problem(r, 400, "bad-request", "Malformed request",
-			     "the account ID must be 16 hex digits and nonzero");
-	} else if (chat_is_group(r->account) != to_group) {
+	} else if (!rest_parse_id(r->param, &send->to)) {
+		rest_bad_request(r, "the account ID must be 16 hex digits and nonzero");
+	} else if (chat_is_group(send->to) != to_group) {
 		rest_bad_request(r, to_group ? "the path must name a group, not an account" :
 					       "the path must name an account, not a group");
-	} else if (decode_send(r, &w, &scratch)) {
+	} else if (decode_body(r, WIRE_SEND, send->to, &w, &scratch)) {
 		error = send_validate(&w, r->claims.account);
 		if (error)
-			http_problem(r, 400, "bad-request", "Malformed request", error);
+			rest_bad_request(r, error);
 		else
-			load_sender(r);
+			rest_check_device(r, on_sender_loaded);
 	}
 	buf_release(&scratch);
 }
@@ -231,6 +207,11 @@ static void put_group_message(struct http_req *r)
 
 /* ---- sync ------------------------------------------------------------------- */
 
+struct sync_request {
+	struct query query; /* a long poll repeats it */
+	uint64_t deadline_ms;
+};
+
 static void load_page(struct http_req *r);
 
 static void reply_with_page(struct http_req *r, const struct result *res)
@@ -241,7 +222,7 @@ static void reply_with_page(struct http_req *r, const struct result *res)
 	struct buf items = BUF_INIT;
 	struct wire w;
 
-	if (sync_build_page(&w, &items, &r->call->query, res, &o))
+	if (sync_build_page(&w, &items, &HTTP_STATE(r, sync_request)->query, res, &o))
 		http_problem_call(r, ERR_FORMAT);
 	else
 		rest_reply_frame(r, &w);
@@ -251,21 +232,14 @@ static void reply_with_page(struct http_req *r, const struct result *res)
 static void on_page_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	uint64_t now_ms = http_now_ms(r);
 
-	if (!err && !res->status && !res->n_records && now_ms < r->poll_deadline_ms &&
-	    !r->env->io->draining && res->epoch == r->claims.epoch &&
-	    !http_client_disconnected(r)) {
-		release_call(r);
-		http_set_timer(r, SYNC_POLL_MS, load_page);
+	if (!rest_device_is_active(r, err, res))
 		return;
-	}
-	/* Respond before releasing the call, because the response reads its query and result. */
-	if (err)
-		http_problem_call(r, err);
-	else if (check_device_active(r, res))
+	if (!res->n_records && http_may_wait(r, HTTP_STATE(r, sync_request)->deadline_ms) &&
+	    !http_client_disconnected(r))
+		http_set_timer(r, SYNC_POLL_MS, load_page);
+	else
 		reply_with_page(r, res);
-	release_call(r);
 }
 
 static void load_page(struct http_req *r)
@@ -274,7 +248,7 @@ static void load_page(struct http_req *r)
 
 	if (!c)
 		return;
-	memcpy(&c->query, r->saved.data, sizeof c->query);
+	c->query = HTTP_STATE(r, sync_request)->query;
 	router_query(r->env->router, c);
 }
 
@@ -284,7 +258,7 @@ static void get_sync(struct http_req *r)
 	uint64_t value, wait_s = 0;
 	const char *error;
 	bool invalid = false;
-	struct query q;
+	struct sync_request *sync = HTTP_STATE(r, sync_request);
 	struct wire w;
 	unsigned i;
 
@@ -297,13 +271,12 @@ static void get_sync(struct http_req *r)
 			wire_set(&w, args[i], value);
 	http_query_u64(r, "wait", SYNC_WAIT_MAX_S, &wait_s, &invalid);
 	error = invalid ? "parameters must have 1 to 16 digits, and wait must not exceed 25" :
-			  sync_build_query(&q, &w, r->claims.account, r->claims.device);
+			  sync_build_query(&sync->query, &w, r->claims.account, r->claims.device);
 	if (error) {
 		rest_bad_request(r, error);
 		return;
 	}
-	buf_put(&r->saved, &q, sizeof q); /* a long poll repeats the query */
-	r->poll_deadline_ms = q.back ? 0 : http_now_ms(r) + wait_s * 1000;
+	sync->deadline_ms = sync->query.back ? 0 : http_now_ms(r) + wait_s * 1000;
 	load_page(r);
 }
 
@@ -313,12 +286,7 @@ static void on_cursor_stored(struct router_call *c, int err, const struct result
 {
 	struct http_req *r = c->arg;
 
-	release_call(r);
-	if (err)
-		http_problem_call(r, err);
-	else if (res->status)
-		http_problem_status(r, res->status);
-	else
+	if (rest_call_succeeded(r, err, res))
 		http_reply(r, 204, NULL);
 }
 
@@ -327,10 +295,8 @@ static void post_ack(struct http_req *r)
 	struct buf scratch = BUF_INIT;
 	struct router_call *c;
 	struct wire w;
-	char prefix[16];
 
-	snprintf(prefix, sizeof prefix, "{\"t\":%d", WIRE_RECV);
-	if (decode_body(r, prefix, &w, &scratch)) {
+	if (decode_body(r, WIRE_RECV, 0, &w, &scratch)) {
 		c = rest_begin_call(r, r->claims.account, on_cursor_stored);
 		if (c) {
 			c->cmd.type = CMD_CURSOR;
@@ -345,12 +311,12 @@ static void post_ack(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "PUT", "/v1/messages/{}", put_message, true, HTTP_BODY_MESSAGE },
-	{ "PUT", "/api/messages/{}", put_message, true, HTTP_BODY_MESSAGE },
-	{ "PUT", "/v1/groups/{}/messages", put_group_message, true, HTTP_BODY_MESSAGE },
-	{ "GET", "/v1/sync", get_sync, true, false },
-	{ "POST", "/v1/sync/ack", post_ack, true, true },
-	{ NULL, NULL, NULL, false, false },
+	{ "PUT", "/v1/messages/{}", put_message, HTTP_AUTH_TOKEN, HTTP_BODY_MESSAGE },
+	{ "PUT", "/api/messages/{}", put_message, HTTP_AUTH_TOKEN, HTTP_BODY_MESSAGE },
+	{ "PUT", "/v1/groups/{}/messages", put_group_message, HTTP_AUTH_TOKEN, HTTP_BODY_MESSAGE },
+	{ "GET", "/v1/sync", get_sync, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "POST", "/v1/sync/ack", post_ack, HTTP_AUTH_TOKEN, HTTP_BODY_SMALL },
+	{ 0 },
 };
 
 void rest_add_messages(struct http *h, struct auto_accept *auto_accept)

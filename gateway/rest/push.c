@@ -9,16 +9,13 @@
  * The shard stores the endpoint encrypted (push/provider/address_key.h). It is deleted with the
  * device, or when the provider reports that it has expired. The API never returns a push token. */
 #include "base/assert.h"
-#include "base/codec/base64.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 #include "push/provider/address_key.h"
 #include "push/provider/push.h"
 #include "push/state/command.h"
 
-#include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 static const struct rate_limit endpoint_limit = { "push-places", 60, 60000 };
 
@@ -55,7 +52,7 @@ static void store_endpoint(struct http_req *r, const void *endpoint, size_t len)
 
 static void register_endpoint(struct http_req *r, const struct push_endpoint *p)
 {
-	const struct push_address_keys *keys = push_address_keys(r->state);
+	const struct push_address_keys *keys = push_address_keys(r->context);
 	struct buf b = BUF_INIT;
 
 	if (!keys->n) {
@@ -128,13 +125,13 @@ static bool parse_endpoint(struct http_req *r, json_t *o, struct push_endpoint *
 
 static void put_push(struct http_req *r)
 {
-	struct push *push = r->state;
+	struct push *push = r->context;
 	struct push_endpoint p;
 	struct err e = { 0 };
 	uint8_t keys[81];
 	json_t *o;
 
-	if (!rest_limit(r, &endpoint_limit, &r->claims.account, 8))
+	if (!rest_limit_account(r, &endpoint_limit))
 		return;
 	o = rest_parse_body(r);
 	if (!o)
@@ -153,22 +150,11 @@ static void put_push(struct http_req *r)
 
 static void delete_push(struct http_req *r)
 {
-	if (rest_limit(r, &endpoint_limit, &r->claims.account, 8))
+	if (rest_limit_account(r, &endpoint_limit))
 		store_endpoint(r, NULL, 0);
 }
 
 /* ---- GET --------------------------------------------------------------------------- */
-
-static void put_time_field(struct buf *out, const char *name, uint64_t ms)
-{
-	time_t s = (time_t)(ms / 1000);
-	struct tm tm;
-	char formatted[32];
-
-	gmtime_r(&s, &tm);
-	strftime(formatted, sizeof formatted, "%Y-%m-%dT%H:%M:%SZ", &tm);
-	buf_printf(out, ",\"%s\":\"%s\"", name, formatted);
-}
 
 static void on_endpoint_loaded(struct router_call *c, int err, const struct result *res)
 {
@@ -188,12 +174,11 @@ static void on_endpoint_loaded(struct router_call *c, int err, const struct resu
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
-	buf_printf(&r->reply, "{\"kind\":\"%s\"", push_kind_name(kind));
-	put_time_field(&r->reply, "registered", get_u64(res->records));
+	json_put_string(http_begin_json(r), "kind", push_kind_name(kind));
+	rest_put_time(&r->json, "registered", get_u64(res->records));
 	if (get_u64(res->records + 8))
-		put_time_field(&r->reply, "woken", get_u64(res->records + 8));
-	buf_u8(&r->reply, '}');
-	http_reply(r, 200, "application/json");
+		rest_put_time(&r->json, "woken", get_u64(res->records + 8));
+	http_reply_json(r, 200);
 }
 
 static void get_push(struct http_req *r)
@@ -206,25 +191,23 @@ static void get_push(struct http_req *r)
 
 static void get_key(struct http_req *r)
 {
-	struct push *push = r->state;
+	struct push *push = r->context;
 	struct push_providers providers = push_available_providers(push);
 
 	if (!(providers.kinds >> PUSH_WEB & 1)) {
 		reply_no_provider(r);
 		return;
 	}
-	buf_puts(&r->reply, "{\"key\":");
-	rest_put_bytes(r, providers.web_key, sizeof providers.web_key);
-	buf_u8(&r->reply, '}');
-	http_reply(r, 200, "application/json");
+	json_put_base64url(http_begin_json(r), "key", providers.web_key, sizeof providers.web_key);
+	http_reply_json(r, 200);
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/v1/push/key", get_key, false, false },
-	{ "PUT", "/v1/push", put_push, true, 8192 },
-	{ "GET", "/v1/push", get_push, true, false },
-	{ "DELETE", "/v1/push", delete_push, true, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/v1/push/key", get_key, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "PUT", "/v1/push", put_push, HTTP_AUTH_TOKEN, HTTP_BODY_SMALL },
+	{ "GET", "/v1/push", get_push, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "DELETE", "/v1/push", delete_push, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_push(struct http *h, struct push *push)

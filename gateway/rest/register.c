@@ -9,9 +9,7 @@
  * The ID is a token that contains the encrypted number (gateway/auth/verification_token.h), so
  * nothing is stored until a code is requested. No response reveals whether a number has an
  * account before the number has been verified. */
-#include "base/alloc.h"
 #include "base/assert.h"
-#include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/sign.h"
@@ -50,7 +48,7 @@ static void propose_auth(struct http_req *r, uint64_t account, const struct auth
 
 static bool require_registration(struct http_req *r)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 
 	if (reg->sms)
 		return true;
@@ -61,7 +59,7 @@ static bool require_registration(struct http_req *r)
 
 static bool parse_verification(struct http_req *r, const char *text, struct verification_token *t)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 	uint64_t now_s = http_wall_ms(r) / 1000;
 
 	if (!require_registration(r))
@@ -88,7 +86,7 @@ static bool parse_mobile_number(struct http_req *r, const char *text, struct pho
 
 static void post_verification(struct http_req *r)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 	char id[VERIFICATION_TOKEN_LEN + 1];
 	struct phone_number p;
 	const char *text;
@@ -101,26 +99,24 @@ static void post_verification(struct http_req *r)
 	if (text && parse_mobile_number(r, text, &p)) {
 		verification_token_create(reg->key, p.digits, http_wall_ms(r) / 1000,
 					  r->env->io->rand, id);
-		buf_printf(&r->reply,
-			   "{\"id\":\"%s\",\"country\":\"%s\","
-			   "\"expires_in\":%d}",
-			   id, p.country, VERIFICATION_TTL_S);
-		http_reply(r, 201, "application/json");
+		http_begin_json(r);
+		json_put_string(&r->json, "id", id);
+		json_put_string(&r->json, "country", p.country);
+		json_put_u64(&r->json, "expires_in", VERIFICATION_TTL_S);
+		http_reply_json(r, 201);
 	}
 	json_decref(o);
 }
 
 /* ---- sending and checking codes ---------------------------------------------------------- */
 
-static void free_sms(struct http_req *r)
+static void cancel_sms(struct http_req *r)
 {
-	const struct registration *reg = r->state;
-	struct sms *m = r->data;
+	const struct registration *reg = r->context;
+	struct sms *m = HTTP_STATE(r, sms);
 
 	if (m->request)
 		reg->sms->cancel(reg->sms_state, m);
-	explicit_bzero(m, sizeof *m);
-	free(m);
 }
 
 static void reply_sms_unavailable(struct http_req *r)
@@ -136,37 +132,39 @@ static void relay_challenge(struct http_req *r, const struct buf *response)
 	json_t *o = json_loadb((const char *)response->data, response->len, JSON_REJECT_DUPLICATES,
 			       NULL);
 	const json_t *token = json_object_get(o, "token"), *kinds = json_object_get(o, "kinds");
-	json_t *fields = json_is_string(token) && json_is_array(kinds) ?
-				 json_pack("{s:O,s:O}", "token", token, "kinds", kinds) :
-				 NULL;
-	char *text = json_dumps(fields, JSON_COMPACT);
+	char *text = json_is_array(kinds) ? json_dumps(kinds, JSON_COMPACT) : NULL;
+	const struct wire_problem problem = {
+		.status = 428,
+		.type = "challenge-required",
+		.title = "A challenge must be solved before a code is sent",
+		.detail = json_string_value(json_object_get(o, "detail")),
+	};
 
-	if (text) {
-		http_problem(r, 428, "challenge-required",
-			     "A challenge must be solved before a code is sent",
-			     json_string_value(json_object_get(o, "detail")));
-		r->reply.data[r->reply.len - 1] = ',';
-		buf_puts(&r->reply, text + 1);
+	if (text && json_is_string(token)) {
+		http_begin_json(r);
+		json_put_string(&r->json, "token", json_string_value(token));
+		json_put_encoded(&r->json, "kinds", text, strlen(text));
+		http_reply_problem(r, problem);
 	} else {
 		reply_sms_unavailable(r);
 	}
 	free(text);
-	json_decref(fields);
 	json_decref(o);
 }
 
 static void on_sms_done(struct sms *m, enum sms_outcome outcome)
 {
 	struct http_req *r = m->arg;
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 
 	m->request = NULL;
 	switch (outcome) {
 	case SMS_ACCEPTED:
 		demo_record_code(reg->demo, m);
-		buf_printf(&r->reply, "{\"expires_in\":%u,\"length\":%d}", AUTH_CODE_MS / 1000,
-			   VERIFICATION_CODE_LEN);
-		http_reply(r, 202, "application/json");
+		http_begin_json(r);
+		json_put_u64(&r->json, "expires_in", AUTH_CODE_MS / 1000);
+		json_put_u64(&r->json, "length", VERIFICATION_CODE_LEN);
+		http_reply_json(r, 202);
 		break;
 	case SMS_REJECTED:
 		http_problem(r, 422, "not-reachable", "The phone number cannot receive SMS", NULL);
@@ -196,8 +194,8 @@ static bool country_allowed(struct http_req *r, const char *to)
 static void on_code_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct registration *reg = r->state;
-	struct sms *m = r->data;
+	const struct registration *reg = r->context;
+	struct sms *m = HTTP_STATE(r, sms);
 
 	if (!rest_end_call(r, err))
 		return;
@@ -224,8 +222,7 @@ static void copy_locale(char *out, size_t size, const char *in)
 	out[n] = 0;
 }
 
-/* Copies the optional challenge solution, which must not need JSON escaping. Returns false
- * after responding with 400. */
+/* Copies the optional challenge solution. Returns false after responding with 400. */
 static bool copy_solution(struct http_req *r, json_t *o, char out[SMS_SOLUTION_MAX + 1])
 {
 	const char *s = rest_get_string(r, o, "answer", SMS_SOLUTION_MAX, false), *p;
@@ -242,7 +239,7 @@ static bool copy_solution(struct http_req *r, json_t *o, char out[SMS_SOLUTION_M
 
 static void post_code(struct http_req *r)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 	const struct conf *conf = r->env->conf;
 	struct rate_limit limit = { "codes-address", (uint32_t)conf->registration.address_codes,
 				    conf->registration.address_refill_s * 1000 };
@@ -264,9 +261,8 @@ static void post_code(struct http_req *r)
 		json_decref(o);
 		return;
 	}
-	m = xcalloc(1, sizeof *m);
-	r->data = m;
-	r->cleanup = free_sms;
+	m = HTTP_STATE(r, sms);
+	http_add_cleanup(r, cancel_sms);
 	m->done = on_sms_done;
 	m->arg = r;
 	snprintf(m->to, sizeof m->to, "+%" PRIu64, t.digits);
@@ -293,18 +289,21 @@ static void on_code_checked(struct router_call *c, int err, const struct result 
 	if (!rest_end_call(r, err))
 		return;
 	if (res->status == ST_WRONG_CODE) {
-		http_problem_extended(r, res->status, "\"tries\":%" PRIu64, res->n);
+		json_put_u64(http_begin_json(r), "tries", res->n);
+		http_problem_extended(r, res->status);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
-		buf_printf(&r->reply, "{\"verified\":true,\"expires_in\":%u}", AUTH_CODE_MS / 1000);
-		http_reply(r, 200, "application/json");
+		http_begin_json(r);
+		json_put_bool(&r->json, "verified", true);
+		json_put_u64(&r->json, "expires_in", AUTH_CODE_MS / 1000);
+		http_reply_json(r, 200);
 	}
 }
 
 static void put_code(struct http_req *r)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 	struct auth_cmd a = { .op = AUTH_CHECK };
 	const char *code;
 	struct verification_token t;
@@ -338,12 +337,6 @@ struct signup {
 	bool restarted;
 };
 
-static void free_signup(struct http_req *r)
-{
-	explicit_bzero(r->data, sizeof(struct signup));
-	free(r->data);
-}
-
 static void claim_number(struct http_req *r);
 
 static void on_number_released(struct router_call *c, int err, const struct result *res)
@@ -358,8 +351,7 @@ static void on_number_released(struct router_call *c, int err, const struct resu
 static void on_registered(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct signup *s = r->data;
-	struct buf salt = BUF_INIT;
+	struct signup *s = HTTP_STATE(r, signup);
 
 	if (!rest_end_call(r, err))
 		return;
@@ -372,35 +364,30 @@ static void on_registered(struct router_call *c, int err, const struct result *r
 		return;
 	}
 	if (res->status == ST_LOCKED) {
-		base64url_put(&salt, res->records, res->records_len);
-		http_problem_extended(r, res->status, "\"salt\":\"%.*s\",\"wait\":%" PRIu64,
-				      (int)salt.len, (const char *)salt.data,
-				      (res->n + 999) / 1000);
-		buf_release(&salt);
+		http_begin_json(r);
+		json_put_base64url(&r->json, "salt", res->records, res->records_len);
+		json_put_u64(&r->json, "wait", (res->n + 999) / 1000);
+		http_problem_extended(r, res->status);
 	} else if (res->status == ST_RATE) {
 		http_rate_limited(r, "lock-tries", res->n);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
-		buf_printf(&r->reply, "{\"account\":\"%016" PRIx64 "\",\"device\":%u,", s->account,
-			   res->device);
+		http_begin_json(r);
+		json_put_id(&r->json, "account", s->account);
+		json_put_u64(&r->json, "device", res->device);
 		rest_put_token(r, s->account, res->device, res->epoch);
-		buf_u8(&r->reply, '}');
-		http_reply(r, 201, "application/json");
+		http_reply_json(r, 201);
 	}
 }
 
 static void on_number_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct signup *s = r->data;
+	struct signup *s = HTTP_STATE(r, signup);
 
-	if (!rest_end_call(r, err))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->status) {
-		http_problem_status(r, res->status);
-		return;
-	}
 	s->account = res->n;
 	s->cmd.n = res->stamp; /* the generation of the claim */
 	propose_auth(r, s->account, &s->cmd, on_registered);
@@ -408,7 +395,7 @@ static void on_number_claimed(struct router_call *c, int err, const struct resul
 
 static void claim_number(struct http_req *r)
 {
-	struct signup *s = r->data;
+	struct signup *s = HTTP_STATE(r, signup);
 	struct auth_cmd a = { .op = AUTH_CLAIM };
 
 	memcpy(a.tag, s->token.tag, 16);
@@ -423,13 +410,11 @@ static void claim_number(struct http_req *r)
 
 static void post_account(struct http_req *r)
 {
-	struct signup *s = xcalloc(1, sizeof *s);
+	struct signup *s = HTTP_STATE(r, signup);
 	uint8_t lock[32];
 	const char *text;
 	json_t *o;
 
-	r->data = s;
-	r->cleanup = free_signup;
 	o = require_registration(r) ? rest_parse_body(r) : NULL;
 	text = o ? rest_get_string(r, o, "verification", VERIFICATION_TOKEN_LEN, true) : NULL;
 	if (text && parse_verification(r, text, &s->token) && admit_check(r, &s->token) &&
@@ -451,11 +436,11 @@ static void post_account(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "POST", "/v1/verification", post_verification, false, true },
-	{ "POST", "/v1/verification/{}/code", post_code, false, true },
-	{ "PUT", "/v1/verification/{}/code", put_code, false, true },
-	{ "POST", "/v1/accounts", post_account, false, true },
-	{ NULL, NULL, NULL, false, false },
+	{ "POST", "/v1/verification", post_verification, HTTP_AUTH_NONE, HTTP_BODY_SMALL },
+	{ "POST", "/v1/verification/{}/code", post_code, HTTP_AUTH_NONE, HTTP_BODY_SMALL },
+	{ "PUT", "/v1/verification/{}/code", put_code, HTTP_AUTH_NONE, HTTP_BODY_SMALL },
+	{ "POST", "/v1/accounts", post_account, HTTP_AUTH_NONE, HTTP_BODY_SMALL },
+	{ 0 },
 };
 
 void rest_add_register(struct http *h, struct registration *registration)

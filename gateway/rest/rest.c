@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #define IDEMPOTENCY_KEY_MAX 64
 #define JSON_VALUES_MAX 2048
@@ -80,24 +81,33 @@ bool rest_get_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *ou
 	return valid;
 }
 
-bool rest_get_bytes(struct http_req *r, json_t *o, const char *name)
+const struct buf *rest_parse_bytes(struct http_req *r, const char *name)
 {
-	json_t *v = json_object_get(o, name);
+	json_t *o = rest_parse_body(r), *v = json_object_get(o, name);
+	struct buf *bytes = http_buffer(r);
 	char detail[96];
 
-	if (json_is_string(v) &&
-	    base64url_get(&r->saved, json_string_value(v), json_string_length(v)))
-		return true;
-	snprintf(detail, sizeof detail, "%s must be a base64url string", name);
-	rest_bad_request(r, detail);
-	return false;
+	if (!o)
+		return NULL;
+	if (!json_is_string(v) ||
+	    !base64url_get(bytes, json_string_value(v), json_string_length(v))) {
+		snprintf(detail, sizeof detail, "%s must be a base64url string", name);
+		rest_bad_request(r, detail);
+		bytes = NULL;
+	}
+	json_decref(o);
+	return bytes;
 }
 
-void rest_put_bytes(struct http_req *r, const void *p, size_t n)
+void rest_put_time(struct json_writer *w, const char *name, uint64_t wall_ms)
 {
-	buf_u8(&r->reply, '"');
-	base64url_put(&r->reply, p, n);
-	buf_u8(&r->reply, '"');
+	time_t seconds = (time_t)(wall_ms / 1000);
+	char text[32];
+	struct tm tm;
+
+	gmtime_r(&seconds, &tm);
+	strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &tm);
+	json_put_string(w, name, text);
 }
 
 void rest_reply_frame(struct http_req *r, const struct wire *w)
@@ -117,6 +127,14 @@ bool rest_parse_id(const char *s, uint64_t *id)
 
 	*id = hex_decode(bytes, sizeof bytes, s) ? get_be64(bytes) : 0;
 	return *id != 0;
+}
+
+bool rest_parse_account(struct http_req *r, uint64_t *account)
+{
+	if (rest_parse_id(r->param, account))
+		return true;
+	rest_bad_request(r, "the account ID must be 16 hex digits and nonzero");
+	return false;
 }
 
 bool rest_idempotency_key(struct http_req *r, const char **key)
@@ -276,6 +294,18 @@ bool rest_limit(struct http_req *r, const struct rate_limit *limit, const void *
 	return !ms;
 }
 
+bool rest_limit_account(struct http_req *r, const struct rate_limit *limit)
+{
+	return rest_limit(r, limit, &r->claims.account, sizeof r->claims.account);
+}
+
+bool rest_limit_device(struct http_req *r, const struct rate_limit *limit)
+{
+	const uint64_t device[] = { r->claims.account, r->claims.device };
+
+	return rest_limit(r, limit, device, sizeof device);
+}
+
 bool rest_limit_address(struct http_req *r, const struct rate_limit *limit)
 {
 	uint8_t address[8];
@@ -286,10 +316,11 @@ bool rest_limit_address(struct http_req *r, const struct rate_limit *limit)
 void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint32_t epoch)
 {
 	struct token_claims c = { .account = account, .device = device, .epoch = epoch };
+	struct buf *token = http_buffer(r);
 
 	c.issued_s = http_wall_ms(r) / 1000;
 	c.expires_s = c.issued_s + TOKEN_TTL_S;
-	buf_puts(&r->reply, "\"token\":\"");
-	token_create(r->env->keys, &c, r->env->io->rand, &r->reply);
-	buf_printf(&r->reply, "\",\"expires_in\":%d", TOKEN_TTL_S);
+	token_create(r->env->keys, &c, r->env->io->rand, token);
+	json_put_text(&r->json, "token", token->data, token->len);
+	json_put_u64(&r->json, "expires_in", TOKEN_TTL_S);
 }

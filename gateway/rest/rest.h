@@ -20,16 +20,20 @@ const char *rest_get_string(struct http_req *r, json_t *o, const char *name, siz
 /* Decodes a base64url field of exactly n bytes. Returns false on error. */
 bool rest_get_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, size_t n);
 
-/* Decodes a base64url field of any length and appends it to r->saved. Returns false on error. */
-bool rest_get_bytes(struct http_req *r, json_t *o, const char *name);
+/* Parses a body whose only content is the base64url field `name`. Returns the decoded bytes, which
+ * the request owns, or NULL on error. */
+const struct buf *rest_parse_bytes(struct http_req *r, const char *name);
 
-/* Appends n bytes to the response as a quoted base64url string. */
-void rest_put_bytes(struct http_req *r, const void *p, size_t n);
+/* Writes a Unix time as an RFC 3339 string in UTC, with whole seconds. */
+void rest_put_time(struct json_writer *w, const char *name, uint64_t wall_ms);
 /* Responds with 200 and the frame as JSON, or with 500 if it cannot be encoded. */
 void rest_reply_frame(struct http_req *r, const struct wire *w);
 
 /* Parses a nonzero account or group ID of 16 lowercase hex digits. */
 bool rest_parse_id(const char *s, uint64_t *id);
+
+/* Parses r->param as an account ID. Returns false on error. */
+bool rest_parse_account(struct http_req *r, uint64_t *account);
 
 /* Responds with 400. */
 void rest_bad_request(struct http_req *r, const char *detail);
@@ -74,15 +78,17 @@ bool rest_limit(struct http_req *r, const struct rate_limit *limit, const void *
  * invalid. */
 bool rest_idempotency_key(struct http_req *r, const char **key);
 
+/* Like rest_limit(), keyed by the caller's account or device. */
+bool rest_limit_account(struct http_req *r, const struct rate_limit *limit);
+bool rest_limit_device(struct http_req *r, const struct rate_limit *limit);
+
 /* Like rest_limit(), keyed by http_address(). Exempt clients always pass. */
 bool rest_limit_address(struct http_req *r, const struct rate_limit *limit);
 
-/* Applies the discovery flag in `settings` to the account's phone number, then responds with
- * 204. */
-void rest_update_discovery(struct http_req *r, uint32_t settings);
+/* Sets whether the account's phone number can be discovered, then responds with 204. */
+void rest_update_discovery(struct http_req *r, bool discoverable);
 
-/* Issues an access token and appends the fields "token" and "expires_in" (in seconds) to the
- * response. */
+/* Issues an access token and writes "token" and "expires_in" (in seconds) to r->json. */
 void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint32_t epoch);
 
 #endif

@@ -11,10 +11,8 @@ struct push;
 struct registration;
 struct gateway_loops;
 
-/* The implementation of http_env.verify_signature. */
-void rest_verify_signature(struct http_req *r);
-/* The implementation of http_env.admit_auditor. */
-void rest_admit_auditor(struct http_req *r);
+/* The implementation of http_env.authorize. */
+void rest_authorize(struct http_req *r);
 
 /* gateway_open() registers the following routes. */
 

@@ -9,23 +9,24 @@
 
 static bool in_development_mode(struct http_req *r)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 
 	return reg->demo && http_client_is_local(r);
 }
 
 static void get_server(struct http_req *r)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 
-	buf_printf(&r->reply, "{\"registration\":%s,\"development\":%s}",
-		   reg->sms ? "true" : "false", in_development_mode(r) ? "true" : "false");
-	http_reply(r, 200, "application/json");
+	http_begin_json(r);
+	json_put_bool(&r->json, "registration", reg->sms);
+	json_put_bool(&r->json, "development", in_development_mode(r));
+	http_reply_json(r, 200);
 }
 
 static void post_demo(struct http_req *r)
 {
-	const struct registration *reg = r->state;
+	const struct registration *reg = r->context;
 	const char *key, *number, *code;
 	json_t *o;
 
@@ -39,8 +40,8 @@ static void post_demo(struct http_req *r)
 	number = key ? rest_get_string(r, o, "number", PHONE_E164_SIZE, true) : NULL;
 	code = number ? demo_code(reg->demo, key, number) : NULL;
 	if (code) {
-		buf_printf(&r->reply, "{\"code\":\"%s\"}", code);
-		http_reply(r, 200, "application/json");
+		json_put_string(http_begin_json(r), "code", code);
+		http_reply_json(r, 200);
 	} else if (number) {
 		http_problem(r, 403, "forbidden", "The demo key or the number is wrong", NULL);
 	}
@@ -48,9 +49,9 @@ static void post_demo(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/v1/server", get_server, false, false },
-	{ "POST", "/v1/demo", post_demo, false, true },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/v1/server", get_server, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "POST", "/v1/demo", post_demo, HTTP_AUTH_NONE, HTTP_BODY_SMALL },
+	{ 0 },
 };
 
 void rest_add_server_info(struct http *h, struct registration *registration)

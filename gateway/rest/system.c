@@ -16,7 +16,7 @@ static void get_livez(struct http_req *r)
 /* Readiness shows whether a load balancer should send clients to this node. */
 static void get_readyz(struct http_req *r)
 {
-	const struct health_source *health = r->state;
+	const struct health_source *health = r->context;
 	char detail[READINESS_DETAIL_MAX];
 	enum readiness readiness = health->readiness(health->arg, detail);
 
@@ -40,7 +40,7 @@ static void get_readyz(struct http_req *r)
  * messages. */
 static void get_metrics(struct http_req *r)
 {
-	const struct health_source *health = r->state;
+	const struct health_source *health = r->context;
 	const char *accept = http_header(r, "Accept");
 	bool openmetrics = accept && strstr(accept, "application/openmetrics-text");
 
@@ -64,15 +64,15 @@ static void get_jwks(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/livez", get_livez, false, false },
-	{ "GET", "/readyz", get_readyz, false, false },
-	{ "GET", "/metrics", get_metrics, false, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/livez", get_livez, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "GET", "/readyz", get_readyz, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "GET", "/metrics", get_metrics, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 static const struct http_route key_routes[] = {
-	{ "GET", "/.well-known/jwks.json", get_jwks, false, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/.well-known/jwks.json", get_jwks, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_jwks(struct http *h)

@@ -18,13 +18,11 @@
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 static const struct rate_limit device_limit = { "refreshes", 60, 10000 };
 static const struct rate_limit address_limit = { "refreshes-address", 600, 100 };
 
-/* Stored in r->saved. */
 struct refresh_request {
 	uint64_t account;
 	uint32_t device;
@@ -36,19 +34,13 @@ struct refresh_request {
 static void on_refreshed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct refresh_request *refresh =
-		(const struct refresh_request *)(void *)r->saved.data;
+	const struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
 
-	if (!rest_end_call(r, err))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->status) {
-		http_problem_status(r, res->status);
-		return;
-	}
-	buf_u8(&r->reply, '{');
+	http_begin_json(r);
 	rest_put_token(r, refresh->account, refresh->device, res->epoch);
-	buf_u8(&r->reply, '}');
-	http_reply(r, 200, "application/json");
+	http_reply_json(r, 200);
 }
 
 static bool signature_is_valid(const struct refresh_request *refresh, const uint8_t key[32])
@@ -68,8 +60,7 @@ static bool signature_is_valid(const struct refresh_request *refresh, const uint
 static void on_auth_key_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct refresh_request *refresh =
-		(const struct refresh_request *)(void *)r->saved.data;
+	const struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
 	struct auth_cmd a = { .op = AUTH_REFRESH };
 	struct buf b = BUF_INIT;
 
@@ -96,7 +87,7 @@ static void on_auth_key_loaded(struct router_call *c, int err, const struct resu
 static void post_refresh(struct http_req *r)
 {
 	static const uint8_t query = AUTH_QUERY_DEVICE;
-	struct refresh_request *refresh;
+	struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
 	const char *account;
 	json_t *o, *device;
 
@@ -106,8 +97,6 @@ static void post_refresh(struct http_req *r)
 	device = json_object_get(o, "device");
 	if (!o)
 		return;
-	buf_clear(&r->saved);
-	refresh = (struct refresh_request *)(void *)buf_extend(&r->saved, sizeof *refresh);
 	account = rest_get_string(r, o, "account", 16, true);
 	if (account &&
 	    (!rest_parse_id(account, &refresh->account) || !json_is_integer(device) ||
@@ -149,9 +138,9 @@ static void delete_tokens(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "POST", "/v1/tokens/refresh", post_refresh, false, true },
-	{ "DELETE", "/v1/tokens", delete_tokens, HTTP_SIGNED, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "POST", "/v1/tokens/refresh", post_refresh, HTTP_AUTH_NONE, HTTP_BODY_SMALL },
+	{ "DELETE", "/v1/tokens", delete_tokens, HTTP_AUTH_SIGNED, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_tokens(struct http *h)

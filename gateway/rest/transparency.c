@@ -21,7 +21,6 @@
 #include "gateway/rest/routes.h"
 #include "services/keys/keys.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -45,8 +44,8 @@ static bool require_log_key(struct http_req *r)
 }
 
 /* The meaning of the arguments `a` and `b` depends on `kind` (services/keys/keys.h). */
-static void query_log(struct http_req *r, uint64_t shard, uint8_t kind, uint64_t a, uint64_t b,
-		      router_cb *cb)
+static void query_log(struct http_req *r, uint64_t shard, uint64_t account, uint8_t kind,
+		      uint64_t a, uint64_t b, router_cb *cb)
 {
 	struct router_call *c = rest_begin_call(r, 0, cb);
 
@@ -55,7 +54,7 @@ static void query_log(struct http_req *r, uint64_t shard, uint8_t kind, uint64_t
 	c->shard = (uint32_t)shard;
 	/* A query needs an account even if it concerns the whole log. */
 	c->query = (struct query){ .type = QUERY_KEYS,
-				   .account = r->account ? r->account : 1,
+				   .account = account ? account : 1,
 				   .key_len = KEYS_LOG_QUERY_LEN };
 	keys_log_query(c->query.key, kind, a, b);
 	router_query(r->env->router, c);
@@ -67,45 +66,25 @@ static void put_tree_head(struct http_req *r, uint32_t shard, uint64_t size, con
 	const struct sign_key *log_key = r->env->log_key;
 	struct keylog_head h = { .shard = shard, .shards = log_count(r), .size = size };
 	struct buf text = BUF_INIT;
-	size_t i;
 
 	conf_cluster_id(r->env->conf, h.cluster);
 	h.time_s = http_wall_ms(r) / 1000;
 	memcpy(h.root, root, sizeof h.root);
 	keylog_head_sign(&text, &h, log_key);
-	buf_puts(&r->reply, "\"head\":\"");
-	for (i = 0; i < text.len; i++) {
-		if (text.data[i] == '\n')
-			buf_puts(&r->reply, "\\n");
-		else
-			buf_u8(&r->reply, text.data[i]);
-	}
-	buf_puts(&r->reply, "\",\"key\":");
-	rest_put_bytes(r, log_key->public, SIGN_PUBLIC_LEN);
+	json_put_text(&r->json, "head", text.data, text.len);
+	json_put_base64url(&r->json, "key", log_key->public, SIGN_PUBLIC_LEN);
 	buf_release(&text);
-}
-
-static void finish_reply(struct http_req *r)
-{
-	buf_u8(&r->reply, '}');
-	http_reply(r, 200, "application/json");
-}
-
-static void reply_internal_error(struct http_req *r)
-{
-	buf_clear(&r->reply);
-	http_problem(r, 500, "internal", "Internal error", NULL);
 }
 
 /* ---- lookups by account ------------------------------------------------------------------ */
 
-static bool parse_account_params(struct http_req *r)
+static bool parse_account_params(struct http_req *r, uint64_t *account, uint64_t *from)
 {
-	const char *account = http_query_param(r, "account");
+	const char *text = http_query_param(r, "account");
 	bool invalid = false;
 
-	http_query_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
-	if (!account || !rest_parse_id(account, &r->account))
+	http_query_u64(r, "from", SIZE_ARG_MAX, from, &invalid);
+	if (!text || !rest_parse_id(text, account))
 		rest_bad_request(r, "account must be 16 hex digits and nonzero");
 	else if (invalid)
 		rest_bad_request(r, "from must be a non-negative integer");
@@ -127,60 +106,46 @@ static void on_search_result(struct router_call *rc, int err, const struct resul
 	c = cursor_of(res->records, res->records_len);
 	proof = cursor_lv(&c, res->records_len, &n);
 	if (!proof || keylog_proof_get(&p, proof, n, NULL)) {
-		reply_internal_error(r);
+		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
-	buf_u8(&r->reply, '{');
+	http_begin_json(r);
 	put_tree_head(r, res->shard, p.size, p.root);
-	buf_puts(&r->reply, ",\"proof\":");
-	rest_put_bytes(r, proof, n);
-	buf_puts(&r->reply, ",\"lists\":[");
+	json_put_base64url(&r->json, "proof", proof, n);
+	json_begin_array(&r->json, "lists");
 	if (cursor_left(&c))
-		rest_put_bytes(r, c.p, cursor_left(&c));
-	buf_u8(&r->reply, ']');
-	finish_reply(r);
-}
-
-static void on_search_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res) && rest_begin_call(r, r->account, on_search_result))
-		key_lookup_start(r->call, r->from);
+		json_put_base64url(&r->json, NULL, c.p, cursor_left(&c));
+	http_reply_json(r, 200);
 }
 
 static void get_search(struct http_req *r)
 {
 	static const struct rate_limit limit = { "transparency-search", 3000, 100 };
-	uint64_t device_key[] = { r->claims.account, r->claims.device };
+	uint64_t account, from = 0;
 
-	if (require_log_key(r) && parse_account_params(r) &&
-	    rest_limit(r, &limit, device_key, sizeof device_key))
-		rest_check_device(r, on_search_authorized);
+	if (require_log_key(r) && parse_account_params(r, &account, &from) &&
+	    rest_limit_device(r, &limit) && rest_begin_call(r, account, on_search_result))
+		key_lookup_start(r->call, from);
 }
 
 static void put_hashes(struct http_req *r, const uint8_t *h, unsigned n)
 {
-	unsigned i;
-
-	buf_puts(&r->reply, "\"hashes\":[");
-	for (i = 0; i < n; i++) {
-		buf_puts(&r->reply, i ? "," : "");
-		rest_put_bytes(r, h + i * SHA256_LEN, SHA256_LEN);
-	}
-	buf_u8(&r->reply, ']');
+	json_begin_array(&r->json, "hashes");
+	for (unsigned i = 0; i < n; i++)
+		json_put_base64url(&r->json, NULL, h + i * SHA256_LEN, SHA256_LEN);
+	json_end(&r->json);
 }
 
 static void on_history_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
-	const char *comma = "";
 	struct cursor c;
 
 	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
-	buf_puts(&r->reply, "{\"entries\":[");
+	json_put_u64(http_begin_json(r), "next", res->next);
+	json_begin_array(&r->json, "entries");
 	while (cursor_left(&c)) {
 		uint64_t index = cursor_u64(&c);
 		const uint8_t *entry = cursor_bytes(&c, KEYLOG_ENTRY_LEN), *hashes;
@@ -189,41 +154,29 @@ static void on_history_loaded(struct router_call *rc, int err, const struct resu
 		hashes = cursor_bytes(&c, n * SHA256_LEN);
 		if (!hashes)
 			break;
-		buf_printf(&r->reply, "%s{\"index\":%" PRIu64 ",\"entry\":", comma, index);
-		rest_put_bytes(r, entry, KEYLOG_ENTRY_LEN);
-		buf_u8(&r->reply, ',');
+		json_begin_object(&r->json, NULL);
+		json_put_u64(&r->json, "index", index);
+		json_put_base64url(&r->json, "entry", entry, KEYLOG_ENTRY_LEN);
 		put_hashes(r, hashes, n);
-		buf_u8(&r->reply, '}');
-		comma = ",";
+		json_end(&r->json);
 	}
-	buf_printf(&r->reply, "],\"next\":%" PRIu64, res->next);
-	finish_reply(r);
-}
-
-/* r->saved holds the requested tree size. */
-static void on_monitor_authorized(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_device_is_active(r, err, res))
-		query_log(r, keylog_shard(r->account, log_count(r)), KEYS_Q_LOG_HISTORY, r->from,
-			  get_u64(r->saved.data), on_history_loaded);
+	http_reply_json(r, 200);
 }
 
 static void get_monitor(struct http_req *r)
 {
 	static const struct rate_limit limit = { "transparency-monitor", 100, 10000 };
-	uint64_t device_key[] = { r->claims.account, r->claims.device }, size = 0;
+	uint64_t account, from = 0, size = 0;
 	bool invalid = false;
 
-	if (!require_log_key(r) || !parse_account_params(r))
+	if (!require_log_key(r) || !parse_account_params(r, &account, &from))
 		return;
 	http_query_u64(r, "size", SIZE_ARG_MAX, &size, &invalid);
 	if (invalid) {
 		rest_bad_request(r, "size must be a current or earlier size of the log");
-	} else if (rest_limit(r, &limit, device_key, sizeof device_key)) {
-		buf_u64(&r->saved, size);
-		rest_check_device(r, on_monitor_authorized);
+	} else if (rest_limit_device(r, &limit)) {
+		query_log(r, keylog_shard(account, log_count(r)), account, KEYS_Q_LOG_HISTORY, from,
+			  size, on_history_loaded);
 	}
 }
 
@@ -246,6 +199,10 @@ static bool parse_shard_param(struct http_req *r, uint64_t *shard)
 	return true;
 }
 
+struct tree_request {
+	bool wants_proof; /* of consistency, instead of the signed head */
+};
+
 static void on_tree_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
@@ -254,22 +211,21 @@ static void on_tree_loaded(struct router_call *c, int err, const struct result *
 	if (!rest_call_succeeded(r, err, res))
 		return;
 	if (keylog_consistency_get(&p, res->records, res->records_len, NULL)) {
-		reply_internal_error(r);
+		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
-	buf_u8(&r->reply, '{');
-	if (!r->wants_proof) {
+	http_begin_json(r);
+	if (!HTTP_STATE(r, tree_request)->wants_proof) {
 		put_tree_head(r, res->shard, p.size, p.root);
-		buf_printf(&r->reply, ",\"shards\":%u", log_count(r));
-		finish_reply(r);
+		json_put_u64(&r->json, "shards", log_count(r));
+		http_reply_json(r, 200);
 		return;
 	}
-	buf_printf(&r->reply, "\"from\":%" PRIu64 ",\"size\":%" PRIu64 ",\"root\":", p.from,
-		   p.size);
-	rest_put_bytes(r, p.root, SHA256_LEN);
-	buf_u8(&r->reply, ',');
+	json_put_u64(&r->json, "from", p.from);
+	json_put_u64(&r->json, "size", p.size);
+	json_put_base64url(&r->json, "root", p.root, SHA256_LEN);
 	put_hashes(r, (const uint8_t *)p.consistency, p.n_consistency);
-	finish_reply(r);
+	http_reply_json(r, 200);
 }
 
 static void get_head(struct http_req *r)
@@ -277,65 +233,62 @@ static void get_head(struct http_req *r)
 	uint64_t shard = 0;
 
 	if (parse_shard_param(r, &shard))
-		query_log(r, shard, KEYS_Q_LOG_CONSISTENCY, 0, 0, on_tree_loaded);
+		query_log(r, shard, 0, KEYS_Q_LOG_CONSISTENCY, 0, 0, on_tree_loaded);
 }
 
 static void get_consistency(struct http_req *r)
 {
-	uint64_t shard = 0, to = 0;
+	uint64_t shard = 0, from = 0, to = 0;
 	bool invalid = false;
 
 	if (!parse_shard_param(r, &shard))
 		return;
-	http_query_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
+	http_query_u64(r, "from", SIZE_ARG_MAX, &from, &invalid);
 	http_query_u64(r, "to", SIZE_ARG_MAX, &to, &invalid);
-	r->wants_proof = true;
+	HTTP_STATE(r, tree_request)->wants_proof = true;
 	if (invalid)
 		rest_bad_request(r, "from and to must be sizes of the log");
 	else
-		query_log(r, shard, KEYS_Q_LOG_CONSISTENCY, r->from, to, on_tree_loaded);
+		query_log(r, shard, 0, KEYS_Q_LOG_CONSISTENCY, from, to, on_tree_loaded);
 }
 
 static void on_entries_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct cursor c;
-	const char *comma = "";
 
 	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
-	buf_puts(&r->reply, "{\"entries\":[");
-	while (cursor_left(&c) >= KEYLOG_ENTRY_LEN) {
-		buf_puts(&r->reply, comma);
-		rest_put_bytes(r, cursor_bytes(&c, KEYLOG_ENTRY_LEN), KEYLOG_ENTRY_LEN);
-		comma = ",";
-	}
-	buf_printf(&r->reply, "],\"size\":%" PRIu64, res->n);
-	finish_reply(r);
+	json_put_u64(http_begin_json(r), "size", res->n);
+	json_begin_array(&r->json, "entries");
+	while (cursor_left(&c) >= KEYLOG_ENTRY_LEN)
+		json_put_base64url(&r->json, NULL, cursor_bytes(&c, KEYLOG_ENTRY_LEN),
+				   KEYLOG_ENTRY_LEN);
+	http_reply_json(r, 200);
 }
 
 static void get_entries(struct http_req *r)
 {
-	uint64_t shard = 0;
+	uint64_t shard = 0, from = 0;
 	bool invalid = false;
 
 	if (!parse_shard_param(r, &shard))
 		return;
-	http_query_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
+	http_query_u64(r, "from", SIZE_ARG_MAX, &from, &invalid);
 	if (invalid)
 		rest_bad_request(r, "from must be the index of an entry");
 	else
-		query_log(r, shard, KEYS_Q_LOG_ENTRIES, r->from, 0, on_entries_loaded);
+		query_log(r, shard, 0, KEYS_Q_LOG_ENTRIES, from, 0, on_entries_loaded);
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/v1/transparency/search", get_search, true, false },
-	{ "GET", "/v1/transparency/monitor", get_monitor, true, false },
-	{ "GET", "/v1/transparency/head", get_head, false, false },
-	{ "GET", "/v1/transparency/consistency", get_consistency, false, false },
-	{ "GET", "/v1/transparency/entries", get_entries, false, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/v1/transparency/search", get_search, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "GET", "/v1/transparency/monitor", get_monitor, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "GET", "/v1/transparency/head", get_head, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "GET", "/v1/transparency/consistency", get_consistency, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ "GET", "/v1/transparency/entries", get_entries, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 bool transparency_has_key(const struct conf *c)

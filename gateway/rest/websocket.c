@@ -1,8 +1,8 @@
 /* GET /v1/stream: the server side of the WebSocket opening handshake (RFC 6455 section 4.2).
  * Upgraded connections continue in gateway/ws/. */
 #include "base/proto/wsframe.h"
-#include "gateway/http/http.h"
 #include "gateway/loops.h"
+#include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 
 #include <string.h>
@@ -103,6 +103,10 @@ static bool is_websocket_upgrade(struct http_req *r)
 	       strcmp(version, "13") == 0;
 }
 
+struct upgrade {
+	enum wire_format format;
+};
+
 static void handle_upgrade(struct http_req *r)
 {
 	const char *key = http_header(r, "Sec-WebSocket-Key"), *protocol;
@@ -115,8 +119,7 @@ static void handle_upgrade(struct http_req *r)
 		return;
 	}
 	if (!key_is_valid(key)) {
-		http_problem(r, 400, "bad-request", "Malformed request",
-			     "Sec-WebSocket-Key must be 16 bytes in base64");
+		rest_bad_request(r, "Sec-WebSocket-Key must be 16 bytes in base64");
 		return;
 	}
 	if (!origin_is_allowed(r)) {
@@ -137,19 +140,20 @@ static void handle_upgrade(struct http_req *r)
 		return;
 	}
 	ws_accept(key, KEY_LEN, accept);
-	r->format = format;
+	HTTP_STATE(r, upgrade)->format = format;
 	http_upgrade(r, accept, protocol);
 }
 
 static void on_upgraded(struct http_req *r, int fd, struct tls_conn *tls, uint64_t client,
 			const struct buf *in)
 {
-	gateway_loops_accept(r->state, fd, tls, client, r->format, in->data, in->len);
+	gateway_loops_accept(r->context, fd, tls, client, HTTP_STATE(r, upgrade)->format, in->data,
+			     in->len);
 }
 
 static const struct http_route routes[] = {
-	{ "GET", "/v1/stream", handle_upgrade, false, false },
-	{ NULL, NULL, NULL, false, false },
+	{ "GET", "/v1/stream", handle_upgrade, HTTP_AUTH_NONE, HTTP_BODY_NONE },
+	{ 0 },
 };
 
 void rest_add_websocket(struct http *h, struct gateway_loops *loops)

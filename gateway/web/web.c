@@ -122,7 +122,7 @@ static const struct bundle_file *negotiate(struct http_req *r, const struct bund
 
 static ssize_t fill_body(struct http_req *r, uint64_t offset, void *to, size_t n)
 {
-	const struct bundle_file *file = ((const struct download *)r->data)->file;
+	const struct bundle_file *file = HTTP_STATE(r, download)->file;
 
 	if (n > file->size - offset)
 		n = file->size - offset;
@@ -132,18 +132,16 @@ static ssize_t fill_body(struct http_req *r, uint64_t offset, void *to, size_t n
 
 static void end_download(struct http_req *r)
 {
-	bundle_release(((struct download *)r->data)->bundle);
-	free(r->data);
+	bundle_release(HTTP_STATE(r, download)->bundle);
 }
 
 static void get_file(struct http_req *r)
 {
-	const struct web *web = r->state;
+	const struct web *web = r->context;
 	const char *path = strcmp(r->url, "/") == 0 ? "/index.html" : r->url;
 	const char *none_match = http_header(r, "If-None-Match"), *coding = NULL;
 	struct bundle *bundle = bundle_with(web, path);
 	const struct bundle_file *file;
-	struct download *d;
 
 	if (!bundle) {
 		buf_puts(&r->reply, missing_page);
@@ -165,11 +163,9 @@ static void get_file(struct http_req *r)
 	}
 	if (coding)
 		http_set_header_text(r, "Content-Encoding", coding);
-	d = xmalloc(sizeof *d);
-	*d = (struct download){ bundle, file };
+	*HTTP_STATE(r, download) = (struct download){ bundle, file };
 	bundle->references++;
-	r->data = d;
-	r->cleanup = end_download;
+	http_add_cleanup(r, end_download);
 	http_reply_stream(r, 200, file->type, file->size, fill_body);
 }
 
@@ -290,7 +286,7 @@ static void build_policy(struct buf *policy, const struct conf *conf, struct med
 }
 
 static const struct http_route files[] = {
-	{ .method = "GET", .handle = get_file },
+	{ .method = "GET", .handle = get_file, .auth = HTTP_AUTH_NONE },
 	{ .method = NULL },
 };
 

@@ -207,8 +207,8 @@ class Problems:
 
 
 def operation(method, path, auth, spec, samples, problems):
-    bearer, signed = auth in ("true", "HTTP_SIGNED"), auth == "HTTP_SIGNED"
-    auditor = auth.startswith("HTTP_AUDITOR")
+    bearer, signed = auth in ("TOKEN", "DEVICE", "SIGNED"), auth == "SIGNED"
+    auditor = auth.startswith("AUDITOR")
     o = {"summary": spec["summary"]}
     if ("retry" in spec) != (method == "POST"):
         raise SystemExit(f"gen-docs: {method} {path}: exactly the POST routes need `retry`")
@@ -276,7 +276,7 @@ def openapi(rows, routes):
     """`routes` holds the route table rows: (method, path, authentication, body)."""
     source = yaml.safe_load((ROOT / "gateway/rest/rest.yaml").read_text())
     table = {f"{method} {path}": (bearer,
-                                  None if body == "HTTP_STREAM" else body != "false")
+                                  None if body == "HTTP_BODY_STREAM" else body != "HTTP_BODY_NONE")
              for method, path, bearer, body in routes}
     spec = {re.sub(r"{\w+}", "{}", name): name for name in source["routes"]}
     if set(spec) != set(table):

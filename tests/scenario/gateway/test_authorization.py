@@ -67,12 +67,6 @@ def call(values, method, path, token, **ids):
     return status, json.loads(content)["type"] if status >= 400 else None
 
 
-# These examples are signed by another account, so they fail before the device is checked.
-AFTER_REMOVAL = {"PUT /v1/devices/list": (400, "/problems/bad-request"),
-                 "POST /v1/groups": (403, "/problems/forbidden"),
-                 "POST /v1/groups/{group}/changes": (403, "/problems/forbidden")}
-
-
 @pytest.mark.parametrize("method, path", WITH_TOKEN, ids=[name_of(*r) for r in WITH_TOKEN])
 def test_missing_forged_or_revoked_token_is_rejected(values, method, path):
     if BUILD.name == "tsan" and (method, path) == ("POST", "/v1/pictures"):
@@ -83,9 +77,7 @@ def test_missing_forged_or_revoked_token_is_rejected(values, method, path):
     forged = f"{signed}.{signature[::-1]}"
     assert call(values, method, path, None) == (401, "/problems/token-missing")
     assert call(values, method, path, forged) == (401, "/problems/token-invalid")
-    result = call(values, method, path, removed.token)
-    assert result == AFTER_REMOVAL.get(name_of(method, path),
-                                       (403, "/problems/device-removed"))
+    assert call(values, method, path, removed.token) == (403, "/problems/device-removed")
 
 
 @pytest.mark.parametrize("method, path", OWNED, ids=[name_of(*r) for r in OWNED])

@@ -695,9 +695,9 @@ static void device_mismatch_problem_lists_devices(void **state)
 	assert_true(wire_problem_flag(&in, "own"));
 	assert_false(wire_problem_flag(&in, "list") || wire_problem_flag(&in, "other"));
 	buf_clear(&bytes);
-	wire_problem_json(&bytes, &p);
-	buf_u8(&bytes, 0);
-	assert_string_equal((char *)bytes.data,
+	struct json_writer json = json_writer_open(&bytes);
+	wire_problem_json(&json, &p);
+	assert_string_equal(json_writer_close(&json),
 			    "{\"own\":true,\"list\":7,"
 			    "\"type\":\"/problems/device-mismatch\",\"extra\":[5],"
 			    "\"stale\":[5],\"title\":\"T\",\"detail\":\"d\","

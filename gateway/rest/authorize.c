@@ -1,7 +1,7 @@
-/* Verifies the device signature of a request to an HTTP_SIGNED route.
+/* Makes the checks of a route's `auth` that need a shard, and then runs its handler.
  *
- * An unsigned request receives 403 with a challenge. The client repeats the request with a
- * signature that covers the challenge, the method, the target and the body.
+ * An unsigned request to an HTTP_AUTH_SIGNED route receives 403 with a challenge. The client
+ * repeats it with a signature that covers the challenge, the method, the target and the body.
  *
  * A challenge consists of the device's request counter and the gateway's wall clock (u64
  * each, little endian), so any gateway can check it without state of its own. The counter
@@ -10,12 +10,13 @@
  *
  * Only a valid signature advances the counter or counts against the rate limit. A stolen
  * token therefore cannot be used to block the owner's signed requests. */
-#include "base/codec/base64.h"
 #include "base/bytes.h"
+#include "base/codec/base64.h"
 #include "base/proto/signed_request.h"
-#include "services/account/auth.h"
+#include "gateway/rest/audit.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
+#include "services/account/auth.h"
 
 #include <string.h>
 
@@ -65,11 +66,8 @@ static void advance_counter(struct http_req *r, uint64_t counter)
 			      .n = counter,
 			      .m = rand_u64(r->env->io->rand) | 1 };
 	struct buf b = BUF_INIT;
-	uint8_t device[12];
 
-	put_u64(device, r->claims.account);
-	put_u32(device + 8, r->claims.device);
-	if (!rest_limit(r, &signed_requests, device, sizeof device))
+	if (!rest_limit_device(r, &signed_requests))
 		return;
 	/* Skip the write rate limit, because a stolen token can exhaust it. */
 	r->write_admitted = true;
@@ -123,9 +121,37 @@ static void on_signer_loaded(struct router_call *c, int err, const struct result
 	buf_release(&header);
 }
 
-void rest_verify_signature(struct http_req *r)
+static void verify_signature(struct http_req *r)
 {
 	static const uint8_t query = AUTH_QUERY_SIGNER;
 
 	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, on_signer_loaded);
+}
+
+static void on_device_checked(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (rest_device_is_active(r, err, res))
+		r->route->handle(r);
+}
+
+void rest_authorize(struct http_req *r)
+{
+	switch (r->route->auth) {
+	case HTTP_AUTH_NONE:
+	case HTTP_AUTH_TOKEN:
+		r->route->handle(r);
+		break;
+	case HTTP_AUTH_DEVICE:
+		rest_check_device(r, on_device_checked);
+		break;
+	case HTTP_AUTH_SIGNED:
+		verify_signature(r);
+		break;
+	case HTTP_AUTH_AUDITOR:
+	case HTTP_AUTH_AUDITOR_OPTIONAL:
+		rest_admit_auditor(r);
+		break;
+	}
 }
