@@ -7,13 +7,13 @@
 #include "base/server/metric.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/auth/registration.h"
-#include "gateway/auto_accept.h"
 #include "gateway/gateway.h"
 #include "gateway/http/server.h"
-#include "gateway/loops.h"
+#include "gateway/messaging/auto_accept.h"
 #include "gateway/net/listen.h"
 #include "gateway/rest/routes.h"
 #include "gateway/ws/conn.h"
+#include "gateway/ws/loops.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -12,7 +12,7 @@
 #include "gateway/admin/admin.h"
 #include "gateway/auth/token.h"
 #include "gateway/gateway.h"
-#include "gateway/router.h"
+#include "gateway/routing/router.h"
 
 #include <jansson.h>
 

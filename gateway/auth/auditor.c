@@ -3,7 +3,7 @@
 #include "base/server/conf.h"
 #include "base/server/metric.h"
 #include "gateway/auth/auditor.h"
-#include "gateway/router.h"
+#include "gateway/routing/router.h"
 
 #include <sodium.h>
 #include <stdlib.h>

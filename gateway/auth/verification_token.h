@@ -1,7 +1,7 @@
 /* Protects phone numbers and verification codes with the cluster's secret (registration.key).
  *
  * Shards never store a phone number, only a tag derived from it with an OPRF. The OPRF also
- * lets a client obtain a tag without revealing the number (gateway/rest/discovery.c).
+ * lets a client obtain a tag without revealing the number (gateway/rest/chat/discovery.c).
  *
  * The client identifies a verification by a token that contains the encrypted number, so any
  * gateway can continue the verification. Codes are stored as keyed hashes, because an unkeyed

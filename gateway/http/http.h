@@ -216,8 +216,8 @@ bool http_etag_matches(const char *list, const char *etag);
 bool http_authenticate(struct http_req *r);
 /* Responds to invalid credentials: 401, or 429 if the address has failed too often. */
 void http_auth_failed(struct http_req *r, const char *title, const char *detail);
-/* Returns the client's key in the scheduler (gateway/scheduler.h), which identifies its account
- * or, without authentication, its address. */
+/* Returns the client's key in the scheduler (gateway/limits/scheduler.h), which identifies its
+ * account or, without authentication, its address. */
 uint64_t http_client(const struct http_req *r);
 
 /* Reserves r->length bytes for a body that is kept in memory. Call at most once, and only for

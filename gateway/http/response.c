@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/server/metric.h"
 #include "gateway/http/http_impl.h"
-#include "gateway/problem.h"
+#include "gateway/messaging/problem.h"
 
 #include <stdarg.h>
 #include <stdio.h>

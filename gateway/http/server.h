@@ -6,9 +6,9 @@
 #include "base/crypto/tls.h"
 #include "base/server/conf.h"
 #include "gateway/auth/token.h"
-#include "gateway/net/admission.h"
+#include "gateway/limits/admission.h"
 #include "gateway/net/io.h"
-#include "gateway/router.h"
+#include "gateway/routing/router.h"
 
 struct http;
 struct http_req;

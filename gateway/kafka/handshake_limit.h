@@ -12,7 +12,7 @@
 #ifndef QUIPU_GATEWAY_KAFKA_HANDSHAKE_LIMIT_H
 #define QUIPU_GATEWAY_KAFKA_HANDSHAKE_LIMIT_H
 
-#include "gateway/rate_limit.h"
+#include "gateway/limits/rate_limit.h"
 
 #define HANDSHAKE_ADDRESS_BURST 128
 #define HANDSHAKE_SHARED_BURST 256

@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "base/rand.h"
-#include "gateway/scheduler.h"
+#include "gateway/limits/scheduler.h"
 
 #include <netinet/in.h>
 #include <stdatomic.h>

@@ -3,7 +3,7 @@
 #ifndef QUIPU_GATEWAY_NET_LISTEN_H
 #define QUIPU_GATEWAY_NET_LISTEN_H
 
-#include "gateway/net/admission.h"
+#include "gateway/limits/admission.h"
 #include "gateway/net/io.h"
 
 struct listener;

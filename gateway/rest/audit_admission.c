@@ -9,7 +9,7 @@
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
-#include "gateway/rest/audit.h"
+#include "gateway/rest/audit_admission.h"
 #include "gateway/rest/routes.h"
 
 #include <stdlib.h>

@@ -13,7 +13,7 @@
 #include "base/bytes.h"
 #include "base/codec/base64.h"
 #include "base/proto/signed_request.h"
-#include "gateway/rest/audit.h"
+#include "gateway/rest/audit_admission.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 #include "services/account/auth.h"

@@ -4,7 +4,7 @@
 #define QUIPU_GATEWAY_REST_REST_H
 
 #include "gateway/http/http.h"
-#include "gateway/rate_limit.h"
+#include "gateway/limits/rate_limit.h"
 
 #include <jansson.h>
 

@@ -6,7 +6,7 @@
 #define QUIPU_GATEWAY_WS_CONN_H
 
 #include "gateway/net/io.h"
-#include "gateway/ws/session.h"
+#include "gateway/session/session.h"
 
 #define CONN_QUEUE_MAX (256u << 10) /* unsent bytes above which delivery pauses */
 #define CONN_QUEUE_LOW (64u << 10)  /* unsent bytes at which delivery resumes */

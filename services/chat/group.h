@@ -34,8 +34,8 @@
 #ifndef QUIPU_SERVICES_CHAT_GROUP_H
 #define QUIPU_SERVICES_CHAT_GROUP_H
 
-#include "services/command.h"
 #include "consensus/shard/fsm.h"
+#include "services/command.h"
 
 #define CHAT_GROUP_BIT (1ull << 63) /* set in group IDs, clear in account IDs */
 /* Fan-out sets this bit in a recipient's account ID if the record being copied is the last one that
@@ -45,7 +45,7 @@
 #define CHAT_GROUPS_MAX 4096		    /* groups tracked per account */
 #define CHAT_IGNORED_MAX 256		    /* of those, groups whose records the account drops */
 #define CHAT_RECIPIENTS_MAX CHAT_GROUPS_MAX /* fan-out recipients of one record */
-/* Message flags that the state machine sets on copies (gateway/deliver.h). */
+/* Message flags that the state machine sets on copies (gateway/messaging/deliver.h). */
 #define CHAT_FLAG_OWN 1u      /* the recipient is the sender */
 #define CHAT_FLAG_POINTER 32u /* the body was left out; fetch it with CHAT_RECORD */
 #define CHAT_FLAG_ACCEPT 64u  /* set by the sender, whose user consents to the conversation */
@@ -160,8 +160,9 @@ bool chat_fanout_offset_get(uint64_t *offset, const struct cmd *c);
  * for other commands. */
 void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes);
 
-/* The headers of a copy carry the group ID instead of per-device keys (gateway/deliver.h):
- * marker (2 bytes, 0 and 255), group ID (u64), Unix time of the original in ms (u64). */
+/* The headers of a copy carry the group ID instead of per-device keys
+ * (gateway/messaging/deliver.h): marker (2 bytes, 0 and 255), group ID (u64), Unix time of the
+ * original in ms (u64). */
 #define CHAT_HEADERS 18
 void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group, uint64_t time_ms);
 /* Returns the group ID, or 0 if these are not the headers of a copy. */

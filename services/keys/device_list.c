@@ -6,10 +6,10 @@
  * latest list until the account signs another; a send that still includes it fails with
  * ST_DEVICE_STALE. */
 #include "base/codec/big_endian.h"
-#include "services/keys/keylog_impl.h"
-#include "services/chat/group.h"
-#include "services/keys/keys_impl.h"
 #include "services/account/quota_fsm.h"
+#include "services/chat/group.h"
+#include "services/keys/keylog_impl.h"
+#include "services/keys/keys_impl.h"
 
 static unsigned list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
 {
@@ -256,7 +256,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 	row_dirty(m->store, row);
 }
 
-/* Reads the devices for which the send carries keys into out->extra. gateway/deliver.h
+/* Reads the devices for which the send carries keys into out->extra. gateway/messaging/deliver.h
  * describes the format. Returns false if it is malformed. */
 static bool read_addressed_devices(struct keys_mismatch *out, const struct cmd_send *s)
 {

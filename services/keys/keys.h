@@ -128,7 +128,7 @@ enum keys_query {
 	/* Returns a length-prefixed keylog_proof for q->account, including consistency with log
 	 * size `a`. The account's latest list follows, if any. If the account has moved or its
 	 * latest list is not logged yet, r->next is 1 instead, and r->epoch is set as by
-	 * KEYS_Q_LOG_EPOCH. gateway/key_lookup.h handles that case. */
+	 * KEYS_Q_LOG_EPOCH. gateway/routing/key_lookup.h handles that case. */
 	KEYS_Q_LOG_ACCOUNT = 16,
 	/* Returns a consistency proof from size `a` to size `b` (0 for the current size), or
 	 * ST_NOT_FOUND if a size is out of range. */

@@ -6,7 +6,7 @@
 #define QUIPU_TESTS_LIB_SESSION_FIXTURE_H
 
 #include "base/server/metric.h"
-#include "gateway/ws/session.h"
+#include "gateway/session/session.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

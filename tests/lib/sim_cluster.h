@@ -11,10 +11,10 @@
 #define QUIPU_TESTS_LIB_SIM_CLUSTER_H
 
 #include "base/list.h"
+#include "consensus/node.h"
 #include "consensus/node_admin.h"
 #include "consensus/transport/peer_disks.h"
-#include "consensus/node.h"
-#include "gateway/ws/session.h"
+#include "gateway/session/session.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/net_sim.h"
 

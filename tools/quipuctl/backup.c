@@ -1,6 +1,6 @@
 /* quipuctl backup: takes an incremental backup of a running cluster.
  *
- * Shards are copied one at a time, with these admin commands (gateway/admin/backup.c):
+ * Shards are copied one at a time, with these admin commands (gateway/admin/cluster/backup.c):
  *
  *   backup-index   returns a Raft index that covers all acknowledged writes
  *   backup-shard   makes a node with a healthy replica pin a snapshot that includes that index

@@ -5,7 +5,7 @@
 #include "base/server/conf.h"
 #include "base/server/key_files.h"
 #include "consensus/node.h"
-#include "gateway/router.h"
+#include "gateway/routing/router.h"
 #include "tools/quipuctl/ctl.h"
 #include "tools/quipuctl/doctor.h"
 

@@ -1,6 +1,6 @@
 /* quipud, the Quipu server. It opens the data directory, the peer transport, the node and the
  * subsystems on top of it (roles.h), and runs them on the main event loop. Further loops may run
- * sessions (gateway/loops.h) and apply entries (consensus/shard/shard_loop.h).
+ * sessions (gateway/ws/loops.h) and apply entries (consensus/shard/shard_loop.h).
  *
  * Each loop iteration handles socket and disk events, runs the node, flushes client output, and
  * blocks until the next event or deadline.

@@ -1,6 +1,6 @@
 /* Tests the connection rate limit, which keeps one token bucket per client address. */
-#include "gateway/net/admission.h"
 #include "base/ipaddr.h"
+#include "gateway/limits/admission.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -2,7 +2,7 @@
  * cancellation and the read rate limits. */
 #include "base/server/conf.h"
 #include "gateway/auth/auditor.h"
-#include "gateway/router.h"
+#include "gateway/routing/router.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

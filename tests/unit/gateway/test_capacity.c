@@ -1,8 +1,8 @@
 /* Fills the structures that grow with a gateway's connections. CAPACITY_CLIENTS sets their number;
  * tests/scale/test_gateway_capacity.py uses two million. */
 #include "consensus/subsystem.h"
-#include "gateway/rate_limit.h"
-#include "gateway/scheduler.h"
+#include "gateway/limits/rate_limit.h"
+#include "gateway/limits/scheduler.h"
 #include "tests/lib/three_nodes.h"
 
 #define SUBSCRIBE_BATCH 10000

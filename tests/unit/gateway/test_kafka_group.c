@@ -6,9 +6,9 @@
 #include "consensus/rpc.h"
 #include "consensus/subsystem.h"
 #include "gateway/auth/auditor.h"
-#include "gateway/consumer_change.h"
-#include "gateway/kafka/group_impl.h"
+#include "gateway/kafka/group/group_impl.h"
 #include "gateway/kafka/server.h"
+#include "gateway/routing/consumer_change.h"
 #include "services/audit/auditors.h"
 #include "tests/lib/three_nodes.h"
 

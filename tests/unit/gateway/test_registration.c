@@ -1,10 +1,10 @@
 /* Tests the building blocks of registration by phone number: verification tokens, rate
  * limits, and the check that keeps outgoing requests away from private addresses. */
 #include "base/bytes.h"
-#include "base/rand.h"
 #include "base/os/fetch.h"
-#include "gateway/rate_limit.h"
+#include "base/rand.h"
 #include "gateway/auth/verification_token.h"
+#include "gateway/limits/rate_limit.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>

@@ -8,7 +8,7 @@
 /* cmocka.h needs the headers above. */
 #include <cmocka.h>
 
-#include "gateway/scheduler.h"
+#include "gateway/limits/scheduler.h"
 
 enum { CONNS = 400, BYTES_MAX = 8000, HOSTILE = 1, HONEST = 2 };
 

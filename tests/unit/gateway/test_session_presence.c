@@ -2,9 +2,9 @@
  * of contacts. The node and the clock are fakes (session_fixture.h). */
 #include "base/alloc.h"
 #include "base/cursor.h"
+#include "gateway/messaging/auto_accept.h"
+#include "gateway/messaging/deliver.h"
 #include "services/account/contact.h"
-#include "gateway/auto_accept.h"
-#include "gateway/deliver.h"
 #include "tests/unit/gateway/session_client.h"
 
 enum { CAROL = 0xca201 };

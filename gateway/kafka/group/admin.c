@@ -1,0 +1,237 @@
+/* ListGroups, DescribeGroups and DeleteGroups. An auditor sees only its own groups. */
+#include "base/alloc.h"
+#include "consensus/node.h"
+#include "gateway/kafka/group/group_impl.h"
+#include "gateway/routing/consumer_change.h"
+
+#include <stdlib.h>
+
+/* The protocol type is not stored, so a group that is not loaded reports this one. */
+#define DEFAULT_PROTOCOL_TYPE "consumer"
+
+static const char *protocol_type_of(const struct kafka_group *group)
+{
+	return group && group->n_members ? group->protocol_type : DEFAULT_PROTOCOL_TYPE;
+}
+
+/* Reads an array of group names. Returns their number, and the elements in *names. */
+static int32_t get_names(struct kafka_request *r, struct cursor *names)
+{
+	int32_t count = kafka_get_count(&r->in, KAFKA_TOPICS_MAX), i;
+
+	r->in.bad |= count < 0;
+	*names = r->in;
+	for (i = 0; i < count; i++)
+		kafka_get_string(&r->in);
+	return count;
+}
+
+/* ---- ListGroups -------------------------------------------------------------------------- */
+
+/* Appends the caller's groups that have `shard` as their home, and returns their number. */
+static int32_t list_shard(struct kafka_request *r, uint32_t shard, const struct query *query)
+{
+	struct fsm *fsm = group_leader_fsm(r->env, shard, NULL);
+	struct consumer_state state;
+	struct buf states = BUF_INIT;
+	struct result result;
+	int32_t count = 0;
+
+	if (!fsm)
+		return 0;
+	/* The query scans the groups of all auditors. */
+	kafka_charge(r, (size_t)4 * KAFKA_COST_STEP);
+	if (!services_query_local(fsm, query, &result, &states, NULL)) {
+		struct cursor in = cursor_of(states.data, states.len);
+
+		while (consumer_state_next(&in, &state) == 1) {
+			if (group_home(r->env, &state.id) != shard)
+				continue;
+			kafka_put_string(&r->out, state.id.name);
+			kafka_put_string(&r->out,
+					 protocol_type_of(group_lookup(r->env->groups, &state.id)));
+			count++;
+		}
+	}
+	buf_release(&states);
+	return count;
+}
+
+void kafka_list_groups(struct kafka_request *r)
+{
+	struct consumer_id id;
+	struct query query;
+	int32_t count = 0;
+	uint32_t shard;
+	size_t count_at;
+
+	if (!kafka_decoded(r))
+		return;
+	consumer_id_set(&id, r->principal, "*", 1);
+	id.name[0] = 0;
+	consumer_query(&query, &id);
+	group_put_throttle(r, 1);
+	kafka_put_i16(&r->out, KAFKA_NONE);
+	count_at = r->out.len;
+	kafka_put_i32(&r->out, 0);
+	for (shard = 0; id.auditor[0] && shard < node_shard_count(r->env->node); shard++)
+		count += list_shard(r, shard, &query);
+	kafka_set_i32(&r->out, count_at, count);
+	kafka_respond(r);
+}
+
+/* ---- DescribeGroups ---------------------------------------------------------------------- */
+
+static const char *state_name(const struct kafka_env *env, const struct consumer_id *id,
+			      const struct kafka_group *group)
+{
+	static const char *const names[] = { [GROUP_EMPTY] = "Empty",
+					     [GROUP_PREPARING] = "PreparingRebalance",
+					     [GROUP_COMPLETING] = "CompletingRebalance",
+					     [GROUP_STABLE] = "Stable" };
+	struct consumer_state stored;
+
+	if (group)
+		return names[group->state];
+	return consumer_fsm_get(group_leader_fsm(env, group_home(env, id), NULL), id, &stored) ?
+		       "Empty" :
+		       "Dead";
+}
+
+static void describe_members(struct kafka_request *r, const struct kafka_group *group)
+{
+	LIST_FOREACH(l, &group->members) {
+		const struct group_member *member = container_of(l, struct group_member, link);
+
+		kafka_put_string(&r->out, member->id);
+		if (r->version >= 4)
+			kafka_put_string(&r->out,
+					 member->instance_id[0] ? member->instance_id : NULL);
+		kafka_put_string(&r->out, member->client_id);
+		kafka_put_string(&r->out, member->client_host);
+		if (group->state == GROUP_STABLE) {
+			group_put_metadata(&r->out, member);
+			group_put_assignment(&r->out, member);
+		} else {
+			kafka_put_bytes(&r->out, NULL, 0);
+			kafka_put_bytes(&r->out, NULL, 0);
+		}
+	}
+}
+
+static void describe_group(struct kafka_request *r, struct kafka_str name)
+{
+	struct kafka_group *group = NULL;
+	struct consumer_id id;
+	/* Only a request that repeats a name can exceed this size. */
+	enum kafka_error error = r->out.len > GROUP_BYTES_PER_AUDITOR_MAX ?
+					 KAFKA_INVALID_REQUEST :
+					 group_find(r, name, &id, &group);
+
+	kafka_put_i16(&r->out, error);
+	kafka_put_str(&r->out, name);
+	kafka_put_string(&r->out, error ? "" : state_name(r->env, &id, group));
+	kafka_put_string(&r->out, error ? "" : protocol_type_of(group));
+	kafka_put_string(&r->out, group && group->state == GROUP_STABLE ? group->protocol : "");
+	kafka_put_i32(&r->out, group ? (int32_t)group->n_members : 0);
+	if (group)
+		describe_members(r, group);
+	if (r->version >= 3)
+		kafka_put_i32(&r->out, KAFKA_OPERATIONS_OMITTED);
+}
+
+void kafka_describe_groups(struct kafka_request *r)
+{
+	struct cursor names;
+	int32_t count = get_names(r, &names);
+
+	if (r->version >= 3)
+		kafka_get_i8(&r->in); /* include_authorized_operations */
+	if (!kafka_decoded(r))
+		return;
+	group_put_throttle(r, 1);
+	kafka_put_i32(&r->out, count);
+	while (count-- > 0)
+		describe_group(r, kafka_get_string(&names));
+	kafka_respond(r);
+}
+
+/* ---- DeleteGroups ------------------------------------------------------------------------ */
+
+/* Deletes one group after another. */
+struct deletion {
+	struct consumer_change change;
+	struct kafka_request *r;
+	struct cursor names; /* the groups that remain */
+};
+
+static void delete_next(struct kafka_request *r);
+
+static void on_deleted(struct consumer_change *change)
+{
+	struct deletion *d = container_of(change, struct deletion, change);
+	enum kafka_error error = KAFKA_COORDINATOR_NOT_AVAILABLE;
+
+	if (change->status == ST_NOT_FOUND)
+		error = KAFKA_GROUP_ID_NOT_FOUND;
+	else if (change->status == ST_HELD)
+		error = KAFKA_NON_EMPTY_GROUP;
+	else if (!change->status && !change->err)
+		error = KAFKA_NONE;
+	kafka_put_i16(&d->r->out, error);
+	delete_next(d->r);
+}
+
+static void delete_next(struct kafka_request *r)
+{
+	struct deletion *d = r->arg;
+	/* A deletion locks the group, and then writes to every shard. */
+	size_t cost = (size_t)KAFKA_COST_WRITE * (1 + node_shard_count(r->env->node));
+
+	if (!kafka_admit(r, delete_next))
+		return;
+	while (cursor_left(&d->names)) {
+		struct kafka_str name = kafka_get_string(&d->names);
+		struct kafka_group *group;
+		enum kafka_error error = group_find(r, name, &d->change.cmd.id, &group);
+
+		kafka_put_str(&r->out, name);
+		if (!error && !(group && group->n_members)) {
+			d->change.cmd.fence = group ? group->fence : 0;
+			kafka_charge(r, cost);
+			consumer_change_start(&d->change, r->env->router);
+			return;
+		}
+		kafka_put_i16(&r->out, error ? error : KAFKA_NON_EMPTY_GROUP);
+	}
+	free(d);
+	kafka_respond(r);
+}
+
+static void cancel_deletion(struct kafka_request *r)
+{
+	struct deletion *d = r->arg;
+
+	shard_batch_cancel(&d->change.batch);
+	free(d);
+}
+
+void kafka_delete_groups(struct kafka_request *r)
+{
+	struct cursor names;
+	int32_t count = get_names(r, &names);
+	struct deletion *d;
+
+	if (!kafka_decoded(r))
+		return;
+	group_put_throttle(r, 0);
+	kafka_put_i32(&r->out, count);
+	d = xcalloc(1, sizeof *d);
+	d->change.cmd.op = CONSUMER_DELETE;
+	d->change.done = on_deleted;
+	d->r = r;
+	d->names = names;
+	r->arg = d;
+	r->cancel = cancel_deletion;
+	delete_next(r);
+}

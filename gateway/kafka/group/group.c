@@ -1,0 +1,387 @@
+/* Keeps the groups that this node coordinates, and handles FindCoordinator.
+ *
+ * The first request that needs a group loads it, by claiming a fencing token from the home shard.
+ * The group stays loaded while this node leads that shard and the token is the latest. An
+ * operator's seek takes a newer token, and so unloads the group.
+ *
+ * A loaded group is renewed in the home shard, which tells operators the number of members, and
+ * less often in all shards, so that the offsets of idle partitions do not expire. */
+#include "base/alloc.h"
+#include "consensus/subsystem.h"
+#include "gateway/kafka/group/group_impl.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define IDLE_MS 60000 /* an empty group is unloaded after this time without a request */
+#define RENEW_MS (CONSUMER_LEASE_MS / 3)
+#define RENEW_ALL_MS 3600000
+#define KEY_TYPE_GROUP 0 /* in FindCoordinator */
+
+/* A request that waits for a group to load. */
+struct loader {
+	struct list link; /* in kafka_group.loaders */
+	struct kafka_request *request;
+	kafka_handler *handler;
+};
+
+static uint64_t now_ms(const struct kafka_groups *groups)
+{
+	return clock_ms(groups->env->clock);
+}
+
+static struct kafka_group *batch_group(struct shard_batch *batch)
+{
+	return container_of(batch, struct kafka_group, batch);
+}
+
+static struct kafka_group *to_group(struct list *link)
+{
+	return container_of(link, struct kafka_group, link);
+}
+
+void group_put_throttle(struct kafka_request *r, int since_version)
+{
+	if (r->version >= since_version)
+		kafka_put_i32(&r->out, 0);
+}
+
+uint32_t group_home(const struct kafka_env *env, const struct consumer_id *id)
+{
+	return consumer_home_shard(id, node_initial_shard_count(env->node));
+}
+
+struct fsm *group_leader_fsm(const struct kafka_env *env, uint32_t shard, uint64_t *term)
+{
+	return kafka_shard_leader(env, shard, term) == node_id(env->node) ?
+		       node_local_fsm(env->node, shard) :
+		       NULL;
+}
+
+/* ---- Limits ------------------------------------------------------------------------------ */
+
+struct usage {
+	size_t groups, bytes, auditor_groups, auditor_bytes;
+};
+
+static struct usage count_usage(const struct kafka_groups *groups, const char *auditor)
+{
+	struct usage usage = { 0 };
+
+	LIST_FOREACH(l, &groups->list) {
+		const struct kafka_group *group = to_group(l);
+
+		usage.groups++;
+		usage.bytes += group->bytes;
+		if (strcmp(group->id.auditor, auditor) != 0)
+			continue;
+		usage.auditor_groups++;
+		usage.auditor_bytes += group->bytes;
+	}
+	return usage;
+}
+
+bool group_has_room(const struct kafka_group *group, size_t bytes)
+{
+	struct usage usage = count_usage(group->groups, group->id.auditor);
+
+	return usage.bytes + bytes <= GROUP_BYTES_MAX &&
+	       usage.auditor_bytes + bytes <= GROUP_BYTES_PER_AUDITOR_MAX;
+}
+
+/* ---- Finding and unloading groups -------------------------------------------------------- */
+
+struct kafka_group *group_lookup(struct kafka_groups *groups, const struct consumer_id *id)
+{
+	LIST_FOREACH(l, &groups->list)
+		if (!strcmp(to_group(l)->id.name, id->name) &&
+		    !strcmp(to_group(l)->id.auditor, id->auditor))
+			return to_group(l);
+	return NULL;
+}
+
+void group_unload(struct kafka_group *group)
+{
+	AN(list_empty(&group->loaders));
+	group_drop_members(group);
+	shard_batch_cancel(&group->batch);
+	list_remove(&group->link);
+	free(group);
+}
+
+/* Compares a loaded group with its replicated state. Returns false if it had to be unloaded. */
+static bool refresh_group(struct kafka_group *group)
+{
+	struct consumer_state stored;
+	uint64_t term;
+	struct fsm *fsm = group_leader_fsm(group->groups->env, group->home, &term);
+
+	if (!fsm || term != group->term || !consumer_fsm_get(fsm, &group->id, &stored) ||
+	    stored.fence != group->fence) {
+		group_unload(group);
+		return false;
+	}
+	/* The group's leader refreshes its metadata for an assignment, and finds added shards. */
+	if (stored.paused != group->paused ||
+	    group->shards != node_shard_count(group->groups->env->node)) {
+		group->shards = node_shard_count(group->groups->env->node);
+		group->paused = stored.paused;
+		group_rebalance(group);
+	}
+	return true;
+}
+
+static enum kafka_error resolve_name(const struct kafka_request *r, struct kafka_str name,
+				     struct consumer_id *id)
+{
+	/* An ID without an auditor would name a built-in consumer. */
+	if (!r->principal[0])
+		return KAFKA_GROUP_AUTHORIZATION_FAILED;
+	if (!consumer_id_set(id, r->principal, name.p, name.len))
+		return KAFKA_INVALID_GROUP_ID;
+	return KAFKA_NONE;
+}
+
+enum kafka_error group_find(struct kafka_request *r, struct kafka_str name, struct consumer_id *id,
+			    struct kafka_group **group)
+{
+	enum kafka_error error = resolve_name(r, name, id);
+	struct kafka_group *found;
+
+	*group = NULL;
+	kafka_charge(r, KAFKA_COST_STEP);
+	if (error)
+		return error;
+	if (!group_leader_fsm(r->env, group_home(r->env, id), NULL))
+		return KAFKA_NOT_COORDINATOR;
+	found = group_lookup(r->env->groups, id);
+	if (found && found->state != GROUP_LOADING && refresh_group(found)) {
+		found->used_ms = now_ms(found->groups);
+		*group = found;
+	}
+	return KAFKA_NONE;
+}
+
+/* ---- Loading ----------------------------------------------------------------------------- */
+
+static bool prepare_claim(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+{
+	const struct kafka_group *group = batch_group(batch);
+
+	if (shard != group->home)
+		return false;
+	consumer_cmd_encode(&request->cmd, &request->body,
+			    &(struct consumer_cmd){ .op = CONSUMER_CLAIM, .id = group->id });
+	return true;
+}
+
+static void on_claim_result(struct shard_batch *batch, uint32_t shard, int err,
+			    const struct result *res)
+{
+	struct kafka_group *group = batch_group(batch);
+
+	(void)shard;
+	if (err)
+		group->load_error = KAFKA_COORDINATOR_NOT_AVAILABLE;
+	else if (res->status == ST_TOO_LARGE)
+		group->load_error = KAFKA_POLICY_VIOLATION;
+	else if (res->status)
+		group->load_error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+	else
+		group->fence = res->n;
+}
+
+/* A handler may unload the group, so the waiting requests are taken from it first. */
+static void on_claim_done(struct shard_batch *batch)
+{
+	struct kafka_group *group = batch_group(batch);
+	bool failed = group->load_error != KAFKA_NONE;
+	struct list loaders, *l;
+
+	list_init(&loaders);
+	while ((l = list_pop(&group->loaders)))
+		list_append(&loaders, l);
+	if (!failed)
+		group->state = GROUP_EMPTY;
+	while ((l = list_pop(&loaders))) {
+		struct loader loader = *container_of(l, struct loader, link);
+
+		free(container_of(l, struct loader, link));
+		loader.request->cancel = NULL;
+		loader.handler(loader.request);
+	}
+	if (failed)
+		group_unload(group);
+}
+
+static void cancel_loader(struct kafka_request *r)
+{
+	struct loader *loader = r->arg;
+
+	list_remove(&loader->link);
+	free(loader);
+}
+
+static struct kafka_group *new_group(struct kafka_groups *groups, const struct consumer_id *id)
+{
+	struct kafka_group *group = xcalloc(1, sizeof *group);
+
+	group->groups = groups;
+	group->id = *id;
+	group->home = group_home(groups->env, id);
+	group->shards = node_shard_count(groups->env->node);
+	group->used_ms = now_ms(groups);
+	kafka_shard_leader(groups->env, group->home, &group->term);
+	list_init(&group->loaders);
+	list_init(&group->members);
+	list_append(&groups->list, &group->link);
+	return group;
+}
+
+enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *id,
+			    kafka_handler *handler, struct cursor body)
+{
+	static const struct shard_batch_ops claim_ops = { prepare_claim, on_claim_result,
+							  on_claim_done };
+	struct kafka_group *group = group_lookup(r->env->groups, id);
+	struct usage usage = count_usage(r->env->groups, id->auditor);
+	struct loader *loader;
+	bool is_new = !group;
+
+	if (group && group->load_error)
+		return group->load_error;
+	if (is_new &&
+	    (usage.groups >= GROUPS_MAX || usage.auditor_groups >= GROUPS_PER_AUDITOR_MAX))
+		return KAFKA_POLICY_VIOLATION;
+	if (is_new) {
+		/* The claim is followed by a renewal in every shard. */
+		kafka_charge(r, (size_t)KAFKA_COST_WRITE * (1 + node_shard_count(r->env->node)));
+		group = new_group(r->env->groups, id);
+	}
+	loader = xcalloc(1, sizeof *loader);
+	*loader = (struct loader){ .request = r, .handler = handler };
+	list_append(&group->loaders, &loader->link);
+	r->in = body;
+	r->arg = loader;
+	r->cancel = cancel_loader;
+	if (is_new)
+		shard_batch_start(&group->batch, &claim_ops, r->env->router);
+	return KAFKA_NONE;
+}
+
+/* ---- Renewing ---------------------------------------------------------------------------- */
+
+static bool prepare_renewal(struct shard_batch *batch, uint32_t shard,
+			    struct shard_request *request)
+{
+	const struct kafka_group *group = batch_group(batch);
+	struct consumer_cmd cmd = { .op = CONSUMER_RENEW, .id = group->id, .fence = group->fence };
+
+	if (shard == group->home)
+		cmd.members = group->reported_members;
+	else if (!group->renewing_all)
+		return false;
+	consumer_cmd_encode(&request->cmd, &request->body, &cmd);
+	return true;
+}
+
+/* A failed renewal is repeated with the next regular one. */
+static void on_renewal_result(struct shard_batch *batch, uint32_t shard, int err,
+			      const struct result *res)
+{
+	struct kafka_group *group = batch_group(batch);
+
+	(void)res;
+	if (err && shard != group->home)
+		group->renew_all_ms = 0;
+}
+
+static void on_renewal_done(struct shard_batch *batch)
+{
+	batch_group(batch)->renewing = false;
+}
+
+static void renew_if_due(struct kafka_group *group, uint64_t now)
+{
+	static const struct shard_batch_ops renewal_ops = { prepare_renewal, on_renewal_result,
+							    on_renewal_done };
+
+	if (group->renewing ||
+	    (now < group->renew_ms && group->reported_members == group->n_members))
+		return;
+	group->renewing = true;
+	group->renewing_all = now >= group->renew_all_ms;
+	if (group->renewing_all)
+		group->renew_all_ms = now + RENEW_ALL_MS;
+	group->renew_ms = now + RENEW_MS;
+	group->reported_members = group->n_members;
+	shard_batch_start(&group->batch, &renewal_ops, group->groups->env->router);
+}
+
+/* ---- Public interface -------------------------------------------------------------------- */
+
+void kafka_find_coordinator(struct kafka_request *r)
+{
+	struct kafka_str name = kafka_get_string(&r->in);
+	int key_type = r->version >= 1 ? kafka_get_i8(&r->in) : KEY_TYPE_GROUP;
+	const struct kafka_broker *broker = NULL;
+	struct consumer_id id;
+	enum kafka_error error;
+
+	if (!kafka_decoded(r))
+		return;
+	error = key_type == KEY_TYPE_GROUP ? resolve_name(r, name, &id) :
+					     KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+	if (!error) {
+		uint64_t leader = kafka_shard_leader(r->env, group_home(r->env, &id), NULL);
+
+		broker = leader ? kafka_broker(r->env, leader) : NULL;
+		error = broker ? KAFKA_NONE : KAFKA_COORDINATOR_NOT_AVAILABLE;
+	}
+	group_put_throttle(r, 1);
+	kafka_put_i16(&r->out, error);
+	if (r->version >= 1)
+		kafka_put_string(&r->out, NULL); /* error_message */
+	kafka_put_i32(&r->out, broker ? broker->id : -1);
+	kafka_put_string(&r->out, broker ? broker->host : "");
+	kafka_put_i32(&r->out, broker ? broker->port : -1);
+	kafka_respond(r);
+}
+
+static void on_tick(void *arg, uint64_t now)
+{
+	struct kafka_groups *groups = arg;
+
+	LIST_FOREACH_SAFE(l, &groups->list) {
+		struct kafka_group *group = to_group(l);
+
+		if (group->state == GROUP_LOADING || !refresh_group(group))
+			continue;
+		group_check_timeouts(group);
+		if (!group->n_members && now >= group->used_ms + IDLE_MS)
+			group_unload(group);
+		else
+			renew_if_due(group, now);
+	}
+}
+
+struct kafka_groups *kafka_groups_new(const struct kafka_env *env)
+{
+	static const struct subsystem_ops ops = { .tick = on_tick };
+	struct kafka_groups *groups = xcalloc(1, sizeof *groups);
+
+	groups->env = env;
+	list_init(&groups->list);
+	node_register(env->node, &ops, groups);
+	return groups;
+}
+
+void kafka_groups_free(struct kafka_groups *groups)
+{
+	if (!groups)
+		return;
+	node_unregister(groups->env->node, groups);
+	LIST_FOREACH_SAFE(l, &groups->list)
+		group_unload(to_group(l));
+	free(groups);
+}

@@ -1,0 +1,624 @@
+/* JoinGroup, SyncGroup, Heartbeat and LeaveGroup: Kafka's classic rebalance protocol.
+ *
+ * In a rebalance, the coordinator holds each member's JoinGroup request until all members have
+ * sent one, and then starts a new generation. The first member, the leader, receives everyone's
+ * metadata and sends the assignments in its SyncGroup request. Metadata and assignments are opaque
+ * here, so eager and cooperative (KIP-429) assignors work alike.
+ *
+ * A static member (KIP-345) that restarts takes over its assignment without a rebalance. */
+#include "base/alloc.h"
+#include "base/codec/hex.h"
+#include "base/minmax.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "gateway/kafka/group/group_impl.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define MEMBER_ID_PREFIX_MAX 64 /* bytes of the client ID that start a member ID */
+
+struct join_request {
+	struct kafka_str group, member_id, instance_id, protocol_type;
+	int32_t session_ms, rebalance_ms;
+	struct cursor protocols;
+};
+
+static uint64_t now_ms(const struct kafka_group *group)
+{
+	return clock_ms(group->groups->env->clock);
+}
+
+static struct group_member *to_member(struct list *link)
+{
+	return container_of(link, struct group_member, link);
+}
+
+static struct group_member *leader_of(const struct kafka_group *group)
+{
+	return to_member(group->members.next);
+}
+
+/* Returns true if `s` can be stored in a C string of GROUP_STRING_SIZE. */
+static bool is_storable(struct kafka_str s)
+{
+	return s.len < GROUP_STRING_SIZE && (!s.len || !memchr(s.p, 0, s.len));
+}
+
+static void store_string(char out[GROUP_STRING_SIZE], struct kafka_str s)
+{
+	snprintf(out, GROUP_STRING_SIZE, "%.*s", (int)s.len, s.len ? s.p : "");
+}
+
+/* Replaces a member's buffer. The copy has the exact size, so that group->bytes is accurate. */
+static void store_bytes(struct kafka_group *group, struct buf *field, const void *p, size_t n)
+{
+	group->bytes = group->bytes - field->len + n;
+	buf_release(field);
+	if (n)
+		*field = (struct buf){ .data = memcpy(xmalloc(n), p, n), .len = n, .cap = n };
+}
+
+/* ---- Protocols --------------------------------------------------------------------------- */
+
+/* Returns the elements of a member's array of protocols, each a name and metadata. */
+static struct cursor protocols_of(const struct group_member *member)
+{
+	return cursor_of(member->protocols.data, member->protocols.len);
+}
+
+/* Returns true, and sets *metadata, if `name` is among the protocols. */
+static bool find_protocol(struct cursor protocols, const char *name, struct kafka_str *metadata)
+{
+	while (cursor_left(&protocols)) {
+		bool found = kafka_str_is(kafka_get_string(&protocols), name);
+
+		*metadata = kafka_get_bytes(&protocols);
+		if (found)
+			return true;
+	}
+	*metadata = (struct kafka_str){ 0 };
+	return false;
+}
+
+/* Finds the first of `protocols` that all members other than `except` support. */
+static bool select_protocol(const struct kafka_group *group, struct cursor protocols,
+			    const struct group_member *except, char name[GROUP_STRING_SIZE])
+{
+	while (cursor_left(&protocols)) {
+		struct kafka_str metadata;
+		bool common = true;
+
+		store_string(name, kafka_get_string(&protocols));
+		kafka_get_bytes(&protocols);
+		LIST_FOREACH(l, &group->members)
+			if (!except || to_member(l) != except)
+				common &= find_protocol(protocols_of(to_member(l)), name,
+							&metadata);
+		if (common)
+			return true;
+	}
+	return false;
+}
+
+void group_put_metadata(struct buf *out, const struct group_member *member)
+{
+	struct kafka_str metadata;
+
+	find_protocol(protocols_of(member), member->group->protocol, &metadata);
+	kafka_put_bytes(out, metadata.p, metadata.len);
+}
+
+void group_put_assignment(struct buf *out, const struct group_member *member)
+{
+	/* A ConsumerProtocolAssignment of version 0 without topics or user data. */
+	static const uint8_t no_partitions[2 + 4 + 4];
+
+	if (member->group->paused)
+		kafka_put_bytes(out, no_partitions, sizeof no_partitions);
+	else
+		kafka_put_bytes(out, member->assignment.data, member->assignment.len);
+}
+
+/* ---- Responses --------------------------------------------------------------------------- */
+
+static void fail_request(struct kafka_request *r, enum kafka_error error)
+{
+	group_put_throttle(r, r->api == KAFKA_JOIN_GROUP ? 2 : 1);
+	kafka_put_i16(&r->out, error);
+	if (r->api == KAFKA_JOIN_GROUP) {
+		kafka_put_i32(&r->out, -1);    /* generation_id */
+		kafka_put_string(&r->out, ""); /* protocol_name */
+		kafka_put_string(&r->out, ""); /* leader */
+		kafka_put_string(&r->out, ""); /* member_id */
+	}
+	kafka_put_i32(&r->out, 0); /* no members, or an empty assignment */
+	kafka_respond(r);
+}
+
+static void extend_session(struct group_member *member)
+{
+	member->expires_ms = now_ms(member->group) + member->session_ms;
+}
+
+/* Returns the member's waiting request, if any, for the caller to end. */
+static struct kafka_request *take_waiting(struct group_member *member)
+{
+	struct kafka_request *r = member->waiting;
+
+	member->waiting = NULL;
+	if (r)
+		extend_session(member);
+	return r;
+}
+
+static void fail_waiting(struct group_member *member, enum kafka_error error)
+{
+	if (member->waiting)
+		fail_request(take_waiting(member), error);
+}
+
+static void respond_joined(struct kafka_request *r, struct group_member *member,
+			   const char *leader_id)
+{
+	const struct kafka_group *group = member->group;
+	bool leads = !strcmp(member->id, leader_id);
+
+	member->knows_id = true;
+	group_put_throttle(r, 2);
+	kafka_put_i16(&r->out, KAFKA_NONE);
+	kafka_put_i32(&r->out, group->generation);
+	kafka_put_string(&r->out, group->protocol);
+	kafka_put_string(&r->out, leader_id);
+	kafka_put_string(&r->out, member->id);
+	kafka_put_i32(&r->out, leads ? (int32_t)group->n_members : 0);
+	LIST_FOREACH(l, &group->members) {
+		const struct group_member *other = to_member(l);
+
+		if (!leads)
+			break;
+		kafka_put_string(&r->out, other->id);
+		if (r->version >= 5)
+			kafka_put_string(&r->out,
+					 other->instance_id[0] ? other->instance_id : NULL);
+		group_put_metadata(&r->out, other);
+	}
+	kafka_respond(r);
+}
+
+static void respond_synced(struct kafka_request *r, const struct group_member *member)
+{
+	group_put_throttle(r, 1);
+	kafka_put_i16(&r->out, KAFKA_NONE);
+	group_put_assignment(&r->out, member);
+	kafka_respond(r);
+}
+
+/* ---- Members ----------------------------------------------------------------------------- */
+
+static void free_member(struct group_member *member, enum kafka_error error)
+{
+	struct kafka_group *group = member->group;
+
+	fail_waiting(member, error);
+	store_bytes(group, &member->protocols, NULL, 0);
+	store_bytes(group, &member->assignment, NULL, 0);
+	group->bytes -= sizeof *member;
+	if (!--group->n_members)
+		group->state = GROUP_EMPTY;
+	list_remove(&member->link);
+	free(member);
+}
+
+void group_drop_members(struct kafka_group *group)
+{
+	LIST_FOREACH_SAFE(l, &group->members)
+		free_member(to_member(l), KAFKA_NOT_COORDINATOR);
+}
+
+/* Finds a member by its instance ID if there is one, and otherwise by its member ID. */
+static struct group_member *find_member(const struct kafka_group *group, struct kafka_str id,
+					struct kafka_str instance_id)
+{
+	if (!group)
+		return NULL;
+	LIST_FOREACH(l, &group->members)
+		if (instance_id.len ? kafka_str_is(instance_id, to_member(l)->instance_id) :
+				      kafka_str_is(id, to_member(l)->id))
+			return to_member(l);
+	return NULL;
+}
+
+/* Checks the result of find_member(). A static member's ID changes when it is replaced. */
+static enum kafka_error check_identity(const struct group_member *member, struct kafka_str id)
+{
+	if (!member)
+		return KAFKA_UNKNOWN_MEMBER_ID;
+	return kafka_str_is(id, member->id) ? KAFKA_NONE : KAFKA_FENCED_INSTANCE_ID;
+}
+
+struct member_ref group_get_member_ref(struct kafka_request *r, int instance_version)
+{
+	struct member_ref ref = { .generation = kafka_get_i32(&r->in) };
+
+	ref.id = kafka_get_string(&r->in);
+	if (r->version >= instance_version)
+		ref.instance_id = kafka_get_nullable_string(&r->in);
+	return ref;
+}
+
+enum kafka_error group_check_member(struct kafka_group *group, const struct member_ref *ref,
+				    struct group_member **member)
+{
+	struct group_member *found = find_member(group, ref->id, ref->instance_id);
+	enum kafka_error error = check_identity(found, ref->id);
+
+	if (error)
+		return error;
+	if (ref->generation != group->generation)
+		return KAFKA_ILLEGAL_GENERATION;
+	extend_session(found);
+	*member = found;
+	return KAFKA_NONE;
+}
+
+/* A client that never learned its member ID will join as a new member, so the old one would only
+ * delay the rebalance. */
+static void cancel_waiting(struct kafka_request *r)
+{
+	struct group_member *member = r->arg;
+
+	take_waiting(member);
+	if (!member->knows_id)
+		free_member(member, KAFKA_NONE);
+}
+
+static void hold_request(struct kafka_request *r, struct group_member *member)
+{
+	fail_waiting(member, KAFKA_REBALANCE_IN_PROGRESS);
+	member->waiting = r;
+	r->arg = member;
+	r->cancel = cancel_waiting;
+}
+
+/* ---- Rebalances -------------------------------------------------------------------------- */
+
+static void enter_phase(struct kafka_group *group, enum group_state state)
+{
+	uint64_t timeout_ms = 0;
+
+	LIST_FOREACH(l, &group->members)
+		timeout_ms = max_u64(timeout_ms, to_member(l)->rebalance_ms);
+	group->state = state;
+	group->deadline_ms = now_ms(group) + timeout_ms;
+}
+
+void group_rebalance(struct kafka_group *group)
+{
+	if (!group->n_members || group->state == GROUP_PREPARING)
+		return;
+	group->not_before_ms = group->state == GROUP_EMPTY ?
+				       now_ms(group) + GROUP_INITIAL_DELAY_MS :
+				       0;
+	LIST_FOREACH(l, &group->members)
+		fail_waiting(to_member(l), KAFKA_REBALANCE_IN_PROGRESS);
+	enter_phase(group, GROUP_PREPARING);
+}
+
+/* Starts the next generation if every member has joined. */
+static void try_complete_join(struct kafka_group *group)
+{
+	if (group->state != GROUP_PREPARING || now_ms(group) < group->not_before_ms)
+		return;
+	LIST_FOREACH(l, &group->members)
+		if (!to_member(l)->waiting)
+			return;
+	/* Each member was admitted only with a protocol that all the others support. */
+	AN(select_protocol(group, protocols_of(leader_of(group)), NULL, group->protocol));
+	group->generation = group->generation % INT32_MAX + 1;
+	enter_phase(group, GROUP_COMPLETING);
+	metric_add(M_KAFKA_REBALANCES, 1);
+	log_event(LOG_INFO, "group_rebalanced", "auditor=%s group=%s generation=%d members=%u",
+		  group->id.auditor, log_quote(group->id.name), group->generation,
+		  group->n_members);
+	LIST_FOREACH(l, &group->members) {
+		struct group_member *member = to_member(l);
+
+		store_bytes(group, &member->assignment, NULL, 0);
+		respond_joined(take_waiting(member), member, leader_of(group)->id);
+	}
+}
+
+void group_check_timeouts(struct kafka_group *group)
+{
+	uint64_t now = now_ms(group);
+	bool overdue = group->state != GROUP_STABLE && now >= group->deadline_ms;
+	uint32_t before = group->n_members;
+
+	LIST_FOREACH_SAFE(l, &group->members)
+		if (!to_member(l)->waiting && (overdue || now >= to_member(l)->expires_ms))
+			free_member(to_member(l), KAFKA_NONE);
+	if (group->n_members != before)
+		group_rebalance(group);
+	try_complete_join(group);
+}
+
+/* ---- JoinGroup --------------------------------------------------------------------------- */
+
+/* Returns false if a string is too long to store. */
+static bool decode_join(struct kafka_request *r, struct join_request *join)
+{
+	bool storable = true;
+	int32_t count;
+
+	*join = (struct join_request){ .group = kafka_get_string(&r->in) };
+	join->session_ms = kafka_get_i32(&r->in);
+	join->rebalance_ms = r->version >= 1 ? kafka_get_i32(&r->in) : join->session_ms;
+	join->member_id = kafka_get_string(&r->in);
+	if (r->version >= 5)
+		join->instance_id = kafka_get_nullable_string(&r->in);
+	join->protocol_type = kafka_get_string(&r->in);
+	count = kafka_get_count(&r->in, GROUP_PROTOCOLS_MAX);
+	join->protocols = r->in; /* the array is the last field */
+	while (count-- > 0) {
+		storable &= is_storable(kafka_get_string(&r->in));
+		kafka_get_bytes(&r->in);
+	}
+	return storable && is_storable(join->instance_id) && is_storable(join->protocol_type);
+}
+
+/* `member` is NULL for a new member. */
+static enum kafka_error check_join(const struct kafka_group *group,
+				   const struct group_member *member,
+				   const struct join_request *join)
+{
+	size_t needed = sizeof *member + cursor_left(&join->protocols);
+	size_t held = member ? sizeof *member + member->protocols.len : 0;
+	char protocol[GROUP_STRING_SIZE];
+
+	if (join->member_id.len && check_identity(member, join->member_id))
+		return check_identity(member, join->member_id);
+	if (!join->protocol_type.len ||
+	    (group->n_members && !kafka_str_is(join->protocol_type, group->protocol_type)) ||
+	    !select_protocol(group, join->protocols, member, protocol))
+		return KAFKA_INCONSISTENT_GROUP_PROTOCOL;
+	if ((!member && group->n_members == GROUP_MEMBERS_MAX) ||
+	    (needed > held && !group_has_room(group, needed - held)))
+		return KAFKA_GROUP_MAX_SIZE_REACHED;
+	return KAFKA_NONE;
+}
+
+static struct group_member *add_member(struct kafka_group *group, const struct join_request *join)
+{
+	struct group_member *member = xcalloc(1, sizeof *member);
+
+	member->group = group;
+	store_string(member->instance_id, join->instance_id);
+	store_string(group->protocol_type, join->protocol_type);
+	list_append(&group->members, &member->link);
+	group->n_members++;
+	group->bytes += sizeof *member;
+	return member;
+}
+
+/* The random part keeps the IDs of different coordinators apart. */
+static void assign_member_id(struct group_member *member, const struct kafka_request *r)
+{
+	uint8_t random[16];
+	char hex[2 * sizeof random + 1];
+
+	rand_fill(r->env->rand, random, sizeof random);
+	hex_encode(hex, random, sizeof random);
+	store_string(member->client_id, r->client_id);
+	snprintf(member->client_host, sizeof member->client_host, "/%s", r->client_host);
+	snprintf(member->id, sizeof member->id, "%.*s-%s",
+		 strlen(member->client_id) <= MEMBER_ID_PREFIX_MAX ? MEMBER_ID_PREFIX_MAX : 0,
+		 member->client_id, hex);
+}
+
+/* Returns true if an existing member can rejoin the current generation. */
+static bool keeps_generation(const struct group_member *member, const struct join_request *join)
+{
+	const struct kafka_group *group = member->group;
+	struct kafka_str metadata;
+
+	if (!join->member_id.len) /* a static member has restarted */
+		return group->state == GROUP_STABLE &&
+		       find_protocol(join->protocols, group->protocol, &metadata);
+	if (member->protocols.len != cursor_left(&join->protocols) ||
+	    memcmp(member->protocols.data, join->protocols.p, member->protocols.len) != 0)
+		return false;
+	/* The member missed the response. The leader of a stable group asks for a rebalance. */
+	return group->state == GROUP_COMPLETING ||
+	       (group->state == GROUP_STABLE && member != leader_of(group));
+}
+
+static void admit_member(struct kafka_request *r, struct kafka_group *group,
+			 struct group_member *member, const struct join_request *join)
+{
+	bool keeps = member && keeps_generation(member, join);
+	char leader_id[GROUP_STRING_SIZE];
+
+	if (!member)
+		member = add_member(group, join);
+	/* A leader that has restarted is told its former ID, so that it assigns nothing. */
+	memcpy(leader_id, leader_of(group)->id, sizeof leader_id);
+	if (!join->member_id.len) {
+		fail_waiting(member, KAFKA_FENCED_INSTANCE_ID);
+		assign_member_id(member, r);
+	}
+	store_bytes(group, &member->protocols, join->protocols.p, cursor_left(&join->protocols));
+	member->session_ms = (uint32_t)join->session_ms;
+	member->rebalance_ms = join->rebalance_ms < GROUP_SESSION_MIN_MS ?
+				       member->session_ms :
+				       (uint32_t)min_u64((uint64_t)join->rebalance_ms,
+							 GROUP_TIMEOUT_MAX_MS);
+	extend_session(member);
+	if (keeps) {
+		respond_joined(r, member, leader_id);
+		return;
+	}
+	group_rebalance(group);
+	hold_request(r, member);
+	try_complete_join(group);
+}
+
+void kafka_join_group(struct kafka_request *r)
+{
+	struct cursor body = r->in;
+	struct join_request join;
+	bool storable = decode_join(r, &join);
+	struct group_member *member;
+	struct kafka_group *group;
+	struct consumer_id id;
+	enum kafka_error error;
+
+	if (!kafka_decoded(r))
+		return;
+	/* Joining and later leaving each change the replicated number of members. */
+	kafka_charge(r, (size_t)2 * KAFKA_COST_WRITE);
+	error = group_find(r, join.group, &id, &group);
+	if (!error && !storable)
+		error = KAFKA_INVALID_REQUEST;
+	if (!error &&
+	    (join.session_ms < GROUP_SESSION_MIN_MS || join.session_ms > GROUP_TIMEOUT_MAX_MS))
+		error = KAFKA_INVALID_SESSION_TIMEOUT;
+	if (!error && !group) {
+		error = join.member_id.len ? KAFKA_UNKNOWN_MEMBER_ID :
+					     group_load(r, &id, kafka_join_group, body);
+		if (!error)
+			return;
+	}
+	member = find_member(group, join.member_id, join.instance_id);
+	if (!error)
+		error = check_join(group, member, &join);
+	if (error)
+		fail_request(r, error);
+	else
+		admit_member(r, group, member, &join);
+}
+
+/* ---- SyncGroup, Heartbeat and LeaveGroup ------------------------------------------------- */
+
+/* Finds the sender of a SyncGroup or Heartbeat request, which must not need to rejoin. */
+static enum kafka_error find_sender(struct kafka_request *r, struct kafka_str name,
+				    const struct member_ref *ref, struct group_member **member)
+{
+	struct kafka_group *group;
+	struct consumer_id id;
+	enum kafka_error error = group_find(r, name, &id, &group);
+
+	if (!error)
+		error = group_check_member(group, ref, member);
+	return !error && group->state == GROUP_PREPARING ? KAFKA_REBALANCE_IN_PROGRESS : error;
+}
+
+/* `in` holds the validated elements of the leader's array of assignments. */
+static void complete_sync(struct kafka_group *group, struct cursor in)
+{
+	while (cursor_left(&in)) {
+		struct group_member *member = find_member(group, kafka_get_string(&in),
+							  (struct kafka_str){ 0 });
+		struct kafka_str assignment = kafka_get_bytes(&in);
+
+		if (member)
+			store_bytes(group, &member->assignment, assignment.p, assignment.len);
+	}
+	group->state = GROUP_STABLE;
+	LIST_FOREACH(l, &group->members)
+		if (to_member(l)->waiting)
+			respond_synced(take_waiting(to_member(l)), to_member(l));
+}
+
+void kafka_sync_group(struct kafka_request *r)
+{
+	struct kafka_str name = kafka_get_string(&r->in);
+	struct member_ref ref = group_get_member_ref(r, 3);
+	int32_t count = kafka_get_count(&r->in, GROUP_MEMBERS_MAX);
+	struct cursor assignments = r->in;
+	struct group_member *member = NULL;
+	enum kafka_error error;
+
+	while (count-- > 0) {
+		kafka_get_string(&r->in);
+		kafka_get_bytes(&r->in);
+	}
+	if (!kafka_decoded(r))
+		return;
+	error = find_sender(r, name, &ref, &member);
+	if (error) {
+		fail_request(r, error);
+	} else if (member->group->state == GROUP_STABLE) {
+		respond_synced(r, member);
+	} else if (!group_has_room(member->group, cursor_left(&assignments))) {
+		fail_request(r, KAFKA_GROUP_MAX_SIZE_REACHED);
+	} else {
+		hold_request(r, member);
+		if (member == leader_of(member->group))
+			complete_sync(member->group, assignments);
+	}
+}
+
+void kafka_heartbeat(struct kafka_request *r)
+{
+	struct kafka_str name = kafka_get_string(&r->in);
+	struct member_ref ref = group_get_member_ref(r, 3);
+	struct group_member *member;
+
+	if (!kafka_decoded(r))
+		return;
+	group_put_throttle(r, 1);
+	kafka_put_i16(&r->out, find_sender(r, name, &ref, &member));
+	kafka_respond(r);
+}
+
+/* An administrator may remove a static member by its instance ID alone. */
+static enum kafka_error remove_member(struct kafka_group *group, struct kafka_str id,
+				      struct kafka_str instance_id)
+{
+	struct group_member *member = find_member(group, id, instance_id);
+	enum kafka_error error = member && !id.len ? KAFKA_NONE : check_identity(member, id);
+
+	if (error)
+		return error;
+	group_rebalance(group);
+	free_member(member, KAFKA_UNKNOWN_MEMBER_ID);
+	return KAFKA_NONE;
+}
+
+void kafka_leave_group(struct kafka_request *r)
+{
+	struct kafka_str name = kafka_get_string(&r->in);
+	bool batched = r->version >= 3;
+	int32_t count = batched ? kafka_get_count(&r->in, GROUP_MEMBERS_MAX) : 1, i;
+	struct cursor members = r->in;
+	struct kafka_group *group;
+	struct consumer_id id;
+	enum kafka_error error;
+
+	for (i = 0; i < count; i++) {
+		kafka_get_string(&r->in);
+		if (batched)
+			kafka_get_nullable_string(&r->in);
+	}
+	if (!kafka_decoded(r))
+		return;
+	error = group_find(r, name, &id, &group);
+	if (!error && !batched)
+		error = remove_member(group, kafka_get_string(&members), (struct kafka_str){ 0 });
+	group_put_throttle(r, 1);
+	kafka_put_i16(&r->out, error);
+	if (batched)
+		kafka_put_i32(&r->out, error || count < 0 ? 0 : count);
+	while (batched && !error && cursor_left(&members)) {
+		struct kafka_str member_id = kafka_get_string(&members);
+		struct kafka_str instance_id = kafka_get_nullable_string(&members);
+
+		kafka_charge(r, KAFKA_COST_STEP);
+		kafka_put_str(&r->out, member_id);
+		kafka_put_str(&r->out, instance_id);
+		kafka_put_i16(&r->out, remove_member(group, member_id, instance_id));
+	}
+	kafka_respond(r);
+}

@@ -1,0 +1,128 @@
+/* Accepts the recipient of a message with the accept flag as a contact of the sender, so that a
+ * reply is not treated as a message request. The gateway proposes this update to the sender's shard
+ * on a best-effort basis. A direct-mapped cache of recent (sender, recipient) pairs avoids one
+ * update per message. */
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/crypto/hash.h"
+#include "base/minmax.h"
+#include "base/server/metric.h"
+#include "gateway/messaging/auto_accept.h"
+#include "services/account/contact.h"
+
+struct auto_accept {
+	uint64_t seed, n_entries;
+	struct auto_accept_entry {
+		_Atomic uint64_t key;	     /* seeded hash of the pair */
+		_Atomic uint64_t expires_ms; /* monotonic */
+	} entries[];
+};
+
+struct auto_accept *auto_accept_new(uint64_t entries, uint64_t seed)
+{
+	uint64_t n = max_u64(entries, AUTO_ACCEPT_ENTRIES_MIN);
+	struct auto_accept *cache = xcalloc(1, sizeof *cache + n * sizeof cache->entries[0]);
+
+	cache->seed = seed;
+	cache->n_entries = n;
+	return cache;
+}
+
+/* An entry with `to` = 0 records that the account has no contact settings and needs no updates.
+ * Accounts created by admin tools are an example. */
+static struct auto_accept_entry *find_slot(struct auto_accept *cache, uint64_t account, uint64_t to,
+					   uint64_t *key)
+{
+	uint64_t pair[3] = { cache->seed, account, to };
+
+	*key = xxh3(pair, sizeof pair);
+	return &cache->entries[*key % cache->n_entries];
+}
+
+static bool is_cached(struct auto_accept *cache, uint64_t account, uint64_t to, uint64_t now_ms)
+{
+	uint64_t key;
+	const struct auto_accept_entry *p = find_slot(cache, account, to, &key);
+
+	return p->key == key && now_ms < p->expires_ms;
+}
+
+static void cache_pair(struct auto_accept *cache, uint64_t account, uint64_t to, uint64_t now_ms)
+{
+	uint64_t key;
+	struct auto_accept_entry *p = find_slot(cache, account, to, &key);
+
+	p->key = key;
+	p->expires_ms = now_ms + AUTO_ACCEPT_TTL_MS;
+}
+
+void auto_accept_invalidate(struct auto_accept *cache, uint64_t account, uint64_t to)
+{
+	uint64_t key;
+	struct auto_accept_entry *p;
+
+	p = find_slot(cache, account, to, &key);
+	if (p->key == key)
+		p->expires_ms = 0;
+	p = find_slot(cache, account, 0, &key);
+	if (p->key == key)
+		p->expires_ms = 0;
+}
+
+static void on_applied(struct router_call *c, int status, const struct result *res)
+{
+	struct auto_accept *cache = c->arg;
+
+	/* ST_NOT_FOUND means that the account has no settings, so no contact was stored. */
+	if (status || res->status == ST_NOT_FOUND)
+		auto_accept_invalidate(cache, c->cmd.account, c->priv[0]);
+	if (!status && res->status == ST_NOT_FOUND)
+		cache_pair(cache, c->cmd.account, 0, clock_ms(c->router->clock));
+	router_free(c->router, c);
+}
+
+void auto_accept_propose(struct auto_accept *cache, struct router *r, uint64_t account,
+			 uint32_t device, const struct contact_cmd *update)
+{
+	uint64_t now_ms = clock_ms(r->clock);
+	struct buf b = BUF_INIT;
+	struct router_call *c;
+
+	if (is_cached(cache, account, 0, now_ms))
+		return;
+	c = router_alloc(r);
+	if (!c)
+		return;
+	contact_encode(&b, update);
+	c->id = c->payer = c->cmd.account = account;
+	c->cb = on_applied;
+	c->arg = cache;
+	c->priv[0] = update->other;
+	c->cmd.type = CMD_CONTACT;
+	c->cmd.device = device;
+	if (router_append_body(r, c, b.data, b.len)) {
+		router_free(r, c);
+	} else {
+		c->cmd.bytes = c->body.data;
+		c->cmd.bytes_len = (uint32_t)c->body.len;
+		if (update->other)
+			cache_pair(cache, account, update->other, now_ms);
+		AZ(router_propose(r, c));
+	}
+	buf_release(&b);
+}
+
+void auto_accept_recipient(struct auto_accept *cache, struct router *r, uint64_t account,
+			   uint32_t device, uint32_t epoch, uint64_t to)
+{
+	struct contact_cmd update = { .op = CONTACT_AUTO_ACCEPT, .epoch = epoch, .other = to };
+	uint64_t now_ms = clock_ms(r->clock);
+	bool hit;
+
+	if (account == to)
+		return;
+	hit = is_cached(cache, account, to, now_ms) || is_cached(cache, account, 0, now_ms);
+	metric_add(hit ? M_AUTO_ACCEPT_CACHE_HITS : M_AUTO_ACCEPT_CACHE_MISSES, 1);
+	if (!hit)
+		auto_accept_propose(cache, r, account, device, &update);
+}

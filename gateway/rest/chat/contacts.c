@@ -1,0 +1,528 @@
+/* Routes for an account's contacts, settings and encrypted data (services/account/contact.h).
+ *
+ *   GET         /v1/contacts             {contacts: [{account, accepted, blocked}]}
+ *   PUT, DELETE /v1/contacts/{account}   {accepted, blocked}
+ *   GET         /v1/invitations          {invitations: [{group, inviter}]}
+ *   PUT, DELETE /v1/invitations/{group}  accepts or declines the invitation
+ *   GET, PUT    /v1/settings             {receipts, presence, requests, discovery}
+ *   GET, PUT    /v1/profile              {profile}
+ *   GET         /v1/profile/{account}    {profile}
+ *   GET, PUT    /v1/state                {state}
+ *
+ * All resources except invitations have an ETag and support conditional requests (RFC 9110
+ * section 13). The profile is read by other accounts, and the state by the account's own new
+ * devices. Both are ciphertext in base64url; writing an empty string deletes them.
+ *
+ * The state can exceed the size limit of a command. It is therefore written in parts, committed
+ * atomically, and read back in parts. */
+#include "base/codec/big_endian.h"
+#include "gateway/messaging/auto_accept.h"
+#include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
+#include "services/account/contact.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define STATE_BODY_MAX (CONTACT_STATE_MAX / 3 * 4 + 64) /* base64url plus JSON syntax */
+#define READS_MAX 3 /* attempts to read a state that is being replaced */
+
+static const struct rate_limit state_write_limit = { "states", 12, 300000 };
+static const struct rate_limit profile_read_limit = { "profiles", 300, 200 };
+
+/* ---- conditional requests ---------------------------------------------------------------- */
+
+static void set_etag(struct http_req *r, uint64_t version)
+{
+	snprintf(r->etag, sizeof r->etag, "\"%" PRIu64 "\"", version);
+}
+
+/* Sets *expect to the required version plus 1, or to 0 if the request is unconditional. Returns
+ * false after responding with 400. */
+static bool parse_precondition(struct http_req *r, uint64_t *expect)
+{
+	const char *match = http_header(r, "If-Match");
+	const char *none = http_header(r, "If-None-Match");
+	uint64_t version = 0;
+	unsigned i;
+
+	*expect = 0;
+	if (!match && !none)
+		return true;
+	if (!match && strcmp(none, "*") == 0) {
+		*expect = 1;
+		return true;
+	}
+	if (none || !match || match[0] != '"')
+		goto bad;
+	for (i = 1; match[i] >= '0' && match[i] <= '9' && i < 17; i++)
+		version = version * 10 + (uint64_t)(match[i] - '0');
+	if (i == 1 || match[i] != '"' || match[i + 1])
+		goto bad;
+	*expect = version + 1;
+	return true;
+bad:
+	rest_bad_request(
+		r, "If-Match must be a single ETag from this server, If-None-Match must be *, "
+		   "and only one of them may be present");
+	return false;
+}
+
+/* Sets the ETag. Responds with 304 and returns true if the client has this version. */
+static bool reply_if_unchanged(struct http_req *r, uint64_t version)
+{
+	const char *none = http_header(r, "If-None-Match");
+
+	set_etag(r, version);
+	if (!none || strcmp(none, r->etag) != 0)
+		return false;
+	http_reply(r, 304, NULL);
+	return true;
+}
+
+/* ---- helpers ----------------------------------------------------------------------------- */
+
+static void propose_contact(struct http_req *r, struct contact_cmd *cmd, router_cb *cb)
+{
+	struct buf b = BUF_INIT;
+
+	cmd->epoch = r->claims.epoch;
+	contact_encode(&b, cmd);
+	rest_propose(r, CMD_CONTACT, r->claims.account, r->claims.device, &b, cb);
+	buf_release(&b);
+}
+
+static void on_changed(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (!rest_end_call(r, err))
+		return;
+	if (!res->status || res->status == ST_IF_MATCH)
+		set_etag(r, res->n);
+	if (res->status)
+		http_problem_status(r, res->status);
+	else
+		http_reply(r, 204, NULL);
+}
+
+static void query_contact(struct http_req *r, enum contact_query_kind kind, router_cb *cb)
+{
+	uint8_t key = (uint8_t)kind;
+
+	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &key, 1, cb);
+}
+
+/* Ends a query. Responds with an error and returns false unless the device is still active and
+ * the result has at least min_len bytes. */
+static bool check_result(struct http_req *r, int err, const struct result *res, size_t min_len)
+{
+	if (!rest_end_call(r, err))
+		return false;
+	if (!res->status && res->epoch == r->claims.epoch && res->records_len >= min_len)
+		return true;
+	http_problem_status(r, res->status ? res->status : ST_DEVICE_REMOVED);
+	return false;
+}
+
+/* Parses an optional boolean field. Leaves *value unchanged if the field is absent. */
+static bool parse_flag(struct http_req *r, json_t *o, const char *name, bool *value)
+{
+	json_t *v = json_object_get(o, name);
+
+	if (v && !json_is_boolean(v)) {
+		rest_bad_request(
+			r, "accepted, blocked, receipts, presence, requests and discovery must "
+			   "be booleans");
+		return false;
+	}
+	if (v)
+		*value = json_is_true(v);
+	return true;
+}
+
+/* ---- contacts --------------------------------------------------------------------------- */
+
+/* The result is a u64 version, followed by a u64 account and u32 flags for each contact. */
+static void on_contacts_loaded(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	size_t offset;
+
+	if (!check_result(r, err, res, 8))
+		return;
+	if (reply_if_unchanged(r, get_u64(res->records)))
+		return;
+	json_begin_array(http_begin_json(r), "contacts");
+	for (offset = 8; offset + CONTACT_SIZE <= res->records_len; offset += CONTACT_SIZE) {
+		uint32_t flags = get_u32(res->records + offset + 8);
+
+		json_begin_object(&r->json, NULL);
+		json_put_id(&r->json, "account", get_u64(res->records + offset));
+		json_put_bool(&r->json, "accepted", flags & CONTACT_ACCEPTED);
+		json_put_bool(&r->json, "blocked", flags & CONTACT_BLOCKED);
+		json_end(&r->json);
+	}
+	http_reply_json(r, 200);
+}
+
+static void get_contacts(struct http_req *r)
+{
+	query_contact(r, CONTACT_QUERY_ALL, on_contacts_loaded);
+}
+
+static void set_contact(struct http_req *r, uint32_t flags)
+{
+	struct auto_accept *auto_accept = r->context;
+	struct contact_cmd cmd = { .op = CONTACT_SET, .flags = flags };
+
+	if (!rest_parse_id(r->param, &cmd.other) || cmd.other == r->claims.account) {
+		rest_bad_request(
+			r, "the account ID must be 16 hex digits and differ from the caller's");
+		return;
+	}
+	if (!parse_precondition(r, &cmd.expect))
+		return;
+	auto_accept_invalidate(auto_accept, r->claims.account, cmd.other);
+	propose_contact(r, &cmd, on_changed);
+}
+
+static void put_contact(struct http_req *r)
+{
+	bool accepted = false, blocked = false;
+	json_t *o = rest_parse_body(r);
+
+	if (!o)
+		return;
+	if (parse_flag(r, o, "accepted", &accepted) && parse_flag(r, o, "blocked", &blocked)) {
+		if (accepted || blocked)
+			set_contact(r, (accepted ? CONTACT_ACCEPTED : 0) |
+					       (blocked ? CONTACT_BLOCKED : 0));
+		else
+			rest_bad_request(r,
+					 "accepted or blocked must be true; use DELETE to remove a "
+					 "contact");
+	}
+	json_decref(o);
+}
+
+static void delete_contact(struct http_req *r)
+{
+	set_contact(r, 0);
+}
+
+/* ---- group invitations ------------------------------------------------------------------ */
+
+static void on_invitations(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	size_t offset;
+
+	if (!check_result(r, err, res, 0))
+		return;
+	json_begin_array(http_begin_json(r), "invitations");
+	for (offset = 0; offset + INVITATION_SIZE <= res->records_len; offset += INVITATION_SIZE) {
+		json_begin_object(&r->json, NULL);
+		json_put_id(&r->json, "group", get_u64(res->records + offset));
+		json_put_id(&r->json, "inviter", get_u64(res->records + offset + 8));
+		json_end(&r->json);
+	}
+	http_reply_json(r, 200);
+}
+
+static void get_invitations(struct http_req *r)
+{
+	query_contact(r, CONTACT_QUERY_INVITATIONS, on_invitations);
+}
+
+static void on_invitation_resolved(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (rest_call_succeeded(r, err, res))
+		http_reply(r, 204, NULL);
+}
+
+static void resolve_invitation(struct http_req *r, uint32_t flags)
+{
+	struct contact_cmd cmd = { .op = CONTACT_INVITATION, .flags = flags };
+
+	if (rest_parse_id(r->param, &cmd.other))
+		propose_contact(r, &cmd, on_invitation_resolved);
+	else
+		rest_bad_request(r, "the group ID must be 16 hex digits");
+}
+
+static void accept_invitation(struct http_req *r)
+{
+	resolve_invitation(r, CONTACT_ACCEPTED);
+}
+
+static void decline_invitation(struct http_req *r)
+{
+	resolve_invitation(r, 0);
+}
+
+/* ---- settings ----------------------------------------------------------------------------- */
+
+/* The result is a u64 version and u32 flags. */
+static void on_settings_loaded(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	uint32_t flags;
+
+	if (!check_result(r, err, res, 12))
+		return;
+	if (reply_if_unchanged(r, get_u64(res->records)))
+		return;
+	flags = get_u32(res->records + 8);
+	http_begin_json(r);
+	json_put_bool(&r->json, "receipts", !(flags & SETTING_NO_RECEIPTS));
+	json_put_bool(&r->json, "presence", !(flags & SETTING_HIDE_PRESENCE));
+	json_put_bool(&r->json, "requests", !(flags & SETTING_OPEN));
+	json_put_bool(&r->json, "discovery", !(flags & SETTING_UNDISCOVERABLE));
+	http_reply_json(r, 200);
+}
+
+static void get_settings(struct http_req *r)
+{
+	query_contact(r, CONTACT_QUERY_SETTINGS, on_settings_loaded);
+}
+
+struct settings_change {
+	bool discoverable;
+};
+
+/* The discovery setting must also reach the shard that owns the phone number. */
+static void on_settings_changed(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (!rest_end_call(r, err))
+		return;
+	if (!res->status || res->status == ST_IF_MATCH)
+		set_etag(r, res->n);
+	if (res->status)
+		http_problem_status(r, res->status);
+	else
+		rest_update_discovery(r, HTTP_STATE(r, settings_change)->discoverable);
+}
+
+static void put_settings(struct http_req *r)
+{
+	struct auto_accept *auto_accept = r->context;
+	struct contact_cmd cmd = { .op = CONTACT_SETTINGS };
+	bool receipts = true, presence = true, requests = true, discovery = true;
+	json_t *o = rest_parse_body(r);
+
+	if (!o)
+		return;
+	if (parse_flag(r, o, "receipts", &receipts) && parse_flag(r, o, "presence", &presence) &&
+	    parse_flag(r, o, "requests", &requests) && parse_flag(r, o, "discovery", &discovery) &&
+	    parse_precondition(r, &cmd.expect)) {
+		cmd.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) |
+			    (presence ? 0u : SETTING_HIDE_PRESENCE) |
+			    (requests ? 0u : SETTING_OPEN) |
+			    (discovery ? 0u : SETTING_UNDISCOVERABLE);
+		auto_accept_invalidate(auto_accept, r->claims.account, 0);
+		HTTP_STATE(r, settings_change)->discoverable = discovery;
+		propose_contact(r, &cmd, on_settings_changed);
+	}
+	json_decref(o);
+}
+
+/* ---- profile ------------------------------------------------------------------------------ */
+
+static void on_profile_loaded(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (!rest_end_call(r, err))
+		return;
+	if (res->status || res->records_len < 8) {
+		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
+		return;
+	}
+	if (reply_if_unchanged(r, get_u64(res->records)))
+		return;
+	json_put_base64url(http_begin_json(r), "profile", res->records + 8, res->records_len - 8);
+	http_reply_json(r, 200);
+}
+
+static void load_profile(struct http_req *r, uint64_t account)
+{
+	uint8_t key[9] = { CONTACT_QUERY_PROFILE };
+
+	put_be64(key + 1, r->claims.account);
+	if (rest_limit_account(r, &profile_read_limit))
+		rest_query(r, QUERY_CONTACT, account, 0, key, sizeof key, on_profile_loaded);
+}
+
+static void get_profile(struct http_req *r)
+{
+	load_profile(r, r->claims.account);
+}
+
+static void get_other_profile(struct http_req *r)
+{
+	uint64_t account;
+
+	if (rest_parse_account(r, &account))
+		load_profile(r, account);
+}
+
+/* Like rest_parse_bytes(), for at most `max` bytes. */
+static const struct buf *parse_ciphertext(struct http_req *r, const char *name, size_t max)
+{
+	const struct buf *bytes = rest_parse_bytes(r, name);
+
+	if (!bytes || bytes->len <= max)
+		return bytes;
+	json_put_u64(http_begin_json(r), "limit", max);
+	http_problem_extended(r, ST_TOO_LARGE);
+	return NULL;
+}
+
+static void put_profile(struct http_req *r)
+{
+	struct contact_cmd cmd = { .op = CONTACT_PROFILE };
+	const struct buf *profile = parse_ciphertext(r, "profile", CONTACT_PROFILE_MAX);
+
+	if (!profile || !parse_precondition(r, &cmd.expect))
+		return;
+	cmd.bytes = profile->data;
+	cmd.bytes_len = (uint32_t)profile->len;
+	propose_contact(r, &cmd, on_changed);
+}
+
+/* ---- state -------------------------------------------------------------------------------- */
+
+struct state_write {
+	const struct buf *ciphertext;
+	uint64_t upload; /* random ID that ties the parts together */
+	uint64_t expect; /* see parse_precondition() */
+	uint64_t offset; /* bytes written so far */
+};
+
+struct state_read {
+	struct buf *ciphertext; /* the parts read so far */
+	uint64_t version;	/* of those parts */
+	unsigned restarts;	/* attempts that a concurrent write has invalidated */
+};
+
+static void on_part_written(struct router_call *c, int err, const struct result *res);
+
+static void write_next_part(struct http_req *r)
+{
+	struct state_write *s = HTTP_STATE(r, state_write);
+	size_t n = s->ciphertext->len;
+	struct contact_cmd cmd = {
+		.op = CONTACT_STATE, .upload = s->upload, .n = n, .expect = s->expect
+	};
+
+	if (s->offset == n) {
+		propose_contact(r, &cmd, on_changed);
+		return;
+	}
+	cmd.op = CONTACT_PART;
+	cmd.n = s->offset / CONTACT_PART_MAX;
+	cmd.bytes = s->ciphertext->data + s->offset;
+	cmd.bytes_len = n - s->offset < CONTACT_PART_MAX ? (uint32_t)(n - s->offset) :
+							   CONTACT_PART_MAX;
+	s->offset += cmd.bytes_len;
+	propose_contact(r, &cmd, on_part_written);
+}
+
+static void on_part_written(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+
+	if (rest_call_succeeded(r, err, res))
+		write_next_part(r);
+}
+
+static void put_state(struct http_req *r)
+{
+	struct state_write *s = HTTP_STATE(r, state_write);
+
+	s->ciphertext = parse_ciphertext(r, "state", CONTACT_STATE_MAX);
+	if (!s->ciphertext)
+		return;
+	http_release_body(r);
+	s->upload = rand_u64(r->env->io->rand) | 1;
+	if (parse_precondition(r, &s->expect) && rest_limit_account(r, &state_write_limit))
+		write_next_part(r);
+}
+
+static void read_next_part(struct http_req *r);
+
+/* The result is the state's u64 version and u32 size, followed by the bytes of the part. */
+static void on_part_read(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	struct state_read *s = HTTP_STATE(r, state_read);
+	bool replaced = !err && s->ciphertext->len &&
+			(res->status ? res->status == ST_NOT_FOUND :
+				       res->records_len < 8 || get_u64(res->records) != s->version);
+
+	if (replaced) { /* the state changed between two parts, so start again */
+		rest_end_call(r, 0);
+		buf_clear(s->ciphertext);
+		if (++s->restarts < READS_MAX)
+			read_next_part(r);
+		else
+			http_problem_status(r, ST_CHANGED);
+		return;
+	}
+	if (!check_result(r, err, res, 12 + 1))
+		return;
+	s->version = get_u64(res->records);
+	if (reply_if_unchanged(r, s->version))
+		return;
+	buf_put(s->ciphertext, res->records + 12, res->records_len - 12);
+	if (s->ciphertext->len < get_u32(res->records + 8)) {
+		read_next_part(r);
+		return;
+	}
+	json_put_base64url(http_begin_json(r), "state", s->ciphertext->data, s->ciphertext->len);
+	buf_release(s->ciphertext);
+	http_reply_json(r, 200);
+}
+
+static void read_next_part(struct http_req *r)
+{
+	uint8_t key[2] = { CONTACT_QUERY_STATE,
+			   (uint8_t)(HTTP_STATE(r, state_read)->ciphertext->len /
+				     CONTACT_PART_MAX) };
+
+	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, key, 2, on_part_read);
+}
+
+static void get_state(struct http_req *r)
+{
+	HTTP_STATE(r, state_read)->ciphertext = http_buffer(r);
+	read_next_part(r);
+}
+
+static const struct http_route routes[] = {
+	{ "GET", "/v1/contacts", get_contacts, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "PUT", "/v1/contacts/{}", put_contact, HTTP_AUTH_TOKEN, HTTP_BODY_SMALL },
+	{ "DELETE", "/v1/contacts/{}", delete_contact, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "GET", "/v1/invitations", get_invitations, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "PUT", "/v1/invitations/{}", accept_invitation, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "DELETE", "/v1/invitations/{}", decline_invitation, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "GET", "/v1/settings", get_settings, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "PUT", "/v1/settings", put_settings, HTTP_AUTH_TOKEN, HTTP_BODY_SMALL },
+	{ "GET", "/v1/profile", get_profile, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "PUT", "/v1/profile", put_profile, HTTP_AUTH_TOKEN, HTTP_BODY_KEYS },
+	{ "GET", "/v1/profile/{}", get_other_profile, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "GET", "/v1/state", get_state, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "PUT", "/v1/state", put_state, HTTP_AUTH_TOKEN, STATE_BODY_MAX },
+	{ 0 },
+};
+
+void rest_add_contacts(struct http *h, struct auto_accept *auto_accept)
+{
+	http_add_routes(h, routes, auto_accept, NULL);
+}

@@ -1,0 +1,243 @@
+/* A survey is a batch of queries to all shards. For a cut or a health check, a second batch
+ * follows to the shards that are behind. A cut ends with a check that no shard has been added. */
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/minmax.h"
+#include "base/server/conf.h"
+#include "gateway/routing/audit_survey.h"
+#include "services/audit/audit.h"
+#include "services/audit/witness.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static struct audit_survey *survey_of(struct shard_batch *batch)
+{
+	return container_of(batch, struct audit_survey, batch);
+}
+
+static void record_outcome(struct audit_survey *s, uint32_t shard, int err)
+{
+	s->shards[shard].responded = !err;
+	if (!s->error)
+		s->error = err;
+}
+
+static void finish(struct shard_batch *batch)
+{
+	survey_of(batch)->done(survey_of(batch));
+}
+
+static bool prepare_close(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+{
+	const struct audit_survey *s = survey_of(batch);
+
+	if (shard >= s->n_shards || s->shards[shard].lamport == s->lamport)
+		return false;
+	audit_cmd_encode(&request->body,
+			 &(struct audit_cmd){ .op = AUDIT_CLOSE, .value = s->lamport });
+	request->cmd.type = CMD_AUDIT;
+	request->cmd.bytes_len = (uint32_t)request->body.len;
+	return true;
+}
+
+static void on_closed(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+{
+	struct audit_survey *s = survey_of(batch);
+
+	record_outcome(s, shard, !err && res->status ? ERR_UNAVAILABLE : err);
+	if (s->shards[shard].responded) {
+		s->shards[shard].end = res->offset;
+		s->shards[shard].lamport = s->lamport;
+	}
+}
+
+static bool prepare_count(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+{
+	(void)batch;
+	audit_query(&request->query, &(struct audit_request){ .op = AUDIT_Q_BOUNDS });
+	return shard == 0;
+}
+
+static void on_count(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+{
+	struct audit_survey *s = survey_of(batch);
+
+	record_outcome(s, shard, !err && res->stamp > s->n_shards ? ERR_UNAVAILABLE : err);
+}
+
+/* A shard that the survey has missed could hold messages before the cut. One that is added after
+ * this check takes its clock from a shard that has been closed. */
+static void check_shard_count(struct shard_batch *batch)
+{
+	static const struct shard_batch_ops ops = { prepare_count, on_count, finish };
+
+	shard_batch_start(batch, &ops, survey_of(batch)->router);
+}
+
+static bool prepare_pending_record(struct shard_batch *batch, uint32_t shard,
+				   struct shard_request *request)
+{
+	const struct audit_survey *s = survey_of(batch);
+	const struct audit_shard_state *state;
+	uint64_t from;
+
+	if (shard >= s->n_shards)
+		return false;
+	state = &s->shards[shard];
+	from = max_u64(state->start,
+		       s->needs_witnesses ? state->witnessed_size : state->signed_size);
+	audit_query(&request->query,
+		    &(struct audit_request){ .op = AUDIT_Q_RECORDS, .from = from, .count = 1 });
+	return state->responded && from < state->end;
+}
+
+static void on_pending_record(struct shard_batch *batch, uint32_t shard, int err,
+			      const struct result *res)
+{
+	struct audit_page page;
+	struct record record;
+
+	if (!err && !res->status && !audit_page_get(&page, res->records, res->records_len, NULL) &&
+	    audit_page_next(&page, &record) == 1)
+		survey_of(batch)->shards[shard].pending_ms = record.time_ms;
+}
+
+static void start_second_batch(struct shard_batch *batch)
+{
+	static const struct shard_batch_ops cut = { prepare_close, on_closed, check_shard_count };
+	static const struct shard_batch_ops health = { prepare_pending_record, on_pending_record,
+						       finish };
+	struct audit_survey *s = survey_of(batch);
+
+	if (s->kind == AUDIT_SURVEY_CUT && !s->error)
+		shard_batch_start(batch, &cut, s->router);
+	else if (s->kind == AUDIT_SURVEY_HEALTH)
+		shard_batch_start(batch, &health, s->router);
+	else
+		finish(batch);
+}
+
+static void find_cosigners(struct audit_shard_state *state, const struct note *checkpoint)
+{
+	const struct msglog_signers *set = &state->signers;
+
+	for (unsigned i = 0; i < set->n; i++) {
+		const struct msglog_signer *signer = &set->signer[i];
+		struct note_key key = msglog_node_key(set->id.cluster, signer->node, signer->key);
+		uint64_t time_s;
+
+		if (note_verify(checkpoint, &key, &time_s))
+			continue;
+		state->signed_s = state->cosigners ? min_u64(state->signed_s, time_s) : time_s;
+		state->cosigners |= 1u << i;
+	}
+}
+
+static int parse_head(struct audit_shard_state *state, const struct result *res, bool verify)
+{
+	struct audit_head head;
+	struct note note;
+
+	if (audit_head_get(&head, res->records, res->records_len, NULL) ||
+	    msglog_signers_parse(&state->signers, head.signers.p, cursor_left(&head.signers),
+				 NULL) ||
+	    note_parse(&note, head.checkpoint.p, cursor_left(&head.checkpoint), NULL))
+		return ERR_FORMAT;
+	state->has_head = true;
+	if (verify)
+		find_cosigners(state, &note);
+	state->has_witnessed = !note_parse(&note, head.witnessed.p, cursor_left(&head.witnessed),
+					   NULL);
+	state->witnessed_size = state->has_witnessed ? note.size : 0;
+	return 0;
+}
+
+static bool reads_heads(const struct audit_survey *s)
+{
+	return s->kind == AUDIT_SURVEY_TRUST || s->kind == AUDIT_SURVEY_HEALTH;
+}
+
+static bool prepare_state(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+{
+	enum audit_query_op op = reads_heads(survey_of(batch)) ? AUDIT_Q_HEAD : AUDIT_Q_BOUNDS;
+
+	(void)shard;
+	audit_query(&request->query, &(struct audit_request){ .op = op });
+	return true;
+}
+
+static void on_state(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+{
+	struct audit_survey *s = survey_of(batch);
+	struct audit_shard_state *state = &s->shards[shard];
+
+	if (!err && res->status && res->status != ST_NOT_FOUND)
+		err = ERR_UNAVAILABLE;
+	/* This gateway has yet to learn of an added shard. */
+	if (!err && res->stamp > s->n_shards && s->kind != AUDIT_SURVEY_HEALTH)
+		err = ERR_UNAVAILABLE;
+	if (!err && !res->status && reads_heads(s))
+		err = parse_head(state, res, s->kind == AUDIT_SURVEY_HEALTH);
+	record_outcome(s, shard, err);
+	if (err)
+		return;
+	state->start = res->inbox_oldest;
+	state->end = res->offset;
+	state->signed_size = res->n;
+	state->lamport = res->lamport;
+	s->lamport = max_u64(s->lamport, res->lamport);
+}
+
+void audit_survey_start(struct audit_survey *s)
+{
+	static const struct shard_batch_ops ops = { prepare_state, on_state, start_second_batch };
+
+	s->n_shards = shard_client_shard_count(s->router->shards);
+	s->shards = xcalloc(s->n_shards, sizeof *s->shards);
+	shard_batch_start(&s->batch, &ops, s->router);
+}
+
+void audit_survey_release(struct audit_survey *s)
+{
+	shard_batch_cancel(&s->batch);
+	free(s->shards);
+	s->shards = NULL;
+}
+
+int audit_survey_check_heads(const struct audit_survey *s, struct err *e)
+{
+	for (uint32_t i = 0; i < s->n_shards; i++)
+		if (!s->shards[i].responded || !s->shards[i].has_head)
+			return err_set(e, ERR_AGAIN, "cannot read the signer sets: shard %u %s", i,
+				       s->shards[i].responded ? "has no signed checkpoint yet" :
+								"did not respond");
+	return 0;
+}
+
+void audit_survey_put_trust(struct buf *out, const struct audit_survey *s, const struct conf *conf,
+			    const uint8_t *log_key)
+{
+	struct msglog_trust trust = { .shards = s->n_shards, .quorum = MSGLOG_SIGNERS_MAX };
+	struct witness_config witnesses;
+
+	AZ(witness_config_parse(&witnesses, conf, NULL)); /* checked at startup */
+	conf_cluster_id(conf, trust.cluster);
+	trust.has_log_key = log_key != NULL;
+	if (log_key)
+		memcpy(trust.log_key, log_key, sizeof trust.log_key);
+	trust.pins = xcalloc(s->n_shards, sizeof *trust.pins);
+	for (uint32_t i = 0; i < s->n_shards; i++) {
+		const struct msglog_signers *set = &s->shards[i].signers;
+
+		trust.pins[i].version = set->version;
+		memcpy(trust.pins[i].hash, set->hash, sizeof set->hash);
+		trust.quorum = (unsigned)min_u64(trust.quorum, set->n / 2 + 1);
+	}
+	trust.n_witnesses = witnesses.n;
+	trust.witness_quorum = (unsigned)conf->witness.quorum;
+	for (unsigned i = 0; i < witnesses.n; i++)
+		trust.witnesses[i] = witnesses.witness[i].key;
+	msglog_trust_put(out, &trust);
+	msglog_trust_release(&trust);
+}
