@@ -142,7 +142,7 @@ static void stop_replica(struct shard *s, enum consistency_verdict verdict)
 	else
 		err_set(&reason, ERR_CORRUPT,
 			"the replicas have diverged and no majority agrees; choose "
-			"the authoritative one with quipuctl repair");
+			"the authoritative one with quipuctl replica repair");
 	shard_fail(s, verdict == CONSISTENCY_DIFFERS ? FAULT_STATE : FAULT_DIVERGED, &reason);
 }
 

@@ -57,7 +57,7 @@ async function startBalancer(server: Server): Promise<net.Server> {
 async function killLeader(server: Server) {
   let leader = 0;
   const find = async () => {
-    const { shards } = await server.nodes[0].ctl('shards');
+    const { shards } = await server.nodes[0].ctl('replica', 'list');
     return (leader = shards[randomInt(shards.length)].leader);
   };
   await expect.poll(find).toBeGreaterThan(0);

@@ -74,6 +74,15 @@ int cli_parse_number(const char *text, uint64_t min, uint64_t max, uint64_t *val
 	return 0;
 }
 
+int cli_list_add(struct cli_list *list, const char *value, unsigned limit, struct err *e)
+{
+	AN(limit <= CLI_LIST_MAX);
+	if (list->n == limit)
+		return err_set(e, ERR_INVALID, "the option can be given at most %u times", limit);
+	list->items[list->n++] = value;
+	return 0;
+}
+
 /* ---- Suggestions ---- */
 
 struct suggestion {
@@ -222,6 +231,8 @@ static int store_value(const struct cli_option *o, const char *value, void *sett
 		else
 			*(uint32_t *)field = (uint32_t)n;
 		break;
+	case CLI_TYPE_LIST:
+		return cli_list_add(field, value, (unsigned)o->max, e);
 	case CLI_TYPE_CUSTOM:
 		return o->parse(settings, value, e);
 	}
@@ -235,7 +246,7 @@ static int apply_option(const struct occurrence *given, void *settings)
 	for (const struct cli_option *o = program->options; o->name; o++) {
 		if (strcmp(o->name, given->name) != 0 || !cli_accepts_option(program, command, o))
 			continue;
-		if (!store_value(o, given->value, settings, &e))
+		if (!store_value(o, given->value, o->settings ? o->settings : settings, &e))
 			return 0;
 		if (!o->value)
 			return cli_usage_error("cannot use --%s: %s", o->name, e.msg);

@@ -10,7 +10,7 @@
  *   PROGRAM --help=man|markdown|bash   a man page, a reference page or a completion script
  *
  * Help texts are plain text and are wrapped on output. A newline starts a new paragraph.
- * See tools/quipuctl/commands.c for a program with commands, and tools/quipu-dump/main.c for
+ * See tools/quipu-bench/main.c for a program with commands, and tools/quipu-dump/main.c for
  * one without. */
 #ifndef QUIPU_TOOLS_LIB_CLI_H
 #define QUIPU_TOOLS_LIB_CLI_H
@@ -22,12 +22,19 @@
 #include <stdint.h>
 
 #define CLI_EXIT_USAGE 2 /* exit status for an invalid command line */
+#define CLI_LIST_MAX 64
 
-enum cli_type { CLI_TYPE_FLAG, CLI_TYPE_STRING, CLI_TYPE_NUMBER, CLI_TYPE_CUSTOM };
+enum cli_type { CLI_TYPE_FLAG, CLI_TYPE_STRING, CLI_TYPE_NUMBER, CLI_TYPE_LIST, CLI_TYPE_CUSTOM };
+
+/* The values of a repeated option. They point into argv. */
+struct cli_list {
+	const char *items[CLI_LIST_MAX];
+	unsigned n;
+};
 
 /* One option. For example:
  *
- *   { "ttl", 't', "SECONDS", "Lifetime of the token.", CLI_NUMBER(struct ctl, ttl_s, 1, 3600) } */
+ *   { "ttl", 't', "SECONDS", "Token lifetime.", CLI_NUMBER(struct options, ttl_s, 1, 3600) } */
 struct cli_option {
 	const char *name;  /* long name, without the dashes */
 	char letter;	   /* short name, or 0 */
@@ -38,8 +45,9 @@ struct cli_option {
 	 * whose meaning depends on the command has one row per meaning. These rows have different
 	 * IDs but the same name and letter, and either all or none of them take a value. */
 	const char *id;
+	void *settings; /* if set, receives the value instead of the settings of cli_parse() */
 
-	/* Set the remaining fields with one of the four macros below. */
+	/* Set the remaining fields with one of the macros below. */
 	enum cli_type type;
 	size_t offset, size;
 	uint64_t min, max;
@@ -55,6 +63,8 @@ struct cli_option {
 /* Stores a decimal number from `low` to `high` in an unsigned field of 32 or 64 bits. */
 #define CLI_NUMBER(T, field, low, high) \
 	.type = CLI_TYPE_NUMBER, CLI_FIELD(T, field), .min = (low), .max = (high)
+/* Appends the value to a struct cli_list, up to `limit` <= CLI_LIST_MAX times. */
+#define CLI_LIST(T, field, limit) .type = CLI_TYPE_LIST, CLI_FIELD(T, field), .max = (limit)
 /* Calls `fn` for each occurrence, in command-line order. `fn` returns 0, or an error whose
  * message is printed after `invalid value "VALUE" for --NAME: `. */
 #define CLI_CUSTOM(fn) .type = CLI_TYPE_CUSTOM, .parse = (fn)
@@ -115,6 +125,9 @@ struct cli_call cli_parse(const struct cli_program *definition, int argc, char *
 /* Reports a usage error that the caller detected after cli_parse(). Prints one line to stderr,
  * which refers to the help of the current command, and returns CLI_EXIT_USAGE. */
 int cli_usage_error(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+
+/* Appends a value. Returns 0, or ERR_INVALID if the list already has `limit` values. */
+int cli_list_add(struct cli_list *list, const char *value, unsigned limit, struct err *e);
 
 /* Parses a decimal number from `min` to `max` inclusive. Returns 0 or ERR_INVALID. */
 int cli_parse_number(const char *text, uint64_t min, uint64_t max, uint64_t *value, struct err *e);

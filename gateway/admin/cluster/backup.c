@@ -1,4 +1,4 @@
-/* Admin commands for online backups. tools/quipuctl/backup.c is the client.
+/* Admin commands for online backups. tools/quipuctl/backup/backup.c is the client.
  *
  *   backup        Describes the cluster.
  *   backup-index  Returns the log index that a shard's leader has applied.

@@ -1,4 +1,4 @@
-/* Admin commands for resharding. tools/quipuctl/reshard.c combines them into splits.
+/* Admin commands for resharding. tools/quipuctl/cluster/reshard.c combines them into splits.
  *
  *   slots         Returns the slot table and the queue of moves.
  *   shard-add     Adds an empty shard.

@@ -447,11 +447,11 @@ def test_quipuctl_commands_on_a_single_node(node, work_dir):
         return response
 
     assert query("status")["ready"]
-    (entry,) = query("nodes")["nodes"]
+    (entry,) = query("node", "list")["peers"]
     assert entry.pop("disk") in ("ok", "warn")
     assert entry == {"id": 1, "self": True, "up": True}
-    assert {s["leader"] for s in query("leaders")["leaders"]} == {1}
-    assert query("shards", 3)["shards"][0]["shard"] == 3
+    assert {s["leader"] for s in query("shard", "list")["shards"]} == {1}
+    assert query("replica", "list", 3)["shards"][0]["shard"] == 3
     assert query("config")["config"]["node.id"] == 1
     assert query("stats")["ok"]
     account = query("account", "add")["id"]
@@ -461,13 +461,13 @@ def test_quipuctl_commands_on_a_single_node(node, work_dir):
     assert query("device", "remove", account, 1)["ok"]
     result = ctl(node, "--json", "token", account, 1, want=1)
     assert json_lines(result.stdout)[0]["error"] == "not-found" or "device" in result.stdout
-    for table in (["status"], ["nodes"], ["shards"], ["shards", 0], ["leaders"],
-                  ["config"], ["stats"], ["account", "show", account]):
+    for table in (["status"], ["node", "list"], ["replica", "list"], ["replica", "list", 0],
+                  ["shard", "list"], ["config"], ["stats"], ["account", "show", account]):
         assert ctl(node, *table).stdout.strip()
     ctl(node, "account", "add", account, want=1)
     ctl(node, "device", "add", "xyz", want=2)
-    ctl(node, "transfer", "x", 1, want=2)
-    ctl(node, "shards", 999, want=1)
+    ctl(node, "shard", "move", "x", 1, 2, want=2)
+    ctl(node, "replica", "list", 999, want=1)
     ctl(node, "-H", work_dir, "invite", "eve")
     assert "already exists" in ctl(node, "-H", work_dir, "invite", "eve", want=1).stderr
     assert "no profile" in ctl(node, "-H", work_dir, "introduce", "eve", "adam",
@@ -476,15 +476,7 @@ def test_quipuctl_commands_on_a_single_node(node, work_dir):
     assert "no server" in result.stderr
 
 
-def test_quipuctl_checks_a_config_file_without_a_server(work_dir):
-    good, bad = work_dir / "good.ini", work_dir / "bad.ini"
-    good.write_text("[gateway]\nlisten = 127.0.0.1:9000\n")
-    bad.write_text("[gateway]\nlisten = 127.0.0.1:9000\nlisen = x\n")
-    run([CTL, "config", "check", good])
-    result = run([CTL, "config", "check", bad], want=1)
-    assert f"{bad}:3" in result.stderr
-
-
-def test_quipuctl_drain_stops_the_server(fresh_node):
-    ctl(fresh_node, "drain")
+def test_node_stop_stops_only_the_named_node(fresh_node):
+    assert "belongs to node 1" in ctl(fresh_node, "node", "stop", 2, want=1).stderr
+    ctl(fresh_node, "node", "stop", 1)
     assert fresh_node.process.end() == 0

@@ -43,14 +43,14 @@ def test_bootstrap_nodes_are_in_the_node_table(three_nodes):
     assert "active" in ctl_output(three_nodes.nodes[1], "node", "list")
 
 
-def test_cordon_drain_and_undrain_change_the_node_state(three_nodes):
+def test_cordon_drain_and_uncordon_change_the_node_state(three_nodes):
     wait_node_table(three_nodes)
     one, other = three_nodes.nodes[1], three_nodes.nodes[3]
     ctl_output(one, "node", "cordon", "2")
     until(lambda: nodes(other)[2]["state"] == "cordoned", "the state on another node")
     ctl_output(other, "node", "drain", "2")
     until(lambda: nodes(one)[2]["state"] == "draining", "draining")
-    ctl_output(one, "node", "undrain", "2")
+    ctl_output(one, "node", "uncordon", "2")
     until(lambda: nodes(other)[2]["state"] == "active", "active again")
 
 
@@ -141,5 +141,5 @@ def test_drained_node_leads_no_shards(three_nodes):
     assert "moves are complete" in ctl_output(one, "node", "drain", "2", "--wait")
     until(lambda: nodes(one)[2]["leads"] == 0, "node 2 to lead no shards")
     assert sum(n["leads"] for n in nodes(two).values()) == 8
-    ctl_output(two, "node", "undrain", "2", "--wait")
+    ctl_output(two, "node", "uncordon", "2", "--wait")
     until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead again")

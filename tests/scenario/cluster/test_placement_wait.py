@@ -66,16 +66,15 @@ def test_replace_waits_until_the_replicas_are_rebuilt(settled):
 
 
 @pytest.mark.parametrize("managed", [False, True], ids=["balancer", "controller"])
-def test_undrain_waits_until_the_restarted_node_leads_again(settled, managed):
+def test_uncordon_waits_until_the_restarted_node_leads_again(settled, managed):
     one, two = settled.nodes[1], settled.nodes[2]
     if managed:
-        ctl_output(one, "node", "cordon",
-                   3)   # keeps placement with the controller after the undrain
+        ctl_output(one, "node", "cordon", 3)    # keeps placement with the controller
     ctl_output(one, "node", "drain", 2, "--wait")
     assert rows(one)[2]["leads"] == 0
     two.stop()
     until(lambda: not rows(one)[2]["up"], "node 2 to disconnect")
-    run_while_starting(one, two, 2, "undrain", 2)
+    run_while_starting(one, two, 2, "uncordon", 2)
     assert rows(one)[2]["leads"] > 0
 
 

@@ -65,7 +65,7 @@ BOUNDARY_VALUES = ["", "0", str(2 ** 32), str(2 ** 64), "\udcff", "a" * 70000]
 @pytest.mark.parametrize("command", [
     "quipu -T 0 send bob @", "quipu -T 0 -F long.tsv send bob @", "quipu -T 0 label bob @",
     "quipu -T 0 timer bob @s", "quipu -T 0 group join @", "quipu -n @ history", "quipu -t @ login",
-    "quipuctl shards @", "quipuctl invite @", "quipuctl node add 2 --addr @",
+    "quipuctl replica list @", "quipuctl invite @", "quipuctl node add 2 --addr @",
     "quipuctl ca issue gateway @", "quipuctl backup verify @", "quipu-audit keys @", "quipu-dump @",
     "quipud --check-config --listen @",
 ])

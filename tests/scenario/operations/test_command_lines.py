@@ -145,9 +145,9 @@ def test_option_of_another_command_is_rejected(program):
 @pytest.mark.parametrize("line, message", [
     ("shard move 1 2", "missing argument: expected SHARD FROM TO"),
     ("ca issue gateway", "missing argument: expected HOST..."),
-    ("shards 1 2", 'unexpected argument "2"'),
+    ("replica list 1 2", 'unexpected argument "2"'),
     ("status -- --json", 'unexpected argument "--json"'),
-    ("leaders blaance", 'did you mean "balance"?'),
+    ("consumers puase", 'did you mean "pause"?'),
     ("help statsu", 'did you mean "status"?'),
     ("status --data", "--data requires a value"),
     ("status --json=yes", "--json does not take a value"),
@@ -184,5 +184,5 @@ def test_completion_offers_every_command_and_exactly_its_options(program):
 def test_completion_skips_option_values():
     assert complete("quipuctl", "--data", "node", "doc") == {"doctor"}
     assert complete("quipuctl", "--data", "=", "node", "doc") == {"doctor"}
-    assert complete("quipuctl", "help", "node", "un") == {"uncordon", "undrain"}
+    assert complete("quipuctl", "help", "node", "d") == {"drain", "decommission"}
     assert complete("quipuctl", "-d", "") == set()

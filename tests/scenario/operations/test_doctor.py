@@ -21,8 +21,8 @@ from support.server import Cluster
 from support.testenv import ROOT, WAIT_S
 from support.waiting import until
 
-IDS = re.findall(r'^X\(\w+, "([\w-]+)"', (ROOT / "tools/quipuctl/doctor.tbl").read_text(),
-                 re.M)
+IDS = re.findall(r'^X\(\w+, "([\w-]+)"',
+                 (ROOT / "tools/quipuctl/monitoring/doctor.tbl").read_text(), re.M)
 
 
 def data_args(cluster):

@@ -19,7 +19,8 @@ import pytest
 from support import certs
 from support.ctl.remote import Laptop
 from support.node_state import actions
-from support.server import Admin, Process, make_temp_dir, remove_dir
+from support.programs import run
+from support.server import QUIPUD, Admin, Process, make_temp_dir, remove_dir
 from support.testenv import ROOT, WAIT_S
 from support.waiting import until
 
@@ -148,7 +149,7 @@ def test_cluster_init_writes_the_layout_of_the_package(laptop):
     root = laptop.dir / "prod"
     assert "prod/a.example" in output and "quipuctl status" in output
     for name in ("a.example", "10.0.0.2", "fd00::3", "p.example"):
-        laptop.run("config", "check", root / name / "quipud.conf")
+        run([QUIPUD, "--check-config", "--config", root / name / "quipud.conf"])
         text = (root / name / "quipud.conf").read_text()
         assert ("data = /var/lib/quipu\n" in text) == (name != "p.example")
         assert all((root / name / f).exists() for f in re.findall(r"= /etc/quipu/(\S+)", text))
@@ -227,7 +228,7 @@ def test_context_selection_has_a_fixed_precedence(laptop):
     laptop.run("cluster", "init", "two", host(6))
 
     def target(*args, **env):
-        return laptop.run("leaders", *args, status=3, **env).stderr
+        return laptop.run("shard", "list", *args, status=3, **env).stderr
 
     assert host(6) in target()
     laptop.run("context", "use", "one")
@@ -282,17 +283,13 @@ def test_refused_invite_removes_only_a_directory_that_it_created(site, work_dir)
 
 
 def test_commands_find_the_right_nodes(site):
-    def transferred():
-        leader = site.json("leaders")["leaders"][0]["leader"]
-        shard = next((s for s in site.json("leaders")["leaders"] if s["leader"] > 1), None)
-        return leader and shard and site.json("transfer", shard["shard"], 1, status=None)["ok"]
-
-    until(transferred, "a transfer from a node other than the first")
     lines = site.run("--json", "reload").stdout.splitlines()
     assert [json.loads(line)["node_id"] for line in lines] == [1, 2, 3]
     assert site.json("status", "--node", 3)["id"] == 3
     assert "not a member" in site.run("status", "--node", 9, status=1).stderr
-    assert "--node" in site.run("drain", status=2).stderr
+    assert "--node" in site.run("clock", "accept", status=2).stderr
+    assert "belongs to node 3" in site.run("node", "stop", 2, "--node", 3, status=1).stderr
+    assert "not a member" in site.run("node", "stop", 9, status=1).stderr
     assert "data directory" in site.run("unsafe-recover", "--context", "prod", status=2).stderr
 
 
@@ -396,7 +393,7 @@ def test_other_certificates_are_refused(site, work_dir):
 
 def test_quipuctl_refuses_a_server_that_is_not_a_node(site):
     with site.context("wrong", site.pki / "admin-root", f"{host(0)}:8443"):
-        assert "certificate" in site.run("leaders", status=3).stderr
+        assert "certificate" in site.run("shard", "list", status=3).stderr
 
 
 def test_deny_file_revokes_one_certificate_and_closes_its_connections(site):

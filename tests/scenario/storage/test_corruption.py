@@ -324,7 +324,7 @@ def test_consistency_check_and_manual_repair():
         for node in cluster.nodes.values():
             for shard in (0, 1):
                 until(lambda n=node, s=shard: all_same(n, s), "three equal replicas")
-        status, response = ctl_json(cluster.nodes[2], "verify", "all")
+        status, response = ctl_json(cluster.nodes[2], "shard", "verify", "all")
         assert (status, response["ok"]) == (0, True)
         assert [(s["shard"], s["same"], s["differ"], s["unreachable"], s["diverged"])
                 for s in response["shards"]] == [(i, [1, 2, 3], [], [], False)
@@ -333,7 +333,7 @@ def test_consistency_check_and_manual_repair():
         cluster.nodes[3].kill()
         until(lambda: (check_consistency(cluster.nodes[1], 1) or {}).get("unreachable") == [3],
               "a consistency check without node 3")
-        status, response = ctl_json(cluster.nodes[1], "verify", "1")
+        status, response = ctl_json(cluster.nodes[1], "shard", "verify", "1")
         assert (status, response["shards"][0]["unreachable"]) == (4, [3])
         cluster.nodes[3].start()
         for node in cluster.nodes.values():

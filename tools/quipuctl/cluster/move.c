@@ -1,0 +1,247 @@
+/* The commands "shard move" and "shard balance-leaders". Both submit a request to the placement
+ * controller and, with --wait, poll until it has been carried out. */
+#include "base/clock.h"
+#include "tools/quipuctl/cluster/plan.h"
+#include "tools/quipuctl/common/module.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+/* The controller runs on the leader of the metadata shard, and loses pending requests when that
+ * leader changes. Requests are therefore repeated while waiting. */
+#define RESUBMIT_INTERVAL_MS 5000
+
+/* ---- Moving a replica -------------------------------------------------------------------- */
+
+struct move {
+	uint64_t shard, from, to;
+	uint64_t started_ms, submitted_ms;
+	uint64_t first_match; /* match index of the new replica when it was first observed */
+	uint64_t first_ms;    /* time of that observation, or 0 */
+	const char *stage;    /* the stage that was printed last */
+};
+
+static json_t *build_move_request(const struct move *m)
+{
+	return json_pack("{s:s,s:I,s:I,s:I}", "command", "shard-move", "shard",
+			 (json_int_t)m->shard, "from", (json_int_t)m->from, "to",
+			 (json_int_t)m->to);
+}
+
+static const json_t *find_replica(const json_t *s, uint64_t id)
+{
+	const json_t *m;
+	size_t i;
+
+	json_array_foreach(json_object_get(s, "members"), i, m)
+		if (ctl_uint(m, "id") == id)
+			return m;
+	return NULL;
+}
+
+static void print_stage(struct move *m, const char *stage)
+{
+	if (m->stage == stage)
+		return;
+	if (m->stage)
+		ctl_progress_end();
+	m->stage = stage;
+	fprintf(stderr, "shard %" PRIu64 ": %s\n", m->shard, stage);
+}
+
+/* Prints the progress of the move and returns true when it is complete. `s` is the shard's
+ * entry in a "placement" response. */
+static bool report_progress(const struct ctl *c, struct move *m, const json_t *s, uint64_t now_ms)
+{
+	const json_t *to = find_replica(s, m->to), *from = find_replica(s, m->from);
+	const json_t *leader = find_replica(s, ctl_uint(s, "leader"));
+	bool voter = json_is_true(json_object_get(to, "voter"));
+
+	if (voter && !from && leader)
+		return true;
+	if (c->json)
+		return false;
+	if (!leader) {
+		print_stage(m, "waiting for a leader");
+	} else if (!to) {
+		print_stage(m, "creating the new replica");
+	} else if (voter) {
+		print_stage(m, ctl_uint(s, "leader") == m->from ? "transferring leadership" :
+								  "removing the old replica");
+	} else {
+		print_stage(m, "copying the log to the new replica");
+		if (!m->first_ms) {
+			m->first_ms = now_ms;
+			m->first_match = ctl_uint(to, "match");
+		}
+		ctl_progress("entries", ctl_uint(to, "match"), ctl_uint(leader, "match"),
+			     m->first_match, now_ms - m->first_ms);
+	}
+	return false;
+}
+
+static int resubmit_move(struct ctl *c, struct move *m, uint64_t now_ms)
+{
+	json_t *o, *retry = build_move_request(m);
+	int rv;
+
+	json_object_set_new(retry, "resume", json_true());
+	m->submitted_ms = now_ms;
+	rv = ctl_call(c, retry, &o);
+	if (!rv)
+		json_decref(o);
+	return rv;
+}
+
+static int wait_for_move(struct ctl *c, struct move *m)
+{
+	m->started_ms = m->submitted_ms = clock_ms(&clock_real);
+	for (;;) {
+		json_t *o, *query = ctl_request("placement");
+		uint64_t now_ms;
+		bool done;
+		int rv;
+
+		json_object_set_new(query, "shard", json_integer((json_int_t)m->shard));
+		rv = ctl_call(c, query, &o);
+		if (rv)
+			return rv;
+		now_ms = clock_ms(&clock_real);
+		done = report_progress(c, m, json_array_get(json_object_get(o, "shards"), 0),
+				       now_ms);
+		if (done && c->json)
+			return ctl_print_json(o);
+		json_decref(o);
+		if (done) {
+			if (m->stage)
+				ctl_progress_end();
+			printf("moved shard %" PRIu64 " to node %" PRIu64 " from node %" PRIu64
+			       " in %.1f s\n",
+			       m->shard, m->to, m->from, (double)(now_ms - m->started_ms) / 1000);
+			return CTL_OK;
+		}
+		if (now_ms - m->submitted_ms >= RESUBMIT_INTERVAL_MS)
+			rv = resubmit_move(c, m, now_ms);
+		if (rv)
+			return rv;
+		ctl_poll_delay();
+	}
+}
+
+static int ctl_shard_move(struct ctl *c)
+{
+	struct move m = { 0 };
+	json_t *o;
+	int rv;
+
+	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &m.shard) ||
+	    !ctl_parse_number("FROM", c->args[1], 1, NODE_ID_MAX, &m.from) ||
+	    !ctl_parse_number("TO", c->args[2], 1, NODE_ID_MAX, &m.to))
+		return CTL_USAGE;
+	if (m.from == m.to)
+		return cli_usage_error("FROM and TO are the same node");
+	o = build_move_request(&m);
+	if (c->dry_run) {
+		json_object_set_new(o, "dry_run", json_true());
+		return ctl_dry_run(c, o);
+	}
+	rv = ctl_call(c, o, &o);
+	if (rv)
+		return rv;
+	if (c->wait) {
+		json_decref(o);
+		return wait_for_move(c, &m);
+	}
+	if (c->json)
+		return ctl_print_json(o);
+	json_decref(o);
+	printf("requested the move; run `quipuctl shard replicas %" PRIu64
+	       "` to see its progress\n",
+	       m.shard);
+	return CTL_OK;
+}
+
+/* ---- Balancing leadership ---------------------------------------------------------------- */
+
+static json_t *build_balance_dry_run(void)
+{
+	json_t *o = ctl_request("leaders-balance");
+
+	json_object_set_new(o, "dry_run", json_true());
+	return o;
+}
+
+/* Waits until two consecutive polls find no leadership transfer left to do. */
+static int wait_for_balance(struct ctl *c)
+{
+	uint64_t started_ms = clock_ms(&clock_real), submitted_ms = started_ms, total = 0, left,
+		 idle_polls = 0;
+	json_t *o = NULL;
+	int rv;
+
+	while (idle_polls < 2) {
+		json_decref(o);
+		rv = ctl_call(c, build_balance_dry_run(), &o);
+		if (rv)
+			return rv;
+		left = ctl_uint(o, "total");
+		idle_polls = left || ctl_uint(o, "unknown") ? 0 : idle_polls + 1;
+		if (left > total)
+			total = left;
+		if (!c->json)
+			ctl_progress("transfers", total - left, total, 0,
+				     clock_ms(&clock_real) - started_ms);
+		if (clock_ms(&clock_real) - submitted_ms >= RESUBMIT_INTERVAL_MS && left) {
+			json_decref(o);
+			o = NULL;
+			rv = ctl_call(c, ctl_request("leaders-balance"), &o);
+			if (rv)
+				return rv;
+			submitted_ms = clock_ms(&clock_real);
+		}
+		if (idle_polls < 2)
+			ctl_poll_delay();
+	}
+	if (c->json)
+		return ctl_print_json(o);
+	ctl_progress_end();
+	json_decref(o);
+	puts("leadership is balanced");
+	return CTL_OK;
+}
+
+static int ctl_shard_balance_leaders(struct ctl *c)
+{
+	json_t *o;
+	int rv;
+
+	if (c->dry_run)
+		return ctl_dry_run(c, build_balance_dry_run());
+	rv = ctl_call(c, ctl_request("leaders-balance"), &o);
+	if (rv)
+		return rv;
+	if (!c->wait && c->json)
+		return ctl_print_json(o);
+	json_decref(o);
+	if (c->wait)
+		return wait_for_balance(c);
+	puts("requested rebalancing; run `quipuctl shard list` to see the result");
+	return CTL_OK;
+}
+
+/* ---- Command line --------------------------------------------------------------------------- */
+
+static const struct cli_command command_table[] = {
+	{ "shard move", "SHARD FROM TO", "Move a replica from one node to another",
+	  RUN(ctl_shard_move), .options = "dry-run wait",
+	  .description = "FROM and TO are node IDs. The new replica catches up before the old "
+			 "one is removed.",
+	  .example = "quipuctl shard move 3 1 4 --wait" },
+	{ "shard balance-leaders", "", "Spread shard leadership evenly across the nodes",
+	  RUN(ctl_shard_balance_leaders), .options = "dry-run wait",
+	  .example = "quipuctl shard balance-leaders --wait" },
+	{ 0 },
+};
+
+const struct ctl_module ctl_move_module = { .commands = command_table };

@@ -1,0 +1,171 @@
+/* Helpers that quipuctl commands share: admin requests, error reporting and argument parsing. */
+#include "tools/quipuctl/common/ctl.h"
+
+#include <inttypes.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+json_t *ctl_request(const char *command)
+{
+	return json_pack("{s:s}", "command", command);
+}
+
+json_t *ctl_add_claims(const struct ctl *c, json_t *request)
+{
+	json_object_set_new(request, "claimed",
+			    json_pack("{s:s*,s:o*,s:s*}", "command", c->command, "sudo_user",
+				      json_string(getenv("SUDO_USER")), "reason", c->reason));
+	return request;
+}
+
+int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
+{
+	if (c->json)
+		ctl_print_json(json_pack("{s:b,s:s,s:s}", "ok", 0, "error",
+					 *name ? name : err_name(rv), "detail", e->msg));
+	fprintf(stderr, "quipuctl: %s%s%s\n", name, *name ? ": " : "", e->msg);
+	if (*name || rv == ERR_CONFIG || rv == ERR_FORMAT || rv == ERR_INVALID)
+		return CTL_FAILED;
+	if (c->default_socket)
+		fputs("quipuctl: no cluster is selected: give a node's data directory with --data, "
+		      "or see \"quipuctl context --help\"\n",
+		      stderr);
+	return CTL_UNREACHABLE;
+}
+
+int ctl_check_data_owner(const char *path, struct err *e)
+{
+	const struct passwd *owner;
+	char uid[16];
+	struct stat st;
+
+	if (geteuid() || stat(path, &st) || !st.st_uid)
+		return 0;
+	owner = getpwuid(st.st_uid);
+	snprintf(uid, sizeof uid, "'#%u'", (unsigned)st.st_uid);
+	return err_set(
+		e, ERR_INVALID,
+		"cannot write to %s as root, because its owner could not open the new files; "
+		"run this command with sudo -u %s",
+		path, owner ? owner->pw_name : uid);
+}
+
+int ctl_call(struct ctl *c, json_t *request, json_t **response)
+{
+	char name[ADMIN_NAME_MAX];
+	struct err e;
+	int rv = ctl_try_call(c, request, response, name, &e);
+
+	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
+}
+
+static uint64_t json_label;
+
+void ctl_label_json(uint64_t node_id)
+{
+	json_label = node_id;
+}
+
+int ctl_print_json(json_t *o)
+{
+	if (json_label)
+		json_object_set_new(o, "node_id", json_integer((json_int_t)json_label));
+	json_dumpf(o, stdout, JSON_COMPACT);
+	putchar('\n');
+	json_decref(o);
+	return CTL_OK;
+}
+
+int ctl_show(struct ctl *c, json_t *request, void (*show)(const json_t *o))
+{
+	json_t *o;
+	int rv = ctl_call(c, request, &o);
+
+	if (rv)
+		return rv;
+	if (c->json)
+		return ctl_print_json(o);
+	show(o);
+	json_decref(o);
+	return CTL_OK;
+}
+
+int ctl_execute(struct ctl *c, json_t *request, const char *text)
+{
+	json_t *o;
+	int rv = ctl_call(c, request, &o);
+
+	if (rv)
+		return rv;
+	if (c->json)
+		return ctl_print_json(o);
+	puts(text);
+	json_decref(o);
+	return CTL_OK;
+}
+
+json_t *ctl_account_json(uint64_t account)
+{
+	char text[17];
+
+	snprintf(text, sizeof text, "%016" PRIx64, account);
+	return json_string(text);
+}
+
+json_t *ctl_string_array(const char *const *strings, unsigned n)
+{
+	json_t *array = json_array();
+
+	for (unsigned i = 0; i < n; i++) {
+		if (json_array_append_new(array, json_string(strings[i]))) {
+			json_decref(array);
+			return NULL;
+		}
+	}
+	return array;
+}
+
+uint64_t ctl_uint(const json_t *o, const char *name)
+{
+	return (uint64_t)json_integer_value(json_object_get(o, name));
+}
+
+const char *ctl_string(const json_t *o, const char *name)
+{
+	const char *s = json_string_value(json_object_get(o, name));
+
+	return s ? s : "";
+}
+
+bool ctl_parse_number(const char *name, const char *s, uint64_t min, uint64_t max, uint64_t *v)
+{
+	struct err e;
+
+	if (!cli_parse_number(s, min, max, v, &e))
+		return true;
+	cli_usage_error("invalid value \"%s\" for %s: %s", s, name, e.msg);
+	return false;
+}
+
+bool ctl_parse_account(const char *s, uint64_t *id)
+{
+	*id = strtoull(s, NULL, 16);
+	if (*id && strlen(s) == 16 && strspn(s, "0123456789abcdef") == 16)
+		return true;
+	cli_usage_error("invalid account ID \"%s\": expected 16 hexadecimal digits", s);
+	return false;
+}
+
+json_t *ctl_token_request(uint64_t account, uint64_t device, uint64_t ttl_s)
+{
+	json_t *request = json_pack("{s:s,s:o,s:I}", "command", "token", "account",
+				    ctl_account_json(account), "device", (json_int_t)device);
+
+	if (ttl_s)
+		json_object_set_new(request, "ttl", json_integer((json_int_t)ttl_s));
+	return request;
+}

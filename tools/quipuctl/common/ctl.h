@@ -1,0 +1,115 @@
+/* State and helpers shared by the commands of quipuctl. */
+#ifndef QUIPU_TOOLS_QUIPUCTL_COMMON_CTL_H
+#define QUIPU_TOOLS_QUIPUCTL_COMMON_CTL_H
+
+#include "base/cluster/limits.h"
+#include "base/err.h"
+#include "tools/lib/admin_cluster.h"
+#include "tools/lib/cli.h"
+
+#include <jansson.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Exit statuses. */
+enum {
+	CTL_OK = 0,
+	CTL_FAILED = 1, /* the node rejected the request, or a file is invalid */
+	CTL_USAGE = CLI_EXIT_USAGE,
+	CTL_UNREACHABLE = 3, /* cannot connect, or the connection was lost */
+	CTL_WARNINGS = 4,    /* a check produced warnings but no errors */
+	CTL_ERRORS = 5,
+};
+
+#define CTL_GATEWAYS_MAX 8
+
+/* The parsed command line and the connections to the nodes. */
+struct ctl {
+	const char *command; /* its name, such as "node add" */
+	char **args;	     /* arguments after the command's name */
+	int n_args;
+	char *sockets[NODE_ID_MAX]; /* admin socket paths, from --data and --socket */
+	unsigned n_sockets;
+	bool default_socket;	      /* no option, variable or context selected a node */
+	bool socket_given;	      /* `sockets` comes from the command line */
+	json_t *context;	      /* the selected context (context_store.h), or NULL */
+	struct admin_cluster cluster; /* use ctl_cluster() */
+	bool discovered;
+	bool may_fail_over;	   /* another node may replace `target` if that is unreachable */
+	struct admin_node *target; /* receives the requests; NULL until the first one selects it */
+
+	/* The options that are not private to one module, documented in main.c. */
+	const char *context_name, *reason; /* NULL if absent */
+	uint32_t node_id;		   /* 0 if absent */
+	bool json, dry_run, wait;
+};
+
+/* Determines the sockets or the context to use, without connecting. Returns CTL_OK, or prints the
+ * error and returns its exit status. */
+int ctl_select_cluster(struct ctl *c, bool use_contexts);
+
+/* Returns all nodes: the given sockets, the node that --node names, or the nodes of the context's
+ * cluster, including unreachable ones. With a context, the first call discovers them. */
+struct admin_cluster *ctl_cluster(struct ctl *c);
+
+/* Directs further requests to a node of the context. Fails like ctl_select_cluster(). */
+int ctl_select_node(struct ctl *c, uint64_t id);
+
+/* Prints node->error and returns its exit status. */
+int ctl_fail_node(const struct ctl *c, const struct admin_node *node);
+
+/* Returns a new request object for an admin command. Every function below that has a `request`
+ * parameter takes ownership of it. */
+json_t *ctl_request(const char *command);
+
+/* Adds what the node cannot verify, but records with an operator's action: the command, $SUDO_USER
+ * and --reason. Returns `request`. The functions below call it. */
+json_t *ctl_add_claims(const struct ctl *c, json_t *request);
+
+/* Sends a request and waits for the response, which the caller must release. Returns CTL_OK, or
+ * prints the error and returns its exit status. */
+int ctl_call(struct ctl *c, json_t *request, json_t **response);
+
+/* Like ctl_call(), but prints nothing and reports errors as admin_client_call() does. */
+int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[ADMIN_NAME_MAX],
+		 struct err *e);
+
+/* Sends a request and prints `text` on success, or the response with --json.
+ * Returns the exit status. */
+int ctl_execute(struct ctl *c, json_t *request, const char *text);
+
+/* Like ctl_execute(), but calls `show` to print the response. */
+int ctl_show(struct ctl *c, json_t *request, void (*show)(const json_t *o));
+
+/* Prints an error and returns its exit status. `rv` is the error code, and `name` is the error
+ * name from the node's response, or "" if there was none. */
+int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e);
+
+/* Call this before creating files in the data directory `path`. Returns ERR_INVALID if the process
+ * runs as root and the directory belongs to another user, and otherwise 0. */
+int ctl_check_data_owner(const char *path, struct err *e);
+
+/* Prints `o` as one line of JSON, releases it and returns CTL_OK. */
+int ctl_print_json(json_t *o);
+
+/* Makes ctl_print_json() add the field "node_id" from now on. */
+void ctl_label_json(uint64_t node_id);
+
+/* These parse an argument. On failure they print a usage error and return false. */
+bool ctl_parse_account(const char *s, uint64_t *id);
+bool ctl_parse_number(const char *name, const char *s, uint64_t min, uint64_t max, uint64_t *v);
+
+/* Returns a new JSON string with the account ID as 16 hexadecimal digits. */
+json_t *ctl_account_json(uint64_t account);
+
+/* Returns a new JSON array of n strings, or NULL if one of them is not valid UTF-8. */
+json_t *ctl_string_array(const char *const *strings, unsigned n);
+
+/* These return a field of `o`, or 0 or "" if the field is missing or has another type. */
+uint64_t ctl_uint(const json_t *o, const char *name);
+const char *ctl_string(const json_t *o, const char *name);
+
+/* Returns a request for an access token. A ttl_s of 0 selects the server's default. */
+json_t *ctl_token_request(uint64_t account, uint64_t device, uint64_t ttl_s);
+
+#endif

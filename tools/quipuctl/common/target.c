@@ -1,0 +1,150 @@
+/* Selects the nodes that a command talks to. In order of precedence, these are the sockets given
+ * with --data or --socket, the context in --context or $QUIPU_CONTEXT, the socket in
+ * $QUIPU_NODE_DATA, and then either the current context or the socket in ./data. */
+#include "base/alloc.h"
+#include "tools/quipuctl/common/context_store.h"
+#include "tools/quipuctl/common/ctl.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+static const char *nonempty_env(const char *name)
+{
+	const char *value = getenv(name);
+
+	return value && *value ? value : NULL;
+}
+
+static int use_context(struct ctl *c, struct err *e)
+{
+	struct tls_files files = { .ca = ctl_string(c->context, "ca"),
+				   .cert = ctl_string(c->context, "cert"),
+				   .key = ctl_string(c->context, "key") };
+	json_t *address;
+	size_t i;
+
+	if (admin_identity_load(&c->cluster.identity, &files, e))
+		return err_wrap(e, "cannot use the context");
+	json_array_foreach(json_object_get(c->context, "addresses"), i, address)
+		if (json_is_string(address))
+			admin_cluster_add(&c->cluster, json_string_value(address));
+	return c->cluster.n ? 0 : err_set(e, ERR_CONFIG, "the context has no addresses");
+}
+
+int ctl_select_cluster(struct ctl *c, bool use_contexts)
+{
+	const char *name = c->context_name ? c->context_name : nonempty_env("QUIPU_CONTEXT");
+	const char *data = nonempty_env("QUIPU_NODE_DATA");
+	struct err e;
+
+	if (c->n_sockets && c->context_name)
+		return cli_usage_error("--context cannot be combined with --data or --socket");
+	if (use_contexts && !c->n_sockets && (name || !data) &&
+	    (context_load(&c->context, name, &e) || (c->context && use_context(c, &e))))
+		return ctl_fail(c, e.code, "context", &e);
+	/* A command that is meant for a development node must never reach a production cluster. */
+	if (c->context && !name && access("data/node.meta", F_OK) == 0)
+		return cli_usage_error("a context is selected, but ./data is also a node's data "
+				       "directory; choose one with --context NAME or --data data");
+	if (c->context)
+		return CTL_OK;
+	if (c->node_id)
+		return cli_usage_error("--node needs a context; see quipuctl context add");
+	c->default_socket = use_contexts && !c->n_sockets && !data;
+	if (!c->n_sockets)
+		c->sockets[c->n_sockets++] = xasprintf("%s/admin.sock", data ? data : "./data");
+	for (unsigned i = 0; i < c->n_sockets; i++)
+		admin_cluster_add(&c->cluster, c->sockets[i]);
+	c->target = &c->cluster.nodes[0];
+	return CTL_OK;
+}
+
+struct admin_cluster *ctl_cluster(struct ctl *c)
+{
+	if (c->context && !c->discovered) {
+		admin_cluster_discover(&c->cluster,
+				       json_is_true(json_object_get(c->context, "discover")));
+		c->discovered = true;
+		c->target = NULL;
+	}
+	return &c->cluster;
+}
+
+int ctl_fail_node(const struct ctl *c, const struct admin_node *node)
+{
+	return ctl_fail(c, node->error.code, node->error.code == ERR_PERM ? "forbidden" : "",
+			&node->error);
+}
+
+int ctl_select_node(struct ctl *c, uint64_t id)
+{
+	struct admin_cluster *cluster = ctl_cluster(c);
+	const struct admin_node *unknown = NULL;
+	struct err e;
+
+	for (struct admin_node *node = cluster->nodes; node < cluster->nodes + cluster->n; node++) {
+		if (node->id == id) {
+			c->target = node;
+			c->may_fail_over = false;
+			return node->error.code ? ctl_fail_node(c, node) : CTL_OK;
+		}
+		if (!node->id)
+			unknown = node;
+	}
+	if (unknown)
+		return ctl_fail_node(c, unknown); /* it may be the requested node */
+	err_set(&e, ERR_NOT_FOUND,
+		"node %" PRIu64 " is not a member of the cluster, or the context lacks its address",
+		id);
+	return ctl_fail(c, e.code, "not-found", &e);
+}
+
+/* Tries the known addresses in turn. A node that is not ready is chosen only if none is ready,
+ * because it may be cut off from the others. */
+static int try_known_nodes(struct ctl *c, char name[ADMIN_NAME_MAX], struct err *e)
+{
+	int rv = err_set(e, ERR_UNAVAILABLE, "the context has no addresses");
+	bool ready = false;
+
+	for (unsigned i = 0; !ready && i < c->cluster.n; i++) {
+		struct admin_node *node = &c->cluster.nodes[i];
+		char failure_name[ADMIN_NAME_MAX];
+		struct err failure;
+		json_t *status;
+
+		node->timeout_ms = ADMIN_CONNECT_TIMEOUT_MS;
+		if (!admin_node_call(node, ctl_request("status"), &status, failure_name,
+				     &failure)) {
+			ready = json_is_true(json_object_get(status, "ready"));
+			if (ready || !c->target)
+				c->target = node;
+			json_decref(status);
+		} else if (i == 0 || *failure_name || failure.code == ERR_TLS) {
+			/* A refusal explains more than an unreachable address does. */
+			memcpy(name, failure_name, ADMIN_NAME_MAX);
+			*e = failure;
+			rv = failure.code;
+		}
+		node->timeout_ms = 0;
+	}
+	return c->target ? 0 : rv;
+}
+
+int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[ADMIN_NAME_MAX],
+		 struct err *e)
+{
+	int rv;
+
+	name[0] = 0;
+	/* This request has not been sent yet, so it is safe to send it elsewhere. */
+	if (c->may_fail_over && c->target && admin_node_connect(c->target, e))
+		c->target = NULL;
+	rv = c->target ? 0 : try_known_nodes(c, name, e);
+	if (rv) {
+		json_decref(request);
+		return rv;
+	}
+	return admin_node_call(c->target, ctl_add_claims(c, request), response, name, e);
+}

@@ -1,0 +1,55 @@
+/* Internal interface of quipuctl doctor. doctor.c collects the state of the nodes, and
+ * doctor_checks.c and doctor_services.c analyze it. */
+#ifndef QUIPU_TOOLS_QUIPUCTL_MONITORING_DOCTOR_H
+#define QUIPU_TOOLS_QUIPUCTL_MONITORING_DOCTOR_H
+
+#include "base/cluster/limits.h"
+
+#include <jansson.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+enum doctor_check {
+#define X(id, name, meaning, action) DOCTOR_##id,
+#include "tools/quipuctl/monitoring/doctor.tbl"
+#undef X
+	DOCTOR_CHECKS
+};
+
+/* The most severe finding determines the exit status. */
+enum doctor_severity { DOCTOR_OK, DOCTOR_WARN, DOCTOR_ERROR };
+
+/* One node's responses to admin commands. A response is NULL if its command failed. */
+struct doctor_node {
+	const char *address; /* HOST:PORT, or the path of a socket */
+	char error[256];     /* the connection error, or empty if the node was reachable */
+	json_t *status, *nodes, *shards, *stats, *config, *certs, *scrub, *push, *media, *audit;
+	json_t *workers;
+	int64_t skew_ms; /* the node's clock minus the local clock, corrected for latency */
+};
+
+struct doctor {
+	struct doctor_node node[NODE_ID_LIMIT];
+	unsigned n;
+	bool remote;	  /* the paths in the nodes' settings are not on this machine */
+	json_t *findings; /* array of {id, severity, location, detail, meaning, action} */
+	enum doctor_severity worst;
+};
+
+/* Records a finding. `location` names the affected node, socket or cluster. */
+void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severity severity,
+		   const char *location, const char *fmt, ...)
+	__attribute__((format(printf, 5, 6)));
+
+/* Returns true if the node has a role such as "push". */
+bool doctor_has_role(const struct doctor_node *nd, const char *role);
+
+/* Check push notifications, media storage and checkpoints. Called by doctor_run_checks(). */
+void doctor_check_push(struct doctor *d);
+void doctor_check_media(struct doctor *d);
+void doctor_check_audit(struct doctor *d);
+
+/* Runs all checks on the collected responses. */
+void doctor_run_checks(struct doctor *d);
+
+#endif

@@ -1,0 +1,206 @@
+/* Commands that manage accounts, devices and tokens. */
+#include "gateway/auth/token.h"
+#include "tools/lib/table.h"
+#include "tools/quipuctl/common/module.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+static struct options {
+	uint64_t ttl_s;
+	bool permanent;
+} opt;
+
+static int ctl_account_show(struct ctl *c)
+{
+	struct table t;
+	json_t *o, *d;
+	uint64_t id;
+	size_t i;
+	int rv;
+
+	if (!ctl_parse_account(c->args[0], &id))
+		return CTL_USAGE;
+	rv = ctl_call(c,
+		      json_pack("{s:s,s:o}", "command", "account", "account", ctl_account_json(id)),
+		      &o);
+	if (rv)
+		return rv;
+	if (c->json)
+		return ctl_print_json(o);
+	table_init(&t, "account shard oldest end devices");
+	table_cell(&t, "%s", ctl_string(o, "account"));
+	table_cell(&t, "%" PRIu64, ctl_uint(o, "shard"));
+	table_cell(&t, "%" PRIu64, ctl_uint(o, "oldest"));
+	table_cell(&t, "%" PRIu64, ctl_uint(o, "end"));
+	{
+		char list[256] = "";
+		size_t n = 0;
+
+		json_array_foreach(json_object_get(o, "devices"), i, d)
+			n += (size_t)snprintf(list + n, sizeof list - n, "%s%" JSON_INTEGER_FORMAT,
+					      n ? "," : "", json_integer_value(d));
+		table_cell(&t, "%s", n ? list : "none");
+	}
+	table_print(&t, stdout);
+	json_decref(o);
+	return CTL_OK;
+}
+
+static int ctl_account_add(struct ctl *c)
+{
+	json_t *o, *request;
+	uint64_t id = 0;
+	int rv;
+
+	if (c->n_args && !ctl_parse_account(c->args[0], &id))
+		return CTL_USAGE;
+	request = ctl_request("account-add");
+	if (id)
+		json_object_set_new(request, "id", ctl_account_json(id));
+	rv = ctl_call(c, request, &o);
+	if (rv)
+		return rv;
+	if (c->json)
+		return ctl_print_json(o);
+	puts(ctl_string(o, "id"));
+	json_decref(o);
+	return CTL_OK;
+}
+
+static int ctl_account_hold(struct ctl *c)
+{
+	uint64_t id;
+	bool on;
+
+	if (strcmp(c->args[1], "on") && strcmp(c->args[1], "off"))
+		return cli_usage_error("expected \"on\" or \"off\" after the account ID");
+	if (!ctl_parse_account(c->args[0], &id))
+		return CTL_USAGE;
+	on = !strcmp(c->args[1], "on");
+	return ctl_execute(c,
+			   json_pack("{s:s,s:o,s:b}", "command", "account-hold", "account",
+				     ctl_account_json(id), "on", on),
+			   on ? "placed the account on hold; its records will not be deleted" :
+				"released the hold");
+}
+
+static int ctl_account_erase(struct ctl *c)
+{
+	uint64_t id;
+
+	if (!opt.permanent)
+		return cli_usage_error(
+			"erasing an account cannot be undone: confirm with --permanent");
+	if (!ctl_parse_account(c->args[0], &id))
+		return CTL_USAGE;
+	return ctl_execute(
+		c,
+		json_pack("{s:s,s:o}", "command", "account-erase", "account", ctl_account_json(id)),
+		"erased the account; its records will be deleted in the "
+		"background");
+}
+
+static int change_device(struct ctl *c, bool add)
+{
+	uint64_t id, device = 0;
+	json_t *o, *request;
+	int rv;
+
+	if (!ctl_parse_account(c->args[0], &id) ||
+	    (!add && !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device)))
+		return CTL_USAGE;
+	request = json_pack("{s:s,s:o}", "command", add ? "device-add" : "device-remove", "account",
+			    ctl_account_json(id));
+	if (!add)
+		json_object_set_new(request, "device", json_integer((json_int_t)device));
+	rv = ctl_call(c, request, &o);
+	if (rv)
+		return rv;
+	if (c->json)
+		return ctl_print_json(o);
+	if (add)
+		printf("%" PRIu64 "\n", ctl_uint(o, "device"));
+	else
+		printf("removed device %" PRIu64 "\n", device);
+	json_decref(o);
+	return CTL_OK;
+}
+
+static int ctl_device_add(struct ctl *c)
+{
+	return change_device(c, true);
+}
+
+static int ctl_device_remove(struct ctl *c)
+{
+	return change_device(c, false);
+}
+
+static int ctl_token(struct ctl *c)
+{
+	uint64_t account, device;
+	json_t *o;
+	int rv;
+
+	if (!ctl_parse_account(c->args[0], &account) ||
+	    !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
+		return CTL_USAGE;
+	rv = ctl_call(c, ctl_token_request(account, device, opt.ttl_s), &o);
+	if (rv)
+		return rv;
+	if (c->json)
+		return ctl_print_json(o);
+	puts(ctl_string(o, "token"));
+	json_decref(o);
+	return CTL_OK;
+}
+
+static const struct cli_option option_table[] = {
+	{ "ttl", 't', "SECONDS", "Lifetime of the token (default: 600).",
+	  CLI_NUMBER(struct options, ttl_s, 1, TOKEN_TTL_MAX_S) },
+	{ "permanent", 0, NULL, "Confirm that the erasure cannot be undone (required).",
+	  CLI_FLAG(struct options, permanent) },
+	{ 0 },
+};
+
+static const struct cli_command command_table[] = {
+	{ "account", "", "Create, inspect and erase accounts",
+	  .description = "An account ID consists of 16 hexadecimal digits." },
+	{ "account add", "[ID]", "Create an account and print its ID", RUN(ctl_account_add),
+	  .description = "ID consists of 16 hexadecimal digits and is random by default.",
+	  .example = "quipuctl account add" },
+	{ "account show", "ACCOUNT", "Show an account's shard, inbox range and devices",
+	  RUN(ctl_account_show),
+	  .description = "The records in an inbox are numbered from 1. \"oldest\" and \"end\" "
+			 "delimit those that are still stored.\n" ABOUT_ACCOUNT,
+	  .example = "quipuctl account show 1f0c6a52d93be470" },
+	{ "account hold", "ACCOUNT on|off", "Place or release an audit hold on an account",
+	  RUN(ctl_account_hold),
+	  .description = "While the hold is in place, none of the account's records are "
+			 "deleted, even after they expire. \"on\" places the hold, and \"off\" "
+			 "releases it.\n" ABOUT_ACCOUNT,
+	  .example = "quipuctl account hold 1f0c6a52d93be470 on" },
+	{ "account erase", "ACCOUNT", "Permanently delete an account's devices and inbox",
+	  RUN(ctl_account_erase), .options = "permanent",
+	  .description = "Requires --permanent. The account's stored messages are deleted in "
+			 "the background.\n" ABOUT_ACCOUNT,
+	  .example = "quipuctl account erase 1f0c6a52d93be470 --permanent" },
+	{ "token", "ACCOUNT DEVICE", "Issue an access token for a device", RUN(ctl_token),
+	  .options = "ttl",
+	  .description =
+		  "Prints a token with which the device can connect to a gateway.\n" ABOUT_ACCOUNT
+		  " " ABOUT_DEVICE,
+	  .example = "quipuctl token 1f0c6a52d93be470 1 --ttl 3600" },
+	{ "device", "", "Add and remove an account's devices", .handler = NULL },
+	{ "device add", "ACCOUNT", "Add a device to an account and print its number",
+	  RUN(ctl_device_add), .description = ABOUT_ACCOUNT,
+	  .example = "quipuctl device add 1f0c6a52d93be470" },
+	{ "device remove", "ACCOUNT DEVICE", "Remove a device and close its connections",
+	  RUN(ctl_device_remove), .description = ABOUT_ACCOUNT " " ABOUT_DEVICE,
+	  .example = "quipuctl device remove 1f0c6a52d93be470 2" },
+	{ 0 },
+};
+
+const struct ctl_module ctl_accounts_module = { command_table, option_table, &opt };
