@@ -1,4 +1,4 @@
-/* Performs the server's outgoing HTTP requests with libcurl (base/os/curl_loop.h).
+/* Performs outgoing HTTP requests with libcurl (base/os/curl_loop.h).
  *
  * fetch_send() queues a request and on_woken() starts it. libcurl resolves the host name on its
  * own thread and calls on_socket_open(), which validates the address. Socket and timer events
@@ -179,6 +179,10 @@ static void prepare_stream(CURL *c, struct fetch_req *r, long timeout_ms)
 	set_num(c, CURLOPT_CONNECTTIMEOUT_MS, timeout_ms);
 	set_num(c, CURLOPT_LOW_SPEED_LIMIT, 1);
 	set_num(c, CURLOPT_LOW_SPEED_TIME, (timeout_ms + 999) / 1000);
+	if (r->chunk_max) {
+		set_num(c, CURLOPT_BUFFERSIZE, r->chunk_max);
+		set_num(c, CURLOPT_UPLOAD_BUFFERSIZE, r->chunk_max);
+	}
 	if (!r->read_body)
 		return;
 	set_num(c, CURLOPT_UPLOAD, 1);
@@ -379,6 +383,8 @@ static void complete_request(struct fetch_req *r, CURLcode rv)
 	}
 	r->retry_after_s = after > UINT32_MAX ? UINT32_MAX : (uint32_t)after;
 	r->connection_lost = is_connection_error(rv);
+	r->certificate_rejected = rv == CURLE_PEER_FAILED_VERIFICATION ||
+				  rv == CURLE_SSL_CACERT_BADFILE;
 	if (r->too_large)
 		snprintf(r->error, sizeof r->error, "the response is too large");
 	else if (!r->error[0])

@@ -1,6 +1,6 @@
-/* An asynchronous HTTP client for the server's outgoing requests, such as those to SMS and push
- * providers and S3. It runs libcurl on a libuv loop and uses HTTP/2 where available. Call it
- * only from that loop.
+/* An asynchronous HTTP client for the tools and for the server's outgoing requests, such as those
+ * to SMS and push providers and S3. It runs libcurl on a libuv loop and uses HTTP/2 where
+ * available. Call it only from that loop.
  *
  * To prevent server-side request forgery, every URL is treated as untrusted. Redirects are not
  * followed and certificates are verified. Unless a request sets allow_private, it must use
@@ -57,6 +57,7 @@ struct fetch_req {
 	 * cancel a request. */
 	enum fetch_action (*on_data)(struct fetch_req *r, const void *p, size_t n);
 	size_t response_max; /* In bytes; 0 means FETCH_RESPONSE_MAX. */
+	uint32_t chunk_max;  /* Buffer for streaming, in bytes; 0 means libcurl's default. */
 	/* Total timeout, or inactivity timeout when streaming. 0 means 10 seconds. */
 	uint32_t timeout_ms;
 	bool allow_private;  /* Allow plain HTTP and private addresses. */
@@ -67,9 +68,10 @@ struct fetch_req {
 		     const char *reason);
 	void *arg;
 	/* Results, valid in done(). */
-	uint32_t retry_after_s; /* From the Retry-After header, or 0. */
-	bool address_rejected;	/* The address was rejected because it is not public. */
-	bool connection_lost;	/* The connection was lost; a retry may succeed. */
+	uint32_t retry_after_s;	   /* From the Retry-After header, or 0. */
+	bool address_rejected;	   /* The address was rejected because it is not public. */
+	bool connection_lost;	   /* The connection was lost; a retry may succeed. */
+	bool certificate_rejected; /* The server's certificate or `ca` is invalid. */
 	/* Private to fetch.c. */
 	struct list link;
 	struct fetch *fetch;

@@ -3,24 +3,28 @@
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "client/delivery/upgrade.h"
-#include "tools/lib/rest_sync.h"
+#include "tools/lib/http_client.h"
 #include "tools/quipu-audit/reader/keylog_replay.h"
 #include "tools/quipu-audit/reader/state_file.h"
 #include "tools/quipu-audit/tool.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#define REQUEST_MAX_MS 10000
 #define RATE_PAUSE_S 15 /* wait before retrying a rate-limited request */
 #define RATE_RETRIES_MAX 40
 #define STATE_BYTES_MAX (MSGLOG_SHARDS_MAX * 200)
 
 struct audit {
-	struct rest_sync rest;
-	const char *state; /* path of the state file, or NULL */
+	struct http_client http;
+	const char *const *gateways;
+	unsigned n_gateways, gateway; /* `gateway` is the index in use */
+	const char *state;	      /* path of the state file, or NULL */
 	bool json;
 	/* The state file's old and new contents: {"key": signing key, SHARD: [size, root],
 	 * ...}. */
@@ -38,16 +42,27 @@ static int report_failure(const struct audit *a, uint32_t shard, int status, con
 	return tool_report(status, "shard %u: %s", shard, error);
 }
 
-static int get_json(const struct audit *a, const char *path, json_t **o, struct err *e)
+/* Tries the next gateway if one does not respond. *o is NULL unless the response is JSON. */
+static int get_json(struct audit *a, const char *path, json_t **o, struct err *e)
 {
-	struct client_request r = { .method = "GET", .path = path };
-	unsigned status, retries = 0;
+	struct http_client_request r = { .path = path };
+	unsigned failures = 0, retries = 0;
+	struct buf body = BUF_INIT;
 	int rv;
 
-	while ((rv = rest_sync_call(&a->rest, &r, &status, o, e)) && status == 429 &&
-	       retries++ < RATE_RETRIES_MAX)
-		sleep(RATE_PAUSE_S);
-	return rv;
+	for (;;) {
+		r.server = a->gateways[a->gateway];
+		rv = http_client_call(&a->http, &r, &body, e);
+		if (!a->http.status && ++failures < a->n_gateways)
+			a->gateway = (a->gateway + 1) % a->n_gateways;
+		else if (a->http.status == 429 && retries++ < RATE_RETRIES_MAX)
+			sleep(RATE_PAUSE_S);
+		else
+			break;
+	}
+	*o = rv ? NULL : json_loadb((char *)body.data, body.len, JSON_REJECT_DUPLICATES, NULL);
+	buf_release(&body);
+	return rv ? ERR_UNAVAILABLE : 0;
 }
 
 static bool decode_exact(const json_t *v, void *out, size_t n)
@@ -285,16 +300,21 @@ static int audit_cluster(struct audit *a)
 int cmd_keys(struct tool *t)
 {
 	struct audit a = {
-		.rest = { (const char *const *)t->argv, (unsigned)t->argc, t->live.ca },
+		.gateways = (const char *const *)t->argv,
+		.n_gateways = (unsigned)t->argc,
 		.state = t->state_path,
 		.json = t->json,
 	};
 	struct err e;
 	int rv;
 
-	if (gateway_urls_check(a.rest.gateways, a.rest.n_gateways, &e))
+	if (gateway_urls_check(a.gateways, a.n_gateways, &e))
 		return tool_report(AUDIT_USAGE, "cannot use gateway %s", e.msg);
+	http_client_open(&a.http);
+	a.http.ca = t->live.ca;
+	a.http.total_ms = REQUEST_MAX_MS;
 	rv = audit_cluster(&a);
+	http_client_close(&a.http);
 	json_decref(a.previous);
 	json_decref(a.current);
 	return rv;

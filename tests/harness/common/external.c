@@ -1,8 +1,8 @@
 /* Starts and stops nginx and nghttpd as child processes. */
 #include "base/buf.h"
 #include "tests/harness/common/external.h"
+#include "tests/harness/common/tcp.h"
 #include "tools/quipu-bench/generator/fleet.h"
-#include "tools/quipu-bench/generator/http_client.h"
 
 #include <arpa/inet.h>
 #include <errno.h>

@@ -2,10 +2,10 @@
  * docs/internals/threat-model.md. They ignore all back-pressure and reconnect whenever a
  * gateway closes the connection. */
 #include "base/alloc.h"
+#include "tests/harness/common/tcp.h"
 #include "tests/harness/server/attack.h"
 #include "tools/quipu-bench/generator/bodies.h"
 #include "tools/quipu-bench/generator/fleet.h"
-#include "tools/quipu-bench/generator/http_client.h"
 #include "tools/quipu-bench/generator/setup.h"
 #include "tools/quipu-bench/generator/users.h"
 

@@ -12,9 +12,10 @@
 #include "base/crypto/hash.h"
 #include "tests/harness/common/commands.h"
 #include "tests/harness/common/external.h"
+#include "tests/harness/common/tcp.h"
+#include "tools/lib/http_client.h"
 #include "tools/quipu-bench/generator/bodies.h"
 #include "tools/quipu-bench/generator/fleet.h"
-#include "tools/quipu-bench/generator/http_client.h"
 #include "tools/quipu-bench/generator/report.h"
 #include "tools/quipu-bench/generator/servers.h"
 #include "tools/quipu-bench/generator/users.h"
@@ -36,7 +37,9 @@
 #define ACTIVE 200		  /* default number of uploads in the memory test */
 #define ACTIVE_MS 5000		  /* duration of the memory test */
 #define TRICKLE_BYTES (16u << 10) /* size of one write in the memory test */
-#define PATCH_HEADERS "Upload-Offset: 0\r\nContent-Type: application/offset+octet-stream\r\n"
+#define TUS_VERSION "Tus-Resumable: 1.0.0"
+#define TUS_OFFSET "Upload-Offset: 0"
+#define TUS_TYPE "Content-Type: application/offset+octet-stream"
 
 enum transfer_kind { UP_NGINX, UP, DOWN_NGINX, DOWN, KINDS };
 
@@ -84,27 +87,19 @@ static void prepare_content(struct media *m, uint64_t size)
 	buf_release(&text);
 }
 
-static void format_headers(char *out, size_t size, const struct user *u, const char *extra)
-{
-	snprintf(out, size, "Authorization: Bearer %s\r\nTus-Resumable: 1.0.0\r\n%s", u->token,
-		 extra);
-}
-
 /* Creates a tus upload and stores its location in `path`. */
 static int create_upload(const struct media *m, struct http_client *http, const struct user *u,
 			 char *path, size_t path_size, struct err *e)
 {
-	char upload_headers[200], headers[1000];
+	char length[48], metadata[200];
+	struct http_client_request r = { m->gateway, "POST", "/v1/media", u->token,
+					 .headers = { TUS_VERSION, length, metadata } };
 	int rv;
 
-	snprintf(upload_headers, sizeof upload_headers,
-		 "Upload-Length: %" PRIu64 "\r\n"
-		 "Upload-Metadata: digest %s\r\n",
-		 m->size, m->digest);
-	format_headers(headers, sizeof headers, u, upload_headers);
-	rv = http_client_request(http, "POST", "/v1/media", headers, NULL, 0, e);
-	if (!rv)
-		http_client_get_header(http, "Location", path, path_size);
+	snprintf(length, sizeof length, "Upload-Length: %" PRIu64, m->size);
+	snprintf(metadata, sizeof metadata, "Upload-Metadata: digest %s", m->digest);
+	rv = http_client_call(http, &r, NULL, e);
+	snprintf(path, path_size, "%.*s", (int)path_size - 1, http->location);
 	return rv;
 }
 
@@ -113,42 +108,40 @@ static int run_transfer(struct transfer *xfer, struct http_client *http)
 	const struct media *m = xfer->m;
 	const struct user *u = &m->users[xfer->index];
 	struct err *e = &xfer->err;
-	char headers[1000] = "";
+	const char *server = xfer->kind == UP || xfer->kind == DOWN ? m->gateway : m->nginx.address;
+	struct http_client_request get = { server, "GET", xfer->path, .token = u->token };
+	struct http_client_request upload = { server,
+					      xfer->kind == UP ? "PATCH" : "PUT",
+					      xfer->path,
+					      u->token,
+					      .headers = { TUS_VERSION, TUS_OFFSET, TUS_TYPE,
+							   "Expect:" },
+					      .pattern = m->pool,
+					      .pattern_len = POOL_BYTES,
+					      .upload_len = m->size };
 	int rv;
 
-	switch (xfer->kind) {
-	case UP_NGINX:
+	if (xfer->kind == UP_NGINX) {
 		snprintf(xfer->path, sizeof xfer->path, "/%u", xfer->index);
-		return http_client_upload(http, "PUT", xfer->path, "", m->pool, POOL_BYTES, m->size,
-					  e);
-	case UP:
-		rv = create_upload(m, http, u, xfer->path, sizeof xfer->path, e);
-		format_headers(headers, sizeof headers, u, PATCH_HEADERS);
-		return rv ? rv :
-			    http_client_upload(http, "PATCH", xfer->path, headers, m->pool,
-					       POOL_BYTES, m->size, e);
-	case DOWN:
-		format_headers(headers, sizeof headers, u, "");
-		/* fall through */
-	case DOWN_NGINX:
-	case KINDS:
-		break;
+		return http_client_call(http, &upload, NULL, e);
 	}
-	rv = http_client_request(http, "GET", xfer->path, headers, NULL, 0, e);
+	if (xfer->kind == UP) {
+		rv = create_upload(m, http, u, xfer->path, sizeof xfer->path, e);
+		return rv ? rv : http_client_call(http, &upload, NULL, e);
+	}
+	rv = http_client_call(http, &get, NULL, e);
 	return rv || http->length == m->size ?
 		       rv :
 		       err_set(e, ERR_CORRUPT, "%s returned the wrong size: %" PRIu64 " bytes",
-			       http->host, http->length);
+			       server, http->length);
 }
 
 static void *transfer_thread(void *arg)
 {
 	struct transfer *xfer = arg;
-	const struct media *m = xfer->m;
 	struct http_client http;
 
-	http_client_open(&http,
-			 xfer->kind == UP || xfer->kind == DOWN ? m->gateway : m->nginx.address);
+	http_client_open(&http);
 	run_transfer(xfer, &http);
 	http_client_close(&http);
 	return NULL;
@@ -211,19 +204,21 @@ static int measure_transfers(struct media *m, enum transfer_kind kind, struct tr
 static int delete_files(struct media *m, const struct transfer *quipu_files,
 			const struct transfer *nginx_files, unsigned n, struct err *e)
 {
-	char headers[1000];
 	struct http_client http;
 	unsigned i;
 	int rv = 0;
 
-	http_client_open(&http, m->nginx.address);
-	for (i = 0; i < n && !rv; i++)
-		rv = http_client_request(&http, "DELETE", nginx_files[i].path, "", NULL, 0, e);
-	http_client_close(&http);
-	http_client_open(&http, m->gateway);
+	http_client_open(&http);
 	for (i = 0; i < n && !rv; i++) {
-		format_headers(headers, sizeof headers, &m->users[i], "");
-		rv = http_client_request(&http, "DELETE", quipu_files[i].path, headers, NULL, 0, e);
+		struct http_client_request nginx = { m->nginx.address, "DELETE",
+						     .path = nginx_files[i].path };
+		struct http_client_request quipu = { m->gateway, "DELETE", quipu_files[i].path,
+						     m->users[i].token,
+						     .headers = { TUS_VERSION } };
+
+		rv = http_client_call(&http, &nginx, NULL, e);
+		if (!rv)
+			rv = http_client_call(&http, &quipu, NULL, e);
 	}
 	http_client_close(&http);
 	return rv;
@@ -309,13 +304,13 @@ static int measure_throughput(struct media *m, const char *name, unsigned n, uns
 static int begin_patch(const struct media *m, const struct user *u, const char *path, int *fd,
 		       struct err *e)
 {
-	char headers[1000];
 	int rv = tcp_connect(m->gateway, fd, e);
 
-	format_headers(headers, sizeof headers, u, PATCH_HEADERS);
 	if (!rv &&
-	    dprintf(*fd, "PATCH %s HTTP/1.1\r\nHost: %s\r\n%sContent-Length: %" PRIu64 "\r\n\r\n",
-		    path, m->gateway, headers, m->size) < 0)
+	    dprintf(*fd,
+		    "PATCH %s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n" TUS_VERSION
+		    "\r\n" TUS_OFFSET "\r\n" TUS_TYPE "\r\nContent-Length: %" PRIu64 "\r\n\r\n",
+		    path, m->gateway, u->token, m->size) < 0)
 		rv = err_errno(e, errno, "cannot write to %s", m->gateway);
 	return rv;
 }
@@ -356,7 +351,7 @@ static int measure_memory(struct media *m)
 	servers_memory(&m->servers, &rss, &before);
 	for (i = 0; i < n; i++)
 		fds[i] = -1;
-	http_client_open(&http, m->gateway);
+	http_client_open(&http);
 	for (i = 0; i < n && !rv; i++) {
 		const struct user *u = &m->users[i % PARALLEL_FILES];
 

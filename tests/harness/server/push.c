@@ -14,8 +14,8 @@
 #include "tests/harness/common/commands.h"
 #include "tests/harness/common/external.h"
 #include "tests/harness/server/push_targets.h"
+#include "tools/lib/http_client.h"
 #include "tools/quipu-bench/generator/fleet.h"
-#include "tools/quipu-bench/generator/http_client.h"
 #include "tools/quipu-bench/generator/report.h"
 #include "tools/quipu-bench/generator/servers.h"
 #include "tools/quipu-bench/generator/users.h"
@@ -150,40 +150,37 @@ static bool wait_for_notifications(struct push_run *run, uint64_t devices)
 
 /* ---- Latency ----------------------------------------------------------------------------- */
 
-static int register_endpoint(struct http_client *http, const struct user *u, uint64_t index,
-			     struct err *e)
+static int register_endpoint(struct http_client *http, const char *gateway, const struct user *u,
+			     uint64_t index, struct err *e)
 {
-	char token[PUSH_TARGET_TOKEN_SIZE], body[200], headers[700];
-	int n;
+	char token[PUSH_TARGET_TOKEN_SIZE], body[200];
 
 	push_target_token(token, index);
-	n = snprintf(body, sizeof body,
-		     "{\"kind\":\"apns\",\"topic\":\"org.example.quipu\","
-		     "\"token\":\"%s\"}",
-		     token);
-	snprintf(headers, sizeof headers,
-		 "Authorization: Bearer %s\r\n"
-		 "Content-Type: application/json\r\n",
-		 u->token);
-	return http_client_request(http, "PUT", "/v1/push", headers, body, (size_t)n, e);
+	snprintf(body, sizeof body,
+		 "{\"kind\":\"apns\",\"topic\":\"org.example.quipu\","
+		 "\"token\":\"%s\"}",
+		 token);
+	return http_client_call(
+		http,
+		&(struct http_client_request){ gateway, "PUT", "/v1/push", u->token, .json = body },
+		NULL, e);
 }
 
 /* Sends the first and only message of `u` through the REST API. */
-static int send_message(struct http_client *http, const struct user *u, const struct user *to,
-			struct err *e)
+static int send_message(struct http_client *http, const char *gateway, const struct user *u,
+			const struct user *to, struct err *e)
 {
-	char path[60], body[200], headers[700];
-	int n = snprintf(body, sizeof body,
-			 "{\"seq\":1,\"after\":0,\"seen\":0,\"class\":1,"
-			 "\"mid\":\"%021" PRIu64 "A\",\"body\":\"aGVsbG8\"}",
-			 to->account);
+	char path[60], body[200];
+
+	snprintf(body, sizeof body,
+		 "{\"seq\":1,\"after\":0,\"seen\":0,\"class\":1,"
+		 "\"mid\":\"%021" PRIu64 "A\",\"body\":\"aGVsbG8\"}",
+		 to->account);
 
 	snprintf(path, sizeof path, "/v1/messages/%016" PRIx64, to->account);
-	snprintf(headers, sizeof headers,
-		 "Authorization: Bearer %s\r\n"
-		 "Content-Type: application/json\r\n",
-		 u->token);
-	return http_client_request(http, "PUT", path, headers, body, (size_t)n, e);
+	return http_client_call(
+		http, &(struct http_client_request){ gateway, "PUT", path, u->token, .json = body },
+		NULL, e);
 }
 
 static int run_latency(struct push_run *run, struct user *u, size_t n, uint64_t *acked_us,
@@ -199,14 +196,14 @@ static int run_latency(struct push_run *run, struct user *u, size_t n, uint64_t 
 	rv = users_create(&run->o->common, u, n, e);
 	if (rv)
 		return rv;
-	http_client_open(&http, address);
+	http_client_open(&http);
 	for (i = 0; i < n && !rv; i++)
-		rv = register_endpoint(&http, &u[i], i, e);
+		rv = register_endpoint(&http, address, &u[i], i, e);
 	usleep(SETTLE_MS * 1000);
 	servers_reset_counters(&run->servers);
 	disk_sampling_start(&run->servers);
 	for (i = 0; i < n && !rv; i++) {
-		rv = send_message(&http, &u[(i + 1) % n], &u[i], e);
+		rv = send_message(&http, address, &u[(i + 1) % n], &u[i], e);
 		acked_us[i] = bench_now_us();
 	}
 	http_client_close(&http);

@@ -9,11 +9,12 @@
 #include "base/clock.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
-#include "base/os/curl_env.h"
 #include "base/os/file.h"
+#include "client/delivery/upgrade.h"
+#include "tools/lib/http_client.h"
 #include "tools/quipu-audit/reader/source.h"
 
-#include <curl/curl.h>
+#include <ctype.h>
 #include <inttypes.h>
 #include <jansson.h>
 #include <pthread.h>
@@ -22,7 +23,6 @@
 #include <string.h>
 
 #define WORKERS 2
-#define RESPONSE_MAX (4u << 20)
 #define CREDENTIAL_MAX 1024
 #define PATH_MAX_LEN 1024
 #define GROUP_MAX 255
@@ -35,19 +35,10 @@
 /* A new leader may briefly lack what the previous one served, so "not found" is retried too. */
 #define NOT_FOUND_PATIENCE_MS 10000
 
-struct live;
-
 struct request {
 	const char *method, *body; /* NULL for GET */
 	char path[PATH_MAX_LEN];
 	bool anonymous;
-};
-
-struct connection {
-	struct live *live;
-	CURL *curl;
-	long status; /* of the last response, or 0 */
-	char error[CURL_ERROR_SIZE];
 };
 
 struct prefetch {
@@ -60,11 +51,9 @@ struct prefetch {
 struct live {
 	struct source source;
 	struct source_live_config config;
-	char *urls[SOURCE_SERVERS_MAX];
 	atomic_uint server; /* the index of the URL in use */
 	struct buf credential;
-	struct curl_slist *json_header;
-	struct connection main, worker[WORKERS];
+	struct http_client main, worker[WORKERS];
 
 	pthread_t threads[WORKERS];
 	unsigned n_threads;
@@ -78,105 +67,37 @@ struct live {
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-static size_t on_data(char *p, size_t size, size_t n, void *arg)
-{
-	struct buf *out = arg;
-
-	if (size * n > RESPONSE_MAX - out->len)
-		return 0;
-	buf_put(out, p, size * n);
-	return size * n;
-}
-
-static int on_progress(void *arg, curl_off_t down_total, curl_off_t down, curl_off_t up_total,
-		       curl_off_t up)
+static bool is_canceled(void *arg)
 {
 	struct live *l = arg;
 
-	(void)down_total, (void)down, (void)up_total, (void)up;
 	return source_interrupted() || l->closing;
 }
 
-static void connection_open(struct connection *c, struct live *l)
+static void open_client(struct http_client *c, struct live *l)
 {
-	long stall_s = (long)min_u64(STALL_S, l->config.patience_ms / 1000 + 1);
-	CURL *curl = curl_easy_init();
-
-	AN(curl);
-	*c = (struct connection){ .live = l, .curl = curl };
-	curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-	curl_easy_setopt(curl, CURLOPT_USERAGENT, "quipu-audit");
-	curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, c->error);
-	curl_easy_setopt(curl, CURLOPT_BUFFERSIZE, (long)AUDIT_PAGE_BYTES_MAX);
-	curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_data);
-	curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, on_progress);
-	curl_easy_setopt(curl, CURLOPT_XFERINFODATA, l);
-	curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
-	curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, stall_s);
-	curl_easy_setopt(curl, CURLOPT_TIMEOUT, (long)REQUEST_MAX_S);
-	curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
-	curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, stall_s);
-	transfer_set_default_trust(curl);
-	if (l->config.ca)
-		curl_easy_setopt(curl, CURLOPT_CAINFO, l->config.ca);
+	http_client_open(c);
+	c->ca = l->config.ca;
+	c->stall_ms = (uint32_t)min_u64(STALL_S, l->config.patience_ms / 1000 + 1) * 1000;
+	c->total_ms = REQUEST_MAX_S * 1000;
+	c->is_canceled = is_canceled;
+	c->arg = l;
 }
 
-static int status_to_error(long status)
+static int send_once(struct http_client *c, const struct request *r, struct buf *out, struct err *e)
 {
-	if (status == 404)
-		return ERR_NOT_FOUND;
-	if (status == 410)
-		return ERR_TRUNCATED;
-	return status >= 500 || status == 429 || status == 408 ? ERR_UNAVAILABLE : ERR_INVALID;
-}
+	struct live *l = c->arg;
+	char *path = xasprintf("/v1/audit/%s", r->path);
+	struct http_client_request request = {
+		.server = l->config.servers[l->server],
+		.method = r->method,
+		.path = path,
+		.user = r->anonymous ? NULL : (char *)l->credential.data,
+		.json = r->body,
+	};
+	int rv = http_client_call(c, &request, out, e);
 
-static int problem_to_error(long status, const struct buf *body, const char *url, struct err *e)
-{
-	json_t *problem = json_loadb((const char *)body->data, body->len, 0, NULL);
-	const char *title = json_string_value(json_object_get(problem, "title"));
-	const char *detail = json_string_value(json_object_get(problem, "detail"));
-	int rv = err_set(e, status_to_error(status), "request to %s failed with status %ld%s%s%s%s",
-			 url, status, title ? ": " : "", title ? title : "", detail ? ": " : "",
-			 detail ? detail : "");
-
-	json_decref(problem);
-	return rv;
-}
-
-static int send_once(struct connection *c, const struct request *r, struct buf *out, struct err *e)
-{
-	struct live *l = c->live;
-	char *url = xasprintf("%s/v1/audit/%s", l->urls[l->server], r->path);
-	CURLcode result;
-	int rv = 0;
-
-	buf_clear(out);
-	c->status = 0;
-	c->error[0] = 0;
-	transfer_set_url(c->curl, url, proxy_for_url(url));
-	curl_easy_setopt(c->curl, CURLOPT_WRITEDATA, out);
-	curl_easy_setopt(c->curl, CURLOPT_USERPWD,
-			 r->anonymous ? NULL : (char *)l->credential.data);
-	curl_easy_setopt(c->curl, CURLOPT_CUSTOMREQUEST, r->method);
-	curl_easy_setopt(c->curl, CURLOPT_HTTPHEADER, r->body ? l->json_header : NULL);
-	if (r->body)
-		curl_easy_setopt(c->curl, CURLOPT_POSTFIELDS, r->body);
-	else
-		curl_easy_setopt(c->curl, CURLOPT_HTTPGET, 1L);
-	result = curl_easy_perform(c->curl);
-	if (result) {
-		bool permanent = result == CURLE_PEER_FAILED_VERIFICATION ||
-				 result == CURLE_SSL_CACERT_BADFILE;
-
-		rv = err_set(e, permanent ? ERR_INVALID : ERR_UNAVAILABLE,
-			     "request to %s failed: %s", url,
-			     c->error[0] ? c->error : curl_easy_strerror(result));
-	} else {
-		curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &c->status);
-		if (c->status < 200 || c->status > 299)
-			rv = problem_to_error(c->status, out, url, e);
-	}
-	free(url);
+	free(path);
 	return rv;
 }
 
@@ -192,7 +113,6 @@ static int send_with_retries(struct live *l, const struct request *r, struct buf
 		uint64_t now = clock_ms(&clock_real);
 		uint64_t wait = backoff_delay(RETRY_FIRST_MS, RETRY_MAX_MS, attempt);
 		bool outage = rv == ERR_UNAVAILABLE && l->main.status != 429;
-		curl_off_t retry_after_s = 0;
 
 		if (rv != ERR_UNAVAILABLE && rv != ERR_NOT_FOUND)
 			return rv;
@@ -213,8 +133,8 @@ static int send_with_retries(struct live *l, const struct request *r, struct buf
 			wait = 0;
 		}
 		if (l->main.status == 429) {
-			curl_easy_getinfo(l->main.curl, CURLINFO_RETRY_AFTER, &retry_after_s);
-			wait = max_u64(wait, min_u64(retry_after_s, RETRY_AFTER_MAX_S) * 1000);
+			wait = max_u64(wait,
+				       min_u64(l->main.retry_after_s, RETRY_AFTER_MAX_S) * 1000);
 		} else {
 			l->server = (l->server + 1) % l->config.n_servers;
 			if (!noticed && now - begin >= OUTAGE_NOTICE_MS && l->config.on_outage) {
@@ -268,7 +188,7 @@ static void query_to_request(struct request *r, uint32_t shard, const struct aud
 static int invalid_response(const struct live *l, const struct request *r, struct err *e)
 {
 	return err_set(e, ERR_UNAVAILABLE, "the response from %s/v1/audit/%s is malformed",
-		       l->urls[l->server], r->path);
+		       l->config.servers[l->server], r->path);
 }
 
 static bool get_number(const json_t *object, const char *key, uint64_t *out)
@@ -293,8 +213,8 @@ static struct prefetch *oldest_queued(struct live *l)
 
 static void *run_worker(void *arg)
 {
-	struct connection *c = arg;
-	struct live *l = c->live;
+	struct http_client *c = arg;
+	struct live *l = c->arg;
 	struct request r;
 	struct err e;
 
@@ -328,7 +248,7 @@ static void live_prefetch(struct source *s, uint32_t shard, const struct audit_r
 	struct prefetch *p = &l->prefetch[shard];
 
 	for (; l->n_threads < WORKERS; l->n_threads++) {
-		struct connection *c = &l->worker[l->n_threads];
+		struct http_client *c = &l->worker[l->n_threads];
 
 		if (pthread_create(&l->threads[l->n_threads], NULL, run_worker, c))
 			break;
@@ -491,19 +411,19 @@ static int live_commit(struct source *s, uint32_t shard, const char *group, uint
 {
 	struct live *l = (struct live *)s;
 	struct buf response = BUF_INIT;
-	char body[48], *name;
+	char body[48];
 	struct request r = { .method = "PUT", .body = body };
-	int rv;
+	int at, rv;
 
 	if (strlen(group) > GROUP_MAX)
 		return err_set(e, ERR_INVALID, "the consumer name is longer than %d bytes",
 			       GROUP_MAX);
-	name = curl_easy_escape(l->main.curl, group, 0);
-	AN(name);
-	snprintf(r.path, sizeof r.path, "%u/consumers/%s", shard, name);
+	at = snprintf(r.path, sizeof r.path, "%u/consumers/", shard);
+	for (const uint8_t *p = (const uint8_t *)group; *p; p++)
+		at += snprintf(r.path + at, sizeof r.path - at,
+			       isalnum(*p) || strchr("-._~", *p) ? "%c" : "%%%02X", *p);
 	snprintf(body, sizeof body, "{\"offset\":%" PRIu64 "}", offset);
 	rv = send_with_retries(l, &r, &response, e);
-	curl_free(name);
 	buf_release(&response);
 	return rv;
 }
@@ -520,41 +440,15 @@ static void live_close(struct source *s)
 	for (i = 0; i < l->n_threads; i++)
 		AZ(pthread_join(l->threads[i], NULL));
 	for (i = 0; i < WORKERS; i++)
-		curl_easy_cleanup(l->worker[i].curl);
-	curl_easy_cleanup(l->main.curl);
-	curl_slist_free_all(l->json_header);
+		http_client_close(&l->worker[i]);
+	http_client_close(&l->main);
 	for (i = 0; i < l->prefetch_end; i++)
 		buf_release(&l->prefetch[i].response);
 	free(l->prefetch);
-	for (i = 0; i < SOURCE_SERVERS_MAX; i++)
-		free(l->urls[i]);
 	buf_release(&l->credential);
-	curl_global_cleanup();
 }
 
 /* ---- Opening ----------------------------------------------------------------------------- */
-
-/* Stores the URL with the scheme http or https, and without a final slash. */
-static int parse_url(char **out, const char *url, struct err *e)
-{
-	bool websocket = !strncmp(url, "ws", 2);
-	char *text = xasprintf("%s%s", websocket ? "http" : "", websocket ? url + 2 : url);
-	CURLU *parsed = curl_url();
-	size_t n = strlen(text);
-	bool valid = (!strncmp(text, "http://", 7) || !strncmp(text, "https://", 8)) &&
-		     !strpbrk(text, "?#@") && !curl_url_set(parsed, CURLUPART_URL, text, 0);
-
-	curl_url_cleanup(parsed);
-	*out = text;
-	if (!valid)
-		return err_set(e, ERR_FORMAT,
-			       "cannot use server %s: expected https://HOST:PORT or "
-			       "http://HOST:PORT",
-			       url);
-	if (text[n - 1] == '/')
-		text[n - 1] = 0;
-	return 0;
-}
 
 static int load_credential(struct buf *out, const char *path, struct err *e)
 {
@@ -584,30 +478,29 @@ int source_open_live(struct source **out, const struct source_live_config *confi
 	int rv = 0;
 
 	AN(config->n_servers);
-	AZ(curl_global_init(CURL_GLOBAL_DEFAULT));
 	*l = (struct live){
 		.source = { .ops = &ops,
 			    .name = config->servers[0],
 			    .live = true,
 			    .patience_ms = config->patience_ms },
 		.config = *config,
-		.json_header = curl_slist_append(NULL, "Content-Type: application/json"),
 		.lock = PTHREAD_MUTEX_INITIALIZER,
 		.changed = PTHREAD_COND_INITIALIZER,
 	};
 	/* These arrays must not move when the cluster adds shards. */
 	l->source.bounds = xcalloc(MSGLOG_SHARDS_MAX, sizeof *l->source.bounds);
 	l->prefetch = xcalloc(MSGLOG_SHARDS_MAX, sizeof *l->prefetch);
-	for (i = 0; !rv && i < config->n_servers; i++)
-		rv = parse_url(&l->urls[i], config->servers[i], e);
+	open_client(&l->main, l);
+	for (i = 0; i < WORKERS; i++)
+		open_client(&l->worker[i], l);
+	if (gateway_urls_check(config->servers, config->n_servers, e)) {
+		err_wrap(e, "cannot use the server");
+		rv = e->code = ERR_FORMAT;
+	}
 	if (!rv && config->credential)
 		rv = load_credential(&l->credential, config->credential, e);
-	if (!rv) {
-		connection_open(&l->main, l);
-		for (i = 0; i < WORKERS; i++)
-			connection_open(&l->worker[i], l);
+	if (!rv)
 		rv = live_refresh(&l->source, NULL, e);
-	}
 	if (rv) {
 		source_close(&l->source);
 		return rv;

@@ -2,7 +2,7 @@
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/proto/devlist.h"
-#include "tools/quipu-bench/generator/http_client.h"
+#include "tools/lib/http_client.h"
 #include "tools/quipu-bench/generator/setup.h"
 #include "tools/quipu-bench/generator/users.h"
 
@@ -12,17 +12,15 @@
 #include <string.h>
 
 static int send_json(const char *gateway, const struct user *u, const char *method,
-		     const char *path, const void *body, size_t len, struct err *e)
+		     const char *path, const char *json, struct err *e)
 {
-	char *headers = xasprintf("Authorization: Bearer %s\r\nContent-Type: application/json\r\n",
-				  u->token);
+	struct http_client_request r = { gateway, method, path, u->token, .json = json };
 	struct http_client http;
 	int rv;
 
-	http_client_open(&http, gateway);
-	rv = http_client_request(&http, method, path, headers, body, len, e);
+	http_client_open(&http);
+	rv = http_client_call(&http, &r, NULL, e);
 	http_client_close(&http);
-	free(headers);
 	return rv;
 }
 
@@ -36,7 +34,8 @@ static int send_bytes(const char *gateway, const struct user *u, const char *met
 	buf_printf(&body, "{\"%s\":\"", field);
 	base64url_put(&body, bytes->data, bytes->len);
 	buf_puts(&body, "\"}");
-	rv = send_json(gateway, u, method, path, body.data, body.len, e);
+	buf_u8(&body, 0);
+	rv = send_json(gateway, u, method, path, (char *)body.data, e);
 	buf_release(&body);
 	return rv;
 }
@@ -48,7 +47,7 @@ int setup_contact(const char *gateway, const struct user *owner, uint64_t other,
 	char path[64];
 
 	snprintf(path, sizeof path, "/v1/contacts/%016" PRIx64, other);
-	return send_json(gateway, owner, "PUT", path, body, strlen(body), e);
+	return send_json(gateway, owner, "PUT", path, body, e);
 }
 
 int setup_identity(const char *gateway, const struct user *owner, struct sign_key *identity,
