@@ -1,4 +1,4 @@
-"""Tests `quipuctl shard move` and `quipuctl shard balance-leaders` on a four-node cluster: moves
+"""Tests `quipuctl shard move` and `quipuctl shard balance` on a four-node cluster: moves
 under load, dry runs, and the errors for invalid requests."""
 
 import asyncio
@@ -155,12 +155,12 @@ def test_replica_moves_under_load_and_is_not_moved_back(four_nodes, from_leader)
 
 def test_leaders_balance_spreads_leaderships_evenly(four_nodes):
     node = four_nodes.any()
-    ctl_output(node, "shard", "balance-leaders", "--wait")
+    ctl_output(node, "shard", "balance", "--wait")
     counts = {n: 0 for n in (1, 2, 3, 4)}
     for leader, _ in get_placement(node).values():
         counts[leader] += 1
     assert max(counts.values()) - min(counts.values()) <= 2
-    plan = ctl_json(node, "shard", "balance-leaders", "--dry-run")
+    plan = ctl_json(node, "shard", "balance", "--dry-run")
     assert plan["total"] == 0
 
 
@@ -168,5 +168,5 @@ def test_cluster_of_only_bootstrap_nodes_has_a_fixed_placement(cluster):
     cluster.wait_ready()
     node = cluster.nodes[1]
     until(lambda: len(ctl_json(node, "node", "list")["nodes"]) == 3, "three known nodes")
-    assert "bootstrap nodes" in ctl_output(node, "shard", "balance-leaders", status=1)
+    assert "bootstrap nodes" in ctl_output(node, "shard", "balance", status=1)
     assert "node 2 already has a replica" in ctl_output(node, "shard", "move", 0, 1, 2, status=1)

@@ -1,4 +1,4 @@
-/* The commands "shard move" and "shard balance-leaders". Both submit a request to the placement
+/* The commands "shard move" and "shard balance". Both submit a request to the placement
  * controller and, with --wait, poll until it has been carried out. */
 #include "base/clock.h"
 #include "tools/quipuctl/cluster/plan.h"
@@ -211,7 +211,7 @@ static int wait_for_balance(struct ctl *c)
 	return CTL_OK;
 }
 
-static int ctl_shard_balance_leaders(struct ctl *c)
+static int ctl_shard_balance(struct ctl *c)
 {
 	json_t *o;
 	int rv;
@@ -238,9 +238,9 @@ static const struct cli_command command_table[] = {
 	  .description = "FROM and TO are node IDs. The new replica catches up before the old "
 			 "one is removed.",
 	  .example = "quipuctl shard move 3 1 4 --wait" },
-	{ "shard balance-leaders", "", "Spread shard leadership evenly across the nodes",
-	  RUN(ctl_shard_balance_leaders), .options = "dry-run wait",
-	  .example = "quipuctl shard balance-leaders --wait" },
+	{ "shard balance", "", "Spread shard leadership evenly across the nodes",
+	  RUN(ctl_shard_balance), .options = "dry-run wait",
+	  .example = "quipuctl shard balance --wait" },
 	{ 0 },
 };
 
