@@ -7,7 +7,7 @@
 #include "client/attachments/limits.h"
 #include "client/attachments/module.h"
 #include "client/attachments/recovery.h"
-#include "client/timeline/rows.h"
+#include "client/timeline/model/rows.h"
 
 /* Older history is not downloaded automatically. The server has probably deleted its files, and
  * linking a device should not make every contact upload them again. */

@@ -21,7 +21,7 @@
 #include "client/attachments/recovery.h"
 #include "client/attachments/transfers.h"
 #include "client/attachments/tus.h"
-#include "client/timeline/rows.h"
+#include "client/timeline/model/rows.h"
 
 #include <stdio.h>
 

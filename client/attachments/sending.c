@@ -10,7 +10,7 @@
 #include "client/attachments/sending.h"
 #include "client/attachments/transfers.h"
 #include "client/attachments/uploads.h"
-#include "client/timeline/rows.h"
+#include "client/timeline/model/rows.h"
 
 #include <stdlib.h>
 

@@ -3,7 +3,7 @@
 #ifndef QUIPU_CLIENT_ATTACHMENTS_TRANSFERS_H
 #define QUIPU_CLIENT_ATTACHMENTS_TRANSFERS_H
 
-#include "client/attachments/host.h"
+#include "client/runtime/attachment_host.h"
 #include "client/runtime/runtime.h"
 
 struct transfers *transfers_new(void);

@@ -4,7 +4,7 @@
 #include "client/history/backup.h"
 #include "client/runtime/modules.h"
 #include "client/sessions/account_state.h"
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
 
 #include <inttypes.h>
 

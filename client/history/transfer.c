@@ -26,8 +26,8 @@
 #include "base/minmax.h"
 #include "client/content/archive.h"
 #include "client/runtime/modules.h"
-#include "client/timeline/rows.h"
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
+#include "client/timeline/model/rows.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -8,12 +8,12 @@
 #ifndef QUIPU_CLIENT_RUNTIME_HOST_H
 #define QUIPU_CLIENT_RUNTIME_HOST_H
 
-#include "client/attachments/host.h"
 #include "client/content/content.h"
 #include "client/delivery/engine.h"
 #include "client/http/http.h"
 #include "client/quipu.h"
 #include "client/quipu_attachments.h"
+#include "client/runtime/attachment_host.h"
 #include "client/store/db.h"
 
 struct runtime_host;

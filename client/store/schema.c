@@ -9,7 +9,7 @@ static const char engine_tables[] =
 	" UNIQUE (tbl, id, sub));"
 	"CREATE TABLE value (kind INTEGER, id INTEGER, data BLOB, UNIQUE (kind, id));";
 
-/* The timeline. client/timeline/rows.h explains the columns. */
+/* The timeline. client/timeline/model/rows.h explains the columns. */
 static const char timeline_tables[] =
 	"CREATE TABLE messages(id INTEGER PRIMARY KEY, conversation INT, author INT, mid BLOB,"
 	" key INT, kind INT, lane INT, flags INT, body BLOB," /* early, for the speed of searches */

@@ -26,8 +26,8 @@
 #define QUIPU_CLIENT_TIMELINE_TIMELINE_IMPL_H
 
 #include "client/runtime/modules.h"
-#include "client/timeline/rows.h"
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
+#include "client/timeline/model/rows.h"
 
 #define EDIT_WINDOW_MS (24 * 3600000ull) /* how long a message stays editable */
 

@@ -1,9 +1,9 @@
-/* The native implementation of client/attachments/host.h: the directory `attachments/`, whose files
+/* The native implementation of client/runtime/attachment_host.h: the directory `attachments/`, whose files
  * are locked with flock(), and streamed requests with libcurl. */
 #ifndef QUIPU_CLIENT_UV_FILES_H
 #define QUIPU_CLIENT_UV_FILES_H
 
-#include "client/attachments/host.h"
+#include "client/runtime/attachment_host.h"
 
 struct file_directory {
 	char *path;	/* a template for mkdtemp() until a temporary one exists */

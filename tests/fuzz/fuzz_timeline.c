@@ -2,7 +2,7 @@
  * length-prefixed records. Importing one twice must add nothing, every stored message must be
  * readable, and whatever is exported again must be valid. */
 #include "base/assert.h"
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
 #include "tests/lib/runtime_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

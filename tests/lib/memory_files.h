@@ -1,4 +1,4 @@
-/* The file operations of client/attachments/host.h in memory, for one process at a time. */
+/* The file operations of client/runtime/attachment_host.h in memory, for one process at a time. */
 #ifndef QUIPU_TESTS_LIB_MEMORY_FILES_H
 #define QUIPU_TESTS_LIB_MEMORY_FILES_H
 

@@ -1,7 +1,7 @@
 /* Tests calls through the API: who may ring, and the records in the timeline. */
 #include "client/delivery/engine_impl.h"
 #include "client/quipu_calls.h"
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
 #include "tests/lib/hex.h"
 #include "tests/lib/runtime_fixture.h"
 

@@ -1,9 +1,9 @@
-/* The browser's implementation of client/attachments/host.h. Its JavaScript half is in
+/* The browser's implementation of client/runtime/attachment_host.h. Its JavaScript half is in
  * app/engine/attachments/. */
 #ifndef QUIPU_CLIENT_WEB_WASM_HOST_FILES_H
 #define QUIPU_CLIENT_WEB_WASM_HOST_FILES_H
 
-#include "client/attachments/host.h"
+#include "client/runtime/attachment_host.h"
 
 extern const struct attachment_host_ops web_attachment_ops;
 

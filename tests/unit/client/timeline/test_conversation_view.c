@@ -1,7 +1,7 @@
 /* Tests what an application needs to show a conversation: pages around a message, the unread
  * marker, local deletion, notices, typing and its own stored values. */
 #include "client/runtime/runtime_impl.h"
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>

@@ -1,7 +1,7 @@
 /* Tests what the application sees of pending messages: why they wait, and cancelling them. */
 #include "client/runtime/modules.h"
-#include "client/timeline/rows.h"
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
+#include "client/timeline/model/rows.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>

@@ -2,8 +2,8 @@
  * corruption, export, and the cost of queries. */
 #include "base/proto/message_class.h"
 #include "client/sessions/account_state.h"
-#include "client/timeline/rows.h"
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
+#include "client/timeline/model/rows.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>

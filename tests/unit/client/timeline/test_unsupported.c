@@ -1,6 +1,6 @@
 /* Tests that a device keeps the messages that need a newer version, and decodes them after an
  * upgrade. The older version is this one, without some kinds and a field. */
-#include "client/timeline/timeline.h"
+#include "client/timeline/export.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>

@@ -1,5 +1,5 @@
 /* Looks up the properties of message kinds. See kinds.h. */
-#include "client/timeline/kinds.h"
+#include "client/timeline/model/kinds.h"
 
 /* Unlike an array, a switch fails to compile if a kind has no row. */
 struct message_kind message_kind(enum quipu_message_kind kind)
@@ -11,7 +11,7 @@ struct message_kind message_kind(enum quipu_message_kind kind)
 		return (struct message_kind){ name,	 has_content,	 unread,   notice,     \
 					      composed,	 expires,	 exported, searchable, \
 					      in_groups, EFFECT_##effect };
-#include "client/timeline/kinds.tbl"
+#include "client/timeline/model/kinds.tbl"
 	}
 	return (struct message_kind){ 0 };
 }

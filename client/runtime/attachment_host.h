@@ -4,8 +4,8 @@
  *
  * No function may block for long. One that returns ERR_AGAIN has started the work, and the host
  * calls runtime_run() when the same call can succeed. */
-#ifndef QUIPU_CLIENT_ATTACHMENTS_HOST_H
-#define QUIPU_CLIENT_ATTACHMENTS_HOST_H
+#ifndef QUIPU_CLIENT_RUNTIME_ATTACHMENT_HOST_H
+#define QUIPU_CLIENT_RUNTIME_ATTACHMENT_HOST_H
 
 #include "client/http/http.h"
 

@@ -1,7 +1,7 @@
 /* How the timeline treats each kind of message. kinds.tbl has the values. Code that concerns
  * several kinds tests a property instead of listing them, so that it also covers a new kind. */
-#ifndef QUIPU_CLIENT_TIMELINE_KINDS_H
-#define QUIPU_CLIENT_TIMELINE_KINDS_H
+#ifndef QUIPU_CLIENT_TIMELINE_MODEL_KINDS_H
+#define QUIPU_CLIENT_TIMELINE_MODEL_KINDS_H
 
 #include "client/content/content.h"
 #include "client/quipu.h"

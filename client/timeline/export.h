@@ -7,8 +7,8 @@
  * are not exported; unsupported ones are. export.c describes the encoding.
  *
  * Both functions work in any process, inside a local call or a hook of a module. */
-#ifndef QUIPU_CLIENT_TIMELINE_TIMELINE_H
-#define QUIPU_CLIENT_TIMELINE_TIMELINE_H
+#ifndef QUIPU_CLIENT_TIMELINE_EXPORT_H
+#define QUIPU_CLIENT_TIMELINE_EXPORT_H
 
 #include "client/runtime/runtime.h"
 

@@ -6,11 +6,11 @@
  *
  * The functions that write a message row also maintain the counts of its conversation, so that no
  * query has to count messages. */
-#ifndef QUIPU_CLIENT_TIMELINE_ROWS_H
-#define QUIPU_CLIENT_TIMELINE_ROWS_H
+#ifndef QUIPU_CLIENT_TIMELINE_MODEL_ROWS_H
+#define QUIPU_CLIENT_TIMELINE_MODEL_ROWS_H
 
 #include "client/runtime/runtime.h"
-#include "client/timeline/kinds.h"
+#include "client/timeline/model/kinds.h"
 
 #include <string.h>
 
