@@ -58,6 +58,9 @@ uint64_t snapshot_deadline_us(struct quipu *q);
 
 /* settings.c */
 void settings_poll(struct quipu *q);
+/* Returns true if the privacy settings are known to allow sharing presence. If they are unknown
+ * or old, the holder fetches them in the background. */
+bool account_shares_presence(struct quipu *q);
 
 /* registration.c and link.c: wipe and free the state of an unfinished setup. */
 void registration_discard(struct account *a);

@@ -4,7 +4,8 @@
  * step is idempotent, so a failed operation can be repeated. */
 #include "client/account/account.h"
 #include "client/account/link_text.h"
-#include "client/runtime/modules.h"
+#include "client/history/transfer.h"
+#include "client/runtime/runtime.h"
 #include "client/sessions/account_state.h"
 
 #include <stdio.h>

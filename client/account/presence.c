@@ -1,10 +1,19 @@
 /* Presence and typing indicators. Both are best effort, and only the holder has them. */
-#include "client/runtime/runtime_impl.h"
 
 #include <string.h>
 
+#include "client/account/account.h"
+
 #define TYPING_INTERVAL_S 5
 #define TYPING_GRACE_S 3 /* how long a signal outlasts the interval */
+
+struct presence {
+	uint64_t watch[DELIVERY_WATCH_MAX];
+	unsigned n_watch;
+	bool foreground;
+	uint64_t typing_to, typing_us; /* the last typing signal sent */
+	uint64_t typing_due;	       /* recipient of a signal that awaits the settings */
+};
 
 /* A group takes one signal per member, and the server allows one per second. */
 static uint32_t typing_interval_s(struct quipu *q, uint64_t conversation)
@@ -18,9 +27,9 @@ static uint32_t typing_interval_s(struct quipu *q, uint64_t conversation)
 
 static bool typing_is_recent(struct quipu *q, uint64_t conversation)
 {
-	return conversation == q->runtime->typing_to &&
-	       runtime_now(q) < q->runtime->typing_us +
-					typing_interval_s(q, conversation) * 1000 * US_PER_MS;
+	return conversation == q->presence->typing_to &&
+	       clock_us(q->clock) <
+		       q->presence->typing_us + typing_interval_s(q, conversation) * 1000000ull;
 }
 
 static void signal_typing(struct quipu *q, uint64_t to)
@@ -34,16 +43,16 @@ static void signal_typing(struct quipu *q, uint64_t to)
 		delivery_signal_group(q->engine, to, s->members, s->n, "typing", ttl_s);
 }
 
-void presence_poll(struct quipu *q)
+static void on_poll(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct presence *p = q->presence;
 
-	if (!c->typing_due || delivery_state(q->engine) != DELIVERY_LIVE ||
+	if (!p->typing_due || delivery_state(q->engine) != DELIVERY_LIVE ||
 	    !account_shares_presence(q))
 		return;
-	if (typing_is_recent(q, c->typing_due))
-		signal_typing(q, c->typing_due);
-	c->typing_due = 0;
+	if (typing_is_recent(q, p->typing_due))
+		signal_typing(q, p->typing_due);
+	p->typing_due = 0;
 }
 
 static bool is_group_member(struct quipu *q, uint64_t group, uint64_t account)
@@ -72,36 +81,37 @@ static void on_ephemeral(struct quipu *q, const struct delivery_ephemeral *signa
 	runtime_emit(q, &event);
 }
 
-void presence_on_delivery(struct quipu *q, const struct delivery_event *ev)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
 {
-	struct runtime *c = q->runtime;
+	struct presence *p = q->presence;
 
+	(void)c;
 	if (ev->type == DELIVERY_EV_EPHEMERAL)
 		on_ephemeral(q, ev->ephemeral);
 	/* A message ends the typing indicator, so the next keystroke must renew it. In a group that
 	 * would exhaust the server's rate limit. */
-	if (ev->type == DELIVERY_EV_SETTLED && ev->settled->to == c->typing_to &&
-	    typing_interval_s(q, c->typing_to) == TYPING_INTERVAL_S)
-		c->typing_to = 0;
+	if (ev->type == DELIVERY_EV_SETTLED && ev->settled->to == p->typing_to &&
+	    typing_interval_s(q, p->typing_to) == TYPING_INTERVAL_S)
+		p->typing_to = 0;
 }
 
 void quipu_watch_presence(struct quipu *q, const uint64_t *accounts, size_t n)
 {
-	struct runtime *c = q->runtime;
+	struct presence *p = q->presence;
 	size_t i;
 
-	c->n_watch = 0;
-	for (i = 0; i < n && c->n_watch < DELIVERY_WATCH_MAX; i++)
+	p->n_watch = 0;
+	for (i = 0; i < n && p->n_watch < DELIVERY_WATCH_MAX; i++)
 		if (accounts[i] && !is_group_id(accounts[i]))
-			c->watch[c->n_watch++] = accounts[i];
+			p->watch[p->n_watch++] = accounts[i];
 	if (q->engine)
-		delivery_watch(q->engine, c->watch, c->n_watch);
+		delivery_watch(q->engine, p->watch, p->n_watch);
 	runtime_wake(q);
 }
 
 void quipu_set_foreground(struct quipu *q, bool foreground)
 {
-	q->runtime->foreground = foreground;
+	q->presence->foreground = foreground;
 	if (q->engine)
 		delivery_set_foreground(q->engine, foreground);
 	runtime_wake(q);
@@ -110,7 +120,7 @@ void quipu_set_foreground(struct quipu *q, bool foreground)
 void quipu_typing(struct quipu *q, uint64_t id)
 {
 	struct quipu_conversation *conversation;
-	struct runtime *c = q->runtime;
+	struct presence *p = q->presence;
 	bool request;
 
 	if (!id || !q->engine || typing_is_recent(q, id))
@@ -123,7 +133,26 @@ void quipu_typing(struct quipu *q, uint64_t id)
 	/* The sender of a pending message request must not learn that it was seen. */
 	if (request)
 		return;
-	c->typing_to = c->typing_due = id;
-	c->typing_us = runtime_now(q);
+	p->typing_to = p->typing_due = id;
+	p->typing_us = clock_us(q->clock);
 	runtime_wake(q);
 }
+
+static void on_open(struct quipu *q)
+{
+	q->presence = runtime_alloc(q, sizeof *q->presence);
+}
+
+static void on_started(struct quipu *q)
+{
+	if (q->presence->n_watch)
+		delivery_watch(q->engine, q->presence->watch, q->presence->n_watch);
+	delivery_set_foreground(q->engine, q->presence->foreground);
+}
+
+const struct runtime_module presence_module = {
+	.open = on_open,
+	.started = on_started,
+	.on_delivery = on_delivery,
+	.poll = on_poll,
+};

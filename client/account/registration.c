@@ -6,8 +6,9 @@
  * simply registers again. */
 #include "base/alloc.h"
 #include "client/account/account.h"
+#include "client/contacts/profiles.h"
 #include "client/e2ee/key_wrap.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -5,7 +5,7 @@
  * (u64) at which the server confirmed it. */
 #include "base/bytes.h"
 #include "client/account/account.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
 
 #define CACHE_SIZE 9
 #define CACHE_LIFETIME_MS 600000

@@ -115,7 +115,7 @@ static void add_one(struct quipu *q, const struct msgrow *row, uint64_t id,
 	recovery_on_forward(q, row, a);
 }
 
-void attachments_add(struct quipu *q, const struct msgrow *row, struct span body)
+static void attachments_add(struct quipu *q, const struct msgrow *row, struct span body)
 {
 	struct content c;
 
@@ -129,7 +129,7 @@ void attachments_add(struct quipu *q, const struct msgrow *row, struct span body
 		attachments_wake(q);
 }
 
-void attachments_remove(struct quipu *q, const struct msgrow *row)
+static void attachments_remove(struct quipu *q, const struct msgrow *row)
 {
 	struct attachment_row a;
 
@@ -181,3 +181,7 @@ const char *quipu_attachment_state_name(enum quipu_attachment_state state)
 
 	return (unsigned)state < sizeof names / sizeof names[0] ? names[state] : "?";
 }
+
+const struct attachment_hooks catalog_hooks = { .add = attachments_add,
+						.remove = attachments_remove,
+						.state = attachments_state };

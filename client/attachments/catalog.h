@@ -2,7 +2,7 @@
 #ifndef QUIPU_CLIENT_ATTACHMENTS_CATALOG_H
 #define QUIPU_CLIENT_ATTACHMENTS_CATALOG_H
 
-#include "client/runtime/runtime.h"
+#include "client/timeline/model/rows.h"
 
 /* How an attachment is being obtained. The numbers are stored, and some appear in SQL text. */
 enum fetch_step {
@@ -33,5 +33,10 @@ void catalog_set_step(struct quipu *q, struct attachment_row *row, enum fetch_st
 		      uint64_t due_ms);
 /* Records that a file is complete and durable, or that it has turned out to be damaged. */
 void catalog_set_stored(struct quipu *q, uint64_t file, bool stored);
+
+enum quipu_attachment_state attachments_state(struct quipu *q, uint64_t attachment);
+
+/* A file is deleted soon after the last message that refers to it. */
+extern const struct attachment_hooks catalog_hooks;
 
 #endif

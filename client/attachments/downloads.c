@@ -15,6 +15,7 @@
 #include "client/attachments/recovery.h"
 #include "client/attachments/transfers.h"
 #include "client/attachments/tus.h"
+#include "client/timeline/model/message.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -9,6 +9,8 @@
 #include "client/attachments/limits.h"
 #include "client/attachments/module.h"
 #include "client/attachments/transfers.h"
+#include "client/contacts/contact_list.h"
+#include "client/timeline/model/consent.h"
 
 #define MEDIA_BYTES_MAX (16 * MIB) /* photos and audio that are downloaded automatically */
 #define OTHER_BYTES_MAX (4 * MIB)

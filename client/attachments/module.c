@@ -1,6 +1,7 @@
 /* The hooks of the attachments module, which drive its uploads, downloads and recovery. */
 #include "base/alloc.h"
 #include "client/attachments/abandoned.h"
+#include "client/attachments/catalog.h"
 #include "client/attachments/downloads.h"
 #include "client/attachments/files.h"
 #include "client/attachments/limits.h"
@@ -30,6 +31,7 @@ static void on_open(struct quipu *q)
 {
 	struct attachments *a = q->attachments = xcalloc(1, sizeof *a);
 
+	q->attachment_hooks = &catalog_hooks;
 	a->abandoned = abandoned_new();
 	a->downloads = downloads_new();
 	a->limits = limits_new();

@@ -6,8 +6,8 @@
 #ifndef QUIPU_CLIENT_ATTACHMENTS_MODULE_H
 #define QUIPU_CLIENT_ATTACHMENTS_MODULE_H
 
-#include "client/attachments/attachments.h"
-#include "client/runtime/modules.h"
+#include "client/timeline/model/rows.h"
+#include "client/runtime/runtime.h"
 
 #define MIB (1ull << 20)
 #define DAY_MS 86400000ull

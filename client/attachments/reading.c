@@ -11,6 +11,7 @@
 #include "client/attachments/reading.h"
 #include "client/attachments/recovery.h"
 #include "client/attachments/transfers.h"
+#include "client/timeline/model/message.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -21,6 +21,8 @@
 #include "client/attachments/recovery.h"
 #include "client/attachments/transfers.h"
 #include "client/attachments/tus.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/message.h"
 #include "client/timeline/model/rows.h"
 
 #include <stdio.h>

@@ -2,7 +2,7 @@
 #ifndef QUIPU_CLIENT_ATTACHMENTS_RECOVERY_H
 #define QUIPU_CLIENT_ATTACHMENTS_RECOVERY_H
 
-#include "client/attachments/attachments.h"
+#include "client/timeline/model/rows.h"
 #include "client/attachments/catalog.h"
 
 struct recovery *recovery_new(void);

@@ -11,6 +11,7 @@
 #include "client/attachments/transfers.h"
 #include "client/attachments/uploads.h"
 #include "client/timeline/model/rows.h"
+#include "client/timeline/send.h"
 
 #include <stdlib.h>
 

@@ -13,6 +13,9 @@
 #include "client/attachments/sending.h"
 #include "client/attachments/transfers.h"
 #include "client/attachments/uploads.h"
+#include "client/timeline/exchange/queue.h"
+#include "client/timeline/model/message.h"
+#include "client/timeline/model/rows.h"
 
 #include <stdlib.h>
 
@@ -388,4 +391,15 @@ int quipu_cancel_upload(struct quipu *q, uint64_t upload, struct quipu_error *er
 	runtime_fail(&cause, QUIPU_ERR_DENIED, "cancelled", "%s", quipu_explain("cancelled"));
 	sending_on_upload_failed(q, upload, &cause);
 	return QUIPU_OK;
+}
+
+uint64_t quipu_pending_count(struct quipu *q)
+{
+	uint64_t n;
+
+	if (runtime_enter(q, RUNTIME_ACCOUNT, NULL))
+		return 0;
+	n = counter_get(q, COUNTER_PENDING) + pending_upload_count(q->db);
+	runtime_leave(q, QUIPU_OK, NULL);
+	return n;
 }

@@ -6,7 +6,10 @@
 #include "base/alloc.h"
 #include "base/codec/utf8.h"
 #include "client/calls/machine.h"
-#include "client/runtime/modules.h"
+#include "client/contacts/contact_list.h"
+#include "client/runtime/runtime.h"
+#include "client/timeline/exchange/queue.h"
+#include "client/timeline/model/call_records.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -15,11 +15,10 @@
 
 #include "client/content/content.h"
 #include "client/quipu_calls.h"
+#include "client/timeline/model/call_records.h"
 
 #define CALL_OUTGOING_MS 45000 /* how long a caller waits for an answer */
-/* The age of a record at which it stops ringing, in case the caller has vanished. */
-#define CALL_RING_MS 50000
-#define CALL_SELECT_MS 20000 /* how long a device that has answered waits for the selection */
+#define CALL_SELECT_MS 20000   /* how long a device that has answered waits for the selection */
 /* Limits of the CALL_DATA that one call may receive. */
 #define CALL_DATA_COUNT_MAX 4096
 #define CALL_DATA_BYTES_MAX (8u << 20)
@@ -49,15 +48,6 @@ struct call_machine {
 	size_t data_bytes;
 	/* CONTENT_CALL_RING, CONTENT_CALL_ANSWER or 0. The owner sends that and resets this. */
 	enum content_kind signal_due;
-};
-
-/* An incoming call that has no outcome yet, from an account that may ring. */
-struct call_invitation {
-	uint64_t id, caller;
-	uint32_t device;
-	uint8_t mid[CONTENT_MID_LEN];
-	bool video;
-	uint64_t age_ms; /* of its record, by the server's clock */
 };
 
 bool call_machine_in_call(const struct call_machine *m);

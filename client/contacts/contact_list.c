@@ -3,9 +3,11 @@
  * DB_VALUE_CONTACT holds one byte of STATUS_* bits per account. ID 0 holds the identity key of the
  * device for which the copy was made. */
 #include "base/map.h"
+#include "client/contacts/backoff.h"
 #include "client/contacts/contact_list.h"
 #include "client/contacts/if_match.h"
-#include "client/runtime/modules.h"
+#include "client/contacts/names.h"
+#include "client/runtime/runtime.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,6 +18,16 @@ enum {
 	STATUS_ACCEPTED = 1,
 	STATUS_BLOCKED = 2,
 	STATUS_REFUSED = 4, /* the server has refused to accept the account */
+};
+
+/* The state of the background work. It starts as zeros. */
+struct contact_list {
+	uint64_t checksum; /* of CRDT_NAME when `pending` was computed */
+	bool checked;	   /* `pending` is up to date */
+	bool outdated;	   /* the list must be fetched again */
+	bool pending;	   /* for that reason, or because a named account must be accepted */
+	bool running;	   /* an operation is doing so */
+	struct backoff backoff;
 };
 
 /* ---- The local copy ---------------------------------------------------------------------- */
@@ -37,10 +49,10 @@ static void set_status(struct quipu *q, uint64_t account, uint8_t status)
 	if (changed)
 		db_value_put(q->db, DB_VALUE_CONTACT, account, &status, status != 0);
 	if (changed)
-		timeline_on_consent(q, account);
+		runtime_consent_changed(q, account);
 	if (changed & STATUS_BLOCKED)
 		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
-	contacts_list(q)->checked = false;
+	q->contact_list->checked = false;
 }
 
 struct selection {
@@ -121,7 +133,7 @@ void contact_list_recheck(struct quipu *q, uint64_t account)
 	set_status(q, account, get_status(q, account) & STATUS_BLOCKED);
 }
 
-void contact_list_started(struct quipu *q)
+static void on_started(struct quipu *q)
 {
 	const uint8_t *key = sessions_identity(q->sessions)->ik.public;
 	struct buf b = BUF_INIT;
@@ -131,7 +143,7 @@ void contact_list_started(struct quipu *q)
 		forget_accounts(q, STATUS_ACCEPTED | STATUS_REFUSED, NULL);
 		db_value_put(q->db, DB_VALUE_CONTACT, 0, key, SIGN_PUBLIC_LEN);
 	}
-	contacts_list(q)->checked = false;
+	q->contact_list->checked = false;
 	buf_release(&b);
 }
 
@@ -204,13 +216,13 @@ static void share_status(struct quipu *q, uint64_t account, uint8_t status)
 }
 
 /* The message may be outdated, so it counts only until the list has been fetched. */
-void contact_list_on_record(struct quipu *q, const struct client_record *r, const struct content *c)
+static void on_record(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	if (c->kind != CONTENT_CONTACT_STATUS || r->from != q->account || c->data.n < 9 ||
 	    !get_be64(c->data.p))
 		return;
 	set_status(q, get_be64(c->data.p), c->data.p[8] & (STATUS_ACCEPTED | STATUS_BLOCKED));
-	contacts_list(q)->outdated = true;
+	q->contact_list->outdated = true;
 }
 
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r)
@@ -269,14 +281,14 @@ static uint64_t next_to_accept(struct quipu *q, uint64_t after)
 
 static void retry_later(struct runtime_op *op, const struct runtime_response *r)
 {
-	struct backoff *backoff = &contacts_list(op->q)->backoff;
+	struct backoff *backoff = &op->q->contact_list->backoff;
 
 	if (r->status && !backoff->failures)
 		runtime_warn(op->q, QUIPU_ERR_SERVER, "contacts",
 			     "cannot add a contact on the server: HTTP status %u %s", r->status,
 			     r->problem);
 	backoff_fail(backoff, op->q);
-	contacts_list(op->q)->outdated = true;
+	op->q->contact_list->outdated = true;
 	runtime_op_succeed(op);
 }
 
@@ -292,7 +304,7 @@ static void accept_next(struct contact_op *c, const struct runtime_response *r)
 	if (c->account) {
 		request_status(c, on_accepted);
 	} else {
-		contacts_list(c->op.q)->backoff = (struct backoff){ 0 };
+		c->op.q->contact_list->backoff = (struct backoff){ 0 };
 		runtime_op_succeed(&c->op);
 	}
 }
@@ -332,20 +344,16 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 
 static void release_accept(struct runtime_op *op)
 {
-	struct contact_list *list = contacts_list(op->q);
-
-	if (list) {
-		list->running = list->checked = false;
-		runtime_wake(op->q);
-	}
+	op->q->contact_list->running = op->q->contact_list->checked = false;
+	runtime_wake(op->q);
 }
 
-void contact_list_poll(struct quipu *q)
+static void on_poll(struct quipu *q)
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct contact_op),
 						     .needs = RUNTIME_ACTIVE,
 						     .release = release_accept };
-	struct contact_list *list = contacts_list(q);
+	struct contact_list *list = q->contact_list;
 	struct runtime_op *op;
 	uint64_t checksum;
 
@@ -365,3 +373,39 @@ void contact_list_poll(struct quipu *q)
 	if (op)
 		request_list(op, on_list_fetched);
 }
+
+/* ---- Module ------------------------------------------------------------------------------- */
+
+static void on_open(struct quipu *q)
+{
+	q->contact_list = runtime_alloc(q, sizeof *q->contact_list);
+}
+
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
+{
+	if (ev->type == DELIVERY_EV_RECORD && c)
+		on_record(q, ev->record, c);
+	if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_LIVE)
+		q->contact_list->backoff = (struct backoff){ 0 };
+}
+
+static uint64_t deadline_us(struct quipu *q)
+{
+	return backoff_deadline_us(&q->contact_list->backoff, q);
+}
+
+static bool is_busy(struct quipu *q)
+{
+	const struct contact_list *list = q->contact_list;
+
+	return !list->backoff.failures && (list->running || list->pending);
+}
+
+const struct runtime_module contact_list_module = {
+	.open = on_open,
+	.started = on_started,
+	.on_delivery = on_delivery,
+	.poll = on_poll,
+	.deadline_us = deadline_us,
+	.busy = is_busy,
+};

@@ -6,32 +6,16 @@
 #ifndef QUIPU_CLIENT_CONTACTS_CONTACT_LIST_H
 #define QUIPU_CLIENT_CONTACTS_CONTACT_LIST_H
 
-#include "client/contacts/backoff.h"
-
-/* The state of the background work. It starts as zeros. */
-struct contact_list {
-	uint64_t checksum; /* of CRDT_NAME when `pending` was computed */
-	bool checked;	   /* `pending` is up to date */
-	bool outdated;	   /* the list must be fetched again */
-	bool pending;	   /* for that reason, or because a named account must be accepted */
-	bool running;	   /* an operation is doing so */
-	struct backoff backoff;
-};
-
-/* Returns the device's instance, which contacts.c owns, or NULL after it was closed. */
-struct contact_list *contacts_list(struct quipu *q);
-
-/* Discards the recorded acceptances if they belong to an earlier registration. */
-void contact_list_started(struct quipu *q);
-void contact_list_poll(struct quipu *q);
-/* Applies a CONTENT_CONTACT_STATUS, and ignores other content. */
-void contact_list_on_record(struct quipu *q, const struct client_record *r,
-			    const struct content *c);
+#include "client/runtime/runtime.h"
 
 /* Makes the background work check the account's status on the server again. */
 void contact_list_recheck(struct quipu *q, uint64_t account);
 
 /* Appends the IDs of the blocked accounts, as u64. */
 void contact_list_blocked(struct quipu *q, struct buf *ids);
+
+/* These consult this device's copy of the server's list. */
+bool contacts_is_accepted(struct quipu *q, uint64_t account);
+bool contacts_is_blocked(struct quipu *q, uint64_t account);
 
 #endif

@@ -1,12 +1,11 @@
 /* The contacts module: the names that the user gives to accounts. They are kept in the table
  * CRDT_NAME of the account state, which all devices of the account share. */
-#include "base/alloc.h"
 #include "client/contacts/contact_list.h"
+#include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
 #include "client/content/text.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
 #include "client/sessions/account_state.h"
-#include "client/timeline/timer_recovery.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,40 +14,18 @@
 #define NAME_RESULTS 8 /* results of quipu_name() that are valid at once */
 
 struct contacts {
-	struct names *names;
-	struct contact_list list;
-	struct timer_recovery timers;
 	char results[NAME_RESULTS][NAME_SIZE];
 	unsigned next_result;
 };
 
-struct names *contacts_names(struct quipu *q)
-{
-	return q->contacts->names;
-}
-
-struct contact_list *contacts_list(struct quipu *q)
-{
-	return q->contacts ? &q->contacts->list : NULL;
-}
-
 /* ---- Names ------------------------------------------------------------------------------- */
-
-bool contacts_is_named(struct quipu *q, uint64_t account)
-{
-	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_NAME,
-						   crdt_conversation_key(key, account));
-
-	return entry && entry->value.n;
-}
 
 const char *quipu_name(struct quipu *q, uint64_t id)
 {
 	struct contacts *c = q->contacts;
 	char *result = c->results[c->next_result++ % NAME_RESULTS];
 	bool entered = runtime_enter(q, RUNTIME_ACCOUNT, NULL) == QUIPU_OK;
-	const char *name = !entered ? NULL : id == q->account ? "me" : names_get(q, c->names, id);
+	const char *name = !entered ? NULL : id == q->account ? "me" : names_get(q, id);
 
 	if (name)
 		memcpy(result, name, strlen(name) + 1);
@@ -65,7 +42,7 @@ int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_
 
 	if (rv)
 		return rv;
-	*id = names_resolve(q, q->contacts->names, name);
+	*id = names_resolve(q, name);
 	if (!*id)
 		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
 				  "%s has no contact named \"%s\"", quipu_account(q)->name, name);
@@ -76,7 +53,7 @@ int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_
 static int write_name(struct quipu *q, uint64_t account, const char *name,
 		      struct quipu_error *error)
 {
-	uint64_t previous = *name ? names_resolve(q, q->contacts->names, name) : 0;
+	uint64_t previous = *name ? names_resolve(q, name) : 0;
 	struct crdt delta;
 	uint8_t key[8];
 	struct err e;
@@ -91,7 +68,7 @@ static int write_name(struct quipu *q, uint64_t account, const char *name,
 	crdt_release(&delta);
 	if (rv)
 		return runtime_fail_err(error, &e);
-	names_keep_suffixes(q, q->contacts->names);
+	names_keep_suffixes(q);
 	if (*name)
 		contact_list_recheck(q, account);
 	return QUIPU_OK;
@@ -173,7 +150,7 @@ static struct quipu_contacts *list_contacts(struct quipu *q)
 
 		if (at >= named_len && contacts_is_named(q, id))
 			continue;
-		name = names_get(q, q->contacts->names, id);
+		name = names_get(q, id);
 		items[list->n++] = (struct quipu_contact){
 			.account = id,
 			.name = name ? result_copy(list, name, strlen(name)) : "",
@@ -207,54 +184,20 @@ int quipu_get_contacts(struct quipu *q, struct quipu_contacts **contacts, struct
 
 static void on_open(struct quipu *q)
 {
-	q->contacts = xcalloc(1, sizeof *q->contacts);
-	q->contacts->names = names_new();
+	q->contacts = runtime_alloc(q, sizeof *q->contacts);
+	q->names = names_new();
+	q->group_table = runtime_alloc(q, sizeof *q->group_table);
 }
 
 static void on_close(struct quipu *q)
 {
-	names_free(q->contacts->names);
-	timer_recovery_release(&q->contacts->timers);
-	prim_wipe(q->contacts, sizeof *q->contacts);
-	free(q->contacts);
-	q->contacts = NULL;
-}
-
-static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
-{
-	if (ev->type == DELIVERY_EV_RECORD && c) {
-		timer_recovery_on_record(q, &q->contacts->timers, ev->record, c);
-		contact_list_on_record(q, ev->record, c);
-	}
-	if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_LIVE)
-		q->contacts->list.backoff = (struct backoff){ 0 };
-}
-
-static void on_poll(struct quipu *q)
-{
-	contact_list_poll(q);
-	timer_recovery_poll(q, &q->contacts->timers);
-}
-
-static uint64_t deadline_us(struct quipu *q)
-{
-	return backoff_deadline_us(&q->contacts->list.backoff, q);
-}
-
-static bool is_busy(struct quipu *q)
-{
-	const struct contacts *c = q->contacts;
-
-	return c->timers.pending ||
-	       (!c->list.backoff.failures && (c->list.running || c->list.pending));
+	names_free(q->names);
+	group_table_clear(q);
 }
 
 const struct runtime_module contacts_module = {
 	.open = on_open,
 	.close = on_close,
-	.started = contact_list_started,
-	.on_delivery = on_delivery,
-	.poll = on_poll,
-	.deadline_us = deadline_us,
-	.busy = is_busy,
+	.started = group_table_clear,
+	.invalidate = group_table_clear,
 };

@@ -4,7 +4,6 @@
  * key (32), picture hash (32) and the title. DB_VALUE_GROUP_PICTURE holds the picture. */
 #include "base/alloc.h"
 #include "client/contacts/group_info.h"
-#include "client/contacts/names.h"
 #include "client/content/text.h"
 #include "client/e2ee/group/title.h"
 
@@ -42,7 +41,7 @@ static struct group_info *insert(struct group_table *t, uint64_t group)
 	return t->items[at];
 }
 
-static void normalize_title(char title[QUIPU_NAME_MAX + 1], struct span text)
+void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct span text)
 {
 	struct buf b = BUF_INIT;
 
@@ -57,7 +56,7 @@ static void set_title(struct group_info *info, struct span text)
 	info->signed_len = text.n;
 	if (text.n)
 		memmove(info->signed_title, text.p, text.n);
-	normalize_title(info->title, span_of(info->signed_title, text.n));
+	group_title_normalize(info->title, span_of(info->signed_title, text.n));
 }
 
 static void load_record(void *arg, uint64_t id, struct span value)
@@ -99,17 +98,22 @@ void group_info_save(struct quipu *q, struct group_info *info)
 	info->checked = false;
 }
 
-void group_table_load(struct quipu *q, struct group_table *t)
+struct group_table *group_table(struct quipu *q)
 {
+	struct group_table *t = q->group_table;
+
 	if (t->loaded)
-		return;
+		return t;
 	t->loaded = true;
 	t->generation++;
 	db_value_each(q->db, DB_VALUE_GROUP_INFO, load_record, t);
+	return t;
 }
 
-void group_table_clear(struct group_table *t)
+void group_table_clear(struct quipu *q)
 {
+	struct group_table *t = q->group_table;
+
 	while (t->n--) {
 		prim_wipe(t->items[t->n], sizeof **t->items);
 		free(t->items[t->n]);
@@ -122,7 +126,7 @@ void group_info_delete(struct quipu *q, uint64_t group)
 {
 	db_value_put(q->db, DB_VALUE_GROUP_INFO, group, NULL, 0);
 	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, group, NULL, 0);
-	group_table_clear(group_table(q));
+	group_table_clear(q);
 }
 
 struct group_info *group_info_find(struct quipu *q, uint64_t group)
@@ -138,6 +142,22 @@ struct group_info *group_info_find_or_add(struct quipu *q, uint64_t group)
 	struct group_info *info = group_info_find(q, group);
 
 	return info ? info : insert(group_table(q), group);
+}
+
+bool groups_is_denied(struct quipu *q, uint64_t group)
+{
+	const struct group_info *info = group_info_find(q, group);
+
+	return info && info->flags & GROUP_DENIED;
+}
+
+bool group_info_is_joined(struct quipu *q, const struct group_info *info)
+{
+	const struct groupstate *s = runtime_group_state(q, info->id);
+
+	if (info->flags & GROUP_DENIED)
+		return false;
+	return s ? groupstate_role(s, q->account) != GROUP_ROLE_NONE : info->flags & GROUP_REFETCH;
 }
 
 /* ---- Title and picture ------------------------------------------------------------------- */
@@ -174,14 +194,8 @@ void group_details_encrypt(const struct group_details *d, uint64_t group, struct
 	title_encrypt(d->key.p, group, d->title, hash_picture(hash, d->picture), out);
 }
 
-void group_info_set(struct quipu *q, struct group_info *info, const struct group_details *d,
-		    unsigned min_suffix)
+void group_info_replace(struct quipu *q, struct group_info *info, const struct group_details *d)
 {
-	char title[QUIPU_NAME_MAX + 1];
-
-	normalize_title(title, d->title);
-	if (strcmp(title, info->title) != 0)
-		info->suffix = names_pick_suffix(q, contacts_names(q), info->id, title, min_suffix);
 	set_title(info, d->title);
 	group_table(q)->generation++;
 	info->flags &= (uint8_t)~(GROUP_HAS_KEY | GROUP_HAS_PICTURE);

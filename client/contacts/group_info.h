@@ -28,7 +28,7 @@ enum group_info_flags {
 struct group_info {
 	uint64_t id;
 	uint8_t flags;	   /* enum group_info_flags */
-	uint8_t suffix;	   /* see names_pick_suffix() */
+	uint8_t suffix;	   /* see names_set_group_info() */
 	uint8_t queries;   /* rounds of queries for the current info so far */
 	uint64_t query_ms; /* steady time of the next round, or 0 */
 	uint64_t source;   /* the member that is most likely to answer, or 0 */
@@ -50,10 +50,9 @@ struct group_table {
 	uint64_t generation; /* changes with any title; not 0 once loaded */
 };
 
-/* Returns the device's table, which groups.c owns, after calling group_table_load(). */
+/* Returns the device's table, loading it if necessary. */
 struct group_table *group_table(struct quipu *q);
-void group_table_load(struct quipu *q, struct group_table *t);
-void group_table_clear(struct group_table *t);
+void group_table_clear(struct quipu *q);
 
 /* The results are valid until the cache is dropped, which runtime_enter() may do. */
 struct group_info *group_info_find(struct quipu *q, uint64_t group);
@@ -69,10 +68,10 @@ bool group_details_match(const struct group_details *d, const struct groupstate 
 /* Appends the ciphertext for a group change. */
 void group_details_encrypt(const struct group_details *d, uint64_t group, struct buf *out);
 
-/* Replaces and stores the info, and emits QUIPU_EVENT_PROFILE. A new title gets a suffix of at
- * least `min_suffix`. */
-void group_info_set(struct quipu *q, struct group_info *info, const struct group_details *d,
-		    unsigned min_suffix);
+/* Replaces and stores the info, and emits QUIPU_EVENT_PROFILE. It keeps the suffix. */
+void group_info_replace(struct quipu *q, struct group_info *info, const struct group_details *d);
+/* Yields an empty title if the text is not a valid name. */
+void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct span text);
 /* The spans of *d point into `info` and into `picture`, which the caller wipes. */
 void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,
 		    struct buf *picture);
@@ -81,5 +80,11 @@ void group_info_get(struct quipu *q, const struct group_info *info, struct group
  * them, and returns false if the input is malformed or exceeds a limit. */
 void group_details_encode(const struct group_details *d, struct buf *out);
 bool group_details_decode(struct group_details *d, struct span bytes);
+
+/* Returns true if this account is a member, or is assumed to be until the changes are fetched. */
+bool group_info_is_joined(struct quipu *q, const struct group_info *info);
+
+/* Returns true if the server has refused a group's changes, as it does for a non-member. */
+bool groups_is_denied(struct quipu *q, uint64_t group);
 
 #endif

@@ -181,8 +181,9 @@ static void update_titles(struct quipu *q, struct names *names)
 		add_title(names, groups->items[i], SUFFIX_MAX);
 }
 
-const char *names_get(struct quipu *q, struct names *names, uint64_t id)
+const char *names_get(struct quipu *q, uint64_t id)
 {
+	struct names *names = q->names;
 	const struct name *name;
 
 	update_chosen(q, names);
@@ -206,8 +207,9 @@ static uint64_t resolve_reserved(const struct quipu *q, const char *text)
 	return id;
 }
 
-uint64_t names_resolve(struct quipu *q, struct names *names, const char *text)
+uint64_t names_resolve(struct quipu *q, const char *text)
 {
+	struct names *names = q->names;
 	uint64_t key = name_key(text);
 	const struct name *name;
 
@@ -219,8 +221,10 @@ uint64_t names_resolve(struct quipu *q, struct names *names, const char *text)
 	return name ? name->id : 0;
 }
 
-void names_keep_suffixes(struct quipu *q, struct names *names)
+void names_keep_suffixes(struct quipu *q)
 {
+	struct names *names = q->names;
+
 	update_chosen(q, names);
 	update_titles(q, names);
 	MAP_FOREACH(slot, &names->titles.by_id) {
@@ -234,14 +238,28 @@ void names_keep_suffixes(struct quipu *q, struct names *names)
 	}
 }
 
-uint8_t names_pick_suffix(struct quipu *q, struct names *names, uint64_t group, const char *title,
-			  unsigned first)
+bool contacts_is_named(struct quipu *q, uint64_t account)
 {
-	char text[NAME_SIZE];
+	uint8_t key[8];
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_NAME,
+						   crdt_conversation_key(key, account));
 
-	update_chosen(q, names);
-	update_titles(q, names);
-	while (first < SUFFIX_MAX && !try_suffix(names, group, title, first, text))
-		first++;
-	return (uint8_t)first;
+	return entry && entry->value.n;
+}
+
+void names_set_group_info(struct quipu *q, struct group_info *info, const struct group_details *d,
+			  unsigned min_suffix)
+{
+	char title[QUIPU_NAME_MAX + 1], text[NAME_SIZE];
+
+	group_title_normalize(title, d->title);
+	if (strcmp(title, info->title) != 0) {
+		update_chosen(q, q->names);
+		update_titles(q, q->names);
+		while (min_suffix < SUFFIX_MAX &&
+		       !try_suffix(q->names, info->id, title, min_suffix, text))
+			min_suffix++;
+		info->suffix = (uint8_t)min_suffix;
+	}
+	group_info_replace(q, info, d);
 }

@@ -10,7 +10,7 @@
 #ifndef QUIPU_CLIENT_CONTACTS_NAMES_H
 #define QUIPU_CLIENT_CONTACTS_NAMES_H
 
-#include "client/runtime/runtime.h"
+#include "client/contacts/group_info.h"
 
 #define NAME_SIZE (QUIPU_NAME_MAX + sizeof "-group-255")
 
@@ -21,24 +21,24 @@ void names_free(struct names *names);
 
 /* Returns the name of an account or group, or NULL if it has none. The result is valid until the
  * next call of a function of this header. */
-const char *names_get(struct quipu *q, struct names *names, uint64_t id);
+const char *names_get(struct quipu *q, uint64_t id);
 
 /* Returns the account or group that a name, "me" or a hex ID refers to, or 0. */
-uint64_t names_resolve(struct quipu *q, struct names *names, const char *name);
+uint64_t names_resolve(struct quipu *q, const char *name);
 
 /* Returns true for "me" and for hex IDs, in any spelling. */
 bool name_is_reserved(const char *name);
 
-/* Returns the first suffix number, from `first`, that gives a group an unused name. 0 stands for no
- * suffix, and 1 for "-group". */
-uint8_t names_pick_suffix(struct quipu *q, struct names *names, uint64_t group, const char *title,
-			  unsigned first);
+/* Like group_info_replace(), but gives a new title the first suffix, from `min_suffix` on, that
+ * makes an unused name. 0 stands for no suffix, and 1 for "-group". */
+void names_set_group_info(struct quipu *q, struct group_info *info, const struct group_details *d,
+			  unsigned min_suffix);
 
 /* Records the suffixes of the groups that contacts have displaced, so that a later change of the
  * contacts cannot move a name from one group to another. */
-void names_keep_suffixes(struct quipu *q, struct names *names);
+void names_keep_suffixes(struct quipu *q);
 
-/* Returns the device's index, which contacts.c owns. */
-struct names *contacts_names(struct quipu *q);
+/* Returns true if the user has named this account. Safe to call from inside the session manager. */
+bool contacts_is_named(struct quipu *q, uint64_t account);
 
 #endif

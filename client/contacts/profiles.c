@@ -15,7 +15,7 @@
 #include "client/contacts/if_match.h"
 #include "client/contacts/profiles.h"
 #include "client/content/text.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
 #include "client/sessions/account_state.h"
 
 #include <inttypes.h>

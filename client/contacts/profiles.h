@@ -1,4 +1,4 @@
-/* The functions of the profiles module (profiles.c) that other files of this directory use. */
+/* The functions of the profiles module (profiles.c) that other files use. */
 #ifndef QUIPU_CLIENT_CONTACTS_PROFILES_H
 #define QUIPU_CLIENT_CONTACTS_PROFILES_H
 
@@ -7,5 +7,8 @@
 /* Merges a profile from a backup or from another device of this account. `key` may be NULL. */
 void profiles_import(struct quipu *q, uint64_t account, const struct user_profile *p,
 		     const uint8_t *key);
+
+/* Sets this account's profile name unless it has one, and publishes it in the background. */
+void profiles_set_initial_name(struct quipu *q, const char *name);
 
 #endif

@@ -40,6 +40,7 @@
 #define QUIPU_CLIENT_CONTENT_CONTENT_H
 
 #include "client/content/attachment.h"
+#include "client/e2ee/group/title.h"
 
 enum {
 	CONTENT_MID_LEN = 16,
@@ -47,7 +48,7 @@ enum {
 	CONTENT_MAX = 511 * 128 - 1,
 	CONTENT_TEXT_MAX = 32768,
 	CONTENT_REACTION_MAX = 64, /* enough for one emoji sequence */
-	CONTENT_TITLE_MAX = 256,
+	CONTENT_TITLE_MAX = TITLE_MAX,
 	CONTENT_PICTURE_MAX = 12288,
 	CONTENT_PROFILE_KEY_LEN = 16,
 	CONTENT_ATTACHMENTS_MAX = 10,

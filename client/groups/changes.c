@@ -1,8 +1,11 @@
 /* The "Groups" section of client/quipu.h. The session manager signs and submits the changes, and
- * groups.c distributes titles and pictures. */
+ * info_sync.c distributes titles and pictures. */
+#include "client/contacts/group_info.h"
+#include "client/contacts/names.h"
 #include "client/content/text.h"
 #include "client/groups/info_sync.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
+#include "client/timeline/exchange/invitations.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -62,13 +65,11 @@ int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu
 	list->items = items = result_alloc(list, (t->n + 1) * sizeof *items);
 	for (i = 0; i < t->n; i++) {
 		const struct group_info *info = t->items[i];
-		const struct groupstate *s = runtime_group_state(q, info->id);
 
-		if (info->flags & GROUP_DENIED ||
-		    (s ? !groupstate_role(s, q->account) : !(info->flags & GROUP_REFETCH)))
+		if (!group_info_is_joined(q, info))
 			continue;
 		items[list->n].id = info->id;
-		describe_group(q, list, &items[list->n++], info, s);
+		describe_group(q, list, &items[list->n++], info, runtime_group_state(q, info->id));
 	}
 	rv = runtime_leave(q, QUIPU_OK, error);
 	if (rv)
@@ -183,8 +184,8 @@ static void poll_change(struct runtime_op *op)
 	info = group_info_find(op->q, c->group);
 	/* The title in an invitation is unverified, and serves until a member supplies one. */
 	if (*c->title && info && !*info->title)
-		group_info_set(op->q, info, &(struct group_details){ .title = span_text(c->title) },
-			       1);
+		names_set_group_info(op->q, info,
+				     &(struct group_details){ .title = span_text(c->title) }, 1);
 	if (c->code)
 		return_invitation(c, info);
 	/* The server takes any change by a member as its consent. An account that is a member after

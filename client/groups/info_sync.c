@@ -11,9 +11,12 @@
  * with the group. */
 #include "base/alloc.h"
 #include "base/map.h"
+#include "client/contacts/contact_list.h"
+#include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
 #include "client/groups/info_sync.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
+#include "client/timeline/model/consent.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -60,7 +63,6 @@ struct announcement {
 };
 
 struct group_module {
-	struct group_table table;
 	struct map announcements, confirmations; /* by group */
 	struct query *queries;
 	size_t n_queries;
@@ -68,12 +70,6 @@ struct group_module {
 	bool waiting;	    /* work is due, but waits for the inbox or for group changes */
 	uint64_t next_ms;   /* the earliest query_ms, or 0 */
 };
-
-struct group_table *group_table(struct quipu *q)
-{
-	group_table_load(q, &q->groups->table);
-	return &q->groups->table;
-}
 
 static bool may_read(const struct groupstate *s, uint64_t account)
 {
@@ -115,7 +111,7 @@ static void apply_draft(struct quipu *q, struct group_info *info, const struct g
 	if (db_value_get(q->db, DB_VALUE_GROUP_DRAFT, info->id, &b) == 0 &&
 	    group_details_decode(&d, span_of(b.data, b.len)) && group_details_match(&d, s)) {
 		info->flags |= GROUP_ANNOUNCE;
-		group_info_set(q, info, &d, 0);
+		names_set_group_info(q, info, &d, 0);
 		db_value_put(q->db, DB_VALUE_GROUP_DRAFT, info->id, NULL, 0);
 	}
 	prim_wipe_buf(&b);
@@ -266,8 +262,9 @@ static void on_info(struct quipu *q, uint64_t group, const struct content *c)
 
 	if (!s || !info || group_info_is_current(info, s) || !group_details_match(&d, s))
 		return;
-	group_info_set(q, info, &d,
-		       info->author == q->account || contacts_is_named(q, info->author) ? 0 : 1);
+	names_set_group_info(q, info, &d,
+			     info->author == q->account || contacts_is_named(q, info->author) ? 0 :
+												1);
 }
 
 static void on_answer(struct quipu *q, uint64_t from, const struct content *c)
@@ -364,8 +361,7 @@ static bool handle_query(struct quipu *q, struct query *query)
 
 static void report_unapproved(struct quipu *q, const struct groupchange *c)
 {
-	const char *name = c->actor == q->account ? "you" :
-						    names_get(q, contacts_names(q), c->actor);
+	const char *name = c->actor == q->account ? "you" : names_get(q, c->actor);
 	struct quipu_error error;
 	char id[17];
 
@@ -422,7 +418,7 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 }
 
 /* The lost records may have included changes and announcements of any group. */
-void groups_on_gap(struct quipu *q)
+static void on_gap(struct quipu *q)
 {
 	const struct group_table *t = group_table(q);
 	size_t i;
@@ -453,13 +449,6 @@ static void on_denied(struct quipu *q, uint64_t group)
 	group_info_save(q, info);
 	runtime_emit_change(q, QUIPU_EVENT_PROFILE, group);
 	runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
-}
-
-bool groups_is_denied(struct quipu *q, uint64_t group)
-{
-	const struct group_info *info = group_info_find(q, group);
-
-	return info && info->flags & GROUP_DENIED;
 }
 
 /* Returns false until the fetch that GROUP_REFETCH asks for has ended. */
@@ -526,11 +515,6 @@ static void on_open(struct quipu *q)
 	q->groups = xcalloc(1, sizeof *q->groups);
 }
 
-static void on_invalidate(struct quipu *q)
-{
-	group_table_clear(&q->groups->table);
-}
-
 static void on_stopping(struct quipu *q)
 {
 	struct group_module *g = q->groups;
@@ -543,11 +527,16 @@ static void on_stopping(struct quipu *q)
 
 static void on_close(struct quipu *q)
 {
-	on_invalidate(q);
 	on_stopping(q);
 	free(q->groups->queries);
 	free(q->groups);
 	q->groups = NULL;
+}
+
+static void on_new_device(struct quipu *q, bool linked)
+{
+	(void)linked;
+	on_gap(q);
 }
 
 static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
@@ -555,7 +544,7 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 	const struct client_record *r = ev->record;
 
 	if (ev->type == DELIVERY_EV_GAP)
-		groups_on_gap(q);
+		on_gap(q);
 	if (ev->type == DELIVERY_EV_SETTLED)
 		on_settled(q, ev->settled);
 	if (ev->type != DELIVERY_EV_RECORD || !c)
@@ -636,9 +625,8 @@ static bool is_busy(struct quipu *q)
 const struct runtime_module groups_module = {
 	.open = on_open,
 	.close = on_close,
-	.started = on_invalidate,
 	.stopping = on_stopping,
-	.invalidate = on_invalidate,
+	.on_new_device = on_new_device,
 	.on_delivery = on_delivery,
 	.on_sessions = on_sessions,
 	.poll = on_poll,

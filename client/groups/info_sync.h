@@ -1,4 +1,4 @@
-/* The functions of the groups module (groups.c) that other files of this directory use. */
+/* The functions of the groups module (info_sync.c) that other files of this directory use. */
 #ifndef QUIPU_CLIENT_GROUPS_INFO_SYNC_H
 #define QUIPU_CLIENT_GROUPS_INFO_SYNC_H
 

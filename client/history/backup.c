@@ -2,7 +2,8 @@
  * state, then profiles and group titles, then the timeline from its newest message. */
 #include "client/content/text.h"
 #include "client/history/backup.h"
-#include "client/runtime/modules.h"
+#include "client/history/contact_records.h"
+#include "client/runtime/runtime.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/export.h"
 

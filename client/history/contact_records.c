@@ -1,7 +1,9 @@
-/* Exports and imports profiles and group info. export.h describes the records. */
+/* Exports and imports profiles and group info. contact_records.h describes the records. */
+#include "client/contacts/group_info.h"
+#include "client/contacts/names.h"
 #include "client/contacts/profiles.h"
 #include "client/history/contact_records.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
 
 static void collect_id(void *arg, uint64_t id, struct span value)
 {
@@ -89,7 +91,7 @@ static void import_group(struct quipu *q, const struct exported_record *r)
 	if (!s)
 		info->flags |= r->member ? GROUP_REFETCH : GROUP_DENIED;
 	if (replace || !info->signed_len)
-		group_info_set(q, info, &r->details, r->suffix);
+		names_set_group_info(q, info, &r->details, r->suffix);
 	else
 		group_info_save(q, info);
 }

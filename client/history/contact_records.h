@@ -23,4 +23,9 @@ struct exported_record {
 /* Returns false if the record is malformed or has an unknown type. */
 bool exported_record_decode(struct exported_record *r, struct span bytes);
 
+/* Append and merge the group titles and the profiles that this device knows, for a backup or a
+ * linked device. Each record passed to `put` is at most 32 KiB, and is merged on its own. */
+void contacts_export(struct quipu *q, void (*put)(void *arg, struct span record), void *arg);
+void contacts_import(struct quipu *q, struct span record);
+
 #endif

@@ -25,7 +25,9 @@
 #include "base/backoff.h"
 #include "base/minmax.h"
 #include "client/content/archive.h"
-#include "client/runtime/modules.h"
+#include "client/history/contact_records.h"
+#include "client/history/transfer.h"
+#include "client/runtime/runtime.h"
 #include "client/timeline/export.h"
 #include "client/timeline/model/rows.h"
 
@@ -509,9 +511,11 @@ static void on_gap(struct quipu *q)
 	q->history_transfer->query_due = true;
 }
 
-void history_transfer_expect(struct quipu *q)
+/* A device that has just been linked must receive the whole history. */
+static void on_new_device(struct quipu *q, bool linked)
 {
-	db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, (uint8_t[8]){ 0 }, 8);
+	if (linked)
+		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, (uint8_t[8]){ 0 }, 8);
 }
 
 static void repeat_query(struct quipu *q)
@@ -754,6 +758,7 @@ const struct runtime_module history_transfer_module = {
 	.close = close_module,
 	.started = invalidate,
 	.invalidate = invalidate,
+	.on_new_device = on_new_device,
 	.on_delivery = on_delivery,
 	.on_sessions = on_sessions,
 	.poll = on_poll,

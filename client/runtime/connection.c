@@ -1,11 +1,18 @@
-/* The connection as the application sees it: its state, the causes for which a device stops,
- * quipu_sync() and quipu_logout(). */
+/* The connection as the application sees it: its state, and when the host connects the delivery
+ * engine. */
 #include "client/runtime/runtime_impl.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #define DISCONNECT_MS 2000
+
+struct connection {
+	bool attached; /* the host drives the engine */
+	struct runtime_op *disconnect;
+	struct quipu_error offline; /* cause of the current outage */
+	enum quipu_state reported_state;
+	bool report_outage, key_error_reported;
+};
 
 /* ---- State ------------------------------------------------------------------------------- */
 
@@ -19,13 +26,13 @@ const char *quipu_state_name(enum quipu_state state)
 
 static enum quipu_state current_state(const struct quipu *q)
 {
-	const struct runtime *c = q->runtime;
+	const struct connection *c = q->runtime->connection;
 
 	if (!q->account)
 		return QUIPU_STATE_NO_ACCOUNT;
-	if (c->stop.code)
+	if (stop_cause(q))
 		return QUIPU_STATE_STOPPED;
-	if (!c->want_connection || runtime_now(q) < c->lock_retry_us)
+	if (!q->runtime->want_connection || runtime_now(q) < q->runtime->lock_retry_us)
 		return QUIPU_STATE_OFFLINE;
 	if (!q->engine)
 		return QUIPU_STATE_STANDBY;
@@ -47,19 +54,45 @@ enum quipu_state quipu_state(struct quipu *q, struct quipu_error *reason)
 	enum quipu_state state = current_state(q);
 
 	if (reason && state == QUIPU_STATE_STOPPED)
-		*reason = q->runtime->stop;
+		*reason = *stop_cause(q);
 	else if (reason && state == QUIPU_STATE_OFFLINE && q->runtime->want_connection)
-		*reason = q->runtime->offline;
+		*reason = q->runtime->connection->offline;
 	else if (reason)
 		memset(reason, 0, sizeof *reason);
 	return state;
+}
+
+void connection_open(struct quipu *q)
+{
+	q->runtime->connection = runtime_alloc(q, sizeof *q->runtime->connection);
+}
+
+void connection_skip_report(struct quipu *q)
+{
+	q->runtime->connection->reported_state = current_state(q);
+}
+
+void connection_set_outage(struct quipu *q, const struct quipu_error *cause, bool report)
+{
+	q->runtime->connection->offline = *cause;
+	q->runtime->connection->report_outage |= report;
+}
+
+bool connection_take_key_warning(struct quipu *q)
+{
+	struct connection *c = q->runtime->connection;
+
+	if (c->offline.code || c->key_error_reported)
+		return false;
+	c->key_error_reported = true;
+	return true;
 }
 
 void connection_report_state(struct quipu *q)
 {
 	struct quipu_error reason;
 	struct quipu_event event = { .type = QUIPU_EVENT_STATE, .error = &reason };
-	struct runtime *c = q->runtime;
+	struct connection *c = q->runtime->connection;
 
 	event.state = quipu_state(q, &reason);
 	if (event.state == c->reported_state && !(c->report_outage && reason.code))
@@ -77,53 +110,12 @@ bool runtime_caught_up(struct quipu *q)
 
 bool runtime_is_polling(const struct quipu *q)
 {
-	return q->engine && !q->runtime->stop.code;
+	return q->engine && !stop_cause(q);
 }
 
 bool runtime_wants_connection(const struct quipu *q)
 {
-	return q->runtime->want_connection && !q->runtime->stop.code;
-}
-
-/* ---- Stopping ---------------------------------------------------------------------------- */
-
-bool connection_stop_is_permanent(const char *name)
-{
-	return strcmp(name, "rollback") == 0;
-}
-
-/* These causes last until quipu_connect() retries, even across restarts. They are not permanent,
- * because a server that has lost its data reports them for every device until it is restored. */
-static bool is_removal(const char *name)
-{
-	return strcmp(name, "device-removed") == 0 || strcmp(name, "device-unknown") == 0;
-}
-
-static void enter_stopped(struct quipu *q, const char *name)
-{
-	runtime_fail(&q->runtime->stop, QUIPU_ERR_STOPPED, name, "%s", quipu_explain(name));
-	ops_fail(q, RUNTIME_ACTIVE | RUNTIME_CONNECT, &q->runtime->stop);
-	runtime_wake(q);
-}
-
-void connection_stop(struct quipu *q, const char *name)
-{
-	if (connection_stop_is_permanent(q->runtime->stop.name))
-		return;
-	/* Keep the more precise cause when a retry fails because the access token has expired. */
-	if (is_removal(name) && strcmp(q->runtime->credentials.stop, "device-removed") == 0)
-		name = "device-removed";
-	credentials_set_stop(q, name);
-	enter_stopped(q, name);
-}
-
-void connection_on_credentials_loaded(struct quipu *q)
-{
-	struct runtime *c = q->runtime;
-
-	if (!c->stop.code && (connection_stop_is_permanent(c->credentials.stop) ||
-			      (!c->want_connection && is_removal(c->credentials.stop))))
-		enter_stopped(q, c->credentials.stop);
+	return q->runtime->want_connection && !stop_cause(q);
 }
 
 static void on_engine_stopped(struct quipu *q, const char *reason)
@@ -133,7 +125,7 @@ static void on_engine_stopped(struct quipu *q, const char *reason)
 	if (strcmp(reason, "token") == 0)
 		runtime_token_rejected(q, runtime_token(q));
 	else
-		connection_stop(q, reason);
+		credentials_stop(q, reason);
 }
 
 uint64_t runtime_server_time_ms(struct quipu *q)
@@ -153,10 +145,9 @@ static void discard_connections(struct quipu *q, bool unresponsive)
 
 void connection_on_delivery(struct quipu *q, const struct delivery_event *ev)
 {
-	struct runtime *c = q->runtime;
+	struct connection *c = q->runtime->connection;
 	const char *cause;
 
-	presence_on_delivery(q, ev);
 	if (ev->type != DELIVERY_EV_STATE)
 		return;
 	if (ev->state == DELIVERY_STOPPED) {
@@ -182,30 +173,27 @@ void connection_on_delivery(struct quipu *q, const struct delivery_event *ev)
 
 void connection_on_engine_started(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct connection *c = q->runtime->connection;
 
 	memset(&c->offline, 0, sizeof c->offline);
-	if (c->n_watch)
-		delivery_watch(q->engine, c->watch, c->n_watch);
-	delivery_set_foreground(q->engine, c->foreground);
 }
 
 void connection_detach(struct quipu *q)
 {
-	if (!q->runtime->attached)
+	if (!q->runtime->connection->attached)
 		return;
-	q->runtime->attached = false;
+	q->runtime->connection->attached = false;
 	q->host->ops->detach(q->host);
 }
 
 void connection_poll(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct connection *c = q->runtime->connection;
 
 	if (!q->engine)
 		return;
 	if (runtime_wants_connection(q) && !c->disconnect && !credentials_renewing(q) &&
-	    !c->token_rejected) {
+	    !credentials_token_error(q)) {
 		if (delivery_state(q->engine) == DELIVERY_STOPPED)
 			delivery_resume(q->engine);
 		if (!c->attached) {
@@ -213,25 +201,22 @@ void connection_poll(struct quipu *q)
 			q->host->ops->attach(q->host, q->engine);
 		}
 	}
-	if (c->stop.code)
+	if (stop_cause(q))
 		delivery_close(q->engine);
-	if (!c->attached)
-		return;
-	presence_poll(q);
-	q->host->ops->pump(q->host);
+	if (c->attached)
+		q->host->ops->pump(q->host);
 }
 
 void quipu_connect(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct connection *c = q->runtime->connection;
 
-	if (!connection_stop_is_permanent(c->stop.name))
-		memset(&c->stop, 0, sizeof c->stop);
+	credentials_retry(q);
 	if (c->disconnect)
 		runtime_op_succeed(c->disconnect);
 	c->disconnect = NULL;
-	c->want_connection = true;
-	c->lock_retry_us = c->renew_retry_us = 0;
+	q->runtime->want_connection = true;
+	q->runtime->lock_retry_us = 0;
 	if (q->engine && delivery_state(q->engine) == DELIVERY_IDLE)
 		delivery_resume(q->engine);
 	runtime_wake(q);
@@ -254,7 +239,7 @@ void runtime_on_late_response(struct quipu *q)
 		delivery_check_connection(q->engine);
 }
 
-/* ---- Operations -------------------------------------------------------------------------- */
+/* ---- Disconnecting ----------------------------------------------------------------------- */
 
 struct disconnect {
 	struct runtime_op op;
@@ -265,7 +250,7 @@ static void poll_disconnect(struct runtime_op *op)
 {
 	struct quipu *q = op->q;
 
-	if (q->runtime->attached && delivery_has_connection(q->engine) &&
+	if (q->runtime->connection->attached && delivery_has_connection(q->engine) &&
 	    runtime_now(q) < ((struct disconnect *)op)->deadline_us)
 		return;
 	runtime_op_succeed(op);
@@ -273,8 +258,8 @@ static void poll_disconnect(struct runtime_op *op)
 
 static void release_disconnect(struct runtime_op *op)
 {
-	if (op->q->runtime->disconnect == op)
-		op->q->runtime->disconnect = NULL;
+	if (op->q->runtime->connection->disconnect == op)
+		op->q->runtime->connection->disconnect = NULL;
 }
 
 int quipu_disconnect(struct quipu *q, struct quipu_op *user)
@@ -282,16 +267,14 @@ int quipu_disconnect(struct quipu *q, struct quipu_op *user)
 	static const struct runtime_op_type type = { .size = sizeof(struct disconnect),
 						     .poll = poll_disconnect,
 						     .release = release_disconnect };
-	struct disconnect *d = runtime_op_start(q, &type, user);
+	struct disconnect *d = ops_add(q, &type, user);
 	struct quipu_error error;
 
-	if (!d)
-		return user->error.code;
 	runtime_fail(&error, QUIPU_ERR_NETWORK, "disconnected", "the application has disconnected");
 	ops_fail(q, RUNTIME_CONNECT, &error);
 	d->deadline_us = runtime_now(q) + DISCONNECT_MS * US_PER_MS;
 	q->runtime->want_connection = false;
-	q->runtime->disconnect = &d->op;
+	q->runtime->connection->disconnect = &d->op;
 	if (q->engine)
 		delivery_close(q->engine);
 	return QUIPU_OK;
@@ -299,79 +282,12 @@ int quipu_disconnect(struct quipu *q, struct quipu_op *user)
 
 uint64_t connection_deadline_us(struct quipu *q)
 {
-	const struct disconnect *d = (const struct disconnect *)q->runtime->disconnect;
+	const struct disconnect *d = (const struct disconnect *)q->runtime->connection->disconnect;
 
 	return d ? d->deadline_us : UINT64_MAX;
 }
 
-static void poll_sync(struct runtime_op *op)
+bool connection_is_closing(const struct quipu *q)
 {
-	struct quipu *q = op->q;
-	const struct runtime_module **m;
-
-	if (!runtime_caught_up(q) || delivery_outbox_unblocked(q->engine) ||
-	    sessions_awaits_response(q->sessions))
-		return;
-	for (m = q->runtime->modules; *m; m++)
-		if ((*m)->busy && (*m)->busy(q))
-			return;
-	runtime_op_succeed(op);
-}
-
-/* All progress is in the database, so there is nothing to restore. */
-static void resume_sync(struct runtime_op *op)
-{
-	(void)op;
-}
-
-int quipu_sync(struct quipu *q, struct quipu_op *user)
-{
-	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
-						     .needs = RUNTIME_CONNECT,
-						     .resume = resume_sync,
-						     .poll = poll_sync };
-
-	return runtime_op_start(q, &type, user) ? QUIPU_OK : user->error.code;
-}
-
-/* The server also closes the connection, which can stop the device before the response arrives. */
-static void poll_logout(struct runtime_op *op)
-{
-	const struct quipu_error *stop = &op->q->runtime->stop;
-
-	if (!stop->code)
-		return;
-	if (is_removal(stop->name))
-		runtime_op_succeed(op);
-	else
-		runtime_op_fail(op, stop->code, stop->name, "cannot log out: %s", stop->message);
-}
-
-static void on_logout_response(struct runtime_op *op, const struct runtime_response *r)
-{
-	if (r->ok) {
-		runtime_op_succeed(op);
-		connection_stop(op->q, "device-removed");
-	} else {
-		runtime_op_fail_response(op, r, "cannot log out");
-	}
-}
-
-int quipu_logout(struct quipu *q, struct quipu_op *user)
-{
-	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
-						     .needs = RUNTIME_ACCOUNT | RUNTIME_DEVICE,
-						     .poll = poll_logout };
-	struct runtime_op *op = runtime_op_start(q, &type, user);
-	char path[32];
-	const struct runtime_request request = { .method = "DELETE", .path = path, .sign = true };
-
-	if (!op)
-		return user->error.code;
-	snprintf(path, sizeof path, "/v1/devices/%u", q->device);
-	if (q->runtime->stop.code)
-		poll_logout(op);
-	else
-		runtime_op_request(op, &request, on_logout_response);
-	return QUIPU_OK;
+	return q->runtime->connection->disconnect && q->runtime->connection->attached;
 }

@@ -17,127 +17,17 @@
 #define STORAGE_RETRY_MIN_MS 500
 #define STORAGE_RETRY_MAX_MS 10000
 
-static bool is_stopped(const struct quipu *q)
+struct holder {
+	uint64_t lock_changed_us; /* when the lock was last taken or released */
+	unsigned storage_failures;
+	uint64_t storage_failed_us;
+	uint64_t external; /* db_external_version() as last seen */
+};
+
+void holder_open(struct quipu *q)
 {
-	return q->runtime->stop.code;
-}
-
-/* ---- Events of the engine and the session manager ----------------------------------------- */
-
-static void on_delivery_event(void *arg, const struct delivery_event *ev)
-{
-	const struct client_record *r = ev->type == DELIVERY_EV_RECORD ? ev->record : NULL;
-	const struct content *decoded = NULL;
-	struct quipu *q = arg;
-	struct content content;
-
-	if (r && r->form == CLIENT_ENCRYPTED &&
-	    content_read(&content, &q->format, span_of(r->body, r->body_len)))
-		decoded = &content;
-	q->runtime->depth++;
-	connection_on_delivery(q, ev);
-	CALL_MODULES(q, on_delivery, ev, decoded);
-	/* A server event means that a group or this account's device list has changed, or that
-	 * this device's prekeys are running low. */
-	if (r && r->cls == CLASS_EVENT && r->group)
-		sessions_on_group_notice(q->sessions, r->group, r->body, r->body_len);
-	else if (r && r->cls == CLASS_EVENT)
-		sessions_refresh(q->sessions);
-	ops_on_delivery(q, ev);
-	q->runtime->depth--;
-	runtime_wake(q);
-}
-
-void runtime_replay(struct quipu *q, const struct client_record *r, const struct content *c)
-{
-	const struct delivery_event ev = { .type = DELIVERY_EV_RECORD, .record = r };
-
-	sessions_replay(q->sessions, r, c);
-	CALL_MODULES(q, on_delivery, &ev, c);
-	runtime_wake(q);
-}
-
-static void report_security(struct quipu *q, const struct sessions_event *ev, const char *name,
-			    const char *text)
-{
-	struct quipu_error error;
-
-	runtime_fail(&error, QUIPU_ERR_VERIFY, name, "%s%s%s%s", text, ev->reason ? " (" : "",
-		     ev->reason ? ev->reason : "", ev->reason ? ")" : "");
-	if (ev->type == SESSIONS_EV_IDENTITY || ev->type == SESSIONS_EV_ALARM)
-		security_store(q, ev->account, &error);
-	else
-		runtime_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_SECURITY,
-						       .id = ev->account,
-						       .error = &error });
-}
-
-/* The timeline shows what a stranger has sent. It cannot raise security events too, or it could
- * push those about contacts out of their queue. */
-static bool is_about_stranger(struct quipu *q, const struct sessions_event *ev)
-{
-	struct sessions_contact_info info;
-
-	if (!q->sessions)
-		return false;
-	if (ev->record)
-		return !sessions_may_respond(q->sessions, ev->record);
-	sessions_get_contact(q->sessions, ev->account, &info);
-	return info.stranger && !timeline_is_accepted(q, ev->account);
-}
-
-static void on_sessions_event(void *arg, const struct sessions_event *ev)
-{
-	static const char *const notices[][2] = {
-		[SESSIONS_EV_DEVICES] = { "devices-changed", "linked devices have changed" },
-		[SESSIONS_EV_IDENTITY] = { "identity-changed",
-					   "safety number has changed. The account was "
-					   "re-registered, or someone is intercepting your "
-					   "messages" },
-		[SESSIONS_EV_ALARM] = { "alarm", "security alert: the server returned keys that "
-						 "failed verification" },
-		[SESSIONS_EV_UNLISTED] = { "not-linked",
-					   "this device is not linked to its account, so it "
-					   "cannot send or read encrypted messages" },
-		[SESSIONS_EV_UNREADABLE] = { "unreadable", "cannot decrypt a message; asked the "
-							   "sender to resend it" },
-		[SESSIONS_EV_ROW_LOST] = { "record-lost", "discarded a corrupt record of the "
-							  "device database" },
-	};
-	struct quipu *q = arg;
-
-	if (ev->type < sizeof notices / sizeof notices[0] && notices[ev->type][0] &&
-	    !is_about_stranger(q, ev))
-		report_security(q, ev, notices[ev->type][0], notices[ev->type][1]);
-	if (ev->type == SESSIONS_EV_ROW_RESTORED)
-		runtime_warn(q, QUIPU_ERR_STORAGE, "repaired",
-			     "repaired a corrupt record of the device database (%s)", ev->reason);
-	if (!q->sessions)
-		return; /* it is still loading */
-	q->runtime->depth++;
-	CALL_MODULES(q, on_sessions, ev);
-	ops_on_sessions(q, ev);
-	q->runtime->depth--;
-	runtime_wake(q);
-}
-
-static enum sessions_consent consent(void *arg, uint64_t conversation)
-{
-	return timeline_is_accepted(arg, conversation) ? SESSIONS_ACCEPTED :
-	       contacts_is_blocked(arg, conversation)  ? SESSIONS_BLOCKED :
-							 SESSIONS_PENDING;
-}
-
-/* ---- The session manager's requests ------------------------------------------------------- */
-
-static const struct runtime_op_type key_request_type = { .size = sizeof(struct runtime_op) };
-
-unsigned holder_request_number(const struct quipu *q, const struct runtime_op *op)
-{
-	for (unsigned i = 0; i < SESSIONS_REQUESTS_MAX; i++)
-		if (q->runtime->key_requests[i] == op)
-			return i + 1;
-	return 0;
+	q->runtime->holder = runtime_alloc(q, sizeof *q->runtime->holder);
+	q->runtime->holder->external = db_external_version(q->db);
 }
 
 static bool awaits_key_response(const struct quipu *q)
@@ -145,80 +35,11 @@ static bool awaits_key_response(const struct quipu *q)
 	return q->sessions && sessions_awaits_response(q->sessions);
 }
 
-static void on_key_response(struct runtime_op *op, const struct runtime_response *r)
-{
-	struct quipu *q = op->q;
-	struct runtime *c = q->runtime;
-	unsigned request = holder_request_number(q, op);
-
-	/* During an outage the state event has already given the cause. */
-	if (!r->ok && !sessions_failure_expected(q->sessions, request, r->status) &&
-	    !c->offline.code && !c->key_error_reported &&
-	    (r->status || !c->want_connection || runtime_caught_up(q))) {
-		c->key_error_reported = true;
-		if (r->status)
-			runtime_warn(q, QUIPU_ERR_SERVER, "key-directory",
-				     "key directory request failed: HTTP status %u %s", r->status,
-				     r->problem);
-		else
-			runtime_warn(q, QUIPU_ERR_NETWORK, "key-directory", "%s", r->detail);
-	}
-	c->key_requests[request - 1] = NULL;
-	runtime_op_succeed(op);
-	if (r->http)
-		sessions_on_response(q->sessions, request, r->status, client_response_body(r->http),
-				     (size_t)r->http->length, r->http->retry_s);
-	else
-		sessions_on_response(q->sessions, request, 0, "", 0, 0);
-}
-
-static bool may_use_network(const struct quipu *q)
-{
-	struct op_counts counts = ops_count(q);
-
-	return !is_stopped(q) &&
-	       (q->runtime->want_connection || counts.holding || counts.resumable);
-}
-
-static void start_key_requests(struct quipu *q)
-{
-	struct client_request r;
-	unsigned request;
-
-	while (may_use_network(q) && (request = sessions_next_request(q->sessions, &r))) {
-		struct runtime_op *op = runtime_op_start(q, &key_request_type, NULL);
-
-		q->runtime->key_requests[request - 1] = op;
-		runtime_op_request(op,
-				   &(struct runtime_request){ .method = r.method,
-							      .path = r.path,
-							      .body = r.body,
-							      .body_len = r.body_len,
-							      .idempotency_key = r.idempotency_key,
-							      .repeatable = true },
-				   on_key_response);
-	}
-}
-
 /* ---- Starting and stopping the engine ---------------------------------------------------- */
-
-struct sessions_config holder_sessions_config(struct quipu *q)
-{
-	return (struct sessions_config){ .account = q->account,
-					 .device = q->device,
-					 .vault = q->vault,
-					 .store = db_store(q->db),
-					 .clock = q->clock,
-					 .rand = q->rand,
-					 .format = q->format,
-					 .event = on_sessions_event,
-					 .consent = consent,
-					 .arg = q };
-}
 
 static int open_engine(struct quipu *q, struct err *e)
 {
-	const struct sessions_config sessions_config = holder_sessions_config(q);
+	const struct sessions_config sessions_config = dispatch_sessions_config(q);
 	struct delivery_config config = { .account = q->account,
 					  .device = q->device,
 					  .token = *runtime_token(q) ? runtime_token(q) : "-",
@@ -230,7 +51,7 @@ static int open_engine(struct quipu *q, struct err *e)
 					  .clock = q->clock,
 					  .rand = q->rand,
 					  .store = sessions_config.store,
-					  .event = on_delivery_event,
+					  .event = dispatch_delivery_event,
 					  .arg = q };
 	struct session_manager *sessions;
 	int rv = sessions_open(&sessions, &sessions_config, e);
@@ -250,56 +71,52 @@ static int open_engine(struct quipu *q, struct err *e)
 
 int holder_start_engine(struct quipu *q, struct quipu_error *error)
 {
-	struct runtime *c = q->runtime;
+	struct runtime *rt = q->runtime;
 	struct err e;
 
 	if (q->engine || !q->account)
 		return QUIPU_OK;
 	if (open_engine(q, &e) == 0) {
-		c->depth++;
+		rt->depth++;
 		connection_on_engine_started(q);
 		CALL_MODULES(q, started);
 		ops_resume(q);
-		c->depth--;
+		rt->depth--;
 		return QUIPU_OK;
 	}
 	if (db_error(q->db))
 		return runtime_commit(q, false, error);
-	if (!is_stopped(q)) {
+	if (!stop_cause(q)) {
 		runtime_warn(q, QUIPU_ERR_STORAGE, "store", "%s", e.msg);
-		connection_stop(q, "corrupt");
+		credentials_stop(q, "corrupt");
 	}
 	return runtime_check_needs(q, RUNTIME_ACTIVE, error);
 }
 
 void holder_stop_engine(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct runtime *rt = q->runtime;
 
 	if (!q->engine)
 		return;
-	c->depth++;
+	rt->depth++;
 	ops_suspend(q);
 	CALL_MODULES(q, stopping);
-	c->depth--;
-	for (unsigned i = 0; i < SESSIONS_REQUESTS_MAX; i++) {
-		if (c->key_requests[i])
-			runtime_op_succeed(c->key_requests[i]);
-		c->key_requests[i] = NULL;
-	}
+	rt->depth--;
+	key_requests_cancel(q);
 	connection_detach(q);
 	delivery_free(q->engine);
 	sessions_free(q->sessions);
 	q->engine = NULL;
 	q->sessions = NULL;
-	c->account_state_loaded = false;
+	key_views_invalidate(q);
 }
 
 /* ---- The device lock --------------------------------------------------------------------- */
 
 static int take_lock(struct quipu *q, bool wait, struct quipu_error *error)
 {
-	struct runtime *c = q->runtime;
+	struct runtime *rt = q->runtime;
 	struct err e;
 
 	/* The holder cannot hand over while this process keeps the database locked. */
@@ -311,8 +128,8 @@ static int take_lock(struct quipu *q, bool wait, struct quipu_error *error)
 	}
 	if (q->host->ops->lock && q->host->ops->lock(q->host, wait, &e))
 		return runtime_fail_err(error, &e);
-	c->locked = true;
-	c->lock_changed_us = runtime_now(q);
+	rt->locked = true;
+	rt->holder->lock_changed_us = runtime_now(q);
 	runtime_notice_external(q);
 	return QUIPU_OK;
 }
@@ -326,26 +143,26 @@ int holder_acquire(struct quipu *q, struct quipu_error *error)
 
 void holder_release(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct runtime *rt = q->runtime;
 
-	if (!c->locked)
+	if (!rt->locked)
 		return;
 	holder_stop_engine(q);
 	if (q->host->ops->unlock)
 		q->host->ops->unlock(q->host);
-	c->locked = false;
-	c->lock_changed_us = runtime_now(q);
+	rt->locked = false;
+	rt->holder->lock_changed_us = runtime_now(q);
 }
 
 static bool needs_device(const struct quipu *q, const struct op_counts *counts)
 {
-	return (q->runtime->want_connection && q->account && !is_stopped(q)) || counts->holding ||
-	       counts->resumable || (q->runtime->disconnect && q->runtime->attached);
+	return (q->runtime->want_connection && q->account && !stop_cause(q)) || counts->holding ||
+	       counts->resumable || connection_is_closing(q);
 }
 
 static uint64_t slice_end_us(const struct quipu *q)
 {
-	return q->runtime->lock_changed_us + TIME_SLICE_MS * US_PER_MS;
+	return q->runtime->holder->lock_changed_us + TIME_SLICE_MS * US_PER_MS;
 }
 
 static bool is_lock_wanted(struct quipu *q)
@@ -355,14 +172,14 @@ static bool is_lock_wanted(struct quipu *q)
 
 void holder_release_if_due(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct runtime *rt = q->runtime;
 	struct op_counts counts;
 
-	if (!c->locked || db_in_transaction(q->db))
+	if (!rt->locked || db_in_transaction(q->db))
 		return;
 	counts = ops_count(q);
 	if (needs_device(q, &counts) &&
-	    (!is_lock_wanted(q) || counts.holding || c->disconnect ||
+	    (!is_lock_wanted(q) || counts.holding || connection_is_closing(q) ||
 	     ((counts.resumable || awaits_key_response(q)) && runtime_now(q) < slice_end_us(q))))
 		return;
 	holder_release(q);
@@ -379,14 +196,73 @@ bool quipu_release(struct quipu *q)
 	return true;
 }
 
-void holder_on_storage_error(struct quipu *q, const struct quipu_error *error)
+void holder_poll(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct runtime *rt = q->runtime;
+	struct op_counts counts = ops_count(q);
+
+	if (!rt->locked) {
+		if (!needs_device(q, &counts) || runtime_now(q) < rt->lock_retry_us)
+			return;
+		/* A suspended operation takes the device back when the other's time is up. */
+		if (take_lock(q, counts.resumable && runtime_now(q) >= slice_end_us(q), NULL))
+			return;
+	}
+	if (stop_cause(q) || holder_start_engine(q, NULL) || !q->engine)
+		return;
+	if (sessions_poll(q->sessions))
+		runtime_wake(q);
+	CALL_MODULES(q, poll);
+	if (q->engine)
+		key_requests_start(q);
+}
+
+uint64_t holder_deadline_us(struct quipu *q)
+{
+	struct op_counts counts = ops_count(q);
+	uint64_t now = runtime_now(q), deadline = UINT64_MAX;
+	struct runtime *rt = q->runtime;
+
+	if (!rt->locked && needs_device(q, &counts))
+		return max_u64(now + STANDBY_POLL_MS * US_PER_MS, rt->lock_retry_us);
+	if (!rt->locked)
+		return runtime_has_listener(q) ? now + IDLE_POLL_MS * US_PER_MS : UINT64_MAX;
+	if (q->sessions && key_requests_allowed(q))
+		deadline = max_u64(sessions_deadline_us(q->sessions), now + US_PER_MS);
+	if (now < slice_end_us(q) && (counts.resumable || awaits_key_response(q)))
+		deadline = min_u64(deadline, slice_end_us(q));
+	return deadline;
+}
+
+/* ---- Commits and cached data -------------------------------------------------------------- */
+
+void runtime_invalidate(struct quipu *q)
+{
+	key_views_invalidate(q);
+	security_invalidate(q);
+	steady_time_load(q);
+	credentials_load(q);
+	CALL_MODULES(q, invalidate);
+}
+
+void runtime_notice_external(struct quipu *q)
+{
+	uint64_t version = db_external_version(q->db);
+
+	if (version == q->runtime->holder->external)
+		return;
+	q->runtime->holder->external = version;
+	runtime_invalidate(q);
+}
+
+static void on_storage_error(struct quipu *q, const struct quipu_error *error)
+{
+	struct runtime *rt = q->runtime;
 	uint64_t now = runtime_now(q), delay_ms;
 
-	if (now - c->storage_failed_us > 3 * STORAGE_RETRY_MAX_MS * US_PER_MS)
-		c->storage_failures = 0;
-	c->storage_failed_us = now;
+	if (now - rt->holder->storage_failed_us > 3 * STORAGE_RETRY_MAX_MS * US_PER_MS)
+		rt->holder->storage_failures = 0;
+	rt->holder->storage_failed_us = now;
 	/* The session manager and the engine are ahead of the database, so they must be
 	 * reloaded. */
 	db_rollback(q->db);
@@ -396,47 +272,46 @@ void holder_on_storage_error(struct quipu *q, const struct quipu_error *error)
 	db_rollback(q->db);
 	runtime_invalidate(q);
 	db_rollback(q->db);
-	c->offline = *error;
-	if (c->storage_failures == 0 && c->running)
+	connection_set_outage(q, error, false);
+	if (rt->holder->storage_failures == 0 && rt->running)
 		runtime_warn(q, error->code, error->name, "%s", error->message);
-	delay_ms = backoff_delay(STORAGE_RETRY_MIN_MS, STORAGE_RETRY_MAX_MS, c->storage_failures++);
-	c->lock_retry_us = now + delay_ms * US_PER_MS;
+	delay_ms = backoff_delay(STORAGE_RETRY_MIN_MS, STORAGE_RETRY_MAX_MS,
+				 rt->holder->storage_failures++);
+	rt->lock_retry_us = now + delay_ms * US_PER_MS;
 }
 
-void holder_poll(struct quipu *q)
+static bool try_commit(struct quipu *q, bool durable, struct err *e)
 {
-	struct runtime *c = q->runtime;
-	struct op_counts counts = ops_count(q);
+	struct runtime *rt = q->runtime;
+	bool wrote = db_in_transaction(q->db);
 
-	if (!c->locked) {
-		if (!needs_device(q, &counts) || runtime_now(q) < c->lock_retry_us)
-			return;
-		/* A suspended operation takes the device back when the other's time is up. */
-		if (take_lock(q, counts.resumable && runtime_now(q) >= slice_end_us(q), NULL))
-			return;
-	}
-	if (is_stopped(q) || holder_start_engine(q, NULL) || !q->engine)
-		return;
-	if (sessions_poll(q->sessions))
-		runtime_wake(q);
-	CALL_MODULES(q, poll);
-	if (q->engine)
-		start_key_requests(q);
+	if (db_commit(q->db, durable || rt->sync_due, e))
+		return false;
+	rt->sync_due = false;
+	ops_committed(q);
+	if (wrote && !rt->locked && q->host->ops->notify_holder)
+		q->host->ops->notify_holder(q->host);
+	return true;
 }
 
-uint64_t holder_deadline_us(struct quipu *q)
+void runtime_flush_now(struct quipu *q)
 {
-	struct op_counts counts = ops_count(q);
-	uint64_t now = runtime_now(q), deadline = UINT64_MAX;
-	struct runtime *c = q->runtime;
+	db_include_external(q->db);
+	try_commit(q, true, NULL);
+}
 
-	if (!c->locked && needs_device(q, &counts))
-		return max_u64(now + STANDBY_POLL_MS * US_PER_MS, c->lock_retry_us);
-	if (!c->locked)
-		return c->on_event ? now + IDLE_POLL_MS * US_PER_MS : UINT64_MAX;
-	if (q->sessions && may_use_network(q))
-		deadline = max_u64(sessions_deadline_us(q->sessions), now + US_PER_MS);
-	if (now < slice_end_us(q) && (counts.resumable || awaits_key_response(q)))
-		deadline = min_u64(deadline, slice_end_us(q));
-	return deadline;
+int runtime_commit(struct quipu *q, bool durable, struct quipu_error *error)
+{
+	struct runtime *rt = q->runtime;
+	struct quipu_error failure;
+	struct err e;
+
+	if (try_commit(q, durable, &e))
+		return QUIPU_OK;
+	rt->sync_due = false;
+	runtime_fail_err(&failure, &e);
+	on_storage_error(q, &failure);
+	if (error)
+		*error = failure;
+	return failure.code;
 }

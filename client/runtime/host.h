@@ -68,6 +68,7 @@ struct runtime_host {
 
 /* All pointers are borrowed until runtime_close(), except `options` and `token`. */
 struct runtime_config {
+	const struct runtime_module *const *modules; /* api_modules, from client/api/modules.h */
 	struct runtime_host *host;
 	const struct quipu_options *options; /* uses agent, consumer, send_receipts and on_event */
 	struct db *db;

@@ -1,35 +1,9 @@
-/* Operations, which complete asynchronously, and their requests to the REST API. */
+/* Operations, which complete asynchronously. requests.c sends their HTTP requests. */
 #include "base/alloc.h"
-#include "base/assert.h"
-#include "base/minmax.h"
-#include "client/runtime/runtime_impl.h"
+#include "client/runtime/operation_impl.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define PROBLEM_PREFIX "/problems/"
-#define LATE_RESPONSE_MS 3000  /* on a fast link to a responsive server */
-#define SLOWEST_BYTES_PER_MS 8 /* a large body gets more time */
-
-/* An operation's current request. */
-struct runtime_call {
-	char *method, *path, *headers, *idempotency_key;
-	struct buf body;
-	bool has_body, anonymous, sign, repeatable;
-	char *token;  /* as sent */
-	bool retried; /* with a renewed token */
-	void *handle; /* the host's, once the request has started */
-	uint64_t started_us;
-	bool late; /* it has been found late, which happens only once */
-	void (*done)(struct runtime_op *op, const struct runtime_response *response);
-};
-
-#define FOR_EACH_OP(op, q)                                                          \
-	for (struct runtime_op *op =                                                \
-		     container_of((q)->runtime->ops.next, struct runtime_op, link); \
-	     &op->link != &(q)->runtime->ops;                                       \
-	     op = container_of(op->link.next, struct runtime_op, link))
 
 static bool is_active(const struct runtime_op *op)
 {
@@ -43,7 +17,13 @@ static bool needs_device(const struct runtime_op *op)
 
 /* ---- Starting and finishing -------------------------------------------------------------- */
 
-void *runtime_op_start(struct quipu *q, const struct runtime_op_type *type, struct quipu_op *user)
+void ops_open(struct quipu *q)
+{
+	q->runtime->operations = runtime_alloc(q, sizeof *q->runtime->operations);
+	list_init(&q->runtime->operations->ops);
+}
+
+void *ops_add(struct quipu *q, const struct runtime_op_type *type, struct quipu_op *user)
 {
 	struct runtime_op *op;
 
@@ -51,17 +31,11 @@ void *runtime_op_start(struct quipu *q, const struct runtime_op_type *type, stru
 		user->finished = false;
 		memset(&user->error, 0, sizeof user->error);
 	}
-	if (runtime_enter(q, type->needs, user ? &user->error : NULL)) {
-		if (user)
-			user->finished = true;
-		return NULL;
-	}
-	q->runtime->depth--; /* runtime_run() commits what the operation writes */
 	op = xcalloc(1, type->size);
 	op->q = q;
 	op->user = user;
 	op->type = type;
-	list_append(&q->runtime->ops, &op->link);
+	list_append(&q->runtime->operations->ops, &op->link);
 	runtime_wake(q);
 	return op;
 }
@@ -77,7 +51,7 @@ int runtime_op_reject(struct quipu_op *user, int code, const char *name, const c
 	return code;
 }
 
-static void free_token(struct runtime_call *call)
+void op_free_token(struct runtime_call *call)
 {
 	if (call->token)
 		prim_wipe(call->token, strlen(call->token));
@@ -85,7 +59,7 @@ static void free_token(struct runtime_call *call)
 	call->token = NULL;
 }
 
-static void drop_call(struct runtime_op *op)
+void op_drop_call(struct runtime_op *op)
 {
 	struct runtime_call *call = op->call;
 
@@ -93,7 +67,7 @@ static void drop_call(struct runtime_op *op)
 		return;
 	if (call->handle)
 		op->q->host->ops->cancel(op->q->host, call->handle);
-	free_token(call);
+	op_free_token(call);
 	prim_wipe_buf(&call->body);
 	free(call->method);
 	free(call->path);
@@ -103,20 +77,20 @@ static void drop_call(struct runtime_op *op)
 	op->call = NULL;
 }
 
-static void finish(struct runtime_op *op, const struct quipu_error *error)
+void op_finish(struct runtime_op *op, const struct quipu_error *error)
 {
 	if (op->finished)
 		return;
 	op->finished = true;
 	if (error)
 		op->error = *error;
-	drop_call(op);
+	op_drop_call(op);
 	runtime_wake(op->q);
 }
 
 void runtime_op_succeed(struct runtime_op *op)
 {
-	finish(op, NULL);
+	op_finish(op, NULL);
 }
 
 void runtime_op_fail(struct runtime_op *op, int code, const char *name, const char *fmt, ...)
@@ -127,7 +101,7 @@ void runtime_op_fail(struct runtime_op *op, int code, const char *name, const ch
 	va_start(ap, fmt);
 	runtime_vfail(&error, code, name, fmt, ap);
 	va_end(ap);
-	finish(op, &error);
+	op_finish(op, &error);
 }
 
 void runtime_op_fail_err(struct runtime_op *op, const struct err *e)
@@ -135,7 +109,7 @@ void runtime_op_fail_err(struct runtime_op *op, const struct err *e)
 	struct quipu_error error;
 
 	runtime_fail_err(&error, e);
-	finish(op, &error);
+	op_finish(op, &error);
 }
 
 void runtime_op_fail_response(struct runtime_op *op, const struct runtime_response *r,
@@ -161,7 +135,7 @@ void ops_fail(struct quipu *q, unsigned needs, const struct quipu_error *error)
 {
 	FOR_EACH_OP(op, q)
 		if (op->type->needs & needs)
-			finish(op, error);
+			op_finish(op, error);
 }
 
 void ops_fail_uncommitted(struct quipu *q, const struct quipu_error *error)
@@ -183,7 +157,7 @@ static void free_op(struct runtime_op *op)
 {
 	size_t size = op->type->size;
 
-	finish(op, NULL);
+	op_finish(op, NULL);
 	list_remove(&op->link);
 	op->q->runtime->depth++;
 	if (op->type->release)
@@ -243,21 +217,19 @@ static struct runtime_op *find_by_user(struct quipu *q, const struct quipu_op *u
 	return NULL;
 }
 
-void quipu_cancel(struct quipu *q, struct quipu_op *user)
+void ops_cancel(struct quipu *q, struct quipu_op *user)
 {
 	struct runtime_op *op;
 
 	/* An application that has started `user` twice must still be able to free it afterwards. */
 	while (user && (op = find_by_user(q, user)))
 		cancel(op);
-	if (!q->runtime->running && !q->runtime->batch)
-		holder_release_if_due(q);
 }
 
 void ops_free_all(struct quipu *q)
 {
-	while (!list_empty(&q->runtime->ops))
-		cancel(container_of(q->runtime->ops.next, struct runtime_op, link));
+	while (!list_empty(&q->runtime->operations->ops))
+		cancel(container_of(q->runtime->operations->ops.next, struct runtime_op, link));
 }
 
 /* NOLINTEND(clang-analyzer-unix.Malloc) */
@@ -291,7 +263,7 @@ void ops_suspend(struct quipu *q)
 		op->suspended = needs_device(op) && op->type->resume;
 		/* The callback of the response may use the session manager. */
 		if (op->suspended)
-			drop_call(op);
+			op_drop_call(op);
 	}
 }
 
@@ -346,7 +318,7 @@ void runtime_op_request(struct runtime_op *op, const struct runtime_request *r,
 		json_decref(r->json);
 		return;
 	}
-	drop_call(op);
+	op_drop_call(op);
 	call = op->call = xcalloc(1, sizeof *call);
 	call->method = xstrdup(r->method);
 	call->path = xstrdup(r->path);
@@ -364,168 +336,4 @@ void runtime_op_request(struct runtime_op *op, const struct runtime_request *r,
 		buf_put(&call->body, r->body, r->body_len);
 	json_decref(r->json);
 	runtime_wake(op->q);
-}
-
-static void complete_call(struct runtime_op *op, const struct runtime_response *response)
-{
-	void (*done)(struct runtime_op *, const struct runtime_response *) = op->call->done;
-	struct quipu *q = op->q;
-
-	drop_call(op);
-	q->runtime->depth++;
-	done(op, response);
-	q->runtime->depth--;
-	runtime_wake(q);
-}
-
-static const char *string_field(const json_t *object, const char *name)
-{
-	const char *value = json_string_value(json_object_get(object, name));
-
-	return value ? value : "";
-}
-
-/* Reads an RFC 9457 problem. `detail` receives its title and detail. */
-static void parse_problem(struct runtime_response *r, char *detail, size_t size)
-{
-	const char *type = strstr(string_field(r->json, "type"), PROBLEM_PREFIX);
-	const char *title = string_field(r->json, "title"), *more = string_field(r->json, "detail");
-
-	r->problem = type ? type + strlen(PROBLEM_PREFIX) : "";
-	snprintf(detail, size, "%s%s%s", title, *title && *more ? ": " : "", more);
-	r->detail = detail;
-}
-
-/* Reacts to what the response implies about the credentials. Returns true if the request will be
- * repeated, or the operation has ended. */
-static bool handle_authentication(struct runtime_op *op, const struct runtime_response *r)
-{
-	struct runtime_call *call = op->call;
-	struct quipu *q = op->q;
-
-	if (call->anonymous)
-		return false;
-	if (r->ok)
-		credentials_token_accepted(q);
-	if (r->status == 401 && strncmp(r->problem, "token-", 6) == 0 && !call->retried)
-		runtime_token_rejected(q, call->token);
-	else if (!runtime_stop_if_removed(q, r->status, r->problem))
-		return false;
-	if (!op->finished) {
-		call->retried = true;
-		runtime_wake(q);
-	}
-	return true;
-}
-
-static void on_response(void *arg, const struct client_response *http, const char *error)
-{
-	struct runtime_response r = { .problem = "", .detail = error ? error : "", .http = http };
-	struct runtime_op *op = arg;
-	json_t *json = NULL;
-	char detail[300];
-
-	op->call->handle = NULL;
-	if (http) {
-		op->q->runtime->response_us = runtime_now(op->q) - op->call->started_us;
-		r.status = http->status;
-		r.ok = r.status >= 200 && r.status < 300;
-		r.json = json = http->length ?
-					json_loadb(client_response_body(http), (size_t)http->length,
-						   JSON_REJECT_DUPLICATES, NULL) :
-					NULL;
-		r.detail = "";
-		if (!r.ok)
-			parse_problem(&r, detail, sizeof detail);
-	}
-	if (!handle_authentication(op, &r))
-		complete_call(op, &r);
-	json_decref(json);
-}
-
-static void start_call(struct runtime_op *op)
-{
-	struct runtime_call *call = op->call;
-	struct quipu *q = op->q;
-	struct client_request r = { .method = call->method,
-				    .path = call->path,
-				    .headers = call->headers,
-				    .idempotency_key = call->idempotency_key,
-				    .body = call->has_body ? call->body.data : NULL,
-				    .body_len = call->body.len };
-
-	AN(!call->sign || q->sessions);
-	r.signer = call->sign ? sessions_identity(q->sessions) : NULL;
-	free_token(call);
-	if (!call->anonymous)
-		r.token = call->token = xstrdup(runtime_token(q));
-	call->started_us = runtime_now(q);
-	call->handle = q->host->ops->request(q->host, &r, on_response, op);
-}
-
-/* The wait follows the last response time, so that a slow server does not get each request
- * twice. */
-static uint64_t late_us(const struct runtime_op *op)
-{
-	const struct runtime_call *call = op->call;
-
-	if (!call || !call->handle || call->late)
-		return UINT64_MAX;
-	return call->started_us + 2 * op->q->runtime->response_us +
-	       (LATE_RESPONSE_MS + call->body.len / SLOWEST_BYTES_PER_MS) * US_PER_MS;
-}
-
-/* A late request may be on a pooled connection that is dead. If that is safe, it starts again on a
- * new one, where it gets the host's full timeout. */
-void ops_check_requests(struct quipu *q)
-{
-	bool any = false;
-
-	FOR_EACH_OP(op, q) {
-		if (runtime_now(q) < late_us(op))
-			continue;
-		any = op->call->late = true;
-		if (op->call->repeatable) {
-			q->host->ops->cancel(q->host, op->call->handle);
-			op->call->handle = NULL;
-		}
-	}
-	if (any)
-		runtime_on_late_response(q);
-}
-
-uint64_t ops_deadline_us(const struct quipu *q)
-{
-	uint64_t deadline = UINT64_MAX;
-
-	FOR_EACH_OP(op, q)
-		deadline = min_u64(deadline, late_us(op));
-	return deadline;
-}
-
-void ops_start_requests(struct quipu *q)
-{
-	struct runtime *c = q->runtime;
-	/* A failure callback may add a request, which must wait for the next commit. */
-	bool committed = true;
-
-	FOR_EACH_OP(op, q) {
-		if (!op->call || op->call->handle || op->suspended || !committed)
-			continue;
-		if (op->call->anonymous) {
-			start_call(op);
-		} else if (c->stop.code) {
-			if (!holder_request_number(q, op))
-				finish(op, &c->stop);
-		} else if (credentials_renewing(q)) {
-			continue;
-		} else if (c->token_rejected) {
-			complete_call(
-				op, &(struct runtime_response){ .problem = "",
-								.detail = c->renew_error.message });
-			committed = false;
-		} else {
-			start_call(op);
-		}
-	}
 }

@@ -147,6 +147,11 @@ void *result_copy(void *result, const void *p, size_t n)
 	return n ? memcpy(copy, p, n) : copy;
 }
 
+void *runtime_alloc(struct quipu *q, size_t size)
+{
+	return result_alloc(q->runtime, size);
+}
+
 char *result_string(const char *s)
 {
 	return memcpy(result_new(strlen(s) + 1), s, strlen(s));

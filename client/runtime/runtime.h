@@ -37,15 +37,22 @@ struct quipu {
 	struct history_transfer *history_transfer;
 	struct account *account_module;
 	struct contacts *contacts;
+	struct contact_list *contact_list;
+	struct names *names;
+	struct group_table *group_table;
+	struct presence *presence;
+	struct timer_recovery *timer_recovery;
 	struct profiles *profiles;
 	struct group_module *groups;
 	struct calls *calls;
 	struct attachments *attachments;
+	const struct attachment_hooks *attachment_hooks; /* see client/timeline/model/rows.h */
 };
 
 /* ---- Modules ----------------------------------------------------------------------------- */
 
-/* The hooks of a module, all optional. Modules are called in the order of runtime.c. */
+/* The hooks of a module, all optional. Modules are called in the order of
+ * runtime_config.modules. */
 struct runtime_module {
 	/* open() must take constant time and must not write, unless an option requires it. */
 	void (*open)(struct quipu *q);
@@ -56,6 +63,15 @@ struct runtime_module {
 	void (*stopping)(struct quipu *q);
 	/* Another process has committed, or a transaction was rolled back: drop cached data. */
 	void (*invalidate)(struct quipu *q);
+
+	/* The database is becoming that of a new device, which is `linked` or else registered. If
+	 * q->account is set, it replaces a stopped device, whose outbox and keys are discarded
+	 * next. */
+	void (*on_new_device)(struct quipu *q, bool linked);
+	/* Exactly one module answers the session manager's sessions_config.consent. */
+	enum sessions_consent (*consent)(struct quipu *q, uint64_t conversation);
+	/* See runtime_consent_changed(). */
+	void (*on_consent)(struct quipu *q, uint64_t conversation);
 
 	/* The next three hooks run inside the engine or the session manager, in the transaction of
 	 * the change that they report. They may use the database, runtime_emit() and the getters of
@@ -80,6 +96,9 @@ struct runtime_module {
 	 * that has failed, or that depends on another user, must not count. */
 	bool (*busy)(struct quipu *q);
 };
+
+/* Allocates zeroed state, which is wiped and freed when the device is closed. */
+void *runtime_alloc(struct quipu *q, size_t size);
 
 /* ---- Errors and results ------------------------------------------------------------------ */
 
@@ -119,7 +138,10 @@ int runtime_enter(struct quipu *q, unsigned needs, struct quipu_error *error);
 int runtime_leave(struct quipu *q, int rv, struct quipu_error *error);
 
 /* Schedules runtime_run(). */
-void runtime_wake(struct quipu *q);
+static inline void runtime_wake(struct quipu *q)
+{
+	q->host->ops->wake(q->host);
+}
 /* Like runtime_wake(), and makes the next commit durable. */
 void runtime_flush_soon(struct quipu *q);
 /* Commits, and flushes the commits of all processes. A failure is left in db_error(). */
@@ -133,6 +155,9 @@ const struct groupstate *runtime_group_state(struct quipu *q, uint64_t group);
 /* Runs the on_outgoing() hooks. Call it before sessions_send() of a message that the user has
  * caused, and never for an automatic response. */
 void runtime_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
+
+/* Runs the on_consent() hooks, after an account was accepted, blocked or unblocked. */
+void runtime_consent_changed(struct quipu *q, uint64_t conversation);
 
 /* Applies a chat or control message that was not decrypted or understood when its record
  * arrived, by passing it to the session manager and to the on_delivery() hooks. r->body is the

@@ -16,6 +16,11 @@
 
 enum { ID_LAST, ID_REPORTED, ID_RING };
 
+struct security {
+	uint64_t delivered; /* number of the last event that this process delivered */
+	bool due;	    /* there may be newer ones */
+};
+
 static uint64_t get_counter(struct quipu *q, uint64_t id)
 {
 	struct buf b = BUF_INIT;
@@ -36,14 +41,20 @@ static void put_counter(struct quipu *q, uint64_t id, uint64_t value)
 
 void security_open(struct quipu *q)
 {
-	q->runtime->security_delivered = get_counter(q, ID_REPORTED);
-	q->runtime->security_due = true;
+	q->runtime->security = runtime_alloc(q, sizeof(struct security));
+	q->runtime->security->delivered = get_counter(q, ID_REPORTED);
+	q->runtime->security->due = true;
+}
+
+void security_invalidate(struct quipu *q)
+{
+	q->runtime->security->due = true;
 }
 
 /* Returns true if the same kind of event about the account has yet to reach a listener. */
 static bool is_waiting(struct quipu *q, uint64_t last, const struct buf *account_and_name)
 {
-	uint64_t seen = max_u64(get_counter(q, ID_REPORTED), q->runtime->security_delivered);
+	uint64_t seen = max_u64(get_counter(q, ID_REPORTED), q->runtime->security->delivered);
 	struct buf b = BUF_INIT;
 	bool found = false;
 
@@ -65,7 +76,7 @@ void security_store(struct quipu *q, uint64_t account, const struct quipu_error 
 	db_write(q->db);
 	/* The other two numbers are higher only if the first counter is corrupt. */
 	number = 1 + max_u64(get_counter(q, ID_LAST),
-			     max_u64(get_counter(q, ID_REPORTED), q->runtime->security_delivered));
+			     max_u64(get_counter(q, ID_REPORTED), q->runtime->security->delivered));
 	buf_u64(&b, account);
 	buf_lv(&b, error->name, strlen(error->name));
 	/* Otherwise one account could fill the ring with repetitions. */
@@ -75,7 +86,7 @@ void security_store(struct quipu *q, uint64_t account, const struct quipu_error 
 		put_counter(q, ID_LAST, number);
 	}
 	buf_release(&b);
-	q->runtime->security_due = true;
+	q->runtime->security->due = true;
 	runtime_wake(q);
 }
 
@@ -102,19 +113,19 @@ static void deliver(struct quipu *q, uint64_t number)
 
 void security_deliver(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct security *s = q->runtime->security;
 	uint64_t last;
 
-	if (!c->security_due || !runtime_has_listener(q))
+	if (!s->due || !runtime_has_listener(q))
 		return;
-	c->security_due = false;
+	s->due = false;
 	last = get_counter(q, ID_LAST);
-	if (last <= c->security_delivered)
+	if (last <= s->delivered)
 		return;
-	if (last - c->security_delivered > RING_SIZE)
-		c->security_delivered = last - RING_SIZE;
-	while (c->security_delivered < last && !db_error(q->db))
-		deliver(q, ++c->security_delivered);
+	if (last - s->delivered > RING_SIZE)
+		s->delivered = last - RING_SIZE;
+	while (s->delivered < last && !db_error(q->db))
+		deliver(q, ++s->delivered);
 	if (get_counter(q, ID_REPORTED) < last && db_write(q->db))
 		put_counter(q, ID_REPORTED, max_u64(last, get_counter(q, ID_REPORTED)));
 }

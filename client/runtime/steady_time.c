@@ -12,22 +12,37 @@
  * 1970. With a smaller one, the device was more likely switched off. */
 #define RESET_MIN_MS (60 * 86400000ull)
 
+struct steady_time {
+	uint64_t offset_ms;  /* from Unix time */
+	uint64_t reading_ms; /* the latest one */
+};
+
+struct steady_clock {
+	struct steady_time steady, stored_steady;
+};
+
 void steady_time_load(struct quipu *q)
 {
-	struct steady_time *now = &q->runtime->steady, stored = { 0 };
+	struct steady_time *now = &q->runtime->time->steady, stored = { 0 };
 	struct buf b = BUF_INIT;
 
 	if (db_value_get(q->db, DB_VALUE_STEADY_TIME, 0, &b) == 0 && b.len == 16)
 		stored = (struct steady_time){ get_u64(b.data), get_u64(b.data + 8) };
 	buf_release(&b);
-	q->runtime->stored_steady = stored;
+	q->runtime->time->stored_steady = stored;
 	if (stored.reading_ms >= now->reading_ms)
 		*now = stored;
 }
 
+void steady_time_open(struct quipu *q)
+{
+	q->runtime->time = runtime_alloc(q, sizeof *q->runtime->time);
+	steady_time_load(q);
+}
+
 uint64_t runtime_steady_ms(struct quipu *q)
 {
-	struct steady_time *now = &q->runtime->steady;
+	struct steady_time *now = &q->runtime->time->steady;
 	uint64_t wall_ms = clock_wall_ms(q->clock);
 
 	/* An eighth may remain, because the offset includes earlier corrections of a fast clock. */
@@ -40,7 +55,7 @@ uint64_t runtime_steady_ms(struct quipu *q)
 
 void steady_time_poll(struct quipu *q)
 {
-	struct runtime *c = q->runtime;
+	struct steady_clock *c = q->runtime->time;
 	uint8_t value[16];
 
 	if (!q->engine || (runtime_steady_ms(q) < c->stored_steady.reading_ms + STORE_INTERVAL_MS &&

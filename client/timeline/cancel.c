@@ -3,7 +3,9 @@
  * A message that was transmitted may already be on the server, and only the server can tell. Its
  * row therefore stays pending until the engine reports the outcome, but a text is hidden at once.
  * queue.c then erases it or, if it turns out to have been stored, deletes it for everyone. */
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/cancel.h"
+#include "client/timeline/exchange/queue.h"
+#include "client/timeline/expiry.h"
 
 #include <inttypes.h>
 

@@ -4,12 +4,17 @@
  * in `conversations` is a timestamp up to which everything has been read. Any process can raise it.
  * The holder copies it to the account state, at most once per second, and applies the markers of
  * the other devices. */
-#include "base/alloc.h"
 #include "base/codec/utf8.h"
 #include "base/map.h"
 #include "base/minmax.h"
+#include "client/contacts/contact_list.h"
+#include "client/contacts/group_info.h"
 #include "client/sessions/account_state.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/receipts.h"
+#include "client/timeline/expiry.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/message.h"
+#include "client/timeline/query.h"
 
 #include <stdlib.h>
 
@@ -345,23 +350,6 @@ static void fill_settings(struct quipu *q, void *result, struct quipu_conversati
 	fill_labels(result, state, c);
 }
 
-/* A timer change reaches the account state only when the holder sends it. */
-uint32_t conversation_timer_s(struct quipu *q, uint64_t id)
-{
-	const struct groupstate *group;
-	struct summary s;
-	struct msgrow row;
-
-	if (is_group_id(id)) {
-		group = runtime_group_state(q, id);
-		return group ? group->timer : 0;
-	}
-	summary_get(q, id, &s);
-	if (msgrow_get(q, s.timer_row, &row) && row.task == TASK_QUEUED)
-		return row.timer_s;
-	return account_state_timer(runtime_account_state(q), id);
-}
-
 static const struct quipu_message *last_message(struct quipu *q, void *result, uint64_t id)
 {
 	struct quipu_message *m = NULL;
@@ -432,7 +420,7 @@ int quipu_get_conversation(struct quipu *q, uint64_t id, struct quipu_conversati
 static int collect_ids(struct quipu *q, struct map *ids, struct quipu_error *error)
 {
 	struct quipu_contacts *contacts;
-	struct quipu_groups *groups;
+	const struct group_table *groups;
 	sqlite3_stmt *s;
 	size_t i;
 	int rv = quipu_get_contacts(q, &contacts, error);
@@ -443,12 +431,10 @@ static int collect_ids(struct quipu *q, struct map *ids, struct quipu_error *err
 		if (*contacts->items[i].name)
 			map_put(ids, contacts->items[i].account, q);
 	quipu_free(contacts);
-	rv = quipu_get_groups(q, &groups, error);
-	if (rv)
-		return rv;
+	groups = group_table(q);
 	for (i = 0; i < groups->n; i++)
-		map_put(ids, groups->items[i].id, q);
-	quipu_free(groups);
+		if (group_info_is_joined(q, groups->items[i]))
+			map_put(ids, groups->items[i]->id, q);
 	s = db_query(
 		q->db,
 		"SELECT id FROM conversations c WHERE id <> 0 AND EXISTS (SELECT 1 FROM messages"
@@ -506,12 +492,7 @@ int quipu_get_conversations(struct quipu *q, struct quipu_conversations **list,
 
 static void on_open(struct quipu *q)
 {
-	q->conversations = xcalloc(1, sizeof *q->conversations);
-}
-
-static void on_close(struct quipu *q)
-{
-	free(q->conversations);
+	q->conversations = runtime_alloc(q, sizeof *q->conversations);
 }
 
 static void report_settings(struct quipu *q)
@@ -553,7 +534,6 @@ static uint64_t deadline_us(struct quipu *q)
 
 const struct runtime_module conversations_module = {
 	.open = on_open,
-	.close = on_close,
 	.started = on_started,
 	.on_sessions = on_sessions,
 	.poll = share_markers,

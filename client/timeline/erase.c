@@ -1,6 +1,8 @@
 /* Deletes messages from this device only. Like expiry, it leaves tombstones, so that a late copy
  * or a history transfer does not bring the messages back. */
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/cancel.h"
+#include "client/timeline/expiry.h"
+#include "client/timeline/model/controls.h"
 
 #include <inttypes.h>
 

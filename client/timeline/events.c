@@ -5,11 +5,21 @@
  * only remembers up to which number it has delivered events, and a durable consumer stores the
  * number that it has acknowledged. Several changes of one kind to one row may result in a single
  * event. An imported row causes none, unless its record arrives too, which sets `announced`. */
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/events.h"
+#include "client/timeline/exchange/receipts.h"
+#include "client/timeline/model/message.h"
+#include "client/timeline/model/state.h"
 
 #include <inttypes.h>
 
 #define BATCH 256
+
+struct message_events {
+	/* Values of COUNTER_CHANGES: when the device was opened, and up to which the events have
+	 * been delivered. */
+	uint64_t opened, delivered;
+	bool deferred; /* see quipu_defer_messages() */
+};
 
 struct change {
 	uint64_t number, id;
@@ -33,7 +43,7 @@ static uint64_t find_consumer(struct quipu *q)
 
 void events_open(struct quipu *q)
 {
-	struct timeline *t = q->timeline;
+	struct message_events *t = q->timeline->events = runtime_alloc(q, sizeof *t);
 	uint64_t stored;
 
 	t->opened = t->delivered = counter_get(q, COUNTER_CHANGES);
@@ -46,10 +56,14 @@ void events_open(struct quipu *q)
 		t->delivered = stored - 1;
 }
 
-void events_announce_import(struct quipu *q, const struct msgrow *row)
+/* A rollback reuses the change numbers of its transaction. */
+void events_invalidate(struct quipu *q)
 {
-	db_exec(q->db, "UPDATE messages SET announced = ? WHERE id = ? AND announced IS NULL", "ii",
-		counter_add(q, COUNTER_CHANGES, 1), row->id);
+	struct message_events *t = q->timeline->events;
+	uint64_t changes = counter_get(q, COUNTER_CHANGES);
+
+	if (changes < t->delivered && !db_error(q->db))
+		t->delivered = changes;
 }
 
 /* Reads the next changes up to number `end`. Of the changes before the device was opened, a
@@ -58,7 +72,7 @@ static size_t read_changes(struct quipu *q, uint64_t end, struct change changes[
 {
 	static const enum quipu_event_type types[] = { QUIPU_EVENT_MESSAGE, QUIPU_EVENT_SETTLED,
 						       QUIPU_EVENT_UPDATED, QUIPU_EVENT_EXPIRED };
-	const struct timeline *t = q->timeline;
+	const struct message_events *t = q->timeline->events;
 	sqlite3_stmt *s = db_query(
 		q->db,
 		"SELECT id, id, 0 FROM messages NOT INDEXED"
@@ -89,7 +103,7 @@ static size_t read_changes(struct quipu *q, uint64_t end, struct change changes[
 static bool is_wanted(struct quipu *q, const struct change *c, const struct msgrow *row,
 		      uint64_t start)
 {
-	const struct timeline *t = q->timeline;
+	const struct message_events *t = q->timeline->events;
 
 	/* An outcome is reported even if the message has disappeared since. */
 	if (c->type == QUIPU_EVENT_SETTLED)
@@ -141,13 +155,13 @@ static void deliver(struct quipu *q, const struct change *c, uint64_t start)
 	/* The holder queues receipts as it stores, but only if it has the option itself. That may
 	 * be another process, now or before this one started. */
 	if (c->type == QUIPU_EVENT_MESSAGE && q->send_receipts &&
-	    (!q->engine || c->number <= q->timeline->opened))
+	    (!q->engine || c->number <= q->timeline->events->opened))
 		receipts_enqueue(q, &row, false);
 }
 
 static void deliver_until(struct quipu *q, uint64_t end)
 {
-	struct timeline *t = q->timeline;
+	struct message_events *t = q->timeline->events;
 	uint64_t start = t->delivered;
 	struct change changes[BATCH];
 	size_t i, n;
@@ -172,10 +186,10 @@ void events_deliver(struct quipu *q)
 {
 	uint64_t end;
 
-	if (!runtime_has_listener(q) || q->timeline->deferred)
+	if (!runtime_has_listener(q) || q->timeline->events->deferred)
 		return;
 	end = counter_get(q, COUNTER_CHANGES);
-	if (end <= q->timeline->delivered || runtime_enter(q, 0, NULL))
+	if (end <= q->timeline->events->delivered || runtime_enter(q, 0, NULL))
 		return;
 	/* After a power failure, a cursor that was delivered must not name another event. */
 	if (q->consumer)
@@ -209,11 +223,11 @@ int quipu_acknowledge(struct quipu *q, uint64_t cursor, struct quipu_error *erro
 
 void quipu_defer_messages(struct quipu *q)
 {
-	q->timeline->deferred = true;
+	q->timeline->events->deferred = true;
 }
 
 void quipu_resume_messages(struct quipu *q)
 {
-	q->timeline->deferred = false;
+	q->timeline->events->deferred = false;
 	runtime_wake(q);
 }

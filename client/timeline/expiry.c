@@ -8,7 +8,10 @@
  *
  * Expiry cannot be enforced on a device that is switched off, or against a recipient that makes
  * a copy. */
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/unsupported.h"
+#include "client/timeline/expiry.h"
+#include "client/timeline/model/controls.h"
+#include "client/timeline/model/pools.h"
 
 uint64_t expiry_next_ms(struct quipu *q)
 {
@@ -26,16 +29,8 @@ static uint64_t next_expired(struct quipu *q, uint64_t now_ms)
 			 "i", now_ms);
 }
 
-void expiry_announce(struct quipu *q, uint64_t conversation)
-{
-	struct summary s;
-
-	summary_get(q, conversation, &s);
-	s.expired = counter_add(q, COUNTER_CHANGES, 1);
-	summary_put(q, &s);
-}
-
-void expiry_erase_due(struct quipu *q)
+/* Begins the write transaction only if a message has expired. */
+static void expiry_erase_due(struct quipu *q)
 {
 	uint64_t now_ms = clock_wall_ms(q->clock), announced = 0;
 	struct msgrow row;

@@ -1,5 +1,5 @@
 /* Encodes rows as records for history transfer and backups, and merges such records. See
- * timeline.h. Integers are little-endian or varints (base/buf.h):
+ * export.h. Integers are little-endian or varints (base/buf.h):
  *
  *   type u8, flags u8, conversation u64, author u64, message ID (16),
  *   device, seq, lamport, time_ms, deleted_by (varints),
@@ -7,7 +7,12 @@
  *   the body (rows.h) with a varint length, which is empty if the message was deleted
  *
  * A reader ignores unknown types and flags, and anything after the body. */
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/group_changes.h"
+#include "client/timeline/exchange/receipts.h"
+#include "client/timeline/exchange/receive.h"
+#include "client/timeline/export.h"
+#include "client/timeline/model/controls.h"
+#include "client/timeline/query.h"
 
 enum record_type {
 	RECORD_CHAT = 1, /* content of CLASS_MESSAGE */

@@ -1,5 +1,4 @@
-/* Export and import of the message history, for history transfer and backups. The rest of the
- * timeline's interface is in client/quipu.h and client/runtime/modules.h.
+/* Export and import of the message history, for history transfer and backups.
  *
  * A record holds one message with its delivery state, its attachment pointers and the fact of its
  * deletion; or one edit, reaction, timer change or verified group change. Records can be imported
@@ -10,15 +9,9 @@
 #ifndef QUIPU_CLIENT_TIMELINE_EXPORT_H
 #define QUIPU_CLIENT_TIMELINE_EXPORT_H
 
-#include "client/runtime/runtime.h"
+#include "client/timeline/query.h"
 
 #define TIMELINE_RECORD_MAX (CONTENT_MAX + 1024) /* bytes */
-
-/* A place in the order of the timeline. All zeros means after the newest message. It can be
- * stored, and stays valid whatever is added or erased. */
-struct timeline_cursor {
-	uint64_t position, author, id;
-};
 
 enum timeline_record {
 	TIMELINE_RECORD_NONE,	 /* export: no record is left; import: nothing was new */

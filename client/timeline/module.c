@@ -1,48 +1,82 @@
-/* The hooks of the timeline module. timeline_impl.h lists its files.
+/* The hooks of the timeline module.
  *
  * The module caches no rows. It finds its work through partial indexes that are empty when there
  * is none, so it needs no reloading after a handover or a rollback. */
-#include "base/alloc.h"
 #include "base/minmax.h"
-#include "client/timeline/timeline_impl.h"
-
-#include <stdlib.h>
+#include "client/contacts/contact_list.h"
+#include "client/timeline/events.h"
+#include "client/timeline/exchange/group_changes.h"
+#include "client/timeline/exchange/invitations.h"
+#include "client/timeline/exchange/queue.h"
+#include "client/timeline/exchange/read_times.h"
+#include "client/timeline/exchange/receipts.h"
+#include "client/timeline/exchange/receive.h"
+#include "client/timeline/exchange/resend.h"
+#include "client/timeline/exchange/resend_answers.h"
+#include "client/timeline/exchange/unsupported.h"
+#include "client/timeline/expiry.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/state.h"
 
 #define EXPIRY_INTERVAL_US 100000 /* batches the erasures, and paces retries on a full disk */
 #define EXPIRY_SLEEP_MAX_MS 60000 /* the wall clock may jump, for example after a suspend */
 
 static void on_open(struct quipu *q)
 {
-	q->timeline = xcalloc(1, sizeof *q->timeline);
+	q->timeline = runtime_alloc(q, sizeof *q->timeline);
 	vault_derive(q->vault, "quipu/1 message key", q->timeline->key_secret,
 		     sizeof q->timeline->key_secret);
 	events_open(q);
+	receipts_open(q);
+	invitations_open(q);
 }
 
-static void on_close(struct quipu *q)
-{
-	buf_release(&q->timeline->awaited_groups);
-	prim_wipe(q->timeline, sizeof *q->timeline);
-	free(q->timeline);
-}
-
-/* A rollback reuses the change numbers of its transaction. */
 static void on_invalidate(struct quipu *q)
 {
 	struct timeline *t = q->timeline;
-	uint64_t changes = counter_get(q, COUNTER_CHANGES);
 
 	t->format_checked = t->answers_checked = t->invitations_checked = false;
-	t->requests_ms = t->answers_us = t->send_hour = 0;
-	if (changes < t->delivered && !db_error(q->db))
-		t->delivered = changes;
+	t->requests_ms = t->answers_us = 0;
+	events_invalidate(q);
+	receipts_invalidate(q);
+}
+
+static void on_new_device(struct quipu *q, bool linked)
+{
+	(void)linked;
+	if (q->account)
+		queue_on_new_device(q);
+}
+
+static enum sessions_consent consent(struct quipu *q, uint64_t conversation)
+{
+	if (timeline_is_accepted(q, conversation))
+		return SESSIONS_ACCEPTED;
+	return contacts_is_blocked(q, conversation) ? SESSIONS_BLOCKED : SESSIONS_PENDING;
+}
+
+static void on_record(struct quipu *q, const struct client_record *r, const struct content *c)
+{
+	if (r->cls == CLASS_EVENT)
+		group_changes_on_notice(q, r);
+	else if (c && c->kind == CONTENT_RETRY)
+		resend_on_request(q, r, c);
+	else if (c && c->kind == CONTENT_RESEND)
+		resend_on_answer(q, r, c);
+	else if (c && c->kind == CONTENT_READ_TIMES)
+		read_times_on_received(q, r, c);
+	else if (r->cls != CLASS_RECEIPT)
+		receive_message(q, r, c);
+	else if (c)
+		receipts_on_received(q, r, c);
 }
 
 static void on_delivery(struct quipu *q, const struct delivery_event *ev,
 			const struct content *content)
 {
 	if (ev->type == DELIVERY_EV_RECORD && db_write(q->db))
-		receive_record(q, ev->record, content);
+		on_record(q, ev->record, content);
 	else if (ev->type == DELIVERY_EV_SETTLED && db_write(q->db))
 		queue_on_settled(q, ev->settled);
 	else if (ev->type == DELIVERY_EV_WAITING)
@@ -136,9 +170,12 @@ static bool is_busy(struct quipu *q)
 
 const struct runtime_module timeline_module = {
 	.open = on_open,
-	.close = on_close,
+	.close = invitations_close,
 	.started = on_invalidate,
 	.invalidate = on_invalidate,
+	.on_new_device = on_new_device,
+	.consent = consent,
+	.on_consent = timeline_on_consent,
 	.on_delivery = on_delivery,
 	.on_sessions = on_sessions,
 	.poll = on_poll,

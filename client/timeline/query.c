@@ -1,7 +1,10 @@
 /* Pages of the timeline. A page is a range of an index, so its cost does not depend on the size of
  * the history. A search decrypts and scans the messages, because an index would reveal them. */
 #include "client/content/text.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/expiry.h"
+#include "client/timeline/model/current.h"
+#include "client/timeline/model/message.h"
+#include "client/timeline/query.h"
 
 #include <inttypes.h>
 
@@ -290,4 +293,56 @@ int quipu_get_messages(struct quipu *q, const struct quipu_query *query, struct 
 		*page = NULL;
 	}
 	return rv;
+}
+
+/* ---- Single messages ---------------------------------------------------------------------- */
+
+static int return_message(struct quipu *q, const struct msgrow *row, struct quipu_message **message,
+			  struct quipu_error *error)
+{
+	struct quipu_message *m = result_new(sizeof *m);
+	int rv;
+
+	message_fill(q, m, row, m);
+	rv = runtime_leave(q, QUIPU_OK, error);
+	if (rv)
+		quipu_free(m);
+	else
+		*message = m;
+	return rv;
+}
+
+int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **message,
+		      struct quipu_error *error)
+{
+	struct msgrow row;
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
+
+	*message = NULL;
+	if (rv)
+		return rv;
+	if (msgrow_get(q, id, &row) && row.lane != LANE_HIDDEN)
+		return return_message(q, &row, message, error);
+	rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			  "cannot read message %" PRIu64 ": no such message", id);
+	return runtime_leave(q, rv, error);
+}
+
+int quipu_get_attachment_message(struct quipu *q, uint64_t attachment,
+				 struct quipu_message **message, struct quipu_error *error)
+{
+	struct current current;
+	struct msgrow row;
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
+
+	*message = NULL;
+	if (rv)
+		return rv;
+	if (message_find_attachment(q, attachment, &row, &current)) {
+		current_release(&current);
+		return return_message(q, &row, message, error);
+	}
+	rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			  "cannot find file %" PRIu64 ": no such file", attachment);
+	return runtime_leave(q, rv, error);
 }

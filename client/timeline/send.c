@@ -1,17 +1,17 @@
 /* The calls that queue a message. They reject everything that a recipient could not decode, so
  * that a message is never reported as sent and then lost. */
 #include "base/codec/utf8.h"
-#include "client/timeline/timeline_impl.h"
-#include "client/attachments/upload.h"
+#include "client/timeline/cancel.h"
+#include "client/timeline/exchange/queue.h"
+#include "client/timeline/expiry.h"
+#include "client/timeline/model/controls.h"
+#include "client/timeline/model/current.h"
+#include "client/timeline/send.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #define TTL_MAX_S (30 * 86400)
-
-/* The size limit of stored content. It leaves room for the fields that are added on sending, and
- * for padding and encryption. */
-#define BODY_MAX (CLIENT_BODY_MAX - 512)
 
 _Static_assert(QUIPU_TEXT_MAX == CONTENT_TEXT_MAX && QUIPU_REACTION_MAX == CONTENT_REACTION_MAX &&
 		       QUIPU_MENTIONS_MAX == CONTENT_MENTIONS_MAX &&
@@ -20,18 +20,12 @@ _Static_assert(QUIPU_TEXT_MAX == CONTENT_TEXT_MAX && QUIPU_REACTION_MAX == CONTE
 
 /* ---- Validation -------------------------------------------------------------------------- */
 
-static int check_size(const char *what, size_t size, size_t max, struct quipu_error *error)
-{
-	if (size <= max)
-		return QUIPU_OK;
-	return runtime_fail(error, QUIPU_ERR_INVALID, "too-long",
-			    "cannot send: the %s is %zu bytes, the limit is %zu", what, size, max);
-}
-
 static int check_text(const char *what, struct span text, size_t max, struct quipu_error *error)
 {
-	if (check_size(what, text.n, max, error))
-		return QUIPU_ERR_INVALID;
+	if (text.n > max)
+		return runtime_fail(error, QUIPU_ERR_INVALID, "too-long",
+				    "cannot send: the %s is %zu bytes, the limit is %zu", what,
+				    text.n, max);
 	if (!utf8_valid(text.p, text.n))
 		return runtime_fail(error, QUIPU_ERR_INVALID, "not-utf8",
 				    "cannot send: the %s is not valid UTF-8", what);
@@ -197,59 +191,6 @@ int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *dra
 
 /* ---- Queuing ----------------------------------------------------------------------------- */
 
-static void init_queued(struct quipu *q, uint64_t to, struct content *c, struct msgrow *row)
-{
-	if (prim_is_zero(c->mid, sizeof c->mid))
-		rand_fill(q->rand, c->mid, sizeof c->mid);
-	c->sent_ms = clock_wall_ms(q->clock);
-	*row = (struct msgrow){ .conversation = to,
-				.author = q->account,
-				.device = q->device,
-				.time_ms = c->sent_ms,
-				.task = TASK_QUEUED };
-	memcpy(row->mid, c->mid, sizeof row->mid);
-}
-
-static int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s,
-			 uint64_t *id, struct quipu_error *error)
-{
-	struct buf body = BUF_INIT;
-	struct msgrow row;
-	struct err e;
-	int rv;
-
-	init_queued(q, to, c, &row);
-	if (ttl_s) {
-		c->timer_s = ttl_s;
-		row.flags |= ROW_TTL;
-	}
-	if (msgrow_set_content(q, &row, c, &body, &e))
-		rv = runtime_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
-	else
-		rv = check_size("message with its thumbnails", body.len, BODY_MAX, error);
-	if (!rv) {
-		if (row.flags & ROW_AS_ADMIN)
-			row.effect = EFFECT_DELETE;
-		msgrow_insert(q, &row, span_of(body.data, body.len));
-		controls_apply(q, &row, true);
-		*id = row.id;
-	}
-	prim_wipe_buf(&body);
-	return rv;
-}
-
-int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
-		   struct quipu_error *error)
-{
-	struct msgrow row;
-
-	db_write(q->db);
-	if (!msgrow_find(q, q->account, c->mid, &row))
-		return queue_content(q, to, c, ttl_s, id, error);
-	*id = row.id;
-	return QUIPU_OK;
-}
-
 static int enter(struct quipu *q, struct quipu_error *error)
 {
 	int rv = expiry_enter(q, RUNTIME_ACCOUNT | RUNTIME_ACTIVE, error);
@@ -313,17 +254,6 @@ uint64_t timeline_find_own(struct quipu *q, uint64_t conversation, const uint8_t
 
 	return msgrow_find(q, q->account, mid, &row) && row.conversation == conversation ? row.id :
 											   0;
-}
-
-uint64_t quipu_pending_count(struct quipu *q)
-{
-	uint64_t n;
-
-	if (runtime_enter(q, RUNTIME_ACCOUNT, NULL))
-		return 0;
-	n = counter_get(q, COUNTER_PENDING) + pending_upload_count(q->db);
-	runtime_leave(q, QUIPU_OK, NULL);
-	return n;
 }
 
 /* ---- Messages that refer to another ------------------------------------------------------ */

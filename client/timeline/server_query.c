@@ -1,6 +1,8 @@
 /* quipu_get_server_messages(): pages backwards through the server's inbox. A ciphertext can be
  * decrypted only once, so the content of a record comes from the local history. */
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/receive.h"
+#include "client/timeline/model/message.h"
+#include "client/timeline/model/state.h"
 
 #include <stdlib.h>
 

@@ -1,12 +1,23 @@
-/* Compares one-to-one timers with those of the other party. See timer_recovery.h. */
+/* Restores the disappearing-message timer of a one-to-one conversation on a device that missed the
+ * CONTENT_TIMER message, for example through a new registration or a gap in its inbox.
+ *
+ * Every chat message carries its sender's timer. A recipient whose own timer differs sends a
+ * CONTENT_TIMER_QUERY with the Lamport timestamp of its setting. The party with the newer setting
+ * then sets the timer again with an ordinary message, so a timer never changes unnoticed. */
 #include "base/alloc.h"
-#include "client/runtime/modules.h"
-#include "client/timeline/timer_recovery.h"
+#include "base/map.h"
+#include "client/runtime/runtime.h"
 
 #include <stdlib.h>
 
 #define PEERS_MAX 4096
 #define INTERVAL_US (3600 * 1000000ull) /* between two messages of one kind to an account */
+
+/* It starts as zeros. Nothing is stored, because the next message repeats a lost comparison. */
+struct timer_recovery {
+	struct map peers; /* the accounts whose timers have differed */
+	bool pending;	  /* one of them awaits timer_recovery_poll() */
+};
 
 struct timer {
 	uint32_t seconds;
@@ -31,23 +42,26 @@ static struct timer own_timer(struct quipu *q, uint64_t account)
 	return (struct timer){ entry->value.n == 4 ? get_be32(entry->value.p) : 0, entry->number };
 }
 
-void timer_recovery_release(struct timer_recovery *t)
+static void forget_peers(struct quipu *q)
 {
+	struct timer_recovery *t = q->timer_recovery;
+
 	MAP_FOREACH(slot, &t->peers)
 		free(slot->val);
 	map_release(&t->peers);
 	memset(t, 0, sizeof *t);
 }
 
-void timer_recovery_on_record(struct quipu *q, struct timer_recovery *t,
-			      const struct client_record *r, const struct content *c)
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
 {
-	bool query = c->kind == CONTENT_TIMER_QUERY;
+	struct timer_recovery *t = q->timer_recovery;
+	const struct client_record *r = ev->record;
+	bool query = c && c->kind == CONTENT_TIMER_QUERY;
 	struct timer own;
 	struct peer *peer;
 
 	/* A message with a TTL has a timer of its own. */
-	if (r->group || r->from == q->account ||
+	if (!c || r->group || r->from == q->account ||
 	    (!query && (r->cls != CLASS_MESSAGE || r->ttl || r->replayed)))
 		return;
 	own = own_timer(q, r->from);
@@ -57,7 +71,7 @@ void timer_recovery_on_record(struct quipu *q, struct timer_recovery *t,
 	peer = map_get(&t->peers, r->from);
 	if (!peer) {
 		if (t->peers.len == PEERS_MAX)
-			timer_recovery_release(t);
+			forget_peers(q);
 		peer = xcalloc(1, sizeof *peer);
 		map_put(&t->peers, r->from, peer);
 	}
@@ -87,8 +101,10 @@ static void reconcile(struct quipu *q, uint64_t account, struct peer *peer)
 		sessions_send(q->sessions, account, &c, 0, &seq, NULL);
 }
 
-void timer_recovery_poll(struct quipu *q, struct timer_recovery *t)
+static void on_poll(struct quipu *q)
 {
+	struct timer_recovery *t = q->timer_recovery;
+
 	/* The rest of the inbox may still change the timer. */
 	if (!t->pending || !runtime_caught_up(q))
 		return;
@@ -101,3 +117,21 @@ void timer_recovery_poll(struct quipu *q, struct timer_recovery *t)
 		peer->pending = false;
 	}
 }
+
+static void on_open(struct quipu *q)
+{
+	q->timer_recovery = runtime_alloc(q, sizeof *q->timer_recovery);
+}
+
+static bool is_busy(struct quipu *q)
+{
+	return q->timer_recovery->pending;
+}
+
+const struct runtime_module timer_recovery_module = {
+	.open = on_open,
+	.close = forget_peers,
+	.on_delivery = on_delivery,
+	.poll = on_poll,
+	.busy = is_busy,
+};

@@ -1,7 +1,8 @@
-/* Implements quipu_download(): saves what the runtime reads (client/attachments/attachments.h). */
+/* Implements quipu_download(): saves what the runtime reads (client/attachments/reading.h). */
 #include "base/alloc.h"
 #include "client/attachments/reading.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
+#include "client/timeline/model/message.h"
 #include "client/uv/download_file.h"
 #include "client/uv/host.h"
 

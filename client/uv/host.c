@@ -4,6 +4,7 @@
  * the application run. A wake starts an idle handle instead, which costs nothing while stopped. */
 #include "base/alloc.h"
 #include "base/media/image_job.h"
+#include "client/api/modules.h"
 #include "client/runtime/runtime.h"
 #include "client/uv/directory.h"
 #include "client/uv/engine.h"
@@ -305,6 +306,7 @@ static int open_core(struct host *h, const struct quipu_options *options, struct
 {
 	const struct device_directory *d = &h->directory;
 	const struct runtime_config config = {
+		.modules = api_modules,
 		.host = &h->base,
 		.options = options,
 		.db = d->db,

@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/proto/message_class.h"
+#include "client/api/modules.h"
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/runtime_fixture.h"
 
@@ -203,7 +204,8 @@ void runtime_process_open(struct runtime_process *p, struct runtime_fixture *f,
 	const struct quipu_options options = {
 		.consumer = consumer, .send_receipts = p == &f->main, .on_event = on_event, .arg = p
 	};
-	struct runtime_config config = { .host = &p->host.base,
+	struct runtime_config config = { .modules = api_modules,
+					 .host = &p->host.base,
 					 .attachments = &f->attachment_ops,
 					 .options = &options,
 					 .db = f->db,

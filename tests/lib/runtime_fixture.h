@@ -5,7 +5,7 @@
 #ifndef QUIPU_TESTS_LIB_RUNTIME_FIXTURE_H
 #define QUIPU_TESTS_LIB_RUNTIME_FIXTURE_H
 
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
 #include "tests/lib/memory_files.h"
 
 #define RUNTIME_FIXTURE_ACCOUNT 0x100 /* the fixture is its device 1 */

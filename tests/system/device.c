@@ -1,7 +1,8 @@
 /* The application on a device. It restarts by itself after a crash, and passes its events to the
  * ledger and the workloads. */
-#include "tests/system/world.h"
 #include "base/alloc.h"
+#include "client/api/modules.h"
+#include "tests/system/world.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -126,7 +127,8 @@ void device_start(struct device *d)
 	const struct quipu_options options = {
 		.consumer = "simulator", .send_receipts = true, .on_event = on_event, .arg = d
 	};
-	struct runtime_config config = { .host = host_open(d),
+	struct runtime_config config = { .modules = api_modules,
+					 .host = host_open(d),
 					 .options = &options,
 					 .vault = d->vault,
 					 .clock = &world.cluster.sim.clock,

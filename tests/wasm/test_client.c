@@ -1,6 +1,7 @@
 /* Tests libquipu under WebAssembly: the replacements for OpenSSL, the device database, and a core
  * without a network that queues messages. run.mjs calls it with "write", and then with "read". */
 #include "base/assert.h"
+#include "client/api/modules.h"
 #include "client/runtime/runtime.h"
 
 #include <stdio.h>
@@ -108,7 +109,8 @@ int main(int argc, char **argv)
 {
 	static const struct quipu_options options;
 	static struct runtime_host host = { &host_ops };
-	struct runtime_config config = { .host = &host,
+	struct runtime_config config = { .modules = api_modules,
+					 .host = &host,
 					 .options = &options,
 					 .clock = &clock_real,
 					 .rand = &rand_real,

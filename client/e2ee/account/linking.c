@@ -138,16 +138,12 @@ int linking_qr_parse(struct linking_code *c, const char *text, size_t n)
 
 static void encode_grant(const struct linking_grant *g, struct buf *out)
 {
-	buf_reserve(out, 1024 + g->list.n + ATTACHMENT_THUMB_MAX);
-	cbor_put_head(out, CBOR_MAP, g->has_archive ? 5 : 4);
+	buf_reserve(out, 1024 + g->list.n);
+	cbor_put_head(out, CBOR_MAP, 4);
 	fields_put_uint(out, 1, g->account);
 	fields_put_bytes(out, 2, g->aik, sizeof g->aik);
 	fields_put_bytes(out, 3, g->list.p, g->list.n);
 	fields_put_bytes(out, 4, g->state_key, sizeof g->state_key);
-	if (g->has_archive) {
-		cbor_put_head(out, CBOR_UINT, 5);
-		attachment_encode(out, &g->archive);
-	}
 }
 
 static int decode_grant(struct linking_grant *g, const void *p, size_t n)
@@ -164,11 +160,7 @@ static int decode_grant(struct linking_grant *g, const void *p, size_t n)
 	g->list = fields_bytes(&f, LINKING_LIST_MAX);
 	fields_require(&f, 4);
 	fields_exact(&f, g->state_key, sizeof g->state_key);
-	if (fields_take(&f, 5)) {
-		attachment_decode(&c, &g->archive);
-		g->has_archive = true;
-	}
-	fields_skip_rest(&f, 5);
+	fields_skip_rest(&f, 4);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 

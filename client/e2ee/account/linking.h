@@ -19,7 +19,9 @@
 #ifndef QUIPU_CLIENT_E2EE_ACCOUNT_LINKING_H
 #define QUIPU_CLIENT_E2EE_ACCOUNT_LINKING_H
 
-#include "client/content/attachment.h"
+#include "base/err.h"
+#include "client/e2ee/fields.h"
+#include "client/e2ee/primitives.h"
 
 enum {
 	LINKING_ID = 16,
@@ -54,14 +56,12 @@ void linking_qr_format(char out[LINKING_QR + 1], const struct linking_code *c);
 int linking_qr_parse(struct linking_code *c, const char *text, size_t n);
 
 /* A grant: CBOR {1 account u, 2 public account identity key b32, 3 signed device list b, 4
- * state key b32, 5 optional history archive (attachment.h)}. */
+ * state key b32}. */
 struct linking_grant {
 	uint64_t account;
 	uint8_t aik[PRIM_KEY];
 	struct span list;
 	uint8_t state_key[PRIM_KEY];
-	bool has_archive;
-	struct attachment archive;
 };
 /* Encrypts a grant on the primary device and appends it to `out`. Returns ERR_CHECKSUM if the
  * request does not match the scanned code, or ERR_INVALID if its KEM key is invalid. */

@@ -1,14 +1,13 @@
 /* Encrypts and verifies group titles. title.h describes the format. */
 #include "base/assert.h"
 #include "base/proto/group_change.h"
-#include "client/content/content.h"
 #include "client/e2ee/group/title.h"
 
 #define AD_LABEL "quipu/1 group-title"
 
 enum { PAD_BLOCK = 64, AD_LEN = sizeof AD_LABEL + 8 };
 
-_Static_assert(CONTENT_TITLE_MAX / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK + PRIM_AEAD_TAG <=
+_Static_assert(TITLE_MAX / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK + PRIM_AEAD_TAG <=
 		       GROUPCHANGE_DATA_MAX,
 	       "an encrypted title must fit in a group change");
 
@@ -19,7 +18,7 @@ void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text
 	size_t padded = text.n / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK;
 	uint8_t ad[AD_LEN + SHA256_LEN], *data = buf_extend(out, padded + PRIM_AEAD_TAG);
 
-	AN(text.n <= CONTENT_TITLE_MAX);
+	AN(text.n <= TITLE_MAX);
 	memset(data, 0, padded);
 	if (text.n)
 		memcpy(data, text.p, text.n);
@@ -38,7 +37,7 @@ bool title_matches(const void *ciphertext, size_t n, const struct span *key, uin
 	struct buf b = BUF_INIT;
 	bool same;
 
-	if (key->n != PRIM_KEY || text.n > CONTENT_TITLE_MAX)
+	if (key->n != PRIM_KEY || text.n > TITLE_MAX)
 		return false;
 	title_encrypt(key->p, group, text, picture_hash, &b);
 	same = b.len == n && memcmp(b.data, ciphertext, n) == 0;

@@ -14,7 +14,9 @@
 #include "client/e2ee/fields.h"
 #include "client/e2ee/primitives.h"
 
-/* Appends the ciphertext of a title of at most CONTENT_TITLE_MAX bytes. `picture_hash` is NULL
+#define TITLE_MAX 256
+
+/* Appends the ciphertext of a title of at most TITLE_MAX bytes. `picture_hash` is NULL
  * if there is no picture. */
 void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text,
 		   const uint8_t *picture_hash, struct buf *out);

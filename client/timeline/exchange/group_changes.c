@@ -11,7 +11,12 @@
  * changes that granted and revoked each term of office. */
 #include "base/alloc.h"
 #include "base/map.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/group_changes.h"
+#include "client/timeline/exchange/invitations.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/controls.h"
+#include "client/timeline/model/pools.h"
+#include "client/timeline/model/state.h"
 
 #include <stdlib.h>
 
@@ -246,15 +251,6 @@ void group_changes_on_applied(struct quipu *q, const struct groupchange *c, bool
 	state = runtime_group_state(q, c->group);
 	if (state && row.id)
 		update_admins(q, state, row.id);
-}
-
-void group_changes_on_discarded(struct quipu *q, const struct msgrow *row)
-{
-	db_exec(q->db,
-		"DELETE FROM group_admins INDEXED BY group_admins_revoked"
-		" WHERE conversation = ? AND revoked = ?",
-		"ii", row->conversation, row->id);
-	resend_discard_floors(q, row->conversation, row->id);
 }
 
 enum verdict { VERDICT_DENIED, VERDICT_UNKNOWN, VERDICT_ALLOWED };

@@ -7,38 +7,27 @@
 #include "base/map.h"
 #include "base/minmax.h"
 #include "client/sessions/account_state.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/invitations.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/state.h"
 
 /* Twice the server's limit, which does not count the invitations that were withdrawn. */
 #define UNACCEPTED_GROUPS_MAX 512
 
-static uint64_t answered_until(struct quipu *q, enum crdt_table table, uint64_t group)
-{
-	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), table,
-						   crdt_conversation_key(key, group));
+struct invitations {
+	struct buf awaited_groups; /* u64 each; checked again when one is current */
+	uint64_t consent_checksum; /* of the names and acceptances in the account state */
+};
 
-	return entry ? entry->number : 0;
+void invitations_open(struct quipu *q)
+{
+	q->timeline->invitations = runtime_alloc(q, sizeof(struct invitations));
 }
 
-bool invitations_lacks_consent(struct quipu *q, const struct summary *s, uint64_t lamport)
+void invitations_close(struct quipu *q)
 {
-	return lamport > s->accepted && !s->n_pending &&
-	       lamport > answered_until(q, CRDT_INVITATION, s->id);
-}
-
-bool invitations_is_open(struct quipu *q, const struct summary *s)
-{
-	const struct groupstate *state;
-
-	if (!invitations_lacks_consent(q, s, s->requested) ||
-	    s->requested <= answered_until(q, CRDT_DECLINED, s->id) || groups_is_denied(q, s->id) ||
-	    (s->inviter && contacts_is_blocked(q, s->inviter)))
-		return false;
-	state = runtime_group_state(q, s->id);
-	/* A device that was linked after a decline never gets the state. */
-	return state ? groupstate_role(state, q->account) :
-		       !answered_until(q, CRDT_DECLINED, s->id);
+	buf_release(&q->timeline->invitations->awaited_groups);
 }
 
 /* ---- Records ----------------------------------------------------------------------------- */
@@ -102,7 +91,7 @@ void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept)
 	if (!db_write(q->db))
 		return;
 	summary_get(q, group, &s);
-	if (s.requested <= answered_until(q, table, group))
+	if (s.requested <= invitation_answered_until(q, table, group))
 		return;
 	if (accept)
 		apply_acceptance(q, &s);
@@ -122,7 +111,7 @@ static bool has_accepted_inviter(struct quipu *q, const struct summary *s)
 
 static void record_implicit_acceptance(struct quipu *q, struct summary *s)
 {
-	if (s->requested <= answered_until(q, CRDT_INVITATION, s->id)) {
+	if (s->requested <= invitation_answered_until(q, CRDT_INVITATION, s->id)) {
 		if (s->requested > s->accepted && db_write(q->db)) {
 			summary_get(q, s->id, s); /* another process may have written it */
 			apply_acceptance(q, s);
@@ -132,7 +121,7 @@ static void record_implicit_acceptance(struct quipu *q, struct summary *s)
 	} else if (has_accepted_inviter(q, s)) {
 		/* A change that is not verified yet may name another inviter. */
 		if (sessions_group_is_behind(q->sessions, s->id))
-			buf_u64(&q->timeline->awaited_groups, s->id);
+			buf_u64(&q->timeline->invitations->awaited_groups, s->id);
 		else if (runtime_group_state(q, s->id))
 			timeline_answer_invitation(q, s->id, true);
 	}
@@ -175,7 +164,7 @@ static uint64_t excess_invitation(struct quipu *q)
 		uint64_t key = db_u64(st, 1) + 1; /* the inviter is 0 while it is unknown */
 		uintptr_t n = (uintptr_t)map_get(&by_inviter, key) + 1;
 
-		if (answered_until(q, CRDT_INVITATION, id))
+		if (invitation_answered_until(q, CRDT_INVITATION, id))
 			continue;
 		map_put(&by_inviter, key, (void *)n);
 		total++;
@@ -227,15 +216,16 @@ void invitations_poll(struct quipu *q)
 	uint64_t checksum = state->checksums[CRDT_INVITATION] * 31 + state->checksums[CRDT_NAME];
 	struct timeline *t = q->timeline;
 
-	if (checksum != t->consent_checksum)
+	if (checksum != t->invitations->consent_checksum)
 		timeline_on_consent(q, 0); /* another device may have given it */
-	t->consent_checksum = checksum;
-	for (size_t at = 0; at < t->awaited_groups.len; at += 8)
-		if (!sessions_group_is_behind(q->sessions, get_u64(t->awaited_groups.data + at)))
+	t->invitations->consent_checksum = checksum;
+	for (size_t at = 0; at < t->invitations->awaited_groups.len; at += 8)
+		if (!sessions_group_is_behind(q->sessions,
+					      get_u64(t->invitations->awaited_groups.data + at)))
 			t->invitations_checked = false;
 	if (t->invitations_checked)
 		return;
-	buf_clear(&t->awaited_groups);
+	buf_clear(&t->invitations->awaited_groups);
 	record_implicit_acceptances(q);
 	t->invitations_checked = trim(q);
 }

@@ -1,12 +1,78 @@
-/* Moves queued messages into the engine's outbox, and records their outcomes. Each step is one
- * transaction with the engine's own writes, so a crash neither loses nor repeats a message.
+/* Queues messages, moves them into the engine's outbox, and records their outcomes. Each step is
+ * one transaction with the engine's own writes, so a crash neither loses nor repeats a message.
  *
  * The outbox is kept in memory and loaded at each start, so a long backlog stays in the queue. Each
  * conversation moves on its own. */
-#include "client/sessions/manager_impl.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/sessions/account_state.h"
+#include "client/timeline/exchange/queue.h"
+#include "client/timeline/exchange/receipts.h"
+#include "client/timeline/exchange/resend_answers.h"
+#include "client/timeline/model/controls.h"
+#include "client/timeline/model/resend_rows.h"
 
 #include <stdio.h>
+
+/* The size limit of stored content. It leaves room for the fields that are added on sending, and
+ * for padding and encryption. */
+#define BODY_MAX (CLIENT_BODY_MAX - 512)
+
+/* ---- Queuing ------------------------------------------------------------------------------ */
+
+static void init_queued(struct quipu *q, uint64_t to, struct content *c, struct msgrow *row)
+{
+	if (prim_is_zero(c->mid, sizeof c->mid))
+		rand_fill(q->rand, c->mid, sizeof c->mid);
+	c->sent_ms = clock_wall_ms(q->clock);
+	*row = (struct msgrow){ .conversation = to,
+				.author = q->account,
+				.device = q->device,
+				.time_ms = c->sent_ms,
+				.task = TASK_QUEUED };
+	memcpy(row->mid, c->mid, sizeof row->mid);
+}
+
+int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
+		  struct quipu_error *error)
+{
+	struct buf body = BUF_INIT;
+	struct msgrow row;
+	struct err e;
+	int rv = QUIPU_OK;
+
+	init_queued(q, to, c, &row);
+	if (ttl_s) {
+		c->timer_s = ttl_s;
+		row.flags |= ROW_TTL;
+	}
+	if (msgrow_set_content(q, &row, c, &body, &e))
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
+	else if (body.len > BODY_MAX)
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "too-long",
+				  "cannot send: the message with its thumbnails is %zu bytes, "
+				  "the limit is %u",
+				  body.len, BODY_MAX);
+	if (!rv) {
+		if (row.flags & ROW_AS_ADMIN)
+			row.effect = EFFECT_DELETE;
+		msgrow_insert(q, &row, span_of(body.data, body.len));
+		controls_apply(q, &row, true);
+		*id = row.id;
+	}
+	prim_wipe_buf(&body);
+	return rv;
+}
+
+int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
+		   struct quipu_error *error)
+{
+	struct msgrow row;
+
+	db_write(q->db);
+	if (!msgrow_find(q, q->account, c->mid, &row))
+		return queue_content(q, to, c, ttl_s, id, error);
+	*id = row.id;
+	return QUIPU_OK;
+}
 
 /* ---- Outcomes ---------------------------------------------------------------------------- */
 
@@ -263,7 +329,7 @@ static void requeue_if_untransmitted(void *arg, const struct client_entry *entry
  * the place of an author's deletion does not matter.
  *
  * No key of the timeline includes a sequence or inbox number, so the settled rows keep theirs. */
-void timeline_on_new_device(struct quipu *q)
+void queue_on_new_device(struct quipu *q)
 {
 	struct msgrow row;
 

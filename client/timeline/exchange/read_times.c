@@ -6,7 +6,7 @@
  * it was read (u64), which do not depend on the sender's clock being right. `read_times` keeps the
  * entries whose message has yet to be decrypted. */
 #include "base/minmax.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/read_times.h"
 
 #define ENTRY_LEN (8 + CONTENT_MID_LEN + 8)
 #define ENTRIES_MAX 1024 /* per message */

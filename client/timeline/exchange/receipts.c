@@ -6,7 +6,11 @@
  * posted in, or that a contact added it to. */
 #include "base/minmax.h"
 #include "base/token_bucket.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/contacts/contact_list.h"
+#include "client/contacts/names.h"
+#include "client/timeline/exchange/receipts.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/state.h"
 
 #include <stdio.h>
 
@@ -21,6 +25,23 @@
 #define TTL_S (7 * 86400)
 /* Larger groups get no receipts, because each message would cause two from every member. */
 #define MEMBERS_MAX 64
+
+struct receipts {
+	uint64_t check_us;    /* next time for receipts_check_unconfirmed() */
+	uint64_t send_hour;   /* the last hour that was written to `send_hours`, or 0 */
+	uint64_t receipts_us; /* earliest time of the next batch of receipts */
+	uint64_t batches_us;  /* token bucket of those batches */
+};
+
+void receipts_open(struct quipu *q)
+{
+	q->timeline->receipts = runtime_alloc(q, sizeof(struct receipts));
+}
+
+void receipts_invalidate(struct quipu *q)
+{
+	q->timeline->receipts->send_hour = 0;
+}
 
 /* ---- Receiving --------------------------------------------------------------------------- */
 
@@ -90,7 +111,7 @@ static bool expects_receipt(struct quipu *q, const struct msgrow *row)
 /* The inbox may hold receipts, so the check waits until it has been read. */
 uint64_t receipts_check_us(struct quipu *q)
 {
-	return runtime_caught_up(q) ? q->timeline->check_us : UINT64_MAX;
+	return runtime_caught_up(q) ? q->timeline->receipts->check_us : UINT64_MAX;
 }
 
 /* `send_hours` dates the sent messages. Their own times come from the leaders of different shards,
@@ -99,10 +120,10 @@ void receipts_on_settled(struct quipu *q, const struct msgrow *row)
 {
 	uint64_t hour = runtime_steady_ms(q) / HOUR_MS;
 
-	if (hour != q->timeline->send_hour)
+	if (hour != q->timeline->receipts->send_hour)
 		db_exec(q->db, "INSERT OR IGNORE INTO send_hours VALUES(?, ?, ?)", "iii", hour,
 			(uint64_t)(runtime_server_time_ms(q) / HOUR_MS), row->settled);
-	q->timeline->send_hour = hour;
+	q->timeline->receipts->send_hour = hour;
 }
 
 /* The server does not report that it has discarded a message, and must not reveal that its sender
@@ -115,9 +136,9 @@ void receipts_check_unconfirmed(struct quipu *q)
 	struct msgrow row;
 	unsigned n = 0;
 
-	if (clock_us(q->clock) < q->timeline->check_us || !runtime_caught_up(q))
+	if (clock_us(q->clock) < q->timeline->receipts->check_us || !runtime_caught_up(q))
 		return;
-	q->timeline->check_us = clock_us(q->clock) + 1000 * HOUR_MS;
+	q->timeline->receipts->check_us = clock_us(q->clock) + 1000 * HOUR_MS;
 	checked = start = counter_get(q, COUNTER_CHECKED);
 	recent = db_scalar(q->db,
 			   "SELECT min(settled) FROM send_hours"
@@ -144,7 +165,7 @@ void receipts_check_unconfirmed(struct quipu *q)
 		db_exec(q->db, "DELETE FROM send_hours WHERE settled <= ?", "i", checked);
 	}
 	if (n == CHECK_BATCH)
-		q->timeline->check_us = 0;
+		q->timeline->receipts->check_us = 0;
 }
 
 /* ---- Sending ----------------------------------------------------------------------------- */
@@ -199,8 +220,9 @@ uint64_t receipts_deadline_us(struct quipu *q)
 	if (length >= QUEUE_MAX / 2)
 		return 0;
 	/* The rest of the inbox may show that another device has blocked an author. */
-	return length && delivery_state(q->engine) == DELIVERY_LIVE ? q->timeline->receipts_us :
-								      UINT64_MAX;
+	return length && delivery_state(q->engine) == DELIVERY_LIVE ?
+		       q->timeline->receipts->receipts_us :
+		       UINT64_MAX;
 }
 
 /* Errors are ignored, because they only lose the receipts. */
@@ -215,7 +237,7 @@ static void send_batch(struct quipu *q, uint64_t to, bool read, struct span mids
 
 static void schedule_next_batch(struct quipu *q)
 {
-	struct timeline *t = q->timeline;
+	struct receipts *t = q->timeline->receipts;
 	uint64_t now = clock_us(q->clock);
 
 	token_bucket_take(&t->batches_us, now, BATCH_BURST, BATCH_REFILL_US);

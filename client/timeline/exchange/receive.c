@@ -1,7 +1,15 @@
 /* Stores the records of the inbox, in the transaction in which the engine consumes them. */
 #include "base/minmax.h"
 #include "base/proto/message_class.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/contacts/names.h"
+#include "client/timeline/exchange/queue.h"
+#include "client/timeline/exchange/read_times.h"
+#include "client/timeline/exchange/receipts.h"
+#include "client/timeline/exchange/receive.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/controls.h"
+#include "client/timeline/model/current.h"
+#include "client/timeline/model/pools.h"
 
 #include <stdio.h>
 
@@ -116,6 +124,15 @@ static bool is_orphan(struct quipu *q, const struct msgrow *row)
 		!msgrow_is_chat(&target));
 }
 
+/* Records the lowest format level that has kept a row, for unsupported.c. */
+static void record_format_level(struct quipu *q)
+{
+	uint64_t lowest = counter_get(q, COUNTER_FORMAT), own = content_format_level(&q->format);
+
+	if (!lowest || own < lowest)
+		counter_set(q, COUNTER_FORMAT, own);
+}
+
 static void insert_and_apply(struct quipu *q, struct msgrow *row, struct span body, bool announce)
 {
 	set_read_state(q, row, !announce);
@@ -124,7 +141,7 @@ static void insert_and_apply(struct quipu *q, struct msgrow *row, struct span bo
 	if (row->flags & ROW_AS_ADMIN)
 		row->task = TASK_CHECK_ADMIN;
 	if (row->flags & ROW_KEPT)
-		unsupported_on_kept(q);
+		record_format_level(q);
 	/* The session manager ignores this timer; see account_state_on_timer(). */
 	if (row->kind == QUIPU_MESSAGE_TIMER && row->flags & ROW_REQUEST &&
 	    !timeline_is_accepted(q, row->author))
@@ -143,6 +160,13 @@ void receive_insert(struct quipu *q, struct msgrow *row, struct span body)
 	insert_and_apply(q, row, body, true);
 }
 
+/* Causes QUIPU_EVENT_MESSAGE, once, for a message whose import has overtaken its record. */
+static void announce_import(struct quipu *q, const struct msgrow *row)
+{
+	db_exec(q->db, "UPDATE messages SET announced = ? WHERE id = ? AND announced IS NULL", "ii",
+		counter_add(q, COUNTER_CHANGES, 1), row->id);
+}
+
 bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
 {
 	bool announce = !(row->flags & ROW_IMPORTED);
@@ -151,7 +175,7 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
 	if (msgrow_find(q, row->author, row->mid, &stored)) {
 		if (!may_replace(q, &stored, row)) {
 			if (announce && stored.flags & ROW_IMPORTED)
-				events_announce_import(q, &stored);
+				announce_import(q, &stored);
 			queue_on_copy(q, &stored, row);
 			*row = stored;
 			return false;
@@ -236,7 +260,7 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 	return true;
 }
 
-static void receive_message(struct quipu *q, const struct client_record *r, const struct content *c)
+void receive_message(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	struct buf encoded = BUF_INIT;
 	struct span body = { 0 };
@@ -265,22 +289,6 @@ bool receive_placeholder(struct quipu *q, const struct client_record *r, const c
 	snprintf(row->problem, sizeof row->problem, "%s", problem);
 	receive_row(q, row, span_of(NULL, 0));
 	return row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && row->lane != LANE_HIDDEN;
-}
-
-void receive_record(struct quipu *q, const struct client_record *r, const struct content *c)
-{
-	if (r->cls == CLASS_EVENT)
-		group_changes_on_notice(q, r);
-	else if (c && c->kind == CONTENT_RETRY)
-		resend_on_request(q, r, c);
-	else if (c && c->kind == CONTENT_RESEND)
-		resend_on_answer(q, r, c);
-	else if (c && c->kind == CONTENT_READ_TIMES)
-		read_times_on_received(q, r, c);
-	else if (r->cls != CLASS_RECEIPT)
-		receive_message(q, r, c);
-	else if (c)
-		receipts_on_received(q, r, c);
 }
 
 void receive_gap(struct quipu *q, uint64_t from, uint64_t to)

@@ -11,7 +11,11 @@
  * a copy from this account's other device. An answer counts only if it was requested. */
 #include "base/minmax.h"
 #include "base/token_bucket.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/receive.h"
+#include "client/timeline/exchange/resend.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/state.h"
 
 #define FIRST_REPEAT_MS 60000ull /* it quadruples, so the last request follows after two weeks */
 #define TRIES_MAX 9
@@ -25,23 +29,6 @@
 
 #define DUE " FROM resend_requests INDEXED BY resend_requests_due WHERE due_ms BETWEEN 1 AND ?"
 
-void resend_on_new_device(struct quipu *q)
-{
-	db_exec(q->db, "DELETE FROM resend_requests", "");
-	db_exec(q->db, "DELETE FROM resend_answers", "");
-}
-
-void resend_cancel(struct quipu *q, const struct msgrow *row)
-{
-	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE)
-		db_exec(q->db, "DELETE FROM resend_requests WHERE message = ?", "i", row->id);
-	else if (db_scalar(q->db,
-			   "SELECT 1 FROM resend_answers INDEXED BY resend_answers_queued"
-			   " WHERE entry <> 0 AND message = ?",
-			   "i", row->id))
-		resend_recheck_answers(q);
-}
-
 void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *problem)
 {
 	struct msgrow row;
@@ -52,19 +39,6 @@ void resend_on_unreadable(struct quipu *q, const struct client_record *r, const 
 		row.id, row.conversation, row.author, r->ttl,
 		(unsigned)sessions_may_respond(q->sessions, r));
 	q->timeline->requests_ms = 0;
-}
-
-/* The requests are held again if consent is still missing. 0 means all conversations. */
-void timeline_on_consent(struct quipu *q, uint64_t conversation)
-{
-	if (db_scalar(q->db, "SELECT 1 FROM resend_requests WHERE due_ms = 0", ""))
-		db_exec(q->db,
-			"UPDATE resend_requests SET due_ms = 1"
-			" WHERE due_ms = 0 AND ?1 IN (0, conversation, account)",
-			"i", conversation);
-	q->timeline->requests_ms = 0;
-	q->timeline->invitations_checked = false;
-	resend_recheck_answers(q);
 }
 
 /* ---- Requesting -------------------------------------------------------------------------- */

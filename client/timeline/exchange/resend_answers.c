@@ -6,7 +6,12 @@
  * `resend_answers` is both the queue of answers and the account of what they have cost, so a
  * request survives a crash, and an account cannot use up this one's quota on the server. */
 #include "base/minmax.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/contacts/contact_list.h"
+#include "client/timeline/exchange/resend_answers.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/current.h"
+#include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/state.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -55,15 +60,6 @@ void resend_on_unseen_group_change(struct quipu *q, const struct groupchange *c)
 	summary_get(q, c->group, &s);
 	if (s.sent_position)
 		resend_on_group_change(q, c);
-}
-
-void resend_discard_floors(struct quipu *q, uint64_t group, uint64_t until)
-{
-	db_exec(q->db,
-		"DELETE FROM resend_floors INDEXED BY resend_floors_age"
-		" WHERE conversation = ?1 AND change <= ?2"
-		" AND NOT EXISTS (SELECT 1 FROM conversations WHERE id = ?1 AND sent_position)",
-		"ii", group, until);
 }
 
 static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t account)
@@ -296,11 +292,6 @@ void resend_on_settled(struct quipu *q, const struct client_settled *d)
 	if (db_exec(q->db, "UPDATE" QUEUED "SET entry = 0 WHERE entry <> 0 AND entry = ?", "i",
 		    d->id))
 		q->timeline->answers_us = 0;
-}
-
-void resend_recheck_answers(struct quipu *q)
-{
-	q->timeline->answers_checked = false;
 }
 
 /* An answer can wait in the outbox for weeks. Cancelling writes the table, so the list is read

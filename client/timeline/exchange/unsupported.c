@@ -4,25 +4,15 @@
  * first process of a newer version that reads the timeline turns it into an ordinary row in the
  * same place. Effects outside the timeline, such as setting a timer, need the device's keys, and
  * follow in the holder. */
-#include "client/timeline/timeline_impl.h"
-
-static void set_level(struct quipu *q)
-{
-	counter_add(q, COUNTER_FORMAT,
-		    (int)content_format_level(&q->format) - (int)counter_get(q, COUNTER_FORMAT));
-}
+#include "client/timeline/exchange/receive.h"
+#include "client/timeline/exchange/unsupported.h"
+#include "client/timeline/model/state.h"
 
 static bool is_upgraded(struct quipu *q)
 {
 	uint64_t level = counter_get(q, COUNTER_FORMAT);
 
 	return level && level < content_format_level(&q->format);
-}
-
-void unsupported_on_kept(struct quipu *q)
-{
-	if (!is_upgraded(q))
-		set_level(q);
 }
 
 static bool read_known(struct quipu *q, const struct msgrow *row, struct buf *body,
@@ -72,7 +62,7 @@ void unsupported_decode(struct quipu *q)
 				    "iu", row.id, ROW_KEPT),
 			  &row))
 		decode_row(q, &row);
-	set_level(q);
+	counter_set(q, COUNTER_FORMAT, content_format_level(&q->format));
 }
 
 void unsupported_replay(struct quipu *q)

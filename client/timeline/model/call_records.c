@@ -1,8 +1,9 @@
 /* The records of calls. A call is a message, and its outcome comes from the control messages of
  * kind CONTENT_CALL_STATUS that refer to it. The latest status of each party counts, and the higher
  * outcome wins, so all devices agree whatever the order of arrival. */
-#include "client/calls/machine.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/model/call_records.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/current.h"
 
 #define SIMULTANEOUS_ROWS_MAX 16 /* the latest rows, in which the other call is looked for */
 

@@ -6,30 +6,13 @@
  *
  * A deletion erases the target and its edits and reactions. That is irreversible, so a deletion
  * from this device only conceals its target until the server has accepted it. */
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/model/call_records.h"
+#include "client/timeline/model/controls.h"
+#include "client/timeline/model/current.h"
+#include "client/timeline/model/pools.h"
+#include "client/timeline/model/resend_rows.h"
 
 #include <stdio.h>
-
-#define OF_TARGET                                   \
-	" FROM messages INDEXED BY messages_target" \
-	" WHERE conversation = ? AND target <> 0 AND target = ?"
-
-uint64_t controls_latest(struct quipu *q, const struct msgrow *target, enum row_effect effect,
-			 uint64_t account)
-{
-	return db_scalar(q->db,
-			 "SELECT id" OF_TARGET " AND effect = ? AND author = ?"
-			 " ORDER BY position DESC, id DESC",
-			 "iiui", target->conversation, target->key, effect, account);
-}
-
-uint64_t controls_next_account(struct quipu *q, const struct msgrow *target, enum row_effect effect,
-			       uint64_t after)
-{
-	return db_scalar(q->db,
-			 "SELECT author" OF_TARGET " AND effect = ? AND author > ? ORDER BY author",
-			 "iiui", target->conversation, target->key, effect, after);
-}
 
 void controls_erase(struct quipu *q, const struct msgrow *target, bool keep_deletions)
 {

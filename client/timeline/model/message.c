@@ -1,60 +1,13 @@
 /* Builds the struct quipu_message of a row, with its edits, reactions and deletion applied. */
-#include "client/attachments/attachments.h"
 #include "client/content/text.h"
-#include "client/timeline/timeline_impl.h"
-
-#include <inttypes.h>
+#include "client/timeline/model/call_records.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/current.h"
+#include "client/timeline/model/message.h"
 
 #define EXCERPT_MAX 120 /* bytes */
 /* Reactions and receipts per message. Former members count too, so this is not a natural limit. */
 #define ACCOUNTS_MAX GROUPSTATE_MEMBERS_MAX
-
-/* ---- Current content --------------------------------------------------------------------- */
-
-static bool read_content(struct quipu *q, const struct msgrow *row, struct buf *body,
-			 struct content *c)
-{
-	return msgrow_read_body(q, row, body) && msgrow_decode_body(q, row, body, c);
-}
-
-/* If the edit is corrupt, the original text is shown. */
-static void apply_edit(struct quipu *q, const struct msgrow *row, struct current *c)
-{
-	struct content content;
-	struct msgrow edit;
-
-	c->edited = msgrow_get(q, controls_latest(q, row, EFFECT_EDIT, row->author), &edit);
-	if (c->edited && read_content(q, &edit, &c->edit, &content)) {
-		c->content.text = content.text;
-		c->content.mentions = content.mentions;
-	}
-}
-
-void current_load(struct quipu *q, const struct msgrow *row, struct current *c)
-{
-	memset(c, 0, sizeof *c);
-	c->deleted_by = row->deleted_by;
-	if (!c->deleted_by && row->flags & ROW_TARGETED &&
-	    controls_latest(q, row, EFFECT_DELETE, q->account))
-		c->deleted_by = q->account;
-	c->corrupt = row->kind == QUIPU_MESSAGE_CORRUPT;
-	if (c->deleted_by || row->lane == LANE_HIDDEN || !message_kind(row->kind).has_content)
-		return;
-	c->readable = read_content(q, row, &c->body, &c->content);
-	c->corrupt = !c->readable;
-	if (c->corrupt)
-		memset(&c->content, 0, sizeof c->content);
-	else if (row->flags & ROW_TARGETED && row->kind == QUIPU_MESSAGE_TEXT)
-		apply_edit(q, row, c);
-}
-
-void current_release(struct current *c)
-{
-	prim_wipe(c->content.attachments,
-		  c->content.attachments_n * sizeof c->content.attachments[0]);
-	prim_wipe_buf(&c->body);
-	prim_wipe_buf(&c->edit);
-}
 
 /* ---- Parts of a message ------------------------------------------------------------------ */
 
@@ -74,7 +27,7 @@ static void fill_attachments(struct quipu *q, void *result, const struct msgrow 
 
 		all[i] = (struct quipu_attachment){
 			.id = row->id ? row->attachment + i : 0,
-			.state = row->id ? attachments_state(q, row->attachment + i) :
+			.state = row->id ? q->attachment_hooks->state(q, row->attachment + i) :
 					   QUIPU_ATTACHMENT_STORED,
 			.name = copy_text(result, a->name),
 			.media_type = copy_text(result, a->type),
@@ -213,27 +166,6 @@ static enum quipu_delivery delivery_of(struct quipu *q, const struct msgrow *row
 					    QUIPU_DELIVERY_SENT;
 }
 
-/* A request was accepted if this account has answered it or named its author, or if a later
- * message has no request flag. */
-bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lamport)
-{
-	if (is_group_id(s->id))
-		return invitations_lacks_consent(q, s, lamport);
-	return lamport > s->accepted && !s->answered && !contacts_is_named(q, s->id);
-}
-
-bool timeline_is_accepted(struct quipu *q, uint64_t conversation)
-{
-	struct summary s;
-
-	summary_get(q, conversation, &s);
-	if (is_group_id(conversation))
-		return !message_is_request(q, &s, s.requested);
-	return !contacts_is_blocked(q, conversation) &&
-	       (conversation == q->account || s.answered || s.accepted > s.requested ||
-		contacts_is_named(q, conversation) || contacts_is_accepted(q, conversation));
-}
-
 void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct quipu_message *m)
 {
 	bool gap = row->kind == QUIPU_MESSAGE_GAP;
@@ -337,42 +269,10 @@ struct quipu_message *timeline_preview(struct quipu *q, void *result, const stru
 	return m;
 }
 
-/* ---- Single messages and attachments ----------------------------------------------------- */
+/* ---- Attachments -------------------------------------------------------------------------- */
 
-static int return_message(struct quipu *q, const struct msgrow *row, struct quipu_message **message,
-			  struct quipu_error *error)
-{
-	struct quipu_message *m = result_new(sizeof *m);
-	int rv;
-
-	message_fill(q, m, row, m);
-	rv = runtime_leave(q, QUIPU_OK, error);
-	if (rv)
-		quipu_free(m);
-	else
-		*message = m;
-	return rv;
-}
-
-int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **message,
-		      struct quipu_error *error)
-{
-	struct msgrow row;
-	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
-
-	*message = NULL;
-	if (rv)
-		return rv;
-	if (msgrow_get(q, id, &row) && row.lane != LANE_HIDDEN)
-		return return_message(q, &row, message, error);
-	rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			  "cannot read message %" PRIu64 ": no such message", id);
-	return runtime_leave(q, rv, error);
-}
-
-/* On success the caller releases *current. */
-static bool find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
-			    struct current *current)
+bool message_find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
+			     struct current *current)
 {
 	if (!msgrow_get(
 		    q,
@@ -390,32 +290,13 @@ static bool find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
 	return false;
 }
 
-int quipu_get_attachment_message(struct quipu *q, uint64_t attachment,
-				 struct quipu_message **message, struct quipu_error *error)
-{
-	struct current current;
-	struct msgrow row;
-	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
-
-	*message = NULL;
-	if (rv)
-		return rv;
-	if (find_attachment(q, attachment, &row, &current)) {
-		current_release(&current);
-		return return_message(q, &row, message, error);
-	}
-	rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
-			  "cannot find file %" PRIu64 ": no such file", attachment);
-	return runtime_leave(q, rv, error);
-}
-
 bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
 			     struct buf *storage)
 {
 	struct current current;
 	struct msgrow row;
 
-	if (!find_attachment(q, id, &row, &current))
+	if (!message_find_attachment(q, id, &row, &current))
 		return false;
 	*a = current.content.attachments[id - row.attachment];
 	prim_wipe_buf(storage);

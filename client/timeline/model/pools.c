@@ -2,7 +2,10 @@
  * knowledge. Each such row is charged to a pool (rows.c). A sender that exceeds its share loses its
  * oldest row, and a full pool takes from the sender that has the most, so a flood displaces itself
  * first. The chat messages of accepted conversations are in no pool. */
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/model/consent.h"
+#include "client/timeline/model/pools.h"
+#include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/state.h"
 
 /* Edits or reactions of one account to one message. Only the latest has an effect. */
 #define CONTROLS_MAX 32
@@ -35,6 +38,16 @@ static uint64_t excess_author(struct quipu *q, enum row_pool pool, uint64_t auth
 			 "u", pool);
 }
 
+/* Deletes what was derived from a group change that is being discarded. */
+static void forget_group_change(struct quipu *q, const struct msgrow *row)
+{
+	db_exec(q->db,
+		"DELETE FROM group_admins INDEXED BY group_admins_revoked"
+		" WHERE conversation = ? AND revoked = ?",
+		"ii", row->conversation, row->id);
+	resend_discard_floors(q, row->conversation, row->id);
+}
+
 /* The rows of an accepted conversation leave the pool only here, when they are about to go. */
 static void discard_request(struct quipu *q, struct msgrow *row)
 {
@@ -50,7 +63,7 @@ static void discard_request(struct quipu *q, struct msgrow *row)
 	msgrow_erase_body(q, row);
 	msgrow_delete(q, row);
 	if (row->kind == QUIPU_MESSAGE_GROUP_CHANGE)
-		group_changes_on_discarded(q, row);
+		forget_group_change(q, row);
 	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
 	if (!q->timeline->warned_of_requests)
 		runtime_warn(

@@ -1,7 +1,9 @@
 /* Reads and writes message rows, and keeps the counts of their conversations. See rows.h. */
 #include "base/minmax.h"
-#include "client/attachments/attachments.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/sessions/account_state.h"
+#include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/rows.h"
+#include "client/timeline/model/state.h"
 
 /* The vault table of message bodies. It differs from all tables of the key store and the
  * database's values. */
@@ -70,6 +72,15 @@ void summary_put(struct quipu *q, const struct summary *s)
 		s->requested, s->accepted, (unsigned)s->answered, s->read, s->shared,
 		s->sent_position, s->inviter, s->timer_row, s->waiting, strlen(s->waiting),
 		s->expired, s->adopted);
+}
+
+void expiry_announce(struct quipu *q, uint64_t conversation)
+{
+	struct summary s;
+
+	summary_get(q, conversation, &s);
+	s.expired = counter_add(q, COUNTER_CHANGES, 1);
+	summary_put(q, &s);
 }
 
 enum {
@@ -311,6 +322,23 @@ uint64_t msgrow_last_position(struct quipu *q, uint64_t conversation)
 			 "iui", conversation, LANE_VISIBLE, (uint64_t)POSITION_PENDING);
 }
 
+/* A timer change reaches the account state only when the holder sends it. */
+uint32_t conversation_timer_s(struct quipu *q, uint64_t id)
+{
+	const struct groupstate *group;
+	struct summary s;
+	struct msgrow row;
+
+	if (is_group_id(id)) {
+		group = runtime_group_state(q, id);
+		return group ? group->timer : 0;
+	}
+	summary_get(q, id, &s);
+	if (msgrow_get(q, s.timer_row, &row) && row.task == TASK_QUEUED)
+		return row.timer_s;
+	return account_state_timer(runtime_account_state(q), id);
+}
+
 /* ---- Bodies ------------------------------------------------------------------------------ */
 
 static struct vault_context body_context(uint8_t identity[32], const struct msgrow *r)
@@ -473,7 +501,7 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
 	r->counted = 0;
 	set_counts(q, r, counts_of(q, r));
 	if (r->n_attachments)
-		attachments_add(q, r, body);
+		q->attachment_hooks->add(q, r, body);
 }
 
 void msgrow_update(struct quipu *q, struct msgrow *r)
@@ -504,7 +532,7 @@ void msgrow_delete(struct quipu *q, struct msgrow *r)
 	set_counts(q, r, 0);
 	if (r->flags & ROW_REQUEST && !is_group_id(r->conversation))
 		delete_unused_request(q, r->conversation);
-	attachments_remove(q, r);
+	q->attachment_hooks->remove(q, r);
 	set_pool(q, r, POOL_NONE);
 	resend_cancel(q, r);
 }
@@ -513,7 +541,7 @@ void msgrow_erase_body(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db, "UPDATE messages SET body = NULL WHERE id = ?", "i", r->id);
 	db_mark_scrub(q->db);
-	attachments_remove(q, r);
+	q->attachment_hooks->remove(q, r);
 	r->attachment = 0;
 	r->flags &= ~(unsigned)ROW_KEPT;
 	r->bytes = ROW_OVERHEAD_BYTES;

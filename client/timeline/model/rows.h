@@ -5,7 +5,8 @@
  * signed group change.
  *
  * The functions that write a message row also maintain the counts of its conversation, so that no
- * query has to count messages. */
+ * query has to count messages. Unless noted, every function of the timeline that writes expects
+ * that the caller has begun the write transaction. */
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_ROWS_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_ROWS_H
 
@@ -198,6 +199,14 @@ bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const str
  * at which this device wrote the message, if it did. That allows for a clock that is fast. */
 bool msgrow_is_older_than(struct quipu *q, const struct msgrow *r, uint64_t age_ms);
 
+/* Set by the attachments module, whose files live as long as the rows that refer to them. */
+struct attachment_hooks {
+	/* A row with attachments was inserted with this body, or has lost it. */
+	void (*add)(struct quipu *q, const struct msgrow *row, struct span body);
+	void (*remove)(struct quipu *q, const struct msgrow *row);
+	enum quipu_attachment_state (*state)(struct quipu *q, uint64_t attachment);
+};
+
 /* ---- Counters ---------------------------------------------------------------------------- */
 
 enum timeline_counter {
@@ -234,5 +243,10 @@ struct summary {
 /* A conversation without a row is all zeros except for its ID. */
 void summary_get(struct quipu *q, uint64_t conversation, struct summary *s);
 void summary_put(struct quipu *q, const struct summary *s);
+
+/* Causes QUIPU_EVENT_EXPIRED in every process. */
+void expiry_announce(struct quipu *q, uint64_t conversation);
+/* Returns the conversation's timer for disappearing messages in seconds, or 0. */
+uint32_t conversation_timer_s(struct quipu *q, uint64_t id);
 
 #endif

@@ -4,7 +4,8 @@
 #include "base/codec/sniff.h"
 #include "client/attachments/media_type.h"
 #include "client/attachments/uploads.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
+#include "client/timeline/model/message.h"
 #include "client/web/bridge/method.h"
 
 #include <inttypes.h>

@@ -2,8 +2,11 @@
 #include "base/codec/base64.h"
 #include "base/codec/utf8.h"
 #include "base/minmax.h"
+#include "client/contacts/contact_list.h"
+#include "client/contacts/group_info.h"
+#include "client/contacts/names.h"
 #include "client/quipu_calls.h"
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
 #include "client/web/bridge/method.h"
 
 #include <inttypes.h>

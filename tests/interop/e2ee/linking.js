@@ -9,7 +9,6 @@
 
 import { concat, isBytes } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
-import { pointer } from './content.js';
 import { fail } from './error.js';
 import { aeadDecrypt, aeadEncrypt, equal, fromBase64url, hkdf, randomBytes, sha256, toBase64url,
   xwingDecapsulate, xwingEncapsulate, xwingPublic, ZEROS } from './primitives.js';
@@ -59,7 +58,7 @@ function derive(secret) {
   return [hkdf(ZEROS, secret, 'quipu/1 link', 32), digits];
 }
 
-/** Encrypts a grant {account: BigInt, aik, list, stateKey, archive?} on the primary device, and
+/** Encrypts a grant {account: BigInt, aik, list, stateKey} on the primary device, and
  * returns {encrypted, digits}. Throws if the request does not match the scanned code. */
 export function encryptGrant(request, scanned, grant, random = randomBytes) {
   const [, id, hash] = URL.exec(scanned) ?? fail('malformed', 'not a device link code');
@@ -70,9 +69,8 @@ export function encryptGrant(request, scanned, grant, random = randomBytes) {
   }
   const { ciphertext, sharedSecret } = xwingEncapsulate(keys.kem, random);
   const [key, digits] = derive(sharedSecret);
-  const { account, aik, list, stateKey, archive } = grant;
-  const plain = encode({ 1: account, 2: aik, 3: list, 4: stateKey,
-    5: archive && pointer.put(archive) });
+  const { account, aik, list, stateKey } = grant;
+  const plain = encode({ 1: account, 2: aik, 3: list, 4: stateKey });
   return { encrypted: concat(ciphertext, aeadEncrypt(key, NONCE, plain, code)), digits };
 }
 
@@ -81,14 +79,10 @@ export function decryptGrant(request, seed, encrypted) {
   if (encrypted.length < KEM_CT + 16) fail('malformed', 'the link grant is truncated');
   const [key, digits] = derive(xwingDecapsulate(seed, encrypted.subarray(0, KEM_CT)));
   const plain = aeadDecrypt(key, NONCE, encrypted.subarray(KEM_CT), codeOf(decodeRequest(request)));
-  const { 1: account, 2: aik, 3: list, 4: stateKey, 5: archive, ...rest } = decode(plain);
+  const { 1: account, 2: aik, 3: list, 4: stateKey, ...rest } = decode(plain);
   if (Object.keys(rest).length || !isUint(account) || !isBytes(aik, 32) ||
-      !isBytes(list) || !isBytes(stateKey, 32) || archive && !pointer.isValid(archive)) {
+      !isBytes(list) || !isBytes(stateKey, 32)) {
     fail('malformed', 'invalid link grant');
   }
-  return {
-    grant: { account: BigInt(account), aik, list, stateKey,
-      ...archive && { archive: pointer.get(archive) } },
-    digits,
-  };
+  return { grant: { account: BigInt(account), aik, list, stateKey }, digits };
 }

@@ -3,10 +3,11 @@
  *
  * The main thread holds a Web Lock for as long as the worker exists, so the host needs no device
  * lock. */
-#include "client/web/wasm/host/host.h"
 #include "base/minmax.h"
+#include "client/api/modules.h"
 #include "client/web/bridge/bridge.h"
 #include "client/web/wasm/host/files.h"
+#include "client/web/wasm/host/host.h"
 #include "client/web/wasm/host/request.h"
 
 #include <string.h>
@@ -188,7 +189,8 @@ int web_open(const uint8_t *key, size_t size)
 	const struct quipu_options options = { .agent = "quipu-web",
 					       .send_receipts = true,
 					       .on_event = bridge_on_event };
-	struct runtime_config config = { .host = &host.base,
+	struct runtime_config config = { .modules = api_modules,
+					 .host = &host.base,
 					 .options = &options,
 					 .clock = &clock_real,
 					 .rand = &rand_real,

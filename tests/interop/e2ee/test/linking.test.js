@@ -14,10 +14,6 @@ function createRequest() {
 
 const grant = {
   account: 5n, aik: randomBytes(32), list: randomBytes(400), stateKey: randomBytes(32),
-  archive: {
-    object: randomBytes(16), key: randomBytes(32), length: 5, digest: randomBytes(32),
-    type: 'application/cbor',
-  },
 };
 
 test('a device is linked, and both show the same digits', () => {

@@ -69,9 +69,6 @@ static void test_only_the_scanned_device_can_decrypt_the_grant(void **state)
 	make_request(&request, seed);
 	linking_code_from_request(&scanned, &request);
 	g.list = span_text("a signed list");
-	g.has_archive = true;
-	g.archive.type = span_text("application/cbor");
-	g.archive.len = 1000;
 	assert_int_equal(
 		linking_encrypt_grant(&request, &scanned, &g, &rng, &ciphertext, digits[0], &e), 0);
 	assert_int_equal(linking_decrypt_grant(&request, seed, ciphertext.data, ciphertext.len,
@@ -79,7 +76,7 @@ static void test_only_the_scanned_device_can_decrypt_the_grant(void **state)
 			 0);
 	assert_string_equal(digits[0], digits[1]);
 	assert_int_equal(strlen(digits[0]), 6);
-	assert_true(got.account == 77 && got.has_archive && got.archive.len == 1000);
+	assert_int_equal(got.account, 77);
 	assert_memory_equal(got.aik, g.aik, 32);
 	assert_memory_equal(got.state_key, g.state_key, 32);
 	assert_int_equal(got.list.n, g.list.n);

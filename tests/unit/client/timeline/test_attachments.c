@@ -1,5 +1,6 @@
 /* Tests the limits on automatic downloads, the sharing and deletion of files, and which requests
  * for expired files are accepted. The simulator and the scenarios cover the transfers. */
+#include "client/api/modules.h"
 #include "client/attachments/catalog.h"
 #include "client/attachments/files.h"
 #include "client/attachments/limits.h"

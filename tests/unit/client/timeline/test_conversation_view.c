@@ -1,6 +1,6 @@
 /* Tests what an application needs to show a conversation: pages around a message, the unread
  * marker, local deletion, notices, typing and its own stored values. */
-#include "client/runtime/runtime_impl.h"
+#include "client/api/modules.h"
 #include "client/timeline/export.h"
 #include "tests/lib/runtime_fixture.h"
 
@@ -192,8 +192,10 @@ static uint64_t typing_conversation(uint64_t group)
 						   .kind = "typing" };
 
 	typing.conversation = 0;
-	presence_on_delivery(f.q, &(struct delivery_event){ .type = DELIVERY_EV_EPHEMERAL,
-							    .ephemeral = &signal });
+	presence_module.on_delivery(
+		f.q,
+		&(struct delivery_event){ .type = DELIVERY_EV_EPHEMERAL, .ephemeral = &signal },
+		NULL);
 	runtime_fixture_advance(&f, 0);
 	return typing.conversation;
 }

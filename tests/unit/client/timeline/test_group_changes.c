@@ -1,8 +1,10 @@
 /* Tests group changes in the timeline and deletions by admins, for each order in which a device
  * can learn of a change from the session manager and from the server's notice. */
 #include "base/proto/message_class.h"
+#include "client/api/modules.h"
 #include "client/sessions/groups.h"
-#include "client/timeline/timeline_impl.h"
+#include "client/timeline/exchange/group_changes.h"
+#include "client/timeline/model/rows.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>

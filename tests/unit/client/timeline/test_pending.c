@@ -1,5 +1,6 @@
 /* Tests what the application sees of pending messages: why they wait, and cancelling them. */
-#include "client/runtime/modules.h"
+#include "client/runtime/runtime.h"
+#include "client/timeline/exchange/queue.h"
 #include "client/timeline/export.h"
 #include "client/timeline/model/rows.h"
 #include "tests/lib/runtime_fixture.h"
@@ -139,7 +140,7 @@ static void cancelled_text_is_deleted_instead_of_sent_after_a_new_link(void **st
 	runtime_fixture_advance(&f, 0);
 	db_exec(f.q->db, "UPDATE messages SET seq = 77", ""); /* as above */
 	assert_int_equal(quipu_cancel_message(f.q, id, NULL), 0);
-	timeline_on_new_device(f.q);
+	queue_on_new_device(f.q);
 	runtime_fixture_advance(&f, 0);
 	assert_int_equal(quipu_pending_count(f.q), 1);
 	assert_page("delete", QUIPU_QUERY_CONTROL);
@@ -159,7 +160,7 @@ static void new_link_repeats_only_the_messages_that_were_not_transmitted(void **
 	entry.id = row.seq;
 	memcpy(entry.mid, row.mid, sizeof entry.mid);
 	assert_int_equal(store->ops->put(store, &entry, NULL), 0);
-	timeline_on_new_device(f.q);
+	queue_on_new_device(f.q);
 	assert_page("transmitted/outcome-unknown waiting", 0);
 	assert_int_equal(quipu_pending_count(f.q), 1);
 }
@@ -181,7 +182,7 @@ static void history_resolves_an_unknown_outcome(void **state)
 	row.position = POSITION_PENDING + id;
 	row.seq = 77;
 	msgrow_update(f.q, &row);
-	timeline_on_new_device(f.q);
+	queue_on_new_device(f.q);
 	assert_page("arrived/outcome-unknown", 0);
 	timeline_import(f.q, span_of(record.data, record.len));
 	assert_page("arrived", 0);
@@ -194,7 +195,7 @@ static void transmit_and_link_again(void)
 {
 	runtime_fixture_advance(&f, 0);
 	db_exec(f.q->db, "UPDATE messages SET seq = 77", ""); /* as above */
-	timeline_on_new_device(f.q);
+	queue_on_new_device(f.q);
 }
 
 static void deletion_of_a_message_with_an_unknown_outcome_survives_a_new_link(void **state)

@@ -1,7 +1,10 @@
 /* Tests the limits on the rows that other accounts cause, and that a flood displaces only
  * itself. */
 #include "base/codec/cbor.h"
+#include "client/api/modules.h"
 #include "client/sessions/groups.h"
+#include "client/timeline/exchange/invitations.h"
+#include "client/timeline/model/consent.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>

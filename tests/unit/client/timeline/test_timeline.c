@@ -3,6 +3,7 @@
 #include "base/proto/message_class.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/export.h"
+#include "client/timeline/model/message.h"
 #include "client/timeline/model/rows.h"
 #include "tests/lib/runtime_fixture.h"
 

@@ -1,0 +1,45 @@
+/* The state that credentials.c stores, renewal.c renews and setup.c replaces. */
+#ifndef QUIPU_CLIENT_RUNTIME_CREDENTIALS_IMPL_H
+#define QUIPU_CLIENT_RUNTIME_CREDENTIALS_IMPL_H
+
+#include "client/runtime/runtime_impl.h"
+
+#define DEFAULT_LIFETIME_S 600
+
+/* The stored identity of this device. */
+struct credentials {
+	uint64_t account;
+	uint32_t device;
+	char name[QUIPU_NAME_MAX + 1];
+	char token[DELIVERY_TOKEN_MAX + 1];
+	bool renewable; /* `refresh` is set; otherwise the operator issued the token */
+	bool has_next;	/* a renewal has begun, and must be repeated with the same `next` */
+	uint8_t refresh[32], next[32];
+	uint64_t issued_ms;  /* Unix time, by the local clock, at which the token arrived */
+	uint32_t lifetime_s; /* of the token */
+	char stop[32];	     /* why the device last stopped; empty once it connects again */
+};
+
+struct authentication {
+	struct credentials credentials;
+	struct quipu_account account;
+	struct runtime_op *renewal;
+	bool token_rejected;	 /* the server rejected the current token */
+	bool renewal_wanted;	 /* a caller of runtime_token_rejected() awaits the next attempt */
+	uint64_t renew_us;	 /* when the token should be renewed */
+	uint64_t renew_retry_us; /* end of the backoff between renewals */
+	unsigned renewals;	 /* attempts since the server last accepted a token */
+	struct quipu_error renew_error; /* of the last attempt */
+	struct quipu_error stop;	/* set while the device is stopped */
+};
+
+/* Call it before changing the credentials, which another process may have changed too. */
+void credentials_begin_update(struct quipu *q);
+/* Writes them in the open transaction, and makes its commit durable. */
+void credentials_store(struct quipu *q);
+/* Brings the rest of the runtime up to date after the token or the device has changed. */
+void credentials_on_new_token(struct quipu *q);
+/* Checks only the length and the characters. `token` may be NULL. */
+bool credentials_is_valid_token(const char *token);
+
+#endif

@@ -1,0 +1,25 @@
+/* Delivery and read receipts. */
+#ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_RECEIPTS_H
+#define QUIPU_CLIENT_TIMELINE_EXCHANGE_RECEIPTS_H
+
+#include "client/timeline/model/rows.h"
+
+void receipts_open(struct quipu *q);
+void receipts_invalidate(struct quipu *q);
+void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c);
+/* Records a receipt in *row, which the caller writes. Returns true if it was news. */
+bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool read);
+/* Queues a receipt for a message if its author may get one. Returns false if the queue is full. */
+bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read);
+bool receipts_due(struct quipu *q);
+/* Sends the queued receipts if it is time. Only in the holder. */
+void receipts_send(struct quipu *q);
+uint64_t receipts_deadline_us(struct quipu *q);
+/* Gives the problem "unconfirmed" to the sent messages that the server can no longer deliver, and
+ * that have no receipt. Only in the holder. */
+void receipts_check_unconfirmed(struct quipu *q);
+uint64_t receipts_check_us(struct quipu *q);
+/* Records the time of a row that has just been settled, for that check. */
+void receipts_on_settled(struct quipu *q, const struct msgrow *row);
+
+#endif

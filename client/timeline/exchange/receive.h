@@ -1,0 +1,25 @@
+/* Stores received and imported messages, and gaps. */
+#ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_RECEIVE_H
+#define QUIPU_CLIENT_TIMELINE_EXCHANGE_RECEIVE_H
+
+#include "client/timeline/model/rows.h"
+
+/* Stores a chat or control message. `c` is NULL unless it was decrypted and is well-formed. */
+void receive_message(struct quipu *q, const struct client_record *r, const struct content *c);
+void receive_gap(struct quipu *q, uint64_t from, uint64_t to);
+void receive_identity_change(struct quipu *q, uint64_t account);
+/* Describes a record, except for its content. Returns false if it belongs to no conversation. */
+bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row);
+/* Stores a received or imported row, or lets it replace an unreadable copy, and applies it.
+ * Returns false, having replaced *row with the stored one, if the message is known. */
+bool receive_row(struct quipu *q, struct msgrow *row, struct span body);
+/* Stores an undecryptable record as *row, unless its message is stored. Returns true if *row is
+ * then a placeholder. `problem` may be empty. */
+bool receive_placeholder(struct quipu *q, const struct client_record *r, const char *problem,
+			 struct msgrow *row);
+/* Inserts a received row that is not stored, and applies it. */
+void receive_insert(struct quipu *q, struct msgrow *row, struct span body);
+/* Returns a record like the one from which a row was made, without its body. */
+struct client_record receive_record_of(const struct msgrow *row);
+
+#endif

@@ -1,0 +1,15 @@
+/* Requests undecryptable messages again. Only in the holder. */
+#ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_RESEND_H
+#define QUIPU_CLIENT_TIMELINE_EXCHANGE_RESEND_H
+
+#include "client/timeline/model/rows.h"
+
+/* Stores the placeholder of an undecryptable record, and schedules the request for its message.
+ * `problem` is empty, or names the reason for which its author cannot be asked. */
+void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *problem);
+/* Handles CONTENT_RESEND. */
+void resend_on_answer(struct quipu *q, const struct client_record *r, const struct content *c);
+void resend_send_requests(struct quipu *q);
+uint64_t resend_deadline_us(struct quipu *q);
+
+#endif

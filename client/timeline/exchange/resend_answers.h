@@ -1,0 +1,16 @@
+/* Serves other devices' requests for undecryptable messages. Only in the holder. */
+#ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_RESEND_ANSWERS_H
+#define QUIPU_CLIENT_TIMELINE_EXCHANGE_RESEND_ANSWERS_H
+
+#include "client/timeline/model/rows.h"
+
+/* Handles CONTENT_RETRY. */
+void resend_on_request(struct quipu *q, const struct client_record *r, const struct content *c);
+/* These end an account's right to request the earlier messages of a group, or all of them. */
+void resend_on_group_change(struct quipu *q, const struct groupchange *c);
+void resend_on_unseen_group_change(struct quipu *q, const struct groupchange *c);
+void resend_on_identity_change(struct quipu *q, uint64_t account);
+void resend_on_settled(struct quipu *q, const struct client_settled *d);
+void resend_send_answers(struct quipu *q);
+
+#endif

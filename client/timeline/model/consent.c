@@ -1,0 +1,56 @@
+/* Decides whether the user has consented to a conversation. client/timeline/exchange/invitations.c
+ * records the answers for groups. */
+#include "client/contacts/contact_list.h"
+#include "client/contacts/group_info.h"
+#include "client/contacts/names.h"
+#include "client/timeline/model/consent.h"
+
+uint64_t invitation_answered_until(struct quipu *q, enum crdt_table table, uint64_t group)
+{
+	uint8_t key[8];
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), table,
+						   crdt_conversation_key(key, group));
+
+	return entry ? entry->number : 0;
+}
+
+bool invitations_lacks_consent(struct quipu *q, const struct summary *s, uint64_t lamport)
+{
+	return lamport > s->accepted && !s->n_pending &&
+	       lamport > invitation_answered_until(q, CRDT_INVITATION, s->id);
+}
+
+bool invitations_is_open(struct quipu *q, const struct summary *s)
+{
+	const struct groupstate *state;
+
+	if (!invitations_lacks_consent(q, s, s->requested) ||
+	    s->requested <= invitation_answered_until(q, CRDT_DECLINED, s->id) ||
+	    groups_is_denied(q, s->id) || (s->inviter && contacts_is_blocked(q, s->inviter)))
+		return false;
+	state = runtime_group_state(q, s->id);
+	/* A device that was linked after a decline never gets the state. */
+	return state ? groupstate_role(state, q->account) :
+		       !invitation_answered_until(q, CRDT_DECLINED, s->id);
+}
+
+/* A request was accepted if this account has answered it or named its author, or if a later
+ * message has no request flag. */
+bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lamport)
+{
+	if (is_group_id(s->id))
+		return invitations_lacks_consent(q, s, lamport);
+	return lamport > s->accepted && !s->answered && !contacts_is_named(q, s->id);
+}
+
+bool timeline_is_accepted(struct quipu *q, uint64_t conversation)
+{
+	struct summary s;
+
+	summary_get(q, conversation, &s);
+	if (is_group_id(conversation))
+		return !message_is_request(q, &s, s.requested);
+	return !contacts_is_blocked(q, conversation) &&
+	       (conversation == q->account || s.answered || s.accepted > s.requested ||
+		contacts_is_named(q, conversation) || contacts_is_accepted(q, conversation));
+}

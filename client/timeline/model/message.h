@@ -1,0 +1,20 @@
+/* Describes rows to the application, as struct quipu_message. */
+#ifndef QUIPU_CLIENT_TIMELINE_MODEL_MESSAGE_H
+#define QUIPU_CLIENT_TIMELINE_MODEL_MESSAGE_H
+
+#include "client/timeline/model/current.h"
+
+/* Fills *m with memory of `result`. message_fill_metadata() reads nothing from the database. */
+void message_fill(struct quipu *q, void *result, const struct msgrow *row, struct quipu_message *m);
+void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct quipu_message *m);
+/* Decodes an attachment's pointer, whose spans then point into `storage`, which the caller wipes.
+ * Returns false if there is no such attachment. */
+bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
+			     struct buf *storage);
+/* Describes outgoing content that is not queued yet as a pending message, allocated in `result`. */
+struct quipu_message *timeline_preview(struct quipu *q, void *result, const struct content *c);
+/* Loads the message that has an attachment. On success the caller releases *current. */
+bool message_find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
+			     struct current *current);
+
+#endif

@@ -1,0 +1,17 @@
+/* Updates of the stored resend requests and answers that any process can make. */
+#ifndef QUIPU_CLIENT_TIMELINE_MODEL_RESEND_ROWS_H
+#define QUIPU_CLIENT_TIMELINE_MODEL_RESEND_ROWS_H
+
+#include "client/timeline/model/rows.h"
+
+void resend_on_new_device(struct quipu *q);
+/* Cancels the request or the answers for a row that is being replaced or erased. */
+void resend_cancel(struct quipu *q, const struct msgrow *row);
+/* Makes the holder cancel the answers in the outbox that their recipients may no longer get. */
+void resend_recheck_answers(struct quipu *q);
+/* Forgets the members of a group up to this change number, unless this device has sent there. */
+void resend_discard_floors(struct quipu *q, uint64_t group, uint64_t until);
+/* Resumes or cancels automatic messages after the consent to a conversation has changed. */
+void timeline_on_consent(struct quipu *q, uint64_t conversation);
+
+#endif
