@@ -1,8 +1,8 @@
 /* Loads the certificates and the deny list of the admin port, and authorizes its clients. */
-#include "gateway/admin/access.h"
 #include "base/alloc.h"
 #include "base/crypto/cert_name.h"
 #include "base/os/file.h"
+#include "gateway/admin/access.h"
 #include "gateway/admin/admin.h"
 
 #include <stdlib.h>

@@ -7,8 +7,9 @@
 #include "base/server/logf.h"
 #include "gateway/admin/access.h"
 #include "gateway/admin/admin.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
 #include "gateway/admin/handshake.h"
+#include "gateway/admin/operator_log.h"
 
 #include <errno.h>
 #include <pwd.h>
@@ -57,6 +58,14 @@ struct admin_conn {
 	char chunk[ADMIN_LINE_MAX];
 };
 
+/* A request whose response has not been written yet. */
+struct queued_req {
+	struct admin_req req;
+	struct list link; /* in conn->reqs */
+	struct admin_conn *conn;
+	struct buf response; /* a line; empty until the request is complete */
+};
+
 struct response_write {
 	uv_write_t req;
 	struct admin_conn *conn;
@@ -68,18 +77,25 @@ struct response_write {
 static void close_connection(struct admin_conn *c);
 static void read_more(struct admin_conn *c);
 
-static void req_free(struct admin_req *r)
+static struct admin_conn *conn_of(const struct admin_req *r)
 {
+	return ((const struct queued_req *)r)->conn;
+}
+
+static void req_free(struct queued_req *q)
+{
+	struct admin_req *r = &q->req;
+
 	if (r->call)
 		router_cancel(r->env->router, r->call);
 	if (r->cleanup)
 		r->cleanup(r);
 	operator_log_release(r);
-	list_remove(&r->link);
-	r->conn->n_reqs--;
+	list_remove(&q->link);
+	q->conn->n_reqs--;
 	json_decref(r->in);
-	free(r->out);
-	free(r);
+	buf_release(&q->response);
+	free(q);
 }
 
 static void on_written(uv_write_t *req, int status)
@@ -120,17 +136,17 @@ static void write_bytes(struct admin_conn *c, char *bytes, size_t n)
 static void flush_responses(struct admin_conn *c)
 {
 	while (!c->closing && !list_empty(&c->reqs)) {
-		struct admin_req *r = container_of(c->reqs.next, struct admin_req, link);
+		struct queued_req *q = container_of(c->reqs.next, struct queued_req, link);
 		struct buf out = BUF_INIT;
 		int rv = 0;
 
-		if (!r->out)
+		if (!q->response.len)
 			break;
 		if (c->tls)
-			rv = tls_write(c->tls, r->out, r->out_len, &out, NULL);
+			rv = tls_write(c->tls, q->response.data, q->response.len, &out, NULL);
 		else
-			buf_put(&out, r->out, r->out_len);
-		req_free(r);
+			buf_put(&out, q->response.data, q->response.len);
+		req_free(q);
 		if (rv) {
 			buf_release(&out);
 			close_connection(c);
@@ -143,18 +159,16 @@ static void flush_responses(struct admin_conn *c)
 static void complete_request(struct admin_req *r, json_t *o)
 {
 	char *text = json_dumps(o, JSON_COMPACT);
+	struct buf line = BUF_INIT;
 
-	AN(text && !r->out);
+	AN(text);
 	if (!json_is_true(json_object_get(o, "ok")))
 		operator_log_failure(r, json_string_value(json_object_get(o, "error")));
 	json_decref(o);
-	r->out_len = strlen(text) + 1;
-	r->out = xmalloc(r->out_len);
-	memcpy(r->out, text, r->out_len - 1);
-	r->out[r->out_len - 1] = '\n';
+	buf_puts(&line, text);
+	buf_u8(&line, '\n');
 	free(text);
-	if (!r->conn->closing)
-		flush_responses(r->conn);
+	admin_respond_encoded(r, &line);
 }
 
 void admin_ok(struct admin_req *r, json_t *fields)
@@ -169,17 +183,19 @@ void admin_ok(struct admin_req *r, json_t *fields)
 	complete_request(r, o);
 }
 
-void admin_ok_encoded(struct admin_req *r, struct buf *line)
+void admin_respond_encoded(struct admin_req *r, struct buf *line)
 {
-	AZ(r->out);
-	r->out = (char *)buf_take(line, &r->out_len);
-	if (!r->conn->closing)
-		flush_responses(r->conn);
+	struct queued_req *q = container_of(r, struct queued_req, req);
+
+	AZ(q->response.len);
+	q->response = *line;
+	buf_init(line);
+	flush_responses(q->conn);
 }
 
 unsigned admin_backlog(const struct admin_req *r)
 {
-	return r->conn->n_reqs + r->conn->n_writes;
+	return conn_of(r)->n_reqs + conn_of(r)->n_writes;
 }
 
 void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
@@ -191,10 +207,8 @@ void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof text, fmt, ap);
 	va_end(ap);
-	o = json_pack("{s:b,s:s,s:s}", "ok", 0, "error", error, "detail", text);
-	if (!o) /* the text is not valid UTF-8, possibly because it was truncated */
-		o = json_pack("{s:b,s:s,s:s}", "ok", 0, "error", error, "detail",
-			      "(invalid UTF-8)");
+	o = json_pack("{s:b,s:s}", "ok", 0, "error", error);
+	admin_set_string(o, "detail", text);
 	complete_request(r, o);
 }
 
@@ -211,13 +225,14 @@ void admin_fail_retryable(struct admin_req *r, const char *error, unsigned retry
 
 static struct admin_req *req_new(struct admin_conn *c)
 {
-	struct admin_req *r = xcalloc(1, sizeof *r);
+	struct queued_req *q = xcalloc(1, sizeof *q);
+	struct admin_req *r = &q->req;
 
-	r->conn = c;
+	q->conn = c;
 	r->session = &c->session;
 	r->env = c->admin->env;
 	r->actor = &c->actor;
-	list_append(&c->reqs, &r->link);
+	list_append(&c->reqs, &q->link);
 	c->n_reqs++;
 	return r;
 }
@@ -376,7 +391,7 @@ static void close_connection(struct admin_conn *c)
 		return;
 	c->closing = true;
 	while ((l = list_pop(&c->reqs)))
-		req_free(container_of(l, struct admin_req, link));
+		req_free(container_of(l, struct queued_req, link));
 	list_remove(&c->link);
 	c->admin->n_conns[c->actor.role]--;
 	uv_close((uv_handle_t *)&c->pipe, on_conn_closed);
@@ -512,7 +527,7 @@ void admin_set_access(struct admin *a, struct admin_access *access)
 
 const struct buf *admin_denied_names(const struct admin_req *r)
 {
-	const struct admin_access *access = r->conn->admin->access;
+	const struct admin_access *access = conn_of(r)->admin->access;
 
 	return access ? &access->denied : NULL;
 }

@@ -7,7 +7,10 @@
 #include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/server/logf.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
+#include "gateway/admin/operator_log.h"
+#include "gateway/auth/token.h"
+#include "gateway/gateway.h"
 #include "services/audit/auditors.h"
 
 #include <stdlib.h>
@@ -37,7 +40,7 @@ static json_t *request_payload(const struct admin_req *r, const char *action)
 
 	if (r->actor->role == ADMIN_ROLE_LOCAL)
 		admin_set_uint(o, "uid", r->actor->uid);
-	json_object_set_new(o, "id", json_string(r->action->id));
+	admin_set_string(o, "id", r->action->id);
 	return o;
 }
 
@@ -59,6 +62,23 @@ static json_t *action_payload(const struct admin_req *r)
 }
 
 /* ---- Appending --------------------------------------------------------------------------- */
+
+int admin_propose_auditor(struct router_call *c, const struct auditor_cmd *cmd)
+{
+	struct buf bytes = BUF_INIT;
+	int rv;
+
+	auditor_cmd_encode(&bytes, cmd);
+	rv = router_append_body(c->router, c, bytes.data, bytes.len);
+	buf_release(&bytes);
+	if (rv)
+		return rv;
+	c->shard = 0;
+	c->cmd = (struct cmd){ .type = CMD_AUDITOR,
+			       .bytes = c->body.data,
+			       .bytes_len = (uint32_t)c->body.len };
+	return router_propose(c->router, c);
+}
 
 static void log_missing_record(const char *action, const char *reason)
 {
@@ -209,8 +229,8 @@ void operator_log_failure(struct admin_req *r, const char *error)
 	if (!r->action)
 		return;
 	o = request_payload(r, "failure");
-	json_object_set_new(o, "target", json_string(r->command->name));
-	json_object_set_new(o, "error", json_string(error));
+	admin_set_string(o, "target", r->command->name);
+	admin_set_string(o, "error", error);
 	append_in_background(r->env, "failure", o);
 }
 

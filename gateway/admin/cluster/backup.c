@@ -14,10 +14,11 @@
 #include "base/codec/base64.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
+#include "base/codec/json_writer.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"
 #include "consensus/node_admin.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
 #include "log/store/snapshot.h"
 
 #include <errno.h>
@@ -56,8 +57,8 @@ void admin_backup(struct admin_req *r)
 	node_info(r->env->node, &ni);
 	conf_cluster_id(r->env->conf, id);
 	hex_encode(hex, id, 16);
-	json_object_set_new(o, "cluster", json_string(r->env->conf->node.cluster));
-	json_object_set_new(o, "cluster_id", json_string(hex));
+	admin_set_string(o, "cluster", r->env->conf->node.cluster);
+	admin_set_string(o, "cluster_id", hex);
 	admin_set_uint(o, "shards", node_shard_count(r->env->node));
 	admin_set_uint(o, "initial_shards", node_initial_shard_count(r->env->node));
 	admin_set_uint(o, "level", fi.level);
@@ -73,11 +74,7 @@ static void on_read_index(struct router_call *c, int err, const struct result *r
 {
 	struct admin_req *r = c->arg;
 
-	if (!admin_finish_call(r, err, res))
-		return;
-	if (res->status)
-		admin_fail_status(r, res->status);
-	else
+	if (admin_call_succeeded(r, err, res))
 		admin_ok(r, json_pack("{s:I,s:I}", "index", (json_int_t)res->n, "clock",
 				      (json_int_t)res->lamport));
 }
@@ -160,9 +157,12 @@ static void read_file(uv_work_t *work)
 	} else if ((uint64_t)n != job->length) {
 		err_set(&job->err, ERR_CORRUPT, "cannot read %s: the file is truncated", job->path);
 	} else {
-		buf_puts(&job->response, "{\"ok\":true,\"data\":\"");
-		base64url_put(&job->response, data, job->length);
-		buf_puts(&job->response, "\"}\n");
+		struct json_writer w = json_writer_open(&job->response);
+
+		json_put_bool(&w, "ok", true);
+		json_put_base64url(&w, "data", data, job->length);
+		json_writer_close(&w);
+		buf_u8(&job->response, '\n');
 	}
 	if (fd >= 0)
 		close(fd);
@@ -192,7 +192,7 @@ static void on_file_read(uv_work_t *work, int status)
 		if (job->err.code)
 			admin_fail(r, "unavailable", "%s", job->err.msg);
 		else
-			admin_ok_encoded(r, &job->response);
+			admin_respond_encoded(r, &job->response);
 	}
 	buf_release(&job->response);
 	free(job->path);

@@ -2,7 +2,8 @@
  * clock suspends the expiry of records. "clock" shows this state, and "clock-accept" confirms
  * the time, so that expiry resumes. */
 #include "consensus/cluster/time_sync.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/cluster/clock.h"
+#include "gateway/admin/commands.h"
 
 json_t *admin_clock_status(struct node *node)
 {

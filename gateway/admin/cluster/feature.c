@@ -2,7 +2,7 @@
  * new formats once all nodes support them (consensus/cluster/feature.h). */
 #include "base/assert.h"
 #include "consensus/node_admin.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -19,7 +19,7 @@ void admin_feature(struct admin_req *r)
 	admin_set_uint(o, "level", fi.level);
 	admin_set_uint(o, "max", fi.max);
 	admin_set_uint(o, "supported", fi.possible);
-	json_object_set_new(o, "auto", json_boolean(fi.automatic));
+	admin_set_bool(o, "auto", fi.automatic);
 	admin_set_uint(o, "epoch", fi.epoch);
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		uint32_t max = id == ni.id ? fi.max : fi.peer_max[id];
@@ -30,7 +30,7 @@ void admin_feature(struct admin_req *r)
 		n = json_object();
 		admin_set_uint(n, "id", id);
 		admin_set_uint(n, "max", max);
-		json_object_set_new(n, "blocking", json_boolean(node_set_has(&fi.lacking, id)));
+		admin_set_bool(n, "blocking", node_set_has(&fi.lacking, id));
 		json_array_append_new(list, n);
 	}
 	json_object_set_new(o, "nodes", list);

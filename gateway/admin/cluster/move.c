@@ -2,10 +2,11 @@
  * fresh view of the cluster. It is then forwarded to the placement controller, which runs on
  * the metadata shard's leader (consensus/cluster/reconcile.h). */
 #include "base/alloc.h"
-#include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
+#include "consensus/cluster/replica_report.h"
 #include "consensus/node_admin.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/cluster/placement.h"
+#include "gateway/admin/commands.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

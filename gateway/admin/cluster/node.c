@@ -11,7 +11,9 @@
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/workers.h"
 #include "consensus/transport/peer.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
+#include "gateway/auth/token.h"
+#include "gateway/gateway.h"
 
 #include <stdlib.h>
 #include <string.h>

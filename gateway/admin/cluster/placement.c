@@ -5,11 +5,12 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
-#include "consensus/cluster/replica_report.h"
 #include "consensus/cluster/controller.h"
 #include "consensus/cluster/leader_balancer.h"
+#include "consensus/cluster/replica_report.h"
 #include "consensus/node_admin.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/cluster/placement.h"
+#include "gateway/admin/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,11 +19,6 @@
 
 #define STEPS_SHOWN 500
 #define STEPS_SHOWN_MAX 2000
-
-static void set_bool(json_t *o, const char *name, bool b)
-{
-	json_object_set_new(o, name, json_boolean(b));
-}
 
 static void set_hex(json_t *o, const char *name, const uint8_t *p, size_t n)
 {
@@ -120,12 +116,12 @@ static json_t *node_json(struct node *n, const struct node_row *row, uint64_t se
 	json_t *o = json_object();
 
 	admin_set_uint(o, "id", row->id);
-	json_object_set_new(o, "state", json_string(node_state_name(row->state)));
-	json_object_set_new(o, "address", json_string(row->address));
-	json_object_set_new(o, "rack", json_string(row->rack));
+	admin_set_string(o, "state", node_state_name(row->state));
+	admin_set_string(o, "address", row->address);
+	admin_set_string(o, "rack", row->rack);
 	set_hex(o, "disk", node_row_has_disk(row) ? row->disk_id : NULL, 16);
-	set_bool(o, "up", node_set_has(&up, row->id));
-	set_bool(o, "self", row->id == self);
+	admin_set_bool(o, "up", node_set_has(&up, row->id));
+	admin_set_bool(o, "self", row->id == self);
 	admin_set_uint(o, "successor", row->successor);
 	admin_set_uint(o, "version", row->version);
 	admin_set_uint(o, "since_ms", row->since_ms);
@@ -172,8 +168,8 @@ static void respond_with_nodes(struct admin_req *r)
 	admin_set_uint(o, "epoch", t->epoch);
 	admin_set_uint(o, "factor", factor);
 	admin_set_uint(o, "at_risk", count_shards_at_risk(n, factor));
-	set_bool(o, "managed", t->epoch && reconcile_needed(t));
-	set_bool(o, "automatic", admin_placement_config(r->env)->automatic);
+	admin_set_bool(o, "managed", t->epoch && reconcile_needed(t));
+	admin_set_bool(o, "automatic", admin_placement_config(r->env)->automatic);
 	json_object_set_new(o, "nodes", list);
 	admin_ok(r, o);
 }
@@ -304,14 +300,6 @@ static void on_row_written(struct router_call *c, int err, const struct result *
 		admin_ok(r, json_pack("{s:I}", "version", (json_int_t)res->n));
 }
 
-/* The proposed command points into the row, so the row lives as long as the request. */
-static void free_row(struct admin_req *r)
-{
-	free(r->state);
-	r->state = NULL;
-	r->cleanup = NULL;
-}
-
 static void on_table_read(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
@@ -320,12 +308,8 @@ static void on_table_read(struct router_call *c, int err, const struct result *r
 	struct cursor in;
 	uint32_t i;
 
-	if (!admin_finish_call(r, err, res))
+	if (!admin_call_succeeded(r, err, res))
 		return;
-	if (res->status) {
-		admin_fail_status(r, res->status);
-		return;
-	}
 	if (!res->n) {
 		admin_fail(r, "unavailable",
 			   "the cluster's node table has not been created yet; retry, "
@@ -355,10 +339,8 @@ static void update_node(struct admin_req *r, uint64_t id)
 	c = admin_new_call(r, on_table_read);
 	if (!c)
 		return;
-	row = xcalloc(1, sizeof *row);
+	row = admin_state(r, sizeof *row); /* the proposed command points into it */
 	row->id = (uint16_t)id;
-	r->state = row;
-	r->cleanup = free_row;
 	c->shard = 0;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_NODES;
@@ -413,14 +395,14 @@ static json_t *shard_placement_json(uint32_t shard, const struct shard_report *r
 		json_t *m = json_object();
 
 		admin_set_uint(m, "id", report->member[k].id);
-		set_bool(m, "voter", report->member[k].voter);
-		set_bool(m, "ready", report->member[k].ready);
+		admin_set_bool(m, "voter", report->member[k].voter);
+		admin_set_bool(m, "ready", report->member[k].ready);
 		admin_set_uint(m, "match", report->member[k].match);
 		json_array_append_new(list, m);
 	}
 	admin_set_uint(o, "shard", shard);
 	admin_set_uint(o, "leader", report->known ? report->leader : 0);
-	set_bool(o, "busy", report->busy);
+	admin_set_bool(o, "busy", report->busy);
 	json_object_set_new(o, "members", list);
 	return o;
 }
@@ -462,11 +444,11 @@ void admin_collect_step(void *arg, const struct placement_step *s)
 	if (json_array_size(steps->list) >= steps->max)
 		return;
 	o = json_object();
-	json_object_set_new(o, "op", json_string(placement_op_name(s->op)));
+	admin_set_string(o, "op", placement_op_name(s->op));
 	admin_set_uint(o, "shard", s->shard);
 	admin_set_uint(o, "node", s->node);
 	admin_set_uint(o, "from", s->from);
-	json_object_set_new(o, "reason", json_string(s->reason));
+	admin_set_string(o, "reason", s->reason);
 	json_array_append_new(steps->list, o);
 }
 

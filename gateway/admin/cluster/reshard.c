@@ -13,7 +13,9 @@
 #include "consensus/disk_monitor.h"
 #include "consensus/reshard/move_queue.h"
 #include "consensus/subsystem.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/cluster/placement.h"
+#include "gateway/admin/commands.h"
+#include "gateway/auth/token.h"
 
 #include <inttypes.h>
 #include <sys/resource.h>

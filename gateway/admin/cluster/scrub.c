@@ -2,7 +2,7 @@
  * compares a shard's replicas, and "repair" rebuilds the local replica. */
 #include "base/alloc.h"
 #include "consensus/node_admin.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
 
 #include <stdlib.h>
 
@@ -34,7 +34,7 @@ static json_t *info_json(const struct node_scrub_info *si)
 			      "bytes", (json_int_t)si->bytes, "ms", (json_int_t)si->ms);
 
 	json_object_set_new(o, "ended_s", json_integer((json_int_t)si->ended_s));
-	json_object_set_new(o, "corrupt", json_boolean(si->corrupt));
+	admin_set_bool(o, "corrupt", si->corrupt);
 	return o;
 }
 
@@ -60,8 +60,8 @@ static json_t *node_files_json(struct node *n)
 
 	node_scrub_files_info(n, &si, &reason, &repairing);
 	o = info_json(&si);
-	json_object_set_new(o, "reason", json_string(reason));
-	json_object_set_new(o, "repairing", json_boolean(repairing));
+	admin_set_string(o, "reason", reason);
+	admin_set_bool(o, "repairing", repairing);
 	return o;
 }
 
@@ -149,11 +149,11 @@ static void on_verified(struct node_verify *v, int status, const struct consiste
 		return;
 	}
 	o = json_object();
-	json_object_set_new(o, "index", json_integer((json_int_t)res->index));
+	admin_set_uint(o, "index", res->index);
 	json_object_set_new(o, "same", node_ids_json(res->same));
 	json_object_set_new(o, "differ", node_ids_json(res->differ));
 	json_object_set_new(o, "unreachable", node_ids_json(res->unresponsive));
-	json_object_set_new(o, "diverged", json_boolean(res->diverged));
+	admin_set_bool(o, "diverged", res->diverged);
 	admin_ok(r, o);
 }
 

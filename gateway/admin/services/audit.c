@@ -1,6 +1,7 @@
 /* Admin commands for the signed message log: its state, its public keys, and key rotation. */
 #include "base/alloc.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
+#include "gateway/gateway.h"
 #include "gateway/routing/audit_survey.h"
 
 #include <stdlib.h>

@@ -2,7 +2,8 @@
 #include "base/assert.h"
 #include "base/codec/hex.h"
 #include "consensus/node_admin.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
+#include "gateway/admin/operator_log.h"
 #include "services/audit/auditors.h"
 
 #include <string.h>
@@ -21,23 +22,6 @@ static bool require_name(struct admin_req *r, struct auditor_credential *credent
 	}
 	memcpy(credential->name, json_string_value(name), json_string_length(name));
 	return true;
-}
-
-int admin_propose_auditor(struct router_call *c, const struct auditor_cmd *cmd)
-{
-	struct buf bytes = BUF_INIT;
-	int rv;
-
-	auditor_cmd_encode(&bytes, cmd);
-	rv = router_append_body(c->router, c, bytes.data, bytes.len);
-	buf_release(&bytes);
-	if (rv)
-		return rv;
-	c->shard = 0;
-	c->cmd = (struct cmd){ .type = CMD_AUDITOR,
-			       .bytes = c->body.data,
-			       .bytes_len = (uint32_t)c->body.len };
-	return router_propose(c->router, c);
 }
 
 static void propose_change(struct admin_req *r, const struct auditor_cmd *cmd, router_cb *cb)

@@ -2,7 +2,7 @@
  * named AUDITOR/GROUP, and a built-in consumer has a name without a slash. */
 #include "base/alloc.h"
 #include "consensus/subsystem.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
 #include "gateway/routing/consumer_change.h"
 #include "services/audit/audit.h"
 #include "services/audit/consumer_fsm.h"

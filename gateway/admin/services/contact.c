@@ -2,8 +2,9 @@
  * already has settings. An account that account-add created has none, and accepts messages from
  * all senders alike. With settings, messages from non-contacts arrive as message requests. */
 #include "base/assert.h"
+#include "gateway/admin/commands.h"
+#include "gateway/gateway.h"
 #include "services/account/contact.h"
-#include "gateway/admin/admin_impl.h"
 
 static void on_protected(struct router_call *c, int err, const struct result *res)
 {

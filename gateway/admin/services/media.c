@@ -1,7 +1,9 @@
 /* Admin commands for media storage: usage, garbage collection and integrity checks. See
  * docs/internals/media.md. */
 #include "base/alloc.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
+#include "gateway/gateway.h"
+#include "media/cdn/origin.h"
 #include "media/check.h"
 #include "media/gc.h"
 #include "media/s3/s3.h"
@@ -15,7 +17,7 @@ static json_t *gc_json(const struct media_service *media)
 	json_t *o = json_object();
 
 	media_gc_info(media->gc, &info);
-	json_object_set_new(o, "running", json_boolean(info.running));
+	admin_set_bool(o, "running", info.running);
 	admin_set_uint(o, "passes", info.passes);
 	admin_set_uint(o, "ended_s", info.ended_ms / 1000);
 	admin_set_uint(o, "scanned", info.names);
@@ -31,15 +33,34 @@ static json_t *bucket_json(const struct media_service *media)
 	json_t *o = json_object();
 
 	s3_info(media->store, &si);
-	json_object_set_new(o, "name", json_string(si.config->bucket));
-	json_object_set_new(o, "prefix", json_string(si.config->prefix));
-	json_object_set_new(o, "server", json_string(si.config->server));
+	admin_set_string(o, "name", si.config->bucket);
+	admin_set_string(o, "prefix", si.config->prefix);
+	admin_set_string(o, "server", si.config->server);
 	admin_set_uint(o, "calls", si.calls);
 	admin_set_uint(o, "requests", si.requests);
 	admin_set_uint(o, "failed", si.failed);
 	admin_set_uint(o, "retries", si.retries);
 	admin_set_uint(o, "down_s", (si.down_ms + 999) / 1000);
-	json_object_set_new(o, "reason", json_string(si.last_error));
+	admin_set_string(o, "reason", si.last_error);
+	return o;
+}
+
+static json_t *origin_json(const struct media_service *media)
+{
+	struct origin_info oi;
+	json_t *o = json_object();
+
+	origin_info(media->origin, &oi);
+	admin_set_uint(o, "to_upload", oi.uploads);
+	admin_set_uint(o, "to_delete", oi.deletions);
+	admin_set_uint(o, "stuck", oi.stuck);
+	admin_set_uint(o, "retrying", oi.retrying);
+	admin_set_uint(o, "in_flight", oi.in_flight);
+	admin_set_uint(o, "lag_ms", oi.lag_ms);
+	admin_set_bool(o, "backing_off", oi.backing_off);
+	admin_set_uint(o, "uploaded", oi.uploaded);
+	admin_set_uint(o, "removed", oi.removed);
+	admin_set_string(o, "reason", oi.last_error);
 	return o;
 }
 
@@ -55,18 +76,17 @@ static void on_check_done(struct media_check *c)
 	admin_set_uint(o, "objects", c->objects);
 	admin_set_uint(o, "bytes", c->bytes);
 	if (c->depth == CHECK_COUNT) {
-		json_object_set_new(o, "level",
-				    json_string(disk_pressure_name(media->disk_pressure)));
+		admin_set_string(o, "level", disk_pressure_name(media->disk_pressure));
 		admin_set_uint(o, "free_bytes", media->disk_status.free_bytes);
 		admin_set_uint(o, "size_bytes", media->disk_status.total_bytes);
 		admin_set_uint(o, "open", gateway_info(r->env->gateway).media_transfers);
 		admin_set_uint(o, "directory_id", media->disk_status.directory_id);
-		json_object_set_new(o, "readonly", json_boolean(media->disk_status.readonly));
+		admin_set_bool(o, "readonly", media->disk_status.readonly);
 		json_object_set_new(o, "gc", gc_json(media));
 		if (media->bucket)
 			json_object_set_new(o, "bucket", bucket_json(media));
 		if (media->origin_store)
-			json_object_set_new(o, "origin", admin_origin_json(media));
+			json_object_set_new(o, "origin", origin_json(media));
 	} else {
 		admin_set_uint(o, "checked", c->seen);
 		admin_set_uint(o, "missing", c->missing);

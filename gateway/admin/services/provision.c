@@ -2,7 +2,7 @@
  * request is one operator action, which makes it several times cheaper than single commands. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
 
 #include <stdlib.h>
 

@@ -6,7 +6,8 @@
 #include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "base/cursor.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
+#include "gateway/admin/services/shard_scan.h"
 #include "push/consumer.h"
 #include "push/dispatcher.h"
 #include "push/provider/push.h"
@@ -16,69 +17,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define RESULTS_MAX 1000    /* abandoned notifications per response */
 #define ABANDONED_HEADER 40 /* size of an entry's fixed fields; see push/state/command.h */
 #define TEST_TTL_S 600
-
-/* The state of a request that visits every shard. */
-struct shard_scan {
-	uint32_t shard;
-	uint32_t slot; /* where the shard's next page of abandoned notifications starts */
-	json_t *list;
-	uint64_t retried;
-};
-
-static void free_scan(struct admin_req *r)
-{
-	struct shard_scan *scan = r->state;
-
-	json_decref(scan->list);
-	free(scan);
-	r->state = NULL;
-	r->cleanup = NULL;
-}
-
-static struct shard_scan *start_scan(struct admin_req *r)
-{
-	struct shard_scan *scan = xcalloc(1, sizeof *scan);
-
-	scan->list = json_array();
-	r->state = scan;
-	r->cleanup = free_scan;
-	return scan;
-}
-
-/* Returns false after the last shard. */
-static bool shard_remains(struct admin_req *r, struct shard_scan *scan)
-{
-	return scan->shard < node_shard_count(r->env->node);
-}
-
-static void query_shard(struct admin_req *r, const void *key, uint8_t len, router_cb *cb)
-{
-	struct shard_scan *scan = r->state;
-	struct router_call *c = admin_new_call(r, cb);
-
-	if (!c)
-		return;
-	c->shard = scan->shard;
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_PUSH;
-	c->query.account = 1; /* unused, but must not be 0 */
-	c->query.key_len = len;
-	memcpy(c->query.key, key, len);
-	router_query(r->env->router, c);
-}
-
-static json_t *uint_json(uint64_t n)
-{
-	return json_integer((json_int_t)n);
-}
-
-static json_t *account_json(uint64_t account)
-{
-	return json_sprintf("%016" PRIx64, account);
-}
 
 /* ---- push-status ------------------------------------------------------------------------- */
 
@@ -127,11 +67,10 @@ static void respond_with_status(struct admin_req *r)
 	json_object_set_new(o, "providers", providers);
 	json_object_set_new(o, "open_circuits", open_circuits);
 	json_object_set_new(o, "settings", settings_fingerprint(r->env));
-	json_object_set_new(o, "waiting", uint_json(consumer.targets));
-	json_object_set_new(o, "in_flight", uint_json(consumer.in_flight));
-	json_object_set_new(o, "lag_ms", uint_json(consumer.lag_ms));
+	admin_set_uint(o, "waiting", consumer.targets);
+	admin_set_uint(o, "in_flight", consumer.in_flight);
+	admin_set_uint(o, "lag_ms", consumer.lag_ms);
 	json_object_set(o, "shards", scan->list);
-	free_scan(r);
 	admin_ok(r, o);
 }
 
@@ -148,11 +87,11 @@ static void on_shard_status(struct router_call *c, int err, const struct result 
 		return;
 	}
 	s = json_object();
-	json_object_set_new(s, "shard", uint_json(scan->shard));
-	json_object_set_new(s, "offset", uint_json(get_u64(res->records)));
-	json_object_set_new(s, "end", uint_json(get_u64(res->records + 8)));
-	json_object_set_new(s, "retrying", uint_json(get_u64(res->records + 16)));
-	json_object_set_new(s, "abandoned", uint_json(get_u64(res->records + 24)));
+	admin_set_uint(s, "shard", scan->shard);
+	admin_set_uint(s, "offset", get_u64(res->records));
+	admin_set_uint(s, "end", get_u64(res->records + 8));
+	admin_set_uint(s, "retrying", get_u64(res->records + 16));
+	admin_set_uint(s, "abandoned", get_u64(res->records + 24));
 	json_array_append_new(scan->list, s);
 	scan->shard++;
 	query_next_status(r);
@@ -162,19 +101,24 @@ static void query_next_status(struct admin_req *r)
 {
 	static const uint8_t query = PUSH_QUERY_STATUS;
 
-	if (shard_remains(r, r->state))
-		query_shard(r, &query, 1, on_shard_status);
+	if (!shard_scan_ended(r))
+		shard_scan_query(r, QUERY_PUSH, &query, 1, on_shard_status);
 	else
 		respond_with_status(r);
 }
 
 void admin_push_status(struct admin_req *r)
 {
-	start_scan(r);
+	shard_scan_start(r, sizeof(struct shard_scan));
 	query_next_status(r);
 }
 
 /* ---- push-abandoned ---------------------------------------------------------------------- */
+
+struct abandoned_scan {
+	struct shard_scan base;
+	uint32_t slot; /* where the shard's next page starts */
+};
 
 static void query_next_abandoned(struct admin_req *r);
 
@@ -183,18 +127,17 @@ static void append_abandoned(struct shard_scan *scan, struct cursor *in)
 	const uint8_t *p = cursor_bytes(in, ABANDONED_HEADER);
 	size_t len;
 	const char *reason = (const char *)cursor_lv(in, PUSH_REASON_MAX, &len);
-	json_t *o = json_object(), *text;
+	json_t *o = json_object();
 
 	if (!in->bad) {
-		text = json_stringn(reason ? reason : "", len);
-		json_object_set_new(o, "shard", uint_json(scan->shard));
-		json_object_set_new(o, "account", account_json(get_u64(p)));
-		json_object_set_new(o, "device", uint_json(get_u32(p + 32)));
-		json_object_set_new(o, "n", uint_json(get_u64(p + 8)));
-		json_object_set_new(o, "since_ms", uint_json(get_u64(p + 16)));
-		json_object_set_new(o, "at_ms", uint_json(get_u64(p + 24)));
-		json_object_set_new(o, "attempts", uint_json(get_u32(p + 36)));
-		json_object_set_new(o, "reason", text ? text : json_string("(invalid UTF-8)"));
+		admin_set_uint(o, "shard", scan->shard);
+		json_object_set_new(o, "account", admin_id_json(get_u64(p)));
+		admin_set_uint(o, "device", get_u32(p + 32));
+		admin_set_uint(o, "n", get_u64(p + 8));
+		admin_set_uint(o, "since_ms", get_u64(p + 16));
+		admin_set_uint(o, "at_ms", get_u64(p + 24));
+		admin_set_uint(o, "attempts", get_u32(p + 36));
+		admin_set_text(o, "reason", reason, len);
 		json_array_append(scan->list, o);
 	}
 	json_decref(o);
@@ -203,7 +146,7 @@ static void append_abandoned(struct shard_scan *scan, struct cursor *in)
 static void on_abandoned_page(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct shard_scan *scan = r->state;
+	struct abandoned_scan *scan = r->state;
 	struct cursor in;
 
 	if (!admin_finish_call(r, err, res))
@@ -214,32 +157,27 @@ static void on_abandoned_page(struct router_call *c, int err, const struct resul
 	}
 	in = cursor_of(res->records, res->records_len);
 	scan->slot = cursor_u32(&in);
-	while (cursor_left(&in) && !in.bad && json_array_size(scan->list) < RESULTS_MAX)
-		append_abandoned(scan, &in);
-	scan->shard += !scan->slot; /* slot 0 follows the last page */
+	while (cursor_left(&in) && !in.bad && !shard_scan_is_full(r))
+		append_abandoned(&scan->base, &in);
+	scan->base.shard += !scan->slot; /* slot 0 follows the last page */
 	query_next_abandoned(r);
 }
 
 static void query_next_abandoned(struct admin_req *r)
 {
-	struct shard_scan *scan = r->state;
+	struct abandoned_scan *scan = r->state;
 	uint8_t key[5] = { PUSH_QUERY_DEAD_LETTERS };
-	json_t *o;
 
-	if (json_array_size(scan->list) < RESULTS_MAX && shard_remains(r, scan)) {
-		put_u32(key + 1, __builtin_bswap32(scan->slot));
-		query_shard(r, key, sizeof key, on_abandoned_page);
-		return;
-	}
-	o = json_object();
-	json_object_set(o, "abandoned", scan->list);
-	free_scan(r);
-	admin_ok(r, o);
+	put_u32(key + 1, __builtin_bswap32(scan->slot));
+	if (shard_scan_is_full(r) || shard_scan_ended(r))
+		shard_scan_reply_list(r, "abandoned");
+	else
+		shard_scan_query(r, QUERY_PUSH, key, sizeof key, on_abandoned_page);
 }
 
 void admin_push_abandoned(struct admin_req *r)
 {
-	start_scan(r);
+	shard_scan_start(r, sizeof(struct abandoned_scan));
 	query_next_abandoned(r);
 }
 
@@ -252,12 +190,8 @@ static void on_shard_retried(struct router_call *c, int err, const struct result
 	struct admin_req *r = c->arg;
 	struct shard_scan *scan = r->state;
 
-	if (!admin_finish_call(r, err, res))
+	if (!admin_call_succeeded(r, err, res))
 		return;
-	if (res->status) {
-		admin_fail_status(r, res->status);
-		return;
-	}
 	scan->retried += res->n;
 	/* A retry for one account ends after that account's shard. */
 	scan->shard = r->account ? UINT32_MAX : scan->shard + 1;
@@ -269,13 +203,9 @@ static void retry_next_shard(struct admin_req *r)
 	static const uint8_t bytes = PUSH_OP_REQUEUE;
 	struct shard_scan *scan = r->state;
 	struct router_call *c;
-	json_t *o;
 
-	if (!shard_remains(r, scan)) {
-		o = json_object();
-		json_object_set_new(o, "retried", uint_json(scan->retried));
-		free_scan(r);
-		admin_ok(r, o);
+	if (shard_scan_ended(r)) {
+		shard_scan_reply_retried(r);
 		return;
 	}
 	c = admin_new_call(r, on_shard_retried);
@@ -295,7 +225,7 @@ void admin_push_retry(struct admin_req *r)
 {
 	if (json_object_get(r->in, "account") && !admin_require_account(r))
 		return;
-	start_scan(r);
+	shard_scan_start(r, sizeof(struct shard_scan));
 	retry_next_shard(r);
 }
 
@@ -322,14 +252,13 @@ static void on_test_done(struct push_notification *j, enum push_outcome o, uint3
 {
 	struct test_push *t = container_of(j, struct test_push, job);
 	struct admin_req *r = t->req;
-	json_t *response = json_object(), *text = json_string(reason ? reason : "");
+	json_t *response = json_object();
 
 	(void)retry_ms;
 	(void)gone_ms; /* the next real notification removes an invalid endpoint */
-	json_object_set_new(response, "outcome", json_string(push_outcome_name(o)));
-	json_object_set_new(response, "reason", text ? text : json_string("(invalid UTF-8)"));
-	json_object_set_new(response, "ms",
-			    uint_json((clock_us(r->env->clock) - t->started_us) / 1000));
+	admin_set_string(response, "outcome", push_outcome_name(o));
+	admin_set_string(response, "reason", reason ? reason : "");
+	admin_set_uint(response, "ms", (clock_us(r->env->clock) - t->started_us) / 1000);
 	r->state = NULL;
 	r->cleanup = NULL;
 	free(t);

@@ -2,7 +2,7 @@
  * An audit hold suspends the deletion of an account's records. */
 #include "base/assert.h"
 #include "consensus/node_admin.h"
-#include "gateway/admin/admin_impl.h"
+#include "gateway/admin/commands.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -30,7 +30,7 @@ void admin_retention(struct admin_req *r)
 
 		node_retention_info(r->env->node, i, &ri);
 		admin_set_uint(s, "shard", i);
-		json_object_set_new(s, "leader", json_boolean(ri.leader));
+		admin_set_bool(s, "leader", ri.leader);
 		admin_set_uint(s, "oldest", ri.trimmed);
 		admin_set_uint(s, "records", ri.records);
 		admin_set_uint(s, "segments", ri.segments);
@@ -46,7 +46,7 @@ void admin_retention(struct admin_req *r)
 		admin_set_uint(s, "consumer_hold_s", ri.consumer_hold_ms / 1000);
 		json_array_append_new(list, s);
 	}
-	json_object_set_new(o, "enabled", json_boolean(ri.enabled));
+	admin_set_bool(o, "enabled", ri.enabled);
 	json_object_set_new(o, "shards", list);
 	admin_ok(r, o);
 }
@@ -102,33 +102,28 @@ void admin_account_hold(struct admin_req *r)
 				  on_account_updated);
 }
 
-/* ---- Setting a policy, one shard at a time; r->device holds the current shard ------------ */
+/* ---- Setting a policy, one shard at a time ---------------------------------------------- */
 
-static void set_next_shard_policy(struct admin_req *r, unsigned op);
+static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard);
 
 static void on_policy_set(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	unsigned op = c->cmd.retain.op;
+	uint32_t shard = c->shard;
 
-	if (!admin_finish_call(r, err, res))
-		return;
-	if (res->status) {
-		admin_fail_status(r, res->status);
-		return;
-	}
-	r->device++;
-	set_next_shard_policy(r, op);
+	if (admin_call_succeeded(r, err, res))
+		set_policy_from(r, op, shard + 1);
 }
 
-static void set_next_shard_policy(struct admin_req *r, unsigned op)
+static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard)
 {
 	uint64_t seconds = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
 
-	if (r->device >= node_shard_count(r->env->node))
+	if (shard >= node_shard_count(r->env->node))
 		admin_ok(r, NULL);
 	else
-		propose_retention(r, op, false, seconds, r->device, on_policy_set);
+		propose_retention(r, op, false, seconds, shard, on_policy_set);
 }
 
 void admin_retention_ttl(struct admin_req *r)
@@ -136,7 +131,7 @@ void admin_retention_ttl(struct admin_req *r)
 	uint64_t seconds;
 
 	if (require_retention(r) && admin_require_uint(r, "seconds", 1, TTL_MAX_S, &seconds))
-		set_next_shard_policy(r, RETAIN_POLICY);
+		set_policy_from(r, RETAIN_POLICY, 0);
 }
 
 /* Unlike the TTL, these may be set while retention is disabled, so that enabling it is safe. */
@@ -145,7 +140,7 @@ static void set_audit_policy(struct admin_req *r, unsigned op)
 	uint64_t seconds;
 
 	if (admin_require_uint(r, "seconds", 0, RETAIN_KEEP_MAX_S, &seconds))
-		set_next_shard_policy(r, op);
+		set_policy_from(r, op, 0);
 }
 
 void admin_retention_minimum(struct admin_req *r)

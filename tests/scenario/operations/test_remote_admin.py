@@ -28,7 +28,7 @@ ADMIN_PORT = 9082
 HANDSHAKES_MAX = 32
 CONNS_MAX = 16
 
-# Adding a command here is a security decision: see `viewer` in gateway/admin/admin_impl.h.
+# Adding a command here is a security decision: see `viewer` in gateway/admin/commands.h.
 VIEWER_COMMANDS = {
     "audit-keys", "audit-status", "audit-trust", "certs", "clock", "config", "consumers", "feature",
     "histograms", "leaders", "media", "members", "node-list", "nodes", "placement", "plan",
@@ -345,9 +345,9 @@ def test_doctor_reports_nodes_that_lack_the_storage_of_a_media_worker(site, work
 
 
 def test_viewer_may_run_only_the_listed_commands(site):
-    table = (ROOT / "gateway/admin/commands.c").read_text()
-    commands = re.findall(r'^\t\{ "([\w-]+)",\s+\.run', table, re.M)
-    assert len(commands) == table.count(".run =") and "token" in commands
+    table = (ROOT / "gateway/admin/commands.tbl").read_text()
+    commands = re.findall(r'^COMMAND\("([\w-]+)"', table, re.M)
+    assert len(commands) == table.count('COMMAND("') and "token" in commands
     with site.connect("viewer-oncall") as viewer, site.connect("admin-root") as admin:
         allowed = {c for c in commands if viewer.error(c, dry_run=True) != "forbidden"}
         assert allowed == VIEWER_COMMANDS
