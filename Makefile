@@ -19,6 +19,7 @@
 #   make fuzz-smoke     replay the fuzz corpora under ASan and UBSan
 #
 # Longer tests:
+#   make verify         the longer checks, once each; resumable (ONLY='tidy asan')
 #   make test-scale     resharding and large clusters, with real processes (ONLY=split)
 #   make test-web       the web app in Chromium and Firefox (ONLY=core)
 #   make test-web-soak  browsers and terminals chat while nodes fail (MESSAGES=2000)
@@ -333,6 +334,9 @@ scenario: programs $(MEDIA_TESTS) $(B)/torture-shim.so
 test-scale: export QUIPU_CORPUS = $(abspath $(CORPUS))
 test-scale: programs $(B)/torture-shim.so $(B)/tests/unit/gateway/test_capacity
 	$(RUN_TESTS) scale
+.PHONY: verify
+verify:
+	$(Q)tools/dev/verify $(ONLY)
 # Runs both modes even if the first one fails.
 sanitize:
 	$(Q)rc=0; for mode in asan tsan; do \
@@ -425,6 +429,6 @@ $(B)/completions/%: $(B)/%
 clean:
 	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/mutants build/tidy \
 		build/wasm build/web build/web-components.json build/web-cache build/web-tests \
-		build/deploy
+		build/deploy build/verify
 help:
 	@sed -n '/^#/!q; s/^# \{0,1\}//p' Makefile
