@@ -35,7 +35,7 @@
 #   make fresh          check `make run` and `make test` on a minimal Debian; needs root
 #   make wasm           compile the client library to WebAssembly and test it under Node
 #   make bench          benchmarks (ARGS=publish)
-#   make corpus         send a corpus of real messages through a cluster
+#   make corpus         send generated messages, or those of CORPUS=FILE, through a cluster
 #
 # Maintenance:
 #   make fmt            format the C and TypeScript sources
@@ -46,7 +46,8 @@
 # MODE=release|debug|asan|tsan selects the build directory build/MODE; assertions are always
 # enabled. V=1 prints commands, and WERROR=1 makes warnings fatal. NO_MEDIA_TOOLS=1 omits
 # quipu-image and quipu-video, which need libvips and FFmpeg; sending photos then fails.
-# NO_WEB=1 omits the web app, which needs clang and Node.
+# NO_WEB=1 omits the web app, which needs clang and Node. CORPUS, WYCHEPROOF and ISTIO_CRDS
+# name optional test data (docs/internals/testing.md).
 
 MODE ?= release
 B := build/$(MODE)
@@ -60,8 +61,6 @@ PREFIX ?= /usr/local
 LIBDIR ?= $(PREFIX)/lib
 
 FUZZ_SECONDS ?= 120
-CORPUS ?= ../shared/data/sms-en.tsv.gz
-ISTIO_CRDS ?= ../shared/data/istio-crds.yaml
 
 # Build in parallel by default. A recursive make uses its parent's job server.
 ifeq ($(MAKELEVEL)$(filter -j% --jobserver%,$(MAKEFLAGS)),0)
@@ -315,7 +314,6 @@ test-web: web-tests setup-web-all
 	$(RUN_TESTS) web
 MESSAGES ?= 2000
 test-web-soak: export QUIPU_SOAK_MESSAGES = $(MESSAGES)
-test-web-soak: export QUIPU_CORPUS = $(abspath $(CORPUS))
 test-web-soak: web-tests
 	$(RUN_TESTS) web-soak
 check: SEEDS = 4
@@ -331,7 +329,6 @@ system-sim: $(B)/quipu-system-sim
 scenario: programs $(MEDIA_TESTS) $(B)/torture-shim.so
 	$(RUN_TESTS) scenario
 .PHONY: test-scale
-test-scale: export QUIPU_CORPUS = $(abspath $(CORPUS))
 test-scale: programs $(B)/torture-shim.so $(B)/tests/unit/gateway/test_capacity
 	$(RUN_TESTS) scale
 .PHONY: verify
@@ -360,8 +357,6 @@ mutants: $(B)/quipu-sim $(B)/quipu-system-sim
 interop: programs $(PEERS:%=$(B)/%) setup-interop
 	$(RUN_TESTS) interop
 .PHONY: test-deploy
-test-deploy: export QUIPU_CORPUS = $(abspath $(CORPUS))
-test-deploy: export QUIPU_ISTIO_CRDS = $(abspath $(ISTIO_CRDS))
 test-deploy: programs $(WEB:%=%-tests) setup-deploy
 	$(RUN_TESTS) deploy
 MINUTES ?= 30
@@ -388,9 +383,9 @@ cluster: programs $(WEB)
 cluster-stop:
 	$(Q)B=$(B) tools/dev/cluster stop
 bench: programs $(if $(filter web,$(ARGS)),web-tests)
-	$(Q)B=$(B) CORPUS='$(CORPUS)' tools/dev/bench $(ARGS)
+	$(Q)B=$(B) tools/dev/bench $(ARGS)
 corpus: programs
-	$(Q)B=$(B) CORPUS='$(CORPUS)' tools/dev/corpus $(ARGS)
+	$(Q)B=$(B) tools/dev/corpus $(ARGS)
 upgrade: programs
 	$(Q)B=$(B) tools/dev/upgrade $(FROM)
 fresh: setup-fresh

@@ -1,11 +1,9 @@
 """Checks the manifests of the Helm chart, and installs it on a real API server."""
 
 import json
-import os
 import re
 import subprocess
 from collections import Counter
-from pathlib import Path
 
 import pytest
 import yaml
@@ -13,10 +11,10 @@ import yaml
 from chart import CHART, NAMESPACE, RELEASE, helm, name_of, workload  # noqa: F401
 from control_plane import ControlPlane
 from support.server import QUIPUD
-from support.testenv import ROOT
+from support.testenv import ROOT, data_file
 from support.waiting import until
 
-ISTIO_CRDS = Path(os.environ.get("QUIPU_ISTIO_CRDS", ROOT.parent / "shared/data/istio-crds.yaml"))
+ISTIO_CRDS = data_file("ISTIO_CRDS")
 ROLES = "log", "gateway", "push", "media"
 CONTROLLER_S = 90
 S3 = {"s3": {"url": "s3://bucket/quipu?region=eu-north-1", "existingSecret": "s3"},
@@ -235,8 +233,7 @@ def test_pod_security_is_enforced(control_plane, deploy):
     assert not pods(control_plane)
 
 
-@pytest.mark.skipif(not ISTIO_CRDS.exists(),
-                    reason=f"Istio's CRDs are not in {ISTIO_CRDS}; set ISTIO_CRDS")
+@pytest.mark.skipif(not ISTIO_CRDS, reason="needs ISTIO_CRDS; see docs/internals/testing.md")
 def test_chart_installs_and_upgrades_with_istio(control_plane, deploy):
     control_plane.run("apply", "--server-side", "--filename", ISTIO_CRDS)
     control_plane.run("wait", "--for=condition=Established", "crd", "--all")

@@ -10,7 +10,6 @@ import os
 import shutil
 import ssl
 import subprocess
-from pathlib import Path
 
 import pytest
 from PIL import Image
@@ -19,17 +18,17 @@ from balancers import (haproxy, issue_certificate, no_failed_requests, send_mess
                        tls_tunnel)
 from chart import RELEASE, helm, name_of, workload  # noqa: F401
 from pods import DOMAIN, HOST, START_S, Kubelet
-from support import certs, corpus
+from support import certs
 from support.api.device import new_accounts
 from support.api.keyring import b64, rest
 from support.api.tus import Upload, call
+from support.corpus import CORPUS_ARGS
 from support.mocks.network import Handler, Server
 from support.mocks.push_service import Browser, Service, vapid_key
 from support.server import Node
 from support.testenv import BUILD, ROOT, WAIT_S
 from support.waiting import until
 
-CORPUS = Path(os.environ.get("QUIPU_CORPUS", corpus.CORPUS))
 # At this rate, in messages per second, the corpus outlasts the restarts.
 CORPUS_RATE = 200
 SMS_PORT = 8000
@@ -182,7 +181,7 @@ def test_corpus_passes_while_gateways_scale_and_every_pod_restarts(deployment):
     sending, log = deployment.dir / "sending", deployment.dir / "corpus.log"
     with open(log, "w") as progress:
         bench = subprocess.Popen(
-            [BUILD / "quipu-harness", "corpus", *[CORPUS] * CORPUS.exists(), "--json",
+            [BUILD / "quipu-harness", "corpus", *CORPUS_ARGS, "--json",
              "--gateway", deployment.address, "--rate", str(CORPUS_RATE), "--ready-file", sending,
              "--admin", ",".join(f"{deployment.data(n)}/admin.sock" for n in (1, 2, 3)),
              "--token-key", deployment.secrets[name_of("keys")] / "token.key"],

@@ -1,15 +1,16 @@
-"""Message texts from an SMS corpus that is stored outside the repository.
+"""Message texts from the file that the environment variable CORPUS names.
 
-If the corpus is absent, synthetic texts with the same length distribution are generated.
+Without it, synthetic texts with the length distribution of real SMS messages are generated.
 """
 
 import gzip
 import random
 import re
 
-from support.testenv import ROOT
+from support.testenv import data_file
 
-CORPUS = ROOT.parent / "shared" / "data" / "sms-en.tsv.gz"
+CORPUS = data_file("CORPUS")
+CORPUS_ARGS = [CORPUS] if CORPUS else []    # for quipu-harness
 # Length distribution of the corpus as (quantile, bytes) pairs.
 LENGTH_QUANTILES = ((0.0, 1), (0.5, 36), (0.99, 255), (1.0, 910))
 ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "\\": "\\"}
@@ -35,4 +36,4 @@ def _from_corpus(n):
 
 
 def texts(n=20000):
-    return list(_from_corpus(n) if CORPUS.exists() else _synthetic(n))
+    return list(_from_corpus(n) if CORPUS else _synthetic(n))

@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 
-from support.corpus import CORPUS
+from support.corpus import CORPUS_ARGS
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
@@ -25,7 +25,7 @@ class BenchRun:
              "--admin", ",".join(f"{n.data}/admin.sock" for n in nodes),
              "--token-key", cluster.dir / "token.key",
              "--acks", acks, "--data", cluster.dir, "--stall", str(WAIT_S), *options,
-             *([CORPUS] if CORPUS.exists() else [])],
+             *CORPUS_ARGS],
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def wait_sending(self):

@@ -26,6 +26,12 @@ REPORT_DIR = None
 os.environ["PYTHONPATH"] = str(ROOT / "tests")
 
 
+def data_file(variable):
+    """Returns the path of optional test data (docs/internals/testing.md), or None."""
+    name = os.environ.get(variable)
+    return (ROOT / name).resolve(strict=True) if name else None
+
+
 def isolate():
     """Keeps the user's environment away from the programs that this process starts."""
     sections = re.findall(r"^SECTION\((\w+),", (ROOT / "base/server/conf.tbl").read_text(), re.M)

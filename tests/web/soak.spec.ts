@@ -24,8 +24,8 @@ interface Received {
 const sha256 = (file: string) => createHash('sha256').update(fs.readFileSync(file)).digest('hex');
 
 /** Reads the last column of a compressed TSV file, or falls back to synthetic messages. */
-function readCorpus(file = process.env.QUIPU_CORPUS ?? ''): string[] {
-  if (!fs.existsSync(file)) return ['Hello', '¿Qué tal?', '你好 👋', 'مرحبا', 'long '.repeat(200)];
+function readCorpus(file = process.env.CORPUS ?? ''): string[] {
+  if (!file) return ['Hello', '¿Qué tal?', '你好 👋', 'مرحبا', 'long '.repeat(200)];
   const lines = gunzipSync(fs.readFileSync(file))
     .toString()
     .split('\n')

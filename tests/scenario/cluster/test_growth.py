@@ -14,7 +14,7 @@ import subprocess
 
 from support.api.device import Closed, Device, RequestError, new_accounts
 from support.api.traffic import RETRYABLE, Sender
-from support.corpus import CORPUS, texts
+from support.corpus import texts
 from support.server import Cluster
 from support.testenv import BUILD, ROOT, WAIT_S
 from support.waiting import until, until_async
@@ -262,8 +262,6 @@ def test_maintenance_example_under_load_loses_nothing(capsys):
                 print(f"\n  {label}: {sum(len(w.acked) for w in writers)} acked, "
                       f"{sum(len(r.inbox) for r in readers)} read, retries: {retry_counts()}",
                       end="")
-        if not CORPUS.exists():
-            report(f"{CORPUS} is absent; using synthetic texts")
         for r in readers:
             r.task = asyncio.ensure_future(r.read_loop(cluster))
         for w in writers:

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from support.corpus import CORPUS
+from support.corpus import CORPUS_ARGS
 from support.programs import run
 from support.server import Node
 from support.testenv import BUILD, WAIT_S
@@ -26,7 +26,7 @@ def bench(node, command, *args):
 
 def test_client_benchmark_measures_every_target(node):
     result = bench(node, "client", "--messages", 3000, "--stored", 6000, "--seconds", 1,
-                   *([CORPUS] if CORPUS.exists() else []))
+                   *CORPUS_ARGS)
     targets = {name: value for name, value in result.items() if isinstance(value, dict)}
     assert targets.keys() == {
         "open_small_ms", "open_small_mib", "open_large_ms", "open_large_mib", "sent_per_s",

@@ -65,14 +65,14 @@ def check_readers(cluster, *acks):
         env=os.environ | {"B": str(BUILD)}, capture_output=True, text=True, timeout=4 * WAIT_S)
 
 
-def test_corpus_is_delivered(cluster, bench, corpus_notice):
+def test_corpus_is_delivered(cluster, bench):
     result = assert_all_read_back(bench("-m", str(MESSAGES)).result(), MESSAGES)
     assert result["reconnects"] == 0
     assert result["replicas"] == 3
     assert result["server_fdatasyncs"] > 0
 
 
-def test_corpus_is_delivered_while_leaders_are_killed(cluster, bench, corpus_notice):
+def test_corpus_is_delivered_while_leaders_are_killed(cluster, bench):
     run = bench("-m", str(RATE_LIMITED_MESSAGES), "--rate", str(RATE))
     run.wait_sending()
     for _ in range(2):
@@ -89,7 +89,7 @@ def test_corpus_is_delivered_while_leaders_are_killed(cluster, bench, corpus_not
     assert readers.returncode == 0, readers.stdout + readers.stderr
 
 
-def test_corpus_is_delivered_when_all_nodes_are_killed(cluster, bench, corpus_notice):
+def test_corpus_is_delivered_when_all_nodes_are_killed(cluster, bench):
     run = bench("-m", str(RATE_LIMITED_MESSAGES), "--rate", str(RATE))
     run.wait_sending()
     wait_acks(cluster, run, RATE)

@@ -12,7 +12,7 @@ import subprocess
 
 import pytest
 
-from support.corpus import CORPUS
+from support.corpus import CORPUS, CORPUS_ARGS
 from support.corpus_run import BENCH, BenchRun, wait_acks
 from support.server import Cluster
 from support.testenv import SANITIZED, WAIT_S
@@ -20,7 +20,7 @@ from support.waiting import until
 
 # The start of the real corpus has few senders. Synthetic messages have more, so use fewer.
 MESSAGES = ["--every", "5", "-m",
-            "300" if SANITIZED else "2000" if CORPUS.exists() else "400"]
+            "300" if SANITIZED else "2000" if CORPUS else "400"]
 PLAIN = ["--every", "5", "-m", "200"]
 
 
@@ -36,7 +36,7 @@ def cluster(tmp_path_factory):
 
 def command(subcommand, *options):
     return [BENCH, subcommand, "--json", "--quiet", *options,
-            *([CORPUS] if CORPUS.exists() else [])]
+            *CORPUS_ARGS]
 
 
 class Tap:
@@ -91,7 +91,7 @@ def search_nodes(cluster, *options):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to read memory and packets")
-def test_plaintext_never_reaches_the_servers(cluster, tap, corpus_notice):
+def test_plaintext_never_reaches_the_servers(cluster, tap):
     capture = tap(*MESSAGES)
     run = BenchRun(cluster, "--encrypted", "--groups", "3" if SANITIZED else "12", *MESSAGES)
     try:
@@ -125,7 +125,7 @@ def test_plaintext_never_reaches_the_servers(cluster, tap, corpus_notice):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to read memory and packets")
-def test_search_finds_unencrypted_messages(cluster, tap, corpus_notice):
+def test_search_finds_unencrypted_messages(cluster, tap):
     capture = tap(*PLAIN)
     run = BenchRun(cluster, *PLAIN)
     try:

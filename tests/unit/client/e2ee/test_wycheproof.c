@@ -1,6 +1,6 @@
 /* Tests the cryptographic primitives against Project Wycheproof's vectors (testvectors_v1), which
- * target known implementation mistakes. The files are read from $WYCHEPROOF, by default
- * ../shared/data/wycheproof. A test is skipped if its file is missing. */
+ * target known implementation mistakes. The tests are skipped unless $WYCHEPROOF names their
+ * directory (docs/internals/testing.md). */
 #include "base/assert.h"
 #include "base/err.h"
 #include "client/e2ee/primitives.h"
@@ -58,16 +58,13 @@ static void run_vectors(const char *file, size_t count, bool (*check)(struct vec
 	json_t *doc, *groups, *group, *test;
 	json_error_t je;
 	char path[512];
-	FILE *f;
 
-	snprintf(path, sizeof path, "%s/%s", dir ? dir : "../shared/data/wycheproof", file);
-	f = fopen(path, "rb");
-	if (!f) {
-		print_message("%s: not found, skipped\n", path);
+	if (!dir || !*dir) {
+		print_message("%s: skipped, because WYCHEPROOF is not set\n", file);
 		skip();
 	}
-	doc = json_loadf(f, 0, &je);
-	fclose(f);
+	snprintf(path, sizeof path, "%s/%s", dir, file);
+	doc = json_load_file(path, 0, &je);
 	if (!doc)
 		fail_msg("%s: %s", path, je.text);
 	groups = json_object_get(doc, "testGroups");
