@@ -154,7 +154,10 @@ $(foreach m,$(MODULES),$(eval $(call library,$(m),$(call sources,$(m)),$(B))))
 $(eval $(call library,tools,$(TOOLS),$(B)))
 $(eval $(call library,test,$(call sources,tests/lib),$(B)))
 
-LINK = $(Q)mkdir -p $(@D) && $(CC) $(ALL_CFLAGS) -pie $(ALL_LDFLAGS) -o $@ \
+# A change to a library relinks every test program, which lld does in less than half the time.
+TEST_LINKER := $(if $(shell command -v ld.lld),-fuse-ld=lld)
+$(B)/tests/% $(B)/replay/%: LINKER = $(TEST_LINKER)
+LINK = $(Q)mkdir -p $(@D) && $(CC) $(ALL_CFLAGS) -pie $(LINKER) $(ALL_LDFLAGS) -o $@ \
 	$(filter %.o,$^) -Wl,--start-group $(filter-out build/deps/%,$(filter %.a,$^)) \
 	-Wl,--end-group $(LIBS) $(LIBS_$(@F))
 
@@ -295,17 +298,12 @@ MEDIA_TESTS = $(if $(MEDIA_TOOLS),setup-media-tests)
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(ARGS)' \
 	PYTHON=$(PYTHON) tools/dev/tests
 
-# The corpora are replayed under ASan and UBSan whatever the mode is.
-ifeq ($(MODE),asan)
+# tools/dev/tests builds these with MODE=asan.
 replays: $(FUZZERS:%=$(B)/replay/%)
-else
-replays: | build/.setup build/deps/.done
-	$(Q)$(MAKE) --no-print-directory MODE=asan replays
-endif
 
 # The scenario tests mostly wait, so the deterministic suites run alongside them.
 test: export BACKGROUND = fuzz-smoke sim system-sim
-test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays \
+test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(B)/quipu-sim \
 		$(B)/quipu-system-sim $(WEB:%=%-tests)
 	$(RUN_TESTS) unit scenario $(WEB:%=%-core)
 .PHONY: web-tests test-web test-web-soak
@@ -317,9 +315,10 @@ test-web-soak: export QUIPU_SOAK_MESSAGES = $(MESSAGES)
 test-web-soak: web-tests
 	$(RUN_TESTS) web-soak
 check: SEEDS = 4
+check: export BACKGROUND = static sim
+check: export REUSE = 1
 check: programs tests setup-format $(WEB:%=%-modules)
-	$(Q)B=$(B) tools/dev/tidy fast
-	$(RUN_TESTS) unit sim smoke
+	$(RUN_TESTS) unit smoke
 unit: $(UNITS:%=$(B)/%)
 	$(RUN_TESTS) unit
 sim: $(B)/quipu-sim
@@ -344,7 +343,7 @@ sanitize:
 .PHONY: tested
 tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(B)/quipu-sim $(B)/quipu-system-sim
 	$(RUN_TESTS) unit sim $(if $(filter tsan,$(MODE)),,system-sim) scenario
-fuzz-smoke: replays
+fuzz-smoke: | build/.setup build/deps/.done
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
 	$(Q)ONLY='$(ONLY)' FUZZ_SECONDS=$(FUZZ_SECONDS) tools/dev/fuzz

@@ -16,7 +16,7 @@ import threading
 import time
 from pathlib import Path
 
-from support import certs
+from support import certs, testenv
 from support.testenv import BUILD, WAIT_S
 from support.unix_socket import connect_unix
 from support.waiting import until
@@ -242,7 +242,7 @@ class Worker(Node):
 
 
 def make_temp_dir():
-    return Path(tempfile.mkdtemp(prefix="quipu-test-"))
+    return Path(tempfile.mkdtemp(prefix="quipu-test-", dir=testenv.TEMP_ROOT))
 
 
 def remove_dir(path):

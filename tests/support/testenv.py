@@ -21,6 +21,7 @@ WAIT_S = 30 * SLOW
 REPORT_EXIT_CODE = 86   # exit code after a sanitizer report; no Quipu program uses it otherwise
 
 REPORT_DIR = None
+TEMP_ROOT = None        # parent of temporary directories, or None for the system's default
 
 # Lets the Python programs that a test starts import this package.
 os.environ["PYTHONPATH"] = str(ROOT / "tests")

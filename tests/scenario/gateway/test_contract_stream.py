@@ -17,7 +17,7 @@ from support.api.openapi import strict
 from support.server import Node
 from support.testenv import ROOT, SLOW, WAIT_S
 
-API = yaml.safe_load((ROOT / "docs/reference/asyncapi.yaml").read_text())
+API = yaml.load((ROOT / "docs/reference/asyncapi.yaml").read_text(), yaml.CSafeLoader)
 COMPONENTS = {"schemas": strict(API["components"]["schemas"])}
 MESSAGES = API["components"]["messages"]
 NAMES = {m["payload"]["properties"]["t"]["const"]: name for name, m in MESSAGES.items()}

@@ -14,8 +14,8 @@ from support.api.phones import Phone, code_reader, pubkey, signer_of
 from support.audit.audit_api import authorization
 from support.testenv import ROOT, WAIT_S
 
-API = yaml.safe_load((ROOT / "docs/reference/openapi.yaml").read_text())
-SOURCE = yaml.safe_load((ROOT / "gateway/rest/rest.yaml").read_text())
+API = yaml.load((ROOT / "docs/reference/openapi.yaml").read_text(), yaml.CSafeLoader)
+SOURCE = yaml.load((ROOT / "gateway/rest/rest.yaml").read_text(), yaml.CSafeLoader)
 ROUTES = [(method.upper(), path, operation) for path, methods in API["paths"].items()
           for method, operation in methods.items()]
 
