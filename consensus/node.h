@@ -31,6 +31,10 @@
 
 struct node;
 
+/* The batch limits of a server. Simulations vary them. */
+#define NODE_BATCH_BYTES (128u << 10)
+#define NODE_BATCHES_IN_FLIGHT 8
+
 struct node_config {
 	uint64_t id;		 /* this node's ID, 1 to NODE_ID_MAX, or 0 for a worker */
 	const char *description; /* of a worker, for operators; see cluster/workers.h */

@@ -67,9 +67,7 @@ static int load_token_keys(struct token_keys **out, const struct conf *c, struct
 
 	if (key_file_prepare(&key, c, KEY_TOKEN, e))
 		return err_wrap(e, "cannot load token keys");
-	if (token_keys_open(out, key.path, create && key.generate, create, e))
-		return e->code;
-	return token_keys_set_names(*out, c->tokens.issuer, c->tokens.audience, e);
+	return token_keys_open(out, key.path, create && key.generate, create, e);
 }
 
 static int load_credentials(struct gateway_credentials *out, const struct conf *c,
@@ -138,8 +136,8 @@ static void open_websocket_server(struct gateway *g, struct shard_client *shards
 		.verify = verify_token,
 		.verify_arg = g,
 		.hello_timeout_ms = (uint32_t)g->conf->gateway.hello_timeout_ms,
-		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_s,
-		.window_max = (uint32_t)g->conf->gateway.window_max,
+		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_interval_s,
+		.window_max = SESSION_WINDOW_MAX,
 		.observers_max = OBSERVERS_PER_CONNECTION * g->conf->gateway.max_connections /
 				 (conf_gateway_loops(g->conf) + 1),
 		.cluster_epoch = shard_client_epoch(shards),

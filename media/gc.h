@@ -29,7 +29,7 @@ struct media_gc_info {
 	uint64_t expired, orphans; /* objects deleted since startup */
 };
 
-/* Creates the collector. Its first pass starts after media.gc_interval_s. */
+/* Creates the collector. Its first pass starts after media.gc_interval. */
 struct media_gc *media_gc_new(struct media_service *media);
 
 /* Cancels outstanding requests. Close the I/O workers before calling media_gc_free(). */

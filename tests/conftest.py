@@ -76,7 +76,7 @@ def node():
 @pytest.fixture(scope="module")
 def cluster():
     """A running three-node cluster shared by the tests of a module."""
-    with Cluster(settings=["gateway.send_timeout_ms=3s"]) as instance:
+    with Cluster(settings=["gateway.send_timeout=3s"]) as instance:
         instance.wait_balanced()
         yield instance
 

@@ -15,28 +15,36 @@ extern char **environ;
 
 #define CONF_FILE_MAX (1u << 20) /* Maximum size of a configuration file, in bytes. */
 
-enum type { T_STR, T_LIST, T_U64, T_BOOL, T_LEVEL };
-enum unit { U_NONE, U_SIZE, U_MS, U_S }; /* A plain number, bytes, milliseconds, seconds. */
+enum type { T_STR, T_LIST, T_BOOL, T_LEVEL, T_NUMBER, T_SIZE, T_MS, T_SECONDS };
+enum rank { RANK_BASIC, RANK_OPTIONAL, RANK_TUNING, RANK_TEST };
 
 struct setting {
 	const char *section, *key;
+	enum rank rank;
 	enum type type;
-	enum unit unit;
 	const char *def;   /* The default, as text. */
 	uint64_t min, max; /* Range of a number, or of the length of a string. */
 	size_t offset;	   /* Of the value in struct conf. */
 	const char *doc;
 };
 
+/* The name of the field in struct conf. */
+#define FIELD_STR(key) key
+#define FIELD_LIST(key) key
+#define FIELD_BOOL(key) key
+#define FIELD_LEVEL(key) key
+#define FIELD_NUMBER(key) key
+#define FIELD_SIZE(key) key
+#define FIELD_MS(key) key##_ms
+#define FIELD_SECONDS(key) key##_s
+
 static const struct setting settings[] = {
 #define SECTION(name, doc)
 #define END(name)
-#define X(section, key, type, def, min, max, unit, doc)                       \
-	{                                                                     \
-		#section, #key, T_##type, U_##unit,                           \
-		def,	  min,	max,	  offsetof(struct conf, section.key), \
-		doc                                                           \
-	},
+#define X(section, key, rank, type, def, min, max, doc)                                  \
+	{ #section, #key, RANK_##rank, T_##type,                                         \
+	  def,	    min,  max,	       offsetof(struct conf, section.FIELD_##type(key)), \
+	  doc },
 #include "base/server/conf.tbl"
 #undef SECTION
 #undef X
@@ -48,7 +56,7 @@ static const struct {
 } sections[] = {
 #define SECTION(name, doc) { #name, doc },
 #define END(name)
-#define X(section, key, type, def, min, max, unit, doc)
+#define X(section, key, rank, type, def, min, max, doc)
 #include "base/server/conf.tbl"
 #undef SECTION
 #undef X
@@ -61,31 +69,31 @@ static const struct {
 static const char *const levels[] = { "debug", "info", "warn", "error" };
 
 static const struct unit_name {
-	enum unit unit;
+	enum type unit;
 	const char *name;
 	uint64_t factor; /* Multiplier to bytes or milliseconds. */
 } unit_names[] = {
-	{ U_SIZE, "B", 1 },
-	{ U_SIZE, "KiB", 1ull << 10 },
-	{ U_SIZE, "MiB", 1ull << 20 },
-	{ U_SIZE, "GiB", 1ull << 30 },
-	{ U_SIZE, "TiB", 1ull << 40 },
-	{ U_MS, "ms", 1 },
-	{ U_MS, "s", 1000 },
-	{ U_MS, "min", 60 * 1000 },
-	{ U_MS, "h", 3600 * 1000 },
+	{ T_SIZE, "B", 1 },
+	{ T_SIZE, "KiB", 1ull << 10 },
+	{ T_SIZE, "MiB", 1ull << 20 },
+	{ T_SIZE, "GiB", 1ull << 30 },
+	{ T_SIZE, "TiB", 1ull << 40 },
+	{ T_MS, "ms", 1 },
+	{ T_MS, "s", 1000 },
+	{ T_MS, "min", 60 * 1000 },
+	{ T_MS, "h", 3600 * 1000 },
+	{ T_MS, "d", 86400 * 1000 },
 };
 
 #define N_UNITS (sizeof unit_names / sizeof unit_names[0])
 
-static bool section_known(const char *name)
+/* Returns the description of a section, or NULL if there is no such section. */
+static const char *section_doc(const char *name)
 {
-	size_t i;
-
-	for (i = 0; i < N_SECTIONS; i++)
+	for (size_t i = 0; i < N_SECTIONS; i++)
 		if (strcmp(sections[i].name, name) == 0)
-			return true;
-	return false;
+			return sections[i].doc;
+	return NULL;
 }
 
 static const struct setting *find_setting(const char *section, const char *key)
@@ -103,8 +111,8 @@ static const struct setting *find_setting(const char *section, const char *key)
 static int parse_number(const struct setting *setting, const char *text, uint64_t *out,
 			struct err *e)
 {
-	enum unit unit = setting->unit == U_S ? U_MS : setting->unit;
-	uint64_t v = 0, factor = setting->unit == U_S ? 1000 : 1;
+	enum type unit = setting->type == T_SECONDS ? T_MS : setting->type;
+	uint64_t v = 0, factor = 1;
 	const char *p = text;
 	size_t i;
 
@@ -116,20 +124,23 @@ static int parse_number(const struct setting *setting, const char *text, uint64_
 			return err_set(e, ERR_CONFIG, "%s is too large", text);
 	while (*p == ' ')
 		p++;
+	if (!*p && v && unit == T_MS)
+		return err_set(e, ERR_CONFIG, "the duration %s needs a unit: ms, s, min, h or d",
+			       text);
 	if (*p) {
 		for (i = 0; i < N_UNITS; i++)
 			if (unit_names[i].unit == unit && strcmp(unit_names[i].name, p) == 0)
 				break;
 		if (i == N_UNITS)
 			return err_set(e, ERR_CONFIG, "invalid unit \"%s\" (expected %s)", p,
-				       unit == U_SIZE ? "B, KiB, MiB, GiB, TiB" :
-				       unit == U_MS   ? "ms, s, min, h" :
+				       unit == T_SIZE ? "B, KiB, MiB, GiB, TiB" :
+				       unit == T_MS   ? "ms, s, min, h, d" :
 							"a plain number");
 		factor = unit_names[i].factor;
 	}
 	if (__builtin_mul_overflow(v, factor, &v))
 		return err_set(e, ERR_CONFIG, "%s is too large", text);
-	if (setting->unit == U_S) {
+	if (setting->type == T_SECONDS) {
 		if (v % 1000)
 			return err_set(e, ERR_CONFIG, "%s is not a whole number of seconds", text);
 		v /= 1000;
@@ -138,19 +149,26 @@ static int parse_number(const struct setting *setting, const char *text, uint64_
 	return 0;
 }
 
+uint64_t conf_duration_ms(const char *text)
+{
+	uint64_t ms = 0;
+
+	return parse_number(&(struct setting){ .type = T_MS }, text, &ms, NULL) ? 0 : ms;
+}
+
 /* Formats `v` using the largest unit that divides it exactly. */
 static const char *format_number(const struct setting *setting, uint64_t v, char *out, size_t n)
 {
 	const struct unit_name *best = NULL;
 	size_t i;
 
-	if (setting->unit == U_S)
+	if (setting->type == T_SECONDS)
 		v *= 1000;
-	for (i = 0; i < N_UNITS && setting->unit != U_NONE; i++) {
+	for (i = 0; i < N_UNITS; i++) {
 		const struct unit_name *u = &unit_names[i];
 
-		if (u->unit == (setting->unit == U_S ? U_MS : setting->unit) &&
-		    v % u->factor == 0 && (v || !best))
+		if (u->unit == (setting->type == T_SECONDS ? T_MS : setting->type) &&
+		    v % u->factor == 0 && v)
 			best = u;
 	}
 	snprintf(out, n, "%llu%s", (unsigned long long)(best ? v / best->factor : v),
@@ -206,7 +224,10 @@ static int set_value(struct conf *c, const struct setting *setting, const char *
 		return set_text(setting, field, value, false, e);
 	case T_LIST:
 		return set_text(setting, field, value, append, e);
-	case T_U64:
+	case T_NUMBER:
+	case T_SIZE:
+	case T_MS:
+	case T_SECONDS:
 		rv = parse_number(setting, value, &v, e);
 		if (rv)
 			return rv;
@@ -286,7 +307,7 @@ static int set_key(struct conf *c, const char *section, const char *key, const c
 	const struct setting *setting;
 	int rv;
 
-	if (!section_known(section))
+	if (!section_doc(section))
 		return err_set(e, ERR_CONFIG, "unknown section [%s]", section);
 	setting = find_setting(section, key);
 	if (!setting && strcmp(section, "peers") == 0) {
@@ -470,7 +491,7 @@ static int set_from_variable(struct conf *c, const char *section, const char *ke
 	return rv;
 }
 
-/* Applies variables named QUIPU_SECTION_KEY. Variables that do not name a section, such as
+/* Applies variables named QUIPT_SECONDSECTION_KEY. Variables that do not name a section, such as
  * QUIPU_TOKEN, belong to other programs and are ignored. */
 static int load_env(struct conf *c, struct err *e)
 {
@@ -531,7 +552,10 @@ static const char *format_value(const struct conf *c, const struct setting *sett
 	case T_STR:
 	case T_LIST:
 		return field;
-	case T_U64:
+	case T_NUMBER:
+	case T_SIZE:
+	case T_MS:
+	case T_SECONDS:
 		memcpy(&v, field, sizeof v);
 		return format_number(setting, v, out, n);
 	case T_BOOL:
@@ -541,6 +565,31 @@ static const char *format_value(const struct conf *c, const struct setting *sett
 		return levels[level];
 	}
 	WRONG("unknown setting type");
+}
+
+/* Requires that the default of a TEST setting is spelled as format_value() spells it. */
+static bool is_hidden(const struct setting *setting, const char *value)
+{
+	return setting->rank == RANK_TEST && strcmp(value, setting->def) == 0;
+}
+
+void conf_for_each(const struct conf *c, void (*visit)(void *arg, const struct conf_value *value),
+		   void *arg)
+{
+	for (const struct setting *s = settings; s < settings + N_SETTINGS; s++) {
+		const void *field = (const char *)c + s->offset;
+		char num[32];
+		struct conf_value value = {
+			.section = s->section,
+			.key = s->key,
+			.text = format_value(c, s, num, sizeof num),
+			.number = s->type == T_NUMBER || s->type == T_SIZE ? field : NULL,
+			.flag = s->type == T_BOOL ? field : NULL,
+		};
+
+		if (!is_hidden(s, value.text))
+			visit(arg, &value);
+	}
 }
 
 /* Omits the spaces around "=" on a long line, so that it still fits the parser's INI_MAX_LINE. */
@@ -582,6 +631,8 @@ void conf_print(const struct conf *c, FILE *f)
 			if (strcmp(settings[i].section, sections[s].name))
 				continue;
 			value = format_value(c, &settings[i], num, sizeof num);
+			if (is_hidden(&settings[i], value))
+				continue;
 			if (settings[i].type == T_LIST)
 				print_list(settings[i].key, value, f);
 			else
@@ -594,67 +645,82 @@ void conf_print(const struct conf *c, FILE *f)
 	}
 }
 
-void conf_help(FILE *f)
-{
-	size_t s, i;
+/* ---- Documentation -------------------------------------------------------------------------- */
 
-	for (s = 0; s < N_SECTIONS; s++) {
-		fprintf(f, "%s[%s] %s\n", s ? "\n" : "", sections[s].name, sections[s].doc);
-		for (i = 0; i < N_SETTINGS; i++)
-			if (!strcmp(settings[i].section, sections[s].name))
-				fprintf(f, "  %-16s %s%s%s%s\n", settings[i].key, settings[i].doc,
-					*settings[i].def ? " (" : "", settings[i].def,
-					*settings[i].def ? ")" : "");
+void conf_help(FILE *f, bool all)
+{
+	const char *section = "";
+
+	for (const struct setting *s = settings; s < settings + N_SETTINGS; s++) {
+		if (s->rank > (all ? RANK_TUNING : RANK_BASIC))
+			continue;
+		if (strcmp(s->section, section) != 0)
+			fprintf(f, "%s[%s] %s\n", *section ? "\n" : "", s->section,
+				section_doc(s->section));
+		section = s->section;
+		fprintf(f, "  %-16s %s%s%s%s\n", s->key, s->doc, *s->def ? " (" : "", s->def,
+			*s->def ? ")" : "");
+	}
+}
+
+static void document_rank(FILE *f, enum rank rank)
+{
+	static const char *const types[] = {
+		[T_STR] = "text",    [T_LIST] = "list",	       [T_BOOL] = "yes or no",
+		[T_LEVEL] = "level", [T_NUMBER] = "number",    [T_SIZE] = "size",
+		[T_MS] = "duration", [T_SECONDS] = "duration",
+	};
+	const char *section = "";
+	char lo[32], hi[32];
+
+	for (const struct setting *s = settings; s < settings + N_SETTINGS; s++) {
+		if (s->rank != rank)
+			continue;
+		if (strcmp(s->section, section) != 0)
+			fprintf(f,
+				"\n### [%s]\n\n%s.\n\n"
+				"| key | type | default | range | description |\n"
+				"|---|---|---|---|---|\n",
+				s->section, section_doc(s->section));
+		section = s->section;
+		if (s == find_setting("peers", "seeds"))
+			fprintf(f,
+				"| 1 .. %d | host:port | | up to %d entries | Address of "
+				"the node with this ID |\n",
+				NODE_ID_MAX, CONF_PEERS_MAX);
+		fprintf(f, "| %s | %s | %s | ", s->key, types[s->type], s->def);
+		if (s->type == T_STR || s->type == T_LIST)
+			fprintf(f, "up to %llu bytes", (unsigned long long)s->max);
+		else if (s->type != T_BOOL && s->type != T_LEVEL)
+			fprintf(f, "%s to %s", format_number(s, s->min, lo, sizeof lo),
+				format_number(s, s->max, hi, sizeof hi));
+		fprintf(f, " | %s |\n", s->doc);
 	}
 }
 
 void conf_doc(FILE *f)
 {
-	static const char *const kinds[] = { "text", "list", "number", "yes or no", "level" };
-	static const char *const units[] = { "number", "size", "time", "time" };
-	char lo[32], hi[32];
-	size_t s, i;
-
 	fprintf(f, "# Configuration reference\n\n"
 		   "Generated from base/server/conf.tbl by `make docs`; do not edit.\n\n"
 		   "quipud reads its settings from an INI file (`quipud --config FILE`), the "
 		   "environment\n"
-		   "(`QUIPU_SECTION_KEY`) and the command line (`--set section.key=value`). "
+		   "(`QUIPT_SECONDSECTION_KEY`) and the command line (`--set section.key=value`). "
 		   "Later sources override\n"
 		   "earlier ones. An unknown section or key is an error.\n\n"
 		   "Sizes accept the units B, KiB, MiB, GiB and TiB, and default to bytes. "
-		   "Durations accept ms, s, min\n"
-		   "and h, and default to the unit at the end of the setting's name.\n");
-	for (s = 0; s < N_SECTIONS; s++) {
-		fprintf(f,
-			"\n"
-			"## [%s]\n"
-			"\n"
-			"%s.\n"
-			"\n"
-			"| key | type | default | range | description |\n"
-			"|---|---|---|---|---|\n",
-			sections[s].name, sections[s].doc);
-		for (i = 0; i < N_SETTINGS; i++) {
-			const struct setting *setting = &settings[i];
-			bool num = setting->type == T_U64;
-
-			if (strcmp(setting->section, sections[s].name))
-				continue;
-			fprintf(f, "| %s | %s | %s | ", setting->key,
-				num ? units[setting->unit] : kinds[setting->type], setting->def);
-			if (num)
-				fprintf(f, "%s to %s",
-					format_number(setting, setting->min, lo, sizeof lo),
-					format_number(setting, setting->max, hi, sizeof hi));
-			else if (setting->type == T_STR || setting->type == T_LIST)
-				fprintf(f, "up to %llu bytes", (unsigned long long)setting->max);
-			fprintf(f, " | %s |\n", setting->doc);
-		}
-		if (!strcmp(sections[s].name, "peers"))
-			fprintf(f,
-				"| 1 .. %d | host:port | | up to %d entries | Address of "
-				"the node with this ID. |\n",
-				NODE_ID_MAX, CONF_PEERS_MAX);
-	}
+		   "A duration other than 0\n"
+		   "needs a unit: ms, s, min, h or d.\n\n"
+		   "## Basic settings\n\n"
+		   "A first deployment needs only these. The other parts of this page cover\n"
+		   "[optional features and limits](#optional-features-and-limits) and "
+		   "[tuning](#tuning).\n");
+	document_rank(f, RANK_BASIC);
+	fputs("\n## Optional features and limits\n\n"
+	      "Read a section when you need the feature or the policy that it names.\n",
+	      f);
+	document_rank(f, RANK_OPTIONAL);
+	fputs("\n## Tuning\n\n"
+	      "Keep these defaults unless a measurement or a runbook gives you a reason.\n",
+	      f);
+	document_rank(f, RANK_TUNING);
 }

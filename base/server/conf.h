@@ -1,6 +1,6 @@
 /* The configuration of quipud. Sources, in increasing precedence: defaults, an INI file, the
  * environment (QUIPU_SECTION_KEY) and the command line (conf_set()). The settings are declared
- * in conf.tbl, and each becomes a field such as c.raft.election_ms.
+ * in conf.tbl, and each becomes a field such as c.raft.election_timeout_ms.
  *
  * Call conf_load(), then conf_set() for each override, then conf_check(). They return
  * ERR_CONFIG for invalid input. A struct conf owns no memory and may be copied. */
@@ -21,7 +21,10 @@
 
 #define CONF_CTYPE_STR(key) char key[CONF_STRING_MAX]
 #define CONF_CTYPE_LIST(key) char key[CONF_LIST_MAX]
-#define CONF_CTYPE_U64(key) uint64_t key
+#define CONF_CTYPE_NUMBER(key) uint64_t key
+#define CONF_CTYPE_SIZE(key) uint64_t key
+#define CONF_CTYPE_MS(key) uint64_t key##_ms
+#define CONF_CTYPE_SECONDS(key) uint64_t key##_s
 #define CONF_CTYPE_BOOL(key) bool key
 #define CONF_CTYPE_LEVEL(key) enum log_level key
 
@@ -32,7 +35,7 @@ struct conf_peer {
 
 struct conf {
 #define SECTION(name, doc) struct {
-#define X(section, key, type, def, min, max, unit, doc) CONF_CTYPE_##type(key);
+#define X(section, key, rank, type, def, min, max, doc) CONF_CTYPE_##type(key);
 #define END(name) \
 	}         \
 	name;
@@ -103,8 +106,24 @@ const char *conf_peer_listen(const struct conf *c);
  * of the cluster name. */
 void conf_cluster_id(const struct conf *c, uint8_t out[16]);
 
-/* Prints every setting with its description and default, for --help. */
-void conf_help(FILE *f);
+/* The current value of a setting. */
+struct conf_value {
+	const char *section, *key;
+	const char *text;	/* as in a configuration file */
+	const uint64_t *number; /* NULL unless the value is a plain number or a size in bytes */
+	const bool *flag;	/* NULL unless the value is yes or no */
+};
+
+/* Calls `visit` for each setting that conf_print() prints, except for the addresses in [peers].
+ * The value is valid only during the call. */
+void conf_for_each(const struct conf *c, void (*visit)(void *arg, const struct conf_value *value),
+		   void *arg);
+
+/* Returns a duration such as "10s" in milliseconds, or 0 if `text` is malformed. */
+uint64_t conf_duration_ms(const char *text);
+
+/* Describes the basic settings, or with `all` every documented one, for a terminal. */
+void conf_help(FILE *f, bool all);
 
 /* Prints `c` as an INI file that conf_load() accepts. */
 void conf_print(const struct conf *c, FILE *f);

@@ -41,9 +41,11 @@ bool conf_has_role(const struct conf *c, unsigned roles)
 
 unsigned conf_shard_loops(const struct conf *c)
 {
-	uint64_t percent = conf_has_role(c, ROLE_GATEWAY) ? c->node.shard_loop_percent : 100;
+	unsigned others = (unsigned)c->node.loops - 1; /* besides the main loop */
 
-	return conf_has_role(c, ROLE_LOG) ? (unsigned)((c->node.loops - 1) * percent / 100) : 0;
+	if (!conf_has_role(c, ROLE_LOG))
+		return 0;
+	return conf_has_role(c, ROLE_GATEWAY) ? others / 2 : others;
 }
 
 unsigned conf_gateway_loops(const struct conf *c)
@@ -165,9 +167,6 @@ static int check_peers(const struct conf *c, struct err *e)
 		return err_set(e, ERR_CONFIG,
 			       "node.join requires [peers] to list this node and at least "
 			       "one existing node");
-	if (c->peers.timeout_ms < 2 * c->peers.keepalive_ms)
-		return err_set(e, ERR_CONFIG,
-			       "peers.timeout_ms must be at least twice peers.keepalive_ms");
 	if (c->n_peers == 0 || !conf_has_role(c, ROLE_LOG))
 		return 0;
 	if (!conf_peer_addr(c, c->node.id))
@@ -306,10 +305,10 @@ int conf_check(const struct conf *c, struct err *e)
 		return err_set(e, ERR_CONFIG,
 			       "the disk thresholds must satisfy disk.warn <= disk.refuse "
 			       "<= disk.readonly");
-	if (c->raft.election_ms < 3 * c->raft.heartbeat_ms)
+	if (c->raft.election_timeout_ms < 3 * c->raft.heartbeat_interval_ms)
 		return err_set(e, ERR_CONFIG,
-			       "raft.election_ms must be at "
-			       "least three times raft.heartbeat_ms");
+			       "raft.election_timeout must be at "
+			       "least three times raft.heartbeat_interval");
 	return 0;
 }
 

@@ -23,6 +23,8 @@
 struct node;
 struct shard;
 
+#define RETENTION_MIN_LIVE_PERCENT 30 /* of a server; simulations vary it */
+
 struct retention_config {
 	bool enabled;		   /* enables scans; committed compactions always run */
 	uint64_t period_ms;	   /* minimum interval between scans of a segment */

@@ -30,7 +30,6 @@ struct token_key {
 struct token_keys {
 	struct token_key key[TOKEN_KEYS_MAX]; /* key[0] signs */
 	unsigned n;
-	char issuer[TOKEN_NAME_MAX + 1], audience[TOKEN_NAME_MAX + 1];
 };
 
 const char *token_problem(enum token_status v)
@@ -237,8 +236,6 @@ int token_keys_open(struct token_keys **out, const char *path, bool create, stru
 		return err_wrap(e, "cannot load token keys");
 	}
 	k = xcalloc(1, sizeof *k);
-	snprintf(k->issuer, sizeof k->issuer, "%s", TOKEN_ISSUER);
-	snprintf(k->audience, sizeof k->audience, "%s", TOKEN_AUDIENCE);
 	rv = parse_key_set(k, &text, e);
 	secret_release(&text);
 	if (rv) {
@@ -328,32 +325,6 @@ int token_keys_rotate(const char *path, enum token_step step, struct rand *rand,
 	return rv;
 }
 
-static bool is_valid_name(const char *s)
-{
-	size_t n = strlen(s), i;
-
-	for (i = 0; i < n; i++) {
-		unsigned char c = (unsigned char)s[i];
-
-		if (c < 0x20 || c >= 0x7f || c == '"' || c == '\\')
-			return false;
-	}
-	return n > 0 && n <= TOKEN_NAME_MAX;
-}
-
-int token_keys_set_names(struct token_keys *k, const char *issuer, const char *audience,
-			 struct err *e)
-{
-	if (!is_valid_name(issuer) || !is_valid_name(audience))
-		return err_set(e, ERR_INVALID,
-			       "the token issuer and audience must be 1 to %d printable "
-			       "ASCII characters, without quotes or backslashes",
-			       TOKEN_NAME_MAX);
-	snprintf(k->issuer, sizeof k->issuer, "%s", issuer);
-	snprintf(k->audience, sizeof k->audience, "%s", audience);
-	return 0;
-}
-
 void token_keys_jwks(const struct token_keys *k, struct buf *out)
 {
 	unsigned i;
@@ -389,7 +360,7 @@ void token_create(const struct token_keys *k, const struct token_claims *c, stru
 		   "{\"aud\":\"%s\",\"dep\":%u,\"did\":%u,"
 		   "\"exp\":%" PRIu64 ",\"iat\":%" PRIu64 ",\"iss\":\"%s\","
 		   "\"jti\":\"",
-		   k->audience, c->epoch, c->device, c->expires_s, c->issued_s, k->issuer);
+		   TOKEN_AUDIENCE, c->epoch, c->device, c->expires_s, c->issued_s, TOKEN_ISSUER);
 	base64url_put(&part, jti, sizeof jti);
 	buf_printf(&part, "\",\"scope\":\"device\",\"sub\":\"%016" PRIx64 "\"}", c->account);
 	base64url_put(out, part.data, part.len);
@@ -480,13 +451,12 @@ static const struct token_key *select_key(const struct token_keys *k, const json
 	return NULL;
 }
 
-static enum token_status validate_claims(const struct token_keys *k, const json_t *o,
-					 uint64_t now_s, struct token_claims *c,
+static enum token_status validate_claims(const json_t *o, uint64_t now_s, struct token_claims *c,
 					 const char **reason)
 {
 	uint64_t sub = get_subject(o), did, dep, exp, iat, nbf = 0;
 
-	if (!has_string(o, "iss", k->issuer) || !has_string(o, "aud", k->audience)) {
+	if (!has_string(o, "iss", TOKEN_ISSUER) || !has_string(o, "aud", TOKEN_AUDIENCE)) {
 		*reason = "the token has the wrong issuer or audience (iss, aud)";
 		return TOKEN_INVALID;
 	}
@@ -559,7 +529,7 @@ static enum token_status verify_parts(const struct token_keys *k, const char *to
 		*reason = "the token payload is malformed";
 		return TOKEN_INVALID;
 	}
-	status = validate_claims(k, o, now_s, claims, reason);
+	status = validate_claims(o, now_s, claims, reason);
 	json_decref(o);
 	return status;
 }

@@ -31,7 +31,6 @@
 #define TOKEN_TTL_MAX_S (366 * 86400)
 #define TOKEN_ISSUER "quipu"
 #define TOKEN_AUDIENCE "quipu"
-#define TOKEN_NAME_MAX 200 /* bytes of issuer and audience */
 
 struct token_claims {
 	uint64_t account;
@@ -72,11 +71,6 @@ enum token_step { TOKEN_KEYS_ADD, TOKEN_KEYS_SWITCH, TOKEN_KEYS_RETIRE };
 
 /* Applies one rotation step and replaces the key file atomically. */
 int token_keys_rotate(const char *path, enum token_step step, struct rand *rand, struct err *e);
-
-/* Overrides TOKEN_ISSUER and TOKEN_AUDIENCE for issuing and verifying. Returns ERR_INVALID if a
- * name is empty, too long, or not representable in ASCII JSON without escapes. */
-int token_keys_set_names(struct token_keys *k, const char *issuer, const char *audience,
-			 struct err *e);
 
 /* Appends the public keys as a JWK Set. */
 void token_keys_jwks(const struct token_keys *k, struct buf *out);

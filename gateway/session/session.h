@@ -24,6 +24,7 @@
 
 #define SESSION_SENDS_MAX SEND_IN_FLIGHT_MAX /* sends in flight */
 #define SESSION_SEND_BYTES_MAX (1u << 20)    /* their total size */
+#define SESSION_WINDOW_MAX 1024		     /* unacknowledged records sent to a device */
 #define SESSION_STALL_MS 30000		     /* time without progress before closing with 1013 */
 #define SESSION_DRAIN_MS 10000		     /* longest time in the DRAINING state */
 #define SESSION_TOKEN_GRACE_S 30	     /* time after expiry before closing with 4401 */

@@ -1,5 +1,5 @@
 /* The client of outside witnesses. It is a consumer (consensus/consumer.h) whose task runs rounds,
- * at most one per witness.interval_ms:
+ * at most one per witness.interval:
  *
  *   1. Read the shard's latest checkpoint, and the witnessed one.
  *   2. For each witness that has not cosigned the former, read a consistency proof from the size
@@ -32,8 +32,9 @@
 
 #define SUBMISSIONS_MAX 8     /* in flight to one witness */
 #define CONFLICTS_MAX 2	      /* 409 responses after which a submission waits for the next round */
-#define BACKOFF_MAX_MS 300000 /* unless witness.interval_ms is longer */
+#define BACKOFF_MAX_MS 300000 /* unless witness.interval is longer */
 #define SIGNATURE_LINE_MAX (NOTE_NAME_MAX + 128)
+#define RESPONSE_TIMEOUT_MS 10000
 #define RESPONSE_LINES_MAX 16
 
 struct backoff {
@@ -307,7 +308,7 @@ static void send_checkpoint(struct submission *s, const uint8_t *proof, size_t n
 		.body = s->body.data,
 		.body_len = s->body.len,
 		.response_max = NOTE_MAX,
-		.timeout_ms = (uint32_t)client->conf->witness.timeout_ms,
+		.timeout_ms = RESPONSE_TIMEOUT_MS,
 		.allow_private = true, /* the operator chose the URL */
 		.done = on_response,
 		.arg = s,

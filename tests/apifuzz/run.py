@@ -34,13 +34,13 @@ from support.server import QUIPUD, Cluster, make_temp_dir, remove_dir
 SETTINGS = [
     # Rate limits stay enabled, but high enough for requests to reach the shards.
     "sends.burst=1000000", "sends.non_contact_burst=1000000", "quota.write_rate=1GiB",
-    "quota.storage=1024GiB", "quota.request_percent=50", "gateway.reject_delay_ms=5ms",
+    "quota.storage=1024GiB", "quota.request_percent=50", "gateway.reject_delay=5ms",
     "gateway.auth_failures=1000000", "registration.number_codes=1000",
     "registration.country_hourly_limit=1000000",
     # Background work runs often, so that it reads what the fuzzer has stored.
-    "store.segment_size=1MiB", "checkpoint.age_s=5s", "retain.period_s=5s",
-    "scrub.consistency_interval_s=20s", "media.gc_interval_s=5s",
-    "push.grace_ms=100ms", "push.min_interval_s=1s", "journal.file_size=8MiB"]
+    "store.segment_size=1MiB", "checkpoint.age=5s", "retain.period=5s",
+    "scrub.consistency_interval=20s", "media.gc_interval=5s",
+    "push.grace=100ms", "push.min_interval=1s", "journal.file_size=8MiB"]
 # Relative frequency in the random phase.  Accounts must live long enough to accumulate state.
 WEIGHTS = {"frame": 2, "rest": 1, "admin": 0.2, "frame send": 15, "PUT /v1/messages/{account}": 5,
            "POST /v1/groups/{group}/changes": 6, "PATCH /v1/media/{media}": 3,

@@ -82,7 +82,7 @@ def test_each_role_mounts_only_its_own_keys(helm):
 
 @pytest.mark.parametrize("values, restarted", [
     ({"config": {"node": {"loglevel": "debug"}}}, set(ROLES)),
-    ({"push": {"config": {"push": {"timeout_ms": "5s"}}}}, {"push"}),
+    ({"push": {"config": {"push": {"timeout": "5s"}}}}, {"push"}),
     ({"log": {"config": {"journal": {"max": "8GiB"}}}}, {"log"}),
     ({"log": {"replicas": 5, "rejoin": [2]}}, set()),
 ])

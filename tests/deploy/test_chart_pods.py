@@ -38,7 +38,7 @@ VALUES = {
     "config": {"gateway": {"connect_burst": 0}, "sends": {"burst": 0, "non_contact_burst": 0},
                "shards": {"count": 16},
                "quota": {"write_rate": 0, "storage": 0, "request_percent": 0},
-               "push": {"allow_private_hosts": True, "grace_ms": 100}},
+               "push": {"allow_private_hosts": True, "grace": "100ms"}},
     "gateway": {"service": {"headless": True}, "drainDelaySeconds": 5, "secrets": ["sms"],
                 "config": {"registration": {
                     "provider": "webhook", "url": f"http://{HOST}:{SMS_PORT}/",

@@ -192,7 +192,7 @@ def test_long_polls_complete_and_a_websocket_may_idle_for_a_heartbeat(cluster, t
 
 
 def test_no_request_fails_while_a_gateway_drains(site):
-    site.start(f"gateway.drain_delay_ms={5000 if site.kind == 'haproxy' else 0}")
+    site.start(f"gateway.drain_delay={5000 if site.kind == 'haproxy' else 0}ms")
     with no_failed_requests(*site.requests()) as traffic:
         until(lambda: all(re.search(r"^quipu_sends_total [1-9]",
                                     call(g.address, "GET", "/metrics").content.decode(), re.M)

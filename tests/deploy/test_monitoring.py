@@ -86,7 +86,7 @@ class Deployment:
         (work_dir / "origin").mkdir(parents=True)
         push = [*push_service.settings(work_dir), "push.allow_private_hosts=yes"]
         media = [f"media.origin={work_dir}/origin", "media.origin_url=http://cdn.example.org/"]
-        common = [*media, "push.grace_ms=100", "push.min_interval_s=1", "disk.warn=92",
+        common = [*media, "push.grace=100ms", "push.min_interval=1s", "disk.warn=92",
                   "sends.burst=0", "sends.non_contact_burst=0", "quota.write_rate=0"]
         self.cluster = stack.enter_context(Cluster(
             settings=common + (["node.roles=log"] if separate_roles else push)))

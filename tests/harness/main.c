@@ -34,7 +34,7 @@ static const struct cli_option options[] = {
 	  STRING(tls_dir) },
 	{ "port", 0, "PORT", "Port of the mock provider. Required.", NUMBER(port, 1, 65535) },
 	{ "grace", 0, "MS",
-	  "The node's push.grace_ms setting. This intended delay is subtracted from the latency.",
+	  "The node's push.grace setting. This intended delay is subtracted from the latency.",
 	  NUMBER(grace_ms, 0, 600000) },
 	{ "json-frames", 0, NULL, "Encode frames as JSON instead of CBOR.", FLAG(json_frames) },
 	{ "encrypted", 0, NULL, "Use end-to-end encryption, with up to three devices per account.",

@@ -98,7 +98,7 @@ def test_bucket_as_store_or_origin(service, tmp_path, store_in_bucket):
     directory = tmp_path / "origin"
     settings = ([bucket.setting, f"media.origin={directory}"] if store_in_bucket else
                 [f"media.origin={bucket_url}&direct=yes"])
-    node = Node(tmp_path / "data", [*settings, "media.gc_interval_s=1"]).start()
+    node = Node(tmp_path / "data", [*settings, "media.gc_interval=1s"]).start()
 
     def names():
         if store_in_bucket:

@@ -16,7 +16,7 @@ from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
 PART = 5 << 20
-SETTINGS = ["media.gc_interval_s=1", "media.orphan_scan_interval_s=1h"]
+SETTINGS = ["media.gc_interval=1s", "media.orphan_scan_interval=1h"]
 
 
 class BucketNode(Bucket):
@@ -24,7 +24,7 @@ class BucketNode(Bucket):
 
     def __init__(self, service, directory, options=""):
         super().__init__(service, directory)
-        self.node = Node(directory / "data", [*SETTINGS, "media.url_ttl_s=15",
+        self.node = Node(directory / "data", [*SETTINGS, "media.url_ttl=15s",
                                               self.setting + options]).start()
         account, (device,) = self.node.account()
         self.token = self.node.token(account, device)

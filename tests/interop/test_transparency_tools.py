@@ -23,10 +23,10 @@ from support.testenv import WAIT_S
 from support.waiting import until
 
 GOPATH = Path("/usr/share/gocode")
-SETTINGS = ["audit.checkpoint_ms=50ms", "sends.burst=0", "sends.non_contact_burst=0",
+SETTINGS = ["audit.checkpoint_interval=50ms", "sends.burst=0", "sends.non_contact_burst=0",
             "quota.write_rate=0"]
-TRIM_SOON = ["store.segment_size=64KiB", "checkpoint.age_s=1", "retain.period_s=1",
-             "retain.roll_s=1"]
+TRIM_SOON = ["store.segment_size=64KiB", "checkpoint.age=1s", "retain.period=1s",
+             "retain.roll_age=1s"]
 
 
 def run(*args, **options):
@@ -127,7 +127,7 @@ def test_litewitness_cosigns_checkpoints_and_rejects_a_fork(tmp_path):
 
         def start(name):
             node = Node(tmp_path / name, [
-                *SETTINGS, "shards.count=1", "witness.interval_ms=20ms",
+                *SETTINGS, "shards.count=1", "witness.interval=20ms",
                 f"witness.servers={witness.key} http://{witness.address}"]).start()
             stack.callback(node.kill)
             return node

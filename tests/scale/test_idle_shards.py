@@ -32,7 +32,7 @@ def wait_settled(nodes):
 
 
 def test_idle_shards_quiesce_and_fail_over_with_few_elections():
-    with Cluster(shards=SHARDS, settings=["checkpoint.age_s=2s"]) as cluster:
+    with Cluster(shards=SHARDS, settings=["checkpoint.age=2s"]) as cluster:
         *survivors, victim = nodes = cluster.running()
         wait_settled(nodes)
         # Terms start at 1. A shard needs one election, and at most one transfer.

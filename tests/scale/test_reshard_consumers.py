@@ -21,8 +21,8 @@ from support.waiting import until
 
 @pytest.fixture
 def cluster(tmp_path):
-    with Cluster(shards=1, settings=["push.allow_private_hosts=yes", "push.grace_ms=100",
-                                     "media.gc_interval_s=1", "media.orphan_scan_interval_s=1",
+    with Cluster(shards=1, settings=["push.allow_private_hosts=yes", "push.grace=100ms",
+                                     "media.gc_interval=1s", "media.orphan_scan_interval=1s",
                                      "media.max=2MiB", "media.quota=3MiB",
                                      *settings(tmp_path)]) as cluster:
         yield cluster

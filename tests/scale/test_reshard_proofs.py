@@ -23,7 +23,7 @@ from support.testenv import WAIT_S
 from support.waiting import until
 
 INITIAL_SHARDS = 2
-SETTINGS = ["audit.checkpoint_ms=50ms"]
+SETTINGS = ["audit.checkpoint_interval=50ms"]
 
 
 @pytest.fixture
@@ -182,7 +182,7 @@ def test_old_trust_file_replays_and_verifies_each_message_once(cluster, work_dir
 def test_added_shard_is_verified_once_the_witness_knows_it(work_dir):
     with closing(api.Witness("w.example")) as witness, Cluster(shards=1, settings=[
             *SETTINGS, f"witness.servers={witness.setting}", "witness.quorum=1",
-            "witness.interval_ms=20ms"]) as cluster:
+            "witness.interval=20ms"]) as cluster:
         node = cluster.any()
         auditor = Auditor([node], work_dir)
         witness.register(node)

@@ -7,12 +7,12 @@ from support.api.keyring import b64
 from support.server import Cluster, Node
 
 SMALL = ["shards.count=2", "journal.file_size=4MiB", "store.segment_size=1MiB",
-         "audit.checkpoint_ms=50ms"]
-FAST_PUSH = ["push.grace_ms=100", "push.min_interval_s=1"]
-FAST_RETENTION = ["shards.count=1", "store.segment_size=64KiB", "checkpoint.age_s=1",
+         "audit.checkpoint_interval=50ms"]
+FAST_PUSH = ["push.grace=100ms", "push.min_interval=1s"]
+FAST_RETENTION = ["shards.count=1", "store.segment_size=64KiB", "checkpoint.age=1s",
             "journal.file_size=1MiB", "journal.max=8MiB", "journal.queue=2MiB",
-            "retain.period_s=1", "retain.rate=64MiB",
-            "retain.roll_s=1"]
+            "retain.period=1s", "retain.rate=64MiB",
+            "retain.roll_age=1s"]
 
 
 @contextlib.contextmanager

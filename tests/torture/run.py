@@ -215,7 +215,7 @@ class Run:
             "gateway.listen": f"{testbed.address(n)}:{GATEWAY}",
             "gateway.tls_cert": self.work_dir / f"gateway-{n}.crt",
             "gateway.tls_key": self.work_dir / f"gateway-{n}.key",
-            "gateway.heartbeat_s": 5,
+            "gateway.heartbeat_interval": "5s",
             "kafka.listen": f"{testbed.address(n)}:{KAFKA}",
             "kafka.tls_cert": self.work_dir / f"gateway-{n}.crt",
             "kafka.tls_key": self.work_dir / f"gateway-{n}.key",
@@ -225,12 +225,12 @@ class Run:
             "audit.read_rate": "256MiB",    # the final replay reads all of that
             "sends.burst": 0, "sends.non_contact_burst": 0, "quota.write_rate": 0,
             "quota.storage": "1024GiB",
-            "store.segment_size": "1MiB", "checkpoint.age_s": 5,
-            "media.path": self.store.path / "media", "media.upload_ttl_s": "2h",
-            "media.gc_interval_s": 3, "media.orphan_scan_interval_s": 5,
+            "store.segment_size": "1MiB", "checkpoint.age": "5s",
+            "media.path": self.store.path / "media", "media.upload_ttl": "2h",
+            "media.gc_interval": "3s", "media.orphan_scan_interval": "5s",
             "push.allow_private_hosts": "yes", "push.ca": self.work_dir / "ca.crt",
-            "push.timeout_ms": 5000,
-            "push.grace_ms": 1000, "push.min_interval_s": 2, **self.push_settings,
+            "push.timeout": "5000ms",
+            "push.grace": "1000ms", "push.min_interval": "2s", **self.push_settings,
             **self.peers, f"peers.{n}": f"{testbed.address(n)}:{PEER}"})
         return node
 

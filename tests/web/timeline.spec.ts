@@ -469,9 +469,9 @@ test('expired messages are reported once, and days change at midnight', async ({
     'shards.count': 1,
     'store.segment_size': '64KiB',
     'journal.file_size': '1MiB',
-    'checkpoint.age_s': 1,
-    'retain.period_s': 1,
-    'retain.roll_s': 1,
+    'checkpoint.age': '1s',
+    'retain.period': '1s',
+    'retain.roll_age': '1s',
   });
   const [alice, bob] = await Promise.all([
     newUser('Alice', { server }),

@@ -6,7 +6,7 @@ test('a waiting message shows its reason, and can be cancelled', async ({
   newUser,
   newTerminalUser,
 }) => {
-  const server = await startServer({ 'sends.burst': 2, 'sends.refill_ms': '1h' });
+  const server = await startServer({ 'sends.burst': 2, 'sends.refill': '1h' });
   const [alice, bob] = await Promise.all([
     newUser('Alice', { server }),
     newTerminalUser('Bob', server),

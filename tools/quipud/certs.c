@@ -62,9 +62,9 @@ bool cert_watch_poll(struct cert_watch *w, const struct conf *c, uint64_t now_ms
 {
 	uint64_t previous = w->polled;
 
-	if (!c->node.reload_s || now_ms < w->next_poll_ms)
+	if (!c->node.reload_interval_s || now_ms < w->next_poll_ms)
 		return false;
-	w->next_poll_ms = now_ms + c->node.reload_s * 1000;
+	w->next_poll_ms = now_ms + c->node.reload_interval_s * 1000;
 	w->polled = fingerprint_files(c);
 	return w->polled != w->loaded && w->polled == previous;
 }

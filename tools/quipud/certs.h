@@ -13,8 +13,8 @@ struct cert_watch {
  * files are not retried until they change. */
 void cert_watch_reset(struct cert_watch *w, const struct conf *c);
 
-/* Polls the files if node.reload_s has elapsed at the monotonic time now_ms. Returns true if they
- * have changed and then stayed the same for one interval. The delay avoids loading a new
+/* Polls the files if node.reload_interval has elapsed at the monotonic time now_ms. Returns true if
+ * they have changed and then stayed the same for one interval. The delay avoids loading a new
  * certificate before its key has been replaced too. */
 bool cert_watch_poll(struct cert_watch *w, const struct conf *c, uint64_t now_ms);
 

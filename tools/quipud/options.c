@@ -21,7 +21,7 @@ struct options {
 	const char *config;
 	struct override overrides[OVERRIDES_MAX];
 	unsigned n_overrides;
-	bool check, print, list;
+	bool check, print, list, list_all;
 };
 
 /* `name` ends at its first '=', if it has one. */
@@ -87,8 +87,10 @@ static const struct cli_option option_table[] = {
 	{ "print-config", 0, NULL,
 	  "Print the effective configuration, including defaults, and exit.",
 	  CLI_FLAG(struct options, print) },
-	{ "list-settings", 0, NULL, "Describe all settings and exit.",
+	{ "list-settings", 0, NULL, "Describe the basic settings and exit.",
 	  CLI_FLAG(struct options, list) },
+	{ "list-all-settings", 0, NULL, "Describe all settings and exit.",
+	  CLI_FLAG(struct options, list_all) },
 	{ 0 },
 };
 
@@ -146,8 +148,10 @@ void options_load(struct conf *conf, int argc, char **argv)
 	int rv;
 
 	cli_parse(&program, argc, argv, &o);
-	if (o.list) {
-		conf_help(stdout);
+	if (o.list || o.list_all) {
+		conf_help(stdout, o.list_all);
+		if (!o.list_all)
+			puts("\nRun \"quipud --list-all-settings\" for the other settings.");
 		exit(EXIT_SUCCESS);
 	}
 	rv = load_config(conf, &o, &e);

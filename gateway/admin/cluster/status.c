@@ -259,23 +259,26 @@ void admin_drain(struct admin_req *r)
 		env->stop(env->arg);
 }
 
-static json_t *log_level_json(enum log_level l)
-{
-	static const char *const names[] = { "debug", "info", "warn", "error" };
+struct config_response {
+	json_t *settings;
+	bool hide_urls;
+};
 
-	return json_string(names[l]);
+static void add_setting(void *arg, const struct conf_value *v)
+{
+	struct config_response *response = arg;
+	bool hide = response->hide_urls && (strstr(v->text, "://") || strchr(v->text, '@'));
+	char name[64];
+
+	snprintf(name, sizeof name, "%s.%s", v->section, v->key);
+	json_object_set_new(response->settings, name,
+			    v->number ? json_integer((json_int_t)*v->number) :
+			    v->flag   ? json_boolean(*v->flag) :
+					json_string(hide ? "(hidden)" : v->text));
 }
 
 /* Settings contain the paths of secrets, not the secrets themselves. A URL can nevertheless embed a
  * credential, such as a webhook's token or a proxy's password, so viewers do not receive URLs. */
-static json_t *text_setting_json(const struct admin_req *r, const char *value)
-{
-	bool hide = r->actor->role == ADMIN_ROLE_VIEWER &&
-		    (strstr(value, "://") || strchr(value, '@'));
-
-	return json_string(hide ? "(hidden)" : value);
-}
-
 void admin_config(struct admin_req *r)
 {
 	const struct conf *c = r->env->conf;
@@ -283,19 +286,8 @@ void admin_config(struct admin_req *r)
 	char name[16];
 	unsigned i;
 
-#define SECTION(name, doc)
-#define END(name)
-#define VALUE_STR(v) text_setting_json(r, v)
-#define VALUE_LIST(v) text_setting_json(r, v)
-#define VALUE_U64(v) json_integer((json_int_t)(v))
-#define VALUE_BOOL(v) json_boolean(v)
-#define VALUE_LEVEL(v) log_level_json(v)
-#define X(section, key, type, def, min, max, unit, doc) \
-	json_object_set_new(o, #section "." #key, VALUE_##type(c->section.key));
-#include "base/server/conf.tbl"
-#undef SECTION
-#undef END
-#undef X
+	conf_for_each(c, add_setting,
+		      &(struct config_response){ o, r->actor->role == ADMIN_ROLE_VIEWER });
 	for (i = 0; i < c->n_peers; i++) {
 		snprintf(name, sizeof name, "peers.%" PRIu64, c->peer[i].id);
 		json_object_set_new(o, name, json_string(c->peer[i].addr));

@@ -69,7 +69,7 @@ static void respond_with_status(struct audit_survey *s)
 			add_checkpoint(o, state, now_ms);
 	}
 	admin_ok(r, json_pack("{s:I,s:I,s:o}", "checkpoint_ms",
-			      (json_int_t)conf->audit.checkpoint_ms, "witness_ms",
+			      (json_int_t)conf->audit.checkpoint_interval_ms, "witness_ms",
 			      (json_int_t)(s->needs_witnesses ? conf->witness.interval_ms : 0),
 			      "shards", shards));
 }

@@ -37,7 +37,7 @@ def node(provider, tmp_path_factory):
     node = Node(work_dir / "data", [
         "registration.provider=webhook", f"registration.url={provider.url}/sms",
         f"registration.secret={work_dir}/secret", "registration.allow_private_hosts=yes",
-        "registration.timeout_ms=3s", "gateway.auth_failures=0"]).start()
+        "registration.timeout=3s", "gateway.auth_failures=0"]).start()
     yield node
     node.finish()
 

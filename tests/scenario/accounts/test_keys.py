@@ -226,7 +226,7 @@ def test_device_is_notified_of_list_changes_and_low_prekeys(node):
 def test_concurrent_claims_across_a_leader_change_never_share_a_prekey():
     """Rate limits are off. A request that gets 503 is retried with the same Idempotency-Key."""
     with Cluster(settings=["prekeys.requester_burst=0", "prekeys.total_burst=0",
-                           "gateway.send_timeout_ms=3s"]) as cluster:
+                           "gateway.send_timeout=3s"]) as cluster:
         nodes = list(cluster.nodes.values())
         [alice], [bob] = new_accounts(nodes[0], 2)
         publish_keys(nodes[0], [bob])

@@ -24,7 +24,7 @@ FAR_AWAY = {"X-Forwarded-For": "198.51.100.7"}
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     node = Node(tmp_path_factory.mktemp("audit") / "data", [
-        "shards.count=2", "audit.checkpoint_ms=50ms", f"audit.read_rate={READ_RATE}",
+        "shards.count=2", "audit.checkpoint_interval=50ms", f"audit.read_rate={READ_RATE}",
         "gateway.forwarded=yes", "gateway.connect_burst=0"]).start()
     yield node
     node.finish()
@@ -214,7 +214,7 @@ def test_trust_file_pins_the_rotated_key(node, log):
 
 
 def test_unsigned_records_are_not_public_and_a_backup_waits_for_their_checkpoint(work_dir):
-    node = Node(work_dir / "data", ["shards.count=1", "audit.checkpoint_ms=2s"]).start()
+    node = Node(work_dir / "data", ["shards.count=1", "audit.checkpoint_interval=2s"]).start()
     try:
         (sender,), (recipient,) = new_accounts(node, 2)
 

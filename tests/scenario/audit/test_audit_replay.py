@@ -27,7 +27,7 @@ from support.testenv import BUILD, SANITIZED, WAIT_S
 from support.waiting import until
 
 HOSTILE = '\x1b[2J\x7f\n",\\\u202e'
-SETTINGS = ["audit.checkpoint_ms=100ms", "store.segment_size=64KiB"]
+SETTINGS = ["audit.checkpoint_interval=100ms", "store.segment_size=64KiB"]
 
 
 def positions(records):
@@ -332,8 +332,8 @@ def single(work_dir):
 
 
 def test_deleted_records_are_reported_and_consistency_survives(single, work_dir):
-    node, auditor = single("shards.count=1", "checkpoint.age_s=1", "retain.period_s=1",
-                           "retain.roll_s=1")
+    node, auditor = single("shards.count=1", "checkpoint.age=1s", "retain.period=1s",
+                           "retain.roll_age=1s")
     (sender,), (recipient,) = new_accounts(node, 2)
     state = ["--state", work_dir / "state"]
     read = len(auditor.replay(*state))
@@ -369,7 +369,7 @@ def test_unsigned_records_are_not_printed(single, work_dir):
     (sender,), (recipient,) = new_accounts(node, 2)
     signed = auditor.replay()
     node.stop()
-    node.args += ["--set", "audit.checkpoint_ms=0"]
+    node.args += ["--set", "audit.checkpoint_interval=0"]
     node.start()
     ack, = send(node, sender, [(recipient.account, b"unsigned")])
     result = auditor.run("--format=jsonl", source=auditor.back_up(work_dir / "backup"))

@@ -616,8 +616,8 @@ def test_proof_by_later_signers_suggests_the_server(liar, victim, tmp_path):
 # ---- Honest clusters
 
 def test_retention_raises_no_alarm(work_dir):
-    node = Node(work_dir / "data", [*SETTINGS, "shards.count=1", "checkpoint.age_s=1",
-                                    "retain.period_s=1", "retain.roll_s=1"]).start()
+    node = Node(work_dir / "data", [*SETTINGS, "shards.count=1", "checkpoint.age=1s",
+                                    "retain.period=1s", "retain.roll_age=1s"]).start()
     try:
         auditor = Auditor(node, work_dir)
         (sender,), (expiring,), (erased,), (kept,) = new_accounts(node, 4)
@@ -687,7 +687,7 @@ def test_witness_cosigns_a_restored_log_once_it_knows_the_new_origins(work_dir):
     with contextlib.closing(Witness("a.example")) as witness:
         node = Node(work_dir / "data", [
             *SETTINGS, "shards.count=3", f"witness.servers={witness.setting}", "witness.quorum=1",
-            "witness.interval_ms=20ms"]).start()
+            "witness.interval=20ms"]).start()
         try:
             auditor = Auditor(node, work_dir)
             backup = auditor.back_up("backup")      # has no witnessed checkpoint

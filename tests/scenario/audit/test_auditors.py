@@ -150,7 +150,7 @@ def test_request_whose_record_would_be_too_large_is_refused(node):
 
 
 def test_revocation_reaches_all_nodes_and_only_repairs_work_without_shard_0():
-    with Cluster(shards=1, settings=["gateway.send_timeout_ms=2s"]) as cluster:
+    with Cluster(shards=1, settings=["gateway.send_timeout=2s"]) as cluster:
         node = cluster.nodes[1]
         account, (device,) = node.account()
         kept, revoked = node.auditor(), node.auditor()

@@ -184,8 +184,8 @@ def test_impossible_change_is_refused_with_its_reason(node, args, reason):
 
 def test_committed_offset_holds_retention_back_but_not_erasure(work_dir):
     node = Node(work_dir / "data", [
-        KAFKA, "shards.count=1", "store.segment_size=64KiB", "checkpoint.age_s=1",
-        "retain.period_s=1", "retain.rate=64MiB", "retain.roll_s=1"]).start()
+        KAFKA, "shards.count=1", "store.segment_size=64KiB", "checkpoint.age=1s",
+        "retain.period=1s", "retain.rate=64MiB", "retain.roll_age=1s"]).start()
     try:
         [alice], [bob], [carol] = new_accounts(node, 3)
         bodies = [os.urandom(3000) for _ in range(50)]

@@ -231,8 +231,8 @@ def test_disconnecting_ends_a_long_poll(node):
 
 
 def test_erased_and_trimmed_records_and_shutdown(work_dir):
-    node = Node(work_dir / "data", [KAFKA, "shards.count=1", "retain.period_s=1",
-                                    "retain.roll_s=1", "checkpoint.age_s=1"]).start()
+    node = Node(work_dir / "data", [KAFKA, "shards.count=1", "retain.period=1s",
+                                    "retain.roll_age=1s", "checkpoint.age=1s"]).start()
     try:
         writer = Writer(node, 1)
         writer.send(node, 0, [b"to be erased"])

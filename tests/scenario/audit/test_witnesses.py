@@ -47,7 +47,7 @@ def running():
     with closing(api.Witness("a.example")) as a, closing(api.Witness("b.example")) as b:
         with Cluster(shards=1, settings=[
                 f"witness.servers={a.setting}, {b.setting}/", "witness.quorum=2",
-                "witness.interval_ms=20ms", "audit.checkpoint_ms=50ms"]) as cluster:
+                "witness.interval=20ms", "audit.checkpoint_interval=50ms"]) as cluster:
             yield Setup(cluster, (a, b))
 
 

@@ -225,7 +225,7 @@ def test_pinned_snapshot_does_not_block_a_lagging_follower():
         return node.admin("shards")["shards"][0]["applied"]
 
     with Cluster(shards=1, settings=["journal.file_size=1MiB", "journal.max=8MiB",
-                                     "journal.queue=2MiB", "checkpoint.age_s=1"]) as cluster:
+                                     "journal.queue=2MiB", "checkpoint.age=1s"]) as cluster:
         cluster.wait_balanced()
         leader, follower = cluster.nodes[1], cluster.nodes[3]
         (sender,), (recipient,) = new_accounts(leader, 2)

@@ -83,7 +83,8 @@ def admin_address(cluster, i):
 @pytest.fixture(scope="module")
 def operator(tmp_path_factory):
     """The operator's directory "first" holds an encrypted backup."""
-    cluster = Cluster(shards=2, settings=["store.segment_size=256KiB", "audit.checkpoint_ms=20",
+    cluster = Cluster(shards=2, settings=["store.segment_size=256KiB",
+                                          "audit.checkpoint_interval=20ms",
                                           "placement.automatic=no"])
     for i, node in cluster.nodes.items():
         node.args += ["--set", f"admin.listen={admin_address(cluster, i)}"]

@@ -16,7 +16,7 @@ from support.programs import quipuctl
 from support.server import Cluster, Node
 from support.waiting import until
 
-SETTINGS = ["store.segment_size=64KiB", "audit.checkpoint_ms=20", "journal.file_size=1MiB"]
+SETTINGS = ["store.segment_size=64KiB", "audit.checkpoint_interval=20ms", "journal.file_size=1MiB"]
 
 
 @pytest.fixture
@@ -137,8 +137,8 @@ def test_restored_cluster_continues_its_backup_but_not_a_later_one(start, work_d
 
 
 def test_history_is_compared_after_records_and_leaf_hashes_have_expired(start, work_dir):
-    node = start("node", "retain.period_s=1", "retain.roll_s=1", "checkpoint.age_s=1",
-                 "audit.hash_retention_s=1")
+    node = start("node", "retain.period=1s", "retain.roll_age=1s", "checkpoint.age=1s",
+                 "audit.hash_retention=1s")
     for source, name in ((node, "own"), (start("other"), "unrelated")):
         send(source, 12)
         back_up(source, work_dir / name)

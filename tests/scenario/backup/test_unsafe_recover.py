@@ -32,7 +32,7 @@ def node_table(node):
 
 @pytest.fixture
 def cluster():
-    with Cluster(shards=SHARDS, settings=["gateway.send_timeout_ms=3s"]) as started:
+    with Cluster(shards=SHARDS, settings=["gateway.send_timeout=3s"]) as started:
         yield started
 
 
@@ -209,7 +209,7 @@ def as_in_progress(done):
 def test_two_survivors_of_five_keep_the_longest_log():
     """For each shard, the survivor with the longest log becomes the only voter. The other one
     discards its replica and is added again later."""
-    with Cluster(5, shards=SHARDS, settings=["gateway.send_timeout_ms=3s",
+    with Cluster(5, shards=SHARDS, settings=["gateway.send_timeout=3s",
                                              "placement.replicas=5"]) as cluster:
         one, two = cluster.nodes[1], cluster.nodes[2]
         (a,), (b,) = new_accounts(one, 2)

@@ -95,7 +95,7 @@ def test_repeated_rejection_is_printed_once_with_a_count(users):
 
 
 def test_rate_limit_is_reported_once_and_loses_nothing(work_dir):
-    settings = ["shards.count=1", "journal.file_size=1MiB", "sends.burst=2", "sends.refill_ms=1h"]
+    settings = ["shards.count=1", "journal.file_size=1MiB", "sends.burst=2", "sends.refill=1h"]
     node = Node(work_dir / "data", settings).start()
     try:
         users = Users(node, work_dir / "users")
@@ -207,8 +207,8 @@ def test_history_is_complete_across_pages(users):
 
 def test_expired_messages_leave_an_explained_gap(work_dir):
     node = Node(work_dir / "data", ["shards.count=1", "store.segment_size=64KiB",
-                                    "checkpoint.age_s=1", "journal.file_size=1MiB",
-                                    "retain.period_s=1", "retain.roll_s=1"]).start()
+                                    "checkpoint.age=1s", "journal.file_size=1MiB",
+                                    "retain.period=1s", "retain.roll_age=1s"]).start()
     try:
         users = Users(node, work_dir / "users")
         users.run("alice", "send", "bob", "seen")

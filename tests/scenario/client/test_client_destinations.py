@@ -13,7 +13,7 @@ from support.waiting import until
 
 NUMBERS = (f"+4670558{i:04}" for i in itertools.count())
 BURST = 50
-SETTINGS = ["registration.provider=log", f"sends.burst={BURST}", "sends.refill_ms=1h"]
+SETTINGS = ["registration.provider=log", f"sends.burst={BURST}", "sends.refill=1h"]
 MANY = "".join(f"m{i}\n" for i in range(40))  # more than the window of a lane
 
 

@@ -13,7 +13,7 @@ REASON = "limits how fast this account can write to this conversation"
 @pytest.fixture
 def users(work_dir):
     """Alice can send Bob two messages, and then no more."""
-    node = Node(work_dir / "data", ["sends.burst=2", "sends.refill_ms=1h"]).start()
+    node = Node(work_dir / "data", ["sends.burst=2", "sends.refill=1h"]).start()
     users = Users(node, work_dir / "users")
     users.run("alice", "send", "bob", stdin="one\ntwo\n")
     yield users

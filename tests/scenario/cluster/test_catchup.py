@@ -16,8 +16,8 @@ from support.server import Cluster
 from support.testenv import WAIT_S
 from support.waiting import in_thread, run, until
 
-SMALL_JOURNALS = ["gateway.send_timeout_ms=3s", "journal.file_size=1MiB",
-                  "journal.max=16MiB", "checkpoint.bytes=256KiB",
+SMALL_JOURNALS = ["gateway.send_timeout=3s", "journal.file_size=1MiB",
+                  "journal.max=16MiB", "checkpoint.applied_size=256KiB",
                   "store.segment_size=1MiB"]
 INSTALLED = r"event=snapshot_installed shard=(\d+)"
 

@@ -164,7 +164,7 @@ def test_replica_keeps_few_segments_open(work_dir):
         await sender.abort()
 
     node = Node(work_dir / "data", ["shards.count=1", "store.segment_size=64KiB",
-                                    "checkpoint.age_s=1"]).start()
+                                    "checkpoint.age=1s"]).start()
     try:
         (sender,), (recipient,) = new_accounts(node, 2)
         before = open_files()

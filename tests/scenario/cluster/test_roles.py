@@ -122,7 +122,7 @@ def test_a_media_worker_with_a_bucket_deletes_its_abandoned_uploads(cluster, tmp
     key.touch(0o600)
     key.write_text("aws_access_key_id=a\naws_secret_access_key=b\n")
     cluster.worker("media", [
-        f"media.path={tmp_path}/private", "media.orphan_scan_interval_s=1",
+        f"media.path={tmp_path}/private", "media.orphan_scan_interval=1s",
         f"media.store=s3://bucket/q?key={key}&allow_private=yes&server=http://127.0.0.1:1"]).start()
     recent, abandoned = (tmp_path / "private/staging" / (digit * 32) for digit in "12")
     recent.touch()
@@ -166,7 +166,7 @@ def test_notifications_wait_in_the_log_until_a_push_worker_sends_them(cluster, t
 
 
 def test_a_stopping_worker_fails_readiness_before_it_refuses_clients(cluster):
-    gateway = cluster.worker("gateway", ["gateway.drain_delay_ms=10min"]).start()
+    gateway = cluster.worker("gateway", ["gateway.drain_delay=10min"]).start()
     gateway.process.process.send_signal(signal.SIGTERM)
     until(lambda: status_of(gateway, "/readyz") == 503, "readiness to fail")
     chat(gateway, gateway)

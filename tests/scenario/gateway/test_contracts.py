@@ -35,7 +35,7 @@ def validate(schema, value):
 def node(tmp_path_factory):
     work_dir = tmp_path_factory.mktemp("contracts")
     node = Node(work_dir / "data", ["registration.provider=log", "web.development=yes",
-                                    "audit.checkpoint_ms=50ms", *settings(work_dir)]).start()
+                                    "audit.checkpoint_interval=50ms", *settings(work_dir)]).start()
     yield node
     node.finish()
 

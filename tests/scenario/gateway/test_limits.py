@@ -74,7 +74,7 @@ def test_connection_count_is_limited(work_dir):
 
 def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
     # A checkpoint that cannot open a file is fatal, so descriptors are reserved for storage.
-    node = Node(work_dir / "data", ["shards.count=1", "checkpoint.age_s=1",
+    node = Node(work_dir / "data", ["shards.count=1", "checkpoint.age=1s",
                                     "store.segment_size=64KiB"],
                 wrap=["sh", "-c", 'ulimit -n 300; exec "$@"', "sh"]).start()
     sockets = []

@@ -86,7 +86,7 @@ def test_an_account_has_one_write_rate_on_all_loops(start):
 
 
 def test_the_connection_limit_counts_all_loops(start):
-    node = start("gateway.max_connections=6", "gateway.hello_timeout_ms=10min")
+    node = start("gateway.max_connections=6", "gateway.hello_timeout=10min")
 
     async def scenario():
         streams = []
@@ -107,7 +107,7 @@ def test_the_connection_limit_counts_all_loops(start):
 
 
 def test_the_buffer_budget_covers_all_loops(start):
-    node = start("gateway.buffer_max=32MiB", "gateway.hello_timeout_ms=10min")
+    node = start("gateway.buffer_max=32MiB", "gateway.hello_timeout=10min")
     # No loop alone exceeds the budget with its part of these incomplete frames.
     frame = b"\x82\xff" + (128000).to_bytes(8, "big") + bytes(127000)
 

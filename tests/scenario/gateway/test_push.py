@@ -17,8 +17,8 @@ from support.waiting import until
 
 @pytest.fixture
 def node(tmp_path):
-    node = Node(tmp_path / "data", ["push.allow_private_hosts=yes", "push.grace_ms=100",
-                                    "push.min_interval_s=1", *settings(tmp_path)]).start()
+    node = Node(tmp_path / "data", ["push.allow_private_hosts=yes", "push.grace=100ms",
+                                    "push.min_interval=1s", *settings(tmp_path)]).start()
     yield node
     node.finish()
 

@@ -535,7 +535,7 @@ def test_second_sigterm_stops_at_once_without_losing_acked_messages(fresh_node):
 
 
 def test_stream_without_hello_times_out(work_dir):
-    node = Node(work_dir / "data", ["gateway.hello_timeout_ms=200"]).start()
+    node = Node(work_dir / "data", ["gateway.hello_timeout=200ms"]).start()
 
     async def scenario():
         stream = await Stream.open(node.address)

@@ -15,7 +15,7 @@ URLS = ["turn:turn.example.org:3478?transport=udp", "turns:[2001:db8::1]:443"]
 
 
 def make_node(work_dir, urls=None, secret=None):
-    settings = ["registration.provider=log", "turn.lifetime_s=10min"]
+    settings = ["registration.provider=log", "turn.lifetime=10min"]
     if urls:
         settings.append(f"turn.urls={urls}")
     if secret:

@@ -21,8 +21,8 @@ from support.waiting import until
 
 DAY_S = 86400
 LAMPORT_PER_S = 2048 * 1000
-FAST_EXPIRY = ["journal.file_size=1MiB", "retain.period_s=1", "retain.roll_s=1",
-               "checkpoint.age_s=1"]
+FAST_EXPIRY = ["journal.file_size=1MiB", "retain.period=1s", "retain.roll_age=1s",
+               "checkpoint.age=1s"]
 needs_shim = pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
 
 

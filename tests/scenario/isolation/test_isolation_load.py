@@ -250,7 +250,7 @@ def test_unfinished_bodies_of_many_accounts_share_one_budget(fresh_node, connect
 
 
 def test_unfinished_websocket_frames_share_the_budget(start, connect):
-    node = start("gateway.hello_timeout_ms=600s")
+    node = start("gateway.hello_timeout=600s")
     size = 130_000
     sockets = [connect(node, UPGRADE) for _ in range(600)]
     for s in sockets:

@@ -76,11 +76,14 @@ def test_boundary_arguments_do_not_abort(workdir, command):
 
 @pytest.mark.parametrize("bound", ["min", "max"])
 def test_a_node_starts_with_its_numeric_settings_at_their_bounds(work_dir, bound):
-    rows = re.finditer(r'^X\((\w+), (\w+), U64, "[^"]*", (?P<min>\d+), (?P<max>\d+)',
+    rows = re.finditer(r'^X\((\w+), (\w+), \w+, (NUMBER|SIZE|MS|SECONDS), "[^"]*", '
+                       r'(?P<min>\d+), (?P<max>\d+)',
                        (ROOT / "base/server/conf.tbl").read_text(), re.M)
-    env = os.environ | {f"QUIPU_{row[1]}_{row[2]}".upper(): row[bound] for row in rows}
+    units = {"MS": "ms", "SECONDS": "s"}
+    env = os.environ | {f"QUIPU_{row[1]}_{row[2]}".upper(): row[bound] + units.get(row[3], "")
+                        for row in rows}
     del env["QUIPU_WITNESS_QUORUM"]  # limited by the number of witnesses
-    del env["QUIPU_GATEWAY_DRAIN_DELAY_MS"]  # would delay the shutdown by ten minutes
+    del env["QUIPU_GATEWAY_DRAIN_DELAY"]  # would delay the shutdown by ten minutes
     env["QUIPU_NODE_ID"] = str(min(int(env["QUIPU_NODE_ID"]), 63))  # higher IDs must join
     node = Node(work_dir / "data", SMALL)
     try:

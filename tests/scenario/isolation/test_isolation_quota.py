@@ -180,7 +180,7 @@ def test_pipelining_does_not_exceed_the_non_contact_limit(start, blocked):
 
 
 def test_a_reply_replaces_the_non_contact_limit_with_the_contact_limit(start):
-    node = start("sends.non_contact_burst=1", "sends.burst=3", "sends.refill_ms=1h")
+    node = start("sends.non_contact_burst=1", "sends.burst=3", "sends.refill=1h")
     ann, bob = protected(node, 2)
     assert send_all(node, ann, messages(ann, bob.account, 2)) == ["ack", "strangers"]
     assert put_message(node, bob, ann)[0] == 200

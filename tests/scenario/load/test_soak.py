@@ -14,9 +14,9 @@ TTL, PERIOD, CHECKPOINT_AGE, SECONDS = 3, 1, 1, 25
 RATE, BODY, RECORD = 60 // SLOW, 2000, 2300
 MIB = 1 << 20
 
-SETTINGS = [f"store.segment_size={SEGMENT}", f"checkpoint.age_s={CHECKPOINT_AGE}",
+SETTINGS = [f"store.segment_size={SEGMENT}", f"checkpoint.age={CHECKPOINT_AGE}s",
             f"journal.file_size={JOURNAL_FILE}", f"journal.max={JOURNAL_MAX}",
-            "journal.queue=2MiB", f"retain.period_s={PERIOD}",
+            "journal.queue=2MiB", f"retain.period={PERIOD}s",
             "retain.rate=64MiB"]
 
 

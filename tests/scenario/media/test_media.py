@@ -19,8 +19,8 @@ from support.server import Cluster, Node
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
-SETTINGS = ["media.max=32MiB", "media.quota=64MiB", "media.gc_interval_s=1",
-            "media.orphan_scan_interval_s=1"]
+SETTINGS = ["media.max=32MiB", "media.quota=64MiB", "media.gc_interval=1s",
+            "media.orphan_scan_interval=1s"]
 
 
 @pytest.fixture(scope="module")
@@ -403,7 +403,7 @@ def test_download_of_an_object_that_is_not_in_the_page_cache(node):
 
 def test_expired_and_deleted_objects_are_collected(tmp_path):
     node = Node(tmp_path / "data",
-                [*SETTINGS, "media.upload_ttl_s=4", "media.object_ttl_s=5"]).start()
+                [*SETTINGS, "media.upload_ttl=4s", "media.object_ttl=5s"]).start()
     try:
         finished, unfinished, deleted = (upload(node, 1000) for _ in range(3))
         unfinished.create()

@@ -14,7 +14,7 @@ from support.server import Cluster, Node
 from support.testenv import BUILD, WAIT_S
 from support.waiting import retry_if_file_vanishes, until
 
-SETTINGS = ["media.gc_interval_s=1", "media.orphan_scan_interval_s=1"]
+SETTINGS = ["media.gc_interval=1s", "media.orphan_scan_interval=1s"]
 SECRET = "0123456789abcdefSECRET"
 
 

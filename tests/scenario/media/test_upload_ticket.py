@@ -67,7 +67,7 @@ def test_modified_ticket_is_rejected(node):
 
 
 def test_ticket_is_invalid_after_expiry_or_device_removal(work_dir):
-    node = Node(work_dir / "data", ["media.upload_ttl_s=2"]).start()
+    node = Node(work_dir / "data", ["media.upload_ttl=2s"]).start()
     ticketed = request_ticket(Upload(node.address, new_account(node)[1], b"hello"))
     until(lambda: ticketed.call("HEAD").status == 403, "the ticket to expire")
     assert ticketed.patch().problem == "url-expired"

@@ -220,8 +220,8 @@ def test_removed_member_gets_no_answer(users, node):
 
 def test_changes_lost_in_an_inbox_gap_are_fetched(work_dir):
     node = Node(work_dir / "data", ["shards.count=1", "store.segment_size=64KiB",
-                                    "checkpoint.age_s=1", "journal.file_size=1MiB",
-                                    "retain.period_s=1", "retain.roll_s=1"]).start()
+                                    "checkpoint.age=1s", "journal.file_size=1MiB",
+                                    "retain.period=1s", "retain.roll_age=1s"]).start()
     try:
         users = People(node, work_dir / "users")
         group = group_command(users, "alice", "create", "before", "bob")["group"]

@@ -130,7 +130,7 @@ def test_commands_fail_without_a_ca(work_dir):
 
 
 def cluster_with_pki():
-    cluster = Cluster(settings=["gateway.send_timeout_ms=3s", "node.reload_s=0"])
+    cluster = Cluster(settings=["gateway.send_timeout=3s", "node.reload_interval=0"])
     pki = Pki(cluster)
     for n, node in cluster.nodes.items():
         node.args += ["--set", f"tls.ca={cluster.dir}/trust-{n}.crt"]
@@ -274,7 +274,7 @@ def test_gateway_reloads_its_certificate(work_dir):
     ca(pki, "issue", "gateway", "localhost", "127.0.0.1", "--days", 30)
     node = Node(work_dir / "data", [f"gateway.tls_cert={pki}/gateway.crt",
                                     f"gateway.tls_key={pki}/gateway.key",
-                                    "node.reload_s=0"]).start()
+                                    "node.reload_interval=0"]).start()
     context = ssl.create_default_context(cafile=str(pki / "ca.crt"))
 
     def served_serial():

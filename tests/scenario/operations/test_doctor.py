@@ -99,12 +99,13 @@ def healthy(n):
         "stats": {"stats": {"connections": 10, "dirty_bytes": 0, "journal_fsync_seconds":
                             {"count": 100, "p50_us": 900, "p99_us": 5000}}},
         "config": {"config": {
-            "raft.election_ms": 1000, "raft.heartbeat_ms": 100, "node.cluster": "c",
+            "raft.election_timeout": "1000ms", "raft.heartbeat_interval": "100ms",
+            "node.cluster": "c",
             "shards.count": 6, "journal.file_size": 64 << 20, "journal.max": 4 << 30,
             "journal.queue": 1 << 20, "store.dirty_max": 8 << 20,
             "gateway.max_connections": 1000, "gateway.insecure": False,
             "disk.reserve": 1 << 29, "tls.ca": "x", "tls.key": "", "gateway.tls_key": "",
-            "media.orphan_scan_interval_s": 21600}},
+            "media.orphan_scan_interval": "21600s"}},
         "certs": {"now": int(now), "peer_expires": int(now) + 90 * 86400,
                   "gateway_expires": 0},
         "push-status": {"providers": ["apns"], "open_circuits": [], "settings": "0123abcd",
@@ -296,7 +297,8 @@ CASES = [
     ("config", WARN, on_node_2(["config", "config", "disk.reserve"], 0), "disk.reserve"),
     ("config", WARN, on_node_2(["config", "config", "tls.ca"], ""), "not encrypted"),
     ("config", WARN, two_nodes, "2 nodes survive no more"),
-    ("config", ERROR, on_node_2(["config", "config", "raft.election_ms"], 1500), "election_ms"),
+    ("config", ERROR, on_node_2(["config", "config", "raft.election_timeout"], "1500ms"),
+     "election_timeout"),
 ]
 
 

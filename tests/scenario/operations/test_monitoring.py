@@ -110,7 +110,7 @@ def test_lost_nodes_show_in_gauges_and_request_outcomes():
             await alice.send(alice.account, b"not stored")
         await alice.abort()
 
-    with Cluster(settings=["gateway.send_timeout_ms=2s"], shards=2) as cluster:
+    with Cluster(settings=["gateway.send_timeout=2s"], shards=2) as cluster:
         node = cluster.nodes[1]
         (alice,), = new_accounts(node, 1)
 

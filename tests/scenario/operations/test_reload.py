@@ -16,7 +16,8 @@ def test_changed_certificate_and_key_files_are_reloaded(work_dir):
     pki = work_dir / "ca"
     ca(pki, "init", "web")
     ca(pki, "issue", "gateway", "localhost", "--days", 30)
-    node = Node(work_dir / "data", [f"gateway.tls_cert={pki}/gateway.crt", "node.reload_s=1",
+    node = Node(work_dir / "data", [f"gateway.tls_cert={pki}/gateway.crt",
+                                    "node.reload_interval=1s",
                                     f"gateway.tls_key={pki}/gateway.key",
                                     *push_service.settings(work_dir)]).start()
     context = ssl.create_default_context(cafile=str(pki / "ca.crt"))

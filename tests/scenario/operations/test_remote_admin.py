@@ -51,7 +51,7 @@ class Site(Laptop):
         self.run("cluster", "init", "prod", host(1), host(2), host(3), "--in-place",
                  "--worker", f"{host(0)}=gateway", "--set", "node.roles=log",
                  "--set", "shards.count=4", "--set", "journal.file_size=1MiB",
-                 "--set", "checkpoint.age_s=1",
+                 "--set", "checkpoint.age=1s",
                  "--set", "registration.url=https://sms.example.org/hook-secret")
         self.issue("viewer", "oncall")
 

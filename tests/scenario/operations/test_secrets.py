@@ -23,7 +23,7 @@ KEYS = {"token.key", "log.key", "number.key", "cosign.key", "push-address.key"}
 
 def push_settings(work_dir):
     """Enables Web Push, and leaves the address key at its default location."""
-    return ["push.allow_private_hosts=yes", "push.grace_ms=0", "push.min_interval_s=1",
+    return ["push.allow_private_hosts=yes", "push.grace=0", "push.min_interval=1s",
             *(s for s in settings(work_dir) if not s.startswith("push.address_key"))]
 
 
@@ -75,7 +75,7 @@ def test_kubernetes_secret_is_accepted_and_its_updates_are_loaded(work_dir):
     settings(source)
 
     def using(keys):
-        return [f"node.keys={keys}", "node.reload_s=1", f"gateway.tls_cert={keys}/web.crt",
+        return [f"node.keys={keys}", "node.reload_interval=1s", f"gateway.tls_cert={keys}/web.crt",
                 f"gateway.tls_key={keys}/web.key", f"push.web_key={keys}/web.pem",
                 "push.web_contact=mailto:a@example.org", "registration.provider=webhook",
                 "registration.url=https://sms.example.org/", f"registration.secret={keys}/sms",

@@ -75,11 +75,10 @@ def used_node(work_dir):
 @pytest.mark.parametrize("args, code, words", [
     (["--set", "gateway.listn=1"], 1, ["gateway.listn", "unknown"]),
     (["--set", "gatway.listen=1"], 1, ["gatway", "unknown"]),
-    (["--set", "raft.election_ms=abc"], 1, ["raft.election_ms", "abc"]),
+    (["--set", "raft.election_timeout=abc"], 1, ["raft.election_timeout", "abc"]),
     (["--set", "node.id=99"], 1, ["node.id", "99", "63"]),
     (["--set", "journal.max=1KiB"], 1, ["journal.max"]),
-    (["--set", "batch.bytes=1MiB"], 1, ["batch.bytes", "512KiB"]),
-    (["--set", "batch.records=1025"], 1, ["batch.records", "1024"]),
+    (["--set", "push.grace=500"], 1, ["push.grace", "needs a unit"]),
     (["--set", "store.segment_size=2GiB"], 1, ["store.segment_size", "1GiB"]),
     (["--set", "node.cluster=a b"], 1, ["node.cluster"]),
     (["--set", "nope"], 2, ["nope", "="]),
@@ -101,22 +100,22 @@ def test_invalid_argument_is_reported(work_dir, args, code, words):
 def test_config_file_error_includes_the_line_number(work_dir):
     file = work_dir / "quipud.conf"
     file.write_text("[node]\ndata = x\n\n[gateway]\nlisten = 127.0.0.1:0\n"
-                    "heartbeet_s = 5\n")
+                    "heartbeet = 5\n")
     text = start_error(["--config", file])
-    assert f"{file}:6" in text and "heartbeet_s" in text
-    assert "heartbeet_s" in start_error(["--config", file, "--check-config"])
+    assert f"{file}:6" in text and "heartbeet" in text
+    assert "heartbeet" in start_error(["--config", file, "--check-config"])
 
 
 def test_invalid_environment_variable_is_reported(work_dir):
     text = start_error(["--data", work_dir / "data"],
-                       env={"QUIPU_GATEWAY_HEARTBEAT_S": "often"})
-    assert "QUIPU_GATEWAY_HEARTBEAT_S" in text and "often" in text
+                       env={"QUIPU_GATEWAY_HEARTBEAT_INTERVAL": "often"})
+    assert "QUIPU_GATEWAY_HEARTBEAT_INTERVAL" in text and "often" in text
 
 
 def test_check_config_accepts_a_valid_file(work_dir):
     file = work_dir / "quipud.conf"
     file.write_text(f"[node]\ndata = {work_dir}/data\n[gateway]\n"
-                    "listen = 127.0.0.1:0\nheartbeat_s = 2min\n")
+                    "listen = 127.0.0.1:0\nheartbeat_interval = 2min\n")
     result = subprocess.run([str(QUIPUD), "--config", str(file),
                              "--check-config"], capture_output=True, timeout=2 * WAIT_S)
     assert result.returncode == 0 and b"is valid" in result.stdout
@@ -462,3 +461,15 @@ def test_full_disk_loses_no_acknowledged_message(small_disk):
         assert node.stop()
     finally:
         node.kill()
+
+
+def test_settings_are_shown_according_to_their_rank():
+    def output(*args):
+        return subprocess.check_output([QUIPUD, *args], text=True)
+
+    assert 15 <= output("--list-settings").count("\n  ") <= 25
+    assert "election_timeout" not in output("--list-settings")
+    assert "election_timeout" in output("--list-all-settings")
+    for text in output("--list-all-settings"), output("--print-config"):
+        assert "hello_timeout" not in text and "gc_interval" not in text
+    assert "gc_interval = 1d" in output("--print-config", "--set", "media.gc_interval=24h")

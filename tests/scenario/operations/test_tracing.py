@@ -62,7 +62,7 @@ def deployment(tmp_path_factory):
     with Collector() as collector:
         settings = [f"tracing.endpoint={collector.url}", "tracing.sample_ppm=1000000",
                     "tracing.parent_rate=1000", f"media.origin={directory}/origin", "node.loops=3"]
-        cluster = Cluster(3, ["node.roles=log", "push.grace_ms=100", *settings])
+        cluster = Cluster(3, ["node.roles=log", "push.grace=100ms", *settings])
         push_settings = ["push.allow_private_hosts=yes", *push_service.settings(cluster.dir)]
         (cluster.dir / "number.key").touch(0o600)
         (cluster.dir / "number.key").write_text(b64(os.urandom(32)))

@@ -182,7 +182,7 @@ def test_torn_journal_tail_is_truncated(populated_node):
 
 def test_cluster_keeps_serving_with_one_corrupt_replica():
     with Cluster(3, shards=2,
-                 settings=["gateway.send_timeout_ms=3s"]) as cluster:
+                 settings=["gateway.send_timeout=3s"]) as cluster:
         (a,), (b,) = new_accounts(cluster.nodes[1], 2)
         run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]
@@ -372,7 +372,7 @@ def padding(data):
 
 @pytest.mark.parametrize("target", ["segment", "padding", "state"])
 def test_scrubber_finds_latent_corruption(target):
-    with Cluster(3, shards=2, settings=["checkpoint.age_s=1"]) as cluster:
+    with Cluster(3, shards=2, settings=["checkpoint.age=1s"]) as cluster:
         (a,), (b,) = new_accounts(cluster.nodes[1], 2)
         run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]
@@ -472,7 +472,7 @@ def test_scrubber_repairs_node_level_files():
 
 def test_detected_corruption_is_remembered_across_restarts():
     """The corrupt file is not read at startup, and no peer was available to repair it."""
-    with Cluster(3, shards=2, settings=["checkpoint.age_s=1"]) as cluster:
+    with Cluster(3, shards=2, settings=["checkpoint.age=1s"]) as cluster:
         (a,), (b,) = new_accounts(cluster.nodes[1], 2)
         run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]

@@ -21,7 +21,7 @@ from support.testenv import BUILD, WAIT_S
 from support.waiting import run, until
 
 SETTINGS = ["journal.file_size=1MiB", "journal.max=8MiB", "journal.queue=2MiB",
-            "shards.count=2", "checkpoint.age_s=1"]
+            "shards.count=2", "checkpoint.age=1s"]
 SIZE = 64 << 20
 
 

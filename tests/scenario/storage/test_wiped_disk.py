@@ -18,7 +18,7 @@ from support.waiting import run, until
 
 @pytest.fixture
 def cluster():
-    with Cluster(settings=["gateway.send_timeout_ms=3s"]) as started:
+    with Cluster(settings=["gateway.send_timeout=3s"]) as started:
         yield started
 
 

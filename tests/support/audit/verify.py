@@ -9,7 +9,7 @@ from support.programs import run_program
 from support.waiting import until
 
 VERIFIED, FAILED, USAGE, UNCHECKED, RESTORED, DELETED = range(6)
-SETTINGS = ["store.segment_size=64KiB", "audit.checkpoint_ms=20", "audit.read_rate=0"]
+SETTINGS = ["store.segment_size=64KiB", "audit.checkpoint_interval=20ms", "audit.read_rate=0"]
 
 
 class Auditor:

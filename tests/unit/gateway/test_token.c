@@ -380,29 +380,6 @@ static void signature_by_unknown_key_is_rejected(void **state)
 	token_keys_free(k);
 }
 
-static void issuer_and_audience_must_match(void **state)
-{
-	struct token_claims c = {
-		.account = 1, .device = 1, .issued_s = NOW, .expires_s = NOW + 1
-	};
-	struct token_keys *k = rfc_keys();
-	struct buf t = BUF_INIT;
-	struct err e = { 0 };
-
-	(void)state;
-	assert_int_equal(token_keys_set_names(k, "https://a.example", "b", &e), 0);
-	token_create(k, &c, &rand_real, &t);
-	buf_u8(&t, 0);
-	assert_int_equal(verify(k, (char *)t.data, NOW), TOKEN_OK);
-	assert_int_equal(token_keys_set_names(k, "quipu", "quipu", &e), 0);
-	assert_int_equal(verify(k, (char *)t.data, NOW), TOKEN_INVALID);
-	assert_int_equal(token_keys_set_names(k, "", "b", &e), ERR_INVALID);
-	assert_int_equal(token_keys_set_names(k, "a\"b", "b", &e), ERR_INVALID);
-	assert_int_equal(token_keys_set_names(k, "a", "caf\xc3\xa9", &e), ERR_INVALID);
-	buf_release(&t);
-	token_keys_free(k);
-}
-
 /* ---- Keys -------------------------------------------------------------------------------- */
 
 static void key_thumbprint_matches_rfc_8037(void **state)
@@ -596,7 +573,6 @@ int main(void)
 		cmocka_unit_test(validity_period_is_enforced),
 		cmocka_unit_test(token_must_be_three_strict_base64url_parts),
 		cmocka_unit_test(signature_by_unknown_key_is_rejected),
-		cmocka_unit_test(issuer_and_audience_must_match),
 		cmocka_unit_test(key_thumbprint_matches_rfc_8037),
 		cmocka_unit_test(key_file_is_created_once_and_reused),
 		cmocka_unit_test(the_first_key_signs_and_all_verify),

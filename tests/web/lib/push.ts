@@ -43,8 +43,8 @@ abstract class PushService {
       'push.web_key': file,
       'push.web_contact': 'mailto:admin@example.org',
       'push.allow_private_hosts': 'yes',
-      'push.grace_ms': 0,
-      'push.min_interval_s': 1,
+      'push.grace': 0,
+      'push.min_interval': '1s',
     };
   }
 }

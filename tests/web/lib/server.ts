@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 export const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 export const BUILD = process.env.QUIPU_BUILD ?? path.join(ROOT, 'build/release');
 
-/** Settings of quipud, such as { 'push.grace_ms': 0 }. */
+/** Settings of quipud, such as { 'push.grace': 0 }. */
 export type Settings = Record<string, string | number>;
 
 const DEFAULTS: Settings = {

@@ -225,7 +225,7 @@ groups:
           summary: The disk of the media directory has passed disk.warn.
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#disk-full
 
-      # The threshold is a quarter of the default raft.election_ms.
+      # The threshold is a quarter of the default raft.election_timeout.
       - alert: QuipuSlotMoveAbandoned
         expr: sum by (quipu_cluster) (increase(quipu_slot_moves_abandoned_total[1h])) > 0
         labels: {severity: warning}
@@ -321,7 +321,7 @@ groups:
           summary: Some members did not receive a group message.
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#fan-out-lag
 
-      # The threshold is twice the default push.low_priority_delay_s.
+      # The threshold is twice the default push.low_priority_delay.
       - alert: QuipuPushLag
         expr: max by (quipu_cluster) (quipu_consumer_lag_seconds{consumer="push"}) > 1800
         for: 5m

@@ -49,7 +49,7 @@ def main():
                        messages=(1000, "messages waiting for each"),
                        rounds=(20, "measurements of each sender")).parse_args()
     burst = args.rounds * (STREAMED + 2) + 10
-    with Cluster(f"sends.burst={burst} sends.refill_ms=1h", nodes=1) as cluster:
+    with Cluster(f"sends.burst={burst} sends.refill=1h", nodes=1) as cluster:
         people, results = People(cluster), Results(f"{DIR}.blocked.jsonl")
         people.invite("friend")
         for sender in SENDERS:

@@ -367,7 +367,7 @@ static void check_journal(struct doctor *d, struct doctor_node *nd, const char *
 		nested_field(nd->stats, "stats", "journal_fsync_seconds"), "p99_us"));
 	uint64_t count = (uint64_t)json_integer_value(json_object_get(
 		nested_field(nd->stats, "stats", "journal_fsync_seconds"), "count"));
-	uint64_t election_us = uint_setting(nd, "raft.election_ms") * 1000;
+	uint64_t election_us = conf_duration_ms(text_setting(nd, "raft.election_timeout")) * 1000;
 	uint64_t used = nested_uint(nd->status, "journal", "files_used") *
 			uint_setting(nd, "journal.file_size");
 	uint64_t max = uint_setting(nd, "journal.max");
@@ -375,7 +375,7 @@ static void check_journal(struct doctor *d, struct doctor_node *nd, const char *
 	if (count >= FSYNC_MIN_COUNT && p99 > election_us / 4)
 		doctor_report(d, DOCTOR_FSYNC, p99 > election_us ? DOCTOR_ERROR : DOCTOR_WARN, name,
 			      "p99 fsync latency since startup is %" PRIu64
-			      " ms; raft.election_ms is %" PRIu64,
+			      " ms; raft.election_timeout is %" PRIu64 " ms",
 			      p99 / 1000, election_us / 1000);
 	if (max && used > max / 100 * PINNED_PERCENT)
 		doctor_report(d, DOCTOR_PINNED, DOCTOR_WARN, name,
@@ -570,8 +570,9 @@ static void check_origin(struct doctor *d, const struct doctor_node *nd, const c
 
 static void check_nodes_agree(struct doctor *d)
 {
-	static const char *const shared_settings[] = { "raft.election_ms", "raft.heartbeat_ms",
-						       "node.cluster", "shards.count" };
+	static const char *const shared_settings[] = { "raft.election_timeout",
+						       "raft.heartbeat_interval", "node.cluster",
+						       "shards.count" };
 	const struct doctor_node *first = NULL;
 	char name[24];
 	unsigned i;

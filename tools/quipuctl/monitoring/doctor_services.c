@@ -1,4 +1,5 @@
 /* The checks of quipuctl doctor for push notifications, media storage and signed checkpoints. */
+#include "base/server/conf.h"
 #include "tools/quipuctl/common/ctl.h"
 #include "tools/quipuctl/monitoring/doctor.h"
 
@@ -74,8 +75,9 @@ void doctor_check_push(struct doctor *d)
 
 static void check_media_gc(struct doctor *d, const struct doctor_node *nd, const char *name)
 {
-	uint64_t interval = ctl_uint(json_object_get(nd->config, "config"),
-				     "media.orphan_scan_interval_s");
+	const json_t *config = json_object_get(nd->config, "config");
+	uint64_t interval = conf_duration_ms(ctl_string(config, "media.orphan_scan_interval")) /
+			    1000;
 	uint64_t uptime = ctl_uint(nd->status, "uptime_s"),
 		 now = ctl_uint(nd->status, "now_ms") / 1000;
 	uint64_t ended = ctl_uint(json_object_get(nd->media, "gc"), "ended_s");
@@ -86,7 +88,7 @@ static void check_media_gc(struct doctor *d, const struct doctor_node *nd, const
 	if (interval && since > MISSED_SCANS_WARN * interval)
 		doctor_report(d, DOCTOR_MEDIA, DOCTOR_WARN, name,
 			      "no orphan scan has completed for %" PRIu64
-			      " h, media.orphan_scan_interval_s "
+			      " h, media.orphan_scan_interval "
 			      "is %" PRIu64 " s",
 			      since / 3600, interval);
 }

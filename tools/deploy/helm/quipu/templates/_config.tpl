@@ -35,7 +35,7 @@ gateway:
   listen: "{{ $any }}:8080"
   insecure: true
   {{- if has .role (list "gateway" "media") }}
-  drain_delay_ms: {{ $values.drainDelaySeconds }}s
+  drain_delay: {{ $values.drainDelaySeconds }}s
   forwarded: true
   {{- $sidecar := .Values.istio.enabled | ternary (list "127.0.0.6" "::6") list }}
   trusted_proxies: {{ concat .Values.trustedProxies $sidecar | toJson }}
