@@ -423,6 +423,6 @@ $(B)/completions/%: $(B)/%
 clean:
 	$(Q)rm -rf build/release build/debug build/asan build/tsan build/fuzz build/mutants build/tidy \
 		build/wasm build/web build/web-components.json build/web-cache build/web-tests \
-		build/deploy build/verify
+		build/web-types.ts build/deploy build/verify
 help:
 	@sed -n '/^#/!q; s/^# \{0,1\}//p' Makefile

@@ -95,6 +95,7 @@ enum quipu_status {
 	QUIPU_ERR_VERIFY = -14,	   /* a cryptographic check failed */
 	QUIPU_ERR_CHALLENGE = -15, /* see quipu_register_start() */
 	QUIPU_ERR_PIN = -16,	   /* see quipu_register_finish() */
+	QUIPU_ERR_CANCELED = -17,  /* by quipu_cancel() */
 };
 
 struct quipu_error {

@@ -169,19 +169,6 @@ enum quipu_attachment_state attachments_state(struct quipu *q, uint64_t attachme
 	}
 }
 
-const char *quipu_attachment_state_name(enum quipu_attachment_state state)
-{
-	static const char *const names[] = {
-		[QUIPU_ATTACHMENT_REMOTE] = "remote",
-		[QUIPU_ATTACHMENT_DOWNLOADING] = "downloading",
-		[QUIPU_ATTACHMENT_STORED] = "stored",
-		[QUIPU_ATTACHMENT_REQUESTED] = "requested",
-		[QUIPU_ATTACHMENT_UNAVAILABLE] = "unavailable",
-	};
-
-	return (unsigned)state < sizeof names / sizeof names[0] ? names[state] : "?";
-}
-
 const struct attachment_hooks catalog_hooks = { .add = attachments_add,
 						.remove = attachments_remove,
 						.state = attachments_state };

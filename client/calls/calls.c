@@ -213,14 +213,6 @@ const struct runtime_module calls_module = {
 
 /* ---- The API ----------------------------------------------------------------------------- */
 
-const char *quipu_call_outcome_name(enum quipu_call_outcome outcome)
-{
-	static const char *const names[] = { "ringing", "missed",   "failed",
-					     "busy",	"declined", "answered" };
-
-	return (unsigned)outcome < sizeof names / sizeof names[0] ? names[outcome] : "?";
-}
-
 void quipu_enable_calls(struct quipu *q)
 {
 	q->calls->enabled = true;

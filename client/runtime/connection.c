@@ -16,14 +16,6 @@ struct connection {
 
 /* ---- State ------------------------------------------------------------------------------- */
 
-const char *quipu_state_name(enum quipu_state state)
-{
-	static const char *const names[] = { "no-account", "offline", "connecting", "syncing",
-					     "online",	   "standby", "stopped" };
-
-	return (unsigned)state < sizeof names / sizeof names[0] ? names[state] : "?";
-}
-
 static enum quipu_state current_state(const struct quipu *q)
 {
 	const struct connection *c = q->runtime->connection;

@@ -201,7 +201,7 @@ static void cancel(struct runtime_op *op)
 {
 	struct quipu_op *user = op->user;
 
-	runtime_fail(&op->error, QUIPU_ERR_TIMEOUT, "canceled", "the operation was canceled");
+	runtime_fail(&op->error, QUIPU_ERR_CANCELED, "canceled", "the operation was canceled");
 	if (user) {
 		user->error = op->error;
 		user->finished = true;

@@ -4,10 +4,15 @@
 WEB_SOURCES := $(shell find $(filter-out %/node_modules %/wasm %/bridge,$(wildcard client/web/*)))
 
 .PHONY: web web-modules install-web
+web-modules: build/web-types.ts
 web-modules: client/web/node_modules/.package-lock.json tests/web/node_modules/.package-lock.json
 
+build/web-types.ts: tools/dev/json_types.py $(wildcard client/api/*.tbl) client/timeline/model/kinds.tbl
+	@echo "  GEN     $@"
+	$(Q)$(PYTHON) $< >$@
+
 # The second make sees whether the engine has changed.
-web: web-engine client/web/node_modules/.package-lock.json
+web: web-engine build/web-types.ts client/web/node_modules/.package-lock.json
 	$(Q)$(MAKE) -s --no-print-directory build/web/index.html
 
 # The build replaces the directory at once, because a running quipud may be reading it.

@@ -71,7 +71,7 @@ def test_client_follows_redirect_and_falls_back_to_gateway(origin, tmp_path):
     # A device downloads an attachment only once, so the file is sent twice.
     for _ in range(2):
         users.run("alice", "--file", sent, "send", "bob", "look")
-    numbers = [f["number"] for m in users.json("bob", "--sync", "get") for f in m["files"]]
+    numbers = [f["id"] for m in users.json("bob", "--sync", "get") for f in m["attachments"]]
 
     def counter(name):
         text = requests.get(f"http://{node.address}/metrics", timeout=WAIT_S).text

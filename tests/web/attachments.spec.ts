@@ -41,8 +41,8 @@ test('attachments stay on the device, and expired ones are requested again', asy
   await test.step('it outlives the copy on the server', async () => {
     const token = (await bob.run('token')).trim();
     const headers = { authorization: `Bearer ${token}`, 'tus-resumable': '1.0.0' };
-    for (const { files } of await bob.json('get')) {
-      const url = new URL(`/v1/media/${files[0].object}`, server.url);
+    for (const { attachments } of await bob.json('get')) {
+      const url = new URL(`/v1/media/${attachments[0].object}`, server.url);
       await fetch(url, { method: 'DELETE', headers });
       await expect.poll(async () => (await fetch(url, { headers })).status).toBe(404);
     }

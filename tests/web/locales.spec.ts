@@ -82,9 +82,9 @@ test('the source uses exactly the keys of the catalogues', () => {
 });
 
 test('every error code and every problem that the library explains is translated', () => {
-  const api = readFileSync(join(APP, 'engine/api.ts'), 'utf8');
-  const codes = api.match(/type ErrorCode =([^;]*)/)![1].match(/\w+/g)!;
-  const table = readFileSync(join(APP, '../../core/problem.tbl'), 'utf8');
+  const enums = readFileSync(join(APP, '../../api/json_enums.tbl'), 'utf8');
+  const codes = enums.match(/(?<=QUIPU_ERR_\w+, ")\w+/g)!;
+  const table = readFileSync(join(APP, '../../runtime/problem.tbl'), 'utf8');
   const wanted = [
     ...codes.map((code) => `errors.code.${code}`),
     ...[...table.matchAll(/^X\("([\w-]+)"/gm)].map((match) => `errors.name.${match[1]}`),

@@ -126,13 +126,12 @@ async function readBrowser(user: Device, peer: User, author: User): Promise<Rece
 async function readTerminal(user: Terminal, peer: User, author: User): Promise<Received> {
   const received: Received = { texts: [], photos: [] };
   for (const line of await user.json('history', '--sync', peer.id)) {
-    if (line.unreadable || line.corrupt || line.unsupported)
-      received.texts.push(JSON.stringify(line));
-    else if ((line.to ? user : peer) !== author) continue;
-    else if (!line.files) received.texts.push(line.text);
+    if (line.kind !== 'text') received.texts.push(JSON.stringify(line));
+    else if ((line.delivery === 'incoming' ? peer : user) !== author) continue;
+    else if (!line.attachments.length) received.texts.push(line.text);
     else {
       const dir = fs.mkdtempSync(path.join(user.server.dir, 'download-'));
-      await user.run('get', '--output', dir, String(line.files[0].number));
+      await user.run('get', '--output', dir, String(line.attachments[0].id));
       received.photos.push(`${line.text} ${sha256(path.join(dir, fs.readdirSync(dir)[0]))}`);
     }
   }

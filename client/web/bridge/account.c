@@ -17,38 +17,15 @@ static json_t *values_result(struct bridge_call *c)
 
 	for (size_t i = 0; i < values->n; i++)
 		json_object_set_new(o, values->items[i].key,
-				    json_text_n(values->items[i].data, values->items[i].size));
+				    json_from_text(values->items[i].data, values->items[i].size));
 	return o;
-}
-
-static json_t *privacy_result(struct bridge_call *c)
-{
-	const struct quipu_settings *s = c->out;
-
-	return json_pack("{s:b, s:b, s:b, s:b}", "receipts", s->receipts, "presence", s->presence,
-			 "requests", s->requests, "discovery", s->discovery);
 }
 
 static json_t *devices_result(struct bridge_call *c)
 {
 	const struct quipu_devices *devices = c->out;
-	json_t *array = json_array();
 
-	for (size_t i = 0; i < devices->n; i++) {
-		const struct quipu_device *d = &devices->items[i];
-
-		json_array_append_new(array,
-				      json_pack("{s:o, s:b, s:b}", "id", json_uint(d->id),
-						"primary", d->primary, "current", d->current));
-	}
-	return array;
-}
-
-static json_t *link_result(struct bridge_call *c)
-{
-	const struct quipu_link *link = c->out;
-
-	return json_pack("{s:o, s:s}", "device", json_uint(link->device), "digits", link->digits);
+	return JSON_ARRAY_OF(devices->n, json_from_device(&devices->items[i]));
 }
 
 /* ---- Methods ----------------------------------------------------------------------------- */
@@ -176,7 +153,7 @@ static const struct bridge_method methods[] = {
 	{ "logout", "", logout, NULL },
 	{ "accessToken", "", access_token, bridge_out_string },
 	{ "setRegistrationLock", "pin?string", set_registration_lock, NULL },
-	{ "getPrivacy", "", get_privacy, privacy_result },
+	{ "getPrivacy", "", get_privacy, bridge_out_settings },
 	{ "setPrivacy", "receipts:bool presence:bool requests:bool discovery:bool", set_privacy,
 	  NULL },
 	{ "setProfile", "name?string picture?bytes", set_profile, NULL },
@@ -185,8 +162,8 @@ static const struct bridge_method methods[] = {
 	{ "removeDevice", "device:u32", remove_device, NULL },
 	{ "linkInvitation", "", link_invitation, bridge_out_string },
 	{ "linkRequest", "invitation:string name:string", link_request, bridge_out_string },
-	{ "linkAwait", "", link_await, link_result },
-	{ "linkApprove", "code:string", link_approve, link_result },
+	{ "linkAwait", "", link_await, bridge_out_link },
+	{ "linkApprove", "code:string", link_approve, bridge_out_link },
 	{ 0 },
 };
 

@@ -8,8 +8,6 @@
 #include "client/timeline/model/message.h"
 #include "client/web/bridge/method.h"
 
-#include <inttypes.h>
-
 static uint64_t reported_uploads; /* uploads_version() at the last event */
 
 static json_t *state_result(struct bridge_call *c)
@@ -96,23 +94,11 @@ static int send_data(struct bridge_call *c)
 			       json_array_size(json), NULL, bridge_op(c));
 }
 
-static json_t *json_upload(const struct quipu_upload *u)
-{
-	const struct quipu_message *m = u->message;
-
-	return json_pack("{so so so so so}", "id", json_id(u->id), "conversation",
-			 json_id(m->conversation), "text", json_text_n(m->text, m->text_size),
-			 "files", json_attachments(m, false), "problem",
-			 u->failure ? json_problem(u->failure) : json_null());
-}
-
 /* Frees the list. */
 static json_t *json_uploads(struct quipu_uploads *list)
 {
-	json_t *all = json_array();
+	json_t *all = JSON_ARRAY_OF(list->n, json_from_upload(&list->items[i]));
 
-	for (size_t i = 0; i < list->n; i++)
-		json_array_append_new(all, json_upload(&list->items[i]));
 	quipu_free(list);
 	return all;
 }
@@ -173,30 +159,11 @@ static int find_missing(struct bridge_call *c)
 
 static int get_storage(struct bridge_call *c)
 {
-	struct quipu_storage s;
-
-	if (quipu_get_storage(c->q, &s, &c->error))
-		return c->error.code;
-	c->state = json_pack("{so so sb}", "files", json_uint(s.files), "bytes", json_uint(s.bytes),
-			     "low", s.low);
-	return QUIPU_OK;
+	c->out = result_new(sizeof(struct quipu_storage));
+	return quipu_get_storage(c->q, c->out, &c->error);
 }
 
 /* ---- Events ------------------------------------------------------------------------------ */
-
-static void on_event(struct quipu *q, const struct quipu_event *e)
-{
-	json_t *key;
-
-	(void)q;
-	if (e->type != QUIPU_EVENT_PROGRESS)
-		return;
-	key = e->phase == QUIPU_PHASE_ENCRYPT ? json_string("staging") :
-	      e->phase == QUIPU_PHASE_UPLOAD  ? json_sprintf("upload/%016" PRIx64, e->id) :
-						json_sprintf("download/%" PRIu64, e->id);
-	bridge_emit("progress", json_pack("{so so so}", "key", key, "done", json_uint(e->done),
-					  "total", json_uint(e->total)));
-}
 
 static void flush(struct quipu *q)
 {
@@ -222,10 +189,10 @@ static const struct bridge_method methods[] = {
 	{ "cancelUpload", "upload:id", cancel_upload, NULL },
 	{ "readAttachment", "attachment:uint sink:u32", read_attachment, NULL },
 	{ "missingAttachments", "attachments:any", find_missing, state_result },
-	{ "getStorage", "", get_storage, state_result },
+	{ "getStorage", "", get_storage, bridge_out_storage },
 	{ 0 },
 };
 
-const struct bridge_module bridge_attachments = {
-	.methods = methods, .on_event = on_event, .flush = flush, .close = on_close
-};
+const struct bridge_module bridge_attachments = { .methods = methods,
+						  .flush = flush,
+						  .close = on_close };

@@ -43,6 +43,11 @@ void bridge_emit(const char *type, json_t *fields)
 	output(json_pack("{s:o}", "event", fields));
 }
 
+void bridge_forward(struct quipu *q, const struct quipu_event *event)
+{
+	output(json_pack("{s:o}", "event", json_from_event(q, event)));
+}
+
 /* ---- Calls ------------------------------------------------------------------------------- */
 
 static void free_call(struct bridge_call *c)
@@ -61,7 +66,7 @@ static void finish(struct bridge_call *c, const struct quipu_error *error)
 	if (!error->code && c->method->result)
 		result = c->method->result(c);
 	if (error->code)
-		json_object_set_new(response, "problem", json_problem(error));
+		json_object_set_new(response, "problem", json_from_problem(error));
 	else
 		json_object_set_new(response, "result", result ? result : json_null());
 	free_call(c);
@@ -138,7 +143,7 @@ void bridge_cancel(struct quipu *q, uint32_t id)
 
 		if (c->id == id) {
 			quipu_cancel(q, &c->op);
-			runtime_fail(&c->error, QUIPU_ERR_TIMEOUT, "canceled",
+			runtime_fail(&c->error, QUIPU_ERR_CANCELED, "canceled",
 				     "the operation was canceled");
 			finish(c, &c->error);
 			return;

@@ -4,15 +4,11 @@
 
 #include <string.h>
 
-static const char *const roles[] = { "none", "member", "admin", "owner", NULL };
-static const char *const rules[] = { "add", "info", "send", "approval", NULL }; /* by bit number */
-
-/* Stores in c->value the index in `names` of a parameter's value. */
-static int parse_enum(struct bridge_call *c, const char *param, const char *const *names)
+/* Finds the constant that a parameter names. The parameter has the name of its type. */
+static int parse_enum(struct bridge_call *c, const char *param, int *constant)
 {
-	for (c->value = 0; names[c->value]; c->value++)
-		if (strcmp(names[c->value], param_string(c, param)) == 0)
-			return QUIPU_OK;
+	if (json_parse_enum(param, param_string(c, param), constant))
+		return QUIPU_OK;
 	return runtime_fail(&c->error, QUIPU_ERR_INVALID, "invalid",
 			    "cannot change the group: unknown %s", param);
 }
@@ -27,51 +23,15 @@ static json_t *peer_result(struct bridge_call *c)
 static json_t *contacts_result(struct bridge_call *c)
 {
 	const struct quipu_contacts *contacts = c->out;
-	json_t *array = json_array();
 
-	for (size_t i = 0; i < contacts->n; i++)
-		json_array_append_new(array, json_peer(c->q, contacts->items[i].account, false));
-	return array;
+	return JSON_ARRAY_OF(contacts->n, json_peer(c->q, contacts->items[i].account, false));
 }
 
 static json_t *find_result(struct bridge_call *c)
 {
 	const uint64_t *accounts = c->out;
-	json_t *array = json_array();
 
-	for (size_t i = 0; i < c->value; i++)
-		json_array_append_new(array, json_id_or_null(accounts[i]));
-	return array;
-}
-
-static json_t *safety_number_result(struct bridge_call *c)
-{
-	const struct quipu_safety_number *n = c->out;
-
-	return json_pack("{s:s, s:s, s:b, s:b}", "digits", n->digits, "code", n->code, "verified",
-			 n->verified, "changed", n->changed);
-}
-
-static json_t *group_result(struct bridge_call *c)
-{
-	json_t *reserved = json_array(), *members = json_array();
-	const struct quipu_group *g = c->out;
-
-	for (unsigned bit = 0; rules[bit]; bit++)
-		if (g->rules >> bit & 1)
-			json_array_append_new(reserved, json_string(rules[bit]));
-	for (size_t i = 0; i < g->n_members; i++) {
-		const struct quipu_member *m = &g->members[i];
-
-		json_array_append_new(members,
-				      json_pack("{s:o, s:o, s:b}", "account", json_id(m->account),
-						"role", JSON_ENUM(roles, m->role), "unapproved",
-						m->unapproved));
-	}
-	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:b, s:o}", "id", json_id(g->id), "title",
-			 json_text(g->title), "rules", reserved, "timerS", json_uint(g->timer_s),
-			 "role", JSON_ENUM(roles, g->role), "hasInvitation", g->has_invitation,
-			 "members", members);
+	return JSON_ARRAY_OF(c->value, accounts[i] ? json_id(accounts[i]) : json_null());
 }
 
 static json_t *invite_result(struct bridge_call *c)
@@ -79,7 +39,7 @@ static json_t *invite_result(struct bridge_call *c)
 	const struct invitation *invite = c->out;
 
 	return json_pack("{s:o, s:o}", "group", json_id(invite->group), "title",
-			 json_text(invite->title));
+			 json_from_string(invite->title));
 }
 
 /* ---- Methods ----------------------------------------------------------------------------- */
@@ -183,17 +143,21 @@ static int group_leave(struct bridge_call *c)
 
 static int group_set_role(struct bridge_call *c)
 {
-	if (parse_enum(c, "role", roles))
+	int role;
+
+	if (parse_enum(c, "role", &role))
 		return c->error.code;
 	return quipu_group_set_role(c->q, param_id(c, "group"), param_id(c, "account"),
-				    (enum quipu_role)c->value, bridge_op(c));
+				    (enum quipu_role)role, bridge_op(c));
 }
 
 static int group_set_rule(struct bridge_call *c)
 {
-	if (parse_enum(c, "rule", rules))
+	int rule;
+
+	if (parse_enum(c, "rule", &rule))
 		return c->error.code;
-	return quipu_group_set_rule(c->q, param_id(c, "group"), (enum quipu_rule)(1u << c->value),
+	return quipu_group_set_rule(c->q, param_id(c, "group"), (enum quipu_rule)rule,
 				    param_bool(c, "adminsOnly"), bridge_op(c));
 }
 
@@ -262,9 +226,9 @@ static const struct bridge_method methods[] = {
 	{ "block", "account:id blocked:bool", block, NULL },
 	{ "find", "numbers:strings", find_numbers, find_result },
 	{ "refreshKeys", "account:id", refresh_keys, NULL },
-	{ "getSafetyNumber", "account:id", get_safety_number, safety_number_result },
+	{ "getSafetyNumber", "account:id", get_safety_number, bridge_out_safety_number },
 	{ "verify", "account:id code?string", verify, NULL },
-	{ "getGroup", "group:id", get_group, group_result },
+	{ "getGroup", "group:id", get_group, bridge_out_group },
 	{ "groupCreate", "title:string picture?bytes members:ids", group_create, bridge_value_id },
 	{ "groupAdd", "group:id accounts:ids", group_add, NULL },
 	{ "groupRemove", "group:id accounts:ids", group_remove, NULL },

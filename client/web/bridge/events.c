@@ -58,13 +58,7 @@ static void add_message(const struct quipu_message *m, bool is_new)
 		pending.messages[i].is_new |= is_new;
 		json_decref(pending.messages[i].json);
 	}
-	pending.messages[i].json = json_message(m, false);
-}
-
-static void emit_security(uint64_t id, const struct quipu_error *error)
-{
-	bridge_emit("security",
-		    json_pack("{s:o, s:o}", "id", json_id(id), "problem", json_problem(error)));
+	pending.messages[i].json = json_from_message(m);
 }
 
 static void on_message(struct quipu *q, const struct quipu_event *event)
@@ -77,7 +71,8 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 		/* A gap belongs to no conversation, so the app reports it once for all of them. */
 		runtime_fail(&error, QUIPU_ERR_SERVER, "inbox-gap",
 			     "messages expired on the server before this device received them");
-		emit_security(0, &error);
+		bridge_forward(
+			q, &(struct quipu_event){ .type = QUIPU_EVENT_SECURITY, .error = &error });
 	} else if (!m->control && event->type != QUIPU_EVENT_SETTLED) {
 		add_message(m, event->type == QUIPU_EVENT_MESSAGE);
 	} else if (!m->control) {
@@ -89,7 +84,8 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 		   m->kind != QUIPU_MESSAGE_CALL_STATUS && strcmp(m->problem, "cancelled") != 0) {
 		runtime_fail(&error, QUIPU_ERR_SERVER, m->problem, "cannot change the message: %s",
 			     quipu_explain(m->problem));
-		bridge_emit("warning", json_pack("{s:o}", "problem", json_problem(&error)));
+		bridge_forward(
+			q, &(struct quipu_event){ .type = QUIPU_EVENT_WARNING, .error = &error });
 	}
 }
 
@@ -133,26 +129,16 @@ static void on_event(struct quipu *q, const struct quipu_event *e)
 			add_id(&pending.conversations, e->id);
 		break;
 	case QUIPU_EVENT_PRESENCE:
-		bridge_emit("presence", json_pack("{s:o, s:b, s:o}", "id", json_id(e->id), "online",
-						  e->online, "lastSeenMs", json_uint(e->time_ms)));
-		break;
 	case QUIPU_EVENT_TYPING:
-		bridge_emit("typing",
-			    json_pack("{s:o, s:o, s:o}", "conversation", json_id(e->conversation),
-				      "id", json_id(e->id), "untilMs", json_uint(e->time_ms)));
-		break;
 	case QUIPU_EVENT_SECURITY:
-		emit_security(e->id, e->error);
-		break;
 	case QUIPU_EVENT_WARNING:
-		bridge_emit("warning", json_pack("{s:o}", "problem", json_problem(e->error)));
-		break;
+	case QUIPU_EVENT_PROGRESS:
 	case QUIPU_EVENT_HISTORY:
-		bridge_emit("history",
-			    json_pack("{s:o, s:o, s:b}", "device", json_uint(e->id), "done",
-				      json_uint(e->done), "complete", e->complete));
+	case QUIPU_EVENT_CALL:
+	case QUIPU_EVENT_CALL_DATA:
+		bridge_forward(q, e);
 		break;
-	default:
+	case QUIPU_EVENT_STAGED:
 		break;
 	}
 }

@@ -1,7 +1,6 @@
 /* The methods for messages, conversations and presence. */
 #include "client/web/bridge/method.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 static uint64_t param_cursor(struct bridge_call *c, const char *name)
@@ -13,61 +12,27 @@ static uint64_t param_cursor(struct bridge_call *c, const char *name)
 
 static json_t *sent_result(struct bridge_call *c)
 {
-	return json_uint(((const struct quipu_sent *)c->out)->id);
+	return json_from_number(((const struct quipu_sent *)c->out)->id);
 }
 
 static json_t *pending_count_result(struct bridge_call *c)
 {
-	return json_uint(quipu_pending_count(c->q));
-}
-
-static json_t *json_cursor(uint64_t cursor, bool has_more)
-{
-	return cursor && has_more ? json_sprintf("%" PRIu64, cursor) : json_null();
-}
-
-static json_t *page_result(struct bridge_call *c)
-{
-	const struct quipu_page *page = c->out;
-	json_t *items = json_array();
-
-	for (size_t i = 0; i < page->n; i++)
-		json_array_append_new(items, json_message(&page->items[i], false));
-	return json_pack("{s:o, s:o, s:o}", "items", items, "older",
-			 json_cursor(page->older, page->has_older), "newer",
-			 json_cursor(page->newer, page->has_newer));
-}
-
-static json_t *message_result(struct bridge_call *c)
-{
-	return json_message(c->out, false);
+	return json_from_number(quipu_pending_count(c->q));
 }
 
 static json_t *json_conversation(struct quipu *q, const struct quipu_conversation *c)
 {
-	json_t *o = json_peer(q, c->id, false);
+	json_t *o = json_from_conversation(c);
 
-	json_object_set_new(o, "unread", json_uint(c->n_unread));
-	json_object_set_new(o, "firstUnread", json_uint(c->first_unread));
-	json_object_set_new(o, "last", c->last ? json_message(c->last, true) : json_null());
-	json_object_set_new(o, "request", json_boolean(c->request));
-	json_object_set_new(o, "invitation", json_boolean(c->invitation));
-	json_object_set_new(o, "lapsed", json_boolean(c->lapsed));
-	json_object_set_new(o, "pinned", json_boolean(c->pinned));
-	json_object_set_new(o, "archived", json_boolean(c->archived));
-	json_object_set_new(o, "mutedUntilMs", json_uint(c->muted_until_ms));
-	json_object_set_new(o, "timerS", json_uint(c->timer_s));
+	json_object_update_new(o, json_peer(q, c->id, false));
 	return o;
 }
 
 static json_t *conversations_result(struct bridge_call *c)
 {
 	const struct quipu_conversations *list = c->out;
-	json_t *array = json_array();
 
-	for (size_t i = 0; i < list->n; i++)
-		json_array_append_new(array, json_conversation(c->q, &list->items[i]));
-	return array;
+	return JSON_ARRAY_OF(list->n, json_conversation(c->q, &list->items[i]));
 }
 
 static json_t *conversation_result(struct bridge_call *c)
@@ -217,8 +182,8 @@ static const struct bridge_method methods[] = {
 	{ "getMessages",
 	  "conversation?id before?string after?string around?uint search?string "
 	  "attachmentsOnly?bool limit?u32 textBudget?u32",
-	  get_messages, page_result },
-	{ "getMessage", "message:uint", get_message, message_result },
+	  get_messages, bridge_out_page },
+	{ "getMessage", "message:uint", get_message, bridge_out_message },
 	{ "getConversations", "", get_conversations, conversations_result },
 	{ "getConversation", "conversation:id", get_conversation, conversation_result },
 	{ "markRead", "conversation:id seen?uints", mark_read, NULL },

@@ -13,10 +13,9 @@
 #ifndef QUIPU_CLIENT_WEB_BRIDGE_METHOD_H
 #define QUIPU_CLIENT_WEB_BRIDGE_METHOD_H
 
+#include "client/api/json.h"
 #include "client/runtime/runtime.h" /* runtime_fail(), json_id(), result_alloc() */
 #include "client/web/bridge/bridge.h"
-
-#define SAFE_INTEGER_MAX ((1ull << 53) - 1) /* the largest exact integer of JavaScript */
 
 /* A call in progress. It is itself a result of the library, so result_alloc(c, size) returns
  * memory that is wiped and freed when the call ends. */
@@ -71,6 +70,8 @@ void bridge_refresh_blocks(struct quipu *q);
 
 /* Outputs an event at once. Takes over the object `fields`, and adds `type` to it. */
 void bridge_emit(const char *type, json_t *fields);
+/* Outputs an event of the library at once. */
+void bridge_forward(struct quipu *q, const struct quipu_event *event);
 
 /* ---- Parameters. An absent one is 0, false or NULL. Results last as long as the call. ---- */
 
@@ -92,22 +93,7 @@ const struct quipu_draft *param_draft(struct bridge_call *c);
 
 /* ---- Values. Each returns a new reference. ----------------------------------------------- */
 
-/* Replace each byte that is not valid UTF-8 with U+FFFD. */
-json_t *json_text(const char *text);
-json_t *json_text_n(const char *text, size_t size);
-/* Saturates at 2^53 - 1. */
-json_t *json_uint(uint64_t value);
-json_t *json_id_or_null(uint64_t id);
-json_t *json_ids(const uint64_t *ids, size_t n);
-json_t *json_base64(const void *data, size_t size);
-/* Returns names[index], or the first name if there is none with that index. */
-#define JSON_ENUM(names, index) json_enum(names, sizeof(names) / sizeof *(names), index)
-json_t *json_enum(const char *const *names, size_t n, size_t index);
-/* Returns JSON null for QUIPU_OK. */
-json_t *json_problem(const struct quipu_error *error);
-/* With `preview`, omits thumbnails and shortens the text. */
-json_t *json_message(const struct quipu_message *m, bool preview);
-json_t *json_attachments(const struct quipu_message *m, bool preview);
+/* The types Status and Peer of app/engine/api.ts. */
 json_t *json_status(struct quipu *q);
 json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture);
 
@@ -115,5 +101,12 @@ json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture);
 json_t *bridge_out_string(struct bridge_call *c);
 json_t *bridge_value_uint(struct bridge_call *c);
 json_t *bridge_value_id(struct bridge_call *c);
+/* Likewise, bridge_out_TYPE() converts a struct at c->out. */
+#define X(type, c_struct, fields)                                      \
+	static inline json_t *bridge_out_##type(struct bridge_call *c) \
+	{                                                              \
+		return json_from_##type(c->out);                       \
+	}
+#include "client/api/json_objects.tbl"
 
 #endif

@@ -209,7 +209,7 @@ def test_an_upload_that_detects_the_removal_resumes_after_linking_again(node, wo
     with network.Server(MediaOnlyProxy, node.address) as proxy:
         people.gateways("laptop", [f"ws://{proxy.address if begun else '127.0.0.1:9'}"])
         laptop = people.start("laptop", "--json", "send", "--file", path, "bob", "caption")
-        laptop.wait_event(event="kept")
+        laptop.wait_event(event="staged")
         until(lambda: not begun or "HEAD" in proxy.requests, "an attempt to resume")
         laptop.kill()
         people.run("alice", "devices", "remove", people.profile("laptop")["device"])

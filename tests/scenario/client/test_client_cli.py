@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from support.client.users import GroupUsers, Users
+from support.client.users import GroupUsers, Users, is_incoming
 from support.host.terminal import Terminal
 from support.programs import run
 from support.server import Node
@@ -34,7 +34,7 @@ def messages(users, name, *args):
 
 
 def received(users, name):
-    return [m["text"] for m in messages(users, name, "--sync", "history") if "from" in m]
+    return [m["text"] for m in messages(users, name, "--sync", "history") if is_incoming(m)]
 
 
 def pipe(users, name, data, *args):
@@ -44,7 +44,7 @@ def pipe(users, name, data, *args):
 # ---- Free text ---------------------------------------------------------------------------
 
 @pytest.mark.parametrize("line", [
-    "send bob --file=/etc/passwd", "send bob --file /etc/passwd hi", "send bob use mkdir -p there",
+    "send bob --file=/etc/passwd", "send bob --file /etc/passwd hi", "send bob use grep -q there",
     "send bob secret --ttl 5m", "reply bob -m 12 yes", "edit bob --home=/x", "react bob --json",
     "label bob -q", "accept 00000000000000aa --quiet", "safety bob --qr", "search --json",
     "group create --json a b", "group rename trip -j", "group join --quiet",
@@ -65,7 +65,7 @@ def test_text_is_never_parsed_as_options(users):
     users.run("alice", "send", "--", "bob", "--", "-p")
     got = messages(users, "bob", "--sync", "history")
     assert [m["text"] for m in got] == [*cases, "-- -p"]
-    assert all("files" not in m for m in got)
+    assert all(not m["attachments"] for m in got)
     users.run("bob", "react", "alice", "-_-")
     users.run("alice", "edit", "bob", "--", "--json")
     assert [m["text"] for m in users.json("alice", "search", "--", "--json")] == ["--json"]
@@ -187,7 +187,7 @@ def test_only_a_script_acknowledges_its_messages(users):
 
 def test_concurrent_followers_both_print_every_message(users):
     followers = []
-    for state in ("live", "standby"):
+    for state in ("online", "standby"):
         followers.append(users.start("bob", "--json", "--count", 2, "follow"))
         followers[-1].wait_event(event="state", state=state)
     users.run("alice", "send", "bob", stdin="one\ntwo\n")
@@ -243,7 +243,7 @@ def test_mentions_are_shown_with_the_readers_names(group):
     group.run("alice", "contacts", "add", "Bob Ross", group.account("bob"))
     group.run("alice", "send", "Поход в горы", "@bob ROSS, ask x@carol or @carolyn")
     (message,) = messages(group, "bob", "--sync", "history")
-    assert message["mentions"] == [group.account("bob")] and message["mentions_me"]
+    assert message["mentions"] == [group.account("bob")] and message["mentionsMe"]
     assert ": @bob, ask x@carol or @carolyn" in group.run("carol", "--sync", "history").stdout
     terminal = Terminal(group.args("bob", "history"))
     terminal.end()
@@ -275,7 +275,7 @@ def test_forwarded_message_keeps_its_attachment(group, work_dir):
 def test_files_can_have_a_ttl(users):
     users.run("alice", "send", "--ttl", "1h", "--file", __file__, "bob")
     (message,) = messages(users, "bob", "--sync", "history")
-    assert message["files"] and message["expires"] > message["time"]
+    assert message["attachments"] and message["expiresMs"] > message["timeMs"]
 
 
 # ---- Profiles, backups and devices -------------------------------------------------------
@@ -298,8 +298,8 @@ def test_pictures_are_set_saved_and_removed(group, work_dir):
     group.run("bob", "group", "picture", "--save", work_dir / "b.webp", "Поход в горы")
     assert {(work_dir / name).read_bytes()[8:12] for name in ("a.webp", "b.webp")} == {b"WEBP"}
     assert "exists" in group.run("bob", "profile", "--save", source, "alice", want=1).stderr
-    assert group.json("alice", "profile", "picture", "off")[0]["picture_size"] == 0
-    assert group.json("alice", "group", "picture", "Поход в горы", "off")[0]["picture_size"] == 0
+    assert group.json("alice", "profile", "picture", "off")[0]["pictureSize"] == 0
+    assert group.json("alice", "group", "picture", "Поход в горы", "off")[0]["pictureSize"] == 0
 
 
 def test_backup_passphrase_comes_from_a_prompt_or_a_file(users, work_dir):

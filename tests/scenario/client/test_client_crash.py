@@ -21,7 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.client.users import GroupUsers, Users, link, start_linking
+from support.client.users import GroupUsers, Users, is_acknowledged, link, start_linking
 from support.host.tmpfs import Tmpfs
 from support.programs import json_lines
 from support.testenv import SLOW, WAIT_S
@@ -40,9 +40,9 @@ CHATS = {"alice": ["bob", "friends"], "tablet": ["bob", "friends"],
 def history(users, name):
     """Returns the texts on a device, oldest first, and checks that all are intact."""
     events = [e for e in users.json(name, "--sync", "-n", 10000000, "history")
-              if e["event"] != "change"]
-    assert [e for e in events if e["event"] != "message" or "text" not in e or
-            e.get("state", "acked") != "acked"] == [], name
+              if e.get("kind") != "group_change"]
+    assert [e for e in events if e["event"] != "message" or e["kind"] != "text" or
+            e["delivery"] in ("pending", "rejected")] == [], name
     return [e["text"] for e in events]
 
 
@@ -159,7 +159,7 @@ class Chaos:
                 return self.keep_following(name, rng)
             for device in self.users.json("bob", "devices"):
                 if not device["primary"]:
-                    self.users.run("bob", "devices", "remove", device["device"])
+                    self.users.run("bob", "devices", "remove", device["id"])
             shutil.rmtree(self.users.home / name)
 
     def unleash(self, seed):
@@ -290,7 +290,7 @@ def test_send_on_a_full_disk_fails_clearly_and_can_be_repeated(node, work_dir, d
         assert result.returncode in (0, 1, 3), result.stderr
         assert result.returncode == 0 or "no space left" in result.stdout + result.stderr, result
         assert result.returncode != 0 or free_kib > 300
-        acked = sum(e.get("outcome") == "acked" for e in json_lines(result.stdout))
+        acked = sum(is_acknowledged(e) for e in json_lines(result.stdout))
         assert history(users, "bob")[:len(sent) + acked] == sent + lines[:acked]
         users.leave_free(None)
         users.run("alice", "--id", free_kib, "send", "bob", stdin="\n".join(lines))
@@ -301,7 +301,7 @@ def test_send_on_a_full_disk_fails_clearly_and_can_be_repeated(node, work_dir, d
 def test_recipient_recovers_by_itself_from_a_full_disk(node, work_dir, disk):
     users = SmallDiskUsers(node, work_dir / "users", disk, "bob")
     bob = users.start("bob", "--json", "follow")
-    bob.wait_event(event="state", state="live")
+    bob.wait_event(event="state", state="online")
     users.leave_free(100 << 10)
     sent = long_lines("alice", 1000)
     users.run("alice", "send", "bob", stdin="\n".join(sent))
@@ -319,7 +319,7 @@ def test_sender_recovers_by_itself_from_a_full_disk(node, work_dir, disk):
     users.gateways("alice", ["ws://127.0.0.1:1"])
     sender = users.start("alice", "--json", "send", "bob")
     sender.type("\n".join(sent))
-    until(lambda: sum(c["waiting"] for c in users.json("alice", "chats")) == len(sent),
+    until(lambda: sum(c["pending"] for c in users.json("alice", "chats")) == len(sent),
           "the queued messages")
     sender.process.terminate()
     sender.end(want=3)

@@ -6,7 +6,7 @@ import pytest
 
 from support.api.keyring import b64
 from support.api.phones import Phone, call, code_reader
-from support.client.users import Users
+from support.client.users import Users, is_incoming
 from support.programs import ctl
 from support.server import Node
 from support.waiting import until
@@ -25,7 +25,7 @@ def users(work_dir):
 
 
 def received(users, name, sender):
-    return [m["text"] for m in users.json(name, "--sync", "history", sender) if "from" in m]
+    return [m["text"] for m in users.json(name, "--sync", "history", sender) if is_incoming(m)]
 
 
 def queue_and_exit(users, name, to, stdin):

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from support.client.users import Users, link
+from support.client.users import Users, is_incoming, link
 from support.programs import run
 from support.server import make_temp_dir, remove_dir
 from support.testenv import BUILD, ROOT, SANITIZED, WAIT_S
@@ -111,7 +111,7 @@ def test_echo_bot_answers_exactly_once_across_kills(prefix, node, work_dir):
     sent = []
 
     def answers(events):
-        return [e["text"] for e in events if e.get("reply_to")]
+        return [e["text"] for e in events if e.get("target")]
 
     def send(count):
         for _ in range(count):
@@ -137,7 +137,7 @@ def test_echo_bot_answers_exactly_once_across_kills(prefix, node, work_dir):
         users.run("bob", "send", "alice", "by hand")
         users.run("alice", "send", "bob", "last")
         until(lambda: "last" in answers(users.json("alice", "--sync", "history")), "the answer")
-        received = [m["text"] for m in users.json("alice", "history") if "from" in m]
+        received = [m["text"] for m in users.json("alice", "history") if is_incoming(m)]
         assert received == [*sent, "by hand", "last"]
         bot.terminate()
         assert bot.wait(WAIT_S) == 0

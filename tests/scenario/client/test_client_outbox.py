@@ -41,8 +41,8 @@ def test_waiting_messages_are_explained_listed_and_cancelled(users):
     users.run("alice", "cancel", "bob")
     users.run("alice", "cancel", "--message", users.json("alice", "outbox")[0]["mid"], "bob")
     assert [text for text, _ in outbox(users)] == ["b", "c"]
-    outcomes = [e for e in users.json("alice", "cancel", "--all", "bob") if "too_late" in e]
-    assert [e["too_late"] for e in outcomes] == [False, False]
+    outcomes = [e for e in users.json("alice", "cancel", "--all", "bob") if "tooLate" in e]
+    assert [e["tooLate"] for e in outcomes] == [False, False]
     assert "no message to bob" in users.run("alice", "cancel", "bob", want=1).stderr
     users.run("alice", "flush")
     for name in ("alice", "bob"):

@@ -41,7 +41,7 @@ def texts(events):
 
 def start_holder(users, name, *command):
     program = users.start(name, "--json", *command)
-    program.wait_event(state="live")
+    program.wait_event(state="online")
     return program
 
 
@@ -197,14 +197,14 @@ def test_all_kinds_of_commands_cooperate_while_holders_are_killed(users, node):
                  (users.run, "alice", "label", "bob", f"label {n}"),
                  (users.run, "alice", "--sync", "history"),
                  (users.run, "alice", "safety", "bob"),
-                 (listen_and_die, ("connecting", "live", "standby")),
-                 (listen_and_die, ("live", "standby")),
+                 (listen_and_die, ("connecting", "online", "standby")),
+                 (listen_and_die, ("online", "standby")),
                  (chat_and_die, f"chat {n}"),
                  (observer.kill,)]
         rng.shuffle(calls)
         at_once(*calls)
         observer = users.start("alice", "--json", "--consumer", "observer", "follow")
-    observer.until(lambda events: any(e.get("state") == "live" for e in events), "a new holder")
+    observer.until(lambda events: any(e.get("state") == "online" for e in events), "a new holder")
     observer.kill()
 
     until(lambda: node.admin("stats")["stats"]['consumer_lag_records{consumer="fanout"}'] == 0,
@@ -214,4 +214,4 @@ def test_all_kinds_of_commands_cooperate_while_holders_are_killed(users, node):
         assert sorted(texts(history)) == sorted(expected), name
     chats = {chat["name"]: chat for chat in users.json("alice", "chats")}
     assert set(chats) == {"bob", "team", *[f"group {n}" for n in range(ROUNDS)]}
-    assert chats["bob"]["muted"] and len(chats["bob"]["labels"]) == ROUNDS
+    assert chats["bob"]["mutedUntilMs"] and len(chats["bob"]["labels"]) == ROUNDS

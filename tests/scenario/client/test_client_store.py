@@ -63,7 +63,7 @@ def test_copy_of_a_running_device_does_not_pipeline_past_a_conflict(node, work_d
     chat = users.start("alice", "--json", "chat", "bob")
     for text in "one", "two", "three":
         chat.type(text)
-        chat.wait_event(event="message", text=text, state="acked")
+        chat.wait_acknowledged(text=text)
         if text == "one":
             sql(users, "alice", "VACUUM INTO ?", str(work_dir / "device.db"))
     chat.kill()
@@ -113,7 +113,8 @@ def test_corrupt_outbox_entry_fails_alone_and_is_found_by_dump(node, work_dir):
     assert "checksum does not match" in run(dump, want=1).stdout
     users.gateways("alice", [f"ws://{node.address}"])
     users.run("alice", "send", "bob", "four")
-    assert [e["state"] for e in users.json("alice", "history") if e["text"] == "two"] == ["refused"]
+    assert [e["delivery"] for e in users.json("alice", "history")
+            if e["text"] == "two"] == ["rejected"]
     assert texts(users, "bob") == ["one", "three", "four"]
 
 
@@ -125,7 +126,7 @@ def test_old_sessions_leave_the_files_of_a_running_client(node, work_dir):
     sessions = []
     for text in map(str, range(10)):
         chat.type(text)
-        chat.wait_event(event="message", text=text, state="acked")
+        chat.wait_acknowledged(text=text)
         sessions += sql(users, "alice", "SELECT data FROM key_store WHERE tbl = ?", SESSIONS)[0]
 
     def remaining():

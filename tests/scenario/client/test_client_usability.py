@@ -20,7 +20,7 @@ def test_answered_invitation_is_no_longer_pending(node, work_dir, answer):
     users = GroupUsers(node, work_dir / "users", names=["alice"])
     GroupUsers(node, users.home, names=["bob"])
     link(users, node, "bob", "laptop")
-    group = users.json("alice", "group", "create", "trip", users.account("bob"))[-1]["group"]
+    group = users.json("alice", "group", "create", "trip", users.account("bob"))[-1]["id"]
     users.run("alice", "send", "trip", "fetched")
     for name in "bob", "laptop":
         assert "invitation; see" in users.run(name, "history", "--sync").stdout
@@ -59,7 +59,7 @@ def test_chat_reports_an_unknown_command(users):
 def test_chat_shows_an_early_receipt_once(users):
     bob = users.start("bob", "--json", "follow", "--receipts")
     holder = users.start("alice", "--json", "follow")
-    holder.wait_event(state="live")
+    holder.wait_event(state="online")
     chat = Terminal(users.args("alice", "chat", "bob"))
     chat.expect("[connected]")
     os.kill(chat.pid, signal.SIGSTOP)

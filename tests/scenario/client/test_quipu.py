@@ -17,7 +17,7 @@ import pytest
 
 from support import certs
 from support.api.phones import call
-from support.client.users import FIRST_MESSAGE, Program, Users
+from support.client.users import FIRST_MESSAGE, Program, Users, is_acknowledged, is_incoming
 from support.host.terminal import Terminal
 from support.programs import CTL, QUIPU, ctl, json_lines, run
 from support.server import Node, own_address
@@ -39,12 +39,12 @@ def test_two_users_chat_and_get_read_receipts(users):
     alice = users.start("alice", "--json", "chat", "bob")
     bob = users.start("bob", "--json", "chat", "alice")
     alice.type("héllo \U0001f999")
-    alice.wait_event(event="message", text="héllo \U0001f999", state="acked", name="bob")
-    bob.wait_event(event="message", text="héllo \U0001f999", name="alice")
-    alice.wait_event(event="ticks", text="héllo \U0001f999", read=True)
+    alice.wait_acknowledged(text="héllo \U0001f999", conversationName="bob")
+    bob.wait_event(event="message", text="héllo \U0001f999", authorName="alice")
+    alice.wait_event(event="ticks", text="héllo \U0001f999", delivery="read")
     bob.type("//slash")
-    alice.wait_event(event="message", text="/slash", name="bob")
-    bob.wait_event(event="ticks", text="/slash", read=True)
+    alice.wait_event(event="message", text="/slash", authorName="bob")
+    bob.wait_event(event="ticks", text="/slash", delivery="read")
     bob.end()
     alice.type("/quit")
     alice.end()
@@ -60,17 +60,17 @@ def test_earlier_message_gets_exactly_one_read_receipt(users):
         bob = users.start("bob", "--json", "chat", "alice")
         bob.wait_event(event="message", text="are you there?")
         bob.type("yes")
-        bob.wait_event(event="message", text="yes", state="acked")
+        bob.wait_acknowledged(text="yes")
         bob.end()
     inbox = call(users.node.address, "GET", "/v1/sync", token=users.token("alice"))["items"]
     assert [item["class"] for item in inbox].count(2) == 1
-    (sent,) = [m for m in users.json("alice", "--sync", "history") if m.get("to")]
-    assert sent["read"]
+    (sent,) = [m for m in users.json("alice", "--sync", "history") if not is_incoming(m)]
+    assert sent["delivery"] == "read"
 
 
 def test_terminal_replaces_the_typed_line_and_escapes_control_characters(users):
     bob = users.start("bob", "--json", "follow")
-    bob.wait_event(event="state", state="live")
+    bob.wait_event(event="state", state="online")
     pid, fd = pty.fork()
     if pid == 0:
         os.environ["TERM"] = "xterm"
@@ -102,7 +102,7 @@ def test_terminal_replaces_the_typed_line_and_escapes_control_characters(users):
 
 def test_send_follow_chats_and_history_commands(users):
     sent = users.json("alice", "send", "bob", "one", "text")
-    assert [s["outcome"] for s in sent] == ["acked"] and not sent[0]["dup"]
+    assert [is_acknowledged(s) for s in sent] == [True] and not sent[0]["duplicate"]
     sent = users.json("alice", "send", "bob", stdin="two\n\nthree\nlast without newline")
     # A run can start by using up one sequence number, to detect a restored database.
     assert [s["seq"] for s in sent] in ([2, 3, 4], [3, 4, 5])
@@ -111,7 +111,7 @@ def test_send_follow_chats_and_history_commands(users):
            if e["event"] == "message"]
     texts = ["one text", "two", "three", "last without newline", "several\nlines\n"]
     assert [m["text"] for m in got] == texts
-    assert [m["n"] for m in got] == list(range(FIRST_MESSAGE, FIRST_MESSAGE + 5))
+    assert [m["inboxNumber"] for m in got] == list(range(FIRST_MESSAGE, FIRST_MESSAGE + 5))
     lamports = [m["lamport"] for m in got]
     assert lamports == sorted(set(lamports))
     # A second follow prints nothing new, but --from replays stored messages.
@@ -162,20 +162,20 @@ def test_killed_sender_neither_loses_nor_duplicates_messages(users):
             sender.process.stdin.write(text[:60000])    # fits in the pipe buffer
             sender.process.stdin.flush()
             ack_count = rng.randrange(300)
-            sender.until(lambda events: len([e for e in events if not e["dup"]])
+            sender.until(lambda events: len([e for e in events if not e["duplicate"]])
                          >= ack_count, f"{ack_count} more")
         finally:
             sender.kill()
-        acked += len([e for e in sender.events if not e["dup"]])
+        acked += len([e for e in sender.events if not e["duplicate"]])
         killed += 1
     assert acked > 500
     last = users.json("alice", "--id", "batch", "send", "bob", stdin=text.decode())
-    assert all(e["outcome"] == "acked" for e in last)
+    assert all(is_acknowledged(e) for e in last)
     repeated = users.json("alice", "--id", "batch", "send", "bob", stdin=text.decode())
-    assert len(repeated) == 4000 and all(e["dup"] for e in repeated)
+    assert len(repeated) == 4000 and all(e["duplicate"] for e in repeated)
     got = [e for e in users.json("bob", "--sync", "follow") if e["event"] == "message"]
     assert [m["text"] for m in got] == want
-    assert [m["n"] for m in got] == list(range(FIRST_MESSAGE, FIRST_MESSAGE + 4000))
+    assert [m["inboxNumber"] for m in got] == list(range(FIRST_MESSAGE, FIRST_MESSAGE + 4000))
 
 
 def test_killed_receiver_stores_every_message_once(users):
@@ -187,13 +187,13 @@ def test_killed_receiver_stores_every_message_once(users):
         bob = users.start("bob", "--json", "--auto-ack", "follow")
         n = rng.randrange(400)
         bob.until(lambda events: len([e for e in events if e["event"] == "message"])
-                  >= n or any(e.get("state") == "live" for e in events))
+                  >= n or any(e.get("state") == "online" for e in events))
         bob.kill()
-        printed |= {e["n"] for e in bob.events if e["event"] == "message"}
+        printed |= {e["inboxNumber"] for e in bob.events if e["event"] == "message"}
     users.json("alice", "send", "bob", stdin="\n".join(want[2000:]))
     got = users.json("bob", "--sync", "--auto-ack", "follow")
-    printed |= {e["n"] for e in got if e["event"] == "message"}
-    assert not [e for e in got if e["event"] == "hole"]
+    printed |= {e["inboxNumber"] for e in got if e["event"] == "message"}
+    assert not [e for e in got if e.get("kind") == "gap"]
     # Each message is stored once and in order, and was printed at least once.
     assert users.texts("bob") == list(enumerate(want, 1))
     assert printed == set(range(FIRST_MESSAGE, FIRST_MESSAGE + 3000))
@@ -252,9 +252,9 @@ def test_errors_have_a_message_and_an_exit_status(users, work_dir):
     result = users.run("alice", "send", "unknown", "x", want=1)
     assert "no contact named \"unknown\"" in result.stderr
     (event,) = users.json("alice", "send", "0123456789abcdef", "x", want=1)
-    assert (event["outcome"], event["problem"]) == ("refused", "no-keys")
+    assert (event["delivery"], event["problem"]) == ("rejected", "no-keys")
     # A rejected message does not block later ones.
-    assert users.json("alice", "send", "bob", "y")[0]["outcome"] == "acked"
+    assert is_acknowledged(users.json("alice", "send", "bob", "y")[0])
     result = run([QUIPU, "--home", work_dir / "none", "chats"], want=1)
     assert "no profile" in result.stderr
     run([QUIPU, "--home", work_dir, "no-such-command"], want=2)
@@ -282,7 +282,7 @@ def test_invalid_token_is_reported_and_login_replaces_it(users, node):
     leftover.symlink_to(elsewhere)
     users.run("alice", "--token", new_token, "login")
     assert not profile.is_symlink() and not elsewhere.exists()
-    assert users.json("alice", "flush")[0]["outcome"] == "acked"
+    assert is_acknowledged(users.json("alice", "flush")[0])
     result = users.run("bob", "--token", new_token, "login", want=1)
     assert f"but this is device 1 of account {users.account('bob')}" in result.stderr
 
@@ -302,10 +302,10 @@ def test_without_a_server_messages_wait_in_the_outbox(users, node):
     output = interrupt_after(users.args("alice", "send", "bob", "later"), "not connected")
     assert "kept in the outbox" in output
     (conversation,) = users.json("alice", "chats")
-    assert conversation["waiting"] == 1
+    assert conversation["pending"] == 1
     users.gateways("alice", ["ws://127.0.0.1:9", address])
     (event,) = users.json("alice", "flush")
-    assert event["outcome"] == "acked"
+    assert is_acknowledged(event)
     assert users.json("alice", "flush") == []
     users.run("bob", "--sync", "-q", "follow")
     assert [t for _, t in users.texts("bob")] == ["later"]
@@ -315,15 +315,15 @@ def test_processes_share_a_device_but_a_copy_displaces_it(users, work_dir):
     chat = users.start("alice", "--json", "chat", "bob")
     # Wait until it is connected. If it connected after the copy, it would displace the copy.
     chat.type("first")
-    chat.wait_event(event="message", text="first", state="acked")
+    chat.wait_acknowledged(text="first")
     users.run("alice", "send", "bob", "second")
-    chat.wait_event(event="message", text="second", state="acked")
+    chat.wait_acknowledged(text="second")
     # A copy of the profile connects as the same device and displaces the first connection.
     (work_dir / "copy").mkdir()
     profile = (users.home / "alice" / "profile.json").read_text()
     (work_dir / "copy" / "profile.json").write_text(profile)
     copy = Program([str(QUIPU), "--home", str(work_dir / "copy"), "--json", "follow"])
-    copy.wait_event(event="state", state="live")
+    copy.wait_event(event="state", state="online")
     chat.process.wait(WAIT_S)
     assert b"another location" in chat.process.stderr.read()
     chat.close()
@@ -365,7 +365,7 @@ def test_corrupt_database_is_reported_and_not_modified(users):
         db.execute("UPDATE messages SET body = randomblob(length(body))"
                    " WHERE id = (SELECT min(id) FROM messages)")
     users.run("alice", "send", "bob", "three")
-    assert [m.get("corrupt") or m["text"] for m in users.json("alice", "history")] == [
+    assert [m["kind"] == "corrupt" or m["text"] for m in users.json("alice", "history")] == [
         True, "two", "three"]
 
 

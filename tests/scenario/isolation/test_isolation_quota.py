@@ -266,7 +266,7 @@ def test_an_invitee_that_missed_messages_reads_every_member_after_accepting(star
     users = Users(node, work_dir / "users", names=members)
     Users(node, users.home, names=("bob",))
     users.add_name("alice", "bob")
-    group = users.json("alice", "group", "create", "club", "bob")[-1]["group"]
+    group = users.json("alice", "group", "create", "club", "bob")[-1]["id"]
     users.run("alice", "send", group, stdin="early\n" * (NON_CONTACT_BURST + 5))
     users.run("alice", "group", "add", group, "carol")
     users.run("carol", "send", group, "missed")

@@ -35,7 +35,7 @@ class Friends(GroupUsers):
         self.register_bob()
         for name in "alice", "carol":
             self.run(name, "accept", self.account("bob"), "bob")
-        self.group = group_command(self, "bob", "create", "friends", "alice", "carol")["group"]
+        self.group = group_command(self, "bob", "create", "friends", "alice", "carol")["id"]
         group_command(self, "bob", "promote", "friends", "alice")
         for name in "alice", "carol":
             self.wait_for_change(name, "role")
@@ -47,7 +47,7 @@ class Friends(GroupUsers):
             self.run("bob", "accept", self.account(name), name)
 
     def wait_for_change(self, name, action):
-        until(lambda: any(event.get("action") == action
+        until(lambda: any(event.get("change") and event["change"]["action"] == action
                           for event in self.json(name, "history", "--sync", self.group)),
               f"{action} in the timeline of {name}")
 
@@ -105,7 +105,7 @@ def test_registering_with_the_pin_keeps_the_role_and_needs_no_approval(friends, 
 
 def test_keys_are_withheld_until_an_admin_approves(friends):
     group = friends.group
-    assert group_command(friends, "alice", "approval", group, "on")["approval"]
+    assert "approval" in group_command(friends, "alice", "approval", group, "on")["rules"]
     friends.run("carol", "send", group, "before")
     friends.register_bob()
     until(lambda: "admin's approval" in friends.run("alice", "follow", "--sync").stderr,
@@ -131,7 +131,7 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
 def test_a_group_that_was_declined_but_not_left_demotes_the_new_holder(friends, node):
     GroupUsers(node, friends.home, names=("dave",))
     friends.add_name("dave", "bob")
-    friends.group = group = group_command(friends, "dave", "create", "club", "bob")["group"]
+    friends.group = group = group_command(friends, "dave", "create", "club", "bob")["id"]
     group_command(friends, "dave", "promote", group, "bob")
     group_command(friends, "dave", "approval", group, "on")
     bob = Device(friends.account("bob"), 1, friends.token("bob"))

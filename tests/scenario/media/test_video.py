@@ -329,16 +329,16 @@ def test_sent_video_has_a_poster_and_no_metadata(users, work_dir):
     (work_dir / "MOV_0001").write_bytes(path.read_bytes())    # a name without an extension
     users.run("alice", "--file", work_dir / "MOV_0001", "send", "bob")
     video, original, unnamed = [f for m in users.json("bob", "--sync", "follow")
-                                for f in m.get("files", [])]
-    assert (video["type"], video["width"], video["height"]) == ("video/mp4", 96, 64)
-    assert 1900 <= video["duration"] <= 2200 and len(video["blurhash"]) == 28
-    assert_upright(decode_image(base64.urlsafe_b64decode(video["thumbnail"] + "==")))
-    assert "thumbnail" not in original
+                                for f in m.get("attachments", [])]
+    assert (video["mediaType"], video["width"], video["height"]) == ("video/mp4", 96, 64)
+    assert 1900 <= video["durationMs"] <= 2200 and len(video["blurhash"]) == 28
+    assert_upright(decode_image(base64.b64decode(video["thumbnail"])))
+    assert not original["thumbnail"]
     downloads = work_dir / "downloads"
     downloads.mkdir()
     users.run("bob", "--output", downloads, "get", 1, 2, 3)
     assert (downloads / "MOV_0001").read_bytes() == (downloads / "trip.mp4").read_bytes()
-    assert (unnamed["type"], unnamed["thumbnail"]) == (video["type"], video["thumbnail"])
+    assert (unnamed["mediaType"], unnamed["thumbnail"]) == (video["mediaType"], video["thumbnail"])
     assert_same_packets(packets(downloads / "trip.mp4"), packets(path))
     assert LOCATION not in (downloads / "trip.mp4").read_bytes()
     assert (downloads / "trip (2).mp4").read_bytes() == path.read_bytes()

@@ -38,7 +38,8 @@ def saves(users, name, number, original):
 def request_again(users, name, number):
     """Asks for an expired file while no device that has it is online."""
     process = users.start(name, "--json", "--output", users.home, "get", number)
-    until(lambda: users.json(name, "get")[-1]["files"][0]["state"] == "requested", "the request")
+    until(lambda: users.json(name, "get")[-1]["attachments"][0]["state"] == "requested",
+          "the request")
     process.kill()
     assert states(users, name)[-1] == "requested"
 
@@ -208,7 +209,7 @@ def test_stuck_uploads_do_not_delay_another_conversation(users, node, work_dir):
         users.gateways("alice", [f"ws://{proxy.address}"])
         for to in ("bob", "trip"):
             alice = users.start("alice", "--json", "send", "--file", path, to)
-            alice.wait_event(event="kept")
+            alice.wait_event(event="staged")
             alice.kill()
         send(users, work_dir, 100, to="carol")
 
@@ -216,7 +217,7 @@ def test_stuck_uploads_do_not_delay_another_conversation(users, node, work_dir):
 def queue_offline(users, path, *args):
     users.gateways("alice", ["ws://127.0.0.1:9"])
     alice = users.start("alice", "--json", "send", "--file", path, "bob", *args)
-    alice.wait_event(event="kept")
+    alice.wait_event(event="staged")
     alice.kill()
     users.gateways("alice", [f"ws://{users.node.address}"])
 
@@ -226,7 +227,7 @@ def test_a_waiting_upload_keeps_its_timer(users, work_dir):
     queue_offline(users, make_file(work_dir / "a.bin", 9000), "secret")
     users.run("alice", "timer", "bob", "off")
     users.run("alice", "flush")
-    assert [m["text"] for m in users.json("alice", "history") if "expires" in m] == ["secret"]
+    assert [m["text"] for m in users.json("alice", "history") if m["expiresMs"]] == ["secret"]
 
 
 @pytest.fixture

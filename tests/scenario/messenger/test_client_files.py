@@ -144,13 +144,13 @@ def test_an_upload_survives_a_handover(fresh_node, work_dir):
     try:
         for _ in range(2):
             senders.append(users.start("alice", "--json", "send", "--file", path, "bob"))
-            senders[-1].wait_event(event="kept")
+            senders[-1].wait_event(event="staged")
     finally:
         fresh_node.process.process.send_signal(signal.SIGCONT)
     for sender in senders:
         sender.end()
     (message,) = users.json("bob", "--sync", "get")
-    users.run("bob", "--output", work_dir / "output", "get", message["files"][0]["number"])
+    users.run("bob", "--output", work_dir / "output", "get", message["attachments"][0]["id"])
     assert same(path, work_dir / "output" / path.name)
     assert len(stored_files(users, "alice")) == 1
 
@@ -169,7 +169,7 @@ def test_a_full_disk_fails_the_send_and_leaves_nothing_behind(users, work_dir):
     users.run(*command)
     users.run(*command)
     (message,) = users.json("bob", "--sync", "get")
-    assert message["expires"]
+    assert message["expiresMs"]
 
 
 @pytest.fixture

@@ -32,7 +32,7 @@ class People(GroupUsers):
             self.run(name, "-q", "--sync", "follow")
 
     def groups(self, name):
-        return {g["name"]: g["group"] for g in self.json(name, "group", "list")}
+        return {g["name"]: g["id"] for g in self.json(name, "group", "list")}
 
     def contacts(self, name):
         return self.json(name, "contacts")[0]["contacts"]
@@ -41,7 +41,7 @@ class People(GroupUsers):
         return self.json(name, "profile", *args)[-1]
 
     def timer(self, name, other):
-        return self.json(name, "timer", other)[0]["timer"]
+        return self.json(name, "timer", other)[0]["timerS"]
 
     def rest(self, name, method, path, body=None):
         return call(self.node.address, method, path, body, self.token(name))
@@ -105,7 +105,7 @@ def test_group_title_cannot_imitate_another_name(users):
     users.run("bob", "contacts", "add", "x", users.account("alice"))
     titles = ["BOB", "ｂ\u200dｏｂ", "zoe\u0308"]
     for i, title in enumerate(titles):
-        group = group_command(users, "bob", "create", f"group{i}", "x")["group"]
+        group = group_command(users, "bob", "create", f"group{i}", "x")["id"]
         users.run("bob", "group", "rename", group, title)
         users.receive("alice")
         users.run("bob", "contacts", "add", f"alias{i}", group)
@@ -124,19 +124,19 @@ def test_profile_follows_messages_and_is_not_a_contact_name(users):
     users.run("bob", "profile", "alice", want=1)
     users.run("alice", "send", "bob", "one")
     users.receive("bob")
-    assert users.profile("bob", "alice")["profile_name"] == "Алиса Л."
+    assert users.profile("bob", "alice")["profileName"] == "Алиса Л."
     assert users.profile("bob", "alice")["name"] == "alice"
     users.run("bob", "send", "Алиса Л.", "to a profile name", want=1)
     old = users.rest("alice", "GET", "/v1/profile").body
     users.run("alice", "profile", "name", "Alice")
     users.run("alice", "send", "bob", "two")
     users.receive("bob")
-    assert users.profile("bob", "alice")["profile_name"] == "Alice"
+    assert users.profile("bob", "alice")["profileName"] == "Alice"
 
     # The server returns the old profile again. Its owner repairs that.
     assert users.rest("alice", "PUT", "/v1/profile", old).status == 204
-    assert users.profile("bob", "--sync", "alice")["profile_name"] == "Alice"
-    assert users.profile("alice", "--sync")["profile_name"] == "Alice"
+    assert users.profile("bob", "--sync", "alice")["profileName"] == "Alice"
+    assert users.profile("alice", "--sync")["profileName"] == "Alice"
     assert users.rest("alice", "GET", "/v1/profile").body != old
 
 
@@ -148,14 +148,14 @@ def test_linked_devices_share_profiles(users, node, picture):
     users.receive("alice")
     link(users, node, "alice", "tablet")
     users.receive("tablet")
-    size = users.profile("alice")["picture_size"]
-    assert users.profile("tablet")["picture_size"] == size > 0
-    assert users.profile("tablet", "bob")["profile_name"] == "Robert"
+    size = users.profile("alice")["pictureSize"]
+    assert users.profile("tablet")["pictureSize"] == size > 0
+    assert users.profile("tablet", "bob")["profileName"] == "Robert"
     users.run("tablet", "profile", "name", "Ally")
     users.run("tablet", "send", "bob", "hello")
     users.receive("alice", "bob")
     for profile in users.profile("alice"), users.profile("bob", "alice"):
-        assert (profile["profile_name"], profile["picture_size"]) == ("Ally", size)
+        assert (profile["profileName"], profile["pictureSize"]) == ("Ally", size)
 
 
 # ---- Missed state ------------------------------------------------------------------------
@@ -164,12 +164,12 @@ def test_new_registration_recovers_groups_timers_and_profiles(users):
     number = next(NUMBERS)
     users.register_again("carol", number, "bob")
     users.run("bob", "contacts", "add", "carol", users.account("carol"))
-    group = group_command(users, "carol", "create", TITLE, "bob")["group"]
+    group = group_command(users, "carol", "create", TITLE, "bob")["id"]
     users.run("carol", "profile", "name", "First holder")
     users.run("carol", "timer", "bob", "1h")
     users.run("carol", "send", "bob", "hello")
     users.receive("bob")
-    assert users.profile("bob", "carol")["profile_name"] == "First holder"
+    assert users.profile("bob", "carol")["profileName"] == "First holder"
 
     # The group comes back although no member writes to it.
     users.register_again("carol", number, "bob")
@@ -180,16 +180,16 @@ def test_new_registration_recovers_groups_timers_and_profiles(users):
     users.run("carol", "send", "bob", "without a timer")
     users.receive("bob", "carol", "bob", "carol")
     assert users.timer("carol", "bob") == users.timer("bob", "carol") == 3600
-    assert users.profile("bob", "carol")["profile_name"] == "carol"
+    assert users.profile("bob", "carol")["profileName"] == "carol"
 
 
 @needs_images
 def test_picture_is_authorized_and_reaches_later_devices(users, node, picture):
     People(node, users.home, names=("carol",))
-    group = group_command(users, "alice", "create", TITLE, "bob")["group"]
+    group = group_command(users, "alice", "create", TITLE, "bob")["id"]
     users.run("alice", "group", "rules", TITLE, "name", "admins")
     code = users.json("alice", "group", "invite", TITLE)[-1]["invitation"]
-    size = users.json("alice", "group", "picture", TITLE, picture)[-1]["picture_size"]
+    size = users.json("alice", "group", "picture", TITLE, picture)[-1]["pictureSize"]
     users.run("alice", "group", "rename", TITLE, "renamed")
     users.receive("bob")
     assert_refused(users, "bob", "role", "picture", "renamed", "off")
@@ -198,7 +198,7 @@ def test_picture_is_authorized_and_reaches_later_devices(users, node, picture):
     users.receive("carol", "alice", "carol", "laptop")
     for name in "bob", "laptop", "carol":
         info = users.json(name, "group", "picture", group)[-1]
-        assert (info["profile_name"], info["picture_size"]) == ("renamed", size), name
+        assert (info["profileName"], info["pictureSize"]) == ("renamed", size), name
     # Asking did not make the members each other's contacts.
     assert users.account("carol") not in users.statuses("alice")
     assert users.account("alice") not in users.statuses("carol")
@@ -210,11 +210,11 @@ def test_removed_member_gets_no_answer(users, node):
     code = users.json("alice", "group", "invite", "open")[-1]["invitation"]
     users.run("alice", "group", "rename", "open", "secret")
     users.run("alice", "group", "promote", "secret", "bob")
-    group = group_command(users, "carol", "join", code)["group"]
+    group = group_command(users, "carol", "join", code)["id"]
     users.receive("carol", "bob")    # Carol queries the owner, who is offline
     users.run("bob", "group", "remove", "secret", users.account("carol"))
     users.receive("alice", "carol")
-    assert users.json("carol", "group", "picture", group)[-1]["profile_name"] == "open"
+    assert users.json("carol", "group", "picture", group)[-1]["profileName"] == "open"
     assert users.groups("carol") == {}
 
 
@@ -224,7 +224,7 @@ def test_changes_lost_in_an_inbox_gap_are_fetched(work_dir):
                                     "retain.period=1s", "retain.roll_age=1s"]).start()
     try:
         users = People(node, work_dir / "users")
-        group = group_command(users, "alice", "create", "before", "bob")["group"]
+        group = group_command(users, "alice", "create", "before", "bob")["id"]
         users.receive("bob")
         users.run("alice", "group", "rename", "before", "after")
         users.run("alice", "group", "promote", "after", "bob")

@@ -36,8 +36,9 @@ def restart(node, *settings):
 
 def timeline(users, name, *options):
     """Returns the messages with the fields that all devices of an account share."""
-    shared = ("mid", "lamport", "name", "text", "edited", "deleted", "reactions")
-    return [{key: event.get(key) for key in shared}
+    shared = ("mid", "lamport", "authorName", "conversationName", "text", "edited", "deletedBy",
+              "reactions")
+    return [{key: event[key] for key in shared}
             for event in users.json(name, *options, "-n", 1000000, "history")
             if event["event"] == "message"]
 
@@ -140,7 +141,7 @@ def test_lost_phone_is_restored_after_registering_again(node, work_dir):
         users.run("alice", *command)
     expected, chats = timeline(users, "alice"), settings(users, "alice")
     follower = users.start("alice", "--json", "follow")
-    follower.wait_event(event="state", state="live")
+    follower.wait_event(event="state", state="online")
     (saved,) = with_passphrase(users, "alice", "backup", path)
     follower.kill()
     assert path.stat().st_mode & 0o777 == 0o600 and saved["messages"] == len(expected)

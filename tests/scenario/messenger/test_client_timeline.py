@@ -3,7 +3,7 @@ that catches up late, and processes that use the timeline while another holds th
 
 import pytest
 
-from support.client.users import GroupUsers
+from support.client.users import GroupUsers, is_acknowledged
 from support.waiting import until
 
 
@@ -13,9 +13,9 @@ def users(node, work_dir):
 
 
 def timeline(users, name, chat):
-    return [e["action"] if e["event"] == "change" else "-" if e.get("deleted") else e["text"]
+    return [e["change"]["action"] if e["change"] else "-" if e["deletedBy"] else e["text"]
             for e in users.json(name, "--sync", "history", chat)
-            if e.get("action") != "title"]
+            if not e["change"] or e["change"]["action"] != "info"]
 
 
 def test_late_device_accepts_the_deletion_of_an_admin_who_was_demoted_since(users):
@@ -34,11 +34,11 @@ def test_late_device_accepts_the_deletion_of_an_admin_who_was_demoted_since(user
 
 def test_reading_and_sending_work_while_another_process_holds_the_device(users):
     follower = users.start("bob", "--json", "follow")
-    follower.wait_event(event="state", state="live")
+    follower.wait_event(event="state", state="online")
     users.run("alice", "send", "bob", "hello")
     follower.wait_event(text="hello")
     (sent,) = users.json("bob", "send", "alice", "hi")
-    assert sent["outcome"] == "acked"
+    assert is_acknowledged(sent)
     users.run("bob", "read", "alice")
     assert [c["unread"] for c in users.json("bob", "chats") if c["name"] == "alice"] == [0]
     users.run("alice", "edit", "bob", "hello again")

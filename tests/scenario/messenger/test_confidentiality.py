@@ -67,10 +67,10 @@ def test_plaintext_appears_neither_on_the_wire_nor_on_disk(fresh_node, work_dir)
     alice = users.start("alice", "--json", "chat", "bob")
     bob = users.start("bob", "--json", "chat", "alice")
     alice.type(SECRET)
-    bob.wait_event(event="message", text=SECRET, encrypted=True)
+    bob.wait_event(event="message", text=SECRET)
     bob.type(f"{SECRET}, really?")
-    alice.wait_event(event="message", text=f"{SECRET}, really?", encrypted=True)
-    alice.wait_event(event="ticks", text=SECRET, read=True)
+    alice.wait_event(event="message", text=f"{SECRET}, really?")
+    alice.wait_event(event="ticks", text=SECRET, delivery="read")
     for program in (alice, bob):
         program.type("/quit")
         program.end()
@@ -141,7 +141,7 @@ def test_message_from_an_unknown_sender_is_decrypted(node, work_dir):
     users = Users(node, work_dir / "users", names=("bob", "carol"))
     users.run("carol", "send", "bob", SECRET)
     bob = users.start("bob", "--json", "follow")
-    bob.wait_event(event="message", name="carol", text=SECRET, n=FIRST_MESSAGE)
+    bob.wait_event(event="message", authorName="carol", text=SECRET, inboxNumber=FIRST_MESSAGE)
     bob.process.send_signal(signal.SIGTERM)
     bob.end()
 
@@ -186,8 +186,8 @@ def test_only_the_author_can_edit_a_message(node, work_dir):
     for name, other in (("alice", "bob"), ("bob", "alice")):
         first, last = users.json(name, "--sync", "history", other)
         assert first["text"] == "see you at ten" and first["edited"], name
-        assert "\U0001f44d" in (first.get("reaction"), first.get("own_reaction"))
-        assert last["deleted"] and last["text"] == ""
+        assert "\U0001f44d" in [reaction["emoji"] for reaction in first["reactions"]]
+        assert last["deletedBy"] and last["text"] == ""
         assert [m["text"] for m in users.json(name, "search", "TEN")] == ["see you at ten"]
 
 
@@ -223,7 +223,7 @@ def test_two_devices_of_one_account(node, work_dir):
     # The tablet is removed. Bob gets 410 and stops encrypting for it.
     users.run("alice", "devices", "remove", 2)
     users.run("alice", "devices", "remove", 2, want=1)
-    assert [d["device"] for d in users.json("alice", "devices")] == [1]
+    assert [d["id"] for d in users.json("alice", "devices")] == [1]
     users.run("bob", "send", "alice", "without the tablet")
     assert users.json("alice", "--sync", "history", "bob")[-1]["text"] == "without the tablet"
     assert "was removed" in users.run("tablet", "--sync", "follow", want=1).stderr

@@ -20,18 +20,18 @@ def chats(users, name, *args):
 def synced_state(users, name):
     """Syncs the device and returns the state of each of its conversations."""
     users.run(name, "--sync", "-q", "follow")
-    return {chat_name: {k: c[k] for k in ("pinned", "archived", "muted", "labels", "unread")}
+    return {chat_name: {k: c[k] for k in ("pinned", "archived", "mutedUntilMs", "labels", "unread")}
             for chat_name, c in chats(users, name).items()}
 
 
 def test_offline_changes_converge(users, node):
     (muted,) = users.json("alice", "mute", "bob", "8h")
-    assert muted["muted"] and muted["muted_until"] > 0
+    assert 0 < muted["mutedUntilMs"] < 2**53 - 1
     users.run("alice", "label", "bob", "an unusual word")
     link(users, node, "alice", "tablet")
     # The new device gets the existing state from the server, without the old device's help.
     bob = chats(users, "tablet")["bob"]
-    assert (bob["muted"], bob["labels"]) == (True, ["an unusual word"])
+    assert (bob["mutedUntilMs"], bob["labels"]) == (muted["mutedUntilMs"], ["an unusual word"])
 
     urls = [f"ws://{node.address}"]
     for name in ("alice", "tablet"):
@@ -45,14 +45,14 @@ def test_offline_changes_converge(users, node):
     users.run("alice", "-q", "label", "bob", "work")
     # While offline, each device sees only its own changes.
     assert chats(users, "alice")["carol"]["pinned"]
-    assert chats(users, "alice")["bob"]["muted"]
-    assert not chats(users, "tablet")["bob"]["muted"]
+    assert chats(users, "alice")["bob"]["mutedUntilMs"]
+    assert not chats(users, "tablet")["bob"]["mutedUntilMs"]
     for name in ("tablet", "alice"):
         users.gateways(name, urls)
         users.run(name, "flush")
     agreed = synced_state(users, "tablet")
     assert synced_state(users, "alice") == agreed == synced_state(users, "tablet")
-    assert agreed["bob"] == {"pinned": False, "archived": True, "muted": False,
+    assert agreed["bob"] == {"pinned": False, "archived": True, "mutedUntilMs": 0,
                              "labels": ["bike", "work"], "unread": 0}
     assert agreed["carol"]["pinned"]    # Alice's change reached the server last
     assert list(chats(users, "alice"))[0] == "carol"

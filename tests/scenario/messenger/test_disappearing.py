@@ -27,7 +27,7 @@ def test_conversation_timer_applies_to_both_sides(users, node):
     long = "burn " * 6000
     users.run("alice", "send", "bob", "before")
     (event,) = users.json("alice", "timer", "bob", "3s")
-    assert (event["name"], event["timer"]) == ("bob", 3)
+    assert (event["name"], event["timerS"]) == ("bob", 3)
     users.run("bob", "--sync", "-q", "follow")
     assert "3 seconds" in users.run("bob", "timer", "alice").stdout
     empty = stored_bytes(users, "bob")
@@ -45,14 +45,14 @@ def test_conversation_timer_applies_to_both_sides(users, node):
     users.run("bob", "timer", "alice", "off")
     users.run("alice", "--sync", "-q", "follow")
     users.run("alice", "send", "bob", "after")
-    assert users.json("alice", "timer", "bob")[0]["timer"] == 0
-    assert "expires" not in users.json("alice", "history")[-1]
+    assert users.json("alice", "timer", "bob")[0]["timerS"] == 0
+    assert not users.json("alice", "history")[-1]["expiresMs"]
 
 
 def test_per_message_ttl(users, node):
     users.run("alice", "send", "bob", "this stays")
     users.run("alice", "--ttl", "4s", "send", "bob", "this does not")
-    assert users.json("alice", "history")[-1]["expires"] > 0
+    assert users.json("alice", "history")[-1]["expiresMs"] > 0
     # Bob is offline. Either the server or his device drops the expired message.
     until(lambda: texts(users, "alice") == ["this stays"], "expiry on alice's device")
     assert texts(users, "bob", "--sync") == ["this stays"]
@@ -65,9 +65,9 @@ def test_per_message_ttl(users, node):
 
 def test_a_group_has_a_timer(users):
     users.run("alice", "group", "create", "friends", "bob")
-    assert users.json("alice", "timer", "friends", "1w")[-1]["timer"] == 604800
+    assert users.json("alice", "timer", "friends", "1w")[-1]["timerS"] == 604800
     users.run("bob", "--sync", "-q", "follow")
-    assert users.json("bob", "timer", "friends")[0]["timer"] == 604800
+    assert users.json("bob", "timer", "friends")[0]["timerS"] == 604800
 
 
 def test_invalid_ttl_is_a_usage_error(users):
@@ -83,4 +83,4 @@ def test_timer_starts_on_all_devices_although_an_earlier_message_is_unread(users
     users.run("bob", "-n", 1, "chat", "alice")
     users.run("bob", "--sync", "chats")
     messages = users.json("laptop", "--sync", "history")
-    assert [m["text"] for m in messages if "expires" in m] == ["seen"]
+    assert [m["text"] for m in messages if m["expiresMs"]] == ["seen"]

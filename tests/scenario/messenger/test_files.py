@@ -15,7 +15,7 @@ import pytest
 
 from support import certs
 from support.client.files import assert_no_plaintext, files_of, make_file, same, stored_files
-from support.client.users import GroupUsers, Users
+from support.client.users import GroupUsers, Users, is_acknowledged
 from support.programs import QUIPU, ctl, run
 from support.server import Node, own_address
 from support.testenv import BUILD, SANITIZED, WAIT_S
@@ -47,12 +47,12 @@ def test_files_of_all_sizes_arrive_unchanged(users, node, work_dir):
     options = [a for path in sent for a in ("--file", path)]
     (settled,) = [e for e in users.json("alice", *options, "send", "bob", "all", "of", "them")
                   if e["event"] == "settled"]
-    assert settled["outcome"] == "acked"
+    assert is_acknowledged(settled)
     files = files_of(users, "bob")
     assert list(files.values()) == [(p.name, p.stat().st_size, "application/octet-stream")
                                     for p in sent]
     (message,) = users.json("bob", "history", "alice")
-    assert message["text"] == "all of them" and len(message["files"]) == len(SIZES)
+    assert message["text"] == "all of them" and len(message["attachments"]) == len(SIZES)
     out_dir = work_dir / "output"
     out_dir.mkdir()
     users.run("bob", "--output", out_dir, "get", *files)
@@ -74,10 +74,10 @@ def test_a_group_gets_a_file(node, work_dir):
     path = make_file(work_dir / "plan.txt", 1000)
     users.run("alice", "group", "create", "trip", "bob")
     users.run("alice", "--file", path, "send", "trip")
-    (message,) = [e for e in users.json("bob", "--sync", "follow") if e.get("files")]
+    (message,) = [e for e in users.json("bob", "--sync", "follow") if e.get("attachments")]
     assert "file 1: plan.txt, 1000 bytes, text/plain" in \
         users.run("bob", "history", "trip").stdout
-    users.run("bob", "--output", work_dir / "users", "get", message["files"][0]["object"])
+    users.run("bob", "--output", work_dir / "users", "get", message["attachments"][0]["object"])
     assert same(path, work_dir / "users" / "plan.txt")
 
 
@@ -95,12 +95,12 @@ def test_image_metadata_is_stripped(users, work_dir):
     users.run("alice", "--original", "--file", path, "send", "bob")
     (work_dir / "IMG_0001").write_bytes(path.read_bytes())    # no file extension
     users.run("alice", "--file", work_dir / "IMG_0001", "send", "bob")
-    clean, original, unnamed = [m["files"][0] for m in users.json("bob", "--sync", "get")]
-    assert (clean["type"], clean["width"], clean["height"]) == ("image/jpeg", 1024, 2048)
+    clean, original, unnamed = [m["attachments"][0] for m in users.json("bob", "--sync", "get")]
+    assert (clean["mediaType"], clean["width"], clean["height"]) == ("image/jpeg", 1024, 2048)
     out_dir = work_dir / "output"
     out_dir.mkdir()
-    users.run("bob", "--output", out_dir, "get", clean["number"], original["number"],
-              unnamed["number"])
+    users.run("bob", "--output", out_dir, "get", clean["id"], original["id"],
+              unnamed["id"])
     for name in ("earth.jpg", "IMG_0001.jpeg"):
         assert b"Drottninggatan" not in (out_dir / name).read_bytes()
         with image.open(out_dir / name) as opened:
@@ -158,9 +158,9 @@ def test_file_and_get_commands_in_a_chat(users, work_dir, monkeypatch):
     alice = users.start("alice", "--json", "chat", "bob")
     bob = users.start("bob", "--json", "chat", "alice")
     alice.type(f"/file {path}")
-    alice.until(lambda events: any(e["event"] == "message" and e.get("files") and
-                                   e["state"] == "acked" for e in events))
-    bob.until(lambda events: any(e["event"] == "message" and e.get("files")
+    alice.until(lambda events: any(e["event"] == "message" and e.get("attachments") and
+                                   is_acknowledged(e) for e in events))
+    bob.until(lambda events: any(e["event"] == "message" and e.get("attachments")
                                  for e in events))
     bob.type("/get")
     until(lambda: (cwd / "to bob.pdf").exists(), "the file")
@@ -227,7 +227,7 @@ def upload_progress(events):
     if any(e["event"] == "settled" for e in events):
         return 2
     return max([e["done"] / e["total"] for e in events if e["event"] == "progress" and
-                e["what"].startswith("sending")], default=0)
+                e["phase"] == "upload"], default=0)
 
 
 def test_a_large_file_survives_kills_of_client_and_server(fixed_node, work_dir):
@@ -313,7 +313,7 @@ def test_attachment_is_queued_while_offline(users, node, work_dir):
     path = make_file(work_dir / "later.bin", 100000)
     users.gateways("alice", ["ws://127.0.0.1:9"])
     alice = users.start("alice", "--json", "--file", path, "send", "bob")
-    alice.wait_event(event="kept", files=1)
+    alice.wait_event(event="staged", total=1)
     path.unlink()       # the client has already made an encrypted copy
     alice.process.send_signal(signal.SIGTERM)
     alice.end(want=3)
@@ -329,7 +329,7 @@ def test_repeating_a_command_joins_its_pending_upload(users, node, work_dir):
     command = ("--json", "--file", path, "send", "bob")
     users.gateways("alice", ["ws://127.0.0.1:9"])
     alice = users.start("alice", *command)
-    alice.wait_event(event="kept", files=1)
+    alice.wait_event(event="staged", total=1)
     alice.kill()
     users.gateways("alice", [f"ws://{node.address}"])
     users.run("alice", *command)

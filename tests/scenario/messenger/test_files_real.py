@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from support.client.users import Users
+from support.client.users import Users, is_incoming
 from support.testenv import SANITIZED, WAIT_S
 from support.waiting import until
 
@@ -77,9 +77,9 @@ def test_real_files_arrive_despite_crashes(cluster, work_dir):
         program.end()
     assert killed == 3
     for name, other in to.items():
-        numbers = [f["number"] for m in users.json(other, "--sync", "get")
-                   for f in m["files"]
-                   if m.get("name") == name and "from" in m]
+        numbers = [f["id"] for m in users.json(other, "--sync", "get")
+                   for f in m["attachments"]
+                   if m["authorName"] == name and is_incoming(m)]
         assert len(numbers) == FILES_PER_USER, (name, len(numbers))
         output_dir = work_dir / f"to-{other}"
         fetch = users.start(other, "--output", output_dir, "get", *numbers)

@@ -7,7 +7,7 @@ import sqlite3
 import pytest
 
 from support.api.phones import Phone, b64, call, code_reader
-from support.client.users import GroupUsers, Users
+from support.client.users import GroupUsers, Users, read_by
 from support.host.terminal import Terminal
 from support.programs import ctl, run
 from support.server import Node
@@ -30,7 +30,7 @@ def contacts(node, work_dir):
 
 
 def conversations(users, name, *args):
-    return {c["account"]: c for c in users.json(name, "chats", *args)}
+    return {c["id"]: c for c in users.json(name, "chats", *args)}
 
 
 def test_message_request_from_a_non_contact_can_be_accepted(contacts):
@@ -51,7 +51,7 @@ def test_message_request_from_a_non_contact_can_be_accepted(contacts):
     assert not conversations(users, "alice")[eve]["request"]
     outsiders.run("eve", "send", alice, "thanks")
     thanks, = [m for m in users.json("alice", "--sync", "history") if m["text"] == "thanks"]
-    assert "request" not in thanks
+    assert not thanks["request"]
 
 
 def forget_sessions(users, name):
@@ -97,7 +97,7 @@ def test_replying_accepts_a_message_request(contacts):
     follow = users.run("alice", "--sync", "follow")
     assert "(message request): one" in follow.stdout and f"accept {eve}" in follow.stderr
     users.run("alice", "send", eve, "who is this?")
-    assert not any("request" in m for m in users.json("alice", "history"))
+    assert not any(m["request"] for m in users.json("alice", "history"))
 
 
 def test_messages_from_a_blocked_account_are_dropped(contacts):
@@ -134,7 +134,7 @@ def test_group_name_cannot_shadow_a_contact_name(contacts):
     users.run("alice", "-q", "--sync", "follow")
 
     def groups():
-        return {g["name"]: g["group"] for g in users.json("alice", "group", "list")}
+        return {g["name"]: g["id"] for g in users.json("alice", "group", "list")}
     before = groups()
     assert set(before) == {"carol", "carol-group"}
     users.run("alice", "contacts", "add", "carol", eve)
@@ -152,15 +152,15 @@ def test_group_of_a_non_contact_gets_no_read_receipts(contacts):
     users.run("alice", "-q", "--sync", "follow")
 
     def readers():
-        return {m["text"]: m["read_by"] for m in outsiders.json("eve", "--sync", "history", "trip")
-                if m.get("read_by")}
+        return {m["text"]: read_by(m) for m in outsiders.json("eve", "--sync", "history", "trip")
+                if read_by(m)}
     chat = users.start("alice", "--json", "chat", "trip-group")
     chat.wait_event(event="message", text="anybody?")
     outsiders.run("eve", "send", "trip", "hello?")
     chat.wait_event(event="message", text="hello?")
     until(lambda: not any(c["unread"] for c in users.json("alice", "chats")), "the read marks")
     chat.type("who is this?")
-    chat.wait_event(event="message", text="who is this?", state="acked")
+    chat.wait_acknowledged(text="who is this?")
     chat.end()
     assert not readers()
     # Alice has now written to the group, which accepts it.
@@ -177,7 +177,7 @@ def test_non_contact_cannot_set_the_disappearing_message_timer(contacts):
             users.run("alice", "accept", eve, "evelyn")
         outsiders.run("eve", "timer", alice, "1w")
         users.run("alice", "-q", "--sync", "follow")
-        assert users.json("alice", "timer", eve)[0]["timer"] == seconds
+        assert users.json("alice", "timer", eve)[0]["timerS"] == seconds
 
 
 def test_block_and_accept_inside_a_chat(contacts):
@@ -228,7 +228,7 @@ def test_reply_quotes_the_original_message(node, work_dir):
     assert 'bob, replying to "And when?": At nine' in output
     assert 'bob, replying to "Who drives?": I do' in output
     assert 'me, replying to "Who drives?": I do' in users.run("bob", "history").stdout
-    reply_targets = [m.get("reply_to") for m in users.json("alice", "history")]
+    reply_targets = [m["target"] and m["target"]["mid"] for m in users.json("alice", "history")]
     assert reply_targets == [None, None, second["mid"], first["mid"]]
     used = {m["mid"][:4] for m in users.json("bob", "history")}
     unused = min({f"fff{digit}" for digit in range(10)} - used)

@@ -4,7 +4,7 @@ invitations, and which members may change them."""
 import pytest
 
 from support.client.groups import assert_refused, group_command, roles, texts
-from support.client.users import GroupUsers
+from support.client.users import GroupUsers, read_by
 
 
 @pytest.fixture
@@ -76,19 +76,18 @@ def test_more_than_256_members_in_one_command_are_rejected(users, command):
 
 def test_rules_restrict_members_who_are_not_admins(users):
     assert_refused(users, "bob", "role", "rules", "friends", "write", "admins")
-    assert group_command(users, "alice", "rules", "friends", "write", "admins")["rules"] == {
-        "write": "admins", "add": "everyone", "name": "everyone"}
+    assert group_command(users, "alice", "rules", "friends", "write", "admins")["rules"] == ["send"]
     assert "only admins can send" in users.run("bob", "send", "friends", "may I?", want=1).stderr
     users.run("alice", "send", "friends", "no")
     assert texts(users, "carol") == [("alice", "no")]
     users.run("alice", "group", "rules", "friends", "add", "admins")
     state = group_command(users, "alice", "rules", "friends", "name", "admins")
-    assert set(state["rules"].values()) == {"admins"}
+    assert state["rules"] == ["add", "info", "send"]
     assert_refused(users, "bob", "role", "add", "friends", "00000000000000aa")
     assert_refused(users, "bob", "role", "rename", "friends", "bobs")
     assert_refused(users, "bob", "role", "timer", "friends", "1d")
-    assert group_command(users, "alice", "rules", "friends", "write", "everyone")["rules"][
-        "write"] == "everyone"
+    assert group_command(users, "alice", "rules", "friends", "write", "everyone")["rules"] == [
+        "add", "info"]
     users.run("bob", "send", "friends", "now I may")
 
 
@@ -128,7 +127,7 @@ def test_joining_with_an_invitation(users):
     (other,) = users.json("bob", "group", "invite", "friends", "new")
     users.run("dave", "group", "leave", "friends-group")
     assert_refused(users, "dave", "link", "join", invitation)
-    assert not group_command(users, "bob", "invite", "friends", "off")["invitation"]
+    assert not group_command(users, "bob", "invite", "friends", "off")["hasInvitation"]
     assert_refused(users, "dave", "link", "join", other["invitation"])
     assert "invalid invitation" in users.run("dave", "group", "join", invitation[:-5] + "*",
                                              want=1).stderr
@@ -138,8 +137,9 @@ def test_conversation_shows_group_changes_and_their_authors(users):
     chat = users.start("carol", "--json", "chat", "friends")
     users.run("alice", "group", "promote", "friends", "bob")
     users.run("bob", "group", "rules", "friends", "write", "admins")
-    chat.wait_event(event="change", action="rules")
-    created, *changes = [e["text"] for e in chat.events if e["event"] == "change"]
+    chat.until(lambda events: any(e["change"]["action"] == "rules"
+                                  for e in events if e.get("change")))
+    created, *changes = [e["description"] for e in chat.events if e.get("change")]
     assert set(created.split()) == set("alice created the group with bob and you".split())
     assert changes == ["alice made bob an admin",
                        "bob changed the rules: only admins can send messages"]
@@ -157,17 +157,18 @@ def test_conversation_shows_group_changes_and_their_authors(users):
 def test_message_shows_delivery_and_read_counts(users):
     chat = users.start("alice", "--json", "chat", "friends")
     chat.type("who comes?")
-    chat.wait_event(event="message", text="who comes?", state="acked")
+    chat.wait_acknowledged(text="who comes?")
     receiver = users.start("carol", "--json", "--receipts", "follow")
-    chat.wait_event(event="ticks", delivered=True, read=False)
+    chat.wait_event(event="ticks", delivery="delivered")
     receiver.process.terminate()
     receiver.end()
     reader = users.start("bob", "--json", "chat", "friends")
-    chat.wait_event(event="ticks", read=True)
+    chat.wait_event(event="ticks", delivery="read")
     reader.end()
     chat.end()
     output = users.run("alice", "history", "friends").stdout
     assert output.splitlines()[-1].endswith("who comes?  ✓✓ delivered to 2, read by 1")
     (message,) = [m for m in users.json("alice", "history", "friends") if m["event"] == "message"]
     ids = {name: users.json(name, "whoami")[0]["account"] for name in ("bob", "carol")}
-    assert (set(message["delivered_to"]), message["read_by"]) == (set(ids.values()), [ids["bob"]])
+    assert {r["account"] for r in message["receipts"]} == set(ids.values())
+    assert read_by(message) == [ids["bob"]]

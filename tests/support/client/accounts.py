@@ -60,7 +60,8 @@ class People(Users):
             assert "recovered" in ctl(self.node, "--home", self.home, "invite", "alice").stdout
 
     def history(self, name, other, *options):
-        return [m["text"] for m in self.json(name, *options, "history", other) if "text" in m]
+        return [m.get("description", m["text"]) for m in self.json(name, *options, "history", other)
+                if m["event"] == "message" or m.get("change")]
 
     def refusal(self, name, *args):
         """Runs a command that must fail, and returns the name of its error."""

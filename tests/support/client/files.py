@@ -21,8 +21,8 @@ def make_file(path, size, seed=1):
 
 def files_of(users, name):
     """Returns the attachments that `quipu get` lists, as {number: (name, size, type)}."""
-    return {f["number"]: (f["name"], f["size"], f["type"])
-            for m in users.json(name, "--sync", "get") for f in m["files"]}
+    return {f["id"]: (f["name"], f["size"], f["mediaType"])
+            for m in users.json(name, "--sync", "get") for f in m["attachments"]}
 
 
 def stored_files(users, name):
@@ -47,7 +47,7 @@ def assert_no_plaintext(*directories):
 
 
 def files(users, name):
-    return [f for m in users.json(name, "--sync", "get") for f in m["files"]]
+    return [f for m in users.json(name, "--sync", "get") for f in m["attachments"]]
 
 
 def states(users, name):
@@ -71,5 +71,5 @@ def exchange_file(users, url):
     users.run("alice", "--file", source, "send", "bob", "a file")
     (message,) = users.json("bob", "--sync", "history", "alice")
     assert message["text"] == "a file"
-    users.run("bob", "--output", out, "get", message["files"][0]["object"])
+    users.run("bob", "--output", out, "get", message["attachments"][0]["object"])
     assert (out / source.name).read_bytes() == source.read_bytes()

@@ -17,6 +17,6 @@ def assert_refused(users, name, problem, *args):
 
 
 def texts(users, name, group="friends"):
-    return [(m["name"] if "from" in m else "me", m["text"])
+    return [(m["authorName"], m["text"])
             for m in users.json(name, "history", "--sync", group)
             if m["event"] == "message"]

@@ -17,6 +17,20 @@ from support.waiting import until
 FIRST_MESSAGE = 2
 
 
+def is_incoming(event):
+    """Returns true for a message that another account has sent."""
+    return event["event"] == "message" and event["delivery"] == "incoming"
+
+
+def is_acknowledged(event):
+    """Returns true for a message of this account that the server has stored."""
+    return event.get("delivery") in ("sent", "delivered", "read")
+
+
+def read_by(message):
+    return [receipt["account"] for receipt in message["receipts"] if receipt["read"]]
+
+
 class Users:
     """Creates an account and a client home directory per name, and runs quipu as those users."""
 
@@ -74,8 +88,8 @@ class Users:
 
     def texts(self, name):
         """Returns (position, text) of each received message in the local history."""
-        return [(m["n"] - FIRST_MESSAGE + 1, m["text"])
-                for m in self.json(name, "history") if "from" in m]
+        return [(m["inboxNumber"] - FIRST_MESSAGE + 1, m["text"])
+                for m in self.json(name, "history") if is_incoming(m)]
 
     def gateways(self, name, urls):
         path = self.home / name / "profile.json"
@@ -131,6 +145,10 @@ class Program:
         self.until(lambda events: any(
             all(e.get(k) == v for k, v in fields.items()) for e in events),
                    fields)
+
+    def wait_acknowledged(self, **fields):
+        self.until(lambda events: any(e["event"] == "message" and is_acknowledged(e) and
+                                      fields.items() <= e.items() for e in events), fields)
 
     def type(self, line):
         self.process.stdin.write(line.encode() + b"\n")

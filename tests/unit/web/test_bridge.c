@@ -261,7 +261,7 @@ static void staged_file_waits_as_an_upload_until_it_is_canceled(void **state)
 	assert_null(call("sendData", ONE_FILE("a")));
 	flush();
 	assert_json(response, "result", "null");
-	assert_json(event("uploads"), "uploads.0.files.0.size", "100000");
+	assert_json(event("uploads"), "uploads.0.message.attachments.0.size", "100000");
 	assert_json(call("getStorage", ""), "result.files", "1");
 	snprintf(params, sizeof params, "{\"upload\":\"%s\"}",
 		 json_string_value(at(call("getUploads", ""), "result.0.id")));

@@ -141,8 +141,8 @@ static void show_wait(struct app *a, uint64_t conversation, const char *reason)
 	free(shown);
 	map_put(&a->explained, conversation, xstrdup(reason));
 	if (a->opt.json)
-		view_event("waiting", "{s:o,s:s,s:s,s:s}", "to", view_id(conversation), "name",
-			   name, "reason", reason, "detail", quipu_explain(reason));
+		view_event("waiting", "{s:o,s:s,s:s,s:s}", "conversation", view_id(conversation),
+			   "name", name, "reason", reason, "detail", quipu_explain(reason));
 	app_notice(a, "messages to %s are waiting: %s", name, app_explain(reason));
 }
 
@@ -224,8 +224,7 @@ static void show_progress(struct app *a, const struct quipu_event *ev)
 	if (a->on_progress) {
 		a->on_progress(a, label, (unsigned)(ev->total ? ev->done * 100 / ev->total : 100));
 	} else if (a->opt.json && ev->phase != QUIPU_PHASE_DOWNLOAD) {
-		view_event("progress", "{s:s,s:I,s:I}", "what", view_safe(label), "done",
-			   (json_int_t)ev->done, "total", (json_int_t)ev->total);
+		view_library_event(a, ev);
 	} else if (!a->opt.json) {
 		if (strcmp(label, a->bar_label) != 0) {
 			app_end_progress(a);
@@ -265,8 +264,7 @@ static void show_security_event(struct app *a, const struct quipu_event *ev)
 	const char *name = quipu_name(a->q, ev->id);
 
 	if (a->opt.json)
-		view_event(e->name, "{s:o,s:s,s:s}", "account", view_id(ev->id), "name", name,
-			   "detail", view_safe(e->message));
+		view_library_event(a, ev);
 	/* --quiet does not hide signs of an attack. */
 	if (!a->opt.quiet || !strcmp(e->name, "alarm") || !strcmp(e->name, "identity-changed"))
 		app_fail(a, NULL, "%s: %s%s", name, e->message, find_hint(e->name));
@@ -302,7 +300,7 @@ static void on_event(struct quipu *q, const struct quipu_event *ev, void *arg)
 	else if (ev->type == QUIPU_EVENT_PROGRESS)
 		show_progress(a, ev);
 	else if (ev->type == QUIPU_EVENT_STAGED && a->opt.json)
-		view_event("kept", "{s:I}", "files", (json_int_t)ev->total);
+		view_library_event(a, ev);
 	if (a->on_event)
 		a->on_event(a, ev);
 	app_wake(a);

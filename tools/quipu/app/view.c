@@ -442,7 +442,7 @@ void view_message(struct app *a, const char *event, const struct quipu_message *
 	struct buf b = BUF_INIT;
 
 	if (a->opt.json) {
-		view_message_json(a, event, m);
+		view_print_event(m->notice ? "notice" : event, view_message_json(a, m));
 		return;
 	}
 	buf_printf(&b, "%s ", view_time(m->time_ms));

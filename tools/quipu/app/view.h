@@ -4,6 +4,7 @@
 #define QUIPU_TOOLS_QUIPU_APP_VIEW_H
 
 #include "base/buf.h"
+#include "client/quipu_json.h"
 #include "tools/quipu/app/app.h"
 
 #include <jansson.h>
@@ -37,7 +38,8 @@ const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_messag
 /* Appends an outgoing message as "14:03 to bob: hello", and returns the content of `b`. */
 const char *view_outgoing(struct app *a, struct buf *b, const struct quipu_message *m);
 
-/* Prints a message as "14:03 bob: hello", or with --json as an event of the given name. */
+/* Prints a message as "14:03 bob: hello", or with --json as an event of the given name. A
+ * notice is always the event "notice", so that no script mistakes it for a message to answer. */
 void view_message(struct app *a, const char *event, const struct quipu_message *m);
 
 /* Returns true if this device queued the message. */
@@ -70,6 +72,13 @@ void view_print_event(const char *event, json_t *fields);
 /* Adds the field "cursor" to the events that are printed until it is set to 0 again. */
 void view_set_cursor(uint64_t cursor);
 
-void view_message_json(struct app *a, const char *event, const struct quipu_message *m);
+/* Returns a new object for a result of client/quipu_json.h, and frees that result. */
+json_t *view_parse(char *json);
+/* Adds the name of an account or group to an object, and returns the object. */
+json_t *view_add_name(struct app *a, json_t *o, const char *field, uint64_t id);
+/* Returns a new object for a message, with the names of its author and its conversation. */
+json_t *view_message_json(struct app *a, const struct quipu_message *m);
+/* Prints an event of the library. Its type becomes the field "event". */
+void view_library_event(struct app *a, const struct quipu_event *ev);
 
 #endif

@@ -298,23 +298,17 @@ struct setting {
 	bool *value;
 };
 
-static void show_settings(struct app *a, const struct setting *all)
+static void show_settings(const struct setting *all)
 {
-	json_t *o = json_object();
 	struct table t;
 
 	table_init(&t, "setting value");
 	for (const struct setting *s = all; s->name; s++) {
-		json_object_set_new(o, s->name, json_boolean(*s->value));
 		table_cell(&t, "%s", s->name);
 		table_cell(&t, "%s", *s->value ? "on" : "off");
 	}
-	if (a->opt.json)
-		view_print_event("settings", json_incref(o));
-	else
-		table_print(&t, stdout);
+	table_print(&t, stdout);
 	table_drop(&t);
-	json_decref(o);
 }
 
 int cmd_settings(struct app *a, char **argv)
@@ -345,8 +339,10 @@ int cmd_settings(struct app *a, char **argv)
 		quipu_set_settings(a->q, &values, &set);
 		rv = app_wait(a, &set);
 	}
-	if (!rv)
-		show_settings(a, all);
+	if (!rv && a->opt.json)
+		view_print_event("settings", view_parse(quipu_settings_json(&values)));
+	else if (!rv)
+		show_settings(all);
 	return rv;
 }
 

@@ -145,9 +145,7 @@ static void on_presence(struct chat *c, const struct quipu_event *ev)
 	if (typing && quipu_is_group(ev->conversation))
 		return;
 	if (c->app->opt.json)
-		view_event(typing ? "typing" : "presence", "{s:o,s:s,s:b,s:I}", "account",
-			   view_id(ev->id), "name", quipu_name(c->app->q, ev->id), "here",
-			   typing || ev->online, "last", (json_int_t)(typing ? 0 : ev->time_ms));
+		view_library_event(c->app, ev);
 	if (ev->id != c->peer)
 		return;
 	if (typing) {

@@ -11,20 +11,6 @@
 
 /* ---- Display ----------------------------------------------------------------------------- */
 
-static json_t *state_json(const struct quipu_conversation *c)
-{
-	json_t *labels = json_array(), *o;
-
-	for (size_t i = 0; i < c->n_labels; i++)
-		json_array_append_new(labels, view_string(c->labels[i]));
-	o = json_pack("{s:o,s:s,s:b,s:b,s:b,s:o,s:I}", "account", view_id(c->id), "name", c->name,
-		      "pinned", c->pinned, "archived", c->archived, "muted", c->muted_until_ms != 0,
-		      "labels", labels, "timer", (json_int_t)c->timer_s);
-	if (c->muted_until_ms && c->muted_until_ms != QUIPU_FOREVER)
-		json_object_set_new(o, "muted_until", json_integer((json_int_t)c->muted_until_ms));
-	return o;
-}
-
 static void put_item(struct buf *b, const char *text, const char *value)
 {
 	buf_printf(b, "%s%s%s", b->len ? ", " : "", text, value);
@@ -46,19 +32,6 @@ static const char *describe_state(struct buf *b, const struct quipu_conversation
 	for (size_t i = 0; i < c->n_labels; i++)
 		buf_printf(b, "%s#%s", b->len ? " " : "", view_safe(c->labels[i]));
 	return b->len ? (const char *)b->data : "";
-}
-
-static void print_chat_json(const struct quipu_conversation *c)
-{
-	json_t *o = state_json(c);
-
-	json_object_update_new(
-		o, json_pack("{s:I,s:I,s:I,s:I,s:I,s:b,s:b,s:b,s:b}", "received",
-			     (json_int_t)c->n_received, "sent", (json_int_t)c->n_sent, "waiting",
-			     (json_int_t)c->n_pending, "unread", (json_int_t)c->n_unread, "time",
-			     (json_int_t)(c->last ? c->last->time_ms : 0), "request", c->request,
-			     "invited", c->invitation, "lapsed", c->lapsed, "blocked", c->blocked));
-	view_print_event("conversation", o);
 }
 
 static void add_chat_row(struct app *a, struct table *t, const struct quipu_conversation *c)
@@ -97,7 +70,7 @@ static void print_chats(struct app *a, const struct quipu_conversations *list)
 		if (c->archived && !a->opt.all)
 			hidden++;
 		else if (a->opt.json)
-			print_chat_json(c);
+			view_print_event("conversation", view_parse(quipu_conversation_json(c)));
 		else
 			add_chat_row(a, &t, c);
 		requests += c->request && !c->blocked;
@@ -155,7 +128,7 @@ static int show_state(struct app *a, uint64_t id, const char *confirmation)
 		return app_report(a, &e);
 	text = confirmation ? confirmation : describe_state(&b, c);
 	if (a->opt.json)
-		view_print_event("conversation-state", state_json(c));
+		view_print_event("conversation", view_parse(quipu_conversation_json(c)));
 	else if (!a->opt.quiet)
 		printf("%s: %s\n", view_safe(c->name),
 		       *text ? text : "not pinned, muted, archived or labeled");
@@ -173,8 +146,7 @@ int conversation_show_timer(struct app *a, uint64_t conversation)
 	if (quipu_get_conversation(a->q, conversation, &c, &e))
 		return app_report(a, &e);
 	if (a->opt.json)
-		view_event("timer", "{s:o,s:s,s:I}", "account", view_id(c->id), "name", c->name,
-			   "timer", (json_int_t)c->timer_s);
+		view_print_event("conversation", view_parse(quipu_conversation_json(c)));
 	else if (!a->opt.quiet)
 		printf("%s: %s\n", view_safe(c->name), duration_describe_timer(c->timer_s));
 	quipu_free(c);

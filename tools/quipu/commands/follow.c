@@ -77,12 +77,6 @@ static void consume(struct app *a, const struct quipu_event *ev, bool print)
 
 static void on_event(struct app *a, const struct quipu_event *ev)
 {
-	static const char *const state[] = {
-		[QUIPU_STATE_NO_ACCOUNT] = "idle", [QUIPU_STATE_OFFLINE] = "idle",
-		[QUIPU_STATE_CONNECTING] = "dial", [QUIPU_STATE_SYNCING] = "catchup",
-		[QUIPU_STATE_ONLINE] = "live",	   [QUIPU_STATE_STANDBY] = "standby",
-		[QUIPU_STATE_STOPPED] = "stopped",
-	};
 	struct follower *f = a->arg;
 	const struct quipu_message *m = ev->message;
 
@@ -95,7 +89,7 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 		view_message(a, "updated", m);
 		output_flush();
 	} else if (ev->type == QUIPU_EVENT_STATE && a->opt.json && !f->done) {
-		view_event("state", "{s:s}", "state", state[ev->state]);
+		view_library_event(a, ev);
 	}
 }
 

@@ -25,20 +25,11 @@ static const char *const role_names[] = { "", "member", "admin", "owner" };
 
 static void print_group_json(struct app *a, const struct quipu_group *g)
 {
-	json_t *members = json_array(), *rules = json_object();
+	json_t *o = view_parse(quipu_group_json(g)), *members = json_object_get(o, "members");
 
-	for (const struct quipu_member *m = g->members; m < g->members + g->n_members; m++)
-		json_array_append_new(members,
-				      json_pack("{s:o,s:s,s:s,s:b}", "account", view_id(m->account),
-						"name", quipu_name(a->q, m->account), "role",
-						role_names[m->role], "unapproved", m->unapproved));
-	for (const struct view_rule *r = view_rules; r->name; r++)
-		json_object_set_new(rules, r->name,
-				    json_string(g->rules & r->bit ? "admins" : "everyone"));
-	view_event("group", "{s:o,s:s,s:s,s:I,s:o,s:o,s:b,s:b}", "group", view_id(g->id), "name",
-		   quipu_name(a->q, g->id), "title", g->title, "gepoch", (json_int_t)g->epoch,
-		   "members", members, "rules", rules, "invitation", g->has_invitation, "approval",
-		   (g->rules & QUIPU_RULE_APPROVAL) != 0);
+	for (size_t i = 0; i < g->n_members; i++)
+		view_add_name(a, json_array_get(members, i), "name", g->members[i].account);
+	view_print_event("group", view_add_name(a, o, "name", g->id));
 }
 
 static void print_group_text(struct app *a, const struct quipu_group *g)

@@ -25,9 +25,10 @@ static void print_safety(struct app *a, uint64_t account, const struct quipu_saf
 	const char *name = view_name(a, account);
 
 	if (a->opt.json) {
-		view_event("safety", "{s:o,s:s,s:s,s:s,s:b,s:b}", "account", view_id(account),
-			   "name", quipu_name(a->q, account), "digits", n->digits, "code", n->code,
-			   "verified", n->verified, "changed", n->changed);
+		json_t *o = view_parse(quipu_safety_number_json(n));
+
+		json_object_set_new(o, "account", view_id(account));
+		view_print_event("safety", view_add_name(a, o, "name", account));
 		return;
 	}
 	qr_show(&a->opt, n->code);

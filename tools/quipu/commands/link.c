@@ -33,7 +33,7 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 static void show_linked(struct app *a, const struct quipu_link *link, const char *headline)
 {
 	if (a->opt.json)
-		view_event("linked", "{s:s}", "digits", link->digits);
+		view_print_event("linked", view_parse(quipu_link_json(link)));
 	else
 		printf("%s Check that the other device shows the same digits: %.3s %.3s\n",
 		       headline, link->digits, link->digits + 3);
@@ -241,8 +241,7 @@ int cmd_devices(struct app *a, char **argv)
 
 		hex_encode(key, d->key, 8);
 		if (a->opt.json)
-			view_event("device", "{s:I,s:b,s:b,s:s}", "device", (json_int_t)d->id,
-				   "primary", d->primary, "current", d->current, "key", key);
+			view_print_event("device", view_parse(quipu_device_json(d)));
 		table_cell(&t, "%u", d->id);
 		table_cell(&t, "%s", d->primary ? "yes" : "no");
 		table_cell(&t, "%s", d->current ? "yes" : "no");

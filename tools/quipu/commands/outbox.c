@@ -121,8 +121,8 @@ static void report_outcome(struct app *a, const struct quipu_message *m, bool to
 
 	c->too_late += too_late;
 	if (a->opt.json)
-		view_event("cancelled", "{s:o,s:o,s:b}", "to", view_id(m->conversation), "mid",
-			   view_hex(m->mid, sizeof m->mid), "too_late", too_late);
+		view_event("cancelled", "{s:o,s:o,s:b}", "conversation", view_id(m->conversation),
+			   "mid", view_hex(m->mid, sizeof m->mid), "tooLate", too_late);
 }
 
 static void on_event(struct app *a, const struct quipu_event *ev)

@@ -28,7 +28,7 @@ static int show(struct app *a, uint64_t id, const char *name, const struct quipu
 {
 	if (a->opt.json)
 		view_event("profile", "{s:o,s:s,s:s,s:I}", "account", view_id(id), "name",
-			   quipu_name(a->q, id), "profile_name", name, "picture_size",
+			   quipu_name(a->q, id), "profileName", name, "pictureSize",
 			   (json_int_t)picture->size);
 	else if (!a->opt.quiet)
 		printf("name: %s\npicture: %s\n", view_safe(name),

@@ -67,14 +67,12 @@ static void report_outcome(struct app *a, const struct quipu_message *m, bool du
 	else if (count_failure(s, m->problem) && !a->opt.json)
 		app_fail(a, NULL, "message to %s was rejected: %s",
 			 quipu_name(a->q, m->conversation), app_explain(m->problem));
-	if (a->opt.json)
-		view_event("settled", "{s:o,s:s,s:I,s:o,s:s,s:b,s:I,s:I,s:I,s:I,s:s*}", "to",
-			   view_id(m->conversation), "name", quipu_name(a->q, m->conversation),
-			   "seq", (json_int_t)m->seq, "mid", view_hex(m->mid, sizeof m->mid),
-			   "outcome", rejected ? "refused" : "acked", "dup", duplicate, "lamport",
-			   (json_int_t)m->lamport, "time", (json_int_t)m->time_ms, "shard",
-			   (json_int_t)m->shard, "offset", (json_int_t)m->offset, "problem",
-			   rejected ? m->problem : NULL);
+	if (a->opt.json) {
+		json_t *o = view_message_json(a, m);
+
+		json_object_set_new(o, "duplicate", json_boolean(duplicate));
+		view_print_event("settled", o);
+	}
 }
 
 static void on_event(struct app *a, const struct quipu_event *ev)

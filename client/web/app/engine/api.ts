@@ -2,29 +2,30 @@
 // documents the behaviour and the errors of each method; this file documents only the differences.
 //
 // Times are Unix times in milliseconds. Any string that came from another user is untrusted.
-import type { TransferEvent, Transfers } from './attachments-api';
+import type {
+  Base64,
+  Conversation as LibraryConversation,
+  Cursor,
+  Device,
+  Group,
+  Id,
+  LibraryEvent,
+  Link,
+  Message,
+  Page,
+  Problem,
+  Relay,
+  Role,
+  Rule,
+  SafetyNumber,
+  Settings,
+  State,
+  Upload,
+} from '../../../../build/web-types';
+import type { Transfers } from './attachments-api';
 
-/** An account or group ID as 16 hex digits. A conversation has the ID of its peer. */
-export type Id = string;
-/** Binary data in standard base64. */
-export type Base64 = string;
-/** An opaque position in a timeline. */
-export type Cursor = string;
-
-/** The lower-case suffix of an `enum quipu_status` value. */
-// prettier-ignore
-export type ErrorCode =
-  | 'invalid' | 'not_found' | 'exists' | 'denied' | 'busy' | 'storage' | 'version' | 'passphrase'
-  | 'no_account' | 'stopped' | 'network' | 'timeout' | 'server' | 'verify' | 'challenge' | 'pin'
-  | 'canceled';
-
-export interface Problem {
-  code: ErrorCode;
-  /** Stable identifier of the cause, such as "not-member". */
-  name: string;
-  /** English text. */
-  message: string;
-}
+// The build generates the types of the library's values from the tables in client/api/.
+export type * from '../../../../build/web-types';
 
 /** The rejection value of every method of `Engine`. */
 export class EngineError extends Error {
@@ -33,20 +34,11 @@ export class EngineError extends Error {
   }
 }
 
-export type State = 'no_account' | 'offline' | 'connecting' | 'syncing' | 'online' | 'stopped';
-
 export interface Status {
-  state: State;
+  state: Exclude<State, 'standby'>;
   reason: Problem | null;
   account: Id | null;
   device: number;
-}
-
-export interface Privacy {
-  receipts: boolean;
-  presence: boolean;
-  requests: boolean;
-  discovery: boolean;
 }
 
 /** The display data of an account or group. Unknown parts are empty. */
@@ -61,117 +53,6 @@ export interface Peer {
   /** This account is no longer a member of the group. */
   left: boolean;
   picture: Base64;
-}
-
-export interface Device {
-  id: number;
-  primary: boolean;
-  current: boolean;
-}
-
-export interface Link {
-  device: number;
-  digits: string;
-}
-
-export interface SafetyNumber {
-  digits: string;
-  code: string;
-  verified: boolean;
-  changed: boolean;
-}
-
-export type Role = 'none' | 'member' | 'admin' | 'owner';
-export type Rule = 'add' | 'info' | 'send' | 'approval';
-
-export interface Group {
-  id: Id;
-  title: string;
-  /** The actions that are reserved for admins. */
-  rules: Rule[];
-  timerS: number;
-  role: Role;
-  hasInvitation: boolean;
-  members: { account: Id; role: Role; unapproved: boolean }[];
-}
-
-export interface GroupChange {
-  // prettier-ignore
-  action:
-    | 'create' | 'add' | 'remove' | 'leave' | 'role' | 'info' | 'timer' | 'rules' | 'invite'
-    | 'join' | 'erased' | 'reregistered' | 'approve';
-  value: number;
-  targets: Id[];
-}
-
-export interface Attachment {
-  id: number;
-  state: 'remote' | 'downloading' | 'stored' | 'requested' | 'unavailable';
-  name: string;
-  /** Claimed by the sender. */
-  mediaType: string;
-  size: number;
-  width: number;
-  height: number;
-  durationMs: number;
-  blurhash: string;
-  thumbnail: Base64;
-}
-
-/** The record of a call. The message's author is the caller. */
-export interface CallRecord {
-  video: boolean;
-  outcome: 'ringing' | 'answered' | 'missed' | 'declined' | 'busy' | 'failed';
-  durationMs: number;
-}
-
-/** This device's call. See client/quipu_calls.h. */
-export interface Call {
-  /** The ID of its message. */
-  id: number;
-  state: 'outgoing' | 'ringing' | 'answering' | 'active' | 'ended';
-  peer: Id;
-  outgoing: boolean;
-  video: boolean;
-  outcome: CallRecord['outcome'];
-  elsewhere: boolean;
-}
-
-// prettier-ignore
-export type MessageKind =
-  | 'text' | 'group_change' | 'timer' | 'undecryptable' | 'unsupported' | 'corrupt' | 'gap'
-  | 'edit' | 'reaction' | 'delete' | 'call' | 'identity_change';
-export type Delivery = 'incoming' | 'pending' | 'rejected' | 'sent' | 'delivered' | 'read';
-
-export interface Message {
-  id: number;
-  conversation: Id;
-  author: Id;
-  kind: MessageKind;
-  delivery: Delivery;
-  /** Error name if the message was rejected, or if it was sent but may not have arrived. */
-  problem: string;
-  /** Why a pending message is not being sent, or "". See quipu_message.waiting. */
-  waiting: string;
-  /** Sorts the messages of a conversation into timeline order when compared as strings. */
-  order: string;
-  timeMs: number;
-  expiresMs: number;
-  timerS: number;
-  /** Each mention appears as "@" and an account ID. */
-  text: string;
-  edited: boolean;
-  forwarded: boolean;
-  mentionsMe: boolean;
-  deletedBy: Id | null;
-  /** The message replied to or changed. Its `id` is 0 if it is not on this device. */
-  target: { id: number; author: Id; excerpt: string } | null;
-  mentions: Id[];
-  attachments: Attachment[];
-  reactions: { account: Id; emoji: string }[];
-  receipts: { account: Id; read: boolean }[];
-  change: GroupChange | null;
-  call: CallRecord | null;
 }
 
 export interface Draft {
@@ -192,35 +73,14 @@ export interface Query {
   textBudget?: number;
 }
 
-export interface Page {
-  /** Oldest first. */
-  items: Message[];
-  /** Null if there are no more messages in that direction. */
-  older: Cursor | null;
-  newer: Cursor | null;
-}
+export type Conversation = LibraryConversation & Omit<Peer, 'picture'>;
 
-export interface Conversation extends Omit<Peer, 'picture'> {
-  unread: number;
-  /** ID of the oldest unread message, or 0. */
-  firstUnread: number;
-  /** Without thumbnails, and with at most 200 characters of text. */
-  last: Message | null;
-  request: boolean;
-  invitation: boolean;
-  /** An invitation that was declined or withdrawn. */
-  lapsed: boolean;
-  pinned: boolean;
-  archived: boolean;
-  /** 0 if not muted; at most FOREVER. */
-  mutedUntilMs: number;
-  timerS: number;
-}
-
+/** The highest value of `mutedUntilMs`. */
 export const FOREVER = Number.MAX_SAFE_INTEGER;
 
 export type EngineEvent =
-  | TransferEvent
+  | Extract<LibraryEvent, { type: 'presence' | 'typing' | 'security' | 'warning' }>
+  | Extract<LibraryEvent, { type: 'progress' | 'history' | 'call' | 'callData' }>
   | { type: 'state'; status: Status }
   /** Messages that are new, and messages that changed. Excludes control messages. */
   | { type: 'messages'; added: Message[]; updated: Message[] }
@@ -230,13 +90,8 @@ export type EngineEvent =
   | { type: 'conversations'; ids: Id[] | null }
   /** The result of getPeer() or getGroup() changed. */
   | { type: 'peer'; id: Id }
-  | { type: 'presence'; id: Id; online: boolean; lastSeenMs: number }
-  | { type: 'typing'; conversation: Id; id: Id; untilMs: number }
-  | { type: 'security'; id: Id; problem: Problem }
-  | { type: 'call'; call: Call }
-  | { type: 'callData'; id: number; text: string }
-  | { type: 'warning'; problem: Problem }
-  | { type: 'history'; device: number; done: number; complete: boolean };
+  /** The result of getUploads() changed. */
+  | { type: 'uploads'; uploads: Upload[] };
 
 /**
  * Each method takes at most one object, which reaches client/web/bridge/ as JSON. Methods that need
@@ -260,8 +115,8 @@ export interface Engine extends Transfers {
   logout: Remote<void>;
   accessToken: Remote<void, string>;
   setRegistrationLock: Remote<{ pin: string | null }>;
-  getPrivacy: Remote<void, Privacy>;
-  setPrivacy: Remote<Privacy>;
+  getPrivacy: Remote<void, Settings>;
+  setPrivacy: Remote<Settings>;
   /** An absent field keeps that part, and an empty picture removes it. */
   setProfile: Remote<{ name?: string; picture?: Base64 }>;
 
@@ -319,7 +174,7 @@ export interface Engine extends Transfers {
   answerCall: Local<{ id: number }>;
   endCall: Local<{ id: number; failed?: boolean }>;
   sendCallData: Local<{ id: number; text: string }>;
-  getRelay: Remote<void, { urls: string[]; username: string; credential: string }>;
+  getRelay: Remote<void, Relay>;
 
   getConversations: Local<void, Conversation[]>;
   /** Returns an empty conversation if there is none with this ID yet. */

@@ -1,22 +1,12 @@
-// The methods and events of the engine that concern attachments. See api.ts for the conventions.
-import type { Attachment, Base64, Draft, Id, Problem } from './api';
+// The methods of the engine that concern attachments. See api.ts for the conventions.
+import type { Attachment, Base64, Draft, Id, Storage, Upload } from './api';
 
 /** QUIPU_ATTACHMENTS_MAX */
 export const FILES_PER_MESSAGE = 10;
 
 /** A file whose metadata has been removed, with the description that the recipient sees. */
-export interface OutgoingFile extends Omit<Attachment, 'id' | 'size' | 'state'> {
+export interface OutgoingFile extends Omit<Attachment, 'id' | 'object' | 'size' | 'state'> {
   data: Blob;
-}
-
-/** A message that waits until its files are on the server. */
-export interface Upload {
-  id: string;
-  conversation: Id;
-  text: string;
-  files: Attachment[];
-  /** Why the upload has failed. It is tried again by retryUpload(), and when the engine starts. */
-  problem: Problem | null;
 }
 
 export interface FileType {
@@ -25,12 +15,6 @@ export interface FileType {
   contentType: string;
   nameType: string;
 }
-
-export type TransferEvent =
-  /** The result of getUploads() changed. */
-  | { type: 'uploads'; uploads: Upload[] }
-  /** `key` is "staging", "upload/ID" or "download/ATTACHMENT". The others are in bytes. */
-  | { type: 'progress'; key: string; done: number; total: number };
 
 export interface Transfers {
   /** `header` is the first 4,096 bytes of the file. */
@@ -42,6 +26,7 @@ export interface Transfers {
   ): Promise<void>;
   /** Oldest first. */
   getUploads(): Promise<Upload[]>;
+  /** A failed upload is also tried again when the engine starts. */
   retryUpload(params: { upload: string }): Promise<void>;
   cancelUpload(params: { upload: string }): Promise<void>;
   /**
@@ -52,5 +37,5 @@ export interface Transfers {
   /** Returns those of the attachments whose message was deleted or has expired. */
   missingAttachments(params: { attachments: number[] }): Promise<number[]>;
   /** The attachments on this device. If `low` is set, automatic downloads have paused. */
-  getStorage(): Promise<{ files: number; bytes: number; low: boolean }>;
+  getStorage(): Promise<Storage>;
 }

@@ -1,6 +1,5 @@
 import { RotateCw, X } from 'lucide-react';
-import type { Id } from '../engine/api';
-import type { Upload } from '../engine/attachments-api';
+import type { Id, Upload } from '../engine/api';
 import { engine } from '../engine/client';
 import { describeAttachments } from '../files/describe';
 import { locale, t } from '../i18n';
@@ -14,7 +13,8 @@ import { showError } from '../ui/toast';
 import { Files } from './Attachments';
 import { useProgress, useUploads } from './store';
 
-function Bubble({ upload: { id, text, files, problem } }: { upload: Upload }) {
+function Bubble({ upload: { id, message, failure: problem } }: { upload: Upload }) {
+  const { text, attachments: files } = message;
   const fraction = useProgress((all) => all[`upload/${id}`]) ?? 0;
   const online = useSession((s) => ['online', 'syncing'].includes(s.status?.state ?? ''));
   const mentions = [...text.matchAll(MENTION)].map((match) => match[1]);
@@ -72,6 +72,6 @@ function Bubble({ upload: { id, text, files, problem } }: { upload: Upload }) {
 /** The bubbles of the uploads in progress, which follow the last message. */
 export function Uploads({ conversation }: { conversation: Id }) {
   return useUploads((state) => state.uploads)
-    .filter((upload) => upload.conversation === conversation)
+    .filter((upload) => upload.message.conversation === conversation)
     .map((upload) => <Bubble key={upload.id} upload={upload} />);
 }

@@ -1,8 +1,7 @@
 // The state of transfers, and the decrypted attachments that are in memory.
 import { useEffect } from 'react';
 import { create } from 'zustand';
-import { EngineError, type Attachment } from '../engine/api';
-import type { Upload } from '../engine/attachments-api';
+import { EngineError, type Attachment, type Upload } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { kindOf, safeName } from '../files/describe';
 import { measure } from '../files/images';
@@ -166,9 +165,10 @@ onRemoval(() => {
     () => {},
   );
 });
-onEvent('progress', ({ key, done, total }) => {
+onEvent('progress', ({ upload, attachment, done, total }) => {
+  const key = upload ? `upload/${upload}` : attachment ? `download/${attachment}` : 'staging';
   // Most downloads are automatic, and nothing else clears their progress.
-  if (done === total && key.startsWith('download/')) clearProgress(key);
+  if (done === total && attachment) clearProgress(key);
   else useProgress.setState({ [key]: done / total });
 });
 onEvent('uploads', ({ uploads }) => {

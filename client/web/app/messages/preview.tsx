@@ -68,6 +68,7 @@ export const summarizeText = (text: string, mentions: Id[], nameOf: NameOf) =>
     mentions.includes(id) ? `@${nameOf(id)}` : token,
   );
 
+/** The switch has no default, so that a kind without a summary fails to compile. */
 function summarize(message: Message, nameOf: NameOf): string {
   const { deletedBy, author } = message;
   if (deletedBy === getMe()) return t('timeline.deletedByYou');
@@ -90,8 +91,14 @@ function summarize(message: Message, nameOf: NameOf): string {
       return t('timeline.undecryptable');
     case 'corrupt':
       return t('timeline.corrupt');
-    default:
-      if (message.change) return describeChange(message.change, message, nameOf);
+    case 'group_change':
+      return describeChange(message.change!, message, nameOf);
+    case 'unsupported':
+    case 'gap':
+    case 'edit':
+    case 'reaction':
+    case 'delete':
+    case 'call_status':
       return t('timeline.unsupported');
   }
 }

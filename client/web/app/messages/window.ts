@@ -10,7 +10,6 @@ const PAGE_TEXT_BYTES = 256 << 10; // The time to decrypt a page depends on its 
 const KEPT_PER_SIDE = 120; // messages on each side of the visible ones, after trimming
 const TRIM_ABOVE = 360; // while the list is at rest
 const MESSAGES_MAX = 1000;
-const CONTROL_KINDS = ['edit', 'reaction', 'delete'];
 
 export interface Range {
   items: Message[];
@@ -40,8 +39,8 @@ const byOrder = (a: Message, b: Message) => (a.order < b.order ? -1 : a.order > 
 /** Replaces, moves, adds or removes the changed messages, according to their current order. */
 function merge(range: Range, changes: Map<number, Message>): Range {
   const { items, hasOlder, hasNewer } = range;
-  const belongs = ({ kind, order }: Message) =>
-    !CONTROL_KINDS.includes(kind) &&
+  const belongs = ({ control, order }: Message) =>
+    !control &&
     (!hasOlder || order >= items[0]?.order) &&
     (!hasNewer || order <= items[items.length - 1]?.order);
   const merged = items

@@ -31,10 +31,8 @@ import { Reactions } from './Reactions';
 
 const GROUP_WITHIN_MS = 5 * 60_000;
 const FLASH_MS = 1600;
-const NOTICE_KINDS = ['group_change', 'timer', 'identity_change'];
 
-const isNotice = (message: Message) => NOTICE_KINDS.includes(message.kind);
-const hasBubble = (message: Message) => !isNotice(message) && !isFewEmoji(message.text);
+const hasBubble = (message: Message) => !message.notice && !isFewEmoji(message.text);
 const sameDay = (a: Message, b: Message) => startOfDay(a.timeMs) === startOfDay(b.timeMs);
 
 /** Whether two adjacent messages are drawn as one group of bubbles. */
@@ -248,7 +246,7 @@ export const MessageRow = memo((props: RowProps) => {
           </article>
         }
       >
-        {isNotice(message) ? <Notice message={message} /> : <Entry {...props} />}
+        {message.notice ? <Notice message={message} /> : <Entry {...props} />}
       </Boundary>
     </div>
   );
