@@ -137,7 +137,7 @@ function onReport(report: Report) {
 }
 
 function startWorker() {
-  const worker = new Worker(new URL('./worker.ts', import.meta.url), { type: 'module' });
+  const worker = new Worker(new URL('../worker/worker.ts', import.meta.url), { type: 'module' });
   current = { worker, ready: false };
   signedIn = false;
   worker.onmessage = ({ data }: MessageEvent<Report[]>) => {

@@ -1,7 +1,16 @@
 // A profile's storage: the database files in the origin private file system, and the database key
 // in IndexedDB. That key is encrypted with a WebCrypto key that scripts can use but not read.
 import { engineError, storagePrefix } from './protocol';
-import type { SyncFile } from './wasi';
+
+/** FileSystemSyncAccessHandle, which TypeScript declares only for projects without a DOM. */
+export interface SyncFile {
+  read(buffer: Uint8Array, options: { at: number }): number;
+  write(buffer: Uint8Array, options: { at: number }): number;
+  truncate(size: number): void;
+  getSize(): number;
+  flush(): void;
+  close(): void;
+}
 
 const DATABASE = 'device.db';
 const FILES = [DATABASE, `${DATABASE}-wal`, `${DATABASE}-journal`];

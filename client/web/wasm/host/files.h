@@ -1,5 +1,5 @@
 /* The browser's implementation of client/runtime/attachment_host.h. Its JavaScript half is in
- * app/engine/attachments/. */
+ * app/worker/. */
 #ifndef QUIPU_CLIENT_WEB_WASM_HOST_FILES_H
 #define QUIPU_CLIENT_WEB_WASM_HOST_FILES_H
 

@@ -12,7 +12,7 @@
 
 #include <string.h>
 
-#define DATABASE_PATH "/data/device.db" /* see app/engine/wasi.ts */
+#define DATABASE_PATH "/data/device.db" /* see app/worker/wasi.ts */
 #define UNSENT_MAX (1u << 20)		/* bytes in the socket's buffer that pause the output */
 #define FULL_WAIT_MS 50			/* shortest timer delay while the output is paused */
 #define WAIT_MAX_MS 60000

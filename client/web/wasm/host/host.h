@@ -1,5 +1,5 @@
 /* The browser host of libquipu (client/runtime/host.h). Its JavaScript half is in
- * client/web/app/engine/. One WebAssembly instance runs one device.
+ * client/web/app/worker/. One WebAssembly instance runs one device.
  *
  * An import must not call an export: it copies its arguments, and reports any outcome later. */
 #ifndef QUIPU_CLIENT_WEB_WASM_HOST_HOST_H

@@ -1,6 +1,6 @@
 // The worker's part of attachments-api.ts: passes Blobs to the library and back.
-import type { FileType, OutgoingFile } from '../attachments-api';
-import type { ExtensionFactory } from '../extension';
+import type { FileType, OutgoingFile } from '../engine/attachments-api';
+import type { Host, Methods, WasmFunctions } from './host';
 import { fileImports } from './files';
 import { streamImports } from './streams';
 
@@ -57,7 +57,7 @@ class Sink {
   finish = (type: string) => new Blob([...this.blobs, ...this.parts], { type });
 }
 
-export const attachments: ExtensionFactory = (host) => {
+export function createAttachments(host: Host): { imports: WasmFunctions; methods: Methods } {
   const { wasm } = host;
   const sources = new Map<number, ReturnType<typeof createSource>>();
   const sinks = new Map<number, Sink>();
@@ -98,4 +98,4 @@ export const attachments: ExtensionFactory = (host) => {
       },
     },
   };
-};
+}

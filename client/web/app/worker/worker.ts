@@ -1,16 +1,14 @@
 // The worker that runs libquipu. The main thread starts it while it holds the profile's Web Lock.
 import wasmUrl from '../../../../build/wasm/quipu.wasm?url';
-import type { EngineEvent, Problem } from './api';
-import { attachments } from './attachments';
-import type { Extension, ExtensionFactory, Host, WasmFunctions } from './extension';
+import type { EngineEvent, Problem } from '../engine/api';
+import { createAttachments } from './attachments';
+import type { Host, Methods, WasmFunctions } from './host';
 import { Instance } from './instance';
 import { createSocket, fetchImports } from './network';
-import { engineError, PendingCalls, toProblem } from './protocol';
-import type { EndPhase, Outcome, Report, Request, StartOptions } from './protocol';
-import { DeviceStorage } from './storage';
+import { engineError, PendingCalls, toProblem } from '../engine/protocol';
+import type { EndPhase, Outcome, Report, Request, StartOptions } from '../engine/protocol';
+import { DeviceStorage } from '../engine/storage';
 import { wasiImports } from './wasi';
-
-const EXTENSIONS: ExtensionFactory[] = [attachments];
 
 const SLEEP_POLL_MS = 3000;
 const SLEEP_MIN_MS = 10_000;
@@ -21,8 +19,8 @@ const FIRST_OWN_ID = 2 ** 30;
 
 const instance = new Instance((error) => end('failed', crashProblem(error)));
 const ownCalls = new PendingCalls(FIRST_OWN_ID);
-const extensionCalls = new Map<number, AbortController>();
-const methods: NonNullable<Extension['methods']> = {};
+const workerCalls = new Map<number, AbortController>();
+let methods: Methods = {};
 let storage: DeviceStorage | undefined;
 let socket: ReturnType<typeof createSocket> | undefined;
 let state: 'starting' | 'ready' | 'ended' = 'starting';
@@ -79,15 +77,15 @@ function callBridge(id: number, method: string, params: unknown) {
 
 const cancelBridge = (id: number) => instance.enter((exports) => exports.cancel(id));
 
-async function callExtension(id: number, method: string, params: unknown) {
+async function callWorker(id: number, method: string, params: unknown) {
   const controller = new AbortController();
-  extensionCalls.set(id, controller);
+  workerCalls.set(id, controller);
   try {
     report({ id, result: await methods[method](params, controller.signal) });
   } catch (error) {
     report({ id, problem: toProblem(error) });
   }
-  extensionCalls.delete(id);
+  workerCalls.delete(id);
 }
 
 // ---- Starting
@@ -101,11 +99,14 @@ function createImports(baseUrl: string, { directory, files }: DeviceStorage) {
       ownCalls.add((id) => callBridge(id, method, params), cancelBridge, signal),
   };
   socket = createSocket(host);
-  const own: WasmFunctions = { output: onBridgeOutput, ...socket.imports, ...fetchImports(host) };
-  for (const extension of EXTENSIONS.map((create) => create(host))) {
-    Object.assign(methods, extension.methods);
-    Object.assign(own, extension.imports);
-  }
+  const attachments = createAttachments(host);
+  methods = attachments.methods;
+  const own: WasmFunctions = {
+    output: onBridgeOutput,
+    ...socket.imports,
+    ...fetchImports(host),
+    ...attachments.imports,
+  };
   const log = (text: string) => (stderr = (stderr + text).slice(-400));
   return { host: own, wasi_snapshot_preview1: wasiImports(instance, files, log) };
 }
@@ -178,10 +179,10 @@ function handle(request: Request) {
   switch (request.type) {
     case 'call':
       if (Object.hasOwn(methods, request.method))
-        return void callExtension(request.id, request.method, request.params);
+        return void callWorker(request.id, request.method, request.params);
       return callBridge(request.id, request.method, request.params);
     case 'cancel':
-      extensionCalls.get(request.id)?.abort();
+      workerCalls.get(request.id)?.abort();
       return cancelBridge(request.id);
     case 'check-connection':
       return checkConnection();

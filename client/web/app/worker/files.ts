@@ -1,8 +1,7 @@
 // The file imports of client/web/wasm/host/files.c, on the directory "attachments" in the origin
 // private file system.
-import type { Host, WasmFunctions } from '../extension';
-import { whenReleased } from '../storage';
-import type { SyncFile } from '../wasi';
+import type { Host, WasmFunctions } from './host';
+import { whenReleased, type SyncFile } from '../engine/storage';
 
 const Result = { ok: 0, again: -1, notFound: -2, full: -3, short: -4, failed: -5 };
 const ESTIMATE_AGE_MS = 1000;

@@ -1,17 +1,8 @@
 // The WASI calls that libquipu makes (https://wasi.dev, preview 1), on a fixed set of files in the
 // origin private file system. Opening such a file is asynchronous, so all of them are opened in
 // advance, and an empty file stands for one that does not exist.
-import type { Wasm, WasmFunctions } from './extension';
-
-/** FileSystemSyncAccessHandle, which TypeScript declares only for projects without a DOM. */
-export interface SyncFile {
-  read(buffer: Uint8Array, options: { at: number }): number;
-  write(buffer: Uint8Array, options: { at: number }): number;
-  truncate(size: number): void;
-  getSize(): number;
-  flush(): void;
-  close(): void;
-}
+import type { SyncFile } from '../engine/storage';
+import type { Wasm, WasmFunctions } from './host';
 
 const MOUNT_POINT = '/data';
 const MOUNT_FD = 3;

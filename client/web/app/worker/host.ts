@@ -23,7 +23,7 @@ export interface Wasm {
 }
 
 export interface Host {
-  /** Usable once the extension has been created. */
+  /** Usable once the instance has been loaded. */
   wasm: Wasm;
   /** The URL of the app and of the gateway, with a trailing slash. */
   baseUrl: string;
@@ -33,15 +33,8 @@ export interface Host {
   call<T>(method: string, params?: unknown, signal?: AbortSignal): Promise<T>;
 }
 
-export interface Extension {
-  /**
-   * Methods of `Engine` that take precedence over those of the bridge. Parameters and results are
-   * structured clones, so they may contain a File or a Blob. They fail by throwing an EngineError.
-   */
-  methods?: Record<string, (params: any, signal: AbortSignal) => unknown>;
-  /** Functions that are marked WASM_IMPORT. */
-  imports?: WasmFunctions;
-}
-
-/** The entries of EXTENSIONS in worker.ts. They run before the instance exists. */
-export type ExtensionFactory = (host: Host) => Extension;
+/**
+ * Methods of `Engine` that the worker implements instead of the bridge. Parameters and results are
+ * structured clones, so they may contain a File or a Blob. They fail by throwing an EngineError.
+ */
+export type Methods = Record<string, (params: any, signal: AbortSignal) => unknown>;

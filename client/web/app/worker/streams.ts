@@ -1,6 +1,6 @@
 // The streamed requests of client/web/wasm/host/files.c.
-import type { Host, WasmFunctions } from '../extension';
-import { formatHeader, parseHeaders } from '../network';
+import type { Host, WasmFunctions } from './host';
+import { formatHeader, parseHeaders } from './network';
 
 /** A request that makes no progress for this long is abandoned. */
 const IDLE_MS = 30_000;

@@ -1,5 +1,5 @@
 // The WebSocket and the REST requests of client/web/wasm/host/.
-import type { Host, Wasm, WasmFunctions } from './extension';
+import type { Host, Wasm, WasmFunctions } from './host';
 
 const STREAM_PATH = 'v1/stream';
 const SUBPROTOCOL = 'quipu.v1.cbor';

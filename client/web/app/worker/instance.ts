@@ -1,6 +1,6 @@
 // The WebAssembly instance of libquipu: access to its memory, and the scheduling of runtime_run().
-import type { Wasm, WasmFunctions } from './extension';
-import { engineError } from './protocol';
+import type { Wasm, WasmFunctions } from './host';
+import { engineError } from '../engine/protocol';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
