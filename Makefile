@@ -2,6 +2,7 @@
 #   make                install dependencies and build everything into build/release
 #   make web            build only the web app, into build/web
 #   make run            start a single node on 127.0.0.1:8080, with two users and an auditor
+#   make web-dev        serve the web app in front of that node, and reload it on save
 #   make cluster        start three nodes with mutual TLS (make cluster-stop stops them)
 #   make install        install programs, web app, libquipu and man pages (PREFIX, LIBDIR, DESTDIR)
 #   make deb            build the Debian packages into build/deploy

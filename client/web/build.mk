@@ -3,7 +3,7 @@
 # Directories are included, so that deleting a file causes a rebuild.
 WEB_SOURCES := $(shell find $(filter-out %/node_modules %/wasm %/bridge,$(wildcard client/web/*)))
 
-.PHONY: web web-modules install-web
+.PHONY: web web-dev web-modules install-web
 web-modules: build/web-types.ts
 web-modules: client/web/node_modules/.package-lock.json tests/web/node_modules/.package-lock.json
 
@@ -14,6 +14,9 @@ build/web-types.ts: tools/dev/json_types.py $(wildcard client/api/*.tbl) client/
 # The second make sees whether the engine has changed.
 web: web-engine build/web-types.ts client/web/node_modules/.package-lock.json
 	$(Q)$(MAKE) -s --no-print-directory build/web/index.html
+
+web-dev: web-engine build/web-types.ts client/web/node_modules/.package-lock.json
+	$(Q)cd client/web && exec node_modules/.bin/vite $(ARGS)
 
 # The build replaces the directory at once, because a running quipud may be reading it.
 build/web/index.html: $(WEB_SOURCES) $(WASM)/quipu.wasm

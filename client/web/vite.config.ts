@@ -6,17 +6,28 @@ import { serviceWorkers } from './plugins/service-workers';
 // The fonts of Debian 12 end at this version, and the picker mistakes a blank glyph for an emoji.
 const EMOJI_VERSION_MAX = 15.1;
 
-/** Copies the data that app/composer/EmojiPicker.tsx fetches by fixed names. */
+const EMOJI_FILES = ['en', 'es', 'zh'].flatMap((language) => [
+  `${language}/data.json`,
+  `${language}/messages.json`,
+]);
+
+function readEmojiData(file: string): string {
+  const path = new URL(`node_modules/emojibase-data/${file}`, import.meta.url);
+  let data = JSON.parse(readFileSync(path, 'utf8'));
+  if (Array.isArray(data)) data = data.filter(({ version }) => version <= EMOJI_VERSION_MAX);
+  return JSON.stringify(data);
+}
+
+/** Provides the data that EmojiPicker.tsx fetches by fixed names. */
 const emojiData: Plugin = {
   name: 'emoji-data',
   generateBundle() {
-    for (const language of ['en', 'es', 'zh'])
-      for (const file of [`${language}/data.json`, `${language}/messages.json`]) {
-        const path = new URL(`node_modules/emojibase-data/${file}`, import.meta.url);
-        let data = JSON.parse(readFileSync(path, 'utf8'));
-        if (Array.isArray(data)) data = data.filter(({ version }) => version <= EMOJI_VERSION_MAX);
-        this.emitFile({ type: 'asset', fileName: `emoji/${file}`, source: JSON.stringify(data) });
-      }
+    for (const file of EMOJI_FILES)
+      this.emitFile({ type: 'asset', fileName: `emoji/${file}`, source: readEmojiData(file) });
+  },
+  configureServer({ middlewares }) {
+    for (const file of EMOJI_FILES)
+      middlewares.use(`/emoji/${file}`, (_, response) => response.end(readEmojiData(file)));
   },
 };
 
@@ -28,6 +39,20 @@ export default defineConfig({
   base: './',
   plugins: [emojiData, about(), serviceWorkers()],
   worker: { format: 'es' },
+  cacheDir: '../../build/web-cache/vite',
+  server: {
+    host: '127.0.0.1',
+    fs: { allow: ['.', '../../build/wasm'] },
+    // The proxy keeps the Host header, which the gateway compares with Origin.
+    proxy: {
+      '^/(v1/|readyz)': {
+        target: `http://${process.env.QUIPU_GATEWAY_LISTEN ?? '127.0.0.1:8080'}`,
+        ws: true,
+      },
+    },
+  },
+  // A dependency that is first found in a worker would reload the page during its use.
+  optimizeDeps: { entries: ['index.html', 'app/**/*worker.ts'] },
   build: {
     outDir: '../../build/web',
     emptyOutDir: true,
