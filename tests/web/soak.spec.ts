@@ -114,8 +114,8 @@ async function readBrowser(user: Device, peer: User, author: User): Promise<Rece
       return Array.from(hash, (byte) => byte.toString(16).padStart(2, '0')).join('');
     }, attachment);
   const received: Received = { texts: [], photos: [] };
-  for (const { kind, text, attachments, encrypted, ...rest } of messages) {
-    if (kind !== 'text' || !encrypted || rest.delivery === 'rejected') received.texts.push(kind);
+  for (const { kind, text, attachments, ...rest } of messages) {
+    if (kind !== 'text' || rest.delivery === 'rejected') received.texts.push(kind);
     else if (rest.author !== author.id) continue;
     else if (attachments.length) received.photos.push(`${text} ${await digest(attachments[0].id)}`);
     else received.texts.push(text);

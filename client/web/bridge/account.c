@@ -144,18 +144,23 @@ static int link_approve(struct bridge_call *c)
 
 static const struct bridge_method methods[] = {
 	{ "getStatus", "", NULL, status_result },
+	/* Connects, or skips the reconnection backoff. */
 	{ "connect", "", connect_now, NULL },
+	/* Encrypted storage for the application, local to this device. An empty value is
+	 * deleted. */
 	{ "setValue", "key:string value:string", set_value, NULL },
 	{ "getValues", "prefix:string", get_values, values_result },
 	{ "normalizeNumber", "number:string", normalize_number, bridge_out_string },
 	{ "registerStart", "number:string answer?string", register_start, NULL },
 	{ "registerFinish", "code:string pin?string name:string", register_finish, NULL },
+	/* Ends this device's access on the server. The caller then wipes the local storage. */
 	{ "logout", "", logout, NULL },
 	{ "accessToken", "", access_token, bridge_out_string },
 	{ "setRegistrationLock", "pin?string", set_registration_lock, NULL },
 	{ "getPrivacy", "", get_privacy, bridge_out_settings },
 	{ "setPrivacy", "receipts:bool presence:bool requests:bool discovery:bool", set_privacy,
 	  NULL },
+	/* An absent field keeps that part, and an empty picture removes it. */
 	{ "setProfile", "name?string picture?bytes", set_profile, NULL },
 	{ "getDevices", "", get_devices, devices_result },
 	{ "refreshDevices", "", refresh_devices, NULL },

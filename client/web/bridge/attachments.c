@@ -1,4 +1,4 @@
-/* The methods and events of app/engine/attachments-api.ts. The contents of files do not pass
+/* The methods and events for attachments. The contents of files do not pass
  * through JSON: the worker names a source or a sink by a number, and the host moves the bytes. */
 #include "base/codec/base64.h"
 #include "base/codec/sniff.h"
@@ -182,13 +182,16 @@ static void on_close(struct quipu *q)
 }
 
 static const struct bridge_method methods[] = {
+	/* `header` is the first 4,096 bytes of the file. */
 	{ "inspectFile", "name:string header:bytes", NULL, inspect_file },
 	{ "sendData", "conversation:id files:any " DRAFT_PARAMS, send_data, NULL },
 	{ "getUploads", "", get_uploads, state_result },
+	/* A failed upload is also tried again when the engine starts. */
 	{ "retryUpload", "upload:id", retry_upload, NULL },
 	{ "cancelUpload", "upload:id", cancel_upload, NULL },
 	{ "readAttachment", "attachment:uint sink:u32", read_attachment, NULL },
-	{ "missingAttachments", "attachments:any", find_missing, state_result },
+	/* Returns those of the attachments whose message was deleted or has expired. */
+	{ "missingAttachments", "attachments:uints", find_missing, state_result },
 	{ "getStorage", "", get_storage, bridge_out_storage },
 	{ 0 },
 };

@@ -4,15 +4,6 @@
 
 #include <string.h>
 
-/* Finds the constant that a parameter names. The parameter has the name of its type. */
-static int parse_enum(struct bridge_call *c, const char *param, int *constant)
-{
-	if (json_parse_enum(param, param_string(c, param), constant))
-		return QUIPU_OK;
-	return runtime_fail(&c->error, QUIPU_ERR_INVALID, "invalid",
-			    "cannot change the group: unknown %s", param);
-}
-
 /* ---- Results ----------------------------------------------------------------------------- */
 
 static json_t *peer_result(struct bridge_call *c)
@@ -143,21 +134,14 @@ static int group_leave(struct bridge_call *c)
 
 static int group_set_role(struct bridge_call *c)
 {
-	int role;
-
-	if (parse_enum(c, "role", &role))
-		return c->error.code;
 	return quipu_group_set_role(c->q, param_id(c, "group"), param_id(c, "account"),
-				    (enum quipu_role)role, bridge_op(c));
+				    (enum quipu_role)param_enum(c, "role", "role"), bridge_op(c));
 }
 
 static int group_set_rule(struct bridge_call *c)
 {
-	int rule;
-
-	if (parse_enum(c, "rule", &rule))
-		return c->error.code;
-	return quipu_group_set_rule(c->q, param_id(c, "group"), (enum quipu_rule)rule,
+	return quipu_group_set_rule(c->q, param_id(c, "group"),
+				    (enum quipu_rule)param_enum(c, "rule", "rule"),
 				    param_bool(c, "adminsOnly"), bridge_op(c));
 }
 
@@ -233,13 +217,14 @@ static const struct bridge_method methods[] = {
 	{ "groupAdd", "group:id accounts:ids", group_add, NULL },
 	{ "groupRemove", "group:id accounts:ids", group_remove, NULL },
 	{ "groupLeave", "group:id", group_leave, NULL },
-	{ "groupSetRole", "group:id account:id role:string", group_set_role, NULL },
-	{ "groupSetRule", "group:id rule:string adminsOnly:bool", group_set_rule, NULL },
+	{ "groupSetRole", "group:id account:id role:role", group_set_role, NULL },
+	{ "groupSetRule", "group:id rule:rule adminsOnly:bool", group_set_rule, NULL },
 	{ "groupSetTimer", "group:id seconds:u32", group_set_timer, NULL },
 	{ "groupSetInfo", "group:id title?string picture?bytes", group_set_info, NULL },
 	{ "groupApprove", "group:id account:id", group_approve, NULL },
 	{ "groupInvite", "group:id replace:bool", group_invite, bridge_out_string },
 	{ "groupRevokeInvite", "group:id", group_revoke_invite, NULL },
+	/* The title is claimed by the author of the code. Only groupJoin() checks that it works. */
 	{ "groupParseInvite", "code:string", group_parse_invite, invite_result },
 	{ "groupJoin", "code:string", group_join, bridge_value_id },
 	{ "answerInvitation", "group:id accept:bool", answer_invitation, NULL },

@@ -171,12 +171,15 @@ static int typing(struct bridge_call *c)
 }
 
 static const struct bridge_method methods[] = {
+	/* Returns the ID of the message, once it is durably queued. */
 	{ "send", "conversation:id " DRAFT_PARAMS, send_text, sent_result },
 	{ "forward", "message:uint conversation:id", forward, sent_result },
 	{ "edit", "message:uint " DRAFT_PARAMS, edit, NULL },
 	{ "react", "message:uint emoji:string", react, NULL },
+	/* This and the next cancel a message that is still pending. */
 	{ "deleteForEveryone", "message:uint", delete_for_everyone, NULL },
 	{ "deleteLocally", "message:uint", delete_locally, NULL },
+	/* Deletes the messages of a conversation from this device, except for queued ones. */
 	{ "clearConversation", "conversation:id", clear_conversation, NULL },
 	{ "pendingCount", "", NULL, pending_count_result },
 	{ "getMessages",
@@ -185,7 +188,9 @@ static const struct bridge_method methods[] = {
 	  get_messages, bridge_out_page },
 	{ "getMessage", "message:uint", get_message, bridge_out_message },
 	{ "getConversations", "", get_conversations, conversations_result },
+	/* Returns an empty conversation if there is none with this ID yet. */
 	{ "getConversation", "conversation:id", get_conversation, conversation_result },
+	/* See quipu_mark_read(). Sends read receipts if the privacy settings allow it. */
 	{ "markRead", "conversation:id seen?uints", mark_read, NULL },
 	{ "setMuted", "conversation:id untilMs:uint", set_muted, NULL },
 	{ "setPinned", "conversation:id on:bool", set_pinned, NULL },

@@ -9,7 +9,10 @@
  *   static const struct bridge_method methods[] = {
  *           { "block", "account:id blocked:bool", block, NULL },
  *           { 0 },
- *   }; */
+ *   };
+ *
+ * The build derives a method's TypeScript signature from its row. If it has its own result(), add
+ * the type of that result to `Results` in app/engine/api.ts. */
 #ifndef QUIPU_CLIENT_WEB_BRIDGE_METHOD_H
 #define QUIPU_CLIENT_WEB_BRIDGE_METHOD_H
 
@@ -39,8 +42,8 @@ struct bridge_method {
 	const char *name;
 	/* The parameters, which are validated before run(): "name:type" if required and "name?type"
 	 * if it may be absent or null, separated by spaces. The types are id, string (without NUL),
-	 * bool, u32, uint (up to 2^53 - 1), bytes (standard base64), any, and the arrays ids,
-	 * strings and uints. */
+	 * bool, u32, uint (up to 2^53 - 1), bytes (standard base64), any, the arrays ids, strings
+	 * and uints, and those of client/api/json_enums.tbl. */
 	const char *params;
 	/* Returns QUIPU_OK, or an error that is described by c->error or by bridge_op(c). NULL if
 	 * result() does all the work. */
@@ -78,6 +81,7 @@ void bridge_forward(struct quipu *q, const struct quipu_event *event);
 uint64_t param_id(struct bridge_call *c, const char *name);
 uint64_t param_uint(struct bridge_call *c, const char *name);
 uint32_t param_u32(struct bridge_call *c, const char *name);
+int param_enum(struct bridge_call *c, const char *name, const char *type);
 bool param_bool(struct bridge_call *c, const char *name);
 const char *param_string(struct bridge_call *c, const char *name);
 const struct quipu_picture *param_bytes(struct bridge_call *c, const char *name);

@@ -2,6 +2,7 @@
 #include "base/codec/base64.h"
 #include "client/web/bridge/method.h"
 
+#include <stdio.h>
 #include <string.h>
 
 static bool is_string(const json_t *v)
@@ -71,12 +72,15 @@ static bool has_type(const json_t *v, const char *type, size_t n)
 		{ "u32", is_u32, false },	{ "bytes", is_bytes, false },
 		{ "any", is_any, false },	{ "uints", is_uint, true },
 	};
+	char name[32];
+	int constant;
 
 	for (size_t i = 0; i < sizeof types / sizeof types[0]; i++)
 		if (strlen(types[i].name) == n && memcmp(types[i].name, type, n) == 0)
 			return types[i].is_array ? is_array_of(v, types[i].check) :
 						   types[i].check(v);
-	return false;
+	snprintf(name, sizeof name, "%.*s", (int)n, type);
+	return is_string(v) && json_parse_enum(name, json_string_value(v), &constant);
 }
 
 int params_validate(struct bridge_call *c, const char *declaration)
@@ -113,6 +117,15 @@ uint64_t param_uint(struct bridge_call *c, const char *name)
 uint32_t param_u32(struct bridge_call *c, const char *name)
 {
 	return (uint32_t)param_uint(c, name);
+}
+
+int param_enum(struct bridge_call *c, const char *name, const char *type)
+{
+	int constant = 0;
+
+	if (param_string(c, name))
+		json_parse_enum(type, param_string(c, name), &constant);
+	return constant;
 }
 
 bool param_bool(struct bridge_call *c, const char *name)

@@ -1,8 +1,7 @@
 // The dialog that previews files before they are sent.
 import { FileText, Plus, SendHorizontal, Trash2, TriangleAlert } from 'lucide-react';
 import { useEffect, useRef, useState, type KeyboardEvent } from 'react';
-import type { Id } from '../engine/api';
-import { FILES_PER_MESSAGE } from '../engine/attachments-api';
+import { FILES_PER_MESSAGE, type Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { isVisual, kindOf, safeName } from '../files/describe';
 import { chooseFiles } from '../files/picture';

@@ -1,7 +1,7 @@
 // Turns the files that the user has chosen into attachments, by the rules of the terminal client
 // (docs/internals/media.md).
 import { engine } from '../engine/client';
-import type { OutgoingFile } from '../engine/attachments-api';
+import type { OutgoingFile } from '../engine/api';
 import { stripAnimatedWebp, stripGif } from './animation';
 import { safeName, splitName } from './describe';
 import { decode, makePreview, scale, toBase64 } from './images';

@@ -1,5 +1,5 @@
 // Records a voice note from the microphone.
-import type { OutgoingFile } from '../engine/attachments-api';
+import type { OutgoingFile } from '../engine/api';
 import { VOICE_NOTE_NAME } from './describe';
 import { toBase64 } from './images';
 import { plainFile } from './prepare';

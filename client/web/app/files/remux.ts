@@ -1,6 +1,6 @@
 // Copies video and audio packets into a new container, which has an index and no metadata. A worker
 // does that, because the library is large and a long video would make the page stutter.
-import type { OutgoingFile } from '../engine/attachments-api';
+import type { OutgoingFile } from '../engine/api';
 
 export type Remuxed = Pick<OutgoingFile, 'data' | 'width' | 'height' | 'durationMs'>;
 

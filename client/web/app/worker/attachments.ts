@@ -1,5 +1,5 @@
-// The worker's part of attachments-api.ts: passes Blobs to the library and back.
-import type { FileType, OutgoingFile } from '../engine/attachments-api';
+// Implements sendFiles() and download(), which pass Blobs to the library and back.
+import type { FileType, OutgoingFile } from '../engine/api';
 import type { Host, Methods, WasmFunctions } from './host';
 import { fileImports } from './files';
 import { streamImports } from './streams';
