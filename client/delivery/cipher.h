@@ -1,5 +1,5 @@
 /* The interface between the protocol engine and end-to-end encryption. It is implemented by
- * client/sessions/cipher.c. An engine without a cipher passes bodies through unchanged.
+ * client/sessions/driver/cipher.c. An engine without a cipher passes bodies through unchanged.
  *
  * To send, the engine calls encrypt(), which builds an envelope for the recipient's current
  * devices. The envelope and the new ratchet state are stored in one transaction and synced
