@@ -1,4 +1,4 @@
-/* The interface between the protocol engine and end-to-end encryption. It is implemented by
+/* The interface between the delivery engine and end-to-end encryption. It is implemented by
  * client/sessions/driver/cipher.c. An engine without a cipher passes bodies through unchanged.
  *
  * To send, the engine calls encrypt(), which builds an envelope for the recipient's current

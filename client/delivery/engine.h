@@ -1,4 +1,4 @@
-/* The protocol engine of one device: outbox, inbox, Lamport clock and reconnection.
+/* The delivery engine of one device: outbox, inbox, Lamport clock and reconnection.
  *
  * The engine performs no I/O. The application supplies the clock, the random number generator
  * and the store, and drives the connection with these functions:
@@ -147,7 +147,7 @@ struct delivery_engine;
 /* Creates an engine and loads its state from the store. The clock, generator, store and cipher
  * must outlive it. Returns 0, ERR_INVALID for a bad configuration, or a store error. */
 int delivery_open(struct delivery_engine **out, const struct delivery_config *cfg, struct err *e);
-void delivery_free(struct delivery_engine *c);
+void delivery_free(struct delivery_engine *eng);
 
 /* An outgoing message, as passed to delivery_send(). */
 struct delivery_draft {
@@ -165,36 +165,36 @@ struct delivery_draft {
 };
 /* Copies a message into the outbox and sets *id to the ID of its entry, which is unique on this
  * device. Returns 0, ERR_FULL, ERR_TOO_LARGE, ERR_INVALID or a store error. */
-int delivery_send(struct delivery_engine *c, const struct delivery_draft *d, uint64_t *id,
+int delivery_send(struct delivery_engine *eng, const struct delivery_draft *d, uint64_t *id,
 		  struct err *e);
 
 /* Returns true if a further message to `to` leaves enough of the outbox for other destinations. A
  * caller with a queue of its own should keep its messages there while this is false. */
-bool delivery_has_room(const struct delivery_engine *c, uint64_t to, bool automatic);
+bool delivery_has_room(const struct delivery_engine *eng, uint64_t to, bool automatic);
 
 /* Stops sending entry `id`, if it is unsettled. It is settled as rejected with "cancelled": at once
  * if it was never transmitted, and otherwise when the server has confirmed that it will not accept
  * the message. If the server had accepted it already, it is settled as acknowledged. */
-void delivery_cancel(struct delivery_engine *c, uint64_t to, uint64_t id);
+void delivery_cancel(struct delivery_engine *eng, uint64_t to, uint64_t id);
 
 /* Does the same for all automatic messages to `to`. */
-void delivery_cancel_automatic(struct delivery_engine *c, uint64_t to);
+void delivery_cancel_automatic(struct delivery_engine *eng, uint64_t to);
 
 /* Returns the number of unsettled messages to `to`. */
-size_t delivery_backlog(const struct delivery_engine *c, uint64_t to);
+size_t delivery_backlog(const struct delivery_engine *eng, uint64_t to);
 /* Returns true if one of them is not automatic. */
-bool delivery_has_user_message(const struct delivery_engine *c, uint64_t to);
+bool delivery_has_user_message(const struct delivery_engine *eng, uint64_t to);
 /* Returns the static name of the reason for which they wait (client/runtime/problem.tbl), or "". */
-const char *delivery_waiting(const struct delivery_engine *c, uint64_t to);
+const char *delivery_waiting(const struct delivery_engine *eng, uint64_t to);
 /* Returns true if that reason is specific to the destination, and so may last indefinitely. */
-bool delivery_is_blocked(const struct delivery_engine *c, uint64_t to);
+bool delivery_is_blocked(const struct delivery_engine *eng, uint64_t to);
 
 /* Resumes the messages to account `to` (0 for all accounts) that were waiting for keys. Call it
  * when the keys have arrived or are known not to exist. */
-void delivery_keys_ready(struct delivery_engine *c, uint64_t to);
+void delivery_keys_ready(struct delivery_engine *eng, uint64_t to);
 
 /* Retries the decryption of an envelope that the cipher deferred. */
-void delivery_decrypt_deferred(struct delivery_engine *c,
+void delivery_decrypt_deferred(struct delivery_engine *eng,
 			       const struct delivery_in_envelope *envelope);
 
 /* Requests up to `limit` (1 to 500) inbox records without acknowledging anything: those below
@@ -203,93 +203,94 @@ void delivery_decrypt_deferred(struct delivery_engine *c,
  *
  * The response is a DELIVERY_EV_PAGE event, with `reason` set if the gateway rejected the
  * request. No event follows if the connection is lost. */
-int delivery_fetch(struct delivery_engine *c, uint64_t cursor, uint64_t before, uint32_t limit,
+int delivery_fetch(struct delivery_engine *eng, uint64_t cursor, uint64_t before, uint32_t limit,
 		   struct err *e);
 
 /* Subscribes to the presence of the given accounts, replacing the previous list. */
-void delivery_watch(struct delivery_engine *c, const uint64_t *accounts, unsigned n);
+void delivery_watch(struct delivery_engine *eng, const uint64_t *accounts, unsigned n);
 
 /* Sets whether the application is in the foreground, which contacts see as "online". */
-void delivery_set_foreground(struct delivery_engine *c, bool foreground);
+void delivery_set_foreground(struct delivery_engine *eng, bool foreground);
 
 /* Sends an ephemeral signal. `kind` has at most 32 lowercase letters, for example "typing". The
  * signal is dropped while disconnected, and replaces any signal not yet sent. */
-void delivery_signal(struct delivery_engine *c, uint64_t to, const char *kind, uint32_t ttl_s);
+void delivery_signal(struct delivery_engine *eng, uint64_t to, const char *kind, uint32_t ttl_s);
 /* Sends it to up to DELIVERY_SIGNAL_MAX members of a group, skipping this account. */
 #define DELIVERY_SIGNAL_MAX 16
-void delivery_signal_group(struct delivery_engine *c, uint64_t group, const uint64_t *members,
+void delivery_signal_group(struct delivery_engine *eng, uint64_t group, const uint64_t *members,
 			   unsigned n, const char *kind, uint32_t ttl_s);
 
 /* Replaces the access token, on the current connection too. Leaves STOPPED if its reason is
  * "token". The caller must enforce DELIVERY_TOKEN_MAX. */
-void delivery_set_token(struct delivery_engine *c, const char *token);
+void delivery_set_token(struct delivery_engine *eng, const char *token);
 
 /* Advances the Lamport clock so that later messages are ordered after `lamport`, a timestamp
  * that the application obtained outside the engine. */
-void delivery_advance_clock(struct delivery_engine *c, uint64_t lamport);
+void delivery_advance_clock(struct delivery_engine *eng, uint64_t lamport);
 
 /* Leaves STOPPED, or skips the reconnection backoff, for example when the network returns. */
-void delivery_resume(struct delivery_engine *c);
+void delivery_resume(struct delivery_engine *eng);
 
 /* Sends a ping, so that a dead connection is replaced without waiting for the next heartbeat. Does
  * nothing outside CATCHUP and LIVE, or while an earlier ping is unanswered. */
-void delivery_check_connection(struct delivery_engine *c);
+void delivery_check_connection(struct delivery_engine *eng);
 
 /* Closes the connection gracefully and enters STOPPED with reason "closed". The next
  * delivery_output() still includes the acknowledgements of stored records. */
-void delivery_close(struct delivery_engine *c);
+void delivery_close(struct delivery_engine *eng);
 
-enum delivery_state delivery_state(const struct delivery_engine *c);
-const char *delivery_reason(const struct delivery_engine *c); /* cause of the last stop or close */
-size_t delivery_outbox_len(const struct delivery_engine *c);
+enum delivery_state delivery_state(const struct delivery_engine *eng);
+const char *delivery_reason(
+	const struct delivery_engine *eng); /* cause of the last stop or close */
+size_t delivery_outbox_len(const struct delivery_engine *eng);
 /* Counts only the messages whose destination is not blocked. */
-size_t delivery_outbox_unblocked(const struct delivery_engine *c);
+size_t delivery_outbox_unblocked(const struct delivery_engine *eng);
 uint64_t delivery_cursor(
-	const struct delivery_engine *c); /* number of the last inbox record processed */
-uint64_t delivery_lamport(const struct delivery_engine *c);
+	const struct delivery_engine *eng); /* number of the last inbox record processed */
+uint64_t delivery_lamport(const struct delivery_engine *eng);
 /* Estimates the server's Unix time without the local wall clock. Returns 0 until connected. */
-uint64_t delivery_server_time_ms(const struct delivery_engine *c);
+uint64_t delivery_server_time_ms(const struct delivery_engine *eng);
 uint64_t delivery_inbox_end(
-	const struct delivery_engine *c); /* highest inbox number known to exist */
+	const struct delivery_engine *eng); /* highest inbox number known to exist */
 /* Returns the `stamp` of the last record that this engine has received, or 0. */
-uint64_t delivery_inbox_stamp(const struct delivery_engine *c);
+uint64_t delivery_inbox_stamp(const struct delivery_engine *eng);
 
 /* ---- transport ------------------------------------------------------------ */
 
 /* Returns the URL of the gateway to connect to ("" in message mode), or NULL. Each attempt is
  * returned once, and the caller must report its result with delivery_on_connect() or
  * delivery_on_closed(). */
-const char *delivery_wants_dial(struct delivery_engine *c);
+const char *delivery_wants_dial(struct delivery_engine *eng);
 
 /* Returns true if the caller should close the connection and call delivery_on_closed(). */
-bool delivery_wants_close(const struct delivery_engine *c);
+bool delivery_wants_close(const struct delivery_engine *eng);
 
 /* Returns true from a ping timeout until the next connection attempt. A graceful close would then
  * only cause delay. */
-bool delivery_connection_is_dead(const struct delivery_engine *c);
+bool delivery_connection_is_dead(const struct delivery_engine *eng);
 
 /* Returns true from the start of a connection attempt until delivery_on_closed(). */
-bool delivery_has_connection(const struct delivery_engine *c);
-void delivery_on_connect(struct delivery_engine *c);
-void delivery_on_bytes(struct delivery_engine *c, const void *p, size_t n);
+bool delivery_has_connection(const struct delivery_engine *eng);
+void delivery_on_connect(struct delivery_engine *eng);
+void delivery_on_bytes(struct delivery_engine *eng, const void *p, size_t n);
 
 /* Reports that the connection closed or could not be opened. `code` is the WebSocket close code
  * in message mode, and 0 otherwise. */
-void delivery_on_closed(struct delivery_engine *c, unsigned code);
+void delivery_on_closed(struct delivery_engine *eng, unsigned code);
 
 /* Appends the bytes that the caller must write to the connection. */
-void delivery_output(struct delivery_engine *c, struct buf *out);
+void delivery_output(struct delivery_engine *eng, struct buf *out);
 
 /* Input and output in message mode. delivery_next_message() returns false if there is nothing to
  * send. */
-void delivery_on_message(struct delivery_engine *c, const void *p, size_t n);
-bool delivery_next_message(struct delivery_engine *c, struct buf *out);
+void delivery_on_message(struct delivery_engine *eng, const void *p, size_t n);
+bool delivery_next_message(struct delivery_engine *eng, struct buf *out);
 
 /* Returns the monotonic time at which delivery_tick() is due, or UINT64_MAX if no timer is set. */
-uint64_t delivery_deadline_us(const struct delivery_engine *c);
-void delivery_tick(struct delivery_engine *c);
+uint64_t delivery_deadline_us(const struct delivery_engine *eng);
+void delivery_tick(struct delivery_engine *eng);
 
 /* Returns the store error that stopped the engine with reason "store". */
-const struct err *delivery_error(const struct delivery_engine *c);
+const struct err *delivery_error(const struct delivery_engine *eng);
 
 #endif

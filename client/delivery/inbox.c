@@ -5,7 +5,6 @@
  * as a gap. After half a window of records or DELIVERY_RECV_DELAY_MS, the store is synced and the
  * cursor is acknowledged with a recv frame. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/proto/message_class.h"
 #include "client/delivery/engine_impl.h"
 
@@ -14,13 +13,43 @@
 
 #define PAGE_RECORDS_MAX 500
 
-static void emit_event(struct delivery_engine *c, struct delivery_event *ev)
+/* A pending delivery_fetch() call, with its arguments. */
+struct inbox_fetch {
+	uint64_t id; /* request ID, once sent */
+	uint64_t cursor, before;
+	uint32_t limit;
+	bool sent;
+};
+
+struct delivery_inbox {
+	uint64_t stamp;	     /* see delivery_inbox_stamp() */
+	uint64_t acked;	     /* last cursor sent on this connection */
+	uint64_t end;	     /* highest inbox number known to exist */
+	uint64_t ack_due_us; /* when the next acknowledgement is due, or 0 */
+	uint32_t window;     /* records that the gateway may deliver without an acknowledgement */
+	bool start_pending;  /* the first record delivered determines the cursor */
+	struct inbox_fetch fetch[DELIVERY_FETCHES_MAX];
+	unsigned n_fetch;
+};
+
+void inbox_open(struct delivery_engine *eng)
 {
-	if (c->cfg.event)
-		c->cfg.event(c->cfg.arg, ev);
+	eng->inbox = xcalloc(1, sizeof *eng->inbox);
+	eng->inbox->end = eng->meta.cursor;
+	eng->inbox->window = eng->cfg.window ? eng->cfg.window : DELIVERY_WINDOW;
 }
 
-static void decode_record(const struct delivery_engine *c, const struct wire *w,
+uint64_t delivery_inbox_stamp(const struct delivery_engine *eng)
+{
+	return eng->inbox->stamp;
+}
+
+uint64_t delivery_inbox_end(const struct delivery_engine *eng)
+{
+	return eng->inbox->end;
+}
+
+static void decode_record(const struct delivery_engine *eng, const struct wire *w,
 			  struct client_record *r)
 {
 	memset(r, 0, sizeof *r);
@@ -33,7 +62,7 @@ static void decode_record(const struct delivery_engine *c, const struct wire *w,
 	r->group = wire_u(w, W_GROUP);
 	r->device = (uint32_t)wire_u(w, W_DEV);
 	r->flags = (uint32_t)wire_u(w, W_FLAGS);
-	if (r->from != c->cfg.account)
+	if (r->from != eng->cfg.account)
 		r->flags &= ~CLIENT_RECORD_OWN;
 	r->ttl = (uint32_t)wire_u(w, W_TTL);
 	r->cls = (uint8_t)wire_u(w, W_CLASS);
@@ -54,53 +83,34 @@ static bool is_encrypted(const struct wire *w)
 
 /* ---- the inbox cursor -------------------------------------------------------------------- */
 
-bool delivery_store_meta(struct delivery_engine *c)
+static void schedule_ack(struct delivery_engine *eng)
 {
-	struct client_meta m = { .cursor = c->inbox.cursor,
-				 .lamport = c->lamport,
-				 .id = c->outbox.id,
-				 .counter = c->outbox.counter,
-				 .session_ms = c->session_ms,
-				 .epoch = c->inbox.epoch,
-				 .has_cursor = c->inbox.has_cursor,
-				 .probe_due = c->outbox.probe_due };
-	struct err e;
-
-	c->dirty = true;
-	if (c->cfg.store->ops->meta(c->cfg.store, &m, &e) == 0)
-		return true;
-	delivery_store_failed(c, &e);
-	return false;
-}
-
-static void schedule_ack(struct delivery_engine *c)
-{
-	struct delivery_inbox *in = &c->inbox;
-	uint64_t now = delivery_now(c);
+	struct delivery_inbox *in = eng->inbox;
+	uint64_t now = delivery_now(eng);
 
 	if (in->ack_due_us == 0)
 		in->ack_due_us = now + DELIVERY_RECV_DELAY_MS * 1000ull;
 	/* Acknowledge at half the window, so that delivery does not stall. */
-	if (in->cursor - in->acked >= (in->window + 1) / 2)
+	if (eng->meta.cursor - in->acked >= (in->window + 1) / 2)
 		in->ack_due_us = now;
 }
 
-static void skip_gap(struct delivery_engine *c, uint64_t from, uint64_t to, bool truncated)
+static void skip_gap(struct delivery_engine *eng, uint64_t from, uint64_t to, bool truncated)
 {
 	struct delivery_event ev = {
 		.type = DELIVERY_EV_GAP, .from = from, .to = to, .truncated = truncated
 	};
 
-	c->inbox.cursor = to;
-	if (!delivery_store_meta(c))
+	eng->meta.cursor = to;
+	if (!delivery_store_meta(eng))
 		return;
-	emit_event(c, &ev);
-	schedule_ack(c);
+	delivery_emit(eng, &ev);
+	schedule_ack(eng);
 }
 
-void inbox_on_welcome(struct delivery_engine *c, const struct wire *w)
+void inbox_on_welcome(struct delivery_engine *eng, const struct wire *w)
 {
-	struct delivery_inbox *in = &c->inbox;
+	struct delivery_inbox *in = eng->inbox;
 	struct wire_bytes reason = w->b[W_REASON];
 	bool resumed = wire_u(w, W_RESUMED);
 	uint64_t oldest = wire_u(w, W_TRUNCATED);
@@ -110,12 +120,12 @@ void inbox_on_welcome(struct delivery_engine *c, const struct wire *w)
 		in->window = (uint32_t)w->u[W_WINDOW];
 	if (!resumed && wire_has(w, W_REASON) && reason.n == 8 &&
 	    memcmp(reason.p, "rollback", 8) == 0) {
-		delivery_stop(c, "rollback");
+		delivery_stop(eng, "rollback");
 		return;
 	}
 	if (!resumed && wire_has(w, W_REASON) && reason.n == 5 &&
 	    memcmp(reason.p, "ahead", 5) == 0) {
-		delivery_stop(c, "ahead");
+		delivery_stop(eng, "ahead");
 		return;
 	}
 	if (!resumed) {
@@ -123,18 +133,18 @@ void inbox_on_welcome(struct delivery_engine *c, const struct wire *w)
 		 * server's cursor. Stored records remain, and unsettled messages keep their
 		 * sequence numbers. */
 		in->start_pending = !wire_has(w, W_CURSOR);
-		in->cursor = wire_u(w, W_CURSOR);
+		eng->meta.cursor = wire_u(w, W_CURSOR);
 	}
-	if (!resumed || in->epoch != wire_u(w, W_EPOCH) || !in->has_cursor) {
-		in->epoch = (uint32_t)wire_u(w, W_EPOCH);
+	if (!resumed || eng->meta.epoch != wire_u(w, W_EPOCH) || !eng->meta.has_cursor) {
+		eng->meta.epoch = (uint32_t)wire_u(w, W_EPOCH);
 		/* If the server gave no cursor, there is none to store yet. */
-		in->has_cursor = !in->start_pending;
-		if (in->has_cursor && !delivery_store_meta(c))
+		eng->meta.has_cursor = !in->start_pending;
+		if (eng->meta.has_cursor && !delivery_store_meta(eng))
 			return;
 	}
-	in->acked = in->cursor;
-	if (oldest > in->cursor + 1 && !in->start_pending)
-		skip_gap(c, in->cursor + 1, oldest - 1, true);
+	in->acked = eng->meta.cursor;
+	if (oldest > eng->meta.cursor + 1 && !in->start_pending)
+		skip_gap(eng, eng->meta.cursor + 1, oldest - 1, true);
 }
 
 /* ---- encrypted records ------------------------------------------------------------------- */
@@ -164,10 +174,10 @@ static void decode_envelope(const struct wire *w, const struct client_record *r,
 }
 
 /* Decrypts a record, and stores the ratchet state and the cursor atomically. */
-static void decrypt_and_store(struct delivery_engine *c,
+static void decrypt_and_store(struct delivery_engine *eng,
 			      const struct delivery_in_envelope *envelope)
 {
-	struct client_store *store = c->cfg.store;
+	struct client_store *store = eng->cfg.store;
 	struct client_record r = envelope->record;
 	struct delivery_event ev = { .type = DELIVERY_EV_RECORD, .record = &r };
 	struct buf content = BUF_INIT;
@@ -177,7 +187,7 @@ static void decrypt_and_store(struct delivery_engine *c,
 	int rv = 0;
 
 	store->ops->begin(store);
-	result = c->cfg.cipher->ops->decrypt(c->cfg.cipher, envelope, &content);
+	result = eng->cfg.cipher->ops->decrypt(eng->cfg.cipher, envelope, &content);
 	if (result == DELIVERY_DECRYPT_OK || result == DELIVERY_DECRYPT_FAILED) {
 		r.form = result == DELIVERY_DECRYPT_OK ? CLIENT_ENCRYPTED : CLIENT_UNREADABLE;
 		r.body = NULL; /* the plaintext must not reach the store */
@@ -185,121 +195,126 @@ static void decrypt_and_store(struct delivery_engine *c,
 		rv = store->ops->record(store, &r, &e);
 		stored = rv == 0;
 	} else {
-		stored = delivery_store_meta(c);
+		stored = delivery_store_meta(eng);
 	}
-	c->dirty = true;
+	eng->dirty = true;
 	if (store->ops->commit(store, &e) || !stored) {
-		if (!c->err.code)
-			delivery_store_failed(c, &e);
+		if (!eng->err.code)
+			delivery_store_failed(eng, &e);
 	} else if (result == DELIVERY_DECRYPT_OK || result == DELIVERY_DECRYPT_FAILED) {
 		r.body = content.data;
 		r.body_len = (uint32_t)content.len;
-		emit_event(c, &ev);
+		delivery_emit(eng, &ev);
 	}
 	if (content.data)
 		explicit_bzero(content.data, content.cap);
 	buf_release(&content);
 }
 
-void delivery_decrypt_deferred(struct delivery_engine *c,
+void delivery_decrypt_deferred(struct delivery_engine *eng,
 			       const struct delivery_in_envelope *envelope)
 {
-	if (!c->err.code)
-		decrypt_and_store(c, envelope);
+	if (!eng->err.code)
+		decrypt_and_store(eng, envelope);
 }
 
 /* ---- records -------------------------------------------------------------- */
 
-void inbox_on_deliver(struct delivery_engine *c, const struct wire *w)
+void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
 {
-	struct delivery_inbox *in = &c->inbox;
+	struct delivery_inbox *in = eng->inbox;
 	struct client_record r;
 	struct delivery_event ev = { .type = DELIVERY_EV_RECORD, .record = &r };
 	struct delivery_in_envelope envelope;
 	struct err e;
 
-	decode_record(c, w, &r);
+	decode_record(eng, w, &r);
 	if (r.n == 0)
 		return;
 	if (in->start_pending) {
 		in->start_pending = false;
-		in->has_cursor = true;
-		in->cursor = in->acked = r.n - 1;
-		if (!delivery_store_meta(c))
+		eng->meta.has_cursor = true;
+		eng->meta.cursor = in->acked = r.n - 1;
+		if (!delivery_store_meta(eng))
 			return;
 	}
-	delivery_observe_timestamps(c, r.lamport, r.stamp);
-	if (r.n <= in->cursor) {
+	delivery_observe_timestamps(eng, r.lamport, r.stamp);
+	if (r.n <= eng->meta.cursor) {
 		/* A duplicate shows that the gateway has not received the current cursor. */
-		schedule_ack(c);
+		schedule_ack(eng);
 		return;
 	}
-	if (r.n > in->cursor + 1)
-		skip_gap(c, in->cursor + 1, r.n - 1, true);
-	if (c->state == DELIVERY_STOPPED)
+	if (r.n > eng->meta.cursor + 1)
+		skip_gap(eng, eng->meta.cursor + 1, r.n - 1, true);
+	if (eng->state == DELIVERY_STOPPED)
 		return;
 	if (r.n > in->end)
 		in->end = r.n;
 	if (r.stamp > in->stamp)
 		in->stamp = r.stamp;
 	if (r.flags & CLIENT_RECORD_GONE) {
-		skip_gap(c, r.n, r.n, false);
+		skip_gap(eng, r.n, r.n, false);
 		return;
 	}
-	c->dirty = true;
-	if (c->cfg.cipher && is_encrypted(w)) {
-		in->cursor = r.n;
+	eng->dirty = true;
+	if (eng->cfg.cipher && is_encrypted(w)) {
+		eng->meta.cursor = r.n;
 		decode_envelope(w, &r, &envelope);
-		decrypt_and_store(c, &envelope);
-		schedule_ack(c);
+		decrypt_and_store(eng, &envelope);
+		schedule_ack(eng);
 		return;
 	}
-	if (c->cfg.store->ops->record(c->cfg.store, &r, &e)) {
-		delivery_store_failed(c, &e);
+	if (eng->cfg.store->ops->record(eng->cfg.store, &r, &e)) {
+		delivery_store_failed(eng, &e);
 		return;
 	}
-	in->cursor = r.n;
-	schedule_ack(c);
-	emit_event(c, &ev);
+	eng->meta.cursor = r.n;
+	schedule_ack(eng);
+	delivery_emit(eng, &ev);
 }
 
-void inbox_disconnected(struct delivery_engine *c)
+void inbox_disconnected(struct delivery_engine *eng)
 {
-	c->inbox.ack_due_us = 0;
-	c->inbox.n_fetch = 0;
+	eng->inbox->ack_due_us = 0;
+	eng->inbox->n_fetch = 0;
 }
 
 /* ---- outgoing frames --------------------------------------------------------------------- */
 
-bool inbox_ack_due(const struct delivery_engine *c, uint64_t now)
+uint64_t inbox_deadline_us(const struct delivery_engine *eng)
 {
-	const struct delivery_inbox *in = &c->inbox;
-
-	return in->ack_due_us && (now >= in->ack_due_us || c->closing || c->draining);
+	return eng->inbox->ack_due_us ? eng->inbox->ack_due_us : UINT64_MAX;
 }
 
-bool inbox_next(struct delivery_engine *c)
+static bool is_ack_due(const struct delivery_engine *eng, uint64_t now)
 {
-	struct delivery_inbox *in = &c->inbox;
-	struct wire *w = &c->w;
+	const struct delivery_inbox *in = eng->inbox;
+
+	return in->ack_due_us && (now >= in->ack_due_us || eng->closing || eng->draining);
+}
+
+bool inbox_next(struct delivery_engine *eng)
+{
+	struct delivery_inbox *in = eng->inbox;
+	struct wire *w = &eng->w;
 	unsigned i;
 
-	if (inbox_ack_due(c, delivery_now(c))) {
-		if (!delivery_sync(c))
+	if (is_ack_due(eng, delivery_now(eng))) {
+		if (!delivery_sync(eng))
 			return false;
 		in->ack_due_us = 0;
-		in->acked = in->cursor;
+		in->acked = eng->meta.cursor;
 		wire_start(w, WIRE_RECV);
-		wire_set(w, W_CURSOR, in->cursor);
+		wire_set(w, W_CURSOR, eng->meta.cursor);
 		return true;
 	}
-	for (i = 0; i < in->n_fetch && !c->closing && !c->draining; i++) {
+	for (i = 0; i < in->n_fetch && !eng->closing && !eng->draining; i++) {
 		struct inbox_fetch *f = &in->fetch[i];
 
 		if (f->sent)
 			continue;
 		f->sent = true;
-		f->id = ++c->id;
+		f->id = ++eng->id;
 		wire_start(w, WIRE_SYNC);
 		wire_set(w, W_ID, f->id);
 		wire_set(w, W_LIMIT, f->limit);
@@ -311,13 +326,13 @@ bool inbox_next(struct delivery_engine *c)
 
 /* ---- pages ---------------------------------------------------------------- */
 
-int delivery_fetch(struct delivery_engine *c, uint64_t cursor, uint64_t before, uint32_t limit,
+int delivery_fetch(struct delivery_engine *eng, uint64_t cursor, uint64_t before, uint32_t limit,
 		   struct err *e)
 {
-	struct delivery_inbox *in = &c->inbox;
+	struct delivery_inbox *in = eng->inbox;
 	struct inbox_fetch *f;
 
-	if (c->state != DELIVERY_CATCHUP && c->state != DELIVERY_LIVE)
+	if (eng->state != DELIVERY_CATCHUP && eng->state != DELIVERY_LIVE)
 		return err_set(e, ERR_UNAVAILABLE, "cannot fetch inbox page: not connected");
 	if (limit < 1 || limit > PAGE_RECORDS_MAX || cursor > WIRE_U_MAX || before > WIRE_U_MAX)
 		return err_set(e, ERR_INVALID,
@@ -335,9 +350,14 @@ int delivery_fetch(struct delivery_engine *c, uint64_t cursor, uint64_t before, 
 	return 0;
 }
 
-static bool remove_fetch(struct delivery_engine *c, uint64_t id)
+bool inbox_is_fetching(const struct delivery_engine *eng)
 {
-	struct delivery_inbox *in = &c->inbox;
+	return eng->inbox->n_fetch;
+}
+
+static bool remove_fetch(struct delivery_engine *eng, uint64_t id)
+{
+	struct delivery_inbox *in = eng->inbox;
 	unsigned i;
 
 	for (i = 0; i < in->n_fetch; i++) {
@@ -350,7 +370,7 @@ static bool remove_fetch(struct delivery_engine *c, uint64_t id)
 	return false;
 }
 
-void inbox_on_page(struct delivery_engine *c, const struct wire *w)
+void inbox_on_page(struct delivery_engine *eng, const struct wire *w)
 {
 	struct delivery_event ev = { .type = DELIVERY_EV_PAGE };
 	struct client_record *recs;
@@ -359,16 +379,16 @@ void inbox_on_page(struct delivery_engine *c, const struct wire *w)
 	uint64_t max_lamport = 0, max_stamp = 0;
 	size_t n = 0;
 
-	if (!remove_fetch(c, wire_u(w, W_ID)))
+	if (!remove_fetch(eng, wire_u(w, W_ID)))
 		return;
 	recs = xmalloc(PAGE_RECORDS_MAX * sizeof *recs);
 	item = xmalloc(sizeof *item);
 	wire_iter_init(&it, w, W_ITEMS);
 	while (n < PAGE_RECORDS_MAX && wire_iter_item(&it, item)) {
-		decode_record(c, item, &recs[n]);
+		decode_record(eng, item, &recs[n]);
 		/* The message key was consumed on first delivery, so the record cannot be
 		 * decrypted again. */
-		if (c->cfg.cipher && is_encrypted(item)) {
+		if (eng->cfg.cipher && is_encrypted(item)) {
 			recs[n].form = CLIENT_UNREADABLE;
 			recs[n].body_len = 0;
 		}
@@ -378,26 +398,26 @@ void inbox_on_page(struct delivery_engine *c, const struct wire *w)
 			max_stamp = recs[n].stamp;
 		n++;
 	}
-	delivery_observe_timestamps(c, max_lamport, max_stamp);
+	delivery_observe_timestamps(eng, max_lamport, max_stamp);
 	ev.records = recs;
 	ev.n_records = n;
 	ev.next = wire_u(w, W_NEXT);
 	ev.complete = wire_u(w, W_COMPLETE);
-	emit_event(c, &ev);
+	delivery_emit(eng, &ev);
 	free(item);
 	free(recs);
 }
 
 /* Reports a rejected page request as an empty, incomplete page. */
-bool inbox_on_error(struct delivery_engine *c, const struct wire *w)
+bool inbox_on_error(struct delivery_engine *eng, const struct wire *w)
 {
 	struct delivery_event ev = { .type = DELIVERY_EV_PAGE };
 	char name[32];
 
-	if (!wire_has(w, W_ID) || !remove_fetch(c, w->u[W_ID]))
+	if (!wire_has(w, W_ID) || !remove_fetch(eng, w->u[W_ID]))
 		return false;
 	wire_problem_name(w, name, sizeof name, NULL);
 	ev.reason = name;
-	emit_event(c, &ev);
+	delivery_emit(eng, &ev);
 	return true;
 }

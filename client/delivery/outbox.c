@@ -1,4 +1,4 @@
-/* The queue of each destination, and the server's responses. outbox.h describes the design.
+/* The queue of each destination, and the server's responses. outbox_impl.h describes the design.
  *
  * A response to a message in flight has one of these effects:
  *
@@ -13,8 +13,9 @@
 #include "base/minmax.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
-#include "client/delivery/engine_impl.h"
+#include "client/delivery/outbox_impl.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,11 +31,62 @@ static void init_destination(struct outbox_destination *d, uint64_t to, unsigned
 	list_init(&d->link);
 }
 
-void outbox_init(struct delivery_outbox *o, uint64_t account)
+struct outbox_item *outbox_next_item(const struct outbox_destination *d)
 {
+	unsigned i = 0;
+
+	LIST_FOREACH(l, &d->items) {
+		struct outbox_item *item = container_of(l, struct outbox_item, link);
+
+		if (i++ == d->window)
+			break;
+		if (item->state == SEND_QUEUED)
+			return item;
+	}
+	return NULL;
+}
+
+bool outbox_needs_encryption(const struct outbox_item *item)
+{
+	return item->e.encrypted && item->e.cls != CLASS_VOID && !item->e.envelope.body;
+}
+
+void outbox_schedule(struct delivery_outbox *o, struct outbox_destination *d)
+{
+	const struct outbox_item *item = outbox_next_item(d);
+
+	list_remove(&d->link);
+	if (d->retry_us) {
+		list_append(&o->delayed, &d->link);
+		o->retry_us = min_u64(o->retry_us, d->retry_us);
+	} else if (item && !(d->awaits_keys && outbox_needs_encryption(item))) {
+		list_append(&o->ready[d == &o->probe	     ? READY_PROBE :
+				      item->e.seq	     ? READY_RETRY :
+				      d->n == d->n_automatic ? READY_AUTOMATIC :
+							       READY_NEW],
+			    &d->link);
+	}
+}
+
+void outbox_requeue(struct delivery_outbox *o, struct outbox_item *item)
+{
+	if (item->state != SEND_QUEUED) {
+		list_remove(&item->state_link);
+		o->n_active--;
+		o->active_bytes -= item->active_bytes;
+		item->state = SEND_QUEUED;
+	}
+	outbox_schedule(o, item->destination);
+}
+
+void outbox_open(struct delivery_engine *eng)
+{
+	struct delivery_outbox *o = eng->outbox = xcalloc(1, sizeof *o);
+
+	o->meta = &eng->meta;
 	map_init(&o->destinations);
 	map_init(&o->by_seq);
-	init_destination(&o->probe, account, 1);
+	init_destination(&o->probe, eng->cfg.account, 1);
 	for (unsigned i = 0; i < READY_LISTS; i++)
 		list_init(&o->ready[i]);
 	list_init(&o->delayed);
@@ -59,7 +111,7 @@ static void free_items(struct outbox_destination *d)
 		free_item(container_of(l, struct outbox_item, link));
 }
 
-void outbox_release(struct delivery_outbox *o)
+void outbox_free(struct delivery_outbox *o)
 {
 	MAP_FOREACH(slot, &o->destinations) {
 		free_items(slot->val);
@@ -68,6 +120,7 @@ void outbox_release(struct delivery_outbox *o)
 	free_items(&o->probe);
 	map_release(&o->destinations);
 	map_release(&o->by_seq);
+	free(o);
 }
 
 /* A probe is a void that replaces no message. */
@@ -76,22 +129,23 @@ static bool is_probe(const struct client_entry *e)
 	return e->cls == CLASS_VOID && !e->problem[0] && !e->corrupt;
 }
 
-static struct outbox_destination *find_or_add_destination(struct delivery_engine *c, uint64_t to)
+static struct outbox_destination *find_or_add_destination(struct delivery_engine *eng, uint64_t to)
 {
-	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	struct outbox_destination *d = map_get(&eng->outbox->destinations, to);
 
 	if (d)
 		return d;
 	d = xmalloc(sizeof *d);
-	init_destination(d, to, c->cfg.detect_rollback ? 1 : SEND_WINDOW);
-	map_put(&c->outbox.destinations, to, d);
+	init_destination(d, to, eng->cfg.detect_rollback ? 1 : SEND_WINDOW);
+	map_put(&eng->outbox->destinations, to, d);
 	return d;
 }
 
-static struct outbox_item *add_item(struct delivery_engine *c, const struct client_entry *e)
+static struct outbox_item *add_item(struct delivery_engine *eng, const struct client_entry *e)
 {
-	struct delivery_outbox *o = &c->outbox;
-	struct outbox_destination *d = is_probe(e) ? &o->probe : find_or_add_destination(c, e->to);
+	struct delivery_outbox *o = eng->outbox;
+	struct outbox_destination *d = is_probe(e) ? &o->probe :
+						     find_or_add_destination(eng, e->to);
 	struct outbox_item *item = xcalloc(1, sizeof *item);
 
 	item->e = *e;
@@ -104,14 +158,14 @@ static struct outbox_item *add_item(struct delivery_engine *c, const struct clie
 	if (e->seq) {
 		map_put(&o->by_seq, e->seq, item);
 		o->lane_items[seq_lane(e->seq)]++;
-		o->counter = max_u64(o->counter, seq_counter(e->seq));
+		o->meta->counter = max_u64(o->meta->counter, seq_counter(e->seq));
 	}
 	d->n++;
 	d->n_automatic += e->automatic;
 	o->n++;
 	o->n_blocked += d->blocked;
 	o->bytes += e->body_len;
-	o->id = max_u64(o->id, e->id);
+	o->meta->id = max_u64(o->meta->id, e->id);
 	/* A destination that is listed keeps its place, unless it now has priority. */
 	if (list_empty(&d->link) || (!e->automatic && d->n - d->n_automatic == 1))
 		outbox_schedule(o, d);
@@ -141,14 +195,14 @@ static void unlink_item(struct delivery_outbox *o, struct outbox_item *item)
 	outbox_requeue(o, item);
 }
 
-void outbox_store(struct delivery_engine *c, struct outbox_item *item)
+void outbox_store(struct delivery_engine *eng, struct outbox_item *item)
 {
 	struct err e;
 
-	item->sync_gen = c->sync_gen;
-	c->dirty = true;
-	if (c->cfg.store->ops->put(c->cfg.store, &item->e, &e))
-		delivery_store_failed(c, &e);
+	item->sync_gen = eng->sync_gen;
+	eng->dirty = true;
+	if (eng->cfg.store->ops->put(eng->cfg.store, &item->e, &e))
+		delivery_store_failed(eng, &e);
 }
 
 /* Stored values go into frames unchanged, and the encoder asserts their ranges. */
@@ -160,14 +214,45 @@ static bool is_encodable(const struct delivery_outbox *o, const struct client_en
 	       e->cls <= CLASS_STATE && !map_get(&o->by_seq, e->seq);
 }
 
-void outbox_load(struct delivery_engine *c, const struct client_entry *e)
+static void load_entry(void *arg, const struct client_entry *e)
 {
-	if (!is_encodable(&c->outbox, e)) {
-		c->outbox.invalid_id = e->id;
+	struct delivery_engine *eng = arg;
+
+	if (!is_encodable(eng->outbox, e)) {
+		eng->outbox->invalid_id = e->id;
 		return;
 	}
 	/* The cipher may keep state for a corrupt entry, so it must learn the outcome. */
-	add_item(c, e)->e.encrypted |= e->corrupt && c->cfg.cipher;
+	add_item(eng, e)->e.encrypted |= e->corrupt && eng->cfg.cipher;
+}
+
+static int check_loaded_state(const struct delivery_engine *eng, const struct client_meta *m,
+			      struct err *e)
+{
+	if (m->cursor > WIRE_U_MAX || m->lamport > WIRE_U_MAX ||
+	    m->counter > SEND_COUNTER_MAX - eng->outbox->n - 1)
+		return err_set(e, ERR_CORRUPT,
+			       "cannot load the device store: its inbox cursor, send counter "
+			       "or Lamport clock is out of range");
+	if (eng->outbox->invalid_id)
+		return err_set(e, ERR_CORRUPT,
+			       "cannot load the device store: outbox entry %" PRIu64
+			       " has a field that is out of range",
+			       eng->outbox->invalid_id);
+	return 0;
+}
+
+int outbox_load(struct delivery_engine *eng, struct err *e)
+{
+	struct client_meta m = { 0 };
+	int rv = eng->cfg.store->ops->load(eng->cfg.store, &m, load_entry, eng, e);
+
+	if (!rv)
+		rv = check_loaded_state(eng, &m, e);
+	m.id = max_u64(m.id, eng->meta.id);
+	m.counter = max_u64(m.counter, eng->meta.counter);
+	eng->meta = m;
+	return rv;
 }
 
 /* ---- enqueueing -------------------------------------------------------------------------- */
@@ -180,21 +265,21 @@ static bool is_below(const struct delivery_outbox *o, unsigned quarters)
 }
 
 /* Long backlogs share the first quarter of the outbox. Automatic messages never use the last. */
-bool delivery_has_room(const struct delivery_engine *c, uint64_t to, bool automatic)
+bool delivery_has_room(const struct delivery_engine *eng, uint64_t to, bool automatic)
 {
-	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	const struct outbox_destination *d = map_get(&eng->outbox->destinations, to);
 	size_t n = !d ? 0 : automatic ? d->n_automatic : d->n - d->n_automatic;
 
 	if (n < BACKLOG_RESERVED)
-		return is_below(&c->outbox, automatic ? 3 : 4);
+		return is_below(eng->outbox, automatic ? 3 : 4);
 	return n < (automatic ? AUTOMATIC_BACKLOG_MAX : DELIVERY_BACKLOG) &&
-	       is_below(&c->outbox, 1);
+	       is_below(eng->outbox, 1);
 }
 
-static int validate_draft(const struct delivery_engine *c, const struct delivery_draft *draft,
+static int validate_draft(const struct delivery_engine *eng, const struct delivery_draft *draft,
 			  struct err *e)
 {
-	const struct delivery_outbox *o = &c->outbox;
+	const struct delivery_outbox *o = eng->outbox;
 	size_t limit = draft->encrypted ? CLIENT_ENCRYPTED_MAX : CLIENT_BODY_MAX;
 
 	if (draft->to == 0 || draft->cls < CLASS_MESSAGE || draft->cls > CLASS_STATE)
@@ -205,27 +290,27 @@ static int validate_draft(const struct delivery_engine *c, const struct delivery
 		return err_set(e, ERR_TOO_LARGE,
 			       "cannot send: the message is %zu bytes, the limit is %zu",
 			       draft->body_len, limit);
-	AN(!draft->encrypted || (c->cfg.cipher && draft->mid));
+	AN(!draft->encrypted || (eng->cfg.cipher && draft->mid));
 	if (!is_below(o, 4))
 		return err_set(e, ERR_FULL, "cannot send: the outbox is full with %zu messages",
 			       o->n);
-	if (draft->automatic && !delivery_has_room(c, draft->to, true))
+	if (draft->automatic && !delivery_has_room(eng, draft->to, true))
 		return err_set(e, ERR_FULL,
 			       "cannot send: %zu messages are waiting for this destination",
-			       delivery_backlog(c, draft->to));
+			       delivery_backlog(eng, draft->to));
 	/* Each item, this message and a probe may still need a number. */
-	if (o->counter + o->n + 2 > SEND_COUNTER_MAX)
+	if (o->meta->counter + o->n + 2 > SEND_COUNTER_MAX)
 		return err_set(e, ERR_FULL,
 			       "cannot send: this device has exhausted its sequence numbers");
 	return 0;
 }
 
-static void enqueue(struct delivery_engine *c, const struct delivery_draft *draft)
+static void enqueue(struct delivery_engine *eng, const struct delivery_draft *draft)
 {
-	struct client_entry entry = { .id = c->outbox.id + 1,
+	struct client_entry entry = { .id = eng->meta.id + 1,
 				      .to = draft->to,
-				      .seen = c->lamport,
-				      .composed_ms = clock_wall_ms(c->cfg.clock),
+				      .seen = eng->meta.lamport,
+				      .composed_ms = clock_wall_ms(eng->cfg.clock),
 				      .cls = draft->cls,
 				      .ttl = draft->ttl,
 				      .flags = draft->flags,
@@ -237,61 +322,71 @@ static void enqueue(struct delivery_engine *c, const struct delivery_draft *draf
 	if (draft->mid)
 		memcpy(entry.mid, draft->mid, sizeof entry.mid);
 	else
-		rand_fill(c->cfg.rand, entry.mid, sizeof entry.mid);
-	outbox_store(c, add_item(c, &entry));
+		rand_fill(eng->cfg.rand, entry.mid, sizeof entry.mid);
+	outbox_store(eng, add_item(eng, &entry));
 }
 
-int delivery_send(struct delivery_engine *c, const struct delivery_draft *draft, uint64_t *id,
+int delivery_send(struct delivery_engine *eng, const struct delivery_draft *draft, uint64_t *id,
 		  struct err *e)
 {
-	int rv = validate_draft(c, draft, e);
+	int rv = validate_draft(eng, draft, e);
 
 	if (rv)
 		return rv;
-	enqueue(c, draft);
-	*id = c->outbox.id;
-	if (c->err.code && e)
-		*e = c->err;
-	return c->err.code;
+	enqueue(eng, draft);
+	*id = eng->meta.id;
+	if (eng->err.code && e)
+		*e = eng->err;
+	return eng->err.code;
 }
 
-void outbox_add_probe(struct delivery_engine *c)
+void outbox_add_probe(struct delivery_engine *eng)
 {
-	c->outbox.probe_due = false;
-	enqueue(c, &(struct delivery_draft){ .to = c->cfg.account, .cls = CLASS_VOID });
+	eng->meta.probe_due = false;
+	enqueue(eng, &(struct delivery_draft){ .to = eng->cfg.account, .cls = CLASS_VOID });
 }
 
 /* ---- waiting ----------------------------------------------------------------------------- */
 
-size_t delivery_backlog(const struct delivery_engine *c, uint64_t to)
+size_t delivery_outbox_len(const struct delivery_engine *eng)
 {
-	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	return eng->outbox->n;
+}
+
+size_t delivery_outbox_unblocked(const struct delivery_engine *eng)
+{
+	return eng->outbox->n - eng->outbox->n_blocked;
+}
+
+size_t delivery_backlog(const struct delivery_engine *eng, uint64_t to)
+{
+	const struct outbox_destination *d = map_get(&eng->outbox->destinations, to);
 
 	return d ? d->n : 0;
 }
 
-bool delivery_has_user_message(const struct delivery_engine *c, uint64_t to)
+bool delivery_has_user_message(const struct delivery_engine *eng, uint64_t to)
 {
-	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	const struct outbox_destination *d = map_get(&eng->outbox->destinations, to);
 
 	return d && d->n > d->n_automatic;
 }
 
-const char *delivery_waiting(const struct delivery_engine *c, uint64_t to)
+const char *delivery_waiting(const struct delivery_engine *eng, uint64_t to)
 {
-	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	const struct outbox_destination *d = map_get(&eng->outbox->destinations, to);
 
 	return d ? d->waiting : "";
 }
 
-bool delivery_is_blocked(const struct delivery_engine *c, uint64_t to)
+bool delivery_is_blocked(const struct delivery_engine *eng, uint64_t to)
 {
-	const struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	const struct outbox_destination *d = map_get(&eng->outbox->destinations, to);
 
 	return d && d->blocked;
 }
 
-void outbox_set_waiting(struct delivery_engine *c, struct outbox_destination *d,
+void outbox_set_waiting(struct delivery_engine *eng, struct outbox_destination *d,
 			const char *waiting, bool blocked)
 {
 	const struct delivery_event ev = { .type = DELIVERY_EV_WAITING,
@@ -299,12 +394,12 @@ void outbox_set_waiting(struct delivery_engine *c, struct outbox_destination *d,
 					   .reason = waiting };
 	bool changed = strcmp(d->waiting, waiting) != 0;
 
-	c->outbox.n_blocked -= d->blocked ? d->n : 0;
-	c->outbox.n_blocked += blocked ? d->n : 0;
+	eng->outbox->n_blocked -= d->blocked ? d->n : 0;
+	eng->outbox->n_blocked += blocked ? d->n : 0;
 	d->blocked = blocked;
 	d->waiting = waiting;
-	if (changed && c->cfg.event && d != &c->outbox.probe)
-		c->cfg.event(c->cfg.arg, &ev);
+	if (changed && d != &eng->outbox->probe)
+		delivery_emit(eng, &ev);
 }
 
 static void resume_destination(struct delivery_outbox *o, struct outbox_destination *d)
@@ -315,36 +410,36 @@ static void resume_destination(struct delivery_outbox *o, struct outbox_destinat
 	outbox_schedule(o, d);
 }
 
-void delivery_keys_ready(struct delivery_engine *c, uint64_t to)
+void delivery_keys_ready(struct delivery_engine *eng, uint64_t to)
 {
 	if (to) {
-		resume_destination(&c->outbox, map_get(&c->outbox.destinations, to));
+		resume_destination(eng->outbox, map_get(&eng->outbox->destinations, to));
 		return;
 	}
-	MAP_FOREACH(slot, &c->outbox.destinations)
-		resume_destination(&c->outbox, slot->val);
+	MAP_FOREACH(slot, &eng->outbox->destinations)
+		resume_destination(eng->outbox, slot->val);
 }
 
 /* ---- settling ---------------------------------------------------------------------------- */
 
 /* Stores the outcome and the cipher's resulting changes in one transaction. */
-static int store_outcome(struct delivery_engine *c, const struct outbox_item *item,
+static int store_outcome(struct delivery_engine *eng, const struct outbox_item *item,
 			 const struct client_settled *settled, struct err *e)
 {
-	const struct client_store_ops *store = c->cfg.store->ops;
-	struct delivery_cipher *cipher = c->cfg.cipher;
+	const struct client_store_ops *store = eng->cfg.store->ops;
+	struct delivery_cipher *cipher = eng->cfg.cipher;
 	int rv, commit_rv;
 
 	if (!item->e.encrypted || !cipher->ops->on_settled)
-		return store->settle(c->cfg.store, settled, e);
-	store->begin(c->cfg.store);
-	rv = store->settle(c->cfg.store, settled, e);
+		return store->settle(eng->cfg.store, settled, e);
+	store->begin(eng->cfg.store);
+	rv = store->settle(eng->cfg.store, settled, e);
 	cipher->ops->on_settled(cipher, settled);
-	commit_rv = store->commit(c->cfg.store, rv ? NULL : e);
+	commit_rv = store->commit(eng->cfg.store, rv ? NULL : e);
 	return rv ? rv : commit_rv;
 }
 
-static void settle(struct delivery_engine *c, struct outbox_item *item,
+static void settle(struct delivery_engine *eng, struct outbox_item *item,
 		   struct client_settled *settled)
 {
 	struct delivery_event ev = { .type = DELIVERY_EV_SETTLED, .settled = settled };
@@ -360,29 +455,29 @@ static void settle(struct delivery_engine *c, struct outbox_item *item,
 	 * after a restart the successor receives `gap` and clears its `after` field. */
 	if (item->e.seq && !settled->lamport && item->link.next != &d->items)
 		container_of(item->link.next, struct outbox_item, link)->e.after = item->e.after;
-	unlink_item(&c->outbox, item);
-	c->dirty = true;
-	if (store_outcome(c, item, settled, &e))
-		delivery_store_failed(c, &e);
+	unlink_item(eng->outbox, item);
+	eng->dirty = true;
+	if (store_outcome(eng, item, settled, &e))
+		delivery_store_failed(eng, &e);
 	if (!d->n || settled->outcome == CLIENT_ACKED)
-		outbox_set_waiting(c, d, "", false);
-	if (c->cfg.event && !is_probe(&item->e))
-		c->cfg.event(c->cfg.arg, &ev);
+		outbox_set_waiting(eng, d, "", false);
+	if (!is_probe(&item->e))
+		delivery_emit(eng, &ev);
 	free_item(item);
 }
 
 /* A void keeps the reason for which it replaced its message. */
-static void settle_rejected(struct delivery_engine *c, struct outbox_item *item,
+static void settle_rejected(struct delivery_engine *eng, struct outbox_item *item,
 			    const char *problem)
 {
 	struct client_settled settled = { .outcome = CLIENT_REJECTED,
 					  .problem = item->e.problem[0] ? item->e.problem :
 									  problem };
 
-	settle(c, item, &settled);
+	settle(eng, item, &settled);
 }
 
-void outbox_withdraw(struct delivery_engine *c, struct outbox_item *item, const char *problem)
+void outbox_withdraw(struct delivery_engine *eng, struct outbox_item *item, const char *problem)
 {
 	struct outbox_destination *d = item->destination;
 
@@ -392,19 +487,19 @@ void outbox_withdraw(struct delivery_engine *c, struct outbox_item *item, const 
 		d->retry_us = 0;
 	}
 	if (!item->e.seq) {
-		settle_rejected(c, item, problem);
+		settle_rejected(eng, item, problem);
 		return;
 	}
 	snprintf(item->e.problem, sizeof item->e.problem, "%s", *problem ? problem : "refused");
 	item->e.original_cls = item->e.cls;
 	item->e.cls = CLASS_VOID;
-	outbox_requeue(&c->outbox, item);
-	outbox_store(c, item);
+	outbox_requeue(eng->outbox, item);
+	outbox_store(eng, item);
 }
 
-void delivery_cancel(struct delivery_engine *c, uint64_t to, uint64_t id)
+void delivery_cancel(struct delivery_engine *eng, uint64_t to, uint64_t id)
 {
-	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	struct outbox_destination *d = map_get(&eng->outbox->destinations, to);
 
 	if (!d)
 		return;
@@ -412,15 +507,15 @@ void delivery_cancel(struct delivery_engine *c, uint64_t to, uint64_t id)
 		struct outbox_item *item = container_of(l, struct outbox_item, link);
 
 		if (item->e.id == id && item->e.cls != CLASS_VOID) {
-			outbox_withdraw(c, item, "cancelled");
+			outbox_withdraw(eng, item, "cancelled");
 			return;
 		}
 	}
 }
 
-void delivery_cancel_automatic(struct delivery_engine *c, uint64_t to)
+void delivery_cancel_automatic(struct delivery_engine *eng, uint64_t to)
 {
-	struct outbox_destination *d = map_get(&c->outbox.destinations, to);
+	struct outbox_destination *d = map_get(&eng->outbox->destinations, to);
 
 	if (!d)
 		return;
@@ -428,7 +523,7 @@ void delivery_cancel_automatic(struct delivery_engine *c, uint64_t to)
 		struct outbox_item *item = container_of(l, struct outbox_item, link);
 
 		if (item->e.automatic && item->e.cls != CLASS_VOID)
-			outbox_withdraw(c, item, "cancelled");
+			outbox_withdraw(eng, item, "cancelled");
 	}
 }
 
@@ -447,9 +542,9 @@ static void grow_window(struct outbox_destination *d, bool dup)
 	d->accepted = true;
 }
 
-void outbox_on_ack(struct delivery_engine *c, const struct wire *w)
+void outbox_on_ack(struct delivery_engine *eng, const struct wire *w)
 {
-	struct outbox_item *item = map_get(&c->outbox.by_seq, wire_u(w, W_SEQ));
+	struct outbox_item *item = map_get(&eng->outbox->by_seq, wire_u(w, W_SEQ));
 	struct client_settled settled = { .outcome = CLIENT_ACKED,
 					  .dup = wire_u(w, W_DUP),
 					  .lamport = wire_u(w, W_LAMPORT),
@@ -458,12 +553,12 @@ void outbox_on_ack(struct delivery_engine *c, const struct wire *w)
 					  .shard = (uint32_t)wire_u(w, W_SHARD),
 					  .time_ms = wire_u(w, W_TIME) };
 
-	delivery_observe_timestamps(c, settled.lamport, settled.stamp);
+	delivery_observe_timestamps(eng, settled.lamport, settled.stamp);
 	/* Ignore duplicate acks, and acks of messages not sent on this connection. */
-	if (!item || item->request_id <= c->first_id)
+	if (!item || item->request_id <= eng->first_id)
 		return;
-	if (c->outbox.in_flight.next == &item->state_link)
-		c->outbox.progress_us = delivery_now(c);
+	if (eng->outbox->in_flight.next == &item->state_link)
+		eng->outbox->progress_us = delivery_now(eng);
 	if (item->e.cls == CLASS_VOID) {
 		/* An earlier request may have been the message or the void. */
 		if (item->state != SEND_IN_FLIGHT || wire_u(w, W_ID) != item->request_id)
@@ -476,7 +571,7 @@ void outbox_on_ack(struct delivery_engine *c, const struct wire *w)
 		grow_window(item->destination, settled.dup);
 		item->destination->failures = 0;
 	}
-	settle(c, item, &settled);
+	settle(eng, item, &settled);
 }
 
 static bool bucket_is(const struct wire *w, const char *name)
@@ -488,32 +583,32 @@ static bool bucket_is(const struct wire *w, const char *name)
 
 /* Classifies a temporary rejection. One failure of the server is not reported, because it is
  * usually over by the next attempt. */
-static void explain_wait(struct delivery_engine *c, struct outbox_destination *d,
+static void explain_wait(struct delivery_engine *eng, struct outbox_destination *d,
 			 const struct wire *w, const char *name, unsigned status)
 {
 	if (!strcmp(name, "mailbox-full") || bucket_is(w, "strangers-mailbox"))
-		outbox_set_waiting(c, d, "mailbox-full", true);
+		outbox_set_waiting(eng, d, "mailbox-full", true);
 	else if (bucket_is(w, "sends") || bucket_is(w, "strangers-quiet"))
-		outbox_set_waiting(c, d, "recipient-rate", true);
+		outbox_set_waiting(eng, d, "recipient-rate", true);
 	else if (status == 429)
-		outbox_set_waiting(c, d, "account-rate", false);
+		outbox_set_waiting(eng, d, "account-rate", false);
 	else if (d->failures > 1)
-		outbox_set_waiting(c, d, "unavailable",
+		outbox_set_waiting(eng, d, "unavailable",
 				   !strcmp(name, "unavailable") || !strcmp(name, "disk-full"));
 }
 
 /* Backs off exponentially, but for at least `server_ms`. A destination that stays blocked is then
  * retried at intervals of an eighth of its wait so far. */
-static void back_off(struct delivery_engine *c, struct outbox_destination *d, uint64_t server_ms)
+static void back_off(struct delivery_engine *eng, struct outbox_destination *d, uint64_t server_ms)
 {
-	uint64_t now = delivery_now(c);
+	uint64_t now = delivery_now(eng);
 	uint64_t ms = backoff_delay(DELIVERY_RETRY_MIN_MS, DELIVERY_RETRY_MAX_MS, d->failures - 1);
 
 	if (d->failures == 1)
 		d->failed_us = now;
 	if (d->blocked)
 		ms = max_u64(ms, min_u64((now - d->failed_us) / 8000, DELIVERY_BLOCKED_RETRY_MS));
-	d->retry_us = now + max_u64(backoff_jitter_down(ms * 1000, c->cfg.rand),
+	d->retry_us = now + max_u64(backoff_jitter_down(ms * 1000, eng->cfg.rand),
 				    min_u64(server_ms, DELIVERY_BACKOFF_MAX_MS) * 1000);
 	LIST_FOREACH(l, &d->items) {
 		struct outbox_item *item = container_of(l, struct outbox_item, link);
@@ -526,7 +621,7 @@ static void back_off(struct delivery_engine *c, struct outbox_destination *d, ui
 
 /* Only the first message of a destination determines its backoff. The others are retried when
  * their turn comes. */
-static void retry_later(struct delivery_engine *c, struct outbox_item *item, const struct wire *w,
+static void retry_later(struct delivery_engine *eng, struct outbox_item *item, const struct wire *w,
 			const char *name, unsigned status)
 {
 	struct outbox_destination *d = item->destination;
@@ -534,15 +629,15 @@ static void retry_later(struct delivery_engine *c, struct outbox_item *item, con
 	d->window = 1;
 	if (item == outbox_first(d)) {
 		d->failures++;
-		explain_wait(c, d, w, name, status);
-		back_off(c, d, wire_u(w, W_RETRY_MS));
+		explain_wait(eng, d, w, name, status);
+		back_off(eng, d, wire_u(w, W_RETRY_MS));
 	}
-	outbox_requeue(&c->outbox, item);
+	outbox_requeue(eng->outbox, item);
 }
 
 /* Requeues a message for encryption with updated device lists, under the same sequence number.
  * Returns false if it is not encrypted or has reached the retry limit. */
-static bool requeue_for_encryption(struct delivery_engine *c, struct outbox_item *item,
+static bool requeue_for_encryption(struct delivery_engine *eng, struct outbox_item *item,
 				   const struct wire *w)
 {
 	struct delivery_device_mismatch m = { .own = wire_problem_flag(w, "own") };
@@ -551,23 +646,23 @@ static bool requeue_for_encryption(struct delivery_engine *c, struct outbox_item
 	    item->reencryptions == DELIVERY_REENCRYPTIONS_MAX)
 		return false;
 	item->reencryptions++;
-	outbox_requeue(&c->outbox, item);
+	outbox_requeue(eng->outbox, item);
 	/* The envelopes of its successors are for the same devices. */
 	for (struct list *l = &item->link; l != &item->destination->items; l = l->next) {
 		struct outbox_item *stale = container_of(l, struct outbox_item, link);
 
 		client_out_envelope_release(&stale->e.envelope);
 		if (stale->state == SEND_PREPARED)
-			outbox_requeue(&c->outbox, stale);
+			outbox_requeue(eng->outbox, stale);
 	}
 	m.n_stale = wire_problem_numbers(w, "stale", m.stale, DEVLIST_DEVICES_MAX);
-	c->cfg.cipher->ops->on_mismatch(c->cfg.cipher, &item->e, &m);
+	eng->cfg.cipher->ops->on_mismatch(eng->cfg.cipher, &item->e, &m);
 	return true;
 }
 
 /* The recipient has the message that the void was to replace. The copy for this account's other
  * devices may still be missing, and only a retry of the message itself adds it. */
-static void on_void_conflict(struct delivery_engine *c, struct outbox_item *item)
+static void on_void_conflict(struct delivery_engine *eng, struct outbox_item *item)
 {
 	struct client_entry *e = &item->e;
 
@@ -577,14 +672,14 @@ static void on_void_conflict(struct delivery_engine *c, struct outbox_item *item
 		e->cls = e->original_cls;
 		e->problem[0] = 0;
 	}
-	outbox_requeue(&c->outbox, item);
+	outbox_requeue(eng->outbox, item);
 }
 
-static struct outbox_item *find_item_for_error(struct delivery_engine *c, const struct wire *w)
+static struct outbox_item *find_item_for_error(struct delivery_engine *eng, const struct wire *w)
 {
 	if (wire_has(w, W_SEQ))
-		return map_get(&c->outbox.by_seq, w->u[W_SEQ]);
-	LIST_FOREACH(l, &c->outbox.in_flight) {
+		return map_get(&eng->outbox->by_seq, w->u[W_SEQ]);
+	LIST_FOREACH(l, &eng->outbox->in_flight) {
 		struct outbox_item *item = container_of(l, struct outbox_item, state_link);
 
 		if (item->request_id == wire_u(w, W_ID))
@@ -593,9 +688,9 @@ static struct outbox_item *find_item_for_error(struct delivery_engine *c, const 
 	return NULL;
 }
 
-bool outbox_on_error(struct delivery_engine *c, const struct wire *w)
+bool outbox_on_error(struct delivery_engine *eng, const struct wire *w)
 {
-	struct outbox_item *item = find_item_for_error(c, w);
+	struct outbox_item *item = find_item_for_error(eng, w);
 	char name[32];
 	unsigned status;
 
@@ -606,31 +701,31 @@ bool outbox_on_error(struct delivery_engine *c, const struct wire *w)
 		return true;
 	wire_problem_name(w, name, sizeof name, &status);
 	if (status == 404) {
-		settle_rejected(c, item, name);
+		settle_rejected(eng, item, name);
 	} else if (!strcmp(name, "seq-conflict") && item->e.problem[0] && !item->conflicted) {
-		on_void_conflict(c, item);
+		on_void_conflict(eng, item);
 	} else if (!strcmp(name, "seq-conflict") || !strcmp(name, "settled")) {
 		/* The sequence number was used before, so the store was rolled back. */
-		outbox_requeue(&c->outbox, item);
-		delivery_stop(c, "rollback");
+		outbox_requeue(eng->outbox, item);
+		delivery_stop(eng, "rollback");
 	} else if (!strcmp(name, "gap") && item->e.after && !outbox_previous(item)) {
 		/* The named predecessor was rejected, and no earlier message is pending. */
 		item->e.after = 0;
-		outbox_requeue(&c->outbox, item);
+		outbox_requeue(eng->outbox, item);
 	} else if ((!strcmp(name, "device-mismatch") || !strcmp(name, "device-stale") ||
 		    !strcmp(name, "group-epoch")) &&
-		   requeue_for_encryption(c, item, w)) {
+		   requeue_for_encryption(eng, item, w)) {
 		/* The message is encrypted again for the current devices or group epoch. */
 	} else if (status == 429 && bucket_is(w, "strangers")) {
 		/* The recipient has not accepted this account, and may never do so. */
-		outbox_withdraw(c, item, "unanswered");
+		outbox_withdraw(eng, item, "unanswered");
 	} else if (!strcmp(name, "gap") || status >= 500 || status == 429 || status == 401 ||
 		   status == 0) {
-		retry_later(c, item, w, name, status);
+		retry_later(eng, item, w, name, status);
 	} else if (item->e.cls == CLASS_VOID) {
-		settle_rejected(c, item, name);
+		settle_rejected(eng, item, name);
 	} else {
-		outbox_withdraw(c, item, name);
+		outbox_withdraw(eng, item, name);
 	}
 	return true;
 }

@@ -1,4 +1,4 @@
-/* Selects, numbers, encrypts and transmits outgoing messages. outbox.h describes the design.
+/* Selects, numbers, encrypts and transmits outgoing messages. outbox_impl.h describes the design.
  *
  * Destinations share two resources, and no destination can hold either of them for long:
  *
@@ -14,7 +14,7 @@
 #include "base/minmax.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
-#include "client/delivery/engine_impl.h"
+#include "client/delivery/outbox_impl.h"
 
 #include <string.h>
 
@@ -26,55 +26,6 @@ _Static_assert(SEND_IN_FLIGHT_MAX *BYTES_PER_SEND + CLIENT_BODY_MAX + 2 * CLIENT
 	       "the gateway allows 1 MiB in flight");
 
 /* ---- scheduling -------------------------------------------------------------------------- */
-
-/* Returns the first queued message within the destination's window, or NULL. */
-static struct outbox_item *next_item(const struct outbox_destination *d)
-{
-	unsigned i = 0;
-
-	LIST_FOREACH(l, &d->items) {
-		struct outbox_item *item = container_of(l, struct outbox_item, link);
-
-		if (i++ == d->window)
-			break;
-		if (item->state == SEND_QUEUED)
-			return item;
-	}
-	return NULL;
-}
-
-static bool needs_encryption(const struct outbox_item *item)
-{
-	return item->e.encrypted && item->e.cls != CLASS_VOID && !item->e.envelope.body;
-}
-
-void outbox_schedule(struct delivery_outbox *o, struct outbox_destination *d)
-{
-	const struct outbox_item *item = next_item(d);
-
-	list_remove(&d->link);
-	if (d->retry_us) {
-		list_append(&o->delayed, &d->link);
-		o->retry_us = min_u64(o->retry_us, d->retry_us);
-	} else if (item && !(d->awaits_keys && needs_encryption(item))) {
-		list_append(&o->ready[d == &o->probe	     ? READY_PROBE :
-				      item->e.seq	     ? READY_RETRY :
-				      d->n == d->n_automatic ? READY_AUTOMATIC :
-							       READY_NEW],
-			    &d->link);
-	}
-}
-
-void outbox_requeue(struct delivery_outbox *o, struct outbox_item *item)
-{
-	if (item->state != SEND_QUEUED) {
-		list_remove(&item->state_link);
-		o->n_active--;
-		o->active_bytes -= item->active_bytes;
-		item->state = SEND_QUEUED;
-	}
-	outbox_schedule(o, item->destination);
-}
 
 static bool connection_has_room(const struct delivery_outbox *o, unsigned quarters)
 {
@@ -96,7 +47,7 @@ static bool window_is_full(const struct delivery_outbox *o)
 {
 	const struct outbox_item *oldest = oldest_in_window(o);
 
-	return oldest && o->counter + 1 - seq_counter(oldest->e.seq) >= SEND_WINDOW;
+	return oldest && o->meta->counter + 1 - seq_counter(oldest->e.seq) >= SEND_WINDOW;
 }
 
 /* Returns the lowest free lane, or SEND_LANES. Low ones are preferred, because each lane that a
@@ -112,15 +63,15 @@ static unsigned free_lane(const struct delivery_outbox *o)
 
 /* Gives up the messages of the lane that has been occupied the longest. Its voids get some time
  * before the next lane follows. Returns true if it gave up any. */
-static bool vacate_lane(struct delivery_engine *c)
+static bool vacate_lane(struct delivery_engine *eng)
 {
 	const struct outbox_item *oldest = NULL;
 	unsigned lane;
 
-	if (delivery_now(c) < c->outbox.evict_us)
+	if (delivery_now(eng) < eng->outbox->evict_us)
 		return false;
-	c->outbox.evict_us = delivery_now(c) + DELIVERY_OVERDUE_MS * 1000ull;
-	MAP_FOREACH(slot, &c->outbox.by_seq) {
+	eng->outbox->evict_us = delivery_now(eng) + DELIVERY_OVERDUE_MS * 1000ull;
+	MAP_FOREACH(slot, &eng->outbox->by_seq) {
 		const struct outbox_item *item = slot->val;
 
 		if (item->e.cls != CLASS_VOID &&
@@ -130,21 +81,21 @@ static bool vacate_lane(struct delivery_engine *c)
 	if (!oldest)
 		return false;
 	lane = seq_lane(oldest->e.seq);
-	MAP_FOREACH(slot, &c->outbox.by_seq) {
+	MAP_FOREACH(slot, &eng->outbox->by_seq) {
 		struct outbox_item *item = slot->val;
 
 		if (item->e.cls != CLASS_VOID && seq_lane(item->e.seq) == lane)
-			outbox_withdraw(c, item, "too-many-waiting");
+			outbox_withdraw(eng, item, "too-many-waiting");
 	}
 	return true;
 }
 
 /* Returns true if the current lane cannot take a number, and is not worth waiting for. */
-static bool needs_new_lane(const struct delivery_engine *c)
+static bool needs_new_lane(const struct delivery_engine *eng)
 {
-	const struct outbox_item *oldest = oldest_in_window(&c->outbox);
+	const struct outbox_item *oldest = oldest_in_window(eng->outbox);
 
-	return !oldest || (window_is_full(&c->outbox) && delivery_now(c) >= oldest->overdue_us);
+	return !oldest || (window_is_full(eng->outbox) && delivery_now(eng) >= oldest->overdue_us);
 }
 
 /* Returns false if no lane is free. */
@@ -160,14 +111,14 @@ static bool change_lane(struct delivery_outbox *o)
 	return true;
 }
 
-static void assign_number(struct delivery_engine *c, struct outbox_item *item)
+static void assign_number(struct delivery_engine *eng, struct outbox_item *item)
 {
 	const struct outbox_item *previous = outbox_previous(item);
-	struct delivery_outbox *o = &c->outbox;
+	struct delivery_outbox *o = eng->outbox;
 
-	item->e.seq = seq_of(o->lane, ++o->counter);
+	item->e.seq = seq_of(o->lane, ++o->meta->counter);
 	item->e.after = previous ? previous->e.seq : 0;
-	item->overdue_us = delivery_now(c) + DELIVERY_OVERDUE_MS * 1000ull;
+	item->overdue_us = delivery_now(eng) + DELIVERY_OVERDUE_MS * 1000ull;
 	list_append(&o->window, &item->window_link);
 	o->lane_items[o->lane]++;
 	map_put(&o->by_seq, item->e.seq, item);
@@ -176,61 +127,62 @@ static void assign_number(struct delivery_engine *c, struct outbox_item *item)
 /* ---- preparing --------------------------------------------------------------------------- */
 
 /* An automatic message is of no use once the server would have discarded it. */
-static bool has_expired(const struct delivery_engine *c, const struct client_entry *e)
+static bool has_expired(const struct delivery_engine *eng, const struct client_entry *e)
 {
 	return e->automatic && e->cls != CLASS_VOID &&
-	       clock_wall_ms(c->cfg.clock) >
+	       clock_wall_ms(eng->cfg.clock) >
 		       e->composed_ms + 1000ull * (e->ttl ? e->ttl : TTL_DEFAULT_S);
 }
 
 /* Gives a message its envelope and its number, and stores them with the cipher's new state. */
-static enum delivery_encrypt_result complete_entry(struct delivery_engine *c,
+static enum delivery_encrypt_result complete_entry(struct delivery_engine *eng,
 						   struct outbox_item *item, const char **problem)
 {
 	enum delivery_encrypt_result result = DELIVERY_ENCRYPT_OK;
-	struct client_store *store = c->cfg.store;
+	struct client_store *store = eng->cfg.store;
 	struct client_out_envelope envelope;
 	struct err e;
 
 	store->ops->begin(store);
-	if (needs_encryption(item)) {
-		result = c->cfg.cipher->ops->encrypt(c->cfg.cipher, &item->e, &envelope, problem);
+	if (outbox_needs_encryption(item)) {
+		result = eng->cfg.cipher->ops->encrypt(eng->cfg.cipher, &item->e, &envelope,
+						       problem);
 		if (result == DELIVERY_ENCRYPT_OK)
 			client_out_envelope_copy(&item->e.envelope, &envelope);
 	}
 	if (result == DELIVERY_ENCRYPT_OK) {
 		if (!item->e.seq)
-			assign_number(c, item);
-		outbox_store(c, item);
+			assign_number(eng, item);
+		outbox_store(eng, item);
 	}
 	/* The cipher may have written rows even if it produced no envelope. */
-	c->dirty = true;
+	eng->dirty = true;
 	if (store->ops->commit(store, &e))
-		delivery_store_failed(c, &e);
+		delivery_store_failed(eng, &e);
 	return result;
 }
 
-static void prepare(struct delivery_engine *c, struct outbox_item *item)
+static void prepare(struct delivery_engine *eng, struct outbox_item *item)
 {
 	enum delivery_encrypt_result result = DELIVERY_ENCRYPT_OK;
 	struct outbox_destination *d = item->destination;
-	struct delivery_outbox *o = &c->outbox;
+	struct delivery_outbox *o = eng->outbox;
 	const char *problem = NULL;
 
-	if (!item->e.seq || needs_encryption(item))
-		result = complete_entry(c, item, &problem);
+	if (!item->e.seq || outbox_needs_encryption(item))
+		result = complete_entry(eng, item, &problem);
 	if (result == DELIVERY_ENCRYPT_REJECTED) {
-		outbox_withdraw(c, item, problem);
+		outbox_withdraw(eng, item, problem);
 		return;
 	}
 	if (result == DELIVERY_ENCRYPT_DEFERRED) {
 		d->awaits_keys = true;
 		if (problem)
-			outbox_set_waiting(c, d, problem, true);
+			outbox_set_waiting(eng, d, problem, true);
 	} else {
 		/* The keys have arrived. Only an acknowledgement ends a wait for the server. */
 		if (!d->failures)
-			outbox_set_waiting(c, d, "", false);
+			outbox_set_waiting(eng, d, "", false);
 		item->state = SEND_PREPARED;
 		item->active_bytes = item->e.cls == CLASS_VOID ?
 					     0 :
@@ -253,9 +205,9 @@ static bool may_pipeline(const struct delivery_outbox *o, const struct outbox_it
 }
 
 /* Serves the first destination of a ready list. Returns false if the list must wait. */
-static bool serve(struct delivery_engine *c, enum outbox_ready kind)
+static bool serve(struct delivery_engine *eng, enum outbox_ready kind)
 {
-	struct delivery_outbox *o = &c->outbox;
+	struct delivery_outbox *o = eng->outbox;
 	struct outbox_destination *d;
 	struct outbox_item *item, *previous;
 
@@ -263,24 +215,24 @@ static bool serve(struct delivery_engine *c, enum outbox_ready kind)
 	    !connection_has_room(o, kind == READY_NEW || kind == READY_PROBE ? 4 : 3))
 		return false;
 	d = container_of(o->ready[kind].next, struct outbox_destination, link);
-	item = next_item(d);
+	item = outbox_next_item(d);
 	previous = outbox_previous(item);
-	if (item->e.corrupt || has_expired(c, &item->e)) {
-		outbox_withdraw(c, item, item->e.corrupt ? "damaged" : "expired");
+	if (item->e.corrupt || has_expired(eng, &item->e)) {
+		outbox_withdraw(eng, item, item->e.corrupt ? "damaged" : "expired");
 	} else if (previous && !may_pipeline(o, item, previous)) {
 		list_remove(&d->link); /* the response to its predecessor schedules it again */
-	} else if (!item->e.seq && o->probe_due) {
-		outbox_add_probe(c);
+	} else if (!item->e.seq && o->meta->probe_due) {
+		outbox_add_probe(eng);
 	} else if (!item->e.seq && o->probe.n && d != &o->probe) {
 		return false;
-	} else if (!item->e.seq && needs_new_lane(c) && !change_lane(o)) {
-		o->ready_us = max_u64(o->evict_us, delivery_now(c) + 1);
-		return vacate_lane(c);
+	} else if (!item->e.seq && needs_new_lane(eng) && !change_lane(o)) {
+		o->ready_us = max_u64(o->evict_us, delivery_now(eng) + 1);
+		return vacate_lane(eng);
 	} else if (!item->e.seq && window_is_full(o)) {
 		o->ready_us = oldest_in_window(o)->overdue_us;
 		return false;
 	} else {
-		prepare(c, item);
+		prepare(eng, item);
 	}
 	return true;
 }
@@ -288,31 +240,31 @@ static bool serve(struct delivery_engine *c, enum outbox_ready kind)
 /* With a backlog, each ack admits one more message, and would cost one sync. Waiting until half of
  * the window is free shares that sync, while the other half keeps the server busy. Returns the time
  * until which that holds without further acks, or 0. */
-static uint64_t batch_due_us(const struct delivery_engine *c)
+static uint64_t batch_due_us(const struct delivery_engine *eng)
 {
 	unsigned n = 0;
 
-	if (c->outbox.n <= SEND_WINDOW)
+	if (eng->outbox->n <= SEND_WINDOW)
 		return 0;
-	for (struct list *l = c->outbox.window.prev; l != &c->outbox.window; l = l->prev) {
+	for (struct list *l = eng->outbox->window.prev; l != &eng->outbox->window; l = l->prev) {
 		const struct outbox_item *item = container_of(l, struct outbox_item, window_link);
 
-		if (item->state == SEND_IN_FLIGHT && delivery_now(c) < item->overdue_us &&
+		if (item->state == SEND_IN_FLIGHT && delivery_now(eng) < item->overdue_us &&
 		    ++n > SEND_WINDOW / 2)
 			return item->overdue_us;
 	}
 	return 0;
 }
 
-static void prepare_batch(struct delivery_engine *c)
+static void prepare_batch(struct delivery_engine *eng)
 {
-	struct delivery_outbox *o = &c->outbox;
+	struct delivery_outbox *o = eng->outbox;
 
-	o->ready_us = batch_due_us(c);
+	o->ready_us = batch_due_us(eng);
 	if (o->ready_us)
 		return;
-	for (unsigned idle = 0; idle < READY_LISTS && !c->err.code;) {
-		idle = serve(c, o->turn) ? 0 : idle + 1;
+	for (unsigned idle = 0; idle < READY_LISTS && !eng->err.code;) {
+		idle = serve(eng, o->turn) ? 0 : idle + 1;
 		o->turn = (o->turn + 1) % READY_LISTS;
 	}
 }
@@ -335,10 +287,10 @@ static void put_envelope_fields(struct wire *w, const struct client_out_envelope
 	wire_set(w, W_OWNLIST, p->own_list_epoch);
 }
 
-static void build_send_frame(struct delivery_engine *c, const struct outbox_item *item)
+static void build_send_frame(struct delivery_engine *eng, const struct outbox_item *item)
 {
-	uint8_t *mid = c->outbox.frame_mid;
-	struct wire *w = &c->w;
+	uint8_t *mid = eng->outbox->frame_mid;
+	struct wire *w = &eng->w;
 
 	memcpy(mid, item->e.mid, sizeof item->e.mid);
 	if (item->e.cls == CLASS_VOID && !item->conflicted)
@@ -369,41 +321,42 @@ static struct outbox_item *first_in(const struct list *l)
 	return list_empty(l) ? NULL : container_of(l->next, struct outbox_item, state_link);
 }
 
-bool outbox_next(struct delivery_engine *c)
+bool outbox_next(struct delivery_engine *eng)
 {
-	struct delivery_outbox *o = &c->outbox;
+	struct delivery_outbox *o = eng->outbox;
 	struct outbox_item *item;
 
 	if (list_empty(&o->prepared))
-		prepare_batch(c);
+		prepare_batch(eng);
 	item = first_in(&o->prepared);
-	if (!item || c->err.code || (item->sync_gen >= c->sync_gen && !delivery_sync(c)))
+	if (!item || eng->err.code || (item->sync_gen >= eng->sync_gen && !delivery_sync(eng)))
 		return false;
 	list_remove(&item->state_link);
 	list_append(&o->in_flight, &item->state_link);
 	item->state = SEND_IN_FLIGHT;
-	item->sent_us = delivery_now(c);
-	item->request_id = ++c->id;
-	build_send_frame(c, item);
+	item->sent_us = delivery_now(eng);
+	item->request_id = ++eng->id;
+	build_send_frame(eng, item);
 	return true;
 }
 
 /* ---- timers and disconnection ------------------------------------------------------------ */
 
-void outbox_disconnected(struct delivery_engine *c)
+void outbox_disconnected(struct delivery_engine *eng)
 {
 	struct outbox_item *item;
 
-	while ((item = first_in(&c->outbox.in_flight)) || (item = first_in(&c->outbox.prepared)))
-		outbox_requeue(&c->outbox, item);
-	AZ(c->outbox.active_bytes);
+	while ((item = first_in(&eng->outbox->in_flight)) ||
+	       (item = first_in(&eng->outbox->prepared)))
+		outbox_requeue(eng->outbox, item);
+	AZ(eng->outbox->active_bytes);
 }
 
-size_t outbox_in_flight(const struct delivery_engine *c)
+size_t outbox_in_flight(const struct delivery_engine *eng)
 {
 	size_t n = 0;
 
-	LIST_FOREACH(l, &c->outbox.in_flight)
+	LIST_FOREACH(l, &eng->outbox->in_flight)
 		n++;
 	return n;
 }
@@ -415,22 +368,22 @@ static uint64_t resend_due_us(const struct delivery_outbox *o, const struct outb
 	return max_u64(item->sent_us, o->progress_us) + DELIVERY_RESEND_MS * 1000ull;
 }
 
-uint64_t outbox_deadline(const struct delivery_engine *c)
+uint64_t outbox_deadline(const struct delivery_engine *eng)
 {
-	const struct outbox_item *item = first_in(&c->outbox.in_flight);
-	uint64_t deadline = min_u64(c->outbox.retry_us,
-				    c->outbox.ready_us ? c->outbox.ready_us : UINT64_MAX);
+	const struct outbox_item *item = first_in(&eng->outbox->in_flight);
+	uint64_t deadline = min_u64(eng->outbox->retry_us,
+				    eng->outbox->ready_us ? eng->outbox->ready_us : UINT64_MAX);
 
-	return item ? min_u64(deadline, resend_due_us(&c->outbox, item)) : deadline;
+	return item ? min_u64(deadline, resend_due_us(eng->outbox, item)) : deadline;
 }
 
-void outbox_tick(struct delivery_engine *c)
+void outbox_tick(struct delivery_engine *eng)
 {
-	struct delivery_outbox *o = &c->outbox;
-	uint64_t now = delivery_now(c);
+	struct delivery_outbox *o = eng->outbox;
+	uint64_t now = delivery_now(eng);
 	struct outbox_item *item;
 
-	while ((item = first_in(&o->in_flight)) && now >= resend_due_us(&c->outbox, item))
+	while ((item = first_in(&o->in_flight)) && now >= resend_due_us(eng->outbox, item))
 		outbox_requeue(o, item);
 	if (now >= o->ready_us)
 		o->ready_us = 0;

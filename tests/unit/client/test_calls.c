@@ -1,5 +1,5 @@
 /* Tests calls through the API: who may ring, and the records in the timeline. */
-#include "client/delivery/engine_impl.h"
+#include "client/delivery/link_impl.h"
 #include "client/quipu_calls.h"
 #include "client/timeline/export.h"
 #include "tests/lib/hex.h"
@@ -171,8 +171,8 @@ static void test_caller_cannot_make_an_unread_call_expire(void **state)
 
 static void set_server_time(uint64_t ms)
 {
-	f.q->engine->welcome_ms = ms;
-	f.q->engine->welcome_us = clock_us(f.q->clock);
+	f.q->engine->link->welcome_ms = ms;
+	f.q->engine->link->welcome_us = clock_us(f.q->clock);
 }
 
 static void test_stale_call_does_not_ring_if_the_local_clock_is_slow(void **state)

@@ -13,13 +13,12 @@
  * 0 with the same sequence number. The void consumes the number, so that a delayed transmission of
  * the message cannot be accepted later. It has a different message ID, so the server reports a
  * conflict if it has already accepted the message. */
-#ifndef QUIPU_CLIENT_DELIVERY_OUTBOX_H
-#define QUIPU_CLIENT_DELIVERY_OUTBOX_H
+#ifndef QUIPU_CLIENT_DELIVERY_OUTBOX_IMPL_H
+#define QUIPU_CLIENT_DELIVERY_OUTBOX_IMPL_H
 
 #include "base/list.h"
 #include "base/map.h"
-#include "base/proto/wire.h"
-#include "client/delivery/engine.h"
+#include "client/delivery/engine_impl.h"
 
 enum send_state {
 	SEND_QUEUED,
@@ -39,7 +38,8 @@ struct outbox_item {
 	uint64_t request_id; /* of the latest transmission */
 	uint64_t sent_us;    /* time of that transmission */
 	uint64_t overdue_us; /* when other destinations stop waiting for its acknowledgement */
-	uint64_t sync_gen;   /* client.sync_gen when last written; durable once that is higher */
+	uint64_t
+		sync_gen; /* the engine's sync_gen when last written; durable once that is higher */
 	unsigned reencryptions;
 	/* Its void met a conflict. Any further void has the message's own ID, and so returns the
 	 * acknowledgement of the message. */
@@ -83,12 +83,11 @@ struct delivery_outbox {
 	struct map by_seq;		 /* the numbered items */
 	uint64_t evict_us;		 /* earliest time to vacate a lane if none is free */
 
-	uint64_t id, counter;  /* the highest entry ID and send counter assigned */
-	size_t n, bytes;       /* number of items and total size of their bodies */
-	size_t n_blocked;      /* items whose destination is blocked */
-	bool probe_due;	       /* see detect_rollback in engine.h */
-	uint8_t frame_mid[16]; /* storage for the message ID of the current send frame */
-	uint64_t invalid_id;   /* of a loaded entry that cannot be encoded, or 0 */
+	struct client_meta *meta; /* the engine's; has the highest entry ID and send counter */
+	size_t n, bytes;	  /* number of items and total size of their bodies */
+	size_t n_blocked;	  /* items whose destination is blocked */
+	uint8_t frame_mid[16];	  /* storage for the message ID of the current send frame */
+	uint64_t invalid_id;	  /* of a loaded entry that cannot be encoded, or 0 */
 };
 
 static inline struct outbox_item *outbox_first(const struct outbox_destination *d)
@@ -104,37 +103,23 @@ static inline struct outbox_item *outbox_previous(const struct outbox_item *item
 		       container_of(item->link.prev, struct outbox_item, link);
 }
 
-/* ---- For the rest of the engine ---------------------------------------------------------- */
-
-void outbox_init(struct delivery_outbox *o, uint64_t account);
-void outbox_release(struct delivery_outbox *o);
-void outbox_load(struct delivery_engine *c, const struct client_entry *e);
-
-/* Builds the next send frame in c->w. Returns false if no message can be sent now. */
-bool outbox_next(struct delivery_engine *c);
-void outbox_on_ack(struct delivery_engine *c, const struct wire *w);
-/* Returns true if the error frame refers to an outgoing message. */
-bool outbox_on_error(struct delivery_engine *c, const struct wire *w);
-void outbox_disconnected(struct delivery_engine *c);
-size_t outbox_in_flight(const struct delivery_engine *c);
-uint64_t outbox_deadline(const struct delivery_engine *c);
-void outbox_tick(struct delivery_engine *c);
-
-/* ---- Between the two files --------------------------------------------------------------- */
-
 /* Queues the rollback probe. */
-void outbox_add_probe(struct delivery_engine *c);
+void outbox_add_probe(struct delivery_engine *eng);
 /* Writes an item to the store. On failure, stops the engine. */
-void outbox_store(struct delivery_engine *c, struct outbox_item *item);
+void outbox_store(struct delivery_engine *eng, struct outbox_item *item);
 /* Gives up a message because of `problem`. Frees the item unless it has a number. */
-void outbox_withdraw(struct delivery_engine *c, struct outbox_item *item, const char *problem);
+void outbox_withdraw(struct delivery_engine *eng, struct outbox_item *item, const char *problem);
 /* Sets the cause of a destination's wait, a static string, and reports it if it has changed. */
-void outbox_set_waiting(struct delivery_engine *c, struct outbox_destination *d,
+void outbox_set_waiting(struct delivery_engine *eng, struct outbox_destination *d,
 			const char *waiting, bool blocked);
 
 /* Puts a destination into the list that its state requires. Call it after every change. */
 void outbox_schedule(struct delivery_outbox *o, struct outbox_destination *d);
 /* Returns an active item to SEND_QUEUED, and schedules its destination. */
 void outbox_requeue(struct delivery_outbox *o, struct outbox_item *item);
+
+/* Returns the first queued message within the destination's window, or NULL. */
+struct outbox_item *outbox_next_item(const struct outbox_destination *d);
+bool outbox_needs_encryption(const struct outbox_item *item);
 
 #endif
