@@ -2,6 +2,7 @@
 #include "client/account/account.h"
 #include "client/content/text.h"
 #include "client/runtime/runtime.h"
+#include "client/sessions/key_store.h"
 
 #include <string.h>
 
@@ -31,25 +32,25 @@ int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char 
 
 struct key_search {
 	const struct vault *vault;
-	struct sessions_contact_info *info;
+	struct sessions_peer_info *info;
 };
 
 static void on_contact_row(void *arg, const struct client_row *row)
 {
 	const struct key_search *s = arg;
 
-	sessions_read_contact(s->vault, row, s->info);
+	sessions_read_peer(s->vault, row, s->info);
 }
 
-void account_read_keys(struct quipu *q, uint64_t account, struct sessions_contact_info *info)
+void account_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_info *info)
 {
 	struct key_search s = { q->vault, info };
 
 	memset(info, 0, sizeof *info);
 	if (q->sessions)
-		sessions_get_contact(q->sessions, account, info);
+		sessions_get_peer(q->sessions, account, info);
 	else if (account != DB_ANY_ID)
-		db_store_rows(q->db, sessions_contact_table(), account, on_contact_row, &s);
+		db_store_rows(q->db, KEYSTORE_PEER, account, on_contact_row, &s);
 }
 
 /* ---- Waiting for the session manager ------------------------------------------------------ */

@@ -20,7 +20,7 @@ struct device_op {
 	struct quipu_link *out; /* NULL for a removal */
 };
 
-static int find_device(const struct sessions_contact_info *info, uint32_t device)
+static int find_device(const struct sessions_peer_info *info, uint32_t device)
 {
 	unsigned i;
 
@@ -30,7 +30,7 @@ static int find_device(const struct sessions_contact_info *info, uint32_t device
 	return -1;
 }
 
-static bool is_primary(struct quipu *q, struct sessions_contact_info *own)
+static bool is_primary(struct quipu *q, struct sessions_peer_info *own)
 {
 	int i;
 
@@ -41,7 +41,7 @@ static bool is_primary(struct quipu *q, struct sessions_contact_info *own)
 
 int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct quipu_error *error)
 {
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 	struct quipu_device *items;
 	unsigned i;
 	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
@@ -76,7 +76,7 @@ static void fetch_active_devices(struct runtime_op *op,
 static void on_login_checked(struct runtime_op *op, const struct runtime_response *r)
 {
 	const struct devlist_device *listed = NULL;
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 	struct buf b = BUF_INIT;
 	struct devlist l;
 	int i;
@@ -204,7 +204,7 @@ static void on_device_revoked(struct runtime_op *common, const struct runtime_re
 int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 {
 	struct device_op *op = start_change(q, "cannot remove device", user);
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 	char path[32];
 	const struct runtime_request request = { .method = "DELETE", .path = path, .sign = true };
 
@@ -241,7 +241,7 @@ static void unlist_inactive(struct runtime_op *common, const struct runtime_resp
 /* A device that logs out cannot sign a list without itself, so the primary device does. */
 int quipu_refresh_devices(struct quipu *q, struct quipu_op *user)
 {
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 	struct device_op *op;
 
 	if (q->account && !is_primary(q, &own))
@@ -260,7 +260,7 @@ int quipu_refresh_devices(struct quipu *q, struct quipu_op *user)
 
 int quipu_link_invitation(struct quipu *q, char **invitation, struct quipu_error *error)
 {
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 	struct link_invitation fields;
 	struct buf b = BUF_INIT;
 	int rv = runtime_enter(q, RUNTIME_ACTIVE, error);
@@ -311,10 +311,10 @@ static void upload_grant(struct account_op *base)
 	struct quipu *q = base->common.q;
 	struct linking_grant g = { .account = q->account };
 	struct buf list = BUF_INIT, sealed = BUF_INIT;
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 	struct err e;
 
-	sessions_get_contact(q->sessions, q->account, &own);
+	sessions_get_peer(q->sessions, q->account, &own);
 	memcpy(g.aik, own.aik, sizeof g.aik);
 	sessions_encode_own_list(q->sessions, &list);
 	g.list = span_of(list.data, list.len);
@@ -383,13 +383,13 @@ static void allocate_device(struct account_op *op)
 static const char *verify_request(const struct device_op *op)
 {
 	struct quipu *q = op->base.common.q;
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 	struct linking_code actual;
 
 	linking_code_from_request(&actual, &op->request);
 	if (!prim_equal(actual.h, op->code.qr.h, sizeof actual.h))
 		return "the keys that the server returned do not match the link code";
-	sessions_get_contact(q->sessions, q->account, &own);
+	sessions_get_peer(q->sessions, q->account, &own);
 	if (!devlist_proof_valid(op->code.proof, q->account, own.aik, op->request.auth,
 				 op->request.ik))
 		return "the link code was made for a different account's invitation";

@@ -15,7 +15,7 @@ struct lookup_op {
 	struct runtime_op common;
 	uint64_t account;
 	enum { LOOKUP_DUE, LOOKUP_RUNNING, LOOKUP_DONE } state;
-	void (*next)(struct lookup_op *op, const struct sessions_contact_info *info);
+	void (*next)(struct lookup_op *op, const struct sessions_peer_info *info);
 };
 
 /* A lookup of this account would not find a list that is still being published. If the server
@@ -33,7 +33,7 @@ static void poll_lookup(struct runtime_op *common)
 {
 	struct lookup_op *op = (struct lookup_op *)common;
 	struct quipu *q = common->q;
-	struct sessions_contact_info info;
+	struct sessions_peer_info info;
 
 	if (op->state == LOOKUP_DUE && (op->account != q->account || !awaits_publication(q))) {
 		op->state = LOOKUP_RUNNING;
@@ -43,7 +43,7 @@ static void poll_lookup(struct runtime_op *common)
 	if (op->state != LOOKUP_RUNNING || sessions_lookup_pending(q->sessions, op->account))
 		return;
 	op->state = LOOKUP_DONE;
-	sessions_get_contact(q->sessions, op->account, &info);
+	sessions_get_peer(q->sessions, op->account, &info);
 	if (op->account == q->account && sessions_unlisted(q->sessions))
 		runtime_op_fail(
 			common, QUIPU_ERR_DENIED, "not-linked",
@@ -71,7 +71,7 @@ static void resume_lookup(struct runtime_op *common)
 	runtime_wake(common->q);
 }
 
-static void finish_refresh(struct lookup_op *op, const struct sessions_contact_info *info)
+static void finish_refresh(struct lookup_op *op, const struct sessions_peer_info *info)
 {
 	(void)info;
 	runtime_op_succeed(&op->common);
@@ -214,7 +214,7 @@ static void fetch_page(struct audit_op *op)
 			   &(struct runtime_request){ .method = "GET", .path = path }, on_page);
 }
 
-static void begin_audit(struct lookup_op *lookup, const struct sessions_contact_info *info)
+static void begin_audit(struct lookup_op *lookup, const struct sessions_peer_info *info)
 {
 	struct audit_op *op = (struct audit_op *)lookup;
 	struct session_manager *m = lookup->common.q->sessions;

@@ -9,11 +9,10 @@ struct fingerprints {
 	uint8_t own[SAFETY_HASH], peer[SAFETY_HASH];
 };
 
-static int compute_fingerprints(struct quipu *q, uint64_t account,
-				struct sessions_contact_info *peer, struct fingerprints *f,
-				struct quipu_error *error)
+static int compute_fingerprints(struct quipu *q, uint64_t account, struct sessions_peer_info *peer,
+				struct fingerprints *f, struct quipu_error *error)
 {
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 
 	account_read_keys(q, q->account, &own);
 	account_read_keys(q, account, peer);
@@ -31,7 +30,7 @@ static int compute_fingerprints(struct quipu *q, uint64_t account,
 int quipu_get_safety_number(struct quipu *q, uint64_t account, struct quipu_safety_number *number,
 			    struct quipu_error *error)
 {
-	struct sessions_contact_info peer;
+	struct sessions_peer_info peer;
 	struct fingerprints f;
 	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
 
@@ -68,7 +67,7 @@ static int check_code(struct quipu *q, uint64_t account, const char *code,
 
 int quipu_verify(struct quipu *q, uint64_t account, const char *code, struct quipu_error *error)
 {
-	struct sessions_contact_info peer;
+	struct sessions_peer_info peer;
 	struct fingerprints f;
 	struct err e;
 	int rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error);

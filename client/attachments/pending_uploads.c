@@ -3,7 +3,7 @@
  * These are the only key store rows that any process may write, so they bypass the session
  * manager's copy of the key store. */
 #include "client/attachments/upload.h"
-#include "client/sessions/manager_impl.h"
+#include "client/sessions/key_store.h"
 
 struct id_scan {
 	uint64_t after, next, count;

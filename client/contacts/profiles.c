@@ -545,11 +545,11 @@ static void on_outgoing(struct quipu *q, uint64_t to, struct content *c)
 
 static void share_version(struct quipu *q, uint64_t version)
 {
-	struct sessions_contact_info self;
+	struct sessions_peer_info self;
 	struct crdt delta;
 	uint8_t key[8];
 
-	sessions_get_contact(q->sessions, q->account, &self);
+	sessions_get_peer(q->sessions, q->account, &self);
 	if (self.devices < 2)
 		return;
 	crdt_init(&delta);

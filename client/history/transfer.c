@@ -363,10 +363,10 @@ static void send_next(struct quipu *q, struct sender *s)
 
 static bool is_other_device(struct quipu *q, uint32_t device)
 {
-	struct sessions_contact_info me;
+	struct sessions_peer_info me;
 	unsigned i;
 
-	sessions_get_contact(q->sessions, q->account, &me);
+	sessions_get_peer(q->sessions, q->account, &me);
 	for (i = 0; i < me.devices; i++)
 		if (me.device[i].device == device)
 			return device != q->device;

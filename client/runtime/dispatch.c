@@ -63,13 +63,13 @@ static void report_security(struct quipu *q, const struct sessions_event *ev, co
  * push those about contacts out of their queue. */
 static bool is_about_stranger(struct quipu *q, const struct sessions_event *ev)
 {
-	struct sessions_contact_info info;
+	struct sessions_peer_info info;
 
 	if (!q->sessions)
 		return false;
 	if (ev->record)
 		return !sessions_may_respond(q->sessions, ev->record);
-	sessions_get_contact(q->sessions, ev->account, &info);
+	sessions_get_peer(q->sessions, ev->account, &info);
 	return info.stranger && consent(q, ev->account) != SESSIONS_ACCEPTED;
 }
 

@@ -2,7 +2,7 @@
  * session manager, and other processes decode them from the key store. */
 #include "client/runtime/runtime_impl.h"
 #include "client/sessions/account_state.h"
-#include "client/sessions/manager_impl.h"
+#include "client/sessions/key_store.h"
 
 struct key_views {
 	struct crdt account_state;

@@ -2,15 +2,15 @@
 #include "base/codec/base64.h"
 #include "client/content/text.h"
 #include "client/runtime/credentials_impl.h"
-#include "client/sessions/manager_impl.h"
+#include "client/sessions/key_store.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 /* The key store tables that stay valid when a stopped device registers or links again. */
-#define KEPT_TABLES                                                                          \
-	(1ull << KEYSTORE_CONTACT | 1ull << KEYSTORE_GROUP | 1ull << KEYSTORE_GROUP_EPOCHS | \
-	 1ull << KEYSTORE_KEY_LOG | 1ull << KEYSTORE_UPLOAD | 1ull << KEYSTORE_INVITATION |  \
+#define KEPT_TABLES                                                                         \
+	(1ull << KEYSTORE_PEER | 1ull << KEYSTORE_GROUP | 1ull << KEYSTORE_GROUP_EPOCHS |   \
+	 1ull << KEYSTORE_KEY_LOG | 1ull << KEYSTORE_UPLOAD | 1ull << KEYSTORE_INVITATION | \
 	 1ull << KEYSTORE_ACCOUNT_STATE | 1ull << KEYSTORE_GOSSIP)
 
 int runtime_check_replaceable(struct quipu *q, struct quipu_error *error)

@@ -2,7 +2,10 @@
  * and muted conversations. Updates travel as messages to the other devices, and a new device starts
  * from an encrypted snapshot on the server. See account_state.h. */
 #include "base/alloc.h"
-#include "client/sessions/manager_impl.h"
+#include "base/minmax.h"
+#include "client/sessions/account_state.h"
+#include "client/sessions/outgoing.h"
+#include "client/sessions/peers.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -10,11 +13,18 @@
 enum { CHUNK_SIZE = 256 << 10, CHUNKS_MAX = 4 }; /* a row holds 512 KiB */
 _Static_assert(CRDT_MAX <= CHUNK_SIZE * CHUNKS_MAX, "the largest document must fit in its rows");
 
-#define DAY_MS 86400000ull
 #define NOTICES_MAX 32 /* per run; the daily synchronization covers the rest */
 
 /* Pending deltas get provisional timestamps above all real ones. */
 #define PENDING_LAMPORT_BASE (1ull << 62)
+
+struct account_state {
+	struct crdt merged; /* without pending deltas */
+	struct crdt view;   /* with pending deltas; rebuilt if view_stale */
+	bool view_stale;
+	bool snapshot_requested;   /* see account_state_take_snapshot_request() */
+	unsigned snapshot_notices; /* sent since loading */
+};
 
 /* ---- storage ----------------------------------------------------------------------------- */
 
@@ -96,11 +106,6 @@ static void apply_pending_deltas(struct crdt *d, const struct key_rows *rows, co
 	free(s.seq);
 }
 
-bool account_state_uses_table(uint8_t table)
-{
-	return table == KEYSTORE_ACCOUNT_STATE || table == KEYSTORE_PENDING_DELTA;
-}
-
 int account_state_read(struct crdt *d, const struct key_rows *rows, const struct vault *v,
 		       struct err *e)
 {
@@ -111,31 +116,42 @@ int account_state_read(struct crdt *d, const struct key_rows *rows, const struct
 	return rv;
 }
 
+void account_state_open(struct session_manager *m)
+{
+	m->account = xcalloc(1, sizeof *m->account);
+}
+
+void account_state_on_attached(struct session_manager *m)
+{
+	delivery_advance_clock(m->engine, crdt_max_lamport(&m->account->merged));
+}
+
 void account_state_load(struct session_manager *m)
 {
-	m->view_stale = true;
-	if (load_document(&m->account_state, &m->rows, m->cfg.vault, NULL) == 0)
+	m->account->view_stale = true;
+	if (load_document(&m->account->merged, &m->rows, m->cfg.vault, NULL) == 0)
 		return;
 	/* One of several chunks was lost. The next snapshot check recovers the state. */
-	crdt_release(&m->account_state);
+	crdt_release(&m->account->merged);
 	store_document(m, &(struct buf){ .data = (uint8_t[1]){ 0 } });
 }
 
 void account_state_free(struct session_manager *m)
 {
-	crdt_release(&m->account_state);
-	crdt_release(&m->account_view);
+	crdt_release(&m->account->merged);
+	crdt_release(&m->account->view);
+	free(m->account);
 }
 
 const struct crdt *account_state_get(struct session_manager *m)
 {
-	if (m->view_stale) {
-		crdt_release(&m->account_view);
-		crdt_merge(&m->account_view, &m->account_state);
-		apply_pending_deltas(&m->account_view, &m->rows, m->cfg.vault);
-		m->view_stale = false;
+	if (m->account->view_stale) {
+		crdt_release(&m->account->view);
+		crdt_merge(&m->account->view, &m->account->merged);
+		apply_pending_deltas(&m->account->view, &m->rows, m->cfg.vault);
+		m->account->view_stale = false;
 	}
-	return &m->account_view;
+	return &m->account->view;
 }
 
 /* ---- merging --------------------------------------------------------------------------- */
@@ -147,17 +163,17 @@ static int store_or_revert(struct session_manager *m, struct err *e)
 	int rv = 0;
 
 	buf_reserve(&b, 4096);
-	crdt_encode(&m->account_state, &b);
+	crdt_encode(&m->account->merged, &b);
 	if (b.len > CRDT_MAX) {
-		crdt_release(&m->account_state);
-		load_document(&m->account_state, &m->rows, m->cfg.vault, NULL);
+		crdt_release(&m->account->merged);
+		load_document(&m->account->merged, &m->rows, m->cfg.vault, NULL);
 		rv = err_set(e, ERR_FULL,
 			     "cannot update account state: the size limit for labels and "
 			     "conversation settings is reached");
 	} else {
 		store_document(m, &b);
 	}
-	m->view_stale = true;
+	m->account->view_stale = true;
 	prim_wipe_buf(&b);
 	return rv;
 }
@@ -168,7 +184,7 @@ static int merge_delta(struct session_manager *m, struct span delta, uint64_t la
 	int rv;
 
 	lamport += lamport == 0; /* the decoder rejects a timestamp of 0 */
-	rv = crdt_apply(&m->account_state, delta.p, delta.n, lamport, device, mid, e);
+	rv = crdt_apply(&m->account->merged, delta.p, delta.n, lamport, device, mid, e);
 	return rv ? rv : store_or_revert(m, e);
 }
 
@@ -177,11 +193,21 @@ static int merge_delta(struct session_manager *m, struct span delta, uint64_t la
 static int merge_local_delta(struct session_manager *m, struct span delta,
 			     const uint8_t mid[CRDT_TAG], struct err *e)
 {
-	uint64_t now = delivery_lamport(m->client);
+	uint64_t now = delivery_lamport(m->engine);
 
 	now += now == 0;
-	delivery_advance_clock(m->client, now);
+	delivery_advance_clock(m->engine, now);
 	return merge_delta(m, delta, now, m->cfg.device, mid, e);
+}
+
+uint64_t sessions_local_time(const struct session_manager *m, uint64_t server_ms, uint64_t sent_ms)
+{
+	uint64_t now_ms = sessions_now_ms(m), server_now_ms = delivery_server_time_ms(m->engine);
+
+	if (!server_now_ms)
+		server_now_ms = now_ms;
+	return now_ms - min_u64(server_now_ms - min_u64(server_now_ms, server_ms),
+				now_ms - min_u64(now_ms, sent_ms));
 }
 
 static void report_read_markers(struct session_manager *m, uint64_t time_ms)
@@ -225,7 +251,7 @@ void account_state_on_settled(struct session_manager *m, const struct client_set
 			merge_delta(m, delta, d->lamport, m->cfg.device, b.data, NULL);
 		else if (d->to == m->cfg.account)
 			merge_local_delta(m, delta, b.data, NULL);
-		m->view_stale = true;
+		m->account->view_stale = true;
 		sessions_row_put(m, KEYSTORE_PENDING_DELTA, d->id, 0, NULL, 0);
 	}
 	prim_wipe_buf(&b);
@@ -235,9 +261,9 @@ void account_state_on_settled(struct session_manager *m, const struct client_set
 
 static bool is_only_device(const struct session_manager *m)
 {
-	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
-	return own_account && own_account->has_list && !contacts_has_other_devices(m, own_account);
+	return own_account && own_account->has_list && !peers_has_other_devices(m, own_account);
 }
 
 /* Sends a message and stores its pending delta in one transaction. */
@@ -249,13 +275,13 @@ static int send_delta(struct session_manager *m, uint64_t to, struct content *c,
 	int rv, commit_rv;
 
 	store->ops->begin(store);
-	rv = sessions_send_in_transaction(m, to, c, 0, seq, e);
+	rv = outgoing_add(m, to, c, 0, seq, e);
 	if (!rv) {
 		buf_reserve(&row, CRDT_TAG + delta.n);
 		buf_put(&row, c->mid, CRDT_TAG);
 		buf_put(&row, delta.p, delta.n);
 		sessions_row_put(m, KEYSTORE_PENDING_DELTA, *seq, 0, row.data, row.len);
-		m->view_stale = true;
+		m->account->view_stale = true;
 	}
 	commit_rv = store->ops->commit(store, rv ? NULL : e);
 	prim_wipe_buf(&row);
@@ -362,7 +388,7 @@ void account_state_export_snapshot(struct session_manager *m, struct buf *out)
 
 	derive_snapshot_key(m, key);
 	buf_reserve(&b, 4096);
-	crdt_encode(&m->account_state, &b);
+	crdt_encode(&m->account->merged, &b);
 	blob_encrypt(key, m->cfg.account, b.data, b.len, m->cfg.rand, out);
 	prim_wipe(key, sizeof key);
 	prim_wipe_buf(&b);
@@ -375,7 +401,7 @@ static bool equals_local_state(const struct session_manager *m, const struct buf
 	bool same;
 
 	buf_reserve(&b, 4096);
-	crdt_encode(&m->account_state, &b);
+	crdt_encode(&m->account->merged, &b);
 	same = b.len == document->len && memcmp(b.data, document->data, b.len) == 0;
 	prim_wipe_buf(&b);
 	return same;
@@ -388,8 +414,8 @@ static void clamp_timestamps(const struct session_manager *m, struct crdt *snaps
 	uint64_t limit = sessions_now_ms(m) * SNAPSHOT_LAMPORT_PER_MS + 1;
 	size_t i;
 
-	if (limit < delivery_lamport(m->client))
-		limit = delivery_lamport(m->client);
+	if (limit < delivery_lamport(m->engine))
+		limit = delivery_lamport(m->engine);
 	for (i = 0; i < snapshot->n; i++) {
 		struct crdt_entry *en = snapshot->entries[i];
 
@@ -419,8 +445,8 @@ int account_state_merge_snapshot(struct session_manager *m, const void *encrypte
 		rv = crdt_decode(&other, b.data, b.len, e);
 	if (!rv) {
 		clamp_timestamps(m, &other);
-		crdt_merge(&m->account_state, &other);
-		delivery_advance_clock(m->client, crdt_max_lamport(&other));
+		crdt_merge(&m->account->merged, &other);
+		delivery_advance_clock(m->engine, crdt_max_lamport(&other));
 		store->ops->begin(store);
 		rv = store_or_revert(m, e);
 		commit_rv = store->ops->commit(store, rv ? NULL : e);
@@ -461,7 +487,7 @@ static void request_snapshot(struct session_manager *m, uint8_t cause)
 {
 	if (cause > snapshot_cause(m))
 		sessions_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, &cause, 1);
-	m->snapshot_requested = true;
+	m->account->snapshot_requested = true;
 }
 
 void account_state_request_snapshot(struct session_manager *m)
@@ -488,21 +514,21 @@ static void send_notice(struct session_manager *m)
 	struct crdt empty;
 	uint64_t id;
 
-	if (m->snapshot_notices == NOTICES_MAX || is_only_device(m))
+	if (m->account->snapshot_notices == NOTICES_MAX || is_only_device(m))
 		return;
-	m->snapshot_notices++;
+	m->account->snapshot_notices++;
 	crdt_init(&empty);
 	crdt_encode(&empty, &b);
 	c.data = span_of(b.data, b.len);
-	sessions_send(m, m->cfg.account, &c, 0, &id, NULL);
+	outgoing_send(m, m->cfg.account, &c, 0, &id, NULL);
 	buf_release(&b);
 }
 
 bool account_state_take_snapshot_request(struct session_manager *m)
 {
-	bool requested = m->snapshot_requested;
+	bool requested = m->account->snapshot_requested;
 
-	m->snapshot_requested = false;
+	m->account->snapshot_requested = false;
 	return requested;
 }
 
@@ -521,7 +547,7 @@ void account_state_snapshot_checked(struct session_manager *m)
 
 	if (snapshot_cause(m) == CAUSE_NOTICE_DUE)
 		send_notice(m);
-	if (m->snapshot_requested) /* again, and possibly after the fetch */
+	if (m->account->snapshot_requested) /* again, and possibly after the fetch */
 		return;
 	put_u64(day, sessions_now_ms(m) / DAY_MS);
 	sessions_row_put(m, KEYSTORE_ACCOUNT_STATE, 1, 0, day, sizeof day);

@@ -25,7 +25,7 @@ int account_state_update(struct session_manager *m, const struct crdt *delta, st
 const struct crdt *account_state_get(struct session_manager *m);
 
 /* Returns the disappearing-message timer of the conversation with `account`, in seconds. The
- * latest CONTENT_TIMER of either party applies, unless its sender is not an accepted contact. */
+ * latest CONTENT_TIMER of either party applies, unless its sender is not an accepted peer. */
 uint32_t account_state_timer(const struct crdt *state, uint64_t account);
 
 /* Sends a CONTENT_TIMER like sessions_send(), and applies it. A group uses GROUPCHANGE_TIMER. */
@@ -51,12 +51,29 @@ void account_state_on_uploading(struct session_manager *m);
 /* Records a completed synchronization, and sends a notice if one is needed. */
 void account_state_snapshot_checked(struct session_manager *m);
 
-/* For read-only users of the store: collect the rows whose table account_state_uses_table()
- * accepts, then call account_state_read() to rebuild the state in an empty document. */
-bool account_state_uses_table(uint8_t table);
+/* For read-only users of the store: collect the rows of KEYSTORE_ACCOUNT_STATE and
+ * KEYSTORE_PENDING_DELTA, then call account_state_read() to rebuild the state in an empty
+ * document. */
 int account_state_read(struct crdt *d, const struct key_rows *rows, const struct vault *v,
 		       struct err *e);
 /* Returns true once after the snapshot has become due early, because a delta omitted a device. */
 bool account_state_take_snapshot_request(struct session_manager *m);
+
+/* ---- For the session manager -------------------------------------------------------------- */
+
+void account_state_open(struct session_manager *m);
+void account_state_on_attached(struct session_manager *m);
+void account_state_load(struct session_manager *m);
+void account_state_free(struct session_manager *m);
+/* Recovers from a state message of this account's `device` that cannot be decrypted. */
+void account_state_on_unreadable(struct session_manager *m, uint32_t device);
+/* Merges a received delta, in the transaction that consumes its record. */
+void account_state_on_received(struct session_manager *m, const struct client_record *r,
+			       const struct content *c);
+/* Called when an outgoing message is settled, that is, finally acknowledged or rejected. */
+void account_state_on_settled(struct session_manager *m, const struct client_settled *d);
+/* Merges a received CONTENT_TIMER of a one-to-one conversation. */
+void account_state_on_timer(struct session_manager *m, const struct client_record *r,
+			    const struct content *c);
 
 #endif

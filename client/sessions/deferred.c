@@ -7,7 +7,11 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/proto/wire.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/deferred.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/inbound.h"
+#include "client/sessions/peers.h"
+#include "client/sessions/unreadable.h"
 #include "client/store/store_op.h"
 
 #include <stdlib.h>
@@ -102,11 +106,11 @@ static void add_entry(struct session_manager *m, struct deferred_entry entry, ui
 {
 	struct deferred_queue *queue =
 		entry.group ? &groups_find_or_add(m, entry.group)->deferred :
-			      &inbound_contact(m, entry.from, entry.origin)->inbound.deferred;
+			      &peers_touch(m, entry.from, entry.origin)->inbound.deferred;
 
 	entry.bytes = 0;
-	set_bytes(&m->deferred, append(queue, &entry), bytes);
-	m->deferred.last_n = max_u64(m->deferred.last_n, entry.n);
+	set_bytes(m->deferred, append(queue, &entry), bytes);
+	m->deferred->last_n = max_u64(m->deferred->last_n, entry.n);
 }
 
 void deferred_load(struct session_manager *m, const struct buf *row)
@@ -115,7 +119,7 @@ void deferred_load(struct session_manager *m, const struct buf *row)
 	struct deferred_entry entry;
 
 	if (decode_row(row, &entry, &envelope))
-		append(&m->deferred.loaded, &entry);
+		append(&m->deferred->loaded, &entry);
 }
 
 static int compare_entries(const void *a, const void *b)
@@ -127,7 +131,7 @@ static int compare_entries(const void *a, const void *b)
 
 void deferred_resume(struct session_manager *m)
 {
-	struct deferred_queue *loaded = &m->deferred.loaded;
+	struct deferred_queue *loaded = &m->deferred->loaded;
 
 	if (loaded->n)
 		qsort(loaded->entries, loaded->n, sizeof *loaded->entries, compare_entries);
@@ -158,7 +162,7 @@ enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 					   uint32_t key_id)
 {
 	const struct client_record *r = &envelope->record;
-	struct deferred *d = &m->deferred;
+	struct deferred *d = m->deferred;
 	struct deferred_entry added = { .n = r->n, .from = r->from, .group = r->group };
 	struct deferred_entry *entry = d->retrying ? d->retrying : &added;
 	struct buf row = BUF_INIT;
@@ -191,12 +195,12 @@ enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 static void consume(struct session_manager *m, struct deferred_entry *entry)
 {
 	sessions_row_put(m, KEYSTORE_DEFERRED, entry->n, 0, NULL, 0);
-	set_bytes(&m->deferred, entry, 0);
+	set_bytes(m->deferred, entry, 0);
 }
 
 void deferred_consume(struct session_manager *m)
 {
-	consume(m, m->deferred.retrying);
+	consume(m, m->deferred->retrying);
 }
 
 static void remove_consumed(struct deferred_queue *queue)
@@ -227,8 +231,8 @@ static void retry_entry(struct session_manager *m, struct deferred_entry *entry,
 	struct deferred_entry stored;
 	struct buf row = BUF_INIT;
 
-	m->deferred.retrying = entry;
-	m->deferred.fetched = body != NULL;
+	m->deferred->retrying = entry;
+	m->deferred->fetched = body != NULL;
 	if (sessions_row_get(m, KEYSTORE_DEFERRED, entry->n, 0, &row) ||
 	    !decode_row(&row, &stored, &envelope)) {
 		deferred_consume(m);
@@ -238,15 +242,15 @@ static void retry_entry(struct session_manager *m, struct deferred_entry *entry,
 			envelope.record.body = body->data;
 			envelope.record.body_len = (uint32_t)body->len;
 		}
-		delivery_decrypt_deferred(m->client, &envelope);
+		delivery_decrypt_deferred(m->engine, &envelope);
 	}
-	m->deferred.retrying = NULL;
+	m->deferred->retrying = NULL;
 	buf_release(&row);
 }
 
 void deferred_retry(struct session_manager *m, struct deferred_queue *queue)
 {
-	for (size_t i = 0; m->client && i < queue->n; i++)
+	for (size_t i = 0; m->engine && i < queue->n; i++)
 		if (queue->entries[i].bytes && !queue->entries[i].key_id)
 			retry_entry(m, &queue->entries[i], NULL);
 	remove_consumed(queue);

@@ -5,7 +5,7 @@
  * chain, which must end at the pinned list. Only each device's identity key and last epoch are
  * retained. */
 #include "base/alloc.h"
-#include "client/sessions/manager_impl.h"
+#include "client/sessions/peers.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -24,36 +24,36 @@ struct device_history {
 	} devices[HISTORY_DEVICES_MAX];
 };
 
-void device_history_clear(struct sessions_contact *contact)
+void device_history_clear(struct sessions_peer *peer)
 {
-	free(contact->history);
-	contact->history = NULL;
-	contact->want_history = false;
+	free(peer->history);
+	peer->history = NULL;
+	peer->want_history = false;
 }
 
-void device_history_request(struct sessions_contact *contact)
+void device_history_request(struct sessions_peer *peer)
 {
-	device_history_clear(contact);
-	contact->history = xcalloc(1, sizeof *contact->history);
-	contact->history->next = 1;
-	contact->want_history = true;
-	contact->tries = 0;
+	device_history_clear(peer);
+	peer->history = xcalloc(1, sizeof *peer->history);
+	peer->history->next = 1;
+	peer->want_history = true;
+	peer->tries = 0;
 }
 
-bool device_history_fetched(const struct sessions_contact *contact)
+bool device_history_fetched(const struct sessions_peer *peer)
 {
-	return contact->history && !contact->want_history;
+	return peer->history && !peer->want_history;
 }
 
-uint32_t device_history_next_epoch(const struct sessions_contact *contact)
+uint32_t device_history_next_epoch(const struct sessions_peer *peer)
 {
-	return contact->history->next;
+	return peer->history->next;
 }
 
-const uint8_t *device_history_find_key(const struct sessions_contact *contact, uint32_t device,
+const uint8_t *device_history_find_key(const struct sessions_peer *peer, uint32_t device,
 				       uint32_t from)
 {
-	const struct device_history *history = contact->history;
+	const struct device_history *history = peer->history;
 	unsigned i;
 
 	for (i = 0; history && history->verified && i < history->n; i++)
@@ -83,28 +83,27 @@ static void record_devices(struct device_history *history, const struct devlist 
 	}
 }
 
-bool device_history_add_list(struct sessions_contact *contact, const void *bytes, size_t n)
+bool device_history_add_list(struct sessions_peer *peer, const void *bytes, size_t n)
 {
-	struct device_history *history = contact->history;
+	struct device_history *history = peer->history;
 	struct devlist l;
 
-	if (!contact->want_history || history->next > contact->list.epoch)
-		return true; /* newer lists are handled by contacts.c */
+	if (!peer->want_history || history->next > peer->list.epoch)
+		return true; /* newer lists are handled by device_lists.c */
 	/* No signature check is needed, because the pinned list authenticates the hash chain. */
-	if (devlist_decode(&l, bytes, n, NULL) || l.account != contact->account ||
+	if (devlist_decode(&l, bytes, n, NULL) || l.account != peer->account ||
 	    l.epoch != history->next ||
 	    memcmp(l.previous, history->hash, sizeof history->hash) != 0 ||
-	    (l.epoch == contact->list.epoch &&
-	     memcmp(l.hash, contact->list.hash, sizeof l.hash) != 0)) {
-		contact->want_history = false;
+	    (l.epoch == peer->list.epoch && memcmp(l.hash, peer->list.hash, sizeof l.hash) != 0)) {
+		peer->want_history = false;
 		return false;
 	}
 	record_devices(history, &l);
 	memcpy(history->hash, l.hash, sizeof history->hash);
 	history->next++;
-	if (l.epoch == contact->list.epoch) {
+	if (l.epoch == peer->list.epoch) {
 		history->verified = true;
-		contact->want_history = false;
+		peer->want_history = false;
 	}
 	return true;
 }

@@ -1,4 +1,4 @@
-/* The end-to-end encryption state of one device: keys, contacts and groups.
+/* The end-to-end encryption state of one device: keys, peers and groups.
  *
  * The session manager is the engine's cipher (client/delivery/cipher.h). It keeps its state in the
  * key store, and verifies everything that it receives from the server's key directory. Like the
@@ -12,7 +12,7 @@
  *
  * The session manager automatically:
  * - publishes the device list, and rotates and refills prekeys;
- * - pins each account's identity key on first use, and blocks sending to a verified contact
+ * - pins each account's identity key on first use, and blocks sending to a verified peer
  *   whose key has changed until sessions_accept_identity() is called;
  * - accepts only device lists that are correctly signed and newer than the stored one;
  * - re-encrypts a message after a device mismatch;
@@ -167,10 +167,6 @@ void sessions_sign_refresh(const struct session_manager *m, const uint8_t curren
 			   const uint8_t next[32], uint8_t signature[64]);
 /* Returns this device's keys, for client_request.signer. Valid until sessions_free(). */
 const struct device_identity *sessions_identity(const struct session_manager *m);
-/* Decodes the same keys from a row of a store that is only being read. The caller wipes *id.
- * Returns 0, ERR_NOT_FOUND if the row holds something else, or a decryption or format error. */
-int sessions_read_identity(const struct vault *v, const struct client_row *row,
-			   struct device_identity *id);
 
 /* Decrypts a message body from the local store and appends it to `content`, which the caller
  * must wipe. Returns 0 or ERR_CHECKSUM. */
@@ -318,9 +314,9 @@ const struct groupstate *sessions_group_state(const struct session_manager *m, u
  * if the row belongs to another table. */
 int sessions_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s);
 
-/* ---- contacts ---------------------------------------------------------------------------- */
+/* ---- peers ------------------------------------------------------------------------------- */
 
-struct sessions_contact_info {
+struct sessions_peer_info {
 	bool known;	  /* a device list is pinned */
 	bool verified;	  /* the user has compared safety numbers */
 	bool changed;	  /* the identity key changed and has not been accepted */
@@ -336,14 +332,13 @@ struct sessions_contact_info {
 	} device[6];
 };
 /* Describes an account, which may be the device's own. */
-void sessions_get_contact(const struct session_manager *m, uint64_t account,
-			  struct sessions_contact_info *out);
+void sessions_get_peer(const struct session_manager *m, uint64_t account,
+		       struct sessions_peer_info *out);
 
-/* Decodes the same description from a row of sessions_contact_table(), for read-only users of the
+/* Decodes the same description from a row of KEYSTORE_PEER, for read-only users of the
  * store. Leaves *out unchanged if the row is not valid. */
-void sessions_read_contact(const struct vault *v, const struct client_row *row,
-			   struct sessions_contact_info *out);
-uint8_t sessions_contact_table(void);
+void sessions_read_peer(const struct vault *v, const struct client_row *row,
+			struct sessions_peer_info *out);
 
 /* Returns the latest verified tree head of the account's key log, or NULL, and sets *key to the
  * log's public key. Both are valid until the next call into the session manager. */

@@ -1,10 +1,9 @@
 /* Manages this device's keys and the account's device list, which the primary device signs. */
-#include "base/alloc.h"
-#include "client/sessions/manager_impl.h"
+#include "client/sessions/own_keys.h"
+#include "client/sessions/peers.h"
 
 #include <string.h>
 
-#define DAY_MS 86400000ull
 #define BACKLOG_ROW 1 /* ID in KEYSTORE_PUBLISHED */
 #define FIRST_EPOCH_ROW 2
 #define BACKLOG_BYTES_MAX (64 * DEVLIST_BYTES_MAX)
@@ -13,7 +12,7 @@ void sessions_store_keyring(struct session_manager *m)
 {
 	struct buf b = BUF_INIT;
 
-	keyring_encode(&m->keyring, &b);
+	keyring_encode(&m->own->keyring, &b);
 	sessions_row_put(m, KEYSTORE_KEYRING, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
@@ -38,8 +37,8 @@ uint32_t sessions_first_epoch(const struct session_manager *m)
 
 void sessions_create_own_list(struct session_manager *m, const struct devlist *before)
 {
-	struct sessions_contact *contact = contacts_find_or_add(m, m->cfg.account);
-	struct devlist *l = &contact->list;
+	struct sessions_peer *peer = peers_find_or_add(m, m->cfg.account);
+	struct devlist *l = &peer->list;
 	struct devlist_device *d = &l->devices[0];
 	uint8_t previous[SHA256_LEN] = { 0 };
 	uint32_t epoch = before ? before->epoch + 1 : 1;
@@ -51,17 +50,17 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
 	l->epoch = epoch;
 	memcpy(l->previous, previous, sizeof l->previous);
 	l->day = (uint32_t)(sessions_now_ms(m) / DAY_MS);
-	memcpy(l->aik, m->aik.public, sizeof l->aik);
+	memcpy(l->aik, m->own->aik.public, sizeof l->aik);
 	l->n = 1;
 	d->device = m->cfg.device;
 	d->flags = DEVLIST_PRIMARY;
-	memcpy(d->identity, m->self.ik.public, sizeof d->identity);
-	memcpy(d->auth, m->self.auth.public, sizeof d->auth);
+	memcpy(d->identity, m->own->self.ik.public, sizeof d->identity);
+	memcpy(d->auth, m->own->self.auth.public, sizeof d->auth);
 	d->suites[0] = SUITE_HYBRID;
-	devlist_prove(d->proof, l->account, l->aik, d->auth, &m->self.ik);
-	devlist_sign(l, &m->aik);
-	contact->has_list = true;
-	contacts_store_entry(m, contact);
+	devlist_prove(d->proof, l->account, l->aik, d->auth, &m->own->self.ik);
+	devlist_sign(l, &m->own->aik);
+	peer->has_list = true;
+	peers_store_entry(m, peer);
 	sessions_set_first_epoch(m, epoch);
 	if (before)
 		sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
@@ -69,71 +68,33 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
 
 void sessions_resign_primary(struct session_manager *m)
 {
-	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 
 	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, NULL, 0);
-	sessions_row_put(m, KEYSTORE_CONTACT, m->cfg.account, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_PEER, m->cfg.account, 0, NULL, 0);
 	sessions_set_first_epoch(m, 0);
-	sign_key_wipe(&m->aik);
-	m->primary = own_account->has_list = false;
+	sign_key_wipe(&m->own->aik);
+	m->own->primary = own_account->has_list = false;
 	sessions_lookup(m, m->cfg.account);
 }
 
-static void store_identity(struct session_manager *m)
+void sessions_store_identity(struct session_manager *m)
 {
 	struct buf b = BUF_INIT;
 
-	m->self.account = m->cfg.account;
-	m->self.device = m->cfg.device;
-	identity_encode(&m->self, &b);
+	m->own->self.account = m->cfg.account;
+	m->own->self.device = m->cfg.device;
+	identity_encode(&m->own->self, &b);
 	sessions_row_put(m, KEYSTORE_IDENTITY, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
-/* Generates the account identity key, assuming that this is the account's first device. */
-static void create_account(struct session_manager *m)
+void sessions_create_account(struct session_manager *m)
 {
-	sign_key_generate(&m->aik, m->cfg.rand);
-	m->primary = true;
-	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, m->aik.secret, SIGN_SEED_LEN);
+	sign_key_generate(&m->own->aik, m->cfg.rand);
+	m->own->primary = true;
+	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, m->own->aik.secret, SIGN_SEED_LEN);
 	sessions_create_own_list(m, NULL);
-}
-
-/* Stores the state key and pins the device list that the primary device granted. */
-static int join_account(struct session_manager *m, const struct sessions_grant *g, struct err *e)
-{
-	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
-	int rv;
-
-	sessions_row_put(m, KEYSTORE_STATE_KEY, 0, 0, g->state_key, 32);
-	rv = contacts_accept_list(m, own_account, g->list, g->list_len);
-	return rv ? err_set(e, ERR_SIGNATURE,
-			    "cannot link device: the granted device list "
-			    "is invalid or lacks this device") :
-		    0;
-}
-
-int sessions_import_identity(const struct sessions_config *cfg, const struct device_identity *id,
-			     const struct sessions_grant *g, struct err *e)
-{
-	struct session_manager *m = xcalloc(1, sizeof *m);
-	int rv = 0;
-
-	prim_init();
-	m->cfg = *cfg;
-	key_rows_init(&m->rows);
-	map_init(&m->contacts);
-	keyring_init(&m->keyring);
-	m->self = *id;
-	store_identity(m);
-	if (g)
-		rv = join_account(m, g, e);
-	else
-		create_account(m);
-	if (!rv)
-		rv = cfg->store->ops->sync(cfg->store, e);
-	sessions_free(m);
-	return rv;
 }
 
 void sessions_sign_refresh(const struct session_manager *m, const uint8_t current[32],
@@ -145,13 +106,13 @@ void sessions_sign_refresh(const struct session_manager *m, const uint8_t curren
 	sign_u32(&b, m->cfg.device);
 	buf_put(&b, current, 32);
 	buf_put(&b, next, 32);
-	sign_message(signature, SIGN_REFRESH, b.data, b.len, &m->self.auth);
+	sign_message(signature, SIGN_REFRESH, b.data, b.len, &m->own->self.auth);
 	prim_wipe_buf(&b);
 }
 
 const struct device_identity *sessions_identity(const struct session_manager *m)
 {
-	return &m->self;
+	return &m->own->self;
 }
 
 int sessions_load_own_keys(struct session_manager *m, struct err *e)
@@ -160,27 +121,27 @@ int sessions_load_own_keys(struct session_manager *m, struct err *e)
 	int rv = sessions_row_get(m, KEYSTORE_IDENTITY, 0, 0, &b);
 
 	if (rv == ERR_NOT_FOUND) {
-		identity_generate(&m->self, SUITES_OFFERED, m->cfg.rand);
-		store_identity(m);
-		create_account(m);
+		identity_generate(&m->own->self, SUITES_OFFERED, m->cfg.rand);
+		sessions_store_identity(m);
+		sessions_create_account(m);
 		return 0;
 	}
 	if (!rv)
-		rv = identity_decode(&m->self, b.data, b.len, e);
+		rv = identity_decode(&m->own->self, b.data, b.len, e);
 	else
 		err_set(e, rv, "cannot decrypt the key store: the key file does not match it");
 	prim_wipe_buf(&b);
 	if (!rv && sessions_row_get(m, KEYSTORE_ACCOUNT_KEY, 0, 0, &b) == 0 &&
 	    b.len == SIGN_SEED_LEN) {
-		sign_key_from_seed(&m->aik, b.data);
-		m->primary = true;
+		sign_key_from_seed(&m->own->aik, b.data);
+		m->own->primary = true;
 	}
 	prim_wipe_buf(&b);
 	if (!rv && sessions_row_get(m, KEYSTORE_KEYRING, 0, 0, &b) == 0)
-		rv = keyring_decode(&m->keyring, b.data, b.len, e);
+		rv = keyring_decode(&m->own->keyring, b.data, b.len, e);
 	prim_wipe_buf(&b);
 	if (!rv && sessions_row_get(m, KEYSTORE_PUBLISHED, 0, 0, &b) == 0 && b.len == 4)
-		m->published_epoch = get_u32(b.data);
+		m->own->published_epoch = get_u32(b.data);
 	buf_release(&b);
 	return rv;
 }
@@ -191,12 +152,12 @@ static int sign_list(struct session_manager *m, struct devlist *l, struct err *e
 {
 	l->has_succession = false;
 	l->day = (uint32_t)(sessions_now_ms(m) / DAY_MS);
-	devlist_sign(l, &m->aik);
+	devlist_sign(l, &m->own->aik);
 	return devlist_verify(l, e);
 }
 
 /* Stores the current list together with its unpublished predecessors. */
-static int store_lists(struct session_manager *m, struct sessions_contact *own_account,
+static int store_lists(struct session_manager *m, struct sessions_peer *own_account,
 		       const struct devlist *l, const struct buf *backlog, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
@@ -207,14 +168,14 @@ static int store_lists(struct session_manager *m, struct sessions_contact *own_a
 	device_history_clear(own_account);
 	store->ops->begin(store);
 	sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);
-	contacts_store_entry(m, own_account);
+	peers_store_entry(m, own_account);
 	rv = store->ops->commit(store, e);
 	return rv ? rv : store->ops->sync(store, e);
 }
 
 /* Signs and stores `l` as the successor of the current device list. An unpublished list is kept,
  * because the server may have it already and otherwise needs it first. */
-static int sign_next_list(struct session_manager *m, struct sessions_contact *own_account,
+static int sign_next_list(struct session_manager *m, struct sessions_peer *own_account,
 			  struct devlist *l, struct err *e)
 {
 	struct buf backlog = BUF_INIT, current = BUF_INIT;
@@ -222,7 +183,7 @@ static int sign_next_list(struct session_manager *m, struct sessions_contact *ow
 
 	l->epoch++;
 	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
-	if (m->published_epoch < own_account->list.epoch) {
+	if (m->own->published_epoch < own_account->list.epoch) {
 		sessions_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
 		devlist_encode(&current, &own_account->list);
 		buf_lv(&backlog, current.data, current.len);
@@ -250,9 +211,9 @@ void sessions_next_own_list(struct session_manager *m, struct devlist *l)
 	sessions_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
 	c = cursor_of(backlog.data, backlog.len);
 	while (!found && cursor_left(&c) && (p = cursor_lv(&c, DEVLIST_BYTES_MAX, &n)))
-		found = devlist_decode(l, p, n, NULL) == 0 && l->epoch > m->published_epoch;
+		found = devlist_decode(l, p, n, NULL) == 0 && l->epoch > m->own->published_epoch;
 	if (!found)
-		*l = contacts_find_or_add(m, m->cfg.account)->list;
+		*l = peers_find_or_add(m, m->cfg.account)->list;
 	buf_release(&backlog);
 }
 
@@ -260,10 +221,10 @@ void sessions_on_list_published(struct session_manager *m, uint32_t epoch)
 {
 	uint8_t value[4];
 
-	m->published_epoch = epoch;
+	m->own->published_epoch = epoch;
 	put_u32(value, epoch);
 	sessions_row_put(m, KEYSTORE_PUBLISHED, 0, 0, value, sizeof value);
-	if (epoch + 1 >= contacts_find_or_add(m, m->cfg.account)->list.epoch)
+	if (epoch + 1 >= peers_find_or_add(m, m->cfg.account)->list.epoch)
 		sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
 }
 
@@ -281,7 +242,7 @@ static void remove_devices(const struct session_manager *m, struct devlist *l, u
 
 void sessions_prune_own_list(struct session_manager *m)
 {
-	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 
 	remove_devices(m, &l, own_account->removed_mask);
@@ -293,14 +254,14 @@ void sessions_prune_own_list(struct session_manager *m)
 
 bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *removed, unsigned n)
 {
-	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list, rejected;
 	unsigned i, mask = own_account->removed_mask;
 	const struct buf no_backlog = BUF_INIT;
 
 	sessions_next_own_list(m, &rejected);
 	for (i = 0; i < n; i++)
-		mask |= contacts_device_bit(own_account, removed[i]);
+		mask |= peers_device_bit(own_account, removed[i]);
 	remove_devices(m, &l, mask);
 	if (l.n == own_account->list.n && l.epoch == rejected.epoch)
 		return false;
@@ -311,16 +272,16 @@ bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *rem
 
 bool sessions_is_primary(const struct session_manager *m)
 {
-	return m->primary;
+	return m->own->primary;
 }
 
 void sessions_set_registered_devices(struct session_manager *m, const uint32_t *devices, unsigned n)
 {
-	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	unsigned i, registered = 0;
 
 	for (i = 0; i < n; i++)
-		registered |= contacts_device_bit(own_account, devices[i]);
+		registered |= peers_device_bit(own_account, devices[i]);
 	own_account->removed_mask = own_account->has_list ?
 					    ((1u << own_account->list.n) - 1) & ~registered :
 					    0;
@@ -329,11 +290,11 @@ void sessions_set_registered_devices(struct session_manager *m, const uint32_t *
 int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_t ik[32],
 			const uint8_t auth[32], const uint8_t proof[64], struct err *e)
 {
-	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 	struct devlist_device *d;
 
-	if (!m->primary || !own_account->has_list)
+	if (!m->own->primary || !own_account->has_list)
 		return err_set(e, ERR_PERM,
 			       "cannot add device: only the primary device can change the device "
 			       "list");
@@ -356,27 +317,26 @@ int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_
 
 int sessions_remove_device(struct session_manager *m, uint32_t device, struct err *e)
 {
-	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 
-	if (!m->primary || !own_account->has_list || device == m->cfg.device)
+	if (!m->own->primary || !own_account->has_list || device == m->cfg.device)
 		return err_set(e, ERR_PERM,
 			       "cannot remove device: only the primary device can remove "
 			       "devices, and it cannot remove itself");
 	if (!devlist_device(&l, device))
 		return 0;
-	remove_devices(m, &l, own_account->removed_mask | contacts_device_bit(own_account, device));
+	remove_devices(m, &l, own_account->removed_mask | peers_device_bit(own_account, device));
 	return sign_next_list(m, own_account, &l, e);
 }
 
 int sessions_remove_unregistered_devices(struct session_manager *m, struct err *e)
 {
-	struct sessions_contact *own_account = contacts_find_or_add(m, m->cfg.account);
-	unsigned mask = own_account->removed_mask &
-			~contacts_device_bit(own_account, m->cfg.device);
+	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
+	unsigned mask = own_account->removed_mask & ~peers_device_bit(own_account, m->cfg.device);
 	struct devlist l = own_account->list;
 
-	if (!m->primary || !mask)
+	if (!m->own->primary || !mask)
 		return 0;
 	remove_devices(m, &l, mask);
 	return sign_next_list(m, own_account, &l, e);
@@ -384,7 +344,7 @@ int sessions_remove_unregistered_devices(struct session_manager *m, struct err *
 
 void sessions_encode_own_list(const struct session_manager *m, struct buf *out)
 {
-	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
 	if (own_account && own_account->has_list)
 		devlist_encode(out, &own_account->list);

@@ -183,7 +183,7 @@ void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primar
 				       .clock = &b->clock,
 				       .rand = &b->rand };
 	uint8_t proof[64], key[32];
-	struct sessions_contact_info own_account;
+	struct sessions_peer_info own_account;
 	struct buf list = BUF_INIT;
 	struct sessions_grant g = { .state_key = key };
 	struct device_identity id;
@@ -202,7 +202,7 @@ void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primar
 	b->device = ++cfg.device;
 	memset(&f->prekey_pools[i], 0, sizeof f->prekey_pools[i]);
 	identity_generate(&id, SUITES_ALL, &b->rand);
-	sessions_get_contact(a->sessions, a->account, &own_account);
+	sessions_get_peer(a->sessions, a->account, &own_account);
 	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
 	AZ(sessions_add_device(a->sessions, b->device, id.ik.public, id.auth.public, proof, NULL));
 	sessions_encode_own_list(a->sessions, &list);

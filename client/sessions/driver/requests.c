@@ -17,8 +17,17 @@
  * fetched. */
 #include "base/alloc.h"
 #include "base/minmax.h"
+#include "client/sessions/deferred.h"
 #include "client/sessions/directory.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/driver/transparency.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/groups/change.h"
+#include "client/sessions/groups/pointers.h"
+#include "client/sessions/in_flight.h"
+#include "client/sessions/inbound.h"
+#include "client/sessions/key_log.h"
+#include "client/sessions/own_keys.h"
+#include "client/sessions/peers.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -33,27 +42,7 @@ static uint64_t now_us(const struct session_manager *m)
 	return clock_us(m->cfg.clock);
 }
 
-void requests_resume_messages(struct session_manager *m, const struct sessions_contact *contact)
-{
-	/* Every envelope depends on this account's own device list. */
-	if (m->client)
-		delivery_keys_ready(m->client,
-				    contact->account == m->cfg.account ? 0 : contact->account);
-}
-
 /* ---- requests in flight ------------------------------------------------------------------ */
-
-#define FOR_EACH_IN_FLIGHT(r, m)                               \
-	for (const struct sessions_request *r = (m)->requests; \
-	     r < (m)->requests + SESSIONS_REQUESTS_MAX; r++)   \
-		if (r->call != CALL_NONE)
-
-/* The key log's mapping predates any slot move, but is the only one that a client knows. Until the
- * first log is pinned, everything counts as one shard. */
-bool requests_same_shard(const struct session_manager *m, uint64_t a, uint64_t b)
-{
-	return !m->log.shards || keylog_shard(a, m->log.shards) == keylog_shard(b, m->log.shards);
-}
 
 /* Returns true if a request for this account or group may start. Retries leave room for others. */
 static bool may_start(const struct session_manager *m, uint64_t account, bool retry)
@@ -62,118 +51,93 @@ static bool may_start(const struct session_manager *m, uint64_t account, bool re
 
 	if (is_group_id(account) && sessions_list_is_provisional(m))
 		return false; /* its changes may be signed by this account's earlier devices */
-	FOR_EACH_IN_FLIGHT(r, m)
-	{
-		if (requests_same_shard(m, r->account, account) ||
+	FOR_EACH_IN_FLIGHT(r, m) {
+		if (key_log_same_shard(m, r->account, account) ||
 		    (r->call == CALL_GET_CONSISTENCY &&
-		     requests_same_shard(m, m->cfg.account, account)))
+		     key_log_same_shard(m, m->cfg.account, account)))
 			return false;
 		n++;
 	}
 	return n < (retry ? SESSIONS_REQUESTS_MAX / 2 : SESSIONS_REQUESTS_MAX);
 }
 
-bool requests_concern(const struct session_manager *m, uint64_t account)
-{
-	FOR_EACH_IN_FLIGHT(r, m)
-	if (r->account == account)
-		return true;
-	return false;
-}
-
-void requests_outdate(struct session_manager *m, enum sessions_call call, uint64_t account)
-{
-	for (unsigned i = 0; i < SESSIONS_REQUESTS_MAX; i++)
-		m->requests[i].outdated |= m->requests[i].call == call &&
-					   m->requests[i].account == account;
-}
-
-bool sessions_awaits_response(const struct session_manager *m)
-{
-	FOR_EACH_IN_FLIGHT(r, m)
-	if (!r->retry)
-		return true;
-	return false;
-}
-
 /* ---- choosing the next request ----------------------------------------------------------- */
 
 /* Lists the devices whose session is missing or due for renewal, and returns their number. */
-static unsigned devices_needing_session(struct session_manager *m, struct sessions_contact *contact,
+static unsigned devices_needing_session(struct session_manager *m, struct sessions_peer *peer,
 					uint32_t *devices)
 {
 	unsigned i, n = 0;
 
-	for (i = 0; contact->has_list && i < contact->list.n; i++) {
-		const struct devlist_device *d = &contact->list.devices[i];
+	for (i = 0; peer->has_list && i < peer->list.n; i++) {
+		const struct devlist_device *d = &peer->list.devices[i];
 		struct session_set s;
-		struct remote_device peer;
+		struct remote_device remote;
 
-		if ((contact->account == m->cfg.account && d->device == m->cfg.device) ||
-		    contact->removed_mask >> i & 1)
+		if ((peer->account == m->cfg.account && d->device == m->cfg.device) ||
+		    peer->removed_mask >> i & 1)
 			continue;
-		remote_device_from_list(&peer, contact->account, d);
-		if (contacts_load_sessions(m, contact->account, d->device, &s))
+		remote_device_from_list(&remote, peer->account, d);
+		if (peers_load_sessions(m, peer->account, d->device, &s))
 			session_set_init(&s);
-		if (contact->renew_mask >> i & 1 ||
-		    session_set_status(&s, &m->self, &peer, sessions_now_ms(m)) != SESSION_READY)
+		if (peer->renew_mask >> i & 1 ||
+		    session_set_status(&s, &m->own->self, &remote, sessions_now_ms(m)) !=
+			    SESSION_READY)
 			devices[n++] = d->device;
 		session_set_release(&s);
 	}
 	return n;
 }
 
-static enum sessions_call next_contact_call(struct session_manager *m,
-					    struct sessions_contact *contact)
+static enum sessions_call next_peer_call(struct session_manager *m, struct sessions_peer *peer)
 {
 	uint32_t devices[DEVLIST_DEVICES_MAX];
 	unsigned n, i;
 
-	if (contact->awaits_prekeys && now_us(m) >= contact->reclaim_us) {
-		contact->awaits_prekeys = false;
-		requests_resume_messages(m, contact);
+	if (peer->awaits_prekeys && now_us(m) >= peer->reclaim_us) {
+		peer->awaits_prekeys = false;
+		peers_resume_messages(m, peer);
 	}
-	if (!(contact->want_list || contact->want_history || contact->want_consistency ||
-	      contact->want_keys) ||
-	    now_us(m) < contact->retry_us || !may_start(m, contact->account, contact->tries))
+	if (!(peer->want_list || peer->want_history || peer->want_consistency || peer->want_keys) ||
+	    now_us(m) < peer->retry_us || !may_start(m, peer->account, peer->tries))
 		return CALL_NONE;
-	m->request->retry = contact->tries;
-	if (contact->want_list)
+	m->request->retry = peer->tries;
+	if (peer->want_list)
 		return CALL_GET_LIST;
-	if (contact->want_history)
+	if (peer->want_history)
 		return CALL_GET_LIST_HISTORY;
-	if (may_start(m, m->cfg.account, false) && transparency_consistency_due(m, contact))
+	if (may_start(m, m->cfg.account, false) && transparency_consistency_due(m, peer))
 		return CALL_GET_CONSISTENCY;
-	if (!contact->want_keys)
+	if (!peer->want_keys)
 		return CALL_NONE;
-	n = devices_needing_session(m, contact, devices);
+	n = devices_needing_session(m, peer, devices);
 	if (n == 0) {
 		/* An incoming message has established the session, so resume sending. */
-		contact->want_keys = false;
-		requests_resume_messages(m, contact);
+		peer->want_keys = false;
+		peers_resume_messages(m, peer);
 		return CALL_NONE;
 	}
 	buf_clear(&m->request->body);
 	directory_encode_claim(&m->request->body, devices, n);
 	m->request->devices = 0;
 	for (i = 0; i < n; i++)
-		m->request->devices |= contacts_device_bit(contact, devices[i]);
-	contact->claimed_ms = sessions_now_ms(m);
+		m->request->devices |= peers_device_bit(peer, devices[i]);
+	peer->claimed_ms = sessions_now_ms(m);
 	return CALL_CLAIM_PREKEYS;
 }
 
 /* Builds the request body and returns true if the primary device has a list to publish. */
 static bool prepare_list_upload(struct session_manager *m)
 {
-	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 	struct buf list = BUF_INIT;
 	struct devlist next;
 
-	if (!m->primary || !own_account || !own_account->has_list)
+	if (!m->own->primary || !own_account || !own_account->has_list)
 		return false;
-	if (own_account->removed_mask && m->published_epoch == own_account->list.epoch)
+	if (own_account->removed_mask && m->own->published_epoch == own_account->list.epoch)
 		sessions_prune_own_list(m);
-	if (m->published_epoch >= own_account->list.epoch)
+	if (m->own->published_epoch >= own_account->list.epoch)
 		return false;
 	sessions_next_own_list(m, &next);
 	devlist_encode(&list, &next);
@@ -189,28 +153,28 @@ static bool prepare_prekey_upload(struct session_manager *m)
 	struct prekeys *k;
 	struct buf b = BUF_INIT;
 
-	if (now_us(m) >= m->maintenance_us) {
-		m->maintenance_us = now_us(m) + MAINTENANCE_INTERVAL_US;
-		m->publish_due = true;
+	if (now_us(m) >= m->own->maintenance_us) {
+		m->own->maintenance_us = now_us(m) + MAINTENANCE_INTERVAL_US;
+		m->own->publish_due = true;
 		transparency_monitor_self(m);
-		if (keyring_maintain(&m->keyring, m->self.suites, &m->server_prekeys,
+		if (keyring_maintain(&m->own->keyring, m->own->self.suites, &m->own->server_prekeys,
 				     sessions_now_ms(m), m->cfg.rand))
 			sessions_store_keyring(m);
 	}
-	if (!m->publish_due)
+	if (!m->own->publish_due)
 		return false;
 	k = xmalloc(sizeof *k);
-	m->request->last = keyring_prepare_upload(&m->keyring, &m->self, k);
+	m->request->last = keyring_prepare_upload(&m->own->keyring, &m->own->self, k);
 	if (m->request->last) {
 		prekeys_encode(&b, k);
 		buf_clear(&m->request->body);
 		directory_encode_keys(&m->request->body, &b);
 		buf_release(&b);
 	} else {
-		m->publish_due = false;
-		if (!m->ready)
+		m->own->publish_due = false;
+		if (!m->own->ready)
 			sessions_emit(m, SESSIONS_EV_READY, m->cfg.account, NULL);
-		m->ready = true;
+		m->own->ready = true;
 	}
 	free(k);
 	return m->request->last != 0;
@@ -218,46 +182,45 @@ static bool prepare_prekey_upload(struct session_manager *m)
 
 static enum sessions_call next_own_call(struct session_manager *m)
 {
-	if (now_us(m) < m->own_retry_us || !may_start(m, m->cfg.account, false))
+	if (now_us(m) < m->own->retry_us || !may_start(m, m->cfg.account, false))
 		return CALL_NONE;
 	m->request->retry = false;
 	if (prepare_list_upload(m))
 		return CALL_PUT_LIST;
-	if (m->unlisted || m->reregistering)
+	if (m->own->unlisted || m->own->reregistering)
 		return CALL_NONE;
-	if (!m->prekeys_counted)
+	if (!m->own->prekeys_counted)
 		return CALL_COUNT_PREKEYS;
 	return prepare_prekey_upload(m) ? CALL_PUT_KEYS : CALL_NONE;
 }
 
-static bool is_stranger(const struct sessions_contact *contact)
+static bool is_stranger(const struct sessions_peer *peer)
 {
-	return contact->flags & CONTACT_FLAG_STRANGER;
+	return peer->flags & PEER_FLAG_STRANGER;
 }
 
 enum priority { PRIORITY_URGENT, PRIORITY_NORMAL, PRIORITY_STRANGER };
 
 /* A group message can need a thousand lookups and claims, which must not delay other chats. */
-static enum priority priority_of(const struct session_manager *m,
-				 const struct sessions_contact *contact)
+static enum priority priority_of(const struct session_manager *m, const struct sessions_peer *peer)
 {
-	if (is_stranger(contact))
+	if (is_stranger(peer))
 		return PRIORITY_STRANGER;
-	if ((contact->want_list || contact->want_keys) && m->client &&
-	    delivery_has_user_message(m->client, contact->account))
+	if ((peer->want_list || peer->want_keys) && m->engine &&
+	    delivery_has_user_message(m->engine, peer->account))
 		return PRIORITY_URGENT;
-	return contact->account == m->cfg.account ? PRIORITY_URGENT : PRIORITY_NORMAL;
+	return peer->account == m->cfg.account ? PRIORITY_URGENT : PRIORITY_NORMAL;
 }
 
-static enum sessions_call next_call_of_contacts(struct session_manager *m, enum priority priority)
+static enum sessions_call next_call_of_peers(struct session_manager *m, enum priority priority)
 {
-	MAP_FOREACH(slot, &m->contacts) {
-		struct sessions_contact *contact = slot->val;
-		enum sessions_call call = priority_of(m, contact) == priority ?
-						  next_contact_call(m, contact) :
+	MAP_FOREACH(slot, &m->peers) {
+		struct sessions_peer *peer = slot->val;
+		enum sessions_call call = priority_of(m, peer) == priority ?
+						  next_peer_call(m, peer) :
 						  CALL_NONE;
 
-		m->request->account = contact->account;
+		m->request->account = peer->account;
 		if (call != CALL_NONE)
 			return call;
 	}
@@ -269,6 +232,37 @@ static bool group_has_requests(const struct sessions_group *g)
 	return g->want_changes || g->pending || g->pointers.n;
 }
 
+/* Also fills in the path and the body of m->request. */
+static enum sessions_call next_group_call(struct session_manager *m, struct sessions_group *g)
+{
+	struct sessions_peer *peer = peers_find(m, g->lookup_account);
+
+	/* The signer's budget must not hold up the messages of other members. */
+	if (peer && (g->pending || (g->deferred.n && groups_origin(m, g) == ORIGIN_MEMBER) ||
+		     (m->engine && delivery_backlog(m->engine, g->group))))
+		inbound_expedite_lookup(peer);
+	if (g->recheck_us && clock_us(m->cfg.clock) >= g->recheck_us) {
+		g->recheck_us = 0;
+		g->rechecks++;
+		groups_request_changes(g);
+	}
+	if (clock_us(m->cfg.clock) < g->retry_us ||
+	    (peer && (sessions_lookup_pending(m, peer->account) || peer->want_history)))
+		return CALL_NONE;
+	if (g->want_changes) {
+		snprintf(m->request->path, sizeof m->request->path,
+			 "/v1/groups/%016" PRIx64 "/changes?from=%u", g->group, g->state.epoch + 1);
+		return CALL_GET_GROUP_CHANGES;
+	}
+	if (groups_prepare_body_request(m, g))
+		return CALL_GET_GROUP_BODY;
+	/* The server verifies the change against the device list, which must be published
+	 * first. */
+	if (!g->pending || m->own->unlisted || !(m->own->primary || m->own->ready))
+		return CALL_NONE;
+	return groups_prepare_change_request(m, g);
+}
+
 static enum sessions_call next_call_of_groups(struct session_manager *m, enum origin origin)
 {
 	MAP_FOREACH(slot, &m->groups) {
@@ -277,7 +271,7 @@ static enum sessions_call next_call_of_groups(struct session_manager *m, enum or
 
 		if ((group_has_requests(g) || g->recheck_us) && groups_origin(m, g) == origin &&
 		    may_start(m, g->group, g->tries))
-			call = groups_next_request(m, g);
+			call = next_group_call(m, g);
 		m->request->account = g->group;
 		m->request->retry = g->tries;
 		if (call != CALL_NONE)
@@ -289,16 +283,16 @@ static enum sessions_call next_call_of_groups(struct session_manager *m, enum or
 /* The account that has caused the fewest lookups lately goes first. */
 static enum sessions_call next_background_lookup(struct session_manager *m, enum origin origin)
 {
-	struct sessions_contact *next = NULL;
+	struct sessions_peer *next = NULL;
 
-	MAP_FOREACH(slot, &m->contacts) {
-		struct sessions_contact *contact = slot->val;
+	MAP_FOREACH(slot, &m->peers) {
+		struct sessions_peer *peer = slot->val;
 
-		if (contact->list_outdated && contact->inbound.origin == origin &&
-		    now_us(m) >= max_u64(contact->retry_us, inbound_lookup_us(m, contact)) &&
-		    may_start(m, contact->account, contact->tries) &&
-		    (!next || contact->inbound.lookups_us < next->inbound.lookups_us))
-			next = contact;
+		if (peer->list_outdated && peer->inbound.origin == origin &&
+		    now_us(m) >= max_u64(peer->retry_us, inbound_lookup_us(m, peer)) &&
+		    may_start(m, peer->account, peer->tries) &&
+		    (!next || peer->inbound.lookups_us < next->inbound.lookups_us))
+			next = peer;
 	}
 	if (!next)
 		return CALL_NONE;
@@ -314,7 +308,7 @@ static enum sessions_call next_stranger_call(struct session_manager *m)
 
 	if (call != CALL_NONE || inbound_budget_us(m, ORIGIN_STRANGER))
 		return call;
-	call = next_call_of_contacts(m, PRIORITY_STRANGER);
+	call = next_call_of_peers(m, PRIORITY_STRANGER);
 	if (call == CALL_NONE)
 		call = next_call_of_groups(m, ORIGIN_STRANGER);
 	if (call != CALL_NONE)
@@ -330,9 +324,9 @@ static enum sessions_call next_call(struct session_manager *m)
 	m->request->account = m->cfg.account;
 	call = next_own_call(m);
 	if (call == CALL_NONE)
-		call = next_call_of_contacts(m, PRIORITY_URGENT);
+		call = next_call_of_peers(m, PRIORITY_URGENT);
 	if (call == CALL_NONE)
-		call = next_call_of_contacts(m, PRIORITY_NORMAL);
+		call = next_call_of_peers(m, PRIORITY_NORMAL);
 	if (call == CALL_NONE)
 		call = next_background_lookup(m, ORIGIN_CONTACT);
 	if (call == CALL_NONE)
@@ -344,17 +338,16 @@ static enum sessions_call next_call(struct session_manager *m)
 
 /* The server replays its response for a known idempotency key, so only an identical claim may
  * reuse the key. */
-static void choose_claim_key(struct session_manager *m, struct sessions_contact *contact)
+static void choose_claim_key(struct session_manager *m, struct sessions_peer *peer)
 {
 	uint8_t hash[SHA256_LEN];
 
 	sha256(m->request->body.data, m->request->body.len, hash);
-	if (memcmp(hash, contact->claim_hash, sizeof hash) != 0) {
-		memcpy(contact->claim_hash, hash, sizeof hash);
-		rand_fill(m->cfg.rand, contact->claim_key, sizeof contact->claim_key);
+	if (memcmp(hash, peer->claim_hash, sizeof hash) != 0) {
+		memcpy(peer->claim_hash, hash, sizeof hash);
+		rand_fill(m->cfg.rand, peer->claim_key, sizeof peer->claim_key);
 	}
-	snprintf(m->request->key, sizeof m->request->key, "%016" PRIx64,
-		 get_be64(contact->claim_key));
+	snprintf(m->request->key, sizeof m->request->key, "%016" PRIx64, get_be64(peer->claim_key));
 }
 
 unsigned sessions_next_request(struct session_manager *m, struct client_request *r)
@@ -365,11 +358,11 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	unsigned slot = 0;
 	enum sessions_call call;
 
-	while (slot < SESSIONS_REQUESTS_MAX && m->requests[slot].call != CALL_NONE)
+	while (slot < SESSIONS_REQUESTS_MAX && m->in_flight->requests[slot].call != CALL_NONE)
 		slot++;
 	if (slot == SESSIONS_REQUESTS_MAX)
 		return 0;
-	m->request = &m->requests[slot];
+	m->request = &m->in_flight->requests[slot];
 	call = next_call(m);
 	/* Private keys must be durable before their public keys are published. */
 	if (call == CALL_NONE || m->cfg.store->ops->sync(m->cfg.store, NULL))
@@ -379,7 +372,7 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	r->method = method[call];
 	r->path = m->request->path;
 	m->request->outdated = false;
-	m->request->last_deferred = m->deferred.last_n;
+	m->request->last_deferred = m->deferred->last_n;
 	switch (call) {
 	case CALL_PUT_LIST:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/devices/list");
@@ -390,27 +383,27 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	case CALL_GET_GROUP_CHANGES:
 	case CALL_POST_GROUP_CHANGE:
 	case CALL_GET_GROUP_BODY:
-		break; /* groups_next_request() has set the path */
+		break; /* next_group_call() has set the path */
 	case CALL_COUNT_PREKEYS:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/keys/count");
 		break;
 	case CALL_GET_LIST_HISTORY:
 		snprintf(m->request->path, sizeof m->request->path,
 			 "/v1/keys/%016" PRIx64 "?from=%u", m->request->account,
-			 device_history_next_epoch(contacts_find(m, m->request->account)));
+			 device_history_next_epoch(peers_find(m, m->request->account)));
 		break;
 	case CALL_GET_CONSISTENCY:
-		transparency_consistency_path(m, contacts_find(m, m->request->account),
+		transparency_consistency_path(m, peers_find(m, m->request->account),
 					      m->request->path, sizeof m->request->path);
 		break;
 	case CALL_CLAIM_PREKEYS:
-		choose_claim_key(m, contacts_find(m, m->request->account));
+		choose_claim_key(m, peers_find(m, m->request->account));
 		r->idempotency_key = m->request->key;
 		snprintf(m->request->path, sizeof m->request->path, "/v1/keys/%016" PRIx64 "/take",
 			 m->request->account);
 		break;
 	default:
-		m->request->with_proof = !m->log.unsupported;
+		m->request->with_proof = !m->log->unsupported;
 		transparency_lookup_path(m, m->request->account, m->request->path,
 					 sizeof m->request->path);
 		break;
@@ -427,7 +420,7 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 /* Returns the time until which a limit delays the group's requests, or 0. */
 static uint64_t group_budget_us(const struct session_manager *m, const struct sessions_group *g)
 {
-	const struct sessions_contact *actor = contacts_find(m, g->lookup_account);
+	const struct sessions_peer *actor = peers_find(m, g->lookup_account);
 	uint64_t at_us = inbound_budget_us(m, ORIGIN_STRANGER);
 
 	if (actor && actor->list_outdated && !actor->want_list)
@@ -440,42 +433,42 @@ static uint64_t group_budget_us(const struct session_manager *m, const struct se
 
 uint64_t sessions_deadline_us(const struct session_manager *m)
 {
-	uint64_t deadline = m->own_retry_us > now_us(m) ? m->own_retry_us : m->maintenance_us;
+	uint64_t deadline = m->own->retry_us > now_us(m) ? m->own->retry_us :
+							   m->own->maintenance_us;
 	uint64_t strangers_us = inbound_budget_us(m, ORIGIN_STRANGER);
 
 	if (deadline == 0 || !may_start(m, m->cfg.account, false))
 		deadline = UINT64_MAX;
-	if (m->inbound.duties_us)
-		deadline = min_u64(deadline, m->inbound.duties_us);
-	MAP_FOREACH(slot, &m->contacts) {
-		const struct sessions_contact *contact = slot->val;
-		uint64_t check_us = contact->consistency_retry_us > contact->retry_us ?
-					    contact->consistency_retry_us :
-					    contact->retry_us;
+	if (m->inbound->duties_us)
+		deadline = min_u64(deadline, m->inbound->duties_us);
+	MAP_FOREACH(slot, &m->peers) {
+		const struct sessions_peer *peer = slot->val;
+		uint64_t check_us = peer->consistency_retry_us > peer->retry_us ?
+					    peer->consistency_retry_us :
+					    peer->retry_us;
 
 		/* A response ends this wait. */
-		if ((contact->want_list || contact->want_keys || contact->want_history ||
-		     contact->list_outdated || contact->awaits_prekeys) &&
-		    !may_start(m, contact->account, contact->tries))
+		if ((peer->want_list || peer->want_keys || peer->want_history ||
+		     peer->list_outdated || peer->awaits_prekeys) &&
+		    !may_start(m, peer->account, peer->tries))
 			continue;
-		if (contact->want_list || contact->want_keys || contact->want_history)
+		if (peer->want_list || peer->want_keys || peer->want_history)
+			deadline = min_u64(deadline, max_u64(peer->retry_us,
+							     is_stranger(peer) ? strangers_us : 0));
+		if (peer->list_outdated)
 			deadline = min_u64(deadline,
-					   max_u64(contact->retry_us,
-						   is_stranger(contact) ? strangers_us : 0));
-		if (contact->list_outdated)
-			deadline = min_u64(deadline, max_u64(contact->retry_us,
-							     inbound_lookup_us(m, contact)));
-		if (contact->awaits_prekeys && contact->reclaim_us < deadline)
-			deadline = contact->reclaim_us;
+					   max_u64(peer->retry_us, inbound_lookup_us(m, peer)));
+		if (peer->awaits_prekeys && peer->reclaim_us < deadline)
+			deadline = peer->reclaim_us;
 		/* Without a backoff, the check either runs now or waits for this account's
 		 * list. */
-		if (contact->want_consistency && check_us > now_us(m) && check_us < deadline)
+		if (peer->want_consistency && check_us > now_us(m) && check_us < deadline)
 			deadline = check_us;
 	}
 	MAP_FOREACH(slot, &m->groups) {
 		const struct sessions_group *g = slot->val;
 		uint64_t budget_us = group_budget_us(m, g);
-		const struct sessions_contact *actor = contacts_find(m, g->lookup_account);
+		const struct sessions_peer *actor = peers_find(m, g->lookup_account);
 
 		if ((group_has_requests(g) || g->recheck_us) &&
 		    (!may_start(m, g->group, g->tries) ||
@@ -495,45 +488,45 @@ uint64_t sessions_deadline_us(const struct session_manager *m)
 
 void sessions_on_connected(struct session_manager *m)
 {
-	if (!m->network_failed)
+	if (!m->in_flight->network_failed)
 		return;
-	m->network_failed = false;
-	m->own_retry_us = 0;
-	MAP_FOREACH(slot, &m->contacts)
-		((struct sessions_contact *)slot->val)->retry_us = 0;
+	m->in_flight->network_failed = false;
+	m->own->retry_us = 0;
+	MAP_FOREACH(slot, &m->peers)
+		((struct sessions_peer *)slot->val)->retry_us = 0;
 	MAP_FOREACH(slot, &m->groups)
 		((struct sessions_group *)slot->val)->retry_us = 0;
 }
 
 void sessions_caught_up(struct session_manager *m)
 {
-	if (keyring_delete_used(&m->keyring))
+	if (keyring_delete_used(&m->own->keyring))
 		sessions_store_keyring(m);
 }
 
 void sessions_refresh(struct session_manager *m)
 {
 	sessions_lookup(m, m->cfg.account);
-	m->prekeys_counted = false;
-	requests_outdate(m, CALL_COUNT_PREKEYS, m->cfg.account);
-	m->maintenance_us = 0;
+	m->own->prekeys_counted = false;
+	in_flight_outdate(m, CALL_COUNT_PREKEYS, m->cfg.account);
+	m->own->maintenance_us = 0;
 }
 
 size_t sessions_pending_count(const struct session_manager *m)
 {
 	size_t n = 0;
 
-	MAP_FOREACH(slot, &m->contacts) {
-		const struct sessions_contact *contact = slot->val;
+	MAP_FOREACH(slot, &m->peers) {
+		const struct sessions_peer *peer = slot->val;
 
-		if (contact->inbound.deferred.n && contact->tries < OUTAGE_TRIES &&
-		    !inbound_lookup_us(m, contact))
-			n += contact->inbound.deferred.n;
-		n += contact->want_consistency && !contact->consistency_retry_us;
+		if (peer->inbound.deferred.n && peer->tries < OUTAGE_TRIES &&
+		    !inbound_lookup_us(m, peer))
+			n += peer->inbound.deferred.n;
+		n += peer->want_consistency && !peer->consistency_retry_us;
 	}
 	MAP_FOREACH(slot, &m->groups) {
 		const struct sessions_group *g = slot->val;
-		const struct sessions_contact *actor = contacts_find(m, g->lookup_account);
+		const struct sessions_peer *actor = peers_find(m, g->lookup_account);
 
 		n += (g->want_changes || g->want_decrypt || g->pointers.n) &&
 		     g->tries < OUTAGE_TRIES && !(actor && actor->tries >= OUTAGE_TRIES) &&
@@ -544,25 +537,25 @@ size_t sessions_pending_count(const struct session_manager *m)
 
 bool sessions_ready(const struct session_manager *m)
 {
-	return m->ready;
+	return m->own->ready;
 }
 
 bool sessions_published(const struct session_manager *m)
 {
-	const struct sessions_contact *own_account = contacts_find(m, m->cfg.account);
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
-	return m->ready && own_account && own_account->has_list &&
-	       (!m->primary || m->published_epoch >= own_account->list.epoch);
+	return m->own->ready && own_account && own_account->has_list &&
+	       (!m->own->primary || m->own->published_epoch >= own_account->list.epoch);
 }
 
 unsigned sessions_publish_failures(const struct session_manager *m, unsigned *status)
 {
-	*status = m->own_status;
-	return m->own_tries;
+	*status = m->own->status;
+	return m->own->tries;
 }
 
 void sessions_retry_publication(struct session_manager *m)
 {
-	m->own_tries = 0;
-	m->own_retry_us = 0;
+	m->own->tries = 0;
+	m->own->retry_us = 0;
 }

@@ -9,76 +9,18 @@
  *
  * If both copies of a pin are lost, the server's next claim is not trusted until the user accepts
  * it. Only the loss of both copies of the device's identity prevents opening. */
-#include "client/sessions/groups.h"
+#include "client/sessions/deferred.h"
+#include "client/sessions/driver/row_repair.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/key_log.h"
+#include "client/sessions/peers.h"
 
 #include <string.h>
 
-#define SPARE_OFFSET 32
-
-static const struct {
-	const char *content;
-	bool has_spare;
-	bool on_demand; /* other accounts determine its size, so it is not kept in memory */
-} tables[SPARE_OFFSET] = {
-	[KEYSTORE_IDENTITY] = { .content = "this device's identity", .has_spare = true },
-	[KEYSTORE_ACCOUNT_KEY] = { .content = "the account's identity key", .has_spare = true },
-	[KEYSTORE_KEYRING] = { .content = "this device's prekeys", .has_spare = true },
-	[KEYSTORE_SESSIONS] = { .content = "a session", .on_demand = true },
-	[KEYSTORE_CONTACT] = { .content = "a contact's pinned identity", .has_spare = true },
-	[KEYSTORE_DEFERRED] = { .content = "a received message awaiting decryption",
-				.on_demand = true },
-	[KEYSTORE_PUBLISHED] = { .content = "the state of the published device list",
-				 .has_spare = true },
-	[KEYSTORE_STATE_KEY] = { .content = "the account's state key", .has_spare = true },
-	[KEYSTORE_GROUP] = { .content = "a group's verified state", .has_spare = true },
-	[KEYSTORE_SENDER_KEY] = { .content = "this device's key for a group" },
-	[KEYSTORE_SENDER_KEYS] = { .content = "a group member's key", .on_demand = true },
-	[KEYSTORE_GROUP_EPOCHS] = { .content = "a group's device list epochs", .has_spare = true },
-	[KEYSTORE_KEY_LOG] = { .content = "the pinned key log", .has_spare = true },
-	[KEYSTORE_INVITATION] = { .content = "a group's invitation", .has_spare = true },
-	[KEYSTORE_ACCOUNT_STATE] = { .content = "the account's settings", .has_spare = true },
-	[KEYSTORE_PENDING_DELTA] = { .content = "an unsent change of the account's settings" },
-	[KEYSTORE_GOSSIP] = { .content = "a contact's unchecked view of the key log" },
-	[KEYSTORE_EARLY_KEYS] = { .content = "a key for an unknown group", .on_demand = true },
-};
-
-static bool has_spare(uint8_t table)
-{
-	return table < SPARE_OFFSET && tables[table].has_spare;
-}
-
-bool sessions_table_is_cached(uint8_t table)
-{
-	return table >= SPARE_OFFSET || !tables[table].on_demand;
-}
-
 static bool is_spare(uint8_t table)
 {
-	return table >= SPARE_OFFSET && has_spare((uint8_t)(table - SPARE_OFFSET));
+	return table >= SPARE_OFFSET && sessions_table_has_spare((uint8_t)(table - SPARE_OFFSET));
 }
-
-static void write_spare(struct session_manager *m, struct client_row row)
-{
-	row.table += SPARE_OFFSET;
-	m->cfg.store->ops->row(m->cfg.store, &row, NULL);
-}
-
-int sessions_write_row(struct session_manager *m, const struct client_row *row)
-{
-	int rv;
-
-	/* Outside a transaction, this order keeps a crash from leaving only the spare. */
-	if (has_spare(row->table) && row->len == 0)
-		write_spare(m, *row);
-	rv = m->cfg.store->ops->row(m->cfg.store, row, NULL);
-	if (has_spare(row->table) && row->len)
-		write_spare(m, *row);
-	if (sessions_table_is_cached(row->table))
-		key_rows_put(&m->rows, row);
-	return rv;
-}
-
-/* ---- verification on opening ------------------------------------------------------------- */
 
 struct repair {
 	struct session_manager *m;
@@ -113,9 +55,9 @@ static bool same_value(const struct client_row *a, const struct client_row *b)
 static void report(struct session_manager *m, enum sessions_event_type type,
 		   const struct client_row *row)
 {
-	bool names_account = row->table == KEYSTORE_CONTACT || row->table == KEYSTORE_SESSIONS ||
+	bool names_account = row->table == KEYSTORE_PEER || row->table == KEYSTORE_SESSIONS ||
 			     row->table == KEYSTORE_GROUP || row->table == KEYSTORE_SENDER_KEY;
-	const char *content = row->table < SPARE_OFFSET ? tables[row->table].content : NULL;
+	const char *content = sessions_table_content(row->table);
 
 	sessions_emit(m, type, names_account ? row->id : m->cfg.account,
 		      content ? content : "an unknown record");
@@ -135,10 +77,10 @@ static void renew_spare(void *arg, const struct client_row *row)
 {
 	struct repair *r = arg;
 
-	if (!has_spare(row->table) ||
+	if (!sessions_table_has_spare(row->table) ||
 	    same_value(row, key_rows_get(&r->spares, row->table, row->id, row->sub)))
 		return;
-	write_spare(r->m, *row);
+	sessions_write_spare(r->m, *row);
 	if (key_rows_get(&r->corrupt, row->table + SPARE_OFFSET, row->id, row->sub))
 		report(r->m, SESSIONS_EV_ROW_RESTORED, row);
 }
@@ -166,15 +108,14 @@ static bool is_misplaced(const struct session_manager *m, const struct client_ro
 
 static void compensate_loss(struct session_manager *m, const struct client_row *row)
 {
-	if (row->table == KEYSTORE_CONTACT && row->id != m->cfg.account) {
+	if (row->table == KEYSTORE_PEER && row->id != m->cfg.account) {
 		/* The user may have verified the lost key, so treat the next one as changed. This
 		 * account's own list needs no pin: it must contain this device's signed proof. */
-		contacts_store_entry(m,
-				     &(struct sessions_contact){ .account = row->id,
-								 .flags = CONTACT_FLAG_VERIFIED |
-									  CONTACT_FLAG_CHANGED });
+		peers_store_entry(m, &(struct sessions_peer){ .account = row->id,
+							      .flags = PEER_FLAG_VERIFIED |
+								       PEER_FLAG_CHANGED });
 	} else if (row->table == KEYSTORE_KEY_LOG) {
-		transparency_on_row_lost(m, row->id);
+		key_log_on_row_lost(m, row->id);
 	} else if (row->table == KEYSTORE_GROUP) {
 		groups_request_changes(groups_find_or_add(m, row->id));
 	}

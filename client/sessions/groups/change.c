@@ -7,95 +7,17 @@
  * change. After joining, the device fetches and verifies all changes. */
 #include "base/alloc.h"
 #include "client/sessions/directory.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/groups/change.h"
+#include "client/sessions/groups/history.h"
+#include "client/sessions/groups/invites.h"
+#include "client/sessions/in_flight.h"
+#include "client/sessions/own_keys.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-void groups_load_invite(const struct session_manager *m, struct sessions_group *g)
-{
-	struct buf b = BUF_INIT;
-
-	if (sessions_row_get(m, KEYSTORE_INVITATION, g->group, 0, &b) == 0)
-		invitation_decode(&g->invite, b.data, b.len);
-	prim_wipe_buf(&b);
-}
-
-static void store_invite(struct session_manager *m, struct sessions_group *g,
-			 const struct invitation *i)
-{
-	struct buf b = BUF_INIT;
-
-	g->invite = *i;
-	g->invite.group = g->group;
-	/* The title may change, so it is not stored. */
-	memset(g->invite.title, 0, sizeof g->invite.title);
-	invitation_encode(&g->invite, &b);
-	sessions_row_put(m, KEYSTORE_INVITATION, g->group, 0, b.data, b.len);
-	prim_wipe_buf(&b);
-}
-
-static void invite_public_key(uint8_t public[SIGN_PUBLIC_LEN], const struct invitation *i)
-{
-	struct sign_key k;
-
-	sign_key_from_seed(&k, i->seed);
-	memcpy(public, k.public, SIGN_PUBLIC_LEN);
-	sign_key_wipe(&k);
-}
-
-bool groups_invite_hash_mismatch(const struct sessions_group *g, const struct groupchange *c)
-{
-	uint8_t public[SIGN_PUBLIC_LEN];
-
-	if (!g->invite.group || c->action != GROUPCHANGE_INVITE || !c->data_len)
-		return false;
-	invite_public_key(public, &g->invite);
-	return memcmp(c->data, public, sizeof public) == 0 &&
-	       memcmp(c->hash, g->invite.change_hash, sizeof g->invite.change_hash) != 0;
-}
-
-void groups_on_invite_created(struct session_manager *m, struct sessions_group *g,
-			      const struct groupchange *c)
-{
-	struct invitation invite = { .group = g->group };
-	uint8_t public[SIGN_PUBLIC_LEN];
-
-	invite_public_key(public, &g->invite);
-	if ((g->invite.group && memcmp(c->data, public, sizeof public) == 0) ||
-	    (g->pending && g->pending->change.action == GROUPCHANGE_JOIN))
-		return;
-	memcpy(invite.change_hash, c->hash, sizeof invite.change_hash);
-	store_invite(m, g, &invite);
-}
-
-/* Returns true if the invitation has the group's current invite key but a different change
- * hash. */
-static bool invite_conflicts(const struct sessions_group *g, const struct invitation *i)
-{
-	uint8_t offered[SIGN_PUBLIC_LEN], known[SIGN_PUBLIC_LEN];
-
-	invite_public_key(offered, i);
-	invite_public_key(known, &g->invite);
-	return g->invite.group && memcmp(offered, g->state.invite_key, sizeof offered) == 0 &&
-	       (prim_is_zero(g->invite.seed, sizeof g->invite.seed) ||
-		memcmp(known, offered, sizeof known) == 0) &&
-	       memcmp(g->invite.change_hash, i->change_hash, sizeof i->change_hash) != 0;
-}
-
-bool sessions_group_invite(const struct session_manager *m, uint64_t group, struct invitation *out)
-{
-	const struct sessions_group *g = groups_find(m, group);
-	uint8_t public[SIGN_PUBLIC_LEN];
-
-	if (!g || !g->invite.group)
-		return false;
-	invite_public_key(public, &g->invite);
-	*out = g->invite;
-	return memcmp(public, g->state.invite_key, sizeof public) == 0;
-}
 
 /* ---- submitting a change ----------------------------------------------------------------- */
 
@@ -138,9 +60,9 @@ static bool change_already_applied(const struct session_manager *m, const struct
 static bool holder_is_verified(const struct session_manager *m, const struct sessions_group *g,
 			       uint64_t account)
 {
-	struct sessions_contact_info info;
+	struct sessions_peer_info info;
 
-	sessions_get_contact(m, account, &info);
+	sessions_get_peer(m, account, &info);
 	return info.verified && !info.changed &&
 	       info.epoch >= (uintptr_t)map_get(&g->list_epochs, account);
 }
@@ -160,13 +82,13 @@ static bool sign_pending_change(struct session_manager *m, struct sessions_group
 		sign_key_from_seed(&invite_key, g->invite.seed);
 		c.epoch = g->pending->last_epoch + 1;
 		memcpy(c.previous, g->pending->hash, sizeof c.previous);
-		groupchange_sign(&c, &m->self.ik, &invite_key);
+		groupchange_sign(&c, &m->own->self.ik, &invite_key);
 		sign_key_wipe(&invite_key);
 	} else {
 		c.epoch = g->state.epoch + 1;
 		memcpy(c.previous, g->state.hash, sizeof c.previous);
 		c.number |= g->state.rules & g->pending->preserve_rules;
-		groupchange_sign(&c, &m->self.ik, NULL);
+		groupchange_sign(&c, &m->own->self.ik, NULL);
 		*after = g->state;
 		verdict = groupstate_apply(after, &c);
 	}
@@ -183,12 +105,12 @@ static bool sign_pending_change(struct session_manager *m, struct sessions_group
 		struct invitation invite = g->pending->invite;
 
 		memcpy(invite.change_hash, c.hash, sizeof invite.change_hash);
-		store_invite(m, g, &invite);
+		groups_store_invite(m, g, &invite);
 		prim_wipe(&invite, sizeof invite);
 	}
 	groupchange_encode(&b, &c);
 	buf_clear(&m->request->body);
-	directory_encode_change(&m->request->body, &b, m->client ? delivery_lamport(m->client) : 0);
+	directory_encode_change(&m->request->body, &b, m->engine ? delivery_lamport(m->engine) : 0);
 	buf_release(&b);
 	return true;
 }
@@ -327,12 +249,12 @@ int sessions_group_change(struct session_manager *m, uint64_t group,
 	add_targets(c, request->accounts, request->n);
 	if (request->action == GROUPCHANGE_INVITE && request->invite) {
 		g->pending->invite = *request->invite;
-		invite_public_key(c->data, request->invite);
+		groups_invite_public_key(c->data, request->invite);
 		c->data_len = SIGN_PUBLIC_LEN;
 	} else if (request->action == GROUPCHANGE_JOIN) {
-		g->pending->invite_mismatch = invite_conflicts(g, request->invite);
+		g->pending->invite_mismatch = groups_invite_conflicts(g, request->invite);
 		if (!g->pending->invite_mismatch)
-			store_invite(m, g, request->invite);
+			groups_store_invite(m, g, request->invite);
 		/* Start with a wrong predecessor. The conflict response supplies the right one. */
 		g->pending->last_epoch = 1;
 		memset(g->pending->hash, 0xff, sizeof g->pending->hash);

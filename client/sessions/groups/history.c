@@ -12,47 +12,20 @@
  * confirms them through the hash chain. Until then the state is not stored, nothing is encrypted
  * for it, and the fetch continues. If the fetch ends first, the changes are rejected, until such a
  * member confirms them in a message (sessions_group_confirm()). */
-#include "base/alloc.h"
+#include "client/sessions/deferred.h"
 #include "client/sessions/directory.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/groups/history.h"
+#include "client/sessions/groups/invites.h"
+#include "client/sessions/groups/pointers.h"
+#include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/in_flight.h"
+#include "client/sessions/inbound.h"
+#include "client/sessions/own_keys.h"
+#include "client/sessions/peers.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-struct sessions_group *groups_find(const struct session_manager *m, uint64_t group)
-{
-	return map_get(&m->groups, group);
-}
-
-struct sessions_group *groups_find_or_add(struct session_manager *m, uint64_t group)
-{
-	struct sessions_group *g = groups_find(m, group);
-
-	if (g)
-		return g;
-	g = xcalloc(1, sizeof *g);
-	g->group = group;
-	map_init(&g->list_epochs);
-	map_init(&g->confirmers);
-	groups_load_invite(m, g);
-	map_put(&m->groups, group, g);
-	return g;
-}
-
-bool groups_share_accepted(const struct session_manager *m, uint64_t account)
-{
-	MAP_FOREACH(slot, &m->groups) {
-		const struct sessions_group *g = slot->val;
-
-		if (groupstate_role(&g->state, account) &&
-		    groupstate_role(&g->state, m->cfg.account) &&
-		    inbound_group_is_accepted(m, g->group))
-			return true;
-	}
-	return false;
-}
 
 /* The invite seed grants access to the group, so it is wiped. */
 static void free_pending_change(struct sessions_group *g)
@@ -137,13 +110,6 @@ int groups_load(struct session_manager *m, uint64_t group)
 	return rv;
 }
 
-void groups_request_changes(struct sessions_group *g)
-{
-	g->want_changes = true;
-	g->not_found = false;
-	g->tries = 0;
-}
-
 enum { ROW_BEHIND = 2, NOTICES_BYTES_MAX = 32 << 10 };
 
 static void set_behind(struct session_manager *m, struct sessions_group *g, bool behind)
@@ -164,28 +130,6 @@ void groups_load_behind(struct session_manager *m, const struct client_row *row)
 	groups_request_changes(g);
 }
 
-void groups_schedule_recheck(struct session_manager *m, struct sessions_group *g)
-{
-	if (!g->recheck_us)
-		g->recheck_us = clock_us(m->cfg.clock) + GROUP_RECHECK_US;
-}
-
-static void outdate_fetch(struct session_manager *m, const struct sessions_group *g)
-{
-	requests_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
-}
-
-void groups_on_hint(struct session_manager *m, struct sessions_group *g)
-{
-	if (g->hints >= GROUP_HINTS_MAX) {
-		groups_schedule_recheck(m, g);
-		return;
-	}
-	g->hints++;
-	groups_request_changes(g);
-	outdate_fetch(m, g);
-}
-
 /* ---- changes -------------------------------------------------------------- */
 
 enum change_result { CHANGE_OK, CHANGE_DEFERRED, CHANGE_INVALID };
@@ -198,25 +142,18 @@ static bool revokes_access(const struct groupchange *c)
 
 /* Returns the device's identity key, or NULL if no acceptable device list contains it. */
 static const uint8_t *find_signing_key(const struct sessions_group *g,
-				       const struct sessions_contact *contact, uint32_t device)
+				       const struct sessions_peer *peer, uint32_t device)
 {
-	uint32_t from = (uint32_t)(uintptr_t)map_get(&g->list_epochs, contact->account);
-	const struct devlist_device *d = contact->has_list ?
-						 devlist_device(&contact->list, device) :
-						 NULL;
+	uint32_t from = (uint32_t)(uintptr_t)map_get(&g->list_epochs, peer->account);
+	const struct devlist_device *d = peer->has_list ? devlist_device(&peer->list, device) :
+							  NULL;
 
-	return d ? d->identity : device_history_find_key(contact, device, from);
+	return d ? d->identity : device_history_find_key(peer, device, from);
 }
 
-static bool lookup_pending(const struct sessions_contact *contact)
+static bool lookup_pending(const struct sessions_peer *peer)
 {
-	return contact->want_list || contact->list_outdated;
-}
-
-enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g)
-{
-	return g->pending || inbound_group_is_accepted(m, g->group) ? ORIGIN_MEMBER :
-								      ORIGIN_STRANGER;
+	return peer->want_list || peer->list_outdated;
 }
 
 /* Other accounts cause this lookup, so it is rationed until a message waits for it. */
@@ -225,7 +162,7 @@ static void look_up_actor(struct session_manager *m, const struct sessions_group
 {
 	inbound_lookup(m, account, groups_origin(m, g));
 	if (g->want_distribution)
-		inbound_expedite_lookup(contacts_find(m, account));
+		inbound_expedite_lookup(peers_find(m, account));
 }
 
 /* Records the approved members of the current state, before the first unverified change. */
@@ -257,8 +194,8 @@ static bool confirms_changes(const struct sessions_group *g, const struct groupc
 static enum change_result verify_signature(struct session_manager *m, struct sessions_group *g,
 					   const struct groupchange *c, bool *unverified)
 {
-	struct sessions_contact *contact = inbound_contact(m, c->actor, groups_origin(m, g));
-	const uint8_t *key = find_signing_key(g, contact, c->device);
+	struct sessions_peer *peer = peers_touch(m, c->actor, groups_origin(m, g));
+	const uint8_t *key = find_signing_key(g, peer, c->device);
 
 	/* Server statements need no signature, because they only revoke access. */
 	if (groupchange_is_server_issued(c))
@@ -274,15 +211,15 @@ static enum change_result verify_signature(struct session_manager *m, struct ses
 	if (g->lookup_account != c->actor) {
 		look_up_actor(m, g, c->actor);
 		g->lookup_account = c->actor;
-	} else if (lookup_pending(contact)) {
+	} else if (lookup_pending(peer)) {
 		return CHANGE_DEFERRED;
-	} else if (!contact->has_list) {
+	} else if (!peer->has_list) {
 		*unverified = true;
 		return CHANGE_OK;
-	} else if (device_history_fetched(contact)) {
+	} else if (device_history_fetched(peer)) {
 		return CHANGE_INVALID;
-	} else if (!contact->want_history) {
-		device_history_request(contact);
+	} else if (!peer->want_history) {
+		device_history_request(peer);
 	}
 	return CHANGE_DEFERRED;
 }
@@ -364,19 +301,19 @@ static void check_admission(const struct session_manager *m, struct sessions_gro
 static void on_member_admitted(struct session_manager *m, struct sessions_group *g,
 			       uint64_t account)
 {
-	struct sessions_contact *contact = contacts_find(m, account);
+	struct sessions_peer *peer = peers_find(m, account);
 
 	if (key_dist_find(&g->sender_key, account)) {
 		key_dist_remove_recipient(&g->sender_key, account);
 		groups_store_sender_key(m, g);
 	}
-	if (!g->want_distribution || !contact || !contact->has_list || account == m->cfg.account)
+	if (!g->want_distribution || !peer || !peer->has_list || account == m->cfg.account)
 		return;
 	/* A distribution that has started waits for this list too, within the members' budget. */
 	inbound_lookup(m, account, ORIGIN_MEMBER);
-	if (!inbound_lookup_us(m, contact)) {
-		inbound_charge(m, ORIGIN_MEMBER, contact);
-		inbound_expedite_lookup(contact);
+	if (!inbound_lookup_us(m, peer)) {
+		inbound_charge(m, ORIGIN_MEMBER, peer);
+		inbound_expedite_lookup(peer);
 	}
 }
 
@@ -458,8 +395,8 @@ static void resume_messages(struct session_manager *m, struct sessions_group *g)
 {
 	g->tries = 0;
 	g->want_decrypt = true;
-	if (m->client)
-		delivery_keys_ready(m->client, g->group);
+	if (m->engine)
+		delivery_keys_ready(m->engine, g->group);
 }
 
 void groups_finish_change(struct session_manager *m, struct sessions_group *g, const char *problem)
@@ -490,36 +427,6 @@ static void reject_history(struct session_manager *m, struct sessions_group *g)
 }
 
 /* ---- requests ---------------------------------------------------------------------------- */
-
-enum sessions_call groups_next_request(struct session_manager *m, struct sessions_group *g)
-{
-	struct sessions_contact *contact = contacts_find(m, g->lookup_account);
-
-	/* The signer's budget must not hold up the messages of other members. */
-	if (contact && (g->pending || (g->deferred.n && groups_origin(m, g) == ORIGIN_MEMBER) ||
-			(m->client && delivery_backlog(m->client, g->group))))
-		inbound_expedite_lookup(contact);
-	if (g->recheck_us && clock_us(m->cfg.clock) >= g->recheck_us) {
-		g->recheck_us = 0;
-		g->rechecks++;
-		groups_request_changes(g);
-	}
-	if (clock_us(m->cfg.clock) < g->retry_us ||
-	    (contact && (lookup_pending(contact) || contact->want_history)))
-		return CALL_NONE;
-	if (g->want_changes) {
-		snprintf(m->request->path, sizeof m->request->path,
-			 "/v1/groups/%016" PRIx64 "/changes?from=%u", g->group, g->state.epoch + 1);
-		return CALL_GET_GROUP_CHANGES;
-	}
-	if (groups_prepare_body_request(m, g))
-		return CALL_GET_GROUP_BODY;
-	/* The server verifies the change against the device list, which must be published
-	 * first. */
-	if (!g->pending || m->unlisted || !(m->primary || m->ready))
-		return CALL_NONE;
-	return groups_prepare_change_request(m, g);
-}
 
 struct change_batch {
 	struct session_manager *sessions;
@@ -562,7 +469,7 @@ static bool apply_notices(struct session_manager *m, struct sessions_group *g)
 	return true;
 }
 
-static void on_changes_response(struct session_manager *m, struct sessions_group *g,
+void groups_on_changes_response(struct session_manager *m, struct sessions_group *g,
 				unsigned status, const char *body, size_t n)
 {
 	struct change_batch batch = { .sessions = m, .group = g, .result = CHANGE_OK };
@@ -613,32 +520,19 @@ void groups_on_change_committed(struct session_manager *m, struct sessions_group
 		groups_request_changes(g);
 }
 
-void groups_on_response(struct session_manager *m, enum sessions_call call,
-			struct sessions_group *g, unsigned status, const char *body, size_t n)
-{
-	g->retry_us = 0;
-	if (call == CALL_GET_GROUP_BODY) {
-		groups_on_body_response(m, g, status, body, n);
-	} else if (call == CALL_GET_GROUP_CHANGES) {
-		on_changes_response(m, g, status, body, n);
-	} else {
-		groups_on_change_response(m, g, status, body, n);
-	}
-}
-
 /* ---- application interface --------------------------------------------------------------- */
 
 /* Returns true if applying the change would start a device list lookup. */
 static bool needs_lookup(struct session_manager *m, const struct sessions_group *g,
 			 const void *change, size_t n)
 {
-	const struct sessions_contact *contact;
+	const struct sessions_peer *peer;
 	struct groupchange c;
 
 	if (groupchange_decode(&c, change, n, NULL) || groupchange_is_server_issued(&c))
 		return false;
-	contact = contacts_find(m, c.actor);
-	return !contact || !find_signing_key(g, contact, c.device);
+	peer = peers_find(m, c.actor);
+	return !peer || !find_signing_key(g, peer, c.device);
 }
 
 void sessions_on_group_notice(struct session_manager *m, uint64_t group, const void *change,
@@ -652,7 +546,7 @@ void sessions_on_group_notice(struct session_manager *m, uint64_t group, const v
 	    apply_change(m, g, change, n) == CHANGE_OK && g->state.epoch && !g->unverified) {
 		g->want_decrypt = true;
 		if (g->state.epoch != epoch)
-			outdate_fetch(m, g);
+			in_flight_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
 		return;
 	}
 	if (n && n <= GROUPCHANGE_BYTES_MAX && g->notices.len < NOTICES_BYTES_MAX)
@@ -661,29 +555,6 @@ void sessions_on_group_notice(struct session_manager *m, uint64_t group, const v
 	groups_on_hint(m, g);
 	if (g->unverified)
 		groups_request_changes(g);
-}
-
-enum sessions_group_status sessions_group_status(const struct session_manager *m, uint64_t group)
-{
-	const struct sessions_group *g = groups_find(m, group);
-
-	if (g && (g->want_changes || g->unverified))
-		return SESSIONS_GROUP_FETCHING;
-	return g && g->invalid_history ? SESSIONS_GROUP_REJECTED : SESSIONS_GROUP_CURRENT;
-}
-
-bool sessions_group_is_behind(const struct session_manager *m, uint64_t group)
-{
-	const struct sessions_group *g = groups_find(m, group);
-
-	return g && (g->behind || sessions_group_status(m, group) != SESSIONS_GROUP_CURRENT);
-}
-
-bool sessions_group_denied(const struct session_manager *m, uint64_t group)
-{
-	const struct sessions_group *g = groups_find(m, group);
-
-	return g && g->not_found;
 }
 
 void sessions_group_confirm(struct session_manager *m, uint64_t group, uint64_t account,
@@ -708,7 +579,7 @@ bool sessions_forget_group(struct session_manager *m, uint64_t group)
 {
 	struct sessions_group *g = groups_find_or_add(m, group);
 
-	if (g->pending || requests_concern(m, group))
+	if (g->pending || in_flight_concerns(m, group))
 		return false;
 	deferred_discard(m, &g->deferred);
 	groups_delete_remote_keys(m, g);
@@ -719,11 +590,4 @@ bool sessions_forget_group(struct session_manager *m, uint64_t group)
 	groups_free(map_del(&m->groups, group));
 	sessions_emit(m, SESSIONS_EV_GROUP_FORGOTTEN, group, NULL);
 	return true;
-}
-
-const struct groupstate *sessions_group_state(const struct session_manager *m, uint64_t group)
-{
-	const struct sessions_group *g = groups_find(m, group);
-
-	return g && g->state.epoch ? &g->state : NULL;
 }

@@ -4,8 +4,11 @@
  * shard. The bodies are fetched in order and later messages are deferred, so that a sender key
  * chain never has to skip too far. */
 #include "base/alloc.h"
+#include "client/sessions/deferred.h"
 #include "client/sessions/directory.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/groups/pointers.h"
+#include "client/sessions/in_flight.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -2,9 +2,15 @@
  *
  * This device sends its sender key to all members through pairwise sessions before it uses the
  * key. It rotates the key whenever a member leaves or a recipient's device list changes. */
-#include "base/alloc.h"
 #include "base/proto/message_class.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/deferred.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/groups/pointers.h"
+#include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/inbound.h"
+#include "client/sessions/outgoing.h"
+#include "client/sessions/peers.h"
+#include "client/sessions/unreadable.h"
 
 #include <string.h>
 
@@ -113,10 +119,10 @@ static void delete_sender(struct session_manager *m, const struct sessions_group
 static bool is_former_sender(const struct session_manager *m, const struct sessions_group *g,
 			     const uint8_t *sender)
 {
-	const struct sessions_contact *contact = contacts_find(m, get_u64(sender));
+	const struct sessions_peer *peer = peers_find(m, get_u64(sender));
 
-	return !groupstate_role(&g->state, get_u64(sender)) || !contact ||
-	       !contacts_device_bit(contact, get_u32(sender + 8));
+	return !groupstate_role(&g->state, get_u64(sender)) || !peer ||
+	       !peers_device_bit(peer, get_u32(sender + 8));
 }
 
 static void record_departures(const struct session_manager *m, const struct sessions_group *g,
@@ -221,25 +227,23 @@ void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uin
 
 /* A group waits for the device lists of its members, unless a lookup fails. That member's key then
  * waits in the member's own queue in the outbox. */
-static bool awaits_lookup(const struct sessions_contact *contact)
+static bool awaits_lookup(const struct sessions_peer *peer)
 {
-	return contact->want_list && !contact->tries;
+	return peer->want_list && !peer->tries;
 }
 
 /* Returns the epoch of a member's device list, or 0 while a lookup keeps failing. Both the failure
  * and its end thus rotate the key, so that no device that was removed meanwhile can read on. */
-static uint32_t current_list_epoch(const struct sessions_contact *contact)
+static uint32_t current_list_epoch(const struct sessions_peer *peer)
 {
-	return contact->has_list && !(contact->want_list && contact->tries) ? contact->list.epoch :
-									      0;
+	return peer->has_list && !(peer->want_list && peer->tries) ? peer->list.epoch : 0;
 }
 
 static bool needs_key(const struct session_manager *m, const struct sessions_group *g,
-		      const struct sessions_contact *contact)
+		      const struct sessions_peer *peer)
 {
-	return (contact->has_list || contact->want_list) &&
-	       !key_dist_find(&g->sender_key, contact->account) &&
-	       !keys_withheld(m, g, contact->account);
+	return (peer->has_list || peer->want_list) &&
+	       !key_dist_find(&g->sender_key, peer->account) && !keys_withheld(m, g, peer->account);
 }
 
 /* Returns true if a recipient's device list has changed, or the key is retired or expired. */
@@ -249,10 +253,9 @@ static bool needs_rotation(const struct session_manager *m, const struct session
 
 	for (i = 0; i < g->sender_key.n; i++) {
 		const struct key_dist_recipient *recipient = &g->sender_key.recipients[i];
-		const struct sessions_contact *contact = contacts_find(m, recipient->account);
+		const struct sessions_peer *peer = peers_find(m, recipient->account);
 
-		if (contact && contact->has_list &&
-		    current_list_epoch(contact) != recipient->list_epoch)
+		if (peer && peer->has_list && current_list_epoch(peer) != recipient->list_epoch)
 			return true;
 	}
 	return key_dist_needs_rotation(&g->sender_key, sessions_now_ms(m));
@@ -264,12 +267,12 @@ static bool is_fully_distributed(const struct session_manager *m, const struct s
 	uint32_t i;
 
 	for (i = 0; i < g->state.n; i++) {
-		const struct sessions_contact *contact = contacts_find(m, g->state.members[i]);
+		const struct sessions_peer *peer = peers_find(m, g->state.members[i]);
 
 		if (keys_withheld(m, g, g->state.members[i]))
 			continue;
-		if (!contact || awaits_lookup(contact) || needs_key(m, g, contact) ||
-		    (!contact->has_list && !contact->not_found && !contact->want_list))
+		if (!peer || awaits_lookup(peer) || needs_key(m, g, peer) ||
+		    (!peer->has_list && !peer->not_found && !peer->want_list))
 			return false;
 	}
 	return true;
@@ -281,37 +284,36 @@ static bool ensure_device_lists(struct session_manager *m, const struct sessions
 	uint32_t i;
 
 	for (i = 0; i < g->state.n; i++) {
-		struct sessions_contact *contact = inbound_contact(m, g->state.members[i],
-								   ORIGIN_MEMBER);
+		struct sessions_peer *peer = peers_touch(m, g->state.members[i], ORIGIN_MEMBER);
 
-		if (!contact->has_list && !contact->not_found && !contact->want_list)
-			sessions_lookup(m, contact->account);
-		complete = complete && !awaits_lookup(contact);
+		if (!peer->has_list && !peer->not_found && !peer->want_list)
+			sessions_lookup(m, peer->account);
+		complete = complete && !awaits_lookup(peer);
 	}
 	return complete;
 }
 
 /* Queues a sender key distribution message for the account's devices, excluding this one. */
 static bool send_key_to(struct session_manager *m, uint64_t group, struct key_dist *dist,
-			const struct sessions_contact *contact)
+			const struct sessions_peer *peer)
 {
 	struct content c = { .kind = CONTENT_SENDER_KEY };
 	struct buf message = BUF_INIT;
 	uint64_t seq;
 	int rv = 0;
 
-	if (!key_dist_add_recipient(dist, contact->account, current_list_epoch(contact), group,
+	if (!key_dist_add_recipient(dist, peer->account, current_list_epoch(peer), group,
 				    &message)) {
 		sender_key_retire(&dist->key);
 		return false;
 	}
 	c.data = span_of(message.data, message.len);
-	if (contact->account != m->cfg.account || contacts_has_other_devices(m, contact))
-		rv = sessions_send(m, contact->account, &c, 0, &seq, NULL);
+	if (peer->account != m->cfg.account || peers_has_other_devices(m, peer))
+		rv = outgoing_send(m, peer->account, &c, 0, &seq, NULL);
 	prim_wipe_buf(&message);
 	/* A member with too long a backlog must not delay the group, and can request the key. */
 	if (rv && rv != ERR_FULL)
-		key_dist_remove_recipient(dist, contact->account);
+		key_dist_remove_recipient(dist, peer->account);
 	return !rv || rv == ERR_FULL;
 }
 
@@ -325,14 +327,14 @@ static bool distribute_key(struct session_manager *m, struct sessions_group *g)
 	if (needs_rotation(m, g))
 		rotate_key(m, g);
 	for (i = 0; i < g->state.n; i++) {
-		const struct sessions_contact *contact = contacts_find(m, g->state.members[i]);
+		const struct sessions_peer *peer = peers_find(m, g->state.members[i]);
 
-		if (needs_key(m, g, contact) && !send_key_to(m, g->group, &g->sender_key, contact))
+		if (needs_key(m, g, peer) && !send_key_to(m, g->group, &g->sender_key, peer))
 			return false; /* the store has failed, or the key needs rotation */
 	}
 	g->want_distribution = false;
 	groups_store_sender_key(m, g);
-	delivery_keys_ready(m->client, g->group);
+	delivery_keys_ready(m->engine, g->group);
 	return true;
 }
 
@@ -341,8 +343,7 @@ static bool distribute_key(struct session_manager *m, struct sessions_group *g)
 static void start_distribution(struct session_manager *m, struct sessions_group *g)
 {
 	for (uint32_t i = 0; i < g->state.n; i++) {
-		struct sessions_contact *member = inbound_contact(m, g->state.members[i],
-								  ORIGIN_MEMBER);
+		struct sessions_peer *member = peers_touch(m, g->state.members[i], ORIGIN_MEMBER);
 
 		if (!g->want_distribution && member->account != m->cfg.account &&
 		    needs_key(m, g, member))
@@ -354,24 +355,23 @@ static void start_distribution(struct session_manager *m, struct sessions_group 
 
 /* Keys are resent oldest first, each from the iteration that the account first received. */
 void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
-			const struct sessions_contact *contact)
+			const struct sessions_peer *peer)
 {
 	struct key_dist old = { 0 };
 	uint32_t slot;
 
-	if (!contact->has_list || groupstate_role(&g->state, contact->account) == GROUP_ROLE_NONE ||
-	    keys_withheld(m, g, contact->account))
+	if (!peer->has_list || groupstate_role(&g->state, peer->account) == GROUP_ROLE_NONE ||
+	    keys_withheld(m, g, peer->account))
 		return;
 	for (slot = OLD_KEYS; slot; slot--) {
-		if (load_own_key(m, g->group, slot, &old) &&
-		    key_dist_find(&old, contact->account) &&
+		if (load_own_key(m, g->group, slot, &old) && key_dist_find(&old, peer->account) &&
 		    sessions_now_ms(m) < old.key.created_ms + OLD_KEYS_MS)
-			send_key_to(m, g->group, &old, contact);
+			send_key_to(m, g->group, &old, peer);
 		key_dist_release(&old);
 	}
 	/* Do not resend a key that is due for rotation. The next message replaces it. */
-	if (!needs_rotation(m, g) && key_dist_find(&g->sender_key, contact->account))
-		send_key_to(m, g->group, &g->sender_key, contact);
+	if (!needs_rotation(m, g) && key_dist_find(&g->sender_key, peer->account))
+		send_key_to(m, g->group, &g->sender_key, peer);
 }
 
 /* ---- encryption -------------------------------------------------------------------------- */
@@ -382,7 +382,7 @@ static enum delivery_encrypt_result check_may_send(struct session_manager *m,
 {
 	*problem = NULL;
 	if (g->want_changes || g->unverified || g->pending) {
-		const struct sessions_contact *actor = contacts_find(m, g->lookup_account);
+		const struct sessions_peer *actor = peers_find(m, g->lookup_account);
 
 		*problem = g->tries > 1 || (actor && actor->tries > 1) ? "unavailable" : NULL;
 		return DELIVERY_ENCRYPT_DEFERRED;
@@ -527,7 +527,7 @@ void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t 
 	}
 	g = groups_find(m, received.group);
 	if (g && groupstate_role(&g->state, account) && groups_origin(m, g) == ORIGIN_MEMBER) {
-		inbound_contact(m, account, ORIGIN_MEMBER);
+		peers_touch(m, account, ORIGIN_MEMBER);
 		load_remote_keys(m, received.group, account, device, &s);
 		if (sender_key_record_add(&s, &received) == 0)
 			store_new_key(m, g, account, device, &s);
@@ -575,26 +575,26 @@ static enum delivery_decrypt_result await_key(struct session_manager *m, struct 
 	const struct client_record *r = &envelope->record;
 	uint64_t now = clock_us(m->cfg.clock);
 
-	if (has_waited(m, m->deferred.retrying, report_delay_ms(m, g)) &&
-	    !m->deferred.retrying->reported) {
-		m->deferred.retrying->reported = true;
+	if (has_waited(m, m->deferred->retrying, report_delay_ms(m, g)) &&
+	    !m->deferred->retrying->reported) {
+		m->deferred->retrying->reported = true;
 		sessions_on_unreadable(m, r, "its sender key is missing");
 	}
 	/* The key may be waiting for its sender's device list, which is now a member's. */
-	if (contacts_find(m, r->from))
-		inbound_contact(m, r->from, inbound_origin(m, r));
+	if (peers_find(m, r->from))
+		peers_touch(m, r->from, inbound_origin(m, r));
 	/* Earlier rounds must not use up or delay those for another missing key. */
-	if (!m->deferred.retrying && g->key_requests &&
+	if (!m->deferred->retrying && g->key_requests &&
 	    (g->key_requests == KEY_REQUESTS_MAX || g->key_request_from != r->from))
 		g->key_request_us = g->key_requests = 0;
 	if (!g->key_requests)
 		g->key_request_from = r->from;
 	/* The delay may have elapsed already, for example before a restart. */
-	if (m->deferred.retrying && !g->key_request_us &&
+	if (m->deferred->retrying && !g->key_request_us &&
 	    (sessions_now_ms(m) > r->time_ms + KEY_DELAY_US / 1000 ||
-	     has_waited(m, m->deferred.retrying, KEY_DELAY_US / 1000)))
+	     has_waited(m, m->deferred->retrying, KEY_DELAY_US / 1000)))
 		g->key_request_us = now;
-	else if (!g->key_request_us || (!g->key_requests && !m->deferred.retrying &&
+	else if (!g->key_request_us || (!g->key_requests && !m->deferred->retrying &&
 					g->key_request_us > now + KEY_DELAY_US))
 		g->key_request_us = now + KEY_DELAY_US;
 	return deferred_keep(m, envelope, sender_key_message_id(r->body, r->body_len));
@@ -618,7 +618,7 @@ static void check_missing_keys(struct session_manager *m, struct sessions_group 
 			continue;
 		waiting = true;
 		if (request)
-			inbound_add_duty(m, inbound_contact(m, entry->from, ORIGIN_MEMBER),
+			inbound_add_duty(m, peers_touch(m, entry->from, ORIGIN_MEMBER),
 					 DUTY_REQUEST_KEYS);
 		if (has_waited(m, entry, entry->reported ? KEY_WAIT_MS : report_delay_ms(m, g))) {
 			entry->key_id = 0;
@@ -665,9 +665,9 @@ static enum delivery_decrypt_result validate_content(struct session_manager *m,
  * the sender chooses the epoch that its message claims. */
 static bool await_changes(struct session_manager *m, struct sessions_group *g, uint64_t n)
 {
-	bool checked = m->deferred.retrying && n <= g->checked_n;
+	bool checked = m->deferred->retrying && n <= g->checked_n;
 
-	if ((m->deferred.retrying && (g->not_found || g->invalid_history)) ||
+	if ((m->deferred->retrying && (g->not_found || g->invalid_history)) ||
 	    (checked && g->rechecks >= RECHECKS_MAX))
 		return false;
 	if (checked)
@@ -728,9 +728,9 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 	    (from.gepoch < g->readable_from || groupstate_unapproved(&g->state, m->cfg.account)))
 		return rec->cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_FAILED :
 						   DELIVERY_DECRYPT_SILENT;
-	if (rv == ERR_NO_SESSION && !has_waited(m, m->deferred.retrying, KEY_WAIT_MS))
+	if (rv == ERR_NO_SESSION && !has_waited(m, m->deferred->retrying, KEY_WAIT_MS))
 		return await_key(m, g, envelope);
-	if (rv == ERR_NO_SESSION || (rv == ERR_REPEATED && m->deferred.retrying) ||
+	if (rv == ERR_NO_SESSION || (rv == ERR_REPEATED && m->deferred->retrying) ||
 	    rv == ERR_TOO_LARGE)
 		return sessions_on_unreadable(m, rec, err_text(rv));
 	m->counts.invalid++;

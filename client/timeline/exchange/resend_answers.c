@@ -34,9 +34,9 @@ static void set_floor(struct quipu *q, uint64_t conversation, uint64_t account)
 
 void resend_on_identity_change(struct quipu *q, uint64_t account)
 {
-	struct sessions_contact_info info;
+	struct sessions_peer_info info;
 
-	sessions_get_contact(q->sessions, account, &info);
+	sessions_get_peer(q->sessions, account, &info);
 	if (!info.stranger)
 		set_floor(q, 0, account);
 }
@@ -84,11 +84,11 @@ static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t ac
 /* A first request concerns the device that sent the message, or else the primary device. */
 static bool is_responsible(struct quipu *q, const struct msgrow *row)
 {
-	struct sessions_contact_info me;
+	struct sessions_peer_info me;
 
 	if (row->device == q->device)
 		return true;
-	sessions_get_contact(q->sessions, q->account, &me);
+	sessions_get_peer(q->sessions, q->account, &me);
 	for (unsigned i = 0; i < me.devices; i++)
 		if (me.device[i].device == row->device)
 			return false;

@@ -1,7 +1,7 @@
 /* Devices lose sessions and the sender keys of others, so that messages must be requested again:
  * from contacts, from the account's other devices and in groups. A message request is asked for
  * only once its recipient has accepted it. */
-#include "client/sessions/manager_impl.h"
+#include "client/sessions/key_store.h"
 #include "tests/system/world.h"
 
 #include <string.h>

@@ -28,11 +28,11 @@ static void put_random(struct buf *json, uint8_t first, size_t n)
 static void put_keys(struct buf *json, struct device *victim)
 {
 	struct quipu_devices *list;
-	struct sessions_contact_info own;
+	struct sessions_peer_info own;
 
 	if (!victim->q->sessions || quipu_get_devices(victim->q, &list, NULL))
 		return;
-	sessions_get_contact(victim->q->sessions, victim->user->id, &own);
+	sessions_get_peer(victim->q->sessions, victim->user->id, &own);
 	buf_printf(json, ",\"list\":%u,\"keys\":[", own.epoch);
 	for (size_t i = 0; i < list->n; i++) {
 		buf_printf(json, "%s{\"device\":%u,\"kind\":%u,\"bytes\":", i ? "," : "",

@@ -1,7 +1,10 @@
 /* Tests the session manager when WebSocket traffic overtakes an HTTP response. The response then
  * describes an earlier state of the server, and answers a request that the session manager chose in
  * an earlier state of its own. */
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/in_flight.h"
+#include "client/sessions/own_keys.h"
+#include "client/sessions/peers.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -54,7 +57,7 @@ static void check_gossip_during_lookup(struct sessions_fixture *f, unsigned look
 {
 	struct test_device *alice = &f->devices[ALICE];
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hi"), .head_size = 1 };
-	struct sessions_contact_info info;
+	struct sessions_peer_info info;
 	uint64_t seq;
 
 	fixture_send_text(f, ALICE, BOB, "hello");
@@ -67,9 +70,9 @@ static void check_gossip_during_lookup(struct sessions_fixture *f, unsigned look
 	end_delay(f, ALICE);
 	assert_int_equal(alice->alarms, 1);
 	assert_non_null(strstr(alice->alarm, "this contact sees a key log"));
-	sessions_get_contact(alice->sessions, f->devices[looked_up].account, &info);
+	sessions_get_peer(alice->sessions, f->devices[looked_up].account, &info);
 	assert_true(info.known && !info.unproven);
-	sessions_get_contact(alice->sessions, f->devices[BOB].account, &info);
+	sessions_get_peer(alice->sessions, f->devices[BOB].account, &info);
 	assert_true(info.unproven);
 }
 
@@ -168,7 +171,7 @@ static void continuous_group_notices_do_not_block_sending(void **state)
 	delay_response(f, ALICE);
 	for (i = 0; i < 4 * GROUP_HINTS_MAX; i++) {
 		groupstate_init_change(&f->group_state, &c, GROUPCHANGE_TIMER, 0x1000 + i, 1);
-		groupchange_sign(&c, &alice->self.ik, NULL);
+		groupchange_sign(&c, &alice->own->self.ik, NULL);
 		buf_clear(&notice);
 		groupchange_encode(&notice, &c);
 		sessions_on_group_notice(alice, GROUP, notice.data, i % 2 ? notice.len : 0);
@@ -198,7 +201,8 @@ static void message_that_claims_a_future_epoch_causes_few_fetches(void **state)
 	fixture_run(f);
 	for (i = 0; i < 100; i++) {
 		for (unsigned k = 0; k < SESSIONS_REQUESTS_MAX; k++)
-			fetches += alice->sessions->requests[k].call == CALL_GET_GROUP_CHANGES;
+			fetches += alice->sessions->in_flight->requests[k].call ==
+				   CALL_GET_GROUP_CHANGES;
 		fixture_deliver_response(f, ALICE);
 		fixture_advance_ms(f, 1000);
 	}
@@ -257,7 +261,7 @@ static void session_reset_during_a_prekey_claim_is_performed(void **state)
 	end_delay(f, ALICE);
 	assert_true(f->prekey_claims >= claims + 2);
 	assert_int_equal(
-		contacts_find(f->devices[ALICE].sessions, f->devices[BOB].account)->renew_mask, 0);
+		peers_find(f->devices[ALICE].sessions, f->devices[BOB].account)->renew_mask, 0);
 }
 
 static void check_readded_member_can_send(struct sessions_fixture *f, bool delay)

@@ -1,7 +1,8 @@
 /* Tests a malicious server that claims an admin's account was erased, and forges a change in which
  * that admin adds the server's own account. Alice has never fetched the admin's device list, so she
  * cannot verify the signature. She must not send her sender key to the intruder. */
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/own_keys.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -51,7 +52,7 @@ static void append_change(struct attack *a, enum groupchange_action action, unsi
 
 static const struct sign_key *key_of(const struct attack *a, unsigned device)
 {
-	return &a->f.devices[device].sessions->self.ik;
+	return &a->f.devices[device].sessions->own->self.ik;
 }
 
 static void forge_addition(struct attack *a, unsigned targets)

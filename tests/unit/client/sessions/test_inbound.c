@@ -1,7 +1,12 @@
 /* Tests the session manager's limits on other accounts: what it stores for them, the order and
  * budgets of the lookups that they cause, and that it sends nothing to a pending request. */
 #include "base/proto/message_class.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/in_flight.h"
+#include "client/sessions/inbound.h"
+#include "client/sessions/own_keys.h"
+#include "client/sessions/peers.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -85,7 +90,7 @@ static void strangers_cannot_take_the_space_for_deferred_envelopes(void **state)
 	for (n = 1; deliver_request(f, STRANGERS + n, 60000) == DELIVERY_DECRYPT_DEFERRED; n++)
 		assert_in_range(n, 1, 300);
 	assert_true(n > 200);
-	assert_null(contacts_find(alice->sessions, STRANGERS + n));
+	assert_null(peers_find(alice->sessions, STRANGERS + n));
 	assert_int_equal(alice->sessions->rows.bytes, in_memory);
 	assert_int_equal(deliver(f, f->devices[BOB].account, 0, 1, 60000),
 			 DELIVERY_DECRYPT_DEFERRED);
@@ -206,8 +211,8 @@ static void oldest_strangers_are_forgotten(void **state)
 		if (i % 100 == 99)
 			fixture_advance_ms(f, 200000);
 	}
-	assert_int_equal(m->contacts.len, INBOUND_STRANGERS_MAX + 2);
-	assert_null(contacts_find(m, STRANGERS));
+	assert_int_equal(m->peers.len, INBOUND_STRANGERS_MAX + 2);
+	assert_null(peers_find(m, STRANGERS));
 	assert_int_equal(sessions_has_keys(m, f->devices[BOB].account), 1);
 }
 
@@ -326,7 +331,7 @@ static void signer_without_a_budget_does_not_delay_other_members(void **state)
 
 	fixture_change_group(f, ALICE, GROUP, GROUPCHANGE_CREATE, 1 << BOB | 1 << EVE);
 	fixture_run(f);
-	contacts_find_or_add(m, f->devices[EVE].account)->inbound.lookups_us = UINT64_MAX / 2;
+	peers_find_or_add(m, f->devices[EVE].account)->inbound.lookups_us = UINT64_MAX / 2;
 	fixture_change_group(f, EVE, GROUP, GROUPCHANGE_LEAVE, 0);
 	fixture_run(f);
 	fixture_send_group_text(f, ALICE, GROUP, "hello");

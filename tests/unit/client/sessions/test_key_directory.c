@@ -1,7 +1,11 @@
 /* Tests how the session manager uses the key directory when requests fail: the publication of
  * device lists, prekey claims, and the checks of the key transparency log. */
 #include "base/codec/base64.h"
-#include "client/sessions/manager_impl.h"
+#include "client/sessions/driver/device_lists.h"
+#include "client/sessions/driver/transparency.h"
+#include "client/sessions/in_flight.h"
+#include "client/sessions/key_log.h"
+#include "client/sessions/peers.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <jansson.h>
@@ -124,7 +128,7 @@ static void only_an_identical_claim_reuses_its_idempotency_key(void **state)
 {
 	struct sessions_fixture *f = *state;
 	struct session_manager *bob = f->devices[BOB].sessions;
-	struct sessions_contact *alice = contacts_find_or_add(bob, f->devices[ALICE].account);
+	struct sessions_peer *alice = peers_find_or_add(bob, f->devices[ALICE].account);
 	char first[40], repeated[40], changed[40];
 
 	sessions_lookup(bob, alice->account);
@@ -135,8 +139,8 @@ static void only_an_identical_claim_reuses_its_idempotency_key(void **state)
 	fail_claim(f, repeated);
 	assert_string_equal(first, repeated);
 	fixture_link_device(f, LAPTOP, ALICE);
-	assert_int_equal(
-		contacts_accept_list(bob, alice, f->lists[ALICE].data, f->lists[ALICE].len), 0);
+	assert_int_equal(device_lists_accept(bob, alice, f->lists[ALICE].data, f->lists[ALICE].len),
+			 0);
 	fail_claim(f, changed);
 	assert_string_not_equal(first, changed);
 }
@@ -163,7 +167,7 @@ static void present_empty_log(struct test_device *d)
 		      public.len, "proof", encoded.data, encoded.len, "lists");
 	body = json_dumps(o, 0);
 	d->offline = true;
-	d->sessions->log.unsupported = false;
+	d->sessions->log->unsupported = false;
 	sessions_lookup(d->sessions, d->account);
 	expect_request(d, "/v1/transparency/search");
 	sessions_on_response(d->sessions, 1, 200, body, strlen(body), 0);
@@ -207,14 +211,14 @@ static void failing_consistency_check_is_repeated_and_then_raises_an_alarm(void 
 {
 	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
-	struct sessions_contact_info bob;
+	struct sessions_peer_info bob;
 	unsigned i;
 
 	present_empty_log(alice);
 	fixture_advance_ms(f, 1); /* closes the connection */
 	alice->alarms = 0;
 	transparency_on_gossip(alice->sessions,
-			       contacts_find_or_add(alice->sessions, f->devices[BOB].account),
+			       peers_find_or_add(alice->sessions, f->devices[BOB].account),
 			       &(struct content){ .head_size = 5 });
 	for (i = 0; i < 20; i++)
 		fail_consistency_check(f, 0); /* an outage is no evidence against the server */
@@ -223,7 +227,7 @@ static void failing_consistency_check_is_repeated_and_then_raises_an_alarm(void 
 		fail_consistency_check(f, 500);
 	}
 	assert_int_equal(alice->alarms, 1);
-	sessions_get_contact(alice->sessions, f->devices[BOB].account, &bob);
+	sessions_get_peer(alice->sessions, f->devices[BOB].account, &bob);
 	assert_true(bob.unproven);
 }
 
@@ -236,7 +240,7 @@ static void consistency_check_and_its_failures_survive_restarts(void **state)
 
 	present_empty_log(alice);
 	transparency_on_gossip(alice->sessions,
-			       contacts_find_or_add(alice->sessions, f->devices[BOB].account),
+			       peers_find_or_add(alice->sessions, f->devices[BOB].account),
 			       &(struct content){ .head_size = 5 });
 	for (i = 0; i < 8; i++) {
 		fixture_crash_device(f, ALICE, 1000);
@@ -250,19 +254,18 @@ static void consistency_check_and_its_failures_survive_restarts(void **state)
 		fixture_advance_ms(f, 10000);
 	}
 	fixture_crash_device(f, ALICE, 1000);
-	assert_false(
-		contacts_find_or_add(alice->sessions, f->devices[BOB].account)->want_consistency);
+	assert_false(peers_find_or_add(alice->sessions, f->devices[BOB].account)->want_consistency);
 }
 
 static void unanswered_consistency_check_counts_while_the_stream_is_up(void **state)
 {
 	struct sessions_fixture *f = *state;
 	struct session_manager *m = f->devices[ALICE].sessions;
-	struct sessions_contact *bob = contacts_find_or_add(m, f->devices[BOB].account);
+	struct sessions_peer *bob = peers_find_or_add(m, f->devices[BOB].account);
 
 	present_empty_log(&f->devices[ALICE]);
 	transparency_on_gossip(m, bob, &(struct content){ .head_size = 5 });
-	assert_int_equal(delivery_state(m->client), DELIVERY_LIVE);
+	assert_int_equal(delivery_state(m->engine), DELIVERY_LIVE);
 	assert_false(transparency_on_consistency(m, bob, 0, "", 0));
 	assert_int_equal(bob->consistency_failures, 1);
 }

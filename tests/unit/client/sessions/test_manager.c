@@ -192,12 +192,12 @@ static void renewal_replaces_a_lost_session(void **state)
 static void add_device_to_list(struct sessions_fixture *f, uint32_t device)
 {
 	struct test_device *a = &f->devices[0];
-	struct sessions_contact_info own_account;
+	struct sessions_peer_info own_account;
 	struct device_identity id;
 	uint8_t proof[64];
 
 	identity_generate(&id, SUITES_ALL, &a->rand);
-	sessions_get_contact(a->sessions, a->account, &own_account);
+	sessions_get_peer(a->sessions, a->account, &own_account);
 	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
 	assert_int_equal(
 		sessions_add_device(a->sessions, device, id.ik.public, id.auth.public, proof, NULL),
@@ -238,7 +238,7 @@ static void linked_devices_receive_the_same_messages(void **state)
 static void removed_device_does_not_block_delivery(void **state)
 {
 	struct sessions_fixture *f = *state;
-	struct sessions_contact_info own_account;
+	struct sessions_peer_info own_account;
 
 	fixture_link_device(f, 2, 0);
 	fixture_send_text(f, 0, 1, "hello");
@@ -261,7 +261,7 @@ static void removed_device_does_not_block_delivery(void **state)
 	fixture_advance_ms(f, 1000);
 	assert_string_equal(received_text(&f->devices[1]), "hello\nfour\n");
 	assert_int_equal(f->rejected_sends, 2);
-	sessions_get_contact(f->devices[0].sessions, f->devices[0].account, &own_account);
+	sessions_get_peer(f->devices[0].sessions, f->devices[0].account, &own_account);
 	assert_int_equal(own_account.devices, 1);
 	assert_int_equal(f->devices[0].rejected + f->devices[1].rejected + f->devices[3].rejected,
 			 0);
@@ -273,7 +273,7 @@ static void next_device_list_omits_removed_devices(void **state)
 {
 	static const uint32_t registered[] = { 1, 4 };
 	struct sessions_fixture *f = *state;
-	struct sessions_contact_info own_account;
+	struct sessions_peer_info own_account;
 
 	add_device_to_list(f, 2);
 	fixture_run(f);
@@ -281,14 +281,14 @@ static void next_device_list_omits_removed_devices(void **state)
 	fixture_run(f);
 	sessions_set_registered_devices(f->devices[0].sessions, registered, 2);
 	add_device_to_list(f, 4);
-	sessions_get_contact(f->devices[0].sessions, f->devices[0].account, &own_account);
+	sessions_get_peer(f->devices[0].sessions, f->devices[0].account, &own_account);
 	assert_int_equal(own_account.devices, 2);
 	assert_int_equal(own_account.device[0].device, 1);
 	assert_int_equal(own_account.device[1].device, 4);
 	/* The signing device stays in the list even if the server omits it. */
 	sessions_set_registered_devices(f->devices[0].sessions, registered + 1, 1);
 	fixture_run(f);
-	sessions_get_contact(f->devices[0].sessions, f->devices[0].account, &own_account);
+	sessions_get_peer(f->devices[0].sessions, f->devices[0].account, &own_account);
 	assert_int_equal(own_account.devices, 2);
 }
 
@@ -334,7 +334,7 @@ static void list_signed_during_an_upload_is_also_published(void **state)
 {
 	struct sessions_fixture *f = *state;
 	struct test_device *a = &f->devices[0];
-	struct sessions_contact_info own_account;
+	struct sessions_peer_info own_account;
 	struct client_request r;
 
 	a->offline = true;
@@ -346,7 +346,7 @@ static void list_signed_during_an_upload_is_also_published(void **state)
 	assert_true(sessions_next_request(a->sessions, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
 	sessions_on_response(a->sessions, 1, 200, "{}", 2, 0);
-	sessions_get_contact(a->sessions, a->account, &own_account);
+	sessions_get_peer(a->sessions, a->account, &own_account);
 	assert_int_equal(own_account.devices, 3);
 }
 

@@ -1,5 +1,6 @@
 /* Tests that the session manager survives corrupt rows of its key store (row_repair.c). */
-#include "client/sessions/manager_impl.h"
+#include "client/sessions/key_log.h"
+#include "client/sessions/own_keys.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -75,7 +76,7 @@ static void list_row(void *arg, const struct client_row *row)
 
 static void check_recovery(enum damage damage, const struct client_row *row)
 {
-	struct sessions_contact_info contact;
+	struct sessions_peer_info contact;
 	unsigned reports;
 
 	start();
@@ -96,8 +97,8 @@ static void check_recovery(enum damage damage, const struct client_row *row)
 				 received);
 		assert_int_equal(f.devices[i].alarms + f.devices[i].identity_events, 0);
 	}
-	sessions_get_contact(alice->sessions, bob->account, &contact);
-	assert_true(contact.verified && !contact.changed && alice->sessions->primary);
+	sessions_get_peer(alice->sessions, bob->account, &contact);
+	assert_true(contact.verified && !contact.changed && alice->sessions->own->primary);
 	sessions_fixture_release(&f);
 }
 
@@ -119,7 +120,7 @@ static void lost_contact_pin_blocks_sending_until_accepted(void **state)
 {
 	(void)state;
 	start();
-	damage_both_copies(KEYSTORE_CONTACT, bob->account);
+	damage_both_copies(KEYSTORE_PEER, bob->account);
 	fixture_crash_device(&f, ALICE, 0);
 	fixture_crash_device(&f, ALICE, 0);
 	assert_int_equal(alice->rows_lost, 1);
@@ -152,7 +153,7 @@ static void lost_key_log_pin_fails_lookups_until_reset(void **state)
 	assert_string_equal(alice->problem, "unproven");
 	sessions_key_log_reset(alice->sessions, NULL);
 	fixture_crash_device(&f, ALICE, 0);
-	assert_false(alice->sessions->log.pin_lost);
+	assert_false(alice->sessions->log->pin_lost);
 	sessions_fixture_release(&f);
 }
 
@@ -161,7 +162,7 @@ static void lost_group_state_and_own_list_are_fetched_again(void **state)
 	(void)state;
 	start();
 	damage_both_copies(KEYSTORE_GROUP, group);
-	damage_both_copies(KEYSTORE_CONTACT, alice->account);
+	damage_both_copies(KEYSTORE_PEER, alice->account);
 	fixture_crash_device(&f, ALICE, 0);
 	assert_int_equal(alice->rows_lost, 2);
 	exchange_messages("direct", "group");

@@ -2,6 +2,7 @@
  * reactions, and a server that reports false times. tests/unit/client/sessions/test_account_state.c
  * tests that the devices agree on a conversation's timer. */
 #include "base/proto/wire.h"
+#include "client/sessions/account_state.h"
 #include "client/sessions/manager_impl.h"
 #include "tests/lib/runtime_fixture.h"
 

@@ -2,7 +2,7 @@
  * can learn of a change from the session manager and from the server's notice. */
 #include "base/proto/message_class.h"
 #include "client/api/modules.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
 #include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/model/rows.h"
 #include "tests/lib/runtime_fixture.h"

@@ -2,7 +2,9 @@
  * itself. */
 #include "base/codec/cbor.h"
 #include "client/api/modules.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/groups/history.h"
+#include "client/sessions/groups/sender_keys.h"
 #include "client/timeline/exchange/invitations.h"
 #include "client/timeline/model/consent.h"
 #include "tests/lib/runtime_fixture.h"

@@ -1,7 +1,7 @@
 /* Tests which requests to send a message again are answered. The system simulator covers the whole
  * exchange. */
 #include "client/api/modules.h"
-#include "client/sessions/groups.h"
+#include "client/sessions/group_table.h"
 #include "client/timeline/model/rows.h"
 #include "tests/lib/runtime_fixture.h"
 

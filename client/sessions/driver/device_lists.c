@@ -1,0 +1,114 @@
+/* Verifies the device lists that the server returns. An account's identity key is pinned on first
+ * use, and later lists are verified against it. */
+#include "client/sessions/driver/device_lists.h"
+#include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/own_keys.h"
+#include "client/sessions/peers.h"
+
+static void pin_list(struct session_manager *m, struct sessions_peer *peer, const struct devlist *l)
+{
+	peers_delete_sessions(m, peer, l);
+	if (peer->account == m->cfg.account && !sessions_first_epoch(m))
+		sessions_set_first_epoch(m, l->epoch);
+	peer->list = *l;
+	peer->has_list = true;
+	peer->renew_mask = peer->removed_mask = peer->no_prekeys_mask = 0;
+	device_history_clear(peer);
+	peers_store_entry(m, peer);
+}
+
+static bool lists_this_device(const struct session_manager *m, const struct devlist *l)
+{
+	const struct devlist_device *d = devlist_device(l, m->cfg.device);
+
+	return d && memcmp(d->identity, m->own->self.ik.public, sizeof d->identity) == 0;
+}
+
+int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, const void *bytes,
+			size_t n)
+{
+	struct devlist l;
+	struct err e;
+	enum devlist_step step;
+
+	if (devlist_decode(&l, bytes, n, &e) || devlist_verify(&l, &e) ||
+	    l.account != peer->account) {
+		sessions_emit(m, SESSIONS_EV_ALARM, peer->account,
+			      "the server returned a device list that the account did not "
+			      "sign");
+		return ERR_SIGNATURE;
+	}
+	/* Ignore an older list of this account, which a lagging replica may return. */
+	if (peer->account == m->cfg.account && peer->has_list &&
+	    devlist_compare(&peer->list, &l) == DEVLIST_OLDER)
+		return 0;
+	/* An entry for this device contains a proof signed by this device, so it cannot be
+	 * forged. If the entry is missing after re-registration, publish a successor to the
+	 * list. */
+	if (peer->account == m->cfg.account && !lists_this_device(m, &l) && m->own->reregistering) {
+		sessions_create_own_list(m, &l);
+		return 0;
+	}
+	if (peer->account == m->cfg.account && !lists_this_device(m, &l)) {
+		if (sessions_list_is_provisional(m))
+			return 0; /* the response to its publication decides */
+		m->own->unlisted = true;
+		sessions_emit(m, SESSIONS_EV_UNLISTED, peer->account, NULL);
+		return ERR_NOT_FOUND;
+	}
+	if (!peer->has_list) {
+		pin_list(m, peer, &l);
+		if (peer->account == m->cfg.account)
+			m->own->unlisted = false;
+		else if (peer->flags & PEER_FLAG_CHANGED)
+			sessions_emit(m, SESSIONS_EV_IDENTITY, peer->account,
+				      "this device's copy of the previous key was corrupt");
+		else
+			sessions_emit(m, SESSIONS_EV_NEW_CONTACT, peer->account, NULL);
+		return 0;
+	}
+	step = devlist_compare(&peer->list, &l);
+	/* Skipped epochs are acceptable if the pinned identity signed the list. Any other
+	 * signer is an identity change. */
+	if (step == DEVLIST_GAP && memcmp(l.aik, peer->list.aik, sizeof l.aik) == 0)
+		step = DEVLIST_NEXT;
+	else if (step == DEVLIST_GAP)
+		step = DEVLIST_REPLACED;
+	switch (step) {
+	case DEVLIST_SAME:
+		return 0;
+	case DEVLIST_NEXT:
+		pin_list(m, peer, &l);
+		if (peer->account == m->cfg.account && m->own->primary)
+			sessions_emit(m, SESSIONS_EV_ALARM, peer->account,
+				      "your account has a device list that this device did not "
+				      "create; the account's identity key may be compromised");
+		else
+			sessions_emit(m, SESSIONS_EV_DEVICES, peer->account, NULL);
+		return 0;
+	case DEVLIST_ROTATED:
+	case DEVLIST_REPLACED:
+		if (peer->account == m->cfg.account)
+			break; /* never accept a new identity for this account */
+		if (step == DEVLIST_REPLACED)
+			MAP_FOREACH(slot, &m->groups)
+				groups_revoke_keys(m, slot->val, peer->account);
+		/* Keys and resent messages that are still waiting were meant for the old
+		 * identity. */
+		if (step == DEVLIST_REPLACED && m->engine)
+			delivery_cancel_automatic(m->engine, peer->account);
+		peer->flags |= PEER_FLAG_CHANGED;
+		pin_list(m, peer, &l);
+		sessions_emit(m, SESSIONS_EV_IDENTITY, peer->account,
+			      step == DEVLIST_ROTATED ? "signed by the previous identity key" :
+							NULL);
+		return 0;
+	case DEVLIST_OLDER:
+		/* Keep the newer list. The response may come from a lagging replica. */
+		return 0;
+	default:
+		break;
+	}
+	sessions_emit(m, SESSIONS_EV_ALARM, peer->account, devlist_step_name(step));
+	return ERR_SIGNATURE;
+}

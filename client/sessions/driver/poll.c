@@ -1,0 +1,115 @@
+/* The session manager's background work: automatic messages, the limit on strangers, and the
+ * retries and key distribution of groups. */
+#include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/in_flight.h"
+#include "client/sessions/inbound.h"
+#include "client/sessions/outgoing.h"
+#include "client/sessions/peers.h"
+
+#define DUTY_RETRY_US 60000000ull /* after the outbox has refused a message */
+
+static int perform_duty(struct session_manager *m, const struct sessions_peer *peer, enum duty duty)
+{
+	struct content request = { .kind = CONTENT_RETRY, .reason = CONTENT_NO_SENDER_KEY };
+	uint64_t seq;
+
+	if (inbound_is_blocked(m, peer->account))
+		return 0;
+	if (duty == DUTY_HEARTBEAT)
+		return sessions_send_heartbeat(m, peer->account);
+	if (duty == DUTY_REQUEST_KEYS)
+		return outgoing_send(m, peer->account, &request, 0, &seq, NULL);
+	MAP_FOREACH(slot, &m->groups)
+		groups_resend_keys(m, slot->val, peer);
+	return 0;
+}
+
+static void perform_duties(struct session_manager *m, struct sessions_peer *peer)
+{
+	struct inbound_peer *in = &peer->inbound;
+	uint64_t now = clock_us(m->cfg.clock);
+
+	for (enum duty duty = 0; duty < DUTIES; duty++) {
+		uint64_t at_us = inbound_duty_us(m, peer, duty);
+
+		if (!(in->due >> duty & 1))
+			continue;
+		if (at_us) {
+			inbound_schedule_duties(m, at_us);
+		} else if (perform_duty(m, peer, duty)) {
+			inbound_schedule_duties(m, now + DUTY_RETRY_US);
+		} else {
+			inbound_finish_duty(m, peer, duty);
+		}
+	}
+}
+
+/* Those with pending work are bounded by the limits of that work. */
+static bool is_idle_stranger(const struct session_manager *m, const struct sessions_peer *peer)
+{
+	return peer->flags & PEER_FLAG_STRANGER && !peer->inbound.deferred.n &&
+	       !peer->list_outdated && !peer->want_history && !in_flight_concerns(m, peer->account);
+}
+
+/* Returns the least recently active stranger if there are too many, or else NULL. */
+static struct sessions_peer *excess_stranger(const struct session_manager *m)
+{
+	struct sessions_peer *oldest = NULL;
+	size_t n = 0;
+
+	MAP_FOREACH(slot, &m->peers) {
+		struct sessions_peer *peer = slot->val;
+
+		if (!is_idle_stranger(m, peer))
+			continue;
+		n++;
+		if (!oldest || peer->inbound.active_us < oldest->inbound.active_us)
+			oldest = peer;
+	}
+	return n > INBOUND_STRANGERS_MAX ? oldest : NULL;
+}
+
+/* Their messages stay. Later ones in the lost sessions are requested again on acceptance. */
+static void forget_excess_strangers(struct session_manager *m)
+{
+	struct sessions_peer *peer;
+
+	while ((peer = excess_stranger(m))) {
+		if (m->cfg.consent &&
+		    m->cfg.consent(m->cfg.arg, peer->account) == SESSIONS_ACCEPTED)
+			peers_touch(m, peer->account, ORIGIN_CONTACT);
+		else
+			peers_forget(m, peer);
+	}
+}
+
+static bool poll_peers(struct session_manager *m)
+{
+	struct buf accounts = BUF_INIT;
+
+	if (m->count_strangers && m->peers.len > INBOUND_STRANGERS_MAX)
+		forget_excess_strangers(m);
+	m->count_strangers = false;
+	if (!m->inbound->duties_us || clock_us(m->cfg.clock) < m->inbound->duties_us)
+		return false;
+	m->inbound->duties_us = 0;
+	/* Sending may add entries to the map. */
+	MAP_FOREACH(slot, &m->peers)
+		if (((const struct sessions_peer *)slot->val)->inbound.due)
+			buf_u64(&accounts, slot->key);
+	for (size_t at = 0; at < accounts.len; at += 8)
+		perform_duties(m, peers_find(m, get_u64(accounts.data + at)));
+	buf_release(&accounts);
+	return true;
+}
+
+bool sessions_poll(struct session_manager *m)
+{
+	bool progress = false;
+
+	if (!m->engine)
+		return false;
+	MAP_FOREACH(slot, &m->groups)
+		progress = groups_poll(m, slot->val) || progress;
+	return poll_peers(m) || progress;
+}

@@ -1,0 +1,118 @@
+/* The groups that the session manager knows, and the scheduling of their fetches. */
+#include "base/alloc.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/in_flight.h"
+#include "client/sessions/inbound.h"
+
+static void load_invite(const struct session_manager *m, struct sessions_group *g)
+{
+	struct buf b = BUF_INIT;
+
+	if (sessions_row_get(m, KEYSTORE_INVITATION, g->group, 0, &b) == 0)
+		invitation_decode(&g->invite, b.data, b.len);
+	prim_wipe_buf(&b);
+}
+
+struct sessions_group *groups_find(const struct session_manager *m, uint64_t group)
+{
+	return map_get(&m->groups, group);
+}
+
+struct sessions_group *groups_find_or_add(struct session_manager *m, uint64_t group)
+{
+	struct sessions_group *g = groups_find(m, group);
+
+	if (g)
+		return g;
+	g = xcalloc(1, sizeof *g);
+	g->group = group;
+	map_init(&g->list_epochs);
+	map_init(&g->confirmers);
+	load_invite(m, g);
+	map_put(&m->groups, group, g);
+	return g;
+}
+
+bool groups_share_accepted(const struct session_manager *m, uint64_t account)
+{
+	MAP_FOREACH(slot, &m->groups) {
+		const struct sessions_group *g = slot->val;
+
+		if (groupstate_role(&g->state, account) &&
+		    groupstate_role(&g->state, m->cfg.account) &&
+		    inbound_group_is_accepted(m, g->group))
+			return true;
+	}
+	return false;
+}
+
+enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g)
+{
+	return g->pending || inbound_group_is_accepted(m, g->group) ? ORIGIN_MEMBER :
+								      ORIGIN_STRANGER;
+}
+
+void groups_request_changes(struct sessions_group *g)
+{
+	g->want_changes = true;
+	g->not_found = false;
+	g->tries = 0;
+}
+
+void groups_schedule_recheck(struct session_manager *m, struct sessions_group *g)
+{
+	if (!g->recheck_us)
+		g->recheck_us = clock_us(m->cfg.clock) + GROUP_RECHECK_US;
+}
+
+void groups_on_hint(struct session_manager *m, struct sessions_group *g)
+{
+	if (g->hints >= GROUP_HINTS_MAX) {
+		groups_schedule_recheck(m, g);
+		return;
+	}
+	g->hints++;
+	groups_request_changes(g);
+	in_flight_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
+}
+
+enum sessions_group_status sessions_group_status(const struct session_manager *m, uint64_t group)
+{
+	const struct sessions_group *g = groups_find(m, group);
+
+	if (g && (g->want_changes || g->unverified))
+		return SESSIONS_GROUP_FETCHING;
+	return g && g->invalid_history ? SESSIONS_GROUP_REJECTED : SESSIONS_GROUP_CURRENT;
+}
+
+bool sessions_group_is_behind(const struct session_manager *m, uint64_t group)
+{
+	const struct sessions_group *g = groups_find(m, group);
+
+	return g && (g->behind || sessions_group_status(m, group) != SESSIONS_GROUP_CURRENT);
+}
+
+bool sessions_group_denied(const struct session_manager *m, uint64_t group)
+{
+	const struct sessions_group *g = groups_find(m, group);
+
+	return g && g->not_found;
+}
+
+const struct groupstate *sessions_group_state(const struct session_manager *m, uint64_t group)
+{
+	const struct sessions_group *g = groups_find(m, group);
+
+	return g && g->state.epoch ? &g->state : NULL;
+}
+
+int sessions_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s)
+{
+	struct buf b = BUF_INIT;
+	int rv = sessions_decrypt_row(v, row, KEYSTORE_GROUP, &b);
+
+	if (!rv)
+		rv = groupstate_decode(s, b.data, b.len, NULL);
+	buf_release(&b);
+	return rv;
+}

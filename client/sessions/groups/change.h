@@ -1,0 +1,13 @@
+/* Signs and submits a group's pending change. */
+#ifndef QUIPU_CLIENT_SESSIONS_GROUPS_CHANGE_H
+#define QUIPU_CLIENT_SESSIONS_GROUPS_CHANGE_H
+
+#include "client/sessions/group_table.h"
+#include "client/sessions/in_flight.h"
+
+enum sessions_call groups_prepare_change_request(struct session_manager *m,
+						 struct sessions_group *g);
+void groups_on_change_response(struct session_manager *m, struct sessions_group *g, unsigned status,
+			       const char *body, size_t n);
+
+#endif

@@ -1,0 +1,20 @@
+/* Loads, fetches and verifies a group's signed changes. */
+#ifndef QUIPU_CLIENT_SESSIONS_GROUPS_HISTORY_H
+#define QUIPU_CLIENT_SESSIONS_GROUPS_HISTORY_H
+
+#include "client/sessions/group_table.h"
+
+int groups_load(struct session_manager *m, uint64_t group);
+void groups_store(struct session_manager *m, const struct sessions_group *g);
+void groups_free(struct sessions_group *g);
+/* Resumes the fetch that a KEYSTORE_GROUP_EPOCHS row shows to be unfinished. */
+void groups_load_behind(struct session_manager *m, const struct client_row *row);
+/* Applies the change in m->request->body after the server has accepted it. */
+void groups_on_change_committed(struct session_manager *m, struct sessions_group *g);
+/* Completes the pending change and notifies the application. `problem` is NULL on success. */
+void groups_finish_change(struct session_manager *m, struct sessions_group *g, const char *problem);
+/* Verifies and applies a fetched page of changes. */
+void groups_on_changes_response(struct session_manager *m, struct sessions_group *g,
+				unsigned status, const char *body, size_t n);
+
+#endif

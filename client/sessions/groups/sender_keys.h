@@ -1,0 +1,29 @@
+/* Distributes sender keys, and encrypts and decrypts group messages. */
+#ifndef QUIPU_CLIENT_SESSIONS_GROUPS_SENDER_KEYS_H
+#define QUIPU_CLIENT_SESSIONS_GROUPS_SENDER_KEYS_H
+
+#include "client/sessions/group_table.h"
+
+void groups_store_sender_key(struct session_manager *m, struct sessions_group *g);
+void groups_load_sender_key(struct session_manager *m, struct sessions_group *g);
+enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const struct client_entry *e,
+					    struct client_out_envelope *out, const char **problem);
+enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
+					    const struct delivery_in_envelope *envelope,
+					    struct buf *content);
+void groups_delete_remote_keys(struct session_manager *m, const struct sessions_group *g);
+/* Stores a sender key received from a member's device. */
+void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t device,
+			  const struct span *data);
+/* Resends the current and recent sender keys to a member that requested them. */
+void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
+			const struct sessions_peer *peer);
+/* Removes an account from the recipients of all sender keys, and rotates the current key if the
+ * account has it. Called when the account's identity key was replaced, because the new owner
+ * must not be able to request the keys that the previous owner received. */
+void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account);
+/* Retries deferred messages and distributes keys. Returns true if it made progress. Must not be
+ * called from an engine callback. */
+bool groups_poll(struct session_manager *m, struct sessions_group *g);
+
+#endif

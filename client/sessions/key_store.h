@@ -1,0 +1,76 @@
+/* The tables of the key store, whose rows are encrypted one by one. */
+#ifndef QUIPU_CLIENT_SESSIONS_KEY_STORE_H
+#define QUIPU_CLIENT_SESSIONS_KEY_STORE_H
+
+#include "client/sessions/manager.h"
+#include "client/store/key_rows.h"
+
+/* Tables of the key store. The comments give the row key as (id, sub), then the value. */
+enum sessions_table {
+	KEYSTORE_IDENTITY = 1, /* (0, 0): this device's identity */
+	KEYSTORE_ACCOUNT_KEY,  /* (0, 0): account identity key seed; primary device only */
+	KEYSTORE_KEYRING,      /* (0, 0): private prekeys */
+	KEYSTORE_SESSIONS,     /* (account, device): session set */
+	/* (account, 0): version u8 = 1, flags u8, reset_day u32, resets u8, device list */
+	KEYSTORE_PEER,
+	KEYSTORE_DEFERRED, /* (inbox number, 0): envelope awaiting decryption */
+	/* (0, 0): u32 epoch of the published device list. (1, 0): the unpublished lists that
+	 * precede the current one, oldest first, each with a varint length. (2, 0): u32 epoch of
+	 * the first list that has this device. */
+	KEYSTORE_PUBLISHED,
+	/* (0, 0): the state key, a 32-byte secret that the account's devices share. The key that
+	 * encrypts the account state snapshot (account_state.h) is derived from it. */
+	KEYSTORE_STATE_KEY,
+	KEYSTORE_GROUP,	     /* (group, 0): group state */
+	KEYSTORE_SENDER_KEY, /* (group, 0): own sender key; sub 1 to 3: older ones */
+	/* (hash of group and account, device): sender keys; (group, 0): the index of those rows */
+	KEYSTORE_SENDER_KEYS,
+	/* Two fields of struct sessions_group (group_table.h). (group, 0) holds list_epochs, as
+	 * pairs of account ID (u64) and the latest device list epoch that the group recorded for it
+	 * (u32). (group, 1) holds readable_from, the first group epoch whose messages were
+	 * encrypted for this account (u32). (group, 2) exists while `behind` is set. */
+	KEYSTORE_GROUP_EPOCHS,
+	KEYSTORE_KEY_LOG,    /* (shard, 0): pinned tree head */
+	KEYSTORE_UPLOAD,     /* (upload ID, 0): message awaiting its attachments */
+	KEYSTORE_INVITATION, /* (group, 0): invitation */
+	/* (0, 0 to 3): chunks of the account state; (1, 0): u64 day of the last snapshot check */
+	KEYSTORE_ACCOUNT_STATE,
+	KEYSTORE_PENDING_DELTA, /* (outbox ID, 0): message ID (16) and account state delta */
+	/* (account, 0): a gossiped tree head that is not yet checked: size u64, root (32),
+	 * consistency_failures u32, consistency_failed_ms u64 */
+	KEYSTORE_GOSSIP,
+	KEYSTORE_EARLY_KEYS, /* (account, 0): its sender keys for unconfirmed groups */
+	/* Not a table. The number is part of the context (struct vault_context) with which stored
+	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
+	KEYSTORE_CONTENT = 64,
+};
+
+#define SPARE_OFFSET 32 /* added to the table number of a spare copy */
+
+/* Returns the context with which a row is encrypted. It points to `key`. */
+struct vault_context sessions_row_context(uint8_t key[12], enum sessions_table t, uint64_t id,
+					  uint32_t sub);
+/* Encrypts and writes a row of the key store, without syncing. n = 0 deletes the row. */
+int sessions_row_put(struct session_manager *m, enum sessions_table t, uint64_t id, uint32_t sub,
+		     const void *p, size_t n);
+/* Decrypts a row and appends it to `out`. Returns 0, ERR_NOT_FOUND or ERR_CHECKSUM. */
+int sessions_row_get(const struct session_manager *m, enum sessions_table t, uint64_t id,
+		     uint32_t sub, struct buf *out);
+/* Decrypts a row that was read from the store. Returns ERR_NOT_FOUND unless it is in `table`. */
+int sessions_decrypt_row(const struct vault *v, const struct client_row *row,
+			 enum sessions_table table, struct buf *out);
+/* Like sessions_row_get(), but without a session manager. */
+int sessions_row_decrypt(const struct key_rows *rows, const struct vault *v, enum sessions_table t,
+			 uint64_t id, uint32_t sub, struct buf *out);
+void sessions_encrypt_stored(struct session_manager *m, const uint8_t mid[16], const void *p,
+			     size_t n, struct buf *out);
+/* Returns true if m->rows holds the table. The others are read from the store on demand. */
+bool sessions_table_is_cached(uint8_t table);
+/* Writes an encrypted row to m->rows and to the store, with its spare copy if it has one. */
+int sessions_write_row(struct session_manager *m, const struct client_row *row);
+bool sessions_table_has_spare(uint8_t table);
+void sessions_write_spare(struct session_manager *m, struct client_row row);
+/* Returns a description of a table's rows for the user, or NULL. */
+const char *sessions_table_content(uint8_t table);
+
+#endif

@@ -1,0 +1,60 @@
+/* This device's keys, this account's device list, and the progress of their publication. */
+#ifndef QUIPU_CLIENT_SESSIONS_OWN_KEYS_H
+#define QUIPU_CLIENT_SESSIONS_OWN_KEYS_H
+
+#include "client/e2ee/pairwise/keyring.h"
+#include "client/sessions/manager_impl.h"
+
+struct own_keys {
+	struct device_identity self;
+	struct sign_key aik; /* account identity key; primary device only */
+	bool primary;
+	struct keyring keyring;
+	uint32_t published_epoch; /* epoch of this account's list on the server */
+	/* The server has refused an envelope for this epoch of that list. Encrypting it again is
+	 * useless until the list is published. */
+	uint32_t mismatched_epoch;
+	bool prekeys_counted;	 /* server_prekeys has been fetched */
+	bool ready;		 /* this device's list and prekeys are published */
+	bool reregistering;	 /* the account has device lists from an earlier registration */
+	bool unlisted;		 /* this device is not on the account's list */
+	bool publish_due;	 /* some prekeys may be unpublished */
+	uint64_t maintenance_us; /* time of the next prekey maintenance */
+	struct keyring_counts server_prekeys;
+	uint64_t retry_us;	/* backoff of the requests that publish this device's keys */
+	unsigned tries, status; /* their consecutive failures, and the last HTTP status */
+};
+
+/* Returns true until the server has accepted this primary device's first list. If the number was
+ * registered before, the list will be replaced by one that follows the account's earlier lists. */
+static inline bool sessions_list_is_provisional(const struct session_manager *m)
+{
+	return m->own->primary && !m->own->published_epoch;
+}
+
+int sessions_load_own_keys(struct session_manager *m, struct err *e);
+void sessions_store_keyring(struct session_manager *m);
+/* Record and return the epoch of the first list that has this device, which is 0 until then. */
+void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch);
+uint32_t sessions_first_epoch(const struct session_manager *m);
+/* Creates and signs a list of only this device. `before` is its predecessor, or NULL. */
+void sessions_create_own_list(struct session_manager *m, const struct devlist *before);
+/* Gives up the primary role: deletes the account identity key and the local device list, and
+ * schedules a lookup of the server's list. Called when the server has rejected this device's list
+ * both as a first list and as a re-registration. Afterwards, the user must link this device from
+ * the account's primary device. */
+void sessions_resign_primary(struct session_manager *m);
+/* Signs a new device list without the devices that the server reports as removed. */
+void sessions_prune_own_list(struct session_manager *m);
+/* Decodes the oldest unpublished device list. The server accepts lists only in order. */
+void sessions_next_own_list(struct session_manager *m, struct devlist *l);
+void sessions_on_list_published(struct session_manager *m, uint32_t epoch);
+/* Handles the rejection of that list because it names devices that were removed: replaces all
+ * unpublished lists with one that lacks them. Returns false if that would change nothing. */
+bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *removed, unsigned n);
+/* Stores `self` under the configured account and device. */
+void sessions_store_identity(struct session_manager *m);
+/* Generates the account identity key, assuming that this is the account's first device. */
+void sessions_create_account(struct session_manager *m);
+
+#endif

@@ -1,0 +1,128 @@
+/* Peers are the accounts with which this device exchanges keys, including its own. A peer need not
+ * be a contact of the user. */
+#ifndef QUIPU_CLIENT_SESSIONS_PEERS_H
+#define QUIPU_CLIENT_SESSIONS_PEERS_H
+
+#include "client/e2ee/pairwise/envelope.h"
+#include "client/sessions/manager_impl.h"
+
+/* In order of priority. */
+enum origin {
+	ORIGIN_CONTACT,	 /* this account, or an accepted one */
+	ORIGIN_MEMBER,	 /* an accepted group, or one of its members */
+	ORIGIN_STRANGER, /* any other account, or a pending invitation */
+	ORIGINS
+};
+
+/* The messages that the session manager sends by itself. Each is idempotent, so a flag replaces a
+ * queue. They are not stored, because the peer or the missing key causes them again. */
+enum duty { DUTY_HEARTBEAT, DUTY_REQUEST_KEYS, DUTY_RESEND_KEYS, DUTIES };
+
+/* The envelopes of one account or group, by ascending inbox number (deferred.h). */
+struct deferred_queue {
+	struct deferred_entry *entries;
+	size_t n, cap;
+};
+
+struct inbound_peer {
+	enum origin origin;	    /* of its pending background lookup */
+	uint64_t lookups_us;	    /* token bucket of those lookups */
+	uint64_t active_us;	    /* time of its latest record; 0 after a restart */
+	unsigned due;		    /* bit 1 << enum duty */
+	uint64_t duties_us[DUTIES]; /* token buckets */
+	struct deferred_queue deferred;
+};
+
+/* Peer flags. struct sessions_peer_info explains them. */
+enum {
+	PEER_FLAG_VERIFIED = 1,
+	PEER_FLAG_CHANGED = 2,
+	PEER_FLAG_UNPROVEN = 4,
+	PEER_FLAG_FORKED = 8, /* it sees another key log, so no proof clears UNPROVEN */
+	PEER_FLAG_STRANGER = 16,
+};
+
+struct sessions_peer {
+	uint64_t account;
+	bool has_list;
+	struct devlist list;
+	uint8_t flags;	    /* PEER_FLAG_* */
+	uint32_t reset_day; /* Unix day to which `resets` applies */
+	uint8_t resets;	    /* session renewals; see SESSIONS_RESETS_MAX */
+	/* The remaining fields are not persisted. */
+	bool want_list, want_keys; /* a device list or prekeys must be fetched */
+	bool not_found;		   /* the account has no device list */
+	bool recheck_proof;	   /* the next send repeats a failed key transparency check */
+	/* The list must be fetched in the background: a record came from a device that it lacks, or
+	 * another lookup was requested while the last one was in flight. It may still be used for
+	 * sending. */
+	bool list_outdated;
+	uint64_t looked_up_n; /* the last lookup began after this inbox number was deferred */
+	/* A tree head gossiped by this peer, to be checked for consistency with the pinned
+	 * one. */
+	bool want_consistency;
+	uint64_t gossip_day, gossip_size;
+	tlog_hash gossip_root;
+	unsigned consistency_failures;	/* error responses to that check */
+	uint64_t consistency_failed_ms; /* Unix time of the first one */
+	uint64_t consistency_retry_us;	/* end of its backoff; 0 before the first failure */
+	unsigned renew_mask;		/* bit i: list.devices[i] needs a new session */
+	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
+	 * because the server can withhold messages from a device in any case. */
+	unsigned removed_mask;
+	uint64_t lookup_entry; /* ID of the last outbox entry that has waited for the list */
+	/* Bit i: the last claim gave no usable prekeys for list.devices[i]. Until reclaim_us,
+	 * messages omit such a device, and its prekeys are not claimed again. */
+	unsigned no_prekeys_mask;
+	uint64_t reclaim_us;
+	uint64_t claimed_ms;   /* Unix time at which the last claim was sent */
+	unsigned early_claims; /* empty ones before reclaim_us; see omissible_devices() */
+	unsigned empty_claims; /* in a row */
+	bool awaits_prekeys;   /* messages wait until reclaim_us, because they would omit all */
+	bool claim_refused;    /* the account is erased, or has blocked this one */
+	uint64_t retry_us;     /* end of the backoff after a failed request */
+	unsigned tries;
+	uint8_t claim_key[8];		/* idempotency key of the current prekey claim */
+	uint8_t claim_hash[SHA256_LEN]; /* hash of that claim's body; zero if there is none */
+	struct device_history *history; /* earlier device lists; NULL until requested */
+	bool want_history;
+	struct inbound_peer inbound;
+};
+
+/* Makes the engine pass the messages that wait for this peer to the cipher again. */
+void peers_resume_messages(struct session_manager *m, const struct sessions_peer *peer);
+struct sessions_peer *peers_find(const struct session_manager *m, uint64_t account);
+struct sessions_peer *peers_find_or_add(struct session_manager *m, uint64_t account);
+int peers_load_entry(struct session_manager *m, uint64_t account);
+void peers_store_entry(struct session_manager *m, const struct sessions_peer *peer);
+int peers_load_sessions(const struct session_manager *m, uint64_t account, uint32_t device,
+			struct session_set *s);
+void peers_store_sessions(struct session_manager *m, uint64_t account, uint32_t device,
+			  const struct session_set *s);
+/* Returns the device's bit in renew_mask and removed_mask, or 0 if it is not listed. */
+unsigned peers_device_bit(const struct sessions_peer *peer, uint32_t device);
+/* Returns true if the account has an active device other than this one. */
+bool peers_has_other_devices(const struct session_manager *m, const struct sessions_peer *peer);
+/* Deletes everything about an account, and frees its entry. */
+void peers_forget(struct session_manager *m, struct sessions_peer *peer);
+void peers_free(struct sessions_peer *peer);
+/* Returns the entry of an account that has caused work. A new one of ORIGIN_STRANGER is marked as
+ * a stranger, and any other origin removes that mark. */
+struct sessions_peer *peers_touch(struct session_manager *m, uint64_t account, enum origin origin);
+/* Deletes the sessions with the pinned devices that `kept`, which may be NULL, lacks. */
+void peers_delete_sessions(struct session_manager *m, const struct sessions_peer *peer,
+			   const struct devlist *kept);
+
+/* device_history.c. The history is fetched on request, and cleared when a new list is pinned. */
+void device_history_request(struct sessions_peer *peer);
+void device_history_clear(struct sessions_peer *peer);
+/* Returns true if the fetch has ended, successfully or not. */
+bool device_history_fetched(const struct sessions_peer *peer);
+uint32_t device_history_next_epoch(const struct sessions_peer *peer);
+/* Adds the next device list. Returns false if it breaks the hash chain to the pinned list. */
+bool device_history_add_list(struct sessions_peer *peer, const void *bytes, size_t n);
+/* Returns the identity key of a device that was listed at epoch `from` or later, or NULL. */
+const uint8_t *device_history_find_key(const struct sessions_peer *peer, uint32_t device,
+				       uint32_t from);
+
+#endif

@@ -1,0 +1,51 @@
+/* Reports the records that cannot be decrypted or are invalid, and starts their recovery. */
+#include "client/sessions/account_state.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/inbound.h"
+#include "client/sessions/peers.h"
+#include "client/sessions/unreadable.h"
+
+enum delivery_decrypt_result sessions_report_unreadable(struct session_manager *m,
+							enum sessions_event_type type,
+							const struct client_record *r,
+							const char *reason)
+{
+	const struct sessions_event ev = {
+		.type = type, .account = r->from, .reason = reason, .record = r
+	};
+
+	m->counts.unreadable++;
+	if (r->cls != CLASS_MESSAGE && r->cls != CLASS_CONTROL)
+		return DELIVERY_DECRYPT_SILENT;
+	if (m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
+	return DELIVERY_DECRYPT_FAILED;
+}
+
+/* A record of the group key class may have been a sender key. The others of that class are repeated
+ * by their senders or on request, which needs a working session. Receipts are best effort. */
+enum delivery_decrypt_result sessions_on_unreadable(struct session_manager *m,
+						    const struct client_record *r,
+						    const char *reason)
+{
+	if (r->cls == CLASS_STATE && r->from == m->cfg.account)
+		account_state_on_unreadable(m, r->device);
+	if (r->cls == CLASS_GROUP_KEY && !r->group &&
+	    (r->from == m->cfg.account || groups_share_accepted(m, r->from))) {
+		sessions_renew_session(m, r->from, r->device);
+		inbound_add_duty(m, peers_find(m, r->from), DUTY_REQUEST_KEYS);
+	} else if (r->cls == CLASS_GROUP_KEY && !r->group && sessions_may_respond(m, r)) {
+		sessions_renew_session(m, r->from, r->device);
+		inbound_add_duty(m, peers_find(m, r->from), DUTY_HEARTBEAT);
+	}
+	return sessions_report_unreadable(m, SESSIONS_EV_UNREADABLE, r, reason);
+}
+
+enum delivery_decrypt_result sessions_on_invalid_content(
+	struct session_manager *m, const struct delivery_in_envelope *envelope, struct buf *content)
+{
+	m->counts.invalid++;
+	prim_wipe_buf(content);
+	return envelope->record.cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_OK :
+						       DELIVERY_DECRYPT_SILENT;
+}
