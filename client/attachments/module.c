@@ -14,19 +14,6 @@
 
 #define STORAGE_RETRY_MS 1000
 
-static void forget_idleness(struct quipu *q)
-{
-	struct attachments *a = q->attachments;
-
-	a->collect_due = a->uploads_due = a->downloads_due = a->recovery_due = true;
-}
-
-void attachments_wake(struct quipu *q)
-{
-	forget_idleness(q);
-	runtime_wake(q);
-}
-
 static void on_open(struct quipu *q)
 {
 	struct attachments *a = q->attachments = xcalloc(1, sizeof *a);
@@ -72,7 +59,7 @@ static void on_invalidate(struct quipu *q)
 {
 	struct attachments *a = q->attachments;
 
-	forget_idleness(q);
+	attachments_forget_idleness(q);
 	uploads_invalidate(q);
 	if (!list_empty(&a->sendings) || !list_empty(&a->readings))
 		attachments_reached(q, attachments_after_ms(q, STORAGE_RETRY_MS));
@@ -116,7 +103,7 @@ static bool is_busy(struct quipu *q)
 const struct runtime_module attachments_module = {
 	.open = on_open,
 	.close = on_close,
-	.started = forget_idleness,
+	.started = attachments_forget_idleness,
 	.stopping = on_stopping,
 	.invalidate = on_invalidate,
 	.on_delivery = on_delivery,

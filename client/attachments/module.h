@@ -35,6 +35,17 @@ struct attachments {
 };
 
 /* Makes the module look for work of any kind. */
-void attachments_wake(struct quipu *q);
+static inline void attachments_forget_idleness(struct quipu *q)
+{
+	struct attachments *a = q->attachments;
+
+	a->collect_due = a->uploads_due = a->downloads_due = a->recovery_due = true;
+}
+
+static inline void attachments_wake(struct quipu *q)
+{
+	attachments_forget_idleness(q);
+	runtime_wake(q);
+}
 
 #endif
