@@ -1,6 +1,6 @@
 /* The interface to a device's persistent state: unsettled outgoing messages, the inbox cursor and
  * other counters, and the rows of the key store, which the caller encrypts. db.h implements it on
- * disk, and store_mem.h in memory.
+ * disk, and tests/lib/store_mem.h in memory.
  *
  * Writes are buffered until sync(). After a crash a prefix of the unsynced writes survives, and
  * a transaction survives entirely or not at all. The engine syncs before it sends or

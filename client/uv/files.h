@@ -1,5 +1,5 @@
-/* The native implementation of client/runtime/attachment_host.h: the directory `attachments/`, whose files
- * are locked with flock(), and streamed requests with libcurl. */
+/* The native implementation of client/runtime/attachment_host.h: the directory `attachments/`,
+ * whose files are locked with flock(), and streamed requests with libcurl. */
 #ifndef QUIPU_CLIENT_UV_FILES_H
 #define QUIPU_CLIENT_UV_FILES_H
 
