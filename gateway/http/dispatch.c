@@ -216,7 +216,6 @@ void http_process_header(struct http_req *r, const char *url, const char *method
 	size = r->conn->transport->fields(r->conn, on_field, &h);
 	reason = header_check_end(&h);
 	r->http_1_0 = h.http_1_0;
-	/* peek.c sees only the first read of a connection, so the size is checked again here. */
 	if (size > HTTP_HEADER_MAX) {
 		r->close = true;
 		http_problem(r, 431, "bad-request", "Malformed request header",

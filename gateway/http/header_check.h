@@ -2,8 +2,7 @@
  * accepts duplicate Host and Content-Length fields and other constructs that enable request
  * smuggling.
  *
- * For a parsed header, call header_check_begin(), header_check_field() for each field, and
- * header_check_end(). header_check_raw() validates unparsed bytes. */
+ * Call header_check_begin(), header_check_field() for each field, and header_check_end(). */
 #ifndef QUIPU_GATEWAY_HTTP_HEADER_CHECK_H
 #define QUIPU_GATEWAY_HTTP_HEADER_CHECK_H
 
@@ -33,15 +32,5 @@ void header_check_field(struct header_check *h, const char *name, size_t name_le
 /* Returns NULL if the header is valid, or a static description of the first error. After an
  * error, the caller responds with 400 and closes the connection. */
 const char *header_check_end(const struct header_check *h);
-
-enum header_result {
-	HEADER_INCOMPLETE, /* more bytes are needed */
-	HEADER_VALID,
-	HEADER_INVALID, /* *status and *reason describe the error response */
-};
-
-/* Validates the first n bytes of a connection. In addition to the checks above, it enforces the
- * grammar of RFC 9112 without obsolete line folding or bare line feeds. */
-enum header_result header_check_raw(const char *p, size_t n, unsigned *status, const char **reason);
 
 #endif

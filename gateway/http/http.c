@@ -11,7 +11,6 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "gateway/http/http_impl.h"
-#include "gateway/http/peek.h"
 #include "gateway/net/tls_proxy.h"
 
 #include <errno.h>
@@ -343,15 +342,6 @@ static void add_connection(void *arg, int fd, const struct sockaddr_in6 *client)
 	h->run_again = true;
 }
 
-static bool reject_invalid_header(void *arg, const void *p, size_t n, struct buf *out)
-{
-	struct http *h = arg;
-
-	return peek_reject(h->env->io, true, p, n, out);
-}
-
-static const struct tls_backend http_backend = { reject_invalid_header, add_connection };
-
 int http_open(struct http **out, const struct http_env *env, struct err *e)
 {
 	struct http *h = xcalloc(1, sizeof *h);
@@ -384,8 +374,7 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 	AZ(uv_poll_init(h->env->io->loop, &h->poll, info->epoll_fd));
 	h->poll.data = h;
 	uv_poll_start(&h->poll, UV_READABLE, on_poll);
-	h->tls_proxy = tls_proxy_new(env->io, &http_backend, h);
-	h->peek = peek_queue_new(env->io, add_connection, h);
+	h->tls_proxy = tls_proxy_new(env->io, add_connection, h);
 	*out = h;
 	return 0;
 }
@@ -395,7 +384,7 @@ void http_accept(struct http *h, int fd, const struct sockaddr_in6 *client, stru
 	if (tls)
 		tls_proxy_accept(h->tls_proxy, fd, client, tls);
 	else
-		peek_accept(h->peek, fd, client);
+		add_connection(h, fd, client);
 }
 
 void http_flush(struct http *h)
@@ -483,7 +472,6 @@ void http_tick(struct http *h, uint64_t now_ms)
 	if (h->deadline_ms <= now_ms)
 		run_daemon(h);
 	tls_proxy_tick(h->tls_proxy, now_ms);
-	peek_tick(h->peek, now_ms);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -497,7 +485,6 @@ void http_close(struct http *h)
 
 	if (!h)
 		return;
-	peek_queue_free(h->peek);
 	/* MHD aborts if it is stopped with suspended connections, so resume them first. */
 	LIST_FOREACH(l, &h->reqs) {
 		struct http_req *r = container_of(l, struct http_req, link);

@@ -22,7 +22,6 @@ struct route_table {
 struct http {
 	const struct http_env *env;
 	struct tls_proxy *tls_proxy;
-	struct peek_queue *peek;
 	struct route_table tables[ROUTE_TABLES_MAX];
 	unsigned n_tables;
 	struct MHD_Daemon *daemon;

@@ -28,7 +28,7 @@
 
 struct tls_proxy {
 	struct io_context *io;
-	const struct tls_backend *backend;
+	io_accept_cb *accept;
 	void *arg;
 	struct list conns;
 	struct map by_backend_fd;
@@ -59,7 +59,7 @@ struct proxy_conn {
 	bool failed;	    /* a fatal TLS error has occurred */
 	bool shutdown_sent; /* close_notify has been queued */
 	bool closing;
-	bool rejected; /* the first request was rejected; further input is discarded */
+	bool rejected; /* the backend has closed with input unread; further input is discarded */
 };
 
 static void on_client_event(uv_poll_t *p, int status, int events);
@@ -188,7 +188,7 @@ static void handle_backend_reset(struct proxy_conn *c)
 {
 	if (!c->backend.eof && !c->failed && !drain_backend_output(c))
 		c->failed = true;
-	c->backend.eof = true;
+	c->backend.eof = c->rejected = true;
 	buf_release(&c->backend.out);
 }
 
@@ -239,25 +239,7 @@ static bool connect_backend(struct proxy_conn *c)
 	map_put(&c->proxy->by_backend_fd, (uint64_t)pair[1], c);
 	list_remove(&c->deadline.link);
 	release_slot(c);
-	c->proxy->backend->accept(c->proxy->arg, pair[1], &c->addr);
-	return true;
-}
-
-/* Connects the backend, unless it rejects the first plaintext. Returns false on error. */
-static bool on_first_plaintext(struct proxy_conn *c)
-{
-	struct buf response = BUF_INIT;
-	struct err e = { 0 };
-
-	if (!c->proxy->backend->reject(c->proxy->arg, c->backend.out.data, c->backend.out.len,
-				       &response))
-		return connect_backend(c);
-	c->rejected = c->shutdown_sent = true;
-	close_after(c, LINGER_MS);
-	if (tls_write(c->tls, response.data, response.len, &c->client.out, &e))
-		c->failed = true;
-	tls_close(c->tls, &c->client.out);
-	buf_release(&response);
+	c->proxy->accept(c->proxy->arg, pair[1], &c->addr);
 	return true;
 }
 
@@ -286,7 +268,7 @@ static void read_client(struct sched_conn *sc)
 	if (c->rejected)
 		buf_release(&c->backend.out);
 	else if (!c->failed && c->backend.fd < 0 &&
-		 (c->backend.out.len ? !on_first_plaintext(c) : c->client.eof)) {
+		 (c->backend.out.len ? !connect_backend(c) : c->client.eof)) {
 		close_conn(c);
 		return;
 	}
@@ -341,11 +323,11 @@ static void on_backend_event(uv_poll_t *p, int status, int events)
 
 /* ---- public interface -------------------------------------------------------------------- */
 
-struct tls_proxy *tls_proxy_new(struct io_context *io, const struct tls_backend *backend, void *arg)
+struct tls_proxy *tls_proxy_new(struct io_context *io, io_accept_cb *accept, void *arg)
 {
 	struct tls_proxy *proxy = xmalloc(sizeof *proxy);
 
-	*proxy = (struct tls_proxy){ .io = io, .backend = backend, .arg = arg };
+	*proxy = (struct tls_proxy){ .io = io, .accept = accept, .arg = arg };
 	list_init(&proxy->conns);
 	timer_wheel_init(&proxy->deadlines, IO_TIMER_MS, clock_ms(io->clock));
 	return proxy;

@@ -10,17 +10,9 @@
 struct tls_proxy;
 struct tls_conn;
 
-struct tls_backend {
-	/* Inspects the first plaintext of a connection. To reject the connection, appends a
-	 * response to `out` and returns true. */
-	bool (*reject)(void *arg, const void *p, size_t n, struct buf *out);
-	/* Receives the backend's end of the socket pair, and counts the connection from then on. */
-	io_accept_cb *accept;
-};
-
-/* Borrows `io` and `backend`. `arg` is passed to the backend's callbacks. */
-struct tls_proxy *tls_proxy_new(struct io_context *io, const struct tls_backend *backend,
-				void *arg);
+/* Borrows `io`. `accept` receives `arg` and the backend's end of each socket pair, and the backend
+ * counts the connection from then on. */
+struct tls_proxy *tls_proxy_new(struct io_context *io, io_accept_cb *accept, void *arg);
 /* Closes all connections. */
 void tls_proxy_free(struct tls_proxy *proxy);
 

@@ -1,5 +1,5 @@
-/* Fuzzes the validation of HTTP request headers. The input is checked both as raw bytes and in
- * parsed form, with "METHOD TARGET VERSION" on the first line and "NAME:VALUE" on the others.
+/* Fuzzes the validation of HTTP request headers. The input stands for a parsed header,
+ * with "METHOD TARGET VERSION" on the first line and "NAME:VALUE" on the others.
  * Accepted headers must satisfy an independent copy of the rules against request smuggling. */
 #include "base/assert.h"
 #include "gateway/http/header_check.h"
@@ -55,35 +55,6 @@ static void check_target(const char *p, size_t n)
 	AN(!memmem(p, n, "/%2e%2e/", 8) && !memmem(p, n, "/.%2E/", 6));
 }
 
-/* Checks the validation that runs on raw bytes, before the HTTP parser. */
-static void check_raw(const char *p, size_t size)
-{
-	enum header_result state;
-	unsigned status;
-	const char *reason, *end, *nl;
-
-	state = header_check_raw(p, size, &status, &reason);
-	if (state == HEADER_INCOMPLETE) {
-		AN(size < HTTP_HEADER_MAX && !memmem(p, size, "\r\n\r\n", 4));
-		return;
-	}
-	if (state == HEADER_INVALID) {
-		AN(reason[0] && (status == 400 || status == 431 || status == 505));
-		return;
-	}
-	if (p[0] == '\r') {
-		p += 2;
-		size -= 2;
-	}
-	end = memmem(p, size, "\r\n\r\n", 4);
-	AN(end);
-	nl = p;
-	for (; (nl = memchr(nl, '\n', (size_t)(end - nl))) != NULL; nl++)
-		AN(nl[-1] == '\r' && nl[1] != ' ' && nl[1] != '\t');
-	AN(!memchr(p, 0, (size_t)(end - p)));
-	AN(memmem(p, (size_t)(end - p), " HTTP/1.", 8));
-}
-
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	const char *p = (const char *)data, *end = p + size, *line, *a, *b;
@@ -94,7 +65,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (size == 0)
 		return 0;
-	check_raw(p, size);
 	line = find_char(p, end, '\n');
 	a = find_char(p, line, ' ');
 	b = a < line ? find_char(a + 1, line, ' ') : line;

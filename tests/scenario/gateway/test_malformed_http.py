@@ -118,8 +118,18 @@ BAD_HEADERS = {
     "long method": header(b"A" * 40 + b" /livez HTTP/1.1"),
     "many fields": header(GET, *[b"X: 1"] * 70),
     "huge field": header(GET, b"X: " + b"a" * 40000),
+    "long field": header(GET, b"X: " + b"a" * 8192),
+    "nul in the target": header(b"GET /livez\x00 HTTP/1.1"),
+    "two blanks": header(b"GET  /livez HTTP/1.1"),
     "TLS handshake": b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n",
 }
+# libmicrohttpd rejects these before the gateway sees them: with its own page, or with no response
+# if the first line is not recognizable as HTTP.
+LIBRARY_PAGE = {
+    "no host", "length and coding", "signed length", "listed length", "unknown coding",
+    "folded line", "line feeds alone", "blank before colon", "no colon", "empty name",
+    "bare return", "nul in a value", "version 2", "no version", "huge field", "two blanks"}
+NOT_HTTP = {"nul in the target", "TLS handshake"}
 
 
 @pytest.mark.parametrize("name", BAD_HEADERS)
@@ -128,10 +138,15 @@ def test_malformed_header_is_rejected_and_the_connection_closed(node, name):
     second = header(b"GET /.well-known/jwks.json HTTP/1.1", b"Connection: close")
     got, closed = raw_request(node, BAD_HEADERS[name] + second)
     assert closed
+    if name in NOT_HTTP:
+        assert not got
+        return
     assert len(re.findall(rb"HTTP/1\.1 \d", got)) == 1 and b"keys" not in got
     response_header, _, body = got.partition(b"\r\n\r\n")
     status = int(response_header.split(b" ")[1])
-    assert status == {"huge field": 431, "version 2": 505}.get(name, 400), got
+    assert status == {"long field": 431, "huge field": 431, "version 2": 505}.get(name, 400), got
+    if name in LIBRARY_PAGE:
+        return
     assert b"content-type: application/problem+json" in response_header.lower()
     problem = json.loads(body)
     assert problem["status"] == status and problem["detail"]
@@ -141,7 +156,6 @@ def test_malformed_header_is_rejected_and_the_connection_closed(node, name):
 @pytest.mark.parametrize("name", ["no host", "signed length", "folded line",
                                   "two hosts", "version 2"])
 def test_malformed_header_is_rejected_when_split_or_in_a_later_request(node, name):
-    """These reach libmicrohttpd's parser, which sends its own error page for some of them."""
     for first, rest in ((BAD_HEADERS[name][:9], BAD_HEADERS[name][9:]),
                         (header(GET), BAD_HEADERS[name])):
         with socket.create_connection((node.host, node.port), WAIT_S) as s:

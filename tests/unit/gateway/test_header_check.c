@@ -234,79 +234,6 @@ static void field_count_is_limited(void **state)
 	assert_non_null(header_check_end(&h));
 }
 
-/* ---- Unparsed headers -------------------------------------------------------------------- */
-
-static void assert_raw_result(enum header_result want, unsigned status, const char *p, size_t n)
-{
-	const char *reason = NULL;
-	unsigned got;
-	char *copy = malloc(n ? n : 1); /* exact size, so that ASan detects overreads */
-
-	memcpy(copy, p, n);
-	if (header_check_raw(copy, n, &got, &reason) != want)
-		fail_msg("%.*s: %s", (int)n, p, reason ? reason : "-");
-	if (want == HEADER_INVALID)
-		assert_int_equal(got, status);
-	free(copy);
-}
-
-#define ASSERT_RAW(want, status, text) assert_raw_result(want, status, text, sizeof text - 1)
-
-static void header_is_incomplete_until_the_blank_line(void **state)
-{
-	static const char good[] = "\r\nPOST /v1/sync/ack?a=b HTTP/1.1\r\nHost: a:1\r\nX:\r\n"
-				   "Y: \t b c \t\r\nContent-Length: 3\r\n\r\nabc\n\nin body";
-	size_t end = (size_t)(strstr(good, "abc") - good), n;
-
-	(void)state;
-	for (n = 0; n < sizeof good - 1; n++)
-		assert_raw_result(n < end ? HEADER_INCOMPLETE : HEADER_VALID, 0, good, n);
-}
-
-static void malformed_raw_headers_are_rejected(void **state)
-{
-	(void)state;
-	ASSERT_RAW(HEADER_INVALID, 400, "\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "\n\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\nHost: a\n\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n b\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n\tb: c\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost : a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n: b\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\rc\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\0c\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET /\r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET  / HTTP/1.1\r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1 \r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1x\r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, " / HTTP/1.1\r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "G\0T / HTTP/1.1\r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET /\0 HTTP/1.1\r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\0\r\nHost: a\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 505, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-	ASSERT_RAW(HEADER_INVALID, 505, "GET / HTTP/3.0\r\nHost: a\r\n\r\n");
-}
-
-static void header_size_is_limited(void **state)
-{
-	static const char start[] = "GET / HTTP/1.1\r\nHost: a\r\nX: ";
-	static char text[HTTP_HEADER_MAX + 100];
-
-	(void)state;
-	memset(text, 'a', sizeof text);
-	memcpy(text, start, sizeof start - 1);
-	assert_raw_result(HEADER_INCOMPLETE, 0, text, HTTP_HEADER_MAX - 1);
-	assert_raw_result(HEADER_INVALID, 431, text, HTTP_HEADER_MAX);
-	memcpy(text + HTTP_HEADER_MAX - 4, "\r\n\r\n", 4);
-	assert_raw_result(HEADER_VALID, 0, text, sizeof text);
-	memcpy(text + HTTP_HEADER_MAX - 4, "a\r\n\r\n", 5);
-	assert_raw_result(HEADER_INVALID, 431, text, sizeof text);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -320,9 +247,6 @@ int main(void)
 		cmocka_unit_test(missing_or_invalid_host_is_rejected),
 		cmocka_unit_test(invalid_field_characters_are_rejected),
 		cmocka_unit_test(field_count_is_limited),
-		cmocka_unit_test(header_is_incomplete_until_the_blank_line),
-		cmocka_unit_test(malformed_raw_headers_are_rejected),
-		cmocka_unit_test(header_size_is_limited),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -10,7 +10,6 @@
 #include <cmocka.h>
 
 #include "base/alloc.h"
-#include "gateway/http/peek.h"
 #include "gateway/net/tls_proxy.h"
 #include "tests/lib/certs.h"
 
@@ -21,11 +20,6 @@
 static bool parser_accepted; /* the proxy has passed the connection to the HTTP parser */
 static int parser_fd;
 
-static bool on_first_bytes(void *arg, const void *p, size_t n, struct buf *out)
-{
-	return peek_reject(arg, true, p, n, out);
-}
-
 static void on_accept(void *arg, int fd, const struct sockaddr_in6 *client)
 {
 	(void)arg;
@@ -33,8 +27,6 @@ static void on_accept(void *arg, int fd, const struct sockaddr_in6 *client)
 	parser_accepted = true;
 	parser_fd = fd;
 }
-
-static const struct tls_backend backend = { on_first_bytes, on_accept };
 
 struct proxy_fixture {
 	uv_loop_t loop;
@@ -66,7 +58,7 @@ static int setup(void **state)
 	b->io.loop = &b->loop;
 	b->io.clock = &clock_real;
 	b->io.rand = &rand_real;
-	b->proxy = tls_proxy_new(&b->io, &backend, &b->io);
+	b->proxy = tls_proxy_new(&b->io, on_accept, NULL);
 	sched_init(&b->io.sched, b->io.clock, 64u << 20, 1);
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
 	tls_proxy_accept(b->proxy, fds[1], &addr, b->server_ctx);
