@@ -5,7 +5,7 @@
  * it for each request. */
 #include "base/os/addr.h"
 #include "base/server/metric.h"
-#include "gateway/http/http_impl.h"
+#include "gateway/http/address.h"
 #include "gateway/net/proxy_decode.h"
 
 #include <stdio.h>
@@ -106,7 +106,7 @@ bool http_admit_proxied(struct http_req *r, const char *path)
 	if (conn->charged)
 		return true;
 	metric_add(M_CONNECTIONS_REJECTED, 1);
-	r->close = true;
+	r->conn->close = true;
 	http_rate_limited(r, "connections",
 			  (ADMIT_REFILL_S * 1000 + admit->burst - 1) / admit->burst);
 	return false;

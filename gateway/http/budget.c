@@ -8,17 +8,17 @@
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/server/metric.h"
-#include "gateway/http/http_impl.h"
+#include "gateway/http/budget.h"
+#include "gateway/http/parts.h"
 #include "gateway/http/state.h"
 
 #include <stdlib.h>
 
 #define DEVICE_REQUESTS_MAX 64		 /* open requests */
 #define DEVICE_BODY_BYTES_MAX (4u << 20) /* total size of their bodies */
-#define TRANSFER_SHARE 4	/* a client may hold a quarter as many transfers as are free */
-#define TRANSFERS_MAX 1024	/* concurrent uploads and downloads */
-#define TRANSFER_FDS 3		/* descriptors of a transfer, besides its connection */
-#define SMALL_BLOCK (16u << 10) /* block size of a streamed response that is not a transfer */
+#define TRANSFER_SHARE 4   /* a client may hold a quarter as many transfers as are free */
+#define TRANSFERS_MAX 1024 /* concurrent uploads and downloads */
+#define TRANSFER_FDS 3	   /* descriptors of a transfer, besides its connection */
 #define RETRY_MS 1000
 #define DELAY_STEP_MS 20
 
@@ -36,15 +36,40 @@ struct http_usage {
 	uint32_t requests;
 };
 
+struct http_budget {
+	struct map usage; /* key of a device or client -> struct http_usage */
+	uint32_t n_transfers;
+};
+
+/* The share of one request. */
+struct http_reservation {
+	struct http_usage *usage;     /* of the authenticated device, or NULL */
+	struct http_usage *transfers; /* of the client, if this is a media transfer */
+	uint64_t body_bytes;
+	size_t block_bytes;
+	bool delayed; /* its rejection has been held back */
+};
+
+struct http_budget *http_budget_new(void)
+{
+	return xcalloc(1, sizeof(struct http_budget));
+}
+
+void http_budget_free(struct http_budget *budget)
+{
+	map_release(&budget->usage);
+	free(budget);
+}
+
 /* Counts one more request under `key`. */
 static struct http_usage *acquire_usage(struct http *h, uint64_t key)
 {
-	struct http_usage *u = map_get(&h->usage, key);
+	struct http_usage *u = map_get(&h->budget->usage, key);
 
 	if (!u) {
 		u = xcalloc(1, sizeof *u);
 		u->key = key;
-		map_put(&h->usage, key, u);
+		map_put(&h->budget->usage, key, u);
 	}
 	u->requests++;
 	return u;
@@ -53,7 +78,7 @@ static struct http_usage *acquire_usage(struct http *h, uint64_t key)
 static void release_usage(struct http *h, struct http_usage **u)
 {
 	if (*u && --(*u)->requests == 0)
-		free(map_del(&h->usage, (*u)->key));
+		free(map_del(&h->budget->usage, (*u)->key));
 	*u = NULL;
 }
 
@@ -62,17 +87,35 @@ uint64_t http_client(const struct http_req *r)
 	return r->conn->sched.client->key;
 }
 
+bool http_has_device(const struct http_req *r)
+{
+	return r->reservation->usage;
+}
+
+uint64_t http_reserved_body(const struct http_req *r)
+{
+	return r->reservation->body_bytes;
+}
+
+void http_reserve_block(struct http_req *r, size_t size)
+{
+	if (r->reservation->block_bytes < size)
+		r->reservation->block_bytes = size;
+	http_report_buffers(r);
+}
+
 size_t http_block_size(const struct http_req *r)
 {
-	return r->transfers || r->on_data ? HTTP_BLOCK : SMALL_BLOCK;
+	return r->reservation->block_bytes;
 }
 
 void http_report_buffers(struct http_req *r)
 {
-	sched_set_buffered(
-		&r->env->io->sched, &r->conn->sched,
-		r->reserved + http_state_bytes(r) + r->reply.cap + (r->delayed ? MHD_MEMORY : 0) +
-			(r->transfers || r->on_data || r->fill ? http_block_size(r) : 0));
+	const struct http_reservation *held = r->reservation;
+
+	sched_set_buffered(&r->env->io->sched, &r->conn->sched,
+			   held->body_bytes + held->block_bytes + http_state_bytes(r) +
+				   r->reply.cap + (held->delayed ? HTTP_CONN_MEMORY : 0));
 }
 
 static void on_device_checked(struct router_call *c, int err, const struct result *res)
@@ -116,17 +159,18 @@ bool http_admit_device(struct http_req *r)
 {
 	const uint64_t device[] = { r->claims.account, r->claims.device };
 
-	if (r->usage)
+	if (r->reservation->usage)
 		return true;
-	if (device_is_known_removed(r->server, &r->claims)) {
+	if (device_is_known_removed(r->conn->server, &r->claims)) {
 		http_problem_status(r, ST_DEVICE_REMOVED);
 		return false;
 	}
 	sched_assign(&r->env->io->sched, &r->conn->sched, r->claims.account);
-	r->usage = acquire_usage(r->server, xxh3(device, sizeof device));
-	r->usage->body_bytes += r->reserved;
+	r->reservation->usage = acquire_usage(r->conn->server, xxh3(device, sizeof device));
+	r->reservation->usage->body_bytes += r->reservation->body_bytes;
 	/* A stolen token must not be able to block the signed request that revokes it. */
-	if (r->usage->requests <= DEVICE_REQUESTS_MAX || r->route->auth == HTTP_AUTH_SIGNED)
+	if (r->reservation->usage->requests <= DEVICE_REQUESTS_MAX ||
+	    r->route->auth == HTTP_AUTH_SIGNED)
 		return true;
 	http_rate_limited(r, "open-requests", RETRY_MS);
 	return false;
@@ -134,18 +178,18 @@ bool http_admit_device(struct http_req *r)
 
 bool http_reserve_body(struct http_req *r)
 {
-	if (r->usage) {
+	if (r->reservation->usage) {
 		/* Only the bytes already reserved are compared with the limit, so that a single
 		 * body of any permitted size fits. */
 		if (r->length > HTTP_BODY_SMALL &&
-		    (r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX ||
+		    (r->reservation->usage->body_bytes >= DEVICE_BODY_BYTES_MAX ||
 		     !sched_may_buffer(&r->env->io->sched, &r->conn->sched, r->length))) {
 			http_rate_limited(r, "request-bodies", RETRY_MS);
 			return false;
 		}
-		r->usage->body_bytes += r->length;
+		r->reservation->usage->body_bytes += r->length;
 	}
-	r->reserved = r->length;
+	r->reservation->body_bytes = r->length;
 	http_report_buffers(r);
 	return true;
 }
@@ -154,62 +198,72 @@ bool http_reserve_body(struct http_req *r)
  * that have none (dynamic thresholds: Choudhury and Hahne, IEEE/ACM ToN 1998). */
 bool http_admit_transfer(struct http_req *r)
 {
-	struct http *h = r->server;
+	struct http *h = r->conn->server;
 	uint64_t used = io_slots_used(h->env->io), max = h->env->io->max_slots;
 	uint64_t free_slots = used < max ? (max - used) / TRANSFER_FDS : 0;
 
-	if (free_slots > TRANSFERS_MAX - h->n_transfers)
-		free_slots = TRANSFERS_MAX - h->n_transfers;
-	AZ(r->transfers);
-	r->transfers = acquire_usage(h, http_client(r));
-	if ((r->transfers->requests - 1ull) * TRANSFER_SHARE >= free_slots) {
-		release_usage(h, &r->transfers);
+	if (free_slots > TRANSFERS_MAX - h->budget->n_transfers)
+		free_slots = TRANSFERS_MAX - h->budget->n_transfers;
+	AZ(r->reservation->transfers);
+	r->reservation->transfers = acquire_usage(h, http_client(r));
+	if ((r->reservation->transfers->requests - 1ull) * TRANSFER_SHARE >= free_slots) {
+		release_usage(h, &r->reservation->transfers);
 		http_rate_limited(r, "transfers", RETRY_MS);
 		return false;
 	}
-	h->n_transfers++;
+	h->budget->n_transfers++;
 	h->env->io->reserved_fds += TRANSFER_FDS;
-	http_report_buffers(r);
+	http_reserve_block(r, HTTP_BLOCK);
 	return true;
 }
 
 uint32_t http_transfers(const struct http *h)
 {
-	return h->n_transfers;
+	return h->budget->n_transfers;
 }
 
-void http_release_budget(struct http_req *r)
+static void release_reserved(struct http_req *r)
 {
-	if (r->usage)
-		r->usage->body_bytes -= r->reserved;
-	r->reserved = 0;
-	if (r->transfers) {
-		r->server->n_transfers--;
+	if (r->reservation->usage)
+		r->reservation->usage->body_bytes -= r->reservation->body_bytes;
+	r->reservation->body_bytes = r->reservation->block_bytes = 0;
+	if (r->reservation->transfers) {
+		r->conn->server->budget->n_transfers--;
 		r->env->io->reserved_fds -= TRANSFER_FDS;
 	}
-	release_usage(r->server, &r->usage);
-	release_usage(r->server, &r->transfers);
+	release_usage(r->conn->server, &r->reservation->usage);
+	release_usage(r->conn->server, &r->reservation->transfers);
 }
 
-bool http_delay_rejection(struct http_req *r)
+void http_reservation_new(struct http_req *r)
+{
+	r->reservation = xcalloc(1, sizeof *r->reservation);
+}
+
+void http_reservation_free(struct http_req *r)
+{
+	release_reserved(r);
+	free(r->reservation);
+}
+
+uint64_t http_rejection_delay_ms(struct http_req *r)
 {
 	uint64_t client = http_client(r), now_ms = http_now_ms(r);
 	uint64_t delay_ms = r->env->conf->gateway.reject_delay_ms;
 
-	if (r->delayed || !delay_ms || r->server->closing ||
+	if (r->reservation->delayed || !delay_ms ||
 	    !rate_limit_take(r->env->limits, &prompt_rejections, &client, sizeof client, now_ms,
 			     NULL))
-		return false;
-	r->delayed = true;
+		return 0;
+	r->reservation->delayed = true;
 	/* A rejected upload must not keep its files and its lock while it waits. */
 	http_state_release(r);
-	http_release_budget(r);
+	release_reserved(r);
 	http_report_buffers(r);
 	metric_add(M_REJECTIONS_DELAYED, 1);
 	/* Jitter spreads out the reconnections, and rounding lets requests share a wake-up. */
 	delay_ms += rand_below(r->env->io->rand, delay_ms) + DELAY_STEP_MS;
-	http_set_timer(r, delay_ms - (now_ms + delay_ms) % DELAY_STEP_MS, http_resume);
-	return true;
+	return delay_ms - (now_ms + delay_ms) % DELAY_STEP_MS;
 }
 
 /* Only failures are limited. Valid credentials work even when the limit is exhausted, or
@@ -226,6 +280,6 @@ void http_auth_failed(struct http_req *r, const char *title, const char *detail)
 		http_problem(r, 401, "token-invalid", title, detail);
 		return;
 	}
-	r->close = true;
+	r->conn->close = true;
 	http_rate_limited(r, failures.name, wait_ms);
 }

@@ -1,13 +1,45 @@
 /* Validates the header of a request, finds its route and verifies its access token. All of this
  * happens before the body is read. */
+#include "base/alloc.h"
 #include "base/server/metric.h"
+#include "gateway/http/address.h"
+#include "gateway/http/budget.h"
+#include "gateway/http/dispatch.h"
 #include "gateway/http/header_check.h"
-#include "gateway/http/http_impl.h"
+#include "gateway/http/parts.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+
+#define ROUTE_TABLES_MAX 32
+
+struct route_table {
+	const struct http_route *routes;
+	void *context;
+	void (*release)(void *context);
+	http_upgrade_cb *upgraded;
+	bool (*has_path)(const void *context, const char *path); /* NULL if the routes have paths */
+};
+
+struct http_routes {
+	struct route_table tables[ROUTE_TABLES_MAX];
+	unsigned n_tables;
+};
+
+struct http_routes *http_routes_new(void)
+{
+	return xcalloc(1, sizeof(struct http_routes));
+}
+
+void http_routes_free(struct http_routes *routes)
+{
+	for (unsigned i = 0; i < routes->n_tables; i++)
+		if (routes->tables[i].release)
+			routes->tables[i].release(routes->tables[i].context);
+	free(routes);
+}
 
 static void on_field(void *arg, const char *name, size_t name_len, const char *value,
 		     size_t value_len)
@@ -43,8 +75,8 @@ static void add_table(struct http *h, struct route_table table)
 	for (const struct http_route *route = table.routes; route->method; route++)
 		AN(route->auth &&
 		   (route->body_max != HTTP_BODY_STREAM || route->auth <= HTTP_AUTH_TOKEN));
-	AN(h->n_tables < ROUTE_TABLES_MAX);
-	h->tables[h->n_tables++] = table;
+	AN(h->routes->n_tables < ROUTE_TABLES_MAX);
+	h->routes->tables[h->routes->n_tables++] = table;
 }
 
 void http_add_routes(struct http *h, const struct http_route *routes, void *context,
@@ -76,16 +108,17 @@ static bool route_has_path(struct http_req *r, const struct route_table *table,
 static const struct http_route *match_route(struct http_req *r, const char *method,
 					    const char *path)
 {
+	const struct http_routes *all = r->conn->server->routes;
 	unsigned i;
 
-	for (i = 0; i < r->server->n_tables; i++) {
+	for (i = 0; i < all->n_tables; i++) {
 		const struct http_route *t;
 
-		for (t = r->server->tables[i].routes; t->method; t++)
+		for (t = all->tables[i].routes; t->method; t++)
 			if (strcmp(method, t->method) == 0 &&
-			    route_has_path(r, &r->server->tables[i], t, path)) {
-				r->context = r->server->tables[i].context;
-				r->upgraded = r->server->tables[i].upgraded;
+			    route_has_path(r, &all->tables[i], t, path)) {
+				r->context = all->tables[i].context;
+				r->conn->upgraded = all->tables[i].upgraded;
 				return t;
 			}
 	}
@@ -105,14 +138,15 @@ static const struct http_route *find_route(struct http_req *r, const char *metho
 static void reject_unmatched(struct http_req *r, const char *path)
 {
 	struct buf allowed = BUF_INIT;
+	const struct http_routes *all = r->conn->server->routes;
 	unsigned i;
 
-	for (i = 0; i < r->server->n_tables; i++) {
+	for (i = 0; i < all->n_tables; i++) {
 		const struct http_route *t;
 
-		for (t = r->server->tables[i].routes; t->method; t++)
+		for (t = all->tables[i].routes; t->method; t++)
 			if (strcmp(t->method, "HEAD") != 0 &&
-			    route_has_path(r, &r->server->tables[i], t, path))
+			    route_has_path(r, &all->tables[i], t, path))
 				buf_printf(&allowed, "%s%s", allowed.len ? ", " : "",
 					   strcmp(t->method, "GET") ? t->method : "GET, HEAD");
 	}
@@ -138,7 +172,7 @@ static bool is_json(const char *type)
 
 bool http_authenticate(struct http_req *r)
 {
-	const char *auth = http_header(r, MHD_HTTP_HEADER_AUTHORIZATION);
+	const char *auth = http_header(r, "Authorization");
 	const char *reason = "the request has no bearer token";
 	enum token_status v = TOKEN_MISSING;
 
@@ -168,7 +202,7 @@ static void reject_large_body(struct http_req *r)
  * error. */
 static bool check_body_headers(struct http_req *r)
 {
-	const char *length = http_header(r, MHD_HTTP_HEADER_CONTENT_LENGTH);
+	const char *length = http_header(r, "Content-Length");
 	bool stream = r->route->body_max == HTTP_BODY_STREAM;
 
 	r->length = length ? strtoull(length, NULL, 10) : 0;
@@ -205,43 +239,41 @@ static void sample_request(struct http_req *r)
 			     trace_accepts_parents() ? http_header(r, "traceparent") : NULL);
 }
 
-void http_process_header(struct http_req *r, const char *url, const char *method,
-			 const char *version)
+void http_process_header(struct http_req *r)
 {
-	const char *reason;
+	const char *url = r->url, *reason;
 	struct header_check h;
 	size_t size;
 
-	header_check_begin(&h, method, version, r->target, r->target_len);
+	header_check_begin(&h, r->method, r->version, r->target, strlen(r->target));
 	size = r->conn->transport->fields(r->conn, on_field, &h);
 	reason = header_check_end(&h);
-	r->http_1_0 = h.http_1_0;
 	if (size > HTTP_HEADER_MAX) {
-		r->close = true;
+		r->conn->close = true;
 		http_problem(r, 431, "bad-request", "Malformed request header",
 			     "the request header is too long");
 		return;
 	}
 	if (reason) {
-		r->close = true;
+		r->conn->close = true;
 		http_problem(r, 400, "bad-request", "Malformed request header", reason);
 		return;
 	}
 	if (!http_admit_proxied(r, url))
 		return;
-	r->route = find_route(r, method, url);
+	r->route = find_route(r, r->method, url);
 	if (!r->route) {
-		r->close = http_header(r, MHD_HTTP_HEADER_CONTENT_LENGTH) ||
-			   http_header(r, "Transfer-Encoding");
+		r->conn->close = http_header(r, "Content-Length") ||
+				 http_header(r, "Transfer-Encoding");
 		reject_unmatched(r, url);
 		return;
 	}
 	sample_request(r);
 	if (reject_while_starting(r, url) || !check_body_headers(r))
-		r->close = true;
+		r->conn->close = true;
 	else if (http_is_token_route(r->route) && !http_authenticate(r))
 		/* Do not read the body of an unauthenticated request. */
-		r->close |= r->length > 0;
+		r->conn->close |= r->length > 0;
 	else if (r->route->body_max != HTTP_BODY_STREAM && !http_reserve_body(r))
-		r->close = true;
+		r->conn->close = true;
 }

@@ -5,7 +5,6 @@
 #define QUIPU_GATEWAY_HTTP_HTTP_H
 
 #include "base/proto/wire.h"
-#include "base/timer_wheel.h"
 #include "gateway/http/server.h"
 
 #include <sys/types.h>
@@ -51,73 +50,39 @@ struct http_route {
 	uint32_t body_max;   /* limit of the required JSON body, or HTTP_BODY_NONE or _STREAM */
 };
 
-#define HTTP_REQ_MAGIC 0x68747270u
-
 struct http_req {
-	uint32_t magic;
-	struct list link; /* in the server's list of requests */
-	struct http *server;
 	const struct http_env *env;
-	void *context;		   /* registered with the route: see http_add_routes() */
-	http_upgrade_cb *upgraded; /* NULL unless the route upgrades the connection */
-	struct http_conn *conn;
 	const struct http_route *route;
-	char *target; /* before percent-decoding */
-	size_t target_len;
-	struct buf body, reply;	 /* the bodies of the request and the response */
-	struct json_writer json; /* writes `reply`: see http_begin_json() */
-	struct http_attachment *attachments;
-	struct buf headers; /* response headers from http_set_header() */
-	uint64_t length;    /* Content-Length of the request */
-	unsigned status;    /* 0 until the handler responds */
-	const char *type;   /* Content-Type of the response */
-	unsigned retry_s;   /* Retry-After, or 0 */
-	char etag[24];	    /* ETag, or empty */
-	/* The limit reported in the RateLimit headers. Its name is NULL if no limit was
-	 * checked. */
-	struct rate_limit rate_limit;
-	struct rate_status rate_status;
-	bool checked;	   /* the header has been processed */
-	bool delayed;	   /* http_delay_rejection() has held the response back */
-	bool body_started; /* the header phase has ended */
-	bool close;	   /* close the connection after the response */
-	bool suspended;	   /* the transport ignores the connection until http_resume() */
-	bool queued;	   /* the response has been handed over for sending */
-	bool upgrade;	   /* the response is 101 Switching Protocols */
-	bool failed;	   /* the response counts against the availability objective */
-	bool http_1_0;
-	bool is_head;			    /* the method is HEAD */
-	const char *url, *method, *version; /* borrowed from the transport */
-	/* Resource accounting (budget.c). */
-	struct http_usage *usage;     /* of the authenticated device, or NULL */
-	struct http_usage *transfers; /* of the client, if this is a media transfer */
-	uint64_t reserved;	      /* bytes reserved for the body */
-	/* Streaming (stream.c). */
-	uint8_t stream;	     /* STREAM_* state, or 0 */
-	bool aborted;	     /* the response must be cut off */
-	uint64_t timeout_ms; /* remaining timeout while the request is suspended */
-	uint64_t received;   /* body bytes that on_data() has consumed */
-	size_t (*on_data)(struct http_req *r, const void *p, size_t n);
-	void (*on_end)(struct http_req *r);
-	ssize_t (*fill)(struct http_req *r, uint64_t offset, void *to, size_t n);
-	uint64_t fill_len; /* length of a streamed or direct response body */
-	/* Direct I/O (direct_io.c). */
-	void (*transfer)(struct http_req *r, uint64_t remaining);
-	uint64_t remaining; /* bytes still to be transferred */
-	void *poll;	    /* uv_poll_t */
-	bool direct;	    /* direct I/O has begun */
+	void *context; /* registered with the route: see http_add_routes() */
 
-	char param[HTTP_PARAM_MAX]; /* the path segment that matched "{}" */
-	char id[17];		    /* request ID, also the `instance` of problem details */
+	/* The request. */
+	const char *method, *url, *version; /* borrowed from the transport */
+	char *target;			    /* the path and the query, before percent-decoding */
+	char param[HTTP_PARAM_MAX];	    /* the path segment that matched "{}" */
+	bool is_head;			    /* the method is HEAD */
+	uint64_t length;		    /* Content-Length */
+	struct buf body;
 	struct token_claims claims; /* of the access token; zero without one */
-	uint64_t start_us;
-	uint64_t work_start_us; /* when the server last stopped waiting for the body or a timer */
-	struct trace_span span; /* active if the request is sampled */
+	uint64_t start_us;	    /* monotonic */
+	struct trace_span span;	    /* active if the request is sampled */
+
 	/* The shard call in flight. It is canceled if the request ends. */
 	struct router_call *call;
-	bool write_admitted;	  /* rest_submit() need not check the write rate again */
-	struct wheel_timer timer; /* runs on_timer() */
-	void (*on_timer)(struct http_req *r);
+	bool write_admitted; /* further commands need not check the write rate */
+
+	/* The response. */
+	unsigned status;	 /* 0 until the handler responds */
+	struct buf reply;	 /* the body */
+	struct json_writer json; /* writes `reply`: see http_begin_json() */
+	unsigned retry_s;	 /* Retry-After, or 0 */
+	char etag[24];		 /* ETag, or empty */
+
+	/* The server's state, which is opaque to handlers. */
+	struct http_conn *conn;
+	struct http_flow *flow;
+	struct http_response *response;
+	struct http_reservation *reservation;
+	struct http_attachment *attachments;
 };
 
 static inline bool http_is_auditor_route(const struct http_route *route)
@@ -188,6 +153,11 @@ void http_problem_result(struct http_req *r, const struct result *res);
 void http_problem_extended(struct http_req *r, int status);
 /* The same for a problem that has no shard status code. Only its `detail` may be client input. */
 void http_reply_problem(struct http_req *r, struct wire_problem problem);
+
+/* Offers a limit for the RateLimit headers, which report the one that has the fewest tokens left.
+ * Borrows only limit->name. */
+void http_report_limit(struct http_req *r, const struct rate_limit *limit,
+		       const struct rate_status *status);
 
 /* Responds with 429 for the named limit. `ms` is the time until a retry can succeed. */
 void http_rate_limited(struct http_req *r, const char *bucket, uint64_t ms);

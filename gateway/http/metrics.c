@@ -2,7 +2,9 @@
  * the request, so clients cannot create series. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
-#include "gateway/http/http_impl.h"
+#include "gateway/http/metrics.h"
+#include "gateway/http/parts.h"
+#include "gateway/http/request.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -13,6 +15,10 @@
 struct route_metrics {
 	struct metric_series *duration, *responses[STATUS_CLASSES];
 	bool is_api; /* counts towards the availability objective */
+};
+
+struct http_metrics {
+	struct map routes; /* address of a route -> struct route_metrics */
 };
 
 static const char *route_label(const struct http_route *route)
@@ -29,7 +35,7 @@ static struct metric_series *response_series(const char *method, const char *rou
 
 static struct route_metrics *metrics_of(struct http *h, const struct http_route *route)
 {
-	struct route_metrics *m = map_get(&h->route_metrics, (uintptr_t)route);
+	struct route_metrics *m = map_get(&h->metrics->routes, (uintptr_t)route);
 	const char *label = route_label(route);
 
 	if (m)
@@ -37,49 +43,46 @@ static struct route_metrics *metrics_of(struct http *h, const struct http_route 
 	m = xcalloc(1, sizeof *m);
 	m->duration = metric_series(M_HTTP_SECONDS, (const char *[]){ route->method, label });
 	m->is_api = strncmp(label, "/v1/", 4) == 0 || strncmp(label, "/api/", 5) == 0;
-	map_put(&h->route_metrics, (uintptr_t)route, m);
+	map_put(&h->metrics->routes, (uintptr_t)route, m);
 	return m;
 }
 
-void http_count_unrouted(unsigned status)
+void http_count_response(struct http_req *r, bool failed)
 {
-	metric_series_add(response_series("other", "unmatched", status), 1);
-}
-
-void http_count_response(struct http_req *r, unsigned status)
-{
+	unsigned status = r->status;
 	struct route_metrics *m;
 	struct metric_series **responses;
 
 	if (!r->route) {
-		http_count_unrouted(status);
+		metric_series_add(response_series("other", "unmatched", status), 1);
 		return;
 	}
 	AN(status >= 100 && status / 100 <= STATUS_CLASSES);
-	m = metrics_of(r->server, r->route);
+	m = metrics_of(r->conn->server, r->route);
 	responses = &m->responses[status / 100 - 1];
 	if (!*responses)
 		*responses = response_series(r->route->method, route_label(r->route), status);
 	metric_series_add(*responses, 1);
-	metric_series_observe_us(m->duration, clock_us(r->env->io->clock) - r->work_start_us);
+	metric_series_observe_us(m->duration, http_latency_us(r));
 	if (m->is_api && status < 400)
 		metric_add(M_REST_OK, 1);
 	else if (m->is_api)
-		metric_add(r->failed ? M_REST_FAILED : M_REST_REJECTED, 1);
+		metric_add(failed ? M_REST_FAILED : M_REST_REJECTED, 1);
 	if (status == 304)
 		metric_add(M_CLIENT_CACHE_HITS, 1);
-	else if (status == 200 && http_header(r, MHD_HTTP_HEADER_IF_NONE_MATCH))
+	else if (status == 200 && http_header(r, "If-None-Match"))
 		metric_add(M_CLIENT_CACHE_MISSES, 1);
 }
 
-void http_restart_latency(struct http_req *r)
+struct http_metrics *http_metrics_new(void)
 {
-	r->work_start_us = clock_us(r->env->io->clock);
+	return xcalloc(1, sizeof(struct http_metrics));
 }
 
-void http_release_metrics(struct http *h)
+void http_metrics_free(struct http_metrics *metrics)
 {
-	MAP_FOREACH(slot, &h->route_metrics)
+	MAP_FOREACH(slot, &metrics->routes)
 		free(slot->val);
-	map_release(&h->route_metrics);
+	map_release(&metrics->routes);
+	free(metrics);
 }

@@ -12,11 +12,13 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
-#include "gateway/http/http_impl.h"
+#include "gateway/http/budget.h"
+#include "gateway/http/dispatch.h"
+#include "gateway/http/flow.h"
+#include "gateway/http/parts.h"
+#include "gateway/http/response.h"
 #include "gateway/http/state.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -25,6 +27,30 @@
 #define HEAP_BODY_MAX (32u << 10) /* see allocate_body() */
 #define EOF_CHECK_MS 500	  /* see http_stream_check_eof() */
 #define STEP_COST_US 20		  /* estimated time in the library per step of a request */
+#define REQUEST_TIMER_MS 1	  /* resolution of http_set_timer() */
+#define SWITCHING_PROTOCOLS 101
+#define REQUEST_MAGIC 0x68747270u
+
+struct http_conns {
+	struct list list;
+	uint32_t count;
+	struct timer_wheel request_timers, conn_timers;
+	bool closing;
+};
+
+struct open_request {
+	struct http_req req;
+	struct http_flow flow;
+	uint32_t magic;
+	uint64_t work_start_us; /* when the server last stopped waiting for the body or a timer */
+	struct wheel_timer timer;
+	void (*on_timer)(struct http_req *r);
+};
+
+static struct open_request *open_of(struct http_req *r)
+{
+	return container_of(r, struct open_request, req);
+}
 
 /* ---- connections ------------------------------------------------------------------------- */
 
@@ -46,7 +72,8 @@ void http_set_deadline(struct http_conn *conn, uint64_t deadline_ms)
 	if (deadline_ms == UINT64_MAX)
 		list_remove(&conn->timer.link);
 	else
-		timer_wheel_arm(&h->conn_timers, &conn->timer, min_u64(deadline_ms, check_ms));
+		timer_wheel_arm(&h->conns->conn_timers, &conn->timer,
+				min_u64(deadline_ms, check_ms));
 }
 
 void http_conn_init(struct http_conn *conn, struct http *h, const struct http_transport *transport,
@@ -63,8 +90,8 @@ void http_conn_init(struct http_conn *conn, struct http *h, const struct http_tr
 	sched_add(&io->sched, &conn->sched, &sched_ops, conn->address);
 	list_init(&conn->timer.link);
 	http_set_deadline(conn, clock_ms(io->clock) + IO_HEADER_TIMEOUT_MS);
-	list_append(&h->conns, &conn->link);
-	h->n_conns++;
+	list_append(&h->conns->list, &conn->link);
+	h->conns->count++;
 	io_socket_opened(io);
 }
 
@@ -77,7 +104,7 @@ void http_conn_release(struct http_conn *conn)
 	list_remove(&conn->link);
 	list_remove(&conn->timer.link);
 	sched_remove(&h->env->io->sched, &conn->sched);
-	h->n_conns--;
+	h->conns->count--;
 	io_socket_closed(h->env->io);
 }
 
@@ -90,20 +117,21 @@ bool http_client_disconnected(const struct http_req *r)
 
 struct http_req *http_request_begin(struct http_conn *conn, const char *target)
 {
-	struct http *h = conn->server;
-	struct http_req *r = xcalloc(1, sizeof *r);
+	struct open_request *open = xcalloc(1, sizeof *open);
+	struct http_req *r = &open->req;
 
 	conn->req = r;
-	r->magic = HTTP_REQ_MAGIC;
-	r->server = h;
-	r->env = h->env;
+	conn->close = false;
+	conn->upgraded = NULL;
+	open->magic = REQUEST_MAGIC;
+	list_init(&open->timer.link);
+	r->env = conn->server->env;
 	r->conn = conn;
+	r->flow = &open->flow;
 	r->target = xstrdup(target);
-	r->target_len = strlen(target);
-	r->start_us = r->work_start_us = clock_us(h->env->io->clock);
-	snprintf(r->id, sizeof r->id, "%016" PRIx64, rand_u64(h->env->io->rand));
-	list_append(&h->reqs, &r->link);
-	list_init(&r->timer.link);
+	r->start_us = open->work_start_us = clock_us(r->env->io->clock);
+	r->response = http_response_new(r->env->io->rand);
+	http_reservation_new(r);
 	return r;
 }
 
@@ -111,7 +139,7 @@ struct http_req *http_request_begin(struct http_conn *conn, const char *target)
  * they would fragment the heap, and the process would outgrow the budget. */
 static bool allocate_body(struct http_req *r)
 {
-	size_t size = r->reserved + 1;
+	size_t size = http_reserved_body(r) + 1;
 	void *p = size <= HEAP_BODY_MAX ? xmalloc(size) :
 					  mmap(NULL, size, PROT_READ | PROT_WRITE,
 					       MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -134,18 +162,18 @@ void http_release_body(struct http_req *r)
 /* A 4xx response is not an error of the server. The span has only the route, never the path. */
 static void end_span(struct http_req *r, bool completed)
 {
-	const char *error = r->status >= 500	    ? "server_error" :
-			    completed || r->upgrade ? NULL :
-						      "aborted";
+	const char *error = r->status >= 500				  ? "server_error" :
+			    completed || r->status == SWITCHING_PROTOCOLS ? NULL :
+									    "aborted";
 
-	TRACE_END(&r->span, SPAN_HTTP, .number = r->upgrade ? 101 : r->status,
+	TRACE_END(&r->span, SPAN_HTTP, .number = r->status,
 		  .text = { r->is_head ? "HEAD" : r->route->method, r->route->path },
 		  .error = error);
 }
 
 void http_request_end(struct http_req *r, bool completed)
 {
-	AN(r->magic == HTTP_REQ_MAGIC);
+	AN(open_of(r)->magic == REQUEST_MAGIC);
 	r->conn->req = NULL;
 	sched_set_buffered(&r->env->io->sched, &r->conn->sched, 0);
 	http_set_deadline(r->conn, http_now_ms(r) + KEEPALIVE_MS);
@@ -153,17 +181,16 @@ void http_request_end(struct http_req *r, bool completed)
 		router_cancel(r->env->router, r->call);
 	http_state_release(r);
 	/* After direct I/O the connection is closed, which the library reports as an error. */
-	end_span(r, completed || (r->direct && r->status && !r->remaining));
+	end_span(r, completed || (r->flow->direct && r->status && !r->flow->remaining));
 	http_direct_free(r);
-	http_release_budget(r);
-	list_remove(&r->link);
-	list_remove(&r->timer.link);
+	http_reservation_free(r);
+	list_remove(&open_of(r)->timer.link);
 	http_release_body(r);
 	buf_release(&r->reply);
-	buf_release(&r->headers);
+	http_response_free(r->response);
 	free(r->target);
-	r->magic = 0;
-	free(r);
+	open_of(r)->magic = 0;
+	free(open_of(r));
 }
 
 /* ---- suspension -------------------------------------------------------------------------- */
@@ -174,23 +201,23 @@ bool http_suspend(struct http_req *r)
 	uint64_t now_ms = http_now_ms(r);
 
 	/* The client's timeout is paused while the request is suspended. */
-	r->timeout_ms = IO_BODY_TIMEOUT_MS;
-	if (r->stream && conn->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
-		r->timeout_ms = conn->deadline_ms > now_ms ? conn->deadline_ms - now_ms : 1;
+	r->flow->timeout_ms = IO_BODY_TIMEOUT_MS;
+	if (r->flow->stream && conn->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
+		r->flow->timeout_ms = conn->deadline_ms > now_ms ? conn->deadline_ms - now_ms : 1;
 	http_set_deadline(conn, UINT64_MAX);
-	r->suspended = true;
+	r->flow->suspended = true;
 	conn->transport->suspend(conn);
 	return true;
 }
 
 void http_resume(struct http_req *r)
 {
-	if (!r->suspended)
+	if (!r->flow->suspended)
 		return;
-	r->suspended = false;
-	if (r->direct)
+	r->flow->suspended = false;
+	if (r->flow->direct)
 		http_direct_end(r);
-	http_set_deadline(r->conn, http_now_ms(r) + r->timeout_ms);
+	http_set_deadline(r->conn, http_now_ms(r) + r->flow->timeout_ms);
 	r->conn->transport->resume(r->conn);
 }
 
@@ -214,14 +241,14 @@ static void identify_address(struct http_req *r, struct http_conn *conn)
 static void run_step(struct http_req *r, struct http_conn *conn)
 {
 	sched_charge(&r->env->io->sched, STEP_COST_US);
-	if (r->checked) {
+	if (r->flow->checked) {
 		r->env->authorize(r);
 		return;
 	}
-	r->checked = true;
+	r->flow->checked = true;
 	http_set_deadline(conn, http_now_ms(r) + IO_BODY_TIMEOUT_MS);
-	http_process_header(r, r->url, r->method, r->version);
-	if (!r->usage)
+	http_process_header(r);
+	if (!http_has_device(r))
 		sched_assign(&r->env->io->sched, &conn->sched, conn->address);
 	if (!r->status && r->route->body_max == HTTP_BODY_STREAM)
 		http_stream_begin(r);
@@ -252,34 +279,35 @@ bool http_request_step(struct http_req *r, const char *data, size_t *size)
 {
 	struct http_conn *conn = r->conn;
 
-	AN(r->magic == HTTP_REQ_MAGIC);
-	if (conn->sched.evicted || (conn->server->closing && !r->status))
+	AN(open_of(r)->magic == REQUEST_MAGIC);
+	if (conn->sched.evicted || (conn->server->conns->closing && !r->status))
 		return false;
-	if (r->queued) {
-		if (r->direct && !r->stream) /* http_reply_direct() has sent the response */
+	if (r->flow->queued) {
+		if (r->flow->direct &&
+		    !r->flow->stream) /* http_reply_direct() has sent the response */
 			return false;
-		if (r->direct) /* discard the body that follows an early response */
+		if (r->flow->direct) /* discard the body that follows an early response */
 			*size = 0;
 		return true;
 	}
-	if (!r->checked && !r->status) {
+	if (!r->flow->checked && !r->status) {
 		identify_address(r, conn);
 		if (!schedule_step(r, conn))
 			return http_suspend(r);
 	}
-	if (r->stream)
+	if (r->flow->stream)
 		return http_stream_continue(r, data, size);
-	if (!r->body_started) {
-		if (r->status && r->close && http_delay_rejection(r))
+	if (!r->flow->body_started) {
+		if (r->status && r->conn->close && http_delay_rejection(r))
 			return http_suspend(r);
-		r->body_started = true;
+		r->flow->body_started = true;
 		/* Responding before the body closes the connection, so wait unless that is
 		 * intended. */
-		return r->status && r->close ? http_queue_response(r) : true;
+		return r->status && r->conn->close ? http_queue_response(r) : true;
 	}
 	if (*size) {
 		/* The transport enforces Content-Length; this check is a safeguard. */
-		if (!r->route || r->body.len + *size > r->reserved)
+		if (!r->route || r->body.len + *size > http_reserved_body(r))
 			return false;
 		if (!r->body.data && !allocate_body(r))
 			return false;
@@ -289,11 +317,154 @@ bool http_request_step(struct http_req *r, const char *data, size_t *size)
 		return true;
 	}
 	/* An upgrade is cheap, and cannot be queued on a suspended connection. */
-	if (!r->status && r->upgraded)
+	if (!r->status && r->conn->upgraded)
 		r->route->handle(r);
 	else if (!r->status)
 		schedule_step(r, conn);
-	if (r->upgrade)
+	if (r->status == SWITCHING_PROTOCOLS) {
+		r->flow->queued = true;
 		return true;
+	}
 	return r->status ? http_queue_response(r) : http_suspend(r);
+}
+
+bool http_queue_response(struct http_req *r)
+{
+	http_report_buffers(r);
+	r->flow->queued = r->conn->transport->respond(r->conn);
+	return r->flow->queued;
+}
+
+void http_restart_latency(struct http_req *r)
+{
+	open_of(r)->work_start_us = clock_us(r->env->io->clock);
+}
+
+uint64_t http_latency_us(const struct http_req *r)
+{
+	return clock_us(r->env->io->clock) - ((const struct open_request *)r)->work_start_us;
+}
+
+bool http_delay_rejection(struct http_req *r)
+{
+	uint64_t delay_ms = r->conn->server->conns->closing ? 0 : http_rejection_delay_ms(r);
+
+	if (delay_ms)
+		http_set_timer(r, delay_ms, http_resume);
+	return delay_ms > 0;
+}
+
+/* ---- timers and shutdown ----------------------------------------------------------------- */
+
+void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *))
+{
+	open_of(r)->on_timer = on_timer;
+	timer_wheel_arm(&r->conn->server->conns->request_timers, &open_of(r)->timer,
+			http_now_ms(r) + ms);
+}
+
+/* A drain makes all timers expire at once. */
+static void run_request_timers(struct http *h, uint64_t now_ms)
+{
+	struct list due, *l;
+
+	list_init(&due);
+	timer_wheel_advance(&h->conns->request_timers, now_ms, &due);
+	for (l = h->conns->list.next; h->env->io->draining && l != &h->conns->list; l = l->next) {
+		struct http_req *r = container_of(l, struct http_conn, link)->req;
+		struct list *timer = r ? &open_of(r)->timer.link : NULL;
+
+		if (timer && !list_empty(timer)) {
+			list_remove(timer);
+			list_append(&due, timer);
+		}
+	}
+	while ((l = list_pop(&due))) {
+		struct http_req *r = &container_of(l, struct open_request, timer.link)->req;
+
+		http_restart_latency(r);
+		open_of(r)->on_timer(r);
+	}
+}
+
+static void run_conn_timers(struct http *h, uint64_t now_ms)
+{
+	struct list due, *l;
+
+	list_init(&due);
+	timer_wheel_advance(&h->conns->conn_timers, now_ms, &due);
+	while ((l = list_pop(&due))) {
+		struct http_conn *conn = container_of(l, struct http_conn, timer.link);
+
+		if (conn->deadline_ms <= now_ms) {
+			conn->transport->shutdown(conn);
+			continue;
+		}
+		if (conn->req)
+			http_stream_check_eof(conn->req);
+		http_set_deadline(conn, conn->deadline_ms);
+	}
+}
+
+static void close_idle_connections(struct http *h)
+{
+	LIST_FOREACH(l, &h->conns->list) {
+		struct http_conn *conn = container_of(l, struct http_conn, link);
+
+		if (!conn->req)
+			conn->transport->shutdown(conn);
+	}
+}
+
+uint32_t http_connections(const struct http *h)
+{
+	return h->conns->count;
+}
+
+uint64_t http_conns_deadline_ms(const struct http *h)
+{
+	return timer_wheel_deadline_ms(&h->conns->request_timers);
+}
+
+void http_conns_tick(struct http *h, uint64_t now_ms)
+{
+	run_request_timers(h, now_ms);
+	run_conn_timers(h, now_ms);
+	if (h->env->io->draining)
+		close_idle_connections(h);
+}
+
+void http_conns_abort(struct http *h)
+{
+	LIST_FOREACH(l, &h->conns->list) {
+		struct http_req *r = container_of(l, struct http_conn, link)->req;
+
+		if (!r || !r->flow->suspended)
+			continue;
+		sched_cancel(&r->conn->sched);
+		if (r->call)
+			router_cancel(h->env->router, r->call);
+		r->call = NULL;
+		r->conn->close = r->flow->aborted = true;
+		if (r->status) /* the response has already started */
+			http_resume(r);
+		else
+			http_problem(r, 503, "draining", "The server is shutting down", NULL);
+	}
+	h->conns->closing = true;
+}
+
+struct http_conns *http_conns_new(uint64_t now_ms)
+{
+	struct http_conns *conns = xcalloc(1, sizeof *conns);
+
+	list_init(&conns->list);
+	timer_wheel_init(&conns->request_timers, REQUEST_TIMER_MS, now_ms);
+	timer_wheel_init(&conns->conn_timers, IO_TIMER_MS, now_ms);
+	return conns;
+}
+
+void http_conns_free(struct http_conns *conns)
+{
+	free(conns);
 }

@@ -1,15 +1,42 @@
 /* Builds HTTP responses, including the common headers and problem details (RFC 9457), and
  * provides access to request headers and query parameters. */
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/server/metric.h"
-#include "gateway/http/http_impl.h"
+#include "gateway/http/metrics.h"
+#include "gateway/http/request.h"
+#include "gateway/http/response.h"
 #include "gateway/messaging/problem.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <time.h>
+
+struct http_response {
+	char id[17];	    /* request ID, also the `instance` of problem details */
+	const char *type;   /* Content-Type */
+	struct buf headers; /* from http_set_header(): names and values, each terminated by NUL */
+	struct rate_limit rate_limit; /* its name is NULL if no limit was checked */
+	struct rate_status rate_status;
+	bool failed; /* counts against the availability objective */
+};
+
+struct http_response *http_response_new(struct rand *rand)
+{
+	struct http_response *response = xcalloc(1, sizeof *response);
+
+	snprintf(response->id, sizeof response->id, "%016" PRIx64, rand_u64(rand));
+	return response;
+}
+
+void http_response_free(struct http_response *response)
+{
+	buf_release(&response->headers);
+	free(response);
+}
 
 /* The receiver of a response's header fields. */
 struct field_sink {
@@ -27,24 +54,36 @@ static unsigned ceil_seconds(uint64_t ms)
 	return (unsigned)((ms + 999) / 1000);
 }
 
+void http_report_limit(struct http_req *r, const struct rate_limit *limit,
+		       const struct rate_status *status)
+{
+	struct http_response *response = r->response;
+
+	if (limit->burst &&
+	    (!response->rate_limit.name || status->tokens < response->rate_status.tokens)) {
+		response->rate_limit = *limit;
+		response->rate_status = *status;
+	}
+}
+
 /* Adds the RateLimit headers of draft-ietf-httpapi-ratelimit-headers-10. */
 static void add_rate_limit_headers(const struct field_sink *sink, const struct http_req *r)
 {
-	const struct rate_limit *b = &r->rate_limit;
+	const struct rate_limit *b = &r->response->rate_limit;
 	char text[96];
 
 	snprintf(text, sizeof text, "\"%s\";q=%u;w=%u", b->name, b->burst,
 		 ceil_seconds(b->burst * b->refill_ms));
 	add_field(sink, "RateLimit-Policy", text);
-	snprintf(text, sizeof text, "\"%s\";r=%u;t=%u", b->name, r->rate_status.tokens,
-		 ceil_seconds(r->rate_status.full_ms));
+	snprintf(text, sizeof text, "\"%s\";r=%u;t=%u", b->name, r->response->rate_status.tokens,
+		 ceil_seconds(r->response->rate_status.full_ms));
 	add_field(sink, "RateLimit", text);
 }
 
-/* r->headers holds alternating names and values, each terminated by NUL. */
 static bool has_response_header(const struct http_req *r, const char *name)
 {
-	const char *p = (const char *)r->headers.data, *end = p + r->headers.len;
+	const char *p = (const char *)r->response->headers.data,
+		   *end = p + r->response->headers.len;
 
 	while (p < end) {
 		if (strcasecmp(p, name) == 0)
@@ -70,13 +109,14 @@ void http_set_header(struct http_req *r, const char *name, const char *fmt, ...)
 
 void http_set_header_text(struct http_req *r, const char *name, const char *value)
 {
-	buf_put(&r->headers, name, strlen(name) + 1);
-	buf_put(&r->headers, value, strlen(value) + 1);
+	buf_put(&r->response->headers, name, strlen(name) + 1);
+	buf_put(&r->response->headers, value, strlen(value) + 1);
 }
 
 static void add_handler_headers(const struct field_sink *sink, const struct http_req *r)
 {
-	const char *p = (const char *)r->headers.data, *end = p + r->headers.len;
+	const char *p = (const char *)r->response->headers.data,
+		   *end = p + r->response->headers.len;
 
 	while (p < end) {
 		const char *name = p;
@@ -85,24 +125,24 @@ static void add_handler_headers(const struct field_sink *sink, const struct http
 		add_field(sink, name, p);
 		p += strlen(p) + 1;
 	}
-	if (!has_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL))
-		add_field(sink, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+	if (!has_response_header(r, "Cache-Control"))
+		add_field(sink, "Cache-Control", "no-store");
 }
 
 static void add_common_headers(const struct field_sink *sink, const struct http_req *r)
 {
 	add_field(sink, "X-Content-Type-Options", "nosniff");
-	add_field(sink, "X-Request-Id", r->id);
+	add_field(sink, "X-Request-Id", r->response->id);
 	/* The API shares its origin with the web app, so its responses must never run as pages. */
 	if (!has_response_header(r, "Content-Security-Policy"))
 		add_field(sink, "Content-Security-Policy",
 			  "default-src 'none'; frame-ancestors 'none'; sandbox");
 	add_field(sink, "Referrer-Policy", "no-referrer");
 	add_field(sink, "Cross-Origin-Resource-Policy", "same-origin");
-	if (r->server->tls)
+	if (r->env->conf->gateway.tls_cert[0])
 		add_field(sink, "Strict-Transport-Security", "max-age=31536000");
-	if (r->close || r->env->io->draining)
-		add_field(sink, MHD_HTTP_HEADER_CONNECTION, "close");
+	if (r->conn->close || r->env->io->draining)
+		add_field(sink, "Connection", "close");
 }
 
 void http_response_fields(struct http_req *r,
@@ -111,51 +151,38 @@ void http_response_fields(struct http_req *r,
 	const struct field_sink *sink = &(struct field_sink){ add, arg };
 	char num[16];
 
-	if (r->type)
-		add_field(sink, MHD_HTTP_HEADER_CONTENT_TYPE, r->type);
+	if (r->response->type)
+		add_field(sink, "Content-Type", r->response->type);
 	add_handler_headers(sink, r);
 	add_common_headers(sink, r);
 	if (r->status == 401)
-		add_field(sink, MHD_HTTP_HEADER_WWW_AUTHENTICATE,
+		add_field(sink, "WWW-Authenticate",
 			  http_is_auditor_route(r->route) ? "Basic realm=\"audit\"" : "Bearer");
 	if (r->status == 426) {
-		add_field(sink, MHD_HTTP_HEADER_UPGRADE, "websocket");
+		add_field(sink, "Upgrade", "websocket");
 		add_field(sink, "Sec-WebSocket-Version", "13");
 	}
 	if (r->retry_s) {
 		snprintf(num, sizeof num, "%u", r->retry_s);
-		add_field(sink, MHD_HTTP_HEADER_RETRY_AFTER, num);
+		add_field(sink, "Retry-After", num);
 	}
-	if (r->rate_limit.name)
+	if (r->response->rate_limit.name)
 		add_rate_limit_headers(sink, r);
 	if (r->etag[0])
-		add_field(sink, MHD_HTTP_HEADER_ETAG, r->etag);
-	http_count_response(r, r->status);
+		add_field(sink, "ETag", r->etag);
+	http_count_response(r, r->response->failed);
 }
 
-bool http_queue_response(struct http_req *r)
+void http_set_status(struct http_req *r, unsigned status, const char *type)
 {
-	http_report_buffers(r);
-	r->queued = r->conn->transport->respond(r->conn);
-	return r->queued;
-}
-
-void http_put_date(struct buf *out, uint64_t wall_ms)
-{
-	time_t t = (time_t)(wall_ms / 1000);
-	char text[64];
-	struct tm tm;
-
-	gmtime_r(&t, &tm);
-	strftime(text, sizeof text, "%a, %d %b %Y %H:%M:%S GMT", &tm);
-	buf_printf(out, "Date: %s\r\n", text);
+	AN(!r->status);
+	r->status = status;
+	r->response->type = type;
 }
 
 void http_reply(struct http_req *r, unsigned status, const char *type)
 {
-	AN(!r->status);
-	r->status = status;
-	r->type = type;
+	http_set_status(r, status, type);
 	http_resume(r);
 }
 
@@ -177,12 +204,12 @@ void http_reply_problem(struct http_req *r, struct wire_problem problem)
 	const char *detail = problem.detail; /* may be invalid UTF-8, which frames do not allow */
 
 	problem.detail = NULL;
-	problem.instance = r->id;
+	problem.instance = r->response->id;
 	wire_problem_json(&r->json, &problem);
 	if (detail)
 		json_put_string(&r->json, "detail", detail);
 	json_writer_close(&r->json);
-	r->failed = problem_is_failure(problem.status, problem.type);
+	r->response->failed = problem_is_failure(problem.status, problem.type);
 	http_reply(r, problem.status, "application/problem+json");
 }
 

@@ -8,13 +8,12 @@
  *
  * Each transferred byte extends the client's deadline by 1/HTTP_RATE_MIN seconds, up to
  * IO_BODY_TIMEOUT_MS from now. Time spent waiting for the server does not count. */
-#include "gateway/http/http_impl.h"
-#include "base/minmax.h"
 #include "base/assert.h"
+#include "base/minmax.h"
+#include "gateway/http/budget.h"
+#include "gateway/http/flow.h"
 
 #define DISCARD_MAX (256u << 10) /* largest body that is read to its end after an early response */
-
-enum { STREAM_HEADER = 1, STREAM_BODY, STREAM_COMPLETE };
 
 static void extend_deadline(struct http_req *r, size_t n)
 {
@@ -31,10 +30,10 @@ void http_stream_body(struct http_req *r,
 		      size_t (*on_data)(struct http_req *r, const void *p, size_t n),
 		      void (*on_end)(struct http_req *r))
 {
-	AN(r->stream == STREAM_HEADER && !r->on_data && !r->status);
-	r->on_data = on_data;
-	r->on_end = on_end;
-	http_report_buffers(r);
+	AN(r->flow->stream == STREAM_HEADER && !r->flow->on_data && !r->status);
+	r->flow->on_data = on_data;
+	r->flow->on_end = on_end;
+	http_reserve_block(r, HTTP_BLOCK);
 	http_resume(r);
 }
 
@@ -46,27 +45,27 @@ void http_stream_resume(struct http_req *r)
 static bool await_handler(struct http_req *r)
 {
 	if (r->status && r->length) {
-		r->close = true;
+		r->conn->close = true;
 		return http_delay_rejection(r) ? http_suspend(r) : http_queue_response(r);
 	}
 	/* For a request without a body, responding in the next call keeps the connection open. */
-	if (!r->status && !r->on_data)
+	if (!r->status && !r->flow->on_data)
 		return http_suspend(r);
-	r->stream = STREAM_BODY;
+	r->flow->stream = STREAM_BODY;
 	return true;
 }
 
 static bool consume_body(struct http_req *r, const char *data, size_t *size)
 {
-	size_t n = r->status ? 0 : r->on_data(r, data, *size);
+	size_t n = r->status ? 0 : r->flow->on_data(r, data, *size);
 
 	if (r->status) { /* the library accepts no response until the body has ended */
-		r->close = true;
+		r->conn->close = true;
 		*size = 0;
 		return r->length > DISCARD_MAX ? false : true;
 	}
 	extend_deadline(r, n);
-	r->received += n;
+	r->flow->received += n;
 	*size -= n;
 	if (!*size && http_direct_applies(r))
 		return http_direct_begin(r);
@@ -75,20 +74,20 @@ static bool consume_body(struct http_req *r, const char *data, size_t *size)
 
 void http_stream_begin(struct http_req *r)
 {
-	r->stream = STREAM_HEADER;
+	r->flow->stream = STREAM_HEADER;
 	r->route->handle(r);
 }
 
 bool http_stream_continue(struct http_req *r, const char *data, size_t *size)
 {
-	if (r->stream == STREAM_HEADER)
+	if (r->flow->stream == STREAM_HEADER)
 		return await_handler(r);
 	if (*size)
 		return consume_body(r, data, size);
-	if (!r->status && r->stream == STREAM_BODY) {
-		r->stream = STREAM_COMPLETE;
+	if (!r->status && r->flow->stream == STREAM_BODY) {
+		r->flow->stream = STREAM_COMPLETE;
 		http_restart_latency(r);
-		r->on_end(r);
+		r->flow->on_end(r);
 	}
 	return r->status ? http_queue_response(r) : http_suspend(r);
 }
@@ -98,7 +97,7 @@ bool http_stream_continue(struct http_req *r, const char *data, size_t *size)
  * the disconnected one still held. */
 void http_stream_check_eof(struct http_req *r)
 {
-	if (r->stream == STREAM_BODY && !r->suspended && http_client_disconnected(r))
+	if (r->flow->stream == STREAM_BODY && !r->flow->suspended && http_client_disconnected(r))
 		r->conn->transport->shutdown(r->conn);
 }
 
@@ -107,16 +106,27 @@ void http_stream_check_eof(struct http_req *r)
 void http_reply_stream(struct http_req *r, unsigned status, const char *type, uint64_t len,
 		       ssize_t (*fill)(struct http_req *r, uint64_t offset, void *out, size_t n))
 {
-	r->fill = fill;
-	r->fill_len = len;
+	r->flow->fill = fill;
+	r->flow->fill_len = len;
+	http_reserve_block(r, HTTP_SMALL_BLOCK);
 	http_reply(r, status, type);
+}
+
+bool http_response_is_streamed(const struct http_req *r)
+{
+	return r->flow->fill;
+}
+
+uint64_t http_response_length(const struct http_req *r)
+{
+	return r->flow->fill_len ? r->flow->fill_len : r->reply.len;
 }
 
 ssize_t http_response_read(struct http_req *r, uint64_t offset, void *out, size_t n)
 {
-	ssize_t filled = r->aborted ? -1 : r->fill(r, offset, out, n);
+	ssize_t filled = r->flow->aborted ? -1 : r->flow->fill(r, offset, out, n);
 
-	r->stream = STREAM_COMPLETE;
+	r->flow->stream = STREAM_COMPLETE;
 	if (filled > 0)
 		extend_deadline(r, (size_t)filled);
 	else if (!filled)

@@ -1,5 +1,5 @@
 /* The interface between the HTTP server and a transport, which parses requests and moves their
- * bytes. http.c is the transport for sockets, on libmicrohttpd. The system simulator has one in
+ * bytes. server.c is the transport for sockets, on libmicrohttpd. The system simulator has one in
  * memory. Routing, authentication, limits, timeouts and the handlers are the same for both.
  *
  * For each request, the transport calls http_request_begin(), then http_request_step() until the
@@ -9,7 +9,10 @@
 #ifndef QUIPU_GATEWAY_HTTP_TRANSPORT_H
 #define QUIPU_GATEWAY_HTTP_TRANSPORT_H
 
+#include "base/timer_wheel.h"
 #include "gateway/http/http.h"
+
+#define HTTP_CONN_MEMORY (16u << 10) /* of a transport, for the request and response headers */
 
 typedef void http_field_cb(void *arg, const char *name, size_t name_len, const char *value,
 			   size_t value_len);
@@ -43,7 +46,9 @@ struct http_conn {
 	bool charged;	      /* http_admit_proxied() has counted it against a client's limit */
 	uint64_t deadline_ms; /* when the connection times out, or UINT64_MAX */
 	struct wheel_timer timer;
-	struct http_req *req; /* the open request, or NULL */
+	struct http_req *req;	   /* the open request, or NULL */
+	bool close;		   /* close after its response */
+	http_upgrade_cb *upgraded; /* NULL unless its route upgrades the connection */
 	struct sched_conn sched;
 	uint64_t address; /* scheduler key of the latest request's client address */
 };
@@ -67,9 +72,14 @@ void http_request_end(struct http_req *r, bool completed);
  * per request, because it also records the response in the metrics. */
 void http_response_fields(struct http_req *r,
 			  void (*add)(void *arg, const char *name, const char *value), void *arg);
-/* The body is r->reply, unless r->fill is set. It then has r->fill_len bytes, and this function
- * copies up to n of them. Returns their number, 0 after suspending the request, or -1 if the
- * connection must close. */
+/* Returns the length of the body, which is r->reply unless the response is streamed. */
+uint64_t http_response_length(const struct http_req *r);
+bool http_response_is_streamed(const struct http_req *r);
+/* Copies up to n bytes of a streamed body. Returns their number, 0 after suspending the request,
+ * or -1 if the connection must close. */
 ssize_t http_response_read(struct http_req *r, uint64_t offset, void *out, size_t n);
+
+/* Writes any pending response directly to the socket, and shuts that down. */
+void http_direct_end(struct http_req *r);
 
 #endif

@@ -273,22 +273,12 @@ void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint
 
 /* ---- rate limits and tokens -------------------------------------------------------------- */
 
-/* The RateLimit headers report the limit that has the fewest tokens left. */
-static void record_limit_status(struct http_req *r, const struct rate_limit *limit,
-				const struct rate_status *status)
-{
-	if (limit->burst && (!r->rate_limit.name || status->tokens < r->rate_status.tokens)) {
-		r->rate_limit = *limit;
-		r->rate_status = *status;
-	}
-}
-
 bool rest_limit(struct http_req *r, const struct rate_limit *limit, const void *key, size_t n)
 {
 	struct rate_status status = { 0, 0 };
 	uint64_t ms = rate_limit_take(r->env->limits, limit, key, n, http_now_ms(r), &status);
 
-	record_limit_status(r, limit, &status);
+	http_report_limit(r, limit, &status);
 	if (ms)
 		http_rate_limited(r, limit->name, ms);
 	return !ms;

@@ -105,7 +105,7 @@ static bool respond(struct http_conn *conn)
 
 	buf_printf(out, "HTTP/1.1 %u -\r\n", r->status);
 	http_response_fields(r, put_field, out);
-	buf_printf(out, "Content-Length: %zu\r\n\r\n", r->fill ? r->fill_len : r->reply.len);
+	buf_printf(out, "Content-Length: %zu\r\n\r\n", http_response_length(r));
 	buf_u8(out, 0);
 	return true;
 }
@@ -237,13 +237,13 @@ static bool send_response(struct http_exchange *x)
 	struct buf *out = &x->response_body;
 	ssize_t n;
 
-	if (r->fill && !r->is_head && out->len < r->fill_len) {
+	if (http_response_is_streamed(r) && !r->is_head && out->len < http_response_length(r)) {
 		n = http_response_read(r, out->len, buf_reserve(out, CHUNK_SIZE),
-				       min_u64(r->fill_len - out->len, CHUNK_SIZE));
+				       min_u64(http_response_length(r) - out->len, CHUNK_SIZE));
 		out->len += n > 0 ? (size_t)n : 0;
 		return n >= 0;
 	}
-	if (!r->fill && !r->is_head)
+	if (!http_response_is_streamed(r) && !r->is_head)
 		buf_put(out, r->reply.data, r->reply.len);
 	x->complete = true;
 	return false;
@@ -259,7 +259,8 @@ bool http_port_poll(struct http_port *port)
 		if (x->suspended)
 			continue;
 		progress = true;
-		if (x->shut_down || !(x->conn.req->queued ? send_response(x) : receive_request(x)))
+		if (x->shut_down ||
+		    !(x->response_header.len ? send_response(x) : receive_request(x)))
 			disconnect(x);
 	}
 	return progress;

@@ -113,7 +113,7 @@ static void handle_upgrade(struct http_req *r)
 	enum wire_format format = WIRE_CBOR;
 	char accept[29];
 
-	if (r->http_1_0 || r->is_head || !is_websocket_upgrade(r)) {
+	if (strcmp(r->version, "HTTP/1.0") == 0 || r->is_head || !is_websocket_upgrade(r)) {
 		http_problem(r, 426, "upgrade-required",
 			     "This resource requires an upgrade to WebSocket version 13", NULL);
 		return;

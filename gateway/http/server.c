@@ -10,12 +10,16 @@
 #include "base/minmax.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "gateway/http/http_impl.h"
+#include "gateway/http/budget.h"
+#include "gateway/http/dispatch.h"
+#include "gateway/http/metrics.h"
+#include "gateway/http/parts.h"
+#include "gateway/http/request.h"
 #include "gateway/net/tls_proxy.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
+#include <microhttpd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,8 +29,15 @@
 #endif
 
 #define MHD_IDLE_S 60
-#define REQUEST_TIMER_MS 1 /* resolution of http_set_timer() */
-#define RUN_MAX_US 500	   /* run_daemon() stops calling MHD_run() after this time */
+#define RUN_MAX_US 500 /* run_daemon() stops calling MHD_run() after this time */
+
+struct http_daemon {
+	struct MHD_Daemon *mhd;
+	struct tls_proxy *tls_proxy;
+	uv_poll_t poll;
+	uint64_t deadline_ms; /* when MHD must run next */
+	bool run_again;	      /* MHD has work that no socket event will announce */
+};
 
 /* A connection that MHD owns. */
 struct socket_conn {
@@ -65,9 +76,9 @@ static struct MHD_Response *build_response(struct http_req *r)
 {
 	struct MHD_Response *resp;
 
-	if (r->fill)
-		resp = MHD_create_response_from_callback(r->fill_len, http_block_size(r), on_fill,
-							 r, NULL);
+	if (http_response_is_streamed(r))
+		resp = MHD_create_response_from_callback(http_response_length(r),
+							 http_block_size(r), on_fill, r, NULL);
 	else
 		resp = MHD_create_response_from_buffer(
 			r->reply.len, r->reply.data ? (void *)r->reply.data : (void *)"",
@@ -75,33 +86,6 @@ static struct MHD_Response *build_response(struct http_req *r)
 	AN(resp);
 	http_response_fields(r, add_response_field, resp);
 	return resp;
-}
-
-static enum MHD_Result put_header(void *cls, enum MHD_ValueKind kind, const char *name,
-				  const char *value)
-{
-	(void)kind;
-	buf_printf(cls, "%s: %s\r\n", name, value);
-	return MHD_YES;
-}
-
-/* The library normally adds Date (RFC 9110 section 6.6.1) and Content-Length while sending, so
- * they are added explicitly here. */
-void http_serialize_response(struct http_req *r, struct buf *out)
-{
-	struct MHD_Response *resp;
-
-	r->close = true;
-	resp = build_response(r);
-	buf_printf(out, "HTTP/1.1 %u %s\r\n", r->status, MHD_get_reason_phrase_for(r->status));
-	http_put_date(out, http_wall_ms(r));
-	MHD_get_response_headers(resp, put_header, out);
-	MHD_destroy_response(resp);
-	if (r->status != 204) /* a 204 response must not have a Content-Length */
-		buf_printf(out, "Content-Length: %" PRIu64 "\r\n",
-			   r->fill_len ? r->fill_len : r->reply.len);
-	buf_puts(out, "\r\n");
-	buf_put(out, r->reply.data, r->reply.len);
 }
 
 /* ---- the transport ----------------------------------------------------------------------- */
@@ -149,7 +133,7 @@ static void socket_suspend(struct http_conn *conn)
 static void socket_resume(struct http_conn *conn)
 {
 	MHD_resume_connection(mc_of(conn));
-	conn->server->run_again = true;
+	conn->server->daemon->run_again = true;
 }
 
 static bool socket_respond(struct http_conn *conn)
@@ -212,7 +196,7 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 		http_conn_init(&conn->base, h, &socket_transport, fd, from->client_addr);
 	} else if (conn) {
 		http_conn_release(&conn->base);
-		tls_proxy_backend_closed(h->tls_proxy, conn->base.fd);
+		tls_proxy_backend_closed(h->daemon->tls_proxy, conn->base.fd);
 		free(conn);
 		*ctx = NULL;
 	}
@@ -273,32 +257,32 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls, con
 
 	if (extra_len)
 		buf_put(&in, extra, extra_len);
-	if (h->tls)
-		fd = tls_proxy_detach(h->tls_proxy, sock, &tls, &in);
+	if (h->env->conf->gateway.tls_cert[0])
+		fd = tls_proxy_detach(h->daemon->tls_proxy, sock, &tls, &in);
 	else
 		fd = fcntl(sock, F_DUPFD_CLOEXEC, 3);
 	if (fd >= 0) {
 		fcntl(fd, F_SETFL, O_NONBLOCK | fcntl(fd, F_GETFL));
-		r->upgraded(r, fd, tls, conn_of(mc)->address, &in);
+		r->conn->upgraded(r, fd, tls, conn_of(mc)->address, &in);
 	} else {
 		metric_add(M_CONNECTIONS_REJECTED, 1);
 	}
 	buf_release(&in);
 	MHD_upgrade_action(urh, MHD_UPGRADE_ACTION_CLOSE);
 	/* MHD does not close its descriptor until the next MHD_run(). */
-	h->run_again = true;
+	h->daemon->run_again = true;
 }
 
 void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 {
-	struct MHD_Response *resp = MHD_create_response_for_upgrade(on_upgraded, r->server);
+	struct MHD_Response *resp = MHD_create_response_for_upgrade(on_upgraded, r->conn->server);
 
 	AN(resp);
 	add_response_field(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
 	add_response_field(resp, "Sec-WebSocket-Accept", accept);
 	add_response_field(resp, "Sec-WebSocket-Protocol", protocol);
-	http_count_response(r, MHD_HTTP_SWITCHING_PROTOCOLS);
-	r->queued = r->upgrade = true;
+	r->status = MHD_HTTP_SWITCHING_PROTOCOLS;
+	http_count_response(r, false);
 	AN(MHD_queue_response(mc_of(r->conn), MHD_HTTP_SWITCHING_PROTOCOLS, resp) == MHD_YES);
 	MHD_destroy_response(resp);
 }
@@ -310,18 +294,18 @@ static void run_daemon(struct http *h)
 	uint64_t ms, until_us = clock_us(h->env->io->clock) + RUN_MAX_US;
 
 	do {
-		h->run_again = false;
-		MHD_run(h->daemon);
-		if (MHD_get_timeout64(h->daemon, &ms) != MHD_YES) {
-			h->deadline_ms = UINT64_MAX;
+		h->daemon->run_again = false;
+		MHD_run(h->daemon->mhd);
+		if (MHD_get_timeout64(h->daemon->mhd, &ms) != MHD_YES) {
+			h->daemon->deadline_ms = UINT64_MAX;
 			return;
 		}
-		if (ms && !h->run_again) {
-			h->deadline_ms = clock_ms(h->env->io->clock) + ms;
+		if (ms && !h->daemon->run_again) {
+			h->daemon->deadline_ms = clock_ms(h->env->io->clock) + ms;
 			return;
 		}
 	} while (clock_us(h->env->io->clock) < until_us);
-	h->deadline_ms = clock_ms(h->env->io->clock);
+	h->daemon->deadline_ms = clock_ms(h->env->io->clock);
 }
 
 static void on_poll(uv_poll_t *p, int status, int events)
@@ -336,10 +320,10 @@ static void add_connection(void *arg, int fd, const struct sockaddr_in6 *client)
 	struct http *h = arg;
 
 	/* The library closes the socket on failure. */
-	if (MHD_add_connection(h->daemon, fd, (const struct sockaddr *)client, sizeof *client) !=
-	    MHD_YES)
+	if (MHD_add_connection(h->daemon->mhd, fd, (const struct sockaddr *)client,
+			       sizeof *client) != MHD_YES)
 		metric_add(M_CONNECTIONS_REJECTED, 1);
-	h->run_again = true;
+	h->daemon->run_again = true;
 }
 
 int http_open(struct http **out, const struct http_env *env, struct err *e)
@@ -348,13 +332,9 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 	const union MHD_DaemonInfo *info;
 
 	h->env = env;
-	h->tls = env->conf->gateway.tls_cert[0];
-	h->deadline_ms = UINT64_MAX;
-	timer_wheel_init(&h->request_timers, REQUEST_TIMER_MS, clock_ms(env->io->clock));
-	timer_wheel_init(&h->conn_timers, IO_TIMER_MS, clock_ms(env->io->clock));
-	list_init(&h->conns);
-	list_init(&h->reqs);
-	h->daemon = MHD_start_daemon(
+	h->daemon = xcalloc(1, sizeof *h->daemon);
+	h->daemon->deadline_ms = UINT64_MAX;
+	h->daemon->mhd = MHD_start_daemon(
 		MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_UPGRADE |
 			MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG,
 		0, NULL, NULL, on_request, h, MHD_OPTION_EXTERNAL_LOGGER, on_log, h,
@@ -362,19 +342,24 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 		MHD_OPTION_NOTIFY_COMPLETED, on_completed, h, MHD_OPTION_NOTIFY_CONNECTION,
 		on_connection, h, MHD_OPTION_CONNECTION_LIMIT,
 		(unsigned)h->env->conf->gateway.max_connections, MHD_OPTION_CONNECTION_TIMEOUT,
-		(unsigned)MHD_IDLE_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)MHD_MEMORY,
+		(unsigned)MHD_IDLE_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONN_MEMORY,
 		MHD_OPTION_END);
-	if (!h->daemon) {
+	if (!h->daemon->mhd) {
+		free(h->daemon);
 		free(h);
 		return err_set(e, ERR_IO,
 			       "cannot start the HTTP server: libmicrohttpd failed to initialize");
 	}
-	info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD);
+	info = MHD_get_daemon_info(h->daemon->mhd, MHD_DAEMON_INFO_EPOLL_FD);
 	AN(info);
-	AZ(uv_poll_init(h->env->io->loop, &h->poll, info->epoll_fd));
-	h->poll.data = h;
-	uv_poll_start(&h->poll, UV_READABLE, on_poll);
-	h->tls_proxy = tls_proxy_new(env->io, add_connection, h);
+	AZ(uv_poll_init(h->env->io->loop, &h->daemon->poll, info->epoll_fd));
+	h->daemon->poll.data = h;
+	uv_poll_start(&h->daemon->poll, UV_READABLE, on_poll);
+	h->daemon->tls_proxy = tls_proxy_new(env->io, add_connection, h);
+	h->conns = http_conns_new(clock_ms(env->io->clock));
+	h->routes = http_routes_new();
+	h->budget = http_budget_new();
+	h->metrics = http_metrics_new();
 	*out = h;
 	return 0;
 }
@@ -382,135 +367,53 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 void http_accept(struct http *h, int fd, const struct sockaddr_in6 *client, struct tls_ctx *tls)
 {
 	if (tls)
-		tls_proxy_accept(h->tls_proxy, fd, client, tls);
+		tls_proxy_accept(h->daemon->tls_proxy, fd, client, tls);
 	else
 		add_connection(h, fd, client);
 }
 
 void http_flush(struct http *h)
 {
-	if (h->run_again)
+	if (h->daemon->run_again)
 		run_daemon(h);
-}
-
-uint32_t http_connections(const struct http *h)
-{
-	return h->n_conns;
 }
 
 uint64_t http_deadline_ms(const struct http *h)
 {
-	if (h->run_again)
+	if (h->daemon->run_again)
 		return 0;
-	return min_u64(timer_wheel_deadline_ms(&h->request_timers), h->deadline_ms);
-}
-
-void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *))
-{
-	r->on_timer = on_timer;
-	timer_wheel_arm(&r->server->request_timers, &r->timer, http_now_ms(r) + ms);
-}
-
-/* A drain makes all timers expire at once. */
-static void run_request_timers(struct http *h, uint64_t now_ms)
-{
-	struct list due, *l;
-
-	list_init(&due);
-	timer_wheel_advance(&h->request_timers, now_ms, &due);
-	for (l = h->reqs.next; h->env->io->draining && l != &h->reqs; l = l->next) {
-		struct list *timer = &container_of(l, struct http_req, link)->timer.link;
-
-		if (!list_empty(timer)) {
-			list_remove(timer);
-			list_append(&due, timer);
-		}
-	}
-	while ((l = list_pop(&due))) {
-		struct http_req *r = container_of(l, struct http_req, timer.link);
-
-		http_restart_latency(r);
-		r->on_timer(r);
-	}
-}
-
-static void run_conn_timers(struct http *h, uint64_t now_ms)
-{
-	struct list due, *l;
-
-	list_init(&due);
-	timer_wheel_advance(&h->conn_timers, now_ms, &due);
-	while ((l = list_pop(&due))) {
-		struct http_conn *conn = container_of(l, struct http_conn, timer.link);
-
-		if (conn->deadline_ms <= now_ms) {
-			conn->transport->shutdown(conn);
-			continue;
-		}
-		if (conn->req)
-			http_stream_check_eof(conn->req);
-		http_set_deadline(conn, conn->deadline_ms);
-	}
-}
-
-static void close_idle_connections(struct http *h)
-{
-	LIST_FOREACH(l, &h->conns) {
-		struct http_conn *conn = container_of(l, struct http_conn, link);
-
-		if (!conn->req)
-			conn->transport->shutdown(conn);
-	}
+	return min_u64(http_conns_deadline_ms(h), h->daemon->deadline_ms);
 }
 
 void http_tick(struct http *h, uint64_t now_ms)
 {
-	run_request_timers(h, now_ms);
-	run_conn_timers(h, now_ms);
-	if (h->env->io->draining)
-		close_idle_connections(h);
-	if (h->deadline_ms <= now_ms)
+	http_conns_tick(h, now_ms);
+	if (h->daemon->deadline_ms <= now_ms)
 		run_daemon(h);
-	tls_proxy_tick(h->tls_proxy, now_ms);
+	tls_proxy_tick(h->daemon->tls_proxy, now_ms);
 }
 
 static void on_closed(uv_handle_t *handle)
 {
-	free(handle->data);
+	struct http *h = handle->data;
+
+	http_conns_free(h->conns);
+	http_budget_free(h->budget);
+	http_metrics_free(h->metrics);
+	free(h->daemon);
+	free(h);
 }
 
 void http_close(struct http *h)
 {
-	unsigned i;
-
 	if (!h)
 		return;
 	/* MHD aborts if it is stopped with suspended connections, so resume them first. */
-	LIST_FOREACH(l, &h->reqs) {
-		struct http_req *r = container_of(l, struct http_req, link);
-
-		if (!r->suspended)
-			continue;
-		sched_cancel(&r->conn->sched);
-		if (r->call)
-			router_cancel(h->env->router, r->call);
-		r->call = NULL;
-		r->close = r->aborted = true;
-		if (r->status) { /* the response has already started */
-			http_resume(r);
-			continue;
-		}
-		http_problem(r, 503, "draining", "The server is shutting down", NULL);
-	}
-	h->closing = true; /* this last run must not suspend a connection again */
-	MHD_run(h->daemon);
-	uv_poll_stop(&h->poll);
-	MHD_stop_daemon(h->daemon);
-	map_release(&h->usage);
-	http_release_metrics(h);
-	tls_proxy_free(h->tls_proxy);
-	for (i = 0; i < h->n_tables; i++)
-		if (h->tables[i].release)
-			h->tables[i].release(h->tables[i].context);
-	uv_close((uv_handle_t *)&h->poll, on_closed);
+	http_conns_abort(h);
+	MHD_run(h->daemon->mhd);
+	uv_poll_stop(&h->daemon->poll);
+	MHD_stop_daemon(h->daemon->mhd);
+	tls_proxy_free(h->daemon->tls_proxy);
+	http_routes_free(h->routes);
+	uv_close((uv_handle_t *)&h->daemon->poll, on_closed);
 }
