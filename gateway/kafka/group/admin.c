@@ -1,18 +1,12 @@
 /* ListGroups, DescribeGroups and DeleteGroups. An auditor sees only its own groups. */
 #include "base/alloc.h"
 #include "consensus/node.h"
-#include "gateway/kafka/group/group_impl.h"
+#include "gateway/kafka/group/coordinator.h"
+#include "gateway/kafka/quota.h"
 #include "gateway/routing/consumer_change.h"
+#include "gateway/routing/shard_batch.h"
 
 #include <stdlib.h>
-
-/* The protocol type is not stored, so a group that is not loaded reports this one. */
-#define DEFAULT_PROTOCOL_TYPE "consumer"
-
-static const char *protocol_type_of(const struct kafka_group *group)
-{
-	return group && group->n_members ? group->protocol_type : DEFAULT_PROTOCOL_TYPE;
-}
 
 /* Reads an array of group names. Returns their number, and the elements in *names. */
 static int32_t get_names(struct kafka_request *r, struct cursor *names)
@@ -48,8 +42,8 @@ static int32_t list_shard(struct kafka_request *r, uint32_t shard, const struct 
 			if (group_home(r->env, &state.id) != shard)
 				continue;
 			kafka_put_string(&r->out, state.id.name);
-			kafka_put_string(&r->out,
-					 protocol_type_of(group_lookup(r->env->groups, &state.id)));
+			kafka_put_string(&r->out, group_protocol_type(
+							  group_lookup(r->env->groups, &state.id)));
 			count++;
 		}
 	}
@@ -82,41 +76,13 @@ void kafka_list_groups(struct kafka_request *r)
 
 /* ---- DescribeGroups ---------------------------------------------------------------------- */
 
-static const char *state_name(const struct kafka_env *env, const struct consumer_id *id,
-			      const struct kafka_group *group)
+static const char *unloaded_state_name(const struct kafka_env *env, const struct consumer_id *id)
 {
-	static const char *const names[] = { [GROUP_EMPTY] = "Empty",
-					     [GROUP_PREPARING] = "PreparingRebalance",
-					     [GROUP_COMPLETING] = "CompletingRebalance",
-					     [GROUP_STABLE] = "Stable" };
 	struct consumer_state stored;
 
-	if (group)
-		return names[group->state];
 	return consumer_fsm_get(group_leader_fsm(env, group_home(env, id), NULL), id, &stored) ?
 		       "Empty" :
 		       "Dead";
-}
-
-static void describe_members(struct kafka_request *r, const struct kafka_group *group)
-{
-	LIST_FOREACH(l, &group->members) {
-		const struct group_member *member = container_of(l, struct group_member, link);
-
-		kafka_put_string(&r->out, member->id);
-		if (r->version >= 4)
-			kafka_put_string(&r->out,
-					 member->instance_id[0] ? member->instance_id : NULL);
-		kafka_put_string(&r->out, member->client_id);
-		kafka_put_string(&r->out, member->client_host);
-		if (group->state == GROUP_STABLE) {
-			group_put_metadata(&r->out, member);
-			group_put_assignment(&r->out, member);
-		} else {
-			kafka_put_bytes(&r->out, NULL, 0);
-			kafka_put_bytes(&r->out, NULL, 0);
-		}
-	}
 }
 
 static void describe_group(struct kafka_request *r, struct kafka_str name)
@@ -130,12 +96,14 @@ static void describe_group(struct kafka_request *r, struct kafka_str name)
 
 	kafka_put_i16(&r->out, error);
 	kafka_put_str(&r->out, name);
-	kafka_put_string(&r->out, error ? "" : state_name(r->env, &id, group));
-	kafka_put_string(&r->out, error ? "" : protocol_type_of(group));
-	kafka_put_string(&r->out, group && group->state == GROUP_STABLE ? group->protocol : "");
-	kafka_put_i32(&r->out, group ? (int32_t)group->n_members : 0);
-	if (group)
-		describe_members(r, group);
+	if (group) {
+		group_describe(r, group);
+	} else {
+		kafka_put_string(&r->out, error ? "" : unloaded_state_name(r->env, &id));
+		kafka_put_string(&r->out, error ? "" : group_protocol_type(NULL));
+		kafka_put_string(&r->out, ""); /* protocol_data */
+		kafka_put_i32(&r->out, 0);     /* members */
+	}
 	if (r->version >= 3)
 		kafka_put_i32(&r->out, KAFKA_OPERATIONS_OMITTED);
 }
@@ -196,8 +164,9 @@ static void delete_next(struct kafka_request *r)
 		enum kafka_error error = group_find(r, name, &d->change.cmd.id, &group);
 
 		kafka_put_str(&r->out, name);
-		if (!error && !(group && group->n_members)) {
-			d->change.cmd.fence = group ? group->fence : 0;
+		if (!error && !(group && group_member_count(group))) {
+			d->change.cmd.fence =
+				group ? group_fence(r->env->groups, &d->change.cmd.id) : 0;
 			kafka_charge(r, cost);
 			consumer_change_start(&d->change, r->env->router);
 			return;

@@ -9,15 +9,59 @@
 #include "base/alloc.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
+#include "base/rand.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "gateway/kafka/group/group_impl.h"
+#include "gateway/kafka/group/coordinator.h"
+#include "gateway/kafka/quota.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#define GROUP_MEMBERS_MAX 256
+#define GROUP_PROTOCOLS_MAX 16 /* assignors that a member may offer */
+
+#define GROUP_SESSION_MIN_MS 1000
+#define GROUP_TIMEOUT_MAX_MS 1800000 /* of sessions and rebalances */
+#define GROUP_INITIAL_DELAY_MS 500   /* an empty group waits this long for more members */
+
 #define MEMBER_ID_PREFIX_MAX 64 /* bytes of the client ID that start a member ID */
+
+/* The states have the meaning that they have in Kafka. */
+enum group_state {
+	GROUP_EMPTY,
+	GROUP_PREPARING,  /* waiting for each member's JoinGroup */
+	GROUP_COMPLETING, /* waiting for the leader's SyncGroup */
+	GROUP_STABLE,
+};
+
+struct group_member {
+	struct list link; /* in kafka_group.members */
+	struct kafka_group *group;
+	char id[GROUP_STRING_SIZE];
+	char instance_id[GROUP_STRING_SIZE]; /* empty unless the member is static */
+	char client_id[GROUP_STRING_SIZE], client_host[64];
+	struct buf protocols; /* the array from its JoinGroup request, validated */
+	struct buf assignment;
+	uint32_t session_ms, rebalance_ms;
+	uint64_t expires_ms;	       /* monotonic; suspended while a request waits */
+	struct kafka_request *waiting; /* its JoinGroup or SyncGroup, or NULL */
+	bool knows_id;		       /* a response has told the client its member ID */
+};
+
+struct kafka_group {
+	const struct kafka_env *env;
+	struct consumer_id id;
+	enum group_state state;
+	bool paused;
+	struct list members; /* the first one is the leader */
+	uint32_t n_members;
+	size_t bytes;
+	int32_t generation;
+	char protocol_type[GROUP_STRING_SIZE], protocol[GROUP_STRING_SIZE];
+	uint64_t not_before_ms, deadline_ms; /* bounds on the end of the current state */
+};
 
 struct join_request {
 	struct kafka_str group, member_id, instance_id, protocol_type;
@@ -27,7 +71,7 @@ struct join_request {
 
 static uint64_t now_ms(const struct kafka_group *group)
 {
-	return clock_ms(group->groups->env->clock);
+	return clock_ms(group->env->clock);
 }
 
 static struct group_member *to_member(struct list *link)
@@ -102,7 +146,7 @@ static bool select_protocol(const struct kafka_group *group, struct cursor proto
 	return false;
 }
 
-void group_put_metadata(struct buf *out, const struct group_member *member)
+static void put_metadata(struct buf *out, const struct group_member *member)
 {
 	struct kafka_str metadata;
 
@@ -110,7 +154,7 @@ void group_put_metadata(struct buf *out, const struct group_member *member)
 	kafka_put_bytes(out, metadata.p, metadata.len);
 }
 
-void group_put_assignment(struct buf *out, const struct group_member *member)
+static void put_assignment(struct buf *out, const struct group_member *member)
 {
 	/* A ConsumerProtocolAssignment of version 0 without topics or user data. */
 	static const uint8_t no_partitions[2 + 4 + 4];
@@ -182,7 +226,7 @@ static void respond_joined(struct kafka_request *r, struct group_member *member,
 		if (r->version >= 5)
 			kafka_put_string(&r->out,
 					 other->instance_id[0] ? other->instance_id : NULL);
-		group_put_metadata(&r->out, other);
+		put_metadata(&r->out, other);
 	}
 	kafka_respond(r);
 }
@@ -191,8 +235,43 @@ static void respond_synced(struct kafka_request *r, const struct group_member *m
 {
 	group_put_throttle(r, 1);
 	kafka_put_i16(&r->out, KAFKA_NONE);
-	group_put_assignment(&r->out, member);
+	put_assignment(&r->out, member);
 	kafka_respond(r);
+}
+
+static void describe_members(struct kafka_request *r, const struct kafka_group *group)
+{
+	LIST_FOREACH(l, &group->members) {
+		const struct group_member *member = container_of(l, struct group_member, link);
+
+		kafka_put_string(&r->out, member->id);
+		if (r->version >= 4)
+			kafka_put_string(&r->out,
+					 member->instance_id[0] ? member->instance_id : NULL);
+		kafka_put_string(&r->out, member->client_id);
+		kafka_put_string(&r->out, member->client_host);
+		if (group->state == GROUP_STABLE) {
+			put_metadata(&r->out, member);
+			put_assignment(&r->out, member);
+		} else {
+			kafka_put_bytes(&r->out, NULL, 0);
+			kafka_put_bytes(&r->out, NULL, 0);
+		}
+	}
+}
+
+void group_describe(struct kafka_request *r, const struct kafka_group *group)
+{
+	static const char *const names[] = { [GROUP_EMPTY] = "Empty",
+					     [GROUP_PREPARING] = "PreparingRebalance",
+					     [GROUP_COMPLETING] = "CompletingRebalance",
+					     [GROUP_STABLE] = "Stable" };
+
+	kafka_put_string(&r->out, names[group->state]);
+	kafka_put_string(&r->out, group_protocol_type(group));
+	kafka_put_string(&r->out, group->state == GROUP_STABLE ? group->protocol : "");
+	kafka_put_i32(&r->out, (int32_t)group->n_members);
+	describe_members(r, group);
 }
 
 /* ---- Members ----------------------------------------------------------------------------- */
@@ -211,10 +290,36 @@ static void free_member(struct group_member *member, enum kafka_error error)
 	free(member);
 }
 
-void group_drop_members(struct kafka_group *group)
+struct kafka_group *group_new(const struct kafka_env *env, const struct consumer_id *id)
+{
+	struct kafka_group *group = xcalloc(1, sizeof *group);
+
+	group->env = env;
+	group->id = *id;
+	list_init(&group->members);
+	return group;
+}
+
+void group_free(struct kafka_group *group)
 {
 	LIST_FOREACH_SAFE(l, &group->members)
 		free_member(to_member(l), KAFKA_NOT_COORDINATOR);
+	free(group);
+}
+
+uint32_t group_member_count(const struct kafka_group *group)
+{
+	return group->n_members;
+}
+
+size_t group_bytes(const struct kafka_group *group)
+{
+	return group->bytes;
+}
+
+const char *group_protocol_type(const struct kafka_group *group)
+{
+	return group && group->n_members ? group->protocol_type : "consumer";
 }
 
 /* Finds a member by its instance ID if there is one, and otherwise by its member ID. */
@@ -248,8 +353,10 @@ struct member_ref group_get_member_ref(struct kafka_request *r, int instance_ver
 	return ref;
 }
 
-enum kafka_error group_check_member(struct kafka_group *group, const struct member_ref *ref,
-				    struct group_member **member)
+/* Finds the sender in `group`, which may be NULL, checks its generation and extends its session.
+ * Sets *member only if it returns KAFKA_NONE. */
+static enum kafka_error check_member(struct kafka_group *group, const struct member_ref *ref,
+				     struct group_member **member)
 {
 	struct group_member *found = find_member(group, ref->id, ref->instance_id);
 	enum kafka_error error = check_identity(found, ref->id);
@@ -261,6 +368,20 @@ enum kafka_error group_check_member(struct kafka_group *group, const struct memb
 	extend_session(found);
 	*member = found;
 	return KAFKA_NONE;
+}
+
+/* A consumer that assigns its own partitions commits with generation -1 to an empty group. */
+enum kafka_error group_check_commit(struct kafka_group *group, const struct member_ref *ref)
+{
+	struct group_member *member;
+	enum kafka_error error;
+
+	if (!group)
+		return KAFKA_UNKNOWN_MEMBER_ID;
+	if (ref->generation < 0 && !group->n_members)
+		return KAFKA_NONE;
+	error = check_member(group, ref, &member);
+	return !error && group->state == GROUP_COMPLETING ? KAFKA_REBALANCE_IN_PROGRESS : error;
 }
 
 /* A client that never learned its member ID will join as a new member, so the old one would only
@@ -304,6 +425,14 @@ void group_rebalance(struct kafka_group *group)
 	LIST_FOREACH(l, &group->members)
 		fail_waiting(to_member(l), KAFKA_REBALANCE_IN_PROGRESS);
 	enter_phase(group, GROUP_PREPARING);
+}
+
+void group_set_paused(struct kafka_group *group, bool paused)
+{
+	if (group->paused == paused)
+		return;
+	group->paused = paused;
+	group_rebalance(group);
 }
 
 /* Starts the next generation if every member has joined. */
@@ -384,7 +513,8 @@ static enum kafka_error check_join(const struct kafka_group *group,
 	    !select_protocol(group, join->protocols, member, protocol))
 		return KAFKA_INCONSISTENT_GROUP_PROTOCOL;
 	if ((!member && group->n_members == GROUP_MEMBERS_MAX) ||
-	    (needed > held && !group_has_room(group, needed - held)))
+	    (needed > held &&
+	     !group_has_room(group->env->groups, group->id.auditor, needed - held)))
 		return KAFKA_GROUP_MAX_SIZE_REACHED;
 	return KAFKA_NONE;
 }
@@ -510,7 +640,7 @@ static enum kafka_error find_sender(struct kafka_request *r, struct kafka_str na
 	enum kafka_error error = group_find(r, name, &id, &group);
 
 	if (!error)
-		error = group_check_member(group, ref, member);
+		error = check_member(group, ref, member);
 	return !error && group->state == GROUP_PREPARING ? KAFKA_REBALANCE_IN_PROGRESS : error;
 }
 
@@ -551,7 +681,8 @@ void kafka_sync_group(struct kafka_request *r)
 		fail_request(r, error);
 	} else if (member->group->state == GROUP_STABLE) {
 		respond_synced(r, member);
-	} else if (!group_has_room(member->group, cursor_left(&assignments))) {
+	} else if (!group_has_room(r->env->groups, member->group->id.auditor,
+				   cursor_left(&assignments))) {
 		fail_request(r, KAFKA_GROUP_MAX_SIZE_REACHED);
 	} else {
 		hold_request(r, member);

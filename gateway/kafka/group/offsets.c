@@ -3,7 +3,9 @@
  * first to decode it, and later to respond in the same order. */
 #include "base/alloc.h"
 #include "consensus/node.h"
-#include "gateway/kafka/group/group_impl.h"
+#include "gateway/kafka/group/coordinator.h"
+#include "gateway/kafka/quota.h"
+#include "gateway/routing/shard_batch.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -200,14 +202,6 @@ static void respond(struct shard_batch *batch)
 	kafka_respond(r);
 }
 
-/* Returns the group if it is loaded. It may have been unloaded since the request began. */
-static struct kafka_group *loaded_group(const struct offsets_request *o)
-{
-	struct kafka_group *group = group_lookup(o->r->env->groups, &o->id);
-
-	return group && group->state != GROUP_LOADING ? group : NULL;
-}
-
 /* ---- OffsetCommit ------------------------------------------------------------------------ */
 
 static bool prepare_commit(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
@@ -237,16 +231,13 @@ static void on_commit_result(struct shard_batch *batch, uint32_t shard, int err,
 {
 	struct offsets_request *o = to_request(batch);
 	enum kafka_error *error = &o->partitions[shard].error;
-	struct kafka_group *group;
 
 	switch (err ? -1 : res->status) {
 	case ST_OK:
 		break;
 	case ST_CHANGED: /* another coordinator or an operator has taken over */
 		*error = KAFKA_UNKNOWN_MEMBER_ID;
-		group = loaded_group(o);
-		if (group && group->fence == o->fence)
-			group_unload(group);
+		group_on_fenced(o->r->env->groups, &o->id, o->fence);
 		break;
 	case ST_AHEAD:
 		*error = KAFKA_OFFSET_OUT_OF_RANGE;
@@ -257,20 +248,6 @@ static void on_commit_result(struct shard_batch *batch, uint32_t shard, int err,
 	default:
 		*error = KAFKA_COORDINATOR_NOT_AVAILABLE;
 	}
-}
-
-/* A consumer that assigns its own partitions commits with generation -1 to an empty group. */
-static enum kafka_error check_commit(struct kafka_group *group, const struct member_ref *ref)
-{
-	struct group_member *member;
-	enum kafka_error error;
-
-	if (!group)
-		return KAFKA_UNKNOWN_MEMBER_ID;
-	if (ref->generation < 0 && !group->n_members)
-		return KAFKA_NONE;
-	error = group_check_member(group, ref, &member);
-	return !error && group->state == GROUP_COMPLETING ? KAFKA_REBALANCE_IN_PROGRESS : error;
 }
 
 void kafka_offset_commit(struct kafka_request *r)
@@ -296,10 +273,10 @@ void kafka_offset_commit(struct kafka_request *r)
 		}
 	}
 	if (!o->error)
-		o->error = check_commit(group, &ref);
+		o->error = group_check_commit(group, &ref);
 	if (!o->error) {
-		o->fence = group->fence;
-		o->sequence = ++group->sequence;
+		o->fence = group_fence(r->env->groups, &o->id);
+		o->sequence = group_next_sequence(r->env->groups, &o->id);
 	}
 	start_request(o, &ops);
 }
@@ -350,7 +327,7 @@ static void on_fetch_done(struct shard_batch *batch)
 {
 	const struct offsets_request *o = to_request(batch);
 	struct kafka_group *group = o->error == KAFKA_COORDINATOR_LOAD_IN_PROGRESS ?
-					    loaded_group(o) :
+					    group_lookup(o->r->env->groups, &o->id) :
 					    NULL;
 
 	if (group)

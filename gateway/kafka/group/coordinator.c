@@ -8,7 +8,9 @@
  * less often in all shards, so that the offsets of idle partitions do not expire. */
 #include "base/alloc.h"
 #include "consensus/subsystem.h"
-#include "gateway/kafka/group/group_impl.h"
+#include "gateway/kafka/group/coordinator.h"
+#include "gateway/kafka/quota.h"
+#include "gateway/routing/shard_batch.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -18,9 +20,32 @@
 #define RENEW_ALL_MS 3600000
 #define KEY_TYPE_GROUP 0 /* in FindCoordinator */
 
+/* This node's claim to coordinate a group. Times are monotonic. */
+struct group_lease {
+	struct list link; /* in kafka_groups.list */
+	struct kafka_groups *groups;
+	struct consumer_id id;
+	struct kafka_group *members; /* NULL while the group waits for a fencing token */
+	uint32_t home;
+	uint32_t shards; /* the shard count for which the members were last rebalanced */
+	uint64_t term;	 /* of the home shard when the group was loaded */
+	uint64_t fence, sequence;
+	struct list loaders;	     /* requests that wait while the group is loading */
+	enum kafka_error load_error; /* set while those requests are failed */
+	struct shard_batch batch;    /* claims or renews the group */
+	bool renewing, renewing_all;
+	uint32_t reported_members;
+	uint64_t used_ms, renew_ms, renew_all_ms;
+};
+
+struct kafka_groups {
+	const struct kafka_env *env;
+	struct list list;
+};
+
 /* A request that waits for a group to load. */
 struct loader {
-	struct list link; /* in kafka_group.loaders */
+	struct list link; /* in group_lease.loaders */
 	struct kafka_request *request;
 	kafka_handler *handler;
 };
@@ -30,14 +55,14 @@ static uint64_t now_ms(const struct kafka_groups *groups)
 	return clock_ms(groups->env->clock);
 }
 
-static struct kafka_group *batch_group(struct shard_batch *batch)
+static struct group_lease *batch_group(struct shard_batch *batch)
 {
-	return container_of(batch, struct kafka_group, batch);
+	return container_of(batch, struct group_lease, batch);
 }
 
-static struct kafka_group *to_group(struct list *link)
+static struct group_lease *to_group(struct list *link)
 {
-	return container_of(link, struct kafka_group, link);
+	return container_of(link, struct group_lease, link);
 }
 
 void group_put_throttle(struct kafka_request *r, int since_version)
@@ -69,21 +94,22 @@ static struct usage count_usage(const struct kafka_groups *groups, const char *a
 	struct usage usage = { 0 };
 
 	LIST_FOREACH(l, &groups->list) {
-		const struct kafka_group *group = to_group(l);
+		const struct group_lease *group = to_group(l);
+		size_t bytes = group->members ? group_bytes(group->members) : 0;
 
 		usage.groups++;
-		usage.bytes += group->bytes;
+		usage.bytes += bytes;
 		if (strcmp(group->id.auditor, auditor) != 0)
 			continue;
 		usage.auditor_groups++;
-		usage.auditor_bytes += group->bytes;
+		usage.auditor_bytes += bytes;
 	}
 	return usage;
 }
 
-bool group_has_room(const struct kafka_group *group, size_t bytes)
+bool group_has_room(const struct kafka_groups *groups, const char *auditor, size_t bytes)
 {
-	struct usage usage = count_usage(group->groups, group->id.auditor);
+	struct usage usage = count_usage(groups, auditor);
 
 	return usage.bytes + bytes <= GROUP_BYTES_MAX &&
 	       usage.auditor_bytes + bytes <= GROUP_BYTES_PER_AUDITOR_MAX;
@@ -91,7 +117,7 @@ bool group_has_room(const struct kafka_group *group, size_t bytes)
 
 /* ---- Finding and unloading groups -------------------------------------------------------- */
 
-struct kafka_group *group_lookup(struct kafka_groups *groups, const struct consumer_id *id)
+static struct group_lease *find_lease(struct kafka_groups *groups, const struct consumer_id *id)
 {
 	LIST_FOREACH(l, &groups->list)
 		if (!strcmp(to_group(l)->id.name, id->name) &&
@@ -100,17 +126,43 @@ struct kafka_group *group_lookup(struct kafka_groups *groups, const struct consu
 	return NULL;
 }
 
-void group_unload(struct kafka_group *group)
+static void unload_group(struct group_lease *group)
 {
 	AN(list_empty(&group->loaders));
-	group_drop_members(group);
+	if (group->members)
+		group_free(group->members);
 	shard_batch_cancel(&group->batch);
 	list_remove(&group->link);
 	free(group);
 }
 
+struct kafka_group *group_lookup(struct kafka_groups *groups, const struct consumer_id *id)
+{
+	const struct group_lease *group = find_lease(groups, id);
+
+	return group ? group->members : NULL;
+}
+
+uint64_t group_fence(struct kafka_groups *groups, const struct consumer_id *id)
+{
+	return find_lease(groups, id)->fence;
+}
+
+uint64_t group_next_sequence(struct kafka_groups *groups, const struct consumer_id *id)
+{
+	return ++find_lease(groups, id)->sequence;
+}
+
+void group_on_fenced(struct kafka_groups *groups, const struct consumer_id *id, uint64_t fence)
+{
+	struct group_lease *group = find_lease(groups, id);
+
+	if (group && group->members && group->fence == fence)
+		unload_group(group);
+}
+
 /* Compares a loaded group with its replicated state. Returns false if it had to be unloaded. */
-static bool refresh_group(struct kafka_group *group)
+static bool refresh_group(struct group_lease *group)
 {
 	struct consumer_state stored;
 	uint64_t term;
@@ -118,15 +170,14 @@ static bool refresh_group(struct kafka_group *group)
 
 	if (!fsm || term != group->term || !consumer_fsm_get(fsm, &group->id, &stored) ||
 	    stored.fence != group->fence) {
-		group_unload(group);
+		unload_group(group);
 		return false;
 	}
+	group_set_paused(group->members, stored.paused);
 	/* The group's leader refreshes its metadata for an assignment, and finds added shards. */
-	if (stored.paused != group->paused ||
-	    group->shards != node_shard_count(group->groups->env->node)) {
+	if (group->shards != node_shard_count(group->groups->env->node)) {
 		group->shards = node_shard_count(group->groups->env->node);
-		group->paused = stored.paused;
-		group_rebalance(group);
+		group_rebalance(group->members);
 	}
 	return true;
 }
@@ -146,7 +197,7 @@ enum kafka_error group_find(struct kafka_request *r, struct kafka_str name, stru
 			    struct kafka_group **group)
 {
 	enum kafka_error error = resolve_name(r, name, id);
-	struct kafka_group *found;
+	struct group_lease *found;
 
 	*group = NULL;
 	kafka_charge(r, KAFKA_COST_STEP);
@@ -154,10 +205,10 @@ enum kafka_error group_find(struct kafka_request *r, struct kafka_str name, stru
 		return error;
 	if (!group_leader_fsm(r->env, group_home(r->env, id), NULL))
 		return KAFKA_NOT_COORDINATOR;
-	found = group_lookup(r->env->groups, id);
-	if (found && found->state != GROUP_LOADING && refresh_group(found)) {
+	found = find_lease(r->env->groups, id);
+	if (found && found->members && refresh_group(found)) {
 		found->used_ms = now_ms(found->groups);
-		*group = found;
+		*group = found->members;
 	}
 	return KAFKA_NONE;
 }
@@ -166,7 +217,7 @@ enum kafka_error group_find(struct kafka_request *r, struct kafka_str name, stru
 
 static bool prepare_claim(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
 {
-	const struct kafka_group *group = batch_group(batch);
+	const struct group_lease *group = batch_group(batch);
 
 	if (shard != group->home)
 		return false;
@@ -178,7 +229,7 @@ static bool prepare_claim(struct shard_batch *batch, uint32_t shard, struct shar
 static void on_claim_result(struct shard_batch *batch, uint32_t shard, int err,
 			    const struct result *res)
 {
-	struct kafka_group *group = batch_group(batch);
+	struct group_lease *group = batch_group(batch);
 
 	(void)shard;
 	if (err)
@@ -194,7 +245,7 @@ static void on_claim_result(struct shard_batch *batch, uint32_t shard, int err,
 /* A handler may unload the group, so the waiting requests are taken from it first. */
 static void on_claim_done(struct shard_batch *batch)
 {
-	struct kafka_group *group = batch_group(batch);
+	struct group_lease *group = batch_group(batch);
 	bool failed = group->load_error != KAFKA_NONE;
 	struct list loaders, *l;
 
@@ -202,7 +253,7 @@ static void on_claim_done(struct shard_batch *batch)
 	while ((l = list_pop(&group->loaders)))
 		list_append(&loaders, l);
 	if (!failed)
-		group->state = GROUP_EMPTY;
+		group->members = group_new(group->groups->env, &group->id);
 	while ((l = list_pop(&loaders))) {
 		struct loader loader = *container_of(l, struct loader, link);
 
@@ -211,7 +262,7 @@ static void on_claim_done(struct shard_batch *batch)
 		loader.handler(loader.request);
 	}
 	if (failed)
-		group_unload(group);
+		unload_group(group);
 }
 
 static void cancel_loader(struct kafka_request *r)
@@ -222,9 +273,9 @@ static void cancel_loader(struct kafka_request *r)
 	free(loader);
 }
 
-static struct kafka_group *new_group(struct kafka_groups *groups, const struct consumer_id *id)
+static struct group_lease *new_group(struct kafka_groups *groups, const struct consumer_id *id)
 {
-	struct kafka_group *group = xcalloc(1, sizeof *group);
+	struct group_lease *group = xcalloc(1, sizeof *group);
 
 	group->groups = groups;
 	group->id = *id;
@@ -233,7 +284,6 @@ static struct kafka_group *new_group(struct kafka_groups *groups, const struct c
 	group->used_ms = now_ms(groups);
 	kafka_shard_leader(groups->env, group->home, &group->term);
 	list_init(&group->loaders);
-	list_init(&group->members);
 	list_append(&groups->list, &group->link);
 	return group;
 }
@@ -243,7 +293,7 @@ enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *i
 {
 	static const struct shard_batch_ops claim_ops = { prepare_claim, on_claim_result,
 							  on_claim_done };
-	struct kafka_group *group = group_lookup(r->env->groups, id);
+	struct group_lease *group = find_lease(r->env->groups, id);
 	struct usage usage = count_usage(r->env->groups, id->auditor);
 	struct loader *loader;
 	bool is_new = !group;
@@ -274,7 +324,7 @@ enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *i
 static bool prepare_renewal(struct shard_batch *batch, uint32_t shard,
 			    struct shard_request *request)
 {
-	const struct kafka_group *group = batch_group(batch);
+	const struct group_lease *group = batch_group(batch);
 	struct consumer_cmd cmd = { .op = CONSUMER_RENEW, .id = group->id, .fence = group->fence };
 
 	if (shard == group->home)
@@ -289,7 +339,7 @@ static bool prepare_renewal(struct shard_batch *batch, uint32_t shard,
 static void on_renewal_result(struct shard_batch *batch, uint32_t shard, int err,
 			      const struct result *res)
 {
-	struct kafka_group *group = batch_group(batch);
+	struct group_lease *group = batch_group(batch);
 
 	(void)res;
 	if (err && shard != group->home)
@@ -301,20 +351,20 @@ static void on_renewal_done(struct shard_batch *batch)
 	batch_group(batch)->renewing = false;
 }
 
-static void renew_if_due(struct kafka_group *group, uint64_t now)
+static void renew_if_due(struct group_lease *group, uint64_t now)
 {
 	static const struct shard_batch_ops renewal_ops = { prepare_renewal, on_renewal_result,
 							    on_renewal_done };
 
-	if (group->renewing ||
-	    (now < group->renew_ms && group->reported_members == group->n_members))
+	if (group->renewing || (now < group->renew_ms &&
+				group->reported_members == group_member_count(group->members)))
 		return;
 	group->renewing = true;
 	group->renewing_all = now >= group->renew_all_ms;
 	if (group->renewing_all)
 		group->renew_all_ms = now + RENEW_ALL_MS;
 	group->renew_ms = now + RENEW_MS;
-	group->reported_members = group->n_members;
+	group->reported_members = group_member_count(group->members);
 	shard_batch_start(&group->batch, &renewal_ops, group->groups->env->router);
 }
 
@@ -353,13 +403,13 @@ static void on_tick(void *arg, uint64_t now)
 	struct kafka_groups *groups = arg;
 
 	LIST_FOREACH_SAFE(l, &groups->list) {
-		struct kafka_group *group = to_group(l);
+		struct group_lease *group = to_group(l);
 
-		if (group->state == GROUP_LOADING || !refresh_group(group))
+		if (!group->members || !refresh_group(group))
 			continue;
-		group_check_timeouts(group);
-		if (!group->n_members && now >= group->used_ms + IDLE_MS)
-			group_unload(group);
+		group_check_timeouts(group->members);
+		if (!group_member_count(group->members) && now >= group->used_ms + IDLE_MS)
+			unload_group(group);
 		else
 			renew_if_due(group, now);
 	}
@@ -382,6 +432,6 @@ void kafka_groups_free(struct kafka_groups *groups)
 		return;
 	node_unregister(groups->env->node, groups);
 	LIST_FOREACH_SAFE(l, &groups->list)
-		group_unload(to_group(l));
+		unload_group(to_group(l));
 	free(groups);
 }
