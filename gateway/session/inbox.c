@@ -9,8 +9,12 @@
  * After a leader change, the session resubscribes from the next record. A new subscription
  * treats all earlier records as acknowledged, so it is given only the unused part of the
  * window. */
+#include "base/assert.h"
+#include "base/minmax.h"
 #include "base/server/logf.h"
-#include "gateway/session/session_impl.h"
+#include "base/server/metric.h"
+#include "gateway/messaging/deliver.h"
+#include "gateway/session/output.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -23,7 +27,7 @@
 /* Returns how many records after number `received` still fit into the client's window. */
 static uint32_t remaining_window(const struct ws_session *s, uint64_t received)
 {
-	uint64_t limit = s->acked + s->window;
+	uint64_t limit = s->inbox.acked + s->inbox.window;
 
 	return limit > received ? (uint32_t)(limit - received) : 0;
 }
@@ -35,76 +39,117 @@ static void on_end(struct shard_subscription *sub, int reason);
 
 static void subscribe(struct ws_session *s, uint64_t from, uint32_t window)
 {
-	s->sub.key = s->account;
-	s->sub.reader = s->device;
-	s->sub.from = from;
-	s->sub.window = window;
-	s->sub.start = on_start;
-	s->sub.record = on_record;
-	s->sub.flush = on_flush;
-	s->sub.end = on_end;
-	s->sub.datagram = presence_on_datagram;
-	s->sub.arg = s;
-	s->subscribed = true;
-	s->started = false;
-	s->resub_ms = 0;
+	s->inbox.sub.key = s->account;
+	s->inbox.sub.reader = s->device;
+	s->inbox.sub.from = from;
+	s->inbox.sub.window = window;
+	s->inbox.sub.start = on_start;
+	s->inbox.sub.record = on_record;
+	s->inbox.sub.flush = on_flush;
+	s->inbox.sub.end = on_end;
+	s->inbox.sub.datagram = presence_on_datagram;
+	s->inbox.sub.arg = s;
+	s->inbox.subscribed = true;
+	s->inbox.started = false;
+	s->inbox.resub_ms = 0;
 	shard_client_subscribe(s->env->shards, shard_client_shard_of(s->env->shards, s->account),
-			       &s->sub);
+			       &s->inbox.sub);
 }
 
 /* True if the cursor in `hello` is usable. A restore that rewinds the log changes the cluster
  * epoch, and invalidates the cursors of earlier epochs. */
 static bool same_epoch(const struct ws_session *s)
 {
-	return s->has_cursor && s->has_epoch && s->hello_epoch == s->env->cluster_epoch;
+	return s->inbox.has_cursor && s->inbox.has_epoch &&
+	       s->inbox.hello_epoch == s->env->cluster_epoch;
 }
 
-void session_subscribe(struct ws_session *s)
+static void subscribe_from_hello(struct ws_session *s)
 {
-	subscribe(s, same_epoch(s) ? s->hello_cursor + 1 : 0, s->window);
+	subscribe(s, same_epoch(s) ? s->inbox.hello_cursor + 1 : 0, s->inbox.window);
 }
 
 void session_resubscribe(struct ws_session *s)
 {
-	s->sub.yields = true;
+	s->inbox.sub.yields = true;
 	if (s->state == SESSION_OPEN) {
-		session_subscribe(s);
+		subscribe_from_hello(s);
 		return;
 	}
-	s->base = s->next_n - 1;
-	s->credited = s->acked;
-	subscribe(s, s->next_n, s->cursor_rejected ? 0 : remaining_window(s, s->base));
+	s->inbox.base = s->inbox.next_n - 1;
+	s->inbox.credited = s->inbox.acked;
+	subscribe(s, s->inbox.next_n,
+		  s->inbox.cursor_rejected ? 0 : remaining_window(s, s->inbox.base));
 }
 
-void session_unsubscribe(struct ws_session *s)
+static void unsubscribe(struct ws_session *s)
 {
-	if (s->subscribed)
-		shard_client_unsubscribe(s->env->shards, &s->sub);
-	s->subscribed = s->started = false;
+	if (s->inbox.subscribed)
+		shard_client_unsubscribe(s->env->shards, &s->inbox.sub);
+	s->inbox.subscribed = s->inbox.started = false;
+}
+
+void session_inbox_start(struct ws_session *s, const struct wire *hello)
+{
+	struct session_inbox *inbox = &s->inbox;
+
+	/* Only the client knows the order of its sessions. Without its time, the first subscription
+	 * has to count as the latest, because the clocks of two gateways can disagree. */
+	inbox->sub.yields = wire_has(hello, W_TIME);
+	inbox->sub.session_ms = inbox->sub.yields ? hello->u[W_TIME] : clock_wall_ms(s->env->clock);
+	inbox->window = (uint32_t)min_u64(hello->u[W_WINDOW], s->env->window_max);
+	inbox->has_cursor = wire_has(hello, W_CURSOR);
+	inbox->has_epoch = wire_has(hello, W_EPOCH);
+	inbox->hello_cursor = wire_u(hello, W_CURSOR);
+	inbox->hello_epoch = (uint32_t)wire_u(hello, W_EPOCH);
+	subscribe_from_hello(s);
+}
+
+void session_inbox_stop(struct ws_session *s)
+{
+	s->inbox.resub_ms = s->inbox.stall_ms = 0;
+	unsubscribe(s);
+}
+
+void session_inbox_extend(struct ws_session *s, uint64_t end)
+{
+	s->inbox.end = max_u64(s->inbox.end, end);
 }
 
 static void grant_credit(struct ws_session *s)
 {
-	uint64_t received = s->acked > s->base ? s->acked : s->base;
+	uint64_t received = s->inbox.acked > s->inbox.base ? s->inbox.acked : s->inbox.base;
 
-	s->credited = s->acked;
-	shard_client_credit(s->env->shards, &s->sub, received, remaining_window(s, received));
+	s->inbox.credited = s->inbox.acked;
+	shard_client_credit(s->env->shards, &s->inbox.sub, received, remaining_window(s, received));
 }
 
 /* ---- stalls ------------------------------------------------------------------------- */
 
 /* Runs the stall timer while the window or the socket is full. `progress` restarts it. */
-void session_update_stall_timer(struct ws_session *s, bool progress)
+static void update_stall_timer(struct ws_session *s, bool progress)
 {
-	bool blocked = s->paused ||
-		       (s->subscribed && s->started && s->next_n > s->acked + s->window);
+	bool blocked = s->inbox.paused || (s->inbox.subscribed && s->inbox.started &&
+					   s->inbox.next_n > s->inbox.acked + s->inbox.window);
 
 	if (!blocked || s->state == SESSION_CLOSED) {
-		s->stall_ms = 0;
-	} else if (!s->stall_ms || progress) {
-		s->stall_ms = session_now(s) + SESSION_STALL_MS;
-		session_arm_timer(s, s->stall_ms);
+		s->inbox.stall_ms = 0;
+	} else if (!s->inbox.stall_ms || progress) {
+		s->inbox.stall_ms = session_now(s) + SESSION_STALL_MS;
+		session_arm_timer(s, s->inbox.stall_ms);
 	}
+}
+
+void session_pause(struct ws_session *s, bool paused)
+{
+	bool changed = s->inbox.paused != paused;
+
+	if (s->state == SESSION_CLOSED)
+		return;
+	s->inbox.paused = paused;
+	if (changed && s->inbox.subscribed)
+		shard_client_pause(s->env->shards, &s->inbox.sub, paused);
+	update_stall_timer(s, true);
 }
 
 /* ---- welcome -------------------------------------------------------------------------- */
@@ -113,11 +158,12 @@ static void check_caught_up(struct ws_session *s)
 {
 	struct wire w;
 
-	if (s->state != SESSION_CATCHING_UP || s->cursor_rejected || s->next_n <= s->welcome_n)
+	if (s->state != SESSION_CATCHING_UP || s->inbox.cursor_rejected ||
+	    s->inbox.next_n <= s->inbox.welcome_n)
 		return;
 	s->state = SESSION_LIVE;
 	wire_start(&w, WIRE_CAUGHT_UP);
-	wire_set(&w, W_N, s->welcome_n);
+	wire_set(&w, W_N, s->inbox.welcome_n);
 	session_send_frame(s, &w);
 }
 
@@ -126,17 +172,17 @@ static void check_caught_up(struct ws_session *s)
 static const char *choose_start(struct ws_session *s, const struct result *r)
 {
 	if (same_epoch(s)) {
-		s->acked = s->client_cursor = s->hello_cursor;
-		s->next_n = s->hello_cursor + 1;
-		if (s->hello_cursor < r->cursor)
+		s->inbox.acked = s->inbox.client_cursor = s->inbox.hello_cursor;
+		s->inbox.next_n = s->inbox.hello_cursor + 1;
+		if (s->inbox.hello_cursor < r->cursor)
 			return "rollback";
-		if (s->hello_cursor > r->inbox_end)
+		if (s->inbox.hello_cursor > r->inbox_end)
 			return "ahead";
 		return NULL;
 	}
-	s->acked = s->client_cursor = r->cursor;
-	s->next_n = r->cursor + 1;
-	return s->has_cursor ? "epoch" : "new";
+	s->inbox.acked = s->inbox.client_cursor = r->cursor;
+	s->inbox.next_n = r->cursor + 1;
+	return s->inbox.has_cursor ? "epoch" : "new";
 }
 
 /* Truncated records count as acknowledged, so that they do not fill the window. The persisted
@@ -144,9 +190,9 @@ static const char *choose_start(struct ws_session *s, const struct result *r)
  * old cursor, which must not look like a rollback. */
 static void skip_to(struct ws_session *s, uint64_t oldest)
 {
-	s->next_n = oldest;
-	if (s->acked < oldest - 1)
-		s->acked = oldest - 1;
+	s->inbox.next_n = oldest;
+	if (s->inbox.acked < oldest - 1)
+		s->inbox.acked = oldest - 1;
 }
 
 static void put_limits(struct wire *w, struct buf *scratch)
@@ -168,12 +214,12 @@ static void send_welcome(struct ws_session *s, const struct result *r)
 	uint8_t session_id[16];
 	struct wire w;
 
-	s->base = s->next_n - 1;
-	s->credited = s->acked;
-	s->proposed = r->cursor;
-	s->welcome_n = s->end = r->inbox_end;
+	s->inbox.base = s->inbox.next_n - 1;
+	s->inbox.credited = s->inbox.acked;
+	s->inbox.proposed = r->cursor;
+	s->inbox.welcome_n = s->inbox.end = r->inbox_end;
 	/* The reasons "rollback" and "ahead" reject the cursor. */
-	s->cursor_rejected = reason && (reason[0] == 'r' || reason[0] == 'a');
+	s->inbox.cursor_rejected = reason && (reason[0] == 'r' || reason[0] == 'a');
 	rand_fill(s->env->rand, session_id, sizeof session_id);
 	wire_start(&w, WIRE_WELCOME);
 	wire_set(&w, W_ID, s->hello_id);
@@ -182,10 +228,10 @@ static void send_welcome(struct ws_session *s, const struct result *r)
 	wire_set(&w, W_N, r->inbox_end);
 	wire_set(&w, W_RESUMED, !reason);
 	wire_set(&w, W_HEARTBEAT, s->env->heartbeat_s);
-	wire_set(&w, W_WINDOW, s->window);
+	wire_set(&w, W_WINDOW, s->inbox.window);
 	wire_set(&w, W_TIME, clock_wall_ms(s->env->clock));
 	put_limits(&w, &s->env->scratch);
-	if (!s->cursor_rejected && s->next_n < r->inbox_oldest) {
+	if (!s->inbox.cursor_rejected && s->inbox.next_n < r->inbox_oldest) {
 		wire_set(&w, W_TRUNCATED, r->inbox_oldest);
 		skip_to(s, r->inbox_oldest);
 	}
@@ -197,21 +243,22 @@ static void send_welcome(struct ws_session *s, const struct result *r)
 	metric_set(M_SESSIONS, ++s->env->live);
 	session_send_frame(s, &w);
 	session_arm_timer(s, s->activity_ms + s->env->heartbeat_s * 2500ull);
-	if (s->cursor_rejected) {
+	if (s->inbox.cursor_rejected) {
 		/* Clamping the cursor would hide data loss. The client must register as a new
 		 * device, and an operator should investigate. */
 		log_event(LOG_ERROR, "cursor_rejected",
 			  "account=%016" PRIx64 " device=%u reason=%s cursor=%" PRIu64
 			  " stored=%" PRIu64 " end=%" PRIu64,
-			  s->account, s->device, reason, s->hello_cursor, r->cursor, r->inbox_end);
+			  s->account, s->device, reason, s->inbox.hello_cursor, r->cursor,
+			  r->inbox_end);
 		/* Stay subscribed with an empty window, to learn when the device is removed or
 		 * connects elsewhere. */
-		shard_client_credit(s->env->shards, &s->sub, 0, 0);
+		shard_client_credit(s->env->shards, &s->inbox.sub, 0, 0);
 		return;
 	}
-	if (s->client_cursor > s->proposed) {
-		s->cursor_ms = session_now(s) + SESSION_CURSOR_MS;
-		session_arm_timer(s, s->cursor_ms);
+	if (s->inbox.client_cursor > s->inbox.proposed) {
+		s->inbox.cursor_ms = session_now(s) + SESSION_CURSOR_MS;
+		session_arm_timer(s, s->inbox.cursor_ms);
 	}
 	check_caught_up(s);
 }
@@ -226,30 +273,28 @@ static void on_start(struct shard_subscription *sub, const struct fsm_result *re
 		on_end(sub, ERR_UNAVAILABLE);
 		return;
 	}
-	s->subscribe_attempts = 0;
-	s->started = true;
+	s->inbox.subscribe_attempts = 0;
+	s->inbox.started = true;
 	if (!session_check_device(s, r))
 		return;
-	s->n_devices = r->n_devices;
-	s->info_ms = session_now(s);
+	session_set_device_count(s, r->n_devices);
 	if (s->state == SESSION_OPEN) {
 		send_welcome(s, r);
-	} else if (!s->cursor_rejected) {
-		if (r->inbox_end > s->end)
-			s->end = r->inbox_end;
+	} else if (!s->inbox.cursor_rejected) {
+		session_inbox_extend(s, r->inbox_end);
 		/* Undelivered records have expired. The next welcome reports the truncation. */
-		if (s->next_n < r->inbox_oldest) {
+		if (s->inbox.next_n < r->inbox_oldest) {
 			session_close(s, CLOSE_GOING_AWAY, "inbox truncated");
 			return;
 		}
 		grant_credit(s); /* covers acknowledgments received while resubscribing */
 		check_caught_up(s);
 	}
-	if (s->subscribed)
+	if (s->inbox.subscribed)
 		session_presence_start(s);
-	if (s->paused && s->subscribed)
-		shard_client_pause(s->env->shards, &s->sub, true);
-	session_update_stall_timer(s, false);
+	if (s->inbox.paused && s->inbox.subscribed)
+		shard_client_pause(s->env->shards, &s->inbox.sub, true);
+	update_stall_timer(s, false);
 }
 
 /* ---- records ----------------------------------------------------------------------------- */
@@ -262,30 +307,29 @@ static void on_record(struct shard_subscription *sub, const struct record *r)
 	struct wire w;
 
 	/* Drop duplicates, and records that were in flight when the cursor was rejected. */
-	if (s->cursor_rejected || r->n < s->next_n)
+	if (s->inbox.cursor_rejected || r->n < s->inbox.next_n)
 		return;
-	if (r->n > s->next_n) {
+	if (r->n > s->inbox.next_n) {
 		/* Never skip a record, because the next `recv` would acknowledge it unseen. */
 		log_event(LOG_ERROR, "inbox_gap",
 			  "account=%016" PRIx64 " expected=%" PRIu64 " received=%" PRIu64,
-			  s->account, s->next_n, r->n);
-		session_unsubscribe(s);
+			  s->account, s->inbox.next_n, r->n);
+		unsubscribe(s);
 		on_end(sub, ERR_UNAVAILABLE);
 		return;
 	}
-	s->next_n = r->n + 1;
-	if (r->n > s->end)
-		s->end = r->n;
+	s->inbox.next_n = r->n + 1;
+	session_inbox_extend(s, r->n);
 	/* The client may already have fetched and acknowledged the record through `sync`. */
-	if (r->n > s->acked) {
+	if (r->n > s->inbox.acked) {
 		deliver_build_frame(&w, r, s->device, r->ttl ? clock_expiry_ms(s->env->clock) : 0,
 				    &s->env->scratch);
 		session_send_frame(s, &w);
 		metric_add(M_DELIVERIES, 1);
 	}
 	check_caught_up(s);
-	if (s->next_n > s->acked + s->window)
-		session_update_stall_timer(s, false);
+	if (s->inbox.next_n > s->inbox.acked + s->inbox.window)
+		update_stall_timer(s, false);
 }
 
 static void on_flush(struct shard_subscription *sub)
@@ -298,7 +342,7 @@ static void on_end(struct shard_subscription *sub, int reason)
 	struct ws_session *s = sub->arg;
 	uint64_t ms;
 
-	s->subscribed = s->started = false;
+	s->inbox.subscribed = s->inbox.started = false;
 	switch (reason) {
 	case ERR_EXISTS:
 		session_close(s, CLOSE_REPLACED, "connected elsewhere");
@@ -316,15 +360,16 @@ static void on_end(struct shard_subscription *sub, int reason)
 		log_event(LOG_WARN, "subscription_ended", "account=%016" PRIx64 " reason=%s",
 			  s->account, err_name(reason));
 	}
-	ms = (uint64_t)RESUB_MIN_MS << (s->subscribe_attempts < 5 ? s->subscribe_attempts : 5);
+	ms = (uint64_t)RESUB_MIN_MS
+	     << (s->inbox.subscribe_attempts < 5 ? s->inbox.subscribe_attempts : 5);
 	if (ms > RESUB_MAX_MS)
 		ms = RESUB_MAX_MS;
-	if (s->subscribe_attempts < UINT8_MAX)
-		s->subscribe_attempts++;
+	if (s->inbox.subscribe_attempts < UINT8_MAX)
+		s->inbox.subscribe_attempts++;
 	ms = ms / 2 + rand_below(s->env->rand, ms / 2 + 1);
-	s->resub_ms = session_now(s) + ms;
-	session_arm_timer(s, s->resub_ms);
-	session_update_stall_timer(s, false);
+	s->inbox.resub_ms = session_now(s) + ms;
+	session_arm_timer(s, s->inbox.resub_ms);
+	update_stall_timer(s, false);
 }
 
 /* ---- recv and credit ---------------------------------------------------------------------- */
@@ -333,28 +378,29 @@ void session_on_recv(struct ws_session *s, const struct wire *w)
 {
 	uint64_t cursor = w->u[W_CURSOR];
 
-	if (cursor <= s->client_cursor)
+	if (cursor <= s->inbox.client_cursor)
 		return;
-	if (cursor > s->end || s->cursor_rejected) {
+	if (cursor > s->inbox.end || s->inbox.cursor_rejected) {
 		session_fail(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
 			     "cursor is beyond the end of the inbox");
 		return;
 	}
-	metric_add(M_DEVICE_ACKS, cursor - s->client_cursor);
-	s->client_cursor = cursor;
-	if (s->acked < cursor)
-		s->acked = cursor;
+	metric_add(M_DEVICE_ACKS, cursor - s->inbox.client_cursor);
+	s->inbox.client_cursor = cursor;
+	if (s->inbox.acked < cursor)
+		s->inbox.acked = cursor;
 	/* Grant credit in batches of a quarter window, or when the subscription is blocked. */
-	if (s->subscribed && s->started &&
-	    (s->acked - s->credited >= s->window / 4 + 1 || s->next_n > s->credited + s->window))
+	if (s->inbox.subscribed && s->inbox.started &&
+	    (s->inbox.acked - s->inbox.credited >= s->inbox.window / 4 + 1 ||
+	     s->inbox.next_n > s->inbox.credited + s->inbox.window))
 		grant_credit(s);
-	session_update_stall_timer(s, true);
-	if (!s->cursor_ms) {
-		s->cursor_ms = session_now(s) + SESSION_CURSOR_MS;
-		session_arm_timer(s, s->cursor_ms);
+	update_stall_timer(s, true);
+	if (!s->inbox.cursor_ms) {
+		s->inbox.cursor_ms = session_now(s) + SESSION_CURSOR_MS;
+		session_arm_timer(s, s->inbox.cursor_ms);
 	}
-	if (s->client_cursor - s->proposed >= SESSION_CURSOR_RECORDS)
-		session_cursor_tick(s, s->cursor_ms);
+	if (s->inbox.client_cursor - s->inbox.proposed >= SESSION_CURSOR_RECORDS)
+		session_cursor_tick(s, s->inbox.cursor_ms);
 }
 
 void session_on_credit(struct ws_session *s, const struct wire *w)
@@ -366,10 +412,10 @@ void session_on_credit(struct ws_session *s, const struct wire *w)
 			     "window must not be 0");
 		return;
 	}
-	s->window = (uint32_t)(window > s->env->window_max ? s->env->window_max : window);
-	if (s->subscribed && s->started && !s->cursor_rejected)
+	s->inbox.window = (uint32_t)(window > s->env->window_max ? s->env->window_max : window);
+	if (s->inbox.subscribed && s->inbox.started && !s->inbox.cursor_rejected)
 		grant_credit(s);
-	session_update_stall_timer(s, true);
+	update_stall_timer(s, true);
 }
 
 /* ---- persisting the cursor --------------------------------------------------------------- */
@@ -379,10 +425,10 @@ static void on_cursor_stored(struct router_call *c, int status, const struct res
 	struct ws_session *s = c->arg;
 	uint64_t cursor = c->cmd.cursor;
 
-	s->cursor_call = NULL;
+	s->inbox.cursor_call = NULL;
 	router_free(s->env->router, c);
 	if (status == 0 && res->status == ST_OK) {
-		s->proposed = cursor;
+		s->inbox.proposed = cursor;
 	} else if (status == 0 && res->status != ST_DISK_FULL) {
 		if (res->status == ST_DEVICE_REMOVED || res->status == ST_NOT_FOUND) {
 			session_fail(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
@@ -391,11 +437,13 @@ static void on_cursor_stored(struct router_call *c, int status, const struct res
 		log_event(LOG_ERROR, "cursor_rejected",
 			  "account=%016" PRIx64 " device=%u reason=%s cursor=%" PRIu64, s->account,
 			  s->device, status_problem(res->status), cursor);
-		s->proposed = cursor; /* do not retry this value */
+		s->inbox.proposed = cursor; /* do not retry this value */
 	}
-	s->cursor_ms = s->client_cursor > s->proposed ? session_now(s) + SESSION_CURSOR_MS : 0;
-	if (s->cursor_ms)
-		session_arm_timer(s, s->cursor_ms);
+	s->inbox.cursor_ms = s->inbox.client_cursor > s->inbox.proposed ?
+				     session_now(s) + SESSION_CURSOR_MS :
+				     0;
+	if (s->inbox.cursor_ms)
+		session_arm_timer(s, s->inbox.cursor_ms);
 }
 
 static void on_final_cursor_stored(struct router_call *c, int status, const struct result *res)
@@ -417,33 +465,34 @@ static struct router_call *propose_cursor(struct ws_session *s, router_cb *cb)
 	c->cmd.type = CMD_CURSOR;
 	c->cmd.account = s->account;
 	c->cmd.device = s->device;
-	c->cmd.cursor = s->client_cursor;
+	c->cmd.cursor = s->inbox.client_cursor;
 	AZ(router_propose(s->env->router, c));
 	return c;
 }
 
 void session_cursor_tick(struct ws_session *s, uint64_t now_ms)
 {
-	if (s->cursor_call || !s->cursor_ms || now_ms < s->cursor_ms)
+	if (s->inbox.cursor_call || !s->inbox.cursor_ms || now_ms < s->inbox.cursor_ms)
 		return;
-	s->cursor_ms = 0;
-	if (s->client_cursor <= s->proposed)
+	s->inbox.cursor_ms = 0;
+	if (s->inbox.client_cursor <= s->inbox.proposed)
 		return;
-	s->cursor_call = propose_cursor(s, on_cursor_stored);
-	if (!s->cursor_call) {
-		s->cursor_ms = now_ms + SESSION_CURSOR_MS;
-		session_arm_timer(s, s->cursor_ms);
+	s->inbox.cursor_call = propose_cursor(s, on_cursor_stored);
+	if (!s->inbox.cursor_call) {
+		s->inbox.cursor_ms = now_ms + SESSION_CURSOR_MS;
+		session_arm_timer(s, s->inbox.cursor_ms);
 	}
 }
 
 void session_flush_cursor(struct ws_session *s)
 {
-	bool reported = s->client_cursor <= s->proposed || !s->hello_received || s->cursor_rejected;
+	bool reported = s->inbox.client_cursor <= s->inbox.proposed || !s->hello_received ||
+			s->inbox.cursor_rejected;
 
-	if (s->cursor_call) {
-		reported |= s->cursor_call->cmd.cursor == s->client_cursor;
-		s->cursor_call->cb = on_final_cursor_stored;
-		s->cursor_call = NULL;
+	if (s->inbox.cursor_call) {
+		reported |= s->inbox.cursor_call->cmd.cursor == s->inbox.client_cursor;
+		s->inbox.cursor_call->cb = on_final_cursor_stored;
+		s->inbox.cursor_call = NULL;
 	}
 	if (!reported)
 		propose_cursor(s, on_final_cursor_stored);

@@ -5,9 +5,10 @@
  * Between gateways, a signal is encoded as: varint ttl, u64 group, length-prefixed kind,
  * length-prefixed body. */
 #include "base/cursor.h"
+#include "base/server/metric.h"
 #include "base/token_bucket.h"
 #include "gateway/messaging/auto_accept.h"
-#include "gateway/session/session_impl.h"
+#include "gateway/session/output.h"
 #include "services/account/contact.h"
 
 #include <string.h>
@@ -20,7 +21,8 @@
 /* Applies the session's rate limit. Dropping a signal is harmless, because clients repeat them. */
 static bool admit_signal(struct ws_session *s)
 {
-	if (token_bucket_take(&s->signals_ms, session_now(s), SIGNAL_BURST, SIGNAL_REFILL_MS)) {
+	if (token_bucket_take(&s->presence.signals_ms, session_now(s), SIGNAL_BURST,
+			      SIGNAL_REFILL_MS)) {
 		metric_add_label(M_RATE_LIMITED, "signals", 1);
 		return false;
 	}
@@ -99,7 +101,7 @@ void presence_on_datagram(struct shard_subscription *sub, const uint8_t *data, s
 
 	if (s->state != SESSION_CATCHING_UP && s->state != SESSION_LIVE)
 		return;
-	if (s->paused || !ephemeral_decode(&signal, data, len))
+	if (s->inbox.paused || !ephemeral_decode(&signal, data, len))
 		return;
 	if (signal.kind == EPHEMERAL_SIGNAL)
 		deliver_signal(s, &signal);
@@ -129,7 +131,7 @@ static void go_offline(struct ws_session *s)
 {
 	struct contact_cmd x = { .op = CONTACT_SEEN, .epoch = s->epoch };
 
-	s->online = false;
+	s->presence.online = false;
 	if (s->env->auto_accept)
 		auto_accept_propose(s->env->auto_accept, s->env->router, s->account, s->device, &x);
 }
@@ -138,25 +140,25 @@ void session_on_presence(struct ws_session *s, const struct wire *w)
 {
 	bool online = w->u[W_PRESENCE];
 
-	if (s->online == online || (online && !admit_signal(s)))
+	if (s->presence.online == online || (online && !admit_signal(s)))
 		return;
-	if (s->online)
+	if (s->presence.online)
 		go_offline(s);
-	s->online = online;
-	if (s->started)
-		ephemeral_set_online(s->env->shards, &s->sub, online);
+	s->presence.online = online;
+	if (s->inbox.started)
+		ephemeral_set_online(s->env->shards, &s->inbox.sub, online);
 }
 
 void session_presence_start(struct ws_session *s)
 {
-	if (s->online)
-		ephemeral_set_online(s->env->shards, &s->sub, true);
+	if (s->presence.online)
+		ephemeral_set_online(s->env->shards, &s->inbox.sub, true);
 	session_watch_resume(s);
 }
 
 void session_presence_stop(struct ws_session *s)
 {
-	if (s->online)
+	if (s->presence.online)
 		go_offline(s);
 	session_watch_stop(s);
 }

@@ -10,10 +10,12 @@
  * overtakes it gets ST_GAP. That send is parked until its predecessor completes, and all parked
  * sends for the recipient are then retried together, in order. With independent retries, a busy
  * device would never catch up, because each new send would again arrive too early. */
+#include "base/assert.h"
+#include "base/server/metric.h"
 #include "gateway/messaging/auto_accept.h"
 #include "gateway/messaging/message.h"
 #include "gateway/messaging/send_validation.h"
-#include "gateway/session/session_impl.h"
+#include "gateway/session/output.h"
 #include "services/account/quota.h"
 #include "services/chat/group.h"
 
@@ -21,12 +23,12 @@
 
 /* Stored in router_call.priv. */
 struct pending_send {
-	struct list link; /* session->sends */
+	struct list link; /* session->sends.list */
 	uint64_t id;	  /* request ID of the frame */
 	uint64_t start_us;
 	struct send_position position; /* result of part 0 */
 	struct trace_span span;
-	uint32_t bytes;	  /* counted in session->send_bytes */
+	uint32_t bytes;	  /* counted in session->sends.bytes */
 	uint8_t part;	  /* 0 or 1 */
 	uint8_t gaps;	  /* retries after ST_GAP */
 	bool needs_copy;  /* has a part 1 if the sender has other devices */
@@ -55,15 +57,18 @@ static void untrack_send(struct ws_session *s, struct router_call *c)
 	struct pending_send *send = send_of(c);
 
 	list_remove(&send->link);
-	s->n_sends--;
-	s->n_parked -= send->parked;
-	s->send_bytes -= send->bytes;
+	s->sends.count--;
+	s->sends.n_parked -= send->parked;
+	s->sends.bytes -= send->bytes;
 }
 
 void session_cancel_sends(struct ws_session *s)
 {
-	while (!list_empty(&s->sends)) {
-		struct router_call *c = call_of(s->sends.next);
+	if (s->sends.info_call)
+		router_cancel(s->env->router, s->sends.info_call);
+	s->sends.info_call = NULL;
+	while (!list_empty(&s->sends.list)) {
+		struct router_call *c = call_of(s->sends.list.next);
 		struct trace_span span = send_of(c)->span;
 
 		untrack_send(s, c);
@@ -98,15 +103,15 @@ static void acknowledge_send(struct ws_session *s, struct router_call *c, uint64
 /* Retries the parked sends to `to` once their predecessor has succeeded or failed. */
 static void retry_parked(struct ws_session *s, uint64_t to)
 {
-	if (!s->n_parked)
+	if (!s->sends.n_parked)
 		return;
-	LIST_FOREACH(l, &s->sends) {
+	LIST_FOREACH(l, &s->sends.list) {
 		struct router_call *c = call_of(l);
 
 		if (!send_of(c)->parked || c->cmd.send.to != to)
 			continue;
 		send_of(c)->parked = false;
-		s->n_parked--;
+		s->sends.n_parked--;
 		router_retry_now(s->env->router, c);
 	}
 }
@@ -150,7 +155,7 @@ static void propose_own_copy(struct ws_session *s, struct router_call *c)
 	struct pending_send *send = send_of(c);
 
 	send->awaits_info = false;
-	if (s->n_devices < 2) {
+	if (s->sends.n_devices < 2) {
 		acknowledge_send(s, c, 0);
 		return;
 	}
@@ -167,26 +172,30 @@ static bool info_is_stale(const struct ws_session *s, struct router_call *c)
 	const struct cmd_send *m = &c->cmd.send;
 	bool has_own_keys = c->body.len > (size_t)m->body_len + m->headers_len;
 
-	if (has_own_keys && s->n_devices < 2)
-		return send_of(c)->start_us / 1000 >= s->info_ms;
-	return send_of(c)->start_us / 1000 > s->info_ms + SESSION_INFO_MS;
+	if (has_own_keys && s->sends.n_devices < 2)
+		return send_of(c)->start_us / 1000 >= s->sends.info_ms;
+	return send_of(c)->start_us / 1000 > s->sends.info_ms + SESSION_INFO_MS;
+}
+
+void session_set_device_count(struct ws_session *s, uint32_t n_devices)
+{
+	s->sends.n_devices = n_devices;
+	s->sends.info_ms = session_now(s);
 }
 
 static void on_account_loaded(struct router_call *c, int status, const struct result *res)
 {
 	struct ws_session *s = c->arg;
 
-	s->info_call = NULL;
+	s->sends.info_call = NULL;
 	if (status == 0 && !session_check_device(s, res)) {
 		router_free(c->router, c);
 		return;
 	}
-	if (status == 0) {
-		s->n_devices = res->n_devices;
-		s->info_ms = session_now(s);
-	}
+	if (status == 0)
+		session_set_device_count(s, res->n_devices);
 	router_free(c->router, c);
-	LIST_FOREACH_SAFE(l, &s->sends) {
+	LIST_FOREACH_SAFE(l, &s->sends.list) {
 		struct router_call *call = call_of(l);
 
 		if (!send_of(call)->awaits_info)
@@ -204,7 +213,7 @@ static void load_account(struct ws_session *s)
 {
 	struct router_call *c;
 
-	if (s->info_call)
+	if (s->sends.info_call)
 		return;
 	c = router_alloc(s->env->router);
 	if (!c)
@@ -216,7 +225,7 @@ static void load_account(struct ws_session *s)
 	c->query.type = QUERY_ACCOUNT;
 	c->query.account = s->account;
 	c->query.device = s->device;
-	s->info_call = c;
+	s->sends.info_call = c;
 	router_query(s->env->router, c);
 }
 
@@ -224,7 +233,7 @@ static void load_account(struct ws_session *s)
 
 static bool predecessor_in_flight(struct ws_session *s, const struct cmd_send *m)
 {
-	LIST_FOREACH(l, &s->sends) {
+	LIST_FOREACH(l, &s->sends.list) {
 		const struct cmd_send *o = &call_of(l)->cmd.send;
 
 		if (o->seq == m->after && o->to == m->to && o->part == 0)
@@ -245,7 +254,7 @@ static void on_part_done(struct router_call *c, int status, const struct result 
 	if (res->status == ST_GAP && send->part == 0) {
 		if (predecessor_in_flight(s, &c->cmd.send)) {
 			send->parked = true; /* the router still enforces the deadline */
-			s->n_parked++;
+			s->sends.n_parked++;
 			return;
 		}
 		if (send->gaps++ < SEND_GAP_RETRIES && router_retry(s->env->router, c))
@@ -266,7 +275,7 @@ static void on_part_done(struct router_call *c, int status, const struct result 
 	} else if (info_is_stale(s, c)) {
 		send->awaits_info = true;
 		load_account(s);
-		if (!s->info_call) /* the router is full, so the client must retry */
+		if (!s->sends.info_call) /* the router is full, so the client must retry */
 			fail_send(s, c, ERR_UNKNOWN_OUTCOME);
 	} else {
 		propose_own_copy(s, c);
@@ -301,9 +310,9 @@ static int start_send(struct ws_session *s, const struct wire *w)
 	accepts = send_accepts_recipient(&c->cmd.send);
 	c->cb = on_part_done;
 	c->arg = s;
-	list_append(&s->sends, &send->link);
-	s->n_sends++;
-	s->send_bytes += send->bytes;
+	list_append(&s->sends.list, &send->link);
+	s->sends.count++;
+	s->sends.bytes += send->bytes;
 	AZ(router_propose(s->env->router, c));
 	if (s->env->auto_accept && accepts)
 		auto_accept_recipient(s->env->auto_accept, s->env->router, s->account, s->device,
@@ -329,7 +338,7 @@ void session_on_send(struct ws_session *s, const struct wire *w)
 		session_error(s, P_BAD_REQUEST, id, seq, error, NULL);
 		return;
 	}
-	if (s->n_sends >= SESSION_SENDS_MAX || s->send_bytes + n > SESSION_SEND_BYTES_MAX) {
+	if (s->sends.count >= SESSION_SENDS_MAX || s->sends.bytes + n > SESSION_SEND_BYTES_MAX) {
 		session_error(s, P_TOO_MANY_OPEN, id, seq, NULL, "none");
 		return;
 	}

@@ -1,7 +1,9 @@
 /* The session state machine: authentication, frame dispatch, errors and timeouts.
  * session_tick() enforces all timeouts. */
 #include "base/server/logf.h"
-#include "gateway/session/session_impl.h"
+#include "base/server/metric.h"
+#include "gateway/messaging/problem.h"
+#include "gateway/session/output.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -40,8 +42,8 @@ void session_init(struct ws_session *s, struct session_env *env, enum wire_forma
 	s->activity_ms = now_ms;
 	s->state_ms = now_ms + env->hello_timeout_ms;
 	s->token_ms = UINT64_MAX;
-	list_init(&s->sends);
-	list_init(&s->pages);
+	list_init(&s->sends.list);
+	list_init(&s->pages.list);
 }
 
 /* ---- output ------------------------------------------------------------------------------ */
@@ -164,26 +166,18 @@ void session_error_status(struct ws_session *s, int status, uint64_t id, uint64_
 /* ---- closing ----------------------------------------------------------------------------- */
 
 /* Cancels all subscriptions and calls, so that no callback refers to the session afterwards. */
-static void release_resources(struct ws_session *s)
+void session_release(struct ws_session *s)
 {
 	if (s->state == SESSION_CLOSED)
 		return;
 	if (s->state != SESSION_OPEN)
 		metric_set(M_SESSIONS, --s->env->live);
 	s->state = SESSION_CLOSED;
-	session_unsubscribe(s);
+	session_inbox_stop(s);
 	session_flush_cursor(s);
 	session_cancel_sends(s);
 	session_cancel_syncs(s);
 	session_presence_stop(s);
-	if (s->info_call)
-		router_cancel(s->env->router, s->info_call);
-	s->info_call = NULL;
-}
-
-void session_release(struct ws_session *s)
-{
-	release_resources(s);
 }
 
 static const char *protocol_error_label(unsigned code)
@@ -207,7 +201,7 @@ void session_close(struct ws_session *s, unsigned code, const char *reason)
 		return;
 	if (protocol_error_label(code))
 		metric_add_label(M_FRAMES_REJECTED, protocol_error_label(code), 1);
-	release_resources(s);
+	session_release(s);
 	s->io->close(s->arg, code, reason);
 }
 
@@ -232,7 +226,7 @@ void session_abort(struct ws_session *s, unsigned code, const char *reason)
 
 void session_close_if_drained(struct ws_session *s)
 {
-	if (s->state == SESSION_DRAINING && s->n_sends == 0)
+	if (s->state == SESSION_DRAINING && s->sends.count == 0)
 		session_close(s, s->drain_code, "draining");
 }
 
@@ -254,8 +248,7 @@ void session_drain(struct ws_session *s, uint64_t retry_ms)
 	s->state = SESSION_DRAINING;
 	s->drain_code = CLOSE_RESTART;
 	s->state_ms = session_now(s) + SESSION_DRAIN_MS;
-	s->resub_ms = s->stall_ms = 0;
-	session_unsubscribe(s);
+	session_inbox_stop(s);
 	session_arm_timer(s, s->state_ms);
 	session_close_if_drained(s);
 }
@@ -341,24 +334,13 @@ static void on_hello(struct ws_session *s, const struct wire *w)
 	if (!verify_token(s, w, &claims))
 		return;
 	s->hello_received = true;
-	/* Only the client knows the order of its sessions. Without its time, the first subscription
-	 * has to count as the latest, because the clocks of two gateways can disagree. */
-	s->sub.yields = wire_has(w, W_TIME);
-	s->sub.session_ms = s->sub.yields ? w->u[W_TIME] : clock_wall_ms(s->env->clock);
 	s->account = claims.account;
 	s->device = claims.device;
 	s->epoch = claims.epoch;
 	s->hello_id = w->u[W_ID];
-	s->window = (uint32_t)w->u[W_WINDOW];
-	if (s->window > s->env->window_max)
-		s->window = s->env->window_max;
-	s->has_cursor = wire_has(w, W_CURSOR);
-	s->has_epoch = wire_has(w, W_EPOCH);
-	s->hello_cursor = wire_u(w, W_CURSOR);
-	s->hello_epoch = (uint32_t)wire_u(w, W_EPOCH);
 	s->state_ms = now_ms + s->env->router->timeout_ms; /* deadline for `welcome` */
 	set_token_deadline(s, &claims);
-	session_subscribe(s);
+	session_inbox_start(s, w);
 }
 
 static void on_auth(struct ws_session *s, const struct wire *w)
@@ -477,18 +459,6 @@ void session_on_activity(struct ws_session *s)
 	s->activity_ms = session_now(s);
 }
 
-void session_pause(struct ws_session *s, bool paused)
-{
-	bool changed = s->paused != paused;
-
-	if (s->state == SESSION_CLOSED)
-		return;
-	s->paused = paused;
-	if (changed && s->subscribed)
-		shard_client_pause(s->env->shards, &s->sub, paused);
-	session_update_stall_timer(s, true);
-}
-
 /* ---- timers ------------------------------------------------------------------------------ */
 
 /* A client may be silent for 2.5 heartbeat intervals. */
@@ -516,11 +486,11 @@ uint64_t session_deadline_ms(const struct ws_session *s)
 	if (s->state != SESSION_OPEN)
 		ms = earliest(ms, heartbeat_deadline_ms(s));
 	ms = earliest(ms, s->token_ms);
-	ms = earliest(ms, s->stall_ms);
-	ms = earliest(ms, s->resub_ms);
-	ms = earliest(ms, s->watch_ms);
+	ms = earliest(ms, s->inbox.stall_ms);
+	ms = earliest(ms, s->inbox.resub_ms);
+	ms = earliest(ms, s->watch.round_ms);
 	ms = earliest(ms, s->notice_ms);
-	return s->cursor_call ? ms : earliest(ms, s->cursor_ms);
+	return s->inbox.cursor_call ? ms : earliest(ms, s->inbox.cursor_ms);
 }
 
 void session_tick(struct ws_session *s)
@@ -552,11 +522,11 @@ void session_tick(struct ws_session *s)
 		session_close(s, CLOSE_GOING_AWAY, "heartbeat timeout");
 		return;
 	}
-	if (s->stall_ms && now_ms >= s->stall_ms) {
+	if (s->inbox.stall_ms && now_ms >= s->inbox.stall_ms) {
 		session_close(s, CLOSE_OVERLOADED, "stalled");
 		return;
 	}
-	if (s->resub_ms && now_ms >= s->resub_ms)
+	if (s->inbox.resub_ms && now_ms >= s->inbox.resub_ms)
 		session_resubscribe(s);
 	notify_token_expiry(s, now_ms);
 	session_watch_tick(s, now_ms);

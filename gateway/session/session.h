@@ -20,7 +20,11 @@
 #include "consensus/shard_client.h"
 #include "gateway/auth/token.h"
 #include "gateway/routing/router.h"
-#include "services/chat/ephemeral.h"
+#include "gateway/session/inbox.h"
+#include "gateway/session/presence.h"
+#include "gateway/session/send.h"
+#include "gateway/session/sync.h"
+#include "gateway/session/watch.h"
 
 #define SESSION_SENDS_MAX SEND_IN_FLIGHT_MAX /* sends in flight */
 #define SESSION_SEND_BYTES_MAX (1u << 20)    /* their total size */
@@ -55,7 +59,7 @@ struct session_env {
 				    struct token_claims *claims, const char **reason);
 	void *verify_arg;
 	uint32_t hello_timeout_ms, heartbeat_s;
-	uint32_t window_max;		 /* upper bound for ws_session.window */
+	uint32_t window_max;		 /* upper bound for session_inbox.window */
 	uint32_t cluster_epoch;		 /* see shard_client_epoch() */
 	struct buf scratch;		 /* for encoding and decoding; the owner releases it */
 	struct auto_accept *auto_accept; /* NULL disables automatic contact updates */
@@ -80,52 +84,26 @@ struct ws_session {
 	struct session_env *env;
 	const struct session_io *io;
 	void *arg;
-	struct shard_subscription sub;	 /* to the account's inbox */
-	struct list sends;		 /* in flight, oldest first */
-	struct list pages;		 /* sync requests in flight */
-	struct router_call *cursor_call; /* persists client_cursor; NULL if not in flight */
-	struct router_call *info_call;	 /* reloads n_devices; NULL if not in flight */
 	uint64_t account;
-	uint64_t hello_id, hello_cursor; /* request ID and cursor of the `hello` frame */
-	/* Positions in the inbox, whose records are numbered consecutively from 1. */
-	uint64_t next_n;	     /* next inbox sequence number to deliver */
-	uint64_t base;		     /* last number before the start of the current subscription */
-	uint64_t client_cursor;	     /* highest number that the client has acknowledged */
-	uint64_t acked;		     /* client_cursor, advanced past any truncated records */
-	uint64_t credited, proposed; /* last cursors given to the subscription and the shard */
-	uint64_t welcome_n, end;     /* end of the inbox at `welcome`, and its latest known end */
-	/* Times are monotonic. */
-	uint64_t activity_ms; /* last input from the client */
-	uint64_t state_ms;    /* deadline of the OPEN or DRAINING state */
-	uint64_t token_ms;    /* token expiry plus the grace period */
-	/* Timer deadlines; 0 means inactive. */
-	uint64_t cursor_ms; /* when to persist the cursor */
-	uint64_t stall_ms;  /* when to close a session that makes no progress */
-	uint64_t resub_ms;  /* when to resubscribe */
-	uint64_t watch_ms;  /* when to request the presence of watched accounts */
-	uint64_t notice_ms; /* when to warn of token expiry */
-
-	uint64_t info_ms;	/* when n_devices was loaded */
 	uint32_t device, epoch; /* from the token */
-	uint32_t n_devices;	/* of the account */
-	uint32_t hello_epoch;	/* cluster epoch to which hello_cursor belongs */
-	uint32_t window;	/* records that may be delivered but not yet acknowledged */
-	uint32_t send_bytes;	/* total size of `sends` */
-	struct watch *watch;	/* accounts whose presence the client watches, or NULL */
-	uint64_t signals_ms;	/* token bucket for ephemeral signals */
-	uint16_t drain_code;	/* WebSocket close code that ends the DRAINING state */
-	uint8_t state, format;	/* enum session_state, enum wire_format */
-	uint8_t n_sends;
-	uint8_t n_parked; /* sends that wait for their predecessor */
-	uint8_t n_pages, subscribe_attempts;
+	uint64_t hello_id;	/* request ID of the `hello` frame */
+	/* Times are monotonic. */
+	uint64_t activity_ms;  /* last input from the client */
+	uint64_t state_ms;     /* deadline of the OPEN or DRAINING state */
+	uint64_t token_ms;     /* token expiry plus the grace period */
+	uint64_t notice_ms;    /* when to warn of token expiry, or 0 */
+	uint16_t drain_code;   /* WebSocket close code that ends the DRAINING state */
+	uint8_t state, format; /* enum session_state, enum wire_format */
 	bool hello_received;
-	bool has_cursor, has_epoch; /* `hello` contained these fields */
-	/* `started` is set once the leader has accepted the subscription. */
-	bool subscribed, started;
-	bool cursor_rejected; /* the session stays subscribed but delivers no records */
-	bool paused;	      /* see session_pause() */
-	bool encode_failed;   /* frames are dropped until the next tick closes the session */
-	bool online;	      /* the app is in the foreground */
+	bool encode_failed; /* frames are dropped until the next tick closes the session */
+
+	/* The parts are embedded, so that a connection is one allocation. Each is changed only by
+	 * the file of its header. */
+	struct session_inbox inbox;
+	struct session_sends sends;
+	struct session_pages pages;
+	struct session_presence presence;
+	struct session_watch watch;
 };
 
 /* Starts a session in the OPEN state. Borrows `env` and `io`. `format` is the negotiated

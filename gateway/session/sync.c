@@ -1,11 +1,13 @@
 /* Processes `sync` frames, which read one page of the inbox, forward from `cursor` or backward
  * from `before`. They do not move the session's cursor. */
 #include "gateway/messaging/message.h"
-#include "gateway/session/session_impl.h"
+#include "gateway/session/output.h"
+
+#define SESSION_PAGE_BYTES (240u << 10) /* maximum page size; clients accept 256 KiB */
 
 /* Stored in router_call.priv. */
 struct page {
-	struct list link; /* session->pages */
+	struct list link; /* session->pages.list */
 	uint64_t id;
 };
 
@@ -24,13 +26,13 @@ static struct router_call *call_of(struct list *l)
 static void untrack_page(struct ws_session *s, struct router_call *c)
 {
 	list_remove(&page_of(c)->link);
-	s->n_pages--;
+	s->pages.count--;
 }
 
 void session_cancel_syncs(struct ws_session *s)
 {
-	while (!list_empty(&s->pages)) {
-		struct router_call *c = call_of(s->pages.next);
+	while (!list_empty(&s->pages.list)) {
+		struct router_call *c = call_of(s->pages.list.next);
 
 		untrack_page(s, c);
 		router_cancel(s->env->router, c);
@@ -65,8 +67,7 @@ static void on_page(struct router_call *c, int status, const struct result *res)
 	} else if (res->status) {
 		session_error_status(s, res->status, id, SESSION_NO_ID);
 	} else {
-		if (res->inbox_end > s->end)
-			s->end = res->inbox_end;
+		session_inbox_extend(s, res->inbox_end);
 		put_page(s, c, id, res);
 	}
 	router_free(s->env->router, c);
@@ -83,7 +84,7 @@ void session_on_sync(struct ws_session *s, const struct wire *w)
 		session_error(s, P_BAD_REQUEST, id, SESSION_NO_ID, error, NULL);
 		return;
 	}
-	if (s->n_pages >= SESSION_PAGES_MAX) {
+	if (s->pages.count >= SESSION_PAGES_MAX) {
 		session_error(s, P_TOO_MANY_OPEN, id, SESSION_NO_ID, NULL, NULL);
 		return;
 	}
@@ -97,7 +98,7 @@ void session_on_sync(struct ws_session *s, const struct wire *w)
 	c->arg = s;
 	c->query = q;
 	page_of(c)->id = id;
-	list_append(&s->pages, &page_of(c)->link);
-	s->n_pages++;
+	list_append(&s->pages.list, &page_of(c)->link);
+	s->pages.count++;
 	router_query(s->env->router, c);
 }

@@ -12,9 +12,11 @@
  *
  * The list also contains the session's own account, because an account that hides its presence
  * does not see that of others. */
+#include "base/alloc.h"
 #include "base/cursor.h"
+#include "base/server/metric.h"
 #include "base/token_bucket.h"
-#include "gateway/session/session_impl.h"
+#include "gateway/session/output.h"
 
 #include <stdlib.h>
 
@@ -55,9 +57,9 @@ struct watch {
 
 static void schedule_round(struct ws_session *s, uint64_t at_ms)
 {
-	if (s->watch_ms && s->watch_ms <= at_ms)
+	if (s->watch.round_ms && s->watch.round_ms <= at_ms)
 		return;
-	s->watch_ms = at_ms;
+	s->watch.round_ms = at_ms;
 	session_arm_timer(s, at_ms);
 }
 
@@ -199,11 +201,11 @@ static void request_presence(struct ws_session *s, struct watched *p, uint64_t n
 
 void session_watch_tick(struct ws_session *s, uint64_t now_ms)
 {
-	if (!s->watch_ms || now_ms < s->watch_ms)
+	if (!s->watch.round_ms || now_ms < s->watch.round_ms)
 		return;
-	s->watch_ms = 0;
-	for (unsigned i = 0; i < s->watch->n; i++) {
-		struct watched *p = &s->watch->entries[i];
+	s->watch.round_ms = 0;
+	for (unsigned i = 0; i < s->watch.list->n; i++) {
+		struct watched *p = &s->watch.list->entries[i];
 
 		if (!p->request_ms)
 			continue;
@@ -230,10 +232,10 @@ void session_watch_update(struct ws_session *s, const struct ephemeral *response
 	bool denied = !response->len, online = cursor_u8(&c);
 	uint32_t last_seen = cursor_u32(&c);
 
-	if (!s->watch || (!denied && !cursor_done(&c)))
+	if (!s->watch.list || (!denied && !cursor_done(&c)))
 		return;
-	for (unsigned i = 0; i < s->watch->n; i++) {
-		struct watched *p = &s->watch->entries[i];
+	for (unsigned i = 0; i < s->watch.list->n; i++) {
+		struct watched *p = &s->watch.list->entries[i];
 
 		if (p->account != response->from)
 			continue;
@@ -241,7 +243,7 @@ void session_watch_update(struct ws_session *s, const struct ephemeral *response
 		if (p->observer && !p->stale)
 			p->request_ms = 0;
 		if (p->account == s->account)
-			set_hidden(s->watch, denied);
+			set_hidden(s->watch.list, denied);
 		else if (!denied)
 			report_presence(p, online, last_seen);
 		else if (p->online)
@@ -251,9 +253,9 @@ void session_watch_update(struct ws_session *s, const struct ephemeral *response
 
 void session_watch_resume(struct ws_session *s)
 {
-	for (unsigned i = 0; s->watch && i < s->watch->n; i++)
-		if (s->watch->entries[i].request_ms)
-			mark_stale(&s->watch->entries[i], REOBSERVE_MS);
+	for (unsigned i = 0; s->watch.list && i < s->watch.list->n; i++)
+		if (s->watch.list->entries[i].request_ms)
+			mark_stale(&s->watch.list->entries[i], REOBSERVE_MS);
 }
 
 /* ---- The list ---- */
@@ -287,16 +289,16 @@ void session_watch_replace(struct ws_session *s, const struct wire *w)
 	for (unsigned i = 0; list && i < list->n; i++)
 		request_presence(s, &list->entries[i], now_ms);
 	session_watch_stop(s);
-	s->watch = list;
+	s->watch.list = list;
 	if (list)
 		schedule_round(s, now_ms + RETRY_MS);
 }
 
 void session_watch_stop(struct ws_session *s)
 {
-	for (unsigned i = 0; s->watch && i < s->watch->n; i++)
-		stop_observing(s->env, &s->watch->entries[i]);
-	free(s->watch);
-	s->watch = NULL;
-	s->watch_ms = 0;
+	for (unsigned i = 0; s->watch.list && i < s->watch.list->n; i++)
+		stop_observing(s->env, &s->watch.list->entries[i]);
+	free(s->watch.list);
+	s->watch.list = NULL;
+	s->watch.round_ms = 0;
 }

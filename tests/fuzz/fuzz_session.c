@@ -155,14 +155,14 @@ static void drive_subscription(struct session_fixture *d, struct cursor *in)
 
 	if (!d->sub)
 		return;
-	if (bits % 3 == 0 && !d->s.started) {
+	if (bits % 3 == 0 && !d->s.inbox.started) {
 		start_subscription(d->sub, &r);
-	} else if (bits % 3 == 1 && d->s.started) {
-		uint64_t from = d->s.next_n, to = from + n % 32;
+	} else if (bits % 3 == 1 && d->s.inbox.started) {
+		uint64_t from = d->s.inbox.next_n, to = from + n % 32;
 
 		/* A shard never delivers beyond the flow control window. */
-		if (to > d->s.acked + d->s.window)
-			to = d->s.acked + d->s.window;
+		if (to > d->s.inbox.acked + d->s.inbox.window)
+			to = d->s.inbox.acked + d->s.inbox.window;
 		deliver_records(d, from, to);
 	} else if (bits % 3 == 2) {
 		end_subscription(d, end_reasons[n % 6]);
@@ -179,7 +179,7 @@ static void deliver_scripted_signal(struct session_fixture *d, struct cursor *in
 
 	w.bytes = cursor_lv(in, EPHEMERAL_PAYLOAD_MAX, &n);
 	w.len = (uint32_t)n;
-	if (w.bytes && d->sub && d->s.started)
+	if (w.bytes && d->sub && d->s.inbox.started)
 		deliver_signal(d, &w);
 }
 
@@ -270,11 +270,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	while (!in.bad && cursor_left(&in)) {
 		step(d, &in);
 		check_frames(d, &last_n);
-		AN(d->s.n_sends <= SESSION_SENDS_MAX);
-		AN(d->s.n_pages <= SESSION_PAGES_MAX);
+		AN(d->s.sends.count <= SESSION_SENDS_MAX);
+		AN(d->s.pages.count <= SESSION_PAGES_MAX);
 		AN(!d->code == (d->s.state != SESSION_CLOSED));
-		AN(!d->sub == !d->s.subscribed);
-		AN(d->s.proposed <= d->s.acked || d->s.cursor_rejected);
+		AN(!d->sub == !d->s.inbox.subscribed);
+		AN(d->s.inbox.proposed <= d->s.inbox.acked || d->s.inbox.cursor_rejected);
 	}
 	session_release(&d->s);
 	AZ(d->sub);

@@ -385,7 +385,7 @@ static void paging_does_not_move_the_cursor(void **state)
 	assert_int_equal(d->calls[0].query.from, 14);
 	complete_page_query(d, 13, 12, 5, true);
 	assert_int_equal(expect(d, WIRE_PAGE)->u[W_NEXT], 12);
-	assert_int_equal(d->s.acked, 0);
+	assert_int_equal(d->s.inbox.acked, 0);
 	/* Records that were returned in a page can be acknowledged, and are then not delivered. */
 	ack_up_to(d, 14);
 	assert_int_equal(d->code, 0);

@@ -190,7 +190,7 @@ static void timeout_error_reports_the_outcome(void **state)
 	send_one(d, 2, 1, 0);
 	send_one(d, 3, 2, 1);
 	complete_call(d, 1, ERR_UNKNOWN_OUTCOME, NULL);
-	for (i = 0; i < 2000 && d->s.n_sends; i++) {
+	for (i = 0; i < 2000 && d->s.sends.count; i++) {
 		while (d->n_calls)
 			complete_call(d, 0, ERR_NOT_LEADER, NULL);
 		advance_ms(d, 10);
@@ -259,7 +259,7 @@ static void out_of_order_send_waits_for_its_predecessor(void **state)
 	assert_int_equal(expect(d, WIRE_ACK)->u[W_SEQ], 2);
 	complete_send(d, 0, 52, 5);
 	assert_int_equal(expect(d, WIRE_ACK)->u[W_SEQ], 3);
-	assert_int_equal(d->s.n_parked, 0);
+	assert_int_equal(d->s.sends.n_parked, 0);
 }
 
 /* When its predecessor fails, a parked send is resubmitted and gets its own error. */
@@ -275,12 +275,12 @@ static void parked_send_is_retried_when_predecessor_fails(void **state)
 	assert_int_equal(d->n_calls, 1);
 	complete_call_with_status(d, 0, ST_UNKNOWN_RECIPIENT);
 	expect_error(d, "unknown-recipient", 2, 0);
-	for (i = 0; i < 10 && d->s.n_sends; i++) {
+	for (i = 0; i < 10 && d->s.sends.count; i++) {
 		complete_call_with_status(d, 0, ST_GAP);
 		advance_ms(d, 250);
 	}
 	expect_error(d, "gap", 3, 0);
-	assert_int_equal(d->s.n_parked, 0);
+	assert_int_equal(d->s.sends.n_parked, 0);
 }
 
 static void unfilled_gap_returns_error(void **state)
@@ -290,7 +290,7 @@ static void unfilled_gap_returns_error(void **state)
 
 	establish_session(d, 1);
 	send_one(d, 2, 9, 8);
-	for (i = 0; i < 10 && d->s.n_sends; i++) {
+	for (i = 0; i < 10 && d->s.sends.count; i++) {
 		complete_call_with_status(d, 0, ST_GAP);
 		advance_ms(d, 250);
 	}
@@ -310,7 +310,7 @@ static void gap_does_not_wait_for_send_to_another_recipient(void **state)
 	build_send(&w, 3, 9, 8);
 	wire_set(&w, W_TO, BOB + 1);
 	send_to_session(d, &w);
-	for (i = 0; i < 10 && d->s.n_sends == 2; i++) {
+	for (i = 0; i < 10 && d->s.sends.count == 2; i++) {
 		assert_int_equal(d->n_calls, 2);
 		complete_call_with_status(d, 1, ST_GAP);
 		advance_ms(d, 250);

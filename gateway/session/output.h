@@ -1,23 +1,10 @@
-/* Private interfaces between the parts of a session:
- *
- *   session.c           states, timers, errors and frame dispatch
- *   inbox.c     the inbox subscription: welcome, deliver, recv and credit
- *   send.c      send and ack
- *   sync.c      paged reads of the inbox
- *   presence.c  ephemeral signals, and the presence of this device
- *   watch.c     the presence of other accounts */
-#ifndef QUIPU_GATEWAY_SESSION_SESSION_IMPL_H
-#define QUIPU_GATEWAY_SESSION_SESSION_IMPL_H
+/* How the parts of a session send frames and errors, close the session and arm its timer. */
+#ifndef QUIPU_GATEWAY_SESSION_OUTPUT_H
+#define QUIPU_GATEWAY_SESSION_OUTPUT_H
 
-#include "base/alloc.h"
-#include "base/assert.h"
-#include "base/server/metric.h"
-#include "gateway/messaging/deliver.h"
-#include "gateway/messaging/problem.h"
 #include "gateway/session/session.h"
 
 #define SESSION_NO_ID UINT64_MAX
-#define SESSION_PAGE_BYTES (240u << 10) /* maximum page size; clients accept 256 KiB */
 
 /* WebSocket close codes. */
 enum session_close {
@@ -89,41 +76,5 @@ void session_close_if_drained(struct ws_session *s);
 /* Compares the token's device epoch with a shard result. On a mismatch, closes the session and
  * returns false. */
 bool session_check_device(struct ws_session *s, const struct result *r);
-
-/* inbox.c */
-void session_subscribe(struct ws_session *s);	/* after hello */
-void session_resubscribe(struct ws_session *s); /* at resub_ms */
-void session_unsubscribe(struct ws_session *s);
-void session_on_recv(struct ws_session *s, const struct wire *w);
-void session_on_credit(struct ws_session *s, const struct wire *w);
-void session_update_stall_timer(struct ws_session *s, bool progress);
-void session_cursor_tick(struct ws_session *s, uint64_t now_ms);
-
-/* Proposes the client's cursor without waiting for the result. */
-void session_flush_cursor(struct ws_session *s);
-
-/* send.c */
-void session_on_send(struct ws_session *s, const struct wire *w);
-void session_cancel_sends(struct ws_session *s);
-
-/* sync.c */
-void session_on_sync(struct ws_session *s, const struct wire *w);
-void session_cancel_syncs(struct ws_session *s);
-
-/* presence.c */
-void session_on_signal(struct ws_session *s, const struct wire *w);
-void session_on_watch(struct ws_session *s, const struct wire *w);
-void session_on_presence(struct ws_session *s, const struct wire *w);
-void presence_on_datagram(struct shard_subscription *sub, const uint8_t *data, size_t len);
-void session_presence_start(struct ws_session *s); /* after each start of the subscription */
-void session_presence_stop(struct ws_session *s);
-
-/* watch.c */
-void session_watch_replace(struct ws_session *s, const struct wire *w);
-void session_watch_update(struct ws_session *s, const struct ephemeral *response);
-/* Repeats the unanswered requests soon, after the inbox subscription has restarted. */
-void session_watch_resume(struct ws_session *s);
-void session_watch_tick(struct ws_session *s, uint64_t now_ms);
-void session_watch_stop(struct ws_session *s);
 
 #endif
