@@ -1,8 +1,9 @@
 /* Creates ES256 and RS256 JSON Web Signatures with OpenSSL. */
-#include "base/crypto/jws.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
+#include "base/codec/json_writer.h"
+#include "base/crypto/jws.h"
 
 #include <openssl/bn.h>
 #include <openssl/core_names.h>
@@ -114,14 +115,18 @@ void jws_sign(struct buf *out, const struct jws_key *k, const void *p, size_t n)
 	buf_put(out, sig, len);
 }
 
-void jws_put(struct buf *out, const struct jws_key *k, const char *header, const char *claims)
+void jws_put(struct buf *out, const struct jws_key *k, const char *key_id, const char *claims)
 {
 	uint8_t sig[SIG_MAX];
 	size_t start = out->len, n;
 	struct buf part = BUF_INIT;
+	struct json_writer w = json_writer_open(&part);
 
-	buf_printf(&part, "{\"alg\":\"%s\",\"typ\":\"JWT\"%s}",
-		   k->alg == JWS_ES256 ? "ES256" : "RS256", header);
+	json_put_string(&w, "alg", k->alg == JWS_ES256 ? "ES256" : "RS256");
+	json_put_string(&w, "typ", "JWT");
+	if (key_id)
+		json_put_string(&w, "kid", key_id);
+	json_writer_close(&w);
 	base64url_put(out, part.data, part.len);
 	buf_release(&part);
 	buf_u8(out, '.');

@@ -19,9 +19,9 @@ void jws_key_free(struct jws_key *k);
 /* Writes the public key of an ES256 key as an uncompressed point. */
 void jws_key_point(const struct jws_key *k, uint8_t out[65]);
 
-/* Appends a signed JWT. `claims` is a JSON object. `header` is empty, or holds additional JSON
- * header fields starting with a comma. Neither is validated. */
-void jws_put(struct buf *out, const struct jws_key *k, const char *header, const char *claims);
+/* Appends a signed JWT. `claims` is a JSON object, and is not validated. `key_id` is the
+ * header's "kid", or NULL. */
+void jws_put(struct buf *out, const struct jws_key *k, const char *key_id, const char *claims);
 
 /* Appends the raw signature of arbitrary bytes. The key must be RS256. */
 void jws_sign(struct buf *out, const struct jws_key *k, const void *p, size_t n);

@@ -1,17 +1,18 @@
 /* JSON encoding and parsing for the key directory, key transparency and group endpoints. */
 #include "base/codec/base64.h"
+#include "base/codec/json_writer.h"
 #include "client/sessions/directory.h"
 #include "client/store/store.h"
 
-#include <inttypes.h>
 #include <jansson.h>
 #include <string.h>
 
 static void encode_single_field(struct buf *body, const char *name, const struct buf *bytes)
 {
-	buf_printf(body, "{\"%s\":\"", name);
-	base64url_put(body, bytes->data, bytes->len);
-	buf_puts(body, "\"}");
+	struct json_writer w = json_writer_open(body);
+
+	json_put_base64url(&w, name, bytes->data, bytes->len);
+	json_writer_close(&w);
 }
 
 void directory_encode_list(struct buf *body, const struct buf *list)
@@ -26,19 +27,21 @@ void directory_encode_keys(struct buf *body, const struct buf *prekeys)
 
 void directory_encode_claim(struct buf *body, const uint32_t *devices, unsigned n)
 {
-	unsigned i;
+	struct json_writer w = json_writer_open(body);
 
-	buf_puts(body, "{\"devices\":[");
-	for (i = 0; i < n; i++)
-		buf_printf(body, "%s%u", i ? "," : "", devices[i]);
-	buf_puts(body, "]}");
+	json_begin_array(&w, "devices");
+	for (unsigned i = 0; i < n; i++)
+		json_put_u64(&w, NULL, devices[i]);
+	json_writer_close(&w);
 }
 
 void directory_encode_change(struct buf *body, const struct buf *change, uint64_t seen)
 {
-	buf_puts(body, "{\"change\":\"");
-	base64url_put(body, change->data, change->len);
-	buf_printf(body, "\",\"seen\":%" PRIu64 "}", seen);
+	struct json_writer w = json_writer_open(body);
+
+	json_put_base64url(&w, "change", change->data, change->len);
+	json_put_u64(&w, "seen", seen);
+	json_writer_close(&w);
 }
 
 int directory_parse_body(const void *json, size_t n, struct buf *body)

@@ -1,6 +1,7 @@
 /* The HTTP-based SMS providers: a generic JSON webhook, and Twilio
  * (https://www.twilio.com/docs/messaging/api/message-resource). */
 #include "base/alloc.h"
+#include "base/codec/json_writer.h"
 #include "base/crypto/secret.h"
 #include "base/os/fetch.h"
 #include "base/server/conf.h"
@@ -160,19 +161,20 @@ static int webhook_open(struct io_context *io, const struct conf *c, void **stat
 	return 0;
 }
 
-/* The fields are generated or validated by the gateway, so none needs JSON escaping. */
 static void webhook_send(void *state, struct sms *m)
 {
 	struct sms_http *p = state;
 	struct sms_request *s = xcalloc(1, sizeof *s);
+	struct json_writer w = json_writer_open(&s->body);
 
-	buf_printf(&s->body,
-		   "{\"to\":\"%s\",\"text\":\"%s\",\"code\":\"%s\","
-		   "\"locale\":\"%s\",\"ref\":\"%s\"",
-		   m->to, m->text, m->code, m->locale, m->ref);
+	json_put_string(&w, "to", m->to);
+	json_put_string(&w, "text", m->text);
+	json_put_string(&w, "code", m->code);
+	json_put_string(&w, "locale", m->locale);
+	json_put_string(&w, "ref", m->ref);
 	if (*m->solution)
-		buf_printf(&s->body, ",\"answer\":\"%s\"", m->solution);
-	buf_u8(&s->body, '}');
+		json_put_string(&w, "answer", m->solution);
+	json_writer_close(&w);
 	s->req.headers[0] = "Content-Type: application/json";
 	s->req.headers[1] = p->bearer;
 	send_request(p, m, s);

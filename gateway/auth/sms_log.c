@@ -1,5 +1,6 @@
 /* An SMS provider for development, which writes verification codes to the log and to a file. */
 #include "base/alloc.h"
+#include "base/codec/json_writer.h"
 #include "base/os/addr.h"
 #include "base/server/conf.h"
 #include "base/server/logf.h"
@@ -8,7 +9,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -53,11 +53,16 @@ static void log_send(void *state, struct sms *m)
 {
 	struct sms_file *f = state;
 	struct buf b = BUF_INIT;
+	struct json_writer w = json_writer_open(&b);
 	ssize_t n;
 
 	log_event(LOG_INFO, "sms", "to=%s code=%s", m->to, m->code);
-	buf_printf(&b, "{\"to\":\"%s\",\"code\":\"%s\",\"text\":\"%s\",\"time\":%" PRIu64 "}\n",
-		   m->to, m->code, m->text, clock_wall_ms(f->clock));
+	json_put_string(&w, "to", m->to);
+	json_put_string(&w, "code", m->code);
+	json_put_string(&w, "text", m->text);
+	json_put_u64(&w, "time", clock_wall_ms(f->clock));
+	json_writer_close(&w);
+	buf_u8(&b, '\n');
 	n = f->fd < 0 ? (ssize_t)b.len : write(f->fd, b.data, b.len);
 	m->done(m, n == (ssize_t)b.len ? SMS_ACCEPTED : SMS_RETRY);
 	buf_release(&b);

@@ -1,23 +1,24 @@
 /* Issues and verifies access tokens, and manages their key file. Token headers, payloads and
  * keys must be flat JSON objects of ASCII strings and non-negative integers. */
-#include "gateway/auth/token.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/codec/base64.h"
 #include "base/clock.h"
+#include "base/codec/base64.h"
+#include "base/codec/big_endian.h"
+#include "base/codec/hex.h"
+#include "base/codec/json_writer.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/secret.h"
 #include "base/crypto/sign.h"
-#include "base/codec/big_endian.h"
-#include "base/codec/hex.h"
+#include "gateway/auth/token.h"
 
-#include <inttypes.h>
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define KID_LEN 43 /* SHA-256 in base64url */
+#define KID_LEN 43	    /* SHA-256 in base64url */
+#define PRIVATE_JWK_MAX 256 /* bytes per key in a key file that this code writes */
 #define FIELDS_MAX 16
 #define INTEGER_MAX (1ull << 53)
 
@@ -100,16 +101,25 @@ static bool is_flat_object(json_t *o)
 
 /* ---- keys ------------------------------------------------------------------- */
 
+/* Writes the required members of a JWK, in the order that its thumbprint needs. */
+static void put_public_key(struct json_writer *w, const struct token_key *key)
+{
+	json_put_string(w, "crv", "Ed25519");
+	json_put_string(w, "kty", "OKP");
+	json_put_string(w, "x", key->x);
+}
+
 /* Sets `kid` to the JWK thumbprint (RFC 7638; RFC 8037 appendix A.3). */
 static void compute_thumbprint(struct token_key *k)
 {
-	char json[128];
 	uint8_t hash[SHA256_LEN];
 	struct buf b = BUF_INIT;
-	int n = snprintf(json, sizeof json, "{\"crv\":\"Ed25519\",\"kty\":\"OKP\",\"x\":\"%s\"}",
-			 k->x);
+	struct json_writer w = json_writer_open(&b);
 
-	sha256(json, (size_t)n, hash);
+	put_public_key(&w, k);
+	json_writer_close(&w);
+	sha256(b.data, b.len, hash);
+	buf_clear(&b);
 	base64url_put(&b, hash, sizeof hash);
 	memcpy(k->kid, b.data, KID_LEN);
 	k->kid[KID_LEN] = 0;
@@ -186,16 +196,21 @@ static void generate_key(struct token_key *key, struct rand *rand)
 	derive_public_fields(key);
 }
 
-static void put_private_jwk(struct buf *out, const struct token_key *key, const char *comma)
+static void put_key_file(struct buf *out, const struct token_key *keys, unsigned n)
 {
-	struct buf d = BUF_INIT;
+	struct json_writer w = json_writer_open(out);
 
-	base64url_put(&d, key->pair.secret, SIGN_SEED_LEN);
-	buf_printf(out,
-		   "%s{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"kid\":\"%s\","
-		   "\"x\":\"%s\",\"d\":\"%.*s\"}",
-		   comma, key->kid, key->x, (int)d.len, (const char *)d.data);
-	secret_release(&d);
+	buf_reserve(out, (size_t)n * PRIVATE_JWK_MAX); /* growing it would leave copies of keys */
+	json_begin_array(&w, "keys");
+	for (unsigned i = 0; i < n; i++) {
+		json_begin_object(&w, NULL);
+		put_public_key(&w, &keys[i]);
+		json_put_string(&w, "kid", keys[i].kid);
+		json_put_base64url(&w, "d", keys[i].pair.secret, SIGN_SEED_LEN);
+		json_end(&w);
+	}
+	json_writer_close(&w);
+	buf_u8(out, '\n');
 }
 
 /* Creates a key file with one new key. */
@@ -206,9 +221,7 @@ static int create_key_file(const char *path, struct rand *rand, struct err *e)
 	int rv;
 
 	generate_key(&key, rand);
-	buf_puts(&b, "{\"keys\":[");
-	put_private_jwk(&b, &key, "");
-	buf_puts(&b, "]}\n");
+	put_key_file(&b, &key, 1);
 	rv = secret_create(path, b.data, b.len, e);
 	sign_key_wipe(&key.pair);
 	secret_release(&b);
@@ -288,7 +301,7 @@ int token_keys_rotate(const char *path, enum token_step step, struct rand *rand,
 	struct token_keys *k;
 	struct token_key last;
 	struct buf b = BUF_INIT;
-	unsigned i, n;
+	unsigned n;
 	int rv = token_keys_open(&k, path, false, rand, e);
 
 	if (rv)
@@ -314,10 +327,7 @@ int token_keys_rotate(const char *path, enum token_step step, struct rand *rand,
 	} else {
 		n = 1;
 	}
-	buf_puts(&b, "{\"keys\":[");
-	for (i = 0; !rv && i < n; i++)
-		put_private_jwk(&b, &k->key[i], i ? ",\n" : "");
-	buf_puts(&b, "]}\n");
+	put_key_file(&b, k->key, n);
 	if (!rv)
 		rv = replace_link_target(path, &b, e);
 	secret_release(&b);
@@ -327,15 +337,18 @@ int token_keys_rotate(const char *path, enum token_step step, struct rand *rand,
 
 void token_keys_jwks(const struct token_keys *k, struct buf *out)
 {
-	unsigned i;
+	struct json_writer w = json_writer_open(out);
 
-	buf_puts(out, "{\"keys\":[");
-	for (i = 0; i < k->n; i++)
-		buf_printf(out,
-			   "%s{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"x\":\"%s\","
-			   "\"kid\":\"%s\",\"use\":\"sig\",\"alg\":\"EdDSA\"}",
-			   i ? "," : "", k->key[i].x, k->key[i].kid);
-	buf_puts(out, "]}");
+	json_begin_array(&w, "keys");
+	for (unsigned i = 0; i < k->n; i++) {
+		json_begin_object(&w, NULL);
+		put_public_key(&w, &k->key[i]);
+		json_put_string(&w, "kid", k->key[i].kid);
+		json_put_string(&w, "use", "sig");
+		json_put_string(&w, "alg", "EdDSA");
+		json_end(&w);
+	}
+	json_writer_close(&w);
 }
 
 /* ---- tokens ----------------------------------------------------------------- */
@@ -345,24 +358,29 @@ void token_create(const struct token_keys *k, const struct token_claims *c, stru
 {
 	const struct token_key *key = &k->key[0];
 	struct buf part = BUF_INIT;
+	struct json_writer w = json_writer_open(&part);
 	uint8_t jti[12], sig[SIGN_LEN];
 	size_t start = out->len;
 
-	buf_printf(&part,
-		   "{\"alg\":\"EdDSA\",\"kid\":\"%s\","
-		   "\"typ\":\"quipu-at+jwt\"}",
-		   key->kid);
+	json_put_string(&w, "alg", "EdDSA");
+	json_put_string(&w, "kid", key->kid);
+	json_put_string(&w, "typ", "quipu-at+jwt");
+	json_writer_close(&w);
 	base64url_put(out, part.data, part.len);
 	buf_u8(out, '.');
 	buf_clear(&part);
 	rand_fill(rand, jti, sizeof jti);
-	buf_printf(&part,
-		   "{\"aud\":\"%s\",\"dep\":%u,\"did\":%u,"
-		   "\"exp\":%" PRIu64 ",\"iat\":%" PRIu64 ",\"iss\":\"%s\","
-		   "\"jti\":\"",
-		   TOKEN_AUDIENCE, c->epoch, c->device, c->expires_s, c->issued_s, TOKEN_ISSUER);
-	base64url_put(&part, jti, sizeof jti);
-	buf_printf(&part, "\",\"scope\":\"device\",\"sub\":\"%016" PRIx64 "\"}", c->account);
+	w = json_writer_open(&part);
+	json_put_string(&w, "aud", TOKEN_AUDIENCE);
+	json_put_u64(&w, "dep", c->epoch);
+	json_put_u64(&w, "did", c->device);
+	json_put_u64(&w, "exp", c->expires_s);
+	json_put_u64(&w, "iat", c->issued_s);
+	json_put_string(&w, "iss", TOKEN_ISSUER);
+	json_put_base64url(&w, "jti", jti, sizeof jti);
+	json_put_string(&w, "scope", "device");
+	json_put_id(&w, "sub", c->account);
+	json_writer_close(&w);
 	base64url_put(out, part.data, part.len);
 	buf_release(&part);
 	sign_text(sig, out->data + start, out->len - start, &k->key[0].pair);

@@ -1,11 +1,12 @@
 /* Builds download URLs for nginx secure_link and Amazon CloudFront. signed_url.h gives the
  * formats. */
-#include "media/cdn/signed_url.h"
 #include "base/alloc.h"
 #include "base/codec/base64.h"
+#include "base/codec/json_writer.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/jws.h"
 #include "base/crypto/secret.h"
+#include "media/cdn/signed_url.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -149,13 +150,16 @@ static void put_cloudfront(const struct url_signer *s, uint64_t expires_s, size_
 			   struct buf *out)
 {
 	struct buf policy = BUF_INIT, sig = BUF_INIT;
+	struct json_writer w = json_writer_open(&policy);
 	size_t at;
 
-	buf_puts(&policy, "{\"Statement\":[{\"Resource\":\"");
-	buf_put(&policy, out->data + url_start, out->len - url_start);
-	buf_printf(&policy,
-		   "\",\"Condition\":{\"DateLessThan\":{\"AWS:EpochTime\":%" PRIu64 "}}}]}",
-		   expires_s);
+	json_begin_array(&w, "Statement");
+	json_begin_object(&w, NULL);
+	json_put_text(&w, "Resource", out->data + url_start, out->len - url_start);
+	json_begin_object(&w, "Condition");
+	json_begin_object(&w, "DateLessThan");
+	json_put_u64(&w, "AWS:EpochTime", expires_s);
+	json_writer_close(&w);
 	jws_sign(&sig, s->rsa, policy.data, policy.len);
 	buf_printf(out, "?Expires=%" PRIu64 "&Key-Pair-Id=%s&Signature=", expires_s, s->key_id);
 	at = out->len;

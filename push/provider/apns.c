@@ -3,10 +3,11 @@
  * requires to be refreshed every 20 to 60 minutes (developer.apple.com, "Establishing a
  * token-based connection to APNs"). */
 #include "base/alloc.h"
+#include "base/codec/json_writer.h"
 #include "base/crypto/hash.h"
+#include "base/crypto/jws.h"
 #include "base/crypto/secret.h"
 #include "push/provider/provider.h"
-#include "base/crypto/jws.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -107,16 +108,17 @@ static const struct credential *apns_get_credential(struct push_request *req)
 	struct push *p = req->push;
 	struct apns_keys *k = p->keys[PUSH_APNS];
 	uint64_t now = clock_wall_ms(p->clock);
-	struct buf b = BUF_INIT;
-	char header[40], claims[80];
+	struct buf b = BUF_INIT, claims = BUF_INIT;
+	struct json_writer w;
 
 	if (credential_is_valid(&k->cred, now))
 		return &k->cred;
-	snprintf(header, sizeof header, ",\"kid\":\"%.*s\"", ID_LEN, p->conf->push.apns_key_id);
-	snprintf(claims, sizeof claims, "{\"iss\":\"%.*s\",\"iat\":%" PRIu64 "}", ID_LEN,
-		 p->conf->push.apns_team, now / 1000);
+	w = json_writer_open(&claims);
+	json_put_string(&w, "iss", p->conf->push.apns_team);
+	json_put_u64(&w, "iat", now / 1000);
 	buf_puts(&b, "authorization: bearer ");
-	jws_put(&b, k->key, header, claims);
+	jws_put(&b, k->key, p->conf->push.apns_key_id, json_writer_close(&w));
+	buf_release(&claims);
 	buf_u8(&b, 0);
 	credential_set(p, &k->cred, (char *)b.data, now, TOKEN_LIFETIME_MS);
 	return &k->cred;
@@ -127,18 +129,25 @@ static const struct credential *apns_get_credential(struct push_request *req)
 static void put_payload(struct push_request *req)
 {
 	const struct push_job *job = req->job;
+	struct json_writer w = json_writer_open(&req->body);
 	char id[33];
 
 	push_request_format_id(req, id);
+	json_begin_object(&w, "aps");
 	if (job->urgent) {
-		buf_puts(&req->body, "{\"aps\":{\"alert\":{\"loc-key\":\"QUIPU_INBOX\"},"
-				     "\"sound\":\"default\",\"mutable-content\":1");
+		json_begin_object(&w, "alert");
+		json_put_string(&w, "loc-key", "QUIPU_INBOX");
+		json_end(&w);
+		json_put_string(&w, "sound", "default");
+		json_put_u64(&w, "mutable-content", 1);
 		if (job->badge != UINT32_MAX)
-			buf_printf(&req->body, ",\"badge\":%" PRIu32, job->badge);
+			json_put_u64(&w, "badge", job->badge);
 	} else {
-		buf_puts(&req->body, "{\"aps\":{\"content-available\":1");
+		json_put_u64(&w, "content-available", 1);
 	}
-	buf_printf(&req->body, "},\"quipu\":\"%s\"}", id);
+	json_end(&w);
+	json_put_string(&w, "quipu", id);
+	json_writer_close(&w);
 }
 
 static void apns_build_request(struct push_request *req)

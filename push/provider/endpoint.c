@@ -1,5 +1,5 @@
-/* Validates and encodes push endpoints. Providers insert the strings into URLs, headers and
- * JSON without escaping, so validation allows only characters that are safe there.
+/* Validates and encodes push endpoints. Providers insert the strings into URLs and headers
+ * without escaping, so validation allows only characters that are safe there.
  *
  * The encoding is encrypted (push/provider/address_key.h) and then stored in the log
  * ("lv" is a length-prefixed string):

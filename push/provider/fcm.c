@@ -2,6 +2,7 @@
  * token, which Google issues in exchange for a JWT signed with the service account's key (RFC
  * 7523, section 2.1). See firebase.google.com/docs/reference/fcm/rest/v1/projects.messages. */
 #include "base/alloc.h"
+#include "base/codec/json_writer.h"
 #include "base/crypto/jws.h"
 #include "base/crypto/secret.h"
 #include "base/server/logf.h"
@@ -37,8 +38,8 @@ static bool is_safe_string(const char *s)
 			 "0123456789-._@:") == strlen(s);
 }
 
-/* Copies a string field. Its characters are restricted because it is later inserted into JSON
- * and URLs without escaping. */
+/* Copies a string field. Its characters are restricted because it is later inserted into URLs
+ * without escaping. */
 static int read_string_field(const json_t *doc, const char *name, char **out, struct err *e)
 {
 	const char *s = json_string_value(json_object_get(doc, name));
@@ -194,15 +195,17 @@ static void request_access_token(struct fcm_keys *k)
 {
 	struct push *p = k->push;
 	uint64_t now_s = clock_wall_ms(p->clock) / 1000;
-	char *header = xasprintf(",\"kid\":\"%s\"", k->key_id);
-	char *claims = xasprintf("{\"iss\":\"%s\",\"scope\":\"" SCOPE "\",\"aud\":\"%s\","
-				 "\"iat\":%" PRIu64 ",\"exp\":%" PRIu64 "}",
-				 k->email, k->token_url, now_s, now_s + ASSERTION_LIFETIME_S);
+	struct buf claims = BUF_INIT;
+	struct json_writer w = json_writer_open(&claims);
 
+	json_put_string(&w, "iss", k->email);
+	json_put_string(&w, "scope", SCOPE);
+	json_put_string(&w, "aud", k->token_url);
+	json_put_u64(&w, "iat", now_s);
+	json_put_u64(&w, "exp", now_s + ASSERTION_LIFETIME_S);
 	buf_puts(&k->form, "grant_type=" GRANT "&assertion=");
-	jws_put(&k->form, k->key, header, claims);
-	free(header);
-	free(claims);
+	jws_put(&k->form, k->key, k->key_id, json_writer_close(&w));
+	buf_release(&claims);
 	k->token_request = (struct fetch_req){
 		.url = k->token_url,
 		.headers = { "content-type: application/x-www-form-urlencoded" },
@@ -250,19 +253,24 @@ static void fcm_build_request(struct push_request *req)
 {
 	const struct fcm_keys *k = req->push->keys[PUSH_FCM];
 	const struct push_job *job = req->job;
+	struct json_writer w = json_writer_open(&req->body);
 	char id[33];
 
 	push_request_format_id(req, id);
 	push_request_set_url(req, "%s/v1/projects/%s/messages:send", req->server->name, k->project);
 	push_request_add_header(req, "content-type: application/json");
-	buf_printf(&req->body, "{\"message\":{\"token\":\"%.*s\",\"data\":{\"quipu\":\"%s\"",
-		   (int)job->endpoint.token_len, job->endpoint.token, id);
+	json_begin_object(&w, "message");
+	json_put_text(&w, "token", job->endpoint.token, job->endpoint.token_len);
+	json_begin_object(&w, "data");
+	json_put_string(&w, "quipu", id);
 	if (job->badge != UINT32_MAX)
-		buf_printf(&req->body, ",\"badge\":\"%" PRIu32 "\"", job->badge);
-	buf_printf(&req->body,
-		   "},\"android\":{\"priority\":\"%s\",\"ttl\":\"%" PRIu32 "s\","
-		   "\"collapse_key\":\"" PUSH_COLLAPSE "\"}}}",
-		   job->urgent ? "HIGH" : "NORMAL", job->ttl_s);
+		json_put_format(&w, "badge", "%" PRIu32, job->badge);
+	json_end(&w);
+	json_begin_object(&w, "android");
+	json_put_string(&w, "priority", job->urgent ? "HIGH" : "NORMAL");
+	json_put_format(&w, "ttl", "%" PRIu32 "s", job->ttl_s);
+	json_put_string(&w, "collapse_key", PUSH_COLLAPSE);
+	json_writer_close(&w);
 }
 
 /* Returns the FCM errorCode of a response, or else the generic Google API status. */

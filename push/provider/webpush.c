@@ -5,11 +5,12 @@
  * unresponsive server from delaying other accounts. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
+#include "base/codec/json_writer.h"
 #include "base/crypto/hash.h"
+#include "base/crypto/jws.h"
 #include "base/crypto/secret.h"
 #include "base/os/curl_env.h"
 #include "push/provider/provider.h"
-#include "base/crypto/jws.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -96,17 +97,19 @@ static const struct credential *web_get_credential(struct push_request *req)
 	const struct vapid_keys *k = p->keys[PUSH_WEB];
 	struct credential *c = &req->server->cred;
 	uint64_t now = clock_wall_ms(p->clock);
-	struct buf b = BUF_INIT;
-	char *claims;
+	struct buf b = BUF_INIT, claims = BUF_INIT;
+	struct json_writer w;
 
 	if (credential_is_valid(c, now))
 		return c;
 	/* The token is renewed after half of its lifetime. */
-	claims = xasprintf("{\"aud\":\"%s\",\"exp\":%" PRIu64 ",\"sub\":\"%s\"}", req->server->name,
-			   (now + TOKEN_LIFETIME_MS) / 1000, p->conf->push.web_contact);
+	w = json_writer_open(&claims);
+	json_put_string(&w, "aud", req->server->name);
+	json_put_u64(&w, "exp", (now + TOKEN_LIFETIME_MS) / 1000);
+	json_put_string(&w, "sub", p->conf->push.web_contact);
 	buf_puts(&b, "authorization: vapid t=");
-	jws_put(&b, k->key, "", claims);
-	free(claims);
+	jws_put(&b, k->key, NULL, json_writer_close(&w));
+	buf_release(&claims);
 	buf_printf(&b, ",k=%s", k->point_base64);
 	buf_u8(&b, 0);
 	credential_set(p, c, (char *)b.data, now, TOKEN_LIFETIME_MS / 2);
@@ -176,19 +179,23 @@ static void put_body(struct push_request *req)
 	const struct push_job *job = req->job;
 	struct rand *rand = req->push->rand;
 	uint8_t scalar[32], salt[WEB_SALT_LEN];
-	char text[BODY_LEN], id[33], badge[24] = "";
-	int n;
+	struct buf text = BUF_INIT;
+	struct json_writer w = json_writer_open(&text);
+	char id[33];
 
 	push_request_format_id(req, id);
+	json_put_string(&w, "quipu", id);
 	if (job->badge != UINT32_MAX)
-		snprintf(badge, sizeof badge, ",\"badge\":%" PRIu32, job->badge);
-	n = snprintf(text, sizeof text, "{\"quipu\":\"%s\"%s%s}", id, badge,
-		     job->call ? ",\"call\":true" : "");
+		json_put_u64(&w, "badge", job->badge);
+	if (job->call)
+		json_put_bool(&w, "call", true);
+	json_writer_close(&w);
 	rand_fill(rand, salt, sizeof salt);
 	do
 		rand_fill(rand, scalar, sizeof scalar);
 	while (!webpush_encrypt(&req->body, job->endpoint.p256dh, job->endpoint.auth, scalar, salt,
-				text, (size_t)n, sizeof text - (size_t)n));
+				text.data, text.len, BODY_LEN - text.len));
+	buf_release(&text);
 	explicit_bzero(scalar, sizeof scalar);
 }
 

@@ -2,6 +2,7 @@
  * result against the signed tree heads. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
+#include "base/codec/json_writer.h"
 #include "client/delivery/upgrade.h"
 #include "tools/lib/http_client.h"
 #include "tools/quipu-audit/reader/keylog_replay.h"
@@ -35,10 +36,26 @@ struct audit {
 	uint64_t entries; /* entries verified so far */
 };
 
+/* `r` is NULL if the shard's log is invalid. */
+static void print_json_result(uint32_t shard, const struct replay *r)
+{
+	struct buf line = BUF_INIT;
+	struct json_writer w = json_writer_open(&line);
+
+	json_put_u64(&w, "shard", shard);
+	json_put_bool(&w, "valid", r);
+	if (r) {
+		json_put_u64(&w, "entries", r->size);
+		json_put_u64(&w, "accounts", r->accounts);
+	}
+	puts(json_writer_close(&w));
+	buf_release(&line);
+}
+
 static int report_failure(const struct audit *a, uint32_t shard, int status, const char *error)
 {
 	if (a->json)
-		printf("{\"shard\":%u,\"valid\":false}\n", shard);
+		print_json_result(shard, NULL);
 	return tool_report(status, "shard %u: %s", shard, error);
 }
 
@@ -206,9 +223,7 @@ static void record_success(struct audit *a, const struct keylog_head *h, const s
 		a->current, name,
 		json_pack("[I,o]", (json_int_t)h->size, encode_base64(h->root, sizeof h->root)));
 	if (a->json)
-		printf("{\"shard\":%u,\"valid\":true,\"entries\":%" PRIu64 ",\"accounts\":%" PRIu64
-		       "}\n",
-		       h->shard, r->size, r->accounts);
+		print_json_result(h->shard, r);
 }
 
 static int audit_shard(struct audit *a, uint32_t shard)

@@ -206,7 +206,7 @@ static uint64_t get_number(const json_t *o, const char *name)
 /* Records each shard's current commit index as the catch-up target. */
 static int record_targets(struct catchup *catchup, struct err *e)
 {
-	json_t *j = admin_call(catchup->servers.node[0].path, "{\"command\":\"shards\"}", e), *s;
+	json_t *j = admin_call(catchup->servers.node[0].path, "shards", NULL, e), *s;
 	size_t i;
 
 	if (!j)
@@ -225,8 +225,8 @@ static int record_targets(struct catchup *catchup, struct err *e)
 static int count_caught_up(const struct catchup *catchup)
 {
 	struct err e;
-	json_t *j = admin_call(catchup->servers.node[catchup->servers.n - 1].path,
-			       "{\"command\":\"shards\"}", &e),
+	json_t *j = admin_call(catchup->servers.node[catchup->servers.n - 1].path, "shards", NULL,
+			       &e),
 	       *s;
 	int caught_up = 0;
 	size_t i;

@@ -38,21 +38,19 @@ struct creator {
 static size_t provision(struct creator *c, struct rand *rand)
 {
 	uint32_t shard = (uint32_t)rand_below(rand, USUAL_SHARDS);
-	struct buf request = BUF_INIT;
-	json_t *response, *created;
+	json_t *ids = json_array(), *response, *created;
 	size_t n = 0;
 
-	buf_puts(&request, "{\"command\":\"accounts-provision\",\"ids\":[");
-	while (n < min_u64(c->left, REQUEST_IDS)) {
+	while (json_array_size(ids) < min_u64(c->left, REQUEST_IDS)) {
 		uint64_t id = (c->first_id + rand_below(rand, c->id_range)) | 1;
 
 		/* IDs of one shard share a Raft entry. The last ones must not skew a small set. */
 		if (c->left < USUAL_SHARDS * REQUEST_IDS / 4 ||
 		    slot_initial_shard(slot_of_key(id), USUAL_SHARDS) == shard)
-			buf_printf(&request, "%s\"%016" PRIx64 "\"", n++ ? "," : "", id);
+			json_array_append_new(ids, json_sprintf("%016" PRIx64, id));
 	}
-	buf_put(&request, "]}", sizeof "]}");
-	response = admin_call(c->socket, (char *)request.data, &c->err);
+	response = admin_call(c->socket, "accounts-provision", json_pack("{s:o}", "ids", ids),
+			      &c->err);
 	json_array_foreach(json_object_get(response, "created"), n, created) {
 		uint64_t id = json_is_string(created) ?
 				      strtoull(json_string_value(created), NULL, 16) :
@@ -66,7 +64,6 @@ static size_t provision(struct creator *c, struct rand *rand)
 		err_set(&c->err, ERR_UNAVAILABLE,
 			"cannot create accounts: the shard is unavailable");
 	json_decref(response);
-	buf_release(&request);
 	return n;
 }
 

@@ -126,14 +126,14 @@ static void on_fill_ack(struct fleet_device *dev, struct pending_send *snd, cons
 
 static int add_devices(const struct options *o, struct inbox *inbox, struct err *e)
 {
-	char *first = xstrdup(o->admins), line[128];
+	char *first = xstrdup(o->admins), account[17];
 	int rv = 0;
 
 	first[strcspn(first, ",")] = 0;
-	snprintf(line, sizeof line, "{\"command\":\"device-add\",\"account\":\"%016" PRIx64 "\"}",
-		 inbox->account);
+	snprintf(account, sizeof account, "%016" PRIx64, inbox->account);
 	while (!rv && inbox->n < DEVICES) {
-		json_t *j = admin_call(first, line, e);
+		json_t *j = admin_call(first, "device-add", json_pack("{s:s}", "account", account),
+				       e);
 
 		if (j) {
 			inbox->devices[inbox->n] =

@@ -2,6 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPU_DUMP_DUMP_H
 #define QUIPU_TOOLS_QUIPU_DUMP_DUMP_H
 
+#include "base/codec/json_writer.h"
 #include "base/err.h"
 #include "log/disk.h"
 
@@ -13,6 +14,8 @@ struct dump {
 	struct disk *disk;	   /* rooted at the directory being dumped */
 	bool json, payload, quiet; /* command-line options */
 	uint64_t corruptions;	   /* number of corruptions reported */
+	struct buf line;	   /* the JSON line since out_begin() */
+	struct json_writer writer;
 };
 
 /* To print a line, call out_begin(), then one function per field, then out_end(). */

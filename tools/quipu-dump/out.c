@@ -7,28 +7,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void print_json_string(const char *s)
-{
-	putchar('"');
-	for (; *s; s++) {
-		unsigned char c = (unsigned char)*s;
-
-		if (c == '"' || c == '\\')
-			printf("\\%c", c);
-		else if (c < 0x20 || c == 0x7f)
-			printf("\\u%04x", c);
-		else
-			putchar(c);
-	}
-	putchar('"');
-}
-
 void out_begin(struct dump *d, const char *type, const char *file, uint64_t offset)
 {
 	if (d->json) {
-		printf("{\"type\":\"%s\",\"file\":", type);
-		print_json_string(file);
-		printf(",\"at\":%" PRIu64, offset);
+		d->writer = json_writer_open(&d->line);
+		json_put_string(&d->writer, "type", type);
+		json_put_string(&d->writer, "file", file);
+		json_put_u64(&d->writer, "at", offset);
 	} else {
 		printf("%s @%" PRIu64 " %s", file, offset, type);
 	}
@@ -37,7 +22,7 @@ void out_begin(struct dump *d, const char *type, const char *file, uint64_t offs
 void out_uint(struct dump *d, const char *name, uint64_t v)
 {
 	if (d->json)
-		printf(",\"%s\":%" PRIu64, name, v);
+		json_put_u64(&d->writer, name, v);
 	else
 		printf(" %s=%" PRIu64, name, v);
 }
@@ -45,19 +30,17 @@ void out_uint(struct dump *d, const char *name, uint64_t v)
 void out_id(struct dump *d, const char *name, uint64_t v)
 {
 	if (d->json)
-		printf(",\"%s\":\"%016" PRIx64 "\"", name, v);
+		json_put_id(&d->writer, name, v);
 	else
 		printf(" %s=%016" PRIx64, name, v);
 }
 
 void out_string(struct dump *d, const char *name, const char *s)
 {
-	if (d->json) {
-		printf(",\"%s\":", name);
-		print_json_string(s);
-	} else {
+	if (d->json)
+		json_put_string(&d->writer, name, s);
+	else
 		printf(" %s=%s", name, s);
-	}
 }
 
 void out_hex(struct dump *d, const char *name, const void *p, size_t n)
@@ -65,16 +48,19 @@ void out_hex(struct dump *d, const char *name, const void *p, size_t n)
 	const uint8_t *b = p;
 	size_t i;
 
-	printf(d->json ? ",\"%s\":\"" : " %s=", name);
+	if (d->json) {
+		json_put_hex(&d->writer, name, p, n);
+		return;
+	}
+	printf(" %s=", name);
 	for (i = 0; i < n; i++)
 		printf("%02x", b[i]);
-	if (d->json)
-		putchar('"');
 }
 
 void out_end(struct dump *d)
 {
-	puts(d->json ? "}" : "");
+	puts(d->json ? json_writer_close(&d->writer) : "");
+	buf_release(&d->line);
 }
 
 void out_corruption(struct dump *d, const char *file, uint64_t offset, const char *reason)

@@ -1,5 +1,6 @@
 /* quipu-image: decodes and re-encodes one untrusted image inside a sandbox. */
 #include "base/buf.h"
+#include "base/codec/json_writer.h"
 #include "base/media/helper_program.h"
 #include "base/os/file.h"
 #include "tools/lib/cli.h"
@@ -44,19 +45,28 @@ static int read_all(struct buf *b, uint64_t max, struct err *e)
 	return 0;
 }
 
-/* Writes the JSON line, the image and the thumbnail. None of the strings needs escaping. */
+/* Writes the JSON line, the image and the thumbnail. */
 static int write_result(const struct transcode_result *r, const struct sandbox *s, struct err *e)
 {
-	char line[512];
-	int n = snprintf(line, sizeof line,
-			 "{\"type\":\"%s\",\"width\":%u,\"height\":%u,\"frames\":%u,"
-			 "\"length\":%zu,\"thumbnail\":%zu,\"blurhash\":\"%s\",\"was\":\"%s\","
-			 "\"limits\":%s,\"landlock\":%d,\"seccomp\":%s}\n",
-			 r->type, r->width, r->height, r->frames, r->len, r->thumb_len, r->blurhash,
-			 r->input_type, s->layers & SANDBOX_LIMITS ? "true" : "false", s->landlock,
-			 s->layers & SANDBOX_SECCOMP ? "true" : "false");
-	int rv = file_write_all(STDOUT_FILENO, line, (size_t)n, "standard output", e);
+	struct buf line = BUF_INIT;
+	struct json_writer w = json_writer_open(&line);
+	int rv;
 
+	json_put_string(&w, "type", r->type);
+	json_put_u64(&w, "width", r->width);
+	json_put_u64(&w, "height", r->height);
+	json_put_u64(&w, "frames", r->frames);
+	json_put_u64(&w, "length", r->len);
+	json_put_u64(&w, "thumbnail", r->thumb_len);
+	json_put_string(&w, "blurhash", r->blurhash);
+	json_put_string(&w, "was", r->input_type);
+	json_put_bool(&w, "limits", s->layers & SANDBOX_LIMITS);
+	json_put_i64(&w, "landlock", s->landlock);
+	json_put_bool(&w, "seccomp", s->layers & SANDBOX_SECCOMP);
+	json_writer_close(&w);
+	buf_u8(&line, '\n');
+	rv = file_write_all(STDOUT_FILENO, line.data, line.len, "standard output", e);
+	buf_release(&line);
 	if (!rv)
 		rv = file_write_all(STDOUT_FILENO, r->bytes, r->len, "standard output", e);
 	return rv ? rv :

@@ -1,5 +1,6 @@
 /* quipu-image --check: attempts each forbidden operation in a child process that has exactly one
  * sandbox layer active. */
+#include "base/codec/json_writer.h"
 #include "tools/quipu-image/sandbox.h"
 
 #include <errno.h>
@@ -119,6 +120,8 @@ static bool is_blocked(bool (*attempt)(void), unsigned layer)
 bool sandbox_selftest(void)
 {
 	static const char *const layers[] = { "limits", "landlock", "seccomp" };
+	struct buf line = BUF_INIT;
+	struct json_writer w = json_writer_open(&line);
 	bool all_blocked = true;
 	size_t i, k;
 
@@ -126,14 +129,17 @@ bool sandbox_selftest(void)
 	for (i = 0; i < sizeof operations / sizeof operations[0]; i++) {
 		unsigned n = 0;
 
-		printf("%s\"%s\":[", i ? "," : "{", operations[i].name);
+		json_begin_array(&w, operations[i].name);
 		for (k = 0; k < 3 && !is_blocked(operations[i].attempt, 0); k++)
-			if (is_blocked(operations[i].attempt, 1u << k))
-				printf("%s\"%s\"", n++ ? "," : "", layers[k]);
-		printf("]");
+			if (is_blocked(operations[i].attempt, 1u << k)) {
+				json_put_string(&w, NULL, layers[k]);
+				n++;
+			}
+		json_end(&w);
 		all_blocked = all_blocked && n;
 	}
-	printf("}\n");
+	puts(json_writer_close(&w));
+	buf_release(&line);
 	close(existing_socket);
 	return all_blocked;
 }

@@ -1,4 +1,5 @@
 /* quipu-video: previews an untrusted video, or copies it without metadata, inside a sandbox. */
+#include "base/codec/json_writer.h"
 #include "base/media/helper_program.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-image/sandbox.h"
@@ -55,7 +56,7 @@ static int fail(const struct err *e)
 	return (int)helper_status(e);
 }
 
-/* Makes an error message safe to embed in a JSON string. It may quote untrusted input. */
+/* An error message may quote untrusted input, and the parent accepts only printable ASCII. */
 static void replace_unsafe_chars(char *s)
 {
 	for (; *s; s++)
@@ -65,12 +66,19 @@ static void replace_unsafe_chars(char *s)
 
 static int write_preview(struct input *in)
 {
+	struct buf line = BUF_INIT;
+	struct json_writer w = json_writer_open(&line);
 	struct preview p;
 
 	preview_extract(in, &p);
 	replace_unsafe_chars(p.error.msg);
-	printf("{\"width\":%u,\"height\":%u,\"duration\":%u,\"length\":%zu,\"why\":\"%s\"}\n",
-	       p.width, p.height, p.duration_ms, p.len, p.png ? "" : p.error.msg);
+	json_put_u64(&w, "width", p.width);
+	json_put_u64(&w, "height", p.height);
+	json_put_u64(&w, "duration", p.duration_ms);
+	json_put_u64(&w, "length", p.len);
+	json_put_string(&w, "why", p.png ? "" : p.error.msg);
+	puts(json_writer_close(&w));
+	buf_release(&line);
 	if (p.png)
 		fwrite(p.png, 1, p.len, stdout);
 	return fflush(stdout) ? HELPER_MALFORMED : HELPER_DONE;

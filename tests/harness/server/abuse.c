@@ -68,8 +68,7 @@ static int sum_terms(const struct servers *servers, uint64_t *sum, struct err *e
 
 	*sum = 0;
 	for (i = 0; i < servers->n; i++) {
-		json_t *response = admin_call(servers->node[i].path, "{\"command\":\"shards\"}", e),
-		       *shard;
+		json_t *response = admin_call(servers->node[i].path, "shards", NULL, e), *shard;
 		size_t k;
 
 		if (!response)

@@ -236,7 +236,6 @@ static void send_due(struct soak *s, uint64_t rate)
 
 static int prepare(struct soak *s, struct err *e)
 {
-	char request[80];
 	json_t *j;
 	size_t i;
 	int rv = fleet_init(&s->fleet, s->o->common.gateways, s->o->common.window, e);
@@ -256,9 +255,8 @@ static int prepare(struct soak *s, struct err *e)
 		write_csv_header(s);
 	}
 	if (s->o->ttl_s) {
-		snprintf(request, sizeof request, "{\"command\":\"retention-ttl\",\"seconds\":%u}",
-			 s->o->ttl_s);
-		j = admin_call(s->servers.node[0].path, request, e);
+		j = admin_call(s->servers.node[0].path, "retention-ttl",
+			       json_pack("{s:I}", "seconds", (json_int_t)s->o->ttl_s), e);
 		if (!j)
 			return err_wrap(e, "cannot set the retention time to %u s", s->o->ttl_s);
 		json_decref(j);

@@ -390,7 +390,7 @@ static void key_thumbprint_matches_rfc_8037(void **state)
 	(void)state;
 	token_keys_jwks(k, &b);
 	buf_u8(&b, 0);
-	assert_string_equal((char *)b.data, "{\"keys\":[{\"kty\":\"OKP\",\"crv\":\"Ed25519\","
+	assert_string_equal((char *)b.data, "{\"keys\":[{\"crv\":\"Ed25519\",\"kty\":\"OKP\","
 					    "\"x\":\"" RFC_X "\",\"kid\":\"" RFC_KID
 					    "\",\"use\":\"sig\",\"alg\":\"EdDSA\"}]}");
 	assert_null(strstr((char *)b.data, RFC_D));

@@ -291,7 +291,7 @@ static void test_jws_signatures_verify_with_openssl(void **state)
 	assert_int_equal(jws_key_read(&k, JWS_ES256, pems[0].data, pems[0].len, &e), 0);
 	for (i = 0; i < 50; i++) { /* repeated, because r or s occasionally has leading zeros */
 		buf_clear(&t);
-		jws_put(&t, k, ",\"kid\":\"K\"", "{\"iss\":\"T\"}");
+		jws_put(&t, k, "K", "{\"iss\":\"T\"}");
 		assert_memory_equal(t.data,
 				    "eyJhbGciOiJFUzI1NiIsInR5cCI6IkpXVCIsImtpZCI6IksifQ."
 				    "eyJpc3MiOiJUIn0.",
@@ -304,7 +304,7 @@ static void test_jws_signatures_verify_with_openssl(void **state)
 	jws_key_free(k);
 	assert_int_equal(jws_key_read(&k, JWS_RS256, pems[1].data, pems[1].len, &e), 0);
 	buf_clear(&t);
-	jws_put(&t, k, "", "{}");
+	jws_put(&t, k, NULL, "{}");
 	verify(rsa, &t, false);
 	jws_key_free(k);
 	assert_int_equal(jws_key_read(&k, JWS_ES256, pems[1].data, pems[1].len, &e), ERR_FORMAT);

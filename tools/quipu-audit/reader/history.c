@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
+#include "base/codec/json_writer.h"
 #include "base/os/file.h"
 #include "tools/quipu-audit/reader/history.h"
 #include "tools/quipu-audit/reader/state_file.h"
@@ -216,11 +217,12 @@ static json_t *shard_json(const struct shard_history *s)
 
 int history_put(struct buf *out, const struct history *s, struct err *e)
 {
-	char cluster[33];
+	struct json_writer w = json_writer_open(out);
 	uint32_t i;
 
-	buf_printf(out, "{\"format\":%d,\"cluster\":\"%s\",\"shards\":[", HISTORY_FORMAT,
-		   hex_encode(cluster, s->cluster, sizeof s->cluster));
+	json_put_u64(&w, "format", HISTORY_FORMAT);
+	json_put_hex(&w, "cluster", s->cluster, sizeof s->cluster);
+	json_begin_array(&w, "shards");
 	for (i = 0; i < s->n_shards; i++) {
 		json_t *shard = shard_json(&s->shards[i]);
 		char *text = json_dumps(shard, JSON_COMPACT | JSON_ENCODE_ANY);
@@ -228,10 +230,11 @@ int history_put(struct buf *out, const struct history *s, struct err *e)
 		json_decref(shard);
 		if (!text)
 			return err_set(e, ERR_FORMAT, "a note of shard %u is not UTF-8", i);
-		buf_printf(out, "%s\n%s", i ? "," : "", text);
+		json_put_encoded(&w, NULL, text, strlen(text));
 		free(text);
 	}
-	buf_puts(out, "]}\n");
+	json_writer_close(&w);
+	buf_u8(out, '\n');
 	return 0;
 }
 

@@ -8,6 +8,7 @@
 #include "base/backoff.h"
 #include "base/clock.h"
 #include "base/codec/hex.h"
+#include "base/codec/json_writer.h"
 #include "base/minmax.h"
 #include "base/os/file.h"
 #include "client/delivery/upgrade.h"
@@ -410,9 +411,9 @@ static int live_commit(struct source *s, uint32_t shard, const char *group, uint
 		       struct err *e)
 {
 	struct live *l = (struct live *)s;
-	struct buf response = BUF_INIT;
-	char body[48];
-	struct request r = { .method = "PUT", .body = body };
+	struct buf response = BUF_INIT, body = BUF_INIT;
+	struct request r = { .method = "PUT" };
+	struct json_writer w;
 	int at, rv;
 
 	if (strlen(group) > GROUP_MAX)
@@ -422,8 +423,11 @@ static int live_commit(struct source *s, uint32_t shard, const char *group, uint
 	for (const uint8_t *p = (const uint8_t *)group; *p; p++)
 		at += snprintf(r.path + at, sizeof r.path - at,
 			       isalnum(*p) || strchr("-._~", *p) ? "%c" : "%%%02X", *p);
-	snprintf(body, sizeof body, "{\"offset\":%" PRIu64 "}", offset);
+	w = json_writer_open(&body);
+	json_put_u64(&w, "offset", offset);
+	r.body = json_writer_close(&w);
 	rv = send_with_retries(l, &r, &response, e);
+	buf_release(&body);
 	buf_release(&response);
 	return rv;
 }

@@ -107,7 +107,7 @@ static void fetch_status(struct server *s)
 	if (!s->path[0])
 		return;
 	json_decref(s->status);
-	s->status = admin_call(s->path, "{\"command\":\"status\"}", &e);
+	s->status = admin_call(s->path, "status", NULL, &e);
 }
 
 void servers_reset_counters(struct servers *servers)
@@ -165,7 +165,7 @@ static void fetch_topology(struct servers *servers, const char *path)
 	json_t *j, *shards;
 	struct err e;
 
-	j = admin_call(path, "{\"command\":\"shards\"}", &e);
+	j = admin_call(path, "shards", NULL, &e);
 	shards = json_object_get(j, "shards");
 	servers->shards = (unsigned)json_array_size(shards);
 	servers->replicas =
@@ -174,7 +174,7 @@ static void fetch_topology(struct servers *servers, const char *path)
 	if (servers->replicas)
 		return;
 	/* A follower may not report the voters, so fall back to the number of nodes. */
-	j = admin_call(path, "{\"command\":\"nodes\"}", &e);
+	j = admin_call(path, "nodes", NULL, &e);
 	servers->replicas = (unsigned)json_array_size(json_object_get(j, "nodes"));
 	json_decref(j);
 }
@@ -314,7 +314,7 @@ static size_t current_shards(const struct servers *servers)
 	struct err e;
 
 	for (unsigned i = 0; i < servers->n && !count; i++) {
-		json_t *j = admin_call(servers->node[i].path, "{\"command\":\"shards\"}", &e);
+		json_t *j = admin_call(servers->node[i].path, "shards", NULL, &e);
 
 		count = json_array_size(json_object_get(j, "shards"));
 		json_decref(j);
@@ -338,7 +338,7 @@ void report_environment(struct report *r, const struct servers *servers, uint64_
 
 		if (!servers->node[i].path[0])
 			continue;
-		st = admin_call(servers->node[i].path, "{\"command\":\"status\"}", &e);
+		st = admin_call(servers->node[i].path, "status", NULL, &e);
 		now = (uint64_t)json_integer_value(
 			json_object_get(json_object_get(st, "journal"), "syncs"));
 		if (now > servers->node[i].last_syncs)
@@ -365,16 +365,20 @@ void report_environment(struct report *r, const struct servers *servers, uint64_
 	}
 }
 
-json_t *admin_call(const char *path, const char *request, struct err *e)
+json_t *admin_call(const char *path, const char *command, json_t *fields, struct err *e)
 {
+	json_t *request = fields ? fields : json_object();
 	struct admin_client *client;
 	char error_name[ADMIN_NAME_MAX];
 	json_t *response = NULL;
 	int rv;
 
-	if (admin_client_open(&client, path, e))
+	if (admin_client_open(&client, path, e)) {
+		json_decref(request);
 		return NULL;
-	rv = admin_client_call(client, json_loads(request, 0, NULL), &response, error_name, e);
+	}
+	json_object_set_new(request, "command", json_string(command));
+	rv = admin_client_call(client, request, &response, error_name, e);
 	admin_client_free(client);
 	return rv ? NULL : response;
 }

@@ -60,9 +60,10 @@ void disk_measure(struct servers *servers, unsigned n);
 void disk_sampling_start(struct servers *servers);
 void disk_sampling_stop(struct servers *servers);
 
-/* Sends one JSON request to an admin socket and waits. Returns the response, which the caller
- * owns, or NULL with `e` set if the request failed or was rejected. */
-json_t *admin_call(const char *path, const char *request, struct err *e);
+/* Sends one command to an admin socket and waits. Takes ownership of `fields`, an object or NULL.
+ * Returns the response, which the caller owns, or NULL with `e` set if the request failed or was
+ * rejected. */
+json_t *admin_call(const char *path, const char *command, json_t *fields, struct err *e);
 
 /* Adds the conditions of the run: replicas, shards, sync count, disk latency and server CPU
  * time. CPU time per message is included unless `messages` is 0. */

@@ -1,6 +1,7 @@
 /* Prepares contacts, identities and groups through the REST API. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
+#include "base/codec/json_writer.h"
 #include "base/proto/devlist.h"
 #include "tools/lib/http_client.h"
 #include "tools/quipu-bench/generator/setup.h"
@@ -11,16 +12,19 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Closes and sends the document of `body`, and releases its buffer. */
 static int send_json(const char *gateway, const struct user *u, const char *method,
-		     const char *path, const char *json, struct err *e)
+		     const char *path, struct json_writer *body, struct err *e)
 {
-	struct http_client_request r = { gateway, method, path, u->token, .json = json };
+	struct http_client_request r = { gateway, method, path, u->token,
+					 .json = json_writer_close(body) };
 	struct http_client http;
 	int rv;
 
 	http_client_open(&http);
 	rv = http_client_call(&http, &r, NULL, e);
 	http_client_close(&http);
+	buf_release(body->out);
 	return rv;
 }
 
@@ -29,25 +33,22 @@ static int send_bytes(const char *gateway, const struct user *u, const char *met
 		      const char *path, const char *field, const struct buf *bytes, struct err *e)
 {
 	struct buf body = BUF_INIT;
-	int rv;
+	struct json_writer w = json_writer_open(&body);
 
-	buf_printf(&body, "{\"%s\":\"", field);
-	base64url_put(&body, bytes->data, bytes->len);
-	buf_puts(&body, "\"}");
-	buf_u8(&body, 0);
-	rv = send_json(gateway, u, method, path, (char *)body.data, e);
-	buf_release(&body);
-	return rv;
+	json_put_base64url(&w, field, bytes->data, bytes->len);
+	return send_json(gateway, u, method, path, &w, e);
 }
 
 int setup_contact(const char *gateway, const struct user *owner, uint64_t other, bool blocked,
 		  struct err *e)
 {
-	const char *body = blocked ? "{\"blocked\":true}" : "{\"accepted\":true}";
+	struct buf body = BUF_INIT;
+	struct json_writer w = json_writer_open(&body);
 	char path[64];
 
 	snprintf(path, sizeof path, "/v1/contacts/%016" PRIx64, other);
-	return send_json(gateway, owner, "PUT", path, body, e);
+	json_put_bool(&w, blocked ? "blocked" : "accepted", true);
+	return send_json(gateway, owner, "PUT", path, &w, e);
 }
 
 int setup_identity(const char *gateway, const struct user *owner, struct sign_key *identity,

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/codec/json_writer.h"
 #include "base/os/file.h"
 #include "base/os/unix_socket.h"
 #include "base/rand.h"
@@ -11,7 +12,6 @@
 #include "tools/quipu-bench/generator/users.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -62,11 +62,12 @@ struct admin_conn {
 static void queue_request(struct account_batch *batch, struct admin_conn *conn, size_t op)
 {
 	const struct user *u = &batch->users[op / 2];
+	struct json_writer w = json_writer_open(&conn->out);
 
-	buf_printf(&conn->out,
-		   op & 1 ? "{\"command\":\"device-add\",\"account\":\"%016" PRIx64 "\"}\n" :
-			    "{\"command\":\"account-add\",\"id\":\"%016" PRIx64 "\"}\n",
-		   u->account);
+	json_put_string(&w, "command", op & 1 ? "device-add" : "account-add");
+	json_put_id(&w, op & 1 ? "account" : "id", u->account);
+	json_writer_close(&w);
+	buf_u8(&conn->out, '\n');
 	conn->pending[(conn->first + conn->n++) % PIPELINE_DEPTH] = op;
 }
 
