@@ -1,5 +1,4 @@
-/* Interface between the audit routes (audit.c), their admission (audit_admission.c) and the
- * senders' proofs (message_proof.c). Failures follow the convention of rest.h. */
+/* Admission and pacing for the routes in audit/. Failures follow the convention of rest.h. */
 #ifndef QUIPU_GATEWAY_REST_AUDIT_ADMISSION_H
 #define QUIPU_GATEWAY_REST_AUDIT_ADMISSION_H
 
