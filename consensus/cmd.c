@@ -205,7 +205,7 @@ static void node_decode(struct cmd_node *n, struct cursor *in)
 	n->rack_len = (uint32_t)len;
 	in->bad |= !node_rack_valid(n->rack, len);
 	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id ||
-		   (n->op == NODE_BOOTSTRAP && n->id > NODE_ID_BASE_MAX) ||
+		   (n->op == NODE_BOOTSTRAP && n->id > BOOTSTRAP_ID_MAX) ||
 		   (unsigned)n->state >= NODE_STATE_COUNT;
 }
 

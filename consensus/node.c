@@ -236,7 +236,7 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 			"%u initial and %u added shards exceed the limit of %u; check shards.count",
 			cfg->shards, cfg->meta.added_shards, SHARDS_MAX);
 	}
-	n->n_shards = n->cfg.shards + cfg->meta.added_shards;
+	n->n_shards = n->cfg.journal.shards = n->cfg.shards + cfg->meta.added_shards;
 	AN(cfg->batch_inflight <= SHARD_INFLIGHT_MAX);
 	/* Every replica must be able to apply this node's batches. A record is slightly larger
 	 * than its command, and the records of a batch must fit into one frame. */
@@ -251,7 +251,7 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	if (!rv)
 		rv = node_table_open(n, e);
 	if (!rv)
-		rv = journal_open(&n->loop.journal, env->disk, env->clock, &cfg->journal,
+		rv = journal_open(&n->loop.journal, env->disk, env->clock, &n->cfg.journal,
 				  on_journal_failure, n, e);
 	if (rv)
 		n->n_shards = 0;

@@ -109,11 +109,11 @@ static void on_peer_up(void *arg, uint64_t peer)
 		return;
 	}
 	n->peers[peer].draining = false;
-	if (n->draining)
-		node_announce_draining(n, peer);
 	/* The order of these calls is the order of the first messages on the connection. The
 	 * peer needs the feature level and epoch before anything that depends on them. */
 	feature_peer_up(n, peer);
+	if (n->draining)
+		node_announce_draining(n, peer);
 	disk_monitor_peer_up(n, peer);
 	node_table_peer_up(n, peer);
 	for (i = 0; i < n->n_shards; i++) {

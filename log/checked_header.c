@@ -5,12 +5,11 @@
 
 #include <string.h>
 
-void checked_header_init(const struct checked_format *s, uint32_t version, uint8_t *p,
-			 uint32_t size)
+void checked_header_init(const struct checked_format *s, uint8_t *p, uint32_t size)
 {
 	memset(p, 0, size);
 	memcpy(p, s->magic, 8);
-	put_u32(p + 8, version);
+	put_u32(p + 8, s->version);
 	put_u32(p + 12, size);
 }
 
@@ -24,15 +23,16 @@ int checked_header_verify(const struct checked_format *s, const uint8_t *p, size
 {
 	if (n < 16 || memcmp(p, s->magic, 8))
 		return err_set(e, ERR_FORMAT, "not a %s", s->description);
-	/* Check the version first, because a newer format may store its checksum elsewhere. */
-	if (get_u32(p + 8) > s->version)
+	/* Zeros are what a torn write leaves. */
+	if (!get_u32(p + 8))
+		return err_set(e, ERR_FORMAT, "invalid format version 0");
+	/* Check the version first, because another one may store its checksum elsewhere. */
+	if (get_u32(p + 8) != s->version)
 		return err_set(e, ERR_VERSION,
-			       "format version %u is newer than the supported version %u; "
-			       "nothing was changed",
+			       "unsupported format version %u (expected %u), written by a newer "
+			       "release or a development build; nothing was changed",
 			       get_u32(p + 8), s->version);
 	if (n < 24 || n != size || get_u32(p + 12) != size || get_u64(p + n - 8) != xxh3(p, n - 8))
 		return err_set(e, ERR_CHECKSUM, "checksum mismatch");
-	if (!get_u32(p + 8))
-		return err_set(e, ERR_FORMAT, "invalid format version 0");
 	return 0;
 }

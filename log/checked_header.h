@@ -16,18 +16,17 @@
 struct checked_format {
 	const char *magic;	 /* Exactly 8 characters. */
 	const char *description; /* The file type, for error messages. */
-	uint32_t version;	 /* The newest supported format version. */
+	uint32_t version;	 /* The only version that is read and written. */
 };
 
-/* Zeroes `size` bytes and writes the header. `version` may be older than s->version. */
-void checked_header_init(const struct checked_format *s, uint32_t version, uint8_t *p,
-			 uint32_t size);
+/* Zeroes `size` bytes and writes the header. */
+void checked_header_init(const struct checked_format *s, uint8_t *p, uint32_t size);
 
 /* Writes the trailing checksum. Call it after filling in the contents. */
 void checked_header_finish(uint8_t *p, uint32_t size);
 
 /* Validates n bytes as a file of format `s` and the expected `size`. Returns 0, ERR_FORMAT,
- * ERR_CHECKSUM, or ERR_VERSION for a newer format, which the caller must not modify. */
+ * ERR_CHECKSUM, or ERR_VERSION for another version, which the caller must not modify. */
 int checked_header_verify(const struct checked_format *s, const uint8_t *p, size_t n, size_t size,
 			  struct err *e);
 

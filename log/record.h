@@ -28,11 +28,8 @@ enum record_kind {
 enum record_flags {
 	RECORD_REDACTED = 1,   /* Compaction has deleted the nonce and payload. */
 	RECORD_HAS_SOURCE = 2, /* A copy of another record, such as a group message. */
-	/* The Merkle leaf covers the time and the Lamport timestamp, instead of their differences
-	 * within a frame. Set on all records from feature level 6. */
-	RECORD_PROVABLE = 4,
 	/* Repeats a record of another shard because its key has moved. It is not a new event. */
-	RECORD_MOVED = 8,
+	RECORD_MOVED = 4,
 };
 
 struct record {

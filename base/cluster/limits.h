@@ -4,9 +4,9 @@
 
 /* Node IDs range from 1 to this value. */
 #define NODE_ID_MAX 1023
-/* The highest node ID below feature level 8. It also limits the nodes with which a cluster is
- * created (the bootstrap nodes), because they connect before the cluster has a feature level. */
-#define NODE_ID_BASE_MAX 63
+/* The highest ID of a bootstrap node, one of those with which a cluster is created. Their set is a
+ * 64-bit mask. */
+#define BOOTSTRAP_ID_MAX 63
 /* Length of an array that is indexed by node ID. */
 #define NODE_ID_LIMIT (NODE_ID_MAX + 1)
 
@@ -20,8 +20,6 @@
  * arrays are allocated with this length. Only the entries of existing shards may be touched; the
  * others then occupy no memory. */
 #define SHARDS_MAX 4096
-/* The limit before feature level 8. Formats keep their earlier layout up to this many shards. */
-#define SHARDS_BASE 256
 /* Voters with which a shard can be created. */
 #define SHARD_VOTERS_MAX 9
 

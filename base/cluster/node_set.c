@@ -67,14 +67,15 @@ const char *node_set_format(struct node_set set, char *out, size_t size)
 	return out;
 }
 
-void node_set_put_extension(const struct node_set *set, uint8_t out[NODE_SET_EXTENSION_SIZE])
+void node_set_encode(const struct node_set *set, uint8_t out[NODE_SET_SIZE])
 {
-	for (size_t i = 1; i < NODE_SET_WORDS; i++)
-		put_u64(out + (i - 1) * 8, set->words[i]);
+	for (size_t i = 0; i < NODE_SET_WORDS; i++)
+		put_u64(out + i * 8, set->words[i]);
 }
 
-void node_set_get_extension(struct node_set *set, const uint8_t in[NODE_SET_EXTENSION_SIZE])
+void node_set_decode(struct node_set *set, const uint8_t in[NODE_SET_SIZE])
 {
-	for (size_t i = 1; i < NODE_SET_WORDS; i++)
-		set->words[i] = get_u64(in + (i - 1) * 8);
+	for (size_t i = 0; i < NODE_SET_WORDS; i++)
+		set->words[i] = get_u64(in + i * 8);
+	node_set_remove(set, 0);
 }

@@ -10,8 +10,8 @@
 #include <stdint.h>
 
 #define NODE_SET_WORDS (NODE_ID_LIMIT / 64)
-#define NODE_SET_EXTENSION_SIZE ((NODE_SET_WORDS - 1) * 8) /* bytes */
-#define NODE_SET_TEXT_MAX (5 * NODE_ID_LIMIT)		   /* bytes that hold any formatted set */
+#define NODE_SET_SIZE (NODE_ID_LIMIT / 8)     /* bytes of an encoded set */
+#define NODE_SET_TEXT_MAX (5 * NODE_ID_LIMIT) /* bytes that hold any formatted set */
 
 struct node_set {
 	uint64_t words[NODE_SET_WORDS];
@@ -54,9 +54,7 @@ struct node_set node_set_difference(struct node_set a, struct node_set b);
  * Returns `out`. */
 const char *node_set_format(struct node_set set, char *out, size_t size);
 
-/* Files and messages store a set in two parts. The mask is a u64 with one bit for each ID up to
- * NODE_ID_BASE_MAX. The extension is a little-endian bitmap of the higher IDs. It is written only
- * if there are any, so that versions without feature level 8 can read all other sets. */
+/* A mask has one bit for each ID up to BOOTSTRAP_ID_MAX. */
 static inline uint64_t node_set_mask(struct node_set set)
 {
 	return set.words[0];
@@ -67,13 +65,11 @@ static inline struct node_set node_set_from_mask(uint64_t mask)
 }
 static inline bool node_mask_has(uint64_t mask, uint64_t id)
 {
-	return id <= NODE_ID_BASE_MAX && mask >> id & 1;
+	return id <= BOOTSTRAP_ID_MAX && mask >> id & 1;
 }
-static inline bool node_set_needs_extension(const struct node_set *set)
-{
-	return node_set_next(set, NODE_ID_BASE_MAX) != 0;
-}
-void node_set_put_extension(const struct node_set *set, uint8_t out[NODE_SET_EXTENSION_SIZE]);
-void node_set_get_extension(struct node_set *set, const uint8_t in[NODE_SET_EXTENSION_SIZE]);
+
+/* Files and messages store a set as a little-endian bitmap. Decoding ignores bit 0. */
+void node_set_encode(const struct node_set *set, uint8_t out[NODE_SET_SIZE]);
+void node_set_decode(struct node_set *set, const uint8_t in[NODE_SET_SIZE]);
 
 #endif

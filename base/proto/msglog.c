@@ -85,7 +85,6 @@ void msglog_signers_put(struct buf *out, struct msglog_signers *set)
 
 	format_origin(origin, &set->id, "signers");
 	note_put_text(out, origin, set->version, set->previous);
-	buf_printf(out, "start %" PRIu64 "\n", set->start);
 	for (unsigned i = 0; i < set->n; i++) {
 		buf_printf(out, "node %u ", set->signer[i].node);
 		base64_put(out, set->signer[i].key, SIGN_PUBLIC_LEN);
@@ -133,7 +132,7 @@ static bool parse_added_shards(struct msglog_signers *set, struct cursor in)
 static int parse_signers(struct msglog_signers *set, struct note *note, const void *p, size_t n,
 			 struct err *e)
 {
-	struct cursor in, line;
+	struct cursor in;
 
 	memset(set, 0, sizeof *set);
 	if (note_parse(note, p, n, e)) {
@@ -144,13 +143,8 @@ static int parse_signers(struct msglog_signers *set, struct note *note, const vo
 	memcpy(set->previous, note->root, SHA256_LEN);
 	sha256(note->text.p, cursor_left(&note->text), set->hash);
 	in = note->extensions;
-	line = note_get_line(&in);
-	line.bad |= !note_skip(&line, "start ");
-	set->start = note_get_number(&line, TLOG_SIZE_MAX);
-	if (!parse_origin(&set->id, note->origin, "signers") || !set->version ||
-	    !cursor_done(&line))
-		return err_set(e, ERR_FORMAT,
-			       "invalid signer set: malformed origin, version or start line");
+	if (!parse_origin(&set->id, note->origin, "signers") || !set->version)
+		return err_set(e, ERR_FORMAT, "invalid signer set: malformed origin or version");
 	do
 		if (!parse_signer(set, note_get_line(&in)))
 			return err_set(e, ERR_FORMAT, "invalid signer set: malformed node line");
@@ -396,9 +390,8 @@ static int follow_endorsement(struct chain_walk *w, struct msglog_signers *set, 
 
 	if (rv)
 		return rv;
-	if (memcmp(next.previous, set->hash, SHA256_LEN) || next.start != set->start ||
-	    next.id.epoch < set->id.epoch || next.id.shards != set->id.shards ||
-	    next.added != set->added + next.n_pins)
+	if (memcmp(next.previous, set->hash, SHA256_LEN) || next.id.epoch < set->id.epoch ||
+	    next.id.shards != set->id.shards || next.added != set->added + next.n_pins)
 		return err_set(e, ERR_SIGNATURE,
 			       "signer set %" PRIu64 " does not continue the trusted one",
 			       next.version);

@@ -16,7 +16,6 @@
  *   quipu/CLUSTER/signers/EPOCH/SHARD-of-SHARDS
  *   VERSION             from 1; increases by one, also across epochs
  *   PREVIOUS            SHA-256 of the text of the previous version; zeros for version 1
- *   start OFFSET        the first provable record; not 0 if the shard predates feature level 6
  *   node ID BASE64KEY   one line per replica, in ascending order
  *   added COUNT         shard 0 only: the added shards that the chain has pinned so far, if any
  *   pin VERSION HASH    shard 0 only: a signer set of each shard that this version adds to COUNT
@@ -66,7 +65,7 @@ struct msglog_pin {
 
 struct msglog_signers {
 	struct msglog_id id;
-	uint64_t version, start;
+	uint64_t version;
 	tlog_hash previous;
 	tlog_hash hash; /* SHA-256 of the text, without signatures. */
 	unsigned n;	/* 1 to MSGLOG_SIGNERS_MAX. */

@@ -159,10 +159,10 @@ static int check_peers(const struct conf *c, struct err *e)
 		if (rv)
 			return err_wrap(e, "peers.listen");
 	}
-	if (c->node.id > NODE_ID_BASE_MAX && !c->node.join)
+	if (c->node.id > BOOTSTRAP_ID_MAX && !c->node.join)
 		return err_set(e, ERR_CONFIG,
 			       "node.id is %llu, but an ID above %d requires node.join",
-			       (unsigned long long)c->node.id, NODE_ID_BASE_MAX);
+			       (unsigned long long)c->node.id, BOOTSTRAP_ID_MAX);
 	if (c->node.join && c->n_peers < 2)
 		return err_set(e, ERR_CONFIG,
 			       "node.join requires [peers] to list this node and at least "
@@ -318,12 +318,12 @@ int conf_bootstrap_nodes(const struct conf *c, uint64_t *mask, struct err *e)
 	for (unsigned i = 0; i <= c->n_peers; i++) {
 		uint64_t id = i < c->n_peers ? c->peer[i].id : c->node.id;
 
-		if (id > NODE_ID_BASE_MAX)
+		if (id > BOOTSTRAP_ID_MAX)
 			return err_set(e, ERR_CONFIG,
 				       "node %llu cannot be an initial node of the cluster: a node "
 				       "with an ID above %d must join later, and only nodes with "
 				       "node.join may list it in [peers]",
-				       (unsigned long long)id, NODE_ID_BASE_MAX);
+				       (unsigned long long)id, BOOTSTRAP_ID_MAX);
 		*mask |= 1ull << id;
 	}
 	return 0;

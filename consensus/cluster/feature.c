@@ -102,8 +102,7 @@ void feature_load(struct node *n)
 {
 	uint32_t level = read_meta_u32(n, "feature", 7);
 
-	/* The row "history" holds the cluster epoch. */
-	adopt_level(n, level, read_meta_u32(n, "history", 7));
+	adopt_level(n, level, read_meta_u32(n, "epoch", 5));
 }
 
 int feature_open(struct node *n, struct err *e)
@@ -149,10 +148,8 @@ void feature_update_peer(struct node *n, uint64_t peer)
 void feature_peer_up(struct node *n, uint64_t peer)
 {
 	state_of(n)->announced[peer] = 0;
-	/* Fence the peer until it announces its epoch. Versions without epochs never do, and
-	 * they belong to epoch 1. */
-	if (state_of(n)->epoch > 1)
-		node_set_add(&state_of(n)->fenced, peer);
+	/* Fence the peer until it announces its epoch. */
+	node_set_add(&state_of(n)->fenced, peer);
 	if (!node_is_worker(n))
 		announce_features(n, peer);
 }

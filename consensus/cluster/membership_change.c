@@ -124,17 +124,6 @@ static int transfer_leadership(struct shard *s, uint64_t to, struct err *e)
 	return 0;
 }
 
-/* Convert between a node ID and bytes 0 and 2 of a move's node field. */
-static uint64_t pack_node(uint16_t id)
-{
-	return (id & 0xffu) | (id & 0xff00u) << 8;
-}
-
-static uint16_t unpack_node(uint64_t field)
-{
-	return (uint16_t)((field & 0xff) | (field >> 8 & 0xff00));
-}
-
 static bool is_controller_request(uint8_t op)
 {
 	return op == OP_MOVE || op == OP_BALANCE;
@@ -144,8 +133,8 @@ static int submit_to_controller(struct node *n, const struct change *change, str
 {
 	if (change->op == OP_BALANCE)
 		return controller_balance(n, e);
-	return controller_move(n, change->target_shard, unpack_node(change->raft.id),
-			       unpack_node(change->raft.id >> 8), e);
+	return controller_move(n, change->target_shard, (uint16_t)change->raft.id,
+			       (uint16_t)(change->raft.id >> 16), e);
 }
 
 static void execute_change(struct node *n, struct change *change)
@@ -287,7 +276,7 @@ void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_c
 void node_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to,
 	       struct node_change_call *c)
 {
-	submit_change(n, shard, OP_MOVE, pack_node(from) | pack_node(to) << 8, false, c);
+	submit_change(n, shard, OP_MOVE, from | (uint64_t)to << 16, false, c);
 }
 
 void node_balance(struct node *n, struct node_change_call *c)

@@ -5,8 +5,7 @@
  *   CHANGE_REQUEST   request ID u64, shard u32, operation u8, node u64, allow_single_voter u8
  *   CHANGE_RESPONSE  request ID u64, status i32, error text up to the end of the message
  * The operation is a Raft membership operation, 16 (transfer leadership), 17 (move a replica) or
- * 18 (balance leaders). For a move, bytes 0 and 2 of the node field hold the source, and bytes 1
- * and 3 the target. */
+ * 18 (balance leaders). For a move, the node field holds the source (u16) and the target (u16). */
 #ifndef QUIPU_CONSENSUS_CLUSTER_MEMBERSHIP_CHANGE_H
 #define QUIPU_CONSENSUS_CLUSTER_MEMBERSHIP_CHANGE_H
 

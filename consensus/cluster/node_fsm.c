@@ -6,16 +6,15 @@
 
 /* Byte offsets of the fields in a node's row. NODE_ROW is the size of the row. */
 enum node_row_layout {
-	N_VERSION = 0,	       /* u64 */
-	N_SINCE = 8,	       /* u64, Unix ms of the last state change */
-	N_DISK = 16,	       /* 16 bytes, disk ID; zeros if not yet known */
-	N_PREVIOUS_DISK = 32,  /* 16 bytes, ID of the replaced disk */
-	N_STATE = 48,	       /* u8, enum node_state */
-	N_SUCCESSOR = 49,      /* u8, node that should take over the replicas, or 0 */
-	N_REPLACED = 50,       /* u8, 1 if the disk was ever replaced */
-	N_SUCCESSOR_HIGH = 51, /* u8, bits 8 to 15 of the successor */
-	N_RACK = 56,	       /* 32 bytes, zero-padded */
-	N_ADDRESS = 88,	       /* 304 bytes, zero-padded */
+	N_VERSION = 0,	      /* u64 */
+	N_SINCE = 8,	      /* u64, Unix ms of the last state change */
+	N_DISK = 16,	      /* 16 bytes, disk ID; zeros if not yet known */
+	N_PREVIOUS_DISK = 32, /* 16 bytes, ID of the replaced disk */
+	N_STATE = 48,	      /* u8, enum node_state */
+	N_REPLACED = 49,      /* u8, 1 if the disk was ever replaced */
+	N_SUCCESSOR = 50,     /* u16, node that should take over the replicas, or 0 */
+	N_RACK = 56,	      /* 32 bytes, zero-padded */
+	N_ADDRESS = 88,	      /* 304 bytes, zero-padded */
 	NODE_ROW = 392,
 };
 _Static_assert(N_ADDRESS - N_RACK >= PLACEMENT_RACK_MAX,
@@ -62,7 +61,7 @@ bool fsm_get_node(struct fsm *m, uint16_t id, struct node_row *out)
 	memset(out, 0, sizeof *out);
 	out->id = id;
 	out->state = (enum node_state)row[N_STATE];
-	out->successor = (uint16_t)(row[N_SUCCESSOR] | row[N_SUCCESSOR_HIGH] << 8);
+	out->successor = get_u16(row + N_SUCCESSOR);
 	memcpy(out->disk_id, row + N_DISK, 16);
 	out->replaced = row[N_REPLACED];
 	out->version = get_u64(row + N_VERSION);
@@ -136,8 +135,7 @@ static void write_node_row(struct fsm *m, const struct cmd_node *c, uint64_t ver
 	put_u64(row + N_VERSION, version);
 	memcpy(row + N_DISK, c->disk_id, 16);
 	row[N_STATE] = (uint8_t)c->state;
-	row[N_SUCCESSOR] = (uint8_t)c->successor;
-	row[N_SUCCESSOR_HIGH] = (uint8_t)(c->successor >> 8);
+	put_u16(row + N_SUCCESSOR, c->successor);
 	memset(row + N_RACK, 0, NODE_ROW - N_RACK);
 	memcpy(row + N_RACK, c->rack, c->rack_len);
 	memcpy(row + N_ADDRESS, c->address, c->address_len);

@@ -32,7 +32,7 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 		       const uint8_t cluster_id[16]);
 
 /* Decodes a table. A NULL cluster_id accepts any cluster. Returns 0, ERR_FORMAT, ERR_CHECKSUM,
- * ERR_CONFIG for another cluster's table, or ERR_VERSION for a newer format. */
+ * ERR_CONFIG for another cluster's table, or ERR_VERSION. */
 int node_table_decode(struct node_table *table, const uint8_t cluster_id[16], const uint8_t *p,
 		      size_t n, struct err *e);
 

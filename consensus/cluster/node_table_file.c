@@ -32,7 +32,7 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 	unsigned id;
 
 	p = buf_extend(out, HEADER_SIZE);
-	checked_header_init(&file_format, NODE_TABLE_VERSION, p, HEADER_SIZE);
+	checked_header_init(&file_format, p, HEADER_SIZE);
 	memcpy(p + 16, cluster_id, 16);
 	put_u64(p + 32, table->epoch);
 	put_u64(p + 40, table->bootstrap_nodes);

@@ -40,7 +40,7 @@ static int admit_peer(void *arg, uint64_t id, const uint8_t disk_id[16], bool jo
 
 	if (local_rv && (local_rv != ERR_PERM || !joined))
 		return local_rv;
-	if (p->node && disk_id)
+	if (p->node)
 		rv = check_node_table(p, id, disk_id, &table_error);
 	if (local_rv)
 		return local_rv;

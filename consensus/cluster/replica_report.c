@@ -14,7 +14,6 @@
 #include <string.h>
 
 #define READY_LAG_MAX 64 /* entries; the same limit as for a promotion (docs/decisions/0010) */
-#define BITMAP_BASE (SHARDS_BASE / 8) /* bytes of the bitmap that precede the led shards */
 
 enum { SHARD_BUSY = 1 };
 enum { MEMBER_VOTER = 1, MEMBER_READY = 2 };
@@ -114,13 +113,11 @@ static void encode_report(struct node *n, uint32_t round, struct buf *out)
 	}
 	buf_u32(out, round);
 	buf_put(out, node_config(n)->disk_id, 16);
-	buf_put(out, replicas, BITMAP_BASE);
+	buf_put(out, replicas, sizeof replicas);
 	buf_u16(out, led);
 	for (i = 0; led && i < node_shard_count(n); i++)
 		if (is_leader(node_shard(n, i)))
 			encode_shard(n, node_shard(n, i), out);
-	if (node_shard_count(n) > SHARDS_BASE)
-		buf_put(out, replicas + BITMAP_BASE, sizeof replicas - BITMAP_BASE);
 }
 
 /* ---- Merging reports --------------------------------------------------------------------- */
@@ -168,23 +165,19 @@ bool cluster_view_merge(struct cluster_view *view, uint32_t n_shards, const stru
 	static const uint8_t zero_id[16];
 	struct cluster_view_node *p = &view->peer[from];
 	const uint8_t *disk = cursor_bytes(c, 16);
-	const uint8_t *replicas = cursor_bytes(c, BITMAP_BASE), *rest = NULL;
+	const uint8_t *replicas = cursor_bytes(c, sizeof p->replicas);
 	uint16_t led = cursor_u16(c);
 
 	if (c->bad)
 		return false;
 	while (led && merge_shard(view, n_shards, from, c))
 		led--;
-	if (cursor_left(c))
-		rest = cursor_bytes(c, sizeof p->replicas - BITMAP_BASE);
 	if (led || !cursor_done(c))
 		return false;
 	/* A missing replica is meaningful only if the report is about the node's registered
 	 * disk. */
 	if (!memcmp(disk, zero_id, 16) || !node_row_has_disk(m) || !memcmp(disk, m->disk_id, 16)) {
-		memcpy(p->replicas, replicas, BITMAP_BASE);
-		if (rest)
-			memcpy(p->replicas + BITMAP_BASE, rest, sizeof p->replicas - BITMAP_BASE);
+		memcpy(p->replicas, replicas, sizeof p->replicas);
 		p->responded = true;
 	}
 	return true;

@@ -4,13 +4,12 @@
  *
  * Peer messages, little-endian, after the type byte:
  *   REPORT_REQUEST   round u32
- *   REPORT_RESPONSE  round u32, disk ID (16 bytes), bitmap of local replicas (32 bytes),
+ *   REPORT_RESPONSE  round u32, disk ID (16 bytes), bitmap of local replicas (512 bytes),
  *                    number of led shards u16
  *     per led shard  shard u16, term u64, flags u8 (1: change or transfer in progress),
  *                    number of replicas u8
  *     per replica    node ID varint, flags u8 (1: voter, 2: connected and caught up),
- *                    match index u64
- *     at the end     the rest of the bitmap (480 bytes), if there are more than 256 shards */
+ *                    match index u64 */
 #ifndef QUIPU_CONSENSUS_CLUSTER_REPLICA_REPORT_H
 #define QUIPU_CONSENSUS_CLUSTER_REPLICA_REPORT_H
 

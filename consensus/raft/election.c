@@ -80,7 +80,7 @@ int on_vote_result(struct raft_group *g, uint64_t from, struct cursor *c, struct
 	r->version = 2;
 	r->term = cursor_u64(c);
 	flags = cursor_u8(c);
-	replica_id = msg_get_replica_id(c);
+	replica_id = cursor_u64(c);
 	if (!cursor_done(c) || !r->term || flags > 3)
 		return msg_reject(e, from, "malformed vote result");
 	r->pre_vote = flags & 1;

@@ -15,7 +15,7 @@
  *   JOINING        replica ID u64, index u64 and term u64 of the entry that added it, joins u8
  *   REMOVED        replica ID u64, the sender's applied index u64 and term u64
  *
- * Each RESULT ends with the sender's replica ID (u64), unless that is 0. */
+ * Each RESULT ends with the sender's replica ID (u64). */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/server/logf.h"
@@ -243,25 +243,6 @@ static void append_send(struct raft_group *g, uint64_t peer, const struct raft_a
 	} while (left && sent);
 }
 
-/* Replica ID 0 is omitted, for compatibility with versions that have no replica IDs. */
-void msg_put_replica_id(struct raft_group *g)
-{
-	if (g->cfg.replica_id)
-		buf_u64(&g->out, g->cfg.replica_id);
-}
-
-uint64_t msg_get_replica_id(struct cursor *c)
-{
-	uint64_t replica_id;
-
-	if (c->bad || !cursor_left(c))
-		return 0;
-	replica_id = cursor_u64(c);
-	if (!replica_id)
-		c->bad = true;
-	return replica_id;
-}
-
 void msg_send(struct raft_group *g, const struct raft_message *m)
 {
 	uint64_t peer = m->server_id;
@@ -276,7 +257,7 @@ void msg_send(struct raft_group *g, const struct raft_message *m)
 		buf_u64(&g->out, m->append_entries_result.term);
 		buf_u64(&g->out, m->append_entries_result.rejected);
 		buf_u64(&g->out, m->append_entries_result.last_log_index);
-		msg_put_replica_id(g);
+		buf_u64(&g->out, g->cfg.replica_id);
 		break;
 	case RAFT_REQUEST_VOTE:
 		peer_get(g, peer)->prevote_ms = m->request_vote.pre_vote ? g->now_ms : 0;
@@ -295,7 +276,7 @@ void msg_send(struct raft_group *g, const struct raft_message *m)
 							   m->request_vote_result.term);
 		buf_u8(&g->out, (uint8_t)(m->request_vote_result.pre_vote |
 					  m->request_vote_result.vote_granted << 1));
-		msg_put_replica_id(g);
+		buf_u64(&g->out, g->cfg.replica_id);
 		break;
 	case RAFT_TIMEOUT_NOW:
 		msg_begin(g, GM_TIMEOUT_NOW);
@@ -367,7 +348,7 @@ static void reject_stale_append(struct raft_group *g, uint64_t from)
 	buf_u64(&g->out, raft_current_term(&g->raft));
 	buf_u64(&g->out, UINT64_MAX);
 	buf_u64(&g->out, 0);
-	msg_put_replica_id(g);
+	buf_u64(&g->out, g->cfg.replica_id);
 	msg_post(g, from, NULL, 0);
 }
 
@@ -632,7 +613,7 @@ static int on_append_result(struct raft_group *g, uint64_t from, struct cursor *
 	r->term = cursor_u64(c);
 	r->rejected = cursor_u64(c);
 	r->last_log_index = cursor_u64(c);
-	replica_id = msg_get_replica_id(c);
+	replica_id = cursor_u64(c);
 	if (!cursor_done(c) || !r->term)
 		return msg_reject(e, from, "malformed append result");
 	/* Ignore a response from a different replica on the member's node. */
@@ -670,7 +651,7 @@ static int on_probe(struct raft_group *g, uint64_t from, struct cursor *c, struc
 	msg_begin(g, GM_PROBE_RESULT);
 	buf_u64(&g->out, raft_current_term(&g->raft));
 	buf_u64(&g->out, seq);
-	msg_put_replica_id(g);
+	buf_u64(&g->out, g->cfg.replica_id);
 	msg_post(g, from, NULL, 0);
 	return 0;
 }
@@ -706,7 +687,7 @@ static int on_needed(struct raft_group *g, uint64_t from, struct cursor *c, stru
 
 static int on_probe_result(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
-	uint64_t term = cursor_u64(c), seq = cursor_u64(c), replica_id = msg_get_replica_id(c);
+	uint64_t term = cursor_u64(c), seq = cursor_u64(c), replica_id = cursor_u64(c);
 
 	if (!cursor_done(c))
 		return msg_reject(e, from, "malformed response to a ReadIndex probe");

@@ -261,8 +261,6 @@ void msg_held_flush(struct raft_group *g);
 void msg_release(struct raft_group *g);
 void msg_begin(struct raft_group *g, enum group_msg kind);
 bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsigned n);
-void msg_put_replica_id(struct raft_group *g);
-uint64_t msg_get_replica_id(struct cursor *c);
 /* Describes an invalid message in `e` and returns ERR_PROTOCOL. */
 int msg_reject(struct err *e, uint64_t from, const char *problem);
 int msg_receive(struct raft_group *g, uint64_t from, struct raft_message *m);

@@ -13,7 +13,7 @@ void raft_group_report_match(struct raft_group *g, uint64_t peer)
 	buf_u64(&g->out, raft_current_term(&g->raft));
 	buf_u64(&g->out, 0);
 	buf_u64(&g->out, upto);
-	msg_put_replica_id(g);
+	buf_u64(&g->out, g->cfg.replica_id);
 	msg_post(g, peer, NULL, 0);
 }
 

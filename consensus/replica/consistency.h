@@ -30,7 +30,7 @@
  *   HASH_MISMATCH    shard u32, run u64, verdict u8 (below)
  *   VERIFY_REQUEST   request ID u64, shard u32; asks the leader to run a check
  *   VERIFY_RESPONSE  request ID u64, status i32; index, same, differ and unresponsive
- *                    as u64; diverged u8; the extensions of the three sets, if any
+ *                    (node_set_encode()); diverged u8
  *                    needs one (base/cluster/node_set.h) */
 enum consistency_verdict {
 	CONSISTENCY_DIFFERS = 1,  /* the replica differs from the majority */

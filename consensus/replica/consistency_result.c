@@ -146,33 +146,26 @@ bool consistency_hashes_decode(struct consistency_hashes *r, struct cursor *c)
 void consistency_result_encode(struct buf *b, const struct consistency_result *r)
 {
 	buf_u64(b, r->index);
-	buf_u64(b, node_set_mask(r->same));
-	buf_u64(b, node_set_mask(r->differ));
-	buf_u64(b, node_set_mask(r->unresponsive));
+	node_set_encode(&r->same, buf_extend(b, NODE_SET_SIZE));
+	node_set_encode(&r->differ, buf_extend(b, NODE_SET_SIZE));
+	node_set_encode(&r->unresponsive, buf_extend(b, NODE_SET_SIZE));
 	buf_u8(b, r->diverged);
-	if (!node_set_needs_extension(&r->same) && !node_set_needs_extension(&r->differ) &&
-	    !node_set_needs_extension(&r->unresponsive))
-		return;
-	node_set_put_extension(&r->same, buf_extend(b, NODE_SET_EXTENSION_SIZE));
-	node_set_put_extension(&r->differ, buf_extend(b, NODE_SET_EXTENSION_SIZE));
-	node_set_put_extension(&r->unresponsive, buf_extend(b, NODE_SET_EXTENSION_SIZE));
 }
 
 bool consistency_result_decode(struct consistency_result *r, struct cursor *c)
 {
+	const uint8_t *sets;
 	uint8_t diverged;
 
 	memset(r, 0, sizeof *r);
 	r->index = cursor_u64(c);
-	r->same = node_set_from_mask(cursor_u64(c));
-	r->differ = node_set_from_mask(cursor_u64(c));
-	r->unresponsive = node_set_from_mask(cursor_u64(c));
+	sets = cursor_bytes(c, 3 * NODE_SET_SIZE);
 	diverged = cursor_u8(c);
+	if (!cursor_done(c) || diverged > 1)
+		return false;
+	node_set_decode(&r->same, sets);
+	node_set_decode(&r->differ, sets + NODE_SET_SIZE);
+	node_set_decode(&r->unresponsive, sets + 2 * NODE_SET_SIZE);
 	r->diverged = diverged;
-	if (!c->bad && cursor_left(c) == 3 * NODE_SET_EXTENSION_SIZE) {
-		node_set_get_extension(&r->same, cursor_bytes(c, NODE_SET_EXTENSION_SIZE));
-		node_set_get_extension(&r->differ, cursor_bytes(c, NODE_SET_EXTENSION_SIZE));
-		node_set_get_extension(&r->unresponsive, cursor_bytes(c, NODE_SET_EXTENSION_SIZE));
-	}
-	return cursor_done(c) && diverged <= 1;
+	return true;
 }

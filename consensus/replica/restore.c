@@ -24,8 +24,7 @@ int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
 		  const struct restore_config *config, struct snap_manifest *m, struct err *e)
 {
 	uint8_t epoch_row[8] = { 0 };
-	/* The row "history" of the metadata shard holds the cluster epoch. */
-	struct snap_put put = { SYSTEM_TABLE_META, 7, 8, "history", epoch_row };
+	struct snap_put put = { SYSTEM_TABLE_META, 5, 8, "epoch", epoch_row };
 	struct buf conf = BUF_INIT;
 	struct snap_edit edit = { .drop = should_drop_row, .puts = &put, .n_puts = !m->shard };
 	struct snap_check *check;

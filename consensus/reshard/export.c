@@ -207,7 +207,6 @@ static bool on_record(void *arg, const struct record *record)
 		size_t start = c->items.len;
 
 		record_mark_moved(&copy, m->shard);
-		copy.flags |= RECORD_PROVABLE; /* record_encode() requires it */
 		buf_u8(&c->items,
 		       m->ops->move->record_pending(m, record) ? ITEM_PENDING_RECORD : ITEM_RECORD);
 		record_encode(&c->items, &copy);

@@ -386,7 +386,6 @@ static void import_record(struct fsm *m, struct record *copy, bool pending)
 	store_start_key(m->store, copy->key, copy->n);
 	former_owner_add_source(m, copy->key);
 	record = fsm_add_record(m, copy->kind, copy->nonce);
-	copy->flags &= (uint8_t)~RECORD_PROVABLE; /* the store decides */
 	copy->offset = record->offset;
 	copy->time_ms = record->time_ms;
 	copy->lamport = max_u64(record->lamport, copy->first_lamport + 1);

@@ -285,7 +285,6 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 	if (in.bad || (m->ops->validate_settings && !m->ops->validate_settings(&h.settings)))
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: invalid header",
 			       (unsigned long long)e->index);
-	store_make_provable(m->store);
 	for (i = 0; i < h.count; i++) {
 		const uint8_t *nonce = cursor_bytes(&in, 16), *p;
 		size_t len;

@@ -206,8 +206,7 @@ static int apply_dead(struct fsm *m, const struct cmd_retain *c, const uint8_t n
 	if (!is_next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
 		return FSM_BAD_REQUEST;
 	store_mark_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
-	if (store_provable_from(m->store) != UINT64_MAX)
-		log_deletion(m, RECORD_REDACT, c, nonce);
+	log_deletion(m, RECORD_REDACT, c, nonce);
 	return FSM_OK;
 }
 

@@ -45,7 +45,7 @@ struct peer_address {
 /* Additional admission checks for peers; see peer_disks.h. */
 struct peer_admission {
 	/* Returns 0 to accept a peer, ERR_PERM to reject its disk, or ERR_FAULTY if this node
-	 * must not communicate at all. disk_id is NULL for a peer that uses protocol version 1. */
+	 * must not communicate at all. */
 	int (*admit)(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e);
 	/* Reports that a peer rejected this node's disk. Returns true to close all connections. */
 	bool (*on_rejected)(void *arg, uint64_t id, const char *reason);

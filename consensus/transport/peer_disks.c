@@ -12,44 +12,42 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* The file `known` has this layout:
+/* The file `peers.meta` has this layout:
  *
  *   offset  size
- *        0    16  magic "QUIPUKN1", version u32, length u32 (4096)
+ *        0    16  magic "QUIPUKN1", version u32, length u32
  *       16     8  sequence number
  *       24     8  node ID
  *       32    16  cluster ID
  *       48     8  ID of a peer that rejected this node's disk, or 0
- *       64  2048  per node ID: disk ID (16 bytes), flags u32, zero u32, approval serial u64
- *     4088     8  XXH3-64 of all preceding bytes; unlisted bytes are zero
- *
- * Version 2 is written once a node above 63 is recorded. It has 1,024 rows and 36,864 bytes. */
+ *       64    32  per node ID: disk ID (16 bytes), flags u32, zero u32, approval serial u64
+ *     end-8    8  XXH3-64 of all preceding bytes; unlisted bytes are zero */
 
 enum { SEEN = 1, JOINED = 2, REPLACEABLE = 4, ALL_FLAGS = 7 };
 
-static const struct checked_format file_format = { "QUIPUKN1", "peer disk file",
-						   PEER_DISKS_VERSION };
+static const struct checked_format file_format = { "QUIPUKN1", "peer disk file", 1 };
 
-static bool needs_wide_format(const struct peer_disks *disks)
+static unsigned count_rows(const struct peer_disks *disks)
 {
-	for (unsigned id = NODE_ID_BASE_MAX + 1; id < NODE_ID_LIMIT; id++)
+	unsigned last = 0;
+
+	for (unsigned id = 0; id < NODE_ID_LIMIT; id++)
 		if (disks->peers[id].seen || disks->peers[id].serial)
-			return true;
-	return false;
+			last = id;
+	return (last / PEER_DISKS_ROWS_STEP + 1) * PEER_DISKS_ROWS_STEP;
 }
 
 size_t peer_disks_encode(const struct peer_disks *disks, uint8_t *out)
 {
-	bool wide = needs_wide_format(disks);
-	uint32_t size = wide ? PEER_DISKS_SIZE_MAX : PEER_DISKS_SIZE;
-	unsigned i, last = wide ? NODE_ID_MAX : NODE_ID_BASE_MAX;
+	unsigned i, rows = count_rows(disks);
+	uint32_t size = PEER_DISKS_SIZE(rows);
 
-	checked_header_init(&file_format, wide ? 2 : 1, out, size);
+	checked_header_init(&file_format, out, size);
 	put_u64(out + 16, disks->seq);
 	put_u64(out + 24, disks->self);
 	memcpy(out + 32, disks->cluster_id, 16);
 	put_u64(out + 48, disks->rejected_by);
-	for (i = 0; i <= last; i++) {
+	for (i = 0; i < rows; i++) {
 		const struct peer_disk *p = &disks->peers[i];
 		uint8_t *row = out + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE;
 
@@ -64,14 +62,15 @@ size_t peer_disks_encode(const struct peer_disks *disks, uint8_t *out)
 
 int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, struct err *e)
 {
-	bool wide = n >= 12 && get_u32(p + 8) >= 2;
-	unsigned i, last = wide ? NODE_ID_MAX : NODE_ID_BASE_MAX;
-	int rv = checked_header_verify(&file_format, p, n,
-				       wide ? PEER_DISKS_SIZE_MAX : PEER_DISKS_SIZE, e);
+	size_t rows = n > PEER_DISKS_ROWS_OFFSET && n <= PEER_DISKS_SIZE_MAX ?
+			      (n - PEER_DISKS_ROWS_OFFSET) / PEER_DISKS_ROW_SIZE :
+			      0;
+	int rv = checked_header_verify(&file_format, p, n, PEER_DISKS_SIZE(rows), e);
+	unsigned i;
 
 	if (rv)
 		return rv;
-	for (i = 0; i <= last; i++)
+	for (i = 0; i < rows; i++)
 		if (get_u32(p + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE + 16) &
 		    ~(uint32_t)ALL_FLAGS)
 			return err_set(e, ERR_FORMAT,
@@ -82,7 +81,7 @@ int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, stru
 	memcpy(disks->cluster_id, p + 32, 16);
 	disks->rejected_by = get_u64(p + 48);
 	memset(disks->peers, 0, sizeof disks->peers);
-	for (i = 0; i <= last; i++) {
+	for (i = 0; i < rows; i++) {
 		const uint8_t *row = p + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE;
 		uint32_t flags = get_u32(row + 16);
 
@@ -106,7 +105,9 @@ static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *
 	return rv;
 }
 
-const struct mirrored_format peer_disks_file = { { "known", "known.2" }, 0, validate_copy };
+const struct mirrored_format peer_disks_file = { { "peers.meta", "peers.meta.2" },
+						 0,
+						 validate_copy };
 
 int peer_disks_save(struct peer_disks *disks, struct err *e)
 {
@@ -132,8 +133,7 @@ static int save_peer(struct peer_disks *disks, uint64_t id, const struct peer_di
 	return rv;
 }
 
-static int create_file(struct peer_disks *disks, const struct nodemeta *m, const int rv[2],
-		       struct err *e)
+static int create_file(struct peer_disks *disks, const int rv[2], struct err *e)
 {
 	bool missing = rv[0] == ERR_NOT_FOUND && rv[1] == ERR_NOT_FOUND;
 	bool data;
@@ -141,11 +141,11 @@ static int create_file(struct peer_disks *disks, const struct nodemeta *m, const
 
 	if (err)
 		return err;
-	/* The file may be absent only if the directory has no data yet, or predates the file. */
-	if (data && !(missing && m->version < 2))
+	/* The file may be absent only if the directory has no data yet. */
+	if (data)
 		return err_set(e, ERR_CORRUPT,
-			       "cannot verify the disks of peers: the files `known` and "
-			       "`known.2` are %s; nothing was changed",
+			       "cannot verify the disks of peers: the files `peers.meta` and "
+			       "`peers.meta.2` are %s; nothing was changed",
 			       missing ? "missing" : "corrupt");
 	return peer_disks_save(disks, e);
 }
@@ -166,7 +166,7 @@ int peer_disks_open(struct peer_disks *disks, struct disk *disk, const struct no
 	if (rv)
 		return rv;
 	if (t.best < 0)
-		return create_file(disks, m, t.status, e);
+		return create_file(disks, t.status, e);
 	loaded = *disks;
 	AZ(peer_disks_decode(&loaded, mirrored_contents(&t), get_u32(mirrored_contents(&t) + 12),
 			     e));
@@ -214,13 +214,7 @@ int peer_disks_check(const struct peer_disks *disks, uint64_t id, const uint8_t 
 			       "node %" PRIu64 " accepts no peers because node %" PRIu64
 			       " rejected its disk",
 			       disks->self, disks->rejected_by);
-	if (!disk_id && p->seen)
-		return err_set(e, ERR_PERM,
-			       "node %" PRIu64
-			       " no longer reports a disk ID; it cannot return to an older "
-			       "version",
-			       id);
-	if (!disk_id || same_disk(p, disk_id, joined))
+	if (same_disk(p, disk_id, joined))
 		return 0;
 	if (p->replaceable ? !joined : p->seen)
 		return reject_disk(id, joined, e);
@@ -243,7 +237,7 @@ int peer_disks_admit(struct peer_disks *disks, uint64_t id, const uint8_t disk_i
 	struct peer_disk row = { .seen = true, .joined = joined };
 	int rv = peer_disks_check(disks, id, disk_id, joined, e);
 
-	if (rv || !disk_id || same_disk(&disks->peers[id], disk_id, joined))
+	if (rv || same_disk(&disks->peers[id], disk_id, joined))
 		return rv;
 	row.serial = disks->peers[id].serial;
 	memcpy(row.disk_id, disk_id, 16);

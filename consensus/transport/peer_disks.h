@@ -6,8 +6,8 @@
  * peer rejects the disk of a bootstrap node (one of the cluster's original nodes), that node
  * rejects all peers from then on, so that two wiped nodes cannot form a quorum.
  *
- * The state is mirrored in the files `known` and `known.2`. Writes are rare and synchronous.
- * The functions are not thread-safe. */
+ * The state is mirrored in the files `peers.meta` and `peers.meta.2`. Writes are rare and
+ * synchronous. The functions are not thread-safe. */
 #ifndef QUIPU_CONSENSUS_TRANSPORT_PEER_DISKS_H
 #define QUIPU_CONSENSUS_TRANSPORT_PEER_DISKS_H
 
@@ -15,11 +15,12 @@
 #include "log/disk.h"
 #include "log/meta/node_meta.h"
 
-#define PEER_DISKS_SIZE 4096u /* of version 1 */
-#define PEER_DISKS_SIZE_MAX 36864u
-#define PEER_DISKS_VERSION 2
-#define PEER_DISKS_ROWS_OFFSET 64 /* byte offset of the first row */
-#define PEER_DISKS_ROW_SIZE 32
+#define PEER_DISKS_ROWS_OFFSET 64u /* byte offset of the first row */
+#define PEER_DISKS_ROW_SIZE 32u
+/* The file grows by this many rows at a time, so that most saves need no new disk space. */
+#define PEER_DISKS_ROWS_STEP 64u
+#define PEER_DISKS_SIZE(rows) (PEER_DISKS_ROWS_OFFSET + PEER_DISKS_ROW_SIZE * (rows) + 8)
+#define PEER_DISKS_SIZE_MAX PEER_DISKS_SIZE(NODE_ID_LIMIT)
 
 struct peer_disk {
 	uint8_t disk_id[16];
@@ -40,14 +41,14 @@ struct peer_disks {
 };
 
 /* Loads the file and repairs a corrupt copy. Creates the file if the directory has no data yet
- * or predates it. Returns 0, ERR_CORRUPT if both copies are unusable, ERR_CONFIG if they belong
+ *.
+ * Returns 0, ERR_CORRUPT if both copies are unusable, ERR_CONFIG if they belong
  * to another node, or a disk error. */
 int peer_disks_open(struct peer_disks *disks, struct disk *disk, const struct nodemeta *m,
 		    struct err *e);
 
 /* Checks whether peer `id` may connect with this disk. Returns 0, ERR_PERM if not, or
- * ERR_FAULTY if this node's own disk was rejected. A NULL disk_id, from an older version, is
- * accepted only if no disk is recorded. */
+ * ERR_FAULTY if this node's own disk was rejected. */
 int peer_disks_check(const struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16],
 		     bool joined, struct err *e);
 
@@ -81,7 +82,7 @@ int peer_disks_save(struct peer_disks *disks, struct err *e);
 size_t peer_disks_encode(const struct peer_disks *disks, uint8_t *out);
 
 /* Decodes one copy, leaving `disk` and `bootstrap_nodes` unchanged. Returns 0, ERR_FORMAT,
- * ERR_CHECKSUM, or ERR_VERSION for a newer format. */
+ * ERR_CHECKSUM, or ERR_VERSION. */
 int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, struct err *e);
 
 #endif

@@ -4,8 +4,6 @@
 #include "base/bytes.h"
 #include "base/cursor.h"
 
-#include <stdio.h>
-
 #define FLAG_JOINED 1u
 #define FLAG_WORKER 2u
 
@@ -14,22 +12,17 @@ static const char magic_hello[4] = "QPLK", magic_rejection[4] = "QPNO", magic_di
 
 void peer_hello_put(struct buf *out, const struct peer_hello *h)
 {
-	bool old = h->version == PEER_VERSION_OLD;
-
-	buf_u32(out, old ? PEER_HELLO_LEN_1 : PEER_HELLO_LEN);
+	buf_u32(out, PEER_HELLO_LEN);
 	buf_put(out, magic_hello, sizeof magic_hello);
 	buf_u16(out, h->version);
-	buf_u16(out, old ? 0 : (h->joined ? FLAG_JOINED : 0) | (h->worker ? FLAG_WORKER : 0));
+	buf_u16(out, (h->joined ? FLAG_JOINED : 0) | (h->worker ? FLAG_WORKER : 0));
 	buf_put(out, h->cluster_id, sizeof h->cluster_id);
 	buf_u64(out, h->from);
 	buf_u64(out, h->to);
 	buf_u64(out, h->boot);
-	if (old)
-		return;
 	buf_put(out, h->disk_id, sizeof h->disk_id);
 	buf_u64(out, h->bootstrap_nodes);
 	buf_u32(out, h->shards);
-	buf_u32(out, 0);
 }
 
 void peer_rejection_put(struct buf *out, bool for_disk, const char *reason)
@@ -52,20 +45,6 @@ bool peer_is_welcome(const uint8_t *p, size_t n)
 	return n == sizeof magic_welcome && !memcmp(p, magic_welcome, n);
 }
 
-/* Peers parse this text to negotiate a version, so it must not change. */
-#define WRONG_VERSION "version %u of the link protocol, this node version %u"
-
-unsigned peer_rejection_version(const char *reason)
-{
-	const char *at = strstr(reason, "the peer speaks version ");
-	unsigned offered, supported;
-
-	if (!at || sscanf(at, "the peer speaks " WRONG_VERSION, &offered, &supported) != 2 ||
-	    supported < PEER_VERSION_OLD || supported >= offered)
-		return 0;
-	return supported;
-}
-
 static int decode_rejection(struct cursor *c, struct err *e)
 {
 	char text[PEER_REJECTION_MAX + 1];
@@ -80,8 +59,8 @@ static int decode_rejection(struct cursor *c, struct err *e)
 int peer_hello_get(struct peer_hello *h, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	const uint8_t *magic = cursor_bytes(&c, 4), *id, *disk = NULL;
-	uint32_t flags, zero = 0;
+	const uint8_t *magic = cursor_bytes(&c, 4), *id, *disk;
+	uint32_t flags;
 
 	memset(h, 0, sizeof *h);
 	if (magic && memcmp(magic, magic_disk, 4) == 0)
@@ -92,28 +71,23 @@ int peer_hello_get(struct peer_hello *h, const uint8_t *p, size_t n, struct err 
 		return err_set(e, ERR_PROTOCOL, "the connection did not start with a peer hello");
 	h->version = cursor_u16(&c);
 	/* Check the version first, because it determines the rest of the layout. */
-	if (!c.bad && (h->version < PEER_VERSION_OLD || h->version > PEER_VERSION))
-		return err_set(e, ERR_VERSION, "the peer speaks " WRONG_VERSION, h->version,
-			       PEER_VERSION);
+	if (!c.bad && h->version != PEER_VERSION)
+		return err_set(e, ERR_VERSION, "unsupported peer protocol version %u (expected %u)",
+			       h->version, PEER_VERSION);
 	flags = cursor_u16(&c);
 	id = cursor_bytes(&c, sizeof h->cluster_id);
 	h->from = cursor_u64(&c);
 	h->to = cursor_u64(&c);
 	h->boot = cursor_u64(&c);
-	if (h->version > PEER_VERSION_OLD) {
-		disk = cursor_bytes(&c, sizeof h->disk_id);
-		h->bootstrap_nodes = cursor_u64(&c);
-		h->shards = cursor_u32(&c);
-		zero = cursor_u32(&c);
-		h->joined = flags & FLAG_JOINED;
-		h->worker = flags & FLAG_WORKER;
-		flags &= ~(FLAG_JOINED | FLAG_WORKER);
-	}
-	if (!cursor_done(&c) || zero != 0 || flags != 0)
+	disk = cursor_bytes(&c, sizeof h->disk_id);
+	h->bootstrap_nodes = cursor_u64(&c);
+	h->shards = cursor_u32(&c);
+	h->joined = flags & FLAG_JOINED;
+	h->worker = flags & FLAG_WORKER;
+	if (!cursor_done(&c) || flags & ~(FLAG_JOINED | FLAG_WORKER))
 		return err_set(e, ERR_PROTOCOL, "malformed peer hello");
 	memcpy(h->cluster_id, id, sizeof h->cluster_id);
-	if (disk)
-		memcpy(h->disk_id, disk, sizeof h->disk_id);
+	memcpy(h->disk_id, disk, sizeof h->disk_id);
 	return 0;
 }
 

@@ -5,19 +5,17 @@
 #include "base/err.h"
 #include "consensus/transport/net.h"
 
-#define PEER_VERSION 2
-#define PEER_VERSION_OLD 1 /* still used with older peers */
+#define PEER_VERSION 1
 #define PEER_FRAME_HEADER 4
-/* Each side's first frame is a hello or a rejection. From version 2, the dialer then sends a
+/* Each side's first frame is a hello or a rejection. The dialer then sends a
  * welcome or a rejection. */
 #define PEER_HELLO_MAX 256     /* bytes of any handshake frame */
-#define PEER_HELLO_LEN_1 48    /* bytes of a hello in version 1 */
-#define PEER_HELLO_LEN 80      /* bytes of a hello in version 2 */
+#define PEER_HELLO_LEN 76      /* bytes of a hello */
 #define PEER_REJECTION_MAX 200 /* bytes of text */
 
 /* A hello is: magic "QPLK", version u16, flags u16 (1: joined, 2: worker), cluster ID (16 bytes),
- * sender u64, recipient u64, and a nonce u64 that changes at each restart. Version 2 appends: disk
- * ID (16 bytes), bootstrap node bitmask u64, shard count u32, zero u32.
+ * sender u64, recipient u64, a nonce u64 that changes at each restart, disk
+ * ID (16 bytes), bootstrap node bitmask u64, shard count u32.
  *
  * A worker sends 0 as the sender, and also as the recipient if it dials a seed. It sends no
  * welcome.
@@ -27,9 +25,9 @@
 struct peer_hello {
 	uint16_t version;
 	uint8_t cluster_id[16];
-	uint64_t from, to;   /* node IDs */
-	uint64_t boot;	     /* random; changes when the sender restarts */
-	uint8_t disk_id[16]; /* this and later fields are zero in version 1 */
+	uint64_t from, to; /* node IDs */
+	uint64_t boot;	   /* random; changes when the sender restarts */
+	uint8_t disk_id[16];
 	bool joined, worker;
 	uint64_t bootstrap_nodes;
 	uint32_t shards;
@@ -41,9 +39,6 @@ void peer_hello_put(struct buf *out, const struct peer_hello *h);
 void peer_rejection_put(struct buf *out, bool for_disk, const char *reason);
 void peer_welcome_put(struct buf *out);
 bool peer_is_welcome(const uint8_t *p, size_t n);
-
-/* Returns the older protocol version that a rejection asks for, or 0. */
-unsigned peer_rejection_version(const char *reason);
 
 /* Decodes a hello. Returns 0, ERR_PERM with the sanitized reason if the frame is a rejection,
  * ERR_VERSION with only h->version set, or ERR_PROTOCOL. */

@@ -304,7 +304,7 @@ static int put_frame(struct peer_conn *c, const struct buf *frame, struct err *e
 static int send_hello(struct peer_conn *c, uint64_t to, struct err *e)
 {
 	struct peer_transport *t = c->net;
-	struct peer_hello h = { .version = (uint16_t)c->version,
+	struct peer_hello h = { .version = PEER_VERSION,
 				.from = t->self,
 				.to = to,
 				.boot = t->boot,
@@ -340,8 +340,7 @@ static void send_rejection(struct peer_conn *c, const struct err *reason)
 	struct buf frame = BUF_INIT;
 	struct err ignored;
 
-	peer_rejection_put(&frame, c->disk == REJECTED_LOCALLY && c->version > PEER_VERSION_OLD,
-			   reason->msg);
+	peer_rejection_put(&frame, c->disk == REJECTED_LOCALLY, reason->msg);
 	if (put_frame(c, &frame, &ignored) == 0)
 		peer_conn_flush(c);
 	buf_release(&frame);
@@ -437,7 +436,6 @@ static int admit(struct peer_conn *c, const struct peer_hello *h, struct transpo
 		 struct err *e)
 {
 	const struct peer_admission *a = &c->net->admit;
-	bool old = h->version == PEER_VERSION_OLD;
 	int rv;
 
 	if (!c->dialed)
@@ -445,7 +443,7 @@ static int admit(struct peer_conn *c, const struct peer_hello *h, struct transpo
 	p->stats.shards = h->shards;
 	if (!a->admit)
 		return 0;
-	rv = a->admit(a->arg, p->id, old ? NULL : h->disk_id, h->joined, e);
+	rv = a->admit(a->arg, p->id, h->disk_id, h->joined, e);
 	if (rv == ERR_PERM) {
 		c->disk = REJECTED_LOCALLY;
 		metric_add(M_PEER_DISKS_REJECTED, 1);
@@ -461,8 +459,6 @@ static void on_rejection(struct peer_conn *c, const struct peer_hello *h, struct
 	uint64_t id = p->id; /* closing the connection may free the peer */
 	struct err reason = *e;
 
-	if (c->dialed)
-		p->version = peer_rejection_version(e->msg);
 	if (h->disk_rejected)
 		c->disk = REJECTED_BY_PEER;
 	peer_conn_fail(c, e);
@@ -566,24 +562,22 @@ static void on_hello(struct peer_conn *c, const uint8_t *msg, size_t n)
 		rv = check_hello(c, &h, &p, &e);
 	if (!rv)
 		rv = admit(c, &h, p, &e);
-	if (!c->dialed)
-		c->version = h.version == PEER_VERSION_OLD ? h.version : PEER_VERSION;
 	/* This node must reject all peers. Still send its hello first, to learn whether the
 	 * dialer accepts its disk. */
-	if (rv == ERR_FAULTY && !c->dialed && c->version > PEER_VERSION_OLD) {
+	if (rv == ERR_FAULTY && !c->dialed) {
 		c->error = e;
 		rv = 0;
 	}
-	if (rv && (!c->dialed || c->version > PEER_VERSION_OLD))
+	if (rv)
 		send_rejection(c, &e);
 	c->boot = h.boot;
 	if (!rv && !c->dialed)
 		rv = send_hello(c, h.from, &e);
-	else if (!rv && c->version > PEER_VERSION_OLD)
+	else if (!rv)
 		rv = send_welcome(c, &e);
 	if (rv)
 		peer_conn_fail(c, &e);
-	else if (c->dialed || c->version == PEER_VERSION_OLD) {
+	else if (c->dialed) {
 		AN(p); /* set by check_hello() */
 		conn_up(c, p, h.boot);
 	} else
@@ -725,7 +719,6 @@ struct peer_conn *peer_conn_new(struct peer_transport *t, bool dialed)
 
 	c->net = t;
 	c->dialed = dialed;
-	c->version = PEER_VERSION;
 	list_append(&t->conns, &c->link);
 	AZ(uv_tcp_init(t->loop, &c->tcp));
 	c->tcp.data = c;
@@ -743,10 +736,6 @@ void peer_conn_start(struct peer_conn *c)
 	int rv = 0;
 
 	uv_tcp_nodelay(&c->tcp, 1);
-	if (c->dialed && c->peer->version) {
-		c->version = c->peer->version;
-		c->peer->version = 0; /* the peer may be upgraded before the next attempt */
-	}
 	if (t->client) {
 		c->state = TLS_HANDSHAKE;
 		rv = tls_new(&c->tls, c->dialed ? t->client : t->server, NULL, &e);

@@ -21,7 +21,6 @@ struct peer_conn {
 	/* For an accepted connection, the authenticated peer while the handshake completes. */
 	struct transport_peer *from_peer;
 	enum { DISK_OK, REJECTED_LOCALLY, REJECTED_BY_PEER } disk; /* which side rejected a disk */
-	unsigned version;					   /* protocol version */
 	uint64_t boot; /* from the peer's hello; changes when the peer restarts */
 	enum state state;
 	bool dialed;			   /* this node initiated the connection */
@@ -55,7 +54,6 @@ struct transport_peer {
 	uint64_t boot;		       /* of the last established connection */
 	unsigned attempts;	       /* since the last success; selects the resolved address */
 	uint64_t restarting_until_ms;  /* see PEER_RESTART_MS */
-	unsigned version;	       /* protocol version for the next dial; 0 for the latest */
 	struct peer_stats stats;
 };
 

@@ -129,7 +129,7 @@ static int check_chunk(struct journal_check *c, const uint8_t *p, uint64_t n)
 void journal_check_read(struct journal_check *c, const struct disk *disk, uint64_t budget)
 {
 	uint64_t n = jf_round(budget < CHUNK_MIN ? CHUNK_MIN : budget);
-	uint8_t header[JB_HEADER];
+	uint8_t header[JF_SHARDS_AT]; /* The start of a file header or of a batch. */
 	uint32_t first;
 	struct buf b = BUF_INIT;
 

@@ -1,4 +1,5 @@
 /* Encodes and decodes journal file headers, batches and records. The layouts are in format.h. */
+#include "base/minmax.h"
 #include "log/journal/format.h"
 
 static const char file_magic[8] = { 'Q', 'U', 'I', 'P', 'U', 'J', 'N', '1' };
@@ -18,24 +19,21 @@ void jf_put_shard(uint8_t *p, uint32_t id, const struct journal_shard *s)
 
 uint32_t jf_header_size(uint32_t n_shards)
 {
-	return n_shards <= SHARDS_BASE ? JF_HEADER :
-					 (uint32_t)jf_round(JF_SHARDS_AT + n_shards * JF_SHARD + 8);
+	return (uint32_t)max_u64(JF_HEADER, jf_round(JF_SHARDS_AT + n_shards * JF_SHARD + 8));
 }
 
 uint32_t jf_header_length(const uint8_t *p)
 {
-	uint32_t len = get_u32(p + 12);
+	uint32_t len = get_u32(p + 12), n_shards = get_u32(p + 56);
 
-	if (get_u32(p + 8) != 2 || len < JF_HEADER || len > JF_HEADER_MAX || len % JF_BLOCK)
-		return JF_HEADER;
-	return len;
+	return n_shards <= SHARDS_MAX && len == jf_header_size(n_shards) ? len : JF_HEADER;
 }
 
 void jf_put_header(uint8_t *p, const struct jf_header *h)
 {
 	memset(p, 0, jf_header_size(h->n_shards));
 	memcpy(p, file_magic, 8);
-	put_u32(p + 8, h->n_shards > SHARDS_BASE ? 2 : 1);
+	put_u32(p + 8, JF_VERSION);
 	put_u32(p + 12, jf_header_size(h->n_shards));
 	put_u64(p + 16, h->file_seq);
 	memcpy(p + 24, h->cluster_id, 16);

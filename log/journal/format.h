@@ -3,8 +3,8 @@
  * from which recovery can tell which shards a corrupt batch affects. Each field below is given as
  * offset, size and name.
  *
- * File header, JF_HEADER bytes. Version 2, for more than 256 shards, has as many more blocks as
- * they need:
+ * File header, in whole blocks. It has at least JF_HEADER bytes, so that recovery usually finds the
+ * first batch even if the header is corrupt:
  *    0   8  magic QUIPUJN1        8   4  version       12  4  header length
  *   16   8  file sequence number 24  16  cluster ID    40  8  node ID
  *   48   8  first batch number   56   4  shard count   60  4  zero
@@ -32,7 +32,7 @@
 #include "base/crypto/hash.h"
 #include "log/journal/journal.h"
 
-#define JF_VERSION 2
+#define JF_VERSION 1
 #define JF_HEADER 20480u
 #define JF_HEADER_MAX (SHARDS_MAX * JF_SHARD + JF_BLOCK)
 #define JF_BLOCK 4096u
@@ -41,9 +41,6 @@
 #define JB_HEADER 40u
 #define JB_ROW 24u /* Size of a summary row. */
 #define JB_RECORDS_MAX 16384u
-
-_Static_assert(JF_SHARDS_AT + SHARDS_BASE * JF_SHARD + 8 <= JF_HEADER,
-	       "the shards of version 1 must fit in its file header");
 
 struct jf_header {
 	uint64_t file_seq, node_id, first_batch;
@@ -66,7 +63,7 @@ static inline uint64_t jf_round(uint64_t n)
 /* Returns the length of a file header that lists n_shards shards. */
 uint32_t jf_header_size(uint32_t n_shards);
 
-/* Returns the length of the file header that starts with the 16 bytes at `p`. Even for a corrupt
+/* Returns the length of the file header from its first JF_SHARDS_AT bytes. Even for a corrupt
  * header, this is a multiple of JF_BLOCK from JF_HEADER to JF_HEADER_MAX. */
 uint32_t jf_header_length(const uint8_t *p);
 

@@ -551,7 +551,8 @@ int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 	j->idle_at_us = UINT64_MAX;
 	j->grow_left = UINT64_MAX;
 	j->next_batch = 1;
-	journal_use_shard(j, SHARDS_BASE - 1);
+	if (cfg->shards)
+		journal_use_shard(j, cfg->shards - 1);
 	rv = disk->ops->mkdir(disk, JOURNAL_DIR, e);
 	if (!rv)
 		rv = journal_scan(j, e);

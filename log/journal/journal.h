@@ -33,6 +33,8 @@
 struct journal;
 
 struct journal_config {
+	/* The number of shards. A lost batch makes them faulty even if no record mentions them. */
+	uint32_t shards;
 	uint8_t cluster_id[16];
 	uint64_t node_id;
 	uint64_t file_size; /* In bytes; a multiple of 4096. */

@@ -10,7 +10,7 @@ static const struct checked_format format = { "QUIPUCK1", "clock file", 1 };
 
 void clock_file_encode(const struct clock_file *c, uint8_t out[CLOCK_FILE_SIZE])
 {
-	checked_header_init(&format, format.version, out, CLOCK_FILE_SIZE);
+	checked_header_init(&format, out, CLOCK_FILE_SIZE);
 	put_u64(out + AT_REFERENCE, c->reference_ms);
 	put_u64(out + AT_CEILING, c->ceiling);
 	put_u64(out + AT_FLOOR, c->floor_ms);

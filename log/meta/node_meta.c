@@ -4,9 +4,7 @@
  *    16  8 node ID             24 16 cluster ID      40 16 disk ID
  *    56  4 flags (1: joined)   60  4 feature level   64  8 cluster epoch
  *    72  8 bootstrap nodes     80  4 initial shards  84  4 added shards
- *   504  8 XXH3-64 of bytes 0..503
- *
- * Bytes 56 to 87 are zero in version 1. */
+ *   504  8 XXH3-64 of bytes 0..503 */
 #include "log/meta/node_meta.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -18,24 +16,20 @@
 
 #define JOINED 1u
 
-static const struct checked_format format = { "QUIPUNM1", "node.meta file", NODEMETA_VERSION };
+static const struct checked_format format = { "QUIPUNM1", "node.meta file", 1 };
 
 void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 {
-	uint32_t version = m->version ? m->version : NODEMETA_VERSION;
-
-	checked_header_init(&format, version, out, NODEMETA_SIZE);
+	checked_header_init(&format, out, NODEMETA_SIZE);
 	put_u64(out + 16, m->node_id);
 	memcpy(out + 24, m->cluster_id, 16);
 	memcpy(out + 40, m->disk_id, 16);
-	if (version >= 2) {
-		put_u32(out + 56, m->joined ? JOINED : 0);
-		put_u32(out + 60, m->feature_level);
-		put_u64(out + 64, m->cluster_epoch);
-		put_u64(out + 72, m->bootstrap_nodes);
-		put_u32(out + 80, m->shards);
-		put_u32(out + 84, m->added_shards);
-	}
+	put_u32(out + 56, m->joined ? JOINED : 0);
+	put_u32(out + 60, m->feature_level);
+	put_u64(out + 64, m->cluster_epoch);
+	put_u64(out + 72, m->bootstrap_nodes);
+	put_u32(out + 80, m->shards);
+	put_u32(out + 84, m->added_shards);
 	checked_header_finish(out, NODEMETA_SIZE);
 }
 
@@ -46,12 +40,9 @@ int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *
 	if (rv)
 		return rv;
 	memset(m, 0, sizeof *m);
-	m->version = get_u32(p + 8);
 	m->node_id = get_u64(p + 16);
 	memcpy(m->cluster_id, p + 24, 16);
 	memcpy(m->disk_id, p + 40, 16);
-	if (m->version < 2)
-		return 0;
 	if (get_u32(p + 56) & ~JOINED)
 		return err_set(e, ERR_FORMAT, "unknown flags 0x%x", get_u32(p + 56));
 	m->joined = get_u32(p + 56) & JOINED;
@@ -89,11 +80,10 @@ int nodemeta_has_data(struct disk *disk, bool *has_data, struct err *e)
 	return disk->ops->list(disk, "", on_dir_entry, has_data, e);
 }
 
-int nodemeta_save(struct disk *disk, struct nodemeta *m, struct err *e)
+int nodemeta_save(struct disk *disk, const struct nodemeta *m, struct err *e)
 {
 	uint8_t bytes[NODEMETA_SIZE];
 
-	m->version = NODEMETA_VERSION;
 	nodemeta_encode(m, bytes);
 	return mirrored_write(&nodemeta_format, disk, bytes, e);
 }
@@ -151,10 +141,6 @@ int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool
 		return err_set(e, ERR_CONFIG,
 			       "the data directory belongs to another cluster; check "
 			       "node.cluster");
-	if (stored.version < 2) {
-		stored.bootstrap_nodes = m->bootstrap_nodes;
-		stored.shards = m->shards;
-	}
 	*m = stored;
 	return mirrored_repair(&file, e);
 }

@@ -7,15 +7,11 @@
 #include "log/disk.h"
 
 #define NODEMETA_SIZE 512u
-#define NODEMETA_VERSION 2
 
 struct nodemeta {
-	uint32_t version; /* Format version; 0 encodes as the current one. */
 	uint64_t node_id;
 	uint8_t cluster_id[16];
-	uint8_t disk_id[16]; /* Random; generated when the directory is initialized. */
-	/* The remaining fields were added in version 2. A version 1 file is not upgraded until
-	 * nodemeta_save(), so that a downgrade remains possible. */
+	uint8_t disk_id[16];	  /* Random; generated when the directory is initialized. */
 	bool joined;		  /* The node joined an existing cluster. */
 	uint32_t feature_level;	  /* The cluster-wide version that enables new formats. */
 	uint64_t cluster_epoch;	  /* Changes after a restore or an unsafe recovery. */
@@ -28,14 +24,13 @@ extern const struct mirrored_format nodemeta_format;
 
 void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE]);
 
-/* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION for a newer format. */
+/* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION. */
 int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *e);
 
 /* Loads or creates node.meta. The caller fills `m` from the configuration.
  *
  * In a new directory, saves `m` with a new disk ID and sets *created. Otherwise checks the node
- * and cluster IDs, overwrites `m` with the stored values, and repairs an invalid copy. A
- * version 1 file leaves bootstrap_nodes and shards unchanged.
+ * and cluster IDs, overwrites `m` with the stored values, and repairs an invalid copy.
  *
  * Returns 0, ERR_CONFIG (different node or cluster), ERR_VERSION, ERR_CORRUPT (no valid copy in
  * a used directory), or a disk error. */
@@ -49,7 +44,7 @@ int nodemeta_read(struct disk *disk, struct nodemeta *m, struct err *e);
 /* Sets *has_data if the data directory contains journal/ or shards/. */
 int nodemeta_has_data(struct disk *disk, bool *has_data, struct err *e);
 
-/* Durably writes both copies in the current format version. */
-int nodemeta_save(struct disk *disk, struct nodemeta *m, struct err *e);
+/* Durably writes both copies. */
+int nodemeta_save(struct disk *disk, const struct nodemeta *m, struct err *e);
 
 #endif

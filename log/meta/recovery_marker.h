@@ -1,6 +1,6 @@
 /* The marker of an unsafe recovery, in which an operator forces nodes to continue after a
- * majority is permanently lost (decision 0019). It is mirrored in the files `recovered` and
- * `recovered.2`.
+ * majority is permanently lost (decision 0019). It is mirrored in the files `recovery.meta` and
+ * `recovery.meta.2`.
  *
  * The plan is recorded before any change is made, so rerunning the command completes an
  * interrupted recovery. The server does not start until the recovery is complete. The marker
@@ -14,9 +14,7 @@
 
 #include <stdbool.h>
 
-#define RECOVERY_MARKER_SIZE 512u /* Of version 1. */
-#define RECOVERY_MARKER_SIZE_MAX 1536u
-#define RECOVERY_MARKER_VERSION 2
+#define RECOVERY_MARKER_SIZE 1536u
 #define SHARD_BITMAP_BYTES (SHARDS_MAX / 8) /* Size of a shard bitmap. */
 
 enum recovery_phase {
@@ -54,10 +52,9 @@ unsigned shard_bitmap_count(const uint8_t *bits);
 
 extern const struct mirrored_format recovery_marker_format;
 
-/* Returns the number of bytes written, at most RECOVERY_MARKER_SIZE_MAX. */
-size_t recovery_marker_encode(const struct recovery_marker *r, uint8_t *out);
+void recovery_marker_encode(const struct recovery_marker *r, uint8_t out[RECOVERY_MARKER_SIZE]);
 
-/* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION for a newer format. */
+/* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION. */
 int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n, struct err *e);
 
 /* Loads the marker and repairs an invalid or outdated copy. The caller sets node_id and

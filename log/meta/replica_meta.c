@@ -1,12 +1,10 @@
 /* Reads and writes replicas.meta. Layout, as offset, size and field:
  *
- *      0  8 magic QUIPURP1       8  4 version         12  4 file size (4608)
+ *      0  8 magic QUIPURP1       8  4 version         12  4 file size
  *     16  8 sequence number     24 16 cluster ID      40  8 node ID
- *     64 16 for each of 256 shards: state u8, 3 zeros, corrupt generation u32, replica ID u64
- *   4600  8 XXH3-64 of bytes 0..4599
- *
- * Version 3 has a multiple of 256 rows, directly followed by the checksum. Each row has 20 more
- * bytes: the node IDs of the initial voters as u16, padded with zeros. */
+ *     64 36 for each shard: state u8, 3 zeros, corrupt generation u32, replica ID u64, and the node
+ *           IDs of the initial voters as u16, padded with zeros
+ *  end-8  8 XXH3-64 of all preceding bytes */
 #include "log/meta/replica_meta.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -19,14 +17,13 @@
 #include <string.h>
 
 #define SHARDS_AT 64u
-#define ROW_SIZE 16u
-#define WIDE_ROW_SIZE 36u
+#define ROW_VOTERS_AT 16u
+#define ROW_SIZE 36u
 
 _Static_assert(REPLICAMETA_SIZE_MAX <= MIRRORED_SIZE_MAX,
 	       "the file must fit in a struct mirrored_file");
 
-static const struct checked_format format = { "QUIPURP1", "replicas.meta file",
-					      REPLICAMETA_VERSION };
+static const struct checked_format format = { "QUIPURP1", "replicas.meta file", 1 };
 
 unsigned replicameta_voters(const struct replicameta *m, uint32_t shard, uint64_t *out)
 {
@@ -38,51 +35,37 @@ unsigned replicameta_voters(const struct replicameta *m, uint32_t shard, uint64_
 	return n;
 }
 
-/* Returns the version that `m` needs, and its number of rows. */
-static uint32_t choose_version(const struct replicameta *m, uint32_t *rows)
+static uint32_t count_rows(const struct replicameta *m)
 {
-	uint32_t version = 1;
+	uint32_t last = 0;
 
-	*rows = SHARDS_BASE;
-	for (uint32_t i = 0; i < SHARDS_MAX; i++) {
-		if (!m->shard[i].state && !m->shard[i].corrupt_generation && !m->shard[i].voters[0])
-			continue;
-		/* Version 2 keeps an older server from opening the replica and letting it vote. */
-		if (m->shard[i].state == REPLICA_STATE_LOST && version < 2)
-			version = 2;
-		if (i >= SHARDS_BASE || m->shard[i].voters[0])
-			version = 3;
-		*rows = (i / SHARDS_BASE + 1) * SHARDS_BASE;
-	}
-	return version;
+	for (uint32_t i = 0; i < SHARDS_MAX; i++)
+		if (m->shard[i].state || m->shard[i].corrupt_generation || m->shard[i].voters[0])
+			last = i;
+	return (last / REPLICAMETA_ROWS_STEP + 1) * REPLICAMETA_ROWS_STEP;
 }
 
-static uint32_t row_offset(uint32_t version, uint32_t shard)
+static uint32_t file_size(uint32_t rows)
 {
-	return SHARDS_AT + shard * (version < 3 ? ROW_SIZE : WIDE_ROW_SIZE);
-}
-
-static uint32_t file_size(uint32_t version, uint32_t rows)
-{
-	return version < 3 ? REPLICAMETA_SIZE : row_offset(version, rows) + 8;
+	return SHARDS_AT + rows * ROW_SIZE + 8;
 }
 
 size_t replicameta_encode(const struct replicameta *m, uint8_t *out)
 {
-	uint32_t rows, version = choose_version(m, &rows), size = file_size(version, rows);
+	uint32_t rows = count_rows(m), size = file_size(rows);
 
-	checked_header_init(&format, version, out, size);
+	checked_header_init(&format, out, size);
 	put_u64(out + 16, m->seq);
 	memcpy(out + 24, m->cluster_id, 16);
 	put_u64(out + 40, m->node_id);
 	for (uint32_t i = 0; i < rows; i++) {
-		uint8_t *row = out + row_offset(version, i);
+		uint8_t *row = out + SHARDS_AT + i * ROW_SIZE;
 
 		row[0] = (uint8_t)m->shard[i].state;
 		put_u32(row + 4, m->shard[i].corrupt_generation);
 		put_u64(row + 8, m->shard[i].replica_id);
 		for (unsigned k = replicameta_voters(m, i, NULL); k--;)
-			put_u16(row + ROW_SIZE + 2 * k, m->shard[i].voters[k]);
+			put_u16(row + ROW_VOTERS_AT + 2 * k, m->shard[i].voters[k]);
 	}
 	checked_header_finish(out, size);
 	return size;
@@ -104,9 +87,10 @@ static bool decode_voters(uint16_t voters[SHARD_VOTERS_MAX], const uint8_t *p)
 
 int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e)
 {
-	uint32_t version = n > SHARDS_AT && n <= REPLICAMETA_SIZE_MAX ? get_u32(p + 8) : 1;
-	uint32_t rows = version < 3 ? SHARDS_BASE : (uint32_t)(n - SHARDS_AT) / WIDE_ROW_SIZE;
-	int rv = checked_header_verify(&format, p, n, file_size(version, rows), e);
+	uint32_t rows = n > SHARDS_AT && n <= REPLICAMETA_SIZE_MAX ?
+				(uint32_t)(n - SHARDS_AT) / ROW_SIZE :
+				0;
+	int rv = checked_header_verify(&format, p, n, file_size(rows), e);
 
 	memset(m, 0, sizeof *m);
 	if (rv)
@@ -117,20 +101,19 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct
 	if (!m->seq)
 		return err_set(e, ERR_FORMAT, "invalid sequence number 0");
 	for (uint32_t i = 0; i < rows; i++) {
-		const uint8_t *row = p + row_offset(version, i);
+		const uint8_t *row = p + SHARDS_AT + i * ROW_SIZE;
 		uint8_t state = row[0];
 		uint64_t replica_id = get_u64(row + 8);
 
-		if (state > REPLICA_STATE_LOST || (state == REPLICA_STATE_LOST && version < 2) ||
-		    (state != REPLICA_STATE_LOST &&
-		     (state == REPLICA_PRESENT) != (replica_id != 0)))
+		if (state > REPLICA_STATE_LOST || (state != REPLICA_STATE_LOST &&
+						   (state == REPLICA_PRESENT) != (replica_id != 0)))
 			return err_set(e, ERR_FORMAT,
 				       "shard %u: invalid state %u for replica ID %016" PRIx64, i,
 				       state, replica_id);
 		m->shard[i].state = (enum replica_state)state;
 		m->shard[i].replica_id = replica_id;
 		m->shard[i].corrupt_generation = get_u32(row + 4);
-		if (version >= 3 && !decode_voters(m->shard[i].voters, row + ROW_SIZE))
+		if (!decode_voters(m->shard[i].voters, row + ROW_VOTERS_AT))
 			return err_set(e, ERR_FORMAT, "shard %u: invalid initial voters", i);
 	}
 	return 0;

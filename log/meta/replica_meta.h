@@ -8,9 +8,10 @@
 #include "log/disk.h"
 #include "log/journal/journal.h"
 
-#define REPLICAMETA_SIZE 4608u /* Of versions 1 and 2. */
+/* The file grows by this many rows at a time, so that most saves need no new disk space. */
+#define REPLICAMETA_ROWS_STEP 256
+#define REPLICAMETA_SIZE_MIN (72u + 36 * REPLICAMETA_ROWS_STEP)
 #define REPLICAMETA_SIZE_MAX (72u + 36 * SHARDS_MAX)
-#define REPLICAMETA_VERSION 3 /* The lowest version that can hold the contents is written. */
 
 enum replica_state {
 	REPLICA_INITIAL = 0, /* As created with the shard; a replica only on its initial voters. */
@@ -29,7 +30,7 @@ struct replicameta {
 		enum replica_state state;
 		uint64_t replica_id; /* Non-zero for a replica created at run time, otherwise 0. */
 		/* The generation of a shard directory that was found corrupt and must not be
-		 * used again, or 0. Older versions ignore this field. */
+		 * used again, or 0. */
 		uint32_t corrupt_generation;
 		/* The initial voters of an added shard, if this node is one; padded with zeros. */
 		uint16_t voters[SHARD_VOTERS_MAX];
@@ -44,7 +45,7 @@ unsigned replicameta_voters(const struct replicameta *m, uint32_t shard, uint64_
 /* Returns the number of bytes written, at most REPLICAMETA_SIZE_MAX. */
 size_t replicameta_encode(const struct replicameta *m, uint8_t *out);
 
-/* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION for a newer format. */
+/* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION. */
 int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e);
 
 /* Loads the file, if it exists, and repairs an invalid or outdated copy. The caller sets

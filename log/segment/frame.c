@@ -19,10 +19,8 @@
  *              length-prefixed headers
  *   content    nonce[16] and length-prefixed payload, or their SHA-256 if redacted
  *
- * Without RECORD_PROVABLE, the time is relative to the frame's, and the Lamport timestamp to the
- * previous record's. The leaf hash is then SHA-256(0x00 | canonical | content hash), with
- * RECORD_REDACTED cleared, where the content hash is SHA-256(nonce | payload). For a provable
- * record, see encode_entry(). Redaction changes neither leaf. */
+ * The Merkle leaf is the hash of the entry (see encode_entry()), which redaction does not change.
+ * The content hash is SHA-256(nonce | payload). */
 #define METADATA_MAX 176 /* The canonical part without the bytes of the headers. */
 #define HIDDEN_MAX 20
 #define CHUNK_LEAVES 32 /* Leaves that extend a tree together. */
@@ -37,18 +35,16 @@ static uint8_t *put_varint(uint8_t *p, uint64_t v)
 
 /* Writes the canonical part up to the length of the headers, and returns its size. `hide` leaves
  * the fields empty that encode_entry() hides. */
-static size_t encode_metadata(uint8_t *out, const struct record *r, uint64_t time_ms,
-			      uint64_t lamport, bool hide)
+static size_t encode_metadata(uint8_t *out, const struct record *r, bool hide)
 {
-	bool absolute = r->flags & RECORD_PROVABLE;
 	uint8_t *p = out;
 
 	*p++ = r->kind;
 	*p++ = r->flags & ~RECORD_REDACTED;
 	*p++ = r->cls;
 	*p++ = r->part;
-	p = put_varint(p, r->time_ms - (absolute ? 0 : time_ms));
-	p = put_varint(p, r->lamport - (absolute ? 0 : lamport));
+	p = put_varint(p, r->time_ms);
+	p = put_varint(p, r->lamport);
 	put_u64(p, r->key);
 	p = put_varint(p + 8, hide ? 0 : r->n);
 	put_u64(p, r->sender);
@@ -72,27 +68,6 @@ static size_t encode_metadata(uint8_t *out, const struct record *r, uint64_t tim
 	return (size_t)(put_varint(p, hide ? 0 : r->headers_len) - out);
 }
 
-static void put_canonical(struct buf *b, const struct record *r, uint64_t time_ms, uint64_t lamport)
-{
-	size_t n = encode_metadata(buf_reserve(b, METADATA_MAX), r, time_ms, lamport, false);
-
-	b->len += n;
-	buf_put(b, r->headers, r->headers_len);
-}
-
-/* Completes the encoding of a record whose length prefix is at position `at`. */
-static void put_content(struct buf *b, size_t at, const struct record *r)
-{
-	if (r->flags & RECORD_REDACTED) {
-		b->data[at + 5] |= RECORD_REDACTED;
-		buf_put(b, r->content_hash, SHA256_LEN);
-	} else {
-		buf_put(b, r->nonce, 16);
-		buf_lv(b, r->payload, r->payload_len);
-	}
-	put_u32(b->data + at, (uint32_t)(b->len - at - 4));
-}
-
 void record_content_hash(const struct record *r, uint8_t out[SHA256_LEN])
 {
 	struct hash_part content[] = { { r->nonce, 16 }, { r->payload, r->payload_len } };
@@ -103,22 +78,20 @@ void record_content_hash(const struct record *r, uint8_t out[SHA256_LEN])
 		sha256_parts(content, 2, out);
 }
 
-static void leaf_hash(const uint8_t *canonical, size_t n, const uint8_t content[SHA256_LEN],
-		      uint8_t out[32])
-{
-	static const uint8_t zero = 0;
-	struct hash_part leaf[] = { { &zero, 1 }, { canonical, n }, { content, SHA256_LEN } };
-
-	sha256_parts(leaf, 3, out);
-}
-
 void record_encode(struct buf *out, const struct record *r)
 {
-	size_t at = out->len;
+	size_t at = out->len, n = encode_metadata(buf_reserve(out, 4 + METADATA_MAX) + 4, r, false);
 
-	buf_extend(out, 4);
-	put_canonical(out, r, 0, 0);
-	put_content(out, at, r);
+	out->len += 4 + n;
+	buf_put(out, r->headers, r->headers_len);
+	if (r->flags & RECORD_REDACTED) {
+		out->data[at + 5] |= RECORD_REDACTED;
+		buf_put(out, r->content_hash, SHA256_LEN);
+	} else {
+		buf_put(out, r->nonce, 16);
+		buf_lv(out, r->payload, r->payload_len);
+	}
+	put_u32(out->data + at, (uint32_t)(out->len - at - 4));
 }
 
 /* Writes the hidden numbers of a record (see encode_entry()), and returns their size. */
@@ -127,7 +100,7 @@ static size_t encode_hidden(uint8_t out[HIDDEN_MAX], const struct record *r)
 	return (size_t)(put_varint(put_varint(out, r->n), r->msg_flags) - out);
 }
 
-/* Writes the entry of a provable record, at most METADATA_MAX + SHA256_LEN bytes, and returns its
+/* Writes the entry of a record, at most METADATA_MAX + SHA256_LEN bytes, and returns its
  * size. A sender can obtain the entry, and must not learn from it whether the recipient has blocked
  * or accepted the sender, or how many messages the recipient receives. The fields that show this
  * are therefore empty in the entry, and are hashed with the content hash, which no client knows:
@@ -140,7 +113,7 @@ static size_t encode_entry(uint8_t *out, const struct record *r, const uint8_t c
 	struct hash_part parts[] = { { content, SHA256_LEN },
 				     { hidden, encode_hidden(hidden, r) },
 				     { r->headers, r->headers_len } };
-	size_t n = encode_metadata(out, r, 0, 0, true);
+	size_t n = encode_metadata(out, r, true);
 
 	sha256_parts(parts, 3, out + n);
 	return n + SHA256_LEN;
@@ -191,7 +164,7 @@ static void hash_contents(struct sha256_batch *batch, const struct record *recs,
 			memcpy(out[i], out[i - 1], SHA256_LEN);
 }
 
-/* Replaces the content hash of each provable record by its record_leaf_hash(). */
+/* Replaces the content hash of each record by its record_leaf_hash(). */
 static void hash_entries(struct sha256_batch *batch, const struct record *recs, unsigned n,
 			 tlog_hash *hashes)
 {
@@ -203,42 +176,28 @@ static void hash_entries(struct sha256_batch *batch, const struct record *recs, 
 					     { hidden, encode_hidden(hidden, r) },
 					     { r->headers, r->headers_len } };
 
-		if (r->flags & RECORD_PROVABLE)
-			sha256_batch_add(batch, parts, 3, hashes[i]);
+		sha256_batch_add(batch, parts, 3, hashes[i]);
 	}
 	sha256_batch_flush(batch);
 	for (unsigned i = 0; i < n; i++) {
-		size_t len = 1 + encode_metadata(leaf + 1, &recs[i], 0, 0, true);
+		size_t len = 1 + encode_metadata(leaf + 1, &recs[i], true);
 		struct hash_part parts[] = { { leaf, len }, { hashes[i], SHA256_LEN } };
 
-		if (recs[i].flags & RECORD_PROVABLE)
-			sha256_batch_add(batch, parts, 2, hashes[i]);
+		sha256_batch_add(batch, parts, 2, hashes[i]);
 	}
 	sha256_batch_flush(batch);
 }
 
 void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves)
 {
-	uint64_t lamport = n ? recs[0].lamport : 0;
 	tlog_hash *hashes = (tlog_hash *)leaves;
 	struct sha256_batch batch = { .n = 0 };
 
 	hash_contents(&batch, recs, n, hashes);
 	hash_entries(&batch, recs, n, hashes);
 	buf_clear(raw);
-	for (unsigned i = 0; i < n; i++) {
-		const struct record *r = &recs[i];
-		size_t at = raw->len, start;
-
-		/* Reserve the length prefix, which is filled in below. */
-		buf_extend(raw, 4);
-		start = raw->len;
-		put_canonical(raw, r, recs[0].time_ms, lamport);
-		if (!(r->flags & RECORD_PROVABLE))
-			leaf_hash(raw->data + start, raw->len - start, hashes[i], hashes[i]);
-		put_content(raw, at, r);
-		lamport = r->lamport;
-	}
+	for (unsigned i = 0; i < n; i++)
+		record_encode(raw, &recs[i]);
 }
 
 void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct buf *raw)
@@ -246,7 +205,6 @@ void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct 
 	it->f = f;
 	it->p = raw->data;
 	it->end = raw->len ? raw->data + raw->len : raw->data; /* Avoids NULL + 0. */
-	it->lamport = f->lamport_first;
 	it->i = 0;
 }
 
@@ -260,7 +218,7 @@ static uint32_t read_varint32(struct cursor *c)
 	return (uint32_t)v;
 }
 
-static void get_canonical(struct cursor *c, struct record *r, uint64_t time_ms, uint64_t lamport)
+static void get_canonical(struct cursor *c, struct record *r)
 {
 	const uint8_t *p;
 	size_t n;
@@ -269,10 +227,8 @@ static void get_canonical(struct cursor *c, struct record *r, uint64_t time_ms, 
 	r->flags = cursor_u8(c);
 	r->cls = cursor_u8(c);
 	r->part = cursor_u8(c);
-	if (r->flags & RECORD_PROVABLE)
-		time_ms = lamport = 0;
-	r->time_ms = time_ms + cursor_varint(c);
-	r->lamport = lamport + cursor_varint(c);
+	r->time_ms = cursor_varint(c);
+	r->lamport = cursor_varint(c);
 	r->key = cursor_u64(c);
 	r->n = cursor_varint(c);
 	r->sender = cursor_u64(c);
@@ -323,23 +279,18 @@ static void get_content(struct cursor *c, struct record *r)
 	r->payload_len = (uint32_t)n;
 }
 
-static bool get_record(struct cursor *in, struct record *r, uint64_t time_ms, uint64_t lamport)
+int record_decode(struct record *r, struct cursor *in)
 {
 	uint32_t len = cursor_u32(in);
 	const uint8_t *p = cursor_bytes(in, len);
 	struct cursor c;
 
 	if (!p)
-		return false;
+		return ERR_CORRUPT;
 	c = cursor_of(p, len);
-	get_canonical(&c, r, time_ms, lamport);
+	get_canonical(&c, r);
 	get_content(&c, r);
-	return cursor_done(&c);
-}
-
-int record_decode(struct record *r, struct cursor *in)
-{
-	return get_record(in, r, 0, 0) && r->flags & RECORD_PROVABLE ? 0 : ERR_CORRUPT;
+	return cursor_done(&c) ? 0 : ERR_CORRUPT;
 }
 
 int record_get_entry(struct record *r, const void *p, size_t n)
@@ -347,9 +298,8 @@ int record_get_entry(struct record *r, const void *p, size_t n)
 	struct cursor c = cursor_of(p, n);
 
 	memset(r, 0, sizeof *r);
-	get_canonical(&c, r, 0, 0);
-	if ((r->flags & (RECORD_PROVABLE | RECORD_REDACTED)) != RECORD_PROVABLE ||
-	    !cursor_bytes(&c, SHA256_LEN) || !cursor_done(&c))
+	get_canonical(&c, r);
+	if (r->flags & RECORD_REDACTED || !cursor_bytes(&c, SHA256_LEN) || !cursor_done(&c))
 		return ERR_CORRUPT;
 	return r->n || r->msg_flags || r->headers_len ? ERR_CORRUPT : 0;
 }
@@ -360,11 +310,10 @@ int frame_next(struct frame_iter *it, struct record *r)
 
 	if (it->i == it->f->count)
 		return it->p == it->end ? 0 : ERR_CORRUPT;
-	if (!get_record(&all, r, it->f->time_ms, it->lamport) ||
+	if (record_decode(r, &all) ||
 	    (r->flags & RECORD_REDACTED && !(it->f->flags & FRAME_HAS_REDACTED)))
 		return ERR_CORRUPT;
 	r->offset = it->f->base + it->i;
-	it->lamport = r->lamport;
 	it->p = all.p;
 	it->i++;
 	return 1;

@@ -31,9 +31,6 @@ struct frame {
 /* Computes SHA-256(nonce | payload), or copies the stored hash of a redacted record. */
 void record_content_hash(const struct record *r, uint8_t out[SHA256_LEN]);
 
-/* The next five functions are for records with RECORD_PROVABLE, whose encoding does not depend on
- * their frame. */
-
 /* Appends the encoding of a record. */
 void record_encode(struct buf *out, const struct record *r);
 /* Reads that encoding; `r` then points into it, and its offset is 0. Returns 0 or ERR_CORRUPT. */
@@ -75,7 +72,6 @@ bool frame_verify_padding(const struct frame *f, const uint8_t *p);
 struct frame_iter {
 	const struct frame *f;
 	const uint8_t *p, *end;
-	uint64_t lamport;
 	uint32_t i;
 };
 void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct buf *raw);

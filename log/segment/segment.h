@@ -16,7 +16,7 @@
 
 #define SEGMENT_HEADER 4096u
 #define SEGMENT_FOOTER 4096u
-#define SEGMENT_VERSION 3 /* Versions 1 and 2 were never released. */
+#define SEGMENT_VERSION 1
 #define INDEX_VERSION 1
 
 struct segment_header {

@@ -28,7 +28,6 @@ static void decode_cached_record(const struct cached_frame *c, uint32_t i, struc
 	struct frame_iter it = { .f = &c->f,
 				 .p = c->raw.data + c->slots[i].off,
 				 .end = c->raw.data + c->raw.len,
-				 .lamport = c->slots[i].prev_lamport,
 				 .i = i };
 
 	/* Cannot fail: the frame was validated when it entered the cache. */

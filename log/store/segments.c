@@ -362,7 +362,6 @@ static bool fill_slots(struct cached_frame *c)
 		struct rec_slot *sl = &c->slots[i];
 
 		sl->off = (uint32_t)(it.p - c->raw.data);
-		sl->prev_lamport = it.lamport;
 		if (frame_next(&it, &r) != 1)
 			return false;
 		sl->key = r.key;

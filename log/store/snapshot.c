@@ -21,7 +21,7 @@
 
 static const uint8_t magic[8] = { 'Q', 'U', 'I', 'P', 'U', 'S', 'M', '1' };
 
-#define SNAP_VERSION 3	 /* Versions 1 and 2 were never released. */
+#define SNAP_VERSION 1
 #define SNAP_SEGMENT 72u /* Encoded size of a segment entry. */
 #define EXPORT_CHUNK (256u << 10)
 

@@ -163,7 +163,6 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 		store_close(s);
 		return rv;
 	}
-	tree_load(s);
 	*out = s;
 	return 0;
 }
@@ -245,11 +244,8 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 		s->cap_leaves = n;
 		s->leaves = xrealloc(s->leaves, 32 * (size_t)n);
 	}
-	for (i = 0; i < n; i++) {
+	for (i = 0; i < n; i++)
 		recs[i].offset = m->next_offset + i;
-		if (recs[i].offset >= s->provable_from)
-			recs[i].flags |= RECORD_PROVABLE;
-	}
 	frame_encode_body(&s->raw, recs, n, s->leaves);
 	buf_clear(&s->out);
 	frame_encode(&s->out, &f, &s->raw, recs, n, s->leaves, m->chain);

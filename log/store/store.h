@@ -92,13 +92,6 @@ void store_report_missing_row(struct store *s, unsigned table);
 
 /* ---- Merkle proofs (tree.h) -------------------------------------------------------------- */
 
-/* From the next record on, sets RECORD_PROVABLE and stores the hashes of the tree. This is
- * replicated state, so call it only when applying an entry. Later calls do nothing. */
-void store_make_provable(struct store *s);
-
-/* Returns the offset of the first provable record, or UINT64_MAX before store_make_provable(). */
-uint64_t store_provable_from(const struct store *s);
-
 /* Deletes some of the leaf hashes of trimmed records that were appended before the Unix time
  * before_ms. Call it only when applying an entry. */
 void store_prune_leaves(struct store *s, uint64_t before_ms);
@@ -264,7 +257,7 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 	       bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e);
 
-/* Appends provable records from [from, end) to `out` as record_encode() does, and sets *count.
+/* Appends records from [from, end) to `out` as record_encode() does, and sets *count.
  * This is for bulk reads: it does one disk read, decodes nothing and bypasses the frame cache. It
  * stops at the end of a segment or near max_bytes, but appends at least one record if from < end.
  * `end` must not exceed the size of the log. Returns as store_read() does. */

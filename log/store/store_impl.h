@@ -11,7 +11,7 @@
 
 #include <errno.h>
 
-#define STATE_VERSION 5	  /* Versions 1 to 4 were never released. */
+#define STATE_VERSION 1
 #define CACHE_OVERHEAD 48 /* Bytes per cached object in the allocator and in a hash table. */
 
 /* Determines the list that a row is in. */
@@ -64,7 +64,7 @@ struct segment {
 
 /* Locates a record in a cached frame, so that it can be decoded without its predecessors. */
 struct rec_slot {
-	uint64_t key, prev_lamport;
+	uint64_t key;
 	uint32_t off;
 };
 
@@ -107,7 +107,6 @@ struct store {
 	char dir[32];
 	struct store_meta meta;
 	struct frontier tree;
-	uint64_t provable_from; /* See store_provable_from(). */
 
 	struct segment *segs; /* Sorted by base. Only the last may be unsealed. */
 	uint32_t n_segs, cap_segs;
@@ -176,8 +175,7 @@ void pending_delete_complete(struct store *s, uint64_t base, uint32_t gen);
 void close_deferred_files(struct store *s);
 
 /* tree.c */
-void tree_load(struct store *s);
-/* Adds n leaf hashes to s->tree, and stores the new hashes if the log is provable. */
+/* Adds n leaf hashes to s->tree, and stores the new hashes. */
 void tree_append(struct store *s, const uint8_t *leaves, unsigned n);
 
 /* index.c */

@@ -11,48 +11,13 @@
 #define ROW_LEN (ROW_TIME + 8)
 #define PRUNE_ROWS_MAX 1024 /* Per call, to bound the time for which it blocks. */
 
-/* Byte positions in the row "start". */
-enum { START_SIZE = 0, START_PRUNED = 8, START_FRONTIER = 16 };
-
 static void row_key(uint8_t key[KEY_LEN], unsigned level, uint64_t i)
 {
 	key[0] = (uint8_t)level;
 	put_be64(key + 1, i / TREE_ROW_HASHES);
 }
 
-static uint8_t *start_row(struct store *s)
-{
-	uint32_t len;
-
-	return row_get(s, T_STORE_TREE, "start", 5, &len);
-}
-
 /* ---- Writing ----------------------------------------------------------------------------- */
-
-void tree_load(struct store *s)
-{
-	const uint8_t *row = start_row(s);
-
-	s->provable_from = row ? get_u64(row + START_SIZE) : UINT64_MAX;
-}
-
-void store_make_provable(struct store *s)
-{
-	uint8_t *row;
-
-	if (s->provable_from != UINT64_MAX)
-		return;
-	s->provable_from = s->tree.size;
-	row = row_put(s, T_STORE_TREE, "start", 5, START_FRONTIER + s->tree.n * SHA256_LEN);
-	put_u64(row + START_SIZE, s->tree.size);
-	put_u64(row + START_PRUNED, s->tree.size - s->tree.size % TREE_ROW_HASHES);
-	memcpy(row + START_FRONTIER, s->tree.peak, s->tree.n * SHA256_LEN);
-}
-
-uint64_t store_provable_from(const struct store *s)
-{
-	return s->provable_from;
-}
 
 /* Stores n hashes of one row, starting with number i of the level. */
 static void put_hashes(struct store *s, unsigned level, uint64_t i, const uint8_t *hashes, size_t n)
@@ -73,25 +38,20 @@ static void on_subtree(void *arg, unsigned level, uint64_t i, const tlog_hash ha
 
 void tree_append(struct store *s, const uint8_t *leaves, unsigned n)
 {
-	bool provable = s->provable_from != UINT64_MAX;
-
-	for (uint64_t i = 0, room; provable && i < n; i += room) {
+	for (uint64_t i = 0, room; i < n; i += room) {
 		room = TREE_ROW_HASHES - (s->tree.size + i) % TREE_ROW_HASHES;
 		put_hashes(s, 0, s->tree.size + i, leaves + i * SHA256_LEN,
 			   n - i < room ? n - i : room);
 	}
-	frontier_extend(&s->tree, leaves, n, provable ? on_subtree : NULL, s);
+	frontier_extend(&s->tree, leaves, n, on_subtree, s);
 }
 
 void store_prune_leaves(struct store *s, uint64_t before_ms)
 {
-	uint8_t key[KEY_LEN], *row = start_row(s);
-	uint64_t first, next;
 	uint32_t len;
+	uint8_t key[KEY_LEN], *row = row_get(s, T_STORE_TREE, "pruned", 6, &len);
+	uint64_t first = row ? get_u64(row) : 0, next = first;
 
-	if (!row)
-		return;
-	first = next = get_u64(row + START_PRUNED);
 	for (unsigned i = 0; i < PRUNE_ROWS_MAX && next + TREE_ROW_HASHES <= s->trim; i++) {
 		row_key(key, 0, next);
 		row = row_get(s, T_STORE_TREE, key, KEY_LEN, &len);
@@ -100,11 +60,8 @@ void store_prune_leaves(struct store *s, uint64_t before_ms)
 		row_del(s, T_STORE_TREE, key, KEY_LEN);
 		next += TREE_ROW_HASHES;
 	}
-	row = next == first ? NULL : start_row(s);
-	if (row) {
-		put_u64(row + START_PRUNED, next);
-		row_dirty(s, row);
-	}
+	if (next != first)
+		put_u64(row_put(s, T_STORE_TREE, "pruned", 6, 8), next);
 }
 
 /* ---- Reading ----------------------------------------------------------------------------- */
@@ -132,38 +89,11 @@ static bool read_from_row(struct tree_reader *r, unsigned level, uint64_t i, tlo
 	return true;
 }
 
-/* Computes the hash of a subtree that begins before the first stored leaf. */
-static bool read_across_start(struct tree_reader *r, unsigned level, uint64_t i, tlog_hash out)
-{
-	uint32_t len;
-	const uint8_t *row = r->get(r->arg, "start", 5, &len);
-	uint64_t start = row && len >= START_FRONTIER ? get_u64(row + START_SIZE) : 0;
-	tlog_hash left, right;
-
-	if (i << level >= start ||
-	    len != START_FRONTIER + (unsigned)__builtin_popcountll(start) * SHA256_LEN)
-		return false;
-	if (i < start >> level) {
-		/* Of the subtrees before `start`, only the peaks of the frontier are known. */
-		size_t peak = (size_t)__builtin_popcountll(start >> level) - 1;
-
-		if (i % 2 || i + 1 != start >> level)
-			return false;
-		memcpy(out, row + START_FRONTIER + peak * SHA256_LEN, SHA256_LEN);
-		return true;
-	}
-	tree_read(r, level - 1, 2 * i, left);
-	tree_read(r, level - 1, 2 * i + 1, right);
-	tlog_node(left, right, out);
-	return true;
-}
-
 void tree_read(void *reader, unsigned level, uint64_t i, tlog_hash out)
 {
 	struct tree_reader *r = reader;
 
-	if (level < 63 && i < TLOG_SIZE_MAX >> level &&
-	    (read_from_row(r, level, i, out) || read_across_start(r, level, i, out)))
+	if (level < 63 && i < TLOG_SIZE_MAX >> level && read_from_row(r, level, i, out))
 		return;
 	memset(out, 0, SHA256_LEN);
 	r->missing = true;
@@ -185,8 +115,6 @@ struct tree_reader store_tree_reader(struct store *s)
  * computed from the last, incomplete row of each level. */
 static struct tree_prefix_row *prefix_slot(struct tree_prefix *p, const uint8_t *key, unsigned klen)
 {
-	if (klen == 5 && !memcmp(key, "start", 5))
-		return &p->start;
 	if (klen != KEY_LEN || key[0] >= 64 ||
 	    get_be64(key + 1) != (p->size >> key[0]) / TREE_ROW_HASHES)
 		return NULL;

@@ -6,12 +6,10 @@
  *   key                  value
  *   level u8, index u64  up to TREE_ROW_HASHES hashes of the subtrees of 2^level leaves, from
  *                        number index * TREE_ROW_HASHES, then the Unix time in ms of the last (u64)
- *   "start"              start u64, pruned u64, the frontier of the first `start` leaves
+ *   "pruned"             the offset before which leaf hashes have been deleted (u64)
  *
- * `level` is a multiple of TREE_ROW_HEIGHT; the levels in between are computed. Hashes are stored
- * from leaf `start`, which is the size of the log when the shard reached feature level 6. Slots
- * for earlier subtrees are zero. The leaf hashes before `pruned` have been deleted, but the higher
- * levels are kept forever. */
+ * `level` is a multiple of TREE_ROW_HEIGHT; the levels in between are computed. Unused slots
+ * are zero. Only leaf hashes are deleted; the higher levels are kept forever. */
 #ifndef QUIPU_LOG_STORE_TREE_H
 #define QUIPU_LOG_STORE_TREE_H
 
@@ -37,8 +35,8 @@ struct tree_prefix {
 	uint64_t size;
 	struct tree_prefix_row {
 		uint32_t len;
-		uint8_t value[16 + 64 * SHA256_LEN];
-	} start, levels[64 / TREE_ROW_HEIGHT];
+		uint8_t value[TREE_ROW_HASHES * SHA256_LEN + 8];
+	} levels[64 / TREE_ROW_HEIGHT];
 };
 void tree_prefix_add_row(struct tree_prefix *p, const void *key, unsigned klen, const void *val,
 			 uint32_t len);

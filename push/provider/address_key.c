@@ -62,7 +62,7 @@ int push_address_keys_load(struct push_address_keys *keys, const struct conf *c,
 	uint8_t seed[32];
 
 	*keys = (struct push_address_keys){ 0 };
-	/* A cluster that predates the key must still start, and use its existing endpoints. */
+	/* Messaging works without the key, so the process still starts. */
 	if (!file.configured) {
 		if (has_provider)
 			log_event(LOG_ERROR, "push_address_key_missing", "setting=%s",
@@ -98,7 +98,7 @@ void push_endpoint_encrypt(struct buf *out, const struct push_address_keys *keys
 	secret_release(&plain);
 }
 
-static bool is_encrypted(const uint8_t *stored, size_t n)
+static bool is_well_formed(const uint8_t *stored, size_t n)
 {
 	return n > PUSH_ENCRYPTION_OVERHEAD && (stored[0] & ENCRYPTED);
 }
@@ -109,10 +109,8 @@ int push_endpoint_decrypt(struct buf *out, const struct push_address_keys *keys,
 	size_t start = out->len;
 	unsigned i = 0;
 
-	if (!is_encrypted(stored, n)) {
-		buf_put(out, stored, n);
-		return 0;
-	}
+	if (!is_well_formed(stored, n))
+		return err_set(e, ERR_CORRUPT, "cannot decrypt the endpoint: it is malformed");
 	while (i < keys->n && memcmp(keys->key[i].id, stored + AT_KEY_ID, AT_NONCE - AT_KEY_ID))
 		i++;
 	if (i == keys->n)
@@ -135,6 +133,6 @@ enum push_kind push_stored_kind(const uint8_t *stored, size_t n)
 
 bool push_stored_belongs_to(const uint8_t *stored, size_t n, uint64_t account, uint32_t device)
 {
-	return !is_encrypted(stored, n) ||
+	return !is_well_formed(stored, n) ||
 	       (get_u64(stored + AT_ACCOUNT) == account && get_u32(stored + AT_DEVICE) == device);
 }

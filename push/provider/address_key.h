@@ -8,9 +8,7 @@
  * The cipher is XChaCha20-Poly1305, the plaintext is the encoding of push/provider/endpoint.c, and
  * the first four fields are associated data. The shard leader compares the account and the device
  * with those of the row, which needs no key, so an endpoint that was copied to another row is never
- * used.
- *
- * Endpoints that were stored before feature level 7 are not encrypted. They start with the kind. */
+ * used. */
 #ifndef QUIPU_PUSH_PROVIDER_ADDRESS_KEY_H
 #define QUIPU_PUSH_PROVIDER_ADDRESS_KEY_H
 
@@ -41,7 +39,7 @@ void push_endpoint_encrypt(struct buf *out, const struct push_address_keys *keys
 			   const struct push_endpoint *p, uint64_t account, uint32_t device,
 			   struct rand *rand);
 
-/* Appends the plaintext of a stored endpoint to `out`. An unencrypted endpoint is copied.
+/* Appends the plaintext of a stored endpoint to `out`.
  * Returns 0, ERR_NOT_FOUND if its key is not in `keys`, or ERR_CORRUPT. */
 int push_endpoint_decrypt(struct buf *out, const struct push_address_keys *keys,
 			  const uint8_t *stored, size_t n, struct err *e);

@@ -27,7 +27,7 @@ enum device_entry {
 	DEVICE_ENTRY_SIZE = 56,
 };
 
-/* Each shard has one progress row, under the key "mark". */
+/* Each shard has one progress row, under the key "position". */
 enum progress_row {
 	PROGRESS_COMMITTED = 0,	    /* u64, all earlier records have been handled */
 	PROGRESS_END = 8,	    /* u64, offset after the last record that needs work */
@@ -60,9 +60,10 @@ enum dead_letter_row {
 static uint8_t *get_progress_row(struct fsm *m, bool create)
 {
 	uint32_t len;
-	uint8_t *row = row_get(m->store, T_PUSH_PROGRESS, "mark", 4, &len);
+	uint8_t *row = row_get(m->store, T_PUSH_PROGRESS, "position", 8, &len);
 
-	return row || !create ? row : row_put(m->store, T_PUSH_PROGRESS, "mark", 4, PROGRESS_ROW);
+	return row || !create ? row :
+				row_put(m->store, T_PUSH_PROGRESS, "position", 8, PROGRESS_ROW);
 }
 
 static void on_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset)

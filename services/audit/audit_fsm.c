@@ -84,12 +84,6 @@ static uint64_t log_size(struct fsm *m)
 	return store_meta(m->store)->next_offset;
 }
 
-uint64_t audit_first_offset(struct fsm *m)
-{
-	return max_u64(store_trim_offset(m->store),
-		       min_u64(store_provable_from(m->store), log_size(m)));
-}
-
 bool audit_compute_root(struct fsm *m, uint64_t size, tlog_hash root)
 {
 	struct tree_reader tree = store_tree_reader(m->store);
@@ -239,7 +233,7 @@ static int query_records(struct fsm *m, const struct audit_request *q, struct re
 	tlog_hash proof[TLOG_RANGE_PROOF_MAX];
 	int rv;
 
-	if (q->from < audit_first_offset(m))
+	if (q->from < store_trim_offset(m->store))
 		r->status = ST_TRUNCATED;
 	else if (end > log_size(m) || q->from > log_size(m))
 		r->status = ST_NOT_FOUND;
@@ -306,7 +300,7 @@ static bool copy_time(void *time_ms, const struct record *r)
  * then finds one of the places at which the time passes `wanted_ms`. */
 static int query_time(struct fsm *m, uint64_t wanted_ms, struct result *r, struct err *e)
 {
-	uint64_t low = audit_first_offset(m), high = log_size(m);
+	uint64_t low = store_trim_offset(m->store), high = log_size(m);
 
 	while (low < high) {
 		uint64_t middle = low + (high - low) / 2, time_ms = 0;
@@ -331,7 +325,7 @@ static int query(struct fsm *m, const struct query *raw, struct result *r, struc
 	struct audit_request q;
 	int rv = 0;
 
-	r->inbox_oldest = audit_first_offset(m);
+	r->inbox_oldest = store_trim_offset(m->store);
 	r->offset = log_size(m);
 	r->lamport = store_meta(m->store)->clock;
 	r->n = audit_get_state(m).size;

@@ -19,9 +19,6 @@ struct audit_state {
 
 struct audit_state audit_get_state(struct fsm *m);
 
-/* Returns the offset of the first record that auditors can read. */
-uint64_t audit_first_offset(struct fsm *m);
-
 /* Returns the latest checkpoint, or an empty cursor. It is valid until the next row access. */
 struct cursor audit_get_checkpoint(struct fsm *m);
 

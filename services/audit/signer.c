@@ -155,8 +155,7 @@ static bool derive_next_set(const struct audit_signer *s, struct fsm *m,
 
 	*next = (struct msglog_signers){ .id = log_id(s, m->shard),
 					 .version = current->version + 1,
-					 .added = current->added,
-					 .start = store_provable_from(m->store) };
+					 .added = current->added };
 	memcpy(next->previous, current->hash, SHA256_LEN);
 	FOREACH_NODE(id, &voters) {
 		const uint8_t *key = node_set_has(&s->known, id) ? s->keys[id].key :
@@ -311,8 +310,7 @@ static void respond_if_applied(struct audit_signer *s, uint32_t shard)
 		return;
 	}
 	m = node_local_fsm(s->node, shard);
-	if (m && (store_provable_from(m->store) == UINT64_MAX ||
-		  store_meta(m->store)->next_offset < state->requested.size))
+	if (m && store_meta(m->store)->next_offset < state->requested.size)
 		return;
 	if (m) {
 		put_signatures(s, m, &state->requested,
@@ -618,11 +616,6 @@ static void lead(struct leadership *l, uint64_t now_ms)
 		conclude_round(l, now_ms);
 	if (!m || l->round || l->proposing || now_ms < l->retry_ms)
 		return;
-	if (store_provable_from(m->store) == UINT64_MAX) {
-		/* Any batch of the new feature level makes the log provable. */
-		propose(l, &(struct audit_cmd){ .op = AUDIT_CLOSE });
-		return;
-	}
 	changed = check_set(l, m, &next, now_ms);
 	voters = node_set_count(node_shard_voters(node, l->shard));
 	if (next.n <= voters / 2 ||

@@ -15,7 +15,7 @@ static uint8_t *fanout_row(struct fsm *m)
 {
 	uint32_t len;
 
-	return row_get(m->store, T_FANOUT_POSITION, "mark", 4, &len);
+	return row_get(m->store, T_FANOUT_POSITION, "position", 8, &len);
 }
 
 void chat_schedule_fanout(struct fsm *m, uint64_t offset)
@@ -23,7 +23,7 @@ void chat_schedule_fanout(struct fsm *m, uint64_t offset)
 	uint8_t *row = fanout_row(m);
 
 	if (!row)
-		row = row_put(m->store, T_FANOUT_POSITION, "mark", 4, FANOUT_ROW);
+		row = row_put(m->store, T_FANOUT_POSITION, "position", 8, FANOUT_ROW);
 	/* If nothing is pending, the consumer can skip ahead to this record. */
 	if (get_u64(row + FANOUT_COMMITTED) == get_u64(row + FANOUT_END))
 		put_u64(row + FANOUT_COMMITTED, offset);

@@ -23,7 +23,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	n = size - 1;
 	b = xmalloc(n ? n : 1);
 	memcpy(b, data + 1, n);
-	if (data[0] & 1 && n >= PEER_DISKS_SIZE)
+	if (data[0] & 1 && n >= 8)
 		put_u64(b + n - 8, xxh3(b, n - 8));
 	memset(&k, 0, sizeof k);
 	memset(&decoded, 0, sizeof decoded);

@@ -7,7 +7,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* Arbitrary bytes never authenticate, so decryption either copies them or fails. */
+/* Arbitrary bytes never authenticate, so decryption fails. */
 static void decrypt_arbitrary_bytes(const uint8_t *data, size_t size)
 {
 	struct push_address_keys keys = { .n = 1 }; /* an ID of zeros is easy to find */
@@ -15,10 +15,9 @@ static void decrypt_arbitrary_bytes(const uint8_t *data, size_t size)
 	struct err e;
 
 	AN(push_stored_kind(data, size) <= PUSH_WEB);
-	if (push_endpoint_decrypt(&out, &keys, data, size, &e))
-		AZ(out.len);
-	else
-		AN(out.len == size && push_stored_belongs_to(data, size, 1, 1));
+	AN(push_endpoint_decrypt(&out, &keys, data, size, &e));
+	AZ(out.len);
+	push_stored_belongs_to(data, size, 1, 1);
 	buf_release(&out);
 }
 

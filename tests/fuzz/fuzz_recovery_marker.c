@@ -1,4 +1,4 @@
-/* Fuzzes the decoders of the files `recovered` and `clock`. Accepted input must survive a round
+/* Fuzzes the decoders of the files `recovery.meta` and `clock`. Accepted input must survive a round
  * trip. If bit 0 of the first byte is set, the checksum is corrected first. */
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -30,7 +30,7 @@ static void check_clock_file(const uint8_t *p, size_t n)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct recovery_marker r, decoded;
-	uint8_t out[RECOVERY_MARKER_SIZE_MAX], reencoded[RECOVERY_MARKER_SIZE_MAX], *b;
+	uint8_t out[RECOVERY_MARKER_SIZE], reencoded[RECOVERY_MARKER_SIZE], *b;
 	struct err e;
 	size_t n;
 	int rv;
@@ -46,7 +46,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	rv = recovery_marker_decode(&r, b, n, &e);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (!rv) {
-		n = recovery_marker_encode(&r, out);
+		recovery_marker_encode(&r, out);
 		AZ(recovery_marker_decode(&decoded, out, n, &e));
 		recovery_marker_encode(&decoded, reencoded);
 		AZ(memcmp(out, reencoded, n));

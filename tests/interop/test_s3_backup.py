@@ -75,7 +75,7 @@ def test_backup_is_incremental_and_can_be_restored_and_audited(source, bucket, t
     source.send(1)
     second = succeed(*source.backup(bucket.url, *key))
     assert second["reused"] > 10 << 20 and second["copied"] > 0
-    assert succeed("backup", "verify", bucket.url, *key)["begun_ms"] == second["begun_ms"]
+    assert succeed("backup", "verify", bucket.url, *key)["started_ms"] == second["started_ms"]
     if encrypted:
         fail("--encryption-key", "backup", "verify", bucket.url)
 
@@ -119,14 +119,14 @@ def test_unfinished_run_does_not_damage_the_backup(source, bucket, killed):
     try:
         until(lambda: bucket.names() - before, "a new object")
         slow.send_signal(signal.SIGKILL if killed else signal.SIGSTOP)
-        assert succeed("backup", "verify", bucket.url)["begun_ms"] == previous["begun_ms"]
+        assert succeed("backup", "verify", bucket.url)["started_ms"] == previous["started_ms"]
         latest = succeed(*source.backup(bucket.url))
         slow.send_signal(signal.SIGCONT)
         message = slow.communicate(timeout=WAIT_S)[1]
         assert killed or slow.returncode == 1 and "another backup has started" in message
     finally:
         slow.kill()
-    assert succeed("backup", "verify", bucket.url)["begun_ms"] == latest["begun_ms"]
+    assert succeed("backup", "verify", bucket.url)["started_ms"] == latest["started_ms"]
 
 
 def test_wrong_destination_or_credentials_change_nothing(source, service, bucket):

@@ -72,8 +72,7 @@ static int fake_send(struct net *net, uint64_t peer, const void *header, size_t 
 	default:
 		WRONG("unknown message kind");
 	}
-	if (cursor_left(&c) && (m->kind == GM_APPEND_RESULT || m->kind == GM_VOTE_RESULT ||
-				m->kind == GM_PROBE_RESULT))
+	if (m->kind == GM_APPEND_RESULT || m->kind == GM_VOTE_RESULT || m->kind == GM_PROBE_RESULT)
 		m->replica_id = cursor_u64(&c);
 	AN(cursor_done(&c));
 	return 0;
@@ -334,8 +333,7 @@ int inject_ack(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t r
 	buf_u64(&b, term);
 	buf_u64(&b, rejected);
 	buf_u64(&b, last);
-	if (fx->sender_id)
-		buf_u64(&b, fx->sender_id);
+	buf_u64(&b, fx->sender_id);
 	return receive(fx, from, &b);
 }
 
@@ -389,8 +387,7 @@ int inject_vote_result(struct raft_fixture *fx, uint64_t from, uint64_t term, un
 	buf_u8(&b, GM_VOTE_RESULT);
 	buf_u64(&b, term);
 	buf_u8(&b, (uint8_t)flags);
-	if (fx->sender_id)
-		buf_u64(&b, fx->sender_id);
+	buf_u64(&b, fx->sender_id);
 	return receive(fx, from, &b);
 }
 

@@ -74,7 +74,7 @@ static bool flip_mirrored_bit(struct sim_node *sn)
 
 	return mirrored_files_intact(sn) &&
 	       disk_sim_flip(sn->disk_sim, path,
-			     16 + random_below(sn, (k->size ? k->size : REPLICAMETA_SIZE) - 16),
+			     16 + random_below(sn, (k->size ? k->size : REPLICAMETA_SIZE_MIN) - 16),
 			     (unsigned)random_below(sn, 8));
 }
 

@@ -145,7 +145,7 @@ static int verify_shard(struct run *r, struct fsm *m, struct err *e)
 {
 	struct auditor *a = r->auditor;
 	struct msglog_checkpoint *old = &a->verified[m->shard], c;
-	uint64_t first = audit_first_offset(m);
+	uint64_t first = store_trim_offset(m->store);
 	int rv = verify_signatures(r, m, &c, e);
 
 	if (!rv)

@@ -104,8 +104,6 @@ uint32_t backup_initial_shards(const json_t *catalog)
 {
 	const json_t *n = json_object_get(catalog, "initial_shards");
 
-	if (!n) /* The catalog predates resharding. */
-		n = json_object_get(catalog, "shards");
 	return is_u32(n) ? (uint32_t)json_integer_value(n) : 0;
 }
 

@@ -67,8 +67,7 @@ static int find_first_leaf(struct exporter *x, uint64_t *first, uint64_t end)
 static int begin_shard(struct exporter *x, uint64_t first_record)
 {
 	const struct shard_state *previous = &x->tool->state.shard[x->reader.shard];
-	struct frontier tree = { .size = min_u64(max_u64(previous->size, x->reader.signers.start),
-						 first_record) };
+	struct frontier tree = { .size = min_u64(previous->size, first_record) };
 	int status = find_first_leaf(x, &tree.size, first_record);
 
 	for (unsigned level = 63; !status && level-- > 0;) {
@@ -185,8 +184,7 @@ static int copy_shard(struct exporter *x)
 	if (status)
 		return status;
 	x->records = 0;
-	first = min_u64(max_u64(r->source->bounds[r->shard].start, r->signers.start),
-			r->checkpoint.size);
+	first = min_u64(r->source->bounds[r->shard].start, r->checkpoint.size);
 	reader_seek(r, first);
 	if ((status = begin_shard(x, first)) || (status = copy_leaves(x, first)) ||
 	    (status = copy_records(x)) || (status = copy_leaves(x, r->checkpoint.size)) ||

@@ -171,12 +171,11 @@ static void report_gap(struct replay *p, const struct stream *s)
 	const struct reader *r = &s->reader;
 
 	p->incomplete |= s->gap_is_loss;
-	tool_report(0, "shard %u: offsets %" PRIu64 " to %" PRIu64 " %s", r->shard, r->gap_first,
-		    r->gap_end - 1,
-		    r->gap_end <= r->signers.start ?
-			    "predate the signed history" :
-			    "are missing from the source; use `quipu-audit verify` to check that "
-			    "their deletion was logged");
+	tool_report(0,
+		    "shard %u: offsets %" PRIu64 " to %" PRIu64
+		    " are missing from the source; use `quipu-audit verify` to check that "
+		    "their deletion was logged",
+		    r->shard, r->gap_first, r->gap_end - 1);
 }
 
 /* Reads the stream's next record, if it has one. */

@@ -33,13 +33,11 @@ int dump_nodemeta(struct dump *d, const char *path, struct err *e)
 		out_uint(d, "node", m.node_id);
 		out_hex(d, "cluster", m.cluster_id, 16);
 		out_hex(d, "disk", m.disk_id, 16);
-		if (m.version >= 2) {
-			out_uint(d, "joined", m.joined);
-			out_uint(d, "level", m.feature_level);
-			out_uint(d, "epoch", m.cluster_epoch);
-			out_uint(d, "bootstrap_nodes", m.bootstrap_nodes);
-			out_uint(d, "shards", m.shards);
-		}
+		out_uint(d, "joined", m.joined);
+		out_uint(d, "level", m.feature_level);
+		out_uint(d, "epoch", m.cluster_epoch);
+		out_uint(d, "bootstrap_nodes", m.bootstrap_nodes);
+		out_uint(d, "shards", m.shards);
 		out_end(d);
 	}
 	free(p);
@@ -104,7 +102,7 @@ static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
 
 int dump_recovered(struct dump *d, const char *path, struct err *e)
 {
-	static const char *const phases[] = { "none", "begun", "done", "acknowledged" };
+	static const char *const phases[] = { "none", "started", "done", "acknowledged" };
 	struct recovery_marker r;
 	char ids[NODE_SET_TEXT_MAX];
 	uint8_t *p;

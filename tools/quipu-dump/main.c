@@ -26,13 +26,14 @@ static const struct cli_program program = {
 	.name = "quipu-dump",
 	.summary = "Print and verify the contents of Quipu data files",
 	.args = "FILE|DIRECTORY...",
-	.description = "Prints one item per line and continues past corrupt data where "
-		       "possible. Directories are searched recursively. No file is modified.\n"
-		       "Supported files are node metadata (\"node.meta\", \"members\", "
-		       "\"known\", \"replicas.meta\", \"recovered\"), the journal (*.jnl), "
-		       "segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
-		       "and a client's database (device.db). See docs/reference/disk-format.md "
-		       "for the formats.",
+	.description =
+		"Prints one item per line and continues past corrupt data where "
+		"possible. Directories are searched recursively. No file is modified.\n"
+		"Supported files are node metadata (\"node.meta\", \"members\", "
+		"\"peers.meta\", \"replicas.meta\", \"recovery.meta\"), the journal (*.jnl), "
+		"segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
+		"and a client's database (device.db). See docs/reference/disk-format.md "
+		"for the formats.",
 	.example = "quipu-dump --quiet ./data\n"
 		   "quipu-dump --json ./data/node.meta",
 	.exit_status = "0 All files are intact.\n"
@@ -70,11 +71,11 @@ static int dump_file(struct dump *d, const char *path, const char *name, struct 
 		return dump_nodemeta(d, path, e);
 	if (!strncmp(name, "replicas.meta", 13))
 		return dump_replicameta(d, path, e);
-	if (!strcmp(name, "recovered") || !strcmp(name, "recovered.2"))
+	if (!strncmp(name, "recovery.meta", 13))
 		return dump_recovered(d, path, e);
 	if (!strcmp(name, "members"))
 		return dump_node_table(d, path, e);
-	if (!strcmp(name, "known") || !strcmp(name, "known.2"))
+	if (!strncmp(name, "peers.meta", 10))
 		return dump_peer_disks(d, path, e);
 	if (has_suffix(name, ".seg"))
 		return dump_segment(d, path, e);
@@ -100,9 +101,9 @@ static int dump_file(struct dump *d, const char *path, const char *name, struct 
 static bool is_supported_file(const char *name)
 {
 	return !strncmp(name, "node.meta", 9) || !strcmp(name, "members") ||
-	       !strncmp(name, "replicas.meta", 13) || !strcmp(name, "recovered") ||
-	       !strcmp(name, "recovered.2") || !strcmp(name, "known") || !strcmp(name, "known.2") ||
-	       has_suffix(name, ".seg") || has_suffix(name, ".idx") || has_suffix(name, ".mdb") ||
+	       !strncmp(name, "replicas.meta", 13) || !strncmp(name, "recovery.meta", 13) ||
+	       !strncmp(name, "peers.meta", 10) || has_suffix(name, ".seg") ||
+	       has_suffix(name, ".idx") || has_suffix(name, ".mdb") ||
 	       has_suffix(name, "device.db");
 }
 

@@ -93,8 +93,7 @@ static bool require_managed_placement(struct admin_req *r)
 
 	if (!t->epoch)
 		admin_fail(r, "unavailable",
-			   "the cluster's node table has not been created yet; retry, "
-			   "or see `quipuctl feature status`");
+			   "the cluster's node table has not been created yet; retry");
 	else if (!reconcile_needed(t))
 		admin_fail(r, "rejected",
 			   "cannot change placement: it is fixed while the cluster "

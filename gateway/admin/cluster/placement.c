@@ -312,8 +312,7 @@ static void on_table_read(struct router_call *c, int err, const struct result *r
 		return;
 	if (!res->n) {
 		admin_fail(r, "unavailable",
-			   "the cluster's node table has not been created yet; retry, "
-			   "or see `quipuctl feature status`");
+			   "the cluster's node table has not been created yet; retry");
 		return;
 	}
 	in = cursor_of(res->records, res->records_len);

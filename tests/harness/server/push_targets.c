@@ -9,6 +9,7 @@
 #include "consensus/node.h"
 #include "consensus/node_admin.h"
 #include "log/meta/node_meta.h"
+#include "push/provider/address_key.h"
 #include "push/provider/push.h"
 #include "push/state/command.h"
 #include "services/client.h"
@@ -29,6 +30,7 @@
 enum { ACCOUNT, DEVICE, ENDPOINT, MESSAGE };
 
 struct populator {
+	struct push_address_keys keys;
 	uv_loop_t loop;
 	uv_prepare_t prepare;
 	uv_timer_t timer;
@@ -111,7 +113,7 @@ static void build_endpoint_command(struct target_job *job, struct cmd *c, struct
 					 .token_len = PUSH_TARGET_TOKEN_SIZE - 1 };
 
 	push_target_token(token, job->index);
-	push_endpoint_encode(b, &p);
+	push_endpoint_encrypt(b, &job->owner->keys, &p, job->account, job->device, &rand_real);
 	push_register_cmd(c, job->account, job->device, job->epoch, b->data, (uint32_t)b->len, out);
 }
 
@@ -237,6 +239,8 @@ static int open_node(struct populator *pop, struct err *e)
 			       "data directory %s is not initialized: start the node once, then "
 			       "stop it",
 			       c->node.data);
+	if (push_address_keys_load(&pop->keys, c, true, &rand_real, e))
+		return e->code;
 	nc.shards = nc.meta.shards;
 	memcpy(nc.disk_id, nc.meta.disk_id, 16);
 	return node_open(&pop->node, &nc, &env, e);

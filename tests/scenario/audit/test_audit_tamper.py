@@ -347,7 +347,7 @@ def signer_set(like, keys, successor):
     note = copy.deepcopy(like)
     if successor:
         note.lines[1:3] = [str(like.number + 1), msglog.b64(msglog.sha256(like.text.encode()))]
-    note.lines[4:] = [f"node {i} {msglog.b64(key.public)}" for i, key in keys.items()]
+    note.lines[3:] = [f"node {i} {msglog.b64(key.public)}" for i, key in keys.items()]
     return note
 
 

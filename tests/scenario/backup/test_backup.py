@@ -62,7 +62,7 @@ def test_backup_under_load_passes_verification(backed_up):
     assert time.time() - 600 < max(times) <= time.time()
     assert summary["shards"] == 8 and summary["bytes"] > 0 and summary["reused"] == 0
     info = verify(dest)
-    assert info["begun_ms"] == summary["begun_ms"] and info["cluster"] == "quipu"
+    assert info["started_ms"] == summary["started_ms"] and info["cluster"] == "quipu"
     assert not list(dest.rglob("*.part"))
 
 
@@ -169,7 +169,7 @@ def test_invalid_backup_json_is_rejected(backed_up, tmp_path):
 def test_changed_field_of_the_catalog_is_detected(backed_up, tmp_path):
     copy = shutil.copytree(backed_up[1], tmp_path / "copy")
     info = json.loads((copy / "backup.json").read_text())
-    for change in ({"cluster_id": "00" * 16}, {"epoch": 3}, {"level": 3}, {"begun_ms": 1},
+    for change in ({"cluster_id": "00" * 16}, {"epoch": 3}, {"level": 3}, {"started_ms": 1},
                    {"checksum": None}, {"shard": [s | {"index": 1} for s in info["shard"]]}):
         (copy / "backup.json").write_text(json.dumps(info | change))
         for result in (quipuctl("backup", "verify", copy),

@@ -66,10 +66,10 @@ def test_one_survivor_of_three_recovers_and_the_cluster_grows_again(cluster):
     plan = recover(survivor, dead="1,2", confirm="")
     assert "4 of 4 shards have no quorum" in plan
     assert "previous replicas: 1 (dead) 2 (dead) 3" in plan and "Nothing was changed" in plan
-    assert not (survivor.data / "recovered").exists()
+    assert not (survivor.data / "recovery.meta").exists()
 
     assert "Recovery is complete" in recover(survivor, dead="1,2")
-    assert "phase=done" in dump(survivor.data / "recovered")
+    assert "phase=done" in dump(survivor.data / "recovery.meta")
     # A second run finds that every shard has a quorum.
     assert "nothing to recover" in recover(survivor, dead="1,2", fails=True)
 
@@ -107,7 +107,7 @@ def test_one_survivor_of_three_recovers_and_the_cluster_grows_again(cluster):
     ctl_checked("-d", survivor.data, "unsafe-recover", "acknowledge")
     assert survivor.admin("status")["recovered"]["acknowledged"]
     survivor.stop()
-    assert "phase=acknowledged" in dump(survivor.data / "recovered")
+    assert "phase=acknowledged" in dump(survivor.data / "recovery.meta")
     survivor.start()
     assert "event=unsafe_recovered" not in survivor.process.log
 
@@ -158,20 +158,20 @@ def test_recovery_is_rejected_if_a_quorum_survives(cluster):
         node.stop()
     assert "nothing to recover" in recover(one, two, dead="3", fails=True)
     assert "is given twice" in recover(one, one, dead="2,3", fails=True)
-    assert not (one.data / "recovered").exists()
+    assert not (one.data / "recovery.meta").exists()
 
 
 def test_interrupted_recovery_blocks_startup_and_can_be_resumed(cluster):
-    """Imitates a crash by resetting the phase in the `recovered` file, once just before the last
+    """Imitates a crash by resetting the phase in `recovery.meta`, once just before the last
     step of the recovery and once just after the first."""
     one = cluster.nodes[1]
     for node in cluster.nodes.values():
         node.stop()
     shutil.copytree(one.data, cluster.dir / "copy")
     recover(one, dead="2,3")
-    done = [(one.data / name).read_bytes() for name in ("recovered", "recovered.2")]
+    done = [(one.data / name).read_bytes() for name in ("recovery.meta", "recovery.meta.2")]
     in_progress = as_in_progress(done[0])
-    for name in ("recovered", "recovered.2"):
+    for name in ("recovery.meta", "recovery.meta.2"):
         (one.data / name).write_bytes(in_progress)
         # In the copy, no other file has been changed yet.
         (cluster.dir / "copy" / name).write_bytes(in_progress)
@@ -190,14 +190,14 @@ def test_interrupted_recovery_blocks_startup_and_can_be_resumed(cluster):
     (cluster.dir / "copy").rename(one.data)
     assert_start_fails(one)
     assert "resuming an interrupted recovery" in recover(one, dead="2,3")
-    assert "phase=done" in dump(one.data / "recovered")
+    assert "phase=done" in dump(one.data / "recovery.meta")
     cluster.nodes = {1: one}
     one.start()
     assert leads_all(one)
 
 
 def as_in_progress(done):
-    """Returns the `recovered` file with its phase set to in progress and a new checksum."""
+    """Returns the `recovery.meta` file with its phase set to in progress and a new checksum."""
     xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
     xxh3.argtypes, xxh3.restype = (ctypes.c_char_p, ctypes.c_size_t), ctypes.c_uint64
     b = bytearray(done)

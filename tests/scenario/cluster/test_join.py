@@ -56,12 +56,13 @@ def test_joining_node_learns_the_shard_count_from_a_peer(pair):
     existing.stop()
     existing.args += ["--set", peers[1]]
     existing.start()
+    until(lambda: existing.admin("node-list")["nodes"], "the node table")
     existing.admin("node-set", id=2, create=True, address=peers[1].partition("=")[2])
     process.wait_line("event=join_accepted peer=1 shards=16")
     until(lambda: re.search("joined=1 .* bootstrap_nodes=0 shards=16",
                             dump(joiner.data / "node.meta")), "node.meta")
     existing.process.wait_line("event=peer_disk_recorded peer=2 joined=yes")
-    assert "node=1" in dump(joiner.data / "known")
+    assert "node=1" in dump(joiner.data / "peers.meta")
 
 
 def test_node_cannot_become_a_bootstrap_node_later(pair):

@@ -121,7 +121,7 @@ def test_backup_fails_if_slots_move_between_its_snapshots(small, work_dir):
                 upstream.sendall(line)
                 client.sendall(responses.readline())
     assert backup.result().returncode == 1 and "during resharding" in backup.result().stderr
-    assert verify(dest)["begun_ms"] == first["begun_ms"]
+    assert verify(dest)["started_ms"] == first["started_ms"]
 
 
 def test_shard_is_not_added_without_descriptors(fresh_node):

@@ -250,8 +250,8 @@ class PeerConnection:
                                           server_hostname="node-3.quipu.quipu")
         self.file = self.socket.makefile("rb")
         cluster_id = hashlib.sha256(b"quipu cluster\0quipu").digest()[:16]
-        self.send(b"QPLK" + struct.pack("<HH16sQQQ16sQII", 2, 0 if sender else 2, cluster_id,
-                                        sender, 3, 1, b"", 0, 0, 0))
+        self.send(b"QPLK" + struct.pack("<HH16sQQQ16sQI", 1, 0 if sender else 2, cluster_id,
+                                        sender, 3, 1, b"", 0, 0))
         self.response = self.receive()
 
     def send(self, message):

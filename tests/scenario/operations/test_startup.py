@@ -13,7 +13,7 @@ from support import certs
 from support.api.device import new_accounts
 from support.host import tmpfs
 from support.server import QUIPUD, Cluster, Node, Process, own_address
-from support.testenv import WAIT_S
+from support.testenv import ROOT, WAIT_S
 from support.waiting import run, until
 
 
@@ -217,9 +217,20 @@ def test_malformed_token_key_is_rejected(used_node):
 def bump_version(path, at=8):
     data = bytearray(path.read_bytes())
     version = int.from_bytes(data[at:at + 4], "little")
-    assert version in (1, 2)
+    assert version == 1
     data[at:at + 4] = (version + 10).to_bytes(4, "little")
     path.write_bytes(data)
+
+
+def test_data_of_a_development_build_is_rejected_and_not_modified(work_dir):
+    node = Node(work_dir / "data")
+    (node.data / "journal").mkdir(parents=True)
+    (node.data / "node.meta").write_bytes(
+        (ROOT / "tests/upgrade/development-node.meta").read_bytes())
+    before = digest(node.data)
+    text = start_error(node.args)
+    assert "node.meta: unsupported format version 2" in text and "development build" in text
+    assert digest(node.data) == before
 
 
 @pytest.mark.parametrize("files", [

@@ -437,7 +437,7 @@ def test_scrubber_repairs_node_level_files():
 
         journal = next(p for p in (broken.data / "journal").iterdir()
                        if b"message 0020 " in p.read_bytes())
-        metas = [broken.data / "node.meta", broken.data / "known.2"]
+        metas = [broken.data / "node.meta", broken.data / "peers.meta.2"]
         positions = [(journal, journal.read_bytes().index(b"message 0020 ")),
                      *((p, 40) for p in metas)]
         originals = [p.read_bytes() for p in metas]
@@ -457,7 +457,7 @@ def test_scrubber_repairs_node_level_files():
         status, response = ctl_json(broken, "doctor")
         assert [f["location"] for f in response["findings"] if f["id"] == "scrub-corruption"] == [
             "node 3"]
-        for name in ["node.meta", "node.meta.2", "known", "known.2"]:
+        for name in ["node.meta", "node.meta.2", "peers.meta", "peers.meta.2"]:
             (broken.data / name).unlink()
         status, response = ctl_json(broken, "scrub", "node", "--wait")
         assert status == 5 and "missing" in response["node"]["reason"]

@@ -172,7 +172,7 @@ class BackupLog(Log):
         size, index = len(data), self._index(frames, base, end) if sealed else b""
         if sealed:
             data += with_checksum((b"QUIPUSF1" + struct.pack(
-                "<4I8Q", 3, PAGE, self.shard, generation, number, base, end, size, size - PAGE,
+                "<4I8Q", 1, PAGE, self.shard, generation, number, base, end, size, size - PAGE,
                 len(frames), records[-1].lamport, records[-1].time) + self.chain +
                 msglog.root(leaves[:end]) + index[-8:]).ljust(PAGE - 8, b"\0"))
         self.open_segment = (NONE, 0, 0) if sealed else (base, size, size - PAGE)
@@ -221,7 +221,7 @@ class BackupLog(Log):
         leaves, base, entries, files = self.true_leaves(), self.start, [], []
         self.chain, self.previous_segment = self.segments[0][0][88:120], {}
         self.rows = {(table, key): value for (table, key), value in self.rows.items()
-                     if table != SEGMENT and (table != TREE or key == b"start")}
+                     if table != SEGMENT and (table != TREE or key == b"pruned")}
         for k, group in itertools.groupby(self.records, lambda r: r.segment):
             records = list(group)
             entry, pair = self._segment(k, records, base, leaves)

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey,
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 MESSAGE, ERASE, TRIM, REDACT, OPERATOR, SIGNERS = 1, 4, 5, 8, 9, 10
-REDACTED, HAS_SOURCE, PROVABLE = 1, 2, 4
+REDACTED, HAS_SOURCE = 1, 2
 
 
 def sha256(*parts):
@@ -64,7 +64,6 @@ class Metadata:
 
     def __init__(self, r):
         self.kind, self.flags, self.cls, self.part = r.take(4)
-        assert self.flags & PROVABLE
         self.time, self.lamport = r.varint(), r.varint()
         self.key, self.n, self.sender = *r.unpack("<Q"), r.varint(), *r.unpack("<Q")
         self.device, self.seq, self.after = r.varint(), r.varint(), r.varint()
@@ -74,7 +73,7 @@ class Metadata:
 
 
 class Record(Metadata):
-    """A record with the flag PROVABLE (docs/reference/disk-format.md)."""
+    """A record (docs/reference/disk-format.md)."""
 
     def __init__(self, reader):
         r = Reader(reader.take(*reader.unpack("<I")))

@@ -98,7 +98,6 @@ struct fake_admission {
 	int result;		   /* returned for every peer */
 	bool isolate_on_rejection; /* close all connections when a peer rejects this node */
 	unsigned n_checks, n_rejections;
-	bool no_disk_id; /* the last peer sent no disk ID */
 	uint8_t disk_id[16];
 	bool joined;
 };
@@ -109,7 +108,6 @@ static inline int fake_admit(void *arg, uint64_t id, const uint8_t disk_id[16], 
 	struct fake_admission *d = arg;
 
 	d->n_checks++;
-	d->no_disk_id = !disk_id;
 	if (disk_id)
 		memcpy(d->disk_id, disk_id, 16);
 	d->joined = joined;

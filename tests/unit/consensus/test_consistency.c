@@ -98,10 +98,7 @@ static void test_messages_match_golden_bytes(void **state)
 		5, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 4, 0,
 		0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0,
 	};
-	static const uint8_t result_golden[] = {
-		9, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 4,
-		0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 1,
-	};
+	static const uint8_t result_golden[] = { 9, [8] = 2, [136] = 4, [264] = 8, [392] = 1 };
 	struct consistency_hashes in = { .shard = 5,
 					 .run = 258,
 					 .roots = { .index = 3,
@@ -375,6 +372,7 @@ static void test_divergence_without_majority_needs_operator(void **state)
 	assert_int_equal(node_repair(fx->cluster.nodes[1].node, 1, &e), 0);
 	assert_int_equal(node_repair(fx->cluster.nodes[3].node, 1, &e), 0);
 	run_until(all_healthy, 30);
+	run_for(5 * SECOND); /* a check fails during a change of leader */
 	verify(3);
 	assert_int_equal(node_set_mask(fx->result.same), 14);
 	/* All replicas now have the trusted replica's row. */

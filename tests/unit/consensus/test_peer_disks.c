@@ -1,6 +1,6 @@
 /* Tests the record of peers' disk IDs (consensus/transport/peer_disks.h) on a simulated disk: file
- * format, admission rules, corruption and power loss. The file is named "known" and has a mirror,
- * "known.2". */
+ * format, admission rules, corruption and power loss. The file is named "peers.meta" and has a
+ * mirror, "peers.meta.2". */
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/server/logf.h"
@@ -15,7 +15,7 @@
 
 #include <cmocka.h>
 
-#define GOLDEN "tests/golden/format/known"
+#define GOLDEN "tests/golden/format/peers.meta"
 
 static const uint8_t disk_a[16] = "disk a 01234567", disk_b[16] = "disk b 01234567",
 		     disk_c[16] = "disk c 01234567";
@@ -36,7 +36,6 @@ static void fixture_init(struct fixture *fx)
 {
 	memset(fx, 0, sizeof *fx);
 	disk_fixture_init(&fx->d);
-	fx->meta.version = NODEMETA_VERSION;
 	fx->meta.node_id = 1;
 	fx->meta.bootstrap_nodes = 1 << 1 | 1 << 2 | 1 << 3;
 	memcpy(fx->meta.cluster_id, "cluster-0123456", 16);
@@ -69,7 +68,7 @@ static int admit(struct fixture *fx, struct peer_disks *disks, uint64_t id, cons
 static void test_file_matches_golden_bytes(void **state)
 {
 	static struct peer_disks disks, got;
-	uint8_t bytes[PEER_DISKS_SIZE], want[PEER_DISKS_SIZE + 1];
+	uint8_t bytes[PEER_DISKS_SIZE(PEER_DISKS_ROWS_STEP)], want[sizeof bytes + 1];
 	struct err e;
 	unsigned i;
 	FILE *f;
@@ -117,7 +116,6 @@ static void test_only_first_seen_disk_is_admitted(void **state)
 	(void)state;
 	fixture_init(&fx);
 	open_or_fail(&fx, &disks);
-	assert_int_equal(admit(&fx, &disks, 2, NULL, false), 0); /* an old peer sends no disk ID */
 	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
 	create_journal_dir(&fx);
 	disk_fixture_restart(&fx.d);
@@ -127,7 +125,6 @@ static void test_only_first_seen_disk_is_admitted(void **state)
 	assert_non_null(strstr(fx.e.msg, "quipuctl node replace 2"));
 	assert_int_equal(admit(&fx, &disks, 2, disk_b, true), ERR_PERM);
 	assert_int_equal(admit(&fx, &disks, 2, disk_a, true), ERR_PERM);
-	assert_int_equal(admit(&fx, &disks, 2, NULL, false), ERR_PERM);
 	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
 	/* Bootstrap nodes must not have the `joined` flag, and all other nodes must have it. */
 	assert_int_equal(admit(&fx, &disks, 3, disk_c, true), ERR_PERM);
@@ -238,30 +235,24 @@ static void test_corruption_is_repaired_or_reported(void **state)
 	create_journal_dir(&fx);
 	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
 	/* Either copy is repaired from the other. */
-	assert_true(disk_sim_flip(fx.d.ds, "known", 130, 0));
+	assert_true(disk_sim_flip(fx.d.ds, "peers.meta", 130, 0));
 	open_or_fail(&fx, &disks);
-	assert_true(disk_sim_flip(fx.d.ds, "known.2", 130, 0));
+	assert_true(disk_sim_flip(fx.d.ds, "peers.meta.2", 130, 0));
 	open_or_fail(&fx, &disks);
 	assert_int_equal(admit(&fx, &disks, 2, disk_b, false), ERR_PERM);
 	fx.meta.node_id = 2;
 	assert_int_equal(peer_disks_open(&disks, fx.d.disk, &fx.meta, &fx.e), ERR_CONFIG);
 	fx.meta.node_id = 1;
-	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "known.2", &fx.e), 0);
+	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "peers.meta.2", &fx.e), 0);
 	open_or_fail(&fx, &disks);
-	assert_true(disk_sim_flip(fx.d.ds, "known", 130, 0));
-	assert_true(disk_sim_flip(fx.d.ds, "known.2", 131, 0));
+	assert_true(disk_sim_flip(fx.d.ds, "peers.meta", 130, 0));
+	assert_true(disk_sim_flip(fx.d.ds, "peers.meta.2", 131, 0));
 	assert_int_equal(peer_disks_open(&disks, fx.d.disk, &fx.meta, &fx.e), ERR_CORRUPT);
 	assert_non_null(strstr(fx.e.msg, "corrupt"));
-	fx.meta.version = 1;
-	assert_int_equal(peer_disks_open(&disks, fx.d.disk, &fx.meta, &fx.e), ERR_CORRUPT);
-	fx.meta.version = NODEMETA_VERSION;
-	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "known", &fx.e), 0);
-	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "known.2", &fx.e), 0);
+	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "peers.meta", &fx.e), 0);
+	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "peers.meta.2", &fx.e), 0);
 	assert_int_equal(peer_disks_open(&disks, fx.d.disk, &fx.meta, &fx.e), ERR_CORRUPT);
 	assert_non_null(strstr(fx.e.msg, "missing"));
-	/* Version 1 data directories predate this file, so it may be missing. */
-	fx.meta.version = 1;
-	open_or_fail(&fx, &disks);
 	disk_fixture_free(&fx.d);
 }
 

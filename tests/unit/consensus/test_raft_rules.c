@@ -94,6 +94,7 @@ static int inject_probe_result(uint64_t from, uint64_t t, uint64_t seq)
 	buf_u8(&b, GM_PROBE_RESULT);
 	buf_u64(&b, t);
 	buf_u64(&b, seq);
+	buf_u64(&b, 0);
 	rv = raft_group_receive(fx.g, from, b.data, b.len, &e);
 	buf_release(&b);
 	fixture_poll(&fx);
@@ -163,7 +164,7 @@ static void test_read_waits_for_the_first_commit(void **state)
 static void test_malformed_messages_are_rejected(void **state)
 {
 	const uint64_t decreasing[2] = { 3, 2 }, future[1] = { 9 };
-	static const unsigned valid_len[] = { 0, 37, 25, 26, 10, 25, 9, 17, 17 };
+	static const unsigned valid_len[] = { 0, 37, 33, 26, 18, 25, 9, 25, 17 };
 	int kind;
 	unsigned n;
 

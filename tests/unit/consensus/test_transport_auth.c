@@ -192,7 +192,7 @@ static void test_invalid_frames_close_connection(void **state)
 		assert_int_equal(n.messages, 0);
 		node_close(&n);
 	}
-	assert_non_null(strstr(log_text, "version 3"));
+	assert_non_null(strstr(log_text, "version 2"));
 	assert_non_null(strstr(log_text, "ERR_TOO_LARGE"));
 	buf_release(&b);
 }
@@ -331,85 +331,6 @@ static void test_bootstrap_nodes_must_match(void **state)
 			"event=peer_rejected");
 }
 
-static bool try_read_frame(int fd, uint8_t *p, size_t n)
-{
-	return recv(fd, p, n, MSG_PEEK | MSG_DONTWAIT) == (ssize_t)n &&
-	       recv(fd, p, n, 0) == (ssize_t)n;
-}
-
-/* The test plays a peer with protocol version 1, which has no disk IDs. */
-static void test_previous_protocol_version_is_supported(void **state)
-{
-	struct peer_hello h = { .version = PEER_VERSION_OLD, .from = 1, .to = 2 };
-	struct sockaddr_in sa = { .sin_family = AF_INET };
-	struct node_options plain = { .peer = 2 };
-	uint8_t got[PEER_FRAME_HEADER + PEER_HELLO_LEN];
-	struct fake_admission admission = { 0 };
-	struct buf b = BUF_INIT;
-	socklen_t len = sizeof sa;
-	struct node n;
-	int at, fd;
-
-	(void)state;
-	plain.admission = &admission;
-	/* The old peer connects, and the node responds with a version 1 hello. */
-	plain.peer = 1;
-	plain.peer_port = 1;
-	node_open(&n, 2, &plain);
-	memset(h.cluster_id, 7, 16);
-	peer_hello_put(&b, &h);
-	fd = connect_raw(transport_port(n.net));
-	assert_int_equal(b.len, PEER_FRAME_HEADER + PEER_HELLO_LEN_1);
-	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
-	WAIT(&n, NULL, try_read_frame(fd, got, b.len));
-	assert_int_equal(get_u16(got + 8), PEER_VERSION_OLD);
-	assert_int_equal(n.ups[1], 1);
-	assert_true(admission.no_disk_id);
-	close(fd);
-	node_close(&n);
-
-	/* The node connects. The old peer rejects version 2, so the node retries with version 1. */
-	at = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-	sa.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-	assert_int_equal(bind(at, (struct sockaddr *)&sa, sizeof sa), 0);
-	assert_int_equal(listen(at, 4), 0);
-	assert_int_equal(getsockname(at, (struct sockaddr *)&sa, &len), 0);
-	plain.peer = 2;
-	plain.peer_port = ntohs(sa.sin_port);
-	admission.no_disk_id = false;
-	node_open(&n, 1, &plain);
-	poll_node(&n);
-	WAIT(&n, NULL, (fd = accept(at, NULL, NULL)) >= 0 || errno != EAGAIN);
-	WAIT(&n, NULL, try_read_frame(fd, got, sizeof got));
-	assert_int_equal(get_u16(got + 8), PEER_VERSION);
-	buf_clear(&b);
-	peer_rejection_put(&b, false,
-			   "the peer speaks version 2 of the link "
-			   "protocol, this node version 1");
-	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
-	close(fd);
-	WAIT(&n, NULL, (fd = accept(at, NULL, NULL)) >= 0 || errno != EAGAIN);
-	assert_true(fd >= 0);
-	WAIT(&n, NULL, try_read_frame(fd, got, PEER_FRAME_HEADER + PEER_HELLO_LEN_1));
-	assert_int_equal(get_u16(got + 8), PEER_VERSION_OLD);
-	buf_clear(&b);
-	h.from = 2;
-	h.to = 1;
-	peer_hello_put(&b, &h);
-	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
-	WAIT(&n, NULL, is_up(&n, 2));
-	assert_true(admission.no_disk_id);
-	/* The node must not send a welcome frame, which version 1 would treat as a message. */
-	assert_int_equal(send_counter(&n, 2, 5, 8), 0);
-	poll_node(&n);
-	WAIT(&n, NULL, try_read_frame(fd, got, 12));
-	assert_int_equal(get_u64(got + 4), 5);
-	close(fd);
-	close(at);
-	node_close(&n);
-	buf_release(&b);
-}
-
 /* ---- Certificate reload ---- */
 
 static int reload(struct node *n, const char *ca, const char *cert, struct err *e)
@@ -498,7 +419,6 @@ int main(void)
 		cmocka_unit_test_setup(test_rejected_disk_connects_after_approval, setup_one),
 		cmocka_unit_test_setup(test_rejected_node_disconnects_from_all_peers, setup_one),
 		cmocka_unit_test_setup(test_bootstrap_nodes_must_match, setup_one),
-		cmocka_unit_test_setup(test_previous_protocol_version_is_supported, setup_one),
 	};
 
 	return cmocka_run_group_tests(tests, setup_all, teardown_all);

@@ -1,4 +1,4 @@
-/* Golden bytes of the formats that change for node IDs above 63 (docs/decisions/0052). */
+/* Golden bytes of the formats that contain node IDs, for high IDs (docs/decisions/0052). */
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "consensus/cluster/node_row.h"
@@ -33,7 +33,7 @@ static void assert_and_release(struct buf *encoded, const uint8_t *golden, size_
 static void complete_file(uint8_t *golden, uint32_t size, const char *magic)
 {
 	memcpy(golden, magic, 8);
-	put_u32(golden + 8, 2);
+	put_u32(golden + 8, 1);
 	put_u32(golden + 12, size);
 	put_u64(golden + size - 8, xxh3(golden, size - 8));
 }
@@ -69,9 +69,9 @@ static void node_command_has_varint_ids(void **state)
 	assert_true(got.node.id == 1023 && got.node.successor == 128);
 }
 
-static void consistency_result_has_three_extensions(void **state)
+static void consistency_result_has_three_bitmaps(void **state)
 {
-	static const uint8_t golden[393] = { 9, [15] = 0x80, [33] = 1, [177] = 2, [392] = 0x80 };
+	static const uint8_t golden[393] = { 9, [15] = 0x80, [16] = 1, [168] = 2, [391] = 0x80 };
 	struct cursor in = cursor_of(golden, sizeof golden);
 	struct consistency_result got;
 	struct buf out = BUF_INIT;
@@ -84,11 +84,11 @@ static void consistency_result_has_three_extensions(void **state)
 	assert_and_release(&out, golden, sizeof golden);
 }
 
-static void recovery_marker_has_three_extensions(void **state)
+static void recovery_marker_has_three_bitmaps(void **state)
 {
-	uint8_t golden[1536] = { [16] = 1,   [40] = 64,	    [48] = 2,	[52] = 9,
-				 [1144] = 2, [1239] = 0x80, [1240] = 1, [1384] = 2 };
-	uint8_t out[RECOVERY_MARKER_SIZE_MAX];
+	uint8_t golden[1536] = { [16] = 1, [40] = 64,	 [48] = 2,  [52] = 9,
+				 [96] = 2, [191] = 0x80, [200] = 1, [352] = 2 };
+	uint8_t out[RECOVERY_MARKER_SIZE];
 	struct recovery_marker got;
 	struct err e;
 
@@ -97,13 +97,13 @@ static void recovery_marker_has_three_extensions(void **state)
 	assert_int_equal(recovery_marker_decode(&got, golden, sizeof golden, &e), 0);
 	assert_true(node_set_has(&got.dead, 257) && node_set_has(&got.dead, 1023));
 	assert_true(node_set_has(&got.survivors, 64) && node_set_has(&got.marked, 257));
-	assert_int_equal(recovery_marker_encode(&got, out), sizeof golden);
+	recovery_marker_encode(&got, out);
 	assert_memory_equal(out, golden, sizeof golden);
 }
 
 static void peer_disk_file_has_1024_rows(void **state)
 {
-	static uint8_t golden[36864] = {
+	static uint8_t golden[32840] = {
 		[16] = 1, [24] = 64, [32800] = 7, [32816] = 3, [32824] = 9
 	};
 	static uint8_t out[PEER_DISKS_SIZE_MAX];
@@ -124,8 +124,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(node_row_has_varint_ids),
 		cmocka_unit_test(node_command_has_varint_ids),
-		cmocka_unit_test(consistency_result_has_three_extensions),
-		cmocka_unit_test(recovery_marker_has_three_extensions),
+		cmocka_unit_test(consistency_result_has_three_bitmaps),
+		cmocka_unit_test(recovery_marker_has_three_bitmaps),
 		cmocka_unit_test(peer_disk_file_has_1024_rows),
 	};
 

@@ -72,15 +72,9 @@ static void test_nodemeta_matches_golden_bytes(void **state)
 
 	(void)state;
 	memset(&m, 0, sizeof m);
-	m.version = 1;
 	m.node_id = 2;
 	set_cluster_id(m.cluster_id);
 	memcpy(m.disk_id, "disk-0123456789", 16);
-	nodemeta_encode(&m, bytes);
-	assert_golden_bytes("node.meta.v1", bytes, sizeof bytes);
-	assert_int_equal(nodemeta_decode(&got, bytes, sizeof bytes, &e), 0);
-	assert_memory_equal(&got, &m, sizeof m);
-	m.version = 2;
 	m.joined = true;
 	m.feature_level = 3;
 	m.cluster_epoch = 0x0102030405060708;
@@ -114,12 +108,15 @@ static void sample_replicameta(struct replicameta *m)
 	m->shard[0].state = REPLICA_ABSENT;
 	m->shard[5].state = REPLICA_PRESENT;
 	m->shard[5].replica_id = 0x1122334455667788;
+	m->shard[6].state = REPLICA_STATE_LOST;
+	m->shard[7].voters[0] = 4;
+	m->shard[7].voters[1] = 63;
 }
 
 static void test_replicameta_matches_golden_bytes(void **state)
 {
 	static struct replicameta m, got;
-	uint8_t bytes[REPLICAMETA_SIZE];
+	uint8_t bytes[REPLICAMETA_SIZE_MIN];
 	struct err e;
 	unsigned i;
 
@@ -139,12 +136,7 @@ static void test_replicameta_matches_golden_bytes(void **state)
 	}
 	for (i = 0; i < sizeof bytes; i++)
 		assert_int_not_equal(replicameta_decode(&got, bytes, i, &e), 0);
-	/* REPLICA_STATE_LOST raises the version (byte 8), so older releases reject the file. */
-	assert_int_equal(bytes[8], 1);
 	m.shard[1].state = m.shard[5].state = REPLICA_STATE_LOST;
-	replicameta_encode(&m, bytes);
-	assert_int_equal(bytes[8], 2);
-	assert_golden_bytes("forgot/replicas.meta", bytes, sizeof bytes);
 	m.shard[2].corrupt_generation = 3; /* allowed for a bootstrap replica too */
 	replicameta_encode(&m, bytes);
 	assert_int_equal(replicameta_decode(&got, bytes, sizeof bytes, &e), 0);
@@ -178,10 +170,7 @@ static void test_meta_files_grow_with_the_shard_count(void **state)
 	disk_fixture_init(&fx);
 	sample_replicameta(&m);
 	sample_replicameta(&got);
-	m.shard[7].voters[0] = 4;
-	m.shard[7].voters[1] = 63;
 	assert_int_equal(replicameta_save(fx.disk, &m, &e), 0);
-	assert_golden_file(&fx, "grown/replicas.meta", "replicas.meta");
 	m.shard[SHARDS_MAX - 1].state = REPLICA_ABSENT;
 	assert_int_equal(replicameta_save(fx.disk, &m, &e), 0);
 	assert_true(disk_sim_flip(fx.ds, "replicas.meta", REPLICAMETA_SIZE_MAX - 20, 0));
@@ -213,22 +202,22 @@ static void test_recovery_marker_format_and_repair(void **state)
 	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), 0);
 	assert_int_equal(got.phase, RECOVERY_NONE);
 	assert_int_equal(recovery_marker_save(fx.disk, &r, &e), 0);
-	assert_golden_file(&fx, "recovered", "recovered");
+	assert_golden_file(&fx, "recovery.meta", "recovery.meta");
 	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), 0);
 	assert_memory_equal(&got, &r, sizeof r);
 	/* The latest save is read back, and a corrupt copy is repaired from the other. */
 	r.phase = RECOVERY_ACKNOWLEDGED;
 	assert_int_equal(recovery_marker_save(fx.disk, &r, &e), 0);
-	assert_true(disk_sim_flip(fx.ds, "recovered", 70, 0));
+	assert_true(disk_sim_flip(fx.ds, "recovery.meta", 70, 0));
 	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), 0);
 	assert_memory_equal(&got, &r, sizeof r);
-	assert_true(disk_sim_flip(fx.ds, "recovered.2", 70, 0));
+	assert_true(disk_sim_flip(fx.ds, "recovery.meta.2", 70, 0));
 	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), 0);
 	assert_int_equal(got.seq, 2);
 	got.node_id = 1;
 	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), ERR_CONFIG);
-	assert_true(disk_sim_flip(fx.ds, "recovered", 70, 0));
-	assert_true(disk_sim_flip(fx.ds, "recovered.2", 71, 0));
+	assert_true(disk_sim_flip(fx.ds, "recovery.meta", 70, 0));
+	assert_true(disk_sim_flip(fx.ds, "recovery.meta.2", 71, 0));
 	got.node_id = 4;
 	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), ERR_CORRUPT);
 	disk_fixture_free(&fx);
@@ -323,9 +312,8 @@ static void test_nodemeta_survives_one_corrupt_copy(void **state)
 	disk_fixture_free(&fx);
 }
 
-/* A version 1 file stays in that format until the next save, even when a copy is repaired, so that
- * the previous release can still read it. A save that reached only the first copy takes effect. */
-static void test_nodemeta_is_upgraded_only_when_saved(void **state)
+/* A save that reached only the first copy takes effect. */
+static void test_nodemeta_first_copy_takes_precedence(void **state)
 {
 	struct nodemeta m, want;
 	uint8_t old[NODEMETA_SIZE], current[NODEMETA_SIZE], *p;
@@ -339,17 +327,16 @@ static void test_nodemeta_is_upgraded_only_when_saved(void **state)
 	disk_fixture_init(&fx);
 	rand_seeded(&r, 9);
 	memset(&m, 0, sizeof m);
-	m.version = 1;
 	m.node_id = 2;
 	set_cluster_id(m.cluster_id);
 	memcpy(m.disk_id, "disk-0123456789", 16);
+	m.bootstrap_nodes = 14;
+	m.shards = 16;
 	nodemeta_encode(&m, old);
 	disk_fixture_write(&fx, "node.meta", old, sizeof old);
 	memset(&want, 0, sizeof want);
 	want.node_id = 2;
 	set_cluster_id(want.cluster_id);
-	want.bootstrap_nodes = 14;
-	want.shards = 16;
 	m = want;
 	assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), 0);
 	assert_false(created);
@@ -550,8 +537,8 @@ static void test_segments_match_golden_bytes(void **state)
 		assert_int_equal(compaction_step(compaction, 1, &done, &e), 0);
 	assert_true(store_compaction_commit(s, compaction));
 	compaction_free(compaction);
-	assert_golden_file(&fx, "segment-stub.seg", "shards/0005-1/seg/0000000000000000.1.seg");
-	assert_golden_file(&fx, "segment-stub.idx", "shards/0005-1/seg/0000000000000000.1.idx");
+	assert_golden_file(&fx, "segment-redacted.seg", "shards/0005-1/seg/0000000000000000.1.seg");
+	assert_golden_file(&fx, "segment-redacted.idx", "shards/0005-1/seg/0000000000000000.1.idx");
 	store_close(s);
 	disk_fixture_free(&fx);
 }
@@ -566,7 +553,7 @@ int main(void)
 		cmocka_unit_test(test_meta_files_grow_with_the_shard_count),
 		cmocka_unit_test(test_recovery_marker_format_and_repair),
 		cmocka_unit_test(test_clock_file_matches_golden_bytes),
-		cmocka_unit_test(test_nodemeta_is_upgraded_only_when_saved),
+		cmocka_unit_test(test_nodemeta_first_copy_takes_precedence),
 		cmocka_unit_test(test_nodemeta_survives_crash_during_first_start),
 		cmocka_unit_test(test_journal_matches_golden_bytes),
 		cmocka_unit_test(test_segments_match_golden_bytes),

@@ -41,7 +41,8 @@ static const uint8_t *make_contents(uint64_t seq, uint32_t version)
 {
 	static uint8_t p[SIZE];
 
-	checked_header_init(&header_format, version, p, SIZE);
+	checked_header_init(&header_format, p, SIZE);
+	put_u32(p + 8, version);
 	put_u64(p + 16, seq);
 	memset(p + 24, (int)(seq + 1), SIZE - 32);
 	checked_header_finish(p, SIZE);
@@ -191,7 +192,7 @@ static void higher_sequence_number_wins(void **state)
 	disk_fixture_free(&fx);
 }
 
-static void newer_format_version_is_rejected_unmodified(void **state)
+static void other_format_version_is_rejected_unmodified(void **state)
 {
 	struct disk_fixture fx;
 	struct mirrored_file file;
@@ -207,17 +208,15 @@ static void newer_format_version_is_rejected_unmodified(void **state)
 		ops = disk_sim_ops_done(fx.ds);
 		assert_int_equal(mirrored_read(&file, &with_seq, fx.disk, &e), ERR_VERSION);
 		assert_non_null(strstr(e.msg, with_seq.names[i]));
-		assert_non_null(strstr(e.msg, "format version 4 is newer"));
+		assert_non_null(strstr(e.msg, "unsupported format version 4"));
 		assert_int_equal(disk_sim_ops_done(fx.ds), ops);
 	}
-	/* An older version is accepted and copied without an upgrade. Version 0 is invalid. */
+	/* An older version is rejected too. Version 0 is invalid. */
 	save(&fx, 7);
 	disk_fixture_write(&fx, "pair", make_contents(9, 1), SIZE);
-	repair_and_verify(&fx, 9);
-	assert_int_equal(read_seq(&fx, &with_seq, &file), 9);
-	assert_int_equal(get_u32(mirrored_contents(&file) + 8), 1);
+	assert_int_equal(mirrored_read(&file, &with_seq, fx.disk, &e), ERR_VERSION);
 	disk_fixture_write(&fx, "pair", make_contents(10, 0), SIZE);
-	repair_and_verify(&fx, 9);
+	repair_and_verify(&fx, 7);
 	disk_fixture_free(&fx);
 }
 
@@ -395,7 +394,7 @@ int main(void)
 		cmocka_unit_test(intact_copies_are_not_rewritten),
 		cmocka_unit_test(corruption_of_both_copies_is_reported),
 		cmocka_unit_test(higher_sequence_number_wins),
-		cmocka_unit_test(newer_format_version_is_rejected_unmodified),
+		cmocka_unit_test(other_format_version_is_rejected_unmodified),
 		cmocka_unit_test(wrong_length_counts_as_corruption),
 		cmocka_unit_test(read_error_is_not_treated_as_corruption),
 		cmocka_unit_test(power_failure_leaves_old_or_new_contents),

@@ -545,7 +545,6 @@ static void test_every_byte_of_a_streamed_file_is_verified(void **state)
 	fixture_free(&fx);
 }
 
-/* The log becomes provable after entry 20, as it does in an upgrade. */
 static void test_row_stream_yields_every_earlier_root(void **state)
 {
 	uint8_t roots[300][32], root[32];
@@ -556,7 +555,6 @@ static void test_row_stream_yields_every_earlier_root(void **state)
 	(void)state;
 	fixture_init(&fx);
 	populate_store(&fx, 18);
-	store_make_provable(fx.s);
 	for (uint64_t i = 20; i < 300; i++) {
 		store_root(fx.s, roots[i]);
 		append(fx.s, i + 1);

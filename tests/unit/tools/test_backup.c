@@ -209,8 +209,9 @@ static void test_only_intact_files_are_copied(void **state)
 static void test_unusable_catalog_is_not_committed(void **state)
 {
 	char dir[] = "/tmp/quipu-backup-XXXXXX", path[64], sha[BACKUP_SHA];
-	json_t *catalog = json_pack("{s:i,s:i,s:i,s:i,s:[]}", "format", BACKUP_FORMAT, "shards", 0,
-				    "level", 1, "epoch", 1, "shard");
+	json_t *catalog = json_pack("{s:i,s:i,s:i,s:i,s:i,s:[]}", "format", BACKUP_FORMAT,
+				    "initial_shards", 1, "shards", 0, "level", 1, "epoch", 1,
+				    "shard");
 	struct buf manifest = BUF_INIT;
 	struct backup_store *store;
 	struct err e;

@@ -532,7 +532,7 @@ static void prefetch_page(const struct reader *r, uint64_t from)
 
 static uint64_t first_readable(const struct reader *r)
 {
-	return max_u64(r->source->bounds[r->shard].start, r->signers.start);
+	return r->source->bounds[r->shard].start;
 }
 
 void reader_prefetch(const struct reader *r)
@@ -548,7 +548,7 @@ static uint32_t hash_page(struct reader *r)
 	struct record record;
 
 	buf_clear(&r->leaves);
-	while (audit_page_next(&page, &record) == 1 && (record.flags & RECORD_PROVABLE))
+	while (audit_page_next(&page, &record) == 1)
 		record_leaf_hash(&record, buf_extend(&r->leaves, HASH));
 	return (uint32_t)(r->leaves.len / HASH);
 }

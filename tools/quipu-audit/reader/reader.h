@@ -123,8 +123,8 @@ enum reader_event {
 	READER_FAILED = -1, /* See r->finding. All records before its offset have been returned. */
 	READER_END = 0,	    /* state.next has reached r->end or r->stop. */
 	READER_RECORD = 1,
-	/* The source reports that retention has deleted some records, or that they predate the
-	 * provable history (r->signers.start). The reader does not check this claim. */
+	/* The source reports that retention has deleted some records.
+	 * The reader does not check this claim. */
 	READER_GAP = 2,
 };
 

@@ -40,7 +40,7 @@ struct backup_shard {
 	struct snap_manifest manifest;
 
 	struct offline_file rows;
-	uint64_t tree_start_row, checkpoint_rows; /* Byte positions, or 0 if absent. */
+	uint64_t checkpoint_rows; /* Byte position, or 0 if absent. */
 	struct tree_run runs[TREE_RUNS_MAX];
 	unsigned n_runs;
 
@@ -146,19 +146,15 @@ static int scan_rows(struct backup *b, struct backup_shard *s, uint64_t *start, 
 	struct row row;
 
 	for (; position < s->rows.size && !s->checkpoint_rows; position = row.next) {
-		bool is_start;
 		int rv = read_row(&s->rows, position, &row, e);
 
 		if (rv)
 			return rv;
-		is_start = row.table == T_STORE_TREE && has_key(&row, "start", 5);
-		if (is_start)
-			s->tree_start_row = position;
-		else if (row.table == T_STORE_TREE && row.key_len == NUMBERED_KEY_LEN)
+		if (row.table == T_STORE_TREE && row.key_len == NUMBERED_KEY_LEN)
 			add_tree_row(s, position, &row);
 		else if (row.table == T_CHECKPOINT)
 			s->checkpoint_rows = position;
-		if (is_start || (row.table == T_STORE_LOG_START && has_key(&row, "trim", 4))) {
+		if (row.table == T_STORE_LOG_START && has_key(&row, "trim", 4)) {
 			rv = read_value(b, &s->rows, &row, e);
 			if (rv)
 				return rv;
@@ -173,12 +169,12 @@ static const void *get_tree_row(void *arg, const void *key, unsigned klen, uint3
 {
 	struct backup *b = arg;
 	const struct backup_shard *s = b->current;
-	uint64_t position = klen == NUMBERED_KEY_LEN ? 0 : s->tree_start_row;
+	uint64_t position = 0;
 	const struct tree_run *run;
 	const uint8_t *k = key;
 	struct row row;
 
-	for (run = s->runs; klen == NUMBERED_KEY_LEN && run < s->runs + s->n_runs; run++)
+	for (run = s->runs; run < s->runs + s->n_runs; run++)
 		if (run->level == k[0] && get_be64(k + 1) - run->first < run->count)
 			position = run->position + (get_be64(k + 1) - run->first) * run->stride;
 	if (!position || read_row(&s->rows, position, &row, NULL) || !has_key(&row, key, klen) ||

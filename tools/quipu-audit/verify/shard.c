@@ -374,8 +374,7 @@ static bool settle(struct pass *p)
 
 	if (missing_payloads_settle(p->missing, &p->summary, &e))
 		return report_error(p, &e);
-	p->summary.trimmed = max_u64(p->summary.trimmed,
-				     max_u64(p->position->trimmed, p->reader.signers.start));
+	p->summary.trimmed = max_u64(p->summary.trimmed, p->position->trimmed);
 	return true;
 }
 

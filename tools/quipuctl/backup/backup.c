@@ -431,17 +431,17 @@ static uint64_t estimate_size(struct backup_job *job)
 	return sum;
 }
 
-static int commit_catalog(struct backup_job *job, uint64_t begun_ms, struct err *e)
+static int commit_catalog(struct backup_job *job, uint64_t started_ms, struct err *e)
 {
-	json_t *o =
-		json_pack("{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:O}", "format",
-			  (json_int_t)BACKUP_FORMAT, "cluster", ctl_string(job->cluster, "cluster"),
-			  "cluster_id", ctl_string(job->cluster, "cluster_id"), "shards",
-			  (json_int_t)ctl_uint(job->cluster, "shards"), "level",
-			  (json_int_t)ctl_uint(job->cluster, "level"), "epoch",
-			  (json_int_t)ctl_uint(job->cluster, "epoch"), "begun_ms",
-			  (json_int_t)begun_ms, "ended_ms", (json_int_t)clock_wall_ms(&clock_real),
-			  "bytes", (json_int_t)job->bytes, "shard", job->shards);
+	json_t *o = json_pack(
+		"{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:O}", "format", (json_int_t)BACKUP_FORMAT,
+		"cluster", ctl_string(job->cluster, "cluster"), "cluster_id",
+		ctl_string(job->cluster, "cluster_id"), "shards",
+		(json_int_t)ctl_uint(job->cluster, "shards"), "level",
+		(json_int_t)ctl_uint(job->cluster, "level"), "epoch",
+		(json_int_t)ctl_uint(job->cluster, "epoch"), "started_ms", (json_int_t)started_ms,
+		"ended_ms", (json_int_t)clock_wall_ms(&clock_real), "bytes", (json_int_t)job->bytes,
+		"shard", job->shards);
 	int rv;
 
 	json_object_set(o, "initial_shards", json_object_get(job->cluster, "initial_shards"));
@@ -451,7 +451,7 @@ static int commit_catalog(struct backup_job *job, uint64_t begun_ms, struct err 
 	return rv;
 }
 
-static int print_summary(struct backup_job *job, uint64_t begun_ms)
+static int print_summary(struct backup_job *job, uint64_t started_ms)
 {
 	const char *to = backup_store_name(job->store);
 	uint64_t copied = job->bytes - job->reused;
@@ -462,8 +462,8 @@ static int print_summary(struct backup_job *job, uint64_t begun_ms)
 			json_pack("{s:b,s:o*,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", json_string(to),
 				  "shards", (json_int_t)json_array_size(job->shards), "bytes",
 				  (json_int_t)job->bytes, "copied", (json_int_t)copied, "reused",
-				  (json_int_t)job->reused, "begun_ms", (json_int_t)begun_ms));
-	timestamp_format(begun, begun_ms);
+				  (json_int_t)job->reused, "started_ms", (json_int_t)started_ms));
+	timestamp_format(begun, started_ms);
 	printf("backed up %zu shards, %.1f MiB (%.1f MiB new); complete up to %s\n",
 	       json_array_size(job->shards), (double)job->bytes / (1 << 20),
 	       (double)copied / (1 << 20), begun);
@@ -472,7 +472,7 @@ static int print_summary(struct backup_job *job, uint64_t begun_ms)
 
 static int back_up_cluster(struct backup_job *job)
 {
-	uint64_t begun_ms = clock_wall_ms(&clock_real);
+	uint64_t started_ms = clock_wall_ms(&clock_real);
 	struct err e;
 	int status = find_node(job);
 
@@ -496,11 +496,11 @@ static int back_up_cluster(struct backup_job *job)
 		return status;
 	progress_end(&job->progress);
 	job->progress.quiet = true;
-	if (commit_catalog(job, begun_ms, &e))
+	if (commit_catalog(job, started_ms, &e))
 		return ctl_fail(job->c, ERR_INVALID, "", &e);
 	if (backup_update_prune(job->store, &e))
 		fprintf(stderr, "quipuctl: warning: obsolete files remain: %s\n", e.msg);
-	return print_summary(job, begun_ms);
+	return print_summary(job, started_ms);
 }
 
 static int ctl_backup(struct ctl *c)

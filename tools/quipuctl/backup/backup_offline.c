@@ -22,7 +22,7 @@ static int print_backup(const struct ctl *c, const struct backup_store *store, c
 		json_object_set_new(catalog, "ok", json_true());
 		return ctl_print_json(json_incref(catalog));
 	}
-	timestamp_format(begun, ctl_uint(catalog, "begun_ms"));
+	timestamp_format(begun, ctl_uint(catalog, "started_ms"));
 	printf("%s %s: cluster %s, %" PRIu64 " shards, %.1f MiB; complete up to %s\n",
 	       backup_store_name(store), outcome, ctl_string(catalog, "cluster"),
 	       ctl_uint(catalog, "shards"), (double)ctl_uint(catalog, "bytes") / (1 << 20), begun);

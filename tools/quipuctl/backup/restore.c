@@ -347,8 +347,8 @@ static int ctl_restore(struct ctl *c)
 		rv = ctl_print_json(json_pack("{s:b,s:I,s:s,s:I,s:I,s:I}", "ok", 1, "node",
 					      (json_int_t)r.conf.node.id, "data", r.conf.node.data,
 					      "shards", (json_int_t)r.shards, "epoch",
-					      (json_int_t)r.rc.epoch, "begun_ms",
-					      (json_int_t)ctl_uint(r.backup, "begun_ms")));
+					      (json_int_t)r.rc.epoch, "started_ms",
+					      (json_int_t)ctl_uint(r.backup, "started_ms")));
 	} else {
 		printf("restored %s for node %" PRIu64
 		       " (cluster size %u): %u shards, cluster epoch %u\n",

@@ -2,10 +2,10 @@
  * (consensus/replica/unsafe_recovery.h, docs/decisions/0019). It edits the local data
  * directories of the surviving nodes, which must be stopped:
  *
- *   1. Write the plan to the file `recovered`.
+ *   1. Write the plan to the file `recovery.meta`.
  *   2. Write a new cluster epoch to node.meta, which fences off the dead nodes.
  *   3. Make the selected replica of each shard its only voter, and mark the others as lost.
- *   4. Record completion in `recovered`.
+ *   4. Record completion in `recovery.meta`.
  *
  * Each step is durable in all directories before the next begins. A run that is interrupted
  * during step 1 has changed no data. After that, repeating the command resumes the saved plan.
@@ -97,7 +97,8 @@ static void on_fatal(void *arg, const struct err *e)
 
 static int open_journal(struct recovery *r, struct survivor *node, struct err *e)
 {
-	struct journal_config jc = { .node_id = node->meta.node_id,
+	struct journal_config jc = { .shards = node->meta.shards + node->meta.added_shards,
+				     .node_id = node->meta.node_id,
 				     .file_size = r->conf.journal.file_size,
 				     .max_bytes = r->conf.journal.max,
 				     .queue_bytes = r->conf.journal.queue };
