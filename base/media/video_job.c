@@ -48,7 +48,8 @@ bool video_parse_output(struct video_job *job, const uint8_t *output, size_t n)
 		     read_number(&job->height, json_object_get(o, "height"), INT32_MAX) &&
 		     read_number(&job->duration_ms, json_object_get(o, "duration"), UINT32_MAX) &&
 		     read_number(&len, json_object_get(o, "length"), VIDEO_FRAME_MAX) &&
-		     read_printable(job->reason, sizeof job->reason, json_object_get(o, "why")) &&
+		     read_printable(job->reason, sizeof job->reason,
+				    json_object_get(o, "reason")) &&
 		     n - (size_t)(nl + 1 - output) == len;
 
 	json_decref(o);

@@ -228,7 +228,7 @@ static void begin_audit(struct lookup_op *lookup, const struct sessions_peer_inf
 		return;
 	}
 	if (!head) {
-		runtime_op_fail(&lookup->common, QUIPU_ERR_NOT_FOUND, "no-log",
+		runtime_op_fail(&lookup->common, QUIPU_ERR_NOT_FOUND, "no-key-log",
 				"this server has no key transparency log");
 		return;
 	}

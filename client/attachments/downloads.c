@@ -307,7 +307,7 @@ static void request_remainder(struct download *d)
 	buf_printf(&d->token, "%s%c", runtime_token(q), 0);
 	request.token = (const char *)d->token.data;
 	tus_object_path(object, d->row.object);
-	snprintf(path, sizeof path, "%s%s", object, d->direct ? "?here=1" : "");
+	snprintf(path, sizeof path, "%s%s", object, d->direct ? "?direct=1" : "");
 	snprintf(range, sizeof range, "Range: bytes=%" PRIu64 "-\r\n", d->offset);
 	d->existing = d->offset;
 	stream_start(q, &d->request, &request, &stream);

@@ -586,9 +586,9 @@ static bool bucket_is(const struct wire *w, const char *name)
 static void explain_wait(struct delivery_engine *eng, struct outbox_destination *d,
 			 const struct wire *w, const char *name, unsigned status)
 {
-	if (!strcmp(name, "mailbox-full") || bucket_is(w, "strangers-mailbox"))
+	if (!strcmp(name, "mailbox-full") || bucket_is(w, "non-contact-mailbox"))
 		outbox_set_waiting(eng, d, "mailbox-full", true);
-	else if (bucket_is(w, "sends") || bucket_is(w, "strangers-quiet"))
+	else if (bucket_is(w, "sends") || bucket_is(w, "non-contact-silent"))
 		outbox_set_waiting(eng, d, "recipient-rate", true);
 	else if (status == 429)
 		outbox_set_waiting(eng, d, "account-rate", false);
@@ -716,7 +716,7 @@ bool outbox_on_error(struct delivery_engine *eng, const struct wire *w)
 		    !strcmp(name, "group-epoch")) &&
 		   requeue_for_encryption(eng, item, w)) {
 		/* The message is encrypted again for the current devices or group epoch. */
-	} else if (status == 429 && bucket_is(w, "strangers")) {
+	} else if (status == 429 && bucket_is(w, "non-contact")) {
 		/* The recipient has not accepted this account, and may never do so. */
 		outbox_withdraw(eng, item, "unanswered");
 	} else if (!strcmp(name, "gap") || status >= 500 || status == 429 || status == 401 ||

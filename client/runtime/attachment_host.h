@@ -52,7 +52,7 @@ struct attachment_host_ops {
 	void (*space)(struct runtime_host *h, uint64_t *capacity, uint64_t *available);
 
 	/* Like runtime_host_ops.request(), but the only time limit is on inactivity. A GET follows
-	 * one redirect without the token, and is repeated with ?here=1 if that server fails. */
+	 * one redirect without the token, and is repeated with ?direct=1 if that server fails. */
 	void *(*request)(struct runtime_host *h, const struct client_request *r,
 			 const struct attachment_stream *stream);
 	void (*cancel)(struct runtime_host *h, void *request);

@@ -303,7 +303,7 @@ static bool fall_back_to_gateway(struct call *c, bool ok)
 
 	if (!c->redirect_path || c->response.streamed || (ok && c->response.status / 100 == 2))
 		return false;
-	path = xasprintf("%s%shere=1", c->request.path, strchr(c->request.path, '?') ? "&" : "?");
+	path = xasprintf("%s%sdirect=1", c->request.path, strchr(c->request.path, '?') ? "&" : "?");
 	free_string(c->request.path);
 	c->request.path = path;
 	free(c->redirect_path);

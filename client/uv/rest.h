@@ -3,7 +3,7 @@
  * share their connections and proxy settings (client/uv/http_pool.h).
  *
  * A GET follows one redirect, typically to a CDN (docs/internals/media.md), without the access
- * token. If that fails, it is repeated at the gateway with ?here=1, which disables the
+ * token. If that fails, it is repeated at the gateway with ?direct=1, which disables the
  * redirect. */
 #ifndef QUIPU_CLIENT_UV_REST_H
 #define QUIPU_CLIENT_UV_REST_H

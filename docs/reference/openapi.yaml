@@ -52,7 +52,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal'
         '503':
-          $ref: '#/components/responses/disk-refused-or-draining-or-no-leader'
+          $ref: '#/components/responses/disk-rejected-or-draining-or-no-leader'
         '431':
           description: The request header is too large
   /metrics:
@@ -1564,7 +1564,7 @@ paths:
         '403':
           $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/no-log-or-not-found-limited'
+          $ref: '#/components/responses/no-key-log-or-not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -1653,7 +1653,7 @@ paths:
         '403':
           $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/no-log-or-not-found-limited'
+          $ref: '#/components/responses/no-key-log-or-not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -1708,7 +1708,7 @@ paths:
         '400':
           $ref: '#/components/responses/bad-request-limited'
         '404':
-          $ref: '#/components/responses/no-log-or-not-found-limited'
+          $ref: '#/components/responses/no-key-log-or-not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -1785,7 +1785,7 @@ paths:
         '400':
           $ref: '#/components/responses/bad-request-limited'
         '404':
-          $ref: '#/components/responses/no-log-or-not-found-limited'
+          $ref: '#/components/responses/no-key-log-or-not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -1846,7 +1846,7 @@ paths:
         '400':
           $ref: '#/components/responses/bad-request-limited'
         '404':
-          $ref: '#/components/responses/no-log-or-not-found-limited'
+          $ref: '#/components/responses/no-key-log-or-not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -3807,7 +3807,7 @@ paths:
         '400':
           $ref: '#/components/responses/bad-request'
         '409':
-          $ref: '#/components/responses/no-carrier'
+          $ref: '#/components/responses/no-push-provider'
         '411':
           $ref: '#/components/responses/length-required'
         '413':
@@ -3875,7 +3875,7 @@ paths:
         '403':
           $ref: '#/components/responses/device-removed-limited'
         '409':
-          $ref: '#/components/responses/no-carrier-limited'
+          $ref: '#/components/responses/no-push-provider-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -3913,7 +3913,7 @@ paths:
                     type: string
                   registered:
                     type: string
-                  woken:
+                  notified:
                     type: string
                 required:
                 - kind
@@ -4384,7 +4384,7 @@ paths:
         '403':
           $ref: '#/components/responses/device-removed-limited'
         '409':
-          $ref: '#/components/responses/changed-meanwhile-limited'
+          $ref: '#/components/responses/concurrent-change-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '412':
@@ -4442,7 +4442,7 @@ paths:
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
-          $ref: '#/components/responses/changed-meanwhile-limited'
+          $ref: '#/components/responses/concurrent-change-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -4897,7 +4897,7 @@ paths:
         '431':
           description: The request header is too large
     get:
-      summary: Download an object or a range; `here=1` disables redirects
+      summary: Download an object or a range; `direct=1` disables redirects
       operationId: getMediaMedia
       security:
       - token: []
@@ -4921,7 +4921,7 @@ paths:
         required: false
         schema:
           type: string
-      - name: here
+      - name: direct
         in: query
         required: false
         schema:
@@ -5399,20 +5399,6 @@ components:
           examples:
             challenge-required:
               $ref: '#/components/examples/challenge-required'
-    changed-meanwhile-limited:
-      description: '`changed-meanwhile`: Conflict with a concurrent change'
-      headers:
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            changed-meanwhile:
-              $ref: '#/components/examples/changed-meanwhile'
     checksum-limited:
       description: '`checksum`: The body does not match Upload-Checksum'
       headers:
@@ -5427,6 +5413,20 @@ components:
           examples:
             checksum:
               $ref: '#/components/examples/checksum'
+    concurrent-change-limited:
+      description: '`concurrent-change`: Conflict with a concurrent change'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            concurrent-change:
+              $ref: '#/components/examples/concurrent-change'
     contacts-full-limited:
       description: '`contacts-full`: Contact limit reached'
       headers:
@@ -5746,8 +5746,8 @@ components:
               $ref: '#/components/examples/draining'
             unavailable:
               $ref: '#/components/examples/unavailable'
-    disk-refused-or-draining-or-no-leader:
-      description: '`disk-refused`: Peers have rejected this node''s disk; `draining`: The server
+    disk-rejected-or-draining-or-no-leader:
+      description: '`disk-rejected`: Peers have rejected this node''s disk; `draining`: The server
         is shutting down; `no-leader`: Some shard has no leader, or a replica is faulty'
       headers:
         Retry-After:
@@ -5757,8 +5757,8 @@ components:
           schema:
             $ref: '#/components/schemas/Problem'
           examples:
-            disk-refused:
-              $ref: '#/components/examples/disk-refused'
+            disk-rejected:
+              $ref: '#/components/examples/disk-rejected'
             draining:
               $ref: '#/components/examples/draining'
             no-leader:
@@ -6093,17 +6093,9 @@ components:
           examples:
             media-type:
               $ref: '#/components/examples/media-type'
-    no-carrier:
-      description: '`no-carrier`: This kind of push notification is not available'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            no-carrier:
-              $ref: '#/components/examples/no-carrier'
-    no-carrier-limited:
-      description: '`no-carrier`: This kind of push notification is not available'
+    no-key-log-or-not-found-limited:
+      description: '`no-key-log`: Key transparency is not configured on this cluster; `not-found`:
+        Not found'
       headers:
         RateLimit-Policy:
           $ref: '#/components/headers/RateLimit-Policy'
@@ -6114,23 +6106,8 @@ components:
           schema:
             $ref: '#/components/schemas/Problem'
           examples:
-            no-carrier:
-              $ref: '#/components/examples/no-carrier'
-    no-log-or-not-found-limited:
-      description: '`no-log`: Key transparency is not configured on this cluster; `not-found`: Not
-        found'
-      headers:
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            no-log:
-              $ref: '#/components/examples/no-log'
+            no-key-log:
+              $ref: '#/components/examples/no-key-log'
             not-found:
               $ref: '#/components/examples/not-found'
     no-media:
@@ -6200,6 +6177,29 @@ components:
               $ref: '#/components/examples/no-media'
             not-found:
               $ref: '#/components/examples/not-found'
+    no-push-provider:
+      description: '`no-push-provider`: This kind of push notification is not available'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            no-push-provider:
+              $ref: '#/components/examples/no-push-provider'
+    no-push-provider-limited:
+      description: '`no-push-provider`: This kind of push notification is not available'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            no-push-provider:
+              $ref: '#/components/examples/no-push-provider'
     not-found:
       description: '`not-found`: Not found'
       content:
@@ -6629,9 +6629,9 @@ components:
         type: /problems/held
         title: The data is under an audit hold
         status: 409
-    changed-meanwhile:
+    concurrent-change:
       value:
-        type: /problems/changed-meanwhile
+        type: /problems/concurrent-change
         title: Conflict with a concurrent change
         status: 409
     device-mismatch:
@@ -6804,9 +6804,9 @@ components:
         type: /problems/no-device-key
         title: The device has no key to sign with
         status: 403
-    no-log:
+    no-key-log:
       value:
-        type: /problems/no-log
+        type: /problems/no-key-log
         title: Key transparency is not configured on this cluster
         status: 404
     no-media:
@@ -6839,9 +6839,9 @@ components:
         type: /problems/url-expired
         title: The URL has expired
         status: 403
-    no-carrier:
+    no-push-provider:
       value:
-        type: /problems/no-carrier
+        type: /problems/no-push-provider
         title: This kind of push notification is not available
         status: 409
     upload-offset:
@@ -6904,9 +6904,9 @@ components:
         type: /problems/busy
         title: The server is busy
         status: 503
-    disk-refused:
+    disk-rejected:
       value:
-        type: /problems/disk-refused
+        type: /problems/disk-rejected
         title: Peers have rejected this node's disk
         status: 503
     draining:

@@ -68,7 +68,7 @@ problems:
   token-invalid: [401, The token was rejected]
   signature-required: [403, The request needs a device signature]
   no-device-key: [403, The device has no key to sign with]
-  no-log: [404, Key transparency is not configured on this cluster]
+  no-key-log: [404, Key transparency is not configured on this cluster]
   no-media: [404, Media is disabled on this cluster]
   no-pictures: [404, Image processing is not installed on this server]
   method-not-allowed: [405, The resource does not support this method]
@@ -76,7 +76,7 @@ problems:
   media-type: [415, The body is not JSON]
   url-signature: [403, The URL signature is invalid]
   url-expired: [403, The URL has expired]
-  no-carrier: [409, This kind of push notification is not available]
+  no-push-provider: [409, This kind of push notification is not available]
   upload-offset: [409, Upload-Offset does not match the upload]
   tus-version: [412, "Tus-Resumable: 1.0.0 is needed"]
   range: [416, The requested range is outside the object]
@@ -89,7 +89,7 @@ problems:
   upgrade-required: [426, This resource requires WebSocket version 13]
   internal: [500, Internal error]
   busy: [503, The server is busy]
-  disk-refused: [503, Peers have rejected this node's disk]
+  disk-rejected: [503, Peers have rejected this node's disk]
   draining: [503, The server is shutting down]
   no-leader: [503, "Some shard has no leader, or a replica is faulty"]
   not-signed: [503, No signed checkpoint exists yet]
@@ -100,7 +100,7 @@ routes:
   GET /readyz:
     summary: Check that the node can serve clients
     type: text/plain
-    errors: [no-leader, disk-refused, draining]
+    errors: [no-leader, disk-rejected, draining]
   GET /metrics: {summary: Get Prometheus metrics (loopback and private networks only), type: text/plain, errors: [forbidden]}
   GET /.well-known/jwks.json:
     summary: Get the public keys that verify access tokens
@@ -234,28 +234,28 @@ routes:
     query: {account: id, from: u53}
     query_example: {account: $account, from: 0}
     response: {head: text, key: bytes, proof: bytes, lists: [bytes]}
-    errors: [no-log, not-found, rate]
+    errors: [no-key-log, not-found, rate]
   GET /v1/transparency/monitor:
     summary: "Get an account's key log entries with proofs, newest first"
     query: {account: id, size: u53, from: u53}
     query_example: {account: $account}
     response: {entries: [{index: u53, entry: bytes, hashes: [bytes]}], next: u53}
-    errors: [no-log, not-found, rate]
+    errors: [no-key-log, not-found, rate]
   GET /v1/transparency/head:
     summary: Get the signed tree head of a shard's key log
     query: {shard: u32}
     response: {head: text, key: bytes, shards: u32}
-    errors: [no-log, not-found, rate, unavailable]
+    errors: [no-key-log, not-found, rate, unavailable]
   GET /v1/transparency/consistency:
     summary: Get a consistency proof between two sizes of a key log
     query: {shard: u32, from: u53, to: u53}
     response: {from: u53, size: u53, root: bytes, hashes: [bytes]}
-    errors: [no-log, not-found, rate, unavailable]
+    errors: [no-key-log, not-found, rate, unavailable]
   GET /v1/transparency/entries:
     summary: Get a shard's key log entries from an index
     query: {shard: u32, from: u53}
     response: {entries: [bytes], size: u53}
-    errors: [no-log, not-found, rate, unavailable]
+    errors: [no-key-log, not-found, rate, unavailable]
 
   PUT /v1/messages/{account}: &send
     summary: Send a message and wait until it is durable
@@ -426,16 +426,16 @@ routes:
   GET /v1/push/key:
     summary: Get the Web Push applicationServerKey
     response: {key: bytes}
-    errors: [no-carrier]
+    errors: [no-push-provider]
   PUT /v1/push:
     summary: Register the calling device's push endpoint
     body: {kind: text, "token?": text, "topic?": text, "sandbox?": bool, "endpoint?": text, "keys?": {p256dh: bytes, auth: bytes}}
     example: {kind: web, endpoint: "https://push.example.org/wpush/v2/gAAAA", keys: {p256dh: $p256dh, auth: $push_auth}}
     status: 204
-    errors: [no-carrier, rate]
+    errors: [no-push-provider, rate]
   GET /v1/push:
     summary: Get the calling device's push registration
-    response: {kind: text, registered: text, "woken?": text}
+    response: {kind: text, registered: text, "notified?": text}
     errors: [not-found]
   DELETE /v1/push:
     summary: Remove the calling device's push endpoint
@@ -477,12 +477,12 @@ routes:
     body: {state: bytes}
     example: {state: c2VhbGVk}
     status: 204
-    errors: [changed-meanwhile, rate]
+    errors: [concurrent-change, rate]
     etag: true
   GET /v1/state:
     summary: Get the encrypted account state
     response: {state: bytes}
-    errors: [not-found, changed-meanwhile]
+    errors: [not-found, concurrent-change]
     etag: true
 
   DELETE /v1/devices/{device}:
@@ -534,10 +534,10 @@ routes:
     response: {url: text, expires_in: u32}
     errors: [no-media, not-found, rate]
   GET /v1/media/{media}:
-    summary: "Download an object or a range; `here=1` disables redirects"
+    summary: "Download an object or a range; `direct=1` disables redirects"
     alt_auth: a signed URL
     etag: true
-    query: {expires: u53, sig: text, here: u32}
+    query: {expires: u53, sig: text, direct: u32}
     type: application/octet-stream
     other_responses: {206: The requested range, 302: Redirect to the CDN or bucket}
     errors: [no-media, token-missing, token-expired, token-invalid, device-removed, url-signature, url-expired, not-found, if-match, range, rate, unavailable]

@@ -29,7 +29,7 @@ static void get_readyz(struct http_req *r)
 	if (readiness == READINESS_DRAINING)
 		http_problem(r, 503, "draining", "The server is shutting down", NULL);
 	else if (readiness == READINESS_DISK_REJECTED)
-		http_problem(r, 503, "disk-refused",
+		http_problem(r, 503, "disk-rejected",
 			     "Peers have recorded a different disk ID for this node", detail);
 	else
 		http_problem(r, 503, "no-leader",

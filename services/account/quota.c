@@ -9,11 +9,11 @@ const char *send_limit_name(uint32_t limit)
 {
 	switch (limit) {
 	case SEND_LIMIT_REQUEST:
-		return "strangers";
+		return "non-contact";
 	case SEND_LIMIT_QUIET:
-		return "strangers-quiet"; /* their receipts and keys, which the user never sees */
+		return "non-contact-silent"; /* their receipts and keys, which are not displayed */
 	case SEND_LIMIT_POOL:
-		return "strangers-mailbox"; /* the unacknowledged records of all strangers */
+		return "non-contact-mailbox"; /* the unacknowledged records of all strangers */
 	default:
 		return "sends";
 	}

@@ -100,7 +100,7 @@ def test_third_party_clients_read_stored_object(service, tmp_path, node_dir):
         assert u.patch().status == 204
         response = u.get()
         assert response.status == 302
-        assert call(store.node.address, "GET", u.url + "?here=1", store.token).content == u.data
+        assert call(store.node.address, "GET", u.url + "?direct=1", store.token).content == u.data
         url = response.fields["Location"]
         signed = json.loads(u.call("POST", u.url + "/url").content)
         assert signed["url"].startswith(f"http://{service.address}/{store.bucket}/q/")

@@ -98,7 +98,7 @@ def test_only_the_pending_notification_is_sent_after_the_moves(cluster, request)
     RestSender(node, bob, carol).send()
     reshard(cluster)
     ctl_json(node, "consumers", "resume", "push")
-    until(lambda: "woken" in rest(node, carol, "GET", "/v1/push")[1], "the notification")
+    until(lambda: "notified" in rest(node, carol, "GET", "/v1/push")[1], "the notification")
     # A notification that was in flight during a move or the crash is repeated with the same ID.
     received = list(service.received.queue)
     assert {path for path, _, _ in received} == {"/carol"}

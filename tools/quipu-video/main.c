@@ -76,7 +76,7 @@ static int write_preview(struct input *in)
 	json_put_u64(&w, "height", p.height);
 	json_put_u64(&w, "duration", p.duration_ms);
 	json_put_u64(&w, "length", p.len);
-	json_put_string(&w, "why", p.png ? "" : p.error.msg);
+	json_put_string(&w, "reason", p.png ? "" : p.error.msg);
 	puts(json_writer_close(&w));
 	buf_release(&line);
 	if (p.png)

@@ -17,14 +17,14 @@
 
 #include <string.h>
 
-static const struct rate_limit endpoint_limit = { "push-places", 60, 60000 };
+static const struct rate_limit endpoint_limit = { "push-endpoints", 60, 60000 };
 
 _Static_assert(PUSH_CMD_ENDPOINT_MAX >= PUSH_ENDPOINT_MAX,
 	       "the shard must be able to store every endpoint");
 
 static void reply_no_provider(struct http_req *r)
 {
-	http_problem(r, 409, "no-carrier", "This kind of push notification is not available",
+	http_problem(r, 409, "no-push-provider", "This kind of push notification is not available",
 		     "no provider of this kind is configured in the [push] section");
 }
 
@@ -56,7 +56,7 @@ static void register_endpoint(struct http_req *r, const struct push_endpoint *p)
 	struct buf b = BUF_INIT;
 
 	if (!keys->n) {
-		http_problem(r, 409, "no-carrier", "Push notifications are not available",
+		http_problem(r, 409, "no-push-provider", "Push notifications are not available",
 			     "cannot encrypt the endpoint: the server has no push.address_key");
 		return;
 	}
@@ -177,7 +177,7 @@ static void on_endpoint_loaded(struct router_call *c, int err, const struct resu
 	json_put_string(http_begin_json(r), "kind", push_kind_name(kind));
 	rest_put_time(&r->json, "registered", get_u64(res->records));
 	if (get_u64(res->records + 8))
-		rest_put_time(&r->json, "woken", get_u64(res->records + 8));
+		rest_put_time(&r->json, "notified", get_u64(res->records + 8));
 	http_reply_json(r, 200);
 }
 

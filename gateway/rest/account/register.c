@@ -289,7 +289,7 @@ static void on_code_checked(struct router_call *c, int err, const struct result 
 	if (!rest_end_call(r, err))
 		return;
 	if (res->status == ST_WRONG_CODE) {
-		json_put_u64(http_begin_json(r), "tries", res->n);
+		json_put_u64(http_begin_json(r), "attempts", res->n);
 		http_problem_extended(r, res->status);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
@@ -369,7 +369,7 @@ static void on_registered(struct router_call *c, int err, const struct result *r
 		json_put_u64(&r->json, "wait", (res->n + 999) / 1000);
 		http_problem_extended(r, res->status);
 	} else if (res->status == ST_RATE) {
-		http_rate_limited(r, "lock-tries", res->n);
+		http_rate_limited(r, "pin-attempts", res->n);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {

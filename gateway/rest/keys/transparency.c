@@ -38,8 +38,8 @@ static bool require_log_key(struct http_req *r)
 	const struct sign_key *log_key = r->env->log_key;
 
 	if (!log_key)
-		http_problem(r, 404, "no-log", "Key transparency is not configured on this cluster",
-			     NULL);
+		http_problem(r, 404, "no-key-log",
+			     "Key transparency is not configured on this cluster", NULL);
 	return log_key != NULL;
 }
 

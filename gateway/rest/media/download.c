@@ -5,7 +5,7 @@
  *   POST      /v1/media/{id}/url  Returns a signed URL as {url, expires_in}.
  *
  * If the CDN or the object store can serve the object, GET redirects to a signed URL there. The
- * gateway itself serves HEAD requests, and requests with ?here=1, which clients use when the
+ * gateway itself serves HEAD requests, and requests with ?direct=1, which clients use when the
  * redirect has failed.
  *
  * Objects are immutable, so caches may keep them indefinitely. Attachments are ciphertext, and
@@ -193,7 +193,7 @@ static bool redirect_to_store(struct http_req *r)
 	struct media_store *s = api->service->store;
 	struct buf url = BUF_INIT;
 	bool redirected = !download_of(r)->is_public && !r->is_head &&
-			  !http_query_param(r, "here") &&
+			  !http_query_param(r, "direct") &&
 			  s->ops->url(s, r->param, (uint32_t)r->env->conf->media.url_ttl_s, &url);
 
 	if (redirected) {
@@ -344,7 +344,7 @@ static void on_object_located(struct router_call *c, int err, const struct resul
 
 static void serve_object(struct http_req *r)
 {
-	if (r->is_head || http_query_param(r, "here") || !query_location(r, on_object_located))
+	if (r->is_head || http_query_param(r, "direct") || !query_location(r, on_object_located))
 		open_object(r);
 }
 

@@ -100,7 +100,7 @@ async function fetchRange(server, pointer, from, to) {
   for (let tries = 0; from + received.length < to;) {
     // Retries disable the redirect to the CDN, in case the CDN caused the failure.
     const response = await sendRequest(server, 'GET',
-      `${ROOT}/${toHex(pointer.object)}${tries ? '?here=1' : ''}`,
+      `${ROOT}/${toHex(pointer.object)}${tries ? '?direct=1' : ''}`,
       { Range: `bytes=${from + received.length}-${to - 1}` });
     const cdnFailed = response?.redirected && response.status !== 206;
     if (response && response.status !== 206 && !cdnFailed) {

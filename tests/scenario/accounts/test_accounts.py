@@ -65,7 +65,7 @@ def test_register_and_send_a_message(node, provider, new_phone):
     assert sms["to"] == anna.number.replace(" ", "") and sms["locale"] == "en"
     assert sms["code"] in sms["text"]
     wrong = anna.submit_code(address, f"{(int(sms['code']) + 1) % 1000000:06}")
-    assert (wrong.status, wrong.problem, wrong["tries"]) == (422, "wrong-code", 4)
+    assert (wrong.status, wrong.problem, wrong["attempts"]) == (422, "wrong-code", 4)
     assert anna.create_account(address).problem == "not-verified"
     assert anna.submit_code(address, sms["code"]).status == 200
     assert anna.create_account(address).status == 201

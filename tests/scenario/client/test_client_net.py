@@ -109,7 +109,7 @@ def test_private_ca_replaces_the_system_ones(users, node, work_dir, tls, monkeyp
         set_ca("bob", "ca.crt")
         assert "name" in connection_error(users, f"wss://localhost:{front.port}/some/prefix")
         exchange_file(users, f"wss://{front.address}/some/prefix")
-        assert not any("here=1" in path for _, path, _, _ in front.requests)
+        assert not any("direct=1" in path for _, path, _, _ in front.requests)
 
 
 @pytest.mark.parametrize("options", [[], ["--file", __file__]], ids=["text", "file"])

@@ -157,7 +157,7 @@ def test_notifications_wait_in_the_log_until_a_push_worker_sends_them(cluster, t
         push.start()
         path, _, body = service.received.get(timeout=WAIT_S)
         assert path == "/bob" and browser.open(body)["badge"] == 1
-        until(lambda: rest(gateway, bob, "GET", "/v1/push")[1].get("woken"), "the outcome")
+        until(lambda: rest(gateway, bob, "GET", "/v1/push")[1].get("notified"), "the outcome")
         assert service.received.empty()
         test = cluster.any().admin("push-test", account=f"{bob.account:016x}", device=bob.number)
         assert test["outcome"] == "sent"

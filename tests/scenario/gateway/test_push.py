@@ -37,7 +37,7 @@ def test_offline_browser_gets_one_notification(node, service):
     payload = browser.open(body)
     assert payload["badge"] == 2 and len(payload["quipu"]) == 32 and len(payload) == 2
     until(lambda: push_is_idle(node), "the outcome to be committed")
-    assert "woken" in rest(node, bob, "GET", "/v1/push")[1]
+    assert "notified" in rest(node, bob, "GET", "/v1/push")[1]
 
     # A restart does not repeat the notification, and an acknowledged message causes none.
     node.kill()
@@ -89,7 +89,7 @@ def test_invalid_subscriptions_are_rejected(node, service):
         status, problem = rest(node, bob, "PUT", "/v1/push", subscription)
         assert (status, problem["type"]) == (400, "/problems/bad-request"), subscription
     status, problem = rest(node, bob, "PUT", "/v1/push", {"kind": "fcm", "token": "abc"})
-    assert (status, problem["type"]) == (409, "/problems/no-carrier")
+    assert (status, problem["type"]) == (409, "/problems/no-push-provider")
     subscribe(node, bob, good)
     assert rest(node, bob, "DELETE", "/v1/push")[0] == 204
     assert rest(node, bob, "GET", "/v1/push")[0] == 404

@@ -161,7 +161,7 @@ def test_the_non_contact_limit_holds_across_gateways_and_restarts():
         assert outcomes.count("ack") == NON_CONTACT_BURST
         cluster.nodes[1].stop()
         cluster.nodes[1].start()
-        assert send_all(cluster.nodes[1], eve, messages(eve, bob.account, 1)) == ["strangers"]
+        assert send_all(cluster.nodes[1], eve, messages(eve, bob.account, 1)) == ["non-contact"]
 
 
 @pytest.mark.parametrize("blocked", [False, True])
@@ -173,16 +173,16 @@ def test_pipelining_does_not_exceed_the_non_contact_limit(start, blocked):
     first = messages(eve, bob.account, NON_CONTACT_BURST - 1)
     assert set(send_all(node, eve, first)) == {"ack"}
     outcomes = send_all(node, eve, messages(eve, bob.account, 32), window=32)
-    assert outcomes == ["ack"] + ["strangers"] * 31
+    assert outcomes == ["ack"] + ["non-contact"] * 31
     assert set(send_all(node, eve, first)) == {"ack"}, "retries are still acknowledged"
     status, problem = put_message(node, eve, bob)
-    assert (status, problem["bucket"]) == (429, "strangers")
+    assert (status, problem["bucket"]) == (429, "non-contact")
 
 
 def test_a_reply_replaces_the_non_contact_limit_with_the_contact_limit(start):
     node = start("sends.non_contact_burst=1", "sends.burst=3", "sends.refill=1h")
     ann, bob = protected(node, 2)
-    assert send_all(node, ann, messages(ann, bob.account, 2)) == ["ack", "strangers"]
+    assert send_all(node, ann, messages(ann, bob.account, 2)) == ["ack", "non-contact"]
     assert put_message(node, bob, ann)[0] == 200
     until(lambda: rest(node, bob, "GET", "/v1/contacts")[1]["contacts"], "the new contact")
     assert send_all(node, ann, messages(ann, bob.account, 4)) == ["ack"] * 3 + ["sends"]

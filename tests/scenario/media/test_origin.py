@@ -107,8 +107,8 @@ def test_downloads_are_redirected_to_a_signed_cdn_url(node, origin):
     text = f"{args['expires']}{base_url[len('http://cdn.example'):]} {SECRET}"
     want = base64.urlsafe_b64encode(hashlib.md5(text.encode()).digest()).decode()
     assert args["md5"] == want.rstrip("=")
-    # The gateway itself serves HEAD, and GET with ?here=1 (the fallback when the CDN fails).
-    assert call(node.address, "GET", u.url + "?here=1", u.token).content == u.data
+    # The gateway itself serves HEAD, and GET with ?direct=1 (the fallback when the CDN fails).
+    assert call(node.address, "GET", u.url + "?direct=1", u.token).content == u.data
     assert call(node.address, "HEAD", u.url, u.token).status == 200
     assert call(node.address, "GET", u.url).status == 401
     signed = json.loads(u.call("POST", u.url + "/url").content)["url"]

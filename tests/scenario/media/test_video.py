@@ -78,7 +78,7 @@ def probe(path, want=0):
         return output
     line, _, frame = output.partition(b"\n")
     report = json.loads(line)
-    assert len(frame) == report["length"] and bool(frame) != bool(report["why"])
+    assert len(frame) == report["length"] and bool(frame) != bool(report["reason"])
     return {**report, "frame": frame}
 
 

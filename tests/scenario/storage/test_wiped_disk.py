@@ -74,7 +74,7 @@ def test_node_with_a_wiped_disk_is_rejected_until_its_disk_returns(cluster):
           "both peers to report it")
     one.process.wait_line("event=peer_disk_rejected peer=3 .*quipuctl node replace 3")
     status, text = readyz(three)
-    assert status == 503 and "disk-refused" in text and "node replace 3" in text
+    assert status == 503 and "disk-rejected" in text and "node replace 3" in text
     doctor = subprocess.run([BUILD / "quipuctl", "-d", one.data, "-d", three.data, "--json",
                              "doctor"], capture_output=True, text=True, timeout=2 * WAIT_S)
     locations = [f["location"] for f in json.loads(doctor.stdout)["findings"]

@@ -68,7 +68,7 @@ async function subscribe(pushManager: PushManager) {
 }
 
 function reportFailure(error: unknown) {
-  const unconfigured = error instanceof EngineError && error.problem.name === 'no-carrier';
+  const unconfigured = error instanceof EngineError && error.problem.name === 'no-push-provider';
   usePushState.setState(unconfigured ? 'no-server' : 'failed');
   if (!unconfigured) console.warn('cannot subscribe to Web Push', error);
 }

@@ -23,7 +23,7 @@ async function download({ url, headers, signal, onHeader, onBody }: Stream) {
   const request = (url: string) => fetch(url, { headers, signal, cache: 'no-store' });
   let response = url.includes('?') ? undefined : await request(url).catch(() => undefined);
   if (!response || (response.redirected && !response.ok))
-    response = await request(`${url.split('?')[0]}?here=1`);
+    response = await request(`${url.split('?')[0]}?direct=1`);
   onHeader(formatHeader(response));
   const reader = response.body?.getReader();
   for (let part; (part = (await reader?.read())?.value);) onBody(part);

@@ -297,7 +297,7 @@ static void non_contact_rate_limit_rejects_without_retry(void **state)
 	const struct wire_problem send_limit = { .type = "rate", .status = 429, .bucket = "sends" },
 				  non_contact_limit = { .type = "rate",
 							.status = 429,
-							.bucket = "strangers" };
+							.bucket = "non-contact" };
 	struct engine_fixture *d = *state;
 
 	device_go_live(d);

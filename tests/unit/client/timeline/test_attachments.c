@@ -228,7 +228,7 @@ static void an_object_with_another_digest_is_not_stored(void **state)
 	id = receive(BOB, &file, 0);
 	run();
 	serve(&file, 200);
-	assert_non_null(strstr(transfer_of(&file)->path, "?here=1"));
+	assert_non_null(strstr(transfer_of(&file)->path, "?direct=1"));
 	serve(&file, 200);
 	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_UNAVAILABLE);
 	assert_int_equal(memory_files_used(&f.files), 0);
