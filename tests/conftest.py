@@ -4,6 +4,9 @@ import os
 
 import pytest
 
+# This must precede the imports. Failed assertions in the package then show their values.
+pytest.register_assert_rewrite("support")
+
 from support import testenv
 from support.mocks.push_service import Service
 from support.server import QUIPUD, Cluster, Node, make_temp_dir, remove_dir

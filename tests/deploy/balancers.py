@@ -8,8 +8,8 @@ import threading
 from types import SimpleNamespace
 
 from support import certs
+from support.api.http_client import call_raw
 from support.api.keyring import b64
-from support.api.tus import call
 from support.host.nginx import edited, free_port, is_listening
 from support.testenv import ROOT, WAIT_S
 from support.waiting import until
@@ -74,14 +74,14 @@ def send_message(address, sender, recipient):
     sender.seq += 1
     body = (f'{{"seq":{sender.seq},"after":0,"seen":0,"class":1,"body":"aGVsbG8",'
             f'"mid":"{b64(os.urandom(16))}"}}')
-    return call(address, "PUT", f"/api/messages/{recipient.account:016x}", sender.token, body,
-                Content_Type="application/json")
+    return call_raw(address, "PUT", f"/api/messages/{recipient.account:016x}", sender.token, body,
+                    Content_Type="application/json")
 
 
 @contextlib.contextmanager
 def no_failed_requests(*requests):
     """Repeats each request in its own thread during the `with` block, and asserts that all of
-    them have succeeded. A request is a function that returns a lib.tus.Response."""
+    them have succeeded. A request is a function that returns an http_client.Response."""
     traffic, stop = SimpleNamespace(succeeded=0, failed=[]), threading.Event()
 
     def repeat(request):

@@ -17,7 +17,7 @@ import subprocess
 import time
 
 from chart import NAMESPACE
-from support.api.tus import call
+from support.api.http_client import call_raw
 from support.server import Process
 from support.testenv import WAIT_S
 from support.waiting import until
@@ -116,7 +116,7 @@ class Pod:
         get = self.container[kind]["httpGet"]
         (port,) = [p["containerPort"] for p in self.container["ports"] if p["name"] == get["port"]]
         try:
-            return call(f"{self.ip}:{port}", "GET", get["path"]).status == 200
+            return call_raw(f"{self.ip}:{port}", "GET", get["path"]).status == 200
         except ConnectionError:
             return False
 

@@ -20,8 +20,9 @@ from chart import RELEASE, helm, name_of, workload  # noqa: F401
 from pods import DOMAIN, HOST, START_S, Kubelet
 from support import certs
 from support.api.device import new_accounts
+from support.api.http_client import call_raw
 from support.api.keyring import b64, rest
-from support.api.tus import Upload, call
+from support.api.tus import Upload
 from support.corpus import CORPUS_ARGS
 from support.mocks.network import Handler, Server
 from support.mocks.push_service import Browser, Service, vapid_key
@@ -236,8 +237,8 @@ def test_profile_pictures_are_converted_in_a_media_pod(deployment):
     photo = io.BytesIO()
     Image.new("RGB", (800, 600), "teal").save(photo, "JPEG")
     (alice,) = deployment.new_devices(1)
-    response = call(deployment.address, "POST", "/v1/pictures", alice.token, photo.getvalue(),
-                    Content_Type="image/jpeg")
+    response = call_raw(deployment.address, "POST", "/v1/pictures", alice.token, photo.getvalue(),
+                        Content_Type="image/jpeg")
     assert response.status == 201, response
 
 

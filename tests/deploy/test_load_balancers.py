@@ -15,7 +15,8 @@ import yaml
 from balancers import (haproxy, issue_certificate, no_failed_requests, send_message, servers_up,
                        tls_tunnel)
 from support.api.device import new_accounts
-from support.api.tus import Upload, call
+from support.api.http_client import call_raw
+from support.api.tus import Upload
 from support.client.files import exchange_file
 from support.client.users import Users
 from support.host.nginx import nginx
@@ -87,9 +88,10 @@ class Site(contextlib.ExitStack):
     def requests(self):
         """An idempotent write, a read, and a POST, which no balancer may repeat."""
         return [lambda: send_message(self.address, self.alice, self.bob),
-                lambda: call(self.address, "GET", "/v1/account", self.bob.token),
-                lambda: call(self.address, "POST", "/v1/sync/ack", self.bob.token, '{"cursor":0}',
-                             Content_Type="application/json")]
+                lambda: call_raw(self.address, "GET", "/v1/account", self.bob.token),
+                lambda: call_raw(self.address, "POST", "/v1/sync/ack", self.bob.token,
+                                 '{"cursor":0}',
+                                 Content_Type="application/json")]
 
 
 @pytest.fixture(scope="module")
@@ -123,7 +125,7 @@ def test_every_route_reaches_a_process_that_serves_it(site):
             devices = new_accounts(site.cluster.any(), 2)
             url = re.sub(r"{\w+}", "1" * 32, path)
             actual, expected = (
-                call(address, method.upper(), url, device.token, Tus_Resumable="1.0.0")
+                call_raw(address, method.upper(), url, device.token, Tus_Resumable="1.0.0")
                 for address, (device,) in zip((site.address, site.cluster.any().address), devices))
             assert actual.status == expected.status, (method, path, actual, expected)
             if actual.status >= 400:
@@ -132,9 +134,9 @@ def test_every_route_reaches_a_process_that_serves_it(site):
 
 def test_metrics_are_hidden(site):
     site.start()
-    assert call(site.gateways[0].address, "GET", "/metrics").status == 200
+    assert call_raw(site.gateways[0].address, "GET", "/metrics").status == 200
     for path in "/metrics", "/metrics?a", "/%6detrics":
-        assert call(site.address, "GET", path).status == 404, path
+        assert call_raw(site.address, "GET", path).status == 404, path
 
 
 def test_limits_apply_to_the_real_client_address(site):
@@ -177,7 +179,7 @@ def test_long_polls_complete_and_a_websocket_may_idle_for_a_heartbeat(cluster, t
     async def scenario(site):
         await site.alice.connect(site.address, origin=f"https://{site.address}")
         for wait_s in 25, 25, 12:
-            poll = await asyncio.to_thread(call, site.address, "GET", f"/v1/sync?wait={wait_s}",
+            poll = await asyncio.to_thread(call_raw, site.address, "GET", f"/v1/sync?wait={wait_s}",
                                            site.bob.token)
             assert poll.status == 200, (site.kind, poll)
         await site.alice.submit(site.alice.compose(site.bob.account, b"still connected"))
@@ -195,7 +197,7 @@ def test_no_request_fails_while_a_gateway_drains(site):
     site.start(f"gateway.drain_delay={5000 if site.kind == 'haproxy' else 0}ms")
     with no_failed_requests(*site.requests()) as traffic:
         until(lambda: all(re.search(r"^quipu_sends_total [1-9]",
-                                    call(g.address, "GET", "/metrics").content.decode(), re.M)
+                                    call_raw(g.address, "GET", "/metrics").content.decode(), re.M)
                           for g in site.gateways), "both gateways to serve requests")
         site.drain(site.gateways[0])
         count = traffic.succeeded

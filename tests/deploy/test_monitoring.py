@@ -229,7 +229,7 @@ def test_metrics_pass_promtool_and_include_all_that_the_rules_use(monitored):
     prometheus, deployments = monitored
     for deployment in deployments.values():
         for process in deployment.processes:
-            promtool("check", "metrics", input=request(process, "/metrics").body)
+            promtool("check", "metrics", input=request(process, "/metrics").content)
     expressions = " ".join(rule["expr"] for group in RULES["groups"] for rule in group["rules"])
     used = set(re.findall(r"\b(?:instance:)?(?:quipu|process)_[\w:]+", expressions))
     assert used - set(prometheus.get("label/__name__/values")) == {"quipu_cluster"}     # the label

@@ -3,73 +3,33 @@
 Most tests share one quipud on an ephemeral port. Accounts, devices and tokens are created
 through its admin socket (gateway/admin/admin.h), so no Quipu client code is involved.
 """
-import json
 import os
 import re
-import signal
-import socket
-import subprocess
 
 import pytest
 
 from javascript import HERE, PageServer, install_packages, needs_node_20
 from seaweed import WEED, Seaweed
-from support.testenv import BUILD, ROOT, WAIT_S
-from support.unix_socket import connect_unix
-from support.waiting import until
+from support.server import Node
+from support.testenv import BUILD, ROOT
 from swift import Swift
 
 # Keep any QUIPU_* settings in the caller's environment away from the server.
 ENV = {k: v for k, v in os.environ.items() if not re.match(r"QUIPU_[A-Z]+_", k)}
 
 
-class Quipud:
+class Quipud(Node):
     def __init__(self, directory, origins):
-        self.data = directory / "data"
-        self.log = directory / "log"
-        with open(self.log, "wb") as log:
-            self.process = subprocess.Popen(
-                [BUILD / "quipud", "--data", self.data, "--listen", "127.0.0.1:0",
-                 "--set", "gateway.origins=" + ",".join(origins),
-                 "--set", "registration.provider=log"],
-                stdout=log, stderr=log, stdin=subprocess.DEVNULL, env=ENV)
-        self.address = until(self.listening, "quipud is listening")
-        until(lambda: self.log_contains("event=ready"), "quipud is ready")
+        super().__init__(directory / "data", ["gateway.origins=" + ",".join(origins),
+                                              "registration.provider=log"])
+        self.start(env=ENV)
         self.http = f"http://{self.address}"
         self.ws = f"ws://{self.address}/v1/stream"
 
-    def log_contains(self, text):
-        assert self.process.poll() is None, "quipud exited:\n" + self.log.read_text()
-        return text in self.log.read_text()
-
-    def listening(self):
-        if not self.log_contains("event=listening"):
-            return None
-        return re.search(r"event=listening gateway=(\S+)", self.log.read_text()).group(1)
-
-    def admin(self, command, **params):
-        with socket.socket(socket.AF_UNIX) as s:
-            s.settimeout(WAIT_S)
-            connect_unix(s, self.data / "admin.sock")
-            s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
-            response = json.loads(s.makefile().readline())
-        assert response["ok"], (command, params, response)
-        return response
-
     def new_user(self):
         """Creates an account with one device, and returns {account, device, token}."""
-        account = self.admin("account-add")["id"]
-        device = self.admin("device-add", account=account)["device"]
-        token = self.admin("token", account=account, device=device)["token"]
-        return {"account": account, "device": device, "token": token}
-
-    def stop(self):
-        self.process.send_signal(signal.SIGTERM)
-        try:
-            return self.process.wait(WAIT_S)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            raise
+        account, (device,) = self.account()
+        return {"account": account, "device": device, "token": self.token(account, device)}
 
 
 @pytest.fixture(scope="session")
@@ -91,7 +51,7 @@ def unlisted_pages():
 def server(tmp_path_factory, pages):
     s = Quipud(tmp_path_factory.mktemp("quipud"), [pages.origin])
     yield s
-    assert s.stop() == 0, s.log.read_text()
+    s.finish()
 
 
 @pytest.fixture

@@ -56,7 +56,7 @@ def test_signed_url_and_cache_policy_match_aws_sdk(node_dir, mock_api, tmp_path)
     try:
         account, (device,) = node.account()
         u = Upload(node.address, node.token(account, device), os.urandom(1000)).upload_all()
-        ours = until(lambda: u.get().fields.get("Location"), "downloads redirect to the origin")
+        ours = until(lambda: u.get().headers.get("Location"), "downloads redirect to the origin")
     finally:
         node.finish()
     seconds = re.search(r"Expires=(\d+)", ours).group(1)

@@ -43,7 +43,7 @@ def test_nginx_serves_only_signed_urls(origin, tmp_path):
     node, address = origin
     account, (device,) = node.account()
     u = Upload(node.address, node.token(account, device), os.urandom(3 << 20)).upload_all()
-    url = until(lambda: u.get().fields.get("Location"), "downloads redirect to the origin")
+    url = until(lambda: u.get().headers.get("Location"), "downloads redirect to the origin")
     response = requests.get(url, timeout=WAIT_S)
     assert response.status_code == 200 and response.content == u.data
     assert response.headers["Content-Type"] == "application/octet-stream"
@@ -116,7 +116,7 @@ def test_bucket_as_store_or_origin(service, tmp_path, store_in_bucket):
                 content = (directory / "objects" / name[:2] / name).read_bytes()
             else:
                 content = requests.get(
-                    until(lambda u=u: u.get().fields.get("Location"), "a redirect"),
+                    until(lambda u=u: u.get().headers.get("Location"), "a redirect"),
                     timeout=WAIT_S).content
             assert content == u.data
             assert u.call("DELETE").status == 204

@@ -10,7 +10,8 @@ import pytest
 import requests
 
 from bucket import Bucket
-from support.api.tus import Upload, call
+from support.api.http_client import call_raw
+from support.api.tus import Upload
 from support.server import Cluster, Node
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
@@ -62,7 +63,7 @@ def test_objects_of_any_size_round_trip(store):
             assert u.patch().status == 204
         response = u.get()
         assert response.status == 200 and response.content == u.data
-        assert response.fields["ETag"] == f'"{u.digest.hex()}"'
+        assert response.headers["ETag"] == f'"{u.digest.hex()}"'
         assert name_of(u) in store.names()
         for start, end in ((0, 0), (n // 2, n // 2 + 99), (PART - 10, PART + 10)):
             if end < n:
@@ -100,15 +101,16 @@ def test_third_party_clients_read_stored_object(service, tmp_path, node_dir):
         assert u.patch().status == 204
         response = u.get()
         assert response.status == 302
-        assert call(store.node.address, "GET", u.url + "?direct=1", store.token).content == u.data
-        url = response.fields["Location"]
+        assert call_raw(store.node.address, "GET", u.url + "?direct=1",
+                        store.token).content == u.data
+        url = response.headers["Location"]
         signed = json.loads(u.call("POST", u.url + "/url").content)
         assert signed["url"].startswith(f"http://{service.address}/{store.bucket}/q/")
         curl = subprocess.run(["curl", "-sf", "-r", "5-9", url], capture_output=True)
         assert curl.stdout == u.data[5:10]
         out = subprocess.run(
             ["node", node_dir / "s3.mjs", f"http://{service.address}", store.bucket,
-             f"q/{name_of(u)}", u.get().fields["Location"]],
+             f"q/{name_of(u)}", u.get().headers["Location"]],
             capture_output=True, text=True, timeout=WAIT_S,
             env={**os.environ, "AWS_ACCESS_KEY_ID": service.key_id,
                  "AWS_SECRET_ACCESS_KEY": service.secret})
@@ -117,7 +119,7 @@ def test_third_party_clients_read_stored_object(service, tmp_path, node_dir):
         assert json.loads(out.stdout) == {
             "fetched": digest, "got": digest, "meta": digest, "length": len(u.data),
             "type": "application/octet-stream", "keys": sorted([f"q/{name_of(u)}", "q/media.id"])}
-        fresh = u.get().fields["Location"]
+        fresh = u.get().headers["Location"]
         tampered = fresh[:-1] + ("0" if fresh[-1] != "0" else "1")
         assert requests.get(tampered, timeout=WAIT_S).status_code == 403
         until(lambda: requests.get(url, timeout=WAIT_S).status_code == 403, "the URL expires")

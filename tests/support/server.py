@@ -29,16 +29,20 @@ KAFKA = "kafka.listen=127.0.0.1:0"
 class AdminError(Exception):
     def __init__(self, response):
         super().__init__(f"{response['error']}: {response['detail']}")
-        self.error = response["error"]
+        self.error, self.detail = response["error"], response["detail"]
 
 
 class Admin:
     """A connection to DATA/admin.sock."""
 
-    def __init__(self, data, timeout=WAIT_S):
+    def __init__(self, data, timeout=WAIT_S, wait_for_backlog=True):
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(timeout)
-        until(lambda: self._connect(Path(data) / "admin.sock"), "space in the listen backlog")
+        path = Path(data) / "admin.sock"
+        if wait_for_backlog:
+            until(lambda: self._connect(path), "space in the listen backlog")
+        else:
+            connect_unix(self.sock, path)
         self.file = self.sock.makefile("rwb")
 
     def _connect(self, path):
@@ -51,11 +55,13 @@ class Admin:
     def raw(self, line):
         self.file.write(line + b"\n")
         self.file.flush()
-        return json.loads(self.file.readline())
+        response = self.file.readline()
+        if not response.endswith(b"\n"):
+            raise ConnectionResetError("the node closed the admin connection")
+        return json.loads(response)
 
     def __call__(self, command, /, **fields):
-        # The old build that test_upgrade.py starts expects the command name in "verb".
-        response = self.raw(json.dumps({"command": command, "verb": command, **fields}).encode())
+        response = self.raw(json.dumps({"command": command, **fields}).encode())
         if not response["ok"]:
             raise AdminError(response)
         return response

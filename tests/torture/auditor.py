@@ -9,7 +9,8 @@ import signal
 import subprocess
 import time
 
-from torture.node import AdminError, NoResponse
+from support.server import AdminError
+from torture.node import NoResponse
 
 VERIFIED, UNCHECKED, INTERRUPTED = 0, 3, 130    # exit statuses of quipu-audit
 

@@ -20,7 +20,8 @@ import collections
 import struct
 import time
 
-from torture.node import AdminError, NoResponse
+from support.server import AdminError
+from torture.node import NoResponse
 
 VIOLATION_NAMES = ("lost", "changed", "failed", "offset_rewound", "orphan", "not_deleted",
                    "dangling")

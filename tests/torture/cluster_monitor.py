@@ -4,7 +4,8 @@ which lead shards, and which have lagging or faulty replicas."""
 import threading
 import time
 
-from torture.node import AdminError, NoResponse
+from support.server import AdminError
+from torture.node import NoResponse
 
 
 class ClusterMonitor(threading.Thread):

@@ -10,8 +10,9 @@ import struct
 import time
 
 from support import certs
+from support.server import AdminError
 from torture.faults import Fault
-from torture.node import AdminError, NoResponse
+from torture.node import NoResponse
 from torture.testbed import address
 
 PAGE = 4096

@@ -3,8 +3,9 @@
 import os
 import time
 
+from support.server import AdminError
 from torture.faults import Fault, sample_nodes
-from torture.node import AdminError, NoResponse
+from torture.node import NoResponse
 
 
 class DiskFull(Fault):

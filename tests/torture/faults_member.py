@@ -3,8 +3,9 @@
 import shutil
 import time
 
+from support.server import AdminError
 from torture.faults import Fault
-from torture.node import PEER, AdminError, NoResponse
+from torture.node import PEER, NoResponse
 from torture.testbed import address
 
 

@@ -3,8 +3,9 @@
 import subprocess
 import time
 
+from support.server import AdminError
 from torture.faults import Fault
-from torture.node import AdminError, NoResponse
+from torture.node import NoResponse
 
 SLOTS = 16384
 

@@ -1,63 +1,29 @@
 """Controls one quipud node: its process, disk, network namespace and fault-injection shim."""
 
-import json
-import mmap
 import os
 import signal
-import socket
-import struct
 import subprocess
 import time
-from pathlib import Path
 
-from support.unix_socket import connect_unix
+from support.host.shim import Shim
+from support.server import Admin
 from torture.testbed import Disk, NetNamespace
 
 GATEWAY, PEER, KAFKA = 8443, 9081, 9092      # TCP ports
-
-
-class AdminError(Exception):
-    """The node returned an error for an admin command."""
-
-    def __init__(self, response):
-        self.error = response["error"]
-        super().__init__(f"{response['error']}: {response['detail']}")
 
 
 class NoResponse(Exception):
     """The node is down, paused or too slow. The command may still take effect."""
 
 
-class Control:
-    """Accesses `struct control` of shim.c through a file that the node also maps."""
-
-    FIELDS = {"no_sync": ("I", 0), "sync_delay_ms": ("I", 4), "fail_sync": ("I", 8),
-              "fail_write": ("I", 12), "clock_ms": ("q", 16), "syncs": ("Q", 24),
-              "failed": ("Q", 32), "fail_store": ("I", 40)}
-
-    def __init__(self, path):
-        self.path = Path(path)
-        self.path.write_bytes(bytes(4096))
-        with open(self.path, "r+b") as f:
-            self.map = mmap.mmap(f.fileno(), 4096)
-
-    def __setitem__(self, name, value):
-        fmt, offset = self.FIELDS[name]
-        struct.pack_into(fmt, self.map, offset, value)
-
-    def __getitem__(self, name):
-        fmt, offset = self.FIELDS[name]
-        return struct.unpack_from(fmt, self.map, offset)[0]
-
-
 class Node:
-    def __init__(self, n, run, settings, disk_mib):
+    def __init__(self, n, run, disk_mib):
         self.n = n
         self.run = run
         self.netns = NetNamespace(n)
         self.disk = Disk(run.work_dir, f"node-{n}", disk_mib)
         self.data = self.disk.path / "data"
-        self.control = Control(run.work_dir / f"shim-{n}")
+        self.control = Shim(run.work_dir / f"shim-{n}")
         self.log_path = run.directory / f"node-{n}.log"
         self.conf = run.work_dir / f"node-{n}.conf"
         self.process = None
@@ -65,9 +31,8 @@ class Node:
         self.started = 0.0
         self.starts = 0
         self.crashes = 0        # unexpected exits
-        self._configure(settings)
 
-    def _configure(self, settings):
+    def configure(self, settings):
         sections = {}
         for key, value in settings.items():
             section, name = key.split(".", 1)
@@ -148,22 +113,10 @@ class Node:
         if not self.up or self.paused:
             raise NoResponse(f"node {self.n} is not running")
         try:
-            with socket.socket(socket.AF_UNIX) as s:
-                s.settimeout(timeout)
-                connect_unix(s, self.data / "admin.sock")
-                s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
-                received = b""
-                while not received.endswith(b"\n"):
-                    chunk = s.recv(1 << 20)
-                    if not chunk:
-                        raise NoResponse(f"node {self.n} closed the connection")
-                    received += chunk
+            with Admin(self.data, timeout, wait_for_backlog=False) as admin:
+                return admin(command, **params)
         except OSError as e:
             raise NoResponse(f"node {self.n}: {e}") from None
-        response = json.loads(received)
-        if not response["ok"]:
-            raise AdminError(response)
-        return response
 
     def tail(self, lines=12):
         text = self.log_path.read_text(errors="replace").splitlines()

@@ -42,12 +42,13 @@ from pathlib import Path
 
 from support import certs
 from support.mocks import push_service
+from support.server import AdminError
 from support.testenv import ROOT
 from torture import (auditor, check_media, check_push, checker, faults, faults_corruption,
                      faults_disk, faults_member, faults_net, faults_reshard, faults_store, history,
                      linearizability, summary, testbed)
 from torture.cluster_monitor import ClusterMonitor
-from torture.node import GATEWAY, KAFKA, PEER, AdminError, Node
+from torture.node import GATEWAY, KAFKA, PEER, Node
 from torture.schedule import Schedule
 
 HERE = Path(__file__).resolve().parent
@@ -204,8 +205,8 @@ class Run:
         certs.leaf(self.work_dir, f"node-{n}", f"node-{n}.torture.quipu")
         certs.leaf(self.work_dir, f"gateway-{n}", f"gateway-{n}",
                    addresses=[testbed.address(n)])
-        node = Node(n, self, {}, self.args.disk)
-        node._configure({
+        node = Node(n, self, self.args.disk)
+        node.configure({
             "node.id": n, "node.cluster": "torture", "node.data": node.data,
             "shards.count": self.args.shards,
             "tls.ca": self.work_dir / "ca.crt",
@@ -300,7 +301,7 @@ class Run:
                 "devices": devices,
                 "recipients": {a: recipients[a] for a in account_ids[i::self.args.processes]}}))
         self.start_worker_pool("workload_accounts", account_workers, rate=6,
-                               admins=[str(n.data / "admin.sock") for n in self.nodes])
+                               data_dirs=[str(n.data) for n in self.nodes])
         self.start_worker_pool("workload_uploads", upload_workers, rate=2)
         self.start_worker_pool(
             "workload_push", push_workers, rate=6, offline_accounts=offline,

@@ -13,6 +13,7 @@ import time
 import websockets
 
 from support.api import wire
+from support.api.device import DeviceState
 from torture.history import crc
 
 MAX_PENDING = 12        # sends without a response
@@ -40,21 +41,14 @@ class Send:
         self.retry_at = 0.0     # earliest retry that the server allows
 
 
-class WebSocketDevice:
+class WebSocketDevice(DeviceState):
     def __init__(self, spec, workload):
-        self.account = int(spec["account"], 16)
-        self.number = spec["device"]
+        super().__init__(spec["account"], spec["device"], spec["token"])
         self.name = f"{spec['account']}/{self.number}"
-        self.token = spec["token"]
         self.source = spec["source"]    # local IP address
         self.workload = workload
         self.rng = workload.rng
-        self.seq = 0
-        self.clock = 0          # Lamport clock
-        self.cursor = None      # highest inbox number with no gap below it
         self.received = set()   # inbox numbers above the cursor
-        self.epoch = None
-        self.after = {}         # recipient -> seq of the previous send to it
         self.pending = {}       # seq -> Send
         self.socket = None
         self.connected = False
@@ -74,12 +68,9 @@ class WebSocketDevice:
         return not self.pending or self.seq + 1 - min(self.pending) < MAX_SEQ_SPAN
 
     async def send_message(self, to, cls=1, size=0):
-        self.seq += 1
         mid = os.urandom(16)
         body = mid + self.rng.randbytes(size)
-        fields = {"seq": self.seq, "after": self.after.get(to, 0), "mid": mid,
-                  "to": to, "seen": self.clock, "class": cls, "body": body}
-        self.after[to] = self.seq
+        fields = self.compose(to, body, cls, mid=mid)
         self.workload.history.put("send", self.name, self.seq, fields["after"], mid.hex(),
                                   f"{to:016x}", self.clock, cls, crc(body))
         self.pending[self.seq] = Send(fields)
@@ -166,10 +157,7 @@ class WebSocketDevice:
             f"wss://{gateway}/v1/stream", subprotocols=[wire.CBOR], max_size=None,
             ping_interval=None, compression=None, close_timeout=1,
             ssl=self.workload.ssl, local_addr=(self.source, 0)), CONNECT_TIMEOUT_S)
-        hello = {"id": 1, "token": self.token, "agent": "torture", "window": 128}
-        if self.cursor is not None:
-            hello |= {"cursor": self.cursor, "epoch": self.epoch}
-        await self._send_frame("hello", **hello)
+        await self._send_frame("hello", **self.hello(window=128))
         name, f = wire.decode(await asyncio.wait_for(self.socket.recv(), 12.0))
         if name != "welcome":
             raise ConnectionError(f"{name}: {f.get('problem')}")

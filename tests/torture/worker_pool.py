@@ -15,8 +15,10 @@ import sys
 import threading
 import time
 
+from support.api.http_client import ClusterClient
 from torture.history import History
-from torture.http_client import TIMEOUT_S, HttpClient
+
+TIMEOUT_S = 4.0     # of one request
 
 
 class WorkerPool:
@@ -87,8 +89,8 @@ class Worker(threading.Thread):
         self.number = number
         self.device = pool.spec["worker_devices"][number]
         self.rng = random.Random(f"{pool.spec['seed']}/{number}")
-        self.client = HttpClient(pool.spec["gateways"], pool.ssl,
-                                 self.device["source"], self.rng)
+        self.client = ClusterClient(pool.spec["gateways"], pool.ssl,
+                                    self.device["source"], self.rng, TIMEOUT_S)
         self.error = None
 
     @property

@@ -3,7 +3,7 @@ record each call's invocation and response for linearizability.py.
 
 usage: workload_accounts.py SPEC.json
 
-SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], admins: [SOCKET],
+SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], data_dirs: [DIRECTORY],
 worker_devices: [{account, device, token, source}]}. Each worker uses its own device to send
 messages to the account under test. Three workers share that account for up to 220 calls, and then
 move to a new one. `key` is the account's ID in hex.
@@ -19,13 +19,12 @@ lose its response, and the next may find the device removed.
 import base64
 import json
 import os
-import socket
 import sys
 import time
 
-from support.unix_socket import connect_unix
-from torture.http_client import TIMEOUT_S, NoEffect, OutcomeUnknown
-from torture.worker_pool import Worker, WorkerPool
+from support.api.http_client import NoEffect, OutcomeUnknown
+from support.server import Admin, AdminError
+from torture.worker_pool import TIMEOUT_S, Worker, WorkerPool
 
 WORKERS_PER_ACCOUNT = 3
 CALLS_PER_ACCOUNT = (100, 220)
@@ -96,28 +95,18 @@ class AccountWorker(Worker):
     # ---- Requests
 
     def _admin(self, command, **params):
-        path = self.rng.choice(self.pool.spec["admins"])
-        with socket.socket(socket.AF_UNIX) as s:
-            s.settimeout(TIMEOUT_S)
-            try:
-                connect_unix(s, path)
-                s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
-            except OSError as e:
-                # The server ignores a request until its final newline has arrived.
-                raise NoEffect(type(e).__name__) from None
-            got = b""
-            try:
-                while not got.endswith(b"\n"):
-                    chunk = s.recv(1 << 16)
-                    if not chunk:
-                        raise OutcomeUnknown("connection closed")
-                    got += chunk
-            except OSError as e:
-                raise OutcomeUnknown(type(e).__name__) from None
-        response = json.loads(got)
-        if response["ok"]:
-            return response
-        name, detail = response["error"], response["detail"]
+        data = self.rng.choice(self.pool.spec["data_dirs"])
+        try:
+            admin = Admin(data, TIMEOUT_S, wait_for_backlog=False)
+        except OSError as e:
+            raise NoEffect(type(e).__name__) from None
+        try:
+            with admin:
+                return admin(command, **params)
+        except OSError as e:
+            raise OutcomeUnknown(type(e).__name__) from None
+        except AdminError as e:
+            name, detail = e.error, e.detail
         if name == "bad-request":
             raise RuntimeError(f"{command}: {detail}")
         if name in ACCOUNT_ERRORS:

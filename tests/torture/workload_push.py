@@ -13,21 +13,17 @@ does not mask a lost notification. After the "drain" command, sending and fetchi
 services stay healthy. After "drop-pushes", the services accept notifications but deliver none.
 """
 
-import base64
 import json
 import os
 import random
 import sys
 import time
 
+from support.api.http_client import NoEffect, OutcomeUnknown
+from support.api.keyring import b64
 from support.mocks.push_service import Browser
-from torture.http_client import NoEffect, OutcomeUnknown
-from torture.mock_push import MockPushService, server_context
+from torture.unreliable_push import UnreliablePushService, server_context
 from torture.worker_pool import Worker, WorkerPool
-
-
-def base64url(data):
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 class OfflineDevice:
@@ -49,8 +45,8 @@ class PushPool(WorkerPool):
         super().__init__(spec)
         config = spec["services"]
         self.services = [
-            MockPushService(config["host"], server_context(config["cert"], config["key"]),
-                            random.Random(f"{spec['seed']}/bell/{i}"), self.on_push)
+            UnreliablePushService(config["host"], server_context(config["cert"], config["key"]),
+                                  random.Random(f"{spec['seed']}/bell/{i}"), self.on_push)
             for i in range(config["n"])]
         self.accounts = [[OfflineDevice(d, self.services[i % config["n"]]) for d in devices]
                          for i, devices in enumerate(spec["offline_accounts"])]
@@ -124,7 +120,7 @@ class PushWorker(Worker):
         return None
 
     def _send_message(self, devices):
-        mid = base64url(os.urandom(16))
+        mid = b64(os.urandom(16))
         self.seq += 1
         self.pool.record_sent(devices, mid)
         if self._request("PUT", f"/v1/messages/{devices[0].account}", self.token, {
@@ -177,8 +173,6 @@ class PushWorker(Worker):
 def main():
     with open(sys.argv[1]) as f:
         pool = PushPool(json.load(f))
-    for service in pool.services:
-        service.start()
     return pool.run([PushWorker(pool, n) for n in range(len(pool.spec["worker_devices"]))])
 
 

@@ -17,7 +17,7 @@ import random
 import sys
 import time
 
-from torture.http_client import NoEffect, OutcomeUnknown
+from support.api.http_client import NoEffect, OutcomeUnknown
 from torture.worker_pool import Worker, WorkerPool
 
 OCTETS = "application/offset+octet-stream"
@@ -110,7 +110,7 @@ class UploadWorker(Worker):
             raise RuntimeError(f"POST /v1/media: {response}")
         file.url = response.headers["Location"]
         self.pool.put("created", self.account, file.name, file.digest.hex(), file.size)
-        return self._record_offset(file, response.int_header("Upload-Offset"))
+        return self._record_offset(file, response.offset)
 
     def _patch(self, file, data, offset):
         """Sends some or all of the remaining data. Returns the result of _offset()."""
@@ -128,7 +128,7 @@ class UploadWorker(Worker):
         if not response or response.status == 409:
             return None
         if response.status in (200, 204):
-            return self._record_offset(file, response.int_header("Upload-Offset"))
+            return self._record_offset(file, response.offset)
         self.pool.put("failed", self.account, file.name, response.status, response.problem)
         return False
 

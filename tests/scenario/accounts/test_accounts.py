@@ -12,8 +12,9 @@ import time
 import pytest
 
 from support.api.device import Closed, Device
-from support.api.keyring import Keyring
-from support.api.phones import Phone, SmsProvider, b64, call, code_reader
+from support.api.http_client import call
+from support.api.keyring import Keyring, b64
+from support.api.phones import Phone, SmsProvider, code_reader
 from support.host.terminal import Terminal
 from support.server import Cluster, Node
 from support.testenv import BUILD, SLOW
@@ -355,11 +356,11 @@ def test_device_linking(node, new_phone):
     link = f"/v1/devices/link/{tablet.request_link(address)}"
     link_state = call(address, "GET", link)
     assert {name: link_state[name] for name in tablet.keys} == tablet.keys
-    assert "account" not in link_state.body
+    assert "account" not in link_state.json
     assert call(address, "PUT", link, {}).status == 401
     number = phone.signed(address, "PUT", link, {})["device"]
     assert outsider.signed(address, "PUT", link, {"sealed": "AAAA"}).status == 404
-    assert "account" not in call(address, "GET", link).body
+    assert "account" not in call(address, "GET", link).json
     for _ in range(2):
         result = phone.signed(address, "PUT", link, {"sealed": b64(b"for you")})
         assert result.status == 200 and result["device"] == number

@@ -8,7 +8,9 @@ import json
 
 import pytest
 
-from support.api.phones import Phone, b64, call, code_reader
+from support.api.http_client import call
+from support.api.keyring import b64
+from support.api.phones import Phone, code_reader
 from support.client.users import Users
 from support.server import Node
 

@@ -79,10 +79,10 @@ def test_tiles_and_entry_bundles_follow_the_c2sp_layout(node, log):
     rest_of_log = log.size - 256
     for name, start, end in ("000", 0, 256), ("000.p/7", 0, 7), (f"001.p/{rest_of_log}", 256, None):
         response = request(node, f"{log.path}/tile/0/{name}")
-        assert response.body == b"".join(log.leaves[start:end])
+        assert response.content == b"".join(log.leaves[start:end])
         assert response.headers["Cache-Control"] == "public, max-age=60"
         response = request(node, f"{log.path}/tile/entries/{name}", log.auditor)
-        assert response.body == b"".join(len(e).to_bytes(2, "big") + e
+        assert response.content == b"".join(len(e).to_bytes(2, "big") + e
                                          for e in log.entries[start:end])
         assert response.headers["Cache-Control"] == "no-store"
     assert fetch(node, f"{log.path}/tile/1/000.p/1") == msglog.root(log.leaves[:256])
@@ -92,7 +92,7 @@ def test_tile_paths_have_one_spelling(node, log):
     def detail(name):
         response = request(node, f"{log.path}/tile/{name}")
         assert response.status == 404, name
-        return json.loads(response.body)["detail"]
+        return json.loads(response.content)["detail"]
 
     for name in ("0/0", "0/0000", "00/000", "0/x000/000", "0/x001", "0/001/234", "0/000.p/0",
                  "0/000.p/256", "0/000.p/07", "0/000.p/", "0/000/", "0/00a", "64/000", "6/999",
@@ -172,7 +172,7 @@ def test_only_the_sender_gets_a_proof(node, log):
     def get(device, offset):
         response = request(node, f"/v1/messages/proof?shard={log.shard}&offset={offset}",
                            device.token)
-        return response.status, json.loads(response.body) | {"instance": None}
+        return response.status, json.loads(response.content) | {"instance": None}
 
     ack, = api.send_messages(node, log.sender, log.recipient.account, 1)
     record, offset, _ = api.verify_proof(fetch(

@@ -15,8 +15,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from support.api.device import Device
 from support.api.group import CREATE, JOIN, LINK, Group
-from support.api.keyring import pubkey
-from support.api.phones import Phone, b64, call, code_reader
+from support.api.http_client import call
+from support.api.keyring import b64, pubkey
+from support.api.phones import Phone, code_reader
 from support.audit.audit_api import fetch, parse_page, request, send_messages
 from support.mocks import push_service
 from support.node_state import actions

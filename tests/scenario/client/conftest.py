@@ -3,7 +3,7 @@
 import pytest
 
 from support.client.accounts import SETTINGS
-from support.host.shim import Clock
+from support.host.shim import Shim
 from support.server import Node
 from support.testenv import SANITIZED
 
@@ -12,7 +12,7 @@ from support.testenv import SANITIZED
 def own_node(work_dir):
     """A node whose keys and clock the test may change."""
     node = Node(work_dir / "data", SETTINGS)
-    node.clock = Clock(work_dir / "server.shim")
+    node.clock = Shim(work_dir / "server.shim")
     node.wrap = [] if SANITIZED else node.clock.wrap
     yield node.start()
     node.finish()

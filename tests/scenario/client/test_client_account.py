@@ -9,9 +9,10 @@ import shutil
 import pytest
 
 from support.api.device import Device
-from support.api.phones import Phone, call, code_reader
+from support.api.http_client import call
+from support.api.phones import Phone, code_reader
 from support.client.accounts import SETTINGS, People, replace_token_key
-from support.host.shim import Clock
+from support.host.shim import Shim
 from support.host.terminal import Terminal
 from support.mocks import network
 from support.programs import ctl
@@ -53,17 +54,17 @@ def test_every_request_renews_a_token_of_a_retired_key(own_node, work_dir):
 @pytest.mark.parametrize("step", [20, -20], ids=["slow device", "fast device"])
 def test_every_request_renews_a_token_whatever_the_clock_shows(own_node, work_dir, step):
     """Each step of the server's clock makes the token expired, or not yet valid."""
-    own_node.clock.set(200)
+    own_node.clock.set_clock(200)
     people, minutes = People(own_node, work_dir / "users"), itertools.count(200 + step, step)
-    check_every_request(people, work_dir, lambda: own_node.clock.set(next(minutes)))
+    check_every_request(people, work_dir, lambda: own_node.clock.set_clock(next(minutes)))
 
 
 @needs_shim
 def test_jumps_of_the_device_clock_do_not_lock_it_out(node, work_dir):
-    people, clock = People(node, work_dir / "users"), Clock(work_dir / "client.shim")
+    people, clock = People(node, work_dir / "users"), Shim(work_dir / "client.shim")
     people.wrap = clock.wrap
     for minutes in 3000, -3000, 0:
-        clock.set(minutes)
+        clock.set_clock(minutes)
         people.run("alice", "send", "bob", f"at {minutes}")
     assert people.history("bob", "alice", "--sync") == ["at 3000", "at -3000", "at 0"]
 
@@ -235,9 +236,9 @@ def test_a_session_that_claims_a_later_time_cannot_lock_the_device_out(node, wor
 
 @needs_shim
 def test_a_device_with_a_fast_clock_can_edit(node, work_dir):
-    people, clock = People(node, work_dir / "users"), Clock(work_dir / "client.shim")
+    people, clock = People(node, work_dir / "users"), Shim(work_dir / "client.shim")
     people.wrap = clock.wrap
-    clock.set(3000)
+    clock.set_clock(3000)
     people.run("alice", "send", "bob", "old")
     people.run("alice", "edit", "bob", "new")
     assert people.history("bob", "alice", "--sync") == ["new"]

@@ -4,8 +4,9 @@ import itertools
 
 import pytest
 
+from support.api.http_client import call
 from support.api.keyring import b64
-from support.api.phones import Phone, call, code_reader
+from support.api.phones import Phone, code_reader
 from support.client.users import Users, is_incoming
 from support.programs import ctl
 from support.server import Node

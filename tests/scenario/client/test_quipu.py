@@ -16,7 +16,7 @@ import subprocess
 import pytest
 
 from support import certs
-from support.api.phones import call
+from support.api.http_client import call
 from support.client.users import FIRST_MESSAGE, Program, Users, is_acknowledged, is_incoming
 from support.host.terminal import Terminal
 from support.programs import CTL, QUIPU, ctl, json_lines, run

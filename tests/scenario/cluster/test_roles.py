@@ -16,6 +16,7 @@ import pytest
 from support import certs
 from support.api import tus
 from support.api.device import new_accounts
+from support.api.http_client import call_raw
 from support.api.keyring import rest
 from support.api.phones import Phone
 from support.api.traffic import chat
@@ -45,7 +46,7 @@ def cluster(shared_cluster):
 
 
 def status_of(process, path):
-    return tus.call(process.address, "GET", path).status
+    return call_raw(process.address, "GET", path).status
 
 
 def workers_of(node):

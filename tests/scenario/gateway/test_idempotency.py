@@ -5,7 +5,8 @@ import json
 
 import pytest
 
-from support.api.tus import Upload, call, new_account
+from support.api.http_client import call_raw
+from support.api.tus import Upload, new_account
 from support.images import encode_image, quadrant_image
 from support.node_state import stored_files
 from support.testenv import BUILD
@@ -45,13 +46,13 @@ def test_retried_image_post_returns_the_same_image(fresh_node):
     token, data = new_account(fresh_node)[1], encode_image(quadrant_image(), "PNG")
 
     def post_image(**key):
-        response = call(fresh_node.address, "POST", "/v1/pictures", token, data,
-                        Content_Type="image/png", **key)
+        response = call_raw(fresh_node.address, "POST", "/v1/pictures", token, data,
+                            Content_Type="image/png", **key)
         assert response.status == 201, response
         return json.loads(response.content)
 
     first = post_image(Idempotency_Key="first")
     assert post_image(Idempotency_Key="first") == first
     assert len({first["id"], post_image(Idempotency_Key="second")["id"], post_image()["id"]}) == 3
-    download = call(fresh_node.address, "GET", f"/v1/pictures/{first['id']}")
+    download = call_raw(fresh_node.address, "GET", f"/v1/pictures/{first['id']}")
     assert download.status == 200 and download.content[8:12] == b"WEBP"

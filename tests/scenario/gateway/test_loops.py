@@ -6,9 +6,9 @@ import os
 import pytest
 import websockets
 
-from support.api import tus
 from support.api.contacts import call, set_contact
 from support.api.device import Closed, RequestError, Stream, device_of, new_accounts
+from support.api.http_client import call_raw
 from support.programs import ctl
 from support.server import Node
 from support.waiting import run, until_async
@@ -32,7 +32,7 @@ def start(work_dir):
 
 
 def metric(node, name):
-    lines = tus.call(node.address, "GET", "/metrics").content.decode().splitlines()
+    lines = call_raw(node.address, "GET", "/metrics").content.decode().splitlines()
     return sum(int(line.split()[1]) for line in lines if line.startswith(f"quipu_{name}"))
 
 

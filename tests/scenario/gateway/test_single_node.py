@@ -5,12 +5,10 @@ import asyncio
 import json
 import os
 import time
-import urllib.error
-import urllib.request
 
 import pytest
 
-from support.api import wire
+from support.api import http_client, wire
 from support.api.device import Closed, Device, RequestError, Stream, device_of, new_accounts
 from support.server import Node
 from support.testenv import SLOW, WAIT_S
@@ -21,21 +19,9 @@ PROTOCOLS = [wire.CBOR, wire.JSON]
 
 def call(node, method, path, token=None, body=None, **headers):
     """Sends a REST request. Returns (status, decoded JSON or raw body)."""
-    if token:
-        headers["Authorization"] = f"Bearer {token}"
-    data = None
-    if body is not None:
-        data = json.dumps(body).encode()
-        headers["Content-Type"] = "application/json"
-    request = urllib.request.Request(f"http://{node.address}{path}", data,
-                                     headers, method=method)
-    try:
-        with urllib.request.urlopen(request, timeout=20 + WAIT_S) as response:
-            status, text, kind = (response.status, response.read(),
-                                  response.headers["Content-Type"])
-    except urllib.error.HTTPError as e:
-        status, text, kind = e.code, e.read(), e.headers["Content-Type"]
-    return status, json.loads(text) if kind and "json" in kind else text
+    response = http_client.call(node.address, method, path, body, token, **headers)
+    is_json = "json" in response.headers.get("Content-Type", "")
+    return response.status, response.json if is_json else response.content
 
 
 # ---- WebSocket ---------------------------------------------------------------------------

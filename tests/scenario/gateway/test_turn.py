@@ -6,7 +6,8 @@ import time
 
 import pytest
 
-from support.api.phones import Phone, call, code_reader
+from support.api.http_client import call
+from support.api.phones import Phone, code_reader
 from support.server import Node, Process
 
 RELAY = "/v1/calls/relay"

@@ -1,8 +1,6 @@
 """Neither a client's Lamport timestamp nor one wrong wall clock harms other users."""
 
 import asyncio
-import os
-import struct
 import subprocess
 import time
 
@@ -11,9 +9,11 @@ import pytest
 from support.api import tus
 from support.api.device import RequestError, device_of, new_accounts
 from support.api.group import CREATE, Group, publish_devices
-from support.api.phones import Phone, call, code_reader
+from support.api.http_client import call, call_raw
+from support.api.phones import Phone, code_reader
 from support.api.traffic import chat
 from support.client.users import Users
+from support.host.shim import Shim
 from support.presets import log_nodes
 from support.server import Cluster, Node
 from support.testenv import BUILD, SANITIZED, WAIT_S
@@ -26,25 +26,18 @@ FAST_EXPIRY = ["journal.file_size=1MiB", "retain.period=1s", "retain.roll_age=1s
 needs_shim = pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
 
 
-class SystemClock:
-    """Controls the wall clock of a node through tests/torture/shim.c."""
-
-    def __init__(self, node):
-        self.path = node.data.with_suffix(".shim")
-        self.path.write_bytes(bytes(4096))
-        shim = BUILD / "torture-shim.so"
-        assert shim.exists(), f"{shim} is not built"
-        node.wrap = ["env", f"LD_PRELOAD={shim}", f"QUIPU_SHIM={self.path}"]
-
-    def set(self, days):
-        with open(self.path, "r+b") as f:
-            os.pwrite(f.fileno(), struct.pack("q", days * DAY_S * 1000), 16)
+def attach_shim(node):
+    """Lets the test change the wall clock of a node that has not been started yet."""
+    assert (BUILD / "torture-shim.so").exists(), "the shim is not built"
+    shim = Shim(node.data.with_suffix(".shim"))
+    node.wrap = shim.wrap
+    return shim
 
 
 @pytest.fixture
 def single_node(work_dir):
     node = Node(work_dir / "data", ["shards.count=1", "registration.provider=log", *FAST_EXPIRY])
-    clock = SystemClock(node)
+    clock = attach_shim(node)
     yield node.start(), clock
     node.finish()
 
@@ -87,7 +80,7 @@ def ctl(node, *args):
 
 
 def metric(node, name):
-    lines = tus.call(node.address, "GET", "/metrics").content.decode().splitlines()
+    lines = call_raw(node.address, "GET", "/metrics").content.decode().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith(f"quipu_{name} "))
 
 
@@ -131,7 +124,7 @@ def test_a_timestamp_from_one_shard_is_valid_in_all_shards():
 @needs_shim
 def test_a_leader_with_a_wrong_clock_deletes_nothing_and_keeps_serving():
     cluster = Cluster(shards=1, settings=FAST_EXPIRY)
-    clocks = {n: SystemClock(node) for n, node in cluster.nodes.items()}
+    clocks = {n: attach_shim(node) for n, node in cluster.nodes.items()}
     with cluster:
         [alice], [bob] = new_accounts(cluster.any(), 2)
         # Leadership returns to node 1 by itself, so another leader would not be stable.
@@ -139,13 +132,13 @@ def test_a_leader_with_a_wrong_clock_deletes_nothing_and_keeps_serving():
         leader, follower = cluster.nodes[1], cluster.nodes[2]
         upload = tus.Upload(leader.address, alice.token, b"file").upload_all()
         send(leader, alice, bob.account, b"still here", ttl=3600)
-        clocks[1].set(days=40)
+        clocks[1].set_clock(days=40)
         wait_for_expiry_passes(leader)
         assert readable(follower, bob) == 1
         assert readable(leader, bob) == 1
         assert upload.get().content == b"file"
         for days in 40, -4000:
-            clocks[1].set(days)
+            clocks[1].set_clock(days=days)
             assert is_now(send(follower, renew(leader, alice), bob.account, b"more"))
             until(lambda: metric(leader, "clock_skew_seconds") == abs(days) * DAY_S, "skew")
         assert "clock-skew" in ctl(leader, "doctor")
@@ -160,7 +153,7 @@ def test_a_single_node_suspends_expiry_until_the_operator_accepts_a_step(single_
     send(node, alice, bob.account, b"still here", ttl=3600)
     if restart:
         node.stop()
-    clock.set(days=400)
+    clock.set_clock(days=400)
     if restart:
         node.start().stop()     # a second restart must not end the suspension
         upload.address = node.start().address
@@ -186,10 +179,10 @@ def test_a_single_node_suspends_expiry_until_the_operator_accepts_a_step(single_
 def test_a_single_node_recovers_when_its_clock_is_corrected(single_node, days):
     node, clock = single_node
     [alice], = new_accounts(node, 1)
-    clock.set(days)
+    clock.set_clock(days=days)
     bob = Phone("+46701234500", code_reader(node)).register(node.address)
     send(node, renew(node, alice), bob.account, b"during", ttl=3600)
-    clock.set(days=0)
+    clock.set_clock(days=0)
     assert is_now(send(node, renew(node, alice), bob.account, b"after"))
     assert bob.refresh(node.address).status == 200
     assert readable(node, bob) == 2
@@ -203,9 +196,9 @@ def test_the_terminal_client_renews_its_token_after_each_step(single_node, work_
     users, number = Users(node, work_dir, names=("alice", "carol")), "+46705570001"
     users.register("bob", number)
     alice = users.account("alice")
-    clock.set(days=2)
+    clock.set_clock(days=2)
     users.run("bob", "send", alice, "while the clock is ahead")
-    clock.set(days=0)
+    clock.set_clock(days=0)
     users.run("bob", "group", "invitations")
     users.run("bob", "send", alice, "after the correction")
 
@@ -214,5 +207,5 @@ def test_the_terminal_client_renews_its_token_after_each_step(single_node, work_
 def test_a_worker_with_a_wrong_clock_accepts_tokens_as_soon_as_it_is_ready():
     with log_nodes(1) as cluster:
         gateway = cluster.worker("gateway")
-        SystemClock(gateway).set(-1)
+        attach_shim(gateway).set_clock(days=-1)
         chat(gateway.start(), gateway)

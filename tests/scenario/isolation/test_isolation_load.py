@@ -19,6 +19,7 @@ from websockets.frames import Frame, Opcode
 from support import certs
 from support.api import tus, wire
 from support.api.device import new_accounts
+from support.api.http_client import call_raw
 from support.server import Node, metric
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
@@ -311,7 +312,7 @@ def test_unread_downloads_leave_slots_and_descriptors_for_others(start, connect)
     node = start("shards.count=1", wrap=["sh", "-c", 'ulimit -n 500; exec "$@"', "sh"])
     [eve], [alice] = new_accounts(node, 2)
     large = tus.Upload(node.address, eve.token, bytes(16 << 20)).upload_all()
-    url = json.loads(tus.call(node.address, "POST", f"{large.url}/url", eve.token).content)["url"]
+    url = json.loads(call_raw(node.address, "POST", f"{large.url}/url", eve.token).content)["url"]
     statuses = {connect(node, header(f"GET {url}")).recv(12)[-3:] for _ in range(130)}
     assert statuses == {b"200", b"429"}
     assert tus.Upload(node.address, alice.token, b"hi").upload_all().get().content == b"hi"

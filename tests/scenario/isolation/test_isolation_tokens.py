@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support.api.device import new_accounts
+from support.api.http_client import call
 from support.api.keyring import Keyring, b64, unb64
-from support.api.phones import Phone, Signer, call, code_reader
+from support.api.phones import Phone, Signer, code_reader
 from support.client.users import Users
 from support.server import Node
 

@@ -18,7 +18,8 @@ import pytest
 import seccomp
 from PIL import Image, ImageCms, ImageOps
 
-from support.api.tus import Upload, call
+from support.api.http_client import call_raw
+from support.api.tus import Upload
 from support.images import (LOCATION, assert_upright, decode_image, encode_image, exif, frames,
                             quadrant_image)
 from support.testenv import BUILD, SANITIZED, SLOW
@@ -363,7 +364,7 @@ def test_kernel_without_a_sandbox_feature(syscall, feature):
 # ---- Public images: POST /v1/pictures ----------------------------------------------------
 
 def post_image(node, token, data, kind="image/jpeg"):
-    return call(node.address, "POST", "/v1/pictures", token, data, Content_Type=kind)
+    return call_raw(node.address, "POST", "/v1/pictures", token, data, Content_Type=kind)
 
 
 def new_token(node):
@@ -382,25 +383,25 @@ def test_public_image_is_reencoded_and_only_its_owner_can_delete_it(node):
     response = post_image(node, token, data)
     assert response.status == 201, response
     result = json.loads(response.content)
-    url = response.fields["Location"]
+    url = response.headers["Location"]
     assert url == f"/v1/pictures/{result['id']}"
     assert (result["width"], result["height"]) == (1024, 683)
     assert len(result["blurhash"]) == 28
     assert_upright(decode_image(base64.urlsafe_b64decode(result["thumbnail"] + "==")), 160, 107)
-    download = call(node.address, "GET", url)
-    assert download.status == 200 and download.fields["Content-Type"] == "image/webp"
-    assert download.fields["X-Content-Type-Options"] == "nosniff"
+    download = call_raw(node.address, "GET", url)
+    assert download.status == 200 and download.headers["Content-Type"] == "image/webp"
+    assert download.headers["X-Content-Type-Options"] == "nosniff"
     assert_upright(decode_image(download.content), 1024, 683)
     assert LOCATION in data and LOCATION not in download.content and b"Exif" not in download.content
-    part = call(node.address, "GET", url, Range="bytes=8-11")
+    part = call_raw(node.address, "GET", url, Range="bytes=8-11")
     assert part.status == 206 and part.content == b"WEBP"
     # The original metadata is not stored anywhere in the data directory.
     for file in node.data.rglob("*"):
         assert not file.is_file() or LOCATION not in file.read_bytes(), file
     media = url.replace("pictures", "media")
-    assert call(node.address, "DELETE", media, new_token(node)).status == 404
-    assert call(node.address, "DELETE", media, token).status == 204
-    until(lambda: call(node.address, "HEAD", url).status == 404, "the deletion")
+    assert call_raw(node.address, "DELETE", media, new_token(node)).status == 404
+    assert call_raw(node.address, "DELETE", media, token).status == 204
+    until(lambda: call_raw(node.address, "HEAD", url).status == 404, "the deletion")
 
 
 def test_only_valid_images_are_served_publicly(node):
@@ -409,7 +410,7 @@ def test_only_valid_images_are_served_publicly(node):
     webp = encode_image(quadrant_image(), "WEBP")
     sent = Upload(node.address, token, webp).upload_all()
     assert sent.get().status == 200
-    assert call(node.address, "GET", sent.url.replace("media", "pictures")).status == 404
+    assert call_raw(node.address, "GET", sent.url.replace("media", "pictures")).status == 404
     for data, kind, status, problem in (
             (UNSUPPORTED["image/svg+xml"], "image/svg+xml", 422, "picture"),
             (UNSUPPORTED["image/svg+xml"], "image/png", 422, "picture"),

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from PIL import Image, ImageChops, ImageStat
 
-from support.api.tus import call
+from support.api.http_client import call_raw
 from support.images import LOCATION, exif
 from support.testenv import BUILD, SANITIZED, SLOW
 
@@ -135,14 +135,15 @@ def test_real_images_are_reencoded_faithfully(node, work_dir):
     def upload_and_check(i):
         nonlocal worst
         kind, data, expected = prepare_upload(paths[i], i, work_dir)
-        response = call(node.address, "POST", "/v1/pictures", tokens[i // IMAGES_PER_ACCOUNT], data,
-                        Content_Type=kind)
+        response = call_raw(node.address, "POST", "/v1/pictures", tokens[i // IMAGES_PER_ACCOUNT],
+                            data,
+                            Content_Type=kind)
         if expected is None:
             assert (response.status, response.problem) == (422, "picture"), (paths[i], response)
             return kind, "rejected"
         assert response.status == 201, (paths[i], kind, response)
         created = json.loads(response.content)
-        served = call(node.address, "GET", response.fields["Location"]).content
+        served = call_raw(node.address, "GET", response.headers["Location"]).content
         thumbnail = base64.urlsafe_b64decode(created["thumbnail"] + "==")
         assert len(thumbnail) <= 4096
         difference = check_image(served, expected, EDGE)

@@ -12,7 +12,8 @@ import subprocess
 import pytest
 
 from support import certs
-from support.api.tus import OCTETS, Upload, b64, call, new_account
+from support.api.http_client import call_raw
+from support.api.tus import OCTETS, Upload, b64, new_account
 from support.host.tmpfs import Tmpfs
 from support.node_state import stored_files
 from support.server import Cluster, Node
@@ -49,11 +50,11 @@ def slow_get(u):
 # ---- Uploads -----------------------------------------------------------------------------
 
 def test_options_lists_the_tus_capabilities(node):
-    response = call(node.address, "OPTIONS", "/v1/media")
+    response = call_raw(node.address, "OPTIONS", "/v1/media")
     assert response.status == 204
-    assert response.fields["Tus-Version"] == "1.0.0"
-    assert response.fields["Tus-Max-Size"] == str(32 << 20)
-    assert "creation-with-upload" in response.fields["Tus-Extension"]
+    assert response.headers["Tus-Version"] == "1.0.0"
+    assert response.headers["Tus-Max-Size"] == str(32 << 20)
+    assert "creation-with-upload" in response.headers["Tus-Extension"]
 
 
 @pytest.mark.parametrize("n", [0, 1, 65535, 65536, 65537, 5 << 20, (20 << 20) + 1])
@@ -67,10 +68,10 @@ def test_objects_of_boundary_sizes_round_trip(node, n):
     assert u.offset() == n
     response = u.get()
     assert response.status == 200 and response.content == u.data
-    assert response.fields["ETag"] == f'"{u.digest.hex()}"'
-    assert response.fields["Content-Disposition"] == "attachment"
-    assert "sandbox" in response.fields["Content-Security-Policy"]
-    assert "immutable" in response.fields["Cache-Control"]
+    assert response.headers["ETag"] == f'"{u.digest.hex()}"'
+    assert response.headers["Content-Disposition"] == "attachment"
+    assert "sandbox" in response.headers["Content-Security-Policy"]
+    assert "immutable" in response.headers["Cache-Control"]
 
 
 def test_creation_with_upload(node):
@@ -277,9 +278,9 @@ def test_invalid_creation_headers_are_rejected(node, fields, status):
 
 def test_unsupported_tus_version_is_rejected(node):
     u = upload(node, 10)
-    response = call(node.address, "POST", "/v1/media", u.token, Tus_Resumable="0.2.2")
-    assert response.status == 412 and response.fields["Tus-Version"] == "1.0.0"
-    assert call(node.address, "POST", "/v1/media", u.token).status == 412
+    response = call_raw(node.address, "POST", "/v1/media", u.token, Tus_Resumable="0.2.2")
+    assert response.status == 412 and response.headers["Tus-Version"] == "1.0.0"
+    assert call_raw(node.address, "POST", "/v1/media", u.token).status == 412
 
 
 def test_quota_is_enforced_and_freed_by_deletion(node):
@@ -329,10 +330,10 @@ def test_other_accounts_can_read_but_not_write(node):
     other = new_account(node)[1]
     assert u.get(other).content == u.data
     for method, fields in (("HEAD", {}), ("PATCH", {"Upload_Offset": 5000}), ("DELETE", {})):
-        response = call(node.address, method, u.url, other, b"" if method == "PATCH" else None,
-                        Tus_Resumable="1.0.0", Content_Type=OCTETS, **fields)
+        response = call_raw(node.address, method, u.url, other, b"" if method == "PATCH" else None,
+                            Tus_Resumable="1.0.0", Content_Type=OCTETS, **fields)
         assert response.status == 404, (method, response)
-    assert call(node.address, "GET", u.url).status == 401
+    assert call_raw(node.address, "GET", u.url).status == 401
     assert u.get().status == 200
 
 
@@ -340,13 +341,13 @@ def test_signed_url_permits_download_without_a_token(node):
     u = upload(node, 5000).upload_all()
     response = u.call("POST", u.url + "/url")
     url = json.loads(response.content)["url"]
-    assert call(node.address, "GET", url).content == u.data
-    assert call(node.address, "HEAD", url).fields["Content-Length"] == "5000"
-    assert call(node.address, "GET", url, Range="bytes=1-3").content == u.data[1:4]
+    assert call_raw(node.address, "GET", url).content == u.data
+    assert call_raw(node.address, "HEAD", url).headers["Content-Length"] == "5000"
+    assert call_raw(node.address, "GET", url, Range="bytes=1-3").content == u.data[1:4]
     other = url[:-9] + ("B" if url[-9] == "A" else "A") + url[-8:]
     for wrong in (other, url.replace("expires=", "expires=9"), url.split("&")[0],
                   url.replace(u.url[-8:], f"{int(u.url[-8:], 16) ^ 1:08x}", 1)):
-        assert call(node.address, "GET", wrong).status in (401, 403), wrong
+        assert call_raw(node.address, "GET", wrong).status in (401, 403), wrong
 
 
 def test_range_and_conditional_requests(node):
@@ -359,9 +360,9 @@ def test_range_and_conditional_requests(node):
             ("bytes=299999-", u.data[-1:], "bytes 299999-299999/300000")):
         response = u.get(Range=range_header)
         assert (response.status, response.content) == (206, want), range_header
-        assert response.fields["Content-Range"] == content_range
+        assert response.headers["Content-Range"] == content_range
     response = u.get(Range="bytes=300000-")
-    assert response.status == 416 and response.fields["Content-Range"] == "bytes */300000"
+    assert response.status == 416 and response.headers["Content-Range"] == "bytes */300000"
     assert u.get(Range="bytes=0-1,5-6").content == u.data       # multiple ranges are ignored
     assert u.get(Range="bytes=0-1", If_Range=etag).status == 206
     assert u.get(Range="bytes=0-1", If_Range='"else"').status == 200
@@ -375,10 +376,10 @@ def test_large_downloads(node):
     u = upload(node, 24 << 20).upload_all()
     response = u.get(Range="bytes=1000001-20000000")
     assert response.status == 206 and response.content == u.data[1000001:20000001]
-    assert response.fields["Content-Length"] == "19000000"
-    assert response.fields["Connection"] == "close"
-    response = call(node.address, "HEAD", u.url, u.token)
-    assert response.status == 200 and response.fields["Content-Length"] == str(24 << 20)
+    assert response.headers["Content-Length"] == "19000000"
+    assert response.headers["Connection"] == "close"
+    response = call_raw(node.address, "HEAD", u.url, u.token)
+    assert response.status == 200 and response.headers["Content-Length"] == str(24 << 20)
     for abandon in True, True, True, False:
         with slow_get(u) as s:
             received = bytearray(s.recv(10000))

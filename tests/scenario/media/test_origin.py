@@ -9,7 +9,8 @@ import subprocess
 
 import pytest
 
-from support.api.tus import Upload, call
+from support.api.http_client import call_raw
+from support.api.tus import Upload
 from support.server import Cluster, Node
 from support.testenv import BUILD, WAIT_S
 from support.waiting import retry_if_file_vanishes, until
@@ -100,7 +101,7 @@ def test_consumer_has_no_lag_without_an_origin(tmp_path):
 def test_downloads_are_redirected_to_a_signed_cdn_url(node, origin):
     u = upload(node, 5000).upload_all()
     response = until(lambda: (a := u.get()).status == 302 and a, "a redirect to the CDN")
-    url = response.fields["Location"]
+    url = response.headers["Location"]
     base_url, _, args = url.partition("?")
     assert base_url == f"http://cdn.example/files/{name_of(u)[:2]}/{name_of(u)}"
     args = dict(a.split("=") for a in args.split("&"))
@@ -108,9 +109,9 @@ def test_downloads_are_redirected_to_a_signed_cdn_url(node, origin):
     want = base64.urlsafe_b64encode(hashlib.md5(text.encode()).digest()).decode()
     assert args["md5"] == want.rstrip("=")
     # The gateway itself serves HEAD, and GET with ?direct=1 (the fallback when the CDN fails).
-    assert call(node.address, "GET", u.url + "?direct=1", u.token).content == u.data
-    assert call(node.address, "HEAD", u.url, u.token).status == 200
-    assert call(node.address, "GET", u.url).status == 401
+    assert call_raw(node.address, "GET", u.url + "?direct=1", u.token).content == u.data
+    assert call_raw(node.address, "HEAD", u.url, u.token).status == 200
+    assert call_raw(node.address, "GET", u.url).status == 401
     signed = json.loads(u.call("POST", u.url + "/url").content)["url"]
     assert signed.startswith(base_url)
     assert u.call("DELETE").status == 204

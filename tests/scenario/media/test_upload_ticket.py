@@ -3,7 +3,8 @@
 
 import os
 
-from support.api.tus import Upload, call, new_account
+from support.api.http_client import call_raw
+from support.api.tus import Upload, new_account
 from support.server import Node
 from support.waiting import until
 
@@ -14,7 +15,7 @@ def request_ticket(u, **fields):
                       Upload_Metadata=u.metadata(), **fields)
     assert response.status == 201, response
     ticketed = Upload(u.address, None, u.data)
-    ticketed.url = response.fields["Location"]
+    ticketed.url = response.headers["Location"]
     u.url = ticketed.url.split("?")[0]
     return ticketed
 
@@ -61,9 +62,9 @@ def test_modified_ticket_is_rejected(node):
     # The signature of a download URL does not permit an upload.
     finished = Upload(node.address, new_account(node)[1], b"hello").upload_all()
     url = finished.call("POST", finished.url + "/url").content.decode().split('"')[3]
-    assert call(node.address, "GET", url).content == b"hello"
-    assert call(node.address, "PATCH", f"{url}&by=0000000000000001.1.1", None, b"",
-                Tus_Resumable="1.0.0").status == 403
+    assert call_raw(node.address, "GET", url).content == b"hello"
+    assert call_raw(node.address, "PATCH", f"{url}&by=0000000000000001.1.1", None, b"",
+                    Tus_Resumable="1.0.0").status == 403
 
 
 def test_ticket_is_invalid_after_expiry_or_device_removal(work_dir):

@@ -6,7 +6,7 @@ import sqlite3
 
 import pytest
 
-from support.api.phones import call
+from support.api.http_client import call
 from support.client.files import (LARGE, assert_no_plaintext, files, make_file, same, send, states,
                                   stored_files)
 from support.client.users import GroupUsers, Users, link

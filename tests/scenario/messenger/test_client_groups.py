@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from support.api.phones import call
+from support.api.http_client import call
 from support.client.groups import assert_refused, group_command
 from support.client.users import GroupUsers, link
 from support.server import Node
@@ -48,7 +48,7 @@ class People(GroupUsers):
 
     def statuses(self, name):
         return {c["account"]: "blocked" if c["blocked"] else "accepted"
-                for c in self.rest(name, "GET", "/v1/contacts").body["contacts"]}
+                for c in self.rest(name, "GET", "/v1/contacts").json["contacts"]}
 
     def register_again(self, name, number, friend):
         shutil.rmtree(self.home / name, ignore_errors=True)
@@ -127,7 +127,7 @@ def test_profile_follows_messages_and_is_not_a_contact_name(users):
     assert users.profile("bob", "alice")["profileName"] == "Алиса Л."
     assert users.profile("bob", "alice")["name"] == "alice"
     users.run("bob", "send", "Алиса Л.", "to a profile name", want=1)
-    old = users.rest("alice", "GET", "/v1/profile").body
+    old = users.rest("alice", "GET", "/v1/profile").json
     users.run("alice", "profile", "name", "Alice")
     users.run("alice", "send", "bob", "two")
     users.receive("bob")
@@ -137,7 +137,7 @@ def test_profile_follows_messages_and_is_not_a_contact_name(users):
     assert users.rest("alice", "PUT", "/v1/profile", old).status == 204
     assert users.profile("bob", "--sync", "alice")["profileName"] == "Alice"
     assert users.profile("alice", "--sync")["profileName"] == "Alice"
-    assert users.rest("alice", "GET", "/v1/profile").body != old
+    assert users.rest("alice", "GET", "/v1/profile").json != old
 
 
 @needs_images

@@ -6,7 +6,9 @@ import sqlite3
 
 import pytest
 
-from support.api.phones import Phone, b64, call, code_reader
+from support.api.http_client import call
+from support.api.keyring import b64
+from support.api.phones import Phone, code_reader
 from support.client.users import GroupUsers, Users, read_by
 from support.host.terminal import Terminal
 from support.programs import ctl, run
@@ -70,10 +72,10 @@ def test_undecryptable_request_is_answered_only_after_acceptance(node, contacts)
     texts = [f"lost {i}" for i in range(12)]
     outsiders.run("eve", "send", alice, stdin="\n".join(texts))
     assert "if you accept" in users.run("alice", "--sync", "history").stdout
-    listed = call(node.address, "GET", "/v1/contacts", token=users.token("alice")).body
+    listed = call(node.address, "GET", "/v1/contacts", token=users.token("alice")).json
     assert eve not in [c["account"] for c in listed["contacts"]]
     inbox = call(node.address, "GET", "/v1/sync?cursor=0&limit=500", token=outsiders.token("eve"))
-    assert alice not in [record["from"] for record in inbox.body["items"]]
+    assert alice not in [record["from"] for record in inbox.json["items"]]
 
     users.run("alice", "accept", eve, "evelyn")
     users.run("alice", "--sync", "chats")
@@ -86,7 +88,7 @@ def test_first_message_of_an_erased_account_names_the_cause(node, contacts):
     outsiders.run("eve", "send", alice, "goodbye")
     ctl(node, "account", "erase", eve, "--permanent")
     until(lambda: not call(node.address, "GET", f"/v1/transparency/search?account={eve}",
-                           token=users.token("bob")).body.get("list"), "the erasure in the key log")
+                           token=users.token("bob")).json.get("list"), "the erasure in the key log")
     output = users.run("alice", "--sync", "history")
     assert "account no longer exists" in output.stdout and not output.stderr.count("decrypt")
 

@@ -223,7 +223,7 @@ def test_number_of_connections_is_limited(node):
         for admin in connections:
             try:
                 accepted += admin("status")["ok"]
-            except (json.JSONDecodeError, OSError):
+            except OSError:
                 pass
         assert 10 <= accepted <= 16
     finally:
@@ -234,7 +234,7 @@ def test_number_of_connections_is_limited(node):
         try:
             with Admin(node.data) as other:
                 return other("status")["ok"]
-        except (json.JSONDecodeError, OSError):
+        except OSError:
             return False
     until(can_connect, "a free connection slot")
 

@@ -16,7 +16,7 @@ from support.waiting import until
 
 def metrics(node):
     """Returns {series: value}, without the prefix quipu_."""
-    text = request(node, "/metrics").body.decode()
+    text = request(node, "/metrics").content.decode()
     return {series.removeprefix("quipu_"): float(value)
             for series, value in re.findall(r"^([^#].*) (\S+)$", text, re.M)}
 
@@ -84,7 +84,7 @@ def test_consumer_lag_follows_the_committed_offset(fresh_node):
     def commit(offset):
         response = request(fresh_node, f"/v1/audit/{shard}/consumers/etl", auditor, "PUT",
                            {"offset": offset})
-        assert response.status < 300, response.body
+        assert response.status < 300, response.content
 
     def lag(unit):
         return metrics(fresh_node)[f'consumer_lag_{unit}{{consumer="kafka"}}']

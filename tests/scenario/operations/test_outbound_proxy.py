@@ -8,8 +8,8 @@ import pytest
 
 from support import certs
 from support.api.device import new_accounts
+from support.api.http_client import call_raw
 from support.api.push import subscribe
-from support.api.tus import call
 from support.audit.replay import write_trust_file
 from support.host.namespace import namespace, own_hosts_file
 from support.mocks.network import CREDENTIALS, Handler, HttpProxy, Server
@@ -82,6 +82,6 @@ def test_auditor_uses_the_proxy(work_dir):
 def test_invalid_proxy_is_logged_without_its_password(work_dir, url):
     tracing = ["tracing.endpoint=http://collector.invalid", "tracing.sample_ppm=1000000"]
     with running(work_dir / "data", tracing, ["env", f"http_proxy={url}"]) as node:
-        call(node.address, "GET", "/v1/sync")
+        call_raw(node.address, "GET", "/v1/sync")
         node.process.wait_line("trace_export_failed.*://proxy")
         assert "hunter2" not in node.process.log

@@ -14,7 +14,7 @@ import pytest
 from PIL import Image
 
 from support import certs
-from support.api.tus import call
+from support.api.http_client import call_raw
 from support.audit.replay import write_trust_file
 from support.host.namespace import namespace, own_hosts_file, read_only
 from support.presets import SMALL, running
@@ -190,8 +190,9 @@ def test_image_sandbox_keeps_lower_inherited_limits(work_dir):
     drop = ["unshare", "--user", "--map-root-user"]     # the right to raise a hard limit
     with running(work_dir / "data", wrap=[*drop, "prlimit", "--cpu=9"]) as node:
         account, (device,) = node.account()
-        response = call(node.address, "POST", "/v1/pictures", node.token(account, device), jpeg(),
-                        Content_Type="image/jpeg")
+        response = call_raw(node.address, "POST", "/v1/pictures", node.token(account, device),
+                            jpeg(),
+                            Content_Type="image/jpeg")
         assert response.status == 201, response
 
 

@@ -15,6 +15,7 @@ from support import certs
 from support.api import tus
 from support.api.device import new_accounts
 from support.api.group import CREATE, Group, publish_devices
+from support.api.http_client import call_raw
 from support.api.keyring import b64, rest
 from support.mocks import push_service
 from support.mocks.collector import Collector
@@ -261,7 +262,7 @@ def test_spans_contain_no_personal_data(deployment):
 # ---- A single node ----
 
 def stat(node, name):
-    metrics = tus.call(node.address, "GET", "/metrics").content.decode()
+    metrics = call_raw(node.address, "GET", "/metrics").content.decode()
     return sum(map(int, re.findall(rf"^quipu_{name}\S* (\d+)", metrics, re.M)))
 
 
@@ -285,7 +286,7 @@ def test_clients_cannot_force_sampling_beyond_the_parent_rate(start_node, parent
         node = start_node(collector.url, f"tracing.parent_rate={parent_rate}")
         started = time.monotonic()
         for _ in range(50):
-            tus.call(node.address, "GET", "/v1/account", traceparent=new_parent()[1])
+            call_raw(node.address, "GET", "/v1/account", traceparent=new_parent()[1])
         allowed = parent_rate * (1 + time.monotonic() - started)
         node.stop()     # exports the queued spans
         assert parent_rate <= len(collector.spans()) <= allowed
@@ -336,13 +337,13 @@ def test_export_uses_the_ca_and_the_reloaded_headers_and_recovers(start_node, tm
         node = start_node(collector.url.replace("127.0.0.1", "localhost") + "/otlp/",
                           "tracing.sample_ppm=1000000", f"tracing.ca={tmp_path}/ca.crt",
                           f"tracing.headers_file={headers_file}")
-        tus.call(node.address, "GET", "/v1/account")
+        call_raw(node.address, "GET", "/v1/account")
         node.process.wait_line("event=trace_export_failed status=401")
         collector.status = 200
         headers_file.write_text("Authorization: Bearer new\n")
         node.process.process.send_signal(signal.SIGHUP)
         node.process.wait_line("event=certs_reloaded")
-        tus.call(node.address, "GET", "/v1/account")
+        call_raw(node.address, "GET", "/v1/account")
         node.process.wait_line("event=trace_export_recovered")
         assert [(path, h["Authorization"], h["X-Tenant"]) for path, h, _ in collector.requests] == [
             ("/otlp/v1/traces", "Bearer old", "a"), ("/otlp/v1/traces", "Bearer new", None)]

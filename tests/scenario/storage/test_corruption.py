@@ -7,11 +7,10 @@ A single node recovers when the original bytes are restored; a cluster repairs f
 import json
 import re
 import subprocess
-import urllib.error
-import urllib.request
 
 import pytest
 
+from support.api import http_client
 from support.api.device import new_accounts
 from support.server import AdminError, Cluster, Node
 from support.testenv import BUILD, WAIT_S
@@ -27,13 +26,9 @@ def flip(path, offset):
 
 
 def readyz(node):
-    try:
-        with urllib.request.urlopen(f"http://{node.address}/readyz",
-                                    timeout=20) as response:
-            return response.status
-    except urllib.error.HTTPError as e:
-        assert json.loads(e.read())["type"] == "/problems/no-leader"
-        return e.code
+    response = http_client.call(node.address, "GET", "/readyz")
+    assert response.status == 200 or response["type"] == "/problems/no-leader"
+    return response.status
 
 
 async def send_all(node, a, b, texts):

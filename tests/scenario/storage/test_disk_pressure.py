@@ -8,11 +8,11 @@ import errno
 import json
 import os
 import subprocess
-import urllib.error
 import urllib.request
 
 import pytest
 
+from support.api import http_client
 from support.api.device import RequestError, new_accounts
 from support.api.keyring import b64
 from support.host.tmpfs import Tmpfs
@@ -79,15 +79,10 @@ def metric(node, name):
 
 def rest(node, device, method, path, body):
     """Returns (status, Retry-After, problem)."""
-    request = urllib.request.Request(
-        f"http://{node.address}{path}", json.dumps(body).encode(),
-        {"Authorization": f"Bearer {device.token}",
-         "Content-Type": "application/json"}, method=method)
-    try:
-        with urllib.request.urlopen(request, timeout=WAIT_S) as response:
-            return response.status, None, None
-    except urllib.error.HTTPError as e:
-        return e.code, e.headers["Retry-After"], json.load(e)
+    response = http_client.call(node.address, method, path, body, device.token)
+    if response.status < 400:
+        return response.status, None, None
+    return response.status, response.headers["Retry-After"], response.json
 
 
 def put(node, device, fields):

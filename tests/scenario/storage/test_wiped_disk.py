@@ -4,11 +4,10 @@ disk ID, so that its votes never count. With its original disk it must be accept
 import json
 import shutil
 import subprocess
-import urllib.error
-import urllib.request
 
 import pytest
 
+from support.api import http_client
 from support.api.device import new_accounts
 from support.api.traffic import assert_inbox, send_all
 from support.server import AdminError, Cluster
@@ -31,12 +30,8 @@ def rejected_peers(node):
 
 
 def readyz(node):
-    try:
-        with urllib.request.urlopen(f"http://{node.address}/readyz",
-                                    timeout=WAIT_S) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as e:
-        return e.code, e.read().decode()
+    response = http_client.call(node.address, "GET", "/readyz")
+    return response.status, response.content.decode()
 
 
 def leads(node):

@@ -1,29 +1,12 @@
 """Calls the REST routes for contacts and for other resources that have an ETag."""
 
-import json
-import urllib.error
-import urllib.request
-
-from support.testenv import WAIT_S
+from support.api import http_client
 
 
 def call(node, device, method, path, body=None, **headers):
     """Returns (status, ETag, parsed JSON or None)."""
-    headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    if body is not None:
-        headers["Content-Type"] = "application/json"
-    request = urllib.request.Request(
-        f"http://{node.address}{path}",
-        None if body is None else json.dumps(body).encode(),
-        {"Authorization": f"Bearer {device.token}", **headers}, method=method)
-    try:
-        with urllib.request.urlopen(request, timeout=WAIT_S) as response:
-            content = response.read()
-            return (response.status, response.headers["ETag"],
-                    json.loads(content) if content else None)
-    except urllib.error.HTTPError as e:
-        content = e.read()
-        return e.code, e.headers["ETag"], json.loads(content) if content else None
+    response = http_client.call(node.address, method, path, body, device.token, **headers)
+    return response.status, response.headers["ETag"], response.json
 
 
 def contact_path(device):

@@ -85,8 +85,8 @@ class Stream:
         await self.socket.close()
 
 
-class Device:
-    """One device, with the state that a real client would persist."""
+class DeviceState:
+    """The state that a real client would persist, and the requests that follow from it."""
 
     def __init__(self, account, number, token):
         self.account = account if isinstance(account, int) else int(account, 16)
@@ -97,6 +97,28 @@ class Device:
         self.cursor = None      # highest inbox number up to which there are no gaps
         self.epoch = None
         self.after = {}         # destination -> seq of the previous send
+
+    def hello(self, window):
+        """Returns the fields of the hello frame, which resumes at the cursor if there is one."""
+        position = {} if self.cursor is None else {"cursor": self.cursor, "epoch": self.epoch}
+        return {"id": 1, "token": self.token, "agent": "scenario", "window": window, **position}
+
+    def compose(self, to, body, cls=1, **extra):
+        """Returns the fields of a new send. Pass them to submit() for every attempt."""
+        to = to if isinstance(to, int) else int(to, 16)
+        self.seq += 1
+        send = {"seq": self.seq, "after": self.after.get(to, 0),
+                "mid": os.urandom(16), "to": to, "seen": self.clock,
+                "class": cls, "body": body, **extra}
+        self.after[to] = self.seq
+        return send
+
+
+class Device(DeviceState):
+    """A device whose connections and retries the test controls."""
+
+    def __init__(self, account, number, token):
+        super().__init__(account, number, token)
         self.inbox = {}         # inbox number -> record
         self.duplicates = 0     # records that were delivered more than once
         self.events = []        # (name, frame) of signal, presence and notice frames
@@ -106,10 +128,7 @@ class Device:
     async def connect(self, address, protocol=wire.CBOR, window=256,
                       recv=True, time_ms=None, **options):
         self.stream = await Stream.open(address, protocol, **options)
-        hello = {"id": 1, "token": self.token, "agent": "scenario",
-                 "window": window}
-        if self.cursor is not None:
-            hello |= {"cursor": self.cursor, "epoch": self.epoch}
+        hello = self.hello(window)
         if time_ms is not None:
             hello["time"] = time_ms
         await self.stream.put("hello", **hello)
@@ -205,16 +224,6 @@ class Device:
             self.pending.pop(number, None)
             if future.done() and not future.cancelled():
                 future.exception()  # mark it as retrieved, even if put() failed first
-
-    def compose(self, to, body, cls=1, **extra):
-        """Returns the fields of a new send. Pass them to submit() for every attempt."""
-        to = to if isinstance(to, int) else int(to, 16)
-        self.seq += 1
-        send = {"seq": self.seq, "after": self.after.get(to, 0),
-                "mid": os.urandom(16), "to": to, "seen": self.clock,
-                "class": cls, "body": body, **extra}
-        self.after[to] = self.seq
-        return send
 
     async def send(self, to, body, **extra):
         return await self.request("send", **self.compose(to, body, **extra))

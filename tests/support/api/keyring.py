@@ -6,17 +6,14 @@ and base/proto/prekey.h. The KEM keys are only well formed; they cannot be used 
 
 import base64
 import hashlib
-import json
 import os
 import struct
-import urllib.error
-import urllib.request
 
 import cbor2
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from support.testenv import WAIT_S
+from support.api import http_client
 
 
 def b64(data):
@@ -29,19 +26,8 @@ def unb64(text):
 
 def rest(node, device, method, path, body=None, **headers):
     """Sends a REST request as `device`. Returns (status, parsed JSON or None)."""
-    headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    if body is not None:
-        headers["Content-Type"] = "application/json"
-    request = urllib.request.Request(
-        f"http://{node.address}{path}",
-        None if body is None else json.dumps(body).encode(),
-        {"Authorization": f"Bearer {device.token}", **headers}, method=method)
-    try:
-        with urllib.request.urlopen(request, timeout=WAIT_S) as response:
-            content = response.read()
-            return response.status, json.loads(content) if content else None
-    except urllib.error.HTTPError as e:
-        return e.code, json.load(e)
+    response = http_client.call(node.address, method, path, body, device.token, **headers)
+    return response.status, response.json
 
 
 def pubkey(key):

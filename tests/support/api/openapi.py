@@ -1,7 +1,6 @@
 """The documented REST routes, and their example requests with real values filled in."""
 
 import hashlib
-import http.client
 import json
 import os
 
@@ -9,10 +8,11 @@ import yaml
 
 from support.api.device import new_accounts
 from support.api.group import ADD, CREATE, Group
-from support.api.keyring import Keyring, b64, rest
-from support.api.phones import Phone, code_reader, pubkey, signer_of
+from support.api.http_client import call_raw
+from support.api.keyring import Keyring, b64, pubkey, rest
+from support.api.phones import Phone, code_reader, signer_of
 from support.audit.audit_api import authorization
-from support.testenv import ROOT, WAIT_S
+from support.testenv import ROOT
 
 API = yaml.load((ROOT / "docs/reference/openapi.yaml").read_text(), yaml.CSafeLoader)
 SOURCE = yaml.load((ROOT / "gateway/rest/rest.yaml").read_text(), yaml.CSafeLoader)
@@ -40,15 +40,9 @@ def send(address, method, path, body=None, token=None, headers={}):
     if isinstance(body, (dict, list)):
         headers["Content-Type"] = "application/json"
         body = json.dumps(body)
-    c = http.client.HTTPConnection(address, timeout=WAIT_S)
-    try:
-        c.request(method, path, body, headers)
-        response = c.getresponse()
-        kind = (response.headers["Content-Type"] or "").split(";")[0]
-        return (response.status, kind, b"" if response.status == 101 else response.read(),
-                response.headers)
-    finally:
-        c.close()
+    response = call_raw(address, method, path, None, body, **headers)
+    kind = (response.headers["Content-Type"] or "").split(";")[0]
+    return response.status, kind, response.content, response.headers
 
 
 def example_of(route, values):

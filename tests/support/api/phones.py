@@ -3,60 +3,17 @@
 Keys and signatures come from python3-cryptography, independent of Quipu's own code.
 """
 
-import base64
 import hashlib
-import http.client
 import json
 import os
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from support.api.keyring import Keyring, unb64
+from support.api.http_client import call
+from support.api.keyring import Keyring, b64, pubkey, unb64
 from support.testenv import WAIT_S
-
-
-def b64(data):
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
-def pubkey(key):
-    return key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw)
-
-
-class Response:
-    def __init__(self, response):
-        self.status = response.status
-        self.headers = response.headers
-        body = response.read()
-        self.body = json.loads(body) if body else None
-
-    @property
-    def problem(self):
-        return self.body["type"].rsplit("/", 1)[-1]
-
-    def __getitem__(self, name):
-        return self.body[name]
-
-    def __repr__(self):
-        return f"{self.status} {self.body}"
-
-
-def call(address, method, path, body=None, token=None, **headers):
-    c = http.client.HTTPConnection(address, timeout=WAIT_S)
-    headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    if token:
-        headers["Authorization"] = f"Bearer {token}"
-    if body is not None:
-        headers["Content-Type"] = "application/json"
-        body = body if isinstance(body, bytes) else json.dumps(body).encode()
-    try:
-        c.request(method, path, body, headers)
-        return Response(c.getresponse())
-    finally:
-        c.close()
 
 
 class Signer:
@@ -90,7 +47,7 @@ def signer_of(device, keys):
 def signed_rest(node, device, keys, method, path, body=None):
     """Like keyring.rest(), with the device's signature."""
     response = signer_of(device, keys).call(node.address, method, path, body, device.token)
-    return response.status, response.body
+    return response.status, response.json
 
 
 class Phone:

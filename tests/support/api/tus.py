@@ -2,10 +2,9 @@
 
 import base64
 import hashlib
-import http.client
-import json
 import socket
 
+from support.api.http_client import call_raw
 from support.testenv import WAIT_S
 
 OCTETS = "application/offset+octet-stream"
@@ -13,38 +12,6 @@ OCTETS = "application/offset+octet-stream"
 
 def b64(b):
     return base64.b64encode(b).decode()
-
-
-class Response:
-    def __init__(self, status, fields, content):
-        self.status = status
-        self.fields = fields
-        self.content = content
-
-    @property
-    def problem(self):
-        return json.loads(self.content)["type"].rsplit("/", 1)[-1] if self.content else None
-
-    @property
-    def offset(self):
-        return int(self.fields["Upload-Offset"])
-
-    def __repr__(self):
-        return f"{self.status} {self.content[:200]}"
-
-
-def call(address, method, path, token=None, body=None, **fields):
-    """Keyword arguments become headers, with "_" replaced by "-". None omits the header."""
-    headers = {k.replace("_", "-"): str(v) for k, v in fields.items() if v is not None}
-    if token:
-        headers["Authorization"] = f"Bearer {token}"
-    c = http.client.HTTPConnection(address, timeout=WAIT_S)
-    try:
-        c.request(method, path, body, headers)
-        response = c.getresponse()
-        return Response(response.status, response.headers, response.read())
-    finally:
-        c.close()
 
 
 class Upload:
@@ -58,8 +25,8 @@ class Upload:
         self.url = None
 
     def call(self, method, path=None, body=None, **fields):
-        return call(self.address, method, path or self.url, self.token, body,
-                    Tus_Resumable="1.0.0", **fields)
+        return call_raw(self.address, method, path or self.url, self.token, body,
+                        Tus_Resumable="1.0.0", **fields)
 
     def metadata(self):
         return f"digest {b64(self.digest)}"
@@ -70,13 +37,13 @@ class Upload:
         response = self.call("POST", "/v1/media", body,
                              Content_Type=OCTETS if body is not None else None, **fields)
         if response.status == 201:
-            self.url = response.fields["Location"]
+            self.url = response.headers["Location"]
         return response
 
     def offset(self):
         response = self.call("HEAD")
         assert response.status == 200, response
-        assert int(response.fields["Upload-Length"]) == len(self.data)
+        assert int(response.headers["Upload-Length"]) == len(self.data)
         return response.offset
 
     def patch(self, start=0, end=None, **fields):
@@ -100,7 +67,7 @@ class Upload:
         return self
 
     def get(self, token=None, **fields):
-        return call(self.address, "GET", self.url, token or self.token, **fields)
+        return call_raw(self.address, "GET", self.url, token or self.token, **fields)
 
 
 def new_account(node):

@@ -3,17 +3,14 @@ the C2SP specifications. They share no code with the server."""
 
 import asyncio
 import base64
-import http.client
 import http.server
-import json
 import os
 import threading
 import time
-from contextlib import closing
 
+from support.api import http_client
 from support.audit import msglog
 from support.audit.msglog import Key, Note, b64
-from support.testenv import WAIT_S
 from support.waiting import until
 
 
@@ -25,24 +22,16 @@ def authorization(credential):
 
 
 def request(node, path, credential=None, method="GET", body=None, headers={}):
-    """Returns the response, with its content in `body`."""
-    headers = dict(headers)
     if credential:
-        headers["Authorization"] = authorization(credential)
-    if body is not None:
-        headers["Content-Type"] = "application/json"
-    with closing(http.client.HTTPConnection(node.address, timeout=WAIT_S)) as connection:
-        connection.request(method, path, None if body is None else json.dumps(body), headers)
-        response = connection.getresponse()
-        response.body = response.read()
-        return response
+        headers = {**headers, "Authorization": authorization(credential)}
+    return http_client.call(node.address, method, path, body, **headers)
 
 
 def fetch(node, path, credential=None, **options):
     """Returns the content of a response that must be successful."""
     response = request(node, path, credential, **options)
-    assert response.status == 200, (path, response.status, response.body)
-    return response.body
+    assert response.status == 200, (path, response.status, response.content)
+    return response.content
 
 
 def send_messages(node, sender, recipient, count, size=16, **fields):

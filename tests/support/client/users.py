@@ -7,7 +7,8 @@ import signal
 import subprocess
 import time
 
-from support.api.phones import call, code_reader
+from support.api.http_client import call
+from support.api.phones import code_reader
 from support.host.terminal import Terminal
 from support.programs import QUIPU, ctl, json_lines, run
 from support.testenv import WAIT_S

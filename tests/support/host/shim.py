@@ -1,19 +1,35 @@
 """Controls the library that tests preload to inject faults (tests/torture/shim.c)."""
 
-import os
+import mmap
 import struct
+from pathlib import Path
 
 from support.testenv import BUILD
 
 
-class Clock:
-    """Shifts the wall clock of the programs that run under `wrap` (tests/torture/shim.c)."""
+class Shim:
+    """Accesses `struct control` of shim.c through a file that is shared with the programs that
+    run under the command prefix `wrap`."""
+
+    FIELDS = {"no_sync": ("I", 0), "sync_delay_ms": ("I", 4), "fail_sync": ("I", 8),
+              "fail_write": ("I", 12), "clock_ms": ("q", 16), "syncs": ("Q", 24),
+              "failed": ("Q", 32), "fail_store": ("I", 40)}
 
     def __init__(self, path):
-        self.path = path
-        path.write_bytes(bytes(4096))
+        self.path = Path(path)
+        self.path.write_bytes(bytes(4096))
+        with open(self.path, "r+b") as f:
+            self.map = mmap.mmap(f.fileno(), 4096)
         self.wrap = ["env", f"LD_PRELOAD={BUILD / 'torture-shim.so'}", f"QUIPU_SHIM={path}"]
 
-    def set(self, minutes):
-        with open(self.path, "r+b") as f:
-            os.pwrite(f.fileno(), struct.pack("q", minutes * 60000), 16)
+    def __setitem__(self, name, value):
+        fmt, offset = self.FIELDS[name]
+        struct.pack_into(fmt, self.map, offset, value)
+
+    def __getitem__(self, name):
+        fmt, offset = self.FIELDS[name]
+        return struct.unpack_from(fmt, self.map, offset)[0]
+
+    def set_clock(self, minutes=0, days=0):
+        """Sets the offset of the wall clock from the true time."""
+        self["clock_ms"] = (days * 24 * 60 + minutes) * 60000

@@ -2,8 +2,8 @@
 
 import json
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from support.mocks.post_server import PostServer
 from support.waiting import until
 
 
@@ -40,43 +40,26 @@ class Span:
         return lines
 
 
-class Collector:
+class Collector(PostServer):
     """Stores each request in `requests` as (path, headers, body), and responds with `status`.
     While `responding` is cleared, requests hang. `tls` is an optional ssl.SSLContext."""
 
     def __init__(self, tls=None):
         self.status, self.requests, self.responding = 200, [], threading.Event()
         self.responding.set()
-        collector = self
+        super().__init__(tls=tls)
 
-        class Handler(BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"
-
-            def do_POST(self):
-                body = self.rfile.read(int(self.headers["Content-Length"]))
-                collector.requests.append((self.path, self.headers, body))
-                collector.responding.wait()
-                self.send_response(collector.status)
-                self.send_header("Content-Length", "0")
-                self.end_headers()
-
-            def log_message(self, *_):
-                pass
-
-        self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.server.handle_error = lambda *_: None  # quipud abandons a request that hangs
-        if tls:
-            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
-        self.url = f"http{'s' if tls else ''}://127.0.0.1:{self.server.server_port}"
-        threading.Thread(target=self.server.serve_forever, args=[0.02], daemon=True).start()
+    def respond(self, path, headers, body):
+        self.requests.append((path, headers, body))
+        self.responding.wait()
+        return self.status, {}
 
     def __enter__(self):
         return self
 
     def __exit__(self, *exc):
         self.responding.set()
-        self.server.shutdown()
-        self.server.server_close()
+        self.close()
 
     def spans(self):
         """Returns all spans received so far, each linked to its children."""

@@ -6,8 +6,6 @@ Decryption follows RFC 8188 and RFC 8291 and uses python3-cryptography, not Quip
 import json
 import os
 import queue
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Thread
 
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -17,6 +15,7 @@ from cryptography.hazmat.primitives.serialization import (Encoding, NoEncryption
                                                           PublicFormat)
 
 from support.api.keyring import b64
+from support.mocks.post_server import PostServer
 
 CURVE = ec.SECP256R1()
 
@@ -75,36 +74,13 @@ class Browser:
         return json.loads(AESGCM(key).decrypt(nonce, ciphertext, None).rstrip(b"\0")[:-1])
 
 
-class Service:
+class Service(PostServer):
     """Responds with `status` and queues (path, headers, body) of each message in `received`."""
 
     def __init__(self, host="127.0.0.1", tls=None):
-        """With `tls`, an ssl.SSLContext, the service uses HTTPS."""
         self.status, self.received = 201, queue.Queue()
-        service = self
+        super().__init__(host, tls)
 
-        class Handler(BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"
-
-            def do_POST(self):
-                body = self.rfile.read(int(self.headers["Content-Length"]))
-                service.received.put((self.path, self.headers, body))
-                self.send_response(service.status)
-                self.send_header("Content-Length", "0")
-                self.end_headers()
-
-            def log_message(self, *_):
-                pass
-
-        self.server = ThreadingHTTPServer((host, 0), Handler)
-        self.server.daemon_threads = True
-        if tls:
-            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
-        self.url = f"{'https' if tls else 'http'}://{host}:{self.server.server_port}"
-        self.thread = Thread(target=self.server.serve_forever)
-        self.thread.start()
-
-    def close(self):
-        self.server.shutdown()
-        self.server.server_close()
-        self.thread.join()
+    def respond(self, path, headers, body):
+        self.received.put((path, headers, body))
+        return self.status, {}

@@ -1,11 +1,11 @@
 """An unreliable Web Push service (RFC 8030, over TLS). It alternates at random between working
 normally and one of several failure modes, and reports every request to a callback."""
 
-import socket
 import ssl
 import threading
 import time
-from http.server import BaseHTTPRequestHandler
+
+from support.mocks.post_server import PostServer
 
 # Mode -> (HTTP status or None, probability of delivery, maximum response delay in seconds).
 ALWAYS, MAYBE, NEVER = 1.0, 0.5, 0.0
@@ -18,20 +18,17 @@ FAILURE_S = (2.0, 8.0)  # range of a failure's duration
 HEALTHY_S = 12.0        # mean time between failures
 
 
-class MockPushService(threading.Thread):
+class UnreliablePushService(PostServer):
     """Calls `on_request(path, body, delivered, status)` for each request. `status` is the
     HTTP status of the response, or the name of the mode if no response is sent."""
 
     def __init__(self, host, context, rng, on_request):
-        super().__init__(daemon=True)
-        self.context, self.rng, self.on_request = context, rng, on_request
+        self.rng, self.on_request = rng, on_request
         self.mode, self.mode_ends = "healthy", 0.0
         self.faults_disabled = False    # stay healthy from now on
         self.drop_all = False           # respond as usual, but deliver nothing
-        self.stopped = False
-        with socket.create_server((host, 0)) as s:
-            self.address = s.getsockname()
-        self.url = f"https://{host}:{self.address[1]}"
+        super().__init__(host, context)
+        threading.Thread(target=self._change_modes, daemon=True).start()
 
     def _update_mode(self):
         """Switches to another mode when the current one has expired, and returns the mode."""
@@ -44,56 +41,27 @@ class MockPushService(threading.Thread):
                                     else self.rng.uniform(*FAILURE_S))
         return self.mode
 
-    def run(self):
-        while not self.stopped:
+    def _change_modes(self):
+        while True:
             if self._update_mode() == "refuses":
-                time.sleep(0.1)
-                continue
-            with socket.create_server(self.address, backlog=256) as s:
-                s.settimeout(0.2)
-                while self._update_mode() != "refuses" and not self.stopped:
-                    try:
-                        threading.Thread(target=self._serve, args=s.accept(),
-                                         daemon=True).start()
-                    except TimeoutError:
-                        pass
+                self.close()
+                while self._update_mode() == "refuses":
+                    time.sleep(0.1)
+                self.listen()
+            time.sleep(0.1)
 
-    def _serve(self, conn, address):
-        try:
-            conn.settimeout(60)
-            with self.context.wrap_socket(conn, server_side=True) as conn:
-                Request(conn, address, self)
-        except (OSError, ssl.SSLError):
-            pass    # the node crashed or is partitioned
-
-    def respond(self, request, body):
+    def respond(self, path, headers, body):
         mode = self.mode
         status, probability, pause = MODES[mode]
-        self.on_request(request.path, body, not self.drop_all and self.rng.random() < probability,
+        self.on_request(path, body, not self.drop_all and self.rng.random() < probability,
                         status or mode)
         if pause:
             end = time.monotonic() + self.rng.uniform(0.1, pause)
             while time.monotonic() < end and not self.faults_disabled:
                 time.sleep(0.05)
-        if status is None:
-            request.close_connection = True
-            return
-        request.send_response(status)
         if status == 503 and self.rng.random() < 0.5 or status == 429:
-            request.send_header("Retry-After", str(self.rng.randint(1, 3)))
-        request.send_header("Content-Length", "0")
-        request.end_headers()
-
-
-class Request(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-
-    def do_POST(self):
-        body = self.rfile.read(int(self.headers["Content-Length"]))
-        self.server.respond(self, body)
-
-    def log_message(self, *_):
-        pass
+            return status, {"Retry-After": self.rng.randint(1, 3)}
+        return status, {}
 
 
 def server_context(cert, key):
