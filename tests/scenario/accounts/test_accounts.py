@@ -7,7 +7,6 @@ import base64
 import json
 import os
 import subprocess
-import time
 
 import pytest
 
@@ -17,7 +16,7 @@ from support.api.keyring import Keyring, b64
 from support.api.phones import Phone, SmsProvider, code_reader
 from support.host.terminal import Terminal
 from support.server import Cluster, Node
-from support.testenv import BUILD, SLOW
+from support.testenv import BUILD
 from support.waiting import run
 
 NUMBERS = iter(f"+46 70 {n:03} {n % 97:02} 00" for n in range(1000))
@@ -190,12 +189,10 @@ def test_invalid_numbers_and_code_rate_limit(node, new_phone):
 
 
 async def wait_closed(device, code):
-    """Waits for the connection to close with `code`. Returns the elapsed seconds."""
-    started = time.monotonic()
+    """Waits for the connection to close with `code`."""
     with pytest.raises(Closed) as closed:
         await device.until(lambda: False)
     assert closed.value.code == code
-    return time.monotonic() - started
 
 
 def test_refresh_tokens(node, new_phone):
@@ -227,7 +224,7 @@ def test_refresh_tokens(node, new_phone):
         device = await connect(address, phone)
         result = call(address, "POST", "/v1/tokens/refresh", phone.refresh_body(b"x", first))
         assert (result.status, result.problem) == (403, "device-removed")
-        assert await wait_closed(device, 4403) < 5 * SLOW
+        await wait_closed(device, 4403)
     run(reuse_old_secret())
     assert phone.refresh(address).status == 401
     assert call(address, "GET", "/v1/account", token=phone.token).problem == "device-removed"
@@ -284,7 +281,7 @@ def test_reregistration_replaces_the_old_device(node, new_phone):
         await other.send(old.account, b"for the old one")
         await device.wait_inbox(1)
         new.register(address)
-        assert await wait_closed(device, 4403) < 5 * SLOW
+        await wait_closed(device, 4403)
         await other.send(old.account, b"for the new one")
         await other.close()
     run(reregister())

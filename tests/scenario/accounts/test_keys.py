@@ -227,6 +227,7 @@ def test_concurrent_claims_across_a_leader_change_never_share_a_prekey():
     """Rate limits are off. A request that gets 503 is retried with the same Idempotency-Key."""
     with Cluster(settings=["prekeys.requester_burst=0", "prekeys.total_burst=0",
                            "gateway.send_timeout=3s"]) as cluster:
+        cluster.wait_balanced()
         nodes = list(cluster.nodes.values())
         [alice], [bob] = new_accounts(nodes[0], 2)
         publish_keys(nodes[0], [bob])

@@ -27,6 +27,7 @@ def proxy(fresh_node):
 
 def test_proofs_stay_valid_after_a_leader_change(work_dir):
     with Cluster(shards=2) as cluster:
+        cluster.wait_balanced()
         urls = [f"ws://{node.address}" for node in cluster.nodes.values()]
         node = cluster.any()
         users = Users(node, work_dir / "users", ("alice", "bob", "carol"), urls)

@@ -2,7 +2,6 @@
 
 import json
 import signal
-import time
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 
@@ -15,7 +14,7 @@ from support.client.users import GroupUsers
 from support.programs import quipuctl
 from support.server import Node
 from support.testenv import WAIT_S
-from support.waiting import until
+from support.waiting import lasts_at_least, until
 
 READ_RATE = 2 << 20
 FAR_AWAY = {"X-Forwarded-For": "198.51.100.7"}
@@ -138,14 +137,15 @@ def test_consumer_offset_is_committed_unless_it_is_beyond_the_log(node, log):
 
 
 def test_auditor_at_the_rate_limit_is_delayed_and_not_rejected(node, log):
-    auditor, total, start = node.auditor(), 0, time.monotonic()
-    while total < 2.5 * READ_RATE:
-        total += len(fetch(node, f"{log.path}/records?from=0", auditor))
-    assert time.monotonic() - start > 1     # the burst is at most one second of the rate
+    auditor, total = node.auditor(), 0
+    with lasts_at_least(1):     # the burst is at most one second of the rate
+        while total < 2.5 * READ_RATE:
+            total += len(fetch(node, f"{log.path}/records?from=0", auditor))
 
 
 def test_concurrent_requests_cannot_exceed_the_rate_limit_together(node, log):
     headers, pages = {"Authorization": api.authorization(node.auditor())}, 16
+    page_size = len(fetch(node, f"{log.path}/records?from=0", node.auditor()))
     with ExitStack() as stack:
         connections = [stack.enter_context(closing(HTTPConnection(node.address, timeout=WAIT_S)))
                        for _ in range(pages)]
@@ -154,11 +154,10 @@ def test_concurrent_requests_cannot_exceed_the_rate_limit_together(node, log):
             for connection in connections:
                 connection.request("GET", f"{log.path}/records?from=0", headers=headers)
         finally:
-            start = time.monotonic()
+            stack.enter_context(lasts_at_least(pages * page_size / READ_RATE / 2))
             node.process.process.send_signal(signal.SIGCONT)
         total = sum(len(connection.getresponse().read()) for connection in connections)
     assert total > pages * (200 << 10)
-    assert time.monotonic() - start > total / READ_RATE / 2
 
 
 def test_anonymous_limits_do_not_apply_to_auditors(node, log):

@@ -13,7 +13,6 @@ import os
 import re
 import shutil
 import subprocess
-import time
 
 import pytest
 
@@ -27,7 +26,7 @@ from support.audit.verify import (DELETED, FAILED, RESTORED, SETTINGS, UNCHECKED
 from support.programs import run_program
 from support.server import Cluster, Node
 from support.testenv import BUILD, WAIT_S
-from support.waiting import until
+from support.waiting import lasts_at_least, until
 
 FORMS = ["backup", "bundle", "gateway"]
 BATCH = 40      # messages between two audits of the shared cluster
@@ -747,21 +746,24 @@ def test_shards_share_one_timeout(work_dir):
             send(node, device, device, 1, size=10)
         wait_signed(node)
 
-        def verify(*args):
-            begin = time.monotonic()
-            result = auditor.run("verify", *args, "--timeout", 1, status=UNCHECKED)
-            assert 1 <= time.monotonic() - begin < shards / 2
-            return result.stdout
+        def verify(shards_down):
+            with LyingGateway(node.address, None, None) as gateway, lasts_at_least(1):
+                gateway.shards_down = shards_down
+                result = auditor.run("verify", *auditor.server(gateway.url), "--json",
+                                     "--timeout", 1, status=UNCHECKED)
+            # Only the first shard that fails is polled until the timeout.
+            polled = [path for path, count in gateway.requests.items()
+                      if path.endswith("/head") and count > 2]
+            assert len(polled) <= 1, gateway.requests
+            return json.loads(result.stdout)
 
-        with LyingGateway(node.address, None, None) as gateway:
-            gateway.shards_down = True
-            result = json.loads(verify(*auditor.server(gateway.url), "--json"))
+        result = verify(shards_down=True)
         assert [f["check"] for f in result["findings"]] == ["unavailable"] * shards
 
         witness = Key(os.urandom(32)).witness_key("witness.example")
         auditor.trust.write_text(f"{auditor.trust.read_text()}witness {witness}\n"
                                  "witness-quorum 1\n")
-        result = json.loads(verify(*auditor.server(), "--json"))
+        result = verify(shards_down=False)
         assert [(f["shard"], f["check"]) for f in result["findings"]] == [
             (s["shard"], "stale") for s in result["shards"] if s["size"]]
         assert len(result["findings"]) > shards / 2

@@ -3,12 +3,12 @@
 import asyncio
 import contextlib
 import itertools
+import select
 import signal
 import socket
 import ssl
 import struct
 import subprocess
-import time
 
 import pytest
 
@@ -18,7 +18,7 @@ from support.api.device import new_accounts
 from support.api.kafka import EARLIEST, TOPIC, Connection, decode_records, grant, topics
 from support.server import KAFKA, QUIPUD, Cluster, Node, make_temp_dir, metric, remove_dir
 from support.testenv import WAIT_S
-from support.waiting import until
+from support.waiting import lasts_at_least, until
 
 SHARDS = 4
 OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER = 1, 3, 6
@@ -106,6 +106,16 @@ def start_long_poll(node, client, shard, **fields):
     until(lambda: metric(node, "kafka_requests") > requests, "the Fetch request")
 
 
+@contextlib.contextmanager
+def before_max_wait(node, credential, shard=0):
+    """Checks that no Fetch in the block waits out its 30 s: an earlier Fetch with a shorter
+    max_wait, which nothing else can end, must still be waiting afterwards."""
+    with Connection(node.kafka_address, credential) as earlier:
+        start_long_poll(node, earlier, shard, max_wait=25000, min_bytes=100000)
+        yield
+        assert not select.select([earlier.socket], [], [], 0)[0], "the earlier Fetch has ended"
+
+
 # ---- Reading
 
 def test_kcat_reads_exactly_the_acknowledged_messages(node, client):
@@ -156,15 +166,14 @@ def test_list_offsets_finds_the_first_record_at_a_time(client):
     assert client.offset(3, records[-1].time + 1) == -1
 
 
-def test_fetch_reports_errors_per_partition_without_waiting(client):
+def test_fetch_reports_errors_per_partition_without_waiting(node, client):
     end = client.offset(0)
     epoch = client.partition("ListOffsets", 5, 0, time=-1)["epoch"]
-    started = time.monotonic()
-    response = client.call("Fetch", 11, max_wait=30000, topics=topics(
-        {"offset": end, "epoch": epoch}, {"index": 1, "offset": client.offset(1) + 1},
-        {"index": 2, "offset": -1}, {"index": SHARDS}, {"index": -1}, {"epoch": epoch - 1},
-        {"epoch": epoch + 1}) + topics({}, name="other"))
-    assert time.monotonic() - started < 15
+    with before_max_wait(node, node.credential):
+        response = client.call("Fetch", 11, max_wait=30000, topics=topics(
+            {"offset": end, "epoch": epoch}, {"index": 1, "offset": client.offset(1) + 1},
+            {"index": 2, "offset": -1}, {"index": SHARDS}, {"index": -1}, {"epoch": epoch - 1},
+            {"epoch": epoch + 1}) + topics({}, name="other"))
     assert [p["error"] for t in response["topics"] for p in t["partitions"]] == [
         0, OFFSET_OUT_OF_RANGE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION,
         UNKNOWN_TOPIC_OR_PARTITION, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH,
@@ -188,15 +197,13 @@ def test_fetch_obeys_size_limits_and_starves_no_partition(client):
 
 
 def test_long_poll_waits_for_min_bytes_or_max_wait(node, client):
-    start_long_poll(node, client, 2, min_bytes=2500)
-    started = time.monotonic()
-    node.writer.send(node, 2, [b"%1000d" % i for i in range(3)])
-    assert [len(records) for records in fetched(client.receive())] == [3]
-    assert time.monotonic() - started < 15
-    started = time.monotonic()
-    start_long_poll(node, client, 2, max_wait=200)
-    assert fetched(client.receive()) == [[]]
-    assert time.monotonic() - started >= 0.19
+    with before_max_wait(node, node.credential):
+        start_long_poll(node, client, 2, min_bytes=2500)
+        node.writer.send(node, 2, [b"%1000d" % i for i in range(3)])
+        assert [len(records) for records in fetched(client.receive())] == [3]
+    with lasts_at_least(0.19):
+        start_long_poll(node, client, 2, max_wait=200)
+        assert fetched(client.receive()) == [[]]
 
 
 def test_fetch_rejects_repeated_partitions_also_across_topics(node, client):
@@ -330,17 +337,16 @@ def test_handshake_version_0_exchanges_bare_tokens(node):
 
 def test_revocation_and_expiry_end_open_connections(node):
     revoked = grant(node, "revoked")
-    with Connection(node.kafka_address, revoked) as idle, \
+    with before_max_wait(node, node.credential), \
+            Connection(node.kafka_address, revoked) as idle, \
             Connection(node.kafka_address, revoked) as polling, \
             Connection(node.kafka_address, grant(node, "expiring", seconds=2)) as expiring:
         start_long_poll(node, polling, 3)
         start_long_poll(node, expiring, 3)
         node.admin("auditor-revoke", name="revoked")
-        started = time.monotonic()
         assert polling.receive() is None
         assert expiring.receive() is None
         assert idle.read_frame() is None
-        assert time.monotonic() - started < 10
     with Connection(node.kafka_address) as client:
         assert client.authenticate(*revoked)["error"] == SASL_AUTHENTICATION_FAILED
 
@@ -403,11 +409,10 @@ def test_tls_with_a_reloaded_certificate_and_the_rate_limit(work_dir):
             node.admin("reload")
             with pytest.raises(ssl.SSLCertVerificationError):
                 Connection(node.kafka_address, tls=old)
-            started = time.monotonic()
-            writer.check(kafka.kcat_records(node.kafka_address, credential, "-X",
-                                            f"ssl.ca.location={work_dir}/new.crt",
-                                            protocol="SASL_SSL"))
-            assert time.monotonic() - started > 1
+            with lasts_at_least(1):
+                writer.check(kafka.kcat_records(node.kafka_address, credential, "-X",
+                                                f"ssl.ca.location={work_dir}/new.crt",
+                                                protocol="SASL_SSL"))
             assert client.call("Fetch", 11, topics=topics({}))["throttle"] > 0
             assert client.call("Fetch", 7, topics=topics({}))["throttle"] > 0
     finally:
@@ -505,11 +510,10 @@ def test_consumers_follow_leader_changes():
             assert (partition["leader"], partition["isr"]) == (2, [1, 2, 3])
             assert new.partition("Fetch", 11, 1)["error"] == NOT_LEADER
             end = old.offset(1)
-            start_long_poll(second, old, 1)
-            started = time.monotonic()
-            cluster.transfer(1, to=3)
-            assert old.receive()["topics"][0]["partitions"][0]["error"] == NOT_LEADER
-            assert time.monotonic() - started < 15
+            with before_max_wait(first, credential):
+                start_long_poll(second, old, 1)
+                cluster.transfer(1, to=3)
+                assert old.receive()["topics"][0]["partitions"][0]["error"] == NOT_LEADER
             until(lambda: new.offset(1) == end, "the new leader")
             assert new.partition("Fetch", 11, 1, epoch=partition["epoch"])["error"] == \
                 FENCED_LEADER_EPOCH

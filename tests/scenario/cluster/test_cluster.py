@@ -13,7 +13,7 @@ import pytest
 
 from support.api.device import Closed, RequestError, device_of, hex_id, new_accounts
 from support.api.traffic import Sender, assert_complete, read_inbox
-from support.server import AdminError
+from support.server import Cluster
 from support.waiting import in_thread, run, until
 
 
@@ -67,7 +67,7 @@ def test_leaders_are_spread(cluster):
     until(spread, "every node leads some shard")
 
 
-def test_leadership_transfer_loses_nothing(cluster):
+def test_leadership_transfer_loses_nothing():
     async def scenario():
         (a,), (b,) = new_accounts(cluster.any(), 2)
         shard = cluster.shard_of(hex_id(b))
@@ -75,16 +75,15 @@ def test_leadership_transfer_loses_nothing(cluster):
         sender.start()
         for _ in range(3):
             leader = await in_thread(cluster.leader_of, shard)
-            to = leader % 3 + 1
-            try:
-                cluster.nodes[leader].admin("transfer", shard=shard, to=to)
-            except AdminError as e:
-                assert e.error in ("busy", "no-leader")
+            await in_thread(cluster.transfer, shard, leader % 3 + 1)
             await sender.wait_acks(20)
         await sender.finish()
         assert sender.acked
         assert_complete([sender], await read_inbox(cluster, b, len(sender.acked)))
-    run(scenario())
+
+    with Cluster(settings=["placement.automatic=no"]) as cluster:
+        cluster.stop_balancer()
+        run(scenario())
 
 
 def test_kill_of_the_leader_loses_nothing(cluster):

@@ -2,10 +2,10 @@
 handling of persistent HTTP connections."""
 
 import asyncio
+import contextlib
 import json
 import socket
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -13,7 +13,7 @@ import pytest
 from support.api.device import Stream, new_accounts
 from support.server import Node
 from support.testenv import BUILD, SANITIZED, WAIT_S
-from support.waiting import run, until
+from support.waiting import lasts_at_least, run, until
 
 
 def connect(node):
@@ -25,16 +25,17 @@ def get(s, path=b"/livez"):
     return s.recv(65536)
 
 
-def seconds_until_closed(s, timeout):
-    """Waits until the server closes the socket, and returns the elapsed seconds."""
+def closed_within(s, timeout):
+    """Returns whether the server closes the socket before it has been silent for `timeout` s."""
     s.settimeout(timeout)
-    start = time.monotonic()
     try:
         while s.recv(65536):
             pass
+    except TimeoutError:
+        return False
     except ConnectionResetError:
         pass
-    return time.monotonic() - start
+    return True
 
 
 def test_connection_count_is_limited(work_dir):
@@ -109,27 +110,25 @@ def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
 
 def test_request_header_deadline_is_absolute(node):
     """A client has 10 s for a request header. Sending it byte by byte does not extend that."""
-    (a,), = new_accounts(node, 1)
-    slow, silent, idle = connect(node), connect(node), connect(node)
-    with slow, silent, idle:
-        assert get(idle).startswith(b"HTTP/1.1 200")
-        start = time.monotonic()
-        text = b"GET /livez HTTP/1.1\r\nHost: a\r\nX: " + b"a" * 1000
-        closed_after = None
-        slow.settimeout(0.5)
-        for byte in text:
-            try:
-                slow.sendall(bytes([byte]))
-                if slow.recv(1) == b"":
-                    closed_after = time.monotonic() - start
-            except TimeoutError:
+    text = iter(b"GET /livez HTTP/1.1\r\nHost: a\r\nX: " + b"a" * 60)
+
+    def trickle():
+        """Sends one more byte. Returns whether the connection is still open."""
+        with contextlib.suppress(ConnectionError):
+            slow.sendall(bytes([next(text)]))
+        return not closed_within(slow, 0.5)
+
+    with contextlib.ExitStack() as stack:
+        with lasts_at_least(9):
+            slow, silent, idle = (stack.enter_context(connect(node)) for _ in range(3))
+            assert get(idle).startswith(b"HTTP/1.1 200")
+            assert all(trickle() for _ in range(10))
+            later = stack.enter_context(connect(node))
+            while trickle():
                 pass
-            except (ConnectionResetError, BrokenPipeError):
-                closed_after = time.monotonic() - start
-            if closed_after or time.monotonic() - start > 30:
-                break
-        assert closed_after and 9 < closed_after < 15
-        assert seconds_until_closed(silent, 10) < 5
+        assert closed_within(silent, WAIT_S)
+        # Both were closed before a connection that was opened after half of their time.
+        assert get(later).startswith(b"HTTP/1.1 200")
         # The idle timeout between requests is longer.
         assert get(idle).startswith(b"HTTP/1.1 200")
 

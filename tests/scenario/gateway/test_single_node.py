@@ -11,8 +11,8 @@ import pytest
 from support.api import http_client, wire
 from support.api.device import Closed, Device, RequestError, Stream, device_of, new_accounts
 from support.server import Node
-from support.testenv import SLOW, WAIT_S
-from support.waiting import run, until_async
+from support.testenv import WAIT_S
+from support.waiting import lasts_at_least, run, until_async
 
 PROTOCOLS = [wire.CBOR, wire.JSON]
 
@@ -387,30 +387,33 @@ def test_a_retry_may_change_transport(node):
     run(scenario())
 
 
+def start_long_poll(node, device, wait_s):
+    return asyncio.ensure_future(asyncio.to_thread(
+        call, node, "GET", f"/v1/sync?cursor=0&wait={wait_s}", device.token))
+
+
 def test_long_poll_returns_when_a_message_arrives(node):
     async def scenario():
-        (a,), (b,) = new_accounts(node, 2)
+        (a,), (b,), (c,) = new_accounts(node, 3)
         await a.connect(node.address)
-        loop = asyncio.get_running_loop()
-        started = time.monotonic()
-        poll = loop.run_in_executor(None, lambda: call(
-            node, "GET", "/v1/sync?cursor=0&wait=20", b.token))
-        done, _ = await asyncio.wait([poll], timeout=1)
-        assert not done
+        shorter, poll = start_long_poll(node, c, 20), start_long_poll(node, b, 25)
+        _, page = await start_long_poll(node, a, 1)
+        assert page["items"] == [] and not poll.done()
         await a.send(b.account, b"at last")
         status, page = await poll
         assert status == 200 and len(page["items"]) == 1
-        assert time.monotonic() - started < 10 * SLOW
+        assert not shorter.done()
+        await a.send(c.account, b"ends the other poll")
+        await shorter
         await a.close()
     run(scenario())
 
 
 def test_long_poll_times_out_with_an_empty_page(node):
     (b,), = new_accounts(node, 1)
-    started = time.monotonic()
-    status, page = call(node, "GET", "/v1/sync?cursor=0&wait=1", b.token)
-    assert status == 200 and page["items"] == [] and page["complete"]
-    assert 0.9 < time.monotonic() - started < 10 * SLOW
+    with lasts_at_least(0.9):
+        status, page = call(node, "GET", "/v1/sync?cursor=0&wait=1", b.token)
+        assert status == 200 and page["items"] == [] and page["complete"]
 
 
 # ---- Operations --------------------------------------------------------------------------

@@ -1,6 +1,7 @@
 """Presents a forged history of one shard as a backup, an export bundle or a gateway. Every
 checksum is recomputed, so only signatures and the log's own rules can expose the forgery."""
 
+import collections
 import ctypes
 import http.client
 import http.server
@@ -288,6 +289,7 @@ class LyingGateway(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.upstream, self.shard, self.log, self.on_request = upstream, shard, log, on_request
         self.url = f"http://127.0.0.1:{self.server_port}"
+        self.requests = collections.Counter()   # by path
 
     def __enter__(self):
         threading.Thread(target=self.serve_forever, args=[0.005], daemon=True).start()
@@ -339,8 +341,11 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def _respond(self):
         url, gateway = urllib.parse.urlsplit(self.path), self.server
+        gateway.requests[url.path] += 1
         if gateway.shards_down:
             return self._forward() if url.path == "/v1/audit/status" else (503, b"{}")
+        if gateway.log is None:
+            return self._forward()
         if own := re.fullmatch(f"/v1/audit/{gateway.shard}/(.*)", url.path):
             gateway.on_request(own[1])
             answer = gateway.answer(own[1], {name: int(value) for name, value
