@@ -271,7 +271,7 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 	if (!s)
 		return;
 	/* A node with older software could not apply a command above the active feature level. */
-	if (fsm_command_level(node_env(n)->fsm, cmd, len) > feature_level(n))
+	if (fsm_command_level(node_env(n)->fsm, node_env(n)->fsm_arg, cmd, len) > feature_level(n))
 		rv = ERR_BUSY;
 	else if (s->role == RAFT_GROUP_LEADER)
 		rv = shard_propose(s, cmd, len, &(struct waiter){ .call = c },

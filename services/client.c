@@ -11,15 +11,41 @@ static void on_result(struct shard_call *raw, int status, const struct fsm_resul
 	call->cb(call, status, status ? NULL : &r);
 }
 
+static void send_request(struct shard_client *client, uint32_t shard, const struct buf *request,
+			 bool is_query, struct service_call *call)
+{
+	call->raw.cb = on_result;
+	call->raw.arg = call;
+	if (is_query)
+		shard_client_query(client, shard, request->data, request->len, &call->raw);
+	else
+		shard_client_propose(client, shard, request->data, request->len, &call->raw);
+}
+
+static void on_operation_result(struct service_call *call, int status, const struct result *r)
+{
+	operation_complete(call->op, call->arg, status, r);
+}
+
+void service_start(struct shard_client *client, uint32_t shard, struct op_call op, void *arg,
+		   struct service_call *call)
+{
+	struct buf *request = shard_client_request_buffer(client);
+
+	operation_cmd(op, request);
+	call->op = op;
+	call->cb = on_operation_result;
+	call->arg = arg;
+	send_request(client, shard, request, op.op->is_query, call);
+}
+
 void service_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
 		     struct service_call *call)
 {
 	struct buf *request = shard_client_request_buffer(client);
 
 	cmd_encode(request, cmd);
-	call->raw.cb = on_result;
-	call->raw.arg = call;
-	shard_client_propose(client, shard, request->data, request->len, &call->raw);
+	send_request(client, shard, request, cmd->op && cmd->op->is_query, call);
 }
 
 void service_query(struct shard_client *client, uint32_t shard, const struct query *q,
@@ -28,9 +54,7 @@ void service_query(struct shard_client *client, uint32_t shard, const struct que
 	struct buf *request = shard_client_request_buffer(client);
 
 	query_encode(request, q);
-	call->raw.cb = on_result;
-	call->raw.arg = call;
-	shard_client_query(client, shard, request->data, request->len, &call->raw);
+	send_request(client, shard, request, true, call);
 }
 
 void service_cancel(struct shard_client *client, struct service_call *call)

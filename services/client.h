@@ -6,7 +6,7 @@
 #define QUIPU_SERVICES_CLIENT_H
 
 #include "consensus/shard_client.h"
-#include "services/command.h"
+#include "services/operation.h"
 
 /* One request. The caller owns the structure, and keeps it at the same address until `cb` has
  * run or the request is cancelled. */
@@ -15,9 +15,14 @@ struct service_call {
 	void (*cb)(struct service_call *call, int status, const struct result *r);
 	void *arg;
 	struct shard_call raw; /* private, except that the caller may set raw.trace */
+	struct op_call op;     /* private */
 };
 
-/* Proposes a command, without retrying. `cmd` is copied. */
+/* Starts an operation, without retrying. Sets call->cb. The operation's own callback receives
+ * `arg`. */
+void service_start(struct shard_client *client, uint32_t shard, struct op_call op, void *arg,
+		   struct service_call *call);
+/* Proposes a command, without retrying. `cmd` is copied. A read-only operation runs as a query. */
 void service_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
 		     struct service_call *call);
 /* Starts a linearizable query, without retrying. `q` is copied. */

@@ -63,19 +63,6 @@ int status_http(int st)
 	return status_is_defined(st) ? statuses[st].http : 500;
 }
 
-uint32_t cmd_feature_level(unsigned type)
-{
-	switch (type) {
-#define X(NAME, number, level) \
-	case CMD_##NAME:       \
-		return level;
-#include "services/service.tbl"
-#undef X
-	default:
-		return 1;
-	}
-}
-
 static void send_encode(struct buf *out, const struct cmd_send *s)
 {
 	uint8_t *p = buf_extend(out, 16);
@@ -170,6 +157,10 @@ void cmd_encode(struct buf *out, const struct cmd *c)
 {
 	const uint8_t prefix[2] = { (uint8_t)c->type, (uint8_t)c->retain.op };
 
+	if (c->type == CMD_OPERATION) {
+		buf_put(out, c->bytes, c->bytes_len);
+		return;
+	}
 	if (cmd_is_system(prefix, sizeof prefix)) {
 		encode_system_cmd(out, c);
 		return;
@@ -301,6 +292,10 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 	memset(c, 0, sizeof *c);
 	c->type = (enum cmd_type)cursor_u8(&in);
 	switch (c->type) {
+	case CMD_OPERATION:
+		c->bytes = p;
+		c->bytes_len = (uint32_t)n;
+		return 0;
 	case CMD_ACCOUNT_ADD:
 	case CMD_DEVICE_ADD:
 		c->account = cursor_u64(&in);
@@ -442,7 +437,7 @@ static bool devices_decode(struct result *r, uint64_t bits)
 			return false;
 		r->devices[n++] = i + 1;
 	}
-	if (r->n_records || !r->records_len)
+	if (!r->n_devices || r->n_records || !r->records_len)
 		return true;
 	while (cursor_left(&in)) {
 		d = cursor_u32(&in);

@@ -44,6 +44,7 @@ enum cmd_type {
 	CMD_NODE_SET = SYSTEM_CMD_NODE_SET,
 	CMD_RETAIN = SYSTEM_CMD_RETAIN,
 	CMD_MOVE = SYSTEM_CMD_MOVE, /* `bytes` is a command from consensus/reshard/move_queue.h */
+	CMD_OPERATION = 31,	    /* see operation_cmd() */
 #define X(NAME, number, level) CMD_##NAME = number,
 #include "services/service.tbl"
 #undef X
@@ -100,14 +101,13 @@ struct cmd {
 	struct cmd_send send;
 	struct cmd_retain retain;
 	struct cmd_node node;
-	const uint8_t *bytes; /* the encoded operation of a type in service.tbl */
-	uint32_t bytes_len;   /* <= CMD_BYTES_MAX */
+	const struct operation *op; /* CMD_OPERATION; not set by cmd_decode() */
+	const uint8_t *bytes;	    /* the encoded operation of a type in service.tbl */
+	uint32_t bytes_len;	    /* <= CMD_BYTES_MAX */
 };
 
 /* Returns a CMD_NODE_SET command; see system_cmd_set_node(). */
 struct cmd cmd_set_node(enum node_op op, const struct node_row *m);
-/* Returns the feature level that introduced a command type of the services. */
-uint32_t cmd_feature_level(unsigned type);
 /* Returns true for the services whose commands and queries need no account. */
 bool cmd_is_about_shard(unsigned type);
 void cmd_encode(struct buf *out, const struct cmd *c);

@@ -39,6 +39,109 @@ void services_account_erased(struct fsm *m, uint64_t account)
 			(*s)->account_erased(m, account);
 }
 
+static bool find_operation(const struct service_ops *const *services, uint64_t number,
+			   struct decoded_operation *out)
+{
+	for (; (out->service = *services); services++)
+		for (const struct operation *const *op = out->service->operations;
+		     op && (out->op = *op); op++)
+			if (out->op->number == number)
+				return true;
+	return false;
+}
+
+int services_decode(const struct service_ops *const *services, struct decoded_operation *out,
+		    const uint8_t *p, size_t n, struct err *e)
+{
+	struct schema_reader reader = { .in = cursor_of(p, n), .err = e };
+	uint8_t type = cursor_u8(&reader.in);
+	uint64_t number = cursor_varint(&reader.in);
+	int rv;
+
+	if (type != CMD_OPERATION || !find_operation(services, number, out))
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode type %u, operation %llu: it is unknown", type,
+			       (unsigned long long)number);
+	reader.level = out->op->level;
+	rv = schema_read_all(&reader, out->op->request(), &out->request);
+	out->level = reader.level;
+	return rv;
+}
+
+static uint32_t command_level(const void *services, const uint8_t *cmd, size_t len)
+{
+	struct decoded_operation d;
+
+	if (cmd[0] != CMD_OPERATION || services_decode(services, &d, cmd, len, NULL))
+		return 1;
+	return d.level;
+}
+
+static bool validate_operation(const void *services, const uint8_t *cmd, size_t len,
+			       struct command_cost *cost)
+{
+	struct decoded_operation d;
+
+	if (services_decode(services, &d, cmd, len, NULL) || d.op->is_query)
+		return false;
+	cost->needs_space = d.op->flags & NEEDS_SPACE;
+	cost->allows_worker = d.op->flags & ALLOWS_WORKER;
+	return true;
+}
+
+static int check_target(struct fsm *m, const struct decoded_operation *d)
+{
+	struct op_target target = d->op->target(&d->request);
+
+	if (target.key &&
+	    !(d->op->is_query ? fsm_key_readable(m, target.key) : fsm_key_writable(m, target.key)))
+		return ST_MOVED;
+	return target.caller && !account_caller_active(m, target.caller) ? ST_DEVICE_REMOVED :
+									   ST_OK;
+}
+
+/* Sets r->status and appends the response to `out`. Returns 0 or a store error. */
+static int run_operation(struct fsm *m, const struct decoded_operation *d, const uint8_t *nonce,
+			 struct fsm_result *r, struct buf *out, struct err *e)
+{
+	const struct schema *schema = d->op->response();
+	struct op_context ctx = { .nonce = nonce, .err = e };
+	union schema_storage response;
+
+	r->status = check_target(m, d);
+	if (r->status)
+		return 0;
+	memset(&response, 0, schema->size);
+	r->status = d->op->handle(m, &d->request, &response, &ctx);
+	if (r->status >= 0 && schema->n_fields)
+		schema_encode(out, schema, &response);
+	buf_release(&ctx.scratch);
+	return r->status < 0 ? r->status : 0;
+}
+
+static int apply_operation(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+			   struct fsm_result *r, struct err *e)
+{
+	struct decoded_operation d;
+	int rv = services_decode(m->arg, &d, cmd, len, e);
+
+	if (!rv && d.op->is_query)
+		return err_set(e, ERR_FORMAT, "cannot apply %s: it is a query", d.op->name);
+	return rv ? rv : run_operation(m, &d, nonce, r, m->result_data, e);
+}
+
+static int query_operation(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *r,
+			   struct buf *out, struct err *e)
+{
+	struct decoded_operation d;
+
+	if (services_decode(m->arg, &d, query, len, NULL) || !d.op->is_query) {
+		r->status = ST_BAD_REQUEST;
+		return 0;
+	}
+	return run_operation(m, &d, NULL, r, out, e);
+}
+
 void service_reply(struct fsm *m, struct result *r, const void *p, size_t n)
 {
 	AN(!r->records_len);
@@ -71,6 +174,8 @@ static bool validate_command(const void *services, const uint8_t *cmd, size_t le
 	const struct service_ops *service;
 	struct cmd c;
 
+	if (cmd[0] == CMD_OPERATION)
+		return validate_operation(services, cmd, len, cost);
 	if (cmd_decode(&c, cmd, len, NULL))
 		return false;
 	cost->allows_worker = allows_worker(services, &c);
@@ -118,7 +223,8 @@ static int dispatch_command(struct fsm *m, const struct cmd *c, const uint8_t no
 		r->status = account_create(m, c->account);
 		return 0;
 	case CMD_DEVICE_ADD:
-		r->status = account_add_device(m, c->account, r);
+		r->status = account_add_device(m, c->account, &r->device);
+		r->epoch = r->status ? 0 : DEVICE_FIRST_EPOCH;
 		return 0;
 	case CMD_DEVICE_REMOVE:
 		r->status = account_remove_device(m, c->account, c->device);
@@ -160,8 +266,11 @@ static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const ui
 {
 	struct result r = { .shard = m->shard };
 	struct cmd c;
-	int rv = cmd_decode(&c, cmd, len, e);
+	int rv;
 
+	if (cmd[0] == CMD_OPERATION)
+		return apply_operation(m, cmd, len, nonce, packed, e);
+	rv = cmd_decode(&c, cmd, len, e);
 	if (!rv)
 		rv = serves_command(m, &c) ? dispatch_command(m, &c, nonce, &r, e) :
 					     chat_apply_moved(m, &c, &r, e);
@@ -195,6 +304,8 @@ static int execute_query(struct fsm *m, const uint8_t *query, size_t len, struct
 	struct query q;
 	int rv;
 
+	if (query[0] == CMD_OPERATION)
+		return query_operation(m, query, len, packed, out, e);
 	if (!query_parse(&q, query, len))
 		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
 	if (!serves_query(m, &q)) {
@@ -210,7 +321,7 @@ static bool validate_query(const uint8_t *query, size_t len)
 {
 	struct query q;
 
-	return !query_decode(&q, query, len, NULL);
+	return query[0] == CMD_OPERATION || !query_decode(&q, query, len, NULL);
 }
 
 /* Sends depend on account lookups, so these must not wait behind pages of messages. */
@@ -223,7 +334,7 @@ const struct fsm_ops services_fsm = {
 	.validate = validate_command,
 	.apply = apply_command,
 	.query = execute_query,
-	.command_level = cmd_feature_level,
+	.command_level = command_level,
 	.validate_query = validate_query,
 	.query_is_cheap = query_is_cheap,
 	.validate_settings = quota_settings_valid,

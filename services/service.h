@@ -9,7 +9,7 @@
 
 #include "base/bytes.h"
 #include "consensus/reshard/slot_fsm.h"
-#include "services/command.h"
+#include "services/operation.h"
 
 /* The tables of a shard's store. */
 enum service_table {
@@ -19,6 +19,7 @@ enum service_table {
 };
 
 struct service_ops {
+	const struct operation *const *operations; /* from operation_define.inc */
 	unsigned type; /* its command and query type, from service.tbl */
 	/* Applies a command and sets r->status; malformed c->bytes give ST_BAD_REQUEST. Returns
 	 * 0, or a store error or ERR_VERSION, which stop the replica. */
@@ -69,6 +70,18 @@ bool service_allows_all(const struct cmd *c);
 extern const struct fsm_ops services_fsm;
 
 extern const struct service_ops auth_service, keys_service, group_service, contact_service;
+
+struct decoded_operation {
+	const struct operation *op;
+	const struct service_ops *service;
+	uint32_t level; /* the feature level that the operation and its present fields need */
+	union schema_storage request;
+};
+
+/* Decodes the output of operation_cmd() for one of `services`, and checks its ranges. The request
+ * points into the input. Returns 0 or ERR_FORMAT. */
+int services_decode(const struct service_ops *const *services, struct decoded_operation *out,
+		    const uint8_t *p, size_t n, struct err *e);
 
 /* Copies `n` bytes into the result of the current command. Call it at most once per command. */
 void service_reply(struct fsm *m, struct result *r, const void *p, size_t n);

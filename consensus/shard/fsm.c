@@ -66,11 +66,12 @@ static int decode_system_cmd(const struct fsm_ops *ops, struct system_cmd *c, co
 	return rv;
 }
 
-uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t len)
+uint32_t fsm_command_level(const struct fsm_ops *ops, const void *arg, const uint8_t *cmd,
+			   size_t len)
 {
 	if (!len || !ops->command_level || cmd_is_system(cmd, len))
 		return 1;
-	return ops->command_level(cmd[0]);
+	return ops->command_level(arg, cmd, len);
 }
 
 bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_max,
@@ -80,7 +81,7 @@ bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_m
 
 	*cost = (struct command_cost){ .records = COMMAND_RECORDS_MAX,
 				       .extra_bytes = COMMAND_RECORDS_MAX * FSM_RECORD_OVERHEAD };
-	if (!len || len > CMD_MAX || fsm_command_level(ops, cmd, len) > feature_max)
+	if (!len || len > CMD_MAX || fsm_command_level(ops, arg, cmd, len) > feature_max)
 		return false;
 	if (cmd[0] == SYSTEM_CMD_MOVE && len > 1 && cmd[1] == MOVE_OP_CHUNK)
 		/* Only the time and the Lamport timestamp of an imported record can grow. */
@@ -167,7 +168,7 @@ static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const ui
 
 	if (!len)
 		return err_set(e, ERR_FORMAT, "cannot decode command: it is empty");
-	rv = check_command_level(m, cmd[0], fsm_command_level(m->ops, cmd, len), e);
+	rv = check_command_level(m, cmd[0], fsm_command_level(m->ops, m->arg, cmd, len), e);
 	if (rv)
 		return rv;
 	*r = (struct fsm_result){ 0 };

@@ -163,8 +163,8 @@ struct fsm_ops {
 
 	/* The remaining members may be NULL. */
 
-	/* Returns the feature level that introduced a command type. The default is 1. */
-	uint32_t (*command_level)(unsigned type);
+	/* Returns the feature level that a command needs. It may be malformed. The default is 1. */
+	uint32_t (*command_level)(const void *arg, const uint8_t *cmd, size_t len);
 	/* Returns false to reject a peer's query with ERR_FORMAT. */
 	bool (*validate_query)(const uint8_t *query, size_t len);
 	/* Returns true if queries of this type bypass the shard's read budget. */
@@ -223,7 +223,8 @@ void batch_header_encode(struct buf *out, const struct batch_header *h);
 void batch_header_decode(struct batch_header *h, struct cursor *in);
 
 /* Returns the feature level that the cluster needs before the command may be proposed. */
-uint32_t fsm_command_level(const struct fsm_ops *ops, const uint8_t *cmd, size_t len);
+uint32_t fsm_command_level(const struct fsm_ops *ops, const void *arg, const uint8_t *cmd,
+			   size_t len);
 /* Returns true, and fills in `cost`, if a node that supports feature_max can apply the command. */
 bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_max,
 		  const uint8_t *cmd, size_t len, struct command_cost *cost);

@@ -46,14 +46,12 @@ static bool challenge_is_fresh(const struct http_req *r, const uint8_t *challeng
 	       (now > issued ? now - issued : issued - now) <= CHALLENGE_TTL_MS;
 }
 
-static void on_counter_advanced(struct router_call *c, int err, const struct result *res)
+static void on_counter_advanced(void *arg, const struct auth_count_signed_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status == ST_CHANGED)
-		send_challenge(r, res->n, "another request has used the challenge");
+		send_challenge(r, res->counter, "another request has used the challenge");
 	else if (res->status)
 		http_problem_status(r, res->status);
 	else
@@ -62,18 +60,16 @@ static void on_counter_advanced(struct router_call *c, int err, const struct res
 
 static void advance_counter(struct http_req *r, uint64_t counter)
 {
-	struct auth_cmd a = { .op = AUTH_SIGNED,
-			      .n = counter,
-			      .m = rand_u64(r->env->io->rand) | 1 };
-	struct buf b = BUF_INIT;
+	struct auth_count_signed_request req = { .account = r->claims.account,
+						 .device = r->claims.device,
+						 .counter = counter,
+						 .attempt_id = rand_u64(r->env->io->rand) | 1 };
 
 	if (!rest_limit_device(r, &signed_requests))
 		return;
 	/* Skip the write rate limit, because a stolen token can exhaust it. */
 	r->write_admitted = true;
-	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b, on_counter_advanced);
-	buf_release(&b);
+	rest_call(r, auth_count_signed(&req, on_counter_advanced));
 }
 
 /* `header` is the decoded SIGNATURE_HEADER: the challenge, then the signature. */
@@ -93,39 +89,36 @@ static bool signature_is_valid(const struct http_req *r, const uint8_t *header,
 	return signed_request_verify(header + CHALLENGE_LEN, &request, key);
 }
 
-static void on_signer_loaded(struct router_call *c, int err, const struct result *res)
+static void on_signer_loaded(void *arg, const struct auth_get_signer_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const char *text = http_header(r, SIGNATURE_HEADER);
 	struct buf header = BUF_INIT;
 
-	/* The shard's leader has not been upgraded yet and does not know the query. */
-	if (!err && res->status == ST_BAD_REQUEST)
-		err = ERR_UNAVAILABLE;
-	if (!rest_device_is_active(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	if (res->records_len != SIGN_PUBLIC_LEN)
+	if (!res->has_key)
 		http_problem(r, 403, "no-device-key", "The device has no key to sign with",
 			     "publish a device list that contains this device first");
 	else if (!text)
-		send_challenge(r, res->n, "the " SIGNATURE_HEADER " header is missing");
+		send_challenge(r, res->counter, "the " SIGNATURE_HEADER " header is missing");
 	else if (!base64url_get(&header, text, strlen(text)) ||
 		 header.len != CHALLENGE_LEN + SIGN_LEN)
 		rest_bad_request(r, SIGNATURE_HEADER " must be 80 bytes in base64url");
-	else if (!challenge_is_fresh(r, header.data, res->n))
-		send_challenge(r, res->n, "the challenge has expired or has been used");
-	else if (!signature_is_valid(r, header.data, res->records))
+	else if (!challenge_is_fresh(r, header.data, res->counter))
+		send_challenge(r, res->counter, "the challenge has expired or has been used");
+	else if (!signature_is_valid(r, header.data, res->auth_key))
 		http_problem_status(r, ST_SIGNATURE);
 	else
-		advance_counter(r, res->n);
+		advance_counter(r, res->counter);
 	buf_release(&header);
 }
 
 static void verify_signature(struct http_req *r)
 {
-	static const uint8_t query = AUTH_QUERY_SIGNER;
+	struct auth_get_signer_request req = { rest_caller(r) };
 
-	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, on_signer_loaded);
+	rest_call(r, auth_get_signer(&req, on_signer_loaded));
 }
 
 static void on_device_checked(struct router_call *c, int err, const struct result *res)

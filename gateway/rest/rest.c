@@ -198,35 +198,78 @@ bool rest_device_is_active(struct http_req *r, int err, const struct result *res
 	return rest_call_succeeded(r, err, res);
 }
 
-/* Returns the key of the write rate bucket that a command is charged to, normally the account.
- * Commands that free space or secure the account have a bucket per device. Otherwise a stolen
- * device could prevent its own removal by keeping the account's bucket empty. */
-static uint64_t payer_of(const struct token_claims *claims, enum cmd_type type)
+/* Sets the write rate bucket that r->call is charged to. If it is empty, ends the call and fails.
+ * See DEVICE_PAYS in services/operation.h. */
+static bool admit_write(struct http_req *r, bool device_pays)
 {
-	const uint64_t device[2] = { claims->account, claims->device };
+	const uint64_t device[2] = { r->claims.account, r->claims.device };
+	uint64_t payer = r->claims.account, wait_ms = 0;
 
-	if (claims->account && (type == CMD_CURSOR || type == CMD_DEVICE_REMOVE ||
-				type == CMD_RETAIN || type == CMD_AUTH))
-		return xxh3(device, sizeof device);
-	return claims->account;
-}
-
-bool rest_submit(struct http_req *r)
-{
-	struct router *router = r->env->router;
-	struct router_call *c = r->call;
-	uint64_t wait_ms = 0;
-
-	c->payer = payer_of(&r->claims, c->cmd.type);
-	if (c->payer && !r->write_admitted)
-		wait_ms = usage_rate_wait_ms(&router->writes, c->payer, http_now_ms(r));
+	if (payer && device_pays)
+		payer = xxh3(device, sizeof device);
+	if (payer && !r->write_admitted)
+		wait_ms = usage_rate_wait_ms(&r->env->router->writes, payer, http_now_ms(r));
 	if (wait_ms) {
 		rest_end_call(r, 0);
 		http_rate_limited(r, WRITE_RATE_BUCKET, wait_ms);
 		return false;
 	}
+	r->call->payer = payer;
 	r->write_admitted = true;
-	if (!router_propose(router, c))
+	return true;
+}
+
+struct caller rest_caller(const struct http_req *r)
+{
+	return (struct caller){ r->claims.account, r->claims.device, r->claims.epoch };
+}
+
+bool rest_failed(struct http_req *r, int status)
+{
+	if (status < 0)
+		http_problem_call(r, status);
+	else if (status)
+		http_problem_status(r, status);
+	return status != ST_OK;
+}
+
+void rest_complete(struct router_call *c, int err, const struct result *res)
+{
+	struct http_req *r = c->arg;
+	struct op_call op = c->op;
+	union schema_storage response;
+	int status = operation_response(op.op, err, res, &response);
+
+	rest_end_call(r, 0);
+	if (op.cb && status >= 0)
+		op.op->invoke_callback(op.cb, r, &response);
+	else if (!rest_failed(r, status))
+		http_reply(r, 204, NULL);
+}
+
+void rest_call_shard(struct http_req *r, uint32_t shard, struct op_call op)
+{
+	struct router_call *c = rest_begin_call(r, 0, rest_complete);
+
+	if (!c || (!op.op->is_query && !admit_write(r, op.op->flags & DEVICE_PAYS)))
+		return;
+	c->shard = shard;
+	if (router_start(r->env->router, c, op))
+		rest_end_call(r, ERR_UNAVAILABLE);
+}
+
+void rest_call(struct http_req *r, struct op_call op)
+{
+	rest_call_shard(r, ROUTER_BY_KEY, op);
+}
+
+bool rest_submit(struct http_req *r)
+{
+	enum cmd_type type = r->call->cmd.type;
+
+	if (!admit_write(r, type == CMD_CURSOR || type == CMD_DEVICE_REMOVE || type == CMD_RETAIN))
+		return false;
+	if (!router_propose(r->env->router, r->call))
 		return true;
 	rest_end_call(r, 0);
 	r->retry_s = 1;

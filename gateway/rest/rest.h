@@ -38,6 +38,24 @@ bool rest_parse_account(struct http_req *r, uint64_t *account);
 /* Responds with 400. */
 void rest_bad_request(struct http_req *r, const char *detail);
 
+/* Returns the device that the request's access token names. */
+struct caller rest_caller(const struct http_req *r);
+
+/* Runs an operation (services/operation.h), and charges a command to the caller's write rate.
+ *
+ * The callback receives `r` and the shard's response. If there is no response, or the write rate is
+ * exceeded, the request fails without a callback. A NULL callback responds with 204 or an error. */
+void rest_call(struct http_req *r, struct op_call op);
+
+/* Like rest_call(), for an operation with a SHARD target. */
+void rest_call_shard(struct http_req *r, uint32_t shard, struct op_call op);
+
+/* Responds with an error and returns true, unless `status` is ST_OK. */
+bool rest_failed(struct http_req *r, int status);
+
+/* Ends r->call as rest_call() does. */
+router_cb rest_complete;
+
 /* Allocates a call to the shard that owns `id` and stores it in r->call. The callback finds the
  * request in c->arg. Returns NULL if too many calls are open. */
 struct router_call *rest_begin_call(struct http_req *r, uint64_t id, router_cb *cb);

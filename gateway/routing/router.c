@@ -89,6 +89,7 @@ struct router_call *router_alloc(struct router *r)
 	c->call.arg = c;
 	c->call.raw.trace.span_id = 0;
 	c->router = r;
+	c->cb = router_complete;
 	c->shard = ROUTER_BY_KEY;
 	c->attempts = 0;
 	c->is_query = c->in_flight = c->outcome_unknown = c->at_most_once = false;
@@ -139,7 +140,7 @@ static void start_attempt(struct router *r, struct router_call *c)
 	if (c->is_query && c->client && !enter_window(r, c))
 		return;
 	c->in_flight = true;
-	if (c->is_query)
+	if (c->is_query && !c->cmd.op)
 		service_query(r->shards, shard, &c->query, &c->call);
 	else
 		service_propose(r->shards, shard, &c->cmd, &c->call);
@@ -203,7 +204,7 @@ int router_propose(struct router *r, struct router_call *c)
 	struct cmd_send *s = &c->cmd.send;
 
 	AN(!c->in_flight);
-	c->is_query = false;
+	c->is_query = c->cmd.op && c->cmd.op->is_query;
 	if (c->cmd.type == CMD_SEND && s->body_len && s->body != c->body.data) {
 		AN(c->body.len == 0);
 		if (router_append_body(r, c, s->body, s->body_len))
@@ -214,10 +215,34 @@ int router_propose(struct router *r, struct router_call *c)
 	return 0;
 }
 
+int router_start(struct router *r, struct router_call *c, struct op_call op)
+{
+	c->op = op;
+	c->cmd = operation_cmd(op, &c->body);
+	c->id = c->cmd.account;
+	r->bytes += c->cmd.bytes_len;
+	/* Queries are small, and must not fail because commands are waiting. */
+	if (r->bytes > ROUTER_BYTES_MAX && !op.op->is_query) {
+		r->full++;
+		return ERR_FULL;
+	}
+	return router_propose(r, c);
+}
+
+void router_complete(struct router_call *c, int status, const struct result *res)
+{
+	struct op_call op = c->op;
+	void *arg = c->arg;
+
+	router_free(c->router, c);
+	operation_complete(op, arg, status, res);
+}
+
 void router_query(struct router *r, struct router_call *c)
 {
 	AN(!c->in_flight);
 	c->is_query = true;
+	c->cmd.op = NULL;
 	start_call(r, c);
 }
 

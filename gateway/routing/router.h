@@ -2,9 +2,10 @@
  * it until there is a result or the timeout expires. It performs no I/O itself, so the
  * simulator can run it.
  *
- * The caller obtains a call from router_alloc(), sets `id` or `shard`, `cb`, `arg` and either
- * `cmd` or `query`, and starts it with router_propose() or router_query(). After the callback, the
- * caller frees, retries or reuses the call.
+ * The caller obtains a call from router_alloc(), sets `arg`, and starts an operation with
+ * router_start(). For other requests it also sets `id` or `shard`, `cb` and either `cmd` or
+ * `query`, and uses router_propose() or router_query(). After `cb`, it frees, retries or reuses the
+ * call.
  *
  * After an unknown outcome, the router repeats the identical command, and the shard
  * deduplicates it. Of the shard's own rejections, only ST_CLOCK (the client's Lamport timestamp is
@@ -56,7 +57,8 @@ struct router_call {
 	uint64_t client; /* scheduler key for ROUTER_CLIENT_QUERIES_MAX; 0 for no limit */
 	struct cmd cmd;
 	struct query query;
-	struct buf body; /* owns the bytes that `cmd` points to */
+	struct op_call op; /* set by router_start() */
+	struct buf body;   /* owns the bytes that `cmd` points to */
 	struct router *router;
 	router_cb *cb;
 	void *arg;
@@ -110,6 +112,14 @@ void router_free(struct router *r, struct router_call *c);
 /* Appends n bytes to c->body. The buffer may move, so take pointers into it only after the last
  * append. Returns ERR_FULL if the router would exceed ROUTER_BYTES_MAX. */
 int router_append_body(struct router *r, struct router_call *c, const void *p, size_t n);
+
+/* Appends an operation to c->body and starts it. Sets c->id; the caller sets c->shard for a SHARD
+ * target. Returns like router_propose(). */
+int router_start(struct router *r, struct router_call *c, struct op_call op);
+
+/* Frees the call, and passes c->arg and the typed response to the operation's callback. This is the
+ * default of c->cb. */
+router_cb router_complete;
 
 /* Starts proposing c->cmd, and copies c->cmd.send.body unless it is already in c->body. The
  * callback never runs before this function returns. On ERR_FULL it does not run at all, and the

@@ -45,6 +45,19 @@ uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device
 	return row;
 }
 
+uint32_t account_device_epoch(struct fsm *m, uint64_t account, uint32_t device)
+{
+	const uint8_t *row = account_get_device_row(m, account, device);
+
+	return row && !(get_u32(row + D_FLAGS) & DEVICE_REMOVED) ? get_u32(row + D_EPOCH) : 0;
+}
+
+bool account_caller_active(struct fsm *m, const struct caller *caller)
+{
+	return caller->epoch &&
+	       account_device_epoch(m, caller->account, caller->device) == caller->epoch;
+}
+
 int account_create(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -88,7 +101,7 @@ void account_update_floor(struct fsm *m, uint64_t account)
 	}
 }
 
-int account_add_device(struct fsm *m, uint64_t account, struct result *r)
+int account_add_device(struct fsm *m, uint64_t account, uint32_t *device)
 {
 	uint8_t *row = account_get_row(m, account), key[12];
 	uint32_t number;
@@ -115,9 +128,8 @@ int account_add_device(struct fsm *m, uint64_t account, struct result *r)
 		      DEVICE_ROW);
 	put_u64(row + D_CURSOR, first_cursor);
 	put_u64(row + D_CREATED, m->time_ms);
-	put_u32(row + D_EPOCH, 1);
-	r->device = number;
-	r->epoch = 1;
+	put_u32(row + D_EPOCH, DEVICE_FIRST_EPOCH);
+	*device = number;
 	return ST_OK;
 }
 

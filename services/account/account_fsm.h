@@ -35,6 +35,7 @@ enum device_row {
 	DEVICE_ROW = 24,
 };
 #define DEVICE_REMOVED 1u
+#define DEVICE_FIRST_EPOCH 1
 
 /* Builds the row key of a device and returns its length. Keys are big-endian, so that the rows
  * of one account are adjacent. */
@@ -49,9 +50,9 @@ uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device
 /* Creates an account without devices. Returns ST_OK or ST_EXISTS. */
 int account_create(struct fsm *m, uint64_t account);
 
-/* Adds a device and sets r->device and r->epoch. Returns ST_OK, ST_NOT_FOUND or
+/* Adds a device and stores its number in *device. Returns ST_OK, ST_NOT_FOUND or
  * ST_TOO_MANY_DEVICES. */
-int account_add_device(struct fsm *m, uint64_t account, struct result *r);
+int account_add_device(struct fsm *m, uint64_t account, uint32_t *device);
 
 /* Removes a device, runs the hooks and notifies the account's groups. Returns ST_OK or
  * ST_NOT_FOUND. */
@@ -66,6 +67,12 @@ void account_update_floor(struct fsm *m, uint64_t account);
 
 /* Returns the sequence number of the account's latest inbox record, or 0. */
 uint64_t account_inbox_end(struct fsm *m, uint64_t account);
+
+/* Returns the device's epoch, or 0 if the device is unknown or removed. */
+uint32_t account_device_epoch(struct fsm *m, uint64_t account, uint32_t device);
+
+/* Returns true if the device exists and its access token has not been revoked. */
+bool account_caller_active(struct fsm *m, const struct caller *caller);
 
 /* Sets r->cursor and r->epoch if the device has a row. Returns false if the device does not
  * exist or was removed. */

@@ -1,14 +1,12 @@
-/* The authentication service (auth.h). This file dispatches its commands, and applies those
- * that run in an account's shard: registration, the registration lock, token refresh and device
- * linking.
+/* The authentication service (auth.h), and those of its operations that run in an account's shard:
+ * registration, the registration lock, token refresh and device linking.
  *
  * A tag is the pseudonym under which a phone number is stored. Each claim of a verified number has
  * a higher generation (AR_GEN), which orders registrations. The registration lock is a PIN that a
  * later registration must present. The primary device is the one that was not added by linking. A
  * device epoch is the counter in a device's access token, and changes on revocation.
  *
- * The meaning of the arguments a->n and a->m depends on the operation; see each handler. Rate
- * limits are token buckets, stored as the time at which they are full again (full_ms).
+ * Rate limits are token buckets, stored as the time at which they are full again (full_ms).
  * fsm_checked_deadline() returns a stored time, or 0 (long past) if it lies so far in the future
  * that the clock must have been wrong when it was written. */
 #include "services/account/auth_impl.h"
@@ -45,14 +43,15 @@ static uint8_t *credentials_row(struct fsm *m, uint64_t account, uint32_t device
 }
 
 static void store_credentials(struct fsm *m, uint64_t account, uint32_t device,
-			      const struct auth_cmd *a, const uint8_t link_id[16])
+			      const uint8_t auth_key[32], const uint8_t refresh_hash[32],
+			      const uint8_t link_id[16])
 {
 	uint8_t key[12], *row;
 
 	account_device_key(key, account, device);
 	row = row_put(m->store, T_DEVICE_CREDENTIALS, key, 12, AUTH_DEVICE_ROW);
-	memcpy(row + DR_KEY, a->key, 32);
-	memcpy(row + DR_REFRESH, a->refresh, 32);
+	memcpy(row + DR_KEY, auth_key, 32);
+	memcpy(row + DR_REFRESH, refresh_hash, 32);
 	memcpy(row + DR_LINK_ID, link_id, 16);
 }
 
@@ -82,14 +81,6 @@ uint64_t auth_previous_owner_end(struct fsm *m, uint64_t account)
 	return row ? get_u64(row) : 0;
 }
 
-/* Returns the device's epoch, or 0 if the device is unknown or removed. */
-static uint32_t active_device_epoch(struct fsm *m, uint64_t account, uint32_t device)
-{
-	struct result r = { 0 };
-
-	return account_device_active(m, account, device, &r) ? r.epoch : 0;
-}
-
 /* Returns how long the account is known to have been unused, in milliseconds. */
 static uint64_t account_idle_ms(struct fsm *m, uint8_t *row)
 {
@@ -104,48 +95,44 @@ static uint64_t account_idle_ms(struct fsm *m, uint8_t *row)
 }
 
 /* Checks the PIN proof against the registration lock, which expires when the account is idle.
- * Returns ST_OK, ST_RATE (r->n is the wait in ms) or ST_LOCKED (r->n is the ms until the lock
- * expires, and the result's data is the PIN's salt). */
-static int check_registration_lock(struct fsm *m, uint8_t *row, const struct auth_cmd *a,
-				   struct result *r)
+ * Returns ST_OK, ST_RATE or ST_LOCKED. */
+static int check_registration_lock(struct fsm *m, uint8_t *row, const uint8_t pin_hash[32],
+				   struct auth_register_response *res)
 {
-	uint64_t full_ms, wait_ms, idle_ms = account_idle_ms(m, row);
+	uint64_t full_ms, idle_ms = account_idle_ms(m, row);
 
 	if (auth_is_zero(row + AR_LOCK, 32) || idle_ms >= AUTH_LOCK_IDLE_MS)
 		return ST_OK;
-	r->n = AUTH_LOCK_IDLE_MS - idle_ms;
-	if (!auth_is_zero(a->proof, 32)) {
+	if (!auth_is_zero(pin_hash, 32)) {
 		full_ms = fsm_checked_deadline(m, get_u64(row + AR_LOCK_FULL_MS), DAY_MS);
-		wait_ms = auth_bucket_take_one(&full_ms, m->time_ms, AUTH_LOCK_TRIES,
-					       DAY_MS / AUTH_LOCK_TRIES);
-		if (wait_ms) {
-			r->n = wait_ms;
+		res->retry_ms = auth_bucket_take_one(&full_ms, m->time_ms, AUTH_LOCK_TRIES,
+						     DAY_MS / AUTH_LOCK_TRIES);
+		if (res->retry_ms)
 			return ST_RATE;
-		}
-		if (auth_equal(row + AR_LOCK, a->proof, 32)) {
-			r->n = 0;
+		if (auth_equal(row + AR_LOCK, pin_hash, 32))
 			return ST_OK;
-		}
 		put_u64(row + AR_LOCK_FULL_MS, full_ms);
 		row_dirty(m->store, row);
 	}
-	service_reply(m, r, row + AR_SALT, 16);
+	res->lock_remaining_ms = AUTH_LOCK_IDLE_MS - idle_ms;
+	memcpy(res->pin_salt, row + AR_SALT, 16);
 	return ST_LOCKED;
 }
 
 /* Handles a retried registration by returning the device that the first attempt created. */
-static int repeat_registration(struct fsm *m, uint64_t account, const uint8_t *row,
-			       const struct auth_cmd *a, struct result *r)
+static int repeat_registration(struct fsm *m, const uint8_t *row,
+			       const struct auth_register_request *req,
+			       struct auth_register_response *res)
 {
 	uint32_t device = get_u32(row + AR_DEVICE);
-	bool same_identity = auth_equal(row + AR_IDENTITY, a->identity, 32);
-	const uint8_t *credentials = credentials_row(m, account, device);
+	bool same_identity = auth_equal(row + AR_IDENTITY, req->identity, 32);
+	const uint8_t *credentials = credentials_row(m, req->account, device);
 
-	if (!credentials || !same_identity || !auth_equal(credentials + DR_KEY, a->key, 32))
+	if (!credentials || !same_identity || !auth_equal(credentials + DR_KEY, req->auth_key, 32))
 		return ST_EXISTS;
-	r->dup = true;
-	r->device = device;
-	r->epoch = active_device_epoch(m, account, device);
+	res->dup = true;
+	res->device = device;
+	res->epoch = account_device_epoch(m, req->account, device);
 	return ST_OK;
 }
 
@@ -198,55 +185,51 @@ bool auth_demotion_pending(struct fsm *m, uint64_t account)
 		       get_u64(row + AR_DEMOTION) >= delivered;
 }
 
-/* Replaces all of the account's devices with a new one, which starts at the end of the inbox. a->n
- * is the generation of the number's claim. */
-static int apply_register(struct fsm *m, uint64_t account, const struct auth_cmd *a,
-			  struct result *r)
+OP_HANDLER(auth_register)
 {
 	static const uint8_t no_link_id[16];
-	uint64_t key = __builtin_bswap64(account), inbox_end;
+	uint64_t account = req->account, key = __builtin_bswap64(account), inbox_end;
 	bool lock_expired = false, without_pin = false;
 	uint8_t *row, *d;
 	int st;
 
-	if (auth_is_zero(a->key, 32) || auth_is_zero(a->refresh, 32) || !a->n)
-		return ST_BAD_REQUEST;
 	d = account_get_row(m, account);
 	if (d && get_u32(d + A_FLAGS) & ACCOUNT_ERASED)
 		return ST_GONE;
 	row = auth_row(m, account);
 	/* The account has changed its number, and the old number has not been released yet. */
-	if (row && !auth_equal(row + AR_TAG, a->tag, 16))
+	if (row && !auth_equal(row + AR_TAG, req->tag, 16))
 		return ST_GONE;
-	if (row && a->n < get_u64(row + AR_GEN))
+	if (row && req->generation < get_u64(row + AR_GEN))
 		return ST_SUPERSEDED;
-	if (row && a->n == get_u64(row + AR_GEN))
-		return repeat_registration(m, account, row, a, r);
+	if (row && req->generation == get_u64(row + AR_GEN))
+		return repeat_registration(m, row, req, res);
 	if (row) {
-		st = check_registration_lock(m, row, a, r);
+		st = check_registration_lock(m, row, req->pin_hash, res);
 		if (st)
 			return st;
 		without_pin = auth_is_zero(row + AR_LOCK, 32) ||
-			      !auth_equal(row + AR_LOCK, a->proof, 32);
+			      !auth_equal(row + AR_LOCK, req->pin_hash, 32);
 		lock_expired = account_idle_ms(m, row) >= AUTH_LOCK_IDLE_MS;
 	}
 	if (!account_get_row(m, account))
 		AZ(account_create(m, account));
 	remove_all_devices(m, account);
-	AZ(account_add_device(m, account, r));
+	AZ(account_add_device(m, account, &res->device));
+	res->epoch = DEVICE_FIRST_EPOCH;
 	inbox_end = account_inbox_end(m, account);
 	put_u64(row_put(m->store, T_INBOX_START, &key, 8, 8), inbox_end);
-	d = account_get_device_row(m, account, r->device);
+	d = account_get_device_row(m, account, res->device);
 	put_u64(d + D_CURSOR, inbox_end);
 	row_dirty(m->store, d);
 	account_update_floor(m, account);
-	store_credentials(m, account, r->device, a, no_link_id);
+	store_credentials(m, account, res->device, req->auth_key, req->refresh_hash, no_link_id);
 	row = ensure_auth_row(m, account);
-	memcpy(row + AR_TAG, a->tag, 16);
-	memcpy(row + AR_IDENTITY, a->identity, 32);
-	put_u64(row + AR_GEN, a->n);
+	memcpy(row + AR_TAG, req->tag, 16);
+	memcpy(row + AR_IDENTITY, req->identity, 32);
+	put_u64(row + AR_GEN, req->generation);
 	put_u64(row + AR_SEEN, m->time_ms);
-	put_u32(row + AR_DEVICE, r->device);
+	put_u32(row + AR_DEVICE, res->device);
 	if (lock_expired)
 		memset(row + AR_LOCK, 0, 32);
 	row_dirty(m->store, row);
@@ -256,70 +239,56 @@ static int apply_register(struct fsm *m, uint64_t account, const struct auth_cmd
 	return ST_OK;
 }
 
-/* Returns ST_OK if the command comes from the primary device and a->n is its current epoch. */
-static int check_primary_device(struct fsm *m, const struct cmd *c, const struct auth_cmd *a)
+/* Returns false for the primary device, and for a device that an operator created. */
+static bool is_linked(struct fsm *m, const struct caller *caller)
 {
-	const uint8_t *credentials;
+	const uint8_t *credentials = credentials_row(m, caller->account, caller->device);
 
-	if (!a->n || active_device_epoch(m, c->account, c->device) != a->n)
-		return ST_DEVICE_REMOVED;
-	credentials = credentials_row(m, c->account, c->device);
-	return credentials && !auth_is_zero(credentials + DR_LINK_ID, 16) ? ST_FORBIDDEN : ST_OK;
+	return credentials && !auth_is_zero(credentials + DR_LINK_ID, 16);
 }
 
-/* Sets the registration lock to a->proof, with the salt a->id. Zeros clear the lock. */
-static int apply_lock(struct fsm *m, const struct cmd *c, const struct auth_cmd *a)
+OP_HANDLER(auth_set_lock)
 {
-	int st = check_primary_device(m, c, a);
 	uint8_t *row;
 
-	if (st)
-		return st;
-	row = auth_row(m, c->account);
+	if (is_linked(m, &req->caller))
+		return ST_FORBIDDEN;
+	row = auth_row(m, req->caller.account);
 	if (!row)
 		return ST_NOT_FOUND; /* the account has no phone number */
-	memcpy(row + AR_SALT, a->id, 16);
-	memcpy(row + AR_LOCK, a->proof, 32);
+	memcpy(row + AR_SALT, req->pin_salt, 16);
+	memcpy(row + AR_LOCK, req->pin_hash, 32);
 	put_u64(row + AR_LOCK_FULL_MS, 0);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
 
-/* Changes the account's phone number to a->tag, which was claimed with generation a->m. Also
- * assigns the first number of an account that an operator created. */
-static int apply_change_number(struct fsm *m, const struct cmd *c, const struct auth_cmd *a)
+/* Also assigns the first number of an account that an operator created. */
+OP_HANDLER(auth_change_number)
 {
-	int st = check_primary_device(m, c, a);
 	uint8_t *row;
 
-	if (st)
-		return st;
-	row = ensure_auth_row(m, c->account);
-	memcpy(row + AR_TAG, a->tag, 16);
-	put_u64(row + AR_GEN, a->m);
+	if (is_linked(m, &req->caller))
+		return ST_FORBIDDEN;
+	row = ensure_auth_row(m, req->caller.account);
+	memcpy(row + AR_TAG, req->tag, 16);
+	put_u64(row + AR_GEN, req->generation);
 	put_u64(row + AR_SEEN, m->time_ms);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
 
-/* Charges a->m contact discovery lookups; a->n is the device epoch. The daily limit prevents an
- * account from enumerating all registered phone numbers. */
-static int apply_charge_lookups(struct fsm *m, const struct cmd *c, const struct auth_cmd *a,
-				struct result *r)
+OP_HANDLER(auth_charge_lookups)
 {
-	uint64_t key = __builtin_bswap64(c->account), full_ms;
+	uint64_t key = __builtin_bswap64(req->caller.account), full_ms;
 	uint32_t len;
 	uint8_t *row;
 
-	if (!a->n || active_device_epoch(m, c->account, c->device) != a->n)
-		return ST_DEVICE_REMOVED;
-	if (!a->m || a->m > AUTH_LOOKUPS_PER_DAY)
-		return ST_BAD_REQUEST;
 	row = row_get(m->store, T_DISCOVERY_LIMIT, &key, 8, &len);
 	full_ms = row ? fsm_checked_deadline(m, get_u64(row), DAY_MS) : 0;
-	r->n = auth_bucket_take(&full_ms, m->time_ms, AUTH_LOOKUPS_PER_DAY,
-				DAY_MS / AUTH_LOOKUPS_PER_DAY, a->m);
-	if (r->n)
+	res->retry_ms = auth_bucket_take(&full_ms, m->time_ms, AUTH_LOOKUPS_PER_DAY,
+					 DAY_MS / AUTH_LOOKUPS_PER_DAY, req->lookups);
+	if (res->retry_ms)
 		return ST_RATE;
 	if (!row)
 		row = row_put(m->store, T_DISCOVERY_LIMIT, &key, 8, 8);
@@ -338,58 +307,53 @@ static void record_activity(struct fsm *m, uint64_t account)
 	}
 }
 
-/* Rotates the refresh token. Reuse of an old token means that two parties hold it. The server
- * cannot determine which is legitimate, so it removes the device (RFC 9700, section 4.14).
- * a->refresh is the hash of the presented token, and a->proof is that of its successor. */
-static int apply_refresh(struct fsm *m, const struct cmd *c, const struct auth_cmd *a,
-			 struct result *r)
+/* Reuse of an old token means that two parties hold it. The server cannot determine which is
+ * legitimate, so it removes the device (RFC 9700, section 4.14). */
+OP_HANDLER(auth_refresh)
 {
 	uint8_t *credentials;
 
-	r->epoch = active_device_epoch(m, c->account, c->device);
+	res->epoch = account_device_epoch(m, req->account, req->device);
 	/* Fetched last, because other lookups invalidate it. */
-	credentials = credentials_row(m, c->account, c->device);
-	if (!credentials || !r->epoch)
+	credentials = credentials_row(m, req->account, req->device);
+	if (!credentials || !res->epoch)
 		return ST_DEVICE_REMOVED;
-	if (auth_equal(credentials + DR_REFRESH, a->proof, 32)) {
-		r->dup = true; /* a retry after a lost response */
-	} else if (auth_equal(credentials + DR_REFRESH, a->refresh, 32)) {
-		memcpy(credentials + DR_REFRESH, a->proof, 32);
+	if (auth_equal(credentials + DR_REFRESH, req->next_hash, 32)) {
+		res->dup = true; /* a retry after a lost response */
+	} else if (auth_equal(credentials + DR_REFRESH, req->current_hash, 32)) {
+		memcpy(credentials + DR_REFRESH, req->next_hash, 32);
 		row_dirty(m->store, credentials);
 	} else {
-		AZ(account_remove_device(m, c->account, c->device));
+		AZ(account_remove_device(m, req->account, req->device));
 		return ST_DEVICE_REMOVED;
 	}
-	record_activity(m, c->account);
+	record_activity(m, req->account);
 	return ST_OK;
 }
 
-/* Adds the device of link request a->id. A retry returns the device that was already added. */
-static int apply_link(struct fsm *m, const struct cmd *c, const struct auth_cmd *a,
-		      struct result *r)
+/* A retry returns the device that was already added. */
+OP_HANDLER(auth_link_device)
 {
-	int st = check_primary_device(m, c, a);
 	unsigned i;
+	int st;
 
-	if (st)
-		return st;
-	if (auth_is_zero(a->id, 16) || auth_is_zero(a->key, 32))
-		return ST_BAD_REQUEST;
+	if (is_linked(m, &req->caller))
+		return ST_FORBIDDEN;
 	for (i = 0; i < DEVICES_MAX; i++) {
-		uint8_t *row = account_get_row(m, c->account);
+		uint8_t *row = account_get_row(m, req->caller.account);
 		uint32_t device = get_u32(row + A_DEVICES + 4 * i);
 
-		row = device ? credentials_row(m, c->account, device) : NULL;
-		if (row && auth_equal(row + DR_LINK_ID, a->id, 16)) {
-			r->dup = true;
-			r->device = device;
-			r->epoch = active_device_epoch(m, c->account, device);
+		row = device ? credentials_row(m, req->caller.account, device) : NULL;
+		if (row && auth_equal(row + DR_LINK_ID, req->link_id, 16)) {
+			res->dup = true;
+			res->device = device;
 			return ST_OK;
 		}
 	}
-	st = account_add_device(m, c->account, r);
+	st = account_add_device(m, req->caller.account, &res->device);
 	if (!st)
-		store_credentials(m, c->account, r->device, a, a->id);
+		store_credentials(m, req->caller.account, res->device, req->auth_key,
+				  req->refresh_hash, req->link_id);
 	return st;
 }
 
@@ -405,56 +369,51 @@ static uint64_t signing_field(struct fsm *m, uint64_t account, uint32_t device,
 	return row && len >= SIGNING_DEVICE_ROW ? get_u64(row + field) : 0;
 }
 
-/* Increments the device's signed-request counter if it equals a->n. The ID in a->m
- * distinguishes a gateway's retry from a replayed request. */
-static int count_signed_request(struct fsm *m, const struct cmd *c, const struct auth_cmd *a,
-				struct result *r)
+OP_HANDLER(auth_count_signed)
 {
 	uint8_t key[12], *row;
 
-	if (!a->m)
-		return ST_BAD_REQUEST;
-	if (!active_device_epoch(m, c->account, c->device))
+	if (!account_device_epoch(m, req->account, req->device))
 		return ST_DEVICE_REMOVED;
-	r->n = signing_field(m, c->account, c->device, D_SIGNED_COUNT);
-	if (r->n != a->n) {
-		r->dup = r->n == a->n + 1 &&
-			 signing_field(m, c->account, c->device, D_SIGNED_ID) == a->m;
-		return r->dup ? ST_OK : ST_CHANGED;
+	res->counter = signing_field(m, req->account, req->device, D_SIGNED_COUNT);
+	if (res->counter != req->counter) {
+		bool is_retry = res->counter == req->counter + 1 &&
+				signing_field(m, req->account, req->device, D_SIGNED_ID) ==
+					req->attempt_id;
+
+		return is_retry ? ST_OK : ST_CHANGED;
 	}
-	row = row_put(m->store, T_DEVICE, key, account_device_key(key, c->account, c->device),
+	row = row_put(m->store, T_DEVICE, key, account_device_key(key, req->account, req->device),
 		      SIGNING_DEVICE_ROW);
-	put_u64(row + D_SIGNED_COUNT, ++r->n);
-	put_u64(row + D_SIGNED_ID, a->m);
+	put_u64(row + D_SIGNED_COUNT, ++res->counter);
+	put_u64(row + D_SIGNED_ID, req->attempt_id);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
 
 /* A device that an operator created has no T_DEVICE_CREDENTIALS row. Its auth key is the one in the
  * account's signed device list. */
-static void query_signer(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
+OP_HANDLER(auth_get_signer)
 {
 	const struct devlist_device *listed = NULL;
 	struct devlist list;
 	const uint8_t *row;
 	uint32_t len;
 
-	r->epoch = active_device_epoch(m, q->account, q->device);
-	if (!r->epoch) {
-		r->status = ST_DEVICE_REMOVED;
-		return;
-	}
-	r->n = signing_field(m, q->account, q->device, D_SIGNED_COUNT);
-	row = credentials_row(m, q->account, q->device);
+	res->counter = signing_field(m, req->caller.account, req->caller.device, D_SIGNED_COUNT);
+	row = credentials_row(m, req->caller.account, req->caller.device);
 	if (row) {
-		buf_put(out, row + DR_KEY, SIGN_PUBLIC_LEN);
-		return;
+		memcpy(res->auth_key, row + DR_KEY, SIGN_PUBLIC_LEN);
+		res->has_key = true;
+		return ST_OK;
 	}
-	row = device_list_latest(m, q->account, &len);
+	row = device_list_latest(m, req->caller.account, &len);
 	if (row && !devlist_decode(&list, row, len, NULL))
-		listed = devlist_device(&list, q->device);
+		listed = devlist_device(&list, req->caller.device);
 	if (listed)
-		buf_put(out, listed->auth, SIGN_PUBLIC_LEN);
+		memcpy(res->auth_key, listed->auth, SIGN_PUBLIC_LEN);
+	res->has_key = listed != NULL;
+	return ST_OK;
 }
 
 /* Returns true if a signed device list is consistent with the latest registration: the registered
@@ -469,164 +428,35 @@ bool auth_endorses_list(struct fsm *m, const struct devlist *list)
 	if (!device || auth_equal(row + AR_IDENTITY, list->aik, SIGN_PUBLIC_LEN) ||
 	    (listed && auth_equal(row + AR_IDENTITY, listed->identity, SIGN_PUBLIC_LEN)))
 		return true;
-	return !active_device_epoch(m, list->account, device);
+	return !account_device_epoch(m, list->account, device);
 }
 
-static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-			 struct result *r, struct err *e)
+OP_HANDLER(auth_get_device)
 {
-	struct auth_cmd a;
-	bool by_tag, by_id;
+	const uint8_t *credentials = credentials_row(m, req->account, req->device);
 
-	(void)nonce;
-	(void)e;
-	if (!auth_decode(&a, c->bytes, c->bytes_len) || !c->account) {
-		r->status = ST_BAD_REQUEST;
-		return 0;
-	}
-	by_tag = auth_is_number_op(a.op);
-	by_id = a.op >= AUTH_LINK_REQUEST && a.op <= AUTH_LINK_RESPOND;
-	if ((by_tag && c->account != auth_number_shard_key(a.tag)) ||
-	    (by_id && c->account != auth_link_shard_key(a.id))) {
-		r->status = ST_BAD_REQUEST;
-		return 0;
-	}
-	switch (a.op) {
-	case AUTH_CODE:
-		auth_apply_code(m, &a, r);
-		break;
-	case AUTH_CHECK:
-		auth_apply_check(m, &a, r);
-		break;
-	case AUTH_CLAIM:
-		auth_apply_claim(m, &a, r);
-		break;
-	case AUTH_RELEASE:
-		auth_apply_release(m, &a, r);
-		break;
-	case AUTH_REGISTER:
-		r->status = apply_register(m, c->account, &a, r);
-		break;
-	case AUTH_LOCK:
-		r->status = apply_lock(m, c, &a);
-		break;
-	case AUTH_REFRESH:
-		r->status = apply_refresh(m, c, &a, r);
-		break;
-	case AUTH_LINK:
-		r->status = apply_link(m, c, &a, r);
-		break;
-	case AUTH_LINK_REQUEST:
-		auth_apply_link_request(m, &a, r);
-		break;
-	case AUTH_LINK_CLAIM:
-		auth_apply_link_claim(m, &a, r);
-		break;
-	case AUTH_LINK_RESPOND:
-		auth_apply_link_respond(m, &a, r);
-		break;
-	case AUTH_CHANGE_NUMBER:
-		r->status = apply_change_number(m, c, &a);
-		break;
-	case AUTH_CHARGE_LOOKUPS:
-		r->status = apply_charge_lookups(m, c, &a, r);
-		break;
-	case AUTH_SET_DISCOVERABLE:
-		auth_apply_set_discoverable(m, &a, r);
-		break;
-	case AUTH_SIGNED:
-		r->status = count_signed_request(m, c, &a, r);
-		break;
-	case AUTH_OPS:
-		r->status = ST_BAD_REQUEST;
-	}
-	return 0;
+	if (!credentials)
+		return ST_NOT_FOUND;
+	memcpy(res->auth_key, credentials + DR_KEY, 32);
+	return ST_OK;
 }
 
-static void query_device(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
+OP_HANDLER(auth_get_account)
 {
-	const uint8_t *credentials = credentials_row(m, q->account, q->device);
-	uint32_t linked;
+	const uint8_t *row = auth_row(m, req->caller.account);
 
-	if (!credentials) {
-		r->status = ST_NOT_FOUND;
-		return;
-	}
-	linked = !auth_is_zero(credentials + DR_LINK_ID, 16);
-	buf_put(out, credentials + DR_KEY, 32);
-	buf_u32(out, active_device_epoch(m, q->account, q->device));
-	buf_u32(out, linked);
+	if (row)
+		memcpy(res->tag, row + AR_TAG, 16);
+	res->linked = is_linked(m, &req->caller);
+	return ST_OK;
 }
 
-static void query_account(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
-{
-	uint8_t *response = buf_extend(out, AUTH_ACCOUNT_RESPONSE_SIZE);
-	const uint8_t *row = account_get_row(m, q->account);
-
-	memset(response, 0, AUTH_ACCOUNT_RESPONSE_SIZE);
-	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
-		buf_clear(out);
-		r->status = ST_NOT_FOUND;
-		return;
-	}
-	put_u32(response + AA_EPOCH, active_device_epoch(m, q->account, q->device));
-	row = credentials_row(m, q->account, q->device);
-	put_u32(response + AA_LINKED, row && !auth_is_zero(row + DR_LINK_ID, 16));
-	row = auth_row(m, q->account);
-	if (row) {
-		memcpy(response + AA_TAG, row + AR_TAG, 16);
-		memcpy(response + AA_IDENTITY, row + AR_IDENTITY, 32);
-		put_u32(response + AA_LOCK, !auth_is_zero(row + AR_LOCK, 32));
-	}
-}
-
-static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-			 struct err *e)
-{
-	const uint8_t *row;
-	uint32_t len;
-
-	(void)e;
-	switch (q->key_len ? q->key[0] : 0) {
-	case AUTH_QUERY_DEVICE:
-		query_device(m, q, r, out);
-		break;
-	case AUTH_QUERY_ACCOUNT:
-		query_account(m, q, r, out);
-		break;
-	case AUTH_QUERY_SIGNER:
-		query_signer(m, q, r, out);
-		break;
-	case AUTH_QUERY_LINK:
-		row = q->key_len == 17 ? row_get(m->store, T_LINK_REQUEST, q->key + 1, 16, &len) :
-					 NULL;
-		if (row)
-			buf_put(out, row, len);
-		else
-			r->status = ST_NOT_FOUND;
-		break;
-	case AUTH_QUERY_BUCKET:
-		r->status = auth_directory_query(m, q, out);
-		break;
-	default:
-		r->status = ST_BAD_REQUEST;
-	}
-	r->n_records = out->len > 0;
-	return 0;
-}
-
-static void estimate_cost(const struct cmd *c, struct command_cost *cost)
-{
-	cost->needs_space = auth_needs_space(c->bytes, c->bytes_len);
-}
+#define TABLE "services/account/auth.tbl"
+#include "services/operation_define.inc"
 
 const struct service_ops auth_service = {
-	.type = CMD_AUTH,
-	.apply = apply_command,
-	.query = execute_query,
-	.allows_worker = service_allows_all,
+	.operations = operations,
 	.device_removed = on_device_removed,
 	.account_erased = on_account_erased,
-	.cost = estimate_cost,
 	.tables = auth_table_rules,
 };

@@ -101,24 +101,9 @@ static inline uint64_t auth_bucket_take_one(uint64_t *full_ms, uint64_t now_ms, 
 	return auth_bucket_take(full_ms, now_ms, burst, interval_ms, 1);
 }
 
-/* Handlers of the commands that run in a phone number's shard. They set r->status on failure. */
-void auth_apply_code(struct fsm *m, const struct auth_cmd *a, struct result *r);
-void auth_apply_check(struct fsm *m, const struct auth_cmd *a, struct result *r);
-void auth_apply_claim(struct fsm *m, const struct auth_cmd *a, struct result *r);
-void auth_apply_release(struct fsm *m, const struct auth_cmd *a, struct result *r);
-void auth_apply_set_discoverable(struct fsm *m, const struct auth_cmd *a, struct result *r);
-
 /* Adds a number to the discovery directory, or removes it. */
 void auth_directory_add(struct fsm *m, const uint8_t tag[16], const uint8_t masked_id[8]);
 void auth_directory_remove(struct fsm *m, const uint8_t tag[16]);
-
-/* Executes AUTH_QUERY_BUCKET and returns its status. */
-int auth_directory_query(struct fsm *m, const struct query *q, struct buf *out);
-
-/* Handlers of the commands that run in a link request's shard. They set r->status on failure. */
-void auth_apply_link_request(struct fsm *m, const struct auth_cmd *a, struct result *r);
-void auth_apply_link_claim(struct fsm *m, const struct auth_cmd *a, struct result *r);
-void auth_apply_link_respond(struct fsm *m, const struct auth_cmd *a, struct result *r);
 
 /* Queues a new verification or link request row for an expiry check at time_ms. Each call also
  * processes up to two due entries, so expired rows are deleted without a timer. */

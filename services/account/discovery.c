@@ -130,16 +130,11 @@ void auth_directory_remove(struct fsm *m, const uint8_t tag[16])
 	row_put(m->store, T_DISCOVERY, node.key, sizeof node.key, node.len - ENTRY);
 }
 
-/* Appends a bucket's prefix length in bits (u32) and its entries to `out`. q->key holds the query
- * kind (u8), the prefix length in bits (u8) and the prefix (4 bytes). Returns the status. */
-int auth_directory_query(struct fsm *m, const struct query *q, struct buf *out)
+OP_HANDLER(auth_get_bucket)
 {
 	struct trie_node node;
-	unsigned bits = q->key_len == 6 ? q->key[1] : 0;
 
-	if (bits < AUTH_PREFIX_BITS_MIN || bits > TREE_BITS_MAX)
-		return ST_BAD_REQUEST;
-	find_bucket(m, q->key + 2, bits, &node);
+	find_bucket(m, req->prefix, req->bits, &node);
 	if (is_split(&node)) {
 		/* The prefix is too short. Return the depth of the leftmost bucket below it. */
 		uint8_t prefix[4];
@@ -148,7 +143,7 @@ int auth_directory_query(struct fsm *m, const struct query *q, struct buf *out)
 		find_bucket(m, prefix, TREE_BITS_MAX, &node);
 		node.len = 0;
 	}
-	buf_u32(out, node.key[0]);
-	buf_put(out, node.row, node.len);
+	res->bits = node.key[0];
+	res->entries = bytes_of(node.row, node.len);
 	return ST_OK;
 }

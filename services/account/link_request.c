@@ -8,6 +8,15 @@
  * that the clock must have been wrong when it was written. */
 #include "services/account/auth_impl.h"
 
+/* T_LINK_REQUEST: byte offsets of the fields. */
+enum link_row {
+	AL_EXPIRES = 0,	     /* u64, Unix ms */
+	AL_ACCOUNT = 8,	     /* u64, 0 until claimed */
+	AL_DEVICE = 16,	     /* u32, 0 until the device is added */
+	AL_REQUEST_LEN = 20, /* u32; the keys follow, then the encrypted response */
+	LINK_ROW = 24,
+};
+
 static bool request_expired(const struct fsm *m, const uint8_t *row)
 {
 	return fsm_checked_deadline(m, get_u64(row + AL_EXPIRES), AUTH_LINK_MS) <= m->time_ms;
@@ -90,75 +99,87 @@ void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], 
 	row_dirty(m->store, bounds);
 }
 
-static uint8_t *get_live_request(struct fsm *m, const struct auth_cmd *a, uint32_t *len)
+/* Returns NULL if the request does not exist or has expired. */
+static uint8_t *get_live_request(struct fsm *m, const uint8_t id[16], uint32_t *len)
 {
-	uint8_t *row = row_get(m->store, T_LINK_REQUEST, a->id, 16, len);
+	uint8_t *row = row_get(m->store, T_LINK_REQUEST, id, 16, len);
 
 	return row && !request_expired(m, row) ? row : NULL;
 }
 
-/* Creates request a->id, with the new device's public keys in a->bytes. */
-void auth_apply_link_request(struct fsm *m, const struct auth_cmd *a, struct result *r)
+static struct bytes stored_keys(const uint8_t *row)
 {
-	uint32_t len;
-	uint8_t *row = row_get(m->store, T_LINK_REQUEST, a->id, 16, &len);
-
-	if (!a->bytes_len || a->bytes_len > AUTH_LINK_REQUEST_MAX) {
-		r->status = ST_BAD_REQUEST;
-	} else if (row) {
-		/* IDs are random, so this is either a retry or an attempt to overwrite the
-		 * request. */
-		if (get_u32(row + AL_REQUEST_LEN) != a->bytes_len ||
-		    memcmp(row + AUTH_LINK_HEADER_SIZE, a->bytes, a->bytes_len))
-			r->status = ST_EXISTS;
-	} else {
-		auth_schedule_expiry(m, T_LINK_REQUEST, a->id, m->time_ms + AUTH_LINK_MS);
-		row = row_put(m->store, T_LINK_REQUEST, a->id, 16,
-			      AUTH_LINK_HEADER_SIZE + a->bytes_len);
-		put_u64(row + AL_EXPIRES, m->time_ms + AUTH_LINK_MS);
-		put_u32(row + AL_REQUEST_LEN, a->bytes_len);
-		memcpy(row + AUTH_LINK_HEADER_SIZE, a->bytes, a->bytes_len);
-	}
+	return bytes_of(row + LINK_ROW, get_u32(row + AL_REQUEST_LEN));
 }
 
-/* Reserves the request for account a->n, and returns the new device's public keys. */
-void auth_apply_link_claim(struct fsm *m, const struct auth_cmd *a, struct result *r)
+static struct bytes stored_response(const uint8_t *row, uint32_t len)
+{
+	uint32_t offset = LINK_ROW + get_u32(row + AL_REQUEST_LEN);
+
+	return bytes_of(row + offset, len - offset);
+}
+
+OP_HANDLER(auth_create_link)
 {
 	uint32_t len;
-	uint8_t *row = get_live_request(m, a, &len);
+	uint8_t *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, &len);
+
+	/* IDs are random, so this is either a retry or an attempt to overwrite the request. */
+	if (row)
+		return bytes_equal(stored_keys(row), req->keys) ? ST_OK : ST_EXISTS;
+	auth_schedule_expiry(m, T_LINK_REQUEST, req->link_id, m->time_ms + AUTH_LINK_MS);
+	row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16,
+		      LINK_ROW + (uint32_t)req->keys.len);
+	put_u64(row + AL_EXPIRES, m->time_ms + AUTH_LINK_MS);
+	put_u32(row + AL_REQUEST_LEN, (uint32_t)req->keys.len);
+	memcpy(row + LINK_ROW, req->keys.data, req->keys.len);
+	return ST_OK;
+}
+
+OP_HANDLER(auth_claim_link)
+{
+	uint32_t len;
+	uint8_t *row = get_live_request(m, req->link_id, &len);
 
 	/* Do not reveal that another account has claimed the request. */
-	if (!row || !a->n || (get_u64(row + AL_ACCOUNT) && get_u64(row + AL_ACCOUNT) != a->n)) {
-		r->status = ST_NOT_FOUND;
-		return;
-	}
-	put_u64(row + AL_ACCOUNT, a->n);
+	if (!row || (get_u64(row + AL_ACCOUNT) && get_u64(row + AL_ACCOUNT) != req->account))
+		return ST_NOT_FOUND;
+	put_u64(row + AL_ACCOUNT, req->account);
 	row_dirty(m->store, row);
-	service_reply(m, r, row + AUTH_LINK_HEADER_SIZE, get_u32(row + AL_REQUEST_LEN));
+	res->keys = stored_keys(row);
+	return ST_OK;
 }
 
-/* Records that the request became device a->m of account a->n. a->bytes is the encrypted response,
- * or empty if that follows later. A stored response cannot be replaced. */
-void auth_apply_link_respond(struct fsm *m, const struct auth_cmd *a, struct result *r)
+OP_HANDLER(auth_answer_link)
 {
-	uint32_t len, response_offset;
-	uint8_t *row = get_live_request(m, a, &len);
+	uint32_t len;
+	uint8_t *row = get_live_request(m, req->link_id, &len);
 
-	if (!row || !a->n || get_u64(row + AL_ACCOUNT) != a->n || !a->m || a->m > UINT32_MAX) {
-		r->status = ST_NOT_FOUND;
-		return;
+	if (!row || get_u64(row + AL_ACCOUNT) != req->account)
+		return ST_NOT_FOUND;
+	if (stored_response(row, len).len)
+		return bytes_equal(stored_response(row, len), req->sealed) ? ST_OK : ST_EXISTS;
+	if (req->sealed.len) {
+		row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16,
+			      len + (uint32_t)req->sealed.len);
+		memcpy(row + len, req->sealed.data, req->sealed.len);
 	}
-	response_offset = AUTH_LINK_HEADER_SIZE + get_u32(row + AL_REQUEST_LEN);
-	if (len > response_offset) {
-		if (len - response_offset != a->bytes_len ||
-		    memcmp(row + response_offset, a->bytes, a->bytes_len))
-			r->status = ST_EXISTS;
-		return;
-	}
-	if (a->bytes_len) {
-		row = row_put(m->store, T_LINK_REQUEST, a->id, 16, response_offset + a->bytes_len);
-		memcpy(row + response_offset, a->bytes, a->bytes_len);
-	}
-	put_u32(row + AL_DEVICE, (uint32_t)a->m);
+	put_u32(row + AL_DEVICE, req->device);
 	row_dirty(m->store, row);
+	return ST_OK;
+}
+
+OP_HANDLER(auth_get_link)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, &len);
+
+	if (!row)
+		return ST_NOT_FOUND;
+	res->expires_ms = get_u64(row + AL_EXPIRES);
+	res->account = get_u64(row + AL_ACCOUNT);
+	res->device = get_u32(row + AL_DEVICE);
+	res->keys = stored_keys(row);
+	res->sealed = stored_response(row, len);
+	return ST_OK;
 }

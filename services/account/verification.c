@@ -6,9 +6,6 @@
  * that the clock must have been wrong when it was written. */
 #include "services/account/auth_impl.h"
 
-/* Upper bound on the burst size that a gateway may pass in AUTH_CODE. */
-#define CODES_MAX 1000
-
 /* Takes n tokens from a bucket that holds `burst` and gains one every interval_ms (GCRA). *full_ms
  * is the time at which the bucket is full again. Returns 0, or the wait in ms. */
 uint64_t auth_bucket_take(uint64_t *full_ms, uint64_t now_ms, uint64_t burst, uint64_t interval_ms,
@@ -56,78 +53,65 @@ static uint8_t *oldest_slot(const struct fsm *m, uint8_t *row)
 	return first;
 }
 
-static uint8_t *get_verification_row(struct fsm *m, const struct auth_cmd *a)
+static uint8_t *get_verification_row(struct fsm *m, const uint8_t tag[16])
 {
 	uint32_t len;
 
-	return row_get(m->store, T_VERIFICATION, a->tag, 16, &len);
+	return row_get(m->store, T_VERIFICATION, tag, 16, &len);
 }
 
-/* Starts verification a->id, whose code has the hash a->proof. a->n and a->m are the burst size and
- * refill interval (ms) of the number's rate limit. With ST_RATE, r->n is the wait in ms. */
-void auth_apply_code(struct fsm *m, const struct auth_cmd *a, struct result *r)
+OP_HANDLER(auth_store_code)
 {
-	uint8_t *row = get_verification_row(m, a), *slot;
-	uint64_t full_ms, wait_ms;
+	uint8_t *row = get_verification_row(m, req->tag), *slot;
+	uint64_t full_ms;
 
-	if (!a->n || a->n > CODES_MAX || !a->m || a->m > 86400000) {
-		r->status = ST_BAD_REQUEST;
-		return;
-	}
-	slot = find_slot(m, row, a->id);
-	if (slot && auth_equal(slot + VS_PROOF, a->proof, 32))
-		return; /* a retry */
-	full_ms = row ? fsm_checked_deadline(m, get_u64(row + V_FULL_MS), a->n * a->m) : 0;
-	wait_ms = auth_bucket_take_one(&full_ms, m->time_ms, a->n, a->m);
-	if (wait_ms) {
-		r->status = ST_RATE;
-		r->n = wait_ms;
-		return;
-	}
+	slot = find_slot(m, row, req->verification_id);
+	if (slot && auth_equal(slot + VS_PROOF, req->code_hash, 32))
+		return ST_OK; /* a retry */
+	full_ms = row ? fsm_checked_deadline(m, get_u64(row + V_FULL_MS),
+					     req->burst * req->refill_ms) :
+			0;
+	res->retry_ms = auth_bucket_take_one(&full_ms, m->time_ms, req->burst, req->refill_ms);
+	if (res->retry_ms)
+		return ST_RATE;
 	if (!row) {
-		auth_schedule_expiry(m, T_VERIFICATION, a->tag, m->time_ms + AUTH_CODE_MS);
-		row = row_put(m->store, T_VERIFICATION, a->tag, 16, VERIFY_ROW);
+		auth_schedule_expiry(m, T_VERIFICATION, req->tag, m->time_ms + AUTH_CODE_MS);
+		row = row_put(m->store, T_VERIFICATION, req->tag, 16, VERIFY_ROW);
 	}
 	put_u64(row + V_FULL_MS, full_ms);
 	if (!slot)
 		slot = oldest_slot(m, row);
 	memset(slot, 0, VERIFY_SLOT);
-	memcpy(slot + VS_ID, a->id, 16);
-	memcpy(slot + VS_PROOF, a->proof, 32);
+	memcpy(slot + VS_ID, req->verification_id, 16);
+	memcpy(slot + VS_PROOF, req->code_hash, 32);
 	put_u64(slot + VS_EXPIRES, m->time_ms + AUTH_CODE_MS);
 	put_u32(slot + VS_TRIES, AUTH_TRIES);
 	row_dirty(m->store, row);
+	return ST_OK;
 }
 
-/* Checks the code hash a->proof. a->n is a random ID of the attempt, which a retry repeats. With
- * ST_WRONG_CODE, r->n is the number of attempts left. */
-void auth_apply_check(struct fsm *m, const struct auth_cmd *a, struct result *r)
+OP_HANDLER(auth_check_code)
 {
-	uint8_t *row = get_verification_row(m, a);
-	uint8_t *slot = find_slot(m, row, a->id);
-	uint32_t tries;
+	uint8_t *row = get_verification_row(m, req->tag);
+	uint8_t *slot = find_slot(m, row, req->verification_id);
+	bool matches;
 
-	if (!slot) {
-		r->status = ST_NOT_FOUND;
-		return;
-	}
-	tries = get_u32(slot + VS_TRIES);
-	if (get_u32(slot + VS_VERIFIED) && auth_equal(slot + VS_PROOF, a->proof, 32))
-		return;
-	r->status = ST_WRONG_CODE;
-	r->n = tries;
-	if (!tries || get_u64(slot + VS_ATTEMPT_ID) == a->n)
-		return; /* a retry does not cost another attempt */
-	put_u64(slot + VS_ATTEMPT_ID, a->n);
-	put_u32(slot + VS_TRIES, tries - 1);
-	r->n = tries - 1;
-	if (!get_u32(slot + VS_VERIFIED) && auth_equal(slot + VS_PROOF, a->proof, 32)) {
+	if (!slot)
+		return ST_NOT_FOUND;
+	matches = auth_equal(slot + VS_PROOF, req->code_hash, 32);
+	if (matches && get_u32(slot + VS_VERIFIED))
+		return ST_OK;
+	res->tries_left = get_u32(slot + VS_TRIES);
+	if (!res->tries_left || get_u64(slot + VS_ATTEMPT_ID) == req->attempt_id)
+		return ST_WRONG_CODE; /* a retry does not cost another attempt */
+	put_u64(slot + VS_ATTEMPT_ID, req->attempt_id);
+	put_u32(slot + VS_TRIES, --res->tries_left);
+	if (matches) {
 		put_u32(slot + VS_VERIFIED, 1);
 		put_u64(slot + VS_EXPIRES, m->time_ms + AUTH_CODE_MS);
-		r->status = ST_OK;
-		r->n = 0;
 	}
 	row_dirty(m->store, row);
+	return matches ? ST_OK : ST_WRONG_CODE;
 }
 
 /* Lists the number for contact discovery. The mask hides the account ID from clients that do not
@@ -140,72 +124,65 @@ static void add_to_directory(struct fsm *m, const uint8_t tag[16], const uint8_t
 	auth_directory_add(m, tag, masked_id);
 }
 
-/* Claims a verified number. A number without an account is assigned to account a->n, and becomes
- * discoverable unless a->m is set.
- *
- * Returns the number's account in r->n and the claim's generation in r->stamp. The generation rises
- * with each new claim, so that the account's shard can reject an outdated registration. */
-void auth_apply_claim(struct fsm *m, const struct auth_cmd *a, struct result *r)
+OP_HANDLER(auth_claim_number)
 {
-	uint8_t *row = get_verification_row(m, a), *slot, *number;
+	uint8_t *row = get_verification_row(m, req->tag), *slot, *number;
 	uint64_t account, generation;
 	uint32_t len;
 
-	slot = find_slot(m, row, a->id);
-	if (!slot || !get_u32(slot + VS_VERIFIED) || !a->n) {
-		r->status = !a->n ? ST_BAD_REQUEST : slot ? ST_NOT_VERIFIED : ST_NOT_FOUND;
-		return;
-	}
+	slot = find_slot(m, row, req->verification_id);
+	if (!slot || !get_u32(slot + VS_VERIFIED))
+		return slot ? ST_NOT_VERIFIED : ST_NOT_FOUND;
 	account = get_u64(slot + VS_ACCOUNT);
 	generation = get_u64(slot + VS_GEN);
-	number = row_get(m->store, T_PHONE_NUMBER, a->tag, 16, &len);
+	number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, &len);
 	if (!number || get_u64(number + NR_ACCOUNT) != account) {
 		/* This is the verification's first claim, or the number was released since. */
 		if (!number) {
-			number = row_put(m->store, T_PHONE_NUMBER, a->tag, 16, NUMBER_ROW);
-			put_u64(number + NR_ACCOUNT, a->n);
-			memcpy(number + NR_MASK, a->mask, 8);
-			if (!a->m)
-				add_to_directory(m, a->tag, number);
-			number = row_get(m->store, T_PHONE_NUMBER, a->tag, 16, &len);
+			number = row_put(m->store, T_PHONE_NUMBER, req->tag, 16, NUMBER_ROW);
+			put_u64(number + NR_ACCOUNT, req->account);
+			memcpy(number + NR_MASK, req->mask, 8);
+			if (!req->undiscoverable)
+				add_to_directory(m, req->tag, number);
+			number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, &len);
 		}
 		account = get_u64(number + NR_ACCOUNT);
 		generation = get_u64(number + NR_GEN) + 1;
 		put_u64(number + NR_GEN, generation);
 		row_dirty(m->store, number);
-		row = get_verification_row(m, a);
-		slot = find_slot(m, row, a->id);
+		row = get_verification_row(m, req->tag);
+		slot = find_slot(m, row, req->verification_id);
 		put_u64(slot + VS_ACCOUNT, account);
 		put_u64(slot + VS_GEN, generation);
 		row_dirty(m->store, row);
 	}
-	r->n = account;
-	r->stamp = generation;
+	res->account = account;
+	res->generation = generation;
+	return ST_OK;
 }
 
-/* Detaches the number from account a->n, if it still belongs to that account. */
-void auth_apply_release(struct fsm *m, const struct auth_cmd *a, struct result *r)
+OP_HANDLER(auth_release_number)
 {
 	uint32_t len;
-	uint8_t *number = row_get(m->store, T_PHONE_NUMBER, a->tag, 16, &len);
+	uint8_t *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, &len);
 
-	(void)r;
-	if (number && get_u64(number + NR_ACCOUNT) == a->n) {
-		row_del(m->store, T_PHONE_NUMBER, a->tag, 16);
-		auth_directory_remove(m, a->tag);
+	if (number && get_u64(number + NR_ACCOUNT) == req->account) {
+		row_del(m->store, T_PHONE_NUMBER, req->tag, 16);
+		auth_directory_remove(m, req->tag);
 	}
+	return ST_OK;
 }
 
-/* Lists the number of account a->n for contact discovery if a->m is set, or else hides it. */
-void auth_apply_set_discoverable(struct fsm *m, const struct auth_cmd *a, struct result *r)
+OP_HANDLER(auth_set_discoverable)
 {
 	uint32_t len;
-	uint8_t *number = row_get(m->store, T_PHONE_NUMBER, a->tag, 16, &len);
+	uint8_t *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, &len);
 
-	if (!number || get_u64(number + NR_ACCOUNT) != a->n)
-		r->status = ST_NOT_FOUND; /* the number no longer belongs to the account */
-	else if (a->m)
-		add_to_directory(m, a->tag, number);
+	if (!number || get_u64(number + NR_ACCOUNT) != req->account)
+		return ST_NOT_FOUND;
+	if (req->discoverable)
+		add_to_directory(m, req->tag, number);
 	else
-		auth_directory_remove(m, a->tag);
+		auth_directory_remove(m, req->tag);
+	return ST_OK;
 }

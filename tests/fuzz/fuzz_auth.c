@@ -1,6 +1,6 @@
-/* Fuzzes the authentication service (services/account/auth.h). The input is first decoded as one
- * command, which must re-encode to the same bytes. It then drives a script of commands on two
- * replicas, one of which caches only a single row in order to expose stale row pointers.
+/* Fuzzes the authentication service (services/account/auth.h). The input drives a script of
+ * commands on two replicas, one of which caches only a single row in order to expose stale row
+ * pointers.
  *
  * Both replicas must return the same results, only active devices may have credentials, and a
  * refresh with the wrong token must remove the device. */
@@ -10,6 +10,7 @@
 #include "base/server/logf.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/shard/fsm.h"
+#include "services/account/account_fsm.h"
 #include "services/account/auth.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/fsm_driver.h"
@@ -109,91 +110,71 @@ static void apply(struct replica *r, const struct cmd *c, uint64_t index, uint64
 
 static void check_same_result(const struct result *a, const struct result *b)
 {
-	AN(a->status == b->status && a->dup == b->dup && a->n == b->n);
-	AN(a->device == b->device && a->epoch == b->epoch && a->stamp == b->stamp);
+	AN(a->status == b->status);
 	AN(a->records_len == b->records_len);
 	AN(!a->records_len || !memcmp(a->records, b->records, a->records_len));
 }
 
-static void check_round_trip(const uint8_t *p, size_t n)
-{
-	struct buf b = BUF_INIT;
-	struct auth_cmd a;
-
-	if (auth_decode(&a, p, n)) {
-		auth_encode(&b, &a);
-		AN(b.len == n && !memcmp(b.data, p, n));
-	}
-	buf_release(&b);
-}
-
 /* Builds the next command. Each field has few possible values, so that commands interact. */
-static struct cmd next_command(struct cursor *in, struct auth_cmd *a, struct buf *bytes)
+static struct cmd next_command(struct cursor *in)
 {
-	static const uint8_t text[3] = "abc";
-	struct cmd c = { .type = CMD_AUTH };
 	uint8_t op = cursor_u8(in), ids = cursor_u8(in), fields = cursor_u8(in);
+	uint8_t tag = 1 + (ids & 1), id = fields >> 6, x = fields & 3, y = fields >> 2 & 3;
+	uint32_t device = ids >> 4 & 7, n = op >> 4 & 7, m = 1 + (op >> 7);
+	uint64_t account = 1 + ids % ACCOUNTS;
+	struct caller caller = { account, device, n };
+	struct bytes text = bytes_of("abc", fields >> 4 & 3);
 
-	memset(a, 0, sizeof *a);
-	c.account = 1 + ids % ACCOUNTS;
-	c.device = ids >> 4 & 7;
-	if (op % 16 == 0 || (op % 16 == 15 && fields & 1)) {
-		c.type = op & 16 ? CMD_DEVICE_REMOVE : CMD_DEVICE_ADD;
-		if (op % 16 == 15) {
-			c.type = CMD_RETAIN;
-			c.retain.op = RETAIN_ERASE;
-		}
-		return c;
+	switch (op % 16) {
+	case 0:
+		return (struct cmd){ .type = op & 16 ? CMD_DEVICE_REMOVE : CMD_DEVICE_ADD,
+				     .account = account,
+				     .device = device };
+	case 1:
+		return OP_CMD(auth_store_code, { tag }, { id }, { y }, n, m);
+	case 2:
+		return OP_CMD(auth_check_code, { tag }, { id }, { y }, n);
+	case 3:
+		return OP_CMD(auth_claim_number, { tag }, { id }, n, { x }, m > 1);
+	case 4:
+		return OP_CMD(auth_release_number, { tag }, n);
+	case 5:
+		return OP_CMD(auth_register, account, { tag }, n, { x }, { y }, { x }, { y });
+	case 6:
+		return OP_CMD(auth_set_lock, caller, { id }, { y });
+	case 7:
+		return OP_CMD(auth_refresh, account, device, { x }, { y });
+	case 8:
+		return OP_CMD(auth_link_device, caller, { id }, { y }, { x });
+	case 9:
+		return OP_CMD(auth_create_link, { id }, text);
+	case 10:
+		return OP_CMD(auth_claim_link, { id }, n);
+	case 11:
+		return OP_CMD(auth_answer_link, { id }, n, m, text);
+	case 12:
+		return OP_CMD(auth_change_number, caller, { tag }, m);
+	case 13:
+		return OP_CMD(auth_charge_lookups, caller, m);
+	case 14:
+		return OP_CMD(auth_set_discoverable, { tag }, n, m > 1);
 	}
-	a->op = (enum auth_op)(op % 16);
-	memset(a->tag, 1 + (ids & 1), 16);
-	memset(a->id, fields >> 6 & 3, 16);
-	memset(a->identity, fields & 3, 32);
-	memset(a->key, fields >> 2 & 3, 32);
-	memset(a->refresh, fields & 3, 32);
-	memset(a->proof, fields >> 2 & 3, 32);
-	a->n = op >> 4 & 7;
-	a->m = 1 + (op >> 7);
-	a->bytes = text;
-	a->bytes_len = fields >> 4 & 3;
-	memset(a->mask, fields & 3, 8);
-	if (auth_is_number_op(a->op))
-		c.account = auth_number_shard_key(a->tag);
-	else if (a->op >= AUTH_LINK_REQUEST && a->op <= AUTH_LINK_RESPOND)
-		c.account = auth_link_shard_key(a->id);
-	auth_encode(bytes, a);
-	c.bytes = bytes->data;
-	c.bytes_len = (uint32_t)bytes->len;
-	return c;
-}
-
-static struct result run_query(struct replica *r, struct buf *out, enum query_type type,
-			       uint64_t account, uint32_t device)
-{
-	struct query q = { .type = type,
-			   .account = account,
-			   .device = device,
-			   .key_len = type == QUERY_AUTH,
-			   .key = { AUTH_QUERY_DEVICE } };
-	struct result res;
-	struct err e;
-
-	if (services_query_local(&r->m, &q, &res, out, &e))
-		WRONG(e.msg);
-	return res;
+	if (fields & 1)
+		return (struct cmd){ .type = CMD_RETAIN,
+				     .account = account,
+				     .retain.op = RETAIN_ERASE };
+	return OP_CMD(auth_count_signed, account, device, n, m);
 }
 
 static void check_invariants(struct replica *r)
 {
-	struct buf out = BUF_INIT;
 	uint64_t account;
 	uint32_t device;
 
 	for (account = 1; account <= ACCOUNTS; account++)
 		for (device = 1; device < 8; device++)
-			if (!run_query(r, &out, QUERY_AUTH, account, device).status)
-				AZ(run_query(r, &out, QUERY_ACCOUNT, account, device).status);
-	buf_release(&out);
+			if (!READ(&r->m, auth_get_device, account, device).status)
+				AN(account_device_epoch(&r->m, account, device));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -203,37 +184,36 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	uint64_t index = 0, ms = 1000;
 	unsigned i;
 
-	check_round_trip(data, size);
 	log_set_sink(no_log, NULL);
 	r = xcalloc(2, sizeof *r);
 	for (i = 0; i < 2; i++)
 		replica_open(&r[i], i);
 	while (cursor_left(&in) >= 4 && index < STEPS_MAX) {
-		struct buf bytes = BUF_INIT;
-		struct auth_cmd a;
-		struct cmd c = next_command(&in, &a, &bytes);
+		struct cmd c = next_command(&in);
+		const struct auth_refresh_request *refresh = REQUEST_OF(auth_refresh, &c);
 		uint8_t delay = cursor_u8(&in);
 		bool done;
 
 		ms += delay < 200 ? delay : (uint64_t)delay * 1000000;
+		if (!fsm_driver_validate(&c, NULL))
+			continue;
 		index++;
 		for (i = 0; i < 2; i++)
 			apply(&r[i], &c, index, ms);
 		check_same_result(&r[0].results[0], &r[1].results[0]);
 		/* Repeat a successful refresh with a wrong token, which counts as token theft. */
-		if (c.type == CMD_AUTH && a.op == AUTH_REFRESH && !r->results[0].status &&
-		    a.refresh[0] != a.proof[0]) {
-			a.proof[0] ^= 0x80;
-			buf_clear(&bytes);
-			auth_encode(&bytes, &a);
-			c.bytes = bytes.data;
+		if (refresh && !r->results[0].status &&
+		    refresh->current_hash[0] != refresh->next_hash[0]) {
+			struct auth_refresh_request theft = *refresh;
+
+			theft.next_hash[0] ^= 0x80;
+			c = encode_call(auth_refresh(&theft, NULL));
 			index++;
 			for (i = 0; i < 2; i++)
 				apply(&r[i], &c, index, ms);
 			AN(r[0].results[0].status == ST_DEVICE_REMOVED);
 			check_same_result(&r[0].results[0], &r[1].results[0]);
 		}
-		buf_release(&bytes);
 		if (delay % 8 == 0) {
 			done = false;
 			if (!store_checkpoint(r[1].m.store, on_checkpoint, &done)) {

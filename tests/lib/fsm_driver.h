@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
+#include "tests/lib/operation.h"
 #include "tools/lib/service_list.h"
 
 /* Installs the services. The caller must set m->store, m->recs and m->result_data. */
@@ -28,6 +29,37 @@ static inline int fsm_driver_apply(struct fsm *m, struct entry *entry, struct re
 		AN(result_unpack(&decoded[i], &m->results[i]));
 	return rv;
 }
+
+/* Returns true if a leader would append the command to its log. */
+static inline bool fsm_driver_validate(const struct cmd *c, struct command_cost *cost)
+{
+	struct buf b = BUF_INIT;
+	bool valid;
+
+	cmd_encode(&b, c);
+	valid = fsm_validate(&services_fsm, quipu_services, UINT32_MAX, b.data, b.len,
+			     cost ? cost : &(struct command_cost){ 0 });
+	buf_release(&b);
+	return valid;
+}
+
+/* Executes a read-only operation. The result is valid until the next call; its status is negative
+ * after a store error. */
+static inline struct result fsm_driver_read(struct fsm *m, struct cmd c)
+{
+	static struct buf out;
+	struct fsm_result packed;
+	struct result r;
+	int rv = fsm_query(m, c.bytes, c.bytes_len, &packed, &out, &(struct err){ 0 });
+
+	if (rv)
+		return (struct result){ .status = rv };
+	AN(result_unpack(&r, &packed));
+	return r;
+}
+
+/* Executes the query `name` on the state machine `m`, and yields its response. */
+#define READ(m, name, ...) RESPONSE_OF(name, fsm_driver_read(m, OP_CMD(name, __VA_ARGS__)))
 
 /* Encodes and executes a query of any type, and decodes its result. */
 static inline int fsm_driver_query(struct fsm *m, const struct query *q, struct result *r,

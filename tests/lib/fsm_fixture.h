@@ -227,6 +227,31 @@ static inline struct result apply_one(struct cmd c)
 	return results[0];
 }
 
+/* Validates and runs an operation, as a leader does. */
+static inline struct result run_operation(struct cmd c)
+{
+	struct result r = { .status = ST_BAD_REQUEST };
+
+	if (!c.op || !c.op->is_query)
+		return fsm_driver_validate(&c, NULL) ? apply_one(c) : r;
+	if (fork_with_lost_rows()) {
+		fsm_driver_read(&fx->m, c);
+		_exit(0);
+	}
+	r = fsm_driver_read(&fx->m, c);
+	assert_true(r.status >= 0);
+	return r;
+}
+
+static inline void queue_cmd(struct cmd c)
+{
+	batch_add(&c);
+}
+
+/* These run operation `name` and yield its response. They take a request, or its initializers. */
+#define RUN_REQUEST(name, req) RESPONSE_OF(name, run_operation(encode_call(name(req, NULL))))
+#define RUN(name, ...) RESPONSE_OF(name, run_operation(OP_CMD(name, __VA_ARGS__)))
+
 static inline uint64_t n_records(void)
 {
 	return store_meta(fx->m.store)->next_offset;

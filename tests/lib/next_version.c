@@ -14,9 +14,10 @@ uint64_t next_version_count(struct fsm *m)
 	return row ? get_u64(row) : 0;
 }
 
-static uint32_t command_level(unsigned type)
+static uint32_t command_level(const void *arg, const uint8_t *cmd, size_t len)
 {
-	return type == NEXT_VERSION_COMMAND ? FEATURE_NEXT : services_fsm.command_level(type);
+	return cmd[0] == NEXT_VERSION_COMMAND ? FEATURE_NEXT :
+						services_fsm.command_level(arg, cmd, len);
 }
 
 static bool validate(const void *arg, const uint8_t *cmd, size_t len, struct command_cost *cost)

@@ -164,20 +164,24 @@ static bool membership_applied(struct run *r, uint64_t account, uint64_t group)
 
 static void begin_auth(struct group_workload *c, struct writer *w)
 {
-	struct auth_cmd a = { .op = AUTH_SIGNED, .m = c->auth_steps };
-	unsigned g;
+	bool registers_again = c->auth_steps && c->auth_steps % AUTH_STEPS == STEP_REGISTER;
 
-	if (c->auth_steps % AUTH_STEPS == STEP_REGISTER)
-		a = (struct auth_cmd){ .op = AUTH_REGISTER,
-				       .key = { 1 },
-				       .refresh = { 1 },
-				       .n = c->auth_steps / AUTH_STEPS + 1 };
-	for (g = 0; a.n > 1 && g < GROUPS; g++)
+	for (unsigned g = 0; registers_again && g < GROUPS; g++)
 		if (c->promoted[g] && membership_applied(w->run, w->id, group_id(w->run, g)))
 			c->must_be_demoted[g] = true;
-	buf_clear(&w->bytes);
-	auth_encode(&w->bytes, &a);
 	w->op = OP_AUTH;
+}
+
+static struct cmd auth_step_cmd(const struct group_workload *c, uint64_t account, struct buf *out)
+{
+	uint32_t round = c->auth_steps / AUTH_STEPS + 1;
+	struct auth_register_request registration = { account, .generation = round,
+						      .auth_key = { 1 }, .refresh_hash = { 1 } };
+	struct auth_count_signed_request use = { account, round, .attempt_id = c->auth_steps };
+
+	if (c->auth_steps % AUTH_STEPS == STEP_REGISTER)
+		return operation_cmd(auth_register(&registration, NULL), out);
+	return operation_cmd(auth_count_signed(&use, NULL), out);
 }
 
 static void begin_op(struct group_workload *c, struct writer *w)
@@ -328,12 +332,8 @@ static void send_request(struct group_workload *c, struct writer *w, struct sim_
 	s.body = body;
 	s.body_len = w->cls ? 16 + (uint32_t)(w->seq * 37 % (sizeof body - 16)) : 0;
 	if (w->op == OP_AUTH) {
-		buf_put(&b, w->bytes.data, w->bytes.len);
 		call->id = w->id;
-		call->cmd = (struct cmd){ .type = CMD_AUTH,
-					  .account = w->id,
-					  .device = c->auth_steps / AUTH_STEPS + 1,
-					  .bytes_len = (uint32_t)b.len };
+		call->cmd = auth_step_cmd(c, w->id, &b);
 	} else if (w->op == OP_CHANGE) {
 		chat_change_cmd(&call->cmd, group, 1, &ch, &b);
 	} else {

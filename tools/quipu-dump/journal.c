@@ -1,7 +1,6 @@
 /* Dumps a node's metadata files and its journal, including the commands inside Raft entries. */
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "services/command.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/shard/fsm.h"
 #include "consensus/transport/peer_disks.h"
@@ -10,6 +9,7 @@
 #include "log/meta/node_meta.h"
 #include "log/meta/recovery_marker.h"
 #include "log/meta/replica_meta.h"
+#include "tools/lib/service_list.h"
 #include "tools/quipu-dump/dump.h"
 
 #include <stdio.h>
@@ -229,6 +229,48 @@ static const char *cmd_name(enum cmd_type t)
 	return t < sizeof names / sizeof *names ? names[t] : "?";
 }
 
+/* Prints the fields of a struct, except its secrets. */
+static void dump_fields(struct dump *d, const char *prefix, const struct schema *schema,
+			const void *value)
+{
+	for (const struct schema_field *f = schema->fields; f < schema->fields + schema->n_fields;
+	     f++) {
+		const char *member = (const char *)value + f->offset;
+		struct bytes contents = schema_bytes(f, value);
+		char name[96];
+
+		if (f->secret)
+			continue;
+		snprintf(name, sizeof name, "%s.%s", prefix, f->name);
+		if (f->kind == SCHEMA_NESTED)
+			dump_fields(d, name, f->schema(), member);
+		else if (f->kind == SCHEMA_ID)
+			out_id(d, name, schema_uint(f, value));
+		else if (f->kind == SCHEMA_UINT || f->kind == SCHEMA_BOOL)
+			out_uint(d, name, schema_uint(f, value));
+		else if (f->kind == SCHEMA_TEXT)
+			out_string(d, name, member);
+		else if (f->kind == SCHEMA_FIXED || d->payload)
+			out_hex(d, name, contents.data, contents.len);
+	}
+}
+
+static void dump_operation(struct dump *d, const char *file, uint64_t at, const uint8_t *p,
+			   size_t n)
+{
+	struct decoded_operation decoded;
+	struct err e;
+
+	if (services_decode(quipu_services, &decoded, p, n, &e)) {
+		out_corruption(d, file, at, e.msg);
+		return;
+	}
+	out_begin(d, "command", file, at);
+	out_string(d, "cmd", decoded.op->name);
+	dump_fields(d, "req", decoded.op->request(), &decoded.request);
+	out_end(d);
+}
+
 static void dump_command(struct dump *d, const char *file, uint64_t at, const uint8_t *p, size_t n)
 {
 	struct cmd c = { 0 };
@@ -312,7 +354,9 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at, const uint
 
 		cursor_bytes(&c, 16);
 		cmd = cursor_lv(&c, CMD_MAX, &len);
-		if (cmd)
+		if (len && cmd[0] == CMD_OPERATION)
+			dump_operation(d, file, at + (uint64_t)(cmd - p), cmd, len);
+		else if (cmd)
 			dump_command(d, file, at + (uint64_t)(cmd - p), cmd, len);
 	}
 	if (!cursor_done(&c))

@@ -47,68 +47,36 @@ static void get_account(struct http_req *r)
 
 /* ---- authorization ----------------------------------------------------------------------- */
 
-static void query_account(struct http_req *r, router_cb *cb)
+static void query_account(struct http_req *r,
+			  void (*cb)(void *, const struct auth_get_account_response *))
 {
-	static const uint8_t query = AUTH_QUERY_ACCOUNT;
-
-	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, cb);
+	rest_call(r, auth_get_account(&(struct auth_get_account_request){ rest_caller(r) }, cb));
 }
 
 /* Returns true if the caller is the device that registered the account. Otherwise responds with
  * an error. */
-static bool require_primary_device(struct http_req *r, const struct result *res)
+static bool require_primary_device(struct http_req *r, const struct auth_get_account_response *res)
 {
-	int st = ST_OK;
-
-	if (res->status || res->records_len != AUTH_ACCOUNT_RESPONSE_SIZE ||
-	    get_u32(res->records + AA_EPOCH) != r->claims.epoch)
-		st = ST_DEVICE_REMOVED;
-	else if (get_u32(res->records + AA_LINKED))
-		st = ST_FORBIDDEN;
-	if (st)
-		http_problem_status(r, st);
-	return !st;
+	return !rest_failed(r, res->linked ? ST_FORBIDDEN : res->status);
 }
 
 /* ---- registration lock ------------------------------------------------------------------- */
 
-static void on_applied(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_call_succeeded(r, err, res))
-		http_reply(r, 204, NULL);
-}
-
 static void put_lock(struct http_req *r)
 {
-	struct auth_cmd a = { .op = AUTH_LOCK, .n = r->claims.epoch };
-	struct buf b = BUF_INIT;
+	struct auth_set_lock_request req = { .caller = rest_caller(r) };
 	uint8_t lock[32];
 	json_t *o = rest_parse_body(r);
 
-	if (o && json_object_size(o) && rest_get_fixed(r, o, "salt", a.id, 16) &&
+	if (o && json_object_size(o) && rest_get_fixed(r, o, "salt", req.pin_salt, 16) &&
 	    rest_get_fixed(r, o, "lock", lock, 32))
-		sha256(lock, 32, a.proof);
+		sha256(lock, 32, req.pin_hash);
 	json_decref(o);
-	if (r->status)
-		return;
-	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b, on_applied);
-	buf_release(&b);
+	if (!r->status)
+		rest_call(r, auth_set_lock(&req, NULL));
 }
 
 /* ---- changing the phone number ----------------------------------------------------------- */
-
-static void propose_auth(struct http_req *r, uint64_t account, const struct auth_cmd *a,
-			 router_cb *cb)
-{
-	struct buf b = BUF_INIT;
-
-	auth_encode(&b, a);
-	rest_propose(r, CMD_AUTH, account, r->claims.device, &b, cb);
-	buf_release(&b);
-}
 
 struct number_change {
 	uint8_t old_tag[16]; /* see verification_token.tag; zeros if the account had no number */
@@ -120,22 +88,20 @@ struct number_change {
 static void release_old_number(struct http_req *r, const uint8_t tag[16])
 {
 	static const uint8_t none[16];
-	struct auth_cmd a = { .op = AUTH_RELEASE, .n = r->claims.account };
+	struct auth_release_number_request req = { .account = r->claims.account };
 
-	memcpy(a.tag, tag, 16);
-	if (memcmp(a.tag, none, 16) == 0)
+	memcpy(req.tag, tag, 16);
+	if (memcmp(req.tag, none, 16) == 0)
 		http_reply(r, 204, NULL);
 	else
-		propose_auth(r, auth_number_shard_key(a.tag), &a, on_applied);
+		rest_call(r, auth_release_number(&req, NULL));
 }
 
-static void on_number_changed(struct router_call *c, int err, const struct result *res)
+static void on_number_changed(void *arg, const struct auth_change_number_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct number_change *change = HTTP_STATE(r, number_change);
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status)
 		http_problem_status(r, res->status);
 	else if (memcmp(change->old_tag, change->token.tag, 16) == 0)
@@ -144,22 +110,20 @@ static void on_number_changed(struct router_call *c, int err, const struct resul
 		release_old_number(r, change->old_tag);
 }
 
-static void on_number_claimed(struct router_call *c, int err, const struct result *res)
+static void on_number_claimed(void *arg, const struct auth_claim_number_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct number_change *change = HTTP_STATE(r, number_change);
-	struct auth_cmd a = { .op = AUTH_CHANGE_NUMBER, .n = r->claims.epoch };
+	struct auth_change_number_request req = { .caller = rest_caller(r),
+						  .generation = res->generation };
 
-	if (!rest_end_call(r, err))
-		return;
-	if (res->status || res->n != r->claims.account) {
+	if (res->status || res->account != r->claims.account) {
 		/* If the number belongs to another account, that account must be erased first. */
 		http_problem_status(r, res->status ? res->status : ST_EXISTS);
 		return;
 	}
-	memcpy(a.tag, change->token.tag, 16);
-	a.m = res->stamp; /* the generation of the claim */
-	propose_auth(r, r->claims.account, &a, on_number_changed);
+	memcpy(req.tag, change->token.tag, 16);
+	rest_call(r, auth_change_number(&req, on_number_changed));
 }
 
 /* The new number inherits the account's discovery setting. */
@@ -167,27 +131,27 @@ static void on_settings_loaded(struct router_call *c, int err, const struct resu
 {
 	struct http_req *r = c->arg;
 	const struct number_change *change = HTTP_STATE(r, number_change);
-	struct auth_cmd a = { .op = AUTH_CLAIM, .n = r->claims.account };
+	struct auth_claim_number_request req = { .account = r->claims.account };
 
 	if (!rest_call_succeeded(r, err, res))
 		return;
-	/* The settings are a u64 version and u32 flags. a.m = 1 disables discovery. */
-	a.m = res->records_len < 12 || get_u32(res->records + 8) & SETTING_UNDISCOVERABLE;
-	memcpy(a.tag, change->token.tag, 16);
-	memcpy(a.id, change->token.id, 16);
-	memcpy(a.mask, change->token.mask, 8);
-	propose_auth(r, auth_number_shard_key(a.tag), &a, on_number_claimed);
+	req.undiscoverable = res->records_len < 12 ||
+			     get_u32(res->records + 8) & SETTING_UNDISCOVERABLE;
+	memcpy(req.tag, change->token.tag, 16);
+	memcpy(req.verification_id, change->token.id, 16);
+	memcpy(req.mask, change->token.mask, 8);
+	rest_call(r, auth_claim_number(&req, on_number_claimed));
 }
 
-static void on_account_for_number_change(struct router_call *c, int err, const struct result *res)
+static void on_account_for_number_change(void *arg, const struct auth_get_account_response *res)
 {
 	static const uint8_t query = CONTACT_QUERY_SETTINGS;
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct number_change *change = HTTP_STATE(r, number_change);
 
-	if (!rest_end_call(r, err) || !require_primary_device(r, res))
+	if (!require_primary_device(r, res))
 		return;
-	memcpy(change->old_tag, res->records + AA_TAG, 16);
+	memcpy(change->old_tag, res->tag, 16);
 	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &query, 1,
 		   on_settings_loaded);
 }
@@ -226,13 +190,14 @@ static void on_erased(struct router_call *c, int err, const struct result *res)
 		release_old_number(r, HTTP_STATE(r, erasure)->number_tag);
 }
 
-static void on_account_for_erase(struct router_call *c, int err, const struct result *res)
+static void on_account_for_erase(void *arg, const struct auth_get_account_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
+	struct router_call *c;
 
-	if (!rest_end_call(r, err) || !require_primary_device(r, res))
+	if (!require_primary_device(r, res))
 		return;
-	memcpy(HTTP_STATE(r, erasure)->number_tag, res->records + AA_TAG, 16);
+	memcpy(HTTP_STATE(r, erasure)->number_tag, res->tag, 16);
 	c = rest_begin_call(r, r->claims.account, on_erased);
 	if (!c)
 		return;

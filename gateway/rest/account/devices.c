@@ -108,15 +108,11 @@ static void propose_list(struct http_req *r)
 	buf_release(&cmd);
 }
 
-static void on_publisher_loaded(struct router_call *c, int err, const struct result *res)
+static void on_publisher_loaded(void *arg, const struct auth_get_account_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_call_succeeded(r, err, res))
-		return;
-	if (res->records_len == AUTH_ACCOUNT_RESPONSE_SIZE && get_u32(res->records + AA_LINKED))
-		http_problem_status(r, ST_IDENTITY);
-	else
+	if (!rest_failed(r, res->linked ? ST_IDENTITY : res->status))
 		propose_list(r);
 }
 
@@ -124,8 +120,8 @@ static void on_publisher_loaded(struct router_call *c, int err, const struct res
  * signature from the previous one. Otherwise a linked device could take over the account. */
 static void on_current_list_loaded(struct router_call *c, int err, const struct result *res)
 {
-	static const uint8_t kind = AUTH_QUERY_ACCOUNT;
 	struct http_req *r = c->arg;
+	struct auth_get_account_request req = { rest_caller(r) };
 	struct devlist old;
 	struct cursor in;
 	const uint8_t *p;
@@ -138,8 +134,7 @@ static void on_current_list_loaded(struct router_call *c, int err, const struct 
 	p = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
 	if (!res->status && p && !devlist_decode(&old, p, n, &e) &&
 	    devlist_compare(&old, &HTTP_STATE(r, list_update)->list) == DEVLIST_REPLACED)
-		rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &kind, 1,
-			   on_publisher_loaded);
+		rest_call(r, auth_get_account(&req, on_publisher_loaded));
 	else
 		propose_list(r);
 }

@@ -40,16 +40,6 @@ enum {
 };
 _Static_assert(REQ_LEN <= AUTH_LINK_REQUEST_MAX, "the shard must be able to store a link request");
 
-static void propose_auth(struct http_req *r, uint64_t account, const struct auth_cmd *a,
-			 router_cb *cb)
-{
-	struct buf b = BUF_INIT;
-
-	auth_encode(&b, a);
-	rest_propose(r, CMD_AUTH, account, r->claims.device, &b, cb);
-	buf_release(&b);
-}
-
 static bool parse_link_id(struct http_req *r, uint8_t id[16])
 {
 	struct buf b = BUF_INIT;
@@ -69,11 +59,11 @@ struct new_link {
 	uint8_t id[16];
 };
 
-static void on_request_stored(struct router_call *c, int err, const struct result *res)
+static void on_request_stored(void *arg, const struct auth_create_link_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
 	http_begin_json(r);
 	json_put_base64url(&r->json, "id", HTTP_STATE(r, new_link)->id, 16);
@@ -83,8 +73,8 @@ static void on_request_stored(struct router_call *c, int err, const struct resul
 
 static void post_link(struct http_req *r)
 {
-	struct auth_cmd a = { .op = AUTH_LINK_REQUEST, .bytes_len = REQ_LEN };
 	uint8_t keys[REQ_LEN];
+	struct auth_create_link_request req = { .keys = { keys, sizeof keys } };
 	json_t *in;
 
 	if (!rest_limit_address(r, &request_limit))
@@ -96,10 +86,9 @@ static void post_link(struct http_req *r)
 	    rest_get_fixed(r, in, "refresh", keys + REQ_REFRESH, 32)) {
 		if (sign_public_key_valid(keys + REQ_IDENTITY) &&
 		    sign_public_key_valid(keys + REQ_AUTH)) {
-			rand_fill(r->env->io->rand, a.id, 16);
-			memcpy(HTTP_STATE(r, new_link)->id, a.id, 16);
-			a.bytes = keys;
-			propose_auth(r, auth_link_shard_key(a.id), &a, on_request_stored);
+			rand_fill(r->env->io->rand, req.link_id, 16);
+			memcpy(HTTP_STATE(r, new_link)->id, req.link_id, 16);
+			rest_call(r, auth_create_link(&req, on_request_stored));
 		} else {
 			rest_bad_request(r,
 					 "identity and auth_key must be valid Ed25519 public keys");
@@ -114,24 +103,17 @@ struct link_poll {
 
 static void poll_request(struct http_req *r);
 
-static void on_request_loaded(struct router_call *c, int err, const struct result *res)
+static void on_request_loaded(void *arg, const struct auth_get_link_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	uint64_t wall_ms = http_wall_ms(r);
-	const uint8_t *header, *keys;
-	size_t sealed_len;
+	const uint8_t *keys = res->keys.data;
 
-	if (!rest_end_call(r, err))
-		return;
-	if (res->status || res->records_len < AUTH_LINK_HEADER_SIZE + REQ_LEN ||
-	    get_u64(res->records + AL_EXPIRES) <= wall_ms) {
+	if (res->status || res->keys.len != REQ_LEN || res->expires_ms <= wall_ms) {
 		http_problem_status(r, ST_NOT_FOUND);
 		return;
 	}
-	header = res->records;
-	keys = header + AUTH_LINK_HEADER_SIZE;
-	sealed_len = res->records_len - AUTH_LINK_HEADER_SIZE - REQ_LEN;
-	if (!sealed_len && http_may_wait(r, HTTP_STATE(r, link_poll)->deadline_ms) &&
+	if (!res->sealed.len && http_may_wait(r, HTTP_STATE(r, link_poll)->deadline_ms) &&
 	    !http_client_disconnected(r)) {
 		http_set_timer(r, POLL_INTERVAL_MS, poll_request);
 		return;
@@ -140,22 +122,21 @@ static void on_request_loaded(struct router_call *c, int err, const struct resul
 	json_put_base64url(&r->json, "xwing", keys + REQ_XWING, XWING_LEN);
 	json_put_base64url(&r->json, "identity", keys + REQ_IDENTITY, 32);
 	json_put_base64url(&r->json, "auth_key", keys + REQ_AUTH, 32);
-	json_put_u64(&r->json, "expires_in", (get_u64(header + AL_EXPIRES) - wall_ms) / 1000);
-	if (sealed_len) {
-		json_put_id(&r->json, "account", get_u64(header + AL_ACCOUNT));
-		json_put_u64(&r->json, "device", get_u32(header + AL_DEVICE));
-		json_put_base64url(&r->json, "sealed", keys + REQ_LEN, sealed_len);
+	json_put_u64(&r->json, "expires_in", (res->expires_ms - wall_ms) / 1000);
+	if (res->sealed.len) {
+		json_put_id(&r->json, "account", res->account);
+		json_put_u64(&r->json, "device", res->device);
+		json_put_base64url(&r->json, "sealed", res->sealed.data, res->sealed.len);
 	}
 	http_reply_json(r, 200);
 }
 
 static void poll_request(struct http_req *r)
 {
-	uint8_t key[17] = { AUTH_QUERY_LINK };
+	struct auth_get_link_request req;
 
-	if (parse_link_id(r, key + 1))
-		rest_query(r, QUERY_AUTH, auth_link_shard_key(key + 1), 0, key, 17,
-			   on_request_loaded);
+	if (parse_link_id(r, req.link_id))
+		rest_call(r, auth_get_link(&req, on_request_loaded));
 }
 
 static void get_link(struct http_req *r)
@@ -182,54 +163,51 @@ struct approval {
 	struct buf *sealed;
 };
 
-static void on_approval_stored(struct router_call *c, int err, const struct result *res)
+static void on_approval_stored(void *arg, const struct auth_answer_link_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct approval *approval = HTTP_STATE(r, approval);
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
 	json_put_u64(http_begin_json(r), "device", approval->device);
 	http_reply_json(r, 200);
 }
 
-static void on_device_added(struct router_call *c, int err, const struct result *res)
+static void on_device_added(void *arg, const struct auth_link_device_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct approval *approval = HTTP_STATE(r, approval);
-	struct auth_cmd a = { .op = AUTH_LINK_RESPOND, .n = r->claims.account };
+	struct auth_answer_link_request req = { .account = r->claims.account,
+						.device = res->device,
+						.sealed = buf_bytes(approval->sealed) };
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
 	approval->device = res->device;
-	memcpy(a.id, approval->id, 16);
-	a.m = approval->device;
-	a.bytes = approval->sealed->data;
-	a.bytes_len = (uint32_t)approval->sealed->len;
-	propose_auth(r, auth_link_shard_key(approval->id), &a, on_approval_stored);
+	memcpy(req.link_id, approval->id, 16);
+	rest_call(r, auth_answer_link(&req, on_approval_stored));
 }
 
-static void on_request_claimed(struct router_call *c, int err, const struct result *res)
+static void on_request_claimed(void *arg, const struct auth_claim_link_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct approval *approval = HTTP_STATE(r, approval);
-	struct auth_cmd a = { .op = AUTH_LINK, .n = r->claims.epoch };
+	struct auth_link_device_request req = { .caller = rest_caller(r) };
 
-	if (!rest_end_call(r, err))
-		return;
-	if (res->status || res->records_len != REQ_LEN) {
+	if (res->status || res->keys.len != REQ_LEN) {
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
-	memcpy(a.id, approval->id, 16);
-	memcpy(a.key, res->records + REQ_AUTH, 32);
-	memcpy(a.refresh, res->records + REQ_REFRESH, 32);
-	propose_auth(r, r->claims.account, &a, on_device_added);
+	memcpy(req.link_id, approval->id, 16);
+	memcpy(req.auth_key, res->keys.data + REQ_AUTH, 32);
+	memcpy(req.refresh_hash, res->keys.data + REQ_REFRESH, 32);
+	rest_call(r, auth_link_device(&req, on_device_added));
 }
 
 static void put_link(struct http_req *r)
 {
-	struct auth_cmd a = { .op = AUTH_LINK_CLAIM, .n = r->claims.account };
+	struct auth_claim_link_request req = { .account = r->claims.account };
 	struct approval *approval = HTTP_STATE(r, approval);
 	const char *text;
 	json_t *o;
@@ -244,8 +222,8 @@ static void put_link(struct http_req *r)
 	json_decref(o);
 	if (r->status)
 		return;
-	memcpy(a.id, approval->id, 16);
-	propose_auth(r, auth_link_shard_key(approval->id), &a, on_request_claimed);
+	memcpy(req.link_id, approval->id, 16);
+	rest_call(r, auth_claim_link(&req, on_request_claimed));
 }
 
 static const struct http_route routes[] = {

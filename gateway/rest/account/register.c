@@ -36,16 +36,6 @@ static bool admit_check(struct http_req *r, const struct verification_token *t)
 	       rest_limit(r, &check_limit, t->id, 16);
 }
 
-static void propose_auth(struct http_req *r, uint64_t account, const struct auth_cmd *a,
-			 router_cb *cb)
-{
-	struct buf b = BUF_INIT;
-
-	auth_encode(&b, a);
-	rest_propose(r, CMD_AUTH, account, 0, &b, cb);
-	buf_release(&b);
-}
-
 static bool require_registration(struct http_req *r)
 {
 	const struct registration *reg = r->context;
@@ -191,16 +181,14 @@ static bool country_allowed(struct http_req *r, const char *to)
 	       rest_limit(r, &limit, p.country, strlen(p.country));
 }
 
-static void on_code_stored(struct router_call *c, int err, const struct result *res)
+static void on_code_stored(void *arg, const struct auth_store_code_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct registration *reg = r->context;
 	struct sms *m = HTTP_STATE(r, sms);
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status == ST_RATE)
-		http_rate_limited(r, "codes-number", res->n);
+		http_rate_limited(r, "codes-number", res->retry_ms);
 	else if (res->status)
 		http_problem_status(r, res->status);
 	else if (country_allowed(r, m->to))
@@ -243,7 +231,7 @@ static void post_code(struct http_req *r)
 	const struct conf *conf = r->env->conf;
 	struct rate_limit limit = { "codes-address", (uint32_t)conf->registration.address_codes,
 				    conf->registration.address_refill_s * 1000 };
-	struct auth_cmd a = { .op = AUTH_CODE };
+	struct auth_store_code_request req = { 0 };
 	const char *locale;
 	struct verification_token t;
 	struct sms *m;
@@ -274,22 +262,20 @@ static void post_code(struct http_req *r)
 	snprintf(m->code, sizeof m->code, "%06" PRIu64, rand_below(r->env->io->rand, 1000000));
 	snprintf(m->text, sizeof m->text, "%s is your Quipu code. Do not share it.", m->code);
 	hex_encode(m->ref, t.id, 16);
-	memcpy(a.tag, t.tag, 16);
-	memcpy(a.id, t.id, 16);
-	verification_hash_code(reg->key, &t, m->code, a.proof);
-	a.n = conf->registration.number_codes;
-	a.m = conf->registration.number_refill_s * 1000;
-	propose_auth(r, auth_number_shard_key(t.tag), &a, on_code_stored);
+	memcpy(req.tag, t.tag, 16);
+	memcpy(req.verification_id, t.id, 16);
+	verification_hash_code(reg->key, &t, m->code, req.code_hash);
+	req.burst = (uint32_t)conf->registration.number_codes;
+	req.refill_ms = conf->registration.number_refill_s * 1000;
+	rest_call(r, auth_store_code(&req, on_code_stored));
 }
 
-static void on_code_checked(struct router_call *c, int err, const struct result *res)
+static void on_code_checked(void *arg, const struct auth_check_code_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status == ST_WRONG_CODE) {
-		json_put_u64(http_begin_json(r), "attempts", res->n);
+		json_put_u64(http_begin_json(r), "attempts", res->tries_left);
 		http_problem_extended(r, res->status);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
@@ -304,7 +290,7 @@ static void on_code_checked(struct router_call *c, int err, const struct result 
 static void put_code(struct http_req *r)
 {
 	const struct registration *reg = r->context;
-	struct auth_cmd a = { .op = AUTH_CHECK };
+	struct auth_check_code_request req = { 0 };
 	const char *code;
 	struct verification_token t;
 	json_t *o;
@@ -314,11 +300,11 @@ static void put_code(struct http_req *r)
 	o = rest_parse_body(r);
 	code = o ? rest_get_string(r, o, "code", VERIFICATION_CODE_LEN, true) : NULL;
 	if (code && strlen(code) == VERIFICATION_CODE_LEN) {
-		memcpy(a.tag, t.tag, 16);
-		memcpy(a.id, t.id, 16);
-		verification_hash_code(reg->key, &t, code, a.proof);
-		a.n = rand_u64(r->env->io->rand) | 1; /* identifies this attempt across retries */
-		propose_auth(r, auth_number_shard_key(t.tag), &a, on_code_checked);
+		memcpy(req.tag, t.tag, 16);
+		memcpy(req.verification_id, t.id, 16);
+		verification_hash_code(reg->key, &t, code, req.code_hash);
+		req.attempt_id = rand_u64(r->env->io->rand) | 1;
+		rest_call(r, auth_check_code(&req, on_code_checked));
 	} else if (code) {
 		rest_bad_request(r, "code must have six digits");
 	}
@@ -332,80 +318,74 @@ static void put_code(struct http_req *r)
  * over once. Every step is idempotent, also across requests with the same verification. */
 struct signup {
 	struct verification_token token;
-	struct auth_cmd cmd; /* the AUTH_REGISTER command */
-	uint64_t account;    /* the result of the claim */
+	struct auth_register_request req;
 	bool restarted;
 };
 
 static void claim_number(struct http_req *r);
 
-static void on_number_released(struct router_call *c, int err, const struct result *res)
+static void on_number_released(void *r, const struct auth_release_number_response *res)
 {
-	struct http_req *r = c->arg;
-
-	(void)res;
-	if (rest_end_call(r, err))
+	if (!rest_failed(r, res->status))
 		claim_number(r);
 }
 
-static void on_registered(struct router_call *c, int err, const struct result *res)
+static void on_registered(void *arg, const struct auth_register_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct signup *s = HTTP_STATE(r, signup);
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status == ST_GONE && !s->restarted) {
-		struct auth_cmd a = { .op = AUTH_RELEASE, .n = s->account };
+		struct auth_release_number_request req = { .account = s->req.account };
 
 		s->restarted = true;
-		memcpy(a.tag, s->token.tag, 16);
-		propose_auth(r, auth_number_shard_key(s->token.tag), &a, on_number_released);
+		memcpy(req.tag, s->token.tag, 16);
+		rest_call(r, auth_release_number(&req, on_number_released));
 		return;
 	}
 	if (res->status == ST_LOCKED) {
 		http_begin_json(r);
-		json_put_base64url(&r->json, "salt", res->records, res->records_len);
-		json_put_u64(&r->json, "wait", (res->n + 999) / 1000);
+		json_put_base64url(&r->json, "salt", res->pin_salt, sizeof res->pin_salt);
+		json_put_u64(&r->json, "wait", (res->lock_remaining_ms + 999) / 1000);
 		http_problem_extended(r, res->status);
 	} else if (res->status == ST_RATE) {
-		http_rate_limited(r, "pin-attempts", res->n);
+		http_rate_limited(r, "pin-attempts", res->retry_ms);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
 	} else {
 		http_begin_json(r);
-		json_put_id(&r->json, "account", s->account);
+		json_put_id(&r->json, "account", s->req.account);
 		json_put_u64(&r->json, "device", res->device);
-		rest_put_token(r, s->account, res->device, res->epoch);
+		rest_put_token(r, s->req.account, res->device, res->epoch);
 		http_reply_json(r, 201);
 	}
 }
 
-static void on_number_claimed(struct router_call *c, int err, const struct result *res)
+static void on_number_claimed(void *arg, const struct auth_claim_number_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct signup *s = HTTP_STATE(r, signup);
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	s->account = res->n;
-	s->cmd.n = res->stamp; /* the generation of the claim */
-	propose_auth(r, s->account, &s->cmd, on_registered);
+	s->req.account = res->account;
+	s->req.generation = res->generation;
+	rest_call(r, auth_register(&s->req, on_registered));
 }
 
 static void claim_number(struct http_req *r)
 {
 	struct signup *s = HTTP_STATE(r, signup);
-	struct auth_cmd a = { .op = AUTH_CLAIM };
+	struct auth_claim_number_request req = { 0 };
 
-	memcpy(a.tag, s->token.tag, 16);
-	memcpy(a.id, s->token.id, 16);
-	memcpy(a.mask, s->token.mask, 8);
+	memcpy(req.tag, s->token.tag, 16);
+	memcpy(req.verification_id, s->token.id, 16);
+	memcpy(req.mask, s->token.mask, 8);
 	/* IDs with the top bit set are reserved for groups. */
 	do
-		a.n = rand_u64(r->env->io->rand) >> 1;
-	while (!a.n);
-	propose_auth(r, auth_number_shard_key(s->token.tag), &a, on_number_claimed);
+		req.account = rand_u64(r->env->io->rand) >> 1;
+	while (!req.account);
+	rest_call(r, auth_claim_number(&req, on_number_claimed));
 }
 
 static void post_account(struct http_req *r)
@@ -418,15 +398,15 @@ static void post_account(struct http_req *r)
 	o = require_registration(r) ? rest_parse_body(r) : NULL;
 	text = o ? rest_get_string(r, o, "verification", VERIFICATION_TOKEN_LEN, true) : NULL;
 	if (text && parse_verification(r, text, &s->token) && admit_check(r, &s->token) &&
-	    rest_get_fixed(r, o, "identity", s->cmd.identity, 32) &&
-	    rest_get_fixed(r, o, "auth_key", s->cmd.key, 32) &&
-	    rest_get_fixed(r, o, "refresh", s->cmd.refresh, 32) &&
+	    rest_get_fixed(r, o, "identity", s->req.identity, 32) &&
+	    rest_get_fixed(r, o, "auth_key", s->req.auth_key, 32) &&
+	    rest_get_fixed(r, o, "refresh", s->req.refresh_hash, 32) &&
 	    (!json_object_get(o, "lock") || rest_get_fixed(r, o, "lock", lock, 32))) {
-		s->cmd.op = AUTH_REGISTER;
-		memcpy(s->cmd.tag, s->token.tag, 16);
+		memcpy(s->req.tag, s->token.tag, 16);
 		if (json_object_get(o, "lock"))
-			sha256(lock, 32, s->cmd.proof);
-		if (!sign_public_key_valid(s->cmd.identity) || !sign_public_key_valid(s->cmd.key))
+			sha256(lock, 32, s->req.pin_hash);
+		if (!sign_public_key_valid(s->req.identity) ||
+		    !sign_public_key_valid(s->req.auth_key))
 			rest_bad_request(r,
 					 "identity and auth_key must be valid Ed25519 public keys");
 		else

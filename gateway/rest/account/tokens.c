@@ -31,12 +31,12 @@ struct refresh_request {
 	uint8_t signature[SIGN_LEN];
 };
 
-static void on_refreshed(struct router_call *c, int err, const struct result *res)
+static void on_refreshed(void *arg, const struct auth_refresh_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
 	http_begin_json(r);
 	rest_put_token(r, refresh->account, refresh->device, res->epoch);
@@ -57,18 +57,15 @@ static bool signature_is_valid(const struct refresh_request *refresh, const uint
 	return valid;
 }
 
-static void on_auth_key_loaded(struct router_call *c, int err, const struct result *res)
+static void on_auth_key_loaded(void *arg, const struct auth_get_device_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
-	struct auth_cmd a = { .op = AUTH_REFRESH };
-	struct buf b = BUF_INIT;
+	struct auth_refresh_request req = { .account = refresh->account,
+					    .device = refresh->device };
 
-	if (!rest_end_call(r, err))
-		return;
 	/* Both failures get the same response, so that devices cannot be enumerated. */
-	if (res->status || res->records_len != AUTH_DEVICE_RESPONSE_SIZE ||
-	    !signature_is_valid(refresh, res->records + AD_KEY)) {
+	if (res->status || !signature_is_valid(refresh, res->auth_key)) {
 		http_auth_failed(r, "The token was rejected",
 				 "unknown device or invalid signature");
 		return;
@@ -77,16 +74,14 @@ static void on_auth_key_loaded(struct router_call *c, int err, const struct resu
 	 * is the first 12 bytes of the struct: the account and the device. */
 	if (!rest_limit(r, &device_limit, refresh, 12))
 		return;
-	sha256(refresh->present, 32, a.refresh);
-	memcpy(a.proof, refresh->next, 32);
-	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, refresh->account, refresh->device, &b, on_refreshed);
-	buf_release(&b);
+	sha256(refresh->present, 32, req.current_hash);
+	memcpy(req.next_hash, refresh->next, 32);
+	rest_call(r, auth_refresh(&req, on_refreshed));
 }
 
 static void post_refresh(struct http_req *r)
 {
-	static const uint8_t query = AUTH_QUERY_DEVICE;
+	struct auth_get_device_request req;
 	struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
 	const char *account;
 	json_t *o, *device;
@@ -106,8 +101,8 @@ static void post_refresh(struct http_req *r)
 		   rest_get_fixed(r, o, "next", refresh->next, 32) &&
 		   rest_get_fixed(r, o, "signature", refresh->signature, SIGN_LEN)) {
 		refresh->device = (uint32_t)json_integer_value(device);
-		rest_query(r, QUERY_AUTH, refresh->account, refresh->device, &query, 1,
-			   on_auth_key_loaded);
+		req = (struct auth_get_device_request){ refresh->account, refresh->device };
+		rest_call(r, auth_get_device(&req, on_auth_key_loaded));
 	}
 	json_decref(o);
 }

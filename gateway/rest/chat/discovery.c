@@ -97,23 +97,19 @@ static void detach_evaluation(struct http_req *r)
 		eval->r = NULL;
 }
 
-static void on_quota_charged(struct router_call *c, int err, const struct result *res)
+static void on_quota_charged(void *arg, const struct auth_charge_lookups_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct registration *reg = r->context;
 	struct evaluation_request *request = HTTP_STATE(r, evaluation_request);
 	struct evaluation *eval;
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status == ST_RATE) {
-		http_rate_limited(r, "discovery", res->n);
+		http_rate_limited(r, "discovery", res->retry_ms);
 		return;
 	}
-	if (res->status) {
-		http_problem_status(r, res->status);
+	if (rest_failed(r, res->status))
 		return;
-	}
 	request->running = eval = xcalloc(1, sizeof *eval);
 	eval->work.data = eval;
 	eval->r = r;
@@ -126,10 +122,8 @@ static void on_quota_charged(struct router_call *c, int err, const struct result
 
 static void post_evaluate(struct http_req *r)
 {
-	struct auth_cmd a = { .op = AUTH_CHARGE_LOOKUPS, .n = r->claims.epoch };
 	json_t *o = require_registration(r) ? rest_parse_body(r) : NULL, *list, *v;
 	struct evaluation_request *request = HTTP_STATE(r, evaluation_request);
-	struct buf b = BUF_INIT;
 	size_t i, n;
 
 	if (!o)
@@ -148,39 +142,31 @@ static void post_evaluate(struct http_req *r)
 				 "elements must be an array of 1 to 200 strings, each 32 bytes in "
 				 "base64url");
 	} else {
-		a.m = n;
-		auth_encode(&b, &a);
-		rest_propose(r, CMD_AUTH, r->claims.account, r->claims.device, &b,
-			     on_quota_charged);
-		buf_release(&b);
+		struct auth_charge_lookups_request req = { rest_caller(r), .lookups = n };
+
+		rest_call(r, auth_charge_lookups(&req, on_quota_charged));
 	}
 	json_decref(o);
 }
 
 /* ---- buckets ---------------------------------------------------------------- */
 
-static void on_bucket_loaded(struct router_call *c, int err, const struct result *res)
+static void on_bucket_loaded(void *arg, const struct auth_get_bucket_response *res)
 {
-	struct http_req *r = c->arg;
-	uint32_t bits;
+	struct http_req *r = arg;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	if (res->records_len < 4) {
-		http_problem_call(r, ERR_FORMAT);
-		return;
-	}
-	bits = get_u32(res->records);
-	json_put_u64(http_begin_json(r), "bits", bits);
+	json_put_u64(http_begin_json(r), "bits", res->bits);
 	/* Without entries, the response asks the client to retry with a prefix of `bits` bits. */
-	if (bits <= strlen(r->param))
-		json_put_base64url(&r->json, "entries", res->records + 4, res->records_len - 4);
+	if (res->bits <= strlen(r->param))
+		json_put_base64url(&r->json, "entries", res->entries.data, res->entries.len);
 	http_reply_json(r, 200);
 }
 
 static void get_bucket(struct http_req *r)
 {
-	uint8_t key[6] = { AUTH_QUERY_BUCKET };
+	struct auth_get_bucket_request req = { 0 };
 	size_t i, n = strlen(r->param);
 
 	if (!require_registration(r))
@@ -191,11 +177,10 @@ static void get_bucket(struct http_req *r)
 	}
 	if (!rest_limit_account(r, &download_limit))
 		return;
-	key[1] = (uint8_t)n;
+	req.bits = (uint8_t)n;
 	for (i = 0; i < n; i++)
-		key[2 + i / 8] |= (uint8_t)((r->param[i] == '1') << (7 - i % 8));
-	rest_query(r, QUERY_AUTH, auth_number_shard_key(key + 2), 0, key, sizeof key,
-		   on_bucket_loaded);
+		req.prefix[i / 8] |= (uint8_t)((r->param[i] == '1') << (7 - i % 8));
+	rest_call(r, auth_get_bucket(&req, on_bucket_loaded));
 }
 
 /* ---- the discovery setting --------------------------------------------------------------- */
@@ -204,46 +189,36 @@ struct visibility_change {
 	bool discoverable;
 };
 
-static void on_visibility_set(struct router_call *c, int err, const struct result *res)
+static void on_visibility_set(void *r, const struct auth_set_discoverable_response *res)
 {
-	struct http_req *r = c->arg;
-
 	(void)res; /* ST_NOT_FOUND only means that the number has changed meanwhile */
-	if (rest_end_call(r, err))
-		http_reply(r, 204, NULL);
+	http_reply(r, 204, NULL);
 }
 
-static void on_number_loaded(struct router_call *c, int err, const struct result *res)
+static void on_number_loaded(void *arg, const struct auth_get_account_response *res)
 {
 	static const uint8_t none[16];
-	struct http_req *r = c->arg;
-	struct auth_cmd a = { .op = AUTH_SET_DISCOVERABLE,
-			      .n = r->claims.account,
-			      .m = HTTP_STATE(r, visibility_change)->discoverable };
-	struct buf b = BUF_INIT;
+	struct http_req *r = arg;
+	struct auth_set_discoverable_request req = {
+		.account = r->claims.account,
+		.discoverable = HTTP_STATE(r, visibility_change)->discoverable
+	};
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	if (res->records_len != AUTH_ACCOUNT_RESPONSE_SIZE) {
-		http_problem_call(r, ERR_FORMAT);
-		return;
-	}
-	memcpy(a.tag, res->records + AA_TAG, 16);
-	if (memcmp(a.tag, none, 16) == 0) {
+	memcpy(req.tag, res->tag, 16);
+	if (memcmp(req.tag, none, 16) == 0)
 		http_reply(r, 204, NULL); /* the account has no phone number */
-		return;
-	}
-	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, auth_number_shard_key(a.tag), 0, &b, on_visibility_set);
-	buf_release(&b);
+	else
+		rest_call(r, auth_set_discoverable(&req, on_visibility_set));
 }
 
 void rest_update_discovery(struct http_req *r, bool discoverable)
 {
-	static const uint8_t query = AUTH_QUERY_ACCOUNT;
+	struct auth_get_account_request req = { rest_caller(r) };
 
 	HTTP_STATE(r, visibility_change)->discoverable = discoverable;
-	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, on_number_loaded);
+	rest_call(r, auth_get_account(&req, on_number_loaded));
 }
 
 static const struct http_route routes[] = {

@@ -1,117 +1,72 @@
 /* Tests the authentication service in the state machine: phone number verification, registration,
  * refresh tokens and device linking. Phone number tags, IDs and hashes are written as one byte that
- * is repeated to the required length. services/account/auth.h explains the fields `n` and `m` of
- * each command. */
+ * is repeated to the required length. */
 #include "services/account/auth.h"
 #include "services/events.h"
 #include "tests/lib/fsm_fixture.h"
 
-static uint8_t reply_bytes[8192];
+#define VERIFICATION(t, id) .tag = REPEAT(16, t), .verification_id = REPEAT(16, id)
 
-static struct result apply_auth(uint64_t account, uint32_t device, const struct auth_cmd *a)
+static struct auth_store_code_response issue_code(uint8_t tag, uint8_t id, uint8_t code)
 {
-	struct buf b = BUF_INIT;
-	struct result r;
-
-	auth_encode(&b, a);
-	r = apply_one((struct cmd){ .type = CMD_AUTH,
-				    .account = account,
-				    .device = device,
-				    .bytes = b.data,
-				    .bytes_len = (uint32_t)b.len });
-	buf_release(&b);
-	if (r.records_len)
-		memcpy(reply_bytes, r.records, r.records_len);
-	return r;
+	return RUN(auth_store_code, VERIFICATION(tag, id), .code_hash = REPEAT(32, code),
+		   .burst = 3, .refill_ms = 600000);
 }
 
-/* Applies a command that is routed by a phone number's tag or by a link request's ID. */
-static struct result apply_routed(const uint8_t routing_key[16], struct auth_cmd a)
+static struct auth_check_code_response check_code(uint8_t tag, uint8_t id, uint8_t code,
+						  uint64_t attempt)
 {
-	return apply_auth(auth_is_number_op(a.op) ? auth_number_shard_key(routing_key) :
-						    auth_link_shard_key(routing_key),
-			  0, &a);
+	return RUN(auth_check_code, VERIFICATION(tag, id), .code_hash = REPEAT(32, code),
+		   .attempt_id = attempt);
 }
 
-static struct auth_cmd make_auth_cmd(enum auth_op op, uint8_t tag, uint8_t id)
+static struct auth_claim_number_response claim_number(uint8_t tag, uint8_t id, uint64_t account)
 {
-	struct auth_cmd a = { .op = op };
-
-	memset(a.tag, tag, 16);
-	memset(a.id, id, 16);
-	return a;
+	return RUN(auth_claim_number, VERIFICATION(tag, id), .account = account);
 }
 
-static struct result issue_code(uint8_t tag, uint8_t id, uint8_t proof)
+static struct auth_register_request registration(uint8_t key, uint64_t generation)
 {
-	struct auth_cmd a = make_auth_cmd(AUTH_CODE, tag, id);
-
-	memset(a.proof, proof, 32);
-	a.n = 3;
-	a.m = 600000;
-	return apply_routed(a.tag, a);
+	return (struct auth_register_request){ .account = ALICE,
+					       .tag = REPEAT(16, 1),
+					       .generation = generation,
+					       .identity = REPEAT(32, key),
+					       .auth_key = REPEAT(32, key + 1),
+					       .refresh_hash = REPEAT(32, key + 2) };
 }
 
-static struct result check_code(uint8_t tag, uint8_t id, uint8_t proof, uint64_t n)
+static struct auth_register_response register_account(uint64_t account, uint8_t key,
+						      uint64_t generation)
 {
-	struct auth_cmd a = make_auth_cmd(AUTH_CHECK, tag, id);
+	struct auth_register_request a = registration(key, generation);
 
-	memset(a.proof, proof, 32);
-	a.n = n;
-	return apply_routed(a.tag, a);
+	a.account = account;
+	return RUN_REQUEST(auth_register, &a);
 }
 
-static struct result claim_number(uint8_t tag, uint8_t id, uint64_t account)
+static struct auth_refresh_response refresh(uint64_t account, uint32_t device, uint8_t current,
+					    uint8_t next)
 {
-	struct auth_cmd a = make_auth_cmd(AUTH_CLAIM, tag, id);
-
-	a.n = account;
-	return apply_routed(a.tag, a);
-}
-
-static struct auth_cmd registration(uint8_t key, uint64_t generation)
-{
-	struct auth_cmd a = make_auth_cmd(AUTH_REGISTER, 1, 0);
-
-	memset(a.identity, key, 32);
-	memset(a.key, key + 1, 32);
-	memset(a.refresh, key + 2, 32);
-	a.n = generation;
-	return a;
-}
-
-static struct result register_account(uint64_t account, uint8_t key, uint64_t generation)
-{
-	struct auth_cmd a = registration(key, generation);
-
-	return apply_auth(account, 0, &a);
-}
-
-static struct result refresh(uint64_t account, uint32_t device, uint8_t current, uint8_t next)
-{
-	struct auth_cmd a = { .op = AUTH_REFRESH };
-
-	memset(a.refresh, current, 32);
-	memset(a.proof, next, 32);
-	return apply_auth(account, device, &a);
+	return RUN(auth_refresh, account, device, REPEAT(32, current), REPEAT(32, next));
 }
 
 static void test_verified_code_allows_claiming_the_number(void **state)
 {
-	struct result r;
+	struct auth_check_code_response check;
+	struct auth_claim_number_response r;
 
 	(void)state;
 	assert_int_equal(check_code(1, 1, 5, 1).status, ST_NOT_FOUND);
 	assert_int_equal(claim_number(1, 1, ALICE).status, ST_NOT_FOUND);
 	assert_int_equal(issue_code(1, 1, 5).status, ST_OK);
 	assert_int_equal(claim_number(1, 1, ALICE).status, ST_NOT_VERIFIED);
-	r = check_code(1, 1, 6, 1);
-	assert_int_equal(r.status, ST_WRONG_CODE);
-	assert_int_equal(r.n, AUTH_TRIES - 1);
+	check = check_code(1, 1, 6, 1);
+	assert_int_equal(check.status, ST_WRONG_CODE);
+	assert_int_equal(check.tries_left, AUTH_TRIES - 1);
 	/* A retry with the same attempt ID does not use up another attempt. */
-	r = check_code(1, 1, 6, 1);
-	assert_int_equal(r.status, ST_WRONG_CODE);
-	assert_int_equal(r.n, AUTH_TRIES - 1);
+	check = check_code(1, 1, 6, 1);
+	assert_int_equal(check.status, ST_WRONG_CODE);
+	assert_int_equal(check.tries_left, AUTH_TRIES - 1);
 	/* The code is not valid for another verification of the same number. */
 	assert_int_equal(check_code(1, 2, 5, 2).status, ST_NOT_FOUND);
 	assert_int_equal(check_code(1, 1, 5, 2).status, ST_OK);
@@ -120,12 +75,12 @@ static void test_verified_code_allows_claiming_the_number(void **state)
 	restart(true);
 	r = claim_number(1, 1, ALICE);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.n, ALICE);
-	assert_int_equal(r.stamp, 1);
+	assert_int_equal(r.account, ALICE);
+	assert_int_equal(r.generation, 1);
 	/* A repeated claim returns the first result, even if it proposes another account. */
 	r = claim_number(1, 1, BOB);
-	assert_int_equal(r.n, ALICE);
-	assert_int_equal(r.stamp, 1);
+	assert_int_equal(r.account, ALICE);
+	assert_int_equal(r.generation, 1);
 	fx->time_ms += AUTH_CODE_MS;
 	assert_int_equal(claim_number(1, 1, ALICE).status, ST_NOT_FOUND);
 }
@@ -137,7 +92,7 @@ static void test_code_attempts_are_limited(void **state)
 	(void)state;
 	assert_int_equal(issue_code(1, 1, 5).status, ST_OK);
 	for (i = 0; i < AUTH_TRIES; i++)
-		assert_int_equal(check_code(1, 1, 6, i + 1).n, AUTH_TRIES - 1 - i);
+		assert_int_equal(check_code(1, 1, 6, i + 1).tries_left, AUTH_TRIES - 1 - i);
 	assert_int_equal(check_code(1, 1, 5, 99).status, ST_WRONG_CODE);
 	/* A new code resets the attempts and invalidates the old code. */
 	assert_int_equal(issue_code(1, 1, 7).status, ST_OK);
@@ -147,7 +102,7 @@ static void test_code_attempts_are_limited(void **state)
 
 static void test_codes_are_rate_limited_per_number(void **state)
 {
-	struct result r;
+	struct auth_store_code_response r;
 
 	(void)state;
 	assert_int_equal(issue_code(1, 1, 5).status, ST_OK);
@@ -156,10 +111,10 @@ static void test_codes_are_rate_limited_per_number(void **state)
 	assert_int_equal(issue_code(1, 3, 7).status, ST_OK);
 	r = issue_code(1, 4, 8);
 	assert_int_equal(r.status, ST_RATE);
-	assert_int_equal(r.n, 600000);
+	assert_int_equal(r.retry_ms, 600000);
 	assert_int_equal(issue_code(2, 4, 8).status, ST_OK);
 	fx->time_ms += 599999;
-	assert_int_equal(issue_code(1, 4, 8).n, 1);
+	assert_int_equal(issue_code(1, 4, 8).retry_ms, 1);
 	fx->time_ms++;
 	assert_int_equal(issue_code(1, 4, 8).status, ST_OK);
 	assert_int_equal(issue_code(1, 4, 9).status, ST_RATE);
@@ -202,7 +157,7 @@ static void test_expired_verifications_are_deleted(void **state)
 
 static void test_reregistration_replaces_all_devices(void **state)
 {
-	struct result r;
+	struct auth_register_response r;
 
 	(void)state;
 	r = register_account(ALICE, 10, 1);
@@ -230,19 +185,15 @@ static void test_reregistration_replaces_all_devices(void **state)
 	assert_int_equal(register_account(ALICE, 10, 1).status, ST_SUPERSEDED);
 }
 
-static struct result set_lock(uint32_t device, uint8_t proof, uint64_t epoch)
+static struct auth_set_lock_response set_lock(uint32_t device, uint8_t pin, uint32_t epoch)
 {
-	struct auth_cmd a = { .op = AUTH_LOCK, .n = epoch };
-
-	memset(a.id, 0x5a, 16);
-	memset(a.proof, proof, 32);
-	return apply_auth(ALICE, device, &a);
+	return RUN(auth_set_lock, { ALICE, device, epoch }, REPEAT(16, 0x5a), REPEAT(32, pin));
 }
 
 static void test_registration_lock_requires_pin_until_idle(void **state)
 {
-	struct auth_cmd a = registration(30, 2);
-	struct result r;
+	struct auth_register_request a = registration(30, 2);
+	struct auth_register_response r;
 	unsigned i;
 
 	(void)state;
@@ -250,32 +201,32 @@ static void test_registration_lock_requires_pin_until_idle(void **state)
 	assert_int_equal(set_lock(1, 9, 2).status, ST_DEVICE_REMOVED);
 	assert_int_equal(set_lock(1, 9, 1).status, ST_OK);
 	fx->time_ms += 1000;
-	r = apply_auth(ALICE, 0, &a);
+	r = RUN_REQUEST(auth_register, &a);
 	assert_int_equal(r.status, ST_LOCKED);
-	assert_int_equal(r.n, AUTH_LOCK_IDLE_MS - 1000);
-	assert_int_equal(r.records_len, 16);
-	assert_int_equal(reply_bytes[0], 0x5a);
-	memset(a.proof, 8, 32);
+	assert_int_equal(r.lock_remaining_ms, AUTH_LOCK_IDLE_MS - 1000);
+	assert_int_equal(r.pin_salt[15], 0x5a);
+	assert_int_equal(r.pin_salt[0], 0x5a);
+	memset(a.pin_hash, 8, 32);
 	for (i = 0; i < AUTH_LOCK_TRIES; i++)
-		assert_int_equal(apply_auth(ALICE, 0, &a).status, ST_LOCKED);
-	memset(a.proof, 9, 32); /* the correct PIN, but today's attempts are used up */
-	assert_int_equal(apply_auth(ALICE, 0, &a).status, ST_RATE);
+		assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_LOCKED);
+	memset(a.pin_hash, 9, 32); /* the correct PIN, but today's attempts are used up */
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_RATE);
 	assert_int_equal(query_account(ALICE, 1).status, ST_OK);
 	fx->time_ms += 86400000 / AUTH_LOCK_TRIES;
-	assert_int_equal(apply_auth(ALICE, 0, &a).status, ST_OK);
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
 	assert_int_equal(query_account(ALICE, 1).status, ST_DEVICE_REMOVED);
 	/* The lock also protects the new device, until the account has been idle long enough. */
-	memset(a.proof, 0, 32);
-	a.n = 3;
-	assert_int_equal(apply_auth(ALICE, 0, &a).status, ST_LOCKED);
+	memset(a.pin_hash, 0, 32);
+	a.generation = 3;
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_LOCKED);
 	fx->time_ms += AUTH_LOCK_IDLE_MS - 1;
 	assert_int_equal(refresh(ALICE, 2, 32, 99).status, ST_OK);
 	fx->time_ms++;
-	assert_int_equal(apply_auth(ALICE, 0, &a).status, ST_LOCKED);
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_LOCKED);
 	fx->time_ms += AUTH_LOCK_IDLE_MS;
-	assert_int_equal(apply_auth(ALICE, 0, &a).status, ST_OK);
-	a.n = 4;
-	assert_int_equal(apply_auth(ALICE, 0, &a).status, ST_OK);
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
+	a.generation = 4;
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
 }
 
 /* An unreadable row must not crash the node, so that the replica can be repaired. */
@@ -292,7 +243,7 @@ static void test_missing_expiry_row_does_not_crash(void **state)
 
 static void test_refresh_rotates_token_and_detects_reuse(void **state)
 {
-	struct result r;
+	struct auth_refresh_response r;
 
 	(void)state;
 	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
@@ -314,91 +265,75 @@ static void test_refresh_rotates_token_and_detects_reuse(void **state)
 	assert_int_equal(n_rows(T_DEVICE_CREDENTIALS), 0);
 }
 
-static struct auth_cmd link_cmd(enum auth_op op, uint8_t id, uint64_t account)
+static int answer_link(const char *sealed)
 {
-	struct auth_cmd a = make_auth_cmd(op, 0, id);
-
-	a.n = account;
-	a.bytes = (const uint8_t *)"keys";
-	a.bytes_len = 4;
-	return a;
+	return RUN(auth_answer_link, { 7 }, ALICE, 2, bytes_of(sealed, strlen(sealed))).status;
 }
 
 static void test_link_request_is_claimed_by_one_account(void **state)
 {
-	struct auth_cmd a = link_cmd(AUTH_LINK_RESPOND, 7, ALICE);
-	struct query q = { .type = QUERY_AUTH, .key_len = 17, .key = { AUTH_QUERY_LINK } };
-	struct buf out = BUF_INIT;
-	struct result r;
-	struct err e;
+	const struct bytes keys = bytes_of("keys", 4);
+	struct auth_claim_link_response claim;
+	struct auth_get_link_response r;
 
 	(void)state;
-	assert_int_equal(apply_routed(a.id, link_cmd(AUTH_LINK_CLAIM, 7, ALICE)).status,
-			 ST_NOT_FOUND);
-	assert_int_equal(apply_routed(a.id, link_cmd(AUTH_LINK_REQUEST, 7, 0)).status, ST_OK);
-	assert_int_equal(apply_routed(a.id, link_cmd(AUTH_LINK_REQUEST, 7, 0)).status, ST_OK);
-	a.m = 2;
-	assert_int_equal(apply_routed(a.id, a).status, ST_NOT_FOUND); /* not yet claimed */
-	r = apply_routed(a.id, link_cmd(AUTH_LINK_CLAIM, 7, ALICE));
+	assert_int_equal(RUN(auth_claim_link, { 7 }, ALICE).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(auth_create_link, { 7 }, keys).status, ST_OK);
+	assert_int_equal(RUN(auth_create_link, { 7 }, keys).status, ST_OK);
+	assert_int_equal(RUN(auth_create_link, { 7 }, bytes_of("KEYS", 4)).status, ST_EXISTS);
+	assert_int_equal(answer_link("sealed"), ST_NOT_FOUND); /* not yet claimed */
+	claim = RUN(auth_claim_link, { 7 }, ALICE);
+	assert_int_equal(claim.status, ST_OK);
+	assert_true(bytes_equal(claim.keys, keys));
+	assert_int_equal(RUN(auth_claim_link, { 7 }, BOB).status, ST_NOT_FOUND);
+	assert_int_equal(answer_link(""), ST_OK); /* the encrypted response follows later */
+	assert_int_equal(answer_link("sealed"), ST_OK);
+	assert_int_equal(answer_link("sealed"), ST_OK);
+	assert_int_equal(answer_link("SEALED"), ST_EXISTS);
+	r = RUN(auth_get_link, { 7 });
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.records_len, 4);
-	assert_memory_equal(reply_bytes, "keys", 4);
-	assert_int_equal(apply_routed(a.id, link_cmd(AUTH_LINK_CLAIM, 7, BOB)).status,
-			 ST_NOT_FOUND);
-	a.bytes_len = 0; /* only the device number; the encrypted response follows later */
-	assert_int_equal(apply_routed(a.id, a).status, ST_OK);
-	a.bytes = (const uint8_t *)"sealed";
-	a.bytes_len = 6;
-	assert_int_equal(apply_routed(a.id, a).status, ST_OK);
-	assert_int_equal(apply_routed(a.id, a).status, ST_OK);
-	a.bytes = (const uint8_t *)"SEALED";
-	assert_int_equal(apply_routed(a.id, a).status, ST_EXISTS);
-	q.account = auth_link_shard_key(a.id);
-	memcpy(q.key + 1, a.id, 16);
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
-	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.records_len, AUTH_LINK_HEADER_SIZE + 10);
-	assert_int_equal(get_u64(r.records + AL_ACCOUNT), ALICE);
-	assert_int_equal(get_u32(r.records + AL_DEVICE), 2);
-	assert_memory_equal(r.records + AUTH_LINK_HEADER_SIZE, "keyssealed", 10);
-	buf_release(&out);
+	assert_int_equal(r.account, ALICE);
+	assert_int_equal(r.device, 2);
+	assert_true(bytes_equal(r.keys, keys));
+	assert_true(bytes_equal(r.sealed, bytes_of("sealed", 6)));
 	fx->time_ms += AUTH_LINK_MS;
-	assert_int_equal(apply_routed(a.id, link_cmd(AUTH_LINK_CLAIM, 7, ALICE)).status,
-			 ST_NOT_FOUND);
+	assert_int_equal(RUN(auth_claim_link, { 7 }, ALICE).status, ST_NOT_FOUND);
 }
 
 static void test_only_the_primary_device_links_devices(void **state)
 {
-	struct auth_cmd a = make_auth_cmd(AUTH_LINK, 0, 7);
-	struct result r;
+	struct auth_link_device_request a = { .caller = { ALICE, 1, 1 }, .link_id = { 7 } };
+	struct auth_link_device_response r;
 	unsigned i;
 
 	(void)state;
-	memset(a.key, 50, 32);
-	memset(a.refresh, 51, 32);
-	a.n = 1;
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_DEVICE_REMOVED);
-	a.n = 0; /* epoch 0 must not match a device that does not exist */
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_DEVICE_REMOVED);
-	a.n = 1;
+	memset(a.auth_key, 50, 32);
+	memset(a.refresh_hash, 51, 32);
+	a.caller.epoch = 1;
+	assert_int_equal(RUN_REQUEST(auth_link_device, &a).status, ST_DEVICE_REMOVED);
+	a.caller.epoch = 0; /* epoch 0 must not match a device that does not exist */
+	assert_int_equal(RUN_REQUEST(auth_link_device, &a).status, ST_DEVICE_REMOVED);
+	a.caller.epoch = 1;
 	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
-	r = apply_auth(ALICE, 1, &a);
+	r = RUN_REQUEST(auth_link_device, &a);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.device, 2);
-	r = apply_auth(ALICE, 1, &a);
+	r = RUN_REQUEST(auth_link_device, &a);
 	assert_true(r.dup);
 	assert_int_equal(r.device, 2);
 	assert_int_equal(refresh(ALICE, 2, 51, 52).status, ST_OK);
 	/* A linked device can neither link another device nor set the registration lock. */
-	memset(a.id, 8, 16);
-	assert_int_equal(apply_auth(ALICE, 2, &a).status, ST_FORBIDDEN);
+	memset(a.link_id, 8, 16);
+	a.caller.device = 2;
+	assert_int_equal(RUN_REQUEST(auth_link_device, &a).status, ST_FORBIDDEN);
+	a.caller.device = 1;
 	assert_int_equal(set_lock(2, 9, 1).status, ST_FORBIDDEN);
 	for (i = 3; i <= DEVICES_MAX; i++) {
-		memset(a.id, (int)(i + 10), 16);
-		assert_int_equal(apply_auth(ALICE, 1, &a).device, i);
+		memset(a.link_id, (int)(i + 10), 16);
+		assert_int_equal(RUN_REQUEST(auth_link_device, &a).device, i);
 	}
-	memset(a.id, 99, 16);
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_TOO_MANY_DEVICES);
+	memset(a.link_id, 99, 16);
+	assert_int_equal(RUN_REQUEST(auth_link_device, &a).status, ST_TOO_MANY_DEVICES);
 }
 
 static void test_erased_account_releases_its_number(void **state)
@@ -406,110 +341,77 @@ static void test_erased_account_releases_its_number(void **state)
 	struct cmd erase = { .type = CMD_RETAIN,
 			     .account = ALICE,
 			     .retain = { .op = RETAIN_ERASE } };
-	struct auth_cmd a = make_auth_cmd(AUTH_RELEASE, 1, 0);
-	struct result r;
+	struct auth_release_number_request a = { .tag = REPEAT(16, 1) };
+	struct auth_claim_number_response r;
 
 	(void)state;
 	assert_int_equal(issue_code(1, 1, 5).status, ST_OK);
 	assert_int_equal(check_code(1, 1, 5, 2).status, ST_OK);
-	assert_int_equal(claim_number(1, 1, ALICE).n, ALICE);
+	assert_int_equal(claim_number(1, 1, ALICE).account, ALICE);
 	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
 	assert_int_equal(apply_one(erase).status, ST_OK);
 	assert_int_equal(n_rows(T_REGISTRATION), 0);
 	assert_int_equal(n_rows(T_DEVICE_CREDENTIALS), 0);
 	assert_int_equal(refresh(ALICE, 1, 12, 13).status, ST_DEVICE_REMOVED);
 	/* The erased account's ID is never reused. The number must be released first. */
-	assert_int_equal(claim_number(1, 1, BOB).n, ALICE);
+	assert_int_equal(claim_number(1, 1, BOB).account, ALICE);
 	assert_int_equal(register_account(ALICE, 10, 1).status, ST_GONE);
-	a.n = BOB;
-	assert_int_equal(apply_routed(a.tag, a).status, ST_OK);
-	assert_int_equal(claim_number(1, 1, BOB).n,
+	a.account = BOB;
+	assert_int_equal(RUN_REQUEST(auth_release_number, &a).status, ST_OK);
+	assert_int_equal(claim_number(1, 1, BOB).account,
 			 ALICE); /* the release named the wrong account */
-	a.n = ALICE;
-	assert_int_equal(apply_routed(a.tag, a).status, ST_OK);
+	a.account = ALICE;
+	assert_int_equal(RUN_REQUEST(auth_release_number, &a).status, ST_OK);
 	r = claim_number(1, 1, BOB);
-	assert_int_equal(r.n, BOB);
-	assert_int_equal(register_account(BOB, 10, r.stamp).status, ST_OK);
+	assert_int_equal(r.account, BOB);
+	assert_int_equal(register_account(BOB, 10, r.generation).status, ST_OK);
 }
 
 /* Nearly full disks block new registrations and links, but no other operation. */
 static void test_full_disks_block_only_operations_that_add_data(void **state)
 {
-	static const enum auth_op always_allowed[] = {
-		AUTH_CHECK,	    AUTH_RELEASE,	 AUTH_LOCK,
-		AUTH_REFRESH,	    AUTH_LINK_CLAIM,	 AUTH_LINK_RESPOND,
-		AUTH_CHANGE_NUMBER, AUTH_CHARGE_LOOKUPS, AUTH_SET_DISCOVERABLE,
-		AUTH_SIGNED
-	};
-	unsigned i, n_need_space = 0;
-	uint8_t byte;
-
 	(void)state;
-	for (i = 0; i < sizeof always_allowed / sizeof always_allowed[0]; i++) {
-		byte = (uint8_t)always_allowed[i];
-		assert_false(auth_needs_space(&byte, 1));
-	}
-	for (i = 0; i < 256; i++) {
-		byte = (uint8_t)i;
-		n_need_space += auth_needs_space(&byte, 1);
-	}
-	assert_int_equal(n_need_space,
-			 AUTH_OPS - 1 - sizeof always_allowed / sizeof always_allowed[0]);
-	assert_false(auth_needs_space(&byte, 0));
+	for (const struct operation *const *op = auth_service.operations; *op; op++)
+		assert_int_equal(!!((*op)->flags & NEEDS_SPACE),
+				 *op == &auth_store_code_op || *op == &auth_claim_number_op ||
+					 *op == &auth_register_op || *op == &auth_link_device_op ||
+					 *op == &auth_create_link_op);
 }
 
 static void test_number_change_detaches_the_old_number(void **state)
 {
-	struct auth_cmd a = make_auth_cmd(AUTH_CHANGE_NUMBER, 2, 0), old = registration(40, 9);
+	struct auth_register_request old = registration(40, 9);
 
 	(void)state;
 	assert_int_equal(register_account(ALICE, 10, 7).status, ST_OK);
-	a.n = 1;
-	a.m = 1;
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_OK);
+	assert_int_equal(RUN(auth_change_number, { ALICE, 1, 1 }, REPEAT(16, 2), 1).status, ST_OK);
 	/* The new owner of the old number does not get the account. */
-	assert_int_equal(apply_auth(ALICE, 0, &old).status, ST_GONE);
+	assert_int_equal(RUN_REQUEST(auth_register, &old).status, ST_GONE);
 	assert_int_equal(query_account(ALICE, 1).status, ST_OK);
 	memset(old.tag, 2, 16);
-	assert_int_equal(apply_auth(ALICE, 0, &old).status, ST_OK);
+	assert_int_equal(RUN_REQUEST(auth_register, &old).status, ST_OK);
 	assert_int_equal(query_account(ALICE, 1).status, ST_DEVICE_REMOVED);
 }
 
 /* Malformed commands return ST_BAD_REQUEST and change nothing. */
 static void test_malformed_commands_are_rejected(void **state)
 {
-	struct auth_cmd a = make_auth_cmd(AUTH_CODE, 1, 1);
-	struct buf b = BUF_INIT;
-	struct cmd c = { .type = CMD_AUTH, .account = auth_number_shard_key(a.tag) };
-	uint32_t n;
+	struct cmd c = OP_CMD(auth_store_code, VERIFICATION(1, 1), .burst = 1, .refill_ms = 1);
+	uint32_t len = c.bytes_len;
 
 	(void)state;
-	a.n = a.m = 1;
-	auth_encode(&b, &a);
-	c.bytes = b.data;
-	for (n = 0; n < b.len; n++) {
-		c.bytes_len = n;
-		assert_int_equal(apply_one(c).status, ST_BAD_REQUEST);
-	}
-	c.bytes_len = n;
-	c.account++; /* not the tag's shard */
-	assert_int_equal(apply_one(c).status, ST_BAD_REQUEST);
-	c.account--;
-	b.data[0] = AUTH_OPS;
-	assert_int_equal(apply_one(c).status, ST_BAD_REQUEST);
-	b.data[0] = 0;
-	assert_int_equal(apply_one(c).status, ST_BAD_REQUEST);
+	for (c.bytes_len = 0; c.bytes_len < len; c.bytes_len++)
+		assert_int_equal(run_operation(c).status, ST_BAD_REQUEST);
+	assert_int_equal(RUN(auth_store_code, .burst = 1001, .refill_ms = 1).status,
+			 ST_BAD_REQUEST);
+	assert_int_equal(RUN(auth_store_code, .burst = 1).status, ST_BAD_REQUEST);
 	assert_int_equal(n_rows(T_VERIFICATION), 0);
-	b.data[0] = AUTH_CODE;
-	assert_int_equal(apply_one(c).status, ST_OK);
-	buf_release(&b);
+	assert_int_equal(run_operation(c).status, ST_OK);
 }
 
 static int use_counter(uint32_t device, uint64_t counter, uint64_t id)
 {
-	const struct auth_cmd a = { .op = AUTH_SIGNED, .n = counter, .m = id };
-
-	return apply_auth(ALICE, device, &a).status;
+	return RUN(auth_count_signed, ALICE, device, counter, id).status;
 }
 
 static void test_signed_request_counter_is_single_use(void **state)

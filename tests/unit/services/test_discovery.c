@@ -6,41 +6,14 @@
 
 enum { NUMBERS = 3000 };
 
-static void queue_auth(uint64_t account, uint32_t device, const struct auth_cmd *a)
+/* Fills in the pseudorandom tag of phone number `i`, and returns its mask. */
+static uint64_t make_tag(uint8_t tag[16], uint64_t i)
 {
-	struct buf b = BUF_INIT;
-
-	auth_encode(&b, a);
-	batch_add(&(struct cmd){ .type = CMD_AUTH,
-				 .account = account,
-				 .device = device,
-				 .bytes = b.data,
-				 .bytes_len = (uint32_t)b.len });
-	buf_release(&b);
-}
-
-static struct result apply_auth(uint64_t account, uint32_t device, const struct auth_cmd *a)
-{
-	queue_auth(account, device, a);
-	apply_batch();
-	return results[0];
-}
-
-/* Builds a command for phone number `i`, with a pseudorandom tag and mask. */
-static struct auth_cmd number_cmd(enum auth_op op, uint64_t i)
-{
-	struct auth_cmd a = { .op = op };
 	struct rand r;
 
 	rand_seeded(&r, i + 1);
-	rand_fill(&r, a.tag, 16);
-	rand_fill(&r, a.mask, 8);
-	return a;
-}
-
-static void queue_number_cmd(const struct auth_cmd *a)
-{
-	queue_auth(auth_number_shard_key(a->tag), 0, a);
+	rand_fill(&r, tag, 16);
+	return rand_u64(&r);
 }
 
 static void apply_batch_expect_ok(void)
@@ -59,70 +32,60 @@ static uint64_t account_id(uint64_t i)
 
 static void register_number(uint64_t i, bool hidden)
 {
-	struct auth_cmd a = number_cmd(AUTH_CODE, i);
+	struct auth_store_code_request code = { .burst = 1, .refill_ms = 1000 };
+	struct auth_check_code_request check = { .attempt_id = 1 };
+	struct auth_claim_number_request claim = { .account = account_id(i),
+						   .undiscoverable = hidden };
 
-	a.n = 1;
-	a.m = 1000;
-	queue_number_cmd(&a);
-	a.op = AUTH_CHECK;
-	queue_number_cmd(&a);
-	a.op = AUTH_CLAIM;
-	a.n = account_id(i);
-	a.m = hidden;
-	queue_number_cmd(&a);
+	make_tag(code.tag, i);
+	make_tag(check.tag, i);
+	put_u64(claim.mask, make_tag(claim.tag, i));
+	queue_cmd(encode_call(auth_store_code(&code, NULL)));
+	queue_cmd(encode_call(auth_check_code(&check, NULL)));
+	queue_cmd(encode_call(auth_claim_number(&claim, NULL)));
 	if (fx->n_batch + 3 > 900)
 		apply_batch_expect_ok();
 }
 
 static void set_discoverable(uint64_t i, uint64_t account, uint64_t discoverable, int status)
 {
-	struct auth_cmd a = number_cmd(AUTH_SET_DISCOVERABLE, i);
+	struct auth_set_discoverable_request a = { .account = account,
+						   .discoverable = discoverable };
 
-	a.n = account;
-	a.m = discoverable;
-	assert_int_equal(apply_auth(auth_number_shard_key(a.tag), 0, &a).status, status);
+	make_tag(a.tag, i);
+	assert_int_equal(RUN_REQUEST(auth_set_discoverable, &a).status, status);
 }
 
-static struct result query_bucket(const uint8_t prefix[4], unsigned bits, struct buf *out)
+static struct auth_get_bucket_response query_bucket(const uint8_t p[4], unsigned bits)
 {
-	struct query q = { .type = QUERY_AUTH,
-			   .key_len = 6,
-			   .key = { AUTH_QUERY_BUCKET, (uint8_t)bits } };
-	struct result r;
-	struct err e;
-
-	memcpy(q.key + 2, prefix, 4);
-	buf_clear(out);
-	assert_int_equal(run_query(&q, &r, out, &e), 0);
-	return r;
+	return RUN(auth_get_bucket, { p[0], p[1], p[2], p[3] }, (uint8_t)bits);
 }
 
 /* Looks up phone number `i` as a client does. Returns the account ID, or 0 if not found. */
 static uint64_t lookup(uint64_t i, unsigned *entries)
 {
-	struct auth_cmd a = number_cmd(AUTH_SET_DISCOVERABLE, i);
-	struct buf out = BUF_INIT;
+	uint8_t tag[16];
+	uint64_t mask = make_tag(tag, i);
 	unsigned bits = AUTH_PREFIX_BITS_MIN, queries = 0;
 	uint64_t account = 0;
 	uint32_t at;
 
 	do {
-		struct result r = query_bucket(a.tag, bits, &out);
+		struct auth_get_bucket_response r = query_bucket(tag, bits);
 
 		assert_int_equal(r.status, ST_OK);
 		assert_true(++queries < 8);
-		if (get_u32(r.records) > bits) {
-			assert_int_equal(r.records_len, 4);
-			bits = get_u32(r.records);
+		if (r.bits > bits) {
+			assert_int_equal(r.entries.len, 0);
+			bits = r.bits;
 			continue;
 		}
-		*entries = (unsigned)(r.records_len - 4) / AUTH_BUCKET_ENTRY_SIZE;
-		for (at = 4; at < r.records_len; at += AUTH_BUCKET_ENTRY_SIZE)
-			if (memcmp(r.records + at, a.tag, 16) == 0)
-				account = get_u64(r.records + at + 16) ^ get_u64(a.mask);
+		*entries = (unsigned)r.entries.len / AUTH_BUCKET_ENTRY_SIZE;
+		for (at = 0; at < r.entries.len; at += AUTH_BUCKET_ENTRY_SIZE)
+			if (memcmp(r.entries.data + at, tag, 16) == 0)
+				account = get_u64(r.entries.data + at + 16) ^ mask;
 		break;
 	} while (1);
-	buf_release(&out);
 	return account;
 }
 
@@ -146,10 +109,10 @@ static void test_lookup_finds_every_number_across_bucket_splits(void **state)
 	assert_true(smallest > AUTH_BUCKET_MAX / 4);
 	assert_int_equal(lookup(NUMBERS, &entries), 0);
 	for (i = 0; i < NUMBERS; i++) {
-		struct auth_cmd a = number_cmd(AUTH_RELEASE, i);
+		struct auth_release_number_request a = { .account = account_id(i) };
 
-		a.n = account_id(i);
-		queue_number_cmd(&a);
+		make_tag(a.tag, i);
+		queue_cmd(encode_call(auth_release_number(&a, NULL)));
 		if (i % 500 == 0 || i == NUMBERS - 1) {
 			apply_batch_expect_ok();
 			assert_int_equal(lookup(i, &entries), 0);
@@ -189,43 +152,41 @@ static void test_hidden_number_is_not_found(void **state)
 
 static void test_lookups_are_limited_per_day(void **state)
 {
-	struct auth_cmd a = { .op = AUTH_CHARGE_LOOKUPS, .n = 1, .m = 200 };
-	struct result r;
+	struct auth_charge_lookups_request a = { { ALICE, 1, 1 }, 200 };
+	struct auth_charge_lookups_response r;
 	unsigned i;
 
 	(void)state;
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_DEVICE_REMOVED);
+	assert_int_equal(RUN_REQUEST(auth_charge_lookups, &a).status, ST_DEVICE_REMOVED);
 	add_users();
 	for (i = 0; i < AUTH_LOOKUPS_PER_DAY / 200; i++)
-		assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_OK);
-	a.m = 1;
-	r = apply_auth(ALICE, 1, &a);
+		assert_int_equal(RUN_REQUEST(auth_charge_lookups, &a).status, ST_OK);
+	a.lookups = 1;
+	r = RUN_REQUEST(auth_charge_lookups, &a);
 	assert_int_equal(r.status, ST_RATE);
-	assert_in_range(r.n, 1, 86400000 / AUTH_LOOKUPS_PER_DAY);
-	fx->time_ms += r.n;
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_OK);
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_RATE);
+	assert_in_range(r.retry_ms, 1, 86400000 / AUTH_LOOKUPS_PER_DAY);
+	fx->time_ms += r.retry_ms;
+	assert_int_equal(RUN_REQUEST(auth_charge_lookups, &a).status, ST_OK);
+	assert_int_equal(RUN_REQUEST(auth_charge_lookups, &a).status, ST_RATE);
 	fx->time_ms += 86400000;
-	a.m = AUTH_LOOKUPS_PER_DAY;
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_OK);
-	a.m++;
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_BAD_REQUEST);
-	a.n = 2;
-	assert_int_equal(apply_auth(ALICE, 1, &a).status, ST_DEVICE_REMOVED);
+	a.lookups = AUTH_LOOKUPS_PER_DAY;
+	assert_int_equal(RUN_REQUEST(auth_charge_lookups, &a).status, ST_OK);
+	a.lookups++;
+	assert_int_equal(RUN_REQUEST(auth_charge_lookups, &a).status, ST_BAD_REQUEST);
+	a.lookups--;
+	a.caller.epoch = 2;
+	assert_int_equal(RUN_REQUEST(auth_charge_lookups, &a).status, ST_DEVICE_REMOVED);
 }
 
 static void test_invalid_prefix_length_is_rejected(void **state)
 {
 	static const uint8_t prefix[4] = { 0xff, 0xff, 0xff, 0xff };
-	struct buf out = BUF_INIT;
 
 	(void)state;
-	assert_int_equal(query_bucket(prefix, AUTH_PREFIX_BITS_MIN - 1, &out).status,
-			 ST_BAD_REQUEST);
-	assert_int_equal(query_bucket(prefix, 33, &out).status, ST_BAD_REQUEST);
-	assert_int_equal(query_bucket(prefix, 255, &out).status, ST_BAD_REQUEST);
-	assert_int_equal(query_bucket(prefix, 32, &out).status, ST_OK);
-	buf_release(&out);
+	assert_int_equal(query_bucket(prefix, AUTH_PREFIX_BITS_MIN - 1).status, ST_BAD_REQUEST);
+	assert_int_equal(query_bucket(prefix, 33).status, ST_BAD_REQUEST);
+	assert_int_equal(query_bucket(prefix, 255).status, ST_BAD_REQUEST);
+	assert_int_equal(query_bucket(prefix, 32).status, ST_OK);
 }
 
 int main(void)

@@ -365,16 +365,10 @@ static int apply_for_alice(enum cmd_type type, uint32_t device)
 		.status;
 }
 
-static void apply_auth(const struct auth_cmd *a, uint32_t device)
-{
-	buf_clear(&bytes);
-	auth_encode(&bytes, a);
-	assert_int_equal(apply_for_alice(CMD_AUTH, device), ST_OK);
-}
-
 static void test_reregistered_account_cannot_publish_keys_until_groups_are_notified(void **state)
 {
-	struct auth_cmd a = { .op = AUTH_REGISTER, .key = { 1 }, .refresh = { 1 }, .n = 1 };
+	struct auth_register_request a = { ALICE, .auth_key = { 1 }, .refresh_hash = { 1 },
+					   .generation = 1 };
 	uint64_t alice = ALICE, committed, end;
 	struct keychain keys;
 	struct cmd c;
@@ -385,18 +379,18 @@ static void test_reregistered_account_cannot_publish_keys_until_groups_are_notif
 	buf_clear(&signed_change);
 	keychain_list(&keys, &signed_change);
 	memcpy(a.identity, keys.aik.public, 32);
-	apply_auth(&a, 0);
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
 	apply_one(copy_cmd(1, no_predecessor, &alice, 1, 7));
-	a.n++;
-	apply_auth(&a, 0);
+	a.generation++;
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
 	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
 	assert_int_equal(record_at(end - 1).msg_flags, CHAT_FLAG_NOTICE | CHAT_FLAG_REREGISTERED);
 
 	/* Setting a PIN and registering with it does not lift the restriction. */
-	apply_auth(&(struct auth_cmd){ .op = AUTH_LOCK, .proof = { 9 }, .n = 1 }, 2);
-	a.n++;
-	a.proof[0] = 9;
-	apply_auth(&a, 0);
+	assert_int_equal(RUN(auth_set_lock, { ALICE, 2, 1 }, .pin_hash = { 9 }).status, ST_OK);
+	a.generation++;
+	a.pin_hash[0] = 9;
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
 	for (; committed <= end; committed++) {
 		chat_fanout_offset_cmd(&c, committed, &bytes);
 		assert_int_equal(apply_one(c).status, ST_OK);

@@ -5,6 +5,7 @@
 #include "services/account/account_fsm.h"
 #include "services/account/auth.h"
 #include "services/audit/consumer_offsets.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/three_nodes.h"
 
 #define SENDER 7
@@ -29,6 +30,7 @@ static void on_result(struct router_call *c, int status, const struct result *re
 	buf_clear(&data);
 	buf_put(&data, res->records, res->records_len);
 	*buf_reserve(&data, 1) = 0;
+	result.records = data.data;
 	router_free(c->router, c);
 }
 
@@ -55,6 +57,15 @@ static int call(uint32_t shard, const struct cmd *cmd, const struct query *query
 
 #define COMMAND(...) call(ROUTER_BY_KEY, &(struct cmd){ .account = account, __VA_ARGS__ }, NULL)
 #define QUERY(...) call(ROUTER_BY_KEY, NULL, &(struct query){ .account = account, __VA_ARGS__ })
+
+static struct result run_in(uint32_t shard, struct cmd cmd)
+{
+	call(shard, &cmd, NULL);
+	return result;
+}
+
+#define RUN_IN(shard, name, ...) RESPONSE_OF(name, run_in(shard, OP_CMD(name, __VA_ARGS__)))
+#define RUN(name, ...) RUN_IN(ROUTER_BY_KEY, name, __VA_ARGS__)
 
 /* Proposes the contents of `request`. */
 static int propose(uint32_t shard, enum cmd_type type)
@@ -488,12 +499,11 @@ static void recovery_copies_released_slots_again(void **state)
 
 static void request_link(uint64_t key)
 {
-	struct auth_cmd a = { AUTH_LINK_REQUEST, .bytes = (const uint8_t *)"k", .bytes_len = 1 };
+	struct auth_create_link_request a = { .keys = bytes_of("k", 1) };
 
 	account = key;
-	put_u64(a.id, key);
-	auth_encode(&request, &a);
-	assert_int_equal(propose(1, CMD_AUTH), ST_OK);
+	put_u64(a.link_id, key);
+	assert_int_equal(run_in(1, encode_call(auth_create_link(&a, NULL))).status, ST_OK);
 }
 
 static void request_for_another_slot_does_not_expire_a_frozen_row(void **state)
@@ -571,18 +581,11 @@ static void unavailable_former_owner_does_not_block_erasure_at_the_others(void *
 }
 
 /* Runs one step of a registration or a link, and then moves the slot that it used. */
-static uint64_t authenticate_and_move(enum auth_op op, uint64_t n)
+static void authenticate_and_move(struct cmd step)
 {
-	struct auth_cmd a = { op, { 0xa5 }, { 9 }, .n = n, .m = op == AUTH_CODE ? 1000 : 0 };
-
-	a.bytes = a.key;
-	a.bytes_len = op == AUTH_LINK_REQUEST ? sizeof a.key : 0;
-	account = auth_is_number_op(op) ? auth_number_shard_key(a.tag) : auth_link_shard_key(a.id);
-	auth_encode(&request, &a);
-	assert_int_equal(propose(ROUTER_BY_KEY, CMD_AUTH), ST_OK);
-	n = result.n;
+	account = step.account;
+	assert_int_equal(run_in(ROUTER_BY_KEY, step).status, ST_OK);
 	move_to((owner() + 1) % 3);
-	return n;
 }
 
 static void registration_and_linking_continue_across_moves(void **state)
@@ -591,14 +594,14 @@ static void registration_and_linking_continue_across_moves(void **state)
 	uint32_t len;
 
 	(void)state;
-	authenticate_and_move(AUTH_CODE, 5);
-	authenticate_and_move(AUTH_CHECK, 1);
-	assert_int_equal(authenticate_and_move(AUTH_CLAIM, 77), 77);
+	authenticate_and_move(OP_CMD(auth_store_code, { 0xa5 }, .burst = 5, .refill_ms = 1000));
+	authenticate_and_move(OP_CMD(auth_check_code, { 0xa5 }, .attempt_id = 1));
+	authenticate_and_move(OP_CMD(auth_claim_number, { 0xa5 }, .account = 77));
+	assert_int_equal(RUN(auth_claim_number, { 0xa5 }, .account = 78).account, 77);
 	assert_non_null(row_get(fsm_of(owner())->store, T_PHONE_NUMBER, tag, 16, &len));
-	QUERY(.type = QUERY_AUTH, .key = { AUTH_QUERY_BUCKET, 4, 0xa0 }, .key_len = 6);
-	assert_int_equal(data.len, 4 + AUTH_BUCKET_ENTRY_SIZE);
-	authenticate_and_move(AUTH_LINK_REQUEST, 0);
-	authenticate_and_move(AUTH_LINK_CLAIM, 77);
+	assert_int_equal(RUN(auth_get_bucket, { 0xa0 }, 4).entries.len, AUTH_BUCKET_ENTRY_SIZE);
+	authenticate_and_move(OP_CMD(auth_create_link, { 9 }, bytes_of("k", 1)));
+	authenticate_and_move(OP_CMD(auth_claim_link, { 9 }, 77));
 }
 
 static void every_moving_table_has_a_rule(void **state)

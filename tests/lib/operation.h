@@ -1,0 +1,46 @@
+/* Shorthands for tests that build operations and decode their results (services/operation.h). */
+#ifndef QUIPU_TESTS_LIB_OPERATION_H
+#define QUIPU_TESTS_LIB_OPERATION_H
+
+#include "base/assert.h"
+#include "services/operation.h"
+
+/* Encodes a call. The command stays valid while the next seven are encoded. */
+static inline struct cmd encode_call(struct op_call call)
+{
+	static struct buf buffers[8];
+	static unsigned next;
+
+	buf_clear(&buffers[++next % 8]);
+	return operation_cmd(call, &buffers[next % 8]);
+}
+
+static inline void *decode_response(const struct operation *op, struct result result, void *out)
+{
+	operation_response(op, 0, &result, out);
+	AN(*(int *)out == result.status);
+	return out;
+}
+
+/* Returns the request in `c`, or NULL if `c` is not a valid `op`. The next call overwrites it. */
+static inline const void *decode_request(const struct operation *op, const struct cmd *c)
+{
+	static union schema_storage request;
+	struct schema_reader reader = { .in = cursor_of(c->bytes, c->bytes_len) };
+
+	if (cursor_u8(&reader.in) != CMD_OPERATION || cursor_varint(&reader.in) != op->number)
+		return NULL;
+	return schema_read_all(&reader, op->request(), &request) ? NULL : &request;
+}
+
+/* The struct cmd for operation `name`. The other arguments initialize its request. */
+#define OP_CMD(name, ...) encode_call(name(&(struct name##_request){ __VA_ARGS__ }, NULL))
+#define REQUEST_OF(name, cmd) ((const struct name##_request *)decode_request(&name##_op, cmd))
+#define RESPONSE_OF(name, result)                                       \
+	(*(struct name##_response *)decode_response(&name##_op, result, \
+						    &(struct name##_response){ 0 }))
+
+/* Initializes an array of n equal bytes. */
+#define REPEAT(n, byte) { [0 ...(n) - 1] = (uint8_t)(byte) }
+
+#endif
