@@ -154,6 +154,36 @@ bool admin_call_succeeded(struct admin_req *r, int err, const struct result *res
 	return !res->status;
 }
 
+bool admin_failed(struct admin_req *r, int status)
+{
+	if (status < 0)
+		fail_unavailable(r, status);
+	else if (status)
+		admin_fail_status(r, status);
+	return status != ST_OK;
+}
+
+static void on_operation_done(struct router_call *c, int err, const struct result *res)
+{
+	struct admin_req *r = c->arg;
+
+	r->call = NULL;
+	router_complete(c, err, res);
+}
+
+struct router_call *admin_call(struct admin_req *r, uint32_t shard, struct op_call op)
+{
+	struct router_call *c = admin_new_call(r, on_operation_done);
+
+	if (!c)
+		return NULL;
+	c->shard = shard;
+	if (!router_start(c->router, c, op))
+		return c;
+	admin_finish_call(r, ERR_UNAVAILABLE, NULL); /* clients have filled the router */
+	return NULL;
+}
+
 struct router_call *admin_new_call(struct admin_req *r, router_cb *cb)
 {
 	struct router_call *c = router_alloc(r->env->router);

@@ -92,6 +92,13 @@ bool admin_require_id(struct admin_req *r, const char *name, uint64_t *id);
 /* Reads the request field "account" into r->account. */
 bool admin_require_account(struct admin_req *r);
 
+/* Runs an operation (services/operation.h) in `shard`, which may be ROUTER_BY_KEY. Its callback
+ * receives `r`. Returns the call, or NULL after failing the request. */
+struct router_call *admin_call(struct admin_req *r, uint32_t shard, struct op_call op);
+
+/* Fails the request and returns true, unless the status of a response is ST_OK. */
+bool admin_failed(struct admin_req *r, int status);
+
 /* Allocates a call to the shard of r->account. The caller fills it in and submits it. */
 struct router_call *admin_new_call(struct admin_req *r, router_cb *cb);
 

@@ -81,41 +81,36 @@ static void on_applied(struct router_call *c, int status, const struct result *r
 	router_free(c->router, c);
 }
 
-void auto_accept_propose(struct auto_accept *cache, struct router *r, uint64_t account,
-			 uint32_t device, const struct contact_cmd *update)
+/* `other` is the account to accept, or 0. */
+static void propose_update(struct auto_accept *cache, struct router *r, uint64_t account,
+			   uint64_t other, struct op_call op)
 {
-	uint64_t now_ms = clock_ms(r->clock);
-	struct buf b = BUF_INIT;
-	struct router_call *c;
+	struct router_call *c = router_alloc(r);
 
-	if (is_cached(cache, account, 0, now_ms))
-		return;
-	c = router_alloc(r);
 	if (!c)
 		return;
-	contact_encode(&b, update);
-	c->id = c->payer = c->cmd.account = account;
+	c->payer = account;
 	c->cb = on_applied;
 	c->arg = cache;
-	c->priv[0] = update->other;
-	c->cmd.type = CMD_CONTACT;
-	c->cmd.device = device;
-	if (router_append_body(r, c, b.data, b.len)) {
+	c->priv[0] = other;
+	if (router_start(r, c, op))
 		router_free(r, c);
-	} else {
-		c->cmd.bytes = c->body.data;
-		c->cmd.bytes_len = (uint32_t)c->body.len;
-		if (update->other)
-			cache_pair(cache, account, update->other, now_ms);
-		AZ(router_propose(r, c));
-	}
-	buf_release(&b);
+	else if (other)
+		cache_pair(cache, account, other, clock_ms(r->clock));
+}
+
+void auto_accept_mark_seen(struct auto_accept *cache, struct router *r, struct caller caller)
+{
+	struct contact_mark_seen_request req = { caller };
+
+	if (!is_cached(cache, caller.account, 0, clock_ms(r->clock)))
+		propose_update(cache, r, caller.account, 0, contact_mark_seen(&req, NULL));
 }
 
 void auto_accept_recipient(struct auto_accept *cache, struct router *r, uint64_t account,
 			   uint32_t device, uint32_t epoch, uint64_t to)
 {
-	struct contact_cmd update = { .op = CONTACT_AUTO_ACCEPT, .epoch = epoch, .other = to };
+	struct contact_auto_accept_request req = { { account, device, epoch }, .other = to };
 	uint64_t now_ms = clock_ms(r->clock);
 	bool hit;
 
@@ -124,5 +119,5 @@ void auto_accept_recipient(struct auto_accept *cache, struct router *r, uint64_t
 	hit = is_cached(cache, account, to, now_ms) || is_cached(cache, account, 0, now_ms);
 	metric_add(hit ? M_AUTO_ACCEPT_CACHE_HITS : M_AUTO_ACCEPT_CACHE_MISSES, 1);
 	if (!hit)
-		auto_accept_propose(cache, r, account, device, &update);
+		propose_update(cache, r, account, to, contact_auto_accept(&req, NULL));
 }

@@ -14,7 +14,6 @@
 #define AUTO_ACCEPT_TTL_MS 600000 /* lifetime of a cache entry */
 
 struct auto_accept;
-struct contact_cmd;
 
 /* Returns an empty cache of at least `entries` pairs, which the caller frees with free(). `seed`
  * must be unpredictable. */
@@ -25,10 +24,9 @@ struct auto_accept *auto_accept_new(uint64_t entries, uint64_t seed);
 void auto_accept_recipient(struct auto_accept *cache, struct router *r, uint64_t account,
 			   uint32_t device, uint32_t epoch, uint64_t to);
 
-/* Proposes a contact update (services/account/contact.h) on a best-effort basis. Does nothing
+/* Updates the last-seen time of the caller's account on a best-effort basis. Does nothing
  * if the account is known to have no contact settings. */
-void auto_accept_propose(struct auto_accept *cache, struct router *r, uint64_t account,
-			 uint32_t device, const struct contact_cmd *update);
+void auto_accept_mark_seen(struct auto_accept *cache, struct router *r, struct caller caller);
 
 /* Invalidates the cache after the account has changed the contact `to`. Pass 0 as `to` after a
  * change of the account's settings. */

@@ -129,11 +129,11 @@ void session_on_watch(struct ws_session *s, const struct wire *w)
 /* The last-seen time goes through the log, so that it survives a leader change. */
 static void go_offline(struct ws_session *s)
 {
-	struct contact_cmd x = { .op = CONTACT_SEEN, .epoch = s->epoch };
+	struct caller caller = { s->account, s->device, s->epoch };
 
 	s->presence.online = false;
 	if (s->env->auto_accept)
-		auto_accept_propose(s->env->auto_accept, s->env->router, s->account, s->device, &x);
+		auto_accept_mark_seen(s->env->auto_accept, s->env->router, caller);
 }
 
 void session_on_presence(struct ws_session *s, const struct wire *w)

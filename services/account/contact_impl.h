@@ -31,23 +31,17 @@ enum state_row {
 
 /* Returns true if the request's precondition holds for an object with the given version.
  *
- * request->expect is the expected version plus 1, which leaves 0 to mean "no precondition". An
+ * `expect` is the expected version plus 1, which leaves 0 to mean "no precondition". An
  * `expect` of 1 (version 0) requires that the object does not exist. That is tested with `exists`,
  * because a deleted object keeps a nonzero version. */
-static inline bool contact_version_matches(const struct contact_cmd *request, uint64_t version,
-					   bool exists)
+static inline bool contact_version_matches(uint64_t expect, uint64_t version, bool exists)
 {
-	return !request->expect ||
-	       (request->expect == 1 ? !exists : request->expect - 1 == version);
+	return !expect || (expect == 1 ? !exists : expect - 1 == version);
 }
 
-/* Applies CONTACT_PROFILE, CONTACT_PART or CONTACT_STATE, and returns the status. */
-int encrypted_state_apply(struct fsm *m, uint64_t account, const struct contact_cmd *request,
-			  struct result *r);
-
-/* These two append a query response to `out`. They return ST_OK or ST_NOT_FOUND. */
-int encrypted_state_read_profile(struct fsm *m, uint64_t account, struct buf *out);
-int encrypted_state_read_part(struct fsm *m, uint64_t account, uint8_t part, struct buf *out);
+/* Returns the T_CONTACTS row of an existing account, and creates it if necessary. An account with a
+ * profile or a state must have this row, or its erasure would skip them. */
+uint8_t *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len);
 
 /* Deletes the account's profile and state. */
 void encrypted_state_clear(struct fsm *m, uint64_t account);

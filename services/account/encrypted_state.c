@@ -6,7 +6,7 @@
  *
  * A part is a chunk of at most CONTACT_PART_MAX bytes, which fits into one command. The client
  * identifies each upload by a random ID: SR_UPLOAD is the committed one, and SR_NEXT is the one in
- * progress. Both objects have a version, which a change can require and which r->n returns. */
+ * progress. Both objects have a version, which a change can require. */
 #include "services/account/contact_impl.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
@@ -19,43 +19,49 @@ static uint8_t *get_account_keyed_row(struct fsm *m, unsigned table, uint64_t ac
 	return row_get(m->store, table, &key, 8, len);
 }
 
+static int finish_change(struct fsm *m, uint64_t account)
+{
+	uint32_t len;
+
+	contact_ensure_row(m, account, &len);
+	return ST_OK;
+}
+
 /* ---- A profile row is a u64 version followed by the ciphertext. -------------------------- */
 
-static int store_profile(struct fsm *m, uint64_t account, const struct contact_cmd *request,
-			 struct result *r)
+OP_HANDLER(contact_set_profile)
 {
-	uint64_t key = __builtin_bswap64(account);
+	uint64_t account = req->caller.account, key = __builtin_bswap64(account);
 	uint32_t len;
 	uint8_t *row = get_account_keyed_row(m, T_PROFILE, account, &len);
 
 	if (!row)
 		len = 8;
-	if (request->bytes_len > CONTACT_PROFILE_MAX)
+	if (req->profile.len > CONTACT_PROFILE_MAX)
 		return ST_TOO_LARGE;
-	r->n = row ? get_u64(row) : 0;
-	if (len - 8 == request->bytes_len &&
-	    (!request->bytes_len || memcmp(row + 8, request->bytes, request->bytes_len) == 0)) {
-		r->dup = true;
-		return ST_OK;
-	}
-	if (!contact_version_matches(request, r->n, len > 8))
+	res->version = row ? get_u64(row) : 0;
+	if (bytes_equal(bytes_of(row ? row + 8 : NULL, len - 8), req->profile))
+		return finish_change(m, account); /* a retry must not fail the version check */
+	if (!contact_version_matches(req->expect, res->version, len > 8))
 		return ST_IF_MATCH;
-	row = row_put(m->store, T_PROFILE, &key, 8, 8 + request->bytes_len);
-	put_u64(row, ++r->n);
-	if (request->bytes_len)
-		memcpy(row + 8, request->bytes, request->bytes_len);
+	row = row_put(m->store, T_PROFILE, &key, 8, 8 + (uint32_t)req->profile.len);
+	put_u64(row, ++res->version);
+	if (req->profile.len)
+		memcpy(row + 8, req->profile.data, req->profile.len);
 	row_dirty(m->store, row);
-	return ST_OK;
+	return finish_change(m, account);
 }
 
-int encrypted_state_read_profile(struct fsm *m, uint64_t account, struct buf *out)
+OP_HANDLER(contact_get_profile)
 {
+	bool blocked = contact_is_blocked(m, req->account, req->requester);
 	uint32_t len;
-	const uint8_t *row = get_account_keyed_row(m, T_PROFILE, account, &len);
+	const uint8_t *row = get_account_keyed_row(m, T_PROFILE, req->account, &len);
 
-	if (!row || len == 8)
+	if (blocked || !row || len == 8)
 		return ST_NOT_FOUND;
-	buf_put(out, row, len);
+	res->version = get_u64(row);
+	res->profile = bytes_of(row + 8, len - 8);
 	return ST_OK;
 }
 
@@ -89,34 +95,30 @@ static void delete_parts(struct fsm *m, uint64_t account, uint32_t slot, uint64_
 	}
 }
 
-/* Stores part number request->n in the unused slot. Part 0 of a new upload replaces any upload in
- * progress. */
-static int store_part(struct fsm *m, uint64_t account, const struct contact_cmd *request)
+OP_HANDLER(contact_upload_state)
 {
-	uint64_t account_key = __builtin_bswap64(account);
+	uint64_t account = req->caller.account, account_key = __builtin_bswap64(account);
 	uint8_t *row, key[10];
 	uint32_t len, unused_slot;
 
-	if (!request->upload || !request->bytes_len || request->n >= CONTACT_PARTS)
-		return ST_BAD_REQUEST;
 	row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
 	if (!row)
 		row = row_put(m->store, T_ACCOUNT_STATE, &account_key, 8, STATE_ROW);
-	if (get_u64(row + SR_UPLOAD) == request->upload)
+	if (get_u64(row + SR_UPLOAD) == req->upload)
 		return ST_OK; /* a late retry of a committed upload */
 	unused_slot = !get_u32(row + SR_SLOT);
-	if (get_u64(row + SR_NEXT) != request->upload) {
-		if (request->n)
+	if (get_u64(row + SR_NEXT) != req->upload) {
+		if (req->index)
 			return ST_CHANGED; /* another upload has started since */
-		put_u64(row + SR_NEXT, request->upload);
+		put_u64(row + SR_NEXT, req->upload);
 		row_dirty(m->store, row);
 		delete_parts(m, account, unused_slot, 0);
 	}
-	part_key(key, account, unused_slot, request->n);
-	row = row_put(m->store, T_ACCOUNT_STATE_PART, key, 10, request->bytes_len);
-	memcpy(row, request->bytes, request->bytes_len);
+	part_key(key, account, unused_slot, req->index);
+	row = row_put(m->store, T_ACCOUNT_STATE_PART, key, 10, (uint32_t)req->part.len);
+	memcpy(row, req->part.data, req->part.len);
 	row_dirty(m->store, row);
-	return ST_OK;
+	return finish_change(m, account);
 }
 
 /* Returns true if the slot holds every part of a state of this size, each with the right
@@ -136,73 +138,53 @@ static bool parts_complete(struct fsm *m, uint64_t account, uint32_t slot, uint6
 	return true;
 }
 
-/* Makes the upload, of request->n bytes, the current state. A size of 0 deletes the state. */
-static int commit_state(struct fsm *m, uint64_t account, const struct contact_cmd *request,
-			struct result *r)
+OP_HANDLER(contact_commit_state)
 {
-	uint64_t account_key = __builtin_bswap64(account);
+	uint64_t account = req->caller.account, account_key = __builtin_bswap64(account);
 	uint32_t len, old_slot;
 	uint8_t *row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
 
-	if (!request->upload)
-		return ST_BAD_REQUEST;
-	if (request->n > CONTACT_STATE_MAX)
+	if (req->size > CONTACT_STATE_MAX)
 		return ST_TOO_LARGE;
 	if (!row)
 		row = row_put(m->store, T_ACCOUNT_STATE, &account_key, 8, STATE_ROW);
-	r->n = get_u64(row + SR_VERSION);
-	if (get_u64(row + SR_UPLOAD) == request->upload) {
-		r->dup = true;
-		return ST_OK;
-	}
-	if (!contact_version_matches(request, r->n, get_u32(row + SR_BYTES)))
+	res->version = get_u64(row + SR_VERSION);
+	if (get_u64(row + SR_UPLOAD) == req->upload)
+		return ST_OK; /* a retry */
+	if (!contact_version_matches(req->expect, res->version, get_u32(row + SR_BYTES)))
 		return ST_IF_MATCH;
 	old_slot = get_u32(row + SR_SLOT);
-	if (request->n && get_u64(row + SR_NEXT) != request->upload)
+	if (req->size && get_u64(row + SR_NEXT) != req->upload)
 		return ST_CHANGED;
-	if (!parts_complete(m, account, !old_slot, request->n))
+	if (!parts_complete(m, account, !old_slot, req->size))
 		return ST_BAD_REQUEST;
 	delete_parts(m, account, old_slot, 0);
-	delete_parts(m, account, !old_slot, (request->n + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX);
+	delete_parts(m, account, !old_slot, (req->size + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX);
 	row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
-	put_u64(row + SR_VERSION, ++r->n);
-	put_u64(row + SR_UPLOAD, request->upload);
+	put_u64(row + SR_VERSION, ++res->version);
+	put_u64(row + SR_UPLOAD, req->upload);
 	put_u64(row + SR_NEXT, 0);
-	put_u32(row + SR_BYTES, (uint32_t)request->n);
+	put_u32(row + SR_BYTES, (uint32_t)req->size);
 	put_u32(row + SR_SLOT, !old_slot);
 	row_dirty(m->store, row);
-	return ST_OK;
+	return finish_change(m, account);
 }
 
-/* Appends the state's version (u64), its total size (u32) and one part to `out`. */
-int encrypted_state_read_part(struct fsm *m, uint64_t account, uint8_t part, struct buf *out)
+OP_HANDLER(contact_get_state)
 {
-	uint32_t len, bytes, slot;
-	const uint8_t *row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
+	uint32_t len, slot;
+	const uint8_t *row = get_account_keyed_row(m, T_ACCOUNT_STATE, req->caller.account, &len);
 
-	bytes = row ? get_u32(row + SR_BYTES) : 0;
-	if (!bytes || part >= (bytes + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX)
+	res->size = row ? get_u32(row + SR_BYTES) : 0;
+	if (!res->size || req->index >= (res->size + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX)
 		return ST_NOT_FOUND;
-	buf_u64(out, get_u64(row + SR_VERSION));
-	buf_u32(out, bytes);
+	res->version = get_u64(row + SR_VERSION);
 	slot = get_u32(row + SR_SLOT);
-	row = part_row(m, account, slot, part, &len);
+	row = part_row(m, req->caller.account, slot, req->index, &len);
 	if (!row) /* the store is corrupt */
 		return ST_NOT_FOUND;
-	buf_put(out, row, len);
+	res->part = bytes_of(row, len);
 	return ST_OK;
-}
-
-int encrypted_state_apply(struct fsm *m, uint64_t account, const struct contact_cmd *request,
-			  struct result *r)
-{
-	switch ((int)request->op) {
-	case CONTACT_PROFILE:
-		return store_profile(m, account, request, r);
-	case CONTACT_PART:
-		return store_part(m, account, request);
-	}
-	return commit_state(m, account, request, r);
 }
 
 /* Deletes the profile and the state. Their versions are incremented rather than reset, so that a

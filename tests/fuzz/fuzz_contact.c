@@ -1,5 +1,5 @@
-/* Fuzzes the contact service against a reference model. The input is a script of structured or
- * raw commands, sends of every class, checkpoints and crashes.
+/* Fuzzes the contact service against a reference model. The input is a script of 
+ * commands, sends of every class, checkpoints and crashes.
  *
  * Messages from blocked senders must get no inbox number, and those from non-contacts must be
  * flagged as message requests. Inbox numbers must be consecutive and the contact list sorted. */
@@ -18,63 +18,45 @@ struct model {
 	bool filtering; /* the account has set a contact or a setting, which enables filtering */
 };
 
-static void update_model(struct model *m, const struct contact_cmd *x, const struct result *r)
+static const struct caller bob = { BOB, 1, 1 };
+
+static void apply_command(struct model *m, struct cursor *in)
 {
-	uint64_t i = x->other - FIRST_PEER;
+	uint8_t op = cursor_u8(in) % 7, peer = cursor_u8(in) % 9, flags = cursor_u8(in) & 7;
+	uint8_t expect = cursor_u8(in) & 3, upload = cursor_u8(in) & 3, n = cursor_u8(in) & 15;
+	struct bytes sealed = bytes_of("sealed by a device", n);
+	struct contact_set_response set;
 
-	if (r->status)
-		return;
-	if (x->op != CONTACT_AUTO_ACCEPT && x->op != CONTACT_SEEN &&
-	    !(x->op == CONTACT_SET && r->dup))
-		m->filtering = true;
-	if (x->op == CONTACT_SETTINGS)
-		m->settings = x->flags;
-	if (i >= PEERS)
-		return;
-	if (x->op == CONTACT_SET)
-		m->flags[i] = x->flags;
-	else if (x->op == CONTACT_AUTO_ACCEPT && !m->flags[i])
-		m->flags[i] = CONTACT_ACCEPTED;
-}
-
-static void apply_command(struct model *m, struct cursor *in, bool raw)
-{
-	struct contact_cmd x = { .epoch = 1 };
-	struct buf b = BUF_INIT, reencoded = BUF_INIT;
-	struct result r;
-	size_t len;
-
-	if (raw) {
-		const uint8_t *p = cursor_lv(in, 300, &len);
-
-		if (p)
-			buf_put(&b, p, len);
-	} else {
-		x.op = (enum contact_op)(1 + cursor_u8(in) % 7);
-		x.other = FIRST_PEER + cursor_u8(in) % 9;
-		x.flags = cursor_u8(in) & 7;
-		x.expect = cursor_u8(in) & 3;
-		x.upload = cursor_u8(in) & 3;
-		x.n = cursor_u8(in) & 15;
-		x.bytes = (const uint8_t *)"sealed by a device";
-		x.bytes_len = (uint32_t)x.n;
-		contact_encode(&b, &x);
+	switch (op) {
+	case 0:
+		if (!RUN(contact_auto_accept, bob, FIRST_PEER + peer).status && peer < PEERS &&
+		    !m->flags[peer])
+			m->flags[peer] = CONTACT_ACCEPTED;
+		break;
+	case 1:
+		set = RUN(contact_set, bob, FIRST_PEER + peer, flags, expect);
+		m->filtering |= !set.status && !set.dup;
+		if (!set.status && peer < PEERS)
+			m->flags[peer] = flags;
+		break;
+	case 2:
+		if (!RUN(contact_set_settings, bob, flags, expect).status) {
+			m->settings = flags;
+			m->filtering = true;
+		}
+		break;
+	case 3:
+		m->filtering |= !RUN(contact_set_profile, bob, sealed, expect).status;
+		break;
+	case 4:
+		m->filtering |= !RUN(contact_upload_state, bob, upload, n, sealed).status;
+		break;
+	case 5:
+		m->filtering |= !RUN(contact_commit_state, bob, upload, n, expect).status;
+		break;
+	default:
+		run_operation(OP_CMD(contact_mark_seen, bob));
 	}
-	r = apply_one((struct cmd){ .type = CMD_CONTACT,
-				    .account = BOB,
-				    .device = 1,
-				    .bytes = b.data,
-				    .bytes_len = (uint32_t)b.len });
-	if (contact_decode(&x, b.data, b.len)) {
-		contact_encode(&reencoded, &x);
-		/* The input may use overlong varints, so the encoding can be shorter. */
-		assert_true(reencoded.len <= b.len);
-		update_model(m, &x, &r);
-	} else {
-		assert_int_equal(r.status, ST_BAD_REQUEST);
-	}
-	buf_release(&b);
-	buf_release(&reencoded);
 }
 
 static void apply_send(struct model *m, uint8_t peer, uint8_t cls)
@@ -98,28 +80,20 @@ static void apply_send(struct model *m, uint8_t peer, uint8_t cls)
 
 static void check_contacts(const struct model *m)
 {
-	struct query q = { .type = QUERY_CONTACT,
-			   .account = BOB,
-			   .device = 1,
-			   .key_len = 1,
-			   .key = { CONTACT_QUERY_ALL } };
-	struct buf out = BUF_INIT;
-	struct result r;
-	struct err e;
+	struct contact_get_all_response r = RUN(contact_get_all, bob);
 	uint64_t last = 0;
 	size_t at;
 
-	assert_int_equal(services_query_local(&fx->m, &q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_OK);
-	for (at = 8; at < r.records_len; at += CONTACT_SIZE) {
-		uint64_t peer = get_u64(r.records + at);
+	for (at = 0; at < r.contacts.len; at += CONTACT_SIZE) {
+		uint64_t peer = get_u64(r.contacts.data + at);
 
 		assert_true(peer > last);
 		last = peer;
 		if (peer >= FIRST_PEER && peer < FIRST_PEER + PEERS)
-			assert_int_equal(get_u32(r.records + at + 8), m->flags[peer - FIRST_PEER]);
+			assert_int_equal(get_u32(r.contacts.data + at + 8),
+					 m->flags[peer - FIRST_PEER]);
 	}
-	buf_release(&out);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -133,10 +107,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	for (i = 0; i < STEPS_MAX && cursor_left(&in); i++) {
 		uint8_t op = cursor_u8(&in);
 
-		if (op % 8 < 3)
-			apply_command(&m, &in, false);
-		else if (op % 8 == 3)
-			apply_command(&m, &in, true);
+		if (op % 8 < 4)
+			apply_command(&m, &in);
 		else if (op % 8 < 7)
 			apply_send(&m, (op >> 3) % PEERS, cursor_u8(&in) % 7);
 		else if (op & 64)

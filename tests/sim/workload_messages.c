@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "services/account/contact.h"
+#include "tests/lib/operation.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
@@ -61,21 +62,12 @@ static bool run_command(struct run *r, const struct cmd *cmd, uint32_t shard, st
 static bool protect_account(struct run *r, uint64_t account)
 {
 	struct cmd cmd = { .type = CMD_DEVICE_ADD, .account = account };
-	struct buf bytes = BUF_INIT;
 	struct result res;
-	bool ok;
 
 	if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) || res.status)
 		return false;
-	contact_encode(&bytes, &(struct contact_cmd){ .op = CONTACT_SETTINGS, .epoch = res.epoch });
-	cmd = (struct cmd){ .type = CMD_CONTACT,
-			    .account = account,
-			    .device = res.device,
-			    .bytes = bytes.data,
-			    .bytes_len = (uint32_t)bytes.len };
-	ok = run_command(r, &cmd, ROUTER_BY_KEY, &res) && !res.status;
-	buf_release(&bytes);
-	return ok;
+	cmd = OP_CMD(contact_set_settings, .caller = { account, res.device, res.epoch });
+	return run_command(r, &cmd, ROUTER_BY_KEY, &res) && !res.status;
 }
 
 /* Sets a retention policy in every shard. */

@@ -6,42 +6,24 @@
 #include "gateway/gateway.h"
 #include "services/account/contact.h"
 
-static void on_protected(struct router_call *c, int err, const struct result *res)
+static void on_protected(void *arg, const struct contact_set_settings_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 
 	gateway_invalidate_contacts(r->env->gateway, r->account);
-	if (!admin_finish_call(r, err, res))
-		return;
-	if (res->status && res->status != ST_IF_MATCH)
-		admin_fail_status(r, res->status);
-	else
+	if (res->status == ST_IF_MATCH || !admin_failed(r, res->status))
 		admin_ok(r, NULL);
 }
 
 void admin_account_protect(struct admin_req *r)
 {
 	/* A device has epoch 1 until it is revoked. `expect` 1 means "only if absent". */
-	const struct contact_cmd defaults = { .op = CONTACT_SETTINGS, .epoch = 1, .expect = 1 };
-	struct buf bytes = BUF_INIT;
-	struct router_call *c;
+	struct contact_set_settings_request defaults = { .caller.epoch = 1, .expect = 1 };
 	uint64_t device;
 
 	if (!admin_require_account(r) || !admin_require_uint(r, "device", 1, UINT32_MAX, &device))
 		return;
-	c = admin_new_call(r, on_protected);
-	if (!c)
-		return;
-	contact_encode(&bytes, &defaults);
-	if (router_append_body(c->router, c, bytes.data, bytes.len)) {
-		admin_finish_call(r, ERR_UNAVAILABLE, NULL);
-	} else {
-		c->cmd = (struct cmd){ .type = CMD_CONTACT,
-				       .account = r->account,
-				       .device = (uint32_t)device,
-				       .bytes = c->body.data,
-				       .bytes_len = (uint32_t)c->body.len };
-		AZ(router_propose(c->router, c));
-	}
-	buf_release(&bytes);
+	defaults.caller.account = r->account;
+	defaults.caller.device = (uint32_t)device;
+	admin_call(r, ROUTER_BY_KEY, contact_set_settings(&defaults, on_protected));
 }

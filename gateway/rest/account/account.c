@@ -127,16 +127,15 @@ static void on_number_claimed(void *arg, const struct auth_claim_number_response
 }
 
 /* The new number inherits the account's discovery setting. */
-static void on_settings_loaded(struct router_call *c, int err, const struct result *res)
+static void on_settings_loaded(void *arg, const struct contact_get_settings_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct number_change *change = HTTP_STATE(r, number_change);
 	struct auth_claim_number_request req = { .account = r->claims.account };
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	req.undiscoverable = res->records_len < 12 ||
-			     get_u32(res->records + 8) & SETTING_UNDISCOVERABLE;
+	req.undiscoverable = res->settings & SETTING_UNDISCOVERABLE;
 	memcpy(req.tag, change->token.tag, 16);
 	memcpy(req.verification_id, change->token.id, 16);
 	memcpy(req.mask, change->token.mask, 8);
@@ -145,15 +144,14 @@ static void on_settings_loaded(struct router_call *c, int err, const struct resu
 
 static void on_account_for_number_change(void *arg, const struct auth_get_account_response *res)
 {
-	static const uint8_t query = CONTACT_QUERY_SETTINGS;
 	struct http_req *r = arg;
+	struct contact_get_settings_request req = { rest_caller(r) };
 	struct number_change *change = HTTP_STATE(r, number_change);
 
 	if (!require_primary_device(r, res))
 		return;
 	memcpy(change->old_tag, res->tag, 16);
-	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &query, 1,
-		   on_settings_loaded);
+	rest_call(r, contact_get_settings(&req, on_settings_loaded));
 }
 
 static void put_number(struct http_req *r)

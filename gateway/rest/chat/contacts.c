@@ -15,7 +15,7 @@
  *
  * The state can exceed the size limit of a command. It is therefore written in parts, committed
  * atomically, and read back in parts. */
-#include "base/codec/big_endian.h"
+#include "base/minmax.h"
 #include "gateway/messaging/auto_accept.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
@@ -83,47 +83,12 @@ static bool reply_if_unchanged(struct http_req *r, uint64_t version)
 
 /* ---- helpers ----------------------------------------------------------------------------- */
 
-static void propose_contact(struct http_req *r, struct contact_cmd *cmd, router_cb *cb)
+/* Adds the object's version to the response. Returns false after responding with an error. */
+static bool change_succeeded(struct http_req *r, int status, uint64_t version)
 {
-	struct buf b = BUF_INIT;
-
-	cmd->epoch = r->claims.epoch;
-	contact_encode(&b, cmd);
-	rest_propose(r, CMD_CONTACT, r->claims.account, r->claims.device, &b, cb);
-	buf_release(&b);
-}
-
-static void on_changed(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (!rest_end_call(r, err))
-		return;
-	if (!res->status || res->status == ST_IF_MATCH)
-		set_etag(r, res->n);
-	if (res->status)
-		http_problem_status(r, res->status);
-	else
-		http_reply(r, 204, NULL);
-}
-
-static void query_contact(struct http_req *r, enum contact_query_kind kind, router_cb *cb)
-{
-	uint8_t key = (uint8_t)kind;
-
-	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &key, 1, cb);
-}
-
-/* Ends a query. Responds with an error and returns false unless the device is still active and
- * the result has at least min_len bytes. */
-static bool check_result(struct http_req *r, int err, const struct result *res, size_t min_len)
-{
-	if (!rest_end_call(r, err))
-		return false;
-	if (!res->status && res->epoch == r->claims.epoch && res->records_len >= min_len)
-		return true;
-	http_problem_status(r, res->status ? res->status : ST_DEVICE_REMOVED);
-	return false;
+	if (!status || status == ST_IF_MATCH)
+		set_etag(r, version);
+	return !rest_failed(r, status);
 }
 
 /* Parses an optional boolean field. Leaves *value unchanged if the field is absent. */
@@ -144,22 +109,21 @@ static bool parse_flag(struct http_req *r, json_t *o, const char *name, bool *va
 
 /* ---- contacts --------------------------------------------------------------------------- */
 
-/* The result is a u64 version, followed by a u64 account and u32 flags for each contact. */
-static void on_contacts_loaded(struct router_call *c, int err, const struct result *res)
+static void on_contacts_loaded(void *arg, const struct contact_get_all_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	size_t offset;
 
-	if (!check_result(r, err, res, 8))
+	if (rest_failed(r, res->status))
 		return;
-	if (reply_if_unchanged(r, get_u64(res->records)))
+	if (reply_if_unchanged(r, res->version))
 		return;
 	json_begin_array(http_begin_json(r), "contacts");
-	for (offset = 8; offset + CONTACT_SIZE <= res->records_len; offset += CONTACT_SIZE) {
-		uint32_t flags = get_u32(res->records + offset + 8);
+	for (offset = 0; offset < res->contacts.len; offset += CONTACT_SIZE) {
+		uint32_t flags = get_u32(res->contacts.data + offset + 8);
 
 		json_begin_object(&r->json, NULL);
-		json_put_id(&r->json, "account", get_u64(res->records + offset));
+		json_put_id(&r->json, "account", get_u64(res->contacts.data + offset));
 		json_put_bool(&r->json, "accepted", flags & CONTACT_ACCEPTED);
 		json_put_bool(&r->json, "blocked", flags & CONTACT_BLOCKED);
 		json_end(&r->json);
@@ -169,23 +133,31 @@ static void on_contacts_loaded(struct router_call *c, int err, const struct resu
 
 static void get_contacts(struct http_req *r)
 {
-	query_contact(r, CONTACT_QUERY_ALL, on_contacts_loaded);
+	struct contact_get_all_request req = { rest_caller(r) };
+
+	rest_call(r, contact_get_all(&req, on_contacts_loaded));
+}
+
+static void on_contact_set(void *r, const struct contact_set_response *res)
+{
+	if (change_succeeded(r, res->status, res->version))
+		http_reply(r, 204, NULL);
 }
 
 static void set_contact(struct http_req *r, uint32_t flags)
 {
 	struct auto_accept *auto_accept = r->context;
-	struct contact_cmd cmd = { .op = CONTACT_SET, .flags = flags };
+	struct contact_set_request req = { .caller = rest_caller(r), .flags = flags };
 
-	if (!rest_parse_id(r->param, &cmd.other) || cmd.other == r->claims.account) {
+	if (!rest_parse_id(r->param, &req.other) || req.other == r->claims.account) {
 		rest_bad_request(
 			r, "the account ID must be 16 hex digits and differ from the caller's");
 		return;
 	}
-	if (!parse_precondition(r, &cmd.expect))
+	if (!parse_precondition(r, &req.expect))
 		return;
-	auto_accept_invalidate(auto_accept, r->claims.account, cmd.other);
-	propose_contact(r, &cmd, on_changed);
+	auto_accept_invalidate(auto_accept, r->claims.account, req.other);
+	rest_call(r, contact_set(&req, on_contact_set));
 }
 
 static void put_contact(struct http_req *r)
@@ -214,18 +186,18 @@ static void delete_contact(struct http_req *r)
 
 /* ---- group invitations ------------------------------------------------------------------ */
 
-static void on_invitations(struct router_call *c, int err, const struct result *res)
+static void on_invitations(void *arg, const struct contact_get_invitations_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	size_t offset;
 
-	if (!check_result(r, err, res, 0))
+	if (rest_failed(r, res->status))
 		return;
 	json_begin_array(http_begin_json(r), "invitations");
-	for (offset = 0; offset + INVITATION_SIZE <= res->records_len; offset += INVITATION_SIZE) {
+	for (offset = 0; offset < res->invitations.len; offset += INVITATION_SIZE) {
 		json_begin_object(&r->json, NULL);
-		json_put_id(&r->json, "group", get_u64(res->records + offset));
-		json_put_id(&r->json, "inviter", get_u64(res->records + offset + 8));
+		json_put_id(&r->json, "group", get_u64(res->invitations.data + offset));
+		json_put_id(&r->json, "inviter", get_u64(res->invitations.data + offset + 8));
 		json_end(&r->json);
 	}
 	http_reply_json(r, 200);
@@ -233,50 +205,43 @@ static void on_invitations(struct router_call *c, int err, const struct result *
 
 static void get_invitations(struct http_req *r)
 {
-	query_contact(r, CONTACT_QUERY_INVITATIONS, on_invitations);
+	struct contact_get_invitations_request req = { rest_caller(r) };
+
+	rest_call(r, contact_get_invitations(&req, on_invitations));
 }
 
-static void on_invitation_resolved(struct router_call *c, int err, const struct result *res)
+static void resolve_invitation(struct http_req *r, bool accept)
 {
-	struct http_req *r = c->arg;
+	struct contact_answer_invitation_request req = { .caller = rest_caller(r),
+							 .accept = accept };
 
-	if (rest_call_succeeded(r, err, res))
-		http_reply(r, 204, NULL);
-}
-
-static void resolve_invitation(struct http_req *r, uint32_t flags)
-{
-	struct contact_cmd cmd = { .op = CONTACT_INVITATION, .flags = flags };
-
-	if (rest_parse_id(r->param, &cmd.other))
-		propose_contact(r, &cmd, on_invitation_resolved);
+	if (rest_parse_id(r->param, &req.group))
+		rest_call(r, contact_answer_invitation(&req, NULL));
 	else
 		rest_bad_request(r, "the group ID must be 16 hex digits");
 }
 
 static void accept_invitation(struct http_req *r)
 {
-	resolve_invitation(r, CONTACT_ACCEPTED);
+	resolve_invitation(r, true);
 }
 
 static void decline_invitation(struct http_req *r)
 {
-	resolve_invitation(r, 0);
+	resolve_invitation(r, false);
 }
 
 /* ---- settings ----------------------------------------------------------------------------- */
 
-/* The result is a u64 version and u32 flags. */
-static void on_settings_loaded(struct router_call *c, int err, const struct result *res)
+static void on_settings_loaded(void *arg, const struct contact_get_settings_response *res)
 {
-	struct http_req *r = c->arg;
-	uint32_t flags;
+	struct http_req *r = arg;
+	uint32_t flags = res->settings;
 
-	if (!check_result(r, err, res, 12))
+	if (rest_failed(r, res->status))
 		return;
-	if (reply_if_unchanged(r, get_u64(res->records)))
+	if (reply_if_unchanged(r, res->version))
 		return;
-	flags = get_u32(res->records + 8);
 	http_begin_json(r);
 	json_put_bool(&r->json, "receipts", !(flags & SETTING_NO_RECEIPTS));
 	json_put_bool(&r->json, "presence", !(flags & SETTING_HIDE_PRESENCE));
@@ -287,7 +252,9 @@ static void on_settings_loaded(struct router_call *c, int err, const struct resu
 
 static void get_settings(struct http_req *r)
 {
-	query_contact(r, CONTACT_QUERY_SETTINGS, on_settings_loaded);
+	struct contact_get_settings_request req = { rest_caller(r) };
+
+	rest_call(r, contact_get_settings(&req, on_settings_loaded));
 }
 
 struct settings_change {
@@ -295,24 +262,18 @@ struct settings_change {
 };
 
 /* The discovery setting must also reach the shard that owns the phone number. */
-static void on_settings_changed(struct router_call *c, int err, const struct result *res)
+static void on_settings_changed(void *arg, const struct contact_set_settings_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_end_call(r, err))
-		return;
-	if (!res->status || res->status == ST_IF_MATCH)
-		set_etag(r, res->n);
-	if (res->status)
-		http_problem_status(r, res->status);
-	else
+	if (change_succeeded(r, res->status, res->version))
 		rest_update_discovery(r, HTTP_STATE(r, settings_change)->discoverable);
 }
 
 static void put_settings(struct http_req *r)
 {
 	struct auto_accept *auto_accept = r->context;
-	struct contact_cmd cmd = { .op = CONTACT_SETTINGS };
+	struct contact_set_settings_request req = { .caller = rest_caller(r) };
 	bool receipts = true, presence = true, requests = true, discovery = true;
 	json_t *o = rest_parse_body(r);
 
@@ -320,43 +281,36 @@ static void put_settings(struct http_req *r)
 		return;
 	if (parse_flag(r, o, "receipts", &receipts) && parse_flag(r, o, "presence", &presence) &&
 	    parse_flag(r, o, "requests", &requests) && parse_flag(r, o, "discovery", &discovery) &&
-	    parse_precondition(r, &cmd.expect)) {
-		cmd.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) |
-			    (presence ? 0u : SETTING_HIDE_PRESENCE) |
-			    (requests ? 0u : SETTING_OPEN) |
-			    (discovery ? 0u : SETTING_UNDISCOVERABLE);
+	    parse_precondition(r, &req.expect)) {
+		req.settings = (receipts ? 0u : SETTING_NO_RECEIPTS) |
+			       (presence ? 0u : SETTING_HIDE_PRESENCE) |
+			       (requests ? 0u : SETTING_OPEN) |
+			       (discovery ? 0u : SETTING_UNDISCOVERABLE);
 		auto_accept_invalidate(auto_accept, r->claims.account, 0);
 		HTTP_STATE(r, settings_change)->discoverable = discovery;
-		propose_contact(r, &cmd, on_settings_changed);
+		rest_call(r, contact_set_settings(&req, on_settings_changed));
 	}
 	json_decref(o);
 }
 
 /* ---- profile ------------------------------------------------------------------------------ */
 
-static void on_profile_loaded(struct router_call *c, int err, const struct result *res)
+static void on_profile_loaded(void *arg, const struct contact_get_profile_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_end_call(r, err))
+	if (rest_failed(r, res->status) || reply_if_unchanged(r, res->version))
 		return;
-	if (res->status || res->records_len < 8) {
-		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
-		return;
-	}
-	if (reply_if_unchanged(r, get_u64(res->records)))
-		return;
-	json_put_base64url(http_begin_json(r), "profile", res->records + 8, res->records_len - 8);
+	json_put_base64url(http_begin_json(r), "profile", res->profile.data, res->profile.len);
 	http_reply_json(r, 200);
 }
 
 static void load_profile(struct http_req *r, uint64_t account)
 {
-	uint8_t key[9] = { CONTACT_QUERY_PROFILE };
+	struct contact_get_profile_request req = { account, .requester = r->claims.account };
 
-	put_be64(key + 1, r->claims.account);
 	if (rest_limit_account(r, &profile_read_limit))
-		rest_query(r, QUERY_CONTACT, account, 0, key, sizeof key, on_profile_loaded);
+		rest_call(r, contact_get_profile(&req, on_profile_loaded));
 }
 
 static void get_profile(struct http_req *r)
@@ -384,16 +338,21 @@ static const struct buf *parse_ciphertext(struct http_req *r, const char *name, 
 	return NULL;
 }
 
+static void on_profile_set(void *r, const struct contact_set_profile_response *res)
+{
+	if (change_succeeded(r, res->status, res->version))
+		http_reply(r, 204, NULL);
+}
+
 static void put_profile(struct http_req *r)
 {
-	struct contact_cmd cmd = { .op = CONTACT_PROFILE };
+	struct contact_set_profile_request req = { .caller = rest_caller(r) };
 	const struct buf *profile = parse_ciphertext(r, "profile", CONTACT_PROFILE_MAX);
 
-	if (!profile || !parse_precondition(r, &cmd.expect))
+	if (!profile || !parse_precondition(r, &req.expect))
 		return;
-	cmd.bytes = profile->data;
-	cmd.bytes_len = (uint32_t)profile->len;
-	propose_contact(r, &cmd, on_changed);
+	req.profile = buf_bytes(profile);
+	rest_call(r, contact_set_profile(&req, on_profile_set));
 }
 
 /* ---- state -------------------------------------------------------------------------------- */
@@ -411,34 +370,44 @@ struct state_read {
 	unsigned restarts;	/* attempts that a concurrent write has invalidated */
 };
 
-static void on_part_written(struct router_call *c, int err, const struct result *res);
+static void on_state_committed(void *r, const struct contact_commit_state_response *res)
+{
+	if (change_succeeded(r, res->status, res->version))
+		http_reply(r, 204, NULL);
+}
+
+static void on_part_written(void *arg, const struct contact_upload_state_response *res);
 
 static void write_next_part(struct http_req *r)
 {
 	struct state_write *s = HTTP_STATE(r, state_write);
-	size_t n = s->ciphertext->len;
-	struct contact_cmd cmd = {
-		.op = CONTACT_STATE, .upload = s->upload, .n = n, .expect = s->expect
-	};
+	size_t n = min_u64(s->ciphertext->len - s->offset, CONTACT_PART_MAX);
 
-	if (s->offset == n) {
-		propose_contact(r, &cmd, on_changed);
-		return;
+	if (n) {
+		struct contact_upload_state_request req = {
+			.caller = rest_caller(r),
+			.upload = s->upload,
+			.index = s->offset / CONTACT_PART_MAX,
+			.part = { s->ciphertext->data + s->offset, n }
+		};
+
+		s->offset += n;
+		rest_call(r, contact_upload_state(&req, on_part_written));
+	} else {
+		struct contact_commit_state_request req = { .caller = rest_caller(r),
+							    .upload = s->upload,
+							    .size = s->offset,
+							    .expect = s->expect };
+
+		rest_call(r, contact_commit_state(&req, on_state_committed));
 	}
-	cmd.op = CONTACT_PART;
-	cmd.n = s->offset / CONTACT_PART_MAX;
-	cmd.bytes = s->ciphertext->data + s->offset;
-	cmd.bytes_len = n - s->offset < CONTACT_PART_MAX ? (uint32_t)(n - s->offset) :
-							   CONTACT_PART_MAX;
-	s->offset += cmd.bytes_len;
-	propose_contact(r, &cmd, on_part_written);
 }
 
-static void on_part_written(struct router_call *c, int err, const struct result *res)
+static void on_part_written(void *arg, const struct contact_upload_state_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (rest_call_succeeded(r, err, res))
+	if (!rest_failed(r, res->status))
 		write_next_part(r);
 }
 
@@ -457,17 +426,14 @@ static void put_state(struct http_req *r)
 
 static void read_next_part(struct http_req *r);
 
-/* The result is the state's u64 version and u32 size, followed by the bytes of the part. */
-static void on_part_read(struct router_call *c, int err, const struct result *res)
+static void on_part_read(void *arg, const struct contact_get_state_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct state_read *s = HTTP_STATE(r, state_read);
-	bool replaced = !err && s->ciphertext->len &&
-			(res->status ? res->status == ST_NOT_FOUND :
-				       res->records_len < 8 || get_u64(res->records) != s->version);
+	bool replaced = s->ciphertext->len &&
+			(res->status ? res->status == ST_NOT_FOUND : res->version != s->version);
 
 	if (replaced) { /* the state changed between two parts, so start again */
-		rest_end_call(r, 0);
 		buf_clear(s->ciphertext);
 		if (++s->restarts < READS_MAX)
 			read_next_part(r);
@@ -475,13 +441,13 @@ static void on_part_read(struct router_call *c, int err, const struct result *re
 			http_problem_status(r, ST_CHANGED);
 		return;
 	}
-	if (!check_result(r, err, res, 12 + 1))
+	if (rest_failed(r, res->status))
 		return;
-	s->version = get_u64(res->records);
+	s->version = res->version;
 	if (reply_if_unchanged(r, s->version))
 		return;
-	buf_put(s->ciphertext, res->records + 12, res->records_len - 12);
-	if (s->ciphertext->len < get_u32(res->records + 8)) {
+	buf_put(s->ciphertext, res->part.data, res->part.len);
+	if (s->ciphertext->len < res->size) {
 		read_next_part(r);
 		return;
 	}
@@ -492,11 +458,10 @@ static void on_part_read(struct router_call *c, int err, const struct result *re
 
 static void read_next_part(struct http_req *r)
 {
-	uint8_t key[2] = { CONTACT_QUERY_STATE,
-			   (uint8_t)(HTTP_STATE(r, state_read)->ciphertext->len /
-				     CONTACT_PART_MAX) };
+	size_t index = HTTP_STATE(r, state_read)->ciphertext->len / CONTACT_PART_MAX;
+	struct contact_get_state_request req = { rest_caller(r), (uint8_t)index };
 
-	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, key, 2, on_part_read);
+	rest_call(r, contact_get_state(&req, on_part_read));
 }
 
 static void get_state(struct http_req *r)

@@ -14,7 +14,6 @@
  * adds it to the command. Clients verify signatures independently. To non-members, a group
  * appears not to exist. */
 #include "base/codec/base64.h"
-#include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "base/proto/devlist.h"
 #include "base/proto/group_rules.h"
@@ -102,21 +101,22 @@ static void on_device_list_loaded(struct router_call *c, int err, const struct r
 	buf_release(&b);
 }
 
-static void on_target_checked(struct router_call *c, int err, const struct result *res);
+static void on_target_checked(void *arg, const struct contact_may_add_response *res);
 
 /* An account cannot be added to a group by an account that it has blocked. Checks the next
  * target and, after the last one, loads the caller's device list. */
 static void check_next_target(struct http_req *r)
 {
-	uint8_t list[KEYS_QUERY_LEN], key[9] = { CONTACT_QUERY_ADD };
+	uint8_t list[KEYS_QUERY_LEN];
 	const struct change_request *request = HTTP_STATE(r, change_request);
 	const struct groupchange *gc = &request->change;
 
 	if ((gc->action == GROUPCHANGE_CREATE || gc->action == GROUPCHANGE_ADD) &&
 	    request->checked < gc->n) {
-		put_be64(key + 1, r->claims.account);
-		rest_query(r, QUERY_CONTACT, gc->targets[request->checked], 0, key, sizeof key,
-			   on_target_checked);
+		struct contact_may_add_request req = { .account = gc->targets[request->checked],
+						       .requester = r->claims.account };
+
+		rest_call(r, contact_may_add(&req, on_target_checked));
 		return;
 	}
 	keys_query(list, KEYS_Q_LISTS, 0);
@@ -125,13 +125,11 @@ static void check_next_target(struct http_req *r)
 }
 
 /* A block is reported as an unknown account, so that it is not revealed. */
-static void on_target_checked(struct router_call *c, int err, const struct result *res)
+static void on_target_checked(void *arg, const struct contact_may_add_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct change_request *request = HTTP_STATE(r, change_request);
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status) {
 		json_put_id(http_begin_json(r), "account",
 			    request->change.targets[request->checked]);

@@ -5,6 +5,7 @@
 #include "gateway/messaging/auto_accept.h"
 #include "gateway/messaging/deliver.h"
 #include "services/account/contact.h"
+#include "tests/lib/operation.h"
 #include "tests/unit/gateway/session_client.h"
 
 enum { CAROL = 0xca201 };
@@ -240,22 +241,16 @@ static void unresponsive_account_is_reported_offline(void **state)
 
 /* ---- Automatic acceptance of contacts ---------------------------------------------------- */
 
-/* Asserts that pending call `i` is a contact command of ALICE. Returns whether it matches. */
-static bool is_contact_command(struct session_fixture *d, unsigned i, enum contact_op op,
-			       uint64_t other)
+/* Asserts that pending call `i` is the command `expected`, sent to the shard of ALICE. */
+static void assert_command(struct session_fixture *d, unsigned i, struct cmd expected)
 {
 	const struct pending_call *a = &d->calls[i];
-	struct contact_cmd x;
 
 	assert_true(i < d->n_calls);
 	assert_false(a->is_query);
-	assert_int_equal(a->cmd.type, CMD_CONTACT);
 	assert_int_equal(a->shard, ALICE % 16);
-	assert_int_equal(a->cmd.account, ALICE);
-	assert_int_equal(a->cmd.device, 1);
-	assert_true(contact_decode(&x, a->cmd.bytes, a->cmd.bytes_len));
-	assert_int_equal(x.epoch, 1);
-	return x.op == op && x.other == other;
+	assert_int_equal(a->cmd.bytes_len, expected.bytes_len);
+	assert_memory_equal(a->cmd.bytes, expected.bytes, expected.bytes_len);
 }
 
 static void send_accepting(struct session_fixture *d, uint64_t id, uint64_t seq, uint64_t after)
@@ -275,7 +270,7 @@ static void only_a_send_with_the_accept_flag_accepts_the_recipient(void **state)
 	establish_session(d, 1);
 	send_accepting(d, 2, 7, 0);
 	assert_int_equal(d->n_calls, 2);
-	assert_true(is_contact_command(d, 1, CONTACT_AUTO_ACCEPT, BOB));
+	assert_command(d, 1, OP_CMD(contact_auto_accept, { ALICE, 1, 1 }, BOB));
 	complete_send(d, 0, 50, 3);
 	expect(d, WIRE_ACK); /* the ack does not wait for the contact command */
 	complete_call_with_status(d, 0, ST_OK);
@@ -292,7 +287,7 @@ static void only_a_send_with_the_accept_flag_accepts_the_recipient(void **state)
 	send_presence(d, true);
 	assert_int_equal(d->n_calls, 0);
 	send_presence(d, false);
-	assert_true(is_contact_command(d, 0, CONTACT_SEEN, 0));
+	assert_command(d, 0, OP_CMD(contact_mark_seen, { ALICE, 1, 1 }));
 	complete_call_with_status(d, 0, ST_NOT_FOUND);
 	/* ST_NOT_FOUND means that the account has no contact rules, so no more commands follow. */
 	send_accepting(d, 5, 10, 9);

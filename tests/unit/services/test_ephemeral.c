@@ -7,6 +7,7 @@
 #include "consensus/node_core.h"
 #include "services/chat/ephemeral.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -108,24 +109,14 @@ static void propose_until_ok(struct cmd c)
 	fail_msg("status %d", t->status);
 }
 
-static void apply_contact(uint64_t account, struct contact_cmd x)
+static void set_settings(uint64_t account, uint32_t settings)
 {
-	struct buf b = BUF_INIT;
-
-	x.epoch = 1;
-	contact_encode(&b, &x);
-	propose_until_ok((struct cmd){ .type = CMD_CONTACT,
-				       .account = account,
-				       .device = 1,
-				       .bytes = b.data,
-				       .bytes_len = (uint32_t)b.len });
-	buf_release(&b);
+	propose_until_ok(OP_CMD(contact_set_settings, { account, 1, 1 }, settings, 0));
 }
 
 static void set_contact(uint64_t account, uint64_t other, uint32_t flags)
 {
-	apply_contact(account,
-		      (struct contact_cmd){ .op = CONTACT_SET, .other = other, .flags = flags });
+	propose_until_ok(OP_CMD(contact_set, { account, 1, 1 }, other, flags, 0));
 }
 
 static void on_start(struct shard_subscription *s, const struct fsm_result *r)
@@ -322,16 +313,14 @@ static void presence_is_shared_only_with_accepted_contacts(void **state)
 	check_presence(alice, true, true);
 	bob->online = false;
 	ephemeral_set_online(node_client(node_at(2)), &bob->sub, false);
-	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SEEN });
+	propose_until_ok(OP_CMD(contact_mark_seen, { BOB, 1, 1 }));
 	check_presence(alice, true, false);
 	assert_true(get_u32(alice->bytes + 1) > 0);
 	/* An account that hides its presence neither shares nor receives presence. */
-	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SETTINGS,
-						 .flags = SETTING_HIDE_PRESENCE });
+	set_settings(BOB, SETTING_HIDE_PRESENCE);
 	check_presence(alice, false, false);
-	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SETTINGS });
-	apply_contact(ALICE, (struct contact_cmd){ .op = CONTACT_SETTINGS,
-						   .flags = SETTING_HIDE_PRESENCE });
+	set_settings(BOB, 0);
+	set_settings(ALICE, SETTING_HIDE_PRESENCE);
 	check_presence(alice, false, false);
 	assert_int_equal(bob->n_received, 0);
 }

@@ -350,24 +350,11 @@ static void test_prekeys_are_claimed_once_in_id_order(void **state)
 
 static void test_blocked_account_cannot_claim_prekeys(void **state)
 {
-	struct contact_cmd x = {
-		.op = CONTACT_SET, .epoch = 1, .other = ALICE, .flags = CONTACT_BLOCKED
-	};
-	struct buf b = BUF_INIT;
-
 	(void)state;
 	setup_bob();
 	assert_int_equal(publish(&bob, 1, 5, 1), ST_OK);
 	assert_int_equal(claim(make_claim(1)).n, 1);
-	contact_encode(&b, &x);
-	assert_int_equal(apply_one((struct cmd){ .type = CMD_CONTACT,
-						 .account = BOB,
-						 .device = 1,
-						 .bytes = b.data,
-						 .bytes_len = (uint32_t)b.len })
-				 .status,
-			 ST_OK);
-	buf_release(&b);
+	assert_int_equal(RUN(contact_set, { BOB, 1, 1 }, ALICE, CONTACT_BLOCKED, 0).status, ST_OK);
 	assert_int_equal(claim(make_claim(2)).status, ST_UNKNOWN_RECIPIENT);
 	assert_int_equal(counts(1).one_time, 4);
 }

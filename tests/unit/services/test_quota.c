@@ -18,18 +18,7 @@ static uint64_t serial; /* sequence numbers and source offsets */
 
 static void set_contact(uint64_t other, uint32_t flags)
 {
-	struct buf b = BUF_INIT;
-
-	contact_encode(&b, &(struct contact_cmd){
-				   .op = CONTACT_SET, .epoch = 1, .other = other, .flags = flags });
-	assert_int_equal(apply_one((struct cmd){ .type = CMD_CONTACT,
-						 .account = BOB,
-						 .device = 1,
-						 .bytes = b.data,
-						 .bytes_len = (uint32_t)b.len })
-				 .status,
-			 ST_OK);
-	buf_release(&b);
+	assert_int_equal(RUN(contact_set, { BOB, 1, 1 }, other, flags, 0).status, ST_OK);
 }
 
 /* Creates the users, and limits each non-contact to 2 messages and then one per hour. */
