@@ -1,5 +1,6 @@
 /* Converts between typed requests and the byte strings that the consensus layer carries. */
 #include "services/client.h"
+#include "consensus/consumer.h"
 
 static void on_result(struct shard_call *raw, int status, const struct fsm_result *packed)
 {
@@ -55,6 +56,12 @@ void service_query(struct shard_client *client, uint32_t shard, const struct que
 
 	query_encode(request, q);
 	send_request(client, shard, request, true, call);
+}
+
+void service_commit(struct consumer_task *task, struct op_call op)
+{
+	operation_cmd(op, consumer_commit_buffer(task));
+	consumer_commit(task);
 }
 
 void service_cancel(struct shard_client *client, struct service_call *call)

@@ -31,4 +31,8 @@ void service_query(struct shard_client *client, uint32_t shard, const struct que
 /* Cancels a pending request. Its callback does not run, but a command may still be applied. */
 void service_cancel(struct shard_client *client, struct service_call *call);
 
+struct consumer_task;
+/* Proposes an operation as a consumer's progress, with consumer_commit(). Ignores its callback. */
+void service_commit(struct consumer_task *task, struct op_call op);
+
 #endif

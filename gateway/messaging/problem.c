@@ -3,36 +3,35 @@
 
 #include <string.h>
 
+struct wire_problem status_to_problem(int status)
+{
+	return (struct wire_problem){ .type = status_problem(status),
+				      .title = status_title(status),
+				      .status = (unsigned)status_http(status) };
+}
+
+struct wire_problem mismatch_to_problem(int status, const struct keys_mismatch *devices)
+{
+	struct wire_problem p = status_to_problem(status);
+
+	p.own = devices->own;
+	p.list = devices->list_epoch;
+	p.missing = (struct wire_numbers){ devices->missing, devices->n_missing };
+	if (status == ST_DEVICE_STALE)
+		p.stale = (struct wire_numbers){ devices->extra, devices->n_extra };
+	else
+		p.extra = (struct wire_numbers){ devices->extra, devices->n_extra };
+	return p;
+}
+
 void shard_problem_init(struct shard_problem *out, const struct result *res)
 {
-	struct keys_mismatch *mismatch = &out->devices;
-	struct wire_problem *p = &out->problem;
-
-	*p = (struct wire_problem){ .type = status_problem(res->status),
-				    .title = status_title(res->status),
-				    .status = (unsigned)status_http(res->status) };
-	switch (res->status) {
-	case ST_DEVICE_MISMATCH:
-	case ST_DEVICE_STALE:
-		if (keys_mismatch_get(mismatch, res->records, res->records_len))
-			break;
-		p->own = mismatch->own;
-		p->list = mismatch->list_epoch;
-		p->missing = (struct wire_numbers){ mismatch->missing, mismatch->n_missing };
-		if (res->status == ST_DEVICE_STALE)
-			p->stale = (struct wire_numbers){ mismatch->extra, mismatch->n_extra };
-		else
-			p->extra = (struct wire_numbers){ mismatch->extra, mismatch->n_extra };
-		break;
-	case ST_LIST_EPOCH:
-		p->list = res->epoch;
-		break;
-	case ST_GROUP_EPOCH:
-		p->gepoch = res->epoch;
-		break;
-	default:
-		break;
-	}
+	out->problem = status_to_problem(res->status);
+	if ((res->status == ST_DEVICE_MISMATCH || res->status == ST_DEVICE_STALE) &&
+	    keys_mismatch_get(&out->devices, res->records, res->records_len))
+		out->problem = mismatch_to_problem(res->status, &out->devices);
+	if (res->status == ST_GROUP_EPOCH)
+		out->problem.gepoch = res->epoch;
 }
 
 bool problem_is_failure(unsigned status, const char *name)

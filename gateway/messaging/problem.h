@@ -10,6 +10,12 @@ struct shard_problem {
 	struct keys_mismatch devices;
 };
 
+/* Returns the problem details of an enum status. */
+struct wire_problem status_to_problem(int status);
+
+/* Likewise for a status about a device list. The result points into `devices`. */
+struct wire_problem mismatch_to_problem(int status, const struct keys_mismatch *devices);
+
 /* Fills `out` from res->status, and adds the fields that the client needs to correct its
  * request, such as missing devices or the current epoch. */
 void shard_problem_init(struct shard_problem *out, const struct result *res);

@@ -5,10 +5,7 @@
  * It also queues the account for the relay (services/keys/keylog_relay.h). Normally the account is
  * queued already, but a restore can have lost that row. */
 #include "base/assert.h"
-#include "base/proto/devlist.h"
-#include "base/proto/keylog.h"
 #include "gateway/routing/key_lookup.h"
-#include "services/keys/keys.h"
 
 #include <string.h>
 
@@ -17,10 +14,11 @@
 /* Stored in router_call.priv. */
 struct lookup {
 	router_cb *done;
-	uint64_t from;
-	size_t proof_at;  /* the latest proof is the rest of router_call.body from here */
-	uint32_t logged;  /* the account's epoch in that proof */
-	uint32_t awaited; /* the epoch that the log must reach */
+	struct op_call op; /* has the caller's callback */
+	struct keys_log_prove_request request;
+	size_t proof_at, proof_len; /* the latest proof, in router_call.body */
+	uint32_t logged;	    /* the account's epoch in that proof */
+	uint32_t awaited;	    /* the epoch that the log must reach */
 	unsigned rounds;
 } __attribute__((may_alias));
 _Static_assert(sizeof(struct lookup) <= ROUTER_PRIV_WORDS * sizeof(uint64_t), "priv is too small");
@@ -32,109 +30,104 @@ static struct lookup *lookup_of(struct router_call *c)
 	return (struct lookup *)c->priv;
 }
 
-static uint32_t log_shard(const struct router_call *c)
+static uint32_t log_shard(struct router_call *c)
 {
-	return keylog_shard(c->id, shard_client_initial_shard_count(c->router->shards));
+	return keylog_shard(lookup_of(c)->request.account,
+			    shard_client_initial_shard_count(c->router->shards));
+}
+
+static void finish(struct router_call *c, int err, const struct result *result)
+{
+	c->op = lookup_of(c)->op;
+	lookup_of(c)->done(c, err, result);
+}
+
+static void start_step(struct router_call *c, uint32_t shard, struct op_call op, router_cb *cb)
+{
+	c->shard = shard;
+	c->cb = cb;
+	if (router_start(c->router, c, op))
+		finish(c, ERR_UNAVAILABLE, NULL);
 }
 
 /* The callback may free the call before it reads the result, so the data must be a copy. */
-static void finish(struct router_call *c, const uint8_t *list, size_t len)
+static void finish_with_list(struct router_call *c, struct bytes list)
 {
 	const struct lookup *l = lookup_of(c);
+	struct keys_log_prove_response res = { .shard = log_shard(c),
+					       .proof = { c->body.data + l->proof_at,
+							  l->proof_len },
+					       .list = list };
 	struct buf data = BUF_INIT;
 
-	buf_put(&data, c->body.data + l->proof_at, c->body.len - l->proof_at);
-	buf_put(&data, list, len);
-	l->done(c, 0,
-		&(struct result){ .shard = log_shard(c),
-				  .n_records = 1,
-				  .records = data.data,
-				  .records_len = data.len });
+	schema_encode(&data, keys_log_prove_response_schema(), &res);
+	finish(c, 0, &(struct result){ .records = data.data, .records_len = data.len });
 	buf_release(&data);
 }
 
-static void on_queued(struct router_call *c, int err, const struct result *res)
+static void on_queued(struct router_call *c, int err, const struct result *result)
 {
-	struct lookup *l = lookup_of(c);
+	struct keys_log_enqueue_response res = keys_log_enqueue_decode(err, result);
 
-	if (err || res->status) {
-		l->done(c, ERR_UNAVAILABLE, NULL);
-	} else if (!res->epoch) { /* A restore has lost all lists of the account. */
-		finish(c, NULL, 0);
-	} else {
-		l->awaited = res->epoch;
+	lookup_of(c)->awaited = res.epoch;
+	if (res.status)
+		finish(c, ERR_UNAVAILABLE, NULL);
+	else if (!res.epoch) /* A restore has lost all lists of the account. */
+		finish_with_list(c, bytes_of(NULL, 0));
+	else
 		query_proof(c);
-	}
-}
-
-static void queue_account(struct router_call *c)
-{
-	static const uint8_t op = KEYS_LOG_ENQUEUE;
-
-	c->cmd = (struct cmd){ .type = CMD_KEYS, .account = c->id, .bytes = &op, .bytes_len = 1 };
-	c->cb = on_queued;
-	AZ(router_propose(c->router, c));
 }
 
 /* The log can be ahead of the list only after a restore. The client then rejects the response. */
-static void on_list(struct router_call *c, int err, const struct result *res)
+static void on_list(struct router_call *c, int err, const struct result *result)
 {
+	struct keys_get_lists_response res = keys_get_lists_decode(err, result);
 	struct lookup *l = lookup_of(c);
-	const uint8_t *list;
-	struct cursor in;
-	size_t len;
+	struct keys_log_enqueue_request enqueue = { l->request.account };
+	struct keys_signed_list latest = { 0 };
+	bool has_list = keys_signed_list_next(&res.lists, &latest);
 
-	if (err || (res->status && res->status != ST_UNKNOWN_RECIPIENT)) {
-		l->done(c, err, res);
-		return;
-	}
-	in = cursor_of(res->records, res->records_len);
-	list = cursor_lv(&in, DEVLIST_BYTES_MAX, &len);
-	if (list ? l->logged >= res->epoch : !l->logged || l->logged == KEYS_EPOCH_ERASED)
-		finish(c, list, list ? len : 0);
+	if (res.status && res.status != ST_UNKNOWN_RECIPIENT)
+		finish(c, err ? err : ERR_UNAVAILABLE, NULL);
+	else if (has_list ? l->logged >= res.epoch : !l->logged || l->logged == KEYS_EPOCH_ERASED)
+		finish_with_list(c, latest.list);
 	else if (++l->rounds == ROUNDS_MAX)
-		l->done(c, ERR_UNAVAILABLE, NULL);
+		finish(c, ERR_UNAVAILABLE, NULL);
 	else
-		queue_account(c);
+		start_step(c, ROUTER_BY_KEY, keys_log_enqueue(&enqueue, NULL), on_queued);
 }
 
-static void on_proof(struct router_call *c, int err, const struct result *res)
+static void on_proof(struct router_call *c, int err, const struct result *result)
 {
+	struct keys_log_prove_response res = keys_log_prove_decode(err, result);
 	struct lookup *l = lookup_of(c);
+	struct keys_get_lists_request latest = { .account = l->request.account };
 
-	if (err || res->status || !res->next) {
-		l->done(c, err, res);
+	if (!res.list_missing) {
+		finish(c, err, result);
 		return;
 	}
-	if (res->epoch < l->awaited && router_retry(c->router, c))
+	if (res.epoch < l->awaited && router_retry(c->router, c))
 		return;
-	l->logged = res->epoch;
+	l->logged = res.epoch;
 	l->proof_at = c->body.len;
+	l->proof_len = res.proof.len;
 	if (l->logged < l->awaited ||
-	    router_append_body(c->router, c, res->records, res->records_len)) {
-		l->done(c, ERR_UNAVAILABLE, NULL);
-		return;
-	}
-	keys_query(c->query.key, KEYS_Q_LISTS, 0);
-	c->query.key_len = KEYS_QUERY_LEN;
-	c->shard = ROUTER_BY_KEY;
-	c->cb = on_list;
-	router_query(c->router, c);
+	    router_append_body(c->router, c, res.proof.data, res.proof.len))
+		finish(c, ERR_UNAVAILABLE, NULL);
+	else
+		start_step(c, ROUTER_BY_KEY, keys_get_lists(&latest, NULL), on_list);
 }
 
 static void query_proof(struct router_call *c)
 {
-	c->query = (struct query){ .type = QUERY_KEYS,
-				   .account = c->id,
-				   .key_len = KEYS_LOG_QUERY_LEN };
-	keys_log_query(c->query.key, KEYS_Q_LOG_ACCOUNT, lookup_of(c)->from, 0);
-	c->shard = log_shard(c);
-	c->cb = on_proof;
-	router_query(c->router, c);
+	start_step(c, log_shard(c), keys_log_prove(&lookup_of(c)->request, NULL), on_proof);
 }
 
-void key_lookup_start(struct router_call *c, uint64_t from)
+void key_lookup_start(struct router_call *c, const struct keys_log_prove_request *req,
+		      void (*cb)(void *arg, const struct keys_log_prove_response *res))
 {
-	*lookup_of(c) = (struct lookup){ .done = c->cb, .from = from };
+	*lookup_of(c) =
+		(struct lookup){ .done = c->cb, .op = keys_log_prove(req, cb), .request = *req };
 	query_proof(c);
 }

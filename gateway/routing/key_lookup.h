@@ -4,13 +4,14 @@
 #define QUIPU_GATEWAY_ROUTING_KEY_LOOKUP_H
 
 #include "gateway/routing/router.h"
+#include "services/keys/keys.h"
 
-/* Starts the lookup, in place of router_query(). The caller has set call->id to the account, and
- * call->cb and call->arg. The lookup uses call->priv. `from` is the log size that the client knows.
+/* Starts the lookup, in place of router_start(). It uses call->priv.
  *
- * The result has the data of KEYS_Q_LOG_ACCOUNT, always with the list, and the shard of the log.
+ * The response has the shard of the log, the proof, and always the list if there is one.
  * It reflects every list that was acknowledged before the lookup started. The call fails with
  * ERR_UNAVAILABLE if the log does not catch up in time. */
-void key_lookup_start(struct router_call *call, uint64_t from);
+void key_lookup_start(struct router_call *call, const struct keys_log_prove_request *req,
+		      void (*cb)(void *arg, const struct keys_log_prove_response *res));
 
 #endif

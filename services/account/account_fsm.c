@@ -29,6 +29,13 @@ uint8_t *account_get_row(struct fsm *m, uint64_t account)
 	return row_get(m->store, T_ACCOUNT, &key, 8, &len);
 }
 
+bool account_exists(struct fsm *m, uint64_t account)
+{
+	const uint8_t *row = account_get_row(m, account);
+
+	return row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
+}
+
 /* Returns the device's row, or NULL. A device without an account row marks the store as corrupt. */
 uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device)
 {

@@ -44,6 +44,9 @@ unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device);
 /* Returns the account's row, or NULL. Erased accounts keep their row. */
 uint8_t *account_get_row(struct fsm *m, uint64_t account);
 
+/* Returns true if the account exists and has not been erased. */
+bool account_exists(struct fsm *m, uint64_t account);
+
 /* Returns the device's row, or NULL. Removed devices keep their row. */
 uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device);
 

@@ -261,10 +261,7 @@ OP_HANDLER(contact_get_all)
 
 OP_HANDLER(contact_may_add)
 {
-	const uint8_t *row = account_get_row(m, req->account);
-
-	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED ||
-	    contact_is_blocked(m, req->account, req->requester))
+	if (!account_exists(m, req->account) || contact_is_blocked(m, req->account, req->requester))
 		return ST_NOT_FOUND; /* do not reveal a block */
 	return ST_OK;
 }

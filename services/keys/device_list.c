@@ -1,5 +1,5 @@
-/* The key service (keys.h). This file dispatches its commands, stores signed device lists, and
- * checks that a message is encrypted for every device of its recipient.
+/* The key service (keys.h). This file stores signed device lists, and checks
+ * that a message is encrypted for every device of its recipient.
  *
  * The server cannot forge a list: the account's identity key signs it, and it includes the hash
  * of its predecessor. A new list may name only active devices. A removed device stays on the
@@ -50,9 +50,7 @@ const uint8_t *device_list_latest(struct fsm *m, uint64_t account, uint32_t *len
 
 static bool device_is_active(struct fsm *m, uint64_t account, uint32_t device)
 {
-	const uint8_t *d = account_get_device_row(m, account, device);
-
-	return d && !(get_u32(d + D_FLAGS) & DEVICE_REMOVED);
+	return account_device_epoch(m, account, device) != 0;
 }
 
 uint32_t device_list_epoch(struct fsm *m, uint64_t account)
@@ -112,22 +110,15 @@ static int check_list_succession(struct fsm *m, const struct devlist *l)
 	return ST_LIST_EPOCH;
 }
 
-/* Returns ST_DEVICE_MISMATCH, with details in the result, if the list names an inactive device. */
-static int check_devices_active(struct fsm *m, const struct devlist *l, struct result *r)
+/* Returns ST_DEVICE_MISMATCH if the list names an inactive device. */
+static int check_devices_active(struct fsm *m, const struct devlist *l,
+				struct keys_mismatch *mismatch)
 {
-	struct keys_mismatch mismatch = { .list_epoch = device_list_epoch(m, l->account) };
-	struct buf out = BUF_INIT;
-	uint32_t i;
-
-	for (i = 0; i < l->n; i++)
+	mismatch->list_epoch = device_list_epoch(m, l->account);
+	for (uint32_t i = 0; i < l->n; i++)
 		if (!device_is_active(m, l->account, l->devices[i].device))
-			mismatch.extra[mismatch.n_extra++] = l->devices[i].device;
-	if (!mismatch.n_extra)
-		return ST_OK;
-	keys_mismatch_put(&out, &mismatch);
-	service_reply(m, r, out.data, out.len);
-	buf_release(&out);
-	return ST_DEVICE_MISMATCH;
+			mismatch->extra[mismatch->n_extra++] = l->devices[i].device;
+	return mismatch->n_extra ? ST_DEVICE_MISMATCH : ST_OK;
 }
 
 static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p, uint32_t n)
@@ -182,43 +173,45 @@ static unsigned charge_list(struct fsm *m, uint64_t account, uint32_t bytes)
 	return n;
 }
 
-static int apply_list(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct result *r)
+OP_HANDLER(keys_store_list)
 {
-	const uint8_t *p = c->bytes + 1;
-	uint32_t n = c->bytes_len - 1;
+	const uint8_t *p = req->list.data;
+	uint32_t n = (uint32_t)req->list.len;
 	struct devlist l;
 	struct err e;
 	int st;
 
-	if (devlist_decode(&l, p, n, &e) || l.account != c->account)
+	if (!account_exists(m, req->account))
+		return ST_UNKNOWN_RECIPIENT;
+	if (devlist_decode(&l, p, n, &e) || l.account != req->account)
 		return ST_BAD_REQUEST;
-	if (!device_is_active(m, c->account, c->device))
+	if (!device_is_active(m, req->account, req->device))
 		return ST_DEVICE_REMOVED;
 	st = check_list_succession(m, &l);
-	r->epoch = st == ST_OK ? l.epoch : device_list_epoch(m, c->account);
+	res->epoch = st == ST_OK ? l.epoch : device_list_epoch(m, req->account);
 	if (st == ST_EXISTS) /* a retry after a lost response */
 		return ST_OK;
 	if (st == ST_OK)
-		st = check_devices_active(m, &l, r);
+		st = check_devices_active(m, &l, &res->mismatch);
 	if (st)
 		return st;
 	/* An unlisted device can neither change a group nor receive sender keys. Delaying the
 	 * list therefore keeps the number's new owner from acting in a group before it is
 	 * demoted there. */
-	if (auth_demotion_pending(m, c->account))
+	if (auth_demotion_pending(m, req->account))
 		return ST_GROUP_BUSY;
-	if (storage_quota_exhausted(m, c->account, false) && !list_is_essential(m, &l))
+	if (storage_quota_exhausted(m, req->account, false) && !list_is_essential(m, &l))
 		return ST_STORAGE_QUOTA;
 	/* The signature check is the most expensive one, so it comes last. */
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;
 	store_list(m, &l, p, n);
-	r->next = charge_list(m, c->account, n);
+	res->groups = charge_list(m, req->account, n);
 	keylog_publish(m, l.account, l.epoch, l.hash);
 	/* The event notifies the account's devices and commits the list to the Merkle log. */
-	chat_append_event(m, c->account, c->device, "devices-changed", nonce, p, n);
+	chat_append_event(m, req->account, req->device, "devices-changed", ctx->nonce, p, n);
 	/* The other members of its groups must encrypt for the new set of devices. */
-	chat_notify_groups(m, c->account, l.epoch);
+	chat_notify_groups(m, req->account, l.epoch);
 	return ST_OK;
 }
 
@@ -333,55 +326,44 @@ int device_list_check_send(struct fsm *m, const struct cmd_send *s, struct resul
 								ST_DEVICE_STALE;
 }
 
-static void query_lists(struct fsm *m, const struct query *q, uint32_t from, struct result *r,
-			struct buf *out)
+OP_HANDLER(keys_get_lists)
 {
 	uint32_t len;
-	uint64_t at;
 
-	r->epoch = device_list_epoch(m, q->account);
-	if (!r->epoch) {
-		r->status = ST_UNKNOWN_RECIPIENT;
-		return;
-	}
-	for (at = from ? from : r->epoch; at <= r->epoch; at++) {
-		const uint8_t *row = list_row(m, q->account, (uint32_t)at, &len);
+	res->epoch = device_list_epoch(m, req->account);
+	if (!res->epoch)
+		return ST_UNKNOWN_RECIPIENT;
+	for (res->next = req->from ? req->from : res->epoch; res->next <= res->epoch; res->next++) {
+		const uint8_t *row = list_row(m, req->account, (uint32_t)res->next, &len);
 
-		if (!row || out->len + len > QUERY_BYTES_MAX)
+		if (!row || ctx->scratch.len + len > QUERY_BYTES_MAX)
 			break;
-		buf_lv(out, row, len);
+		keys_signed_list_put(&ctx->scratch, &(struct keys_signed_list){ { row, len } });
 	}
-	r->next = at;
+	res->lists = buf_bytes(&ctx->scratch);
+	return ST_OK;
 }
 
-static void query_check(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
+OP_HANDLER(keys_check)
 {
-	struct cursor c = cursor_of(q->key + 1, q->key_len - 1u);
+	for (size_t at = 0; at < req->known.len; at += KEYS_KNOWN_LEN) {
+		struct keys_changed latest = { .account = get_u64(req->known.data + at) };
+		const uint8_t *row;
 
-	while (cursor_left(&c)) {
-		uint64_t account = cursor_u64(&c);
-		const uint8_t *hash = cursor_bytes(&c, KEYS_KNOWN_LEN - 8), *row;
-		uint8_t *p;
-
-		if (!hash) {
-			r->status = ST_BAD_REQUEST;
-			return;
+		if (!fsm_key_readable(m, latest.account)) {
+			res->unchecked = (req->known.len - at) / KEYS_KNOWN_LEN;
+			break;
 		}
-		if (!fsm_key_readable(m, account)) {
-			r->next = 1 + cursor_left(&c) / KEYS_KNOWN_LEN;
-			return;
-		}
-		row = device_list_summary(m, account);
-		if (row && memcmp(row + L_HASH, hash, KEYS_KNOWN_LEN - 8) == 0)
-			continue;
-		p = buf_extend(out, KEYS_CHANGED_LEN);
-		memset(p, 0, KEYS_CHANGED_LEN);
-		put_u64(p, account);
+		row = device_list_summary(m, latest.account);
 		if (row) {
-			put_u32(p + 8, get_u32(row + L_EPOCH));
-			memcpy(p + 12, row + L_HASH, SHA256_LEN);
+			latest.epoch = get_u32(row + L_EPOCH);
+			memcpy(latest.hash, row + L_HASH, SHA256_LEN);
 		}
+		if (!row || memcmp(latest.hash, req->known.data + at + 8, KEYS_KNOWN_LEN - 8))
+			keys_changed_put(&ctx->scratch, &latest);
 	}
+	res->changed = buf_bytes(&ctx->scratch);
+	return ST_OK;
 }
 
 static bool is_listed(struct fsm *m, uint64_t account, uint32_t device)
@@ -395,163 +377,52 @@ static bool is_listed(struct fsm *m, uint64_t account, uint32_t device)
 	return false;
 }
 
-static void query_devices(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
+OP_HANDLER(keys_get_devices)
 {
-	const uint8_t *row = account_get_row(m, q->account), *list;
+	const uint8_t *row = account_get_row(m, req->account), *list;
 	uint32_t numbers[DEVICES_MAX], len = 0, i;
 
-	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
-		r->status = ST_NOT_FOUND;
-		return;
-	}
+	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+		return ST_NOT_FOUND;
 	memcpy(numbers, row + A_DEVICES, sizeof numbers);
-	r->epoch = device_list_epoch(m, q->account);
-	list = r->epoch ? list_row(m, q->account, r->epoch, &len) : NULL;
-	buf_lv(out, list, len);
 	for (i = 0; i < DEVICES_MAX; i++) {
 		struct keys_device d = { .device = numbers[i] };
 		const uint8_t *device_row;
 
 		if (!d.device)
 			continue;
-		d.listed = is_listed(m, q->account, d.device);
-		device_row = account_get_device_row(m, q->account, d.device);
+		d.listed = is_listed(m, req->account, d.device);
+		device_row = account_get_device_row(m, req->account, d.device);
 		if (!device_row)
 			continue;
 		d.created_ms = get_u64(device_row + D_CREATED);
 		d.cursor = get_u64(device_row + D_CURSOR);
-		keys_device_put(out, &d);
+		keys_device_put(&ctx->scratch, &d);
 	}
-}
-
-static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-			 struct err *e)
-{
-	struct keys_counts counts;
-	uint8_t kind = q->key_len ? q->key[0] : 0;
-	uint32_t arg;
-
-	(void)e;
-	if (kind >= KEYS_Q_LOG) {
-		keylog_store_query(m, q, r, out);
-		return 0;
-	}
-	if (kind == KEYS_Q_CHECK) {
-		query_check(m, q, r, out);
-	} else if (q->key_len != KEYS_QUERY_LEN) {
-		r->status = ST_BAD_REQUEST;
-		return 0;
-	}
-	arg = get_u32(q->key + 1);
-	switch (kind) {
-	case KEYS_Q_CHECK:
-		break;
-	case KEYS_Q_LISTS:
-		query_lists(m, q, arg, r, out);
-		break;
-	case KEYS_Q_BUNDLES:
-		if (device_list_summary(m, q->account))
-			prekey_pool_bundles(m, q->account, (uint8_t)arg, out);
-		else
-			r->status = ST_UNKNOWN_RECIPIENT;
-		break;
-	case KEYS_Q_COUNT:
-		if (prekey_pool_counts(m, q->account, q->device, &counts))
-			keys_counts_put(out, &counts);
-		else
-			r->status = ST_DEVICE_REMOVED;
-		break;
-	case KEYS_Q_DEVICES:
-		query_devices(m, q, r, out);
-		break;
-	default:
-		r->status = ST_BAD_REQUEST;
-	}
-	if (r->status)
-		buf_clear(out);
-	r->n_records = out->len > 0;
-	return 0;
-}
-
-static int apply_enqueue(struct fsm *m, uint64_t account, struct result *r)
-{
-	const uint8_t *row = account_get_row(m, account);
-
-	r->epoch = row && get_u32(row + A_FLAGS) & ACCOUNT_ERASED ? KEYS_EPOCH_ERASED :
-								    device_list_epoch(m, account);
-	if (r->epoch)
-		keylog_enqueue(m, account, r->epoch);
+	res->devices = buf_bytes(&ctx->scratch);
+	res->list_epoch = device_list_epoch(m, req->account);
+	list = device_list_latest(m, req->account, &len);
+	res->list = bytes_of(list, list ? len : 0);
 	return ST_OK;
 }
 
-static int apply_log_command(struct fsm *m, const struct cmd *c, struct result *r)
+OP_HANDLER(keys_log_enqueue)
 {
-	switch (c->bytes[0]) {
-	case KEYS_LOG_ENQUEUE:
-		return apply_enqueue(m, c->account, r);
-	case KEYS_LOG_APPEND:
-		return keylog_apply_append(m, c, r);
-	case KEYS_LOG_DEQUEUE:
-		return keylog_apply_dequeue(m, c);
-	default:
-		return ST_BAD_REQUEST;
-	}
+	const uint8_t *row = account_get_row(m, req->account);
+
+	res->epoch = row && get_u32(row + A_FLAGS) & ACCOUNT_ERASED ?
+			     KEYS_EPOCH_ERASED :
+			     device_list_epoch(m, req->account);
+	if (res->epoch)
+		keylog_enqueue(m, req->account, res->epoch);
+	return ST_OK;
 }
 
-static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-			 struct result *r, struct err *e)
-{
-	const uint8_t *row;
-
-	(void)e;
-	if (c->bytes_len && c->bytes[0] >= KEYS_LOG_ENQUEUE) {
-		r->status = apply_log_command(m, c, r);
-		return 0;
-	}
-	row = account_get_row(m, c->account);
-	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
-		r->status = ST_UNKNOWN_RECIPIENT;
-		return 0;
-	}
-	switch (c->bytes_len ? c->bytes[0] : 0) {
-	case KEYS_LIST:
-		r->status = apply_list(m, c, nonce, r);
-		break;
-	case KEYS_PUBLISH:
-		r->status = prekey_pool_publish(m, c, r);
-		break;
-	case KEYS_CLAIM:
-		r->status = prekey_pool_claim(m, c, nonce, r);
-		break;
-	default:
-		r->status = ST_BAD_REQUEST;
-	}
-	return 0;
-}
-
-/* A worker must not write to the key log, because it could then prove a list of its own. */
-static bool is_account_command(const struct cmd *c)
-{
-	return !c->bytes_len || c->bytes[0] < KEYS_LOG_APPEND;
-}
-
-static uint64_t command_key(const struct cmd *c)
-{
-	return is_account_command(c) ? c->account : 0;
-}
-
-static uint64_t query_key(const struct query *q)
-{
-	return q->key_len && q->key[0] >= KEYS_Q_LOG ? 0 : q->account;
-}
+#define TABLE "services/keys/keys.tbl"
+#include "services/operation_define.inc"
 
 const struct service_ops keys_service = {
-	.type = CMD_KEYS,
-	.apply = apply_command,
-	.query = execute_query,
-	.allows_worker = is_account_command,
-	.command_key = command_key,
-	.query_key = query_key,
+	.operations = operations,
 	.device_removed = on_device_removed,
 	.account_erased = on_account_erased,
 };

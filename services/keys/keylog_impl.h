@@ -14,7 +14,6 @@
 
 #define KEYLOG_FANOUT 16u /* 1 << KEYLOG_BITS */
 #define KEYLOG_BITS 4u
-#define KEYLOG_DEQUEUE_MAX 64 /* accounts in one KEYS_LOG_DEQUEUE */
 
 enum keymap_row {
 	KM_HASH = 0,   /* 32 bytes */
@@ -59,12 +58,5 @@ void keylog_publish(struct fsm *m, uint64_t account, uint32_t epoch, const uint8
 /* Makes the relay bring the account's log up to `epoch`, which is not 0. */
 void keylog_enqueue(struct fsm *m, uint64_t account, uint32_t epoch);
 uint64_t keylog_queue_length(struct fsm *m);
-
-/* These two apply KEYS_LOG_APPEND and KEYS_LOG_DEQUEUE, and return the status. */
-int keylog_apply_append(struct fsm *m, const struct cmd *c, struct result *r);
-int keylog_apply_dequeue(struct fsm *m, const struct cmd *c);
-
-/* Executes a KEYS_Q_LOG_* query. */
-void keylog_store_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out);
 
 #endif

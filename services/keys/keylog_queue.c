@@ -9,8 +9,6 @@
 #include "services/keys/keylog_impl.h"
 #include "services/keys/keys.h"
 
-#define DEQUEUE_ITEM_LEN 12
-
 uint32_t keylog_epoch(struct fsm *m, uint64_t account)
 {
 	struct keylog_entry e;
@@ -73,31 +71,27 @@ void keylog_publish(struct fsm *m, uint64_t account, uint32_t epoch, const uint8
 		keylog_enqueue(m, account, epoch);
 }
 
-int keylog_apply_append(struct fsm *m, const struct cmd *c, struct result *r)
+OP_HANDLER(keys_log_append)
 {
-	if (c->bytes_len != KEYS_LOG_APPEND_LEN || !holds_log(m, c->account))
+	if (!holds_log(m, req->account))
 		return ST_BAD_REQUEST;
-	append_if_next(m, c->account, get_u32(c->bytes + 1), c->bytes + 5);
-	r->epoch = keylog_epoch(m, c->account);
+	append_if_next(m, req->account, req->epoch, req->list_hash);
+	res->epoch = keylog_epoch(m, req->account);
 	return ST_OK;
 }
 
-int keylog_apply_dequeue(struct fsm *m, const struct cmd *c)
+OP_HANDLER(keys_log_dequeue)
 {
-	struct cursor in = cursor_of(c->bytes + 1, c->bytes_len - 1);
+	struct keys_logged logged;
 
-	if (cursor_left(&in) % DEQUEUE_ITEM_LEN ||
-	    cursor_left(&in) > KEYLOG_DEQUEUE_MAX * DEQUEUE_ITEM_LEN)
-		return ST_BAD_REQUEST;
-	while (cursor_left(&in)) {
+	for (struct bytes list = req->accounts; keys_logged_next(&list, &logged);) {
 		const uint8_t *row;
-		uint32_t epoch, len;
+		uint32_t len;
 		uint8_t key[8];
 
-		put_be64(key, cursor_u64(&in));
-		epoch = cursor_u32(&in);
+		put_be64(key, logged.account);
 		row = row_get(m->store, T_KEYLOG_QUEUE, key, sizeof key, &len);
-		if (!row || get_u32(row) > epoch)
+		if (!row || get_u32(row) > logged.epoch)
 			continue;
 		row_del(m->store, T_KEYLOG_QUEUE, key, sizeof key);
 		set_queue_length(m, keylog_queue_length(m) - 1);

@@ -33,7 +33,7 @@ struct item {
 
 struct relay_task {
 	struct consumer_task task; /* must be first */
-	struct item items[KEYLOG_DEQUEUE_MAX];
+	struct item items[KEYS_DEQUEUE_MAX];
 	unsigned n_items, n_running;
 	uint64_t next_account; /* where the next round starts */
 	uint64_t due_ms;       /* the timeout of the round, or the start of the next one */
@@ -41,7 +41,7 @@ struct relay_task {
 
 /* ---- One account ------------------------------------------------------------------------- */
 
-static void on_log_epoch(struct service_call *call, int status, const struct result *res);
+static void advance_item(struct item *item, int status, uint32_t logged);
 
 static struct shard_client *client_of(const struct item *item)
 {
@@ -60,75 +60,64 @@ static void finish_item(struct item *item, bool done)
 		consumer_wake(item->task->task.consumer);
 }
 
-static void append_entry(struct item *item, uint32_t epoch, const uint8_t list[SHA256_LEN])
+static void on_appended(void *item, const struct keys_log_append_response *res)
 {
-	uint8_t bytes[KEYS_LOG_APPEND_LEN] = { KEYS_LOG_APPEND };
-	struct cmd c = { .type = CMD_KEYS,
-			 .account = item->account,
-			 .bytes = bytes,
-			 .bytes_len = sizeof bytes };
-
-	put_u32(bytes + 1, epoch);
-	if (list)
-		memcpy(bytes + 5, list, SHA256_LEN);
-	item->call = (struct service_call){ .cb = on_log_epoch, .arg = item };
-	service_propose(client_of(item), log_shard(item), &c, &item->call);
+	advance_item(item, res->status, res->epoch);
 }
 
-static void on_lists(struct service_call *call, int status, const struct result *res)
+static void append_entry(struct item *item, uint32_t epoch, const uint8_t list[SHA256_LEN])
 {
-	struct item *item = call->arg;
-	const uint8_t *bytes;
-	struct devlist list;
-	struct cursor in;
-	size_t len;
+	struct keys_log_append_request req = { .account = item->account, .epoch = epoch };
 
-	if (status || (res->status && res->status != ST_UNKNOWN_RECIPIENT)) {
+	if (list)
+		memcpy(req.list_hash, list, SHA256_LEN);
+	service_start(client_of(item), log_shard(item), keys_log_append(&req, on_appended), item,
+		      &item->call);
+}
+
+static void on_lists(void *arg, const struct keys_get_lists_response *res)
+{
+	struct item *item = arg;
+	struct devlist list;
+
+	if (res->status && res->status != ST_UNKNOWN_RECIPIENT)
 		finish_item(item, false);
-		return;
-	}
-	in = cursor_of(res->records, res->records_len);
-	bytes = cursor_lv(&in, DEVLIST_BYTES_MAX, &len);
-	if (!bytes) /* The account was erased, which queued it again, or a restore lost the list. */
+	/* The account was erased, which queued it again, or a restore lost the list. */
+	else if (!res->lists.len)
 		finish_item(item, true);
-	else if (devlist_decode(&list, bytes, len, NULL))
+	else if (!keys_first_list(res, &list))
 		finish_item(item, false);
 	else
 		append_entry(item, list.epoch, list.hash);
 }
 
-static void on_log_epoch(struct service_call *call, int status, const struct result *res)
+/* Takes the next step, given the epoch that the account's log has reached. */
+static void advance_item(struct item *item, int status, uint32_t logged)
 {
-	struct item *item = call->arg;
-	struct query q = { .type = QUERY_KEYS,
-			   .account = item->account,
-			   .key_len = KEYS_QUERY_LEN };
+	struct keys_get_lists_request req = { .account = item->account, .from = logged + 1 };
 
-	if (status || res->status) {
-		finish_item(item, false);
-	} else if (res->epoch >= item->epoch) {
-		finish_item(item, true);
-	} else if (item->epoch == KEYS_EPOCH_ERASED) {
+	if (status || logged >= item->epoch)
+		finish_item(item, !status);
+	else if (item->epoch == KEYS_EPOCH_ERASED)
 		append_entry(item, KEYS_EPOCH_ERASED, NULL);
-	} else {
-		keys_query(q.key, KEYS_Q_LISTS, res->epoch + 1);
-		item->call = (struct service_call){ .cb = on_lists, .arg = item };
-		service_query(client_of(item), shard_client_shard_of(client_of(item), q.account),
-			      &q, &item->call);
-	}
+	else
+		service_start(client_of(item), shard_client_shard_of(client_of(item), req.account),
+			      keys_get_lists(&req, on_lists), item, &item->call);
+}
+
+static void on_log_epoch(void *item, const struct keys_log_get_epoch_response *res)
+{
+	advance_item(item, res->status, res->epoch);
 }
 
 static void start_item(struct item *item)
 {
-	struct query q = { .type = QUERY_KEYS,
-			   .account = item->account,
-			   .key_len = KEYS_LOG_QUERY_LEN };
+	struct keys_log_get_epoch_request req = { item->account };
 
-	keys_log_query(q.key, KEYS_Q_LOG_EPOCH, 0, 0);
 	item->state = ITEM_RUNNING;
 	item->task->n_running++;
-	item->call = (struct service_call){ .cb = on_log_epoch, .arg = item };
-	service_query(client_of(item), log_shard(item), &q, &item->call);
+	service_start(client_of(item), log_shard(item), keys_log_get_epoch(&req, on_log_epoch),
+		      item, &item->call);
 }
 
 /* ---- Rounds ------------------------------------------------------------------------------ */
@@ -141,7 +130,7 @@ static bool add_item(void *arg, const void *key, unsigned key_len, const void *v
 		t->items[t->n_items++] = (struct item){ .task = t,
 							.account = get_be64(key),
 							.epoch = get_u32(value) };
-	return t->n_items < KEYLOG_DEQUEUE_MAX;
+	return t->n_items < KEYS_DEQUEUE_MAX;
 }
 
 static void start_round(struct relay_task *t)
@@ -154,8 +143,7 @@ static void start_round(struct relay_task *t)
 	if (row_walk_from(consumer_fsm(&t->task)->store, T_KEYLOG_QUEUE, from, sizeof from,
 			  add_item, t, &e))
 		t->n_items = 0;
-	t->next_account = t->n_items == KEYLOG_DEQUEUE_MAX ? t->items[t->n_items - 1].account + 1 :
-							     0;
+	t->next_account = t->n_items == KEYS_DEQUEUE_MAX ? t->items[t->n_items - 1].account + 1 : 0;
 	t->due_ms = now_ms + (t->n_items ? ROUND_TIMEOUT_MS : RETRY_MS);
 	for (unsigned i = 0; i < t->n_items; i++)
 		start_item(&t->items[i]);
@@ -171,26 +159,19 @@ static void cancel_items(struct relay_task *t)
 
 static void end_round(struct relay_task *t)
 {
-	struct cmd c = { .type = CMD_KEYS };
-	struct buf bytes = BUF_INIT;
+	struct buf done = BUF_INIT;
 
-	buf_u8(&bytes, KEYS_LOG_DEQUEUE);
-	for (const struct item *item = t->items; item < t->items + t->n_items; item++) {
-		if (item->state != ITEM_DONE)
-			continue;
-		c.account = item->account; /* unused, but a command needs one */
-		buf_u64(&bytes, item->account);
-		buf_u32(&bytes, item->epoch);
-	}
+	for (const struct item *item = t->items; item < t->items + t->n_items; item++)
+		if (item->state == ITEM_DONE)
+			keys_logged_put(&done, &(struct keys_logged){ item->account, item->epoch });
 	cancel_items(t);
-	t->due_ms = c.account ? 0 : clock_ms(t->task.consumer->clock) + RETRY_MS;
-	if (c.account) {
-		c.bytes = bytes.data;
-		c.bytes_len = (uint32_t)bytes.len;
-		cmd_encode(consumer_commit_buffer(&t->task), &c);
-		consumer_commit(&t->task);
+	t->due_ms = done.len ? 0 : clock_ms(t->task.consumer->clock) + RETRY_MS;
+	if (done.len) {
+		struct keys_log_dequeue_request req = { buf_bytes(&done) };
+
+		service_commit(&t->task, keys_log_dequeue(&req, NULL));
 	}
-	buf_release(&bytes);
+	buf_release(&done);
 }
 
 /* ---- The consumer ------------------------------------------------------------------------ */

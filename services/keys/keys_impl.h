@@ -59,17 +59,6 @@ bool auth_endorses_list(struct fsm *m, const struct devlist *list);
  * not have applied that yet. */
 bool auth_demotion_pending(struct fsm *m, uint64_t account);
 
-/* These two apply KEYS_PUBLISH and KEYS_CLAIM, and return the status. */
-int prekey_pool_publish(struct fsm *m, const struct cmd *c, struct result *r);
-int prekey_pool_claim(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-		      struct result *r);
-
-/* Appends bundles without one-time prekeys to `out`. The account must have a device list. */
-void prekey_pool_bundles(struct fsm *m, uint64_t account, uint8_t suites, struct buf *out);
-
-/* Counts a device's prekeys. Returns false if the device is not active. */
-bool prekey_pool_counts(struct fsm *m, uint64_t account, uint32_t device, struct keys_counts *k);
-
 /* Deletes all prekeys of a device. */
 void prekey_pool_delete(struct fsm *m, uint64_t account, uint32_t device);
 

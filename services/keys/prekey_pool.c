@@ -240,27 +240,38 @@ static void store_keys(struct device_prekeys *c, const struct prekeys *k, uint32
 	buf_release(&b);
 }
 
-int prekey_pool_publish(struct fsm *m, const struct cmd *cmd, struct result *r)
+static struct keys_counts count_prekeys(struct device_prekeys *c)
 {
-	const uint8_t *listed = listed_device(m, cmd->account, cmd->device);
-	struct keys_counts counts;
-	struct buf out = BUF_INIT;
-	struct keys_publish p;
+	const uint8_t *last = pool_at(c, POOL_LAST_RESORT, 0);
+
+	return (struct keys_counts){
+		.one_time = pool_available(c, POOL_CURVE),
+		.kem = pool_available(c, POOL_KEM),
+		.one_time_id = get_u32(c->row + K_ID),
+		.kem_id = get_u32(c->row + K_ID + 4),
+		.classic = get_u32(c->row + K_SIGNED + 1),
+		.hybrid = get_u32(c->row + K_SIGNED + PREKEY_SIGNED_BYTES + 1),
+		.last_resort = last ? get_u32(last + 1) : 0,
+	};
+}
+
+OP_HANDLER(keys_publish)
+{
+	const uint8_t *listed = listed_device(m, req->account, req->device);
 	struct prekeys k;
 	struct device_prekeys c;
 	uint32_t n_curve, n_kem;
 	uint8_t suites;
 	struct err e;
 
-	if (keys_publish_get(&p, cmd->bytes, cmd->bytes_len, &e) ||
-	    prekeys_decode(&k, p.prekeys, p.prekeys_len, &e))
+	if (prekeys_decode(&k, req->prekeys.data, req->prekeys.len, &e))
 		return ST_BAD_REQUEST;
 	if (!listed)
-		return ST_NOT_LISTED;
-	if (memcmp(listed + LD_IDENTITY, p.identity, SIGN_PUBLIC_LEN))
+		return account_exists(m, req->account) ? ST_NOT_LISTED : ST_UNKNOWN_RECIPIENT;
+	if (memcmp(listed + LD_IDENTITY, req->identity.data, SIGN_PUBLIC_LEN))
 		return ST_SIGNATURE;
 	suites = listed[LD_SUITES];
-	load_prekeys(&c, m, cmd->account, cmd->device);
+	load_prekeys(&c, m, req->account, req->device);
 	n_curve = count_new_curve_keys(&c, &k);
 	n_kem = count_new_kem_keys(&c, &k);
 	if (pool_available(&c, POOL_CURVE) + n_curve > KEYS_ONE_TIME_MAX ||
@@ -270,10 +281,7 @@ int prekey_pool_publish(struct fsm *m, const struct cmd *cmd, struct result *r)
 	if (!is_low(&c, suites))
 		put_u32(c.row + K_FLAGS, 0);
 	save_prekeys(&c);
-	prekey_pool_counts(m, cmd->account, cmd->device, &counts);
-	keys_counts_put(&out, &counts);
-	service_reply(m, r, out.data, out.len);
-	buf_release(&out);
+	res->counts = count_prekeys(&c);
 	return ST_OK;
 }
 
@@ -297,7 +305,8 @@ static uint64_t bucket_load(const struct fsm *m, const uint8_t *stored, const st
 
 /* Takes a token from both buckets, or returns false. The row holds the shared bucket, followed
  * by the requesters' buckets that are not full. */
-static bool take_claim_token(struct fsm *m, uint64_t account, const struct keys_claim *claim)
+static bool take_claim_token(struct fsm *m, uint64_t account,
+			     const struct keys_claim_request *claim)
 {
 	uint8_t row[8 + REQUESTERS_MAX * REQUESTER_SIZE] = { 0 }, *old;
 	uint64_t key = __builtin_bswap64(account), requester_ms = 0, total_ms;
@@ -329,14 +338,14 @@ static bool take_claim_token(struct fsm *m, uint64_t account, const struct keys_
 }
 
 struct claim_context {
-	const struct keys_claim *claim;
+	const struct keys_claim_request *claim;
 	enum { UNCHECKED, GRANTED, DENIED } rate_limit;
 	uint32_t low_device; /* device to notify of low prekeys, or 0 */
 };
 
 /* If the claim is a retry, returns true and the positions of the keys that it received. */
-static bool find_recent_claim(const struct device_prekeys *c, const struct keys_claim *claim,
-			      uint64_t position[POOLS])
+static bool find_recent_claim(const struct device_prekeys *c,
+			      const struct keys_claim_request *claim, uint64_t position[POOLS])
 {
 	uint64_t n = get_u64(c->row + K_CLAIM_COUNT), i;
 
@@ -353,7 +362,7 @@ static bool find_recent_claim(const struct device_prekeys *c, const struct keys_
 }
 
 /* Records a claim in the ring, and deletes the keys of the claim that it overwrites. */
-static void record_claim(struct device_prekeys *c, const struct keys_claim *claim,
+static void record_claim(struct device_prekeys *c, const struct keys_claim_request *claim,
 			 const uint64_t position[POOLS])
 {
 	uint64_t n = get_u64(c->row + K_CLAIM_COUNT), old;
@@ -449,7 +458,8 @@ static void encode_bundle(struct fsm *m, uint64_t account, uint32_t epoch,
 	}
 }
 
-static bool claim_selects_device(const struct keys_claim *claim, uint64_t account, uint32_t device)
+static bool claim_selects_device(const struct keys_claim_request *claim, uint64_t account,
+				 uint32_t device)
 {
 	uint32_t i;
 
@@ -457,13 +467,13 @@ static bool claim_selects_device(const struct keys_claim *claim, uint64_t accoun
 		return true;
 	if (account == claim->from && device == claim->from_device)
 		return false;
-	for (i = 0; i < claim->n; i++)
+	for (i = 0; i < claim->n_devices; i++)
 		if (claim->devices[i] == device)
 			return true;
-	return claim->n == 0;
+	return claim->n_devices == 0;
 }
 
-/* Encodes a keys_bundles response. Returns false if devices were selected but none has a
+/* Fills `out` with a keys_bundle list. Returns false if devices were selected but none has a
  * bundle. */
 static bool encode_bundles(struct fsm *m, uint64_t account, uint8_t suites, struct claim_context *k,
 			   struct buf *out)
@@ -472,12 +482,8 @@ static bool encode_bundles(struct fsm *m, uint64_t account, uint8_t suites, stru
 	uint8_t listed[LIST_SUMMARY_ROW];
 	struct buf encoded = BUF_INIT;
 	unsigned i, n = 0;
-	size_t count;
 
 	memcpy(listed, row, LIST_SUMMARY_ROW);
-	buf_u32(out, get_u32(listed + L_EPOCH));
-	count = out->len;
-	buf_u8(out, 0);
 	for (i = 0; i < get_u32(listed + L_N); i++) {
 		const uint8_t *d = listed + L_DEVICES + i * LISTED_DEVICE_SIZE;
 
@@ -486,59 +492,50 @@ static bool encode_bundles(struct fsm *m, uint64_t account, uint8_t suites, stru
 			continue;
 		buf_clear(&encoded);
 		encode_bundle(m, account, get_u32(listed + L_EPOCH), d, suites, k, &encoded);
-		buf_varint(out, get_u32(d + LD_NUMBER));
-		buf_lv(out, encoded.data, encoded.len);
-		out->data[count]++;
+		keys_bundle_put(
+			out, &(struct keys_bundle){ get_u32(d + LD_NUMBER), buf_bytes(&encoded) });
 		n += encoded.len > 0;
 	}
 	buf_release(&encoded);
-	return n || !out->data[count];
+	return n || !out->len;
 }
 
-int prekey_pool_claim(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct result *r)
+OP_HANDLER(keys_claim)
 {
-	struct buf out = BUF_INIT;
-	struct keys_claim claim;
-	struct claim_context k = { .claim = &claim };
-	struct err e;
-	int st = ST_OK;
+	struct claim_context k = { .claim = req };
+	bool found;
 
-	if (keys_claim_get(&claim, c->bytes, c->bytes_len, &e))
-		return ST_BAD_REQUEST;
-	if (!device_list_summary(m, c->account) || contact_is_blocked(m, c->account, claim.from))
+	for (uint32_t i = 0; i < req->n_devices; i++)
+		if (req->devices[i] <= (i ? req->devices[i - 1] : 0))
+			return ST_BAD_REQUEST;
+	if (!device_list_summary(m, req->account) || contact_is_blocked(m, req->account, req->from))
 		return ST_UNKNOWN_RECIPIENT;
-	if (encode_bundles(m, c->account, claim.suites, &k, &out))
-		service_reply(m, r, out.data, out.len);
-	else
-		st = ST_PREKEYS_EMPTY;
+	res->list_epoch = device_list_epoch(m, req->account);
+	found = encode_bundles(m, req->account, req->suites, &k, &ctx->scratch);
+	res->bundles = buf_bytes(&ctx->scratch);
 	if (k.low_device)
-		chat_append_event(m, c->account, k.low_device, "prekeys-low", nonce, NULL, 0);
-	buf_release(&out);
-	return st;
+		chat_append_event(m, req->account, k.low_device, "prekeys-low", ctx->nonce, NULL,
+				  0);
+	return found ? ST_OK : ST_PREKEYS_EMPTY;
 }
 
-void prekey_pool_bundles(struct fsm *m, uint64_t account, uint8_t suites, struct buf *out)
+OP_HANDLER(keys_get_bundles)
 {
-	encode_bundles(m, account, suites, NULL, out);
+	res->list_epoch = device_list_epoch(m, req->account);
+	if (!res->list_epoch)
+		return ST_UNKNOWN_RECIPIENT;
+	encode_bundles(m, req->account, req->suites, NULL, &ctx->scratch);
+	res->bundles = buf_bytes(&ctx->scratch);
+	return ST_OK;
 }
 
-bool prekey_pool_counts(struct fsm *m, uint64_t account, uint32_t device, struct keys_counts *k)
+OP_HANDLER(keys_get_counts)
 {
-	const uint8_t *d = account_get_device_row(m, account, device), *last;
 	struct device_prekeys c;
 
-	if (!d || get_u32(d + D_FLAGS) & DEVICE_REMOVED)
-		return false;
-	load_prekeys(&c, m, account, device);
-	last = pool_at(&c, POOL_LAST_RESORT, 0);
-	*k = (struct keys_counts){
-		.one_time = pool_available(&c, POOL_CURVE),
-		.kem = pool_available(&c, POOL_KEM),
-		.one_time_id = get_u32(c.row + K_ID),
-		.kem_id = get_u32(c.row + K_ID + 4),
-		.classic = get_u32(c.row + K_SIGNED + 1),
-		.hybrid = get_u32(c.row + K_SIGNED + PREKEY_SIGNED_BYTES + 1),
-		.last_resort = last ? get_u32(last + 1) : 0,
-	};
-	return true;
+	if (!account_device_epoch(m, req->account, req->device))
+		return ST_DEVICE_REMOVED;
+	load_prekeys(&c, m, req->account, req->device);
+	res->counts = count_prekeys(&c);
+	return ST_OK;
 }

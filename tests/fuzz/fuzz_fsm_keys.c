@@ -63,17 +63,16 @@ static void check_single_owner(uint8_t *owner, uint32_t id, uint8_t token)
 static void check_claim(const struct result *r, uint8_t token)
 {
 	struct prekey_bundle b;
-	struct keys_bundles all;
+	struct keys_bundle item;
 	struct err e;
-	uint32_t i;
 
 	if (r->status)
 		return;
-	AZ(keys_bundles_get(&all, r->records, r->records_len));
-	for (i = 0; i < all.n; i++) {
-		if (!all.devices[i].len)
+	for (struct bytes all = RESPONSE_OF(keys_claim, *r).bundles;
+	     keys_bundle_next(&all, &item);) {
+		if (!item.bundle.len)
 			continue;
-		AZ(prekey_bundle_decode(&b, all.devices[i].bytes, all.devices[i].len, &e));
+		AZ(prekey_bundle_decode(&b, item.bundle.data, item.bundle.len, &e));
 		AN(b.device < DEVICES);
 		if (b.has_one_time)
 			check_single_owner(s->one[b.device], b.one_time.id, token);
@@ -117,13 +116,12 @@ out:
 	buf_release(&encoded[1]);
 }
 
-static void add_keys(uint64_t account, uint32_t device, const struct buf *b)
+static void add_keys(const struct buf *b)
 {
-	add_command(&(struct cmd){ .type = CMD_KEYS,
-				   .account = account,
-				   .device = device,
-				   .bytes = b->data,
-				   .bytes_len = (uint32_t)b->len });
+	struct cmd c = { .type = CMD_OPERATION, .bytes = b->data, .bytes_len = (uint32_t)b->len };
+
+	if (b->len && b->data[0] == CMD_OPERATION && fsm_driver_validate(&c, NULL))
+		add_command(&c);
 }
 
 static void add_device_list(uint8_t a, struct buf *b)
@@ -138,8 +136,8 @@ static void add_device_list(uint8_t a, struct buf *b)
 	keychain_list(&s->bob, &l);
 	if (a & 128)
 		l.data[a % l.len] ^= 1;
-	keys_list_put(b, l.data, l.len);
-	add_keys(BOB, 1 + (a >> 6 & 1), b);
+	OP_CMD_IN(b, keys_store_list, BOB, 1 + (a >> 6 & 1), buf_bytes(&l));
+	add_keys(b);
 	if (a & 64) /* the list may be rejected, so reuse its epoch for the next one */
 		s->bob = saved;
 	buf_release(&l);
@@ -148,39 +146,38 @@ static void add_device_list(uint8_t a, struct buf *b)
 static void add_publish(uint8_t a, uint8_t c, struct buf *b)
 {
 	uint32_t device = s->bob.devices[a % s->bob.n].number;
-	struct keys_publish p = { keychain_identity(&s->bob, device), NULL, 0 };
 	struct buf keys = BUF_INIT;
 
 	if (s->bob.one_id > IDS_MAX - 200)
 		return;
 	keychain_prekeys(&s->bob, device, c % 101, c % 7, &keys);
-	p.prekeys = keys.data;
-	p.prekeys_len = (uint32_t)keys.len;
-	keys_publish_put(b, &p);
-	add_keys(BOB, device, b);
+	OP_CMD_IN(b, keys_publish, BOB, device, { keychain_identity(&s->bob, device), 32 },
+		  buf_bytes(&keys));
+	add_keys(b);
 	if (a & 64)
-		add_keys(BOB, device, b);
+		add_keys(b);
 	buf_release(&keys);
 }
 
 static void add_claim(uint8_t a, uint8_t c, struct buf *b)
 {
-	struct keys_claim t = { .from = a & 1 ? ALICE : BOB,
-				.from_device = 1 + (a >> 1 & 1),
-				.suites = a & 4 ? 1 << 1 : 1 << 2 | 1 << 1 };
+	struct keys_claim_request t = { .account = BOB,
+					.from = a & 1 ? ALICE : BOB,
+					.from_device = 1 + (a >> 1 & 1),
+					.suites = a & 4 ? 1 << 1 : 1 << 2 | 1 << 1 };
 
 	c = c ? c : 1;
 	t.token[0] = c;
 	if (a & 8)
-		t.devices[t.n++] = 1 + (a >> 4);
+		t.devices[t.n_devices++] = 1 + (a >> 4);
 	if (a & 128) {
 		t.per_requester = (struct keys_limit){ 1 + (a & 3), 500 };
 		t.total = (struct keys_limit){ 4, 100 };
 	}
-	keys_claim_put(b, &t);
+	operation_cmd(keys_claim(&t, NULL), b);
 	if (s->n < BATCH_MAX)
 		s->claim_tokens[s->n] = c;
-	add_keys(BOB, t.from_device, b);
+	add_keys(b);
 }
 
 static void add_send(uint8_t a, uint8_t c)
@@ -201,28 +198,26 @@ static void add_send(uint8_t a, uint8_t c)
 
 static void check_query(uint8_t a, struct cursor *c)
 {
-	struct query q = { .type = QUERY_KEYS, .account = 1 + (a & 1), .device = a >> 5 };
-	struct buf out[2] = { BUF_INIT, BUF_INIT }, encoded[2] = { BUF_INIT, BUF_INIT };
 	const uint8_t *p = cursor_bytes(c, a >> 1 & 15);
-	struct result r;
-	struct err e;
-	unsigned k;
+	uint64_t account = 1 + (a & 1);
+	uint8_t kind = p && a & 30 ? p[0] : 0, x = p && a & 28 ? p[1] : 0, y = a >> 5;
+	const struct cmd queries[] = {
+		OP_CMD(keys_get_lists, account, x),  OP_CMD(keys_get_bundles, account, x),
+		OP_CMD(keys_get_counts, account, y), OP_CMD(keys_get_devices, account),
+		OP_CMD(keys_log_prove, account, x),  OP_CMD(keys_log_consistency, x, y),
+		OP_CMD(keys_log_entries, x),	     OP_CMD(keys_log_history, account, x, y),
+	};
+	struct buf encoded[2] = { BUF_INIT, BUF_INIT };
 
-	if (!p)
-		return;
-	q.key_len = a >> 1 & 15;
-	memcpy(q.key, p, q.key_len);
-	for (k = 0; k < 2; k++) {
-		memset(&r, 0, sizeof r);
-		AZ(services_query_local(&s->r[k].m, &q, &r, &out[k], &e));
+	for (unsigned k = 0; k < 2; k++) {
+		struct result r = fsm_driver_read(&s->r[k].m, queries[kind % 8]);
+
+		AN(r.status >= 0);
 		result_encode(&encoded[k], &r);
 	}
-	AN(encoded[0].len == encoded[1].len);
-	AZ(memcmp(encoded[0].data, encoded[1].data, encoded[0].len));
-	for (k = 0; k < 2; k++) {
-		buf_release(&out[k]);
-		buf_release(&encoded[k]);
-	}
+	AN(bytes_equal(buf_bytes(&encoded[0]), buf_bytes(&encoded[1])));
+	buf_release(&encoded[0]);
+	buf_release(&encoded[1]);
 }
 
 static void step(struct cursor *c)
@@ -272,7 +267,7 @@ static void step(struct cursor *c)
 		if (raw)
 			buf_put(&b, raw, x);
 		if (b.len)
-			add_keys(1 + (a & 1), a >> 1, &b);
+			add_keys(&b);
 	}
 	buf_release(&b);
 }

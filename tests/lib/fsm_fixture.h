@@ -222,9 +222,11 @@ static inline void apply_batch(void)
 
 static inline struct result apply_one(struct cmd c)
 {
+	unsigned position = fx->n_batch;
+
 	batch_add(&c);
 	apply_batch();
-	return results[0];
+	return results[position];
 }
 
 /* Validates and runs an operation, as a leader does. */

@@ -35,6 +35,9 @@ static inline const void *decode_request(const struct operation *op, const struc
 
 /* The struct cmd for operation `name`. The other arguments initialize its request. */
 #define OP_CMD(name, ...) encode_call(name(&(struct name##_request){ __VA_ARGS__ }, NULL))
+/* Like OP_CMD(), but replaces the contents of `out`, into which the command points. */
+#define OP_CMD_IN(out, name, ...) \
+	(buf_clear(out), operation_cmd(name(&(struct name##_request){ __VA_ARGS__ }, NULL), out))
 #define REQUEST_OF(name, cmd) ((const struct name##_request *)decode_request(&name##_op, cmd))
 #define RESPONSE_OF(name, result)                                       \
 	(*(struct name##_response *)decode_response(&name##_op, result, \

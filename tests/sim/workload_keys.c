@@ -16,6 +16,7 @@
 #include "services/keys/keylog_impl.h"
 #include "services/keys/keys.h"
 #include "services/service.h"
+#include "tests/lib/fsm_driver.h"
 #include "tests/lib/keychain.h"
 #include "tests/sim/run.h"
 
@@ -63,7 +64,7 @@ static void begin_list(struct key_account *h, uint8_t mask)
 	keychain_list(&h->keys, &list);
 	h->masks = xrealloc(h->masks, h->keys.list.epoch + 1);
 	h->masks[h->keys.list.epoch] = mask;
-	keys_list_put(&h->bytes, list.data, list.len);
+	OP_CMD_IN(&h->bytes, keys_store_list, h->keys.account, 1, buf_bytes(&list));
 	buf_release(&list);
 	h->op = OP_PUBLISH_LIST;
 }
@@ -72,22 +73,19 @@ static void begin_prekeys(struct key_account *h)
 {
 	uint32_t device = h->keys.devices[rand_below(&h->run->rand, h->keys.n)].number;
 	struct buf keys = BUF_INIT;
-	struct keys_publish p;
 
 	keychain_prekeys(&h->keys, device, ONE_TIME_KEYS, KEM_KEYS, &keys);
-	p = (struct keys_publish){ keychain_identity(&h->keys, device), keys.data,
-				   (uint32_t)keys.len };
-	keys_publish_put(&h->bytes, &p);
+	OP_CMD_IN(&h->bytes, keys_publish, h->keys.account, device,
+		  { keychain_identity(&h->keys, device), 32 }, buf_bytes(&keys));
 	buf_release(&keys);
 	h->op = OP_PUBLISH_PREKEYS;
-	h->token = device;
 }
 
 static void begin_claim(struct key_workload *all, struct key_account *h)
 {
-	struct keys_claim t = { .from = h->keys.account,
-				.from_device = 1,
-				.suites = 1 << 1 | 1 << 2 };
+	struct keys_claim_request t = { .from = h->keys.account,
+					.from_device = 1,
+					.suites = 1 << 1 | 1 << 2 };
 
 	h->target = &all->accounts[rand_below(&h->run->rand, KEY_ACCOUNTS)];
 	if (!h->target->acked)
@@ -95,7 +93,8 @@ static void begin_claim(struct key_workload *all, struct key_account *h)
 	h->since = h->target->acked;
 	h->token = ++all->tokens;
 	put_u32(t.token, h->token);
-	keys_claim_put(&h->bytes, &t);
+	t.account = h->target->keys.account;
+	operation_cmd(keys_claim(&t, NULL), &h->bytes);
 	h->op = OP_CLAIM;
 }
 
@@ -148,21 +147,17 @@ static void check_key_unclaimed(struct key_account *h, uint32_t kind, uint32_t d
 
 static void check_claim(struct key_account *h, const struct result *res)
 {
-	struct keys_bundles all;
+	struct keys_claim_response all = RESPONSE_OF(keys_claim, *res);
+	struct keys_bundle item;
 	struct prekey_bundle b;
 	struct err e = { 0 };
 	uint8_t mask = h->target == h; /* the claiming device gets no bundle for itself */
-	uint32_t i;
 
-	if (keys_bundles_get(&all, res->records, res->records_len)) {
-		run_fail(h->run, "a claim has a malformed response");
-		return;
-	}
-	for (i = 0; i < all.n; i++) {
-		mask |= (uint8_t)(1 << (all.devices[i].device - 1));
-		if (!all.devices[i].len)
+	while (keys_bundle_next(&all.bundles, &item)) {
+		mask |= (uint8_t)(1 << (item.device - 1));
+		if (!item.bundle.len)
 			continue; /* the device has published no prekeys yet */
-		if (prekey_bundle_decode(&b, all.devices[i].bytes, all.devices[i].len, &e)) {
+		if (prekey_bundle_decode(&b, item.bundle.data, item.bundle.len, &e)) {
 			run_fail(h->run, "a bundle is malformed: %s", e.msg);
 			return;
 		}
@@ -171,35 +166,33 @@ static void check_claim(struct key_account *h, const struct result *res)
 		if (b.kem.kind == PREKEY_ONE_TIME)
 			check_key_unclaimed(h, 1, b.device, b.kem.id);
 	}
-	if (all.epoch < h->since || all.epoch > h->target->keys.list.epoch ||
-	    mask != h->target->masks[all.epoch])
+	if (all.list_epoch < h->since || all.list_epoch > h->target->keys.list.epoch ||
+	    mask != h->target->masks[all.list_epoch])
 		run_fail(h->run, "a claim returned devices %#x of list %u, and began at list %u",
-			 mask, all.epoch, h->since);
+			 mask, all.list_epoch, h->since);
 }
 
 static void check_lookup(struct key_account *h, const struct result *res)
 {
-	struct keylog_head head = { .shard = res->shard, .shards = h->run->p.cluster.node.shards };
+	struct keys_log_prove_response found = RESPONSE_OF(keys_log_prove, *res);
+	struct keylog_head head = { .shard = found.shard, .shards = h->run->p.cluster.node.shards };
 	struct keylog_head *known = pinned_head(h);
-	struct cursor in = cursor_of(res->records, res->records_len);
 	uint8_t hash[SHA256_LEN];
 	struct keylog_proof proof;
 	struct keymap_leaf leaf;
 	struct err e = { 0 };
-	size_t len;
-	const uint8_t *p = cursor_lv(&in, res->records_len, &len);
 
-	if (keylog_proof_get(&proof, p, len, &e)) {
+	if (keylog_proof_get(&proof, found.proof.data, found.proof.len, &e)) {
 		run_fail(h->run, "a lookup has a malformed proof: %s", e.msg);
 		return;
 	}
 	head.size = proof.size;
 	memcpy(head.root, proof.root, sizeof head.root);
-	sha256(in.p, cursor_left(&in), hash);
+	sha256(found.list.data, found.list.len, hash);
 	if (keylog_proof_verify(&proof, &head, known->size ? known : NULL, h->target->keys.account,
 				&leaf, &e))
 		run_fail(h->run, "a lookup has an invalid proof: %s", e.msg);
-	else if (leaf.epoch ? memcmp(hash, leaf.list, sizeof hash) != 0 : cursor_left(&in) != 0)
+	else if (leaf.epoch ? memcmp(hash, leaf.list, sizeof hash) != 0 : found.list.len != 0)
 		run_fail(h->run, "a lookup returned another list than entry %u of the key log",
 			 leaf.epoch);
 	else if (leaf.epoch < h->since)
@@ -242,9 +235,8 @@ static void send_request(struct key_account *h, struct sim_node *sn)
 		return;
 	AZ(router_append_body(&sn->route, call, h->bytes.data, h->bytes.len));
 	call->id = h->op >= OP_CLAIM ? h->target->keys.account : h->keys.account;
-	call->cmd = (struct cmd){ .type = CMD_KEYS,
+	call->cmd = (struct cmd){ .type = CMD_OPERATION,
 				  .account = call->id,
-				  .device = h->op == OP_PUBLISH_PREKEYS ? h->token : 1,
 				  .bytes = call->body.data,
 				  .bytes_len = (uint32_t)call->body.len };
 	call->cb = on_response;
@@ -253,7 +245,9 @@ static void send_request(struct key_account *h, struct sim_node *sn)
 	h->node = sn->id;
 	h->generation = sn->generation;
 	if (h->op == OP_LOOKUP)
-		key_lookup_start(call, pinned_head(h)->size);
+		key_lookup_start(call,
+				 &(struct keys_log_prove_request){ call->id, pinned_head(h)->size },
+				 NULL);
 	else
 		AZ(router_propose(&sn->route, call));
 	sim_cluster_poll(&h->run->cluster, sn->id);
@@ -356,21 +350,16 @@ void key_workload_check_end(struct run *r)
 		struct key_account *h = &r->keys->accounts[i];
 		struct node *n = r->cluster.nodes[1].node;
 		uint32_t shard = node_shard_of(n, h->keys.account);
-		struct query q = { .type = QUERY_KEYS, .account = h->keys.account };
-		struct result res = { 0 };
-		struct buf out = BUF_INIT;
-		struct err e = { 0 };
+		struct keys_get_lists_response res;
 
-		keys_query(q.key, KEYS_Q_LISTS, 0);
-		q.key_len = KEYS_QUERY_LEN;
-		if (run_replica_healthy(r, 1, shard) &&
-		    (services_query_local(&node_shard(n, shard)->fsm, &q, &res, &out, &e) ||
-		     (h->acked && res.epoch != h->acked)))
+		if (!run_replica_healthy(r, 1, shard))
+			continue;
+		res = READ(&node_shard(n, shard)->fsm, keys_get_lists, h->keys.account, 0);
+		if (res.status < 0 || (h->acked && res.epoch != h->acked))
 			run_fail(r,
 				 "list %u of account %016" PRIx64 " was acknowledged, "
 				 "but the newest is %u",
 				 h->acked, h->keys.account, res.epoch);
-		buf_release(&out);
 	}
 }
 

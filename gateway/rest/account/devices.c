@@ -9,6 +9,7 @@
  * The gateway validates a list early to give precise errors. The shard enforces its own
  * invariants again. */
 #include "base/proto/devlist.h"
+#include "gateway/problem.h"
 #include "services/account/auth.h"
 #include "services/keys/keys.h"
 #include "gateway/rest/rest.h"
@@ -28,34 +29,20 @@
 #define LIST_RETRY_MS 100
 #define LIST_WAIT_MS 3000
 
-static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint32_t arg,
-		       router_cb *cb)
+static void on_devices_loaded(void *arg, const struct keys_get_devices_response *res)
 {
-	uint8_t key[KEYS_QUERY_LEN];
-
-	keys_query(key, kind, arg);
-	rest_query(r, QUERY_KEYS, account, r->claims.device, key, sizeof key, cb);
-}
-
-static void on_devices_loaded(struct router_call *rc, int err, const struct result *res)
-{
-	struct http_req *r = rc->arg;
+	struct http_req *r = arg;
 	struct keys_device d;
-	struct cursor c;
-	const uint8_t *list;
 	struct json_writer *w;
-	size_t n;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	c = cursor_of(res->records, res->records_len);
-	list = cursor_lv(&c, DEVLIST_BYTES_MAX, &n);
 	w = http_begin_json(r);
-	json_put_u64(w, "epoch", res->epoch);
-	if (n)
-		json_put_base64url(w, "list", list, n);
+	json_put_u64(w, "epoch", res->list_epoch);
+	if (res->list.len)
+		json_put_base64url(w, "list", res->list.data, res->list.len);
 	json_begin_array(w, "devices");
-	while (cursor_left(&c) && keys_device_get(&d, &c)) {
+	for (struct bytes devices = res->devices; keys_device_next(&devices, &d);) {
 		json_begin_object(w, NULL);
 		json_put_u64(w, "device", d.device);
 		json_put_bool(w, "listed", d.listed);
@@ -68,7 +55,9 @@ static void on_devices_loaded(struct router_call *rc, int err, const struct resu
 
 static void get_devices(struct http_req *r)
 {
-	query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_loaded);
+	struct keys_get_devices_request req = { r->claims.account };
+
+	rest_call(r, keys_get_devices(&req, on_devices_loaded));
 }
 
 struct list_update {
@@ -79,20 +68,27 @@ struct list_update {
 
 static void propose_list(struct http_req *r);
 
-static void on_list_stored(struct router_call *c, int err, const struct result *res)
+static void on_list_stored(void *arg, const struct keys_store_list_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct usage_rate *statements = r->context;
 
-	if (!err && res->status == ST_GROUP_BUSY &&
+	if (res->status == ST_GROUP_BUSY &&
 	    http_may_wait(r, HTTP_STATE(r, list_update)->deadline_ms)) {
-		rest_end_call(r, 0);
 		http_set_timer(r, LIST_RETRY_MS, propose_list);
 		return;
 	}
-	if (!rest_call_succeeded(r, err, res))
+	if (res->status == ST_LIST_EPOCH || res->status == ST_DEVICE_MISMATCH) {
+		struct wire_problem problem = mismatch_to_problem(res->status, &res->mismatch);
+
+		problem.list = res->epoch;
+		http_begin_json(r);
+		http_reply_problem(r, problem);
 		return;
-	usage_rate_charge(statements, r->claims.account, (uint32_t)res->next, http_now_ms(r));
+	}
+	if (rest_failed(r, res->status))
+		return;
+	usage_rate_charge(statements, r->claims.account, res->groups, http_now_ms(r));
 	json_put_u64(http_begin_json(r), "epoch", res->epoch);
 	http_reply_json(r, 200);
 }
@@ -100,12 +96,10 @@ static void on_list_stored(struct router_call *c, int err, const struct result *
 static void propose_list(struct http_req *r)
 {
 	const struct buf *list = HTTP_STATE(r, list_update)->encoded;
-	struct buf cmd = BUF_INIT;
+	struct keys_store_list_request req = { r->claims.account, r->claims.device,
+					       buf_bytes(list) };
 
-	buf_u8(&cmd, KEYS_LIST);
-	buf_put(&cmd, list->data, list->len);
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &cmd, on_list_stored);
-	buf_release(&cmd);
+	rest_call(r, keys_store_list(&req, on_list_stored));
 }
 
 static void on_publisher_loaded(void *arg, const struct auth_get_account_response *res)
@@ -118,21 +112,13 @@ static void on_publisher_loaded(void *arg, const struct auth_get_account_respons
 
 /* Only a device that registered the phone number may replace the identity key without a
  * signature from the previous one. Otherwise a linked device could take over the account. */
-static void on_current_list_loaded(struct router_call *c, int err, const struct result *res)
+static void on_current_list_loaded(void *arg, const struct keys_get_lists_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct auth_get_account_request req = { rest_caller(r) };
 	struct devlist old;
-	struct cursor in;
-	const uint8_t *p;
-	struct err e;
-	size_t n;
 
-	if (!rest_end_call(r, err))
-		return;
-	in = cursor_of(res->records, res->records_len);
-	p = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
-	if (!res->status && p && !devlist_decode(&old, p, n, &e) &&
+	if (keys_first_list(res, &old) &&
 	    devlist_compare(&old, &HTTP_STATE(r, list_update)->list) == DEVLIST_REPLACED)
 		rest_call(r, auth_get_account(&req, on_publisher_loaded));
 	else
@@ -147,6 +133,7 @@ static void put_list(struct http_req *r)
 	static const struct rate_limit limit = { "device-lists", 20, 600000 };
 	uint64_t wait_ms = usage_rate_wait_ms(statements, r->claims.account, http_now_ms(r));
 	struct list_update *update = HTTP_STATE(r, list_update);
+	struct keys_get_lists_request req = { .account = r->claims.account };
 	struct err e = { 0 };
 
 	update->deadline_ms = http_now_ms(r) + LIST_WAIT_MS;
@@ -164,7 +151,7 @@ static void put_list(struct http_req *r)
 	else if (devlist_verify(&update->list, &e))
 		http_problem(r, 422, "signature", status_title(ST_SIGNATURE), e.msg);
 	else
-		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_current_list_loaded);
+		rest_call(r, keys_get_lists(&req, on_current_list_loaded));
 }
 
 struct device_removal {
@@ -198,26 +185,21 @@ static bool is_primary(const struct http_req *r, const uint8_t *list, size_t n)
 	return d && d->flags & DEVLIST_PRIMARY;
 }
 
-static void on_devices_for_removal(struct router_call *rc, int err, const struct result *res)
+static void on_devices_for_removal(void *arg, const struct keys_get_devices_response *res)
 {
-	struct http_req *r = rc->arg;
+	struct http_req *r = arg;
 	uint32_t device = HTTP_STATE(r, device_removal)->device;
 	struct keys_device d = { 0 };
 	struct router_call *c;
-	struct cursor in;
-	const uint8_t *list;
-	size_t n;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	in = cursor_of(res->records, res->records_len);
-	list = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
-	while (cursor_left(&in) && d.device != device)
-		if (!keys_device_get(&d, &in))
+	for (struct bytes devices = res->devices; keys_device_next(&devices, &d);)
+		if (d.device == device)
 			break;
 	if (d.device != device) {
 		http_problem_status(r, ST_NOT_FOUND);
-	} else if (device != r->claims.device && !is_primary(r, list, n)) {
+	} else if (device != r->claims.device && !is_primary(r, res->list.data, res->list.len)) {
 		http_problem(r, 403, "forbidden", status_title(ST_FORBIDDEN),
 			     "only a primary device may remove another device");
 	} else if ((c = rest_begin_call(r, r->claims.account, on_device_removed)) != NULL) {
@@ -230,6 +212,7 @@ static void on_devices_for_removal(struct router_call *rc, int err, const struct
 
 static void delete_device(struct http_req *r)
 {
+	struct keys_get_devices_request req = { r->claims.account };
 	size_t n = strlen(r->param);
 	unsigned long number = strtoul(r->param, NULL, 10);
 
@@ -238,7 +221,7 @@ static void delete_device(struct http_req *r)
 		return;
 	}
 	HTTP_STATE(r, device_removal)->device = (uint32_t)number;
-	query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_for_removal);
+	rest_call(r, keys_get_devices(&req, on_devices_for_removal));
 }
 
 static const struct http_route routes[] = {

@@ -68,9 +68,9 @@ static void on_change_applied(struct router_call *c, int err, const struct resul
 }
 
 /* The caller's newest device list contains the key that verifies the change. */
-static void on_device_list_loaded(struct router_call *c, int err, const struct result *res)
+static void on_device_list_loaded(void *arg, const struct keys_get_lists_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	const struct change_request *request = HTTP_STATE(r, change_request);
 	struct chat_change ch = { .seen = request->seen,
 				  .bytes = request->encoded->data,
@@ -78,17 +78,9 @@ static void on_device_list_loaded(struct router_call *c, int err, const struct r
 	const struct devlist_device *d = NULL;
 	struct buf b = BUF_INIT;
 	struct devlist l;
-	struct cursor in;
-	const uint8_t *p;
 	struct cmd cmd;
-	struct err e;
-	size_t n;
 
-	if (!rest_end_call(r, err))
-		return;
-	in = cursor_of(res->records, res->records_len);
-	p = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
-	if (!res->status && p && !devlist_decode(&l, p, n, &e))
+	if (keys_first_list(res, &l))
 		d = devlist_device(&l, r->claims.device);
 	if (!d) {
 		http_problem(r, 422, "signature", "The signature is invalid",
@@ -107,7 +99,7 @@ static void on_target_checked(void *arg, const struct contact_may_add_response *
  * target and, after the last one, loads the caller's device list. */
 static void check_next_target(struct http_req *r)
 {
-	uint8_t list[KEYS_QUERY_LEN];
+	struct keys_get_lists_request own_list = { .account = r->claims.account };
 	const struct change_request *request = HTTP_STATE(r, change_request);
 	const struct groupchange *gc = &request->change;
 
@@ -119,9 +111,7 @@ static void check_next_target(struct http_req *r)
 		rest_call(r, contact_may_add(&req, on_target_checked));
 		return;
 	}
-	keys_query(list, KEYS_Q_LISTS, 0);
-	rest_query(r, QUERY_KEYS, r->claims.account, r->claims.device, list, sizeof list,
-		   on_device_list_loaded);
+	rest_call(r, keys_get_lists(&own_list, on_device_list_loaded));
 }
 
 /* A block is reported as an unknown account, so that it is not revealed. */

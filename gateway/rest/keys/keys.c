@@ -24,74 +24,53 @@
 #define CHECK_MAX 1000 /* contacts per request to /v1/keys/check */
 #define SUITES (1u << PREKEY_SUITE_CLASSIC | 1u << PREKEY_SUITE_HYBRID)
 
-static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint32_t arg,
-		       router_cb *cb)
-{
-	uint8_t key[KEYS_QUERY_LEN];
-
-	keys_query(key, kind, arg);
-	rest_query(r, QUERY_KEYS, account, r->claims.device, key, sizeof key, cb);
-}
-
 /* ---- publishing prekeys ------------------------------------------------------------------ */
 
 struct prekey_upload {
 	const struct buf *encoded;
 };
 
-static void reply_with_counts(struct http_req *r, const struct result *res)
+static void reply_with_counts(struct http_req *r, const struct keys_counts *k)
 {
 	struct json_writer *w = http_begin_json(r);
-	struct keys_counts k;
 
-	if (keys_counts_get(&k, res->records, res->records_len)) {
-		http_problem_call(r, ERR_FORMAT);
-		return;
-	}
-	json_put_u64(w, "onetime", k.one_time);
-	json_put_u64(w, "kem", k.kem);
-	json_put_u64(w, "onetime_id", k.one_time_id);
-	json_put_u64(w, "kem_id", k.kem_id);
-	json_put_u64(w, "last_resort", k.last_resort);
+	json_put_u64(w, "onetime", k->one_time);
+	json_put_u64(w, "kem", k->kem);
+	json_put_u64(w, "onetime_id", k->one_time_id);
+	json_put_u64(w, "kem_id", k->kem_id);
+	json_put_u64(w, "last_resort", k->last_resort);
 	json_begin_object(w, "signed");
-	json_put_u64(w, "1", k.classic);
-	json_put_u64(w, "2", k.hybrid);
+	json_put_u64(w, "1", k->classic);
+	json_put_u64(w, "2", k->hybrid);
 	http_reply_json(r, 200);
 }
 
-static void on_counts_loaded(struct router_call *c, int err, const struct result *res)
+static void on_counts_loaded(void *r, const struct keys_get_counts_response *res)
 {
-	struct http_req *r = c->arg;
+	if (!rest_failed(r, res->status))
+		reply_with_counts(r, &res->counts);
+}
 
-	if (rest_call_succeeded(r, err, res))
-		reply_with_counts(r, res);
+static void on_published(void *r, const struct keys_publish_response *res)
+{
+	if (!rest_failed(r, res->status))
+		reply_with_counts(r, &res->counts);
 }
 
 /* Verifies the prekeys against the device's identity key in the newest list, then proposes
  * them. */
-static void on_identity_loaded(struct router_call *rc, int err, const struct result *res)
+static void on_identity_loaded(void *arg, const struct keys_get_lists_response *res)
 {
-	struct http_req *r = rc->arg;
+	struct http_req *r = arg;
 	const struct buf *encoded = HTTP_STATE(r, prekey_upload)->encoded;
 	const struct devlist_device *d = NULL;
-	struct keys_publish p = { 0 };
-	struct buf out = BUF_INIT;
+	struct keys_publish_request req = { r->claims.account, r->claims.device,
+					    .prekeys = buf_bytes(encoded) };
 	struct prekeys k;
 	struct devlist l;
-	const uint8_t *list;
-	struct cursor c;
 	struct err e = { 0 };
-	size_t n;
 
-	if (!err && res->status == ST_UNKNOWN_RECIPIENT) {
-		rest_call_succeeded(r, 0, &(struct result){ .status = ST_NOT_LISTED });
-		return;
-	}
-	if (!rest_call_succeeded(r, err, res))
-		return;
-	c = cursor_of(res->records, res->records_len);
-	list = cursor_lv(&c, DEVLIST_BYTES_MAX, &n);
-	if (list && devlist_decode(&l, list, n, &e) == 0)
+	if (keys_first_list(res, &l))
 		d = devlist_device(&l, r->claims.device);
 	if (!d) {
 		http_problem_status(r, ST_NOT_LISTED);
@@ -102,12 +81,8 @@ static void on_identity_loaded(struct router_call *rc, int err, const struct res
 		http_problem(r, 422, "signature", status_title(ST_SIGNATURE), e.msg);
 		return;
 	}
-	p.identity = d->identity;
-	p.prekeys = encoded->data;
-	p.prekeys_len = (uint32_t)encoded->len;
-	keys_publish_put(&out, &p);
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &out, on_counts_loaded);
-	buf_release(&out);
+	req.identity = bytes_of(d->identity, sizeof d->identity);
+	rest_call(r, keys_publish(&req, on_published));
 }
 
 static void put_keys(struct http_req *r)
@@ -115,6 +90,7 @@ static void put_keys(struct http_req *r)
 	static const struct rate_limit limit = { "prekeys", 20, 60000 };
 	const struct buf *encoded = rest_parse_bytes(r, "keys");
 	struct prekeys k;
+	struct keys_get_lists_request req = { .account = r->claims.account };
 	struct err e = { 0 };
 
 	if (!encoded)
@@ -123,12 +99,14 @@ static void put_keys(struct http_req *r)
 	if (prekeys_decode(&k, encoded->data, encoded->len, &e))
 		rest_bad_request(r, e.msg);
 	else if (rest_limit_device(r, &limit))
-		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_identity_loaded);
+		rest_call(r, keys_get_lists(&req, on_identity_loaded));
 }
 
 static void get_count(struct http_req *r)
 {
-	query_keys(r, r->claims.account, KEYS_Q_COUNT, 0, on_counts_loaded);
+	struct keys_get_counts_request req = { r->claims.account, r->claims.device };
+
+	rest_call(r, keys_get_counts(&req, on_counts_loaded));
 }
 
 /* ---- checking for changed device lists --------------------------------------------------- */
@@ -154,32 +132,25 @@ static int compare_shards(const void *a, const void *b)
 
 static void check_next_batch(struct http_req *r);
 
-static void on_batch_checked(struct router_call *rc, int err, const struct result *res)
+static void on_batch_checked(void *arg, const struct keys_check_response *res)
 {
-	struct http_req *r = rc->arg;
+	struct http_req *r = arg;
 	struct check_progress *progress = HTTP_STATE(r, check_progress);
 	size_t checked;
-	struct cursor c;
+	struct keys_changed list;
 
-	if (!rest_call_succeeded(r, err, res)) /* an error replaces the partial response */
+	if (rest_failed(r, res->status)) /* an error replaces the partial response */
 		return;
-	/* If the query followed its first account to another shard, the batch is formed again. */
-	if (res->shard != progress->next->shard) {
-		check_next_batch(r);
-		return;
-	}
-	checked = progress->batch - min_u64(res->next, progress->batch - 1);
+	checked = progress->batch - min_u64(res->unchecked, progress->batch - 1);
 	progress->next += checked;
 	progress->remaining -= checked;
-	c = cursor_of(res->records, res->records_len);
-	while (cursor_left(&c) >= KEYS_CHANGED_LEN) {
-		const uint8_t *p = cursor_bytes(&c, KEYS_CHANGED_LEN);
+	for (struct bytes changed = res->changed; keys_changed_next(&changed, &list);) {
 
 		json_begin_object(&r->json, NULL);
-		json_put_id(&r->json, "account", get_u64(p));
-		json_put_u64(&r->json, "epoch", get_u32(p + 8));
-		if (get_u32(p + 8))
-			json_put_base64url(&r->json, "hash", p + 12, SHA256_LEN);
+		json_put_id(&r->json, "account", list.account);
+		json_put_u64(&r->json, "epoch", list.epoch);
+		if (list.epoch)
+			json_put_base64url(&r->json, "hash", list.hash, SHA256_LEN);
 		json_end(&r->json);
 	}
 	check_next_batch(r);
@@ -191,25 +162,25 @@ static void check_next_batch(struct http_req *r)
 	const struct shard_client *shards = r->env->router->shards;
 	struct check_progress *progress = HTTP_STATE(r, check_progress);
 	struct list_check *first = progress->next;
-	uint8_t key[1 + KEYS_CHECK_MAX * KEYS_KNOWN_LEN];
-	size_t n, len = 1;
+	uint8_t batch[KEYS_CHECK_MAX][KEYS_KNOWN_LEN];
+	struct keys_check_request req;
+	size_t n;
 
 	if (!progress->remaining) {
 		http_reply_json(r, 200);
 		return;
 	}
-	key[0] = KEYS_Q_CHECK;
 	first->shard = shard_client_shard_of(shards, get_u64(first->known));
-	for (n = 0; n < progress->remaining && len < sizeof key; n++) {
+	for (n = 0; n < progress->remaining && n < KEYS_CHECK_MAX; n++) {
 		const uint8_t *known = first[n].known;
 
 		if (shard_client_shard_of(shards, get_u64(known)) != first->shard)
 			break;
-		memcpy(key + len, known, KEYS_KNOWN_LEN);
-		len += KEYS_KNOWN_LEN;
+		memcpy(batch[n], known, KEYS_KNOWN_LEN);
 	}
 	progress->batch = n;
-	rest_query(r, QUERY_KEYS, get_u64(first->known), 0, key, len, on_batch_checked);
+	req.known = bytes_of(batch, n * KEYS_KNOWN_LEN);
+	rest_call(r, keys_check(&req, on_batch_checked));
 }
 
 /* Parses an object that maps account IDs to list hashes. Returns NULL, or an error message. */
@@ -265,25 +236,20 @@ static void post_check(struct http_req *r)
 
 /* Completes the response with `epoch`, `bundles` and `empty`, which lists the devices that have
  * no prekeys. */
-static void reply_with_bundles(struct http_req *r, const struct result *res)
+static void reply_with_bundles(struct http_req *r, uint32_t list_epoch, struct bytes bundles)
 {
-	struct keys_bundles b;
-	uint32_t i;
+	struct keys_bundle b;
 
-	if (keys_bundles_get(&b, res->records, res->records_len)) {
-		http_problem_call(r, ERR_FORMAT);
-		return;
-	}
-	json_put_u64(&r->json, "epoch", b.epoch);
+	json_put_u64(&r->json, "epoch", list_epoch);
 	json_begin_array(&r->json, "bundles");
-	for (i = 0; i < b.n; i++)
-		if (b.devices[i].len)
-			json_put_base64url(&r->json, NULL, b.devices[i].bytes, b.devices[i].len);
+	for (struct bytes rest = bundles; keys_bundle_next(&rest, &b);)
+		if (b.bundle.len)
+			json_put_base64url(&r->json, NULL, b.bundle.data, b.bundle.len);
 	json_end(&r->json);
 	json_begin_array(&r->json, "empty");
-	for (i = 0; i < b.n; i++)
-		if (!b.devices[i].len)
-			json_put_u64(&r->json, NULL, b.devices[i].device);
+	for (struct bytes rest = bundles; keys_bundle_next(&rest, &b);)
+		if (!b.bundle.len)
+			json_put_u64(&r->json, NULL, b.device);
 	http_reply_json(r, 200);
 }
 
@@ -291,35 +257,29 @@ struct key_fetch {
 	uint64_t account;
 };
 
-static void on_bundles_loaded(struct router_call *c, int err, const struct result *res)
+static void on_bundles_loaded(void *arg, const struct keys_get_bundles_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (rest_call_succeeded(r, err, res))
-		reply_with_bundles(r, res);
+	if (!rest_failed(r, res->status))
+		reply_with_bundles(r, res->list_epoch, res->bundles);
 }
 
-static void on_lists_loaded(struct router_call *rc, int err, const struct result *res)
+static void on_lists_loaded(void *arg, const struct keys_get_lists_response *res)
 {
-	struct http_req *r = rc->arg;
-	struct cursor c;
-	size_t n;
+	struct http_req *r = arg;
+	struct keys_get_bundles_request req = { HTTP_STATE(r, key_fetch)->account, SUITES };
+	struct keys_signed_list item;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	c = cursor_of(res->records, res->records_len);
 	json_begin_array(http_begin_json(r), "lists");
-	while (cursor_left(&c)) {
-		const uint8_t *p = cursor_lv(&c, DEVLIST_BYTES_MAX, &n);
-
-		if (!p)
-			break;
-		json_put_base64url(&r->json, NULL, p, n);
-	}
+	for (struct bytes lists = res->lists; keys_signed_list_next(&lists, &item);)
+		json_put_base64url(&r->json, NULL, item.list.data, item.list.len);
 	json_end(&r->json);
 	if (res->next <= res->epoch)
 		json_put_u64(&r->json, "next", res->next);
-	query_keys(r, HTTP_STATE(r, key_fetch)->account, KEYS_Q_BUNDLES, SUITES, on_bundles_loaded);
+	rest_call(r, keys_get_bundles(&req, on_bundles_loaded));
 }
 
 static void get_keys(struct http_req *r)
@@ -329,44 +289,44 @@ static void get_keys(struct http_req *r)
 	bool invalid = false;
 
 	http_query_u64(r, "from", UINT32_MAX, &from, &invalid);
-	if (invalid)
+	if (invalid) {
 		rest_bad_request(r, "from must be a device list epoch");
-	else if (rest_parse_account(r, &fetch->account))
-		query_keys(r, fetch->account, KEYS_Q_LISTS, (uint32_t)from, on_lists_loaded);
+	} else if (rest_parse_account(r, &fetch->account)) {
+		struct keys_get_lists_request req = { fetch->account, (uint32_t)from };
+
+		rest_call(r, keys_get_lists(&req, on_lists_loaded));
+	}
 }
 
-static void count_claimed(const struct result *res)
+static void count_claimed(struct bytes bundles)
 {
 	struct prekey_bundle b;
-	struct keys_bundles all;
+	struct keys_bundle item;
 	struct err e;
-	uint32_t i;
 	bool shared;
 
-	if (keys_bundles_get(&all, res->records, res->records_len))
-		return;
-	for (i = 0; i < all.n; i++) {
-		if (prekey_bundle_decode(&b, all.devices[i].bytes, all.devices[i].len, &e))
+	while (keys_bundle_next(&bundles, &item)) {
+		if (prekey_bundle_decode(&b, item.bundle.data, item.bundle.len, &e))
 			continue;
 		shared = !b.has_one_time && b.kem.kind == PREKEY_LAST_RESORT;
 		metric_add_label(M_PREKEYS_CLAIMED, shared ? "shared" : "one_time", 1);
 	}
 }
 
-static void on_claimed(struct router_call *c, int err, const struct result *res)
+static void on_claimed(void *arg, const struct keys_claim_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	count_claimed(res);
+	count_claimed(res->bundles);
 	http_begin_json(r);
-	reply_with_bundles(r, res);
+	reply_with_bundles(r, res->list_epoch, res->bundles);
 }
 
 /* Parses {"devices": [1, 3], "suites": [2]}, where a missing field means all. Returns NULL, or
  * an error message. */
-static const char *parse_claim(struct keys_claim *claim, json_t *o)
+static const char *parse_claim(struct keys_claim_request *claim, json_t *o)
 {
 	json_t *devices = json_object_get(o, "devices"), *suites = json_object_get(o, "suites"), *v;
 	size_t i;
@@ -378,7 +338,7 @@ static const char *parse_claim(struct keys_claim *claim, json_t *o)
 
 		if (d <= (i ? claim->devices[i - 1] : 0) || d > UINT32_MAX)
 			return "devices must be positive integers in ascending order";
-		claim->devices[claim->n++] = (uint32_t)d;
+		claim->devices[claim->n_devices++] = (uint32_t)d;
 	}
 	claim->suites = suites ? 0 : SUITES;
 	json_array_foreach(suites, i, v) {
@@ -393,7 +353,7 @@ static const char *parse_claim(struct keys_claim *claim, json_t *o)
 
 /* Sets the token by which the shard recognizes a repeated claim. Without an Idempotency-Key, it
  * covers only the gateway's own retries. */
-static void set_claim_token(struct http_req *r, struct keys_claim *claim, const char *key)
+static void set_claim_token(struct http_req *r, struct keys_claim_request *claim, const char *key)
 {
 	uint8_t hash[SHA256_LEN], device_key[12];
 	struct hash_part parts[] = { { device_key, sizeof device_key },
@@ -413,7 +373,7 @@ static void post_claim(struct http_req *r)
 {
 	const char *key, *error;
 	const struct conf *conf = r->env->conf;
-	struct keys_claim claim = {
+	struct keys_claim_request claim = {
 		.from = r->claims.account,
 		.from_device = r->claims.device,
 		.per_requester = { (uint32_t)conf->prekeys.requester_burst,
@@ -421,11 +381,9 @@ static void post_claim(struct http_req *r)
 		.total = { (uint32_t)conf->prekeys.total_burst,
 			   (uint32_t)conf->prekeys.total_refill_ms },
 	};
-	struct buf *cmd = http_buffer(r);
-	uint64_t account;
 	json_t *o;
 
-	if (!rest_parse_account(r, &account) || !rest_idempotency_key(r, &key))
+	if (!rest_parse_account(r, &claim.account) || !rest_idempotency_key(r, &key))
 		return;
 	o = rest_parse_body(r);
 	if (!o)
@@ -437,8 +395,7 @@ static void post_claim(struct http_req *r)
 		return;
 	}
 	set_claim_token(r, &claim, key);
-	keys_claim_put(cmd, &claim);
-	rest_propose(r, CMD_KEYS, account, r->claims.device, cmd, on_claimed);
+	rest_call(r, keys_claim(&claim, on_claimed));
 }
 
 static const struct http_route routes[] = {

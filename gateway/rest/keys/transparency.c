@@ -43,23 +43,6 @@ static bool require_log_key(struct http_req *r)
 	return log_key != NULL;
 }
 
-/* The meaning of the arguments `a` and `b` depends on `kind` (services/keys/keys.h). */
-static void query_log(struct http_req *r, uint64_t shard, uint64_t account, uint8_t kind,
-		      uint64_t a, uint64_t b, router_cb *cb)
-{
-	struct router_call *c = rest_begin_call(r, 0, cb);
-
-	if (!c)
-		return;
-	c->shard = (uint32_t)shard;
-	/* A query needs an account even if it concerns the whole log. */
-	c->query = (struct query){ .type = QUERY_KEYS,
-				   .account = account ? account : 1,
-				   .key_len = KEYS_LOG_QUERY_LEN };
-	keys_log_query(c->query.key, kind, a, b);
-	router_query(r->env->router, c);
-}
-
 /* Appends the signed tree head and the public key as the JSON fields "head" and "key". */
 static void put_tree_head(struct http_req *r, uint32_t shard, uint64_t size, const uint8_t *root)
 {
@@ -93,28 +76,23 @@ static bool parse_account_params(struct http_req *r, uint64_t *account, uint64_t
 	return false;
 }
 
-static void on_search_result(struct router_call *rc, int err, const struct result *res)
+static void on_search_result(void *arg, const struct keys_log_prove_response *res)
 {
-	struct http_req *r = rc->arg;
+	struct http_req *r = arg;
 	struct keylog_proof p;
-	const uint8_t *proof;
-	struct cursor c;
-	size_t n;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	c = cursor_of(res->records, res->records_len);
-	proof = cursor_lv(&c, res->records_len, &n);
-	if (!proof || keylog_proof_get(&p, proof, n, NULL)) {
+	if (keylog_proof_get(&p, res->proof.data, res->proof.len, NULL)) {
 		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
 	http_begin_json(r);
 	put_tree_head(r, res->shard, p.size, p.root);
-	json_put_base64url(&r->json, "proof", proof, n);
+	json_put_base64url(&r->json, "proof", res->proof.data, res->proof.len);
 	json_begin_array(&r->json, "lists");
-	if (cursor_left(&c))
-		json_put_base64url(&r->json, NULL, c.p, cursor_left(&c));
+	if (res->list.len)
+		json_put_base64url(&r->json, NULL, res->list.data, res->list.len);
 	http_reply_json(r, 200);
 }
 
@@ -124,8 +102,9 @@ static void get_search(struct http_req *r)
 	uint64_t account, from = 0;
 
 	if (require_log_key(r) && parse_account_params(r, &account, &from) &&
-	    rest_limit_device(r, &limit) && rest_begin_call(r, account, on_search_result))
-		key_lookup_start(r->call, from);
+	    rest_limit_device(r, &limit) && rest_begin_call(r, account, rest_complete))
+		key_lookup_start(r->call, &(struct keys_log_prove_request){ account, from },
+				 on_search_result);
 }
 
 static void put_hashes(struct http_req *r, const uint8_t *h, unsigned n)
@@ -136,28 +115,20 @@ static void put_hashes(struct http_req *r, const uint8_t *h, unsigned n)
 	json_end(&r->json);
 }
 
-static void on_history_loaded(struct router_call *rc, int err, const struct result *res)
+static void on_history_loaded(void *arg, const struct keys_log_history_response *res)
 {
-	struct http_req *r = rc->arg;
-	struct cursor c;
+	struct http_req *r = arg;
+	struct keys_proved_entry item;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	c = cursor_of(res->records, res->records_len);
 	json_put_u64(http_begin_json(r), "next", res->next);
 	json_begin_array(&r->json, "entries");
-	while (cursor_left(&c)) {
-		uint64_t index = cursor_u64(&c);
-		const uint8_t *entry = cursor_bytes(&c, KEYLOG_ENTRY_LEN), *hashes;
-		unsigned n = cursor_u8(&c);
-
-		hashes = cursor_bytes(&c, n * SHA256_LEN);
-		if (!hashes)
-			break;
+	for (struct bytes entries = res->entries; keys_proved_entry_next(&entries, &item);) {
 		json_begin_object(&r->json, NULL);
-		json_put_u64(&r->json, "index", index);
-		json_put_base64url(&r->json, "entry", entry, KEYLOG_ENTRY_LEN);
-		put_hashes(r, hashes, n);
+		json_put_u64(&r->json, "index", item.index);
+		json_put_base64url(&r->json, "entry", item.entry, KEYLOG_ENTRY_LEN);
+		put_hashes(r, item.proof.data, (unsigned)(item.proof.len / SHA256_LEN));
 		json_end(&r->json);
 	}
 	http_reply_json(r, 200);
@@ -175,8 +146,10 @@ static void get_monitor(struct http_req *r)
 	if (invalid) {
 		rest_bad_request(r, "size must be a current or earlier size of the log");
 	} else if (rest_limit_device(r, &limit)) {
-		query_log(r, keylog_shard(account, log_count(r)), account, KEYS_Q_LOG_HISTORY, from,
-			  size, on_history_loaded);
+		struct keys_log_history_request req = { account, .size = size, .from = from };
+
+		rest_call_shard(r, keylog_shard(account, log_count(r)),
+				keys_log_history(&req, on_history_loaded));
 	}
 }
 
@@ -203,14 +176,14 @@ struct tree_request {
 	bool wants_proof; /* of consistency, instead of the signed head */
 };
 
-static void on_tree_loaded(struct router_call *c, int err, const struct result *res)
+static void on_tree_loaded(void *arg, const struct keys_log_consistency_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct keylog_proof p;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	if (keylog_consistency_get(&p, res->records, res->records_len, NULL)) {
+	if (keylog_consistency_get(&p, res->proof.data, res->proof.len, NULL)) {
 		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
@@ -230,56 +203,56 @@ static void on_tree_loaded(struct router_call *c, int err, const struct result *
 
 static void get_head(struct http_req *r)
 {
+	struct keys_log_consistency_request req = { 0 };
 	uint64_t shard = 0;
 
 	if (parse_shard_param(r, &shard))
-		query_log(r, shard, 0, KEYS_Q_LOG_CONSISTENCY, 0, 0, on_tree_loaded);
+		rest_call_shard(r, (uint32_t)shard, keys_log_consistency(&req, on_tree_loaded));
 }
 
 static void get_consistency(struct http_req *r)
 {
-	uint64_t shard = 0, from = 0, to = 0;
+	struct keys_log_consistency_request req = { 0 };
+	uint64_t shard = 0;
 	bool invalid = false;
 
 	if (!parse_shard_param(r, &shard))
 		return;
-	http_query_u64(r, "from", SIZE_ARG_MAX, &from, &invalid);
-	http_query_u64(r, "to", SIZE_ARG_MAX, &to, &invalid);
+	http_query_u64(r, "from", SIZE_ARG_MAX, &req.from, &invalid);
+	http_query_u64(r, "to", SIZE_ARG_MAX, &req.to, &invalid);
 	HTTP_STATE(r, tree_request)->wants_proof = true;
 	if (invalid)
 		rest_bad_request(r, "from and to must be sizes of the log");
 	else
-		query_log(r, shard, 0, KEYS_Q_LOG_CONSISTENCY, from, to, on_tree_loaded);
+		rest_call_shard(r, (uint32_t)shard, keys_log_consistency(&req, on_tree_loaded));
 }
 
-static void on_entries_loaded(struct router_call *rc, int err, const struct result *res)
+static void on_entries_loaded(void *arg, const struct keys_log_entries_response *res)
 {
-	struct http_req *r = rc->arg;
-	struct cursor c;
+	struct http_req *r = arg;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	c = cursor_of(res->records, res->records_len);
-	json_put_u64(http_begin_json(r), "size", res->n);
+	json_put_u64(http_begin_json(r), "size", res->size);
 	json_begin_array(&r->json, "entries");
-	while (cursor_left(&c) >= KEYLOG_ENTRY_LEN)
-		json_put_base64url(&r->json, NULL, cursor_bytes(&c, KEYLOG_ENTRY_LEN),
-				   KEYLOG_ENTRY_LEN);
+	for (size_t at = 0; at < res->entries.len; at += KEYLOG_ENTRY_LEN)
+		json_put_base64url(&r->json, NULL, res->entries.data + at, KEYLOG_ENTRY_LEN);
 	http_reply_json(r, 200);
 }
 
 static void get_entries(struct http_req *r)
 {
-	uint64_t shard = 0, from = 0;
+	struct keys_log_entries_request req = { 0 };
+	uint64_t shard = 0;
 	bool invalid = false;
 
 	if (!parse_shard_param(r, &shard))
 		return;
-	http_query_u64(r, "from", SIZE_ARG_MAX, &from, &invalid);
+	http_query_u64(r, "from", SIZE_ARG_MAX, &req.from, &invalid);
 	if (invalid)
 		rest_bad_request(r, "from must be the index of an entry");
 	else
-		query_log(r, shard, 0, KEYS_Q_LOG_ENTRIES, from, 0, on_entries_loaded);
+		rest_call_shard(r, (uint32_t)shard, keys_log_entries(&req, on_entries_loaded));
 }
 
 static const struct http_route routes[] = {

@@ -354,17 +354,6 @@ static void test_device_removal_increments_the_group_epoch(void **state)
 	assert_int_equal(r.epoch, 2);
 }
 
-/* Applies the command in `bytes` for ALICE. */
-static int apply_for_alice(enum cmd_type type, uint32_t device)
-{
-	return apply_one((struct cmd){ .type = type,
-				       .account = ALICE,
-				       .device = device,
-				       .bytes = bytes.data,
-				       .bytes_len = (uint32_t)bytes.len })
-		.status;
-}
-
 static void test_reregistered_account_cannot_publish_keys_until_groups_are_notified(void **state)
 {
 	struct auth_register_request a = { ALICE, .auth_key = { 1 }, .refresh_hash = { 1 },
@@ -394,9 +383,7 @@ static void test_reregistered_account_cannot_publish_keys_until_groups_are_notif
 	for (; committed <= end; committed++) {
 		chat_fanout_offset_cmd(&c, committed, &bytes);
 		assert_int_equal(apply_one(c).status, ST_OK);
-		buf_clear(&bytes);
-		keys_list_put(&bytes, signed_change.data, signed_change.len);
-		assert_int_equal(apply_for_alice(CMD_KEYS, 3),
+		assert_int_equal(RUN(keys_store_list, ALICE, 3, buf_bytes(&signed_change)).status,
 				 committed < end ? ST_GROUP_BUSY : ST_OK);
 	}
 }

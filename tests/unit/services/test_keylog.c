@@ -101,26 +101,17 @@ static void set_reference_leaf(uint64_t account, uint32_t epoch, const uint8_t *
  * list. Sets `head` by signing the tree head as a gateway does and then verifying it. */
 static void query_proof(uint64_t account, uint64_t from, struct buf *proof, struct buf *list)
 {
-	struct query q = { .type = QUERY_KEYS, .account = account, .key_len = KEYS_LOG_QUERY_LEN };
-	struct buf out = BUF_INIT, text = BUF_INIT;
+	struct keys_log_prove_response r = RUN(keys_log_prove, account, from);
+	struct buf text = BUF_INIT;
 	struct keylog_proof p;
-	struct cursor c;
-	struct result r;
-	const uint8_t *bytes;
 	struct err e = { 0 };
-	size_t n;
 
-	keys_log_query(q.key, KEYS_Q_LOG_ACCOUNT, from, 0);
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_OK);
-	c = cursor_of(r.records, r.records_len);
-	bytes = cursor_lv(&c, r.records_len, &n);
-	assert_non_null(bytes);
 	buf_clear(proof);
-	buf_put(proof, bytes, n);
+	buf_put(proof, r.proof.data, r.proof.len);
 	if (list) {
 		buf_clear(list);
-		buf_put(list, c.p, cursor_left(&c));
+		buf_put(list, r.list.data, r.list.len);
 	}
 	assert_int_equal(keylog_proof_get(&p, proof->data, proof->len, &e), 0);
 	head = (struct keylog_head){ .shards = 1, .size = p.size, .time_s = 1766036374 };
@@ -130,7 +121,6 @@ static void query_proof(uint64_t account, uint64_t from, struct buf *proof, stru
 		fail_msg("%s: %.*s", e.msg, (int)text.len, text.data);
 	assert_int_equal(head.time_s, 1766036374);
 	buf_release(&text);
-	buf_release(&out);
 }
 
 static int verify_proof(const struct buf *proof, const struct keylog_head *known, uint64_t account,
@@ -278,7 +268,7 @@ static void test_any_flipped_bit_fails_verification(void **state)
 /* Each published device list adds its hash to the log, and erasure adds an all-zero hash. */
 static void test_device_lists_and_erasure_are_logged(void **state)
 {
-	struct buf list = BUF_INIT, b = BUF_INIT, proof = BUF_INIT, returned_list = BUF_INIT;
+	struct buf list = BUF_INIT, proof = BUF_INIT, returned_list = BUF_INIT;
 	struct cmd erase = { .type = CMD_RETAIN, .account = BOB };
 	static const uint8_t zero_hash[SHA256_LEN];
 	struct keymap_leaf l;
@@ -293,16 +283,8 @@ static void test_device_lists_and_erasure_are_logged(void **state)
 	keychain_add(&bob, 1, true);
 	for (i = 1; i <= 3; i++) {
 		buf_clear(&list);
-		buf_clear(&b);
 		keychain_list(&bob, &list);
-		keys_list_put(&b, list.data, list.len);
-		assert_int_equal(apply_one((struct cmd){ .type = CMD_KEYS,
-							 .account = BOB,
-							 .device = 1,
-							 .bytes = b.data,
-							 .bytes_len = (uint32_t)b.len })
-					 .status,
-				 ST_OK);
+		assert_int_equal(RUN(keys_store_list, BOB, 1, buf_bytes(&list)).status, ST_OK);
 		assert_int_equal(keylog_store_size(&fx->m), i);
 		checkpoint();
 		restart(i & 1);
@@ -326,54 +308,33 @@ static void test_device_lists_and_erasure_are_logged(void **state)
 	assert_int_equal(verify_proof(&proof, NULL, ALICE, &l), 0);
 	assert_int_equal(l.epoch, 0);
 	buf_release(&list);
-	buf_release(&b);
 	buf_release(&proof);
 	buf_release(&returned_list);
 }
 
 /* ---- Moved accounts ------------------------------------------------------------------------- */
 
-/* Applies a command for BOB, and releases `bytes`. */
-static struct result apply_keys(struct buf *bytes)
-{
-	struct result r = apply_one((struct cmd){ .type = CMD_KEYS,
-						  .account = BOB,
-						  .device = 1,
-						  .bytes = bytes->data,
-						  .bytes_len = (uint32_t)bytes->len });
-
-	buf_release(bytes);
-	return r;
-}
-
 static void publish_list(struct keychain *bob)
 {
-	struct buf b = BUF_INIT, list = BUF_INIT;
+	struct buf list = BUF_INIT;
 
 	keychain_list(bob, &list);
-	keys_list_put(&b, list.data, list.len);
+	assert_int_equal(RUN(keys_store_list, BOB, 1, buf_bytes(&list)).status, ST_OK);
 	buf_release(&list);
-	assert_int_equal(apply_keys(&b).status, ST_OK);
 }
 
-static struct result relay_entry(uint32_t epoch)
+static struct keys_log_append_response relay_entry(uint32_t epoch)
 {
-	struct buf b = BUF_INIT;
-
-	buf_u8(&b, KEYS_LOG_APPEND);
-	buf_u32(&b, epoch);
-	memset(buf_extend(&b, SHA256_LEN), 1, SHA256_LEN);
-	return apply_keys(&b);
+	return RUN(keys_log_append, BOB, epoch, REPEAT(32, 1));
 }
 
 static uint64_t queue_length_after_relaying(uint32_t epoch)
 {
 	struct buf b = BUF_INIT;
 
-	buf_u8(&b, KEYS_LOG_DEQUEUE);
-	buf_u64(&b, BOB);
-	buf_u32(&b, epoch);
-	assert_int_equal(apply_keys(&b).status, ST_OK);
+	keys_logged_put(&b, &(struct keys_logged){ BOB, epoch });
+	assert_int_equal(RUN(keys_log_dequeue, buf_bytes(&b)).status, ST_OK);
+	buf_release(&b);
 	return keylog_queue_length(&fx->m);
 }
 
@@ -388,9 +349,7 @@ static void test_log_accepts_only_the_next_epoch_and_only_from_nodes(void **stat
 	relay_entry(0);
 	relay_entry(3);
 	assert_int_equal(keylog_store_size(&fx->m), 2);
-	for (uint8_t op = KEYS_LOG_APPEND; op <= (uint8_t)KEYS_LOG_DEQUEUE; op++)
-		assert_false(
-			keys_service.allows_worker(&(struct cmd){ .bytes = &op, .bytes_len = 1 }));
+	assert_false((keys_log_append_op.flags | keys_log_dequeue_op.flags) & ALLOWS_WORKER);
 }
 
 static void test_moved_account_stays_queued_until_its_latest_list_is_logged(void **state)

@@ -11,31 +11,17 @@ static struct keychain bob;
 
 /* ---- Commands ------------------------------------------------------------------------------- */
 
-static struct result apply_keys(uint64_t account, uint32_t device, const struct buf *bytes)
+static struct keys_store_list_response put_list(struct keychain *k, uint32_t device,
+						const struct buf *list)
 {
-	return apply_one((struct cmd){ .type = CMD_KEYS,
-				       .account = account,
-				       .device = device,
-				       .bytes = bytes->data,
-				       .bytes_len = (uint32_t)bytes->len });
-}
-
-static struct result put_list(struct keychain *k, uint32_t device, const struct buf *list)
-{
-	struct buf b = BUF_INIT;
-	struct result r;
-
-	keys_list_put(&b, list->data, list->len);
-	r = apply_keys(k->account, device, &b);
-	buf_release(&b);
-	return r;
+	return RUN(keys_store_list, k->account, device, buf_bytes(list));
 }
 
 /* Signs the next list and publishes it. */
 static int publish_list(struct keychain *k, uint32_t device)
 {
 	struct buf list = BUF_INIT;
-	struct result r;
+	struct keys_store_list_response r;
 
 	keychain_list(k, &list);
 	r = put_list(k, device, &list);
@@ -45,14 +31,9 @@ static int publish_list(struct keychain *k, uint32_t device)
 
 static int put_prekeys(struct keychain *k, uint32_t device, const struct buf *keys)
 {
-	struct keys_publish p = { keychain_identity(k, device), keys->data, (uint32_t)keys->len };
-	struct buf b = BUF_INIT;
-	int st;
-
-	keys_publish_put(&b, &p);
-	st = apply_keys(k->account, device, &b).status;
-	buf_release(&b);
-	return st;
+	return RUN(keys_publish, k->account, device, { keychain_identity(k, device), 32 },
+		   buf_bytes(keys))
+		.status;
 }
 
 static int publish(struct keychain *k, uint32_t device, unsigned n_one_time, unsigned n_kem)
@@ -67,9 +48,11 @@ static int publish(struct keychain *k, uint32_t device, unsigned n_one_time, uns
 }
 
 /* Builds a claim by ALICE's device 1, with `token` as its idempotency key. */
-static struct keys_claim make_claim(unsigned token)
+static struct keys_claim_request make_claim(unsigned token)
 {
-	struct keys_claim t = { .from = ALICE, .from_device = 1, .suites = 1 << 1 | 1 << 2 };
+	struct keys_claim_request t = {
+		.account = BOB, .from = ALICE, .from_device = 1, .suites = 1 << 1 | 1 << 2
+	};
 
 	put_u32(t.token, token);
 	return t;
@@ -85,42 +68,32 @@ struct claim_result {
 static void read_claim_result(struct claim_result *g, const struct result *r)
 {
 	static struct devlist_device requester = { .suites = { 2, 1 } };
-	struct keys_bundles b;
+	struct keys_claim_response all = RESPONSE_OF(keys_claim, *r);
+	struct keys_bundle b;
 	struct err e = { 0 };
-	unsigned i;
 
 	memset(g, 0, sizeof *g);
 	g->status = r->status;
 	if (r->status)
 		return;
-	assert_int_equal(keys_bundles_get(&b, r->records, r->records_len), 0);
-	for (i = 0; i < b.n; i++) {
-		if (!b.devices[i].len)
+	while (keys_bundle_next(&all.bundles, &b)) {
+		if (!b.bundle.len)
 			continue;
-		if (prekey_bundle_decode(&g->bundles[g->n], b.devices[i].bytes, b.devices[i].len,
-					 &e) ||
+		if (prekey_bundle_decode(&g->bundles[g->n], b.bundle.data, b.bundle.len, &e) ||
 		    prekey_bundle_verify(&g->bundles[g->n], &bob.list, &requester, &e))
 			fail_msg("%s", e.msg);
-		assert_int_equal(g->bundles[g->n].device, b.devices[i].device);
-		assert_int_equal(g->bundles[g->n].list_epoch, b.epoch);
+		assert_int_equal(g->bundles[g->n].device, b.device);
+		assert_int_equal(g->bundles[g->n].list_epoch, all.list_epoch);
 		g->n++;
 	}
 }
 
-static void queue_claim(const struct keys_claim *t)
+static void queue_claim(const struct keys_claim_request *t)
 {
-	struct buf b = BUF_INIT;
-
-	keys_claim_put(&b, t);
-	batch_add(&(struct cmd){ .type = CMD_KEYS,
-				 .account = BOB,
-				 .device = t->from_device,
-				 .bytes = b.data,
-				 .bytes_len = (uint32_t)b.len });
-	buf_release(&b);
+	queue_cmd(encode_call(keys_claim(t, NULL)));
 }
 
-static struct claim_result claim(struct keys_claim t)
+static struct claim_result claim(struct keys_claim_request t)
 {
 	static struct claim_result g;
 
@@ -132,21 +105,10 @@ static struct claim_result claim(struct keys_claim t)
 
 static struct keys_counts counts(uint32_t device)
 {
-	struct query q = { .type = QUERY_KEYS,
-			   .account = BOB,
-			   .device = device,
-			   .key_len = KEYS_QUERY_LEN,
-			   .key = { KEYS_Q_COUNT } };
-	struct buf out = BUF_INIT;
-	struct keys_counts k;
-	struct result r;
-	struct err e;
+	struct keys_get_counts_response r = RUN(keys_get_counts, BOB, device);
 
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(keys_counts_get(&k, r.records, r.records_len), 0);
-	buf_release(&out);
-	return k;
+	return r.counts;
 }
 
 /* Creates the users and publishes BOB's first device list, with devices 1 and 2. */
@@ -166,16 +128,10 @@ static void test_only_the_next_signed_list_is_accepted(void **state)
 {
 	struct keychain attacker;
 	struct buf list = BUF_INIT, other_list = BUF_INIT;
-	struct query q = { .type = QUERY_KEYS,
-			   .account = BOB,
-			   .key_len = KEYS_QUERY_LEN,
-			   .key = { KEYS_Q_LISTS, 1 } };
-	struct buf out = BUF_INIT;
+	struct keys_store_list_response r;
+	struct keys_get_lists_response all;
+	struct keys_signed_list item;
 	struct keychain old;
-	struct result r;
-	struct cursor c;
-	struct err e;
-	size_t n;
 
 	(void)state;
 	setup_bob();
@@ -209,15 +165,13 @@ static void test_only_the_next_signed_list_is_accepted(void **state)
 	other_list.len--;
 	assert_int_equal(put_list(&bob, 1, &other_list).status, ST_BAD_REQUEST);
 	/* The query returns every accepted version unchanged. */
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
-	assert_int_equal(r.epoch, 2);
-	assert_int_equal(r.next, 3);
-	c = cursor_of(r.records, r.records_len);
-	cursor_lv(&c, 2000, &n);
-	assert_memory_equal(cursor_lv(&c, 2000, &n), list.data, list.len);
-	assert_int_equal(n, list.len);
-	assert_true(cursor_done(&c));
-	buf_release(&out);
+	all = RUN(keys_get_lists, BOB, 1);
+	assert_int_equal(all.epoch, 2);
+	assert_int_equal(all.next, 3);
+	assert_true(keys_signed_list_next(&all.lists, &item));
+	assert_true(keys_signed_list_next(&all.lists, &item));
+	assert_true(bytes_equal(item.list, buf_bytes(&list)));
+	assert_int_equal(all.lists.len, 0);
 	buf_release(&list);
 	buf_release(&other_list);
 }
@@ -249,7 +203,7 @@ static void test_list_is_accepted_after_many_copies_in_one_batch(void **state)
 	}
 	publish_list(&bob, 1);
 	assert_int_equal(results[COPIES].status, ST_OK);
-	assert_int_equal(results[COPIES].epoch, 2);
+	assert_int_equal(RESPONSE_OF(keys_store_list, results[COPIES]).epoch, 2);
 	assert_int_equal(n_records(), before + 2 * COPIES + 1);
 	assert_int_equal(record_at(n_records() - 1).cls, 7);
 	buf_release(&b);
@@ -257,10 +211,9 @@ static void test_list_is_accepted_after_many_copies_in_one_batch(void **state)
 
 static void test_only_devices_of_the_account_are_listed(void **state)
 {
-	struct keys_mismatch x;
 	struct keychain k;
 	struct buf list = BUF_INIT;
-	struct result r;
+	struct keys_store_list_response r;
 
 	(void)state;
 	setup_bob();
@@ -269,9 +222,8 @@ static void test_only_devices_of_the_account_are_listed(void **state)
 	keychain_list(&k, &list);
 	r = put_list(&k, 1, &list);
 	assert_int_equal(r.status, ST_DEVICE_MISMATCH);
-	assert_int_equal(keys_mismatch_get(&x, r.records, r.records_len), 0);
-	assert_int_equal(x.n_extra, 1);
-	assert_int_equal(x.extra[0], 3);
+	assert_int_equal(r.mismatch.n_extra, 1);
+	assert_int_equal(r.mismatch.extra[0], 3);
 	assert_int_equal(apply_one(device_add(BOB)).device, 3);
 	assert_int_equal(put_list(&k, 1, &list).status, ST_OK);
 	bob = k;
@@ -371,10 +323,10 @@ static void test_a_retry_gets_the_same_keys(void **state)
 	first = claim(make_claim(1));
 	assert_int_equal(first.n, 2);
 	/* Retry within one batch, and then in later batches after a crash. */
-	queue_claim(&(struct keys_claim){
-		.from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
-	queue_claim(&(struct keys_claim){
-		.from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
+	queue_claim(&(struct keys_claim_request){
+		.account = BOB, .from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
+	queue_claim(&(struct keys_claim_request){
+		.account = BOB, .from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
 	apply_batch();
 	assert_int_equal(results[0].records_len, results[1].records_len);
 	assert_memory_equal(results[0].records, results[1].records, results[0].records_len);
@@ -422,24 +374,19 @@ static void test_republishing_does_not_restore_claimed_prekeys(void **state)
 static void test_publishing_requires_a_listed_device_and_is_limited(void **state)
 {
 	struct buf keys = BUF_INIT;
-	struct keys_publish p;
+	struct bytes id, p;
 
 	(void)state;
 	setup_bob();
 	assert_int_equal(apply_one(device_add(BOB)).device, 3);
 	keychain_prekeys(&bob, 1, 10, 1, &keys);
-	p = (struct keys_publish){ keychain_identity(&bob, 2), keys.data, (uint32_t)keys.len };
-	{
-		struct buf b = BUF_INIT;
-
-		keys_publish_put(&b, &p);
-		assert_int_equal(apply_keys(BOB, 1, &b).status, ST_SIGNATURE);
-		assert_int_equal(apply_keys(BOB, 3, &b).status, ST_NOT_LISTED);
-		assert_int_equal(apply_keys(UNKNOWN_ACCOUNT, 1, &b).status, ST_UNKNOWN_RECIPIENT);
-		b.len--;
-		assert_int_equal(apply_keys(BOB, 2, &b).status, ST_BAD_REQUEST);
-		buf_release(&b);
-	}
+	id = bytes_of(keychain_identity(&bob, 2), 32);
+	p = buf_bytes(&keys);
+	assert_int_equal(RUN(keys_publish, BOB, 1, id, p).status, ST_SIGNATURE);
+	assert_int_equal(RUN(keys_publish, BOB, 3, id, p).status, ST_NOT_LISTED);
+	assert_int_equal(RUN(keys_publish, UNKNOWN_ACCOUNT, 1, id, p).status, ST_UNKNOWN_RECIPIENT);
+	p.len--;
+	assert_int_equal(RUN(keys_publish, BOB, 2, id, p).status, ST_BAD_REQUEST);
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
 	assert_int_equal(publish(&bob, 1, 1, 0), ST_TOO_LARGE);
@@ -450,7 +397,7 @@ static void test_publishing_requires_a_listed_device_and_is_limited(void **state
 
 static void test_classic_suite_requires_a_one_time_prekey(void **state)
 {
-	struct keys_claim t = make_claim(1);
+	struct keys_claim_request t = make_claim(1);
 	struct claim_result g;
 
 	(void)state;
@@ -474,7 +421,7 @@ static void test_classic_suite_requires_a_one_time_prekey(void **state)
 
 static void test_one_time_prekey_claims_are_rate_limited(void **state)
 {
-	struct keys_claim t = make_claim(0);
+	struct keys_claim_request t = make_claim(0);
 	unsigned i;
 
 	(void)state;
@@ -554,7 +501,7 @@ static unsigned count_key_rows(void)
 
 static void test_device_removal_deletes_its_prekeys(void **state)
 {
-	struct keys_claim t = make_claim(1);
+	struct keys_claim_request t = make_claim(1);
 	struct cmd erase = { .type = CMD_RETAIN, .account = BOB };
 	unsigned before;
 
@@ -566,7 +513,7 @@ static void test_device_removal_deletes_its_prekeys(void **state)
 	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
 	assert_int_equal(count_key_rows(), before);
 	assert_int_equal(publish(&bob, 2, 10, 1), ST_NOT_LISTED);
-	t.n = 1;
+	t.n_devices = 1;
 	t.devices[0] = 2;
 	assert_int_equal(claim(t).n, 0);
 	/* Erasing the account deletes all of its key rows. */
@@ -610,7 +557,7 @@ static struct keys_mismatch mismatch(const struct result *r)
 {
 	struct keys_mismatch x;
 
-	assert_int_equal(keys_mismatch_get(&x, r->records, r->records_len), 0);
+	assert_true(keys_mismatch_get(&x, r->records, r->records_len));
 	return x;
 }
 
@@ -691,31 +638,27 @@ static void test_own_copies_are_for_the_other_devices(void **state)
 
 static void test_check_query_returns_the_changed_lists(void **state)
 {
-	struct query q = { .type = QUERY_KEYS, .account = BOB, .key = { KEYS_Q_CHECK } };
-	struct buf out = BUF_INIT;
-	struct result r;
-	struct err e;
+	static const uint8_t no_hash[32];
+	/* ALICE has no device list, and must be indistinguishable from an unknown account. */
+	uint64_t known[3][2] = { { BOB }, { ALICE }, { UNKNOWN_ACCOUNT } };
+	struct keys_changed item;
 
 	(void)state;
 	setup_bob();
-	put_u64(q.key + 1, BOB);
-	memcpy(q.key + 9, bob.list.hash, 8);
-	put_u64(q.key + 17, ALICE);	      /* has no device list */
-	put_u64(q.key + 33, UNKNOWN_ACCOUNT); /* must be indistinguishable from ALICE */
-	q.key_len = 49;
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
-	assert_int_equal(r.records_len, 2 * KEYS_CHANGED_LEN);
-	assert_int_equal(get_u64(r.records), ALICE);
-	assert_memory_equal(r.records + 8, r.records + KEYS_CHANGED_LEN + 8, KEYS_CHANGED_LEN - 8);
-	q.key[9] ^= 1;
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
-	assert_int_equal(r.records_len, 3 * KEYS_CHANGED_LEN);
-	assert_int_equal(get_u32(r.records + 8), 1);
-	assert_memory_equal(r.records + 12, bob.list.hash, 32);
-	q.key_len--;
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
-	assert_int_equal(r.status, ST_BAD_REQUEST);
-	buf_release(&out);
+	for (unsigned differs = 0; differs <= 1; differs++) {
+		struct bytes changed;
+
+		known[0][1] = get_u64(bob.list.hash) ^ differs;
+		changed = RUN(keys_check, bytes_of(known, sizeof known)).changed;
+		for (unsigned i = !differs; i < 3; i++) {
+			assert_true(keys_changed_next(&changed, &item));
+			assert_int_equal(item.account, known[i][0]);
+			assert_int_equal(item.epoch, i == 0);
+			assert_memory_equal(item.hash, i ? no_hash : bob.list.hash, 32);
+		}
+		assert_int_equal(changed.len, 0);
+	}
+	assert_int_equal(RUN(keys_check, bytes_of(known, sizeof known - 1)).status, ST_BAD_REQUEST);
 }
 
 /* Mixes random publications, claims, checkpoints and crashes. Every one-time prekey must be either
@@ -737,7 +680,7 @@ static void test_no_key_is_handed_out_twice(void **state)
 			publish(&bob, 1, (unsigned)rand_below(&rng, 100),
 				(unsigned)rand_below(&rng, 20));
 		for (k = 0; k < 50; k++) {
-			struct keys_claim t = make_claim(++token);
+			struct keys_claim_request t = make_claim(++token);
 
 			t.from_device = 1 + (uint32_t)rand_below(&rng, 3);
 			queue_claim(&t);

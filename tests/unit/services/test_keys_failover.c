@@ -9,6 +9,7 @@
 #include "services/client.h"
 #include "services/keys/keys.h"
 #include "tests/lib/keychain.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -115,17 +116,14 @@ static bool propose(uint64_t account, const struct cmd *c, struct service_call *
 static void on_target(struct service_call *c, int status, const struct result *r)
 {
 	struct target *x = c->arg;
-	struct keys_counts k;
 
 	x->busy = false;
 	if (status || r->status == ST_TOO_LARGE) /* ST_TOO_LARGE: `left` was too low */
 		return;
 	if (r->status != ST_OK)
 		fail_msg("a target's command was rejected: %s", status_problem(r->status));
-	if (r->records_len) {
-		assert_int_equal(keys_counts_get(&k, r->records, r->records_len), 0);
-		x->left = k.one_time;
-	}
+	if (x->keys.one_id)
+		x->left = RESPONSE_OF(keys_publish, *r).counts.one_time;
 	x->done = true;
 }
 
@@ -146,20 +144,17 @@ static void submit_command(struct target *x, enum cmd_type type)
 /* Publishes more prekeys if few are left and the previous publication has completed. */
 static void refill(struct target *x)
 {
-	struct keys_publish p;
 	struct buf keys = BUF_INIT;
 
 	if (x->done && x->left <= KEYS_ONE_TIME_MAX - PREKEYS_ONE_TIME_MAX) {
 		keychain_prekeys(&x->keys, 1, PREKEYS_ONE_TIME_MAX, 5, &keys);
 		assert_true(x->keys.one_id < x->ids);
-		p = (struct keys_publish){ keychain_identity(&x->keys, 1), keys.data,
-					   (uint32_t)keys.len };
-		buf_clear(&x->bytes);
-		keys_publish_put(&x->bytes, &p);
+		OP_CMD_IN(&x->bytes, keys_publish, x->keys.account, 1,
+			  { keychain_identity(&x->keys, 1), 32 }, buf_bytes(&keys));
 		buf_release(&keys);
 		x->done = false;
 	}
-	submit_command(x, CMD_KEYS);
+	submit_command(x, CMD_OPERATION);
 }
 
 static void run_on_all_targets(enum cmd_type type)
@@ -197,9 +192,10 @@ static void create_targets(void)
 	for (i = 0; i < TARGETS; i++) {
 		buf_clear(&list);
 		keychain_list(&t->targets[i].keys, &list);
-		keys_list_put(&t->targets[i].bytes, list.data, list.len);
+		OP_CMD_IN(&t->targets[i].bytes, keys_store_list, t->targets[i].keys.account, 1,
+			  buf_bytes(&list));
 	}
-	run_on_all_targets(CMD_KEYS);
+	run_on_all_targets(CMD_OPERATION);
 	while (stocked < TARGETS) {
 		for (i = stocked = 0; i < TARGETS; i++) {
 			refill(&t->targets[i]);
@@ -228,7 +224,8 @@ static void on_claimed(struct service_call *c, int status, const struct result *
 {
 	struct claimant *x = c->arg;
 	struct prekey_bundle b;
-	struct keys_bundles all;
+	struct keys_bundle first;
+	struct bytes all;
 	struct err e;
 
 	x->busy = false;
@@ -237,9 +234,9 @@ static void on_claimed(struct service_call *c, int status, const struct result *
 		return;
 	}
 	assert_int_equal(r->status, ST_OK);
-	assert_int_equal(keys_bundles_get(&all, r->records, r->records_len), 0);
-	assert_int_equal(all.n, 1);
-	assert_int_equal(prekey_bundle_decode(&b, all.devices[0].bytes, all.devices[0].len, &e), 0);
+	all = RESPONSE_OF(keys_claim, *r).bundles;
+	assert_true(keys_bundle_next(&all, &first) && !all.len);
+	assert_int_equal(prekey_bundle_decode(&b, first.bundle.data, first.bundle.len, &e), 0);
 	if (b.has_one_time) {
 		record_owner(x->target->one_time_owner, b.one_time.id, x, &t->n_one_time,
 			     "one-time");
@@ -255,9 +252,8 @@ static void on_claimed(struct service_call *c, int status, const struct result *
 
 static void submit_claim(struct claimant *x)
 {
-	struct keys_claim k = { .from = 1, .from_device = 1, .suites = 1 << 2 };
-	struct buf bytes = BUF_INIT;
-	struct cmd c = { .type = CMD_KEYS, .device = 1 };
+	struct keys_claim_request k = { .from = 1, .from_device = 1, .suites = 1 << 2 };
+	struct cmd c;
 
 	if (x->busy)
 		return;
@@ -266,13 +262,10 @@ static void submit_claim(struct claimant *x)
 		x->target = &t->targets[rand_below(&t->rand, TARGETS)];
 	}
 	put_u32(k.token, x->token);
-	keys_claim_put(&bytes, &k);
-	c.account = x->target->keys.account;
-	c.bytes = bytes.data;
-	c.bytes_len = (uint32_t)bytes.len;
+	k.account = x->target->keys.account;
+	c = encode_call(keys_claim(&k, NULL));
 	x->call = (struct service_call){ .cb = on_claimed, .arg = x };
 	x->busy = propose(c.account, &c, &x->call, &x->node_id);
-	buf_release(&bytes);
 }
 
 /* ---- Faults --------------------------------------------------------------------------------- */
