@@ -11,6 +11,7 @@
 #include "push/state/fsm.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/inbox.h"
+#include "services/client.h"
 #include "services/events.h"
 
 #include <inttypes.h>
@@ -293,12 +294,15 @@ static const struct push_moved_page *handled_page(const struct push_task *pt)
 										  NULL;
 }
 
+_Static_assert(PUSH_PROGRESS_BYTES + 128 + PUSH_REASON_MAX < CMD_MAX,
+	       "a command must have room for the report that exceeds its size limit");
+
 static void report_handled(struct buf *body, const struct push_moved_page *page)
 {
 	for (unsigned i = 0; i < page->n; i++)
-		push_progress_add(body, &(struct push_report){ .account = page->records[i].account,
-							       .seq = page->records[i].n,
-							       .outcome = PUSH_REPORT_HANDLED });
+		push_report_put(body, &(struct push_report){ .account = page->records[i].account,
+							     .seq = page->records[i].n,
+							     .outcome = PUSH_REPORT_HANDLED });
 }
 
 /* ---- Resuming committed retries ---------------------------------------------------------- */
@@ -411,7 +415,7 @@ static bool commit_progress(struct consumer_task *task)
 	struct buf *body = &pt->push->scratch;
 	const struct push_moved_page *handled = handled_page(pt);
 	uint64_t offset = committable_offset(pt);
-	struct cmd cmd;
+	struct push_progress_request progress = { .offset = offset };
 	unsigned n = 0;
 
 	if (!consumer_can_commit(task))
@@ -420,7 +424,7 @@ static bool commit_progress(struct consumer_task *task)
 	    (offset == pt->committed || consumer_must_wait(task->consumer, pt->next_commit_ms)))
 		return false;
 	pt->proposed = offset;
-	push_progress_begin(offset, body);
+	buf_clear(body);
 	if (handled) {
 		report_handled(body, handled);
 		free_moved_batch(pt);
@@ -429,12 +433,11 @@ static bool commit_progress(struct consumer_task *task)
 	       body->len < PUSH_PROGRESS_BYTES) {
 		struct list *l = list_pop(&pt->finished);
 
-		push_progress_add(body, &container_of(l, struct push_target, timer.link)->report);
+		push_report_put(body, &container_of(l, struct push_target, timer.link)->report);
 		list_append(&pt->committing, l);
 	}
-	push_progress_end(&cmd, body);
-	cmd_encode(consumer_commit_buffer(task), &cmd);
-	consumer_commit(task);
+	progress.reports = buf_bytes(body);
+	service_commit(task, push_progress(&progress, NULL));
 	return true;
 }
 

@@ -63,9 +63,8 @@ void push_target_report(struct push_target *target, enum push_report_outcome out
 					       .outcome = outcome,
 					       .seq = target->seq,
 					       .newest = target->newest,
-					       .unread = outcome == PUSH_REPORT_RETRY ?
-								 target->unread :
-								 target->badge,
+					       .unread = target->unread,
+					       .badge = target->badge,
 					       .attempts = target->attempts,
 					       .since_ms = target->since_ms };
 	list_remove(&target->timer.link);
@@ -111,8 +110,7 @@ static void abandon_target(struct push_target *target, const char *reason)
 	free(target->reason);
 	target->reason = xstrdup(reason);
 	push_target_report(target, PUSH_REPORT_ABANDONED);
-	target->report.reason = target->reason;
-	target->report.reason_len = (uint32_t)min_u64(strlen(reason), PUSH_REASON_MAX);
+	target->report.reason = bytes_of(target->reason, strnlen(reason, PUSH_REASON_MAX));
 	if (now < pc->log_abandoned_ms)
 		return;
 	pc->log_abandoned_ms = now + 10000;

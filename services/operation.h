@@ -76,8 +76,9 @@ struct operation {
 /* An operation with its arguments. */
 struct op_call {
 	const struct operation *op;
-	const void *request; /* borrowed until the call has been started */
-	void (*cb)(void);    /* may be NULL */
+	const void
+		*request; /* borrowed until the call has been started; may be NULL without fields */
+	void (*cb)(void); /* may be NULL */
 };
 
 /* Appends a request as CMD_OPERATION (u8), the number (varint) and the fields. The returned command

@@ -274,7 +274,8 @@ static uint8_t *allocate_dead_letter(struct fsm *m, uint32_t len, uint32_t *slot
 static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
 {
 	uint32_t slot;
-	uint8_t *row = allocate_dead_letter(m, DEAD_LETTER_ROW + report->reason_len, &slot);
+	uint8_t *row = allocate_dead_letter(m, DEAD_LETTER_ROW + (uint32_t)report->reason.len,
+					    &slot);
 
 	put_u64(row + DL_ACCOUNT, report->account);
 	put_u64(row + DL_SEQ, report->seq);
@@ -282,8 +283,8 @@ static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
 	put_u64(row + DL_AT, m->time_ms);
 	put_u32(row + DL_DEVICE, report->device);
 	put_u32(row + DL_ATTEMPTS, report->attempts);
-	if (report->reason_len)
-		memcpy(row + DEAD_LETTER_ROW, report->reason, report->reason_len);
+	if (report->reason.len)
+		memcpy(row + DEAD_LETTER_ROW, report->reason.data, report->reason.len);
 	return slot + 1;
 }
 
@@ -321,36 +322,34 @@ static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 
 /* Registering the same endpoint again updates its timestamp, so that a GONE report about the
  * earlier registration does not remove it. */
-static int apply_register(struct fsm *m, const struct cmd *c, const struct push_cmd *args,
-			  const uint8_t nonce[16], struct result *r)
+OP_HANDLER(push_register)
 {
+	const struct caller *c = &req->caller;
 	uint64_t key = __builtin_bswap64(c->account);
 	uint8_t device_key[12], *entry;
 	uint32_t len;
 
-	if (!account_get_row(m, c->account) ||
-	    !account_device_active(m, c->account, c->device, r) || r->epoch != args->epoch)
-		return ST_DEVICE_REMOVED;
-	if (!args->len) {
+	if (!req->endpoint.len) {
 		remove_endpoint(m, c->account, c->device);
 		return ST_OK;
 	}
 	entry = row_put(m->store, T_PUSH_ENDPOINT, device_key,
-			account_device_key(device_key, c->account, c->device), args->len);
-	memcpy(entry, args->bytes, args->len);
+			account_device_key(device_key, c->account, c->device),
+			(uint32_t)req->endpoint.len);
+	memcpy(entry, req->endpoint.data, req->endpoint.len);
 	entry = find_device_entry(m, c->account, c->device);
 	if (!entry) {
 		get_devices_row(m, c->account, &len);
 		entry = row_put(m->store, T_PUSH_DEVICE_STATE, &key, 8, len + DEVICE_ENTRY_SIZE);
 		entry += len;
 		put_u32(entry + ENTRY_DEVICE, c->device);
-		memcpy(entry + ENTRY_SALT, nonce, 16);
+		memcpy(entry + ENTRY_SALT, ctx->nonce, 16);
 		set_push_flag(m, c->account, true);
 		entry = find_device_entry(m, c->account, c->device);
 	}
 	put_u64(entry + ENTRY_REGISTERED_MS, m->time_ms);
 	mark_devices_dirty(m, c->account);
-	r->n = account_inbox_end(m, c->account);
+	res->inbox_end = account_inbox_end(m, c->account);
 	return ST_OK;
 }
 
@@ -366,7 +365,7 @@ static void record_outcome(struct fsm *m, const struct push_report *report, uint
 		put_u64(entry + ENTRY_NOTIFIED_SEQ, report->seq);
 	if (report->outcome == PUSH_REPORT_SENT) {
 		put_u64(entry + ENTRY_NOTIFIED_MS, m->time_ms);
-		put_u32(entry + ENTRY_UNREAD, report->unread);
+		put_u32(entry + ENTRY_UNREAD, report->badge);
 	}
 	put_u32(entry + ENTRY_DEAD_LETTER, dead);
 	mark_devices_dirty(m, report->account);
@@ -397,33 +396,32 @@ static void apply_report(struct fsm *m, const struct push_report *report)
 		       report->outcome == PUSH_REPORT_ABANDONED ? put_dead_letter(m, report) : 0);
 }
 
-static bool reports_frozen_account(struct fsm *m, struct cursor in)
+static bool reports_frozen_account(struct fsm *m, struct bytes reports)
 {
 	struct push_report report;
 
-	while (fsm_transfer(m) && cursor_left(&in) && push_report_decode(&report, &in))
+	while (fsm_transfer(m) && push_report_next(&reports, &report))
 		if (fsm_key_state(m, report.account) == SLOT_FROZEN)
 			return true;
 	return false;
 }
 
-static int apply_progress(struct fsm *m, const struct push_cmd *args)
+OP_HANDLER(push_progress)
 {
-	struct cursor in = cursor_of(args->bytes, args->len);
+	struct bytes reports = req->reports;
 	struct push_report report;
 	uint8_t *row = get_progress_row(m, true);
 
-	if (args->offset > get_u64(row + PROGRESS_END))
+	if (req->offset > get_u64(row + PROGRESS_END))
 		return ST_BAD_REQUEST;
 	/* Each change of a frozen row would prolong the pause of the move. The consumer retries. */
-	if (reports_frozen_account(m, in))
+	if (reports_frozen_account(m, reports))
 		return ST_MOVED;
-	if (args->offset > get_u64(row + PROGRESS_COMMITTED)) {
-		put_u64(row + PROGRESS_COMMITTED, args->offset);
+	if (req->offset > get_u64(row + PROGRESS_COMMITTED)) {
+		put_u64(row + PROGRESS_COMMITTED, req->offset);
 		row_dirty(m->store, row);
 	}
-	while (cursor_left(&in)) {
-		AN(push_report_decode(&report, &in));
+	while (push_report_next(&reports, &report)) {
 		if (!fsm_key_readable(m, report.account))
 			continue; /* the account's new shard repeats the work */
 		if (report.outcome == PUSH_REPORT_HANDLED)
@@ -456,44 +454,21 @@ static void requeue_dead_letter(struct fsm *m, uint32_t slot, const uint8_t *row
 	put_retry(m, &report);
 }
 
-static int apply_requeue(struct fsm *m, uint64_t account, struct result *r)
+OP_HANDLER(push_requeue)
 {
 	uint32_t slot, len;
 
 	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++) {
 		const uint8_t *row = get_local_dead_letter(m, slot, &len);
 
-		if (!row || (account != PUSH_ALL_ACCOUNTS && get_u64(row + DL_ACCOUNT) != account))
+		if (!row || (req->account && get_u64(row + DL_ACCOUNT) != req->account))
 			continue;
 		requeue_dead_letter(m, slot, row);
-		r->n++;
+		res->requeued++;
 	}
-	if (r->n)
+	if (res->requeued)
 		m->events |= EVENT_PUSH_DUE | EVENT_PUSH_REQUEUED;
 	return ST_OK;
-}
-
-static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-			 struct result *r, struct err *e)
-{
-	struct push_cmd args;
-
-	(void)e;
-	r->status = ST_BAD_REQUEST;
-	if (!push_cmd_decode(&args, c))
-		return 0;
-	switch (args.op) {
-	case PUSH_OP_REGISTER:
-		r->status = apply_register(m, c, &args, nonce, r);
-		break;
-	case PUSH_OP_PROGRESS:
-		r->status = apply_progress(m, &args);
-		break;
-	case PUSH_OP_REQUEUE:
-		r->status = apply_requeue(m, c->account, r);
-		break;
-	}
-	return 0;
 }
 
 /* ---- Listing retries --------------------------------------------------------------------- */
@@ -536,71 +511,61 @@ int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push
 
 /* ---- Queries ----------------------------------------------------------------------------- */
 
-static int query_endpoint(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
+OP_HANDLER(push_get_endpoint)
 {
 	const uint8_t *entry, *p;
 	uint32_t len;
 
-	if (!account_get_row(m, q->account) || !account_device_active(m, q->account, q->device, r))
+	res->device_epoch = account_device_epoch(m, req->account, req->device);
+	if (!res->device_epoch)
 		return ST_DEVICE_REMOVED;
-	entry = find_device_entry(m, q->account, q->device);
+	entry = find_device_entry(m, req->account, req->device);
 	if (!entry)
 		return ST_NOT_FOUND;
-	buf_u64(out, get_u64(entry + ENTRY_REGISTERED_MS));
-	buf_u64(out, get_u64(entry + ENTRY_NOTIFIED_MS));
-	buf_u64(out, get_u64(entry + ENTRY_NOTIFIED_SEQ));
-	p = push_fsm_endpoint(m, q->account, q->device, &len);
+	res->registered_ms = get_u64(entry + ENTRY_REGISTERED_MS);
+	res->notified_ms = get_u64(entry + ENTRY_NOTIFIED_MS);
+	res->notified_seq = get_u64(entry + ENTRY_NOTIFIED_SEQ);
+	p = push_fsm_endpoint(m, req->account, req->device, &len);
 	if (p)
-		buf_put(out, p, len);
+		res->endpoint = bytes_of(p, len);
 	return ST_OK;
 }
 
-static void query_status(struct fsm *m, struct buf *out)
+OP_HANDLER(push_get_status)
 {
-	uint64_t committed, end, retries, dead = 0;
 	uint32_t slot, len;
 
-	push_fsm_backlog(m, &committed, &end, &retries);
+	push_fsm_backlog(m, &res->committed, &res->end, &res->retries);
 	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++)
-		dead += get_local_dead_letter(m, slot, &len) != NULL;
-	buf_u64(out, committed);
-	buf_u64(out, end);
-	buf_u64(out, retries);
-	buf_u64(out, dead);
+		res->dead_letters += get_local_dead_letter(m, slot, &len) != NULL;
+	return ST_OK;
 }
 
-static void query_dead_letters(struct fsm *m, uint32_t slot, struct buf *out)
+OP_HANDLER(push_get_dead_letters)
 {
-	uint32_t len;
+	struct buf *out = &ctx->scratch;
+	uint32_t slot = req->from, len;
+	struct push_dead_letter letter;
 
-	buf_u32(out, 0);
 	for (; slot < PUSH_DEAD_LETTERS_MAX && out->len < QUERY_BYTES_MAX; slot++) {
 		const uint8_t *row = get_local_dead_letter(m, slot, &len);
 
 		if (!row)
 			continue;
-		buf_put(out, row, DEAD_LETTER_ROW);
-		buf_lv(out, row + DEAD_LETTER_ROW, len - DEAD_LETTER_ROW);
+		letter = (struct push_dead_letter){
+			.account = get_u64(row + DL_ACCOUNT),
+			.device = get_u32(row + DL_DEVICE),
+			.seq = get_u64(row + DL_SEQ),
+			.attempts = get_u32(row + DL_ATTEMPTS),
+			.since_ms = get_u64(row + DL_SINCE),
+			.abandoned_ms = get_u64(row + DL_AT),
+			.reason = { row + DEAD_LETTER_ROW, len - DEAD_LETTER_ROW },
+		};
+		push_dead_letter_put(out, &letter);
 	}
-	put_u32(out->data, slot < PUSH_DEAD_LETTERS_MAX ? slot : 0);
-}
-
-static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-			 struct err *e)
-{
-	uint8_t kind = q->key_len ? q->key[0] : 0;
-
-	(void)e;
-	if (kind == PUSH_QUERY_ENDPOINT && q->key_len == 1)
-		r->status = query_endpoint(m, q, r, out);
-	else if (kind == PUSH_QUERY_STATUS && q->key_len == 1)
-		query_status(m, out);
-	else if (kind == PUSH_QUERY_DEAD_LETTERS && q->key_len == 5)
-		query_dead_letters(m, __builtin_bswap32(get_u32(q->key + 1)), out);
-	else
-		r->status = ST_BAD_REQUEST;
-	r->n_records = out->len > 0;
-	return 0;
+	res->letters = buf_bytes(out);
+	res->next = slot < PUSH_DEAD_LETTERS_MAX ? slot : 0;
+	return ST_OK;
 }
 
 static void consumer_position(struct fsm *m, struct consumer_state *state)
@@ -633,22 +598,7 @@ static const struct builtin_consumer push_consumer = {
 		"it can only skip forward, because a device is never notified of a record twice",
 };
 
-static bool allows_worker(const struct cmd *c)
-{
-	return c->bytes[0] == PUSH_OP_REGISTER;
-}
-
 /* ---- Slot moves -------------------------------------------------------------------------- */
-
-static uint64_t command_key(const struct cmd *c)
-{
-	return c->account == PUSH_ALL_ACCOUNTS ? 0 : c->account;
-}
-
-static uint64_t query_key(const struct query *q)
-{
-	return q->key_len && q->key[0] == PUSH_QUERY_ENDPOINT ? q->account : 0;
-}
 
 static void purge_retry(struct fsm *m, const struct moved_row *row)
 {
@@ -739,16 +689,14 @@ static const struct table_rule tables[] = {
 	{ 0 },
 };
 
+#define TABLE "push/state/push.tbl"
+#include "services/operation_define.inc"
+
 const struct service_ops push_service = {
-	.type = CMD_PUSH,
-	.apply = apply_command,
-	.query = execute_query,
-	.allows_worker = allows_worker,
+	.operations = operations,
 	.consumer = &push_consumer,
 	.record_appended = on_record_appended,
 	.device_removed = remove_endpoint,
-	.command_key = command_key,
-	.query_key = query_key,
 	.tables = tables,
 	.record_pending = push_record_pending,
 	.record_imported = push_record_imported,

@@ -1,5 +1,5 @@
 /* Fuzzes the push state machine against a reference model. The input is a script of endpoint
- * registrations, progress reports, raw commands, sends, device removals and crashes.
+ * registrations, progress reports, sends, device removals and crashes.
  *
  * Each device's endpoint and last notified inbox number must match the model. The consumer offset
  * must not pass the end of the log, and the retry count must equal the number of retry rows. */
@@ -25,7 +25,7 @@ static void register_endpoint(struct model *m, uint32_t device, uint8_t len)
 	struct cmd c;
 	int st;
 
-	push_register_cmd(&c, BOB, device, 1, endpoint, len, &b);
+	c = OP_CMD_IN(&b, push_register, { BOB, device, 1 }, bytes_of(endpoint, len));
 	st = apply_one(c).status;
 	assert_int_equal(st, m->active[device] ? ST_OK : ST_DEVICE_REMOVED);
 	if (!st && (!len || !m->has_endpoint[device]))
@@ -42,17 +42,15 @@ static void report_progress(struct model *m, struct cursor *in)
 				 .device = 1 + cursor_u8(in) % DEVICES,
 				 .outcome = (enum push_report_outcome)(1 + cursor_u8(in) % 5),
 				 .seq = cursor_u8(in),
-				 .reason = "provider error",
-				 .reason_len = 14 };
+				 .reason = bytes_of("provider error", 14) };
 	struct buf b = BUF_INIT;
 	struct cmd c;
 	int st;
 
 	push_fsm_backlog(&fx->m, &previous_offset, &end, &retrying);
 	t.registered_ms = cursor_u8(in) & 1 ? fx->time_ms : 0;
-	push_progress_begin(offset, &b);
-	push_progress_add(&b, &t);
-	push_progress_end(&c, &b);
+	push_report_put(&b, &t);
+	c = OP_CMD(push_progress, offset, buf_bytes(&b));
 	st = apply_one(c).status;
 	buf_release(&b);
 	assert_int_equal(st, offset > end ? ST_BAD_REQUEST : ST_OK);
@@ -63,22 +61,6 @@ static void report_progress(struct model *m, struct cursor *in)
 		m->n[t.device] = t.seq;
 	if (t.outcome == PUSH_REPORT_GONE && t.registered_ms)
 		m->has_endpoint[t.device] = false;
-}
-
-/* Checks that a malformed command is rejected. Skips a valid one, which the model cannot track. */
-static void apply_raw_command(struct cursor *in)
-{
-	size_t len;
-	const uint8_t *p = cursor_lv(in, 300, &len);
-	struct cmd c = { .type = CMD_PUSH,
-			 .account = ALICE,
-			 .device = 1,
-			 .bytes = p,
-			 .bytes_len = (uint32_t)len };
-	struct push_cmd s;
-
-	if (p && !push_cmd_decode(&s, &c))
-		assert_int_equal(apply_one(c).status, ST_BAD_REQUEST);
 }
 
 static void count_retry(void *arg, const struct push_retry *l)
@@ -126,10 +108,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		fx->time_ms++;
 		if (op % 8 < 2) {
 			register_endpoint(&m, device, cursor_u8(&in));
-		} else if (op % 8 < 4) {
+		} else if (op % 8 < 5) {
 			report_progress(&m, &in);
-		} else if (op % 8 == 4) {
-			apply_raw_command(&in);
 		} else if (op % 8 == 5) {
 			assert_int_equal(apply_one(send_seq(++m.seq)).status, ST_OK);
 		} else if (op % 16 == 6) {

@@ -12,6 +12,7 @@
 #include "push/state/command.h"
 #include "push/state/fsm.h"
 #include "services/account/account_fsm.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/push_sim.h"
 #include "tests/sim/run.h"
 
@@ -166,7 +167,7 @@ static void on_response(struct router_call *call, int status, const struct resul
 	if (a->op == OP_REGISTER) {
 		/* Records from before the endpoint existed need no notification. */
 		if (!a->registered || a->gone_count)
-			a->since = res->n;
+			a->since = RESPONSE_OF(push_register, *res).inbox_end;
 		a->registered = true;
 		a->gone_count = 0;
 	}
@@ -201,8 +202,8 @@ static void send_request(struct target *a, struct sim_node *sn)
 	} else {
 		put_u64(endpoint, a->account);
 		put_u32(endpoint + 8, a->device);
-		push_register_cmd(&call->cmd, a->account, a->device, a->epoch, endpoint,
-				  ENDPOINT_LEN, &a->bytes);
+		call->cmd = OP_CMD_IN(&a->bytes, push_register, { a->account, a->device, a->epoch },
+				      { endpoint, ENDPOINT_LEN });
 		AZ(router_propose(&sn->route, call));
 	}
 	sim_cluster_poll(&a->run->cluster, sn->id);

@@ -5,7 +5,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
-#include "base/cursor.h"
 #include "gateway/admin/commands.h"
 #include "gateway/admin/services/shard_scan.h"
 #include "push/consumer.h"
@@ -17,7 +16,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ABANDONED_HEADER 40 /* size of an entry's fixed fields; see push/state/command.h */
 #define TEST_TTL_S 600
 
 /* ---- push-status ------------------------------------------------------------------------- */
@@ -74,24 +72,20 @@ static void respond_with_status(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void on_shard_status(struct router_call *c, int err, const struct result *res)
+static void on_shard_status(void *arg, const struct push_get_status_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 	struct shard_scan *scan = r->state;
 	json_t *s;
 
-	if (!admin_finish_call(r, err, res))
+	if (admin_failed(r, res->status))
 		return;
-	if (res->status || res->records_len < PUSH_STATUS_LEN) {
-		admin_fail_status(r, res->status ? res->status : ST_BAD_REQUEST);
-		return;
-	}
 	s = json_object();
 	admin_set_uint(s, "shard", scan->shard);
-	admin_set_uint(s, "offset", get_u64(res->records));
-	admin_set_uint(s, "end", get_u64(res->records + 8));
-	admin_set_uint(s, "retrying", get_u64(res->records + 16));
-	admin_set_uint(s, "abandoned", get_u64(res->records + 24));
+	admin_set_uint(s, "offset", res->committed);
+	admin_set_uint(s, "end", res->end);
+	admin_set_uint(s, "retrying", res->retries);
+	admin_set_uint(s, "abandoned", res->dead_letters);
 	json_array_append_new(scan->list, s);
 	scan->shard++;
 	query_next_status(r);
@@ -99,10 +93,10 @@ static void on_shard_status(struct router_call *c, int err, const struct result 
 
 static void query_next_status(struct admin_req *r)
 {
-	static const uint8_t query = PUSH_QUERY_STATUS;
+	const struct shard_scan *scan = r->state;
 
 	if (!shard_scan_ended(r))
-		shard_scan_query(r, QUERY_PUSH, &query, 1, on_shard_status);
+		admin_call(r, scan->shard, push_get_status(NULL, on_shard_status));
 	else
 		respond_with_status(r);
 }
@@ -122,43 +116,33 @@ struct abandoned_scan {
 
 static void query_next_abandoned(struct admin_req *r);
 
-static void append_abandoned(struct shard_scan *scan, struct cursor *in)
+static void append_abandoned(struct shard_scan *scan, const struct push_dead_letter *letter)
 {
-	const uint8_t *p = cursor_bytes(in, ABANDONED_HEADER);
-	size_t len;
-	const char *reason = (const char *)cursor_lv(in, PUSH_REASON_MAX, &len);
 	json_t *o = json_object();
 
-	if (!in->bad) {
-		admin_set_uint(o, "shard", scan->shard);
-		json_object_set_new(o, "account", admin_id_json(get_u64(p)));
-		admin_set_uint(o, "device", get_u32(p + 32));
-		admin_set_uint(o, "n", get_u64(p + 8));
-		admin_set_uint(o, "since_ms", get_u64(p + 16));
-		admin_set_uint(o, "at_ms", get_u64(p + 24));
-		admin_set_uint(o, "attempts", get_u32(p + 36));
-		admin_set_text(o, "reason", reason, len);
-		json_array_append(scan->list, o);
-	}
-	json_decref(o);
+	admin_set_uint(o, "shard", scan->shard);
+	json_object_set_new(o, "account", admin_id_json(letter->account));
+	admin_set_uint(o, "device", letter->device);
+	admin_set_uint(o, "n", letter->seq);
+	admin_set_uint(o, "since_ms", letter->since_ms);
+	admin_set_uint(o, "at_ms", letter->abandoned_ms);
+	admin_set_uint(o, "attempts", letter->attempts);
+	admin_set_text(o, "reason", (const char *)letter->reason.data, letter->reason.len);
+	json_array_append_new(scan->list, o);
 }
 
-static void on_abandoned_page(struct router_call *c, int err, const struct result *res)
+static void on_abandoned_page(void *arg, const struct push_get_dead_letters_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 	struct abandoned_scan *scan = r->state;
-	struct cursor in;
+	struct bytes letters = res->letters;
+	struct push_dead_letter letter;
 
-	if (!admin_finish_call(r, err, res))
+	if (admin_failed(r, res->status))
 		return;
-	if (res->status || res->records_len < 4) {
-		admin_fail_status(r, res->status ? res->status : ST_BAD_REQUEST);
-		return;
-	}
-	in = cursor_of(res->records, res->records_len);
-	scan->slot = cursor_u32(&in);
-	while (cursor_left(&in) && !in.bad && !shard_scan_is_full(r))
-		append_abandoned(&scan->base, &in);
+	scan->slot = res->next;
+	while (!shard_scan_is_full(r) && push_dead_letter_next(&letters, &letter))
+		append_abandoned(&scan->base, &letter);
 	scan->base.shard += !scan->slot; /* slot 0 follows the last page */
 	query_next_abandoned(r);
 }
@@ -166,13 +150,12 @@ static void on_abandoned_page(struct router_call *c, int err, const struct resul
 static void query_next_abandoned(struct admin_req *r)
 {
 	struct abandoned_scan *scan = r->state;
-	uint8_t key[5] = { PUSH_QUERY_DEAD_LETTERS };
+	struct push_get_dead_letters_request req = { .from = scan->slot };
 
-	put_u32(key + 1, __builtin_bswap32(scan->slot));
 	if (shard_scan_is_full(r) || shard_scan_ended(r))
 		shard_scan_reply_list(r, "abandoned");
 	else
-		shard_scan_query(r, QUERY_PUSH, key, sizeof key, on_abandoned_page);
+		admin_call(r, scan->base.shard, push_get_dead_letters(&req, on_abandoned_page));
 }
 
 void admin_push_abandoned(struct admin_req *r)
@@ -185,14 +168,14 @@ void admin_push_abandoned(struct admin_req *r)
 
 static void retry_next_shard(struct admin_req *r);
 
-static void on_shard_retried(struct router_call *c, int err, const struct result *res)
+static void on_shard_retried(void *arg, const struct push_requeue_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 	struct shard_scan *scan = r->state;
 
-	if (!admin_call_succeeded(r, err, res))
+	if (admin_failed(r, res->status))
 		return;
-	scan->retried += res->n;
+	scan->retried += res->requeued;
 	/* A retry for one account ends after that account's shard. */
 	scan->shard = r->account ? UINT32_MAX : scan->shard + 1;
 	retry_next_shard(r);
@@ -200,25 +183,14 @@ static void on_shard_retried(struct router_call *c, int err, const struct result
 
 static void retry_next_shard(struct admin_req *r)
 {
-	static const uint8_t bytes = PUSH_OP_REQUEUE;
+	struct push_requeue_request req = { r->account };
 	struct shard_scan *scan = r->state;
-	struct router_call *c;
 
-	if (shard_scan_ended(r)) {
+	if (shard_scan_ended(r))
 		shard_scan_reply_retried(r);
-		return;
-	}
-	c = admin_new_call(r, on_shard_retried);
-	if (!c)
-		return;
-	c->id = r->account;
-	c->shard = r->account ? ROUTER_BY_KEY : scan->shard;
-	memset(&c->cmd, 0, sizeof c->cmd);
-	c->cmd.type = CMD_PUSH;
-	c->cmd.account = r->account ? r->account : PUSH_ALL_ACCOUNTS;
-	c->cmd.bytes = &bytes;
-	c->cmd.bytes_len = 1;
-	AZ(router_propose(r->env->router, c));
+	else
+		admin_call(r, r->account ? ROUTER_BY_KEY : scan->shard,
+			   push_requeue(&req, on_shard_retried));
 }
 
 void admin_push_retry(struct admin_req *r)
@@ -295,38 +267,24 @@ static void send_test(struct admin_req *r, const uint8_t *endpoint, size_t len)
 			   "the device's push provider is not configured in [push]");
 }
 
-static void on_endpoint_read(struct router_call *c, int err, const struct result *res)
+static void on_endpoint_read(void *arg, const struct push_get_endpoint_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 
-	if (!admin_finish_call(r, err, res))
-		return;
 	if (res->status == ST_NOT_FOUND)
 		admin_fail(r, "not-found",
 			   "the device has not registered a push endpoint (PUT /v1/push)");
-	else if (res->status || res->records_len < PUSH_ENDPOINT_HEADER_LEN)
-		admin_fail_status(r, res->status ? res->status : ST_BAD_REQUEST);
-	else
-		send_test(r, res->records + PUSH_ENDPOINT_HEADER_LEN,
-			  res->records_len - PUSH_ENDPOINT_HEADER_LEN);
+	else if (!admin_failed(r, res->status))
+		send_test(r, res->endpoint.data, res->endpoint.len);
 }
 
 void admin_push_test(struct admin_req *r)
 {
-	struct router_call *c;
+	struct push_get_endpoint_request req;
 	uint64_t device;
 
 	if (!admin_require_account(r) || !admin_require_uint(r, "device", 1, UINT32_MAX, &device))
 		return;
-	c = admin_new_call(r, on_endpoint_read);
-	if (!c)
-		return;
-	c->id = r->account;
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_PUSH;
-	c->query.account = r->account;
-	c->query.device = (uint32_t)device;
-	c->query.key_len = 1;
-	c->query.key[0] = PUSH_QUERY_ENDPOINT;
-	router_query(r->env->router, c);
+	req = (struct push_get_endpoint_request){ r->account, (uint32_t)device };
+	admin_call(r, ROUTER_BY_KEY, push_get_endpoint(&req, on_endpoint_read));
 }

@@ -30,24 +30,11 @@ static void reply_no_provider(struct http_req *r)
 
 /* ---- PUT --------------------------------------------------------------------------- */
 
-static void on_endpoint_stored(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_call_succeeded(r, err, res))
-		http_reply(r, 204, NULL);
-}
-
 static void store_endpoint(struct http_req *r, const void *endpoint, size_t len)
 {
-	struct buf b = BUF_INIT;
-	struct cmd c;
+	struct push_register_request req = { rest_caller(r), { endpoint, len } };
 
-	push_register_cmd(&c, r->claims.account, r->claims.device, r->claims.epoch, endpoint,
-			  (uint32_t)len, &b);
-	AN(c.bytes == b.data && c.bytes_len == b.len);
-	rest_propose(r, c.type, c.account, c.device, &b, on_endpoint_stored);
-	buf_release(&b);
+	rest_call(r, push_register(&req, NULL));
 }
 
 static void register_endpoint(struct http_req *r, const struct push_endpoint *p)
@@ -156,37 +143,33 @@ static void delete_push(struct http_req *r)
 
 /* ---- GET --------------------------------------------------------------------------- */
 
-static void on_endpoint_loaded(struct router_call *c, int err, const struct result *res)
+static void on_endpoint_loaded(void *arg, const struct push_get_endpoint_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	enum push_kind kind = 0;
 
-	if (!rest_end_call(r, err))
-		return;
-	if (res->epoch != r->claims.epoch || res->status == ST_DEVICE_REMOVED) {
+	if (res->device_epoch != r->claims.epoch || res->status == ST_DEVICE_REMOVED) {
 		http_problem_status(r, ST_DEVICE_REMOVED);
 		return;
 	}
-	if (!res->status && res->records_len > PUSH_ENDPOINT_HEADER_LEN)
-		kind = push_stored_kind(res->records + PUSH_ENDPOINT_HEADER_LEN,
-					res->records_len - PUSH_ENDPOINT_HEADER_LEN);
+	if (res->endpoint.len)
+		kind = push_stored_kind(res->endpoint.data, res->endpoint.len);
 	if (!kind) {
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
 	json_put_string(http_begin_json(r), "kind", push_kind_name(kind));
-	rest_put_time(&r->json, "registered", get_u64(res->records));
-	if (get_u64(res->records + 8))
-		rest_put_time(&r->json, "notified", get_u64(res->records + 8));
+	rest_put_time(&r->json, "registered", res->registered_ms);
+	if (res->notified_ms)
+		rest_put_time(&r->json, "notified", res->notified_ms);
 	http_reply_json(r, 200);
 }
 
 static void get_push(struct http_req *r)
 {
-	static const uint8_t query = PUSH_QUERY_ENDPOINT;
+	struct push_get_endpoint_request req = { r->claims.account, r->claims.device };
 
-	rest_query(r, QUERY_PUSH, r->claims.account, r->claims.device, &query, 1,
-		   on_endpoint_loaded);
+	rest_call(r, push_get_endpoint(&req, on_endpoint_loaded));
 }
 
 static void get_key(struct http_req *r)

@@ -14,6 +14,7 @@
 #include "push/state/command.h"
 #include "services/client.h"
 #include "tests/harness/server/push_targets.h"
+#include "tests/lib/operation.h"
 #include "tools/lib/service_list.h"
 #include "tools/quipu-bench/generator/fleet.h"
 
@@ -114,7 +115,7 @@ static void build_endpoint_command(struct target_job *job, struct cmd *c, struct
 
 	push_target_token(token, job->index);
 	push_endpoint_encrypt(b, &job->owner->keys, &p, job->account, job->device, &rand_real);
-	push_register_cmd(c, job->account, job->device, job->epoch, b->data, (uint32_t)b->len, out);
+	*c = OP_CMD_IN(out, push_register, { job->account, job->device, job->epoch }, buf_bytes(b));
 }
 
 static void propose_step(struct target_job *job)

@@ -9,6 +9,7 @@
 #include "push/state/fsm.h"
 #include "push/state/moved_records.h"
 #include "services/audit/consumer_offsets.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/push_sim.h"
 #include "tests/lib/slot_moves.h"
 
@@ -176,7 +177,7 @@ static void start_cluster(void)
 	propose(&c);
 	c.type = CMD_DEVICE_ADD;
 	assert_int_equal(propose(&c)->device, 1);
-	push_register_cmd(&c, BOB, 1, 1, "here", 4, &b);
+	c = OP_CMD_IN(&b, push_register, { BOB, 1, 1 }, bytes_of("here", 4));
 	assert_int_equal(propose(&c)->status, ST_OK);
 	buf_release(&b);
 }
@@ -412,8 +413,8 @@ static void test_rejected_notification_becomes_a_dead_letter(void **state)
 	assert_int_equal(provider.n_requests, 1);
 	assert_idle();
 	provider.rejected_permille = 0;
-	push_requeue_cmd(&c, BOB, &b);
-	assert_int_equal(propose(&c)->n, 1);
+	c = OP_CMD_IN(&b, push_requeue, BOB);
+	assert_int_equal(RESPONSE_OF(push_requeue, *propose(&c)).requeued, 1);
 	run_for(20 * S);
 	assert_int_equal(n_received, 1);
 	assert_idle();
@@ -449,7 +450,7 @@ static void add_load_account(unsigned i)
 	c.type = CMD_DEVICE_ADD;
 	propose_for(id, &c);
 	put_u32(endpoint, i);
-	push_register_cmd(&c, id, 1, 1, endpoint, 4, &b);
+	c = OP_CMD_IN(&b, push_register, { id, 1, 1 }, bytes_of(endpoint, 4));
 	assert_int_equal(propose_for(id, &c)->status, ST_OK);
 	buf_release(&b);
 	c = (struct cmd){ .type = CMD_SEND };
@@ -625,10 +626,10 @@ static void test_moved_records_cause_no_new_notification(void **state)
 	(void)state;
 	start_cluster();
 	/* This record precedes the endpoint, and is neither notified nor acknowledged. */
-	push_register_cmd(&c, BOB, 1, 1, "", 0, &b);
+	c = OP_CMD_IN(&b, push_register, { BOB, 1, 1 }, bytes_of("", 0));
 	propose(&c);
 	send_message(1);
-	push_register_cmd(&c, BOB, 1, 1, "here", 4, &b);
+	c = OP_CMD_IN(&b, push_register, { BOB, 1, 1 }, bytes_of("here", 4));
 	propose(&c);
 	move_bob();
 	run_for(15 * S);
@@ -675,8 +676,8 @@ static void test_dead_letter_can_be_requeued_after_moves(void **state)
 	provider.rejected_permille = 0;
 	for (unsigned i = 0; i < 4; i++) /* ends in the first shard, which must not have two */
 		move_bob();
-	push_requeue_cmd(&c, BOB, &b);
-	assert_int_equal(propose(&c)->n, 1);
+	c = OP_CMD_IN(&b, push_requeue, BOB);
+	assert_int_equal(RESPONSE_OF(push_requeue, *propose(&c)).requeued, 1);
 	run_for(30 * S);
 	assert_int_equal(n_received, 1);
 	assert_idle();
@@ -692,9 +693,8 @@ static void test_stream_of_reports_does_not_prolong_the_pause(void **state)
 
 	(void)state;
 	start_cluster();
-	push_progress_begin(0, &b);
-	push_progress_add(&b, &sent);
-	push_progress_end(&c, &b);
+	push_report_put(&b, &sent);
+	c = OP_CMD(push_progress, 0, buf_bytes(&b));
 	start_move(BOB, (owner_of(BOB) + 1) % 4);
 	while (fsm_key_writable(fsm_of(owner_of(BOB)), BOB) && !move_switched())
 		assert_int_equal(propose(&c)->status, ST_OK);

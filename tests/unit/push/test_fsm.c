@@ -9,23 +9,18 @@
 
 static struct buf out;
 
-static struct result register_endpoint(uint64_t account, uint32_t device, const char *endpoint)
+static struct push_register_response register_endpoint(uint64_t account, uint32_t device,
+						       const char *endpoint)
 {
-	struct cmd c;
-
-	push_register_cmd(&c, account, device, 1, endpoint, (uint32_t)strlen(endpoint), &out);
-	return apply_one(c);
+	return RUN(push_register, { account, device, 1 }, bytes_of(endpoint, strlen(endpoint)));
 }
 
 static int apply_progress(uint64_t committed, const struct push_report *t, unsigned n)
 {
-	struct cmd c;
-
-	push_progress_begin(committed, &out);
+	buf_clear(&out);
 	while (n--)
-		push_progress_add(&out, t++);
-	push_progress_end(&c, &out);
-	return apply_one(c).status;
+		push_report_put(&out, t++);
+	return RUN(push_progress, committed, buf_bytes(&out)).status;
 }
 
 /* Applies one report for BOB, by default for his device 1. */
@@ -42,8 +37,7 @@ static int dead_letter(uint32_t device, uint64_t n, const char *reason)
 						  .seq = n,
 						  .outcome = PUSH_REPORT_ABANDONED,
 						  .attempts = 9,
-						  .reason = reason,
-						  .reason_len = (uint32_t)strlen(reason) });
+						  .reason = bytes_of(reason, strlen(reason)) });
 }
 
 static struct push_device device_state(uint32_t device)
@@ -68,17 +62,6 @@ static void assert_backlog(uint64_t committed, uint64_t end, uint64_t retries)
 	assert_int_equal(l, retries);
 }
 
-static struct result query_push(const void *key, uint8_t len)
-{
-	struct query q = { .type = QUERY_PUSH, .account = BOB, .device = 1, .key_len = len };
-	struct result r;
-	struct err e;
-
-	memcpy(q.key, key, len);
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
-	return r;
-}
-
 /* ---- Endpoints ------------------------------------------------------------------------------ */
 
 static void test_records_enter_backlog_only_with_an_endpoint(void **state)
@@ -89,7 +72,7 @@ static void test_records_enter_backlog_only_with_an_endpoint(void **state)
 	add_users();
 	assert_int_equal(apply_one(send_seq(1)).status, ST_OK);
 	assert_backlog(0, 0, 0);
-	assert_int_equal(register_endpoint(BOB, 1, "here").n, 1);
+	assert_int_equal(register_endpoint(BOB, 1, "here").inbox_end, 1);
 	assert_memory_equal(push_fsm_endpoint(&fx->m, BOB, 1, &len), "here", 4);
 	assert_int_equal(len, 4);
 	fx->m.events = 0;
@@ -116,12 +99,11 @@ static void test_only_a_current_device_can_register(void **state)
 	add_users();
 	assert_int_equal(register_endpoint(BOB, 2, "here").status, ST_DEVICE_REMOVED);
 	assert_int_equal(register_endpoint(UNKNOWN_ACCOUNT, 1, "here").status, ST_DEVICE_REMOVED);
-	push_register_cmd(&c, BOB, 1, 2, "here", 4, &out); /* wrong device epoch */
+	c = OP_CMD(push_register, { BOB, 1, 2 }, bytes_of("here", 4)); /* wrong device epoch */
 	assert_int_equal(apply_one(c).status, ST_DEVICE_REMOVED);
-	assert_int_equal(query_push("p", 1).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(push_get_endpoint, BOB, 1).status, ST_NOT_FOUND);
 	assert_int_equal(register_endpoint(BOB, 1, "here").status, ST_OK);
-	assert_int_equal(query_push("p", 1).records_len, PUSH_ENDPOINT_HEADER_LEN + 4);
-	assert_int_equal(query_push("x", 1).status, ST_BAD_REQUEST);
+	assert_int_equal(RUN(push_get_endpoint, BOB, 1).endpoint.len, 4);
 }
 
 static void test_device_removal_deletes_endpoint_and_retries(void **state)
@@ -172,7 +154,7 @@ static void test_sent_report_is_stored_and_monotonic(void **state)
 	assert_int_equal(apply_one(send_seq(2)).status, ST_OK);
 	fx->time_ms = 5000;
 	assert_int_equal(apply_report((struct push_report){
-				 .seq = 2, .outcome = PUSH_REPORT_SENT, .unread = 2 }),
+				 .seq = 2, .outcome = PUSH_REPORT_SENT, .badge = 2 }),
 			 ST_OK);
 	assert_int_equal(device_state(1).notified_seq, 2);
 	assert_int_equal(device_state(1).notified_ms, 5000);
@@ -219,8 +201,6 @@ static void test_dead_letters_are_bounded_and_can_be_requeued(void **state)
 {
 	struct push_retry l = { 0 };
 	struct err e;
-	struct result r;
-	struct cmd c;
 	unsigned i;
 
 	(void)state;
@@ -242,20 +222,17 @@ static void test_dead_letters_are_bounded_and_can_be_requeued(void **state)
 						     .outcome = PUSH_REPORT_ABANDONED };
 		assert_int_equal(apply_progress(0, t, 8), ST_OK);
 	}
-	assert_int_equal(get_u64(query_push("s", 1).records + 24), 1);
+	assert_int_equal(RUN(push_get_status).dead_letters, 1);
 	assert_int_equal(dead_letter(1, 1, "no such topic"), ST_OK);
-	assert_int_equal(get_u64(query_push("s", 1).records + 24), 2);
+	assert_int_equal(RUN(push_get_status).dead_letters, 2);
 	assert_int_equal(device_state(1).notified_seq, 1);
-	push_requeue_cmd(&c, ALICE, &out);
-	assert_int_equal(apply_one(c).n, 0);
-	push_requeue_cmd(&c, BOB, &out);
+	assert_int_equal(RUN(push_requeue, ALICE).requeued, 0);
 	fx->m.events = 0;
-	r = apply_one(c);
-	assert_int_equal(r.n, 2);
+	assert_int_equal(RUN(push_requeue, BOB).requeued, 2);
 	assert_true(fx->m.events & EVENT_PUSH_DUE && fx->m.events & EVENT_PUSH_REQUEUED);
 	assert_backlog(0, 1, 2);
 	assert_int_equal(device_state(1).notified_seq, 0);
-	assert_int_equal(get_u64(query_push("s", 1).records + 24), 0);
+	assert_int_equal(RUN(push_get_status).dead_letters, 0);
 	assert_int_equal(push_fsm_list_retries(&fx->m, copy_retry, &l, &e), 0);
 	assert_int_equal(l.account, BOB);
 	assert_int_equal(l.device, 2);
@@ -271,28 +248,17 @@ static void test_dead_letters_are_bounded_and_can_be_requeued(void **state)
 
 static void test_malformed_commands_are_rejected(void **state)
 {
-	static const struct {
-		const char *bytes;
-		uint32_t len;
-	} bad[] = { { "", 0 },
-		    { "\4", 1 },
-		    { "\1", 1 },
-		    { "\2", 1 },
-		    { "\3x", 2 },
-		    { "\2\0x", 3 },
-		    { "\2\0\1\0\0\0\0\0\0\0\1\11\1", 13 } };
-	unsigned i;
+	static const struct push_report bad[] = {
+		{ .account = BOB, .device = 1 },
+		{ .account = BOB, .device = 1, .outcome = PUSH_REPORT_HANDLED + 1 },
+		{ .device = 1, .outcome = PUSH_REPORT_SENT },
+	};
 
 	(void)state;
 	add_users();
-	for (i = 0; i < sizeof bad / sizeof bad[0]; i++)
-		assert_int_equal(apply_one((struct cmd){ .type = CMD_PUSH,
-							 .account = BOB,
-							 .device = 1,
-							 .bytes = (const uint8_t *)bad[i].bytes,
-							 .bytes_len = bad[i].len })
-					 .status,
-				 ST_BAD_REQUEST);
+	for (unsigned i = 0; i < sizeof bad / sizeof bad[0]; i++)
+		assert_int_equal(apply_progress(0, &bad[i], 1), ST_BAD_REQUEST);
+	assert_int_equal(RUN(push_progress, 0, bytes_of("x", 1)).status, ST_BAD_REQUEST);
 }
 
 /* ---- Priorities ----------------------------------------------------------------------------- */

@@ -264,7 +264,7 @@ static void test_only_paused_push_consumer_can_seek(void **state)
 
 	(void)state;
 	add_users();
-	push_register_cmd(&c, BOB, 1, 1, "here", 4, &body);
+	c = OP_CMD_IN(&body, push_register, { BOB, 1, 1 }, bytes_of("here", 4));
 	assert_int_equal(apply_one(c).status, ST_OK);
 	buf_release(&body);
 	apply_one(send_seq(1));
